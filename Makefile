@@ -62,14 +62,14 @@ build: go ## build bin/mosixd and bin/mosixctl, static, without a C compiler
 PREFIX  ?= /usr/local
 DESTDIR ?=
 SHARE   := $(DESTDIR)$(PREFIX)/share
-UNIT    := $(DESTDIR)$(PREFIX)/lib/systemd/system/mosixd.service
+SERVICE := $(DESTDIR)$(PREFIX)/lib/systemd/system/mosixd.service
 CONF    := $(DESTDIR)/etc/mosix/mosixd.toml
 
 install: ## install both programs, the systemd unit, manual pages and completion below PREFIX (needs root; run make build before)
 	@test -x $(BIN)/mosixd -a -x $(BIN)/mosixctl || $(MAKE) build
 	install -D -m 755 -t $(DESTDIR)$(PREFIX)/bin $(BIN)/mosixd $(BIN)/mosixctl
-	install -d $(dir $(UNIT)) $(SHARE)/man/man1 $(SHARE)/man/man8 $(SHARE)/bash-completion/completions
-	sed 's|/usr/local/bin/|$(PREFIX)/bin/|' packaging/mosixd.service >$(UNIT)
+	install -d $(dir $(SERVICE)) $(SHARE)/man/man1 $(SHARE)/man/man8 $(SHARE)/bash-completion/completions
+	sed 's|/usr/local/bin/|$(PREFIX)/bin/|' packaging/mosixd.service >$(SERVICE)
 	test -e $(CONF) || install -D -m 644 packaging/mosixd.toml $(CONF)
 	$(BIN)/mosixctl docs man $(SHARE)/man/man1
 	mv $(SHARE)/man/man1/mosixd.8 $(SHARE)/man/man8
@@ -78,7 +78,7 @@ install: ## install both programs, the systemd unit, manual pages and completion
 
 uninstall: ## stop the agent and remove what install has installed; configuration and keys stay
 	@if [ -z "$(DESTDIR)" -a -d /run/systemd/system ]; then systemctl disable --now mosixd || true; fi
-	rm -f $(DESTDIR)$(PREFIX)/bin/mosixd $(DESTDIR)$(PREFIX)/bin/mosixctl $(UNIT) $(SHARE)/man/man1/mosixctl*.1 $(SHARE)/man/man8/mosixd.8 $(SHARE)/bash-completion/completions/mosixctl
+	rm -f $(DESTDIR)$(PREFIX)/bin/mosixd $(DESTDIR)$(PREFIX)/bin/mosixctl $(SERVICE) $(SHARE)/man/man1/mosixctl*.1 $(SHARE)/man/man8/mosixd.8 $(SHARE)/bash-completion/completions/mosixctl
 	@if [ -z "$(DESTDIR)" -a -d /run/systemd/system ]; then systemctl daemon-reload; fi
 
 demo: build ## three nodes on this machine, nine programs that spread by themselves (needs root)
