@@ -104,6 +104,7 @@ func Up(o lab.Options) (*Cluster, error) {
 	configure := o.Configure
 	o.Configure = func(node id.Node, c *config.Config) {
 		c.FaultsFile = faults
+		c.Cache = os.Getenv("MOSIX_TEST_CACHE") != "off"
 		if configure != nil {
 			configure(node, c)
 		}
