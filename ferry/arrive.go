@@ -226,7 +226,7 @@ func (h *expected) page(frame []byte) error {
 		kept = len(now) > 0 && h.shelf.Put(int(h.Process.PID), h.mem, now, dataNow)
 	})
 	if !kept {
-		reuse(frame)
+		Reuse(frame)
 	}
 	return nil
 }

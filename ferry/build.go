@@ -116,7 +116,7 @@ func (t *target) build() error {
 			})
 		case wire.Pages:
 			err = t.withGuest(func(g *thaw.Guest) error { return g.Pages(f.Payload) })
-			reuse(f.Payload)
+			Reuse(f.Payload)
 		case wire.File:
 			err = t.withGuest(func(g *thaw.Guest) error {
 				var b wire.FileBody

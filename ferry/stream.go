@@ -109,7 +109,7 @@ func (s *Stream) beat() {
 
 func (s *Stream) read() {
 	for {
-		f, err := wire.ReadInto(s.r, buffer)
+		f, err := wire.ReadInto(s.r, Buffer)
 		if err != nil {
 			s.err = err
 			close(s.broken)
@@ -155,28 +155,6 @@ func (s *Stream) why(err error) error {
 		return abort
 	}
 	return err
-}
-
-// large is a pool of buffers for frames of memory. To allocate one costs more than to send it.
-var large sync.Pool
-
-const largeFrame = 1<<20 + 64<<10 // largest frame of package pages, with its header
-
-func buffer(n int) []byte {
-	if n < largeFrame/4 || n > largeFrame {
-		return make([]byte, n)
-	}
-	if b, ok := large.Get().(*[]byte); ok {
-		return (*b)[:n]
-	}
-	return make([]byte, n, largeFrame)
-}
-
-// reuse puts the payload of a frame back into the pool. The caller must not use it any more.
-func reuse(payload []byte) {
-	if cap(payload) == largeFrame {
-		large.Put(&payload)
-	}
 }
 
 // Bytes is how many bytes were sent.
@@ -265,7 +243,7 @@ func (s *Stream) Recv(d time.Duration) (wire.Frame, error) {
 		at = time.Now().Add(d)
 	}
 	_ = s.conn.SetReadDeadline(at)
-	f, err := wire.ReadInto(s.r, buffer)
+	f, err := wire.ReadInto(s.r, Buffer)
 	return f, closedByPeer(err)
 }
 

@@ -43,6 +43,7 @@ const (
 	resultVouch    = 1 << 10 // it follows Room
 	resultFile     = 1 << 11 // it follows Vouch
 	resultPosition = 1 << 12 // it follows File
+	resultVersion  = 1 << 13 // File.Version follows Position
 )
 
 // AppendRequest appends r to b.
@@ -109,6 +110,7 @@ func AppendResult(b []byte, r Result) []byte {
 	b = binary.AppendVarint(b, r.Ret)
 	flags := flagIf(r.Regular, resultRegular) | flagIf(r.AtHome, resultAtHome) | flagIf(r.Homeward, resultHomeward) |
 		flagIf(r.Left > 0, resultLeft) | flagIf(r.Room > 0, resultRoom) | flagIf(r.Vouch != nil, resultVouch) | flagIf(r.File != nil, resultFile) | flagIf(r.Position > 0, resultPosition) | uint64(r.View&7)<<resultView | uint64(r.Device&3)<<resultDevice
+	flags |= flagIf(r.File != nil && r.File.Version != 0, resultVersion)
 	b = appendBlobs(binary.AppendUvarint(b, flags), r.Out)
 	if r.Left > 0 {
 		b = binary.AppendUvarint(b, uint64(r.Left))
@@ -129,6 +131,9 @@ func AppendResult(b []byte, r Result) []byte {
 	}
 	if r.Position > 0 {
 		b = binary.AppendUvarint(b, r.Position)
+	}
+	if flags&resultVersion != 0 {
+		b = binary.AppendUvarint(b, r.File.Version)
 	}
 	return b
 }
@@ -156,6 +161,9 @@ func ParseResult(b []byte) (Result, error) {
 	}
 	if flags&resultPosition != 0 {
 		r.Position = d.uvarint()
+	}
+	if flags&resultVersion != 0 && r.File != nil {
+		r.File.Version = d.uvarint()
 	}
 	if d.err {
 		return Result{}, fmt.Errorf("%w: result of %d bytes", ErrMalformed, len(b))

@@ -303,7 +303,7 @@ func TestCodec(t *testing.T) {
 		}
 	}
 	res := Result{Ret: -1 << 63, Regular: true, Out: []Blob{{7, []byte("seven")}}, Vouch: &known.Vouch{At: 1, Root: 300, Numbers: []uint64{5}},
-		File: &File{Number: 7, At: 8, Stat: []byte{9}, Block: []byte{10, 11}}}
+		File: &File{Number: 7, At: 8, Stat: []byte{9}, Block: []byte{10, 11}, Version: 12}}
 	data = AppendResult(nil, res)
 	back, err := ParseResult(append(data, 1))
 	if err != nil || !reflect.DeepEqual(back, res) {

@@ -3,6 +3,8 @@ package homeproxy
 import (
 	"bytes"
 	"encoding/binary"
+
+	"mosix/homeproxy/known"
 )
 
 // File is what home tells a host about a regular file that a process has open only for reading.
@@ -12,13 +14,19 @@ type File struct {
 	Number, At uint64
 	Stat       []byte // what fstat returns, with Number
 	Block      []byte // content from an offset that Request.Block says; nil: not asked for
+	Version    uint64 // of the content, see known.Tree.Version; 0: the host must not keep the content
 }
 
-// BlockSize is how many bytes of a file travel at once.
-const BlockSize = 8 << 10
+// Stamp returns the size of the file and the times of its last changes, for comparing.
+func (f *File) Stamp() string {
+	return string(f.Stat[statSize:][:8]) + string(f.Stat[statMtime:][:32])
+}
 
-// mostBlocks is how many blocks of an open file a host keeps.
-const mostBlocks = 512
+// Offsets in struct stat. st_ctim follows st_mtim.
+const (
+	statSize  = 48
+	statMtime = 88
+)
 
 const (
 	nrOpen       = 2
@@ -53,7 +61,7 @@ func BlockOf(nr uint32, args [6]uint64) (off int64, ok bool) {
 	if Opens(nr) {
 		return 0, true
 	}
-	return int64(args[3]) &^ (BlockSize - 1), nr == nrPread && int64(args[3]) >= 0
+	return int64(args[3]) &^ (known.BlockSize - 1), nr == nrPread && int64(args[3]) >= 0
 }
 
 // Replaced returns the only descriptor that a call may replace. one is false if there may be several.
@@ -67,78 +75,37 @@ func Replaced(nr uint32, args [6]uint64) (fd int32, one bool) {
 	return 0, false
 }
 
-// OpenFile is what a host knows of an open file.
-type OpenFile struct {
-	stat   []byte
-	blocks map[int64][]byte // by offset; the last one of the file is shorter
-	next   int64            // offset of the block behind the last one that was asked for
-}
+// OpenFile has the attributes of an open file, on a host.
+type OpenFile struct{ stat []byte }
 
-// NewOpenFile returns an OpenFile with the attributes that f has, or nil if no honest home sends f.
+// largestFile keeps sums of offsets and lengths from overflowing. Home serves larger files.
+const largestFile = 1 << 61
+
+// NewOpenFile returns an OpenFile with the attributes that f has, or nil if a host cannot use them.
 func NewOpenFile(f *File) *OpenFile {
-	if len(f.Stat) != sizeStat {
+	if len(f.Stat) != sizeStat || binary.LittleEndian.Uint64(f.Stat[statSize:]) > largestFile {
 		return nil
 	}
-	return &OpenFile{stat: bytes.Clone(f.Stat), blocks: map[int64][]byte{}}
+	return &OpenFile{stat: bytes.Clone(f.Stat)}
 }
 
-// Wants reports whether the block at off should come with the answer to a pread: the program reads
-// there for the first time, again, or goes on.
-func (f *OpenFile) Wants(off int64) bool {
-	near := f.next == 0 || off == f.next || off == f.next-BlockSize
-	f.next = off + BlockSize
-	return near && f.blocks[off] == nil
+// Stat returns what fstat or newfstatat writes to the address at. ok is false for other calls.
+func (f *OpenFile) Stat(nr uint32, args [6]uint64) (out []byte, at uint64, ok bool) {
+	if nr == nrNewfstatat {
+		return f.stat, args[2], true
+	}
+	return f.stat, args[1], nr == nrFstat
 }
 
-// Add keeps the content of the file from the offset off on. It returns how many bytes it has kept.
-func (f *OpenFile) Add(off int64, data []byte) (kept int) {
-	for at := (off + BlockSize - 1) &^ (BlockSize - 1); ; at += BlockSize {
-		n := min(BlockSize, f.size()-at)
-		if n <= 0 || at+n > off+int64(len(data)) || len(f.blocks) >= mostBlocks {
-			return kept
-		}
-		if f.blocks[at] == nil {
-			f.blocks[at] = bytes.Clone(data[at-off:][:n])
-			kept += int(n)
-		}
+// Range returns the part of the file that a pread returns. ok is false if the kernel may refuse the
+// arguments: then home must answer.
+func (f *OpenFile) Range(args [6]uint64) (off, end int64, ok bool) {
+	const userEnd = 1<<47 - 4096 // of the address space
+	if args[3] > largestFile || args[2] > userEnd || args[1] > userEnd-args[2] {
+		return 0, 0, false
 	}
+	return min(int64(args[3]), f.Size()), min(int64(args[3]+args[2]), f.Size()), true
 }
 
-// Bytes returns how many bytes of the content are kept.
-func (f *OpenFile) Bytes() (n int) {
-	for _, b := range f.blocks {
-		n += len(b)
-	}
-	return n
-}
-
-// Answer returns the result of a call of AsksFile, and what it writes to the address at. ok is false if
-// home must answer.
-func (f *OpenFile) Answer(nr uint32, args [6]uint64) (ret int64, out []byte, at uint64, ok bool) {
-	switch nr {
-	case nrFstat:
-		return 0, f.stat, args[1], true
-	case nrNewfstatat:
-		return 0, f.stat, args[2], true
-	}
-	off, n := int64(args[3]), int64(min(args[2], 1<<62))
-	if off < 0 || args[2] >= 1<<63 {
-		return 0, nil, 0, false
-	}
-	for end := min(f.size(), off+n); off < end; {
-		b := f.blocks[off&^(BlockSize-1)]
-		skip := off & (BlockSize - 1)
-		if int64(len(b)) <= skip {
-			return 0, nil, 0, false
-		}
-		b = b[skip:min(int64(len(b)), skip+end-off)]
-		off += int64(len(b))
-		if out == nil && off == end {
-			return int64(len(b)), b, args[1], true
-		}
-		out = append(out, b...)
-	}
-	return int64(len(out)), out, args[1], true
-}
-
-func (f *OpenFile) size() int64 { return int64(binary.LittleEndian.Uint64(f.stat[48:])) }
+// Size returns the size of the file in bytes.
+func (f *OpenFile) Size() int64 { return int64(binary.LittleEndian.Uint64(f.stat[statSize:])) }

@@ -106,17 +106,17 @@ func (f *OpenFile) Seek(args [6]uint64, at int64) (ret int64, same [6]uint64, ok
 	case seekCur:
 		to += at // a sum that is too large is negative, and refused below
 	case seekEnd:
-		if f == nil || to > 0 && f.size()+to < to {
+		if f == nil || to > 0 && f.Size()+to < to {
 			return 0, args, false
 		}
-		to += f.size()
+		to += f.Size()
 	default:
 		return 0, args, false
 	}
 	if to < 0 {
 		return -einval, args, true
 	}
-	if to > alwaysAllowed && (f == nil || to > f.size()) {
+	if to > alwaysAllowed && (f == nil || to > f.Size()) {
 		args[1], args[2] = uint64(to), seekSet
 		return 0, args, false
 	}

@@ -46,8 +46,7 @@ type call struct {
 	view     uint64    // names.age when the call was sent
 	files    uint64    // openFiles.age when the call was sent
 	outlets  uint64    // late.age when the call was sent
-	file     *openFile // what was known then of its descriptor
-	moves    *position // of this descriptor
+	moves    *position // of its descriptor
 	cancels  bool      // Cancel was sent for it
 	// The restart code of the last attempt, if the thread had begun to wait in it; else 0.
 	waitCode int64
@@ -193,7 +192,7 @@ func (g *Guest) decideNow(tid id.HomePID, n kern.Notif) {
 		case g.isShortSleep(c, n.Args):
 			g.shortSleeps[c.host] = [2]uint64(n.Args[:2])
 			g.proceed(n.ID)
-		case row.Pending && g.servePendingSignals(c, n.Args), g.device(c, n.Args), g.failsLate(c, n.Args), g.answersName(c, n.Args), g.usesPosition(c, &n), g.answersFile(c, n.Args):
+		case row.Pending && g.servePendingSignals(c, n.Args), g.device(c, n.Args), g.failsLate(c, n.Args), g.answersName(c, n.Args), g.usesPosition(c, &n), g.answersFile(c, &n):
 		default:
 			g.forward(c, homeproxy.Lookup(c.nr), n.Args)
 		}

@@ -8,6 +8,8 @@
 //	Guest.traceMu  held while this package traces a thread; guards the scratch area of the region
 //	Den.birthMu    held while a thread or process is created: the keeper sets one PID at a time
 //	Guest.mu       guards the fields of Guest below it that have no lock of their own
+//	Answers.mu     guards the answers about names; no other lock is taken while it is held
+//	fileCache.mu   guards the content of files
 //	Den.mu         guards the fields of Den below it, and the deadline of the keeper
 //	Guest.writes   see Guest.Writers
 //	Guest.mapsMu   guards Guest.maps
@@ -38,11 +40,12 @@ import (
 )
 
 // Link sends frames to home. While home is out of reach they are dropped; Resend repeats the calls.
-// Call, Cancel, WantHome, Heard and Masks are called with Guest.mu held: they must not block for
+// Call, Cancel, Fetch, WantHome, Heard and Masks are called with Guest.mu held: they must not block for
 // long, nor call methods of Guest that take it.
 type Link interface {
 	Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart bool)
 	Cancel(tid id.HomePID, seq id.Seq)
+	Fetch(wire.FetchBody)
 	TakesMany() bool // home knows Request.Then
 	Died(status int)
 	// The keeper has ended the guest because its lease was over: home decides what follows.

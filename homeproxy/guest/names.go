@@ -17,16 +17,19 @@ import (
 
 // Answers is what this host remembers for all its guests.
 type Answers struct {
-	mu     sync.Mutex
-	all    *known.Answers
-	blocks int // bytes of open files
+	files fileCache
+
+	mu  sync.Mutex
+	all *known.Answers
 }
 
 // answersSize is how many bytes the answers may take.
 const answersSize = 32 << 20
 
-// NewAnswers returns an empty memory.
-func NewAnswers() *Answers { return &Answers{all: known.NewAnswers(answersSize)} }
+// NewAnswers returns an empty memory. It keeps up to fileBytes of the content of files.
+func NewAnswers(fileBytes int) *Answers {
+	return &Answers{files: fileCache{size: max(fileBytes, known.BlockSize)}, all: known.NewAnswers(answersSize)}
+}
 
 // Keeps returns what the host has from home, for the Attach frame. A nil Answers keeps nothing.
 func (a *Answers) Keeps(home id.Node) wire.KeepsBody {
@@ -84,6 +87,8 @@ func (g *Guest) Disconnected() {
 	defer g.mu.Unlock()
 	g.names.session = 0
 	clear(g.names.views)
+	g.names.open.fetches = known.Fetches{}
+	g.startLocked(g.endWaits) // reads that wait for these fetches go home
 }
 
 // movesView is called when a call is sent home and when its result comes.

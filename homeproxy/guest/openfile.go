@@ -12,15 +12,13 @@ import (
 // Home tells this host the attributes and parts of files that a guest has open only for reading. So
 // fstat and pread are answered here, until another process opens the file.
 
-// blocksSize is how many bytes of files this host keeps for all its guests.
-const blocksSize = 64 << 20
-
 // openFile is a file that a guest has open.
 type openFile struct {
 	*homeproxy.OpenFile
-	trust *known.Trust
-	early bool // home has told about it with the answer to open …
-	used  bool // … and that was of use
+	trust  *known.Trust
+	reader *known.Reader // nil: its content is not cached
+	early  bool          // home has told about it with the answer to open …
+	used   bool          // … and that was of use
 }
 
 // openFiles has what is known of the descriptors of a guest. Guest.mu guards it.
@@ -29,10 +27,11 @@ type openFiles struct {
 	refused map[int32]time.Time // home has not told anything about them
 	age     uint64              // raised when a call begins, and when it ends, that may replace a descriptor
 	early   bool                // the program asks about the files that it opens: home tells with the answer to open
+	fetches known.Fetches
 
 	positions map[int32]*position
 	errands   []*errand     // calls that no thread waits for
-	waiting   []waitingCall // until another thread's call, or an errand, has ended
+	waiting   []waitingCall // until another thread's call, an errand or a fetch has ended
 	closing   bool          // the guest is about to be stopped: home gets all positions
 }
 
@@ -47,14 +46,11 @@ func (g *Guest) askFile(c *call, req *homeproxy.Request) {
 	}
 	fd := int32(args[0])
 	f := o.files[fd]
-	off, reads := homeproxy.BlockOf(c.nr, args)
+	_, reads := homeproxy.BlockOf(c.nr, args)
 	switch {
 	case homeproxy.Opens(c.nr):
 		req.File, req.Block = o.early, o.early
-	case f != nil:
-		c.file = f
-		req.Block = reads && f.Wants(off)
-	case time.Since(o.refused[fd]) > askAgain:
+	case f == nil && time.Since(o.refused[fd]) > askAgain:
 		req.File, req.Block = true, reads
 	}
 	req.Position = req.File && homeproxy.Opens(c.nr) || homeproxy.MovesPosition(c.nr) && (req.File || f != nil)
@@ -64,43 +60,30 @@ func (g *Guest) askFile(c *call, req *homeproxy.Request) {
 // learnFile stores what home says about a file, in the result of c. The caller holds mu.
 func (g *Guest) learnFile(c *call, res homeproxy.Result) {
 	o := &g.names.open
-	if c.c == nil || !c.req.File && !c.req.Block && !c.req.Position || res.Ret < 0 {
+	if c.c == nil || !c.req.File || res.Ret < 0 {
 		return
 	}
 	fd := int32(c.c.Args[0])
 	if homeproxy.Opens(c.nr) {
 		fd = int32(res.Ret)
 	}
-	if c.req.File {
-		g.forgetFile(fd)
-		// Of a file that is new to home, its first read changes the attributes: ask again then.
-		if !g.openedFile(fd, c, res.File) && !homeproxy.Opens(c.nr) {
-			if len(o.refused) > 1000 {
-				clear(o.refused)
-			}
-			if o.refused == nil {
-				o.refused = map[int32]time.Time{}
-			}
-			o.refused[fd] = time.Now()
+	g.forgetFile(fd)
+	// Of a file that is new to home, its first read changes the attributes: ask again then.
+	if !g.openedFile(fd, c, res.File) && !homeproxy.Opens(c.nr) {
+		if o.refused == nil || len(o.refused) > 1000 {
+			o.refused = map[int32]time.Time{}
 		}
+		o.refused[fd] = time.Now()
 	}
-	f := o.files[fd]
-	off, reads := homeproxy.BlockOf(c.nr, c.c.Args)
-	if f == nil || !reads || c.files != o.age || c.c.Total() > 0 { // a later piece has another offset
+	f, cache := o.files[fd], &g.names.answers.files
+	if f == nil || res.File.Version == 0 || !cache.open() {
 		return
 	}
-	a := g.names.answers
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	// Home reports changes from the time on at which it has told about the file.
-	if a.blocks > blocksSize || !f.trust.Holds(g.names.session, kern.Now(kern.ClockBoottime)) {
-		return
-	}
-	if len(res.Out) > 0 && f == c.file {
-		a.blocks += f.Add(int64(c.c.Args[3]), res.Out[0].Data)
-	}
-	if res.File != nil && (c.req.File || f == c.file) && len(res.File.Block) <= homeproxy.BlockSize {
-		a.blocks += f.Add(off, res.File.Block)
+	f.reader = &known.Reader{Content: known.Content{Home: string(g.Process.Home), Session: g.names.session, Version: res.File.Version, Size: f.Size()}}
+	// Guests of all users share the cache. So it takes only data that home's agent has read, and never
+	// res.Out: a user can change the memory of a shadow.
+	if off, reads := homeproxy.BlockOf(c.req.Nr, c.req.Args); reads {
+		cache.put(f.reader.Content, off, res.File.Block)
 	}
 }
 
@@ -151,9 +134,11 @@ func (g *Guest) forgetFile(fd int32) {
 		o.early = o.early && (f.used || !f.early)
 		delete(o.files, fd)
 		a := g.names.answers
+		if f.reader != nil {
+			a.files.close()
+		}
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.blocks -= f.Bytes()
 		f.trust.Release()
 	}
 }
@@ -186,10 +171,10 @@ func (g *Guest) replacesFiles(c *call) {
 
 // answersFile answers a call about an open file here, if what home has said of it is still true. It
 // reports whether it did. The caller holds mu.
-func (g *Guest) answersFile(c *call, args [6]uint64) bool {
-	n := &g.names
+func (g *Guest) answersFile(c *call, n *kern.Notif) bool {
+	args := n.Args
 	fd := int32(args[0])
-	f := n.open.files[fd]
+	f := g.names.open.files[fd]
 	if f == nil || c.restart || !homeproxy.AsksFile(c.nr, args) {
 		return false
 	}
@@ -199,24 +184,18 @@ func (g *Guest) answersFile(c *call, args [6]uint64) bool {
 			return false
 		}
 	}
-	n.answers.mu.Lock()
-	ok := n.session != 0 && f.trust.Holds(n.session, kern.Now(kern.ClockBoottime))
-	n.answers.mu.Unlock()
-	if !ok {
+	if g.trusted(fd) == nil {
 		g.forgetFile(fd) // so that home is asked again
 		return false
 	}
 	f.used = true
-	ret, out, at, ok := f.Answer(c.nr, args)
+	out, at, ok := f.Stat(c.nr, args)
 	if !ok {
-		return false
+		return g.readsCacheLocked(c, n, f)
 	}
-	if len(out) > 0 {
-		if got, err := g.WriteMemory(mem.Addr(at), out); err != nil || got < len(out) {
-			return false // home's kernel says how that ends
-		}
+	if got, err := g.WriteMemory(mem.Addr(at), out); err != nil || got < len(out) {
+		return false // home's kernel says how that ends
 	}
-	g.movePosition(c, ret)
-	g.reply(c, ret)
+	g.reply(c, 0)
 	return true
 }

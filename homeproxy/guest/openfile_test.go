@@ -1,75 +1,83 @@
 package guest
 
 import (
-	"encoding/binary"
 	"testing"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/known"
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/wire"
 )
 
+// fileGuest is a guest whose descriptor 3 is a file of three bytes.
+type fileGuest struct{ *Guest }
+
+func newFileGuest() fileGuest {
+	g := &Guest{Process: id.Process{Home: "n1"}}
+	g.KeepNames(NewAnswers(1 << 20))
+	g.Forget(wire.ForgetBody{Session: 1})
+	g.HomeAnswered(kern.Now(kern.ClockBoottime))
+	return fileGuest{g}
+}
+
+// pread lets home answer a pread. The shadow has read "old", and then the agent has found f.
+func (g fileGuest) pread(f homeproxy.File) {
+	const nr = 17
+	args := [6]uint64{3, 0x1000, 3, 0}
+	f.Stat = make([]byte, 144)
+	le.PutUint64(f.Stat[48:], 3)
+	c := &call{nr: nr, c: homeproxy.NewCall(nr, args), req: homeproxy.Request{Nr: nr, Args: args}}
+	g.askFile(c, &c.req)
+	g.learnFile(c, homeproxy.Result{Ret: 3, Out: []homeproxy.Blob{{Data: []byte("old")}}, File: &f})
+}
+
+func (g fileGuest) cached() (text string) {
+	g.names.answers.files.view(func(b *known.Blocks) {
+		b.Read(g.names.open.files[3].reader.Content, 0, 3, func(data []byte) bool { text += string(data); return true })
+	})
+	return text
+}
+
 // TestFirstRead: a file changes after the first pread and before home has begun to watch it. The host
 // must not keep what that pread has returned.
 func TestFirstRead(t *testing.T) {
-	g := &Guest{Process: id.Process{Home: "n1"}}
-	g.KeepNames(NewAnswers())
-	g.Forget(wire.ForgetBody{Session: 1})
-	g.HomeAnswered(kern.Now(kern.ClockBoottime))
-	const pread = 17
-	stat := make([]byte, 144)
-	binary.LittleEndian.PutUint64(stat[48:], 3)
-	args := [6]uint64{3, 0x1000, 3, 0}
-	read := func(res homeproxy.Result) string {
-		c := &call{nr: pread, c: homeproxy.NewCall(pread, args)}
-		g.askFile(c, &c.req)
-		res.Ret = 3
-		g.learnFile(c, res)
-		_, out, _, _ := g.names.open.files[3].Answer(pread, args)
-		return string(out)
-	}
-	old := []homeproxy.Blob{{Data: []byte("old")}}
-	if got := read(homeproxy.Result{Out: old, File: &homeproxy.File{Number: 1, Stat: stat}}); got != "" {
-		t.Errorf("the host answers %q", got)
-	}
-	if got := read(homeproxy.Result{Out: []homeproxy.Blob{{Data: []byte("new")}}}); got != "new" {
-		t.Errorf("after the second pread, the host answers %q", got)
+	for _, block := range []string{"", "new"} {
+		g := newFileGuest()
+		g.pread(homeproxy.File{Number: 1, Version: 2, Block: []byte(block)})
+		if got := g.cached(); got != block {
+			t.Errorf("the host answers %q, want %q", got, block)
+		}
 	}
 }
 
-// TestLateBlock: a file changes while two threads read it, and the answer to the first one comes last.
+// TestLateBlock: a file changes while a block of it is on its way.
 func TestLateBlock(t *testing.T) {
-	g := &Guest{Process: id.Process{Home: "n1"}}
-	g.KeepNames(NewAnswers())
-	g.Forget(wire.ForgetBody{Session: 1})
-	g.HomeAnswered(kern.Now(kern.ClockBoottime))
-	const pread = 17
-	stat := make([]byte, 144)
-	binary.LittleEndian.PutUint64(stat[48:], 3)
-	args := [6]uint64{3, 0x1000, 1, 0}
-	ask := func() *call {
-		c := &call{nr: pread, c: homeproxy.NewCall(pread, args)}
-		g.askFile(c, &c.req)
-		return c
-	}
-	tell := func(c *call, number, at uint64, text string) {
-		f := &homeproxy.File{Block: []byte(text)}
-		if number != 0 {
-			f.Number, f.At, f.Stat = number, at, stat
-		}
-		g.learnFile(c, homeproxy.Result{Ret: 1, File: f})
-	}
-	tell(ask(), 1, 0, "")
-	first := ask()
-	if !first.req.Block || first.req.File {
-		t.Fatalf("the host asks for %+v", first.req)
-	}
+	g := newFileGuest()
+	g.pread(homeproxy.File{Number: 1, Version: 2})
+	o := &g.names.open
+	g.names.answers.files.view(func(b *known.Blocks) { o.fetches.Missed(b, o.files[3].reader, 0, 3) })
 	g.Forget(wire.ForgetBody{Session: 1, At: 1, Numbers: []uint64{1}})
 	g.forgetFile(3) // as the next pread does
-	tell(ask(), 2, 1, "")
-	tell(first, 0, 0, "old")
-	if _, out, _, ok := g.names.open.files[3].Answer(pread, args); ok {
-		t.Errorf("the host answers %q", out)
+	g.pread(homeproxy.File{Number: 3, At: 1, Version: 4})
+	if err := g.Fetched([]byte("old")); err != nil || g.cached() != "" {
+		t.Errorf("the host answers %q, %v", g.cached(), err)
+	}
+	if g.Fetched([]byte("new")) == nil {
+		t.Error("the host takes data that it has not asked for")
+	}
+}
+
+// TestCacheIsFreed: the memory of the cache stays as long as a file is open, and no longer.
+func TestCacheIsFreed(t *testing.T) {
+	g := newFileGuest()
+	g.pread(homeproxy.File{Number: 1, Version: 2, Block: []byte("new")})
+	cache := &g.names.answers.files
+	if cache.freeUnused(); g.cached() != "new" {
+		t.Error("the content of an open file was freed")
+	}
+	g.forgetFiles()
+	if cache.freeUnused(); cache.memory != nil {
+		t.Error("the memory is kept without an open file")
 	}
 }

@@ -229,10 +229,14 @@ func (g *Guest) park(c *call, n *kern.Notif) {
 	o.waiting = append(o.waiting, waitingCall{c, &again, *n})
 }
 
-// endWaits lets the calls begin that wait for a position.
+// endWaits lets the calls begin that wait for a position or a fetch.
 func (g *Guest) endWaits() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.endWaitsLocked()
+}
+
+func (g *Guest) endWaitsLocked() {
 	o := &g.names.open
 	waiting := o.waiting
 	o.waiting = nil

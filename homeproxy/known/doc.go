@@ -15,4 +15,8 @@
 // A host has a connection for each guest, but one memory for all of them. A result that was on its
 // way while another connection brought news may be older than the news. So both have a position in
 // the log, and Put refuses the result.
+//
+// The host keeps the content of files in Blocks, under a version that Tree.Version has given. A guest
+// may read it only while home vouches that its descriptor has this version. Fetches plans which blocks
+// to ask for.
 package known

@@ -43,6 +43,8 @@ type Place struct {
 	sole     bool   // a File: no process had it open for writing, and none has opened it since
 	written  bool   // a File: a process has it open for writing
 	numbers  [aspects]uint64
+	version  uint64 // of the content of a File; 0: none was given since the last change
+	stamp    string // its size and times when it got the version
 	age      uint64 // raised by each change of the object and when a watch on it begins
 	dead     bool   // the name has changed: another Place replaces this one
 }
@@ -120,6 +122,29 @@ func (t *Tree) Content(p *Place, wd int32) uint64 {
 		w.places = append(w.places, p)
 	}
 	return t.number(p, Attributes)
+}
+
+// Version returns a number for the content of the open file id, or 0 if it is not watched. stamp has
+// its size and times of change. Unlike the number of Content, the version stays when the file is
+// opened for reading.
+//
+// The caller has found that no process has the file open for writing, and has then passed all events to
+// Changed. So the close of each earlier writer has ended the old version.
+func (t *Tree) Version(id, stamp string) uint64 {
+	p := t.roots[id]
+	if p == nil || p.watch == nil {
+		return 0
+	}
+	if p.version == 0 || p.stamp != stamp {
+		t.last++
+		p.version, p.stamp = t.last, stamp
+	}
+	return p.version
+}
+
+// HasVersion reports whether the open file id still has the given version.
+func (t *Tree) HasVersion(id string, version uint64) bool {
+	return version != 0 && t.roots[id] != nil && t.roots[id].version == version
 }
 
 // IsWatched reports whether a place depends on the watch wd.
@@ -238,7 +263,7 @@ func (t *Tree) IsWritten(p *Place) { p.written = true }
 
 func (t *Tree) unwatch(p *Place) {
 	if w := p.watch; w != nil {
-		p.watch = nil
+		p.watch, p.version = nil, 0
 		w.places = slices.DeleteFunc(w.places, func(x *Place) bool { return x == p })
 		t.release(w)
 	}
@@ -310,7 +335,7 @@ func (t *Tree) Changed(e Event) {
 				p.children = nil
 			}
 		case Written:
-			p.written = false
+			p.written, p.version = false, 0
 			t.forget(p, Attributes)
 		case Opened:
 			p.sole = false

@@ -45,7 +45,7 @@ func (s *Shadow) fileOfLocked(tid id.HomePID, j *job, ret int64) (*homeproxy.Fil
 		return nil, 0
 	}
 	if off, ok := homeproxy.BlockOf(j.nr, j.args); ok && j.block {
-		is.Block = kern.InMemory(f, off, homeproxy.BlockSize)
+		is.Block = kern.InMemory(f, off, make([]byte, known.BlockSize))
 	}
 	return is, s.positionLocked(j, fd, f)
 }
@@ -58,11 +58,49 @@ func (n *Names) describe(f *os.File, o kern.Object, is *homeproxy.File) bool {
 		return false
 	}
 	var ok bool
-	if is.Number, is.At, ok = n.content(f, fmt.Sprintf("file %d %d", o.Dev, o.Inode)); !ok {
+	if is.Number, is.At, ok = n.content(f, fileID(o)); !ok {
 		return false
 	}
-	is.Stat, err = kern.StatBytes(f)
-	return err == nil && times.Last(known.Stat, is.Stat, kern.Now(kern.ClockRealtime))
+	if is.Stat, err = kern.StatBytes(f); err != nil || !times.Last(known.Stat, is.Stat, kern.Now(kern.ClockRealtime)) {
+		return false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.takeLocked() {
+		is.Version = n.tree.Version(fileID(o), is.Stamp())
+	}
+	return true
+}
+
+// fileID returns the name of the open file o in the known.Tree.
+func fileID(o kern.Object) string { return fmt.Sprintf("file %d %d", o.Dev, o.Inode) }
+
+// Fetch reads the file behind descriptor fd into b from offset off on, and returns the number of bytes.
+// That is 0 if the file does not have the given version. Fetch never waits for a disk: the shadow
+// does that, when the host sends it the read.
+func (s *Shadow) Fetch(fd int32, version uint64, off int64, b []byte) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n := s.looks.names
+	if n == nil || s.closed || s.ended || off < 0 { // preadv2 takes -1 for the file's own offset
+		return 0
+	}
+	f, err := kern.PidfdGetfd(s.pidfd, int(fd), "descriptor of a shadow")
+	if err != nil {
+		return 0
+	}
+	defer f.Close()
+	o, err := kern.ObjectOf(f)
+	if err != nil || !kern.ReadsOnly(f) || !n.hasVersion(o, version) {
+		return 0
+	}
+	return len(kern.InMemory(f, off, b))
+}
+
+func (n *Names) hasVersion(o kern.Object, version uint64) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.tree.HasVersion(fileID(o), version)
 }
 
 const modeRegular = 0x8000

@@ -99,7 +99,17 @@ func Map(f *os.File, size uint64) ([]byte, error) {
 	return b, nil
 }
 
-// Unmap undoes Map.
+// MapAnonymous maps size bytes of private memory into this program, in huge pages if possible.
+func MapAnonymous(size int) ([]byte, error) {
+	b, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	if err != nil {
+		return nil, fmt.Errorf("map %d bytes: %w", size, err)
+	}
+	_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // a kernel may lack them
+	return b, nil
+}
+
+// Unmap undoes Map and MapAnonymous.
 func Unmap(b []byte) error { return unix.Munmap(b) }
 
 // SealWrites seals the memfd f against writing. Only mappings that exist already can still write to

@@ -241,10 +241,9 @@ func ReadsOnly(f *os.File) bool {
 	return err == nil && flags&(unix.O_ACCMODE|unix.O_DIRECT|unix.O_PATH) == unix.O_RDONLY
 }
 
-// InMemory returns up to n bytes of the file behind f from offset at on, as far as the kernel has them
-// in memory. It does not wait for a disk, and does not move the file's offset.
-func InMemory(f *os.File, at int64, n int) []byte {
-	b := make([]byte, n)
+// InMemory reads the file behind f into b from offset at on, as far as the kernel has it in memory. It
+// returns the filled part of b. It does not wait for a disk, and does not move the file's offset.
+func InMemory(f *os.File, at int64, b []byte) []byte {
 	k, err := unix.Preadv2(int(f.Fd()), [][]byte{b}, at, unix.RWF_NOWAIT)
 	if errors.Is(err, unix.EOPNOTSUPP) {
 		var st unix.Statfs_t

@@ -14,7 +14,7 @@ import (
 // and are optional, unless MinVersion rises.
 //
 // Final has an image (package image), Pages has memory (package pages), and Abort has the reason as
-// text. Frames that are not mentioned have no payload.
+// text. Fetched has bytes of a file. Frames that are not mentioned have no payload.
 
 // Bodies of frames of a move.
 type (
@@ -111,6 +111,12 @@ type (
 		At      uint64   // position in its log, after Numbers
 		All     bool     // no answer is true any more
 		Numbers []uint64 // answers that depend on one of these are not
+	}
+	FetchBody struct {
+		FD      int32
+		Version uint64 // that the file behind FD must have
+		Offset  int64
+		Length  uint32
 	}
 	AttachedBody struct {
 		Lease     uint64 // ns

@@ -31,7 +31,7 @@ import (
 //	9  2026-12  Forget; Attach ends with whether the host keeps answers, and what it has; a result says
 //	   on what it depends; Sums and Has
 //	10  2026-12  Free; Attach and Attached end with whether the connection can serve further guests;
-//	   a Call may contain several writes
+//	   a Call may contain several writes; Fetch and Fetched; a result has the version of a file
 const (
 	MinVersion = 6
 	MaxVersion = 10
@@ -90,6 +90,8 @@ const (
 	Pends    Type = 57 // home: signals are pending in the shadow, because its threads block the signals of the last Masks
 	Forget   Type = 58 // home: answers that the host keeps are no longer true; only to a host that keeps them
 	Free     Type = 59 // host: answers Kill; the next frame is the Attach of another guest
+	Fetch    Type = 60 // host: asks for a part of an open file; only to a home that has told its version
+	Fetched  Type = 61 // home: answers the oldest Fetch with as many of these bytes as it has in memory
 )
 
 // ErrVersion means that two agents have no version in common.

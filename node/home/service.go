@@ -255,6 +255,12 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 			a.h.Log.Warn("the shadow cannot make a system call of its guest", "process", a.r.id, "err", err)
 			out.Result(c.TID, c.Seq, homeproxy.Result{Ret: -int64(kern.ENOSYS)})
 		}
+	case wire.Fetch:
+		var b wire.FetchBody
+		if err := wire.Decode(f.Payload, &b); err != nil {
+			return err
+		}
+		return out.fetch(b)
 	case wire.Cancel:
 		var b wire.CancelBody
 		if err := wire.Decode(f.Payload, &b); err != nil {

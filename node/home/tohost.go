@@ -1,11 +1,13 @@
 package home
 
 import (
+	"fmt"
 	"sync"
 	"sync/atomic"
 
 	"mosix/ferry"
 	"mosix/homeproxy"
+	"mosix/homeproxy/known"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/region"
@@ -21,6 +23,8 @@ type toHost struct {
 	a     *away
 	s     *ferry.Stream
 	again bool // after Kill, the connection can serve another guest
+
+	fetches atomic.Int32 // Fetched frames that Flush has not begun to send
 
 	sending sync.Mutex // held while frames are sent, so that they stay in their order
 
@@ -55,10 +59,14 @@ func (o *toHost) Flush() {
 		if m.t == wire.Kill && o.again {
 			send = o.s.SendLast
 		}
+		if m.t == wire.Fetched {
+			o.fetches.Add(-1)
+		}
 		if err := send(m.t, o.a.epoch, m.payload); err != nil {
 			o.s.Close()
 			return // the host repeats its calls when it connects again
 		}
+		ferry.Reuse(m.payload)
 	}
 }
 
@@ -77,6 +85,16 @@ func (o *toHost) close() {
 	if o != nil {
 		o.s.Close()
 	}
+}
+
+// fetch queues the answer to a Fetch frame.
+func (o *toHost) fetch(b wire.FetchBody) error {
+	if n := o.fetches.Add(1); n > known.MostFetches || b.Length > known.FetchSize {
+		return fmt.Errorf("the host has %d open fetches, the last of %d bytes; the limits are %d and %d", n, b.Length, known.MostFetches, known.FetchSize)
+	}
+	data := ferry.Buffer(int(b.Length))
+	o.queue(wire.Fetched, data[:o.a.shadow().Fetch(b.FD, b.Version, b.Offset, data)])
+	return nil
 }
 
 // Result implements shadow.Output.

@@ -36,6 +36,9 @@ func (t *Tenant) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart
 	t.send(wire.Call, homeproxy.AppendRequest(wire.CallBody{TID: tid, Seq: seq, Restart: restart}.Append(make([]byte, 0, 256)), req))
 }
 
+// Fetch implements guest.Link.
+func (t *Tenant) Fetch(b wire.FetchBody) { t.send(wire.Fetch, wire.Encode(b)) }
+
 // TakesMany implements guest.Link.
 func (t *Tenant) TakesMany() bool {
 	const since = 10

@@ -413,6 +413,9 @@ func (t *Tenant) handle(f wire.Frame) error {
 			return err
 		}
 		t.Guest.Result(c.TID, c.Seq, res)
+	case wire.Fetched:
+		defer ferry.Reuse(f.Payload)
+		return t.Guest.Fetched(f.Payload)
 	case wire.Forget:
 		var b wire.ForgetBody
 		if err := wire.Decode(f.Payload, &b); err != nil {

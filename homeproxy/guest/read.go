@@ -1,0 +1,62 @@
+package guest
+
+import (
+	"fmt"
+
+	"mosix/homeproxy/known"
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/wire"
+)
+
+// readsCacheLocked answers the pread c from the cache, or lets it wait for blocks that are on their
+// way. It returns false if home must execute the call.
+func (g *Guest) readsCacheLocked(c *call, n *kern.Notif, f *openFile) bool {
+	off, end, ok := f.Range(n.Args)
+	if !ok || f.reader == nil {
+		return false
+	}
+	var ask []known.Fetch
+	var done, wait bool
+	fetches, to := &g.names.open.fetches, mem.Addr(n.Args[1])
+	g.names.answers.files.view(func(b *known.Blocks) {
+		done = b.Read(f.reader.Content, off, end, func(data []byte) bool {
+			got, _ := g.WriteMemory(to, data)
+			to += mem.Addr(got)
+			return got == len(data) // otherwise home's kernel says how the call ends
+		})
+		if done {
+			ask = fetches.Answered(b, f.reader, off, end)
+		} else {
+			ask, wait = fetches.Missed(b, f.reader, off, end)
+		}
+	})
+	switch {
+	case done:
+		g.movePosition(c, end-off)
+		g.reply(c, end-off)
+	case wait:
+		g.park(c, n)
+	}
+	for _, x := range ask {
+		g.traffic.Calls++
+		g.link.Fetch(wire.FetchBody{FD: int32(n.Args[0]), Version: x.Reader.Content.Version, Offset: x.Off, Length: uint32(x.End - x.Off)})
+	}
+	return done || wait
+}
+
+// Fetched takes home's answer to the oldest Fetch frame. It does not keep data.
+func (g *Guest) Fetched(data []byte) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	f, ok := g.names.open.fetches.Arrived(len(data))
+	if !ok {
+		return fmt.Errorf("home has sent %d bytes of a file that this host has not asked for", len(data))
+	}
+	g.traffic.Bytes += uint64(len(data))
+	g.names.answers.files.put(f.Reader.Content, f.Off, data)
+	if !g.stopped() { // after Stop the region may be unmapped
+		g.endWaitsLocked()
+	}
+	return nil
+}
