@@ -145,7 +145,7 @@ func (g *Guest) answerWrite(n *kern.Notif, ret int64) {
 func (g *Guest) mayAnswerWrite(tid id.HomePID, host int) bool {
 	b := &g.behind
 	return !b.closing && len(b.waiting) == 0 && g.restartBlocks[tid] == 0 && g.until[tid] == 0 && g.partial[tid].n == 0 &&
-		!g.leaving && !g.halted && !g.stopping[host] && len(g.signals) == 0 && g.entering == 0 && !g.isEnding()
+		!g.leaving && !g.halted && !g.stopping[host] && len(g.signals) == 0 && g.entering == 0 && !g.isEnding() && !g.names.open.hasErrand(tid)
 }
 
 // takesBehind buffers the data of a write that may be answered here, and reports whether it did.

@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -28,7 +29,8 @@ type position struct {
 	settling bool  // home is getting the position, and has it from then on
 }
 
-// errand is a call that this agent makes in the name of a thread, which does not wait for it.
+// errand is a call that this agent makes in the name of a thread. Home remembers only the last result of
+// each thread. So the thread makes no other call at home until the result has arrived.
 type errand struct {
 	tid  id.HomePID
 	seq  id.Seq
@@ -137,7 +139,7 @@ func (g *Guest) movePosition(c *call, ret int64) {
 // call that can begin now. The caller holds mu.
 func (g *Guest) needsPositions(c *call, n *kern.Notif) (waits bool) {
 	o := &g.names.open
-	if len(o.positions) == 0 {
+	if waits = o.hasErrand(c.tid); !waits && len(o.positions) == 0 {
 		return false
 	}
 	need := func(fd int32) {
@@ -167,10 +169,17 @@ func (g *Guest) settle(p *position, tid id.HomePID) bool {
 	case p.at == p.home:
 		g.dropPosition(p)
 		return true
+	case g.names.open.hasErrand(tid):
+		return false
 	}
 	p.settling = true
 	g.run(&errand{tid: tid, req: homeproxy.Request{Nr: abi.SysLseek, Args: [6]uint64{uint64(p.fd), uint64(p.at)}}, ends: p})
 	return false
+}
+
+// hasErrand reports whether an errand of thread tid has no result yet.
+func (o *openFiles) hasErrand(tid id.HomePID) bool {
+	return slices.ContainsFunc(o.errands, func(e *errand) bool { return e.tid == tid })
 }
 
 // run sends an errand home. Its thread is in no call there. The caller holds mu.
@@ -254,6 +263,7 @@ func (g *Guest) endWaitsLocked() {
 // true before. Unless all threads are stopped, those positions are left out that only a thread could send
 // that is in a call at home.
 func (g *Guest) flushPositions(quit func() bool, stopped bool) bool {
+	cancelAt := time.Now().Add(behindStuck)
 	for ; ; time.Sleep(50 * time.Microsecond) {
 		g.mu.Lock()
 		o := &g.names.open
@@ -266,6 +276,12 @@ func (g *Guest) flushPositions(quit func() bool, stopped bool) bool {
 			}
 			if p.at != p.home && !free || !g.settle(p, tid) {
 				left++
+			}
+		}
+		if time.Now().After(cancelAt) && g.halted { // a stopped shadow answers only to Cancel
+			cancelAt = time.Now().Add(behindStuck)
+			for _, e := range o.errands {
+				g.link.Cancel(e.tid, e.seq)
 			}
 		}
 		g.mu.Unlock()

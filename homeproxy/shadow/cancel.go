@@ -135,7 +135,7 @@ func (s *Shadow) cut(sl *slot, t *tracer.Thread, seq id.Seq) bool {
 	}
 	switch {
 	case idle, rip >= taken && rip <= call: // not begun
-		sl.Ret = s.writeHalted(sl, t)
+		sl.Ret = s.callHalted(sl, t)
 	case rip <= end+markSize && rip >= end && inCall && rax == -int64(kern.EINTR):
 		sl.Ret = rax
 		atomic.StoreUint32(&sl.OutLen, cancelled)
@@ -156,18 +156,18 @@ func (s *Shadow) cut(sl *slot, t *tracer.Thread, seq id.Seq) bool {
 	return true
 }
 
-// writeHalted makes the call in slot sl in the held thread t, if the process is stopped and the call
-// writes to a regular file. The program may have its answer already, and the process cannot go home
-// before. writeHalted returns the result; for other calls it is the restart code for a call that has not
-// begun.
-func (s *Shadow) writeHalted(sl *slot, t *tracer.Thread) int64 {
-	writes := sl.Nr == abi.SysWrite || sl.Nr == abi.SysPwrite64
-	if !t.Halted || !writes || !s.isRegular(sl.Args[0]) {
+// callHalted makes the call in slot sl in the held thread t, if the process is stopped and the call
+// writes or seeks in a regular file. The program may have its answer already, and the process cannot go
+// home before. callHalted returns the result; for other calls it is the restart code for a call that has
+// not begun.
+func (s *Shadow) callHalted(sl *slot, t *tracer.Thread) int64 {
+	owed := sl.Nr == abi.SysWrite || sl.Nr == abi.SysPwrite64 || sl.Nr == abi.SysLseek
+	if !t.Halted || !owed || !s.isRegular(sl.Args[0]) {
 		return -abi.ERestartNoInt
 	}
 	ret, err := t.Call(sl.Nr, sl.Args[:]...)
 	if err != nil {
-		s.log.Warn("cannot write to a file for a stopped process", "process", s.Process, "err", err)
+		s.log.Warn("cannot write or seek in a file for a stopped process", "process", s.Process, "err", err)
 		return -abi.ERestartNoInt
 	}
 	return ret
