@@ -16,7 +16,7 @@ import (
 // an agent that is started later can repeat the call under the same number. The notes have the
 // place of a shadow's record. A thread number of 0 ends them.
 const (
-	// Thread, restarted call, call number (Seq), notification, flags, call of the restart block.
+	// Thread, restarted call (or see begun), call number (Seq), notification, flags, call of the restart block.
 	noteSize = 32
 	maxNotes = (stub.NoticesOff - stub.RecordOff) / noteSize
 )
@@ -27,15 +27,17 @@ func (g *Guest) note(c *call) {
 	if b == nil {
 		return
 	}
-	var restart uint32
-	if c.restart {
-		restart = c.nr
-	}
-	le.PutUint32(b[4:], restart)
-	var state uint32
-	if c.wish != nil {
+	var detail, state uint32
+	switch {
+	case c.wish != nil:
 		state = unborn
+	case c.restart:
+		detail = c.nr
+	case c.c != nil && c.c.Total() > 0:
+		total := c.c.Total()
+		detail, state = uint32(total), begun|uint32(total>>32)<<begunShift
 	}
+	le.PutUint32(b[4:], detail)
 	le.PutUint32(b[24:], state)
 	le.PutUint64(b[16:], c.id)
 	le.PutUint64(b[8:], uint64(c.seq))
@@ -67,9 +69,13 @@ func (g *Guest) noteBlock(tid id.HomePID, nr uint32) {
 const (
 	undecided = 1 // the notification was received, and nothing was sent home for it
 	// The call creates a thread or process that may exist at home and does not exist here.
-	unborn    = 2
-	foreign   = 4          // a 32-bit call (int 0x80), whose number belongs to another table
-	freedNote = ^uint32(0) // in place of a thread's number: it has ended, and the note is free
+	unborn  = 2
+	foreign = 4 // a 32-bit call (int 0x80), whose number belongs to another table
+	// The call is a later piece of a transfer. The note has the amount that is done in place of the
+	// restarted call, and its upper bits in the flags from begunShift on.
+	begun      = 8
+	begunShift = 16
+	freedNote  = ^uint32(0) // in place of a thread's number: it has ended, and the note is free
 )
 
 // noteOf returns the note of a thread, which it creates if there is none. It returns nil if there
@@ -175,11 +181,14 @@ func (g *Guest) Adopt() error {
 			if le.Uint32(b[24:])&foreign != 0 {
 				n.Arch = 0
 			}
-			g.decide(n)
+			defer g.decide(n) // after the calls in flight: it may have to wait for one of them
 			continue
 		}
 		c := &call{tid: tid, host: host, id: nid, nr: nr, seq: seq, started: time.Now()}
-		if restart != 0 {
+		var done int64
+		if state := le.Uint32(b[24:]); state&begun != 0 {
+			done = int64(state>>begunShift)<<32 | int64(restart)
+		} else if restart != 0 {
 			c.nr, c.restart = restart, true
 		}
 		row := homeproxy.Lookup(c.nr)
@@ -195,6 +204,7 @@ func (g *Guest) Adopt() error {
 			row = homeproxy.Lookup(c.nr)
 			c.c = homeproxy.NewCall(c.nr, args)
 			c.c.PID = int(g.Process.PID)
+			c.c.GoOn(done)
 			if row.NeedsMask(args) {
 				c.mask, c.masked = g.signalState(host).blocked, true
 			}
@@ -202,7 +212,8 @@ func (g *Guest) Adopt() error {
 			if errno != 0 || class != homeproxy.Home {
 				return fmt.Errorf("cannot read the arguments of %s of thread %d again", row.Name, tid)
 			}
-			req.Mask, c.req = c.mask, req
+			req.Mask = c.mask
+			c.req = req
 			g.calls[tid] = c
 		default:
 			g.both(c, row, args)
