@@ -144,7 +144,7 @@ func (s *Shadow) freeSlot() int {
 		if tid != 0 && exists(s.PID, int(tid)) {
 			continue
 		}
-		if tid != 0 && s.childInSlot(i) {
+		if tid != 0 && s.childInSlot(i) || s.isPromised(i) {
 			continue
 		}
 		for t, sl := range s.slots {
@@ -155,6 +155,16 @@ func (s *Shadow) freeSlot() int {
 		return i
 	}
 	return -1
+}
+
+// isPromised reports whether a clone in progress will use slot i. The slot has no TID until then.
+func (s *Shadow) isPromised(i int) bool {
+	for _, sl := range s.slots {
+		if sl.job != nil && sl.job.slot == i {
+			return true
+		}
+	}
+	return false
 }
 
 // childInSlot reports whether a child of this process still waits in slot i.
