@@ -178,12 +178,12 @@ func TestNames(t *testing.T) {
 // TestNamesAreKept: a host answers questions itself that were asked before.
 func TestNamesAreKept(t *testing.T) {
 	c, ns := startNamers(t)
-	before := callsHome(t, c, ns[1].pid)
+	before := guestOnN2(t, c, ns[1].pid).ForwardedCalls
 	const times = 1000
 	if said, err := ns[1].ask(fmt.Sprintf("again %d", times)); err != nil || said != "" {
 		t.Fatalf("%v, %s", err, said)
 	}
-	if calls := callsHome(t, c, ns[1].pid) - before; calls > times/2 {
+	if calls := guestOnN2(t, c, ns[1].pid).ForwardedCalls - before; calls > times/2 {
 		t.Errorf("%d calls went home for %d questions", calls, 4*times)
 	}
 }
@@ -199,7 +199,41 @@ func TestPositions(t *testing.T) {
 			}
 		}
 	}
-	for i := range 8 {
+	whileDisturbed(t, c, ns[1].pid, 8, func(kills bool) {
+		for _, n := range ns[1:] {
+			n.must(t, c, fmt.Sprint("wander 20 ", !kills)) // a fork can fail if an agent is killed: docs/limits.md
+		}
+	})
+}
+
+// TestPositionOfStoppedProcess: a stopped process goes home with the position that its host has moved.
+func TestPositionOfStoppedProcess(t *testing.T) {
+	c, ns := startNamers(t)
+	n := ns[1]
+	ns[0].must(t, c, "edit data 1")
+	for range 2 { // the second open gives the position to the host
+		n.must(t, c, "keep data")
+		n.must(t, c, "step 10")
+	}
+	script := fmt.Sprintf("p=%d; kill -STOP $p; until grep -q 'State:.T' /proc/$p/status; do sleep 0.01; done; mosixctl migrate $p home; s=$?; kill -CONT $p; exit $s", n.pid)
+	if out, err := c.Shell("n1", cluster.User1, script); err != nil {
+		t.Fatalf("%v: %s\n%s", err, out, c.Says(n.pid))
+	}
+	n.must(t, c, "step 1")
+}
+
+// must sends a request, and ends the test if the process reports anything.
+func (n *namer) must(t *testing.T, c *cluster.Cluster, request string) {
+	t.Helper()
+	if said, err := n.ask(request); err != nil || said != "" {
+		t.Fatalf("%s: %v, %s\n%s", request, err, said, c.Says(n.pid))
+	}
+}
+
+// whileDisturbed repeats step during so many disturbances: agents die, the link breaks, process pid moves.
+func whileDisturbed(t *testing.T, c *cluster.Cluster, pid, times int, step func(kills bool)) {
+	for i := range times {
+		t.Logf("disturbance %d", i)
 		disturbed := make(chan error, 1)
 		go func() {
 			time.Sleep(100 * time.Millisecond)
@@ -211,17 +245,13 @@ func TestPositions(t *testing.T) {
 			case 2:
 				disturbed <- errors.Join(c.Link("n1", "n2", true), c.Link("n1", "n2", false))
 			default:
-				_, err := c.Migrate("n1", cluster.Root, ns[1].pid, "home")
-				_, err2 := c.Migrate("n1", cluster.Root, ns[1].pid, "n2")
+				_, err := c.Migrate("n1", cluster.Root, pid, "home")
+				_, err2 := c.Migrate("n1", cluster.Root, pid, "n2")
 				disturbed <- errors.Join(err, err2)
 			}
 		}()
-		for step := 0; len(disturbed) == 0; step++ {
-			for _, n := range ns[1:] {
-				if said, err := n.ask("wander 20"); err != nil || said != "" {
-					t.Fatalf("disturbance %d, step %d: %v, %s\n%s", i, step, err, said, c.Says(n.pid))
-				}
-			}
+		for len(disturbed) == 0 {
+			step(i%4 < 2)
 		}
 		if err := <-disturbed; err != nil {
 			t.Fatal(err)
@@ -316,8 +346,8 @@ func followNames(t *testing.T, c *cluster.Cluster, ns []*namer, disturb func() e
 	}
 }
 
-// callsHome returns how many calls the host n2 has sent home for a guest.
-func callsHome(t *testing.T, c *cluster.Cluster, pid int) uint64 {
+// guestOnN2 returns what the host n2 reports of a guest.
+func guestOnN2(t *testing.T, c *cluster.Cluster, pid int) api.Process {
 	t.Helper()
 	var ps api.Processes
 	if err := c.Mosixctl("n2", cluster.Root, &ps, "ps", "-a"); err != nil {
@@ -325,8 +355,9 @@ func callsHome(t *testing.T, c *cluster.Cluster, pid int) uint64 {
 	}
 	for _, p := range ps.Processes {
 		if int(p.PID) == pid && p.Guest {
-			return p.ForwardedCalls
+			return p
 		}
 	}
-	return 0
+	t.Fatalf("process %d is not on n2\n%s", pid, c.Says(pid))
+	return api.Process{}
 }

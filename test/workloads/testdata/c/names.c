@@ -15,6 +15,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+enum { WORDS = 2000003 }; /* of a file for edit and scan */
+
 static int here = -1; /* the working directory */
 static char *held;    /* a byte of a file, mapped for writing */
 static int kept = -1; /* a file that is open for reading */
@@ -119,7 +121,7 @@ static void took(const char *what, long got, const char *text, long n)
 }
 
 /* wander reads the open file here and there, in all ways that move its position. */
-static void wander(int times)
+static void wander(int times, int forks)
 {
 	static char text[1 << 17];
 	struct stat s;
@@ -139,6 +141,8 @@ static void wander(int times)
 			close(other);
 			break;
 		case 2:
+			if (!forks)
+				break;
 			other = fork();
 			if (other == 0)
 				_exit(read(kept, text, 7) < 0);
@@ -332,9 +336,76 @@ static void again(int n)
 	char text[100];
 	struct stat s;
 	int f = open("/etc/passwd", O_RDONLY);
+	/* stat is remembered only if the next access leaves the access time as it is. */
+	syscall(SYS_getdents64, open("/etc", O_RDONLY), text, sizeof text);
 	while (n-- > 0)
-		if (pread(f, text, 10, 0) != 10 || fstat(f, &s) != 0 || readlink("/", text, sizeof text) != -1 || stat("/", &s) != 0 || access("missing", F_OK) != -1 || open("missing", O_RDONLY) != -1)
+		if (pread(f, text, 10, 0) != 10 || fstat(f, &s) != 0 || readlink("/", text, sizeof text) != -1 || stat("/etc", &s) != 0 || access("missing", F_OK) != -1 || open("missing", O_RDONLY) != -1)
 			printf("bad: wrong answer\n");
+}
+
+/* word returns what edition e of a file has at a place. */
+static long word(long e, long place) { return e << 32 | place; }
+
+/* edit writes edition e of a file through a mapping, and restores its time of modification. So only
+ * the close of the file causes an event for the content. */
+static void edit(const char *path, long e)
+{
+	struct stat s;
+	int f = open(path, O_RDWR | O_CREAT, 0644);
+	long *words = fstat(f, &s) || (s.st_size == 0 && ftruncate(f, WORDS * 8)) ? MAP_FAILED : mmap(0, WORDS * 8, PROT_WRITE, MAP_SHARED, f, 0);
+	if (words == MAP_FAILED) {
+		printf("bad: cannot map %s: %d\n", path, errno);
+		return;
+	}
+	for (long i = 0; i < WORDS; i++)
+		words[i] = word(e, i);
+	futimens(f, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, s.st_mtim});
+	munmap(words, WORDS * 8);
+	close(f);
+	usleep(20000); /* the next read gives the file a later time of access, which then stays */
+}
+
+static void tick(int sig) { (void)sig; }
+
+/* ticks lets a signal without SA_RESTART arrive every so many microseconds; 0 ends that. */
+static void ticks(int every)
+{
+	sigaction(SIGALRM, &(struct sigaction){.sa_handler = every ? tick : SIG_IGN}, 0);
+	ualarm(every, every);
+}
+
+/* scan reads edition e of a file to its end, in pieces of many sizes. */
+static void scan(const char *path, long e)
+{
+	static long words[1 << 19];
+	int f = open(path, O_RDONLY);
+	for (long at = 0, n = 1; n > 0; at += n) {
+		long want = 1 + rand() % (at == 0 || rand() % 50 ? 2000 : 1 << 19), got = read(f, words, want * 8), i = 0;
+		n = want < WORDS - at ? want : WORDS - at;
+		while (i < n && words[i] == word(e, at + i))
+			i++;
+		if (got != n * 8 || i < n) {
+			printf("bad: edition %ld, %ld words at %ld: read returns %ld, errno %d, %ld words are right\n", e, n, at, got, errno, i);
+			break;
+		}
+	}
+	close(f);
+}
+
+/* bulk writes a file with one call, and reads it with one. Both travel in several pieces. */
+static void bulk(const char *path)
+{
+	static long out[WORDS], in[WORDS], e;
+	int f = open(path, O_RDWR | O_CREAT | O_TRUNC, 0644);
+	e++;
+	for (long i = 0; i < WORDS; i++)
+		out[i] = word(e, i);
+	long written = write(f, out, sizeof out), size = lseek(f, 0, SEEK_END);
+	lseek(f, 0, SEEK_SET);
+	long got = read(f, in, sizeof in);
+	if (written != sizeof out || size != written || got != size || memcmp(in, out, sizeof in))
+		printf("bad: %ld bytes were written, the file has %ld, %ld were read\n", written, size, got);
+	close(f);
 }
 
 int main(void)
@@ -351,8 +422,19 @@ int main(void)
 			publish(atoi(a));
 		else if (!strcmp(op, "again"))
 			again(atoi(a));
+		else if (!strcmp(op, "edit") && b)
+			edit(a, atol(b));
+		else if (!strcmp(op, "scan") && b)
+			scan(a, atol(b));
+		else if (!strcmp(op, "scanticks") && b)
+			ticks(50000), scan(a, atol(b)), ticks(0);
+		else if (!strcmp(op, "bulk"))
+			bulk(a);
+		else if (!strcmp(op, "step"))
+			for (int i = atoi(a); i > 0; i--)
+				took("read", read(kept, out, 100), out, 100);
 		else if (!strcmp(op, "wander"))
-			wander(atoi(a));
+			wander(atoi(a), !b || !strcmp(b, "true"));
 		else if (!strcmp(op, "follow"))
 			printf("%d questions\n", follow(atoi(a)));
 		else if (ask(op, AT_FDCWD, a, out)) {
