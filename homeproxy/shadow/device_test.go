@@ -7,6 +7,10 @@ import (
 	"testing"
 )
 
+// No test may run on the main thread. It never ends, and /proc shows what it has unshared as the state
+// of the whole process.
+func init() { runtime.LockOSThread() }
+
 // TestOwnDescriptors: the same number is another descriptor in a thread that has a table of its own.
 func TestOwnDescriptors(t *testing.T) {
 	if !oneTable(os.Getpid()) {
