@@ -277,6 +277,9 @@ func (g *Guest) beginWaiting(w waitingCall, now bool) {
 		if now || !g.writesBehind(w.c.tid, &w.n) {
 			g.decideNow(w.c.tid, w.n)
 		}
+		for _, s := range g.signals { // they came while the thread could not take them
+			g.kick(s, s.process)
+		}
 	}
 }
 

@@ -252,11 +252,6 @@ func (g *Guest) endWaitsLocked() {
 	for _, w := range waiting {
 		g.beginWaiting(w, false)
 	}
-	if len(waiting) > 0 {
-		for _, s := range g.signals { // they came while these threads could not take them
-			g.kick(s, s.process)
-		}
-	}
 }
 
 // flushPositions leaves all positions to home, and takes no others. It returns false if quit returned
