@@ -330,11 +330,12 @@ func (t *table) accept(raw []byte) (envelope, error) {
 	t.mu.Lock()
 	x := t.members[e.From]
 	var cert identity.Certificate
-	if x != nil {
+	member := x != nil && x.state != Removed
+	if member {
 		cert = x.cert
 	}
 	t.mu.Unlock()
-	if x == nil || x.state == Removed || e.From == t.self || !t.now().Before(cert.Expires) {
+	if !member || e.From == t.self || !t.now().Before(cert.Expires) {
 		return envelope{}, fmt.Errorf("from %q: %w", e.From, transport.ErrNotMember)
 	}
 	if !sealedBy(raw, t.self, cert.Key) {
