@@ -1,12 +1,12 @@
 package cli
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -149,9 +149,10 @@ func (a *app) join(c *cobra.Command, t admission.Token, file, name string, repla
 	if err != nil {
 		return err
 	}
-	if name != "" && name != conf.Name {
-		if err := setName(file, name); err != nil {
-			return err
+	rename := name != "" && name != conf.Name
+	if rename {
+		if err := identity.CheckName(id.Node(name)); err != nil {
+			return usagef("--name: %w", err)
 		}
 		conf.Name = name
 	}
@@ -163,6 +164,11 @@ func (a *app) join(c *cobra.Command, t admission.Token, file, name string, repla
 	j, err := admission.Join(ctx, t, conf.StateDir, id.Node(conf.Name))
 	if err != nil {
 		return err
+	}
+	if rename {
+		if err := setName(file, name); err != nil {
+			return fmt.Errorf("this machine is admitted, but its name is not saved: %w; set name = %q in %s", err, name, file)
+		}
 	}
 	if err := admission.SaveMembers(conf.StateDir, j.Members); err != nil {
 		return err
@@ -181,9 +187,6 @@ func (a *app) join(c *cobra.Command, t admission.Token, file, name string, repla
 
 // setName sets name in the configuration file of the agent. It keeps all other lines.
 func setName(file, name string) error {
-	if err := identity.CheckName(id.Node(name)); err != nil {
-		return usagef("--name: %w", err)
-	}
 	b, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -191,11 +194,11 @@ func setName(file, name string) error {
 	line := fmt.Sprintf("name = %q", name)
 	lines := strings.Split(config.Text(b), "\n")
 	for i, l := range lines {
-		key, _, ok := strings.Cut(strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(l), "#")), "=")
+		key, _, ok := strings.Cut(l, "=")
 		if strings.HasPrefix(strings.TrimSpace(l), "[") {
 			break // the keys of a table follow
 		}
-		if ok && strings.TrimSpace(key) == "name" {
+		if ok && strings.Trim(key, " \t\"'") == "name" {
 			lines[i] = line
 			return writeConfig(file, strings.Join(lines, "\n"))
 		}
@@ -208,8 +211,7 @@ func writeConfig(file, text string) error {
 	if fi, err := os.Stat(file); err == nil {
 		mode = fi.Mode().Perm()
 	}
-	dir := file[:cmp.Or(strings.LastIndexByte(file, '/'), 1)]
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return err
 	}
 	if err := os.WriteFile(file+".new", []byte(text), mode); err != nil {

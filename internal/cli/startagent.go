@@ -77,6 +77,9 @@ func background(file, logFile string) (ended <-chan error, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if file, err = filepath.Abs(file); err != nil { // the agent starts in /
+		return nil, err
+	}
 	log, err := os.OpenFile(logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o640)
 	if err != nil {
 		return nil, err

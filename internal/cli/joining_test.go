@@ -1,0 +1,24 @@
+package cli
+
+import (
+	"os"
+	"testing"
+
+	"mosix/internal/config"
+)
+
+// TestSetName: the configuration has the new name afterwards, however it had the old one.
+func TestSetName(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, text := range []string{"", "#name = ''\n", "#name = ''\nname = 'old'\n", " \"name\"='old'\r\n", "[guests]\nmost = 1\n"} {
+		if err := os.WriteFile("mosixd.toml", []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := setName("mosixd.toml", "new"); err != nil {
+			t.Fatal(err)
+		}
+		if c, err := config.Load("mosixd.toml", true); err != nil || c.Name != "new" {
+			t.Errorf("%q: the name is %q, %v", text, c.Name, err)
+		}
+	}
+}
