@@ -38,7 +38,7 @@ type request struct {
 	Offer *balancer.Offer `json:"offer,omitempty"` // for opOffer
 	Asker *balancer.Node  `json:"asker,omitempty"` // for opWant
 
-	Warrant []byte `json:"warrant,omitempty"` // for opEmpower
+	Warrant []byte `json:"warrant,omitempty"` // for opEmpower and opRenew
 }
 
 const maxRequest = 64 << 10
@@ -70,7 +70,7 @@ func (n *Node) onControl(c transport.Conn) {
 		}
 		return
 	case opRenew:
-		_ = json.NewEncoder(c).Encode(n.renewFor(c.Peer()))
+		_ = json.NewEncoder(c).Encode(n.renewFor(c.Peer(), q.Warrant))
 		return
 	case opEmpower:
 		_ = json.NewEncoder(c).Encode(n.takeWarrant(q.Warrant))

@@ -31,10 +31,10 @@ func (n *Node) Remove(_ context.Context, _ control.Asker, req api.RemoveRequest)
 		return api.Removed{}, n.cannotAdmit(err)
 	}
 	var key ed25519.PublicKey
-	until, found := time.Now().Add(admission.Validity), false
+	until, found := time.Now().Add(2*admission.Validity), false // a node that is cut off may still renew the certificate
 	for _, m := range n.peer.Members() {
 		if m.Name == req.Node {
-			found, key = true, m.Key
+			found, key = true, m.Cert.Key
 			if m.Expires.After(until) {
 				until = m.Expires
 			}

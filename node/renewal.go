@@ -14,14 +14,15 @@ import (
 	"mosix/node/control"
 )
 
-// Certificates renew themselves: in the last third of its lifetime, a node asks for a new one. A node that
+// Certificates renew themselves: four months before the end, a node asks for a new one. A node that
 // can admit others signs it. If no such node is online, the administrator must renew it.
 
 const (
 	opRenew   = "renew"   // asks for a new certificate; answered with a papersAnswer
 	opEmpower = "empower" // brings a warrant, see identity.Warrant; answered with a papersAnswer
 
-	renewAgain = time.Minute // between two attempts
+	renewBefore = admission.Validity / 3 // the end of a certificate
+	renewAgain  = time.Minute            // between two attempts
 )
 
 type papersAnswer struct {
@@ -41,38 +42,52 @@ func (n *Node) canAdmit() bool {
 // warrant has signed is replaced soon, because earlier releases cannot read it.
 func (n *Node) renew() {
 	c := n.ident.Current()
-	third := c.Expires.Sub(c.IssuedAt()) / 3
-	if time.Until(c.Expires) > third && c.Warrant == nil || time.Since(n.renewed) < min(renewAgain, third/10) {
+	if !renewable(c) || time.Until(c.Expires) > renewBefore && c.Warrant == nil || time.Since(n.renewed) < renewAgain {
 		return
 	}
-	n.renewed = time.Now() // only watchCertificate uses it
 	if a, err := identity.LoadAuthority(n.conf.StateDir); err == nil {
-		next, err := a.Sign(c.Key, c.Name, admission.Validity)
+		next, err := a.Renew(c, admission.Validity)
 		if err == nil {
 			err = n.ident.StoreCertificate(next.Encode())
 		}
-		n.toldRenewal(n.name, err)
+		n.noteRenewal(n.name, err)
 		return
 	}
 	for _, m := range n.peer.Members() {
 		if m.Self || !m.Admits || m.State != peer.Alive {
 			continue
 		}
-		err := n.renewBy(m.Name, c.Warrant != nil)
-		n.toldRenewal(m.Name, err)
+		err := n.renewBy(m.Name)
+		n.noteRenewal(m.Name, err)
 		if err == nil {
 			return
 		}
 	}
 }
 
-var errNotBetter = errors.New("it has a warrant only, too")
+// renewable reports whether c is renewed without the administrator. A node that was admitted for a
+// shorter time than usual (cluster admit --valid) must leave then.
+func renewable(c identity.Certificate) bool {
+	return c.Warrant != nil || c.Expires.Sub(c.AdmittedAt()) > admission.Validity-time.Hour
+}
 
-func (n *Node) renewBy(by id.Node, warranted bool) error {
+// replaces reports whether a node takes the certificate next in place of old. It takes one that was signed
+// with a warrant only if the authority has not answered for a long time.
+func replaces(next, old identity.Certificate) bool {
+	return next.Warrant == nil || time.Until(old.Expires) < renewBefore/2 && next.Expires.Sub(old.Expires) > time.Hour
+}
+
+var errNotBetter = errors.New("it signs with a warrant, and the present certificate is better")
+
+func (n *Node) renewBy(by id.Node) error {
 	ctx, cancel := context.WithTimeout(n.ctx, targetTime)
 	defer cancel()
 	var a papersAnswer
-	if err := n.ask(ctx, by, request{Op: opRenew}, &a); err != nil {
+	q := request{Op: opRenew}
+	if own, err := identity.Deputy(n.conf.StateDir); err == nil {
+		q.Warrant = own.Warrant()
+	}
+	if err := n.ask(ctx, by, q, &a); err != nil {
 		return err
 	}
 	switch {
@@ -81,7 +96,7 @@ func (n *Node) renewBy(by id.Node, warranted bool) error {
 	case a.Op != opRenew:
 		return fmt.Errorf("%s has an earlier release", by)
 	}
-	if next, err := identity.DecodeCertificate(a.Certificate); warranted && err == nil && next.Warrant != nil && time.Until(next.Expires) < time.Until(n.ident.Current().Expires)+time.Hour {
+	if next, err := identity.DecodeCertificate(a.Certificate); err == nil && !replaces(next, n.ident.Current()) {
 		return errNotBetter
 	}
 	if err := n.ident.StoreCertificate(a.Certificate); err != nil || a.Warrant == nil {
@@ -94,15 +109,17 @@ func (n *Node) renewBy(by id.Node, warranted bool) error {
 	return n.ident.StoreWarrant(w)
 }
 
-func (n *Node) toldRenewal(by id.Node, err error) {
+// noteRenewal records an attempt to renew the certificate.
+func (n *Node) noteRenewal(by id.Node, err error) {
+	n.renewed = time.Now() // only watchCertificate uses it
 	if err != nil {
 		n.log.Debug("cannot renew the certificate of this node; trying again later", "by", by, "err", err)
 	}
 }
 
-// renewFor signs a new certificate for another member. If that can admit others, it gets a new warrant,
+// renewFor signs a new certificate for another member. If that shows a valid warrant, it gets a new one,
 // too.
-func (n *Node) renewFor(node id.Node) papersAnswer {
+func (n *Node) renewFor(node id.Node, warrant []byte) papersAnswer {
 	out := papersAnswer{Op: opRenew}
 	a, err := identity.Deputy(n.conf.StateDir)
 	if err != nil {
@@ -113,13 +130,17 @@ func (n *Node) renewFor(node id.Node) papersAnswer {
 		if m.Name != node {
 			continue
 		}
-		c, err := a.Sign(m.Key, node, admission.Validity)
+		if !renewable(m.Cert) {
+			out.Error = fmt.Sprintf("%s was admitted for a limited time", node)
+			return out
+		}
+		c, err := a.Renew(m.Cert, admission.Validity)
 		if err != nil {
 			out.Error = err.Error()
 			return out
 		}
 		out.Certificate = c.Encode()
-		if w, err := a.Empower(m.Key, admission.Validity); err == nil && m.Admits {
+		if w, err := a.RenewWarrant(warrant, m.Cert.Key, admission.Validity); err == nil {
 			out.Warrant = w.Encode()
 		}
 		return out
@@ -138,7 +159,7 @@ func (n *Node) Empower(ctx context.Context, _ control.Asker, req api.EmpowerRequ
 		if m.Name != req.Node {
 			continue
 		}
-		w, err := a.Empower(m.Key, admission.Validity)
+		w, err := a.Empower(m.Cert.Key, admission.Validity)
 		if err != nil {
 			return api.Empowered{}, err
 		}

@@ -2,7 +2,6 @@ package peer
 
 import (
 	"bytes"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -41,8 +40,8 @@ type Member struct {
 	Since   time.Time // when it got this state
 	Expires time.Time // when its certificate expires; then other nodes refuse it
 	Self    bool
-	Admits  bool              // it can admit other machines
-	Key     ed25519.PublicKey // in its certificate
+	Admits  bool // it can admit other machines
+	Cert    identity.Certificate
 }
 
 const (
@@ -261,7 +260,7 @@ func (t *table) setLocked(x *member, s State) {
 func (t *table) publicLocked(x *member) Member {
 	return Member{
 		Name: x.cert.Name, PeerID: x.cert.PeerID(), Addr: netip.AddrPortFrom(x.meta.Addr, x.meta.Port), State: x.state, Since: x.since,
-		Expires: x.cert.Expires, Self: x.cert.Name == t.self, Admits: x.meta.Flags&flagAdmits != 0, Key: x.cert.Key,
+		Expires: x.cert.Expires, Self: x.cert.Name == t.self, Admits: x.meta.Flags&flagAdmits != 0, Cert: x.cert,
 	}
 }
 

@@ -107,6 +107,19 @@ func TestJoin(t *testing.T) {
 	}
 }
 
+// TestJoinAfterInit: a machine that has made a cluster by mistake joins another one. It no longer signs
+// with its own authority, but keeps the key.
+func TestJoinAfterInit(t *testing.T) {
+	dir := newCluster(t).StateDir
+	if _, err := join(t, newCluster(t).admits(t, time.Hour, 0), dir, "n2"); err != nil {
+		t.Fatal(err)
+	}
+	kept, _ := filepath.Glob(filepath.Join(dir, identity.AuthorityKeyFile+".old-*"))
+	if _, err := identity.Deputy(dir); !errors.Is(err, os.ErrNotExist) || len(kept) != 1 {
+		t.Errorf("its right to admit machines: %v; old keys: %q", err, kept)
+	}
+}
+
 func TestJoinIsRefused(t *testing.T) {
 	c, other := newCluster(t), newCluster(t)
 	good := c.admits(t, time.Hour, 1)

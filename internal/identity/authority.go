@@ -12,7 +12,7 @@ import (
 	"mosix/internal/id"
 )
 
-// AuthorityKeyFile is the authority's private key. The administrator does not keep it on a node.
+// AuthorityKeyFile is the authority's private key. It is on the first node, or on no node.
 const AuthorityKeyFile = "authority.key"
 
 // Authority signs the certificates of the nodes of one cluster. It is needed only to admit nodes.
@@ -61,6 +61,16 @@ func (a *Authority) Public() ed25519.PublicKey { return public(a.key) }
 
 // Sign returns a certificate that key belongs to the node name. It is valid from now on for validity.
 func (a *Authority) Sign(key ed25519.PublicKey, name id.Node, validity time.Duration) (Certificate, error) {
+	return a.sign(key, name, uint64(time.Now().UnixNano()), validity) // the time grows without a file that counts
+}
+
+// Renew returns the successor of old. Its serial number is only 1 higher. So a removal that this node
+// does not know yet ends both.
+func (a *Authority) Renew(old Certificate, validity time.Duration) (Certificate, error) {
+	return a.sign(old.Key, old.Name, old.Serial+1, validity)
+}
+
+func (a *Authority) sign(key ed25519.PublicKey, name id.Node, serial uint64, validity time.Duration) (Certificate, error) {
 	if err := CheckName(name); err != nil {
 		return Certificate{}, fmt.Errorf("sign a certificate: %w", err)
 	}
@@ -70,7 +80,7 @@ func (a *Authority) Sign(key ed25519.PublicKey, name id.Node, validity time.Dura
 	now := time.Now()
 	c := Certificate{
 		Name: name, Key: key,
-		Serial:  uint64(now.UnixNano()), // grows with each certificate, without a file that counts them
+		Serial:  serial,
 		Expires: now.Add(validity).UTC().Truncate(time.Second),
 		Warrant: a.warrant,
 	}
@@ -126,6 +136,9 @@ func (p Papers) Store(stateDir string, key ed25519.PublicKey) error {
 	if err := c.Verify(p.Authority, time.Now()); err != nil {
 		return err
 	}
+	if err := retire(stateDir, p.Authority); err != nil {
+		return err
+	}
 	if err := writePublic(filepath.Join(stateDir, AuthorityPubFile), p.Authority); err != nil {
 		return err
 	}
@@ -133,4 +146,20 @@ func (p Papers) Store(stateDir string, key ed25519.PublicKey) error {
 		return err
 	}
 	return writePEM(filepath.Join(stateDir, NodeCertFile), pemCertificate, p.Certificate, 0o644)
+}
+
+// retire renames the files of an earlier membership that do not hold in the cluster of authority. It
+// deletes nothing: the key of another authority may be its only copy.
+func retire(stateDir string, authority ed25519.PublicKey) error {
+	files := []string{WarrantFile}
+	if old, err := Admitted(stateDir); err == nil && errors.Is(old.Verify(authority, time.Now()), ErrForged) {
+		files = append(files, AuthorityKeyFile, RemovedFile)
+	}
+	for _, name := range files {
+		path := filepath.Join(stateDir, name)
+		if err := os.Rename(path, fmt.Sprintf("%s.old-%d", path, time.Now().UnixNano())); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
 }

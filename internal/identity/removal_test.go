@@ -148,6 +148,35 @@ func TestWarrant(t *testing.T) {
 	}
 }
 
+// sure returns v, and ends the test with a panic if err is not nil.
+func sure[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// TestRenewalGivesNoNewRights: a renewal neither outlives a removal, nor gives a warrant to a node
+// that has none.
+func TestRenewalGivesNoNewRights(t *testing.T) {
+	a, dir := admitted(t, "n1", time.Hour)
+	n1, n2 := sure(identity.Load(dir)), member(t, a, dir, "n2")
+	warrant := sure(a.Empower(n2.Cert.Key, time.Hour)).Encode()
+	sure(a.RenewWarrant(warrant, n2.Cert.Key, time.Hour))
+	other, _ := admitted(t, "n1", time.Hour)
+	for _, shown := range [][]byte{nil, warrant, sure(a.Empower(n1.Cert.Key, -time.Hour)).Encode(), sure(other.Empower(n1.Cert.Key, time.Hour)).Encode()} {
+		if _, err := a.RenewWarrant(shown, n1.Cert.Key, time.Hour); err == nil {
+			t.Errorf("n1 gets a warrant for %x", shown)
+		}
+	}
+	if _, _, err := n1.Remove(a.Remove("n2", nil, time.Now().Add(time.Hour)).Encode()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := n1.Check(sure(a.Renew(n2.Cert, time.Hour)).Encode(), time.Now()); !errors.Is(err, identity.ErrRemoved) {
+		t.Errorf("a certificate that was renewed after the removal: %v", err)
+	}
+}
+
 func FuzzDecodeRemoval(f *testing.F) {
 	f.Add((identity.Removal{Name: "n1", Key: make([]byte, 32), Signature: make([]byte, 64)}).Encode())
 	f.Add((identity.Removal{Name: "n1", Key: make([]byte, 32), Warrant: &identity.Warrant{Key: make([]byte, 32), Signature: make([]byte, 64)}, Signature: make([]byte, 64)}).Encode())

@@ -79,11 +79,36 @@ func verifySigned(authority ed25519.PublicKey, w *Warrant, text, signature []byt
 
 // Empower returns a warrant for the node with this key. Only the authority itself can sign one.
 func (a *Authority) Empower(key ed25519.PublicKey, validity time.Duration) (Warrant, error) {
+	return a.empower(key, uint64(time.Now().UnixNano()), validity)
+}
+
+// RenewWarrant returns the successor of the encoded warrant old, as Renew does for a certificate. old
+// must be valid, and belong to key.
+func (a *Authority) RenewWarrant(old []byte, key ed25519.PublicKey, validity time.Duration) (Warrant, error) {
+	w, err := DecodeWarrant(old)
+	if err != nil {
+		return Warrant{}, err
+	}
+	w.Key = key // the signature of another node's warrant does not fit
+	if err := w.verify(a.Public(), time.Now()); err != nil {
+		return Warrant{}, err
+	}
+	return a.empower(key, w.Serial+1, validity)
+}
+
+// Warrant returns the encoded warrant by which a signs, or nil for the authority itself.
+func (a *Authority) Warrant() []byte {
+	if a.warrant == nil {
+		return nil
+	}
+	return a.warrant.Encode()
+}
+
+func (a *Authority) empower(key ed25519.PublicKey, serial uint64, validity time.Duration) (Warrant, error) {
 	if a.warrant != nil {
 		return Warrant{}, errors.New("only the node that has the authority's key can let others admit machines")
 	}
-	now := time.Now()
-	w := Warrant{Key: key, Serial: uint64(now.UnixNano()), Expires: now.Add(validity).UTC().Truncate(time.Second)}
+	w := Warrant{Key: key, Serial: serial, Expires: time.Now().Add(validity).UTC().Truncate(time.Second)}
 	w.Signature = ed25519.Sign(a.key, append([]byte(warrantContext), w.body()...))
 	return w, nil
 }
@@ -142,5 +167,5 @@ func (i *Identity) StoreCertificate(raw []byte) error {
 	return writePEM(filepath.Join(i.dir, NodeCertFile), pemCertificate, raw, 0o644)
 }
 
-// IssuedAt returns when the certificate was signed.
-func (c Certificate) IssuedAt() time.Time { return time.Unix(0, int64(c.Serial)) }
+// AdmittedAt returns when the node was admitted. Renew does not change that.
+func (c Certificate) AdmittedAt() time.Time { return time.Unix(0, int64(c.Serial)) }

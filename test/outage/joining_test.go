@@ -2,12 +2,17 @@ package outage
 
 import (
 	"encoding/json"
+	"encoding/pem"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"mosix/internal/admission"
 	"mosix/internal/id"
+	"mosix/internal/identity"
 	"mosix/internal/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
@@ -180,17 +185,34 @@ func TestRemoving(t *testing.T) {
 func TestRenewal(t *testing.T) {
 	c := bare(t, "renewal", 2)
 	onNode(t, c, "n2", joinLine(t, onNode(t, c, "n1", "mosixctl cluster init --config "+own+"/mosixd.toml")))
-	key := onNode(t, c, "n2", "base64 "+own+"/state/node.key")
-	cert := onNode(t, c, "n1", "cd "+own+" && mkdir -m 700 n2 && base64 -d >n2/node.key <<'END'\n"+key+"\nEND\nchmod 600 n2/node.key && "+
-		"mosixctl cluster admit --authority state --state-dir n2 --valid 30s n2 >&2 && base64 n2/node.cert")
-	cert = cert[strings.Index(cert, "\n")+1:]
-	onNode(t, c, "n2", "cd "+own+"/state && base64 -d >new <<'END'\n"+cert+"\nEND\nmv new node.cert")
+	stopAgent(t, c, "n2")
+	stopAgent(t, c, "n1")
+	dir := t.TempDir()
+	for node, file := range map[id.Node]string{"n1": identity.AuthorityKeyFile, "n2": identity.NodeCertFile} {
+		if err := os.WriteFile(filepath.Join(dir, file), []byte(onNode(t, c, node, "cat "+own+"/state/"+file)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	authority, err := identity.LoadAuthority(dir)
+	cert, err2 := identity.Admitted(dir)
+	if err != nil || err2 != nil {
+		t.Fatal(err, err2)
+	}
+	cert.Serial -= uint64(admission.Validity) // n2 was admitted a year ago
+	if cert, err = authority.Renew(cert, time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	block, _ := pem.Decode([]byte(onNode(t, c, "n2", "cat "+own+"/state/node.cert")))
+	block.Bytes = cert.Encode()
+	onNode(t, c, "n2", fmt.Sprintf("echo '%s' >%s/state/node.cert", pem.EncodeToMemory(block), own))
 	soon := func() bool {
 		out, _ := tryOnNode(c, "n2", ctl+"status")
 		return strings.Contains(out, "The certificate of n2 ends in")
 	}
-	until(t, c, 15*time.Second, "n2 uses the certificate that ends soon", soon)
-	until(t, c, 60*time.Second, "n2 has a new certificate", func() bool { return !soon() && stateAt(c, "n1", "n2") == api.NodeAlive })
+	startAgent(t, c, "n2")
+	until(t, c, 30*time.Second, "n2 uses the certificate that ends soon", soon)
+	startAgent(t, c, "n1")
+	until(t, c, 120*time.Second, "n2 has a new certificate", func() bool { return !soon() && stateAt(c, "n1", "n2") == api.NodeAlive })
 	if out := onNode(t, c, "n2", ctl+"status"); strings.Contains(out, "certificate") {
 		t.Error(out)
 	}
