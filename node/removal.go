@@ -46,11 +46,27 @@ func (n *Node) Remove(_ context.Context, _ control.Asker, req api.RemoveRequest)
 	if err := identity.CheckName(req.Node); err != nil {
 		return api.Removed{}, fmt.Errorf("%w: %w", control.ErrInvalid, err)
 	}
+	for _, r := range a.Confirm(n.ident, key) {
+		if err := n.peer.Remove(r.Encode()); err != nil {
+			return api.Removed{}, err
+		}
+	}
 	return api.Removed{Node: req.Node}, n.peer.Remove(a.Remove(req.Node, key, until).Encode())
 }
 
 // onRemoved is called when this node learns that a node was removed, perhaps itself. Processes go home.
 func (n *Node) onRemoved(r identity.Removal) {
+	if err := n.book.Revoke(time.Unix(0, int64(r.Serial))); err != nil {
+		n.log.Error("cannot revoke the tokens that a removed node may know", "node", r.Name, "err", err)
+	}
+	select {
+	case <-n.joined:
+	case <-n.ctx.Done():
+		return
+	}
+	if n.removedAt(r.Name).IsZero() {
+		return // it was admitted again
+	}
 	text, node := fmt.Sprintf("%s was removed from the cluster", r.Name), r.Name
 	if r.Name == n.name {
 		text = n.removedWarning()
@@ -66,7 +82,9 @@ func (n *Node) onRemoved(r identity.Removal) {
 	wg.Wait()
 	if r.Name != n.name {
 		<-ctx.Done() // until then the removed node may ask for results
-		n.net.Drop(r.Name)
+		if !n.removedAt(r.Name).IsZero() {
+			n.net.Drop(r.Name)
+		}
 	}
 }
 
@@ -79,9 +97,25 @@ func (n *Node) removedWarning() string {
 	return fmt.Sprintf("This node was removed from the cluster on %s. To add it again, run here: sudo mosixctl cluster join --replace TOKEN", at.Format(time.DateTime))
 }
 
-// inGrace reports whether node x was removed so lately that processes may still go home.
+// removedAt returns when node x was removed. It returns the zero time if it was not, or if it was admitted
+// again since.
+func (n *Node) removedAt(x id.Node) time.Time {
+	var serial uint64
+	select {
+	case <-n.joined:
+		for _, m := range n.peer.Members() {
+			if m.Name == x {
+				serial = m.Cert.Serial
+			}
+		}
+	default:
+	}
+	return n.ident.RemovedAt(x, serial)
+}
+
+// inGrace reports whether node x is a member, or was removed less than removalGrace ago.
 func (n *Node) inGrace(x id.Node) bool {
-	at := n.ident.RemovedAt(x, 0)
+	at := n.removedAt(x)
 	return at.IsZero() || time.Since(at) < removalGrace
 }
 

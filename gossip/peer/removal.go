@@ -39,8 +39,11 @@ func (p *Peer) learnRemoval(raw []byte) {
 
 func (p *Peer) learn(raw []byte) error {
 	r, fresh, err := p.o.Identity.Remove(raw)
-	if err != nil || !fresh {
+	if !fresh {
 		return err
+	}
+	if err != nil {
+		p.log.Error("cannot save the removal of a node: it holds until this agent ends", "node", r.Name, "err", err)
 	}
 	p.table.remove()
 	p.log.Warn("a node was removed from the cluster", "node", r.Name)

@@ -22,7 +22,7 @@ const File = "tokens.json"
 const maxTokens = 1000
 
 // ErrNotValid means that a token has expired, was used up, or comes from another node.
-var ErrNotValid = errors.New("the token is not valid: it has expired, was used up, or is from another cluster. A new one comes from: sudo mosixctl cluster token")
+var ErrNotValid = errors.New("the token is not valid: it has expired, was used up or revoked, or is from another cluster. A new one comes from: sudo mosixctl cluster token")
 
 // Book has the valid tokens of a node.
 type Book struct {
@@ -33,6 +33,7 @@ type Book struct {
 // entry is a valid token. Later releases may add fields.
 type entry struct {
 	Hash    []byte    `json:"hash"` // SHA-256 of the secret
+	Made    time.Time `json:"made"`
 	Expires time.Time `json:"expires"`
 	Left    int       `json:"left"` // how many machines may still use it; 0: any number
 }
@@ -54,7 +55,7 @@ func (b *Book) New(valid time.Duration, machines int) (Secret, error) {
 	var s Secret
 	rand.Read(s[:]) // never fails
 	h := sha256.Sum256(s[:])
-	return s, b.writeLocked(append(all, entry{Hash: h[:], Expires: time.Now().Add(valid).UTC().Truncate(time.Second), Left: machines}))
+	return s, b.writeLocked(append(all, entry{Hash: h[:], Made: time.Now().UTC(), Expires: time.Now().Add(valid).UTC().Truncate(time.Second), Left: machines}))
 }
 
 // Check returns ErrNotValid if no valid token has this secret.
@@ -77,6 +78,17 @@ func (b *Book) Use(s Secret) error {
 		all = slices.Delete(all, i, i+1)
 	}
 	return b.writeLocked(all)
+}
+
+// Revoke ends the tokens that were made before the given time.
+func (b *Book) Revoke(before time.Time) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	all, err := b.readLocked()
+	if len(all) == 0 {
+		return err
+	}
+	return b.writeLocked(slices.DeleteFunc(all, func(e entry) bool { return e.Made.Before(before) }))
 }
 
 // findLocked finds a token by its secret. It compares hashes, so the time that this takes says nothing

@@ -93,10 +93,30 @@ func (a *Authority) Remove(name id.Node, key ed25519.PublicKey, until time.Time)
 	if key == nil {
 		key = make(ed25519.PublicKey, ed25519.PublicKeySize)
 	}
-	r := Removal{Name: name, Key: key, Serial: uint64(time.Now().UnixNano()), Until: until.UTC().Truncate(time.Second), Warrant: a.warrant}
+	return a.signRemoval(Removal{Name: name, Key: key, Serial: uint64(time.Now().UnixNano()), Until: until.UTC().Truncate(time.Second)})
+}
+
+// Confirm signs the removals again that i knows from the node with this key. When that node is removed,
+// its own signatures no longer count.
+func (a *Authority) Confirm(i *Identity, key ed25519.PublicKey) (out []Removal) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	for _, r := range i.removed {
+		if r.Warrant != nil && r.Warrant.Key.Equal(key) {
+			r.Serial++ // replaces the old one
+			out = append(out, a.signRemoval(r))
+		}
+	}
+	return out
+}
+
+func (a *Authority) signRemoval(r Removal) Removal {
+	r.Warrant = a.warrant
 	r.Signature = ed25519.Sign(a.key, append([]byte(removalContext), r.body()...))
 	return r
 }
+
+func (r Removal) sameNode(x Removal) bool { return r.Name == x.Name && r.Key.Equal(x.Key) }
 
 // covers reports whether r ends the rights of a node that has a certificate or warrant with this serial
 // number.
@@ -104,7 +124,8 @@ func (r Removal) covers(name id.Node, key ed25519.PublicKey, serial uint64) bool
 	return serial <= r.Serial && (r.Name == name || r.Key.Equal(key))
 }
 
-// Remove accepts a removal, and saves it. It returns false if this node knows it already.
+// Remove accepts a removal, and saves it. It returns false if this node knows it already. If
+// it returns true and an error, the removal holds but is not saved.
 func (i *Identity) Remove(raw []byte) (r Removal, fresh bool, err error) {
 	if r, err = DecodeRemoval(raw); err != nil {
 		return r, false, err
@@ -112,7 +133,7 @@ func (i *Identity) Remove(raw []byte) (r Removal, fresh bool, err error) {
 	now := time.Now()
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if !now.Before(r.Until) || slices.ContainsFunc(i.removed, func(x Removal) bool { return x.Name == r.Name && x.Serial >= r.Serial }) {
+	if !now.Before(r.Until) || slices.ContainsFunc(i.removed, func(x Removal) bool { return x.sameNode(r) && x.Serial >= r.Serial }) {
 		return r, false, nil
 	}
 	// A warrant must have been valid then; it may have expired since.
@@ -123,7 +144,7 @@ func (i *Identity) Remove(raw []byte) (r Removal, fresh bool, err error) {
 	if err != nil {
 		return r, false, fmt.Errorf("removal of %s: %w", r.Name, err)
 	}
-	all := slices.DeleteFunc(slices.Clone(i.removed), func(x Removal) bool { return x.Name == r.Name || !now.Before(x.Until) })
+	all := slices.DeleteFunc(slices.Clone(i.removed), func(x Removal) bool { return x.sameNode(r) || !now.Before(x.Until) })
 	if len(all) >= MaxRemovals {
 		return r, false, fmt.Errorf("removal of %s: this node knows %d already, the maximum", r.Name, MaxRemovals)
 	}

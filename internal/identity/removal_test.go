@@ -137,8 +137,17 @@ func TestWarrant(t *testing.T) {
 	if _, fresh, err := n1.Remove(deputy.Remove("n3", nil, time.Now().Add(time.Hour)).Encode()); err != nil || !fresh {
 		t.Errorf("n2 removes n3: %v, %v", fresh, err)
 	}
-	if _, _, err := n1.Remove(a.Remove("n2", n2.Cert.Key, time.Now().Add(time.Hour)).Encode()); err != nil {
-		t.Fatal(err)
+	// A later removal by the name alone keeps that of the key. A new node learns of n3 in any order.
+	late, until := member(t, a, dir, "late"), time.Now().Add(time.Hour)
+	for _, r := range append([]identity.Removal{a.Remove("n2", n2.Cert.Key, until), a.Remove("n2", nil, until)}, a.Confirm(n1, n2.Cert.Key)...) {
+		for _, at := range []*identity.Identity{n1, late} {
+			if _, _, err := at.Remove(r.Encode()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if late.RemovedAt("n3", 0).IsZero() {
+		t.Error("the removal of n2 has undone that of n3")
 	}
 	if _, _, err := n1.VerifyCertificate(raw, time.Now()); !errors.Is(err, identity.ErrRemoved) {
 		t.Errorf("a node that a removed one has admitted: %v", err)

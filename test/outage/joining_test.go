@@ -175,8 +175,11 @@ func TestRemoving(t *testing.T) {
 		t.Errorf("a removed node is a member again:\n%s", onNode(t, c, "n1", ctl+"status"))
 	}
 
-	// With a new token, it may come back.
+	// With a new token, it may come back, but not with the old one.
 	stopAgent(t, c, "n3")
+	if out, err := tryOnNode(c, "n3", line+" --replace"); err == nil || !strings.Contains(out, "the token is not valid") {
+		t.Errorf("n3 joins with its old token: %v\n%s", err, out)
+	}
 	onNode(t, c, "n3", joinLine(t, onNode(t, c, "n1", ctl+"cluster token"))+" --replace")
 	until(t, c, 20*time.Second, "n3 is a member again", func() bool { return alive(c, "n1") == 3 && alive(c, "n2") == 3 })
 }
