@@ -27,6 +27,9 @@ func TestTooMuchOfIt(t *testing.T) {
 		{"an older agent does not say", 1, 2000, &Target{Name: "n2"}, ""},
 	} {
 		f := recorded(t, 4711, false)
+		// The limit depends on the size of the registers. These end where those of AVX-512 do.
+		f.CPU.XSave = slices.Clone(f.CPU.XSave[:1])
+		f.CPU.XSave[0].Offset, f.CPU.XSave[0].Size = 1664, 1024
 		for len(f.Threads) < x.threads {
 			f.Threads = append(f.Threads, f.Threads[0])
 		}
