@@ -33,6 +33,11 @@ type Options struct {
 	NetNS    string // path of the network namespace that contains Tap
 }
 
+// commandLine is that of the kernel. An emulated processor does not speculate, and page-table isolation
+// would make qemu empty its TLB at each system call. Without tsc=reliable, the kernel of a slow
+// machine changes to a clock that is slower to read.
+const commandLine = "console=ttyS0 quiet panic=-1 net.ifnames=0 mitigations=off tsc=reliable"
+
 // VM is a running machine.
 type VM struct {
 	dir   string
@@ -78,7 +83,7 @@ func Boot(o Options, patience time.Duration) (v *VM, err error) {
 	}
 	// Emulated agents are slow, and other agents would time out. So qemu gets a higher priority.
 	args = append(args, "nice", "-n", "-10", qemu, "-accel", "tcg", "-cpu", o.CPU, "-m", fmt.Sprint(o.MiB), "-smp", "1", "-display", "none", "-no-reboot", "-nodefaults",
-		"-kernel", o.Kernel.Image, "-initrd", initrd, "-append", "console=ttyS0 quiet panic=-1 net.ifnames=0",
+		"-kernel", o.Kernel.Image, "-initrd", initrd, "-append", commandLine,
 		"-serial", "file:"+v.console(), "-serial", "unix:"+control)
 	if o.Tap != "" {
 		args = append(args, "-netdev", "tap,id=net,script=no,downscript=no,ifname="+o.Tap, "-device", "virtio-net-pci,netdev=net,romfile=")
