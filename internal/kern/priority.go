@@ -78,11 +78,14 @@ func setSessionNice(n int) error {
 // thread for this time. Work that takes long and is not urgent must not keep other programs from the
 // processor. With autogroup scheduling, the other threads of this program lose their priority over
 // other sessions for this time, but not over the calling thread.
+//
+// On a machine with one processor it changes nothing. There, all goroutines would wait while this one
+// waits for the processor, and other nodes would take the agent for dead.
 func OrdinaryPriority() (end func()) {
 	p := &preferred
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.nice == 0 {
+	if p.nice == 0 || runtime.GOMAXPROCS(0) == 1 {
 		return func() {}
 	}
 	runtime.LockOSThread()

@@ -49,7 +49,14 @@ func TestOrdinaryPriority(t *testing.T) {
 			t.Error(err)
 		}
 	}()
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	end := kern.OrdinaryPriority()
+	if got := nice(self); got != was-3 {
+		t.Errorf("with one processor the nice value is %d, want %d", got, was-3)
+	}
+	end()
+	runtime.GOMAXPROCS(2)
+	end = kern.OrdinaryPriority()
 	if a, b := nice(self), nice(beside); a != 0 || b != was-3 {
 		t.Errorf("nice values %d and, of another thread, %d; want 0 and %d", a, b, was-3)
 	}
@@ -101,6 +108,7 @@ func TestSliceOfPreferredThreads(t *testing.T) {
 	if err := kern.Ordinary(child.Process.Pid); err != nil {
 		t.Fatal(err)
 	}
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	end := kern.OrdinaryPriority()
 	if a, b := slice(self), slice(child.Process.Pid); a != usual || b != usual {
 		t.Errorf("slices of %d ns at ordinary priority and %d in another process, want %d", a, b, usual)
