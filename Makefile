@@ -16,7 +16,8 @@ ARGS     ?=
 # of the agents.
 KERNEL_DIRS  := internal/feature internal/kern internal/boost internal/stub internal/region internal/tracer internal/keeper \
                 migrator/pages migrator/freeze migrator/thaw ferry homeproxy/shadow homeproxy/guest node internal/lab
-CLUSTER_DIRS := test/cluster test/workloads test/outage test/conformance test/accept
+# The longest comes first, so that the others run beside it.
+CLUSTER_DIRS := test/workloads test/accept test/conformance test/outage test/cluster
 
 # These packages start no goroutines (floors_test.go checks it), so the race detector would only
 # slow them down.
@@ -24,7 +25,7 @@ PURE_DIRS    := gossip balancer migrator homeproxy internal/sim
 
 PACKAGES = $(shell $(GO) list ./...)
 KERNEL   = $(filter $(KERNEL_DIRS:%=mosix/%),$(PACKAGES))
-CLUSTER  = $(filter $(CLUSTER_DIRS:%=mosix/%),$(PACKAGES))
+CLUSTER  = $(CLUSTER_DIRS:%=mosix/%)
 UNIT     = $(filter-out $(KERNEL) $(CLUSTER),$(PACKAGES))
 PURE     = $(filter $(PURE_DIRS:%=mosix/%),$(UNIT))
 
