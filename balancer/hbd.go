@@ -13,7 +13,7 @@ type HBD struct{ criterion Default }
 
 var _ Policy = HBD{}
 
-// NewHBD returns the policy with its usual numbers.
+// NewHBD returns the policy with its default parameters.
 func NewHBD() HBD { return HBD{NewDefault()} }
 
 // Name implements Policy.

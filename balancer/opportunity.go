@@ -18,7 +18,7 @@ type Opportunity struct{ criterion Default }
 
 var _ Policy = Opportunity{}
 
-// NewOpportunity returns the policy with its usual numbers.
+// NewOpportunity returns the policy with its default parameters.
 func NewOpportunity() Opportunity { return Opportunity{NewDefault()} }
 
 // Name implements Policy.

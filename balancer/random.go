@@ -12,7 +12,7 @@ type Random struct{ criterion Default }
 
 var _ Policy = Random{}
 
-// NewRandom returns the policy with its usual numbers.
+// NewRandom returns the policy with its default parameters.
 func NewRandom() Random { return Random{NewDefault()} }
 
 // Name implements Policy.
