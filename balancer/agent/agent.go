@@ -37,7 +37,7 @@ type Agent struct {
 	asked    float64             // load when they were asked
 }
 
-// Measured is what a node has measured in a period.
+// Measured is a node's load and memory in one period.
 type Measured struct {
 	Load     float64 // ready tasks per unit of capacity, on average
 	Capacity load.Capacity
@@ -111,7 +111,7 @@ func (a *Agent) Self(unfit string, now time.Duration) balancer.Node {
 // attemptsKept is how long the policy sees a move that has ended.
 const attemptsKept = 90 * time.Second
 
-// View returns what the policy sees, but for the processes, which the driver adds.
+// View returns the input of the policy, but for the processes, which the driver adds.
 func (a *Agent) View(unfit string, nodes []balancer.Node, now time.Duration) balancer.View {
 	keep := a.attempts[:0]
 	for _, x := range a.attempts {
