@@ -255,7 +255,7 @@ func (env *Env) restore(p *tracer.Process, f *image.Family, children *thaw.Child
 	return err
 }
 
-// without returns the ranges rs and their bytes, except for what lies in fixed.
+// without returns the ranges rs and their bytes, except for the parts in fixed.
 func without(rs []mem.Range, data []byte, fixed []mem.Range) ([]mem.Range, []byte) {
 	touched := false
 	for _, r := range rs {

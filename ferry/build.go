@@ -322,7 +322,7 @@ func (t *target) decide(run func([]*Arrived)) error {
 	return nil
 }
 
-// arrived returns what this agent must know about the guests to serve them.
+// arrived returns the descriptions that this agent needs to serve the guests.
 func (t *target) arrived() []*Arrived {
 	var all []*Arrived
 	for n, g := range t.nest.Guests {

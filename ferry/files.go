@@ -12,7 +12,7 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// Most of what a small process has mapped are programs and libraries that the target has, too. So
+// Most mappings of a small process are programs and libraries that the target has, too. So
 // the source first sends the sums of these files. The target fills the stand-ins from its own files,
 // as far as they are equal, and the source sends only the rest.
 

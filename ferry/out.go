@@ -667,7 +667,7 @@ func (m *source) commit(f0 time.Time) error {
 		}
 		if err := freeze.Park(t.p, t.record, m.env.Node, m.peer()); err != nil {
 			if i > 0 || t.p.Region.Header().State == stub.StateParked {
-				m.end.State = migrator.Parked // some threads may be parked already
+				m.end.State = migrator.Parked // some threads may already be parked
 			}
 			return m.giveUp(err)
 		}

@@ -172,7 +172,7 @@ func (s *Stream) Precede(first func() (wire.Frame, bool)) {
 	s.first = first
 }
 
-// Flush sends what would precede the next frame.
+// Flush sends the frame of Precede, if there is one.
 func (s *Stream) Flush() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
