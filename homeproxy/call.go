@@ -77,9 +77,9 @@ type Result struct {
 	// write.
 	Room uint32
 
-	Left time.Duration // what remained of the timeout when a call on a socket was interrupted
+	Left time.Duration // remaining timeout of an interrupted call on a socket
 
-	Vouch *known.Vouch // what the host needs to keep the answer, or nil
+	Vouch *known.Vouch // lets the host cache the answer, or nil
 	File  *File
 
 	// Position is the position of the descriptor after the call, plus 1, if no other descriptor has the

@@ -20,7 +20,7 @@ const (
 	maxThen    = 4096
 )
 
-// ErrMalformed is what a decoder returns for bytes that no encoder makes.
+// ErrMalformed is a decoder's error for invalid bytes.
 var ErrMalformed = errors.New("homeproxy: malformed call on the wire")
 
 // Flags of a request and of a result.

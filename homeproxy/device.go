@@ -42,7 +42,7 @@ const (
 	maxTransfer = 0x7ffff000 // the most that the kernel moves in one call (MAX_RW_COUNT)
 )
 
-// Devices has what a host knows about the descriptors of a process whose descriptor table no other
+// Devices has the devices behind the descriptors of a process whose descriptor table no other
 // process uses. Once home has described a descriptor, it is known until a call begins that could
 // replace it. Not safe for concurrent use.
 type Devices struct {

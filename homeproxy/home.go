@@ -73,7 +73,7 @@ func (p Plan) InPlacePages() (out []mem.Addr) {
 	return out
 }
 
-// Collect returns what the call, whose result is ret, has written. read returns n bytes at an
+// Collect returns the outputs of the call, whose result is ret. read returns n bytes at an
 // offset of the slot, inPlace n bytes at an address of the shadow. Data that they do not return is
 // left out.
 func (p Plan) Collect(ret int64, read func(off, n int) []byte, inPlace func(a mem.Addr, n int) []byte) []Blob {

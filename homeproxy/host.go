@@ -27,7 +27,7 @@ type Call struct {
 	done   int64
 	more   bool // the current piece was cut, and more will follow
 	piece  int64
-	outs   []Out // what the current piece may write; Off is not used here
+	outs   []Out // outputs of the current piece; Off is not used here
 	device Device
 	lost   bool // the program's buffer ended early
 	once   map[mem.Addr][]byte

@@ -6,7 +6,7 @@ import (
 	"mosix/internal/mem"
 )
 
-// MaxData is the size of a slot's data area, in bytes. It has room for all that one call reads and
+// MaxData is the size of a slot's data area, in bytes. It has room for the data that one call reads and
 // writes, including structures.
 const MaxData = 1 << 20
 
@@ -62,7 +62,7 @@ type builder struct {
 
 	off     int
 	args    [6]uint64
-	argOff  [6]int // offset of what the argument points to, or valueArg, nullArg, ownArg
+	argOff  [6]int // offset of the argument's data, or valueArg, nullArg, ownArg
 	writes  []Write
 	fixups  []fixup
 	outs    []Out

@@ -28,7 +28,7 @@ func (m Mapped) Blob(at mem.Addr) Blob {
 	return Blob{Addr: at, Data: w.B}
 }
 
-// ParseMapped reads what Blob has written.
+// ParseMapped reads the result of Blob.
 func ParseMapped(out []Blob) (m Mapped, at mem.Addr, ok bool) {
 	if len(out) != 1 {
 		return m, 0, false

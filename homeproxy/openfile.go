@@ -7,12 +7,12 @@ import (
 	"mosix/homeproxy/known"
 )
 
-// File is what home tells a host about a regular file that a process has open only for reading.
+// File describes to a host a regular file that a process has open only for reading.
 type File struct {
 	// Attributes and content are those until home reports a change of Number; At is as in
-	// known.Vouch. 0: the host has that already.
+	// known.Vouch. 0: the host has not asked for them.
 	Number, At uint64
-	Stat       []byte // what fstat returns, with Number
+	Stat       []byte // struct stat, with Number
 	Block      []byte // content from an offset that Request.Block says; nil: not asked for
 	Version    uint64 // of the content, see known.Tree.Version; 0: the host must not keep the content
 }
@@ -89,7 +89,7 @@ func NewOpenFile(f *File) *OpenFile {
 	return &OpenFile{stat: bytes.Clone(f.Stat)}
 }
 
-// Stat returns what fstat or newfstatat writes to the address at. ok is false for other calls.
+// Stat returns the struct stat that fstat or newfstatat writes to the address at. ok is false for other calls.
 func (f *OpenFile) Stat(nr uint32, args [6]uint64) (out []byte, at uint64, ok bool) {
 	if nr == nrNewfstatat {
 		return f.stat, args[2], true

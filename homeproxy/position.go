@@ -97,7 +97,7 @@ func ReadAt(args [6]uint64, at int64) (nr uint32, same [6]uint64) {
 	return nrPread, args
 }
 
-// Seek makes an lseek of a regular file with the position at. f is what is known of the file, or nil.
+// Seek makes an lseek of a regular file with the position at. f has the attributes of the file, or nil.
 // ok is false if home must make the call, with the arguments same.
 func (f *OpenFile) Seek(args [6]uint64, at int64) (ret int64, same [6]uint64, ok bool) {
 	to := int64(args[1])

@@ -37,7 +37,7 @@ func wallClocks(c Class) [][]Sub {
 
 // localClocks has the clocks that show home's time in the guest's time namespace.
 // CLOCK_MONOTONIC_RAW does not: the namespace shifts it by the same amount as CLOCK_MONOTONIC, but
-// the difference between the two is another one on each machine.
+// their difference varies from machine to machine.
 func localClocks() []Sub {
 	var out []Sub
 	out = append(out, same(Guest, 1, "CLOCK_MONOTONIC", "home's, by the time namespace")...)
