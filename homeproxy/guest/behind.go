@@ -384,7 +384,7 @@ func (g *Guest) failsLate(c *call, args [6]uint64) bool {
 // apartLocked reports whether no other process shares memory with the guest. The caller holds mu.
 func (g *Guest) apartLocked() bool {
 	b := &g.behind
-	if g.births > 0 { // a child that shares memory may exist already
+	if g.births > 0 { // a child that shares memory may already exist
 		return false
 	}
 	if b.apart == apartUnknown {
@@ -467,7 +467,7 @@ func (d *Den) borrowed(g *Guest) bool {
 }
 
 // behindLog keeps the writes that home has not confirmed for the next agent, at stub.WritesOff of
-// the guest's region. The guest can write there: all that is read is checked.
+// the guest's region. The guest can write there: the agent checks each value.
 type behindLog []byte
 
 // Words of the log, by their index.

@@ -18,7 +18,7 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// Den has what the guests share that stem from one arrival: the keeper with its namespaces, user
+// Den has the common state of the guests of one arrival: the keeper with its namespaces, user
 // and group IDs, and cgroups. One process, or a family, has arrived; the other guests were forked
 // from it here.
 type Den struct {
@@ -40,7 +40,7 @@ type Den struct {
 	quit   *kern.Bell // rung after the last guest has left; nil before Serve
 	wg     sync.WaitGroup
 
-	keeper      *kern.End   // nil: it must be asked for
+	keeper      *kern.End   // nil: no pidfd; keeperGone probes the PID
 	keeperEnded atomic.Bool // keeper has told it
 }
 
@@ -203,7 +203,7 @@ func (d *Den) receive(listener *os.File, last *kern.Notif, quit *kern.Bell) {
 	}
 }
 
-// ring wakes all that wait at the keeper's doorbell.
+// ring wakes all goroutines that wait at the keeper's doorbell.
 func (d *Den) ring() {
 	bell := &d.Keeper.Keeper().Doorbell
 	atomic.AddUint32(bell, 1)

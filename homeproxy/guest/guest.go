@@ -50,7 +50,7 @@ type Link interface {
 	Died(status int)
 	// The keeper has ended the guest because its lease was over: home decides what follows.
 	Expired()
-	// Home keeps signals from now on; all that it sent before have arrived when it returns.
+	// Home keeps signals from now on; all earlier ones have arrived when Hold returns.
 	Hold() error
 	Unhold()
 	WantHome(why string) // starts the move home; why is for the log
@@ -134,14 +134,14 @@ type Guest struct {
 	OnComeHome func(name string)
 }
 
-// Traffic is what a guest has asked of home since it came to this host.
+// Traffic counts a guest's requests to home since it came to this host.
 type Traffic struct {
 	Calls  uint64 // forwarded calls
 	Bytes  uint64 // their data, in both directions
 	Births uint64 // threads and processes that the guest has created
 }
 
-// Traffic returns what the guest has asked of home since it came to this host.
+// Traffic returns the guest's requests to home since it came to this host.
 func (g *Guest) Traffic() Traffic {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 )
 
 // A guest that asks for its CPU time gets home's answer once. From then on its own code asks the
-// host's kernel, and adds what home and earlier hosts have counted. That changes only when home
+// host's kernel, and adds the CPU time of home and earlier hosts. That changes only when home
 // makes calls for the process.
 
 // openHostCounts prepares this for a guest that has arrived.
@@ -38,7 +38,7 @@ func (g *Guest) adoptHostCounts() {
 	}
 }
 
-// countedBefore returns what hosts before this one have counted, for a thread or for the process
+// countedBefore returns the CPU time on earlier hosts, for a thread or for the process
 // (0). The caller holds mu.
 func (g *Guest) countedBefore(tid id.HomePID) image.Usage {
 	if tid == 0 {
@@ -144,7 +144,7 @@ func (g *Guest) leaveHost(p *tracer.Process) error {
 	return nil
 }
 
-// charged returns what a thread, or the process (0), has used away from home. User and system time
+// charged returns the usage of a thread, or the process (0), away from home. User and system time
 // are those that the guest knows. The caller holds mu.
 func (g *Guest) charged(tid id.HomePID) image.Usage {
 	u := g.usage(tid)

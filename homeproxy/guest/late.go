@@ -164,7 +164,7 @@ type part struct {
 	end int // of its data, in the buffer
 }
 
-// left returns what home has not written of the buffer in flight.
+// left returns the unwritten parts of the buffer in flight.
 func (l *late) left() (out []part) {
 	es := l.extents[1-l.which]
 	for i, e := range es {
@@ -184,7 +184,7 @@ func (l *late) left() (out []part) {
 	return out
 }
 
-// callLate sends what home has not written of the buffer in flight, as new calls.
+// callLate sends the unwritten parts of the buffer in flight, as new calls.
 func (g *Guest) callLate() {
 	l := &g.late
 	l.count = 1

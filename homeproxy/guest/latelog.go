@@ -27,7 +27,7 @@ type lateState struct {
 
 // lateLog keeps this for the next agent, in a guest's region behind the behindLog. An agent changes
 // the copy of the state that is not valid, and then the first word, which says which one is. The
-// guest can write there: all that is read is checked.
+// guest can write there: the agent checks each value.
 type lateLog []byte
 
 const (

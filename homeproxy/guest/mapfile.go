@@ -11,7 +11,7 @@ import (
 	"mosix/internal/procfs"
 )
 
-// files has what this agent knows of the files that a guest maps. A later agent starts without it:
+// files lists the files that a guest maps. A later agent starts without it:
 // it asks home for more than necessary, and works correctly.
 type files struct {
 	// Stand-ins that can be used again: their files cannot have changed unnoticed (Mapped.Stable).
@@ -28,7 +28,7 @@ const maxFiles = 64 << 20
 
 // standIn is a memfd that replaces a file of home.
 type standIn struct {
-	rw, ro *os.File // ro is what the guest maps
+	rw, ro *os.File // the guest maps ro
 	have   []mem.Range
 }
 

@@ -15,7 +15,7 @@ import (
 // Home vouches for its answers about names (package known), and tells this host in front of all else
 // when they change. So a call with a name that was asked for before is answered here.
 
-// Answers is what this host remembers for all its guests.
+// Answers is this host's cache of names and files, for all its guests.
 type Answers struct {
 	files fileCache
 
@@ -31,7 +31,7 @@ func NewAnswers(fileBytes int) *Answers {
 	return &Answers{files: fileCache{size: max(fileBytes, known.BlockSize)}, all: known.NewAnswers(answersSize)}
 }
 
-// Keeps returns what the host has from home, for the Attach frame. A nil Answers keeps nothing.
+// Keeps returns the host's position in home's log of changes, for the Attach frame. A nil Answers keeps nothing.
 func (a *Answers) Keeps(home id.Node) wire.KeepsBody {
 	if a == nil {
 		return wire.KeepsBody{}
@@ -42,7 +42,7 @@ func (a *Answers) Keeps(home id.Node) wire.KeepsBody {
 	return wire.KeepsBody{Yes: true, Session: session, At: at}
 }
 
-// names has what a guest knows of home's answers. Guest.mu guards it.
+// names has a guest's access to the cached answers. Guest.mu guards it.
 type names struct {
 	answers *Answers // nil: nothing is kept
 	session uint64   // of the agent to which the guest is connected; 0: no answer may be used

@@ -21,7 +21,7 @@ type openFile struct {
 	used   bool          // … and that was of use
 }
 
-// openFiles has what is known of the descriptors of a guest. Guest.mu guards it.
+// openFiles has the cached state of a guest's descriptors. Guest.mu guards it.
 type openFiles struct {
 	files   map[int32]*openFile
 	refused map[int32]time.Time // home has not told anything about them
@@ -38,7 +38,7 @@ type openFiles struct {
 // askAgain is how long home is not asked about a descriptor of which it has told nothing.
 const askAgain = time.Second
 
-// askFile makes the request of c ask for what would answer the next calls like it. The caller holds mu.
+// askFile makes the request of c ask for the file's attributes, block and position. The caller holds mu.
 func (g *Guest) askFile(c *call, req *homeproxy.Request) {
 	o, args := &g.names.open, c.c.Args
 	if g.names.session == 0 || !homeproxy.Opens(c.nr) && !homeproxy.UsesFile(c.nr, args) {
@@ -57,7 +57,7 @@ func (g *Guest) askFile(c *call, req *homeproxy.Request) {
 	req.Position = req.Position && g.takesPositions()
 }
 
-// learnFile stores what home says about a file, in the result of c. The caller holds mu.
+// learnFile stores the attributes and the block of a file from the result of c. The caller holds mu.
 func (g *Guest) learnFile(c *call, res homeproxy.Result) {
 	o := &g.names.open
 	if c.c == nil || !c.req.File || res.Ret < 0 {
@@ -87,7 +87,7 @@ func (g *Guest) learnFile(c *call, res homeproxy.Result) {
 	}
 }
 
-// openedFile stores what home says of the file behind descriptor fd. It returns false if home does not
+// openedFile stores the attributes of the file behind descriptor fd. It returns false if home does not
 // vouch for it.
 func (g *Guest) openedFile(fd int32, c *call, f *homeproxy.File) bool {
 	n := &g.names
@@ -111,7 +111,7 @@ func (g *Guest) openedFile(fd int32, c *call, f *homeproxy.File) bool {
 	return true
 }
 
-// trusted returns what home has said of a descriptor, if that is still true, or nil. The caller holds mu.
+// trusted returns the cached attributes of a descriptor if they are still valid, or nil. The caller holds mu.
 func (g *Guest) trusted(fd int32) *homeproxy.OpenFile {
 	n := &g.names
 	f := n.open.files[fd]
@@ -126,7 +126,7 @@ func (g *Guest) trusted(fd int32) *homeproxy.OpenFile {
 	return f.OpenFile
 }
 
-// forgetFile forgets what descriptor fd is. The caller holds mu.
+// forgetFile forgets the file behind descriptor fd. The caller holds mu.
 func (g *Guest) forgetFile(fd int32) {
 	o := &g.names.open
 	delete(o.refused, fd)

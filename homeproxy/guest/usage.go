@@ -137,17 +137,17 @@ func (g *Guest) Charge(m *image.Process) {
 	}
 }
 
-// Used returns what the process has used away from home so far.
+// Used returns the process's resource usage on other nodes so far.
 func (g *Guest) Used() image.Usage {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.usage(0)
 }
 
-// lastUsage returns what goes home with the end of the process.
+// lastUsage returns the usage to send home when the process ends.
 func (g *Guest) lastUsage() []homeproxy.Blob { return []homeproxy.Blob{{Data: g.usage(0).Encode()}} }
 
-// usage returns what thread tid has used away from home, or the whole process for 0. The caller
+// usage returns the usage of thread tid on other nodes, or of the whole process for 0. The caller
 // holds mu.
 func (g *Guest) usage(tid id.HomePID) image.Usage {
 	u, before := g.here(tid), g.used.before
@@ -165,7 +165,7 @@ func (g *Guest) usage(tid id.HomePID) image.Usage {
 	return u
 }
 
-// here returns what this host has counted for a thread, or for the whole process. The kernel gives
+// here returns the usage on this host of a thread, or of the whole process. The kernel gives
 // user and system time in ticks: the rest of the run time counts as user time.
 func (g *Guest) here(tid id.HomePID) (u image.Usage) {
 	var st procfs.Stat
