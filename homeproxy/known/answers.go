@@ -6,7 +6,7 @@ import "container/list"
 // of a change in another way than by home, but it can expect one at a certain time.
 const Silence = 3 * second
 
-// Answers is what a host remembers for all its guests. It is not safe for concurrent use.
+// Answers is a host's cache for all its guests. It is not safe for concurrent use.
 type Answers struct {
 	most  int // bytes
 	used  int
@@ -30,7 +30,7 @@ type question struct {
 	Question
 }
 
-// fact is what a number of home stands for.
+// fact is the state of one number of home: valid or wrong.
 type fact struct {
 	number uint64
 	wrong  bool
@@ -55,7 +55,7 @@ type Vouch struct {
 	Numbers []uint64 // on which the answer depends
 }
 
-// News has what has changed at home.
+// News has the changes at home.
 type News struct {
 	Session uint64 // of the agent: it changes when the agent is started again
 	At      uint64 // position in its log, after Numbers

@@ -2,14 +2,14 @@ package known
 
 import "strings"
 
-// Need is what must be learned before home can vouch for an answer.
+// Need is the next step before home can vouch for an answer.
 type Need uint8
 
 // The needs.
 const (
 	Nothing Need = iota
 	Never        // the answer can change without an event
-	Look         // what stands at the name
+	Look         // find the Kind of the name
 	Watch        // its object must be watched: for a directory, its names
 	Read         // the content of a link
 )
@@ -23,7 +23,7 @@ type Ticket struct {
 	passed   []state // links and directories on which the way depends, except for end
 	end      state
 	Need     Need
-	At       *Place // what the need is about
+	At       *Place // the place of this step
 }
 
 // state is a place as it was when the question was asked.
@@ -196,7 +196,7 @@ func (t *Tree) number(p *Place, a Aspect) uint64 {
 	return p.numbers[a]
 }
 
-// aspect returns what an answer shows of the place, and whether it may be kept.
+// aspect returns the Aspect that an answer shows, and whether it may be kept.
 func (q Question) aspect(ret int64, out []byte) (a Aspect, keep bool) {
 	const writing = 2 // W_OK: the whole file system may become read-only
 	switch {

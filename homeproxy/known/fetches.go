@@ -31,7 +31,7 @@ type Reader struct {
 // Fetches has the fetches of one guest that are on their way. Home answers them in order.
 type Fetches struct{ open []Fetch }
 
-// Answered records that the cache has answered a read from off to end. It returns what to read ahead.
+// Answered records that the cache has answered a read from off to end. It returns the fetches that read ahead.
 func (fs *Fetches) Answered(b *Blocks, r *Reader, off, end int64) (ask []Fetch) {
 	if off == r.next && off > 0 {
 		r.window = min(max(2*r.window, firstWindow), lastWindow)
@@ -46,7 +46,7 @@ func (fs *Fetches) Answered(b *Blocks, r *Reader, off, end int64) (ask []Fetch) 
 	return ask
 }
 
-// Missed returns what to ask for because the cache cannot answer a read from off to end. wait says
+// Missed returns the fetches to send if the cache cannot answer a read from off to end. wait says
 // that the read must be tried again when data has arrived. Otherwise home must execute it.
 func (fs *Fetches) Missed(b *Blocks, r *Reader, off, end int64) (ask []Fetch, wait bool) {
 	first := b.Missing(r.Content, off, end)

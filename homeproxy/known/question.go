@@ -2,7 +2,7 @@ package known
 
 import "strings"
 
-// Op is what a call asks about a name.
+// Op is the type of a call about a name.
 type Op uint8
 
 // The questions whose answers are kept.

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Kind is what stands at a name.
+// Kind is the type of the object behind a name.
 type Kind uint8
 
 // The kinds.
@@ -19,14 +19,14 @@ const (
 	Foreign               // it is on a file system that can change without an event
 )
 
-// Aspect is a part of what can be known of a name.
+// Aspect is a property of a name on which answers depend.
 type Aspect uint8
 
 // The aspects. A change of one also changes those after it.
 const (
-	Existence  Aspect = iota // what the name leads to
+	Existence  Aspect = iota // the object behind the name
 	Rights                   // its owner and permissions
-	Attributes               // all that stat returns
+	Attributes               // the result of stat
 	aspects
 )
 
@@ -55,7 +55,7 @@ type watch struct {
 	places []*Place
 }
 
-// Tree has the names that home watches, and a log of what has changed. It is not safe for concurrent
+// Tree has the names that home watches, and a log of their changes. It is not safe for concurrent
 // use.
 type Tree struct {
 	most    int // places
@@ -178,7 +178,7 @@ func (p *Place) Path() string {
 // Number returns a number for p. No other place ever has the same.
 func (t *Tree) Number(p *Place) uint64 { return t.number(p, Existence) }
 
-// Kind returns what stands at p.
+// Kind returns the type of the object at p.
 func (p *Place) Kind() Kind { return p.kind }
 
 // Alive reports whether nothing has changed the name since p was made.
@@ -221,7 +221,7 @@ func (t *Tree) child(p *Place, name string) *Place {
 	return c
 }
 
-// Saw records what stands at p. It was looked up after the directory of p was watched. For a root,
+// Saw records the type of the object at p. It was looked up after the directory of p was watched. For a root,
 // kind says whether its file system can be watched.
 func (t *Tree) Saw(p *Place, kind Kind, times Times) {
 	if !p.dead && (p.kind == Unseen || p.parent == nil) {
@@ -287,7 +287,7 @@ func (t *Tree) Unused() []int32 {
 // Watches returns the number of watches.
 func (t *Tree) Watches() int { return len(t.watches) }
 
-// Event is what the kernel reports of a watched object.
+// Event is an inotify event of a watched object.
 type Event struct {
 	WD   int32
 	Name string // in a directory: the name that has changed; else ""
