@@ -15,13 +15,13 @@ import (
 )
 
 // Born makes a shadow of the process pid that a shadow has created. The process waits in slot slot
-// of its parent's region. Born returns what the host must know of it, or an error, after which the
+// of its parent's region. Born returns its start time and epoch, or an error, after which the
 // process has ended.
 type Born func(pid int, slot int) (homeproxy.Blob, error)
 
 // Bear creates a thread or a process as call seq of thread tid asks, once. A new thread belongs to
 // this shadow; OnBorn makes a new process a shadow of its own. The result is that of clone. The caller
-// sends what the Output is told.
+// calls Output.Flush.
 func (s *Shadow) Bear(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

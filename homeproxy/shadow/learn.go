@@ -16,14 +16,14 @@ import (
 	"mosix/internal/procfs"
 )
 
-// A lesson is what Names must find out before home can vouch for an answer. The guest does not wait
+// A lesson is a lookup that Names must do before home can vouch for an answer. The guest does not wait
 // for it: its next call with the same name profits.
 type lesson struct {
 	s    *Shadow
 	tid  id.HomePID
 	q    known.Question
 	view *view // of the thread; nil: not known yet
-	// What Tree.Vouch has asked for, in place of what Tree.Ask needs for q.
+	// The Need from Tree.Vouch. It replaces the one from Tree.Ask for q.
 	need known.Need
 	at   *known.Place
 }
@@ -76,7 +76,7 @@ func (n *Names) take(l lesson) {
 	_, _ = n.walk(l, base, v.root, v.cwd, l.q)
 }
 
-// walk learns all that Tree.Ask needs for q, and returns the place that it is about.
+// walk learns each name that Tree.Ask needs for q, and returns the place that it is about.
 func (n *Names) walk(l lesson, base string, root, cwd *known.Place, q known.Question) (*known.Place, error) {
 	for range mostSteps {
 		n.mu.Lock()
@@ -178,7 +178,7 @@ func (n *Names) read(base string, p *known.Place) error {
 	return nil
 }
 
-// saw stores what look has found, if the name has not changed since.
+// saw stores the result of look, if the name has not changed since.
 func (n *Names) saw(p *known.Place, kind known.Kind, times known.Times) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -209,7 +209,7 @@ func mayWatchMount(pid int, path string) bool {
 	return i >= 0 && slices.Contains(watchableTypes, ms[i].FSType)
 }
 
-// kindOf returns what is behind f, and when its access time changes.
+// kindOf returns the type of the object behind f, and when its access time changes.
 func kindOf(f *os.File) (known.Kind, known.Times, error) {
 	o, err := kern.ObjectOf(f)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 // Hosts keep home's answers about names (package known). Names watches these names at home, for all
 // shadows of an agent. What has changed goes to a host in front of every other frame, see Reader.
 
-// Limits of what home watches for all hosts together.
+// Limits of home's watches, for all hosts together.
 const (
 	mostNames   = 1 << 16
 	mostWatches = 1 << 12 // the kernel's smallest default for a user is 8192
@@ -88,7 +88,7 @@ func (n *Names) Close() {
 	}
 }
 
-// takeLocked takes what the kernel has reported. It returns false after Close.
+// takeLocked takes the pending events of the kernel. It returns false after Close.
 func (n *Names) takeLocked() bool {
 	if n.closed {
 		return false
@@ -204,7 +204,7 @@ func (n *Names) Read(session, at uint64, flush func()) *Reader {
 	return r
 }
 
-// News returns what the host must learn before the next frame. ok is false if there is nothing.
+// News returns the changes to send before the next frame. ok is false if there is nothing.
 func (r *Reader) News() (news known.News, ok bool) {
 	r.n.mu.Lock()
 	defer r.n.mu.Unlock()
@@ -241,7 +241,7 @@ func (r *Reader) Close() {
 	}
 }
 
-// looks has what a shadow knows of the ways in which its threads look at names.
+// looks has the views of a shadow's threads: root, working directory and rights.
 type looks struct {
 	names *Names      // nil: no answers are kept
 	keeps atomic.Bool // the host that is connected keeps answers
@@ -326,7 +326,7 @@ func (v *view) fits(q known.Question) bool {
 	return v.root.Alive() && (q.Absolute() || v.cwd != nil && v.cwd.Alive())
 }
 
-// vouchLocked returns what the host must know to keep the answer of j, or nil.
+// vouchLocked returns the Vouch with which the host may cache the answer of j, or nil.
 func (s *Shadow) vouchLocked(j *job, ret int64, out []homeproxy.Blob) *known.Vouch {
 	l := &s.looks
 	if known.MovesView(j.nr) {

@@ -16,7 +16,7 @@ import (
 // first bytes. The host uses them until another process opens the file: it might write. Home's watch
 // reports that.
 
-// fileOfLocked returns what the host of thread tid has asked about the file of call j, and the position
+// fileOfLocked returns the description of the file of thread tid's call j, and the position
 // as in homeproxy.Result. It returns nil if the file can change without an event, or if another process
 // can replace the descriptor.
 func (s *Shadow) fileOfLocked(tid id.HomePID, j *job, ret int64) (*homeproxy.File, uint64) {

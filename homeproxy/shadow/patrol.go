@@ -21,7 +21,7 @@ var patrol struct {
 	shadows map[*Shadow]time.Duration // CPU time at the last comparison
 }
 
-// stir is what wakes the goroutines that look after a shadow.
+// stir wakes the goroutines that look after a shadow.
 type stir struct {
 	watch    chan struct{} // for Shadow.watch
 	owner    chan struct{} // for the user of the Shadow

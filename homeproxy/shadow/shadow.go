@@ -100,7 +100,7 @@ type Shadow struct {
 
 	looks        looks
 	descriptions descriptions
-	common       map[file]bool // what the process has mapped shared and may write
+	common       map[file]bool // the files that the process has mapped shared and writable
 	mapped       map[file]bool // the files that it has mapped otherwise
 	writes                     // watches on these files
 	limits       atomic.Uint32 // how often the process has set limits
@@ -283,7 +283,7 @@ func (s *Shadow) Threads() []id.HomePID {
 }
 
 // Call makes call seq of thread tid, or answers it again. With restart it continues the call that
-// was interrupted with -516. The caller sends what the Output is told.
+// was interrupted with -516. The caller calls Output.Flush.
 func (s *Shadow) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -134,7 +134,7 @@ func fileAt(path string) file {
 	return file{uint64(st.DevMajor), uint64(st.DevMinor), st.Inode}
 }
 
-// findFiles fills common and mapped. common has what the process has mapped shared and may write,
+// findFiles fills common and mapped. common has the files that are mapped shared and writable,
 // mapped the files that it has mapped otherwise; these are watched. as has the areas of the process
 // when it left, and says which is which. The shadow's own areas say where they are.
 func (s *Shadow) findFiles(as []image.Area) {

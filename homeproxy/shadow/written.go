@@ -144,7 +144,7 @@ func (s *Shadow) tell(f func()) {
 	}
 }
 
-// writes has what a shadow knows of the mapped files that others have written or opened.
+// writes tracks the mapped files that other processes have written or opened.
 type writes struct {
 	// A file of watchReaders was opened readersStay ago; set before the shadow serves.
 	OnOpened func()
