@@ -16,7 +16,7 @@ import (
 // ErrRefused means that a node of the cluster has answered, and does not admit this machine.
 var ErrRefused = errors.New("the cluster does not admit this machine")
 
-// Joined is what a machine has learned when it joined.
+// Joined is the result of Join.
 type Joined struct {
 	By      id.Node       // the node that has admitted it
 	Members []string      // addresses at which nodes can be joined

@@ -42,7 +42,7 @@ type answer struct {
 // maxMessage is the maximum size of a message.
 const maxMessage = 16 << 10
 
-// Validity is how long a certificate is valid. It is limited, so a node that nobody renews leaves the
+// Validity is how long a certificate is valid. It is limited, so a node without a renewal leaves the
 // cluster some day.
 const Validity = 365 * 24 * time.Hour
 

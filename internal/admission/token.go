@@ -26,7 +26,7 @@ const (
 // ErrToken means that a text is not a token.
 var ErrToken = errors.New("this is no token of mosix")
 
-// Token is what a machine needs to join a cluster. Its text is "mosix-" and, in base64url:
+// Token lets a machine join a cluster. Its text is "mosix-" and, in base64url:
 //
 //	version 1 | fingerprint 16 | secret 16 | addresses, separated by commas | checksum 4
 type Token struct {
