@@ -1,5 +1,5 @@
 // Package beat lets the periodic work of an agent happen together, so that an idle agent wakes up
-// seldom. Its one invariant: all that wait for about the same time wait for the same beat.
+// seldom. Its one invariant: timers with about the same end fire at the same beat.
 package beat
 
 import (
