@@ -21,7 +21,7 @@ import (
 	"mosix/node/control"
 )
 
-// benchReport is what bench move --json prints.
+// benchReport is the output of bench move --json.
 type benchReport struct {
 	Target  id.Node    `json:"target"`
 	Results []benchRow `json:"results"`

@@ -22,7 +22,7 @@ import (
 	"mosix/node/api"
 )
 
-// balanceReport is what bench balance --json prints.
+// balanceReport is the output of bench balance --json.
 type balanceReport struct {
 	Policy    string       `json:"policy"`
 	Seed      uint64       `json:"seed"`

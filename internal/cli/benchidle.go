@@ -17,7 +17,7 @@ import (
 	"mosix/node/api"
 )
 
-// idleReport is what bench idle prints with --json.
+// idleReport is the output of bench idle --json.
 type idleReport struct {
 	benchPlace
 	Processes         int     `json:"processes"`           // that sleep on the node

@@ -26,7 +26,7 @@ import (
 	"mosix/node/control"
 )
 
-// makeReport is what bench make prints with --json.
+// makeReport is the output of bench make --json.
 type makeReport struct {
 	benchPlace
 	Files   int        `json:"files"`

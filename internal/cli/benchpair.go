@@ -20,7 +20,7 @@ import (
 	"mosix/node/control"
 )
 
-// pairReport is what bench call, file and exec print with --json.
+// pairReport is the output of bench call, file and exec with --json.
 type pairReport struct {
 	Target id.Node `json:"target"`
 	benchPlace

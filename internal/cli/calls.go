@@ -7,7 +7,7 @@ import (
 	"mosix/homeproxy"
 )
 
-// callsReport is what check --syscalls --json prints.
+// callsReport is the output of check --syscalls --json.
 type callsReport struct {
 	Calls   int          `json:"calls"`
 	Classes []classCount `json:"classes"`

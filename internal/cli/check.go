@@ -17,7 +17,7 @@ const (
 	probeUnknown = "unknown" // the test itself failed; checkProbe.Error says why
 )
 
-// checkReport is what check --json prints.
+// checkReport is the output of check --json.
 type checkReport struct {
 	OK     bool         `json:"ok"` // nothing that is required is missing or unknown
 	Probes []checkProbe `json:"probes"`
@@ -27,8 +27,8 @@ type checkReport struct {
 type checkProbe struct {
 	Name     string `json:"name"`
 	Since    string `json:"since"`             // Linux version that introduced it; empty if it does not depend on the version
-	Need     string `json:"need"`              // what mosix needs it for
-	Without  string `json:"without,omitempty"` // what happens if this optional feature is missing
+	Need     string `json:"need"`              // its purpose in mosix
+	Without  string `json:"without,omitempty"` // the effect if this optional feature is missing
 	Required bool   `json:"required"`          // without it, no process can move
 	Verdict  string `json:"verdict"`
 	Error    string `json:"error,omitempty"`

@@ -12,7 +12,7 @@ import (
 	"mosix/node/api"
 )
 
-// demoReport is what demo --json prints.
+// demoReport is the output of demo --json.
 type demoReport struct {
 	Programs       []demoProgram `json:"programs"`
 	MovedProcesses int           `json:"moved_processes"` // number of processes that the balancer moved

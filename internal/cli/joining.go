@@ -137,7 +137,7 @@ func configFlag(c *cobra.Command, file *string) {
 	c.Flags().StringVar(file, "config", *file, "configuration file of mosixd")
 }
 
-// joinResult is what cluster join --json prints.
+// joinResult is the output of cluster join --json.
 type joinResult struct {
 	Node    id.Node  `json:"node"`
 	By      id.Node  `json:"by"`      // the node that has admitted it

@@ -23,7 +23,7 @@ import (
 	"mosix/node/control"
 )
 
-// app holds what the commands share.
+// app holds the common state of the commands.
 type app struct {
 	socket string // --socket
 	json   bool   // --json, of the command that runs
@@ -50,7 +50,7 @@ func (a *app) run(args []string) int {
 	cmd, err := root.ExecuteC()
 	err = plainUsage(cmd, err)
 	var exit *exitError
-	told := err != nil && (!errors.As(err, &exit) || exit.err != nil) // else the message was printed already
+	told := err != nil && (!errors.As(err, &exit) || exit.err != nil) // else the message was already printed
 	if told {
 		fmt.Fprintln(a.err, "mosixctl:", err)
 	}

@@ -18,7 +18,7 @@ import (
 	"mosix/internal/sim"
 )
 
-// simReport is what sim --json prints.
+// simReport is the output of sim --json.
 type simReport struct {
 	Results []sim.Result `json:"results"` // ordered by seed, then by policy as in --policy
 }
