@@ -27,8 +27,8 @@ var ErrPrivilege = errors.New("not permitted")
 type Probe struct {
 	Name    string // a stable word for programs and tests: "pagemap-scan"
 	Since   string // the Linux version that brought it, "6.7"; empty if versions do not tell
-	Why     string // what mosix does with it
-	Without string // what happens where it is missing; empty: no process moves from or to that node
+	Why     string // its purpose in mosix
+	Without string // the effect if it is missing; empty: no process moves from or to that node
 	CPU     string // the flag in /proc/cpuinfo that the processor must have; empty: none
 	Config  string // the option that a kernel may have been built without; empty where there is none
 	Bit     uint   // its number among the bits that nodes tell each other; released numbers are never used again
@@ -89,7 +89,7 @@ func (p *Probe) expected(v Version) bool {
 	return err == nil && v.AtLeast(since) && (p.CPU == "" || cpuHas(p.CPU))
 }
 
-// cpuHas reports whether the processor has what /proc/cpuinfo calls flag.
+// cpuHas reports whether the processor has this flag of /proc/cpuinfo.
 func cpuHas(flag string) bool {
 	b, err := os.ReadFile("/proc/cpuinfo")
 	if err != nil {
