@@ -114,7 +114,7 @@ func (a *Authority) Admit(stateDir string, name id.Node, validity time.Duration)
 // NodeKey returns the private key in stateDir. It makes one if there is none.
 func NodeKey(stateDir string) (ed25519.PrivateKey, error) { return nodeKey(stateDir) }
 
-// Papers is what a node gets when it is admitted.
+// Papers has the certificate and keys of a newly admitted node.
 type Papers struct {
 	Certificate []byte // as Certificate.Encode returns it
 	Authority   ed25519.PublicKey
