@@ -54,7 +54,7 @@ func (p *Process) Pends(sig int) bool {
 
 // Usage is the CPU time, page faults and memory used on other nodes.
 type Usage struct {
-	Run, User, Sys uint64 // ns; Run is what the scheduler has counted
+	Run, User, Sys uint64 // ns; Run is the scheduler's count
 	MinFlt, MajFlt uint64
 	MaxRSS         uint64 // KiB, the highest
 }

@@ -6,8 +6,8 @@ import "strings"
 // on where it is.
 type Refusal struct {
 	What     string `json:"what"`     // a stable word for programs: "seccomp", "privileged", "device-mapping", …
-	Why      string `json:"why"`      // one sentence for people, with what they can do
-	Evidence string `json:"evidence"` // what was seen: "Seccomp: 2 in /proc/4711/status"
+	Why      string `json:"why"`      // one sentence for people, with the remedy
+	Evidence string `json:"evidence"` // the observation: "Seccomp: 2 in /proc/4711/status"
 }
 
 func (r Refusal) String() string {
