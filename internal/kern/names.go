@@ -82,7 +82,7 @@ func (n *NameWatch) WatchMounts(path string) (fd int32, err error) {
 		return 0, fmt.Errorf("open %s: %w", path, err)
 	}
 	n.polls = append(n.polls, unix.PollFd{Fd: int32(got), Events: unix.POLLPRI})
-	_, _ = unix.Poll(n.polls[len(n.polls)-1:], 0) // takes what was there before
+	_, _ = unix.Poll(n.polls[len(n.polls)-1:], 0) // takes earlier events
 	return int32(got), nil
 }
 

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// preferred is what Prefer has set.
+// preferred has the settings of Prefer.
 var preferred struct {
 	mu       sync.Mutex
 	nice     int

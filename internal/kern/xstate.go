@@ -85,7 +85,7 @@ func fitXState(b, own []byte) ([]byte, error) {
 type FrameXState [xstateLeast]byte
 
 // XStateSize returns the size of the XSAVE area that the kernel writes into a signal frame, in
-// bytes. own is what GetXState has read. The frame has all of it but the tiles of AMX.
+// bytes. own is the result of GetXState. The frame has all of it but the tiles of AMX.
 func XStateSize(own []byte) int {
 	if sets := binary.LittleEndian.Uint64(own[xstateEnabled:]); sets&setTiles != 0 {
 		return placeOfPKRU(len(own), sets) + sizePKRU
