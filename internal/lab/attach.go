@@ -101,7 +101,7 @@ func (c *Cmd) attachTerminal(in, out *os.File) error {
 	}
 	// Copy the rest of the output. Programs in the background may still write, so a short silence
 	// also ends the copy.
-	_ = c.Terminal.SetReadDeadline(time.Now().Add(silence)) // if this fails, the terminal is closed already
+	_ = c.Terminal.SetReadDeadline(time.Now().Add(silence)) // if this fails, the terminal is already closed
 	<-shown
 	return err
 }

@@ -82,7 +82,7 @@ func (l *Lab) CommandContext(ctx context.Context, node id.Node, as As, name stri
 	return c
 }
 
-// Start starts the program. It returns nil when the program runs or has ended already.
+// Start starts the program. It returns nil when the program runs or has already ended.
 func (c *Cmd) Start() (err error) {
 	defer func() {
 		if err != nil {

@@ -74,7 +74,7 @@ func (n *nodeInit) exec(c conn, req *execRequest, files []*os.File) {
 	} else {
 		err = c.send(started, p.pid)
 	}
-	if errors.Is(err, syscall.ESRCH) { // the program has ended and was reaped already
+	if errors.Is(err, syscall.ESRCH) { // the program has ended and was reaped
 		err = c.send(started, 0)
 	}
 	if err == nil {
