@@ -25,7 +25,7 @@ type Process struct {
 	out io.ReadCloser
 }
 
-// Answer is what a program has measured.
+// Answer is the result of a measurement.
 type Answer struct {
 	Times []time.Duration // of each repetition
 	Sum   uint64          // of the data that the calls have returned; see Sum

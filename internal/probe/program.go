@@ -48,7 +48,7 @@ type control struct {
 	Tell answer
 }
 
-// request is what the program reads. The meaning of most fields depends on Op.
+// request is the program's input. The meaning of most fields depends on Op.
 type request struct {
 	Op         int64
 	First, End uint64 // steps, or memory
@@ -59,7 +59,7 @@ type request struct {
 
 const requestSize = 6 * 8
 
-// answer is what the program writes, followed by the samples.
+// answer is the program's output, followed by the samples.
 type answer struct {
 	Samples int64
 	Sum     uint64
