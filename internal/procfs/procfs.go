@@ -324,7 +324,7 @@ func (fs FS) FDNumbers(pid int) ([]int, error) {
 	return ns, nil
 }
 
-// FDs lists the descriptors of process pid, ascending, with what they point to. Nothing is opened.
+// FDs lists the descriptors of process pid, ascending, with their link targets. Nothing is opened.
 func (fs FS) FDs(pid int) ([]FD, error) {
 	ns, err := fs.FDNumbers(pid)
 	if err != nil {

@@ -156,7 +156,7 @@ func (s *scanner) octal() uint64 {
 	return v
 }
 
-// rest returns what is left, without leading blanks.
+// rest returns the unread text, without leading blanks.
 func (s *scanner) rest() []byte {
 	s.spaces()
 	return s.b
