@@ -235,7 +235,7 @@ func (c *cluster) send(n *node) {
 	}
 }
 
-// carrierBytes is what the signature, the encryption and the headers of UDP and IP add to a gossip
+// carrierBytes is the size that the signature, the encryption and the headers of UDP and IP add to a gossip
 // message.
 const carrierBytes = 64 + 28 + 28
 
@@ -257,7 +257,7 @@ func (c *cluster) view(n *node, period time.Duration) balancer.View {
 	return v
 }
 
-// others returns what n knows about the other nodes. The next call overwrites the result, which
+// others returns n's view of the other nodes. The next call overwrites the result, which
 // policies do not keep.
 func (c *cluster) others(n *node) []balancer.Node {
 	c.entries = n.gossip.AppendView(c.entries[:0], n.clock())

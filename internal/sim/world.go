@@ -14,7 +14,7 @@ import (
 
 // Kinds of faults.
 const (
-	Crash = "crash" // nodes end with all that they run and all that began there, and come again
+	Crash = "crash" // nodes end with their guests and their own jobs, and come again
 	Cut   = "cut"   // some nodes hear nothing of the others
 	Slow  = "slow"  // the links of some nodes are slow
 	Skew  = "skew"  // the clocks of the nodes differ
