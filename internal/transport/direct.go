@@ -222,7 +222,7 @@ func (d *direct) admit(s *socket, dc *directConn) (func(Conn), error) {
 	return h, err
 }
 
-// register records c, so that close can close it. It returns false if d is closed already.
+// register records c, so that close can close it. It returns false if d is already closed.
 func (d *direct) register(c *directConn) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -61,7 +61,7 @@ func (r *records) write(c net.Conn, b []byte) (int, error) {
 	return len(b), nil
 }
 
-// end ends a message for which expect was called. Usually all of its records are written already.
+// end ends a message for which expect was called. Usually all of its records are already written.
 func (r *records) end(c net.Conn) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
