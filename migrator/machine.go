@@ -48,7 +48,7 @@ const (
 	EvFinal  Event = "Final"
 )
 
-// Action is what an end must do after an event.
+// Action is the next step of an end after an event.
 type Action string
 
 // Actions.
@@ -128,7 +128,7 @@ func NewTarget(lease time.Duration) *End {
 	return &End{State: Offered, rules: targetRules, lease: lease}
 }
 
-// On moves the end to its next state and returns what to do about ev. now is the time on a clock
+// On moves the end to its next state and returns the Action for ev. now is the time on a clock
 // that also counts suspend, such as CLOCK_BOOTTIME.
 func (e *End) On(ev Event, now time.Duration) (Action, error) {
 	if ev == EvCommit && e.State == Complete && now-e.ready >= e.lease {
@@ -156,7 +156,7 @@ type Round struct {
 }
 
 // Written returns how many bytes per second the process wrote to its memory during precopy. Each
-// round after the first sends what was written during the round before it. With fewer than two
+// round after the first sends the pages written during the round before it. With fewer than two
 // rounds the result is 0.
 func Written(done []Round) float64 {
 	var bytes uint64
