@@ -6,7 +6,7 @@ import (
 	"mosix/internal/procfs"
 )
 
-// Facts is all that is known about a process without touching it.
+// Facts describes a process. Collecting them does not touch it.
 type Facts struct {
 	PID     int
 	Stat    procfs.Stat   // of the first thread, with the times of all
@@ -38,7 +38,7 @@ type Facts struct {
 	Portable bool // it was started to use no more than PortableLevel
 	IsAgent  bool
 	Thorough bool
-	Unread   []string // what could not be read, and why
+	Unread   []string // files that could not be read, and why
 }
 
 // Thread is one thread.
@@ -53,7 +53,7 @@ type Thread struct {
 	Blocked       uint64 // signals, bit n-1 for signal n
 }
 
-// Area is a mapping with what is known about its file.
+// Area is a mapping with the attributes of its file.
 type Area struct {
 	procfs.Area
 	Flags         procfs.VMFlags // only when Thorough

@@ -9,7 +9,7 @@ import (
 	"mosix/internal/procfs"
 )
 
-// Family collects the facts of a process at home and of all that share memory with it, directly or
+// Family collects the facts of a process at home and of all processes that share memory with it, directly or
 // through others. The process itself comes first.
 func Family(pid int) (fs []Facts, err error) {
 	for range 10 {

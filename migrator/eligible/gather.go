@@ -78,7 +78,7 @@ type gatherer struct {
 	f     Facts
 }
 
-// note adds what could not be read to Facts.Unread.
+// note adds a failed read to Facts.Unread.
 func (g *gatherer) note(what string, err error) {
 	if err != nil {
 		var pe *iofs.PathError
@@ -89,7 +89,7 @@ func (g *gatherer) note(what string, err error) {
 	}
 }
 
-// threads reads what can differ from thread to thread: credentials, filters, tracers, policies.
+// threads reads the state of each thread: credentials, filters, tracers, policies.
 func (g *gatherer) threads() {
 	tids, err := g.fs.Tasks(g.pid)
 	g.note("task", err)

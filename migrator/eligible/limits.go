@@ -52,7 +52,7 @@ func judgeSize(r *refusals, f *Facts, t *Target) {
 // recordSize estimates the size of the process's image without its memory, in bytes. The result may
 // be a little too large.
 func recordSize(f *Facts) int {
-	const most = 16 << 10 // upper limit of what does not depend on threads and areas
+	const most = 16 << 10 // upper limit of the part that does not depend on threads and areas
 	w := &pack.Writer{}
 	xstate := 576 // the legacy area and the header of XSAVE
 	for _, s := range f.CPU.XSave {

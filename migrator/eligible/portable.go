@@ -47,7 +47,7 @@ func (c CPU) portable() CPU {
 	return c
 }
 
-// closed returns what prevents the process of f from moving to another processor: the results of
+// closed returns the reasons why the process of f cannot move to another processor: the results of
 // Missing and Wider.
 func (f *Facts) closed(to CPU) (missing, wider []string) {
 	from := f.CPU
@@ -57,7 +57,7 @@ func (f *Facts) closed(to CPU) (missing, wider []string) {
 	return Missing(from, to), Wider(from, to)
 }
 
-// Closed returns what prevents all moves from one processor to another: features that only the
+// Closed returns the reasons against any move from one processor to another: features that only the
 // first has, and register sets for which its programs have no room. It returns nothing if processes
 // can move.
 func Closed(from, to CPU) []string {

@@ -8,7 +8,7 @@ import (
 	"mosix/internal/image"
 )
 
-// Activity is what the sampler has measured of a process: how long its threads were on a processor
+// Activity is the sampler's measurement of a process: how long its threads were on a processor
 // or waiting for one, in total.
 type Activity struct {
 	Ready  time.Duration // since its start
