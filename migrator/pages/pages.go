@@ -105,13 +105,13 @@ func (s *Source) Close() {
 	s.pagemap.Close()
 }
 
-// Dirty is what one round found.
+// Dirty is the result of one round.
 type Dirty struct {
 	Send []mem.Range // pages to read and send
 	Zap  []mem.Range // ranges that the target must empty before Send arrives
 }
 
-// Round returns what must be sent now. It compares the pages of the process with those that the
+// Round returns the pages to send now. It compares the pages of the process with those that the
 // target got in earlier rounds. New pages, and those written since, are sent. Pages that the
 // process has freed are emptied at the target. With last the process is stopped, and writes are not
 // tracked any more.
@@ -322,7 +322,7 @@ func (s *Source) protect(a image.Area, more uint64) (f found) {
 	return f
 }
 
-// found is what watched has found.
+// found is the result of watched.
 type found struct {
 	own, written, guards []mem.Range
 	err                  error
@@ -439,7 +439,7 @@ func shares(r mem.Range, used []mem.Range, n int) (out []mem.Range, dense bool) 
 	return append(out, r), bytes >= uint64(len(tables))*table/2
 }
 
-// next scans the first pages of r. It returns what it has found, and the address at which to
+// next scans the first pages of r. It returns their regions, and the address at which to
 // continue.
 func (s *Source) next(r mem.Range, mark bool, more uint64, buf []kern.PageRegion) ([]kern.PageRegion, mem.Addr, error) {
 	if mark && s.Writers != nil {

@@ -8,7 +8,7 @@ import (
 	"mosix/internal/mem"
 )
 
-// Shelf keeps what has arrived for a process and cannot be done yet: memory for areas that it does
+// Shelf keeps frames for a process that cannot be applied yet: memory for areas that it does
 // not have, and ranges that only the process itself can empty. To empty the zaps and then to write
 // what is held has the same effect as doing all of it in the order of arrival.
 type Shelf struct {
@@ -18,7 +18,7 @@ type Shelf struct {
 	used  []mem.Range // where the process may have private pages; in any order
 
 	looked bool
-	common []mem.Range // what the process shared with others when the first memory came; ascending, without overlaps
+	common []mem.Range // pages that the process shared with others when the first memory came; ascending, without overlaps
 }
 
 type piece struct {
@@ -82,10 +82,10 @@ func (s *Shelf) Write(pid int, m *os.File) (lost []mem.Addr, err error) {
 	return lost, nil
 }
 
-// Within forgets what is held outside of areas, ascending and without overlaps: it was unmapped after it had been sent.
+// Within forgets the memory held outside of areas, ascending and without overlaps: it was unmapped after it had been sent.
 func (s *Shelf) Within(areas []mem.Range) { s.drop(mem.Subtract(s.cover, areas)) }
 
-// drop forgets what is held for rs.
+// drop forgets the memory held for rs.
 func (s *Shelf) drop(rs []mem.Range) {
 	if !overlaps(s.cover, rs) {
 		return
@@ -122,7 +122,7 @@ func (s *Shelf) Put(pid int, m *os.File, rs []mem.Range, data []byte) (kept bool
 	}
 	all := rs
 	if rs, data = s.differing(m, rs, data); mem.Bytes(rs) < mem.Bytes(all) {
-		s.Wrote(sorted(all)) // pages that are left out have this content already
+		s.Wrote(sorted(all)) // pages that are left out already have this content
 	}
 	if len(rs) == 0 {
 		return false
