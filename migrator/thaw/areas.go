@@ -12,7 +12,7 @@ import (
 	"mosix/migrator/pages"
 )
 
-// Memory is what a homecoming needs to know about the memory of a shadow.
+// Memory describes the memory of a shadow, for a homecoming.
 type Memory struct {
 	areas  []image.Area // with their advice
 	guards []mem.Range  // guard pages

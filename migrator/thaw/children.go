@@ -165,7 +165,7 @@ func KeepChildren(g *region.Region, u image.Usage) {
 	}
 }
 
-// KeptChildren returns what KeepChildren has stored.
+// KeptChildren returns the value that KeepChildren has stored.
 func KeptChildren(g *region.Region) image.Usage {
 	var e countEntry
 	if _, err := binary.Decode(g.B[stub.KeeperOff:], le, &e); err != nil || e.ID != 1 {

@@ -96,7 +96,7 @@ var countsCode = sync.OnceValue(loadCounts)
 // Counts is the CPU time that a process has used away from home.
 type Counts struct {
 	Process  image.Usage
-	Children *Children // nil: those that are in the page of counts already
+	Children *Children // nil: keep the values in the page of counts
 	Threads  map[int]image.Usage
 }
 

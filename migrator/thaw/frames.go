@@ -123,7 +123,7 @@ func fitFrames(p *tracer.Process, th *image.Thread, own []byte) error {
 func fitFrame(p *tracer.Process, fp mem.Addr, size int) error {
 	var x kern.FrameXState
 	if n, err := p.ReadMemory(fp, x[:]); err != nil || n < len(x) {
-		return nil // what looked like a frame is none
+		return nil // these bytes only looked like a frame
 	}
 	is, must := x.FitFrame(size)
 	var end [4]byte

@@ -41,7 +41,7 @@ type Plan struct {
 	Lacks   bool   // this host's processor lacks instructions that the process may use: see catchIllegal
 }
 
-// Nest is a family of guests that is being built, with all that they share: the keeper and its
+// Nest is a family of guests that is being built, with their common parts: the keeper and its
 // namespaces, the cgroups, and the stand-ins for files. All its methods, and those of its guests,
 // must run on the tracer's thread that created it.
 type Nest struct {
@@ -67,7 +67,7 @@ type Guest struct {
 	parts map[mem.Range]bool // areas that were put together from several
 	lost  map[mem.Addr]bool  // pages that could not be written, and were not received again
 
-	protected map[mem.Range]uint8 // read-only areas that have their final protection already
+	protected map[mem.Range]uint8 // read-only areas that already have their final protection
 	patched   bool                // PatchClocks has been called
 	foreign   bool                // see Foreign
 }

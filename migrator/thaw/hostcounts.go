@@ -53,7 +53,7 @@ func OpenHostCounts(pid int, as []image.Area, g *region.Region, code *stub.Code)
 	return &HostCounts{g, at}, nil
 }
 
-// AdoptHostCounts returns what an earlier agent has opened for guest pid, or nil.
+// AdoptHostCounts returns the counts that an earlier agent has opened for guest pid, or nil.
 func AdoptHostCounts(pid int, g *region.Region) *HostCounts {
 	at, h := countsOfProcess(pid)
 	if at == 0 || h.Away == 0 || h.Away != uint64(g.Addr(stub.KeeperOff)) {
@@ -78,7 +78,7 @@ func awayOff(tid id.HomePID) int { return stub.RecordOff + int(tid)%awayThreads<
 // order.
 func rise(count *uint64, n uint64) { atomic.StoreUint64(count, max(*count, n)) }
 
-// SetUsage sets what getrusage adds to the count of the host's kernel.
+// SetUsage sets the usage that getrusage adds to the count of the host's kernel.
 func (h *HostCounts) SetUsage(tid id.HomePID, userMicros, sysMicros, maxRSS, minFlt, majFlt uint64) {
 	e, n := h.of(tid)
 	if e.ID != n {
@@ -136,7 +136,7 @@ func (h *HostCounts) StaleTimes() {
 // Leave prepares a stopped guest for the move home, where it has no region.
 func (h *HostCounts) Leave(p *tracer.Process) error { return rewindCounts(p, h.page) }
 
-// HostUsage returns what this host's kernel has counted for a stopped guest: for thread t alone, or
+// HostUsage returns a stopped guest's usage on this host: for thread t alone, or
 // for the whole process.
 func HostUsage(t *tracer.Thread, thread bool) (u image.Usage, err error) {
 	at, b := scratchAt(t.Proc, 0)

@@ -111,7 +111,7 @@ var knownSites struct {
 const mostCode = 64 << 20
 
 // sitesOfFile finds the sites in the file that a process has mapped at a, relative to a's start. It
-// reads the file, because in the process some sites may be replaced already.
+// reads the file, because in the process some sites may already be replaced.
 func sitesOfFile(pid int, a image.Area) (out []countSite, err error) {
 	f, err := os.Open(procfs.Default.MapFile(pid, a.Range))
 	if err != nil {
