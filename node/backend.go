@@ -154,7 +154,7 @@ func commandText(words []string, comm string) string {
 	return strings.Join(words, " ")
 }
 
-// rights is what an asker may do, for package eligible.
+// rights returns the permissions of an asker, for package eligible.
 func (n *Node) rights(a control.Asker, privileged bool) eligible.Asker {
 	e := eligible.Asker{UID: a.UID, GID: a.GID, Root: a.Root(), AllowPrivileged: privileged && a.Root()}
 	if a.PID > 0 {

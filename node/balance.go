@@ -137,7 +137,7 @@ func (n *Node) run() {
 	}
 }
 
-// poke sends a value on a channel with room for one, unless there is one already.
+// poke sends a value on a channel with room for one, unless it is full.
 func poke(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -195,7 +195,7 @@ func (b *balance) unfit(f eligible.Facts, newly bool) image.Refusals {
 	return eligible.Unfit(f, act)
 }
 
-// view is what the policy sees.
+// view returns the input of the policy.
 func (b *balance) view() balancer.View {
 	n := b.n
 	_, closed := n.closed()

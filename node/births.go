@@ -50,7 +50,7 @@ type program struct {
 	Used int64   `json:"used_unix"`   // when the last one was recorded
 }
 
-// life is what is known of a running process.
+// life is the record of a running process.
 type life struct {
 	program string
 	before  time.Duration // CPU time before its last execve
@@ -140,7 +140,7 @@ func (s *births) endLocked(away map[id.Process]bool) {
 	if s.changed && time.Since(s.saved) > saveEvery {
 		s.saved, s.changed = time.Now(), false
 		if b, err := json.Marshal(s.programs); err == nil {
-			_ = replaceFile(s.path, b) // what is lost is learnt again
+			_ = replaceFile(s.path, b) // after a failure the history is learned again
 		}
 	}
 }
@@ -319,7 +319,7 @@ func (s *births) recordPlacement(p id.Process, word string) {
 	}
 }
 
-// placementOf returns what recordPlacement has recorded about a process last, or "".
+// placementOf returns the last text of recordPlacement for a process, or "".
 func (s *births) placementOf(p id.Process) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -338,7 +338,7 @@ func (b *balance) isBusy(p id.Process) bool {
 	return s.Where != "" || s.Moving || s.Pinned || time.Now().Before(s.LockedUntil) || b.isLeaving(p)
 }
 
-// stays returns what keeps a young process at home, or "". It fills in y.birth.
+// stays returns the reason why a young process stays at home, or "". It fills in y.birth.
 func (b *balance) stays(y *young, v *balancer.View) string {
 	n := b.n
 	var why string

@@ -28,7 +28,7 @@ const (
 	opGive   = "give"   // with request.Process, which the asker takes. Answer: api.MigrateResult
 )
 
-// gift is what a busy node would send to an idle one.
+// gift is the process that a busy node would send to an idle one.
 type gift struct {
 	Move *balancer.Move `json:"move,omitempty"`
 	Why  string         `json:"why"` // why there is no move

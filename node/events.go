@@ -11,7 +11,7 @@ import (
 	"mosix/node/api"
 )
 
-// events keeps what happened on this node lately, for mosixctl events.
+// events keeps the recent events of this node, for mosixctl events.
 type events struct {
 	list []api.Event
 	last uint64
@@ -81,7 +81,7 @@ func (n *Node) logDecision(m balancer.Move, in *api.DecisionInputs) {
 	n.event(api.Event{Kind: api.EventDecision, PID: m.Process.PID, Home: m.Process.Home, To: m.To, Text: fmt.Sprintf("move %s to %s: %s", m.Process, m.To, m.Reason), Inputs: in})
 }
 
-// inputs returns what the policy saw, for mosixctl events and why-not.
+// inputs returns the inputs of the policy, for mosixctl events and why-not.
 func (n *Node) inputs(v balancer.View) *api.DecisionInputs {
 	in := &api.DecisionInputs{Policy: n.balance.policy.Name(), Mean: v.Self.Mean, Load: v.Self.True, MemFree: v.Self.MemFree, Processes: []api.ProcessInput{}, Nodes: []api.NodeInput{}}
 	for _, c := range v.Processes {

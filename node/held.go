@@ -32,7 +32,7 @@ func (n *Node) Explain(ctx context.Context, asker control.Asker, pid id.HomePID,
 	return e, nil
 }
 
-// held returns what keeps the balancer from moving a process of this home, although the process
+// held returns the reasons why the balancer does not move a process of this home, although the process
 // itself could move: locks, the order to stay, rules, and conditions for its nodes.
 func (n *Node) held(p id.Process) (why image.Refusals) {
 	add := func(what, text string, args ...any) {

@@ -19,7 +19,7 @@ import (
 const (
 	pingBytes     = 64
 	linkBuffer    = 256 << 10
-	linkTime      = 30 * time.Second // for all that one request measures
+	linkTime      = 30 * time.Second // time limit for the measurements of one request
 	linkOrderSize = 16
 )
 

@@ -11,7 +11,7 @@ import (
 	"mosix/node/metrics"
 )
 
-// identity returns what /metrics shows of this agent for as long as it runs.
+// identity returns the constant labels of this agent in /metrics.
 func (n *Node) identity() metrics.Identity {
 	who := metrics.Identity{Node: n.name, Version: "unknown", Refusals: usualRefusals}
 	if info, ok := debug.ReadBuildInfo(); ok {

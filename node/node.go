@@ -1,6 +1,6 @@
 // Package node is the agent. It connects the pure packages (gossip, balancer, migrator, homeproxy)
 // with each other, the kernel and the network, owns the goroutines, and turns decisions into moves.
-// Its one invariant: all that it knows of a process that is away, or of a guest, can be read again
+// Its one invariant: its state of a process that is away, or of a guest, can be read again
 // from the process itself. So a new agent can continue after a crash.
 //
 // Locks, in the order in which they are taken:

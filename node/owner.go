@@ -30,7 +30,7 @@ type wishes struct {
 	Owner   string `json:"owner"` // api.OpHere, api.OpGone or api.OpAuto
 }
 
-// ownership is what the node knows of its owner.
+// ownership has the presence and the settings of the node's owner.
 type ownership struct {
 	wishes
 	present bool

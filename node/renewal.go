@@ -28,7 +28,7 @@ const (
 type papersAnswer struct {
 	Op          string `json:"op"` // as in the request; an older agent does not send it
 	Certificate []byte `json:"certificate,omitempty"`
-	Warrant     []byte `json:"warrant,omitempty"` // if the node has one already
+	Warrant     []byte `json:"warrant,omitempty"` // if the node has shown a valid one
 	Error       string `json:"error,omitempty"`
 }
 

@@ -117,7 +117,7 @@ func (n *Node) ruleFor(command string) (found *rule, why string) {
 	return nil, ""
 }
 
-// thenLocked returns what applies while the file cannot be read.
+// thenLocked says which rules apply while the file cannot be read.
 func (r *rules) thenLocked() string {
 	if r.usable {
 		return "the previous rules stay in force"

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// without progress of any move: then all that are under way count as stuck
+	// without progress of any move: then all moves that are under way count as stuck
 	stillFor  = 20 * time.Second
 	looksFlow = 2 * time.Second
 	// extension is how much more time each report of progress asks systemd for. Otherwise systemd

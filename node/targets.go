@@ -35,7 +35,7 @@ type told struct {
 	at time.Time
 }
 
-// describeTarget returns what this node reports about itself.
+// describeTarget returns this node's description as a target.
 func (n *Node) describeTarget() eligible.Target {
 	t := *n.target
 	if withoutAVX.Hit() != nil {
