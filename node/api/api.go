@@ -13,14 +13,14 @@ const Socket = "/run/mosix/control.sock"
 // Status answers GET /v1/status.
 type Status struct {
 	Nodes    []Node    `json:"nodes"`
-	Warnings []Warning `json:"warnings,omitempty"` // what needs attention now
+	Warnings []Warning `json:"warnings,omitempty"` // problems that need attention now
 }
 
 // Warning is something that an administrator should know or mend.
 type Warning struct {
 	What string  `json:"what"`           // a code for programs: WarnHostSilent, …
 	Node id.Node `json:"node,omitempty"` // the node with the problem
-	Text string  `json:"text"`           // in words, with what to do
+	Text string  `json:"text"`           // in words, with the remedy
 }
 
 // Node is one row of mosixctl status.

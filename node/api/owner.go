@@ -38,7 +38,7 @@ type OwnerState struct {
 	Guests  int     `json:"guests"`  // here now
 	Away    int     `json:"away"`    // processes of this node on other nodes
 	Moved   int     `json:"moved"`   // by this expel or bring
-	Left    []Left  `json:"left"`    // what expel or bring could not move
+	Left    []Left  `json:"left"`    // processes that expel or bring could not move
 	TookMS  float64 `json:"took_ms"`
 }
 
@@ -75,7 +75,7 @@ type Event struct {
 	Inputs *DecisionInputs `json:"inputs,omitempty"`
 }
 
-// DecisionInputs is what the balancer knew when it decided.
+// DecisionInputs has the inputs of a decision of the balancer.
 type DecisionInputs struct {
 	Policy    string         `json:"policy"`
 	Mean      float64        `json:"mean"` // load as the node itself sees it: it rises slowly

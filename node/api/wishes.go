@@ -1,6 +1,6 @@
 package api
 
-// NodeWishes is what the owner of a node wants, in a row of mosixctl status. An older agent sends
+// NodeWishes has the settings of a node's owner, in a row of mosixctl status. An older agent sends
 // only TakesNoGuests.
 type NodeWishes struct {
 	TakesNoGuests bool `json:"takes_no_guests"`
