@@ -77,7 +77,7 @@ func (c *Client) Moves(ctx context.Context) (api.Moves, error) {
 	return ask[api.Moves](ctx, c, "/v1/moves", nil, nil)
 }
 
-// Events asks for what happened on this node after event since.
+// Events asks for the events of this node after event since.
 func (c *Client) Events(ctx context.Context, since uint64) (api.Events, error) {
 	return ask[api.Events](ctx, c, "/v1/events", url.Values{"since": {strconv.FormatUint(since, 10)}}, nil)
 }
@@ -194,7 +194,7 @@ func (c *Client) explain(ctx context.Context, err error) error {
 	}
 	var op *net.OpError
 	if errors.As(err, &op) {
-		err = op.Err // the message below names the socket already
+		err = op.Err // the message below already names the socket
 	}
 	return fmt.Errorf("cannot reach the agent at %s: %w; %s", c.socket, joinErr{err, ErrUnreachable}, hint)
 }

@@ -46,7 +46,7 @@ type Move struct {
 // Backend is the agent behind the socket. Its methods are called concurrently. A context ends when
 // the client disconnects or the server shuts down. A move that is already committed goes on.
 type Backend interface {
-	// Status returns what this node knows about the cluster. Every user may read it.
+	// Status returns this node's view of the cluster. Every user may read it.
 	Status(ctx context.Context) (api.Status, error)
 
 	// Processes lists the processes of this home that are candidates for the balancer, moving or
@@ -94,7 +94,7 @@ type Backend interface {
 	Moves(ctx context.Context, asker Asker) ([]Move, error)
 }
 
-// WhyNot is an explanation with what the policy says.
+// WhyNot is an explanation with the verdict of the policy.
 type WhyNot struct {
 	Explanation
 	Policy string

@@ -251,7 +251,7 @@ func readMigrate(w http.ResponseWriter, r *http.Request) (api.MigrateRequest, er
 	return req, nil
 }
 
-// result returns the status and the answer for what the backend has returned.
+// result returns the status and the answer for a result of the backend.
 func result(answer any, err error) (int, any) {
 	switch {
 	case err == nil:
