@@ -78,7 +78,7 @@ type Home struct {
 // New returns a Home without processes.
 func New(o Options) *Home { return &Home{Options: o, records: map[id.Process]*record{}} }
 
-// State returns what is known of a process. ok is false if it has not moved and is not locked.
+// State returns the record of a process. ok is false if it has not moved and is not locked.
 func (h *Home) State(p id.Process) (s State, ok bool) {
 	h.mu.Lock()
 	r := h.records[p]

@@ -33,7 +33,7 @@ type account struct {
 	children map[id.Process]childTime
 }
 
-// childTime is what the parent counts once it has waited for the child.
+// childTime is the usage that the parent counts once it has waited for the child.
 type childTime struct {
 	used  image.Usage
 	final image.Usage // the part that no longer depends on the child: used by processes that have ended
@@ -47,7 +47,7 @@ const (
 	mostAncestors = 16 // levels of parents that are told
 )
 
-// allLocked returns what the parent counts when the process has ended and was waited for.
+// allLocked returns the usage that the parent counts when the process has ended and was waited for.
 func (a *account) allLocked() image.Usage {
 	u := a.used.Plus(a.gone)
 	for _, c := range a.children {
@@ -67,7 +67,7 @@ func (a *account) waitedForLocked() image.Usage {
 	return u
 }
 
-// shownLocked returns what the page of counts shows of the children. If there are too many,
+// shownLocked returns the children's usage for the page of counts. If there are too many,
 // children that are gone are folded first. Of the others the oldest are shown, so that a new child
 // never takes the place of one that is counted.
 func (a *account) shownLocked() *thaw.Children {
@@ -144,11 +144,11 @@ func parentOf(p id.Process) (parent id.Process, ok bool) {
 	return id.Process{Home: p.Home, PID: id.HomePID(st.PPID), Start: start}, err == nil
 }
 
-// note records what a process has used away up to now. Its parent counts that if no later report
+// note records a process's usage on other nodes so far. Its parent counts that if no later report
 // comes before the process ends.
 func (k *kin) note(p id.Process, u image.Usage) { k.enter(p, u, 1) }
 
-// ended records what a process that is about to end has used away.
+// ended records the final usage on other nodes of a process that ends.
 func (k *kin) ended(p id.Process, u image.Usage) { k.enter(p, u, mostAncestors) }
 
 func (k *kin) enter(p id.Process, u image.Usage, levels int) {
@@ -213,7 +213,7 @@ func (k *kin) show(p id.Process) {
 	}
 }
 
-// childrenOf returns what a process that comes home is told about its children. The process is
+// childrenOf returns the children's usage, for a process that comes home. The process is
 // stopped, so that no thread is about to read an entry.
 func (k *kin) childrenOf(p id.Process) *thaw.Children {
 	k.mu.Lock()
@@ -223,7 +223,7 @@ func (k *kin) childrenOf(p id.Process) *thaw.Children {
 	return a.shownLocked()
 }
 
-// waitedFor returns what the children that p has waited for have used away.
+// waitedFor returns the usage on other nodes of the children that p has waited for.
 func (k *kin) waitedFor(p id.Process) image.Usage {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -65,7 +65,7 @@ func commonPages(pid int) []mem.Range {
 // tendEvery is how often tend checks whether other processes still use the common pages.
 const tendEvery = 5 * time.Second
 
-// tend frees the common pages when no other process has them any more, or when all that share them
+// tend frees the common pages when no other process has them any more, or when all processes that share them
 // are away.
 func (a *away) tend(common []mem.Range) {
 	for len(common) > 0 {

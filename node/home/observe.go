@@ -10,7 +10,7 @@ import (
 	"mosix/internal/procfs"
 )
 
-// observed is what observe has seen of debuggers and new resource limits, for one process that is
+// observed has the findings of observe about debuggers and new resource limits, for one process that is
 // away.
 type observed struct {
 	looked time.Time // when the limits were read

@@ -19,7 +19,7 @@ import (
 	"mosix/node/metrics"
 )
 
-// record is what a Home remembers of a process.
+// record is a Home's state of one process.
 type record struct {
 	id   id.Process
 	trip sync.Mutex // held while it moves
@@ -59,7 +59,7 @@ type State struct {
 	Traffic    wire.TrafficBody
 }
 
-// copyLocked returns the state of a process, except for what away.mu guards.
+// copyLocked returns the state of a process, except for the fields that away.mu guards.
 func (r *record) copyLocked() State {
 	s := r.State
 	s.Process, s.Used, s.Left = r.id, time.Duration(r.used.Run), maps.Clone(r.Left)
@@ -69,7 +69,7 @@ func (r *record) copyLocked() State {
 	return s
 }
 
-// complete adds what away.mu guards. It is called without Home.mu, so that one process never delays
+// complete adds the fields that away.mu guards. It is called without Home.mu, so that one process never delays
 // the others.
 func (s *State) complete() {
 	if a := s.away; a != nil {

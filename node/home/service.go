@@ -224,7 +224,7 @@ func (a *away) connectLocked(out *toHost, heard uint64) bool {
 	}
 	a.conn = out
 	a.arrivedLocked()
-	a.sh.Connect(nil) // the old connection takes no more signals: out repeats all that it took
+	a.sh.Connect(nil) // the old connection takes no more signals: out repeats those that it took
 	for _, u := range a.signals.after(heard) {
 		out.signal(u)
 	}

@@ -39,7 +39,7 @@ func (h *Home) addUsageTo(m *image.Process, r *record) {
 	}
 }
 
-// takeUsageLocked reads what the process has used on other nodes from the image with which it came
+// takeUsageLocked reads the process's usage on other nodes from the image with which it came
 // home.
 func (r *record) takeUsageLocked(m *image.Process) {
 	r.used, r.usedBy = m.Away, map[id.HomePID]image.Usage{}
