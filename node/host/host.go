@@ -45,7 +45,7 @@ type Options struct {
 	Cgroup  []string        // control groups for guests; none: the Host makes one
 	Limits  config.Guests
 	Metrics *metrics.Metrics
-	Answers *guest.Answers // what the homes of guests have answered; nil: not kept
+	Answers *guest.Answers // the cache of answers from homes; nil: not kept
 	Spawn   func(func())   // runs a function in a goroutine; it must end soon after Context
 	Dial    func(ctx context.Context, to id.Node, proto string) (*ferry.Stream, error)
 	Event   func(api.Event)

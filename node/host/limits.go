@@ -15,7 +15,7 @@ import (
 // Limits for guests: for all together, for those of one home, and for those of one user of one
 // home.
 
-// takes is what a group of guests uses.
+// takes is the resource usage of a group of guests.
 type takes struct {
 	guests int
 	bytes  uint64

@@ -384,7 +384,7 @@ func (t *Tenant) renew(s *ferry.Stream, stop chan struct{}) {
 	}
 }
 
-// usage returns what the guest uses, for home.
+// usage returns the guest's resource usage, for home.
 func (t *Tenant) usage() wire.UsageBody {
 	return wire.UsageBody{CPU: uint64(t.CPU()), Heard: t.Heard(), Used: t.Guest.Used(), Traffic: t.Traffic()}
 }
