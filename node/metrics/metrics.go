@@ -103,7 +103,7 @@ type Metrics struct {
 const (
 	maxCalls    = 400 // the table of amd64 calls has fewer rows
 	maxRefusals = 100
-	other       = "other" // label of what is beyond the bound, or not a known word
+	other       = "other" // label for values beyond the limit, and unknown ones
 )
 
 // New makes the metrics of one agent with a registry of their own. snapshot is called once per scrape.
