@@ -159,7 +159,7 @@ func (f *files) info(pid int, k *kept) (procfs.Stat, error) {
 	return procfs.ParseStat(b)
 }
 
-// counters reads what the kernel counts for a thread. The descriptor is kept if the process is followed.
+// counters reads the kernel's counters of a thread. The descriptor is kept if the process is followed.
 func (f *files) counters(pid, tid int, k *kept, follow bool) (procfs.SchedStat, error) {
 	var b []byte
 	var err error

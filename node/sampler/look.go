@@ -25,7 +25,7 @@ const (
 	slack = 50 * time.Millisecond
 )
 
-// process is what the sampler remembers of a process.
+// process is the sampler's record of a process.
 type process struct {
 	pid      int
 	turn     int           // of the last sample that listed it
@@ -90,7 +90,7 @@ func (s *Sampler) look(pid int, now, up time.Duration, snap *Snapshot) {
 	p.looked, p.used = now, used
 	snap.Tasks += tasks
 	if included || young && (s.turn == 1 || age > elapsed+slack) {
-		return // what it did before does not count for this period
+		return // its earlier CPU time does not count for this period
 	}
 	if young {
 		if parent := s.procs[p.info.PPID]; parent != nil {

@@ -42,7 +42,7 @@ type Options struct {
 	Log   *slog.Logger
 }
 
-// Snapshot is what Sample found.
+// Snapshot is the result of Sample.
 type Snapshot struct {
 	Load      float64 // ready tasks, averaged over the period, per unit of capacity
 	Ready     float64 // the same, not divided by capacity
