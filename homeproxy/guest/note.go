@@ -198,8 +198,8 @@ func (g *Guest) Adopt() error {
 			g.calls[tid] = c
 			continue
 		}
-		switch row.Classify(args) {
-		case homeproxy.Home:
+		switch {
+		case row.Classify(args) == homeproxy.Home, actsAtHome(c.nr):
 			g.atPosition(c, &args)
 			row = homeproxy.Lookup(c.nr)
 			c.c = homeproxy.NewCall(c.nr, args)
@@ -209,7 +209,7 @@ func (g *Guest) Adopt() error {
 				c.mask, c.masked = g.signalState(host).blocked, true
 			}
 			req, errno, class := c.c.Gather(g)
-			if errno != 0 || class != homeproxy.Home {
+			if errno != 0 || class != row.Classify(args) {
 				return fmt.Errorf("cannot read the arguments of %s of thread %d again", row.Name, tid)
 			}
 			req.Mask = c.mask
@@ -220,6 +220,16 @@ func (g *Guest) Adopt() error {
 		}
 	}
 	return nil
+}
+
+// actsAtHome reports whether a call of class Both, once it was sent home, must not be made again. The
+// others begin again under a new number.
+func actsAtHome(nr uint32) bool {
+	switch nr {
+	case abi.SysTkill, abi.SysTgkill, abi.SysRtSigqueueinfo, abi.SysRtTgsigqueue, abi.SysPrlimit:
+		return true
+	}
+	return false
 }
 
 // decideLast decides about the last notification from the filter of this guest if it has no note:

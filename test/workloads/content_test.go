@@ -33,10 +33,3 @@ func TestContentIsNew(t *testing.T) {
 		}
 	})
 }
-
-// TestLargeTransfers: a read or write of many pieces continues with the right one after an agent has died.
-func TestLargeTransfers(t *testing.T) {
-	c, ns := startNamers(t)
-	ns[1].must(t, c, "bulk data")
-	whileDisturbed(t, c, ns[1].pid, 9, func(bool) { ns[1].must(t, c, "bulk data") })
-}

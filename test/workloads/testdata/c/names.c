@@ -408,6 +408,31 @@ static void bulk(const char *path)
 	close(f);
 }
 
+/* queue sends process pid the next 200 numbered signals. */
+static void queue(int pid)
+{
+	static int sent;
+	for (int i = 0; i < 200; i++)
+		if (sigqueue(pid, SIGRTMIN, (union sigval){.sival_int = ++sent}) != 0)
+			printf("bad: cannot queue signal %d: %d\n", sent, errno);
+}
+
+/* collect blocks these signals, and takes the pending ones. It expects n, in their order. */
+static void collect(int n)
+{
+	static int got;
+	sigset_t set;
+	siginfo_t si;
+	sigemptyset(&set);
+	sigaddset(&set, SIGRTMIN);
+	sigprocmask(SIG_BLOCK, &set, 0);
+	for (; sigtimedwait(&set, &si, &(struct timespec){0}) > 0; got = si.si_int, n--)
+		if (si.si_int != got + 1)
+			printf("bad: signal %d came after %d\n", si.si_int, got);
+	if (n > 0)
+		printf("bad: %d signals are missing\n", n);
+}
+
 int main(void)
 {
 	char s[1000], out[1000], truth[1000], way[1100];
@@ -430,6 +455,10 @@ int main(void)
 			ticks(50000), scan(a, atol(b)), ticks(0);
 		else if (!strcmp(op, "bulk"))
 			bulk(a);
+		else if (!strcmp(op, "queue"))
+			queue(atoi(a));
+		else if (!strcmp(op, "collect"))
+			collect(atoi(a));
 		else if (!strcmp(op, "step"))
 			for (int i = atoi(a); i > 0; i--)
 				took("read", read(kept, out, 100), out, 100);

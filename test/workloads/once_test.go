@@ -1,0 +1,23 @@
+package workloads
+
+import (
+	"fmt"
+	"testing"
+)
+
+// TestLargeTransfers: a read or write of many pieces continues with the right one after an agent has died.
+func TestLargeTransfers(t *testing.T) {
+	c, ns := startNamers(t)
+	ns[1].must(t, c, "bulk data")
+	whileDisturbed(t, c, ns[1].pid, 9, func(bool) { ns[1].must(t, c, "bulk data") })
+}
+
+// TestSignalsAreSentOnce: the next agent does not repeat a sigqueue that home has already made.
+func TestSignalsAreSentOnce(t *testing.T) {
+	c, ns := startNamers(t)
+	ns[0].must(t, c, "collect 0")
+	whileDisturbed(t, c, ns[1].pid, 9, func(bool) {
+		ns[1].must(t, c, fmt.Sprint("queue ", ns[0].pid))
+		ns[0].must(t, c, "collect 200")
+	})
+}
