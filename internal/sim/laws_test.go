@@ -33,7 +33,7 @@ func within(t *testing.T, what string, got, want, share float64) {
 func TestUnbalanced(t *testing.T) {
 	for _, rho := range []float64{0.3, 0.5, 0.7, 0.8} {
 		for _, life := range []Dist{Exp(8), Pareto{1.5, 1, 100}} {
-			r := run(t, Config{Nodes: 16, Rho: rho, Jobs: 400000, Lifetime: life, Policy: "none", Warmup: 0.15, Seed: 1, Period: time.Hour})
+			r := run(t, Config{Nodes: 16, Rho: rho, Jobs: 400000, Lifetime: life, Policy: "none", Warmup: 0.15, Seed: 1, Period: time.Hour, AtHome: true})
 			within(t, life.String(), r.MeanSlowdown, 1/(1-rho), 0.03)
 		}
 	}
