@@ -115,6 +115,11 @@ func (s *Shadow) endBirth(sl *slot, j *job, ret int64) {
 		s.answer(sl, j, ret)
 		return
 	}
+	if sl.fork.seq == j.seq { // a repeated request
+		s.tellForkLocked(sl)
+		return
+	}
+	sl.fork = fork{seq: j.seq}
 	s.wg.Add(1)
 	go func() { // this takes a while, and the shadow must go on
 		defer s.wg.Done()
@@ -124,16 +129,26 @@ func (s *Shadow) endBirth(sl *slot, j *job, ret int64) {
 		if at > 0 {
 			s.Region.Slot(at).TID = 0
 		}
-		if s.out == nil {
-			return // a repeated request is answered again
-		}
+		sl.fork = fork{j.seq, &homeproxy.Result{Ret: ret, Out: []homeproxy.Blob{about}}}
 		if err != nil {
 			s.log.Error("cannot make a shadow of a new process", "process", s.Process, "child", ret, "err", err)
-			s.answer(sl, j, -int64(kern.EAGAIN))
-			return
+			sl.fork.result = &homeproxy.Result{Ret: -int64(kern.EAGAIN)}
 		}
-		s.out.Result(sl.tid, j.seq, homeproxy.Result{Ret: ret, Out: []homeproxy.Blob{about}})
+		s.tellForkLocked(sl)
 	}()
+}
+
+// fork is the last call by which a thread has created a process.
+type fork struct {
+	seq    id.Seq
+	result *homeproxy.Result // nil while OnBorn runs
+}
+
+// tellForkLocked reports the result of sl.fork, if there is one and a host is connected.
+func (s *Shadow) tellForkLocked(sl *slot) {
+	if s.out != nil && sl.fork.result != nil {
+		s.out.Result(sl.tid, sl.fork.seq, *sl.fork.result)
+	}
 }
 
 // freeSlot returns a slot that neither a thread of this process nor a child of it uses, or -1. The

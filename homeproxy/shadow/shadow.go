@@ -124,6 +124,7 @@ type slot struct {
 	tid   id.HomePID
 	job   *job   // in flight
 	queue []*job // waiting for it
+	fork  fork
 
 	boost  *boost.Boost // nil: the thread has its own priority
 	called time.Time    // when its last call began
