@@ -151,7 +151,7 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 	d.coarsen(s.zaps, looked, have)
 	s.full = mem.Subtract(s.sent, d.Zap)
 	for _, a := range areas {
-		if a.File || a.Shared {
+		if a.File || a.Shared || a.Advice.Has(image.Locked) { // locked zeros must be resident, too
 			s.full = append(s.full, a.Range)
 		}
 	}
@@ -218,7 +218,8 @@ func (s *Source) kept(areas []image.Area) []mem.Range {
 			if r.Len() == 0 {
 				break
 			}
-			if a.Stays(x, r) {
+			// Before an area was locked, its pages of zeros were not sent.
+			if a.Stays(x, r) && !(a.Advice &^ x.Advice).Has(image.Locked) {
 				stays = append(stays, r)
 			}
 		}
