@@ -140,7 +140,7 @@ func (n *Node) renewFor(node id.Node, warrant []byte) papersAnswer {
 			return out
 		}
 		out.Certificate = c.Encode()
-		if w, err := a.RenewWarrant(warrant, m.Cert.Key, admission.Validity); err == nil {
+		if w, err := a.RenewWarrant(warrant, m.Cert.Key, admission.Validity); err == nil && n.ident.CheckWarrant(warrant, m.Cert.Key) == nil {
 			out.Warrant = w.Encode()
 		}
 		return out

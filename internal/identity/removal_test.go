@@ -195,3 +195,25 @@ func FuzzDecodeRemoval(f *testing.F) {
 		}
 	})
 }
+
+func TestCredential(t *testing.T) {
+	a, dir := admitted(t, "n1", time.Hour)
+	n2, n3 := member(t, a, dir, "n2"), member(t, a, dir, "n3")
+	key := n2.Current().Key
+	if n3.CheckWarrant(n2.Credential(), key) == nil {
+		t.Error("an ordinary node has a credential")
+	}
+	w, err := a.Empower(key, time.Hour)
+	if err := errors.Join(err, n2.StoreWarrant(w), n3.CheckWarrant(n2.Credential(), key)); err != nil {
+		t.Fatal(err)
+	}
+	if n2.CheckWarrant(n2.Credential(), n3.Current().Key) == nil {
+		t.Error("n3 can use the credential that n2 has shown to it")
+	}
+	if _, _, err := n3.Remove(a.Remove("n2", key, time.Now().Add(time.Hour)).Encode()); err != nil {
+		t.Fatal(err)
+	}
+	if err := n3.CheckWarrant(n2.Credential(), key); !errors.Is(err, identity.ErrRemoved) {
+		t.Errorf("the credential of a removed node: %v", err)
+	}
+}

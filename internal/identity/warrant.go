@@ -141,6 +141,34 @@ func Deputy(stateDir string) (*Authority, error) {
 	return &Authority{key: key, warrant: &w}, nil
 }
 
+// Credential returns an encoded warrant that proves to other nodes that this one can admit machines.
+// It returns nil if this node cannot.
+func (i *Identity) Credential() []byte {
+	a, err := Deputy(i.dir)
+	if err != nil {
+		return nil
+	}
+	if w, err := a.Empower(public(i.key), 24*time.Hour); err == nil { // this node has the authority's key
+		return w.Encode()
+	}
+	return a.Warrant()
+}
+
+// CheckWarrant returns nil if the encoded warrant raw is valid now, and belongs to the node with key.
+func (i *Identity) CheckWarrant(raw []byte, key ed25519.PublicKey) error {
+	w, err := DecodeWarrant(raw)
+	if err != nil {
+		return err
+	}
+	w.Key = key // the signature of another node's warrant does not fit
+	if err := w.verify(i.Authority, time.Now()); err != nil {
+		return err
+	}
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.notRemovedLocked("", key, w.Serial)
+}
+
 // StoreWarrant writes the warrant of this node into its state directory.
 func (i *Identity) StoreWarrant(w Warrant) error {
 	if err := w.verify(i.Authority, time.Now()); err != nil {
