@@ -76,6 +76,7 @@ var floors = map[string]floor{
 	"homeproxy":          {3, pure},
 	"internal/feature":   {3, world},
 	"internal/transport": {3, world},
+	"internal/queue":     {3, world},
 	"internal/probe":     {3, world},
 	"internal/tracer":    {3, world},
 

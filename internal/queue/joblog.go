@@ -1,0 +1,105 @@
+package queue
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"mosix/internal/config"
+)
+
+// logHeader names the columns of a job log. They are those of GNU parallel.
+const logHeader = "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n"
+
+const maxLogBytes = 1 << 30
+
+// Result is a job that has ended.
+type Result struct {
+	Seq          int // from 1
+	Command      string
+	Exit, Signal int
+
+	start time.Time
+	took  time.Duration
+	bytes int64 // of its output
+}
+
+func (r Result) failed() bool { return r.Exit != 0 || r.Signal != 0 }
+
+// Outcome says how the job has ended.
+func (r Result) Outcome() string {
+	if r.Signal != 0 {
+		return fmt.Sprintf("signal %d (%v)", r.Signal, syscall.Signal(r.Signal))
+	}
+	return fmt.Sprintf("status %d", r.Exit)
+}
+
+var lineBreaks = strings.NewReplacer("\n", `\n`, "\r", `\r`)
+
+// logged returns a command as it stands in the job log.
+func logged(command string) string { return strings.TrimSpace(lineBreaks.Replace(command)) }
+
+func (r Result) line() string {
+	return fmt.Sprintf("%d\t:\t%.3f\t%10.3f\t0\t%d\t%d\t%d\t%s\n", r.Seq, float64(r.start.UnixMilli())/1000, r.took.Seconds(), r.bytes, r.Exit, r.Signal, logged(r.Command))
+}
+
+// loadLog locks the job log f, and prepares it for appending. With resume it returns the latest result
+// of each job. Otherwise it empties the log.
+func loadLog(f *os.File, jobs *Jobs, resume bool) (results map[int]Result, err error) {
+	if st, err := f.Stat(); err != nil || !st.Mode().IsRegular() || st.Size() > maxLogBytes {
+		return nil, errors.New("want a regular file of at most 1 GiB")
+	}
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
+		return nil, errors.New("another queue uses it")
+	}
+	b, err := io.ReadAll(f)
+	if err != nil {
+		return nil, err
+	}
+	if len(b) > 0 && !bytes.HasPrefix(bytes.TrimPrefix(b, []byte("\ufeff")), []byte("Seq\tHost\t")) {
+		return nil, errors.New("the file exists, and is not a job log in UTF-8")
+	}
+	keep := 0
+	if resume {
+		keep = bytes.LastIndexByte(b, '\n') + 1 // a power failure can leave half a line
+	}
+	if results, err = parseLog(config.Text(b[:keep]), jobs); err != nil {
+		return nil, err
+	}
+	if err = f.Truncate(int64(keep)); err == nil && keep == 0 {
+		_, err = f.WriteString(logHeader)
+	}
+	return results, errors.Join(err, f.Sync())
+}
+
+// parseLog reads the lines after the header. They must be about the same jobs.
+func parseLog(text string, jobs *Jobs) (map[int]Result, error) {
+	results, n := map[int]Result{}, 0
+	for line := range strings.Lines(text) {
+		if n++; n == 1 || strings.TrimSpace(line) == "" {
+			continue
+		}
+		f := strings.SplitN(line, "\t", 9)
+		if len(f) < 9 {
+			return nil, fmt.Errorf("line %d has %d columns, want 9", n, len(f))
+		}
+		r := Result{Command: strings.TrimSpace(f[8])}
+		for column, to := range map[int]*int{0: &r.Seq, 6: &r.Exit, 7: &r.Signal} {
+			var err error
+			if *to, err = strconv.Atoi(f[column]); err != nil {
+				return nil, fmt.Errorf("line %d: %q is not a number", n, f[column])
+			}
+		}
+		if r.Seq < 1 || r.Seq > jobs.Len() || logged(jobs.At(r.Seq-1).Text) != r.Command {
+			return nil, fmt.Errorf("line %d: job %d was %q, and is another one now; resume with the same command and inputs", n, r.Seq, r.Command)
+		}
+		results[r.Seq] = r
+	}
+	return results, nil
+}

@@ -1,0 +1,172 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Jobs is a command with all combinations of its inputs.
+type Jobs struct {
+	parts []part // nil: the inputs are commands
+	lists [][]string
+	count int
+}
+
+// Job is one command.
+type Job struct {
+	Text string // for people and the job log
+	// The shell gets the inputs as variables, so it never parses them.
+	Script string
+	Env    []string
+}
+
+// part is text for the shell, and the placeholder that follows it.
+type part struct {
+	text   string
+	list   int    // from 1; 0: all lists; -1: there is no placeholder
+	form   string // the signs in the braces
+	quotes string // the quote that is open at the placeholder
+}
+
+var (
+	placeholder = regexp.MustCompile(`^\{(?:([1-9]?)(\.|/|//|/\.)?|(#))\}`)
+	plainWord   = regexp.MustCompile(`^(?:[\w@%+=:,./-]|\{[1-9]?[./#]*\})+$`)
+	operators   = []string{"|", "||", "&&", ";", "<", ">", ">>", "2>", "2>>", "2>&1"}
+)
+
+// NewJobs combines a command with lists of inputs. Its first word is text for the shell. Each other
+// word is one argument, unless it is an operator of the shell.
+func NewJobs(command []string, lists [][]string) (*Jobs, error) {
+	j := &Jobs{lists: lists, count: 1}
+	if len(command) == 0 && len(lists) == 1 {
+		j.lists = [][]string{slices.DeleteFunc(slices.Clone(lists[0]), func(line string) bool {
+			line = strings.TrimSpace(line)
+			return line == "" || line[0] == '#'
+		})}
+	}
+	for _, list := range j.lists {
+		if j.count *= len(list); j.count > MaxJobs {
+			return nil, fmt.Errorf("the inputs make more than %d jobs", MaxJobs)
+		}
+	}
+	if len(command) == 0 {
+		return j, nil
+	}
+	if strings.TrimSpace(command[0]) == "" { // the shell would execute the inputs
+		return nil, errors.New("the command is empty")
+	}
+	words := slices.Clone(command)
+	for i, w := range words {
+		if i > 0 && !slices.Contains(operators, w) {
+			words[i] = quote(w)
+		}
+	}
+	line := strings.Join(words, " ")
+	if j.parts = parse(line, len(lists)); len(j.parts) == 1 {
+		j.parts = parse(strings.TrimRight(line, "\n")+" {}", len(lists))
+	}
+	return j, nil
+}
+
+// parse splits a line for the shell at its placeholders. {3} is plain text if there are only two
+// lists: it may belong to a regular expression.
+func parse(line string, lists int) (parts []part) {
+	open := []byte{'('} // the quotes and parentheses that are not closed yet
+	start := 0
+	for i := 0; i < len(line); i++ {
+		c, in := line[i], open[len(open)-1]
+		if m := placeholder.FindStringSubmatch(line[i:]); m != nil {
+			if list, _ := strconv.Atoi(m[1]); list <= lists {
+				parts = append(parts, part{line[start:i], list, m[2] + m[3], strings.Trim(string(in), "(`")})
+				start = i + len(m[0])
+				i = start - 1
+				continue
+			}
+		}
+		switch {
+		case c == in && in != '(', c == ')' && in == '(' && len(open) > 1:
+			open = open[:len(open)-1]
+		case strings.HasPrefix(line[i:], "${"):
+			i++
+		case in == '\'':
+		case c == '\\':
+			i++
+		case c == '"', c == '`', in != '"' && (c == '\'' || c == '('), c == '(' && line[i-1] == '$':
+			open = append(open, c)
+		}
+	}
+	return append(parts, part{text: line[start:], list: -1})
+}
+
+// Len returns the number of jobs.
+func (j *Jobs) Len() int { return j.count }
+
+// At returns job i, counted from 0. The last list changes fastest.
+func (j *Jobs) At(i int) Job {
+	inputs, rest := make([]string, len(j.lists)), i
+	for k, list := range slices.Backward(j.lists) {
+		inputs[k], rest = list[rest%len(list)], rest/len(list)
+	}
+	if j.parts == nil {
+		line := strings.Join(inputs, " ")
+		return Job{Text: line, Script: line}
+	}
+	var text, script strings.Builder
+	var env []string
+	for _, p := range j.parts {
+		text.WriteString(p.text)
+		script.WriteString(p.text)
+		for k, value := range p.values(inputs, i+1) {
+			if k > 0 {
+				text.WriteByte(' ')
+				script.WriteByte(' ')
+			}
+			if quoted := quote(value); quoted == value {
+				text.WriteString(value)
+			} else {
+				text.WriteString(p.quotes + quoted + p.quotes)
+			}
+			name := fmt.Sprintf("MOSIX_INPUT_%d", len(env)+1)
+			env = append(env, name+"="+value)
+			fmt.Fprintf(&script, `%s"${%s}"%[1]s`, p.quotes, name)
+		}
+	}
+	return Job{Text: text.String(), Script: script.String(), Env: env}
+}
+
+// values returns the words that replace the placeholder in job number seq.
+func (p part) values(inputs []string, seq int) (out []string) {
+	switch {
+	case p.list < 0:
+		return nil
+	case p.form == "#":
+		return []string{strconv.Itoa(seq)}
+	case p.list > 0:
+		inputs = inputs[p.list-1 : p.list]
+	}
+	for _, s := range inputs {
+		if p.form == "//" {
+			s = path.Dir(s)
+		} else if strings.HasPrefix(p.form, "/") {
+			_, s = path.Split(s)
+		}
+		if strings.HasSuffix(p.form, ".") {
+			s = strings.TrimSuffix(s, path.Ext(s))
+		}
+		out = append(out, s)
+	}
+	return out
+}
+
+// quote returns s as one word for the shell.
+func quote(s string) string {
+	if plainWord.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}

@@ -1,0 +1,208 @@
+// Package queue runs many commands, some at a time, for mosixctl run --queue. The jobs are ordinary
+// child processes, which the balancer spreads. Its one invariant: a job enters the job log only when
+// it has ended and its output is on the disk, so a resumed queue loses no job.
+package queue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// Options are the settings of a queue. Run uses the writers and functions from one goroutine.
+type Options struct {
+	Env            []string
+	Stdout, Stderr io.Writer
+	Log            string // path of the job log; empty: none
+	Resume         bool   // skip the jobs in Log
+	ResumeFailed   bool   // skip those that have succeeded
+	// Room returns how many jobs may run now, at least 1. groups has the process groups of the running ones.
+	Room     func(groups []int) int
+	Progress func(Progress)
+}
+
+// Progress counts the jobs of a queue.
+type Progress struct {
+	Total, Done, Running, Failed int
+	Left                         time.Duration // an estimate; 0: none yet
+}
+
+// killAfter is how long a job may take to end after SIGTERM.
+const killAfter = 5 * time.Second
+
+type queue struct {
+	Options
+	jobs  *Jobs
+	store store
+	shell string
+
+	running map[int]running // by Seq
+	ends    chan Result
+	done    map[int]bool // by Seq
+	failed  []Result
+	timed   int           // jobs that have ended in this run
+	took    time.Duration // their sum
+}
+
+type running struct {
+	group int
+	start time.Time
+}
+
+// Run runs the jobs, prints their output in order, and returns those that have failed. If ctx ends or
+// an error occurs, it ends the running jobs first.
+func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error) {
+	s, earlier, err := openStore(o.Log, jobs, o.Resume || o.ResumeFailed)
+	if err != nil {
+		return nil, err
+	}
+	defer s.close()
+	q := &queue{Options: o, jobs: jobs, store: s, running: map[int]running{}, ends: make(chan Result), done: map[int]bool{}}
+	if q.shell, err = exec.LookPath("bash"); err != nil {
+		q.shell = "/bin/sh"
+	}
+	for _, r := range earlier {
+		if !r.failed() || !o.ResumeFailed {
+			q.count(r)
+		}
+	}
+	err = q.run(ctx)
+	q.stop()
+	slices.SortFunc(q.failed, func(a, b Result) int { return cmp.Compare(a.Seq, b.Seq) })
+	return q.failed, err
+}
+
+func (q *queue) run(ctx context.Context) error {
+	tick := time.NewTicker(250 * time.Millisecond)
+	defer tick.Stop()
+	for next, printed := 1, 0; ctx.Err() == nil; {
+		for room := q.Room(q.groups()); next <= q.jobs.Len() && len(q.running) < room; next++ {
+			if q.done[next] {
+				continue
+			}
+			if err := q.start(next); err != nil {
+				return fmt.Errorf("start job %d: %w", next, err)
+			}
+		}
+		for ; q.done[printed+1]; printed++ {
+			if err := q.store.print(printed+1, [2]io.Writer{q.Stdout, q.Stderr}); err != nil {
+				return err
+			}
+		}
+		if q.Progress(q.progress(time.Now())); printed == q.jobs.Len() {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+		case <-tick.C:
+		case r := <-q.ends:
+			if err := q.finish(ctx, r); err != nil {
+				return fmt.Errorf("write the job log: %w", err)
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+func (q *queue) groups() (out []int) {
+	for _, r := range q.running {
+		if r.group != 0 {
+			out = append(out, r.group)
+		}
+	}
+	return out
+}
+
+func (q *queue) start(seq int) error {
+	files, err := q.store.create(seq)
+	if err != nil {
+		return err
+	}
+	defer files[0].Close()
+	defer files[1].Close()
+	job := q.jobs.At(seq - 1)
+	r := Result{Seq: seq, Command: job.Text, start: time.Now()}
+	cmd := exec.Command(q.shell, "-c", "--", job.Script)
+	cmd.Env, cmd.Stdout, cmd.Stderr = slices.Concat(q.Env, job.Env), files[0], files[1]
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if err := cmd.Start(); errors.Is(err, syscall.E2BIG) { // the fault of this job alone
+		fmt.Fprintln(files[1], err)
+		r.Exit, q.running[seq] = 126, running{start: r.start}
+		go func() { q.ends <- r }()
+		return nil
+	} else if err != nil {
+		return err
+	}
+	q.running[seq] = running{cmd.Process.Pid, r.start}
+	go func() {
+		_ = cmd.Wait() // ProcessState has the result
+		r.Exit, r.took = cmd.ProcessState.ExitCode(), time.Since(r.start)
+		if cmd.ProcessState != nil && r.Exit < 0 {
+			r.Exit, r.Signal = 0, int(cmd.ProcessState.Sys().(syscall.WaitStatus).Signal())
+		}
+		q.ends <- r
+	}()
+	return nil
+}
+
+func (q *queue) finish(ctx context.Context, r Result) error {
+	delete(q.running, r.Seq)
+	// At a shutdown, all processes get a signal, and a job may get it just before the queue does. Such
+	// a job has not failed: a resumed queue must repeat it.
+	if sig := syscall.Signal(cmp.Or(r.Signal, r.Exit-128)); sig == syscall.SIGTERM || sig == syscall.SIGHUP {
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Until(r.start.Add(r.took + time.Second))):
+		}
+	}
+	if r.failed() && ctx.Err() != nil {
+		q.store.discard(r.Seq)
+		return nil
+	}
+	q.count(r)
+	q.timed, q.took = q.timed+1, q.took+r.took
+	return q.store.record(r)
+}
+
+func (q *queue) count(r Result) {
+	if q.done[r.Seq] = true; r.failed() {
+		q.failed = append(q.failed, r)
+	}
+}
+
+// stop ends the running jobs with all their processes, and drops their output.
+func (q *queue) stop() {
+	groups := q.groups()
+	signal := func(sig syscall.Signal) { // forgets the groups that are empty
+		groups = slices.DeleteFunc(groups, func(group int) bool { return syscall.Kill(-group, sig) != nil })
+	}
+	signal(syscall.SIGTERM)
+	signal(syscall.SIGCONT)
+	for began := time.Now(); len(groups) > 0 && time.Since(began) < killAfter; signal(0) {
+		time.Sleep(10 * time.Millisecond)
+	}
+	signal(syscall.SIGKILL)
+	for range q.running {
+		q.store.discard((<-q.ends).Seq)
+	}
+}
+
+func (q *queue) progress(now time.Time) Progress {
+	p := Progress{Total: q.jobs.Len(), Done: len(q.done), Running: len(q.running), Failed: len(q.failed)}
+	if q.timed == 0 || p.Running == 0 {
+		return p
+	}
+	mean := q.took / time.Duration(q.timed)
+	work := mean * time.Duration(p.Total-p.Done-p.Running)
+	for _, r := range q.running {
+		work += max(mean-now.Sub(r.start), 0)
+	}
+	p.Left = work / time.Duration(p.Running)
+	return p
+}
