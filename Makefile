@@ -11,13 +11,16 @@ TOOL     := $(GO) tool -modfile=tools/go.mod
 FUZZTIME ?= 20s
 ARGS     ?=
 
+# With one setting for the linters and the tests, they share compiled packages. Only the race detector needs 1.
+export CGO_ENABLED := 0
+
 # Packages by what their tests need. Packages that are in neither list need nothing. Tests of the
 # two lists always run (-count=1), because Go's test cache does not notice a change of the kernel or
 # of the agents.
 KERNEL_DIRS  := internal/feature internal/kern internal/boost internal/stub internal/region internal/tracer internal/keeper \
                 migrator/pages migrator/freeze migrator/thaw ferry homeproxy/shadow homeproxy/guest node internal/lab
 # The longest comes first, so that the others run beside it.
-CLUSTER_DIRS := test/workloads test/accept test/conformance test/outage test/cluster
+CLUSTER_DIRS := test/workloads test/accept test/conformance test/usage test/outage test/cluster
 
 # These packages start no goroutines (floors_test.go checks it), so the race detector would only
 # slow them down.
@@ -51,36 +54,63 @@ define gotest
 	CGO_ENABLED=$(if $(findstring -race,$(2)),1,0) $(GO) test -json $(2) $(3) | $(TESTSUM) -name $(1) -save $(RESULTS)/$(1).json
 endef
 
-.PHONY: help build demo test test-unit test-pure test-race test-kernel test-cluster test-agents lint fuzz bench accept balance-report install uninstall clean go
+.PHONY: help build demo test test-unit test-pure test-race test-kernel test-cluster test-agents lint fuzz bench bench-usage accept balance-report install uninstall package screenshots clean go
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
 
 build: go ## build bin/mosixd and bin/mosixctl, static, without a C compiler
 	@mkdir -p $(BIN)
-	CGO_ENABLED=0 $(GO) build -trimpath -o $(BIN)/ ./cmd/mosixd ./cmd/mosixctl
+	$(GO) build -trimpath -o $(BIN)/ ./cmd/mosixd ./cmd/mosixctl
 
 PREFIX  ?= /usr/local
 DESTDIR ?=
 SHARE   := $(DESTDIR)$(PREFIX)/share
 SERVICE := $(DESTDIR)$(PREFIX)/lib/systemd/system/mosixd.service
 CONF    := $(DESTDIR)/etc/mosix/mosixd.toml
+PROFILE := $(DESTDIR)/etc/profile.d/mosix.sh
+COMPLETIONS := $(SHARE)/bash-completion/completions/mosixctl $(SHARE)/zsh/site-functions/_mosixctl $(SHARE)/fish/vendor_completions.d/mosixctl.fish
 
-install: ## install both programs, the systemd unit, manual pages and completion below PREFIX (needs root; run make build before)
+install: ## install the programs, systemd unit, manual pages, completions and bindings below PREFIX (needs root; run make build before)
 	@test -x $(BIN)/mosixd -a -x $(BIN)/mosixctl || $(MAKE) build
 	install -D -m 755 -t $(DESTDIR)$(PREFIX)/bin $(BIN)/mosixd $(BIN)/mosixctl
-	install -d $(dir $(SERVICE)) $(SHARE)/man/man1 $(SHARE)/man/man8 $(SHARE)/bash-completion/completions
-	sed 's|/usr/local/bin/|$(PREFIX)/bin/|' packaging/mosixd.service >$(SERVICE)
+	install -d $(dir $(SERVICE) $(COMPLETIONS)) $(SHARE)/man/man{1,5,8}
+	umask 022; sed 's|/usr/local/bin/|$(PREFIX)/bin/|' packaging/mosixd.service >$(SERVICE)
 	test -e $(CONF) || install -D -m 644 packaging/mosixd.toml $(CONF)
-	$(BIN)/mosixctl docs man $(SHARE)/man/man1
+	install -D -m 644 packaging/profile.sh $(PROFILE)
+	install -D -m 644 -t $(DESTDIR)$(PREFIX)/include bindings/mosix.h
+	install -D -m 644 -t $(SHARE)/mosix bindings/mosix.py LICENSE README.md
+	find dashboards docs -type f ! -name '*.go' -exec install -D -m 644 {} $(SHARE)/mosix/{} ';'
+	sed -i 's|/usr/share/|$(PREFIX)/share/|' $(SHARE)/mosix/dashboards/provisioning/dashboards/mosix.yml
+	umask 022; $(BIN)/mosixctl docs man $(SHARE)/man/man1
+	mv $(SHARE)/man/man1/mosixd.toml.5 $(SHARE)/man/man5
 	mv $(SHARE)/man/man1/mosixd.8 $(SHARE)/man/man8
-	$(BIN)/mosixctl completion bash >$(SHARE)/bash-completion/completions/mosixctl
+	umask 022; set -- $(COMPLETIONS); for shell in bash zsh fish; do $(BIN)/mosixctl completion $$shell >$$1; shift; done
 	@if [ -z "$(DESTDIR)" -a -d /run/systemd/system ]; then systemctl daemon-reload; fi
 
-uninstall: ## stop the agent and remove what install has installed; configuration and keys stay
+uninstall: ## stop the agent and remove the installed files; configuration and keys stay
+	@if [ -z "$(DESTDIR)" -a -x $(PREFIX)/bin/mosixctl ]; then $(PREFIX)/bin/mosixctl agent stop || true; fi
 	@if [ -z "$(DESTDIR)" -a -d /run/systemd/system ]; then systemctl disable --now mosixd || true; fi
-	rm -f $(DESTDIR)$(PREFIX)/bin/mosixd $(DESTDIR)$(PREFIX)/bin/mosixctl $(SERVICE) $(SHARE)/man/man1/mosixctl*.1 $(SHARE)/man/man8/mosixd.8 $(SHARE)/bash-completion/completions/mosixctl
+	rm -f $(DESTDIR)$(PREFIX)/{bin/mosixd,bin/mosixctl,include/mosix.h} $(SERVICE) $(PROFILE) $(COMPLETIONS)
+	rm -rf $(SHARE)/mosix $(SHARE)/man/{man1/mosixctl*.1,man5/mosixd.toml.5,man8/mosixd.8}
 	@if [ -z "$(DESTDIR)" -a -d /run/systemd/system ]; then systemctl daemon-reload; fi
+
+# The time of the commit makes each version newer than the one before.
+VERSION  ?= $(shell TZ=UTC git log -1 --date=format-local:%Y%m%d.%H%M%S --format=0.%cd+g%h)
+PACKAGES_DIR ?= $(BIN)
+
+package: build ## build a .deb and an .rpm in bin
+	@test -n "$(VERSION)" || { echo "This is not a git checkout. Name a version: make package VERSION=1.0"; exit 1; }
+	@nfpm=$$($(TOOL) -n nfpm); stage=$$(mktemp -d); trap 'rm -rf $$stage' EXIT; \
+	$(MAKE) -s install DESTDIR=$$stage/root PREFIX=/usr; \
+	gzip -9nr $$stage/root/usr/share/man; cp -r packaging/nfpm.yaml packaging/scripts $$stage; cd $$stage; \
+	for format in deb rpm; do VERSION=$(VERSION) $$nfpm package --packager $$format --target $(abspath $(PACKAGES_DIR)); done
+
+screenshots: go ## take the pictures in docs/pictures from a lab (needs root and chromium)
+	$(GO) test -count=1 -run '^TestLiveViews$$' ./test/usage -pictures $(CURDIR)/docs/pictures
+
+bench-usage: go ## measure the live page, and the queue beside GNU parallel (needs root, chromium, parallel and sshd; takes 35 minutes)
+	$(GO) test -count=1 -timeout 3h -run '^$$' -bench . -benchtime 1x ./test/usage $(ARGS)
 
 demo: build ## three nodes on this machine, nine programs that spread by themselves (needs root)
 	@if [ "$$(id -u)" != 0 ]; then echo "The demo makes namespaces and cgroups and needs root. It is built; now run: sudo $(BIN)/mosixctl demo"; exit 1; fi
@@ -106,7 +136,7 @@ test-race: $(TESTSUM)
 test-kernel: $(TESTSUM) ## tests that trace their own processes on this kernel (skips what needs root)
 	$(call gotest,kernel,$(RACE) -count=1 -timeout 20m -p 1,$(KERNEL))
 
-test-cluster: $(TESTSUM) build ## tests with real agents in network namespaces, two packages at a time (skips what needs root)
+test-cluster: $(TESTSUM) ## tests with real agents in network namespaces, two packages at a time (skips what needs root)
 	$(call gotest,cluster,-count=1 -timeout 40m -p 2,$(CLUSTER))
 
 test-agents: export MOSIX_BIN = $(BIN)/race

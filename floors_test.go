@@ -57,6 +57,7 @@ var floors = map[string]floor{
 	"homeproxy/shadow": {6, world},
 	"homeproxy/guest":  {6, world},
 
+	"node/page":       {5, world},
 	"migrator/freeze": {5, world},
 	"migrator/thaw":   {5, world},
 
@@ -76,6 +77,7 @@ var floors = map[string]floor{
 	"homeproxy":          {3, pure},
 	"internal/feature":   {3, world},
 	"internal/transport": {3, world},
+	"internal/doctor":    {3, world},
 	"internal/queue":     {3, world},
 	"internal/probe":     {3, world},
 	"internal/tracer":    {3, world},
@@ -98,6 +100,7 @@ var floors = map[string]floor{
 
 	"internal/require": {0, pure},
 
+	"docs":            {0, pure},
 	"internal/id":     {0, pure},
 	"internal/mem":    {0, pure},
 	"internal/abi":    {0, pure},

@@ -26,6 +26,7 @@ type request struct {
 	Process id.Process `json:"process"`
 	To      id.Node    `json:"to"`
 	Cause   string     `json:"cause"`
+	Reason  string     `json:"reason,omitempty"`
 	Load    float64    `json:"load"`
 	Ready   float64    `json:"ready"`
 	CPUs    float64    `json:"cpus"`
@@ -38,7 +39,8 @@ type request struct {
 	Offer *balancer.Offer `json:"offer,omitempty"` // for opOffer
 	Asker *balancer.Node  `json:"asker,omitempty"` // for opWant
 
-	Warrant []byte `json:"warrant,omitempty"` // for opEmpower and opRenew
+	Warrant []byte   `json:"warrant,omitempty"` // for opEmpower, opRenew and opRelay
+	Relayed *relayed `json:"relayed,omitempty"` // for opRelay
 }
 
 const maxRequest = 64 << 10
@@ -67,6 +69,11 @@ func (n *Node) onControl(c transport.Conn) {
 	case opOffer:
 		if q.Offer != nil {
 			_ = json.NewEncoder(c).Encode(n.balance.onOffer(c.Peer(), *q.Offer))
+		}
+		return
+	case opRelay:
+		if q.Relayed != nil {
+			n.answerRelayed(c, *q.Relayed, q.Warrant)
 		}
 		return
 	case opRenew:
@@ -116,7 +123,7 @@ func (n *Node) onControl(c transport.Conn) {
 		res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "came-from-there", Why: fmt.Sprintf(
 			"The process left %s %.0f s ago; the balancer does not send it back within %.0f s.", q.To, time.Since(left).Seconds(), backHold.Seconds())}}}
 	default:
-		o := home.Order{To: q.To, Cause: api.CauseBalancer, Auto: true, Relief: q.Relief, Load: q.Load, Ready: q.Ready, CPUs: q.CPUs, Speed: q.Speed, Asker: eligible.Asker{Root: true}}
+		o := home.Order{To: q.To, Cause: api.CauseBalancer, Reason: q.Reason, Auto: true, Relief: q.Relief, Load: q.Load, Ready: q.Ready, CPUs: q.CPUs, Speed: q.Speed, Asker: eligible.Asker{Root: true}}
 		res = n.home.Move(n.ctx, q.Process, o)
 	}
 	_ = json.NewEncoder(c).Encode(res)
@@ -139,7 +146,7 @@ func (n *Node) passOn(ctx context.Context, m balancer.Move) string {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	var res api.MigrateResult
-	if err := n.ask(ctx, m.Process.Home, request{Op: "pass-on", Process: m.Process, To: m.To, Cause: api.CauseBalancer, Load: m.Offer.Load, Ready: m.Offer.Ready,
+	if err := n.ask(ctx, m.Process.Home, request{Op: "pass-on", Process: m.Process, To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Load: m.Offer.Load, Ready: m.Offer.Ready,
 		CPUs: m.Offer.CPUs, Speed: m.Offer.Speed, Relief: m.Offer.Relief}, &res); err != nil {
 		n.log.Warn("cannot ask the home of a guest to move it to another node", "process", m.Process, "to", m.To, "err", err)
 		return api.ResultFailed

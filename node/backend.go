@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os/user"
@@ -112,7 +113,7 @@ func (n *Node) row(s home.State) (control.Process, bool) {
 	}
 	cmd, _ := procfs.Default.Cmdline(pid)
 	p := control.Process{UID: status.UID.Real, Process: api.Process{PID: s.Process.PID, Home: n.name, Where: n.name, User: userName(status.UID.Real),
-		Command: commandText(cmd, st.Comm), State: api.ProcessHome, CPUSeconds: (st.CPU() + s.Used).Seconds(), RSSBytes: status.VMRSSBytes, Threads: st.Threads,
+		Command: commandText(cmd, st.Comm), Name: st.Comm, State: api.ProcessHome, CPUSeconds: (st.CPU() + s.Used).Seconds(), RSSBytes: status.VMRSSBytes, Threads: st.Threads,
 		WrittenPerSecond: s.Written, Moves: s.Moves, Epoch: s.Epoch, Locked: time.Now().Before(s.LockedUntil), Pinned: s.Pinned}}
 	if s.Where != "" {
 		s.MarkSilence(&p.Process)
@@ -127,7 +128,10 @@ func (n *Node) row(s home.State) (control.Process, bool) {
 		}
 	}
 	if s.Moving {
-		p.State = api.ProcessMoving
+		p.State, p.MovingTo = api.ProcessMoving, s.Target
+		if s.Target == "" && s.Where != "" { // its host has begun the move
+			p.MovingTo = n.name
+		}
 	}
 	return p, true
 }
@@ -143,7 +147,7 @@ func (n *Node) describe(pid int, asker control.Asker) (control.Process, bool) {
 
 func (n *Node) fromFacts(f eligible.Facts, asker control.Asker) control.Process {
 	return control.Process{UID: f.Status.UID.Real, Process: api.Process{PID: id.HomePID(f.PID), Home: n.name, Where: n.name, User: userName(f.Status.UID.Real),
-		Command: commandText(f.Command, f.Stat.Comm), State: api.ProcessHome, CPUSeconds: f.Stat.CPU().Seconds(), RSSBytes: f.Status.VMRSSBytes,
+		Command: commandText(f.Command, f.Stat.Comm), Name: f.Stat.Comm, State: api.ProcessHome, CPUSeconds: f.Stat.CPU().Seconds(), RSSBytes: f.Status.VMRSSBytes,
 		Threads: f.Stat.Threads, Refusals: eligible.Judge(f, n.rights(asker, false), nil)}}
 }
 
@@ -268,6 +272,24 @@ func (n *Node) unfit(pid int) image.Refusals {
 // Moves implements control.Backend.
 func (n *Node) Moves(context.Context, control.Asker) ([]control.Move, error) {
 	return n.home.Moves(), nil
+}
+
+// Where implements control.Backend.
+func (n *Node) Where(ctx context.Context, pid id.HomePID, from id.Node) (api.Location, error) {
+	p, err := n.locate(pid)
+	if err != nil {
+		return api.Location{}, err
+	}
+	for {
+		s, _ := n.home.State(p)
+		// A process passes through home on its way to another host. That does not end a wait.
+		if where := cmp.Or(s.Where, n.name); from == "" || where != from && s.Target == "" {
+			return api.Location{Where: where, Home: n.name}, nil
+		}
+		if !pause(ctx, newsPause) {
+			return api.Location{}, context.Cause(ctx)
+		}
+	}
 }
 
 // locate returns the full id of a process of this home.

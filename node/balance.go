@@ -356,7 +356,7 @@ func (b *balance) act(ctx context.Context, m balancer.Move, x balancer.Attempt) 
 	if m.Process.Home == n.name {
 		f, err := eligible.Gather(procfs.Default, int(m.Process.PID), eligible.Options{})
 		if err == nil {
-			res := n.home.Move(ctx, m.Process, home.Order{To: m.To, Cause: api.CauseBalancer, Asker: eligible.OwnerOf(f), Auto: true, Relief: m.Offer.Relief, Load: m.Offer.Load, Ready: m.Offer.Ready})
+			res := n.home.Move(ctx, m.Process, home.Order{To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Asker: eligible.OwnerOf(f), Auto: true, Relief: m.Offer.Relief, Load: m.Offer.Load, Ready: m.Offer.Ready})
 			result, bytes = res.Result, res.Bytes
 			if result != api.ResultMoved {
 				n.log.Info("a process that the balancer wanted to move has not moved", "process", m.Process, "to", m.To, "result", result, "refusals", res.Refusals.String(), "err", res.Error)

@@ -40,18 +40,21 @@ const consultTime = time.Second
 
 // ask sends a request to another agent and reads its answer.
 func (n *Node) ask(ctx context.Context, to id.Node, q request, answer any) error {
+	return n.askFor(ctx, to, q, answer, maxRequest)
+}
+
+// askFor is ask for an answer of at most limit bytes.
+func (n *Node) askFor(ctx context.Context, to id.Node, q request, answer any, limit int64) error {
 	c, err := n.net.Dial(ctx, to, transport.ProtoControl)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if end, ok := ctx.Deadline(); ok {
-		_ = c.SetDeadline(end)
-	}
+	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Now()) })()
 	if err := json.NewEncoder(c).Encode(q); err != nil {
 		return err
 	}
-	return json.NewDecoder(io.LimitReader(c, maxRequest)).Decode(answer)
+	return json.NewDecoder(io.LimitReader(c, limit)).Decode(answer)
 }
 
 // consult asks the nodes in m.Ask at the same time and keeps the reservation of the best one. If

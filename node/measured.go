@@ -13,16 +13,21 @@ import (
 
 // identity returns the constant labels of this agent in /metrics.
 func (n *Node) identity() metrics.Identity {
-	who := metrics.Identity{Node: n.name, Version: "unknown", Refusals: usualRefusals}
-	if info, ok := debug.ReadBuildInfo(); ok {
-		who.Version = info.Main.Version
-	}
+	who := metrics.Identity{Node: n.name, Version: version(), Refusals: usualRefusals}
 	for _, r := range homeproxy.Rows() {
 		if r.Class == homeproxy.ComeHome || slices.ContainsFunc(r.Rules, func(x homeproxy.Rule) bool { return x.Class == homeproxy.ComeHome }) {
 			who.ComeHomes = append(who.ComeHomes, r.Name)
 		}
 	}
 	return who
+}
+
+// version returns the version of this agent.
+func version() string {
+	if info, ok := debug.ReadBuildInfo(); ok {
+		return info.Main.Version
+	}
+	return "unknown"
 }
 
 // usualRefusals are the reasons that stop most moves. Their counters exist from the start.

@@ -64,6 +64,7 @@ type Node struct {
 	net     *transport.Net
 	peer    *peer.Peer
 	met     *metrics.Metrics
+	control *control.Server
 	target  *eligible.Target
 	names   *shadow.Names // the names that hosts may remember; nil: none
 	env     ferry.Env
@@ -107,7 +108,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 		indices: indices{due: conf.Indices != ""}, book: admission.OpenBook(conf.StateDir)}
 	life, end := context.WithCancel(context.Background())
 	defer end()
-	n.ctx = life
+	n.ctx, n.control = life, control.NewServer(n, log)
 	if conf.FaultsFile != "" {
 		if err := fault.Arm(conf.FaultsFile); err != nil {
 			return err
@@ -139,7 +140,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 		return err
 	}
 	defer n.peer.Close()
-	stopControl, err := n.serveControl()
+	stopControl, err := n.serveUsers()
 	if err != nil {
 		return err
 	}
@@ -272,45 +273,6 @@ func (n *Node) join() error {
 	close(n.joined)
 	n.net.SetResolver(p.Resolve)
 	return nil
-}
-
-func (n *Node) serveControl() (func(), error) {
-	l, err := control.Listen(n.conf.ControlSocket())
-	if err != nil {
-		return nil, err
-	}
-	srv := control.NewServer(n, n.log)
-	n.spawn(func() {
-		if err := srv.Serve(l); err != nil && n.ctx.Err() == nil {
-			n.log.Error("the control socket has failed", "err", err)
-		}
-	})
-	var stopMetrics context.CancelFunc = func() {}
-	if n.conf.Metrics != "" {
-		var mctx context.Context
-		mctx, stopMetrics = context.WithCancel(context.Background())
-		n.spawn(func() {
-			for first := true; ; first = false {
-				err := n.met.Serve(mctx, n.conf.Metrics)
-				if err == nil || mctx.Err() != nil {
-					return
-				}
-				if first {
-					n.log.Error("cannot serve metrics; trying again every 10 s", "address", n.conf.Metrics, "err", err)
-				}
-				select {
-				case <-mctx.Done():
-				case <-time.After(10 * time.Second):
-				}
-			}
-		})
-	}
-	return func() {
-		stopMetrics()
-		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-		defer cancel()
-		_ = srv.Shutdown(ctx)
-	}, nil
 }
 
 // dial opens a stream to another node.

@@ -368,6 +368,9 @@ func (n *Node) lookForOwner() {
 func (n *Node) Events(_ context.Context, asker control.Asker, since uint64) (api.Events, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if since > n.events.last { // the number is from an earlier agent
+		since = 0
+	}
 	var out api.Events
 	for _, e := range n.events.list {
 		if e.Seq <= since {

@@ -52,6 +52,17 @@ func Where(ctx context.Context) (node, home string, err error) {
 	return string(e.Process.Where), string(e.Process.Home), nil
 }
 
+// Moved waits until this process runs on another node than from, and returns that node.
+func Moved(ctx context.Context, from string) (node string, err error) {
+	a := agent()
+	defer a.Close()
+	l, err := a.Where(ctx, id.HomePID(os.Getpid()), id.Node(from))
+	if err != nil {
+		return "", failed("wait for a move of this process", err)
+	}
+	return string(l.Where), nil
+}
+
 // Move moves this process to a node, and returns when it runs there. node can also be Home or Best.
 // If the process cannot move, the error wraps ErrStays and says why.
 func Move(ctx context.Context, node string) error {

@@ -163,6 +163,18 @@ func (a *agent) Moves(context.Context, control.Asker) ([]control.Move, error) {
 	}, a.err
 }
 
+func (a *agent) Relay(ctx context.Context, asker control.Asker, _ string, req control.Request) (control.Reply, error) {
+	return control.NewServer(a, slog.New(slog.DiscardHandler)).Answer(ctx, asker, req), nil
+}
+
+func (a *agent) Health(context.Context, id.Node) (api.Health, error) {
+	return api.Health{Node: "n1", UnixMS: time.Now().UnixMilli()}, a.err
+}
+
+func (a *agent) Where(context.Context, id.HomePID, id.Node) (api.Location, error) {
+	return api.Location{}, a.err
+}
+
 // serve runs ag behind a control socket, and returns its path.
 func serve(t *testing.T, ag *agent) string {
 	t.Helper()
@@ -232,6 +244,7 @@ func TestWhatPeopleAndProgramsSee(t *testing.T) {
 		{name: "ps-all-80", args: []string{"ps", "-a"}, width: 80},
 		{name: "ps-wide", args: []string{"ps", "--wide"}, width: 80},
 		{name: "ps-json", args: []string{"ps", "--json", "--all"}, width: 80},
+		{name: "doctor", args: []string{"doctor"}, width: 80, code: ExitFailed},
 		{name: "moves", args: []string{"moves"}},
 		{name: "owner", args: []string{"owner"}},
 		{name: "owner-json", args: []string{"owner", "--json"}, width: 80},
@@ -312,9 +325,14 @@ func TestExitStatuses(t *testing.T) {
 		says string
 	}{
 		{nil, []string{"status"}, ExitOK, ""},
-		{nil, []string{"migrate"}, ExitUsage, "migrate needs 2 arguments"},
+		{nil, []string{"migrate"}, ExitUsage, "migrate needs at least 2 arguments"},
 		{nil, []string{"migrate", "x", "n2"}, ExitUsage, `"x" is not a process id`},
 		{nil, []string{"migrate", "7", "n2", "--strategy", "magic"}, ExitUsage, "magic"},
+		{nil, []string{"block", "--node", ""}, ExitUsage, "one node"},
+		{nil, []string{"block", "--node", ".."}, ExitFailed, "not the name of a node"},
+		{nil, []string{"ps", "--state", "gone"}, ExitUsage, "want one of home"},
+		{nil, []string{"run", "--resume", "true", ":::", "1"}, ExitUsage, "--joblog"},
+		{nil, []string{"run", "--queue", "--on", "n2", "true"}, ExitUsage, "do not apply"},
 		{nil, []string{"explain", "0"}, ExitUsage, "not a process id"},
 		{nil, []string{"status", "--nonsense"}, ExitUsage, "unknown flag"},
 		{nil, []string{"nonsense"}, ExitUsage, "unknown command"},
@@ -323,7 +341,7 @@ func TestExitStatuses(t *testing.T) {
 		{nil, []string{"docs", "nonsense"}, ExitUsage, "unknown command"},
 		{nil, []string{"bench", "nonsense"}, ExitUsage, "unknown command"},
 		{nil, []string{"lab"}, ExitOK, ""},
-		{nil, []string{"migrate", "7"}, ExitUsage, "Usage: mosixctl migrate PID NODE|home|best"},
+		{nil, []string{"migrate", "7"}, ExitUsage, "Usage: mosixctl migrate PROCESS... NODE|home|best"},
 		{nil, []string{"bench", "move", "--sizes", "many"}, ExitUsage, `"many" is not a size`},
 		{nil, []string{"bench", "move", "--dirty", "-3%"}, ExitUsage, "not a percentage"},
 		{nil, []string{"bench", "call", "--repeat", "0"}, ExitUsage, "want 1 to 1000"},
@@ -424,8 +442,8 @@ func TestFactsHaveJSON(t *testing.T) {
 // Errors about arguments are rewritten: cobra's are hard to understand.
 func TestWrongArguments(t *testing.T) {
 	for line, want := range map[string]string{
-		"migrate 4711":   "migrate needs 2 arguments, and got 1",
-		"explain":        "explain needs 1 argument, and got 0",
+		"migrate 4711":   "migrate needs at least 2 arguments, and got 1",
+		"explain":        "explain needs at least 1 argument, and got 0",
 		"run":            "run needs at least 1 argument, and got 0",
 		"owner here now": "owner needs at most 1 argument, and got 2",
 		"status n2":      `status takes no arguments, and got "n2"`,

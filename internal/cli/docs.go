@@ -3,11 +3,17 @@ package cli
 import (
 	"fmt"
 	"os"
+	"path/filepath"
+	"regexp"
 	"runtime/debug"
+	"strings"
 	"time"
 
+	"github.com/cpuguy83/go-md2man/v2/md2man"
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
+
+	"mosix/docs"
 )
 
 // buildDate returns the time of the commit that this program was built from, or today's date if
@@ -44,6 +50,9 @@ func (a *app) docsCommand() *cobra.Command {
 			if err := doc.GenManTree(root, &doc.GenManHeader{Section: "1", Source: "mosix", Manual: "mosix", Date: &date}, dir); err != nil {
 				return err
 			}
+			if err := os.WriteFile(filepath.Join(dir, "mosixd.toml.5"), configPage(date), 0o644); err != nil {
+				return err
+			}
 			agent := daemonCommand()
 			agent.DisableAutoGenTag = true
 			return doc.GenManTree(agent, &doc.GenManHeader{Section: "8", Source: "mosix", Manual: "mosix", Date: &date}, dir)
@@ -51,4 +60,30 @@ func (a *app) docsCommand() *cobra.Command {
 		write("markdown", "Write the manual as markdown into DIR", doc.GenMarkdownTree),
 	)
 	return docs
+}
+
+var markdownLink = regexp.MustCompile(`\[([^]]+)\]\([^)]+\)`)
+
+// configPage returns the section "Configuration" of the manual as a manual page. Its tables are too
+// wide for a terminal, so each row becomes a paragraph.
+func configPage(date time.Time) []byte {
+	_, text, _ := strings.Cut(docs.Operations, "\n## Configuration\n")
+	text, _, _ = strings.Cut(text, "\n## ")
+	page := fmt.Appendf(nil, "%% MOSIXD.TOML 5 %q mosix mosix\n# NAME\nmosixd.toml - configuration of the mosix agent\n\n# DESCRIPTION\n", date.Format("Jan 2006"))
+	var titles []string
+	for line := range strings.Lines(markdownLink.ReplaceAllString(text, "$1")) {
+		switch cells := strings.Split(strings.Trim(line, "| \n"), " | "); {
+		case line[0] != '|':
+			titles, page = nil, append(page, line...)
+		case titles == nil:
+			titles = cells
+		case len(cells) == len(titles):
+			page = fmt.Appendf(page, "%s\n\n", strings.ReplaceAll(cells[0], `\|`, "|"))
+			for i := 1; i < len(cells); i++ {
+				page = fmt.Appendf(page, "> %s: %s  \n", titles[i], cells[i])
+			}
+			page = append(page, '\n')
+		}
+	}
+	return md2man.Render(append(page, "\n# SEE ALSO\n**mosixd(8)**, **mosixctl(1)**\n"...))
 }

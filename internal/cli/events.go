@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -62,7 +64,7 @@ func parseSince(s string, now time.Time) (time.Time, error) {
 }
 
 func (a *app) eventsCommand() *cobra.Command {
-	var follow bool
+	var follow, allNodes bool
 	var pid, since string
 	last := -1
 	c := a.jsonFlag(&cobra.Command{
@@ -94,7 +96,7 @@ With --json, events include the data on which the balancer decided.`,
 			}
 			ctx, cancel := interruptible(c.Context())
 			defer cancel()
-			return a.events(ctx, f, follow)
+			return a.events(ctx, f, follow, allNodes)
 		},
 	})
 	c.Flags().BoolVarP(&follow, "follow", "f", false, fmt.Sprintf("show the last %d events, and new ones as they happen", followLines))
@@ -102,30 +104,66 @@ With --json, events include the data on which the balancer decided.`,
 	c.Flags().StringVar(&pid, "pid", "", "only events of this process")
 	c.Flags().StringVar(&since, "since", "", "only events after this time, or in this duration before now")
 	c.Flags().Lookup("lines").DefValue = "" // the help text names the default
+	a.allNodesFlag(c, &allNodes)
 	return c
 }
 
-// events prints the events that match f. With follow, it waits for new ones until ctx ends.
-func (a *app) events(ctx context.Context, f eventFilter, follow bool) error {
-	for after := uint64(0); ; f.last = -1 {
-		es, err := a.client().Events(ctx, after)
+// newEvents returns the events that follow those in last, oldest first, and updates last.
+func (a *app) newEvents(ctx context.Context, last map[id.Node]uint64, allNodes bool) (es api.Events, missing []api.Missing, err error) {
+	nodes := []id.Node{a.node}
+	if allNodes {
+		st, err := a.client().Status(ctx)
 		if err != nil {
-			if ctx.Err() != nil {
-				return nil
-			}
-			return err
+			return es, nil, err
 		}
-		for _, e := range es.Events {
-			after = max(after, e.Seq)
+		nodes = liveNodes(st)
+	}
+	type answer struct {
+		events []api.Event
+		err    error
+	}
+	answers := askNodes(nodes, func(n id.Node) answer {
+		es, err := a.client().At(n).Events(ctx, last[n])
+		return answer{es.Events, err}
+	})
+	for _, n := range nodes {
+		if err := answers[n].err; err != nil && !allNodes {
+			return es, nil, err
+		} else if err != nil {
+			missing = append(missing, api.Missing{Node: n, Error: err.Error()})
+		}
+		for _, e := range answers[n].events {
+			e.Node, last[n] = n, e.Seq
+			es.Events = append(es.Events, e)
+		}
+	}
+	if allNodes {
+		slices.SortStableFunc(es.Events, func(a, b api.Event) int { return cmp.Compare(a.UnixMS, b.UnixMS) })
+	}
+	return es, missing, nil
+}
+
+// events prints the events that match f. With follow, it waits for new ones until ctx ends.
+func (a *app) events(ctx context.Context, f eventFilter, follow, allNodes bool) error {
+	for last, reported := map[id.Node]uint64{}, 0; ; f.last = -1 {
+		es, missing, err := a.newEvents(ctx, last, allNodes)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err != nil {
+			return err
 		}
 		es.Events = f.apply(es.Events)
 		if a.json && !follow {
-			return a.printJSON(es)
+			return cmp.Or(a.printJSON(es), missingError(missing))
 		}
 		for _, e := range es.Events {
 			if a.json {
 				err = a.printJSON(e)
 			} else {
+				if allNodes {
+					e.Text = string(e.Node) + ": " + e.Text
+				}
 				_, err = fmt.Fprintf(a.out, "%s  %-8s  %s\n", time.UnixMilli(e.UnixMS).Format("2006-01-02 15:04:05.000"), e.Kind, printable(e.Text))
 			}
 			if err != nil {
@@ -133,8 +171,12 @@ func (a *app) events(ctx context.Context, f eventFilter, follow bool) error {
 			}
 		}
 		if !follow {
-			return nil
+			return missingError(missing)
 		}
+		if len(missing) > reported {
+			a.complain(missingError(missing))
+		}
+		reported = len(missing)
 		select {
 		case <-ctx.Done():
 			return nil

@@ -67,3 +67,9 @@ func status(err error) int {
 	}
 	return ExitFailed
 }
+
+// hasMessage reports whether err has a message that was not printed yet.
+func hasMessage(err error) bool {
+	exit, ok := errors.AsType[*exitError](err)
+	return err != nil && (!ok || exit.err != nil)
+}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,24 +11,29 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/node/api"
+	"mosix/node/control"
 )
 
 func (a *app) explainCommand() *cobra.Command {
-	return a.jsonFlag(&cobra.Command{
-		Use:        "explain PID",
+	return a.nodeFlag(a.jsonFlag(&cobra.Command{
+		Use:        "explain PROCESS...",
 		SuggestFor: []string{"why", "describe"},
 		Short:      "Show whether a process may move, and every reason why not",
-		Long:       "Show whether you or the balancer may move a process, and every reason why not. The process is not touched.",
-		Args:       cobra.ExactArgs(1),
+		Long:       "Show whether you or the balancer may move a process, and every reason why not. The process is not touched.\n\n" + processHelp,
+		Args:       cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			pid, home, err := id.ParsePID(args[0])
-			if err != nil {
-				return exitWith(ExitUsage, err)
-			}
-			e, err := a.client().Explain(c.Context(), pid, home)
-			return show(a, e, err, a.printExplanation)
+			return a.eachProcess(c.Context(), args, func(p id.Process) error { return a.explain(c.Context(), p) })
 		},
-	})
+	}))
+}
+
+func (a *app) explain(ctx context.Context, p id.Process) error {
+	e, err := a.explanation(ctx, p)
+	return show(a, e, err, a.printExplanation)
+}
+
+func (a *app) explanation(ctx context.Context, p id.Process) (api.Explanation, error) {
+	return orAtHome(a, p.Home, func(c *control.Client, home id.Node) (api.Explanation, error) { return c.Explain(ctx, p.PID, home) })
 }
 
 func (a *app) printExplanation(e api.Explanation) error {

@@ -20,7 +20,7 @@ func (a *app) interrupted(pid id.HomePID, home id.Node, to string) error {
 	defer cancel()
 	for began := time.Now(); ; {
 		time.Sleep(200 * time.Millisecond)
-		e, err := a.client().Explain(ctx, pid, home)
+		e, err := a.explanation(ctx, id.Process{PID: pid, Home: home})
 		p := e.Process
 		name := id.Process{Home: p.Home, PID: pid}
 		switch {

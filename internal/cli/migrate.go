@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -17,47 +18,55 @@ func (a *app) migrateCommand() *cobra.Command {
 	var allowPrivileged bool
 	strategy := api.Precopy
 	c := a.jsonFlag(&cobra.Command{
-		Use:        "migrate PID NODE|home|best",
+		Use:        "migrate PROCESS... NODE|home|best",
 		SuggestFor: []string{"move", "mv"},
 		Short:      "Move a process to another node, or home",
 		Long: `Move a process with all its threads to another node, to its home, or to the best node, and wait
-until it runs there. PID is the number of the process at its home; 4711@n3 is a guest whose home
-is n3. You may move every process that you may trace (see ptrace(2)). A process that may not move
-is not touched. Ctrl-C cancels the move if that is still possible, and prints where the process is.
+until it runs there. You may move every process that you may trace (see ptrace(2)). A process that
+may not move is not touched. Ctrl-C cancels the move if that is still possible, and prints where the
+process is.
+
+` + processHelp + `
 
 Exit status: 0 only if it moved, 3 if the move was refused, 1 if the move failed and the process
-continues where it was.`,
-		Example: "  mosixctl migrate 4711 n2\n  mosixctl migrate 4711 home",
-		Args:    cobra.ExactArgs(2),
+continues where it was. Of several processes, the first one that has not moved decides.`,
+		Example: "  mosixctl migrate 4711 n2\n  mosixctl migrate 4711 815@n3 home\n  mosixctl migrate simulate best",
+		Args:    cobra.MinimumNArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
-			pid, home, err := id.ParsePID(args[0])
-			if err != nil {
-				return exitWith(ExitUsage, err)
-			}
 			if strategy != api.Precopy && strategy != api.StopAndCopy {
 				return usagef("--strategy %s: want %s or %s", strategy, api.Precopy, api.StopAndCopy)
 			}
 			ctx, stop := interruptible(c.Context())
 			defer stop()
-			res, err := migrate(a.client().Migrate(ctx, api.MigrateRequest{
-				PID: pid, Home: home, To: args[1], AllowPrivileged: allowPrivileged, Strategy: strategy,
-			}))
-			if err != nil && ctx.Err() != nil {
-				return a.interrupted(pid, home, args[1])
-			}
-			if err != nil {
-				return err
-			}
-			if res.PID == 0 { // the agent refused the request before it looked at the process
-				res.PID, res.Home, res.Strategy = pid, home, strategy
-			}
-			return a.printMigrate(res)
+			last := len(args) - 1
+			return a.eachProcess(ctx, args[:last], func(p id.Process) error {
+				return a.migrateOne(ctx, api.MigrateRequest{PID: p.PID, Home: p.Home, To: args[last], AllowPrivileged: allowPrivileged, Strategy: strategy})
+			})
 		},
 	})
 	c.Flags().BoolVar(&allowPrivileged, "allow-privileged", false, "also move a process of root or with capabilities (root only); the other node can then act here with its rights")
 	c.Flags().StringVar(&strategy, "strategy", strategy, api.Precopy+" copies memory while the process runs; "+api.StopAndCopy+" while it is stopped")
 	c.ValidArgsFunction = a.completeMigrate
-	return c
+	return a.nodeFlag(c)
+}
+
+// migrateOne moves a process, and prints the result.
+func (a *app) migrateOne(ctx context.Context, req api.MigrateRequest) error {
+	res, err := migrate(orAtHome(a, req.Home, func(c *control.Client, home id.Node) (api.MigrateResult, error) {
+		req := req
+		req.Home = home
+		return c.Migrate(ctx, req)
+	}))
+	if err != nil && ctx.Err() != nil {
+		return a.interrupted(req.PID, req.Home, req.To)
+	}
+	if err != nil {
+		return err
+	}
+	if res.PID == 0 { // the agent refused the request before it looked at the process
+		res.PID, res.Home, res.Strategy = req.PID, req.Home, req.Strategy
+	}
+	return a.printMigrate(res)
 }
 
 // migrate converts an HTTP error of the agent into a MigrateResult, because migrate --json always
@@ -137,7 +146,7 @@ func (a *app) completeMigrate(c *cobra.Command, args []string, _ string) ([]cobr
 				out = append(out, cobra.CompletionWithDesc(fmt.Sprint(p.PID), printable(p.Command)))
 			}
 		}
-	case 1:
+	default:
 		out = append(a.completeNodes(c), api.ToHome, api.ToBest)
 	}
 	return out, cobra.ShellCompDirectiveNoFileComp

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -20,15 +22,11 @@ func (a *app) ownerCommands() []*cobra.Command {
 		}})
 	}
 	lock := func(use, op, short string) *cobra.Command {
-		return a.jsonFlag(&cobra.Command{Use: use + " PID", Short: short, Args: cobra.ExactArgs(1), RunE: func(c *cobra.Command, args []string) error {
-			pid, _, err := id.ParsePID(args[0])
-			if err != nil {
-				return exitWith(ExitUsage, err)
-			}
-			return a.owner(c, api.OwnerRequest{Op: op, PID: pid})
+		return a.jsonFlag(&cobra.Command{Use: use + " PROCESS...", Short: short, Long: short + ".\n\n" + processHelp, Args: cobra.MinimumNArgs(1), RunE: func(c *cobra.Command, args []string) error {
+			return a.eachProcess(c.Context(), args, func(p id.Process) error { return a.lock(c.Context(), op, p) })
 		}})
 	}
-	return []*cobra.Command{
+	all := []*cobra.Command{
 		simple("block", api.OpBlock, "Take no guests", "Take no new guests, also after a restart. Guests that are here stay; mosixctl expel sends them home. Root only."),
 		simple("unblock", api.OpUnblock, "Take guests again", "Undo mosixctl block: take guests again. Root only."),
 		simple("expel", api.OpExpel, "Send all guests home", `Send all guests to their homes, eight at a time, and wait until they are gone. Their homes may move
@@ -69,6 +67,16 @@ gone set the state by hand, until you change it again. Only root can set it.`,
 			},
 		}),
 	}
+	for _, c := range all {
+		a.nodeFlag(c)
+	}
+	return all
+}
+
+// lock sends api.OpLock or api.OpUnlock to the home of a process.
+func (a *app) lock(ctx context.Context, op string, p id.Process) error {
+	st, err := a.client().At(cmp.Or(p.Home, a.node)).Owner(ctx, api.OwnerRequest{Op: op, PID: p.PID})
+	return show(a, st, err, func(api.OwnerState) error { return nil })
 }
 
 func (a *app) owner(c *cobra.Command, req api.OwnerRequest) error {

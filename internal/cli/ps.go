@@ -1,7 +1,10 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,13 +16,20 @@ import (
 	"mosix/node/api"
 )
 
+// psOptions has the flags of ps.
+type psOptions struct {
+	all, wide, allNodes, quiet bool
+	filter                     processFilter
+}
+
 func (a *app) psCommand() *cobra.Command {
-	var all, wide bool
+	var o psOptions
 	c := a.jsonFlag(&cobra.Command{
 		Use:        "ps",
 		SuggestFor: []string{"jobs", "processes"},
 		Short:      "Show the processes of this node and where they run",
 		Long: `Show this node's own processes that may move, are moving or are away, and the guests that run here.
+With -A, show those of all nodes; the exit status is 1 if a node does not answer.
 Only root sees the commands of other users.
 
 STATE has "locked" if the balancer leaves the process where it is: after mosixctl lock, or for a
@@ -28,18 +38,41 @@ while after the process came home for a system call.
 --wide adds columns. For a process that is away, CALLS is the number of system calls made at its
 home since it reached its current host. WAITS is the time that it waits for home per second of CPU
 time.`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			ps, err := a.client().Processes(c.Context(), all)
-			return show(a, ps, err, func(ps api.Processes) error { return a.printProcesses(ps, all, wide) })
-		},
+		Args:    cobra.NoArgs,
+		Example: "  mosixctl ps -A --user ann --state away\n  mosixctl migrate $(mosixctl ps -q --on n2) home",
 	})
-	c.Flags().BoolVarP(&wide, "wide", "w", false, "more columns, and lines of any length")
-	c.Flags().BoolVarP(&all, "all", "a", false, "also show processes that the balancer does not move, with the reasons")
-	return c
+	c.Flags().BoolVarP(&o.wide, "wide", "w", false, "more columns, and lines of any length")
+	c.Flags().BoolVarP(&o.all, "all", "a", false, "also show processes that the balancer does not move, with the reasons")
+	c.Flags().BoolVarP(&o.quiet, "quiet", "q", false, "print only PID@HOME, as arguments for other commands")
+	a.allNodesFlag(c, &o.allNodes)
+	o.filter.flags(c)
+	return a.watchable(c, func(ctx context.Context) error { return a.ps(ctx, o) })
 }
 
-func (a *app) printProcesses(ps api.Processes, all, wide bool) error {
+func (a *app) ps(ctx context.Context, o psOptions) (err error) {
+	if err := o.filter.check(); err != nil {
+		return err
+	}
+	var ps api.Processes
+	if o.allNodes {
+		var cluster api.Overview
+		cluster, err = a.client().Overview(ctx, o.all)
+		ps = api.Processes{Processes: cluster.Processes, Missing: cluster.Missing}
+	} else {
+		ps, err = a.client().Processes(ctx, o.all)
+	}
+	ps.Processes = slices.DeleteFunc(ps.Processes, func(p api.Process) bool { return !o.filter.matches(p) })
+	return cmp.Or(show(a, ps, err, func(ps api.Processes) error { return a.printProcesses(ps, o) }), missingError(ps.Missing))
+}
+
+func (a *app) printProcesses(ps api.Processes, o psOptions) error {
+	if o.quiet {
+		for _, p := range ps.Processes {
+			fmt.Fprintln(a.out, printable(processID(p).String()))
+		}
+		return nil
+	}
+	all, wide := o.all, o.wide
 	t := table{columns: []column{{"PID", true}, {title: "WHERE"}, {title: "STATE"}, {"CPU", true}, {"MEMORY", true}, {title: "USER"}}}
 	if wide {
 		t.columns = append(t.columns, column{title: "HOME"}, column{"THR", true}, column{"MOVES", true}, column{"CALLS", true}, column{"WAITS", true})
@@ -50,8 +83,8 @@ func (a *app) printProcesses(ps api.Processes, all, wide bool) error {
 	}
 	for _, p := range ps.Processes {
 		name := strconv.Itoa(int(p.PID))
-		if p.Guest { // a PID without @node is a process of this node
-			name = id.Process{Home: p.Home, PID: p.PID}.String()
+		if p.Guest || o.allNodes || a.node != "" { // a PID without @node is a process of this node
+			name = processID(p).String()
 		}
 		row := []string{name, string(p.Where), processState(p), humanCPU(p.CPUSeconds), humanBytes(p.RSSBytes), p.User}
 		if wide {
@@ -112,6 +145,8 @@ func withoutFolder(command string) string {
 	return strings.TrimSpace(program[strings.LastIndexByte(program, '/')+1:] + " " + rest)
 }
 
+func processID(p api.Process) id.Process { return id.Process{Home: p.Home, PID: p.PID} }
+
 func processState(p api.Process) string {
 	if p.SilentSinceUnixMS != 0 {
 		return p.State + ",silent"
@@ -145,7 +180,7 @@ func kinds(rs image.Refusals) string {
 }
 
 func (a *app) movesCommand() *cobra.Command {
-	return a.jsonFlag(&cobra.Command{
+	return a.nodeFlag(a.jsonFlag(&cobra.Command{
 		Use:   "moves",
 		Short: "Show the latest moves of this node's processes",
 		Args:  cobra.NoArgs,
@@ -153,7 +188,7 @@ func (a *app) movesCommand() *cobra.Command {
 			ms, err := a.client().Moves(c.Context())
 			return show(a, ms, err, a.printMoves)
 		},
-	})
+	}))
 }
 
 func (a *app) printMoves(ms api.Moves) error {

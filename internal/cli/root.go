@@ -19,14 +19,16 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"mosix/internal/id"
 	"mosix/node/api"
 	"mosix/node/control"
 )
 
 // app holds the common state of the commands.
 type app struct {
-	socket string // --socket
-	json   bool   // --json, of the command that runs
+	socket string  // --socket
+	node   id.Node // --node
+	json   bool    // --json, of the command that runs
 	in     io.Reader
 	out    io.Writer
 	err    io.Writer
@@ -49,10 +51,9 @@ func (a *app) run(args []string) int {
 	root.SetArgs(args)
 	cmd, err := root.ExecuteC()
 	err = plainUsage(cmd, err)
-	var exit *exitError
-	told := err != nil && (!errors.As(err, &exit) || exit.err != nil) // else the message was already printed
+	told := hasMessage(err)
 	if told {
-		fmt.Fprintln(a.err, "mosixctl:", err)
+		a.complain(err)
 	}
 	code := status(err)
 	switch {
@@ -66,6 +67,15 @@ func (a *app) run(args []string) int {
 		_ = a.printJSON(api.Error{Error: err.Error()}) // if this fails, the exit status still reports err
 	}
 	return code
+}
+
+// complain prints an error. Its text may come from another node, so it must not control the terminal.
+func (a *app) complain(err error) {
+	lines := strings.Split(strings.ReplaceAll(err.Error(), "\t", "    "), "\n")
+	for i := range lines {
+		lines[i] = printable(lines[i])
+	}
+	fmt.Fprintln(a.err, "mosixctl:", strings.Join(lines, "\n"))
 }
 
 var (
@@ -112,7 +122,7 @@ was not touched), 4 mosixd does not answer. "mosixctl run" ends with the status 
 		a.checkCommand(), a.simCommand(), a.benchCommand(), a.benchLoadCommand(), a.benchJobsCommand(), a.demoCommand(), a.demoNodeCommand(), a.demoLoadCommand(),
 		a.docsCommand(), a.versionCommand(), labCommand(), labInitCommand(), a.clusterCommand(),
 	)
-	root.AddCommand(a.eventsCommand(), a.whyNotCommand())
+	root.AddCommand(a.eventsCommand(), a.whyNotCommand(), a.topCommand(), a.doctorCommand(), a.agentCommand())
 	root.AddCommand(a.ownerCommands()...)
 	refuseUnknown(root)
 	markRun(root)
@@ -171,7 +181,7 @@ func (a *app) client() *control.Client {
 	if a.shared == nil {
 		a.shared = control.NewClient(a.socket)
 	}
-	return a.shared
+	return a.shared.At(a.node)
 }
 
 // printJSON writes v as JSON: indented on a terminal, otherwise in one line.

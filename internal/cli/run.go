@@ -22,9 +22,10 @@ import (
 
 func (a *app) runCommand() *cobra.Command {
 	var w wish
+	var q queueOptions
 	c := &cobra.Command{
 		Use:   "run [--on NODE|home|best] [--select CONDITION] [--order NUMBERS] [--portable] -- COMMAND [ARGUMENT]...",
-		Short: "Run a command on the best node, or on a node of your choice",
+		Short: "Run a command on another node, or many commands through a queue",
 		Long: `Start a command here, and move it to another node as soon as it runs. mosixctl executes the
 command in its own process, so the PID, terminal, job control, signals and exit status are the
 command's own. If it may not move, it continues here, and standard error has the reasons.
@@ -45,17 +46,30 @@ between them. It makes the C library, OpenSSL, OpenBLAS, NumPy, MKL, oneDNN, PyT
 others all the same, it comes home when a node lacks them.
 
 Exit status: the command's own; 125 if mosixctl failed before it started the command, 126 if the
-command cannot be executed, 127 if it was not found.`,
+command cannot be executed, 127 if it was not found.
+
+` + queueHelp,
 		Example: `  mosixctl run --on n2 -- make -j4
   mosixctl run -- ./simulate --steps 1e9
   mosixctl run --portable -- ./simulate
-  mosixctl run --select 'cpus >= 4 && mem >= 8GiB && feature("avx512f") && tag("lab")' --order 'load, -mem' -- ./simulate`,
-		Args: cobra.MinimumNArgs(1),
+  mosixctl run --select 'cpus >= 4 && mem >= 8GiB && feature("avx512f") && tag("lab")' --order 'load, -mem' -- ./simulate
+  mosixctl run --queue ./simulate --seed {} ::: 1 2 3 4
+  mosixctl run --file commands.txt --joblog jobs.log --resume`,
+		Args: func(c *cobra.Command, args []string) error {
+			if q.wanted() {
+				return nil // the commands may come from a file
+			}
+			return cobra.MinimumNArgs(1)(c, args)
+		},
 		RunE: func(c *cobra.Command, args []string) error {
+			if q.wanted() {
+				return a.runQueue(c.Context(), q, w, args)
+			}
 			return a.become(c.Context(), w, args)
 		},
 	}
 	c.Flags().SetInterspersed(false)
+	q.addFlags(c)
 	c.Flags().StringVar(&w.on, "on", "", "name of the node, "+api.ToHome+" or "+api.ToBest)
 	c.Flags().StringVar(&w.sel, "select", "", "condition that a node must meet")
 	c.Flags().StringVar(&w.order, "order", "", "choose the node with the smallest of these numbers, such as 'load, -mem'")

@@ -34,13 +34,13 @@ func (a *app) startAgent(c *cobra.Command, conf config.Config, file string) erro
 	log := "journalctl -u mosixd"
 	if file == config.Path && hasUnit(ctx) {
 		for _, args := range [][]string{{"enable", "--quiet", agentUnit}, {"restart", agentUnit}} {
-			if out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
-				return fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out))
+			if err := systemctl(ctx, args...); err != nil {
+				return err
 			}
 		}
 	} else {
 		if _, err := a.client().Status(ctx); err == nil {
-			return errors.New("an agent without a systemd unit runs already: start it again, so that it uses its new certificate")
+			return errors.New("an agent without a systemd unit still uses the old certificate: run sudo mosixctl agent restart")
 		}
 		var err error
 		log = filepath.Join(conf.StateDir, "mosixd.log")
@@ -61,6 +61,13 @@ func (a *app) startAgent(c *cobra.Command, conf config.Config, file string) erro
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
+}
+
+func systemctl(ctx context.Context, args ...string) error {
+	if out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out))
+	}
+	return nil
 }
 
 // hasUnit reports whether systemd runs and knows the unit of mosixd.

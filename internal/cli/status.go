@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"strings"
@@ -11,9 +12,9 @@ import (
 )
 
 func (a *app) statusCommand() *cobra.Command {
-	return a.jsonFlag(&cobra.Command{
+	return a.watchable(a.nodeFlag(a.jsonFlag(&cobra.Command{
 		Use:        "status",
-		SuggestFor: []string{"nodes", "list", "top"},
+		SuggestFor: []string{"nodes", "list"},
 		Short:      "Show the nodes of the cluster",
 		Long: `Show the nodes of the cluster as this node knows them. * marks this node.
 
@@ -26,10 +27,9 @@ processes away (mosixctl stay).
 
 Below the table are nodes with another processor or kernel, and what that means for moves.`,
 		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			st, err := a.client().Status(c.Context())
-			return show(a, st, err, a.printStatus)
-		},
+	})), func(ctx context.Context) error {
+		st, err := a.client().Status(ctx)
+		return show(a, st, err, a.printStatus)
 	})
 }
 

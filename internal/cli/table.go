@@ -24,6 +24,16 @@ func (t *table) add(cells ...string) { t.rows = append(t.rows, cells) }
 
 // print writes the table and cuts lines to width; 0 is no limit.
 func (t *table) print(w io.Writer, width int) error {
+	var b strings.Builder
+	for _, line := range t.lines() {
+		b.WriteString(strings.TrimRight(cut(line, width), " ") + "\n")
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+// lines returns the titles and the rows.
+func (t *table) lines() (out []string) {
 	titles, widths := make([]string, len(t.columns)), make([]int, len(t.columns))
 	for i, c := range t.columns {
 		titles[i], widths[i] = c.title, utf8.RuneCountInString(c.title)
@@ -34,7 +44,6 @@ func (t *table) print(w io.Writer, width int) error {
 			widths[i] = max(widths[i], utf8.RuneCountInString(r[i]))
 		}
 	}
-	var b strings.Builder
 	for _, r := range append([][]string{titles}, t.rows...) {
 		var line strings.Builder
 		for i, cell := range r {
@@ -51,11 +60,9 @@ func (t *table) print(w io.Writer, width int) error {
 				line.WriteString("  ")
 			}
 		}
-		b.WriteString(strings.TrimRight(cut(line.String(), width), " "))
-		b.WriteByte('\n')
+		out = append(out, line.String())
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
+	return out
 }
 
 // room returns how much of width is left for a column.

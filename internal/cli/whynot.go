@@ -1,9 +1,8 @@
 package cli
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -11,11 +10,10 @@ import (
 
 	"mosix/internal/id"
 	"mosix/node/api"
-	"mosix/node/control"
 )
 
 func (a *app) whyNotCommand() *cobra.Command {
-	return a.jsonFlag(&cobra.Command{
+	return a.nodeFlag(a.jsonFlag(&cobra.Command{
 		Use: "why-not PID", Short: "Show why the balancer does not move a process now", Args: cobra.ExactArgs(1),
 		Long: `Show why the balancer does not move a process now, and on which node the process started. To see
 whether it may move at all, and every reason why not, use mosixctl explain.`,
@@ -24,18 +22,10 @@ whether it may move at all, and every reason why not, use mosixctl explain.`,
 			if err != nil {
 				return exitWith(ExitUsage, err)
 			}
-			if home != "" { // the agent refuses a home that is another node
-				_, err := a.client().Explain(c.Context(), pid, home)
-				if answer := (*control.AnswerError)(nil); errors.As(err, &answer) && answer.Code == http.StatusBadRequest {
-					return exitWith(ExitUsage, err)
-				} else if err != nil {
-					return err
-				}
-			}
-			w, err := a.client().WhyNot(c.Context(), pid)
+			w, err := a.client().At(cmp.Or(home, a.node)).WhyNot(c.Context(), pid)
 			return show(a, w, err, a.printWhyNot)
 		},
-	})
+	}))
 }
 
 func (a *app) printWhyNot(w api.WhyNot) error {

@@ -31,6 +31,13 @@ const (
 	NewPort = 7950
 )
 
+// Values of Config.Trust.
+const (
+	TrustAdmitters = "admitters" // the nodes that can admit machines
+	TrustAll       = "all"
+	TrustNone      = "none"
+)
+
 // Config is everything an administrator can set.
 type Config struct {
 	Name     string `toml:"name"`      // of this node; default: the host name
@@ -42,6 +49,8 @@ type Config struct {
 	Seeds      []string `toml:"seeds"`       // host or host:port of nodes to join
 	MDNS       bool     `toml:"mdns"`        // look for nodes on the local network
 	Metrics    string   `toml:"metrics"`     // address of /metrics; loopback by default; "" for none
+	Page       string   `toml:"page"`        // loopback address of the live page; "" for none
+	Trust      string   `toml:"trust"`       // nodes whose users may give commands here: TrustAdmitters, …
 	Policy     string   `toml:"policy"`      // balancing policy: none, random, mosix, hbd, opportunity, default
 	Period     Duration `toml:"period"`      // of gossip and balancing
 	CPUs       float64  `toml:"cpus"`        // capacity in processors; default: those of the machine, or the quota of the cgroup
@@ -127,7 +136,7 @@ func ParseBytes(s string) (uint64, error) {
 func Default() Config {
 	name, _ := os.Hostname()
 	return Config{
-		Name: name, StateDir: "/var/lib/mosix", RunDir: "/run/mosix", Port: Port, MDNS: true, Metrics: "127.0.0.1:9464",
+		Name: name, StateDir: "/var/lib/mosix", RunDir: "/run/mosix", Port: Port, MDNS: true, Metrics: "127.0.0.1:9464", Page: "127.0.0.1:7953", Trust: TrustAdmitters,
 		Policy: "default", Period: Duration(time.Second), Lease: Duration(10 * time.Minute), MoveLease: Duration(10 * time.Second),
 		IndexEvery: Duration(10 * time.Second), Rules: RulesPath, LogLevel: "info", Owner: "auto", OwnerIdle: Duration(5 * time.Minute), Cache: true,
 	}
@@ -176,6 +185,11 @@ func isHostPort(s string) bool {
 	return err == nil
 }
 
+func isLoopback(s string) bool {
+	host, _, _ := net.SplitHostPort(s)
+	return isHostPort(s) && (host == "localhost" || net.ParseIP(host).IsLoopback())
+}
+
 // Check returns an error that names the first key with an invalid value, or nil.
 func (c Config) Check() error {
 	switch {
@@ -187,6 +201,10 @@ func (c Config) Check() error {
 		return fmt.Errorf("bind = %q: want an IP address of this machine; without this key, all addresses are used", c.Bind)
 	case c.Metrics != "" && !isHostPort(c.Metrics):
 		return fmt.Errorf("metrics = %q: want an address with a port, such as 127.0.0.1:9464, or \"\" for none", c.Metrics)
+	case c.Page != "" && !isLoopback(c.Page):
+		return fmt.Errorf("page = %q: want a loopback address with a port, such as 127.0.0.1:7953, or \"\" for none; other machines reach the page by ssh -L", c.Page)
+	case !slices.Contains([]string{TrustAdmitters, TrustAll, TrustNone}, c.Trust):
+		return fmt.Errorf("trust = %q: want admitters, all or none", c.Trust)
 	case time.Duration(c.Period) < 50*time.Millisecond:
 		return fmt.Errorf("period = %s: want at least 50ms", time.Duration(c.Period))
 	case time.Duration(c.MoveLease) < time.Second || time.Duration(c.Lease) < time.Duration(c.MoveLease):

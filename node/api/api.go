@@ -56,6 +56,7 @@ type Node struct {
 // Processes answers GET /v1/processes[?all=1].
 type Processes struct {
 	Processes []Process `json:"processes"`
+	Missing   []Missing `json:"missing,omitempty"` // only from mosixctl ps -A
 }
 
 // Process is one row of mosixctl ps: a process whose home is this node, or a guest of this node.
@@ -66,7 +67,9 @@ type Process struct {
 	Guest      bool       `json:"guest"` // its home is another node, and it runs here
 	User       string     `json:"user"`
 	Command    string     `json:"command"`
-	State      string     `json:"state"` // home moving away
+	State      string     `json:"state"`               // home moving away
+	Name       string     `json:"name,omitempty"`      // as in ps -o comm
+	MovingTo   id.Node    `json:"moving_to,omitempty"` // the target of a move that is under way
 	CPUSeconds float64    `json:"cpu_seconds"`
 	RSSBytes   uint64     `json:"rss_bytes"`
 	Threads    int        `json:"threads"`

@@ -31,6 +31,7 @@ type Move struct {
 	From        id.Node        `json:"from"`
 	To          id.Node        `json:"to"`
 	Cause       string         `json:"cause"`
+	Reason      string         `json:"reason,omitempty"` // of the balancer, in words
 	Result      string         `json:"result"`
 	Strategy    string         `json:"strategy"`
 	Epoch       id.Epoch       `json:"epoch"` // after the move

@@ -68,6 +68,7 @@ type Event struct {
 	Seq    uint64          `json:"seq"`
 	UnixMS int64           `json:"unix_ms"`
 	Kind   string          `json:"kind"`
+	Node   id.Node         `json:"node,omitempty"` // where it happened; only with -A or --node
 	PID    id.HomePID      `json:"pid,omitempty"`
 	Home   id.Node         `json:"home,omitempty"`
 	To     id.Node         `json:"to,omitempty"`

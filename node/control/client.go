@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"mosix/internal/id"
@@ -34,6 +35,7 @@ func (e *AnswerError) Error() string { return e.Message }
 // Client talks to the agent of this machine.
 type Client struct {
 	socket string
+	node   id.Node // the agent passes requests to this node; empty: it answers them
 	http   *http.Client
 }
 
@@ -44,6 +46,9 @@ func NewClient(socket string) *Client {
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return d.DialContext(ctx, "unix", socket) },
 	}}}
 }
+
+// At returns a client whose requests the agent passes to node. An empty node is the agent's own.
+func (c *Client) At(node id.Node) *Client { return &Client{socket: c.socket, node: node, http: c.http} }
 
 // Close drops idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
@@ -56,11 +61,29 @@ func (c *Client) Status(ctx context.Context) (api.Status, error) {
 // Processes asks for the processes of this node and its guests. With all, also those that the
 // balancer does not consider.
 func (c *Client) Processes(ctx context.Context, all bool) (api.Processes, error) {
-	q := url.Values{}
+	return ask[api.Processes](ctx, c, "/v1/processes", allQuery(all), nil)
+}
+
+// Overview asks for the processes and moves of all nodes. all is as in Processes.
+func (c *Client) Overview(ctx context.Context, all bool) (api.Overview, error) {
+	return ask[api.Overview](ctx, c, "/v1/overview", allQuery(all), nil)
+}
+
+func allQuery(all bool) url.Values {
 	if all {
-		q.Set("all", "1")
+		return url.Values{"all": {"1"}}
 	}
-	return ask[api.Processes](ctx, c, "/v1/processes", q, nil)
+	return nil
+}
+
+// Health asks for the facts of mosixctl doctor. The agent tries the ports of node probe, if one is named.
+func (c *Client) Health(ctx context.Context, probe id.Node) (api.Health, error) {
+	return ask[api.Health](ctx, c, "/v1/health", url.Values{"probe": {string(probe)}}, nil)
+}
+
+// Where asks where a process runs. The answer comes when that is not the node from.
+func (c *Client) Where(ctx context.Context, pid id.HomePID, from id.Node) (api.Location, error) {
+	return ask[api.Location](ctx, c, "/v1/where", url.Values{"pid": {strconv.Itoa(int(pid))}, "from": {string(from)}}, nil)
 }
 
 // Explain asks whether and why a process may not move. An empty home is this node.
@@ -90,6 +113,9 @@ func (c *Client) WhyNot(ctx context.Context, pid id.HomePID) (api.WhyNot, error)
 // Owner sends a command of the machine's owner. Expel and bring return when they are done, or when
 // ctx ends.
 func (c *Client) Owner(ctx context.Context, req api.OwnerRequest) (api.OwnerState, error) {
+	if req.Op == api.OpShow { // other nodes take a GET request from every user
+		return ask[api.OwnerState](ctx, c, "/v1/owner", nil, nil)
+	}
 	return ask[api.OwnerState](ctx, c, "/v1/owner", nil, req)
 }
 
@@ -157,6 +183,12 @@ func (c *Client) send(ctx context.Context, path string, q url.Values, req any) (
 		if body, err = json.Marshal(req); err != nil {
 			return 0, nil, err
 		}
+	}
+	if c.node != "" {
+		if strings.Contains(string(c.node), "/") || strings.Trim(string(c.node), ".") == "" {
+			return 0, nil, fmt.Errorf("%q is not the name of a node", c.node)
+		}
+		path = strings.Replace(path, "/v1/", "/v1/nodes/"+string(c.node)+"/", 1)
 	}
 	u := url.URL{Scheme: "http", Host: "agent", Path: path, RawQuery: q.Encode()}
 	r, err := http.NewRequestWithContext(ctx, method, u.String(), bytes.NewReader(body))

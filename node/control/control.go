@@ -1,6 +1,6 @@
 // Package control serves the agent's control socket, and is its client: HTTP with JSON over a unix
 // socket. Its one invariant: the kernel says which user has sent a request, never the request
-// itself. Only root sees the commands of other users' processes.
+// itself. For a user of another node, the agent says it. Only root sees the commands of other users' processes.
 package control
 
 import (
@@ -17,6 +17,8 @@ type Asker struct {
 	UID uint32
 	GID uint32
 	PID int32 // in the agent's PID namespace; 0 if the asker is not visible there
+	// Remote: the asker is on another node, and UID is the account with the same name here.
+	Remote bool
 }
 
 // Root says whether the asker is root.
@@ -92,6 +94,15 @@ type Backend interface {
 
 	// Moves lists the latest moves of processes whose home is this node, oldest first.
 	Moves(ctx context.Context, asker Asker) ([]Move, error)
+
+	// Relay lets a node answer a request with Server.Answer. It may be this node.
+	Relay(ctx context.Context, asker Asker, node string, req Request) (Reply, error)
+
+	// Health returns the facts for mosixctl doctor. It tries the ports of node probe, if one is named.
+	Health(ctx context.Context, probe id.Node) (api.Health, error)
+
+	// Where returns the location of a process of this home. It waits while that runs on node from.
+	Where(ctx context.Context, pid id.HomePID, from id.Node) (api.Location, error)
 }
 
 // WhyNot is an explanation with the verdict of the policy.
@@ -127,7 +138,7 @@ func (a Asker) processes(in []Process) api.Processes {
 func (a Asker) process(owner uint32, p api.Process) api.Process {
 	p.Refusals = a.refusals(owner, p.Refusals)
 	if !a.mayRead(owner) {
-		p.Command, p.Hidden = "", true
+		p.Command, p.Name, p.Hidden = "", "", true
 	}
 	return p
 }

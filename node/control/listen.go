@@ -16,9 +16,10 @@ import (
 // limited.
 const maxConnsPerUser = 64
 
-// Listener accepts connections on the control socket and asks the kernel who is at the other end of each.
+// Listener accepts connections and asks the kernel who is at the other end of each.
 type Listener struct {
 	net.Listener
+	identify func(net.Conn) (Asker, error)
 
 	mu    sync.Mutex
 	conns map[uint32]int // open, by user
@@ -42,7 +43,24 @@ func Listen(path string) (*Listener, error) {
 		l.Close()
 		return nil, fmt.Errorf("control socket %s: open it to all users: %w", path, err)
 	}
-	return &Listener{Listener: l, conns: map[uint32]int{}}, nil
+	return Identify(l, peer), nil
+}
+
+// Identify returns a Listener that learns the user of each connection to l from identify.
+func Identify(l net.Listener, identify func(net.Conn) (Asker, error)) *Listener {
+	return &Listener{Listener: l, identify: identify, conns: map[uint32]int{}}
+}
+
+// AgentPID returns the PID of the agent that listens at socket. It is 0 if the agent is in a PID
+// namespace that the caller cannot see.
+func AgentPID(socket string) (int, error) {
+	c, err := net.DialTimeout("unix", socket, time.Second)
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	a, err := peer(c)
+	return int(a.PID), err
 }
 
 // Free returns an error if another agent answers at path.
@@ -93,7 +111,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		a, err := peer(c.(*net.UnixConn))
+		a, err := l.identify(c)
 		if err != nil || !l.enter(a.UID) {
 			c.Close()
 			continue
@@ -132,9 +150,9 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// peer asks the kernel who connected.
-func peer(c *net.UnixConn) (Asker, error) {
-	rc, err := c.SyscallConn()
+// peer asks the kernel who is at the other end of a unix socket.
+func peer(c net.Conn) (Asker, error) {
+	rc, err := c.(*net.UnixConn).SyscallConn()
 	if err != nil {
 		return Asker{}, err
 	}

@@ -18,7 +18,7 @@ func (s *Server) events(_ http.ResponseWriter, r *http.Request) (int, any) {
 			return fail(http.StatusBadRequest, fmt.Errorf("since = %q: want the number of an event", q))
 		}
 	}
-	es, err := s.backend.Events(r.Context(), asker(r), since)
+	es, err := s.backend.Events(r.Context(), AskerOf(r), since)
 	if es.Events == nil {
 		es.Events = []api.Event{}
 	}
@@ -33,8 +33,8 @@ func (s *Server) whyNot(_ http.ResponseWriter, r *http.Request) (int, any) {
 	if err != nil {
 		return fail(http.StatusBadRequest, err)
 	}
-	x, err := s.backend.WhyNot(r.Context(), asker(r), pid)
-	return result(api.WhyNot{Explanation: asker(r).explanation(x.Explanation), Policy: x.Policy, Would: x.Would, To: x.To, Why: x.Why, Began: x.Began, Inputs: x.Inputs}, err)
+	x, err := s.backend.WhyNot(r.Context(), AskerOf(r), pid)
+	return result(api.WhyNot{Explanation: AskerOf(r).explanation(x.Explanation), Policy: x.Policy, Would: x.Would, To: x.To, Why: x.Why, Began: x.Began, Inputs: x.Inputs}, err)
 }
 
 func (s *Server) ownerShow(_ http.ResponseWriter, r *http.Request) (int, any) {
@@ -49,7 +49,7 @@ func (s *Server) owner(w http.ResponseWriter, r *http.Request) (int, any) {
 	switch req.Op {
 	case api.OpShow, api.OpLock, api.OpUnlock: // the backend checks that the process belongs to the asker
 	case api.OpBlock, api.OpUnblock, api.OpStay, api.OpNoStay, api.OpExpel, api.OpBring, api.OpSetSpeed, api.OpHere, api.OpGone, api.OpAuto:
-		if !asker(r).Root() {
+		if !AskerOf(r).Root() {
 			return fail(http.StatusForbidden, fmt.Errorf("%s: %w: only root may say what this node does for others", req.Op, ErrForbidden))
 		}
 	default:
@@ -65,7 +65,7 @@ func (s *Server) owner(w http.ResponseWriter, r *http.Request) (int, any) {
 }
 
 func (s *Server) askOwner(r *http.Request, req api.OwnerRequest) (int, any) {
-	st, err := s.backend.Owner(r.Context(), asker(r), req)
+	st, err := s.backend.Owner(r.Context(), AskerOf(r), req)
 	if st.Left == nil {
 		st.Left = []api.Left{}
 	}

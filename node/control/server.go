@@ -48,6 +48,11 @@ func NewServer(b Backend, log *slog.Logger) *Server {
 	}
 	handle("GET /v1/status", s.status)
 	handle("GET /v1/processes", s.processes)
+	handle("GET /v1/activity", s.activity)
+	handle("GET /v1/overview", s.overview)
+	handle("GET /v1/health", s.health)
+	handle("GET /v1/where", s.where)
+	handle("/v1/nodes/{node}/{name}", s.relay)
 	handle("GET /v1/explain", s.explain)
 	handle("GET /v1/moves", s.moves)
 	handle("GET /v1/events", s.events)
@@ -69,9 +74,7 @@ func NewServer(b Backend, log *slog.Logger) *Server {
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug),
-		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			return context.WithValue(ctx, askerKey{}, c.(*conn).asker)
-		},
+		ConnContext:       WithAsker,
 	}
 	return s
 }
@@ -94,7 +97,13 @@ func (s *Server) Shutdown(ctx context.Context) error {
 
 type askerKey struct{}
 
-func asker(r *http.Request) Asker { return r.Context().Value(askerKey{}).(Asker) }
+// WithAsker is the ConnContext of an http.Server that serves a Listener.
+func WithAsker(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, askerKey{}, c.(*conn).asker)
+}
+
+// AskerOf returns the sender of a request to such a server.
+func AskerOf(r *http.Request) Asker { return r.Context().Value(askerKey{}).(Asker) }
 
 func (s *Server) status(_ http.ResponseWriter, r *http.Request) (int, any) {
 	st, err := s.backend.Status(r.Context())
@@ -105,8 +114,8 @@ func (s *Server) status(_ http.ResponseWriter, r *http.Request) (int, any) {
 }
 
 func (s *Server) processes(_ http.ResponseWriter, r *http.Request) (int, any) {
-	ps, err := s.backend.Processes(r.Context(), asker(r), r.URL.Query().Get("all") == "1")
-	return result(asker(r).processes(ps), err)
+	ps, err := s.backend.Processes(r.Context(), AskerOf(r), r.URL.Query().Get("all") == "1")
+	return result(AskerOf(r).processes(ps), err)
 }
 
 func (s *Server) explain(_ http.ResponseWriter, r *http.Request) (int, any) {
@@ -115,13 +124,25 @@ func (s *Server) explain(_ http.ResponseWriter, r *http.Request) (int, any) {
 		return fail(http.StatusBadRequest, err)
 	}
 	home = cmp.Or(id.Node(r.URL.Query().Get("home")), home)
-	e, err := s.backend.Explain(r.Context(), asker(r), pid, home)
-	return result(asker(r).explanation(e), err)
+	e, err := s.backend.Explain(r.Context(), AskerOf(r), pid, home)
+	return result(AskerOf(r).explanation(e), err)
+}
+
+func (s *Server) health(_ http.ResponseWriter, r *http.Request) (int, any) {
+	return result(s.backend.Health(r.Context(), id.Node(r.URL.Query().Get("probe"))))
+}
+
+func (s *Server) where(_ http.ResponseWriter, r *http.Request) (int, any) {
+	pid, _, err := id.ParsePID(r.URL.Query().Get("pid"))
+	if err != nil {
+		return fail(http.StatusBadRequest, err)
+	}
+	return result(s.backend.Where(r.Context(), pid, id.Node(r.URL.Query().Get("from"))))
 }
 
 func (s *Server) moves(_ http.ResponseWriter, r *http.Request) (int, any) {
-	ms, err := s.backend.Moves(r.Context(), asker(r))
-	return result(asker(r).moves(ms), err)
+	ms, err := s.backend.Moves(r.Context(), AskerOf(r))
+	return result(AskerOf(r).moves(ms), err)
 }
 
 func (s *Server) migrate(w http.ResponseWriter, r *http.Request) (int, any) {
@@ -129,10 +150,10 @@ func (s *Server) migrate(w http.ResponseWriter, r *http.Request) (int, any) {
 	if err != nil {
 		return fail(http.StatusBadRequest, err)
 	}
-	if req.AllowPrivileged && !asker(r).Root() {
-		return fail(http.StatusForbidden, errors.New("only root may allow a privileged process to move: the host would compute with the rights that the process has at home"))
+	if a := AskerOf(r); req.AllowPrivileged && (!a.Root() || a.Remote) {
+		return fail(http.StatusForbidden, errors.New("only root may allow a privileged process to move, and only on its own node: the host would compute with the rights that the process has at home"))
 	}
-	res, err := s.backend.Migrate(r.Context(), asker(r), req)
+	res, err := s.backend.Migrate(r.Context(), AskerOf(r), req)
 	if res.Refusals == nil {
 		res.Refusals = image.Refusals{}
 	}
@@ -172,7 +193,7 @@ func (s *Server) place(w http.ResponseWriter, r *http.Request) (int, any) {
 	if err != nil {
 		return fail(http.StatusBadRequest, err)
 	}
-	return result(s.backend.Place(r.Context(), asker(r), req))
+	return result(s.backend.Place(r.Context(), AskerOf(r), req))
 }
 
 func (s *Server) link(w http.ResponseWriter, r *http.Request) (int, any) {
@@ -188,7 +209,7 @@ func (s *Server) link(w http.ResponseWriter, r *http.Request) (int, any) {
 	if err != nil {
 		return fail(http.StatusBadRequest, err)
 	}
-	return result(s.backend.Link(r.Context(), asker(r), req))
+	return result(s.backend.Link(r.Context(), AskerOf(r), req))
 }
 
 // maxTokenTime is the maximum lifetime of a token.
@@ -207,10 +228,10 @@ func (s *Server) token(w http.ResponseWriter, r *http.Request) (int, any) {
 	if err != nil {
 		return fail(http.StatusBadRequest, err)
 	}
-	if !asker(r).Root() {
+	if !AskerOf(r).Root() {
 		return onlyRoot()
 	}
-	return result(s.backend.Token(r.Context(), asker(r), req))
+	return result(s.backend.Token(r.Context(), AskerOf(r), req))
 }
 
 func onlyRoot() (int, any) {
@@ -223,10 +244,10 @@ func forRoot[Q, A any](w http.ResponseWriter, r *http.Request, do func(context.C
 	if err := readBody(w, r, &req); err != nil {
 		return fail(http.StatusBadRequest, err)
 	}
-	if !asker(r).Root() {
+	if !AskerOf(r).Root() {
 		return onlyRoot()
 	}
-	return result(do(r.Context(), asker(r), req))
+	return result(do(r.Context(), AskerOf(r), req))
 }
 
 // readMigrate reads and checks the body of a request to move.

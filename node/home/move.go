@@ -26,6 +26,7 @@ import (
 type Order struct {
 	To       id.Node
 	Cause    string
+	Reason   string // of the balancer
 	Strategy string
 	Asker    eligible.Asker
 	Auto     bool
@@ -71,6 +72,8 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 	case h.isMoving(r):
 		return refuse(image.Refusal{What: "moving", Why: "The process is being moved; try again in a moment."})
 	}
+	h.setTarget(r, o.To)
+	defer h.setTarget(r, "")
 	t0 := time.Now()
 	if res.From != h.Node {
 		if o.To != h.Node {
@@ -171,7 +174,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 	h.mu.Lock()
 	epoch := r.Epoch
 	h.mu.Unlock()
-	m := api.Move{PID: p.PID, Home: h.Node, From: res.From, To: o.To, Cause: o.Cause, Strategy: res.Strategy, Epoch: epoch, FreezeMS: res.FreezeMS,
+	m := api.Move{PID: p.PID, Home: h.Node, From: res.From, To: o.To, Cause: o.Cause, Reason: o.Reason, Strategy: res.Strategy, Epoch: epoch, FreezeMS: res.FreezeMS,
 		TotalMS: res.TotalMS, Bytes: res.Bytes, Rounds: res.Rounds}
 	var ref *ferry.RefusedError
 	switch {

@@ -36,6 +36,7 @@ type record struct {
 // State describes a process that has moved, or is moving.
 type State struct {
 	Moving      bool
+	Target      id.Node // of the Order that is being carried out; "": there is none
 	Moves       int
 	Epoch       id.Epoch
 	LockedUntil time.Time // after it came home for a system call
@@ -100,6 +101,12 @@ func (h *Home) isMoving(r *record) bool {
 func (h *Home) setMoving(r *record, yes bool) {
 	h.mu.Lock()
 	r.Moving = yes
+	h.mu.Unlock()
+}
+
+func (h *Home) setTarget(r *record, to id.Node) {
+	h.mu.Lock()
+	r.Target = to
 	h.mu.Unlock()
 }
 

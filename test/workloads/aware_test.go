@@ -19,6 +19,7 @@ func TestAware(t *testing.T) {
 	out, err := c.Shell("n1", cluster.User1, Program("aware")+" n2 n2 n3 moon home")
 	const want = `n1 n1 <nil>
 to n2 true false false
+moved to n2 <nil>
 n2 n1 <nil>
 to n2 true false false
 n2 n1 <nil>

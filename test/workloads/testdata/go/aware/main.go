@@ -19,9 +19,17 @@ func main() {
 		fmt.Println(node, home, err)
 	}
 	where()
-	for _, to := range os.Args[1:] {
+	left := make(chan string)
+	go func() {
+		node, err := self.Moved(ctx, "n1")
+		left <- fmt.Sprint(node, " ", err)
+	}()
+	for i, to := range os.Args[1:] {
 		err := self.Move(ctx, to)
 		fmt.Println("to", to, err == nil, errors.Is(err, self.ErrStays), errors.Is(err, self.ErrNoAgent))
+		if i == 0 {
+			fmt.Println("moved to", <-left)
+		}
 		where()
 	}
 	fmt.Println("stay", self.Stay(ctx))

@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/charmbracelet/x/ansi"
+
+	"mosix/internal/queue"
+)
+
+// progressLine shows the progress of a queue: on a terminal in one line below the jobs' output.
+type progressLine struct {
+	to     io.Writer
+	width  int  // 0: to is not a terminal
+	always bool // then print a line for each finished job
+
+	done    int
+	shown   bool
+	midLine bool // a job has left a line on the terminal unfinished
+}
+
+func (l *progressLine) show(p queue.Progress) {
+	text := fmt.Sprintf("%d of %d done, %d running, %d failed", p.Done, p.Total, p.Running, p.Failed)
+	if p.Left > 0 {
+		text += ", about " + humanSeconds(p.Left.Seconds()) + " left"
+	}
+	switch {
+	case l.width > 0 && !l.midLine:
+		fmt.Fprint(l.to, "\r"+cut(text, l.width-1)+ansi.EraseLineRight)
+		l.shown = true
+	case l.width == 0 && l.always && p.Done != l.done:
+		fmt.Fprintln(l.to, text)
+	}
+	l.done = p.Done
+}
+
+func (l *progressLine) erase() {
+	if l.shown {
+		fmt.Fprint(l.to, "\r"+ansi.EraseLineRight)
+		l.shown = false
+	}
+}
+
+// before returns a writer that erases the line before it writes to w.
+func (l *progressLine) before(w io.Writer) io.Writer { return aboveProgress{l, w, widthOf(w) > 0} }
+
+type aboveProgress struct {
+	line     *progressLine
+	to       io.Writer
+	terminal bool
+}
+
+func (w aboveProgress) Write(b []byte) (int, error) {
+	w.line.erase()
+	if w.terminal && len(b) > 0 {
+		w.line.midLine = b[len(b)-1] != '\n'
+	}
+	return w.to.Write(b)
+}

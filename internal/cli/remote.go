@@ -1,0 +1,83 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"mosix/internal/id"
+	"mosix/node/api"
+	"mosix/node/control"
+)
+
+// nodeFlag gives a command --node. app.client then talks to that node.
+func (a *app) nodeFlag(c *cobra.Command) *cobra.Command {
+	c.Flags().Func("node", "act on this `NODE`, with the rights that you have there", func(name string) error {
+		if name == "" || a.node != "" { // an unset shell variable must not select this node
+			return errors.New("want the name of one node")
+		}
+		a.node = id.Node(name)
+		return nil
+	})
+	_ = c.RegisterFlagCompletionFunc("node", func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		return a.completeNodes(c), cobra.ShellCompDirectiveNoFileComp
+	}) // fails only if the flag does not exist
+	return c
+}
+
+// allNodesFlag gives a command --node and -A.
+func (a *app) allNodesFlag(c *cobra.Command, all *bool) {
+	a.nodeFlag(c).Flags().BoolVarP(all, "all-nodes", "A", false, "show all nodes of the cluster")
+	c.MarkFlagsMutuallyExclusive("node", "all-nodes")
+}
+
+// orAtHome sends a request about a process to the local agent. If that refuses it and the user has
+// named a home, the request goes there.
+func orAtHome[T any](a *app, home id.Node, send func(c *control.Client, home id.Node) (T, error)) (T, error) {
+	v, err := send(a.client(), home)
+	if answer, ok := errors.AsType[*control.AnswerError](err); ok && answer.Code < http.StatusInternalServerError && home != "" {
+		return send(a.client().At(home), "")
+	}
+	return v, err
+}
+
+// missingError returns an error that names the nodes, or nil if there are none.
+func missingError(missing []api.Missing) error {
+	var errs []error
+	for _, m := range missing {
+		errs = append(errs, fmt.Errorf("%s is missing from the list: %s", m.Node, printable(m.Error)))
+	}
+	return errors.Join(errs...)
+}
+
+func liveNodes(st api.Status) (names []id.Node) {
+	for _, n := range st.Nodes {
+		if n.Self || n.State == api.NodeAlive {
+			names = append(names, n.Name)
+		}
+	}
+	return names
+}
+
+// askNodes calls ask for each node. The agent limits the connections of a user, so at most 16 calls
+// run at once.
+func askNodes[T any](nodes []id.Node, ask func(id.Node) T) map[id.Node]T {
+	var wg sync.WaitGroup
+	answers, room := make([]T, len(nodes)), make(chan struct{}, 16)
+	for i, n := range nodes {
+		room <- struct{}{}
+		wg.Go(func() {
+			answers[i] = ask(n)
+			<-room
+		})
+	}
+	wg.Wait()
+	out := map[id.Node]T{}
+	for i, n := range nodes {
+		out[n] = answers[i]
+	}
+	return out
+}

@@ -1,0 +1,149 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"mosix/internal/id"
+	"mosix/internal/procfs"
+	"mosix/node/api"
+)
+
+// processFilter selects rows of ps. A row must fit one value of each list that is not empty.
+type processFilter struct{ users, nodes, names, states []string }
+
+var processStates = []string{api.ProcessHome, api.ProcessMoving, api.ProcessAway, "locked", "silent"}
+
+func (f *processFilter) flags(c *cobra.Command) {
+	c.Flags().StringSliceVarP(&f.users, "user", "u", nil, "only processes of these `USERS`")
+	c.Flags().StringSliceVar(&f.nodes, "on", nil, "only processes that run on these `NODES`")
+	c.Flags().StringSliceVarP(&f.names, "name", "C", nil, "only programs with these `NAMES`; * and ? work as in a shell")
+	c.Flags().StringSliceVar(&f.states, "state", nil, "only processes in these `STATES`: "+strings.Join(processStates, ", "))
+}
+
+func (f processFilter) check() error {
+	for _, s := range f.states {
+		if !slices.Contains(processStates, s) {
+			return usagef("--state %s: want one of %s", s, strings.Join(processStates, ", "))
+		}
+	}
+	return nil
+}
+
+func (f processFilter) matches(p api.Process) bool {
+	fits := func(list []string, ok func(string) bool) bool { return len(list) == 0 || slices.ContainsFunc(list, ok) }
+	return fits(f.users, func(u string) bool { return u == p.User }) &&
+		fits(f.nodes, func(n string) bool { return api.FindNode([]api.Node{{Name: p.Where}}, n) == 0 }) &&
+		fits(f.names, func(n string) bool { return isCalled(p, n) }) &&
+		fits(f.states, func(s string) bool { return slices.Contains(strings.Split(processState(p), ","), s) })
+}
+
+// isCalled reports whether a pattern fits the name of a process. The kernel cuts names after 15
+// bytes, so the first word of the command counts too.
+func isCalled(p api.Process, pattern string) bool {
+	program, _, _ := strings.Cut(p.Command, " ")
+	return !p.Hidden && slices.ContainsFunc([]string{p.Name, path.Base(program)}, func(name string) bool {
+		ok, _ := path.Match(pattern, name) // a wrong pattern fits only itself
+		return name != "" && (ok || pattern == name)
+	})
+}
+
+// processHelp explains the arguments of eachProcess.
+const processHelp = `A PROCESS is a PID, the name of a program, or a job of your shell such as %1. A name means all your
+processes of that program; for root, those of all users. Add @NODE to a PID or a name if the process
+was started on another node. With --json, each process gets one JSON object.`
+
+// eachProcess calls do for each process that the words name, also after an error. The exit status is
+// that of the first error.
+func (a *app) eachProcess(ctx context.Context, words []string, do func(id.Process) error) error {
+	var all []id.Process
+	seen := map[id.Process]bool{}
+	for _, w := range words {
+		ps, err := a.findProcesses(ctx, w)
+		if err != nil {
+			return err
+		}
+		for _, p := range ps {
+			if !seen[p] {
+				all, seen[p] = append(all, p), true
+			}
+		}
+	}
+	code := ExitOK
+	for _, p := range all {
+		err := do(p)
+		if err == nil {
+			continue
+		}
+		if len(all) == 1 || ctx.Err() != nil || status(runError{err}) == ExitUnreachable {
+			return err
+		}
+		if hasMessage(err) {
+			a.complain(err)
+		}
+		code = cmp.Or(code, status(runError{err}))
+	}
+	return exitWith(code, nil)
+}
+
+// findProcesses returns the processes that one word names. An empty Home is the node of app.client.
+func (a *app) findProcesses(ctx context.Context, word string) (out []id.Process, err error) {
+	pid, home, err := id.ParsePID(word)
+	name, node, _ := strings.Cut(word, "@")
+	switch {
+	case err == nil:
+		return []id.Process{{PID: pid, Home: home}}, nil
+	case strings.Trim(name, "-0123456789") == "":
+		return nil, exitWith(ExitUsage, err)
+	case word[0] == '%' && a.node == "":
+		return onlyJob(word)
+	}
+	ps, err := a.client().At(cmp.Or(id.Node(node), a.node)).Processes(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range ps.Processes {
+		if !p.Guest && isCalled(p, name) {
+			out = append(out, id.Process{PID: p.PID, Home: id.Node(node)})
+		}
+	}
+	if len(out) == 0 {
+		return nil, usagef("%q is not a process id, and none of your processes has this name", word)
+	}
+	return out, nil
+}
+
+// onlyJob returns the processes of the calling shell's job, if it has just one. Only the shell knows
+// the numbers of its jobs: packaging/profile.sh has a function that replaces them.
+func onlyJob(word string) (out []id.Process, err error) {
+	pids, err := procfs.Default.PIDs()
+	if err != nil {
+		return nil, err
+	}
+	jobs, groups := map[int]bool{}, map[int][]id.Process{}
+	for _, pid := range pids {
+		st, err := procfs.Default.Stat(pid)
+		group, groupErr := syscall.Getpgid(pid)
+		if err != nil || groupErr != nil || group == syscall.Getpgrp() {
+			continue
+		}
+		groups[group] = append(groups[group], id.Process{PID: id.HomePID(pid)})
+		if st.PPID == os.Getppid() {
+			jobs[group] = true
+		}
+	}
+	if len(jobs) != 1 || !slices.Contains([]string{"%1", "%", "%%", "%+"}, word) {
+		return nil, usagef("only your shell knows which job %s is: put \"jobs -x\" before mosixctl, or load /etc/profile.d/mosix.sh", word)
+	}
+	for group := range jobs {
+		out = groups[group]
+	}
+	return out, nil
+}

@@ -1,0 +1,153 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	tea "charm.land/bubbletea/v2"
+	"github.com/charmbracelet/x/ansi"
+
+	"mosix/internal/id"
+	"mosix/node/api"
+)
+
+var (
+	bold     = ansi.Style{}.Bold()
+	selected = ansi.Style{}.Reverse(true)
+	red      = ansi.Style{}.ForegroundColor(ansi.Red)
+	green    = ansi.Style{}.ForegroundColor(ansi.Green)
+)
+
+// View implements tea.Model.
+func (t *top) View() tea.View {
+	var lines, footer []string
+	if t.text != "" {
+		lines = t.textLines()
+		lines, footer = lines[min(t.scroll, len(lines)):], []string{bold.Styled("↑ ↓ scroll; any other key goes back")}
+	} else {
+		footer = []string{t.statusLine(), bold.Styled("m move  l lock  e explain  s sort  r reverse  / filter  n nodes  ? help  q quit")}
+		lines = slices.Concat([]string{t.summary()}, t.nodeLines(max(t.height/3, 2)), []string{""})
+		lines = append(lines, t.processLines(max(t.height-len(lines)-len(footer)-1, 1))...)
+	}
+	body := make([]string, max(t.height-len(footer), 0))
+	copy(body, lines)
+	lines = append(body, footer...)
+	for i := range lines {
+		lines[i] = ansi.Truncate(lines[i], t.width, "…")
+	}
+	v := tea.NewView(strings.Join(lines, "\n"))
+	v.AltScreen = true
+	return v
+}
+
+func (t *top) textLines() (out []string) {
+	for line := range strings.SplitSeq(t.text, "\n") {
+		out = append(out, strings.Split(ansi.Wrap(printable(line), t.width, ""), "\n")...)
+	}
+	return out
+}
+
+func (t *top) summary() string {
+	away := 0
+	for _, p := range t.overview.Processes {
+		if p.Where != p.Home {
+			away++
+		}
+	}
+	line := fmt.Sprintf("%s: %s, %s, %d away", bold.Styled("mosix"), count(len(t.overview.Nodes), "node"), count(len(t.overview.Processes), "process"), away)
+	if t.filter != "" {
+		line += "; filter: " + printable(t.filter)
+	}
+	if n := len(t.overview.Warnings) + len(t.overview.Missing); n > 0 {
+		line += "; " + red.Styled(count(n, "warning")+" (press n)")
+	}
+	return line
+}
+
+func (t *top) statusLine() string {
+	moves := t.overview.Moves
+	switch {
+	case t.prompt == promptFilter:
+		return "filter: " + printable(t.filter) + selected.Styled(" ")
+	case t.prompt == promptMove:
+		return printable(fmt.Sprintf("move %s to (Tab: nodes, empty: best, Esc: cancel): %s", t.subject, t.target)) + selected.Styled(" ")
+	case t.failure != nil:
+		return red.Styled(printable(t.failure.Error()))
+	case t.message == "" && len(moves) > 0:
+		m := moves[len(moves)-1]
+		return printable(fmt.Sprintf("last move: %d@%s %s → %s (%s), %s", m.PID, m.Home, m.From, m.To, m.Cause, m.Result))
+	}
+	return printable(t.message)
+}
+
+// nodeLines returns a title and at most room lines. If not all nodes fit, it shows the busiest ones.
+func (t *top) nodeLines(room int) []string {
+	const cells = 16 // of a bar
+	nodes := slices.Clone(t.overview.Nodes)
+	if len(nodes) > room {
+		slices.SortStableFunc(nodes, func(a, b api.Node) int { return cmp.Compare(b.Load, a.Load) })
+		nodes = nodes[:room-1]
+	}
+	tab := table{columns: []column{{title: "NODE"}, {title: ""}, {"LOAD", true}, {"CPUS", true}, {"FREE", true}, {"GUESTS", true}, {"AWAY", true}, {title: "STATE"}}}
+	empty := strings.Repeat("·", cells)
+	scale := 2.0 // ready processes for each processor, in a full bar
+	for _, n := range nodes {
+		scale = max(scale, n.Load*n.Speed)
+		tab.add(cut(string(n.Name), 16), empty, fmt.Sprintf("%.2f", n.Load), number(n.CPUs), humanBytes(n.MemFreeBytes), strconv.Itoa(n.Guests), strconv.Itoa(n.Away), nodeState(n))
+	}
+	lines := tab.lines()
+	for i, n := range nodes {
+		full := min(max(int(n.Load*n.Speed*cells/scale+0.5), 0), cells)
+		running := min(full, int(cells/scale+0.5))
+		bar := green.Styled(strings.Repeat("■", running)) + red.Styled(strings.Repeat("■", full-running)) + strings.Repeat("·", cells-full)
+		lines[i+1] = strings.Replace(lines[i+1], empty, bar, 1)
+	}
+	lines[0] = bold.Styled(lines[0])
+	if more := len(t.overview.Nodes) - len(nodes); more > 0 {
+		lines = append(lines, fmt.Sprintf("and %d more (press n)", more))
+	}
+	return lines
+}
+
+// processLines returns a title and the page of room rows that has the cursor.
+func (t *top) processLines(room int) []string {
+	if len(t.rows) == 0 && t.filter != "" {
+		return []string{"No process matches the filter. Esc shows all."}
+	}
+	if len(t.rows) == 0 {
+		return []string{"No process that may move is computing. mosixctl ps -a lists the others."}
+	}
+	freezes := map[id.Process]string{}
+	for _, m := range t.overview.Moves {
+		if m.Result == api.ResultMoved {
+			freezes[id.Process{Home: m.Home, PID: m.PID}] = humanMS(m.FreezeMS)
+		}
+	}
+	tab := table{columns: []column{{"PID", true}, {title: "USER"}, {title: "WHERE"}, {title: "STATE"}, {"CPU", true}, {"MEMORY", true}, {"FREEZE", true}, {title: "COMMAND"}}}
+	tab.columns[tab.find(topOrders[t.order].column)].title += map[bool]string{false: "▾", true: "▴"}[t.reversed]
+	first := t.cursor / room * room
+	for _, p := range t.rows[first:min(first+room, len(t.rows))] {
+		tab.add(cut(processID(p).String(), 18), cut(p.User, 8), cut(location(p), 22), processState(p), humanCPU(p.CPUSeconds), humanBytes(p.RSSBytes),
+			cmp.Or(freezes[processID(p)], "-"), cut(withoutFolder(command(p)), t.width))
+	}
+	for _, title := range []string{"USER", "MEMORY"} {
+		if tab.find(title) >= 0 && tab.room(len(tab.columns)-1, t.width) < readable/2 {
+			tab.drop(title)
+		}
+	}
+	lines := tab.lines()
+	chosen := &lines[1+t.cursor-first]
+	lines[0], *chosen = bold.Styled(lines[0]), selected.Styled(*chosen+strings.Repeat(" ", max(t.width-ansi.StringWidth(*chosen), 0)))
+	return lines
+}
+
+// location returns the node of a process, and the target while it moves.
+func location(p api.Process) string {
+	if p.MovingTo != "" && p.MovingTo != p.Where {
+		return fmt.Sprintf("%s → %s", p.Where, p.MovingTo)
+	}
+	return string(p.Where)
+}

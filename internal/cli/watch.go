@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/charmbracelet/x/ansi"
+	"github.com/spf13/cobra"
+)
+
+// watchable makes print the action of a command, and gives the command --watch.
+func (a *app) watchable(c *cobra.Command, print func(context.Context) error) *cobra.Command {
+	var watch bool
+	c.Flags().BoolVar(&watch, "watch", false, "print again every second, until Ctrl-C")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if !watch {
+			return print(c.Context())
+		}
+		ctx, stop := interruptible(c.Context())
+		defer stop()
+		return a.watch(ctx, print)
+	}
+	return c
+}
+
+// watch repeats print until ctx ends. Once print has shown something, its errors end nothing: the
+// agent may just be restarting.
+func (a *app) watch(ctx context.Context, print func(context.Context) error) error {
+	out := a.out
+	defer func() { a.out = out }()
+	for first := true; ; first = false {
+		var frame bytes.Buffer
+		a.out = &frame
+		failure := print(ctx)
+		text := frame.String()
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case failure != nil && first && text == "":
+			return failure
+		case a.json:
+		case a.width > 0: // overwrite the last frame, because clearing the screen would flicker
+			text = ansi.CursorHomePosition + strings.ReplaceAll(text, "\n", ansi.EraseLineRight+"\n") + ansi.EraseScreenBelow
+		default:
+			text += "\n"
+		}
+		if _, err := fmt.Fprint(out, text); err != nil {
+			return err
+		}
+		if failure != nil {
+			a.complain(failure)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(time.Second):
+		}
+	}
+}

@@ -1,0 +1,46 @@
+package api
+
+import "mosix/internal/id"
+
+// Activity answers GET /v1/activity[?all=1]: the processes and the latest moves of one node.
+type Activity struct {
+	Processes []Process `json:"processes"`
+	Moves     []Move    `json:"moves"` // oldest first
+}
+
+// Overview answers GET /v1/overview[?all=1]: the activity of all nodes. It lists each process once.
+type Overview struct {
+	Status
+	Activity
+	Missing []Missing `json:"missing"`
+	UnixMS  int64     `json:"unix_ms"`
+}
+
+// Missing is a live node whose activity is not in an Overview.
+type Missing struct {
+	Node  id.Node `json:"node"`
+	Error string  `json:"error"`
+}
+
+// Location answers GET /v1/where?pid=N[&from=NODE]. With from, the agent answers when the process
+// runs on another node than that one.
+type Location struct {
+	Where id.Node `json:"where"`
+	Home  id.Node `json:"home"`
+}
+
+// Health answers GET /v1/health[?probe=NODE]. It has the facts of an agent for mosixctl doctor.
+type Health struct {
+	Node    id.Node  `json:"node"`
+	Version string   `json:"version"`
+	UnixMS  int64    `json:"unix_ms"` // the agent's clock
+	Port    int      `json:"port"`
+	Seeds   []string `json:"seeds,omitempty"`
+	MDNS    bool     `json:"mdns"`
+	Policy  string   `json:"policy"`
+	Lacks   []string `json:"lacks,omitempty"` // required features that its kernel lacks
+	Full    string   `json:"full,omitempty"`  // the limit for guests that is reached
+	Held    []Left   `json:"held,omitempty"`  // busy processes that the balancer may not move
+	// Why the agent cannot connect to the ports of the node in probe.
+	ProbeError string `json:"probe_error,omitempty"`
+}

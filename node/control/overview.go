@@ -1,0 +1,107 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"mosix/internal/id"
+	"mosix/node/api"
+)
+
+const (
+	recentMoves     = 100             // in an Activity, and in an Overview
+	activityTimeout = 3 * time.Second // for one node; a list of all its processes may take readTimeout
+)
+
+func (s *Server) activity(_ http.ResponseWriter, r *http.Request) (int, any) {
+	a := AskerOf(r)
+	ps, err := s.backend.Processes(r.Context(), a, r.URL.Query().Get("all") == "1")
+	if err != nil {
+		return result(nil, err)
+	}
+	ms, err := s.backend.Moves(r.Context(), a)
+	return result(api.Activity{Processes: a.processes(ps).Processes, Moves: a.moves(ms[max(len(ms)-recentMoves, 0):]).Moves}, err)
+}
+
+func (s *Server) overview(_ http.ResponseWriter, r *http.Request) (int, any) {
+	return result(s.Overview(r.Context(), AskerOf(r), r.URL.Query().Get("all") == "1"))
+}
+
+// Overview asks all live nodes for their activity. Each node decides how much a may see. all is as
+// in Backend.Processes.
+func (s *Server) Overview(ctx context.Context, a Asker, all bool) (api.Overview, error) {
+	st, err := s.backend.Status(ctx)
+	if err != nil {
+		return api.Overview{}, err
+	}
+	parts, errs := make([]api.Activity, len(st.Nodes)), make([]error, len(st.Nodes))
+	var wg sync.WaitGroup
+	for i, n := range st.Nodes {
+		if n.Self || n.State == api.NodeAlive || n.State == api.NodeSuspect {
+			wg.Go(func() { parts[i], errs[i] = s.activityOf(ctx, a, n.Name, all) })
+		}
+	}
+	wg.Wait()
+	o := api.Overview{Status: st, Activity: merge(parts), Missing: []api.Missing{}, UnixMS: time.Now().UnixMilli()}
+	for i, err := range errs {
+		if err != nil {
+			o.Missing = append(o.Missing, api.Missing{Node: st.Nodes[i].Name, Error: err.Error()})
+		}
+	}
+	return o, nil
+}
+
+func (s *Server) activityOf(ctx context.Context, a Asker, node id.Node, all bool) (act api.Activity, err error) {
+	req, timeout := Request{Name: "activity"}, activityTimeout
+	if all {
+		req.Query, timeout = "all=1", readTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	reply, err := s.backend.Relay(ctx, a, string(node), req)
+	if err != nil {
+		return act, err
+	}
+	if reply.Code != http.StatusOK {
+		return act, answerError(reply.Code, reply.Body)
+	}
+	err = json.Unmarshal(reply.Body, &act)
+	// Commands select processes from these rows. So a node must not describe those of other nodes.
+	act.Processes = slices.DeleteFunc(act.Processes, func(p api.Process) bool { return p.Guest && p.Where != node || !p.Guest && p.Home != node })
+	return act, err
+}
+
+// merge joins the activities of nodes. Home and host both list a process that is away. merge prefers
+// the row of home, which has the user.
+func merge(parts []api.Activity) api.Activity {
+	out := api.Activity{Processes: []api.Process{}, Moves: []api.Move{}}
+	var guests []api.Process
+	for _, part := range parts {
+		for _, p := range part.Processes {
+			if p.Guest {
+				guests = append(guests, p)
+			} else {
+				out.Processes = append(out.Processes, p)
+			}
+		}
+		out.Moves = append(out.Moves, part.Moves...)
+	}
+	order := func(a, b api.Process) int { return cmp.Or(cmp.Compare(a.Home, b.Home), cmp.Compare(a.PID, b.PID)) }
+	out.Processes = append(out.Processes, guests...)
+	slices.SortStableFunc(out.Processes, order)
+	out.Processes = slices.CompactFunc(out.Processes, func(a, b api.Process) bool { return order(a, b) == 0 })
+	slices.SortStableFunc(out.Moves, func(a, b api.Move) int { return cmp.Compare(a.EndedUnixMS, b.EndedUnixMS) })
+	out.Moves = out.Moves[max(len(out.Moves)-recentMoves, 0):]
+	return out
+}
+
+// Refresh returns the time between two overviews of a live view. One view causes at most 100 requests
+// per second in the cluster.
+func Refresh(o api.Overview) time.Duration {
+	return max(time.Second, time.Duration(len(o.Nodes))*10*time.Millisecond)
+}

@@ -1,0 +1,61 @@
+package page
+
+import (
+	"errors"
+	"net"
+	"net/http"
+	"net/url"
+	"os/user"
+	"strconv"
+
+	"github.com/vishvananda/netlink"
+
+	"mosix/node/control"
+)
+
+// browserUser asks the kernel which user has made the socket at the other end of c.
+func browserUser(c net.Conn) (control.Asker, error) {
+	from, to := c.RemoteAddr().(*net.TCPAddr), c.LocalAddr().(*net.TCPAddr)
+	s, err := netlink.SocketGet(from, to)
+	if err != nil {
+		return control.Asker{}, err
+	}
+	// The kernel compares only the ports. It also reports UID 0 for a socket that its user has closed.
+	if !s.ID.Source.Equal(from.IP) || !s.ID.Destination.Equal(to.IP) || s.State != netlink.TCP_ESTABLISHED || s.INode == 0 {
+		return control.Asker{}, errors.New("no open socket of this machine has made the connection")
+	}
+	return control.Asker{UID: s.UID, GID: groupOf(s.UID)}, nil
+}
+
+// groupOf returns the primary group of a user. A socket has no group.
+func groupOf(uid uint32) uint32 {
+	if u, err := user.LookupId(strconv.Itoa(int(uid))); err == nil {
+		if gid, err := strconv.ParseUint(u.Gid, 10, 32); err == nil {
+			return uint32(gid)
+		}
+	}
+	return control.NoOwner
+}
+
+// guard refuses the requests that pages of other sites make in the user's browser.
+func guard(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; "+
+			"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'")
+		h.Set("Cross-Origin-Opener-Policy", "same-origin")
+		h.Set("Cross-Origin-Resource-Policy", "same-origin")
+		h.Set("X-Content-Type-Options", "nosniff")
+		h.Set("Cache-Control", "no-store")
+		host, site, origin := (&url.URL{Host: r.Host}).Hostname(), r.Header.Get("Sec-Fetch-Site"), r.Header.Get("Origin")
+		foreign := site == "cross-site" || site == "same-site" || origin != "" && origin != "http://"+r.Host
+		switch {
+		case host != "localhost" && !net.ParseIP(host).IsLoopback(): // another site can point its own name at 127.0.0.1
+			http.Error(w, "Open this page by the name localhost.", http.StatusForbidden)
+		case foreign && r.URL.Path != "/": // a link may lead to the page, which itself has no data
+			http.Error(w, "Pages of other sites may not read this address.", http.StatusForbidden)
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+}

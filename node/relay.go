@@ -1,0 +1,108 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os/user"
+	"slices"
+	"strconv"
+	"time"
+
+	"mosix/gossip/peer"
+	"mosix/internal/config"
+	"mosix/internal/id"
+	"mosix/internal/transport"
+	"mosix/node/control"
+)
+
+// Commands for other nodes, see decision 0033.
+
+const (
+	opRelay  = "relay" // with request.Relayed and request.Warrant. Answer: control.Reply
+	maxReply = 16 << 20
+)
+
+// relayed is a request of a user of another node.
+type relayed struct {
+	control.Request
+	User string `json:"user,omitempty"` // empty: the user has no name
+	Root bool   `json:"root,omitempty"`
+}
+
+// Relay implements control.Backend.
+func (n *Node) Relay(ctx context.Context, asker control.Asker, node string, req control.Request) (reply control.Reply, err error) {
+	to := id.Node(node)
+	if n.peer.State(to) == "" {
+		var ok bool
+		if to, ok = n.member(ctx, node); !ok {
+			return reply, fmt.Errorf("node %q: %w; mosixctl status lists them", node, control.ErrNoNode)
+		}
+	}
+	if to == n.name {
+		return n.control.Answer(ctx, asker, req), nil
+	}
+	q := request{Op: opRelay, Warrant: n.ident.Credential(), Relayed: &relayed{Request: req, Root: asker.Root()}}
+	if u, err := user.LookupId(strconv.Itoa(int(asker.UID))); err == nil {
+		q.Relayed.User = u.Username
+	}
+	if err := n.askFor(ctx, to, q, &reply, maxReply); err != nil {
+		return reply, fmt.Errorf("%s does not answer: %w", to, err)
+	}
+	if reply.Code < http.StatusOK || http.StatusText(reply.Code) == "" {
+		return reply, fmt.Errorf("%s has an earlier release of mosix, which takes commands only on the node itself", to)
+	}
+	return reply, nil
+}
+
+// answerRelayed answers a user of the node at the other end of c. The request is cancelled when that
+// node closes c, as it does after Ctrl-C.
+func (n *Node) answerRelayed(c transport.Conn, q relayed, warrant []byte) {
+	ctx, cancel := context.WithCancel(n.ctx)
+	defer cancel()
+	_ = c.SetDeadline(time.Time{}) // expel takes as long as memory travels
+	n.spawn(func() {
+		_, _ = io.CopyN(io.Discard, c, maxRequest)
+		cancel()
+	})
+	asker := control.Visitor
+	if n.trusts(c.Peer(), warrant) {
+		asker = q.account()
+	}
+	if q.Body != nil && asker != control.Visitor {
+		n.log.Info("command from another node", "node", c.Peer(), "user", q.User, "request", q.Name, "body", string(q.Body))
+	}
+	reply := n.control.Answer(ctx, asker, q.Request)
+	_ = c.SetWriteDeadline(time.Now().Add(10 * time.Second))
+	_ = json.NewEncoder(c).Encode(reply)
+}
+
+// trusts reports whether the users of a node have the rights of their accounts here.
+func (n *Node) trusts(node id.Node, warrant []byte) bool {
+	if n.conf.Trust != config.TrustAdmitters {
+		return n.conf.Trust == config.TrustAll
+	}
+	return slices.ContainsFunc(n.peer.Members(), func(m peer.Member) bool {
+		return m.Name == node && n.ident.CheckWarrant(warrant, m.Cert.Key) == nil
+	})
+}
+
+// account returns the user of this node with the name of the sender, or control.Visitor.
+func (q relayed) account() control.Asker {
+	if q.Root {
+		return control.Asker{Remote: true}
+	}
+	u, err := user.Lookup(q.User)
+	if err != nil {
+		return control.Visitor
+	}
+	uid, uidErr := strconv.ParseUint(u.Uid, 10, 32)
+	gid, gidErr := strconv.ParseUint(u.Gid, 10, 32)
+	if errors.Join(uidErr, gidErr) != nil || uid == 0 {
+		return control.Visitor
+	}
+	return control.Asker{UID: uint32(uid), GID: uint32(gid), Remote: true}
+}

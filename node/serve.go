@@ -1,0 +1,48 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"mosix/node/control"
+	"mosix/node/page"
+)
+
+// serveUsers opens the control socket, the metrics and the live page. stop closes them.
+func (n *Node) serveUsers() (stop func(), err error) {
+	l, err := control.Listen(n.conf.ControlSocket())
+	if err != nil {
+		return nil, err
+	}
+	n.spawn(func() {
+		if err := n.control.Serve(l); err != nil && n.ctx.Err() == nil {
+			n.log.Error("the control socket has failed", "err", err)
+		}
+	})
+	ports, closePorts := context.WithCancel(n.ctx)
+	n.spawn(func() { n.servePort(ports, "metrics", n.conf.Metrics, n.met.Serve) })
+	n.spawn(func() { n.servePort(ports, "the live page", n.conf.Page, page.New(n.control).Serve) })
+	return func() {
+		closePorts()
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		defer cancel()
+		_ = n.control.Shutdown(ctx)
+	}, nil
+}
+
+// servePort runs serve until ctx ends, unless address is empty. The agent works without these ports,
+// so it only tries again if another program has one.
+func (n *Node) servePort(ctx context.Context, what, address string, serve func(context.Context, string) error) {
+	for first := true; address != ""; first = false {
+		err := serve(ctx, address)
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		if first {
+			n.log.Error("cannot serve "+what+"; trying again every 10 s", "address", address, "err", err)
+		}
+		if !pause(ctx, 10*time.Second) {
+			return
+		}
+	}
+}

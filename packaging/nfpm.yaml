@@ -1,0 +1,23 @@
+# make package runs nfpm in a directory with root/, which make install has filled, and scripts/.
+name: mosix
+arch: amd64
+version: ${VERSION}
+version_schema: none
+section: admin
+maintainer: The mosix authors <mosix@localhost>
+license: Apache-2.0
+umask: 0o022
+description: |
+  moves running programs between Linux machines
+  When a machine is busier than its neighbours, its long-running processes
+  continue on them with the same PID, terminal, files and sockets.
+contents:
+  - {src: root/usr/, dst: /usr}
+  - {dst: /etc/mosix, type: dir}
+  - {src: root/etc/mosix/mosixd.toml, dst: /etc/mosix/mosixd.toml, type: config|noreplace}
+  - {src: root/etc/profile.d/mosix.sh, dst: /etc/profile.d/mosix.sh, type: config|noreplace}
+  - {src: /usr/share/mosix/mosix.py, dst: /usr/lib/python3/dist-packages/mosix.py, type: symlink, packager: deb}
+scripts:
+  postinstall: scripts/postinstall
+  preremove: scripts/preremove
+  postremove: scripts/postremove
