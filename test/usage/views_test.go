@@ -1,0 +1,132 @@
+package usage
+
+import (
+	"flag"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"mosix/internal/config"
+	"mosix/internal/id"
+	"mosix/internal/lab"
+	"mosix/test/cluster"
+)
+
+const pageURL = "http://localhost:7953/"
+
+func TestTop(t *testing.T) {
+	c := cluster.Start(t, lab.Options{Name: "top", Nodes: 3})
+	u := userOn(t, c, "n1")
+	first, second := u.sleeper("zebra"), u.sleeper("ant\x1b[2J")
+	u.run("mosixctl migrate " + first + " " + second + " n2")
+	u.expect("mosixctl top", 2, "needs a terminal")
+
+	top := u.terminal("mosixctl top")
+	top.press("", `(?s)3 nodes, 2 processes, 2 away.*n3 +[■·]{16}.* n2 +away .* m?s +\./ant\?\[2J 3600.*q quit`)
+	top.press("ss", `(?s)COMMAND▾.*ant.*zebra`)
+	top.press("r", `(?s)COMMAND▴.*zebra.*ant`)
+	top.press("/zeb\r", `zebra 3600\s+last move`)
+	top.press("l", `away,locked`)
+	top.press("e", `It is locked; mosixctl unlock `+first)
+	top.press("xl", `n2 +away  `)
+
+	check(t, c.Arm("n1", "source-after-offer block"))
+	top.press("m\t\t\t", `move `+first+`@n1 to .*: n3`)
+	top.press("\r", `n1 → n3 +moving`)
+	check(t, c.Disarm("n1"))
+	top.press("", `(?s)n3 +away.*moved from n2 to n3`)
+	top.press("mmoon\r", `"moon": no such node`)
+
+	_, err := c.AgentKill("n1")
+	check(t, err)
+	top.press("x", `cannot reach the agent`)
+	_, err = c.AgentStart("n1")
+	check(t, err)
+	top.press("", `zebra.*\s+m move`)
+	top.quit("q")
+
+	watch := u.terminal("mosixctl ps --watch")
+	watch.press("", `zebra`)
+	u.run("kill " + first)
+	watch.press("", `^ *PID.*\n.*ant.*\s*$`)
+	watch.quit("\x03")
+}
+
+func TestPage(t *testing.T) {
+	need(t, "chromium")
+	c := cluster.Start(t, lab.Options{Name: "page", Nodes: 3})
+	u := userOn(t, c, "n1")
+	pid := u.sleeper("<img src=x>")
+	u.su("user2").run("mosixctl migrate " + u.su("user2").sleeper("secret") + " n2")
+	u.run("mosixctl migrate " + pid + " n2")
+
+	b := u.browser()
+	b.open(pageURL)
+	b.await(`$("[data-node=n2] .processes").textContent`, `^<img src=x> `+pid+`@n1user2 \d+@n1$`)
+	const overview = `new Promise(done => { const s = new EventSource("` + pageURL + `events"); s.onmessage = s.onerror = e => { s.close(); done(e.data ?? "refused") } })`
+	if data := b.eval(overview); strings.Contains(data, "secret") || !strings.Contains(data, "user2") {
+		t.Errorf("want the process of user2 without its command: %s", data)
+	}
+
+	b.eval(`new MutationObserver(ms => window.travelled ||= ms[0].addedNodes[0]?.textContent).observe(document.body, {childList: true})`)
+	u.run("mosixctl migrate " + pid + " n3")
+	b.await(`$("[data-node=n3] .processes").textContent + window.travelled`, `(<img src=x> `+pid+`@n1){2}`)
+	b.await(`$("#moves button").textContent`, `n2 → n3`)
+
+	b.press("/", "i", "m", "g")
+	b.await(`$$("article:not([hidden]) h3").map(e => e.textContent).join()`, `^n3$`)
+	b.press("Tab", "Enter")
+	b.await(`getComputedStyle(document.body).backgroundColor`, `rgb\(20, 23, 28\)`)
+	b.press("Tab", "ArrowDown", "Enter")
+	b.await(`$("dialog[open]").innerText + document.images.length`, `(?s)\./<img src=x> 3600.*0$`)
+	b.press("Escape", "Tab", "ArrowDown", "Enter")
+	b.await(`$("dialog[open]").innerText`, `(?s)from n2 to n3.*A command asked for it.*frozen for`)
+
+	_, err := c.AgentKill("n1")
+	check(t, err)
+	b.await(`$("#warnings").textContent`, `The agent does not answer`)
+	_, err = c.AgentStart("n1")
+	check(t, err)
+	b.await(`document.body.className`, `^$`)
+
+	b.open("http://127.0.0.1:9464/metrics") // another site
+	b.await(`location.port`, `9464`)
+	b.await(overview, `^refused$`)
+}
+
+var pictures = flag.String("pictures", "", "directory for the pictures of the manual")
+
+// TestLiveViews lets the balancer spread programs, and looks at them in both views.
+func TestLiveViews(t *testing.T) {
+	need(t, "chromium", "perl")
+	// The browser needs a node without a quota.
+	c := cluster.Start(t, lab.Options{Name: "views", Nodes: 4, Policy: "default", CPUs: []float64{0.2, 0.2, 0.2, 0},
+		Configure: func(_ id.Node, c *config.Config) { c.Trust = config.TrustAll }})
+	u := userOn(t, c, "n4")
+	u.root().run("mosixctl owner here; mosixctl stay")
+	b := u.browser()
+	b.open(pageURL)
+	b.await(`$("#summary").textContent`, `4 nodes`)
+	for i, name := range []string{"render", "render", "simulate", "simulate", "simulate", "fold"} {
+		u.on("n1").background(fmt.Sprintf(`cp -n $(command -v perl) %s || true; echo '1 while 1' >part%d; ./%[1]s part%[2]d`, name, i+1))
+	}
+	b.await(`$("#moves button:not(.failed)").click(), $("dialog[open]").innerText`, `Reason\s.*\d`) // the policy's own words have numbers
+	b.press("Escape")
+	top := u.terminal("mosixctl top")
+	top.press("", `(?s)n2 +■.*n3 +■.*@n1 +user1 +n[23] +away`)
+	if *pictures == "" {
+		return
+	}
+	time.Sleep(100 * time.Second) // the curves grow
+	check(t, os.MkdirAll(*pictures, 0o755))
+	b.resize(1100, 510)
+	b.picture(filepath.Join(*pictures, "page.png"))
+	b.open("data:text/html," + url.PathEscape(top.html()))
+	b.await(`location.protocol + document.readyState`, `data:complete`)
+	b.resize(748, 482)
+	b.picture(filepath.Join(*pictures, "top.png"))
+}
