@@ -169,6 +169,9 @@ func (n *Node) askHome(ctx context.Context, asker control.Asker, req api.Migrate
 	if req.To == api.ToHome {
 		res.To = req.Home
 	}
+	if asker.Remote && res.To != req.Home { // its home decides whether it trusts the asker's node
+		return res, fmt.Errorf("a command from another node may only send a guest home: %w", control.ErrForbidden)
+	}
 	t, t0 := ts[i], time.Now()
 	if res.To == req.Home {
 		err := t.SendHome(api.CauseCommand)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os/user"
 	"slices"
 	"sort"
 	"strconv"
@@ -303,8 +302,8 @@ func (n *Node) locate(pid id.HomePID) (id.Process, error) {
 
 // userName is the name of a user id, or its number.
 func userName(uid uint32) string {
-	if u, err := user.LookupId(strconv.Itoa(int(uid))); err == nil {
-		return u.Username
+	if a, ok := control.AccountOf(uid); ok {
+		return a.Name
 	}
 	return strconv.Itoa(int(uid))
 }

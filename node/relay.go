@@ -3,13 +3,10 @@ package node
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"os/user"
 	"slices"
-	"strconv"
 	"time"
 
 	"mosix/gossip/peer"
@@ -45,12 +42,16 @@ func (n *Node) Relay(ctx context.Context, asker control.Asker, node string, req 
 	if to == n.name {
 		return n.control.Answer(ctx, asker, req), nil
 	}
+	if s := n.peer.State(to); s != peer.Alive && s != peer.Suspect {
+		return reply, fmt.Errorf("%s takes no commands: its state is %s", to, s)
+	}
 	q := request{Op: opRelay, Warrant: n.ident.Credential(), Relayed: &relayed{Request: req, Root: asker.Root()}}
-	if u, err := user.LookupId(strconv.Itoa(int(asker.UID))); err == nil {
-		q.Relayed.User = u.Username
+	if a, ok := control.AccountOf(asker.UID); ok {
+		q.Relayed.User = a.Name
 	}
 	if err := n.askFor(ctx, to, q, &reply, maxReply); err != nil {
-		return reply, fmt.Errorf("%s does not answer: %w", to, err)
+		n.log.Debug("cannot pass a request to another node", "node", to, "err", err)
+		return reply, fmt.Errorf("%s does not answer %s", to, n.name)
 	}
 	if reply.Code < http.StatusOK || http.StatusText(reply.Code) == "" {
 		return reply, fmt.Errorf("%s has an earlier release of mosix, which takes commands only on the node itself", to)
@@ -95,14 +96,9 @@ func (q relayed) account() control.Asker {
 	if q.Root {
 		return control.Asker{Remote: true}
 	}
-	u, err := user.Lookup(q.User)
-	if err != nil {
+	a, ok := control.AccountNamed(q.User)
+	if !ok || a.UID == 0 {
 		return control.Visitor
 	}
-	uid, uidErr := strconv.ParseUint(u.Uid, 10, 32)
-	gid, gidErr := strconv.ParseUint(u.Gid, 10, 32)
-	if errors.Join(uidErr, gidErr) != nil || uid == 0 {
-		return control.Visitor
-	}
-	return control.Asker{UID: uint32(uid), GID: uint32(gid), Remote: true}
+	return control.Asker{UID: a.UID, GID: a.GID, Remote: true}
 }

@@ -2,7 +2,7 @@
 if [ -n "${BASH_VERSION-}" ] && [ -n "${PS1-}" ]; then
 	mosixctl() {
 		local word leader
-		case ${1-} in migrate | lock | unlock | explain)
+		case ${1-} in migrate | lock | unlock | explain | why-not)
 			for word; do
 				shift
 				case $word in

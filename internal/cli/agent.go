@@ -38,14 +38,18 @@ func (a *app) controlAgent(c *cobra.Command, verb, file string) error {
 	}
 	// An agent is not stopped for a restart that would fail.
 	conf, err := config.Load(file, file != config.Path)
-	if err != nil && verb != "stop" {
+	if err != nil && (verb != "stop" || file != config.Path) {
 		return err
 	}
-	if file == config.Path && hasUnit(c.Context()) {
-		return systemctl(c.Context(), verb, agentUnit)
+	if c.Flags().Changed("socket") {
+		return usagef("--socket does not apply: name the agent by --config")
 	}
 	pid, err := control.AgentPID(conf.ControlSocket())
 	runs := err == nil
+	// An agent that was started before its unit was installed does not belong to systemd.
+	if ctx := c.Context(); file == config.Path && hasUnit(ctx) && (!runs || systemctl(ctx, "is-active", agentUnit) == nil) {
+		return systemctl(ctx, verb, agentUnit)
+	}
 	if runs && verb != "start" {
 		if err := stopAgent(pid); err != nil {
 			return fmt.Errorf("stop mosixd: %w", err)

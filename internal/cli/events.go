@@ -103,7 +103,7 @@ With --json, events include the data on which the balancer decided.`,
 	c.Flags().IntVarP(&last, "lines", "n", last, "number of events to show, the latest ones (default: all that mosixd remembers)")
 	c.Flags().StringVar(&pid, "pid", "", "only events of this process")
 	c.Flags().StringVar(&since, "since", "", "only events after this time, or in this duration before now")
-	c.Flags().Lookup("lines").DefValue = "" // the help text names the default
+	c.Flags().Lookup("lines").DefValue = "0" // the help text names the default
 	a.allNodesFlag(c, &allNodes)
 	return c
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,7 +74,11 @@ gone set the state by hand, until you change it again. Only root can set it.`,
 
 // lock sends api.OpLock or api.OpUnlock to the home of a process.
 func (a *app) lock(ctx context.Context, op string, p id.Process) error {
-	st, err := a.client().At(cmp.Or(p.Home, a.node)).Owner(ctx, api.OwnerRequest{Op: op, PID: p.PID})
+	agent, err := a.homeClient(ctx, p.Home)
+	if err != nil {
+		return err
+	}
+	st, err := agent.Owner(ctx, api.OwnerRequest{Op: op, PID: p.PID})
 	return show(a, st, err, func(api.OwnerState) error { return nil })
 }
 

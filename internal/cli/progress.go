@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/charmbracelet/x/ansi"
 
@@ -15,12 +16,15 @@ type progressLine struct {
 	width  int  // 0: to is not a terminal
 	always bool // then print a line for each finished job
 
+	mu      sync.Mutex
 	done    int
 	shown   bool
 	midLine bool // a job has left a line on the terminal unfinished
 }
 
 func (l *progressLine) show(p queue.Progress) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	text := fmt.Sprintf("%d of %d done, %d running, %d failed", p.Done, p.Total, p.Running, p.Failed)
 	if p.Left > 0 {
 		text += ", about " + humanSeconds(p.Left.Seconds()) + " left"
@@ -36,6 +40,8 @@ func (l *progressLine) show(p queue.Progress) {
 }
 
 func (l *progressLine) erase() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if l.shown {
 		fmt.Fprint(l.to, "\r"+ansi.EraseLineRight)
 		l.shown = false
@@ -54,7 +60,9 @@ type aboveProgress struct {
 func (w aboveProgress) Write(b []byte) (int, error) {
 	w.line.erase()
 	if w.terminal && len(b) > 0 {
+		w.line.mu.Lock()
 		w.line.midLine = b[len(b)-1] != '\n'
+		w.line.mu.Unlock()
 	}
 	return w.to.Write(b)
 }

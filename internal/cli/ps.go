@@ -107,6 +107,9 @@ func (a *app) printProcesses(ps api.Processes, o psOptions) error {
 	if err := a.fitProcesses(&t, all, wide); err != nil {
 		return err
 	}
+	if len(ps.Processes) == 0 && !all && a.width > 0 {
+		fmt.Fprintln(a.out, "No process is listed. Add -a for those that are idle or cannot move.")
+	}
 	sayOutages(a.out, ps.Processes)
 	return nil
 }

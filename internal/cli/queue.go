@@ -27,7 +27,8 @@ Several lists give all combinations. Without COMMAND, each input is a command fo
 
 In COMMAND, {} is the input; {.} drops its extension, {/} its directory, and {/.} both; {//} is its
 directory. {1} and {2} take it from one list, and {#} is the number of the job. Without any of
-these, the input is appended. The first word of COMMAND may be a whole line for the shell.
+these, the input is appended. The first word of COMMAND may be a whole line for the shell. Other
+words are plain arguments, except operators such as '|' and '>'.
 
 Exit status of a queue: the number of failed jobs, at most 101; 125 if mosixctl failed; 130 if it
 was interrupted.`
@@ -45,7 +46,8 @@ type queueOptions struct {
 func (q *queueOptions) addFlags(c *cobra.Command) {
 	f := pflag.NewFlagSet("queue", pflag.ContinueOnError)
 	f.Bool("queue", false, "run COMMAND once for each input")
-	f.UintVarP(&q.jobs, "jobs", "j", 0, "queue: run `N` jobs at once (default: as many as the cluster has room for)")
+	f.UintVarP(&q.jobs, "jobs", "j", 0, "queue: run `N` jobs at once (default, or 0: as many as the cluster has room for)")
+	f.UintVarP(&q.jobs, "max-procs", "P", 0, "queue: the same as -j `N`, as in xargs")
 	f.StringArrayVarP(&q.files, "arg-file", "a", nil, "queue: take the inputs from this `FILE`; - is standard input")
 	f.StringVar(&q.list, "file", "", "queue: run the commands in this `FILE`, one in each line")
 	f.BoolVarP(&q.null, "null", "0", false, "queue: inputs end with a zero byte, as from find -print0")
@@ -64,24 +66,34 @@ func (q queueOptions) wanted() (yes bool) {
 	return yes
 }
 
-func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, args []string) error {
+func (q queueOptions) check(w wish, args []string) error {
 	switch {
+	case slices.Contains(q.files, ""), q.flags.Changed("file") && q.list == "", q.flags.Changed("joblog") && q.joblog == "":
+		return errors.New("the name of a file is empty")
 	case w != wish{portable: w.portable}:
-		return usagef("the balancer places the jobs of a queue, so --on, --select, --order and --allow-privileged do not apply; rules for commands do")
+		return errors.New("the balancer places the jobs of a queue, so --on, --select, --order and --allow-privileged do not apply; rules for commands do")
 	case (q.resume || q.resumeFailed) && q.joblog == "":
-		return usagef("to resume, name the log of the earlier run with --joblog")
+		return errors.New("to resume, name the log of the earlier run with --joblog")
 	case q.list != "" && len(args)+len(q.files) > 0:
-		return usagef("--file has whole commands; for the arguments of one command, use -a")
+		return errors.New("--file has whole commands; for the arguments of one command, use -a")
 	case q.jobs > queue.MaxRunning:
-		return usagef("--jobs %d: want at most %d", q.jobs, queue.MaxRunning)
+		return fmt.Errorf("--jobs %d: want at most %d", q.jobs, queue.MaxRunning)
+	}
+	return nil
+}
+
+func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, args []string) error {
+	if err := q.check(w, args); err != nil {
+		return exitWith(ExitNotStarted, err) // ExitUsage would mean two failed jobs
 	}
 	jobs, err := a.readJobs(q, args)
 	if err != nil {
 		return exitWith(ExitNotStarted, err)
 	}
+	o := queue.Options{Log: q.joblog, Resume: q.resume, ResumeFailed: q.resumeFailed}
 	if q.dryRun {
-		for i := range jobs.Len() {
-			fmt.Fprintln(a.out, jobs.At(i).Text)
+		if err := queue.List(a.out, jobs, o); err != nil {
+			return exitWith(ExitNotStarted, err)
 		}
 		return nil
 	}
@@ -91,8 +103,11 @@ func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, args []strin
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
 	line := &progressLine{to: a.err, width: widthOf(a.err), always: q.progress}
-	_, env, _ := prepared("/bin/sh", []string{"sh"}, os.Environ(), w.portable)
-	o := queue.Options{Env: env, Stdout: line.before(a.out), Stderr: line.before(a.err), Log: q.joblog, Resume: q.resume, ResumeFailed: q.resumeFailed, Progress: line.show}
+	if isPipe(a.out) { // its reader may write to the same terminal
+		line.width = 0
+	}
+	_, o.Env, _ = prepared("/bin/sh", []string{"sh"}, os.Environ(), w.portable)
+	o.Stdout, o.Stderr, o.Progress = line.before(a.out), line.before(a.err), line.show
 	if o.Room = func([]int) int { return int(q.jobs) }; q.jobs == 0 {
 		o.Room = a.clusterRoom(ctx, o.Stderr)
 	}
@@ -103,9 +118,9 @@ func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, args []strin
 	}
 	switch {
 	case errors.Is(err, context.Canceled) && q.joblog != "":
-		return exitWith(128+int(syscall.SIGINT), errors.New("interrupted; the same command with --resume runs the remaining jobs"))
+		return exitWith(128+int(syscall.SIGINT), errors.New("interrupted; --resume runs the remaining jobs, and prints only the remaining output (append it with >>)"))
 	case errors.Is(err, context.Canceled):
-		return exitWith(128+int(syscall.SIGINT), errors.New("interrupted"))
+		return exitWith(128+int(syscall.SIGINT), errors.New("interrupted; output that waited for earlier jobs is lost, because there is no --joblog"))
 	case errors.Is(err, syscall.EPIPE):
 		return exitWith(128+int(syscall.SIGPIPE), nil)
 	case err != nil:
@@ -188,4 +203,10 @@ func widthOf(stream any) int {
 		return terminalWidth(f)
 	}
 	return 0
+}
+
+func isPipe(w io.Writer) bool {
+	f, _ := w.(*os.File)
+	st, err := f.Stat() // fails for nil
+	return err == nil && st.Mode()&os.ModeNamedPipe != 0
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -42,6 +43,24 @@ func orAtHome[T any](a *app, home id.Node, send func(c *control.Client, home id.
 		return send(a.client().At(home), "")
 	}
 	return v, err
+}
+
+// homeClient returns a client for the home of a process. It relays nothing to the local agent, which
+// may be of an earlier release.
+func (a *app) homeClient(ctx context.Context, home id.Node) (*control.Client, error) {
+	if home == "" {
+		return a.client(), nil
+	}
+	st, err := a.client().Status(ctx)
+	switch i := api.FindNode(st.Nodes, string(home)); {
+	case err != nil:
+		return nil, err
+	case i < 0:
+		return nil, usagef("node %q: %w; mosixctl status lists them", home, control.ErrNoNode)
+	case st.Nodes[i].Self:
+		return a.client(), nil
+	}
+	return a.client().At(home), nil
 }
 
 // missingError returns an error that names the nodes, or nil if there are none.

@@ -80,6 +80,7 @@ func (a *app) complain(err error) {
 
 var (
 	wrongCount = regexp.MustCompile(`^(accepts|requires) (.*)(\d+) arg\(s\), (?:only )?received (\d+)$`)
+	exclusive  = regexp.MustCompile(`^if any flags in the group .* \[(\S+) (\S+)\] were all set$`)
 	noneWanted = regexp.MustCompile(`^unknown command ("[^"]*") for `)
 )
 
@@ -94,7 +95,10 @@ func plainUsage(cmd *cobra.Command, err error) error {
 		n, _ := strconv.Atoi(m[3]) // it has only digits
 		return fmt.Errorf("%s needs %s%s, and got %s", name, m[2], count(n, "argument"), m[4])
 	}
-	if m := noneWanted.FindStringSubmatch(err.Error()); m != nil && !cmd.HasSubCommands() {
+	if m := exclusive.FindStringSubmatch(err.Error()); m != nil {
+		return fmt.Errorf("--%s and --%s cannot be used together", m[1], m[2])
+	}
+	if m := noneWanted.FindStringSubmatch(err.Error()); m != nil && !cmd.HasSubCommands() && name != "help" {
 		return fmt.Errorf("%s takes no arguments, and got %s", name, m[1])
 	}
 	return err
@@ -124,7 +128,17 @@ was not touched), 4 mosixd does not answer. "mosixctl run" ends with the status 
 	)
 	root.AddCommand(a.eventsCommand(), a.whyNotCommand(), a.topCommand(), a.doctorCommand(), a.agentCommand())
 	root.AddCommand(a.ownerCommands()...)
+	root.InitDefaultCompletionCmd()
 	refuseUnknown(root)
+	root.InitDefaultHelpCmd()
+	help, _, _ := root.Find([]string{"help"})
+	help.Args = func(_ *cobra.Command, args []string) error {
+		c, rest, _ := root.Find(args)
+		if c.HasSubCommands() {
+			return cobra.NoArgs(c, rest)
+		}
+		return nil
+	}
 	markRun(root)
 	return root
 }

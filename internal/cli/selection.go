@@ -6,6 +6,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -14,6 +15,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/procfs"
 	"mosix/node/api"
+	"mosix/node/control"
 )
 
 // processFilter selects rows of ps. A row must fit one value of each list that is not empty.
@@ -39,8 +41,17 @@ func (f processFilter) check() error {
 
 func (f processFilter) matches(p api.Process) bool {
 	fits := func(list []string, ok func(string) bool) bool { return len(list) == 0 || slices.ContainsFunc(list, ok) }
-	return fits(f.users, func(u string) bool { return u == p.User }) &&
-		fits(f.nodes, func(n string) bool { return api.FindNode([]api.Node{{Name: p.Where}}, n) == 0 }) &&
+	return fits(f.users, func(u string) bool {
+		uid, err := strconv.ParseUint(u, 10, 32)
+		if err != nil || u == p.User {
+			return u == p.User
+		}
+		account, ok := control.AccountOf(uint32(uid))
+		return ok && account.Name == p.User
+	}) &&
+		fits(f.nodes, func(n string) bool {
+			return n == api.ToHome && p.Where == p.Home || api.FindNode([]api.Node{{Name: p.Where}}, n) == 0
+		}) &&
 		fits(f.names, func(n string) bool { return isCalled(p, n) }) &&
 		fits(f.states, func(s string) bool { return slices.Contains(strings.Split(processState(p), ","), s) })
 }
@@ -49,7 +60,7 @@ func (f processFilter) matches(p api.Process) bool {
 // bytes, so the first word of the command counts too.
 func isCalled(p api.Process, pattern string) bool {
 	program, _, _ := strings.Cut(p.Command, " ")
-	return !p.Hidden && slices.ContainsFunc([]string{p.Name, path.Base(program)}, func(name string) bool {
+	return !p.Hidden && slices.ContainsFunc([]string{p.Name, program, path.Base(program)}, func(name string) bool {
 		ok, _ := path.Match(pattern, name) // a wrong pattern fits only itself
 		return name != "" && (ok || pattern == name)
 	})

@@ -73,7 +73,7 @@ func (t *top) statusLine() string {
 	case t.prompt == promptFilter:
 		return "filter: " + printable(t.filter) + selected.Styled(" ")
 	case t.prompt == promptMove:
-		return printable(fmt.Sprintf("move %s to (Tab: nodes, empty: best, Esc: cancel): %s", t.subject, t.target)) + selected.Styled(" ")
+		return printable(fmt.Sprintf("move %s to: %s", t.subject, t.target)) + selected.Styled(" ") + "  (Tab: nodes, empty: best, Esc: cancel)"
 	case t.failure != nil:
 		return red.Styled(printable(t.failure.Error()))
 	case t.message == "" && len(moves) > 0:
@@ -118,7 +118,7 @@ func (t *top) processLines(room int) []string {
 		return []string{"No process matches the filter. Esc shows all."}
 	}
 	if len(t.rows) == 0 {
-		return []string{"No process that may move is computing. mosixctl ps -a lists the others."}
+		return []string{"No movable process is busy. mosixctl ps -a lists the others."}
 	}
 	freezes := map[id.Process]string{}
 	for _, m := range t.overview.Moves {
@@ -133,7 +133,7 @@ func (t *top) processLines(room int) []string {
 		tab.add(cut(processID(p).String(), 18), cut(p.User, 8), cut(location(p), 22), processState(p), humanCPU(p.CPUSeconds), humanBytes(p.RSSBytes),
 			cmp.Or(freezes[processID(p)], "-"), cut(withoutFolder(command(p)), t.width))
 	}
-	for _, title := range []string{"USER", "MEMORY"} {
+	for _, title := range []string{"USER", "MEMORY", "FREEZE"} {
 		if tab.find(title) >= 0 && tab.room(len(tab.columns)-1, t.width) < readable/2 {
 			tab.drop(title)
 		}

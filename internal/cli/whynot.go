@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,16 +13,20 @@ import (
 
 func (a *app) whyNotCommand() *cobra.Command {
 	return a.nodeFlag(a.jsonFlag(&cobra.Command{
-		Use: "why-not PID", Short: "Show why the balancer does not move a process now", Args: cobra.ExactArgs(1),
+		Use: "why-not PROCESS...", Short: "Show why the balancer does not move a process now", Args: cobra.MinimumNArgs(1),
 		Long: `Show why the balancer does not move a process now, and on which node the process started. To see
-whether it may move at all, and every reason why not, use mosixctl explain.`,
+whether it may move at all, and every reason why not, use mosixctl explain.
+
+` + processHelp,
 		RunE: func(c *cobra.Command, args []string) error {
-			pid, home, err := id.ParsePID(args[0])
-			if err != nil {
-				return exitWith(ExitUsage, err)
-			}
-			w, err := a.client().At(cmp.Or(home, a.node)).WhyNot(c.Context(), pid)
-			return show(a, w, err, a.printWhyNot)
+			return a.eachProcess(c.Context(), args, func(p id.Process) error {
+				agent, err := a.homeClient(c.Context(), p.Home)
+				if err != nil {
+					return err
+				}
+				w, err := agent.WhyNot(c.Context(), p.PID)
+				return show(a, w, err, a.printWhyNot)
+			})
 		},
 	}))
 }

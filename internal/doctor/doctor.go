@@ -125,7 +125,7 @@ func (fs *findings) cluster(f Facts) {
 		case n.State == api.NodeDead || n.State == api.NodeSuspect || n.State == api.NodeLeft:
 			down = append(down, fmt.Sprintf("%s (%s)", n.Name, n.State))
 		case alive && r.Err != nil:
-			fs.problem(Cluster, "no-answer", "mosixctl version && mosixctl doctor   # on "+string(n.Name), "%v.", r.Err)
+			fs.remark(Cluster, "no-answer", "mosixctl version && mosixctl doctor   # on "+string(n.Name), "One node could not be checked from this terminal: %v.", r.Err)
 		case alive:
 			if r.ProbeError != "" {
 				refused, example = append(refused, string(n.Name)), r.ProbeError

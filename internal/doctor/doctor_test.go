@@ -20,7 +20,7 @@ func TestExamine(t *testing.T) {
 		`clock true .*b \(by 9s\).*`:                                func(_ *Facts, p *Report) { p.UnixMS -= 9000 },
 		`firewall true b cannot connect.*ufw allow 7950:7952/tcp.*`: func(_ *Facts, p *Report) { p.ProbeError = "timeout" },
 		`version false .*b \(v2\).*`:                                func(_ *Facts, p *Report) { p.Version = "v2" },
-		`no-answer true .*# on b`:                                   func(_ *Facts, p *Report) { p.Err = errors.New("old") },
+		`no-answer false .*# on b`:                                  func(_ *Facts, p *Report) { p.Err = errors.New("old") },
 		`closed true .*--node b`:                                    func(_ *Facts, p *Report) { p.Full = "limit" },
 		`others-stay false .*`:                                      func(_ *Facts, p *Report) { p.Policy = "none" },
 		`kernel true .*pidfd.*mosixctl check`:                       func(f *Facts, _ *Report) { f.Self.Lacks = []string{"pidfd"} },

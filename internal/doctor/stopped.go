@@ -25,7 +25,7 @@ func ExamineStopped(file string) []Finding {
 	case errors.Is(err, fs.ErrPermission):
 		out.remark(Agent, "not-root", "sudo mosixctl doctor", "Only root can check the certificate of this node.")
 	case errors.Is(err, identity.ErrNotAdmitted):
-		out.problem(Agent, "not-admitted", "sudo mosixctl cluster init   # or: sudo mosixctl cluster join TOKEN", "This machine is not in a cluster.")
+		out.problem(Agent, "not-admitted", "sudo mosixctl cluster init   # or: sudo mosixctl cluster join TOKEN", "No agent answers, and %s has no certificate: this machine is not in a cluster.", conf.StateDir)
 		return out
 	case err != nil:
 		out.problem(Agent, "certificate", joinAgain, "The certificate cannot be used: %v.", err)

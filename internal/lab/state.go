@@ -78,6 +78,7 @@ func (l *Lab) configOf(n Node, o Options) config.Config {
 		}
 	}
 	c.MDNS, c.Owner = false, "none" // a person at this machine is not the owner of a lab's node
+	c.Trust = config.TrustAll       // all nodes have the same users
 	c.CPUs = n.CPUs
 	c.Memory = config.Bytes(n.Memory)
 	c.Cgroup = n.Guests

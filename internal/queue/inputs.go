@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -36,6 +37,8 @@ func Split(args []string) (command []string, sources []Source, err error) {
 		case mark == ":::":
 			last := &sources[len(sources)-1]
 			last.Words = append(last.Words, word)
+		case mark == "::::" && word == "":
+			return nil, nil, errors.New("the name of a file is empty")
 		case mark == "::::":
 			sources = append(sources, Source{File: word})
 		default:

@@ -6,16 +6,17 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
-
-	"mosix/internal/config"
 )
 
 // logHeader names the columns of a job log. They are those of GNU parallel.
 const logHeader = "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n"
+
+var logStart = regexp.MustCompile("^\ufeff?Seq\tHost\t[^\r\n]*\r?\n")
 
 const maxLogBytes = 1 << 30
 
@@ -49,33 +50,61 @@ func (r Result) line() string {
 	return fmt.Sprintf("%d\t:\t%.3f\t%10.3f\t0\t%d\t%d\t%d\t%s\n", r.Seq, float64(r.start.UnixMilli())/1000, r.took.Seconds(), r.bytes, r.Exit, r.Signal, logged(r.Command))
 }
 
-// loadLog locks the job log f, and prepares it for appending. With resume it returns the latest result
-// of each job. Otherwise it empties the log.
-func loadLog(f *os.File, jobs *Jobs, resume bool) (results map[int]Result, err error) {
+// readLog returns the complete lines of a job log. A power failure can leave half a line.
+func readLog(f *os.File) ([]byte, error) {
 	if st, err := f.Stat(); err != nil || !st.Mode().IsRegular() || st.Size() > maxLogBytes {
 		return nil, errors.New("want a regular file of at most 1 GiB")
 	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
-		return nil, errors.New("another queue uses it")
-	}
 	b, err := io.ReadAll(f)
+	if len(b) > 0 && !logStart.Match(b) {
+		return nil, errors.New("the file exists, and is not a job log in UTF-8")
+	}
+	return b[:bytes.LastIndexByte(b, '\n')+1], err
+}
+
+// loadLog locks the job log f, and prepares it for appending. With resume it returns the latest result
+// of each job. Otherwise it empties the log.
+func loadLog(f *os.File, jobs *Jobs, resume bool) (results map[int]Result, err error) {
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
+		return nil, errors.New("another queue uses it, or a job of a killed one still runs")
+	}
+	b, err := readLog(f)
 	if err != nil {
 		return nil, err
 	}
-	if len(b) > 0 && !bytes.HasPrefix(bytes.TrimPrefix(b, []byte("\ufeff")), []byte("Seq\tHost\t")) {
-		return nil, errors.New("the file exists, and is not a job log in UTF-8")
+	if !resume {
+		if waiting, _ := os.ReadDir(outputDir(f.Name())); len(waiting) > 0 {
+			return nil, fmt.Errorf("an interrupted queue has left output: add --resume, or remove %s", outputDir(f.Name()))
+		}
+		b = nil
 	}
-	keep := 0
-	if resume {
-		keep = bytes.LastIndexByte(b, '\n') + 1 // a power failure can leave half a line
-	}
-	if results, err = parseLog(config.Text(b[:keep]), jobs); err != nil {
+	if results, err = parseLog(string(b), jobs); err != nil {
 		return nil, err
 	}
-	if err = f.Truncate(int64(keep)); err == nil && keep == 0 {
+	if err = f.Truncate(int64(len(b))); err == nil && len(b) == 0 {
 		_, err = f.WriteString(logHeader)
 	}
 	return results, errors.Join(err, f.Sync())
+}
+
+// List prints the commands that Run would execute.
+func List(w io.Writer, jobs *Jobs, o Options) error {
+	var earlier map[int]Result
+	if f, err := os.Open(o.Log); err == nil {
+		b, err := readLog(f)
+		if f.Close(); err == nil && o.resumes() {
+			earlier, err = parseLog(string(b), jobs)
+		}
+		if err != nil {
+			return fmt.Errorf("job log %s: %w", o.Log, err)
+		}
+	}
+	for i := range jobs.Len() {
+		if r, ok := earlier[i+1]; !ok || o.repeats(r) {
+			fmt.Fprintln(w, jobs.At(i).Text)
+		}
+	}
+	return nil
 }
 
 // parseLog reads the lines after the header. They must be about the same jobs.
@@ -96,8 +125,12 @@ func parseLog(text string, jobs *Jobs) (map[int]Result, error) {
 				return nil, fmt.Errorf("line %d: %q is not a number", n, f[column])
 			}
 		}
-		if r.Seq < 1 || r.Seq > jobs.Len() || logged(jobs.At(r.Seq-1).Text) != r.Command {
-			return nil, fmt.Errorf("line %d: job %d was %q, and is another one now; resume with the same command and inputs", n, r.Seq, r.Command)
+		now := ""
+		if r.Seq >= 1 && r.Seq <= jobs.Len() {
+			now = logged(jobs.At(r.Seq - 1).Text)
+		}
+		if now == "" || now != r.Command {
+			return nil, fmt.Errorf("line %d: job %d was %q, and is now %q; resume with the same command and inputs", n, r.Seq, r.Command, now)
 		}
 		results[r.Seq] = r
 	}

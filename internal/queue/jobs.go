@@ -34,9 +34,12 @@ type part struct {
 }
 
 var (
-	placeholder = regexp.MustCompile(`^\{(?:([1-9]?)(\.|/|//|/\.)?|(#))\}`)
-	plainWord   = regexp.MustCompile(`^(?:[\w@%+=:,./-]|\{[1-9]?[./#]*\})+$`)
-	operators   = []string{"|", "||", "&&", ";", "<", ">", ">>", "2>", "2>>", "2>&1"}
+	placeholder  = regexp.MustCompile(`^\{(?:([1-9]?)(\.|/|//|/\.)?|(#))\}`)
+	plainWord    = regexp.MustCompile(`^(?:[\w@%+=:,./-]|\{[1-9]?[./#]*\})+$`)
+	wantsCommand = regexp.MustCompile(`(^|[;&|>(\n])\s*(\w+=\S*\s*)*$`) // the next word would be executed or overwritten
+	hereDocument = regexp.MustCompile(`^[^<]<<[^<].*\n`)
+	unsupported  = regexp.MustCompile(`\{(%|-[0-9][./]*|=.*=)\}`) // placeholders of GNU parallel
+	operators    = []string{"|", "||", "&&", ";", "<", ">", ">>", "2>", "2>>", "2>&1"}
 )
 
 // NewJobs combines a command with lists of inputs. Its first word is text for the shell. Each other
@@ -57,31 +60,38 @@ func NewJobs(command []string, lists [][]string) (*Jobs, error) {
 	if len(command) == 0 {
 		return j, nil
 	}
-	if strings.TrimSpace(command[0]) == "" { // the shell would execute the inputs
-		return nil, errors.New("the command is empty")
-	}
 	words := slices.Clone(command)
 	for i, w := range words {
 		if i > 0 && !slices.Contains(operators, w) {
 			words[i] = quote(w)
 		}
 	}
-	line := strings.Join(words, " ")
-	if j.parts = parse(line, len(lists)); len(j.parts) == 1 {
-		j.parts = parse(strings.TrimRight(line, "\n")+" {}", len(lists))
+	line := strings.TrimSpace(strings.Join(words, " "))
+	if p := unsupported.FindString(line); p != "" {
+		return nil, fmt.Errorf("%s is not supported; mosixctl run --help lists the placeholders", p)
 	}
-	return j, nil
+	var err error
+	if j.parts, err = parse(line, len(lists)); len(j.parts) == 1 {
+		j.parts, err = parse(line+" {}", len(lists))
+		if len(j.parts) == 1 || wantsCommand.MatchString(line) {
+			return nil, fmt.Errorf("the input would not be an argument at the end of %q: put {} where it belongs", line)
+		}
+	}
+	return j, err
 }
 
 // parse splits a line for the shell at its placeholders. {3} is plain text if there are only two
 // lists: it may belong to a regular expression.
-func parse(line string, lists int) (parts []part) {
-	open := []byte{'('} // the quotes and parentheses that are not closed yet
-	start := 0
+func parse(line string, lists int) (parts []part, err error) {
+	open := []byte{'('}             // the quotes and parentheses that are not closed yet
+	start, document := 0, len(line) // a here-document begins after this index
 	for i := 0; i < len(line); i++ {
 		c, in := line[i], open[len(open)-1]
 		if m := placeholder.FindStringSubmatch(line[i:]); m != nil {
 			if list, _ := strconv.Atoi(m[1]); list <= lists {
+				if i > document {
+					return nil, errors.New("a placeholder cannot stand in or after a here-document: begin with x={}; and use $x")
+				}
 				parts = append(parts, part{line[start:i], list, m[2] + m[3], strings.Trim(string(in), "(`")})
 				start = i + len(m[0])
 				i = start - 1
@@ -96,11 +106,15 @@ func parse(line string, lists int) (parts []part) {
 		case in == '\'':
 		case c == '\\':
 			i++
+		case in == '(' && c == '#' && (i == 0 || strings.ContainsRune(" \t\n;", rune(line[i-1]))):
+			i += strings.IndexByte(line[i:]+"\n", '\n')
+		case in == '(' && i > 0 && hereDocument.MatchString(line[i-1:]):
+			document = min(document, i+strings.IndexByte(line[i:], '\n'))
 		case c == '"', c == '`', in != '"' && (c == '\'' || c == '('), c == '(' && line[i-1] == '$':
 			open = append(open, c)
 		}
 	}
-	return append(parts, part{text: line[start:], list: -1})
+	return append(parts, part{text: line[start:], list: -1}), nil
 }
 
 // Len returns the number of jobs.

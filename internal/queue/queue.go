@@ -9,13 +9,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
+	"os/signal"
 	"slices"
 	"syscall"
 	"time"
 )
 
-// Options are the settings of a queue. Run uses the writers and functions from one goroutine.
+// Options are the settings of a queue. Run does not call Progress while it writes output.
 type Options struct {
 	Env            []string
 	Stdout, Stderr io.Writer
@@ -27,6 +29,9 @@ type Options struct {
 	Progress func(Progress)
 }
 
+func (o Options) resumes() bool         { return o.Resume || o.ResumeFailed }
+func (o Options) repeats(r Result) bool { return o.ResumeFailed && r.failed() }
+
 // Progress counts the jobs of a queue.
 type Progress struct {
 	Total, Done, Running, Failed int
@@ -35,6 +40,13 @@ type Progress struct {
 
 // killAfter is how long a job may take to end after SIGTERM.
 const killAfter = 5 * time.Second
+
+// outputAfter is how long the background processes of a job may still write after it has ended.
+const outputAfter = 10 * time.Second
+
+// logDescriptor is the job log in each job, above the numbers that scripts use. So its lock stays while
+// jobs of a killed queue run.
+const logDescriptor = 40
 
 type queue struct {
 	Options
@@ -58,7 +70,7 @@ type running struct {
 // Run runs the jobs, prints their output in order, and returns those that have failed. If ctx ends or
 // an error occurs, it ends the running jobs first.
 func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error) {
-	s, earlier, err := openStore(o.Log, jobs, o.Resume || o.ResumeFailed)
+	s, earlier, err := openStore(o.Log, jobs, o.resumes())
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +80,7 @@ func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error
 		q.shell = "/bin/sh"
 	}
 	for _, r := range earlier {
-		if !r.failed() || !o.ResumeFailed {
+		if !o.repeats(r) {
 			q.count(r)
 		}
 	}
@@ -81,6 +93,10 @@ func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error
 func (q *queue) run(ctx context.Context) error {
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
+	jobControl := make(chan os.Signal, 2) // the terminal does not reach the process groups of the jobs
+	signal.Notify(jobControl, syscall.SIGTSTP, syscall.SIGCONT)
+	defer signal.Stop(jobControl)
+	var printing chan error // not nil while output is written: a slow reader must not hold up the jobs
 	for next, printed := 1, 0; ctx.Err() == nil; {
 		for room := q.Room(q.groups()); next <= q.jobs.Len() && len(q.running) < room; next++ {
 			if q.done[next] {
@@ -90,15 +106,22 @@ func (q *queue) run(ctx context.Context) error {
 				return fmt.Errorf("start job %d: %w", next, err)
 			}
 		}
-		for ; q.done[printed+1]; printed++ {
-			if err := q.store.print(printed+1, [2]io.Writer{q.Stdout, q.Stderr}); err != nil {
-				return err
+		if printing == nil {
+			if q.Progress(q.progress(time.Now())); printed == q.jobs.Len() {
+				return nil
+			}
+			if q.done[printed+1] {
+				printed, printing = printed+1, make(chan error, 1)
+				go func(seq int, done chan error) { done <- q.store.print(seq, [2]io.Writer{q.Stdout, q.Stderr}) }(printed, printing)
 			}
 		}
-		if q.Progress(q.progress(time.Now())); printed == q.jobs.Len() {
-			return nil
-		}
 		select {
+		case err := <-printing:
+			if printing = nil; err != nil {
+				return err
+			}
+		case sig := <-jobControl:
+			q.passOn(sig.(syscall.Signal))
 		case <-ctx.Done():
 		case <-tick.C:
 		case r := <-q.ends:
@@ -108,6 +131,16 @@ func (q *queue) run(ctx context.Context) error {
 		}
 	}
 	return ctx.Err()
+}
+
+// passOn stops or continues the jobs together with this process.
+func (q *queue) passOn(sig syscall.Signal) {
+	for _, group := range q.groups() {
+		_ = syscall.Kill(-group, sig)
+	}
+	if sig == syscall.SIGTSTP {
+		_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
+	}
 }
 
 func (q *queue) groups() (out []int) {
@@ -124,31 +157,49 @@ func (q *queue) start(seq int) error {
 	if err != nil {
 		return err
 	}
-	defer files[0].Close()
-	defer files[1].Close()
 	job := q.jobs.At(seq - 1)
 	r := Result{Seq: seq, Command: job.Text, start: time.Now()}
-	cmd := exec.Command(q.shell, "-c", "--", job.Script)
-	cmd.Env, cmd.Stdout, cmd.Stderr = slices.Concat(q.Env, job.Env), files[0], files[1]
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := cmd.Start(); errors.Is(err, syscall.E2BIG) { // the fault of this job alone
-		fmt.Fprintln(files[1], err)
-		r.Exit, q.running[seq] = 126, running{start: r.start}
-		go func() { q.ends <- r }()
-		return nil
-	} else if err != nil {
-		return err
+	cmd := exec.Command(q.shell, "-c", "--", job.Script, fmt.Sprint("job ", seq)) // $0 shows in ps, and in the shell's errors
+	// The job gets pipes. With the files themselves, ">/dev/stderr" would erase its earlier output.
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = struct{ io.Writer }{files[0]}, struct{ io.Writer }{files[1]}, outputAfter
+	cmd.Env, cmd.SysProcAttr = slices.Concat(q.Env, job.Env), &syscall.SysProcAttr{Setpgid: true}
+	if q.store.log != nil {
+		cmd.ExtraFiles = append(make([]*os.File, logDescriptor-3), q.store.log)
 	}
-	q.running[seq] = running{cmd.Process.Pid, r.start}
+	switch err = cmd.Start(); {
+	case err == nil:
+		q.running[seq] = running{cmd.Process.Pid, r.start}
+	case errors.Is(err, syscall.E2BIG): // the fault of this job alone
+		q.running[seq] = running{start: r.start}
+	default:
+		return errors.Join(err, files[0].Close(), files[1].Close())
+	}
 	go func() {
-		_ = cmd.Wait() // ProcessState has the result
-		r.Exit, r.took = cmd.ProcessState.ExitCode(), time.Since(r.start)
-		if cmd.ProcessState != nil && r.Exit < 0 {
-			r.Exit, r.Signal = 0, int(cmd.ProcessState.Sys().(syscall.WaitStatus).Signal())
+		if err == nil {
+			err = cmd.Wait()
 		}
+		r.end(cmp.Or(err, files[0].Close()), files[1])
+		files[1].Close()
 		q.ends <- r
 	}()
 	return nil
+}
+
+// end completes r with the error of its command. An error of the queue itself goes to the job's stderr.
+func (r *Result) end(err error, stderr io.Writer) {
+	r.took = time.Since(r.start)
+	switch exit, ok := errors.AsType[*exec.ExitError](err); {
+	case err == nil:
+	case ok && exit.Exited():
+		r.Exit = exit.ExitCode()
+	case ok:
+		r.Signal = int(exit.Sys().(syscall.WaitStatus).Signal())
+	case errors.Is(err, exec.ErrWaitDelay):
+		fmt.Fprintf(stderr, "mosixctl: job %d has left a process behind; its further output is lost\n", r.Seq)
+	default:
+		fmt.Fprintf(stderr, "mosixctl: job %d: %v\n", r.Seq, err)
+		r.Exit = 126
+	}
 }
 
 func (q *queue) finish(ctx context.Context, r Result) error {
@@ -179,15 +230,15 @@ func (q *queue) count(r Result) {
 // stop ends the running jobs with all their processes, and drops their output.
 func (q *queue) stop() {
 	groups := q.groups()
-	signal := func(sig syscall.Signal) { // forgets the groups that are empty
+	send := func(sig syscall.Signal) { // forgets the groups that are empty
 		groups = slices.DeleteFunc(groups, func(group int) bool { return syscall.Kill(-group, sig) != nil })
 	}
-	signal(syscall.SIGTERM)
-	signal(syscall.SIGCONT)
-	for began := time.Now(); len(groups) > 0 && time.Since(began) < killAfter; signal(0) {
+	send(syscall.SIGTERM)
+	send(syscall.SIGCONT)
+	for began := time.Now(); len(groups) > 0 && time.Since(began) < killAfter; send(0) {
 		time.Sleep(10 * time.Millisecond)
 	}
-	signal(syscall.SIGKILL)
+	send(syscall.SIGKILL)
 	for range q.running {
 		q.store.discard((<-q.ends).Seq)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -52,6 +53,8 @@ func TestCommands(t *testing.T) {
 		"d.e/f.tar f.tar.gz d.e f.tar 1\n":    {"echo {.} {/} {//} {/.} {#}", ":::", "d.e/f.tar.gz"},
 		"y x {3} .\n":                         {"echo {2.} {1} {3} ${1}.", ":::", "x", ":::", "y.c"},
 		"IT'S  $X A\n":                        {"echo", "it's  $x", "{}", "|", "tr", "a-z", "A-Z", ":::", "a"},
+		"a\nb\nc\n":                           {":::", "echo a; echo b >/dev/stdout; (sleep 0.1; echo c) &"},
+		"a b\n":                               {"# don't\nx={}; cat <<E\n$x\nE\n", ":::", "a b"},
 		"42\n":                                {"echo $(( {} * 2 ))", ":::", "21"},
 		"first\nsecond\n":                     {":::", "until [ -e f ]; do sleep 0.01; done; echo first", " # comment", "echo second; touch f"},
 		"[1: status 3][3: signal 9 (killed)]": {":::", "exit 3", "true", "kill -9 $$"},
@@ -63,6 +66,11 @@ func TestCommands(t *testing.T) {
 	}
 	if got := output(t.Context(), jobsOf(t, "echo", ":::", strings.Repeat("x", 1<<20), "next"), Options{}); !strings.HasSuffix(got, "too long\nnext\n[1: status 126]") {
 		t.Errorf("an input that is too long: %.200s", got)
+	}
+	for _, command := range []string{"", "echo;", "echo |", "echo >", "X=1", "echo {%}", "echo # comment", "cat <<E\n{}\nE"} {
+		if _, err := NewJobs([]string{command}, [][]string{{"input"}}); err == nil {
+			t.Errorf("%q was accepted", command)
+		}
 	}
 	if _, err := NewJobs([]string{"echo"}, slices.Repeat([][]string{make([]string, 1000)}, 9)); err == nil {
 		t.Error("10^27 jobs were accepted")
@@ -132,7 +140,7 @@ func TestResume(t *testing.T) {
 	defer interrupt()
 	expect(ctx, jobs, Options{Log: "log", Progress: func(p Progress) {
 		if p.Done == 2 {
-			expect(ctx, jobs, resume, "another queue uses it")
+			expect(ctx, jobs, resume, "a killed one still runs")
 			interrupt()
 		}
 	}}, "[3: status 1]context canceled")
@@ -146,10 +154,29 @@ func TestResume(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect(t.Context(), jobsOf(t, "echo", ":::", "1", "2", "3"), resume, "the same command and inputs")
+	expect(t.Context(), jobs, Options{Log: "log"}, "add --resume, or remove log.output")
 	expect(t.Context(), jobs, resume, "one\ntwo\n[3: status 1]")
 	expect(t.Context(), jobs, Options{Log: "log", ResumeFailed: true}, "")
 	expect(t.Context(), jobs, resume, "")
 	expect(t.Context(), jobs, Options{Log: "pid"}, "is not a job log in UTF-8")
+}
+
+func TestReaderThatDoesNotRead(t *testing.T) {
+	r, w := io.Pipe()
+	defer r.Close()
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	_, err := Run(ctx, jobsOf(t, ":::", "echo", "echo", "sleep 1000"), Options{Stdout: w, Progress: func(Progress) {}, Room: func(groups []int) int {
+		for _, g := range groups {
+			if line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", g)); strings.Contains(string(line), "1000") {
+				interrupt()
+			}
+		}
+		return 1
+	}})
+	if !errors.Is(err, context.Canceled) {
+		t.Error(err)
+	}
 }
 
 func TestRoom(t *testing.T) {

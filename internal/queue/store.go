@@ -26,7 +26,7 @@ func openStore(log string, jobs *Jobs, resume bool) (s store, earlier map[int]Re
 	if s.log, err = os.OpenFile(log, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o666); err != nil {
 		return s, nil, err
 	}
-	s.dir = log + ".output"
+	s.dir = outputDir(log)
 	if earlier, err = loadLog(s.log, jobs, resume); err == nil {
 		err = makeOwnDir(s.dir)
 	}
@@ -36,6 +36,8 @@ func openStore(log string, jobs *Jobs, resume bool) (s store, earlier map[int]Re
 	}
 	return s, earlier, nil
 }
+
+func outputDir(log string) string { return log + ".output" }
 
 // makeOwnDir makes a directory. It refuses one of another user, who could replace the output.
 func makeOwnDir(dir string) error {
@@ -54,7 +56,8 @@ func (s store) close() {
 		_ = os.RemoveAll(s.dir)
 		return
 	}
-	_ = os.Remove(s.dir) // fails if it has output for a resumed queue
+	_ = os.Remove(s.dir)                                // fails if it has output for a resumed queue
+	_ = syscall.Flock(int(s.log.Fd()), syscall.LOCK_UN) // a daemon that a job has started may still have the file
 	s.log.Close()
 }
 
@@ -64,12 +67,11 @@ func (s store) paths(seq int) [2]string {
 	return [2]string{base + ".out", base + ".err"}
 }
 
-// create makes the output files of a job. They are new files: a job of a killed queue may still write to
-// the old ones. O_APPEND keeps the order if a job opens /dev/stderr again.
+// create makes the output files of a job.
 func (s store) create(seq int) (files [2]*os.File, err error) {
 	s.discard(seq)
 	for i, path := range s.paths(seq) {
-		if files[i], err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_APPEND, 0o600); err != nil {
+		if files[i], err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
 			files[0].Close()
 			return files, err
 		}

@@ -1,6 +1,7 @@
 // Package control serves the agent's control socket, and is its client: HTTP with JSON over a unix
 // socket. Its one invariant: the kernel says which user has sent a request, never the request
-// itself. For a user of another node, the agent says it. Only root sees the commands of other users' processes.
+// itself. For a user of another node, that node's agent supplies the name.
+// Only root sees the commands of other users' processes.
 package control
 
 import (

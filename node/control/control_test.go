@@ -562,7 +562,7 @@ func TestListenReplacesOnlyWhatIsDead(t *testing.T) {
 }
 
 func TestOneUserCannotTakeAllConnections(t *testing.T) {
-	l := &Listener{conns: map[uint32]int{}}
+	l := Identify(nil, nil, maxConnsPerUser)
 	for i := range maxConnsPerUser {
 		if !l.enter(4001) {
 			t.Fatalf("connection %d was turned away", i)

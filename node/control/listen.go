@@ -13,13 +13,14 @@ import (
 )
 
 // maxConnsPerUser limits how many of the agent's descriptors one user can take. Root is not
-// limited.
-const maxConnsPerUser = 64
+// limited. Each process that waits for its own move keeps one connection.
+const maxConnsPerUser = 1024
 
 // Listener accepts connections and asks the kernel who is at the other end of each.
 type Listener struct {
 	net.Listener
 	identify func(net.Conn) (Asker, error)
+	perUser  int
 
 	mu    sync.Mutex
 	conns map[uint32]int // open, by user
@@ -43,12 +44,13 @@ func Listen(path string) (*Listener, error) {
 		l.Close()
 		return nil, fmt.Errorf("control socket %s: open it to all users: %w", path, err)
 	}
-	return Identify(l, peer), nil
+	return Identify(l, peer, maxConnsPerUser), nil
 }
 
-// Identify returns a Listener that learns the user of each connection to l from identify.
-func Identify(l net.Listener, identify func(net.Conn) (Asker, error)) *Listener {
-	return &Listener{Listener: l, identify: identify, conns: map[uint32]int{}}
+// Identify returns a Listener that learns the user of each connection to l from identify. Each
+// user but root may have perUser connections.
+func Identify(l net.Listener, identify func(net.Conn) (Asker, error), perUser int) *Listener {
+	return &Listener{Listener: l, identify: identify, perUser: perUser, conns: map[uint32]int{}}
 }
 
 // AgentPID returns the PID of the agent that listens at socket. It is 0 if the agent is in a PID
@@ -123,7 +125,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 func (l *Listener) enter(uid uint32) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if uid != 0 && l.conns[uid] >= maxConnsPerUser {
+	if uid != 0 && l.conns[uid] >= l.perUser {
 		return false
 	}
 	l.conns[uid]++

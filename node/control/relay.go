@@ -66,7 +66,7 @@ func (s *Server) Answer(ctx context.Context, a Asker, req Request) Reply {
 	case !slices.Contains(relayed, req.Name):
 		err = fmt.Errorf("%w: the request %q works only on the node itself", ErrForbidden, req.Name)
 	case a == Visitor && req.Body != nil:
-		err = fmt.Errorf("%w: that node does not trust this one, or has no user with your name. Run the command there, or see the key trust in mosixd.toml(5)", ErrForbidden)
+		err = fmt.Errorf("%w: the other node does not trust the node where you typed this, or has no user with your name. Run the command there, or see the key trust in mosixd.toml(5)", ErrForbidden)
 	}
 	var w replyWriter
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"os"
 	"testing"
 
 	"mosix/internal/id"
@@ -48,5 +49,19 @@ func TestOverview(t *testing.T) {
 	o, err := NewServer(f, slog.New(slog.DiscardHandler)).Overview(t.Context(), Visitor, false)
 	if ps := o.Processes; err != nil || len(ps) != 2 || ps[0].PID != 2 || ps[1].User != "ann" || ps[1].Name != "" || len(o.Missing) != 1 || o.Missing[0].Node != "down" {
 		t.Errorf("%+v, %v", o, err)
+	}
+}
+
+func TestAccountsOfADirectoryService(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(dir+"/getent", []byte("#!/bin/sh\necho ldap-ann:*:7654321:55::/:/bin/sh"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir)
+	if a, ok := AccountOf(7654321); !ok || a != (Account{"ldap-ann", 7654321, 55}) {
+		t.Errorf("%+v, %t", a, ok)
+	}
+	if a, ok := AccountNamed("7654321"); ok {
+		t.Errorf("a name of digits gives the rights of %+v", a)
 	}
 }

@@ -72,8 +72,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 	case h.isMoving(r):
 		return refuse(image.Refusal{What: "moving", Why: "The process is being moved; try again in a moment."})
 	}
-	h.setTarget(r, o.To)
-	defer h.setTarget(r, "")
+	defer h.setTarget(r, o.To)()
 	t0 := time.Now()
 	if res.From != h.Node {
 		if o.To != h.Node {

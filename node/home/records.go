@@ -104,10 +104,19 @@ func (h *Home) setMoving(r *record, yes bool) {
 	h.mu.Unlock()
 }
 
-func (h *Home) setTarget(r *record, to id.Node) {
+// setTarget sets State.Target until done is called. If two orders compete, the first one keeps it.
+func (h *Home) setTarget(r *record, to id.Node) (done func()) {
 	h.mu.Lock()
+	defer h.mu.Unlock()
+	if r.Target != "" {
+		return func() {}
+	}
 	r.Target = to
-	h.mu.Unlock()
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		r.Target = ""
+	}
 }
 
 // tidy removes the record of a process that has never moved.

@@ -5,8 +5,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os/user"
-	"strconv"
 
 	"github.com/vishvananda/netlink"
 
@@ -24,17 +22,11 @@ func browserUser(c net.Conn) (control.Asker, error) {
 	if !s.ID.Source.Equal(from.IP) || !s.ID.Destination.Equal(to.IP) || s.State != netlink.TCP_ESTABLISHED || s.INode == 0 {
 		return control.Asker{}, errors.New("no open socket of this machine has made the connection")
 	}
-	return control.Asker{UID: s.UID, GID: groupOf(s.UID)}, nil
-}
-
-// groupOf returns the primary group of a user. A socket has no group.
-func groupOf(uid uint32) uint32 {
-	if u, err := user.LookupId(strconv.Itoa(int(uid))); err == nil {
-		if gid, err := strconv.ParseUint(u.Gid, 10, 32); err == nil {
-			return uint32(gid)
-		}
+	asker := control.Asker{UID: s.UID, GID: control.NoOwner}
+	if a, ok := control.AccountOf(s.UID); ok { // a socket has no group
+		asker.GID = a.GID
 	}
-	return control.NoOwner
+	return asker, nil
 }
 
 // guard refuses the requests that pages of other sites make in the user's browser.

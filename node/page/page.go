@@ -30,7 +30,10 @@ type Page struct{ source Source }
 // New returns a page that shows the data of source.
 func New(source Source) *Page { return &Page{source} }
 
-const writeTimeout = 30 * time.Second
+const (
+	writeTimeout = 30 * time.Second
+	connsPerUser = 32
+)
 
 // Serve answers on addr, host:port, until ctx ends.
 func (p *Page) Serve(ctx context.Context, addr string) error {
@@ -51,7 +54,7 @@ func (p *Page) ServeOn(ctx context.Context, l net.Listener) error {
 	s := &http.Server{Handler: guard(mux), ConnContext: control.WithAsker,
 		ReadHeaderTimeout: 5 * time.Second, WriteTimeout: writeTimeout, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10}
 	defer context.AfterFunc(ctx, func() { _ = s.Close() })() // browsers connect again by themselves
-	if err := s.Serve(control.Identify(l, browserUser)); !errors.Is(err, http.ErrServerClosed) {
+	if err := s.Serve(control.Identify(l, browserUser, connsPerUser)); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
 	return nil

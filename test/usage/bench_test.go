@@ -96,7 +96,7 @@ func BenchmarkQueue(b *testing.B) {
 		u.write("key", key+"\n")
 		u.run(`chmod 600 key; mkdir .ssh; ssh-keygen -y -f key >.ssh/authorized_keys
 			printf 'Port 2222\nIdentityFile ~/key\nStrictHostKeyChecking accept-new\nLogLevel error\n' >.ssh/config
-			/usr/sbin/sshd -f /dev/null -p 2222 -h ~/key -o PidFile=none`)
+			/usr/sbin/sshd -f /dev/null -p 2222 -h ~/key -o PidFile=none -E ~/sshd.log || { cat sshd.log; false; }`)
 	}
 	seconds := func(u login, line string) <-chan float64 {
 		took := make(chan float64, 1)

@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -31,17 +32,23 @@ func TestQueue(t *testing.T) {
 		slices.Sort(words)
 		return strings.Join(words, " ")
 	}
-	await(t, `^1 2 3 n1 n2 n3$`, running)
+	// The queue decides how many jobs run. The balancer chooses their nodes, and may give two to one.
+	await(t, `^1 2 3 n. n. n[23]$`, running)
 	u.run("touch end2")
-	await(t, `^1 3 4 n1 n2 n3$`, running)
+	await(t, `^1 3 4 n. n. n[23]$`, running)
 
-	// As in a power failure. Job 2 has ended, but its output waits for job 1.
-	u.run("kill -KILL " + queue + " $(pgrep -P " + queue + "); rm started; touch end{1..6}")
+	// Job 2 has ended, but its output waits for job 1.
+	u.expect("kill -KILL "+queue+"; "+line, 125, `still runs`)
+	u.run("rm started; touch end{1..6}; flock log true")
 	u.expect(line+" 2>errors", 1, `^result 1\nresult 2\nresult 3\nresult 4\nresult 5\nresult 6$`)
 	u.expect("cat errors; sort started | xargs; ls -d log*", 0, `^mosixctl: job 5 failed with status 1: perl job 5\n1 3 4 5 6\nlog$`)
 
 	term := u.terminal(`mosixctl run -j 1 'echo begun {#}; sleep {}' ::: 1 1000 1000`)
 	term.press("", `begun 1 *\n1 of 3 done, 1 running, 0 failed, about \S+ left`)
+	term.press("\x1a", "")
+	u.await("ps -o state= -p $(pgrep -d, -u user1 -x 'sleep|mosixctl')", `^T\nT$`)
+	u.run(fmt.Sprint("kill -CONT ", term.cmd.PID()))
+	u.await("ps -o state= -C sleep", `^S$`)
 	term.press("\x03", `interrupted`)
 	u.expect("pgrep -x sleep", 1, "")
 }

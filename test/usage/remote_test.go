@@ -16,7 +16,7 @@ import (
 // TestOtherNodes gives commands on n1, which has the authority, and on n2. n3 trusts no node.
 func TestOtherNodes(t *testing.T) {
 	c := cluster.Start(t, lab.Options{Name: "remote", Nodes: 3, Configure: func(n id.Node, c *config.Config) {
-		if n == "n3" {
+		if c.Trust = config.Default().Trust; n == "n3" {
 			c.Trust = config.TrustNone
 		}
 	}})
@@ -26,8 +26,8 @@ func TestOtherNodes(t *testing.T) {
 	n2.sleeper("far")
 
 	n1.expect("mosixctl migrate near far@n2 n3", 0, `^(.* moved from n[12] to n3.*\n?){3}$`)
-	n1.expect("mosixctl ps -A", 0, `^.*\n *`+own+`@n1 +n3 +away .*near 3600(\n.*@n2 +n3 .*far 3600){2}$`)
-	n1.expect("mosixctl lock "+far+"; mosixctl ps -Aq --state locked --on N3 -u user1 -C 'f*'", 0, `^`+far+`$`)
+	n1.await("mosixctl ps -A", `^.*\n *`+own+`@n1 +n3 +away .*near 3600(\n.*@n2 +n3 .*far 3600){2}$`)
+	n1.await("mosixctl lock "+far+"; mosixctl ps -Aq --state locked --on N3 -u user1 -C 'f*'", `^`+far+`$`)
 	n1.expect("mosixctl explain "+far, 0, `(?s)you may move it.*It is locked`)
 	n1.expect("mosixctl events -A", 0, `(?s)n1: `+own+`@n1 moved.*n2: by command: lock`)
 	n1.root().run("mosixctl block --node n2")
@@ -39,10 +39,16 @@ func TestOtherNodes(t *testing.T) {
 	n1.su("user2").expect("mosixctl migrate "+far+" home", 3, `another user`)
 	n1.su("user2").expect("mosixctl ps --node n2", 0, far+` .*\(another user's\)`)
 	n1.root().expect("mosixctl migrate --allow-privileged "+n2.root().sleeper("daemon")+"@n2 n1", 3, `only on its own node`)
-	n1.root().expect("mosixctl expel --node n3", 1, `does not trust this one`)
-	n2.root().expect("mosixctl block --node n1", 1, `does not trust this one`)
-	n2.expect("mosixctl migrate "+own+"@n1 home", 3, `does not trust this one`)
-	n2.root().expect("mosixctl ps -A", 0, own+`@n1 .*\(another user's\)`)
+	n1.root().expect("mosixctl expel --node n3", 1, `does not trust`)
+	n2.root().expect("mosixctl block --node n1", 1, `does not trust`)
+	n2.expect("mosixctl migrate "+own+"@n1 home", 3, `does not trust`)
+	n2.root().await("mosixctl ps -A", own+`@n1 .*\(another user's\)`)
+	n3 := n1.on("n3")
+	guarded := n3.sleeper("guarded")
+	n1.root().run("mosixctl unblock --node n2")
+	n3.run("mosixctl migrate guarded n2")
+	n1.root().expect("mosixctl migrate --node n2 "+guarded+"@n3 n1", 3, `does not trust`) // n2 trusts n1, but the home does not
+	n1.root().expect("mosixctl expel --node n2", 0, `1 process moved`)
 	n1.root().run("mosixctl cluster promote n2")
 	n2.root().expect("mosixctl bring --node n1", 0, `1 process moved`)
 

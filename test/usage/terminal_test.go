@@ -5,7 +5,9 @@ import (
 	"html"
 	"io"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	uv "github.com/charmbracelet/ultraviolet"
 	"github.com/charmbracelet/x/ansi"
@@ -45,6 +47,7 @@ func (t terminal) press(keys, want string) string {
 func (t terminal) quit(keys string) {
 	t.t.Helper()
 	t.press(keys, "")
+	defer time.AfterFunc(patience, func() { _ = t.cmd.Signal(syscall.SIGKILL) }).Stop()
 	check(t.t, t.cmd.Wait())
 }
 

@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"mosix/internal/config"
-	"mosix/internal/id"
 	"mosix/internal/lab"
 	"mosix/test/cluster"
 )
@@ -35,7 +33,7 @@ func TestTop(t *testing.T) {
 	top.press("xl", `n2 +away  `)
 
 	check(t, c.Arm("n1", "source-after-offer block"))
-	top.press("m\t\t\t", `move `+first+`@n1 to .*: n3`)
+	top.press("m\t\t\t", `move `+first+`@n1 to: n3`)
 	top.press("\r", `n1 → n3 +moving`)
 	check(t, c.Disarm("n1"))
 	top.press("", `(?s)n3 +away.*moved from n2 to n3`)
@@ -93,9 +91,8 @@ func TestPage(t *testing.T) {
 	check(t, err)
 	b.await(`document.body.className`, `^$`)
 
-	b.open("http://127.0.0.1:9464/metrics") // another site
-	b.await(`location.port`, `9464`)
-	b.await(overview, `^refused$`)
+	b.open("http://rebound.localhost:7953/") // another name that leads to loopback
+	b.await(`document.body.innerText`, `^Open this page by the name localhost`)
 }
 
 var pictures = flag.String("pictures", "", "directory for the pictures of the manual")
@@ -104,8 +101,7 @@ var pictures = flag.String("pictures", "", "directory for the pictures of the ma
 func TestLiveViews(t *testing.T) {
 	need(t, "chromium", "perl")
 	// The browser needs a node without a quota.
-	c := cluster.Start(t, lab.Options{Name: "views", Nodes: 4, Policy: "default", CPUs: []float64{0.2, 0.2, 0.2, 0},
-		Configure: func(_ id.Node, c *config.Config) { c.Trust = config.TrustAll }})
+	c := cluster.Start(t, lab.Options{Name: "views", Nodes: 4, Policy: "default", CPUs: []float64{0.2, 0.2, 0.2, 0}})
 	u := userOn(t, c, "n4")
 	u.root().run("mosixctl owner here; mosixctl stay")
 	b := u.browser()

@@ -1,0 +1,72 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"os/exec"
+	"os/user"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Account is a user of this machine.
+type Account struct {
+	Name     string
+	UID, GID uint32
+}
+
+// AccountOf returns the user with a UID.
+func AccountOf(uid uint32) (Account, bool) {
+	a, ok := findAccount(strconv.Itoa(int(uid)), user.LookupId)
+	return a, ok && a.UID == uid
+}
+
+// AccountNamed returns the user with a name.
+func AccountNamed(name string) (Account, bool) {
+	a, ok := findAccount(name, user.Lookup)
+	return a, ok && a.Name == name // getent takes digits for a UID
+}
+
+// findAccount asks getent if lookup fails: without cgo, package user does not see LDAP or SSSD.
+func findAccount(key string, lookup func(string) (*user.User, error)) (Account, bool) {
+	u, err := lookup(key)
+	if err != nil {
+		f := strings.Split(getent(key), ":")
+		if len(f) < 4 {
+			return Account{}, false
+		}
+		u = &user.User{Username: f[0], Uid: f[2], Gid: f[3]}
+	}
+	uid, uidErr := strconv.ParseUint(u.Uid, 10, 32)
+	gid, gidErr := strconv.ParseUint(u.Gid, 10, 32)
+	return Account{u.Username, uint32(uid), uint32(gid)}, errors.Join(uidErr, gidErr) == nil
+}
+
+// passwdLines keeps the answers of getent for up to a minute.
+var passwdLines struct {
+	mu    sync.Mutex
+	byKey map[string]string
+	since time.Time
+}
+
+// getent returns the passwd line for a name or UID, or "".
+func getent(key string) string {
+	if key == "" || len(key) > 256 {
+		return ""
+	}
+	c := &passwdLines
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.since) > time.Minute || len(c.byKey) > 1000 {
+		c.byKey, c.since = map[string]string{}, time.Now()
+	}
+	if _, ok := c.byKey[key]; !ok {
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		defer cancel()
+		line, _ := exec.CommandContext(ctx, "getent", "passwd", "--", key).Output()
+		c.byKey[key] = string(line)
+	}
+	return c.byKey[key]
+}
