@@ -121,7 +121,7 @@ func (g *Guest) writesBehind(tid id.HomePID, n *kern.Notif) bool {
 	again := int64(-abi.ERestartNoInt) // the answer if the thread is stopped before
 	c := &call{tid: tid, host: int(n.PID), id: n.ID, nr: uint32(n.Nr), started: time.Now(), answer: &again}
 	g.calls[tid] = c
-	if g.leaving && !g.holding || g.stopping[c.host] {
+	if g.awaitsAnswerLocked(c.host) {
 		g.release(c)
 		return true
 	}
@@ -135,8 +135,8 @@ func (g *Guest) writesBehind(tid id.HomePID, n *kern.Notif) bool {
 
 // answerWrite answers a write whose data is buffered.
 func (g *Guest) answerWrite(n *kern.Notif, ret int64) {
-	delete(g.waited, int(n.PID))
-	delete(g.shortSleeps, int(n.PID))
+	g.threads.onHost(int(n.PID)).waited = waitedCall{}
+	g.threads.onHost(int(n.PID)).shortSleep = [2]uint64{}
 	g.send(n.ID, ret)
 }
 
@@ -144,8 +144,8 @@ func (g *Guest) answerWrite(n *kern.Notif, ret int64) {
 // guest matters.
 func (g *Guest) mayAnswerWrite(tid id.HomePID, host int) bool {
 	b := &g.behind
-	return !b.closing && len(b.waiting) == 0 && g.restartBlocks[tid] == 0 && g.until[tid] == 0 && g.partial[tid].n == 0 &&
-		!g.leaving && !g.halted && !g.stopping[host] && len(g.signals) == 0 && g.entering == 0 && !g.isEnding() && !g.names.open.hasErrand(tid)
+	return !b.closing && len(b.waiting) == 0 && !g.threads.of(tid).continues() &&
+		!g.leaving && !g.halted && !g.threads.onHost(host).stopping && g.signals.empty() && !g.isEnding() && !g.names.open.hasErrand(tid)
 }
 
 // takesBehind buffers the data of a write that may be answered here, and reports whether it did.
@@ -182,8 +182,7 @@ func (g *Guest) sendBehind() {
 // callBehind sends the part of the write in flight that home has not written yet, as a new call.
 func (g *Guest) callBehind() {
 	b := &g.behind
-	g.seqs[b.to.tid]++
-	b.seq = g.seqs[b.to.tid]
+	b.seq = g.threads.of(b.to.tid).nextSeq()
 	g.behindLog().set(b)
 	if note := g.Den.noteOf(b.to.tid); note != nil {
 		le.PutUint64(note[8:], uint64(b.seq))
@@ -272,14 +271,12 @@ func (g *Guest) beginAllWaiting() {
 // while it waited, the thread repeats the call itself. With now the call begins even if home does not
 // have all earlier writes.
 func (g *Guest) beginWaiting(w waitingCall, now bool) {
-	if g.calls[w.c.tid] == w.c && w.c.answer == w.answer && !g.leaving && !g.stopping[w.c.host] {
+	if g.calls[w.c.tid] == w.c && w.c.answer == w.answer && !g.interruptedLocked(w.c.host) {
 		delete(g.calls, w.c.tid)
 		if now || !g.writesBehind(w.c.tid, &w.n) {
 			g.decideNow(w.c.tid, w.n)
 		}
-		for _, s := range g.signals { // they came while the thread could not take them
-			g.kick(s, s.process)
-		}
+		g.kickAllLocked() // they came while the thread could not take them
 	}
 }
 
@@ -311,7 +308,7 @@ func (g *Guest) behindIsLate() {
 		if g.calls[w.c.tid] != w.c || w.c.answer != w.answer {
 			return true
 		}
-		signalled := w.c.tid == b.to.tid && len(g.signals) > 0 && !g.leaving && !g.holding && !g.stopping[w.c.host]
+		signalled := w.c.tid == b.to.tid && len(g.signals.waiting) > 0 && !g.leaving && !g.holding && !g.threads.onHost(w.c.host).stopping
 		if signalled {
 			g.startLocked(func() { g.answerStopped(w.c, *w.answer) })
 		}
@@ -384,7 +381,7 @@ func (g *Guest) failsLate(c *call, args [6]uint64) bool {
 // apartLocked reports whether no other process shares memory with the guest. The caller holds mu.
 func (g *Guest) apartLocked() bool {
 	b := &g.behind
-	if g.births > 0 { // a child that shares memory may already exist
+	if g.children.unfinished > 0 { // a child that shares memory may already exist
 		return false
 	}
 	if b.apart == apartUnknown {
@@ -459,7 +456,7 @@ func (d *Den) borrowed(g *Guest) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for x := range d.guests {
-		if lender := id.HomePID(atomic.LoadUint32(&x.member().Shares)); x != g && lender != 0 && g.tids[lender] != 0 {
+		if lender := id.HomePID(atomic.LoadUint32(&x.member().Shares)); x != g && lender != 0 && g.threads.has(lender) {
 			return true
 		}
 	}
@@ -539,7 +536,7 @@ func (g *Guest) adoptBehind() {
 	// The guest may have added writes by itself, see window.go.
 	next = max(next, window.Close(g.bufferAt(which)))
 	defer window.Forget()
-	if sent > behindSize || done > sent || next > behindSize || sent+next == 0 || g.tids[tid] == 0 {
+	if sent > behindSize || done > sent || next > behindSize || sent+next == 0 || !g.threads.has(tid) {
 		return
 	}
 	b.which, b.sent, b.done, b.next = which, sent, done, next
@@ -549,7 +546,7 @@ func (g *Guest) adoptBehind() {
 	}
 	if nid := w(logNotif); w(logTook) == s && g.waitsStill(nid) {
 		// The data is buffered, but the thread has no answer yet.
-		if _, args, err := blockedIn(g.PID, g.tids[tid]); err == nil {
+		if _, args, err := blockedIn(g.PID, g.threads.of(tid).host); err == nil {
 			g.send(nid, int64(args[2]))
 		}
 	}
@@ -563,7 +560,7 @@ func (g *Guest) resumeBehind() {
 	if b.idle() {
 		return
 	}
-	g.seqs[b.to.tid] = max(g.seqs[b.to.tid], b.seq)
+	g.threads.of(b.to.tid).seq = max(g.threads.of(b.to.tid).seq, b.seq)
 	switch {
 	case b.seq != 0:
 		g.repeatBehind()

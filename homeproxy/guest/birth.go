@@ -26,23 +26,17 @@ type Newborn struct {
 	Parent *Guest
 }
 
-// homeBirth is a thread or process that exists at home and not on this host yet.
-type homeBirth struct {
-	pid id.HomePID
-	res homeproxy.Result
-}
-
 // clone creates a thread or process: first at home, where its number comes from, then here. The
 // caller holds mu.
 func (g *Guest) clone(c *call, name string, args [6]uint64) {
-	if w := g.vforks[c.tid]; w != nil {
+	if w := g.children.vforks[c.tid]; w != nil {
 		// The thread repeats a vfork after a stop: it still waits for its child.
 		g.awaitChild(c, w)
 		return
 	}
 	wish, ok := g.wishOf(c.nr, args)
 	c.wish = &wish
-	if b := g.homeBirths[c.tid]; b != nil { // repeated after a stop: home has done its part
+	if b := g.children.atHome[c.tid]; b != nil { // repeated after a stop: home has done its part
 		g.calls[c.tid] = c
 		g.startClone(c, b)
 		return
@@ -52,7 +46,7 @@ func (g *Guest) clone(c *call, name string, args [6]uint64) {
 		g.comeHome(c, name)
 		return
 	}
-	if g.closing || g.leaving || g.stopping[c.host] {
+	if g.children.closing || g.interruptedLocked(c.host) {
 		// The thread repeats the call after the stop, perhaps at home.
 		g.repeatLater(c)
 		return
@@ -63,10 +57,10 @@ func (g *Guest) clone(c *call, name string, args [6]uint64) {
 	if wish.SharesDirectory() {
 		g.names.forgetViews()
 	}
-	g.births++
+	g.children.unfinished++
 	req := wish.Request(g.signalState(c.host).blocked)
 	if g.Den.unborn(c.tid) { // an earlier agent has sent it already: home gives the same answer
-		c.seq, c.req = g.seqs[c.tid], req
+		c.seq, c.req = g.threads.of(c.tid).seq, req
 		g.calls[c.tid] = c
 		g.note(c)
 		g.link.Call(c.tid, c.seq, req, false)
@@ -81,7 +75,7 @@ func (g *Guest) repeatLater(c *call) {
 	ret := int64(-abi.ERestartNoInt)
 	c.answer = &ret
 	g.calls[c.tid] = c
-	if g.leaving && !g.holding || g.stopping[c.host] {
+	if g.awaitsAnswerLocked(c.host) {
 		g.release(c)
 	}
 }
@@ -130,11 +124,11 @@ func (g *Guest) cloneResult(c *call, res homeproxy.Result) {
 	if res.Ret > 0 {
 		g.traffic.Births++
 		b := &homeBirth{id.HomePID(res.Ret), res}
-		g.homeBirths[c.tid] = b
+		g.children.atHome[c.tid] = b
 		g.startClone(c, b)
 		return
 	}
-	g.births--
+	g.children.unfinished--
 	g.Den.clearUnborn(c.tid)
 	if res.Ret == homeproxy.Unserved {
 		g.comeHome(c, homeproxy.Lookup(c.nr).Name)
@@ -146,7 +140,7 @@ func (g *Guest) cloneResult(c *call, res homeproxy.Result) {
 // startClone starts makeClone. If the thread is being stopped, it repeats the call instead. The
 // caller holds mu.
 func (g *Guest) startClone(c *call, b *homeBirth) {
-	if g.stopping[c.host] {
+	if g.threads.onHost(c.host).stopping {
 		g.repeatLater(c)
 		return
 	}
@@ -161,7 +155,7 @@ func (g *Guest) makeClone(c *call, b *homeBirth) {
 	g.traceMu.Lock()
 	defer g.traceMu.Unlock()
 	g.mu.Lock()
-	there := g.calls[c.tid] == c && g.homeBirths[c.tid] == b
+	there := g.calls[c.tid] == c && g.children.atHome[c.tid] == b
 	g.mu.Unlock()
 	if !there {
 		return // the thread was stopped, and repeats the call
@@ -172,13 +166,8 @@ func (g *Guest) makeClone(c *call, b *homeBirth) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.homeBirths[c.tid] == b { // the next clone may have begun
-		delete(g.homeBirths, c.tid)
-	}
-	g.births--
-	for _, s := range g.signals { // signals that came during the birth
-		g.kick(s, s.process)
-	}
+	g.children.finish(c.tid, b)
+	g.kickAllLocked() // signals that came during the birth
 	if err != nil && !over(err) {
 		g.log.Error("cannot create a guest's new thread or process on this host", "process", g.Process, "number", b.pid, "err", err)
 		if g.calls[c.tid] == c {
@@ -207,7 +196,7 @@ func (g *Guest) cloneStopped(c *call, b *homeBirth) error {
 		p.Options = kern.OptTraceClone | kern.OptTraceFork | kern.OptTraceVfork
 		t, err := p.SeizeWith(c.host, func() error { return g.unblock(c.host) })
 		g.mu.Lock()
-		delete(g.stopping, c.host)
+		g.threads.onHost(c.host).stopping = false
 		g.mu.Unlock()
 		if err != nil {
 			return err
@@ -218,7 +207,7 @@ func (g *Guest) cloneStopped(c *call, b *homeBirth) error {
 				t.Regs.RAX, t.Regs.OrigRAX = uint64(no), abi.NoCall
 			}
 			g.mu.Lock()
-			delete(g.homeBirths, c.tid) // before the thread runs: its next clone is another one
+			delete(g.children.atHome, c.tid) // before the thread runs: its next clone is another one
 			g.mu.Unlock()
 		} else {
 			err = errAskAgain
@@ -235,13 +224,13 @@ func (g *Guest) injectClone(c *call, p *tracer.Process, t *tracer.Thread, b *hom
 	w := c.wish
 	args := [5]uint64{w.GuestFlags() &^ abi.CloneVfork, w.Stack, w.ParentTID, w.ChildTID, w.TLS}
 	g.mu.Lock()
-	g.cloning[t.TID] = args
+	g.threads.onHost(t.TID).cloning = &args
 	g.mu.Unlock()
 	done := g.limitInjection(t.TID)
 	ret, err := t.Call(abi.SysClone, args[:]...)
 	done()
 	g.mu.Lock()
-	delete(g.cloning, t.TID)
+	g.threads.onHost(t.TID).cloning = nil
 	g.mu.Unlock()
 	if err != nil {
 		return err
@@ -273,9 +262,7 @@ func (g *Guest) injectClone(c *call, p *tracer.Process, t *tracer.Thread, b *hom
 	}
 	if w.Thread {
 		g.mu.Lock()
-		g.tids[pid], g.homeTIDs[host] = host, pid
-		g.seqs[pid] = 0
-		g.dropExits(pid)
+		g.threads.add(pid, host)
 		g.mu.Unlock()
 		g.Den.addTask(host, g)
 	} else if err := g.addChild(c, p, q, n, b); err != nil {
@@ -296,17 +283,6 @@ func (g *Guest) injectClone(c *call, p *tracer.Process, t *tracer.Thread, b *hom
 	}
 	g.Den.clearUnborn(c.tid)
 	return n.Release()
-}
-
-// dropExits forgets the exit of an earlier thread whose number home has given out again.
-func (g *Guest) dropExits(tid id.HomePID) {
-	keep := g.exits[:0]
-	for _, x := range g.exits {
-		if x.tid != tid {
-			keep = append(keep, x)
-		}
-	}
-	g.exits = keep
 }
 
 // addChild makes a Guest of the new process q. Its only thread n is held.
@@ -360,25 +336,17 @@ func (g *Guest) addChild(c *call, p, q *tracer.Process, n *tracer.Thread, b *hom
 	}
 	if c.wish.Waiting {
 		g.mu.Lock()
-		g.vforks[c.tid] = &vforkWait{child: pid}
+		g.children.vforks[c.tid] = &vforkWait{child: pid}
 		g.mu.Unlock()
 	}
 	return nil
-}
-
-// vforkWait is a thread in vfork. It waits until its child, which uses its memory, executes a
-// program or ends.
-type vforkWait struct {
-	child id.HomePID
-	call  *call
-	over  bool
 }
 
 // awaitChild leaves the vfork c unanswered until the child no longer uses the memory of its caller.
 // The caller holds mu.
 func (g *Guest) awaitChild(c *call, w *vforkWait) {
 	if w.over {
-		delete(g.vforks, c.tid)
+		delete(g.children.vforks, c.tid)
 		g.calls[c.tid] = c
 		g.finish(c, int64(w.child))
 		return
@@ -386,7 +354,7 @@ func (g *Guest) awaitChild(c *call, w *vforkWait) {
 	w.call = c
 	c.inVfork = true
 	g.calls[c.tid] = c
-	if g.leaving && !g.holding || g.stopping[c.host] {
+	if g.awaitsAnswerLocked(c.host) {
 		g.release(c)
 	}
 }
@@ -395,14 +363,14 @@ func (g *Guest) awaitChild(c *call, w *vforkWait) {
 func (g *Guest) Parted(child id.HomePID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for tid, w := range g.vforks {
+	for tid, w := range g.children.vforks {
 		if w.child != child || w.over {
 			continue
 		}
 		w.over = true
 		g.Den.parted(tid)
 		if c := w.call; c != nil && g.calls[tid] == c && c.answer == nil {
-			delete(g.vforks, tid)
+			delete(g.children.vforks, tid)
 			g.finish(c, int64(child))
 		}
 	}
@@ -415,14 +383,11 @@ func (g *Guest) Borrows() bool { return atomic.LoadUint32(&g.member().Shares) !=
 // them. It returns an error if a child still uses this guest's memory.
 func (g *Guest) awaitBirths(quit func() bool) error {
 	g.mu.Lock()
-	g.closing = true
+	g.children.closing = true
 	g.mu.Unlock()
 	for late := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
 		g.mu.Lock()
-		births, lends := g.births, false
-		for _, w := range g.vforks {
-			lends = lends || !w.over
-		}
+		births, lends := g.children.unfinished, g.children.useMemory()
 		g.mu.Unlock()
 		switch {
 		case births == 0 && !lends:
@@ -452,8 +417,8 @@ func (g *Guest) findVforks() {
 	k := g.Den.Keeper.Keeper()
 	for i := range int(min(k.Count, stub.MaxMembers)) {
 		m := g.Den.Keeper.Member(i)
-		if tid := id.HomePID(m.Shares); tid != 0 && g.tids[tid] != 0 {
-			g.vforks[tid] = &vforkWait{child: id.HomePID(m.PID), over: atomic.LoadUint32(&m.Ended) != 0}
+		if tid := id.HomePID(m.Shares); tid != 0 && g.threads.has(tid) {
+			g.children.vforks[tid] = &vforkWait{child: id.HomePID(m.PID), over: atomic.LoadUint32(&m.Ended) != 0}
 		}
 	}
 }
@@ -462,7 +427,7 @@ func (g *Guest) findVforks() {
 func (g *Guest) Lends(child id.HomePID) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, w := range g.vforks {
+	for _, w := range g.children.vforks {
 		if w.child == child {
 			return true
 		}

@@ -1,8 +1,6 @@
 package guest
 
 import (
-	"maps"
-	"slices"
 	"time"
 
 	"mosix/homeproxy"
@@ -101,35 +99,30 @@ func (g *Guest) homeFirst(c *call, args [6]uint64) {
 // exitThread ends one thread on both sides; the last one ends the process.
 func (g *Guest) exitThread(c *call, args [6]uint64) {
 	switch {
-	case len(g.tids) == 1, len(g.tids) == 2 && g.retired && c.tid != g.Process.PID: // the status is that of the last thread
+	case g.threads.count() == 1, g.threads.count() == 2 && g.threads.retired && c.tid != g.Process.PID: // the status is that of the last thread
 		g.dispatch(c, homeproxy.Request{Nr: abi.SysExitGroup, Args: args, In: g.lastUsage()})
 		return
 	case c.tid == g.Process.PID:
 		g.retire(c)
 		return
 	}
-	g.seqs[c.tid]++
-	c.seq, c.req = g.seqs[c.tid], homeproxy.Request{Nr: abi.SysExit, Args: args}
-	g.exits = append(g.exits, c)
-	g.link.Call(c.tid, c.seq, c.req, false)
-	delete(g.tids, c.tid)
-	for i := range g.signals { // the thread may have been chosen to queue them
-		s := &g.signals[i]
+	g.sendExitLocked(c.tid, g.threads.end(c.tid, args[0]))
+	for i := range g.signals.waiting { // the thread may have been chosen to queue them
+		s := &g.signals.waiting[i]
 		if g.inheritLocked(s); s.process {
 			g.kick(*s, true)
 		}
 	}
 	g.forgetTimersLocked(c.tid)
-	delete(g.homeTIDs, c.host)
-	delete(g.waited, c.host)
-	delete(g.shortSleeps, c.host)
-	delete(g.seqs, c.tid)
 	delete(g.names.views, c.tid)
-	delete(g.sentTo, c.tid)
 	g.Den.dropTask(c.host, g)
 	g.Den.freeNote(c.tid)
 	thaw.ForgetUnblocked(g.Region, c.host)
 	g.proceed(c.id)
+}
+
+func (g *Guest) sendExitLocked(tid id.HomePID, exit threadExit) {
+	g.link.Call(tid, exit.seq, homeproxy.Request{Nr: abi.SysExit, Args: [6]uint64{exit.status}}, false)
 }
 
 // target is the receiver of a signal: one thread, or the whole process.
@@ -142,8 +135,8 @@ type target struct {
 // kernel. Home sends those for other processes, those that stop or continue the process, and
 // blocked ones that a signalfd can read.
 func (g *Guest) signal(c *call, row *homeproxy.Row, args [6]uint64, tgid id.HomePID, to target, sig int) {
-	own := to.process || g.tids[to.tid] != 0
-	if tgid != g.Process.PID || !own || sig == abi.SIGSTOP || sig == abi.SIGCONT || abi.DefaultStops(sig) || sig > 0 && sig <= abi.NSig && g.fds&abi.SigBit(sig) != 0 && g.blockedBy(to.tid, to.process, sig) {
+	own := to.process || g.threads.has(to.tid)
+	if tgid != g.Process.PID || !own || sig == abi.SIGSTOP || sig == abi.SIGCONT || abi.DefaultStops(sig) || sig > 0 && sig <= abi.NSig && g.signals.fds&abi.SigBit(sig) != 0 && g.blockedBy(to.tid, to.process, sig) {
 		g.forward(c, row, args)
 		return
 	}
@@ -159,14 +152,14 @@ func (g *Guest) signal(c *call, row *homeproxy.Row, args [6]uint64, tgid id.Home
 func (g *Guest) localSignal(c *call, to target, sig int) {
 	var tids []id.HomePID
 	if to.process { // the kernel chooses the thread, and does not say which
-		tids = slices.Collect(maps.Keys(g.tids))
+		tids = g.threads.tids()
 	} else {
 		tids = []id.HomePID{to.tid}
 	}
 	if sig > 0 && sig <= abi.NSig {
 		for _, tid := range tids {
-			s := g.sentTo[tid]
-			g.sentTo[tid] = sentTo{s.signals | abi.SigBit(sig), time.Now()}
+			s := g.threads.of(tid).sentTo
+			g.threads.of(tid).sentTo = sentTo{s.signals | abi.SigBit(sig), time.Now()}
 		}
 	}
 	g.proceed(c.id)
@@ -191,11 +184,11 @@ const recentSignal = 10 * time.Second
 
 // watchForRecentSignal is watchForSignal for a call that has just been sent home.
 func (g *Guest) watchForRecentSignal(c *call) {
-	s, ok := g.sentTo[c.tid]
+	s := g.threads.of(c.tid).sentTo
 	switch {
-	case !ok:
+	case s.signals == 0:
 	case time.Since(s.at) > recentSignal:
-		delete(g.sentTo, c.tid)
+		g.threads.of(c.tid).sentTo = sentTo{}
 	default:
 		g.watchForSignal(c, s.signals)
 	}
@@ -241,7 +234,7 @@ func (g *Guest) pollOnce(t *call) (since time.Duration, done bool) {
 	st := g.signalState(t.host)
 	pending := t.hasSignal(st)
 	if pending {
-		delete(g.sentTo, t.tid)
+		g.threads.of(t.tid).sentTo = sentTo{}
 		g.cancel(t)
 	}
 	if pending || t.sent&(^st.blocked|t.awaits) == 0 {

@@ -71,7 +71,7 @@ func (g *Guest) send(id uint64, ret int64) {
 // reply answers the call c. The caller holds mu.
 func (g *Guest) reply(c *call, ret int64) {
 	if isWaitCode(ret) {
-		g.waited[c.host] = waitedCall{c.nr, ret}
+		g.threads.onHost(c.host).waited = waitedCall{c.nr, ret}
 	}
 	g.send(c.id, ret)
 }
@@ -92,7 +92,7 @@ func (g *Guest) restartUnnotified(ts ...*tracer.Thread) {
 			continue
 		}
 		ret := int64(-abi.ERestartNoInt)
-		if was, ok := g.waited[t.TID]; ok && (uint64(was.nr) == r.OrigRAX || r.OrigRAX == abi.SysRestartSyscall) {
+		if was := g.threads.onHost(t.TID).waited; was.ret != 0 && (uint64(was.nr) == r.OrigRAX || r.OrigRAX == abi.SysRestartSyscall) {
 			ret = was.ret
 		}
 		r.RAX = uint64(ret)
@@ -116,31 +116,32 @@ func (g *Guest) handle(n kern.Notif) {
 func (g *Guest) decide(n kern.Notif) {
 	g.closeWindow()
 	native := n.Arch == homeproxy.ArchAMD64
-	if want, ok := g.cloning[int(n.PID)]; ok && native && n.Nr == abi.SysClone && [5]uint64(n.Args[:5]) == want {
-		delete(g.cloning, int(n.PID))
+	t := g.threads.onHost(int(n.PID))
+	if t.cloning != nil && native && n.Nr == abi.SysClone && [5]uint64(n.Args[:5]) == *t.cloning {
+		t.cloning = nil
 		g.proceed(n.ID)
 		return
 	}
-	if g.injectingIn[int(n.PID)] && native && (injected(n.Nr) || asksOwnAddress(&n)) {
+	if t.injecting && native && (injected(n.Nr) || asksOwnAddress(&n)) {
 		// Injected by this agent.
 		g.proceed(n.ID)
 		return
 	}
-	tid, ok := g.homeTIDs[int(n.PID)]
-	if !ok {
+	if t.tid == 0 {
 		g.log.Error("refusing a system call of an unknown thread", "process", g.Process, "thread", n.PID)
 		g.send(n.ID, -int64(kern.ENOSYS))
 		return
 	}
-	if !native || !g.writesBehind(tid, &n) {
-		g.decideNow(tid, n)
+	if !native || !g.writesBehind(t.tid, &n) {
+		g.decideNow(t.tid, n)
 	}
 }
 
 // decideNow decides about a call that need not wait for earlier writes. The caller holds mu.
 func (g *Guest) decideNow(tid id.HomePID, n kern.Notif) {
-	was := g.waited[int(n.PID)]
-	delete(g.waited, int(n.PID))
+	t := g.threads.of(tid)
+	was := t.waited
+	t.waited = waitedCall{}
 	g.noteTaken(tid, &n)
 	c := &call{tid: tid, host: int(n.PID), id: n.ID, nr: uint32(n.Nr), started: time.Now()}
 	if n.Arch != homeproxy.ArchAMD64 { // a 32-bit call: its number belongs to another table
@@ -152,7 +153,7 @@ func (g *Guest) decideNow(tid id.HomePID, n kern.Notif) {
 		return
 	}
 	if n.Nr == abi.SysRestartSyscall {
-		nr, until := g.restartBlocks[tid], g.until[tid]
+		nr, until := t.restartBlock, t.until
 		if nr == 0 && until == 0 {
 			// A futex is the only call on this host that restart_syscall continues.
 			g.proceed(n.ID)
@@ -160,16 +161,16 @@ func (g *Guest) decideNow(tid id.HomePID, n kern.Notif) {
 		}
 		c.nr, c.until = nr, until
 		c.restart = until == 0
-	} else if g.restartBlocks[tid] != 0 {
+	} else if t.restartBlock != 0 {
 		// A signal handler has ended the call that restart_syscall would have continued.
-		delete(g.restartBlocks, tid)
+		t.restartBlock = 0
 		g.noteBlock(tid, 0)
 	}
 	if was.nr == c.nr {
 		c.waitCode = was.ret
 	}
-	delete(g.until, tid) // the call is repeated now, or a signal handler has ended it
-	delete(g.shortSleeps, c.host)
+	t.until = 0 // the call is repeated now, or a signal handler has ended it
+	t.shortSleep = [2]uint64{}
 	row := homeproxy.Lookup(c.nr)
 	class := row.Classify(n.Args)
 	if class != homeproxy.Guest && g.isEnding() {
@@ -190,7 +191,7 @@ func (g *Guest) decideNow(tid id.HomePID, n kern.Notif) {
 	case homeproxy.Home:
 		switch {
 		case g.isShortSleep(c, n.Args):
-			g.shortSleeps[c.host] = [2]uint64(n.Args[:2])
+			t.shortSleep = [2]uint64(n.Args[:2])
 			g.proceed(n.ID)
 		case row.Pending && g.servePendingSignals(c, n.Args), g.device(c, n.Args), g.failsLate(c, n.Args), g.answersName(c, n.Args), g.usesPosition(c, &n), g.answersFile(c, &n):
 		default:
@@ -214,7 +215,7 @@ func injected(nr int32) bool {
 
 // forward reads the inputs of a call and sends it home. The caller holds mu.
 func (g *Guest) forward(c *call, row *homeproxy.Row, args [6]uint64) {
-	if g.leaving || g.stopping[c.host] {
+	if g.interruptedLocked(c.host) {
 		// Just interrupted: the thread repeats the call after the stop.
 		g.calls[c.tid] = c
 		g.finish(c, -abi.ERestartNoInt)
@@ -262,8 +263,7 @@ func (g *Guest) gather(c *call) {
 
 // dispatch sends a call home under the next number of its thread. The caller holds mu.
 func (g *Guest) dispatch(c *call, req homeproxy.Request) {
-	g.seqs[c.tid]++
-	c.seq, c.req, c.cancels, c.started = g.seqs[c.tid], req, false, time.Now()
+	c.seq, c.req, c.cancels, c.started = g.threads.of(c.tid).nextSeq(), req, false, time.Now()
 	if c.moves != nil {
 		c.moves.busy = c
 	}
@@ -305,12 +305,10 @@ func (g *Guest) Resend() {
 	}
 	g.repeatBehind()
 	g.repeatLate()
-	for _, c := range g.exits {
-		g.link.Call(c.tid, c.seq, c.req, false)
+	for tid, exit := range g.threads.exits {
+		g.sendExitLocked(tid, exit)
 	}
-	for _, s := range g.signals { // their threads may be in calls at home
-		g.kick(s, s.process)
-	}
+	g.kickAllLocked() // their threads may be in calls at home
 }
 
 // cancel makes home end a call now. The result says how far it came. The caller holds mu.
@@ -428,12 +426,12 @@ func (g *Guest) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 // stopped first. While Freeze begins, the answer is kept in c.answer. The caller holds mu.
 func (g *Guest) finish(c *call, ret int64) {
 	ret = g.outcome(c, ret)
-	delete(g.restartBlocks, c.tid)
+	g.threads.of(c.tid).restartBlock = 0
 	if ret == -abi.ERestartBlock {
-		g.restartBlocks[c.tid] = c.nr
+		g.threads.of(c.tid).restartBlock = c.nr
 		g.noteBlock(c.tid, c.nr)
 	}
-	if g.holding || (g.isEnding() || c.homeward != "") && !g.leaving && !g.stopping[c.host] {
+	if g.holding || (g.isEnding() || c.homeward != "") && !g.interruptedLocked(c.host) {
 		// The thread gets the answer when it is interrupted.
 		c.answer = &ret
 		if c.homeward != "" {
@@ -441,12 +439,12 @@ func (g *Guest) finish(c *call, ret int64) {
 		}
 		return
 	}
-	if g.leaving || g.stopping[c.host] {
+	if g.interruptedLocked(c.host) {
 		g.forget(c)
 		g.reply(c, ret)
 		return
 	}
-	if abi.IsRestart(ret) || len(g.signals) > 0 || g.entering != 0 {
+	if abi.IsRestart(ret) || !g.signals.empty() {
 		c.answer = &ret
 		g.startLocked(func() { g.answerStopped(c, ret) })
 		return
@@ -463,4 +461,13 @@ func (g *Guest) forget(c *call) {
 		c.moves.busy = nil
 		g.startLocked(g.endWaits) // when the thread has its answer
 	}
+}
+
+// interruptedLocked reports whether a thread is being stopped: it must not begin a call at home.
+func (g *Guest) interruptedLocked(host int) bool { return g.leaving || g.threads.onHost(host).stopping }
+
+// awaitsAnswerLocked reports whether a thread was sent PTRACE_INTERRUPT. It stops only when its call is
+// answered.
+func (g *Guest) awaitsAnswerLocked(host int) bool {
+	return g.leaving && !g.holding || g.threads.onHost(host).stopping
 }

@@ -26,7 +26,7 @@ func (g *Guest) dumpsHere(tid id.HomePID, process bool, sig int) bool {
 // isEnding reports whether the guest is going home to end there with a core file: it makes no calls
 // any more. The caller holds mu.
 func (g *Guest) isEnding() bool {
-	return slices.ContainsFunc(g.signals, func(s signal) bool { return s.home })
+	return slices.ContainsFunc(g.signals.waiting, func(s signal) bool { return s.home })
 }
 
 // goHome starts the move home, unless it was started before. why is for the log. The caller holds

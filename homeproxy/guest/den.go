@@ -52,7 +52,7 @@ func (d *Den) add(g *Guest) {
 		d.guests, d.tasks = map[*Guest]bool{}, map[int]*Guest{}
 	}
 	d.guests[g] = true
-	for _, host := range g.tids {
+	for _, host := range g.threads.numbers {
 		d.tasks[host] = g
 	}
 }

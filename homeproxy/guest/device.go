@@ -34,7 +34,7 @@ func (g *Guest) device(c *call, args [6]uint64) bool {
 			break
 		}
 	}
-	if is == homeproxy.NullDevice && c.nr == abi.SysWrite && g.used.host != nil && len(g.tids) == 1 && g.apartLocked() {
+	if is == homeproxy.NullDevice && c.nr == abi.SysWrite && g.used.host != nil && g.threads.count() == 1 && g.apartLocked() {
 		thaw.WindowOf(g.Region).Null(int32(args[0]))
 	}
 	g.reply(c, ret)

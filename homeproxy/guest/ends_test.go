@@ -25,11 +25,10 @@ const nowhere = 1 << 30 // no process has this number
 // threadsOf makes a guest whose threads, first to last, exist in this agent's tables only.
 func threadsOf(first, last id.HomePID) *Guest {
 	g := &Guest{Process: id.Process{Home: "n1", PID: first}, PID: nowhere, Den: &Den{Keeper: &region.Region{B: make([]byte, stub.TableOff)}}, link: noHome{}, log: slog.New(slog.DiscardHandler), code: stub.Load(),
-		Region: &region.Region{B: make([]byte, stub.SlotsOff)},
-		tids:   map[id.HomePID]int{}, homeTIDs: map[int]id.HomePID{}, calls: map[id.HomePID]*call{}, seqs: map[id.HomePID]id.Seq{}, sentTo: map[id.HomePID]sentTo{},
-		kicked: map[int]bool{}, injectingIn: map[int]bool{}, stopping: map[int]bool{}, done: make(chan struct{})}
+		Region:  &region.Region{B: make([]byte, stub.SlotsOff)},
+		threads: newThreads(nil), calls: map[id.HomePID]*call{}, done: make(chan struct{})}
 	for tid := first; tid <= last; tid++ {
-		g.tids[tid], g.homeTIDs[nowhere+int(tid)] = nowhere+int(tid), tid
+		g.threads.add(tid, nowhere+int(tid))
 	}
 	return g
 }
@@ -54,7 +53,7 @@ func TestThreadsEndWhileSignalsCome(t *testing.T) {
 			for _, n := range ends {
 				tid := id.HomePID(first + 1 + n)
 				g.mu.Lock()
-				g.exitThread(&call{tid: tid, host: g.tids[tid]}, [6]uint64{})
+				g.exitThread(&call{tid: tid, host: g.threads.of(tid).host}, [6]uint64{})
 				g.mu.Unlock()
 			}
 		})
@@ -98,15 +97,15 @@ func TestSignalOutlivesItsThread(t *testing.T) {
 	g.Signal(101, signalOf(34, abi.SIQueue), true)
 	g.Signal(101, signalOf(35, abi.SITkill), true)
 	g.mu.Lock()
-	g.calls[100] = &call{tid: 100, host: g.tids[100]} // it waits for home
-	clear(g.kicked)
-	g.exitThread(&call{tid: 101, host: g.tids[101]}, [6]uint64{})
-	if !g.kicked[nowhere+102] {
-		t.Errorf("the threads %v queue the signals, want the one that is in no call", g.kicked)
+	g.calls[100] = &call{tid: 100, host: g.threads.of(100).host} // it waits for home
+	g.threads.of(102).kicked = false
+	g.exitThread(&call{tid: 101, host: g.threads.of(101).host}, [6]uint64{})
+	if !g.threads.onHost(nowhere + 102).kicked {
+		t.Error("the thread that is in no call does not queue the signals")
 	}
 	g.mu.Unlock()
 	g.Signal(101, signalOf(36, abi.SIQueue), true)
-	for _, s := range g.signals {
+	for _, s := range g.signals.waiting {
 		if sig := s.info.Signo(); s.process != (sig != 35) {
 			t.Errorf("signal %d is for the process: %v", sig, s.process)
 		}

@@ -13,12 +13,12 @@ import (
 // fails its thread goes on here. The caller holds mu.
 func (g *Guest) exec(c *call, name string, args [6]uint64) {
 	st := g.signalState(c.host)
-	if len(g.tids) > 1 || st.pending != 0 || len(g.signals) > 0 {
+	if g.threads.count() > 1 || st.pending != 0 || len(g.signals.waiting) > 0 {
 		// Home's kernel decides what becomes of them.
 		g.comeHome(c, name)
 		return
 	}
-	if g.leaving || g.stopping[c.host] {
+	if g.interruptedLocked(c.host) {
 		g.repeatLater(c)
 		return
 	}
@@ -48,7 +48,7 @@ func (g *Guest) execAgain(c *call) {
 	g.startAfter(5*time.Millisecond, func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if g.calls[c.tid] == c && c.answer == &again && !g.leaving && !g.stopping[c.host] {
+		if g.calls[c.tid] == c && c.answer == &again && !g.interruptedLocked(c.host) {
 			c.answer = nil
 			g.dispatch(c, c.req)
 		}

@@ -53,10 +53,10 @@ func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, er
 		return nil, err
 	}
 	var waiting []wire.Returned
-	for _, s := range slices.Concat(g.signals, g.timers.waiting) {
-		waiting = append(waiting, wire.Returned{TID: s.tid, Process: s.process, Info: s.info})
+	for _, s := range slices.Concat(g.signals.waiting, g.timers.waiting) {
+		waiting = append(waiting, s.returned())
 	}
-	g.signals, g.timers.waiting = nil, nil
+	g.signals.waiting, g.timers.waiting = nil, nil
 	return waiting, nil
 }
 
@@ -64,7 +64,7 @@ func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, er
 func (g *Guest) Stay() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.leaving, g.holding, g.homeward, g.closing, g.behind.closing = false, false, false, false, false
+	g.leaving, g.holding, g.homeward, g.children.closing, g.behind.closing = false, false, false, false, false
 	g.names.open.closing = false
 }
 

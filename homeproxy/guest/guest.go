@@ -21,6 +21,7 @@ package guest
 import (
 	"encoding/binary"
 	"log/slog"
+	"maps"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -77,46 +78,26 @@ type Guest struct {
 	log  *slog.Logger
 	code *stub.Code
 
-	mu sync.Mutex
-	// Maps with int keys are by host TID, the others by home TID.
-	tids          map[id.HomePID]int    // home TID to host TID
-	homeTIDs      map[int]id.HomePID    // host TID to home TID
-	calls         map[id.HomePID]*call  // not answered yet
-	seqs          map[id.HomePID]id.Seq // number of the last call that was sent home
-	restartBlocks map[id.HomePID]uint32 // call that restart_syscall continues at home
-	signals       []signal              // from home, not queued in the guest yet
-	timers        timerSignals
-	kicked        map[int]bool              // bringIn was started: one stop queues all signals
-	sentTo        map[id.HomePID]sentTo     // signals that other threads have just sent
-	exits         []*call                   // of threads that have ended here; Resend repeats them
-	running       bool                      // Begin was called: threads can be stopped
-	cloning       map[int][5]uint64         // arguments of a clone that this agent injects
-	injectingIn   map[int]bool              // this agent injects calls in the thread
-	shortSleeps   map[int][2]uint64         // arguments of the last call, if a short sleep
-	waited        map[int]waitedCall        // last call, if answered with a restart code
-	retired       bool                      // the leading thread has ended, others go on
-	partial       map[id.HomePID]partial    // repeated transfers, partly done before the move
-	stopping      map[int]bool              // was sent PTRACE_INTERRUPT, has not stopped yet
-	homeBirths    map[id.HomePID]*homeBirth // clones that home has made and this host has not
-	vforks        map[id.HomePID]*vforkWait // threads that wait in vfork
-	births        int                       // clones that are not finished on both sides
-	closing       bool                      // awaitBirths has begun: no new clone begins
-	leaving       bool                      // Freeze has begun to stop the threads
-	holding       bool                      // the same, not interrupted yet: see call.answer
-	homeward      bool                      // WantHome was called
-	halted        bool                      // stopped by SIGSTOP, as the shadow is
-	until         map[id.HomePID]int64      // end of the repeated call, as call.until
-	entering      uint64                    // signals that are just being queued, as a mask
-	fds           uint64                    // signals that a signalfd can read, as a mask
-	cores         bool                      // RLIMIT_CORE allows a core file
-	faulting      atomic.Uint64             // signals with our handler (see faults.go), as a mask
-	ended         bool
-	told          bool // home knows that the guest has ended
-	last          bool // the last guest of its den; set by Stop for Close
-	files         files
-	traceMu       sync.Mutex // see the package comment
-	done          chan struct{}
-	wg            sync.WaitGroup
+	mu       sync.Mutex
+	threads  threads
+	calls    map[id.HomePID]*call // not answered yet, by home TID
+	signals  inbox
+	timers   timerSignals
+	children children
+	running  bool          // Begin was called: threads can be stopped
+	leaving  bool          // Freeze has begun to stop the threads
+	holding  bool          // the same, not interrupted yet: see call.answer
+	homeward bool          // WantHome was called
+	halted   bool          // stopped by SIGSTOP, as the shadow is
+	cores    bool          // RLIMIT_CORE allows a core file
+	faulting atomic.Uint64 // signals with our handler (see faults.go), as a mask
+	ended    bool
+	told     bool // home knows that the guest has ended
+	last     bool // the last guest of its den; set by Stop for Close
+	files    files
+	traceMu  sync.Mutex // see the package comment
+	done     chan struct{}
+	wg       sync.WaitGroup
 
 	used    account // CPU time
 	traffic Traffic // with home
@@ -155,14 +136,6 @@ func (g *Guest) countBytes(bs []homeproxy.Blob) {
 	}
 }
 
-type signal struct {
-	tries   int // how often the guest's kernel has refused it
-	tid     id.HomePID
-	info    abi.Siginfo
-	process bool
-	home    bool // it will end the process with a core dump: it is queued when the guest is at home
-}
-
 // Options are the arguments of New.
 type Options struct {
 	Process  id.Process
@@ -192,21 +165,14 @@ func New(o Options) (*Guest, error) {
 	}
 	g := &Guest{Process: o.Process, Epoch: o.Epoch, PID: o.PID, Den: o.Den, entry: o.Entry, listener: o.Listener, Region: o.Region,
 		Clocks: o.Clocks, link: o.Link, log: o.Log, code: o.Code,
-		tids: tids, homeTIDs: map[int]id.HomePID{}, calls: map[id.HomePID]*call{}, seqs: map[id.HomePID]id.Seq{}, restartBlocks: o.Restarts, until: o.Until,
-		sentTo: map[id.HomePID]sentTo{}, kicked: map[int]bool{}, injectingIn: map[int]bool{}, shortSleeps: map[int][2]uint64{}, waited: map[int]waitedCall{}, partial: map[id.HomePID]partial{}, stopping: map[int]bool{}, cloning: map[int][5]uint64{}, homeBirths: map[id.HomePID]*homeBirth{}, vforks: map[id.HomePID]*vforkWait{}, done: make(chan struct{})}
+		threads: newThreads(tids), calls: map[id.HomePID]*call{}, children: newChildren(), done: make(chan struct{})}
 	for tid, n := range o.Begun {
 		if th := g.threadOf(o.Image, tid); th != nil {
-			g.partial[tid] = partial{uint32(th.Regs.OrigRAX), th.Regs.Args(), n}
+			g.threads.of(tid).partial = partial{uint32(th.Regs.OrigRAX), th.Regs.Args(), n}
 		}
 	}
-	if g.restartBlocks == nil {
-		g.restartBlocks = map[id.HomePID]uint32{}
-	}
-	if g.until == nil {
-		g.until = map[id.HomePID]int64{}
-	}
-	for h, n := range tids {
-		g.homeTIDs[n] = h
+	for tid, t := range g.threads.all {
+		t.restartBlock, t.until = o.Restarts[tid], o.Until[tid]
 	}
 	g.cores = true // unless the image says otherwise
 	g.faulting.Store(g.Region.Header().Faulting)
@@ -220,7 +186,7 @@ func New(o Options) (*Guest, error) {
 				nr = block
 			}
 			if th.Regs.OrigRAX != abi.NoCall && isWaitCode(ret) {
-				g.waited[tids[th.TID]] = waitedCall{nr, ret}
+				g.threads.of(th.TID).waited = waitedCall{nr, ret}
 			}
 		}
 	}
@@ -336,7 +302,7 @@ func (g *Guest) comeHome(c *call, name string) {
 	if g.OnComeHome != nil {
 		g.OnComeHome(name)
 	}
-	if g.leaving && !g.holding || g.stopping[c.host] {
+	if g.awaitsAnswerLocked(c.host) {
 		// The thread was interrupted, and stops only when the call is answered.
 		g.forget(c)
 		g.reply(c, ret)
@@ -415,7 +381,11 @@ var le = binary.LittleEndian
 func (g *Guest) Computing() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for h, n := range g.tids {
+	return g.computingLocked()
+}
+
+func (g *Guest) computingLocked() int {
+	for h, n := range g.threads.numbers {
 		if g.calls[h] == nil {
 			return n
 		}
@@ -428,8 +398,8 @@ func (g *Guest) Computing() int {
 func (g *Guest) Restarted(host int) uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if nr := g.restartBlocks[g.homeTIDs[host]]; nr != 0 || g.until[g.homeTIDs[host]] != 0 {
-		return uint64(nr)
+	if t := g.threads.onHost(host); t.restartBlock != 0 || t.until != 0 {
+		return uint64(t.restartBlock)
 	}
 	return abi.SysFutex
 }
@@ -438,11 +408,7 @@ func (g *Guest) Restarted(host int) uint64 {
 func (g *Guest) Threads() map[id.HomePID]int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	out := make(map[id.HomePID]int, len(g.tids))
-	for h, n := range g.tids {
-		out[h] = n
-	}
-	return out
+	return maps.Collect(g.threads.numbers)
 }
 
 // Leaving reports whether Freeze has begun to stop the threads.

@@ -1,8 +1,6 @@
 package guest
 
 import (
-	"maps"
-	"slices"
 	"time"
 
 	"mosix/internal/id"
@@ -34,7 +32,7 @@ func (g *Guest) adoptHostCounts() {
 		return
 	}
 	if g.used.host = thaw.AdoptHostCounts(g.PID, g.Region); g.used.host != nil {
-		g.used.host.Stale(slices.Collect(maps.Keys(g.tids)))
+		g.used.host.Stale(g.threads.tids())
 	}
 }
 
@@ -101,11 +99,7 @@ func (g *Guest) ageCounts(after time.Duration, calls uint64) {
 			g.used.aging = false
 		case g.used.calls != calls:
 			g.used.aging = false
-			var tids []id.HomePID
-			for tid := range g.tids {
-				tids = append(tids, tid)
-			}
-			g.used.host.Stale(tids)
+			g.used.host.Stale(g.threads.tids())
 		default:
 			g.ageCounts(min(2*after, seldom), calls)
 		}
@@ -134,7 +128,7 @@ func (g *Guest) leaveHost(p *tracer.Process) error {
 			return err
 		}
 	}
-	for tid, host := range g.tids {
+	for tid, host := range g.threads.numbers {
 		if t := p.Thread(host); t != nil && g.used.host.Asked(tid) {
 			if err := ask(t, tid); err != nil {
 				return err

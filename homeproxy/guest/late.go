@@ -123,7 +123,7 @@ func (g *Guest) takesLate(tid id.HomePID, n *kern.Notif) bool {
 	same := l.last.nr == w.nr && l.last.fd == w.fd
 	if !same || w.nr != abi.SysWrite {
 		l.run = 0
-	} else if l.run++; l.run > lateRun && len(g.tids) == 1 {
+	} else if l.run++; l.run > lateRun && g.threads.count() == 1 {
 		return false
 	}
 	log := g.lateLog()
@@ -191,11 +191,11 @@ func (g *Guest) callLate() {
 	if g.link.TakesMany() {
 		l.count = len(l.left())
 	}
-	l.seq = g.seqs[l.caller] + 1
-	g.seqs[l.caller] += id.Seq(l.count)
+	l.seq = g.threads.of(l.caller).seq + 1
+	g.threads.of(l.caller).seq += id.Seq(l.count)
 	g.lateLog().commit(l.lateState)
 	if note := g.Den.noteOf(l.caller); note != nil {
-		le.PutUint64(note[8:], uint64(g.seqs[l.caller]))
+		le.PutUint64(note[8:], uint64(g.threads.of(l.caller).seq))
 	}
 	g.used.calls++
 	g.traffic.Calls++
@@ -209,7 +209,7 @@ func (g *Guest) repeatLate() {
 	if l.seq == 0 {
 		return
 	}
-	mask := g.signalState(g.tids[l.caller]).blocked
+	mask := g.signalState(g.threads.of(l.caller).host).blocked
 	var all []homeproxy.Request
 	for _, p := range l.left()[:l.count] {
 		all = append(all, g.requestOf(p, mask))
@@ -353,7 +353,7 @@ func (g *Guest) adoptLate() {
 	}
 	log, l := g.lateLog(), &g.late
 	s, es, ok := log.read()
-	if !ok || s.sent+s.next == 0 || s.sent > 0 && g.tids[s.caller] == 0 || s.next > 0 && g.tids[s.writer] == 0 {
+	if !ok || s.sent+s.next == 0 || s.sent > 0 && !g.threads.has(s.caller) || s.next > 0 && !g.threads.has(s.writer) {
 		return
 	}
 	l.lateState, l.extents = s, es
@@ -370,7 +370,7 @@ func (g *Guest) resumeLate() {
 	case l.idle():
 		return
 	case l.seq != 0:
-		g.seqs[l.caller] = max(g.seqs[l.caller], l.seq+id.Seq(l.count)-1)
+		g.threads.of(l.caller).seq = max(g.threads.of(l.caller).seq, l.seq+id.Seq(l.count)-1)
 		g.repeatLate()
 	default: // the earlier agent ended before it sent anything
 		g.sendLate()

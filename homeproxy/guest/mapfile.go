@@ -42,7 +42,7 @@ type filling struct {
 // mapFile maps a file of home: first at home, then home sends the missing content, then the guest's
 // own kernel maps the stand-in. The caller holds mu.
 func (g *Guest) mapFile(c *call, args [6]uint64) {
-	if g.leaving || g.stopping[c.host] {
+	if g.interruptedLocked(c.host) {
 		// Just interrupted: the thread repeats the call after the stop.
 		g.calls[c.tid] = c
 		g.finish(c, -abi.ERestartNoInt)
@@ -92,7 +92,7 @@ func (g *Guest) mapResult(c *call, res homeproxy.Result) {
 		g.startLocked(func() { g.installStandIn(c) })
 		return
 	}
-	if g.leaving || g.stopping[c.host] {
+	if g.interruptedLocked(c.host) {
 		g.finish(c, -abi.ERestartNoInt)
 		return
 	}

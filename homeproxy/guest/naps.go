@@ -36,13 +36,13 @@ func (g *Guest) restartShortSleeps(ts ...*tracer.Thread) {
 	defer g.mu.Unlock()
 	for _, t := range ts {
 		r := &t.Regs
-		if int64(r.RAX) != -abi.ERestartBlock || g.restartBlocks[g.homeTIDs[t.TID]] != 0 {
+		if int64(r.RAX) != -abi.ERestartBlock || g.threads.onHost(t.TID).restartBlock != 0 {
 			// Not interrupted in a sleep, or home's kernel continues the call.
 			continue
 		}
-		args, ok := g.shortSleeps[t.TID]
+		args := g.threads.onHost(t.TID).shortSleep
 		// A futex, of which this agent does not know, is also continued by restart_syscall.
-		if again := ok && r.OrigRAX == abi.SysRestartSyscall && args == [2]uint64{r.RDI, r.RSI}; again || r.OrigRAX == abi.SysNanosleep {
+		if again := args[0] != 0 && r.OrigRAX == abi.SysRestartSyscall && args == [2]uint64{r.RDI, r.RSI}; again || r.OrigRAX == abi.SysNanosleep {
 			r.OrigRAX, r.RAX = abi.SysNanosleep, ^uint64(abi.ERestartNoHnd-1)
 		}
 	}

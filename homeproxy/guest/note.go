@@ -50,7 +50,7 @@ func (g *Guest) noteTaken(tid id.HomePID, n *kern.Notif) {
 	if b == nil {
 		return
 	}
-	le.PutUint64(b[8:], uint64(g.seqs[tid]))
+	le.PutUint64(b[8:], uint64(g.threads.of(tid).seq))
 	state := le.Uint32(b[24:])&^foreign | undecided
 	if n.Arch != homeproxy.ArchAMD64 {
 		state |= foreign
@@ -159,15 +159,15 @@ func (g *Guest) Adopt() error {
 	g.adoptPositions()
 	defer g.resumeBehind()
 	defer g.resumeLate()
-	for tid, host := range g.tids {
+	for tid, host := range g.threads.numbers {
 		b := g.Den.noteOf(tid)
 		if b == nil {
 			continue
 		}
 		seq, nid, restart := id.Seq(le.Uint64(b[8:])), le.Uint64(b[16:]), le.Uint32(b[4:])
-		g.seqs[tid] = seq
+		g.threads.of(tid).seq = seq
 		if nr := le.Uint32(b[28:]); nr != 0 {
-			g.restartBlocks[tid] = nr
+			g.threads.of(tid).restartBlock = nr
 		}
 		if nid == 0 || !g.waitsStill(nid) {
 			continue
@@ -194,7 +194,7 @@ func (g *Guest) Adopt() error {
 		row := homeproxy.Lookup(c.nr)
 		if wish, ok := g.wishOf(c.nr, args); ok { // Resend gets the answer from home
 			c.wish, c.req = &wish, wish.Request(g.signalState(host).blocked)
-			g.births++
+			g.children.unfinished++
 			g.calls[tid] = c
 			continue
 		}
@@ -236,8 +236,8 @@ func actsAtHome(nr uint32) bool {
 // an earlier agent died too early. The caller holds mu.
 func (g *Guest) decideLast() {
 	n := *g.Den.Keeper.Notice(g.member().Listener)
-	tid, ours := g.homeTIDs[int(n.PID)]
-	if !ours || n.ID == 0 || !g.waitsStill(n.ID) {
+	tid := g.threads.onHost(int(n.PID)).tid
+	if tid == 0 || n.ID == 0 || !g.waitsStill(n.ID) {
 		return
 	}
 	if b := g.Den.noteOf(tid); b != nil && le.Uint64(b[16:]) == n.ID {

@@ -30,8 +30,8 @@ func (g *Guest) threadOf(m *image.Process, tid id.HomePID) *image.Thread {
 // goOn lets a repeated transfer continue where it was interrupted before the move. The caller holds
 // mu.
 func (g *Guest) goOn(c *call) {
-	if p, ok := g.partial[c.tid]; ok && p.nr == c.nr && p.args == c.c.Args {
-		delete(g.partial, c.tid)
+	if p := g.threads.of(c.tid).partial; p.n != 0 && p.nr == c.nr && p.args == c.c.Args {
+		g.threads.of(c.tid).partial = partial{}
 		c.c.GoOn(int64(p.n))
 	}
 }
@@ -42,9 +42,9 @@ func (g *Guest) Settle(p *tracer.Process) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, t := range p.Held() {
-		if x, ok := g.partial[g.homeTIDs[t.TID]]; ok && int64(t.Regs.RAX) == -abi.ERestartNoInt && uint32(t.Regs.OrigRAX) == x.nr && t.Regs.Args() == x.args {
+		if x := g.threads.onHost(t.TID).partial; x.n != 0 && int64(t.Regs.RAX) == -abi.ERestartNoInt && uint32(t.Regs.OrigRAX) == x.nr && t.Regs.Args() == x.args {
 			t.Regs.RAX = x.n
-			delete(g.partial, g.homeTIDs[t.TID])
+			g.threads.onHost(t.TID).partial = partial{}
 		}
 	}
 }
@@ -52,7 +52,7 @@ func (g *Guest) Settle(p *tracer.Process) {
 // undisturbed reports whether a partly done transfer may continue: neither a signal nor a timeout
 // has ended it. The caller holds mu.
 func (g *Guest) undisturbed(c *call) bool {
-	if c.expired || g.leaving || g.holding || g.halted || g.stopping[c.host] || g.isEnding() || len(g.signals) > 0 || g.entering != 0 {
+	if c.expired || g.leaving || g.holding || g.halted || g.threads.onHost(c.host).stopping || g.isEnding() || !g.signals.empty() {
 		return false
 	}
 	st := g.signalState(c.host)

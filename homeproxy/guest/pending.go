@@ -24,7 +24,7 @@ const never = uint64(1)<<(abi.SIGKILL-1) | 1<<(abi.SIGSTOP-1)
 func (g *Guest) SetSignalFDs(set uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.fds |= set
+	g.signals.fds |= set
 }
 
 // servePendingSignals serves a call that asks for pending signals, if some are pending here. It
@@ -47,7 +47,7 @@ func (g *Guest) servePendingSignals(c *call, args [6]uint64) bool {
 	if c.nr == abi.SysRtSigtimedwait {
 		c.awaits = set
 	} else {
-		g.fds |= set
+		g.signals.fds |= set
 		set &= st.blocked
 	}
 	if g.pendingHere(c, st)&set == 0 {
@@ -57,11 +57,11 @@ func (g *Guest) servePendingSignals(c *call, args [6]uint64) bool {
 	c.answer = &ret
 	g.calls[c.tid] = c
 	if c.until != 0 { // the repeated call keeps its end
-		g.until[c.tid] = c.until
+		g.threads.of(c.tid).until = c.until
 	}
 	switch {
 	case g.holding: // Freeze answers it
-	case g.leaving || g.stopping[c.host]:
+	case g.interruptedLocked(c.host):
 		g.forget(c)
 		g.reply(c, ret)
 	default:
@@ -116,8 +116,8 @@ func (g *Guest) takeSignals(c *call, args [6]uint64, set uint64) {
 			t.Regs.RAX, t.Regs.OrigRAX = uint64(ret), abi.NoCall
 			g.mu.Lock()
 			defer g.mu.Unlock()
-			delete(g.restartBlocks, c.tid)
-			delete(g.until, c.tid)
+			g.threads.of(c.tid).restartBlock = 0
+			g.threads.of(c.tid).until = 0
 			return nil
 		}
 	})
@@ -142,11 +142,7 @@ func (g *Guest) dequeue(t *tracer.Thread, set uint64) (ret int64, si abi.Siginfo
 func (g *Guest) injecting(host int, yes bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if yes {
-		g.injectingIn[host] = true
-	} else {
-		delete(g.injectingIn, host)
-	}
+	g.threads.onHost(host).injecting = yes
 }
 
 // giveBack sends signals home, where they are pending from then on.
@@ -158,7 +154,7 @@ func (g *Guest) giveBack(back []wire.Returned) {
 	defer g.mu.Unlock()
 	if !g.link.Masks(g.masks(), back) {
 		for _, r := range back { // home is out of reach: they wait here
-			g.signals = append(g.signals, signal{tid: r.TID, info: r.Info, process: r.Process})
+			g.signals.waiting = append(g.signals.waiting, signal{tid: r.TID, info: r.Info, process: r.Process})
 		}
 		return
 	}
@@ -175,8 +171,8 @@ func (g *Guest) giveBack(back []wire.Returned) {
 
 // masks returns, by home TID, the signals that each thread blocks. The caller holds mu.
 func (g *Guest) masks() map[id.HomePID]uint64 {
-	out := make(map[id.HomePID]uint64, len(g.tids))
-	for tid, host := range g.tids {
+	out := make(map[id.HomePID]uint64, g.threads.count())
+	for tid, host := range g.threads.numbers {
 		out[tid] = g.signalState(host).blocked
 	}
 	return out
@@ -195,10 +191,10 @@ func (g *Guest) Pends() {
 // blockedBy reports whether sig is blocked: by thread tid or, for a signal to the process, by every
 // thread.
 func (g *Guest) blockedBy(tid id.HomePID, process bool, sig int) bool {
-	if host := g.tids[tid]; !process && host != 0 {
+	if host := g.threads.of(tid).host; !process && host != 0 {
 		return g.signalState(host).blocked&abi.SigBit(sig) != 0
 	}
-	for _, host := range g.tids {
+	for _, host := range g.threads.numbers {
 		if g.signalState(host).blocked&abi.SigBit(sig) == 0 {
 			return false
 		}
@@ -206,35 +202,10 @@ func (g *Guest) blockedBy(tid id.HomePID, process bool, sig int) bool {
 	return true
 }
 
-// takeUndelivered empties the list of undelivered signals, except those that wait for the move
-// home. sigs are queued into the guest now; back returns to home, where a signalfd reads them. The
-// caller holds mu.
-func (g *Guest) takeUndelivered() (sigs []signal, back []wire.Returned) {
-	var stay []signal
-	for _, s := range g.signals {
-		if sig := s.info.Signo(); s.home {
-			stay = append(stay, s)
-		} else if g.fds&abi.SigBit(sig) != 0 && g.blockedBy(s.tid, s.process, sig) {
-			back = append(back, wire.Returned{TID: s.tid, Process: s.process, Info: s.info})
-		} else {
-			sigs = append(sigs, s)
-			g.entering |= abi.SigBit(sig)
-		}
-	}
-	g.signals = stay
-	return sigs, back
-}
-
 // pendingHere returns the signals for the thread of c that are pending in the guest or will be
 // queued there.
 func (g *Guest) pendingHere(c *call, st signalState) uint64 {
-	set := st.pending | g.entering
-	for _, s := range g.signals {
-		if s.process || s.tid == c.tid {
-			set |= abi.SigBit(s.info.Signo())
-		}
-	}
-	return set
+	return st.pending | g.signals.forThread(c.tid)
 }
 
 // addPending adds the signals that are pending here to the result of rt_sigpending.

@@ -184,8 +184,7 @@ func (o *openFiles) hasErrand(tid id.HomePID) bool {
 
 // run sends an errand home. Its thread is in no call there. The caller holds mu.
 func (g *Guest) run(e *errand) {
-	g.seqs[e.tid]++
-	e.seq = g.seqs[e.tid]
+	e.seq = g.threads.of(e.tid).nextSeq()
 	if note := g.Den.noteOf(e.tid); note != nil {
 		le.PutUint64(note[8:], uint64(e.seq))
 	}
@@ -230,7 +229,7 @@ func (g *Guest) park(c *call, n *kern.Notif) {
 	again := int64(-abi.ERestartNoInt)
 	c.answer = &again
 	g.calls[c.tid] = c
-	if g.leaving && !g.holding || g.stopping[c.host] {
+	if g.awaitsAnswerLocked(c.host) {
 		g.release(c)
 		return
 	}
@@ -291,7 +290,7 @@ func (g *Guest) flushPositions(quit func() bool, stopped bool) bool {
 
 // threadAtRest returns a thread that is in no call at home. The caller holds mu.
 func (g *Guest) threadAtRest() (id.HomePID, bool) {
-	for tid := range g.tids {
+	for tid := range g.threads.numbers {
 		if c := g.calls[tid]; c == nil || c.seq == 0 {
 			return tid, true
 		}

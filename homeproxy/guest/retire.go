@@ -20,7 +20,7 @@ import (
 
 // retire serves the exit of the leading thread. The caller holds mu.
 func (g *Guest) retire(c *call) {
-	if g.retired {
+	if g.threads.retired {
 		g.calls[c.tid] = c
 		c.retired = true
 		return
@@ -32,14 +32,12 @@ func (g *Guest) retire(c *call) {
 // thread's clear_child_tid address, and wakes the threads that wait there.
 func (g *Guest) tellOfEnd(t *tracer.Thread) error {
 	defer g.limitInjection(t.TID)()
-	g.mu.Lock()
-	g.injectingIn[t.TID] = true
-	g.mu.Unlock()
+	g.injecting(t.TID, true)
 	told := false
 	defer func() {
 		g.mu.Lock()
-		delete(g.injectingIn, t.TID)
-		g.retired = told // after a failure the thread repeats the call
+		g.threads.onHost(t.TID).injecting = false
+		g.threads.retired = told // after a failure the thread repeats the call
 		g.mu.Unlock()
 	}()
 	const wake, everybody = 1, 1<<31 - 1

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"mosix/internal/abi"
@@ -101,7 +100,7 @@ func (g *Guest) whileStopped(host int, c *call, between func() error, f func(*tr
 			t, err = p.SeizeWith(host, between)
 		}
 		g.mu.Lock()
-		delete(g.stopping, host)
+		g.threads.onHost(host).stopping = false
 		g.mu.Unlock()
 		if err != nil {
 			return err
@@ -109,7 +108,7 @@ func (g *Guest) whileStopped(host int, c *call, between func() error, f func(*tr
 		g.restartUnnotified(t)
 		g.mu.Lock()
 		var back []wire.Returned
-		sigs, back = g.takeUndelivered()
+		sigs, back = g.signals.take(g.blockedBy)
 		g.mu.Unlock()
 		g.giveBack(back)
 		c.aim(sigs)
@@ -173,7 +172,7 @@ func (g *Guest) queue(t *tracer.Thread, sigs []signal, all bool) (later []signal
 // sigqueue. It may have been for the process (see thaw.Directed), and must not be lost then. The
 // caller holds mu.
 func (g *Guest) inheritLocked(s *signal) {
-	if !s.process && g.tids[s.tid] == 0 && s.info.Code() == abi.SIQueue {
+	if !s.process && !g.threads.has(s.tid) && s.info.Code() == abi.SIQueue {
 		s.process, s.tid = true, g.Process.PID
 	}
 }
@@ -192,9 +191,9 @@ const (
 // kernel or of kill, a thread may signal only itself, and the leading thread also the whole
 // process. The caller holds mu.
 func (g *Guest) wayLocked(host int, mask uint64, s signal) way {
-	self, code := g.homeTIDs[host], s.info.Code()
+	self, code := g.threads.onHost(host).tid, s.info.Code()
 	switch {
-	case !s.process && g.tids[s.tid] == 0:
+	case !s.process && !g.threads.has(s.tid):
 		return wayNone
 	case !s.process && s.tid == self:
 		return wayThread
@@ -211,7 +210,7 @@ func (g *Guest) wayLocked(host int, mask uint64, s signal) way {
 // leaderTakesLocked reports whether the leading thread does not block sig: then the kernel gives it
 // the signals for the process. The caller holds mu.
 func (g *Guest) leaderTakesLocked(sig int) bool {
-	host := g.tids[g.Process.PID]
+	host := g.threads.of(g.Process.PID).host
 	return host != 0 && g.signalState(host).blocked&abi.SigBit(sig) == 0
 }
 
@@ -219,11 +218,7 @@ func (g *Guest) leaderTakesLocked(sig int) bool {
 func (g *Guest) requeue(sigs []signal) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.entering = 0
-	came := g.signals // later than sigs: they came while the thread was being stopped
-	for _, s := range came {
-		g.kick(s, s.process)
-	}
+	g.kickAllLocked() // for signals that came while the thread was being stopped
 	wait := false
 	for i := range sigs {
 		s := &sigs[i]
@@ -239,12 +234,12 @@ func (g *Guest) requeue(sigs []signal) {
 		g.startAfter(answerAgain, func() {
 			g.mu.Lock()
 			defer g.mu.Unlock()
-			if len(g.signals) > 0 {
-				g.kick(g.signals[0], g.signals[0].process)
+			if len(g.signals.waiting) > 0 {
+				g.kick(g.signals.waiting[0], g.signals.waiting[0].process)
 			}
 		})
 	}
-	g.signals = append(slices.Clone(sigs), came...)
+	g.signals.putBack(sigs)
 }
 
 // Signal takes a signal that reached the shadow. directed: it was sent to thread tid alone, which
@@ -266,9 +261,7 @@ func (g *Guest) Signal(tid id.HomePID, si abi.Siginfo, directed bool) {
 	if si.Code() == abi.SITimer && g.timerWaitsLocked(&s) {
 		return
 	}
-	if !merges(g.signals, &s) {
-		g.signals = append(g.signals, s)
-	}
+	g.signals.add(s)
 	g.kick(s, s.process)
 }
 
@@ -280,19 +273,14 @@ func (g *Guest) kick(s signal, anyone bool) {
 	}
 	host := 0
 	if c := g.calls[s.tid]; c == nil || c.retired {
-		host = g.tids[s.tid]
+		host = g.threads.of(s.tid).host
 	}
 	if host == 0 && anyone {
-		for h, n := range g.tids {
-			if g.calls[h] == nil {
-				host = n
-				break
-			}
-		}
+		host = g.computingLocked()
 	}
 	if host != 0 {
-		if !g.kicked[host] {
-			g.kicked[host] = true
+		if !g.threads.onHost(host).kicked {
+			g.threads.onHost(host).kicked = true
 			g.startLocked(func() { g.bringIn(host) })
 		}
 		return
@@ -310,13 +298,18 @@ func (g *Guest) kick(s signal, anyone bool) {
 	}
 }
 
+// kickAllLocked calls kick for each waiting signal.
+func (g *Guest) kickAllLocked() {
+	for _, s := range g.signals.waiting {
+		g.kick(s, s.process)
+	}
+}
+
 // Begin says that the guest runs.
 func (g *Guest) Begin() {
 	g.mu.Lock()
 	g.running = true
-	for _, s := range g.signals {
-		g.kick(s, s.process)
-	}
+	g.kickAllLocked()
 	g.mu.Unlock()
 }
 
@@ -325,8 +318,8 @@ func (g *Guest) bringIn(host int) {
 	g.traceMu.Lock()
 	defer g.traceMu.Unlock()
 	g.mu.Lock()
-	delete(g.kicked, host) // signals that come from now on may be too late for this stop
-	none := len(g.signals) == 0 || g.leaving
+	g.threads.onHost(host).kicked = false // signals that come from now on may be too late for this stop
+	none := len(g.signals.waiting) == 0 || g.leaving
 	g.mu.Unlock()
 	if none {
 		return
@@ -343,13 +336,9 @@ func (g *Guest) gone() bool { return kern.IsGone(kern.Kill(g.PID, 0)) }
 // letGo releases a single held thread.
 func (g *Guest) letGo(t *tracer.Thread) error {
 	defer g.limitInjection(t.TID)()
-	g.mu.Lock()
-	g.injectingIn[t.TID] = true
-	g.mu.Unlock()
+	g.injecting(t.TID, true)
 	err := t.PutBack()
-	g.mu.Lock()
-	delete(g.injectingIn, t.TID) // before the thread runs: its own calls must not pass
-	g.mu.Unlock()
+	g.injecting(t.TID, false) // before the thread runs: its own calls must not pass
 	return errors.Join(err, t.Release())
 }
 
@@ -358,8 +347,8 @@ func (g *Guest) letGo(t *tracer.Thread) error {
 func (g *Guest) unblock(host int) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.stopping[host] = true
-	g.release(g.calls[g.homeTIDs[host]])
+	g.threads.onHost(host).stopping = true
+	g.release(g.calls[g.threads.onHost(host).tid])
 	return nil
 }
 

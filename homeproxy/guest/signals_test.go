@@ -53,7 +53,7 @@ func TestTimersDoNotPileUp(t *testing.T) {
 		g.Signal(101, signalOf(35, abi.SIQueue), true)
 	}
 	var got []string
-	for _, s := range g.signals {
+	for _, s := range g.signals.waiting {
 		got = append(got, fmt.Sprintf("%d to %d, overruns %d", s.info.Signo(), s.tid, s.info.Overruns()))
 	}
 	want := []string{"34 to 101, overruns 4", "34 to 101, overruns 0", "34 to 100, overruns 0", "12 to 101, overruns 0",

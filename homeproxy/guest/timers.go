@@ -67,7 +67,7 @@ func (g *Guest) timerPendsLocked(s *signal) bool {
 		return false
 	}
 	if k.tid != 0 {
-		host = g.tids[k.tid]
+		host = g.threads.of(k.tid).host
 	}
 	if host != 0 && g.signalState(host).pending&abi.SigBit(k.sig) != 0 {
 		return true
@@ -109,7 +109,7 @@ func (g *Guest) releaseTimersLocked() {
 		if g.timerPendsLocked(&s) {
 			return false
 		}
-		g.signals = append(g.signals, s)
+		g.signals.waiting = append(g.signals.waiting, s)
 		g.kick(s, s.process)
 		return true
 	})

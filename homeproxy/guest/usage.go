@@ -175,7 +175,7 @@ func (g *Guest) here(tid id.HomePID) (u image.Usage) {
 		status, _ := procfs.Default.Status(g.PID)
 		u.MaxRSS = status.VMHWMBytes >> 10
 	} else {
-		host := g.tids[tid]
+		host := g.threads.of(tid).host
 		if host == 0 {
 			return u
 		}
@@ -207,7 +207,7 @@ func (g *Guest) clockOwner(clock uint32, self id.HomePID) (tid id.HomePID, ok bo
 	case thread && n == 0:
 		return self, true
 	case thread:
-		return n, g.tids[n] != 0
+		return n, g.threads.has(n)
 	}
 	return 0, n == 0 || n == g.Process.PID
 }

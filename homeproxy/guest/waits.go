@@ -23,7 +23,7 @@ func (g *Guest) homeMono() int64 { return kern.Now(kern.ClockMonotonic) + g.Cloc
 func (g *Guest) Until(host int) int64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.until[g.homeTIDs[host]]
+	return g.threads.onHost(host).until
 }
 
 // applyTimeout records the end of such a call. If the call continues, it sets the remaining time.
@@ -72,7 +72,7 @@ func (g *Guest) unfinished(c *call, ret int64) int64 {
 	case c.expired:
 		return -int64(kern.EAGAIN)
 	case c.until != 0:
-		g.until[c.tid] = c.until
+		g.threads.of(c.tid).until = c.until
 		return -abi.ERestartBlock
 	case ret == -int64(kern.EINTR):
 		return -abi.ERestartNoHnd

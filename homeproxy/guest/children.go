@@ -1,0 +1,51 @@
+package guest
+
+import (
+	"mosix/homeproxy"
+	"mosix/internal/id"
+)
+
+// children has the threads and processes that a guest is creating. Its maps are by the home TID of
+// the creating thread. Guest.mu guards it.
+type children struct {
+	unfinished int // clones that are not finished on both sides
+	atHome     map[id.HomePID]*homeBirth
+	vforks     map[id.HomePID]*vforkWait
+	closing    bool // awaitBirths has begun: no new clone begins
+}
+
+// homeBirth is a thread or process that exists at home and not on this host yet.
+type homeBirth struct {
+	pid id.HomePID
+	res homeproxy.Result
+}
+
+// vforkWait is a thread in vfork. It waits until its child, which uses its memory, executes a
+// program or ends.
+type vforkWait struct {
+	child id.HomePID
+	call  *call
+	over  bool
+}
+
+func newChildren() children {
+	return children{atHome: map[id.HomePID]*homeBirth{}, vforks: map[id.HomePID]*vforkWait{}}
+}
+
+// finish ends the clone b of thread tid. The thread may already have begun its next one.
+func (cs *children) finish(tid id.HomePID, b *homeBirth) {
+	if cs.atHome[tid] == b {
+		delete(cs.atHome, tid)
+	}
+	cs.unfinished--
+}
+
+// useMemory reports whether a child of vfork still uses the guest's memory.
+func (cs *children) useMemory() bool {
+	for _, w := range cs.vforks {
+		if !w.over {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,105 @@
+package guest
+
+import (
+	"maps"
+	"slices"
+
+	"mosix/internal/id"
+)
+
+// thread is the agent's state of one thread of a guest.
+type thread struct {
+	tid  id.HomePID
+	host int    // its TID on this host
+	seq  id.Seq // number of its last call that was sent home
+
+	// The call that it repeats or continues after a stop:
+	restartBlock uint32     // the call that restart_syscall continues at home
+	until        int64      // its end, as call.until
+	waited       waitedCall // its restart code
+	partial      partial    // the part of a transfer that was done before the move
+	shortSleep   [2]uint64  // its arguments, if it is a short sleep
+
+	sentTo    sentTo     // signals that other threads have just sent
+	kicked    bool       // bringIn was started: one stop queues all signals
+	stopping  bool       // it was sent PTRACE_INTERRUPT, and has not stopped yet
+	injecting bool       // this agent injects calls in it
+	cloning   *[5]uint64 // the arguments of a clone that this agent injects
+}
+
+// nextSeq returns the number for a new call at home.
+func (t *thread) nextSeq() id.Seq {
+	t.seq++
+	return t.seq
+}
+
+// continues reports whether the thread's next call may be the rest of an earlier one.
+func (t *thread) continues() bool { return t.restartBlock != 0 || t.until != 0 || t.partial.n != 0 }
+
+// threads finds the threads of a guest by either of their numbers. Guest.mu guards it.
+//
+// A thread can end at any time, so a lookup never fails. It then returns a blank thread, whose
+// numbers are 0 and whose changes are lost.
+type threads struct {
+	all     map[id.HomePID]*thread
+	byHost  map[int]*thread
+	exits   map[id.HomePID]threadExit // home does not answer them, so Resend repeats all
+	retired bool                      // the leading thread has ended, others go on
+}
+
+// threadExit is the last call of a thread that has ended here.
+type threadExit struct {
+	seq    id.Seq
+	status uint64
+}
+
+// newThreads takes a map from TIDs at home to TIDs on this host.
+func newThreads(tids map[id.HomePID]int) threads {
+	ts := threads{all: map[id.HomePID]*thread{}, byHost: map[int]*thread{}, exits: map[id.HomePID]threadExit{}}
+	for tid, host := range tids {
+		ts.add(tid, host)
+	}
+	return ts
+}
+
+// add enters a new thread. Home may have given it the number of one that has ended.
+func (ts *threads) add(tid id.HomePID, host int) {
+	t := &thread{tid: tid, host: host}
+	ts.all[tid], ts.byHost[host] = t, t
+	delete(ts.exits, tid)
+}
+
+// end removes a thread, and returns the call that ends it at home.
+func (ts *threads) end(tid id.HomePID, status uint64) threadExit {
+	t := ts.of(tid)
+	delete(ts.all, tid)
+	delete(ts.byHost, t.host)
+	ts.exits[tid] = threadExit{t.nextSeq(), status}
+	return ts.exits[tid]
+}
+
+// of returns the thread with this TID at home.
+func (ts *threads) of(tid id.HomePID) *thread { return orBlank(ts.all[tid]) }
+
+// onHost returns the thread with this TID on the host.
+func (ts *threads) onHost(host int) *thread { return orBlank(ts.byHost[host]) }
+
+func orBlank(t *thread) *thread {
+	if t == nil {
+		return &thread{}
+	}
+	return t
+}
+
+func (ts *threads) has(tid id.HomePID) bool { return ts.all[tid] != nil }
+func (ts *threads) count() int              { return len(ts.all) }
+func (ts *threads) tids() []id.HomePID      { return slices.Collect(maps.Keys(ts.all)) }
+
+// numbers yields the TIDs of each thread: at home, and on this host.
+func (ts *threads) numbers(yield func(id.HomePID, int) bool) {
+	for tid, t := range ts.all {
+		if !yield(tid, t.host) {
+			return
+		}
+	}
+}
