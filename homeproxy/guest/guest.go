@@ -13,8 +13,9 @@
 //	Den.mu         guards the fields of Den below it, and the deadline of the keeper
 //	Guest.writes   see Guest.Writers
 //	Guest.mapsMu   guards Guest.maps
+//	statusFiles.mu guards the open status files
 //
-// Of the last three, no two are held together. After Freeze its caller traces all threads without
+// Of the last four, no two are held together. After Freeze its caller traces all threads without
 // traceMu; Guest.leaving keeps this package away from them.
 package guest
 
@@ -106,6 +107,7 @@ type Guest struct {
 	late    late   // the same, to regular files
 	names   names  // answers that home vouches for
 
+	status statusFiles
 	writes sync.RWMutex // see Writers
 	mapsMu sync.Mutex
 	maps   *os.File // /proc/PID/maps, open for Writable
@@ -367,6 +369,7 @@ func (g *Guest) Close() {
 	g.forgetFiles()
 	g.mu.Unlock()
 	g.forgetMaps()
+	g.status.close()
 	if g.Region != nil {
 		g.Region.Close()
 	}

@@ -3,8 +3,6 @@ package guest
 import (
 	"bytes"
 	"errors"
-	"fmt"
-	"os"
 	"time"
 
 	"mosix/internal/abi"
@@ -391,12 +389,8 @@ func (g *Guest) pokeWaiters(sigs []signal) {
 type signalState struct{ pending, blocked, ignored, caught uint64 }
 
 func (g *Guest) signalState(host int) (st signalState) {
-	path := fmt.Sprintf("/proc/%d/task/%d/status", g.PID, host)
-	var buf [4096]byte // the file is read for many forwarded calls
-	text := buf[:kern.ReadOnce(path, buf[:])]
-	if len(text) == len(buf) { // the user is in very many groups
-		text, _ = os.ReadFile(path)
-	}
+	var buf [4096]byte
+	text := g.status.read(g.PID, host, buf[:])
 	if len(text) == 0 {
 		return st // the thread has ended
 	}

@@ -6,6 +6,7 @@ import (
 	ossignal "os/signal"
 	"runtime"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -100,4 +101,16 @@ func TestSignalsStopAThreadOnce(t *testing.T) {
 	close(g.done)
 	g.mu.Unlock()
 	g.wg.Wait()
+}
+
+func TestStatusFileIsFresh(t *testing.T) {
+	var s statusFiles
+	defer s.close()
+	defer syscall.Umask(syscall.Umask(0))
+	for _, mask := range []int{0o22, 0o27} {
+		syscall.Umask(mask)
+		if text := string(s.read(os.Getpid(), os.Getpid(), make([]byte, 8))); !strings.Contains(text, fmt.Sprintf("Umask:\t%04o", mask)) || !strings.Contains(text, "SigCgt") {
+			t.Errorf("with umask %o:\n%s", mask, text)
+		}
+	}
 }

@@ -96,17 +96,9 @@ func Threads(pid int) int {
 	return int(st.Nlink) - 2
 }
 
-// ReadOnce reads the beginning of a file in /proc into b, and returns how much it has read: 0 if the
-// file cannot be read. It makes only the calls that this takes.
-func ReadOnce(path string, b []byte) int {
-	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return 0
-	}
-	defer unix.Close(fd)
-	n, err := unix.Read(fd, b)
-	if err != nil {
-		return 0
-	}
-	return n
+// ReadStart reads the beginning of a file in /proc into b with one system call. It returns the number
+// of bytes: 0 if the file cannot be read.
+func ReadStart(f *os.File, b []byte) int {
+	n, _ := unix.Pread(int(f.Fd()), b, 0)
+	return max(n, 0)
 }

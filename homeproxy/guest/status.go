@@ -1,0 +1,72 @@
+package guest
+
+import (
+	"fmt"
+	"os"
+	"sync"
+
+	"mosix/internal/kern"
+)
+
+// mostStatusFiles limits the descriptors that one guest takes.
+const mostStatusFiles = 16
+
+// statusFiles keeps /proc/PID/task/TID/status of some threads open. Many forwarded calls need the signal
+// masks in it, and the lookup of its path costs a large part of the time.
+type statusFiles struct {
+	mu     sync.Mutex
+	open   map[int]*os.File // by host TID
+	closed bool
+}
+
+// read returns the present content of a thread's file, in buf if it fits. It is empty if the thread
+// has ended.
+func (s *statusFiles) read(pid, host int, buf []byte) []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f := s.open[host]; f != nil {
+		if text := fromStart(f, buf); len(text) > 0 {
+			return text
+		}
+		s.dropLocked(host) // a new thread may have the number now
+	}
+	f, err := os.Open(fmt.Sprintf("/proc/%d/task/%d/status", pid, host))
+	if err != nil {
+		return nil
+	}
+	if s.open == nil {
+		s.open = map[int]*os.File{}
+	}
+	for other := range s.open {
+		if len(s.open) >= mostStatusFiles {
+			s.dropLocked(other)
+		}
+	}
+	if s.open[host] = f; s.closed {
+		defer s.dropLocked(host)
+	}
+	return fromStart(f, buf)
+}
+
+func fromStart(f *os.File, buf []byte) []byte {
+	for {
+		if n := kern.ReadStart(f, buf); n < len(buf) {
+			return buf[:n]
+		}
+		buf = make([]byte, 4*len(buf)) // the user is in very many groups
+	}
+}
+
+func (s *statusFiles) dropLocked(host int) {
+	s.open[host].Close()
+	delete(s.open, host)
+}
+
+func (s *statusFiles) close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closed = true
+	for host := range s.open {
+		s.dropLocked(host)
+	}
+}
