@@ -57,6 +57,9 @@ type Request struct {
 	// and Block for the block of it with which a pread begins.
 	File, Block bool
 
+	// Shared says that the host has shared mounts.
+	Shared bool
+
 	// Position asks for the position of that descriptor: the host wants to move it itself.
 	Position bool
 }

@@ -15,9 +15,10 @@ import (
 // there.
 
 const (
-	maxBlobs   = 8192    // more than any call needs: 1024 messages with four parts each
-	maxPayload = 2 << 20 // bytes of all blobs together; a slot holds MaxData
-	maxThen    = 4096
+	maxBlobs    = 8192    // more than any call needs: 1024 messages with four parts each
+	maxPayload  = 2 << 20 // bytes of all blobs together; a slot holds MaxData
+	maxFilePath = 4096
+	maxThen     = 4096
 )
 
 // ErrMalformed is a decoder's error for invalid bytes.
@@ -33,6 +34,7 @@ const (
 	requestBlock   = 32
 	requestAt      = 64  // Request.Position
 	requestThen    = 128 // their number and the requests follow Heard
+	requestShared  = 256
 	resultRegular  = 1
 	resultLeft     = 2 // the remaining time follows the blobs
 	resultAtHome   = 4
@@ -44,6 +46,8 @@ const (
 	resultFile     = 1 << 11 // it follows Vouch
 	resultPosition = 1 << 12 // it follows File
 	resultVersion  = 1 << 13 // File.Version follows Position
+	resultPath     = 1 << 14 // File.Path follows File.Version
+	resultVolatile = 1 << 15 // File.Volatile, with resultPath
 )
 
 // AppendRequest appends r to b.
@@ -53,7 +57,7 @@ func AppendRequest(b []byte, r Request) []byte {
 		b = binary.AppendUvarint(b, a)
 	}
 	b = binary.AppendUvarint(b, r.Mask)
-	flags := flagIf(r.More, requestMore) | flagIf(r.Heard != 0, requestHeard) | flagIf(r.Device, requestDevice) | flagIf(r.Room, requestRoom) | flagIf(r.File, requestFile) | flagIf(r.Block, requestBlock) | flagIf(r.Position, requestAt) | flagIf(len(r.Then) > 0, requestThen)
+	flags := flagIf(r.More, requestMore) | flagIf(r.Heard != 0, requestHeard) | flagIf(r.Device, requestDevice) | flagIf(r.Room, requestRoom) | flagIf(r.File, requestFile) | flagIf(r.Block, requestBlock) | flagIf(r.Position, requestAt) | flagIf(len(r.Then) > 0, requestThen) | flagIf(r.Shared, requestShared)
 	b = appendBlobs(binary.AppendUvarint(b, flags), r.In)
 	if r.Heard != 0 {
 		b = binary.AppendUvarint(b, r.Heard)
@@ -90,7 +94,7 @@ func (d *decoder) request(first bool) (r Request) {
 	r.Mask = d.uvarint()
 	flags := d.uvarint()
 	r.More, r.Device, r.Room, r.File = flags&requestMore != 0, flags&requestDevice != 0, flags&requestRoom != 0, flags&requestFile != 0
-	r.Block, r.Position = flags&requestBlock != 0, flags&requestAt != 0
+	r.Block, r.Position, r.Shared = flags&requestBlock != 0, flags&requestAt != 0, flags&requestShared != 0
 	r.In = d.blobs()
 	if flags&requestHeard != 0 {
 		r.Heard = d.uvarint()
@@ -111,6 +115,9 @@ func AppendResult(b []byte, r Result) []byte {
 	flags := flagIf(r.Regular, resultRegular) | flagIf(r.AtHome, resultAtHome) | flagIf(r.Homeward, resultHomeward) |
 		flagIf(r.Left > 0, resultLeft) | flagIf(r.Room > 0, resultRoom) | flagIf(r.Vouch != nil, resultVouch) | flagIf(r.File != nil, resultFile) | flagIf(r.Position > 0, resultPosition) | uint64(r.View&7)<<resultView | uint64(r.Device&3)<<resultDevice
 	flags |= flagIf(r.File != nil && r.File.Version != 0, resultVersion)
+	if f := r.File; f != nil && f.Path != "" {
+		flags |= resultPath | flagIf(f.Volatile, resultVolatile)
+	}
 	b = appendBlobs(binary.AppendUvarint(b, flags), r.Out)
 	if r.Left > 0 {
 		b = binary.AppendUvarint(b, uint64(r.Left))
@@ -134,6 +141,9 @@ func AppendResult(b []byte, r Result) []byte {
 	}
 	if flags&resultVersion != 0 {
 		b = binary.AppendUvarint(b, r.File.Version)
+	}
+	if flags&resultPath != 0 {
+		b = append(binary.AppendUvarint(b, uint64(len(r.File.Path))), r.File.Path...)
 	}
 	return b
 }
@@ -164,6 +174,10 @@ func ParseResult(b []byte) (Result, error) {
 	}
 	if flags&resultVersion != 0 && r.File != nil {
 		r.File.Version = d.uvarint()
+	}
+	if flags&resultPath != 0 && r.File != nil {
+		r.File.Path, r.File.Volatile = string(d.bytes()), flags&resultVolatile != 0
+		d.err = d.err || r.File.Path == "" || len(r.File.Path) > maxFilePath
 	}
 	if d.err {
 		return Result{}, fmt.Errorf("%w: result of %d bytes", ErrMalformed, len(b))

@@ -15,6 +15,10 @@ type File struct {
 	Stat       []byte // struct stat, with Number
 	Block      []byte // content from an offset that Request.Block says; nil: not asked for
 	Version    uint64 // of the content, see known.Tree.Version; 0: the host must not keep the content
+
+	// Only with Request.Shared:
+	Path     string // on a shared mount; empty: only home can read the file
+	Volatile bool   // other machines can change the file, and home does not notice that
 }
 
 // Stamp returns the size of the file and the times of its last changes, for comparing.
@@ -22,8 +26,18 @@ func (f *File) Stamp() string {
 	return string(f.Stat[statSize:][:8]) + string(f.Stat[statMtime:][:32])
 }
 
+// Identity is equal on two nodes that see the same state of the same file.
+func (f *File) Identity() string { return string(f.Stat[statInode:][:8]) + f.Stamp() }
+
+// Changed returns st_ctim in ns.
+func (f *File) Changed() int64 {
+	ctime := f.Stat[statMtime+16:]
+	return int64(binary.LittleEndian.Uint64(ctime)*1e9 + binary.LittleEndian.Uint64(ctime[8:]))
+}
+
 // Offsets in struct stat. st_ctim follows st_mtim.
 const (
+	statInode = 8
 	statSize  = 48
 	statMtime = 88
 )

@@ -204,8 +204,8 @@ func (n *Node) open() error {
 	n.met = metrics.New(n.identity(), n.snapshot)
 	var answers *guest.Answers
 	if n.conf.Cache {
-		answers = guest.NewAnswers(host.CacheSize(uint64(n.conf.Memory)))
-		if n.names, err = shadow.OpenNames(uint64(time.Now().UnixNano()), n.log); err != nil {
+		answers = guest.NewAnswers(host.CacheSize(uint64(n.conf.Memory)), n.conf.Shared)
+		if n.names, err = shadow.OpenNames(uint64(time.Now().UnixNano()), n.conf.Shared, n.log); err != nil {
 			n.log.Warn("cannot watch names: processes that are away ask their home for each name again", "err", err)
 		}
 	}

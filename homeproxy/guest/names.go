@@ -9,6 +9,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/twin"
 	"mosix/internal/wire"
 )
 
@@ -17,7 +18,8 @@ import (
 
 // Answers is this host's cache of names and files, for all its guests.
 type Answers struct {
-	files fileCache
+	files  fileCache
+	shared twin.Mounts
 
 	mu  sync.Mutex
 	all *known.Answers
@@ -27,8 +29,8 @@ type Answers struct {
 const answersSize = 32 << 20
 
 // NewAnswers returns an empty memory. It keeps up to fileBytes of the content of files.
-func NewAnswers(fileBytes int) *Answers {
-	return &Answers{files: fileCache{size: max(fileBytes, known.BlockSize)}, all: known.NewAnswers(answersSize)}
+func NewAnswers(fileBytes int, shared twin.Mounts) *Answers {
+	return &Answers{shared: shared, files: fileCache{size: max(fileBytes, known.BlockSize)}, all: known.NewAnswers(answersSize)}
 }
 
 // Keeps returns the host's position in home's log of changes, for the Attach frame. A nil Answers keeps nothing.

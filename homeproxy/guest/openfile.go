@@ -17,9 +17,13 @@ type openFile struct {
 	*homeproxy.OpenFile
 	trust  *known.Trust
 	reader *known.Reader // nil: its content is not cached
+	shared sharedFile    // blank: home sends the content
+	until  time.Time     // when the attributes of a volatile file expire; zero for other files
 	early  bool          // home has told about it with the answer to open …
 	used   bool          // … and that was of use
 }
+
+func (f *openFile) volatile() bool { return !f.until.IsZero() }
 
 // openFiles has the cached state of a guest's descriptors. Guest.mu guards it.
 type openFiles struct {
@@ -27,7 +31,8 @@ type openFiles struct {
 	refused map[int32]time.Time // home has not told anything about them
 	age     uint64              // raised when a call begins, and when it ends, that may replace a descriptor
 	early   bool                // the program asks about the files that it opens: home tells with the answer to open
-	fetches known.Fetches
+	fetches known.Fetches       // from home
+	shared  sharedReads
 
 	positions map[int32]*position
 	errands   []*errand     // calls that no thread waits for
@@ -55,6 +60,7 @@ func (g *Guest) askFile(c *call, req *homeproxy.Request) {
 	}
 	req.Position = req.File && homeproxy.Opens(c.nr) || homeproxy.MovesPosition(c.nr) && (req.File || f != nil)
 	req.Position = req.Position && g.takesPositions()
+	req.Shared = (req.File || req.Position) && len(g.names.answers.shared) > 0
 }
 
 // learnFile stores the attributes and the block of a file from the result of c. The caller holds mu.
@@ -107,7 +113,14 @@ func (g *Guest) openedFile(fd int32, c *call, f *homeproxy.File) bool {
 		n.open.files = map[int32]*openFile{}
 	}
 	n.open.early = true
-	n.open.files[fd] = &openFile{OpenFile: is, trust: trust, early: homeproxy.Opens(c.nr)}
+	file := &openFile{OpenFile: is, trust: trust, early: homeproxy.Opens(c.nr)}
+	if a.shared.Of(f.Path) != "" {
+		file.shared = sharedFile{f.Path, f.Identity()}
+	}
+	if f.Volatile {
+		file.until = c.started.Add(volatileLife)
+	}
+	n.open.files[fd] = file
 	return true
 }
 
@@ -115,7 +128,7 @@ func (g *Guest) openedFile(fd int32, c *call, f *homeproxy.File) bool {
 func (g *Guest) trusted(fd int32) *homeproxy.OpenFile {
 	n := &g.names
 	f := n.open.files[fd]
-	if f == nil || n.session == 0 {
+	if f == nil || n.session == 0 || f.volatile() && time.Now().After(f.until) {
 		return nil
 	}
 	n.answers.mu.Lock()

@@ -15,7 +15,7 @@ type fileGuest struct{ *Guest }
 
 func newFileGuest() fileGuest {
 	g := &Guest{Process: id.Process{Home: "n1"}}
-	g.KeepNames(NewAnswers(1 << 20))
+	g.KeepNames(NewAnswers(1<<20, nil))
 	g.Forget(wire.ForgetBody{Session: 1})
 	g.HomeAnswered(kern.Now(kern.ClockBoottime))
 	return fileGuest{g}
@@ -79,5 +79,16 @@ func TestCacheIsFreed(t *testing.T) {
 	g.forgetFiles()
 	if cache.freeUnused(); cache.memory != nil {
 		t.Error("the memory is kept without an open file")
+	}
+}
+
+// No event reports a change that another machine makes. So home must be asked again after a while.
+func TestVolatileFileExpires(t *testing.T) {
+	for _, volatile := range []bool{false, true} {
+		g := newFileGuest()
+		g.pread(homeproxy.File{Number: 1, Volatile: volatile}) // the call has begun long ago
+		if expired := g.trusted(3) == nil; expired != volatile {
+			t.Errorf("volatile is %t, expired is %t", volatile, expired)
+		}
 	}
 }

@@ -13,12 +13,16 @@ import (
 // way. It returns false if home must execute the call.
 func (g *Guest) readsCacheLocked(c *call, n *kern.Notif, f *openFile) bool {
 	off, end, ok := f.Range(n.Args)
-	if !ok || f.reader == nil {
+	here := f.shared != sharedFile{}
+	if !ok || f.reader == nil || f.volatile() && !here { // home's agent does not wait for a file server
 		return false
 	}
 	var ask []known.Fetch
 	var done, wait bool
 	fetches, to := &g.names.open.fetches, mem.Addr(n.Args[1])
+	if here {
+		fetches = &g.names.open.shared.fetches
+	}
 	g.names.answers.files.view(func(b *known.Blocks) {
 		done = b.Read(f.reader.Content, off, end, func(data []byte) bool {
 			got, _ := g.WriteMemory(to, data)
@@ -39,6 +43,10 @@ func (g *Guest) readsCacheLocked(c *call, n *kern.Notif, f *openFile) bool {
 		g.park(c, n)
 	}
 	for _, x := range ask {
+		if here {
+			g.fetchSharedLocked(f, x)
+			continue
+		}
 		g.traffic.Calls++
 		g.link.Fetch(wire.FetchBody{FD: int32(n.Args[0]), Version: x.Reader.Content.Version, Offset: x.Off, Length: uint32(x.End - x.Off)})
 	}
@@ -54,9 +62,14 @@ func (g *Guest) Fetched(data []byte) error {
 		return fmt.Errorf("home has sent %d bytes of a file that this host has not asked for", len(data))
 	}
 	g.traffic.Bytes += uint64(len(data))
+	g.arrivedLocked(f, data)
+	return nil
+}
+
+// arrivedLocked stores the data of a fetch, and answers the reads that have waited for it.
+func (g *Guest) arrivedLocked(f known.Fetch, data []byte) {
 	g.names.answers.files.put(f.Reader.Content, f.Off, data)
 	if !g.stopped() { // after Stop the region may be unmapped
 		g.endWaitsLocked()
 	}
-	return nil
 }

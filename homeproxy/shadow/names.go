@@ -13,6 +13,7 @@ import (
 	"mosix/homeproxy/known"
 	"mosix/internal/id"
 	"mosix/internal/kern"
+	"mosix/internal/twin"
 )
 
 // Hosts keep home's answers about names (package known). Names watches these names at home, for all
@@ -34,6 +35,7 @@ const idleNames = 10 * time.Minute
 type Names struct {
 	log     *slog.Logger
 	session uint64
+	shared  twin.Mounts
 	lessons chan lesson
 	done    chan struct{}
 	wake    chan struct{} // a host has connected
@@ -59,7 +61,7 @@ type space struct {
 
 // OpenNames begins to watch names. session must differ from that of earlier agents of this node, and
 // must not be 0.
-func OpenNames(session uint64, log *slog.Logger) (*Names, error) {
+func OpenNames(session uint64, shared twin.Mounts, log *slog.Logger) (*Names, error) {
 	k, err := kern.NameWatchOpen()
 	if err != nil {
 		return nil, err
@@ -69,7 +71,7 @@ func OpenNames(session uint64, log *slog.Logger) (*Names, error) {
 		k.Close()
 		return nil, err
 	}
-	n := &Names{log: log, session: session, own: own, lessons: make(chan lesson, 64), done: make(chan struct{}), wake: make(chan struct{}, 1),
+	n := &Names{log: log, session: session, shared: shared, own: own, lessons: make(chan lesson, 64), done: make(chan struct{}), wake: make(chan struct{}, 1),
 		tree: known.NewTree(mostNames), kernel: k, readers: map[*Reader]bool{}, spaces: map[string]*space{}, disks: map[uint64]bool{}}
 	go n.learn()
 	go n.push()

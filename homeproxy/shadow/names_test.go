@@ -16,7 +16,7 @@ import (
 
 func openNames(t *testing.T) *Names {
 	t.Helper()
-	n, err := OpenNames(1, slog.Default())
+	n, err := OpenNames(1, nil, slog.Default())
 	if err != nil {
 		t.Fatal(err)
 	}

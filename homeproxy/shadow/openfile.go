@@ -10,6 +10,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
+	"mosix/internal/twin"
 )
 
 // For a regular file that a guest has open only for reading, home tells the host the attributes and the
@@ -37,32 +38,45 @@ func (s *Shadow) fileOfLocked(tid id.HomePID, j *job, ret int64) (*homeproxy.Fil
 	defer f.Close()
 	// A FUSE program of a user must not be asked for anything: it could make this agent wait.
 	o, err := kern.ObjectOf(f)
-	if err != nil || o.Mode&modeType != modeRegular || !s.looks.names.isOnDisk(s, tid, o.Mount) {
+	if err != nil || o.Mode&modeType != modeRegular {
 		return nil, 0
 	}
-	is := &homeproxy.File{}
-	if j.file && !s.looks.names.describe(f, o, is) {
+	is := &homeproxy.File{Volatile: !s.looks.names.isOnDisk(s, tid, o.Mount)}
+	if j.shared {
+		is.Path = s.looks.names.sharedPath(f, o)
+	}
+	if is.Volatile && is.Path == "" || j.file && !s.looks.names.describe(f, o, is) {
 		return nil, 0
 	}
-	if off, ok := homeproxy.BlockOf(j.nr, j.args); ok && j.block {
+	if off, ok := homeproxy.BlockOf(j.nr, j.args); ok && j.block && !is.Volatile {
 		is.Block = kern.InMemory(f, off, make([]byte, known.BlockSize))
 	}
 	return is, s.positionLocked(j, fd, f)
 }
 
 // describe fills is with the attributes of the regular file o behind f. It returns false if the file can
-// change without an event, or if f is not only for reading.
+// change without an event, unless it is shared, or if f is not only for reading.
 func (n *Names) describe(f *os.File, o kern.Object, is *homeproxy.File) bool {
-	kind, times, err := kindOfObject(f, o)
+	kind, times := known.File, known.Fixed // the host soon asks again about a volatile file
+	var err error
+	if !is.Volatile {
+		kind, times, err = kindOfObject(f, o)
+	}
 	if err != nil || kind != known.File || !kern.ReadsOnly(f) {
 		return false
 	}
 	var ok bool
-	if is.Number, is.At, ok = n.content(f, fileID(o)); !ok {
+	if is.Number, is.At, ok = n.content(f, fileID(o), is.Volatile); !ok {
 		return false
 	}
-	if is.Stat, err = kern.StatBytes(f); err != nil || !times.Last(known.Stat, is.Stat, kern.Now(kern.ClockRealtime)) {
+	now := kern.Now(kern.ClockRealtime)
+	if is.Stat, err = kern.StatBytes(f); err != nil || !times.Last(known.Stat, is.Stat, now) {
 		return false
+	}
+	if now-is.Changed() < int64(twin.Settled) { // another change could leave the times as they are
+		if is.Path = ""; is.Volatile {
+			return false
+		}
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -132,8 +146,9 @@ func (n *Names) isOnDisk(s *Shadow, tid id.HomePID, mount uint64) bool {
 }
 
 // content returns the number on which the content of the file behind f depends, and the position in the
-// log. ok is false if a process has the file open for writing.
-func (n *Names) content(f *os.File, id string) (number, at uint64, ok bool) {
+// log. ok is false if a process has the file open for writing. The file system of a volatile file
+// cannot tell that, so only its writes are watched.
+func (n *Names) content(f *os.File, id string, volatile bool) (number, at uint64, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.takeLocked() || n.tree.Watches() >= mostWatches {
@@ -145,7 +160,9 @@ func (n *Names) content(f *os.File, id string) (number, at uint64, ok bool) {
 	if err != nil {
 		return 0, 0, false
 	}
-	if r := kern.OpenToRead(f); r != nil {
+	if volatile {
+		ok = true
+	} else if r := kern.OpenToRead(f); r != nil {
 		defer r.Close()
 		_, err = n.kernel.WatchFile(f, true)
 		ok = err == nil && kern.Unwritten(r)

@@ -151,6 +151,7 @@ type job struct {
 	next    *job   // the call of the guest that follows
 	dropped bool   // cancelled before it began
 	ask     *ticket
+	shared  bool // the host has shared mounts
 	file    bool // the host asks about the file behind the descriptor …
 	// … and for its position
 	position bool
@@ -345,7 +346,7 @@ func (s *Shadow) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart
 // jobOf returns the job for call seq, which came with the request number first.
 func jobOf(first, seq id.Seq, req homeproxy.Request) *job {
 	return &job{first: first, seq: seq, nr: req.Nr, args: req.Args, mask: req.Mask, masked: homeproxy.Lookup(req.Nr).NeedsMask(req.Args), more: req.More,
-		device: req.Device, room: req.Room, file: req.File, block: req.Block, position: req.Position, shares: ^uint64(0), rest: req.Then, started: time.Now()}
+		device: req.Device, room: req.Room, shared: req.Shared, file: req.File, block: req.Block, position: req.Position, shares: ^uint64(0), rest: req.Then, started: time.Now()}
 }
 
 // repeat answers a repeated request from the slot, now or when the call is done.

@@ -66,6 +66,7 @@ type Config struct {
 	ClockSkew  Duration `toml:"clock_skew"`  // added to every reading of the realtime clock, for tests
 	ClockDrift int      `toml:"clock_drift"` // how fast this clock runs, in ppm above normal, for tests
 	Cache      bool     `toml:"cache"`       // keep answers of the homes of guests here, and let hosts keep those of this node
+	Shared     []string `toml:"shared"`      // directories that all nodes have; hosts read their files themselves
 	Lease      Duration `toml:"lease"`       // of a running guest: how long it can run without contact with its home
 	MoveLease  Duration `toml:"move_lease"`  // of a guest whose move is not committed yet
 	LogLevel   string   `toml:"log_level"`   // debug info warn error
@@ -205,6 +206,8 @@ func (c Config) Check() error {
 		return fmt.Errorf("page = %q: want a loopback address with a port, such as 127.0.0.1:7953, or \"\" for none; other machines reach the page by ssh -L", c.Page)
 	case !slices.Contains([]string{TrustAdmitters, TrustAll, TrustNone}, c.Trust):
 		return fmt.Errorf("trust = %q: want admitters, all or none", c.Trust)
+	case slices.ContainsFunc(c.Shared, func(dir string) bool { return !filepath.IsAbs(dir) || filepath.Clean(dir) == "/" }):
+		return fmt.Errorf("shared = %q: want absolute paths of directories other than /", c.Shared)
 	case time.Duration(c.Period) < 50*time.Millisecond:
 		return fmt.Errorf("period = %s: want at least 50ms", time.Duration(c.Period))
 	case time.Duration(c.MoveLease) < time.Second || time.Duration(c.Lease) < time.Duration(c.MoveLease):

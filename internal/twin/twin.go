@@ -5,6 +5,7 @@ package twin
 
 import (
 	"crypto/sha256"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -179,14 +180,17 @@ func Shared(path string) bool {
 	return filepath.Clean(path) == path && slices.ContainsFunc(places, func(p string) bool { return strings.HasPrefix(path, p) })
 }
 
-// open opens a file that every user can read, or returns nil.
-func open(path string) *os.File {
-	if !Shared(path) {
+// open opens a program or library that every user can read, or returns nil.
+func open(path string) *os.File { return openPublic(path, Shared) }
+
+// openPublic opens a file that every user can read and whose path is allowed, or returns nil.
+func openPublic(path string, allowed func(string) bool) *os.File {
+	if !allowed(path) {
 		return nil
 	}
 	// A link may lead to a directory that is open itself, below one that is not.
 	dir, err := filepath.EvalSymlinks(filepath.Dir(path))
-	if path = filepath.Join(dir, filepath.Base(path)); err != nil || !Shared(path) {
+	if path = filepath.Join(dir, filepath.Base(path)); err != nil || !allowed(path) {
 		return nil
 	}
 	for ; dir != "/"; dir = filepath.Dir(dir) {
@@ -204,7 +208,8 @@ func open(path string) *os.File {
 	if err != nil {
 		return nil
 	}
-	if !public(f.Stat()) {
+	// A user may have replaced a directory by a link since it was checked.
+	if is, _ := os.Readlink(fmt.Sprintf("/proc/thread-self/fd/%d", f.Fd())); is != path || !public(f.Stat()) {
 		f.Close()
 		return nil
 	}

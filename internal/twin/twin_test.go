@@ -190,3 +190,19 @@ func TestBookIsBounded(t *testing.T) {
 		t.Errorf("%v, asking again leaves %d sums; want 10", ok, b.count)
 	}
 }
+
+func TestMounts(t *testing.T) {
+	ms := Mounts{"/data/big/", "/data"}
+	for path, want := range map[string]string{"/data/x": "/data", "/data/big/x": "/data/big", "/database/x": "", "/data/../etc/passwd": "", "": ""} {
+		if got := ms.Of(path); got != want {
+			t.Errorf("%q is in %q, want %q", path, got, want)
+		}
+	}
+	dir := programs(t)
+	if err := os.Symlink("/etc", dir+"/link"); err != nil {
+		t.Fatal(err)
+	}
+	if f := (Mounts{dir}).Open(dir + "/link/passwd"); f != nil {
+		t.Error("a link leads out of the mount")
+	}
+}

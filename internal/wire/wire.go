@@ -32,9 +32,10 @@ import (
 //	   on what it depends; Sums and Has
 //	10  2026-12  Free; Attach and Attached end with whether the connection can serve further guests;
 //	   a Call may contain several writes; Fetch and Fetched; a result has the version of a file
+//	11  2026-12  a Call says whether the host has shared mounts; its result then has the path of a file
 const (
 	MinVersion = 6
-	MaxVersion = 10
+	MaxVersion = 11
 )
 
 // MaxFrame is the largest payload, in bytes.

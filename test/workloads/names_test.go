@@ -105,11 +105,16 @@ func (n *namer) request(r *rand.Rand, paths []string) string {
 	return op + " " + path() + " " + other
 }
 
-func startNamers(t *testing.T) (c *cluster.Cluster, ns []*namer) {
+func startNamers(t *testing.T, shared ...string) (c *cluster.Cluster, ns []*namer) {
 	w := Workload{Name: "names", Uses: []string{"names"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
-	c = cluster.Start(t, lab.Options{Name: "names", Nodes: 2, Bind: files, Configure: func(_ id.Node, c *config.Config) { c.Cache = true }})
+	c = cluster.Start(t, lab.Options{Name: "names", Nodes: 2, Bind: append(files, shared...), Configure: func(_ id.Node, c *config.Config) {
+		c.Cache = true
+		for _, dir := range shared {
+			c.Shared = append(c.Shared, onNodes(dir))
+		}
+	}})
 	for i := range 4 {
 		n, err := startNamer(c, i == 0)
 		if err != nil {

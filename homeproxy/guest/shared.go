@@ -1,0 +1,124 @@
+package guest
+
+import (
+	"os"
+	"time"
+
+	"mosix/homeproxy"
+	"mosix/homeproxy/known"
+	"mosix/internal/kern"
+	"mosix/internal/twin"
+)
+
+// This agent reads files on shared mounts itself, see decision 0034. Their blocks enter the same cache
+// as those from home.
+
+const (
+	// volatileLife is how long the attributes of a file count that other machines can change. It is the
+	// default of NFS (acregmin).
+	volatileLife = 3 * time.Second
+	// sharedIdle is how long files stay open after the last read. They keep their mount busy.
+	sharedIdle     = 2 * time.Second
+	mostSharedOpen = 16
+)
+
+// sharedFile is a file that this host may have, too.
+type sharedFile struct{ path, identity string }
+
+// sharedRead is a fetch that this agent executes.
+type sharedRead struct {
+	known.Fetch
+	from sharedFile
+	open *openFile
+}
+
+// sharedReads has a guest's reads from shared mounts. Guest.mu guards it.
+type sharedReads struct {
+	fetches known.Fetches
+	queue   chan sharedRead // the same ones; nil while readShared does not run
+}
+
+// fetchSharedLocked starts a fetch that sharedReads.fetches has planned.
+func (g *Guest) fetchSharedLocked(f *openFile, x known.Fetch) {
+	s := &g.names.open.shared
+	if s.queue == nil {
+		s.queue = make(chan sharedRead, known.MostFetches)
+		go g.readShared(s.queue) // not by startLocked: Stop must not wait for a dead file server
+	}
+	s.queue <- sharedRead{x, f.shared, f}
+}
+
+// readShared executes fetches until none has come for sharedIdle.
+func (g *Guest) readShared(queue chan sharedRead) {
+	files := sharedOpener{mounts: g.names.answers.shared}
+	defer files.close()
+	buf := make([]byte, known.FetchSize)
+	for {
+		select {
+		case r := <-queue:
+			g.sharedArrived(r, files.read(r.from, r.Off, buf[:r.End-r.Off]))
+		case <-time.After(sharedIdle):
+			if g.endSharedReads() {
+				return
+			}
+		}
+	}
+}
+
+// endSharedReads returns false if a fetch has just been added.
+func (g *Guest) endSharedReads() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	s := &g.names.open.shared
+	if len(s.queue) == 0 {
+		s.queue = nil
+	}
+	return s.queue == nil
+}
+
+func (g *Guest) sharedArrived(r sharedRead, data []byte) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.names.open.shared.fetches.Arrived(len(data))
+	if data == nil {
+		g.log.Debug("cannot read a file from a shared mount; home sends it", "process", g.Process, "path", r.from.path)
+		r.open.shared = sharedFile{}
+	}
+	g.arrivedLocked(r.Fetch, data)
+}
+
+// sharedOpener reads shared files, and keeps them open: a home that is the file server notices each
+// open, and would withdraw its description of the file.
+type sharedOpener struct {
+	mounts twin.Mounts
+	open   map[sharedFile]*os.File
+}
+
+// read fills b from offset off on. It returns nil unless the file here is the same as at home.
+func (o *sharedOpener) read(from sharedFile, off int64, b []byte) []byte {
+	f := o.open[from]
+	if f == nil {
+		if f = o.mounts.Open(from.path); f == nil {
+			return nil
+		}
+		if o.open == nil || len(o.open) == mostSharedOpen {
+			o.close()
+		}
+		o.open[from] = f
+	}
+	if _, err := f.ReadAt(b, off); err != nil {
+		return nil
+	}
+	// After the read: a writer changes the times before the content.
+	if stat, err := kern.StatBytes(f); err != nil || (&homeproxy.File{Stat: stat}).Identity() != from.identity {
+		return nil
+	}
+	return b
+}
+
+func (o *sharedOpener) close() {
+	for _, f := range o.open {
+		f.Close()
+	}
+	o.open = map[sharedFile]*os.File{}
+}
