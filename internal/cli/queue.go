@@ -161,13 +161,13 @@ func (a *app) readJobs(q queueOptions, args []string) (*queue.Jobs, error) {
 	return queue.NewJobs(command, lists)
 }
 
-// clusterRoom returns a function for queue.Options.Room that asks the agent once a second.
+// clusterRoom returns a function for queue.Options.Room that asks the agent at most twice a second.
 func (a *app) clusterRoom(ctx context.Context, warnings io.Writer) func(groups []int) int {
 	var room queue.Room
 	var asked time.Time
 	limit, warned := runtime.NumCPU(), false
 	return func(groups []int) int {
-		if time.Since(asked) < time.Second {
+		if time.Since(asked) < time.Second/2 {
 			return limit
 		}
 		defer func() { asked = time.Now() }()

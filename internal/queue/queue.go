@@ -91,7 +91,7 @@ func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error
 }
 
 func (q *queue) run(ctx context.Context) error {
-	tick := time.NewTicker(250 * time.Millisecond)
+	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	jobControl := make(chan os.Signal, 2) // the terminal does not reach the process groups of the jobs
 	signal.Notify(jobControl, syscall.SIGTSTP, syscall.SIGCONT)

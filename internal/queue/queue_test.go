@@ -198,6 +198,7 @@ func TestRoom(t *testing.T) {
 		{"jobs that do not leave must not flood home", 0, node("home", 2, 6), node("b", 8, 0), map[id.Node]int{"": 6}, 6},
 		{"all processors", 0, node("home", 2, 2), node("b", 8, 8), map[id.Node]int{"": 2, "b": 8}, 10},
 		{"the load of ended jobs fades slowly", time.Second, node("home", 2, 2), node("b", 8, 8), map[id.Node]int{"": 2, "b": 5}, 10},
+		{"a short peak", time.Second, node("home", 2, 9), node("b", 8, 20), map[id.Node]int{"": 2, "b": 8}, 10},
 		{"other work has three processors", time.Minute, node("home", 2, 2), node("b", 8, 8), map[id.Node]int{"": 2, "b": 5}, 7},
 		{"the owner is back", 0, node("home", 2, 7), owned, map[id.Node]int{"": 7}, 2},
 	} {

@@ -1,7 +1,9 @@
 package queue
 
 import (
+	"cmp"
 	"math"
+	"slices"
 	"time"
 
 	"mosix/internal/id"
@@ -9,7 +11,7 @@ import (
 )
 
 const (
-	// A job that has ended is still part of its node's announced load for about this time.
+	// An announced load falls slowly: it shows an ended job or a short peak for about this time.
 	loadMemory = 20 * time.Second
 	// Jobs start at home, and leave it within seconds if they can move. At least this many may wait
 	// there, beside those that have a processor.
@@ -18,20 +20,20 @@ const (
 
 // Room estimates how many jobs of one queue the cluster can run at once.
 type Room struct {
-	peaks map[id.Node]peak
+	others map[id.Node][]sample // within loadMemory, oldest first
 }
 
-// peak is the largest number of jobs that a node had within loadMemory.
-type peak struct {
-	jobs int
-	at   time.Time
+// sample is the number of a node's ready processes that are not jobs of this queue.
+type sample struct {
+	ready float64
+	at    time.Time
 }
 
 // Limit returns the number of processors that other work does not use, at least 1. jobs has the
 // number of running jobs by node, with "" for home.
 func (r *Room) Limit(nodes []api.Node, jobs map[id.Node]int, now time.Time) int {
-	if r.peaks == nil {
-		r.peaks = map[id.Node]peak{}
+	if r.others == nil {
+		r.others = map[id.Node][]sample{}
 	}
 	var home api.Node
 	var here, elsewhere, away int
@@ -53,11 +55,11 @@ func (r *Room) Limit(nodes []api.Node, jobs map[id.Node]int, now time.Time) int 
 	return min(max(here+min(elsewhere, away+waiting), 1), MaxRunning)
 }
 
-// free returns the processors of a node that are idle, or busy with jobs of this queue.
+// free returns the processors of a node that are idle, or busy with jobs of this queue. Other work
+// counts only if it has lasted for loadMemory, or since the queue began.
 func (r *Room) free(n api.Node, jobs int, now time.Time) int {
-	if p := r.peaks[n.Name]; jobs >= p.jobs || now.Sub(p.at) > loadMemory {
-		r.peaks[n.Name] = peak{jobs, now}
-	}
-	others := max(n.Load*n.CPUs*n.Speed-float64(r.peaks[n.Name].jobs), 0)
+	recent := slices.DeleteFunc(r.others[n.Name], func(s sample) bool { return now.Sub(s.at) > loadMemory })
+	r.others[n.Name] = append(recent, sample{max(n.Load*n.CPUs*n.Speed-float64(jobs), 0), now})
+	others := slices.MinFunc(r.others[n.Name], func(a, b sample) int { return cmp.Compare(a.ready, b.ready) }).ready
 	return max(int(math.Ceil(n.CPUs)-math.Floor(others+0.25)), 0)
 }
