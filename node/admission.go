@@ -39,11 +39,11 @@ func (n *Node) answerDoor(c net.Conn, key ed25519.PublicKey) {
 	desk.Serve(c, key)
 }
 
-// nameTaken reports whether a machine with another key has the name. The name of a node that has left is
-// free.
+// nameTaken reports whether a machine with another key has the name. The name of a node that has left or
+// was removed is free.
 func (n *Node) nameTaken(name id.Node, key ed25519.PublicKey) bool {
 	return slices.ContainsFunc(n.peer.Members(), func(m peer.Member) bool {
-		return m.Name == name && m.State != peer.Left && m.PeerID != identity.PeerID(key)
+		return m.Name == name && m.State != peer.Left && m.State != peer.Removed && m.PeerID != identity.PeerID(key)
 	})
 }
 

@@ -182,6 +182,11 @@ func TestRemoving(t *testing.T) {
 	}
 	onNode(t, c, "n3", joinLine(t, onNode(t, c, "n1", ctl+"cluster token"))+" --replace")
 	until(t, c, 20*time.Second, "n3 is a member again", func() bool { return alive(c, "n1") == 3 && alive(c, "n2") == 3 })
+
+	// A machine that was installed again has a new key. It may take the name of the removed node.
+	stopAgent(t, c, "n4")
+	onNode(t, c, "n4", "rm -r "+own+"/state && "+joinLine(t, onNode(t, c, "n2", ctl+"cluster token")))
+	until(t, c, time.Minute, "the new n4 is a member", func() bool { return alive(c, "n2") == 4 && alive(c, "n4") == 4 })
 }
 
 // TestRenewal lets the certificate of a node nearly end. It gets a new one by itself.
