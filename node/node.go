@@ -187,7 +187,7 @@ func (n *Node) open() error {
 	}
 	admit += n.conf.Name
 	if errors.Is(err, identity.ErrNotAdmitted) {
-		return fmt.Errorf("%w.\nOnce in a cluster, on a machine that you trust:  mosixctl cluster init ./authority\nOn each machine, with that directory at hand:      %s", err, admit)
+		return fmt.Errorf("%w.\nTo make a new cluster:       sudo mosixctl cluster init\nTo join one:                 sudo mosixctl cluster join TOKEN\nWith the authority at hand:  %s", err, admit)
 	}
 	if err != nil && !errors.Is(err, identity.ErrExpired) {
 		return err
