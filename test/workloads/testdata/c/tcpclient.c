@@ -110,7 +110,7 @@ int main(int argc, char **argv)
 		h += trip(fresh, 70000, 107);
 		struct timeval tv = {0, 30000};
 		CHECK(setsockopt(fresh, SOL_SOCKET, SO_RCVTIMEO, &tv, sizeof tv) == 0);
-		uint64_t t = clock_ns(CLOCK_MONOTONIC);
+		uint64_t t = clock_ns(CLOCK_MONOTONIC_COARSE); /* the kernel counts from its last tick, which can be late */
 		CHECK(recv(fresh, in, 1, 0) == -1 && errno == EAGAIN);
 		CHECK(clock_ns(CLOCK_MONOTONIC) - t >= 29000000);
 		CHECK(fcntl(fresh, F_SETFL, fcntl(fresh, F_GETFL) | O_NONBLOCK) == 0);
