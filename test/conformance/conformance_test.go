@@ -181,7 +181,7 @@ func TestConformance(t *testing.T) {
 // provoke repeats known faults that did not show, one by one and for longer. In every other try each
 // move stops the process for a long time, so a fault that depends on the moment shows too.
 func provoke(t *testing.T, r *Runner, all map[Case]map[Mode]result) {
-	const tries, seconds = 12, 10
+	const tries, seconds = 24, 10
 	defer func(before float64) { r.Seconds = before }(r.Seconds)
 	r.Seconds = seconds
 	arm := func(lines ...string) {
