@@ -20,7 +20,7 @@ const hues = new Map(); // by name of the node
 let highest = 0; // load in all curves, which have one scale
 const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
 
-const idOf = (p) => `${p.pid}@${p.home}`;
+const idOf = (p) => (p.id ??= `${p.pid}@${p.home}`);
 const count = (n, one, many) => `${n} ${n === 1 ? one : many}`;
 const size = (n) => (n >= 2 ** 30 ? `${(n / 2 ** 30).toFixed(1)} GiB` : `${(n / 2 ** 20).toFixed(1)} MiB`);
 const fullLoad = (node) => 1 / (node.speed || 1); // one ready process for each processor
@@ -42,18 +42,22 @@ function make(tag, properties) {
 
 // sync gives views one entry for each item, and returns these entries in the order of items.
 function sync(views, items, keyOf, create) {
-  const wanted = new Map(items.map((item) => [keyOf(item), item]));
-  for (const [key, view] of views) {
-    if (wanted.has(key)) continue;
+  const round = Symbol();
+  const out = [];
+  for (const item of items) {
+    const key = keyOf(item);
+    let view = views.get(key);
+    if (!view) views.set(key, (view = create(item, key)));
+    if (view.round !== round) out.push(view);
+    view.item = item;
+    view.round = round;
+  }
+  views.forEach((view, key) => {
+    if (view.round === round) return;
     view.element.remove();
     views.delete(key);
-  }
-  return Array.from(wanted, ([key, item]) => {
-    if (!views.has(key)) views.set(key, create(item, key));
-    const view = views.get(key);
-    view.item = item;
-    return view;
   });
+  return out;
 }
 
 // arrange moves only elements that are out of order, so the others keep the focus.
@@ -74,37 +78,37 @@ function createCard(node) {
   return card;
 }
 
-// Curves are drawn only for cards on the screen.
+// Figures and curves are drawn only for cards on the screen.
 const screen = new IntersectionObserver((changes) => {
   for (const { target, isIntersecting } of changes) {
     const card = cards.get(target.dataset.node);
-    if (card && (card.onScreen = isIntersecting)) drawCurve(card);
+    if (card && (card.onScreen = isIntersecting)) drawCard(card);
   }
 });
 
-function drawCurve({ element, loads, item }) {
+function drawCard({ element, loads, item: n }) {
+  const state = [n.self && "this node", n.state !== "alive" && n.state, n.blocked && "blocked", n.owner_present && "owner present", n.stay && "processes stay"];
+  element.classList.toggle("down", n.state !== "alive");
+  setText($(".state", element), state.filter(Boolean).join(", "));
+  setText($(".figures", element), n.mem_total_bytes ? `load ${n.load.toFixed(2)} · ${count(n.cpus, "CPU", "CPUs")} · ${size(n.mem_free_bytes)} free` : "load not known");
   const now = loads.at(-1).ms;
   const top = 1.15 * highest;
   const yOf = (load) => (30 - (30 * load) / top).toFixed(1);
   const points = loads.map((l) => `${xOf(l.ms, now)},${yOf(l.load)}`).join(" ");
   $("polygon", element).setAttribute("points", `${xOf(loads[0].ms, now)},30 ${points} ${HISTORY_SECONDS},30`);
-  $("path", element).setAttribute("d", `M0 ${yOf(fullLoad(item))}H${HISTORY_SECONDS}`);
+  $("path", element).setAttribute("d", `M0 ${yOf(fullLoad(n))}H${HISTORY_SECONDS}`);
 }
 
 function drawNodes(nodes, now) {
   const all = sync(cards, nodes, (n) => n.name, createCard);
   arrange($("#nodes"), all);
   highest = 0;
-  for (const { element, loads, item: n } of all) {
-    const state = [n.self && "this node", n.state !== "alive" && n.state, n.blocked && "blocked", n.owner_present && "owner present", n.stay && "processes stay"];
-    element.classList.toggle("down", n.state !== "alive");
-    setText($(".state", element), state.filter(Boolean).join(", "));
-    setText($(".figures", element), n.mem_total_bytes ? `load ${n.load.toFixed(2)} · ${count(n.cpus, "CPU", "CPUs")} · ${size(n.mem_free_bytes)} free` : "load not known");
+  for (const { loads, item: n } of all) {
     loads.push({ ms: now, load: n.load });
     while (xOf(loads[0].ms, now) < 0) loads.shift();
     highest = Math.max(highest, fullLoad(n), ...loads.map((l) => l.load));
   }
-  all.filter((card) => card.onScreen).forEach(drawCurve);
+  all.filter((card) => card.onScreen || card.loads.length === 1).forEach(drawCard);
 }
 
 function createChip(p, key) {
@@ -137,8 +141,11 @@ function fly(flights) {
     const copy = document.body.appendChild(chip.element.cloneNode(true));
     copy.classList.add("travels");
     copy.inert = true;
-    copy.animate({ translate: [`${from.x}px ${from.y}px`, `${to.x}px ${to.y}px`] }, timing).onfinish = () => copy.remove();
-    chip.element.animate({ opacity: [0, 0] }, timing);
+    copy.animate({ translate: [`${from.x}px ${from.y}px`, `${to.x}px ${to.y}px`] }, timing).onfinish = () => {
+      copy.remove();
+      chip.element.style.opacity = "";
+    };
+    chip.element.style.opacity = 0;
   }
 }
 
@@ -215,7 +222,7 @@ function update(event) {
   drawNodes(o.nodes, o.unix_ms);
   drawProcesses(o.processes);
   drawMoves(o.moves, o.unix_ms);
-  applySearch();
+  if ($("#search").value) applySearch();
   const away = o.processes.filter((p) => p.where !== p.home).length;
   setText($("#summary"), `${count(o.nodes.length, "node", "nodes")} · ${count(o.processes.length, "process", "processes")} · ${away} away from home`);
   setText($("#warnings"), [...(o.warnings ?? []).map((w) => w.text), ...o.missing.map((m) => `Processes of ${m.node} are missing: ${m.error}`)].join("\n"));
