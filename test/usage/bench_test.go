@@ -55,7 +55,13 @@ func BenchmarkPage(b *testing.B) {
 	browser.open(pageURL)
 	browser.await(`$$("#moves button").length + " " + $$("article .process").length`, `^100 2000$`)
 	browser.eval(`times = []; new PerformanceObserver(l => times.push(l.getEntries()[0].duration)).observe({type: "measure"})`)
+	browser.call("Performance.enable", object{"timeDomain": "threadTicks"})
 	browser.await(`times.length >= 30`, `true`)
+	for _, m := range browser.call("Performance.getMetrics", object{}).Metrics { // other load does not disturb CPU times
+		if part, ok := map[string]string{"ScriptDuration": "script", "RecalcStyleDuration": "style", "LayoutDuration": "layout", "TaskOtherDuration": "other"}[m.Name]; ok {
+			b.ReportMetric(m.Value*1000/30, "cpu-ms-"+part)
+		}
+	}
 	for unit, index := range map[string]int{"ms-median": 15, "ms-longest": 29} {
 		ms, err := strconv.ParseFloat(browser.eval(fmt.Sprintf(`times.slice(0, 30).sort((a, b) => a - b)[%d]`, index)), 64)
 		check(b, err)
@@ -65,7 +71,7 @@ func BenchmarkPage(b *testing.B) {
 
 var (
 	queueJobs = flag.Int("jobs", 200, "number of jobs of BenchmarkQueue")
-	queueCPUs = flag.Float64("quota", 0.1, "processors of each node of BenchmarkQueue")
+	queueCPUs = flag.Float64("quota", 0.05, "processors of each node of BenchmarkQueue")
 )
 
 // BenchmarkQueue runs jobs of 5 to 60 s on four nodes, by the queue and by GNU parallel over ssh. Each has a

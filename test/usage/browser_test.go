@@ -47,8 +47,12 @@ func (l login) browser() *browser {
 // answer has the fields of all answers that the tests use.
 type answer struct {
 	TargetID, SessionID string
-	Data                []byte
-	Result              struct {
+	Metrics             []struct {
+		Name  string
+		Value float64
+	}
+	Data   []byte
+	Result struct {
 		Value       any
 		Description string
 	}
