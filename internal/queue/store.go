@@ -39,7 +39,8 @@ func openStore(log string, jobs *Jobs, resume bool) (s store, earlier map[int]Re
 
 func outputDir(log string) string { return log + ".output" }
 
-// makeOwnDir makes a directory. It refuses one of another user, who could replace the output.
+// makeOwnDir makes a directory. It refuses an existing one with another owner: that user could
+// replace the output.
 func makeOwnDir(dir string) error {
 	if err := os.Mkdir(dir, 0o700); !errors.Is(err, fs.ErrExist) {
 		return err

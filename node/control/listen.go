@@ -16,7 +16,7 @@ import (
 // limited. Each process that waits for its own move keeps one connection.
 const maxConnsPerUser = 1024
 
-// Listener accepts connections and asks the kernel who is at the other end of each.
+// Listener accepts connections and asks the kernel for the user of each.
 type Listener struct {
 	net.Listener
 	identify func(net.Conn) (Asker, error)
@@ -152,7 +152,7 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// peer asks the kernel who is at the other end of a unix socket.
+// peer returns the credentials of the other end of a unix socket (SO_PEERCRED).
 func peer(c net.Conn) (Asker, error) {
 	rc, err := c.(*net.UnixConn).SyscallConn()
 	if err != nil {

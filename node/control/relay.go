@@ -27,7 +27,7 @@ type Reply struct {
 	Body json.RawMessage `json:"body"`
 }
 
-// Visitor is a user of another node who has no account here, or whose node is not trusted.
+// Visitor is the Asker for a request from an untrusted node, or with an unknown user name.
 var Visitor = Asker{UID: NoOwner, GID: NoOwner, Remote: true}
 
 // relayed lists the requests that other nodes may send.
