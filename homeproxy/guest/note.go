@@ -2,6 +2,7 @@ package guest
 
 import (
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"mosix/homeproxy"
@@ -37,10 +38,14 @@ func (g *Guest) note(c *call) {
 		total := c.c.Total()
 		detail, state = uint32(total), begun|uint32(total>>32)<<begunShift
 	}
-	le.PutUint32(b[4:], detail)
-	le.PutUint32(b[24:], state)
+	// The agent may die after any store. The next one must not repeat this call under the number of the
+	// last: so the flag undecided ends last, and one store changes both number and detail.
+	flags := kern.Word(b, 24)
+	atomic.StoreUint32(flags, state|*flags&undecided)
+	le.PutUint64(b[4:], uint64(detail)|uint64(c.seq)<<32)
+	le.PutUint32(b[12:], uint32(c.seq>>32))
 	le.PutUint64(b[16:], c.id)
-	le.PutUint64(b[8:], uint64(c.seq))
+	atomic.StoreUint32(flags, state)
 }
 
 // noteTaken records that notification n was received and is not decided yet: the kernel delivers it
@@ -200,7 +205,9 @@ func (g *Guest) Adopt() error {
 		}
 		switch {
 		case row.Classify(args) == homeproxy.Home, actsAtHome(c.nr):
-			g.atPosition(c, &args)
+			if g.atPosition(c, &args); c.moves != nil {
+				c.moves.busy = c
+			}
 			row = homeproxy.Lookup(c.nr)
 			c.c = homeproxy.NewCall(c.nr, args)
 			c.c.PID = int(g.Process.PID)

@@ -45,7 +45,7 @@ func (s *Shadow) Bear(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
 	j.then = func(ret int64) { s.endBirth(sl, j, ret) }
 	if sl.Epoch == uint64(s.Epoch) && sl.Seq == uint64(seq) {
 		if atomic.LoadUint32(&sl.Done) == atomic.LoadUint32(&sl.Req) {
-			s.endBirth(sl, j, sl.Ret)
+			s.endBirth(sl, j, s.resultOf(sl))
 		} else {
 			sl.job = j
 			s.ring()
@@ -82,12 +82,10 @@ func (s *Shadow) startBirth(sl *slot, j *job) {
 	*n = stub.Slot{Header: uint64(s.Region.Addr(stub.HeaderOff)), Mask: j.birth.Mask, Idle: freeze.IdleMask(&s.actions, j.birth.Mask, s.fds)}
 	at := uint64(s.Region.SlotAddr(i))
 	j.slot = i
-	atomic.StoreUint32(&sl.IsSaved, 0)
-	sl.Epoch, sl.Seq = uint64(s.Epoch), uint64(j.seq)
 	sl.Nr, sl.Cut, sl.Child = abi.SysClone, 0, at
 	sl.Args = [6]uint64{j.birth.Flags | abi.CloneParentSetTID, at + stub.SlotStackTop - 64, uint64(s.Region.SlotTID(i))}
 	sl.Flags, sl.Mask = stub.SlotMask|stub.SlotClone, ^uint64(0)
-	s.send(sl)
+	s.send(sl, j.seq)
 }
 
 // endBirth reports the result of a clone.

@@ -193,6 +193,7 @@ func Open(pid int, g *region.Region, f *image.Family, log *slog.Logger) (*Shadow
 		// By the TIDs in the slots: threads may have come and gone since the parking.
 		if sl := (&slot{Slot: g.Slot(i), i: i, tid: id.HomePID(g.Slot(i).TID)}); sl.tid != 0 && exists(pid, int(sl.tid)) {
 			s.slots[sl.tid] = sl
+			s.takeOver(sl)
 		}
 	}
 	s.fds = freeze.SignalFDs(pid)
@@ -471,7 +472,7 @@ func (s *Shadow) start(sl *slot, j *job) {
 	}
 	sl.saveResult(j)
 	if len(j.pre) > 0 {
-		s.issue(sl, j.pre[0].Nr, j.pre[0].Args, false, 0)
+		s.issue(sl, 0, j.pre[0].Nr, j.pre[0].Args, false, 0)
 		return
 	}
 	for _, a := range j.plan.InPlacePages() {
@@ -486,29 +487,7 @@ func (s *Shadow) start(sl *slot, j *job) {
 			s.log.Warn("cannot fill memory for a call", "process", s.Process, "at", ip.Addr, "err", err)
 		}
 	}
-	if j.seq != 0 {
-		atomic.StoreUint32(&sl.IsSaved, 0)
-		sl.Epoch, sl.Seq = uint64(s.Epoch), uint64(j.seq)
-	}
-	s.issue(sl, uint64(j.plan.Nr), j.plan.Args, j.masked, j.mask)
-}
-
-// issue hands one call to the stub.
-func (s *Shadow) issue(sl *slot, nr uint64, args [6]uint64, masked bool, mask uint64) {
-	sl.Nr, sl.Args, sl.Cut, sl.Flags = nr, args, 0, 0
-	if masked {
-		sl.Flags, sl.Mask, sl.Idle = stub.SlotMask, mask, freeze.IdleMask(&s.actions, mask, s.fds)|sl.job.hold
-	}
-	s.send(sl)
-}
-
-// send wakes the thread of a slot to make the call in it.
-func (s *Shadow) send(sl *slot) {
-	s.boostLocked(sl)
-	// Until the stub takes the call: the thread may still be returning from the last one.
-	atomic.StoreUint32(&sl.State, stub.SlotIdle)
-	atomic.AddUint32(&sl.Req, 1)
-	kern.FutexWake(&sl.Req, 1)
+	s.issue(sl, j.seq, uint64(j.plan.Nr), j.plan.Args, j.masked, j.mask)
 }
 
 // listen waits at the doorbell and reports what has happened. Signals come before results: a signal

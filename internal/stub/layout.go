@@ -146,7 +146,10 @@ type Slot struct {
 	Child   uint64 // with SlotClone: address of the slot of the new thread or process
 	Saved   int64  // the result of call Seq while the agent uses the slot for a call of its own
 	IsSaved uint32 // 1: Saved is valid
-	_       uint32
+	// Req and Seq cannot change in one step. If the agent dies in between, these tell the next one that
+	// call NextSeq has begun if Req is NextReq. NextSeq is 0 at all other times.
+	NextReq uint32
+	NextSeq uint64
 }
 
 // States of a slot.

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"mosix/homeproxy/shadow"
 	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/lab"
@@ -209,6 +210,34 @@ func TestPositions(t *testing.T) {
 			n.must(t, c, fmt.Sprint("wander 20 ", !kills)) // a fork can fail if an agent is killed: docs/limits.md
 		}
 	})
+}
+
+// TestCrashAsCallBegins: home's agent dies while it hands a call to the shadow. The call is made once, and
+// does not get the result of the call before it.
+func TestCrashAsCallBegins(t *testing.T) {
+	c, ns := startNamers(t)
+	for _, point := range []string{shadow.BeforeCall.Name(), shadow.BeforeWake.Name()} {
+		if err := c.Arm("n1", point+" block"); err != nil {
+			t.Fatal(err)
+		}
+		restarted := make(chan error, 1)
+		go func() {
+			if _, hit := cluster.Until(time.Minute, func() bool { return c.Hit("n1", point) }); !hit {
+				t.Errorf("the agent has not reached %s", point)
+			}
+			_, killed := c.AgentKill("n1")
+			disarmed := c.Disarm("n1")
+			_, started := c.AgentStart("n1")
+			restarted <- errors.Join(killed, disarmed, started)
+		}()
+		ns[1].must(t, c, "mkdir "+point)
+		if err := <-restarted; err != nil {
+			t.Fatal(err)
+		}
+		if out, err := c.Shell("n1", cluster.User1, fmt.Sprintf("rmdir /proc/%d/cwd/%s", ns[1].pid, point)); err != nil {
+			t.Errorf("after a crash at %s: %v: %s", point, err, out)
+		}
+	}
 }
 
 // TestPositionOfStoppedProcess: a stopped process goes home with the position that its host has moved.

@@ -1,0 +1,60 @@
+package shadow
+
+import (
+	"sync/atomic"
+
+	"mosix/internal/fault"
+	"mosix/internal/id"
+	"mosix/internal/kern"
+	"mosix/internal/stub"
+	"mosix/migrator/freeze"
+)
+
+// How a call gets into a slot. The agent may die after any store. One store, that to Req, decides
+// whether the call is made.
+
+// Fault points before and after that store.
+var (
+	BeforeCall = fault.Register("shadow-before-call")
+	BeforeWake = fault.Register("shadow-before-wake")
+)
+
+// issue hands call seq to the stub. seq is 0 for a call of this agent.
+func (s *Shadow) issue(sl *slot, seq id.Seq, nr uint64, args [6]uint64, masked bool, mask uint64) {
+	sl.Nr, sl.Args, sl.Cut, sl.Flags = nr, args, 0, 0
+	if masked {
+		sl.Flags, sl.Mask, sl.Idle = stub.SlotMask, mask, freeze.IdleMask(&s.actions, mask, s.fds)|sl.job.hold
+	}
+	s.send(sl, seq)
+}
+
+// send wakes the thread of a slot to make the call in it.
+func (s *Shadow) send(sl *slot, seq id.Seq) {
+	s.boostLocked(sl)
+	// Until the stub takes the call: the thread may still be returning from the last one.
+	atomic.StoreUint32(&sl.State, stub.SlotIdle)
+	atomic.StoreUint32(&sl.NextReq, atomic.LoadUint32(&sl.Req)+1)
+	atomic.StoreUint64(&sl.NextSeq, uint64(seq))
+	_ = BeforeCall.Hit() // only for crashes
+	atomic.AddUint32(&sl.Req, 1)
+	_ = BeforeWake.Hit()
+	s.wake(sl)
+}
+
+// wake does the steps of send that follow the store to Req.
+func (s *Shadow) wake(sl *slot) {
+	if seq := atomic.LoadUint64(&sl.NextSeq); seq != 0 && atomic.LoadUint32(&sl.Req) == sl.NextReq {
+		atomic.StoreUint32(&sl.IsSaved, 0)
+		sl.Epoch, sl.Seq = uint64(s.Epoch), seq
+	}
+	atomic.StoreUint64(&sl.NextSeq, 0)
+	kern.FutexWake(&sl.Req, 1)
+}
+
+// takeOver continues where an earlier agent has left a slot.
+func (s *Shadow) takeOver(sl *slot) {
+	if s.wake(sl); atomic.LoadUint32(&sl.Done) != atomic.LoadUint32(&sl.Req) {
+		// Other calls wait behind this job. A repeated request replaces it.
+		sl.job = &job{then: func(int64) {}}
+	}
+}
