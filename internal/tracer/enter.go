@@ -19,22 +19,35 @@ const (
 
 // mustEnter reports whether the thread, after PutBack, must be taken to the entry of its call.
 func (t *Thread) mustEnter() bool {
-	switch t.Regs.OrigRAX {
-	case sysRtSigsuspend, sysPselect6, sysPpoll, abi.SysEpollPwait, abi.SysEpollPwait2:
+	var mask uint64 // the argument that leads to the mask
+	switch args := t.Regs.Args(); t.Regs.OrigRAX {
+	case sysRtSigsuspend:
+		mask = args[0]
+	case sysPpoll:
+		mask = args[3]
+	case abi.SysEpollPwait, abi.SysEpollPwait2:
+		mask = args[4]
+	case sysPselect6:
+		mask = args[5]
 	default:
 		return false
 	}
-	return abi.IsRestart(int64(t.Regs.RAX)) && int64(t.Regs.RAX) != -abi.ERestartBlock && t.pending()&^t.Mask != 0
+	// Also if no signal is pending: one can come before the thread gets a processor.
+	return abi.IsRestart(int64(t.Regs.RAX)) && int64(t.Regs.RAX) != -abi.ERestartBlock && mask != 0
 }
 
-// pending returns the mask of signals that are pending for the thread or its process. If that
-// cannot be read, it has all signals.
-func (t *Thread) pending() uint64 {
+// ignored returns the mask of signals that the thread neither blocks nor handles, and that have no effect.
+func (t *Thread) ignored() uint64 {
 	st, err := procfs.Default.TaskStatus(t.Proc.PID, t.TID)
 	if err != nil {
-		return ^uint64(0)
+		return 0
 	}
-	return st.SigPnd | st.ShdPnd
+	for sig := 1; sig <= abi.NSig; sig++ {
+		if abi.DefaultIgnored(sig) {
+			st.SigIgn |= abi.SigBit(sig) &^ st.SigCgt
+		}
+	}
+	return st.SigIgn &^ t.Mask
 }
 
 // enterCall lets the thread run to the entry of the call that it makes again. The thread stays held
@@ -45,7 +58,10 @@ func (t *Thread) enterCall() error {
 	if err := kern.SetRegs(t.TID, &r); err != nil {
 		return gone(err)
 	}
-	if err := kern.SetSigMask(t.TID, ^uint64(0)); err != nil {
+	// The kernel keeps an ignored signal for a traced thread. It would wake the call, and the thread's own
+	// mask would apply until the call is repeated. So the thread takes such signals on its way.
+	ignored := t.ignored()
+	if err := kern.SetSigMask(t.TID, ^ignored); err != nil {
 		return gone(err)
 	}
 	if err := kern.SetOptions(t.TID, kern.OptTraceSysGood); err != nil {
@@ -62,7 +78,7 @@ func (t *Thread) enterCall() error {
 		if s.Kind == SyscallStop {
 			break
 		}
-		if s.Kind == SignalStop { // SIGSTOP, which cannot be blocked
+		if s.Kind == SignalStop && ignored&abi.SigBit(s.Signal) == 0 { // SIGSTOP, which cannot be blocked
 			if err := t.keepSignal(); err != nil {
 				return err
 			}

@@ -215,3 +215,13 @@ func (p *Process) willQueue(infos ...abi.Siginfo) {
 		p.avoidTraps = p.avoidTraps || infos[i].Signo() == abi.SIGTRAP
 	}
 }
+
+// pending returns the mask of signals that are pending for the thread or its process. If that
+// cannot be read, it has all signals.
+func (t *Thread) pending() uint64 {
+	st, err := procfs.Default.TaskStatus(t.Proc.PID, t.TID)
+	if err != nil {
+		return ^uint64(0)
+	}
+	return st.SigPnd | st.ShdPnd
+}

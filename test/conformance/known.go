@@ -24,7 +24,6 @@ var known = map[string]fault{
 	"blocked/futex_wait_its_time":            {modes: moved, why: whyAgain},
 	"blocked/write_to_a_full_pipe":           {modes: moved, why: whyShort},
 	"blocked/transfers_come_whole":           {modes: moved, why: whyShort},
-	"signals/sigsuspend_waits_with_its_mask": {modes: moved, why: "two pending signals may change their order on the way home, if sigsuspend or a similar call lets them in"},
 	"blocked/semop_waits_for_another":        {modes: moved, why: "if a semaphore set is removed while the process is frozen, the repeated call returns EINVAL instead of EIDRM"},
 	"self/others_see_the_process":            {modes: moved, why: "/proc shows a frozen process as stopped and traced, for some milliseconds"},
 	"identity/posix_timer_counts_overruns":   {modes: away, why: "the overrun count of a timer does not move with the process"},

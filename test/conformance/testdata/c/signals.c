@@ -895,11 +895,16 @@ CASE(sigsuspend_waits_with_its_mask)
 		kill(me, SIGUSR1);
 		_exit(0);
 	}
-	ERR(sigsuspend(&m), EINTR);
-	EQ(seen, SIGUSR1 * 100 + SIGUSR2); /* first the one that the call's mask allows, then the other */
+	/* First the signal that the call's mask allows, then the other. But after a slow fork SIGUSR2 may come
+	 * before the call. Nothing that can wait stands between the look at seen and the call. */
+	long ret = SYS_rt_sigsuspend, early = seen;
+	__asm__ volatile("syscall" : "+a"(ret) : "D"(&m), "S"(8L) : "rcx", "r11", "memory");
+	long due = early ? SIGUSR2 * 100 + SIGUSR1 : SIGUSR1 * 100 + SIGUSR2;
+	EQ(ret, -EINTR);
+	EQ(seen, due);
 	EXITS(k, 0);
 	unblock(SIGUSR1, 0);
-	EQ(seen, SIGUSR1 * 100 + SIGUSR2);
+	EQ(seen, due);
 	signal(SIGUSR1, SIG_DFL), signal(SIGUSR2, SIG_DFL);
 }
 
