@@ -82,6 +82,7 @@ var floors = map[string]floor{
 	"internal/probe":     {3, world},
 	"internal/tracer":    {3, world},
 
+	"homeproxy/burst":   {2, pure},
 	"homeproxy/known":   {2, pure},
 	"internal/wire":     {2, pure},
 	"node/api":          {2, pure},
@@ -125,7 +126,7 @@ var impure = []string{"net", "os", "syscall", "unsafe", "sync", "log", "crypto/r
 
 // pureLibraries are the third-party modules that pure code may import: their results depend on
 // their arguments alone.
-var pureLibraries = []string{"github.com/klauspost/compress"}
+var pureLibraries = []string{"github.com/klauspost/compress", "golang.org/x/arch"}
 
 // clock lists what pure code must not use from package time, seeded what it may use from math/rand.
 var (

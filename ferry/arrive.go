@@ -25,7 +25,7 @@ type Returning struct {
 	Process id.Process
 	Region  *region.Region
 	Clear   []mem.Range // memory that the shadow has kept since the process left
-	Fixed   []mem.Range // shared read-only file mappings: the shadow has them, and they cannot be written
+	Fixed   []mem.Range // shared mappings whose content has stayed at home, and must not be written
 	// Beside runs f while no system call of the guest can begin to use more of the shadow's memory
 	// than busy. f must not write to busy, because a call at home may be reading or writing there.
 	Beside func(f func(busy []mem.Range))
@@ -211,11 +211,10 @@ func (h *expected) page(frame []byte) error {
 			return fmt.Errorf("the guest sent memory for the shared page at %v", r)
 		}
 	}
-	if rs, data = without(rs, data, h.Fixed); len(rs) == 0 {
-		return nil
-	}
 	kept := false
 	h.Beside(func(busy []mem.Range) {
+		// Pages for h.Fixed belong to other memory, which the guest has mapped in its place.
+		busy = mem.Normalize(append(busy, h.Fixed...))
 		now, dataNow := without(rs, data, busy)
 		later, dataLater := within(rs, data, busy)
 		for _, r := range later {

@@ -10,6 +10,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
+	"mosix/internal/mem"
 	"mosix/internal/pack"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
@@ -171,7 +172,7 @@ func (t *target) prepare(payload []byte) error {
 	if t.member != n {
 		return fmt.Errorf("received Prepare for member %d of the family; expected member %d", t.member, n)
 	}
-	plan := thaw.Plan{Process: t.offer.Family()[n], Cgroup: t.cgroup, Filter: filterBytes(len(t.offer.Lacks) > 0), Lacks: len(t.offer.Lacks) > 0}
+	plan := thaw.Plan{Process: t.offer.Family()[n], Cgroup: t.cgroup, Lacks: len(t.offer.Lacks) > 0}
 	err := decodePlan(payload, &plan)
 	if err != nil {
 		return fmt.Errorf("read the plan of the guest: %w", err)
@@ -187,9 +188,12 @@ func (t *target) prepare(payload []byte) error {
 // filterBytes returns the seccomp program as an array of struct sock_filter. lacks says that this
 // processor lacks instructions that the guest may use. Then the filter also notifies this agent of
 // rt_sigprocmask, because the guest must not block SIGILL.
-func filterBytes(lacks bool) []byte {
+func filterBytes(lacks bool, anchors []image.Area) []byte {
 	w := &pack.Writer{}
-	var opts homeproxy.FilterOptions
+	opts := homeproxy.FilterOptions{Anchored: mem.Normalize(image.Ranges(anchors))}
+	if len(anchors) > 0 {
+		opts.Notify = append(opts.Notify, abi.SysFutexWaitv, abi.SysFutexRequeue) // their addresses are in memory
+	}
 	if lacks {
 		opts.Notify = append(opts.Notify, abi.SysRtSigprocmask)
 	}
@@ -243,6 +247,13 @@ func (t *target) complete(payload []byte) error {
 	took.mark("")
 	if _, err := t.on(migrator.EvFinal); err != nil {
 		return err
+	}
+	for i, g := range t.nest.Guests[:min(len(t.nest.Guests), len(f.Members))] {
+		anchors := image.Anchors(f.Members[i].Areas)
+		if len(anchors) > image.MaxAnchors || mem.Bytes(image.Ranges(anchors)) > image.MaxAnchorBytes {
+			return fmt.Errorf("%v has more than %d areas or %d MiB of shared memory that stay at home", f.Process, image.MaxAnchors, image.MaxAnchorBytes>>20)
+		}
+		g.Plan.Filter = filterBytes(g.Plan.Lacks, anchors)
 	}
 	if err := t.nest.Final(f); err != nil {
 		return err

@@ -31,7 +31,7 @@ func (c *commons) unsent(as []image.Area, pid int) (out []mem.Range) {
 		return nil
 	}
 	for _, a := range as {
-		if !c.has(a) {
+		if !c.has(a) || a.IsAnchored() {
 			continue
 		}
 		in := mem.Range{Start: mem.Addr(a.Offset), End: mem.Addr(a.Offset + a.Len())}

@@ -160,6 +160,8 @@ type Hooks struct {
 	Unparked func()
 	// Start time (ticks since boot) from which on processes were not checked for shared memory.
 	Since uint64
+	// Inodes of the shared memory that stays at home, for image.Anchor.
+	Anchored []uint64
 }
 
 // Send moves the processes of the offer from here, their home, to the node at the other end of s.
@@ -495,6 +497,9 @@ func (m *source) sendRound(t *traveller) (uint64, error) {
 		return 0, err
 	}
 	as = t.view.advise(as, t.p.PID, t.p.Region.Range(), false, true)
+	if err := m.anchor(as); err != nil {
+		return 0, err
+	}
 	if err := m.sendMember(t.n); err != nil {
 		return 0, err
 	}
@@ -595,7 +600,7 @@ func (m *source) checkNewborns() error {
 		}
 		shared = shared || slices.ContainsFunc(as, func(a image.Area) bool { return a.File && a.Shared && a.Writable() })
 	}
-	if !shared {
+	if !shared || len(m.hooks.Anchored) > 0 {
 		return nil
 	}
 	for _, t := range m.all {
@@ -640,6 +645,9 @@ func (m *source) capture(t *traveller) error {
 	img.Stopped = t.stopped && !img.Pends(abi.SIGCONT)
 	m.hooks.Used(t.id, &img)
 	img.Areas = t.view.advise(img.Areas, p.PID, p.Region.Range(), true, true)
+	if err := errors.Join(m.anchor(img.Areas), checkAnchors(p, &img)); err != nil {
+		return err
+	}
 	m.took.mark("capture")
 	if err := m.sendMember(t.n); err != nil {
 		return err

@@ -15,6 +15,7 @@ const (
 	bpfAnd   = 0x54 // A &= K
 	bpfJA    = 0x05
 	bpfJeq   = 0x15
+	bpfJgt   = 0x25
 	bpfJge   = 0x35
 	bpfRet   = 0x06
 )
@@ -35,7 +36,7 @@ type insn struct {
 	farT, farF bool
 }
 
-func (i insn) conditional() bool { return i.code == bpfJeq || i.code == bpfJge }
+func (i insn) conditional() bool { return i.code == bpfJeq || i.code == bpfJgt || i.code == bpfJge }
 
 func (i insn) size() int {
 	n := 1

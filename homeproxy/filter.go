@@ -1,6 +1,10 @@
 package homeproxy
 
-import "slices"
+import (
+	"slices"
+
+	"mosix/internal/mem"
+)
 
 // What a seccomp filter returns.
 const (
@@ -26,6 +30,8 @@ type FilterOptions struct {
 	// Notify has calls that are notified although their rows allow them, such as clock_gettime on a
 	// kernel without time namespaces.
 	Notify []uint32
+	// Anchored has the memory that stays at home. Calls that name it are notified.
+	Anchored []mem.Range
 }
 
 // Filter returns the seccomp program of a guest. It allows exactly the calls whose rows say Guest,
@@ -60,6 +66,7 @@ func filterOf(rows []Row, opts FilterOptions) []SockFilter {
 	}
 
 	a.place(allow)
+	a.notifyAnchored(opts.Anchored, notify)
 	a.ret(RetAllow)
 	a.place(notify)
 	a.ret(RetNotify)

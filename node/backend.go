@@ -182,7 +182,7 @@ func (n *Node) Migrate(ctx context.Context, asker control.Asker, req api.Migrate
 	if err != nil {
 		return api.MigrateResult{}, err
 	}
-	o := home.Order{Cause: api.CauseCommand, Strategy: req.Strategy, Asker: n.rights(asker, req.AllowPrivileged), Asking: ctx}
+	o := home.Order{Cause: api.CauseCommand, Strategy: req.Strategy, Alone: req.Alone, Asker: n.rights(asker, req.AllowPrivileged), Asking: ctx}
 	if s, _ := n.home.State(p); s.Where != "" && !asker.Root() && asker.UID != s.UID {
 		return api.MigrateResult{PID: p.PID, Home: n.name, From: s.Where, To: id.Node(req.To), Result: api.ResultRefused,
 			Refusals: image.Refusals{{What: eligible.NotTraceable, Why: "The process belongs to another user; ask that user, or root."}}}, nil
@@ -222,10 +222,14 @@ func (n *Node) explain(ctx context.Context, asker control.Asker, pid id.HomePID,
 		if !ok {
 			return control.Explanation{}, fmt.Errorf("process %d: %w", pid, control.ErrNoProcess)
 		}
+		var anchors []api.Anchor
+		if asker.Root() || asker.UID == row.UID {
+			anchors = n.home.Anchors(s.Process)
+		}
 		return control.Explanation{UID: row.UID, Explanation: api.Explanation{Process: row.Process, Refusals: row.Refusals, Unfit: row.Refusals,
-			Movable: (asker.Root() || asker.UID == row.UID) && len(row.Refusals) == 0, Candidate: len(row.Refusals) == 0}}, nil
+			Movable: (asker.Root() || asker.UID == row.UID) && len(row.Refusals) == 0, Candidate: len(row.Refusals) == 0, Anchors: anchors}}, nil
 	}
-	fs, err := eligible.Family(int(pid))
+	fs, err := n.home.Travellers(int(pid), home.Order{Asker: n.rights(asker, false)}, nil)
 	if err != nil {
 		return control.Explanation{}, fmt.Errorf("process %d: %w: %v", pid, control.ErrNoProcess, err)
 	}
@@ -245,6 +249,9 @@ func (n *Node) explain(ctx context.Context, asker control.Asker, pid id.HomePID,
 		e.Refusals = rs
 	}
 	if e.Movable {
+		for _, a := range f.Anchors(nil) {
+			e.Anchors = append(e.Anchors, api.Anchor{Name: a.Name, Bytes: a.Len()})
+		}
 		e.Elsewhere = n.elsewhere(ctx, fs, n.rights(asker, false))
 	}
 	e.Unfit = n.balance.unfit(f, false)

@@ -172,6 +172,9 @@ func (g *Guest) decideNow(tid id.HomePID, n kern.Notif) {
 	t.until = 0 // the call is repeated now, or a signal handler has ended it
 	t.shortSleep = [2]uint64{}
 	row := homeproxy.Lookup(c.nr)
+	if g.namesAnchorLocked(c, row, n.Args) {
+		return
+	}
 	class := row.Classify(n.Args)
 	if class != homeproxy.Guest && g.isEnding() {
 		class = homeproxy.ComeHome
@@ -239,9 +242,10 @@ func (g *Guest) forward(c *call, row *homeproxy.Row, args [6]uint64) {
 
 // gather reads the inputs of the call c from guest memory and sends it home. The caller holds mu.
 func (g *Guest) gather(c *call) {
-	req, errno, class := c.c.Gather(g)
+	memory := anchorCheck{Guest: g}
+	req, errno, class := c.c.Gather(&memory)
 	switch {
-	case class == homeproxy.ComeHome:
+	case class == homeproxy.ComeHome, memory.met, c.c.Writes(g.isAnchored):
 		g.comeHome(c, homeproxy.Lookup(c.nr).Name)
 		return
 	case errno != 0:
@@ -329,7 +333,7 @@ func (g *Guest) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 		g.confirmLate(int(seq-l.seq), res)
 		return
 	}
-	if g.endErrand(tid, seq, res.Ret) {
+	if g.endErrand(tid, seq, res) {
 		return
 	}
 	c := g.calls[tid]
@@ -363,6 +367,10 @@ func (g *Guest) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 	}
 	if res.Homeward {
 		c.homeward = "another process has written a file that it has mapped"
+	}
+	if c.nr == abi.SysFutex {
+		g.finish(c, futexResult(res.Ret))
+		return
 	}
 	if c.c == nil { // class Both: home has made the call, now the guest's kernel makes it
 		if abi.IsRestart(res.Ret) { // home has not made it

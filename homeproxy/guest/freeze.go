@@ -22,6 +22,10 @@ func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, er
 	g.traceMu.Lock()
 	defer g.traceMu.Unlock()
 	g.mu.Lock()
+	if g.touches.left != nil {
+		g.mu.Unlock()
+		return nil, errors.New("a thread still waits for an access to shared memory at home; try again")
+	}
 	g.leaving, g.holding = true, true
 	g.mu.Unlock()
 	p.Quit = quit

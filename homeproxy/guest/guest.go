@@ -103,14 +103,16 @@ type Guest struct {
 	used    account // CPU time
 	traffic Traffic // with home
 	devices homeproxy.Devices
-	behind  behind // writes that were answered here
-	late    late   // the same, to regular files
-	names   names  // answers that home vouches for
+	behind  behind  // writes that were answered here
+	late    late    // the same, to regular files
+	names   names   // answers that home vouches for
+	touches touches // of anchored memory
 
-	status statusFiles
-	writes sync.RWMutex // see Writers
-	mapsMu sync.Mutex
-	maps   *os.File // /proc/PID/maps, open for Writable
+	anchors anchors
+	status  statusFiles
+	writes  sync.RWMutex // see Writers
+	mapsMu  sync.Mutex
+	maps    *os.File // /proc/PID/maps, open for Writable
 
 	// A forwarded call was answered; called with mu held.
 	OnCall     func(name string, took time.Duration)
@@ -192,6 +194,9 @@ func New(o Options) (*Guest, error) {
 			}
 		}
 	}
+	if err := g.openAnchors(o.Image); err != nil {
+		return nil, err
+	}
 	g.openAccount(o.Image)
 	g.Den.add(g)
 	return g, nil
@@ -204,6 +209,9 @@ func (g *Guest) Serve() {
 	g.Den.serve(g.listener, g.member().Listener)
 	g.wg.Add(1)
 	go g.await()
+	if g.anchors.faults != nil {
+		g.wg.Go(g.serveTouches)
+	}
 }
 
 // Stop ends the service by this agent. Calls of the guest wait for the next agent.
@@ -213,6 +221,9 @@ func (g *Guest) Stop() {
 	case <-g.done:
 	default:
 		close(g.done)
+		if g.anchors.faults != nil {
+			g.anchors.quit.Ring()
+		}
 	}
 	told := g.told
 	g.mu.Unlock()
@@ -370,6 +381,10 @@ func (g *Guest) Close() {
 	g.mu.Unlock()
 	g.forgetMaps()
 	g.status.close()
+	if g.anchors.faults != nil {
+		g.anchors.faults.Close()
+		g.anchors.quit.Close()
+	}
 	if g.Region != nil {
 		g.Region.Close()
 	}

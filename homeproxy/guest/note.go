@@ -162,6 +162,7 @@ func (g *Guest) Adopt() error {
 	g.adoptLate()
 	g.adoptBehind()
 	g.adoptPositions()
+	g.adoptTouchLocked()
 	defer g.resumeBehind()
 	defer g.resumeLate()
 	for tid, host := range g.threads.numbers {
@@ -201,6 +202,10 @@ func (g *Guest) Adopt() error {
 			c.wish, c.req = &wish, wish.Request(g.signalState(host).blocked)
 			g.children.unfinished++
 			g.calls[tid] = c
+			continue
+		}
+		if req, ok := g.anchoredFutexLocked(c, args); ok {
+			c.req, g.calls[tid] = req, c
 			continue
 		}
 		switch {

@@ -32,10 +32,11 @@ type position struct {
 // errand is a call that this agent makes in the name of a thread. Home remembers only the last result of
 // each thread. So the thread makes no other call at home until the result has arrived.
 type errand struct {
-	tid  id.HomePID
-	seq  id.Seq
-	req  homeproxy.Request
-	ends *position
+	tid    id.HomePID
+	seq    id.Seq
+	req    homeproxy.Request
+	ends   *position             // of an lseek
+	result chan homeproxy.Result // of a burst
 }
 
 // takesPositions reports whether home may let this host move another position. The caller holds mu.
@@ -203,14 +204,22 @@ func (g *Guest) repeatErrands() {
 
 // endErrand takes the result of an errand. It returns false if the call is not an errand. The caller
 // holds mu.
-func (g *Guest) endErrand(tid id.HomePID, seq id.Seq, ret int64) bool {
+func (g *Guest) endErrand(tid id.HomePID, seq id.Seq, res homeproxy.Result) bool {
 	o := &g.names.open
 	for i, e := range o.errands {
 		if e.tid != tid || e.seq != seq {
 			continue
 		}
 		o.errands = append(o.errands[:i:i], o.errands[i+1:]...)
-		if abi.IsRestart(ret) { // a signal has come before it began
+		if e.result != nil {
+			for i := range res.Out {
+				res.Out[i].Data = slices.Clone(res.Out[i].Data)
+			}
+			e.result <- res
+			g.startLocked(g.endWaits)
+			return true
+		}
+		if abi.IsRestart(res.Ret) { // a signal has come before it began
 			g.run(e)
 			return true
 		}

@@ -21,6 +21,7 @@ type thread struct {
 	shortSleep   [2]uint64  // its arguments, if it is a short sleep
 
 	sentTo    sentTo     // signals that other threads have just sent
+	refusedAt uint64     // address of its last touch of anchored memory, if the shadow cannot execute that
 	kicked    bool       // bringIn was started: one stop queues all signals
 	stopping  bool       // it was sent PTRACE_INTERRUPT, and has not stopped yet
 	injecting bool       // this agent injects calls in it

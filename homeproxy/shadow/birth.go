@@ -83,7 +83,7 @@ func (s *Shadow) startBirth(sl *slot, j *job) {
 	at := uint64(s.Region.SlotAddr(i))
 	j.slot = i
 	sl.Nr, sl.Cut, sl.Child = abi.SysClone, 0, at
-	sl.Args = [6]uint64{j.birth.Flags | abi.CloneParentSetTID, at + stub.SlotStackTop - 64, uint64(s.Region.SlotTID(i))}
+	sl.Args = [6]uint64{j.birth.Flags | abi.CloneParentSetTID, at + stub.SlotSP, uint64(s.Region.SlotTID(i))}
 	sl.Flags, sl.Mask = stub.SlotMask|stub.SlotClone, ^uint64(0)
 	s.send(sl, j.seq)
 }

@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/burst"
 	"mosix/internal/abi"
 	"mosix/internal/boost"
 	"mosix/internal/id"
@@ -98,6 +99,7 @@ type Shadow struct {
 	// process must come home.
 	OnWritten func()
 
+	anchors      []Anchor
 	looks        looks
 	descriptions descriptions
 	common       map[file]bool // the files that the process has mapped shared and writable
@@ -144,6 +146,7 @@ type job struct {
 	plan    homeproxy.Plan
 	started time.Time
 	then    func(ret int64) // gets the result, in place of the host
+	touch   *burst.Touch
 	birth   *homeproxy.Birth
 	slot    int    // of the thread or process that it creates
 	pinned  bool   // no call: the thread is being traced
@@ -354,7 +357,7 @@ func jobOf(first, seq id.Seq, req homeproxy.Request) *job {
 func (s *Shadow) repeat(sl *slot, j *job, req homeproxy.Request) error {
 	// An earlier agent began the call, so there is no job for it. The plan depends on the request
 	// alone.
-	if homeproxy.Lookup(req.Nr).ByHand {
+	if homeproxy.Lookup(req.Nr).ByHand || req.Nr == burst.Call {
 		if err := s.plan(sl, j, req, false); err != nil {
 			return err
 		}
@@ -395,15 +398,20 @@ func (s *Shadow) plan(sl *slot, j *job, req homeproxy.Request, restart bool) err
 		j.plan = homeproxy.Plan{Nr: abi.SysRestartSyscall}
 		return nil
 	}
-	if j.nr == abi.SysRtSigaction {
+	switch j.nr {
+	case abi.SysRtSigaction:
 		s.mirror(sl, j, req)
 		return nil
-	}
-	if j.nr == abi.SysMmap {
+	case abi.SysMmap:
 		s.mapFile(sl, j, req)
 		return nil
-	}
-	if j.nr == abi.SysExit || j.nr == abi.SysExitGroup {
+	case abi.SysFutex:
+		s.planFutex(sl, j, req)
+		return nil
+	case burst.Call:
+		s.planBurst(sl, j, req)
+		return nil
+	case abi.SysExit, abi.SysExitGroup:
 		if s.OnExit != nil && len(req.In) == 1 {
 			s.OnExit(image.DecodeUsage(req.In[0].Data))
 		}
@@ -417,8 +425,7 @@ func (s *Shadow) plan(sl *slot, j *job, req homeproxy.Request, restart bool) err
 		}
 	}
 	if errno != 0 {
-		j.nr, j.plan = abi.SysGetpid, homeproxy.Plan{Nr: abi.SysGetpid}
-		j.then = func(int64) { s.answer(sl, j, -int64(errno)) }
+		s.fail(sl, j, errno)
 		return nil
 	}
 	for _, a := range plan.InPlacePages() {
@@ -435,6 +442,12 @@ func (s *Shadow) plan(sl *slot, j *job, req homeproxy.Request, restart bool) err
 	}
 	j.plan = plan
 	return nil
+}
+
+// fail plans a job that only answers with errno.
+func (s *Shadow) fail(sl *slot, j *job, errno int) {
+	j.nr, j.plan = abi.SysGetpid, homeproxy.Plan{Nr: abi.SysGetpid}
+	j.then = func(int64) { s.answer(sl, j, -int64(errno)) }
 }
 
 // mirror gives the shadow the guest's new action for a signal, before the guest's kernel changes
@@ -474,6 +487,9 @@ func (s *Shadow) start(sl *slot, j *job) {
 	if len(j.pre) > 0 {
 		s.issue(sl, 0, j.pre[0].Nr, j.pre[0].Args, false, 0)
 		return
+	}
+	if j.touch != nil {
+		s.layBurstLocked(sl, j)
 	}
 	for _, a := range j.plan.InPlacePages() {
 		s.inPlace[a] = true

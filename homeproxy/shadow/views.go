@@ -134,7 +134,7 @@ func fileAt(path string) file {
 	return file{uint64(st.DevMajor), uint64(st.DevMinor), st.Inode}
 }
 
-// findFiles fills common and mapped. common has the files that are mapped shared and writable,
+// findFiles fills anchors, common and mapped. common has the files that are mapped shared and writable,
 // mapped the files that it has mapped otherwise; these are watched. as has the areas of the process
 // when it left, and says which is which. The shadow's own areas say where they are.
 func (s *Shadow) findFiles(as []image.Area) {
@@ -150,6 +150,10 @@ func (s *Shadow) findFiles(as []image.Area) {
 		}
 	}
 	for _, a := range has {
+		if left := image.Find(as, a.Start); left != nil && left.IsAnchored() && a.Shared && a.Object == left.Object {
+			s.anchors = append(s.anchors, Anchor{Area: a}) // the guest has no copy that could get old
+			continue
+		}
 		if !a.File || seen[a.Object] {
 			continue
 		}

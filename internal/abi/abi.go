@@ -312,6 +312,8 @@ const (
 	SysSethostname     = 170
 	SysGettid          = 186
 	SysTkill           = 200
+	SysFutexWaitv      = 449
+	SysFutexRequeue    = 456
 	SysFutex           = 202
 	SysSetTidAddress   = 218
 	SysRestartSyscall  = 219

@@ -56,8 +56,25 @@ func (a *app) printExplanation(e api.Explanation) error {
 		reasons(&b, e.Elsewhere)
 	}
 	verdict(&b, "balancer   ", "the balancer moves it when that saves time", e.Candidate, unfit)
+	printAnchors(&b, e)
 	_, err := fmt.Fprint(a.out, b.String())
 	return err
+}
+
+// printAnchors lists the shared memory that stays at home.
+func printAnchors(b *strings.Builder, e api.Explanation) {
+	if len(e.Anchors) == 0 {
+		return
+	}
+	fmt.Fprintln(b, "shares     memory that stays at home while it is away alone; each access asks home")
+	for _, x := range e.Anchors {
+		fmt.Fprintf(b, "           - %s, %s", printable(x.Name), humanBytes(x.Bytes))
+		if e.Process.Where != e.Process.Home {
+			fmt.Fprintf(b, ", used %s", count(int(x.Touches), "time"))
+		}
+		fmt.Fprintln(b)
+	}
+	fmt.Fprintln(b, "           If its host fails while it holds a lock there, the lock stays taken.")
 }
 
 func listPIDs(pids []id.HomePID) string {

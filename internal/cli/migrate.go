@@ -15,7 +15,7 @@ import (
 )
 
 func (a *app) migrateCommand() *cobra.Command {
-	var allowPrivileged bool
+	var allowPrivileged, alone bool
 	strategy := api.Precopy
 	c := a.jsonFlag(&cobra.Command{
 		Use:        "migrate PROCESS... NODE|home|best",
@@ -40,11 +40,12 @@ continues where it was. Of several processes, the first one that has not moved d
 			defer stop()
 			last := len(args) - 1
 			return a.eachProcess(ctx, args[:last], func(p id.Process) error {
-				return a.migrateOne(ctx, api.MigrateRequest{PID: p.PID, Home: p.Home, To: args[last], AllowPrivileged: allowPrivileged, Strategy: strategy})
+				return a.migrateOne(ctx, api.MigrateRequest{PID: p.PID, Home: p.Home, To: args[last], Alone: alone, AllowPrivileged: allowPrivileged, Strategy: strategy})
 			})
 		},
 	})
 	c.Flags().BoolVar(&allowPrivileged, "allow-privileged", false, "also move a process of root or with capabilities (root only); the other node can then act here with its rights")
+	c.Flags().BoolVar(&alone, "alone", false, "leave the processes with which it shares memory at home, and that memory too")
 	c.Flags().StringVar(&strategy, "strategy", strategy, api.Precopy+" copies memory while the process runs; "+api.StopAndCopy+" while it is stopped")
 	c.ValidArgsFunction = a.completeMigrate
 	return a.nodeFlag(c)

@@ -78,7 +78,7 @@ func ParseMaps(b []byte, exclude mem.Range) (as []Area, vvar mem.Addr) {
 // adviceOf has the bits of Advice by their names in VmFlags.
 var adviceOf = map[string]Advice{
 	"nr": NoReserve, "dc": DontFork, "wf": WipeOnFork, "dd": DontDump, "hg": HugePage, "nh": NoHugePage, "sr": Sequential, "rr": Random,
-	"mw": MayWrite, "lo": Locked,
+	"mw": MayWrite, "lo": Locked, "um": Anchored,
 }
 
 func parseFlags(s string) (a Advice, growsDown bool) {

@@ -104,6 +104,7 @@ const (
 	Random
 	MayWrite // mprotect can make it writable
 	Locked
+	Anchored // see Area.IsAnchored; on a host, a userfaultfd reports its missing pages
 )
 
 // Has reports whether a has all bits of b.
@@ -112,7 +113,7 @@ func (a Advice) Has(b Advice) bool { return a&b == b }
 // Fixed reports whether the area is a shared mapping of an object that the process can only read.
 // The agent cannot write pages into such an area.
 func (a Area) Fixed() bool {
-	if !a.Shared || !a.File {
+	if !a.Shared || !a.File || a.Advice.Has(Anchored) {
 		return false
 	}
 	if a.Advice.Has(AdviceKnown) {

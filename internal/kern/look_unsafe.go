@@ -16,6 +16,7 @@ type FileFacts struct {
 	UID                  uint32
 	DevMajor, DevMinor   uint32 // of the file system
 	Inode                uint64
+	Size                 uint64
 	RdevMajor, RdevMinor uint32 // of a device
 	Mount                uint64 // number of the mount, as in /proc/PID/mountinfo
 }
@@ -35,7 +36,7 @@ func Cached(path string) (FileFacts, error) {
 	}
 	return FileFacts{
 		Mode: uint32(st.Mode), Nlink: st.Nlink, UID: st.Uid, DevMajor: st.Dev_major, DevMinor: st.Dev_minor, Inode: st.Ino,
-		RdevMajor: st.Rdev_major, RdevMinor: st.Rdev_minor, Mount: st.Mnt_id,
+		Size: st.Size, RdevMajor: st.Rdev_major, RdevMinor: st.Rdev_minor, Mount: st.Mnt_id,
 	}, nil
 }
 

@@ -37,6 +37,7 @@ const Version = 6
 const (
 	CodeOff     = 0
 	CodeSize    = 0x2000
+	BurstOff    = 0x1000 // the last page of the code: see package burst
 	HeaderOff   = 0x2000
 	RingOff     = 0x4000
 	RingEntries = 128 // a power of two
@@ -51,7 +52,8 @@ const (
 	SlotsOff    = 0x500000
 	SlotSize    = 0x120000
 
-	SlotStackTop = 0x10000 // within a slot: the stack that signal handlers use, growing down to 0x1000
+	SlotStackTop = 0x10000           // within a slot: the stack that signal handlers use, growing down to 0x1000
+	SlotSP       = SlotStackTop - 64 // RSP in the loop
 	SlotDataOff  = 0x20000
 	SlotDataSize = 0x100000
 )
@@ -213,7 +215,8 @@ type Member struct {
 	Base     uint64 // address of its region
 	Shares   uint32 // after vfork: the parent's thread whose memory it uses until it calls exec or ends; 0: none
 	Together uint32 // 1: it arrived in one family with all members that have 1, and goes home with them
-	_        uint64
+	Touches  uint32 // the keeper's descriptor of the userfaultfd for its anchored memory, plus 1; 0: it has none
+	_        uint32
 }
 
 // The table of members. In a shadow's region the ring has this place.
@@ -275,6 +278,9 @@ const WindowOff = WritesOff + 2048
 // FilesOff is where a guest's region says what its agent knows of open files, and home does not: their
 // positions, and which are closed.
 const FilesOff = WritesOff + 1<<20
+
+// TouchOff is where a guest's region has the registers of a thread that has touched anchored memory.
+const TouchOff = FilesOff + 0x2000
 
 // KeeperOff is the offset of Keeper in a keeper's region.
 const KeeperOff = HeaderOff + 0x1000

@@ -10,8 +10,8 @@ import (
 // the code are relative to RIP.
 func TestCodeIsPositionIndependent(t *testing.T) {
 	c := Load()
-	if len(c.Bytes) > CodeSize {
-		t.Fatalf("the code has %d bytes, its pages hold %d", len(c.Bytes), CodeSize)
+	if len(c.Bytes) > BurstOff {
+		t.Fatalf("the code has %d bytes, its page holds %d", len(c.Bytes), BurstOff)
 	}
 	for pc := 0; pc < len(c.Bytes); {
 		in, err := x86asm.Decode(c.Bytes[pc:], 64)

@@ -376,6 +376,15 @@ func (t *Thread) PutBack() error {
 	return nil
 }
 
+// SetMask sets Mask, and gives it to the thread at once.
+func (t *Thread) SetMask(mask uint64) error {
+	if t.Mask = mask; !t.injected && t.mask == mask {
+		return nil
+	}
+	t.injected, t.mask = false, mask
+	return gone(kern.SetSigMask(t.TID, mask))
+}
+
 // queueSelf makes the thread queue a signal to itself. The kernel accepts a siginfo that names the
 // kernel or a user as sender only from the thread's own process.
 func (t *Thread) queueSelf(si abi.Siginfo) error { return t.QueueSignal(si, false) }

@@ -100,7 +100,9 @@ func Judge(f Facts, asker Asker, t *Target) image.Refusals {
 	judgeFDs(r, &f)
 	judgeTimers(r, &f)
 	judgeMemory(r, &f)
-	judgeShared(r, &f)
+	if len(f.Anchors(t)) == 0 {
+		judgeShared(r, &f)
+	}
 	judgeSize(r, &f, t)
 	if t != nil {
 		judgeTarget(r, &f, t)

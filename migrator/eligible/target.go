@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+
+	"mosix/internal/kern"
 )
 
 // Target describes a node to which a process may move. Nodes send it to each other, so fields may
@@ -15,6 +17,7 @@ type Target struct {
 	VDSOBuildID string `json:"vdso_build_id"`
 	PIDMax      int    `json:"pid_max"`            // kernel.pid_max: all PIDs are lower
 	MaxMaps     int    `json:"max_maps,omitempty"` // vm.max_map_count: how many areas a process may have
+	Anchors     bool   `json:"anchors,omitempty"`  // it takes guests whose shared memory stays at home
 
 	Tags    []string           `json:"tags,omitempty"`
 	Indices map[string]float64 `json:"indices,omitempty"` // printed by the configured command
@@ -38,5 +41,5 @@ func LocalTarget(name string) (*Target, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	return &Target{Name: name, CPU: LocalCPU(), VDSOBuildID: id, PIDMax: n, MaxMaps: localMaxMaps()}, nil
+	return &Target{Name: name, CPU: LocalCPU(), VDSOBuildID: id, PIDMax: n, MaxMaps: localMaxMaps(), Anchors: kern.ReportsMissing()}, nil
 }

@@ -134,7 +134,7 @@ func parkThread(p *tracer.Process, g *region.Region, i int, th *image.Thread, m 
 	r := t.Regs
 	r.OrigRAX, r.RAX = abi.NoCall, 0
 	r.RIP, r.R15 = uint64(g.At(g.Code.At.Loop)), uint64(g.SlotAddr(i))
-	r.RSP = uint64(g.SlotAddr(i)) + stub.SlotStackTop - 64
+	r.RSP = uint64(g.SlotAddr(i)) + stub.SlotSP
 	return kern.SetRegs(t.TID, &r)
 }
 

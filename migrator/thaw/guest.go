@@ -37,7 +37,7 @@ type Plan struct {
 	Clocks  Clocks
 	Cgroup  []string // directories in which to create the guest's cgroup
 	Limits  [16][2]uint64
-	Filter  []byte // the seccomp program, as the kernel reads it
+	Filter  []byte // the seccomp program, as the kernel reads it; Final needs it
 	Lacks   bool   // this host's processor lacks instructions that the process may use: see catchIllegal
 }
 
@@ -62,10 +62,11 @@ type Guest struct {
 	Listener *os.File // of its seccomp filter
 	KeeperFD int      // the keeper's descriptor of the listener
 
-	tids  map[id.HomePID]int
-	areas []image.Area
-	parts map[mem.Range]bool // areas that were put together from several
-	lost  map[mem.Addr]bool  // pages that could not be written, and were not received again
+	touches uint32 // as in stub.Member
+	tids    map[id.HomePID]int
+	areas   []image.Area
+	parts   map[mem.Range]bool // areas that were put together from several
+	lost    map[mem.Addr]bool  // pages that could not be written, and were not received again
 
 	protected map[mem.Range]uint8 // read-only areas that already have their final protection
 	patched   bool                // PatchClocks has been called
@@ -478,6 +479,9 @@ func (g *Guest) final(m *image.Process) error {
 	if err := g.close(l, true); err != nil {
 		return err
 	}
+	if err := g.watchAnchors(l); err != nil {
+		return err
+	}
 	if err := g.leaveObjects(l); err != nil {
 		return err
 	}
@@ -580,17 +584,7 @@ func (g *Guest) install(l *tracer.Thread) error {
 		return err
 	}
 	_ = kern.NotifSyncWakeUp(g.Listener) // a hint: without it calls are slower
-	k := g.Keeper.Leader()
-	pidfd, err := k.MustCall("pidfd_open", abi.SysPidfdOpen, uint64(g.Plan.Process.PID), 0)
-	if err != nil {
-		return err
-	}
-	kfd, err := k.MustCall("pidfd_getfd", abi.SysPidfdGetfd, pidfd, fd, 0)
-	if err != nil {
-		return err
-	}
-	g.KeeperFD = int(kfd)
-	if _, err := k.MustCall("close", abi.SysClose, pidfd); err != nil {
+	if g.KeeperFD, err = takeFD(g.Keeper.Leader(), g.Plan.Process.PID, int(fd)); err != nil {
 		return err
 	}
 	if err := kern.SetOptions(l.TID, g.P.Options|kern.OptSuspendFilter); err != nil {
@@ -619,7 +613,7 @@ func (n *Nest) Ready(lease time.Duration, epoch id.Epoch, host id.Node) error {
 	for i, g := range n.Guests {
 		*r.Member(i) = stub.Member{
 			PID: uint32(g.Plan.Process.PID), Deadline: end, Start: g.Plan.Process.Start, Epoch: uint64(epoch), Base: uint64(g.Plan.Base),
-			Listener: uint32(g.KeeperFD), Together: together,
+			Listener: uint32(g.KeeperFD), Together: together, Touches: g.touches,
 		}
 	}
 	*r.Keeper() = stub.Keeper{

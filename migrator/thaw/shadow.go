@@ -60,7 +60,7 @@ func Rescue(p *tracer.Process, g *region.Region) error {
 		r := t.Regs
 		r.OrigRAX, r.RAX = abi.NoCall, 0
 		r.RIP, r.R15 = uint64(g.At(g.Code.At.Loop)), uint64(g.SlotAddr(i))
-		r.RSP = uint64(g.SlotAddr(i)) + stub.SlotStackTop - 64
+		r.RSP = uint64(g.SlotAddr(i)) + stub.SlotSP
 		if err := kern.SetRegs(tid, &r); err != nil {
 			return err
 		}
@@ -93,7 +93,7 @@ func Fill(p *tracer.Process, m *image.Process, shelf *pages.Shelf, known Memory)
 	if err := h.empty(shelf.Zaps()); err != nil {
 		return err
 	}
-	shelf.Within(mem.Normalize(image.Ranges(m.Areas)))
+	shelf.Within(mem.Normalize(image.Ranges(slices.DeleteFunc(slices.Clone(m.Areas), image.Area.StaysHome))))
 	lost, err := shelf.Write(p.PID, p.Mem)
 	lost = slices.DeleteFunc(lost, func(at mem.Addr) bool {
 		a := image.Find(m.Areas, at) // truncating a file also discards the private pages behind its end

@@ -98,8 +98,9 @@ type Process struct {
 // MigrateRequest is the body of POST /v1/migrate.
 type MigrateRequest struct {
 	PID             id.HomePID `json:"pid"`
-	Home            id.Node    `json:"home,omitempty"` // empty: this node
-	To              string     `json:"to"`             // a node's name, "home" or "best"
+	Home            id.Node    `json:"home,omitempty"`  // empty: this node
+	To              string     `json:"to"`              // a node's name, "home" or "best"
+	Alone           bool       `json:"alone,omitempty"` // without the processes with which it shares memory
 	AllowPrivileged bool       `json:"allow_privileged,omitempty"`
 	Strategy        string     `json:"strategy,omitempty"` // "precopy" (default) or "stop-and-copy"
 }
@@ -134,6 +135,15 @@ type Explanation struct {
 	// the other processes that move together with it
 	Family []id.HomePID   `json:"family,omitempty"`
 	Unfit  image.Refusals `json:"unfit"` // why not a candidate, though movable
+	// the shared memory that stays at home while it is away alone
+	Anchors []Anchor `json:"anchors,omitempty"`
+}
+
+// Anchor is an area of shared memory that stays at home.
+type Anchor struct {
+	Name    string `json:"name"` // as in /proc/PID/maps
+	Bytes   uint64 `json:"bytes"`
+	Touches uint64 `json:"touches"` // how often the guest has asked home for it since it left
 }
 
 // Error is the body of every answer with a status of 400 or more that is not a MigrateResult.

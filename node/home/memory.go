@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"mosix/homeproxy/shadow"
+	"mosix/internal/id"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/migrator/pages"
 	"mosix/migrator/thaw"
+	"mosix/node/api"
 )
 
 // ---- the memory of a shadow
@@ -163,13 +165,23 @@ func (a *away) areasToClear() []mem.Range {
 	return out
 }
 
-// fixed lists the areas whose content stays at home whatever the guest sends.
+// fixed lists the areas whose content stays at home.
 func (a *away) fixed() []mem.Range {
 	var out []mem.Range
 	for _, x := range a.family.Members[0].Areas {
-		if x.Fixed() {
+		if x.StaysHome() {
 			out = append(out, x.Range)
 		}
 	}
 	return mem.Normalize(out)
+}
+
+// Anchors lists the shared memory that a process has left at home.
+func (h *Home) Anchors(p id.Process) (out []api.Anchor) {
+	if a := h.find(p); a != nil {
+		for _, x := range a.shadow().Anchors() {
+			out = append(out, api.Anchor{Name: x.Name, Bytes: x.Len(), Touches: x.Touches})
+		}
+	}
+	return out
 }

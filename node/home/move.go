@@ -30,6 +30,7 @@ type Order struct {
 	Strategy string
 	Asker    eligible.Asker
 	Auto     bool
+	Alone    bool    // without the processes with which it shares memory
 	Relief   bool    // its node is short of memory
 	Load     float64 // of the node where it runs now; the target compares it with its own
 	Ready    float64 // average number of its threads that are ready to run; 0: not known
@@ -51,6 +52,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 		res.Strategy = api.Precopy
 	}
 	closing := h.Closing()
+	o.Alone = o.Alone || len(h.Anchors(p)) > 0
 	h.mu.Lock()
 	if r.away != nil {
 		res.From = r.away.where
@@ -209,17 +211,12 @@ const newbornTries = 4
 // judge collects the facts of a process at home and of those that must move with it, and returns
 // the refusals. It tries again for 0.3 s if the only refusal is a shared address space, which
 // processes have for an instant between vfork and execve. It also tries again if a member of the
-// family has ended. For the balancer it judges the process alone: the balancer does not move
-// families.
+// family has ended.
 func (h *Home) judge(ctx context.Context, pid int, o Order) (fs []eligible.Facts, rs image.Refusals, err error) {
 	target := h.Target(ctx, o.To)
 	for try := 0; ; try++ {
-		if fs, err = eligible.Family(pid); err != nil {
+		if fs, err = h.Travellers(pid, o, target); err != nil {
 			return fs, nil, err
-		}
-		if o.Auto {
-			fs = fs[:1]
-			fs[0].Family = nil
 		}
 		rs = eligible.JudgeFamily(fs, o.Asker, target)
 		ended := slices.ContainsFunc(fs[1:], func(f eligible.Facts) bool {
@@ -230,6 +227,28 @@ func (h *Home) judge(ctx context.Context, pid int, o Order) (fs []eligible.Facts
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
+}
+
+// Travellers returns the facts of process pid, and of the processes that move with it. The balancer
+// moves single processes. A command moves the whole family if it can. Otherwise the process leaves alone,
+// if its shared memory can stay at home.
+func (h *Home) Travellers(pid int, o Order, target *eligible.Target) ([]eligible.Facts, error) {
+	if o.Auto || o.Alone {
+		f, err := eligible.Gather(procfs.Default, pid, eligible.Options{Thorough: true})
+		return f.Alone(), err
+	}
+	fs, err := eligible.Family(pid)
+	if err != nil {
+		return nil, err
+	}
+	if alone := fs[0].Alone(); len(alone[0].Anchors(target)) > 0 {
+		away := h.shadows()
+		lasting := func(r image.Refusal) bool { return r.What != eligible.SharedSpace }
+		if slices.ContainsFunc(fs, func(f eligible.Facts) bool { return away[f.PID] }) || slices.ContainsFunc(eligible.JudgeFamily(fs, o.Asker, target), lasting) {
+			return alone, nil
+		}
+	}
+	return fs, nil
 }
 
 // ticksNow returns the time since boot in the clock ticks of /proc.
@@ -258,6 +277,10 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 	if o.Strategy == api.StopAndCopy {
 		env.Rounds = 0
 	}
+	var anchored []uint64
+	for _, a := range fs[0].Anchors(nil) {
+		anchored = append(anchored, a.Inode)
+	}
 	var gone []*away
 	var undo []func()
 	defer func() {
@@ -266,7 +289,7 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 		}
 	}()
 	out, err := ferry.Send(&env, s, offer, ferry.Hooks{
-		Since: since,
+		Since: since, Anchored: anchored,
 		Used: func(p id.Process, m *image.Process) {
 			for _, r := range rs {
 				if r.id == p {

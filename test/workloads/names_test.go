@@ -32,8 +32,9 @@ type namer struct {
 	home bool // it must stay at home
 }
 
-func startNamer(c *cluster.Cluster, home bool) (*namer, error) {
-	cmd := c.Command("n1", cluster.User1, Program("names"))
+// startAnswering starts a program that prints its PID and then answers requests, as names.c does.
+func startAnswering(c *cluster.Cluster, program string) (*namer, error) {
+	cmd := c.Command("n1", cluster.User1, Program(program))
 	in, feed := io.Pipe()
 	text, out := io.Pipe()
 	cmd.Stdin, cmd.Stdout = in, out
@@ -41,7 +42,7 @@ func startNamer(c *cluster.Cluster, home bool) (*namer, error) {
 		return nil, err
 	}
 	go func() { out.CloseWithError(cmd.Wait()) }()
-	n := &namer{in: feed, out: bufio.NewReader(text), home: home}
+	n := &namer{in: feed, out: bufio.NewReader(text)}
 	first, err := n.out.ReadString('\n')
 	if _, bad := fmt.Sscanf(first, "pid %d", &n.pid); bad != nil {
 		return nil, fmt.Errorf("%q, %v", first, err)
@@ -117,12 +118,12 @@ func startNamers(t *testing.T, shared ...string) (c *cluster.Cluster, ns []*name
 		}
 	}})
 	for i := range 4 {
-		n, err := startNamer(c, i == 0)
+		n, err := startAnswering(c, "names")
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { n.in.Close() })
-		ns = append(ns, n)
+		ns, n.home = append(ns, n), i == 0
 		if !n.home && i < 3 {
 			if r, err := c.Migrate("n1", cluster.User1, n.pid, "n2"); err != nil || r.Result != api.ResultMoved {
 				t.Fatalf("%v: %s %v %s", err, r.Result, r.Refusals, r.Error)
@@ -217,26 +218,31 @@ func TestPositions(t *testing.T) {
 func TestCrashAsCallBegins(t *testing.T) {
 	c, ns := startNamers(t)
 	for _, point := range []string{shadow.BeforeCall.Name(), shadow.BeforeWake.Name()} {
-		if err := c.Arm("n1", point+" block"); err != nil {
-			t.Fatal(err)
-		}
-		restarted := make(chan error, 1)
-		go func() {
-			if _, hit := cluster.Until(time.Minute, func() bool { return c.Hit("n1", point) }); !hit {
-				t.Errorf("the agent has not reached %s", point)
-			}
-			_, killed := c.AgentKill("n1")
-			disarmed := c.Disarm("n1")
-			_, started := c.AgentStart("n1")
-			restarted <- errors.Join(killed, disarmed, started)
-		}()
-		ns[1].must(t, c, "mkdir "+point)
-		if err := <-restarted; err != nil {
-			t.Fatal(err)
-		}
+		crashAt(t, c, "n1", point, func() { ns[1].must(t, c, "mkdir "+point) })
 		if out, err := c.Shell("n1", cluster.User1, fmt.Sprintf("rmdir /proc/%d/cwd/%s", ns[1].pid, point)); err != nil {
 			t.Errorf("after a crash at %s: %v: %s", point, err, out)
 		}
+	}
+}
+
+// crashAt runs step. When that reaches a fault point, it kills the agent of node and starts another.
+func crashAt(t *testing.T, c *cluster.Cluster, node id.Node, point string, step func()) {
+	if err := c.Arm(node, point+" block"); err != nil {
+		t.Fatal(err)
+	}
+	restarted := make(chan error, 1)
+	go func() {
+		if _, hit := cluster.Until(time.Minute, func() bool { return c.Hit(node, point) }); !hit {
+			t.Errorf("the agent has not reached %s", point)
+		}
+		_, killed := c.AgentKill(node)
+		disarmed := c.Disarm(node)
+		_, started := c.AgentStart(node)
+		restarted <- errors.Join(killed, disarmed, started)
+	}()
+	step()
+	if err := <-restarted; err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -280,7 +286,7 @@ func whileDisturbed(t *testing.T, c *cluster.Cluster, pid, times int, step func(
 				disturbed <- errors.Join(c.Link("n1", "n2", true), c.Link("n1", "n2", false))
 			default:
 				_, err := c.Migrate("n1", cluster.Root, pid, "home")
-				_, err2 := c.Migrate("n1", cluster.Root, pid, "n2")
+				_, err2 := c.Migrate("n1", cluster.Root, pid, "n2", "--alone")
 				disturbed <- errors.Join(err, err2)
 			}
 		}()

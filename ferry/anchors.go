@@ -1,0 +1,44 @@
+package ferry
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"mosix/internal/image"
+	"mosix/internal/mem"
+	"mosix/internal/tracer"
+	"mosix/migrator/eligible"
+)
+
+// anchor marks the areas that stay at home.
+func (m *source) anchor(as []image.Area) error {
+	const since = 12
+	switch {
+	case len(m.hooks.Anchored) > 0 && m.s.Version() < since:
+		return refused(eligible.SharedMemory, "Its shared memory must stay at home, and the agent of the target is too old for that; upgrade it.", "")
+	case !image.Anchor(as, m.hooks.Anchored):
+		return refused(eligible.SharedMemory, "It has mapped shared memory during the move that cannot stay at home.", "")
+	}
+	return nil
+}
+
+// checkAnchors refuses a stopped process if the host's kernel would need its anchored memory.
+func checkAnchors(p *tracer.Process, img *image.Process) error {
+	anchors := image.Anchors(img.Areas)
+	if len(anchors) == 0 {
+		return nil
+	}
+	for i := range img.Threads {
+		th := &img.Threads[i]
+		evidence := fmt.Sprintf("thread %d", th.TID)
+		if slices.ContainsFunc([]uint64{th.Regs.RSP, th.Alt.SP, th.ClearTID, th.Rseq, th.Robust}, func(at uint64) bool { return image.Find(anchors, mem.Addr(at)) != nil }) {
+			return refused(eligible.SharedMemory, "A thread has its stack or its own data in shared memory, so that memory cannot stay at home.", evidence)
+		}
+		var head [24]byte // struct robust_list_head: first entry, offset, pending entry
+		if _, err := p.ReadMemory(mem.Addr(th.Robust), head[:]); err == nil && (binary.LittleEndian.Uint64(head[:]) != th.Robust || binary.LittleEndian.Uint64(head[16:]) != 0) {
+			return refused(eligible.SharedMemory, "It holds a robust mutex, which no kernel would release if it ended on another node; try again later.", evidence)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,130 @@
+package guest
+
+import (
+	"fmt"
+	"os"
+
+	"mosix/homeproxy"
+	"mosix/internal/abi"
+	"mosix/internal/image"
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/procfs"
+)
+
+// Anchored memory is shared memory that stays at home (decision 0035). This file has the system calls that
+// name it, and touch.go the instructions that touch it.
+
+// anchors describes the anchored memory of a guest. It does not change after New.
+type anchors struct {
+	areas  []image.Area
+	faults *os.File   // the userfaultfd that reports touches; nil: no memory is anchored
+	quit   *kern.Bell // rung by Stop
+}
+
+// openAnchors finds the anchored areas in m or, for a guest of an earlier agent, in /proc.
+func (g *Guest) openAnchors(m *image.Process) error {
+	fd := int(g.member().Touches) - 1
+	if fd < 0 {
+		return nil
+	}
+	keeper, err := kern.PidfdOpen(g.Den.KeeperID)
+	if err != nil {
+		return err
+	}
+	defer keeper.Close()
+	if m == nil {
+		m = &image.Process{}
+		if m.Areas, _, err = procfs.Default.Areas(g.PID, "smaps", g.Region.Range()); err != nil {
+			return err
+		}
+	}
+	faults, err := kern.PidfdGetfd(keeper, fd, "userfaultfd")
+	if err != nil {
+		return fmt.Errorf("take the userfaultfd of %v from its keeper: %w", g.Process, err)
+	}
+	g.anchors = anchors{image.Anchors(m.Areas), faults, kern.NewBell()}
+	return nil
+}
+
+// wake makes the kernel report the threads again that wait at a touch.
+func (a *anchors) wake() {
+	for _, x := range a.areas {
+		kern.WakeMissing(a.faults, x.Range)
+	}
+}
+
+// isAnchored reports whether an address lies in anchored memory. If this agent can read it, the guest
+// has mapped other memory over the area.
+func (g *Guest) isAnchored(at mem.Addr) bool {
+	if image.Find(g.anchors.areas, at) == nil {
+		return false
+	}
+	n, _ := g.ReadMemory(at, make([]byte, 1))
+	return n == 0
+}
+
+// namesAnchorLocked serves a call that names anchored memory, and reports whether it did. The shadow
+// makes futex calls. For all other calls the process goes home.
+func (g *Guest) namesAnchorLocked(c *call, row *homeproxy.Row, args [6]uint64) bool {
+	if g.anchors.faults == nil {
+		return false
+	}
+	if req, ok := g.anchoredFutexLocked(c, args); ok {
+		if c.hasSignal(g.signalState(c.host)) || g.interruptedLocked(c.host) || g.isEnding() || g.names.open.hasErrand(c.tid) {
+			g.calls[c.tid] = c
+			g.finish(c, -abi.ERestartNoInt)
+		} else {
+			g.dispatch(c, req)
+		}
+		return true
+	}
+	if timed, plain := homeproxy.PlainFutex(args); c.nr == abi.SysFutex && plain { // unused registers can hold any address
+		if args[4] = 0; !timed {
+			args[3] = 0
+		}
+	}
+	if c.nr != abi.SysFutexWaitv && c.nr != abi.SysFutexRequeue && !row.Names(args, g.isAnchored) {
+		return false
+	}
+	g.comeHome(c, row.Name)
+	return true
+}
+
+// anchoredFutexLocked returns the request for c, if that is a futex call which the shadow makes.
+func (g *Guest) anchoredFutexLocked(c *call, args [6]uint64) (req homeproxy.Request, ok bool) {
+	timed, plain := homeproxy.PlainFutex(args)
+	if c.nr != abi.SysFutex || !plain || !g.isAnchored(mem.Addr(args[0])) {
+		return req, false
+	}
+	req = homeproxy.Request{Nr: c.nr, Args: args, Mask: g.signalState(c.host).blocked}
+	if timed {
+		timeout := make([]byte, 16)
+		if n, _ := g.ReadMemory(mem.Addr(args[3]), timeout); n < len(timeout) {
+			return req, false
+		}
+		req.In = []homeproxy.Blob{{Addr: mem.Addr(args[3]), Data: timeout}}
+	}
+	return req, true
+}
+
+// futexResult converts the result of the shadow's futex call. The guest repeats a timed wait that was
+// interrupted, unless a signal handler runs.
+func futexResult(ret int64) int64 {
+	if ret == -int64(kern.EINTR) || ret == -abi.ERestartBlock {
+		return -abi.ERestartNoHnd
+	}
+	return ret
+}
+
+// anchorCheck is the memory of a guest for homeproxy.Call.Gather. It notices inputs in anchored memory.
+type anchorCheck struct {
+	*Guest
+	met bool
+}
+
+func (m *anchorCheck) ReadMemory(a mem.Addr, b []byte) (int, error) {
+	n, err := m.Guest.ReadMemory(a, b)
+	m.met = m.met || n < len(b) && m.isAnchored(a+mem.Addr(max(n, 0)))
+	return n, err
+}

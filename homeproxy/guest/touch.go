@@ -1,0 +1,306 @@
+package guest
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"mosix/homeproxy"
+	"mosix/homeproxy/burst"
+	"mosix/internal/abi"
+	"mosix/internal/fault"
+	"mosix/internal/id"
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/stub"
+	"mosix/internal/tracer"
+)
+
+// A thread that touches anchored memory waits in a page fault. This agent stops it, sends its registers
+// and its instruction home, and lets it continue with the registers that come back. It holds traceMu all
+// that time, so no signal and no move comes in between.
+//
+// The agent may die after home has executed the instruction. So it first sets the thread aside: without a
+// tracer the thread waits in pause(2), and the next agent finds its registers in the region.
+
+// Fault points of a touch.
+var (
+	TouchAside    = fault.Register("touch-before-request")
+	TouchAnswered = fault.Register("touch-after-result")
+	TouchApplied  = fault.Register("touch-after-registers")
+)
+
+// touch is a burst on its way. The guest can change the copy in its region: it misleads only itself.
+type touch struct {
+	TID  id.HomePID
+	Seq  id.Seq
+	Mask uint64
+	Regs abi.Regs
+	burst.Touch
+}
+
+// States of the touch at stub.TouchOff.
+const (
+	noTouch   = iota
+	touchKept // its thread may be set aside
+	touchSent // home may have executed it
+)
+
+func (g *Guest) touchState() *uint32 { return kern.Word(g.Region.B, stub.TouchOff) }
+func (g *Guest) touchBytes() []byte  { return g.Region.B[stub.TouchOff+8:] }
+
+// touches has the state of serveTouches. Guest.mu guards it.
+type touches struct {
+	left   *touch        // of an earlier agent; nil when its thread has continued
+	errand *errand       // of left; nil: home has not got it
+	count  int           // touches since cpu was read
+	cpu    time.Duration // CPU time of the guest
+}
+
+// A guest goes home if it computes for less than touchWork between two touches, on the average of
+// touchSample touches. A touch takes about as long.
+const (
+	touchSample = 1000
+	touchWork   = 250 * time.Microsecond
+)
+
+// touchLooks is how often a thread that waits for home is checked for its end, or for SIGSTOP.
+const touchLooks = 50 * time.Millisecond
+
+// serveTouches runs until Stop is called.
+func (g *Guest) serveTouches() {
+	g.finishLeftTouch()
+	g.anchors.wake() // an earlier agent may have read their reports
+	var wait kern.Linger
+	for {
+		if _, ended := wait.PollIn(g.anchors.faults, g.anchors.quit); ended {
+			return
+		}
+		tid := id.HomePID(kern.NextMissing(g.anchors.faults))
+		if err := g.withTouching(tid, func(t *tracer.Thread) error { return g.serveTouch(tid, t) }); err != nil && !over(err) {
+			if !errors.Is(err, errNotNow) {
+				g.log.Warn("cannot serve an access to shared memory; trying again", "process", g.Process, "thread", tid, "err", err)
+				time.Sleep(answerAgain)
+			}
+			time.Sleep(time.Millisecond)
+			g.anchors.wake()
+		}
+	}
+}
+
+var errNotNow = errors.New("the guest is arriving or leaving")
+
+// withTouching stops thread tid for f. It does nothing if there is no such thread.
+func (g *Guest) withTouching(tid id.HomePID, f func(*tracer.Thread) error) error {
+	g.traceMu.Lock()
+	defer g.traceMu.Unlock()
+	g.mu.Lock()
+	host, waits := g.threads.of(tid).host, !g.running || g.leaving || g.homeward && g.touches.left == nil
+	g.mu.Unlock()
+	switch {
+	case host == 0:
+		return nil
+	case waits:
+		return errNotNow
+	}
+	return g.whileStopped(host, nil, func() error { return g.unblock(host) }, func(_ *tracer.Process, t *tracer.Thread) error { return f(t) })
+}
+
+// serveTouch lets home execute the instruction at which the held thread t stands.
+func (g *Guest) serveTouch(tid id.HomePID, t *tracer.Thread) error {
+	if t.Regs.OrigRAX != abi.NoCall || t.Halted { // it has left the fault; it will touch again
+		return nil
+	}
+	x, why, err := g.touchOf(tid, t)
+	if err != nil {
+		return err
+	}
+	e, err := g.sendTouch(t, x, why)
+	if e == nil {
+		return err
+	}
+	return g.finishTouch(t, x, e)
+}
+
+// touchOf reads the touch of a held thread. why says why the shadow cannot execute it, or is "".
+func (g *Guest) touchOf(tid id.HomePID, t *tracer.Thread) (x *touch, why string, err error) {
+	const trapFlag = 0x100
+	x = &touch{TID: tid, Mask: t.Mask, Regs: t.Regs, Touch: burst.Touch{State: burst.StateOf(t.Regs)}}
+	copy(x.Code[:], bytes.Repeat([]byte{burst.Unreadable}, len(x.Code)))
+	rip := mem.Addr(t.Regs.RIP)
+	if n, _ := g.ReadMemory(rip-burst.Before, x.Code[:]); n <= 0 {
+		_, _ = g.ReadMemory(rip, x.Code[burst.Before:])
+	}
+	r, xmm, ok := x.Operand()
+	switch {
+	case !ok || t.Regs.CS != abi.UserCS64 || t.Regs.EFlags&trapFlag != 0 || !g.isAnchored(r.Start):
+		why = fmt.Sprintf("an instruction that touches shared memory (% x)", x.Code[burst.Before:][:8])
+	case g.locksRobustMutex(t.TID):
+		why = "a robust mutex in shared memory"
+	case xmm >= 0:
+		x.Vector, err = kern.GetXMM(t.TID, xmm)
+	}
+	return x, why, err
+}
+
+// locksRobustMutex reports whether a thread is about to lock a robust mutex in anchored memory. This
+// kernel could not release it at the thread's end.
+func (g *Guest) locksRobustMutex(host int) bool {
+	var pending [8]byte // list_op_pending of struct robust_list_head
+	head, _, _ := kern.RobustList(host)
+	_, _ = g.ReadMemory(mem.Addr(head+16), pending[:]) // without a list it stays 0
+	return g.isAnchored(mem.Addr(le.Uint64(pending[:])))
+}
+
+// sendTouch sets the held thread aside and sends x home. It returns nil if the thread must touch again,
+// here or at home.
+func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*errand, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	th := g.threads.of(x.TID)
+	if why != "" {
+		// A signal may have taken the thread elsewhere since its report. The second report is certain.
+		if th.refusedAt == t.Regs.RIP {
+			g.goHome(why)
+		}
+		th.refusedAt = t.Regs.RIP
+		return nil, nil
+	}
+	if th.refusedAt = 0; g.names.open.hasErrand(x.TID) {
+		return nil, nil
+	}
+	g.countTouchLocked()
+	x.Seq = th.seq + 1
+	_, _ = binary.Encode(g.touchBytes(), le, x) // the region has room
+	atomic.StoreUint32(g.touchState(), touchKept)
+	aside := t.Regs
+	aside.SetCall(0)
+	aside.RIP = uint64(g.Region.At(g.code.At.Entry))
+	if err := setThread(t, aside, ^uint64(0)); err != nil {
+		return nil, err
+	}
+	_ = TouchAside.Hit() // only for crashes
+	atomic.StoreUint32(g.touchState(), touchSent)
+	e := x.errand()
+	g.run(e)
+	return e, nil
+}
+
+func (x *touch) errand() *errand {
+	req := homeproxy.Request{Nr: burst.Call, Mask: x.Mask, In: []homeproxy.Blob{{Data: burst.Encode(&x.Touch)}}}
+	return &errand{tid: x.TID, seq: x.Seq, req: req, result: make(chan homeproxy.Result, 1)}
+}
+
+// setThread gives a held thread registers, and then a signal mask, at once and not at its release.
+func setThread(t *tracer.Thread, r abi.Regs, mask uint64) error {
+	t.Regs = r
+	if err := kern.SetRegs(t.TID, &r); err != nil {
+		return fmt.Errorf("%w (%v)", tracer.ErrGone, err)
+	}
+	return t.SetMask(mask)
+}
+
+// countTouchLocked sends a guest home that touches too often.
+func (g *Guest) countTouchLocked() {
+	s := &g.touches
+	if s.count++; s.count < touchSample {
+		return
+	}
+	cpu, _ := kern.UsedTime(g.PID)
+	if cpu-s.cpu < touchSample*touchWork {
+		g.goHome("frequent accesses to shared memory")
+	}
+	s.count, s.cpu = 0, cpu
+}
+
+// finishTouch waits for the result of e, and gives it to the held thread t, which is set aside. Without
+// e the thread returns to its instruction.
+func (g *Guest) finishTouch(t *tracer.Thread, x *touch, e *errand) (err error) {
+	res := homeproxy.Result{Ret: -abi.ERestartNoInt}
+	if e != nil {
+		if res, err = g.awaitTouch(t, e); err != nil {
+			return err
+		}
+	}
+	_ = TouchAnswered.Hit()
+	var after burst.State
+	regs, done := x.Regs, res.Ret == 0 && len(res.Out) == 1 && burst.Decode(res.Out[0].Data, &after)
+	if done {
+		after.Apply(&regs)
+		if _, xmm, _ := x.Operand(); xmm >= 0 {
+			err = kern.SetXMM(t.TID, xmm, after.Vector)
+		}
+	}
+	// The mask comes first: the next agent ignores a thread that is no longer set aside.
+	err = errors.Join(err, t.SetMask(x.Mask), setThread(t, regs, x.Mask))
+	_ = TouchApplied.Hit()
+	atomic.StoreUint32(g.touchState(), noTouch)
+	if res.Homeward || !done && !abi.IsRestart(res.Ret) {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.goHome("an access to shared memory that the shadow cannot make")
+	}
+	return err
+}
+
+func (g *Guest) awaitTouch(t *tracer.Thread, e *errand) (homeproxy.Result, error) {
+	for {
+		select {
+		case res := <-e.result:
+			return res, nil
+		case <-g.done:
+			return homeproxy.Result{}, tracer.ErrQuit
+		case <-time.After(touchLooks):
+		}
+		if _, err := kern.GetRegs(t.TID); err != nil {
+			return homeproxy.Result{}, tracer.ErrGone
+		}
+		g.mu.Lock()
+		if g.halted { // a stopped shadow answers only to Cancel
+			g.link.Cancel(e.tid, e.seq)
+		}
+		g.mu.Unlock()
+	}
+}
+
+// adoptTouchLocked takes over the touch of an earlier agent. Resend gets its result.
+func (g *Guest) adoptTouchLocked() {
+	x := &touch{}
+	state := atomic.LoadUint32(g.touchState())
+	if _, err := binary.Decode(g.touchBytes(), le, x); err != nil || state == noTouch || g.anchors.faults == nil || !g.threads.has(x.TID) {
+		return
+	}
+	if g.touches.left = x; state == touchSent {
+		if note := g.Den.noteOf(x.TID); note != nil {
+			le.PutUint64(note[8:], max(le.Uint64(note[8:]), uint64(x.Seq)))
+		}
+		g.touches.errand = x.errand()
+		g.names.open.errands = append(g.names.open.errands, g.touches.errand)
+	}
+}
+
+// finishLeftTouch lets the thread continue that an earlier agent has set aside.
+func (g *Guest) finishLeftTouch() {
+	g.mu.Lock()
+	x, e := g.touches.left, g.touches.errand
+	g.mu.Unlock()
+	if x == nil {
+		return
+	}
+	finish := func(t *tracer.Thread) error {
+		if at := mem.Addr(t.Regs.RIP); at >= g.Region.At(g.code.At.Entry) && at < g.Region.At(g.code.At.Single) {
+			return g.finishTouch(t, x, e)
+		}
+		atomic.StoreUint32(g.touchState(), noTouch)
+		return nil
+	}
+	for err := g.withTouching(x.TID, finish); err != nil && !over(err) && !g.stopped(); err = g.withTouching(x.TID, finish) {
+		time.Sleep(time.Millisecond)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.touches.left = nil
+}

@@ -1,0 +1,116 @@
+package shadow
+
+import (
+	"bytes"
+	"slices"
+	"sync/atomic"
+
+	"mosix/homeproxy"
+	"mosix/homeproxy/burst"
+	"mosix/internal/abi"
+	"mosix/internal/fault"
+	"mosix/internal/image"
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/procfs"
+	"mosix/internal/stub"
+)
+
+// Anchored memory is shared memory that stays in the shadow (decision 0035). The shadow executes the
+// guest's instructions and futex calls that touch it.
+
+// BeforeBurstResult is the fault point between a burst and its result.
+var BeforeBurstResult = fault.Register("shadow-after-burst")
+
+// Anchor is an anchored area of a shadow.
+type Anchor struct {
+	image.Area
+	Touches uint64 // bursts and futex calls, since this agent serves the shadow
+}
+
+// Anchors returns the anchored areas.
+func (s *Shadow) Anchors() []Anchor {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.anchors)
+}
+
+// touchLocked counts a touch at an address, and returns its area, or nil if it is not anchored.
+func (s *Shadow) touchLocked(at mem.Addr) *Anchor {
+	for i := range s.anchors {
+		if a := &s.anchors[i]; a.Contains(at) {
+			a.Touches++
+			return a
+		}
+	}
+	return nil
+}
+
+// planFutex prepares a futex call on anchored memory. Any other one fails with EFAULT.
+func (s *Shadow) planFutex(sl *slot, j *job, req homeproxy.Request) {
+	const timespec = 16
+	timed, ok := homeproxy.PlainFutex(req.Args)
+	if !ok || timed && (len(req.In) != 1 || len(req.In[0].Data) != timespec) || s.touchLocked(mem.Addr(req.Args[0])) == nil {
+		s.fail(sl, j, int(kern.EFAULT))
+		return
+	}
+	j.masked, j.plan = true, homeproxy.Plan{Nr: abi.SysFutex, Args: req.Args}
+	if timed {
+		j.plan.Args[3], j.plan.Writes = uint64(s.dataAddr(sl)), []homeproxy.Write{{Data: req.In[0].Data}}
+	}
+}
+
+// planBurst prepares the request of a burst. Its result is 0 with the new burst.State, a restart code,
+// or ENOSYS if the process must execute the instruction at home.
+func (s *Shadow) planBurst(sl *slot, j *job, req homeproxy.Request) {
+	j.masked, j.plan = true, homeproxy.Plan{Nr: burst.Call}
+	if t := new(burst.Touch); len(req.In) == 1 && burst.Decode(req.In[0].Data, t) {
+		j.touch = t
+	}
+	j.then = func(ret int64) {
+		_ = BeforeBurstResult.Hit() // only for crashes
+		res := homeproxy.Result{Ret: ret, Homeward: s.outdated()}
+		if ret == 0 {
+			res.Out = []homeproxy.Blob{{Data: bytes.Clone(s.Region.SlotData(sl.i)[:burst.DataSize])}}
+		}
+		if s.out != nil {
+			s.out.Result(sl.tid, j.seq, res)
+		}
+	}
+}
+
+// layBurstLocked compiles j.touch into the region, when its slot is idle. If it cannot, the job keeps its
+// unknown call, for which the kernel returns ENOSYS.
+func (s *Shadow) layBurstLocked(sl *slot, j *job) {
+	r, _, _ := j.touch.Operand()
+	a := s.touchLocked(r.Start)
+	if a == nil || s.outdated() || s.runsBurstLocked() {
+		return
+	}
+	f, err := kern.Cached(procfs.Default.MapFile(s.PID, a.Range))
+	if err != nil || f.Size <= a.Offset {
+		return
+	}
+	g := s.Region
+	sp := g.SlotAddr(sl.i) + stub.SlotSP
+	// Behind the end of the file the shadow would get SIGBUS.
+	inFile := mem.Range{Start: a.Start, End: (a.Start + mem.Addr(min(f.Size-a.Offset, a.Len()))).PageUp()}
+	b, ok := burst.Compile(j.touch, burst.Place{Area: inFile, Writable: a.Writable(), Code: g.Addr(stub.BurstOff), Data: s.dataAddr(sl),
+		RIP: g.At(g.Code.At.CallEnd), RSP: sp, R15: g.SlotAddr(sl.i)})
+	if !ok {
+		return
+	}
+	copy(g.B[stub.BurstOff:stub.CodeSize], b.Code)
+	copy(g.B[sp-g.Base:], b.Context)
+	j.plan = homeproxy.Plan{Nr: abi.SysRtSigreturn, Writes: []homeproxy.Write{{Data: b.Data}}}
+}
+
+// runsBurstLocked reports whether a thread uses the page for the code. Hosts send one burst at a time.
+func (s *Shadow) runsBurstLocked() bool {
+	for _, sl := range s.slots {
+		if sl.Nr == abi.SysRtSigreturn && atomic.LoadUint32(&sl.Done) != atomic.LoadUint32(&sl.Req) {
+			return true
+		}
+	}
+	return false
+}

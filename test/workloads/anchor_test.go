@@ -1,0 +1,104 @@
+package workloads
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"mosix/homeproxy/guest"
+	"mosix/homeproxy/shadow"
+	"mosix/internal/fault"
+	"mosix/internal/id"
+	"mosix/internal/lab"
+	"mosix/node/api"
+	"mosix/test/cluster"
+)
+
+// sharer is a process that runs testdata/c/anchor.c.
+type sharer struct {
+	*namer
+	t *testing.T
+	c *cluster.Cluster
+}
+
+// startSharer returns a process that is on n2, while its children and their shared memory are on n1.
+func startSharer(t *testing.T) sharer {
+	w := Workload{Name: "anchor", Uses: []string{"anchor"}}
+	build(t, w)
+	files, _ := programs.BuildAll([]Workload{w})
+	c := cluster.Start(t, lab.Options{Name: "anchor", Nodes: 2, Bind: files})
+	n, err := startAnswering(c, "anchor")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { n.in.Close() })
+	s := sharer{n, t, c}
+	s.move("n2")
+	return s
+}
+
+func (s sharer) do(request string) { s.t.Helper(); s.must(s.t, s.c, request) }
+
+func (s sharer) move(to string) {
+	s.t.Helper()
+	if r, err := s.c.Migrate("n1", cluster.User1, s.pid, to, "--alone"); err != nil || r.Result != api.ResultMoved {
+		s.t.Fatalf("%v: %+v\n%s", err, r, s.c.Says(s.pid))
+	}
+}
+
+func (s sharer) is(state, after string) {
+	s.t.Helper()
+	if _, ok := cluster.Until(20*time.Second, func() bool { p, _ := s.c.Process("n1", s.pid); return p.State == state }); !ok {
+		s.t.Fatalf("after %s the process is not %s\n%s", after, state, s.c.Says(s.pid))
+	}
+}
+
+// TestAnchored: counters, locks and semaphores work at a distance. For other uses the process comes home.
+func TestAnchored(t *testing.T) {
+	s := startSharer(t)
+	for _, request := range []string{"count 10000", "threads 100000", "waits"} {
+		s.do(request)
+		s.is(api.ProcessAway, request)
+	}
+	var e api.Explanation
+	if err := s.c.Mosixctl("n1", cluster.User1, &e, "explain", fmt.Sprint(s.pid)); err != nil || len(e.Anchors) != 2 || e.Anchors[0].Touches+e.Anchors[1].Touches == 0 {
+		t.Errorf("explain: %v, %+v", err, e.Anchors)
+	}
+	for _, request := range []string{"write", "writev", "readv", "stos 4", "protect", "often 100000", "lock"} {
+		s.do(request)
+		s.is(api.ProcessHome, request)
+		if request == "lock" {
+			if r, _ := s.c.Migrate("n1", cluster.User1, s.pid, "n2", "--alone"); !strings.Contains(r.Refusals.String(), "robust") {
+				t.Fatalf("with a robust mutex: %+v", r)
+			}
+			s.do("unlock")
+		}
+		s.move("n2")
+	}
+	s.do("replace") // private memory at the addresses of shared memory
+	s.is(api.ProcessAway, "replace")
+	s.move("home")
+	s.do("replaced")
+	s.do("count 10")
+}
+
+// TestAnchoredCounter: three processes increment a counter 10 million times each, while one of them moves,
+// agents die and the link breaks.
+func TestAnchoredCounter(t *testing.T) {
+	s := startSharer(t)
+	const step = 50000
+	for rounds := 0; rounds < 10e6; {
+		whileDisturbed(t, s.c, s.pid, 4, func(bool) { s.do(fmt.Sprint("count ", step)); rounds += step })
+	}
+}
+
+// TestCrashDuringTouch: an instruction is executed once, at whichever step an agent dies.
+func TestCrashDuringTouch(t *testing.T) {
+	s := startSharer(t)
+	for point, node := range map[*fault.Point]id.Node{guest.TouchAside: "n2", guest.TouchAnswered: "n2", guest.TouchApplied: "n2", shadow.BeforeBurstResult: "n1"} {
+		crashAt(t, s.c, node, point.Name(), func() { s.do("increment") })
+		s.do("count 10")
+		s.is(api.ProcessAway, point.Name())
+	}
+}
