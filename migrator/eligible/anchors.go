@@ -1,6 +1,7 @@
 package eligible
 
 import (
+	"path"
 	"slices"
 
 	"mosix/internal/image"
@@ -13,6 +14,9 @@ func (f *Facts) Anchors(t *Target) (as []Area) {
 	if judgeShared(&along, f); f.Family != nil || len(along.list) == 0 || t != nil && !t.Anchors {
 		return nil
 	}
+	mpi := slices.ContainsFunc(f.Areas, func(a Area) bool {
+		return ofOpenMPI(a.Name) || hasPrefix(path.Base(a.Name), "libmpi.", "libmpich", "libuct.")
+	})
 	var bytes uint64
 	for _, s := range f.Shared {
 		switch {
@@ -20,6 +24,8 @@ func (f *Facts) Anchors(t *Target) (as []Area) {
 			return nil
 		case s.Kind == SharedFile && !s.Writable && len(s.Others) == 0 && s.OwnFD < 0 && s.Unscanned == 0:
 			continue // no process writes it
+		case mpi && !ofPMIx(s.Area.Name): // the other ranks read its private memory too, by process_vm_readv
+			return nil
 		}
 		for _, a := range f.Areas {
 			if a.Dev == s.Area.Dev && a.Inode == s.Area.Inode {

@@ -144,9 +144,10 @@ func ofOpenMPI(name string) bool {
 }
 
 const (
-	openMPIWhy = "It exchanges messages with other processes of its MPI job through shared memory; with OMPI_MCA_btl=tcp,self in the job's environment they use TCP, and move."
-	pmixWhy    = "It is an MPI program that shares files with its launcher (PMIx); start it with PMIX_MCA_gds=hash in its environment, as mosixctl run does."
-	mappedWhy  = "It writes a file through a shared mapping, and other programs must see that at once; a program that does so stays at home."
+	notAnchored = "A process can leave up to 64 MiB of shared memory in 64 areas at home, if that holds no code or MPI messages and the target has a current agent."
+	openMPIWhy  = "It exchanges messages with other processes of its MPI job through shared memory; with OMPI_MCA_btl=tcp,self in the job's environment they use TCP, and move."
+	pmixWhy     = "It is an MPI program that shares files with its launcher (PMIx); start it with PMIX_MCA_gds=hash in its environment, as mosixctl run does."
+	mappedWhy   = "It writes a file through a shared mapping, and other programs must see that at once. " + notAnchored
 )
 
 // judgeStatistics refuses a Java virtual machine while another process maps its counters.
@@ -226,5 +227,5 @@ func sharedWhy(k Kind, byFD bool) string {
 	case k == SharedFile:
 		return "It reads a file through a shared mapping while another program writes it; what is written would not be seen at a distance."
 	}
-	return "It shares memory with another process, and both must see each other's writes at once: they move together, by command (mosixctl migrate), and never by themselves."
+	return "It shares memory with another process, and both must see each other's writes at once: they move together, by command (mosixctl migrate), and never by themselves. " + notAnchored
 }

@@ -254,6 +254,13 @@ func TestLive(t *testing.T) {
 				if c.thorough && !thorough {
 					want = nil
 				}
+				if len(want) == 1 && (want[0] == SharedMemory || want[0] == AliasedMemory) {
+					local.Anchors = true // the memory stays at home
+					wantWords(t, Judge(f, asker, local))
+					f.Areas = append(f.Areas, Area{Area: procfs.Area{Name: "/usr/lib/libmpi.so.40"}})
+					wantWords(t, Judge(f, asker, local), want...)
+					f.Areas, local.Anchors = f.Areas[:len(f.Areas)-1], false
+				}
 				wantWords(t, Judge(f, asker, local), want...)
 			}
 		})

@@ -31,8 +31,9 @@ static void wait_for_ever(void)
 int main(int argc, char **argv)
 {
 	const char *kind = argc > 1 ? argv[1] : "plain";
+	const size_t large = 65 << 20; /* smaller shared memory can stay at home */
 	if (strcmp(kind, "shared") == 0) {
-		volatile char *m = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+		volatile char *m = mmap(NULL, large, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 		pid_t parent = getpid();
 		m[0] = 1;
 		if (fork() == 0) {
@@ -45,7 +46,7 @@ int main(int argc, char **argv)
 		char name[64];
 		snprintf(name, sizeof name, "/tmp/mapped.%d", getpid());
 		int fd = open(name, O_RDWR | O_CREAT | O_EXCL, 0600);
-		if (fd < 0 || ftruncate(fd, 4096) != 0 || mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0) == MAP_FAILED)
+		if (fd < 0 || ftruncate(fd, 4096) != 0 || mmap(NULL, large, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0) == MAP_FAILED)
 			return 2;
 	} else if (strcmp(kind, "traced") == 0) {
 		sigset_t cont;
