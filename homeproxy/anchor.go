@@ -8,13 +8,32 @@ import (
 
 // System calls that name anchored memory: shared memory that stays at home (decision 0035).
 
-// notifyAnchored emits a jump to notify for calls with an address of rs among their arguments.
+// pointers is the number of arguments that can be addresses in a call of class Guest.
+const pointers = 5
+
+// pointerMask returns the arguments of a row that can be addresses, as bits.
+func (r *Row) pointerMask() (mask uint32) {
+	for i, a := range r.Args {
+		if a.Kind >= Ptr {
+			mask |= 1 << i
+		}
+	}
+	if slices.ContainsFunc(r.Subs, func(s Sub) bool { return s.Args != nil }) {
+		return low32
+	}
+	return mask
+}
+
+// notifyAnchored emits a jump to notify for calls with an address in rs. X holds their pointerMask.
 func (a *assembler) notifyAnchored(rs []mem.Range, notify label) {
-	const pointers = 5 // no call of class Guest has one in its last argument
-	for _, r := range rs {
-		for from := r.Start; from < r.End; from = from | low32 + 1 { // BPF compares 32 bits
-			last := min(r.End-1, from|low32)
-			for arg := range uint8(pointers) {
+	for arg := range uint8(pointers) {
+		address, skip := a.newLabel(), a.newLabel()
+		a.emit(bpfTxa, 0)
+		a.emit(bpfAnd, 1<<arg)
+		a.jeq(0, skip, address)
+		a.place(address)
+		for _, r := range rs {
+			for from := r.Start; from < r.End; from = from | low32 + 1 { // BPF compares 32 bits
 				high, above, next := a.newLabel(), a.newLabel(), a.newLabel()
 				a.emit(bpfLdAbs, argLow(arg)+4)
 				a.jeq(uint32(from>>32), high, next)
@@ -22,10 +41,11 @@ func (a *assembler) notifyAnchored(rs []mem.Range, notify label) {
 				a.emit(bpfLdAbs, argLow(arg))
 				a.jge(uint32(from), above, next)
 				a.place(above)
-				a.branch(bpfJgt, uint32(last), next, notify)
+				a.branch(bpfJgt, uint32(min(r.End-1, from|low32)), next, notify)
 				a.place(next)
 			}
 		}
+		a.place(skip)
 	}
 }
 
@@ -39,20 +59,29 @@ func (r *Row) Names(args [6]uint64, is func(mem.Addr) bool) bool {
 	return false
 }
 
-// Writes reports whether is returns true for the address of an output that Gather has found.
-func (c *Call) Writes(is func(mem.Addr) bool) bool {
-	return slices.ContainsFunc(c.outs, func(o Out) bool { return is(o.Addr) })
+// Writes reports whether is returns true for an output that Gather has found.
+func (c *Call) Writes(is func(mem.Range) bool) bool {
+	return slices.ContainsFunc(c.outs, func(o Out) bool { return is(mem.Range{Start: o.Addr, End: o.Addr + mem.Addr(o.Len)}) })
 }
 
 // PlainFutex reports whether a futex call only waits at its first address, or wakes threads there. A
 // shadow makes such calls. timed says that the fourth argument is the address of a struct timespec.
 func PlainFutex(args [6]uint64) (timed, ok bool) {
-	const wait, wake, wakeBitset, private = 0, 1, 10, 128
-	switch uint32(args[1]) &^ (private | futexRealtime) {
-	case wait, futexWaitBitset:
+	switch futexOp(args) {
+	case futexWait, futexWaitBitset:
 		return args[3] != 0, true
-	case wake, wakeBitset:
+	case futexWake, futexWakeBitset:
 		return false, true
 	}
 	return false, false
 }
+
+// WaitsAtFutex reports whether a call waits at a futex until a signal interrupts it.
+func WaitsAtFutex(nr uint32, args [6]uint64) bool {
+	const futex, waitv, wait = 202, 449, 455
+	return nr == waitv || nr == wait || nr == futex && (futexOp(args) == futexWait || futexOp(args) == futexWaitBitset)
+}
+
+const futexWait, futexWake, futexWakeBitset, futexPrivate = 0, 1, 10, 128
+
+func futexOp(args [6]uint64) uint32 { return uint32(args[1]) &^ (futexPrivate | futexRealtime) }

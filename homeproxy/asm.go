@@ -13,6 +13,8 @@ type SockFilter struct {
 const (
 	bpfLdAbs = 0x20 // A = word at K of struct seccomp_data
 	bpfAnd   = 0x54 // A &= K
+	bpfLdx   = 0x01 // X = K
+	bpfTxa   = 0x87 // A = X
 	bpfJA    = 0x05
 	bpfJeq   = 0x15
 	bpfJgt   = 0x25
@@ -51,8 +53,9 @@ func (i insn) size() int {
 
 // assembler collects instructions and labels. Jumps go forward only, as BPF demands.
 type assembler struct {
-	code   []insn
-	places []int // by label: index into code
+	anchored bool // the program ends with notifyAnchored
+	code     []insn
+	places   []int // by label: index into code
 }
 
 func (a *assembler) newLabel() label {

@@ -42,7 +42,7 @@ func Filter(opts FilterOptions) []SockFilter { return filterOf(table, opts) }
 
 // filterOf is Filter for the given rows, in ascending order of numbers.
 func filterOf(rows []Row, opts FilterOptions) []SockFilter {
-	a := &assembler{}
+	a := &assembler{anchored: len(opts.Anchored) > 0}
 	allow, notify, nosys := a.newLabel(), a.newLabel(), a.newLabel()
 
 	native, calls := a.newLabel(), a.newLabel()
@@ -66,7 +66,9 @@ func filterOf(rows []Row, opts FilterOptions) []SockFilter {
 	}
 
 	a.place(allow)
-	a.notifyAnchored(opts.Anchored, notify)
+	if a.anchored {
+		a.notifyAnchored(opts.Anchored, notify)
+	}
 	a.ret(RetAllow)
 	a.place(notify)
 	a.ret(RetNotify)
@@ -100,6 +102,9 @@ func (a *assembler) judge(r *Row, allow, notify label) {
 			return allow
 		}
 		return notify
+	}
+	if a.anchored {
+		a.emit(bpfLdx, r.pointerMask())
 	}
 	for _, rule := range r.Rules {
 		next := a.newLabel()

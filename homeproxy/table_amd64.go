@@ -96,7 +96,7 @@ func tableOld() []Row {
 		guest(24, "sched_yield"),
 		both(25, "mremap", ptr("old"), val("oldlen"), val("newlen"), num("flags"), ptr("new")).byHand().
 			note("the guest's kernel changes the guest's own memory; for a mapped file the process comes home, where the rest of the file is"),
-		guest(26, "msync", ptr("addr"), val("len"), num("flags")).note("a guest has no shared mapping of a file that it can write"),
+		guest(26, "msync", ptr("addr"), val("len"), num("flags")).note("a file that a guest can write through a mapping is anchored, and the process comes home for it"),
 		guest(27, "mincore", ptr("addr"), val("len"), ptr("vec")).note("a guest maps no file of the host"),
 		come(28, "madvise", "advice that reaches beyond the process, or costs the host's kernel time").
 			args(ptr("addr"), val("len"), num("advice")).by(2, safeAdvice()...),
@@ -228,8 +228,8 @@ func tableOld() []Row {
 		home(138, "fstatfs", dsc("fd"), wr("buf", sizeStatfs)),
 		come(139, "sysfs", "the meaning of its arguments depends on the first; programs no longer use it"),
 		home(140, "getpriority", num("which"), num("who")),
-		home(141, "setpriority", num("which"), num("who"), num("prio")).note("set at home; the host decides the priority of its guests"),
-		home(142, "sched_setparam", num("pid"), rd("param", 4)).looks().note("set at home; the host decides the priority of its guests"),
+		home(141, "setpriority", num("which"), num("who"), num("prio")).note("set at home; within 2 s the host follows, but never above the ordinary priority"),
+		home(142, "sched_setparam", num("pid"), rd("param", 4)).looks().note("set at home; within 2 s the host follows, but never above the ordinary priority"),
 		home(143, "sched_getparam", num("pid"), wr("param", 4)),
 		come(144, "sched_setscheduler", "real-time policies concern the whole machine").args(num("pid"), num("policy"), rd("param", 4)).
 			rule(Home, ordinaryPolicy(1)).note("SCHED_OTHER, SCHED_BATCH and SCHED_IDLE are set at home; real-time policies concern the whole machine"),

@@ -70,7 +70,7 @@ func tableMiddle() []Row {
 			rule(Guest, isNull(3)).
 			rule(Both, Cond{1, futexRealtimeMask, []uint64{futexWaitBitset | futexRealtime, futexWaitRequeuePI | futexRealtime,
 				futexLockPI2 | futexRealtime, futexLockPI, futexLockPI | futexRealtime}}).
-			note("a guest shares memory only with its family, which is on the same host. Both: a wait until a time of CLOCK_REALTIME; if the host's clock differs from home's, the process comes home"),
+			note("the shadow makes waits and wakes on anchored memory. Both: a wait until a time of CLOCK_REALTIME; if the host's clock differs from home's, the process comes home"),
 		home(203, "sched_setaffinity", num("pid"), num("len"), rdN("mask", 1, 1).over(8192, einval)).
 			note("set at home, whose processors it names; the host decides where its guests run"),
 		home(204, "sched_getaffinity", num("pid"), num("len"), wrN("mask", 1, 1).capped(8192).when(RetBytes)).
@@ -288,16 +288,16 @@ func tableNew() []Row {
 		home(448, "process_mrelease", dsc("pidfd"), num("flags")),
 		guest(449, "futex_waitv", ptr("waiters"), num("nr"), num("flags"), ptr("timeout"), num("clockid")).
 			rule(Guest, isNull(3)).rule(ComeHome, is(4, 0)).
-			note("a guest shares memory only with its family, which is on the same host. ComeHome: a wait until a time of CLOCK_REALTIME, which is home's clock"),
+			note("for anchored memory the process comes home. ComeHome: a wait until a time of CLOCK_REALTIME, which is home's clock"),
 		come(450, "set_mempolicy_home_node", noteMemory),
 		home(451, "cachestat", dsc("fd"), rd("range", 16), wr("stat", 40), num("flags")),
 		home(452, "fchmodat2", dsc("dirfd"), str("pathname"), num("mode"), num("flags")),
 		come(453, "map_shadow_stack", noteMemory),
-		guest(454, "futex_wake", ptr("uaddr"), val("mask"), num("nr"), num("flags")).note("a guest shares memory only with its family, which is on the same host"),
+		guest(454, "futex_wake", ptr("uaddr"), val("mask"), num("nr"), num("flags")).note("for anchored memory the process comes home"),
 		guest(455, "futex_wait", ptr("uaddr"), val("val"), val("mask"), num("flags"), ptr("timeout"), num("clockid")).
 			rule(Guest, isNull(4)).rule(ComeHome, is(5, 0)).
-			note("a guest shares memory only with its family, which is on the same host. ComeHome: a wait until a time of CLOCK_REALTIME, which is home's clock"),
-		guest(456, "futex_requeue", ptr("waiters"), num("flags"), num("nr_wake"), num("nr_requeue")).note("a guest shares memory only with its family, which is on the same host"),
+			note("for anchored memory the process comes home. ComeHome: a wait until a time of CLOCK_REALTIME, which is home's clock"),
+		guest(456, "futex_requeue", ptr("waiters"), num("flags"), num("nr_wake"), num("nr_requeue")).note("for anchored memory the process comes home"),
 		home(457, "statmount", of(SizedIn, "req", 0), wrN("buf", 2, 1).capped(maxXattr), val("bufsize"), num("flags")),
 		home(458, "listmount", of(SizedIn, "req", 0), wrN("mnt_ids", 2, 8).capped(8192).elems(8), val("nr_mnt_ids"), num("flags")),
 		come(459, "lsm_get_self_attr", notePrivilege),

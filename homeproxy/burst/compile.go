@@ -78,6 +78,9 @@ func Compile(t *Touch, p Place) (b Burst, ok bool) {
 	return Burst{c.out, data, context(&t.State, p.Code+mem.Addr(entry), p.Data+stackAt)}, len(c.out) <= CodeSize
 }
 
+// Shorten makes the burst with this data end at its next jump backward. Its thread must be stopped.
+func Shorten(data []byte) { le.PutUint64(data[stackAt+loopsAt:], 1) }
+
 // context returns a struct ucontext with the registers of s, and with all signals blocked.
 func context(s *State, rip, sp mem.Addr) []byte {
 	const keepStack, userSS = 0xff, 0x2b // invalid flags: the kernel leaves the alternate stack as it is

@@ -3,6 +3,7 @@ package guest
 import (
 	"fmt"
 	"os"
+	"slices"
 
 	"mosix/homeproxy"
 	"mosix/internal/abi"
@@ -73,7 +74,7 @@ func (g *Guest) namesAnchorLocked(c *call, row *homeproxy.Row, args [6]uint64) b
 	if req, ok := g.anchoredFutexLocked(c, args); ok {
 		if c.hasSignal(g.signalState(c.host)) || g.interruptedLocked(c.host) || g.isEnding() || g.names.open.hasErrand(c.tid) {
 			g.calls[c.tid] = c
-			g.finish(c, -abi.ERestartNoInt)
+			g.finish(c, futexResult(args, -abi.ERestartNoInt))
 		} else {
 			g.dispatch(c, req)
 		}
@@ -108,13 +109,22 @@ func (g *Guest) anchoredFutexLocked(c *call, args [6]uint64) (req homeproxy.Requ
 	return req, true
 }
 
-// futexResult converts the result of the shadow's futex call. The guest repeats a timed wait that was
-// interrupted, unless a signal handler runs.
-func futexResult(ret int64) int64 {
-	if ret == -int64(kern.EINTR) || ret == -abi.ERestartBlock {
+// futexResult converts the result of the shadow's futex call. A signal ends a wait as it would in the kernel,
+// also if home has not begun it.
+func futexResult(args [6]uint64, ret int64) int64 {
+	timed, _ := homeproxy.PlainFutex(args)
+	switch {
+	case !homeproxy.WaitsAtFutex(abi.SysFutex, args), ret != -int64(kern.EINTR) && !abi.IsRestart(ret):
+		return ret
+	case timed:
 		return -abi.ERestartNoHnd
 	}
-	return ret
+	return -abi.ERestartSys
+}
+
+// meetsAnchor reports whether a part of r is anchored memory.
+func (g *Guest) meetsAnchor(r mem.Range) bool {
+	return slices.ContainsFunc(g.anchors.areas, func(a image.Area) bool { return a.Overlaps(r) && g.isAnchored(max(a.Start, r.Start)) })
 }
 
 // anchorCheck is the memory of a guest for homeproxy.Call.Gather. It notices inputs in anchored memory.

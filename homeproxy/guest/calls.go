@@ -70,7 +70,7 @@ func (g *Guest) send(id uint64, ret int64) {
 
 // reply answers the call c. The caller holds mu.
 func (g *Guest) reply(c *call, ret int64) {
-	if isWaitCode(ret) {
+	if isWaitCode(ret) && c.nr != abi.SysFutex { // the next futex call may be a wake, which knows no EINTR
 		g.threads.onHost(c.host).waited = waitedCall{c.nr, ret}
 	}
 	g.send(c.id, ret)
@@ -88,6 +88,9 @@ func (g *Guest) restartUnnotified(ts ...*tracer.Thread) {
 		local := homeproxy.Lookup(uint32(r.OrigRAX)).Class == homeproxy.Guest &&
 			// See blocksSIGILL and unknownRseq.
 			r.OrigRAX != abi.SysRtSigprocmask && r.OrigRAX != abi.SysRseq
+		if local && g.anchors.faults != nil { // each call may be notified; only waits are interrupted otherwise
+			local = homeproxy.WaitsAtFutex(uint32(r.OrigRAX), r.Args())
+		}
 		if r.OrigRAX == abi.NoCall || int64(r.RAX) != -abi.ERestartSys || local {
 			continue
 		}
@@ -245,7 +248,7 @@ func (g *Guest) gather(c *call) {
 	memory := anchorCheck{Guest: g}
 	req, errno, class := c.c.Gather(&memory)
 	switch {
-	case class == homeproxy.ComeHome, memory.met, c.c.Writes(g.isAnchored):
+	case class == homeproxy.ComeHome, memory.met, c.c.Writes(g.meetsAnchor):
 		g.comeHome(c, homeproxy.Lookup(c.nr).Name)
 		return
 	case errno != 0:
@@ -369,7 +372,7 @@ func (g *Guest) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 		c.homeward = "another process has written a file that it has mapped"
 	}
 	if c.nr == abi.SysFutex {
-		g.finish(c, futexResult(res.Ret))
+		g.finish(c, futexResult(c.req.Args, res.Ret))
 		return
 	}
 	if c.c == nil { // class Both: home has made the call, now the guest's kernel makes it

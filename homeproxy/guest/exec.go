@@ -22,12 +22,13 @@ func (g *Guest) exec(c *call, name string, args [6]uint64) {
 		g.repeatLater(c)
 		return
 	}
-	e, errno, ok := homeproxy.GatherExec(c.nr, args, g, stub.SlotDataSize/2)
+	memory := anchorCheck{Guest: g}
+	e, errno, ok := homeproxy.GatherExec(c.nr, args, &memory, stub.SlotDataSize/2)
 	switch {
-	case errno != 0:
+	case errno != 0 && !memory.met:
 		g.finish(c, -int64(errno))
 		return
-	case !ok:
+	case !ok, memory.met:
 		g.comeHome(c, name)
 		return
 	}

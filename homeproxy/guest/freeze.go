@@ -3,6 +3,7 @@ package guest
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
@@ -19,13 +20,14 @@ func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, er
 		return nil, errors.New("home does not confirm what the process has written")
 	}
 	g.flushPositions(quit, false)
+	for waiting := g.aside.Load(); waiting != nil && g.aside.Load() == waiting; time.Sleep(50 * time.Microsecond) {
+		if quit != nil && quit() || g.stopped() {
+			return nil, errors.New("home does not answer an access to shared memory")
+		}
+	}
 	g.traceMu.Lock()
 	defer g.traceMu.Unlock()
 	g.mu.Lock()
-	if g.touches.left != nil {
-		g.mu.Unlock()
-		return nil, errors.New("a thread still waits for an access to shared memory at home; try again")
-	}
 	g.leaving, g.holding = true, true
 	g.mu.Unlock()
 	p.Quit = quit

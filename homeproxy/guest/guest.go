@@ -109,6 +109,7 @@ type Guest struct {
 	touches touches // of anchored memory
 
 	anchors anchors
+	aside   atomic.Pointer[asideThread]
 	status  statusFiles
 	writes  sync.RWMutex // see Writers
 	mapsMu  sync.Mutex
@@ -189,7 +190,7 @@ func New(o Options) (*Guest, error) {
 			if block := o.Restarts[th.TID]; nr == abi.SysRestartSyscall && block != 0 {
 				nr = block
 			}
-			if th.Regs.OrigRAX != abi.NoCall && isWaitCode(ret) {
+			if th.Regs.OrigRAX != abi.NoCall && isWaitCode(ret) && nr != abi.SysFutex { // see reply
 				g.threads.of(th.TID).waited = waitedCall{nr, ret}
 			}
 		}

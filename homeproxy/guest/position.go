@@ -299,8 +299,9 @@ func (g *Guest) flushPositions(quit func() bool, stopped bool) bool {
 
 // threadAtRest returns a thread that is in no call at home. The caller holds mu.
 func (g *Guest) threadAtRest() (id.HomePID, bool) {
-	for tid := range g.threads.numbers {
-		if c := g.calls[tid]; c == nil || c.seq == 0 {
+	aside := g.aside.Load()
+	for tid, host := range g.threads.numbers {
+		if c := g.calls[tid]; (c == nil || c.seq == 0) && (aside == nil || aside.host != host) {
 			return tid, true
 		}
 	}

@@ -390,6 +390,7 @@ type signalState struct{ pending, blocked, ignored, caught uint64 }
 
 func (g *Guest) signalState(host int) (st signalState) {
 	var buf [4096]byte
+	aside := g.aside.Load()
 	text := g.status.read(g.PID, host, buf[:])
 	if len(text) == 0 {
 		return st // the thread has ended
@@ -408,6 +409,9 @@ func (g *Guest) signalState(host int) (st signalState) {
 	}
 	st.pending = mask("\nSigPnd:\t") | mask("\nShdPnd:\t")
 	st.blocked = mask("\nSigBlk:\t")
+	if aside != nil && aside.host == host {
+		st.blocked = aside.mask
+	}
 	if thaw.IsUnblocked(g.Region, host) {
 		st.blocked |= abi.SigBit(abi.SIGILL)
 	}

@@ -52,9 +52,21 @@ const (
 func (g *Guest) touchState() *uint32 { return kern.Word(g.Region.B, stub.TouchOff) }
 func (g *Guest) touchBytes() []byte  { return g.Region.B[stub.TouchOff+8:] }
 
+// asideThread is a thread that is set aside, with its own signal mask.
+type asideThread struct {
+	host int
+	mask uint64
+}
+
+// endTouch notes that no thread is set aside.
+func (g *Guest) endTouch() {
+	atomic.StoreUint32(g.touchState(), noTouch)
+	g.aside.Store(nil)
+}
+
 // touches has the state of serveTouches. Guest.mu guards it.
 type touches struct {
-	left   *touch        // of an earlier agent; nil when its thread has continued
+	left   *touch        // of an earlier agent
 	errand *errand       // of left; nil: home has not got it
 	count  int           // touches since cpu was read
 	cpu    time.Duration // CPU time of the guest
@@ -67,7 +79,7 @@ const (
 	touchWork   = 250 * time.Microsecond
 )
 
-// touchLooks is how often a thread that waits for home is checked for its end, or for SIGSTOP.
+// touchLooks is when a thread that waits for home is first checked for its end, or for SIGSTOP.
 const touchLooks = 50 * time.Millisecond
 
 // serveTouches runs until Stop is called.
@@ -93,15 +105,17 @@ func (g *Guest) serveTouches() {
 
 var errNotNow = errors.New("the guest is arriving or leaving")
 
-// withTouching stops thread tid for f. It does nothing if there is no such thread.
+// withTouching stops thread tid for f. It does nothing if there is no such thread, or if it waits for
+// the move home.
 func (g *Guest) withTouching(tid id.HomePID, f func(*tracer.Thread) error) error {
 	g.traceMu.Lock()
 	defer g.traceMu.Unlock()
 	g.mu.Lock()
-	host, waits := g.threads.of(tid).host, !g.running || g.leaving || g.homeward && g.touches.left == nil
+	th := g.threads.of(tid)
+	host, waits, refused := th.host, !g.running || g.leaving, g.homeward && th.refusedAt != 0
 	g.mu.Unlock()
 	switch {
-	case host == 0:
+	case host == 0, refused:
 		return nil
 	case waits:
 		return errNotNow
@@ -127,7 +141,6 @@ func (g *Guest) serveTouch(tid id.HomePID, t *tracer.Thread) error {
 
 // touchOf reads the touch of a held thread. why says why the shadow cannot execute it, or is "".
 func (g *Guest) touchOf(tid id.HomePID, t *tracer.Thread) (x *touch, why string, err error) {
-	const trapFlag = 0x100
 	x = &touch{TID: tid, Mask: t.Mask, Regs: t.Regs, Touch: burst.Touch{State: burst.StateOf(t.Regs)}}
 	copy(x.Code[:], bytes.Repeat([]byte{burst.Unreadable}, len(x.Code)))
 	rip := mem.Addr(t.Regs.RIP)
@@ -136,7 +149,7 @@ func (g *Guest) touchOf(tid id.HomePID, t *tracer.Thread) (x *touch, why string,
 	}
 	r, xmm, ok := x.Operand()
 	switch {
-	case !ok || t.Regs.CS != abi.UserCS64 || t.Regs.EFlags&trapFlag != 0 || !g.isAnchored(r.Start):
+	case !ok || t.Regs.CS != abi.UserCS64 || t.Regs.EFlags&abi.TrapFlag != 0 || !g.isAnchored(r.Start):
 		why = fmt.Sprintf("an instruction that touches shared memory (% x)", x.Code[burst.Before:][:8])
 	case g.locksRobustMutex(t.TID):
 		why = "a robust mutex in shared memory"
@@ -179,7 +192,8 @@ func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*errand, erro
 	aside := t.Regs
 	aside.SetCall(0)
 	aside.RIP = uint64(g.Region.At(g.code.At.Entry))
-	if err := setThread(t, aside, ^uint64(0)); err != nil {
+	g.aside.Store(&asideThread{t.TID, x.Mask})
+	if err := errors.Join(t.SetMask(^uint64(0)), t.SetRegs(aside)); err != nil { // no handler may run aside
 		return nil, err
 	}
 	_ = TouchAside.Hit() // only for crashes
@@ -192,15 +206,6 @@ func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*errand, erro
 func (x *touch) errand() *errand {
 	req := homeproxy.Request{Nr: burst.Call, Mask: x.Mask, In: []homeproxy.Blob{{Data: burst.Encode(&x.Touch)}}}
 	return &errand{tid: x.TID, seq: x.Seq, req: req, result: make(chan homeproxy.Result, 1)}
-}
-
-// setThread gives a held thread registers, and then a signal mask, at once and not at its release.
-func setThread(t *tracer.Thread, r abi.Regs, mask uint64) error {
-	t.Regs = r
-	if err := kern.SetRegs(t.TID, &r); err != nil {
-		return fmt.Errorf("%w (%v)", tracer.ErrGone, err)
-	}
-	return t.SetMask(mask)
 }
 
 // countTouchLocked sends a guest home that touches too often.
@@ -234,26 +239,25 @@ func (g *Guest) finishTouch(t *tracer.Thread, x *touch, e *errand) (err error) {
 			err = kern.SetXMM(t.TID, xmm, after.Vector)
 		}
 	}
-	// The mask comes first: the next agent ignores a thread that is no longer set aside.
-	err = errors.Join(err, t.SetMask(x.Mask), setThread(t, regs, x.Mask))
-	_ = TouchApplied.Hit()
-	atomic.StoreUint32(g.touchState(), noTouch)
+	err = errors.Join(err, t.SetRegs(regs), TouchApplied.Hit(), t.SetMask(x.Mask))
+	g.endTouch()
 	if res.Homeward || !done && !abi.IsRestart(res.Ret) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
+		g.threads.of(x.TID).refusedAt = x.Regs.RIP
 		g.goHome("an access to shared memory that the shadow cannot make")
 	}
 	return err
 }
 
 func (g *Guest) awaitTouch(t *tracer.Thread, e *errand) (homeproxy.Result, error) {
-	for {
+	for pause := touchLooks; ; pause = min(2*pause, time.Second) {
 		select {
 		case res := <-e.result:
 			return res, nil
 		case <-g.done:
 			return homeproxy.Result{}, tracer.ErrQuit
-		case <-time.After(touchLooks):
+		case <-time.After(pause):
 		}
 		if _, err := kern.GetRegs(t.TID); err != nil {
 			return homeproxy.Result{}, tracer.ErrGone
@@ -273,6 +277,7 @@ func (g *Guest) adoptTouchLocked() {
 	if _, err := binary.Decode(g.touchBytes(), le, x); err != nil || state == noTouch || g.anchors.faults == nil || !g.threads.has(x.TID) {
 		return
 	}
+	g.aside.Store(&asideThread{g.threads.of(x.TID).host, x.Mask})
 	if g.touches.left = x; state == touchSent {
 		if note := g.Den.noteOf(x.TID); note != nil {
 			le.PutUint64(note[8:], max(le.Uint64(note[8:]), uint64(x.Seq)))
@@ -294,13 +299,15 @@ func (g *Guest) finishLeftTouch() {
 		if at := mem.Addr(t.Regs.RIP); at >= g.Region.At(g.code.At.Entry) && at < g.Region.At(g.code.At.Single) {
 			return g.finishTouch(t, x, e)
 		}
-		atomic.StoreUint32(g.touchState(), noTouch)
+		if t.Mask|abi.SigBit(abi.SIGKILL)|abi.SigBit(abi.SIGSTOP) == ^uint64(0) {
+			return t.SetMask(x.Mask)
+		}
 		return nil
 	}
 	for err := g.withTouching(x.TID, finish); err != nil && !over(err) && !g.stopped(); err = g.withTouching(x.TID, finish) {
 		time.Sleep(time.Millisecond)
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.touches.left = nil
+	if !g.stopped() {
+		g.endTouch()
+	}
 }

@@ -14,6 +14,7 @@ import (
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
 	"mosix/internal/stub"
+	"mosix/internal/tracer"
 )
 
 // Anchored memory is shared memory that stays in the shadow (decision 0035). The shadow executes the
@@ -35,15 +36,23 @@ func (s *Shadow) Anchors() []Anchor {
 	return slices.Clone(s.anchors)
 }
 
-// touchLocked counts a touch at an address, and returns its area, or nil if it is not anchored.
-func (s *Shadow) touchLocked(at mem.Addr) *Anchor {
+// anchorAtLocked returns the anchored area at an address, or nil.
+func (s *Shadow) anchorAtLocked(at mem.Addr) *Anchor {
 	for i := range s.anchors {
 		if a := &s.anchors[i]; a.Contains(at) {
-			a.Touches++
 			return a
 		}
 	}
 	return nil
+}
+
+// touchLocked is anchorAtLocked, and counts a touch.
+func (s *Shadow) touchLocked(at mem.Addr) *Anchor {
+	a := s.anchorAtLocked(at)
+	if a != nil {
+		a.Touches++
+	}
+	return a
 }
 
 // planFutex prepares a futex call on anchored memory. Any other one fails with EFAULT.
@@ -113,4 +122,18 @@ func (s *Shadow) runsBurstLocked() bool {
 		}
 	}
 	return false
+}
+
+// leaveBurstLocked lets the held thread t finish its burst in single steps, if the process has stopped in
+// the middle of one.
+func (s *Shadow) leaveBurstLocked(sl *slot, t *tracer.Thread) {
+	code := mem.Range{Start: s.Region.Addr(stub.BurstOff), End: s.Region.Addr(stub.CodeSize)}
+	if !t.Halted || !code.Contains(mem.Addr(t.Regs.RIP)) {
+		return
+	}
+	burst.Shorten(s.Region.SlotData(sl.i))
+	if err := t.Leave(code, burst.CodeSize); err != nil {
+		s.log.Warn("cannot finish an access to shared memory for a stopped process", "process", s.Process, "err", err)
+	}
+	t.Regs.EFlags &^= abi.TrapFlag // POPF has restored that of a single step
 }

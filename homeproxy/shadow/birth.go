@@ -3,7 +3,6 @@ package shadow
 import (
 	"fmt"
 	"os"
-	"sync/atomic"
 	"time"
 
 	"mosix/homeproxy"
@@ -44,7 +43,7 @@ func (s *Shadow) Bear(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
 	j := &job{seq: seq, nr: abi.SysClone, started: time.Now(), birth: &b}
 	j.then = func(ret int64) { s.endBirth(sl, j, ret) }
 	if sl.Epoch == uint64(s.Epoch) && sl.Seq == uint64(seq) {
-		if atomic.LoadUint32(&sl.Done) == atomic.LoadUint32(&sl.Req) {
+		if sl.hasResult() {
 			s.endBirth(sl, j, s.resultOf(sl))
 		} else {
 			sl.job = j

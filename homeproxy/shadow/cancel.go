@@ -118,6 +118,7 @@ func (s *Shadow) cut(sl *slot, t *tracer.Thread, seq id.Seq) bool {
 	if sl.job == nil || sl.job.seq != seq {
 		return true
 	}
+	s.leaveBurstLocked(sl, t)
 	g := s.Region
 	taken, call, end := g.At(g.Code.At.Taken), g.At(g.Code.At.CallSys), g.At(g.Code.At.CallEnd)
 	rip, rax, inCall := mem.Addr(t.Regs.RIP), int64(t.Regs.RAX), t.Regs.OrigRAX != abi.NoCall

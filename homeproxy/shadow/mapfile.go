@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -134,6 +135,8 @@ func (s *Shadow) mappedAt(fd int, r mem.Range) (m homeproxy.Mapped, at mem.Addr,
 		return m, 0, err
 	case info.Flags&syscall.O_ACCMODE != syscall.O_RDONLY:
 		return m, 0, errors.New("its descriptor is open for writing")
+	case slices.ContainsFunc(s.Anchors(), func(x Anchor) bool { return x.Object == a.Object }):
+		return m, 0, errors.New("it is anchored memory")
 	case a.Shared && !system:
 		return m, 0, errors.New("it is mapped shared, and users other than root can write it")
 	}

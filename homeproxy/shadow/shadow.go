@@ -21,6 +21,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -334,6 +335,13 @@ func (s *Shadow) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart
 	if err := s.plan(sl, j, req, restart); err != nil {
 		return err
 	}
+	if slices.ContainsFunc(j.plan.InPlacePages(), func(a mem.Addr) bool { return s.anchorAtLocked(a) != nil }) {
+		// The guest has mapped other memory there. The shadow would write the arguments into the shared one.
+		if s.out != nil {
+			s.out.Result(sl.tid, seq, homeproxy.Result{AtHome: true})
+		}
+		return nil
+	}
 	if j.nr == abi.SysRtSigtimedwait {
 		s.startSigtimedwaitLocked(sl, j, req)
 		return nil
@@ -361,7 +369,7 @@ func (s *Shadow) repeat(sl *slot, j *job, req homeproxy.Request) error {
 		if err := s.plan(sl, j, req, false); err != nil {
 			return err
 		}
-		if atomic.LoadUint32(&sl.Done) != atomic.LoadUint32(&sl.Req) {
+		if !sl.hasResult() {
 			sl.job = j
 			s.ring()
 		} else if j.then != nil {
@@ -380,7 +388,7 @@ func (s *Shadow) repeat(sl *slot, j *job, req homeproxy.Request) error {
 	for _, a := range plan.InPlacePages() { // the earlier agent has made them accessible
 		s.inPlace[a] = true
 	}
-	if atomic.LoadUint32(&sl.Done) == atomic.LoadUint32(&sl.Req) {
+	if sl.hasResult() {
 		s.finish(sl, j)
 		return nil
 	}
@@ -617,6 +625,11 @@ func (s *Shadow) finish(sl *slot, j *job) {
 		Ret: ret, Out: out, Left: left, View: view, Device: s.deviceOfLocked(j, ret), Room: s.roomOfLocked(sl.tid, j, ret),
 		Regular: row.AsksRegular(j.args, ret, j.more) && s.regular(int(int32(j.args[0]))), Homeward: s.outdated(), Vouch: vouch, File: file, Position: position,
 	})
+}
+
+// hasResult reports whether the guest's last call in a slot has ended. A call of an agent may follow it.
+func (sl *slot) hasResult() bool {
+	return atomic.LoadUint32(&sl.IsSaved) != 0 || atomic.LoadUint32(&sl.Done) == atomic.LoadUint32(&sl.Req)
 }
 
 // resultOf returns the result of the guest's last call in a slot.

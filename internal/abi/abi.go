@@ -26,6 +26,9 @@ func (r *Regs) SetCall(nr uint64, args ...uint64) {
 	r.RDI, r.RSI, r.RDX, r.R10, r.R8, r.R9 = a[0], a[1], a[2], a[3], a[4], a[5]
 }
 
+// TrapFlag in EFlags makes a thread trap after each instruction.
+const TrapFlag = 0x100
+
 // UserCS64 is the code segment of 64-bit programs.
 const UserCS64 = 0x33
 

@@ -31,6 +31,8 @@ import (
 //	4  2026-11  families: Header.FamilyPID and FamilyStart; each Member has a Listener of its own
 //	5  2026-11  a batch may end without a trap (R13); Suspended, where other regions have the ring
 //	6  2026-11  handlers for faults that would write a core file: Header.Faulting and FaultActions
+//
+// Fields that are 0 in older regions, and that the code in a process does not use, need no new version.
 const Version = 6
 
 // Offsets and sizes of the region's parts, in bytes.

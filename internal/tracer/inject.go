@@ -376,6 +376,12 @@ func (t *Thread) PutBack() error {
 	return nil
 }
 
+// SetRegs sets Regs, and gives them to the thread at once.
+func (t *Thread) SetRegs(r abi.Regs) error {
+	t.Regs = r
+	return gone(kern.SetRegs(t.TID, &r))
+}
+
 // SetMask sets Mask, and gives it to the thread at once.
 func (t *Thread) SetMask(mask uint64) error {
 	if t.Mask = mask; !t.injected && t.mask == mask {

@@ -102,3 +102,23 @@ func TestCrashDuringTouch(t *testing.T) {
 		s.is(api.ProcessAway, point.Name())
 	}
 }
+
+// TestStoppedWhileTouching: a process that is stopped in the middle of its accesses can move home.
+func TestStoppedWhileTouching(t *testing.T) {
+	s := startSharer(t)
+	for range 6 {
+		// A stopped shadow gets the request, or SIGSTOP finds it in a burst.
+		moved := make(chan error, 1)
+		go func() {
+			_, err := s.c.Shell("n1", cluster.User1, stopAndRecall(s.pid))
+			moved <- err
+		}()
+		for len(moved) == 0 {
+			s.do("count 100000")
+		}
+		if err := <-moved; err != nil {
+			s.is(api.ProcessHome, err.Error()) // it may have come by itself
+		}
+		s.move("n2")
+	}
+}

@@ -112,7 +112,7 @@ func TestKernels(t *testing.T) {
 	feature.Unless(t, err)
 	// Leave out workloads that measure delays, because an emulated machine takes seconds for a
 	// move.
-	names := []string{"holes", "guards", "records", "threads"}
+	names := []string{"holes", "guards", "records", "threads", "mapped"}
 	list := slices.DeleteFunc(Table(), func(w Workload) bool { return !slices.Contains(names, w.Name) })
 	if len(list) != len(names) {
 		t.Fatalf("only %d of %d workloads are in the table", len(list), len(names))

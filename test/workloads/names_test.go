@@ -255,11 +255,15 @@ func TestPositionOfStoppedProcess(t *testing.T) {
 		n.must(t, c, "keep data")
 		n.must(t, c, "step 10")
 	}
-	script := fmt.Sprintf("p=%d; kill -STOP $p; until grep -q 'State:.T' /proc/$p/status; do sleep 0.01; done; mosixctl migrate $p home; s=$?; kill -CONT $p; exit $s", n.pid)
-	if out, err := c.Shell("n1", cluster.User1, script); err != nil {
+	if out, err := c.Shell("n1", cluster.User1, stopAndRecall(n.pid)); err != nil {
 		t.Fatalf("%v: %s\n%s", err, out, c.Says(n.pid))
 	}
 	n.must(t, c, "step 1")
+}
+
+// stopAndRecall returns a script that moves a process home while it is stopped.
+func stopAndRecall(pid int) string {
+	return fmt.Sprintf("p=%d; kill -STOP $p; until grep -q 'State:.T' /proc/$p/status; do sleep 0.01; done; mosixctl migrate $p home; s=$?; kill -CONT $p; exit $s", pid)
 }
 
 // must sends a request, and ends the test if the process reports anything.

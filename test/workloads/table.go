@@ -61,6 +61,7 @@ func Table() []Workload {
 		c("guards", "guard pages, and a large rseq area"),
 		c("records", "writes that signals interrupt"),
 		c("shared", "shared memory of one process"),
+		c("mapped", "a file that is mapped for shared writing"),
 		c("family", "processes that share memory"),
 		c("children", "processes and threads that come and go"),
 		c("disorder", "threads that end in any order"),

@@ -13,6 +13,7 @@
 #include <sys/prctl.h>
 #include <sys/time.h>
 #include <sys/uio.h>
+#include <time.h>
 #include <unistd.h>
 
 #define CHECK(x) ((x) ? 0 : printf("bad: line %d: %s (errno %d)\n", __LINE__, #x, errno))
@@ -65,6 +66,8 @@ static void count(long rounds, int threads)
 	counted += (2 + threads) * rounds, locked += 2 + threads;
 	CHECK(shared->counter == counted);
 	CHECK(shared->guarded == locked && shared->real == locked * 0.5);
+	for (clock_t end = clock() + rounds / 5; clock() < end;) /* or it is sent home for touching too often */
+		;
 	sigset_t mask;
 	CHECK(sigprocmask(SIG_BLOCK, NULL, &mask) == 0 && !sigismember(&mask, SIGALRM));
 }
