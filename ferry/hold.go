@@ -83,6 +83,10 @@ func (m *source) plant(t *traveller) error {
 	} else if err != nil {
 		return err
 	}
+	// A child that is forked during precopy would share the region, and could never move.
+	if _, err := l.MustCall("madvise", abi.SysMadvise, uint64(p.Region.Base), p.Region.Range().Len(), abi.MadvDontFork); err != nil {
+		return err
+	}
 	if err := checkModes(l); err != nil {
 		return err
 	}

@@ -75,7 +75,9 @@ func Park(p *tracer.Process, f *image.Family, home, peer id.Node) error {
 	for which := range m.ITimers {
 		calls = append(calls, tracer.NewCall(abi.SysSetitimer, uint64(which+1), uint64(g.Addr(stub.ScratchOff+8192)), 0))
 	}
-	if _, err := l.MustBatch("rt_sigaction and setitimer", calls); err != nil {
+	// The children of a shadow begin in its region.
+	calls = append(calls, tracer.NewCall(abi.SysMadvise, uint64(g.Base), g.Range().Len(), abi.MadvDoFork))
+	if _, err := l.MustBatch("rt_sigaction, setitimer and madvise", calls); err != nil {
 		return err
 	}
 	if err := drain(p, m); err != nil {

@@ -2,6 +2,7 @@ package workloads
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"mosix/ferry"
 	"mosix/internal/id"
 	"mosix/internal/lab"
 	"mosix/node/api"
@@ -78,5 +80,25 @@ func TestFamilyAsked(t *testing.T) {
 		if moved.Load() == 0 {
 			t.Error("nothing was moved")
 		}
+	}
+}
+
+// TestForkDuringMove: a child that is forked while its parent is copied can move by itself.
+func TestForkDuringMove(t *testing.T) {
+	c := cluster.Start(t, lab.Options{Name: "forks", Nodes: 2})
+	out, err := c.Shell("n1", cluster.User1, "mkfifo go never; sh -c 'read x <go; read x <never & echo $! >child; wait' >/dev/null 2>&1 & echo $!; until grep -q never /proc/$!/cmdline && ! grep -q mkfifo /proc/$!/cmdline; do :; done")
+	parent, _ := strconv.Atoi(strings.TrimSpace(out))
+	if err := errors.Join(err, c.Arm("n1", ferry.AtPlant.Name()+" block")); err != nil {
+		t.Fatal(out, err)
+	}
+	var moving sync.WaitGroup
+	moving.Go(func() { _, _ = c.Migrate("n1", cluster.User1, parent, "n2") })
+	_, hit := cluster.Until(time.Minute, func() bool { return c.Hit("n1", ferry.AtPlant.Name()) })
+	_, forked := c.Shell("n1", cluster.User1, "echo >go; until test -s child; do sleep 0.01; done")
+	disarmed := c.Disarm("n1")
+	moving.Wait()
+	out, err = c.Shell("n1", cluster.User1, "mosixctl migrate --alone $(cat child) n2")
+	if err := errors.Join(forked, disarmed, err); err != nil || !hit {
+		t.Errorf("%v, %v: %s", hit, err, out)
 	}
 }
