@@ -95,6 +95,10 @@ static void picture(char *out, size_t room)
 		if ((*s < 'A' || *s > 'Z') && sscanf(s, "%lx-%lx %7s %lx %15s %lu %n", &lo, &hi, perms, &off, dev, &ino, &name) == 6) {
 			snprintf(head, sizeof head, "%s %s %lu %s", perms, dev, ino, s + name);
 		} else if (strncmp(s, "VmFlags:", 8) == 0 && !strstr(head, "[v") && !strstr(head, "mosix-shadow")) {
+			if (ino == 0 && !strncmp(head, "r-xp", 4) && lo > (unsigned long)AT(100)) {
+				s = e + 1; /* the page of counts, which the first move adds (decision 0006) */
+				continue;
+			}
 			flags[0] = 0;
 			for (char *f = strtok(s + 8, " "); f; f = strtok(NULL, " "))
 				if (strcmp(f, "ac") && strcmp(f, "sd") && strcmp(f, "uw")) {
