@@ -1,6 +1,7 @@
 package ferry
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -17,8 +18,9 @@ import (
 // as far as they are equal, and the source sends only the rest.
 
 const (
-	sumsSince = 9                      // version of the protocol
-	mostNamed = 256 << 20 / twin.Piece // pieces of files that one process may name; the rest is sent
+	sumsSince  = 9                      // version of the protocol
+	leastWhole = 2 * twin.Piece         // bytes; to copy a smaller file is faster than to share it
+	mostNamed  = 256 << 20 / twin.Piece // pieces of files that one process may name; the rest is sent
 )
 
 // nameFiles lets the target copy what it has of the files that the processes have mapped.
@@ -31,7 +33,7 @@ func (m *source) nameFiles() error {
 		if err != nil {
 			return err
 		}
-		if err := m.sendMember(t.n); err != nil {
+		if err := errors.Join(m.anchor(as), m.sendMember(t.n)); err != nil {
 			return err
 		}
 		if err := t.objs.sendSizes(m.s, m.offer.Epoch, as); err != nil {
@@ -80,6 +82,12 @@ func (o *objects) sums(as []image.Area, book *twin.Book) (body wire.SumsBody) {
 		x := o.seen[object]
 		slices.Sort(pieces)
 		pieces = slices.Compact(pieces)
+		if all := twin.Pieces(x.size); 4*uint64(len(pieces)) >= 3*all { // guests can share a whole file
+			pieces = pieces[:0]
+			for p := range all {
+				pieces = append(pieces, p)
+			}
+		}
 		if sums, stamp, ok := book.Sums(x.f, pieces); ok && stamp == x.stamp.Stamp {
 			body.Files = append(body.Files, wire.FileSums{Object: object, Size: x.size, Path: x.path, Pieces: pieces, Sums: sums})
 		}
@@ -114,6 +122,15 @@ func (t *target) copyFiles(g *thaw.Guest, payload []byte) error {
 	for _, f := range named.Files {
 		if t.env.Files == nil || time.Now().After(late) { // of a slow disk: the source sends the rest
 			break
+		}
+		if g.TakesWhole() && f.Size >= leastWhole {
+			if whole := t.env.Files.Whole(image.StandInName(f.Object), f.Path, f.Size, f.Sums); whole != nil {
+				if err := g.Whole(f.Object, f.Size, whole); err != nil {
+					return err
+				}
+				has.Files = append(has.Files, wire.FilePieces{Object: f.Object, Pieces: f.Pieces})
+				continue
+			}
 		}
 		pieces, err := t.env.Files.Copy(f.Path, f.Size, f.Pieces, f.Sums, func(off uint64, data []byte) error {
 			return g.File(f.Object, f.Size, off, data)

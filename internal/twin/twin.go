@@ -53,6 +53,10 @@ const mostSums = 1 << 18
 
 // Book remembers the sums of files.
 type Book struct {
+	copiesMu sync.Mutex // taken before mu
+	copies   map[string]*wholeCopy
+	copied   uint64 // bytes in copies
+
 	mu    sync.Mutex
 	files map[key]*known
 	count int // sums in files

@@ -206,3 +206,25 @@ func TestMounts(t *testing.T) {
 		t.Error("a link leads out of the mount")
 	}
 }
+
+// TestWhole: guests get one read-only copy of an equal file, which keeps its content, and none of another file.
+func TestWhole(t *testing.T) {
+	const size = 2*Piece + 5
+	path, want := file(t, programs(t), "cc1", 1, size)
+	time.Sleep(2 * settled)
+	var b Book
+	f := open(path)
+	defer f.Close()
+	sums, _, _ := b.Sums(f, []uint64{0, 1, 2})
+	if b.Whole("x", path, size, sums[:2]) != nil || b.Whole("x", path, size, []Sum{sums[0], sums[0], sums[2]}) != nil {
+		t.Error("a copy although a sum is missing or wrong")
+	}
+	for range 2 {
+		whole, got := b.Whole("x", path, size, sums), make([]byte, size)
+		if _, err := whole.ReadAt(got, 0); err != nil || !bytes.Equal(got, want) || whole.Truncate(0) == nil {
+			t.Errorf("the copy differs, or can be changed: %v", err)
+		}
+		whole.Close()
+		file(t, filepath.Dir(path), "cc1", 2, size)
+	}
+}

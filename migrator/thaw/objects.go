@@ -84,6 +84,9 @@ func (g *Guest) File(o image.Object, size, off uint64, data []byte) error {
 	if err != nil {
 		return err
 	}
+	if s.sealed {
+		return fmt.Errorf("a file that %v has mapped was written during the move: try again later", g.Plan.Process)
+	}
 	if size != s.size {
 		if err := s.f.Truncate(int64(size)); err != nil {
 			return fmt.Errorf("set the size of a file's stand-in in the guest of %v: %w", g.Plan.Process, err)
