@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -206,4 +207,18 @@ func (g *Guests) Idle(yes bool) error {
 		}
 	}
 	return nil
+}
+
+// Weigh gives the group the CPU weight of a process with a nice value from 0 to 19. It does nothing in a
+// hierarchy without the cpu controller.
+func (d Dir) Weigh(nice int) error {
+	nice = min(max(nice, 0), 19)
+	err := d.Write("cpu.weight.nice", fmt.Sprint(nice))
+	if errors.Is(err, fs.ErrNotExist) {
+		err = d.Write("cpu.shares", fmt.Sprint(math.Round(1024/math.Pow(1.25, float64(nice)))))
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
 }

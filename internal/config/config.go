@@ -63,6 +63,7 @@ type Config struct {
 	Rules      string   `toml:"rules"`       // file with rules for commands; it may be missing
 	Owner      string   `toml:"owner"`       // auto: guests leave when the owner uses the machine; none: only after mosixctl owner here
 	OwnerIdle  Duration `toml:"owner_idle"`  // time after the last input until the owner counts as absent
+	GuestNice  int      `toml:"guest_nice"`  // nice value of all guests together, 0 to 19
 	ClockSkew  Duration `toml:"clock_skew"`  // added to every reading of the realtime clock, for tests
 	ClockDrift int      `toml:"clock_drift"` // how fast this clock runs, in ppm above normal, for tests
 	Cache      bool     `toml:"cache"`       // keep answers of the homes of guests here, and let hosts keep those of this node
@@ -139,7 +140,7 @@ func Default() Config {
 	return Config{
 		Name: name, StateDir: "/var/lib/mosix", RunDir: "/run/mosix", Port: Port, MDNS: true, Metrics: "127.0.0.1:9464", Page: "127.0.0.1:7953", Trust: TrustAdmitters,
 		Policy: "default", Period: Duration(time.Second), Lease: Duration(10 * time.Minute), MoveLease: Duration(10 * time.Second),
-		IndexEvery: Duration(10 * time.Second), Rules: RulesPath, LogLevel: "info", Owner: "auto", OwnerIdle: Duration(5 * time.Minute), Cache: true,
+		IndexEvery: Duration(10 * time.Second), Rules: RulesPath, LogLevel: "info", Owner: "auto", OwnerIdle: Duration(5 * time.Minute), Cache: true, GuestNice: 19,
 	}
 }
 
@@ -206,6 +207,8 @@ func (c Config) Check() error {
 		return fmt.Errorf("page = %q: want a loopback address with a port, such as 127.0.0.1:7953, or \"\" for none; other machines reach the page by ssh -L", c.Page)
 	case !slices.Contains([]string{TrustAdmitters, TrustAll, TrustNone}, c.Trust):
 		return fmt.Errorf("trust = %q: want admitters, all or none", c.Trust)
+	case c.GuestNice < 0 || c.GuestNice > 19:
+		return fmt.Errorf("guest_nice = %d: want 0 to 19", c.GuestNice)
 	case slices.ContainsFunc(c.Shared, func(dir string) bool { return !filepath.IsAbs(dir) || filepath.Clean(dir) == "/" }):
 		return fmt.Errorf("shared = %q: want absolute paths of directories other than /", c.Shared)
 	case time.Duration(c.Period) < 50*time.Millisecond:

@@ -53,6 +53,7 @@ metrics = ""
 page = "[::1]:80"
 trust = "all"
 shared = ["/data"]
+guest_nice = 5
 policy = "none"
 period = "250ms"
 cpus = 1.5
@@ -81,7 +82,7 @@ most = 4
 cpus = 1
 `), true)
 	want := Config{Name: "n1", StateDir: "/state", RunDir: "/run/n1", Bind: "10.0.0.1", Port: 7000, Seeds: []string{"n2", "n3:7946"},
-		Page: "[::1]:80", Trust: TrustAll, Shared: []string{"/data"}, Policy: "none", Period: Duration(250 * time.Millisecond), CPUs: 1.5, Memory: 512 << 20, Cgroup: []string{"/sys/fs/cgroup/mosix"},
+		Page: "[::1]:80", Trust: TrustAll, GuestNice: 5, Shared: []string{"/data"}, Policy: "none", Period: Duration(250 * time.Millisecond), CPUs: 1.5, Memory: 512 << 20, Cgroup: []string{"/sys/fs/cgroup/mosix"},
 		Tags: []string{"lab", "fast"}, Indices: "/usr/local/bin/indices", IndexEvery: Duration(5 * time.Second), Rules: "/rules.toml",
 		Guests: Guests{Limits: Limits{8, 4 << 30, 2.5}, Home: Limits{Most: 4}, User: Limits{CPUs: 1}},
 		Owner:  "none", OwnerIdle: Duration(90 * time.Second), ClockSkew: Duration(-3 * time.Second), ClockDrift: 200, Lease: Duration(time.Hour), MoveLease: Duration(5 * time.Second), LogLevel: "debug", FaultsFile: "/run/faults"}
@@ -89,8 +90,8 @@ cpus = 1
 		t.Errorf("got  %+v, %v\nwant %+v", got, err, want)
 	}
 	// Fails when somebody adds a key: it must be added to this test too.
-	if v := reflect.ValueOf(want); v.NumField() != 30 {
-		t.Errorf("the configuration has %d keys, the test reads 30", v.NumField())
+	if v := reflect.ValueOf(want); v.NumField() != 31 {
+		t.Errorf("the configuration has %d keys, the test reads 31", v.NumField())
 	}
 	if got.ControlSocket() != "/run/n1/control.sock" {
 		t.Errorf("the control socket is %s", got.ControlSocket())
@@ -109,6 +110,7 @@ func TestRefused(t *testing.T) {
 		{"[balancer]\npolicy = \"mosix\"", `"balancer`},
 		{`name = "\t"`, `name = "\t"`},
 		{`page = ":7953"`, `want a loopback address`},
+		{`guest_nice = -1`, `want 0 to 19`},
 		{`shared = ["data"]`, `want absolute paths`},
 		{`trust = "n1"`, `trust = "n1"`},
 		{`name = "a b"`, `name = "a b"`},

@@ -140,6 +140,13 @@ type (
 		At       uint64 // of the Lease frame
 		Lease    uint64 // ns
 		Realtime int64  // home's clock in ns
+		// of the threads that have less than the ordinary one
+		Priorities map[id.HomePID]Priority `wire:"optional"`
+	}
+	// Priority has the fields of kern.Priority.
+	Priority struct {
+		Nice       int32
+		Policy, IO uint32
 	}
 	DiedBody struct {
 		Status uint32      // as waitpid returns it

@@ -33,7 +33,8 @@ import (
 //	10  2026-12  Free; Attach and Attached end with whether the connection can serve further guests;
 //	   a Call may contain several writes; Fetch and Fetched; a result has the version of a file
 //	11  2026-12  a Call says whether the host has shared mounts; its result then has the path of a file
-//	12  2026-12  areas can be anchored; a Call can be a burst, or a futex call on such an area
+//	12  2026-12  areas can be anchored; a Call can be a burst, or a futex call on such an area;
+//	   Grant ends with the priorities of threads
 const (
 	MinVersion = 6
 	MaxVersion = 12

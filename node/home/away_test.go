@@ -79,7 +79,7 @@ func TestUnconfirmedSignals(t *testing.T) {
 func TestHostThatOnlyWrites(t *testing.T) {
 	here, host := net.Pipe()
 	defer here.Close()
-	a := &away{h: testHome(), region: page(t, there, 0, time.Minute), ended: make(chan struct{})}
+	a := &away{h: testHome(), r: &record{}, region: page(t, there, 0, time.Minute), ended: make(chan struct{})}
 	out := &toHost{a: a, s: ferry.NewStream(here)}
 	taken := make(chan error)
 	go func() {

@@ -11,6 +11,7 @@ import (
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/kern"
+	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/internal/transport"
@@ -196,7 +197,14 @@ func (a *away) grant(s *ferry.Stream, at uint64) error {
 }
 
 func (a *away) grantBody(at uint64) []byte {
-	return wire.Encode(wire.GrantBody{At: at, Lease: uint64(a.h.Lease), Realtime: a.h.Realtime()})
+	priorities := map[id.HomePID]wire.Priority{}
+	tids, _ := procfs.Default.Tasks(int(a.r.id.PID)) // none if it has ended
+	for _, tid := range tids {
+		if p := kern.PriorityOf(tid); p != (kern.Priority{}) {
+			priorities[id.HomePID(tid)] = wire.Priority(p)
+		}
+	}
+	return wire.Encode(wire.GrantBody{At: at, Lease: uint64(a.h.Lease), Realtime: a.h.Realtime(), Priorities: priorities})
 }
 
 // connect makes out the connection for the guest's calls, and queues the signals after number heard

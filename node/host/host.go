@@ -23,6 +23,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"mosix/ferry"
@@ -44,6 +45,7 @@ type Options struct {
 	Beat    *beat.Beat      // times of the periodic work; may be nil
 	Cgroup  []string        // control groups for guests; none: the Host makes one
 	Limits  config.Guests
+	Nice    int // of all guests together
 	Metrics *metrics.Metrics
 	Answers *guest.Answers // the cache of answers from homes; nil: not kept
 	Spawn   func(func())   // runs a function in a goroutine; it must end soon after Context
@@ -61,6 +63,7 @@ type Host struct {
 	Options
 	group *cgroup.Guests // for guests; nil: there is none, or the configuration names others
 	lines lines
+	idle  atomic.Bool // see Idle
 
 	mu      sync.Mutex
 	guests  map[id.Process]*Tenant
@@ -72,6 +75,7 @@ type Host struct {
 func New(o Options) *Host {
 	h := &Host{Options: o, guests: map[id.Process]*Tenant{}, leaving: map[id.Process]int{}}
 	h.makeGroup()
+	h.weighAll()
 	return h
 }
 
@@ -177,6 +181,9 @@ func (h *Host) Idle(yes bool) {
 		if err := h.group.Idle(yes); err != nil {
 			h.Log.Debug("cannot change the CPU share of the control group for guests", "err", err)
 		}
+	}
+	if h.idle.Store(yes); !yes {
+		h.weighAll()
 	}
 	h.mu.Lock()
 	var pids []int

@@ -30,6 +30,8 @@ type Tenant struct {
 	uid     uint32        // at home
 	parent  *Tenant       // the guest that has created this one here; nil: it arrived from home
 	company *company      // nil: it came alone, or was created here
+	calls   int           // short ones; Guest.mu guards it
+	lowered bool          // a thread has less than the ordinary priority
 	heard   atomic.Uint64 // number of the last signal that was queued for the guest
 	held    chan struct{} // receives a value when home has answered Hold
 	done    chan struct{} // closed by forget
@@ -114,13 +116,25 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 // register registers a guest and begins to serve its system calls.
 func (t *Tenant) register(g *guest.Guest) {
 	t.Guest = g
-	g.OnComeHome, g.OnCall = t.h.Metrics.ComeHome, t.h.Metrics.Call
+	g.OnComeHome, g.OnCall = t.h.Metrics.ComeHome, t.called
 	t.h.mu.Lock()
 	t.h.guests[g.Process] = t
 	t.h.mu.Unlock()
 	g.KeepNames(t.h.Answers)
 	g.Serve()
 	t.h.Spawn(t.serve)
+}
+
+// called counts a forwarded call. Some short ones tell how far home is: the rare frames for the lease find
+// both agents asleep, and take longer than calls.
+func (t *Tenant) called(name string, took time.Duration) {
+	const every = 16
+	if t.h.Metrics.Call(name, took); name != "close" && name != "write" {
+		return
+	}
+	if t.calls++; t.calls%every == 0 {
+		t.h.Spawn(func() { t.h.RoundTrip(t.Guest.Process.Home, took) })
+	}
 }
 
 // forget kills a guest, if it still runs, and releases everything that belongs to it.
@@ -303,6 +317,7 @@ func (t *Tenant) firstLease(s *ferry.Stream, end uint64) (at, lease uint64, err 
 		return 0, 0, err
 	}
 	t.followClock(b)
+	t.followPriorities(b.Priorities)
 	return b.At, b.Lease, nil
 }
 
@@ -445,6 +460,7 @@ func (t *Tenant) handle(f wire.Frame) error {
 			return err
 		}
 		t.followClock(b)
+		t.followPriorities(b.Priorities)
 		t.Guest.HomeAnswered(int64(b.At))
 		t.mu.Lock()
 		if !t.doomed && !t.paused {
@@ -477,7 +493,9 @@ func (t *Tenant) handle(f wire.Frame) error {
 // followClock makes the guest's realtime clock follow that of its home.
 func (t *Tenant) followClock(b wire.GrantBody) {
 	took := time.Duration(kern.Now(kern.ClockBoottime) - int64(b.At))
-	t.h.RoundTrip(t.Guest.Process.Home, took)
+	if time.Since(t.Came) > time.Second { // the first answers wait until home has freed the memory
+		t.h.RoundTrip(t.Guest.Process.Home, took)
+	}
 	if ferry.ClockUncorrected.Hit() == nil {
 		t.Guest.Follow(b.Realtime, took)
 	}

@@ -169,8 +169,9 @@ func (m *Mover) About(ctx context.Context) error {
 			next[key] = time.Time{}
 			mu.Unlock()
 			to := m.Nodes[m.Rand.IntN(len(m.Nodes))]
+			alone := m.Rand.IntN(2) == 0
 			wg.Go(func() {
-				m.move(p, to)
+				m.move(p, to, alone)
 				<-room
 				mu.Lock()
 				defer mu.Unlock()
@@ -182,12 +183,12 @@ func (m *Mover) About(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (m *Mover) move(p process, to id.Node) {
+func (m *Mover) move(p process, to id.Node, alone bool) {
 	target := string(to)
 	if to == m.Home {
 		target = api.ToHome
 	}
-	r, err := m.Cluster.Migrate(m.Home, cluster.User1, p.node, target)
+	r, err := m.Cluster.Migrate(m.Home, cluster.User1, p.node, target, fmt.Sprint("--alone=", alone))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.count.Processes == nil {

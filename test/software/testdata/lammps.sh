@@ -1,5 +1,5 @@
-# what: LAMMPS: molecular dynamics, a program of Open MPI
-# needs: lmp
+# what: LAMMPS: molecular dynamics, alone and with two ranks of Open MPI
+# needs: lmp mpirun
 # packages: lammps
 # seconds: 600
 cat > in.melt << 'END'
@@ -19,3 +19,4 @@ run 1500
 END
 # Without times, and values that depend on them.
 mosixctl run --on home -- lmp -in in.melt | grep -E '^ +[0-9]+ +[-0-9.]+ +'
+mpirun --oversubscribe -np 2 lmp -in in.melt | grep -E '^ +[0-9]+ +[-0-9.]+ +'

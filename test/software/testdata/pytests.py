@@ -1,5 +1,7 @@
 """Runs tests of Python's own test suite and prints their results, sorted by name. Errors go to standard error."""
 import importlib
+import os
+import re
 import sys
 import unittest
 from test import support
@@ -47,6 +49,8 @@ result = Result()
 for name in sys.argv[1:]:
     module = importlib.import_module("test." + name)
     suite = unittest.defaultTestLoader.loadTestsFromModule(module)
+    wanted = re.compile(os.environ.get("TESTS", ""))  # of the names of classes
+    suite = unittest.TestSuite(x for x in suite if not wanted.pattern or any(wanted.search(type(t).__name__) for t in x))
     suite.run(result)
 for name, how in sorted(result.how.items()):
     print(name, how)
