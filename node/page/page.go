@@ -48,7 +48,7 @@ func (p *Page) Serve(ctx context.Context, addr string) error {
 func (p *Page) ServeOn(ctx context.Context, l net.Listener) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /events", p.stream)
-	for path, file := range map[string]string{"/{$}": "page.html", "/page.css": "page.css", "/page.js": "page.js"} {
+	for path, file := range map[string]string{"/{$}": "page.html", "/page.css": "page.css", "/page.js": "page.js", "/feed.js": "feed.js"} {
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) { http.ServeFileFS(w, r, assets, "assets/"+file) })
 	}
 	s := &http.Server{Handler: guard(mux), ConnContext: control.WithAsker,

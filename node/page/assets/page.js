@@ -3,6 +3,7 @@
 
 const HISTORY_SECONDS = 120; // also the width of the viewBox of curves and timeline
 const MOST_FLIGHTS = 20; // animations for one update
+const FEED = window.trustedTypes?.createPolicy("feed", { createScriptURL: () => "feed.js" }).createScriptURL("") ?? "feed.js";
 const CAUSES = {
   balancer: "The balancer expected it to finish sooner there.",
   command: "A command asked for it.",
@@ -17,6 +18,7 @@ const cards = new Map(); // by name of the node
 const chips = new Map(); // by PID@home
 const rows = new Map(); // by process and end of the move
 const hues = new Map(); // by name of the node
+let whole; // the last overview, as JSON
 let highest = 0; // load in all curves, which have one scale
 const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
 
@@ -112,7 +114,7 @@ function drawNodes(nodes, now) {
 }
 
 function createChip(p, key) {
-  const element = make("button", { className: "process", tabIndex: -1, onclick: () => showProcess(chips.get(key).item) });
+  const element = make("button", { className: "process", tabIndex: -1, onclick: () => showProcess(JSON.parse(whole).processes.find((p) => idOf(p) === key)) });
   element.dataset.process = key;
   paint(element, p.home);
   return { element };
@@ -149,10 +151,16 @@ function fly(flights) {
   }
 }
 
-function drawProcesses(processes) {
+function drawProcesses(changed, gone) {
+  for (const key of gone) {
+    chips.get(key).element.remove();
+    chips.delete(key);
+  }
   const focused = document.activeElement;
-  for (const chip of sync(chips, processes.filter((p) => cards.has(p.where)), idOf, createChip)) {
-    const { element, item: p } = chip;
+  for (const p of changed) {
+    if (!chips.has(p.id)) chips.set(p.id, createChip(p, p.id));
+    const chip = Object.assign(chips.get(p.id), { item: p });
+    const { element } = chip;
     const label = `${p.name || p.user} ${p.where === p.home ? p.pid : idOf(p)}${p.moving_to ? ` → ${p.moving_to}` : ""}`;
     if (chip.label !== label) element.textContent = chip.label = label;
     if (chip.card === cards.get(p.where)) continue;
@@ -215,16 +223,18 @@ function showMove(m) {
   });
 }
 
-function update(event) {
+// update draws a message of feed.js. The first one of a connection has all processes.
+function update(event, first) {
   const start = performance.now();
-  const o = JSON.parse(event.data);
-  const flights = departures(o.processes);
+  const o = event.data;
+  if (!o) return reconnect();
+  whole = o.whole;
+  const flights = first ? [] : departures(o.processes);
   drawNodes(o.nodes, o.unix_ms);
-  drawProcesses(o.processes);
+  drawProcesses(o.processes, first ? [...chips.keys()] : o.gone);
   drawMoves(o.moves, o.unix_ms);
   if ($("#search").value) applySearch();
-  const away = o.processes.filter((p) => p.where !== p.home).length;
-  setText($("#summary"), `${count(o.nodes.length, "node", "nodes")} · ${count(o.processes.length, "process", "processes")} · ${away} away from home`);
+  setText($("#summary"), `${count(o.nodes.length, "node", "nodes")} · ${count(o.total, "process", "processes")} · ${o.away} away from home`);
   setText($("#warnings"), [...(o.warnings ?? []).map((w) => w.text), ...o.missing.map((m) => `Processes of ${m.node} are missing: ${m.error}`)].join("\n"));
   document.body.classList.remove("stale");
   fly(flights);
@@ -243,18 +253,21 @@ function measure(script) {
 }
 
 // Each overview costs a request to every node. So a hidden tab disconnects.
-let source;
+let feed;
 function connect() {
-  source?.close();
+  feed?.terminate();
   if (document.hidden) return;
-  source = new EventSource("events");
-  source.onmessage = update;
-  source.onerror = () => {
-    document.body.classList.add("stale");
-    setText($("#warnings"), "The agent does not answer. Trying again…");
-    source.close();
-    setTimeout(connect, 2000);
-  };
+  let messages = 0;
+  feed = new Worker(FEED);
+  feed.onmessage = (event) => update(event, messages++ === 0);
+  feed.onerror = reconnect;
+}
+
+function reconnect() {
+  document.body.classList.add("stale");
+  setText($("#warnings"), "The agent does not answer. Trying again…");
+  feed.terminate();
+  setTimeout(connect, 2000);
 }
 
 // stepFocus moves the focus among the buttons of a group, which has only one stop for the Tab key.
