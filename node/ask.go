@@ -99,7 +99,7 @@ func (n *Node) onControl(c transport.Conn) {
 	var res api.MigrateResult
 	s, _ := n.home.State(q.Process)
 	fits, left := s.Where == c.Peer(), s.Left[q.To]
-	barred := ""
+	barred, soon := "", n.balance.births.endsSoon(q.Process, shortLife)
 	if fits {
 		barred = n.barredFrom(q.Process, s.Command, q.To)
 	}
@@ -119,6 +119,8 @@ func (n *Node) onControl(c transport.Conn) {
 		res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "locked", Why: "The process is locked (mosixctl lock): the balancer does not move it."}}}
 	case barred != "":
 		res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "not-for-it", Why: fmt.Sprintf("The process may not run on %s: %s.", q.To, barred)}}}
+	case soon != "" && !q.Relief:
+		res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "nearly-done", Why: "The process does not move again: " + soon + "."}}}
 	case time.Since(left) < backHold && !q.Relief: // only home knows where it has been
 		res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "came-from-there", Why: fmt.Sprintf(
 			"The process left %s %.0f s ago; the balancer does not send it back within %.0f s.", q.To, time.Since(left).Seconds(), backHold.Seconds())}}}

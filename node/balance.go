@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -26,10 +27,12 @@ import (
 
 // balance measures the load of this node and runs the balancing policy.
 type balance struct {
-	n      *Node
-	policy balancer.Policy
-	rng    *rand.Rand // only decide uses it
-	births births
+	n        *Node
+	policy   balancer.Policy
+	rng      *rand.Rand // only decide uses it
+	fed      time.Time  // when guests last had processor time; only decide uses it
+	births   births
+	measured chan struct{} // tells watchBirths of a new sample
 
 	sampling sync.Mutex // held while the load is measured
 	sampler  *sampler.Sampler
@@ -37,8 +40,10 @@ type balance struct {
 	mu       sync.Mutex
 	agent    *agent.Agent
 	snap     sampler.Snapshot
-	ended    map[int]bool       // processes of snap that have ended since, by PID
-	guests   map[int]id.Process // guests when snap was taken, by PID on this host
+	fresh    []sampler.Process        // found by the nursery
+	begun    map[id.Process]time.Time // placed here by mosixctl run
+	ended    map[int]bool             // processes of snap that have ended since, by PID
+	guests   map[int]id.Process       // guests when snap was taken, by PID on this host
 	verdicts map[id.Process]verdict
 	talks    map[id.Process]*talk
 	prices   map[id.Node]*price // time of a forwarded call, by the other node
@@ -70,6 +75,7 @@ func now() time.Duration { return time.Duration(kern.Now(kern.ClockBoottime)) }
 func (b *balance) open(n *Node) error {
 	b.n, b.verdicts = n, map[id.Process]verdict{}
 	b.talks, b.prices = map[id.Process]*talk{}, map[id.Node]*price{}
+	b.begun, b.measured, b.fed = map[id.Process]time.Time{}, make(chan struct{}, 1), time.Now()
 	b.rng = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	var err error
 	if b.policy, err = balancer.ByName(n.conf.Policy); err != nil {
@@ -110,7 +116,7 @@ func (b *balance) noticeEndsLocked() {
 			if ps[i].ReadyTasks == 0 {
 				continue // it is no part of the load
 			}
-			p := id.Process{Home: b.n.name, PID: id.HomePID(ps[i].PID), Start: ps[i].Start}
+			p := b.n.processOf(ps[i])
 			if !b.ended[ps[i].PID] && !home.IsAlive(p) {
 				b.ended[ps[i].PID] = true
 				if guest, ok := b.guests[ps[i].PID]; ok {
@@ -195,8 +201,8 @@ func (b *balance) unfit(f eligible.Facts, newly bool) image.Refusals {
 	return eligible.Unfit(f, act)
 }
 
-// view returns the input of the policy.
-func (b *balance) view() balancer.View {
+// nodes returns the input of the policy, without the processes.
+func (b *balance) nodes() balancer.View {
 	n := b.n
 	_, closed := n.closed()
 	state := map[id.Node]string{}
@@ -211,12 +217,17 @@ func (b *balance) view() balancer.View {
 		}
 		nodes = append(nodes, agent.Known(&e, unfit))
 	}
+	b.recount()
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	b.noticeEndsLocked()
-	v := b.agent.View(closed, nodes, now())
-	snap := b.snap
-	b.mu.Unlock()
-	for _, p := range snap.Processes {
+	return b.agent.View(closed, nodes, now())
+}
+
+// view returns the input of the policy.
+func (b *balance) view() balancer.View {
+	n, v := b.n, b.nodes()
+	for _, p := range b.processes() {
 		c := b.candidate(p)
 		if c.Process.Home == n.name && c.Unmovable == "" {
 			c.Barred, c.Unmovable = n.barred(&v, c.Process, p.Command)
@@ -229,7 +240,7 @@ func (b *balance) view() balancer.View {
 // candidate describes a busy process for the policy.
 func (b *balance) candidate(p sampler.Process) balancer.Candidate {
 	n := b.n
-	c := balancer.Candidate{Process: id.Process{Home: n.name, PID: id.HomePID(p.PID), Start: p.Start}, CPU: p.CPU, Ready: p.Ready,
+	c := balancer.Candidate{Process: n.processOf(p), CPU: p.CPU, Ready: p.Ready,
 		ReadyLast: p.ReadyTasks, Bytes: p.RSS, Residency: p.Age}
 	var guest *host.Tenant
 	for _, t := range n.host.Guests() {
@@ -279,9 +290,14 @@ func (b *balance) candidate(p sampler.Process) balancer.Candidate {
 		}
 	}
 	if c.Unmovable == "" {
-		c.Unmovable = b.eligible(c.Process, p)
+		c.Unmovable = cmp.Or(b.eligible(c.Process, p), b.births.endsSoon(c.Process, b.cpuDuringMove(p)))
 	}
 	return c
+}
+
+// cpuDuringMove returns the CPU time that a process would get here in the time that its move takes.
+func (b *balance) cpuDuringMove(p sampler.Process) time.Duration {
+	return time.Duration(float64(b.costs().Of(p.RSS)) * p.CPU.Seconds() / max(p.Ready, p.CPU, 1).Seconds())
 }
 
 // eligible returns why the balancer may not move a process at home, or "". It caches the answer.
@@ -321,7 +337,8 @@ func (n *Node) decide() {
 		x := b.start(m)
 		n.spawn(func() { b.act(n.ctx, m, x) })
 	}
-	b.placeNew(v)
+	poke(b.measured)
+	b.releaseStarving(b.recount())
 	b.pull(v)
 }
 
@@ -386,9 +403,12 @@ func (b *balance) end(x balancer.Attempt, to id.Node, result string, bytes uint6
 // accept judges the offer of a move. If it accepts, it reserves room for the process.
 func (b *balance) accept(from id.Node, o ferry.Offer) (bool, string) {
 	offer := balancer.Offer{Process: o.Process, From: from, Load: o.Load, CPUs: o.CPUs, Speed: o.Speed, Ready: o.Ready, Bytes: o.Bytes, Explicit: o.Explicit, Relief: o.Relief}
+	why := b.tooLittleFor(offer, b.recount())
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	offer.Booked = b.agent.Holds(o.Process, now())
+	if offer.Booked = b.agent.Holds(o.Process, now()); why != "" && !offer.Booked && !offer.Explicit {
+		return false, why
+	}
 	b.noticeEndsLocked()
 	a := b.agent.Book(offer, "", now())
 	return a.OK, a.Why

@@ -2,331 +2,214 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"math"
 	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"mosix/balancer"
 	"mosix/balancer/agent"
 	"mosix/internal/id"
-	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/migrator/eligible"
-	"mosix/node/home"
+	"mosix/node/api"
 	"mosix/node/sampler"
 )
 
 // Placement of new processes. A process starts at its home. If it is likely to compute for long, it
-// is sent to a node with room as soon as the agent notices it. The estimate is the CPU time of
-// earlier processes of the same program or, if there are none, what the process itself has used.
+// is sent to a node with room as soon as the agent notices it. The workers of a pool or a build form
+// a group, and are placed all at once, also if they have waited long for their work.
 
-// births records how much CPU time programs use, and which new processes were considered for a
-// move.
-type births struct {
-	path    string // file in which programs is saved
-	placing atomic.Bool
-
-	mu       sync.Mutex
-	programs map[string]*program
-	running  map[id.Process]*life
-	tried    map[id.Process]int // how often a young process was considered
-	changed  bool
-	saved    time.Time
-}
-
-// program is the CPU time that ended processes of one program have used. The latest ones count
-// most.
-type program struct {
-	Ends int     `json:"ends"`
-	CPU  float64 `json:"cpu_seconds"` // average of one process
-	Used int64   `json:"used_unix"`   // when the last one was recorded
-}
-
-// life is the record of a running process.
-type life struct {
-	program string
-	before  time.Duration // CPU time before its last execve
-	cpu     time.Duration // all CPU time
-	clock   time.Duration // the CPU clock of the process when it was known to live
-	seen    bool          // in this period
-	word    string        // where it was placed, and why
-}
-
+// While new processes keep all processors busy, and for alertTime afterwards, the agent looks for others
+// every alertLooks. Otherwise it finds them once per period.
 const (
-	mostPrograms = 1000
-	enoughEnds   = 3  // ended processes before the average counts
-	recentEnds   = 20 // the average follows about so many
-	birthLooks   = 2  // how often a young process is considered
-	saveEvery    = time.Minute
+	alertLooks = 50 * time.Millisecond
+	alertTime  = 30 * time.Second
 )
 
-func (s *births) open(dir string) {
-	s.path, s.saved = filepath.Join(dir, "programs.json"), time.Now()
-	s.programs, s.running, s.tried = map[string]*program{}, map[id.Process]*life{}, map[id.Process]int{}
-	if b, err := os.ReadFile(s.path); err == nil && json.Unmarshal(b, &s.programs) != nil || s.programs == nil {
-		s.programs = map[string]*program{} // start without knowledge
-	}
-	for name, p := range s.programs {
-		if p == nil {
-			delete(s.programs, name)
-		}
-	}
-}
+const (
+	groupSize   = 3                      // computing processes of one kind that form a group
+	lookFactor  = 3                      // a process that has stayed is considered again when its CPU time has grown so many times
+	startFactor = 2                      // while a program starts, it may read so many times more than later
+	leastLife   = 250 * time.Millisecond // CPU time that home needs to move and serve a compiler, with a margin
+	lastLook    = 250 * time.Millisecond // CPU time after which that ends: a brief rise of the load must not move it
+	// birthFactor is how many times its cost a move of a new process must save, since its CPU time is a
+	// guess.
+	birthFactor = 3
+)
 
-// programOf identifies a program by its executable file and its command name, which tells scripts
-// of one interpreter apart.
-func programOf(pid int, command string) string {
-	exe, err := os.Readlink("/proc/" + strconv.Itoa(pid) + "/exe")
-	if err != nil {
-		return ""
-	}
-	return strings.TrimSuffix(exe, " (deleted)") + " " + command
-}
-
-// noteLocked records the CPU time that a process of this home has used so far.
-func (s *births) noteLocked(p id.Process, pid int, command string, cpu time.Duration) {
-	l := s.running[p]
-	if l == nil {
-		l = &life{}
-		s.running[p] = l
-	} else if cpu == l.cpu { // it has not run, so it is the same program
-		l.seen = true
-		return
-	}
-	if name := programOf(pid, command); name != "" && name != l.program {
-		if l.program != "" { // it has called execve: count from here
-			s.learnLocked(l.program, l.cpu-l.before)
-			l.before = l.cpu
-			delete(s.tried, p)
-		}
-		l.program = name
-	}
-	l.cpu, l.seen = max(l.cpu, cpu), true
-}
-
-// lives reports whether p has not ended. A process that has not run since the last call still lives.
-func (l *life) lives(p id.Process) bool {
-	clock, err := kern.UsedTime(int(p.PID))
-	if err != nil || clock != l.clock && !home.IsAlive(p) {
-		return false
-	}
-	l.clock = clock
-	return true
-}
-
-// endLocked learns from processes that have ended: they were not noted since the last call.
-// Processes in away still run on other nodes.
-func (s *births) endLocked(away map[id.Process]bool) {
-	for p, l := range s.running {
-		if gone := !l.seen && !away[p]; gone && !l.lives(p) {
-			s.learnLocked(l.program, l.cpu-l.before)
-			delete(s.running, p)
-		}
-		l.seen = false
-	}
-	for p := range s.tried {
-		if s.running[p] == nil {
-			delete(s.tried, p)
-		}
-	}
-	if s.changed && time.Since(s.saved) > saveEvery {
-		s.saved, s.changed = time.Now(), false
-		if b, err := json.Marshal(s.programs); err == nil {
-			_ = replaceFile(s.path, b) // after a failure the history is learned again
-		}
-	}
-}
-
-func (s *births) learnLocked(name string, cpu time.Duration) {
-	if name == "" {
-		return
-	}
-	p := s.programs[name]
-	if p == nil {
-		if len(s.programs) >= mostPrograms {
-			oldest := ""
-			for n, x := range s.programs {
-				if oldest == "" || x.Used < s.programs[oldest].Used {
-					oldest = n
-				}
-			}
-			delete(s.programs, oldest)
-		}
-		p = &program{}
-		s.programs[name] = p
-	}
-	p.Ends++
-	p.CPU += (cpu.Seconds() - p.CPU) / float64(min(p.Ends, recentEnds))
-	p.Used, s.changed = time.Now().Unix(), true
-}
-
-// remainsLocked returns how much more CPU time a process is expected to use. If its program is
-// unknown: of the processes that have used a, the share a/x uses x or more (Harchol-Balter and
-// Downey 1997, section 3), up to an hour. So a ln(hour/a) remain on average.
-func (s *births) remainsLocked(name string, used time.Duration) time.Duration {
-	if p := s.programs[name]; p != nil && p.Ends >= enoughEnds {
-		return max(used, time.Duration(p.CPU*1e9)-used)
-	}
-	used = max(used, time.Millisecond)
-	return time.Duration(float64(used) * max(1, math.Log(longLife.Seconds()/used.Seconds())))
-}
-
-const longLife = time.Hour
-
-// unknownLife is the expected CPU time of a new process whose program is unknown.
-const unknownLife = time.Second
-
-// wholeLocked returns how much CPU time a new process of a program is expected to use.
-func (s *births) wholeLocked(name string) time.Duration {
-	if p := s.programs[name]; p != nil && p.Ends >= enoughEnds {
-		return time.Duration(p.CPU * 1e9)
-	}
-	return unknownLife
-}
-
-// young is a process that has just begun, and what is expected of it.
+// young is a process to place, and what is expected of it.
 type young struct {
 	process id.Process
 	sampler.Process
 	birth balancer.Birth
 }
 
-// placeNew looks for nodes for processes that have started since the last period, and learns from
-// those that have ended.
-func (b *balance) placeNew(v balancer.View) {
-	n := b.n
+// watchBirths places new processes, and learns from those that end, until the agent stops.
+func (b *balance) watchBirths() {
+	nursery := sampler.NewNursery()
+	defer nursery.Close()
+	_, places := b.policy.(balancer.Placer)
+	var alerted time.Time
+	for {
+		var quick <-chan time.Time
+		if time.Since(alerted) < alertTime {
+			quick = time.After(alertLooks)
+		}
+		var found, fresh []sampler.Process
+		sampled := false
+		select {
+		case <-b.n.ctx.Done():
+			return
+		case <-b.measured:
+			sampled = true
+		case <-quick:
+		}
+		b.mu.Lock()
+		snap := b.snap
+		b.mu.Unlock()
+		full := places && snap.Ready > math.Ceil(snap.CPUs)-0.5
+		if full || quick != nil {
+			fresh = b.natives(nursery.Look())
+		}
+		if full && len(fresh) > 0 {
+			alerted = time.Now()
+		}
+		b.mu.Lock()
+		b.fresh = fresh
+		b.mu.Unlock()
+		if sampled {
+			found = b.natives(slices.Concat(snap.Processes, snap.Young))
+		} else if len(fresh) == 0 {
+			continue
+		}
+		if due := b.note(found, fresh, sampled); places {
+			b.placeAll(due)
+		}
+	}
+}
+
+// natives removes the guests and keepers from ps.
+func (b *balance) natives(ps []sampler.Process) []sampler.Process {
+	for _, t := range b.n.host.Guests() {
+		ps = slices.DeleteFunc(ps, func(x sampler.Process) bool { return x.PID == t.Guest.PID })
+	}
+	return slices.DeleteFunc(ps, func(x sampler.Process) bool { return x.PPID == os.Getpid() })
+}
+
+// note records the CPU time of the processes that the sampler has found, and of the fresh ones of the
+// nursery. It returns those to place now. After a sample it also learns from those that have ended.
+func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []young) {
 	away := map[id.Process]bool{}
 	// all CPU time if the process is away, otherwise the part used away
 	used := map[id.Process]time.Duration{}
-	guests := map[int]bool{}
-	for _, s := range n.home.All() {
+	// Many workers come home once while they start, to open their semaphores. They are placed again.
+	back := map[id.Process]bool{}
+	for _, s := range b.n.home.All() {
+		back[s.Process] = s.Where == "" && s.Moves == 2 && !s.LockedUntil.IsZero() && time.Now().After(s.LockedUntil)
 		used[s.Process] = s.Used
 		if s.Where != "" {
 			away[s.Process], used[s.Process] = true, s.CPU
 		}
 	}
+	costs, s := b.costs(), &b.births
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all, computing, kinds := slices.Concat(found, fresh), map[id.Process]bool{}, map[string]int{}
+	for _, x := range all {
+		if p := b.n.processOf(x); !away[p] {
+			s.noteLocked(p, x, x.CPU+used[p])
+			computing[p] = x.ReadyTasks > 0.5
+		}
+	}
+	for p, l := range s.running {
+		if away[p] {
+			l.cpu = max(l.cpu, used[p])
+		}
+		if away[p] || computing[p] {
+			kinds[l.kind]++
+		}
+	}
+	for i, x := range all {
+		p := b.n.processOf(x)
+		l := s.running[p]
+		if back[p] && !l.back {
+			l.back, l.next = true, 0
+		}
+		if away[p] || l.cpu < l.next {
+			continue
+		}
+		name, group := l.kind, computing[p] && kinds[l.kind] >= groupSize && (used[p] == 0 || back[p])
+		if !s.knowsLocked(name) && !group {
+			name = l.program
+		}
+		// Of a single fresh process of an unknown program, too little has been seen.
+		if !group && (!x.Young || i >= len(found) && !s.knowsLocked(name)) || !computes(x.PID) {
+			continue
+		}
+		l.next = l.before + lookFactor*(l.cpu-l.before) + 1
+		if l.cpu-l.before > lastLook {
+			l.next = math.MaxInt64
+		}
+		x.CPU = l.cpu
+		due = append(due, young{p, x, balancer.Birth{Life: s.remainsLocked(name, l.cpu-l.before), Bytes: x.RSS, Cost: birthFactor * costs.Of(x.RSS)}})
+	}
+	if sampled {
+		s.endLocked(away)
+	}
+	return due
+}
+
+func (b *balance) costs() balancer.Costs {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.agent.Costs()
+}
+
+// placeAll asks the policy where each process should run, one after the other, and starts the moves.
+func (b *balance) placeAll(due []young) {
+	n := b.n
 	n.mu.Lock()
 	stay := n.own.Stay
 	n.mu.Unlock()
-	for _, t := range n.host.Guests() {
-		guests[t.Guest.PID] = true
-	}
-	b.mu.Lock()
-	old, fresh, costs := b.snap.Processes, b.snap.Young, b.agent.Costs()
-	b.mu.Unlock()
-	s := &b.births
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	_, places := b.policy.(balancer.Placer)
-	places = places && !stay && !s.placing.Load() // if not, they are considered in the next period
-	var due []young
-	for _, x := range slices.Concat(old, fresh) {
-		if guests[x.PID] {
-			continue
-		}
-		p := id.Process{Home: n.name, PID: id.HomePID(x.PID), Start: x.Start}
-		if away[p] {
-			continue
-		}
-		if s.noteLocked(p, x.PID, x.Command, x.CPU+used[p]); !x.Young || s.tried[p] >= birthLooks || !places {
-			continue
-		}
-		s.tried[p]++
-		l := s.running[p]
-		life := s.remainsLocked(l.program, l.cpu-l.before)
-		due = append(due, young{p, x, balancer.Birth{Life: life, Bytes: x.RSS, Cost: birthFactor * costs.Of(x.RSS)}})
-	}
-	for p := range away {
-		if l := s.running[p]; l != nil {
-			l.cpu = max(l.cpu, used[p])
-		}
-	}
-	s.endLocked(away)
-	if len(due) == 0 {
-		return
-	}
-	s.placing.Store(true)
-	n.spawn(func() {
-		defer s.placing.Store(false)
-		b.placeAll(v, due)
-	})
-}
-
-// birthFactor is how many times its cost a move of a new process must save, since its CPU time is a
-// guess.
-const birthFactor = 3
-
-// placeAll asks the policy where each young process should run, one after the other, and starts the
-// moves.
-func (b *balance) placeAll(v balancer.View, due []young) {
-	n := b.n
-	one := v.Self.Capacity().Of(1)
 	for _, y := range due {
+		if stay || b.isBusy(y.process) {
+			continue
+		}
+		v := b.nodes()
 		v.Self.Now = max(0, v.Self.Now-v.Self.Capacity().Of(y.ReadyTasks))
-	}
-	for _, y := range due {
-		if b.isBusy(y.process) {
-			v.Self.Now += one
-			continue
+		var m balancer.Move
+		why := b.stays(&y, &v)
+		if why == "" {
+			ctx, cancel := context.WithTimeout(n.ctx, birthTime)
+			m.To, m.Offer, why = b.place(ctx, v, y.process, y.birth)
+			cancel()
 		}
-		atHome := func(why string) {
+		if n.log.Debug("placed a new process", "process", y.process, "command", y.Command, "to", m.To, "why", why); m.To == "" {
 			b.births.recordPlacement(y.process, "at home: "+why)
-			b.began(y.process, y.Age)
-			v.Self.Now += one
-		}
-		if why := b.stays(&y, &v); why != "" {
-			n.log.Debug("a new process stays at home", "process", y.process, "why", why)
-			atHome(why)
 			continue
 		}
-		ctx, cancel := context.WithTimeout(n.ctx, birthTime)
-		to, o, why := b.place(ctx, v, y.process, y.birth)
-		cancel()
-		if n.log.Debug("the policy has placed a new process", "process", y.process, "to", to, "why", why); to == "" {
-			atHome(why)
-			continue
+		b.births.recordPlacement(y.process, fmt.Sprintf("sent to %s: %s", m.To, why))
+		if m.Process, m.Reason = y.process, "it has just started: "+why; !y.Young {
+			m.Reason = "it is one of several workers: " + why
 		}
-		b.births.recordPlacement(y.process, fmt.Sprintf("sent to %s: %s", to, why))
-		m := balancer.Move{Process: y.process, To: to, Offer: o, Reason: "it has just started: " + why}
 		n.logDecision(m, n.inputs(v))
 		x := b.start(m)
-		n.spawn(func() { b.act(n.ctx, m, x) })
+		n.spawn(func() {
+			if b.act(n.ctx, m, x) != api.ResultMoved { // it may have ended first
+				b.cancelReservations(m.Process, []balancer.Told{{Node: m.To}}, "")
+			}
+		})
 	}
 }
 
-// began adds a process that started here some time ago to the present load. The next measurements
-// include it.
-func (b *balance) began(p id.Process, ago time.Duration) {
+// began adds a process that is about to start here to the present load, until it is measured.
+func (b *balance) began(p id.Process) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.agent.Began(p, now()-ago)
-}
-
-// recordPlacement records where a new process was placed, and why.
-func (s *births) recordPlacement(p id.Process, word string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if l := s.running[p]; l != nil {
-		l.word = word
-	}
-}
-
-// placementOf returns the last text of recordPlacement for a process, or "".
-func (s *births) placementOf(p id.Process) string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if l := s.running[p]; l != nil {
-		return l.word
-	}
-	return ""
+	b.agent.Began(p, now())
+	b.begun[p] = time.Now()
 }
 
 // birthTime limits the search for a node for one new process.
@@ -345,8 +228,11 @@ func (b *balance) stays(y *young, v *balancer.View) string {
 	if y.birth.Barred, why = n.barred(v, y.process, y.Command); why != "" {
 		return why
 	}
+	if y.birth.Life < leastLife {
+		return fmt.Sprintf("it is expected to end after %.2f s more of CPU time; its move would cost this node as much", y.birth.Life.Seconds())
+	}
 	if calls, bytes, err := readIO(y.PID); err == nil && y.CPU > 0 {
-		if y.birth.Talk = waitFor(calls, bytes, b.anyPrice()) / float64(y.CPU); y.birth.Talk > talkMost {
+		if y.birth.Talk = waitFor(calls, bytes, b.anyPrice()) / float64(y.CPU); y.birth.Talk > startFactor*talkMost {
 			return fmt.Sprintf("while away it would wait for home %.1f s per second of CPU time", y.birth.Talk)
 		}
 	}

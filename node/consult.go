@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -91,11 +92,18 @@ func (b *balance) survey(ctx context.Context, p id.Process, ask []id.Node, o bal
 }
 
 // cancelReservations cancels the places that nodes have reserved for p, but for the one on to. It
-// does not wait. An unused place is free after a minute anyway.
+// waits for the nodes that have answered, so that the next process finds these places free. An unused
+// place is free after a minute anyway.
 func (b *balance) cancelReservations(p id.Process, told []balancer.Told, to id.Node) {
 	n := b.n
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	for _, name := range agent.Unneeded(told, to) {
-		n.spawn(func() {
+		start := n.spawn
+		if slices.ContainsFunc(told, func(x balancer.Told) bool { return x.Node == name && x.Answer.OK }) {
+			start = wg.Go
+		}
+		start(func() {
 			ctx, cancel := context.WithTimeout(n.ctx, consultTime)
 			defer cancel()
 			_ = n.ask(ctx, name, request{Op: opCancel, Process: p}, &struct{}{})
@@ -111,6 +119,9 @@ func (b *balance) onOffer(from id.Node, o balancer.Offer) balancer.Answer {
 	}
 	if why := b.n.crowded(host.Newcomers{Home: o.Process.Home, Count: 1, Bytes: o.Bytes, Ready: o.Ready}); why != "" {
 		return balancer.Answer{Why: fmt.Sprintf("%s takes no more guests like it: %s", b.n.name, why)}
+	}
+	if why := b.tooLittleFor(o, b.recount()); why != "" {
+		return balancer.Answer{Why: why}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -187,6 +198,7 @@ func (b *balance) fetch(ask []id.Node, self balancer.Node) {
 			moves[i] = *g.Move
 		}
 	}
+	b.recount()
 	b.mu.Lock()
 	b.noticeEndsLocked()
 	best := b.agent.Take(moves, now())

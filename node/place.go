@@ -158,12 +158,10 @@ func (n *Node) Place(ctx context.Context, asker control.Asker, req api.PlaceRequ
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, birthTime)
 	defer cancel()
-	n.balance.mu.Lock()
-	cost := n.balance.agent.Costs().Of(unknownBytes)
-	n.balance.mu.Unlock()
+	cost := n.balance.costs().Of(unknownBytes)
 	out.To, _, out.Why = n.balance.place(ctx, v, p, balancer.Birth{Life: life, Bytes: unknownBytes, Cost: cost, Barred: barred})
 	if out.To == "" {
-		n.balance.began(p, 0)
+		n.balance.began(p)
 	}
 	return out, nil
 }

@@ -29,7 +29,8 @@ type Agent struct {
 	policy   balancer.Policy
 	last     Measured
 	meter    load.Meter
-	falls    fall // of free memory
+	counted  *float64 // see Count
+	falls    fall     // of free memory
 	costs    balancer.Costs
 	attempts []balancer.Attempt
 	offered  map[id.Node]offered // by the idle node that asked
@@ -71,6 +72,10 @@ func (a *Agent) Ended(p id.Process, ready float64, now time.Duration) {
 	a.meter.Left(p, now)
 }
 
+// Count sets the number of tasks that are ready at this moment, without processes that are on their way.
+// A driver that cannot report every start and end calls it before each View and Book.
+func (a *Agent) Count(tasks float64) { a.counted = &tasks }
+
 // NoGuests is the bit of gossip.Entry.Caps that is set if a node takes no guests.
 const NoGuests = 1
 
@@ -103,8 +108,12 @@ func Known(e *gossip.Entry, unfit string) balancer.Node {
 // Self returns this node for a View. unfit says why it takes no guests, or "".
 func (a *Agent) Self(unfit string, now time.Duration) balancer.Node {
 	present := a.meter.True(now)
+	moment := present
+	if a.counted != nil {
+		moment = a.last.Capacity.Of(*a.counted + float64(a.meter.Pending()))
+	}
 	return balancer.Node{Name: a.name, Unfit: unfit, Exported: a.meter.Exported(now), Load: present, CPUs: a.last.Capacity.CPUs, Speed: a.last.Capacity.Speed,
-		MemFree: a.last.MemFree, MemTotal: a.last.MemTotal, Mean: a.meter.Mean(now), True: present, Now: present,
+		MemFree: a.last.MemFree, MemTotal: a.last.MemTotal, Mean: a.meter.Mean(now), True: present, Now: moment,
 		MemPromised: a.meter.PromisedBytes(now), MemFalls: a.falls.rate()}
 }
 

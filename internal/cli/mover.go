@@ -103,7 +103,7 @@ func (a *app) move(ctx context.Context, j journey, gate io.Reader, patience time
 			return nil
 		}
 		res, err := migrate(a.client().Migrate(ctx, api.MigrateRequest{PID: j.pid, To: j.to, AllowPrivileged: j.allowPrivileged, Strategy: api.Precopy}))
-		if err == nil && res.Result == api.ResultMoved {
+		if err == nil && (res.Result == api.ResultMoved || string(res.From) == j.to) { // the balancer may have been faster
 			return nil
 		}
 		if hasEnded(p) {

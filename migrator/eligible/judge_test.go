@@ -396,6 +396,7 @@ func TestUnfit(t *testing.T) {
 		"many threads":           {func(*Facts) {}, Activity{Ready: 8 * time.Second, Last: 4 * time.Second, Period: time.Second}, nil},
 		"root":                   {func(f *Facts) { f.Threads[0].UID = procfs.IDs{}; f.Status.UID = procfs.IDs{}; f.Owner = 0 }, busy, []string{Privileged}},
 		"capability":             {capable, busy, []string{Privileged}},
+		"linker":                 {name("ld.gold"), busy, []string{Linker}},
 		"compositor":             {name("gnome-shell"), busy, []string{Desktop}},
 		"a long name":            {name("xdg-desktop-por"), busy, []string{Desktop}},
 		"a name with a blank":    {name("tmux: server"), busy, []string{Session}},

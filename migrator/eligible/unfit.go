@@ -58,6 +58,9 @@ func Unfit(f Facts, a Activity) image.Refusals {
 		r.add(Idle, "It does not compute at the moment, and waiting costs nothing here.",
 			"ready to run for %s of the last %s", a.Last.Round(time.Millisecond), a.Period.Round(time.Millisecond))
 	}
+	if rules[rule{"linker", f.Stat.Comm}] {
+		r.add(Linker, "It links a program, which is fastest where the objects are; mosixctl migrate moves it nevertheless.", "it is called %q", f.Stat.Comm)
+	}
 	judgePerson(r, &f)
 	// The balancer never moves privileged processes.
 	judgeRights(r, &f, Asker{})

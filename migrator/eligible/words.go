@@ -56,6 +56,7 @@ const (
 const (
 	Young   = "young"   // it has not run for long enough since its start
 	Idle    = "idle"    // it was idle for most of the last period
+	Linker  = "linker"  // it mostly reads and writes files
 	Desktop = "desktop" // it is a part of the desktop
 	Session = "session" // a login session depends on it
 )

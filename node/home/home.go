@@ -54,7 +54,8 @@ type Options struct {
 	Spawn    func(func()) // runs a function in a goroutine; it must end soon after Context
 	Dial     func(ctx context.Context, to id.Node, proto string) (*ferry.Stream, error)
 	Event    func(api.Event)
-	Closing  func() bool // the agent is about to end: no process may leave
+	Closing  func() bool                            // the agent is about to end: no process may leave
+	Exited   func(p id.Process, away time.Duration) // a guest exits after so much CPU time on other nodes; Shadow.mu is held
 	Capacity func() (cpus, speed float64)
 
 	// What is known of another node:

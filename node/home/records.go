@@ -150,6 +150,9 @@ func (h *Home) markHome(a *away, cause string) {
 		a.r.LastHome, a.r.Talk = time.Now(), talk
 		a.r.Left[a.where] = time.Now()
 		if cause == api.CauseComeHome {
+			if a.r.lockFor == 0 { // its first stay may have been only its start, which reads many files
+				a.r.Talk = 0
+			}
 			if a.r.lockFor == 0 || time.Since(a.r.LockedUntil) > a.r.lockFor*4 {
 				a.r.lockFor = lockFirst
 			} else {

@@ -52,7 +52,10 @@ func (r *record) takeUsageLocked(m *image.Process) {
 func (a *away) attend(sh *shadow.Shadow) {
 	sh.OnBorn, sh.OnChange, sh.OnWritten, sh.OnOpened = a.adoptChild, a.rightsChanged, a.fileWritten, a.countersOpened
 	sh.KeepNames(a.h.Names)
-	sh.OnExit = func(u image.Usage) { a.h.kin.ended(a.r.id, u) }
+	sh.OnExit = func(u image.Usage) {
+		a.h.kin.ended(a.r.id, u)
+		a.h.Exited(a.r.id, time.Duration(u.Run))
+	}
 	sh.Children = func() image.Usage { return a.h.kin.waitedFor(a.r.id) }
 	sh.Amend = func(nr uint32, args [6]uint64, ret int64, out []homeproxy.Blob) {
 		if a.h.kin.amend(a.r.id, nr, args, ret, out) {

@@ -1,0 +1,240 @@
+package node
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"mosix/internal/id"
+	"mosix/internal/kern"
+	"mosix/internal/procfs"
+	"mosix/node/home"
+	"mosix/node/sampler"
+)
+
+// How long programs compute. A program has one history in all, and one for each parent that starts it:
+// the workers of a pool and a short script can both be python3.
+
+// births records how much CPU time programs use, and which new processes were considered for a
+// move.
+type births struct {
+	path string // file in which programs is saved
+
+	mu       sync.Mutex
+	programs map[string]*program
+	running  map[id.Process]*life
+	changed  bool
+	saved    time.Time
+}
+
+// program is the CPU time that ended processes of one program have used. The latest ones count
+// most.
+type program struct {
+	Ends int     `json:"ends"`
+	CPU  float64 `json:"cpu_seconds"` // average of one process
+	Used int64   `json:"used_unix"`   // when the last one was recorded
+}
+
+// life is the record of a running process.
+type life struct {
+	program string
+	kind    string        // the program, with the name of its parent
+	next    time.Duration // CPU time at which it is next considered for placement
+	before  time.Duration // CPU time before its last execve
+	cpu     time.Duration // all CPU time
+	clock   time.Duration // the CPU clock of the process when it was known to live
+	back    bool          // it has come home for a call, and was considered again
+	seen    bool          // in this period
+	word    string        // where it was placed, and why
+}
+
+const (
+	mostPrograms = 1000
+	enoughEnds   = 3  // ended processes before the average counts
+	recentEnds   = 20 // the average follows about so many
+	saveEvery    = time.Minute
+)
+
+func (s *births) open(dir string) {
+	s.path, s.saved = filepath.Join(dir, "programs.json"), time.Now()
+	s.programs, s.running = map[string]*program{}, map[id.Process]*life{}
+	if b, err := os.ReadFile(s.path); err == nil && json.Unmarshal(b, &s.programs) != nil || s.programs == nil {
+		s.programs = map[string]*program{} // start without knowledge
+	}
+	for name, p := range s.programs {
+		if p == nil {
+			delete(s.programs, name)
+		}
+	}
+}
+
+// programOf identifies a program by its executable file and its command name, which tells scripts
+// of one interpreter apart.
+func programOf(pid int, command string) string {
+	exe, err := os.Readlink("/proc/" + strconv.Itoa(pid) + "/exe")
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSuffix(exe, " (deleted)") + " " + command
+}
+
+// noteLocked records the CPU time that a process of this home has used so far.
+func (s *births) noteLocked(p id.Process, x sampler.Process, cpu time.Duration) {
+	l := s.running[p]
+	if l == nil {
+		l = &life{}
+		s.running[p] = l
+	} else if cpu == l.cpu { // it has not run, so it is the same program
+		l.seen = true
+		return
+	}
+	if name := programOf(x.PID, x.Command); name != "" && name != l.program {
+		if l.program != "" { // it has called execve: count from here
+			s.retireLocked(l)
+			l.before, l.next = l.cpu, 0
+		}
+		parent, _ := procfs.Default.Comm(x.PPID)
+		l.program, l.kind = name, name+" < "+parent
+	}
+	l.cpu, l.seen = max(l.cpu, cpu), true
+}
+
+// lives reports whether p has not ended. A process that has not run since the last call still lives.
+func (l *life) lives(p id.Process) bool {
+	clock, err := kern.UsedTime(int(p.PID))
+	if err != nil || clock != l.clock && !home.IsAlive(p) {
+		return false
+	}
+	l.clock = clock
+	return true
+}
+
+// endLocked learns from processes that have ended: they were not noted since the last call.
+// Processes in away still run on other nodes.
+func (s *births) endLocked(away map[id.Process]bool) {
+	for p, l := range s.running {
+		if gone := !l.seen && !away[p]; gone && !l.lives(p) {
+			s.retireLocked(l)
+			delete(s.running, p)
+		}
+		l.seen = false
+	}
+	if s.changed && time.Since(s.saved) > saveEvery {
+		s.saved, s.changed = time.Now(), false
+		if b, err := json.Marshal(s.programs); err == nil {
+			_ = replaceFile(s.path, b) // after a failure the history is learned again
+		}
+	}
+}
+
+func (s *births) learnLocked(name string, cpu time.Duration) {
+	if name == "" {
+		return
+	}
+	p := s.programs[name]
+	if p == nil {
+		if len(s.programs) >= mostPrograms {
+			oldest := ""
+			for n, x := range s.programs {
+				if oldest == "" || x.Used < s.programs[oldest].Used {
+					oldest = n
+				}
+			}
+			delete(s.programs, oldest)
+		}
+		p = &program{}
+		s.programs[name] = p
+	}
+	p.Ends++
+	p.CPU += (cpu.Seconds() - p.CPU) / float64(min(p.Ends, recentEnds))
+	p.Used, s.changed = time.Now().Unix(), true
+}
+
+// remainsLocked returns how much more CPU time a process is expected to use. If its program is
+// unknown: of the processes that have used a, the share a/x uses x or more (Harchol-Balter and
+// Downey 1997, section 3), up to an hour. So a ln(hour/a) remain on average.
+func (s *births) remainsLocked(name string, used time.Duration) time.Duration {
+	if s.knowsLocked(name) {
+		return max(used, s.wholeLocked(name)-used)
+	}
+	used = max(used, time.Millisecond)
+	return time.Duration(float64(used) * max(1, math.Log(longLife.Seconds()/used.Seconds())))
+}
+
+const longLife = time.Hour
+
+// unknownLife is the expected CPU time of a new process whose program is unknown.
+const unknownLife = time.Second
+
+// wholeLocked returns how much CPU time a new process of a program is expected to use.
+func (s *births) wholeLocked(name string) time.Duration {
+	if s.knowsLocked(name) {
+		return time.Duration(s.programs[name].CPU * 1e9)
+	}
+	return unknownLife
+}
+
+// recordPlacement records where a new process was placed, and why.
+func (s *births) recordPlacement(p id.Process, word string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l := s.running[p]; l != nil {
+		l.word = word
+	}
+}
+
+// placementOf returns the last text of recordPlacement for a process, or "".
+func (s *births) placementOf(p id.Process) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l := s.running[p]; l != nil {
+		return l.word
+	}
+	return ""
+}
+
+// exited records the CPU time that a guest of this home has used on other nodes, at its end.
+func (s *births) exited(p id.Process, away time.Duration) {
+	here, _ := kern.UsedTime(int(p.PID))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l := s.running[p]; l != nil {
+		l.cpu = max(l.cpu, here+away)
+	}
+}
+
+// shortLife is the most CPU time of a program that is not worth a second move.
+const shortLife = 30 * time.Second
+
+// endsSoon returns why a process is expected to end within so much CPU time, or "". One that has
+// computed much longer than the others of its kind may go on for any time.
+func (s *births) endsSoon(p id.Process, within time.Duration) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.running[p]
+	if l == nil || !s.knowsLocked(l.kind) {
+		return ""
+	}
+	usual, used := s.wholeLocked(l.kind), l.cpu-l.before
+	if used < usual-within || used > usual+min(within, 2*usual) {
+		return ""
+	}
+	return fmt.Sprintf("it is nearly done: it has used %.1f s of CPU time, and others of its kind ended after %.1f s", used.Seconds(), usual.Seconds())
+}
+
+// knowsLocked reports whether enough processes of a program or kind have ended.
+func (s *births) knowsLocked(name string) bool {
+	return s.programs[name] != nil && s.programs[name].Ends >= enoughEnds
+}
+
+// retireLocked learns from the program that a process has run so far.
+func (s *births) retireLocked(l *life) {
+	s.learnLocked(l.program, l.cpu-l.before)
+	s.learnLocked(l.kind, l.cpu-l.before)
+}
