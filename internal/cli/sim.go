@@ -85,6 +85,8 @@ are in bytes or have the unit KiB, MiB or GiB.`,
 	fl.Float64Var(&conf.Rho, "rho", 0.7, "work that arrives, divided by the capacity of all nodes (0 to 1)")
 	fl.IntVar(&conf.Jobs, "jobs", 20000, "number of jobs, with those of the warm-up")
 	fl.BoolVar(&conf.Batch, "batch", false, "start all jobs at once, spread evenly over the nodes")
+	fl.IntVar(&conf.Workers, "workers", 0, "start all jobs on the first node, so many at a time, as make -j does")
+	fl.BoolVar(&conf.Pool, "pool", false, "with --workers: the jobs are tasks, which the workers take from one queue")
 	fl.StringVar(&f.policies, "policy", "default", "policies to simulate, separated by commas")
 	fl.StringVar(&f.lifetime, "lifetime", "pareto:1:1:3600", "distribution of the work of a job, in CPU seconds of a standard processor")
 	fl.StringVar(&f.memory, "memory", "lognormal:32MiB:1", "distribution of the memory of a job")

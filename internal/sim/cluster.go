@@ -22,6 +22,7 @@ type cluster struct {
 	driver driver
 
 	arrivals *arrivals
+	began    time.Duration // when the workers were started
 	started  int
 	open     int // number of measured jobs that have not ended
 	sides    int // number of Cut faults so far; see node.side
@@ -135,6 +136,8 @@ func play(conf Config) (*cluster, error) {
 				c.start(&job{n: k, homeIndex: w.Home, work: w.Work, left: w.Work, bytes: w.Bytes})
 			})
 		}
+	case conf.Workers > 0:
+		c.after(acquainted*conf.Period, c.startWorkers)
 	case conf.Batch:
 		for k, i := range c.rng.Perm(conf.Jobs) {
 			c.start(c.arrivals.draw(k, i%len(c.nodes)))
@@ -200,6 +203,9 @@ func (c *cluster) halt(j *job) *node {
 }
 
 func (c *cluster) ended(n *node, j *job) {
+	if c.nextTask(n, j) {
+		return
+	}
 	n.memory -= j.bytes
 	j.at = nil
 	c.driver.gone(n, j)
@@ -223,6 +229,9 @@ func (c *cluster) finish(n *node, j *job) {
 			c.open--
 		}
 		c.tally.end(c, j)
+		if c.conf.Workers > 0 {
+			c.startChild()
+		}
 	}
 }
 

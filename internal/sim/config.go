@@ -21,6 +21,10 @@ type Config struct {
 	Batch bool
 	// Trace has all jobs, instead of random ones.
 	Trace []Work
+	// Workers runs all Jobs from the first node, so many at a time, as make -j does. With Pool they are
+	// tasks in one queue, and so many processes work through them.
+	Workers int
+	Pool    bool
 	// AtHome starts every job at its home, whatever the policy decides.
 	AtHome bool
 
@@ -95,6 +99,9 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Jobs == 0 {
 		c.Jobs = 20000
 	}
+	if c.Workers > 0 {
+		c.Warmup = 0
+	}
 	def(&c.Rho, 0.7)
 	def(&c.Bandwidth, 100<<20)
 	wait(&c.Fixed, 100*time.Millisecond)
@@ -133,6 +140,8 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("%d nodes with vectors of %d entries and %d jobs: want at least 1, 2 and 1", c.Nodes, c.Vector, c.Jobs)
 	case !positive(c.Rho) || !c.Batch && c.Rho >= 1:
 		return c, fmt.Errorf("rho = %g: want a number between 0 and 1; with more work than the nodes can do, the queues would grow forever", c.Rho)
+	case c.Workers < 0 || c.Pool && c.Workers == 0 || c.Workers > 0 && (c.Batch || len(c.Trace)+len(c.Faults) > 0):
+		return c, fmt.Errorf("%d workers: a pool or a build needs at least one, and does not support --batch or --faults", c.Workers)
 	case c.Warmup < 0 || c.Warmup >= 1:
 		return c, fmt.Errorf("warmup = %g: want a part of the jobs, from 0 to less than 1", c.Warmup)
 	case c.Loss < 0 || c.Loss > 1:

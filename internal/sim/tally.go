@@ -96,7 +96,7 @@ func (t *tally) end(c *cluster, j *job) {
 	t.slowdowns = append(t.slowdowns, r/j.work)
 	t.ends = append(t.ends, Ended{j.n, j.work, r, j.moves})
 	t.response += r
-	t.last = c.now
+	t.last = c.now - c.began
 	t.counted += j.moves
 	t.most = max(t.most, j.moves)
 	if j.remote {
