@@ -34,7 +34,7 @@ PURE     = $(filter $(PURE_DIRS:%=mosix/%),$(UNIT))
 
 # The cluster tests that move threads, signals and families. test-agents runs them with agents that
 # are built with the race detector.
-AGENT_TESTS := ^TestEndsOnTheMove$$|^TestMoved$$/^(threads|signals|children|family|disorder)$$
+AGENT_TESTS := ^TestEndsOnTheMove$$|^TestAnchored$$|^TestMoved$$/^(threads|signals|children|family|disorder)$$
 
 # Only the race detector needs a C compiler. Unit and kernel tests use it. Cluster tests run without
 # it, and so do their agents, as in a release; test-agents runs some of them again with it.
@@ -54,7 +54,7 @@ define gotest
 	CGO_ENABLED=$(if $(findstring -race,$(2)),1,0) $(GO) test -json $(2) $(3) | $(TESTSUM) -name $(1) -save $(RESULTS)/$(1).json
 endef
 
-.PHONY: help build demo test test-unit test-pure test-race test-kernel test-cluster test-agents lint fuzz bench bench-usage accept balance-report install uninstall package screenshots clean go
+.PHONY: help build demo test test-unit test-pure test-race test-kernel test-cluster test-agents lint fuzz bench bench-usage bench-parallel accept balance-report install uninstall package screenshots clean go
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
@@ -110,7 +110,10 @@ screenshots: go ## take the pictures in docs/pictures from a lab (needs root and
 	$(GO) test -count=1 -run '^TestLiveViews$$' ./test/usage -pictures $(CURDIR)/docs/pictures
 
 bench-usage: go ## measure the live page, and the queue beside GNU parallel (needs root, chromium, parallel and sshd; takes 35 minutes)
-	$(GO) test -count=1 -timeout 3h -run '^$$' -bench . -benchtime 1x ./test/usage $(ARGS)
+	$(GO) test -count=1 -timeout 3h -run '^$$' -bench 'Page|Queue' -benchtime 1x ./test/usage $(ARGS)
+
+bench-parallel: go ## measure pools of Python, guests beside busy programs and, with ARGS="-source DIR", a build beside distcc (needs root)
+	$(GO) test -count=1 -timeout 3h -run '^$$' -bench 'Pool|Fair|Build' -benchtime 1x ./test/usage $(ARGS)
 
 demo: build ## three nodes on this machine, nine programs that spread by themselves (needs root)
 	@if [ "$$(id -u)" != 0 ]; then echo "The demo makes namespaces and cgroups and needs root. It is built; now run: sudo $(BIN)/mosixctl demo"; exit 1; fi
