@@ -382,6 +382,9 @@ func (b *balance) act(ctx context.Context, m balancer.Move, x balancer.Attempt) 
 	} else {
 		result = n.passOn(ctx, m)
 	}
+	if result != api.ResultMoved { // it may have ended first, or its home has refused
+		b.cancelReservations(m.Process, []balancer.Told{{Node: m.To}}, "")
+	}
 	b.end(x, m.To, result, bytes, time.Since(t0))
 	return result
 }

@@ -13,7 +13,6 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/procfs"
 	"mosix/migrator/eligible"
-	"mosix/node/api"
 	"mosix/node/sampler"
 )
 
@@ -73,7 +72,7 @@ func (b *balance) watchBirths() {
 		if full || quick != nil {
 			fresh = b.natives(nursery.Look())
 		}
-		if full && len(fresh) > 0 {
+		if sampled && full && len(fresh) > 0 && !b.allStay() && len(b.n.peer.Members()) > 1 {
 			alerted = time.Now()
 		}
 		b.mu.Lock()
@@ -120,7 +119,7 @@ func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []youn
 	for _, x := range all {
 		if p := b.n.processOf(x); !away[p] {
 			s.noteLocked(p, x, x.CPU+used[p])
-			computing[p] = x.ReadyTasks > 0.5
+			computing[p] = x.ReadyTasks > 0.5 && x.ReadyTasks < 1.5 // a place is reserved for one task
 		}
 	}
 	for p, l := range s.running {
@@ -136,6 +135,9 @@ func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []youn
 		l := s.running[p]
 		if back[p] && !l.back {
 			l.back, l.next = true, 0
+		}
+		if !away[p] && x.ReadyTasks == 0 { // a pool may get more work later
+			l.next = 0
 		}
 		if away[p] || l.cpu < l.next {
 			continue
@@ -170,11 +172,9 @@ func (b *balance) costs() balancer.Costs {
 // placeAll asks the policy where each process should run, one after the other, and starts the moves.
 func (b *balance) placeAll(due []young) {
 	n := b.n
-	n.mu.Lock()
-	stay := n.own.Stay
-	n.mu.Unlock()
+	silent := map[id.Node]bool{}
 	for _, y := range due {
-		if stay || b.isBusy(y.process) {
+		if b.isBusy(y.process) {
 			continue
 		}
 		v := b.nodes()
@@ -183,11 +183,17 @@ func (b *balance) placeAll(due []young) {
 		why := b.stays(&y, &v)
 		if why == "" {
 			ctx, cancel := context.WithTimeout(n.ctx, birthTime)
-			m.To, m.Offer, why = b.place(ctx, v, y.process, y.birth)
+			m.To, m.Offer, why = b.place(ctx, v, y.process, y.birth, silent)
 			cancel()
 		}
 		if n.log.Debug("placed a new process", "process", y.process, "command", y.Command, "to", m.To, "why", why); m.To == "" {
 			b.births.recordPlacement(y.process, "at home: "+why)
+			continue
+		}
+		if b.isBusy(y.process) { // since the nodes were asked
+			if !b.isLeaving(y.process) { // otherwise the other move may use this place
+				b.cancelReservations(y.process, []balancer.Told{{Node: m.To}}, "")
+			}
 			continue
 		}
 		b.births.recordPlacement(y.process, fmt.Sprintf("sent to %s: %s", m.To, why))
@@ -196,11 +202,7 @@ func (b *balance) placeAll(due []young) {
 		}
 		n.logDecision(m, n.inputs(v))
 		x := b.start(m)
-		n.spawn(func() {
-			if b.act(n.ctx, m, x) != api.ResultMoved { // it may have ended first
-				b.cancelReservations(m.Process, []balancer.Told{{Node: m.To}}, "")
-			}
-		})
+		n.spawn(func() { b.act(n.ctx, m, x) })
 	}
 }
 
@@ -218,7 +220,14 @@ const birthTime = 5 * time.Second
 // isBusy reports whether a young process is moving already, or is locked.
 func (b *balance) isBusy(p id.Process) bool {
 	s, _ := b.n.home.State(p)
-	return s.Where != "" || s.Moving || s.Pinned || time.Now().Before(s.LockedUntil) || b.isLeaving(p)
+	return s.Where != "" || s.Moving || s.Pinned || time.Now().Before(s.LockedUntil) || b.isLeaving(p) || b.allStay()
+}
+
+// allStay reports whether mosixctl stay keeps the processes of this node at home.
+func (b *balance) allStay() bool {
+	b.n.mu.Lock()
+	defer b.n.mu.Unlock()
+	return b.n.own.Stay
 }
 
 // stays returns the reason why a young process stays at home, or "". It fills in y.birth.
@@ -226,6 +235,9 @@ func (b *balance) stays(y *young, v *balancer.View) string {
 	n := b.n
 	var why string
 	if y.birth.Barred, why = n.barred(v, y.process, y.Command); why != "" {
+		return why
+	}
+	if why := b.births.endsSoon(y.process, b.cpuDuringMove(y.Process)); why != "" && !y.Young {
 		return why
 	}
 	if y.birth.Life < leastLife {
@@ -247,8 +259,9 @@ func (b *balance) stays(y *young, v *balancer.View) string {
 }
 
 // place lets the policy choose the node for a new process; "" means home. The chosen node has
-// reserved room for it.
-func (b *balance) place(ctx context.Context, v balancer.View, p id.Process, birth balancer.Birth) (to id.Node, o balancer.Offer, why string) {
+// reserved room for it. Nodes that do not answer are added to silent, and those in it are not asked.
+func (b *balance) place(ctx context.Context, v balancer.View, p id.Process, birth balancer.Birth, silent map[id.Node]bool) (to id.Node, o balancer.Offer, why string) {
+	v.Nodes = slices.DeleteFunc(slices.Clone(v.Nodes), func(n balancer.Node) bool { return silent[n.Name] })
 	var told []balancer.Told
 	for {
 		d, o := agent.Place(b.policy, v, p, birth, told, now(), b.random())
@@ -261,5 +274,8 @@ func (b *balance) place(ctx context.Context, v balancer.View, p id.Process, birt
 		}
 		more, _ := b.survey(ctx, p, d.Ask, o)
 		told = append(told, more...)
+		for _, x := range more {
+			silent[x.Node] = x.Answer == balancer.Answer{}
+		}
 	}
 }

@@ -198,7 +198,6 @@ func (b *balance) fetch(ask []id.Node, self balancer.Node) {
 			moves[i] = *g.Move
 		}
 	}
-	b.recount()
 	b.mu.Lock()
 	b.noticeEndsLocked()
 	best := b.agent.Take(moves, now())

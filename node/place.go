@@ -74,13 +74,20 @@ func (n *Node) barredBy(known map[id.Node]require.Node, v *balancer.View, p id.P
 	case r != nil && r.Move == "never":
 		return nil, fmt.Sprintf("the rule for %q keeps it here", r.Command)
 	case r != nil && r.Most > 0:
-		away := 0
+		away := map[id.Process]bool{}
 		for _, x := range n.home.All() {
-			if (x.Where != "" || x.Moving) && x.Process != p && r.fits(x.Command) {
-				away++
+			if (x.Where != "" || x.Moving) && r.fits(x.Command) {
+				away[x.Process] = true
 			}
 		}
-		if away >= r.Most {
+		for _, x := range v.Attempts { // home learns their commands only when they have left
+			if x.Outcome == balancer.Pending && x.Process.Home == n.name {
+				if name, err := procfs.Default.Comm(int(x.Process.PID)); err == nil && r.fits(name) {
+					away[x.Process] = true
+				}
+			}
+		}
+		if delete(away, p); len(away) >= r.Most {
 			return nil, fmt.Sprintf("the rule for %q allows %d processes to be away at once, and that many are", r.Command, r.Most)
 		}
 	}
@@ -159,7 +166,7 @@ func (n *Node) Place(ctx context.Context, asker control.Asker, req api.PlaceRequ
 	ctx, cancel := context.WithTimeout(ctx, birthTime)
 	defer cancel()
 	cost := n.balance.costs().Of(unknownBytes)
-	out.To, _, out.Why = n.balance.place(ctx, v, p, balancer.Birth{Life: life, Bytes: unknownBytes, Cost: cost, Barred: barred})
+	out.To, _, out.Why = n.balance.place(ctx, v, p, balancer.Birth{Life: life, Bytes: unknownBytes, Cost: cost, Barred: barred}, map[id.Node]bool{})
 	if out.To == "" {
 		n.balance.began(p)
 	}

@@ -121,6 +121,9 @@ func (b *balance) releaseStarving(c present) {
 	b.fed = time.Now()
 	for _, t := range b.n.host.Guests() {
 		p := t.Guest.Process
+		if t.Relief || !computes(t.Guest.PID) {
+			continue
+		}
 		b.n.event(api.Event{Kind: api.EventOwner, PID: p.PID, Text: fmt.Sprintf("%v goes home: the own processes of %s use all its processors", p, b.n.name)})
 		b.n.spawn(func() { b.n.passOn(b.n.ctx, balancer.Move{Process: p, To: p.Home}) })
 	}

@@ -8,8 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"mosix/balancer"
 	"mosix/internal/config"
 	"mosix/internal/id"
+	"mosix/node/home"
 )
 
 func TestParseRules(t *testing.T) {
@@ -138,5 +140,20 @@ func TestProgramsAreLearnt(t *testing.T) {
 	again.open(strings.TrimSuffix(s.path, "/programs.json"))
 	if len(again.programs) != len(s.programs) {
 		t.Errorf("%d of %d programs come back", len(again.programs), len(s.programs))
+	}
+}
+
+// TestRuleCountsLeavers: a process that is still on its way counts for the limit of a rule.
+func TestRuleCountsLeavers(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "rules.toml")
+	if err := os.WriteFile(file, []byte("[[rule]]\ncommand = 'node*'\nmost = 1"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n := &Node{name: "n1", conf: config.Config{Rules: file}, log: slog.New(slog.DiscardHandler), home: &home.Home{}}
+	for outcome, want := range map[balancer.Outcome]bool{balancer.Pending: true, balancer.Refused: false} {
+		v := balancer.View{Attempts: []balancer.Attempt{{Process: id.Process{Home: "n1", PID: id.HomePID(os.Getpid())}, Outcome: outcome}}}
+		if _, stays := n.barred(&v, id.Process{Home: "n1", PID: 1}, "node.test"); (stays != "") != want {
+			t.Errorf("outcome %v: %q", outcome, stays)
+		}
 	}
 }

@@ -120,7 +120,11 @@ func (g *Guest) withTouching(tid id.HomePID, f func(*tracer.Thread) error) error
 	case waits:
 		return errNotNow
 	}
-	return g.whileStopped(host, nil, func() error { return g.unblock(host) }, func(_ *tracer.Process, t *tracer.Thread) error { return f(t) })
+	err := g.whileStopped(host, nil, func() error { return g.unblock(host) }, func(_ *tracer.Process, t *tracer.Thread) error { return f(t) })
+	if errors.Is(err, tracer.ErrGone) {
+		g.endTouch()
+	}
+	return err
 }
 
 // serveTouch lets home execute the instruction at which the held thread t stands.

@@ -25,12 +25,13 @@ type Tenant struct {
 	Command string
 	Before  time.Duration // CPU time that it had used when it came
 	Came    time.Time
+	Relief  bool // it came because its last node was short of memory
 
 	h       *Host
 	uid     uint32        // at home
 	parent  *Tenant       // the guest that has created this one here; nil: it arrived from home
 	company *company      // nil: it came alone, or was created here
-	calls   int           // short ones; Guest.mu guards it
+	calls   int           // of close; Guest.mu guards it
 	lowered bool          // a thread has less than the ordinary priority
 	heard   atomic.Uint64 // number of the last signal that was queued for the guest
 	held    chan struct{} // receives a value when home has answered Hold
@@ -91,7 +92,7 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 	var ts []*Tenant
 	for entry, a := range as {
 		t := &Tenant{h: h, uid: a.Image.UID, Command: a.Image.Command, Before: time.Duration(a.Image.CPUTime + a.Image.Away.Run), Came: time.Now(),
-			done: make(chan struct{}), held: make(chan struct{}, 1), company: together}
+			done: make(chan struct{}), held: make(chan struct{}, 1), company: together, Relief: a.Offer.Relief}
 		g, err := guest.New(guest.Options{Process: a.Process, Epoch: a.Offer.Epoch, PID: a.PID, Den: den, Entry: entry, Region: a.Guest.P.Region,
 			Listener: a.Guest.Listener, Clocks: a.Guest.Plan.Clocks, Restarts: a.Restarts, Until: a.Until, Begun: a.Begun, Image: a.Image, Link: t, Log: h.Log, Code: h.Code})
 		if err != nil {
@@ -125,11 +126,11 @@ func (t *Tenant) register(g *guest.Guest) {
 	t.h.Spawn(t.serve)
 }
 
-// called counts a forwarded call. Some short ones tell how far home is: the rare frames for the lease find
+// called counts a forwarded call. Some calls of close tell how far home is: the rare frames for the lease find
 // both agents asleep, and take longer than calls.
 func (t *Tenant) called(name string, took time.Duration) {
 	const every = 16
-	if t.h.Metrics.Call(name, took); name != "close" && name != "write" {
+	if t.h.Metrics.Call(name, took); name != "close" {
 		return
 	}
 	if t.calls++; t.calls%every == 0 {
