@@ -43,8 +43,6 @@ func (t *Thread) settle() error {
 	return nil
 }
 
-const trapFlag = 1 << 8 // TF: a trap after each instruction
-
 // runTo continues the thread with the registers r until it stops as e says, and returns its
 // registers.
 func (t *Thread) runTo(r abi.Regs, e end) (abi.Regs, error) {
@@ -52,7 +50,7 @@ func (t *Thread) runTo(r abi.Regs, e end) (abi.Regs, error) {
 	if err := t.blockSignals(e); err != nil {
 		return r, err
 	}
-	r.EFlags &^= trapFlag // no trap after each instruction, even if the program has requested that
+	r.EFlags &^= abi.TrapFlag // no trap after each instruction, even if the program has requested that
 	if err := kern.SetRegs(t.TID, &r); err != nil {
 		return r, gone(err)
 	}

@@ -111,7 +111,7 @@ func (t *Thread) callByStops(r abi.Regs) (abi.Regs, error) {
 		return r, gone(err)
 	}
 	t.injected, t.dirty = true, true
-	r.EFlags &^= trapFlag
+	r.EFlags &^= abi.TrapFlag
 	if err := kern.SetRegs(t.TID, &r); err != nil {
 		return r, gone(err)
 	}
