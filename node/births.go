@@ -27,12 +27,17 @@ const (
 	alertTime  = 30 * time.Second
 )
 
+// A process that has stayed is considered again when its CPU time has grown lookFactor times. That ends
+// after lastLook: a brief rise of the load must not move a process that has grown large.
+const (
+	lookFactor = 3
+	lastLook   = 250 * time.Millisecond
+)
+
 const (
 	groupSize   = 3                      // computing processes of one kind that form a group
-	lookFactor  = 3                      // a process that has stayed is considered again when its CPU time has grown so many times
 	startFactor = 2                      // while a program starts, it may read so many times more than later
 	leastLife   = 250 * time.Millisecond // CPU time that home needs to move and serve a compiler, with a margin
-	lastLook    = 250 * time.Millisecond // CPU time after which that ends: a brief rise of the load must not move it
 	// birthFactor is how many times its cost a move of a new process must save, since its CPU time is a
 	// guess.
 	birthFactor = 3
