@@ -15,6 +15,7 @@ var Reasons = map[string]string{
 	"fork":    "as clone",
 	"vfork":   "as clone",
 	"execve":  "the guest has other threads, or a signal is pending: only home's kernel can decide about them",
+	"ioctl":   "it makes a request that mosix does not forward",
 	"munmap":  "it unmaps shared memory that has stayed at home",
 	"mmap":    "it maps shared memory for writing, a file that the descriptor can write, or more than 64 MiB of files in all",
 	"fcntl":   "its descriptor belongs to memory that the guest shares",
