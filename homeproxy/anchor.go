@@ -33,17 +33,21 @@ func (a *assembler) notifyAnchored(rs []mem.Range, notify label) {
 		a.jeq(0, skip, address)
 		a.place(address)
 		for _, r := range rs {
-			for from := r.Start; from < r.End; from = from | low32 + 1 { // BPF compares 32 bits
-				high, above, next := a.newLabel(), a.newLabel(), a.newLabel()
-				a.emit(bpfLdAbs, argLow(arg)+4)
-				a.jeq(uint32(from>>32), high, next)
+			// BPF compares 32 bits. Of a range across a multiple of 4 GiB it compares only the upper half of
+			// an address, so that no range makes the program longer. The agent sorts out the surplus calls.
+			first, last := r.Start>>32, (r.End-1)>>32
+			high, above, next := a.newLabel(), a.newLabel(), a.newLabel()
+			a.emit(bpfLdAbs, argLow(arg)+4)
+			if first == last {
+				a.jeq(uint32(first), high, next)
 				a.place(high)
 				a.emit(bpfLdAbs, argLow(arg))
-				a.jge(uint32(from), above, next)
-				a.place(above)
-				a.branch(bpfJgt, uint32(min(r.End-1, from|low32)), next, notify)
-				a.place(next)
+				first, last = r.Start, r.End-1
 			}
+			a.jge(uint32(first), above, next)
+			a.place(above)
+			a.branch(bpfJgt, uint32(last), next, notify)
+			a.place(next)
 		}
 		a.place(skip)
 	}
