@@ -110,15 +110,19 @@ func TestStoppedWhileTouching(t *testing.T) {
 		// A stopped shadow gets the request, or SIGSTOP finds it in a burst.
 		moved := make(chan error, 1)
 		go func() {
-			_, err := s.c.Shell("n1", cluster.User1, stopAndRecall(s.pid))
+			out, err := s.c.Shell("n1", cluster.User1, stopAndRecall(s.pid))
+			if strings.Contains(out, "already runs on") || strings.Contains(out, "is being moved") { // it has come by itself
+				err = nil
+			}
 			moved <- err
 		}()
 		for len(moved) == 0 {
 			s.do("count 100000")
 		}
 		if err := <-moved; err != nil {
-			s.is(api.ProcessHome, err.Error()) // it may have come by itself
+			t.Fatalf("%v\n%s", err, s.c.Says(s.pid))
 		}
+		s.is(api.ProcessHome, "the recall")
 		s.move("n2")
 	}
 }
