@@ -215,10 +215,11 @@ func employ(t *testing.T, lease time.Duration, child func(*abi.Regs, *stub.Code)
 		if err := l.Release(); err != nil {
 			return err
 		}
-		if err := errors.Join(kern.SetSigMask(ct.TID, 0), ct.Release()); err != nil && !kern.IsGone(err) { // a short lease is over already
-			return err
+		err = errors.Join(kern.SetSigMask(ct.TID, 0), ct.Release())
+		if kern.IsGone(err) || errors.Is(err, tracer.ErrGone) { // a short lease is over already
+			return nil
 		}
-		return nil
+		return err
 	})
 	if err != nil {
 		t.Fatal(err)
