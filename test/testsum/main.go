@@ -41,7 +41,7 @@ func run(in io.Reader, out io.Writer, name, save string) error {
 	if err != nil {
 		return err
 	}
-	s.print(out)
+	s.print(out, false)
 	if save != "" {
 		b, err := json.MarshalIndent(s, "", "  ")
 		if err == nil {
@@ -69,7 +69,7 @@ func printTotal(out io.Writer, files []string) error {
 			s.Name, s.ran(), s.Passed, len(s.Failed), len(s.Skipped), s.Seconds)
 		sum.add(s)
 	}
-	sum.print(out)
+	sum.print(out, true)
 	return sum.verdict()
 }
 

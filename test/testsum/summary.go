@@ -27,6 +27,7 @@ type summary struct {
 	Name    string    `json:"name"`
 	Passed  int       `json:"passed"`
 	Failed  []string  `json:"failed"`
+	Excerpt []string  `json:"excerpt"` // the first lines that each failed test has printed
 	Skipped []skipped `json:"skipped"`
 	Seconds float64   `json:"seconds"` // sum over all packages
 }
@@ -41,6 +42,7 @@ func (s *summary) ran() int { return s.Passed + len(s.Failed) }
 func (s *summary) add(o summary) {
 	s.Passed += o.Passed
 	s.Failed = append(s.Failed, o.Failed...)
+	s.Excerpt = append(s.Excerpt, o.Excerpt...)
 	s.Skipped = append(s.Skipped, o.Skipped...)
 	s.Seconds += o.Seconds
 }
@@ -119,10 +121,8 @@ func (r *reader) testEnded(e event) {
 	case "skip":
 		r.sum.Skipped = append(r.sum.Skipped, skipped{full, reason(r.output[key(e)])})
 	case "fail":
-		r.sum.Failed = append(r.sum.Failed, full)
 		r.failed[e.Package]++
-		fmt.Fprintf(r.out, "FAIL  %s\n", full)
-		r.show(r.output[key(e)])
+		r.fail(full, r.output[key(e)])
 	}
 	if e.Elapsed >= slow && !strings.Contains(e.Test, "/") {
 		fmt.Fprintf(r.out, "      %s took %.1f s\n", full, e.Elapsed)
@@ -141,24 +141,29 @@ func (r *reader) packageEnded(e event) {
 		return // its tests have shown the reason
 	}
 	// The package did not build, or ended during a test: by a crash, os.Exit or a time limit.
-	r.sum.Failed = append(r.sum.Failed, short(e.Package))
-	fmt.Fprintf(r.out, "FAIL  %s\n", short(e.Package))
 	out := slices.Concat(r.builds[e.FailedBuild], r.output[key(e)])
 	for k, lines := range r.output {
 		if strings.HasPrefix(k, e.Package+" ") && k != key(e) {
 			out = append(out, lines...)
 		}
 	}
-	r.show(out)
+	r.fail(short(e.Package), out)
 }
 
-// show prints the output of a test or a package.
-func (r *reader) show(lines []string) {
-	for _, s := range lines {
+// excerptLines is how many lines of a failed test the totals repeat.
+const excerptLines = 25
+
+// fail records a failed test or package, and prints its output.
+func (r *reader) fail(name string, output []string) {
+	lines := []string{"FAIL  " + name + "\n"}
+	for _, s := range output {
 		if !strings.HasPrefix(s, "=== ") {
-			fmt.Fprint(r.out, "      ", s)
+			lines = append(lines, "      "+s)
 		}
 	}
+	fmt.Fprint(r.out, strings.Join(lines, ""))
+	r.sum.Failed = append(r.sum.Failed, name)
+	r.sum.Excerpt = append(r.sum.Excerpt, lines[:min(len(lines), excerptLines)]...)
 }
 
 // short returns the package path without the module's name.
@@ -190,8 +195,8 @@ func reason(output []string) string {
 }
 
 // print writes the reasons of skipped tests, each once with its tests, then the failed tests, then
-// the totals.
-func (s *summary) print(out io.Writer) {
+// the totals. With excerpt it repeats why they failed: a build machine may keep only the end of a log.
+func (s *summary) print(out io.Writer, excerpt bool) {
 	var reasons []string
 	tests := map[string][]string{}
 	for _, k := range s.Skipped {
@@ -202,6 +207,9 @@ func (s *summary) print(out io.Writer) {
 	}
 	for _, r := range reasons {
 		fmt.Fprintf(out, "SKIP  %d: %s\n      %s\n", len(tests[r]), r, strings.Join(tests[r], " "))
+	}
+	if excerpt {
+		fmt.Fprint(out, strings.Join(s.Excerpt, ""))
 	}
 	for _, f := range s.Failed {
 		fmt.Fprintf(out, "FAIL  %s\n", f)

@@ -33,7 +33,7 @@ func TestSummary(t *testing.T) {
 			t.Errorf("%s was skipped because %q, want needs root", k.Test, k.Reason)
 		}
 	}
-	s.print(&out)
+	s.print(&out, false)
 	for _, want := range []string{
 		"go: downloading something\n", // no event: copied
 		"      TestA/sub ran: three things in 2 s\n",
@@ -70,6 +70,9 @@ func TestTotalOfSavedRuns(t *testing.T) {
 	}
 	if !strings.HasSuffix(out.String(), "\n4 passed, 4 failed, 2 skipped\n") || !strings.Contains(out.String(), "kernel        1 run") {
 		t.Errorf("totals:\n%s", &out)
+	}
+	if !strings.Contains(out.String(), "bad_test.go:7: got 1, want 2") {
+		t.Errorf("the totals do not say why a test failed:\n%s", &out)
 	}
 }
 
