@@ -71,20 +71,20 @@ func (t tampering) run(c *cluster.Cluster) error {
 		_ = guest.Signal(syscall.SIGKILL) // it may have ended
 		<-ended
 	}()
-	heard := func(word string, patience time.Duration) error {
-		if _, ok := cluster.Until(patience, func() bool { return strings.Contains(said.String(), word) }); !ok {
-			return fmt.Errorf("the guest printed %q, which lacks %q", word, said.String())
+	heard := func(word string) error {
+		if _, ok := cluster.Until(time.Minute, func() bool { return strings.Contains(said.String(), word) }); !ok {
+			return fmt.Errorf("the guest printed %q, which lacks %q", said.String(), word)
 		}
 		return nil
 	}
-	if err := heard("pid ", 10*time.Second); err != nil {
+	if err := heard("pid "); err != nil {
 		return err
 	}
 	move := func(to string) (api.MigrateResult, error) { return c.Migrate("n1", cluster.User1, guest.PID(), to) }
 	if r, err := move("n2"); err != nil || r.Result != api.ResultMoved {
 		return fmt.Errorf("the first move: %v %s %s %v", err, r.Result, r.Error, r.Refusals)
 	}
-	if err := heard("done", 20*time.Second); err != nil {
+	if err := heard("done"); err != nil {
 		return err
 	}
 	for range 5 {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -96,7 +97,16 @@ func lookers(b *bench, c *cluster.Cluster, n1 workloads.Node) error {
 		if w.Name != "world" {
 			continue
 		}
-		r, err := workloads.Do(n1, w, "world.uncorrected", m.Again(w, 1)) // it ends early after many complaints
+		r, err := workloads.Do(n1, w, "world.uncorrected", func(pid int) error {
+			if err := m.Again(w, 1)(pid); err != nil {
+				return err
+			}
+			cluster.Until(time.Minute, func() bool { // it ends by itself after many complaints
+				_, err := n1.Output("kill", "-0", strconv.Itoa(pid))
+				return err != nil
+			})
+			return nil
+		})
 		off := hostClock.FindAllStringSubmatch(r.Complaints, -1)
 		seen := map[string]bool{}
 		for _, o := range off {
@@ -171,7 +181,7 @@ func hostile(b *bench, c *cluster.Cluster) (string, error) {
 	var port string
 	select {
 	case port = <-ports:
-	case <-time.After(5 * time.Second):
+	case <-time.After(time.Minute):
 		return "", errors.New("the listener in n2 did not start")
 	}
 

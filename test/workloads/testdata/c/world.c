@@ -98,7 +98,8 @@ static double seconds(struct timespec t)
 }
 
 /*
- * clocks compares every way to read the time with the times of a file that was written in between.
+ * clocks checks that every way to read the time gives one between two changes of a file. So it does
+ * not matter how long the process waits for a processor, or for its move.
  */
 static void clocks(void)
 {
@@ -106,9 +107,10 @@ static void clocks(void)
 	for (int i = 0; i < 7; i++) {
 		struct timespec t = {0, 0};
 		struct timeval tv = {0, 0};
-		struct stat st;
+		struct stat before, after;
 		double slack = 0.6;
 		int fd = open(mark, O_WRONLY | O_CREAT | O_TRUNC, 0600);
+		CHECK(fstat(fd, &before) == 0);
 		switch (i) {
 		case 0: clock_gettime(CLOCK_REALTIME, &t); break;
 		case 1: gettimeofday(&tv, NULL); break;
@@ -120,11 +122,11 @@ static void clocks(void)
 		}
 		if (tv.tv_sec != 0)
 			t = (struct timespec){tv.tv_sec, tv.tv_usec * 1000};
-		CHECK(write(fd, "x", 1) == 1 && fstat(fd, &st) == 0);
+		CHECK(write(fd, "x", 1) == 1 && fstat(fd, &after) == 0);
 		close(fd);
-		double off = seconds(t) - seconds(st.st_mtim);
-		if (off > slack || off < -slack)
-			bad("round %ld: %s is %+.3f s off home's clock", work_rounds, names[i], off);
+		double ahead = seconds(t) - seconds(after.st_mtim), behind = seconds(before.st_mtim) - seconds(t);
+		if (ahead > slack || behind > slack)
+			bad("round %ld: %s is %+.3f s off home's clock", work_rounds, names[i], ahead > slack ? ahead : -behind);
 	}
 }
 
