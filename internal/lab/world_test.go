@@ -184,9 +184,15 @@ func TestQuota(t *testing.T) {
 			t.Fatal(tasks, err)
 		}
 		for _, task := range tasks {
-			b, err := os.ReadFile(task)
-			if err == nil && strings.Contains(string(b), cgroupTop) {
-				t.Errorf("a thread of the %s is in the quota: %s\n%s", what, task, b)
+			// With v1, the thread that has started a program is in the quota until it has ended.
+			for end := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
+				b, err := os.ReadFile(task)
+				if err != nil || !strings.Contains(string(b), cgroupTop) {
+					break
+				}
+				if time.Now().After(end) {
+					t.Fatalf("a thread of the %s is in the quota: %s\n%s", what, task, b)
+				}
 			}
 		}
 	}
