@@ -61,6 +61,13 @@ func AsksFile(nr uint32, args [6]uint64) bool {
 	return nr == nrFstat || nr == nrPread || NeedsEmptyPath(nr) && args[3] == atEmptyPath
 }
 
+// AsksTerminal reports whether a call is the one by which isatty asks about the descriptor args[0]. For a
+// regular file on a local file system it fails with ENOTTY.
+func AsksTerminal(nr uint32, args [6]uint64) bool {
+	cmd := uint32(args[1])
+	return nr == nrIoctl && (cmd == askTerminal || cmd == askTerminal2)
+}
+
 // UsesFile reports whether what is known of an open file helps with a call about args[0].
 func UsesFile(nr uint32, args [6]uint64) bool {
 	return nr == nrRead || nr == nrLseek || AsksFile(nr, args)

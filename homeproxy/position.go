@@ -27,8 +27,9 @@ const (
 	getFDFlags    = 1
 	setFDFlags    = 2
 	getFlags      = 3
-	askTerminal   = 0x5401 // TCGETS, by which isatty asks
-	setCloseExec  = 0x5451 // FIOCLEX
+	askTerminal   = 0x5401     // TCGETS
+	askTerminal2  = 0x802c542a // TCGETS2
+	setCloseExec  = 0x5451     // FIOCLEX
 	seekSet       = 0
 	seekCur       = 1
 	seekEnd       = 2
@@ -63,7 +64,7 @@ func NeedsPosition(nr uint32, args [6]uint64, f func(fd int32)) {
 			return
 		}
 	case nrIoctl:
-		if cmd := uint32(args[1]); cmd == askTerminal || cmd == setCloseExec {
+		if AsksTerminal(nr, args) || uint32(args[1]) == setCloseExec {
 			return
 		}
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // Home tells this host the attributes and parts of files that a guest has open only for reading. So
-// fstat and pread are answered here, until another process opens the file.
+// fstat, pread and isatty are answered here, until another process opens the file.
 
 // openFile is a file that a guest has open.
 type openFile struct {
@@ -188,7 +188,11 @@ func (g *Guest) answersFile(c *call, n *kern.Notif) bool {
 	args := n.Args
 	fd := int32(args[0])
 	f := g.names.open.files[fd]
-	if f == nil || c.restart || !homeproxy.AsksFile(c.nr, args) {
+	if f == nil || c.restart {
+		return false
+	}
+	isatty := homeproxy.AsksTerminal(c.nr, args) && !f.volatile()
+	if !isatty && !homeproxy.AsksFile(c.nr, args) {
 		return false
 	}
 	if homeproxy.NeedsEmptyPath(c.nr) {
@@ -202,6 +206,10 @@ func (g *Guest) answersFile(c *call, n *kern.Notif) bool {
 		return false
 	}
 	f.used = true
+	if isatty {
+		g.reply(c, -int64(kern.ENOTTY))
+		return true
+	}
 	out, at, ok := f.Stat(c.nr, args)
 	if !ok {
 		return g.readsCacheLocked(c, n, f)

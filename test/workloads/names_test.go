@@ -191,7 +191,7 @@ func TestNamesAreKept(t *testing.T) {
 		t.Fatalf("%v, %s", err, said)
 	}
 	if calls := guestOnN2(t, c, ns[1].pid).ForwardedCalls - before; calls > times/2 {
-		t.Errorf("%d calls went home for %d questions", calls, 4*times)
+		t.Errorf("%d calls went home for %d questions", calls, 7*times)
 	}
 }
 
