@@ -45,12 +45,18 @@ class Result(unittest.TestResult):
         self.note(test, "unexpected success")
 
 
-result = Result()
-for name in sys.argv[1:]:
-    module = importlib.import_module("test." + name)
-    suite = unittest.defaultTestLoader.loadTestsFromModule(module)
-    wanted = re.compile(os.environ.get("TESTS", ""))  # of the names of classes
-    suite = unittest.TestSuite(x for x in suite if not wanted.pattern or any(wanted.search(type(t).__name__) for t in x))
-    suite.run(result)
-for name, how in sorted(result.how.items()):
-    print(name, how)
+def main():
+    result = Result()
+    for name in sys.argv[1:]:
+        module = importlib.import_module("test." + name)
+        suite = unittest.defaultTestLoader.loadTestsFromModule(module)
+        wanted = re.compile(os.environ.get("TESTS", ""))  # of the names of classes
+        suite = unittest.TestSuite(x for x in suite if not wanted.pattern or any(wanted.search(type(t).__name__) for t in x))
+        suite.run(result)
+    for name, how in sorted(result.how.items()):
+        print(name, how)
+
+
+# The children of multiprocessing's spawn and forkserver import this file.
+if __name__ == "__main__":
+    main()
