@@ -129,25 +129,10 @@ func runAll(ctx context.Context, r *Runner, modes []Mode) map[Case]map[Mode]resu
 	return all
 }
 
-// repeatAlone runs the cases again that have failed in the chosen modes, one by one. Side by side they
-// can keep each other from a processor for longer than wait_ms of case.h. check counts a case that
-// passes only now as skipped.
-func repeatAlone(ctx context.Context, r *Runner, all map[Case]map[Mode]result, chosen func(Mode) bool) {
-	for c, of := range all {
-		for mode, got := range of {
-			if _, isKnown := knownFault(c, mode); chosen(mode) && got.err == nil && got.o.Wrong != "" && !isKnown {
-				o, err := r.Run(ctx, c, mode)
-				of[mode] = result{o: o, err: err, took: got.took, first: got.o.Wrong}
-			}
-		}
-	}
-}
-
 // TestNative checks the cases themselves against this machine's kernel.
 func TestNative(t *testing.T) {
 	r := &Runner{Suite: suite(t)}
 	all := runAll(t.Context(), r, []Mode{Native})
-	repeatAlone(t.Context(), r, all, func(Mode) bool { return true })
 	for _, c := range r.Suite.Cases {
 		t.Run(c.String(), func(t *testing.T) { check(t, r, c, Native, all[c][Native]) })
 	}
@@ -175,7 +160,14 @@ func TestConformance(t *testing.T) {
 		runner.Seconds = 5
 	}
 	all := runAll(t.Context(), runner, modes)
-	repeatAlone(t.Context(), runner, all, func(m Mode) bool { return m != Moving || !full })
+	for c, of := range all { // side by side they disturb one another: what did not hold is looked at once more, alone, and counted
+		for mode, got := range of {
+			if _, isKnown := knownFault(c, mode); (mode != Moving || !full) && got.err == nil && got.o.Wrong != "" && !isKnown {
+				o, err := runner.Run(t.Context(), c, mode)
+				of[mode] = result{o: o, err: err, took: got.took, first: got.o.Wrong}
+			}
+		}
+	}
 	provoke(t, runner, all)
 	for _, c := range s.Cases {
 		t.Run(c.String(), func(t *testing.T) {
