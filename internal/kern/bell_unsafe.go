@@ -8,13 +8,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Bell ends waits for files, now and later, once it has been rung.
+// Bell interrupts Linger.PollIn. After Ring, current and future waits return at once.
 type Bell struct {
-	f    *os.File // an eventfd; nil: there were too many open files
+	f    *os.File // an eventfd; nil if it could not be created (too many open files)
 	rung atomic.Bool
 }
 
-// NewBell returns a Bell that is not rung yet.
+// NewBell returns a Bell that has not been rung.
 func NewBell() *Bell {
 	fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC)
 	if err != nil {
@@ -27,11 +27,11 @@ func NewBell() *Bell {
 func (b *Bell) Ring() {
 	b.rung.Store(true)
 	if b.f != nil {
-		_, _ = b.f.Write([]byte{1, 0, 0, 0, 0, 0, 0, 0}) // it fails only if it was rung 2^64 times
+		_, _ = b.f.Write([]byte{1, 0, 0, 0, 0, 0, 0, 0}) // fails only after 2^64 calls of Ring
 	}
 }
 
-// Close frees the file, when nothing waits any more.
+// Close closes the eventfd. Call it only after all waits have returned.
 func (b *Bell) Close() {
 	if b != nil && b.f != nil {
 		b.f.Close()
@@ -49,7 +49,7 @@ func (b *Bell) pollIn(f *os.File) (in, ended bool) {
 	for !b.rung.Load() {
 		ps[0].Revents = 0
 		_, e := blockingSyscall6(unix.SYS_POLL, uintptr(unsafe.Pointer(ps)), uintptr(n), uintptr(ms), 0, 0, 0)
-		switch r := ps[0].Revents; { // POLLERR alone is no event, see poll
+		switch r := ps[0].Revents; { // POLLERR alone does not end the wait: see poll
 		case e != 0 && e != unix.EINTR:
 			return false, false
 		case e == 0 && r&unix.POLLIN != 0:

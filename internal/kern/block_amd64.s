@@ -1,1 +1,1 @@
-// Without an assembly file the compiler wants a body for every function.
+// This empty file lets block_unsafe.go declare functions without a body.

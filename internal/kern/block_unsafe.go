@@ -7,10 +7,10 @@ import (
 )
 
 // A goroutine in an ordinary system call keeps its P until sysmon, the scheduler's monitor, takes
-// it away. That is up to 10 ms later if other Ps are idle, and until then sysmon polls every 20 µs.
-// An agent that waits on a futex for each forwarded call spent a quarter of its CPU time in this.
-// runtime.entersyscallblock releases the P at once. The runtime keeps both functions for such users
-// (go.dev/issue/67401).
+// the P away. That takes up to 10 ms if other Ps are idle, and during this time sysmon polls every
+// 20 µs. For an agent that waits on a futex for each forwarded call, this costs a quarter of its
+// CPU time. runtime.entersyscallblock releases the P at once. The Go runtime keeps both functions
+// below available to linkname (go.dev/issue/67401).
 
 //go:linkname entersyscallblock runtime.entersyscallblock
 func entersyscallblock()

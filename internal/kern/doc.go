@@ -1,7 +1,7 @@
 // Package kern is the only package that uses kernel interfaces which the standard library lacks:
 // ptrace, memory of other processes, userfaultfd, pagemap, pidfd, seccomp notifications,
-// namespaces. Its one invariant: it decides nothing. Each function is one mechanism, and its error
-// is the kernel's errno with the name of the call.
+// namespaces. Its one invariant: it contains no policy. Each function wraps one mechanism, and its
+// error is the kernel's errno with the name of the call.
 package kern
 
 import (
@@ -13,7 +13,7 @@ import (
 // Errno is the kernel's error number.
 type Errno = syscall.Errno
 
-// Error numbers that callers look at.
+// Error numbers that callers test for.
 const (
 	EPERM       = syscall.EPERM
 	ESRCH       = syscall.ESRCH

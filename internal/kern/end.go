@@ -7,19 +7,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// End tells when a process has ended, without a thread that waits for it.
+// End waits for the exit of a process through a pidfd, without blocking an OS thread.
 type End struct{ f *os.File }
 
 // WatchEnd returns an End for process pid.
 func WatchEnd(pid int) (*End, error) {
-	fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK) // package os enters it into its poller
+	fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK) // non-blocking, so os.NewFile adds it to Go's poller
 	if err != nil {
 		return nil, fmt.Errorf("pidfd_open %d: %w", pid, err)
 	}
 	return &End{os.NewFile(uintptr(fd), fmt.Sprintf("pidfd:%d", pid))}, nil
 }
 
-// Wait returns nil when the process has ended, and an error if e was closed before.
+// Wait blocks until the process has ended, and returns nil. It returns an error if e is closed
+// first.
 func (e *End) Wait() error {
 	c, err := e.f.SyscallConn()
 	if err != nil {
@@ -31,5 +32,5 @@ func (e *End) Wait() error {
 	})
 }
 
-// Close ends the calls of Wait.
+// Close closes the pidfd and makes pending calls of Wait return.
 func (e *End) Close() error { return e.f.Close() }

@@ -9,12 +9,12 @@ import (
 
 // ReadGuards finds the guard pages of r, as ScanGuards does. It is for kernels that have guard
 // pages, but do not report them in PAGEMAP_SCAN (Linux 6.13 to 6.15). In pagemap a guard page looks
-// like a swapped one. Its swap type is the last one, SWP_PTE_MARKER, and its offset has the kind of
-// marker. Only root can read these.
+// like a swapped page. Its swap type is SWP_PTE_MARKER, and its swap offset holds the kind of
+// marker. Only root can read swap type and offset.
 func ReadGuards(pagemap *os.File, r mem.Range, buf []PageRegion) (out []PageRegion, err error) {
 	const (
 		swapType, mark = 0x1f, 0x1f  // include/linux/swap.h: SWP_PTE_MARKER
-		guard          = 1 << 2 << 5 // include/linux/swapops.h: PTE_MARKER_GUARD, behind the type
+		guard          = 1 << 2 << 5 // include/linux/swapops.h: PTE_MARKER_GUARD, above 5 type bits
 	)
 	found, err := ScanPages(pagemap, r, 0, buf)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 
 // HeedSignals restores the default action of all signals that this process has inherited as
 // ignored. Otherwise the programs that it starts would ignore them too. Go's runtime and os/signal
-// leave some of them ignored. For example, make starts its programs with posix_spawn, and there
-// signals 32 and 33 of the C library are ignored.
+// leave some of them ignored. For example, make starts programs with posix_spawn, which leaves the
+// C library's signals 32 and 33 ignored.
 func HeedSignals() {
 	const ignored = 1                                           // SIG_IGN
 	type action struct{ handler, flags, restorer, mask uint64 } // the kernel's struct sigaction

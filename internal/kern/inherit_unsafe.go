@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// AwaitOwner waits for the PI futex *word, which contains the TID of its owner. Meanwhile the owner
-// has the priority of the calling OS thread, if that is real-time (priority inheritance, futex(2)).
-// The owner may be a thread of any process, and need not know the futex.
+// AwaitOwner waits for the PI futex *word, which contains the TID of its owner. If the calling OS
+// thread has a real-time priority, the owner inherits it during the wait (see futex(2)). The owner
+// may be a thread of any process, and need not know about the futex.
 //
 // AwaitOwner returns when the owner ends or executes a program. It also returns when *word was set
 // to 0 and the calling thread then gets a signal.
@@ -23,9 +23,9 @@ func AwaitOwner(word *uint32) error {
 	return nil
 }
 
-// RealTime gives thread tid of this program the lowest real-time priority, or its ordinary one
-// again. Threads that it creates have an ordinary one. If the thread is in AwaitOwner, the owner's
-// priority has changed too when RealTime returns.
+// RealTime gives thread tid of this program the lowest real-time priority if yes is true, and
+// SCHED_OTHER otherwise. Threads that it creates do not inherit the real-time priority. If the
+// thread is in AwaitOwner, the futex owner's priority changes too, before RealTime returns.
 func RealTime(tid int, yes bool) error {
 	const other, fifo, resetOnFork = 0, 1, 0x40000000
 	policy, priority := uintptr(other), int32(0)
@@ -36,8 +36,8 @@ func RealTime(tid int, yes bool) error {
 	return wrap("sched_setscheduler", tid, e)
 }
 
-// UsedTime returns the CPU time of all threads of process pid. It takes a fraction of the time of a
-// look into /proc.
+// UsedTime returns the CPU time of all threads of process pid. It is much faster than reading
+// /proc.
 func UsedTime(pid int) (time.Duration, error) {
 	var ts unix.Timespec
 	if _, _, e := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, uintptr(CPUClock(pid)), uintptr(unsafe.Pointer(&ts)), 0); e != 0 {

@@ -50,12 +50,12 @@ func (n *Inotify) Forget(wd int32) {
 	})
 }
 
-// InotifyLost, in place of a watch descriptor, says that the kernel's queue was full and events are
-// lost.
+// InotifyLost appears in place of a watch descriptor when the kernel's queue has overflowed and
+// events were lost.
 const InotifyLost = -1
 
-// News returns the watch descriptors of the files that were written, and of those that were opened,
-// since the last call. It does not wait.
+// News returns the watch descriptors of the files that were written or opened since the last call.
+// It does not block.
 func (n *Inotify) News() (written, opened []int32) {
 	var b [4096]byte
 	for {
@@ -81,7 +81,7 @@ func (n *Inotify) News() (written, opened []int32) {
 	}
 }
 
-// Wait calls take until it returns true: at once, and again whenever there are new events.
+// Wait calls take immediately, and again after each new event, until take returns true.
 func (n *Inotify) Wait(take func() bool) error {
 	c, err := n.f.SyscallConn()
 	if err != nil {

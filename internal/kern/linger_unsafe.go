@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Linger waits for the next of many events, such as the calls of a guest. While they come fast, the
-// waiting thread keeps its P for a moment. Otherwise each event wakes several threads of the Go
-// runtime, which takes about as long as the agent's own work for a call. Use one Linger for each
-// thing that is waited for.
+// Linger waits for the next event of a series, such as the system calls of a guest. While events
+// come in quick succession, the waiting thread keeps its P (Go scheduler slot) for up to
+// lingerTime. Otherwise each event would wake several threads of the Go runtime, which costs about
+// as much as handling the call. Use one Linger for each source of events.
 type Linger struct {
 	fast    bool // the last event came within lingerTime
 	yielded time.Time
@@ -22,14 +22,15 @@ type Linger struct {
 
 const lingerTime = 400 * time.Microsecond
 
-// lingering counts the threads that wait and keep their P.
+// lingering counts the threads that currently wait without releasing their P.
 var lingering atomic.Int32
 
-// wait calls f, which waits at most for the given time, if the thread may keep its P. Then it calls
-// rest, unless f has returned true.
+// wait waits for one event. If the thread may keep its P, it first calls f, which must return
+// within the given timeout. Unless f has returned true, it then calls rest, the ordinary blocking
+// wait.
 func (l *Linger) wait(f func(*unix.Timespec) bool, rest func()) {
 	start := time.Now()
-	if start.Sub(l.yielded) > time.Millisecond { // others may need the P, too
+	if start.Sub(l.yielded) > time.Millisecond { // other goroutines may need the P
 		runtime.Gosched()
 		l.yielded = start
 	}
@@ -56,8 +57,8 @@ func (l *Linger) PollIn(f *os.File, stop *Bell) (in, ended bool) {
 	return in, ended
 }
 
-// Read reads from the socket c into b. If nothing arrives soon, it calls rest, which waits in the
-// ordinary way.
+// Read reads from the socket c into b. If no data arrives within lingerTime, it calls rest, which
+// must do an ordinary blocking read.
 func (l *Linger) Read(c syscall.RawConn, b []byte, rest func([]byte) (int, error)) (n int, err error) {
 	l.wait(func(ts *unix.Timespec) bool {
 		if late := c.Read(func(fd uintptr) bool {
@@ -67,7 +68,7 @@ func (l *Linger) Read(c syscall.RawConn, b []byte, rest func([]byte) (int, error
 			}
 			return true
 		}); late != nil {
-			return false // closed, or after its deadline: rest returns the error
+			return false // c is closed or its deadline has passed: rest returns the error
 		}
 		if err != nil {
 			n = 0
@@ -77,7 +78,7 @@ func (l *Linger) Read(c syscall.RawConn, b []byte, rest func([]byte) (int, error
 	return n, err
 }
 
-// FutexWait is the function FutexWait for many events, without a limit of time.
+// FutexWait is like the function FutexWait without a timeout, but may keep the P for a moment.
 func (l *Linger) FutexWait(a *uint32, v uint32) {
 	if atomic.LoadUint32(a) != v {
 		return
@@ -88,7 +89,7 @@ func (l *Linger) FutexWait(a *uint32, v uint32) {
 	}, func() { FutexWait(a, v, -1) })
 }
 
-// readable waits until fd is readable, without giving the P back.
+// readable waits at most ts until fd is readable. The thread keeps its P.
 func readable(fd uintptr, ts *unix.Timespec) bool {
 	p := unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}
 	n, _, e := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&p)), 1, uintptr(unsafe.Pointer(ts)), 0, 0, 0)

@@ -14,11 +14,11 @@ type FileFacts struct {
 	Mode                 uint32 // type and permissions
 	Nlink                uint32
 	UID                  uint32
-	DevMajor, DevMinor   uint32 // of the file system
+	DevMajor, DevMinor   uint32 // device number of the file system
 	Inode                uint64
 	Size                 uint64
-	RdevMajor, RdevMinor uint32 // of a device
-	Mount                uint64 // number of the mount, as in /proc/PID/mountinfo
+	RdevMajor, RdevMinor uint32 // device number, if the file is a device
+	Mount                uint64 // mount ID, as in /proc/PID/mountinfo
 }
 
 // IsDevice reports whether the file is a character or block device.
@@ -40,15 +40,15 @@ func Cached(path string) (FileFacts, error) {
 	}, nil
 }
 
-// SameMemory reports whether processes a and b share their address space. It compares two pointers in the kernel and touches
-// neither process.
+// SameMemory reports whether processes a and b share their address space. It compares two pointers
+// in the kernel and touches neither process.
 func SameMemory(a, b int) (bool, error) { return same(a, b, 1) }
 
 // SameDescriptors reports whether processes a and b share their table of descriptors.
 func SameDescriptors(a, b int) (bool, error) { return same(a, b, 2) }
 
-// SameFile reports whether descriptor x of process a and descriptor y of process b refer to the same
-// open file, with one position. The error is EBADF if one of them is closed.
+// SameFile reports whether descriptor x of process a and descriptor y of process b refer to the
+// same open file description. The error is EBADF if either descriptor is closed.
 func SameFile(a, x, b, y int) (bool, error) { return sameOf(a, b, 0, x, y) }
 
 func same(a, b int, what uintptr) (bool, error) { return sameOf(a, b, what, 0, 0) }
@@ -80,8 +80,8 @@ func SetPipeSize(f *os.File, size int) error {
 	return nil
 }
 
-// NextData returns the first range of f from offset at on that is not a hole, in bytes. ok is false
-// if there is none. On file systems that do not know holes the whole file is data.
+// NextData returns the first byte range of f, at or after offset at, that is not a hole. ok is
+// false if there is none. On file systems without sparse files the whole file counts as data.
 func NextData(f *os.File, at int64) (from, to int64, ok bool, err error) {
 	if from, err = f.Seek(at, unix.SEEK_DATA); errors.Is(err, unix.ENXIO) {
 		return 0, 0, false, nil

@@ -6,7 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Priority says how far a thread stands back behind others. The zero value is that of an ordinary thread.
+// Priority is the CPU and I/O priority of a thread, never higher than the default priority. The
+// zero value is the default priority.
 type Priority struct {
 	Nice   int32
 	Policy uint32 // SCHED_BATCH or SCHED_IDLE, else 0
@@ -15,9 +16,9 @@ type Priority struct {
 
 const ioprioThread = 1
 
-// lowered returns p without the parts that would put a thread before ordinary ones.
+// lowered resets each field of p that would give a thread more than the default priority.
 func (p Priority) lowered() Priority {
-	const ordinaryIO, lastIO = 2<<13 | 4, 3<<13 | 7 // best effort at level 4; idle
+	const ordinaryIO, lastIO = 2<<13 | 4, 3<<13 | 7 // best-effort class, level 4; idle class, level 7
 	if p.Nice = min(max(p.Nice, 0), 19); p.Policy != unix.SCHED_BATCH && p.Policy != unix.SCHED_IDLE {
 		p.Policy = 0
 	}
@@ -27,7 +28,7 @@ func (p Priority) lowered() Priority {
 	return p
 }
 
-// PriorityOf returns the priority of a thread, as far as it is below the ordinary one.
+// PriorityOf returns the priority of thread tid. A raised priority is reported as the default.
 func PriorityOf(tid int) Priority {
 	a, err := unix.SchedGetAttr(tid, 0)
 	if err != nil {
@@ -37,7 +38,7 @@ func PriorityOf(tid int) Priority {
 	return Priority{a.Nice, a.Policy, uint32(io)}.lowered()
 }
 
-// SetPriority gives a thread the priority p, but no more than the ordinary one.
+// SetPriority gives thread tid the priority p, but never more than the default priority.
 func SetPriority(tid int, p Priority) error {
 	p = p.lowered()
 	err := unix.SchedSetAttr(tid, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: p.Policy, Nice: p.Nice}, 0)

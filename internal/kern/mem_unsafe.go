@@ -41,8 +41,8 @@ func vmCall(nr uintptr, what string, pid int, b []byte, rs []mem.Range) (int, er
 	return done, nil
 }
 
-// ReadVM copies the ranges rs of process pid, one after the other, into b. It stops at the first page that cannot be read
-// and returns how much was copied.
+// ReadVM copies the ranges rs of process pid, one after the other, into b. It stops at the first
+// page that cannot be read, and returns the number of bytes copied.
 func ReadVM(pid int, b []byte, rs ...mem.Range) (int, error) {
 	return vmCall(unix.SYS_PROCESS_VM_READV, "process_vm_readv", pid, b, rs)
 }
@@ -52,13 +52,13 @@ func WriteVM(pid int, b []byte, rs ...mem.Range) (int, error) {
 	return vmCall(unix.SYS_PROCESS_VM_WRITEV, "process_vm_writev", pid, b, rs)
 }
 
-// OpenMem opens /proc/PID/mem. It reads and writes also pages that the process itself may not, such
-// as PROT_NONE and code.
+// OpenMem opens /proc/PID/mem. The file can also access pages that are protected from the process
+// itself, such as PROT_NONE pages and read-only code.
 func OpenMem(pid int) (*os.File, error) {
 	return os.OpenFile(fmt.Sprintf("/proc/%d/mem", pid), os.O_RDWR, 0)
 }
 
-// Memfd creates a memfd of size bytes. It can neither grow nor shrink, and takes no further seals.
+// Memfd creates a memfd of size bytes. It can neither grow nor shrink, and no seals can be added.
 func Memfd(name string, size uint64) (*os.File, error) {
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
@@ -83,8 +83,8 @@ func SizeAndSeal(f *os.File, size uint64) error {
 	return nil
 }
 
-// Sealed reports whether f can no longer change its size. The agent maps only such files of a
-// process: to access a truncated one would kill the agent with SIGBUS.
+// Sealed reports whether f is sealed against changes of its size. The agent maps a file of another
+// process only if it is sealed: access to a truncated file would kill the agent with SIGBUS.
 func Sealed(f *os.File) bool {
 	s, err := unix.FcntlInt(f.Fd(), unix.F_GET_SEALS, 0)
 	return err == nil && s&(unix.F_SEAL_SHRINK|unix.F_SEAL_GROW) == unix.F_SEAL_SHRINK|unix.F_SEAL_GROW
@@ -105,15 +105,14 @@ func MapAnonymous(size int) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("map %d bytes: %w", size, err)
 	}
-	_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // a kernel may lack them
+	_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // fails on kernels without transparent huge pages
 	return b, nil
 }
 
 // Unmap undoes Map and MapAnonymous.
 func Unmap(b []byte) error { return unix.Munmap(b) }
 
-// SealWrites seals the memfd f against writing. Only mappings that exist already can still write to
-// it.
+// SealWrites seals the memfd f against writing. Only existing mappings can still write to it.
 func SealWrites(f *os.File) error {
 	if _, err := unix.FcntlInt(f.Fd(), unix.F_ADD_SEALS, unix.F_SEAL_FUTURE_WRITE); err != nil {
 		return fmt.Errorf("seal %s against writing: %w", f.Name(), err)
@@ -121,8 +120,8 @@ func SealWrites(f *os.File) error {
 	return nil
 }
 
-// ReadableMemfd creates a memfd of size bytes. It returns a file that can write to it, and one that
-// can only read it.
+// ReadableMemfd creates a memfd of size bytes. It returns a read-write file and a read-only file
+// for it.
 func ReadableMemfd(name string, size uint64) (rw, ro *os.File, err error) {
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)
 	if err != nil {

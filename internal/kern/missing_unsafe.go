@@ -11,12 +11,13 @@ import (
 	"mosix/internal/mem"
 )
 
-// MissingFlags are the flags of userfaultfd(2) for ReportMissing. With UFFD_USER_MODE_ONLY a system call
-// that uses a missing page fails with EFAULT, and does not wait.
+// MissingFlags are the flags of userfaultfd(2) for ReportMissing. With UFFD_USER_MODE_ONLY a system
+// call that uses a missing page fails with EFAULT, and does not wait.
 const MissingFlags = unix.O_CLOEXEC | unix.O_NONBLOCK | 1
 
-// ReportMissing makes the new userfaultfd f report threads that touch missing pages of shared memory in rs.
-// Such a thread waits until it is interrupted or woken, and then repeats its instruction.
+// ReportMissing makes the new userfaultfd f report threads that touch missing pages of shared
+// memory in rs. Such a thread waits until it is interrupted or woken, and then repeats its
+// instruction.
 func ReportMissing(f *os.File, rs []mem.Range) error {
 	const featShmem, featThread, registerMissing = 1 << 5, 1 << 8, 1
 	api := [3]uint64{uffdAPIVersion, featShmem | featThread}
@@ -43,7 +44,8 @@ func ReportsMissing() bool {
 	return ReportMissing(f, nil) == nil
 }
 
-// NextMissing returns the next thread that f reports, by its TID in its own PID namespace, or 0.
+// NextMissing reads the next page fault from the userfaultfd f. It returns the TID of the faulting
+// thread in that thread's PID namespace, or 0 if no fault is pending.
 func NextMissing(f *os.File) int {
 	var msg [32]byte
 	if n, _ := unix.Read(int(f.Fd()), msg[:]); n != len(msg) {

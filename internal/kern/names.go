@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// NameWatch reports changes of names, attributes and mounts. The kernel reports a change before the
-// system call that makes it returns.
+// NameWatch reports changes of file names, attributes and mounts. The kernel queues the event
+// before the system call that caused it returns.
 type NameWatch struct {
 	f       *os.File // inotify
 	polls   []unix.PollFd
@@ -23,7 +23,7 @@ type NameWatch struct {
 type NameEvent struct {
 	WD   int32
 	Mask uint32
-	Name string // in a watched directory; "": the watched object itself
+	Name string // entry in the watched directory; "": the watched object itself
 }
 
 // Bits of NameEvent.Mask.
@@ -52,8 +52,8 @@ func (n *NameWatch) WatchDir(f *os.File) (int32, error) {
 	return n.watch(f, NamesChanged|AttrsChanged|unix.IN_DELETE_SELF|unix.IN_MOVE_SELF|unix.IN_ONLYDIR)
 }
 
-// WatchFile watches the content and attributes of the object behind f. With opens it also reports
-// when the object is opened. This replaces an earlier watch on the object.
+// WatchFile watches the content and attributes of the object behind f. If opens is true, it also
+// reports when the object is opened. The watch replaces an earlier watch on the object.
 func (n *NameWatch) WatchFile(f *os.File, opens bool) (int32, error) {
 	mask := uint32(AttrsChanged | FileWritten | unix.IN_DELETE_SELF | unix.IN_MOVE_SELF)
 	if opens {
@@ -73,8 +73,8 @@ func (n *NameWatch) watch(f *os.File, mask uint32) (int32, error) {
 // Forget removes the watch wd.
 func (n *NameWatch) Forget(wd int32) { _, _ = unix.InotifyRmWatch(n.fd(), uint32(wd)) }
 
-// WatchMounts opens path, which is /proc/PID/mountinfo, and reports changes of the mounts in it until
-// ForgetMounts.
+// WatchMounts opens path, which must be /proc/PID/mountinfo. News then reports changes of these
+// mounts until ForgetMounts is called.
 func (n *NameWatch) WatchMounts(path string) (fd int32, err error) {
 	// Not an os.File: the runtime would poll it, and the kernel reports each change only once.
 	got, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
@@ -82,18 +82,18 @@ func (n *NameWatch) WatchMounts(path string) (fd int32, err error) {
 		return 0, fmt.Errorf("open %s: %w", path, err)
 	}
 	n.polls = append(n.polls, unix.PollFd{Fd: int32(got), Events: unix.POLLPRI})
-	_, _ = unix.Poll(n.polls[len(n.polls)-1:], 0) // takes earlier events
+	_, _ = unix.Poll(n.polls[len(n.polls)-1:], 0) // discards earlier events
 	return int32(got), nil
 }
 
-// ForgetMounts ends WatchMounts.
+// ForgetMounts ends a watch on mounts. fd is the result of WatchMounts.
 func (n *NameWatch) ForgetMounts(fd int32) {
 	n.polls = slices.DeleteFunc(n.polls, func(p unix.PollFd) bool { return p.Fd == fd })
 	unix.Close(int(fd))
 }
 
 // News calls take for each event since the last call, and reports whether mounts have changed. It
-// does not wait. Calls of the methods of n must not overlap, but for Wait.
+// does not block. Except for Wait, the methods of n must not be called concurrently.
 func (n *NameWatch) News(take func(NameEvent)) (mounts bool) {
 	k, err := ready(n.polls)
 	if err != nil || k == 0 {
@@ -128,8 +128,8 @@ func (n *NameWatch) read(take func(NameEvent)) {
 	}
 }
 
-// Wait calls take until it returns true: at once, and again whenever there are events other than of
-// mounts.
+// Wait calls take immediately, and again after each inotify event, until take returns true. Changes
+// of mounts do not wake it.
 func (n *NameWatch) Wait(take func() bool) error {
 	c, err := n.f.SyscallConn()
 	if err != nil {
@@ -149,8 +149,8 @@ func (n *NameWatch) Close() error {
 // ErrMount says that a name is a mount point.
 var ErrMount = unix.EXDEV
 
-// OpenName opens name in the directory dir without access to its content, and does not follow a link.
-// For a mount point it returns ErrMount, unless mounts is set. So a dead file server cannot block the
+// OpenName opens name in the directory dir with O_PATH, and does not follow a symbolic link. For a
+// mount point it returns ErrMount, unless mounts is true. So a dead file server cannot block the
 // caller.
 func OpenName(dir *os.File, name string, mounts bool) (*os.File, error) {
 	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_NOFOLLOW | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_XDEV}
@@ -164,8 +164,7 @@ func OpenName(dir *os.File, name string, mounts bool) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// OpenPath opens the object at path without access to its content, and does not follow a link in the
-// last component.
+// OpenPath opens path with O_PATH, and does not follow a symbolic link in the last component.
 func OpenPath(path string) (*os.File, error) {
 	fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -184,7 +183,8 @@ func LinkText(f *os.File) (string, error) {
 	return string(b[:n]), nil
 }
 
-// Object identifies what is behind a descriptor, and the mount through which it was reached.
+// Object identifies an open file by its device, its inode and the mount through which it was
+// opened.
 type Object struct {
 	Dev, Inode, Mount uint64
 	Mode              uint32
@@ -197,7 +197,7 @@ func ObjectOf(f *os.File) (Object, error) {
 	return Object{unix.Mkdev(st.Dev_major, st.Dev_minor), st.Ino, st.Mnt_id, uint32(st.Mode)}, err
 }
 
-// FSFlags are mount options.
+// Mount options in the flags that FSOf returns.
 const (
 	FSReadOnly   = 0x1
 	FSNoAtime    = 0x400
@@ -212,7 +212,7 @@ func FSOf(f *os.File) (kind, flags int64, err error) {
 	return st.Type, st.Flags, err
 }
 
-// OpenToRead opens the regular file behind f, which has no access to its content. It returns nil if that
+// OpenToRead reopens f, an O_PATH descriptor of a regular file, for reading. It returns nil if that
 // fails.
 func OpenToRead(f *os.File) *os.File {
 	fd, err := unix.Open(fmt.Sprintf("/proc/thread-self/fd/%d", f.Fd()), unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOCTTY|unix.O_CLOEXEC, 0)
@@ -222,32 +222,33 @@ func OpenToRead(f *os.File) *os.File {
 	return os.NewFile(uintptr(fd), f.Name())
 }
 
-// Unwritten reports whether no process has the file behind r, which OpenToRead has returned, open for
-// writing. The kernel tells that by a lease. While there is one, an open for writing waits, or fails with
-// O_NONBLOCK. So it ends at once.
+// Unwritten reports whether no process has the file behind r open for writing. r must come from
+// OpenToRead. The test takes a read lease (F_SETLEASE), which the kernel grants only if there is no
+// writer. A lease makes opens for writing block, or fail under O_NONBLOCK, so Unwritten releases it
+// at once.
 func Unwritten(r *os.File) bool {
 	fd := r.Fd()
 	_, _, e := unix.RawSyscall(unix.SYS_FCNTL, fd, unix.F_SETLEASE, unix.F_RDLCK)
-	_, _, _ = unix.RawSyscall(unix.SYS_FCNTL, fd, unix.F_SETLEASE, unix.F_UNLCK) // fails if there is none
+	_, _, _ = unix.RawSyscall(unix.SYS_FCNTL, fd, unix.F_SETLEASE, unix.F_UNLCK) // fails without a lease
 	return e == 0
 }
 
 // SameDirectory reports whether processes a and b share their working directory and root.
 func SameDirectory(a, b int) (bool, error) { return same(a, b, 3) }
 
-// ReadsOnly reports whether the descriptor behind f can only read, and does so through the page cache.
+// ReadsOnly reports whether f is open read-only and uses the page cache (no O_DIRECT).
 func ReadsOnly(f *os.File) bool {
 	flags, err := unix.FcntlInt(f.Fd(), unix.F_GETFL, 0)
 	return err == nil && flags&(unix.O_ACCMODE|unix.O_DIRECT|unix.O_PATH) == unix.O_RDONLY
 }
 
-// InMemory reads the file behind f into b from offset at on, as far as the kernel has it in memory. It
-// returns the filled part of b. It does not wait for a disk, and does not move the file's offset.
+// InMemory reads from f at offset at into b, but only data that is in the page cache. It returns
+// the filled part of b. It does not wait for a disk, and does not move the file's offset.
 func InMemory(f *os.File, at int64, b []byte) []byte {
 	k, err := unix.Preadv2(int(f.Fd()), [][]byte{b}, at, unix.RWF_NOWAIT)
 	if errors.Is(err, unix.EOPNOTSUPP) {
 		var st unix.Statfs_t
-		if unix.Fstatfs(int(f.Fd()), &st) == nil && st.Type == unix.TMPFS_MAGIC { // always in memory
+		if unix.Fstatfs(int(f.Fd()), &st) == nil && st.Type == unix.TMPFS_MAGIC { // tmpfs is always in memory
 			k, err = unix.Pread(int(f.Fd()), b, at)
 		}
 	}

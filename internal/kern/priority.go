@@ -18,25 +18,25 @@ var preferred struct {
 	mu       sync.Mutex
 	nice     int
 	slice    time.Duration // time slice of the threads; 0: the kernel's default
-	session  bool          // the session has the nice value too
-	ordinary int           // calls of OrdinaryPriority that have not ended
+	session  bool          // the session's autogroup has the same nice value
+	ordinary int           // number of OrdinaryPriority calls in effect
 }
 
-// shortSlice is the shortest time slice that the kernel allows. A thread that wakes up takes the
-// processor at once from one with a longer slice, and need not wait until that has ended (sched(7)).
+// shortSlice is the shortest time slice that the kernel allows. A thread that wakes up preempts a
+// thread with a longer slice at once, instead of waiting for the end of that slice (sched(7)).
 const shortSlice = 100 * time.Microsecond
 
-// setSlice sets the nice value and the time slice of a thread; slice 0 is the kernel's default. Before
-// Linux 6.12 it sets only the nice value.
+// setSlice sets the nice value and the time slice of a thread; slice 0 is the kernel's default.
+// Before Linux 6.12 it sets only the nice value.
 func setSlice(tid, nice int, slice time.Duration) {
 	const keepPolicy = 0x08 // SCHED_FLAG_KEEP_POLICY
 	a := unix.SchedAttr{Size: unix.SizeofSchedAttr, Flags: keepPolicy, Nice: int32(nice), Runtime: uint64(slice)}
-	_ = unix.SchedSetAttr(tid, &a, 0) // without it the thread only waits longer
+	_ = unix.SchedSetAttr(tid, &a, 0) // after a failure the thread only waits longer for a CPU
 }
 
-// Prefer sets the nice value of all threads of this program to n. If n is negative, they also get the
-// shortest time slice. Threads that they create inherit both. On a busy machine a process that is being
-// moved stays frozen while its agent waits for a processor.
+// Prefer sets the nice value of all threads of this program to n. If n is negative, they also get
+// the shortest time slice. New threads inherit both settings. This shortens moves on a busy
+// machine, where a process stays frozen while its agent waits for a processor.
 func Prefer(n int) error {
 	preferred.mu.Lock()
 	defer preferred.mu.Unlock()
@@ -58,7 +58,7 @@ func Prefer(n int) error {
 	}
 	preferred.nice, preferred.slice = n, slice
 	// With autogroup scheduling, nice values count only within a session, so the session needs the
-	// value too. Only a session of the agent's own may be changed.
+	// value too. The agent may change the session only if it is the session leader.
 	if sid, _, e := syscall.RawSyscall(syscall.SYS_GETSID, 0, 0, 0); e != 0 || int(sid) != os.Getpid() {
 		return nil
 	}
@@ -74,13 +74,13 @@ func setSessionNice(n int) error {
 	return os.WriteFile("/proc/self/autogroup", []byte(strconv.Itoa(n)), 0)
 }
 
-// OrdinaryPriority undoes Prefer for the calling goroutine until it calls end, and locks it to its OS
-// thread for this time. Work that takes long and is not urgent must not keep other programs from the
-// processor. With autogroup scheduling, the other threads of this program lose their priority over
-// other sessions for this time, but not over the calling thread.
+// OrdinaryPriority undoes Prefer for the calling goroutine and locks it to its OS thread, until it
+// calls end. Use it for long work that is not urgent and must not delay other programs. With
+// autogroup scheduling, the other threads of this program also lose their priority over other
+// sessions until end is called. They keep their priority over the calling thread.
 //
-// On a machine with one processor it changes nothing. There, all goroutines would wait while this one
-// waits for the processor, and other nodes would take the agent for dead.
+// On a machine with one processor OrdinaryPriority does nothing. Otherwise all goroutines would
+// wait while this one waits for the processor, and other nodes would consider the agent dead.
 func OrdinaryPriority() (end func()) {
 	p := &preferred
 	p.mu.Lock()
@@ -108,9 +108,9 @@ func OrdinaryPriority() (end func()) {
 	}
 }
 
-// Ordinary sets the nice value of process pid, which has one thread, to 0, and its time slice to the
-// default. It raises a negative oom_score_adj to 0. A service may be protected from the OOM killer, but
-// its guests must not be.
+// Ordinary resets the nice value of the single-threaded process pid to 0, and its time slice to the
+// default. It raises a negative oom_score_adj to 0. The agent may be protected from the OOM killer,
+// but its guests must not be.
 func Ordinary(pid int) error {
 	path := fmt.Sprintf("/proc/%d/oom_score_adj", pid)
 	b, err := os.ReadFile(path)

@@ -13,7 +13,7 @@ import (
 	"mosix/internal/abi"
 )
 
-// PidfdOpen returns a pidfd of process pid, which never refers to another process.
+// PidfdOpen returns a pidfd of process pid. Unlike a PID, it never refers to another process.
 func PidfdOpen(pid int) (*os.File, error) {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
@@ -31,7 +31,7 @@ func PidfdGetfd(pidfd *os.File, fd int, name string) (*os.File, error) {
 	return os.NewFile(uintptr(n), name), nil // the kernel has set close-on-exec
 }
 
-// PidfdWait waits until the process behind pidfd has ended, but at most d. A negative d means no
+// PidfdWait waits until the process behind pidfd has ended, for at most d. A negative d means no
 // limit.
 func PidfdWait(pidfd *os.File, d time.Duration) (ended bool, err error) {
 	events, err := poll(pidfd, d)
@@ -53,7 +53,7 @@ func errnoOf(err error) Errno {
 	return 0
 }
 
-// FutexWait sleeps while *a is v, but at most d. A negative d means no limit.
+// FutexWait sleeps while *a equals v, for at most d. A negative d means no limit.
 func FutexWait(a *uint32, v uint32, d time.Duration) {
 	var ts *unix.Timespec
 	if d >= 0 {
@@ -65,15 +65,15 @@ func FutexWait(a *uint32, v uint32, d time.Duration) {
 	}
 }
 
-// FutexWake wakes up to n sleepers on a.
+// FutexWake wakes up to n threads that wait on the futex a.
 func FutexWake(a *uint32, n int) {
 	_, _, _ = unix.RawSyscall6(unix.SYS_FUTEX, uintptr(unsafe.Pointer(a)), 1, uintptr(n), 0, 0, 0)
 }
 
-// Word returns the 32-bit word at off of shared memory, for atomic use.
+// Word returns the 32-bit word at offset off of the shared memory b, for atomic access.
 func Word(b []byte, off int) *uint32 { return (*uint32)(unsafe.Pointer(&b[off : off+4][0])) }
 
-// Long returns the 64-bit word at off of shared memory.
+// Long returns the 64-bit word at offset off of the shared memory b.
 func Long(b []byte, off int) *uint64 { return (*uint64)(unsafe.Pointer(&b[off : off+8][0])) }
 
 // Load32 reads a 32-bit word of shared memory atomically.
@@ -87,7 +87,7 @@ const (
 	ClockRealtime  = unix.CLOCK_REALTIME
 	ClockMonotonic = unix.CLOCK_MONOTONIC
 	ClockBoottime  = unix.CLOCK_BOOTTIME
-	// The time of the last timer tick.
+	// ClockMonotonicCoarse is the monotonic time of the last timer tick.
 	ClockMonotonicCoarse = unix.CLOCK_MONOTONIC_COARSE
 )
 
@@ -117,16 +117,16 @@ const (
 	notifAddFD    = 0x40182103
 )
 
-// NotifSyncWakeUp makes the kernel wake the agent on the processor of the calling thread. On an
-// idle machine this is four times faster.
+// NotifSyncWakeUp makes the kernel wake the agent on the processor of the thread whose system call
+// is reported. On an idle machine this is four times faster.
 func NotifSyncWakeUp(f *os.File) error {
 	_, _, e := unix.Syscall(unix.SYS_IOCTL, f.Fd(), notifSetFlags, 1)
 	return wrap("SECCOMP_IOCTL_NOTIF_SET_FLAGS", int(f.Fd()), e)
 }
 
-// NotifRecv reads the next notification into n and blocks until there is one. ENOENT says that the
-// calling thread has ended. The kernel reports a call only once, and counts it as reported when
-// it has written n.
+// NotifRecv blocks until a notification arrives, and reads it into n. ENOENT means that the thread
+// which made the system call has ended. The kernel reports a call only once, and counts it as
+// reported as soon as it has written n.
 func NotifRecv(f *os.File, n *Notif) error {
 	*n = Notif{}
 	if _, e := ioctl(f, notifRecv, unsafe.Pointer(n)); e != 0 {
@@ -135,7 +135,7 @@ func NotifRecv(f *os.File, n *Notif) error {
 	return nil
 }
 
-// NotifSend answers call id. The thread gets ret, a value or -errno. With proceed its kernel
+// NotifSend answers call id. The thread gets ret, a value or -errno. If proceed is true, the kernel
 // executes the call instead.
 func NotifSend(f *os.File, id uint64, ret int64, proceed bool) error {
 	var r struct {
@@ -159,8 +159,8 @@ func NotifSend(f *os.File, id uint64, ret int64, proceed bool) error {
 	return nil
 }
 
-// NotifAddFD installs file as descriptor fd in the process that waits in call id. It replaces one
-// that is open.
+// NotifAddFD installs file as descriptor fd in the process that waits in call id. If fd is open in
+// that process, it is replaced.
 func NotifAddFD(f *os.File, id uint64, file *os.File, fd int) error {
 	const setFD, cloexec = 1, 0x80000
 	a := struct {
@@ -173,12 +173,12 @@ func NotifAddFD(f *os.File, id uint64, file *os.File, fd int) error {
 	return nil
 }
 
-// NotifHold makes the thread that waits in call id sleep so that only SIGKILL interrupts it. The
-// filter must have SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV. By itself the kernel does this only at
-// the first signal, which can be too late: see feature.SeccompAnswers.
+// NotifHold puts the thread that waits in call id into a sleep that only SIGKILL interrupts. The
+// filter must have SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV. Without NotifHold the kernel switches to
+// this sleep only at the first signal, which can be too late: see feature.SeccompAnswers.
 func NotifHold(f *os.File, id uint64) error {
-	// Adding a descriptor wakes the thread. It fails with EBADF for -1, and sleeps again, now
-	// killable.
+	// Adding a descriptor wakes the thread. Descriptor -1 fails with EBADF, and the thread then
+	// enters the killable sleep.
 	if err := NotifAddFD(f, id, f, -1); !errors.Is(err, unix.EBADF) {
 		return err
 	}
@@ -191,14 +191,14 @@ func NotifValid(f *os.File, id uint64) bool {
 	return e == 0
 }
 
-// PollIn waits until f is readable (in) or its other end is closed (hup), but at most d. A negative
+// PollIn waits until f is readable (in) or its other end is closed (hup), for at most d. A negative
 // d means no limit. f is a seccomp listener or a pipe.
 func PollIn(f *os.File, d time.Duration) (in, hup bool) {
-	events, _ := poll(f, d) // 0 after an error
+	events, _ := poll(f, d) // events is 0 after an error
 	return events&unix.POLLIN != 0, events&(unix.POLLHUP|unix.POLLNVAL) != 0
 }
 
-// ready asks without waiting which of ps have events, and returns their number.
+// ready polls ps without blocking, and returns the number of descriptors that have events.
 func ready(ps []unix.PollFd) (int, error) {
 	for {
 		n, _, e := unix.RawSyscall(unix.SYS_POLL, uintptr(unsafe.Pointer(unsafe.SliceData(ps))), uintptr(len(ps)), 0)
@@ -208,11 +208,11 @@ func ready(ps []unix.PollFd) (int, error) {
 	}
 }
 
-// poll waits until f is readable or its other end is closed, but at most d, and returns the events
+// poll waits until f is readable or its other end is closed, for at most d, and returns the events
 // of poll(2). A signal, such as those of the Go runtime, does not end the wait.
 func poll(f *os.File, d time.Duration) (events int16, err error) {
 	p := &unix.PollFd{Fd: int32(f.Fd()), Events: unix.POLLIN}
-	// Ask without waiting first: often there is something, and this call is cheaper.
+	// Poll without blocking first: often an event is pending, and the raw call is cheaper.
 	_, _, e := unix.RawSyscall(unix.SYS_POLL, uintptr(unsafe.Pointer(p)), 1, 0)
 	for start := time.Now(); ; {
 		// A seccomp listener reports POLLERR if a signal came while the kernel waited for the
@@ -246,7 +246,7 @@ func SetLimit(pid, what int, soft, hard uint64) error {
 }
 
 // LiftLimit removes a resource limit of another process. If the agent may not do that, it raises
-// the soft limit to the hard one. back restores the limit.
+// the soft limit to the hard limit. The returned function restores the old limit.
 func LiftLimit(pid, what int) (back func()) {
 	var old unix.Rlimit
 	if unix.Prlimit(pid, what, nil, &old) != nil {
@@ -262,7 +262,7 @@ func LiftLimit(pid, what int) (back func()) {
 // CPUClock returns the ID of the clock that counts the CPU time of process pid.
 func CPUClock(pid int) int { return ^pid<<3 | 2 }
 
-// Numbers of resource limits. A guest has those of its home for memory and CPU time.
+// Resource limits (RLIMIT_*). A guest has the same limits on memory and CPU time as at home.
 const (
 	LimitCPU     = unix.RLIMIT_CPU
 	LimitData    = unix.RLIMIT_DATA

@@ -56,11 +56,11 @@ func ptraceSig(what string, req, tid, sig int) error {
 	return wrap(what, tid, e)
 }
 
-// Cont lets a stopped thread run on. If it stopped for a signal, it gets sig; 0 is none.
+// Cont resumes a stopped thread. If the thread stopped for a signal, sig is delivered; 0 delivers
+// no signal.
 func Cont(tid, sig int) error { return ptraceSig("ptrace cont", unix.PTRACE_CONT, tid, sig) }
 
-// ToCall lets a stopped thread run on to the entry or the exit of its next system call. sig is as
-// in Cont.
+// ToCall resumes a stopped thread until it next enters or leaves a system call. sig is as in Cont.
 func ToCall(tid, sig int) error {
 	return ptraceSig("ptrace syscall", unix.PTRACE_SYSCALL, tid, sig)
 }
@@ -68,10 +68,10 @@ func ToCall(tid, sig int) error {
 // Step lets a stopped thread execute one instruction. sig is as in Cont.
 func Step(tid, sig int) error { return ptraceSig("ptrace step", unix.PTRACE_SINGLESTEP, tid, sig) }
 
-// Detach stops tracing a stopped thread and lets it run on. sig is as in Cont.
+// Detach stops tracing a stopped thread and resumes it. sig is as in Cont.
 func Detach(tid, sig int) error { return ptraceSig("ptrace detach", unix.PTRACE_DETACH, tid, sig) }
 
-// Listen leaves a thread in its group-stop, but lets a SIGCONT end it (PTRACE_LISTEN).
+// Listen leaves a thread in its group-stop, but lets a SIGCONT end that stop (PTRACE_LISTEN).
 func Listen(tid int) error { return ptrace("ptrace listen", ptraceListen, tid, 0, nil) }
 
 // SetOptions changes the options of a stopped thread.
@@ -79,8 +79,8 @@ func SetOptions(tid, options int) error {
 	return ptraceSig("ptrace setoptions", unix.PTRACE_SETOPTIONS, tid, options)
 }
 
-// Dispatches reports whether the held thread handles its own system calls
-// (PR_SET_SYSCALL_USER_DISPATCH). It returns false if the kernel cannot tell.
+// Dispatches reports whether the stopped thread tid handles its own system calls
+// (PR_SET_SYSCALL_USER_DISPATCH). It returns false if the kernel cannot report this setting.
 func Dispatches(tid int) bool {
 	const getDispatch = 0x4211
 	var c [4]uint64 // mode, selector, offset, length
@@ -107,7 +107,8 @@ func SetRegs(tid int, r *abi.Regs) error {
 	return ptrace("ptrace setregs", unix.PTRACE_SETREGS, tid, 0, unsafe.Pointer(r))
 }
 
-// GetXState reads the whole extended state (x87, SSE, AVX, AVX-512, PKRU, …) in the processor's XSAVE layout.
+// GetXState reads the whole extended state (x87, SSE, AVX, AVX-512, PKRU, …) in the processor's
+// XSAVE layout.
 func GetXState(tid int) ([]byte, error) {
 	b := make([]byte, 16384)
 	iov := unix.Iovec{Base: &b[0], Len: uint64(len(b))}
@@ -116,7 +117,7 @@ func GetXState(tid int) ([]byte, error) {
 }
 
 // SetXState writes the extended state. b may come from another processor: fitXState converts it to
-// the layout that this kernel takes. The error is ErrRegisterSets if b uses registers that this
+// the layout that this kernel expects. The error is ErrRegisterSets if b uses registers that this
 // processor lacks.
 func SetXState(tid int, b []byte) error {
 	own, err := GetXState(tid)
@@ -149,8 +150,8 @@ func GetSiginfo(tid int) (s abi.Siginfo, err error) {
 	return
 }
 
-// PeekSiginfo returns the pending signals of the thread or, if shared, of its process. They stay
-// pending.
+// PeekSiginfo returns the pending signals of the thread or, if shared is true, of its process. The
+// signals stay pending.
 func PeekSiginfo(tid int, shared bool) ([]abi.Siginfo, error) {
 	type peekArgs struct {
 		off   uint64
@@ -183,7 +184,7 @@ type Rseq struct {
 	_    [2]uint32
 }
 
-// GetRseq reads the registration; Addr is 0 where there is none.
+// GetRseq reads the rseq registration of a stopped thread. Addr is 0 if it has none.
 func GetRseq(tid int) (r Rseq, err error) {
 	err = ptrace("ptrace get rseq", ptraceGetRseq, tid, unsafe.Sizeof(r), unsafe.Pointer(&r))
 	return

@@ -6,13 +6,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fileRoom is the most that WriteRoom returns for a regular file.
+// fileRoom is the maximum that WriteRoom returns for a regular file, in bytes.
 const fileRoom = 1 << 20
 
-// WriteRoom returns how many bytes the regular file, pipe or stream socket f takes now without
-// blocking. It returns 0 if that is not known. It also returns 0 with O_NONBLOCK, O_DIRECT, O_SYNC
-// and O_DSYNC, because the caller relies on what such a write returns. The same holds for files such
-// as those in /proc and /sys, which take each write as a command.
+// WriteRoom returns how many bytes can be written to the regular file, pipe or stream socket f
+// without blocking. It returns 0 if that is not known. It also returns 0 with O_NONBLOCK, O_DIRECT,
+// O_SYNC and O_DSYNC, because the program relies on the result of such a write. It returns 0 for
+// files such as those in /proc and /sys, which treat each write as a command.
 func WriteRoom(f *os.File) (room int) {
 	_ = control(f, func(fd int) {
 		flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
@@ -28,17 +28,17 @@ func WriteRoom(f *os.File) (room int) {
 			var fs unix.Statfs_t
 			switch err := unix.Fstatfs(fd, &fs); {
 			case err != nil:
-			case fs.Blocks > 0: // others fill the disk, too
+			case fs.Blocks > 0: // use only 1/16 of the free space: other programs write too
 				room = int(min(fileRoom, fs.Bavail*uint64(fs.Bsize)/16))
-			case fs.Type == unix.TMPFS_MAGIC: // without a limit
+			case fs.Type == unix.TMPFS_MAGIC: // a tmpfs without a size limit
 				room = fileRoom
 			}
 		case unix.S_IFIFO:
 			size, err := unix.FcntlInt(uintptr(fd), unix.F_GETPIPE_SZ, 0)
 			used, err2 := unix.IoctlGetInt(fd, unix.TIOCINQ)
-			// A write that does not fit into the rest of the last page begins a new one. So two
-			// adjacent pages together hold more than one page of data, but perhaps hardly more. The
-			// first page may be partly read.
+			// A write that does not fit into the pipe's last page starts a new page. So in the
+			// worst case the pages are only about half full, and the data counts twice. The first
+			// page may also be partly read.
 			if err == nil && err2 == nil {
 				room = max(0, size-2*used-2*os.Getpagesize())
 			}
@@ -46,7 +46,7 @@ func WriteRoom(f *os.File) (room int) {
 			kind, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_TYPE)
 			size, err2 := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF)
 			used, err3 := unix.IoctlGetInt(fd, unix.TIOCOUTQ)
-			if err == nil && err2 == nil && err3 == nil && kind == unix.SOCK_STREAM { // half of the buffer is for the kernel's own data
+			if err == nil && err2 == nil && err3 == nil && kind == unix.SOCK_STREAM { // the kernel uses half of SO_SNDBUF for bookkeeping
 				room = max(0, size/2-used)
 			}
 		}

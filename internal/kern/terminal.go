@@ -13,8 +13,8 @@ func IsTerminal(f *os.File) bool {
 	return err == nil
 }
 
-// RawTerminal puts the terminal f into raw mode (cfmakeraw): it returns every byte at once, without
-// echo, editing or signals. restore sets the previous mode again.
+// RawTerminal puts the terminal f into raw mode (cfmakeraw): reads return every byte at once,
+// without echo, editing or signals. The returned function restores the previous mode.
 func RawTerminal(f *os.File) (restore func() error, err error) {
 	was, err := termios(f)
 	if err != nil {

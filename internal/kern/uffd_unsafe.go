@@ -33,7 +33,7 @@ const (
 	PagePresent   = 1 << 3
 	PageSwapped   = 1 << 4
 	PageZero      = 1 << 5
-	PageGuard     = 1 << 8 // Linux 6.16
+	PageGuard     = 1 << 8 // since Linux 6.16
 
 	scanWPMatching  = 1 << 0
 	scanCheckWPAsyn = 1 << 1
@@ -42,8 +42,8 @@ const (
 func ioctl(f *os.File, req uintptr, arg unsafe.Pointer) (uintptr, Errno) {
 	for {
 		n, _, e := unix.Syscall(unix.SYS_IOCTL, f.Fd(), req, uintptr(arg))
-		// A signal of the Go runtime can interrupt a seccomp listener while it waits for the
-		// filter's lock. Then it has done nothing.
+		// A signal of the Go runtime can interrupt an ioctl on a seccomp listener while it waits
+		// for the filter's lock. The ioctl has then had no effect, and can be repeated.
 		if e != unix.EINTR {
 			return n, e
 		}
@@ -60,9 +60,9 @@ func UffdOpen(f *os.File) error {
 	return nil
 }
 
-// UffdRegister registers r for write protection. It looks at no pages, so it takes as long for a large
-// range as for a small one. Before WatchPages protects a page of r for the first time, UffdUnprotect
-// must have been called for it.
+// UffdRegister registers r for write protection. It does not walk the pages, so its cost does not
+// depend on the size of r. Call UffdUnprotect for a page of r before WatchPages protects that page
+// for the first time.
 func UffdRegister(f *os.File, r mem.Range) error {
 	a := [4]uint64{uint64(r.Start), r.Len(), registerWP, 0}
 	if _, e := ioctl(f, uffdioRegister, unsafe.Pointer(&a)); e != 0 {
@@ -71,8 +71,9 @@ func UffdRegister(f *os.File, r mem.Range) error {
 	return nil
 }
 
-// UffdUnprotect makes all pages in the registered range r count as written. Before Linux 6.13, mremap
-// takes the protection of the old pages along, and a write does not clear it at the new address.
+// UffdUnprotect makes all pages in the registered range r count as written. It is needed before
+// Linux 6.13: mremap keeps the write protection of moved pages, and a write at the new address does
+// not clear it.
 func UffdUnprotect(f *os.File, r mem.Range) error {
 	a := [3]uint64{uint64(r.Start), r.Len(), 0}
 	if _, e := ioctl(f, uffdioWriteProtect, unsafe.Pointer(&a)); e != 0 {
@@ -84,7 +85,7 @@ func UffdUnprotect(f *os.File, r mem.Range) error {
 // Watched reports whether all areas in r are registered for write protection.
 func Watched(pagemap *os.File, r mem.Range) bool {
 	// The scan selects only unregistered areas, so it walks no pages. It fails with EPERM at the
-	// first of them.
+	// first such area.
 	_, _, err := scan(pagemap, r, scanArg{flags: scanCheckWPAsyn, inverted: PageWPAllowed, mask: PageWPAllowed}, nil)
 	return err == nil
 }
@@ -96,8 +97,8 @@ type PageRegion struct {
 }
 
 // ScanPages returns the pages of r that are present or swapped. pagemap is the open
-// /proc/PID/pagemap of the process. more has further categories to report. Before Linux 6.7 it uses
-// ReadPages.
+// /proc/PID/pagemap of the process. The argument more names additional categories to report. Before
+// Linux 6.7 ScanPages falls back to ReadPages.
 func ScanPages(pagemap *os.File, r mem.Range, more uint64, buf []PageRegion) ([]PageRegion, error) {
 	out, err := scanAll(pagemap, r, scanArg{anyOf: PagePresent | PageSwapped, report: PageFile | PagePresent | PageSwapped | PageZero | more}, buf)
 	if errors.Is(err, unix.ENOTTY) {
@@ -118,11 +119,12 @@ func FirstPage(pagemap *os.File, r mem.Range) (mem.Addr, error) {
 
 // WatchPages returns the pages of r that are present or swapped, until buf is full, and the address
 // where it stopped. The error is EPERM unless UffdRegister has registered all of r. Pages that were
-// written since they were last protected have PageWritten. With mark they are protected again in
-// the same step.
-// Empty pages are neither reported nor protected, because that would take page tables. more has
-// further categories to report. With PageFile the scan takes several times longer, and not every
-// kernel knows PageGuard.
+// written since they were last protected have PageWritten. If mark is true, they are protected
+// again in the same step. Unpopulated pages are neither reported nor protected, because protecting
+// them would allocate page tables.
+//
+// The argument more names additional categories to report. With PageFile the scan takes several
+// times longer, and not every kernel supports PageGuard.
 func WatchPages(pagemap *os.File, r mem.Range, mark bool, more uint64, buf []PageRegion) ([]PageRegion, mem.Addr, error) {
 	a := scanArg{flags: scanCheckWPAsyn, anyOf: PagePresent | PageSwapped, report: PageWritten | PagePresent | PageSwapped | PageZero | more}
 	if mark {
@@ -133,8 +135,8 @@ func WatchPages(pagemap *os.File, r mem.Range, mark bool, more uint64, buf []Pag
 }
 
 // ScanWritten returns the pages of r that were written since they were last protected. r must be
-// registered. Pages that the process has freed are among them, except on kernels that lack
-// feature.PagemapHoles.
+// registered with UffdRegister. The result includes pages that the process has freed, except on
+// kernels that lack feature.PagemapHoles.
 func ScanWritten(pagemap *os.File, r mem.Range, buf []PageRegion) ([]PageRegion, error) {
 	// With any other category in report the kernel takes several times as long.
 	return scanAll(pagemap, r, scanArg{flags: scanCheckWPAsyn, mask: PageWritten, report: PageWritten}, buf)
@@ -142,12 +144,12 @@ func ScanWritten(pagemap *os.File, r mem.Range, buf []PageRegion) ([]PageRegion,
 
 // ReadPages returns the pages of r that are present or swapped, as ScanPages does, but never
 // reports PageZero. It reads the pagemap page by page, which takes several times as long. It leaves
-// out the kernel's markers, such as guard pages, which look like swapped pages. ScanPages reports
-// them.
+// out the kernel's markers, such as guard pages, which look like swapped pages. ScanPages does
+// report these markers.
 func ReadPages(pagemap *os.File, r mem.Range) ([]PageRegion, error) {
 	// Documentation/admin-guide/mm/pagemap.rst
 	const file, swapped, present = 1 << 61, 1 << 62, 1 << 63
-	const swapType, mark = 0x1f, 0x1f // include/linux/swap.h: SWP_PTE_MARKER is the last of all types
+	const swapType, mark = 0x1f, 0x1f // include/linux/swap.h: SWP_PTE_MARKER is the highest type
 	var out []PageRegion
 	buf := make([]byte, 128<<10)
 	for at := r.Start; at < r.End; {
@@ -221,8 +223,8 @@ type scanArg struct {
 	mask, anyOf, report uint64
 }
 
-// scan calls PAGEMAP_SCAN once for r. It returns how many regions it has put into buf, and where it
-// stopped.
+// scan calls PAGEMAP_SCAN once for r. It returns the number of regions in buf, and the address
+// where the scan stopped.
 func scan(pagemap *os.File, r mem.Range, a scanArg, buf []PageRegion) (n int, next mem.Addr, err error) {
 	a.size, a.start, a.end = uint64(unsafe.Sizeof(a)), r.Start, r.End
 	if len(buf) > 0 {
@@ -236,7 +238,8 @@ func scan(pagemap *os.File, r mem.Range, a scanArg, buf []PageRegion) (n int, ne
 	if n < len(buf) {
 		return n, r.End, nil
 	}
-	// The kernel collects 512 regions at a time. When the last of them reach the end of r, walkEnd is where they began.
+	// The kernel collects regions in batches of 512. If the last batch reaches the end of r,
+	// walkEnd still points to the start of that batch.
 	if n > 0 {
 		return n, max(a.walkEnd, buf[n-1].End), nil
 	}
@@ -256,7 +259,8 @@ const ErrNoArea = Errno(unix.ENOENT)
 // /proc/PID/maps of the process. The error is ENOTTY before Linux 6.11, and ESRCH if the process
 // has exited.
 func AreaAt(maps *os.File, a mem.Addr) (end mem.Addr, writable bool, err error) {
-	// size flags addr start end vma_flags page_size offset inode dev(2) name_size id_size name id
+	// q is struct procmap_query: size, flags, addr, start, end, vma_flags, page_size, offset,
+	// inode, dev (2 halves), name_size, id_size, name, id.
 	q := [13]uint64{104, 0, uint64(a)}
 	if _, e := ioctl(maps, procmapQuery, unsafe.Pointer(&q)); e != 0 {
 		return 0, false, e

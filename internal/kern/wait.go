@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Pin lets thread tid run only on processor cpu; 0 is the calling thread. In an agent only a thread
-// that ends soon should be pinned.
+// Pin restricts thread tid to processor cpu; tid 0 is the calling thread. An agent should pin only
+// a thread that exits soon.
 func Pin(tid, cpu int) error {
 	var set unix.CPUSet
 	set.Set(cpu)
@@ -41,7 +41,8 @@ func SocketTimeouts(f *os.File) (receive, send time.Duration, err error) {
 	return receive, send, errors.Join(err, errs[0], errs[1])
 }
 
-// SetSocketTimeout sets SO_SNDTIMEO (send) or SO_RCVTIMEO of a socket; 0 means no timeout.
+// SetSocketTimeout sets SO_SNDTIMEO of a socket if send is true, and SO_RCVTIMEO otherwise. A d of
+// 0 means no timeout.
 func SetSocketTimeout(f *os.File, send bool, d time.Duration) (err error) {
 	opt := unix.SO_RCVTIMEO
 	if send {
@@ -54,8 +55,8 @@ func SetSocketTimeout(f *os.File, send bool, d time.Duration) (err error) {
 	return err
 }
 
-// IdleProcess gives all threads of a process the scheduling policy SCHED_IDLE, or SCHED_OTHER
-// again.
+// IdleProcess gives all threads of process pid the policy SCHED_IDLE if yes is true, and
+// SCHED_OTHER otherwise.
 func IdleProcess(pid int, yes bool) error {
 	es, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
 	if err != nil {
@@ -81,10 +82,11 @@ func IdleProcess(pid int, yes bool) error {
 // Nap blocks the calling OS thread for d.
 func Nap(d time.Duration) {
 	ts := unix.NsecToTimespec(int64(d))
-	_ = unix.Nanosleep(&ts, nil) // a nap that a signal cuts short does no harm
+	_ = unix.Nanosleep(&ts, nil) // a signal may end the sleep early, which is harmless
 }
 
-// NapExactly makes Nap last only as long as it says on the calling OS thread. By default the kernel adds up to 50 µs (timer slack).
+// NapExactly sets the timer slack of the calling OS thread to 1 ns, so that Nap ends on time. By
+// default the kernel adds up to 50 µs.
 func NapExactly() { _ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0) }
 
 // Threads returns how many threads process pid has, or 0 if it has ended.
@@ -96,8 +98,8 @@ func Threads(pid int) int {
 	return int(st.Nlink) - 2
 }
 
-// ReadStart reads the beginning of a file in /proc into b with one system call. It returns the number
-// of bytes: 0 if the file cannot be read.
+// ReadStart reads the beginning of a file in /proc into b with one system call. It returns the
+// number of bytes: 0 if the file cannot be read.
 func ReadStart(f *os.File, b []byte) int {
 	n, _ := unix.Pread(int(f.Fd()), b, 0)
 	return max(n, 0)

@@ -28,7 +28,7 @@ func GetXMM(tid, n int) ([16]byte, error) {
 	return f.xmm[n], err
 }
 
-// SetXMM sets register XMMn of a stopped thread. The upper part of YMMn stays.
+// SetXMM sets register XMMn of a stopped thread. The upper half of YMMn is not changed.
 func SetXMM(tid, n int, v [16]byte) error {
 	var f fxsave
 	if err := f.ptrace(unix.PTRACE_GETFPREGS, tid); err != nil {

@@ -6,17 +6,17 @@ import (
 	"fmt"
 )
 
-// The XSAVE area of a thread, in the standard form (Intel's Software Developer's Manual, volume 1,
-// 13.4). The processor defines the place of each register set. PKRU, the rights of protection keys,
-// is the last set before the tiles of AMX. It lies at byte 2432 on AMD's processors and at 2688 on
-// Intel's. Processors without protection keys do not have it.
+// This file handles the XSAVE area of a thread, in the standard format (Intel's Software
+// Developer's Manual, volume 1, 13.4). The processor defines the offset of each register set. PKRU,
+// the register of protection key rights, is the last set before the AMX tiles. It lies at byte 2432
+// on AMD's processors and at 2688 on Intel's. Processors without protection keys have no PKRU.
 
 const (
 	xstateMagic   = 464 // FP_XSTATE_MAGIC1, in signal frames only
-	xstateExt     = 468 // size with FP_XSTATE_MAGIC2 at the end, in signal frames only
-	xstateEnabled = 464 // in ptrace's area: the sets that the kernel saves
-	xstateSets    = 472 // in signal frames: the same
-	xstateSize    = 480 // in signal frames: bytes of the area
+	xstateExt     = 468 // size including FP_XSTATE_MAGIC2, in signal frames only
+	xstateEnabled = 464 // in the area from ptrace: the register sets that the kernel saves
+	xstateSets    = 472 // in signal frames: the register sets that the kernel saves
+	xstateSize    = 480 // in signal frames: size of the area in bytes
 	xstateUsed    = 512 // XSTATE_BV: the sets that are not in their initial state
 	xstateLeast   = 576
 
@@ -31,7 +31,8 @@ const (
 // ErrRegisterSets says that a processor lacks register sets that a program has used.
 var ErrRegisterSets = errors.New("the program has used registers that this processor does not have")
 
-// placeOfPKRU returns where PKRU is in an area of size bytes for the given sets, or size if the area has none.
+// placeOfPKRU returns the offset of PKRU in an XSAVE area of size bytes with the given register
+// sets. It returns size if the area has no PKRU.
 func placeOfPKRU(size int, sets uint64) int {
 	const beforeTiles = 2688
 	switch {
@@ -44,8 +45,9 @@ func placeOfPKRU(size int, sets uint64) int {
 }
 
 // fitXState converts b, the XSAVE area of another processor, to the layout of own, an area of this
-// one. Sets other than PKRU must be at the same place in both, or unused. If this processor has no
-// PKRU, that of b is dropped. If b has none, the thread keeps its own.
+// processor. Register sets other than PKRU must have the same offset in both, or be unused. If this
+// processor has no PKRU, the value in b is dropped. If b has no PKRU, the thread keeps its current
+// value.
 func fitXState(b, own []byte) ([]byte, error) {
 	le := binary.LittleEndian
 	if len(b) < xstateLeast || len(own) < xstateLeast {
@@ -81,11 +83,11 @@ func fitXState(b, own []byte) ([]byte, error) {
 	return out, nil
 }
 
-// FrameXState is the part of an XSAVE area that FitFrame looks at.
+// FrameXState is the start of an XSAVE area, which FitFrame reads and changes.
 type FrameXState [xstateLeast]byte
 
 // XStateSize returns the size of the XSAVE area that the kernel writes into a signal frame, in
-// bytes. own is the result of GetXState. The frame has all of it but the tiles of AMX.
+// bytes. own is the result of GetXState. A frame contains all of own except the AMX tiles.
 func XStateSize(own []byte) int {
 	if sets := binary.LittleEndian.Uint64(own[xstateEnabled:]); sets&setTiles != 0 {
 		return placeOfPKRU(len(own), sets) + sizePKRU
@@ -94,10 +96,10 @@ func XStateSize(own []byte) int {
 }
 
 // FitFrame changes the start of the XSAVE area in a signal frame from another processor, so that
-// this kernel restores all registers in it. own is the size of such an area here. From a longer one
-// the kernel restores only x87 and SSE. PKRU is dropped, because it may be at another place.
-// FitFrame returns the offset at which FP_XSTATE_MAGIC2 is, and the one at which it must be. Both
-// are 0 if nothing has to change. The caller must check that word, and write it to its new place.
+// this kernel restores all registers in it. own is the size of such an area on this machine. From a
+// longer area the kernel restores only x87 and SSE. PKRU is dropped, because its offset may differ.
+// FitFrame returns the current and the required offset of FP_XSTATE_MAGIC2. Both are 0 if nothing
+// has to change. The caller must check the magic word, and write it at the required offset.
 func (x *FrameXState) FitFrame(own int) (is, must int) {
 	le := binary.LittleEndian
 	size, sets := int(le.Uint32(x[xstateSize:])), le.Uint64(x[xstateSets:])
