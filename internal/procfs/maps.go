@@ -20,10 +20,11 @@ type Area struct {
 	Prot   uint8 // abi.ProtRead | abi.ProtWrite | abi.ProtExec
 	Shared bool  // MAP_SHARED
 	Offset uint64
-	Dev    Dev    // of the file system that the file lies on
+	Dev    Dev    // device number of the file's file system
 	Inode  uint64 // 0 without a file
-	// Name is the file, "[heap]" and the like, or empty. Line breaks in it are written \012. The
-	// suffix " (deleted)" means that the file was deleted, or that its name ends so.
+	// Name is a path, a name such as "[heap]", or empty. Line breaks in it are written as \012. The
+	// suffix " (deleted)" means that the file was deleted, or that its real name ends with this
+	// text.
 	Name string
 }
 
@@ -41,7 +42,7 @@ const deletedSuffix = " (deleted)"
 // Deleted reports whether the name has the suffix " (deleted)".
 func (a *Area) Deleted() bool { return strings.HasSuffix(a.Name, deletedSuffix) }
 
-// Path returns the name without that suffix.
+// Path returns the name without the suffix " (deleted)".
 func (a *Area) Path() string { return strings.TrimSuffix(a.Name, deletedSuffix) }
 
 // String returns the line as the kernel writes it, without the padding.
@@ -65,7 +66,7 @@ func (a *Area) String() string {
 // ParseMaps parses /proc/PID/maps.
 func ParseMaps(b []byte) ([]Area, error) {
 	out := make([]Area, 0, bytes.Count(b, []byte{'\n'})+1)
-	var last string // areas of one file follow one another: their name is kept once
+	var last string // consecutive areas of one file share this string
 	err := EachArea(b, func(a Area, name []byte) error {
 		if string(name) != last {
 			last = string(name)
@@ -157,8 +158,8 @@ func (f VMFlags) Has(code string) bool {
 // Codes of VMFlags.
 const (
 	FlagHugetlb     = "ht" // pages of hugetlbfs
-	FlagUffdMissing = "um" // a userfaultfd serves missing pages
-	FlagUffdWP      = "uw" // a userfaultfd write-protects
+	FlagUffdMissing = "um" // registered with a userfaultfd for missing pages
+	FlagUffdWP      = "uw" // registered with a userfaultfd for write protection
 	FlagUffdMinor   = "ui"
 	FlagIO          = "io" // memory of a device
 	FlagPFNMap      = "pf" // pages without a struct page
@@ -170,7 +171,7 @@ const (
 type Smap struct {
 	Area
 	Flags         VMFlags
-	ProtectionKey int // 0 where the processor has none
+	ProtectionKey int // 0 if the processor has no protection keys
 }
 
 // ParseSmaps parses /proc/PID/smaps.

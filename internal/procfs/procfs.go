@@ -1,17 +1,17 @@
 // Package procfs reads and parses /proc. Its one invariant: reading has no effect on the process
 // that is read.
 //
-// Reading and parsing are two functions: FS.Stat reads, ParseStat parses. So tests can use a
-// recorded /proc: a plain folder with the same names. In it a link is a file with the link's target,
-// and PID/owner has the owner of PID's files.
+// Reading and parsing are separate functions: FS.Stat reads, ParseStat parses. So tests can use a
+// recorded /proc: a plain directory with the same file names. In a recording, a link is a file that
+// contains the link's target. The extra file PID/owner names the owner of the process's files.
 //
-// Some packages parse such files themselves. They cannot import this one, because they are pure or
-// on a lower floor, or they read a file so often that the general parser is too slow:
+// Some packages parse such files themselves. Pure packages and those in lower layers cannot import
+// this package. Others read a file so often that the general parser is too slow:
 //   - internal/image: maps and smaps, for the image of a process (see FS.Areas)
 //   - homeproxy: stat, status and statm, whose text it changes for a guest
 //   - internal/cgroup: mountinfo
 //   - homeproxy/guest: status, for nearly every forwarded call (signalState)
-//   - homeproxy/shadow: stat, ten times a second for every shadow (isStopped)
+//   - homeproxy/shadow: stat, up to ten times a second for every shadow (isStopped)
 package procfs
 
 import (
@@ -39,17 +39,17 @@ var Default = FS{Root: "/proc"}
 // ErrGone says that the process has ended, or never existed.
 var ErrGone = errors.New("there is no such process")
 
-// Path joins a process number and names below it: Path(4711, "task", "4712", "stat").
+// Path returns the path of a file of process pid, as in Path(4711, "task", "4712", "stat").
 func (fs FS) Path(pid int, elem ...string) string {
 	return strings.Join(append([]string{fs.Root, strconv.Itoa(pid)}, elem...), "/")
 }
 
-// MapFile returns the path by which the file that process pid has mapped at r can be opened.
+// MapFile returns the path in /proc/PID/map_files of the file that is mapped at r.
 func (fs FS) MapFile(pid int, r mem.Range) string {
 	return fs.Path(pid, "map_files", fmt.Sprintf("%x-%x", uint64(r.Start), uint64(r.End)))
 }
 
-// Live reports whether fs is a kernel's, and not a recording.
+// Live reports whether fs is a mounted proc file system, and not a recording.
 func (fs FS) Live() bool {
 	const procSuperMagic = 0x9fa0
 	var st syscall.Statfs_t
@@ -58,8 +58,8 @@ func (fs FS) Live() bool {
 
 var buffers = sync.Pool{New: func() any { b := make([]byte, 0, 32<<10); return &b }}
 
-// WithFile reads path whole and calls f with its content, which f must not keep. It spares the
-// allocations of os.ReadFile: a scan of the machine reads thousands of small files.
+// WithFile reads the whole file at path and calls f with its content, which f must not keep. It
+// avoids the allocations of os.ReadFile: a scan of the machine reads thousands of small files.
 func WithFile(path string, f func([]byte) error) error {
 	fd, err := openRead(path)
 	if err != nil {
@@ -123,8 +123,8 @@ func (fs FS) with(pid int, f func([]byte) error, elem ...string) error {
 }
 
 // gone converts the error of reading a file of process pid to ErrGone if the process has ended.
-// Otherwise it returns err: the kernel may not have the file, or not for kernel threads and
-// zombies.
+// Otherwise it returns err: this kernel may lack the file, and kernel threads and zombies lack some
+// files.
 func (fs FS) gone(pid int, err error) error {
 	if !errors.Is(err, syscall.ESRCH) && !errors.Is(err, iofs.ErrNotExist) {
 		return err
@@ -154,7 +154,7 @@ func readTask[T any](fs FS, pid, tid int, parse func([]byte) (T, error), name st
 func (fs FS) Link(pid int, elem ...string) (string, error) {
 	path := fs.Path(pid, elem...)
 	s, err := os.Readlink(path)
-	if errors.Is(err, syscall.EINVAL) { // a recording
+	if errors.Is(err, syscall.EINVAL) { // in a recording the link is a regular file
 		b, e := os.ReadFile(path)
 		return strings.TrimSuffix(string(b), "\n"), e
 	}
@@ -220,7 +220,7 @@ func (fs FS) Owner(pid int) (uid, gid uint32, err error) {
 		}
 		return uint32(n[0]), uint32(n[1]), nil
 	}
-	// Not that of the directory, which always belongs to the effective user.
+	// Check a file, because the directory itself always belongs to the effective user.
 	st, err := os.Lstat(fs.Path(pid, "maps"))
 	if err != nil {
 		return 0, 0, fs.gone(pid, err)
@@ -271,8 +271,8 @@ func (fs FS) Maps(pid int) ([]Area, error) { return read(fs, pid, ParseMaps, "ma
 // in small pages.
 func (fs FS) Smaps(pid int) ([]Smap, error) { return read(fs, pid, ParseSmaps, "smaps") }
 
-// Areas reads the areas of process pid as its image has them: see image.ParseMaps. file is maps, or
-// smaps, which is slower and also has the advice.
+// Areas reads the areas of process pid in the form that an image uses: see image.ParseMaps. file is
+// "maps" or "smaps". smaps is slower, but also has the madvise flags.
 func (fs FS) Areas(pid int, file string, exclude mem.Range) (as []image.Area, vvar mem.Addr, err error) {
 	err = fs.with(pid, func(b []byte) error { as, vvar = image.ParseMaps(b, exclude); return nil }, file)
 	return as, vvar, err
@@ -310,7 +310,7 @@ func (fs FS) Personality(pid int) (uint32, error) {
 	return read(fs, pid, ParsePersonality, "personality")
 }
 
-// Children lists the children of thread tid of process pid that were not waited for yet.
+// Children lists the children of thread tid of process pid that have not been reaped.
 func (fs FS) Children(pid, tid int) ([]int, error) {
 	return readTask(fs, pid, tid, ParseInts, "children")
 }
@@ -352,7 +352,7 @@ func (fs FS) FDInfo(pid, fd int) (FDInfo, error) {
 // Namespaces reads the namespaces of process pid. A kind that this kernel does not have is 0.
 func (fs FS) Namespaces(pid int) (Namespaces, error) {
 	n, err := fs.namespaces(func(kind string) (string, error) { return fs.Link(pid, "ns", kind) })
-	if err == nil && n.PIDChildren == 0 { // the link exists, but has no target before the first child
+	if err == nil && n.PIDChildren == 0 { // pid_for_children has no target before the first fork
 		_, err := os.Lstat(filepath.Join(fs.Root, strconv.Itoa(pid), "ns", "pid_for_children"))
 		if _, ended := fs.Link(pid, "ns", "pid"); err == nil && ended == nil { // a process that is exiting has no namespaces
 			n.PIDChildren = NoNamespace

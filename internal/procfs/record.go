@@ -7,15 +7,15 @@ import (
 	"strconv"
 )
 
-// recorded lists the files of a process that Record copies if it can read them. The environment and
-// the memory of a program are private, and not among them.
+// recorded lists the files of a process that Record copies if it can read them. It leaves out the
+// environment and the memory, which are private.
 var recorded = []string{
 	"stat", "status", "comm", "cmdline", "maps", "smaps", "auxv", "cgroup", "limits", "timers", "mountinfo",
 	"uid_map", "gid_map", "personality", "schedstat",
 }
 
-// Record copies the files of process pid in /proc to dir/PID. FS{Root: dir} can read them: for
-// tests, and for a report about a process that was wrongly refused or accepted.
+// Record copies the files of process pid from /proc to dir/PID, where FS{Root: dir} can read them.
+// Recordings serve tests, and bug reports about a process that was wrongly refused or accepted.
 func Record(fs FS, pid int, dir string) error {
 	root := FS{Root: dir}
 	if _, err := fs.Stat(pid); err != nil {
@@ -82,7 +82,7 @@ func Record(fs FS, pid int, dir string) error {
 	}
 	fds, err := fs.FDs(pid)
 	if err != nil {
-		return nil // it belongs to another user
+		return nil // the process belongs to another user
 	}
 	for _, fd := range fds {
 		n := strconv.Itoa(fd.N)

@@ -11,7 +11,8 @@ var (
 	errNumber = errors.New("a number is expected")
 )
 
-// scanner walks over one line without allocating. The first error stays; later reads return zero.
+// scanner parses one line without allocating. It keeps its first error in err; values read after an
+// error are meaningless.
 type scanner struct {
 	b   []byte
 	err error
@@ -47,7 +48,7 @@ func (s *scanner) skip(n int) {
 	}
 }
 
-// want takes one byte, which must be c.
+// want consumes one byte, which must be c.
 func (s *scanner) want(c byte) {
 	if s.err != nil {
 		return
@@ -63,7 +64,8 @@ func (s *scanner) want(c byte) {
 	s.b = s.b[1:]
 }
 
-// hex reads a hexadecimal number of at most 64 bits, up to the first byte that is no digit of it.
+// hex reads a hexadecimal number of at most 64 bits. It stops at the first byte that is not a
+// hexadecimal digit.
 func (s *scanner) hex() uint64 {
 	var v uint64
 	i := 0
@@ -162,7 +164,7 @@ func (s *scanner) rest() []byte {
 	return s.b
 }
 
-// end returns the first error, or an error if something is left over.
+// end returns the first error, or an error if unread text remains.
 func (s *scanner) end() error {
 	s.spaces()
 	if s.err == nil && len(s.b) > 0 {
@@ -179,8 +181,8 @@ func cutLine(b []byte) (line, rest []byte) {
 	return b, nil
 }
 
-// eachKey calls f for every line "key: value", with a scanner at the value. It stops when that has
-// an error.
+// eachKey calls f for every line "key: value", with a scanner positioned at the value. It stops at
+// the scanner's first error.
 func eachKey(b []byte, f func(key []byte, s *scanner)) error {
 	var s scanner
 	for len(b) > 0 {
@@ -198,7 +200,7 @@ func eachKey(b []byte, f func(key []byte, s *scanner)) error {
 	return nil
 }
 
-// ParseInts reads decimal numbers between blanks.
+// ParseInts parses decimal numbers that are separated by blanks.
 func ParseInts(b []byte) ([]int, error) {
 	var out []int
 	s := scanner{b: bytes.TrimRight(b, " \n")}

@@ -9,12 +9,12 @@ import (
 
 // SchedStat is /proc/PID/task/TID/schedstat. /proc/PID/schedstat counts only the first thread.
 type SchedStat struct {
-	CPU    time.Duration // on a processor
-	Wait   time.Duration // runnable without a processor, also because of a CPU quota; counted when the wait ends
-	Slices uint64        // how often it was given a processor
+	CPU    time.Duration // time spent running on a processor
+	Wait   time.Duration // time in a run queue or throttled by a quota; added when a wait ends
+	Slices uint64        // number of times the thread got a processor
 }
 
-// Ready is the time for which the task could have used a processor.
+// Ready returns the time for which the task was running or runnable.
 func (s SchedStat) Ready() time.Duration { return s.CPU + s.Wait }
 
 // ParseSchedStat parses a schedstat file.
@@ -25,11 +25,11 @@ func ParseSchedStat(b []byte) (SchedStat, error) {
 	return st, s.err
 }
 
-// Sleep identifies one sleep of a thread.
+// Sleep has the scheduler counters that distinguish one sleep of a thread from the next.
 type Sleep struct {
 	// Began is when the thread last ran, by the clock of its processor; 0 if the kernel does not
-	// tell. Linux 6.12 and newer set it to 0 when they migrate a sleeping thread that is still in a
-	// run queue (delayed dequeue).
+	// report it. Linux 6.12 and newer set it to 0 when they migrate a sleeping thread that is still
+	// in a run queue (delayed dequeue).
 	Began    time.Duration
 	Ran      time.Duration // CPU time of the thread until the last timer tick
 	Switches uint64        // number of context switches
@@ -65,8 +65,8 @@ type Call struct {
 
 // Syscall is /proc/PID/task/TID/syscall.
 type Syscall struct {
-	Call        // in which the thread sleeps; NR is abi.NoCall if it is running, or not in a call
-	PC   uint64 // its instruction pointer; 0 if it is running
+	Call        // the call that the thread sleeps in; NR is abi.NoCall if it runs or is in no call
+	PC   uint64 // instruction pointer; 0 if the thread is running
 }
 
 // ParseSyscall parses /proc/PID/task/TID/syscall.
@@ -83,7 +83,7 @@ func ParseSyscall(b []byte) (Syscall, error) {
 			c.Args[i] = s.pointer()
 		}
 	}
-	_, c.PC = s.pointer(), s.pointer() // the first is the stack pointer
+	_, c.PC = s.pointer(), s.pointer() // the first value is the stack pointer
 	return c, s.end()
 }
 

@@ -13,19 +13,19 @@ import (
 const (
 	AtPhent       = 4
 	AtHWCap2      = 26
-	AtSysinfoEhdr = 33 // where the vDSO begins
+	AtSysinfoEhdr = 33 // start address of the vDSO
 )
 
 // Auxv is the auxiliary vector that the kernel gave to a program at its start.
 type Auxv struct {
 	Entries []AuxEntry
-	Class32 bool // of a 32-bit program (i386 or x32)
+	Class32 bool // the program is a 32-bit program (i386 or x32)
 }
 
 // AuxEntry is an entry of the auxiliary vector.
 type AuxEntry struct{ Type, Value uint64 }
 
-// Get returns the value of type t.
+// Get returns the value of the entry with type t.
 func (a Auxv) Get(t uint64) (uint64, bool) {
 	for _, e := range a.Entries {
 		if e.Type == t {
@@ -93,7 +93,7 @@ type FD struct {
 // FDInfo is /proc/PID/fdinfo/N.
 type FDInfo struct {
 	Pos     uint64
-	Flags   uint64 // of open, with O_CLOEXEC
+	Flags   uint64 // flags of open(2), including O_CLOEXEC
 	SigMask uint64 // the signals of a signalfd
 }
 
@@ -120,11 +120,11 @@ func ParseFDInfo(b []byte) (FDInfo, error) {
 	return f, err
 }
 
-// IO is /proc/PID/io: what all threads of a process have read and written, also those that have
-// ended.
+// IO is /proc/PID/io: the I/O counters of all threads of a process, including threads that have
+// exited.
 type IO struct {
-	Calls     uint64 // read and write calls
-	Bytes     uint64 // that these calls have transferred
+	Calls     uint64 // number of read and write calls
+	Bytes     uint64 // bytes transferred by read and write calls
 	DiskReads uint64 // bytes that were read from disks
 }
 
@@ -143,7 +143,7 @@ func ParseIO(b []byte) (io IO, err error) {
 	return io, err
 }
 
-// ClockOffsets is /proc/PID/timens_offsets: how far the clocks of a time namespace are ahead.
+// ClockOffsets is /proc/PID/timens_offsets: the clock offsets of a time namespace.
 type ClockOffsets struct{ Monotonic, Boottime time.Duration }
 
 // ParseClockOffsets parses /proc/PID/timens_offsets.
@@ -167,7 +167,7 @@ func ParseClockOffsets(b []byte) (o ClockOffsets, err error) {
 	return o, nil
 }
 
-// Memory has the fields of /proc/meminfo that tell how much a node can take, in bytes.
+// Memory has MemTotal and MemAvailable of /proc/meminfo, in bytes.
 type Memory struct{ Total, Available uint64 }
 
 // ParseMemory parses /proc/meminfo.
@@ -199,11 +199,13 @@ func ParseUptime(b []byte) (time.Duration, error) {
 type Namespaces struct {
 	User, PID, Mount, Net, IPC, UTS, Time, Cgroup uint64
 
-	PIDChildren, TimeChildren uint64 // those of its future children; NoNamespace: new ones without a process
+	// PIDChildren and TimeChildren are the namespaces that future children will be in. PIDChildren
+	// is NoNamespace if that namespace is new and has no process yet.
+	PIDChildren, TimeChildren uint64
 }
 
-// NoNamespace stands for a namespace that no process has entered yet, so that its link has no
-// target.
+// NoNamespace stands for a namespace that no process has entered yet. The link to such a namespace
+// has no target.
 const NoNamespace = ^uint64(0)
 
 // ParseNSLink parses the target of /proc/PID/ns/KIND: "time:[4026531834]".
@@ -238,10 +240,10 @@ func ParseCgroups(b []byte) ([]Cgroup, error) {
 // Unlimited is the value of a limit that is "unlimited".
 const Unlimited = ^uint64(0)
 
-// Limits are the resource limits of a process, by the kernel's number (RLIMIT_CPU is 0).
+// Limits are the resource limits of a process, indexed by RLIMIT_* (RLIMIT_CPU is 0).
 type Limits [16]struct{ Soft, Hard uint64 }
 
-// limitNames are the kernel's names, by number.
+// limitNames are the row names in /proc/PID/limits, indexed by RLIMIT_*.
 var limitNames = [16]string{
 	"Max cpu time", "Max file size", "Max data size", "Max stack size", "Max core file size", "Max resident set",
 	"Max processes", "Max open files", "Max locked memory", "Max address space", "Max file locks", "Max pending signals",
@@ -287,7 +289,7 @@ func (s *scanner) limit() uint64 {
 type Timer struct {
 	ID     int
 	Notify string // "signal", "none" or "thread", with "/pid.N" or "/tid.N"
-	Clock  int    // negative for the CPU time of a process or thread
+	Clock  int    // clock ID; negative for the CPU clock of a process or thread
 }
 
 // ParseTimers parses /proc/PID/timers.
@@ -313,7 +315,7 @@ func ParseTimers(b []byte) (out []Timer, err error) {
 
 // Mount is a line of /proc/PID/mountinfo.
 type Mount struct {
-	ID     uint64 // as statx returns it; another mount may have it later
+	ID     uint64 // mount ID, as statx returns it; a later mount may reuse it
 	Dev    Dev
 	Point  string // path from the root of the process, with octal escapes
 	FSType string // "ext4", "fuse.sshfs"
@@ -327,7 +329,7 @@ func ParseMounts(b []byte) ([]Mount, error) {
 		line, b = cutLine(b)
 		s := scanner{b: line}
 		m := Mount{ID: s.uint()}
-		s.skip(1) // the number of its parent
+		s.skip(1) // ID of the parent mount
 		m.Dev.Major = uint32(s.uint())
 		s.want(':')
 		m.Dev.Minor = uint32(s.uint())
@@ -344,7 +346,8 @@ func ParseMounts(b []byte) ([]Mount, error) {
 	return out, nil
 }
 
-// IDRange maps Count IDs of a user namespace, from Inside on, to the reader's IDs from Outside on.
+// IDRange is a line of uid_map or gid_map. It maps Count IDs of a user namespace, starting at
+// Inside, to IDs of the reader's namespace, starting at Outside.
 type IDRange struct{ Inside, Outside, Count uint32 }
 
 // ParseIDMap parses /proc/PID/uid_map and gid_map.
@@ -363,10 +366,10 @@ func ParseIDMap(b []byte) ([]IDRange, error) {
 	return out, nil
 }
 
-// Mapped reports whether the reader's ID outside belongs to an ID in the user namespace.
+// Mapped reports whether an ID of the reader's namespace is mapped by one of the ranges.
 func Mapped(ranges []IDRange, outside uint32) bool {
 	for _, r := range ranges {
-		// The kernel shows an ID that the reader's namespace does not have as the highest number.
+		// The kernel shows 2^32-1 for an ID that is not mapped in the reader's namespace.
 		if r.Outside != 1<<32-1 && outside >= r.Outside && outside-r.Outside < r.Count {
 			return true
 		}
@@ -397,8 +400,8 @@ type ShmSegment struct {
 	Attached  int
 }
 
-// Doomed reports whether the segment was removed (IPC_RMID). No process can attach it any more, and
-// it is freed with its last user.
+// Doomed reports whether the segment is marked for removal (IPC_RMID). Its key no longer finds it,
+// and it is freed when the last process detaches it.
 func (s ShmSegment) Doomed() bool { return s.Mode&0o1000 != 0 }
 
 // ParseSysVShm parses /proc/sysvipc/shm.
@@ -413,7 +416,7 @@ func ParseSysVShm(b []byte) ([]ShmSegment, error) {
 		s := scanner{b: line}
 		_ = s.int() // key
 		g := ShmSegment{ID: int(s.int()), Mode: uint32(s.octal()), SizeBytes: s.uint()}
-		_, _ = s.int(), s.int() // creator, last user
+		_, _ = s.int(), s.int() // PIDs of the creator and of the last user
 		g.Attached = int(s.uint())
 		if s.err != nil {
 			return out, fmt.Errorf("line %d: %w", n, s.err)

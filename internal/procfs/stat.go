@@ -32,7 +32,7 @@ const (
 // process.
 type Stat struct {
 	PID     int
-	Comm    string // at most 15 bytes, any bytes
+	Comm    string // at most 15 arbitrary bytes
 	State   byte   // R S D T t Z X I …
 	PPID    int
 	Session int
@@ -40,13 +40,13 @@ type Stat struct {
 	Flags   uint32
 
 	MinFlt, MajFlt uint64
-	UTime, STime   uint64 // ticks used; of the whole process in /proc/PID/stat, of the thread under task
+	UTime, STime   uint64 // CPU time in ticks: of the process, or of one thread for TaskStat
 	Threads        int
-	Start          uint64 // ticks after boot: PID and Start together identify a process
+	Start          uint64 // start time in ticks after boot; with PID it identifies a process
 	RSSPages       int64
 
 	StartCode, EndCode, StartStack uint64
-	Processor                      int // on which it last ran
+	Processor                      int // the CPU on which the task last ran
 	Policy                         uint32
 	StartData, EndData, StartBrk   uint64
 	ArgStart, ArgEnd               uint64

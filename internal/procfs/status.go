@@ -9,7 +9,7 @@ import (
 // IDs are the user IDs, or the group IDs, of a task.
 type IDs struct{ Real, Effective, Saved, FS uint32 }
 
-// Same reports whether all four are v.
+// Same reports whether all four IDs equal v.
 func (i IDs) Same(v uint32) bool {
 	return i.Real == v && i.Effective == v && i.Saved == v && i.FS == v
 }
@@ -30,15 +30,15 @@ type Status struct {
 	TGID, PID int
 	TracerPID int
 	UID, GID  IDs
-	NSPID     []int // the IDs of the task in each PID namespace that contains it, from the reader's inward
-	Kthread   bool  // kernels before 6.8 do not say: see FlagKthread
+	NSPID     []int // the task's ID in each PID namespace, from the reader's to the innermost
+	Kthread   bool  // always false before Linux 6.8: see FlagKthread
 
-	HasVM bool // it has an address space: false for kernel threads and zombies
+	HasVM bool // the task has an address space; false for kernel threads and zombies
 	// HugetlbBytes is memory in huge pages of hugetlbfs.
 	VMPeakBytes, VMHWMBytes, VMRSSBytes, VMPTEBytes, HugetlbBytes uint64
 	CoreDumping                                                   bool
 
-	SigPnd, ShdPnd uint64 // pending for the thread, for the process; bit n-1 for signal n
+	SigPnd, ShdPnd uint64 // pending signals of the thread and of the process; bit n-1 is signal n
 	SigBlk         uint64
 	SigIgn, SigCgt uint64
 	Caps           Caps
@@ -166,7 +166,8 @@ func (s *scanner) kb() uint64 {
 	return v << 10
 }
 
-// Privileged reports whether the process has rights of root.
+// Privileged reports whether the process has a user ID of 0, or any permitted, effective or ambient
+// capability.
 func (s *Status) Privileged() bool {
 	ids := s.UID.All()
 	return slices.Contains(ids[:], 0) || s.Caps.Permitted|s.Caps.Effective|s.Caps.Ambient != 0
