@@ -14,20 +14,19 @@ import (
 	"mosix/internal/procfs"
 )
 
-// Linux before 6.18, 6.12.53 and some other corrected versions can lose the answer to a notified
-// call (upstream cce436aafc2a: "seccomp: Fix a race with WAIT_KILLABLE_RECV if the tracer replies
-// too fast"). A signal wakes the thread, the agent answers, and only then does the thread take the
-// filter's lock. It sees an answered call, treats it as one that a signal may interrupt, and makes
-// it again.
+// Linux can lose the answer to a notified call. The fix is in 6.18, 6.12.53 and some other versions
+// (upstream cce436aafc2a: "seccomp: Fix a race with WAIT_KILLABLE_RECV if the tracer replies too
+// fast"). A signal wakes the thread, the agent answers, and only then does the thread take the
+// filter's lock. The kernel treats the answered call as interruptible, and restarts it.
 
-// seccompAnswers produces this race and checks whether the answer is lost.
+// seccompAnswers provokes the race described above, and checks whether the answer is lost.
 func seccompAnswers() error { return answersAfterSignal(false) }
 
-// errNoRace says that the race could not be produced, because another step took too long.
+// errNoRace says that the race could not be provoked, because one of its steps took too long.
 var errNoRace = errors.New("could not answer the call between the signal and the return of the process")
 
 // answersAfterSignal answers a notified call after a signal has interrupted it, and checks whether
-// the process gets the answer. With hold it calls kern.NotifHold before the signal.
+// the process gets the answer. If hold is true, it calls kern.NotifHold before the signal.
 func answersAfterSignal(hold bool) error {
 	for range 20 {
 		err := withListener(abi.SeccompWaitKill, func(c *child, listener *os.File) error { return c.answerAfterSignal(listener, hold) })
@@ -35,11 +34,11 @@ func answersAfterSignal(hold bool) error {
 			return err
 		}
 	}
-	return fmt.Errorf("%w: %w", ErrNotSupported, errNoRace) // then assume that the kernel has the fault
+	return fmt.Errorf("%w: %w", ErrNotSupported, errNoRace) // assume that the kernel has the bug
 }
 
-// answerAfterSignal keeps the filter's lock taken, so that first the answer and then the
-// interrupted process wait for it.
+// answerAfterSignal makes one attempt to provoke the race. A second process holds the filter's
+// lock, so that first the answer and then the interrupted process queue up for that lock.
 func (c *child) answerAfterSignal(listener *os.File, hold bool) error {
 	const answer = 4711
 	holder, _, err := c.clone(abi.CloneFiles, 0)
@@ -57,10 +56,10 @@ func (c *child) answerAfterSignal(listener *os.File, hold bool) error {
 	if err != nil {
 		return err
 	}
-	// The kernel installs a descriptor in a process under the filter's lock. The process's
-	// descriptor table is shared, and too small for this descriptor. So the kernel replaces the
-	// table and waits until no processor uses the old one, which takes milliseconds.
-	var most syscall.Rlimit // the child's hard limit is that of this program
+	// The kernel holds the filter's lock while it installs a descriptor in a process. The
+	// descriptor table of holder is shared, and too small for the new descriptor. So the kernel
+	// replaces the table and waits until no processor uses the old one, which takes milliseconds.
+	var most syscall.Rlimit // the child has inherited this program's hard limit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &most); err != nil {
 		return err
 	}
@@ -73,7 +72,7 @@ func (c *child) answerAfterSignal(listener *os.File, hold bool) error {
 	if !adding.until(func() bool { return state(holder.pid) != 'S' }) {
 		return errNoRace
 	}
-	time.Sleep(100 * time.Microsecond) // until it has the lock
+	time.Sleep(100 * time.Microsecond) // give holder time to take the filter's lock
 	answering.begin()
 	if !answering.until(answering.waits) {
 		return errNoRace
@@ -132,7 +131,7 @@ func (c *call) end() error {
 	return c.err
 }
 
-// until waits until happens returns true. It returns false if the call ended before.
+// until waits until happens returns true. It returns false if the ioctl returns first.
 func (c *call) until(happens func() bool) bool {
 	for {
 		seen := happens()
@@ -154,8 +153,8 @@ func (c *call) waits() bool {
 	return err == nil && s.NR == syscall.SYS_IOCTL
 }
 
-// state returns the letter for the state of a process; 0 if it has ended.
+// state returns the state letter from /proc/PID/stat, or 0 if the process has ended.
 func state(pid int) byte {
-	st, _ := procfs.Default.Stat(pid) // fails if it has ended
+	st, _ := procfs.Default.Stat(pid) // fails if the process has ended
 	return st.State
 }

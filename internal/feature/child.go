@@ -14,15 +14,15 @@ import (
 	"mosix/internal/mem"
 )
 
-// child is a process to try things on: this program, started again under ptrace and held at its first instruction. It never
-// executes an instruction of the program, only system calls that are injected, so a library can use it in any program. It
-// ends with the probe, whatever happens.
+// child is a process on which probes try features: this program, started again under ptrace and
+// stopped at its first instruction. It executes only injected system calls and none of the
+// program's code, so any program can use this package. It is always killed when the probe ends.
 type child struct {
 	pid     int
-	ip      uint64 // of the instructions "syscall; int3"
+	ip      uint64 // address of the injected instructions "syscall; int3"
 	regs    abi.Regs
-	scratch mem.Addr // scratchSize bytes that it can read and write
-	tracees *[]int   // it and its descendants, oldest first
+	scratch mem.Addr // start of scratchSize bytes of writable memory in the child
+	tracees *[]int   // PIDs of the first child and its descendants, oldest first
 }
 
 const scratchSize = 16 * mem.PageSize
@@ -46,7 +46,7 @@ func withChild(fn func(c *child) error) error {
 		// Youngest first: the init of a PID namespace ends only after all its processes were
 		// reaped.
 		for _, pid := range slices.Backward(tracees) {
-			_ = kern.Kill(pid, int(syscall.SIGKILL)) // it may have ended by itself
+			_ = kern.Kill(pid, int(syscall.SIGKILL)) // fails if the process has exited
 			reap(pid)
 		}
 	}()
@@ -93,7 +93,7 @@ func (c *child) hold() error {
 	return err
 }
 
-// wait waits for the next stop of the child: its signal, and its event where there is one.
+// wait waits for the next stop of the child, and returns its signal and its ptrace event (0: none).
 func (c *child) wait() (sig syscall.Signal, event int, err error) {
 	_, st, err := kern.Wait(c.pid, 0)
 	if err != nil {
@@ -106,7 +106,7 @@ func (c *child) wait() (sig syscall.Signal, event int, err error) {
 	return ws.StopSignal(), st >> 16, nil
 }
 
-// start lets the child make a system call.
+// start injects a system call into the child, and does not wait for its result.
 func (c *child) start(nr uint64, args ...uint64) error {
 	r := c.regs
 	r.SetCall(nr, args...)
@@ -117,7 +117,7 @@ func (c *child) start(nr uint64, args ...uint64) error {
 	return kern.Cont(c.pid, 0)
 }
 
-// finish waits for the end of the call that start began.
+// finish waits until the system call injected by start returns, and returns its result.
 func (c *child) finish() (uint64, error) {
 	for {
 		sig, event, err := c.wait()
@@ -156,8 +156,9 @@ func (c *child) call(nr uint64, args ...uint64) (uint64, error) {
 	return c.finish()
 }
 
-// fork creates a child of the child and holds it. If setTID is not 0, it is the PID that the new
-// process must get. The second result is its PID as the child sees it.
+// fork makes the child fork, and prepares the new process for injected calls. If setTID is not 0,
+// it is the PID that the new process must get. The second result is the new PID as the child sees
+// it.
 func (c *child) fork(setTID int32) (*child, uint64, error) { return c.clone(0, setTID) }
 
 // clone is fork with flags of clone3.

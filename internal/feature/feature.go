@@ -1,9 +1,9 @@
-// Package feature finds out what this kernel can do. Its one invariant: a result comes from trying the
-// feature, never from a version number. If a feature could not be tried, no result is stored.
+// Package feature finds out what this kernel can do. Its one invariant: a result comes from trying
+// the feature, never from a version number. If a feature could not be tried, no result is stored.
 //
-// One table serves the agent at its start, mosixctl check, the capability bits that nodes send to each
-// other, and the tests. A test names the features that it needs. If one is missing although the kernel
-// is new enough, the test fails on a build machine instead of being skipped.
+// The same table of features serves the agent's startup, mosixctl check, the feature bits that
+// nodes exchange, and the tests. A test names the features that it needs. If one is missing
+// although the kernel is new enough, the test fails on a build machine instead of being skipped.
 package feature
 
 import (
@@ -25,28 +25,28 @@ var ErrPrivilege = errors.New("not permitted")
 
 // Probe is one feature of the kernel.
 type Probe struct {
-	Name    string // a stable word for programs and tests: "pagemap-scan"
-	Since   string // the Linux version that brought it, "6.7"; empty if versions do not tell
+	Name    string // stable name for programs and tests, such as "pagemap-scan"
+	Since   string // first Linux version that has it, such as "6.7"; empty: no fixed version
 	Why     string // its purpose in mosix
-	Without string // the effect if it is missing; empty: no process moves from or to that node
+	Without string // the effect if it is missing; empty: no process can move from or to the node
 	CPU     string // the flag in /proc/cpuinfo that the processor must have; empty: none
-	Config  string // the option that a kernel may have been built without; empty where there is none
-	Bit     uint   // its number among the bits that nodes tell each other; released numbers are never used again
+	Config  string // the kernel build option that the feature needs; empty: none
+	Bit     uint   // its bit in the result of Bits; never reuse a bit that was in a release
 
 	fn func() error
 
-	mu   sync.Mutex // guards those below
+	mu   sync.Mutex // guards done and err
 	done bool
 	err  error
 }
 
-// Required reports whether no process moves without the feature.
+// Required reports whether a node needs the feature to move any process.
 func (p *Probe) Required() bool { return p.Without == "" }
 
 func (p *Probe) String() string { return p.Name }
 
 // Err tries the feature and returns nil if the kernel has it. If the kernel does not have it, the
-// error is ErrNotSupported. Both results are stored. Any other error says that the feature could
+// error is ErrNotSupported. Both results are cached. Any other error says that the feature could
 // not be tried this time.
 func (p *Probe) Err() error {
 	p.mu.Lock()
@@ -83,7 +83,7 @@ func (p *Probe) verdict(err error) error {
 	}
 }
 
-// expected reports whether a kernel of version v is new enough for p, on this processor.
+// expected reports whether p should work: Linux v is new enough, and this processor has p.CPU.
 func (p *Probe) expected(v Version) bool {
 	since, err := ParseVersion(p.Since)
 	return err == nil && v.AtLeast(since) && (p.CPU == "" || cpuHas(p.CPU))
@@ -93,7 +93,7 @@ func (p *Probe) expected(v Version) bool {
 func cpuHas(flag string) bool {
 	b, err := os.ReadFile("/proc/cpuinfo")
 	if err != nil {
-		return true // then a test fails if the feature is missing, and shows the problem
+		return true // assume the flag, so that a missing feature makes tests fail
 	}
 	for line := range strings.Lines(string(b)) {
 		if name, flags, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(name) == "flags" {
@@ -124,7 +124,7 @@ func (v Version) AtLeast(w Version) bool {
 	return v.Major > w.Major || v.Major == w.Major && v.Minor >= w.Minor
 }
 
-// ParseVersion reads "6.7", and what uname says: "6.18.44-amd64".
+// ParseVersion parses a version such as "6.7", or a kernel release such as "6.18.44-amd64".
 func ParseVersion(s string) (Version, error) {
 	bad := fmt.Errorf("%q is not a version of Linux: want one such as 6.7", s)
 	major, rest, ok := strings.Cut(s, ".")

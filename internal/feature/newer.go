@@ -9,7 +9,7 @@ import (
 	"mosix/internal/mem"
 )
 
-// Probes of features of newer kernels. Processes also move without them.
+// This file has the probes of optional features of newer kernels.
 
 func guardPages() error { return withGuard(func(*child, mem.Range) error { return nil }) }
 

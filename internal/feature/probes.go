@@ -19,8 +19,7 @@ import (
 	"mosix/internal/procfs"
 )
 
-// missing returns ErrNotSupported with a reason, for a result that shows that the feature is
-// missing.
+// missing returns ErrNotSupported, wrapped with a formatted reason.
 func missing(format string, a ...any) error {
 	return fmt.Errorf("%w: %s", ErrNotSupported, fmt.Sprintf(format, a...))
 }
@@ -165,7 +164,8 @@ func seccompTSyncESRCH() error {
 	return seccompFlags(abi.SeccompNewListener | abi.SeccompTSync | abi.SeccompTSyncESRCH)
 }
 
-// withListener gives the child a filter that notifies getppid and allows all else. The flags are those of seccomp.
+// withListener runs fn with a child whose seccomp filter reports getppid to listener and allows all
+// other calls. flags has additional SECCOMP_FILTER_FLAG_* bits.
 func withListener(flags uint64, fn func(c *child, listener *os.File) error) error {
 	const (
 		ldNr, jeq, ret   = 0x20, 0x15, 0x06 // BPF_LD|BPF_W|BPF_ABS, BPF_JMP|BPF_JEQ|BPF_K, BPF_RET|BPF_K
@@ -204,12 +204,12 @@ func withListener(flags uint64, fn func(c *child, listener *os.File) error) erro
 	})
 }
 
-// notify makes the child start the notified call, and returns the notification.
+// notify makes the child call getppid, and returns the seccomp notification.
 func (c *child) notify(listener *os.File) (n kern.Notif, err error) {
 	if err := c.start(syscall.SYS_GETPPID); err != nil {
 		return n, err
 	}
-	const limit = 30 * time.Second // a busy machine needs more than one
+	const limit = 30 * time.Second // a busy machine can need more than a second
 	if in, _ := kern.PollIn(listener, limit); !in {
 		return n, fmt.Errorf("a notified call did not arrive within %v", limit)
 	}
@@ -235,8 +235,8 @@ func seccompSyncWakeUp() error {
 	return withListener(0, func(_ *child, listener *os.File) error { return kern.NotifSyncWakeUp(listener) })
 }
 
-// withArmed gives the child an area of populated pages, in which the kernel records writes by a
-// userfaultfd.
+// withArmed runs fn with a child that has an area of populated pages. The area is registered with a
+// userfaultfd for write protection.
 func withArmed(pages uint64, fn func(c *child, area mem.Range) error) error {
 	const userModeOnly = 1
 	return withChild(func(c *child) error {
@@ -316,7 +316,7 @@ func setTID() error {
 	})
 }
 
-// Namespaces, by the flag that makes one.
+// The clone flags that create each kind of namespace.
 const (
 	newPID   = syscall.CLONE_NEWPID
 	newMount = syscall.CLONE_NEWNS
