@@ -8,7 +8,8 @@ import (
 	"math"
 )
 
-// Regs is struct user_regs_struct: the general registers of a stopped thread, in the kernel's order.
+// Regs is struct user_regs_struct: the general registers of a stopped thread, in the kernel's
+// order.
 type Regs struct {
 	R15, R14, R13, R12, RBP, RBX, R11, R10, R9, R8, RAX, RCX, RDX, RSI, RDI uint64
 	OrigRAX, RIP, CS, EFlags, RSP, SS, FSBase, GSBase, DS, ES, FS, GS       uint64
@@ -35,8 +36,8 @@ const UserCS64 = 0x33
 // NoCall in OrigRAX says that a thread is not in a system call.
 const NoCall = ^uint64(0)
 
-// RAX of an interrupted system call, negated. The call has had no effect yet, and the code says how
-// the kernel restarts it.
+// Restart codes. An interrupted system call leaves one of them, negated, in RAX. The call has had
+// no effect yet, and the code says how the kernel restarts it.
 const (
 	ERestartSys   = 512 // restarted unless a handler without SA_RESTART runs
 	ERestartNoInt = 513 // always restarted
@@ -44,7 +45,7 @@ const (
 	ERestartBlock = 516 // continued by restart_syscall, EINTR after a handler
 )
 
-// IsRestart reports whether ret is one of the codes above, and not a result that a program may see.
+// IsRestart reports whether ret is a negated restart code, which a program must never see.
 func IsRestart(ret int64) bool { return ret <= -ERestartSys && ret >= -ERestartBlock }
 
 // IsErr reports whether ret is a negated errno.
@@ -53,7 +54,7 @@ func IsErr(ret int64) bool { return ret < 0 && ret >= -4095 }
 // SigAction is the kernel's struct sigaction.
 type SigAction struct{ Handler, Flags, Restorer, Mask uint64 }
 
-// SigActionSize is its size in bytes.
+// SigActionSize is the size of struct sigaction in bytes.
 const SigActionSize = 32
 
 // Put writes a into b.
@@ -86,7 +87,7 @@ const (
 // NSig is the number of signals. The first signal is 1.
 const NSig = 64
 
-// Numbers of the signals that the code names.
+// Numbers of the signals that mosix uses by name.
 const (
 	SIGHUP  = 1
 	SIGINT  = 2
@@ -117,9 +118,8 @@ const (
 // SigBit is the bit of sig in a signal mask.
 func SigBit(sig int) uint64 { return 1 << (uint(sig) - 1) }
 
-// BlocksAll reports whether a thread with this mask runs none of its program's signal handlers.
-// SIGCANCEL and SIGSETXID belong to the C library, which does not let programs block them, so they
-// may be unblocked.
+// BlocksAll reports whether a thread with this mask runs none of its program's signal handlers. It
+// ignores SIGCANCEL and SIGSETXID, because the C library does not let programs block them.
 func BlocksAll(mask uint64) bool {
 	const cancel, setXID = 32, 33
 	return mask|SigBit(SIGKILL)|SigBit(SIGSTOP)|SigBit(cancel)|SigBit(setXID) == ^uint64(0)
@@ -130,8 +130,8 @@ func DefaultIgnored(sig int) bool {
 	return sig == SIGCHLD || sig == SIGURG || sig == SIGWNCH || sig == SIGCONT
 }
 
-// Faults are the signals of instructions that cannot be executed. The thread executes the
-// instruction again when it continues.
+// Faults are the signals that a faulting instruction raises. The thread executes the instruction
+// again when it continues.
 var Faults = [...]int{SIGILL, SIGBUS, SIGFPE, SIGSEGV}
 
 // DefaultStops reports whether the default action of sig is to stop the process. SIGSTOP, whose
@@ -153,34 +153,34 @@ type Siginfo [128]byte
 // Signo is the signal's number.
 func (s *Siginfo) Signo() int { return int(int32(binary.LittleEndian.Uint32(s[0:]))) }
 
-// Code is si_code, the origin of the signal: SI_USER 0, SI_KERNEL 0x80, SI_QUEUE -1, SI_TKILL -6,
-// ….
+// Code is si_code, the origin of the signal, such as SI_USER (0), SI_KERNEL (0x80), SI_QUEUE (-1)
+// or SI_TKILL (-6).
 func (s *Siginfo) Code() int { return int(int32(binary.LittleEndian.Uint32(s[8:]))) }
 
-// ReadyFD returns the descriptor that became ready, from a signal that F_SETSIG requested. It is
-// si_fd.
+// ReadyFD returns si_fd, the descriptor that became ready. ok is false unless s is an I/O signal,
+// as requested with F_SETSIG.
 func (s *Siginfo) ReadyFD() (fd int, ok bool) {
 	const pollIn, pollHup = 1, 6
 	switch s.Signo() {
 	case SIGCHLD, SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGTRAP, SIGSYS:
-		return 0, false // their codes mean something else
+		return 0, false // these signals use the same si_code values for other purposes
 	}
 	return int(int32(binary.LittleEndian.Uint32(s[24:]))), s.Code() >= pollIn && s.Code() <= pollHup
 }
 
-// TimerID is the number of the POSIX timer. It is valid if Code is SITimer.
+// TimerID is the ID of the POSIX timer. It is valid if Code is SITimer.
 func (s *Siginfo) TimerID() int { return int(int32(binary.LittleEndian.Uint32(s[16:]))) }
 
-// Overruns is si_overrun: how many more times the timer expired before the signal was taken. It is
-// valid if Code is SITimer.
+// Overruns is si_overrun: how many more times the timer expired before the signal was delivered. It
+// is valid if Code is SITimer.
 func (s *Siginfo) Overruns() int32 { return int32(binary.LittleEndian.Uint32(s[20:])) }
 
-// SetOverruns sets what Overruns returns.
+// SetOverruns sets si_overrun.
 func (s *Siginfo) SetOverruns(n int32) { binary.LittleEndian.PutUint32(s[20:], uint32(n)) }
 
-// Merges reports whether more adds nothing to the queue while s is still pending for the same
-// thread or process. It follows the kernel: a standard signal is queued once, and so is the signal
-// of a timer, whose overrun count Merges updates in s.
+// Merges reports whether the kernel would merge a new signal (more) into the pending signal s. Both
+// must be for the same thread or process. A standard signal is queued only once, and so is the
+// signal of a timer. For a timer, Merges also updates the overrun count in s.
 func (s *Siginfo) Merges(more *Siginfo) bool {
 	const firstRealtime = 32
 	switch {
@@ -208,7 +208,7 @@ type StackT struct {
 	Size  uint64
 }
 
-// StackTSize is its size in bytes, with padding.
+// StackTSize is the size of stack_t in bytes, with padding.
 const StackTSize = 24
 
 // Put writes s into b.
@@ -386,6 +386,6 @@ const (
 	CloneDetached     = 0x400000
 	CloneChildSetTID  = 0x1000000
 	CloneIO           = 0x80000000
-	CloneExitSignal   = 0xff // mask of the signal that the parent gets at the end
+	CloneExitSignal   = 0xff // mask of the signal that the parent gets when the child exits
 	CloneNewTime      = 0x80
 )

@@ -6,18 +6,18 @@ type Timeout uint8
 
 // The kinds of Timeout.
 const (
-	TimeoutNone    Timeout = iota // the call is not one of these
+	TimeoutNone    Timeout = iota // the call is not one of those that fail with EINTR after a stop
 	TimeoutMillis                 // the fourth argument, in milliseconds
 	TimeoutThird                  // the third argument points to a timespec
 	TimeoutFourth                 // the fourth argument points to a timespec
 	TimeoutFifth                  // the fifth argument points to a timespec
 	TimeoutReceive                // SO_RCVTIMEO of the socket that is the first argument
-	TimeoutSend                   // SO_SNDTIMEO of that socket
+	TimeoutSend                   // SO_SNDTIMEO of the socket that is the first argument
 	TimeoutNever                  // the call has no timeout
 )
 
-// TimeoutOf returns the Timeout of call nr. For read, write and similar calls it holds only on
-// sockets that have a timeout.
+// TimeoutOf returns the Timeout of call nr. For read, write and similar calls the result applies
+// only to sockets that have a timeout.
 func TimeoutOf(nr uint64) Timeout {
 	switch nr {
 	case SysEpollWait, SysEpollPwait:
