@@ -25,8 +25,8 @@ const (
 	directALPN      = "mosix/1"
 )
 
-// direct has the connections for moves and forwarded calls. Each stream has its own TCP connection,
-// so it never waits for another one. The TLS 1.3 certificate has the node's key.
+// direct manages the connections for moves and forwarded calls. Each stream has its own TCP
+// connection, so it never waits for another stream. The TLS 1.3 certificate carries the node's key.
 type direct struct {
 	net  *Net
 	ln   net.Listener
@@ -68,7 +68,7 @@ func tlsConfig(key ed25519.PrivateKey) (*tls.Config, error) {
 	tmpl := &x509.Certificate{
 		SerialNumber: big.NewInt(1),
 		NotBefore:    time.Unix(0, 0),
-		NotAfter:     time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC), // RFC 5280: it never expires
+		NotAfter:     time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC), // RFC 5280: no expiry date
 	}
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, key.Public(), key)
 	if err != nil {
@@ -91,7 +91,8 @@ func tlsConfig(key ed25519.PrivateKey) (*tls.Config, error) {
 	}, nil
 }
 
-// peerKey returns the key of the other end, which has signed the TLS 1.3 handshake with it.
+// peerKey returns the public key of the other end. The TLS 1.3 handshake proves that the other end
+// has the private key.
 func peerKey(s tls.ConnectionState) (ed25519.PublicKey, error) {
 	if len(s.PeerCertificates) != 1 {
 		return nil, fmt.Errorf("the other end shows %d certificates, want 1", len(s.PeerCertificates))
@@ -233,7 +234,8 @@ func (d *direct) register(c *directConn) bool {
 	return true
 }
 
-// count counts c as a stream of the member from. It returns false if that member has too many.
+// count counts c as a stream of member from. It returns false if that member is at its limit of
+// maxDirectOfPeer streams.
 func (d *direct) count(c *directConn, from id.Node) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -295,18 +297,18 @@ type directConn struct {
 	accepted bool
 	late     bool
 	proto    string
-	hello    hello             // of the other end
-	key      ed25519.PublicKey // of the other end
+	hello    hello             // hello frame of the other end
+	key      ed25519.PublicKey // public key of the other end
 }
 
-// Late reports whether the certificate of the other end had expired when c was accepted.
+// Late reports whether the certificate of the other end was expired or revoked when c was accepted.
 func Late(c Conn) bool {
 	d, ok := c.(*directConn)
 	return ok && d.late
 }
 
-// Recheck repeats the checks of a new stream, for a stream that is used again. It returns an error if
-// the other end is no longer admitted, or has got another key.
+// Recheck repeats the checks of the handshake before a stream is reused. It returns an error if the
+// other end is no longer admitted, or its key has changed.
 func (c *directConn) Recheck() error {
 	n := c.road.net
 	name, _, err := judge(n.cred, c.hello, c.key, c.proto, n.tolerate)

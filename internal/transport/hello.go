@@ -14,10 +14,10 @@ import (
 	"mosix/internal/identity"
 )
 
-// Supported versions of the hello frame. Each protocol has its own range of versions, in its first
-// frame.
+// Supported versions of the hello frame. Each protocol states its own range of versions in its
+// first frame.
 //
-// History:
+// Versions:
 //
 //	1  2026-11  hello in both directions, then the protocol's bytes
 const (
@@ -28,7 +28,7 @@ const (
 const (
 	helloMagic    = "MOSX"
 	maxHelloBytes = 1024
-	helloTimeout  = 5 * time.Second // for the exchange of both hellos, after the TLS handshake
+	helloTimeout  = 5 * time.Second // time limit for both hellos, after the TLS handshake
 )
 
 var errMalformed = errors.New("malformed hello")
@@ -38,12 +38,13 @@ type Credentials interface {
 	Name() id.Node
 	PrivateKey() ed25519.PrivateKey
 	Certificate() []byte
-	// VerifyCertificate returns the name and the key of a certificate, if it is valid at the time
-	// now.
+	// VerifyCertificate returns the name and the key of a certificate, if it is valid at the given
+	// time.
 	VerifyCertificate(raw []byte, now time.Time) (id.Node, ed25519.PublicKey, error)
 }
 
-// hello is the first frame of a stream in each direction, numbers big-endian:
+// hello is the first frame of a stream in each direction. The layout shows the size of each field
+// in bytes; numbers are big-endian:
 //
 //	"MOSX" | length of the rest 2 | lowest version 2 | highest version 2 | protocol 1+n | to 1+n | refusal 1+n | certificate 2+n
 //
@@ -119,9 +120,9 @@ func readHello(r io.Reader) (hello, error) {
 // certificate has expired, or although it was removed.
 type tolerance func(n id.Node, proto string) bool
 
-// judge verifies the certificate in h, and returns the name of the node that sent it. The other end
-// of the connection has proved that it has key. late reports that the certificate has expired, and
-// tolerate allows it.
+// judge verifies the certificate in h, and returns the name of the node that sent it. key is the
+// public key that the other end has authenticated with. late is true if the certificate has expired
+// or the node was removed, but tolerate allows the stream.
 func judge(cred Credentials, h hello, key ed25519.PublicKey, proto string, tolerate tolerance) (name id.Node, late bool, err error) {
 	name, certified, err := cred.VerifyCertificate(h.Cert, time.Now())
 	if (errors.Is(err, identity.ErrExpired) || errors.Is(err, identity.ErrRemoved)) && tolerate != nil && tolerate(name, proto) {
@@ -148,8 +149,9 @@ type refusedError struct {
 
 func (e *refusedError) Error() string { return fmt.Sprintf("%s refuses: %q", e.by, e.reason) }
 
-// greet is the handshake of the node that opens the connection. The other end must be the node to.
-// If to is empty, it can be any member that has key. greet returns the hello of the other end.
+// greet is the handshake of the node that opens the connection. The other end must be the node
+// named by to. If to is empty, any member that has the given key is accepted. greet returns the
+// hello of the other end.
 func greet(c net.Conn, cred Credentials, key ed25519.PublicKey, to id.Node, proto string, tolerate tolerance) (hello, error) {
 	if err := c.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return hello{}, err

@@ -17,7 +17,7 @@ const (
 // would soon be connected to all others.
 type idle struct {
 	mu   sync.Mutex
-	used map[string]time.Time // by ID of the connection
+	used map[string]time.Time // time of last use, by connection ID
 }
 
 // use records that a stream was opened in c.

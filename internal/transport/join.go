@@ -8,21 +8,21 @@ import (
 	"time"
 )
 
-// A machine that is not a member yet asks to join over the port for moves, with a TLS protocol of its
-// own. It gets no other access.
+// A new machine asks to join the cluster on the port for moves, with its own ALPN protocol. It gets
+// no other access.
 
 const (
 	joinALPN = "mosix-join/1"
-	joinTime = 15 * time.Second // for the whole conversation
+	joinTime = 15 * time.Second // time limit for the whole exchange
 )
 
-// Doorkeeper talks with a machine that wants to join and has proved that it has key. It must not close
-// c.
+// Doorkeeper serves a machine that wants to join. The machine has authenticated with the public key
+// in key. A Doorkeeper must not close c.
 type Doorkeeper func(c net.Conn, key ed25519.PublicKey)
 
 // DialToJoin connects to the node at addr, to ask it for admission. key is the private key of this
-// machine. It returns the key that the other end has proved to have: the caller must check whose key it
-// is.
+// machine. DialToJoin returns the public key that the other end has authenticated with. The caller
+// must check that this key belongs to the expected node.
 func DialToJoin(ctx context.Context, addr string, key ed25519.PrivateKey) (net.Conn, ed25519.PublicKey, error) {
 	conf, err := tlsConfig(key)
 	if err != nil {
@@ -49,7 +49,8 @@ func DialToJoin(ctx context.Context, addr string, key ed25519.PrivateKey) (net.C
 	return c, other, nil
 }
 
-// join serves c if its other end wants to join. It reports whether that is so.
+// join serves c and returns true if the other end has negotiated joinALPN. Otherwise it returns
+// false.
 func (d *direct) join(c *tls.Conn, key ed25519.PublicKey) bool {
 	if c.ConnectionState().NegotiatedProtocol != joinALPN {
 		return false

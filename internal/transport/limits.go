@@ -11,9 +11,11 @@ const (
 	maxConnsOfPeer   = 8 // more than 1, because both nodes may dial at the same time, and a dead connection is noticed late
 )
 
-// newLimits returns libp2p's resource manager with limits for a cluster. libp2p's defaults are made for a public network. They allow few
-// connections on a machine with little memory, 8 connections from one IPv6 network, and a new connection from one address every 5 seconds.
-// Members are limited one by one, not together. A connection counts in the transient scope until its peer has shown a certificate.
+// newLimits returns libp2p's resource manager with limits for a cluster. libp2p's defaults are made
+// for a public network, and allow few connections on a machine with little memory. They also allow
+// only 8 connections from one IPv6 network, and one new connection per address every 5 seconds.
+// Here each member has its own limits, and there is no total limit for members. A connection counts
+// in the transient scope until its peer has shown a certificate.
 func newLimits() (network.ResourceManager, error) {
 	const ofAddress = maxHalfOpenOfHost + maxConnsOfPeer
 	ofPeer := rcmgr.ResourceLimits{

@@ -19,14 +19,14 @@ import (
 	"mosix/internal/id"
 )
 
-// dialTimeout is the maximum time of a Dial.
+// dialTimeout is the time limit of Dial.
 const dialTimeout = 5 * time.Second
 
 // Address has the address of a member, and the peer ID of its key.
 type Address struct {
 	Host   string // an IP address
 	P2P    int    // TCP port for ProtoControl and ProtoGossip
-	Direct int    // TCP port for ProtoMove and ProtoService
+	Direct int    // TCP port for ProtoMove, ProtoService and ProtoLink
 	PeerID string
 }
 
@@ -37,12 +37,12 @@ type Resolver func(id.Node) (a Address, ok bool)
 type Options struct {
 	Identity Credentials
 	Bind     string // IP address to listen on; "" for all
-	Port     int    // of membership: streams use Port+1 (libp2p) and Port+2 (direct TLS); 0 picks free ones
+	Port     int    // membership port; streams use Port+1 (libp2p) and Port+2 (TLS); 0: any free ports
 	Logger   *slog.Logger
-	// Tolerate reports whether moves and guests' calls are allowed with a node whose certificate
-	// has expired; nil: never.
+	// Tolerate reports whether moves and guests' calls are allowed with a node that was removed or
+	// whose certificate has expired. If it is nil, they are never allowed.
 	Tolerate func(n id.Node, proto string) bool
-	Join     Doorkeeper // serves machines that want to become members; nil: this node admits none
+	Join     Doorkeeper // serves machines that want to join; nil: this node admits no machines
 }
 
 // Net opens and accepts streams. For requests and answers, each pair of nodes has one libp2p
@@ -62,7 +62,7 @@ type Net struct {
 	resolve Resolver
 }
 
-// New starts to listen for streams, until Close. ctx is for the start only.
+// New returns a Net that listens for streams until Close. ctx applies only to the setup.
 func New(ctx context.Context, o Options) (*Net, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -86,10 +86,10 @@ func New(ctx context.Context, o Options) (*Net, error) {
 	return n, nil
 }
 
-// InUse returns err, the error of a listener. If another program uses the port, it adds what the
-// administrator can do.
+// InUse returns err, the error of a listener. If another program uses the port, it adds advice for
+// the administrator.
 func InUse(err error, port int) error {
-	// memberlist only keeps the text of the error.
+	// Compare the text too, because memberlist does not wrap the errno.
 	if err == nil || !errors.Is(err, syscall.EADDRINUSE) && !strings.Contains(err.Error(), syscall.EADDRINUSE.Error()) {
 		return err
 	}
@@ -107,8 +107,8 @@ func (n *Net) SetResolver(r Resolver) {
 	n.resolve = r
 }
 
-// Handle sets the handler of a protocol. Call it before the first stream of proto arrives. Each
-// accepted stream calls h in a new goroutine, and h must close it.
+// Handle sets the handler of a protocol. Call it before the first stream of proto arrives. h runs
+// in a new goroutine for each accepted stream, and must close the stream.
 func (n *Net) Handle(proto string, h func(Conn)) { n.table.Store(proto, h) }
 
 // handler returns the handler of a protocol, or nil.
@@ -123,8 +123,8 @@ func isDirect(proto string) bool {
 	return proto == ProtoMove || proto == ProtoService || proto == ProtoLink
 }
 
-// Dial opens a stream. It returns when the other end has proved that it is the node to, and has
-// accepted the protocol.
+// Dial opens a stream to the node named by to. It returns when the other end has proved its
+// identity and accepted the protocol.
 func (n *Net) Dial(ctx context.Context, to id.Node, proto string) (Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -163,7 +163,7 @@ func (n *Net) address(of id.Node) (Address, error) {
 	return Address{}, ErrNotMember
 }
 
-// Probe reports whether the ports of a member accept connections. Nothing is sent.
+// Probe returns nil if both stream ports of a member accept TCP connections. It sends no data.
 func (n *Net) Probe(ctx context.Context, to id.Node) error {
 	a, err := n.address(to)
 	if err != nil {
@@ -212,7 +212,7 @@ func rawEd25519(pub crypto.PubKey) (ed25519.PublicKey, error) {
 }
 
 // interruptible makes blocked reads and writes of c fail when ctx ends, until stop is called. stop
-// returns its argument, or the error of ctx if that was the cause.
+// returns the error of ctx if ctx has ended, and otherwise its argument.
 func interruptible(ctx context.Context, c interface{ SetDeadline(time.Time) error }) (stop func(error) error) {
 	release := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
 	return func(err error) error {
@@ -223,6 +223,6 @@ func interruptible(ctx context.Context, c interface{ SetDeadline(time.Time) erro
 	}
 }
 
-// Drop closes the streams of moves and guests with a node that is no longer a member. Other streams are
-// short.
+// Drop closes all direct streams with node, which is no longer a member. It leaves libp2p streams
+// open, because they are short-lived.
 func (n *Net) Drop(node id.Node) { n.direct.drop(node) }

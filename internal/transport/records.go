@@ -5,20 +5,20 @@ import (
 	"sync"
 )
 
-// crypto/tls writes each record, of at most 16 KiB, with a system call of its own. For a large
-// message, the kernel then needs a quarter more processor time on its way to the other agent.
+// crypto/tls writes each record, of at most 16 KiB, with a separate system call. For a large
+// message this costs the kernel 25 % more CPU time than writing the records in batches.
 const (
 	recordData  = 16 << 10         // bytes of a message in one record
-	recordBytes = recordData + 22  // with header, type and tag (RFC 8446, section 5.2)
-	largeWrite  = 4 * recordData   // shortest message whose records are collected
-	collected   = 16 * recordBytes // most bytes that are written at once
+	recordBytes = recordData + 22  // size with header, type and tag (RFC 8446, section 5.2)
+	largeWrite  = 4 * recordData   // size of the shortest message whose records are batched
+	collected   = 16 * recordBytes // maximum size of a batch, in bytes
 )
 
-// records collects the TLS records of large messages.
+// records batches the TLS records of large messages.
 type records struct {
 	mu   sync.Mutex
-	left int     // records that are still to come
-	kept *[]byte // records that are not written yet; nil: none
+	left int     // number of records of the message that are still to come
+	kept *[]byte // buffered records; nil: none
 }
 
 var recordBuffers = sync.Pool{New: func() any {
@@ -26,14 +26,14 @@ var recordBuffers = sync.Pool{New: func() any {
 	return &b
 }}
 
-// expect makes write collect the records of a message of n bytes, which come next.
+// expect announces a message of n bytes, so that write batches its records.
 func (r *records) expect(n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.left = (n + recordData - 1) / recordData
 }
 
-// write writes the record b to c. If others will follow, it may only keep a copy of b.
+// write writes the record b to c. If more records will follow, it may buffer b instead.
 func (r *records) write(c net.Conn, b []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -61,7 +61,7 @@ func (r *records) write(c net.Conn, b []byte) (int, error) {
 	return len(b), nil
 }
 
-// end ends a message for which expect was called. Usually all of its records are already written.
+// end flushes the rest of the message that expect has announced. Usually no record is left.
 func (r *records) end(c net.Conn) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -11,14 +11,15 @@ import (
 type socket struct {
 	net.Conn
 	wait kern.Linger
-	raw  syscall.RawConn // nil: wait is not used
+	raw  syscall.RawConn // nil: Read does not use the Linger in wait
 	out  records
 }
 
-// forCalls says that the calls of a guest travel on s, which often follow each other at once.
+// forCalls makes s read through kern.Linger. Use it for the system calls of a guest, which often
+// come in quick succession.
 func (s *socket) forCalls() {
 	if c, ok := s.Conn.(syscall.Conn); ok {
-		s.raw, _ = c.SyscallConn() // without it s is only slower
+		s.raw, _ = c.SyscallConn() // after an error raw is nil, and reads are only slower
 	}
 }
 

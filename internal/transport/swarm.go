@@ -38,9 +38,9 @@ const (
 	acceptTimeout = 10 * time.Second
 )
 
-// swarmRoad has the streams for requests and answers, over one libp2p connection to each peer. It
-// uses libp2p's swarm without libp2p's host: there is no identify, ping, relay or DHT that a
-// stranger could use.
+// swarmRoad carries the streams for requests and answers, over one libp2p connection to each peer.
+// It uses libp2p's swarm without libp2p's host: there is no identify, ping, relay or DHT service
+// that a non-member could use.
 type swarmRoad struct {
 	net   *Net
 	swarm *swarm.Swarm
@@ -230,7 +230,7 @@ func (r *swarmRoad) serve(s network.Stream) {
 		return
 	}
 	c.peer = from
-	go h(c) // in a new goroutine, because swarm.Close waits for the one that runs serve
+	go h(c) // in a new goroutine, because swarm.Close waits for serve to return
 }
 
 func (r *swarmRoad) close() error {
@@ -327,7 +327,8 @@ func (t *certified) SecureOutbound(ctx context.Context, raw net.Conn, p peer.ID)
 	})
 }
 
-// finish exchanges the hellos over c, whose other end has key.
+// finish calls hellos with the public key of the other end of c. On success it records the peer in
+// t.links.
 func (t *certified) finish(ctx context.Context, raw net.Conn, c sec.SecureConn, hellos func(key ed25519.PublicKey) error) (sec.SecureConn, error) {
 	key, err := rawEd25519(c.RemotePublicKey())
 	if err == nil {
@@ -354,12 +355,12 @@ type links struct {
 func (l *links) add(p peer.ID)      { l.m.Store(p, struct{}{}) }
 func (l *links) has(p peer.ID) bool { _, ok := l.m.Load(p); return ok }
 
-// gater accepts members only. The resource manager limits the number of connections that have not
-// shown a certificate yet, for all addresses (transient scope) and for each.
+// gater accepts members only. The resource manager limits connections that have not shown a
+// certificate, both in total (transient scope) and per address.
 type gater struct{ links *links }
 
-// InterceptPeerDial implements connmgr.ConnectionGater. Net.Dial has checked already that the peer
-// is a member.
+// InterceptPeerDial implements connmgr.ConnectionGater. It allows every peer, because Net.Dial
+// checks membership.
 func (g *gater) InterceptPeerDial(peer.ID) bool { return true }
 
 // InterceptAddrDial implements connmgr.ConnectionGater.

@@ -19,7 +19,7 @@ const (
 
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 4 * time.Second, Interval: 2 * time.Second, Count: 3}
 
-// tuneTCP sets these timeouts for c. TCP_NODELAY is Go's default.
+// tuneTCP sets keepAlive and tcpUserTimeout for c. Go sets TCP_NODELAY by default.
 func tuneTCP(c net.Conn) error {
 	if k, ok := c.(interface {
 		SetKeepAliveConfig(net.KeepAliveConfig) error
@@ -48,11 +48,10 @@ func tuneTCP(c net.Conn) error {
 
 const (
 	maxHalfOpen       = 256
-	maxHalfOpenOfHost = 32 // lower, so a single host cannot use up maxHalfOpen
+	maxHalfOpenOfHost = 32 // limit per IP address, so that one machine cannot use up maxHalfOpen
 )
 
-// gate limits the number of accepted connections whose other end has not proved yet that it is a
-// member.
+// gate limits the number of accepted connections that have not yet proved their membership.
 type gate struct {
 	mu    sync.Mutex
 	total int

@@ -1,6 +1,6 @@
 // Package transport opens streams between the agents of a cluster. Its one invariant: both ends of
 // a stream are nodes that were admitted to the cluster, and the stream is authenticated and
-// encrypted. Conn.Peer is always the true name.
+// encrypted. Conn.Peer always returns a verified name.
 package transport
 
 import (
@@ -14,9 +14,9 @@ import (
 const (
 	ProtoMove    = "/mosix/move"    // one move
 	ProtoService = "/mosix/service" // system calls, signals and leases of one guest
-	ProtoControl = "/mosix/control" // one request and its answer, such as asking for a place
+	ProtoControl = "/mosix/control" // one request and its answer, such as reserving a place
 	ProtoGossip  = "/mosix/gossip"  // load vectors, if they are not sent as datagrams
-	ProtoLink    = "/mosix/link"    // measures the connection itself
+	ProtoLink    = "/mosix/link"    // speed measurement of the network link
 )
 
 // ErrNotMember means that a node was not admitted, or is not known.
