@@ -12,13 +12,14 @@ import (
 	"mosix/internal/id"
 )
 
-// AuthorityKeyFile is the authority's private key. It is on the first node, or on no node.
+// AuthorityKeyFile is the file with the authority's private key. It is on the first node of the
+// cluster, or is kept outside the cluster.
 const AuthorityKeyFile = "authority.key"
 
 // Authority signs the certificates of the nodes of one cluster. It is needed only to admit nodes.
 type Authority struct {
 	key     ed25519.PrivateKey
-	warrant *Warrant // nil: the authority itself; otherwise a node that signs in its place
+	warrant *Warrant // nil if key is the authority's; else the warrant of the signing node
 }
 
 // NewAuthority makes the authority of a new cluster and saves it in dir. It never overwrites an
@@ -59,13 +60,14 @@ func LoadAuthority(dir string) (*Authority, error) {
 // Public returns the key with which nodes verify certificates.
 func (a *Authority) Public() ed25519.PublicKey { return public(a.key) }
 
-// Sign returns a certificate that key belongs to the node name. It is valid from now on for validity.
+// Sign returns a certificate that binds key to the given node name. validity is its lifetime,
+// starting now.
 func (a *Authority) Sign(key ed25519.PublicKey, name id.Node, validity time.Duration) (Certificate, error) {
-	return a.sign(key, name, uint64(time.Now().UnixNano()), validity) // the time grows without a file that counts
+	return a.sign(key, name, uint64(time.Now().UnixNano()), validity) // the time serves as serial number, so no counter file is needed
 }
 
-// Renew returns the successor of old. Its serial number is only 1 higher. So a removal that this node
-// does not know yet ends both.
+// Renew returns the successor of old, with a serial number that is only 1 higher. So a removal that
+// has not reached this node yet revokes both certificates.
 func (a *Authority) Renew(old Certificate, validity time.Duration) (Certificate, error) {
 	return a.sign(old.Key, old.Name, old.Serial+1, validity)
 }
@@ -121,8 +123,8 @@ type Papers struct {
 	ClusterKey  []byte
 }
 
-// Store writes p into the state directory of the node with this key. It writes the certificate last, so
-// the node counts as admitted only if all files are there.
+// Store writes p into the state directory of the node with this key. It writes the certificate
+// last, so the node counts as admitted only if all files are there.
 func (p Papers) Store(stateDir string, key ed25519.PublicKey) error {
 	c, err := DecodeCertificate(p.Certificate)
 	switch {
@@ -148,8 +150,8 @@ func (p Papers) Store(stateDir string, key ed25519.PublicKey) error {
 	return writePEM(filepath.Join(stateDir, NodeCertFile), pemCertificate, p.Certificate, 0o644)
 }
 
-// retire renames the files of an earlier membership that do not hold in the cluster of authority. It
-// deletes nothing: the key of another authority may be its only copy.
+// retire renames the files of an earlier membership that are not valid under the given authority.
+// It deletes nothing, because the directory may hold the only copy of another authority's key.
 func retire(stateDir string, authority ed25519.PublicKey) error {
 	files := []string{WarrantFile}
 	if old, err := Admitted(stateDir); err == nil && errors.Is(old.Verify(authority, time.Now()), ErrForged) {

@@ -15,16 +15,18 @@ import (
 )
 
 const (
-	// MaxCertificateBytes is the maximum size of an encoded certificate. It leaves room for other data in
-	// the 512 bytes of a memberlist node's metadata.
+	// MaxCertificateBytes is the maximum size of an encoded certificate. It leaves room for other
+	// data in the 512 bytes of a memberlist node's metadata.
 	MaxCertificateBytes = 300
 
 	// MaxNameBytes is the maximum length of a node's name.
 	MaxNameBytes = 64
 
-	certificateVersion = 1                       // signed by the authority
-	warrantedVersion   = 2                       // signed by a node with a warrant
-	certificateContext = "mosix certificate\x00" // prefix of the signed data, so the signature is of no use elsewhere
+	certificateVersion = 1 // signed by the authority
+	warrantedVersion   = 2 // signed by a node with a warrant
+	// certificateContext is the prefix of the signed data. It keeps the signature from being valid
+	// for other purposes.
+	certificateContext = "mosix certificate\x00"
 	certificateFixed   = 1 + 8 + 8 + ed25519.PublicKeySize + 1 + ed25519.SignatureSize
 )
 
@@ -35,23 +37,23 @@ var (
 	ErrExpired   = errors.New("certificate has expired")
 )
 
-// Certificate states that a key belongs to a node of the cluster. The authority has signed it. It is
-// not secret: a node that shows it must also prove that it has the private key, in a TLS handshake or
-// with a signature.
+// Certificate states that a key belongs to a node of the cluster. The authority has signed it. It
+// is not secret: a node that shows it must also prove that it has the private key, in a TLS
+// handshake or with a signature.
 //
-// On the wire, numbers big-endian:
+// It is encoded as follows (sizes in bytes, numbers big-endian):
 //
 //	version 1 | serial 8 | expiry 8 (Unix seconds) | key 32 | length of name 1 | name | signature 64
 //
-// Version 2 has the Warrant of its signer, 112 bytes, before the signature. Releases before it do not
-// read version 2.
+// Version 2 has the Warrant of its signer, 112 bytes, in front of the signature. Releases without
+// support for warrants cannot read version 2.
 type Certificate struct {
 	Name      id.Node
 	Key       ed25519.PublicKey
-	Serial    uint64    // higher in each later certificate
-	Expires   time.Time // in whole seconds
-	Warrant   *Warrant  // of the node that has signed it; nil: the authority itself
-	Signature []byte    // over all other fields
+	Serial    uint64    // serial number; each later certificate has a higher one
+	Expires   time.Time // expiry time, in whole seconds
+	Warrant   *Warrant  // warrant of the signing node; nil: the authority has signed
+	Signature []byte    // signature of all other fields
 }
 
 // signed returns the data that the authority signs.
@@ -120,7 +122,7 @@ func DecodeCertificate(b []byte) (Certificate, error) {
 	return c, nil
 }
 
-// Verify returns ErrForged or ErrExpired, wrapped, if c is not valid at the time now.
+// Verify returns ErrForged or ErrExpired, wrapped, if c is not valid at the given time.
 func (c Certificate) Verify(authority ed25519.PublicKey, now time.Time) error {
 	if len(c.Key) != ed25519.PublicKeySize || len(c.Name) > MaxNameBytes {
 		return fmt.Errorf("%s: %w", c.Name, ErrForged)
@@ -151,8 +153,9 @@ func PeerID(key ed25519.PublicKey) string {
 	return p.String()
 }
 
-// CheckName returns an error if n is not a valid node name. The rules are those for the key "name" of
-// the configuration file. Control characters are refused too, because names are printed on terminals.
+// CheckName returns an error if n is not a valid node name. The rules are those for the key "name"
+// of the configuration file. Control characters are refused too, because names are printed on
+// terminals.
 func CheckName(n id.Node) error {
 	if n == "" || len(n) > MaxNameBytes {
 		return fmt.Errorf("node name of %d bytes: want 1 to %d", len(n), MaxNameBytes)

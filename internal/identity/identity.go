@@ -1,6 +1,6 @@
-// Package identity has the keys and certificates that prove which node a machine is, and which nodes
-// belong to a cluster. Its one invariant: a node's name counts only with a certificate that the
-// authority signed for the node's key, and the node must prove that it has that key.
+// Package identity has the keys and certificates that prove which node a machine is, and which
+// nodes belong to a cluster. Its one invariant: a node's name counts only with a certificate that
+// the authority signed for the node's key. The node must also prove that it has that key.
 package identity
 
 import (
@@ -29,9 +29,10 @@ const (
 // ErrNotAdmitted means that a node does not belong to a cluster yet.
 var ErrNotAdmitted = errors.New("this node was not admitted to a cluster")
 
-// Identity has the keys and the certificate of a node, and the public key of its cluster's authority.
+// Identity has the keys and the certificate of a node, and the public key of its cluster's
+// authority.
 type Identity struct {
-	Cert       Certificate // as Load found it; Current returns the one in use
+	Cert       Certificate // the certificate at the time of Load; Current returns the one in use
 	Authority  ed25519.PublicKey
 	ClusterKey []byte // 32 bytes
 
@@ -39,14 +40,14 @@ type Identity struct {
 	key ed25519.PrivateKey
 
 	mu      sync.Mutex
-	cert    Certificate // in use
+	cert    Certificate // the certificate in use
 	removed []Removal
 	raw     []byte        // cert, encoded
-	seen    []fs.FileInfo // the files when they were last found to be unchanged
+	seen    []fs.FileInfo // result of stat when Reload last found no change
 }
 
-// Load reads the identity in stateDir. If there is no node key, it makes one, which the authority can
-// then sign. If another file is missing or wrong, the error says what the administrator can do.
+// Load reads the identity in stateDir. If there is no node key, it creates one, which the authority
+// can then sign. If another file is missing or wrong, the error has advice for the administrator.
 //
 // With ErrExpired, it also returns the identity: the node can then report the expiry, and use a new
 // certificate later.
@@ -107,9 +108,9 @@ func Admitted(stateDir string) (Certificate, error) {
 	return DecodeCertificate(raw)
 }
 
-// Reload reads the state directory again, uses a new certificate if there is one, and reports whether
-// it did. With an error the old certificate stays in use: the new one is invalid, or another file has
-// changed too and mosixd must be restarted.
+// Reload reads the state directory again, and reports whether it has switched to a new certificate.
+// After an error the old certificate stays in use. Either the new certificate is invalid, or
+// another file has changed too and mosixd must be restarted.
 func (i *Identity) Reload() (changed bool, err error) {
 	files := stat(i.dir)
 	i.mu.Lock()
@@ -141,8 +142,9 @@ func (i *Identity) Reload() (changed bool, err error) {
 	return true, nil
 }
 
-// stat describes the files that Load reads. It returns nil if one is missing, or was changed a moment
-// ago: the next change may then leave the same time.
+// stat returns the FileInfo of the key and certificate files in dir. It returns nil if a file is
+// missing or was changed within the last second. In that case a further change might leave the
+// modification time unchanged.
 func stat(dir string) (files []fs.FileInfo) {
 	for _, name := range []string{NodeKeyFile, NodeCertFile, AuthorityPubFile, ClusterKeyFile} {
 		f, err := os.Stat(filepath.Join(dir, name))
@@ -178,8 +180,8 @@ func (i *Identity) Certificate() []byte {
 }
 
 // VerifyCertificate verifies the encoded certificate of another node, and returns its name and key.
-// With ErrExpired and ErrRemoved it returns them too. The caller must check that the other node has the
-// private key.
+// It returns both even if the error is ErrExpired or ErrRemoved. The caller must check that the
+// other node has the private key.
 func (i *Identity) VerifyCertificate(raw []byte, now time.Time) (id.Node, ed25519.PublicKey, error) {
 	c, err := i.Check(raw, now)
 	return c.Name, c.Key, err

@@ -16,7 +16,7 @@ import (
 	"mosix/internal/id"
 )
 
-// RemovedFile has the removals that a node knows, in its state directory.
+// RemovedFile is the file in a node's state directory that lists the known removals.
 const RemovedFile = "removed"
 
 const (
@@ -32,16 +32,16 @@ const (
 // ErrRemoved means that a node was removed from the cluster.
 var ErrRemoved = errors.New("was removed from the cluster")
 
-// Removal says that the certificates of a node are no longer valid. The authority has signed it, or a
-// node with a warrant. Encoded, numbers big-endian:
+// Removal revokes the certificates of a node. It is signed by the authority, or by a node with a
+// warrant. It is encoded as follows (sizes in bytes, numbers big-endian):
 //
 //	version 1 | serial 8 | until 8 (Unix seconds) | key 32 | length of name 1 | name | warrant 1+0 or 1+112 | signature 64
 type Removal struct {
 	Name      id.Node
-	Key       ed25519.PublicKey // of the node; zeros: not known
+	Key       ed25519.PublicKey // key of the removed node; all zeros if it is not known
 	Serial    uint64            // certificates and warrants up to this serial number are not valid
-	Until     time.Time         // by then they have all expired
-	Warrant   *Warrant          // of the node that has signed this; nil: the authority itself
+	Until     time.Time         // time at which all revoked certificates have expired
+	Warrant   *Warrant          // warrant of the signing node; nil: the authority has signed
 	Signature []byte
 }
 
@@ -87,8 +87,8 @@ func DecodeRemoval(b []byte) (Removal, error) {
 	return r, CheckName(r.Name)
 }
 
-// Remove returns the removal of a node. key is nil if it is not known. until is when its certificate
-// expires.
+// Remove returns a signed Removal for a node. key is the node's key, or nil if it is not known.
+// until is the expiry time of the node's certificate.
 func (a *Authority) Remove(name id.Node, key ed25519.PublicKey, until time.Time) Removal {
 	if key == nil {
 		key = make(ed25519.PublicKey, ed25519.PublicKeySize)
@@ -96,14 +96,14 @@ func (a *Authority) Remove(name id.Node, key ed25519.PublicKey, until time.Time)
 	return a.signRemoval(Removal{Name: name, Key: key, Serial: uint64(time.Now().UnixNano()), Until: until.UTC().Truncate(time.Second)})
 }
 
-// Confirm signs the removals again that i knows from the node with this key. When that node is removed,
-// its own signatures no longer count.
+// Confirm re-signs all removals in i that were signed by the node with this key. That node's
+// signatures stop being accepted when it is itself removed.
 func (a *Authority) Confirm(i *Identity, key ed25519.PublicKey) (out []Removal) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	for _, r := range i.removed {
 		if r.Warrant != nil && r.Warrant.Key.Equal(key) {
-			r.Serial++ // replaces the old one
+			r.Serial++ // the higher serial number replaces the old removal
 			out = append(out, a.signRemoval(r))
 		}
 	}
@@ -118,14 +118,15 @@ func (a *Authority) signRemoval(r Removal) Removal {
 
 func (r Removal) sameNode(x Removal) bool { return r.Name == x.Name && r.Key.Equal(x.Key) }
 
-// covers reports whether r ends the rights of a node that has a certificate or warrant with this serial
+// covers reports whether r revokes the certificate or warrant with this name, key and serial
 // number.
 func (r Removal) covers(name id.Node, key ed25519.PublicKey, serial uint64) bool {
 	return serial <= r.Serial && (r.Name == name || r.Key.Equal(key))
 }
 
-// Remove accepts a removal, and saves it. It returns false if this node knows it already. If
-// it returns true and an error, the removal holds but is not saved.
+// Remove verifies and saves the encoded removal raw. fresh is false if the removal is known,
+// expired or rejected. If fresh is true and err is not nil, the removal is in effect but was not
+// saved.
 func (i *Identity) Remove(raw []byte) (r Removal, fresh bool, err error) {
 	if r, err = DecodeRemoval(raw); err != nil {
 		return r, false, err
@@ -136,7 +137,8 @@ func (i *Identity) Remove(raw []byte) (r Removal, fresh bool, err error) {
 	if !now.Before(r.Until) || slices.ContainsFunc(i.removed, func(x Removal) bool { return x.sameNode(r) && x.Serial >= r.Serial }) {
 		return r, false, nil
 	}
-	// A warrant must have been valid then; it may have expired since.
+	// The warrant must have been valid at the time of the removal (r.Serial), but may be expired
+	// now.
 	err = verifySigned(i.Authority, r.Warrant, append([]byte(removalContext), r.body()...), r.Signature, time.Unix(0, int64(r.Serial)))
 	if err == nil && r.Warrant != nil {
 		err = i.notRemovedLocked("", r.Warrant.Key, r.Warrant.Serial)
@@ -162,8 +164,8 @@ func (i *Identity) saveRemovedLocked() error {
 	return writeFile(filepath.Join(i.dir, RemovedFile), b.Bytes(), 0o644)
 }
 
-// loadRemoved reads the removals that were saved. A damaged file is an error: without it, a removed node
-// could come back.
+// loadRemoved reads the saved removals. A damaged file is an error, because ignoring it would let a
+// removed node back in.
 func (i *Identity) loadRemoved() error {
 	path := filepath.Join(i.dir, RemovedFile)
 	b, err := os.ReadFile(path)
@@ -197,7 +199,8 @@ func (i *Identity) Removals() (out [][]byte) {
 	return out
 }
 
-// notRemovedLocked returns ErrRemoved if a certificate or warrant is no longer valid.
+// notRemovedLocked returns ErrRemoved if a removal revokes this certificate or warrant. The caller
+// holds i.mu.
 func (i *Identity) notRemovedLocked(name id.Node, key ed25519.PublicKey, serial uint64) error {
 	for _, r := range i.removed {
 		if r.covers(name, key, serial) {
@@ -207,8 +210,8 @@ func (i *Identity) notRemovedLocked(name id.Node, key ed25519.PublicKey, serial 
 	return nil
 }
 
-// Check decodes the certificate of a node and verifies it. It returns the certificate also with
-// ErrExpired and ErrRemoved.
+// Check decodes the certificate of a node and verifies it. It returns the certificate even if the
+// error is ErrExpired or ErrRemoved.
 func (i *Identity) Check(raw []byte, now time.Time) (Certificate, error) {
 	c, err := DecodeCertificate(raw)
 	if err != nil {
@@ -230,8 +233,8 @@ func (i *Identity) Check(raw []byte, now time.Time) (Certificate, error) {
 	return c, err
 }
 
-// RemovedAt returns when a node was removed that has a certificate with this serial number. It returns
-// the zero time if it was not removed.
+// RemovedAt returns the time of the removal that revokes the certificate with this name and serial
+// number. It returns the zero time if there is no such removal.
 func (i *Identity) RemovedAt(name id.Node, serial uint64) time.Time {
 	i.mu.Lock()
 	defer i.mu.Unlock()

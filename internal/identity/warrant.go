@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// WarrantFile has a node's warrant, in its state directory.
+// WarrantFile is the file in a node's state directory that holds its warrant.
 const WarrantFile = "warrant"
 
 const (
@@ -19,13 +19,13 @@ const (
 	warrantBytes   = 8 + 8 + ed25519.PublicKeySize + ed25519.SignatureSize
 )
 
-// Warrant says that the node with a certain key may admit and remove nodes, as the authority does. The
-// authority has signed it. Encoded, numbers big-endian:
+// Warrant says that the node with a certain key may admit and remove nodes, as the authority does.
+// The authority has signed it. It is encoded as follows (sizes in bytes, numbers big-endian):
 //
 //	serial 8 | expiry 8 (Unix seconds) | key 32 | signature 64
 type Warrant struct {
 	Key       ed25519.PublicKey
-	Serial    uint64 // when it was signed, as in a Certificate
+	Serial    uint64 // time of first signing in Unix nanoseconds, plus 1 for each renewal
 	Expires   time.Time
 	Signature []byte
 }
@@ -61,8 +61,8 @@ func (w Warrant) verify(authority ed25519.PublicKey, now time.Time) error {
 	return nil
 }
 
-// verifySigned checks the signature of text by the authority or, if w is not nil, by the node that has
-// this warrant. It returns ErrExpired only if all signatures are right.
+// verifySigned checks that text was signed by the authority or, if w is not nil, by the holder of
+// warrant w. It returns ErrExpired only if all signatures are valid.
 func verifySigned(authority ed25519.PublicKey, w *Warrant, text, signature []byte, now time.Time) error {
 	key, late := authority, error(nil)
 	if w != nil {
@@ -82,21 +82,21 @@ func (a *Authority) Empower(key ed25519.PublicKey, validity time.Duration) (Warr
 	return a.empower(key, uint64(time.Now().UnixNano()), validity)
 }
 
-// RenewWarrant returns the successor of the encoded warrant old, as Renew does for a certificate. old
-// must be valid, and belong to key.
+// RenewWarrant returns the successor of the encoded warrant old, as Renew does for a certificate.
+// old must be valid, and belong to key.
 func (a *Authority) RenewWarrant(old []byte, key ed25519.PublicKey, validity time.Duration) (Warrant, error) {
 	w, err := DecodeWarrant(old)
 	if err != nil {
 		return Warrant{}, err
 	}
-	w.Key = key // the signature of another node's warrant does not fit
+	w.Key = key // verify then fails if the warrant was signed for another key
 	if err := w.verify(a.Public(), time.Now()); err != nil {
 		return Warrant{}, err
 	}
 	return a.empower(key, w.Serial+1, validity)
 }
 
-// Warrant returns the encoded warrant by which a signs, or nil for the authority itself.
+// Warrant returns the encoded warrant that a signs under, or nil if a is the authority itself.
 func (a *Authority) Warrant() []byte {
 	if a.warrant == nil {
 		return nil
@@ -113,8 +113,9 @@ func (a *Authority) empower(key ed25519.PublicKey, serial uint64, validity time.
 	return w, nil
 }
 
-// Deputy returns the authority with whose rights a node can sign: the authority itself if its key is in
-// stateDir, or the node with its warrant. Without both, it returns fs.ErrNotExist.
+// Deputy returns the Authority with which this node can sign. It uses the authority's key if that
+// is in stateDir, and otherwise the node's key and warrant. If there is neither an authority key
+// nor a warrant, it returns fs.ErrNotExist.
 func Deputy(stateDir string) (*Authority, error) {
 	a, err := LoadAuthority(stateDir)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -141,8 +142,8 @@ func Deputy(stateDir string) (*Authority, error) {
 	return &Authority{key: key, warrant: &w}, nil
 }
 
-// Credential returns an encoded warrant that proves to other nodes that this one can admit machines.
-// It returns nil if this node cannot.
+// Credential returns an encoded warrant that proves to other nodes that this node can admit
+// machines. It returns nil if this node cannot.
 func (i *Identity) Credential() []byte {
 	a, err := Deputy(i.dir)
 	if err != nil {
@@ -154,13 +155,13 @@ func (i *Identity) Credential() []byte {
 	return a.Warrant()
 }
 
-// CheckWarrant returns nil if the encoded warrant raw is valid now, and belongs to the node with key.
+// CheckWarrant returns nil if the encoded warrant raw is currently valid and was issued for key.
 func (i *Identity) CheckWarrant(raw []byte, key ed25519.PublicKey) error {
 	w, err := DecodeWarrant(raw)
 	if err != nil {
 		return err
 	}
-	w.Key = key // the signature of another node's warrant does not fit
+	w.Key = key // verify then fails if the warrant was signed for another key
 	if err := w.verify(i.Authority, time.Now()); err != nil {
 		return err
 	}
@@ -180,7 +181,8 @@ func (i *Identity) StoreWarrant(w Warrant) error {
 	return writePEM(filepath.Join(i.dir, WarrantFile), pemWarrant, w.Encode(), 0o644)
 }
 
-// StoreCertificate writes a new certificate of this node into its state directory. Reload then uses it.
+// StoreCertificate writes a new certificate of this node into its state directory. Reload then uses
+// it.
 func (i *Identity) StoreCertificate(raw []byte) error {
 	c, err := DecodeCertificate(raw)
 	if err != nil {
@@ -195,5 +197,5 @@ func (i *Identity) StoreCertificate(raw []byte) error {
 	return writePEM(filepath.Join(i.dir, NodeCertFile), pemCertificate, raw, 0o644)
 }
 
-// AdmittedAt returns when the node was admitted. Renew does not change that.
+// AdmittedAt returns when the node was admitted. A renewed certificate keeps this time.
 func (c Certificate) AdmittedAt() time.Time { return time.Unix(0, int64(c.Serial)) }
