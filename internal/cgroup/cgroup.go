@@ -40,7 +40,7 @@ func (d Dir) Write(name, value string) error {
 	return nil
 }
 
-// Enable enables controller for the children of a v2 group. v1 needs nothing.
+// Enable enables controller for the children of a v2 group. For v1 it does nothing.
 func (d Dir) Enable(controller string) error {
 	if !d.V2 {
 		return nil
@@ -65,8 +65,9 @@ func (d Dir) LimitCPUs(cpus float64) error {
 	return errors.Join(d.Write("cpu.cfs_period_us", fmt.Sprint(period.Microseconds())), d.Write("cpu.cfs_quota_us", v1))
 }
 
-// Quota returns the CPU time that a group gets in each period. The period is short, 20 ms, so that a program which has used up its
-// share does not stand still for long. A small share gets a longer period, because the kernel's least quota is 1 ms.
+// Quota returns the CPU time per period, and the period, for a limit of cpus processors. The period
+// is short, 20 ms, so that a program is not throttled for long after using up its quota. A small
+// limit gets a longer period, because the kernel's minimum quota is 1 ms.
 func Quota(cpus float64) (quota, period time.Duration) {
 	period = 20 * time.Millisecond
 	if cpus < 0.1 {
@@ -75,8 +76,8 @@ func Quota(cpus float64) (quota, period time.Duration) {
 	return time.Duration(cpus * float64(period)), period
 }
 
-// Hierarchies maps each controller to the root of its hierarchy: v2 if it has the controller, else
-// v1.
+// Hierarchies maps each controller to the root of its hierarchy. If cgroup v2 has the controller,
+// it is preferred to v1.
 type Hierarchies map[string]Dir
 
 // Find reads /proc/self/mountinfo and the list of controllers of v2.
@@ -178,7 +179,7 @@ func (g *Guests) Dirs() []string {
 
 // Limit sets how many processors and how many bytes of memory all guests together may use; 0 means
 // no limit. Above the memory limit (memory.high) the kernel throttles them and reclaims memory, but
-// kills none. v1 has no such limit.
+// kills none. cgroup v1 lacks memory.high, so it does not limit memory.
 func (g *Guests) Limit(cpus float64, memory uint64) error {
 	err := g.cpu.LimitCPUs(cpus)
 	if g.memory.V2 {
@@ -194,8 +195,9 @@ func (g *Guests) Limit(cpus float64, memory uint64) error {
 	return nil
 }
 
-// Idle gives the guests only CPU time that no other program wants, or their ordinary share again.
-// SCHED_IDLE is not enough for that: it takes effect only among processes of the same group.
+// Idle(true) gives the guests only CPU time that no other process needs. Idle(false) restores their
+// ordinary share. SCHED_IDLE alone is not enough: it takes effect only among processes of the same
+// group.
 func (g *Guests) Idle(yes bool) error {
 	for _, file := range []struct{ name, idle, ordinary string }{{"cpu.idle", "1", "0"}, {"cpu.weight", "1", "100"}, {"cpu.shares", "2", "1024"}} {
 		value := file.ordinary
@@ -209,8 +211,8 @@ func (g *Guests) Idle(yes bool) error {
 	return nil
 }
 
-// Weigh gives the group the CPU weight of a process with a nice value from 0 to 19. It does nothing in a
-// hierarchy without the cpu controller.
+// Weigh gives the group the CPU weight of a process with a nice value from 0 to 19. It does nothing
+// in a hierarchy without the cpu controller.
 func (d Dir) Weigh(nice int) error {
 	nice = min(max(nice, 0), 19)
 	err := d.Write("cpu.weight.nice", fmt.Sprint(nice))
