@@ -9,28 +9,30 @@ import (
 	"time"
 )
 
-// Devices notes when keyboards, mice and other input devices were used last, whatever display they serve. The kernel keeps no such
-// time for them, so they must be read.
+// Devices records when a keyboard, mouse or other input device was last used, on any display. The
+// kernel does not record this time, so Devices reads the events of each device.
 type Devices struct {
 	Dir string // /dev/input
 	Sys string // /sys/class/input
-	// Notice is called when a device is used after a pause; nil: nothing is.
+	// Notice, if not nil, is called at the first input after longPause without input.
 	Notice func()
 
 	mu    sync.Mutex
 	input Input
-	open  map[string]bool // by name; false: a sensor, which is not watched
-	// When Dir was changed last, if all devices in it are known; otherwise zero.
+	open  map[string]bool // known devices by name; false: a sensor, which is not watched
+	// known is the modification time of Dir at the last complete scan. Zero forces a new scan.
 	known time.Time
 }
 
-// longPause is a time without input after which the next one is reported at once.
+// longPause is the time without input after which the next input calls Notice.
 const longPause = 10 * time.Second
 
-// pause is the time between two reads of a device. A mouse sends up to 8,000 events per second; one of them is enough.
+// pause is the time between two reads of a device. A mouse sends up to 8,000 events per second, and
+// a single event shows that it is in use.
 const pause = 250 * time.Millisecond
 
-// Input returns the last use. It also begins to watch devices that were plugged in since the last call.
+// Input returns the last use of any device. It also begins to watch devices that were plugged in
+// since the last call.
 func (d *Devices) Input() Input {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -38,7 +40,8 @@ func (d *Devices) Input() Input {
 	if err != nil || !d.known.IsZero() && st.ModTime().Equal(d.known) {
 		return d.input
 	}
-	// A device that comes while its directory is read may leave the same time in it.
+	// Do not trust a recent modification time: a device that is added during this scan may leave
+	// that time unchanged.
 	if d.known = st.ModTime(); time.Since(d.known) < time.Second {
 		d.known = time.Time{}
 	}
@@ -70,7 +73,8 @@ func (d *Devices) Input() Input {
 	return d.input
 }
 
-// sensor reports whether a device measures without a person: an accelerometer, for example. It has axes, but neither buttons nor a wheel.
+// sensor reports whether a device sends events without a person, as an accelerometer does. Such a
+// device has absolute axes, but no keys or relative axes.
 func (d *Devices) sensor(name string) bool {
 	has := func(kind string) bool {
 		b, err := os.ReadFile(filepath.Join(d.Sys, name, "device", "capabilities", kind))

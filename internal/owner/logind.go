@@ -14,7 +14,7 @@ import (
 const (
 	login1       = "org.freedesktop.login1"
 	properties   = "org.freedesktop.DBus.Properties"
-	refreshEvery = 30 * time.Second // for text sessions, whose last input has no signal
+	refreshEvery = 30 * time.Second // polling interval: input in a text session sends no D-Bus signal
 	reconnect    = 10 * time.Second
 	answerTime   = 5 * time.Second
 )
@@ -22,13 +22,13 @@ const (
 // Logind follows the sessions of systemd-logind, or elogind, over D-Bus.
 type Logind struct {
 	Log    *slog.Logger
-	Notice func() // is called when a session may have changed; nil: nothing is
+	Notice func() // if not nil, called when a session may have changed
 
 	mu       sync.Mutex
 	sessions []Session
 }
 
-// Sessions returns the sessions as they were at the last signal; none where logind does not answer.
+// Sessions returns the sessions that logind last reported, or nil if logind does not answer.
 func (l *Logind) Sessions() []Session {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -44,7 +44,8 @@ func (l *Logind) set(s []Session) {
 	}
 }
 
-// Watch follows the sessions until ctx ends. It connects again after a failure: D-Bus may start later than this agent.
+// Watch follows the sessions until ctx ends. It connects again after a failure: D-Bus may start
+// later than this agent.
 func (l *Logind) Watch(ctx context.Context) {
 	failed := ""
 	for ctx.Err() == nil {
@@ -69,7 +70,8 @@ func (l *Logind) Watch(ctx context.Context) {
 	}
 }
 
-// follow keeps the sessions up to date over one connection. It calls ready after the first answer.
+// follow keeps the sessions up to date over one connection. It calls ready after each answer of
+// logind.
 func (l *Logind) follow(ctx context.Context, ready func()) error {
 	conn, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
 	if err != nil {
@@ -103,7 +105,7 @@ func (l *Logind) follow(ctx context.Context, ready func()) error {
 			return errors.New("the system bus has closed the connection")
 		case <-every.C:
 		case <-signals:
-			for len(signals) > 0 { // one look answers all of them
+			for len(signals) > 0 { // one call of list covers all queued signals
 				<-signals
 			}
 		}
@@ -133,10 +135,10 @@ func list(ctx context.Context, conn *dbus.Conn) ([]Session, error) {
 			return nil, fmt.Errorf("read session %s of logind: %w", r.ID, ctx.Err())
 		}
 		if err != nil {
-			continue // it has ended since
+			continue // the session ended after the call of ListSessions
 		}
 		s := Session{User: r.User, Seat: r.Seat, Class: value[string](p, "Class"), Type: value[string](p, "Type"),
-			Active: value[bool](p, "Active") && value[string](p, "State") != "closing", // logged out, but a process of it is left
+			Active: value[bool](p, "Active") && value[string](p, "State") != "closing", // closing: logged out, but processes remain
 			Remote: value[bool](p, "Remote"), Locked: value[bool](p, "LockedHint"), Idle: value[bool](p, "IdleHint")}
 		if us := value[uint64](p, "IdleSinceHint"); us > 0 {
 			s.IdleSince = time.UnixMicro(int64(us))
@@ -146,7 +148,7 @@ func list(ctx context.Context, conn *dbus.Conn) ([]Session, error) {
 	return out, nil
 }
 
-// value returns a property, and the zero value where it is missing or has another type.
+// value returns a property, or the zero value if it is missing or has another type.
 func value[T any](p map[string]dbus.Variant, name string) T {
 	v, _ := p[name].Value().(T)
 	return v

@@ -1,5 +1,6 @@
-// Package owner finds out whether a person uses the machine. Its one invariant: it changes nothing,
-// and without evidence the owner counts as absent. So a machine without a seat never has an owner.
+// Package owner finds out whether a person uses the machine. It changes nothing on the machine. Its
+// one invariant: without evidence of use, the owner counts as absent. So on a machine without a
+// seat (display and keyboard) the owner is always absent.
 package owner
 
 import (
@@ -9,7 +10,7 @@ import (
 	"time"
 )
 
-// Machine judges by the login sessions and the input devices of this machine.
+// Machine detects the owner from the login sessions and the input devices of this machine.
 type Machine struct {
 	Sessions *Logind
 	Devices  *Devices
@@ -21,7 +22,8 @@ func (m *Machine) Present(now time.Time) (yes bool, why string) {
 	return judge(now, m.Idle, m.Sessions.Sessions(), m.Devices.Input())
 }
 
-// Session is a login session, as logind shows it on D-Bus. The files in /run/systemd/sessions lack Idle and Locked.
+// Session is a login session, as logind shows it on D-Bus. The files in /run/systemd/sessions lack
+// Idle and Locked.
 type Session struct {
 	User, Seat, Class, Type string
 
@@ -31,21 +33,24 @@ type Session struct {
 	IdleSince time.Time // last change of Idle; in a text session the last input; zero: unknown
 }
 
-// inFront reports whether the session is the one that a seat's display and keyboard belong to.
+// inFront reports whether s is the active local user session of a seat, which has the display and
+// keyboard.
 func (s Session) inFront() bool {
-	// user-early, user-light and the like are ordinary users' classes as well; greeter and lock-screen are not.
+	// Classes such as user-early and user-light also belong to ordinary users; greeter and
+	// lock-screen do not.
 	return s.Active && !s.Remote && s.Seat != "" && (s.Class == "user" || strings.HasPrefix(s.Class, "user-"))
 }
 
-// Input has the use of all input devices.
+// Input summarizes the use of all input devices.
 type Input struct {
 	Since  time.Time // start of the observation; zero: there is no input device
-	Last   time.Time // last input; zero: none since then
-	Device string    // where the last input came from
+	Last   time.Time // time of the last input; zero: no input was observed
+	Device string    // path of the device that sent the last input
 }
 
-// judge decides from the evidence. A locked screen means absent, also when the mouse is moved. Otherwise the last input counts:
-// desktops may keep IdleHint false forever. IdleHint alone decides where there is no input device.
+// judge reports whether the owner is present, and why. A locked screen means absent, even if the
+// mouse is moved. Otherwise the time of the last input decides, because some desktops never set
+// IdleHint. If there is no input device, IdleHint alone decides.
 func judge(now time.Time, idle time.Duration, all []Session, in Input) (bool, string) {
 	var front []Session
 	locked := 0
@@ -78,7 +83,7 @@ func judge(now time.Time, idle time.Duration, all []Session, in Input) (bool, st
 			why = fmt.Sprintf("%s, last used %s ago", who, ago(now, s.IdleSince))
 		case in.Since.IsZero():
 			return true, who
-		case in.Last.IsZero() && recent(in.Since): // it may have been used just before this agent started
+		case in.Last.IsZero() && recent(in.Since): // the last input may be from just before this agent started
 			return true, who
 		default:
 			why = fmt.Sprintf("%s, without input for %s", who, ago(now, slices.MaxFunc([]time.Time{in.Since, in.Last}, time.Time.Compare)))
@@ -87,7 +92,7 @@ func judge(now time.Time, idle time.Duration, all []Session, in Input) (bool, st
 	return false, why
 }
 
-// ago writes the time since t in a unit that fits it.
+// ago formats the time since t in seconds or minutes.
 func ago(now, t time.Time) string {
 	if d := now.Sub(t); d >= 2*time.Minute {
 		return fmt.Sprintf("%.0f min", d.Minutes())
