@@ -1,6 +1,6 @@
-// Package fault names the points where tests break mosix: a crash, a delay, an error or a block at one
-// exact step. Its one invariant: at a point, a program that was not armed at its start only reads one
-// atomic flag. A file that appears later has no effect on it.
+// Package fault names the points at which tests inject a crash, a delay, an error or a block into
+// mosix. Its one invariant: a program that was not armed at its start only reads one atomic flag at
+// each point. A faults file that appears later has no effect on such a program.
 //
 // A point is a package variable, so that All lists every point of a program without running it:
 //
@@ -8,19 +8,20 @@
 //	…
 //	if err := afterFreeze.Hit(); err != nil { return err }
 //
-// A program is armed with a file (configuration key faults_file, or the environment variable MOSIX_FAULTS). The file has a
-// line for each point, is read again at every hit, and may be written, replaced or removed at any time:
+// A program is armed with a faults file (configuration key faults_file, or the environment variable
+// MOSIX_FAULTS). The file has a line for each point, and is read again at every hit. It may be
+// written, replaced or removed at any time:
 //
 //	# comment
 //	after-freeze crash           the program kills itself, as kill -9 does
-//	after-freeze delay 5s        it sleeps, and goes on
-//	after-freeze error           Hit returns an error that is ErrInjected
-//	after-freeze block           it waits until the line is gone
-//	after-freeze crash once      any action: only the first time, also across restarts of the program
+//	after-freeze delay 5s        the program sleeps, then continues
+//	after-freeze error           Hit returns an error that wraps ErrInjected
+//	after-freeze block           Hit blocks until the line is removed
+//	after-freeze crash once      any action with "once" runs only once, even across restarts
 //
-// Before each action the program appends a line such as "after-freeze crash PID" to a second file,
-// whose name is that of the first with ".hits" behind it. A test waits for that line instead of
-// guessing how long a step takes.
+// Before each action the program appends a line such as "after-freeze crash PID" to a second file.
+// Its name is that of the faults file plus ".hits". A test waits for that line instead of guessing
+// how long a step takes.
 package fault
 
 import (
@@ -48,7 +49,7 @@ const blockPoll = 20 * time.Millisecond
 var (
 	armed atomic.Bool // the only variable that an unarmed program reads
 
-	mu     sync.Mutex // guards all below
+	mu     sync.Mutex // guards points and file
 	points = map[string]*Point{}
 	file   string
 )
@@ -124,7 +125,7 @@ func (p *Point) Name() string { return p.name }
 
 func (p *Point) String() string { return p.name }
 
-// Hit is called when the program reaches p. Unless p is armed it returns nil at once.
+// Hit is called when the program reaches p. If the program is not armed, it returns nil at once.
 func (p *Point) Hit() error {
 	if !armed.Load() {
 		return nil
@@ -187,7 +188,7 @@ func (p *Point) line() (*line, string, error) {
 type line struct {
 	number int
 	point  string
-	action string // crash delay error block
+	action string // "crash", "delay", "error" or "block"
 	delay  time.Duration
 	once   bool
 }
@@ -239,7 +240,7 @@ func parse(text string) ([]line, error) {
 // HitsFile returns the name of the file in which the hits of the faults file at path are recorded.
 func HitsFile(path string) string { return path + ".hits" }
 
-// recordHit appends to HitsFile, in one write, that the action of l is about to run.
+// recordHit appends a line for l to HitsFile in one write, before the action runs.
 func recordHit(path string, l *line) error {
 	f, err := os.OpenFile(HitsFile(path), os.O_WRONLY|os.O_APPEND|os.O_CREATE|syscall.O_CLOEXEC, 0o600)
 	if err != nil {
