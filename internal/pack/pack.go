@@ -1,7 +1,7 @@
 // Package pack writes and reads the compact binary form that images and frames share: little-endian
-// fixed words and length-prefixed bytes. Its one invariant: a Reader never reads outside its input
-// and never believes a length that the rest of the input cannot hold. After the first error every
-// value reads as zero.
+// fixed words and length-prefixed bytes. Its one invariant: a Reader never reads outside its input,
+// and rejects a length that exceeds the remaining input. After the first error every value reads as
+// zero.
 package pack
 
 import (
@@ -10,7 +10,7 @@ import (
 	"fmt"
 )
 
-// ErrShort says that the input ends before the length that it announces.
+// ErrShort says that the input is shorter than a value or length field requires.
 var ErrShort = errors.New("the data ends too early")
 
 // Writer appends to B.
@@ -58,10 +58,10 @@ func NewReader(b []byte) *Reader { return &Reader{b: b} }
 // Err returns the first error, or nil.
 func (r *Reader) Err() error { return r.err }
 
-// Rest returns the bytes that were not read yet.
+// Rest returns the unread bytes.
 func (r *Reader) Rest() []byte { return r.b }
 
-// Fail ends reading with err, unless there was an error before.
+// Fail stops all further reading. It records err unless an earlier error is recorded.
 func (r *Reader) Fail(err error) {
 	if r.err == nil {
 		r.err = err
@@ -112,8 +112,8 @@ func (r *Reader) Bytes() []byte { return r.take(int(r.U32())) }
 // String reads a length and that many bytes.
 func (r *Reader) String() string { return string(r.Bytes()) }
 
-// Count reads the number of elements that follow, each at least size bytes long. A number for which
-// the input is too short is an error.
+// Count reads the number of elements that follow, each at least size bytes long. It fails with
+// ErrShort if the remaining input cannot hold that many.
 func (r *Reader) Count(size int) int {
 	n := int(r.U32())
 	if r.err == nil && n > len(r.b)/max(size, 1) {
