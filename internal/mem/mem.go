@@ -1,5 +1,6 @@
-// Package mem describes the address space of another process. Its one invariant: an address of another process is an Addr,
-// never a pointer and never a uintptr, so that it cannot be dereferenced here by mistake.
+// Package mem describes the address space of another process. Its one invariant: an address of
+// another process is an Addr, never a pointer or a uintptr. So it cannot be dereferenced here by
+// mistake.
 package mem
 
 import (
@@ -19,7 +20,7 @@ type Addr uint64
 // Page returns the start of the page that holds a.
 func (a Addr) Page() Addr { return a &^ (PageSize - 1) }
 
-// PageUp returns a rounded up to a page boundary.
+// PageUp rounds the address up to a page boundary.
 func (a Addr) PageUp() Addr { return (a + PageSize - 1) &^ (PageSize - 1) }
 
 // Range is the half-open interval [Start, End) of addresses.
@@ -46,8 +47,8 @@ func (r Range) Intersect(o Range) Range {
 
 func (r Range) String() string { return fmt.Sprintf("%x-%x", uint64(r.Start), uint64(r.End)) }
 
-// Subtract returns the parts of the ranges in a that no range in b covers, in ascending order. Both lists must be sorted
-// and free of overlaps.
+// Subtract returns the parts of the ranges in a that no range in b covers, in ascending order. Both
+// lists must be sorted and free of overlaps.
 func Subtract(a, b []Range) []Range {
 	var out []Range
 	j := 0
