@@ -1,5 +1,5 @@
-// Package id names nodes, processes and moves. Its one invariant: process numbers of home and of a
-// host have different types, so that one cannot be used for the other without a conversion.
+// Package id names nodes, processes and moves. Its one invariant: PIDs at home and PIDs on a host
+// have different types, so that they cannot be mixed up without a conversion.
 package id
 
 import (
@@ -17,14 +17,15 @@ type HomePID int32
 // HostPID is the process or thread ID of a guest in the initial PID namespace of its host.
 type HostPID int32
 
-// Epoch counts the moves of a process. It starts at 0, at home, and every committed move raises it by one.
+// Epoch counts the moves of a process. It starts at 0, at home, and every committed move raises it
+// by one.
 type Epoch uint64
 
 // Seq numbers the forwarded calls of one thread. It starts at 1 and never repeats within an epoch.
 type Seq uint64
 
-// Process names a process cluster-wide: its home, its number there, and the boot-relative start time that tells it from a
-// later process with the same number.
+// Process identifies a process in the cluster by its home, its PID at home and its start time. The
+// start time distinguishes it from a later process with the same PID.
 type Process struct {
 	Home  Node    `json:"home"`
 	PID   HomePID `json:"pid"`
