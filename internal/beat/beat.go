@@ -1,5 +1,6 @@
-// Package beat lets the periodic work of an agent happen together, so that an idle agent wakes up
-// seldom. Its one invariant: timers with about the same end fire at the same beat.
+// Package beat aligns the timers of an agent's periodic work, so that an idle agent seldom wakes
+// up. Its one invariant: timers with about the same deadline fire at the same moment, called a
+// beat.
 package beat
 
 import (
@@ -8,11 +9,11 @@ import (
 	"time"
 )
 
-// far is the longest wait that ends with a beat. Longer ones are too rare to matter.
+// far is the longest wait that is aligned to a beat. Longer waits are too rare to matter.
 const far = time.Minute
 
-// Beat has the times at which the agent does its periodic work: once per period, ±10 %, so that
-// different agents do not keep in step.
+// Beat has the times at which the agent does its periodic work. They are one period apart, with
+// ±10 % of jitter, so that different agents do not synchronize.
 type Beat struct {
 	period time.Duration
 	began  time.Time
@@ -21,13 +22,13 @@ type Beat struct {
 	next []time.Duration // the coming beats, as time since began; never empty
 }
 
-// New returns a Beat whose first beat comes after a part of the first period.
+// New returns a Beat whose first beat comes at a random time within the first period.
 func New(period time.Duration) *Beat {
 	return &Beat{period: period, began: time.Now(), next: []time.Duration{time.Duration(rand.Float64() * float64(period))}}
 }
 
-// After is like time.After, but waits for the beat that is nearest to d from now. If d is shorter
-// than a period, or if b is nil, it waits for exactly d.
+// After is like time.After, but waits for the beat that is nearest to d from now. It waits for
+// exactly d if b is nil, or if d is shorter than a period or longer than a minute.
 func (b *Beat) After(d time.Duration) <-chan time.Time {
 	if b == nil || d < b.period || d > far {
 		return time.After(d)
@@ -36,7 +37,7 @@ func (b *Beat) After(d time.Duration) <-chan time.Time {
 	return time.After(b.nearest(now, d) - now)
 }
 
-// nearest returns the time of the beat after now that is nearest to now + d.
+// nearest returns the future beat that is nearest to now + d. Times count from b.began.
 func (b *Beat) nearest(now, d time.Duration) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
