@@ -1,14 +1,15 @@
-// Package require parses conditions for the nodes on which a process may run, and orders of
-// preference. They are similar to the resource requirements of LSF:
+// Package require parses conditions that say on which nodes a process may run, and rankings of
+// nodes. They are similar to the resource requirements of the batch system LSF:
 //
 //	cpus >= 4 && mem >= 8GiB && feature("avx512f") && tag("lab")
 //
-// Its one invariant: an expression that was parsed can be evaluated. Parse finds all errors, also
-// wrong types, and names the column.
+// Its one invariant: an expression that was parsed can be evaluated. Parse detects every kind of
+// error, including type errors, and reports the column.
 //
-// Numbers can be compared with numbers, and strings with strings. Sizes may have units (KiB to TiB).
-// Names that are not in Names are external indices. A condition that depends on an index is false for
-// nodes without it.
+// Numbers can be compared with numbers, and strings with strings. Sizes may have units (KiB to
+// TiB). A name that is not in Names is an external index: a number that a node's configured
+// "indices" command prints. A condition that depends on an index is false for nodes without that
+// index.
 package require
 
 import (
@@ -24,7 +25,7 @@ import (
 // Node has the properties of a node that expressions can use.
 type Node struct {
 	Name     string
-	Numbers  map[string]float64 // those of Names, and external indices
+	Numbers  map[string]float64 // values of the built-in Names and of external indices
 	Features []string           // features of its processor, such as avx2
 	Tags     []string
 }
@@ -36,7 +37,7 @@ func Names() []string {
 
 // Error is a syntax or type error in an expression.
 type Error struct {
-	Column int // in bytes, from 1
+	Column int // byte position in the expression, starting at 1
 	Why    string
 }
 
@@ -55,8 +56,8 @@ func (e *Expr) String() string { return e.text }
 // Indices returns the external indices that the expression uses.
 func (e *Expr) Indices() []string { return e.names }
 
-// Holds reports whether n meets the condition. It does not if the result depends on an index that n
-// lacks.
+// Holds reports whether n meets the condition. It returns false if the result depends on an index
+// that n lacks.
 func (e *Expr) Holds(n Node) bool {
 	v, ok := e.holds(n)
 	return ok && v.yes
@@ -111,8 +112,8 @@ type Order struct {
 	names []string
 }
 
-// ParseOrder parses numbers separated by commas, such as "load, -mem". The node with the smallest
-// first number is the best; the next numbers decide between equal nodes.
+// ParseOrder parses numeric expressions separated by commas, such as "load, -mem". The node with
+// the smallest first value is the best; the following values break ties.
 func ParseOrder(text string) (o Order, err error) {
 	p := &parser{text: text}
 	if err := p.scan(); err != nil {
@@ -158,7 +159,7 @@ func (o Order) Sort(ns []Node) {
 	})
 }
 
-// ---- words
+// ---- tokens
 
 type tokenKind int
 
@@ -192,8 +193,8 @@ func (p *parser) fail(t token, format string, args ...any) error {
 	return &Error{t.at + 1, fmt.Sprintf(format, args...)}
 }
 
-// Unit returns the shift for a unit of sizes, such as 10 for KiB. K, Ki, KB and KiB mean the same, and
-// likewise for M, G and T.
+// Unit returns the shift for a unit of sizes, such as 10 for KiB. K, Ki, KB and KiB mean the same,
+// and likewise for M, G and T.
 func Unit(s string) (shift uint, ok bool) {
 	if s == "" || s == "B" {
 		return 0, true
@@ -267,7 +268,7 @@ func (p *parser) scan() error {
 
 func (p *parser) next() token { return p.tokens[p.pos] }
 
-// take consumes the next token if it is the sign s, and reports whether it was.
+// take consumes the next token if it is the operator or punctuation s, and reports whether it did.
 func (p *parser) take(s string) bool {
 	if t := p.next(); t.kind == sign && t.text == s {
 		p.pos++
@@ -282,7 +283,7 @@ func (p *parser) indices() []string {
 	return slices.Compact(p.asked)
 }
 
-// ---- grammar, from the operators with the lowest precedence
+// ---- grammar, from the lowest operator precedence to the highest
 
 func (p *parser) or() (term, error)  { return p.joined("||", p.and) }
 func (p *parser) and() (term, error) { return p.joined("&&", p.not) }
@@ -320,8 +321,8 @@ func (p *parser) not() (term, error) {
 	return p.signed("!", isCondition, p.comparison, func(v value) value { return value{yes: !v.yes} })
 }
 
-// signed parses a term of kind k with any number of signs op before it. Each sign changes the value
-// with apply. Without a sign it returns the result of part.
+// signed parses a term of kind k after any number of prefix operators op. Each operator changes the
+// value with apply. Without an operator, signed returns the result of part.
 func (p *parser) signed(op string, k kind, part func() (term, error), apply func(value) value) (term, error) {
 	at := p.next()
 	if !p.take(op) {
@@ -370,7 +371,8 @@ func (p *parser) comparison() (term, error) {
 	return left, nil
 }
 
-// compare compares two numbers, or two strings without regard to case, because node names have none.
+// compare compares two numbers or two strings. It ignores case, because node names are
+// case-insensitive.
 func compare(x, y value, op string) bool {
 	same := x.number == y.number && strings.EqualFold(x.word, y.word)
 	switch op {
