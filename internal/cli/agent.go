@@ -36,7 +36,7 @@ func (a *app) controlAgent(c *cobra.Command, verb, file string) error {
 	if os.Geteuid() != 0 {
 		return fmt.Errorf("only root can %s the agent: use sudo", verb)
 	}
-	// An agent is not stopped for a restart that would fail.
+	// Load the configuration first: if it is invalid, a restart must not stop the running agent.
 	conf, err := config.Load(file, file != config.Path)
 	if err != nil && (verb != "stop" || file != config.Path) {
 		return err

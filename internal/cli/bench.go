@@ -26,14 +26,14 @@ type benchReport struct {
 	Target  id.Node    `json:"target"`
 	Results []benchRow `json:"results"`
 	benchPlace
-	TLSBytesPerSecond float64 `json:"tls_bytes_per_second"` // of a stream between the agents; 0: not measured
+	TLSBytesPerSecond float64 `json:"tls_bytes_per_second"` // rate of a TLS stream between the agents; 0: not measured
 }
 
 // benchRow has the medians of all moves of one program in one direction with one strategy.
 type benchRow struct {
 	SizeBytes    uint64  `json:"size_bytes"`
 	DirtyPercent float64 `json:"dirty_percent_per_second"`
-	Direction    string  `json:"direction"` // out or home
+	Direction    string  `json:"direction"` // "out" or "home"
 	Strategy     string  `json:"strategy"`
 	Moves        int     `json:"moves"`
 	FreezeMS     float64 `json:"freeze_ms"`
@@ -41,13 +41,13 @@ type benchRow struct {
 	TotalMS      float64 `json:"total_ms"`
 	Bytes        uint64  `json:"bytes"`
 	Rounds       int     `json:"rounds"`
-	// How long the program itself stood still: the longest time while its memory was copied, and
-	// the one at the end of the move.
+	// A gap is a time in which the program did not run, as measured by the program. CopyGap is the
+	// longest gap while its memory was copied. EndGap is the gap at the end of the move.
 	CopyGapMS    float64 `json:"copy_gap_ms"`
 	CopyGapMaxMS float64 `json:"copy_gap_max_ms"`
 	EndGapMS     float64 `json:"end_gap_ms"`
 	EndGapMaxMS  float64 `json:"end_gap_max_ms"`
-	RestGapMS    float64 `json:"rest_gap_ms"` // the longest one in the 200 ms before the move
+	RestGapMS    float64 `json:"rest_gap_ms"` // longest gap in the 200 ms before the move
 }
 
 func (a *app) benchCommand() *cobra.Command {
@@ -141,7 +141,7 @@ func (b *benchMove) run(ctx context.Context, c *cobra.Command) error {
 	return show(b.app, report, nil, b.print)
 }
 
-// linkStream is the length of the stream with which moves are compared.
+// linkStream is the size in bytes of the TLS stream whose rate is compared with that of moves.
 const linkStream = 64 << 20
 
 // settle is the pause between two moves, in which memory is freed and caches get warm again.
@@ -153,7 +153,7 @@ type aMove struct {
 	restGap, copyGap, endGap float64
 }
 
-// measure moves one program to target and home, b.repeat times.
+// measure moves one program to target and back home, b.repeat times.
 func (b *benchMove) measure(ctx context.Context, target id.Node, size uint64, dirty float64, strategy string) ([]benchRow, error) {
 	load, err := b.start(ctx, size)
 	if err != nil {
@@ -174,14 +174,14 @@ func (b *benchMove) measure(ctx context.Context, target id.Node, size uint64, di
 		}
 	}
 	rows := []benchRow{summary(size, dirty, "out", strategy, out)}
-	// The host chooses the strategy of the way home: precopy if its kernel supports it.
+	// The host chooses the strategy for the move home: precopy if its kernel supports it.
 	if strategy == api.Precopy || home[0].Strategy != api.Precopy {
 		rows = append(rows, summary(size, dirty, "home", strategy, home))
 	}
 	return rows, nil
 }
 
-// start starts a program that has written to size bytes.
+// start starts a probe program, and has it fill size bytes of memory.
 func (b *benchMove) start(ctx context.Context, size uint64) (*probe.Process, error) {
 	dir, err := os.MkdirTemp("", "mosix-bench")
 	if err != nil {
@@ -203,11 +203,11 @@ func (b *benchMove) start(ctx context.Context, size uint64) (*probe.Process, err
 	return p, nil
 }
 
-// leastGap is the shortest time without progress that counts. Shorter ones are common on a busy
-// machine.
+// leastGap is the shortest stall that counts as a gap. Shorter stalls are common on a busy machine.
 const leastGap = 500 * time.Microsecond
 
-// watched moves the program while it looks at the clock, and writes to pages pages per second.
+// watched moves the program while the program polls the clock to detect gaps. The argument pages is
+// the number of pages that it writes per second.
 func (b *benchMove) watched(ctx context.Context, p *probe.Process, to, strategy string, size uint64, pages float64) (aMove, error) {
 	type watch struct {
 		gaps []probe.Gap
@@ -240,9 +240,9 @@ func (b *benchMove) watched(ctx context.Context, p *probe.Process, to, strategy 
 	return m, w.err
 }
 
-// splitGaps returns three gaps in milliseconds: the longest one before the time from, when the move
-// began, the longest one while memory was copied, and the one at the end of the move. The latter is
-// the last one of at least half of the time for which the agents say that they stopped the program.
+// splitGaps returns three gaps in milliseconds. rest is the longest gap before the move, which
+// began at from. copying is the longest gap while memory was copied. end is the last gap that is at
+// least half as long as freezeMS, the freeze time that the agents reported.
 func splitGaps(gaps []probe.Gap, from time.Duration, freezeMS float64) (rest, copying, end float64) {
 	inMS := func(g probe.Gap) float64 { return float64(g.Length) / 1e6 }
 	last := len(gaps) - 1

@@ -26,26 +26,26 @@ import (
 type balanceReport struct {
 	Policy    string       `json:"policy"`
 	Seed      uint64       `json:"seed"`
-	CPUs      []float64    `json:"cpus"` // of each node
+	CPUs      []float64    `json:"cpus"` // number of processors of each node
 	Jobs      []balanceJob `json:"jobs"`
 	Lab       balanceSide  `json:"lab"`
 	Simulator balanceSide  `json:"simulator"`
 	Ratio     float64      `json:"ratio"` // mean slowdown in the lab / in the simulator
 }
 
-// balanceSide summarizes the run in the lab, or that in the simulator.
+// balanceSide summarizes one run, in the lab or in the simulator.
 type balanceSide struct {
 	MeanSlowdown float64 `json:"mean_slowdown"`
 	LastSeconds  float64 `json:"last_seconds"` // end of the last job
 	Moves        int     `json:"moves"`
-	MostMoves    int     `json:"most_moves"` // of the job that moved most often
+	MostMoves    int     `json:"most_moves"` // highest number of moves of a single job
 }
 
 // balanceJob has the results of one job in both runs.
 type balanceJob struct {
 	WorkSeconds      float64 `json:"work_seconds"`
 	StartedSeconds   float64 `json:"started_seconds"`
-	LabSeconds       float64 `json:"lab_seconds"` // response times
+	LabSeconds       float64 `json:"lab_seconds"` // response time in the lab
 	SimulatorSeconds float64 `json:"simulator_seconds"`
 	LabMoves         int     `json:"lab_moves"`
 	SimulatorMoves   int     `json:"simulator_moves"`
@@ -92,7 +92,7 @@ time divided by the time that it takes alone on a whole processor. Needs root.`,
 	return c
 }
 
-// parse reads the flags and draws the jobs.
+// parse reads the flags and generates the random jobs.
 func (b *benchBalance) parse() (err error) {
 	number := func(s string) (float64, error) { return strconv.ParseFloat(s, 64) }
 	if b.cpus, err = list(b.cpuWords, number); err != nil {
@@ -106,7 +106,7 @@ func (b *benchBalance) parse() (err error) {
 		return fmt.Errorf("--lifetime: %w", err)
 	}
 	gap := sim.Dist(sim.Fixed(0))
-	if b.gap != "fixed:0" { // distribution does not accept 0
+	if b.gap != "fixed:0" { // distribution() rejects 0
 		if gap, err = distribution(b.gap, sim.Seconds); err != nil {
 			return fmt.Errorf("--gap: %w", err)
 		}

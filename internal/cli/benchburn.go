@@ -21,16 +21,16 @@ import (
 // burnPlan has the jobs that bench-jobs runs.
 type burnPlan struct {
 	Speed  float64   `json:"speed"`  // loops per CPU second
-	Memory uint64    `json:"memory"` // of a job, bytes
+	Memory uint64    `json:"memory"` // memory of each job, in bytes
 	At     []float64 `json:"at"`     // when each job starts, in seconds from now
-	Work   []float64 `json:"work"`   // of each job, in CPU seconds
+	Work   []float64 `json:"work"`   // work of each job, in CPU seconds
 	Stay   bool      `json:"stay"`   // no job may move
 }
 
 // burnt is a job that has ended.
 type burnt struct {
 	PID     int     `json:"pid"`
-	Seconds float64 `json:"seconds"` // from its start to its end
+	Seconds float64 `json:"seconds"` // time from the job's start to its end
 }
 
 func (a *app) benchJobsCommand() *cobra.Command {
@@ -93,8 +93,8 @@ func (plan burnPlan) run() ([]burnt, error) {
 }
 
 // burner writes an ELF program of one page to dir, and returns a command that runs it. The program
-// fills its memory, and then runs a loop of a xorshift generator (Marsaglia 2003) turns times. It
-// uses no library, so nothing else is measured.
+// fills its memory, and then runs a xorshift generator (Marsaglia 2003) in a loop. turns is the
+// number of iterations. The program uses no library, so nothing else is measured.
 func burner(dir string, turns, memory uint64) (*exec.Cmd, error) {
 	const (
 		code, data = 0x400000, 0x10000000

@@ -18,11 +18,11 @@ import (
 	"mosix/internal/probe"
 )
 
-// Sizes and numbers of bench call.
+// Parameters of bench call.
 const (
 	callFileBytes = 4 << 20
 	callOften     = 100 // repetitions in a round
-	callRare      = 20  // the same, with a pause before each
+	callRare      = 20  // repetitions in a round if callPause precedes each call
 	callPause     = 5 * time.Millisecond
 )
 
@@ -44,9 +44,11 @@ func randomFile(path string, size uint64, seed uint64) error {
 	return os.WriteFile(path, b, 0o600)
 }
 
-// planCalls measures calls on a file with random data and on one that it writes.
+// planCalls returns the measurements of bench call. They read a file of random data, and write to a
+// second file.
 func planCalls(b *benchPair) ([]*benchItem, error) {
-	// Descriptors: the pipes from and to the mate, and then each open gets the lowest that is free.
+	// Descriptors 3 and 4 are the pipes from and to the mate (see benchPair.mated). Each open then
+	// returns the lowest free descriptor.
 	const fromMate, toMate, data, out, next = 3, 4, 5, 6, 7
 	b.mated = true
 	in, atHome, written := filepath.Join(b.dir, "data"), filepath.Join(b.dir, "written-at-home"), filepath.Join(b.dir, "written-away")
@@ -95,7 +97,7 @@ func planCalls(b *benchPair) ([]*benchItem, error) {
 		often("clock_gettime, CPU time", probe.Call{Nr: syscall.SYS_CLOCK_GETTIME, Args: [6]uint64{2, stat}}),
 		often("pread 1 KiB", read(1<<10, 8)),
 		often("pread 64 KiB", read(64<<10, 4088)),
-		often("stat", probe.Call{Nr: syscall.SYS_STAT, Args: [6]uint64{path, stat}, Sum: probe.Sum{At: stat, Size: 56}}), // up to st_size
+		often("stat", probe.Call{Nr: syscall.SYS_STAT, Args: [6]uint64{path, stat}, Sum: probe.Sum{At: stat, Size: 56}}), // the checksum ends after st_size
 		often("open that fails", probe.Call{Nr: syscall.SYS_OPEN, Args: [6]uint64{missing}, Low: -int64(syscall.ENOENT), High: -int64(syscall.ENOENT)}),
 		often("open + close", open(next), closing),
 		often("open + read 4 KiB + close", open(next),
@@ -108,8 +110,8 @@ func planCalls(b *benchPair) ([]*benchItem, error) {
 	}, nil
 }
 
-// pipes measures a message of 64 bytes to the mate, and its answer. Both programs are in the same
-// place.
+// pipes measures the round trip of a 64-byte message to the mate. The program and its mate run on
+// the same node.
 func (b *benchPair) pipes(fromMate, toMate uint64) *benchItem {
 	const size = 64
 	buf := b.program.Room(size)

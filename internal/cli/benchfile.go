@@ -56,7 +56,7 @@ func (f *benchFile) check() (err error) {
 func (f *benchFile) plan(b *benchPair) ([]*benchItem, error) {
 	p := b.program
 	large, small := filepath.Join(b.dir, "large"), filepath.Join(b.dir, "small")
-	// The names of all small files, each in a place of its own.
+	// names holds the path of each small file in a slot of nameLength bytes.
 	names := make([]byte, f.files*nameLength)
 	for i := range f.files {
 		if name := f.name(small, i); copy(names[i*nameLength:(i+1)*nameLength-1], name) < len(name) {
@@ -74,7 +74,7 @@ func (f *benchFile) plan(b *benchPair) ([]*benchItem, error) {
 	}, read(fileSmall), closing)
 
 	b.before = func(round int) error { return f.write(large, small, round) }
-	// whole reads the large file. Its time is that of all calls.
+	// whole reads the large file. It returns the total time of all its calls.
 	whole := func(x *probe.Process, _ int) ([]time.Duration, uint64, error) {
 		var total time.Duration
 		var sum uint64

@@ -20,15 +20,15 @@ import (
 // idleReport is the output of bench idle --json.
 type idleReport struct {
 	benchPlace
-	Processes         int     `json:"processes"`           // that sleep on the node
+	Processes         int     `json:"processes"`           // number of sleeping processes on the node
 	Seconds           float64 `json:"seconds"`             // time for which the agent was watched
-	AgentCPUPercent   float64 `json:"agent_cpu_percent"`   // of one processor
-	SwitchesPerSecond float64 `json:"switches_per_second"` // how often a thread of the agent got a processor
-	// A program that computes, beside the agents and while they are stopped.
+	AgentCPUPercent   float64 `json:"agent_cpu_percent"`   // CPU use of the agent; 100 is one processor
+	SwitchesPerSecond float64 `json:"switches_per_second"` // how often a thread of the agent was scheduled
+	// A CPU-bound program runs twice in each pair: with the agents running, and with them stopped.
 	Pairs     int     `json:"pairs"`
 	BesideMS  float64 `json:"beside_ms"`
 	StoppedMS float64 `json:"stopped_ms"`
-	// how much longer the program took beside the agents, as the median of all pairs
+	// SlowerPercent is how much longer the program took with the agents running (median of pairs).
 	SlowerPercent float64 `json:"slower_percent"`
 }
 
@@ -37,7 +37,7 @@ type benchIdle struct {
 	processes, pairs int
 	watch            time.Duration
 	lab              *lab.Lab
-	speed            float64 // of burnSpeed
+	speed            float64 // loops per CPU second, from burnSpeed
 }
 
 func (a *app) benchIdleCommand() *cobra.Command {
@@ -83,8 +83,8 @@ func (b *benchIdle) run(ctx context.Context) (r idleReport, err error) {
 		return r, err
 	}
 	defer func() {
-		_ = sleepers.Signal(syscall.SIGKILL) // fails if it has ended
-		_ = sleepers.Wait()                  // killed, so the status does not matter
+		_ = sleepers.Signal(syscall.SIGKILL) // fails if the shell has ended
+		_ = sleepers.Wait()                  // the shell was killed, so its status does not matter
 	}()
 	if _, err := ready.Read(make([]byte, 1)); err != nil {
 		return r, fmt.Errorf("start the processes that sleep: %w", err)
@@ -101,7 +101,8 @@ func (b *benchIdle) run(ctx context.Context) (r idleReport, err error) {
 	return r, err
 }
 
-// watchAgent measures the agent of n1, after it has got to know the new processes.
+// watchAgent measures the agent of n1. It first waits 5 s, so that the agent can discover the new
+// processes.
 func (b *benchIdle) watchAgent(ctx context.Context, r *idleReport) error {
 	agent, err := b.lab.Agent("n1")
 	if err != nil {
@@ -121,11 +122,11 @@ func (b *benchIdle) watchAgent(ctx context.Context, r *idleReport) error {
 	return nil
 }
 
-// slicesOf returns how often the threads of a process have got a processor.
+// slicesOf returns how often the threads of a process were scheduled.
 func slicesOf(pid int) (n uint64) {
-	tids, _ := procfs.Default.Tasks(pid) // without an agent there is no CPU time either
+	tids, _ := procfs.Default.Tasks(pid) // fails if the process has ended; the count is then 0
 	for _, tid := range tids {
-		if s, err := procfs.Default.SchedStat(pid, tid); err == nil { // else the thread has ended
+		if s, err := procfs.Default.SchedStat(pid, tid); err == nil { // fails if the thread has ended
 			n += s.Slices
 		}
 	}
@@ -144,7 +145,7 @@ func wait(ctx context.Context, d time.Duration) error {
 // computeTime is the CPU time that the program of compare needs.
 const computeTime = 500 * time.Millisecond
 
-// compare runs a program beside the agents and while they are stopped, in pairs.
+// compare times a program in pairs of runs: with the agents running, and with them stopped.
 func (b *benchIdle) compare(ctx context.Context, r *idleReport) error {
 	fmt.Fprintf(b.err, "computing %s beside the agents and without them\n", count(b.pairs, "time"))
 	var beside, stopped, slower []float64
@@ -152,7 +153,7 @@ func (b *benchIdle) compare(ctx context.Context, r *idleReport) error {
 		var with, without float64
 		for k := range 2 {
 			var err error
-			if (i+k)%2 == 0 { // each is first in half of the pairs
+			if (i+k)%2 == 0 { // alternate which of the two runs comes first
 				with, err = b.compute(ctx)
 			} else if err = b.signalAgents(syscall.SIGSTOP); err == nil {
 				without, err = b.compute(ctx)
@@ -184,7 +185,7 @@ func (b *benchIdle) signalAgents(s syscall.Signal) error {
 	return nil
 }
 
-// compute returns how many milliseconds a program on n1 took that only computes, and does not move.
+// compute runs an unmovable, CPU-bound program on n1, and returns its elapsed time in milliseconds.
 func (b *benchIdle) compute(ctx context.Context) (float64, error) {
 	plan, err := json.Marshal(burnPlan{Speed: b.speed, At: []float64{0}, Work: []float64{computeTime.Seconds()}, Stay: true})
 	if err != nil {

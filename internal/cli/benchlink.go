@@ -11,7 +11,8 @@ import (
 	"mosix/node/api"
 )
 
-// The first messages on a new connection are slower. They do not count.
+// The first messages on a new connection are slower. So linkWarming pings are sent first and
+// ignored, and then linkPings pings are measured.
 const (
 	linkPings   = 50
 	linkWarming = 10
@@ -21,12 +22,11 @@ const (
 type benchLink struct {
 	*app
 	to  id.Node
-	off bool // the agents cannot do it, and the user was told
+	off bool // a measurement failed and a warning was printed; do not try again
 }
 
-// measure returns the times of messages of 64 bytes and their answers. If bytes is not 0, it
-// returns the time of a stream of so many bytes. Without an answer from the agents, it returns
-// nothing.
+// measure returns the round-trip times of 64-byte messages. If bytes is not 0, it returns instead
+// the time to send a stream of that size. It returns nil if the agents do not answer.
 func (l *benchLink) measure(ctx context.Context, bytes uint64) []time.Duration {
 	if l.off {
 		return nil

@@ -50,8 +50,9 @@ func parsePercent(s string) (float64, error) {
 	return f, nil
 }
 
-// benchLoad maps and fills memory and prints "ready". Then it writes to percent of the pages per
-// second until it is killed or, if percent is 0, until its standard input ends.
+// benchLoad maps and fills memory and prints "ready". Then it writes to the given percentage of the
+// pages every second, until it is killed. If percent is 0, it only waits for a byte or the end of
+// its standard input.
 func (a *app) benchLoad(size uint64, percent float64) error {
 	debug.SetGCPercent(-1) // garbage collection would write to other pages
 	m, err := syscall.Mmap(-1, 0, int(size), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_PRIVATE|syscall.MAP_ANONYMOUS)

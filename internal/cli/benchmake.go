@@ -30,24 +30,24 @@ import (
 type makeReport struct {
 	benchPlace
 	Files   int        `json:"files"`
-	Jobs    int        `json:"jobs"` // make -j
+	Jobs    int        `json:"jobs"` // value of make -j
 	Results []makeLine `json:"results"`
 }
 
-// makeLine has the builds of one kind.
+// makeLine summarizes the builds of one kind.
 type makeLine struct {
 	What          string  `json:"what"` // buildHome, buildMosix or buildDistcc
 	Builds        int     `json:"builds"`
 	MedianSeconds float64 `json:"median_seconds"`
 	MaxSeconds    float64 `json:"max_seconds"`
-	Moves         int     `json:"moves"` // of compilers and others, from this node, in all builds
+	Moves         int     `json:"moves"` // moves away from this node during all builds
 }
 
 // Values of makeLine.What.
 const (
-	buildHome   = "home"   // nothing leaves this node
-	buildMosix  = "mosix"  // the balancer moves compilers as it likes
-	buildDistcc = "distcc" // nothing is moved, and distcc distributes the compilers
+	buildHome   = "home"   // no process leaves this node
+	buildMosix  = "mosix"  // the balancer may move the compilers
+	buildDistcc = "distcc" // no process moves; distcc distributes the compilations
 )
 
 // distccHosts is the environment variable with the machines that distcc uses.
@@ -119,8 +119,8 @@ func startDistcc(l *lab.Lab) (env []string, stop func(), err error) {
 	}
 	return []string{distccHosts + "=" + hosts}, func() {
 		for _, c := range cmds {
-			_ = c.Signal(syscall.SIGTERM) // fails if it has ended
-			_ = c.Wait()                  // ended by the signal, so the status does not matter
+			_ = c.Signal(syscall.SIGTERM) // fails if distccd has ended
+			_ = c.Wait()                  // distccd was killed, so its status does not matter
 		}
 	}, nil
 }
@@ -217,8 +217,8 @@ func (b *benchMake) build(ctx context.Context, kind string, jobs int) error {
 	return sameFiles(b.reference, out)
 }
 
-// startUnmovable starts c in such a way that mosix moves neither c nor its descendants: it refuses
-// processes with the personality ADDR_LIMIT_3GB. On a program of 64 bits this has no other effect.
+// startUnmovable starts c with the personality flag ADDR_LIMIT_3GB. mosix refuses to move such
+// processes, so c and its descendants stay here. The flag has no other effect on a 64-bit program.
 func startUnmovable(c *exec.Cmd) error {
 	const limit3GB, ask = 0x8000000, 0xffffffff
 	runtime.LockOSThread() // the child gets the personality of the thread that starts it
@@ -269,7 +269,8 @@ func sameFiles(a, b string) error {
 	return nil
 }
 
-// moves returns how many moves of this node's processes to other nodes have ended since began.
+// moves counts the successful moves from this home to other nodes that ended at the time began or
+// later.
 func (b *benchMake) moves(ctx context.Context, began time.Time) (n int, err error) {
 	ms, err := b.client().Moves(ctx)
 	for _, m := range ms.Moves {

@@ -30,11 +30,11 @@ type pairReport struct {
 // benchLine has the times of one kind of work.
 type benchLine struct {
 	What        string      `json:"what"`
-	Bytes       uint64      `json:"bytes,omitempty"` // that each repetition transfers, if the rate is of interest
-	Repetitions int         `json:"repetitions"`     // in each place
+	Bytes       uint64      `json:"bytes,omitempty"` // bytes per repetition; 0: show times, not rates
+	Repetitions int         `json:"repetitions"`     // number of repetitions away, and also at home
 	Away        benchTimes  `json:"away"`
 	Home        benchTimes  `json:"home"`
-	TLS         *benchTimes `json:"tls"` // 64 bytes and back, or a stream of Bytes; null: not measured
+	TLS         *benchTimes `json:"tls"` // time of a 64-byte round trip, or of a stream of Bytes; null: not measured
 }
 
 type benchTimes struct {
@@ -49,18 +49,18 @@ func timesOf(v []time.Duration) benchTimes {
 	return benchTimes{MedianUS: (us(v[(len(v)-1)/2]) + us(v[len(v)/2])) / 2, P95US: us(v[(len(v)*95+99)/100-1])}
 }
 
-// benchItem is a line of the table that is yet to be measured.
+// benchItem is one measurement, which becomes one line of the result table.
 type benchItem struct {
 	what  string
 	bytes uint64 // see benchLine
-	// do lets p do the work of one round, and returns the times of the repetitions and the sum of
-	// what p has read.
+	// do runs one round in p. It returns the time of each repetition, and a checksum of the data
+	// that p has read.
 	do func(p *probe.Process, round int) ([]time.Duration, uint64, error)
 
 	home, away, tls []time.Duration
 }
 
-// line summarizes what was measured.
+// line summarizes the measured times.
 func (it *benchItem) line() benchLine {
 	l := benchLine{What: it.what, Bytes: it.bytes, Repetitions: len(it.away), Away: timesOf(it.away), Home: timesOf(it.home)}
 	if len(it.tls) > 0 {
@@ -85,24 +85,24 @@ type benchPair struct {
 	to     string
 
 	target     id.Node
-	dir        string // for files of the bench
+	dir        string // temporary directory for the files of the benchmark
 	program    *probe.Program
 	home, away *probe.Process
 	link       benchLink
-	mates      map[*probe.Process]*probe.Process // of all programs; nil: it has none
+	mates      map[*probe.Process]*probe.Process // mate of each started program; nil if it has none
 
-	// What a bench may set in plan.
+	// The plan function of a benchmark may set the following fields.
 	//
-	// mated gives both programs a mate: the same program once more, in the same place. Descriptor 3
-	// of each is a pipe from its mate, and descriptor 4 one to it.
+	// mated gives each of the two programs a mate: a second instance on the same node. In each
+	// process, descriptor 3 is a pipe from its partner, and descriptor 4 is a pipe to the partner.
 	mated  bool
-	setup  func(home, away *probe.Process) error // is called once, after the move
+	setup  func(home, away *probe.Process) error // hook that runs once, after the move
 	before func(round int) error
-	after  func() error // is called after the last round
+	after  func() error // hook that runs after the last round
 }
 
-// pairCommand completes the command c. plan adds files, data and calls to the pair, and returns
-// what to measure.
+// pairCommand adds the flags, help text and action of a pair benchmark to c. plan adds files, data
+// and calls to the pair, and returns the items to measure.
 func (a *app) pairCommand(c *cobra.Command, repeat int, check func() error, plan func(*benchPair) ([]*benchItem, error)) *cobra.Command {
 	b := benchPair{app: a, mates: map[*probe.Process]*probe.Process{}}
 	c.Args = cobra.NoArgs
@@ -203,7 +203,7 @@ func (b *benchPair) end() {
 	}
 }
 
-// start starts the program at path, and its mate if there are mates.
+// start starts the program at path, and its mate if b.mated is set.
 func (b *benchPair) start(ctx context.Context, path string) (p *probe.Process, err error) {
 	if !b.mated {
 		if p, err = probe.Start(ctx, path); err == nil {
@@ -231,8 +231,8 @@ func (b *benchPair) start(ctx context.Context, path string) (p *probe.Process, e
 	return p, err
 }
 
-// place moves one of the programs to the target, and makes the balancer leave both where they are.
-// Their mates stay with them.
+// place moves b.away and its mate to the target. It locks all programs, so that the balancer does
+// not move them.
 func (b *benchPair) place(ctx context.Context) error {
 	for _, p := range []*probe.Process{b.away, b.mates[b.away], b.home, b.mates[b.home]} {
 		if p == nil {
@@ -261,7 +261,8 @@ func (a *app) send(ctx context.Context, p *probe.Process, to, strategy string) (
 	return res, err
 }
 
-// round measures each item at home, as a message between the agents, and away.
+// round measures each item at home and away. Between the two it measures the TLS connection of the
+// agents, for comparison.
 func (b *benchPair) round(ctx context.Context, round int, items []*benchItem) error {
 	if b.before != nil {
 		if err := b.before(round); err != nil {
@@ -287,7 +288,7 @@ func (b *benchPair) round(ctx context.Context, round int, items []*benchItem) er
 	return b.stillThere(ctx)
 }
 
-// stillThere fails if the program is not on the target any more: then its times mean nothing.
+// stillThere fails if b.away has left the target, because its times are then invalid.
 func (b *benchPair) stillThere(ctx context.Context) error {
 	pid := id.HomePID(b.away.PID())
 	e, err := b.client().Explain(ctx, pid, "")
@@ -314,7 +315,8 @@ func (b *benchPair) print(r pairReport) error {
 	return t.print(b.out, b.width)
 }
 
-// figure writes a time, or the rate if Bytes are transferred in that time.
+// figure formats a time of us microseconds. If l.Bytes is set, it formats the transfer rate
+// instead.
 func (l benchLine) figure(us float64) string {
 	if l.Bytes > 0 && us > 0 {
 		return humanRate(l.Bytes, us/1e6)

@@ -18,10 +18,10 @@ import (
 	"mosix/node/api"
 )
 
-// benchPlace says where a bench ran.
+// benchPlace describes the nodes on which a benchmark ran.
 type benchPlace struct {
-	Nodes  []benchNode `json:"nodes"`  // home first
-	Kernel string      `json:"kernel"` // of home
+	Nodes  []benchNode `json:"nodes"`  // the home node comes first
+	Kernel string      `json:"kernel"` // kernel release of the home node
 }
 
 type benchNode struct {
@@ -30,7 +30,7 @@ type benchNode struct {
 	CPUModel string  `json:"cpu_model"`
 }
 
-// placeOf describes this node and those in others.
+// placeOf describes this node and the nodes named in others.
 func placeOf(st api.Status, others ...id.Node) benchPlace {
 	var p benchPlace
 	for _, n := range st.Nodes {
@@ -53,7 +53,7 @@ func (p benchPlace) String() string {
 	var parts []string
 	for _, n := range p.Nodes {
 		var facts []string
-		if n.CPUs > 0 { // else it has announced none yet
+		if n.CPUs > 0 { // 0 until the node has announced its processors
 			facts = append(facts, number(n.CPUs)+" CPU")
 		}
 		if n.CPUModel != "" {
@@ -64,8 +64,8 @@ func (p benchPlace) String() string {
 	return strings.Join(append(parts, "Linux "+cmp.Or(p.Kernel, "unknown")), "; ")
 }
 
-// benchStatus asks the agent for the nodes. A node that has just joined has announced no processors
-// yet: it gets some seconds for that.
+// benchStatus asks the agent for the nodes. It waits up to 3 s until each live node has announced
+// its processors, because a new node does not do that at once.
 func (a *app) benchStatus(ctx context.Context) (st api.Status, err error) {
 	for range 30 {
 		if st, err = a.client().Status(ctx); err != nil {
@@ -81,7 +81,8 @@ func (a *app) benchStatus(ctx context.Context) (st api.Status, err error) {
 	return st, nil
 }
 
-// benchTarget returns the node called to, or the least loaded other node if to is empty.
+// benchTarget returns the live node with the given name. If the name is empty, it returns the least
+// loaded other node.
 func benchTarget(st api.Status, to string) (id.Node, error) {
 	nodes := slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool {
 		return n.Self || n.State != api.NodeAlive || to != "" && string(n.Name) != to
@@ -92,8 +93,8 @@ func benchTarget(st api.Status, to string) (id.Node, error) {
 	return slices.MinFunc(nodes, func(x, y api.Node) int { return cmp.Compare(x.Load, y.Load) }).Name, nil
 }
 
-// sameCommand returns the command line of c, with the flags that the user has set and the arguments
-// more.
+// sameCommand returns the command line of c with the flags that the user has set. It appends the
+// arguments in more.
 func sameCommand(c *cobra.Command, more ...string) []string {
 	args := []string{"bench", c.Name()}
 	c.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
@@ -104,11 +105,11 @@ func sameCommand(c *cobra.Command, more ...string) []string {
 	return append(args, more...)
 }
 
-// benchLab returns the name of the lab that this process makes for a bench.
+// benchLab returns the name of the lab that this process makes for a benchmark.
 func benchLab() string { return fmt.Sprintf("bench-%d", os.Getpid()) }
 
 // benchInLab runs mosixctl with args on the first node of a new lab, as an ordinary user. prepare
-// can start more in the lab, and returns additional environment variables.
+// may start more programs in the lab, and returns additional environment variables.
 func (a *app) benchInLab(ctx context.Context, why error, o lab.Options, args []string, prepare func(*lab.Lab) (env []string, stop func(), err error)) (err error) {
 	fmt.Fprintf(a.err, "%v\nmeasuring in a new lab of %s instead\n", why, count(o.Nodes, "node"))
 	o.Name, o.Cancel = benchLab(), ctx.Done()
@@ -129,7 +130,7 @@ func (a *app) benchInLab(ctx context.Context, why error, o lab.Options, args []s
 	cmd := l.CommandContext(ctx, "n1", as, "mosixctl", args...)
 	cmd.Stdout, cmd.Stderr = a.out, a.err
 	if err := cmd.Run(); err != nil {
-		a.answered = a.json // by the command in the lab
+		a.answered = a.json // the command in the lab has printed the JSON
 		return fmt.Errorf("bench in the lab: %w", err)
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 // seconds of CPU time.
 
 const (
-	cxxTemplates = 3   // instantiations of work in a C++ file
+	cxxTemplates = 3   // instantiations of the template "work" in a C++ file
 	cFunctions   = 200 // functions in a C file
 	cEvery       = 4   // every fourth file is C
 )
@@ -71,7 +71,7 @@ template <int N> long work(const std::vector<std::string> &words) {
 }
 `
 
-// writeSources writes n source files and their makefile to dir. Without cxx, all are C.
+// writeSources writes n source files and their makefile to dir. If cxx is false, all files are C.
 func writeSources(dir string, n int, cxx bool) error {
 	files := map[string]string{"Makefile": benchMakefile, "common.h": benchHeader}
 	for i := range n {

@@ -13,23 +13,23 @@ import (
 // Verdicts of a probe.
 const (
 	probeOK      = "ok"
-	probeMissing = "missing" // the kernel does not have it
+	probeMissing = "missing" // the kernel lacks the feature
 	probeUnknown = "unknown" // the test itself failed; checkProbe.Error says why
 )
 
 // checkReport is the output of check --json.
 type checkReport struct {
-	OK     bool         `json:"ok"` // nothing that is required is missing or unknown
+	OK     bool         `json:"ok"` // every required probe has the verdict ok
 	Probes []checkProbe `json:"probes"`
 }
 
 // checkProbe is one property of the kernel.
 type checkProbe struct {
 	Name     string `json:"name"`
-	Since    string `json:"since"`             // Linux version that introduced it; empty if it does not depend on the version
-	Need     string `json:"need"`              // its purpose in mosix
+	Since    string `json:"since"`             // first Linux version with the feature; empty if the version does not matter
+	Need     string `json:"need"`              // why mosix needs the feature
 	Without  string `json:"without,omitempty"` // the effect if this optional feature is missing
-	Required bool   `json:"required"`          // without it, no process can move
+	Required bool   `json:"required"`          // no process can move without the feature
 	Verdict  string `json:"verdict"`
 	Error    string `json:"error,omitempty"`
 }
@@ -105,7 +105,7 @@ func (a *app) printCheck(r checkReport) error {
 		if p.Verdict == probeOK {
 			continue
 		}
-		fmt.Fprintf(a.out, "\n%s\n", printable(p.Error)) // begins with the probe's name
+		fmt.Fprintf(a.out, "\n%s\n", printable(p.Error)) // the error text begins with the probe's name
 		if !p.Required {
 			fmt.Fprintf(a.out, "  without it %s\n", p.Without)
 		}

@@ -15,7 +15,7 @@ import (
 	"mosix/internal/identity"
 )
 
-// clusterCommand makes clusters and adds nodes to them.
+// clusterCommand returns the command "cluster", which makes clusters and adds nodes to them.
 func (a *app) clusterCommand() *cobra.Command {
 	c := &cobra.Command{Use: "cluster", Short: "Make a cluster and add nodes to it", Args: cobra.NoArgs}
 	c.AddCommand(a.clusterInit(), a.clusterToken(), a.clusterJoin(), a.clusterNodes(), a.clusterRemove(), a.clusterPromote(), clusterAdmit())
@@ -114,7 +114,7 @@ If the state directory belongs to another node, the command fails.`,
 	f.StringVar(&stateDir, "state-dir", config.Default().StateDir, "state directory of mosixd on the node")
 	f.Var(&valid, "valid", "how long the certificate is valid")
 	f.BoolVar(&replace, "replace", false, "rename: take over a state directory that belongs to another node")
-	_ = c.MarkFlagRequired("authority") // the flag was defined four lines above
+	_ = c.MarkFlagRequired("authority") // fails only if the flag does not exist
 	return c
 }
 

@@ -76,7 +76,7 @@ home, brings this machine's own processes back, and exits.`,
 				log.Info("stopping: guests and this node's own processes go home; a second signal ends mosixd at once, and the next mosixd takes over the remaining processes")
 				stop() // the second signal has its default action: it kills
 			})
-			defer told() // no such message if node.Run fails
+			defer told() // do not log "stopping" if node.Run fails
 			go warnOfMissingFeatures(log)
 			return node.Run(ctx, conf, log)
 		},
@@ -112,7 +112,8 @@ func checkFiles(w io.Writer, path string, conf config.Config) error {
 	return nil
 }
 
-// warnOfMissingFeatures logs each missing kernel or processor feature without which every move fails.
+// warnOfMissingFeatures logs each required feature that the kernel or processor lacks. Without such
+// a feature, every move fails.
 func warnOfMissingFeatures(log *slog.Logger) {
 	for _, f := range feature.All() {
 		if !f.Required() {

@@ -23,7 +23,8 @@ import (
 	"mosix/node/api"
 )
 
-// Constants of the demonstration. With fewer moves or a lower gain, the report has a remark.
+// Constants of the demonstration. The report has a remark if fewer than demoMinMoved processes
+// moved, or if the speed-up is below demoMinGain.
 const (
 	demoNodes     = 3
 	demoCPUs      = 0.5
@@ -32,7 +33,7 @@ const (
 	demoLabName   = "demo"
 	demoHome      = id.Node("n1")
 	demoPollEvery = time.Second
-	demoPatience  = 10 * time.Minute // for the whole demonstration
+	demoPatience  = 10 * time.Minute // time limit of the whole demonstration
 )
 
 func (a *app) demoCommand() *cobra.Command {
@@ -65,7 +66,7 @@ type demoRun struct {
 	jobs    []demoJob
 	pids    map[string]id.HomePID
 	done    map[string]demoEvent
-	outputs map[string]string // by program, the file with its output, outside the lab
+	outputs map[string]string // path of each program's output file, outside the lab
 	share   float64           // part of the work that is done, 0 to 1
 	seconds float64
 	moves   []api.Move
@@ -138,7 +139,8 @@ func (a *app) demo(ctx context.Context, feed time.Duration) (err error) {
 	return err
 }
 
-// demoLock takes a lock against a second demonstration, and removes the lab that a killed one left.
+// demoLock takes a lock that prevents a second demonstration. It also removes the lab that a killed
+// demonstration has left behind.
 func demoLock() (unlock func(), err error) {
 	f, err := os.OpenFile("/run/mosix-demo.lock", os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -181,8 +183,8 @@ func (a *app) demoChoose(ctx context.Context, tree []byte, load string) (jobs []
 	return e.Jobs, nil
 }
 
-// demoRun makes a lab with this number of nodes, runs the programs in it and removes it. It writes
-// their outputs to dir.
+// demoRun makes a lab with the given number of nodes, runs the programs in it and removes it. It
+// writes their outputs to dir.
 func (a *app) demoRun(ctx context.Context, nodes int, feed time.Duration, tree []byte, load string, jobs []demoJob, dir string) (r *demoRun, err error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
@@ -312,7 +314,7 @@ type liveTable struct {
 	begin  time.Time
 	lines  int       // lines of the table on the terminal
 	last   string    // line that was printed last
-	lastAt time.Time // when it was printed
+	lastAt time.Time // when that line was printed
 }
 
 const demoLineEvery = 10 * time.Second
@@ -337,7 +339,7 @@ func (l *liveTable) show(ps api.Processes) {
 		}
 		p, ok := byPID[pid]
 		if !ok {
-			continue // it is ending
+			continue // the process is ending
 		}
 		on[p.Where] = append(on[p.Where], j.Name)
 		t.add(j.Name, fmt.Sprint(pid), string(p.Where), p.State, humanCPU(p.CPUSeconds), fmt.Sprint(p.Moves))
@@ -351,7 +353,7 @@ func (l *liveTable) show(ps api.Processes) {
 		fmt.Fprintf(&b, "%4.0f s  %.0f %% of the work is done\n", time.Since(l.begin).Seconds(), 100*l.run.share)
 		_ = t.print(&b, l.width-1) // writing to a buffer cannot fail
 		l.lines = bytes.Count(b.Bytes(), []byte{'\n'})
-		_, _ = l.out.Write(b.Bytes()) // if this fails, so does the report at the end
+		_, _ = l.out.Write(b.Bytes()) // a write error will recur in the final report
 		return
 	}
 	var where []string

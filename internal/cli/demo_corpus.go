@@ -96,7 +96,8 @@ func packTree(src string, limit int64) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// unpackTree unpacks an archive of packTree to dir/src, and joins its files in dir/corpus.txt.
+// unpackTree unpacks an archive made by packTree to dir/src, and concatenates its files into
+// dir/corpus.txt.
 func unpackTree(r io.Reader, dir string) (err error) {
 	defer func() {
 		if err != nil {

@@ -11,10 +11,10 @@ import (
 )
 
 // A unit of work has the size of the pipe that it is written to. So the feeder can write the next
-// unit only after the program has read the last one.
+// unit only after the program has read the previous unit.
 const (
-	demoUnit = 64 << 10     // bytes of the corpus
-	demoLine = mem.PageSize // a line of dots, for programs that read the corpus from a file
+	demoUnit = 64 << 10     // size of a unit that is a part of the corpus
+	demoLine = mem.PageSize // size of a line of dots, the unit for programs that read the corpus from a file
 )
 
 // demoFeeder writes units of work to the standard input of a program.
@@ -60,8 +60,8 @@ func (f *demoFeeder) unit(i int) []byte {
 	return f.corpus[at : at+demoUnit]
 }
 
-// feed writes rounds units, or with rounds = 0 as many as it can until enough returns true. It
-// returns their number.
+// feed writes units to the program, and returns how many it wrote. rounds is the number of units.
+// If rounds is 0, feed writes until the function enough returns true.
 func (f *demoFeeder) feed(rounds int, enough func() bool) (int, error) {
 	f.read.Close() // the program has its own descriptor
 	n := 0

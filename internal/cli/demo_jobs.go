@@ -11,18 +11,19 @@ import (
 // Names in the directory where the programs of the demonstration run.
 const (
 	demoTree   = "src"        // the Go source files
-	demoCorpus = "corpus.txt" // all of them, one after the other
+	demoCorpus = "corpus.txt" // all Go source files, concatenated
 )
 
-// demoLoad is a link to mosixctl, which runs as the multi-threaded Go program. The balancer does not
-// move programs with the name mosixctl.
+// demoLoad is the name of a link to mosixctl, which serves as the multi-threaded Go program. The
+// link is necessary because the balancer does not move programs named mosixctl.
 const demoLoad = "demo-load"
 
 // demoPrograms is how many programs run at once.
 const demoPrograms = 9
 
-// demoKind is a task for a program that may be installed. The task does one round of work for each
-// unit on its standard input. Its output depends only on the number of units.
+// demoKind describes a task and the program that runs it. The program may be missing on this
+// machine. The task does one round of work for each unit on its standard input. Its output depends
+// only on the number of units.
 type demoKind struct {
 	name string
 	kind string
@@ -55,8 +56,8 @@ const perlIndex = perlLines + `while (<STDIN>) {
 }
 print "$_ $s{$_}\n" for sort keys %s;`
 
-// pythonFiles is the beginning of both python tasks: it reads all files, and returns the next 64 KiB
-// for each round.
+// pythonFiles is the beginning of both python tasks: it reads all files, and returns the next 64
+// KiB for each round.
 const pythonFiles = `import sys, os
 files = sorted(os.path.join(d, f) for d, _, names in os.walk("src") for f in names)
 def read(name):
@@ -109,7 +110,7 @@ type demoJob struct {
 	Kind   string `json:"kind"`
 	Task   string `json:"task"` // name of the demoKind
 	Path   string `json:"path"`
-	Rounds int    `json:"rounds"` // units of work; 0: as many as it can do in demoFeedTime
+	Rounds int    `json:"rounds"` // units of work; 0: as many as the program can do in demoFeedTime
 }
 
 // command returns the command of the job and the feeder of its standard input.
@@ -131,8 +132,8 @@ func (j demoJob) command(dir string) (*exec.Cmd, *demoFeeder, error) {
 	return c, f, nil
 }
 
-// chooseJobs returns nine jobs: one for each task whose program is installed, and more of the same
-// until there are nine. try runs a task for one round.
+// chooseJobs returns nine jobs: one for each task whose program is installed. If these are fewer
+// than nine, it repeats tasks. try runs a task for one round.
 func chooseJobs(try func(demoJob) error) ([]demoJob, error) {
 	var found []demoJob
 	for _, k := range demoKinds {
@@ -143,7 +144,7 @@ func chooseJobs(try func(demoJob) error) ([]demoJob, error) {
 			}
 			j := demoJob{Name: k.name, Kind: k.kind, Task: k.name, Path: path, Rounds: 1}
 			if err := try(j); err != nil {
-				continue // it is installed, but does not work for this user
+				continue // the program is installed, but does not work for this user
 			}
 			j.Rounds = 0
 			found = append(found, j)

@@ -20,7 +20,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// demoLoadWorkers is the number of goroutines, and of threads with GOMAXPROCS=4.
+// demoLoadWorkers is the number of worker goroutines. With GOMAXPROCS=4, each can have a thread.
 const demoLoadWorkers = 4
 
 func (a *app) demoLoadCommand() *cobra.Command {
@@ -39,8 +39,8 @@ func (a *app) demoLoadCommand() *cobra.Command {
 	}
 }
 
-// demoLoad calls work for the next eight files of the tree for each line of its input. It prints the
-// results in the order of the files.
+// demoLoad reads lines from its input. For each line, it calls work on the next eight files of the
+// tree. It prints the results in the order of the files.
 func (a *app) demoLoad(work func(string, []byte) (string, error)) error {
 	var files []string
 	err := filepath.WalkDir(demoTree, func(path string, d fs.DirEntry, err error) error {
@@ -104,14 +104,15 @@ func (a *app) demoLoad(work func(string, []byte) (string, error)) error {
 	return nil
 }
 
-// spread returns a key that sorts the files at random. So every eight files in a row cost about the
-// same work.
+// spread returns a key that sorts the files at random. So each batch of eight files takes about the
+// same CPU time.
 func spread(name string) string {
 	h := sha256.Sum256([]byte(name))
 	return string(h[:]) + name
 }
 
-// demoParse prints the number of nodes in the syntax tree, and the sum of the positions of its names.
+// demoParse returns a line with the number of nodes in the syntax tree, and a checksum of its
+// identifiers.
 func demoParse(name string, text []byte) (string, error) {
 	set := token.NewFileSet()
 	f, err := parser.ParseFile(set, name, text, parser.ParseComments)

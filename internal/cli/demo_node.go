@@ -21,13 +21,14 @@ import (
 // run repeats the same work.
 const demoFeedTime = 20 * time.Second
 
-// demoEvent is one line that demo-node writes. Bytes of raw output follow an "output" event.
+// demoEvent is one line that demo-node writes. An "output" event is followed by the raw output,
+// whose length is in Bytes.
 type demoEvent struct {
-	Event   string    `json:"event"` // chosen started progress done output end
+	Event   string    `json:"event"` // chosen, started, progress, done, output or end
 	Jobs    []demoJob `json:"jobs,omitempty"`
 	Name    string    `json:"name,omitempty"`
 	PID     int       `json:"pid,omitempty"`
-	Exit    int       `json:"exit,omitempty"` // as a shell's $?
+	Exit    int       `json:"exit,omitempty"` // exit status, like $? in a shell
 	CPU     float64   `json:"cpu_seconds,omitempty"`
 	Seconds float64   `json:"seconds,omitempty"`
 	Rounds  int       `json:"rounds,omitempty"` // units of work
@@ -173,8 +174,8 @@ func demoNode(out io.Writer, dir string, jobs []demoJob, feed time.Duration) err
 	return say(demoEvent{Event: "end", Seconds: total})
 }
 
-// demoShare returns which part of the work is done. In the first run, which is limited by time, this
-// is ofTime.
+// demoShare returns the fraction of the work that is done. The first run is limited by time, so for
+// that run it returns ofTime, the fraction of the time that has passed.
 func demoShare(jobs []demoJob, feeders []*demoFeeder, ofTime float64) float64 {
 	var sum float64
 	for i, j := range jobs {
@@ -207,7 +208,7 @@ func sayOutput(enc *json.Encoder, w *bufio.Writer, path, name string) error {
 
 func cpuSeconds(s *os.ProcessState) float64 { return (s.UserTime() + s.SystemTime()).Seconds() }
 
-// shellStatus returns the exit status as a shell has it in $?.
+// shellStatus returns the exit status like $? in a shell.
 func shellStatus(s *os.ProcessState) int {
 	if ws, ok := s.Sys().(syscall.WaitStatus); ok && ws.Signaled() {
 		return 128 + int(ws.Signal())

@@ -22,7 +22,7 @@ type demoReport struct {
 	NoneSeconds    float64       `json:"none_seconds"`
 	MosixSeconds   float64       `json:"mosix_seconds"`
 	SpeedUp        float64       `json:"speed_up"`
-	TotalSeconds   float64       `json:"total_seconds"` // both runs, with making and removing the labs
+	TotalSeconds   float64       `json:"total_seconds"` // time of both runs, including making and removing the labs
 	OK             bool          `json:"ok"`            // all outputs are equal
 	Missing        []string      `json:"missing"`       // why OK is false
 	Remarks        []string      `json:"remarks"`       // results that are worse than on an idle machine
@@ -32,18 +32,18 @@ type demoReport struct {
 type demoProgram struct {
 	Name         string     `json:"name"`
 	Kind         string     `json:"kind"`
-	PID          id.HomePID `json:"pid"`         // in the balanced run
-	CPUSeconds   float64    `json:"cpu_seconds"` // in the run on one node
+	PID          id.HomePID `json:"pid"`         // PID in the balanced run
+	CPUSeconds   float64    `json:"cpu_seconds"` // CPU time in the run on one node
 	NoneSeconds  float64    `json:"none_seconds"`
 	MosixSeconds float64    `json:"mosix_seconds"`
 	Moves        int        `json:"moves"`
-	FreezeMS     float64    `json:"freeze_ms"` // sum over its moves
+	FreezeMS     float64    `json:"freeze_ms"` // total freeze time of the program's moves
 	OutputBytes  int64      `json:"output_bytes"`
 	Exit         int        `json:"exit"`
-	Equal        bool       `json:"equal"` // output and exit status
+	Equal        bool       `json:"equal"` // both runs had the same output and exit status
 }
 
-// judge compares the run on one node with the balanced one.
+// judge compares the run on one node with the balanced run.
 func judge(none, mosix *demoRun) (demoReport, error) {
 	r := demoReport{NoneSeconds: none.seconds, MosixSeconds: mosix.seconds, SpeedUp: none.seconds / mosix.seconds, Moves: []api.Move{}, Missing: []string{}, Remarks: []string{}}
 	missing := func(format string, args ...any) { r.Missing = append(r.Missing, fmt.Sprintf(format, args...)) }

@@ -41,8 +41,8 @@ func sayDifferences(w io.Writer, nodes []api.Node) {
 	}
 }
 
-// direction is a forbidden direction of moves: from this node to nodes with one processor model, or
-// from those to this node.
+// direction describes moves that the processors do not allow. They go from this node to all nodes
+// with one processor model, or the other way.
 type direction struct {
 	way, model, why string
 	nodes           []string
@@ -64,8 +64,8 @@ func (ds *directions) add(way, place string, n api.Node, features []string) {
 	*ds = append(*ds, direction{way, n.CPUModel, why, []string{string(n.Name)}})
 }
 
-// whyClosed shortens the list of features from eligible.Closed for people: it joins the many names
-// of AVX-512 into one. place ("here" or "there") is where the features are missing.
+// whyClosed turns the list of features from eligible.Closed into a short text. It merges all
+// AVX-512 features into one name. place ("here" or "there") is where the features are missing.
 func whyClosed(features []string, place string) string {
 	var lacks, room []string
 	add := func(list []string, name string) []string {
@@ -98,7 +98,7 @@ func whyClosed(features []string, place string) string {
 	return strings.Join(out, "; ")
 }
 
-// some joins names with commas. It lists at most 12, and the number of the others.
+// some joins names with commas. It lists at most 12, and says how many more there are.
 func some(names []string) string {
 	const most = 12
 	if len(names) > most {

@@ -87,7 +87,7 @@ func (a *app) printDoctor(r doctorReport) error {
 		{doctor.Arrivals, "Guests that come here"}, {doctor.Departures, "Processes that leave"}}
 	var b strings.Builder
 	if r.Node == "" {
-		topics = topics[:1] // the others need an agent
+		topics = topics[:1] // the other topics need a running agent
 	} else if a.node != "" {
 		fmt.Fprintf(&b, "These findings are about %s. Type the commands there.\n", printable(string(r.Node)))
 	}

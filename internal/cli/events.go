@@ -15,19 +15,19 @@ import (
 	"mosix/node/api"
 )
 
-// followLines is how many past events events -f prints first, like tail -f.
+// followLines is the number of past events that "events -f" prints first, like tail -f.
 const followLines = 10
 
 // eventFilter says which events the user wants to see.
 type eventFilter struct {
-	pid   id.HomePID // 0: of all processes
-	home  id.Node    // "": of any home
+	pid   id.HomePID // 0: events of all processes
+	home  id.Node    // "": processes of any home
 	since time.Time
 	last  int // maximum number of events; -1: all
 }
 
 func (f eventFilter) apply(es []api.Event) []api.Event {
-	// An event "no move" has no PID field: it names processes only in its text.
+	// A "no move" event has no PID: it names processes only in its text.
 	named := regexp.MustCompile(fmt.Sprintf(`(?i)\b%d@%s\b`, f.pid, regexp.QuoteMeta(string(f.home))))
 	out := []api.Event{}
 	for _, e := range es {
@@ -103,12 +103,13 @@ With --json, events include the data on which the balancer decided.`,
 	c.Flags().IntVarP(&last, "lines", "n", last, "number of events to show, the latest ones (default: all that mosixd remembers)")
 	c.Flags().StringVar(&pid, "pid", "", "only events of this process")
 	c.Flags().StringVar(&since, "since", "", "only events after this time, or in this duration before now")
-	c.Flags().Lookup("lines").DefValue = "0" // the help text names the default
+	c.Flags().Lookup("lines").DefValue = "0" // hide the default -1; the help text describes it
 	a.allNodesFlag(c, &allNodes)
 	return c
 }
 
-// newEvents returns the events that follow those in last, oldest first, and updates last.
+// newEvents returns the new events, oldest first. last has the sequence number of the latest known
+// event of each node, and newEvents updates it.
 func (a *app) newEvents(ctx context.Context, last map[id.Node]uint64, allNodes bool) (es api.Events, missing []api.Missing, err error) {
 	nodes := []id.Node{a.node}
 	if allNodes {

@@ -15,8 +15,9 @@ const (
 	ExitRefused     = 3 // the process may not move, and was not touched
 	ExitUnreachable = 4 // no agent answers on the control socket
 
-	// run and lab exec return these if they could not start the command. Otherwise they return its
-	// own status, or 128 plus the number of the signal that killed it.
+	// The commands "run" and "lab exec" return these statuses if they could not start the user's
+	// command. Otherwise they return the command's status, or 128 plus the number of the signal
+	// that killed it.
 	ExitNotStarted    = 125 // mosixctl itself failed
 	ExitNotExecutable = 126
 	ExitNotFound      = 127
@@ -45,7 +46,8 @@ func usagef(format string, args ...any) error {
 	return &exitError{ExitUsage, fmt.Errorf(format, args...)}
 }
 
-// runError marks an error of a command that ran, as opposed to one of cobra about the command line.
+// runError marks an error that a running command returned. Errors without this mark come from
+// cobra, and are about the command line.
 type runError struct{ err error }
 
 func (e runError) Error() string { return e.err.Error() }

@@ -46,7 +46,7 @@ func (a *app) printExplanation(e api.Explanation) error {
 	if len(e.Family) > 0 {
 		yes += fmt.Sprintf(", together with %s", listPIDs(e.Family))
 	}
-	if e.Movable { // these refusals concern the balancer only: the user's command may move it
+	if e.Movable { // these refusals concern the balancer only: mosixctl migrate may move the process
 		unfit = slices.Concat(refusals, unfit)
 		refusals = nil
 	}

@@ -13,8 +13,8 @@ import (
 // interruptPatience is how long an interrupted migrate waits for the end of the move.
 const interruptPatience = 5 * time.Second
 
-// interrupted reports where the process is after Ctrl-C. The agent cancels the move when the
-// command disconnects, unless Commit was already sent.
+// interrupted reports where the process is after Ctrl-C. The agent cancels the move when mosixctl
+// disconnects, unless Commit was already sent.
 func (a *app) interrupted(pid id.HomePID, home id.Node, to string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*interruptPatience)
 	defer cancel()

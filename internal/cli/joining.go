@@ -54,7 +54,8 @@ func (a *app) makeCluster(c *cobra.Command, file string) error {
 	})
 }
 
-// ownConfig returns the configuration of this machine's agent. Only root may use it to join a cluster.
+// ownConfig returns the configuration of this machine's agent. It fails unless the caller is root,
+// because only root may make the machine a node.
 func ownConfig(file string) (config.Config, error) {
 	if os.Geteuid() != 0 {
 		return config.Config{}, errors.New("only root can make this machine a node: use sudo")
@@ -140,8 +141,8 @@ func configFlag(c *cobra.Command, file *string) {
 // joinResult is the output of cluster join --json.
 type joinResult struct {
 	Node    id.Node  `json:"node"`
-	By      id.Node  `json:"by"`      // the node that has admitted it
-	Members []string `json:"members"` // their addresses
+	By      id.Node  `json:"by"`      // the node that admitted this machine
+	Members []string `json:"members"` // addresses of the cluster's members
 }
 
 func (a *app) join(c *cobra.Command, t admission.Token, file, name string, replace bool) error {
@@ -196,7 +197,7 @@ func setName(file, name string) error {
 	for i, l := range lines {
 		key, _, ok := strings.Cut(l, "=")
 		if strings.HasPrefix(strings.TrimSpace(l), "[") {
-			break // the keys of a table follow
+			break // later keys belong to a TOML table, not to the top level
 		}
 		if ok && strings.Trim(key, " \t\"'") == "name" {
 			lines[i] = line

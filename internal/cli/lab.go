@@ -61,7 +61,7 @@ func labInitCommand() *cobra.Command {
 	}
 }
 
-// asJSON gives a command --json.
+// asJSON adds the flag --json to c.
 func (l *labCommands) asJSON(c *cobra.Command) *cobra.Command {
 	c.Flags().BoolVar(&l.json, "json", false, "print JSON for programs")
 	return c
@@ -107,7 +107,7 @@ drift=200ppm the shifted clock also runs fast, with drift=-200ppm slow.
 			if o.Clock, o.Drift, err = parseClocks(clock); err != nil {
 				return exitWith(ExitUsage, err)
 			}
-			if o.Nodes == 0 { // package lab would take 0 for its default
+			if o.Nodes == 0 { // package lab would replace 0 by its default
 				return usagef("--nodes 0: want 1 or more")
 			}
 			if memory != "" {
@@ -478,7 +478,7 @@ func (l *labCommands) runExec(node id.Node, as lab.As, args []string, tty bool) 
 	return exitWith(ended.Code, nil)
 }
 
-// terminalEnv returns the variables about the terminal and the language, which ssh passes on too.
+// terminalEnv returns the terminal and locale variables of env. ssh forwards such variables too.
 func terminalEnv(env []string) []string {
 	var out []string
 	for _, kv := range env {
@@ -490,5 +490,5 @@ func terminalEnv(env []string) []string {
 	return out
 }
 
-// labNode returns text in lower case, as lab nodes are named.
+// labNode returns text as a node name. The names of lab nodes are in lower case.
 func labNode(text string) id.Node { return id.Node(strings.ToLower(text)) }

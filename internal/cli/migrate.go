@@ -71,7 +71,7 @@ func (a *app) migrateOne(ctx context.Context, req api.MigrateRequest) error {
 }
 
 // migrate converts an HTTP error of the agent into a MigrateResult, because migrate --json always
-// prints one. Other errors are returned as they are.
+// prints a MigrateResult. Other errors are returned as they are.
 func migrate(res api.MigrateResult, err error) (api.MigrateResult, error) {
 	var answer *control.AnswerError
 	if !errors.As(err, &answer) {
@@ -133,7 +133,8 @@ func (a *app) printRefusals(rs image.Refusals, indent string) {
 	}
 }
 
-// completeMigrate offers the user's processes, then the nodes.
+// completeMigrate returns shell completions: the user's processes for the first argument, and nodes
+// for later arguments.
 func (a *app) completeMigrate(c *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var out []cobra.Completion
 	switch len(args) {

@@ -20,7 +20,8 @@ import (
 	"mosix/node/api"
 )
 
-// moverName is the hidden command that asks the agent to move the process of run.
+// moverName is the hidden command that asks the agent to move the process that mosixctl run has
+// started.
 const moverName = "run-mover"
 
 func (a *app) moverCommand() *cobra.Command {
@@ -39,8 +40,8 @@ func (a *app) moverCommand() *cobra.Command {
 			if started {
 				return a.move(c.Context(), journey{pid: pid, to: args[1], name: args[2], allowPrivileged: allowPrivileged, asked: asked}, gate, moverPatience)
 			}
-			// Start this command again as a grandchild in a new session, and end. So the mover is neither a
-			// child of the user's command nor in its terminal's session.
+			// Start this command again as a grandchild in a new session, and exit. So the mover is
+			// neither a child of the user's command nor in its terminal's session.
 			next := exec.Command("/proc/self/exe", "--socket", a.socket, moverName, "--allow-privileged="+strconv.FormatBool(allowPrivileged),
 				"--started=true", "--asked="+strconv.FormatBool(asked), "--", args[0], args[1], args[2])
 			next.Stderr = os.Stderr
@@ -55,28 +56,28 @@ func (a *app) moverCommand() *cobra.Command {
 	return c
 }
 
-// journey is the move of a command that run has started.
+// journey is the move of a command that mosixctl run has started.
 type journey struct {
 	pid             id.HomePID
 	to, name        string
 	allowPrivileged bool
-	asked           bool // the user chose a node, by --on, --select or --order
+	asked           bool // the user gave --on, --select, --order or --portable
 }
 
 const (
 	moverPatience = 5 * time.Second        // how long to retry while another move runs
 	loadPatience  = 500 * time.Millisecond // how long to retry while execve loads the program
-	moverPause    = 100 * time.Millisecond // first pause between attempts; each next one is twice as long
+	moverPause    = 100 * time.Millisecond // first pause between attempts; it doubles each time
 	moverFailures = 3
 )
 
-// retryTime returns how long to repeat a move that was refused for rs, at most patience. 0 means
-// that the refusal is final.
+// retryTime returns how long to retry a move that was refused for the reasons rs. The result is at
+// most patience. 0 means that the refusal is final.
 func retryTime(rs image.Refusals, patience time.Duration) time.Duration {
 	for _, r := range rs {
 		switch r.What {
 		case "moving":
-		case eligible.SharedSpace, eligible.Undumpable, eligible.Unreadable: // true of every process for a moment during execve
+		case eligible.SharedSpace, eligible.Undumpable, eligible.Unreadable: // every process gets these refusals for a moment during execve
 			patience = min(patience, loadPatience)
 		default:
 			return 0
@@ -103,7 +104,7 @@ func (a *app) move(ctx context.Context, j journey, gate io.Reader, patience time
 			return nil
 		}
 		res, err := migrate(a.client().Migrate(ctx, api.MigrateRequest{PID: j.pid, To: j.to, AllowPrivileged: j.allowPrivileged, Strategy: api.Precopy}))
-		if err == nil && (res.Result == api.ResultMoved || string(res.From) == j.to) { // the balancer may have been faster
+		if err == nil && (res.Result == api.ResultMoved || string(res.From) == j.to) { // the balancer may have moved the process there first
 			return nil
 		}
 		if hasEnded(p) {

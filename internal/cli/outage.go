@@ -11,7 +11,8 @@ import (
 	"mosix/node/api"
 )
 
-// sayOutages prints for each host that does not answer until when its processes can come home.
+// sayOutages prints a line for each host that does not answer. The line has the deadline by which
+// the processes on that host must come home.
 func sayOutages(w io.Writer, ps []api.Process) {
 	hosts := map[id.Node]api.Process{}
 	for _, p := range ps {

@@ -13,7 +13,8 @@ import (
 	"mosix/node/api"
 )
 
-// ownerCommands returns the commands by which the owner controls what this machine does for others.
+// ownerCommands returns the commands with which the owner controls guests and moves on this
+// machine.
 func (a *app) ownerCommands() []*cobra.Command {
 	simple := func(use, op, short, long string) *cobra.Command {
 		return a.jsonFlag(&cobra.Command{Use: use, Short: short, Long: long, Args: cobra.NoArgs, RunE: func(c *cobra.Command, _ []string) error {

@@ -14,41 +14,43 @@ import (
 
 // mosixctl run sets these environment variables, so that the command can move.
 
-// setting is an environment variable. If the user has set it already, the user's value stays (but
-// for PortableEnv); with join, ours is appended.
+// setting is an environment variable. If the user has set the variable, the user's value is kept,
+// except for eligible.PortableEnv. If join is not empty, value is appended to the user's value.
 type setting struct {
 	name, value string
-	join        string // separator between the user's value and ours; empty: keep only the user's
+	join        string // separator between the user's value and this value; empty: keep only the user's value
 }
 
-// always has the settings of every command. PMIx, a part of Open MPI, shares files between the
-// processes of a job. With "hash" each process keeps this data in its own memory, and can move.
+// always lists the settings that every command gets. PMIx, a part of Open MPI, shares files between
+// the processes of a job. With "hash" each process keeps this data in its own memory, and can move.
 var always = []setting{{name: "PMIX_MCA_gds", value: "hash"}}
 
-// marks has the settings of every command with --portable.
+// marks lists the settings that every command gets with --portable.
 var marks = []setting{
 	{name: eligible.PortableEnv, value: eligible.PortableLevel},
-	// Bind all functions at the start. The code for lazy binding saves the registers in a buffer, which
-	// is too small after a move to a processor with more registers.
+	// Bind all functions at the start. The code for lazy binding saves the registers in a buffer,
+	// which is too small after a move to a processor with more registers.
 	{name: "LD_BIND_NOW", value: "1"},
 }
 
-// hasAVX2 reports whether this processor has AVX2. Without it, restrictions are useless and would
-// make some libraries use AVX2 nevertheless.
+// hasAVX2 reports whether this processor has AVX2. Without AVX2, the settings in restrictions must
+// not be applied: they would force some libraries to use AVX2.
 var hasAVX2 = func() bool { return slices.Contains(eligible.LocalCPU().Features(), "avx2") }
 
 // restrictions has the settings that limit libraries and runtimes to the instructions of x86-64-v3.
-// Versions that do not know a name ignore it.
+// A library ignores names that it does not know.
 var restrictions = []setting{
 	{name: "GLIBC_TUNABLES", join: ":", value: "glibc.cpu.hwcaps=-AVX512F,-AVX512BW,-AVX512CD,-AVX512DQ,-AVX512ER,-AVX512PF,-AVX512VL," +
-		"-AVX512F_Usable,-AVX512DQ_Usable"}, // their names before glibc 2.33
-	// The second word is EBX and ECX of leaf 7: AVX-512, SHA, GFNI, VAES and VPCLMULQDQ.
+		"-AVX512F_Usable,-AVX512DQ_Usable"}, // names that glibc used before 2.33
+	// The value after the colon clears bits in EBX and ECX of CPUID leaf 7: AVX-512, SHA, GFNI,
+	// VAES and VPCLMULQDQ.
 	{name: "OPENSSL_ia32cap", value: ":~0x5f42fc230000"},
 	{name: "OPENBLAS_CORETYPE", value: "Haswell"},
-	// Each version of NumPy knows some of these names. Those before 1.26 print a warning about the others.
+	// Each version of NumPy knows some of these names. Versions before 1.26 warn about unknown
+	// names.
 	{name: "NPY_DISABLE_CPU_FEATURES", join: " ", value: "AVX512F AVX512CD AVX512_KNL AVX512_KNM AVX512_SKX AVX512_CLX AVX512_CNL AVX512_ICL AVX512_SPR X86_V4"},
 	{name: "PYTHONWARNINGS", join: ",", value: "ignore:During parsing environment variable"},
-	{name: "SIMDUTF_FORCE_IMPLEMENTATION", value: "haswell"}, // a part of Node.js
+	{name: "SIMDUTF_FORCE_IMPLEMENTATION", value: "haswell"}, // Node.js uses the simdutf library
 	{name: "MKL_ENABLE_INSTRUCTIONS", value: "AVX2"},
 	{name: "ONEDNN_MAX_CPU_ISA", value: "AVX2"},
 	{name: "ATEN_CPU_CAPABILITY", value: "avx2"},
@@ -56,8 +58,8 @@ var restrictions = []setting{
 	{name: "DOTNET_EnableAVX512", value: "0"},
 }
 
-// goPortable is for programs built with Go 1.26 and later. Earlier ones print errors about unknown
-// names.
+// goPortable is for programs built with Go 1.26 and later. Earlier versions print errors about
+// unknown names.
 var goPortable = setting{name: "GODEBUG", join: ",", value: "cpu.avx512f=off,cpu.avx512cd=off,cpu.avx512bw=off,cpu.avx512dq=off,cpu.avx512vl=off,cpu.vpclmulqdq=off"}
 
 // put adds s to env and returns the result.
@@ -87,7 +89,7 @@ func joinTunables(v string, s setting) string {
 }
 
 // prepared returns the arguments and the environment for the command at path. If --portable has no
-// effect on this program, cannot says why.
+// effect on this program, the result named cannot has the reason.
 func prepared(path string, args, env []string, wantPortable bool) (newArgs, newEnv []string, cannot string) {
 	args, env = slices.Clone(args), slices.Clone(env)
 	for _, s := range always {
@@ -111,8 +113,8 @@ func prepared(path string, args, env []string, wantPortable bool) (newArgs, newE
 	switch version := goVersion(path); {
 	case version >= 26:
 		env = goPortable.put(env)
-	case version > 0: // the library of earlier versions does not use AVX-512
-	case filepath.Base(path) == "java": // with JAVA_TOOL_OPTIONS, it would print a message
+	case version > 0: // the standard library of earlier Go versions does not use AVX-512
+	case filepath.Base(path) == "java": // use an argument: JAVA_TOOL_OPTIONS would make java print a message
 		args = slices.Insert(args, 1, "-XX:UseAVX=2")
 	case slices.Contains([]string{"ffmpeg", "x264", "x265"}, filepath.Base(path)):
 		cannot = "its video encoders detect the processor's features themselves"
@@ -148,7 +150,8 @@ func isStatic(path string) bool {
 	return !slices.ContainsFunc(f.Progs, func(p *elf.Prog) bool { return p.Type == elf.PT_INTERP })
 }
 
-// sayLimits tells the user that --portable has no effect on a command, unless cannot is empty.
+// sayLimits tells the user that --portable has no effect on a command. The argument cannot is the
+// reason; if it is empty, nothing is printed.
 func (a *app) sayLimits(name, cannot string) {
 	if cannot != "" {
 		fmt.Fprintf(a.err, "mosixctl: --portable has no effect on %s: %s. It comes home when a node lacks an instruction that it uses\n", printable(name), cannot)

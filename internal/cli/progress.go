@@ -10,11 +10,12 @@ import (
 	"mosix/internal/queue"
 )
 
-// progressLine shows the progress of a queue: on a terminal in one line below the jobs' output.
+// progressLine shows the progress of a queue. On a terminal it uses one line below the output of
+// the jobs.
 type progressLine struct {
 	to     io.Writer
-	width  int  // 0: to is not a terminal
-	always bool // then print a line for each finished job
+	width  int  // columns of the terminal; 0: the output is not a terminal
+	always bool // without a terminal, print a line for each finished job
 
 	mu      sync.Mutex
 	done    int
@@ -48,7 +49,7 @@ func (l *progressLine) erase() {
 	}
 }
 
-// before returns a writer that erases the line before it writes to w.
+// before returns a writer that erases the progress line before it writes to w.
 func (l *progressLine) before(w io.Writer) io.Writer { return aboveProgress{l, w, widthOf(w) > 0} }
 
 type aboveProgress struct {

@@ -114,7 +114,8 @@ func (a *app) printProcesses(ps api.Processes, o psOptions) error {
 	return nil
 }
 
-// fitProcesses prints the table. On a narrow terminal, it drops columns to show more of the commands.
+// fitProcesses prints the table. On a narrow terminal, it drops columns to show more of the
+// commands.
 func (a *app) fitProcesses(t *table, all, wide bool) error {
 	if a.width <= 0 || wide {
 		return t.print(a.out, 0)
@@ -127,7 +128,8 @@ func (a *app) fitProcesses(t *table, all, wide bool) error {
 	if !all {
 		return t.print(a.out, a.width)
 	}
-	// ps -a is for the reasons: shorten the commands, and let lines be longer than the terminal.
+	// With -a, the reasons in the last column matter most. So shorten the commands, and let lines
+	// be longer than the terminal.
 	i := t.find("COMMAND")
 	room := max(t.room(i, a.width), readable)
 	for _, r := range t.rows {

@@ -33,7 +33,7 @@ words are plain arguments, except operators such as '|' and '>'.
 Exit status of a queue: the number of failed jobs, at most 101; 125 if mosixctl failed; 130 if it
 was interrupted.`
 
-// queueOptions has the flags of run that start a queue.
+// queueOptions has the flags with which mosixctl run starts a queue.
 type queueOptions struct {
 	flags *pflag.FlagSet
 
@@ -84,7 +84,7 @@ func (q queueOptions) check(w wish, args []string) error {
 
 func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, args []string) error {
 	if err := q.check(w, args); err != nil {
-		return exitWith(ExitNotStarted, err) // ExitUsage would mean two failed jobs
+		return exitWith(ExitNotStarted, err) // not ExitUsage: for a queue, status 2 means two failed jobs
 	}
 	jobs, err := a.readJobs(q, args)
 	if err != nil {
@@ -99,11 +99,11 @@ func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, args []strin
 	}
 	ctx, stop := signal.NotifyContext(ctx, queueSignals()...)
 	defer stop()
-	// With this, a closed pipe is an error of write, and the queue can end its jobs.
+	// Catch SIGPIPE: a write to a closed pipe then returns EPIPE, and the queue can end its jobs.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
 	line := &progressLine{to: a.err, width: widthOf(a.err), always: q.progress}
-	if isPipe(a.out) { // its reader may write to the same terminal
+	if isPipe(a.out) { // no progress line: the reader of the pipe may write to the same terminal
 		line.width = 0
 	}
 	_, o.Env, _ = prepared("/bin/sh", []string{"sh"}, os.Environ(), w.portable)
@@ -182,7 +182,7 @@ func (a *app) clusterRoom(ctx context.Context, warnings io.Writer) func(groups [
 			limit, warned = min(limit, runtime.NumCPU()), true
 			return limit
 		}
-		hosts := map[int]id.Node{} // by process group
+		hosts := map[int]id.Node{} // host of each process group that is away
 		for _, p := range ps.Processes {
 			if group, err := syscall.Getpgid(int(p.PID)); err == nil && !p.Guest && p.Where != p.Home {
 				hosts[group] = p.Where
@@ -197,7 +197,7 @@ func (a *app) clusterRoom(ctx context.Context, warnings io.Writer) func(groups [
 	}
 }
 
-// widthOf returns the columns of a stream that is a terminal, otherwise 0.
+// widthOf returns the number of columns if stream is a terminal, otherwise 0.
 func widthOf(stream any) int {
 	if f, ok := stream.(*os.File); ok {
 		return terminalWidth(f)
@@ -207,6 +207,6 @@ func widthOf(stream any) int {
 
 func isPipe(w io.Writer) bool {
 	f, _ := w.(*os.File)
-	st, err := f.Stat() // fails for nil
+	st, err := f.Stat() // fails if f is nil
 	return err == nil && st.Mode()&os.ModeNamedPipe != 0
 }

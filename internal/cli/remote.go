@@ -14,10 +14,10 @@ import (
 	"mosix/node/control"
 )
 
-// nodeFlag gives a command --node. app.client then talks to that node.
+// nodeFlag adds the flag --node to c. If the flag is set, app.client talks to the named node.
 func (a *app) nodeFlag(c *cobra.Command) *cobra.Command {
 	c.Flags().Func("node", "act on this `NODE`, with the rights that you have there", func(name string) error {
-		if name == "" || a.node != "" { // an unset shell variable must not select this node
+		if name == "" || a.node != "" { // an empty name, as from an unset shell variable, must not select the local node
 			return errors.New("want the name of one node")
 		}
 		a.node = id.Node(name)
@@ -29,14 +29,14 @@ func (a *app) nodeFlag(c *cobra.Command) *cobra.Command {
 	return c
 }
 
-// allNodesFlag gives a command --node and -A.
+// allNodesFlag adds the flags --node and -A to c.
 func (a *app) allNodesFlag(c *cobra.Command, all *bool) {
 	a.nodeFlag(c).Flags().BoolVarP(all, "all-nodes", "A", false, "show all nodes of the cluster")
 	c.MarkFlagsMutuallyExclusive("node", "all-nodes")
 }
 
-// orAtHome sends a request about a process to the local agent. If that refuses it and the user has
-// named a home, the request goes there.
+// orAtHome sends a request about a process to the local agent. If that agent refuses and the user
+// has named a home, it sends the request to the home.
 func orAtHome[T any](a *app, home id.Node, send func(c *control.Client, home id.Node) (T, error)) (T, error) {
 	v, err := send(a.client(), home)
 	if answer, ok := errors.AsType[*control.AnswerError](err); ok && answer.Code < http.StatusInternalServerError && home != "" {
@@ -45,8 +45,8 @@ func orAtHome[T any](a *app, home id.Node, send func(c *control.Client, home id.
 	return v, err
 }
 
-// homeClient returns a client for the home of a process. It relays nothing to the local agent, which
-// may be of an earlier release.
+// homeClient returns a client for the home of a process. If the home is the local node, the client
+// does not use the relay, because an agent of an earlier release may lack it.
 func (a *app) homeClient(ctx context.Context, home id.Node) (*control.Client, error) {
 	if home == "" {
 		return a.client(), nil
@@ -63,7 +63,7 @@ func (a *app) homeClient(ctx context.Context, home id.Node) (*control.Client, er
 	return a.client().At(home), nil
 }
 
-// missingError returns an error that names the nodes, or nil if there are none.
+// missingError returns an error that names the nodes that did not answer, or nil if there are none.
 func missingError(missing []api.Missing) error {
 	var errs []error
 	for _, m := range missing {

@@ -1,6 +1,6 @@
-// Package cli has the commands of mosixctl, and the command line of mosixd. Its one invariant:
-// everything that a mosixctl command prints is also available as JSON, with the names of node/api,
-// and the exit status agrees with the text.
+// Package cli has the commands of mosixctl, and the command line of mosixd. Its one invariant: all
+// output of a mosixctl command is also available as JSON, with the names of node/api. The exit
+// status agrees with that output.
 package cli
 
 import (
@@ -28,16 +28,16 @@ import (
 type app struct {
 	socket string  // --socket
 	node   id.Node // --node
-	json   bool    // --json, of the command that runs
+	json   bool    // --json
 	in     io.Reader
 	out    io.Writer
 	err    io.Writer
 	width  int // columns of the terminal; 0: do not cut lines
 
-	answered bool // JSON was printed
+	answered bool // JSON was printed to out
 
 	mu     sync.Mutex
-	shared *control.Client // of socket
+	shared *control.Client // client for socket, made at the first use
 }
 
 // Main runs mosixctl with the arguments after its name and returns the exit status.
@@ -69,7 +69,8 @@ func (a *app) run(args []string) int {
 	return code
 }
 
-// complain prints an error. Its text may come from another node, so it must not control the terminal.
+// complain prints an error. Its text may come from another node, so control characters are
+// replaced.
 func (a *app) complain(err error) {
 	lines := strings.Split(strings.ReplaceAll(err.Error(), "\t", "    "), "\n")
 	for i := range lines {
@@ -92,7 +93,7 @@ func plainUsage(cmd *cobra.Command, err error) error {
 	}
 	name := strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
 	if m := wrongCount.FindStringSubmatch(err.Error()); m != nil {
-		n, _ := strconv.Atoi(m[3]) // it has only digits
+		n, _ := strconv.Atoi(m[3]) // cannot fail: m[3] has only digits
 		return fmt.Errorf("%s needs %s%s, and got %s", name, m[2], count(n, "argument"), m[4])
 	}
 	if m := exclusive.FindStringSubmatch(err.Error()); m != nil {
@@ -165,8 +166,8 @@ func refuseUnknown(c *cobra.Command) {
 	c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
 }
 
-// markRun wraps the errors of commands that ran in runError. All other errors are cobra's, about
-// the command line.
+// markRun makes c and its subcommands wrap their errors in runError. All other errors come from
+// cobra, and are about the command line.
 func markRun(c *cobra.Command) {
 	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, args []string) error {
@@ -181,14 +182,14 @@ func markRun(c *cobra.Command) {
 	}
 }
 
-// jsonFlag gives a command --json.
+// jsonFlag adds the flag --json to c.
 func (a *app) jsonFlag(c *cobra.Command) *cobra.Command {
 	c.Flags().BoolVar(&a.json, "json", false, "print JSON for programs")
 	return c
 }
 
-// client returns the one client that this command uses: the agent limits the connections of each
-// user, and every client keeps its own connection open.
+// client returns the client that the whole command shares. Every client keeps its own connection
+// open, and the agent limits the connections of each user.
 func (a *app) client() *control.Client {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -212,7 +213,8 @@ func (a *app) printJSON(v any) error {
 	return nil
 }
 
-// show prints v, unless there is an error: as JSON with --json, otherwise with text.
+// show returns err if it is not nil. Otherwise it prints v: as JSON with --json, or else by calling
+// the function text.
 func show[T any](a *app, v T, err error, text func(T) error) error {
 	switch {
 	case err != nil:

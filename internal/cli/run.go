@@ -83,7 +83,7 @@ command cannot be executed, 127 if it was not found.
 	return c
 }
 
-// wish has the flags of run: where the command must run.
+// wish has the flags of mosixctl run that say where and how the command may move.
 type wish struct {
 	on, sel, order  string
 	allowPrivileged bool
@@ -91,8 +91,8 @@ type wish struct {
 }
 
 // become replaces mosixctl by the command with execve, and returns only if that fails. The hidden
-// command run-mover asks the agent for the move. It must not be a child of this process, because
-// the command would then have a child that it never started.
+// command run-mover asks the agent for the move. The mover must not be a child of this process,
+// because the command would then have a child that it never started.
 func (a *app) become(ctx context.Context, w wish, args []string) error {
 	path, err := exec.LookPath(args[0])
 	switch {
@@ -117,7 +117,7 @@ func (a *app) become(ctx context.Context, w wish, args []string) error {
 	if on == api.ToHome {
 		return notExecuted(path, syscall.Exec(path, args, env))
 	}
-	r, gate, err := os.Pipe() // execve closes gate, and the mover reads the end of the pipe
+	r, gate, err := os.Pipe() // execve closes gate, and the mover then reads EOF
 	if err != nil {
 		return exitWith(ExitNotStarted, fmt.Errorf("run: %w", err))
 	}
@@ -129,12 +129,12 @@ func (a *app) become(ctx context.Context, w wish, args []string) error {
 		return exitWith(ExitNotStarted, fmt.Errorf("run: start the process that asks for the move: %w", err))
 	}
 	err = syscall.Exec(path, args, env)
-	_, _ = gate.Write([]byte{'x'}) // tells the mover that execve failed; if the mover has ended, nothing is lost
+	_, _ = gate.Write([]byte{'x'}) // tells the mover that execve failed; fails only if the mover has ended
 	return notExecuted(path, err)
 }
 
 // placed asks the agent on which node the command starts. If no agent answers and the user has set
-// no condition, it is this one.
+// neither --select nor --order, it returns api.ToHome.
 func (a *app) placed(ctx context.Context, w wish, path string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -164,12 +164,12 @@ func notExecuted(path string, err error) error {
 	return exitWith(code, fmt.Errorf("run %s: %w", path, err))
 }
 
-// joinPatience is how long run waits for a node that the agent does not know or that is not alive:
-// it may just have joined.
+// joinPatience is how long run waits for a node that is unknown to the agent or not alive. Such a
+// node may have just joined.
 const joinPatience = 1500 * time.Millisecond
 
 // checkTarget returns the name of the node that the flag --on means. It fails if that node is
-// unknown or not alive, before the command starts.
+// unknown or not alive. The command is then not started.
 func (a *app) checkTarget(ctx context.Context, on string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

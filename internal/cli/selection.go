@@ -18,7 +18,7 @@ import (
 	"mosix/node/control"
 )
 
-// processFilter selects rows of ps. A row must fit one value of each list that is not empty.
+// processFilter selects rows of ps. A row must match at least one value in each non-empty list.
 type processFilter struct{ users, nodes, names, states []string }
 
 var processStates = []string{api.ProcessHome, api.ProcessMoving, api.ProcessAway, "locked", "silent"}
@@ -56,12 +56,12 @@ func (f processFilter) matches(p api.Process) bool {
 		fits(f.states, func(s string) bool { return slices.Contains(strings.Split(processState(p), ","), s) })
 }
 
-// isCalled reports whether a pattern fits the name of a process. The kernel cuts names after 15
+// isCalled reports whether pattern matches the name of a process. The kernel cuts names after 15
 // bytes, so the first word of the command counts too.
 func isCalled(p api.Process, pattern string) bool {
 	program, _, _ := strings.Cut(p.Command, " ")
 	return !p.Hidden && slices.ContainsFunc([]string{p.Name, program, path.Base(program)}, func(name string) bool {
-		ok, _ := path.Match(pattern, name) // a wrong pattern fits only itself
+		ok, _ := path.Match(pattern, name) // a malformed pattern is compared literally below
 		return name != "" && (ok || pattern == name)
 	})
 }
@@ -71,8 +71,8 @@ const processHelp = `A PROCESS is a PID, the name of a program, or a job of your
 processes of that program; for root, those of all users. Add @NODE to a PID or a name if the process
 was started on another node. With --json, each process gets one JSON object.`
 
-// eachProcess calls do for each process that the words name, also after an error. The exit status is
-// that of the first error.
+// eachProcess calls do for each process named in words. It continues after an error. The exit
+// status is that of the first error.
 func (a *app) eachProcess(ctx context.Context, words []string, do func(id.Process) error) error {
 	var all []id.Process
 	seen := map[id.Process]bool{}
@@ -104,7 +104,8 @@ func (a *app) eachProcess(ctx context.Context, words []string, do func(id.Proces
 	return exitWith(code, nil)
 }
 
-// findProcesses returns the processes that one word names. An empty Home is the node of app.client.
+// findProcesses returns the processes that one argument names. An empty Home means the node that
+// app.client talks to.
 func (a *app) findProcesses(ctx context.Context, word string) (out []id.Process, err error) {
 	pid, home, err := id.ParsePID(word)
 	name, node, _ := strings.Cut(word, "@")
@@ -131,8 +132,9 @@ func (a *app) findProcesses(ctx context.Context, word string) (out []id.Process,
 	return out, nil
 }
 
-// onlyJob returns the processes of the calling shell's job, if it has just one. Only the shell knows
-// the numbers of its jobs: packaging/profile.sh has a function that replaces them.
+// onlyJob returns the processes of the calling shell's job, if the shell has exactly one job. Only
+// the shell knows the numbers of its jobs: packaging/profile.sh has a function that replaces job
+// numbers by PIDs.
 func onlyJob(word string) (out []id.Process, err error) {
 	pids, err := procfs.Default.PIDs()
 	if err != nil {

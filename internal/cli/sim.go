@@ -23,7 +23,7 @@ type simReport struct {
 	Results []sim.Result `json:"results"` // ordered by seed, then by policy as in --policy
 }
 
-// simFlags has those flags of sim that simulate must parse.
+// simFlags has the flags of mosixctl sim that the function simulate must parse.
 type simFlags struct {
 	policies, lifetime, memory, bandwidth, wanBandwidth, speeds, cpus, memories, faults, owners, plot string
 
@@ -119,7 +119,7 @@ func simulate(conf sim.Config, f simFlags, news io.Writer) (r simReport, stories
 			conf.Nodes, conf.Jobs, conf.Rho, conf.Vector, conf.Period)
 	}
 	for _, d := range []*time.Duration{&conf.Fixed, &conf.RemoteStart, &conf.Latency} {
-		*d = max(*d, time.Nanosecond) // package sim would take 0 for its default
+		*d = max(*d, time.Nanosecond) // package sim would replace 0 by its default
 	}
 	if conf.Lifetime, err = distribution(f.lifetime, sim.Seconds); err != nil {
 		return r, nil, fmt.Errorf("--lifetime: %w", err)
@@ -199,7 +199,7 @@ type simProgress struct {
 
 	mu    sync.Mutex
 	last  time.Time
-	ended []int // jobs, by run
+	ended []int // number of jobs that have ended in each run
 }
 
 const simNewsEvery = 5 * time.Second

@@ -17,8 +17,8 @@ import (
 	"mosix/internal/sim"
 )
 
-// colours has the colours of up to eight lines, by Okabe and Ito: colour-blind people can tell them
-// apart.
+// colours is the palette of Okabe and Ito for up to eight lines. Colour-blind people can tell these
+// colours apart.
 var colours = []color.Color{
 	color.RGBA{0x00, 0x72, 0xb2, 0xff}, color.RGBA{0xe6, 0x9f, 0x00, 0xff}, color.RGBA{0x00, 0x9e, 0x73, 0xff}, color.RGBA{0xd5, 0x5e, 0x00, 0xff},
 	color.RGBA{0xcc, 0x79, 0xa7, 0xff}, color.RGBA{0x56, 0xb4, 0xe9, 0xff}, color.RGBA{0xf0, 0xe4, 0x42, 0xff}, color.RGBA{0x00, 0x00, 0x00, 0xff},
@@ -27,8 +27,8 @@ var colours = []color.Color{
 // plotPoints is the maximum number of points in a line.
 const plotPoints = 1000
 
-// plotSim draws two plots: the load of the busiest node over time and, below it, for each slowdown
-// the part of the jobs that are slower.
+// plotSim draws two plots. The upper plot shows the load of the busiest node over time. The lower
+// plot shows, for each slowdown, the fraction of jobs with a higher slowdown.
 func plotSim(path string, results []sim.Result, stories []sim.Story) error {
 	format := strings.TrimPrefix(filepath.Ext(path), ".")
 	if !slices.Contains([]string{"svg", "png", "pdf"}, format) {

@@ -22,8 +22,8 @@ const (
 	agentStart = 30 * time.Second // the longest time that an agent needs to start
 )
 
-// startAgent starts mosixd, or starts it again if it runs: as a service if systemd has its unit,
-// otherwise in the background. It returns when the agent answers.
+// startAgent starts or restarts mosixd as a service if systemd has its unit. Otherwise it starts
+// mosixd in the background, and fails if an agent is running. It returns when the agent answers.
 func (a *app) startAgent(c *cobra.Command, conf config.Config, file string) error {
 	if !c.Flags().Changed("socket") {
 		a.socket = conf.ControlSocket()

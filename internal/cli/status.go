@@ -44,7 +44,7 @@ func (a *app) printStatus(st api.Status) error {
 			self = "*"
 		}
 		row := []string{self, string(n.Name), nodeState(n), "-", "-", "-", "-", "-", "-", "-", humanSeconds(n.AgeSeconds), n.Address}
-		if n.MemTotalBytes > 0 { // gossip has told the load of this node
+		if n.MemTotalBytes > 0 { // the load of this node is known from gossip
 			copy(row[3:], []string{fmt.Sprintf("%.2f", n.Load), number(n.CPUs), fmt.Sprintf("%.2f", n.Speed), humanBytes(n.MemTotalBytes),
 				humanBytes(n.MemFreeBytes), strconv.Itoa(n.Guests), strconv.Itoa(n.Away)})
 		}
@@ -72,7 +72,7 @@ func nodeState(n api.Node) string {
 	if n.OwnerPresent {
 		words = append(words, "owner")
 	}
-	if n.TakesNoGuests && !n.Blocked && !n.OwnerPresent { // it is shutting down, or its older mosixd gives no reason
+	if n.TakesNoGuests && !n.Blocked && !n.OwnerPresent { // the node is shutting down, or runs an older mosixd that gives no reason
 		words = append(words, "closed")
 	}
 	if n.Stay {

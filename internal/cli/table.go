@@ -8,13 +8,14 @@ import (
 	"unicode/utf8"
 )
 
-// column is a column of a table. The last column is not padded.
+// column is a column of a table. A left-aligned last column is not padded.
 type column struct {
 	title string
 	right bool // align right, for numbers
 }
 
-// table prints rows in columns. Each column is as wide as its widest cell; two spaces separate them.
+// table prints rows in columns. Each column is as wide as its widest cell; two spaces separate
+// them.
 type table struct {
 	columns []column
 	rows    [][]string
@@ -65,7 +66,7 @@ func (t *table) lines() (out []string) {
 	return out
 }
 
-// room returns how much of width is left for a column.
+// room returns how many characters of width the other columns leave for this column.
 func (t *table) room(column, width int) int {
 	width -= 2 * (len(t.columns) - 1)
 	for i, c := range t.columns {

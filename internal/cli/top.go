@@ -59,17 +59,17 @@ type top struct {
 	width, height int
 
 	overview api.Overview
-	failure  error // of the last refresh
+	failure  error // error of the last refresh
 
-	rows     []api.Process // filtered and sorted
+	rows     []api.Process // processes to show, filtered and sorted
 	cursor   int           // index in rows
 	order    int           // index in topOrders
 	reversed bool
 	filter   string
 
 	prompt  string     // promptFilter, promptMove, or "" if keys are commands
-	subject id.Process // of promptMove
-	target  string     // typed at promptMove
+	subject id.Process // process that promptMove asks about
+	target  string     // node name typed at promptMove
 	message string     // result of the last command
 	text    string     // a longer result, which covers the tables
 	scroll  int        // first visible line of text
@@ -145,7 +145,7 @@ func (t *top) Update(msg tea.Msg) (_ tea.Model, next tea.Cmd) {
 	return t, next
 }
 
-// arrange fills rows. The cursor stays on its process.
+// arrange fills rows. The cursor stays on the same process.
 func (t *top) arrange() {
 	var chosen id.Process
 	if t.cursor < len(t.rows) {
@@ -165,7 +165,7 @@ func (t *top) arrange() {
 	t.cursor = max(min(t.cursor, len(t.rows)-1), 0)
 }
 
-// step moves a position in a list of n lines. It returns false if key is not a key for moving.
+// step moves a position in a list of n lines. It returns false if key is not a navigation key.
 func (t *top) step(at *int, key string, n int) bool {
 	by, ok := map[string]int{"up": -1, "k": -1, "down": 1, "j": 1, "pgup": -t.height / 2, "pgdown": t.height / 2, "home": -n, "end": n}[key]
 	*at = max(min(*at+by, n-1), 0)
@@ -247,7 +247,7 @@ func (t *top) run(command func(*app) error) tea.Cmd {
 	a := &app{shared: t.client, out: &out, err: &out, width: t.width}
 	return func() tea.Msg {
 		if err := command(a); hasMessage(err) {
-			out.WriteString(err.Error() + "\n ") // a second line makes top show all of it
+			out.WriteString(err.Error() + "\n ") // Update shows output of several lines in full
 		}
 		return printed(out.String())
 	}

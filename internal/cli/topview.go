@@ -83,9 +83,10 @@ func (t *top) statusLine() string {
 	return printable(t.message)
 }
 
-// nodeLines returns a title and at most room lines. If not all nodes fit, it shows the busiest ones.
+// nodeLines returns a title and the lines for the nodes; room is the maximum number of these lines.
+// If not all nodes fit, it shows the busiest nodes.
 func (t *top) nodeLines(room int) []string {
-	const cells = 16 // of a bar
+	const cells = 16 // width of a load bar
 	nodes := slices.Clone(t.overview.Nodes)
 	if len(nodes) > room {
 		slices.SortStableFunc(nodes, func(a, b api.Node) int { return cmp.Compare(b.Load, a.Load) })
@@ -93,7 +94,7 @@ func (t *top) nodeLines(room int) []string {
 	}
 	tab := table{columns: []column{{title: "NODE"}, {title: ""}, {"LOAD", true}, {"CPUS", true}, {"FREE", true}, {"GUESTS", true}, {"AWAY", true}, {title: "STATE"}}}
 	empty := strings.Repeat("·", cells)
-	scale := 2.0 // ready processes for each processor, in a full bar
+	scale := 2.0 // runnable processes per processor that fill a bar
 	for _, n := range nodes {
 		scale = max(scale, n.Load*n.Speed)
 		tab.add(cut(string(n.Name), 16), empty, fmt.Sprintf("%.2f", n.Load), number(n.CPUs), humanBytes(n.MemFreeBytes), strconv.Itoa(n.Guests), strconv.Itoa(n.Away), nodeState(n))
@@ -112,7 +113,8 @@ func (t *top) nodeLines(room int) []string {
 	return lines
 }
 
-// processLines returns a title and the page of room rows that has the cursor.
+// processLines returns a title and the page of rows that contains the cursor. room is the number of
+// rows on a page.
 func (t *top) processLines(room int) []string {
 	if len(t.rows) == 0 && t.filter != "" {
 		return []string{"No process matches the filter. Esc shows all."}

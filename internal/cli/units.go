@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// humanBytes writes a size with three digits: 512B, 1.5KiB, 12.3MiB, 456GiB.
+// humanBytes formats a size with three digits: 512B, 1.5KiB, 12.3MiB, 456GiB.
 func humanBytes(n uint64) string {
 	if n < 1024 {
 		return strconv.FormatUint(n, 10) + "B"
@@ -23,7 +23,7 @@ func humanBytes(n uint64) string {
 	return fmt.Sprintf(format, v, "BKMGTPE"[unit])
 }
 
-// humanRate writes how many bytes per second were transferred: 12.3MiB/s.
+// humanRate formats a transfer rate: 12.3MiB/s.
 func humanRate(bytes uint64, seconds float64) string {
 	if seconds <= 0 {
 		return "-"
@@ -31,7 +31,7 @@ func humanRate(bytes uint64, seconds float64) string {
 	return humanBytes(uint64(float64(bytes)/seconds)) + "/s"
 }
 
-// humanMS writes milliseconds: 0.42 ms, 5.5 ms, 210 ms, 1.25 s.
+// humanMS formats milliseconds: 0.42 ms, 5.5 ms, 210 ms, 1.25 s.
 func humanMS(ms float64) string {
 	switch {
 	case ms < 1:
@@ -44,7 +44,7 @@ func humanMS(ms float64) string {
 	return fmt.Sprintf("%.2f s", ms/1000)
 }
 
-// humanUS writes microseconds: 1.2 us, 12.3 us, 123 us; from 1000 on as humanMS.
+// humanUS formats microseconds: 1.2 us, 12.3 us, 123 us. From 1000 us on, it uses humanMS.
 func humanUS(us float64) string {
 	switch {
 	case us < 99.95:
@@ -55,7 +55,7 @@ func humanUS(us float64) string {
 	return humanMS(us / 1000)
 }
 
-// humanSeconds writes an age: 0.3s, 12s, 3m20s, 4h5m, 2d3h.
+// humanSeconds formats an age: 0.3s, 12s, 3m20s, 4h5m, 2d3h.
 func humanSeconds(s float64) string {
 	d := time.Duration(s * float64(time.Second))
 	switch {
@@ -71,7 +71,7 @@ func humanSeconds(s float64) string {
 	return fmt.Sprintf("%dd%dh", d/(24*time.Hour), d%(24*time.Hour)/time.Hour)
 }
 
-// humanCPU writes CPU time like ps, but with tenths below a minute: 3.2s, 1:05, 2:03:20.
+// humanCPU formats CPU time like ps, but with tenths below a minute: 3.2s, 1:05, 2:03:20.
 func humanCPU(s float64) string {
 	n := int(s)
 	switch {
@@ -83,7 +83,7 @@ func humanCPU(s float64) string {
 	return fmt.Sprintf("%d:%02d:%02d", n/3600, n/60%60, n%60)
 }
 
-// count writes "1 reason", "2 reasons", "3 processes".
+// count formats a number with its noun: "1 reason", "2 reasons", "3 processes".
 func count(n int, noun string) string {
 	switch {
 	case n == 1:
@@ -95,7 +95,7 @@ func count(n int, noun string) string {
 	return strconv.Itoa(n) + " " + noun
 }
 
-// number writes a float with at most two decimals, without trailing zeros: 2, 0.5, 1.25.
+// number formats a float with at most two decimals, without trailing zeros: 2, 0.5, 1.25.
 func number(f float64) string {
 	return strconv.FormatFloat(float64(int64(f*100+0.5))/100, 'f', -1, 64)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// watchable makes print the action of a command, and gives the command --watch.
+// watchable sets the function print as the action of c, and adds the flag --watch.
 func (a *app) watchable(c *cobra.Command, print func(context.Context) error) *cobra.Command {
 	var watch bool
 	c.Flags().BoolVar(&watch, "watch", false, "print again every second, until Ctrl-C")
@@ -26,8 +26,8 @@ func (a *app) watchable(c *cobra.Command, print func(context.Context) error) *co
 	return c
 }
 
-// watch repeats print until ctx ends. Once print has shown something, its errors end nothing: the
-// agent may just be restarting.
+// watch repeats print until ctx ends. An error ends the loop only if the first call fails without
+// output. Other errors are just printed, because the agent may be restarting.
 func (a *app) watch(ctx context.Context, print func(context.Context) error) error {
 	out := a.out
 	defer func() { a.out = out }()
