@@ -18,8 +18,10 @@ import (
 // endOfFile is the character that ends the input of a terminal (Ctrl-D).
 const endOfFile = 4
 
-// Attach runs the program with the caller's input and output, like ssh: with c.TTY through a
-// terminal on the node, otherwise directly. It forwards signals of the caller to the program.
+// Attach runs the program with the caller's input and output, like ssh. With c.TTY, the program
+// gets a terminal on the node, which is hung up if the caller gets SIGINT, SIGTERM, SIGHUP or
+// SIGQUIT. Otherwise the program gets the files directly, and the caller's signals are forwarded to
+// it.
 func (c *Cmd) Attach(in, out, complaints *os.File) error {
 	if c.TTY {
 		return c.attachTerminal(in, out)
@@ -106,11 +108,12 @@ func (c *Cmd) attachTerminal(in, out *os.File) error {
 	return err
 }
 
-// silence is the time without output that ends the copy after the program of a terminal has ended.
+// silence is how long Attach waits for more terminal output after the program has ended.
 const silence = 100 * time.Millisecond
 
-// show copies the output of the terminal to out until it is closed. After the end of the program,
-// which sets a read deadline, it also stops after a short silence or 256 KiB.
+// show copies the output of the terminal to out until it is closed. When the program has ended,
+// attachTerminal sets a read deadline. show then stops after a short silence, or after it has
+// extended the deadline eight times.
 func (c *Cmd) show(out *os.File) {
 	b := make([]byte, 32<<10)
 	fresh, left := false, 256<<10
@@ -127,7 +130,7 @@ func (c *Cmd) show(out *os.File) {
 		case errors.Is(err, os.ErrDeadlineExceeded) && fresh && left > 0:
 			left -= len(b)
 			fresh = false
-			_ = c.Terminal.SetReadDeadline(time.Now().Add(silence)) // setting it worked before
+			_ = c.Terminal.SetReadDeadline(time.Now().Add(silence)) // the previous deadline expired, so the terminal supports deadlines
 		case err != nil:
 			return
 		}

@@ -19,11 +19,11 @@ import (
 // cgroupTop is the cgroup of all labs, below the root of each hierarchy.
 const cgroupTop = "mosix-lab"
 
-// makeCgroups makes the cgroups of a node, and sets n.Guests and n.Users. In each necessary
-// hierarchy these are:
+// makeCgroups makes the cgroups of a node, and sets n.Guests and n.Users. It makes these cgroups in
+// each hierarchy that the node needs:
 //
 //	mosix-lab/NAME/n1          the quota: programs and guests together
-//	mosix-lab/NAME/n1/user     what Exec starts
+//	mosix-lab/NAME/n1/user     programs that Cmd starts
 //	mosix-lab/NAME/n1/guests   groups that the agent makes for guests
 //
 // The agent and the init are in none of them.
@@ -93,7 +93,7 @@ func makeIn(root cgroup.Dir, controller, lab string, n *Node) (cgroup.Dir, error
 	return dir, err
 }
 
-// removeCgroups kills the processes in the cgroups of a lab, and removes these from every
+// removeCgroups kills the processes in the cgroups of a lab, and removes the cgroups from every
 // hierarchy.
 func removeCgroups(h cgroup.Hierarchies, lab string) error {
 	var errs []error
@@ -110,8 +110,8 @@ func removeCgroups(h cgroup.Hierarchies, lab string) error {
 	return errors.Join(errs...)
 }
 
-// removeTree removes the cgroup dir and those below it. It tries again if one is busy, which lasts
-// for a moment after the end of its last process.
+// removeTree removes the cgroup dir and all cgroups below it. It retries for up to 5 s, because a
+// cgroup stays busy for a moment after its last process has ended.
 func removeTree(dir string) error {
 	const limit = 5 * time.Second
 	deadline := time.Now().Add(limit)

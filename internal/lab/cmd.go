@@ -19,7 +19,7 @@ import (
 type As struct {
 	User string   // root, user1, user2, or a name in the node's passwd; empty: user1
 	Dir  string   // working directory on the node; empty: the user's home
-	Env  []string // in addition to the environment of a login
+	Env  []string // variables to add to the login environment
 }
 
 // Cmd is a program on a node. It is used like exec.Cmd, and only once.
@@ -27,12 +27,12 @@ type Cmd struct {
 	Args []string
 	As
 
-	Stdin  io.Reader // an *os.File goes to the program itself; nil: /dev/null
-	Stdout io.Writer // likewise
+	Stdin  io.Reader // an *os.File is passed directly to the program; nil: /dev/null
+	Stdout io.Writer // same rules as Stdin
 	Stderr io.Writer
 
 	// TTY gives the program a controlling terminal on the node, instead of Stdin, Stdout and
-	// Stderr. After Start, Terminal is the other end of it; closing it hangs up the terminal.
+	// Stderr. After Start, Terminal is the master side. Closing it hangs up the terminal.
 	TTY        bool
 	Rows, Cols uint16
 	Terminal   *os.File
@@ -49,13 +49,13 @@ type Cmd struct {
 	mu      sync.Mutex
 	copyErr error
 	waited  bool
-	ctx     context.Context // nil: none
-	stop    func() bool     // prevents the kill when ctx ends
+	ctx     context.Context // nil unless CommandContext made the Cmd
+	stop    func() bool     // cancels the SIGKILL that the end of ctx would send
 }
 
 // ExitError is the error of a program that did not end with status 0.
 type ExitError struct {
-	Code int // like $? in a shell: 128 plus the number of the signal; 127 or 126 if the program could not be started
+	Code int // exit status like $? in a shell: 128+N after signal N; 126 or 127 if the start failed
 	Why  string
 }
 
@@ -156,10 +156,10 @@ func (c *Cmd) lost(err error) error {
 // PID returns the program's PID on its node.
 func (c *Cmd) PID() int { return c.pid }
 
-// HostPID returns the program's PID on the machine, or 0 if it ended before that could be read.
+// HostPID returns the program's PID on the machine, or 0 if it ended before the PID could be read.
 func (c *Cmd) HostPID() int { return c.hostPID }
 
-// Signal sends sig to the program's process group, unless it has ended.
+// Signal sends sig to the program's process group, unless the program has ended.
 func (c *Cmd) Signal(sig syscall.Signal) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -217,7 +217,8 @@ func (c *Cmd) Run() error {
 	return c.Wait()
 }
 
-// Output runs the program and returns its standard output. The error has its standard error.
+// Output runs the program and returns its standard output. If the program fails and c.Stderr is
+// nil, the error includes its standard error.
 func (c *Cmd) Output() ([]byte, error) {
 	var out, complaints bytes.Buffer
 	c.Stdout = &out
@@ -231,7 +232,7 @@ func (c *Cmd) Output() ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// CombinedOutput runs the program and returns its standard output and standard error in one.
+// CombinedOutput runs the program and returns its standard output and standard error in one buffer.
 func (c *Cmd) CombinedOutput() ([]byte, error) {
 	var out bytes.Buffer
 	c.Stdout, c.Stderr = &out, &out
@@ -263,7 +264,7 @@ func (c *Cmd) StdoutPipe() (io.ReadCloser, error) {
 }
 
 func sameWriter(a, b io.Writer) (same bool) {
-	defer func() { _ = recover() }() // comparing some types panics; then they are not equal
+	defer func() { _ = recover() }() // == panics for uncomparable types; such writers count as different
 	return a != nil && a == b
 }
 

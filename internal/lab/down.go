@@ -39,7 +39,7 @@ func Down(name string) error {
 			return fmt.Errorf("lab down: cannot tell which process is the init of %s: %w", e.Name(), err)
 		}
 		if !ok {
-			continue // not a node, or one that was not started
+			continue // the directory is not a node, or the node was not started
 		}
 		if err := r.kill(); err != nil {
 			return fmt.Errorf("lab down: node %s: %w", e.Name(), err)

@@ -46,10 +46,10 @@ func makeEtc(machine *os.File, node string) error {
 	return shareEtc()
 }
 
-// shareEtc adds the machine's files in /etc to the node's, unless the node has a file with that
-// name. Directories are bind mounts. Files are symbolic links, which stay valid if the machine
-// replaces a file. The lab calls it again before it starts a program, because the machine may have
-// new files.
+// shareEtc adds each entry of the machine's /etc to the node's /etc, unless the node has a file
+// with that name. Directories are bind mounts. Files are symbolic links, which stay valid if the
+// machine replaces a file. The init calls shareEtc again before it starts a program, because the
+// machine may have new files.
 func shareEtc() error {
 	entries, err := os.ReadDir(machineEtc)
 	if err != nil {
@@ -58,7 +58,7 @@ func shareEtc() error {
 	var errs []error
 	for _, e := range entries {
 		if err := shareEntry(filepath.Join(machineEtc, e.Name()), filepath.Join("/etc", e.Name()), e.Type()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			errs = append(errs, err) // but not for files that the machine has just removed
+			errs = append(errs, err) // ErrNotExist is ignored: the machine has just removed the file
 		}
 	}
 	return errors.Join(errs...)
@@ -73,7 +73,7 @@ func shareEntry(theirs, ours string, kind fs.FileMode) error {
 		return nil
 	}
 	to := theirs
-	if kind&fs.ModeSymlink != 0 { // copy the link: relative ones are valid only in /etc
+	if kind&fs.ModeSymlink != 0 { // copy the link, because a relative target is valid only in /etc
 		if to, err = os.Readlink(theirs); err != nil {
 			return err
 		}
@@ -96,7 +96,7 @@ func shareFolder(theirs, ours string, have fs.FileInfo) error {
 		return nil
 	default: // the machine has replaced the directory that was mounted
 		if err := syscall.Unmount(ours, syscall.MNT_DETACH); err != nil {
-			return nil // a program on the node has made this one
+			return nil // not a mount: a program on the node made this directory
 		}
 	}
 	f, err := os.Open(theirs)

@@ -14,8 +14,8 @@ import (
 )
 
 // exec starts a program for the client of c, and returns when it has ended. If the client closes
-// the connection before, the program's process group gets SIGHUP, like after the hang-up of a
-// terminal.
+// the connection while the program runs, the program's process group gets SIGHUP, like after the
+// hang-up of a terminal.
 func (n *nodeInit) exec(c conn, req *execRequest, files []*os.File) {
 	fail := func(err error, code int) {
 		_ = c.send(reply{Error: err.Error(), Code: code}, 0) // fails if the client is gone
@@ -62,8 +62,8 @@ func (n *nodeInit) exec(c conn, req *execRequest, files []*os.File) {
 		fail(err, code)
 		return
 	}
-	// The client and the program have their own copies. Close these, or the client would never see
-	// the end of the output.
+	// The client and the program have their own copies. Close the init's copies, or the client
+	// would never see the end of the output.
 	for _, f := range files {
 		f.Close()
 	}
@@ -114,7 +114,7 @@ func exitCode(st syscall.WaitStatus) int {
 	return st.ExitStatus()
 }
 
-// openTerminal opens a new terminal in the node's /dev/pts. Its owner is who.
+// openTerminal opens a new terminal in the node's /dev/pts. The given account owns the terminal.
 func openTerminal(who account, rows, cols uint16) (master, slave *os.File, err error) {
 	if master, slave, err = pty.Open(); err != nil {
 		return nil, nil, err
@@ -132,7 +132,8 @@ func openTerminal(who account, rows, cols uint16) (master, slave *os.File, err e
 	return master, slave, nil
 }
 
-// startProgram starts the program of req as user who, in a new session and in the node's cgroups.
+// startProgram starts the program of req under the given account, in a new session and in the
+// node's cgroups.
 func (n *nodeInit) startProgram(who account, req *execRequest, files []*os.File) (*child, error) {
 	args := req.Args
 	if len(args) == 0 {
@@ -141,8 +142,8 @@ func (n *nodeInit) startProgram(who account, req *execRequest, files []*os.File)
 	dir := cmp.Or(req.Dir, who.home)
 	env := environment(who, dir, req.Env)
 	sys := &syscall.SysProcAttr{Setsid: true, Setctty: req.TTY, Ctty: 0}
-	// Only the user's own group. Otherwise root would keep the groups of the user who started the
-	// lab.
+	// Drop all supplementary groups. Otherwise root would keep the groups of the user who started
+	// the lab.
 	sys.Credential = &syscall.Credential{Uid: who.uid, Gid: who.gid, Groups: []uint32{}}
 	fds := make([]uintptr, len(files))
 	for i, f := range files {
@@ -182,7 +183,7 @@ func (n *nodeInit) startProgram(who account, req *execRequest, files []*os.File)
 	return nil, fmt.Errorf("start %s as %s: %w", args[0], who.name, result)
 }
 
-// places returns the paths at which the program name may be.
+// places returns the paths at which to look for the program called name.
 func places(name string, env []string) []string {
 	if strings.Contains(name, "/") {
 		return []string{name}
@@ -194,7 +195,7 @@ func places(name string, env []string) []string {
 	return out
 }
 
-// environment returns the environment of a login, and more.
+// environment returns a login environment. The variables in more are added, and override it.
 func environment(who account, dir string, more []string) []string {
 	env := []string{"PATH=" + searchPath, "HOME=" + who.home, "USER=" + who.name, "LOGNAME=" + who.name, "SHELL=" + who.shell, "PWD=" + dir}
 	for _, kv := range more {

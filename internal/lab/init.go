@@ -34,7 +34,7 @@ const (
 // initSpec describes the node to its init.
 type initSpec struct {
 	Lab   string     `json:"lab"`
-	Dir   string     `json:"dir"` // of the node, on the machine
+	Dir   string     `json:"dir"` // directory of the node, as a path on the machine
 	Node  Node       `json:"node"`
 	Binds []bindFile `json:"binds"`
 }
@@ -89,8 +89,8 @@ func InitMain() error {
 	return n.serve(l.(*net.UnixListener))
 }
 
-// holdSignals installs handlers for the signals that would end or stop the init. SIG_IGN would not
-// do, because the programs that the init starts would inherit it.
+// holdSignals installs handlers for the signals that would end or stop the init. It does not use
+// SIG_IGN, because the programs that the init starts would inherit it.
 func holdSignals() {
 	kern.HeedSignals()
 	c := make(chan os.Signal, 1)
@@ -98,8 +98,8 @@ func holdSignals() {
 		syscall.SIGUSR2, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU, syscall.SIGWINCH, syscall.SIGIO, syscall.SIGPWR)
 }
 
-// closeStrays closes descriptors that were inherited from the caller of lab up. Otherwise its pipes
-// would stay open as long as the lab.
+// closeStrays closes descriptors that were inherited from the caller of lab up. Otherwise the
+// caller's pipes would stay open as long as the lab runs.
 func closeStrays() {
 	dir, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -112,7 +112,7 @@ func closeStrays() {
 		}
 		flags, _, errno := syscall.Syscall(syscall.SYS_FCNTL, uintptr(fd), syscall.F_GETFD, 0)
 		switch {
-		case errno != 0 || flags&syscall.FD_CLOEXEC != 0: // closed already, or opened by the Go runtime
+		case errno != 0 || flags&syscall.FD_CLOEXEC != 0: // the descriptor is closed, or the Go runtime opened it
 		case fd <= fdHub:
 			syscall.CloseOnExec(fd)
 		default:
@@ -191,9 +191,9 @@ func (n *nodeInit) handle(c conn) {
 	}
 	err = c.send(r, pid)
 	if err != nil && pid > 0 {
-		// The kernel found no process with that number.
+		// The kernel found no process with the PID in the credential.
 		r = reply{Error: fmt.Sprintf("the node has no process %d", pid)}
-		if req.Op != opHostPID { // the agent ended just before the signal was sent
+		if req.Op != opHostPID { // the agent ended just before the reply was sent
 			r = reply{Info: n.info()}
 		}
 		err = c.send(r, 0)
@@ -292,7 +292,7 @@ func (n *nodeInit) startAgent(env []string) error {
 }
 
 // askAgent gets path from the agent's control socket. The init does this for the lab, because the
-// agent must see the peer's PID in its own PID namespace.
+// agent needs a client that is visible in the node's PID namespace.
 func askAgent(path string) (status int, body []byte, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
@@ -312,6 +312,6 @@ func askAgent(path string) (status int, body []byte, err error) {
 		return 0, nil, err
 	}
 	defer resp.Body.Close()
-	body, err = io.ReadAll(io.LimitReader(resp.Body, packetLimit/2)) // JSON carries it in base 64
+	body, err = io.ReadAll(io.LimitReader(resp.Body, packetLimit/2)) // half a packet, because base64 in JSON enlarges the body
 	return resp.StatusCode, body, err
 }

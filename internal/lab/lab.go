@@ -46,7 +46,7 @@ func noSuchLab(name string) error {
 	return fmt.Errorf("there is no lab %q; there is %s (choose by --lab or MOSIX_LAB)", name, strings.Join(labs, ", "))
 }
 
-// List returns the names of the labs on this machine, also of those that were left over.
+// List returns the names of the labs on this machine, including labs of which only files are left.
 func List() ([]string, error) {
 	if err := checkRoot(); err != nil {
 		return nil, err
@@ -154,9 +154,9 @@ func (l *Lab) HostPID(node id.Node, pid int) (int, error) {
 // Agent is the state of a node's agent.
 type Agent struct {
 	Running bool   `json:"running"`
-	PID     int    `json:"pid,omitempty"`      // on the node
-	HostPID int    `json:"host_pid,omitempty"` // on the machine
-	Ended   string `json:"ended,omitempty"`    // how the last one ended
+	PID     int    `json:"pid,omitempty"`      // PID on the node
+	HostPID int    `json:"host_pid,omitempty"` // PID on the machine
+	Ended   string `json:"ended,omitempty"`    // how the last agent ended
 }
 
 func (l *Lab) agent(node id.Node, req request) (Agent, *initInfo, error) {
@@ -181,7 +181,7 @@ func (l *Lab) Agent(node id.Node) (Agent, error) {
 }
 
 // AgentStart starts the agent of node with the additional environment env. It does not wait until
-// the agent is ready; WaitReady does.
+// the agent is ready; use WaitReady for that.
 func (l *Lab) AgentStart(node id.Node, env ...string) (Agent, error) {
 	a, _, err := l.agent(node, request{Op: opAgent, Action: agentStart, Env: env})
 	return a, err
@@ -242,7 +242,7 @@ func (l *Lab) Get(node id.Node, path string, out any) error {
 // NodeStatus has the state of a node for mosixctl lab status.
 type NodeStatus struct {
 	Node
-	Up       bool      `json:"up"` // its init runs
+	Up       bool      `json:"up"` // the node's init is running
 	InitPID  int       `json:"init_pid,omitempty"`
 	Agent    Agent     `json:"agent"`
 	CutFrom  []id.Node `json:"cut_from,omitempty"`

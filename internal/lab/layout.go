@@ -38,18 +38,18 @@ const (
 	User2ID     = 61002
 )
 
-// maxNodes is the number of the addresses 10.77.0.1 to 10.77.0.254.
+// maxNodes is the maximum number of nodes. Their addresses are 10.77.0.1 to 10.77.0.254.
 const maxNodes = 254
 
-// leastMemory is the smallest limit with which a node can run programs.
+// leastMemory is the smallest memory limit with which a node can run programs.
 const leastMemory = 16 << 20
 
 // Node describes a node. lab.json has these descriptions.
 type Node struct {
 	Name      id.Node       `json:"name"`
 	Address   string        `json:"address"`
-	CPUs      float64       `json:"cpus,omitempty"`         // quota; 0: none
-	Memory    uint64        `json:"memory_bytes,omitempty"` // limit; 0: none
+	CPUs      float64       `json:"cpus,omitempty"`         // CPU quota; 0: none
+	Memory    uint64        `json:"memory_bytes,omitempty"` // memory limit; 0: none
 	ClockSkew time.Duration `json:"clock_skew_ns,omitempty"`
 	// ClockDrift is how fast the agent's clock runs, in ppm above normal.
 	ClockDrift int          `json:"clock_drift_ppm,omitempty"`
@@ -57,7 +57,7 @@ type Node struct {
 	Users      []cgroup.Dir `json:"user_cgroups,omitempty"`  // cgroups of the programs that Command starts
 }
 
-// record is lab.json.
+// record is the content of lab.json.
 type record struct {
 	Name    string    `json:"name"`
 	Created time.Time `json:"created"`
@@ -65,7 +65,8 @@ type record struct {
 	Nodes   []Node    `json:"nodes"`
 }
 
-// initRecord is init.json. Start tells the init from a later process with the same PID.
+// initRecord is the content of init.json. Start distinguishes the init from a later process with
+// the same PID.
 type initRecord struct {
 	PID   int    `json:"pid"`
 	Start uint64 `json:"start"` // field 22 of /proc/PID/stat, in clock ticks since boot

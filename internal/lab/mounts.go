@@ -13,13 +13,13 @@ import (
 	"syscall"
 )
 
-// searchPath is PATH on a node: the directory of the lab, then those that every distribution has.
+// searchPath is PATH on a node: the directory of the lab, then the standard directories.
 const searchPath = nodeBin + ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // homeOfRoot is the home of root on a node. The machine's /root is not changed.
 const homeOfRoot = "/home/root"
 
-// private has the directories on which a node has its own, initially empty tmpfs.
+// private lists the directories on which a node has its own, initially empty tmpfs.
 var private = []struct {
 	dir  string
 	mode uint32
@@ -32,8 +32,8 @@ var private = []struct {
 	{"/run", 0o755, true},
 }
 
-// makeMounts makes the mounts of a node, in the mount namespace of its init. Files in directories
-// that it covers are opened before, and mounted through /proc/self/fd.
+// makeMounts makes the mounts of a node, in the mount namespace of its init. The new mounts hide
+// some files that it needs. So it opens these files first, and mounts them through /proc/self/fd.
 func makeMounts(spec initSpec) error {
 	if err := mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make the node's mounts private: %w", err)
@@ -55,7 +55,7 @@ func makeMounts(spec initSpec) error {
 		}
 		defer binds[i].Close()
 	}
-	// Mount /proc first: the mounts below use /proc/self/fd, which must be that of this PID
+	// Mount /proc first: the mounts below use /proc/self/fd, which must belong to this PID
 	// namespace.
 	if err := mount("proc", "/proc", "proc", syscall.MS_NOSUID|syscall.MS_NODEV|syscall.MS_NOEXEC, ""); err != nil {
 		return err
@@ -212,8 +212,8 @@ type account struct {
 	uid, gid          uint32
 }
 
-// findAccount returns the user with the name or UID who from a passwd file. A UID that is not in
-// the file is a user without a home.
+// findAccount looks up a user in a passwd file. The argument who is a name or a UID. A UID that is
+// not in the file gets an account with / as its home.
 func findAccount(passwd, who string) (account, error) {
 	if who == "root" || who == "0" {
 		return account{name: "root", home: homeOfRoot, shell: userShell()}, nil

@@ -64,8 +64,8 @@ func (h *hub) close() {
 	h.file.Close()
 }
 
-// plug connects the network namespace of process pid to the bridge, with a veth pair. Its end in
-// the namespace is eth0.
+// plug connects the network namespace of process pid to the bridge, with a veth pair. The end in
+// that namespace is called eth0.
 func (h *hub) plug(name string, pid int) error {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = name
@@ -80,7 +80,8 @@ func (h *hub) plug(name string, pid int) error {
 	return nil
 }
 
-// newNetNS makes a network namespace. Only a thread that then ends enters it.
+// newNetNS makes a network namespace. It uses a thread that ends afterwards, so no thread stays in
+// the namespace.
 func newNetNS() (*os.File, error) {
 	var ns netns.NsHandle
 	var err error
@@ -104,8 +105,8 @@ func setUpNetwork(n Node) error {
 	if err != nil {
 		return fmt.Errorf("find %s: %w", nodeLink, err)
 	}
-	// Nodes only have IPv4 addresses. Otherwise IPv6 would still work when a link is cut. ::1
-	// stays.
+	// Disable IPv6 on eth0, because it would still work when a link is cut. lo keeps the address
+	// ::1.
 	err = os.WriteFile("/proc/sys/net/ipv6/conf/"+nodeLink+"/disable_ipv6", []byte("1"), 0)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("disable IPv6 on %s: %w", nodeLink, err)
@@ -123,10 +124,10 @@ func setUpNetwork(n Node) error {
 // nobody is a hardware address that no interface of a lab has.
 var nobody = net.HardwareAddr{0x02, 0, 0, 0, 0, 0}
 
-// link cuts or restores the link from this node to peer. To cut it, it adds a permanent neighbour
-// entry with the wrong hardware address. So all packets to peer are lost without an error, like
-// with a pulled cable, on new and on open connections. With a blackhole route, the sender would get
-// an error at once.
+// link cuts or restores the link from this node to peer. To cut the link, it adds a permanent
+// neighbour entry with the wrong hardware address. So all packets to peer are lost without an
+// error, like with a pulled cable, on new and on open connections. With a blackhole route, the
+// sender would get an error at once.
 func (n *nodeInit) link(peer string, cut bool) error {
 	ip := net.ParseIP(peer)
 	if ip == nil {

@@ -16,7 +16,7 @@ import (
 // child is a process that the init started.
 type child struct {
 	pid    int
-	done   chan struct{} // closed when the init has reaped it
+	done   chan struct{} // closed when the init has reaped the process
 	status syscall.WaitStatus
 }
 
@@ -30,15 +30,15 @@ func (c *child) ended() (st syscall.WaitStatus, ended bool) {
 	}
 }
 
-// processes reaps all children of PID 1, and keeps the wait status of those that the init has
-// started.
+// processes reaps all children of PID 1, and keeps the wait status of the children that the init
+// has started.
 type processes struct {
 	log *slog.Logger
 
 	mu       sync.Mutex
 	live     map[int]*child
-	starting int                        // number of running calls of start: their process may end before it is in live
-	early    map[int]syscall.WaitStatus // by PID, wait statuses of processes that were not in live while starting > 0
+	starting int                        // calls of start in progress; their child may end before it is added to live
+	early    map[int]syscall.WaitStatus // wait status, by PID, of unknown children that were reaped while starting > 0
 }
 
 func newProcesses(log *slog.Logger) *processes {
@@ -53,8 +53,8 @@ func newProcesses(log *slog.Logger) *processes {
 	return p
 }
 
-// reap reaps all processes that have ended. It holds the lock during this, so a PID in live is
-// never that of a later process.
+// reap reaps all processes that have ended. It holds p.mu all the time, so a PID in p.live never
+// refers to a later process with the same PID.
 func (p *processes) reap() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -77,7 +77,7 @@ func (p *processes) reap() {
 	}
 }
 
-// start calls fork, which starts a process. It does not hold the lock during this, because a fork
+// start calls fork, which starts a process. It does not hold p.mu during that call, because a fork
 // can be slow with a CPU quota.
 func (p *processes) start(fork func() (pid int, err error)) (*child, error) {
 	p.mu.Lock()
@@ -119,9 +119,9 @@ func (p *processes) signal(c *child, target int, sig syscall.Signal) {
 	}
 }
 
-// inCgroups calls fork so that the new process is in the cgroups dirs from the beginning. For v2,
-// fork passes the directory's descriptor to clone (CLONE_INTO_CGROUP); it is -1 if there is none.
-// v1 has no such flag. So a separate thread enters the cgroups, forks, and ends.
+// inCgroups calls fork, and makes the new process start in the cgroups listed in dirs. For cgroup
+// v2, fork must pass cgroupFD to clone (CLONE_INTO_CGROUP). cgroupFD is -1 if no directory is v2.
+// Cgroup v1 has no such flag. So a separate thread enters the cgroups, forks, and ends.
 func inCgroups(dirs []cgroup.Dir, fork func(cgroupFD int) (int, error)) (pid int, err error) {
 	fd := -1
 	var v1 []string
@@ -142,7 +142,7 @@ func inCgroups(dirs []cgroup.Dir, fork func(cgroupFD int) (int, error)) (pid int
 	}
 	kern.OnDyingThread(func() {
 		for _, tasks := range v1 {
-			if err = os.WriteFile(tasks, []byte("0"), 0); err != nil { // 0: the writing thread
+			if err = os.WriteFile(tasks, []byte("0"), 0); err != nil { // 0 means the thread that writes
 				return
 			}
 		}

@@ -14,20 +14,20 @@ import (
 // accepts about 200 KiB at once.
 const packetLimit = 192 << 10
 
-// Requests to an init. Each connection has one request. That of an exec stays open until the
-// program has ended.
+// Requests to an init. Each connection has one request. The connection of opExec stays open until
+// the program has ended.
 const (
 	opInfo      = "info"
 	opExec      = "exec"
-	opAgent     = "agent" // start, stop or kill, in Action
+	opAgent     = "agent" // start, stop or kill the agent, as request.Action says
 	opLink      = "link"
 	opStatus    = "status" // GET of a path at the agent's control socket
 	opHostPID   = "host-pid"
 	agentStart  = "start"
 	agentStop   = "stop"
 	agentKill   = "kill"
-	exitNoEntry = 127 // the program does not exist, like in a shell
-	exitNoExec  = 126 // the program exists, but cannot be executed
+	exitNoEntry = 127 // exit status if the program does not exist, as in a shell
+	exitNoExec  = 126 // exit status if the program cannot be executed
 )
 
 // request is a request of the lab to an init.
@@ -36,17 +36,17 @@ type request struct {
 	Exec   *execRequest `json:"exec,omitempty"`
 	Action string       `json:"action,omitempty"`
 	Env    []string     `json:"env,omitempty"`
-	Peer   string       `json:"peer,omitempty"` // address
+	Peer   string       `json:"peer,omitempty"` // IP address of the other node, for opLink
 	Cut    bool         `json:"cut,omitempty"`
 	Path   string       `json:"path,omitempty"`
-	PID    int          `json:"pid,omitempty"` // in the node
+	PID    int          `json:"pid,omitempty"` // PID on the node
 	Signal int          `json:"signal,omitempty"`
 }
 
 // execRequest starts a program. Without TTY, the message also has its standard input, output and
 // error.
 type execRequest struct {
-	Args []string `json:"args"` // none: the user's shell
+	Args []string `json:"args"` // empty: the user's shell
 	User string   `json:"user"`
 	Env  []string `json:"env,omitempty"`
 	Dir  string   `json:"dir,omitempty"` // default: the user's home
@@ -55,12 +55,12 @@ type execRequest struct {
 	Cols uint16   `json:"cols,omitempty"`
 }
 
-// reply is the answer of an init. An exec gets two: after the start and after the end of the
-// program.
+// reply is the answer of an init. opExec gets two replies: when the program has started, and when
+// it has ended.
 type reply struct {
 	Error string    `json:"error,omitempty"`
 	Code  int       `json:"code,omitempty"` // exit status for Error, or of the program that has ended
-	PID   int       `json:"pid,omitempty"`  // on the node; the credential of the message has the PID on the machine
+	PID   int       `json:"pid,omitempty"`  // PID on the node; SCM_CREDENTIALS of the message has the PID on the machine
 	Ended bool      `json:"ended,omitempty"`
 	Info  *initInfo `json:"info,omitempty"`
 	Body  []byte    `json:"body,omitempty"`
@@ -76,9 +76,9 @@ type initInfo struct {
 // agentInfo is the state of a node's agent.
 type agentInfo struct {
 	Running bool   `json:"running"`
-	PID     int    `json:"pid,omitempty"`   // in the node
-	Ended   string `json:"ended,omitempty"` // how the last one ended: "exit status 1", "signal: killed"
-	Asked   bool   `json:"asked,omitempty"` // the last one ended at the request of the lab
+	PID     int    `json:"pid,omitempty"`   // PID on the node
+	Ended   string `json:"ended,omitempty"` // how the last agent ended: "exit status 1", "signal: killed"
+	Asked   bool   `json:"asked,omitempty"` // the last agent ended at the request of the lab
 }
 
 // conn is a connection for requests and replies, with one message in each packet. A message can
@@ -145,8 +145,8 @@ func (c conn) receive(v any) (files []*os.File, pid int, err error) {
 	n, on, _, _, err := c.ReadMsgUnix(b, oob)
 	if n == 0 && (err == nil || errors.Is(err, io.EOF)) {
 		// Linux first looks for a message, and then for the end of the connection
-		// (unix_dgram_recvmsg). If both arrive between these, it reports the end, although there is
-		// a message. So try again.
+		// (unix_dgram_recvmsg). If a message and the end both arrive between these two checks, it
+		// reports the end although a message is waiting. So try again.
 		n, on, _, _, err = c.ReadMsgUnix(b, oob)
 	}
 	if err != nil {
@@ -165,8 +165,8 @@ func (c conn) receive(v any) (files []*os.File, pid int, err error) {
 		}
 		if fds, err := syscall.ParseUnixRights(&m); err == nil {
 			for _, fd := range fds {
-				// os.NewFile polls files in non-blocking mode, so reads from a terminal can have a
-				// deadline. Files for programs keep their mode.
+				// os.NewFile adds a descriptor to the poller if it is non-blocking, so reads from a
+				// terminal can have a deadline. Files for programs keep their mode.
 				files = append(files, os.NewFile(uintptr(fd), "passed"))
 			}
 		}

@@ -65,7 +65,7 @@ func (l *Lab) writeState(o Options) error {
 	return writeJSON(filepath.Join(l.Dir(), "lab.json"), l.rec)
 }
 
-// configOf returns the configuration of n's agent, with the paths on the node.
+// configOf returns the configuration of n's agent, with paths as the node sees them.
 func (l *Lab) configOf(n Node, o Options) config.Config {
 	c := config.Default()
 	c.Name = string(n.Name)

@@ -25,26 +25,26 @@ type Options struct {
 	Name  string // default: "lab"
 	Nodes int    // 1 to 254; default: 2
 
-	CPUs   []float64 // quota: one for all nodes, or one for each; 0: no limit
+	CPUs   []float64 // CPU quota: one value for all nodes, or one for each; 0: no limit
 	Memory uint64    // limit per node in bytes; 0: no limit
 
 	Policy   string                    // balancing policy; "": the default of mosixd
 	Period   time.Duration             // how often nodes balance; 0: the default of mosixd
 	Clock    map[id.Node]time.Duration // shift of the clock that a node's agent reads
 	Drift    map[id.Node]int           // how fast this clock runs, in ppm above normal
-	LogLevel string                    // of the agents; "": the default of mosixd
+	LogLevel string                    // log level of the agents; "": the default of mosixd
 	Bind     []string                  // files and directories to add to the first directory of PATH
 	Mosixctl string                    // program for the nodes' init, also added to PATH; default: the running program
-	Mosixd   string                    // default: next to Mosixctl
+	Mosixd   string                    // path of the agent program; default: next to Mosixctl
 	AgentEnv []string                  // additional environment of the agents, for their first start
 
-	Configure func(node id.Node, c *config.Config) // can change the configuration of a node before it is written
+	Configure func(node id.Node, c *config.Config) // hook to change a node's configuration before it is written
 
 	NoAgents bool          // do not start the agents
 	NoWait   bool          // do not wait until the agents know each other
-	Patience time.Duration // how long to wait for that; default: a minute
+	Patience time.Duration // how long to wait until the agents know each other; default: a minute
 
-	Cancel   <-chan struct{}   // when it is closed, Up stops and removes the lab
+	Cancel   <-chan struct{}   // closing this channel makes Up stop and remove the lab
 	Progress func(line string) // called with a line for each step
 }
 
@@ -55,7 +55,7 @@ func Up(o Options) (*Lab, error) {
 		return nil, fmt.Errorf("lab up: %w", err)
 	}
 	l := &Lab{rec: record{Name: o.Name, Created: time.Now().UTC(), Policy: o.Policy}}
-	// Mkdir also prevents that two processes make the same lab.
+	// Mkdir also keeps two processes from making the same lab.
 	if err := mkdirBelow(l.Dir(), 0o700); errors.Is(err, fs.ErrExist) {
 		return nil, fmt.Errorf("lab up: there is already a lab %q, running or left over; remove it with mosixctl lab down --lab %s, or choose another --name", o.Name, o.Name)
 	} else if err != nil {
@@ -67,8 +67,8 @@ func Up(o Options) (*Lab, error) {
 	return l, nil
 }
 
-// mkdirBelow makes dir, and its parent if necessary. The end of another lab may remove the parent
-// at any time, so it tries again.
+// mkdirBelow makes dir, and its parent if necessary. It retries, because Down of another lab may
+// remove the parent at any time.
 func mkdirBelow(dir string, mode fs.FileMode) error {
 	for tries := 10; ; tries-- {
 		if err := os.Mkdir(filepath.Dir(dir), 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -212,9 +212,9 @@ func (l *Lab) build(o Options) error {
 	return l.WaitReady(o.Patience, o.Cancel)
 }
 
-// startNode starts the init of n in new namespaces. The init waits for its initSpec, which it gets
-// only after init.json was written, and ends without it. So if this program is killed, Down knows
-// every init that still runs.
+// startNode starts the init of n in new namespaces. It sends the initSpec only after it has written
+// init.json. An init that gets no initSpec exits. So if this program is killed, Down knows every
+// init that still runs.
 func (l *Lab) startNode(n Node, o Options, h *hub) error {
 	listener, err := listen(initSocket(o.Name, n.Name))
 	if err != nil {
@@ -239,7 +239,7 @@ func (l *Lab) startNode(n Node, o Options, h *hub) error {
 	}
 	defer log.Close()
 
-	cmd := exec.Command(o.Mosixctl, InitCommand, o.Name, string(n.Name)) // the last two are only for the output of ps
+	cmd := exec.Command(o.Mosixctl, InitCommand, o.Name, string(n.Name)) // the last two arguments only serve to label the init in ps
 	cmd.Env = []string{"PATH=" + searchPath, "HOME=/"}
 	cmd.Dir = "/"
 	cmd.Stdout, cmd.Stderr = log, log
@@ -252,7 +252,7 @@ func (l *Lab) startNode(n Node, o Options, h *hub) error {
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start its init in new namespaces (needs CAP_SYS_ADMIN): %w", err)
 	}
-	go func() { _ = cmd.Wait() }() // reap it if this program still runs; its log says how it ended
+	go func() { _ = cmd.Wait() }() // reap the init if it ends before this program; init.log says why it ended
 	theirs.Close()
 	st, err := procfs.Default.Stat(cmd.Process.Pid)
 	if err != nil {
