@@ -13,7 +13,7 @@ import (
 // Limits of a queue.
 const (
 	MaxJobs       = 1_000_000
-	MaxRunning    = 5000 // each job takes a thread that waits for it
+	MaxRunning    = 5000 // each running job needs an OS thread that waits for it
 	maxInputBytes = 64 << 20
 )
 
@@ -48,7 +48,8 @@ func Split(args []string) (command []string, sources []Source, err error) {
 	return command, sources, nil
 }
 
-// Read returns the inputs. With null, zero bytes separate them in a file. Empty lines are no inputs.
+// Read returns the inputs. If null is true, zero bytes separate the inputs in a file. Empty lines
+// are skipped.
 func (s Source) Read(stdin io.Reader, null bool) ([]string, error) {
 	if s.File == "" {
 		return s.Words, nil

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// logHeader names the columns of a job log. They are those of GNU parallel.
+// logHeader names the columns of a job log. GNU parallel uses the same columns.
 const logHeader = "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n"
 
 var logStart = regexp.MustCompile("^\ufeff?Seq\tHost\t[^\r\n]*\r?\n")
@@ -22,13 +22,13 @@ const maxLogBytes = 1 << 30
 
 // Result is a job that has ended.
 type Result struct {
-	Seq          int // from 1
+	Seq          int // job number, counted from 1
 	Command      string
 	Exit, Signal int
 
 	start time.Time
 	took  time.Duration
-	bytes int64 // of its output
+	bytes int64 // size of the job's output
 }
 
 func (r Result) failed() bool { return r.Exit != 0 || r.Signal != 0 }
@@ -43,7 +43,7 @@ func (r Result) Outcome() string {
 
 var lineBreaks = strings.NewReplacer("\n", `\n`, "\r", `\r`)
 
-// logged returns a command as it stands in the job log.
+// logged returns a command in the form that the job log uses.
 func logged(command string) string { return strings.TrimSpace(lineBreaks.Replace(command)) }
 
 func (r Result) line() string {
@@ -62,8 +62,8 @@ func readLog(f *os.File) ([]byte, error) {
 	return b[:bytes.LastIndexByte(b, '\n')+1], err
 }
 
-// loadLog locks the job log f, and prepares it for appending. With resume it returns the latest result
-// of each job. Otherwise it empties the log.
+// loadLog locks the job log f, and prepares it for appending. With resume it returns the latest
+// result of each job. Otherwise it empties the log.
 func loadLog(f *os.File, jobs *Jobs, resume bool) (results map[int]Result, err error) {
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
 		return nil, errors.New("another queue uses it, or a job of a killed one still runs")
@@ -107,7 +107,8 @@ func List(w io.Writer, jobs *Jobs, o Options) error {
 	return nil
 }
 
-// parseLog reads the lines after the header. They must be about the same jobs.
+// parseLog reads the lines after the header. It fails if a logged command differs from the job with
+// the same number in jobs.
 func parseLog(text string, jobs *Jobs) (map[int]Result, error) {
 	results, n := map[int]Result{}, 0
 	for line := range strings.Lines(text) {

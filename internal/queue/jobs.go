@@ -19,8 +19,9 @@ type Jobs struct {
 
 // Job is one command.
 type Job struct {
-	Text string // for people and the job log
-	// The shell gets the inputs as variables, so it never parses them.
+	Text string // the command as messages and the job log show it
+	// Script is the command for the shell. It takes the inputs from the variables in Env, so the
+	// shell never parses them.
 	Script string
 	Env    []string
 }
@@ -28,22 +29,22 @@ type Job struct {
 // part is text for the shell, and the placeholder that follows it.
 type part struct {
 	text   string
-	list   int    // from 1; 0: all lists; -1: there is no placeholder
-	form   string // the signs in the braces
+	list   int    // number of the input list, from 1; 0: all lists; -1: there is no placeholder
+	form   string // modifier in the braces: ".", "/", "//", "/.", "#" or ""
 	quotes string // the quote that is open at the placeholder
 }
 
 var (
 	placeholder  = regexp.MustCompile(`^\{(?:([1-9]?)(\.|/|//|/\.)?|(#))\}`)
 	plainWord    = regexp.MustCompile(`^(?:[\w@%+=:,./-]|\{[1-9]?[./#]*\})+$`)
-	wantsCommand = regexp.MustCompile(`(^|[;&|>(\n])\s*(\w+=\S*\s*)*$`) // the next word would be executed or overwritten
+	wantsCommand = regexp.MustCompile(`(^|[;&|>(\n])\s*(\w+=\S*\s*)*$`) // matches if an appended word would be a command or the target of ">"
 	hereDocument = regexp.MustCompile(`^[^<]<<[^<].*\n`)
 	unsupported  = regexp.MustCompile(`\{(%|-[0-9][./]*|=.*=)\}`) // placeholders of GNU parallel
 	operators    = []string{"|", "||", "&&", ";", "<", ">", ">>", "2>", "2>>", "2>&1"}
 )
 
-// NewJobs combines a command with lists of inputs. Its first word is text for the shell. Each other
-// word is one argument, unless it is an operator of the shell.
+// NewJobs combines a command with lists of inputs. The first word of the command is text for the
+// shell. Each other word is one argument, unless it is an operator of the shell.
 func NewJobs(command []string, lists [][]string) (*Jobs, error) {
 	j := &Jobs{lists: lists, count: 1}
 	if len(command) == 0 && len(lists) == 1 {

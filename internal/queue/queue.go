@@ -1,6 +1,6 @@
-// Package queue runs many commands, some at a time, for mosixctl run --queue. The jobs are ordinary
-// child processes, which the balancer spreads. Its one invariant: a job enters the job log only when
-// it has ended and its output is on the disk, so a resumed queue loses no job.
+// Package queue runs many commands, a limited number at a time, for mosixctl run --queue. The jobs
+// are ordinary child processes, which the balancer spreads. Its one invariant: a job enters the job
+// log only when it has ended and its output is on the disk. So a resumed queue loses no job.
 package queue
 
 import (
@@ -17,14 +17,16 @@ import (
 	"time"
 )
 
-// Options are the settings of a queue. Run does not call Progress while it writes output.
+// Options are the settings of a queue. Run never calls Progress while the output of a job is being
+// written.
 type Options struct {
 	Env            []string
 	Stdout, Stderr io.Writer
 	Log            string // path of the job log; empty: none
 	Resume         bool   // skip the jobs in Log
-	ResumeFailed   bool   // skip those that have succeeded
-	// Room returns how many jobs may run now, at least 1. groups has the process groups of the running ones.
+	ResumeFailed   bool   // skip only the jobs in Log that have succeeded
+	// Room returns how many jobs may run now, at least 1. groups has the process groups of the
+	// running jobs.
 	Room     func(groups []int) int
 	Progress func(Progress)
 }
@@ -35,17 +37,19 @@ func (o Options) repeats(r Result) bool { return o.ResumeFailed && r.failed() }
 // Progress counts the jobs of a queue.
 type Progress struct {
 	Total, Done, Running, Failed int
-	Left                         time.Duration // an estimate; 0: none yet
+	Left                         time.Duration // estimated remaining time; 0: no estimate
 }
 
 // killAfter is how long a job may take to end after SIGTERM.
 const killAfter = 5 * time.Second
 
-// outputAfter is how long the background processes of a job may still write after it has ended.
+// outputAfter is how long the background processes of a job may still write after the job has
+// ended.
 const outputAfter = 10 * time.Second
 
-// logDescriptor is the job log in each job, above the numbers that scripts use. So its lock stays while
-// jobs of a killed queue run.
+// logDescriptor is the descriptor on which each job inherits the job log. It is above the
+// descriptors that scripts use. If the queue is killed, its jobs keep the flock of the log until
+// they end.
 const logDescriptor = 40
 
 type queue struct {
@@ -54,12 +58,12 @@ type queue struct {
 	store store
 	shell string
 
-	running map[int]running // by Seq
+	running map[int]running // running jobs, by Seq
 	ends    chan Result
-	done    map[int]bool // by Seq
+	done    map[int]bool // finished jobs, by Seq
 	failed  []Result
-	timed   int           // jobs that have ended in this run
-	took    time.Duration // their sum
+	timed   int           // number of jobs that have ended in this run
+	took    time.Duration // total run time of those jobs
 }
 
 type running struct {
@@ -67,8 +71,8 @@ type running struct {
 	start time.Time
 }
 
-// Run runs the jobs, prints their output in order, and returns those that have failed. If ctx ends or
-// an error occurs, it ends the running jobs first.
+// Run runs the jobs, prints their output in order, and returns the jobs that have failed. If ctx
+// ends or an error occurs, it ends the running jobs first.
 func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error) {
 	s, earlier, err := openStore(o.Log, jobs, o.resumes())
 	if err != nil {
@@ -93,7 +97,7 @@ func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error
 func (q *queue) run(ctx context.Context) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	jobControl := make(chan os.Signal, 2) // the terminal does not reach the process groups of the jobs
+	jobControl := make(chan os.Signal, 2) // signals from the terminal do not reach the process groups of the jobs
 	signal.Notify(jobControl, syscall.SIGTSTP, syscall.SIGCONT)
 	defer signal.Stop(jobControl)
 	var printing chan error // not nil while output is written: a slow reader must not hold up the jobs
@@ -160,7 +164,8 @@ func (q *queue) start(seq int) error {
 	job := q.jobs.At(seq - 1)
 	r := Result{Seq: seq, Command: job.Text, start: time.Now()}
 	cmd := exec.Command(q.shell, "-c", "--", job.Script, fmt.Sprint("job ", seq)) // $0 shows in ps, and in the shell's errors
-	// The job gets pipes. With the files themselves, ">/dev/stderr" would erase its earlier output.
+	// The job gets pipes. If it got the files directly, ">/dev/stderr" would truncate its earlier
+	// output.
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = struct{ io.Writer }{files[0]}, struct{ io.Writer }{files[1]}, outputAfter
 	cmd.Env, cmd.SysProcAttr = slices.Concat(q.Env, job.Env), &syscall.SysProcAttr{Setpgid: true}
 	if q.store.log != nil {
@@ -169,7 +174,7 @@ func (q *queue) start(seq int) error {
 	switch err = cmd.Start(); {
 	case err == nil:
 		q.running[seq] = running{cmd.Process.Pid, r.start}
-	case errors.Is(err, syscall.E2BIG): // the fault of this job alone
+	case errors.Is(err, syscall.E2BIG): // the command is too long: only this job fails
 		q.running[seq] = running{start: r.start}
 	default:
 		return errors.Join(err, files[0].Close(), files[1].Close())
@@ -185,7 +190,8 @@ func (q *queue) start(seq int) error {
 	return nil
 }
 
-// end completes r with the error of its command. An error of the queue itself goes to the job's stderr.
+// end sets the run time and exit status of r from err, the error of its command. An error of the
+// queue itself goes to the job's stderr.
 func (r *Result) end(err error, stderr io.Writer) {
 	r.took = time.Since(r.start)
 	switch exit, ok := errors.AsType[*exec.ExitError](err); {
@@ -204,8 +210,8 @@ func (r *Result) end(err error, stderr io.Writer) {
 
 func (q *queue) finish(ctx context.Context, r Result) error {
 	delete(q.running, r.Seq)
-	// At a shutdown, all processes get a signal, and a job may get it just before the queue does. Such
-	// a job has not failed: a resumed queue must repeat it.
+	// At a shutdown, all processes get a signal, and a job may get it just before the queue does.
+	// Such a job has not failed: a resumed queue must repeat it.
 	if sig := syscall.Signal(cmp.Or(r.Signal, r.Exit-128)); sig == syscall.SIGTERM || sig == syscall.SIGHUP {
 		select {
 		case <-ctx.Done():
@@ -230,7 +236,7 @@ func (q *queue) count(r Result) {
 // stop ends the running jobs with all their processes, and drops their output.
 func (q *queue) stop() {
 	groups := q.groups()
-	send := func(sig syscall.Signal) { // forgets the groups that are empty
+	send := func(sig syscall.Signal) { // also drops empty process groups from the list
 		groups = slices.DeleteFunc(groups, func(group int) bool { return syscall.Kill(-group, sig) != nil })
 	}
 	send(syscall.SIGTERM)

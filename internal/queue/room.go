@@ -11,19 +11,20 @@ import (
 )
 
 const (
-	// An announced load falls slowly: it shows an ended job or a short peak for about this time.
+	// loadMemory is about how long an ended job or a short peak still shows in the load that a node
+	// announces.
 	loadMemory = 20 * time.Second
-	// Jobs start at home, and leave it within seconds if they can move. At least this many may wait
-	// there, beside those that have a processor.
+	// Jobs start at home, and leave it within seconds if they can move. leastWaiting is the minimum
+	// number of jobs that may wait at home, in addition to the jobs that have a processor.
 	leastWaiting = 4
 )
 
 // Room estimates how many jobs of one queue the cluster can run at once.
 type Room struct {
-	others map[id.Node][]sample // within loadMemory, oldest first
+	others map[id.Node][]sample // samples of each node within loadMemory, oldest first
 }
 
-// sample is the number of a node's ready processes that are not jobs of this queue.
+// sample is the number of a node's runnable processes that are not jobs of this queue.
 type sample struct {
 	ready float64
 	at    time.Time
@@ -42,7 +43,7 @@ func (r *Room) Limit(nodes []api.Node, jobs map[id.Node]int, now time.Time) int 
 		case n.Self:
 			home, here = n, r.free(n, jobs[""], now)
 		case n.State != api.NodeAlive || n.TakesNoGuests || len(n.CPULacks) > 0 && !n.CPUPortable:
-			elsewhere += jobs[n.Name] // these jobs take no room from others
+			elsewhere += jobs[n.Name] // the node takes no more jobs; count only the jobs that it runs
 		default:
 			elsewhere += r.free(n, jobs[n.Name], now)
 		}
@@ -55,8 +56,8 @@ func (r *Room) Limit(nodes []api.Node, jobs map[id.Node]int, now time.Time) int 
 	return min(max(here+min(elsewhere, away+waiting), 1), MaxRunning)
 }
 
-// free returns the processors of a node that are idle, or busy with jobs of this queue. Other work
-// counts only if it has lasted for loadMemory, or since the queue began.
+// free returns the number of a node's processors that are idle, or busy with jobs of this queue.
+// Other work counts only if it has lasted for loadMemory, or since the queue began.
 func (r *Room) free(n api.Node, jobs int, now time.Time) int {
 	recent := slices.DeleteFunc(r.others[n.Name], func(s sample) bool { return now.Sub(s.at) > loadMemory })
 	r.others[n.Name] = append(recent, sample{max(n.Load*n.CPUs*n.Speed-float64(jobs), 0), now})

@@ -10,10 +10,10 @@ import (
 	"syscall"
 )
 
-// store has the files of a queue: the job log, and the output that is not printed yet. With a job log,
-// that output is in the directory LOG.output, where a resumed queue finds it.
+// store has the files of a queue: the job log, and the output that is not printed yet. With a job
+// log, that output is in the directory LOG.output, where a resumed queue finds it.
 type store struct {
-	log *os.File // nil: there is none
+	log *os.File // nil: the queue has no job log
 	dir string
 }
 
@@ -39,7 +39,7 @@ func openStore(log string, jobs *Jobs, resume bool) (s store, earlier map[int]Re
 
 func outputDir(log string) string { return log + ".output" }
 
-// makeOwnDir makes a directory. It refuses an existing one with another owner: that user could
+// makeOwnDir makes a directory. It refuses an existing directory of another user: that user could
 // replace the output.
 func makeOwnDir(dir string) error {
 	if err := os.Mkdir(dir, 0o700); !errors.Is(err, fs.ErrExist) {
@@ -57,8 +57,8 @@ func (s store) close() {
 		_ = os.RemoveAll(s.dir)
 		return
 	}
-	_ = os.Remove(s.dir)                                // fails if it has output for a resumed queue
-	_ = syscall.Flock(int(s.log.Fd()), syscall.LOCK_UN) // a daemon that a job has started may still have the file
+	_ = os.Remove(s.dir)                                // fails if the directory has output for a resumed queue
+	_ = syscall.Flock(int(s.log.Fd()), syscall.LOCK_UN) // unlock explicitly: a daemon started by a job may keep the log open
 	s.log.Close()
 }
 
@@ -108,7 +108,8 @@ func (s store) record(r Result) error {
 	return errors.Join(err, s.log.Sync())
 }
 
-// print copies the output of a job, unless an earlier run has done so, and removes it.
+// print copies the output of a job to the writers, and removes its files. If an earlier run has
+// printed the output, the files are gone and nothing is copied.
 func (s store) print(seq int, to [2]io.Writer) error {
 	for i, path := range s.paths(seq) {
 		f, err := os.Open(path)
