@@ -1,5 +1,5 @@
 // Package doctor finds the reasons why a node is alone, gets no guests or sends no processes away.
-// Its one invariant: each finding says what to type.
+// Its one invariant: each finding includes a command for the user to run.
 package doctor
 
 import (
@@ -24,10 +24,10 @@ const (
 // Finding is a problem, or a remark about something that may be intended.
 type Finding struct {
 	Topic   string `json:"topic"`
-	What    string `json:"what"` // a code for programs
+	What    string `json:"what"` // machine-readable code of the finding
 	Problem bool   `json:"problem"`
 	Text    string `json:"text"`
-	Type    string `json:"type"` // a command that mends it, or shows more
+	Type    string `json:"type"` // command that fixes the problem, or shows details
 }
 
 // Facts describes a node whose agent answers.
@@ -35,7 +35,7 @@ type Facts struct {
 	Status   api.Status
 	Owner    api.OwnerState
 	Self     Report
-	Peers    map[id.Node]Report // live nodes, which have tried the ports of this one
+	Peers    map[id.Node]Report // reports of the other live nodes, which have probed this node's ports
 	Firewall string             // "ufw", "firewall-cmd", or "" for neither
 }
 
@@ -46,7 +46,8 @@ type Report struct {
 	Err             error
 }
 
-// offset returns the least and the most by which the agent's clock can be ahead of the asker's.
+// offset returns the lower and upper bound of how far the agent's clock is ahead of the local
+// clock.
 func (r Report) offset() (least, most time.Duration) {
 	at := time.UnixMilli(r.UnixMS)
 	return at.Sub(r.Answered), at.Sub(r.Asked)
@@ -235,7 +236,7 @@ func (fs *findings) departures(f Facts) {
 	}
 }
 
-// list joins the first names, and counts the others.
+// list joins up to six names, and says how many more there are.
 func list(names []string) string {
 	const most = 6
 	if len(names) > most {

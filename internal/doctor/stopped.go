@@ -37,7 +37,7 @@ func ExamineStopped(file string) []Finding {
 	return out
 }
 
-// ports checks that the agent could listen.
+// ports checks that the agent could listen on its three TCP ports.
 func (fs *findings) ports(conf config.Config) {
 	for port := conf.Port; port <= conf.Port+2; port++ {
 		switch l, err := net.Listen("tcp", net.JoinHostPort(conf.Bind, strconv.Itoa(port))); {
