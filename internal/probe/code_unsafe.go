@@ -14,10 +14,10 @@ func code()
 
 const stepSize = unsafe.Sizeof(step{})
 
-// The assembly reads requestSize bytes.
+// The assembly reads requestSize bytes. This line compiles only if request has that size.
 var _ = [1]struct{}{}[requestSize-unsafe.Sizeof(request{})]
 
-// handlerMark stands before the signal handler, endMark after the last instruction.
+// handlerMark precedes the signal handler, and endMark follows the last instruction.
 var (
 	handlerMark = []byte{0x52, 0x4f, 0x42, 0x50, 0x21, 0x53, 0x49, 0x47}
 	endMark     = []byte{0x52, 0x4f, 0x42, 0x50, 0x21, 0x44, 0x4e, 0x45}

@@ -1,6 +1,6 @@
 // Package probe makes the small programs that mosixctl bench measures. Its one invariant: a program
-// is an ordinary ELF program with one thread and no library, which knows nothing of mosix. So a
-// figure contains neither a runtime nor a second thread.
+// is an ordinary ELF program with one thread and no library, which knows nothing of mosix. So no
+// language runtime or second thread affects a measurement.
 //
 // A program reads requests from its standard input and writes the answers to its standard output:
 //

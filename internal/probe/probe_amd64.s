@@ -23,8 +23,8 @@
 #define BAD (control_Tell+answer_Bad)(R15)
 #define RESULT (control_Tell+answer_Result)(R15)
 
-// NOW sets AX to the monotonic clock in nanoseconds, by the vDSO. Only BX, BP, SP and R12 to R15 keep
-// their values.
+// NOW sets AX to the monotonic clock in nanoseconds, using the vDSO. Only BX, BP, SP and R12 to R15
+// keep their values.
 #define NOW \
 	MOVL $CLOCK_MONOTONIC, DI \
 	LEAQ control_Seconds(R15), SI \
@@ -40,8 +40,8 @@ TEXT ·codeAddr(SB), NOSPLIT, $0-8
 	MOVQ AX, ret+0(FP)
 	RET
 
-// The program. Its first instruction gets the stack that execve has made. R15 is the address of the
-// control structure.
+// The program. Its first instruction runs on the initial stack from execve. R15 is the address of
+// the control structure.
 TEXT ·code(SB), NOSPLIT|NOFRAME, $0
 	MOVQ $const_controlAddr, R15
 	MOVQ 0(SP), AX // argc
@@ -90,7 +90,8 @@ next: // read a request
 	CMPQ AX, $const_opWatch
 	JEQ  watch
 
-	// Repeat the steps from First to End. R13 = repetitions left, R14 = step, BP = when the repetition began.
+	// Repeat the steps from First to End. R13 = repetitions left, R14 = current step, BP = start
+	// time of the repetition.
 	MOVQ COUNT, R13
 repeat:
 	NOW
@@ -197,7 +198,7 @@ exit:
 	MOVL $SYS_exit_group, AX
 	SYSCALL
 
-fill: // random numbers from First to End (xorshift, Marsaglia 2003)
+fill: // fill the memory from First to End with random numbers (xorshift, Marsaglia 2003)
 	MOVQ FIRST, DI
 	MOVQ $88172645463325252, AX
 random:
@@ -216,7 +217,7 @@ random:
 	ADDQ $8, DI
 	JMP  random
 
-watch: // BP = last look at the clock, R13 = when the next page is due, R14 = that page, Began = the first look
+watch: // BP = last clock value, R13 = time of the next page write, R14 = that page, Began = first clock value
 	MOVQ FIRST, R14
 	NOW
 	MOVQ AX, BP
@@ -262,7 +263,7 @@ until:
 	LONG $0x50424F52; LONG $0x47495321 // handlerMark. The handler of SIGUSR1 ends a watch
 	MOVQ $const_controlAddr, AX
 	MOVQ $1, control_Stop(AX)
-	ADDQ $8, SP // the return address: the handler calls rt_sigreturn itself
+	ADDQ $8, SP // drop the return address: the handler calls rt_sigreturn itself
 	MOVL $SYS_rt_sigreturn, AX
 	SYSCALL
 	LONG $0x50424F52; LONG $0x454E4421 // endMark

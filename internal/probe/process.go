@@ -12,13 +12,14 @@ import (
 	"time"
 )
 
-// watchMost is the longest time that a watch may take. It ends a program whose parent was killed.
+// watchMost is the longest time that a watch may take. Without this limit, a program whose parent
+// was killed would run forever.
 const watchMost = 10 * time.Minute
 
-// MaxCount is how often Do can repeat calls.
+// MaxCount is the maximum number of repetitions for Do.
 const MaxCount = maxSamples
 
-// Process is a running program. Its methods must not be called concurrently, but for Stop.
+// Process is a running program. Its methods must not be called concurrently, except Stop.
 type Process struct {
 	cmd *exec.Cmd
 	in  io.WriteCloser
@@ -27,18 +28,18 @@ type Process struct {
 
 // Answer is the result of a measurement.
 type Answer struct {
-	Times []time.Duration // of each repetition
-	Sum   uint64          // of the data that the calls have returned; see Sum
+	Times []time.Duration // duration of each repetition
+	Sum   uint64          // checksum of the data that the calls returned; see type Sum
 }
 
 // Gap is a time in which a program did not run.
 type Gap struct {
-	At     time.Duration // since the begin of the watch
+	At     time.Duration // start of the gap, measured from the start of the watch
 	Length time.Duration
 }
 
-// Start starts the program at path. It is killed when ctx ends. Its descriptors from 3 on are
-// files.
+// Start starts the program at path. The program is killed when ctx ends. It inherits the given
+// files as descriptors 3, 4 and so on.
 func Start(ctx context.Context, path string, files ...*os.File) (*Process, error) {
 	p := &Process{cmd: exec.CommandContext(ctx, path)}
 	p.cmd.Stderr, p.cmd.ExtraFiles = os.Stderr, files
@@ -57,17 +58,17 @@ func Start(ctx context.Context, path string, files ...*os.File) (*Process, error
 	return p, nil
 }
 
-// PID returns the number of the process.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
 // End kills the process and waits for its end.
 func (p *Process) End() {
-	_ = p.cmd.Process.Kill() // fails if it has ended
-	_ = p.cmd.Wait()         // always an error: it was killed
+	_ = p.cmd.Process.Kill() // fails if the process has ended
+	_ = p.cmd.Wait()         // always an error: the process was killed
 }
 
-// Do repeats calls count times, at most MaxCount. Before each repetition the process computes for
-// the time pause.
+// Do repeats the calls in c. count is the number of repetitions, at most MaxCount. Before each
+// repetition the process spins for the duration of pause.
 func (p *Process) Do(c Calls, count int, pause time.Duration) (Answer, error) {
 	if count < 1 || count > MaxCount {
 		return Answer{}, fmt.Errorf("repeat calls %d times: want 1 to %d", count, MaxCount)
@@ -97,9 +98,9 @@ func (p *Process) Fill(size uint64) error {
 	return err
 }
 
-// Watch makes the process look at the clock all the time, until Stop. It returns the gaps that
-// lasted for least or longer. Meanwhile the process writes to pages pages per second, in turn, of
-// the first size bytes at MemoryAddr.
+// Watch makes the process poll the clock until Stop is called. It returns the gaps; least is the
+// minimum length of a gap. During the watch, the process writes in turn to the pages in the first
+// size bytes at MemoryAddr. The argument pages is the number of pages that it writes per second.
 func (p *Process) Watch(least time.Duration, size uint64, pages float64) ([]Gap, error) {
 	q := request{Op: opWatch, First: MemoryAddr, End: MemoryAddr + size, Pause: int64(least), Until: int64(watchMost)}
 	if pages > 0 {

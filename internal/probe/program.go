@@ -19,28 +19,28 @@ const (
 	controlAddr = 0x10000000  // struct control, the samples, and then the data of a Program
 	MemoryAddr  = 0x100000000 // memory that Process.Watch writes to
 	codeMax     = 2048
-	maxSamples  = 16000 // durations in an answer
+	maxSamples  = 16000 // maximum number of samples in an answer
 	pageSize    = 4096
 )
 
-// Values of control.Op.
+// Values of request.Op.
 const (
 	opCalls = iota // repeat steps
 	opFill         // fill memory with random numbers
-	opWatch        // look for times in which the program stood still
+	opWatch        // look for gaps, times in which the program did not run
 )
 
 const (
 	exitNoVDSO = 3 // exit status of a program that has no vDSO
-	tooLong    = 1 // control.Bad of a watch that no signal has ended
+	tooLong    = 1 // answer.Bad if a watch timed out before SIGUSR1 arrived
 )
 
 // control is the structure at controlAddr. The assembly uses its fields. The samples follow it.
 type control struct {
-	Clock                int64 // clock_gettime in the vDSO: its offset, and in the running program its address
-	Stop                 int64 // 1: SIGUSR1 has come
+	Clock                int64 // offset of clock_gettime in the vDSO; at its start the program makes this an address
+	Stop                 int64 // 1: SIGUSR1 has arrived
 	Seconds, Nanoseconds int64
-	Began                int64 // clock at the begin of a watch
+	Began                int64 // clock value at the start of a watch
 
 	Handler, Flags, Restorer, Blocked uint64 // struct sigaction
 
@@ -51,7 +51,7 @@ type control struct {
 // request is the program's input. The meaning of most fields depends on Op.
 type request struct {
 	Op         int64
-	First, End uint64 // steps, or memory
+	First, End uint64 // address range of the steps, or of the memory to fill or write
 	Count      int64  // repetitions; for a watch, nanoseconds between two writes to pages (0: none)
 	Pause      int64  // time to compute before each repetition; for a watch, the shortest gap that counts
 	Until      int64  // a watch ends after this time at the latest
@@ -74,24 +74,25 @@ type step struct {
 	Child                     uint64 // address of the child's first step; 0: the call makes no child
 	Low, High                 int64
 	SumAt, SumSize, SumStride uint64
-	Vary, Add, Mask           uint64 // Vary is the address of the argument
+	Vary, Add, Mask           uint64 // Vary is the address of the argument to change; see type Vary
 }
 
-// Call is a system call with its right results.
+// Call is a system call with the range of its expected results.
 type Call struct {
 	Nr        uintptr
 	Args      [6]uint64
 	Low, High int64  // the result must be in this range
-	Child     []Call // for fork: what the child does. The last call must end it
+	Child     []Call // calls that the child of a fork makes; the last call must end the child
 	Sum       Sum
 	Vary      Vary
 }
 
-// Sum says which data a call adds to the sum of the answer: every Stride bytes, the eight bytes
-// there. A Size of 0 means the result of the call, as for read.
+// Sum selects the data that a call adds to the checksum in the answer. The program adds eight bytes
+// every Stride bytes, within the Size bytes at address At. If Size is 0, the result of the call is
+// the size, as for read.
 type Sum struct{ At, Size, Stride uint64 }
 
-// Vary changes the bits Mask of argument Arg after each call, by adding Add.
+// Vary adds Add to argument number Arg after each call. Only the bits in Mask change.
 type Vary struct {
 	Arg       int
 	Add, Mask uint64
@@ -100,13 +101,13 @@ type Vary struct {
 // Calls is a list of calls in a Program.
 type Calls struct{ first, end uint64 }
 
-// Program collects what a program contains. It can only grow until Save.
+// Program collects the data and calls of a program, which Save writes to a file.
 type Program struct {
-	data []byte // from dataAddr
-	room uint64 // zeroed memory after data
+	data []byte // content of the memory at dataAddr
+	room uint64 // bytes of zeroed memory at roomAddr
 }
 
-const dataAddr = controlAddr + 1<<17 // after control and the samples
+const dataAddr = controlAddr + 1<<17 // the data follow control and the samples
 
 // roomAddr is where zeroed memory begins. The data must end before it.
 const roomAddr = dataAddr + 1<<24
@@ -124,7 +125,7 @@ func (p *Program) Data(b []byte, align int) uint64 {
 	return at
 }
 
-// Text adds a string for C and returns its address.
+// Text adds a NUL-terminated string and returns its address.
 func (p *Program) Text(s string) uint64 { return p.Data(append([]byte(s), 0), 1) }
 
 // Words adds numbers, such as an argv, and returns their address.
@@ -136,7 +137,7 @@ func (p *Program) Words(v ...uint64) uint64 {
 	return p.Data(b, 8)
 }
 
-// Room returns the address of size zeroed bytes, which begin at a page.
+// Room returns the address of size zeroed bytes, aligned to a page.
 func (p *Program) Room(size uint64) uint64 {
 	at := roomAddr + p.room
 	p.room += (size + pageSize - 1) &^ (pageSize - 1)
@@ -171,7 +172,7 @@ func encode(v any) []byte {
 	return b.Bytes()
 }
 
-// AnyResult is the range of results for a call of which every result is right.
+// AnyResult returns the values of Call.Low and Call.High that accept every result.
 func AnyResult() (low, high int64) { return math.MinInt64, math.MaxInt64 }
 
 // Save writes the program to a new file. memory is the size of the memory at MemoryAddr.
