@@ -24,8 +24,8 @@ const Path = "/etc/mosix/mosixd.toml"
 // RulesPath is the default file with rules for commands.
 const RulesPath = "/etc/mosix/rules.toml"
 
-// Port is the default port. The configuration file of the package sets NewPort, because Docker Swarm
-// uses 7946 too, and cannot use another port.
+// Port is the default port. The packaged configuration file sets NewPort instead, because Docker
+// Swarm also uses 7946 and cannot change its port.
 const (
 	Port    = 7946
 	NewPort = 7950
@@ -33,59 +33,59 @@ const (
 
 // Values of Config.Trust.
 const (
-	TrustAdmitters = "admitters" // the nodes that can admit machines
+	TrustAdmitters = "admitters" // trust only the nodes that can admit machines
 	TrustAll       = "all"
 	TrustNone      = "none"
 )
 
 // Config is everything an administrator can set.
 type Config struct {
-	Name     string `toml:"name"`      // of this node; default: the host name
+	Name     string `toml:"name"`      // name of this node; default: the host name
 	StateDir string `toml:"state_dir"` // identity and certificate: node.key, node.cert, authority.pub, cluster.key
-	RunDir   string `toml:"run_dir"`   // control socket; emptied by a reboot
+	RunDir   string `toml:"run_dir"`   // directory of the control socket; a reboot empties it
 
 	Bind       string   `toml:"bind"`        // address of the network that the cluster uses; default: all
-	Port       int      `toml:"port"`        // membership (UDP and TCP); streams use port+1 (libp2p) and port+2 (direct TLS)
+	Port       int      `toml:"port"`        // port for membership (UDP and TCP); streams use port+1 (libp2p) and port+2 (direct TLS)
 	Seeds      []string `toml:"seeds"`       // host or host:port of nodes to join
 	MDNS       bool     `toml:"mdns"`        // look for nodes on the local network
 	Metrics    string   `toml:"metrics"`     // address of /metrics; loopback by default; "" for none
 	Page       string   `toml:"page"`        // loopback address of the live page; "" for none
 	Trust      string   `toml:"trust"`       // nodes whose users may give commands here: TrustAdmitters, …
 	Policy     string   `toml:"policy"`      // balancing policy: none, random, mosix, hbd, opportunity, default
-	Period     Duration `toml:"period"`      // of gossip and balancing
-	CPUs       float64  `toml:"cpus"`        // capacity in processors; default: those of the machine, or the quota of the cgroup
-	Memory     Bytes    `toml:"memory"`      // total memory to report; default: that of the machine, or the limit of the cgroup
+	Period     Duration `toml:"period"`      // interval of gossip and balancing
+	CPUs       float64  `toml:"cpus"`        // capacity in processors; default: all processors of the machine, or the quota of the cgroup
+	Memory     Bytes    `toml:"memory"`      // total memory to report; default: all memory of the machine, or the limit of the cgroup
 	Cgroup     []string `toml:"cgroup"`      // cgroup directories for guests (v2, or one for each v1 controller); default: mosixd makes one
 	Guests     Guests   `toml:"guests"`      // limits for guests
 	Tags       []string `toml:"tags"`        // words for tag("…") in conditions about nodes
 	Indices    string   `toml:"indices"`     // command that prints external indices, one "NAME VALUE" per line
-	IndexEvery Duration `toml:"index_every"` // how often to run this command
+	IndexEvery Duration `toml:"index_every"` // how often to run the Indices command
 	Rules      string   `toml:"rules"`       // file with rules for commands; it may be missing
 	Owner      string   `toml:"owner"`       // auto: guests leave when the owner uses the machine; none: only after mosixctl owner here
 	OwnerIdle  Duration `toml:"owner_idle"`  // time after the last input until the owner counts as absent
 	GuestNice  int      `toml:"guest_nice"`  // nice value of all guests together, 0 to 19
 	ClockSkew  Duration `toml:"clock_skew"`  // added to every reading of the realtime clock, for tests
 	ClockDrift int      `toml:"clock_drift"` // how fast this clock runs, in ppm above normal, for tests
-	Cache      bool     `toml:"cache"`       // keep answers of the homes of guests here, and let hosts keep those of this node
-	Shared     []string `toml:"shared"`      // directories that all nodes have; hosts read their files themselves
-	Lease      Duration `toml:"lease"`       // of a running guest: how long it can run without contact with its home
-	MoveLease  Duration `toml:"move_lease"`  // of a guest whose move is not committed yet
-	LogLevel   string   `toml:"log_level"`   // debug info warn error
+	Cache      bool     `toml:"cache"`       // cache answers about files for guests here, and let hosts cache this node's answers
+	Shared     []string `toml:"shared"`      // directories that all nodes have; a host reads public files in them directly
+	Lease      Duration `toml:"lease"`       // how long a running guest may go without contact with its home
+	MoveLease  Duration `toml:"move_lease"`  // lease of a guest during its move, until it has connected to its home
+	LogLevel   string   `toml:"log_level"`   // debug, info, warn or error
 	FaultsFile string   `toml:"faults_file"` // file that arms fault points, for tests
 }
 
 // Guests has the limits for guests of this node.
 type Guests struct {
-	Limits        // for all guests together
-	Home   Limits `toml:"home"` // for all guests of one home
-	User   Limits `toml:"user"` // for all guests of one user of one home
+	Limits        // limits for all guests together
+	Home   Limits `toml:"home"` // limits for all guests of one home
+	User   Limits `toml:"user"` // limits for all guests of one user of one home
 }
 
-// Limits of guests; 0 is no limit.
+// Limits has the limits for a set of guests; 0 means no limit.
 type Limits struct {
-	Most   int     `toml:"most"` // number of guests
+	Most   int     `toml:"most"` // maximum number of guests
 	Memory Bytes   `toml:"memory"`
-	CPUs   float64 `toml:"cpus"` // processors that they may keep busy
+	CPUs   float64 `toml:"cpus"` // number of processors that the guests may keep busy
 }
 
 // Duration is a time.Duration with a text form such as "1s".
@@ -117,7 +117,8 @@ func (n *Bytes) UnmarshalText(b []byte) error {
 // MarshalText implements encoding.TextMarshaler.
 func (n Bytes) MarshalText() ([]byte, error) { return []byte(fmt.Sprintf("%d", uint64(n))), nil }
 
-// ParseBytes reads a number of bytes with an optional binary unit: 4096, 64KiB, 512MiB, 2GiB (K, M, G mean the same).
+// ParseBytes reads a number of bytes with an optional binary unit: 4096, 64KiB, 512MiB, 2GiB. K, M
+// and G mean KiB, MiB and GiB.
 func ParseBytes(s string) (uint64, error) {
 	num := strings.TrimRight(s, "KMGTiB")
 	var n uint64
@@ -145,7 +146,7 @@ func Default() Config {
 }
 
 // Load returns the defaults with the settings of the file at path. A missing file is an error only
-// if given is true: the user has named it.
+// if the argument given is true, which means that the user named the file.
 func Load(path string, given bool) (Config, error) {
 	c := Default()
 	b, err := os.ReadFile(path)
@@ -162,8 +163,8 @@ func Load(path string, given bool) (Config, error) {
 		c.Seeds[i] = strings.TrimSpace(s)
 	}
 	c.Bind = strings.TrimSpace(c.Bind)
-	// For these keys, an empty string means the default: that is how they stand in the packaged file,
-	// and an administrator may remove only the "#" before them.
+	// For these keys, an empty string means the default. The packaged file has such values in
+	// comments, and an administrator may uncomment a line without filling it in.
 	d := Default()
 	c.Name = cmp.Or(c.Name, d.Name)
 	c.StateDir = cmp.Or(c.StateDir, d.StateDir)
@@ -176,7 +177,8 @@ func Load(path string, given bool) (Config, error) {
 	return c, nil
 }
 
-// leastMemory is the smallest memory limit that is accepted. Smaller ones are missing units.
+// leastMemory is the smallest memory limit that is accepted. A smaller value usually means that the
+// unit was forgotten.
 const leastMemory = 1 << 20
 
 func isHostPort(s string) bool {

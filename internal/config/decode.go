@@ -22,8 +22,8 @@ func Text(b []byte) string {
 	return string(out)
 }
 
-// Decode parses TOML into v, and refuses keys that v does not have. Errors name the line, the key and
-// the type that it needs.
+// Decode parses TOML into v, and refuses keys that v does not have. Errors name the line, the key
+// and the expected type.
 func Decode(b []byte, v any) error {
 	text := Text(b)
 	md, err := toml.Decode(text, v)
@@ -39,7 +39,7 @@ func Decode(b []byte, v any) error {
 var setting = regexp.MustCompile(`^\s*(\[*)\s*([^=\[\]#]+?)\s*[=\]]`)
 
 // Line returns "line N: " for the line of a TOML text that sets a key or begins a table, or "" if
-// there is none. If several lines do, nth chooses one, from 0.
+// there is none. If several lines match, nth selects one of them, counted from 0.
 func Line(text, key string, nth int) string {
 	table := ""
 	for i, line := range strings.Split(text, "\n") {
@@ -53,7 +53,7 @@ func Line(text, key string, nth int) string {
 		} else {
 			name = table + name
 		}
-		if name != key && (m[1] != "" || !strings.HasPrefix(key, name+".")) { // the second condition is for a table in one line
+		if name != key && (m[1] != "" || !strings.HasPrefix(key, name+".")) { // the second condition matches keys inside an inline table
 			continue
 		}
 		if nth == 0 {
@@ -76,7 +76,8 @@ var (
 		"boolean": "true or false, without quotes", "slice": `a list: ["…", "…"]`}
 )
 
-// plain rewrites errors of the TOML library, which name Go types, for administrators.
+// plain rewrites an error of the TOML library for administrators. The original errors name Go
+// types.
 func plain(err error) error {
 	text := err.Error()
 	at := place.FindStringSubmatch(text)
