@@ -35,13 +35,14 @@ type entry struct {
 	Hash    []byte    `json:"hash"` // SHA-256 of the secret
 	Made    time.Time `json:"made"`
 	Expires time.Time `json:"expires"`
-	Left    int       `json:"left"` // how many machines may still use it; 0: any number
+	Left    int       `json:"left"` // how many machines may still use the token; 0: any number
 }
 
 // OpenBook returns the tokens of the node with this state directory.
 func OpenBook(stateDir string) *Book { return &Book{path: filepath.Join(stateDir, File)} }
 
-// New makes a token that is valid for some time, and for so many machines; 0 means any number.
+// New makes a token that expires after the duration valid. machines is the number of machines that
+// may join with it; 0 means any number.
 func (b *Book) New(valid time.Duration, machines int) (Secret, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -66,7 +67,8 @@ func (b *Book) Check(s Secret) error {
 	return err
 }
 
-// Use counts a machine that joins with the secret.
+// Use records that a machine has joined with the secret. It removes the token if that was its last
+// use.
 func (b *Book) Use(s Secret) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -80,7 +82,7 @@ func (b *Book) Use(s Secret) error {
 	return b.writeLocked(all)
 }
 
-// Revoke ends the tokens that were made before the given time.
+// Revoke removes the tokens that were made before the given time.
 func (b *Book) Revoke(before time.Time) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -91,8 +93,8 @@ func (b *Book) Revoke(before time.Time) error {
 	return b.writeLocked(slices.DeleteFunc(all, func(e entry) bool { return e.Made.Before(before) }))
 }
 
-// findLocked finds a token by its secret. It compares hashes, so the time that this takes says nothing
-// about the secret.
+// findLocked finds a token by its secret. It compares hashes, so its timing reveals nothing about
+// the secret. The caller holds b.mu.
 func (b *Book) findLocked(s Secret) ([]entry, int, error) {
 	all, err := b.readLocked()
 	if err != nil {

@@ -18,15 +18,16 @@ var ErrRefused = errors.New("the cluster does not admit this machine")
 
 // Joined is the result of Join.
 type Joined struct {
-	By      id.Node       // the node that has admitted it
+	By      id.Node       // the node that admitted this machine
 	Members []string      // addresses at which nodes can be joined
-	Clock   time.Duration // by how much the clock of that node is ahead
+	Clock   time.Duration // how far the clock of node By is ahead of the local clock
 }
 
 const perAddress = 10 * time.Second
 
-// Join makes this machine a member of the token's cluster, with the given name, and writes its papers
-// into stateDir. It asks the nodes in the token one after the other.
+// Join makes this machine a member of the token's cluster, with the given name. It writes the
+// certificate, the authority's public key and the cluster key into stateDir. It asks the nodes in
+// the token one after the other.
 func Join(ctx context.Context, t Token, stateDir string, name id.Node) (Joined, error) {
 	key, err := identity.NodeKey(stateDir)
 	if err != nil {
@@ -73,8 +74,8 @@ func ask(ctx context.Context, t Token, addr, stateDir string, key ed25519.Privat
 	return j, nil
 }
 
-// certified reads the proof of the node at the other end, which has key. Only a node of the token's
-// cluster may see the secret.
+// certified reads and verifies the certificate of the node at the other end. key is the public key
+// of that node. Only a node of the token's cluster may see the secret.
 func certified(c net.Conn, want Fingerprint, key ed25519.PublicKey) (id.Node, ed25519.PublicKey, error) {
 	var p proof
 	if err := receive(c, &p); err != nil {

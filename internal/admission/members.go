@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// MembersFile has the addresses of members that a node knew last, one in a line. It is in the node's
-// state directory.
+// MembersFile is the file with the last known addresses of the cluster's members, one per line. It
+// is in the node's state directory.
 const MembersFile = "members"
 
 // SaveMembers writes MembersFile.
@@ -20,8 +20,8 @@ func SaveMembers(stateDir string, addresses []string) error {
 	return os.Rename(path+".new", path)
 }
 
-// FormerMembers reads MembersFile. Lines that are no address do not count: the file only helps to find
-// the cluster.
+// FormerMembers reads MembersFile. It skips lines that are not an address, because the file only
+// helps to find the cluster.
 func FormerMembers(stateDir string) (out []netip.AddrPort) {
 	b, err := os.ReadFile(filepath.Join(stateDir, MembersFile))
 	if err != nil {

@@ -18,8 +18,8 @@ import (
 // The conversation has three messages, each a line of JSON. Later releases may add fields.
 //
 //	node     proof     its certificate, and the authority's public key
-//	machine  request   the secret of the token, and its name
-//	node     answer    the papers, or why it does not admit the machine
+//	machine  request   the secret of the token, and the machine's name
+//	node     answer    a certificate and the cluster key, or the reason for a refusal
 
 type proof struct {
 	Certificate []byte `json:"certificate"`
@@ -35,29 +35,30 @@ type answer struct {
 	Refusal     string    `json:"refusal,omitempty"`
 	Certificate []byte    `json:"certificate,omitempty"`
 	ClusterKey  []byte    `json:"cluster_key,omitempty"`
-	Members     []string  `json:"members,omitempty"` // addresses for membership
+	Members     []string  `json:"members,omitempty"` // addresses of the members' membership ports
 	Now         time.Time `json:"now"`               // the clock of the node
 }
 
 // maxMessage is the maximum size of a message.
 const maxMessage = 16 << 10
 
-// Validity is how long a certificate is valid. It is limited, so a node without a renewal leaves the
-// cluster some day.
+// Validity is how long a certificate is valid. A node whose certificate is not renewed within this
+// time drops out of the cluster.
 const Validity = 365 * 24 * time.Hour
 
 // Desk admits machines to the cluster of a node.
 type Desk struct {
-	StateDir string // of the node; it has the authority's private key or a warrant if the node may admit others
+	StateDir string // node's state directory; has the authority's private key or a warrant if the node may admit others
 	Identity *identity.Identity
 	Book     *Book
 	Taken    func(name id.Node, key ed25519.PublicKey) bool // reports whether another machine has the name
 	Members  func() []string                                // addresses at which nodes can be joined
-	Admitted func(name id.Node, from net.Addr)              // is called when a machine was admitted
+	Admitted func(name id.Node, from net.Addr)              // hook that runs after a machine was admitted
 	Log      *slog.Logger
 }
 
-// Serve talks with a machine that has proved that it has key.
+// Serve handles the join request of a machine on c. key is the machine's public key; the machine
+// has proved that it has the private key.
 func (d *Desk) Serve(c net.Conn, key ed25519.PublicKey) {
 	if err := send(c, proof{Certificate: d.Identity.Certificate(), Authority: d.Identity.Authority}); err != nil {
 		return
@@ -113,7 +114,8 @@ func send(c net.Conn, v any) error {
 	return err
 }
 
-// receive reads one message. No message follows before the next one was sent, so it may read ahead.
+// receive reads one message. It may read ahead without losing data, because the peer waits for a
+// reply before it sends another message.
 func receive(c net.Conn, v any) error {
 	line, err := bufio.NewReader(io.LimitReader(c, maxMessage)).ReadBytes('\n')
 	if errors.Is(err, io.EOF) {

@@ -1,6 +1,7 @@
-// Package admission lets machines join a cluster with one line of text, a token. Its one invariant: a
-// machine gets the cluster key only after it has shown the secret of a valid token, and shows the
-// secret only to a node that the cluster's authority has certified. Private keys never travel.
+// Package admission lets machines join a cluster with one line of text, a token. Its one invariant:
+// a machine gets the cluster key only after it has shown the secret of a valid token. The machine
+// shows the secret only to a node that the cluster's authority has certified. Private keys are
+// never sent.
 package admission
 
 import (
@@ -18,7 +19,7 @@ const (
 	tokenPrefix  = "mosix-"
 	tokenVersion = 1
 	tokenFixed   = 1 + 16 + 16
-	tokenSum     = 4 // bytes of the SHA-256 hash of all before it
+	tokenSum     = 4 // length of the checksum, a prefix of the SHA-256 hash of the preceding bytes
 	maxToken     = 1024
 	maxAddresses = 8
 )
@@ -26,16 +27,18 @@ const (
 // ErrToken means that a text is not a token.
 var ErrToken = errors.New("this is no token of mosix")
 
-// Token lets a machine join a cluster. Its text is "mosix-" and, in base64url:
+// Token lets a machine join a cluster. Its text is "mosix-", followed by these fields in base64url
+// (the numbers are sizes in bytes):
 //
 //	version 1 | fingerprint 16 | secret 16 | addresses, separated by commas | checksum 4
 type Token struct {
 	Authority Fingerprint
 	Secret    Secret
-	Addresses []string // host:port of nodes that admit others: the port for moves
+	Addresses []string // host:port of nodes that admit others; the port is their direct TLS port
 }
 
-// Fingerprint identifies the authority of a cluster: the beginning of the SHA-256 hash of its public key.
+// Fingerprint identifies the authority of a cluster: the beginning of the SHA-256 hash of its
+// public key.
 type Fingerprint [16]byte
 
 // Secret proves that a machine may join.
@@ -55,7 +58,8 @@ func (t Token) String() string {
 	return tokenPrefix + base64.RawURLEncoding.EncodeToString(append(b, checksum(b)...))
 }
 
-// ParseToken reads the text of a token. Spaces and line breaks, which mail programs add, do not matter.
+// ParseToken reads the text of a token. Spaces and line breaks, which mail programs add, do not
+// matter.
 func ParseToken(s string) (Token, error) {
 	if len(s) > maxToken {
 		return Token{}, fmt.Errorf("%w: it is too long", ErrToken)
