@@ -1,6 +1,6 @@
 //go:build linux && amd64
 
-// Otherwise the runtime looks for new processors and quotas each second.
+// Without the next line, the Go runtime would check the processors and CPU quota every second.
 //go:debug updatemaxprocs=0
 
 // Command mosixd is the agent of a mosix node. Its one invariant: it only reads its configuration
