@@ -2,7 +2,7 @@
 // manual page has no text of its own that could differ from these files.
 package docs
 
-import _ "embed" // for the directive below
+import _ "embed" // needed for the embed directive below
 
 // Operations is the text of operations.md.
 //
