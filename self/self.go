@@ -1,6 +1,6 @@
 // Package self lets a program find out on which node it runs, move itself, or stay where it is. Its
-// one invariant: it changes nothing about any other process. It talks to the agent at the home of
-// the process, over the control socket, wherever the process runs.
+// one invariant: it changes nothing about any other process. It always talks to the agent at the
+// home of the process, over the control socket, even while the process is away.
 //
 // Programs do not need this package to be moved by mosix.
 package self
@@ -52,7 +52,8 @@ func Where(ctx context.Context) (node, home string, err error) {
 	return string(e.Process.Where), string(e.Process.Home), nil
 }
 
-// Moved waits until this process runs on another node than from, and returns that node.
+// Moved waits until this process runs on a node other than the one named by from. It returns the
+// new node.
 func Moved(ctx context.Context, from string) (node string, err error) {
 	a := agent()
 	defer a.Close()
@@ -80,7 +81,8 @@ func Move(ctx context.Context, node string) error {
 	return fmt.Errorf("move to %s: %w: %s", node, ErrStays, r.Error)
 }
 
-// Special values for the node of Move: the home of the process, and the node that suits it best.
+// Special values for the argument node of Move: the home of the process, and the node that suits it
+// best.
 const (
 	Home = api.ToHome
 	Best = api.ToBest
