@@ -18,12 +18,12 @@ import (
 	"mosix/node/control"
 )
 
-// Machines that join the cluster by a token, see package admission.
+// This file admits machines that join the cluster with a token. See package admission.
 
-// mostMembers is how many addresses of members a machine gets when it joins, and a node remembers.
+// mostMembers limits how many member addresses a joining machine receives and a node saves.
 const mostMembers = 16
 
-// answerDoor talks with a machine that wants to join.
+// answerDoor serves the connection of a machine that wants to join the cluster.
 func (n *Node) answerDoor(c net.Conn, key ed25519.PublicKey) {
 	select {
 	case <-n.joined:
@@ -39,8 +39,8 @@ func (n *Node) answerDoor(c net.Conn, key ed25519.PublicKey) {
 	desk.Serve(c, key)
 }
 
-// nameTaken reports whether a machine with another key has the name. The name of a node that has left or
-// was removed is free.
+// nameTaken reports whether a machine with another key has the name. The name of a node that has
+// left or was removed is free.
 func (n *Node) nameTaken(name id.Node, key ed25519.PublicKey) bool {
 	return slices.ContainsFunc(n.peer.Members(), func(m peer.Member) bool {
 		return m.Name == name && m.State != peer.Left && m.State != peer.Removed && m.PeerID != identity.PeerID(key)
@@ -83,8 +83,8 @@ func (n *Node) Token(_ context.Context, _ control.Asker, req api.TokenRequest) (
 	return api.Token{Token: t.String(), ExpiresUnixMS: time.Now().Add(valid).UnixMilli()}, nil
 }
 
-// rememberMembers keeps the addresses of live members in the state directory. After a restart this node
-// finds the cluster by them, also without seeds.
+// rememberMembers periodically saves the addresses of live members in the state directory. After a
+// restart this node uses them to find the cluster, even without seeds.
 func (n *Node) rememberMembers() {
 	last := ""
 	for {

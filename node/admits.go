@@ -11,8 +11,8 @@ import (
 	"mosix/node/host"
 )
 
-// Whether a node takes guests. A move from one host to another goes through home. Before home calls
-// the guest back, it asks the next host.
+// This file decides whether a node accepts guests. A move from one host to another goes through
+// home. Before home recalls the guest, it asks whether the next host would accept it.
 
 // opAdmits is answered with an admitsAnswer.
 const opAdmits = "admits"
@@ -20,7 +20,7 @@ const opAdmits = "admits"
 type admitsAnswer struct {
 	Op   string `json:"op"` // opAdmits; an older agent does not send it
 	What string `json:"what,omitempty"`
-	Why  string `json:"why,omitempty"` // why it takes no guests; empty if it does
+	Why  string `json:"why,omitempty"` // why the node takes no guests, or ""
 }
 
 // admits answers whether this node takes a guest from home now.
@@ -34,8 +34,8 @@ func (n *Node) admits(home id.Node) admitsAnswer {
 	return a
 }
 
-// askAdmission asks node to whether it takes a guest of this home. It returns nil also if the node
-// does not answer.
+// askAdmission asks another node whether it accepts a guest of this home, and returns the refusals.
+// It returns nil if the node accepts or does not answer.
 func (n *Node) askAdmission(ctx context.Context, to id.Node) image.Refusals {
 	if rs := n.expired(to, false); len(rs) > 0 {
 		return rs
@@ -47,7 +47,7 @@ func (n *Node) askAdmission(ctx context.Context, to id.Node) image.Refusals {
 	defer cancel()
 	var a admitsAnswer
 	if err := n.ask(ctx, to, request{Op: opAdmits}, &a); err != nil || a.Op != opAdmits || a.Why == "" {
-		return nil // if the node refuses, it refuses the move itself
+		return nil // the node can still refuse the move when it gets the offer
 	}
 	return image.Refusals{{What: a.What, Why: a.Why}}
 }
@@ -56,7 +56,8 @@ func alreadyThere(node id.Node) image.Refusal {
 	return image.Refusal{What: "already-there", Why: fmt.Sprintf("The process already runs on %s.", node)}
 }
 
-// admit returns the function that decides whether processes of node from may come.
+// admit returns the function that accepts or refuses an incoming move. from is the source node, and
+// late says that it has connected with an expired certificate.
 func (n *Node) admit(from id.Node, late bool) ferry.Admit {
 	return func(o ferry.Offer) (image.Refusals, func(bool)) {
 		here := n.host.StillHere(o.Family())
@@ -89,5 +90,5 @@ func (n *Node) admit(from id.Node, late bool) ferry.Admit {
 	}
 }
 
-// crowded returns which limit for guests would be exceeded with c, or "".
+// crowded returns the guest limit that the newcomers c would exceed, or "".
 func (n *Node) crowded(c host.Newcomers) string { return n.host.Crowded(c, n.balance.processes()) }

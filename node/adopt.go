@@ -38,7 +38,7 @@ func (n *Node) adopt() error {
 		}
 		if err != nil {
 			n.log.Error("cannot read the shared page of a process: leaving the process alone", "pid", pid, "err", err)
-			n.host.AddStray(pid) // it may be a guest
+			n.host.AddStray(pid) // the process may be a guest
 			continue
 		}
 		if g == nil {
@@ -46,7 +46,7 @@ func (n *Node) adopt() error {
 		}
 		st, err := procfs.Default.Status(pid)
 		if err != nil {
-			g.Close() // it has ended
+			g.Close() // the process has ended
 			continue
 		}
 		all = append(all, region.Found{PID: pid, UID: st.UID.Real, Region: g})
@@ -70,7 +70,7 @@ func (n *Node) adopt() error {
 				n.host.AddStray(f.PID)
 			}
 		case thaw.IsGuest(f.UID):
-			continue // the Host adopts it together with its keeper
+			continue // Host.Adopt adopts a guest together with its keeper
 		case state == stub.StateKeeper || state == stub.StateGuest:
 			err = errors.New("its shared page says that it is a guest or a keeper, but it runs under the uid of an ordinary user")
 		}
@@ -79,7 +79,8 @@ func (n *Node) adopt() error {
 			go func() { done <- n.home.Adopt(f) }()
 			select {
 			case err = <-done:
-			case <-time.After(adoptTime): // a user can make a process that does not stop; the others must not wait for it
+			// A user can create a process that does not stop. It must not delay the others.
+			case <-time.After(adoptTime):
 				err = fmt.Errorf("it could not be stopped within %v; it will be adopted when it stops", adoptTime)
 			}
 		}
@@ -90,8 +91,8 @@ func (n *Node) adopt() error {
 	return nil
 }
 
-// isOwnChild reports whether this agent has started a process, or the process has ended. Until a new child
-// executes its program, it uses the agent's memory, where the regions of others are mapped.
+// isOwnChild reports whether process pid is a child of this agent, or has ended. Until a new child
+// calls execve, it shares the agent's memory, in which the regions of other processes are mapped.
 func isOwnChild(pid int) bool {
 	st, err := procfs.Default.Stat(pid)
 	return err != nil || st.PPID == os.Getpid()

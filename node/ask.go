@@ -19,8 +19,8 @@ import (
 	"mosix/node/host"
 )
 
-// request is a question or order from one agent to another. Op says which: pass-on, for example,
-// asks the home of Process to move it to node To.
+// request is a question or command from one agent to another. Op names the operation. For example,
+// "pass-on" asks the home of Process to move it to node To.
 type request struct {
 	Op      string     `json:"op"`
 	Process id.Process `json:"process"`
@@ -31,9 +31,9 @@ type request struct {
 	Ready   float64    `json:"ready"`
 	CPUs    float64    `json:"cpus"`
 	Speed   float64    `json:"speed"`
-	Relief  bool       `json:"relief,omitempty"` // its host is short of memory
-	// Explicit: root has ordered this on the host. Locks and rules that bind only the balancer do
-	// not apply.
+	Relief  bool       `json:"relief,omitempty"` // the host of Process is short of memory
+	// Explicit is set if root has ordered the move on the host. Locks and rules that bind only the
+	// balancer do not apply.
 	Explicit bool `json:"explicit,omitempty"`
 
 	Offer *balancer.Offer `json:"offer,omitempty"` // for opOffer
@@ -45,7 +45,7 @@ type request struct {
 
 const maxRequest = 64 << 10
 
-// backHold is how long the balancer does not send a process back to a node that it has left.
+// backHold is how long the balancer waits before it sends a process back to a previous host.
 const backHold = 2 * time.Minute
 
 // onControl answers one request of another agent.
@@ -121,7 +121,7 @@ func (n *Node) onControl(c transport.Conn) {
 		res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "not-for-it", Why: fmt.Sprintf("The process may not run on %s: %s.", q.To, barred)}}}
 	case soon != "" && !q.Relief:
 		res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "nearly-done", Why: "The process does not move again: " + soon + "."}}}
-	case time.Since(left) < backHold && !q.Relief: // only home knows where it has been
+	case time.Since(left) < backHold && !q.Relief: // only home knows the earlier hosts of the process
 		res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "came-from-there", Why: fmt.Sprintf(
 			"The process left %s %.0f s ago; the balancer does not send it back within %.0f s.", q.To, time.Since(left).Seconds(), backHold.Seconds())}}}
 	default:
@@ -171,7 +171,8 @@ func (n *Node) askHome(ctx context.Context, asker control.Asker, req api.Migrate
 	if req.To == api.ToHome {
 		res.To = req.Home
 	}
-	if asker.Remote && res.To != req.Home { // its home decides whether it trusts the asker's node
+	// only the guest's home may decide whether to trust the asker's node
+	if asker.Remote && res.To != req.Home {
 		return res, fmt.Errorf("a command from another node may only send a guest home: %w", control.ErrForbidden)
 	}
 	t, t0 := ts[i], time.Now()
@@ -205,11 +206,11 @@ const opHasGuest = "has-guest"
 
 type guestAnswer struct {
 	Op  string `json:"op"`  // opHasGuest; an older agent does not send it
-	Has bool   `json:"has"` // the guest is there, or is just ending
+	Has bool   `json:"has"` // the host has the guest, or the guest is ending
 }
 
-// askForGuest asks a host whether it has a guest, or one that is just ending. The answer of an
-// older agent counts as yes.
+// askForGuest asks a host whether it has the guest of p. A guest that is ending counts. An older
+// agent does not know the request, and its answer counts as yes.
 func (n *Node) askForGuest(ctx context.Context, host id.Node, p id.Process) (has bool, err error) {
 	var a guestAnswer
 	err = n.ask(ctx, host, request{Op: opHasGuest, Process: p}, &a)

@@ -30,7 +30,7 @@ func (n *Node) Status(ctx context.Context) (api.Status, error) {
 	}
 	for _, m := range n.peer.Members() {
 		x, ok := view[m.Name]
-		if !ok { // it has no load entry: show the age of its state
+		if !ok { // no load entry: show the age of the membership state
 			x.AgeSeconds = time.Since(m.Since).Seconds()
 		}
 		if m.Self {
@@ -119,7 +119,7 @@ func (n *Node) row(s home.State) (control.Process, bool) {
 		p.Where, p.State = s.Where, api.ProcessAway
 		p.CPUSeconds = max(s.CPU.Seconds(), p.CPUSeconds)
 		p.ForwardedCalls, p.ForwardedBytes, p.Talk = s.Traffic.Calls, s.Traffic.Bytes, s.Traffic.Talk
-		if bytes := s.Traffic.Resident; bytes > 0 { // of the guest, not of its shadow
+		if bytes := s.Traffic.Resident; bytes > 0 { // RSS of the guest, not of its shadow
 			p.RSSBytes = bytes
 		}
 		if p.Command == "" {
@@ -128,7 +128,7 @@ func (n *Node) row(s home.State) (control.Process, bool) {
 	}
 	if s.Moving {
 		p.State, p.MovingTo = api.ProcessMoving, s.Target
-		if s.Target == "" && s.Where != "" { // its host has begun the move
+		if s.Target == "" && s.Where != "" { // the host has begun the move
 			p.MovingTo = n.name
 		}
 	}
@@ -207,7 +207,7 @@ func (n *Node) Migrate(ctx context.Context, asker control.Asker, req api.Migrate
 	return n.home.Move(context.WithoutCancel(ctx), p, o), nil
 }
 
-// explain is Explain without the reasons that held returns.
+// explain does the work of Explain, but omits the reasons from Node.held.
 func (n *Node) explain(ctx context.Context, asker control.Asker, pid id.HomePID, of id.Node) (control.Explanation, error) {
 	if of != "" && of != n.name {
 		return control.Explanation{}, fmt.Errorf("%d@%s: ask the agent of %s, the home of the process: %w", pid, of, of, control.ErrInvalid)
@@ -234,7 +234,7 @@ func (n *Node) explain(ctx context.Context, asker control.Asker, pid id.HomePID,
 		return control.Explanation{}, fmt.Errorf("process %d: %w: %v", pid, control.ErrNoProcess, err)
 	}
 	f := fs[0]
-	f.Family = nil // judge it alone
+	f.Family = nil // judge the process without its family
 	row := n.fromFacts(f, asker)
 	row.Moves, row.Epoch, row.Locked, row.Pinned = s.Moves, s.Epoch, time.Now().Before(s.LockedUntil), s.Pinned
 	e := control.Explanation{UID: row.UID, Explanation: api.Explanation{Process: row.Process}}
@@ -288,7 +288,8 @@ func (n *Node) Where(ctx context.Context, pid id.HomePID, from id.Node) (api.Loc
 	}
 	for {
 		s, _ := n.home.State(p)
-		// A process passes through home on its way to another host. That does not end a wait.
+		// A process passes through home on its way to another host. That stop does not end the
+		// wait.
 		if where := cmp.Or(s.Where, n.name); from == "" || where != from && s.Target == "" {
 			return api.Location{Where: where, Home: n.name}, nil
 		}
@@ -307,7 +308,7 @@ func (n *Node) locate(pid id.HomePID) (id.Process, error) {
 	return id.Process{Home: n.name, PID: pid, Start: start}, nil
 }
 
-// userName is the name of a user id, or its number.
+// userName returns the name of the user with this UID, or else the UID in decimal.
 func userName(uid uint32) string {
 	if a, ok := control.AccountOf(uid); ok {
 		return a.Name

@@ -30,7 +30,7 @@ type balance struct {
 	n        *Node
 	policy   balancer.Policy
 	rng      *rand.Rand // only decide uses it
-	fed      time.Time  // when guests last had processor time; only decide uses it
+	fed      time.Time  // last time that guests had enough CPU; only decide uses it
 	births   births
 	measured chan struct{} // tells watchBirths of a new sample
 
@@ -40,31 +40,31 @@ type balance struct {
 	mu       sync.Mutex
 	agent    *agent.Agent
 	snap     sampler.Snapshot
-	fresh    []sampler.Process        // found by the nursery
-	begun    map[id.Process]time.Time // placed here by mosixctl run
-	ended    map[int]bool             // processes of snap that have ended since, by PID
+	fresh    []sampler.Process        // new processes that the nursery has found
+	begun    map[id.Process]time.Time // when mosixctl run placed each process on this node
+	ended    map[int]bool             // PIDs in snap whose processes ended after the sample
 	guests   map[int]id.Process       // guests when snap was taken, by PID on this host
 	verdicts map[id.Process]verdict
 	talks    map[id.Process]*talk
-	prices   map[id.Node]*price // time of a forwarded call, by the other node
+	prices   map[id.Node]*price // duration of a forwarded call, per node
 }
 
-// verdict caches why a process may not move, or "": to find out costs a millisecond.
+// verdict caches why a process may not move. The check costs a millisecond.
 type verdict struct {
 	at  time.Time
-	cpu time.Duration // that the process had used
+	cpu time.Duration // CPU time of the process when it was judged
 	why string
 }
 
-// A verdict is kept for verdictKept, and for idleVerdictKept if the process has used less than
-// idleVerdictCPU since. A move judges the process again in any case.
+// A verdict is valid for verdictKept. It is valid for idleVerdictKept if the process has used less
+// than idleVerdictCPU after the verdict. A move always judges the process again.
 const (
 	verdictKept     = 5 * time.Second
 	idleVerdictKept = time.Minute
 	idleVerdictCPU  = 100 * time.Millisecond
 )
 
-// holds reports whether the verdict is still valid for a process that has used so much CPU time.
+// holds reports whether the verdict is still valid. cpu is the current CPU time of the process.
 func (v verdict) holds(cpu time.Duration) bool {
 	age := time.Since(v.at)
 	return age < verdictKept || age < idleVerdictKept && cpu-v.cpu < idleVerdictCPU
@@ -108,19 +108,19 @@ func (b *balance) sample() {
 	b.agent.Measure(agent.Measured{Load: s.Load, Capacity: load.Capacity{CPUs: s.CPUs, Speed: s.Speed}, Period: s.Period, MemFree: s.MemFree, MemTotal: s.MemTotal}, now())
 }
 
-// noticeEndsLocked tells the agent which busy processes have ended since the last measurement. It
-// is called before each decision, because a new process needs the load at this moment.
+// noticeEndsLocked tells b.agent which busy processes have ended since the last sample. It is
+// called before each decision, because the placement of a new process needs the current load.
 func (b *balance) noticeEndsLocked() {
 	for _, ps := range [][]sampler.Process{b.snap.Processes, b.snap.Young} {
 		for i := range ps {
 			if ps[i].ReadyTasks == 0 {
-				continue // it is no part of the load
+				continue // the process is not part of the load
 			}
 			p := b.n.processOf(ps[i])
 			if !b.ended[ps[i].PID] && !home.IsAlive(p) {
 				b.ended[ps[i].PID] = true
 				if guest, ok := b.guests[ps[i].PID]; ok {
-					p = guest // it may have left, and must not count as gone twice
+					p = guest // a guest that has moved away must not be subtracted twice
 				}
 				b.agent.Ended(p, ps[i].ReadyTasks, now())
 			}
@@ -143,7 +143,7 @@ func (n *Node) run() {
 	}
 }
 
-// poke sends a value on a channel with room for one, unless it is full.
+// poke sends a value on the buffered channel c, unless c is full.
 func poke(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -151,7 +151,7 @@ func poke(c chan struct{}) {
 	}
 }
 
-// entry returns the load entry of this node for gossip. Node.entry adds some bits.
+// entry returns the load entry of this node for gossip. Node.entry adds the owner's bits to Caps.
 func (b *balance) entry() gossip.Entry {
 	n := b.n
 	b.mu.Lock()
@@ -185,7 +185,8 @@ func (b *balance) describe(s *metrics.Snapshot) {
 	s.Capacity, s.MemTotal, s.MemFree, s.Candidates = b.snap.CPUs*b.snap.Speed, b.snap.MemTotal, b.snap.MemFree, len(b.snap.Processes)
 }
 
-// unfit returns why the balancer leaves a process alone. newly: the process has just started.
+// unfit returns why the balancer does not consider a process. newly says that the process has just
+// started.
 func (b *balance) unfit(f eligible.Facts, newly bool) image.Refusals {
 	act := eligible.Activity{Period: time.Duration(b.n.conf.Period), Newly: newly}
 	for _, p := range b.processes() {
@@ -342,7 +343,7 @@ func (n *Node) decide() {
 	b.pull(v)
 }
 
-// random is a source of random numbers for one decision.
+// random returns a new random number generator for one decision.
 func (b *balance) random() *rand.Rand { return rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())) }
 
 // start records that a process is about to leave.
@@ -352,8 +353,8 @@ func (b *balance) start(m balancer.Move) balancer.Attempt {
 	return b.agent.Start(m, now())
 }
 
-// act carries out a move that the policy wants, as the attempt x. It returns api.ResultMoved or
-// another result.
+// act carries out the move m, and records its outcome in the attempt x. It returns api.ResultMoved
+// or another result.
 func (b *balance) act(ctx context.Context, m balancer.Move, x balancer.Attempt) (result string) {
 	n := b.n
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
@@ -382,7 +383,7 @@ func (b *balance) act(ctx context.Context, m balancer.Move, x balancer.Attempt) 
 	} else {
 		result = n.passOn(ctx, m)
 	}
-	if result != api.ResultMoved { // it may have ended first, or its home has refused
+	if result != api.ResultMoved { // the process may have ended, or its home has refused
 		b.cancelReservations(m.Process, []balancer.Told{{Node: m.To}}, "")
 	}
 	b.end(x, m.To, result, bytes, time.Since(t0))
@@ -417,7 +418,7 @@ func (b *balance) accept(from id.Node, o ferry.Offer) (bool, string) {
 	return a.OK, a.Why
 }
 
-// landed ends a reservation.
+// landed ends the reservation for the offer o. arrived says whether the process has arrived.
 func (b *balance) landed(o ferry.Offer, arrived bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -428,7 +429,7 @@ func (b *balance) landed(o ferry.Offer, arrived bool) {
 	}
 }
 
-// best finds the node on which a process would do best.
+// best returns the best node for a process, or "" and the reason why there is none.
 func (b *balance) best(p id.Process) (id.Node, string) {
 	v := b.view()
 	c := balancer.Candidate{Process: p, ReadyLast: 1}

@@ -16,41 +16,44 @@ import (
 	"mosix/node/sampler"
 )
 
-// Placement of new processes. A process starts at its home. If it is likely to compute for long, it
-// is sent to a node with room as soon as the agent notices it. The workers of a pool or a build form
-// a group, and are placed all at once, also if they have waited long for their work.
+// Placement of new processes. A process starts at its home. If it is likely to compute for a long
+// time, the agent sends it to a node with spare capacity at once. The workers of a pool or a build
+// form a group. They are placed together, even if they have waited a long time for work.
 
-// While new processes keep all processors busy, and for alertTime afterwards, the agent looks for others
-// every alertLooks. Otherwise it finds them once per period.
+// While new processes keep all processors busy, the agent scans for new processes every alertLooks.
+// It continues to do so for alertTime. Otherwise it scans once per period.
 const (
 	alertLooks = 50 * time.Millisecond
 	alertTime  = 30 * time.Second
 )
 
-// A process that has stayed is considered again when its CPU time has grown lookFactor times. That ends
-// after lastLook: a brief rise of the load must not move a process that has grown large.
+// A process that stayed at home is considered again when its CPU time has grown by the factor
+// lookFactor. This stops once its CPU time exceeds lastLook: a brief rise of the load must not move
+// a process that has grown large.
 const (
 	lookFactor = 3
 	lastLook   = 250 * time.Millisecond
 )
 
 const (
-	groupSize   = 3                      // computing processes of one kind that form a group
-	startFactor = 2                      // while a program starts, it may read so many times more than later
+	groupSize = 3 // number of busy processes of one kind that form a group
+	// startFactor multiplies talkMost for new processes: programs read more while they start
+	startFactor = 2
 	leastLife   = 250 * time.Millisecond // CPU time that home needs to move and serve a compiler, with a margin
-	// birthFactor is how many times its cost a move of a new process must save, since its CPU time is a
-	// guess.
+	// birthFactor multiplies the cost of moving a new process. The gain must be that much larger,
+	// because the CPU time of a new process is only a guess.
 	birthFactor = 3
 )
 
-// young is a process to place, and what is expected of it.
+// young is a process that must be placed, with its expected CPU time and memory.
 type young struct {
 	process id.Process
 	sampler.Process
 	birth balancer.Birth
 }
 
-// watchBirths places new processes, and learns from those that end, until the agent stops.
+// watchBirths places new processes, and learns the CPU time of programs from processes that end. It
+// runs until the agent stops.
 func (b *balance) watchBirths() {
 	nursery := sampler.NewNursery()
 	defer nursery.Close()
@@ -102,13 +105,15 @@ func (b *balance) natives(ps []sampler.Process) []sampler.Process {
 	return slices.DeleteFunc(ps, func(x sampler.Process) bool { return x.PPID == os.Getpid() })
 }
 
-// note records the CPU time of the processes that the sampler has found, and of the fresh ones of the
-// nursery. It returns those to place now. After a sample it also learns from those that have ended.
+// note records the CPU time of the processes in found (from the sampler) and fresh (from the
+// nursery). It returns the processes that must be placed now. If sampled is true, it also learns
+// from processes that have ended.
 func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []young) {
 	away := map[id.Process]bool{}
-	// all CPU time if the process is away, otherwise the part used away
+	// total CPU time if the process is away, otherwise only its CPU time on other nodes
 	used := map[id.Process]time.Duration{}
-	// Many workers come home once while they start, to open their semaphores. They are placed again.
+	// Many workers come home once while they start, to open their semaphores. They are placed
+	// again.
 	back := map[id.Process]bool{}
 	for _, s := range b.n.home.All() {
 		back[s.Process] = s.Where == "" && s.Moves == 2 && !s.LockedUntil.IsZero() && time.Now().After(s.LockedUntil)
@@ -124,7 +129,7 @@ func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []youn
 	for _, x := range all {
 		if p := b.n.processOf(x); !away[p] {
 			s.noteLocked(p, x, x.CPU+used[p])
-			computing[p] = x.ReadyTasks > 0.5 && x.ReadyTasks < 1.5 // a place is reserved for one task
+			computing[p] = x.ReadyTasks > 0.5 && x.ReadyTasks < 1.5 // a reservation covers one task
 		}
 	}
 	for p, l := range s.running {
@@ -151,7 +156,8 @@ func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []youn
 		if !s.knowsLocked(name) && !group {
 			name = l.program
 		}
-		// Of a single fresh process of an unknown program, too little has been seen.
+		// Skip a single process from the nursery if its program is unknown: too little of it was
+		// observed.
 		if !group && (!x.Young || i >= len(found) && !s.knowsLocked(name)) || !computes(x.PID) {
 			continue
 		}
@@ -174,7 +180,8 @@ func (b *balance) costs() balancer.Costs {
 	return b.agent.Costs()
 }
 
-// placeAll asks the policy where each process should run, one after the other, and starts the moves.
+// placeAll asks the policy where each process should run, one after the other, and starts the
+// moves.
 func (b *balance) placeAll(due []young) {
 	n := b.n
 	silent := map[id.Node]bool{}
@@ -195,8 +202,8 @@ func (b *balance) placeAll(due []young) {
 			b.births.recordPlacement(y.process, "at home: "+why)
 			continue
 		}
-		if b.isBusy(y.process) { // since the nodes were asked
-			if !b.isLeaving(y.process) { // otherwise the other move may use this place
+		if b.isBusy(y.process) { // the process's state changed while the nodes were asked
+			if !b.isLeaving(y.process) { // otherwise the other move may need this reservation
 				b.cancelReservations(y.process, []balancer.Told{{Node: m.To}}, "")
 			}
 			continue
@@ -211,7 +218,7 @@ func (b *balance) placeAll(due []young) {
 	}
 }
 
-// began adds a process that is about to start here to the present load, until it is measured.
+// began adds a process that is about to start here to the current load, until a sample includes it.
 func (b *balance) began(p id.Process) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -222,7 +229,8 @@ func (b *balance) began(p id.Process) {
 // birthTime limits the search for a node for one new process.
 const birthTime = 5 * time.Second
 
-// isBusy reports whether a young process is moving already, or is locked.
+// isBusy reports whether a young process must not be placed: it is away, moving or locked, or
+// mosixctl stay is in force.
 func (b *balance) isBusy(p id.Process) bool {
 	s, _ := b.n.home.State(p)
 	return s.Where != "" || s.Moving || s.Pinned || time.Now().Before(s.LockedUntil) || b.isLeaving(p) || b.allStay()
@@ -264,7 +272,8 @@ func (b *balance) stays(y *young, v *balancer.View) string {
 }
 
 // place lets the policy choose the node for a new process; "" means home. The chosen node has
-// reserved room for it. Nodes that do not answer are added to silent, and those in it are not asked.
+// reserved room for the process. place skips the nodes in silent, and adds the nodes that do not
+// answer.
 func (b *balance) place(ctx context.Context, v balancer.View, p id.Process, birth balancer.Birth, silent map[id.Node]bool) (to id.Node, o balancer.Offer, why string) {
 	v.Nodes = slices.DeleteFunc(slices.Clone(v.Nodes), func(n balancer.Node) bool { return silent[n.Name] })
 	var told []balancer.Told

@@ -14,14 +14,14 @@ import (
 	"mosix/node/host"
 )
 
-// The certificate of this node. The agent reads it again while it runs, and warns before it
-// expires. With an expired certificate a node sends and takes no processes, except those that come
-// home. Processes that are already away continue.
+// The certificate of this node. The running agent reloads it, and warns before it expires. A node
+// with an expired certificate neither sends nor accepts processes, except those that go home.
+// Processes that are already away continue.
 
 const (
 	certificateEvery = 3 * time.Second
-	certificateWarn  = 30 * 24 * time.Hour // before the end
-	certificateAgain = 24 * time.Hour      // between two warnings in the log
+	certificateWarn  = 30 * 24 * time.Hour // warnings begin this long before the expiry
+	certificateAgain = 24 * time.Hour      // interval between warnings in the log
 )
 
 // watchCertificate starts to use a renewed certificate, and warns before the present one expires.
@@ -40,7 +40,7 @@ func (n *Node) watchCertificate() {
 				n.log.Info("not all nodes may know the renewed certificate yet", "err", err)
 			}
 			warned, ended = time.Time{}, false
-		// the second time: the files are not just being replaced
+		// The same error twice in a row: it is not caused by files that are being replaced.
 		case err != nil && err.Error() == trouble:
 			n.setCertificateError(trouble)
 		case err == nil:
@@ -140,19 +140,19 @@ func (n *Node) certificateWarnings() (ws []api.Warning) {
 	return ws
 }
 
-// bound reports whether a process of this node is on x, or one of x is here.
+// bound reports whether a process of this node runs on node x, or a guest from x runs here.
 func (n *Node) bound(x id.Node) bool {
 	return n.home.Away(x) > 0 || slices.ContainsFunc(n.host.Guests(), func(t *host.Tenant) bool { return t.Guest.Process.Home == x })
 }
 
-// tolerates reports whether a connection with node x is allowed although a certificate has expired:
-// guests stay connected with home, and can move there.
+// tolerates reports whether a connection with node x is allowed although a certificate has expired.
+// Guests must stay connected with home, and must be able to move home.
 func (n *Node) tolerates(x id.Node, proto string) bool {
 	return n.inGrace(x) && (proto == transport.ProtoMove || proto == transport.ProtoService) && n.bound(x)
 }
 
-// expired returns a refusal for moves between this node and x if a certificate has expired. late: x
-// has connected with an expired one.
+// expired refuses moves between this node and x if either has an expired certificate or was
+// removed. late says that x has connected with an expired certificate.
 func (n *Node) expired(x id.Node, late bool) image.Refusals {
 	end := n.ident.Current().Expires
 	switch {

@@ -18,15 +18,15 @@ import (
 	"mosix/node/host"
 )
 
-// What agents ask one another before a move: whether a node would take a process, and which process
-// a busy node would give to an idle one.
+// Requests between agents before a move. They ask whether a node would accept a process, and which
+// process a busy node would give to an idle node.
 
 // Requests to another agent; each is answered in JSON.
 const (
-	opOffer  = "offer"  // with request.Offer. Answer: balancer.Answer; if OK, room is reserved
-	opCancel = "cancel" // with request.Process. Answer: {}; frees the reservation
-	opWant   = "want"   // with request.Asker, an idle node. Answer: gift
-	opGive   = "give"   // with request.Process, which the asker takes. Answer: api.MigrateResult
+	opOffer  = "offer"  // carries request.Offer. Answer: balancer.Answer; if OK, room is reserved
+	opCancel = "cancel" // carries request.Process. Answer: {}; frees the reservation
+	opWant   = "want"   // carries request.Asker, an idle node. Answer: gift
+	opGive   = "give"   // asks to be sent request.Process. Answer: api.MigrateResult
 )
 
 // gift is the process that a busy node would send to an idle one.
@@ -35,7 +35,7 @@ type gift struct {
 	Why  string         `json:"why"` // why there is no move
 }
 
-// consultTime is how long an agent may take to answer. One that is slower is too busy to take a
+// consultTime is how long an agent may take to answer. A slower agent is too busy to accept a
 // process.
 const consultTime = time.Second
 
@@ -44,7 +44,7 @@ func (n *Node) ask(ctx context.Context, to id.Node, q request, answer any) error
 	return n.askFor(ctx, to, q, answer, maxRequest)
 }
 
-// askFor is ask for an answer of at most limit bytes.
+// askFor is like ask, but reads an answer of at most limit bytes.
 func (n *Node) askFor(ctx context.Context, to id.Node, q request, answer any, limit int64) error {
 	c, err := n.net.Dial(ctx, to, transport.ProtoControl)
 	if err != nil {
@@ -71,8 +71,8 @@ func (b *balance) consult(ctx context.Context, m balancer.Move) (to id.Node, why
 	return told[best].Node, nil
 }
 
-// survey asks nodes at the same time whether they would take a process. Those that accept have
-// reserved room for it. One that did not answer in time may have done so, too.
+// survey asks the nodes in ask concurrently whether they would accept process p. A node that
+// accepts has reserved room for p. A node that did not answer in time may also have reserved room.
 func (b *balance) survey(ctx context.Context, p id.Process, ask []id.Node, o balancer.Offer) ([]balancer.Told, []error) {
 	told := make([]balancer.Told, len(ask))
 	errs := make([]error, len(ask))
@@ -91,9 +91,9 @@ func (b *balance) survey(ctx context.Context, p id.Process, ask []id.Node, o bal
 	return told, errs
 }
 
-// cancelReservations cancels the places that nodes have reserved for p, but for the one on to. It
-// waits for the nodes that have answered, so that the next process finds these places free. An unused
-// place is free after a minute anyway.
+// cancelReservations cancels the reservations for p on the nodes in told. The node in the parameter
+// to keeps its reservation. It waits for the nodes that have accepted, so that their room is free
+// for the next process. An unused reservation expires after a minute in any case.
 func (b *balance) cancelReservations(p id.Process, told []balancer.Told, to id.Node) {
 	n := b.n
 	var wg sync.WaitGroup
@@ -111,7 +111,7 @@ func (b *balance) cancelReservations(p id.Process, told []balancer.Told, to id.N
 	}
 }
 
-// onOffer answers whether this node takes a process of another one. If so, it reserves room.
+// onOffer answers whether this node accepts a process from another node. If so, it reserves room.
 func (b *balance) onOffer(from id.Node, o balancer.Offer) balancer.Answer {
 	o.From, o.Explicit = from, false
 	if _, why := b.n.closed(); why != "" {
@@ -160,7 +160,7 @@ func (b *balance) onGive(ctx context.Context, to id.Node, p id.Process) api.Migr
 	return api.MigrateResult{Result: b.act(ctx, m, b.start(m))}
 }
 
-// isLeaving reports whether a process is about to be sent somewhere.
+// isLeaving reports whether the balancer has started an attempt to move p to another node.
 func (b *balance) isLeaving(p id.Process) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"mosix/migrator/eligible"
 )
 
-// elsewhere returns why a family, the processes fs, cannot go to some nodes while it can go to
-// others: what their processor or kernel lacks. Nodes with the same reasons share them.
+// elsewhere returns the refusals that apply to the family fs only on some nodes, because their
+// processor or kernel lacks a feature. Nodes with the same reasons are named in the same refusals.
 func (n *Node) elsewhere(ctx context.Context, fs []eligible.Facts, asker eligible.Asker) (out image.Refusals) {
 	var (
 		wg sync.WaitGroup
@@ -34,8 +34,8 @@ func (n *Node) elsewhere(ctx context.Context, fs []eligible.Facts, asker eligibl
 	return onlyThere(ts, func(t *eligible.Target) image.Refusals { return eligible.JudgeFamily(fs, asker, t) })
 }
 
-// onlyThere returns the refusals that judge gives for some of the nodes ts, and not for nil, in the
-// order of the nodes' names.
+// onlyThere returns the refusals that judge gives for a node in ts, but not for a nil target. They
+// are sorted by node name.
 func onlyThere(ts []eligible.Target, judge func(*eligible.Target) image.Refusals) (out image.Refusals) {
 	everywhere := judge(nil)
 	slices.SortFunc(ts, func(a, b eligible.Target) int { return strings.Compare(a.Name, b.Name) })

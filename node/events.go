@@ -15,13 +15,15 @@ import (
 type events struct {
 	list []api.Event
 	last uint64
-	// reasons for no move, without their numbers, and when each was last recorded
+	// told has the time when each reason for "no move" was last recorded. Numbers in the keys are
+	// replaced by 0.
 	told map[string]time.Time
 }
 
 const (
 	mostEvents = 2000
-	// for the same reason for no move: several can alternate each second
+	// repeatAfter is the minimum interval between two events with the same reason for "no move".
+	// Several reasons can alternate each second.
 	repeatAfter = 5 * time.Minute
 	mostReasons = 200
 )
@@ -40,8 +42,8 @@ func (n *Node) event(e api.Event) {
 
 var numbers = regexp.MustCompile(`[0-9]+(\.[0-9]+)?@?`)
 
-// repeatsLocked reports whether the same reason for no move was recorded within repeatAfter. It
-// ignores the numbers in it, except those of processes, such as 4711@n1.
+// repeatsLocked reports whether the same reason for "no move" was recorded within repeatAfter. It
+// ignores numbers in the reason, except PIDs such as 4711@n1.
 func (e *events) repeatsLocked(why string, now time.Time) bool {
 	why = numbers.ReplaceAllStringFunc(why, func(s string) string {
 		if strings.HasSuffix(s, "@") {
@@ -59,7 +61,8 @@ func (e *events) repeatsLocked(why string, now time.Time) bool {
 	return false
 }
 
-// logDecisions records a decision. It skips a decision for no move if its reason repeats.
+// logDecisions records the decision d as events. It skips a "no move" whose reason was recorded
+// recently.
 func (n *Node) logDecisions(v balancer.View, d balancer.Decision) {
 	n.mu.Lock()
 	same := len(d.Moves) == 0 && n.events.repeatsLocked(d.Why, time.Now())

@@ -22,13 +22,13 @@ import (
 
 const (
 	newsPatience = 5 * time.Second        // how long a command waits for missing facts before it fails
-	newsPause    = 100 * time.Millisecond // between two looks
-	newsAge      = time.Second            // how long incomplete facts are kept
-	joinTime     = 10 * time.Second       // time after a start, or after a node has joined, in which facts may still arrive
+	newsPause    = 100 * time.Millisecond // interval between two checks
+	newsAge      = time.Second            // how long incomplete facts are cached
+	joinTime     = 10 * time.Second       // how long facts may take to arrive after a start or a join
 )
 
-// facts returns the facts about all nodes that are alive, this one first. Answers of other nodes
-// may be as old as age. due says which answer has not arrived yet; "" if the facts are complete.
+// facts returns the facts about all live nodes, this node first. Cached answers of other nodes may
+// be as old as age. due names a missing answer; it is "" if the facts are complete.
 func (n *Node) facts(ctx context.Context, age time.Duration) (known []require.Node, due string) {
 	v := n.balance.view()
 	numbers := func(x balancer.Node, guests, away uint32) map[string]float64 {
@@ -73,8 +73,8 @@ func (n *Node) facts(ctx context.Context, age time.Duration) (known []require.No
 	return known, due
 }
 
-// newsDue says what this node does not know about the members yet: anything right after the start
-// of this agent, or the load of a node that has just joined. It returns "" if nothing is missing.
+// newsDue returns a text that says which information about the members is still expected, or "". A
+// new agent may not have found other nodes yet, and a new member may not have announced its load.
 func (n *Node) newsDue() string {
 	loads := map[id.Node]bool{}
 	for _, e := range n.peer.View() {
@@ -96,8 +96,8 @@ func (n *Node) newsDue() string {
 	return ""
 }
 
-// await calls done until it returns true. It gives up after least if newsDue returns "", and after
-// newsPatience in any case.
+// await polls done and reports whether it returned true. It gives up when newsDue expects no more
+// information, but not before the given minimum time. It always gives up after newsPatience.
 func (n *Node) await(ctx context.Context, least time.Duration, done func() bool) bool {
 	for began := time.Now(); !done(); {
 		d := time.Since(began)
@@ -119,7 +119,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 }
 
 // cachedFacts returns the cached facts without blocking. It starts a refresh if they are too old,
-// or lack a live node of nodes.
+// or if a live node in nodes is missing from them.
 func (n *Node) cachedFacts(nodes []balancer.Node) map[id.Node]require.Node {
 	w := &n.wanted
 	w.mu.Lock()
@@ -148,14 +148,15 @@ func byName(all []require.Node) map[id.Node]require.Node {
 	return out
 }
 
-// knows reports whether x is a member. It waits for one that has just joined: another node may have
-// met it before this one has.
+// knows reports whether x is a member. It waits briefly for an unknown x, because another node may
+// learn of a new member before this node does.
 func (n *Node) knows(ctx context.Context, x id.Node) bool {
 	name, ok := n.member(ctx, string(x))
 	return ok && name == x
 }
 
-// member finds the node that a user means by text, as api.FindNode does. It waits as knows does.
+// member finds the node that a user means by text, as api.FindNode does. Like knows, it waits
+// briefly for an unknown node.
 func (n *Node) member(ctx context.Context, text string) (name id.Node, ok bool) {
 	ok = n.await(ctx, time.Second, func() bool {
 		var all []api.Node

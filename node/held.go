@@ -32,8 +32,8 @@ func (n *Node) Explain(ctx context.Context, asker control.Asker, pid id.HomePID,
 	return e, nil
 }
 
-// held returns the reasons why the balancer does not move a process of this home, although the process
-// itself could move: locks, the order to stay, rules, and conditions for its nodes.
+// held returns why the balancer does not move a process of this home that is able to move. The
+// reasons are locks, mosixctl stay, rules, and --select conditions.
 func (n *Node) held(p id.Process) (why image.Refusals) {
 	add := func(what, text string, args ...any) {
 		why = append(why, image.Refusal{What: what, Why: fmt.Sprintf(text, args...)})
@@ -80,12 +80,12 @@ func (n *Node) held(p id.Process) (why image.Refusals) {
 	return why
 }
 
-// More bits of gossip.Entry.Caps, after agent.NoGuests. Their meaning may not change. An older
+// More bits of gossip.Entry.Caps, after agent.NoGuests. Their meaning must not change. An older
 // agent neither sets nor reads them.
 const (
-	capBlocked = 2 << iota // it takes no guests, by command
-	capStays               // its balancer sends no processes away
-	capOwner               // its owner is at the machine
+	capBlocked = 2 << iota // mosixctl block: the node takes no guests
+	capStays               // mosixctl stay: the node's processes stay at home
+	capOwner               // the node's owner is at the machine
 )
 
 // entry returns the load entry of this node for gossip.
@@ -101,7 +101,7 @@ func (n *Node) entry() gossip.Entry {
 	return e
 }
 
-// wishesOf decodes these bits for mosixctl status.
+// wishesOf decodes the bits of gossip.Entry.Caps for mosixctl status.
 func wishesOf(caps uint64) api.NodeWishes {
 	return api.NodeWishes{TakesNoGuests: caps&agent.NoGuests != 0, Blocked: caps&capBlocked != 0, Stay: caps&capStays != 0, OwnerPresent: caps&capOwner != 0}
 }

@@ -23,23 +23,23 @@ import (
 type indices struct {
 	mu  sync.Mutex
 	now map[string]float64
-	due bool // the command has not yet ended for the first time
+	due bool // the first run of the command has not finished
 }
 
 const (
 	mostIndices = 32
-	indexTime   = 30 * time.Second // for the command
+	indexTime   = 30 * time.Second // time limit for one run of the command
 )
 
-// values returns the indices, and whether the first ones are still on their way.
+// values returns the indices. due is true until the first run of the command has finished.
 func (x *indices) values() (now map[string]float64, due bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return maps.Clone(x.now), x.due
 }
 
-// watchIndices runs the command periodically. If it fails, there are no indices rather than old
-// ones.
+// watchIndices runs the administrator's command periodically. If the command fails, the old indices
+// are discarded.
 func (n *Node) watchIndices() {
 	if n.conf.Indices == "" {
 		return

@@ -14,7 +14,8 @@ import (
 	"mosix/node/control"
 )
 
-// How fast the connection to another node is: the yardstick for forwarded calls and for moves.
+// Measurement of the latency and bandwidth to another node. They are the baseline for the speed of
+// forwarded calls and of moves.
 
 const (
 	pingBytes     = 64
@@ -27,8 +28,8 @@ const (
 //
 //	version 2 | zero 2 | pings 4 | bytes 8
 //
-// The node that receives it returns each of the messages of 64 bytes, then reads so many bytes, and
-// confirms them with one byte.
+// The receiver echoes Pings messages of 64 bytes each. It then reads Bytes bytes, and confirms them
+// with one byte.
 type linkOrder struct {
 	Pings uint32
 	Bytes uint64

@@ -30,7 +30,8 @@ func version() string {
 	return "unknown"
 }
 
-// usualRefusals are the reasons that stop most moves. Their counters exist from the start.
+// usualRefusals are the most common reasons for a refused move. Their counters exist from the start
+// of the agent.
 var usualRefusals = []string{
 	eligible.NotTraceable, eligible.Privileged, eligible.SetID, eligible.Traced, eligible.Undumpable, eligible.Seccomp, eligible.Realtime, eligible.IOUring,
 	eligible.DeviceMapping, eligible.SharedMemory, eligible.SharedSpace, eligible.PIDNamespace, eligible.UserNamespace, eligible.CPUFeature, eligible.PIDMax,

@@ -1,7 +1,7 @@
 // Package node is the agent. It connects the pure packages (gossip, balancer, migrator, homeproxy)
-// with each other, the kernel and the network, owns the goroutines, and turns decisions into moves.
-// Its one invariant: its state of a process that is away, or of a guest, can be read again
-// from the process itself. So a new agent can continue after a crash.
+// with each other, the kernel and the network. It owns the goroutines, and turns decisions into
+// moves. Its one invariant: the agent's state of a shadow or guest can be recovered from that
+// process itself. So a new agent can continue after a crash.
 //
 // Locks, in the order in which they are taken:
 //
@@ -15,8 +15,7 @@
 //	indices.mu        guards the external indices of this node
 //	reach.mu          guards the nodes that cannot be reached
 //
-// Locks of other packages that are not in this list come next, and Node.crew last: it guards
-// stopped, which ends spawn.
+// Locks of other packages are taken after these. Node.crew is taken last; it guards Node.stopped.
 package node
 
 import (
@@ -66,20 +65,20 @@ type Node struct {
 	met     *metrics.Metrics
 	control *control.Server
 	target  *eligible.Target
-	names   *shadow.Names // the names that hosts may remember; nil: none
+	names   *shadow.Names // watches file names that hosts cache; nil: no caching
 	env     ferry.Env
 	home    *home.Home      // the processes of this node that have moved
 	host    *host.Host      // the guests
 	machine *owner.Machine  // nil: only commands say whether the owner is present
 	ctx     context.Context // ends when the agent does
-	adopted chan struct{}   // closed when adopt has ended; moves and guests of this home wait for it
+	adopted chan struct{}   // closed when adopt has ended; incoming moves and Attach frames wait for it
 	joined  chan struct{}   // closed when peer is set; requests of other nodes wait for it
-	beat    *beat.Beat      // times of the periodic work
-	sampled chan struct{}   // gets a value when the load was measured, for gossip
+	beat    *beat.Beat      // schedules the periodic work
+	sampled chan struct{}   // tells gossip of a new load sample
 	owner   chan struct{}   // gets a value when the owner may have come or gone
 	book    *admission.Book // the tokens with which machines join
 	renewed time.Time       // when this node last tried to renew its certificate
-	wg      sync.WaitGroup  // goroutines of spawn
+	wg      sync.WaitGroup  // goroutines started by spawn
 
 	targets targets
 	indices indices
@@ -91,7 +90,7 @@ type Node struct {
 	link    link
 
 	crew    sync.Mutex
-	stopped bool // spawn starts nothing any more
+	stopped bool // spawn starts no more goroutines
 
 	mu               sync.Mutex
 	events           events
@@ -114,7 +113,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 			return err
 		}
 	}
-	// two agents would adopt the same processes
+	// Refuse to start if another agent runs: both would adopt the same processes.
 	if err := control.Free(conf.ControlSocket()); err != nil {
 		return err
 	}
@@ -126,7 +125,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 		return err
 	}
 	if n.names != nil {
-		defer n.names.Close() // after the connections, since hosts would hear of no more changes
+		defer n.names.Close() // must run after n.net.Close, or connected hosts would miss changes
 	}
 	defer n.net.Close()
 	if err := n.adopt(); err != nil {
@@ -168,8 +167,8 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	return nil
 }
 
-// spawn runs f in a goroutine, unless the node has stopped. Run waits for its end, so f must end
-// soon after n.ctx.
+// spawn runs f in a goroutine, unless the node has stopped. Run waits for the goroutine, so f must
+// return soon after n.ctx is cancelled.
 func (n *Node) spawn(f func()) {
 	n.crew.Lock()
 	defer n.crew.Unlock()
@@ -225,8 +224,8 @@ func (n *Node) open() error {
 	return nil
 }
 
-// awaitAddress waits until this machine has the address in bind, since the agent may start before
-// the network. It returns false if ctx ends first.
+// awaitAddress waits until an interface has the address n.conf.Bind, because the agent may start
+// before the network is up. It returns false if ctx ends first.
 func (n *Node) awaitAddress(ctx context.Context) bool {
 	for first := true; n.conf.Bind != ""; first = false {
 		l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", net.JoinHostPort(n.conf.Bind, "0"))
@@ -235,11 +234,11 @@ func (n *Node) awaitAddress(ctx context.Context) bool {
 			return true
 		}
 		if !errors.Is(err, syscall.EADDRNOTAVAIL) {
-			return true // the next listener reports it
+			return true // Node.open reports this error when it listens
 		}
 		if first {
 			n.log.Warn("no network interface has the address in bind yet: waiting for it", "bind", n.conf.Bind)
-			// otherwise systemd delays the boot
+			// Report readiness now, or systemd would delay the boot.
 			n.toSystemd(daemon.SdNotifyReady + "\nSTATUS=waiting for the address " + n.conf.Bind)
 		}
 		select {
@@ -306,8 +305,8 @@ func (n *Node) onMove(c transport.Conn) {
 	n.host.Receive(c.Peer(), s, offer, n.admit(c.Peer(), transport.Late(c)))
 }
 
-// hostState returns the state of a host according to membership. It is "" before this node has
-// joined, and for unknown hosts.
+// hostState returns the membership state of a host. It returns "" for an unknown host, and before
+// this node has joined the cluster.
 func (n *Node) hostState(host id.Node) peer.State {
 	select {
 	case <-n.joined:

@@ -23,14 +23,15 @@ import (
 	"mosix/node/sampler"
 )
 
-// wishes are what the owner of this machine has ordered. They outlive the agent.
+// wishes are the settings of this machine's owner. They are saved in wishesFile, so they survive a
+// restart of the agent.
 type wishes struct {
 	Blocked bool   `json:"blocked"`
 	Stay    bool   `json:"stay"`
 	Owner   string `json:"owner"` // api.OpHere, api.OpGone or api.OpAuto
 }
 
-// ownership has the presence and the settings of the node's owner.
+// ownership holds the settings of the node's owner, and whether the owner is at the machine.
 type ownership struct {
 	wishes
 	present bool
@@ -39,15 +40,17 @@ type ownership struct {
 
 const (
 	wishesFile = "wishes.json"
-	ownerLooks = time.Second // whether the owner has gone; the return is an event
-	// expelTime is how long moves of guests may be started when the owner is back. Those that have
-	// failed are tried again after expelAgain.
+	// ownerLooks is how often watchOwner checks whether the owner has left. The owner's return is
+	// signalled on Node.owner.
+	ownerLooks = time.Second
+	// expelTime is how long after the owner's return expel may start moves of guests. Failed moves
+	// are retried after expelAgain.
 	expelTime  = 30 * time.Second
 	expelAgain = 5 * time.Second
 )
 
-// openOwner reads the saved orders of the owner. If the file is there but cannot be read, the node
-// takes no guests: that may be one of the orders.
+// openOwner reads the saved settings of the owner. If the file exists but cannot be read, the node
+// takes no guests, because the owner may have blocked it.
 func (n *Node) openOwner() {
 	n.own.Owner = api.OpAuto
 	if n.conf.Owner == "auto" {
@@ -73,7 +76,7 @@ func (n *Node) openOwner() {
 	}
 }
 
-// order changes the orders of the owner and saves them.
+// order applies change to the owner's settings and saves them.
 func (n *Node) order(change func(*wishes)) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -186,8 +189,8 @@ func (n *Node) setSpeed(v float64) error {
 	return nil
 }
 
-// watchSpeed measures the processor again, often at first: the first measurement may have met a
-// busy machine.
+// watchSpeed measures the processor's speed again, at growing intervals. The machine may have been
+// busy during the first measurement.
 func (n *Node) watchSpeed() {
 	m := sampler.Speedometer{Dir: n.conf.StateDir, Measure: sampler.Recalibrate}
 	for pause := 5 * time.Second; ; pause = min(3*pause, 6*time.Hour) {
@@ -224,8 +227,8 @@ func (n *Node) pin(asker control.Asker, pid id.HomePID, yes bool) error {
 	return nil
 }
 
-// trips calls trip for each of all, atOnce at a time, and waits for the calls. When ctx ends, it
-// begins no further one.
+// trips calls trip for each element of all, with at most atOnce concurrent calls, and waits for
+// them. It starts no more calls after ctx has ended.
 func trips[T any](ctx context.Context, all []T, atOnce int, name func(T) id.Process, trip func(context.Context, T) error) (moved int, left []api.Left) {
 	var mu sync.Mutex // guards moved and left
 	var wg sync.WaitGroup
@@ -251,11 +254,12 @@ func trips[T any](ctx context.Context, all []T, atOnce int, name func(T) id.Proc
 	return moved, left
 }
 
-// tripsAtOnce is how many moves a command makes at a time. More would only share the network.
+// tripsAtOnce is how many concurrent moves a command makes. More moves would only compete for the
+// network.
 const tripsAtOnce = 8
 
-// expel sends the guests of a node home, atOnce at a time, and waits until they have gone. An empty of
-// means all guests.
+// expel sends guests home, atOnce at a time, and waits until they have left. The last argument
+// selects the guests of one home; "" selects all guests.
 func (n *Node) expel(ctx context.Context, cause string, atOnce int, of id.Node) (moved int, left []api.Left) {
 	guests := slices.DeleteFunc(n.host.Guests(), func(t *host.Tenant) bool { return of != "" && t.Guest.Process.Home != of })
 	return trips(ctx, guests, atOnce, func(t *host.Tenant) id.Process { return t.Guest.Process }, func(ctx context.Context, t *host.Tenant) error {
@@ -263,8 +267,8 @@ func (n *Node) expel(ctx context.Context, cause string, atOnce int, of id.Node) 
 	})
 }
 
-// bring has the processes of this node that are on a host come home, atOnce at a time, and waits for
-// them until ctx ends. An empty from means all hosts.
+// bring recalls the processes of this home from their hosts, atOnce at a time, and waits for them
+// until ctx ends. The last argument selects one host; "" selects all hosts.
 func (n *Node) bring(ctx context.Context, cause string, atOnce int, from id.Node) (moved int, left []api.Left) {
 	away := slices.DeleteFunc(n.home.All(), func(s home.State) bool { return s.Where == "" || from != "" && s.Where != from })
 	return trips(ctx, away, atOnce, func(s home.State) id.Process { return s.Process }, func(ctx context.Context, s home.State) error {
@@ -312,12 +316,13 @@ func (n *Node) watchOwner() {
 
 // comeback adds up the attempts to send guests home after one return of the owner.
 type comeback struct {
-	since      time.Time // the first attempt; zero: there is nothing to report
+	since      time.Time // start of the first attempt; zero: nothing to report
 	took       time.Duration
 	went, left int
 }
 
-// add adds an attempt from began to ended. When no guest is left, it reports the whole return.
+// add records one attempt with its start and end times. When no guest is left, it calls report with
+// the totals.
 func (c *comeback) add(began, ended time.Time, went, left int, report func(went, left int, took time.Duration)) {
 	if c.since.IsZero() {
 		c.since = began
@@ -328,7 +333,7 @@ func (c *comeback) add(began, ended time.Time, went, left int, report func(went,
 	}
 }
 
-// end reports a return that has not been reported.
+// end calls report with the totals if an attempt was recorded, and resets c.
 func (c *comeback) end(report func(went, left int, took time.Duration)) {
 	if !c.since.IsZero() {
 		report(c.went, c.left, c.took)
@@ -360,7 +365,7 @@ func (n *Node) lookForOwner() {
 		n.event(api.Event{Kind: api.EventOwner, Text: "somebody is at the machine: " + why})
 	case was && !yes:
 		n.event(api.Event{Kind: api.EventOwner, Text: "nobody is at the machine any more"})
-		n.host.Idle(false) // guests that could not leave
+		n.host.Idle(false) // restore the CPU share of guests that could not leave
 	}
 }
 
@@ -368,7 +373,7 @@ func (n *Node) lookForOwner() {
 func (n *Node) Events(_ context.Context, asker control.Asker, since uint64) (api.Events, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if since > n.events.last { // the number is from an earlier agent
+	if since > n.events.last { // the sequence number is from an earlier agent
 		since = 0
 	}
 	var out api.Events
@@ -377,7 +382,7 @@ func (n *Node) Events(_ context.Context, asker control.Asker, since uint64) (api
 			continue
 		}
 		if !asker.Root() {
-			e.Inputs = nil // they show the processes of all users
+			e.Inputs = nil // the inputs show the processes of all users
 		}
 		out.Events = append(out.Events, e)
 	}

@@ -18,8 +18,8 @@ import (
 	"mosix/node/home"
 )
 
-// Nodes to which a process may go: as required by --select when it was started, and by the rules
-// for its command.
+// This file decides to which nodes a process may move. The conditions come from the --select option
+// of mosixctl run, and from the rules for the process's command.
 
 // wanted keeps the --select conditions of processes.
 type wanted struct {
@@ -32,7 +32,7 @@ type wanted struct {
 	askedAt time.Time
 }
 
-// mostWanted bounds the processes whose requirements are remembered.
+// mostWanted limits the number of processes whose --select conditions are stored.
 const mostWanted = 4096
 
 func (n *Node) require(p id.Process, e *require.Expr) error {
@@ -60,7 +60,8 @@ func (n *Node) barred(v *balancer.View, p id.Process, command string) (out map[i
 	return n.barredBy(nil, v, p, command)
 }
 
-// barredBy is barred with the given facts of the nodes; nil: with the cached ones.
+// barredBy is like barred, but uses the node facts in known. If known is nil, it uses the cached
+// facts.
 func (n *Node) barredBy(known map[id.Node]require.Node, v *balancer.View, p id.Process, command string) (out map[id.Node]string, stays string) {
 	n.wanted.mu.Lock()
 	own := n.wanted.by[p]
@@ -80,7 +81,8 @@ func (n *Node) barredBy(known map[id.Node]require.Node, v *balancer.View, p id.P
 				away[x.Process] = true
 			}
 		}
-		for _, x := range v.Attempts { // home learns their commands only when they have left
+		// Count pending moves too: home records a command only after its process has left.
+		for _, x := range v.Attempts {
 			if x.Outcome == balancer.Pending && x.Process.Home == n.name {
 				if name, err := procfs.Default.Comm(int(x.Process.PID)); err == nil && r.fits(name) {
 					away[x.Process] = true
@@ -229,7 +231,7 @@ func parseChoice(req api.PlaceRequest) (c choice, err error) {
 		return c, fmt.Errorf("--select %s: %w: %w", req.Select, err, control.ErrInvalid)
 	}
 	order := req.Order
-	if order == "" { // the least slowdown
+	if order == "" { // default: the node with the least slowdown
 		order = "(load + 1) / speed"
 	}
 	if c.order, err = require.ParseOrder(order); err != nil {

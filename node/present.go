@@ -15,21 +15,22 @@ import (
 	"mosix/node/sampler"
 )
 
-// The load of this node at this moment. In a build, processes come and go many times in one period.
+// The current load of this node. The last sample is not enough: during a build, many processes
+// start and end within one period.
 
-// present has the numbers of ready tasks.
+// present counts the tasks that are ready to run.
 type present struct {
 	own, guests float64
-	others      float64 // of processes that compute too little to be listed
+	others      float64 // ready tasks of processes that the sampler does not list
 }
 
-// processOf names a process of this home.
+// processOf returns the full ID of a sampled process, with this node as its home.
 func (n *Node) processOf(x sampler.Process) id.Process {
 	return id.Process{Home: n.name, PID: id.HomePID(x.PID), Start: x.Start}
 }
 
-// computes reports whether a thread of a process is ready at this moment. A parent that has just started
-// its workers was busy in the last period, but waits now.
+// computes reports whether a thread of process pid is runnable now. The sample can be stale: a
+// parent that has just started its workers was busy in the last period, but now waits.
 func computes(pid int) bool {
 	tids, _ := procfs.Default.Tasks(pid)
 	return slices.ContainsFunc(tids, func(tid int) bool {
@@ -38,8 +39,8 @@ func computes(pid int) bool {
 	})
 }
 
-// recount corrects the last measurement by the processes that have started, ended, come or left since, and
-// tells the agent.
+// recount corrects the last sample for the processes that started, ended, arrived or left after it.
+// It passes the total to b.agent.
 func (b *balance) recount() (c present) {
 	n := b.n
 	b.mu.Lock()
@@ -80,7 +81,7 @@ func (b *balance) recount() (c present) {
 	return c
 }
 
-// With guest_nice, guests get only the processor time that the node's own processes leave.
+// With guest_nice, guests get only the CPU time that the node's own processes do not use.
 
 // spare returns the part of this node's processor time that guests can get, from 0 to 1.
 func (b *balance) spare(c present) float64 {
@@ -92,8 +93,8 @@ func (b *balance) spare(c present) float64 {
 	return max(1-c.own/math.Ceil(cpus), weight/(1+weight))
 }
 
-// tooLittleFor returns why a guest would be slower here than where it is, because of this node's own
-// processes. Otherwise it returns "".
+// tooLittleFor returns a reason if this node's own processes would make the offered guest slower
+// here than on its current node. Otherwise it returns "".
 func (b *balance) tooLittleFor(o balancer.Offer, c present) string {
 	cpus, speed := b.capacity()
 	spare := b.spare(c)
@@ -103,14 +104,15 @@ func (b *balance) tooLittleFor(o balancer.Offer, c present) string {
 	return fmt.Sprintf("the own processes of %s leave guests only %.0f%% of its processor time (guest_nice)", b.n.name, 100*spare)
 }
 
-// Guests go home if no more than the part starving of the processor time is left for them, for
-// starvingTime.
+// Guests are starving if their share of the CPU time is at most the constant starving. They are
+// sent home when this has lasted for starvingTime.
 const (
 	starving     = 0.1
 	starvingTime = 5 * time.Second
 )
 
-// releaseStarving sends such guests home. Their home may find a better node. Only decide calls it.
+// releaseStarving sends starving guests home. Their home may find a better node. Only decide calls
+// it.
 func (b *balance) releaseStarving(c present) {
 	if _, manual := b.policy.(balancer.None); manual || c.guests < 0.5 || b.spare(c) > starving {
 		b.fed = time.Now()

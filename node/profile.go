@@ -7,11 +7,12 @@ import (
 	"mosix/internal/id"
 )
 
-// Measured traffic between guests and their homes: the time of a forwarded call between two nodes,
-// and how much a guest needs its home.
+// Measured traffic between guests and their homes: the duration of a forwarded call between two
+// nodes, and how long a guest waits for its home.
 
-// price is the time of a forwarded call between this node and another one: the lower quartile of
-// the last 16 calls. On a busy node many calls take long, but the calls are not what makes it busy.
+// price is the duration of a forwarded call between this node and another: the lower quartile of
+// the last 16 calls. The quartile ignores calls that were slow only because a node was busy with
+// other work.
 type price struct {
 	last [16]time.Duration
 	n    int
@@ -57,8 +58,8 @@ func (b *balance) priceTo(node id.Node) time.Duration {
 	return callCost
 }
 
-// anyPrice returns the time of a call to a node that is not chosen yet: the median of the known
-// ones. One node that is far away, or lies, does not change it much.
+// anyPrice estimates the duration of a call to a node that is not chosen yet: the median of the
+// known prices. One distant node, or one that reports false times, hardly changes the median.
 func (b *balance) anyPrice() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -18,13 +18,14 @@ import (
 	"mosix/node/sampler"
 )
 
-// How long programs compute. A program has one history in all, and one for each parent that starts it:
-// the workers of a pool and a short script can both be python3.
+// History of the CPU time of programs. Each program has one overall history, and one history for
+// each command name of its parents. For example, the workers of a pool and a short script can both
+// be python3.
 
 // births records how much CPU time programs use, and which new processes were considered for a
 // move.
 type births struct {
-	path string // file in which programs is saved
+	path string // file in which the map programs is saved
 
 	mu       sync.Mutex
 	programs map[string]*program
@@ -33,12 +34,12 @@ type births struct {
 	saved    time.Time
 }
 
-// program is the CPU time that ended processes of one program have used. The latest ones count
-// most.
+// program is the CPU time history of the ended processes of one program. Recent processes have the
+// most weight.
 type program struct {
 	Ends int     `json:"ends"`
-	CPU  float64 `json:"cpu_seconds"` // average of one process
-	Used int64   `json:"used_unix"`   // when the last one was recorded
+	CPU  float64 `json:"cpu_seconds"` // average CPU time per process
+	Used int64   `json:"used_unix"`   // when the last process was recorded
 }
 
 // life is the record of a running process.
@@ -47,17 +48,17 @@ type life struct {
 	kind    string        // the program, with the name of its parent
 	next    time.Duration // CPU time at which it is next considered for placement
 	before  time.Duration // CPU time before its last execve
-	cpu     time.Duration // all CPU time
-	clock   time.Duration // the CPU clock of the process when it was known to live
-	back    bool          // it has come home for a call, and was considered again
-	seen    bool          // in this period
+	cpu     time.Duration // total CPU time, at home and away
+	clock   time.Duration // its CPU clock at the last call of life.lives
+	back    bool          // it came home for a system call and was considered again
+	seen    bool          // noteLocked saw it in this period
 	word    string        // where it was placed, and why
 }
 
 const (
 	mostPrograms = 1000
-	enoughEnds   = 3  // ended processes before the average counts
-	recentEnds   = 20 // the average follows about so many
+	enoughEnds   = 3  // ended processes needed before the average is used
+	recentEnds   = 20 // approximate window of the moving average, in processes
 	saveEvery    = time.Minute
 )
 
@@ -65,7 +66,7 @@ func (s *births) open(dir string) {
 	s.path, s.saved = filepath.Join(dir, "programs.json"), time.Now()
 	s.programs, s.running = map[string]*program{}, map[id.Process]*life{}
 	if b, err := os.ReadFile(s.path); err == nil && json.Unmarshal(b, &s.programs) != nil || s.programs == nil {
-		s.programs = map[string]*program{} // start without knowledge
+		s.programs = map[string]*program{} // start with an empty history
 	}
 	for name, p := range s.programs {
 		if p == nil {
@@ -90,12 +91,12 @@ func (s *births) noteLocked(p id.Process, x sampler.Process, cpu time.Duration) 
 	if l == nil {
 		l = &life{}
 		s.running[p] = l
-	} else if cpu == l.cpu { // it has not run, so it is the same program
+	} else if cpu == l.cpu { // the process has not run, so it cannot have called execve
 		l.seen = true
 		return
 	}
 	if name := programOf(x.PID, x.Command); name != "" && name != l.program {
-		if l.program != "" { // it has called execve: count from here
+		if l.program != "" { // the process has called execve: start a new count
 			s.retireLocked(l)
 			l.before, l.next = l.cpu, 0
 		}
@@ -105,7 +106,8 @@ func (s *births) noteLocked(p id.Process, x sampler.Process, cpu time.Duration) 
 	l.cpu, l.seen = max(l.cpu, cpu), true
 }
 
-// lives reports whether p has not ended. A process that has not run since the last call still lives.
+// lives reports whether p is still alive. It skips the check in /proc if the CPU clock of p is
+// unchanged since the last call.
 func (l *life) lives(p id.Process) bool {
 	clock, err := kern.UsedTime(int(p.PID))
 	if err != nil || clock != l.clock && !home.IsAlive(p) {
@@ -115,8 +117,9 @@ func (l *life) lives(p id.Process) bool {
 	return true
 }
 
-// endLocked learns from processes that have ended: they were not noted since the last call.
-// Processes in away still run on other nodes.
+// endLocked adds ended processes to the history, and saves the history at most every saveEvery. It
+// checks only processes that noteLocked has not seen since the last call. Processes in away still
+// run on other nodes.
 func (s *births) endLocked(away map[id.Process]bool) {
 	for p, l := range s.running {
 		if gone := !l.seen && !away[p]; gone && !l.lives(p) {
@@ -156,9 +159,9 @@ func (s *births) learnLocked(name string, cpu time.Duration) {
 	p.Used, s.changed = time.Now().Unix(), true
 }
 
-// remainsLocked returns how much more CPU time a process is expected to use. If its program is
-// unknown: of the processes that have used a, the share a/x uses x or more (Harchol-Balter and
-// Downey 1997, section 3), up to an hour. So a ln(hour/a) remain on average.
+// remainsLocked returns how much more CPU time a process is expected to use. For an unknown program
+// it follows Harchol-Balter and Downey 1997, section 3. A process that has used CPU time t reaches
+// x with probability t/x, up to one hour. So t*ln(hour/t) remains on average.
 func (s *births) remainsLocked(name string, used time.Duration) time.Duration {
 	if s.knowsLocked(name) {
 		return max(used, s.wholeLocked(name)-used)
@@ -199,7 +202,8 @@ func (s *births) placementOf(p id.Process) string {
 	return ""
 }
 
-// exited records the CPU time that a guest of this home has used on other nodes, at its end.
+// exited records the total CPU time of a process that ends as a guest. away is its CPU time on
+// other nodes.
 func (s *births) exited(p id.Process, away time.Duration) {
 	here, _ := kern.UsedTime(int(p.PID))
 	s.mu.Lock()
@@ -209,11 +213,12 @@ func (s *births) exited(p id.Process, away time.Duration) {
 	}
 }
 
-// shortLife is the most CPU time of a program that is not worth a second move.
+// shortLife is the remaining CPU time below which a process is not worth a second move.
 const shortLife = 30 * time.Second
 
-// endsSoon returns why a process is expected to end within so much CPU time, or "". One that has
-// computed much longer than the others of its kind may go on for any time.
+// endsSoon returns a reason if p is expected to end within the given amount of CPU time. Otherwise
+// it returns "". A process that has run much longer than others of its kind is not expected to end
+// soon.
 func (s *births) endsSoon(p id.Process, within time.Duration) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -228,12 +233,13 @@ func (s *births) endsSoon(p id.Process, within time.Duration) string {
 	return fmt.Sprintf("it is nearly done: it has used %.1f s of CPU time, and others of its kind ended after %.1f s", used.Seconds(), usual.Seconds())
 }
 
-// knowsLocked reports whether enough processes of a program or kind have ended.
+// knowsLocked reports whether at least enoughEnds processes of a program or kind have ended.
 func (s *births) knowsLocked(name string) bool {
 	return s.programs[name] != nil && s.programs[name].Ends >= enoughEnds
 }
 
-// retireLocked learns from the program that a process has run so far.
+// retireLocked adds the CPU time of the process's current program to the histories of that program
+// and of its kind.
 func (s *births) retireLocked(l *life) {
 	s.learnLocked(l.program, l.cpu-l.before)
 	s.learnLocked(l.kind, l.cpu-l.before)

@@ -18,13 +18,13 @@ import (
 
 const (
 	reachEvery = 20 * time.Second
-	reachSoon  = 5 * time.Second // after the start, and while a node cannot be reached
-	reachMost  = 4               // nodes that are tried at once
+	reachSoon  = 5 * time.Second // interval after the start, and while a node is unreachable
+	reachMost  = 4               // maximum number of nodes probed per round
 	reachTime  = 3 * time.Second
 	reachTwice = 2 // failures before a warning
 )
 
-// reach remembers which nodes are alive and do not accept connections.
+// reach records the nodes that are alive but do not accept connections.
 type reach struct {
 	mu  sync.Mutex
 	bad map[id.Node]unreached
@@ -35,7 +35,7 @@ type unreached struct {
 	times int
 }
 
-// note records how a connection to a node went.
+// note records the result of an attempt to connect to a node.
 func (r *reach) note(node id.Node, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -49,8 +49,8 @@ func (r *reach) note(node id.Node, err error) {
 	r.bad[node] = unreached{err, r.bad[node].times + 1}
 }
 
-// next returns the nodes to try now, those first that could not be reached. It forgets nodes that
-// are no longer alive.
+// next returns the nodes to probe now, unreachable nodes first. It forgets nodes that are no longer
+// alive.
 func (r *reach) next(alive []id.Node) []id.Node {
 	r.mu.Lock()
 	defer r.mu.Unlock()

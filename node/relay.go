@@ -16,10 +16,10 @@ import (
 	"mosix/node/control"
 )
 
-// Commands for other nodes, see decision 0033.
+// This file relays users' commands to other nodes. See decision 0033.
 
 const (
-	opRelay  = "relay" // with request.Relayed and request.Warrant. Answer: control.Reply
+	opRelay  = "relay" // carries request.Relayed and request.Warrant. Answer: control.Reply
 	maxReply = 16 << 20
 )
 
@@ -59,12 +59,12 @@ func (n *Node) Relay(ctx context.Context, asker control.Asker, node string, req 
 	return reply, nil
 }
 
-// answerRelayed answers a user of the node at the other end of c. The request is cancelled when that
-// node closes c, as it does after Ctrl-C.
+// answerRelayed answers a user of the node at the other end of c. The request is cancelled when
+// that node closes c, as it does after Ctrl-C.
 func (n *Node) answerRelayed(c transport.Conn, q relayed, warrant []byte) {
 	ctx, cancel := context.WithCancel(n.ctx)
 	defer cancel()
-	_ = c.SetDeadline(time.Time{}) // expel takes as long as memory travels
+	_ = c.SetDeadline(time.Time{}) // no deadline: expel lasts until all memory is transferred
 	n.spawn(func() {
 		_, _ = io.CopyN(io.Discard, c, maxRequest)
 		cancel()
@@ -81,7 +81,8 @@ func (n *Node) answerRelayed(c transport.Conn, q relayed, warrant []byte) {
 	_ = json.NewEncoder(c).Encode(reply)
 }
 
-// trusts reports whether the users of a node have the rights of their accounts here.
+// trusts reports whether the users of a node get the rights of the local accounts with the same
+// names.
 func (n *Node) trusts(node id.Node, warrant []byte) bool {
 	if n.conf.Trust != config.TrustAdmitters {
 		return n.conf.Trust == config.TrustAll
@@ -91,7 +92,7 @@ func (n *Node) trusts(node id.Node, warrant []byte) bool {
 	})
 }
 
-// account returns the user of this node with the name of the sender, or control.Visitor.
+// account returns the local user who has the same name as the sender, or control.Visitor.
 func (q relayed) account() control.Asker {
 	if q.Root {
 		return control.Asker{Remote: true}

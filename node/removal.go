@@ -16,8 +16,8 @@ import (
 	"mosix/node/control"
 )
 
-// Nodes that were removed from the cluster. Other nodes refuse a removed node at once. Only for
-// removalGrace they still connect with it, so that processes can go home.
+// Removal of nodes from the cluster. Other nodes refuse a removed node at once. For removalGrace
+// they still allow the connections that processes need to go home.
 
 const removalGrace = time.Minute
 
@@ -31,7 +31,7 @@ func (n *Node) Remove(_ context.Context, _ control.Asker, req api.RemoveRequest)
 		return api.Removed{}, n.cannotAdmit(err)
 	}
 	var key ed25519.PublicKey
-	until, found := time.Now().Add(2*admission.Validity), false // a node that is cut off may still renew the certificate
+	until, found := time.Now().Add(2*admission.Validity), false // a disconnected node may still renew the removed node's certificate
 	for _, m := range n.peer.Members() {
 		if m.Name == req.Node {
 			found, key = true, m.Cert.Key
@@ -54,7 +54,8 @@ func (n *Node) Remove(_ context.Context, _ control.Asker, req api.RemoveRequest)
 	return api.Removed{Node: req.Node}, n.peer.Remove(a.Remove(req.Node, key, until).Encode())
 }
 
-// onRemoved is called when this node learns that a node was removed, perhaps itself. Processes go home.
+// onRemoved is called when this node learns that a node was removed, which may be this node. It
+// moves the affected processes home.
 func (n *Node) onRemoved(r identity.Removal) {
 	if err := n.book.Revoke(time.Unix(0, int64(r.Serial))); err != nil {
 		n.log.Error("cannot revoke the tokens that a removed node may know", "node", r.Name, "err", err)
@@ -65,7 +66,7 @@ func (n *Node) onRemoved(r identity.Removal) {
 		return
 	}
 	if n.removedAt(r.Name).IsZero() {
-		return // it was admitted again
+		return // the node was admitted again
 	}
 	text, node := fmt.Sprintf("%s was removed from the cluster", r.Name), r.Name
 	if r.Name == n.name {
@@ -81,7 +82,7 @@ func (n *Node) onRemoved(r identity.Removal) {
 	wg.Go(func() { n.bring(ctx, api.CauseShutdown, tripsAtOnce, node) })
 	wg.Wait()
 	if r.Name != n.name {
-		<-ctx.Done() // until then the removed node may ask for results
+		<-ctx.Done() // during removalGrace the removed node may still ask for results
 		if !n.removedAt(r.Name).IsZero() {
 			n.net.Drop(r.Name)
 		}
@@ -97,8 +98,8 @@ func (n *Node) removedWarning() string {
 	return fmt.Sprintf("This node was removed from the cluster on %s. To add it again, run here: sudo mosixctl cluster join --replace TOKEN", at.Format(time.DateTime))
 }
 
-// removedAt returns when node x was removed. It returns the zero time if it was not, or if it was admitted
-// again since.
+// removedAt returns when node x was removed. It returns the zero time if x was never removed or was
+// admitted again.
 func (n *Node) removedAt(x id.Node) time.Time {
 	var serial uint64
 	select {

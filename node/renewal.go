@@ -14,21 +14,22 @@ import (
 	"mosix/node/control"
 )
 
-// Certificates renew themselves: four months before the end, a node asks for a new one. A node that
-// can admit others signs it. If no such node is online, the administrator must renew it.
+// Certificates are renewed automatically. Four months before its certificate expires, a node asks
+// for a new one. A node that can admit others signs it. If no such node is online, the
+// administrator must renew the certificate.
 
 const (
 	opRenew   = "renew"   // asks for a new certificate; answered with a papersAnswer
-	opEmpower = "empower" // brings a warrant, see identity.Warrant; answered with a papersAnswer
+	opEmpower = "empower" // carries an identity.Warrant; answered with a papersAnswer
 
-	renewBefore = admission.Validity / 3 // the end of a certificate
-	renewAgain  = time.Minute            // between two attempts
+	renewBefore = admission.Validity / 3 // renewal begins this long before the expiry
+	renewAgain  = time.Minute            // interval between two attempts
 )
 
 type papersAnswer struct {
 	Op          string `json:"op"` // as in the request; an older agent does not send it
 	Certificate []byte `json:"certificate,omitempty"`
-	Warrant     []byte `json:"warrant,omitempty"` // if the node has shown a valid one
+	Warrant     []byte `json:"warrant,omitempty"` // set if the request had a valid warrant
 	Error       string `json:"error,omitempty"`
 }
 
@@ -38,8 +39,8 @@ func (n *Node) canAdmit() bool {
 	return err == nil
 }
 
-// renew gets a new certificate for this node if it is time for one. A certificate that a node with a
-// warrant has signed is replaced soon, because earlier releases cannot read it.
+// renew gets a new certificate for this node when renewal is due. A certificate that was signed
+// with a warrant is always due, because earlier releases cannot read it.
 func (n *Node) renew() {
 	c := n.ident.Current()
 	if !renewable(c) || time.Until(c.Expires) > renewBefore && c.Warrant == nil || time.Since(n.renewed) < renewAgain {
@@ -65,14 +66,15 @@ func (n *Node) renew() {
 	}
 }
 
-// renewable reports whether c is renewed without the administrator. A node that was admitted for a
-// shorter time than usual (cluster admit --valid) must leave then.
+// renewable reports whether c may be renewed without the administrator. A node that was admitted
+// for a shorter time than usual (cluster admit --valid) must leave when that time ends.
 func renewable(c identity.Certificate) bool {
 	return c.Warrant != nil || c.Expires.Sub(c.AdmittedAt()) > admission.Validity-time.Hour
 }
 
-// replaces reports whether a node takes the certificate next in place of old. It takes one that was signed
-// with a warrant only if the authority has not answered for a long time.
+// replaces reports whether a node accepts the certificate next in place of old. If next was signed
+// with a warrant, old must expire within renewBefore/2, and next must last longer. In that case the
+// authority has not answered for a long time.
 func replaces(next, old identity.Certificate) bool {
 	return next.Warrant == nil || time.Until(old.Expires) < renewBefore/2 && next.Expires.Sub(old.Expires) > time.Hour
 }
@@ -117,8 +119,8 @@ func (n *Node) noteRenewal(by id.Node, err error) {
 	}
 }
 
-// renewFor signs a new certificate for another member. If that shows a valid warrant, it gets a new one,
-// too.
+// renewFor signs a new certificate for another member. If the member has sent a valid warrant,
+// renewFor renews the warrant too.
 func (n *Node) renewFor(node id.Node, warrant []byte) papersAnswer {
 	out := papersAnswer{Op: opRenew}
 	a, err := identity.Deputy(n.conf.StateDir)

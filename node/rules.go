@@ -20,19 +20,19 @@ type rules struct {
 	mu     sync.Mutex
 	list   []rule
 	read   time.Time // when the file was last checked
-	stamp  time.Time // of the file
-	wrong  error     // error in the file with that stamp
+	stamp  time.Time // modification time of the file when it was parsed
+	wrong  error     // error from parsing that version of the file
 	failed string    // why the file cannot be read
 	usable bool      // the file could be read at least once
 }
 
-// rule is one rule. The first that fits a command applies.
+// rule is one rule of the rules file. The first rule that matches a command applies.
 type rule struct {
-	Command string `toml:"command"` // as ps -o comm shows it; * and ? stand for anything
+	Command string `toml:"command"` // name as in ps -o comm; * and ? are wildcards
 	Move    string `toml:"move"`    // "never" or ""
-	Require string `toml:"require"` // condition for the nodes that it may go to
-	Prefer  string `toml:"prefer"`  // if nodes fit this condition, it goes only to them
-	Most    int    `toml:"most"`    // processes of this rule that are away at once; 0: any number
+	Require string `toml:"require"` // condition that a target node must meet
+	Prefer  string `toml:"prefer"`  // if any node meets it, only such nodes are targets
+	Most    int    `toml:"most"`    // maximum matching processes away at once; 0: no limit
 
 	require, prefer *require.Expr
 }
@@ -86,9 +86,9 @@ func CheckRules(file string) (int, error) {
 	return len(r.list), nil
 }
 
-// ruleFor returns the rule for a command, or nil. It reads the file again if it has changed. If the
-// file cannot be read, the previous rules stay in force. If it never could, why says so, and the
-// balancer must leave the processes of this node alone.
+// ruleFor returns the rule for a command, or nil. It reloads the rules file if the file has
+// changed. If the file cannot be read, the previous rules stay in force. If no read has ever
+// succeeded, it returns the error as text, and the balancer must not move this node's processes.
 func (n *Node) ruleFor(command string) (found *rule, why string) {
 	r := &n.rules
 	r.mu.Lock()
@@ -159,7 +159,7 @@ func (r *rules) loadLocked(file string) error {
 	return err
 }
 
-// fits reports whether the rule is for a command.
+// fits reports whether the rule matches a command.
 func (r *rule) fits(command string) bool {
 	ok, _ := path.Match(r.Command, strings.TrimSpace(command))
 	return ok

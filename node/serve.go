@@ -30,8 +30,8 @@ func (n *Node) serveUsers() (stop func(), err error) {
 	}, nil
 }
 
-// servePort runs serve until ctx ends, unless address is empty. The agent works without these ports,
-// so it only tries again if another program has one.
+// servePort runs serve until ctx ends, unless address is empty. The agent can work without these
+// ports. So an error, such as a port in use, is logged and serve is retried.
 func (n *Node) servePort(ctx context.Context, what, address string, serve func(context.Context, string) error) {
 	for first := true; address != ""; first = false {
 		err := serve(ctx, address)

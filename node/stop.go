@@ -15,18 +15,20 @@ import (
 )
 
 const (
-	// without progress of any move: then all moves that are under way count as stuck
+	// stillFor is how long shutdown waits without progress of any move before it treats all moves
+	// as stuck.
 	stillFor  = 20 * time.Second
 	looksFlow = 2 * time.Second
-	// extension is how much more time each report of progress asks systemd for. Otherwise systemd
-	// kills the agent after TimeoutStopSec.
+	// extension is the extra time that the agent requests from systemd whenever moves make
+	// progress. Without it, systemd kills the agent after TimeoutStopSec.
 	extension = 60 * time.Second
 )
 
 // flow counts the bytes of all moves, in both directions.
 type flow struct{ bytes atomic.Uint64 }
 
-// moves returns c with its bytes counted. Heartbeats and other small frames are no progress.
+// moves wraps c so that its bytes are counted. Reads and writes below 4 KiB, such as heartbeats, do
+// not count as progress.
 func (f *flow) moves(c transport.Conn) transport.Conn { return &counted{c, f} }
 
 type counted struct {
@@ -47,8 +49,8 @@ func (c *counted) Read(b []byte) (int, error) { return c.note(c.Conn.Read(b)) }
 // Write implements net.Conn.
 func (c *counted) Write(b []byte) (int, error) { return c.note(c.Conn.Write(b)) }
 
-// patient returns a context that ends when no move has made progress for d. It looks at intervals
-// of every, and calls progress, if not nil, when there was some.
+// patient returns a context that ends when no move has made progress for d. It checks at the given
+// interval. If progress is not nil, it is called after each check that finds new bytes.
 func (f *flow) patient(parent context.Context, d, every time.Duration, progress func()) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	last, since := f.bytes.Load(), time.Now()

@@ -12,7 +12,7 @@ import (
 	"mosix/node/api"
 )
 
-// The processors and kernels of other nodes.
+// This file fetches and caches descriptions of the processors and kernels of other nodes.
 
 // withoutAVX is a fault point for tests on one machine. Armed with an error, it makes a node report
 // a processor without AVX and all later extensions.
@@ -20,11 +20,11 @@ var withoutAVX = fault.Register("processor-without-avx")
 
 const (
 	opTarget   = "target"
-	targetAge  = 10 * time.Second // how long an answer may be used
+	targetAge  = 10 * time.Second // how long an answer is cached
 	targetTime = 2 * time.Second
 )
 
-// targets caches what other nodes have reported about themselves.
+// targets caches the descriptions that other nodes have sent of themselves.
 type targets struct {
 	mu   sync.Mutex
 	told map[id.Node]told
@@ -49,14 +49,14 @@ func (n *Node) describeTarget() eligible.Target {
 	return t
 }
 
-// targetOf asks a node for its processor and kernel. It returns nil if the node has an older agent
-// or cannot be reached.
+// targetOf asks a node for its processor and kernel. If the node has an older agent or cannot be
+// reached, it returns the last cached answer, or nil.
 func (n *Node) targetOf(ctx context.Context, node id.Node) *eligible.Target {
 	return n.targetWithin(ctx, node, targetAge)
 }
 
-// targetWithin is targetOf with an answer that may be as old as age. An answer without the node's
-// external indices is not used again.
+// targetWithin is like targetOf, but accepts a cached answer up to the given age. It asks again if
+// the cached answer still lacks the node's external indices.
 func (n *Node) targetWithin(ctx context.Context, node id.Node, age time.Duration) *eligible.Target {
 	n.targets.mu.Lock()
 	old, ok := n.targets.told[node]
@@ -91,8 +91,8 @@ func (n *Node) askTarget(ctx context.Context, node id.Node) (*eligible.Target, e
 	return &t, nil
 }
 
-// differences fills in how the processors of other nodes differ from that of this one. It asks all
-// nodes at the same time, unless their answers are cached.
+// differences fills in how the processor of each node differs from this node's processor. It asks
+// all nodes concurrently, unless their answers are cached.
 func (n *Node) differences(ctx context.Context, nodes []api.Node) {
 	var wg sync.WaitGroup
 	for i := range nodes {

@@ -11,41 +11,42 @@ import (
 )
 
 // Costs of a forwarded call for the guest. The round trip is measured for each pair of nodes. The
-// work in kernels and agents, and copying, are typical values.
+// costs of copying and of the work in kernels and agents are typical values.
 const (
-	callCost = 150 * time.Microsecond // until it is measured
-	// the part of it that is not the round trip between the agents
+	callCost = 150 * time.Microsecond // default duration of a call, without a measurement
+	// callHere is the part of a call's duration that is not the round trip between the agents.
 	callHere  = 60 * time.Microsecond
 	byteCost  = 2.0                  // nanoseconds per byte
-	birthCost = 5 * time.Millisecond // of a fork on the host: home creates the process first
+	birthCost = 5 * time.Millisecond // cost of a guest's fork, which home executes first
 )
 
-// talkMost is how long a process may wait for home, in seconds per second of CPU time. Above it,
-// the process stays at home, even if home is busy: away it would mainly keep two agents busy. Below
-// it, the policy weighs the waiting against the gain.
+// talkMost is how long a process may wait for home, in seconds per second of CPU time. Above this
+// limit the process stays at home, even if home is busy: as a guest it would mainly keep two agents
+// busy. Below the limit, the policy weighs the waiting against the gain.
 const talkMost = 1.0
 
-// talkKept is how long home remembers the traffic of a process that has come home. It is better
-// than a new estimate, since many calls are not counted at home.
+// talkKept is how long home remembers the traffic of a process that has come home. That measurement
+// is better than a new estimate, because many calls are not counted at home.
 const talkKept = 10 * time.Minute
 
-// talk is how much a process needs its home. Before its first move only its reads, writes and forks
-// are known, not its other calls.
+// talk measures how long a process waits for its home. Before the first move of the process, only
+// its reads, writes and forks are counted.
 type talk struct {
 	calls, bytes uint64
 	children     int
 	cpu          time.Duration
-	// seconds that its calls wait, or would wait, per second of CPU time; average of the last looks
+	// share is how long the calls wait, or would wait, in seconds per second of CPU time. It is a
+	// moving average.
 	share float64
 	known bool // share was measured
-	seen  bool // in this period
+	seen  bool // updated in this period
 }
 
-// talkEnough is the CPU time between two looks: less is too short to measure.
+// talkEnough is the minimum CPU time between two updates of a talk. Less is too short to measure.
 const talkEnough = 5 * time.Millisecond
 
-// look updates the share. calls and bytes are what the process has read and written so far,
-// children are those that were seen, cpu is its CPU time, and cost the time of one call.
+// look updates t.share from the totals of the process: its number of calls, their bytes, its number
+// of children and its CPU time. cost is the duration of one call.
 func (t *talk) look(calls, bytes uint64, children int, cpu, cost time.Duration) {
 	t.seen = true
 	if used := cpu - t.cpu; t.cpu > 0 {
@@ -63,7 +64,8 @@ func (t *talk) look(calls, bytes uint64, children int, cpu, cost time.Duration) 
 	t.calls, t.bytes, t.children, t.cpu = calls, bytes, children, cpu
 }
 
-// waitFor returns how long a guest waits for calls that transfer so many bytes, in ns.
+// waitFor returns how long a guest waits for the given number of calls and bytes, in ns. cost is
+// the duration of one call.
 func waitFor(calls, bytes uint64, cost time.Duration) float64 {
 	return float64(calls)*float64(cost) + float64(bytes)*byteCost
 }
@@ -79,11 +81,12 @@ func (t *talk) why() string {
 	return ""
 }
 
-// chatter returns how long a process at home would wait for home if it were away, in seconds per
-// second of CPU time, and why that keeps it here, or "".
+// chatter estimates how long a process at home would wait for home as a guest, in seconds per
+// second of CPU time. It also returns a reason if the process must therefore stay, or "".
 func (b *balance) chatter(p id.Process, s sampler.Process) (float64, string) {
 	b.mu.Lock()
-	if t := b.talks[p]; t != nil && t.cpu > 0 && s.CPU-t.cpu < talkEnough { // it sleeps: spare the look into /proc
+	// The process has hardly run: do not read /proc.
+	if t := b.talks[p]; t != nil && t.cpu > 0 && s.CPU-t.cpu < talkEnough {
 		t.seen = true
 		defer b.mu.Unlock()
 		return t.share, t.why()
@@ -91,7 +94,7 @@ func (b *balance) chatter(p id.Process, s sampler.Process) (float64, string) {
 	b.mu.Unlock()
 	calls, bytes, err := readIO(s.PID)
 	if err != nil {
-		return 0, "" // it has ended, or this kernel does not count
+		return 0, "" // the process has ended, or the kernel has no I/O accounting
 	}
 	cost := b.anyPrice()
 	b.mu.Lock()
