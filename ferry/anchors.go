@@ -11,7 +11,8 @@ import (
 	"mosix/migrator/eligible"
 )
 
-// anchor marks the areas that stay at home.
+// anchor marks the areas that stay at home as anchored memory. It returns a refusal if they cannot
+// be anchored.
 func (m *source) anchor(as []image.Area) error {
 	const since = 12
 	switch {
@@ -23,7 +24,8 @@ func (m *source) anchor(as []image.Area) error {
 	return nil
 }
 
-// checkAnchors refuses a stopped process if the host's kernel would need its anchored memory.
+// checkAnchors refuses a stopped process if the host's kernel would have to access its anchored
+// memory, for example for a stack or a robust mutex.
 func checkAnchors(p *tracer.Process, img *image.Process) error {
 	anchors := image.Anchors(img.Areas)
 	if len(anchors) == 0 {

@@ -24,18 +24,19 @@ import (
 type Returning struct {
 	Process id.Process
 	Region  *region.Region
-	Clear   []mem.Range // memory that the shadow has kept since the process left
+	Clear   []mem.Range // areas of the shadow that were not freed, and must be emptied
 	Fixed   []mem.Range // shared mappings whose content has stayed at home, and must not be written
-	// Beside runs f while no system call of the guest can begin to use more of the shadow's memory
-	// than busy. f must not write to busy, because a call at home may be reading or writing there.
+	// Beside calls f with busy, the pages of the shadow that forwarded system calls use. No call
+	// can begin to use other pages while f runs. f must not write to busy, because a call may be
+	// reading or writing those pages.
 	Beside func(f func(busy []mem.Range))
-	// Room maps the coming areas in the shadow, as far as that is possible in advance.
+	// Room maps the guest's areas in the shadow, as far as that is possible before the freeze.
 	Room func([]image.Area)
 	// Quiet stops serving the guest's system calls, so that the shadow's threads are idle. Resume
-	// serves them again, with the guest's last image, or nil if none has arrived.
+	// serves them again. Its argument is the guest's last image, or nil if none has arrived.
 	Quiet  func()
 	Resume func(*image.Family)
-	// Children returns the CPU time that its children have used on other nodes.
+	// Children returns the CPU time that the process's children have used on other nodes.
 	Children func() *thaw.Children
 }
 
@@ -45,26 +46,26 @@ type homecomer struct {
 	all   []*expected
 	claim func() bool
 	stats Stats
-	late  [3]int64      // see CommitBody
-	froze time.Duration // how long the guests had been held when Commit was sent
+	late  [3]int64      // see wire.CommitBody.Late
+	froze time.Duration // how long the guests had been frozen when Commit was sent
 }
 
-// expected is one process of that family.
+// expected is one process of the family that a homecomer receives.
 type expected struct {
 	Returning
 	mem   *os.File
 	shelf pages.Shelf
-	roomy bool        // Room was called
-	known thaw.Memory // of the shadow before any memory arrived
+	roomy bool        // Returning.Room has been called
+	known thaw.Memory // the shadow's memory before the first pages arrived
 	p     *tracer.Process
 	quiet bool
-	last  *image.Family // image of this process alone, as in the record
+	last  *image.Family // image of this process alone, as in the record of its region
 }
 
 // Welcome receives guests over s, whose Offer has been read, and lets the processes run in their
-// shadows again. After Commit it calls claim, which returns false if a guest has attached again and
-// so runs on at its host. Welcome returns the image from which the processes run here, or nil and
-// an error if the guests run on.
+// shadows again. After Commit it calls claim. claim returns false if a guest has attached again,
+// and therefore keeps running on its host. Welcome returns the image from which the processes run
+// here. If the guests keep running, it returns nil and an error.
 func Welcome(env *Env, s *Stream, offer Offer, family []Returning, claim func() bool) (*image.Family, Stats, error) {
 	t0 := time.Now()
 	h := &homecomer{target: target{env: env, s: s, offer: offer, end: migrator.NewTarget(env.MoveLease)}, claim: claim}
@@ -153,7 +154,7 @@ func (h *homecomer) collect() error {
 	}
 }
 
-// checkImage checks that the image is of the processes in the offer.
+// checkImage checks that the image describes the processes in the offer.
 func (h *homecomer) checkImage() error {
 	f := h.family
 	if f.Process != h.offer.Process || f.Epoch != h.offer.Epoch || len(f.Members) != len(h.all) {
@@ -170,8 +171,8 @@ func (h *homecomer) checkImage() error {
 	return nil
 }
 
-// layout handles a Layout frame: it makes room for the areas of the first round, and notes the
-// ranges to empty.
+// layout handles a Layout frame. It notes the ranges to empty, and in the first round it calls
+// Room.
 func (h *expected) layout(payload []byte) error {
 	b, err := decodeLayout(payload)
 	if err != nil {
@@ -188,7 +189,7 @@ func (h *expected) layout(payload []byte) error {
 	return nil
 }
 
-// clear refuses areas where the shared page is.
+// clear returns an error if an area in as overlaps the shared page.
 func (h *expected) clear(as []image.Area) error {
 	for _, a := range as {
 		if a.Overlaps(h.Region.Range()) {
@@ -198,8 +199,8 @@ func (h *expected) clear(as []image.Area) error {
 	return nil
 }
 
-// page writes a frame of memory into the shadow. Parts whose areas do not exist there yet go on the
-// shelf.
+// page writes a Pages frame into the shadow. Parts that cannot be written yet wait in h.shelf:
+// their areas are not mapped, or they are busy or in h.Fixed.
 func (h *expected) page(frame []byte) error {
 	rs, data, err := pages.Parse(frame)
 	if err != nil {
@@ -213,7 +214,7 @@ func (h *expected) page(frame []byte) error {
 	}
 	kept := false
 	h.Beside(func(busy []mem.Range) {
-		// Pages for h.Fixed belong to other memory, which the guest has mapped in its place.
+		// If pages arrive for h.Fixed, the guest has mapped other memory at these addresses.
 		busy = mem.Normalize(append(busy, h.Fixed...))
 		now, dataNow := without(rs, data, busy)
 		later, dataLater := within(rs, data, busy)
@@ -230,7 +231,8 @@ func (h *expected) page(frame []byte) error {
 	return nil
 }
 
-// within returns the parts of the ranges rs that lie in some, and a copy of their bytes.
+// within returns the parts of the ranges rs that overlap the ranges some, and a copy of their
+// bytes.
 func within(rs []mem.Range, data []byte, some []mem.Range) (out []mem.Range, kept []byte) {
 	at := mem.Addr(0)
 	for _, r := range rs {
@@ -244,7 +246,8 @@ func within(rs []mem.Range, data []byte, some []mem.Range) (out []mem.Range, kep
 	return out, kept
 }
 
-// restore lets the process run again in its stopped shadow. It only logs if signals are lost.
+// restore lets the process run again in its stopped shadow. Lost signals are logged, and are not an
+// error.
 func (env *Env) restore(p *tracer.Process, f *image.Family, children *thaw.Children) error {
 	err := thaw.Back(p, f, children)
 	if errors.Is(err, thaw.ErrTooManySignals) {
@@ -298,9 +301,9 @@ func (h *homecomer) run() error {
 	if err := AtComplete.Hit(); err != nil {
 		return h.abandon(err)
 	}
-	// With the image in the record, a new agent can complete the homecoming. The guest makes no
-	// system call before it has attached again, so until then the process can continue from this
-	// image.
+	// Once the image is in the region's record, a new agent can complete the homecoming. The guest
+	// makes no system call before it has attached again, so until then the process can continue
+	// from this image.
 	for i, x := range h.all {
 		own := &image.Family{Process: x.Process, Epoch: h.family.Epoch, Members: h.family.Members[i : i+1]}
 		if err := x.Region.PutRecord(own.Encode()); err != nil {
@@ -308,7 +311,7 @@ func (h *homecomer) run() error {
 		}
 		x.last = own
 	}
-	for _, x := range h.all { // the state of one member counts for the whole family
+	for _, x := range h.all { // a new agent applies the state of one member to the whole family
 		atomic.StoreUint32(&x.Region.Header().State, stub.StateReturning)
 	}
 	if _, err := h.on(migrator.EvReady); err != nil {
@@ -362,7 +365,7 @@ func (h *homecomer) fill(i int, x *expected) (err error) {
 	if err := thaw.Hold(x.p, x.Region); err != nil {
 		return err
 	}
-	x.Beside(x.shelf.Used) // calls of the guest have written there
+	x.Beside(x.shelf.Used) // forwarded calls may have written to the busy pages
 	return thaw.Fill(x.p, &h.family.Members[i], &x.shelf, x.known)
 }
 
@@ -381,11 +384,11 @@ func (h *homecomer) abandon(cause error) error {
 	return cause
 }
 
-// commit waits for Commit. If it does not arrive, either the guests attach again, or their lease
-// ends and the processes run here from their records.
+// commit waits for Commit. If Commit does not arrive, the guests may attach again. Otherwise their
+// lease ends, and the processes run here from their records.
 func (h *homecomer) commit() error {
 	f, err := h.s.awaitCommit(h.env.MoveLease, func() {
-		// Before this Ping the host has shortened the guests' leases to MoveLease.
+		// The host has shortened the guests' leases to MoveLease before it sent this Ping.
 		for _, x := range h.all {
 			atomic.StoreUint64(&x.Region.Header().LeaseEnd, uint64(h.now()+h.env.MoveLease+migrator.Margin))
 		}

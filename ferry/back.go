@@ -28,7 +28,7 @@ type homeward struct {
 	all []*returner
 }
 
-// returner is one guest of that family.
+// returner is one guest of the family that a homeward sends.
 type returner struct {
 	id      id.Process
 	n       int // index in the family
@@ -48,8 +48,9 @@ type Service struct {
 }
 
 // SendHome moves the guests of one family from this node back into their shadows, over s. It
-// returns when the processes run at home or the guests run on here. In state Committed the guests
-// are still stopped: the caller must end them or ask home, or their shortened lease ends them.
+// returns when the processes run at home, or the guests keep running here. If the outcome is
+// Committed, the guests are still stopped. The caller must then kill them or ask home; otherwise
+// they are killed when their shortened lease ends.
 func SendHome(env *Env, s *Stream, offer Offer, family []Service) (Outcome, error) {
 	m := &homeward{source: source{env: env, s: s, offer: offer, end: migrator.NewSource(), t0: time.Now()}}
 	for n, who := range offer.Family() {
@@ -95,8 +96,9 @@ func (m *homeward) copyAndGo() error {
 	return tracer.Run(m.freezeAndGo)
 }
 
-// watch starts tracking the guest's written pages, through a thread that computes. It returns false
-// if all threads wait in system calls. Then the whole family is copied after the freeze.
+// watch starts tracking the guest's written pages, by injecting calls into a thread that computes.
+// It returns false if that fails, or if all threads wait in system calls. Then the whole family is
+// copied after the freeze.
 func (m *homeward) watch(t *returner) bool {
 	if m.env.Rounds == 0 {
 		return false
@@ -107,7 +109,7 @@ func (m *homeward) watch(t *returner) bool {
 		return false
 	}
 	err := t.g.With(host, func(p *tracer.Process, l *tracer.Thread) error {
-		q, err := tracer.Open(p.PID, m.env.Code) // stays open after this short stop
+		q, err := tracer.Open(p.PID, m.env.Code) // a second handle, which outlives this short stop
 		if err != nil {
 			return err
 		}
@@ -139,8 +141,8 @@ func (t *returner) open(p *tracer.Process) (err error) {
 	return err
 }
 
-// register starts tracking written pages in the current areas of a guest with only one thread,
-// which is stopped.
+// register starts tracking written pages in the guest's current areas, if the guest has only one
+// thread. That thread must be stopped.
 func (m *homeward) register(t *returner) error {
 	if t.src.Held = len(t.g.Threads()) == 1; !t.src.Held {
 		return nil
@@ -154,8 +156,8 @@ func (m *homeward) register(t *returner) error {
 	return nil
 }
 
-// coarse reports whether the guest's coarse realtime clock is behind the other one. In the code of
-// older agents it is not.
+// coarse reports whether the guest's CLOCK_REALTIME_COARSE lags behind its CLOCK_REALTIME. It does
+// with the current stub code, but not with the code of older agents.
 func (t *returner) coarse(code *stub.Code) bool {
 	return bytes.Equal(t.g.Region.B[stub.CodeOff:][:len(code.Bytes)], code.Bytes)
 }
@@ -191,7 +193,7 @@ func (m *homeward) sendRound(t *returner) (uint64, error) {
 	return sendAreas(m.s, m.offer.Epoch, as, t.src, nil, &m.common, &phases{})
 }
 
-// stay aborts the move: the guests run on here.
+// stay aborts the move: the guests keep running here.
 func (m *homeward) stay(cause error) error {
 	ev := migrator.Failed
 	var ab *AbortError
@@ -336,7 +338,7 @@ func (m *homeward) capture(t *returner) (img image.Process, err error) {
 	thaw.OwnActions(p.Region, &img)
 	t.g.Charge(&img)
 	img.Clocks = t.g.Readings()
-	if t.n == 0 { // the others are frozen too, and their Clocks are read later
+	if t.n == 0 { // all members are frozen, and this is the earliest reading of their clocks
 		m.late[0] = coarseLate()
 		if !slices.ContainsFunc(m.all, func(t *returner) bool { return !t.coarse(m.env.Code) }) {
 			m.late[2] = m.late[0]
@@ -380,8 +382,8 @@ func (m *homeward) capture(t *returner) (img image.Process, err error) {
 }
 
 // probe checks that home answers. Then it shortens the guests' leases to MoveLease and tells home.
-// If home hears nothing more, it can let the processes run after that time, because the guests have
-// ended by then.
+// If the connection then fails, home can let the processes run after MoveLease, because the keeper
+// has killed the guests.
 func (m *homeward) probe() error {
 	if err := m.s.Probe(m.offer.Epoch, false); err != nil {
 		return err
@@ -394,7 +396,8 @@ func (m *homeward) probe() error {
 	return m.s.Probe(m.offer.Epoch, true)
 }
 
-// withoutStops removes SIGSTOP from a list of signals: this agent has sent all of them.
+// withoutStops removes SIGSTOP from a list of signals. Every SIGSTOP that is pending in a guest
+// comes from this agent.
 func withoutStops(in []abi.Siginfo) (out []abi.Siginfo) {
 	for _, si := range in {
 		if si.Signo() != abi.SIGSTOP {
@@ -408,7 +411,7 @@ func withoutStops(in []abi.Siginfo) (out []abi.Siginfo) {
 // Running.
 func (m *homeward) commit(f0 time.Time) error {
 	for _, t := range m.all {
-		// If released, each thread takes its SIGSTOP before it executes an instruction.
+		// If this agent dies, each thread gets this SIGSTOP before it executes an instruction.
 		for _, x := range t.p.Held() {
 			if err := kern.Tgkill(t.p.PID, x.TID, abi.SIGSTOP); err != nil {
 				return m.stay(err)
@@ -455,7 +458,7 @@ func (m *homeward) commit(f0 time.Time) error {
 	return fmt.Errorf("sent Commit home and got no answer: %w", err)
 }
 
-// removeStops removes the queued SIGSTOPs and lets the guests run on.
+// removeStops removes the queued SIGSTOPs and lets the guests continue here.
 func (m *homeward) removeStops(cause error) error {
 	for _, t := range m.all {
 		for _, x := range t.p.Held() {

@@ -8,13 +8,14 @@ import (
 
 const largeFrame = 1<<20 + 64<<10 // largest frame of package pages, with its header
 
-// pools have buffers for frames with files and memory. To allocate one costs more than to send it.
+// pools have buffers for frames with file content and memory. Allocating such a buffer costs more
+// than sending it.
 var pools = [...]struct {
 	size int
 	sync.Pool
 }{{size: known.FetchSize}, {size: largeFrame}}
 
-// Buffer returns room for a payload of n bytes. It may contain an earlier payload.
+// Buffer returns a buffer for a payload of n bytes. The buffer may contain an earlier payload.
 func Buffer(n int) []byte {
 	for i := range pools {
 		if p := &pools[i]; n >= p.size/4 && n <= p.size {
@@ -27,7 +28,7 @@ func Buffer(n int) []byte {
 	return make([]byte, n)
 }
 
-// Reuse lets Buffer return payload again. The caller must not use it any more.
+// Reuse puts the buffer of payload back into its pool. The caller must not use payload afterwards.
 func Reuse(payload []byte) {
 	for i := range pools {
 		if p := &pools[i]; cap(payload) == p.size {

@@ -21,7 +21,7 @@ import (
 // Arrived is a guest that is about to run here.
 type Arrived struct {
 	Process  id.Process
-	Offer    Offer // of its whole family
+	Offer    Offer // the offer for the guest's whole family
 	Guest    *thaw.Guest
 	PID      int
 	Restarts map[id.HomePID]uint32
@@ -42,8 +42,8 @@ type target struct {
 	family *image.Family
 }
 
-// Admit decides about an offer. Without refusals it has reserved memory and processors for the
-// family until done is called.
+// Admit decides about an offer. If it returns no refusals, it has reserved memory and processors
+// for the family until done is called.
 type Admit func(Offer) (refusals image.Refusals, done func(arrived bool))
 
 // Receive answers the offer that was read from s, and lets its processes run here as guests. It
@@ -192,7 +192,7 @@ func filterBytes(lacks bool, anchors []image.Area) []byte {
 	w := &pack.Writer{}
 	opts := homeproxy.FilterOptions{Anchored: mem.Normalize(image.Ranges(anchors))}
 	if len(anchors) > 0 {
-		opts.Notify = append(opts.Notify, abi.SysFutexWaitv, abi.SysFutexRequeue) // their addresses are in memory
+		opts.Notify = append(opts.Notify, abi.SysFutexWaitv, abi.SysFutexRequeue) // BPF cannot see their futexes
 	}
 	if lacks {
 		opts.Notify = append(opts.Notify, abi.SysRtSigprocmask)
@@ -215,9 +215,9 @@ func (s *Stream) pong(e id.Epoch) error {
 	return s.Send(wire.Pong, e, wire.Encode(wire.PongBody{Monotonic: int64(kern.Now(kern.ClockMonotonic)), Boottime: int64(kern.Now(kern.ClockBoottime))}))
 }
 
-// awaitCommit waits at most d for the frame after Ready, and answers the source's Pings until then.
-// It calls short when the source says that it has shortened the lease of its copy to that of a
-// move.
+// awaitCommit waits at most d for the frame after Ready, and answers the source's Pings while it
+// waits. It calls short when a Ping says that the source has shortened its guests' leases to
+// Env.MoveLease.
 func (s *Stream) awaitCommit(d time.Duration, short func()) (wire.Frame, error) {
 	end := time.Now().Add(d)
 	for {
@@ -305,7 +305,7 @@ func (t *target) decide(run func([]*Arrived)) error {
 	var took phases
 	took.mark("")
 	var b wire.CommitBody
-	_ = wire.Decode(f.Payload, &b) // without it the guest only waits longer for the clocks
+	_ = wire.Decode(f.Payload, &b) // without b.Late the guest only waits longer for the clocks
 	if ClockUncorrected.Hit() == nil {
 		t.env.awaitClocks(t.family, t.nest.Guests[0].Plan.Clocks, b.Late)
 	}
@@ -326,7 +326,8 @@ func (t *target) decide(run func([]*Arrived)) error {
 	}
 	took.mark("run")
 	t.env.Log.Debug("guest runs; time of each phase since Commit", append([]any{"process", t.offer.Process}, took.took...)...)
-	// The guests run, whatever happens now: home learns it from Running, or when they attach.
+	// No error can stop the guests now. Home learns that they run from Running, or when they
+	// attach.
 	if err := errors.Join(AtRun.Hit(), t.s.Send(wire.Running, t.offer.Epoch, nil), AtSaidRunning.Hit()); err != nil {
 		t.env.Log.Info("cannot tell home that the guest runs; home learns it when the guest attaches", "process", t.offer.Process, "err", err)
 	}

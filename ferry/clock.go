@@ -9,8 +9,8 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// ClockUncorrected, armed with an error, makes new guests read this node's realtime clock instead
-// of home's. A test that still passes then does not test the correction.
+// ClockUncorrected is a fault point. When it is armed with an error, new guests read this node's
+// realtime clock instead of home's. A test that still passes does not test the clock correction.
 var ClockUncorrected = fault.Register("clock-uncorrected")
 
 // correct puts this node's realtime clock into the plan if ClockUncorrected is armed.
@@ -20,28 +20,28 @@ func (t *target) correct(plan *thaw.Plan) {
 	}
 }
 
-// readings returns CLOCK_MONOTONIC, CLOCK_BOOTTIME and CLOCK_REALTIME as a process with the clocks
-// c reads them here now.
+// readings returns the current CLOCK_MONOTONIC, CLOCK_BOOTTIME and CLOCK_REALTIME of a process on
+// this node whose clocks have the offsets c.
 func (e *Env) readings(c thaw.Clocks) [3]int64 {
 	m := kern.Now(kern.ClockMonotonic) + c.Mono
 	return [3]int64{m, kern.Now(kern.ClockBoottime) + c.Boot, m + c.Real}
 }
 
-// coarseLate returns how far the coarse clocks of this kernel are behind the others. They stand still
-// between two ticks, and longer if a tick is late.
+// coarseLate returns how far this kernel's coarse clocks lag behind the precise ones, in ns. The
+// coarse clocks advance only at timer ticks, and a tick may be late.
 func coarseLate() int64 {
 	now := kern.Now(kern.ClockMonotonic)
 	return max(now-kern.Now(kern.ClockMonotonicCoarse), 0)
 }
 
-// longestWait is the longest time that awaitClocks delays a process. It covers days on a host whose
-// clock is a few millionths too fast.
+// longestWait is the longest time that awaitClocks delays a process. It covers the drift of several
+// days on a host whose clock is a few ppm too fast.
 const longestWait = time.Second
 
-// awaitClocks delays a process that is about to run here until no clock shows less than on the node
-// that it left. The clocks of two machines run at slightly different speeds, and the offsets of a
-// time namespace cannot be changed later. The coarse clocks of two kernels tick at different moments;
-// late is that of CommitBody.
+// awaitClocks delays a process that is about to run here until its clocks have reached their values
+// at the freeze. The clocks of two machines run at slightly different speeds, and the offsets of a
+// time namespace cannot be changed later. The coarse clocks of two kernels also tick at different
+// moments. late is wire.CommitBody.Late.
 func (e *Env) awaitClocks(f *image.Family, c thaw.Clocks, late [3]int64) {
 	for t0 := time.Now(); ; {
 		now := e.readings(c)
@@ -62,11 +62,11 @@ func (e *Env) awaitClocks(f *image.Family, c thaw.Clocks, late [3]int64) {
 	}
 }
 
-// behind returns how long it takes until no clock of f shows less than when f was frozen. then is how
-// far the coarse clocks were behind the others at that time. now has the clocks here, and late is how
-// far the coarse ones are behind them.
+// behind returns the time until all clocks of f have reached their values at the freeze. then is
+// the lag of the coarse clocks at the freeze. now has the current clocks on this node, and late is
+// the current lag of the coarse clocks.
 func behind(f *image.Family, then, now [3]int64, late int64) time.Duration {
-	const boot = 1 // has no coarse clock
+	const boot = 1 // index of CLOCK_BOOTTIME, which has no coarse variant
 	var most int64
 	for i := range f.Members {
 		for j, was := range f.Members[i].Clocks {

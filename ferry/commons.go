@@ -9,12 +9,12 @@ import (
 	"mosix/internal/mem"
 )
 
-// commons decides when memory that processes share, or may share, is sent: once, when all members
-// of the family are stopped. Before that, tracking the written pages of one process misses what
-// others write, such as a child that has ended since. And at home, an old page of one member could
-// wait on the shelf and replace a newer one of another member.
+// commons makes sure that writable shared memory is sent only once, when all members of the family
+// are stopped. Precopy cannot send it for two reasons. Tracking one process misses the writes of
+// others, such as a short-lived child. And at home, an old page in one member's pages.Shelf could
+// overwrite a newer page from another member.
 type commons struct {
-	sent map[image.Object][]mem.Range // parts that were sent; nil while the processes run
+	sent map[image.Object][]mem.Range // sent ranges of each object; nil while the processes run
 }
 
 // allStopped notes that all processes are stopped, so that shared memory can be sent.
@@ -23,9 +23,9 @@ func (c *commons) allStopped() { c.sent = map[image.Object][]mem.Range{} }
 // has reports whether a is shared memory that the process may write.
 func (c *commons) has(a image.Area) bool { return a.File && a.Shared && !a.Fixed() }
 
-// unsent returns the parts of the shared areas in as, which process pid has, that no other member
-// has sent. Holes are left out, because they are holes at the target too: a guest goes home to make
-// one (MADV_REMOVE).
+// unsent returns the parts of the shared areas of process pid that no other member has sent. as has
+// the areas of that process. Holes are left out, because they are holes at the target too: a guest
+// goes home to punch a hole (MADV_REMOVE).
 func (c *commons) unsent(as []image.Area, pid int) (out []mem.Range) {
 	if c.sent == nil {
 		return nil
@@ -51,7 +51,7 @@ func (c *commons) unsent(as []image.Area, pid int) (out []mem.Range) {
 func dataOf(pid int, a image.Area, r mem.Range) []mem.Range {
 	f, err := os.Open(fmt.Sprintf("/proc/%d/map_files/%x-%x", pid, uint64(a.Start), uint64(a.End)))
 	if err != nil {
-		return []mem.Range{r} // a System V segment, or an area that has changed since
+		return []mem.Range{r} // a System V segment, or an area that the process has changed
 	}
 	defer f.Close()
 	return dataIn(f, r)

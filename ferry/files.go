@@ -13,17 +13,18 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// Most mappings of a small process are programs and libraries that the target has, too. So
-// the source first sends the sums of these files. The target fills the stand-ins from its own files,
-// as far as they are equal, and the source sends only the rest.
+// Most mappings of a small process are programs and libraries that the target also has. So the
+// source first sends the checksums of these files. The target fills the stand-ins (see
+// image.StandInName) with the equal pieces of its own files, and the source sends only the rest.
 
 const (
-	sumsSince  = 9                      // version of the protocol
-	leastWhole = 2 * twin.Piece         // bytes; to copy a smaller file is faster than to share it
-	mostNamed  = 256 << 20 / twin.Piece // pieces of files that one process may name; the rest is sent
+	sumsSince  = 9                      // first protocol version with Sums and Has
+	leastWhole = 2 * twin.Piece         // bytes; copying a smaller file is faster than sharing it
+	mostNamed  = 256 << 20 / twin.Piece // most checksums for one process; other pieces are sent
 )
 
-// nameFiles lets the target copy what it has of the files that the processes have mapped.
+// nameFiles sends the checksums of the mapped files, so that the target can copy equal pieces from
+// its own files.
 func (m *source) nameFiles() error {
 	if m.s.version < sumsSince || m.env.Files == nil {
 		return nil
@@ -61,8 +62,8 @@ func (m *source) nameFiles() error {
 	return nil
 }
 
-// sums returns the sums of the parts of files that the areas as map and the target does not have
-// yet.
+// sums returns the checksums of the file pieces that are mapped by the areas in as. It skips files
+// of which the target already has parts.
 func (o *objects) sums(as []image.Area, book *twin.Book) (body wire.SumsBody) {
 	parts := map[image.Object][]uint64{}
 	total := 0
@@ -82,7 +83,7 @@ func (o *objects) sums(as []image.Area, book *twin.Book) (body wire.SumsBody) {
 		x := o.seen[object]
 		slices.Sort(pieces)
 		pieces = slices.Compact(pieces)
-		if all := twin.Pieces(x.size); 4*uint64(len(pieces)) >= 3*all { // guests can share a whole file
+		if all := twin.Pieces(x.size); 4*uint64(len(pieces)) >= 3*all { // guests share only whole files
 			pieces = pieces[:0]
 			for p := range all {
 				pieces = append(pieces, p)
@@ -95,7 +96,7 @@ func (o *objects) sums(as []image.Area, book *twin.Book) (body wire.SumsBody) {
 	return body
 }
 
-// has notes the pieces that the target has written itself.
+// has records the pieces that the target has copied from its own files.
 func (o *objects) has(f wire.FilePieces) {
 	x := o.seen[f.Object]
 	if x == nil {
@@ -110,8 +111,8 @@ func (o *objects) has(f wire.FilePieces) {
 	x.sent, x.data = mem.Normalize(x.sent), mem.Normalize(x.data)
 }
 
-// copyFiles fills the stand-ins of a guest from this node's own files, where these are equal, and
-// tells the source.
+// copyFiles fills the stand-ins of a guest with the equal pieces of this node's own files. It lists
+// these pieces to the source in a Has frame.
 func (t *target) copyFiles(g *thaw.Guest, payload []byte) error {
 	var named wire.SumsBody
 	if err := wire.Decode(payload, &named); err != nil {
@@ -120,7 +121,7 @@ func (t *target) copyFiles(g *thaw.Guest, payload []byte) error {
 	var has wire.HasBody
 	late := time.Now().Add(stepTime / 4)
 	for _, f := range named.Files {
-		if t.env.Files == nil || time.Now().After(late) { // of a slow disk: the source sends the rest
+		if t.env.Files == nil || time.Now().After(late) { // the disk is slow: the source sends the rest
 			break
 		}
 		if g.TakesWhole() && f.Size >= leastWhole {

@@ -13,22 +13,23 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// restartWaits restarts the waits that our stops have interrupted, with the time that remains of
-// them.
+// restartWaits restarts the waits that the agent's stops have interrupted, each with its remaining
+// timeout.
 func (m *source) restartWaits(t *traveller) {
 	if err := freeze.Again(t.p); err != nil && !errors.Is(err, tracer.ErrGone) {
 		m.env.Log.Info("an interrupted wait may start again with its full timeout", "process", t.id, "err", err)
 	}
 }
 
-// refused returns a refusal for a reason that /proc does not show: the process must be stopped to
-// find it.
+// refused returns a RefusedError with one refusal. It is for reasons that show only during the
+// move, not in the earlier check of /proc.
 func refused(what, why, evidence string) error {
 	return &RefusedError{Refusals: image.Refusals{{What: what, Why: why, Evidence: evidence}}}
 }
 
-// checkModes refuses a process that has set a mode which only it can query. It asks the first
-// thread, since threads inherit these modes.
+// checkModes refuses a process that makes RDTSC or CPUID fault, or that has an LDT. Only the
+// process itself can query these modes. The calls run in the leader l, because other threads
+// inherit the modes.
 func checkModes(l *tracer.Thread) error {
 	const getTSC, getCPUID, faults = 25, 0x1011, 2
 	g := l.Proc.Region
@@ -49,7 +50,7 @@ func checkModes(l *tracer.Thread) error {
 	return nil
 }
 
-// stopAndCopy ends precopy: all other memory is sent while the processes are stopped.
+// stopAndCopy ends precopy: the remaining memory is sent while the processes are stopped.
 func (m *source) stopAndCopy() {
 	m.env.Rounds = 0
 	m.out.Stats.Strategy = strategy(0)
@@ -77,7 +78,7 @@ func (m *source) plant(t *traveller) error {
 		return err
 	}
 	freeze.Mend(p, waits)
-	slots := len(tids) + 64 // for threads that it creates while it is away
+	slots := len(tids) + 64 // spare slots for threads that the process creates while it is away
 	if err := p.Plant(l, freeze.FreeBase(as, slots), slots); errors.Is(err, kern.EACCES) {
 		return refused(eligible.WriteExec, "It may not make memory executable (prctl PR_SET_MDWE, systemd's MemoryDenyWriteExecute), which mosix needs for its own code in the process; start it without.", err.Error())
 	} else if err != nil {
@@ -103,7 +104,7 @@ func (m *source) plant(t *traveller) error {
 			return err
 		}
 	}
-	if freeze.Partial(p) { // it stays stopped: released here, its call would return a partial result
+	if freeze.Partial(p) { // keep it stopped: if released, its call would return a partial result
 		m.stopAndCopy()
 		return nil
 	}
@@ -111,8 +112,9 @@ func (m *source) plant(t *traveller) error {
 	return l.Release()
 }
 
-// register starts tracking written pages in the current areas of a process with only one thread,
-// which is stopped. For other processes pages.Source.Round does so.
+// register starts tracking written pages in the current areas of a process, if it has only one
+// thread. That thread must be stopped. With several threads, pages.Source.Round registers the
+// areas.
 func (m *source) register(t *traveller) error {
 	tids, err := t.p.TIDs()
 	if err != nil {
@@ -129,8 +131,8 @@ func (m *source) register(t *traveller) error {
 	return nil
 }
 
-// registerMore stops a process with one thread briefly, to track written pages in what it has
-// mapped since.
+// registerMore briefly stops a process with one thread, to track written pages in the areas that it
+// has mapped after the last register.
 func (m *source) registerMore(t *traveller) error {
 	waits := freeze.Waiting(t.p, []int{t.p.PID})
 	l, err := t.p.Seize(t.p.PID)
@@ -138,7 +140,7 @@ func (m *source) registerMore(t *traveller) error {
 		return err
 	}
 	freeze.Mend(t.p, waits)
-	if freeze.Partial(t.p) { // it stays stopped: released here, its call would return a partial result
+	if freeze.Partial(t.p) { // keep it stopped: if released, its call would return a partial result
 		m.stopAndCopy()
 		return nil
 	}
@@ -147,7 +149,8 @@ func (m *source) registerMore(t *traveller) error {
 	return errors.Join(err, l.Release())
 }
 
-// missedMuch is how many bytes in untracked areas are worth a stop.
+// missedMuch is the number of bytes in untracked areas above which a stop to register them is
+// worthwhile.
 const missedMuch = 1 << 20
 
 // hold stops every thread of a process.
@@ -178,10 +181,11 @@ func (m *source) hold(t *traveller) error {
 		}
 	}
 	m.took.mark("clocks")
-	if l := p.Leader(); l != nil { // reported with the stop itself, so it is not out of date
+	if l := p.Leader(); l != nil { // Halted comes from the ptrace stop itself, so it is up to date
 		t.stopped = l.Halted
 	}
-	// A file that was read with O_DIRECT may be closed again: the bytes read from disks show it.
+	// The process may have read a file with O_DIRECT and closed it again. Its count of bytes read
+	// from disks reveals that.
 	if t.src.Uffd != nil && (freeze.ReadsDirectly(p.PID) || freeze.DiskReads(p.PID) != t.diskReads) {
 		m.env.Log.Debug("the process has read from a disk since precopy began; sending all of its memory again", "process", t.id)
 		t.src.Untrack()
@@ -198,7 +202,7 @@ func (m *source) hold(t *traveller) error {
 	return nil
 }
 
-// stop stops every thread of a process. It returns the waits that this has interrupted.
+// stop stops every thread of a process. It returns the waits that the stop has interrupted.
 func (m *source) stop(t *traveller) (waits freeze.Waits, err error) {
 	p := t.p
 	tids, err := p.TIDs()

@@ -14,24 +14,25 @@ import (
 type Offer struct {
 	Process  id.Process
 	Others   []id.Process // the other members of its family, from the same home
-	Epoch    id.Epoch     // of all members, once the move is committed
+	Epoch    id.Epoch     // epoch of all members, once the move is committed
 	Homeward bool         // the process returns to its shadow
 	UID      uint32
 	Command  string
 	Threads  uint32
-	Bytes    uint64 // of memory; an estimate
+	Bytes    uint64 // estimated size of the memory
 	Ready    float64
-	CPUTime  uint64 // used so far, ns
+	CPUTime  uint64 // CPU time used so far, ns
 	VDSO     string // build id of home's vDSO
-	// Instructions that it may use and the target's processor lacks: it goes home to execute them.
+	// Lacks lists instructions that the process may use and the target's processor lacks. The guest
+	// goes home to execute them.
 	Lacks    []string
-	Auto     bool    // a balancer's decision, not a user's
+	Auto     bool    // a balancer has decided the move, not a user
 	Cause    string  // as in api.Move.Cause
-	Load     float64 // of the source, counting the process
-	CPUs     float64 // of the source
-	Speed    float64 // of the source
+	Load     float64 // load of the source, including the process
+	CPUs     float64 // number of the source's processors
+	Speed    float64 // speed of the source's processors
 	Explicit bool
-	Relief   bool // memory is short at the source
+	Relief   bool // the source is short of memory
 }
 
 // Encode returns the payload of an Offer frame.
@@ -48,7 +49,7 @@ func (o Offer) Encode() []byte {
 // Family lists the processes, the first member first.
 func (o *Offer) Family() []id.Process { return append([]id.Process{o.Process}, o.Others...) }
 
-// DecodeOffer parses what Encode returns.
+// DecodeOffer parses the output of Offer.Encode.
 func DecodeOffer(payload []byte) (Offer, error) {
 	var b wire.OfferBody
 	if err := wire.Decode(payload, &b); err != nil {

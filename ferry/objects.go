@@ -24,16 +24,16 @@ type objects struct {
 	seen objectSet
 }
 
-// objectSet are the objects that the processes of a family map.
+// objectSet holds the objects that the processes of a family map.
 type objectSet map[image.Object]*object
 
 type object struct {
-	f     *os.File // nil: it cannot be opened, and is read from the memory of the process
-	path  string   // of f
+	f     *os.File // nil if the object cannot be opened: it is then read from process memory
+	path  string   // path of f
 	size  uint64
 	sent  []mem.Range // ranges of the object that were sent; ascending
-	stamp stamp       // taken before the first range was sent
-	data  []mem.Range // where the target has more than zeros; ascending
+	stamp stamp       // the file's stamp before the first range was sent
+	data  []mem.Range // ranges that may be non-zero at the target; ascending
 }
 
 // stamp is the twin.Stamp of a file, with the time at which it was taken.
@@ -44,7 +44,7 @@ type stamp struct {
 
 func stampOf(f *os.File) stamp {
 	now := time.Now()
-	s, _ := twin.StampOf(f) // zeros if it fails
+	s, _ := twin.StampOf(f) // s is zero after an error
 	return stamp{s, now}
 }
 
@@ -66,7 +66,7 @@ func (o *objects) markChanged(s *Stream, e id.Epoch, as []image.Area) error {
 			continue
 		}
 		x.sent, x.stamp = nil, now
-		// The family is stopped and writes it no more, so one more time is enough.
+		// The stopped family cannot write the file, so sending it once more is enough.
 		x.stamp.at = now.at.Add(twin.Settled)
 		if size := uint64(now.Size); size != x.size {
 			x.size = size
@@ -81,8 +81,8 @@ func (o *objects) markChanged(s *Stream, e id.Epoch, as []image.Area) error {
 // ErrWritten means that a file which the process has mapped was written during the move.
 var ErrWritten = errors.New("a file that the process has mapped was written during the move: try again")
 
-// changed reports whether a file has changed since parts of it were sent. When it is called, home
-// already watches these files for later writes.
+// changed reports whether a file has changed since parts of it were sent. Home must already be
+// watching these files, so that it notices later writes.
 func (s objectSet) changed() bool {
 	for _, x := range s {
 		if x.f == nil || len(x.sent) == 0 {
@@ -95,7 +95,8 @@ func (s objectSet) changed() bool {
 	return false
 }
 
-// How many bytes of an object are read at once, and how many one File frame carries at most.
+// objectFrame is the size of one read from an object. objectPiece is the most data in one File
+// frame. Both are in bytes.
 const (
 	objectFrame = 1 << 20
 	objectPiece = 64 << 10
@@ -129,7 +130,7 @@ func (o *objects) sendSizes(s *Stream, e id.Epoch, as []image.Area) error {
 func (o *objects) open(a image.Area) *object {
 	name := strconv.FormatUint(uint64(a.Start), 16) + "-" + strconv.FormatUint(uint64(a.End), 16)
 	x := &object{}
-	// Check the type before opening: to open a device can have side effects.
+	// Check the type first: opening a device can have side effects.
 	path := fmt.Sprintf("/proc/%d/map_files/%s", o.pid, name)
 	st, err := os.Stat(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -149,8 +150,8 @@ func (o *objects) open(a image.Area) *object {
 	return x
 }
 
-// send sends the parts of objects that the areas as map and the target does not have yet. Shared
-// memory that the process may write is not sent here; it travels in Pages frames.
+// send sends the parts of objects that are mapped by the areas in as and that the target lacks.
+// Writable shared memory is not sent here; it travels in Pages frames.
 func (o *objects) send(s *Stream, e id.Epoch, as []image.Area) (sent uint64, err error) {
 	for _, a := range as {
 		if !a.File || a.Shared && !a.Fixed() {
@@ -190,8 +191,8 @@ func (o *objects) sendPart(s *Stream, e id.Epoch, a image.Area, x *object, r mem
 			b := buf[:min(uint64(len(buf)), uint64(p.End-at))]
 			n := len(b)
 			if x.f != nil {
-				// A short read means that the file was truncated: the guest faults there, as at
-				// home.
+				// A short read means that the file was truncated. The guest faults beyond the new
+				// end, as the process would at home.
 				n, _ = x.f.ReadAt(b, int64(at))
 			} else {
 				o.readPages(b, a.Start+(at-mem.Addr(a.Offset)))
@@ -215,7 +216,7 @@ func (o *objects) sendPart(s *Stream, e id.Epoch, a image.Area, x *object, r mem
 	return sent, nil
 }
 
-// readPages fills b with memory of the process, and with zeros where that cannot be read.
+// readPages fills b with memory of the process. Unreadable pages become zeros.
 func (o *objects) readPages(b []byte, at mem.Addr) {
 	for i := 0; i < len(b); i += mem.PageSize {
 		p := b[i:min(i+mem.PageSize, len(b))]
@@ -237,22 +238,22 @@ var zeros [objectPiece]byte
 
 func allZero(b []byte) bool { return bytes.Equal(b, zeros[:len(b)]) }
 
-// adviser caches what a process has set for its areas by madvise and mlock.
+// adviser caches the flags that a process has set on its areas with madvise and mlock.
 type adviser struct{ known []image.Area }
 
-// Limits below which /proc/PID/smaps is read fast: pages in use, and bytes of page tables. Reading
-// it takes some 10 ms for each GiB in small pages, and a few ms for each MiB of page tables, even
-// if these are almost empty.
+// Limits below which /proc/PID/smaps can be read quickly: resident pages, and bytes of page tables.
+// Reading smaps takes about 10 ms per GiB in small pages. It also takes a few ms per MiB of page
+// tables, even if the tables are almost empty.
 const (
 	quickPages  = 64 << 20 / mem.PageSize
 	quickTables = 1 << 20
 )
 
-// advise returns the areas as with their advice from /proc/PID/smaps. While the process is stopped
-// (held), it reads smaps again only if that is fast. So it misses what a large process sets between
-// the last round and the freeze. While the process runs, advise returns the areas of smaps itself:
-// an area that was mapped later would have no advice, and the target would map it with
-// MAP_NORESERVE.
+// advise adds the advice from /proc/PID/smaps to the areas in as, and returns them. While the
+// process is stopped (held), it reads smaps again only if that is fast. So it misses advice that a
+// large process sets between the last round and the freeze. While the process runs, advise returns
+// the areas from smaps instead of as. Otherwise an area that is missing in smaps would have no
+// advice, and the target would map it with MAP_NORESERVE.
 func (v *adviser) advise(as []image.Area, pid int, exclude mem.Range, held, home bool) []image.Area {
 	if !held || v.known == nil || quickSmaps(pid) {
 		if b, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", pid)); err == nil {

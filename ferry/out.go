@@ -26,7 +26,8 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// Fault points of a move, in the order in which a process passes them. Tests arm them on either side.
+// Fault points of a move, in the order in which the source and the target pass them. Tests arm them
+// on either side.
 var (
 	AtOffer       = fault.Register("source-after-offer")
 	AtPlant       = fault.Register("source-after-plant")
@@ -52,8 +53,8 @@ type Stats struct {
 	Freeze, Total time.Duration
 	Bytes         uint64
 	Rounds        int
-	// Bytes per second that the process wrote to its memory during precopy; 0 with fewer than two
-	// rounds.
+	// Written is how many bytes per second the process wrote to its memory during precopy. It is 0
+	// with fewer than two rounds.
 	Written  float64
 	Strategy string
 }
@@ -67,9 +68,9 @@ type Env struct {
 	Lease     time.Duration
 	Rounds    int           // maximum number of precopy rounds; 0: stop-and-copy
 	Skew      time.Duration // added to this agent's realtime clock, for tests
-	DriftPPM  float64       // how much too fast that clock runs, for tests
+	DriftPPM  float64       // drift of the realtime clock in ppm, for tests
 	Began     int64         // CLOCK_MONOTONIC at which the drift began, ns
-	Files     *twin.Book    // sums of this node's files; nil: all files are sent
+	Files     *twin.Book    // checksums of this node's files; nil: all files are sent
 }
 
 // Realtime reads the agent's realtime clock, in nanoseconds.
@@ -82,7 +83,8 @@ func (e *Env) Realtime() int64 {
 }
 
 // realOffset returns the realtime clock minus the monotonic one, in nanoseconds. The thread may be
-// preempted between the two reads, so it takes the fastest of several pairs.
+// preempted between the reads, so realOffset measures several times and uses the fastest
+// measurement.
 func (e *Env) realOffset() (offset int64) {
 	const looks = 5
 	best := int64(math.MaxInt64)
@@ -133,7 +135,7 @@ type source struct {
 	all    []*traveller
 	seen   objectSet // files and other objects that the family maps
 	common commons
-	late   [3]int64 // see CommitBody
+	late   [3]int64 // see wire.CommitBody.Late
 }
 
 // traveller is one process of the family that moves.
@@ -145,28 +147,29 @@ type traveller struct {
 	objs      objects
 	view      adviser
 	diskReads uint64         // read_bytes of /proc/PID/io when the tracking of written pages began
-	foreign   bool           // the target's kernel has another vDSO
+	foreign   bool           // the target's kernel has a different vDSO
 	restarted map[int]uint64 // for each thread in restart_syscall: the system call that it continues
 	stopped   bool
 	record    *image.Family // image of this process alone, for the record in its shared page
 }
 
-// Hooks are the node's part in a move.
+// Hooks has the callbacks and parameters that the node provides for a move.
 type Hooks struct {
 	Used func(id.Process, *image.Process) // adds to the image the CPU time used on other nodes
-	// Called before Commit is sent; the guests' system calls may arrive from then on.
+	// Parked is called before Commit is sent. After it, system calls of the guests may arrive.
 	Parked func([]*image.Family, []*region.Region) error
-	// Called when the move is aborted after Parked, before the processes run on here.
+	// Unparked is called when the move is aborted after Parked, before the processes continue here.
 	Unparked func()
-	// Start time (ticks since boot) from which on processes were not checked for shared memory.
+	// Since is a start time, in ticks since boot. Processes that started then or later were not
+	// checked for shared memory.
 	Since uint64
-	// Inodes of the shared memory that stays at home, for image.Anchor.
+	// Anchored has the inodes of the shared memory that stays at home, for image.Anchor.
 	Anchored []uint64
 }
 
-// Send moves the processes of the offer from here, their home, to the node at the other end of s.
-// It returns when they run there or run on here. In state Committed only the end of their lease
-// will tell which.
+// Send moves the processes of the offer from this node, their home, to the node at the other end of
+// s. It returns when they run on the target, or continue here. If the outcome is Committed, the
+// target has not answered, and only the end of the lease decides where they run.
 func Send(env *Env, s *Stream, offer Offer, hooks Hooks) (Outcome, error) {
 	m := &source{env: env, s: s, offer: offer, hooks: hooks, end: migrator.NewSource(), t0: time.Now()}
 	m.out.Stats.Strategy = strategy(env.Rounds)
@@ -213,9 +216,9 @@ func (m *source) negotiate() error {
 	return m.clocks()
 }
 
-// clocks measures home's clocks minus the target's. It uses the shortest of three round trips, or
-// of up to 20 while all take longer than 1 ms. The error is at most half of that round trip (Mills,
-// RFC 5905, section 8).
+// clocks measures the offsets of home's clocks from the target's. It uses the shortest of three
+// round trips. While all take longer than 1 ms, it tries up to 20. The error is at most half of the
+// shortest round trip (Mills, RFC 5905, section 8).
 func (m *source) clocks() error {
 	const short, trips, most = int64(time.Millisecond), 3, 20
 	best := int64(1 << 62)
@@ -345,7 +348,7 @@ func (m *source) giveUp(cause error) error {
 	return cause
 }
 
-// undo lets a process run on here, whatever step of the move it has reached.
+// undo lets a process continue here, whatever step of the move it has reached.
 func (m *source) undo(t *traveller) error {
 	state := uint32(stub.StatePlanted)
 	if t.p.Region != nil {
@@ -361,7 +364,7 @@ func (m *source) undo(t *traveller) error {
 	return Unpark(t.p.PID, t.p.Region, m.env.Code)
 }
 
-// release removes the region from a process that is not parked, and lets it run on.
+// release removes the region from a process that is not parked, and lets the process continue.
 func (m *source) release(t *traveller) error {
 	p := t.p
 	if p.Region == nil {
@@ -448,13 +451,13 @@ func (m *source) plan(p *tracer.Process) (plan thaw.Plan, err error) {
 	return plan, nil
 }
 
-// precopy sends memory while the processes run, as long as another round pays.
+// precopy sends memory while the processes run, until migrator.NextRound ends the rounds.
 func (m *source) precopy() error {
 	return m.rounds(len(m.all), func(i int) (uint64, error) { return m.sendRound(m.all[i]) })
 }
 
-// rounds calls send for each of the family's n members, as long as another round pays. send returns
-// how many bytes it has sent.
+// rounds calls send for each of the family's n members in each round, until migrator.NextRound ends
+// the rounds. send returns how many bytes it has sent.
 func (m *source) rounds(n int, send func(i int) (uint64, error)) error {
 	for {
 		again, why := migrator.NextRound(m.round, m.env.Rounds)
@@ -506,8 +509,8 @@ func (m *source) sendRound(t *traveller) (uint64, error) {
 	return sendAreas(m.s, m.offer.Epoch, as, t.src, &t.objs, &m.common, &phases{})
 }
 
-// sendAreas sends the areas as and the memory in them that the target does not have yet. objs is
-// nil when the target is a shadow, which has the mapped files itself. common says when shared
+// sendAreas sends the list of areas in as, and the memory in them that the target lacks. objs is
+// nil when the target is a shadow, which has the mapped files itself. common decides when shared
 // memory is sent.
 func sendAreas(s *Stream, e id.Epoch, as []image.Area, src *pages.Source, objs *objects, common *commons, took *phases) (uint64, error) {
 	d, err := src.Round(as, common.sent != nil, common.has)
@@ -535,7 +538,7 @@ func sendAreas(s *Stream, e id.Epoch, as []image.Area, src *pages.Source, objs *
 			return files, err
 		}
 	}
-	if common.sent == nil { // the processes run
+	if common.sent == nil { // precopy: the processes are still running
 		defer kern.OrdinaryPriority()()
 	}
 	n, err := src.Send(d.Send, func(frame []byte) error { return s.Send(wire.Pages, e, frame) })
@@ -543,7 +546,7 @@ func sendAreas(s *Stream, e id.Epoch, as []image.Area, src *pages.Source, objs *
 	return n + files, err
 }
 
-// finish freezes the processes, sends the rest and waits for Ready.
+// finish freezes the processes, sends the remaining memory and the image, and waits for Ready.
 func (m *source) finish() error {
 	m.took.mark("")
 	for _, t := range m.all {
@@ -607,7 +610,7 @@ func (m *source) checkNewborns() error {
 		for _, x := range t.p.Held() {
 			kids, err := procfs.Default.Children(t.p.PID, x.TID)
 			if err != nil {
-				continue // a kernel without CONFIG_PROC_CHILDREN
+				continue // the kernel lacks CONFIG_PROC_CHILDREN
 			}
 			for _, kid := range kids {
 				st, err := procfs.Default.Stat(kid)
@@ -636,12 +639,12 @@ func (m *source) capture(t *traveller) error {
 	}
 	img.RealOffset = m.clk.Real
 	img.Clocks = m.env.readings(thaw.Clocks{Real: m.env.realOffset()})
-	if t.n == 0 { // the others are frozen too, and their Clocks are read later
+	if t.n == 0 { // all members are frozen, and this is the earliest reading of their clocks
 		late := coarseLate()
 		m.late = [3]int64{late, 0, late}
 	}
-	// While SIGCONT is pending the guest must not be stopped, because SIGSTOP would discard it. A
-	// later change reaches the guest when it attaches to its shadow.
+	// While SIGCONT is pending the guest must not be stopped, because SIGSTOP would discard the
+	// SIGCONT. The guest learns of a later stop or continue when it attaches to its shadow.
 	img.Stopped = t.stopped && !img.Pends(abi.SIGCONT)
 	m.hooks.Used(t.id, &img)
 	img.Areas = t.view.advise(img.Areas, p.PID, p.Region.Range(), true, true)
@@ -704,8 +707,8 @@ func (m *source) commit(f0 time.Time) error {
 	if err := errors.Join(AtProbe.Hit(), m.s.Err()); err != nil { // do not send Commit over a broken connection
 		return m.giveUp(err)
 	}
-	// From here on a new agent must not let it run on; the state of one member counts for the whole
-	// family.
+	// In StateCommitted a new agent must not unpark the process. It applies the state of one member
+	// to the whole family.
 	for _, g := range regions {
 		atomic.StoreUint32(&g.Header().State, stub.StateCommitted)
 	}
@@ -761,6 +764,6 @@ func Unpark(pid int, g *region.Region, code *stub.Code) error {
 		if err := thaw.Back(p, f, nil); !errors.Is(err, thaw.ErrTooManySignals) {
 			return err
 		}
-		return nil // it runs, and has only lost some signals
+		return nil // the process runs, and has only lost some signals
 	})
 }

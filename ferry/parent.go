@@ -13,9 +13,9 @@ import (
 // ErrBusy means that a process is in a system call that a stop could cut short.
 var ErrBusy = errors.New("the process is in a system call that a stop could cut short")
 
-// CountChildren gives process pid, which runs at home, a page of counts, so that it sees the CPU
-// time that its children use on other nodes. It stops the process briefly. It does nothing if the
-// process has such a page or cannot use one.
+// CountChildren maps a page of counts (see package thaw) into process pid, which runs at home. With
+// that page the process sees the CPU time that its children use on other nodes. CountChildren stops
+// the process briefly. It does nothing if the process has such a page or cannot use one.
 func CountChildren(pid int, code *stub.Code) error {
 	return tracer.Run(func() error {
 		p, err := tracer.Open(pid, code)
@@ -46,7 +46,8 @@ func CountChildren(pid int, code *stub.Code) error {
 	})
 }
 
-// waits are the system calls that a stop does not cut short. 23 is select, 130 rt_sigsuspend, 247 waitid, 270 pselect6 and 271 ppoll.
+// waits are the system calls that a stop does not cut short. 23 is select, 130 rt_sigsuspend, 247
+// waitid, 270 pselect6 and 271 ppoll.
 var waits = map[uint64]bool{
 	abi.SysRead: true, abi.SysPoll: true, 23: true, abi.SysPause: true, abi.SysNanosleep: true, abi.SysWait4: true, abi.SysRtSigtimedwait: true,
 	130: true, abi.SysFutex: true, abi.SysRestartSyscall: true, abi.SysClockNanosleep: true, abi.SysEpollWait: true, 247: true, 270: true, 271: true,

@@ -9,8 +9,8 @@ import (
 	"mosix/internal/wire"
 )
 
-// A connection can serve one guest after the other. Each has a Stream of its own. A stream that has
-// passed the connection on can neither send on it nor close it.
+// A connection can serve several guests, one after another. Each guest has its own Stream. A stream
+// that has passed the connection on can neither send on it nor close it.
 
 // States of a stream.
 const (
@@ -21,11 +21,13 @@ const (
 
 var errPassed = errors.New("the connection now serves another guest")
 
-// SendLast writes a frame that is the last one of this stream. Then only Next can use the connection.
+// SendLast writes the last frame of this stream. After that, only the stream that Next returns can
+// use the connection.
 func (s *Stream) SendLast(t wire.Type, e id.Epoch, payload []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// First: the other end may answer at once, and then nothing here may close the connection.
+	// Change the state before sending. The other end may answer at once, and from that moment Close
+	// must leave the connection open.
 	if !s.state.CompareAndSwap(isOpen, isPassed) {
 		return net.ErrClosed
 	}
@@ -36,11 +38,11 @@ func (s *Stream) SendLast(t wire.Type, e id.Epoch, payload []byte) error {
 	return err
 }
 
-// IsPassed reports whether the last frame was sent.
+// IsPassed reports whether SendLast has passed the connection on.
 func (s *Stream) IsPassed() bool { return s.state.Load() == isPassed }
 
-// Next returns a stream for another guest on the same connection, after SendLast. The caller must call
-// Recheck before it uses the stream for a guest.
+// Next returns a stream for another guest on the same connection, after SendLast. The caller must
+// call Recheck before it uses the stream for a guest.
 func (s *Stream) Next() *Stream {
 	return &Stream{conn: s.conn, r: s.r, version: s.version, closed: make(chan struct{})}
 }

@@ -1,11 +1,11 @@
 // Package ferry performs a move over a connection: it reads and writes the frames, stops the
-// processes, and does what package migrator decides. Its one invariant: Commit is sent only when
-// the copy at the source can no longer run by itself.
+// processes, and carries out the decisions of package migrator. Its one invariant: Commit is sent
+// only when the copy at the source can no longer run by itself.
 //
 // Locks, in the order in which they are taken:
 //
-//	Shadow.mu  of package shadow: held during the function that Returning.Beside gets
-//	Stream.mu  held while Send writes a frame; guards the number of bytes
+//	Shadow.mu  in package shadow; held while Returning.Beside runs its argument
+//	Stream.mu  held while Send writes a frame; guards Stream.sent and Stream.first
 package ferry
 
 import (
@@ -25,13 +25,13 @@ import (
 	"mosix/internal/wire"
 )
 
-// Detection of broken connections. Each end of a guarded stream sends a Beat frame every beatEvery.
-// A stream that has received nothing for maxSilence is closed, so that a process that is stopped
-// for the move runs on within a second.
+// Detection of broken connections. After Guard, each end of a stream sends a Beat frame every
+// beatEvery. A stream that has received nothing for maxSilence is closed. So a process that is
+// stopped for the move continues within a second.
 const (
 	beatEvery  = 100 * time.Millisecond
 	maxSilence = 700 * time.Millisecond
-	ahead      = 4 // frames that are read before Recv asks for them
+	ahead      = 4 // number of frames that are read ahead of Recv
 )
 
 // ServiceSilence is how long the connection for a guest's system calls may be silent. The host asks
@@ -42,15 +42,15 @@ const ServiceSilence = 7 * time.Second
 type Stream struct {
 	conn    net.Conn
 	r       *bufio.Reader
-	version uint32 // of the protocol; set by Hello
+	version uint32 // protocol version; set by Hello
 
-	state atomic.Int32 // isOpen, …
+	state atomic.Int32 // isOpen, isClosed or isPassed
 
 	mu    sync.Mutex // held while a frame is written
-	sent  uint64     // bytes
+	sent  uint64     // number of bytes sent
 	first func() (wire.Frame, bool)
 
-	// Of a guarded stream:
+	// State of a guarded stream (see Guard):
 	frames chan wire.Frame
 	broken chan struct{}              // closed when err is set
 	err    error                      // the error that has ended reading
@@ -101,7 +101,7 @@ func (s *Stream) beat() {
 			return
 		case <-tick.C:
 			if s.Send(wire.Beat, 0, nil) != nil {
-				return // read finds the reason
+				return // Stream.read reports the error
 			}
 		}
 	}
@@ -141,8 +141,8 @@ func (s *Stream) Err() error {
 	}
 }
 
-// why returns the reason for err, the end of the connection: the other side's Abort frame, if there
-// is one.
+// why returns the other side's AbortError if an Abort frame has arrived, and otherwise err. err is
+// the error that has ended the connection.
 func (s *Stream) why(err error) error {
 	if s.broken == nil {
 		return err
@@ -164,15 +164,15 @@ func (s *Stream) Bytes() uint64 {
 	return s.sent
 }
 
-// Precede makes the stream call first before each frame, and send the frame that it returns in front.
-// first is called with Stream.mu held, and returns false if there is nothing to send.
+// Precede makes the stream call first before it sends any frame. If first returns a frame and true,
+// that frame is sent ahead of the other. first is called with Stream.mu held.
 func (s *Stream) Precede(first func() (wire.Frame, bool)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.first = first
 }
 
-// Flush sends the frame of Precede, if there is one.
+// Flush calls the function that was given to Precede, and sends its frame if it returns one.
 func (s *Stream) Flush() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -185,7 +185,7 @@ func (s *Stream) Flush() error {
 	return nil
 }
 
-// newsLocked returns the frame that must precede the next one, encoded, or nil.
+// newsLocked returns the encoded frame from the function that was given to Precede, or nil.
 func (s *Stream) newsLocked() []byte {
 	if s.first == nil {
 		return nil
@@ -233,7 +233,7 @@ func (s *Stream) writeLocked(parts ...[]byte) error {
 	return nil
 }
 
-// Recv reads one frame, waiting at most d (0: for ever).
+// Recv reads one frame, waiting at most d (0: no limit).
 func (s *Stream) Recv(d time.Duration) (wire.Frame, error) {
 	if s.frames != nil {
 		return s.next(d)
@@ -283,7 +283,8 @@ func closedByPeer(err error) error {
 	return err
 }
 
-// Expect reads one frame that must be of type want. An Abort or Refuse from the other side becomes an error of its own.
+// Expect reads one frame that must be of type want. It returns an Abort frame as an AbortError, and
+// a Refuse frame as a RefusedError.
 func (s *Stream) Expect(want wire.Type, d time.Duration) (wire.Frame, error) {
 	f, err := s.Recv(d)
 	switch {
@@ -325,7 +326,7 @@ func (s *Stream) Close() error {
 }
 
 // Probe sends a Ping and waits for the Pong. The other end must not have any other frame to send.
-// short tells it that the lease of the copy here has been shortened to that of a move.
+// If short is true, the Ping says that this node has shortened its guests' leases to Env.MoveLease.
 func (s *Stream) Probe(e id.Epoch, short bool) error {
 	var payload []byte
 	if short {
@@ -344,7 +345,7 @@ type phases struct {
 	took []any
 }
 
-// mark ends the part called what, and begins the next one.
+// mark ends the current phase, records its duration under the name what, and begins the next phase.
 func (p *phases) mark(what string) {
 	now := time.Now()
 	if !p.at.IsZero() {

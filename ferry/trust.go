@@ -17,9 +17,9 @@ import (
 var errTampered = errors.New("the guest has changed the shared page")
 
 // trust checks the region of a guest, and then suspends the seccomp filter so that system calls can
-// be injected. The code must be unchanged, and the whole region must be the memory in which this
-// agent writes the table of calls. Otherwise the guest could have a table of its own executed
-// without the filter. All threads are stopped, so nothing can change after the check.
+// be injected. The code must be unchanged, and the whole region must still map this agent's memfd.
+// Otherwise the guest could substitute its own table of calls, which would run without the filter.
+// All threads are stopped, so nothing can change after the check.
 func (t *returner) trust() error {
 	if err := checkRegion(t.p); err != nil {
 		if errors.Is(err, errTampered) {
@@ -53,8 +53,8 @@ func checkRegion(p *tracer.Process) error {
 	return nil
 }
 
-// wholeRegion checks that the whole region is mapped at its address, shared, from the memfd that
-// this agent has.
+// wholeRegion checks that the whole region is a shared mapping of this agent's memfd, at the
+// expected address.
 func wholeRegion(maps []procfs.Area, g *region.Region) error {
 	fi, err := g.File.Stat()
 	if err != nil {
