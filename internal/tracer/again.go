@@ -16,11 +16,11 @@ import (
 )
 
 // Again makes the held thread restart the timed call that a stop has interrupted, with the time
-// that remains until t.Until. now is the time by the same clock. After an error the call gets its
-// whole time again.
+// that remains until t.Until. now is the current time by the clock of t.Until. If Again fails, the
+// call restarts with its full timeout.
 // The new timeout replaces an argument in a register, which a C function need not preserve. A
-// timespec in the program's memory must not change. So the new one is written to unused bytes at
-// the end of the vDSO, where the kernel reads it when the call begins.
+// timespec in the program's memory must not change. So the new timespec is written to unused bytes
+// at the end of the vDSO, where the kernel reads it when the call begins.
 func (t *Thread) Again(now int64) error {
 	if t.Until == 0 || t.Regs.OrigRAX == abi.NoCall {
 		return nil
@@ -64,8 +64,8 @@ func (t *Thread) Again(now int64) error {
 	return nil
 }
 
-// shortenSocket shortens the timeout of the socket in whose call the thread waits, until the call
-// has begun again. The kernel reads the timeout only then.
+// shortenSocket shortens SO_RCVTIMEO or SO_SNDTIMEO of the socket on which the thread waits, until
+// the call has restarted. The kernel reads the timeout only at the start of a call.
 func (t *Thread) shortenSocket(left time.Duration, send bool) error {
 	fd := int(int32(uint32(t.Regs.RDI)))
 	key := socketTimeout{fd, send}
@@ -96,11 +96,12 @@ func (t *Thread) shortenSocket(left time.Duration, send bool) error {
 	return nil
 }
 
-// shortestSocket is the least timeout that a socket gets. This agent must restore the program's own one
-// before the program makes its next call, which would end too early. So a wait may end late instead.
+// shortestSocket is the minimum for a shortened socket timeout. It gives this agent time to restore
+// the program's timeout before the program's next call, which would otherwise end too early. The
+// price is that the restarted wait may end late.
 const shortestSocket = 50 * time.Millisecond
 
-// shortSocket is a socket whose timeout is shortened until a call has begun again.
+// shortSocket is a socket whose timeout is shortened until an interrupted call has restarted.
 type shortSocket struct {
 	socket *os.File
 	send   bool
@@ -124,7 +125,7 @@ func (h *shortSocket) set(left time.Duration) (err error) {
 }
 
 // sameCall returns a function that reports whether a call of process pid on descriptor fd can be
-// the restarted one. A later call may have the same arguments, but another socket or another
+// the restarted call. A later call may have the same arguments, but another socket or another
 // timeout.
 func (h *shortSocket) sameCall(pid, fd int) func() bool {
 	return func() bool {
@@ -135,10 +136,10 @@ func (h *shortSocket) sameCall(pid, fd int) func() bool {
 	}
 }
 
-// restore sets the program's timeout again, unless the program has set another one since.
+// restore sets the program's timeout again, unless the program has replaced the shortened one.
 func (h *shortSocket) restore() {
 	if now, err := h.get(); err == nil && now == h.short {
-		_ = kern.SetSocketTimeout(h.socket, h.send, h.whole) // it had this value before
+		_ = kern.SetSocketTimeout(h.socket, h.send, h.whole) // the kernel has accepted this value once
 	}
 	h.socket.Close()
 }
@@ -152,14 +153,14 @@ func (p *Process) restoreSockets() {
 }
 
 // rememberDeadline stores the original deadline once the released thread sleeps in the shortened
-// call, because the kernel knows only the short timeout. same, if not nil, tells that call from a
-// later one with the same arguments.
+// call, because the kernel knows only the short timeout. same may be nil. Otherwise it
+// distinguishes that call from a later one with the same arguments.
 func (t *Thread) rememberDeadline(same func() bool) {
 	pid, tid, until, args := t.Proc.PID, t.TID, t.Until, t.Regs.Args()
 	nr := t.Regs.OrigRAX
 	t.onRelease = func(late time.Time) {
 		for before, _ := procfs.Default.Sleep(pid, tid); time.Now().Before(late); time.Sleep(50 * time.Microsecond) {
-			s, serr := procfs.Default.Sleep(pid, tid) // not every kernel has this file
+			s, serr := procfs.Default.Sleep(pid, tid) // not every kernel has /proc/PID/sched
 			now, in, err := InCall(pid, tid)
 			if err != nil || serr == nil && s.Ran > before.Ran+enterTime {
 				return // the call is over
@@ -169,7 +170,7 @@ func (t *Thread) rememberDeadline(same func() bool) {
 			}
 			ours := now.NR == nr && now.Args == args && (same == nil || same())
 			if after, err := procfs.Default.Sleep(pid, tid); serr == nil && err == nil && after != s {
-				continue // it was not asleep yet
+				continue // the thread was not asleep yet
 			}
 			if serr == nil && ours {
 				shortened.put(tid, shortWait{now, s.Switches, until})
@@ -179,7 +180,7 @@ func (t *Thread) rememberDeadline(same func() bool) {
 	}
 }
 
-// enterTime is more CPU time than a thread needs from its release until it sleeps in the call.
+// enterTime is an upper bound on the CPU time from a thread's release until it sleeps in the call.
 const enterTime = 2 * time.Millisecond
 
 // shortened has the waits that Again has shortened, by TID.
@@ -193,7 +194,7 @@ type shortWaits struct {
 type shortWait struct {
 	call     procfs.Call
 	switches uint64 // procfs.Sleep.Switches of the thread in this wait
-	until    int64  // by CLOCK_MONOTONIC
+	until    int64  // original deadline, by CLOCK_MONOTONIC, ns
 }
 
 func (s *shortWaits) put(tid int, w shortWait) {
@@ -208,8 +209,8 @@ func (s *shortWaits) put(tid int, w shortWait) {
 	s.at[tid] = w
 }
 
-// Shortened returns the original deadline of call c, in which thread tid sleeps. ok is false unless
-// Again has shortened this call and the thread has slept in it since.
+// Shortened returns the original deadline of call c, in which thread tid sleeps. ok is true only if
+// Again has shortened this call and the thread has not woken up in it.
 func Shortened(tid int, c procfs.Call, s procfs.Sleep) (until int64, ok bool) {
 	shortened.Lock()
 	defer shortened.Unlock()
@@ -233,8 +234,8 @@ type socketTimeout struct {
 // SpareBytes is how many bytes at the end of the vDSO are reserved for the timespecs of Again.
 const SpareBytes = 256
 
-// timespecAt returns the address of 16 bytes for thread tid at the end of the vDSO. It fails for the
-// seventeenth thread: there is no more room.
+// timespecAt returns the address of 16 bytes for thread tid at the end of the vDSO. SpareBytes has
+// room for 16 threads, so it fails for any further thread.
 func (p *Process) timespecAt(tid int) (mem.Addr, error) {
 	hi, err := p.vdsoEnd(SpareBytes)
 	if err != nil {

@@ -1,10 +1,10 @@
 // Package tracer stops processes with ptrace and makes them execute single system calls. Its one
-// invariant: it undoes what it does to a process. A released thread has the same registers, signal mask
-// and pending signals as before, unless the caller has changed them explicitly.
+// invariant: it undoes its own changes to a process. A released thread has its original registers,
+// signal mask and pending signals, unless the caller has changed them explicitly.
 //
-// ptrace binds a tracee to one thread of the tracer. Run starts such a thread, and the functions of this
-// package must be called on it. When the function given to Run returns, or the agent dies, the kernel
-// releases all threads that are still held.
+// ptrace binds a tracee to one thread of the tracer. Run starts such a thread, and the functions of
+// this package must be called on it. When the function given to Run returns, or the agent dies, the
+// kernel releases all threads that are still held.
 package tracer
 
 import (
@@ -35,13 +35,13 @@ type StopKind uint8
 
 // The kinds of stop.
 const (
-	Exited      StopKind = iota + 1 // the thread has ended
-	Killed                          // … by a signal
-	SignalStop                      // about to receive Signal
-	Interrupted                     // by PTRACE_INTERRUPT
-	GroupStop                       // the process is stopped by Signal
-	Event                           // fork, clone, exec, exit
-	SyscallStop                     // at the entry or exit of a call
+	Exited      StopKind = iota + 1 // the thread has exited
+	Killed                          // a signal has killed the thread
+	SignalStop                      // the thread is about to receive Stop.Signal
+	Interrupted                     // PTRACE_INTERRUPT has stopped the thread
+	GroupStop                       // Stop.Signal has stopped the whole process
+	Event                           // a ptrace event: fork, clone, exec or exit
+	SyscallStop                     // the thread is at the entry or exit of a system call
 )
 
 // Stop is a state change of a thread, as wait4 reports it.
@@ -92,12 +92,12 @@ func decode(tid, st int) Stop {
 	return s
 }
 
-// wait waits for the next stop of the thread. If quit is not nil, it is polled, and the error is
-// ErrQuit as soon as it returns true.
+// wait waits for the next stop of the thread. If quit is not nil, wait polls it, and returns
+// ErrQuit as soon as quit returns true.
 //
-// The kernel reports the end of a leading thread only after its tracer has collected all other
-// threads. That tracer is this thread: a blocking wait4 would never return. So the leading thread
-// of several is polled.
+// The kernel reports the exit of a thread-group leader only after the tracer has reaped all other
+// threads. The caller is that tracer, so a blocking wait4 would never return. For this reason wait
+// polls the leader of a process with several threads.
 func (t *Thread) wait(quit func() bool) (Stop, error) {
 	t.Proc.hurry.begin(t.TID)
 	defer t.Proc.hurry.end()

@@ -6,10 +6,10 @@ import (
 	"mosix/internal/procfs"
 )
 
-// Calls such as sigsuspend have a signal mask of their own. When a thread is stopped in one, the
-// kernel restores the thread's mask. If the thread were released so, it would get signals that the
-// call blocks before it makes the call again. So all signals are blocked until the thread is at the
-// entry of the call. There it gets its own mask.
+// Calls such as sigsuspend have a signal mask of their own. When a thread is stopped in such a
+// call, the kernel restores the thread's normal mask. If the thread were released in that state,
+// signals that the call blocks could arrive before the call restarts. So enterCall blocks signals
+// until the thread is at the entry of the call, and only then restores the normal mask.
 
 const (
 	sysRtSigsuspend = 130
@@ -17,9 +17,10 @@ const (
 	sysPpoll        = 271
 )
 
-// mustEnter reports whether the thread, after PutBack, must be taken to the entry of its call.
+// mustEnter reports whether the thread needs enterCall after PutBack: it restarts a call that has
+// its own signal mask.
 func (t *Thread) mustEnter() bool {
-	var mask uint64 // the argument that leads to the mask
+	var mask uint64 // the argument that points to the mask
 	switch args := t.Regs.Args(); t.Regs.OrigRAX {
 	case sysRtSigsuspend:
 		mask = args[0]
@@ -32,11 +33,12 @@ func (t *Thread) mustEnter() bool {
 	default:
 		return false
 	}
-	// Also if no signal is pending: one can come before the thread gets a processor.
+	// This holds even if no signal is pending: one can arrive before the thread gets a processor.
 	return abi.IsRestart(int64(t.Regs.RAX)) && int64(t.Regs.RAX) != -abi.ERestartBlock && mask != 0
 }
 
-// ignored returns the mask of signals that the thread neither blocks nor handles, and that have no effect.
+// ignored returns the mask of the unblocked signals that the thread ignores, explicitly or by
+// default.
 func (t *Thread) ignored() uint64 {
 	st, err := procfs.Default.TaskStatus(t.Proc.PID, t.TID)
 	if err != nil {
@@ -50,16 +52,17 @@ func (t *Thread) ignored() uint64 {
 	return st.SigIgn &^ t.Mask
 }
 
-// enterCall lets the thread run to the entry of the call that it makes again. The thread stays held
-// there.
+// enterCall lets the thread run to the entry of the system call that it restarts. The thread stays
+// held in that syscall-enter-stop.
 func (t *Thread) enterCall() error {
 	r := t.Regs
 	r.RIP, r.RAX, r.OrigRAX = r.RIP-syscallSize, r.OrigRAX, abi.NoCall
 	if err := kern.SetRegs(t.TID, &r); err != nil {
 		return gone(err)
 	}
-	// The kernel keeps an ignored signal for a traced thread. It would wake the call, and the thread's own
-	// mask would apply until the call is repeated. So the thread takes such signals on its way.
+	// The kernel queues even ignored signals for a traced thread. Such a signal would interrupt the
+	// call, and the thread's normal mask would apply until the call restarts. So these signals stay
+	// unblocked, and the thread discards them before it enters the call.
 	ignored := t.ignored()
 	if err := kern.SetSigMask(t.TID, ^ignored); err != nil {
 		return gone(err)

@@ -8,23 +8,23 @@ import (
 	"mosix/internal/boost"
 )
 
-// On a busy machine, a held thread that must do something waits for a processor. The whole process
-// stands still until it gets one. So a thread is boosted if the tracer has to wait long for its
-// next stop, and keeps the boost until it is released.
+// hurry boosts held threads. On a busy machine, a thread that must run to its next stop waits for a
+// processor, and its whole process stands still. So a thread is boosted if the tracer has waited
+// longWait for its stop. It keeps the boost until it is released.
 type hurry struct {
-	waits   uint64        // number of the last wait
-	wait    atomic.Uint64 // the current one: its number, and the TID in the lower half; 0: none
-	looking atomic.Bool   // look will be called
-	most    time.Duration // in place of longestBoost, for a test; a multiple of longWait
+	waits   uint64        // serial number of the last wait
+	wait    atomic.Uint64 // current wait: serial number in the high 32 bits, TID in the low; 0: none
+	looking atomic.Bool   // a call of look is scheduled
+	most    time.Duration // a test's replacement for longestBoost; a multiple of longWait
 
 	mu     sync.Mutex
-	boosts map[int]*boost.Boost // by TID
+	boosts map[int]*boost.Boost // active boosts, by TID
 }
 
 const (
 	longWait = time.Millisecond
-	// A thread that needs longer for its next stop has much to do, or its process has changed the
-	// injected code. Then it gets its own priority again.
+	// longestBoost limits a boost during one wait. A thread that needs longer to stop has much work
+	// to do, or its process has changed the injected code.
 	longestBoost = 100 * time.Millisecond
 )
 
@@ -39,14 +39,14 @@ func (h *hurry) begin(tid int) {
 
 func (h *hurry) end() { h.wait.Store(0) }
 
-// look boosts the thread for which the tracer waits, if that takes long: long is how long ago the
-// wait last was first seen here.
+// look runs on a timer, and boosts the thread for which the tracer has waited longWait. last is the
+// value of h.wait at the previous call. long is the time since look first saw that value.
 func (h *hurry) look(last uint64, long time.Duration) {
 	now := h.wait.Load()
 	if now == 0 {
 		h.looking.Store(false)
 		if h.wait.Load() == 0 || !h.looking.CompareAndSwap(false, true) {
-			return // the next wait calls look
+			return // the next begin schedules look
 		}
 	}
 	if now != last {
@@ -56,7 +56,7 @@ func (h *hurry) look(last uint64, long time.Duration) {
 	switch tid := int(uint32(now)); {
 	case long == longWait && now != 0:
 		h.boost(tid, now)
-	case long >= most: // it may last for ever
+	case long >= most: // the wait may never end
 		h.unboost(tid)
 		pause = most
 	}

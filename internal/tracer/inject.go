@@ -13,11 +13,12 @@ import (
 	"mosix/internal/stub"
 )
 
-// ErrSpoiled says that the code for injected calls is no longer in the process, or was changed. No
-// call can be injected.
+// ErrSpoiled says that the code for injected calls was unmapped from the process, or was changed.
+// No call can be injected.
 var ErrSpoiled = errors.New("the code for injected calls was overwritten")
 
-// blockSignals blocks the thread's signals for injected calls that end with e.
+// blockSignals blocks all signals of the thread except the one that ends an injected call, as e
+// describes it.
 func (t *Thread) blockSignals(e end) error {
 	mask := injectMask
 	if e.sig != 0 {
@@ -30,8 +31,8 @@ func (t *Thread) blockSignals(e end) error {
 	return nil
 }
 
-// settle restores the thread's own registers and mask after each injected call. If this agent dies
-// now, the kernel lets the thread run on with them.
+// settle restores the thread's own registers and mask after each injected call. So if this agent
+// dies between two calls, the thread continues its program.
 func (t *Thread) settle() error {
 	if err := kern.SetRegs(t.TID, &t.Regs); err != nil {
 		return gone(err)
@@ -43,14 +44,14 @@ func (t *Thread) settle() error {
 	return nil
 }
 
-// runTo continues the thread with the registers r until it stops as e says, and returns its
-// registers.
+// runTo continues the thread with the registers r until it reaches the stop that e describes. It
+// returns the registers at that stop.
 func (t *Thread) runTo(r abi.Regs, e end) (abi.Regs, error) {
 	stop := e.at
 	if err := t.blockSignals(e); err != nil {
 		return r, err
 	}
-	r.EFlags &^= abi.TrapFlag // no trap after each instruction, even if the program has requested that
+	r.EFlags &^= abi.TrapFlag // turn off single-stepping, even if the program has turned it on
 	if err := kern.SetRegs(t.TID, &r); err != nil {
 		return r, gone(err)
 	}
@@ -89,9 +90,9 @@ func (t *Thread) runTo(r abi.Regs, e end) (abi.Regs, error) {
 			}
 			if s.Signal != e.sig || mem.Addr(cur.RIP) != stop {
 				if s.Signal == abi.SIGSEGV || s.Signal == abi.SIGBUS || s.Signal == abi.SIGILL {
-					// With the trap that ends a call, the kernel also delivers a fault that the
-					// program had just before the stop, although it is blocked. A fault of the
-					// injected code itself repeats.
+					// The program may have faulted just before the stop. The kernel delivers that
+					// fault with the trap that ends a call, although its signal is blocked. Only a
+					// fault of the injected code repeats.
 					if faults++; faults > 3 {
 						return r, fmt.Errorf("%w: thread %d got signal %d at %#x", ErrSpoiled, t.TID, s.Signal, cur.RIP)
 					}
@@ -112,10 +113,10 @@ func (t *Thread) runTo(r abi.Regs, e end) (abi.Regs, error) {
 				return r, err
 			}
 			if stop == 0 {
-				continue // the step goes on
+				continue // the single step is not finished
 			}
 		case Interrupted, GroupStop, SyscallStop:
-			if stop == 0 { // the step was not made
+			if stop == 0 { // the single step has not happened
 				if err := kern.SetRegs(t.TID, &r); err != nil {
 					return r, gone(err)
 				}
@@ -167,8 +168,8 @@ func (t *Thread) Exec(args ...uint64) (ret int64, done bool, err error) {
 		return ret, false, errors.Join(err, kern.SetOptions(t.TID, 0))
 	}
 	t.Proc.Region, t.Proc.syscallAt = nil, 0
-	// This stop is still inside the call, which would overwrite RAX when it returns. Go on to a
-	// stop after it.
+	// This stop is still inside execveat, whose return would overwrite RAX. Continue to a stop
+	// after the call.
 	if err := kern.Interrupt(t.TID); err != nil {
 		return 0, true, gone(err)
 	}
@@ -196,7 +197,7 @@ func (t *Thread) MustCall(what string, nr uint64, args ...uint64) (uint64, error
 	return uint64(ret), nil
 }
 
-// NewCall makes a row for Batch.
+// NewCall returns one entry of the list of calls for Batch.
 func NewCall(nr uint64, args ...uint64) stub.Call {
 	c := stub.Call{Nr: nr}
 	copy(c.Args[:], args)
@@ -224,7 +225,7 @@ func (t *Thread) Batch(calls []stub.Call) ([]int64, error) {
 		}
 		r.R15, r.R14, r.R13, r.OrigRAX = uint64(g.Addr(stub.TableOff)), uint64(n), uint64(e.code), abi.NoCall
 		if ok {
-			r.R13 += syscallSize // behind the first instruction, which would make a call
+			r.R13 += syscallSize // skip the epilogue's first instruction, which is a syscall
 		}
 		r.RSP = uint64(g.Addr(stub.ScratchOff)) // sigaltstack fails for a thread that is on its alternate stack
 		if _, err := t.runTo(r, e); err != nil {
@@ -262,11 +263,11 @@ func (p *Process) Plant(t *Thread, base mem.Addr, slots int) error {
 	return p.plant(t, base, slots, abi.MapFixedNoReplace)
 }
 
-// Replant is for a new process, which still shares the region of its parent. It maps a region of
-// its own at the same address. The old memory is not trusted: each call is a single step, whatever
-// instruction is there.
+// Replant is Plant for a new process, which still shares the region of its parent. It maps a new
+// region at the same address. The old region is not trusted: each call is single-stepped, so the
+// process cannot run on if the instruction was changed.
 func (p *Process) Replant(t *Thread, old *region.Region) error {
-	// The mmap returns into the region that it has just replaced, where the same code is.
+	// The mmap call returns into the new region, which has the same code at the same address.
 	p.SetSyscall(old.At(p.Code.At.Single))
 	return p.plant(t, old.Base, old.Slots, abi.MapFixed)
 }
@@ -307,7 +308,7 @@ func (p *Process) plant(t *Thread, base mem.Addr, slots int, fixed uint64) error
 	}
 	prot := uint64(abi.ProtRead | abi.ProtWrite)
 	if fixed == abi.MapFixed {
-		prot |= abi.ProtExec // the call returns into it
+		prot |= abi.ProtExec // the mmap call returns into this mapping
 	}
 	at, err := t.MustCall("mmap", abi.SysMmap, uint64(base), size, prot, abi.MapShared|fixed, fd, 0)
 	if err == nil && mem.Addr(at) != base {
@@ -328,8 +329,8 @@ func (p *Process) plant(t *Thread, base mem.Addr, slots int, fixed uint64) error
 	return nil
 }
 
-// Uproot makes calls, which may point into the region, and then unmaps the region from the process.
-// The agent's own mapping stays until Region.Close.
+// Uproot injects calls, whose arguments may point into the region, and then unmaps the region from
+// the process. The agent's own mapping stays until Region.Close.
 func (p *Process) Uproot(t *Thread, calls ...stub.Call) error {
 	g := p.Region
 	if g == nil {
@@ -374,13 +375,13 @@ func (t *Thread) PutBack() error {
 	return nil
 }
 
-// SetRegs sets Regs, and gives them to the thread at once.
+// SetRegs sets t.Regs, and writes the registers to the thread at once.
 func (t *Thread) SetRegs(r abi.Regs) error {
 	t.Regs = r
 	return gone(kern.SetRegs(t.TID, &r))
 }
 
-// SetMask sets Mask, and gives it to the thread at once.
+// SetMask sets t.Mask, and makes it the thread's signal mask at once.
 func (t *Thread) SetMask(mask uint64) error {
 	if t.Mask = mask; !t.injected && t.mask == mask {
 		return nil
@@ -393,7 +394,7 @@ func (t *Thread) SetMask(mask uint64) error {
 // kernel or a user as sender only from the thread's own process.
 func (t *Thread) queueSelf(si abi.Siginfo) error { return t.QueueSignal(si, false) }
 
-// QueueSignal makes the thread queue si to itself or, if process is set, to its process.
+// QueueSignal makes the thread queue si to itself, or to its process if process is true.
 func (t *Thread) QueueSignal(si abi.Siginfo, process bool) error {
 	t.Proc.willQueue(si)
 	tgid, tid, err := t.ownIDs()
@@ -443,12 +444,12 @@ func (t *Thread) QueueSignals(infos []abi.Siginfo, process bool) error {
 	return nil
 }
 
-// TakeSignal makes the thread dequeue one pending signal sig, its own or one of its process. ok is
-// false if there was none. The process must have a region.
+// TakeSignal makes the thread dequeue one signal sig that is pending for it or for its process. ok
+// is false if none was pending. The process must have a region.
 func (t *Thread) TakeSignal(sig int) (si abi.Siginfo, ok bool, err error) {
 	if sig == abi.SIGTRAP {
 		t.Proc.avoidTraps = true
-		if len(t.ownTraps) > 0 { // it arrived during an injected call
+		if len(t.ownTraps) > 0 { // a SIGTRAP arrived during an injected call
 			si, t.ownTraps = t.ownTraps[0], t.ownTraps[1:]
 			return si, true, nil
 		}
@@ -476,9 +477,9 @@ func (t *Thread) ownIDs() (tgid, tid uint64, err error) {
 	return t.ids[0], t.ids[1], nil
 }
 
-// withBytes calls f with the address of a copy of b in the process. The copy is in the region or,
-// without one, in a new page. The program's own memory cannot be used, because other threads may be
-// using it.
+// withBytes calls f with the address of a copy of b in the process. The copy is in the region, or
+// in a temporary page if there is no region. The program's own memory cannot be used, because other
+// threads may be using it.
 func (t *Thread) withBytes(b []byte, f func(mem.Addr) error) error {
 	if g := t.Proc.Region; g != nil {
 		copy(g.Scratch(), b)
@@ -504,8 +505,8 @@ func (t *Thread) Release() error {
 	return err
 }
 
-// released runs the onRelease functions of threads that run again, and restores the timeouts of
-// sockets.
+// released calls the onRelease functions of threads that were just released, and then restores the
+// timeouts of sockets.
 func released(threads ...*Thread) {
 	late := time.Now().Add(200 * time.Millisecond)
 	for _, t := range threads {

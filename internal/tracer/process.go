@@ -19,25 +19,25 @@ import (
 // Process is a process of which some or all threads are held.
 type Process struct {
 	PID     int
-	Mem     *os.File // /proc/PID/mem: reads and writes also what the process itself may not
+	Mem     *os.File // /proc/PID/mem, which ignores the protection of pages
 	Pidfd   *os.File
-	Options int // of ptrace, for every thread seized from now on
+	Options int // ptrace options for the threads that are seized next
 	Code    *stub.Code
-	Region  *region.Region // where injected calls run; nil before Plant
+	Region  *region.Region // the region in which injected calls run; nil before Plant
 	Quit    func() bool    // polled while waiting for threads to stop; true ends the wait with ErrQuit
-	NewTask int            // the thread or process that the last injected clone made
+	NewTask int            // ID of the thread or process that the last injected clone created
 	// Unattended says that the process runs its own program, at home. If this agent dies during an
 	// injected call, the program must continue: see epilogue.
 	Unattended bool
 
 	threads      map[int]*Thread
-	single       bool                           // the leading thread was held when it had no other
+	single       bool                           // the leader was the only thread when it was stopped
 	shortSockets map[socketTimeout]*shortSocket // sockets whose timeout is shortened now
-	timespecs    map[int]int                    // by TID: see timespecAt
+	timespecs    map[int]int                    // index of each thread's timespec, by TID: see timespecAt
 	syscallAt    mem.Addr                       // a syscall instruction in the process, for calls before Plant
 	epilogueAt   mem.Addr                       // address of the epilogue in the process; 0: not known yet
-	uncaught     uint64                         // mask of the signals that it does not catch, when signalsRead is set
-	avoidTraps   bool                           // it uses SIGTRAP itself: see mustAvoidTraps
+	uncaught     uint64                         // signals without a handler; valid if signalsRead is set
+	avoidTraps   bool                           // the program uses SIGTRAP itself: see mustAvoidTraps
 	signalsRead  bool
 	hurry        hurry
 }
@@ -47,24 +47,24 @@ type Thread struct {
 	TID  int
 	Proc *Process
 
-	Regs  abi.Regs // at the stop; Release restores them
+	Regs  abi.Regs // registers at the stop; Release restores them
 	Mask  uint64
-	Stash []abi.Siginfo // signals that its stops took out of the kernel's queue; Release queues them again
+	Stash []abi.Siginfo // signals that the thread's stops have dequeued; Release queues them again
 	Begun uint64        // bytes that an interrupted read or write has already transferred
-	Until int64         // when the interrupted call times out, by home's CLOCK_MONOTONIC, ns; 0: it does not
+	Until int64         // deadline of the interrupted call, by home's CLOCK_MONOTONIC, ns; 0: none
 
-	taken    int           // how many signals of Stash Taken has returned
+	taken    int           // length of Stash at the last call of Taken
 	ownTraps []abi.Siginfo // the program's own SIGTRAPs that arrived during injected calls
 
 	Halted bool // the process is stopped by a signal (group-stop)
 
-	onRelease   func(late time.Time) // called when the thread runs again; returns before late
+	onRelease   func(late time.Time) // called after the release; must return by the time late
 	stopped     bool
-	stopDue     int       // SIGSTOP if that arrived while it was held, else 0: see takeStop
+	stopDue     int       // SIGSTOP if one arrived while the thread was held, else 0: see takeStop
 	injected    bool      // its signals are blocked for injected calls
 	dirty       bool      // calls were injected since the last PutBack
-	trapChecked bool      // whether a blocked SIGTRAP is pending was checked
-	mask        uint64    // its mask in the kernel, unless injected is set
+	trapChecked bool      // mustAvoidTraps has checked for a pending, blocked SIGTRAP
+	mask        uint64    // the signal mask in the kernel, unless injected is set
 	ids         [2]uint64 // PID and TID in its own PID namespace; 0: not known yet
 }
 
@@ -72,7 +72,7 @@ type Thread struct {
 // were blocked too, the trap would reset its action to the default.
 const injectMask = ^uint64(0) &^ (1 << (abi.SIGTRAP - 1))
 
-// Open prepares to hold process pid. It does not stop it yet.
+// Open opens the pidfd and the memory of process pid. It does not stop the process.
 func Open(pid int, code *stub.Code) (*Process, error) {
 	pidfd, err := kern.PidfdOpen(pid)
 	if err != nil {
@@ -120,7 +120,7 @@ func (p *Process) Leader() *Thread { return p.threads[p.PID] }
 // Thread returns a held thread, or nil.
 func (p *Process) Thread(tid int) *Thread { return p.threads[tid] }
 
-// TIDs lists the process's threads as /proc has them, ascending.
+// TIDs lists the threads in /proc/PID/task, in ascending order.
 func (p *Process) TIDs() ([]int, error) {
 	tids, err := procfs.Default.Tasks(p.PID)
 	if err != nil {
@@ -129,8 +129,8 @@ func (p *Process) TIDs() ([]int, error) {
 	return tids, nil
 }
 
-// seize attaches to tid. For a zombie the kernel returns EPERM, as for a thread that is traced
-// already. Then seize returns an error that is also ESRCH.
+// seize attaches to tid. For a zombie the kernel returns EPERM, as it does for a thread that has a
+// tracer. In the case of a zombie, the error of seize also matches ESRCH.
 func seize(tid, options int) error {
 	err := kern.Seize(tid, options)
 	if errors.Is(err, kern.EPERM) && ended(tid) {
@@ -147,9 +147,9 @@ func ended(tid int) bool {
 // Seize stops thread tid.
 func (p *Process) Seize(tid int) (*Thread, error) { return p.SeizeWith(tid, nil) }
 
-// SeizeWith stops thread tid. It calls between after it has requested the stop, and before it waits
-// for it. A guest's thread that waits for the answer to a call stops only when it has the answer,
-// which between can give.
+// SeizeWith stops thread tid. It calls the function between after PTRACE_INTERRUPT, and before it
+// waits for the stop. A guest's thread that waits in a forwarded call stops only after the call is
+// answered. between can send that answer.
 func (p *Process) SeizeWith(tid int, between func() error) (*Thread, error) {
 	if err := seize(tid, p.Options); err != nil {
 		return nil, gone(err)
@@ -174,10 +174,10 @@ func (p *Process) Adopt(tid int) (*Thread, error) {
 	return t, t.awaitStop()
 }
 
-// SeizeAll stops all threads of the process, also those that are created while it runs.
+// SeizeAll stops all threads of the process, including threads that are created during the call.
 func (p *Process) SeizeAll() error { return p.SeizeAllWith(nil) }
 
-// SeizeAllWith is SeizeAll with a function between, as in SeizeWith.
+// SeizeAllWith is like SeizeAll, but calls the function between as SeizeWith does.
 func (p *Process) SeizeAllWith(between func() error) error {
 	for {
 		tids, err := p.TIDs()
@@ -287,10 +287,10 @@ func (t *Thread) keepSignal() error {
 	return nil
 }
 
-// takeStop returns the SIGSTOP that the thread must get when it continues, or 0. SIGSTOP cannot be
-// blocked, so it can arrive while the thread is held. When it is delivered, other processes see a
-// stopped process, but the traced thread still runs for injected calls. It stops when it is
-// released, unless a SIGCONT has come, which only the kernel knows.
+// takeStop returns SIGSTOP if that signal must be delivered when the thread continues, or 0.
+// SIGSTOP cannot be blocked, so it can arrive while the thread is held. After its delivery other
+// processes see a stopped process, but the traced thread still runs injected calls. The thread
+// stops when it is released, unless the kernel has seen a SIGCONT.
 func (t *Thread) takeStop() (sig int) {
 	sig, t.stopDue = t.stopDue, 0
 	return sig
@@ -343,7 +343,7 @@ func (p *Process) FindSyscall(t *Thread) error {
 			return nil
 		}
 	}
-	// A thread that is in a call has just executed one.
+	// A thread that is in a system call has a syscall instruction right before its RIP.
 	var b [2]byte
 	if at := mem.Addr(t.Regs.RIP) - 2; t.Regs.OrigRAX != abi.NoCall {
 		if _, err := p.ReadMemory(at, b[:]); err == nil && b == [2]byte{0x0f, 0x05} {

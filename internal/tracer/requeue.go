@@ -11,22 +11,22 @@ import (
 	"mosix/internal/stub"
 )
 
-// firstRealTime is the first real-time signal. The kernel queues each of these that is sent, in
-// order.
+// firstRealTime is the lowest real-time signal. The kernel queues every instance of a real-time
+// signal, in the order of sending.
 const firstRealTime = 32
 
-// Requeue queues signals again: own for the held thread and, if it is the leader, shared for its
-// process. They must come before real-time signals with the same numbers that have arrived since.
-// So one batch takes these out, and queues them again after the others. If more arrive during the
-// batch, it is repeated. The process must have a region.
+// Requeue queues signals again: own for the held thread, and shared for its process if the thread
+// is the leader. They must precede newer real-time signals with the same numbers. So one batch
+// dequeues the newer signals, and queues them again behind own and shared. If more arrive during
+// the batch, Requeue repeats it. The process must have a region.
 func (t *Thread) Requeue(own, shared []abi.Siginfo) error {
-	var order uint64 // mask of the real-time signals among them: their order counts
+	var order uint64 // mask of the real-time signals in own and shared, whose order matters
 	for _, si := range slices.Concat(own, shared) {
 		if s := si.Signo(); s >= firstRealTime && s <= abi.NSig {
 			order |= abi.SigBit(s)
 		}
 	}
-	const most = 3000 // signals that fit into a batch
+	const most = 3000 // maximum number of signals in a batch
 	if order == 0 || len(own)+len(shared) > most {
 		return t.queueBoth(own, shared)
 	}
@@ -52,7 +52,7 @@ func (t *Thread) Requeue(own, shared []abi.Siginfo) error {
 		}
 		own, shared = slices.Concat(own, lateOwn), slices.Concat(shared, lateShared)
 		if len(own)+len(shared)+len(take) > most || try == 100 {
-			return nil // new ones arrive too fast to sort them; none is lost
+			return nil // signals arrive too fast to be sorted; none is lost
 		}
 		if err := t.queueBoth(own, shared, take...); err != nil {
 			return err
@@ -65,7 +65,8 @@ func (t *Thread) Requeue(own, shared []abi.Siginfo) error {
 	}
 }
 
-// queued returns the pending signals in set, of the thread or, if shared, of the whole process.
+// queued returns the signals in set that are pending for thread pid, or for its process if shared
+// is true.
 func queued(pid int, shared bool, set uint64) ([]abi.Siginfo, error) {
 	infos, err := kern.PeekSiginfo(pid, shared)
 	return slices.DeleteFunc(infos, func(si abi.Siginfo) bool {
@@ -101,8 +102,8 @@ func inOrder(want, have []abi.Siginfo) (ok bool, others []abi.Siginfo) {
 	return ok, others
 }
 
-// queueBoth dequeues one signal with the number of each signal in take, and then queues own and
-// shared, all in one batch.
+// queueBoth dequeues one signal for each entry of take, by signal number. Then it queues own and
+// shared in the same batch.
 func (t *Thread) queueBoth(own, shared []abi.Siginfo, take ...abi.Siginfo) error {
 	if len(take) == 0 {
 		if err := t.QueueSignals(own, false); err != nil {

@@ -9,8 +9,9 @@ import (
 	"mosix/internal/procfs"
 )
 
-// Roomy raises the soft limits of the process on memory to the hard ones until done is called, so
-// that the agent can map memory in it. If the agent dies before that, they stay raised.
+// Roomy raises the process's soft RLIMIT_AS, RLIMIT_DATA and RLIMIT_MEMLOCK to the hard limits, so
+// that the agent can map memory in it. done restores them. If the agent dies before it calls done,
+// they stay raised.
 func (t *Thread) Roomy() (done func()) {
 	limits, err := procfs.Default.Limits(t.Proc.PID)
 	if err != nil {

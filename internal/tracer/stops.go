@@ -11,14 +11,15 @@ import (
 	"mosix/internal/stub"
 )
 
-// Most injected calls end with a trap (SIGTRAP). A program may use SIGTRAP itself. If it ignores
-// the signal, a trap would reset this to the default action. If a SIGTRAP is pending, a trap would
-// replace it. So in such a process all signals are blocked, also SIGTRAP, and an injected call ends
-// with the stop at the exit of a system call. That takes three stops instead of one.
+// Most injected calls end with a trap (SIGTRAP), but a program may use SIGTRAP itself. If it
+// ignores the signal, a trap would reset the action to the default. If a SIGTRAP is pending, a trap
+// would replace it. So in such a process all signals are blocked, including SIGTRAP, and an
+// injected call ends with a syscall-exit-stop. That takes three stops instead of one.
 
 const trapBit = 1 << (abi.SIGTRAP - 1)
 
-// readSignals reads once which signals the process catches and ignores.
+// readSignals reads from /proc which signals the process catches and ignores. Later calls do
+// nothing.
 func (p *Process) readSignals() {
 	if p.signalsRead {
 		return
@@ -30,8 +31,8 @@ func (p *Process) readSignals() {
 	}
 }
 
-// mustAvoidTraps reports whether injected calls in t must end without a trap. calls are those that
-// come next: one of them may make the process ignore SIGTRAP.
+// mustAvoidTraps reports whether injected calls in t must end without a trap. calls are the next
+// calls to inject: one of them may make the process ignore SIGTRAP.
 func (t *Thread) mustAvoidTraps(calls ...stub.Call) bool {
 	t.Proc.readSignals()
 	for _, c := range calls {
@@ -50,12 +51,12 @@ func (t *Thread) mustAvoidTraps(calls ...stub.Call) bool {
 	return t.Proc.avoidTraps
 }
 
-// isTrap reports whether the SIGTRAP for which the thread has stopped ends the injected call. The
-// thread began with the registers r, has the registers cur now, and e says how the call ends. A
-// SIGTRAP that was sent to the program is stored in ownTraps. The error is ErrSpoiled if the signal
-// is neither.
+// isTrap reports whether the SIGTRAP for which the thread has stopped ends the injected call. r has
+// the registers at the start, cur has the current ones, and e says how the call ends. A SIGTRAP
+// that was sent to the program is stored in ownTraps. A trap at an unexpected address gives
+// ErrSpoiled.
 func (t *Thread) isTrap(r, cur *abi.Regs, e end) (bool, error) {
-	const kernel = 0x80 // SI_KERNEL: of a breakpoint
+	const kernel = 0x80 // SI_KERNEL, the si_code of a breakpoint
 	si, err := kern.GetSiginfo(t.TID)
 	if err != nil {
 		return false, gone(err)
@@ -63,7 +64,9 @@ func (t *Thread) isTrap(r, cur *abi.Regs, e end) (bool, error) {
 	sent, ended := si.Code() <= 0, false
 	switch {
 	case e.at != 0:
-		ended = mem.Addr(cur.RIP) == e.at // after the breakpoint. If the signal was sent, it has replaced the trap
+		// e.at is the address after the breakpoint. A SIGTRAP that was sent at that moment has
+		// replaced the trap.
+		ended = mem.Addr(cur.RIP) == e.at
 	case e.call:
 		ended = !sent && cur.RIP == r.RIP+syscallSize
 	default:
@@ -80,8 +83,8 @@ func (t *Thread) isTrap(r, cur *abi.Regs, e end) (bool, error) {
 	return ended, nil
 }
 
-// Taken returns the signals that the stops of the thread have taken out of the kernel's queue. They
-// belong into an image.
+// Taken returns the signals that the thread's stops have removed from the kernel's queue. The image
+// of the thread must include them.
 func (t *Thread) Taken() []abi.Siginfo {
 	t.Stash, t.ownTraps = append(t.Stash, t.ownTraps...), nil
 	t.taken = len(t.Stash)
@@ -92,7 +95,8 @@ func (t *Thread) Taken() []abi.Siginfo {
 // with the signals that Taken has returned.
 func (t *Thread) NotTaken(pending []abi.Siginfo) []abi.Siginfo { return pending[t.taken:] }
 
-// QueueLate queues the program's own SIGTRAPs again that arrived during injected calls after Taken.
+// QueueLate requeues the program's own SIGTRAPs that arrived during injected calls after the last
+// call of Taken.
 func (t *Thread) QueueLate() error {
 	late := t.ownTraps
 	t.ownTraps = nil
@@ -151,8 +155,9 @@ func (t *Thread) callByStops(r abi.Regs) (abi.Regs, error) {
 	}
 }
 
-// leaveCall lets the thread go on from the exit of a system call to a stop after it, and restores
-// its registers and mask. Only from such a stop does the kernel restart an interrupted call.
+// leaveCall continues the thread from a syscall-exit-stop to a PTRACE_INTERRUPT stop, and restores
+// its registers and mask. The kernel restarts an interrupted call only from the second kind of
+// stop.
 func (t *Thread) leaveCall() error {
 	if err := kern.Interrupt(t.TID); err != nil {
 		return gone(err)
@@ -175,8 +180,8 @@ func (t *Thread) leaveCall() error {
 	}
 }
 
-// event handles an event of an injected call. It stores a new thread or process in NewTask, and
-// returns errExecuted after an execve.
+// event handles a ptrace event of an injected call. It stores the ID of a new thread or process in
+// NewTask, and returns errExecuted after an execve.
 func (t *Thread) event(s Stop) error {
 	switch s.Event {
 	case kern.EventClone, kern.EventFork, kern.EventVfork:
@@ -191,7 +196,7 @@ func (t *Thread) event(s Stop) error {
 	return nil
 }
 
-// batchByStops is Batch by callByStops.
+// batchByStops is like Batch, but injects each call with callByStops.
 func (t *Thread) batchByStops(calls []stub.Call) ([]int64, error) {
 	g := t.Proc.Region
 	out := make([]int64, 0, len(calls))
@@ -216,8 +221,8 @@ func (p *Process) willQueue(infos ...abi.Siginfo) {
 	}
 }
 
-// pending returns the mask of signals that are pending for the thread or its process. If that
-// cannot be read, it has all signals.
+// pending returns the mask of signals that are pending for the thread or its process. If /proc
+// cannot be read, all bits are set.
 func (t *Thread) pending() uint64 {
 	st, err := procfs.Default.TaskStatus(t.Proc.PID, t.TID)
 	if err != nil {

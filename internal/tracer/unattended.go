@@ -8,12 +8,12 @@ import (
 )
 
 // If the agent dies during an injected call, the trap at the end of the call kills the process.
-// Without a trap the process would run on in the injected code. So if a process runs its own
-// program (Unattended), other code makes the call: the epilogue, a few instructions at the unused
-// end of the vDSO.
+// Without a trap the process would keep running in the injected code. So a process that runs its
+// own program (Unattended) makes the call in the epilogue, a few instructions at the unused end of
+// the vDSO.
 // The epilogue ends the call with a signal that only a tracer notices: it is ignored by default,
-// and the program neither catches nor blocks it. If there is no tracer any more, the next
-// instructions restore the thread's mask and registers, and jump to where it was.
+// and the program neither catches nor blocks it. If the tracer has died, the next instructions
+// restore the thread's mask and registers, and jump back into the program.
 
 var le = binary.LittleEndian
 
@@ -26,9 +26,9 @@ const endBytes = 256
 // end says how an injected call ends.
 type end struct {
 	at   mem.Addr // address at which the thread stops; 0: after one instruction
-	sig  int      // the signal that stops it; 0: SIGTRAP
+	sig  int      // the signal that stops the thread; 0: SIGTRAP
 	code mem.Addr // address of the epilogue; 0: a trap ends the call
-	call bool     // if at is 0: the instruction is a system call
+	call bool     // with at == 0: the stepped instruction is a system call
 }
 
 // unseenSignal returns a signal that has no effect on thread t: it is ignored by default, and the
@@ -44,8 +44,9 @@ func (t *Thread) unseenSignal() int {
 	return 0
 }
 
-// putEpilogue writes the epilogue for an injected call of t into the process. Its first instruction
-// is the syscall for the call. If ok is false this is not possible, and a trap must end the call.
+// putEpilogue writes the epilogue for an injected call of t into the process. The first instruction
+// of the epilogue makes the call. ok is false if no epilogue can be used, and then a trap must end
+// the call.
 func (t *Thread) putEpilogue() (e end, ok bool) {
 	p := t.Proc
 	if !p.Unattended {
@@ -70,17 +71,17 @@ func (t *Thread) putEpilogue() (e end, ok bool) {
 	return end{at: p.epilogueAt + mem.Addr(stop), sig: sig, code: p.epilogueAt}, true
 }
 
-// epilogue returns the machine code. It makes a system call and keeps the result in R15. Then it
-// sends signal sig to its own thread, which stops at offset stop. Then it restores mask and the
-// registers in r. A thread begins there with the registers of the system call. After a batch it
-// begins behind the first instruction.
+// epilogue returns the machine code of the epilogue. The code makes a system call and keeps the
+// result in R15. Then it sends signal sig to its own thread, which stops at offset stop. Then it
+// restores mask and the registers in r. For a single call, the thread enters at offset 0 with the
+// call in its registers. After a batch it enters at the second instruction.
 func epilogue(r *abi.Regs, mask uint64, sig int) (code []byte, stop int) {
 	var b []byte
 	put := func(x ...byte) { b = append(b, x...) }
 	imm32 := func(x uint32) { b = binary.LittleEndian.AppendUint32(b, x) }
 	imm64 := func(x uint64) { b = binary.LittleEndian.AppendUint64(b, x) }
 	syscall := func() { put(0x0f, 0x05) }
-	var holes [3]int // where the code has the displacements of flags, mask and RIP, which are at its end
+	var holes [3]int // offsets of the displacements that point to flags, mask and RIP after the code
 	hole := func(i int) { holes[i] = len(b); imm32(0) }
 
 	syscall()
@@ -96,12 +97,12 @@ func epilogue(r *abi.Regs, mask uint64, sig int) (code []byte, stop int) {
 	syscall()
 	stop = len(b)
 
-	put(0x48, 0x8d, 0x25) // lea rsp, [flags]: no handler can run on this stack, all other signals are blocked
+	put(0x48, 0x8d, 0x25) // lea rsp, [flags]: all other signals are blocked, so no handler uses this stack
 	hole(0)
 	put(0x9d)       // popfq
 	put(0x48, 0xbc) // mov rsp, …
 	imm64(r.RSP)
-	put(0xb8) // rt_sigprocmask(SIG_SETMASK, mask, 0, 8), set up with mov only, which does not change the flags
+	put(0xb8) // rt_sigprocmask(SIG_SETMASK, mask, 0, 8); mov and lea do not change the flags
 	imm32(abi.SysRtSigprocmask)
 	put(0xbf)
 	imm32(2)
@@ -114,7 +115,7 @@ func epilogue(r *abi.Regs, mask uint64, sig int) (code []byte, stop int) {
 	syscall()
 	rip, rax := r.RIP, r.RAX
 	if r.OrigRAX != abi.NoCall && abi.IsRestart(int64(rax)) {
-		rip -= 2 // restart the system call in which the thread was
+		rip -= 2 // restart the interrupted system call
 		if rax = r.OrigRAX; int64(r.RAX) == -abi.ERestartBlock {
 			rax = abi.SysRestartSyscall
 		}
