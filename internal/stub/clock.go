@@ -2,18 +2,19 @@ package stub
 
 // ClockLine converts a guest's monotonic time m to its realtime, in nanoseconds:
 //
-//	m + Offset + (max(m-Base, …), at most Span) * Rate / 2^ClockBits
+//	m + Offset + min(m-Base, Span) * Rate / 2^ClockBits
 //
-// For m below Base, Before takes the place of Rate. So a new line begins at the time that the old one
-// shows, and a clock that is slewed never jumps. After Span the correction is complete and remains,
-// even if no agent runs any more.
+// For m below Base, Before takes the place of Rate. So a new line continues the old one, and a
+// clock that is slewed never jumps. At Base+Span the correction is complete. It stays in effect
+// even if the agent has died.
 type ClockLine struct {
 	Base, Span, Offset, Rate, Before int64
 	_                                [3]int64
 }
 
-// ClockBits is the scale of a rate. clockReach is how far below Base a line applies, in ns: a
-// thread may be stopped for any time between reading its clock and reading the line.
+// ClockBits is the number of fractional bits in a rate. clockReach is how far below Base a line
+// applies, in ns. The limit is needed because a thread may be stopped for any time between reading
+// its clock and reading the line.
 const (
 	ClockBits  = 28
 	clockReach = 1 << 31
@@ -33,26 +34,28 @@ func (l *ClockLine) At(m int64) int64 {
 	return l.Offset + d*rate>>ClockBits
 }
 
-// ClockNear is how long before its Base a new line must be written, in ns. Otherwise a thread may
-// have used the old line for a later time, and would see its clock go back.
+// ClockNear is the minimum time between the writing of a new line and its Base, in ns. With less, a
+// thread may have used the old line for a time after Base, and would see its clock go back.
 const ClockNear = 1e6
 
-// ClockSettles is the time in which a correction is complete, in ns, unless it is a large one.
+// ClockSettles is the time that a small correction takes, in ns. A large one takes longer.
 const ClockSettles = clockLead + clockFast
 
 // Limits of a correction.
 const (
-	clockLead   = 2e7 // ns: a new line begins that much later, so that no thread uses it while it is written
+	// clockLead is the delay before a new line begins, in ns. No thread may need the line while it
+	// is being written.
+	clockLead   = 2e7
 	clockFast   = 2e9 // ns: time over which a correction is spread
-	ClockJump   = 1e8 // ns: a clock that is further behind is set at once
-	clockSlowly = 2   // a clock that is ahead runs at half its speed at the slowest
+	ClockJump   = 1e8 // ns: a clock that lags by more than this is stepped, not slewed
+	clockSlowly = 2   // a clock that is ahead is slowed down by at most this factor
 )
 
-// Next returns the line that follows l. It changes realtime minus monotonic time to want, beginning
-// soon after the monotonic time m. The clock never goes back: if it is ahead, it runs more slowly
-// until it is right.
+// Next returns the line that follows l. The new line slews the offset of realtime from monotonic
+// time to want, beginning soon after the monotonic time m. The clock never goes back: if it is
+// ahead, it runs more slowly until it is right.
 func (l *ClockLine) Next(m, want int64) ClockLine {
-	if m < l.Base { // l itself has not begun
+	if m < l.Base { // the line l has not begun: keep it
 		return *l
 	}
 	at := m + clockLead
@@ -61,7 +64,7 @@ func (l *ClockLine) Next(m, want int64) ClockLine {
 	switch {
 	case end >= at:
 		n.Before = l.Rate
-	case end > m: // l's correction ends before that: begin there
+	case end > m: // l's correction ends within clockLead: the new line begins at that end
 		n.Base, n.Before = end, l.Rate
 	}
 	n.Offset = l.At(n.Base)
@@ -73,7 +76,8 @@ func (l *ClockLine) Next(m, want int64) ClockLine {
 	if diff < 0 {
 		n.Span = max(n.Span, -diff*clockSlowly)
 	}
-	n.Span = min(n.Span, 1<<33) // so that d*rate fits in 64 bits: a large difference takes several lines
+	// Limit Span so that d*rate fits in 64 bits. A large difference then takes several lines.
+	n.Span = min(n.Span, 1<<33)
 	n.Rate = max(min(int64(float64(diff)/float64(n.Span)*(1<<ClockBits)), 1<<(ClockBits-1)), -1<<(ClockBits-1))
 	return n
 }

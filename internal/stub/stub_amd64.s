@@ -1,7 +1,7 @@
 #include "go_asm.h"
 #include "textflag.h"
 
-// MARK(n) is an eight-byte no-op that contains n. Load finds the labels in the code by it.
+// MARK(n) is an eight-byte no-op that contains n. Load searches for these marks to find the labels.
 #define MARK(n) BYTE $0x0F; BYTE $0x1F; BYTE $0x84; BYTE $0x00; LONG $(0x4D530000+n)
 
 #define SYS_pwrite64 18
@@ -22,8 +22,8 @@
 #define SIG_SETMASK 2
 
 // REALTIME converts the monotonic time in AX to home's realtime, as ClockLine.At does. R9 is the
-// address of the region. CX, DX, DI and R11 are overwritten. It begins again if the agent has
-// changed ClockCount meanwhile.
+// address of the region. CX, DX, DI and R11 are overwritten. The macro starts again if the agent
+// changes ClockCount during the conversion.
 #define REALTIME(again, late, near) \
 again: \
 	MOVL (const_HeaderOff+Header_ClockCount)(R9), R11 \
@@ -57,7 +57,8 @@ TEXT ·blobAddr(SB), NOSPLIT, $0-8
 	MOVQ AX, ret+0(FP)
 	RET
 
-// The blob. Registers that it owns: R15 the table, the slot or the keeper's page; R14 the header or a counter.
+// blob is the code that is copied into processes. R15 points to the table of calls, the slot or the
+// Keeper. R14 points to the Header, or holds a count or a time.
 TEXT ·blob(SB), NOSPLIT|NOFRAME, $0
 	MARK(1) // ELF entry of the keeper: wait until the agent changes the registers
 start:
@@ -65,15 +66,17 @@ start:
 	SYSCALL
 	JMP start
 
-	MARK(2) // one call, everything in registers
+	MARK(2) // a single injected call: its number and arguments are in registers
 	SYSCALL
 	BYTE $0xCC
-orphan: // the agent died during an injected call, and the recorder got the trap: wait for the next agent, with signals blocked
+// The agent died during an injected call, and the recorder got the trap. Wait for the next agent,
+// with signals blocked.
+orphan:
 	MOVL $SYS_pause, AX
 	SYSCALL
 	JMP  orphan
 
-	MARK(3) // a batch: R15 = first Call, R14 = number of calls, R13 = where to continue, 0: a trap
+	MARK(3) // a batch: R15 = first Call, R14 = number of calls, R13 = jump target at the end (0: trap)
 batch:
 	TESTQ R14, R14
 	JEQ   batchend
@@ -136,7 +139,7 @@ load:
 	MOVQ (Slot_Args+24)(R15), R10
 	MOVQ (Slot_Args+32)(R15), R8
 	MOVQ (Slot_Args+40)(R15), R9
-	XORL CX, CX // SYSCALL sets RCX: so the recorder can tell a restart from a call that has not begun
+	XORL CX, CX // SYSCALL sets RCX, so RCX = 0 tells the recorder that the call has not begun
 	MOVQ Slot_Nr(R15), AX
 	TESTL $const_SlotClone, Slot_Flags(R15)
 	JNE  clone
@@ -167,7 +170,9 @@ publish:
 	SYSCALL
 	JMP  wait
 
-	MARK(16) // clone, with all signals blocked: the child has its parent's slot in R15 at first. It has its own stack
+	// The call is clone, made with all signals blocked. The child has its own stack, but inherits
+	// its parent's slot in R15. It takes its own slot from R12.
+	MARK(16)
 clone:
 	MOVQ Slot_Child(R15), R12
 	SYSCALL
@@ -180,15 +185,17 @@ child:
 	MOVQ R12, R15
 	JMP  loop
 
-	MARK(9) // the recorder: handler of every signal that is forwarded to the guest. DI = signal, SI = siginfo, DX = ucontext
+	// The recorder is the handler of every signal that is forwarded to the guest.
+	// DI = signal, SI = siginfo, DX = ucontext.
+	MARK(9)
 	CMPL DI, $SIGTRAP
 	JNE  slot
 	CMPL 8(SI), $SI_KERNEL
-	JEQ  orphan                 // the trap after an injected call whose agent has died: R15 is no slot
+	JEQ  orphan                 // trap of an injected call whose agent has died: R15 is not a slot
 slot:
-	MOVQ 96(DX), R15            // the interrupted code is always the stub's: its R15 is the slot
+	MOVQ 96(DX), R15            // R15 of the interrupted code, which is always the stub: the slot
 	MOVQ Slot_Header(R15), R14
-	MOVQ 168(DX), AX            // its RIP
+	MOVQ 168(DX), AX            // RIP of the interrupted code
 	CMPQ AX, Header_Taken(R14)
 	JCS  record
 	CMPQ AX, Header_CallSys(R14)
@@ -223,7 +230,7 @@ full:
 	SUBL DX, BX
 	CMPL BX, $const_RingEntries
 	JCS  room
-	MOVL $SYS_futex, AX         // full: wait until the agent has taken one
+	MOVL $SYS_futex, AX         // the ring is full: wait until the agent has read an entry
 	LEAQ Header_RingTail(R14), DI
 	MOVL $FUTEX_WAIT, SI
 	XORL R10, R10
@@ -254,7 +261,7 @@ room:
 	SYSCALL
 	RET
 
-	MARK(10) // restorer
+	MARK(10) // sa_restorer of the signal handlers
 	MOVL $SYS_rt_sigreturn, AX
 	SYSCALL
 	BYTE $0xCC
@@ -359,12 +366,12 @@ expired:
 
 	// The guest's clocks. The functions of its vDSO jump here, with the address of the entry in
 	// RAX. The region begins at a multiple of 1 MiB, so this address is enough to find the header.
-	// Realtime is the monotonic clock, which is the same at home, plus the difference in
-	// Header.Clock. The coarse realtime clock and time() follow from the coarse monotonic clock, as at
-	// home, where they are behind the others too.
-	// From the second instruction on, R8 and R10 have the arguments, and the code pushes nothing.
-	// So a thread that is stopped here, or whose signal frame returns here, can be set back to the
-	// start of the vDSO's function (thaw.Rewind).
+	// The monotonic clock has the same value as at home. Realtime is that clock plus the offset in
+	// Header.Clock. CLOCK_REALTIME_COARSE and time() are computed from CLOCK_MONOTONIC_COARSE, so
+	// they lag behind the precise clocks, as at home.
+	// After the first two instructions, R8 and R10 have the arguments, and the code pushes nothing.
+	// So thaw.Rewind can set a thread back to the start of the vDSO's function. It does so if the
+	// thread is stopped here, or if its signal frame returns here.
 	MARK(12) // clock_gettime: DI = clock, SI = timespec
 	MOVQ DI, R8
 	MOVQ SI, R10
@@ -379,7 +386,7 @@ real:
 	MOVQ AX, R9
 	ANDQ $~0xFFFFF, R9
 	LEAL 1(DI), DI            // CLOCK_MONOTONIC or CLOCK_MONOTONIC_COARSE
-	BYTE $0x66; BYTE $0x90 // nop. New agents find what follows in old regions by its address
+	BYTE $0x66; BYTE $0x90 // nop: keeps later code at the addresses that it has in old regions
 	MOVL $SYS_clock_gettime, AX
 	SYSCALL
 	TESTQ AX, AX
@@ -434,7 +441,7 @@ dayend:
 dayret:
 	RET
 
-	MARK(15) // time: DI = where to store it, or 0
+	MARK(15) // time: DI = address for the result, or 0
 	MOVQ DI, R8
 	MOVQ SI, R10
 	MOVQ AX, R9
@@ -459,8 +466,9 @@ dayret:
 timeret:
 	RET
 
-	// The handler of a fault for which home would write a core file. This call brings the guest
-	// home. There the thread is at the faulting instruction again (thaw.Refault).
+	// The handler of a fault that would dump core at home. FaultCall makes the agent send the guest
+	// home. thaw.Refault sets the thread back to the faulting instruction, so it faults again at
+	// home.
 	MARK(18)
 fault:
 	MOVL $const_FaultCall, AX

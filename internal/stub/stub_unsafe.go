@@ -41,8 +41,10 @@ const (
 // Offsets of labels in the code.
 type Offsets struct {
 	Entry, Single, Batch, BatchEnd, Loop, Taken, CallSys, CallEnd, Recorder, Restorer, Keeper, Clock, Day, Time mem.Addr
-	Clone, CloneEnd                                                                                             mem.Addr // around the call of a slot with SlotClone
-	Fault, FaultEnd                                                                                             mem.Addr // the handler of faults
+	// Clone and CloneEnd enclose the system call of a slot with SlotClone.
+	Clone, CloneEnd mem.Addr
+	// Fault and FaultEnd enclose the fault handler.
+	Fault, FaultEnd mem.Addr
 }
 
 // Code is the stub's machine code, with the offsets of its labels.
