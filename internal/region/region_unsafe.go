@@ -1,7 +1,7 @@
-// Package region is the agent's side of the memory that it shares with a held process: a sealed
-// memfd with the stub's code, header, ring, table, record and slots. Its one invariant: it does not
-// trust the process. Every number read from the region is copied once and checked before use, and
-// only the sealed size limits what is accessed.
+// Package region is the agent's side of the memory that it shares with a shadow, guest or keeper.
+// The region is a sealed memfd with the stub's code, header, ring, table, record and slots. Its one
+// invariant: the package does not trust the process. Every number read from the region is copied
+// once and checked before use. Bounds come only from the sealed size of the memfd.
 package region
 
 import (
@@ -20,7 +20,7 @@ import (
 	"mosix/internal/stub"
 )
 
-// Region is the agent's mapping of this memory.
+// Region is the agent's mapping of the memory that it shares with one process.
 type Region struct {
 	File  *os.File
 	B     []byte
@@ -34,7 +34,7 @@ type Region struct {
 // Found is a region that an earlier agent has left in a process.
 type Found struct {
 	PID int
-	UID uint32 // of the process
+	UID uint32 // user ID of the process
 	*Region
 }
 
@@ -98,9 +98,9 @@ func (r *Region) Share() (*Region, error) {
 	return &Region{File: f, B: b, Base: r.Base, Slots: r.Slots, Code: r.Code}, nil
 }
 
-// Close closes the file. The process keeps the region. The agent's mapping is removed when nothing
-// refers to r any more, so that a goroutine that still has r can use it. Pointers that r has
-// returned, such as Header, are valid only while r is referenced.
+// Close closes the file. The process keeps the region. The agent's mapping is removed only when r
+// is garbage collected, so other goroutines can still use r. Pointers that r has returned, such as
+// Header, are valid only while r is referenced.
 func (r *Region) Close() {
 	r.closed.Do(func() {
 		_ = r.File.Close()
@@ -143,8 +143,8 @@ func (r *Region) Member(i int) *stub.Member {
 	return (*stub.Member)(unsafe.Pointer(&r.B[off : off+stub.MemberSize][0]))
 }
 
-// Notice returns where a keeper's region has the last notification of a seccomp listener. fd is the
-// listener's descriptor in the keeper.
+// Notice returns a pointer to the last notification of a seccomp listener, in a keeper's region. fd
+// is the listener's descriptor in the keeper.
 func (r *Region) Notice(fd uint32) *kern.Notif {
 	return (*kern.Notif)(unsafe.Pointer(&r.B[stub.NoticesOff+int(fd%stub.Notices)*stub.NoticeSize]))
 }
@@ -208,8 +208,8 @@ type Signal struct {
 	Info abi.Siginfo
 }
 
-// TakeSignals removes the recorded signals from the ring and returns them, oldest first. It takes
-// at most as many as the ring has entries, even if the process writes more all the time.
+// TakeSignals removes the recorded signals from the ring and returns them, oldest first. It returns
+// at most stub.RingEntries signals, even if the process keeps adding more.
 func (r *Region) TakeSignals() []Signal {
 	h := r.Header()
 	var out []Signal
