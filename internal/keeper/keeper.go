@@ -45,9 +45,9 @@ func program(c *stub.Code) []byte {
 	return b
 }
 
-// Start starts a keeper in new namespaces. In its user namespace the keeper has uid and gid 0, and
-// its guests have 1. On the host these are base and base+1, which no other process may have. The
-// keeper waits in pause(2) until the agent changes its registers.
+// Start starts a keeper in new namespaces. In its user namespace the keeper has UID and GID 0, and
+// its guests have UID and GID 1. On the host these IDs are base and base+1, which no other process
+// may have. The keeper waits in pause(2) until the agent changes its registers.
 func Start(c *stub.Code, base uint32) (*os.Process, error) {
 	prog := program(c)
 	f, err := kern.Memfd("mosix-keeper", uint64(len(prog)))
@@ -79,7 +79,7 @@ func Start(c *stub.Code, base uint32) (*os.Process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start a keeper in new namespaces: %w; mosixctl check shows what this kernel lacks", err)
 	}
-	if err := kern.Ordinary(p.Pid); err != nil { // neither it nor its guests inherit the agent's nice value
+	if err := kern.Ordinary(p.Pid); err != nil { // keeper and guests must not inherit the agent's nice value
 		_ = p.Kill()
 		_, _ = p.Wait()
 		return nil, fmt.Errorf("set the priority of a keeper: %w", err)
