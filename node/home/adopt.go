@@ -43,7 +43,7 @@ func Agree(all []region.Found) {
 		switch h.State {
 		case stub.StateParked, stub.StateCommitted, stub.StateReturning:
 			switch {
-			case have[stub.StateAway]: // it is known to run there
+			case have[stub.StateAway]: // a member is known to run on the host
 				h.State = stub.StateAway
 			case h.State == stub.StateParked && (have[stub.StateCommitted] || have[stub.StateReturning]):
 				h.State = stub.StateCommitted
@@ -132,7 +132,7 @@ func (h *Home) adoptShadow(f region.Found) error {
 		return fmt.Errorf("the shared page of process %d has the record of another process, %v", f.PID, fam.Process)
 	}
 	// After a homecoming that was not committed, the record is the guest's last image, which may
-	// have another epoch. The header has the epoch of this absence.
+	// have another epoch. The header has the epoch of the move that took the process away.
 	fam.Epoch = id.Epoch(hd.Epoch)
 	// The guest may have changed its signal actions since it left. SigCgt and SigIgn of the shadow
 	// say which signals now have a handler, are ignored, or have their default action.

@@ -20,7 +20,7 @@ import (
 	"mosix/node/api"
 )
 
-// away is a process of this home that runs elsewhere.
+// away is a process of this home whose guest runs on another node.
 type away struct {
 	h      *Home
 	r      *record
@@ -29,34 +29,35 @@ type away struct {
 	region *region.Region
 	uid    uint32
 	first  id.Process // first member of the family that it moved with; zero: it moved alone
-	// privileged: it had rights of root when it left, which root had allowed (--allow-privileged).
+	// privileged is set if the process had root's rights when it left. Root allowed that move with
+	// --allow-privileged.
 	privileged bool
 	ended      chan struct{}  // closed when the process is no longer away
 	users      sync.WaitGroup // goroutines that use region
 	signals    unconfirmed
-	memory     atomic.Int32 // of the shadow: memoryHeld, …
+	memory     atomic.Int32 // state of the shadow's memory, such as memoryHeld
 	looking    atomic.Bool
-	called     atomic.Bool // observe is calling it home
+	called     atomic.Bool // observe is recalling the process
 	changes    atomic.Uint32
 
 	mu        sync.Mutex
-	sh        *shadow.Shadow   // replaced when a homecoming fails
-	family    *image.Family    // its last image; replaced with sh, while r.trip is held
-	conn      *toHost          // with the host; nil: the host is not connected
-	seen      int              // Attach frames since the last image came
+	sh        *shadow.Shadow   // the shadow; replaced when a homecoming fails
+	family    *image.Family    // last image; replaced with sh, while r.trip is held
+	conn      *toHost          // connection to the host; nil: not connected
+	seen      int              // counts calls of attach since the last image arrived
 	heard     time.Time        // when the last frame about the guest came
 	unknown   bool             // the host says that it does not have the guest
-	within    time.Time        // end of the short lease; a guest that lives longer has the long one
-	homing    chan struct{}    // exists from the last image to the end of the homecoming
-	claimed   bool             // decided: the guest may not run any more
+	within    time.Time        // end of the short lease; renewed at each attach
+	homing    chan struct{}    // non-nil from the last image to the end of a homecoming
+	claimed   bool             // home has decided that the guest may no longer run
 	fallen    bool             // claimed was set for the whole family: its leases had expired
-	cpu       time.Duration    // of the process in all, as the host reports it
-	traffic   wire.TrafficBody // with home, as the host reports it
-	executing id.Seq           // the execve that is in progress, or 0
+	cpu       time.Duration    // total CPU time, as the host reports it
+	traffic   wire.TrafficBody // the guest's traffic with home, as the host reports it
+	executing id.Seq           // serial number of the execve in progress, or 0
 }
 
-// depart registers a parked process as away and opens its shadow. It may not be known yet whether
-// its guest runs on node where.
+// depart registers a parked process as away on the given host, and opens its shadow. Home may not
+// know yet whether the guest runs.
 func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Node) (*away, error) {
 	sh, err := shadow.Open(int(f.Process.PID), g, f, h.Log)
 	if err != nil {
@@ -74,7 +75,7 @@ func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Nod
 	a.attend(sh)
 	h.mu.Lock()
 	r.away, r.Epoch, r.UID, r.Command = a, f.Epoch, a.uid, f.Members[0].Command
-	h.records[r.id] = r // tidy may have removed the record of one that was created away
+	h.records[r.id] = r // tidy may have removed the record of a child that a guest has forked
 	h.mu.Unlock()
 	a.users.Add(1)
 	h.Spawn(func() { defer a.users.Done(); a.keepLease() })
@@ -82,7 +83,7 @@ func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Nod
 }
 
 // keepLease waits for the end of the guest's lease. If the guest is not known to have run, the
-// process then continues here. Otherwise it has ended with its guest.
+// process then continues here. Otherwise the process is lost, and keepLease kills the shadow.
 func (a *away) keepLease() {
 	var ask inquiry
 	var seen observed
@@ -106,7 +107,7 @@ func (a *away) keepLease() {
 			continue
 		}
 		if !a.r.trip.TryLock() {
-			continue // it is on its way home
+			continue // the process is moving
 		}
 		if !a.expire() {
 			a.r.trip.Unlock()
@@ -132,8 +133,9 @@ func (a *away) keepLease() {
 	}
 }
 
-// nextLook returns when keepLease must look at the process again, though it has not run: soon if
-// its host is silent, if its lease ends or if it is traced.
+// nextLook returns a channel that fires when keepLease must check the process again, even if the
+// shadow has not run. It fires sooner if the host is disconnected, the lease is about to end, or
+// the process is traced or must come home.
 func (a *away) nextLook(seen *observed) <-chan time.Time {
 	const soon, often = 5 * time.Second, 100 * time.Millisecond
 	a.mu.Lock()
@@ -159,7 +161,7 @@ func (a *away) end() {
 	conn, sh := a.conn, a.sh
 	a.mu.Unlock()
 	conn.close()
-	sh.Close() // without a.mu: it waits for adoptChild, which locks that
+	sh.Close() // without a.mu: Close waits for adoptChild, which locks a.mu
 
 	go func() { // not awaited: a system call in the shadow may take for ever
 		a.users.Wait()
@@ -187,7 +189,7 @@ func (a *away) shadow() *shadow.Shadow {
 }
 
 // noteTraffic stores the traffic that the host has reported. An older host reports none. Talk is
-// limited, since the balancer uses it and a host may report anything.
+// clamped, because the balancer uses it and a host may report any value.
 func (a *away) noteTraffic(p wire.TrafficBody) {
 	if p.Price <= 0 {
 		return

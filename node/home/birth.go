@@ -34,7 +34,7 @@ func (a *away) adoptChild(pid, slot int) (about homeproxy.Blob, err error) {
 		return tell(p, known.epoch), nil
 	}
 	discard := func(err error) (homeproxy.Blob, error) {
-		_ = kern.Kill(pid, 9) // it has never run, and must not wait for ever
+		_ = kern.Kill(pid, 9) // the child has never run, and must not stay parked for ever
 		return about, err
 	}
 	if slot <= 0 {

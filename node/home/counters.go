@@ -8,13 +8,13 @@ import (
 	"mosix/migrator/eligible"
 )
 
-// countersOpened calls a Java virtual machine home if another process reads its performance
-// counters. They do not change at home while the process is away.
+// countersOpened recalls a Java virtual machine if another process reads its performance counters.
+// Home's copy of the counters is not updated while the process is away.
 func (a *away) countersOpened() {
 	a.h.Spawn(func() {
 		f, err := eligible.Gather(procfs.Default, int(a.r.id.PID), eligible.Options{Thorough: true})
 		if err != nil {
-			return // it has ended
+			return // the process has ended
 		}
 		for _, s := range f.Shared {
 			if s.Statistics && len(s.Others) > 0 {

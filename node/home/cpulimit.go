@@ -9,10 +9,10 @@ import (
 	"mosix/internal/procfs"
 )
 
-// keepCPULimit holds a process that has come home to its RLIMIT_CPU. Home's kernel compares the
-// limit only with the CPU time used at home. This agent compares it with all CPU time, once a
-// second, and sends the same signals as the kernel. It ends when the process ends, leaves or has no
-// limit.
+// keepCPULimit enforces RLIMIT_CPU for a process that has come home. Home's kernel compares the
+// limit only with the CPU time used at home. keepCPULimit compares it with the total CPU time once
+// a second, and sends the same signals as the kernel. It returns when the process ends, leaves or
+// has no limit.
 func (h *Home) keepCPULimit(r *record) {
 	h.mu.Lock()
 	epoch := r.Epoch
@@ -26,10 +26,10 @@ func (h *Home) keepCPULimit(r *record) {
 	}
 }
 
-// checkCPULimit returns false when the process no longer needs the check. The process returned home
-// in epoch.
+// checkCPULimit checks the limit once. It returns false when the process no longer needs the check.
+// epoch is the epoch of the homecoming.
 func (h *Home) checkCPULimit(r *record, epoch id.Epoch) bool {
-	if !r.trip.TryLock() { // it is moving, or its homecoming is about to end
+	if !r.trip.TryLock() { // the process is moving, or its homecoming is about to end
 		return true
 	}
 	defer r.trip.Unlock()
@@ -60,9 +60,9 @@ func (h *Home) checkCPULimit(r *record, epoch id.Epoch) bool {
 	return sig != abi.SIGKILL
 }
 
-// overCPULimit returns the signal for a process that has used so many ns of CPU time, or 0. After
-// SIGXCPU its soft limit becomes next, as the kernel does it: the next SIGXCPU follows after
-// another second.
+// overCPULimit returns the signal for a process that has exceeded a limit, or 0. used is its CPU
+// time in ns; soft and hard are in seconds. With SIGXCPU, next is the new soft limit. As in the
+// kernel, the next SIGXCPU follows after another second.
 func overCPULimit(used uint64, soft, hard uint64) (sig int, next uint64) {
 	switch seconds := used / 1e9; {
 	case seconds >= hard:

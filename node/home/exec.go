@@ -9,8 +9,9 @@ import (
 	"mosix/internal/wire"
 )
 
-// exec calls execve in the shadow for a guest, which waits in the call. On success the process is
-// at home, and the guest is killed. If the process is already moving home, it makes the call there.
+// exec calls execve in the shadow while the guest waits in its own execve. On success the process
+// is at home, and the guest is killed. If the process is already moving home, it calls execve after
+// it has arrived.
 func (a *away) exec(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
 	e, ok := homeproxy.ParseExec(req)
 	if !ok {
@@ -21,7 +22,7 @@ func (a *away) exec(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
 	a.executing = seq
 	a.mu.Unlock()
 	if again {
-		return nil // a repeated request: the first one is still answered
+		return nil // a repeated request: the goroutine of the first request will answer
 	}
 	a.h.Spawn(func() {
 		ret, gone := a.tryExec(tid, e)
@@ -40,8 +41,8 @@ func (a *away) exec(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
 	return nil
 }
 
-// tryExec returns the result of execve, or gone if the process is at home now. It has released its
-// locks before the guest is answered.
+// tryExec returns the result of execve; gone is true if the process now runs at home. It releases
+// its locks before the caller answers the guest.
 func (a *away) tryExec(tid id.HomePID, e homeproxy.Exec) (ret int64, gone bool) {
 	if !a.r.trip.TryLock() {
 		return homeproxy.Unserved, false

@@ -30,8 +30,8 @@ func (h *Home) family(a *away) []*away {
 	return all
 }
 
-// lockAll locks away.mu of all. Callers pass them sorted by PID, so that the order is always the
-// same.
+// lockAll locks away.mu of each process in all. Callers pass them sorted by PID, so that the lock
+// order is always the same.
 func lockAll(all []*away) (unlock func()) {
 	for _, a := range all {
 		a.mu.Lock()
@@ -43,8 +43,8 @@ func lockAll(all []*away) (unlock func()) {
 	}
 }
 
-// claimAll decides that all of them continue here. It returns false if one of their guests has
-// attached since its last image came.
+// claimAll decides that the processes in all continue at home. It returns false if one of their
+// guests has attached since its last image arrived.
 func claimAll(all []*away) bool {
 	defer lockAll(all)()
 	for _, a := range all {
@@ -58,16 +58,17 @@ func claimAll(all []*away) bool {
 	return true
 }
 
-// expire reports whether the lease of a's guest has expired, and decides then that the guest may
-// not run any more. The state in the header says whether the process continues here.
+// expire reports whether the lease of a's guest has expired. If so, it sets a.claimed, and the
+// guest may no longer run. The state in the region's header says whether the process continues
+// here.
 //
-// The members of a family share their fate. While none of them is known to run on the host, the
-// longest lease counts, and then all continue here. If one is known to run there, the others have
-// run there, too.
+// All members of a family get the same outcome. If no member is known to run on the host, expire
+// waits for the longest lease, and then all continue here. If one member is known to run on the
+// host, all count as having run there.
 func (a *away) expire() bool {
 	all := a.h.family(a)
 	defer lockAll(all)()
-	// the region of one that has ended is unmapped
+	// Skip members that are no longer away: their regions are unmapped.
 	all = slices.DeleteFunc(slices.Clone(all), func(b *away) bool {
 		select {
 		case <-b.ended:

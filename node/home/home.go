@@ -2,9 +2,9 @@
 // other nodes, makes the system calls of their guests at home, and takes them back. Its one
 // invariant: a process continues here only if its guest can no longer run.
 //
-// An agent makes one Home. Agree and Adopt tell it what an earlier agent has left. Then Move moves
-// a process, and Welcome and Serve handle the connections of hosts. WatchHosts runs as long as the
-// agent.
+// An agent creates one Home. Agree and Adopt give it the processes that an earlier agent has left.
+// Then Move moves a process, and Welcome and Serve handle the connections of hosts. WatchHosts runs
+// until the agent ends.
 //
 // Locks, in the order in which they are taken:
 //
@@ -19,11 +19,11 @@
 //	unconfirmed.mu   guards the signals that a host has not confirmed
 //	toHost.mu        guards the frames that wait to be sent to a host
 //
-// toHost.sending is held while they are sent. It is taken with none of these locks held, but for
-// record.trip.
+// toHost.sending is held while frames are sent. When it is taken, no lock of this list may be held
+// except record.trip.
 //
-// Of the functions in Options, Spawn is called with any of these locks held, Member with away.mu,
-// and the others at most with record.trip.
+// Options.Spawn may be called with any of these locks held, and Options.Member with away.mu. The
+// other functions in Options are called with at most record.trip held.
 package home
 
 import (
@@ -44,26 +44,28 @@ import (
 	"mosix/node/metrics"
 )
 
-// Options are what a Home needs of the rest of the agent.
+// Options are the settings and callbacks that a Home needs from the rest of the agent.
 type Options struct {
 	*ferry.Env
-	Context  context.Context // ends when the agent does
-	Beat     *beat.Beat      // times of the periodic work; may be nil
-	Names    *shadow.Names   // the names that hosts may remember; nil: none
-	Metrics  *metrics.Metrics
-	Spawn    func(func()) // runs a function in a goroutine; it must end soon after Context
-	Dial     func(ctx context.Context, to id.Node, proto string) (*ferry.Stream, error)
-	Event    func(api.Event)
-	Closing  func() bool                            // the agent is about to end: no process may leave
-	Exited   func(p id.Process, away time.Duration) // a guest exits after so much CPU time on other nodes; Shadow.mu is held
+	Context context.Context // ends when the agent does
+	Beat    *beat.Beat      // schedules the periodic work; may be nil
+	Names   *shadow.Names   // watches file names that hosts cache; nil: no caching
+	Metrics *metrics.Metrics
+	Spawn   func(func()) // starts a goroutine, which must return soon after Context ends
+	Dial    func(ctx context.Context, to id.Node, proto string) (*ferry.Stream, error)
+	Event   func(api.Event)
+	// Closing reports whether the agent is shutting down. In that case no process may leave.
+	Closing func() bool
+	// Exited is called when a guest exits, with its CPU time on other nodes. Shadow.mu is held.
+	Exited   func(p id.Process, away time.Duration)
 	Capacity func() (cpus, speed float64)
 
-	// What is known of another node:
-	Member   func(id.Node) peer.State                                 // "": nothing
-	Target   func(context.Context, id.Node) *eligible.Target          // nil: it does not answer
-	Admits   func(context.Context, id.Node) image.Refusals            // why it takes no guests
-	HasGuest func(context.Context, id.Node, id.Process) (bool, error) // whether it has a guest of this node
-	Price    func(host id.Node, call time.Duration)                   // is told how long a forwarded call takes
+	// Functions about other nodes:
+	Member   func(id.Node) peer.State                                 // "": unknown node
+	Target   func(context.Context, id.Node) *eligible.Target          // nil: the node does not answer
+	Admits   func(context.Context, id.Node) image.Refusals            // why the node takes no guests
+	HasGuest func(context.Context, id.Node, id.Process) (bool, error) // whether a host has the guest
+	Price    func(host id.Node, call time.Duration)                   // records a forwarded call's duration
 }
 
 // Home manages the processes of this node that have moved.
@@ -79,7 +81,7 @@ type Home struct {
 // New returns a Home without processes.
 func New(o Options) *Home { return &Home{Options: o, records: map[id.Process]*record{}} }
 
-// State returns the record of a process. ok is false if it has not moved and is not locked.
+// State returns the state of a process. ok is false if the process has not moved and is not locked.
 func (h *Home) State(p id.Process) (s State, ok bool) {
 	h.mu.Lock()
 	r := h.records[p]
@@ -104,7 +106,7 @@ func (h *Home) All() (all []State) {
 	return all
 }
 
-// Away returns how many processes are on a node; "": on any other node.
+// Away returns how many processes of this home run on host. If host is "", it counts all hosts.
 func (h *Home) Away(host id.Node) (count int) {
 	for _, a := range h.aways() {
 		if host == "" || a.where == host {

@@ -11,7 +11,7 @@ import (
 	"mosix/internal/stub"
 )
 
-// ---- asking a host that does not attach whether it still has a guest
+// This file handles hosts that do not attach their guests.
 
 // inquiry asks the host of a process whether it still has the guest. If not, home does not have to
 // wait for the end of the lease. A guest can end unnoticed if it never got its lease, or if its
@@ -19,15 +19,15 @@ import (
 type inquiry struct {
 	last    time.Time
 	busy    atomic.Bool
-	missing time.Time // when the host first denied a guest that is known to have run
+	missing time.Time // when the host first denied having a guest that is known to have run
 }
 
 const (
 	inquiryEvery   = 500 * time.Millisecond
-	inquiryOfKnown = 3 * time.Second // where the guest is known to have run
-	inquiryTime    = 3 * time.Second // for the host to answer
-	// A new agent first reports the guests that ended without an agent. So home believes a host
-	// only if it denies the guest for this long.
+	inquiryOfKnown = 3 * time.Second // interval if the guest is known to have run
+	inquiryTime    = 3 * time.Second // time limit for the host's answer
+	// A new agent on the host first reports the guests that ended while no agent ran. So home
+	// believes a host only if it keeps denying the guest for the duration inquiryTwice.
 	inquiryTwice = 5 * time.Second
 )
 
@@ -35,7 +35,8 @@ const (
 // sent it yet.
 var BeforeGrant = fault.Register("home-before-grant")
 
-// begin asks a's host if the guest is overdue and no other question is under way. It does not wait.
+// begin starts an inquiry if the guest is overdue and no other inquiry is running. It does not wait
+// for the answer.
 func (q *inquiry) begin(a *away) {
 	known := atomic.LoadUint32(&a.region.Header().State) == stub.StateAway
 	every := inquiryEvery
@@ -83,8 +84,8 @@ func (q *inquiry) begin(a *away) {
 	})
 }
 
-// overdue reports whether the host would have attached by now if it had the guest, and whether it
-// can be asked. seen changes with each Attach.
+// overdue reports in ok whether the host has failed to attach within the short lease and can be
+// asked about the guest. seen changes with each Attach frame.
 func (a *away) overdue() (seen int, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -17,34 +17,35 @@ import (
 )
 
 // kin records the CPU time that processes of this home have used on other nodes. Home's kernel
-// tells a parent only what its children have used at home. The rest is added to the results of
-// system calls if the parent is away, and to its page of counts if it is at home.
+// tells a parent only the CPU time that its children have used at home. If the parent is away, kin
+// adds the rest to the results of its system calls. If the parent is at home, kin writes the rest
+// into the parent's page of counts.
 type kin struct {
 	mu     sync.Mutex
 	of     map[id.Process]*account
-	tidies bool // tidy is due
+	tidies bool // a call of tidy is scheduled
 }
 
-// account is the CPU time used away by one process and by its children. A child's time includes
-// that of its own children.
+// account is the CPU time that one process and its children have used on other nodes. A child's
+// time includes the time of its own children.
 type account struct {
-	used     image.Usage // by the process itself
-	gone     image.Usage // by children whose entries are folded
+	used     image.Usage // usage of the process itself
+	gone     image.Usage // sum for reaped children; see foldLocked
 	children map[id.Process]childTime
 }
 
 // childTime is the usage that the parent counts once it has waited for the child.
 type childTime struct {
 	used  image.Usage
-	final image.Usage // the part that no longer depends on the child: used by processes that have ended
+	final image.Usage // part of used that is final because it comes from ended processes
 	gone  time.Time   // when the child was first seen to be gone
 }
 
 const (
-	// foldAfter is how long a child is gone before its entry is folded: a thread of the parent may
-	// be about to read it.
+	// foldAfter is the delay before the entry of a reaped child is added to account.gone. A thread
+	// of the parent may be about to read the entry.
 	foldAfter     = 5 * time.Second
-	mostAncestors = 16 // levels of parents that are told
+	mostAncestors = 16 // levels of ancestors whose accounts are updated
 )
 
 // allLocked returns the usage that the parent counts when the process has ended and was waited for.
@@ -67,9 +68,9 @@ func (a *account) waitedForLocked() image.Usage {
 	return u
 }
 
-// shownLocked returns the children's usage for the page of counts. If there are too many,
-// children that are gone are folded first. Of the others the oldest are shown, so that a new child
-// never takes the place of one that is counted.
+// shownLocked returns the children's usage for the page of counts. If there are more than
+// thaw.MostChildren, it first calls foldLocked. It then lists the oldest children, so that a new
+// child never displaces a child that is already counted.
 func (a *account) shownLocked() *thaw.Children {
 	if len(a.children) > thaw.MostChildren {
 		a.foldLocked(0)
@@ -86,8 +87,9 @@ func (a *account) shownLocked() *thaw.Children {
 	return c
 }
 
-// foldLocked adds the time of children that have been gone for some time to a.gone, and removes
-// their entries. It returns false if there are none.
+// foldLocked adds the CPU time of reaped children to a.gone, and removes their entries. It skips
+// children that have been gone for less than the given duration. It reports whether it removed an
+// entry.
 func (a *account) foldLocked(after time.Duration) (some bool) {
 	for p, c := range a.children {
 		if exists(p) {
@@ -105,8 +107,8 @@ func (a *account) foldLocked(after time.Duration) (some bool) {
 	return some
 }
 
-// accountLocked returns the account of a process. If there is none, it reads what an earlier agent
-// has written into the page of counts.
+// accountLocked returns the account of a process. It initializes a new account from the page of
+// counts, which an earlier agent may have written.
 func (k *kin) accountLocked(p id.Process) *account {
 	a := k.of[p]
 	if a != nil {
@@ -134,7 +136,7 @@ func (k *kin) accountLocked(p id.Process) *account {
 	return a
 }
 
-// parentOf finds the parent of a process that exists, or has ended and was not waited for.
+// parentOf returns the parent of a process that is alive or a zombie.
 func parentOf(p id.Process) (parent id.Process, ok bool) {
 	st, err := procfs.Default.Stat(int(p.PID))
 	if err != nil || st.Start != p.Start || st.PPID <= 1 {
@@ -144,8 +146,8 @@ func parentOf(p id.Process) (parent id.Process, ok bool) {
 	return id.Process{Home: p.Home, PID: id.HomePID(st.PPID), Start: start}, err == nil
 }
 
-// note records a process's usage on other nodes so far. Its parent counts that if no later report
-// comes before the process ends.
+// note records the current usage of a process on other nodes. The parent counts this usage if no
+// later report arrives before the process ends.
 func (k *kin) note(p id.Process, u image.Usage) { k.enter(p, u, 1) }
 
 // ended records the final usage on other nodes of a process that ends.
@@ -161,8 +163,8 @@ func (k *kin) enter(p id.Process, u image.Usage, levels int) {
 	k.tellLocked(p, levels)
 }
 
-// tellLocked updates the accounts of p's parents, so many levels up. With one level, p continues to
-// run.
+// tellLocked updates the accounts of p's ancestors; levels limits their number. If levels is 1, p
+// is still running, and its usage is not final.
 func (k *kin) tellLocked(p id.Process, levels int) {
 	for range levels {
 		parent, ok := parentOf(p)
@@ -184,8 +186,8 @@ func (k *kin) tellLocked(p id.Process, levels int) {
 	}
 }
 
-// tidy folds the entries of children that are gone, and removes the accounts of processes that are
-// gone.
+// tidy calls foldLocked for each account, and removes the accounts of processes that no longer
+// exist.
 func (k *kin) tidy() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -204,7 +206,8 @@ func (k *kin) tidy() {
 	}
 }
 
-// show writes into the page of counts of a process at home what its children have used away.
+// show writes the CPU time that the children of p have used on other nodes into the page of counts
+// of p. The process must be at home.
 func (k *kin) show(p id.Process) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -213,8 +216,8 @@ func (k *kin) show(p id.Process) {
 	}
 }
 
-// childrenOf returns the children's usage, for a process that comes home. The process is
-// stopped, so that no thread is about to read an entry.
+// childrenOf returns the usage of the children of a process that is coming home. It folds reaped
+// children without delay: the process is stopped, so no thread is about to read an entry.
 func (k *kin) childrenOf(p id.Process) *thaw.Children {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -233,8 +236,8 @@ func (k *kin) waitedFor(p id.Process) image.Usage {
 	return image.Usage{}
 }
 
-// departed begins the account of a process that is away. An earlier agent may have left the time of
-// its children in the region of the shadow.
+// departed opens the account of a process that is away. An earlier agent may have stored the CPU
+// time of its children in g, the region of the shadow.
 func (k *kin) departed(p id.Process, g *region.Region) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -245,7 +248,7 @@ func (k *kin) departed(p id.Process, g *region.Region) {
 	thaw.KeepChildren(g, a.waitedForLocked())
 }
 
-// keep stores the time of the children of p, which is away, in the region of its shadow.
+// keep stores the CPU time of the reaped children of p in g, the region of its shadow.
 func (k *kin) keep(p id.Process, g *region.Region) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -254,9 +257,9 @@ func (k *kin) keep(p id.Process, g *region.Region) {
 	}
 }
 
-// amend completes the result of a system call of process p, which is away. It adds what p's
-// children have used away to what home's kernel has counted. It returns true if the call reports on
-// children.
+// amend corrects the result of wait4, waitid, getrusage or times for process p, which is away. It
+// adds the CPU time that p's children have used on other nodes. It returns true if the call reports
+// on children.
 func (k *kin) amend(p id.Process, nr uint32, args [6]uint64, ret int64, out []homeproxy.Blob) (children bool) {
 	const getrusage, times, wait4, waitid = 98, 100, 61, 247
 	switch nr {

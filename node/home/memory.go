@@ -15,11 +15,11 @@ import (
 	"mosix/node/api"
 )
 
-// ---- the memory of a shadow
+// This file frees the memory of a shadow, and prepares it for a homecoming.
 
 // arrivedLocked records that the guest runs and has its long lease, and frees the memory of the
-// shadow. Before that the guest may still end with the short lease of its move. Then the process
-// must be able to continue here.
+// shadow. Without the long lease, the guest may still end when the short lease expires. In that
+// case the process needs its memory to continue here.
 func (a *away) arrivedLocked() {
 	h := a.region.Header()
 	if atomic.LoadUint32(&h.State) == stub.StateAway {
@@ -34,7 +34,7 @@ func (a *away) arrivedLocked() {
 	a.giveBack(a.sh, memoryHeld)
 }
 
-// giveBack frees the memory of the shadow if a.memory is from.
+// giveBack frees the memory of the shadow if a.memory is in the given state.
 func (a *away) giveBack(sh *shadow.Shadow, from int32) {
 	if !a.memory.CompareAndSwap(from, memoryGoing) {
 		return
@@ -52,9 +52,9 @@ func (a *away) giveBack(sh *shadow.Shadow, from int32) {
 	}
 }
 
-// commonPages lists the pages that the shadow shares with other processes since a fork: it costs
-// nothing to keep them. It does not look at processes of more than 4 GiB. That would take over a
-// tenth of a second, for which the guest's calls wait.
+// commonPages lists the pages that the shadow still shares with other processes after a fork.
+// Keeping them costs nothing. commonPages skips processes of more than 4 GiB: the scan would delay
+// the guest's calls by over 0.1 s.
 func commonPages(pid int) []mem.Range {
 	const most = 4 << 30 / mem.PageSize
 	if st, err := procfs.Default.Stat(pid); err != nil || st.RSSPages > most {
@@ -67,8 +67,8 @@ func commonPages(pid int) []mem.Range {
 // tendEvery is how often tend checks whether other processes still use the common pages.
 const tendEvery = 5 * time.Second
 
-// tend frees the common pages when no other process has them any more, or when all processes that share them
-// are away.
+// tend frees the common pages when no other process shares them, or when all processes that share
+// them are away.
 func (a *away) tend(common []mem.Range) {
 	for len(common) > 0 {
 		select {
@@ -124,9 +124,8 @@ func (h *Home) shadows() map[int]bool {
 	return out
 }
 
-// continued frees the memory of a shadow that was stopped by a signal, and could not free it
-// before. After a restart of the agent it does nothing: a result for the host may still wait in the
-// shadow.
+// continued frees the memory of a shadow after SIGCONT, if a stop signal had prevented that. After
+// a restart of the agent it does nothing, because the shadow may still hold a result for the host.
 func (a *away) continued() {
 	a.giveBack(a.shadow(), memoryLater)
 }
@@ -136,13 +135,13 @@ const (
 	memoryHeld  = 0 // not freed yet
 	memoryGoing = 1
 	memoryGone  = 2
-	memoryKept  = 3 // not freed, and stays: the process is on its way home
-	memoryLater = 4 // held until the process, which is stopped, is continued
+	memoryKept  = 3 // will not be freed: the process is moving home
+	memoryLater = 4 // freed when the stopped process is continued
 )
 
-// areasToClear returns the areas of the shadow that must be emptied before the guest's memory is
-// written there: those that were not freed. From then on the process can continue only from the
-// guest.
+// areasToClear returns the areas of the shadow that were not freed. They must be emptied before the
+// guest's memory is written into them. After this call the process can continue only with the
+// guest's memory.
 func (a *away) areasToClear() []mem.Range {
 	kept := func() bool {
 		return a.memory.CompareAndSwap(memoryHeld, memoryKept) || a.memory.CompareAndSwap(memoryLater, memoryKept)

@@ -26,18 +26,19 @@ import (
 type Order struct {
 	To       id.Node
 	Cause    string
-	Reason   string // of the balancer
+	Reason   string // the balancer's reason for the move
 	Strategy string
 	Asker    eligible.Asker
 	Auto     bool
-	Alone    bool    // without the processes with which it shares memory
-	Relief   bool    // its node is short of memory
-	Load     float64 // of the node where it runs now; the target compares it with its own
+	Alone    bool    // leave behind the processes that share its memory
+	Relief   bool    // the source node is short of memory
+	Load     float64 // load of the source node; the target compares it with its own
 	Ready    float64 // average number of its threads that are ready to run; 0: not known
-	CPUs     float64 // of that node; 0: it is this one
-	Speed    float64 // of that node
+	CPUs     float64 // CPUs of the source node; 0: the source is this node
+	Speed    float64 // speed of the source node
 
-	// ends when the command that asked for the move is interrupted; nil: there is none
+	// Asking is cancelled when the command that asked for the move is interrupted. It is nil if no
+	// command waits for the move.
 	Asking context.Context
 }
 
@@ -99,7 +100,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 		if leg != nil {
 			res.FreezeMS, res.Bytes, res.Rounds, res.Strategy = leg.FreezeMS, leg.Bytes, leg.Rounds, leg.Strategy
 			defer func() {
-				// it came home, but did not reach the other node
+				// The process came home, but did not reach the target.
 				if o.To != h.Node && res.Result != api.ResultMoved {
 					h.remember(r, *leg)
 					h.mu.Lock()
@@ -115,7 +116,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 			return res
 		}
 	}
-	r.trip.Lock() // a homecoming that has just ended may still hold it
+	r.trip.Lock() // a homecoming that has just ended may still hold the lock
 	defer r.trip.Unlock()
 	h.mu.Lock()
 	elsewhere, locked := r.away != nil, time.Now().Before(r.LockedUntil)
@@ -148,7 +149,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 			return refuse(rs...)
 		}
 		h.mu.Lock()
-		r.UID = fs[0].Status.UID.Real // its user may read in the history why a move has failed
+		r.UID = fs[0].Status.UID.Real // lets the process's user read in the history why a move failed
 		h.mu.Unlock()
 		grown, release, refusal := h.gather(ctx, fs[1:])
 		if refusal != nil {
@@ -156,8 +157,8 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 		}
 		others = grown
 		out, err = h.leave(ctx, append([]*record{r}, others...), fs, since, o)
-		// The family or its memory has changed during the move: a member was created, or another
-		// one has ended. Then try again.
+		// Try again if the family or its memory has changed during the move, for example because a
+		// member was created or has ended.
 		changed := errors.Is(err, ferry.ErrNewborn) || errors.Is(err, ferry.ErrWritten) ||
 			IsAlive(p) && slices.ContainsFunc(others, func(x *record) bool { return !IsAlive(x.id) })
 		if out.State != migrator.Stayed || !changed || try == newbornTries || ctx.Err() != nil {
@@ -198,14 +199,14 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 	m.Result = res.Result
 	h.moved(r, m, metrics.Out, out.Stats)
 	for _, x := range others {
-		m.PID, m.Bytes = x.id.PID, 0 // they are counted once
+		m.PID, m.Bytes = x.id.PID, 0 // the first member's entry has the bytes of the whole family
 		h.remember(x, m)
 	}
 	return res
 }
 
-// newbornTries is how often a move is tried again because the process creates others while it is
-// copied.
+// newbornTries limits the retries of a move whose family changes while it is copied, for example by
+// a fork.
 const newbornTries = 4
 
 // judge collects the facts of a process at home and of those that must move with it, and returns
@@ -230,8 +231,8 @@ func (h *Home) judge(ctx context.Context, pid int, o Order) (fs []eligible.Facts
 }
 
 // Travellers returns the facts of process pid, and of the processes that move with it. The balancer
-// moves single processes. A command moves the whole family if it can. Otherwise the process leaves alone,
-// if its shared memory can stay at home.
+// moves single processes. A command moves the whole family if possible. Otherwise the process
+// leaves alone, provided that its shared memory can stay at home.
 func (h *Home) Travellers(pid int, o Order, target *eligible.Target) ([]eligible.Facts, error) {
 	if o.Auto || o.Alone {
 		f, err := eligible.Gather(procfs.Default, pid, eligible.Options{Thorough: true})
@@ -256,8 +257,8 @@ func ticksNow() uint64 {
 	return uint64(kern.Now(kern.ClockBoottime) / (int64(time.Second) / procfs.TicksPerSecond))
 }
 
-// leave sends processes that are at home to another node. The first one is the process that o is
-// for.
+// leave sends the processes rs from home to the node o.To. rs[0] is the process for which the move
+// was ordered.
 func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, since uint64, o Order) (ferry.Outcome, error) {
 	s, err := h.Dial(ctx, o.To, transport.ProtoMove)
 	if err != nil {
@@ -327,7 +328,8 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 		}
 		return out, err
 	}
-	if w := out.Stats.Written; len(rs) == 1 && w > 0 { // the rate is for all of a family together
+	// for a family, the rate would be the sum of all members
+	if w := out.Stats.Written; len(rs) == 1 && w > 0 {
 		h.mu.Lock()
 		rs[0].Written = w
 		h.mu.Unlock()
@@ -345,7 +347,7 @@ func (h *Home) offer(rs []*record, fs []eligible.Facts, o Order) ferry.Offer {
 	offer := ferry.Offer{Process: r.id, UID: f.Status.UID.Real, Command: strings.Join(f.Command, " "),
 		Ready: max(o.Ready, 1), VDSO: f.VDSOBuildID, Auto: o.Auto, Relief: o.Relief, Cause: o.Cause, Load: o.Load, CPUTime: uint64(f.Stat.CPU())}
 	h.mu.Lock()
-	offer.CPUTime += r.used.Run // on other nodes
+	offer.CPUTime += r.used.Run // add the CPU time used on other nodes
 	for i, x := range rs {
 		offer.Epoch = max(offer.Epoch, x.Epoch+1)
 		offer.Threads += uint32(len(fs[i].Threads))
@@ -364,8 +366,8 @@ func (h *Home) offer(rs []*record, fs []eligible.Facts, o Order) ferry.Offer {
 	return offer
 }
 
-// lacks returns the instructions that processes of this home may use and that raise SIGILL on
-// another node. If that node does not answer, it counts as lacking some.
+// lacks returns the instructions that the processes fs may use and that raise SIGILL on node. If
+// the node does not answer, the result is "unknown".
 func (h *Home) lacks(ctx context.Context, node id.Node, fs []eligible.Facts) (names []string) {
 	t := h.Target(ctx, node)
 	if t == nil {

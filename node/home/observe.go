@@ -10,20 +10,20 @@ import (
 	"mosix/internal/procfs"
 )
 
-// observed has the findings of observe about debuggers and new resource limits, for one process that is
-// away.
+// observed holds the findings of observe about debuggers and changed resource limits, for one
+// process that is away.
 type observed struct {
 	looked time.Time // when the limits were read
 	limits procfs.Limits
-	own    uint32 // how often the process itself has set limits
-	seen   int    // TracerPID at the last look
+	own    uint32 // number of calls by which the process has set its own limits
+	seen   int    // TracerPID at the last check
 	traced bool   // a debugger has been attached
-	why    string // why it must come home; "": it need not
+	why    string // why the process must come home, or ""
 	asked  time.Time
 }
 
 const (
-	observeEvery = time.Second // also for processes that have not run
+	observeEvery = time.Second // interval of observe, even if the shadow has not run
 	limitsEvery  = 900 * time.Millisecond
 	askEvery     = time.Second
 )
@@ -34,13 +34,13 @@ const (
 func (a *away) observe(o *observed) {
 	st, err := procfs.Default.Status(int(a.r.id.PID))
 	if err != nil {
-		return // it has ended
+		return // the process has ended
 	}
 	tracer := st.TracerPID
 	switch {
 	case isOurs(tracer):
 		o.seen, tracer = 0, 0
-	// it may be a thread of this agent that has just ended: wait for the next look
+	// A new tracer may be a thread of this agent that has just ended: wait for the next check.
 	case tracer != o.seen:
 		o.seen, tracer = tracer, 0
 	}
@@ -73,7 +73,8 @@ func isOurs(tid int) bool {
 
 // observeLimits sets o.why if another process has set a limit that the guest's kernel enforces.
 func (a *away) observeLimits(o *observed) {
-	// read before the limits: a call of the process itself in between is then noticed below
+	// Read the counter before the limits, so that the loop below notices if the process sets a
+	// limit between the two reads.
 	sh := a.shadow()
 	own := sh.OwnLimits()
 	limits, err := procfs.Default.Limits(int(a.r.id.PID))

@@ -11,12 +11,12 @@ import (
 	"mosix/migrator/eligible"
 )
 
-// tellParents gives the parent of a process that has just left home, and its parents, a page of
-// counts. Without it they would see only the CPU time that the process has used at home.
+// tellParents gives a page of counts to each ancestor of a process that has just left home. Without
+// that page they would see only the CPU time that the process has used at home.
 //
-// It changes processes that no user has asked to move, so it is careful: it stops at the first
-// parent that belongs to another user or session, has other rights, or is traced or filtered. It
-// leaves a locked parent alone (mosixctl lock).
+// It changes processes that no user has asked to move, so it is careful. It stops at the first
+// ancestor that has another user, session or privileges, is traced, or uses seccomp. It skips a
+// locked ancestor (mosixctl lock).
 func (h *Home) tellParents(child id.Process) {
 	own, err := procfs.Default.Stat(int(child.PID))
 	if err != nil {
@@ -65,13 +65,13 @@ func (h *Home) countChildrenNow(p id.Process) error {
 	r := h.record(p)
 	defer h.tidy(r)
 	if !r.trip.TryLock() {
-		return ferry.ErrBusy // it is moving
+		return ferry.ErrBusy // the process is moving
 	}
 	defer r.trip.Unlock()
 	h.mu.Lock()
 	away, pinned := r.away != nil, r.Pinned
 	h.mu.Unlock()
-	if away || pinned { // this agent completes the answers to a process that is away
+	if away || pinned { // a process that is away needs no page: kin.amend corrects its results
 		return nil
 	}
 	f, err := eligible.Gather(procfs.Default, int(p.PID), eligible.Options{})

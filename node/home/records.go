@@ -22,13 +22,13 @@ import (
 // record is a Home's state of one process.
 type record struct {
 	id   id.Process
-	trip sync.Mutex // held while it moves
+	trip sync.Mutex // held while the process moves
 
 	// Home.mu guards the fields below.
 	State
-	passing bool          // it comes home only to move on to another node
+	passing bool          // the process comes home only to move on to another node
 	leg     *api.Move     // its last homecoming
-	lockFor time.Duration // length of the last lock
+	lockFor time.Duration // duration of the last lock, see lockFirst
 	used    image.Usage   // CPU time on other nodes up to the last homecoming
 	usedBy  map[id.HomePID]image.Usage
 }
@@ -36,12 +36,12 @@ type record struct {
 // State describes a process that has moved, or is moving.
 type State struct {
 	Moving      bool
-	Target      id.Node // of the Order that is being carried out; "": there is none
+	Target      id.Node // target of the Order in progress, or ""
 	Moves       int
 	Epoch       id.Epoch
-	LockedUntil time.Time // after it came home for a system call
+	LockedUntil time.Time // end of the lock that follows a homecoming for a system call
 	LastHome    time.Time
-	Left        map[id.Node]time.Time // when it left other nodes
+	Left        map[id.Node]time.Time // when the process last left each host
 	Pinned      bool                  // locked by mosixctl lock
 	UID         uint32
 	Command     string
@@ -53,10 +53,10 @@ type State struct {
 	// The fields below are set only in copies, by copyLocked and complete.
 	Process id.Process
 	Used    time.Duration // CPU time on other nodes up to the last homecoming
-	// Of a process that is away:
-	Where      id.Node       // "": it is at home
-	Privileged bool          // with rights of root
-	CPU        time.Duration // in all, as the host reports it
+	// These fields are set only while the process is away.
+	Where      id.Node       // its host; "": it is at home
+	Privileged bool          // it left with root's rights
+	CPU        time.Duration // total CPU time, as the host reports it
 	Traffic    wire.TrafficBody
 }
 
@@ -70,8 +70,8 @@ func (r *record) copyLocked() State {
 	return s
 }
 
-// complete adds the fields that away.mu guards. It is called without Home.mu, so that one process never delays
-// the others.
+// complete adds the fields that away.mu guards. It is called without Home.mu, so that waiting for
+// one process's lock never delays other processes.
 func (s *State) complete() {
 	if a := s.away; a != nil {
 		a.mu.Lock()
@@ -104,7 +104,8 @@ func (h *Home) setMoving(r *record, yes bool) {
 	h.mu.Unlock()
 }
 
-// setTarget sets State.Target until done is called. If two orders compete, the first one keeps it.
+// setTarget sets State.Target until done is called. If two orders compete, the target of the first
+// order stays.
 func (h *Home) setTarget(r *record, to id.Node) (done func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -128,9 +129,9 @@ func (h *Home) tidy(r *record) {
 	}
 }
 
-// claimLocked marks the process of r as moving, after r.trip was locked. Until then a refusal of
-// another move may have removed the record: claimLocked puts it back. It returns false if the
-// process has another record by now.
+// claimLocked marks the process of r as moving. The caller holds r.trip. If a refused move has
+// removed r from h.records, claimLocked puts it back. It returns false if h.records has a different
+// record for the process.
 func (h *Home) claimLocked(r *record) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -150,7 +151,9 @@ func (h *Home) markHome(a *away, cause string) {
 		a.r.LastHome, a.r.Talk = time.Now(), talk
 		a.r.Left[a.where] = time.Now()
 		if cause == api.CauseComeHome {
-			if a.r.lockFor == 0 { // its first stay may have been only its start, which reads many files
+			// The first stay on a host may have covered only the program's start, which reads many
+			// files.
+			if a.r.lockFor == 0 {
 				a.r.Talk = 0
 			}
 			if a.r.lockFor == 0 || time.Since(a.r.LockedUntil) > a.r.lockFor*4 {
@@ -165,8 +168,8 @@ func (h *Home) markHome(a *away, cause string) {
 	a.end()
 }
 
-// After a process has come home for a system call, the balancer leaves it there for lockFirst, and
-// twice as long each time in a row.
+// After a process has come home for a system call, the balancer leaves it at home for lockFirst.
+// The time doubles with each repetition, up to lockLongest.
 const (
 	lockFirst   = 2 * time.Second
 	lockLongest = 5 * time.Minute
@@ -242,7 +245,7 @@ func exists(p id.Process) bool {
 	return err == nil && start == p.Start
 }
 
-// IsAlive reports whether a process of this node still exists. A zombie does not.
+// IsAlive reports whether a process of this node exists and is not a zombie.
 func IsAlive(p id.Process) bool {
 	st, err := procfs.Default.Stat(int(p.PID))
 	return err == nil && st.Start == p.Start && st.State != 'Z' && st.State != 'X'
@@ -259,7 +262,7 @@ func moveText(m api.Move) string {
 		return fmt.Sprintf("%s moved from %s to %s (%s): frozen for %.1f ms, %.1f ms in all", p, m.From, m.To, m.Cause, m.FreezeMS, m.TotalMS)
 	case api.ResultRefused:
 		var why []string
-		for _, r := range m.Refusals { // without the evidence, which only the owner may read
+		for _, r := range m.Refusals { // omit the evidence, which only the owner may read
 			why = append(why, r.Why)
 		}
 		return fmt.Sprintf("%s did not go from %s to %s (%s): %s", p, m.From, m.To, m.Cause, strings.Join(why, "; "))

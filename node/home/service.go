@@ -20,7 +20,8 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// Serve serves a host that has a guest of ours, and then others on the same connection.
+// Serve handles a service connection from a host. The connection serves one guest of this home at a
+// time, and can be reused for the next guest.
 func (h *Home) Serve(c transport.Conn) {
 	defer c.Close()
 	s := ferry.NewStream(c)
@@ -39,8 +40,8 @@ func (h *Home) Serve(c transport.Conn) {
 	}
 }
 
-// serveGuest serves the guest that the Attach frame f names. It returns true if the guest has ended, and
-// the connection can serve another one.
+// serveGuest serves the guest that the Attach frame f names. It returns true if the guest has
+// ended, and the connection can serve another one.
 func (h *Home) serveGuest(s *ferry.Stream, f wire.Frame, host id.Node) (again bool) {
 	var b wire.AttachBody
 	err := wire.Decode(f.Payload, &b)
@@ -54,8 +55,8 @@ func (h *Home) serveGuest(s *ferry.Stream, f wire.Frame, host id.Node) (again bo
 	return a.serve(s, b)
 }
 
-// serve handles the frames about one guest, which have begun with b, until the connection ends or is
-// free for another guest.
+// serve handles the frames of one guest; b is the body of its Attach frame. It returns false when
+// the connection ends, and true when the connection is free for another guest.
 func (a *away) serve(s *ferry.Stream, b wire.AttachBody) (again bool) {
 	done, ok := a.use()
 	if !ok {
@@ -63,9 +64,10 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) (again bool) {
 		return false
 	}
 	defer done()
-	// Until the host has confirmed the long lease, the guest may end with the short one, and
-	// nothing may happen here that cannot be undone. If the confirmation is lost, home must wait
-	// until the long lease expires. So home grants it last, right after a successful round trip.
+	// Until the host has confirmed the long lease, the guest may end when the short lease expires.
+	// So home must do nothing irreversible before that confirmation. If the confirmation is lost,
+	// home must wait until the long lease expires. So home grants the long lease last, right after
+	// a successful round trip.
 	short, lease := atomic.LoadUint32(&a.region.Header().State) != stub.StateAway, a.h.Lease
 	if short {
 		lease = a.h.MoveLease
@@ -134,8 +136,8 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) (again bool) {
 	return false
 }
 
-// tellNews puts in front of each frame to the host which of the answers that it keeps are no longer
-// true. The caller calls done at the end of the connection.
+// tellNews makes s send a Forget frame ahead of any other frame when answers in the host's cache
+// have become stale. The caller calls done when the connection ends.
 func (a *away) tellNews(s *ferry.Stream, keeps wire.KeepsBody) (done func()) {
 	names := a.h.Names
 	a.shadow().HostKeeps(keeps.Yes)
@@ -174,9 +176,9 @@ func (a *away) attach(lease time.Duration) bool {
 	a.mu.Unlock()
 	if homing != nil {
 		select {
-		case <-homing: // it has failed: the guest continues
+		case <-homing: // the homecoming has ended; if it failed, the guest continues
 		case <-time.After(ferry.ServiceSilence):
-			return true // connect checks it again
+			return true // connect checks a.claimed and a.homing again
 		}
 	}
 	a.mu.Lock()
@@ -184,21 +186,21 @@ func (a *away) attach(lease time.Duration) bool {
 	return !a.claimed
 }
 
-// leaseEnd returns when a lease that is granted now has expired for home, on CLOCK_BOOTTIME in ns.
-// The host ends the guest migrator.Margin earlier.
+// leaseEnd returns the time at which home treats a lease granted now as expired, on CLOCK_BOOTTIME
+// in ns. The host ends the guest migrator.Margin earlier.
 func (a *away) leaseEnd(lease time.Duration) uint64 {
 	return uint64(kern.Now(kern.ClockBoottime) + int64(lease+migrator.Margin))
 }
 
-// grant gives the host the long lease. It begins at the time at, when the host asked for it, on the
-// host's clock.
+// grant sends the long lease to the host. The lease begins when the host requested it. The last
+// argument is that time, on the host's clock.
 func (a *away) grant(s *ferry.Stream, at uint64) error {
 	return s.Send(wire.Grant, a.epoch, a.grantBody(at))
 }
 
 func (a *away) grantBody(at uint64) []byte {
 	priorities := map[id.HomePID]wire.Priority{}
-	tids, _ := procfs.Default.Tasks(int(a.r.id.PID)) // none if it has ended
+	tids, _ := procfs.Default.Tasks(int(a.r.id.PID)) // empty if the process has ended
 	for _, tid := range tids {
 		if p := kern.PriorityOf(tid); p != (kern.Priority{}) {
 			priorities[id.HomePID(tid)] = wire.Priority(p)
@@ -207,8 +209,9 @@ func (a *away) grantBody(at uint64) []byte {
 	return wire.Encode(wire.GrantBody{At: at, Lease: uint64(a.h.Lease), Realtime: a.h.Realtime(), Priorities: priorities})
 }
 
-// connect makes out the connection for the guest's calls, and queues the signals after number heard
-// there. It returns false if the process is no longer away, or is coming home.
+// connect installs a new connection for the guest's calls. It queues all unconfirmed signals whose
+// serial number is above heard. It returns false if the process is no longer away, or is coming
+// home.
 func (a *away) connect(out *toHost, heard uint64) bool {
 	a.mu.Lock()
 	old := a.conn
@@ -232,7 +235,7 @@ func (a *away) connectLocked(out *toHost, heard uint64) bool {
 	}
 	a.conn = out
 	a.arrivedLocked()
-	a.sh.Connect(nil) // the old connection takes no more signals: out repeats those that it took
+	a.sh.Connect(nil) // stop signals to the old connection; the loop resends unconfirmed ones
 	for _, u := range a.signals.after(heard) {
 		out.signal(u)
 	}
@@ -298,7 +301,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 			return err
 		}
 		a.shadow().HoldSignals(b.Hold)
-		out.queue(wire.Held, nil) // after the signals that were sent until now
+		out.queue(wire.Held, nil) // Held follows all signals that are already queued
 	case wire.Masks:
 		var b wire.MasksBody
 		if err := wire.Decode(f.Payload, &b); err != nil {
@@ -336,7 +339,7 @@ func (a *away) die(status int) {
 	defer done()
 	a.h.Log.Info("a guest has ended", "process", a.r.id, "status", fmt.Sprintf("%#x", status))
 	err := a.endAs(status)
-	// a thread is still traced because its call was cancelled
+	// EPERM: a thread is still traced because its call is being cancelled.
 	for try := 0; errors.Is(err, kern.EPERM) && try < 400; try++ {
 		time.Sleep(5 * time.Millisecond)
 		err = a.endAs(status)
@@ -366,7 +369,7 @@ func (a *away) endAs(status int) error {
 			}
 			return err
 		}
-		// The memory is not here: a core file would show nothing of the program.
+		// Disable core dumps: the shadow does not have the program's memory.
 		clear(a.region.Scratch()[:16])
 		if _, err := l.MustCall("prlimit", abi.SysPrlimit, 0, kern.LimitCore, uint64(a.region.Addr(stub.ScratchOff)), 0); err != nil {
 			return err

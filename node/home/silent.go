@@ -21,16 +21,18 @@ import (
 	"mosix/node/metrics"
 )
 
-// Processes of this home on a host that does not answer: until when they can come home, and how
-// they end.
+// This file handles processes of this home whose host does not answer. It computes their deadline
+// for coming home, and ends them after it.
 
-// A host asks for the lease of each guest about every two seconds.
+// A host renews the lease of each guest about every two seconds, so a longer silence is unusual.
 const (
-	silentWhenDead = 3 * time.Second      // without a frame, if membership does not see the host alive
-	silentAnyway   = ferry.ServiceSilence // without a frame, whatever membership says
-	silentGather   = 2500 * time.Millisecond
-	hostsEvery     = time.Second
-	sweepEvery     = 10 // sweep runs once in so many looks at the hosts
+	// silentWhenDead is the silence that counts as an outage if the host is not a live member.
+	silentWhenDead = 3 * time.Second
+	// silentAnyway is the silence that counts as an outage even if the host is a live member.
+	silentAnyway = ferry.ServiceSilence
+	silentGather = 2500 * time.Millisecond
+	hostsEvery   = time.Second
+	sweepEvery   = 10 // number of host checks between two calls of sweep
 )
 
 // outage says that the host of a process does not answer.
@@ -38,15 +40,16 @@ type outage struct {
 	pid    id.HomePID
 	host   id.Node
 	since  time.Time
-	until  time.Time // the process can come home until then
-	resume bool      // then it continues at home, since it is not known to have run on the host
+	until  time.Time // deadline for the process to come home
+	resume bool      // continue at home after the deadline: the guest is not known to have run
 }
 
 func (o *outage) Error() string {
 	return fmt.Sprintf("%s has not answered since %s. %s", o.host, clockTime(o.since), o.fate(fmt.Sprintf("Process %d", o.pid), "it is"))
 }
 
-// fate says what becomes of processes on a silent host. are is "it is" or "they are".
+// fate describes what will happen to processes on a silent host. The first argument names the
+// processes, and the second is "it is" or "they are".
 func (o *outage) fate(who, are string) string {
 	if o.resume {
 		return fmt.Sprintf("%s continues here at %s unless %s answers before.", who, clockTime(o.until), o.host)
@@ -81,7 +84,7 @@ func (a *away) outage() *outage {
 	left := time.Duration(int64(atomic.LoadUint64(&h.LeaseEnd)) - kern.Now(kern.ClockBoottime))
 	o := &outage{pid: a.r.id.PID, host: a.where, since: heard, resume: atomic.LoadUint32(&h.State) != stub.StateAway}
 	if !o.resume {
-		left -= migrator.Margin // the host ends the guest before home gives it up
+		left -= migrator.Margin // the host ends the guest before the lease expires at home
 	}
 	o.until = time.Now().Add(left)
 	return o
@@ -96,7 +99,7 @@ func (a *away) endedUnheard() bool {
 	return alone && sh.HasEnded()
 }
 
-// outages lists the processes on silent hosts, by host and number.
+// outages lists the processes on silent hosts, grouped by host and sorted by PID.
 func (h *Home) outages() map[id.Node][]*outage {
 	out := map[id.Node][]*outage{}
 	for _, a := range h.aways() {
@@ -145,7 +148,7 @@ func (h *Home) WatchHosts() {
 			if first[host].IsZero() {
 				first[host] = time.Now()
 			}
-			// the guests of a host fall silent one after the other
+			// Wait for silentGather: the guests of one host fall silent at different times.
 			if !told[host] && time.Since(first[host]) > silentGather {
 				told[host] = true
 				h.hostEvent(host, sayOutage(os))
@@ -172,7 +175,7 @@ func (h *Home) hostEvent(host id.Node, text string) {
 // sayOutage describes what happens to the processes on a silent host.
 func sayOutage(os []*outage) string {
 	o := *os[0]
-	for _, x := range os { // show the latest times of all
+	for _, x := range os { // use the latest since and until of all processes
 		if x.until.After(o.until) {
 			o.until, o.resume = x.until, x.resume
 		}
@@ -199,8 +202,8 @@ func listPIDs(os []*outage) string {
 	return strings.Join(words, ", ")
 }
 
-// killLost kills a process whose guest has ended with its lease, or was lost by its host. It
-// records that as a move with the cause "lost".
+// killLost kills a process whose guest was killed at the end of its lease, or is missing on its
+// host. It records the loss as a move with the cause "lost".
 func (a *away) killLost() {
 	h := a.h
 	a.mu.Lock()
@@ -216,8 +219,7 @@ func (a *away) killLost() {
 	h.markEnded(a)
 }
 
-// MarkSilence enters into the row that mosixctl ps shows of the process that its host does not
-// answer, if that is so.
+// MarkSilence adds the outage to the process's row for mosixctl ps, if the host does not answer.
 func (s *State) MarkSilence(row *api.Process) {
 	if s.away == nil {
 		return

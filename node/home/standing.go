@@ -15,15 +15,15 @@ import (
 	"mosix/node/api"
 )
 
-// State of a process that is away: the CPU time that it has used there, and whether it may stay
-// there.
+// This file tracks the CPU time that a process has used on other nodes, and whether the process may
+// stay away from home.
 
-// addUsageTo enters into an image what CPU time the process of r has used on other nodes so far.
+// addUsageTo writes into the image m the CPU time that the process of r has used on other nodes.
 func (h *Home) addUsageTo(m *image.Process, r *record) {
 	h.mu.Lock()
 	used, usedBy := r.used, r.usedBy
 	h.mu.Unlock()
-	// unknown to this agent, but an earlier one may have written it into the page of counts
+	// This agent knows no usage, but an earlier agent may have written it into the page of counts.
 	if used == (image.Usage{}) {
 		if c, ok := thaw.CountsOf(int(m.PID), m.Areas); ok {
 			m.Away = c.Process
@@ -64,9 +64,9 @@ func (a *away) attend(sh *shadow.Shadow) {
 	}
 }
 
-// rightsChanged is called after a system call that may have changed the rights of the process. It
-// calls the process home if it may no longer be away, or has more rights than when it left: no host
-// gets those. It does not wait.
+// rightsChanged is called after a system call that may have changed the rights of the process. If
+// the process has gained rights or may no longer be away, it is recalled. A host must never get
+// rights that the process gained after it left. rightsChanged does not block.
 func (a *away) rightsChanged() {
 	a.changes.Add(1)
 	if a.looking.CompareAndSwap(false, true) {
@@ -74,7 +74,8 @@ func (a *away) rightsChanged() {
 	}
 }
 
-// checkStanding checks the process until nothing has changed since the last check began.
+// checkStanding recalls the process if it may no longer be away. It repeats the check if
+// rightsChanged was called during the check.
 func (a *away) checkStanding() {
 	for {
 		seen := a.changes.Load()
@@ -92,7 +93,7 @@ func (a *away) checkStanding() {
 	}
 }
 
-// fileWritten calls the process home because another process has written a file that it has mapped.
+// fileWritten recalls the process because another process has written to one of its mapped files.
 func (a *away) fileWritten() {
 	a.h.Spawn(func() {
 		a.callHome(image.Refusal{What: "file-written", Evidence: "a file that it has mapped"})

@@ -17,8 +17,8 @@ import (
 )
 
 // toHost is a connection with the host of a process. The shadow reports results and signals with
-// its lock held, so they are only queued. Flush sends them without that lock: a host that does not
-// read delays nothing but its own guest.
+// Shadow.mu held, so toHost only queues them. Flush sends them without that lock, so a host that
+// does not read delays only its own guest.
 type toHost struct {
 	a     *away
 	s     *ferry.Stream
@@ -45,8 +45,8 @@ func (o *toHost) queue(t wire.Type, payload []byte) {
 	o.waiting = append(o.waiting, message{t, payload})
 }
 
-// Flush implements shadow.Output. When it returns, all frames that were queued before are sent, or
-// the connection is closed.
+// Flush implements shadow.Output. When it returns, all frames queued before the call have been
+// sent, or the connection is closed.
 func (o *toHost) Flush() {
 	o.sending.Lock()
 	defer o.sending.Unlock()
@@ -70,8 +70,8 @@ func (o *toHost) Flush() {
 	}
 }
 
-// flushLater lets another goroutine call Flush, if there is something to send. The goroutine that reads
-// from the host must not wait for it: the host may read only when its own frames have been taken.
+// flushLater calls Flush in a new goroutine if frames are queued. The goroutine that reads from the
+// host must not wait for Flush: the host may not read until home has read the host's frames.
 func (o *toHost) flushLater() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -80,7 +80,8 @@ func (o *toHost) flushLater() {
 	}
 }
 
-// close ends the connection, if there is one. It is called without a.mu: it may wait for the host.
+// close closes the connection; o may be nil. The caller must not hold a.mu, because Close may wait
+// for the host.
 func (o *toHost) close() {
 	if o != nil {
 		o.s.Close()
@@ -108,7 +109,7 @@ func (o *toHost) Signal(tid id.HomePID, si abi.Siginfo) {
 }
 
 func (o *toHost) signal(u numbered) {
-	// a signal that a thread of the shadow took may be for that thread alone
+	// A signal that a thread of the shadow received may be directed at that thread alone.
 	directed := thaw.Directed(int(o.a.r.id.PID), u.TID, o.a.region, &u.Info)
 	o.queue(wire.Signal, wire.Encode(wire.SignalBody{TID: id.HomePID(u.TID), Info: u.Info, Number: u.number, Directed: directed}))
 }
@@ -117,7 +118,7 @@ func (o *toHost) signal(u numbered) {
 func (o *toHost) Stopped(yes bool) {
 	o.queue(wire.Stop, wire.Encode(wire.StopBody{Stopped: yes}))
 	if !yes && atomic.LoadUint32(&o.a.region.Header().State) == stub.StateAway {
-		o.a.h.Spawn(o.a.continued) // the shadow's lock is held here
+		o.a.h.Spawn(o.a.continued) // in a goroutine, because Shadow.mu is held here
 	}
 }
 
@@ -131,7 +132,7 @@ func (o *toHost) Pends() { o.queue(wire.Pends, nil) }
 func (o *toHost) Ended() {
 	o.queue(wire.Kill, nil)
 	o.a.h.Spawn(func() {
-		o.Flush() // markEnded closes the connection
+		o.Flush() // flush first: markEnded closes the connection
 		o.a.h.markEnded(o.a)
 	})
 }

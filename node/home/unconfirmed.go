@@ -15,7 +15,8 @@ type unconfirmed struct {
 	list []numbered
 }
 
-// numbered is a signal with its number. Numbers begin with 1 each time the process leaves home.
+// numbered is a signal with its serial number. Serial numbers start at 1 each time the process
+// leaves home.
 type numbered struct {
 	region.Signal
 	number uint64
@@ -30,9 +31,9 @@ func (u *unconfirmed) add(s region.Signal) numbered {
 	return n
 }
 
-// after removes the signals up to number heard and returns the others. After a restart of this
-// agent the host may have confirmed higher numbers than this agent knows: new ones then follow
-// those.
+// after removes the signals whose serial number is at most heard, and returns the others. After a
+// restart of this agent, heard may be higher than u.last. New signals are then numbered from
+// heard+1.
 func (u *unconfirmed) after(heard uint64) []numbered {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 	"mosix/node/api"
 )
 
-// Homecomings, as home handles them.
+// This file has home's side of a homecoming.
 
 // Welcome handles the homecoming of a guest, or of a family.
 func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
@@ -60,8 +60,8 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 	}
 }
 
-// lockReturning finds the processes that an offer to come home names, and locks them against other
-// moves until release is called.
+// lockReturning finds the processes named in a homecoming offer, and locks them against other moves
+// until release is called.
 func (h *Home) lockReturning(from id.Node, offer ferry.Offer) (all []*away, release func(), err error) {
 	var undo []func()
 	free := func() {
@@ -96,8 +96,8 @@ func (h *Home) lockReturning(from id.Node, offer ferry.Offer) (all []*away, rele
 	return all, free, nil
 }
 
-// room maps areas in the shadow for memory that will come home. If it cannot, that is done while
-// the guest is frozen.
+// room maps areas in the shadow before their memory comes home. If that fails, the areas are mapped
+// later, while the guest is frozen.
 func (a *away) room(as []image.Area) {
 	calls, err := thaw.Ahead(int(a.r.id.PID), a.region, as)
 	if err != nil {
@@ -140,8 +140,8 @@ func (a *away) settled() {
 	}
 }
 
-// reopen opens the shadow again after a homecoming that has failed. last is the guest's last image,
-// or nil if it had not come yet.
+// reopen opens the shadow again after a failed homecoming. last is the guest's last image, or nil
+// if the image did not arrive.
 func (a *away) reopen(last *image.Family) {
 	if last != nil {
 		f := *last
@@ -151,7 +151,7 @@ func (a *away) reopen(last *image.Family) {
 		a.mu.Unlock()
 	}
 	sh, err := shadow.Open(int(a.r.id.PID), a.region, a.family, a.h.Log)
-	// it ended while its shadow was closed; the host learns that when it attaches
+	// The process ended while its shadow was closed. The host learns this when it attaches.
 	if err != nil && !IsAlive(a.r.id) {
 		a.h.Log.Info("a process has ended on the way home", "process", a.r.id, "err", err)
 		a.h.Spawn(func() { a.h.markEnded(a) })
@@ -168,14 +168,15 @@ func (a *away) reopen(last *image.Family) {
 	a.sh = sh
 }
 
-// Recall asks the host to send a process home, and waits until it is here. If the host does not
-// answer, it returns an outage, but goes on waiting if cause is api.CauseComeHome.
+// Recall asks the host to send a process home, and waits until the process has arrived. If the host
+// does not answer, Recall returns an *outage as its error. With the cause api.CauseComeHome it
+// keeps waiting instead.
 func (h *Home) Recall(ctx context.Context, p id.Process, cause string) error {
 	a := h.find(p)
 	if a == nil {
 		return nil
 	}
-	var asked *toHost // connection on which the host was asked last
+	var asked *toHost // connection on which the last Recall frame was sent
 	var at time.Time
 	for {
 		if o := a.outage(); o != nil && cause != api.CauseComeHome {
