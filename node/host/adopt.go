@@ -19,7 +19,8 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// Adopt takes charge of the guests of the keeper k. guests are all guests that were found.
+// Adopt takes charge of the guests of the keeper k. The list guests has all guests that were found
+// on this machine.
 func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 	hd, kp := k.Header(), k.Keeper()
 	home := id.Node(region.String(hd.Home[:]))
@@ -30,12 +31,13 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 		}
 	}
 	if home == "" {
-		return kern.Kill(k.PID, 9) // it has never had a guest
+		return kern.Kill(k.PID, 9) // the keeper has never had a guest
 	}
 	told := h.reportEnds(k.Region, home)
 	if len(members) == 0 {
 		h.Spawn(func() {
-			if told.Wait(); h.Context.Err() == nil { // otherwise the next agent tells home
+			// after a shutdown the keeper must stay, so that the next agent tells home
+			if told.Wait(); h.Context.Err() == nil {
 				_ = kern.Kill(k.PID, 9)
 				k.Close()
 			}
@@ -60,7 +62,7 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 		}
 		tids, err := thaw.HostTIDs(body.PID)
 		if err != nil {
-			continue // it has ended
+			continue // the guest has ended
 		}
 		for pid, host := range tids {
 			i, ok := members[pid]
@@ -102,8 +104,8 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 	return nil
 }
 
-// listenersOf copies the seccomp listeners of members from their keeper, by descriptor number in
-// the keeper.
+// listenersOf duplicates the seccomp listeners of members from their keeper. The keys of the result
+// are the descriptor numbers in the keeper.
 func listenersOf(k region.Found, members map[id.HomePID]int) (map[uint32]*os.File, error) {
 	pidfd, err := kern.PidfdOpen(k.PID)
 	if err != nil {
@@ -128,8 +130,8 @@ func listenersOf(k region.Found, members map[id.HomePID]int) (map[uint32]*os.Fil
 	return out, nil
 }
 
-// reportEnds tells home which guests have ended while no agent ran. The result is done when home
-// knows all of them.
+// reportEnds tells home which guests have ended while no agent ran. The returned WaitGroup is done
+// when all reports have finished.
 func (h *Host) reportEnds(k *region.Region, home id.Node) *sync.WaitGroup {
 	var wg sync.WaitGroup
 	for i := range int(min(k.Keeper().Count, stub.MaxMembers)) {
@@ -139,7 +141,7 @@ func (h *Host) reportEnds(k *region.Region, home id.Node) *sync.WaitGroup {
 		}
 		p := id.Process{Home: home, PID: id.HomePID(m.PID), Start: m.Start}
 		h.mu.Lock()
-		h.leaving[p]++ // HasGuest must not deny the guest before home has its wait status
+		h.leaving[p]++ // HasGuest must answer yes until home has the wait status
 		h.mu.Unlock()
 		wg.Go(func() {
 			h.reportEnd(p, id.Epoch(m.Epoch), int(m.Status))
@@ -205,7 +207,7 @@ func (h *Host) adoptMember(den *guest.Den, entry int, home id.Node, body region.
 	p := id.Process{Home: home, PID: id.HomePID(m.PID), Start: m.Start}
 	cmd, _ := procfs.Default.Cmdline(body.PID)
 	t := &Tenant{h: h, Command: strings.Join(cmd, " "), done: make(chan struct{}), held: make(chan struct{}, 1)}
-	ahead, _ := procfs.Default.ClockOffsets(body.PID) // an error means that it has ended
+	ahead, _ := procfs.Default.ClockOffsets(body.PID) // an error means that the guest has ended
 	g, err := guest.New(guest.Options{Process: p, Epoch: id.Epoch(m.Epoch), PID: body.PID, Den: den, Entry: entry, Region: body.Region, Listener: listener,
 		Clocks: thaw.Clocks{Mono: int64(ahead.Monotonic), Boot: int64(ahead.Boottime), Real: body.Header().RealOffset}, Link: t, Log: h.Log, Code: h.Code})
 	if err != nil {

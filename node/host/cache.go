@@ -6,11 +6,11 @@ import (
 	"mosix/internal/procfs"
 )
 
-// CacheSize returns how many bytes of its guests' files a host keeps: 1/32 of its memory, and at most
-// 256 MiB. memory is the configured size of the node, or 0 for that of the machine.
+// CacheSize returns the size in bytes of a host's cache for its guests' files: 1/32 of its memory,
+// between 8 and 256 MiB. memory is the configured memory of the node; 0 means the machine's memory.
 func CacheSize(memory uint64) int {
 	if memory == 0 {
-		text, _ := os.ReadFile("/proc/meminfo") // without it, the cache gets its smallest size
+		text, _ := os.ReadFile("/proc/meminfo") // after an error the cache gets its smallest size
 		m, _ := procfs.ParseMemory(text)
 		memory = m.Total
 	}

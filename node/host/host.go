@@ -1,21 +1,21 @@
-// Package host runs guests: processes of other nodes that compute on this one. It takes them in,
-// connects each with its home, and sends them home. Its one invariant: a node that asks for a guest
-// of its own gets the answer no only if the guest cannot run here any more.
+// Package host runs guests: processes of other nodes that compute on this node. It receives them,
+// connects each with its home, and sends them home. Its one invariant: HasGuest answers no only if
+// the guest can no longer run here.
 //
-// An agent makes one Host. Adopt and AddStray tell it what an earlier agent has left. Then Receive
-// takes guests in, and SendHome sends them away.
+// An agent creates one Host. Adopt and AddStray give it the processes that an earlier agent has
+// left. Then Receive accepts guests, and SendHome sends them home.
 //
 // Locks, in the order in which they are taken:
 //
 //	Tenant.trip    held while a guest moves home
-//	Guest.traceMu  see package guest; it and Den.birthMu are held during Tenant.Born
-//	Host.mu        guards the guests, and what may be one
+//	Guest.traceMu  see package guest; held with Den.birthMu during Tenant.Born
+//	Host.mu        guards Host.guests, Host.leaving and Host.strays
 //	Guest.mu       see package guest; held while it calls most methods of Tenant
 //	Tenant.mu      guards the connection of a guest with its home
 //	lines.mu       guards the connections that wait for a guest
 //
-// Of the functions in Options, Spawn is called with any of these locks held, and the others at most
-// with Tenant.trip.
+// Options.Spawn may be called with any of these locks held. The other functions in Options are
+// called with at most Tenant.trip held.
 package host
 
 import (
@@ -38,36 +38,36 @@ import (
 	"mosix/node/metrics"
 )
 
-// Options are what a Host needs of the rest of the agent.
+// Options are the settings and callbacks that a Host needs from the rest of the agent.
 type Options struct {
 	*ferry.Env
 	Context context.Context // ends when the agent does
-	Beat    *beat.Beat      // times of the periodic work; may be nil
-	Cgroup  []string        // control groups for guests; none: the Host makes one
+	Beat    *beat.Beat      // schedules the periodic work; may be nil
+	Cgroup  []string        // control groups for guests; if empty, the Host creates one
 	Limits  config.Guests
-	Nice    int // of all guests together
+	Nice    int // nice value of all guests together (guest_nice)
 	Metrics *metrics.Metrics
-	Answers *guest.Answers // the cache of answers from homes; nil: not kept
-	Spawn   func(func())   // runs a function in a goroutine; it must end soon after Context
+	Answers *guest.Answers // cache of answers from homes; nil: no caching
+	Spawn   func(func())   // starts a goroutine, which must return soon after Context ends
 	Dial    func(ctx context.Context, to id.Node, proto string) (*ferry.Stream, error)
 	Event   func(api.Event)
-	// RoundTrip is told how long an answer of home took.
+	// RoundTrip is called with the duration of a round trip to a home.
 	RoundTrip func(home id.Node, took time.Duration)
-	// Talk returns the time of a forwarded call of a guest, and how many seconds it waits for home
-	// per second of CPU time.
+	// Talk returns the time of a forwarded call of a guest, and how many seconds the guest waits
+	// for home per second of CPU time.
 	Talk func(id.Process) (call time.Duration, share float64)
 }
 
 // Host manages the guests of this node.
 type Host struct {
 	Options
-	group *cgroup.Guests // for guests; nil: there is none, or the configuration names others
+	group *cgroup.Guests // cgroup of all guests; nil if its setup failed or Options.Cgroup was given
 	lines lines
 	idle  atomic.Bool // see Idle
 
 	mu      sync.Mutex
 	guests  map[id.Process]*Tenant
-	leaving map[id.Process]int // guests that are just being ended, with their number per process
+	leaving map[id.Process]int // number of guests of each process that are ending
 	strays  []stray            // processes that may be guests, and that this agent could not adopt
 }
 
@@ -98,7 +98,7 @@ func (h *Host) makeGroup() {
 	}
 	if err == nil {
 		l := h.Limits
-		// An earlier agent may have left it idle.
+		// An earlier agent may have left cpu.idle set on the group.
 		if err = g.Limit(l.CPUs, uint64(l.Memory)); err == nil {
 			err = g.Idle(false)
 		}
@@ -118,7 +118,7 @@ func (h *Host) Guest(p id.Process) *Tenant {
 }
 
 // StillHere reports whether one of ps is still a guest here. It waits up to two seconds for the
-// guest to leave: home may know of its return before this node does.
+// guest to leave: home may learn that a homecoming has succeeded before this node does.
 func (h *Host) StillHere(ps []id.Process) bool {
 	for late := time.Now().Add(2 * time.Second); ; time.Sleep(5 * time.Millisecond) {
 		h.mu.Lock()
@@ -130,8 +130,9 @@ func (h *Host) StillHere(ps []id.Process) bool {
 	}
 }
 
-// HasGuest answers home whether this node has a guest. If the answer is no, home may continue the
-// process. So it is yes while this node has strays: one of them may be the guest.
+// HasGuest reports to home whether this node has the guest of p. If the answer is no, home may
+// continue the process. So the answer is yes while this node has strays: one of them may be the
+// guest.
 func (h *Host) HasGuest(home id.Node, p id.Process) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -145,7 +146,8 @@ type stray struct {
 	start uint64
 }
 
-// isThere returns true also if only the first thread has ended: others may still run.
+// isThere reports whether the stray exists. A zombie main thread counts, because other threads may
+// still run.
 func (s stray) isThere() bool {
 	st, err := procfs.Default.Stat(s.pid)
 	return err == nil && st.Start == s.start
@@ -155,7 +157,7 @@ func (s stray) isThere() bool {
 func (h *Host) AddStray(pid int) {
 	st, err := procfs.Default.Stat(pid)
 	if err != nil {
-		return // it has ended
+		return // the process has ended
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -174,8 +176,8 @@ func (h *Host) IsKeeper(pid int) bool {
 	return false
 }
 
-// Idle gives guests only CPU time that no other program wants (cpu.idle, SCHED_IDLE), or
-// their ordinary share again.
+// Idle gives guests only the CPU time that no other program wants (cpu.idle, SCHED_IDLE). If yes is
+// false, it restores their normal share.
 func (h *Host) Idle(yes bool) {
 	if h.group != nil {
 		if err := h.group.Idle(yes); err != nil {

@@ -15,8 +15,9 @@ import (
 
 // Processes that share memory have arrived together, and go home together.
 
-// company are the guests that have arrived together.
-type company struct{ all []*Tenant } // complete before the first is served
+// company is a group of guests that arrived together. Its list is complete before the first guest
+// is served.
+type company struct{ all []*Tenant }
 
 // lockCompany returns the living guests of t's company, or t alone if it has none. It holds their
 // trip locks until unlock is called. It returns nil if t has ended or one of them is already moving
@@ -52,9 +53,9 @@ func (t *Tenant) lockCompany() (ts []*Tenant, unlock func()) {
 	return ts, unlock
 }
 
-// awaitOwnMemory waits until a guest no longer uses the memory of its parent, as it does between
-// vfork (or posix_spawn) and execve. At home it would have a copy, and its parent would not see
-// what it writes.
+// awaitOwnMemory waits until a guest stops sharing the memory of its parent. A guest shares it
+// between vfork (or posix_spawn) and execve. At home the child would have a copy, and the parent
+// would not see its writes.
 func (t *Tenant) awaitOwnMemory() error {
 	for late := time.Now().Add(2 * time.Second); t.Guest.Borrows(); time.Sleep(time.Millisecond) {
 		select {
@@ -71,7 +72,7 @@ func (t *Tenant) awaitOwnMemory() error {
 
 var errOnItsWay = errors.New("it is already on its way home")
 
-// SendHome moves a guest home, with those that came with it. It returns nil also if the guest has
+// SendHome moves a guest home, together with its company. It also returns nil if the guest has
 // already ended or left.
 func (t *Tenant) SendHome(cause string) error {
 	if cause != api.CauseComeHome {
@@ -111,7 +112,7 @@ func (t *Tenant) SendHome(cause string) error {
 		x.mu.Lock()
 		x.lost = lost
 		x.mu.Unlock()
-		x.send(wire.Usage, wire.Encode(x.usage())) // home remembers its traffic
+		x.send(wire.Usage, wire.Encode(x.usage())) // home keeps the guest's final traffic for the balancer
 		family = append(family, ferry.Service{Guest: x.Guest, Lost: lost, Pause: x.pause})
 	}
 	out, err := ferry.SendHome(h.Env, s, offer, family)
@@ -138,7 +139,7 @@ func (t *Tenant) SendHome(cause string) error {
 	return err
 }
 
-// RetrySendHome is SendHome for a guest that may already be moving home by another command. It
+// RetrySendHome is like SendHome, for a guest that another command may already be moving home. It
 // tries again for up to 20 s, in case that move fails.
 func (t *Tenant) RetrySendHome(ctx context.Context, cause string) error {
 	err := t.SendHome(cause)
@@ -148,7 +149,8 @@ func (t *Tenant) RetrySendHome(ctx context.Context, cause string) error {
 	return err
 }
 
-// doom lets a guest end with its lease, which is not renewed: home has the process, or may have it.
+// doom stops renewing the guest's lease, so the guest is killed when the lease expires. It is
+// called when the process may already run at home.
 func (t *Tenant) doom() {
 	t.mu.Lock()
 	t.doomed = true

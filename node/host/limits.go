@@ -12,14 +12,14 @@ import (
 	"mosix/node/sampler"
 )
 
-// Limits for guests: for all together, for those of one home, and for those of one user of one
-// home.
+// Limits for guests. They apply to all guests together, to the guests of one home, and to the
+// guests of one user of one home.
 
 // takes is the resource usage of a group of guests.
 type takes struct {
 	guests int
 	bytes  uint64
-	ready  float64 // tasks that want a processor, on average
+	ready  float64 // average number of runnable tasks
 }
 
 func (t *takes) add(bytes uint64, ready float64) {
@@ -28,7 +28,7 @@ func (t *takes) add(bytes uint64, ready float64) {
 	t.ready += max(ready, 1) // at least 1: a guest that sleeps now may compute later
 }
 
-// over returns which limit the group exceeds, or "". whose names the group.
+// over returns which limit the group exceeds, or "". The last argument names the group in the text.
 func (t takes) over(l config.Limits, whose string) string {
 	switch {
 	case l.Most > 0 && t.guests > l.Most:
@@ -48,11 +48,11 @@ type Newcomers struct {
 	Known bool // UID is known
 	Count int
 	Bytes uint64
-	Ready float64 // tasks that want a processor, on average
+	Ready float64 // average number of runnable tasks
 }
 
-// Crowded returns which limit the guests here would exceed with c, or "". busy are the processes
-// that compute on this node.
+// Crowded returns the limit that this node's guests would exceed together with the newcomers c, or
+// "". busy lists the processes that compute on this node.
 func (h *Host) Crowded(c Newcomers, busy []sampler.Process) string {
 	l := h.Limits
 	if l == (config.Guests{}) {
@@ -125,7 +125,8 @@ func (h *Host) KeepLimits() {
 		if err != nil {
 			text = fmt.Sprintf("%v must go home and cannot: %s: %v", r.t.Guest.Process, why, err)
 		}
-		// A guest that cannot go home is tried again each second: one event is enough.
+		// The move of a guest that cannot go home is retried each second. Report the failure only
+		// once.
 		failed := fmt.Sprint(r.t.Guest.Process, err)
 		if err == nil || failed != reported {
 			h.Event(api.Event{Kind: api.EventOwner, PID: r.t.Guest.Process.PID, Text: text})
@@ -142,8 +143,9 @@ type resident struct {
 	bytes uint64
 }
 
-// tooLarge returns the guest that must leave because a memory limit is exceeded: the smallest whose
-// memory suffices, or else the largest. why is "" if no limit is exceeded.
+// tooLarge returns the guest that must leave because a memory limit is exceeded. It picks the
+// smallest guest that frees enough memory, or else the largest guest. why is "" if no limit is
+// exceeded.
 func tooLarge(all []resident, l config.Guests) (r resident, why string) {
 	type owner struct {
 		home id.Node

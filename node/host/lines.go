@@ -9,34 +9,35 @@ import (
 	"mosix/internal/transport"
 )
 
-// lines are connections with homes that no guest uses at the moment. A new connection costs both nodes
-// milliseconds, and many guests live for less. So a connection whose guest has ended waits here for
-// the next one. While guests create processes, one more is kept ready.
+// lines is a pool of idle connections to homes. A new connection costs both nodes milliseconds, and
+// many guests live for less time than that. So the connection of an ended guest is kept for the
+// next guest. While guests create processes, one spare connection is kept ready.
 type lines struct {
 	mu    sync.Mutex
 	idle  map[id.Node][]*line
-	birth map[id.Node]time.Time // when a guest of this home was created here last
+	birth map[id.Node]time.Time // when the last guest of each home was created here
 	spare map[id.Node]bool      // a spare connection is being made
 }
 
 // line is a connection that waits for a guest.
 type line struct {
 	s    *ferry.Stream
-	late *time.Timer // closes it
+	late *time.Timer // closes the connection after lineIdle
 }
 
 const (
-	// lineIdle is how long a connection waits. Home closes it after ferry.ServiceSilence.
+	// lineIdle is how long an idle connection is kept. Home would close it after
+	// ferry.ServiceSilence.
 	lineIdle  = 3 * time.Second
-	mostLines = 16 // that wait, with one home
+	mostLines = 16 // maximum number of idle connections per home
 )
 
-// keep lets a connection wait for the next guest of home.
+// keep adds the connection s to the pool, for the next guest of that home.
 func (l *lines) keep(home id.Node, s *ferry.Stream) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.idle[home]) >= mostLines {
-		go s.Close() // it may wait for home
+		go s.Close() // Close may wait for home
 		return
 	}
 	if l.idle == nil {
@@ -89,8 +90,8 @@ func (l *lines) take(home id.Node) *ferry.Stream {
 	}
 }
 
-// wantsSpare records that a guest of home was created here. It reports whether a spare connection must
-// be made: guests are created often, and none waits. Then the caller calls madeSpare.
+// wantsSpare records that a guest of home was created here. It returns true if guests are created
+// often and no connection is idle. The caller must then open a spare connection and call madeSpare.
 func (l *lines) wantsSpare(home id.Node, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,7 +113,7 @@ func (l *lines) madeSpare(home id.Node) {
 	delete(l.spare, home)
 }
 
-// connect makes a new connection with home, for one guest after the other.
+// connect opens a new service connection to home. Several guests can use it, one after the other.
 func (h *Host) connect(home id.Node) (*ferry.Stream, error) {
 	s, err := h.Dial(h.Context, home, transport.ProtoService)
 	if err != nil {

@@ -14,14 +14,14 @@ import (
 	"mosix/node/api"
 )
 
-// What package guest asks of a guest's connection with its home.
+// This file implements guest.Link, through which package guest talks to a guest's home.
 
 func (t *Tenant) send(typ wire.Type, payload []byte) {
 	t.mu.Lock()
 	s := t.conn
 	t.mu.Unlock()
 	if s == nil {
-		return // Resend repeats it
+		return // Guest.Resend repeats open calls after the next attach
 	}
 	if err := s.Send(typ, t.Guest.Epoch, payload); err != nil {
 		s.Close()
@@ -97,7 +97,7 @@ func (t *Tenant) Masks(masks map[id.HomePID]uint64, back []wire.Returned) bool {
 	return true
 }
 
-// Born implements guest.Link: a process that a guest has made here becomes a guest itself.
+// Born implements guest.Link. It registers a process that a guest has created here as a new guest.
 func (t *Tenant) Born(b guest.Newborn) error {
 	c := &Tenant{h: t.h, uid: t.uid, Command: t.Command, Came: t.Came, done: make(chan struct{}), held: make(chan struct{}, 1), parent: t}
 	o := b.Options
@@ -106,15 +106,15 @@ func (t *Tenant) Born(b guest.Newborn) error {
 	if err != nil {
 		return err
 	}
-	// Until the new guest has attached, home waits for it no longer than MoveLease. So it may not
-	// live longer.
+	// Home waits at most MoveLease for the new guest to attach. So the guest must not live longer
+	// than that unless it attaches.
 	g.SetDeadline(uint64(kern.Now(kern.ClockBoottime) + int64(t.h.MoveLease)))
 	c.register(g)
 	g.Begin()
 	return nil
 }
 
-// Died implements guest.Link: it sends home the wait status again and again until home answers with
+// Died implements guest.Link. It sends the wait status to home every 300 ms until home answers with
 // Kill.
 func (t *Tenant) Died(status int) {
 	t.h.Spawn(func() {
@@ -146,7 +146,8 @@ func (t *Tenant) WantHome(call string) {
 			if err == nil {
 				return
 			}
-			if !errors.Is(err, errOnItsWay) { // the other move home may fail: try again in any case
+			// Retry after errOnItsWay too, without a warning: the other move may fail.
+			if !errors.Is(err, errOnItsWay) {
 				t.h.Log.Warn("a guest cannot go home yet; its system call waits", "process", t.Guest.Process, "call", call, "err", err)
 			}
 			select {

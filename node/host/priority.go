@@ -7,10 +7,11 @@ import (
 	"mosix/internal/wire"
 )
 
-// The kernel shares processors first between control groups, and then between the threads of each. So
-// guest_nice is the weight of the group of all guests, and the nice value of a guest that of its own group.
+// The kernel divides CPU time first between control groups, and then between the threads of each
+// group. So guest_nice sets the weight of the group of all guests. The nice value of a guest sets
+// the weight of its own group.
 
-// weigh gives control groups the weight of a nice value.
+// weigh sets the CPU weight of the control groups dirs to the weight that corresponds to nice.
 func (h *Host) weigh(dirs []string, nice int) {
 	for _, dir := range dirs {
 		if err := (cgroup.Dir{Path: dir}).Weigh(nice); err != nil {
@@ -19,7 +20,8 @@ func (h *Host) weigh(dirs []string, nice int) {
 	}
 }
 
-// weighAll applies guest_nice. With 0, control groups that the configuration names keep their weight.
+// weighAll applies guest_nice. If guest_nice is 0, control groups named in the configuration keep
+// their weight.
 func (h *Host) weighAll() {
 	if h.Nice > 0 || h.group != nil {
 		h.weigh(h.Cgroup, h.Nice)
@@ -44,7 +46,7 @@ func (t *Tenant) followPriorities(of map[id.HomePID]wire.Priority) {
 			h.Log.Debug("cannot set the priority of a guest", "process", t.Guest.Process, "err", err)
 		}
 	}
-	if t.parent == nil { // its children share its group
+	if t.parent == nil { // only the first guest sets the weight: its children share its control group
 		h.weigh(t.Guest.Den.Cgroups, int(of[t.Guest.Process.PID].Nice))
 	}
 }

@@ -23,30 +23,30 @@ import (
 type Tenant struct {
 	Guest   *guest.Guest
 	Command string
-	Before  time.Duration // CPU time that it had used when it came
+	Before  time.Duration // CPU time of the process when it arrived
 	Came    time.Time
 	Relief  bool // it came because its last node was short of memory
 
 	h       *Host
-	uid     uint32        // at home
+	uid     uint32        // UID of the process at home
 	parent  *Tenant       // the guest that has created this one here; nil: it arrived from home
 	company *company      // nil: it came alone, or was created here
-	calls   int           // of close; Guest.mu guards it
+	calls   int           // number of forwarded close calls; guarded by Guest.mu
 	lowered bool          // a thread has less than the ordinary priority
-	heard   atomic.Uint64 // number of the last signal that was queued for the guest
+	heard   atomic.Uint64 // serial number of the last signal queued for the guest
 	held    chan struct{} // receives a value when home has answered Hold
 	done    chan struct{} // closed by forget
-	once    sync.Once     // of forget
-	trip    sync.Mutex    // held while it moves home
+	once    sync.Once     // makes forget run only once
+	trip    sync.Mutex    // held while the guest moves home
 
 	mu     sync.Mutex
 	conn   *ferry.Stream
-	doomed bool        // home has the process, or may have it: the lease is not renewed
-	paused bool        // its last image is being sent home: it must not attach
-	lost   func() bool // set while it moves home: reports whether home is out of reach
+	doomed bool        // the process may run at home: the lease is not renewed
+	paused bool        // the last image is being sent home: the guest must not attach
+	lost   func() bool // set during a move home; reports whether home is unreachable
 }
 
-// Receive handles an incoming move of node from, if admit accepts it.
+// Receive handles an incoming move from another node. admit decides whether to accept it.
 func (h *Host) Receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit ferry.Admit) {
 	t0 := time.Now()
 	if offer.Process.Home != from {
@@ -60,7 +60,9 @@ func (h *Host) Receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit f
 			reap = as[0].Guest.Reap
 		}
 	})
-	if reap != nil { // only now: while the keeper is traced, a wait for its end would take its stops away from the tracer
+	// Start reap only after ferry.Receive: while the keeper is traced, its wait would steal ptrace
+	// stops from the tracer.
+	if reap != nil {
 		go reap() // not awaited: the keeper may outlive this agent
 	}
 	v := metrics.Move{Direction: metrics.In, Cause: offer.Cause, Total: time.Since(t0), Result: api.ResultMoved, Bytes: s.Bytes()}
@@ -103,7 +105,7 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 		t.Guest = g
 		ts = append(ts, t)
 	}
-	for _, t := range ts { // only when all exist: they go home together
+	for _, t := range ts { // fill the company only when all tenants exist: they go home together
 		if together != nil {
 			together.all = append(together.all, t)
 		}
@@ -126,8 +128,8 @@ func (t *Tenant) register(g *guest.Guest) {
 	t.h.Spawn(t.serve)
 }
 
-// called counts a forwarded call. Some calls of close tell how far home is: the rare frames for the lease find
-// both agents asleep, and take longer than calls.
+// called counts a forwarded call, and reports every 16th close call as a round trip to home. Lease
+// frames alone would overestimate the round trip: they are rare, so both agents must first wake up.
 func (t *Tenant) called(name string, took time.Duration) {
 	const every = 16
 	if t.h.Metrics.Call(name, took); name != "close" {
@@ -234,7 +236,7 @@ func (t *Tenant) attach() error {
 		t.mu.Unlock()
 		return err
 	}
-	err = t.askLease(s) // so home knows that the guest has its lease, before the first call comes
+	err = t.askLease(s) // confirms the lease to home before the first call is sent
 	t.conn = s
 	t.mu.Unlock()
 	defer func() {
@@ -270,15 +272,15 @@ func (t *Tenant) attach() error {
 	}
 }
 
-// open connects with home, and returns its answer to the Attach frame. The lease counts from the time
-// at. If a connection of an earlier guest is left, open tries that first.
+// open connects to home, and returns home's answer to the Attach frame. It also returns the start
+// time of the lease. open first tries an idle connection of an earlier guest.
 func (t *Tenant) open() (s *ferry.Stream, f wire.Frame, at uint64, err error) {
 	home := t.Guest.Process.Home
 	if s = t.h.lines.take(home); s != nil {
 		if f, at, err = t.ask(s, 2*time.Second); err == nil {
 			return s, f, at, nil
 		}
-		s.Close() // home has closed it, or the guest may not attach
+		s.Close() // home has closed the connection, or the guest may not attach
 	}
 	if s, err = t.h.connect(home); err != nil {
 		return nil, f, 0, err
@@ -289,7 +291,7 @@ func (t *Tenant) open() (s *ferry.Stream, f wire.Frame, at uint64, err error) {
 	return s, f, at, err
 }
 
-// ask sends the Attach frame and waits for the answer, at most for the time d.
+// ask sends the Attach frame and waits up to d for the answer.
 func (t *Tenant) ask(s *ferry.Stream, d time.Duration) (f wire.Frame, at uint64, err error) {
 	if at, err = t.sendAttach(s); err == nil {
 		f, err = s.Recv(d)
@@ -297,8 +299,8 @@ func (t *Tenant) ask(s *ferry.Stream, d time.Duration) (f wire.Frame, at uint64,
 	return f, at, err
 }
 
-// firstLease sets the short lease, which ends at end, and asks home for the long one. It returns
-// the start and the length of the long lease, in ns.
+// firstLease sets the end of the short lease, and asks home for the long lease. It returns the
+// start and the length of the long lease, in ns.
 func (t *Tenant) firstLease(s *ferry.Stream, end uint64) (at, lease uint64, err error) {
 	t.mu.Lock()
 	err = t.extendLocked(max(end, t.Guest.Deadline()))
@@ -340,15 +342,15 @@ func (t *Tenant) mayAttach() bool {
 	return !t.doomed && !t.paused && t.Guest.Expires() > lastMoment
 }
 
-// lastMoment: a guest does not attach if its lease ends sooner than this. Home postpones its
-// decision for a guest that attaches, and this one would be dead a moment later.
+// lastMoment is the remaining lease that a guest needs in order to attach. Each attach makes home
+// wait longer, which is useless if the guest is killed a moment later.
 const lastMoment = time.Second
 
-// sendAttach tells home which guest this is and which signals it has. It returns the time from
-// which the lease counts.
+// sendAttach sends the Attach frame, which names the guest and the last signal that it received. It
+// returns the start time of the lease.
 func (t *Tenant) sendAttach(s *ferry.Stream) (at uint64, err error) {
 	t.mu.Lock()
-	defer t.mu.Unlock() // so that no guest attaches after its last image was sent
+	defer t.mu.Unlock() // held during Send, so that no guest attaches after its last image was sent
 	if t.doomed || t.paused {
 		return 0, errors.New("the guest is moving home")
 	}
@@ -356,8 +358,8 @@ func (t *Tenant) sendAttach(s *ferry.Stream) (at uint64, err error) {
 	return at, s.Send(wire.Attach, t.Guest.Epoch, wire.Encode(wire.AttachBody{PID: t.Guest.Process.PID, Start: t.Guest.Process.Start, At: at, Heard: t.heard.Load(), Keeps: t.h.Answers.Keeps(t.Guest.Process.Home), Again: true}))
 }
 
-// signal queues a signal for the guest. One that comes again has an old number and is ignored.
-// Only the goroutine of serve calls it.
+// signal queues a signal for the guest. It ignores a repeated signal, which has an old serial
+// number. Only the goroutine of serve calls it.
 func (t *Tenant) signal(b wire.SignalBody) {
 	if b.Number > t.heard.Load() {
 		t.Guest.Signal(b.TID, b.Info, b.Directed)
@@ -365,7 +367,8 @@ func (t *Tenant) signal(b wire.SignalBody) {
 	}
 }
 
-// pause ends the service before the guest's last image is sent.
+// pause closes the service connection and prevents a new attach. It is called before the guest's
+// last image is sent.
 func (t *Tenant) pause() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -376,14 +379,15 @@ func (t *Tenant) pause() {
 	}
 }
 
-// resume lets a guest connect again that continues here after a failed homecoming.
+// resume lets the guest attach again after a failed homecoming.
 func (t *Tenant) resume() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.paused, t.lost = false, nil
 }
 
-// renew asks for the lease and reports usage, at once and then periodically, until stop is closed.
+// renew asks home to renew the lease and reports usage, at once and then periodically, until stop
+// is closed.
 func (t *Tenant) renew(s *ferry.Stream, stop chan struct{}) {
 	every := max(min(t.h.Lease/4, 2*time.Second), 50*time.Millisecond)
 	for {
@@ -468,7 +472,7 @@ func (t *Tenant) handle(f wire.Frame) error {
 			short := t.Guest.Deadline() <= b.At+uint64(t.h.MoveLease)
 			t.Guest.SetDeadline(b.At + b.Lease)
 			if s := t.conn; short && s != nil {
-				// home frees the shadow's memory when it knows of the long lease
+				// Confirm the long lease, so that home can free the shadow's memory.
 				t.h.Spawn(func() { _ = t.askLease(s) })
 			}
 		}
@@ -494,7 +498,8 @@ func (t *Tenant) handle(f wire.Frame) error {
 // followClock makes the guest's realtime clock follow that of its home.
 func (t *Tenant) followClock(b wire.GrantBody) {
 	took := time.Duration(kern.Now(kern.ClockBoottime) - int64(b.At))
-	if time.Since(t.Came) > time.Second { // the first answers wait until home has freed the memory
+	// skip the first answers: they are delayed while home frees the shadow's memory
+	if time.Since(t.Came) > time.Second {
 		t.h.RoundTrip(t.Guest.Process.Home, took)
 	}
 	if ferry.ClockUncorrected.Hit() == nil {
@@ -502,7 +507,7 @@ func (t *Tenant) followClock(b wire.GrantBody) {
 	}
 }
 
-// CPU returns the CPU time that the process has used in all, also at home.
+// CPU returns the total CPU time of the process, including its time at home.
 func (t *Tenant) CPU() time.Duration {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", t.Guest.PID))
 	if err != nil {
