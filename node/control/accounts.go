@@ -26,7 +26,7 @@ func AccountOf(uid uint32) (Account, bool) {
 // AccountNamed returns the user with a name.
 func AccountNamed(name string) (Account, bool) {
 	a, ok := findAccount(name, user.Lookup)
-	return a, ok && a.Name == name // getent takes digits for a UID
+	return a, ok && a.Name == name // getent treats a numeric name as a UID
 }
 
 // findAccount asks getent if lookup fails: without cgo, package user does not see LDAP or SSSD.
@@ -44,7 +44,7 @@ func findAccount(key string, lookup func(string) (*user.User, error)) (Account, 
 	return Account{u.Username, uint32(uid), uint32(gid)}, errors.Join(uidErr, gidErr) == nil
 }
 
-// passwdLines keeps the answers of getent for up to a minute.
+// passwdLines caches the output of getent for up to a minute.
 var passwdLines struct {
 	mu    sync.Mutex
 	byKey map[string]string

@@ -18,13 +18,14 @@ import (
 	"mosix/node/api"
 )
 
-// maxAnswerBytes bounds what a client reads: a table of 100,000 processes fits.
+// maxAnswerBytes limits the size of an answer that a client reads. A table of 100,000 processes
+// fits.
 const maxAnswerBytes = 64 << 20
 
 // ErrUnreachable says that no agent answers on the socket.
 var ErrUnreachable = errors.New("agent does not answer")
 
-// AnswerError is an error that the agent has answered.
+// AnswerError is an error that the agent has sent as its answer.
 type AnswerError struct {
 	Code    int // HTTP status
 	Message string
@@ -35,11 +36,12 @@ func (e *AnswerError) Error() string { return e.Message }
 // Client talks to the agent of this machine.
 type Client struct {
 	socket string
-	node   id.Node // the agent passes requests to this node; empty: it answers them
+	node   id.Node // node to which the agent relays requests; "": no relay
 	http   *http.Client
 }
 
-// NewClient makes a client of the agent that listens at socket. It connects with the first request.
+// NewClient returns a client for the agent that listens at socket. The client connects on its first
+// request.
 func NewClient(socket string) *Client {
 	var d net.Dialer
 	return &Client{socket: socket, http: &http.Client{Transport: &http.Transport{
@@ -47,7 +49,8 @@ func NewClient(socket string) *Client {
 	}}}
 }
 
-// At returns a client whose requests the agent passes to node. An empty node is the agent's own.
+// At returns a client whose requests the agent relays to node. If node is "", the local agent
+// answers them.
 func (c *Client) At(node id.Node) *Client { return &Client{socket: c.socket, node: node, http: c.http} }
 
 // Close drops idle connections.
@@ -58,8 +61,8 @@ func (c *Client) Status(ctx context.Context) (api.Status, error) {
 	return ask[api.Status](ctx, c, "/v1/status", nil, nil)
 }
 
-// Processes asks for the processes of this node and its guests. With all, also those that the
-// balancer does not consider.
+// Processes asks for the processes of this node and its guests. If all is true, the list includes
+// processes that the balancer does not consider.
 func (c *Client) Processes(ctx context.Context, all bool) (api.Processes, error) {
 	return ask[api.Processes](ctx, c, "/v1/processes", allQuery(all), nil)
 }
@@ -76,17 +79,19 @@ func allQuery(all bool) url.Values {
 	return nil
 }
 
-// Health asks for the facts of mosixctl doctor. The agent tries the ports of node probe, if one is named.
+// Health asks for the facts that mosixctl doctor needs. If probe names a node, the agent tests the
+// ports of that node.
 func (c *Client) Health(ctx context.Context, probe id.Node) (api.Health, error) {
 	return ask[api.Health](ctx, c, "/v1/health", url.Values{"probe": {string(probe)}}, nil)
 }
 
-// Where asks where a process runs. The answer comes when that is not the node from.
+// Where asks where a process runs. If from names a node, the answer is delayed while the process
+// runs on that node.
 func (c *Client) Where(ctx context.Context, pid id.HomePID, from id.Node) (api.Location, error) {
 	return ask[api.Location](ctx, c, "/v1/where", url.Values{"pid": {strconv.Itoa(int(pid))}, "from": {string(from)}}, nil)
 }
 
-// Explain asks whether and why a process may not move. An empty home is this node.
+// Explain asks whether a process may move, and if not, why. An empty home means this node.
 func (c *Client) Explain(ctx context.Context, pid id.HomePID, home id.Node) (api.Explanation, error) {
 	q := url.Values{"pid": {strconv.Itoa(int(pid))}}
 	if home != "" {
@@ -100,7 +105,7 @@ func (c *Client) Moves(ctx context.Context) (api.Moves, error) {
 	return ask[api.Moves](ctx, c, "/v1/moves", nil, nil)
 }
 
-// Events asks for the events of this node after event since.
+// Events asks for the events of this node whose sequence number is above since.
 func (c *Client) Events(ctx context.Context, since uint64) (api.Events, error) {
 	return ask[api.Events](ctx, c, "/v1/events", url.Values{"since": {strconv.FormatUint(since, 10)}}, nil)
 }
@@ -113,7 +118,7 @@ func (c *Client) WhyNot(ctx context.Context, pid id.HomePID) (api.WhyNot, error)
 // Owner sends a command of the machine's owner. Expel and bring return when they are done, or when
 // ctx ends.
 func (c *Client) Owner(ctx context.Context, req api.OwnerRequest) (api.OwnerState, error) {
-	if req.Op == api.OpShow { // other nodes take a GET request from every user
+	if req.Op == api.OpShow { // use GET, which other nodes accept from every user
 		return ask[api.OwnerState](ctx, c, "/v1/owner", nil, nil)
 	}
 	return ask[api.OwnerState](ctx, c, "/v1/owner", nil, req)
@@ -173,8 +178,8 @@ func ask[T any](ctx context.Context, c *Client, path string, q url.Values, req a
 	return out, nil
 }
 
-// send sends GET, or POST with req as JSON if that is not nil. It returns the status and the body
-// of the answer.
+// send sends a GET request if req is nil, and otherwise a POST request with req as JSON. It returns
+// the status and the body of the answer.
 func (c *Client) send(ctx context.Context, path string, q url.Values, req any) (int, []byte, error) {
 	method, body := http.MethodGet, []byte(nil)
 	if req != nil {
@@ -231,7 +236,7 @@ func (c *Client) explain(ctx context.Context, err error) error {
 	return fmt.Errorf("cannot reach the agent at %s: %w; %s", c.socket, joinErr{err, ErrUnreachable}, hint)
 }
 
-// joinErr has the text of err. errors.Is finds both.
+// joinErr is an error with the text of err. errors.Is matches both err and kind.
 type joinErr struct{ err, kind error }
 
 func (e joinErr) Error() string   { return e.err.Error() }

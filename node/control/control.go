@@ -1,6 +1,6 @@
-// Package control serves the agent's control socket, and is its client: HTTP with JSON over a unix
-// socket. Its one invariant: the kernel says which user has sent a request, never the request
-// itself. For a user of another node, that node's agent supplies the name.
+// Package control implements the server and the client of the agent's control socket: HTTP with
+// JSON over a unix socket. Its one invariant: the sender of a request is identified by the kernel,
+// never by the request itself. For a user of another node, that node's agent supplies the name.
 // Only root sees the commands of other users' processes.
 package control
 
@@ -17,8 +17,9 @@ import (
 type Asker struct {
 	UID uint32
 	GID uint32
-	PID int32 // in the agent's PID namespace; 0 if the asker is not visible there
-	// Remote: the asker is on another node, and UID is the account with the same name here.
+	PID int32 // PID in the agent's namespace; 0 if the asker is not visible there
+	// Remote is set if the asker is on another node. UID is then the local account with the same
+	// name.
 	Remote bool
 }
 
@@ -28,19 +29,20 @@ func (a Asker) Root() bool { return a.UID == 0 }
 // NoOwner is the UID of a guest: its user exists only at its home. Only root sees its command.
 const NoOwner = ^uint32(0)
 
-// Process is a row of the process table with its owner. The server takes command and evidence out of the rows of others.
+// Process is a row of the process table with the UID of its owner. The server removes the command
+// and the evidence from rows of other users.
 type Process struct {
 	UID uint32
 	api.Process
 }
 
-// Explanation is an explanation with the owner of the process.
+// Explanation is an api.Explanation with the UID of the process's owner.
 type Explanation struct {
 	UID uint32
 	api.Explanation
 }
 
-// Move is a move that has ended, with the owner of the process.
+// Move is a move that has ended, with the UID of the process's owner.
 type Move struct {
 	UID uint32
 	api.Move
@@ -52,24 +54,24 @@ type Backend interface {
 	// Status returns this node's view of the cluster. Every user may read it.
 	Status(ctx context.Context) (api.Status, error)
 
-	// Processes lists the processes of this home that are candidates for the balancer, moving or
-	// away, and all guests. With all, also those that are no candidates.
+	// Processes lists all guests, and the processes of this home that are moving, away, or
+	// candidates for the balancer. If all is true, it also lists the other processes.
 	Processes(ctx context.Context, asker Asker, all bool) ([]Process, error)
 
-	// Migrate moves one process and returns when the move has ended. Refused and failed moves are results, not errors. The
-	// backend decides whether the asker could trace the process; the server has only checked that req is well formed and
-	// that AllowPrivileged comes from root.
+	// Migrate moves one process and returns when the move has ended. Refused and failed moves are
+	// results, not errors. The backend decides whether the asker could trace the process. The
+	// server has only checked that req is well formed and that AllowPrivileged comes from root.
 	Migrate(ctx context.Context, asker Asker, req api.MigrateRequest) (api.MigrateResult, error)
 
-	// Explain says everything that is known about whether a process may move for this asker, without touching it. An empty
-	// home is this node.
+	// Explain reports whether this asker may move a process, with all known reasons. It does not
+	// touch the process. An empty home means this node.
 	Explain(ctx context.Context, asker Asker, pid id.HomePID, home id.Node) (Explanation, error)
 
 	// Owner carries out a command of the machine's owner or administrator. The server has only
-	// checked that commands for root alone come from root.
+	// checked that root-only commands come from root.
 	Owner(ctx context.Context, asker Asker, req api.OwnerRequest) (api.OwnerState, error)
 
-	// Events lists what happened on this node after event since, oldest first.
+	// Events lists the events of this node whose sequence number is above since, oldest first.
 	Events(ctx context.Context, asker Asker, since uint64) (api.Events, error)
 
 	// WhyNot says why the balancer does not move a process now.
@@ -96,13 +98,16 @@ type Backend interface {
 	// Moves lists the latest moves of processes whose home is this node, oldest first.
 	Moves(ctx context.Context, asker Asker) ([]Move, error)
 
-	// Relay lets a node answer a request with Server.Answer. It may be this node.
+	// Relay passes a request to a node, which answers it with Server.Answer. The node may be this
+	// one.
 	Relay(ctx context.Context, asker Asker, node string, req Request) (Reply, error)
 
-	// Health returns the facts for mosixctl doctor. It tries the ports of node probe, if one is named.
+	// Health returns the facts for mosixctl doctor. If probe names a node, it tests the ports of
+	// that node.
 	Health(ctx context.Context, probe id.Node) (api.Health, error)
 
-	// Where returns the location of a process of this home. It waits while that runs on node from.
+	// Where returns the location of a process of this home. If from names a node, it waits while
+	// the process runs on that node.
 	Where(ctx context.Context, pid id.HomePID, from id.Node) (api.Location, error)
 }
 
@@ -117,7 +122,8 @@ type WhyNot struct {
 	Inputs *api.DecisionInputs
 }
 
-// Errors that a Backend wraps to choose the status of the answer. Any other error is an Internal Server Error.
+// Errors that a Backend wraps to choose the status of the answer. Any other error is an Internal
+// Server Error.
 var (
 	ErrNoProcess   = errors.New("no such process")                    // 404
 	ErrNoNode      = errors.New("no such node")                       // 404
@@ -164,8 +170,8 @@ func (a Asker) moves(in []Move) api.Moves {
 	return out
 }
 
-// refusals copies rs without the evidence (open files, mapped files) that only the owner may see. It is never nil: programs
-// get a list, not null.
+// refusals copies rs. It removes the evidence (open files, mapped files) unless the asker is the
+// owner or root. The result is never nil, so that JSON clients get a list and not null.
 func (a Asker) refusals(owner uint32, rs image.Refusals) image.Refusals {
 	out := make(image.Refusals, 0, len(rs))
 	for _, r := range rs {

@@ -23,12 +23,12 @@ type Listener struct {
 	perUser  int
 
 	mu    sync.Mutex
-	conns map[uint32]int // open, by user
+	conns map[uint32]int // number of open connections, by UID
 }
 
-// Listen makes the control socket at path, in a directory that only the agent's user can write.
-// Every user of the machine may connect: the server decides about each request. A socket that a
-// dead agent left is replaced, one that answers is not.
+// Listen creates the control socket at path, in a directory that only the agent's user can write.
+// Every user of the machine may connect: the server checks each request. Listen replaces the stale
+// socket of a dead agent, and fails if another agent answers.
 func Listen(path string) (*Listener, error) {
 	if err := makeDir(filepath.Dir(path)); err != nil {
 		return nil, fmt.Errorf("control socket %s: %w", path, err)
@@ -47,8 +47,8 @@ func Listen(path string) (*Listener, error) {
 	return Identify(l, peer, maxConnsPerUser), nil
 }
 
-// Identify returns a Listener that learns the user of each connection to l from identify. Each
-// user but root may have perUser connections.
+// Identify returns a Listener that calls identify to find the user of each connection to l. Each
+// user except root may have at most perUser connections.
 func Identify(l net.Listener, identify func(net.Conn) (Asker, error), perUser int) *Listener {
 	return &Listener{Listener: l, identify: identify, perUser: perUser, conns: map[uint32]int{}}
 }
@@ -73,8 +73,8 @@ func Free(path string) error {
 	return nil
 }
 
-// makeDir makes dir so that every user may enter it, whatever the umask is. It does not change an
-// existing one.
+// makeDir creates dir so that every user may enter it, regardless of the umask. It does not change
+// an existing directory.
 func makeDir(dir string) error {
 	if _, err := os.Stat(dir); err == nil {
 		return nil
@@ -106,7 +106,8 @@ func removeStale(path string) error {
 	return os.Remove(path)
 }
 
-// Accept returns the next connection. It closes those whose user is unknown or has too many.
+// Accept returns the next connection. It closes a connection if its user cannot be identified or
+// has too many connections.
 func (l *Listener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()

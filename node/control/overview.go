@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	recentMoves     = 100             // in an Activity, and in an Overview
-	activityTimeout = 3 * time.Second // for one node; a list of all its processes may take readTimeout
+	recentMoves = 100 // maximum number of moves in an Activity or Overview
+	// time limit per node; readTimeout applies if all processes are listed
+	activityTimeout = 3 * time.Second
 )
 
 func (s *Server) activity(_ http.ResponseWriter, r *http.Request) (int, any) {
@@ -32,8 +33,8 @@ func (s *Server) overview(_ http.ResponseWriter, r *http.Request) (int, any) {
 	return result(s.Overview(r.Context(), AskerOf(r), r.URL.Query().Get("all") == "1"))
 }
 
-// Overview asks all live nodes for their activity. Each node decides how much a may see. all is as
-// in Backend.Processes.
+// Overview asks all live nodes for their activity. Each node decides how much the asker a may see.
+// all is as in Backend.Processes.
 func (s *Server) Overview(ctx context.Context, a Asker, all bool) (api.Overview, error) {
 	st, err := s.backend.Status(ctx)
 	if err != nil {
@@ -71,13 +72,14 @@ func (s *Server) activityOf(ctx context.Context, a Asker, node id.Node, all bool
 		return act, answerError(reply.Code, reply.Body)
 	}
 	err = json.Unmarshal(reply.Body, &act)
-	// Commands select processes from these rows. So a node must not describe those of other nodes.
+	// Commands select processes from these rows. So drop the rows that describe processes of other
+	// nodes.
 	act.Processes = slices.DeleteFunc(act.Processes, func(p api.Process) bool { return p.Guest && p.Where != node || !p.Guest && p.Home != node })
 	return act, err
 }
 
-// merge joins the activities of nodes. Home and host both list a process that is away. merge prefers
-// the row of home, which has the user.
+// merge joins the activities of nodes. Home and host both list a process that is away. merge
+// prefers home's row, because that row names the user.
 func merge(parts []api.Activity) api.Activity {
 	out := api.Activity{Processes: []api.Process{}, Moves: []api.Move{}}
 	var guests []api.Process
@@ -100,8 +102,8 @@ func merge(parts []api.Activity) api.Activity {
 	return out
 }
 
-// Refresh returns the time between two overviews of a live view. One view causes at most 100 requests
-// per second in the cluster.
+// Refresh returns the interval at which a live view requests overviews. The interval limits one
+// view to 100 requests per second in the cluster.
 func Refresh(o api.Overview) time.Duration {
 	return max(time.Second, time.Duration(len(o.Nodes))*10*time.Millisecond)
 }

@@ -11,8 +11,9 @@ import (
 	"time"
 )
 
-// A request for /v1/nodes/NODE/X is a request for /v1/X at the agent of NODE. An agent of an earlier
-// release refuses this path, so it never executes a command that was meant for another node.
+// A request for /v1/nodes/NODE/X is a request for /v1/X at the agent of NODE. An agent of an
+// earlier release refuses this path, so it never executes a command that was meant for another
+// node.
 
 // Request is a request that one agent passes to another.
 type Request struct {
@@ -52,7 +53,7 @@ func (s *Server) relay(w http.ResponseWriter, r *http.Request) (int, any) {
 	return reply.Code, reply.Body
 }
 
-// Answer answers a relayed request as if a had sent it to the control socket.
+// Answer answers a relayed request as if the asker a had sent it to the control socket.
 func (s *Server) Answer(ctx context.Context, a Asker, req Request) Reply {
 	method := http.MethodGet
 	if req.Body != nil {
@@ -78,7 +79,8 @@ func (s *Server) Answer(ctx context.Context, a Asker, req Request) Reply {
 	return w.Reply
 }
 
-// replyWriter is an http.ResponseWriter that fills a Reply. It never waits, so it needs no deadlines.
+// replyWriter is an http.ResponseWriter that fills a Reply. It never waits, so it needs no
+// deadlines.
 type replyWriter struct{ Reply }
 
 func (w *replyWriter) Header() http.Header              { return http.Header{} }

@@ -25,7 +25,7 @@ const (
 	maxBodyBytes   = 64 << 10
 	headerTimeout  = 5 * time.Second
 	bodyTimeout    = 5 * time.Second
-	answerTimeout  = 10 * time.Second // to send an answer that is ready; a move may take longer
+	answerTimeout  = 10 * time.Second // limits only the sending of an answer, not the wait for a move
 	idleTimeout    = 2 * time.Minute
 )
 
@@ -87,7 +87,8 @@ func (s *Server) Serve(l *Listener) error {
 	return nil
 }
 
-// Shutdown stops listening and waits for requests under way until ctx ends; then it cuts them.
+// Shutdown stops listening and waits for active requests. When ctx ends, it closes their
+// connections.
 func (s *Server) Shutdown(ctx context.Context) error {
 	if err := s.http.Shutdown(ctx); err != nil {
 		return s.http.Close()
@@ -102,7 +103,7 @@ func WithAsker(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, askerKey{}, c.(*conn).asker)
 }
 
-// AskerOf returns the sender of a request to such a server.
+// AskerOf returns the sender of a request. The server must use WithAsker as its ConnContext.
 func AskerOf(r *http.Request) Asker { return r.Context().Value(askerKey{}).(Asker) }
 
 func (s *Server) status(_ http.ResponseWriter, r *http.Request) (int, any) {
@@ -166,10 +167,11 @@ func (s *Server) migrate(w http.ResponseWriter, r *http.Request) (int, any) {
 	return http.StatusBadGateway, res
 }
 
-// readBody decodes the body of a request into what. Data after the JSON value is an error.
+// readBody decodes the JSON body of a request into the value that its last argument points to. Data
+// after the JSON value is an error.
 func readBody(w http.ResponseWriter, r *http.Request, what any) error {
-	// The deadline is for the body alone. The server goes on reading to notice that the client
-	// disconnects, and a deadline that passes during a long move would look the same.
+	// The deadline applies only to the body. The server keeps reading to notice a disconnect, and a
+	// deadline that expired during a long move would look like one.
 	rc := http.NewResponseController(w)
 	if err := rc.SetReadDeadline(time.Now().Add(bodyTimeout)); err != nil {
 		return err
@@ -238,7 +240,7 @@ func onlyRoot() (int, any) {
 	return fail(http.StatusForbidden, errors.New("only root may change which machines belong to the cluster"))
 }
 
-// forRoot reads a request that only root may send, and lets do answer it.
+// forRoot reads a request that only root may send, and passes it to the given Backend method.
 func forRoot[Q, A any](w http.ResponseWriter, r *http.Request, do func(context.Context, Asker, Q) (A, error)) (int, any) {
 	var req Q
 	if err := readBody(w, r, &req); err != nil {
