@@ -10,32 +10,33 @@ import (
 	"mosix/internal/pack"
 )
 
-// The body XBody is the payload of the frame X, for Encode and Decode. New fields come at the end
-// and are optional, unless MinVersion rises.
+// A type XBody is the payload of the frame X, for Encode and Decode. New fields are added at the
+// end and are optional, unless MinVersion is raised.
 //
-// Final has an image (package image), Pages has memory (package pages), and Abort has the reason as
-// text. Fetched has bytes of a file. Frames that are not mentioned have no payload.
+// The payload of Final is an image (package image), that of Pages is memory (package pages). Abort
+// carries the reason as text, and Fetched carries bytes of a file. Frames that this file does not
+// mention have no payload.
 
 // Bodies of frames of a move.
 type (
 	OfferBody struct {
 		Process    id.Process // the first member of the family
-		Epoch      id.Epoch   // of all members, once the move is committed
+		Epoch      id.Epoch   // epoch of all members, once the move is committed
 		Homeward   bool       // the process returns to its shadow
 		UID        uint32
 		Command    string
 		Threads    uint32
-		Bytes      uint64 // of memory; an estimate
-		ReadyMilli uint64 // ready tasks, in thousandths
-		CPUTime    uint64 // used so far, ns
+		Bytes      uint64 // estimated size of the memory
+		ReadyMilli uint64 // number of runnable threads, in thousandths
+		CPUTime    uint64 // CPU time used so far, ns
 		VDSO       string // build id of home's vDSO
 		Lacks      []string
-		Auto       bool // a balancer's decision, not a user's
+		Auto       bool // a balancer has decided the move, not a user
 		Cause      string
-		Load       float64 // of the source, with the process
-		CPUs       float64 // of the source
-		Speed      float64 // of the source
-		Relief     bool    // memory is short at the source
+		Load       float64 // load of the source, including the process
+		CPUs       float64 // number of the source's processors
+		Speed      float64 // speed of the source's processors
+		Relief     bool    // the source is short of memory
 		Others     []Relative
 	}
 	// Relative is another member of the family, from the same home.
@@ -44,9 +45,9 @@ type (
 		Start uint64
 	}
 	RefuseBody  struct{ Refusals []image.Refusal }
-	PongBody    struct{ Monotonic, Boottime int64 } // clocks in ns
+	PongBody    struct{ Monotonic, Boottime int64 } // the target's clocks, ns
 	PrepareBody struct {
-		TIDs     []id.HomePID // the leader first
+		TIDs     []id.HomePID // IDs of all threads; the leader comes first
 		VDSOData mem.Addr
 		Base     mem.Addr // address of the region at home
 		Clocks   [3]int64 // offsets of the clocks, in ns: monotonic, boottime, realtime
@@ -61,68 +62,70 @@ type (
 	}
 	CommitBody struct {
 		Frozen uint64 `wire:"optional"` // how long the process has been frozen, in ns; only on the way home
-		// How far the coarse clocks were behind image.Process.Clocks when the family was frozen, in ns.
-		// The boot clock has no coarse one.
+		// Late is how far the coarse clocks lagged behind image.Process.Clocks when the family was
+		// frozen, in ns. CLOCK_BOOTTIME has no coarse variant, so its element is 0.
 		Late [3]int64 `wire:"optional"`
 	}
 	FileBody struct {
 		Object image.Object
 		Size   uint64
-		Offset uint64 // of Data
+		Offset uint64 // offset of Data in the object
 		Data   Rest
 	}
 	MemberBody struct{ Index uint32 }
 	SumsBody   struct{ Files []FileSums }
-	// FileSums has the sums of some pieces of a file.
+	// FileSums has the checksums of some pieces of a file (package twin).
 	FileSums struct {
 		Object image.Object
 		Size   uint64
-		Path   string // at home
+		Path   string // path of the file at home
 		Pieces []uint64
 		Sums   [][16]byte
 	}
 	HasBody struct{ Files []FilePieces }
-	// FilePieces has numbers of pieces.
+	// FilePieces lists pieces of a file by their indexes.
 	FilePieces struct {
 		Object image.Object
 		Pieces []uint64
 	}
 )
 
-// Bodies of frames of the service for a guest.
+// Bodies of the frames between a guest's host and its home.
 type (
 	AttachBody struct {
 		PID   id.HomePID
 		Start uint64
-		At    uint64    // when the host asked, on its boottime clock in ns; the lease begins then
-		Heard uint64    // number of the last signal that the guest has received
+		At    uint64    // start of the lease: when the host sent Attach, by its CLOCK_BOOTTIME, ns
+		Heard uint64    // serial number of the last signal that the guest has received
 		Keeps KeepsBody `wire:"optional"`
-		// After Kill, the host can attach another guest on the same connection.
+		// Again says that the host can attach another guest on this connection after Kill.
 		Again bool `wire:"optional"`
 	}
-	// KeepsBody says that the host keeps home's answers, and which news it has.
+	// KeepsBody says whether the host caches home's answers about files. Session and At give the
+	// position of that cache in home's log of changes.
 	KeepsBody struct {
 		Yes     bool
-		Session uint64 // as in ForgetBody
+		Session uint64 // run of home's agent, as in ForgetBody
 		At      uint64
 	}
 	ForgetBody struct {
-		Session uint64   // of home's agent: it changes when the agent is started again
-		At      uint64   // position in its log, after Numbers
-		All     bool     // no answer is true any more
-		Numbers []uint64 // answers that depend on one of these are not
+		Session uint64   // identifies one run of home's agent: a restart changes it
+		At      uint64   // position in home's log of changes, after the changes in Numbers
+		All     bool     // all cached answers are invalid
+		Numbers []uint64 // cached answers that depend on one of these numbers are invalid
 	}
 	FetchBody struct {
 		FD      int32
-		Version uint64 // that the file behind FD must have
+		Version uint64 // version that the file behind FD must have
 		Offset  int64
 		Length  uint32
 	}
 	AttachedBody struct {
-		Lease     uint64 // ns
+		Lease     uint64 // length of the lease, ns
 		SignalFDs uint64 // signals that the process can read from a signalfd
-		Short     bool   // the host must ask for the long lease
-		// Home sends nothing after Kill, and then waits for Free. Only if Attach has Again.
+		Short     bool   // Lease is the short lease: the host must ask for the long one
+		// Again says that after Kill home sends nothing and waits for Free. It is set only if
+		// AttachBody.Again is set.
 		Again bool `wire:"optional"`
 	}
 	CancelBody struct {
@@ -133,14 +136,16 @@ type (
 		TID      id.HomePID
 		Info     abi.Siginfo
 		Number   uint64
-		Directed bool // it is for this thread alone
+		Directed bool // the signal is for thread TID, not for the whole process
 	}
-	LeaseBody struct{ At, Until uint64 } // now, and the end of the present lease, on the host's boottime clock in ns
+	// LeaseBody has the current time and the end of the current lease, by the host's
+	// CLOCK_BOOTTIME, in ns.
+	LeaseBody struct{ At, Until uint64 }
 	GrantBody struct {
-		At       uint64 // of the Lease frame
-		Lease    uint64 // ns
-		Realtime int64  // home's clock in ns
-		// of the threads that have less than the ordinary one
+		At       uint64 // LeaseBody.At of the request
+		Lease    uint64 // length of the lease, ns
+		Realtime int64  // home's realtime clock, ns
+		// Priorities has an entry for each thread whose priority is below the default.
 		Priorities map[id.HomePID]Priority `wire:"optional"`
 	}
 	// Priority has the fields of kern.Priority.
@@ -149,39 +154,39 @@ type (
 		Policy, IO uint32
 	}
 	DiedBody struct {
-		Status uint32      // as waitpid returns it
-		Used   image.Usage `wire:"optional"` // on other nodes than home
+		Status uint32      // wait status, as waitpid returns it
+		Used   image.Usage `wire:"optional"` // resources used away from home
 	}
 	StopBody   struct{ Stopped bool }
 	RecallBody struct{ Cause string }
 	UsageBody  struct {
-		CPU     uint64 // ns, in all
-		Heard   uint64 // as in AttachBody
+		CPU     uint64 // total CPU time, ns
+		Heard   uint64 // serial number of the last signal that the guest has received
 		Used    image.Usage
 		Traffic TrafficBody `wire:"optional"`
 	}
 	// TrafficBody is the traffic between a guest and its home.
 	TrafficBody struct {
 		Calls, Bytes, Births uint64
-		Talk                 float64 // seconds that it waits for home per second of CPU time
-		Price                int64   // time of one call, in ns
-		Resident             uint64  `wire:"optional"` // bytes of its memory; 0: not known
+		Talk                 float64 // seconds that the guest waits for home per second of CPU time
+		Price                int64   // duration of one forwarded call, ns
+		Resident             uint64  `wire:"optional"` // the guest's resident memory, bytes; 0: unknown
 	}
 	HoldBody  struct{ Hold bool }
 	MasksBody struct {
 		Masks map[id.HomePID]uint64
 		Back  []Returned
 	}
-	// Returned is a blocked signal that the guest gives back: it is pending at home from then on.
+	// Returned is a blocked signal that the guest sends back, to become pending at home.
 	Returned struct {
 		TID     id.HomePID
-		Process bool        // for the whole process
+		Process bool        // the signal is for the whole process
 		Info    abi.Siginfo `wire:"sized"`
 	}
 )
 
-// Call and Result come for each forwarded system call, so they have faster code of their own. The
-// request and the result follow (package homeproxy).
+// Every forwarded system call needs a Call and a Result frame, so these are encoded without
+// reflection. The encoded request or result (package homeproxy) follows the body.
 
 // CallBody is the beginning of a Call frame.
 type CallBody struct {

@@ -14,16 +14,16 @@ import (
 type Rest []byte
 
 // Encode returns the payload for a body: its fields in their order, in the form of package pack. An
-// array has no length before it, unless the field has the tag `wire:"sized"`.
+// array has no length prefix, unless the field has the tag `wire:"sized"`.
 func Encode(body any) []byte {
 	w := &pack.Writer{}
 	put(w, reflect.ValueOf(body))
 	return w.B
 }
 
-// Decode reads a payload into body, a pointer to a struct. A field with the tag `wire:"optional"`,
-// and those after it, stay 0 if the payload ends before them: an older agent has sent it.
-// Slices of bytes in the body are parts of the payload.
+// Decode reads a payload into body, a pointer to a struct. The payload of an older agent may end
+// before a field with the tag `wire:"optional"`. Then that field and all later ones stay zero. Byte
+// slices in the body share memory with the payload.
 func Decode(payload []byte, body any) error {
 	r := pack.NewReader(payload)
 	get(r, reflect.ValueOf(body).Elem())
@@ -153,7 +153,7 @@ func get(r *pack.Reader, v reflect.Value) {
 	}
 }
 
-// least returns how many bytes a value of type t takes at least.
+// least returns the minimum encoded size of a value of type t, in bytes.
 func least(t reflect.Type) (n int) {
 	switch t.Kind() {
 	case reflect.Struct:
@@ -168,5 +168,5 @@ func least(t reflect.Type) (n int) {
 	case reflect.Int64, reflect.Uint64, reflect.Float64:
 		return 8
 	}
-	return 4 // a number, or a length
+	return 4 // a 32-bit integer, or the length prefix of a string, slice or map
 }

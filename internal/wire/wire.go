@@ -18,23 +18,25 @@ import (
 // History:
 //
 //	1  2026-11  first
-//	2  2026-11  Masks, Pends; Attached ends with the signals of signalfds, Signal with whether it is for one thread
-//	3  2026-11  File; areas name the object to which they belong; Grant ends with home's realtime,
-//	   Usage and Died with the CPU time used on other nodes
-//	4  2026-11  Member; Offer ends with the other processes of a family
-//	5  2026-11  Attached ends with whether the lease is short: then the host first asks for the long lease, and confirms it
-//	6  2026-11  Offer says whether the source is short of memory; a result with a part of /proc/PID/status
-//	   also has the whole file; images of form 7
-//	7  2026-11  Usage ends with the guest's calls to home, and the time that they wait
-//	8  2026-12  the list of names in Offer, empty before, has the instructions that the target's processor lacks;
-//	   Usage ends with the memory of the guest
-//	9  2026-12  Forget; Attach ends with whether the host keeps answers, and what it has; a result says
-//	   on what it depends; Sums and Has
-//	10  2026-12  Free; Attach and Attached end with whether the connection can serve further guests;
-//	   a Call may contain several writes; Fetch and Fetched; a result has the version of a file
-//	11  2026-12  a Call says whether the host has shared mounts; its result then has the path of a file
-//	12  2026-12  areas can be anchored; a Call can be a burst, or a futex call on such an area;
-//	   Grant ends with the priorities of threads
+//	2  2026-11  Masks, Pends; Attached has SignalFDs; Signal has Directed
+//	3  2026-11  File; areas name the object to which they belong; Grant has home's realtime;
+//	   Usage and Died have the CPU time used on other nodes
+//	4  2026-11  Member; Offer lists the other processes of a family
+//	5  2026-11  Attached has Short: if it is set, the host first asks for the long lease and
+//	   confirms it
+//	6  2026-11  Offer says whether the source is short of memory; a result with a part of
+//	   /proc/PID/status also has the whole file; images have image.CodecVersion 7
+//	7  2026-11  Usage has Traffic: the guest's calls to home, and the time that they take
+//	8  2026-12  Lacks in Offer lists the instructions that the target's processor lacks;
+//	   Usage has the guest's resident memory
+//	9  2026-12  Forget, Sums, Has; Attach has Keeps, the position of the host's cache;
+//	   a result lists its dependencies for that cache
+//	10  2026-12  Free, Fetch, Fetched; Attach and Attached have Again, to reuse the connection;
+//	   a Call may contain several writes; a result has the version of a file
+//	11  2026-12  a Call says whether the host has shared mounts; if so, its result has the path
+//	   of the file
+//	12  2026-12  areas can be anchored; a Call can be a burst (package burst), or a futex call on an
+//	   anchored area; Grant has the priorities of threads
 const (
 	MinVersion = 6
 	MaxVersion = 12
@@ -53,9 +55,9 @@ const (
 	Accept   Type = 3  // target: a place is reserved
 	Refuse   Type = 4  // target: refused, with reasons
 	Ping     Type = 5  // asks for Pong
-	Pong     Type = 6  // target: its clocks
-	Prepare  Type = 7  // make the empty process
-	Prepared Type = 8  // target: it is made
+	Pong     Type = 6  // target: answers Ping with its clocks
+	Prepare  Type = 7  // create the empty process
+	Prepared Type = 8  // target: the empty process exists
 	Layout   Type = 9  // memory areas, and ranges to clear
 	Pages    Type = 10 // contents of memory
 	RoundEnd Type = 11 // end of a round of precopy
@@ -66,35 +68,35 @@ const (
 	Running  Type = 16 // target: the process runs
 	Abort    Type = 17 // both: the move has failed, and the process continues on the source
 	Beat     Type = 18 // both, at intervals: this agent is alive and the connection works
-	File     Type = 19 // length and some content of an object of which the process has mapped parts
-	Sums     Type = 21 // sums of files that the process has mapped, of which the target may have equal ones
-	Has      Type = 22 // target: answers Sums; it has written these pieces itself
-	Member   Type = 20 // the member of the family to which the next Prepare, Layout, Pages and File belong; initially the first
+	File     Type = 19 // size and part of the content of an object that the process maps
+	Sums     Type = 21 // checksums of mapped files that the target may also have
+	Has      Type = 22 // target: answers Sums with the pieces that it has copied from its own files
+	Member   Type = 20 // selects the member for the next Prepare, Layout, Pages and File; default 0
 )
 
-// Frames of the service for a guest. The host opens the connection.
+// Frames between a guest's host and its home. The host opens the connection.
 const (
 	Attach   Type = 32 // host: names the guest
 	Attached Type = 33 // home: answers Attach
 	Call     Type = 34 // host: a forwarded system call
-	Result   Type = 35 // home: its result
+	Result   Type = 35 // home: the result of a Call
 	Signal   Type = 36 // home: a signal that the shadow has received
-	Cancel   Type = 37 // host: interrupt call seq of a thread; home answers with its result
+	Cancel   Type = 37 // host: interrupt a thread's call; home answers with the call's Result
 	Lease    Type = 38 // host: asks for a new lease
-	Grant    Type = 39 // home: the new lease, which begins when the host asked
-	Died     Type = 40 // host: the guest has ended, with this wait status
+	Grant    Type = 39 // home: the new lease, counted from the time at which the host sent Lease
+	Died     Type = 40 // host: the guest has ended; has its wait status
 	Stop     Type = 41 // home: the shadow was stopped (1) or continued (0)
 	Recall   Type = 42 // home: send the guest home
 	Kill     Type = 43 // home: the process has ended, so end the guest
 	Usage    Type = 44 // host: CPU time used so far
-	Hold     Type = 45 // host: keep signals in the shadow's ring (1), or send them again (0)
-	Held     Type = 46 // home: confirms Hold; all signals before it were sent before this frame
-	Masks    Type = 56 // host: signals that the guest's threads block, and signals that must be pending at home again
-	Pends    Type = 57 // home: signals are pending in the shadow, because its threads block the signals of the last Masks
-	Forget   Type = 58 // home: answers that the host keeps are no longer true; only to a host that keeps them
+	Hold     Type = 45 // host: keep signals in the shadow's ring (1), or resume sending them (0)
+	Held     Type = 46 // home: confirms Hold; it follows all signals that were sent before the hold
+	Masks    Type = 56 // host: the signal masks of the guest's threads, and signals that return home
+	Pends    Type = 57 // home: signals that the last Masks blocks are pending in the shadow
+	Forget   Type = 58 // home: invalidates cached answers; sent only to a host that has a cache
 	Free     Type = 59 // host: answers Kill; the next frame is the Attach of another guest
-	Fetch    Type = 60 // host: asks for a part of an open file; only to a home that has told its version
-	Fetched  Type = 61 // home: answers the oldest Fetch with as many of these bytes as it has in memory
+	Fetch    Type = 60 // host: asks for a part of an open file whose version home has reported
+	Fetched  Type = 61 // home: answers the oldest Fetch, as far as the bytes are in its page cache
 )
 
 // ErrVersion means that two agents have no version in common.
@@ -117,7 +119,7 @@ func (f Frame) Append(b []byte) []byte {
 	return append(b, f.Payload...)
 }
 
-// Head returns the encoded frame without its payload, for senders that write both with one call.
+// Head returns the encoded header of the frame, for senders that write the payload separately.
 func (f Frame) Head() [headBytes]byte {
 	var h [headBytes]byte
 	binary.LittleEndian.PutUint32(h[:], uint32(len(f.Payload)))
@@ -131,7 +133,7 @@ func Read(r io.Reader) (Frame, error) {
 	return ReadInto(r, func(n int) []byte { return make([]byte, n) })
 }
 
-// ReadInto is like Read, but gets the buffer for the payload of length n from space.
+// ReadInto is like Read, but calls space(n) to get the buffer for a payload of n bytes.
 func ReadInto(r io.Reader, space func(n int) []byte) (Frame, error) {
 	var h [headBytes]byte
 	if _, err := io.ReadFull(r, h[:]); err != nil {
