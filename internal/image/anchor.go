@@ -6,14 +6,15 @@ import (
 	"mosix/internal/abi"
 )
 
-// Limits for the anchored areas of a process. Each lengthens its seccomp filter. Programs with more
-// memory than this hardly ever touch it seldom.
+// Limits for the anchored areas of a process. Each area lengthens the seccomp filter. Programs with
+// more shared memory than this nearly always touch it too often for anchoring.
 const (
 	MaxAnchors     = 64
 	MaxAnchorBytes = 64 << 20
 )
 
-// IsAnchored reports whether the area is shared memory that stays at home while the process is away.
+// IsAnchored reports whether the area is shared memory that stays at home while the process is
+// away.
 func (a Area) IsAnchored() bool {
 	return a.Advice.Has(Anchored) && a.Shared && a.File && a.Prot&abi.ProtExec == 0
 }
@@ -28,8 +29,9 @@ func Anchors(as []Area) (out []Area) {
 	return out
 }
 
-// Anchor marks the shared areas that the process may write, and those of objects with one of these
-// inodes. Without inodes it marks nothing. It returns false if the areas cannot be anchored.
+// Anchor marks all areas of a shared object as anchored if the process may write the object, or if
+// its inode is in inodes. If inodes is empty, it marks nothing. It returns false if the areas
+// cannot be anchored.
 func Anchor(as []Area, inodes []uint64) bool {
 	if len(inodes) == 0 {
 		return true
@@ -42,7 +44,8 @@ func Anchor(as []Area, inodes []uint64) bool {
 	}
 	for i := range as {
 		if a := &as[i]; objects[a.Object] {
-			// A private mapping would fill the stand-in, and touches would not fault.
+			// A private mapping would fill the stand-in memfd on the host, and then accesses to the
+			// anchored memory would not fault.
 			if a.Advice |= Anchored; !a.IsAnchored() {
 				return false
 			}
@@ -51,5 +54,5 @@ func Anchor(as []Area, inodes []uint64) bool {
 	return len(Anchors(as)) <= MaxAnchors
 }
 
-// StaysHome reports whether home has the true content of the area while the process is away.
+// StaysHome reports whether the valid content of the area is at home while the process is away.
 func (a Area) StaysHome() bool { return a.Fixed() || a.IsAnchored() }

@@ -9,8 +9,8 @@ import (
 )
 
 // ParseMaps parses /proc/PID/maps or smaps. It leaves out the kernel's own areas ([vdso], [vvar],
-// [vsyscall]), and those that overlap exclude, which is memory of mosix in the process. vvar is
-// where [vvar] and [vdso] begin; 0 if there are none.
+// [vsyscall]). It also leaves out areas that overlap exclude, the memory of mosix in the process.
+// vvar is the lowest address of [vvar] and [vdso]; 0 if the process has neither.
 func ParseMaps(b []byte, exclude mem.Range) (as []Area, vvar mem.Addr) {
 	var last *Area // the area to which the following lines of smaps belong; nil: skip them
 	var guarded []mem.Addr
@@ -51,7 +51,7 @@ func ParseMaps(b []byte, exclude mem.Range) (as []Area, vvar mem.Addr) {
 				a.Prot |= bit
 			}
 		}
-		segment := a.Shared && strings.HasPrefix(name, "/SYSV") // its shmid, which may be 0, stands in the field of the inode
+		segment := a.Shared && strings.HasPrefix(name, "/SYSV") // System V: the inode field has the shmid, which may be 0
 		if a.File = a.File || segment; a.File {
 			major, minor, _ := strings.Cut(f[2], ":")
 			hi, _ := strconv.ParseUint(major, 16, 32)
@@ -75,7 +75,7 @@ func ParseMaps(b []byte, exclude mem.Range) (as []Area, vvar mem.Addr) {
 	return as, vvar
 }
 
-// adviceOf has the bits of Advice by their names in VmFlags.
+// adviceOf maps the names in VmFlags to the bits of Advice.
 var adviceOf = map[string]Advice{
 	"nr": NoReserve, "dc": DontFork, "wf": WipeOnFork, "dd": DontDump, "hg": HugePage, "nh": NoHugePage, "sr": Sequential, "rr": Random,
 	"mw": MayWrite, "lo": Locked, "um": Anchored,
@@ -90,8 +90,8 @@ func parseFlags(s string) (a Advice, growsDown bool) {
 	return a, growsDown
 }
 
-// cutRange parses the addresses at the beginning of a line of /proc/PID/maps. rest is what follows
-// them.
+// cutRange parses the addresses at the beginning of a line of /proc/PID/maps. rest is the remainder
+// of the line.
 func cutRange(line string) (r mem.Range, rest string, ok bool) {
 	span, rest, _ := strings.Cut(line, " ")
 	lo, hi, _ := strings.Cut(span, "-")
@@ -100,8 +100,8 @@ func cutRange(line string) (r mem.Range, rest string, ok bool) {
 	return mem.Range{Start: mem.Addr(start), End: mem.Addr(end)}, rest, err1 == nil && err2 == nil
 }
 
-// Advise copies Advice and GrowsDown from known, parsed from smaps earlier, to as, parsed from
-// maps.
+// Advise copies Advice and GrowsDown from the areas in known to the matching areas in as. known
+// comes from an earlier read of smaps. as comes from maps, which lacks VmFlags.
 func Advise(as, known []Area) {
 	for i := range as {
 		if k := Find(known, as[i].Start); k != nil && as[i].End <= k.End && k.Object == as[i].Object && k.Shared == as[i].Shared {
@@ -120,8 +120,8 @@ func StandInName(o Object) string {
 	return standIn + strconv.FormatUint(o.Dev, 16) + ":" + strconv.FormatUint(o.Inode, 10)
 }
 
-// AtHome changes areas that were read on a guest's host into those of the process at home: areas of
-// stand-ins become areas of their objects.
+// AtHome converts areas that were read on a guest's host to their form at home. An area that maps a
+// stand-in gets the Object for which the stand-in was made.
 func AtHome(as []Area) {
 	for i := range as {
 		a := &as[i]
@@ -141,9 +141,9 @@ func StandsFor(name string) (o Object, ok bool) {
 	return o, ok && err1 == nil && err2 == nil && o != Object{}
 }
 
-// VDSOFile is the name of a memfd with a copy of home's vDSO, which a guest maps if the kernels of
+// VDSOFile is the name of a memfd with a copy of home's vDSO. A guest maps it if the kernels of
 // home and host differ. VDSOName is its name in /proc/PID/maps. A program that maps a file of that
-// name does not move.
+// name cannot move.
 const (
 	VDSOFile = "mosix-vdso"
 	VDSOName = "/memfd:" + VDSOFile + " (deleted)"

@@ -38,7 +38,7 @@ func (f *Family) Encode() []byte {
 	return w.B
 }
 
-// Decode parses what Encode returns. It ignores bytes after the end.
+// Decode parses the output of Family.Encode. It ignores trailing bytes.
 func Decode(b []byte) (*Family, error) {
 	r := pack.NewReader(b)
 	if v := r.U32(); r.Err() == nil && v != CodecVersion {
@@ -55,7 +55,7 @@ func Decode(b []byte) (*Family, error) {
 	return f, f.check()
 }
 
-// check returns an error if no process can have this image.
+// check returns an error if the image cannot describe real processes.
 func (f *Family) check() error {
 	if len(f.Members) == 0 || len(f.Members) > MaxMembers {
 		return fmt.Errorf("the image of %v has %d processes, want 1 to %d", f.Process, len(f.Members), MaxMembers)
@@ -87,8 +87,8 @@ func (f *Family) check() error {
 	return nil
 }
 
-// CheckAreas returns an error unless the areas are ascending, of whole pages, and below 1<<47,
-// where addresses of programs end.
+// CheckAreas returns an error unless the areas are ascending, page-aligned, and below 1<<47, the
+// end of user space.
 func CheckAreas(as []Area) error {
 	var at mem.Addr
 	for _, a := range as {
@@ -107,8 +107,8 @@ func (u Usage) Encode() []byte {
 	return w.B
 }
 
-// DecodeUsage parses what Encode returns. If b is too short, because an older agent has written it,
-// it returns the zero Usage.
+// DecodeUsage parses the output of Usage.Encode. It returns the zero Usage if b is too short, as it
+// is when an older agent has written it.
 func DecodeUsage(b []byte) (u Usage) {
 	r := pack.NewReader(b)
 	getWords(r, &u)

@@ -10,21 +10,22 @@ import (
 )
 
 // If a host's kernel lacks MADV_GUARD_INSTALL, an empty memfd with PROT_NONE is mapped in place of
-// guard pages. Its name has the protection of the area around them. ParseMaps joins the pieces into
-// one area again.
+// guard pages. The name of this guard memfd encodes the protection of the surrounding area.
+// ParseMaps joins the pieces into one area again.
 const guardFile = "mosix-guard:"
 
 // GuardName returns the name of the memfd for guard pages in an area with protection prot.
 func GuardName(prot uint8) string { return guardFile + strconv.Itoa(int(prot)) }
 
-// guardProt returns the protection in the name of such a memfd, given the name in /proc/PID/maps.
+// guardProt returns the protection that the name of a guard memfd encodes. name is in the form of
+// /proc/PID/maps.
 func guardProt(name string) (prot uint8, ok bool) {
 	name, ok = strings.CutPrefix(name, "/memfd:"+guardFile)
 	n, err := strconv.ParseUint(strings.TrimSuffix(name, " (deleted)"), 10, 8)
 	return uint8(n), ok && err == nil && n <= abi.ProtRead|abi.ProtWrite|abi.ProtExec
 }
 
-// StandInGuards returns the ranges in /proc/PID/maps where such a memfd is mapped.
+// StandInGuards returns the ranges in /proc/PID/maps where a guard memfd is mapped.
 func StandInGuards(maps []byte) (out []mem.Range) {
 	if !strings.Contains(string(maps), guardFile) {
 		return nil
@@ -40,13 +41,13 @@ func StandInGuards(maps []byte) (out []mem.Range) {
 	return out
 }
 
-// unguarded changes a into private memory if it is such a memfd, and reports whether it did.
+// unguarded changes a into private memory if it maps a guard memfd, and reports whether it did.
 func (a *Area) unguarded() bool {
 	prot, ok := guardProt(a.Name)
 	if !ok {
 		return false
 	}
-	if a.Prot == abi.ProtNone { // otherwise the program has called mprotect since
+	if a.Prot == abi.ProtNone { // another value was set by the program's own mprotect, and stays
 		a.Prot = prot
 	}
 	*a = Area{Range: a.Range, Prot: a.Prot}
@@ -57,7 +58,7 @@ func (a *Area) unguarded() bool {
 // areas that unguarded has changed.
 func joinGuards(as []Area, guarded []mem.Addr) []Area {
 	out := as[:0]
-	ends, only := false, false // whether the last area of out ends with guard pages, and whether it has only such
+	ends, only := false, false // whether the last area of out ends with guard pages, or has only guard pages
 	for _, a := range as {
 		_, guard := slices.BinarySearch(guarded, a.Start)
 		n := len(out)

@@ -9,9 +9,9 @@ import (
 	"mosix/internal/mem"
 )
 
-// Family is the unit that moves: processes that share memory. Members has one entry in the usual case.
+// Family is the unit that moves: processes that share memory. It usually has one member.
 type Family struct {
-	Process id.Process // names the family: its first member
+	Process id.Process // the first member, which identifies the family
 	Epoch   id.Epoch   // the epoch that begins with this move
 	Members []Process
 }
@@ -19,31 +19,31 @@ type Family struct {
 // MaxMembers is how many processes may move together.
 const MaxMembers = 32
 
-// Process is one member.
+// Process is the state of one member of a family.
 type Process struct {
 	PID        id.HomePID
-	UID        uint32 // real ids at home, for accounting and for limits of the host
+	UID        uint32 // real UID and GID at home, for accounting and for the host's limits
 	GID        uint32
 	Comm       string
-	Exe        string // as /proc/PID/exe names it at home
+	Exe        string // target of /proc/PID/exe at home
 	Command    string // its command line, for display
 	Areas      []Area
 	Layout     Layout
-	Actions    [abi.NSig + 1]abi.SigAction // by signal number; [0] is unused
+	Actions    [abi.NSig + 1]abi.SigAction // indexed by signal number; [0] is unused
 	Auxv       []byte
-	VDSO       mem.Addr      // where [vvar] begins; 0 without one
-	Threads    []Thread      // the leader first
+	VDSO       mem.Addr      // address of [vvar]; 0 if the process has none
+	Threads    []Thread      // the leader comes first
 	Expedit    uint32        // membarrier registrations, as MEMBARRIER_CMD_GET_REGISTRATIONS gives them
 	CPUTime    uint64        // user and system time used so far, ns
-	Limits     [16][2]uint64 // resource limits by number: soft, hard
+	Limits     [16][2]uint64 // soft and hard limit, indexed by resource number
 	ITimers    [2][4]uint64  // ITIMER_VIRTUAL and ITIMER_PROF, as struct itimerval
 	Pending    []abi.Siginfo // signals for the process as a whole, to be queued again
 	RealOffset int64         // home's realtime clock minus its monotonic one, ns
-	Away       Usage         // used on other nodes so far, also by threads that have ended
+	Away       Usage         // resources used on other nodes, including those of ended threads
 	Guards     []mem.Range   // guard pages (MADV_GUARD_INSTALL)
-	Stopped    bool          // by a signal such as SIGSTOP, until SIGCONT
+	Stopped    bool          // a signal such as SIGSTOP has stopped the process
 	NoHuge     bool          // PR_SET_THP_DISABLE is set
-	Clocks     [3]int64      // monotonic, boot and realtime clock when it was frozen, ns: none may go back
+	Clocks     [3]int64      // monotonic, boot and realtime clocks at the freeze, ns; none may go back
 }
 
 // Pends reports whether signal sig is pending for the process or one of its threads.
@@ -54,9 +54,9 @@ func (p *Process) Pends(sig int) bool {
 
 // Usage is the CPU time, page faults and memory used on other nodes.
 type Usage struct {
-	Run, User, Sys uint64 // ns; Run is the scheduler's count
+	Run, User, Sys uint64 // CPU times in ns; Run is the total that the scheduler counts
 	MinFlt, MajFlt uint64
-	MaxRSS         uint64 // KiB, the highest
+	MaxRSS         uint64 // peak resident memory, KiB
 }
 
 // Plus returns the sum of u and o. MaxRSS is the higher of the two.
@@ -74,13 +74,13 @@ type Layout struct {
 // Area is a mapping.
 type Area struct {
 	mem.Range
-	Prot      uint8 // abi.ProtRead …
+	Prot      uint8 // bits abi.ProtRead, ProtWrite and ProtExec
 	Shared    bool  // MAP_SHARED
 	GrowsDown bool
-	File      bool // it maps Object: private pages differ from it only where the process has written them
+	File      bool // the area maps Object; if private, only written pages differ from Object
 	Name      string
 	Object    Object
-	Offset    uint64 // of Start in Object
+	Offset    uint64 // offset of Start in Object
 	Advice    Advice
 }
 
@@ -102,7 +102,7 @@ const (
 	NoHugePage
 	Sequential
 	Random
-	MayWrite // mprotect can make it writable
+	MayWrite // mprotect can make the area writable
 	Locked
 	Anchored // see Area.IsAnchored; on a host, a userfaultfd reports its missing pages
 )
@@ -131,8 +131,8 @@ func (a Area) At(r mem.Range) Area {
 	return a
 }
 
-// Same reports whether a and b are the same memory in r, which both contain: one mapping made them,
-// or two that differ only in protection and advice.
+// Same reports whether a and b are the same memory in the range r, which both contain. That is true
+// if their mappings are equal except for protection and advice. MAP_NORESERVE must be equal too.
 func (a Area) Same(b Area, r mem.Range) bool {
 	if a.Object != b.Object || a.Shared != b.Shared || a.GrowsDown != b.GrowsDown {
 		return false
@@ -143,14 +143,15 @@ func (a Area) Same(b Area, r mem.Range) bool {
 	return a.Advice&b.Advice&AdviceKnown == 0 || a.Advice&NoReserve == b.Advice&NoReserve
 }
 
-// Stays reports whether a process can keep its pages in r when have, its area there, becomes a. If
-// not, all pages of r are sent again. Both the sender and the receiver of pages use this rule.
+// Stays reports whether a process can keep its pages in r when the area a replaces its current
+// area, have. If not, all pages of r are sent again. Both the sender and the receiver of pages use
+// this rule.
 func (a Area) Stays(have Area, r mem.Range) bool {
 	return a.Same(have, r) && (a.File || !stuck(have.Advice, a.Advice))
 }
 
-// stuck reports whether an area with the advice have can no longer get the advice want. madvise can
-// replace MADV_HUGEPAGE by MADV_NOHUGEPAGE and back, but cannot clear both.
+// stuck reports whether madvise cannot change an area's advice from have to want. madvise can
+// switch between MADV_HUGEPAGE and MADV_NOHUGEPAGE, but cannot return to having neither.
 func stuck(have, want Advice) bool {
 	const huge = HugePage | NoHugePage
 	return have&want&AdviceKnown != 0 && have&huge != 0 && want&huge == 0
@@ -159,12 +160,12 @@ func stuck(have, want Advice) bool {
 // Writable reports whether the process may write the area now.
 func (a Area) Writable() bool { return a.Prot&abi.ProtWrite != 0 }
 
-// Thread is one thread, stopped.
+// Thread is the state of one stopped thread.
 type Thread struct {
 	TID       id.HomePID
 	Comm      string
 	Regs      abi.Regs
-	XState    []byte // XSAVE layout of the processor
+	XState    []byte // extended registers, in the processor's XSAVE layout
 	Mask      uint64
 	Alt       abi.StackT
 	Robust    uint64 // head of the robust list
@@ -173,11 +174,11 @@ type Thread struct {
 	Rseq      uint64
 	RseqSize  uint32
 	RseqSig   uint32
-	Until     int64         // when the timed call that it restarts ends, by home's CLOCK_MONOTONIC, ns; 0: no such call
-	Begun     uint64        // bytes that the read or write that it restarts has already transferred
+	Until     int64         // deadline of the interrupted call, by home's CLOCK_MONOTONIC, ns; 0: none
+	Begun     uint64        // bytes that the interrupted read or write has already transferred
 	Slack     uint64        // timer slack (PR_SET_TIMERSLACK), ns; 0: not known
-	Pending   []abi.Siginfo // taken out of the kernel's queue by the freeze, to be queued again
-	Away      Usage         // used by this thread on other nodes
+	Pending   []abi.Siginfo // signals that the freeze has dequeued, to be queued again
+	Away      Usage         // resources used by this thread on other nodes
 }
 
 // Ranges lists the areas' ranges.
@@ -189,7 +190,7 @@ func Ranges(as []Area) []mem.Range {
 	return out
 }
 
-// Find returns the area that holds a, or nil.
+// Find returns the area in as that contains address a, or nil.
 func Find(as []Area, a mem.Addr) *Area {
 	i := sort.Search(len(as), func(i int) bool { return as[i].End > a })
 	if i < len(as) && as[i].Contains(a) {

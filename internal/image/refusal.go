@@ -2,8 +2,8 @@ package image
 
 import "strings"
 
-// Refusal is a reason why a process cannot move now. It is a value, not an error: the process runs
-// on where it is.
+// Refusal is a reason why a process cannot move now. It is a value, not an error: the process keeps
+// running on its current node.
 type Refusal struct {
 	What     string `json:"what"`     // a stable word for programs: "seccomp", "privileged", "device-mapping", …
 	Why      string `json:"why"`      // one sentence for people, with the remedy
