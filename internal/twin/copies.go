@@ -10,10 +10,11 @@ import (
 )
 
 // Guests of one program share one copy of its file. So the next compiler of a build arrives without
-// copying its 30 MB again. They cannot map the file itself, because it could change under them.
+// another copy of its 30 MB. Guests cannot map the original file, because it could change while
+// they run.
 
 const (
-	copiesSize = 256 << 20 // bytes of the copies that wait for further guests
+	copiesSize = 256 << 20 // limit for the total size of the cached copies, bytes
 	copyLife   = time.Minute
 )
 
@@ -23,11 +24,11 @@ type wholeCopy struct {
 	expiry *time.Timer
 }
 
-// Pieces returns the number of pieces of a file.
+// Pieces returns the number of pieces in a file of size bytes.
 func Pieces(size uint64) uint64 { return size/Piece + min(size%Piece, 1) }
 
-// Whole returns a read-only memfd with this name and the content of the file at path, if all its pieces
-// have these sums. Otherwise it returns nil. The caller closes it.
+// Whole returns a read-only memfd called name, with the content of the file at path. It returns nil
+// unless all pieces of the file match sums. The caller closes the memfd.
 func (b *Book) Whole(name, path string, size uint64, sums []Sum) *os.File {
 	if size == 0 || size > copiesSize || uint64(len(sums)) != Pieces(size) {
 		return nil
@@ -52,11 +53,12 @@ func (b *Book) Whole(name, path string, size uint64, sums []Sum) *os.File {
 	if c.expiry.Stop() {
 		c.expiry.Reset(copyLife)
 	}
-	f, _ := os.Open(fmt.Sprintf("/proc/self/fd/%d", c.f.Fd())) // nil if it fails
+	f, _ := os.Open(fmt.Sprintf("/proc/self/fd/%d", c.f.Fd())) // f is nil if Open fails
 	return f
 }
 
-// copyLocked adds a copy of the file at path, if that has these sums.
+// copyLocked caches a copy of the file at path under key, if the file matches sums. The caller
+// holds copiesMu.
 func (b *Book) copyLocked(key, name, path string, size uint64, pieces []uint64, sums []Sum) {
 	rw, ro, err := kern.ReadableMemfd(name, size)
 	if err != nil {

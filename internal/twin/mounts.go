@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// Mounts lists directories that all nodes have: the configuration key shared.
+// Mounts lists directories that all nodes have. It comes from the configuration key "shared".
 type Mounts []string
 
-// Of returns the innermost of the directories that contains path, or "".
+// Of returns the innermost directory of ms that contains path, or "".
 func (ms Mounts) Of(path string) (dir string) {
 	if filepath.Clean(path) != path {
 		return ""
@@ -22,7 +22,8 @@ func (ms Mounts) Of(path string) (dir string) {
 	return dir
 }
 
-// Open opens a regular file in one of the directories if every user can read it. Otherwise it returns nil.
+// Open opens a regular file below a directory of ms if every user can read it. Otherwise it returns
+// nil.
 func (ms Mounts) Open(path string) *os.File {
 	return openPublic(path, func(p string) bool { return ms.Of(p) != "" })
 }

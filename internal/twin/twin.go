@@ -1,6 +1,6 @@
-// Package twin finds out which files of two nodes are equal, so that programs and libraries need not
-// be sent to a node that has them. Its one invariant: it compares only files
-// that every user of the node can read.
+// Package twin finds out which files of two nodes are equal, so that programs and libraries need
+// not be sent to a node that has them. Its one invariant: it compares only files that every user of
+// the node can read.
 package twin
 
 import (
@@ -25,11 +25,11 @@ type Sum = [sha256.Size / 2]byte
 // Stamp has the size and times of a file, which show whether it has changed.
 type Stamp struct{ Size, Mtime, Ctime int64 }
 
-// Settled is how long a file must be unchanged before its times can be trusted. Some file systems
-// count them in ticks or seconds.
+// Settled is how long a file must be unchanged before its timestamps can be trusted. Some file
+// systems have timestamps with a resolution of a tick or of seconds.
 const Settled = 2 * time.Second
 
-var settled = Settled // tests do not wait so long
+var settled = Settled // a variable, so that tests can shorten it
 
 // StampOf reads the size and times of f.
 func StampOf(f *os.File) (Stamp, error) {
@@ -51,24 +51,24 @@ func look(f *os.File) (Stamp, key, error) {
 // mostSums limits the memory of a Book to about 20 MB. It is enough for 16 GiB of files.
 const mostSums = 1 << 18
 
-// Book remembers the sums of files.
+// Book caches the checksums of files, and the copies that Whole makes.
 type Book struct {
-	copiesMu sync.Mutex // taken before mu
+	copiesMu sync.Mutex // locked before mu
 	copies   map[string]*wholeCopy
-	copied   uint64 // bytes in copies
+	copied   uint64 // total size of the copies, bytes
 
 	mu    sync.Mutex
 	files map[key]*known
-	count int // sums in files
+	count int // number of checksums in files
 }
 
 type known struct {
 	stamp Stamp
-	sums  map[uint64]Sum // by the number of the piece
+	sums  map[uint64]Sum // by the index of the piece
 }
 
-// Sums returns the sums of pieces of f, and the stamp of the file that has them. ok is false if f
-// cannot be read or has just changed.
+// Sums returns the checksums of the given pieces of f, and the stamp for which they are valid. ok
+// is false if f cannot be read or has changed within Settled.
 func (b *Book) Sums(f *os.File, pieces []uint64) (sums []Sum, stamp Stamp, ok bool) {
 	stamp, k, err := look(f)
 	if err != nil || time.Since(time.Unix(0, max(stamp.Mtime, stamp.Ctime))) < settled {
@@ -137,12 +137,12 @@ func readPiece(f *os.File, s Stamp, p uint64, b []byte) (int, error) {
 	return f.ReadAt(b[:n], int64(p)*Piece)
 }
 
-// Copy reads the pieces that the file at path, of this node, has in common with a file of another
-// node. size is the size of that file, and sums has the sums of its pieces, in ascending order. Copy
-// calls put for each common piece, and returns their numbers.
+// Copy reads the pieces that the local file at path has in common with a file of another node. size
+// is the size of the remote file. pieces has ascending indexes of its pieces, and sums has their
+// checksums. Copy calls put for each common piece, and returns the indexes of these pieces.
 func (b *Book) Copy(path string, size uint64, pieces []uint64, sums []Sum, put func(off uint64, data []byte) error) (common []uint64, err error) {
 	for i := range pieces {
-		if len(pieces) != len(sums) || i > 0 && pieces[i] <= pieces[i-1] { // each is read once
+		if len(pieces) != len(sums) || i > 0 && pieces[i] <= pieces[i-1] { // no piece may be read twice
 			return nil, os.ErrInvalid
 		}
 	}
@@ -165,7 +165,7 @@ func (b *Book) Copy(path string, size uint64, pieces []uint64, sums []Sum, put f
 		}
 		n, err := readPiece(f, stamp, p, buf)
 		if now, err2 := StampOf(f); err != nil || err2 != nil || now != stamp {
-			return common, nil // it changes just now
+			return common, nil // the file is being changed
 		}
 		if err := put(p*Piece, buf[:n]); err != nil {
 			return common, err
@@ -175,11 +175,11 @@ func (b *Book) Copy(path string, size uint64, pieces []uint64, sums []Sum, put f
 	return common, nil
 }
 
-// places are the directories of programs and libraries. Elsewhere equal files are rare, and the file
-// system may be that of a server that does not answer.
+// places are the directories of programs and libraries. In other directories equal files are rare,
+// and a read may hang on a network file system.
 var places = []string{"/usr/", "/lib/", "/lib64/", "/lib32/", "/bin/", "/sbin/", "/opt/", "/nix/", "/gnu/", "/snap/"}
 
-// Shared reports whether other nodes may well have the same file at path.
+// Shared reports whether path is in a directory where other nodes are likely to have the same file.
 func Shared(path string) bool {
 	return filepath.Clean(path) == path && slices.ContainsFunc(places, func(p string) bool { return strings.HasPrefix(path, p) })
 }
@@ -192,7 +192,8 @@ func openPublic(path string, allowed func(string) bool) *os.File {
 	if !allowed(path) {
 		return nil
 	}
-	// A link may lead to a directory that is open itself, below one that is not.
+	// A symbolic link may lead to a public directory below a private one. So check every directory
+	// of the resolved path.
 	dir, err := filepath.EvalSymlinks(filepath.Dir(path))
 	if path = filepath.Join(dir, filepath.Base(path)); err != nil || !allowed(path) {
 		return nil
@@ -205,14 +206,14 @@ func openPublic(path string, allowed func(string) bool) *os.File {
 	public := func(fi fs.FileInfo, err error) bool {
 		return err == nil && fi.Mode().IsRegular() && fi.Mode().Perm()&0o004 != 0
 	}
-	if !public(os.Lstat(path)) { // to open a device can have side effects
+	if !public(os.Lstat(path)) { // opening a device can have side effects
 		return nil
 	}
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil
 	}
-	// A user may have replaced a directory by a link since it was checked.
+	// A user may have replaced a directory by a symbolic link after the checks above.
 	if is, _ := os.Readlink(fmt.Sprintf("/proc/thread-self/fd/%d", f.Fd())); is != path || !public(f.Stat()) {
 		f.Close()
 		return nil
