@@ -1,10 +1,11 @@
-// Package boost lets single threads of other processes run before all ordinary ones, also if the
-// CPU quota of their cgroup is used up. Its one invariant: a boost changes no attribute of the
-// thread, and ends with this program at the latest.
+// Package boost lets individual threads of other processes run before all ordinary threads, even if
+// their cgroup has used up its CPU quota. Its one invariant: a boost changes no attribute of the
+// thread, and never outlasts this program.
 //
-// A booster is a thread of this program with a real-time priority. It waits for a futex of which
-// the other thread is the owner, and the kernel gives the owner the same priority
-// (kern.AwaitOwner). The kernel also ends the boost when the thread's process executes a program.
+// A booster is a thread of this program with a real-time priority. It waits for a
+// priority-inheritance futex that names the boosted thread as its owner (kern.AwaitOwner). The
+// kernel then gives the owner the booster's priority. The boost also ends when the owner's process
+// calls execve.
 package boost
 
 import (
@@ -25,16 +26,16 @@ type Boost struct {
 
 type boosters struct {
 	mu     sync.Mutex
-	idle   []chan *Boost // of the boosters that boost no thread
-	count  int           // of all boosters
-	denied bool          // the kernel lets this program boost no thread
+	idle   []chan *Boost // work channels of the idle boosters
+	count  int           // number of boosters, idle or busy
+	denied bool          // the kernel does not allow this program to boost threads
 }
 
 var all boosters
 
 const maxBoosters = 128
 
-// Check returns an error if the kernel lets this program boost no thread.
+// Check returns an error if the kernel does not allow this program to boost threads.
 func Check() (err error) {
 	kern.OnDyingThread(func() { err = kern.RealTime(0, true) })
 	return err
@@ -43,7 +44,7 @@ func Check() (err error) {
 // Start boosts thread tid. It returns nil if it cannot.
 func Start(tid int) *Boost { return all.start(tid) }
 
-// End ends a boost, which may be nil. When it returns, the thread has its own priority again.
+// End ends the boost; x may be nil. When End returns, the thread has its own priority again.
 func (x *Boost) End() {
 	if x != nil {
 		all.end(x)
@@ -69,7 +70,8 @@ func (b *boosters) start(tid int) *Boost {
 	return x
 }
 
-// serve is the goroutine of a booster. It never releases its OS thread, which has the priority.
+// serve is the goroutine of a booster. It never unlocks its OS thread, which has the real-time
+// priority.
 func (b *boosters) serve(work chan *Boost) {
 	runtime.LockOSThread()
 	self := syscall.Gettid()
@@ -84,7 +86,7 @@ func (b *boosters) serve(work chan *Boost) {
 		b.mu.Lock()
 		x.by = 0
 		if err == nil {
-			err = kern.RealTime(self, true) // end has lowered it
+			err = kern.RealTime(self, true) // boosters.end has lowered this thread's priority
 		}
 		if err != nil {
 			b.denied = true
@@ -102,6 +104,6 @@ func (b *boosters) end(x *Boost) {
 	atomic.StoreUint32(&x.word, 0)
 	if x.by != 0 {
 		_ = kern.RealTime(x.by, false)
-		_ = kern.Tgkill(os.Getpid(), x.by, int(syscall.SIGURG)) // without effect on a Go program
+		_ = kern.Tgkill(os.Getpid(), x.by, int(syscall.SIGURG)) // wakes the booster; Go tolerates SIGURG
 	}
 }
