@@ -13,8 +13,8 @@ import (
 	"mosix/internal/procfs"
 )
 
-// Anchored memory is shared memory that stays at home (decision 0035). This file has the system calls that
-// name it, and touch.go the instructions that touch it.
+// Anchored memory is shared memory that stays at home (decision 0035). This file handles system
+// calls with an address in it. touch.go handles instructions that access (touch) it.
 
 // anchors describes the anchored memory of a guest. It does not change after New.
 type anchors struct {
@@ -48,15 +48,16 @@ func (g *Guest) openAnchors(m *image.Process) error {
 	return nil
 }
 
-// wake makes the kernel report the threads again that wait at a touch.
+// wake wakes the threads that wait in a page fault on anchored memory. They fault again, so the
+// userfaultfd reports them again.
 func (a *anchors) wake() {
 	for _, x := range a.areas {
 		kern.WakeMissing(a.faults, x.Range)
 	}
 }
 
-// isAnchored reports whether an address lies in anchored memory. If this agent can read it, the guest
-// has mapped other memory over the area.
+// isAnchored reports whether an address lies in anchored memory. An address that this agent can
+// read is not anchored: the guest has mapped other memory over the area.
 func (g *Guest) isAnchored(at mem.Addr) bool {
 	if image.Find(g.anchors.areas, at) == nil {
 		return false
@@ -65,8 +66,8 @@ func (g *Guest) isAnchored(at mem.Addr) bool {
 	return n == 0
 }
 
-// namesAnchorLocked serves a call that names anchored memory, and reports whether it did. The shadow
-// makes futex calls. For all other calls the process goes home.
+// namesAnchorLocked serves a call with an address in anchored memory, and reports whether it did.
+// Futex calls go to the shadow. For all other calls the process goes home.
 func (g *Guest) namesAnchorLocked(c *call, row *homeproxy.Row, args [6]uint64) bool {
 	if g.anchors.faults == nil {
 		return false
@@ -92,7 +93,7 @@ func (g *Guest) namesAnchorLocked(c *call, row *homeproxy.Row, args [6]uint64) b
 	return true
 }
 
-// anchoredFutexLocked returns the request for c, if that is a futex call which the shadow makes.
+// anchoredFutexLocked returns the request for c, if c is a futex call that the shadow must make.
 func (g *Guest) anchoredFutexLocked(c *call, args [6]uint64) (req homeproxy.Request, ok bool) {
 	timed, plain := homeproxy.PlainFutex(args)
 	if c.nr != abi.SysFutex || !plain || !g.isAnchored(mem.Addr(args[0])) {
@@ -109,8 +110,8 @@ func (g *Guest) anchoredFutexLocked(c *call, args [6]uint64) (req homeproxy.Requ
 	return req, true
 }
 
-// futexResult converts the result of the shadow's futex call. A signal ends a wait as it would in the kernel,
-// also if home has not begun it.
+// futexResult converts the result of the shadow's futex call. A signal ends a wait as it would in
+// the kernel, even if home has not begun the wait.
 func futexResult(args [6]uint64, ret int64) int64 {
 	timed, _ := homeproxy.PlainFutex(args)
 	switch {
@@ -127,7 +128,8 @@ func (g *Guest) meetsAnchor(r mem.Range) bool {
 	return slices.ContainsFunc(g.anchors.areas, func(a image.Area) bool { return a.Overlaps(r) && g.isAnchored(max(a.Start, r.Start)) })
 }
 
-// anchorCheck is the memory of a guest for homeproxy.Call.Gather. It notices inputs in anchored memory.
+// anchorCheck is the memory of a guest for homeproxy.Call.Gather. It sets met if an input lies in
+// anchored memory.
 type anchorCheck struct {
 	*Guest
 	met bool

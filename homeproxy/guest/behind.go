@@ -15,22 +15,24 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// Home's answer to a write contains the number of bytes that the descriptor takes without waiting
-// (Result.Room). Writes of the same thread to the same descriptor that follow at once are answered
-// here, and sent home together. So a program that writes many small pieces does not wait for home
-// with each of them.
+// Home's answer to a write contains the descriptor's room (Result.Room): the number of bytes that
+// it accepts without blocking. If the same thread immediately writes more to that descriptor, this
+// agent answers those writes itself and sends them home together. So a program that writes many
+// small pieces does not wait for home at each write.
 //
 // Every other call of the process waits until home has these writes. So no process can see a later
 // effect before an earlier one.
 //
 // The data is kept in the guest's region until home has confirmed it. If this agent ends, the next
-// one sends it.
+// agent sends the data.
 
 const (
-	behindFresh = 30 * time.Millisecond // after this a write asks home again: the descriptor's other end may have changed
-	behindSize  = 128 << 10             // bytes that are sent home together
-	behindPiece = 16 << 10              // larger writes are sent home one by one
-	// After this time without an answer, home is asked whether the write is blocked.
+	// behindFresh is how long Result.Room is valid: the descriptor's other end may change.
+	behindFresh = 30 * time.Millisecond
+	behindSize  = 128 << 10 // most bytes that are sent home together
+	behindPiece = 16 << 10  // larger writes are sent home one by one
+	// behindStuck is the time without a result after which this agent asks home whether the write
+	// is blocked.
 	behindStuck = 50 * time.Millisecond
 
 	msgNoSignal = 0x4000
@@ -41,10 +43,10 @@ type stream struct {
 	tid   id.HomePID
 	nr    uint32
 	fd    uint64
-	flags uint64 // of sendto
+	flags uint64 // flags argument of sendto
 }
 
-// streamOf returns the stream to which a call writes. ok is false if the call is no plain write.
+// streamOf returns the stream to which a call writes. ok is false if the call is not a plain write.
 func streamOf(tid id.HomePID, nr uint32, args [6]uint64) (s stream, ok bool) {
 	switch {
 	case nr == abi.SysWrite:
@@ -55,29 +57,33 @@ func streamOf(tid id.HomePID, nr uint32, args [6]uint64) (s stream, ok bool) {
 	return stream{}, false
 }
 
-// behind holds the writes that were answered here and that home has not confirmed. Guest.mu guards it.
+// behind holds the writes that were answered here and that home has not confirmed. Guest.mu guards
+// it.
 type behind struct {
-	last     stream    // of the last call that was sent home, if it was a write
-	lastAt   time.Time // when its result came
+	last     stream    // stream of the last call that was sent home, if it was a write
+	lastAt   time.Time // when the result of that call arrived
 	to       stream
 	at       mem.Addr // address of the program's buffer, from the first write
 	mask     uint64   // the signal mask of to.tid at the last write that home answered
-	room     int      // bytes that home takes without waiting; 0: each write goes home by itself
+	room     int      // bytes that home can write without blocking; 0: forward each write
 	learned  time.Time
 	apart    apartness
-	seq      id.Seq // number of the write in flight; 0: none
-	sent     int    // bytes of the write in flight, in buffer 1-which
-	done     int    // how many of them home has written
-	next     int    // bytes in buffer which that were not sent yet
+	seq      id.Seq // serial number of the write in flight; 0: none
+	sent     int    // size of the write in flight, whose data is in the other buffer
+	done     int    // bytes of the write in flight that home has written
+	next     int    // unsent bytes in the buffer with the index b.which
 	which    int
 	waiting  []waitingCall
-	blocked  bool            // home's write waits because another process has filled the descriptor
-	patience time.Duration   // time until home is asked whether the write is blocked
-	closing  bool            // the guest is about to be stopped: no more writes are answered here
-	failures map[int32]int64 // by descriptor: the error of a write that was answered here, for the next call that can return it
+	blocked  bool          // home's write waits because another process has filled the descriptor
+	patience time.Duration // time until home is asked whether the write is blocked
+	closing  bool          // the guest is about to be stopped: no more writes are answered here
+	// failures holds, by descriptor, the error of a write that was answered here. The next call
+	// that can return the error returns it.
+	failures map[int32]int64
 }
 
-// apartness says whether another process could see, through memory, that a write was answered.
+// apartness says whether the guest shares no memory with other processes. Through shared memory,
+// another process could see that a write was answered before home has made it.
 type apartness uint8
 
 const (
@@ -118,7 +124,7 @@ func (g *Guest) writesBehind(tid id.HomePID, n *kern.Notif) bool {
 		return false
 	}
 	g.noteTaken(tid, n)
-	again := int64(-abi.ERestartNoInt) // the answer if the thread is stopped before
+	again := int64(-abi.ERestartNoInt) // the answer if the thread is stopped while it waits
 	c := &call{tid: tid, host: int(n.PID), id: n.ID, nr: uint32(n.Nr), started: time.Now(), answer: &again}
 	g.calls[tid] = c
 	if g.awaitsAnswerLocked(c.host) {
@@ -140,8 +146,8 @@ func (g *Guest) answerWrite(n *kern.Notif, ret int64) {
 	g.send(n.ID, ret)
 }
 
-// mayAnswerWrite reports whether a write of a thread may be answered here, as far as the state of the
-// guest matters.
+// mayAnswerWrite reports whether the state of the guest and of thread tid allows this agent to
+// answer a write.
 func (g *Guest) mayAnswerWrite(tid id.HomePID, host int) bool {
 	b := &g.behind
 	return !b.closing && len(b.waiting) == 0 && !g.threads.of(tid).continues() &&
@@ -179,7 +185,7 @@ func (g *Guest) sendBehind() {
 	g.callBehind()
 }
 
-// callBehind sends the part of the write in flight that home has not written yet, as a new call.
+// callBehind sends the unwritten part of the write in flight home, as a new call.
 func (g *Guest) callBehind() {
 	b := &g.behind
 	b.seq = g.threads.of(b.to.tid).nextSeq()
@@ -204,7 +210,7 @@ func (g *Guest) repeatBehind() {
 	}
 }
 
-// confirmBehind takes home's result for writes that were answered here.
+// confirmBehind handles home's result for writes that were answered here.
 func (g *Guest) confirmBehind(res homeproxy.Result) {
 	g.closeWindow()
 	b := &g.behind
@@ -213,10 +219,10 @@ func (g *Guest) confirmBehind(res homeproxy.Result) {
 	switch {
 	case res.Ret >= int64(left):
 		b.seq, b.sent, b.done, b.blocked = 0, 0, 0, false
-	case res.Ret == -abi.ERestartNoInt: // home had not begun it
+	case res.Ret == -abi.ERestartNoInt: // home had not begun the write
 		g.callBehind()
 		return
-	case res.Ret > 0 || abi.IsRestart(res.Ret) || res.Ret == -int64(kern.EINTR): // it was interrupted while it waited: the rest goes on
+	case res.Ret > 0 || abi.IsRestart(res.Ret) || res.Ret == -int64(kern.EINTR): // the write was interrupted while blocked: send the rest
 		b.done += int(max(0, res.Ret))
 		g.passBlocked()
 		g.callBehind()
@@ -250,7 +256,7 @@ func (g *Guest) confirmBehind(res homeproxy.Result) {
 	g.beginAllWaiting()
 }
 
-// fail keeps the error of a write to fd that was answered here.
+// fail records the error of a write to fd that was answered here.
 func (b *behind) fail(fd int32, ret int64) {
 	if b.failures == nil {
 		b.failures = map[int32]int64{}
@@ -258,7 +264,7 @@ func (b *behind) fail(fd int32, ret int64) {
 	b.failures[fd] = ret
 }
 
-// beginAllWaiting lets the waiting calls begin that may do so now, in their order.
+// beginAllWaiting calls beginWaiting for each waiting call, oldest first.
 func (g *Guest) beginAllWaiting() {
 	waiting := g.behind.waiting
 	g.behind.waiting = nil
@@ -267,16 +273,16 @@ func (g *Guest) beginAllWaiting() {
 	}
 }
 
-// beginWaiting lets a call begin that has waited for earlier writes. If its thread was stopped
-// while it waited, the thread repeats the call itself. With now the call begins even if home does not
-// have all earlier writes.
+// beginWaiting starts a call that has waited for earlier writes. If its thread was stopped during
+// the wait, the thread repeats the call itself. If now is true, the call starts even if home does
+// not have all earlier writes.
 func (g *Guest) beginWaiting(w waitingCall, now bool) {
 	if g.calls[w.c.tid] == w.c && w.c.answer == w.answer && !g.interruptedLocked(w.c.host) {
 		delete(g.calls, w.c.tid)
 		if now || !g.writesBehind(w.c.tid, &w.n) {
 			g.decideNow(w.c.tid, w.n)
 		}
-		g.kickAllLocked() // they came while the thread could not take them
+		g.kickAllLocked() // signals may have arrived while the call waited
 	}
 }
 
@@ -298,8 +304,8 @@ func (g *Guest) passBlocked() {
 }
 
 // behindIsLate runs when home has not answered a write in time. It sends Cancel: the result shows
-// whether the write is blocked or home is only slow. A waiting thread that has a signal is
-// answered.
+// whether the write is blocked or home is only slow. If signals are waiting, the writing thread's
+// waiting call gets a restart code, so that the thread can take them.
 func (g *Guest) behindIsLate() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -325,18 +331,19 @@ func (g *Guest) behindIsLate() {
 }
 
 // asksRoom makes the request of the write c ask for the room of its descriptor, if the guest has
-// written to the same one before.
+// recently written to that descriptor.
 func (g *Guest) asksRoom(c *call, req *homeproxy.Request) {
 	b := &g.behind
 	to, ok := streamOf(c.tid, c.nr, c.c.Args)
 	again := ok && to == b.last && time.Since(b.lastAt) < behindFresh
 	if late := g.late.asks(c); (again || late) && !c.restart && !b.closing {
 		req.Room = true
-		req.More = req.More || c.nr == abi.SysWrite || c.nr == abi.SysWritev // asks whether it is a regular file
+		req.More = req.More || c.nr == abi.SysWrite || c.nr == abi.SysWritev // More asks whether the descriptor is a regular file
 	}
 }
 
-// sendsHome notes a call that is about to be sent home: it ends a sequence of writes, or may begin one.
+// sendsHome records a call that is about to be sent home. The call ends the current sequence of
+// writes, and may begin a new one.
 func (b *behind) sendsHome(c *call) {
 	b.room, b.last = 0, stream{}
 	if c.wish != nil {
@@ -361,8 +368,8 @@ func (g *Guest) learnRoom(c *call, res homeproxy.Result) {
 }
 
 // failsLate answers the write c with the error of an earlier write to the same descriptor that was
-// answered here. Nothing is written; the program may try again. If home's kernel sends SIGPIPE for
-// this error, it has already done so.
+// answered here. Nothing is written; the program may try again. Any SIGPIPE for this error was sent
+// by home's kernel when the earlier write failed.
 func (g *Guest) failsLate(c *call, args [6]uint64) bool {
 	ret := g.behind.failures[int32(args[0])]
 	if ret == 0 {
@@ -394,7 +401,8 @@ func (g *Guest) apartLocked() bool {
 }
 
 // lateFailure returns the error of an earlier write to the same descriptor that was answered here.
-// If there is none, or the call c cannot return it, it returns ret, the result of c.
+// If there is no such error, or the call c cannot return it, lateFailure returns ret, the result of
+// c.
 func (g *Guest) lateFailure(c *call, ret int64) int64 {
 	b := &g.behind
 	if len(b.failures) == 0 || c.c == nil || ret < 0 {
@@ -407,7 +415,7 @@ func (g *Guest) lateFailure(c *call, ret int64) int64 {
 			delete(b.failures, fd)
 			return errno
 		}
-	case abi.SysDup2, abi.SysDup3: // at home, too, these lose the error of an earlier write
+	case abi.SysDup2, abi.SysDup3: // as at home, these calls discard the error of an earlier write
 		delete(b.failures, int32(c.c.Args[1]))
 	case abi.SysCloseRange:
 		maps.DeleteFunc(b.failures, func(fd int32, _ int64) bool {
@@ -417,8 +425,8 @@ func (g *Guest) lateFailure(c *call, ret int64) int64 {
 	return ret
 }
 
-// flushBehind waits until home has all writes that were answered here; no more are answered here.
-// It returns false if quit returned true before.
+// flushBehind stops answering writes here, and waits until home has all writes that were answered.
+// It returns false if quit returns true first.
 func (g *Guest) flushBehind(quit func() bool) bool {
 	ask, pause := time.Now().Add(behindStuck), behindStuck
 	for ; ; time.Sleep(200 * time.Microsecond) {
@@ -447,8 +455,8 @@ func (g *Guest) flushBehind(quit func() bool) bool {
 	}
 }
 
-// borrowed reports whether another guest of the den uses the memory of g, or g uses that of another
-// (vfork). The caller holds g.mu.
+// borrowed reports whether another guest of the den uses the memory of g, or g uses the memory of
+// another guest (vfork). The caller holds g.mu.
 func (d *Den) borrowed(g *Guest) bool {
 	if g.Borrows() {
 		return true
@@ -463,20 +471,20 @@ func (d *Den) borrowed(g *Guest) bool {
 	return false
 }
 
-// behindLog keeps the writes that home has not confirmed for the next agent, at stub.WritesOff of
-// the guest's region. The guest can write there: the agent checks each value.
+// behindLog stores the unconfirmed writes for the next agent, at stub.WritesOff of the guest's
+// region. The guest can write there, so the agent checks each value.
 type behindLog []byte
 
-// Words of the log, by their index.
+// Indexes of the 64-bit words in a behindLog.
 const (
-	// Which, sent, done and next in one word: an agent that dies leaves the old state or the new
-	// one.
+	// logState packs the fields which, sent, done and next into one word. So an agent that dies
+	// leaves either the old state or the new one.
 	logState = iota
-	logSeq0  // number of the write in flight, if it is in buffer 0 …
-	logSeq1  // … and in buffer 1
-	logNotif // the last notification whose data was buffered …
-	logTook  // … and logState after that
-	logTID   // from here on: the stream
+	logSeq0  // serial number of the write in flight, if its data is in buffer 0
+	logSeq1  // serial number of the write in flight, if its data is in buffer 1
+	logNotif // ID of the last notification whose data was buffered
+	logTook  // value of logState after that data was buffered
+	logTID   // this word and the following ones describe the stream
 	logNr
 	logFD
 	logFlags
@@ -484,7 +492,7 @@ const (
 	logBuffer // the address of the program's buffer
 	logWords
 
-	logData = mem.PageSize // the two buffers
+	logData = mem.PageSize // offset of the two buffers
 )
 
 func (g *Guest) behindLog() behindLog {
@@ -513,8 +521,8 @@ func (l behindLog) took(nid uint64, b *behind) {
 	atomic.StoreUint64(l.word(logState), b.state())
 }
 
-// set records the state. The number of the write in flight comes first: without it home could make
-// the same write twice.
+// set records the state. It stores the serial number of the write in flight first: without that
+// number, home could make the same write twice.
 func (l behindLog) set(b *behind) {
 	atomic.StoreUint64(l.word(logSeq0+1-b.which), uint64(b.seq))
 	atomic.StoreUint64(l.word(logState), b.state())
@@ -553,8 +561,8 @@ func (g *Guest) adoptBehind() {
 	l.set(b)
 }
 
-// resumeBehind sends these writes home, when the last call number of each thread is known. The
-// caller holds mu.
+// resumeBehind sends the adopted writes home. Adopt calls it once the last serial number of each
+// thread is known. The caller holds mu.
 func (g *Guest) resumeBehind() {
 	b := &g.behind
 	if b.idle() {

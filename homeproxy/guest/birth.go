@@ -26,8 +26,8 @@ type Newborn struct {
 	Parent *Guest
 }
 
-// clone creates a thread or process: first at home, where its number comes from, then here. The
-// caller holds mu.
+// clone creates a thread or process: first at home, which assigns its TID, and then on this host.
+// The caller holds mu.
 func (g *Guest) clone(c *call, name string, args [6]uint64) {
 	if w := g.children.vforks[c.tid]; w != nil {
 		// The thread repeats a vfork after a stop: it still waits for its child.
@@ -36,13 +36,13 @@ func (g *Guest) clone(c *call, name string, args [6]uint64) {
 	}
 	wish, ok := g.wishOf(c.nr, args)
 	c.wish = &wish
-	if b := g.children.atHome[c.tid]; b != nil { // repeated after a stop: home has done its part
+	if b := g.children.atHome[c.tid]; b != nil { // the call is repeated after a stop; home has the child
 		g.calls[c.tid] = c
 		g.startClone(c, b)
 		return
 	}
 	if !ok || int32(g.Den.Keeper.Keeper().LastPID) < 0 || !wish.Thread && g.sharesMemory() ||
-		thaw.IsUnblocked(g.Region, c.host) { // the new process inherits the mask
+		thaw.IsUnblocked(g.Region, c.host) { // the child would inherit a mask that lacks SIGILL
 		g.comeHome(c, name)
 		return
 	}
@@ -59,7 +59,7 @@ func (g *Guest) clone(c *call, name string, args [6]uint64) {
 	}
 	g.children.unfinished++
 	req := wish.Request(g.signalState(c.host).blocked)
-	if g.Den.unborn(c.tid) { // an earlier agent has sent it already: home gives the same answer
+	if g.Den.unborn(c.tid) { // an earlier agent has sent the clone; home repeats its answer
 		c.seq, c.req = g.threads.of(c.tid).seq, req
 		g.calls[c.tid] = c
 		g.note(c)
@@ -103,23 +103,23 @@ func (g *Guest) wishOfClone3(args [6]uint64) (homeproxy.Clone, bool) {
 	return homeproxy.WishOfClone3(b)
 }
 
-// sharesMemory reports whether the guest has writable shared memory. Its child would share it, and
-// could not be on another node.
+// sharesMemory reports whether the guest has writable shared memory. A child would share that
+// memory, so the two could not run on different nodes.
 func (g *Guest) sharesMemory() bool {
 	shared := func(file string) bool {
 		as, _, err := procfs.Default.Areas(g.PID, file, g.Region.Range())
 		return err != nil || slices.ContainsFunc(as, func(a image.Area) bool { return a.Shared && !a.Fixed() })
 	}
-	return shared("maps") && shared("smaps") // smaps is slower, but shows which areas are only read
+	return shared("maps") && shared("smaps") // smaps is slower, but shows which areas are read-only
 }
 
-// cloneResult takes home's answer to a clone. The caller holds mu.
+// cloneResult handles home's answer to a clone. The caller holds mu.
 func (g *Guest) cloneResult(c *call, res homeproxy.Result) {
 	if c.wish.SharesDescriptors() {
 		g.devices.Forget() // from now on home reports no devices
 	}
 	if c.wish.SharesDirectory() {
-		g.names.forgetViews() // from now on home reports none
+		g.names.forgetViews() // from now on home reports no views
 	}
 	if res.Ret > 0 {
 		g.traffic.Births++
@@ -137,20 +137,20 @@ func (g *Guest) cloneResult(c *call, res homeproxy.Result) {
 	g.finish(c, res.Ret)
 }
 
-// startClone starts makeClone. If the thread is being stopped, it repeats the call instead. The
-// caller holds mu.
+// startClone starts makeClone. If the thread is being stopped, the thread repeats the call instead.
+// The caller holds mu.
 func (g *Guest) startClone(c *call, b *homeBirth) {
 	if g.threads.onHost(c.host).stopping {
 		g.repeatLater(c)
 		return
 	}
-	c.seq = 0 // home has done its part: nothing to cancel or to send again
+	c.seq = 0 // home has created the child: there is no call to cancel or resend
 	again := int64(-abi.ERestartNoInt)
-	c.answer = &again // for a stop that comes before that of makeClone
+	c.answer = &again // the answer if another stop comes before the stop by makeClone
 	g.startLocked(func() { g.makeClone(c, b) })
 }
 
-// makeClone creates on this host what home has created.
+// makeClone creates the thread or process b on this host, after home has created it.
 func (g *Guest) makeClone(c *call, b *homeBirth) {
 	g.traceMu.Lock()
 	defer g.traceMu.Unlock()
@@ -167,7 +167,7 @@ func (g *Guest) makeClone(c *call, b *homeBirth) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.children.finish(c.tid, b)
-	g.kickAllLocked() // signals that came during the birth
+	g.kickAllLocked() // signals may have arrived during the clone
 	if err != nil && !over(err) {
 		g.log.Error("cannot create a guest's new thread or process on this host", "process", g.Process, "number", b.pid, "err", err)
 		if g.calls[c.tid] == c {
@@ -207,7 +207,7 @@ func (g *Guest) cloneStopped(c *call, b *homeBirth) error {
 				t.Regs.RAX, t.Regs.OrigRAX = uint64(no), abi.NoCall
 			}
 			g.mu.Lock()
-			delete(g.children.atHome, c.tid) // before the thread runs: its next clone is another one
+			delete(g.children.atHome, c.tid) // before the thread runs and can begin another clone
 			g.mu.Unlock()
 		} else {
 			err = errAskAgain
@@ -216,7 +216,8 @@ func (g *Guest) cloneStopped(c *call, b *homeBirth) error {
 	})
 }
 
-// injectClone makes the held thread t create b. Afterwards t looks as if its own call had done so.
+// injectClone makes the held thread t create b. Afterwards t looks as if its own system call had
+// created b.
 func (g *Guest) injectClone(c *call, p *tracer.Process, t *tracer.Thread, b *homeBirth) error {
 	pid := b.pid
 	// The filter stays on, because other threads of the guest can change the code that makes the
@@ -271,7 +272,7 @@ func (g *Guest) injectClone(c *call, p *tracer.Process, t *tracer.Thread, b *hom
 	}
 	t.Regs.RAX, t.Regs.OrigRAX = uint64(pid), abi.NoCall
 	if w.Waiting {
-		// It repeats the vfork, in which it waits until the child no longer uses its memory.
+		// The thread repeats the vfork, and waits in it until the child no longer uses its memory.
 		t.Regs.RAX, t.Regs.OrigRAX = uint64(c.nr), abi.NoCall
 		t.Regs.RIP -= 2
 	}
@@ -309,8 +310,9 @@ func (g *Guest) addChild(c *call, p, q *tracer.Process, n *tracer.Thread, b *hom
 		}
 		shares = uint32(c.tid)
 	} else {
-		// The memory is a copy of its parent's, which may contain anything. The filter is off
-		// during Replant, which executes one instruction at a time: so only our calls are made.
+		// The child's memory is a copy of its parent's, and may contain any code. The filter is off
+		// during Replant. Replant executes one instruction at a time, so only this agent's calls
+		// are made.
 		if err := kern.SetOptions(n.TID, p.Options|kern.OptSuspendFilter); err != nil {
 			return err
 		}
@@ -379,8 +381,9 @@ func (g *Guest) Parted(child id.HomePID) {
 // Borrows reports whether the guest uses its parent's memory, as after vfork.
 func (g *Guest) Borrows() bool { return atomic.LoadUint32(&g.member().Shares) != 0 }
 
-// awaitBirths lets no new clone begin and waits for those that have: home has done its part of
-// them. It returns an error if a child still uses this guest's memory.
+// awaitBirths holds back new clones, and waits for the unfinished ones, whose children may exist at
+// home. It also waits for vfork children to release the guest's memory. It fails after 10 s, or
+// when quit returns true.
 func (g *Guest) awaitBirths(quit func() bool) error {
 	g.mu.Lock()
 	g.children.closing = true
@@ -411,7 +414,7 @@ func (d *Den) parted(tid id.HomePID) {
 	}
 }
 
-// findVforks finds the children that use this guest's memory in the keeper's table, which an
+// findVforks finds the children that use this guest's memory. It reads the keeper's table, which an
 // earlier agent has filled. The caller holds mu.
 func (g *Guest) findVforks() {
 	k := g.Den.Keeper.Keeper()
@@ -438,7 +441,7 @@ func (g *Guest) Lends(child id.HomePID) bool {
 // Together reports whether the guest has arrived with others, as a family.
 func (g *Guest) Together() bool { return g.member().Together != 0 }
 
-// AwaitEnd waits, for d at most, until the keeper has seen the end of this guest.
+// AwaitEnd waits at most for the duration d until the keeper has seen the end of this guest.
 func (g *Guest) AwaitEnd(d time.Duration) {
 	for late := time.Now().Add(d); atomic.LoadUint32(&g.member().Ended) == 0 && time.Now().Before(late); time.Sleep(200 * time.Microsecond) {
 		if kern.IsGone(kern.Kill(g.Den.KeeperID, 0)) {

@@ -26,8 +26,8 @@ func (g *Guest) both(c *call, row *homeproxy.Row, args [6]uint64) {
 	case abi.SysMremap:
 		g.remap(c, row, args)
 	case abi.SysExitGroup:
-		// The shadow ends first, so that its parent gets the status whatever happens here. Home
-		// then ends the guest.
+		// The shadow ends first, so that its parent gets the exit status even if this host fails.
+		// Home then ends the guest.
 		g.dispatch(c, homeproxy.Request{Nr: c.nr, Args: args, In: g.lastUsage()})
 	case abi.SysClone, abi.SysFork, abi.SysVfork, abi.SysClone3:
 		g.clone(c, row.Name, args)
@@ -47,7 +47,7 @@ func (g *Guest) both(c *call, row *homeproxy.Row, args [6]uint64) {
 			return
 		}
 		g.clock(c, args)
-	case sysGetrusage, sysTimes, abi.SysPrlimit, sysSetrlimit: // this agent adds to home's answer
+	case sysGetrusage, sysTimes, abi.SysPrlimit, sysSetrlimit: // amend completes home's answer
 		g.forward(c, row, args)
 	case abi.SysFutex:
 		g.futex(c, row)
@@ -58,8 +58,8 @@ func (g *Guest) both(c *call, row *homeproxy.Row, args [6]uint64) {
 	}
 }
 
-// sigaction sets the action at home first, so that the shadow does not record signals under an old
-// one. Then the guest's own kernel makes the call.
+// sigaction sets the action at home first, so that the shadow does not record signals under the old
+// action. Then the guest's own kernel makes the call.
 func (g *Guest) sigaction(c *call, args [6]uint64) {
 	if g.handlerBlocksSIGILL(args) {
 		g.comeHome(c, "rt_sigaction")
@@ -77,7 +77,8 @@ func (g *Guest) sigaction(c *call, args [6]uint64) {
 		g.proceed(c.id) // the guest's kernel returns EFAULT
 		return
 	}
-	// Home makes the call under this mask: pending signals that the old action ignores are dropped.
+	// Home makes the call with the thread's signal mask. Pending signals that the old action
+	// ignores are dropped.
 	mask := g.signalState(c.host).blocked
 	g.dispatch(c, homeproxy.Request{Nr: c.nr, Args: args, Mask: mask, In: []homeproxy.Blob{{Addr: mem.Addr(args[1]), Data: act[:]}}})
 }
@@ -96,10 +97,11 @@ func (g *Guest) homeFirst(c *call, args [6]uint64) {
 	}
 }
 
-// exitThread ends one thread on both sides; the last one ends the process.
+// exitThread ends one thread at home and on this host. The exit of the last thread ends the
+// process.
 func (g *Guest) exitThread(c *call, args [6]uint64) {
 	switch {
-	case g.threads.count() == 1, g.threads.count() == 2 && g.threads.retired && c.tid != g.Process.PID: // the status is that of the last thread
+	case g.threads.count() == 1, g.threads.count() == 2 && g.threads.retired && c.tid != g.Process.PID: // the process gets the exit status of its last thread
 		g.dispatch(c, homeproxy.Request{Nr: abi.SysExitGroup, Args: args, In: g.lastUsage()})
 		return
 	case c.tid == g.Process.PID:
@@ -107,7 +109,7 @@ func (g *Guest) exitThread(c *call, args [6]uint64) {
 		return
 	}
 	g.sendExitLocked(c.tid, g.threads.end(c.tid, args[0]))
-	for i := range g.signals.waiting { // the thread may have been chosen to queue them
+	for i := range g.signals.waiting { // kick may have chosen this thread to queue these signals
 		s := &g.signals.waiting[i]
 		if g.inheritLocked(s); s.process {
 			g.kick(*s, true)
@@ -132,8 +134,8 @@ type target struct {
 }
 
 // signal serves tkill, tgkill and sigqueue. Signals within the process are sent by the guest's
-// kernel. Home sends those for other processes, those that stop or continue the process, and
-// blocked ones that a signalfd can read.
+// kernel. Home sends signals for other processes, stop and continue signals, and blocked signals
+// that a signalfd can read.
 func (g *Guest) signal(c *call, row *homeproxy.Row, args [6]uint64, tgid id.HomePID, to target, sig int) {
 	own := to.process || g.threads.has(to.tid)
 	if tgid != g.Process.PID || !own || sig == abi.SIGSTOP || sig == abi.SIGCONT || abi.DefaultStops(sig) || sig > 0 && sig <= abi.NSig && g.signals.fds&abi.SigBit(sig) != 0 && g.blockedBy(to.tid, to.process, sig) {
@@ -147,8 +149,8 @@ func (g *Guest) signal(c *call, row *homeproxy.Row, args [6]uint64, tgid id.Home
 	g.localSignal(c, to, sig)
 }
 
-// localSignal lets the guest's kernel send a signal within the process. In a forwarded call a
-// thread would not notice it, so the receiver's call is cancelled when the signal is there.
+// localSignal lets the guest's kernel send a signal within the process. A thread in a forwarded
+// call would not notice the signal. So the receiver's call is cancelled once the signal is pending.
 func (g *Guest) localSignal(c *call, to target, sig int) {
 	var tids []id.HomePID
 	if to.process { // the kernel chooses the thread, and does not say which
@@ -170,15 +172,15 @@ func (g *Guest) localSignal(c *call, to target, sig int) {
 	}
 }
 
-// sentTo has the signals that other threads have just sent to a thread. The thread may be entering
-// a call whose notification has not arrived yet. The signal does not interrupt that call, so this
-// agent must look for it.
+// sentTo records the signals that other threads have just sent to a thread. The thread may be
+// entering a call whose notification has not arrived yet. The signal does not interrupt that call,
+// so this agent must poll for the signal.
 type sentTo struct {
 	signals uint64
 	at      time.Time
 }
 
-// recentSignal is how long after a signal the new calls of its receiver are checked for it. Its
+// recentSignal is how long new calls of a thread are watched after a signal was sent to it. The
 // sender may wait that long for a processor, for example under a CPU quota.
 const recentSignal = 10 * time.Second
 
@@ -194,10 +196,10 @@ func (g *Guest) watchForRecentSignal(c *call) {
 	}
 }
 
-// watchForSignal cancels the forwarded call t when its thread gets one of signals. The caller holds
-// mu.
+// watchForSignal cancels the forwarded call t when its thread gets a signal in the mask signals.
+// The caller holds mu.
 func (g *Guest) watchForSignal(t *call, signals uint64) {
-	one := t.sent != 0 // a pollForSignal that runs looks for all of them
+	one := t.sent != 0 // a running pollForSignal checks all signals in t.sent
 	t.sent |= signals
 	t.sentAt = time.Now()
 	if !one {
@@ -207,7 +209,7 @@ func (g *Guest) watchForSignal(t *call, signals uint64) {
 
 // pollForSignal cancels the forwarded call t once its thread has a signal to take. A signal comes
 // at once, or much later if its sender has to wait for a processor. So the call is watched until it
-// ends, and each pause is a quarter of the time since the signal was sent, up to a second.
+// ends. Each pause is a quarter of the time since the signal was sent, up to a second.
 func (g *Guest) pollForSignal(t *call) {
 	for {
 		since, done := g.pollOnce(t)
@@ -222,8 +224,8 @@ func (g *Guest) pollForSignal(t *call) {
 	}
 }
 
-// pollOnce looks for a signal once. since is the time since the latest one was sent; done means
-// that no other look is needed.
+// pollOnce checks once whether the thread of t has a signal. since is the time since the latest
+// signal was sent. done means that no further check is needed.
 func (g *Guest) pollOnce(t *call) (since time.Duration, done bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -244,7 +246,8 @@ func (g *Guest) pollOnce(t *call) (since time.Duration, done bool) {
 	return since, false
 }
 
-// clock answers a call that reads the real-time clock, from home's clock. The caller holds mu.
+// clock answers a call that reads the real-time clock. It returns home's time to the guest. The
+// caller holds mu.
 func (g *Guest) clock(c *call, args [6]uint64) {
 	ns := g.realtime()
 	put := func(a uint64, lo, hi int64) int64 {
@@ -259,7 +262,7 @@ func (g *Guest) clock(c *call, args [6]uint64) {
 	var ret int64
 	switch c.nr {
 	case abi.SysClockGettime:
-		if args[0] == 11 { // TAI differs by whole seconds, which the kernel knows
+		if args[0] == 11 { // CLOCK_TAI is ahead of UTC by whole seconds
 			ns += int64(taiOffset()) * 1e9
 		}
 		ret = put(args[1], ns/1e9, ns%1e9)
@@ -286,5 +289,5 @@ func (g *Guest) clock(c *call, args [6]uint64) {
 	g.reply(c, ret)
 }
 
-// taiOffset is TAI minus UTC as this host's kernel has it, in seconds.
+// taiOffset returns TAI minus UTC in seconds, according to this host's kernel.
 func taiOffset() int64 { return (kern.Now(11) - kern.Now(kern.ClockRealtime) + 5e8) / 1e9 }

@@ -11,50 +11,52 @@ import (
 	"mosix/internal/tracer"
 )
 
-// A call of a guest, from the notification to its answer.
+// This file handles a guest's system call from its seccomp notification to its answer.
 
 type call struct {
 	tid     id.HomePID
 	host    int
-	id      uint64 // of the seccomp notification
+	id      uint64 // ID of the seccomp notification
 	nr      uint32
 	seq     id.Seq
 	c       *homeproxy.Call
 	req     homeproxy.Request
 	restart bool
-	// End of its timeout, in ns of home's CLOCK_MONOTONIC; 0: none, or home's kernel counts it.
+	// until is the call's deadline, in ns of home's CLOCK_MONOTONIC. It is 0 if the call has no
+	// timeout, or if home's kernel keeps track of it.
 	until    int64
-	expired  bool // this agent has ended it at its timeout
+	expired  bool // this agent has cancelled the call at its deadline
 	mask     uint64
 	masked   bool
 	started  time.Time
-	args     [6]uint64 // of mmap
+	args     [6]uint64 // arguments of an mmap
 	filling  *filling
 	answer   *int64 // the answer, kept until the thread is interrupted
-	own      uint64 // the signal mask in its arguments, as of ppoll
+	own      uint64 // the signal mask that a call such as ppoll has as an argument
 	hasOwn   bool
 	awaits   uint64    // the signals for which rt_sigtimedwait waits
 	sent     uint64    // signals that other threads have just sent to this one (see watchForSignal)
-	sentAt   time.Time // when the latest of them was sent
+	sentAt   time.Time // when the latest of those signals was sent
 	wish     *homeproxy.Clone
 	homeward string // why the process goes home before the thread gets the result
-	retired  bool   // exit of the leading thread: it is answered only when the thread is stopped
-	inVfork  bool   // vfork: it waits for the child
+	retired  bool   // exit of the leading thread; answered only to let the thread stop
+	inVfork  bool   // the call is a vfork that waits for its child
 	exec     bool
 	tries    int       // how often home could not execute the program
-	age      uint64    // of Guest.devices when the call was sent
+	age      uint64    // age of Guest.devices when the call was sent
 	view     uint64    // names.age when the call was sent
 	files    uint64    // openFiles.age when the call was sent
 	outlets  uint64    // late.age when the call was sent
-	moves    *position // of its descriptor
-	cancels  bool      // Cancel was sent for it
-	// The restart code of the last attempt, if the thread had begun to wait in it; else 0.
+	moves    *position // the file position that the call moves
+	cancels  bool      // a Cancel frame was sent for the call
+	// waitCode is the restart code of the previous attempt, if the thread had begun to wait in that
+	// attempt. Otherwise it is 0.
 	waitCode int64
 }
 
 // waitedCall is a call that this agent answered with a restart code after the thread had begun to
-// wait in it. A signal that comes before the thread repeats the call must end it as it would have
-// ended the wait.
+// wait in it. A signal that comes before the thread repeats the call must have the same effect as a
+// signal during the wait.
 type waitedCall struct {
 	nr  uint32
 	ret int64 // -ERESTARTSYS, -ERESTARTNOHAND or -ERESTART_RESTARTBLOCK
@@ -70,7 +72,8 @@ func (g *Guest) send(id uint64, ret int64) {
 
 // reply answers the call c. The caller holds mu.
 func (g *Guest) reply(c *call, ret int64) {
-	if isWaitCode(ret) && c.nr != abi.SysFutex { // the next futex call may be a wake, which knows no EINTR
+	// Futex is excluded: the next futex call may be a FUTEX_WAKE, which never returns EINTR.
+	if isWaitCode(ret) && c.nr != abi.SysFutex {
 		g.threads.onHost(c.host).waited = waitedCall{c.nr, ret}
 	}
 	g.send(c.id, ret)
@@ -78,17 +81,19 @@ func (g *Guest) reply(c *call, ret int64) {
 
 // restartUnnotified corrects the result of calls that were interrupted before this agent received
 // their notifications. The kernel sets ERESTARTSYS, which becomes EINTR if a handler without
-// SA_RESTART runs. With ERESTARTNOINTR the held threads repeat the call in any case. A call in
-// which the thread has waited before keeps its earlier code.
+// SA_RESTART runs. With ERESTARTNOINTR the held threads repeat the call in any case. If the thread
+// had begun to wait in an earlier attempt, the call keeps the restart code of that attempt.
 func (g *Guest) restartUnnotified(ts ...*tracer.Thread) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, t := range ts {
 		r := &t.Regs
 		local := homeproxy.Lookup(uint32(r.OrigRAX)).Class == homeproxy.Guest &&
-			// See blocksSIGILL and unknownRseq.
+			// The filter may notify these two calls: see blocksSIGILL and unknownRseq.
 			r.OrigRAX != abi.SysRtSigprocmask && r.OrigRAX != abi.SysRseq
-		if local && g.anchors.faults != nil { // each call may be notified; only waits are interrupted otherwise
+		// With anchored memory the filter may notify any call. Only a futex wait can also get
+		// ERESTARTSYS from the call itself.
+		if local && g.anchors.faults != nil {
 			local = homeproxy.WaitsAtFutex(uint32(r.OrigRAX), r.Args())
 		}
 		if r.OrigRAX == abi.NoCall || int64(r.RAX) != -abi.ERestartSys || local {
@@ -115,7 +120,8 @@ func (g *Guest) handle(n kern.Notif) {
 	g.decide(n)
 }
 
-// decide answers one notification, or begins what leads to the answer. The caller holds mu.
+// decide answers one notification, or starts the work that produces the answer. The caller holds
+// mu.
 func (g *Guest) decide(n kern.Notif) {
 	g.closeWindow()
 	native := n.Arch == homeproxy.ArchAMD64
@@ -126,7 +132,7 @@ func (g *Guest) decide(n kern.Notif) {
 		return
 	}
 	if t.injecting && native && (injected(n.Nr) || asksOwnAddress(&n)) {
-		// Injected by this agent.
+		// This agent has injected the call.
 		g.proceed(n.ID)
 		return
 	}
@@ -140,7 +146,7 @@ func (g *Guest) decide(n kern.Notif) {
 	}
 }
 
-// decideNow decides about a call that need not wait for earlier writes. The caller holds mu.
+// decideNow is decide for a call that need not wait for earlier writes. The caller holds mu.
 func (g *Guest) decideNow(tid id.HomePID, n kern.Notif) {
 	t := g.threads.of(tid)
 	was := t.waited
@@ -222,7 +228,7 @@ func injected(nr int32) bool {
 // forward reads the inputs of a call and sends it home. The caller holds mu.
 func (g *Guest) forward(c *call, row *homeproxy.Row, args [6]uint64) {
 	if g.interruptedLocked(c.host) {
-		// Just interrupted: the thread repeats the call after the stop.
+		// The thread has just been interrupted. It repeats the call after the stop.
 		g.calls[c.tid] = c
 		g.finish(c, -abi.ERestartNoInt)
 		return
@@ -268,7 +274,7 @@ func (g *Guest) gather(c *call) {
 	g.dispatch(c, req)
 }
 
-// dispatch sends a call home under the next number of its thread. The caller holds mu.
+// dispatch sends a call home with the next serial number of its thread. The caller holds mu.
 func (g *Guest) dispatch(c *call, req homeproxy.Request) {
 	c.seq, c.req, c.cancels, c.started = g.threads.of(c.tid).nextSeq(), req, false, time.Now()
 	if c.moves != nil {
@@ -282,7 +288,7 @@ func (g *Guest) dispatch(c *call, req homeproxy.Request) {
 	g.replacesFiles(c)
 	g.late.movesOutlets(c)
 	c.view, c.files, c.outlets = g.names.age, g.names.open.age, g.late.age
-	if c.nr != abi.SysClockGettime { // that only asks for CPU time
+	if c.nr != abi.SysClockGettime { // clock_gettime only reads the CPU time
 		g.used.calls++
 	}
 	g.calls[c.tid] = c
@@ -293,8 +299,8 @@ func (g *Guest) dispatch(c *call, req homeproxy.Request) {
 	g.watchForRecentSignal(c)
 }
 
-// Resend repeats every call in flight, after a new connection or a restart of home's agent. Home
-// has the results of calls that it has already made.
+// Resend repeats every call in flight, after a new connection or a restart of home's agent. If home
+// has already made a call, home returns the stored result.
 func (g *Guest) Resend() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -315,16 +321,17 @@ func (g *Guest) Resend() {
 	for tid, exit := range g.threads.exits {
 		g.sendExitLocked(tid, exit)
 	}
-	g.kickAllLocked() // their threads may be in calls at home
+	g.kickAllLocked() // the threads that must queue waiting signals may be in calls at home
 }
 
-// cancel makes home end a call now. The result says how far it came. The caller holds mu.
+// cancel makes home end a call now. The result shows how much of the call was done. The caller
+// holds mu.
 func (g *Guest) cancel(c *call) {
 	c.cancels = true
 	g.link.Cancel(c.tid, c.seq)
 }
 
-// Result takes the result of a call from home.
+// Result handles home's result for a forwarded call.
 func (g *Guest) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -376,7 +383,7 @@ func (g *Guest) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 		return
 	}
 	if c.c == nil { // class Both: home has made the call, now the guest's kernel makes it
-		if abi.IsRestart(res.Ret) { // home has not made it
+		if abi.IsRestart(res.Ret) { // home has not made the call
 			g.finish(c, res.Ret)
 			return
 		}
@@ -401,8 +408,8 @@ func (g *Guest) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 		c.until = g.homeMono() + int64(res.Left)
 	}
 	if abi.IsRestart(res.Ret) && c.c.Total() > 0 && res.Regular {
-		// The kernel never cuts a transfer of a regular file short, so our own stop must not do it
-		// either.
+		// The kernel never cuts a transfer of a regular file short, so a stop by this agent must
+		// not cut it short either.
 		c.restart = false
 		g.dispatch(c, c.req)
 		return
@@ -418,7 +425,7 @@ func (g *Guest) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 	}
 	ret, again := c.c.Scatter(res, g)
 	if again || c.cancels && g.undisturbed(c) && c.c.Short(res) {
-		// Short: our Cancel has cut it, and the rest follows
+		// Send the next piece, or the rest of a transfer that this agent's Cancel has cut short.
 		req, errno, class := c.c.Gather(g)
 		if errno == 0 && (class == homeproxy.Home || class == homeproxy.Both) {
 			req.Mask = c.mask
@@ -434,7 +441,7 @@ func (g *Guest) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 }
 
 // finish answers the call c with ret. If ret is a restart code, or signals wait, the thread is
-// stopped first. While Freeze begins, the answer is kept in c.answer. The caller holds mu.
+// stopped first. While Guest.holding is set, the answer is kept in c.answer. The caller holds mu.
 func (g *Guest) finish(c *call, ret int64) {
 	ret = g.outcome(c, ret)
 	g.threads.of(c.tid).restartBlock = 0
@@ -470,15 +477,16 @@ func (g *Guest) forget(c *call) {
 	}
 	if c.moves != nil && c.moves.busy == c {
 		c.moves.busy = nil
-		g.startLocked(g.endWaits) // when the thread has its answer
+		g.startLocked(g.endWaits) // runs after the thread has got its answer
 	}
 }
 
-// interruptedLocked reports whether a thread is being stopped: it must not begin a call at home.
+// interruptedLocked reports whether a thread is being stopped. Such a thread must not begin a call
+// at home.
 func (g *Guest) interruptedLocked(host int) bool { return g.leaving || g.threads.onHost(host).stopping }
 
-// awaitsAnswerLocked reports whether a thread was sent PTRACE_INTERRUPT. It stops only when its call is
-// answered.
+// awaitsAnswerLocked reports whether a thread was sent PTRACE_INTERRUPT. Such a thread stops only
+// when its call is answered.
 func (g *Guest) awaitsAnswerLocked(host int) bool {
 	return g.leaving && !g.holding || g.threads.onHost(host).stopping
 }

@@ -5,8 +5,8 @@ import (
 	"mosix/internal/id"
 )
 
-// children has the threads and processes that a guest is creating. Its maps are by the home TID of
-// the creating thread. Guest.mu guards it.
+// children tracks the threads and processes that a guest is creating. The key of its maps is the
+// home TID of the creating thread. Guest.mu guards it.
 type children struct {
 	unfinished int // clones that are not finished on both sides
 	atHome     map[id.HomePID]*homeBirth
@@ -14,7 +14,7 @@ type children struct {
 	closing    bool // awaitBirths has begun: no new clone begins
 }
 
-// homeBirth is a thread or process that exists at home and not on this host yet.
+// homeBirth is a thread or process that exists at home but does not yet exist on this host.
 type homeBirth struct {
 	pid id.HomePID
 	res homeproxy.Result
@@ -32,7 +32,7 @@ func newChildren() children {
 	return children{atHome: map[id.HomePID]*homeBirth{}, vforks: map[id.HomePID]*vforkWait{}}
 }
 
-// finish ends the clone b of thread tid. The thread may already have begun its next one.
+// finish ends the clone b of thread tid. The thread may already have begun its next clone.
 func (cs *children) finish(tid id.HomePID, b *homeBirth) {
 	if cs.atHome[tid] == b {
 		delete(cs.atHome, tid)

@@ -11,8 +11,8 @@ import (
 // monotonic returns the guest's CLOCK_MONOTONIC, which is home's.
 func (g *Guest) monotonic() int64 { return kern.Now(kern.ClockMonotonic) + g.Clocks.Mono }
 
-// line returns how the guest's CLOCK_REALTIME follows from that clock, and how often this has
-// changed. The guest can write there: it misleads only itself.
+// line returns the function that maps the guest's CLOCK_MONOTONIC to its CLOCK_REALTIME, and the
+// number of changes to it. The guest can overwrite both, but would mislead only itself.
 func (g *Guest) line() (stub.ClockLine, uint32) {
 	h := g.Region.Header()
 	n := atomic.LoadUint32(&h.ClockCount)
@@ -39,14 +39,14 @@ func (g *Guest) Readings() [3]int64 {
 // moment. Half the round trip is added to it.
 const clockBlur = 20 * time.Microsecond
 
-// Follow adjusts the guest's CLOCK_REALTIME to real, which was read from home's within the last
-// round trip. It is called from one goroutine.
+// Follow adjusts the guest's CLOCK_REALTIME to real. That is a reading of home's CLOCK_REALTIME,
+// taken during the last round trip. Only one goroutine may call Follow.
 func (g *Guest) Follow(real int64, trip time.Duration) {
 	if g.Region == nil || trip < 0 || trip > time.Second {
 		return
 	}
 	h := g.Region.Header()
-	home := real + int64(trip/2) - g.monotonic() // minus the guest's monotonic clock, now
+	home := real + int64(trip/2) - g.monotonic() // home's real time minus the guest's monotonic time
 	var diff int64
 	var next stub.ClockLine
 	for try := 0; ; try++ {
@@ -60,7 +60,8 @@ func (g *Guest) Follow(real int64, trip time.Duration) {
 			return // the next call of Follow corrects the rest
 		}
 		h.Clock[(n+1)%2] = next
-		if jumps := next.Base <= m; jumps || g.monotonic() < next.Base-stub.ClockNear { // this thread may have waited for a processor
+		// Check that next.Base is still far enough ahead: this thread may have been preempted.
+		if jumps := next.Base <= m; jumps || g.monotonic() < next.Base-stub.ClockNear {
 			atomic.StoreUint32(&h.ClockCount, n+1)
 			break
 		}

@@ -7,9 +7,10 @@ import (
 	"mosix/internal/id"
 )
 
-// A core file shows the program's memory, which home does not have. So a signal that would end the
-// process with a core file brings it home first, and is pending there. So does a call that sends
-// such a signal to the process itself, and a fault of the guest's own instructions (see faults.go).
+// A core file contains the program's memory, which home does not have. So if a signal would end the
+// process with a core file, the process first moves home and gets the signal there. It also moves
+// home for a call that sends it such a signal, and for a fault in its own instructions (see
+// faults.go).
 
 // dumps reports whether sig ends the process with a core file, if a thread with the signal state st
 // takes it.
@@ -17,20 +18,20 @@ func (g *Guest) dumps(sig int, st signalState) bool {
 	return g.cores && abi.DumpsCore(sig) && (st.caught|st.ignored)&abi.SigBit(sig) == 0
 }
 
-// dumpsHere is dumps for a signal that is about to reach thread tid or, with process, any thread.
-// The caller holds mu.
+// dumpsHere is dumps for a signal that is about to reach thread tid or, if process is true, any
+// thread. The caller holds mu.
 func (g *Guest) dumpsHere(tid id.HomePID, process bool, sig int) bool {
 	return sig > 0 && sig <= abi.NSig && g.cores && abi.DumpsCore(sig) && g.dumps(sig, g.signalState(g.PID)) && !g.blockedBy(tid, process, sig)
 }
 
-// isEnding reports whether the guest is going home to end there with a core file: it makes no calls
-// any more. The caller holds mu.
+// isEnding reports whether the guest is going home to end there with a core file. Such a guest
+// makes no more calls. The caller holds mu.
 func (g *Guest) isEnding() bool {
 	return slices.ContainsFunc(g.signals.waiting, func(s signal) bool { return s.home })
 }
 
-// goHome starts the move home, unless it was started before. why is for the log. The caller holds
-// mu.
+// goHome starts the move home, unless the move has already started. why is for the log. The caller
+// holds mu.
 func (g *Guest) goHome(why string) {
 	if !g.homeward {
 		g.homeward = true

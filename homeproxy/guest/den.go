@@ -18,9 +18,9 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// Den has the common state of the guests of one arrival: the keeper with its namespaces, user
-// and group IDs, and cgroups. One process, or a family, has arrived; the other guests were forked
-// from it here.
+// Den holds the state that the guests of one arrival share: the keeper with its namespaces, the
+// user and group IDs, and the cgroups. One process, or one family, has arrived by a move. The other
+// guests were forked from it on this host.
 type Den struct {
 	Keeper   *region.Region
 	KeeperID int
@@ -31,17 +31,17 @@ type Den struct {
 
 	mu     sync.Mutex
 	guests map[*Guest]bool
-	tasks  map[int]*Guest     // by host TID
+	tasks  map[int]*Guest     // the guest of each thread, by host TID
 	notes  map[id.HomePID]int // by home TID: the index of the thread's note
 	free   []int              // indexes of free notes
-	// The seccomp listeners that are read. Each process that has arrived has one, which its
-	// children share.
+	// serves holds the seccomp listeners that this agent reads. Each process that has arrived has
+	// one listener, which its children share.
 	serves map[*os.File]bool
 	quit   *kern.Bell // rung after the last guest has left; nil before Serve
 	wg     sync.WaitGroup
 
 	keeper      *kern.End   // nil: no pidfd; keeperGone probes the PID
-	keeperEnded atomic.Bool // keeper has told it
+	keeperEnded atomic.Bool // the keeper's pidfd has reported its end
 }
 
 // add makes g a guest of d.
@@ -71,8 +71,8 @@ func (d *Den) dropTask(host int, g *Guest) {
 	d.mu.Unlock()
 }
 
-// serve starts to receive the notifications of a filter, unless another guest that has the same
-// filter did so.
+// serve starts to receive the notifications of a filter, unless they are already received for
+// another guest with the same filter.
 func (d *Den) serve(listener *os.File, number uint32) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -88,13 +88,13 @@ func (d *Den) serve(listener *os.File, number uint32) {
 }
 
 // remove takes g out of the den, and reports whether it was the last guest. told says that home
-// knows of its end.
+// knows that g has ended.
 func (d *Den) remove(g *Guest, told bool) bool {
 	d.mu.Lock()
 	there := d.guests[g]
 	delete(d.guests, g)
 	if there && told {
-		g.member().PID = 0 // no later agent must report its end
+		g.member().PID = 0 // a later agent must not report the guest's end again
 	}
 	for host, x := range d.tasks {
 		if x == g {
@@ -117,11 +117,12 @@ func (d *Den) remove(g *Guest, told bool) bool {
 	return last
 }
 
-// watchKeeperLocked has the guests woken when the keeper ends without a word, because it was killed.
+// watchKeeperLocked watches the keeper's pidfd, and wakes the await goroutines when the keeper
+// ends. A keeper that is killed cannot ring the doorbell itself.
 func (d *Den) watchKeeperLocked() {
 	end, err := kern.WatchEnd(d.KeeperID)
 	if err != nil {
-		return // it has ended, or there are too many open files: the guests ask from time to time
+		return // the keeper has ended, or no descriptor is free: await polls instead
 	}
 	d.keeper = end
 	d.wg.Go(func() {
@@ -152,15 +153,16 @@ func (d *Den) close() {
 // losesAnswers reports whether a signal can make a thread repeat a call that was answered.
 var losesAnswers = sync.OnceValue(func() bool { return feature.SeccompAnswers.Err() != nil })
 
-// protect keeps all signals but SIGKILL away from the thread that waits in call id. It does so only
-// on kernels that could lose the answer when a signal comes.
+// protect lets only SIGKILL interrupt the thread that waits for the answer to notification id. It
+// does so only on kernels that could lose the answer when a signal comes.
 func protect(listener *os.File, id uint64) {
 	if thaw.OlderKernel.Hit() != nil || losesAnswers() {
-		_ = kern.NotifHold(listener, id) // it fails when the thread has ended
+		_ = kern.NotifHold(listener, id) // fails only if the thread has ended
 	}
 }
 
-// waitsStill reports whether a thread waits for the answer to call id, which an earlier agent has taken.
+// waitsStill reports whether a thread still waits for the answer to notification id, which an
+// earlier agent has received.
 func (g *Guest) waitsStill(id uint64) bool {
 	if !kern.NotifValid(g.listener, id) {
 		return false
@@ -169,8 +171,8 @@ func (g *Guest) waitsStill(id uint64) bool {
 	return true
 }
 
-// receive reads notifications until quit is rung. The kernel writes each of them to last, where a
-// later agent finds it.
+// receive reads notifications until quit is rung. The kernel writes each notification to *last, in
+// the keeper's region, where a later agent finds it.
 func (d *Den) receive(listener *os.File, last *kern.Notif, quit *kern.Bell) {
 	defer d.wg.Done()
 	var m meter
@@ -217,8 +219,8 @@ func (d *Den) alone(g *Guest) bool {
 	return len(d.guests) == 0 || len(d.guests) == 1 && d.guests[g]
 }
 
-// lease sets the end of g's lease. The keeper's deadline is that of the guest with the longest
-// lease.
+// lease sets the end of g's lease. The keeper's deadline becomes the end of the longest lease in
+// the den.
 func (d *Den) lease(g *Guest, end uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -231,7 +233,8 @@ func (d *Den) lease(g *Guest, end uint64) {
 	atomic.StoreUint64(&d.Keeper.Keeper().Deadline, end)
 }
 
-// addMember enters a process that does not run yet in the keeper's table, and returns its index.
+// addMember adds a process to the keeper's table before the process runs. It returns the index of
+// the entry.
 func (d *Den) addMember(m stub.Member) (int, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -249,7 +252,7 @@ func (d *Den) addMember(m stub.Member) (int, error) {
 		return 0, fmt.Errorf("the keeper's table is full: it has room for %d processes", stub.MaxMembers)
 	}
 	e := d.Keeper.Member(i)
-	// The keeper skips entries that have ended. Clearing Ended comes last, and makes this one
+	// The keeper skips entries that have ended. Clearing Ended comes last, and makes this entry
 	// valid.
 	atomic.StoreUint32(&e.Ended, 1)
 	e.PID, e.Status, e.Deadline, e.Start, e.Epoch, e.Base, e.Shares, e.Listener, e.Together = m.PID, 0, m.Deadline, m.Start, m.Epoch, m.Base, m.Shares, m.Listener, 0
@@ -261,7 +264,7 @@ func (d *Den) addMember(m stub.Member) (int, error) {
 	return i, nil
 }
 
-// setNextPID makes the keeper's namespace give the number pid to the next process or thread. The
+// setNextPID makes the keeper's namespace assign the PID pid to the next process or thread. The
 // caller holds birthMu.
 func (d *Den) setNextPID(pid id.HomePID) error {
 	k := d.Keeper.Keeper()

@@ -9,8 +9,8 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// device makes a call here if its descriptor is a device that is the same on every node. It reports
-// whether it did. The caller holds mu.
+// device emulates a call on this host if its descriptor is a device that is the same on every node.
+// It reports whether it did. The caller holds mu.
 func (g *Guest) device(c *call, args [6]uint64) bool {
 	if c.restart || c.until != 0 {
 		return false
@@ -27,7 +27,7 @@ func (g *Guest) device(c *call, args [6]uint64) bool {
 		}
 		n, err := g.WriteMemory(mem.Addr(args[1])+mem.Addr(ret), b)
 		if n == 0 && ret == 0 && err != nil {
-			return false // home's kernel says how that ends
+			return false // forward the call: home's kernel decides its result
 		}
 		ret += int64(n)
 		if fill -= n; n < len(b) {
@@ -41,7 +41,7 @@ func (g *Guest) device(c *call, args [6]uint64) bool {
 	return true
 }
 
-// replacing reports whether a call is in flight that may replace a descriptor. The caller holds mu.
+// replacing reports whether a call in flight may replace a descriptor. The caller holds mu.
 func (g *Guest) replacing() bool {
 	for _, c := range g.calls {
 		if c.seq != 0 && homeproxy.Replaces(c.nr) {

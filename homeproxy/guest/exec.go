@@ -9,12 +9,12 @@ import (
 	"mosix/internal/stub"
 )
 
-// exec sends an execve home. If it succeeds the process is at home, and this guest ends. If it
-// fails its thread goes on here. The caller holds mu.
+// exec sends an execve home. If the call succeeds, the process runs at home and this guest ends. If
+// it fails, the thread continues here. The caller holds mu.
 func (g *Guest) exec(c *call, name string, args [6]uint64) {
 	st := g.signalState(c.host)
 	if g.threads.count() > 1 || st.pending != 0 || len(g.signals.waiting) > 0 {
-		// Home's kernel decides what becomes of them.
+		// Home's kernel must deal with the other threads and the pending signals.
 		g.comeHome(c, name)
 		return
 	}
@@ -38,14 +38,14 @@ func (g *Guest) exec(c *call, name string, args [6]uint64) {
 }
 
 // execTries limits how often home is asked again to execute a program for a guest that uses its
-// parent's memory. Such a guest must not go home: its writes there, such as the error that
-// posix_spawn returns, would not reach the parent.
+// parent's memory. Such a guest must not go home. There its writes to memory, such as the error
+// code for posix_spawn, would not reach the parent.
 const execTries = 400
 
-// execAgain asks home again after 5 ms. The caller holds mu.
+// execAgain sends the execve c home again after 5 ms. The caller holds mu.
 func (g *Guest) execAgain(c *call) {
 	again := int64(-abi.ERestartNoInt)
-	c.seq, c.answer = 0, &again // for a stop that comes before
+	c.seq, c.answer = 0, &again // the answer if the thread is stopped during the pause
 	g.startAfter(5*time.Millisecond, func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -56,8 +56,8 @@ func (g *Guest) execAgain(c *call) {
 	})
 }
 
-// executed takes home's answer to an exec that has failed; there is no answer to one that succeeds.
-// The caller holds mu.
+// executed handles home's answer to a failed execve. A successful execve has no answer. The caller
+// holds mu.
 func (g *Guest) executed(c *call, res homeproxy.Result) {
 	if res.Ret == homeproxy.Unserved {
 		if c.tries++; c.tries < execTries && g.Borrows() {
@@ -68,7 +68,7 @@ func (g *Guest) executed(c *call, res homeproxy.Result) {
 		return
 	}
 	if res.Ret >= 0 || abi.IsRestart(res.Ret) {
-		res.Ret = -int64(kern.EINVAL) // no honest home answers this
+		res.Ret = -int64(kern.EINVAL) // a correct home never sends such a result
 	}
 	g.finish(c, res.Ret)
 }

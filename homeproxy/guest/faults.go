@@ -12,26 +12,26 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// A guest that may leave a core file has a handler of this agent for each fault signal with the
-// default action (see thaw.Refault). The program does not see it.
+// If a guest may leave a core file, this agent installs a handler for each fault signal that has
+// the default action (see thaw.Refault). The program does not see these handlers.
 
-// isFaultCall reports whether a notification is the call that this handler makes.
+// isFaultCall reports whether a notification is the call that the agent's fault handler makes.
 func (g *Guest) isFaultCall(n *kern.Notif) bool {
 	at := g.code.At
 	return n.Nr == stub.FaultCall && n.IP >= uint64(g.Region.At(at.Fault)) && n.IP <= uint64(g.Region.At(at.FaultEnd))
 }
 
 // ownAction serves rt_sigaction for a fault signal, and reports whether it did. It answers with the
-// program's own action instead of our handler, and removes the handler if the program sets an
-// action. A program that sets the default action is about to fault, as crash handlers do: it goes
-// home for that.
+// program's own action instead of the agent's handler. It removes that handler if the program sets
+// an action. A program that sets the default action goes home, because it is about to fault, as
+// crash handlers do.
 func (g *Guest) ownAction(c *call, args [6]uint64) bool {
 	sig := int(int32(args[0]))
 	i := slices.Index(abi.Faults[:], sig)
 	if i < 0 || args[3] != 8 {
 		return false
 	}
-	// Not after vfork: the guest would go home with a copy of its parent's memory.
+	// A child of vfork must not go home: it would get a copy of its parent's memory there.
 	if act := [8]byte{}; args[1] != 0 && g.cores && !g.Borrows() {
 		if n, err := g.ReadMemory(mem.Addr(args[1]), act[:]); err == nil && n == len(act) && binary.LittleEndian.Uint64(act[:]) == abi.SigDfl {
 			g.comeHome(c, "rt_sigaction")
@@ -63,8 +63,9 @@ func (g *Guest) ownAction(c *call, args [6]uint64) bool {
 }
 
 // handlerBlocksSIGILL reports whether a call of rt_sigaction concerns a handler that blocks SIGILL,
-// on a host whose processor lacks instructions. There the handler does not block it, which the
-// program must not see. After vfork the guest is about to execute a program, and does not look.
+// on a host whose processor lacks instructions. On such a host the handler does not block SIGILL,
+// and the program must not see this difference. A child of vfork is exempt: it is about to call
+// execve, and does not check the mask.
 func (g *Guest) handlerBlocksSIGILL(args [6]uint64) bool {
 	l := g.Region.Lacking()
 	if sig := int(int32(args[0])); l.Host == 0 || g.Borrows() || sig < 1 || sig > abi.NSig {
@@ -80,9 +81,9 @@ func (g *Guest) handlerBlocksSIGILL(args [6]uint64) bool {
 	return err == nil && n == len(act) && thaw.BlocksIllegalIn(g.Region, abi.GetSigAction(act[:]))
 }
 
-// blocksSIGILL reports whether a notification is a call that would block SIGILL. By this signal the
-// guest goes home for an instruction that this processor lacks. Only then does its filter notify
-// rt_sigprocmask.
+// blocksSIGILL reports whether a notification is a call that would block SIGILL. SIGILL sends the
+// guest home when it uses an instruction that this processor lacks. The filter notifies
+// rt_sigprocmask only on hosts whose processor lacks instructions.
 func (g *Guest) blocksSIGILL(n *kern.Notif) bool {
 	const unblock = 1
 	switch {
@@ -102,17 +103,18 @@ func (g *Guest) blocksSIGILL(n *kern.Notif) bool {
 	return set&abi.SigBit(abi.SIGILL) != 0 && !thaw.OfRuntime(set)
 }
 
-// unknownRseq reports whether a notification is an rseq call that this kernel may not know, though
-// home's does. The area has another size than in the first version. Only hosts with such a kernel
-// notify rseq.
+// unknownRseq reports whether a notification is an rseq call with an area size other than
+// thaw.FirstRseq. Home's kernel accepts such a size, but this host's may not. The filter notifies
+// rseq only on hosts whose kernel accepts just that one size.
 func unknownRseq(n *kern.Notif) bool {
 	return n.Nr == abi.SysRseq && uint32(n.Args[1]) != thaw.FirstRseq
 }
 
-// removeFaultHandler gives the program its own action for a fault back, through the held thread t.
+// removeFaultHandler restores the program's own action for the signal abi.Faults[i]. The held
+// thread t makes the call.
 func (g *Guest) removeFaultHandler(t *tracer.Thread, i int) error {
 	sig := abi.Faults[i]
-	if g.faulting.Load()&abi.SigBit(sig) == 0 { // another thread has asked for the same
+	if g.faulting.Load()&abi.SigBit(sig) == 0 { // another thread has removed the handler
 		return nil
 	}
 	defer g.limitInjection(t.TID)()
@@ -122,7 +124,7 @@ func (g *Guest) removeFaultHandler(t *tracer.Thread, i int) error {
 	g.injecting(t.TID, false)
 	if err == nil {
 		left := g.faulting.And(^abi.SigBit(sig)) &^ abi.SigBit(sig)
-		if !g.Borrows() { // after vfork the region is its parent's
+		if !g.Borrows() { // a child of vfork uses its parent's region
 			g.Region.Header().Faulting = left
 		}
 	}

@@ -8,17 +8,18 @@ import (
 	"mosix/internal/kern"
 )
 
-// cacheIdle is how long the content of files is kept after the last one was closed.
+// cacheIdle is how long the content of files is kept after the last cached file was closed.
 const cacheIdle = time.Minute
 
-// fileCache has the content of files for all guests of this host. Its memory lies outside of the
-// Go heap: the garbage collector would let the heap grow by as much again.
+// fileCache caches the content of files for all guests of this host. Its memory lies outside the Go
+// heap. If the cache were in the heap, the garbage collector would let the heap grow to twice the
+// cache's size.
 type fileCache struct {
-	size int // bytes
+	size int // capacity in bytes
 
 	mu     sync.RWMutex
-	users  int           // open files
-	memory []byte        // of blocks
+	users  int           // number of open files that use the cache
+	memory []byte        // the mapping that holds the blocks
 	blocks *known.Blocks // not nil while there are users
 	idle   *time.Timer
 }
@@ -67,7 +68,7 @@ func (c *fileCache) put(of known.Content, off int64, data []byte) {
 	}
 }
 
-// view lets a user read the blocks. f must not keep their data.
+// view calls f with the blocks, under the read lock. f must not retain their data.
 func (c *fileCache) view(f func(*known.Blocks)) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

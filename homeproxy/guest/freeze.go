@@ -9,9 +9,9 @@ import (
 	"mosix/internal/wire"
 )
 
-// Freeze stops every thread of the guest. Each call that was in flight has a result by then, or is
-// repeated. Freeze gives up when quit returns true, for example if home is out of reach. It returns
-// the signals that were not queued yet, in their order.
+// Freeze stops every thread of the guest. Each call in flight either gets its result before the
+// stop, or is repeated after it. Freeze gives up when quit returns true, for example if home is out
+// of reach. It returns the signals that were not queued into the guest, oldest first.
 func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, error) {
 	if err := g.awaitBirths(quit); err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, er
 		err = errors.New("home does not take over the positions of open files")
 	}
 	if err == nil {
-		err = g.link.Hold() // later signals find the process at home
+		err = g.link.Hold() // home keeps later signals until the process is back at home
 	}
 	if err != nil {
 		return nil, err
@@ -66,7 +66,8 @@ func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, er
 	return waiting, nil
 }
 
-// Stay ends what Freeze began, before the threads are released: their calls are served again.
+// Stay clears the flags that Freeze has set, so that the guest's calls are served again. Call it
+// before the threads are released.
 func (g *Guest) Stay() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -80,7 +81,7 @@ func (g *Guest) Resume(again []wire.Returned) {
 	g.mu.Lock()
 	halted := g.halted
 	g.mu.Unlock()
-	g.halt(halted) // also continues a guest that is still stopped from before
+	g.halt(halted) // also continues a guest whose shadow was continued during the freeze
 	g.link.Unhold()
 	for _, s := range again {
 		g.Signal(s.TID, s.Info, !s.Process)

@@ -15,8 +15,8 @@
 //	Guest.mapsMu   guards Guest.maps
 //	statusFiles.mu guards the open status files
 //
-// Of the last four, no two are held together. After Freeze its caller traces all threads without
-// traceMu; Guest.leaving keeps this package away from them.
+// No two of the last four locks are held together. After Freeze, the caller of Freeze traces all
+// threads without traceMu. Guest.leaving keeps the goroutines of this package from tracing them.
 package guest
 
 import (
@@ -41,23 +41,25 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// Link sends frames to home. While home is out of reach they are dropped; Resend repeats the calls.
-// Call, Cancel, Fetch, WantHome, Heard and Masks are called with Guest.mu held: they must not block for
-// long, nor call methods of Guest that take it.
+// Link sends frames to home. While home is out of reach, the frames are dropped; Resend repeats the
+// calls. Call, Cancel, Fetch, WantHome, Heard and Masks are called with Guest.mu held: they must
+// not block for long, nor call methods of Guest that take that lock.
 type Link interface {
 	Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart bool)
 	Cancel(tid id.HomePID, seq id.Seq)
 	Fetch(wire.FetchBody)
-	TakesMany() bool // home knows Request.Then
+	TakesMany() bool // reports whether home's agent supports Request.Then
 	Died(status int)
-	// The keeper has ended the guest because its lease was over: home decides what follows.
+	// Expired reports that the keeper has killed the guest at the end of its lease. Home decides
+	// what happens to the process.
 	Expired()
-	// Home keeps signals from now on; all earlier ones have arrived when Hold returns.
+	// Hold makes home stop forwarding signals. When it returns, all signals that home has forwarded
+	// have arrived.
 	Hold() error
 	Unhold()
 	WantHome(why string) // starts the move home; why is for the log
-	Heard() uint64       // the number of the last signal from home that was taken for this guest
-	Born(Newborn) error  // serves a process that the guest has created, before it runs
+	Heard() uint64       // serial number of the last signal received from home
+	Born(Newborn) error  // starts to serve a new child process, before it runs
 	// Masks tells home which signals each thread blocks, and returns signals to home. It reports
 	// false if home is out of reach.
 	Masks(masks map[id.HomePID]uint64, back []wire.Returned) bool
@@ -67,7 +69,7 @@ type Link interface {
 type Guest struct {
 	Process id.Process
 	Epoch   id.Epoch
-	PID     int // on this host
+	PID     int // PID on this host
 	Den     *Den
 	Region  *region.Region // the memory that the guest shares with this agent
 	Clocks  thaw.Clocks
@@ -81,32 +83,32 @@ type Guest struct {
 
 	mu       sync.Mutex
 	threads  threads
-	calls    map[id.HomePID]*call // not answered yet, by home TID
+	calls    map[id.HomePID]*call // unanswered calls, by home TID
 	signals  inbox
 	timers   timerSignals
 	children children
 	running  bool          // Begin was called: threads can be stopped
 	leaving  bool          // Freeze has begun to stop the threads
-	holding  bool          // the same, not interrupted yet: see call.answer
+	holding  bool          // Freeze has begun, but has interrupted no thread: see call.answer
 	homeward bool          // WantHome was called
-	halted   bool          // stopped by SIGSTOP, as the shadow is
+	halted   bool          // the shadow is stopped, so the guest gets SIGSTOP too
 	cores    bool          // RLIMIT_CORE allows a core file
-	faulting atomic.Uint64 // signals with our handler (see faults.go), as a mask
+	faulting atomic.Uint64 // mask of the signals with this agent's handler (see faults.go)
 	ended    bool
 	told     bool // home knows that the guest has ended
-	last     bool // the last guest of its den; set by Stop for Close
+	last     bool // it was the last guest of its den; Stop sets this for Close
 	files    files
 	traceMu  sync.Mutex // see the package comment
 	done     chan struct{}
 	wg       sync.WaitGroup
 
 	used    account // CPU time
-	traffic Traffic // with home
+	traffic Traffic // requests sent to home
 	devices homeproxy.Devices
-	behind  behind  // writes that were answered here
-	late    late    // the same, to regular files
-	names   names   // answers that home vouches for
-	touches touches // of anchored memory
+	behind  behind  // writes that were answered here and that home has not confirmed
+	late    late    // unconfirmed writes to regular files
+	names   names   // cached answers about paths and open files
+	touches touches // accesses to anchored memory
 
 	anchors anchors
 	aside   atomic.Pointer[asideThread]
@@ -115,7 +117,7 @@ type Guest struct {
 	mapsMu  sync.Mutex
 	maps    *os.File // /proc/PID/maps, open for Writable
 
-	// A forwarded call was answered; called with mu held.
+	// OnCall is called, with mu held, when home has answered a forwarded call.
 	OnCall     func(name string, took time.Duration)
 	OnComeHome func(name string)
 }
@@ -123,7 +125,7 @@ type Guest struct {
 // Traffic counts a guest's requests to home since it came to this host.
 type Traffic struct {
 	Calls  uint64 // forwarded calls
-	Bytes  uint64 // their data, in both directions
+	Bytes  uint64 // bytes of data in both directions
 	Births uint64 // threads and processes that the guest has created
 }
 
@@ -152,7 +154,8 @@ type Options struct {
 	Listener *os.File // for the notifications of its seccomp filter
 	Clocks   thaw.Clocks
 	Restarts map[id.HomePID]uint32
-	// The process that has arrived; nil if an earlier agent created the guest.
+	// Image describes the process that has arrived. It is nil if an earlier agent created the
+	// guest.
 	Image *image.Process
 	Until map[id.HomePID]int64
 	Begun map[id.HomePID]uint64
@@ -179,7 +182,7 @@ func New(o Options) (*Guest, error) {
 	for tid, t := range g.threads.all {
 		t.restartBlock, t.until = o.Restarts[tid], o.Until[tid]
 	}
-	g.cores = true // unless the image says otherwise
+	g.cores = true // the default if there is no image
 	g.faulting.Store(g.Region.Header().Faulting)
 	if o.Image != nil {
 		g.cores = o.Image.Limits[kern.LimitCore][0] > 0
@@ -190,7 +193,7 @@ func New(o Options) (*Guest, error) {
 			if block := o.Restarts[th.TID]; nr == abi.SysRestartSyscall && block != 0 {
 				nr = block
 			}
-			if th.Regs.OrigRAX != abi.NoCall && isWaitCode(ret) && nr != abi.SysFutex { // see reply
+			if th.Regs.OrigRAX != abi.NoCall && isWaitCode(ret) && nr != abi.SysFutex { // reply explains why futex is excluded
 				g.threads.of(th.TID).waited = waitedCall{nr, ret}
 			}
 		}
@@ -205,7 +208,8 @@ func New(o Options) (*Guest, error) {
 
 func (g *Guest) member() *stub.Member { return g.Den.Keeper.Member(g.entry) }
 
-// Serve takes the guest's calls until the guest ends or Stop is called.
+// Serve starts to handle the guest's system calls. It continues in the background until the guest
+// ends or Stop is called.
 func (g *Guest) Serve() {
 	g.Den.serve(g.listener, g.member().Listener)
 	g.wg.Add(1)
@@ -215,7 +219,7 @@ func (g *Guest) Serve() {
 	}
 }
 
-// Stop ends the service by this agent. Calls of the guest wait for the next agent.
+// Stop makes this agent stop serving the guest. The guest's calls then wait for the next agent.
 func (g *Guest) Stop() {
 	g.mu.Lock()
 	select {
@@ -244,7 +248,8 @@ func (g *Guest) stopped() bool {
 	}
 }
 
-// keeperLooks is how often a guest asks whether its keeper lives. Usually an event tells it earlier.
+// keeperLooks is the interval at which await checks that the keeper is alive. Usually the keeper's
+// pidfd reports its end earlier.
 const keeperLooks = 5 * time.Second
 
 // await waits until the keeper reports the end of the guest, and tells home.
@@ -256,7 +261,8 @@ func (g *Guest) await() {
 		ended, status := atomic.LoadUint32(&m.Ended) != 0, int(m.Status)
 		if !ended && g.Den.keeperGone() {
 			ended = true
-			if status = abi.SIGKILL; atomic.LoadUint32(&m.Ended) != 0 { // it has told that before its own end
+			// The keeper may have recorded the guest's status just before it ended.
+			if status = abi.SIGKILL; atomic.LoadUint32(&m.Ended) != 0 {
 				status = int(m.Status)
 			}
 		}
@@ -295,15 +301,15 @@ func (g *Guest) end(status int) {
 	g.link.Died(status)
 }
 
-// With stops the thread with host TID host and calls f. The guest's filter lets the calls through
-// that f injects.
+// With stops the thread with host TID host and calls f. The calls that f injects pass the guest's
+// seccomp filter.
 func (g *Guest) With(host int, f func(p *tracer.Process, t *tracer.Thread) error) error {
 	g.traceMu.Lock()
 	defer g.traceMu.Unlock()
 	return g.whileStopped(host, nil, func() error { return g.unblock(host) }, func(p *tracer.Process, t *tracer.Thread) error {
 		g.injecting(host, true)
 		defer g.limitInjection(host)()
-		return f(p, t) // injecting ends with the thread's release
+		return f(p, t) // letGo clears the injecting flag
 	})
 }
 
@@ -324,7 +330,8 @@ func (g *Guest) comeHome(c *call, name string) {
 	g.goHome(name)
 }
 
-// StopGuest stops or continues the whole guest, as the shadow was.
+// StopGuest stops the whole guest if yes is true, and otherwise continues it. It is called when the
+// shadow has stopped or continued.
 func (g *Guest) StopGuest(yes bool) {
 	g.mu.Lock()
 	was := g.halted
@@ -332,10 +339,10 @@ func (g *Guest) StopGuest(yes bool) {
 	leaving := g.leaving
 	g.mu.Unlock()
 	if was == yes && !yes {
-		// An earlier agent may have stopped it.
+		// An earlier agent may have stopped the guest.
 		if st, err := procfs.Default.Stat(g.PID); err != nil || st.State != 'T' {
-			// The guest is not stopped: its handler would run for a SIGCONT that no process has
-			// sent.
+			// The guest is not stopped, so send no SIGCONT. The program's handler would run for a
+			// signal that no process has sent.
 			return
 		}
 	}
@@ -350,14 +357,14 @@ func (g *Guest) halt(yes bool) {
 	if yes {
 		sig = abi.SIGSTOP
 	} else if g.signalState(g.PID).caught&abi.SigBit(abi.SIGCONT) != 0 {
-		return // the SIGCONT that the shadow got is on its way, and continues the guest
+		return // home forwards the shadow's SIGCONT, which continues the guest
 	}
 	if err := kern.Kill(g.PID, sig); err != nil && !kern.IsGone(err) {
 		g.log.Warn("cannot stop or continue a guest", "process", g.Process, "err", err)
 	}
 }
 
-// Kill ends the guest at once. If the keeper has no other guest, it ends too.
+// Kill ends the guest at once. If the keeper has no other guest, the keeper ends too.
 func (g *Guest) Kill() {
 	g.mu.Lock()
 	g.ended, g.told = true, true
@@ -373,8 +380,7 @@ func (g *Guest) Kill() {
 	}
 }
 
-// Close frees the files and memory that this agent has for the guest. Kill and Stop were called
-// before.
+// Close frees the files and memory that this agent has for the guest. Call Kill and Stop first.
 func (g *Guest) Close() {
 	g.files.close()
 	g.mu.Lock()
@@ -412,8 +418,8 @@ func (g *Guest) computingLocked() int {
 	return 0
 }
 
-// Restarted returns the call that restart_syscall continues in thread host: a forwarded one, or
-// futex.
+// Restarted returns the number of the system call that restart_syscall continues in the thread with
+// host TID host. That call is a forwarded call, or futex.
 func (g *Guest) Restarted(host int) uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -10,12 +10,13 @@ import (
 )
 
 // A guest that asks for its CPU time gets home's answer once. From then on its own code asks the
-// host's kernel, and adds the CPU time of home and earlier hosts. That changes only when home
-// makes calls for the process.
+// host's kernel, and adds the CPU time of home and earlier hosts. The added time changes only when
+// home makes calls for the process.
 
-// openHostCounts prepares this for a guest that has arrived.
+// openHostCounts sets up the page of counts, with which a newly arrived guest computes its CPU
+// time.
 func (g *Guest) openHostCounts(as []image.Area) {
-	if g.Region == nil || g.code == nil || g.member().Together != 0 { // a family shares memory, and so the page of counts
+	if g.Region == nil || g.code == nil || g.member().Together != 0 { // the members of a family would share the page of counts
 		return
 	}
 	h, err := thaw.OpenHostCounts(g.PID, as, g.Region, g.code)
@@ -25,8 +26,8 @@ func (g *Guest) openHostCounts(as []image.Area) {
 	g.used.host = h
 }
 
-// adoptHostCounts does so for a guest of an earlier agent. Home may have made calls for it since
-// that agent ended.
+// adoptHostCounts takes over the page of counts from an earlier agent. It marks the counts stale,
+// because home may have made calls for the guest since that agent ended.
 func (g *Guest) adoptHostCounts() {
 	if g.Region == nil {
 		return
@@ -36,8 +37,8 @@ func (g *Guest) adoptHostCounts() {
 	}
 }
 
-// countedBefore returns the CPU time on earlier hosts, for a thread or for the process
-// (0). The caller holds mu.
+// countedBefore returns the CPU time on earlier hosts, for thread tid or, if tid is 0, for the
+// process. The caller holds mu.
 func (g *Guest) countedBefore(tid id.HomePID) image.Usage {
 	if tid == 0 {
 		return g.used.before
@@ -45,8 +46,8 @@ func (g *Guest) countedBefore(tid id.HomePID) image.Usage {
 	return g.used.threads[tid]
 }
 
-// learnUsage stores the struct rusage with which home has answered for a thread, or for the process
-// (0). The caller holds mu.
+// learnUsage stores home's struct rusage for thread tid or, if tid is 0, for the process. The
+// caller holds mu.
 func (g *Guest) learnUsage(tid id.HomePID, home []byte) {
 	if g.used.host == nil {
 		return
@@ -63,7 +64,7 @@ func (g *Guest) learnTimes(home []byte) {
 	if g.used.host == nil {
 		return
 	}
-	up := func(ns uint64) uint64 { return (ns + tick - 1) / tick } // as homeproxy.AddTimes
+	up := func(ns uint64) uint64 { return (ns + tick - 1) / tick } // rounds up, like homeproxy.AddTimes
 	before := g.used.before
 	g.used.host.SetTimes([4]uint64{le.Uint64(home) + up(before.User), le.Uint64(home[8:]) + up(before.Sys), le.Uint64(home[16:]), le.Uint64(home[24:])})
 	g.startAging()
@@ -78,8 +79,8 @@ func (g *Guest) learnClock(tid id.HomePID, h homeCount) {
 	g.startAging()
 }
 
-// startAging makes the stored counts stale when home has made calls for the process. The caller
-// holds mu.
+// startAging starts a timer that marks the stored counts stale once home has made calls for the
+// process. The caller holds mu.
 func (g *Guest) startAging() {
 	if !g.used.aging {
 		g.used.aging = true
@@ -87,8 +88,8 @@ func (g *Guest) startAging() {
 	}
 }
 
-// ageCounts checks after some time whether more than the given number of calls were sent home. If
-// so, the counts are stale. If not it checks again, at most a second later.
+// ageCounts schedules a check with the delay given by after. The check marks the counts stale if
+// account.calls no longer equals calls. Otherwise it checks again, at most a second later.
 func (g *Guest) ageCounts(after time.Duration, calls uint64) {
 	const seldom = time.Second
 	time.AfterFunc(after, func() {
@@ -106,8 +107,9 @@ func (g *Guest) ageCounts(after time.Duration, calls uint64) {
 	})
 }
 
-// leaveHost prepares the held guest to continue its CPU times at home, where they must not go back.
-// So it asks the host's kernel for user and system time, as the guest did. The caller holds mu.
+// leaveHost prepares the CPU times of the held guest for the move home. The times that the program
+// sees must not decrease, so leaveHost asks the host's kernel for user and system time, as the
+// guest did. The caller holds mu.
 func (g *Guest) leaveHost(p *tracer.Process) error {
 	if g.used.host == nil {
 		thaw.RewindCounts(p)
@@ -116,7 +118,7 @@ func (g *Guest) leaveHost(p *tracer.Process) error {
 	if err := g.used.host.Leave(p); err != nil {
 		return err
 	}
-	thaw.WindowOf(g.Region).SetBusy(false) // a thread in the middle of such a write repeats it
+	thaw.WindowOf(g.Region).SetBusy(false) // a thread that was buffering a write repeats it
 	g.used.exact = map[id.HomePID]image.Usage{}
 	ask := func(t *tracer.Thread, tid id.HomePID) error {
 		u, err := thaw.HostUsage(t, tid != 0)
@@ -138,14 +140,14 @@ func (g *Guest) leaveHost(p *tracer.Process) error {
 	return nil
 }
 
-// charged returns the usage of a thread, or the process (0), away from home. User and system time
-// are those that the guest knows. The caller holds mu.
+// charged returns the usage away from home of thread tid or, if tid is 0, of the process. User and
+// system time agree with the values that the guest has read. The caller holds mu.
 func (g *Guest) charged(tid id.HomePID) image.Usage {
 	u := g.usage(tid)
 	if here, ok := g.used.exact[tid]; ok {
 		before := g.countedBefore(tid)
 		u.Sys = before.Sys + here.Sys
-		// The thread has run since then, for calls of this agent.
+		// After leaveHost read its times, the thread has run calls that this agent injected.
 		u.User = max(before.User+here.User, u.Run-min(u.Run, u.Sys))
 		u.Run = max(u.Run, u.User+u.Sys)
 	}

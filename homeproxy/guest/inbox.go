@@ -10,22 +10,22 @@ import (
 
 // signal is a signal that has reached the shadow.
 type signal struct {
-	tries   int // how often the guest's kernel has refused it
+	tries   int // number of failed attempts to queue the signal
 	tid     id.HomePID
 	info    abi.Siginfo
 	process bool
-	home    bool // it will end the process with a core dump: it is queued when the guest is at home
+	home    bool // the signal causes a core dump, so it is queued only after the move home
 }
 
 func (s signal) returned() wire.Returned {
 	return wire.Returned{TID: s.tid, Process: s.process, Info: s.info}
 }
 
-// inbox has the signals from home that the guest's kernel does not have yet. Guest.mu guards it.
+// inbox holds the signals from home until they are queued into the guest. Guest.mu guards it.
 type inbox struct {
 	waiting  []signal // oldest first
-	entering uint64   // those between take and putBack, as a mask
-	fds      uint64   // those that a signalfd can read, as a mask
+	entering uint64   // mask of the signals that are being queued, between take and putBack
+	fds      uint64   // mask of the signals that a signalfd can read
 }
 
 func (in *inbox) empty() bool { return len(in.waiting) == 0 && in.entering == 0 }
@@ -38,7 +38,8 @@ func (in *inbox) add(s signal) {
 }
 
 // take removes all signals, except those that wait for the move home. The caller queues sigs into
-// the guest, and then calls putBack. back returns to home, where a signalfd reads them.
+// the guest, and then calls putBack. The signals in back must return to home, where a signalfd
+// reads them.
 func (in *inbox) take(blocked func(tid id.HomePID, process bool, sig int) bool) (sigs []signal, back []wire.Returned) {
 	var stay []signal
 	for _, s := range in.waiting {
@@ -56,7 +57,8 @@ func (in *inbox) take(blocked func(tid id.HomePID, process bool, sig int) bool) 
 	return sigs, back
 }
 
-// putBack takes the signals that could not be queued. They are older than those that came after take.
+// putBack puts signals back into the inbox after they could not be queued. They go first, because
+// they are older than any signal that arrived after take.
 func (in *inbox) putBack(sigs []signal) {
 	in.waiting, in.entering = slices.Concat(sigs, in.waiting), 0
 }

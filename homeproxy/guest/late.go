@@ -12,47 +12,49 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// Writes to regular files need not form a sequence, as behind.go demands it: this agent also answers
-// writes to several files in turn, at any offset, and of several threads. Home makes them one after
-// the other, in the order in which they were answered. All other rules are those of behind.go. Only
-// one of the two has writes that home lacks.
+// Writes to regular files need not form one stream, as they must in behind.go. This agent also
+// answers writes that alternate between files, offsets and threads. Home makes them one after the
+// other, in the order in which they were answered. All other rules of behind.go apply. Guest.behind
+// and Guest.late never hold unconfirmed writes at the same time.
 
 const (
-	lateFresh = time.Second // after this a write asks home again: the disk may be full
-	lateSize  = 256 << 10   // bytes that are on their way, and that can wait for them
+	lateFresh = time.Second // how long Result.Room is valid: the disk may fill up
+	lateSize  = 256 << 10   // size of each of the two buffers, in bytes
 	latePiece = 64 << 10    // larger writes are sent home one by one
-	lateMost  = 512         // extents in a buffer
-	lateRun   = 16          // after so many writes to one file at its own position, behind.go is faster
+	lateMost  = 512         // most extents in one buffer
+	lateRun   = 16          // after more write(2) calls in a row to one file, behind.go is faster
 	lateAddr  = 2 * mem.PageSize
 )
 
-// extent is data for one place of a file: a write, or several that follow each other.
+// extent is the data for one contiguous range of a file, from one or more writes.
 type extent struct {
 	nr     uint32 // write or pwrite64
 	fd     int32
-	start  int   // of the data, in the buffer
-	offset int64 // of pwrite64, in the file
+	start  int   // offset of the data in the buffer
+	offset int64 // file offset, for pwrite64
 }
 
 // outlet is a descriptor to which the guest writes.
 type outlet struct {
-	room    int       // bytes that home takes without waiting; 0: it is no regular file, or home must answer each write
-	asked   time.Time // when home has last told the room
-	asking  bool      // the calls in flight ask for it
-	written time.Time // when a write was last sent home by itself
+	// room is the number of bytes that home can write without blocking. It is 0 if the descriptor
+	// is not a regular file, or if home must answer each write.
+	room    int
+	asked   time.Time // when home last reported the room
+	asking  bool      // the calls in flight ask for the room
+	written time.Time // when the last unbuffered write was sent home
 }
 
-// setRoom stores home's answer to a call that has asked.
+// setRoom stores the room that home has reported.
 func (o *outlet) setRoom(room int) { o.room, o.asked, o.asking = room, time.Now(), false }
 
-// late has the writes to regular files that were answered here. Guest.mu guards it.
+// late holds the unconfirmed writes to regular files that were answered here. Guest.mu guards it.
 type late struct {
 	lateState
-	extents [2][]extent // of the buffers
+	extents [2][]extent // the extents of each buffer
 	outlets map[int32]*outlet
-	age     uint64 // raised when a call begins, and when it ends, that may change an outlet
-	last    extent // of the last write
-	run     int    // how many writes in a row went to the same file at its own position
+	age     uint64 // incremented at the start and end of each call that may change an outlet
+	last    extent // extent of the last write
+	run     int    // number of consecutive write(2) calls to the same descriptor
 	apart   bool   // the calls in flight were sent one by one, to an older agent
 }
 
@@ -65,7 +67,8 @@ type lateWrite struct {
 	size int
 }
 
-// lateWriteOf returns the write that a call makes. ok is false for other calls, and for large writes.
+// lateWriteOf returns the write that a call makes. ok is false for other calls, and for large
+// writes.
 func (g *Guest) lateWriteOf(nr uint32, args [6]uint64) (w lateWrite, ok bool) {
 	w.nr, w.fd = nr, int32(args[0])
 	switch nr {
@@ -130,7 +133,7 @@ func (g *Guest) takesLate(tid id.HomePID, n *kern.Notif) bool {
 	if got, err := kern.ReadVM(g.PID, log.buffer(l.which)[l.next:][:w.size], w.from...); err != nil || got != w.size {
 		return false
 	}
-	g.behind.room = 0 // one sequence ends the other
+	g.behind.room = 0 // a write that is buffered here ends the stream of behind.go
 	if l.idle() {
 		thaw.WindowOf(g.Region).Mark()
 	}
@@ -161,7 +164,7 @@ func (g *Guest) sendLate() {
 // part is an extent, or the rest of it, that home has not written yet.
 type part struct {
 	extent
-	end int // of its data, in the buffer
+	end int // end offset of its data in the buffer
 }
 
 // left returns the unwritten parts of the buffer in flight.
@@ -203,7 +206,7 @@ func (g *Guest) callLate() {
 	g.repeatLate()
 }
 
-// repeatLate sends the calls in flight. Home makes each only once, however often it is sent.
+// repeatLate sends the calls in flight. Home makes each call only once, however often it is sent.
 func (g *Guest) repeatLate() {
 	l := &g.late
 	if l.seq == 0 {
@@ -214,7 +217,8 @@ func (g *Guest) repeatLate() {
 	for _, p := range l.left()[:l.count] {
 		all = append(all, g.requestOf(p, mask))
 	}
-	// Home's agent may have been replaced by an older one, which has made some of the calls or none.
+	// Home's agent may have been replaced by an older version that lacks Request.Then. Some of the
+	// calls may have been made.
 	if l.apart = l.count > 1 && !g.link.TakesMany(); l.apart {
 		for i, r := range all {
 			g.link.Call(l.caller, l.seq+id.Seq(i), r, false)
@@ -237,8 +241,8 @@ func (g *Guest) requestOf(p part, mask uint64) homeproxy.Request {
 	}
 }
 
-// confirmLate takes home's result for call i of those in flight. Home has made all calls before it,
-// and they were whole.
+// confirmLate handles home's result for call i of the calls in flight. Home has made all earlier
+// calls, and each has written all its data.
 func (g *Guest) confirmLate(i int, res homeproxy.Result) {
 	l := &g.late
 	p := l.left()[i]
@@ -247,7 +251,7 @@ func (g *Guest) confirmLate(i int, res homeproxy.Result) {
 	case res.Ret > 0:
 		l.done += int(min(res.Ret, size))
 	case abi.IsRestart(res.Ret), res.Ret == -int64(kern.EINTR): // nothing was written
-	case res.Ret == 0: // no regular file does that
+	case res.Ret == 0: // a write to a regular file never returns 0
 		g.failLate(p, -int64(kern.EIO))
 	default:
 		g.failLate(p, res.Ret)
@@ -259,7 +263,7 @@ func (g *Guest) confirmLate(i int, res homeproxy.Result) {
 		clear(l.outlets)
 		g.goHome("another process has written a file that it has mapped")
 	}
-	if i++; l.apart && i < l.count { // home makes the next call whatever has become of this one
+	if i++; l.apart && i < l.count { // home makes the next call even if this one has failed
 		if l.done < p.end {
 			g.failLate(p, -int64(kern.EIO))
 		}
@@ -281,14 +285,16 @@ func (g *Guest) confirmLate(i int, res homeproxy.Result) {
 	g.beginAllWaiting()
 }
 
-// failLate gives up p. The next call that can return the error returns it, as with a file on NFS.
+// failLate drops p and records the error ret. The next call that can return the error returns it,
+// as with a file on NFS.
 func (g *Guest) failLate(p part, ret int64) {
 	g.late.done = p.end
 	g.behind.fail(p.fd, ret)
 }
 
-// asks returns whether a call that is about to be sent home must ask for the room of its descriptor:
-// the guest has written to the same one before.
+// asks reports whether a write that is about to be sent home must ask for the room of its
+// descriptor. That is so if the descriptor has room. It is also so if the guest has recently
+// written to it and the room is out of date.
 func (l *late) asks(c *call) bool {
 	switch c.nr {
 	case abi.SysWrite, abi.SysPwrite64, abi.SysWritev, abi.SysPwritev:
@@ -316,13 +322,13 @@ func (g *Guest) learnOutlet(c *call, res homeproxy.Result) {
 		return
 	}
 	o.setRoom(0)
-	// pwrite fails for all but files, and home does not tell the room of devices.
+	// pwrite succeeds only on files and devices, and home reports no room for devices.
 	if regular := res.Regular || c.nr == abi.SysPwrite64 || c.nr == abi.SysPwritev; regular && res.Ret > 0 && !res.Homeward {
 		o.setRoom(int(res.Room))
 	}
 }
 
-// Calls after which a write to the same descriptor may need its answer from home.
+// changesOutlets lists the calls after which home may have to answer the next write to an outlet.
 var changesOutlets = []uint32{abi.SysMmap, abi.SysIoctl, abi.SysSetrlimit, abi.SysPrlimit, abi.SysUnshare, abi.SysExecve, abi.SysExecveat}
 
 // movesOutlets is called when the call c is sent home, and when its result comes. It forgets the
@@ -349,7 +355,7 @@ func (l *late) movesOutlets(c *call) {
 // confirmed. It is called before adoptBehind. The caller holds mu.
 func (g *Guest) adoptLate() {
 	if !thaw.WindowOf(g.Region).Marked() {
-		return // there are none, or an agent that does not know of them was in charge since
+		return // no writes are buffered, or an older agent has cleared the mark
 	}
 	log, l := g.lateLog(), &g.late
 	s, es, ok := log.read()
@@ -362,8 +368,8 @@ func (g *Guest) adoptLate() {
 	}
 }
 
-// resumeLate sends these writes home, when the last call number of each thread is known, and marks
-// them for the next agent. The caller holds mu.
+// resumeLate sends the adopted writes home, and marks them for the next agent. Adopt calls it once
+// the last serial number of each thread is known. The caller holds mu.
 func (g *Guest) resumeLate() {
 	l := &g.late
 	switch {

@@ -11,39 +11,42 @@ import (
 )
 
 // lateState says which writes to regular files home has not confirmed. The data is in two buffers:
-// one is on its way home, the other one takes the next writes.
+// one is in flight to home, and the other takes the next writes.
 type lateState struct {
-	which  int // the buffer that takes the next writes
-	sent   int // bytes in the other one
-	done   int // how many of them home has written
-	next   int // bytes in buffer which
-	seq    id.Seq
-	count  int        // of the calls in flight: one for each extent
-	caller id.HomePID // the thread by which home makes the writes in flight; seq is the number of the first, 0: none
-	writer id.HomePID // the thread that has written last
-	notif  uint64     // its notification …
-	answer int64      // … and what it is answered
+	which int // index of the buffer that takes the next writes
+	sent  int // bytes in the other buffer, which is in flight
+	done  int // bytes of the buffer in flight that home has written
+	next  int // bytes in the buffer that takes the next writes
+	seq   id.Seq
+	count int // number of calls in flight, each for one extent
+	// caller is the thread of the shadow that makes the calls in flight. seq is the serial number
+	// of the first of these calls, or 0 if there is none.
+	caller id.HomePID
+	writer id.HomePID // the thread that made the last buffered write
+	notif  uint64     // notification ID of that write
+	answer int64      // return value of that write
 }
 
-// lateLog keeps this for the next agent, in a guest's region behind the behindLog. An agent changes
-// the copy of the state that is not valid, and then the first word, which says which one is. The
-// guest can write there: the agent checks each value.
+// lateLog stores the lateState, the extents and their data for the next agent. It follows the
+// behindLog in the guest's region, and has two copies of the state. An agent writes the unused
+// copy, and then changes the first word, which selects the valid copy. The guest can write there,
+// so the agent checks each value.
 type lateLog []byte
 
 const (
 	lateLogOff   = stub.WritesOff + logData + 2*behindSize
-	lateWords    = 10 // of a state
+	lateWords    = 10 // 64-bit words in a stored lateState
 	lateCopyOff  = 64
 	lateCopySize = 128
 
 	lateTableOff  = mem.PageSize
-	lateEntry     = 24 // call and descriptor, start, offset
+	lateEntry     = 24 // bytes per extent: call number, descriptor, start and offset
 	lateTableSize = 4 * mem.PageSize
 	lateDataOff   = lateTableOff + 2*lateTableSize
 	lateLogSize   = lateDataOff + 2*lateSize
 )
 
-const _ = uint(stub.FilesOff - lateLogOff - lateLogSize) // it ends before the positions of files
+const _ = uint(stub.FilesOff - lateLogOff - lateLogSize) // compiles only if the log ends before the positionLog
 
 func (g *Guest) lateLog() lateLog { return lateLog(g.Region.B[lateLogOff:][:lateLogSize]) }
 
@@ -55,8 +58,8 @@ func (l lateLog) entry(buffer, i int) []byte {
 
 func (l lateLog) copyOf(i uint64) []byte { return l[lateCopyOff+int(i&1)*lateCopySize:][:lateWords*8] }
 
-// put records extent i of a buffer. It counts once its data belongs to the state. The entry behind it
-// ends the table.
+// put records extent i of a buffer. The extent is valid once a committed state includes its data.
+// put clears the next entry, which ends the table.
 func (l lateLog) put(buffer, i int, e extent) {
 	clear(l.entry(buffer, i+1))
 	b := l.entry(buffer, i)
@@ -66,7 +69,7 @@ func (l lateLog) put(buffer, i int, e extent) {
 	le.PutUint64(b[16:], uint64(e.offset))
 }
 
-// commit records s, all at once.
+// commit records s atomically.
 func (l lateLog) commit(s lateState) {
 	valid := kern.Long(l, 0)
 	other := atomic.LoadUint64(valid) + 1
@@ -77,7 +80,8 @@ func (l lateLog) commit(s lateState) {
 	atomic.StoreUint64(valid, other)
 }
 
-// read returns the state and the extents of both buffers. ok is false if no agent has written them.
+// read returns the state and the extents of both buffers. ok is false if the log holds no valid
+// state.
 func (l lateLog) read() (s lateState, es [2][]extent, ok bool) {
 	b := l.copyOf(atomic.LoadUint64(kern.Long(l, 0)))
 	var w [lateWords]uint64
@@ -92,17 +96,18 @@ func (l lateLog) read() (s lateState, es [2][]extent, ok bool) {
 	var there, here bool
 	es[1-s.which], there = l.extents(1-s.which, s.sent)
 	es[s.which], here = l.extents(s.which, s.next)
-	// each call in flight has an extent
+	// Each call in flight must have an extent.
 	return s, es, there && here && (s.sent == 0 || w[9] > 0 && w[9] <= uint64(len((&late{lateState: s, extents: es}).left())))
 }
 
-// extents returns the extents of a buffer that has so many bytes. ok is false if they do not fit.
+// extents returns the extents that cover the first used bytes of a buffer. ok is false if the table
+// is inconsistent.
 func (l lateLog) extents(buffer, used int) (es []extent, ok bool) {
 	for i := range lateMost {
 		b := l.entry(buffer, i)
 		e := extent{nr: le.Uint32(b), fd: int32(le.Uint32(b[4:])), offset: int64(le.Uint64(b[16:]))}
 		start := le.Uint64(b[8:])
-		if e.nr == 0 || start >= uint64(used) { // it was put there, but its data was not
+		if e.nr == 0 || start >= uint64(used) { // end of the table, or an uncommitted extent
 			break
 		}
 		e.start = int(start)

@@ -11,19 +11,20 @@ import (
 	"mosix/internal/procfs"
 )
 
-// files lists the files that a guest maps. A later agent starts without it:
-// it asks home for more than necessary, and works correctly.
+// files lists the files that a guest maps. A later agent starts with an empty list. It then fetches
+// some content again, but works correctly.
 type files struct {
-	// Stand-ins that can be used again: their files cannot have changed unnoticed (Mapped.Stable).
+	// stable holds the stand-ins that can be reused: their files cannot have changed unnoticed
+	// (Mapped.Stable).
 	stable map[homeproxy.Mapped]*standIn
-	// Bytes of file contents that this agent has loaded for the guest.
+	// bytes is the size of all file content that this agent has loaded for the guest.
 	bytes  uint64
-	views  []mem.Range // where the guest may have mapped files, perhaps too large
+	views  []mem.Range // ranges with mapped files; parts may have been unmapped
 	viewed bool        // views is up to date
 }
 
-// maxFiles limits the file contents that a guest may have mapped here, in bytes: they take memory
-// of this agent.
+// maxFiles limits the total bytes of mapped files that this agent loads for one guest. The loaded
+// content uses this agent's memory.
 const maxFiles = 64 << 20
 
 // standIn is a memfd that replaces a file of home.
@@ -39,11 +40,11 @@ type filling struct {
 	need []mem.Range
 }
 
-// mapFile maps a file of home: first at home, then home sends the missing content, then the guest's
-// own kernel maps the stand-in. The caller holds mu.
+// mapFile maps a file of home. The shadow maps the file first, and home sends the missing content.
+// Then the guest's own kernel maps the stand-in. The caller holds mu.
 func (g *Guest) mapFile(c *call, args [6]uint64) {
 	if g.interruptedLocked(c.host) {
-		// Just interrupted: the thread repeats the call after the stop.
+		// The thread has just been interrupted. It repeats the call after the stop.
 		g.calls[c.tid] = c
 		g.finish(c, -abi.ERestartNoInt)
 		return
@@ -52,8 +53,8 @@ func (g *Guest) mapFile(c *call, args [6]uint64) {
 	g.dispatch(c, homeproxy.Request{Nr: c.nr, Args: args})
 }
 
-// mapResult takes home's answer to an mmap: what file it is, or a piece of its content. The caller
-// holds mu.
+// mapResult handles home's answer to an mmap: the identity of the file, or a piece of its content.
+// The caller holds mu.
 func (g *Guest) mapResult(c *call, res homeproxy.Result) {
 	if res.Ret < 0 {
 		g.finish(c, res.Ret)
@@ -61,7 +62,7 @@ func (g *Guest) mapResult(c *call, res homeproxy.Result) {
 	}
 	if c.filling == nil {
 		m, at, ok := homeproxy.ParseMapped(res.Out)
-		if !ok { // no honest home sends this
+		if !ok { // a correct home never sends such an answer
 			g.comeHome(c, "mmap")
 			return
 		}
@@ -88,7 +89,7 @@ func (g *Guest) mapResult(c *call, res homeproxy.Result) {
 	}
 	f := c.filling
 	if len(f.need) == 0 {
-		c.seq = 0 // home has done its part
+		c.seq = 0 // no request is in flight at home
 		g.startLocked(func() { g.installStandIn(c) })
 		return
 	}
@@ -134,7 +135,7 @@ func (g *Guest) addPiece(c *call, res homeproxy.Result) bool {
 	}
 	got := mem.Range{Start: r.Start, End: r.Start + mem.Addr(n)}
 	if uint64(len(data)) < n {
-		// The file has become shorter: an access behind its end faults, as at home.
+		// The file has become shorter: an access beyond its end faults, as at home.
 		if err := f.in.rw.Truncate(int64(r.Start) + int64(len(data))); err != nil {
 			return false
 		}
@@ -147,7 +148,7 @@ func (g *Guest) addPiece(c *call, res homeproxy.Result) bool {
 
 // installStandIn puts the stand-in at the guest's descriptor c.args[4], and lets the guest's kernel
 // map it. A guest has no descriptors of its own on this host, and cannot map one without this
-// agent: so the stand-in may stay there.
+// agent. So the descriptor may stay open.
 func (g *Guest) installStandIn(c *call) {
 	err := kern.NotifAddFD(g.listener, c.id, c.filling.in.ro, int(int32(c.args[4])))
 	g.mu.Lock()
@@ -190,7 +191,7 @@ func (f *files) close() {
 	f.stable = nil
 }
 
-// remap serves mremap. The guest's kernel changes the guest's own memory. For a part of a file the
+// remap serves mremap. The guest's kernel remaps anonymous memory. For a mapping of a file the
 // process goes home, where the rest of the file is. The caller holds mu.
 func (g *Guest) remap(c *call, row *homeproxy.Row, args [6]uint64) {
 	old := mem.Range{Start: mem.Addr(args[0]), End: mem.Addr(args[0] + max(args[1], 1))}
@@ -207,7 +208,7 @@ func (g *Guest) mapsFile(r mem.Range) bool {
 		if try > 0 || !g.files.viewed {
 			as, _, err := procfs.Default.Areas(g.PID, "maps", mem.Range{})
 			if err != nil {
-				return false // it has just ended
+				return false // the guest has just ended
 			}
 			g.files.views, g.files.viewed = nil, true
 			for _, a := range as {

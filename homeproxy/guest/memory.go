@@ -16,15 +16,15 @@ func (g *Guest) ReadMemory(a mem.Addr, b []byte) (int, error) {
 	return some(kern.ReadVM(g.PID, b, mem.Range{Start: a, End: a + mem.Addr(len(b))}))
 }
 
-// WriteMemory copies b into the guest, with the same rights.
+// WriteMemory copies b into the guest, with the rights of the guest.
 func (g *Guest) WriteMemory(a mem.Addr, b []byte) (int, error) {
 	g.writes.RLock()
 	defer g.writes.RUnlock()
 	return some(kern.WriteVM(g.PID, b, mem.Range{Start: a, End: a + mem.Addr(len(b))}))
 }
 
-// Writers returns the lock that keeps WriteMemory from writing into the guest. Hold it for a moment
-// only: see pages.Source.
+// Writers returns the lock that keeps WriteMemory from writing into the guest. Hold it only
+// briefly: see pages.Source.
 func (g *Guest) Writers() sync.Locker { return &g.writes }
 
 // some drops the error if anything was copied.
@@ -35,8 +35,8 @@ func some(n int, err error) (int, error) {
 	return n, err
 }
 
-// Writable implements homeproxy.Prober. If this kernel cannot tell, it returns n: then the write
-// itself shows it.
+// Writable implements homeproxy.Prober. If this kernel cannot tell, it returns n. The write itself
+// then shows how many bytes are writable.
 func (g *Guest) Writable(a mem.Addr, n int) int {
 	g.mapsMu.Lock()
 	defer g.mapsMu.Unlock()

@@ -13,8 +13,9 @@ import (
 	"mosix/internal/wire"
 )
 
-// Home vouches for its answers about names (package known), and tells this host in front of all else
-// when they change. So a call with a name that was asked for before is answered here.
+// Home guarantees that its answers about paths stay true until it reports a change (package known).
+// It sends these reports ahead of all results and signals. So this agent can answer a repeated call
+// about a path from its cache.
 
 // Answers is this host's cache of names and files, for all its guests.
 type Answers struct {
@@ -25,15 +26,16 @@ type Answers struct {
 	all *known.Answers
 }
 
-// answersSize is how many bytes the answers may take.
+// answersSize limits the size of the cached answers, in bytes.
 const answersSize = 32 << 20
 
-// NewAnswers returns an empty memory. It keeps up to fileBytes of the content of files.
+// NewAnswers returns an empty cache. It holds up to fileBytes bytes of file content.
 func NewAnswers(fileBytes int, shared twin.Mounts) *Answers {
 	return &Answers{shared: shared, files: fileCache{size: max(fileBytes, known.BlockSize)}, all: known.NewAnswers(answersSize)}
 }
 
-// Keeps returns the host's position in home's log of changes, for the Attach frame. A nil Answers keeps nothing.
+// Keeps returns the host's position in home's log of changes, for the Attach frame. A nil Answers
+// caches nothing.
 func (a *Answers) Keeps(home id.Node) wire.KeepsBody {
 	if a == nil {
 		return wire.KeepsBody{}
@@ -44,20 +46,20 @@ func (a *Answers) Keeps(home id.Node) wire.KeepsBody {
 	return wire.KeepsBody{Yes: true, Session: session, At: at}
 }
 
-// names has a guest's access to the cached answers. Guest.mu guards it.
+// names is a guest's state for using the cached answers. Guest.mu guards it.
 type names struct {
-	answers *Answers // nil: nothing is kept
-	session uint64   // of the agent to which the guest is connected; 0: no answer may be used
+	answers *Answers // nil: nothing is cached
+	session uint64   // session of the connected home agent; 0: no cached answer may be used
 	views   map[id.HomePID]known.Vouch
-	age     uint64 // raised when a call begins, and when it ends, that may change a thread's view
+	age     uint64 // incremented at the start and end of each call that may change a view
 	open    openFiles
 }
 
 // KeepNames makes g use the answers in a, which may be nil. It is called before Serve.
 func (g *Guest) KeepNames(a *Answers) { g.names.answers = a }
 
-// Forget takes news from home, before any later frame is handled. From now on home's answers may be
-// used.
+// Forget applies home's report of changes. It must be called before any later frame is handled.
+// After the first report, the guest may use the cached answers.
 func (g *Guest) Forget(b wire.ForgetBody) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -71,8 +73,8 @@ func (g *Guest) Forget(b wire.ForgetBody) {
 	g.names.session = b.Session
 }
 
-// HomeAnswered records that home has answered what this host asked at the time at, on CLOCK_BOOTTIME
-// in ns.
+// HomeAnswered records that home has answered a request of this host. at is the time of the
+// request, in ns of CLOCK_BOOTTIME.
 func (g *Guest) HomeAnswered(at int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -83,31 +85,34 @@ func (g *Guest) HomeAnswered(at int64) {
 	}
 }
 
-// Disconnected says that home cannot tell this host of changes by the guest's connection.
+// Disconnected records that the guest's connection to home is lost. Home cannot report changes
+// without it, so the guest stops using the cache.
 func (g *Guest) Disconnected() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.names.session = 0
 	clear(g.names.views)
 	g.names.open.fetches = known.Fetches{}
-	g.startLocked(g.endWaits) // reads that wait for these fetches go home
+	g.startLocked(g.endWaits) // reads that wait for the dropped fetches are forwarded
 }
 
-// movesView is called when a call is sent home and when its result comes.
+// movesView forgets the views (each thread's root and working directory) if system call nr may
+// change them. It is called when a call is sent home, and when its result arrives.
 func (n *names) movesView(nr uint32) {
 	if known.MovesView(nr) {
 		n.forgetViews()
 	}
 }
 
-// forgetViews is also called when the guest creates a process that shares its working directory.
+// forgetViews forgets the views of all threads. It is also called when the guest creates a process
+// that shares its working directory.
 func (n *names) forgetViews() {
 	n.age++
 	clear(n.views)
 }
 
-// answersName answers a call about a name here, if home's answer is still true. It reports whether it
-// did. The caller holds mu.
+// answersName answers a call about a path on this host, if the cached answer is still valid. It
+// reports whether it did. The caller holds mu.
 func (g *Guest) answersName(c *call, args [6]uint64) bool {
 	n := &g.names
 	v, ok := n.views[c.tid]
@@ -134,7 +139,7 @@ func (g *Guest) answersName(c *call, args [6]uint64) bool {
 	}
 	if len(out) > 0 {
 		if got, err := g.WriteMemory(mem.Addr(args[k.OutArg]), out); err != nil || got < len(out) {
-			return false // home's kernel says how that ends
+			return false // forward the call: home's kernel decides its result
 		}
 	}
 	g.reply(c, ret)
@@ -146,7 +151,7 @@ func (g *Guest) pathAt(a mem.Addr) string {
 	var buf [512]byte
 	b := buf[:]
 	if left := mem.PageSize - int(a%mem.PageSize); left < len(b) {
-		b = b[:left] // the next page may be missing
+		b = b[:left] // the next page may be unmapped
 	}
 	got, _ := g.ReadMemory(a, b)
 	end := bytes.IndexByte(b[:got], 0)
@@ -158,7 +163,7 @@ func (g *Guest) pathAt(a mem.Addr) string {
 	return string(b[:max(end, 0)])
 }
 
-// learnName keeps home's answer to c. The caller holds mu.
+// learnName caches home's answer to c. The caller holds mu.
 func (g *Guest) learnName(c *call, res homeproxy.Result) {
 	n, v := &g.names, res.Vouch
 	n.movesView(c.nr)
@@ -173,7 +178,7 @@ func (g *Guest) learnName(c *call, res homeproxy.Result) {
 	path := c.req.In[0].Data
 	q, there := k.On(string(path[:max(len(path)-1, 0)]))
 	if !ok || !there || len(v.Numbers) == 0 || k.Question.Op == known.Readlink && res.Ret == int64(k.Size) {
-		return // of readlink: the text may be cut off
+		return // not cacheable; a readlink that fills its buffer may be truncated
 	}
 	var out []byte
 	if len(res.Out) > 0 {

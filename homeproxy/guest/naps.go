@@ -10,8 +10,8 @@ import (
 )
 
 // A short sleep runs on this host. Go programs sleep a hundred times a second, and a round trip to
-// home takes as long as many of these sleeps. If a move interrupts such a sleep, it starts again
-// from its beginning, which takes no longer than the move itself.
+// home takes as long as many of these sleeps. If a move interrupts such a sleep, the sleep starts
+// again from its beginning. That takes no longer than the move itself.
 
 // shortSleep is the longest sleep that runs on this host.
 const shortSleep = 20 * time.Millisecond
@@ -30,18 +30,19 @@ func (g *Guest) isShortSleep(c *call, args [6]uint64) bool {
 }
 
 // restartShortSleeps makes held threads repeat their short sleeps from the beginning, unless a
-// handler runs. Only this host's kernel knows what remains of them.
+// handler runs. Only this host's kernel knows the remaining time of these sleeps.
 func (g *Guest) restartShortSleeps(ts ...*tracer.Thread) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, t := range ts {
 		r := &t.Regs
 		if int64(r.RAX) != -abi.ERestartBlock || g.threads.onHost(t.TID).restartBlock != 0 {
-			// Not interrupted in a sleep, or home's kernel continues the call.
+			// The thread was not interrupted in a sleep, or home's kernel continues the call.
 			continue
 		}
 		args := g.threads.onHost(t.TID).shortSleep
-		// A futex, of which this agent does not know, is also continued by restart_syscall.
+		// Compare the arguments: restart_syscall also continues futex waits, which this agent does
+		// not see.
 		if again := args[0] != 0 && r.OrigRAX == abi.SysRestartSyscall && args == [2]uint64{r.RDI, r.RSI}; again || r.OrigRAX == abi.SysNanosleep {
 			r.OrigRAX, r.RAX = abi.SysNanosleep, ^uint64(abi.ERestartNoHnd-1)
 		}

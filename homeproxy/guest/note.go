@@ -13,11 +13,12 @@ import (
 	"mosix/internal/stub"
 )
 
-// In the keeper's region there is a note for each thread: the last call that was sent home. With it
-// an agent that is started later can repeat the call under the same number. The notes have the
-// place of a shadow's record. A thread number of 0 ends them.
+// The keeper's region has a note for each thread, which records the thread's last call to home.
+// With it, a later agent can repeat the call under the same serial number. The notes begin at
+// stub.RecordOff, where a shadow's region has its record. A TID of 0 ends the list.
 const (
-	// Thread, restarted call (or see begun), call number (Seq), notification, flags, call of the restart block.
+	// A note holds, in this order: TID, number of the restarted call (or a byte count, see begun),
+	// serial number, notification ID, flags, and thread.restartBlock.
 	noteSize = 32
 	maxNotes = (stub.NoticesOff - stub.RecordOff) / noteSize
 )
@@ -38,8 +39,9 @@ func (g *Guest) note(c *call) {
 		total := c.c.Total()
 		detail, state = uint32(total), begun|uint32(total>>32)<<begunShift
 	}
-	// The agent may die after any store. The next one must not repeat this call under the number of the
-	// last: so the flag undecided ends last, and one store changes both number and detail.
+	// The agent may die after any store. The next agent must not repeat this call under the serial
+	// number of the previous call. So the flag undecided is cleared last, and one store changes
+	// both the serial number and detail.
 	flags := kern.Word(b, 24)
 	atomic.StoreUint32(flags, state|*flags&undecided)
 	le.PutUint64(b[4:], uint64(detail)|uint64(c.seq)<<32)
@@ -48,8 +50,8 @@ func (g *Guest) note(c *call) {
 	atomic.StoreUint32(flags, state)
 }
 
-// noteTaken records that notification n was received and is not decided yet: the kernel delivers it
-// only once. The caller holds mu.
+// noteTaken records that notification n was received but not yet handled. The kernel delivers a
+// notification only once. The caller holds mu.
 func (g *Guest) noteTaken(tid id.HomePID, n *kern.Notif) {
 	b := g.Den.noteOf(tid)
 	if b == nil {
@@ -73,17 +75,18 @@ func (g *Guest) noteBlock(tid id.HomePID, nr uint32) {
 
 const (
 	undecided = 1 // the notification was received, and nothing was sent home for it
-	// The call creates a thread or process that may exist at home and does not exist here.
+	// unborn marks a clone whose child may exist at home but does not exist on this host.
 	unborn  = 2
 	foreign = 4 // a 32-bit call (int 0x80), whose number belongs to another table
-	// The call is a later piece of a transfer. The note has the amount that is done in place of the
-	// restarted call, and its upper bits in the flags from begunShift on.
+	// begun marks a later piece of a transfer. The field for the restarted call then holds the low
+	// 32 bits of the number of bytes transferred. The flags hold the upper bits, starting at bit
+	// begunShift.
 	begun      = 8
 	begunShift = 16
-	freedNote  = ^uint32(0) // in place of a thread's number: it has ended, and the note is free
+	freedNote  = ^uint32(0) // replaces the TID of a thread that has ended: the note is free
 )
 
-// noteOf returns the note of a thread, which it creates if there is none. It returns nil if there
+// noteOf returns the note of a thread, and creates the note if necessary. It returns nil if there
 // is no room.
 func (d *Den) noteOf(tid id.HomePID) []byte {
 	d.mu.Lock()
@@ -187,7 +190,8 @@ func (g *Guest) Adopt() error {
 			if le.Uint32(b[24:])&foreign != 0 {
 				n.Arch = 0
 			}
-			defer g.decide(n) // after the calls in flight: it may have to wait for one of them
+			// Handle n after the calls in flight are adopted: it may have to wait for one of them.
+			defer g.decide(n)
 			continue
 		}
 		c := &call{tid: tid, host: host, id: nid, nr: nr, seq: seq, started: time.Now()}
@@ -234,8 +238,8 @@ func (g *Guest) Adopt() error {
 	return nil
 }
 
-// actsAtHome reports whether a call of class Both, once it was sent home, must not be made again. The
-// others begin again under a new number.
+// actsAtHome reports whether a call of class Both has an effect at home that must not happen twice.
+// Adopt starts the other calls of that class again, under a new serial number.
 func actsAtHome(nr uint32) bool {
 	switch nr {
 	case abi.SysTkill, abi.SysTgkill, abi.SysRtSigqueueinfo, abi.SysRtTgsigqueue, abi.SysPrlimit:
@@ -244,8 +248,8 @@ func actsAtHome(nr uint32) bool {
 	return false
 }
 
-// decideLast decides about the last notification from the filter of this guest if it has no note:
-// an earlier agent died too early. The caller holds mu.
+// decideLast handles the last notification from this guest's filter if it has no note. That happens
+// if an earlier agent died between receiving and recording it. The caller holds mu.
 func (g *Guest) decideLast() {
 	n := *g.Den.Keeper.Notice(g.member().Listener)
 	tid := g.threads.onHost(int(n.PID)).tid

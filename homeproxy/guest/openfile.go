@@ -9,41 +9,46 @@ import (
 	"mosix/internal/mem"
 )
 
-// Home tells this host the attributes and parts of files that a guest has open only for reading. So
-// fstat, pread and isatty are answered here, until another process opens the file.
+// Home sends this host the attributes and blocks of files that a guest has open only for reading.
+// So fstat, pread and isatty are answered here, until another process opens the file.
 
 // openFile is a file that a guest has open.
 type openFile struct {
 	*homeproxy.OpenFile
 	trust  *known.Trust
 	reader *known.Reader // nil: its content is not cached
-	shared sharedFile    // blank: home sends the content
+	shared sharedFile    // the file on a shared mount; zero value: home sends the content
 	until  time.Time     // when the attributes of a volatile file expire; zero for other files
-	early  bool          // home has told about it with the answer to open …
-	used   bool          // … and that was of use
+	early  bool          // home sent the attributes with the result of open
+	used   bool          // the guest has made a call that uses the cached attributes
 }
 
 func (f *openFile) volatile() bool { return !f.until.IsZero() }
 
-// openFiles has the cached state of a guest's descriptors. Guest.mu guards it.
+// openFiles holds the cached state of a guest's descriptors. Guest.mu guards it.
 type openFiles struct {
 	files   map[int32]*openFile
-	refused map[int32]time.Time // home has not told anything about them
-	age     uint64              // raised when a call begins, and when it ends, that may replace a descriptor
-	early   bool                // the program asks about the files that it opens: home tells with the answer to open
-	fetches known.Fetches       // from home
+	refused map[int32]time.Time // when home declined to describe each descriptor
+	// age is incremented at the start and end of each call that may replace a descriptor.
+	age uint64
+	// early makes each open ask home for the file's attributes. It is set while the program makes
+	// use of them.
+	early   bool
+	fetches known.Fetches // blocks that were requested from home
 	shared  sharedReads
 
 	positions map[int32]*position
-	errands   []*errand     // calls that no thread waits for
-	waiting   []waitingCall // until another thread's call, an errand or a fetch has ended
+	errands   []*errand     // this agent's own calls that home has not answered
+	waiting   []waitingCall // calls that wait for another call, an errand or a fetch
 	closing   bool          // the guest is about to be stopped: home gets all positions
 }
 
-// askAgain is how long home is not asked about a descriptor of which it has told nothing.
+// askAgain is the pause before this agent asks again about a descriptor that home has declined to
+// describe.
 const askAgain = time.Second
 
-// askFile makes the request of c ask for the file's attributes, block and position. The caller holds mu.
+// askFile makes the request of c ask for the file's attributes, block and position. The caller
+// holds mu.
 func (g *Guest) askFile(c *call, req *homeproxy.Request) {
 	o, args := &g.names.open, c.c.Args
 	if g.names.session == 0 || !homeproxy.Opens(c.nr) && !homeproxy.UsesFile(c.nr, args) {
@@ -63,7 +68,8 @@ func (g *Guest) askFile(c *call, req *homeproxy.Request) {
 	req.Shared = (req.File || req.Position) && len(g.names.answers.shared) > 0
 }
 
-// learnFile stores the attributes and the block of a file from the result of c. The caller holds mu.
+// learnFile stores the attributes and the block of a file from the result of c. The caller holds
+// mu.
 func (g *Guest) learnFile(c *call, res homeproxy.Result) {
 	o := &g.names.open
 	if c.c == nil || !c.req.File || res.Ret < 0 {
@@ -74,7 +80,8 @@ func (g *Guest) learnFile(c *call, res homeproxy.Result) {
 		fd = int32(res.Ret)
 	}
 	g.forgetFile(fd)
-	// Of a file that is new to home, its first read changes the attributes: ask again then.
+	// A refusal at open is not recorded. The first read of a file that is new to home changes its
+	// attributes, so the read must ask again.
 	if !g.openedFile(fd, c, res.File) && !homeproxy.Opens(c.nr) {
 		if o.refused == nil || len(o.refused) > 1000 {
 			o.refused = map[int32]time.Time{}
@@ -86,15 +93,15 @@ func (g *Guest) learnFile(c *call, res homeproxy.Result) {
 		return
 	}
 	f.reader = &known.Reader{Content: known.Content{Home: string(g.Process.Home), Session: g.names.session, Version: res.File.Version, Size: f.Size()}}
-	// Guests of all users share the cache. So it takes only data that home's agent has read, and never
-	// res.Out: a user can change the memory of a shadow.
+	// Guests of all users share the cache. So it stores only data that home's agent has read. It
+	// never stores res.Out, because a user can change the memory of a shadow.
 	if off, reads := homeproxy.BlockOf(c.req.Nr, c.req.Args); reads {
 		cache.put(f.reader.Content, off, res.File.Block)
 	}
 }
 
-// openedFile stores the attributes of the file behind descriptor fd. It returns false if home does not
-// vouch for it.
+// openedFile stores the attributes of the file behind descriptor fd. It returns false if home has
+// sent no usable attributes.
 func (g *Guest) openedFile(fd int32, c *call, f *homeproxy.File) bool {
 	n := &g.names
 	if f == nil || f.Number == 0 || c.files != n.open.age || n.session == 0 {
@@ -107,7 +114,7 @@ func (g *Guest) openedFile(fd int32, c *call, f *homeproxy.File) bool {
 	trust := a.all.Trust(string(g.Process.Home), n.session, f.At, f.Number, kern.Now(kern.ClockBoottime))
 	if is == nil || trust == nil {
 		trust.Release()
-		return trust == nil // home has just reported a change: it may be asked again at once
+		return trust == nil // without a trust, home has just reported a change: ask again at once
 	}
 	if n.open.files == nil {
 		n.open.files = map[int32]*openFile{}
@@ -124,7 +131,8 @@ func (g *Guest) openedFile(fd int32, c *call, f *homeproxy.File) bool {
 	return true
 }
 
-// trusted returns the cached attributes of a descriptor if they are still valid, or nil. The caller holds mu.
+// trusted returns the cached attributes of a descriptor if they are still valid, or nil. The caller
+// holds mu.
 func (g *Guest) trusted(fd int32) *homeproxy.OpenFile {
 	n := &g.names
 	f := n.open.files[fd]
@@ -182,8 +190,8 @@ func (g *Guest) replacesFiles(c *call) {
 	g.forgetFiles()
 }
 
-// answersFile answers a call about an open file here, if what home has said of it is still true. It
-// reports whether it did. The caller holds mu.
+// answersFile answers a call about an open file here, if the file's cached attributes are still
+// valid. It reports whether it did. The caller holds mu.
 func (g *Guest) answersFile(c *call, n *kern.Notif) bool {
 	args := n.Args
 	fd := int32(args[0])
@@ -202,7 +210,7 @@ func (g *Guest) answersFile(c *call, n *kern.Notif) bool {
 		}
 	}
 	if g.trusted(fd) == nil {
-		g.forgetFile(fd) // so that home is asked again
+		g.forgetFile(fd) // the forwarded call then asks for new attributes
 		return false
 	}
 	f.used = true
@@ -215,7 +223,7 @@ func (g *Guest) answersFile(c *call, n *kern.Notif) bool {
 		return g.readsCacheLocked(c, n, f)
 	}
 	if got, err := g.WriteMemory(mem.Addr(at), out); err != nil || got < len(out) {
-		return false // home's kernel says how that ends
+		return false // forward the call: home's kernel decides its result
 	}
 	g.reply(c, 0)
 	return true

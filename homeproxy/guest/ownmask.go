@@ -11,10 +11,10 @@ import (
 	"mosix/internal/tracer"
 )
 
-// Calls such as ppoll have a signal mask of their own. A signal that only this mask lets in ends
-// the call, and its handler runs under this mask. When it returns, the thread has its old mask
-// again. Home's kernel ends the call. Then the guest's kernel makes rt_sigsuspend with the same
-// mask, and does the rest.
+// Calls such as ppoll have a signal mask of their own. A signal that only this mask unblocks ends
+// the call, and its handler runs under this mask. When the handler returns, the thread has its old
+// mask again. For a guest, home's kernel ends the call. The thread then calls rt_sigsuspend with
+// the same mask, so the guest's kernel runs the handler and restores the old mask.
 
 const (
 	sysPselect6     = 270
@@ -53,8 +53,8 @@ func (c *call) ownMaskAdmits(st signalState) bool {
 	return c.hasOwn && st.pending&^c.own&^st.ignored != 0
 }
 
-// aim finds signals for the process that reached the thread of c at home, and that only the call's
-// own mask lets in. It turns them into signals for this thread.
+// aim turns signals for the process into signals for the thread of c. It does so for those that
+// reached this thread at home and that the call's own mask does not block.
 func (c *call) aim(sigs []signal) {
 	for i := range sigs {
 		if c != nil && c.hasOwn && sigs[i].tid == c.tid && c.own&abi.SigBit(sigs[i].info.Signo()) == 0 {
@@ -63,8 +63,8 @@ func (c *call) aim(sigs []signal) {
 	}
 }
 
-// suspend makes the held thread t call rt_sigsuspend if its call c is unfinished and only the
-// call's own mask lets a pending signal in.
+// suspend makes the held thread t call rt_sigsuspend if its call c is unfinished and the call's own
+// mask unblocks a pending signal.
 func (g *Guest) suspend(c *call, t *tracer.Thread, ret int64) error {
 	if !c.hasOwn || !abi.IsRestart(ret) && ret != -int64(kern.EINTR) || t.Regs.OrigRAX != uint64(c.nr) && t.Regs.OrigRAX != abi.SysRestartSyscall {
 		return nil
@@ -86,9 +86,9 @@ func (g *Guest) suspend(c *call, t *tracer.Thread, ret int64) error {
 	return nil
 }
 
-// unsuspend undoes this for held threads that are in, or just before, such an rt_sigsuspend: its
-// mask is in memory that only this host has. The signal interrupts their own call when they repeat
-// it.
+// unsuspend undoes suspend for held threads that are in, or just before, the call of rt_sigsuspend.
+// The mask of that call is in the region, which only this host has. When such a thread repeats its
+// original call, the signal interrupts that call.
 func (g *Guest) unsuspend(ts ...*tracer.Thread) {
 	for _, t := range ts {
 		r := &t.Regs
@@ -100,7 +100,7 @@ func (g *Guest) unsuspend(ts ...*tracer.Thread) {
 		switch {
 		case r.OrigRAX == sysRtSigsuspend: // in rt_sigsuspend
 			r.OrigRAX = word(1)
-		case r.OrigRAX == abi.NoCall && r.RAX == sysRtSigsuspend: // just before it
+		case r.OrigRAX == abi.NoCall && r.RAX == sysRtSigsuspend: // just before rt_sigsuspend
 			r.RAX = word(1)
 		default:
 			continue

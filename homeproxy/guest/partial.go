@@ -7,8 +7,8 @@ import (
 	"mosix/internal/tracer"
 )
 
-// partial is a transfer of which n bytes were done before the process came here. Its thread repeats
-// the call.
+// partial is a read or write that had transferred n bytes before the process moved to this host.
+// Its thread repeats the call.
 type partial struct {
 	nr   uint32
 	args [6]uint64
@@ -36,8 +36,8 @@ func (g *Guest) goOn(c *call) {
 	}
 }
 
-// Settle ends the transfers that held threads would repeat, with the number of bytes that are done.
-// The next node does not know of these bytes.
+// Settle ends the partial transfers that held threads would repeat: each call returns the number of
+// bytes transferred. The next node does not know that count.
 func (g *Guest) Settle(p *tracer.Process) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -15,12 +15,12 @@ import (
 
 // A signal that the guest blocks is pending in the guest. The exception is a signal that the
 // process can read from a signalfd: it is pending at home, where that descriptor is. Calls that ask
-// for pending signals look here first, then at home.
+// for pending signals check the guest first, and then home.
 
-// never has the signals that cannot be blocked.
+// never is the mask of the signals that cannot be blocked.
 const never = uint64(1)<<(abi.SIGKILL-1) | 1<<(abi.SIGSTOP-1)
 
-// SetSignalFDs adds to the signals that the process can read from a signalfd.
+// SetSignalFDs adds set to the mask of signals that the process can read from a signalfd.
 func (g *Guest) SetSignalFDs(set uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -56,11 +56,11 @@ func (g *Guest) servePendingSignals(c *call, args [6]uint64) bool {
 	ret := int64(-abi.ERestartNoInt)
 	c.answer = &ret
 	g.calls[c.tid] = c
-	if c.until != 0 { // the repeated call keeps its end
+	if c.until != 0 { // the repeated call keeps its deadline
 		g.threads.of(c.tid).until = c.until
 	}
 	switch {
-	case g.holding: // Freeze answers it
+	case g.holding: // Freeze answers the call
 	case g.interruptedLocked(c.host):
 		g.forget(c)
 		g.reply(c, ret)
@@ -71,8 +71,8 @@ func (g *Guest) servePendingSignals(c *call, args [6]uint64) bool {
 }
 
 // takeSignals stops the thread of c and takes pending signals that are in set. rt_sigtimedwait gets
-// one as its result. For a new signalfd all go home, where it reads them. Without a result the
-// thread repeats the call.
+// one signal as its result. For a new signalfd, all these signals go home, where the descriptor can
+// read them. Without a result the thread repeats the call.
 func (g *Guest) takeSignals(c *call, args [6]uint64, set uint64) {
 	g.traceMu.Lock()
 	defer g.traceMu.Unlock()
@@ -123,8 +123,8 @@ func (g *Guest) takeSignals(c *call, args [6]uint64, set uint64) {
 	})
 }
 
-// dequeue makes the held thread t take one pending signal of set. ret is its number, or negative.
-// The caller holds traceMu.
+// dequeue makes the held thread t take one pending signal of set. ret is the signal's number, or a
+// negative errno. The caller holds traceMu.
 func (g *Guest) dequeue(t *tracer.Thread, set uint64) (ret int64, si abi.Siginfo, err error) {
 	const setOff, infoOff, zeroOff = 4096, 4096 + 64, 4096 + 256
 	b := g.Region.Scratch()
@@ -145,7 +145,7 @@ func (g *Guest) injecting(host int, yes bool) {
 	g.threads.onHost(host).injecting = yes
 }
 
-// giveBack sends signals home, where they are pending from then on.
+// giveBack sends signals home, where they become pending.
 func (g *Guest) giveBack(back []wire.Returned) {
 	if len(back) == 0 {
 		return
@@ -153,12 +153,12 @@ func (g *Guest) giveBack(back []wire.Returned) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.link.Masks(g.masks(), back) {
-		for _, r := range back { // home is out of reach: they wait here
+		for _, r := range back { // home is out of reach: the signals wait in the inbox
 			g.signals.waiting = append(g.signals.waiting, signal{tid: r.TID, info: r.Info, process: r.Process})
 		}
 		return
 	}
-	for _, r := range back { // at home they are queued by a thread that is in no call
+	for _, r := range back { // only a thread that is in no call can queue a signal at home
 		tid := r.TID
 		if r.Process {
 			tid = g.Process.PID
@@ -178,8 +178,8 @@ func (g *Guest) masks() map[id.HomePID]uint64 {
 	return out
 }
 
-// Pends is called when signals are pending at home that this guest blocked when home was last told.
-// It sends the masks of today.
+// Pends sends the current signal masks of all threads to home. It is called when signals are
+// pending at home because the last reported masks block them.
 func (g *Guest) Pends() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -222,7 +222,8 @@ func (g *Guest) addPending(c *call, res *homeproxy.Result) {
 }
 
 // hasSignal reports whether the thread of c, which is in a forwarded call, has a signal to take
-// here. It neither blocks nor ignores the signal, or waits for it in rt_sigtimedwait.
+// here. That is a pending signal that the thread neither blocks nor ignores, or one that it awaits
+// in rt_sigtimedwait.
 func (c *call) hasSignal(st signalState) bool {
 	if c.ownMaskAdmits(st) {
 		return true

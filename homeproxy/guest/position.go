@@ -12,41 +12,43 @@ import (
 	"mosix/internal/stub"
 )
 
-// While no other descriptor has the position of an open file, home lets this host move it. So read and
-// lseek are answered here, or a read goes home as a pread. Before a call that uses the position in
-// another way, or may share it, home gets the position by an lseek. The same happens before the process
-// goes home.
+// While no other descriptor shares the position (offset) of an open file, home lets this host
+// manage it. So read and lseek are answered here, or a read goes home as a pread. This host returns
+// the position to home with an lseek before any call that may share the position or use it in
+// another way. It also returns the position before the process goes home.
 //
-// The positions are in the guest's region, for the next agent.
+// The positions are stored in the guest's region, where the next agent finds them.
 
 // position is the position of a descriptor. Guest.mu guards it.
 type position struct {
 	fd       int32
-	entry    int   // in the log
-	at       int64 // as the program sees it
-	home     int64 // as home has it
-	busy     *call // it moves the position; other threads wait for it
-	settling bool  // home is getting the position, and has it from then on
+	entry    int   // index in the positionLog
+	at       int64 // the position that the program sees
+	home     int64 // the position in home's kernel; -1: unknown
+	busy     *call // the call in flight that moves the position; other threads wait for it
+	settling bool  // an lseek in flight returns the position to home
 }
 
-// errand is a call that this agent makes in the name of a thread. Home remembers only the last result of
-// each thread. So the thread makes no other call at home until the result has arrived.
+// errand is a call that this agent makes at home on behalf of a thread. Home remembers only the
+// last result of each thread. So the thread makes no other call at home until the result has
+// arrived.
 type errand struct {
 	tid    id.HomePID
 	seq    id.Seq
 	req    homeproxy.Request
-	ends   *position             // of an lseek
-	result chan homeproxy.Result // of a burst
+	ends   *position             // for an lseek: the position that it returns to home
+	result chan homeproxy.Result // for a burst: receives the result
 }
 
-// takesPositions reports whether home may let this host move another position. The caller holds mu.
+// takesPositions reports whether this host may take over one more position from home. The caller
+// holds mu.
 func (g *Guest) takesPositions() bool {
 	o := &g.names.open
 	return !o.closing && !g.leaving && len(o.positions) < mostPositions && !g.Borrows()
 }
 
-// learnPosition takes over the position that home has sent with the last result of c. The caller holds
-// mu.
+// learnPosition takes over the position that home has sent with the last result of c. The caller
+// holds mu.
 func (g *Guest) learnPosition(c *call, res homeproxy.Result) {
 	o := &g.names.open
 	if res.Position == 0 || !c.req.Position || c.files != o.age || int64(res.Position) < 0 || !g.takesPositions() {
@@ -59,7 +61,7 @@ func (g *Guest) learnPosition(c *call, res homeproxy.Result) {
 	if o.positions[fd] != nil || o.files[fd] == nil {
 		return
 	}
-	for _, x := range g.calls { // home may make it after c
+	for _, x := range g.calls { // home may make another call in flight after c
 		if x != c && x.seq != 0 && homeproxy.Concerns(x.req.Nr, x.req.Args, fd) {
 			return
 		}
@@ -73,15 +75,15 @@ func (g *Guest) learnPosition(c *call, res homeproxy.Result) {
 	o.positions[fd] = p
 }
 
-// dropPosition leaves the position of a descriptor to home. The caller holds mu.
+// dropPosition forgets a position, so that home's kernel manages it again. The caller holds mu.
 func (g *Guest) dropPosition(p *position) {
 	delete(g.names.open.positions, p.fd)
 	g.positionLog().remove(p.entry)
 }
 
-// usesPosition serves a call that moves the position of a descriptor, if this host has it. It returns
-// false if the call still needs an answer, and changes the call to one that does not need the position at
-// home. The caller holds mu.
+// usesPosition serves a call that moves the position of a descriptor, if this host manages that
+// position. It returns false if the call still needs an answer. In that case it rewrites the call
+// so that it does not depend on home's position. The caller holds mu.
 func (g *Guest) usesPosition(c *call, n *kern.Notif) bool {
 	o := &g.names.open
 	p := o.positions[int32(n.Args[0])]
@@ -105,8 +107,8 @@ func (g *Guest) usesPosition(c *call, n *kern.Notif) bool {
 	return ok
 }
 
-// atPosition notes that c moves the position of a descriptor. It makes a pread of a read. The caller
-// holds mu.
+// atPosition records that c moves the position of a descriptor. It turns a read into a pread. The
+// caller holds mu.
 func (g *Guest) atPosition(c *call, args *[6]uint64) {
 	p := g.names.open.positions[int32(args[0])]
 	if p == nil || !homeproxy.MovesPosition(c.nr) {
@@ -118,7 +120,8 @@ func (g *Guest) atPosition(c *call, args *[6]uint64) {
 	}
 }
 
-// movePosition is called with the result of a call before its thread gets it. The caller holds mu.
+// movePosition updates the position that c moves, according to the result ret. It is called before
+// the thread gets that result. The caller holds mu.
 func (g *Guest) movePosition(c *call, ret int64) {
 	p := c.moves
 	switch {
@@ -136,8 +139,8 @@ func (g *Guest) movePosition(c *call, ret int64) {
 	}
 }
 
-// needsPositions makes a call wait until home has the positions that it needs. It returns false for a
-// call that can begin now. The caller holds mu.
+// needsPositions makes a call wait until home has the positions that it needs. It returns false for
+// a call that can begin now. The caller holds mu.
 func (g *Guest) needsPositions(c *call, n *kern.Notif) (waits bool) {
 	o := &g.names.open
 	if waits = o.hasErrand(c.tid); !waits && len(o.positions) == 0 {
@@ -161,8 +164,9 @@ func (g *Guest) needsPositions(c *call, n *kern.Notif) (waits bool) {
 	return waits
 }
 
-// settle leaves a position to home. If home has another one, thread tid, which is in no call at home,
-// sends it first; then settle returns false. The caller holds mu.
+// settle returns the position p to home, and reports whether that is complete. If home's position
+// differs, settle first sends an lseek for thread tid, and returns false. That thread must be in no
+// call at home. The caller holds mu.
 func (g *Guest) settle(p *position, tid id.HomePID) bool {
 	switch {
 	case p.busy != nil, p.settling:
@@ -183,7 +187,7 @@ func (o *openFiles) hasErrand(tid id.HomePID) bool {
 	return slices.ContainsFunc(o.errands, func(e *errand) bool { return e.tid == tid })
 }
 
-// run sends an errand home. Its thread is in no call there. The caller holds mu.
+// run sends an errand home. The errand's thread must be in no call at home. The caller holds mu.
 func (g *Guest) run(e *errand) {
 	e.seq = g.threads.of(e.tid).nextSeq()
 	if note := g.Den.noteOf(e.tid); note != nil {
@@ -195,15 +199,15 @@ func (g *Guest) run(e *errand) {
 	g.link.Call(e.tid, e.seq, e.req, false)
 }
 
-// repeatErrands sends the errands again that home has not answered. The caller holds mu.
+// repeatErrands resends the errands that home has not answered. The caller holds mu.
 func (g *Guest) repeatErrands() {
 	for _, e := range g.names.open.errands {
 		g.link.Call(e.tid, e.seq, e.req, false)
 	}
 }
 
-// endErrand takes the result of an errand. It returns false if the call is not an errand. The caller
-// holds mu.
+// endErrand handles the result of an errand. It returns false if the call is not an errand. The
+// caller holds mu.
 func (g *Guest) endErrand(tid id.HomePID, seq id.Seq, res homeproxy.Result) bool {
 	o := &g.names.open
 	for i, e := range o.errands {
@@ -219,7 +223,7 @@ func (g *Guest) endErrand(tid id.HomePID, seq id.Seq, res homeproxy.Result) bool
 			g.startLocked(g.endWaits)
 			return true
 		}
-		if abi.IsRestart(res.Ret) { // a signal has come before it began
+		if abi.IsRestart(res.Ret) { // a signal arrived before the lseek began
 			g.run(e)
 			return true
 		}
@@ -232,8 +236,8 @@ func (g *Guest) endErrand(tid id.HomePID, seq id.Seq, res homeproxy.Result) bool
 	return false
 }
 
-// park makes the thread of c wait until endWaits. If the thread is stopped before, it repeats the call.
-// The caller holds mu.
+// park makes the thread of c wait until endWaits runs. If the thread is stopped while it waits, it
+// repeats the call. The caller holds mu.
 func (g *Guest) park(c *call, n *kern.Notif) {
 	again := int64(-abi.ERestartNoInt)
 	c.answer = &again
@@ -246,7 +250,7 @@ func (g *Guest) park(c *call, n *kern.Notif) {
 	o.waiting = append(o.waiting, waitingCall{c, &again, *n})
 }
 
-// endWaits lets the calls begin that wait for a position or a fetch.
+// endWaits starts the calls that wait for a position or a fetch.
 func (g *Guest) endWaits() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -262,9 +266,9 @@ func (g *Guest) endWaitsLocked() {
 	}
 }
 
-// flushPositions leaves all positions to home, and takes no others. It returns false if quit returned
-// true before. Unless all threads are stopped, those positions are left out that only a thread could send
-// that is in a call at home.
+// flushPositions returns all positions to home, and stops taking over new ones. It returns false if
+// quit returns true first. To send a position, it needs a thread that is in no call at home. If
+// there is none and stopped is false, it skips that position.
 func (g *Guest) flushPositions(quit func() bool, stopped bool) bool {
 	cancelAt := time.Now().Add(behindStuck)
 	for ; ; time.Sleep(50 * time.Microsecond) {
@@ -308,19 +312,19 @@ func (g *Guest) threadAtRest() (id.HomePID, bool) {
 	return 0, false
 }
 
-// positionLog keeps the positions for the next agent, at stub.FilesOff of the guest's region. The guest
-// can write there: it misleads only itself.
+// positionLog stores the positions for the next agent, at stub.FilesOff of the guest's region. The
+// guest can write there, but would mislead only itself.
 type positionLog []byte
 
 const (
 	mostPositions = 128
 
-	// Words of the log. The last answer that has moved a position: its notification, and the entry and
-	// position before.
+	// The first words of the log describe the last answer that moved a position. They hold its
+	// notification ID, the index of the entry, and the previous position.
 	lastNotif = 0
 	lastEntry = 1
 	lastAt    = 2
-	// Entries of two words: a descriptor plus 1 (0: free), and its position.
+	// Each entry has two words: the descriptor plus 1 (0: free), and its position.
 	firstEntry = 8
 )
 
@@ -331,7 +335,8 @@ func (g *Guest) positionLog() positionLog {
 func (l positionLog) set(i int, v uint64) { atomic.StoreUint64(kern.Long(l, 8*i), v) }
 func (l positionLog) get(i int) uint64    { return atomic.LoadUint64(kern.Long(l, 8*i)) }
 
-// add returns the entry of a new position. There are fewer than mostPositions.
+// add stores a new position, and returns the index of its entry. Fewer than mostPositions entries
+// must be in use.
 func (l positionLog) add(fd int32, at int64) int {
 	e := 0
 	for e < mostPositions-1 && l.get(firstEntry+2*e) != 0 {
@@ -344,7 +349,8 @@ func (l positionLog) add(fd int32, at int64) int {
 
 func (l positionLog) remove(e int) { l.set(firstEntry+2*e, 0) }
 
-// move changes a position by the answer to notification nid, which the thread gets next.
+// move sets a new position for p, just before the thread gets the answer to notification nid. It
+// records the old position, so that the next agent can undo the change.
 func (l positionLog) move(nid uint64, p *position, to int64) {
 	l.set(lastNotif, 0)
 	l.set(lastEntry, uint64(p.entry))
@@ -356,12 +362,12 @@ func (l positionLog) move(nid uint64, p *position, to int64) {
 
 // adoptPositions takes over the positions that an earlier agent has moved. The caller holds mu.
 func (g *Guest) adoptPositions() {
-	if g.Borrows() { // they are those of its parent
+	if g.Borrows() { // the log of a vfork child holds its parent's positions
 		return
 	}
 	l, o := g.positionLog(), &g.names.open
 	if nid, e := l.get(lastNotif), l.get(lastEntry); nid != 0 && e < mostPositions && g.waitsStill(nid) {
-		l.set(firstEntry+2*int(e)+1, l.get(lastAt)) // the thread has no answer yet
+		l.set(firstEntry+2*int(e)+1, l.get(lastAt)) // undo the move: the thread has no answer yet
 	}
 	o.positions = map[int32]*position{}
 	for e := range mostPositions {

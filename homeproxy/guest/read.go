@@ -9,12 +9,12 @@ import (
 	"mosix/internal/wire"
 )
 
-// readsCacheLocked answers the pread c from the cache, or lets it wait for blocks that are on their
-// way. It returns false if home must execute the call.
+// readsCacheLocked answers the pread c from the cache, or lets it wait for blocks that are being
+// fetched. It returns false if home must execute the call.
 func (g *Guest) readsCacheLocked(c *call, n *kern.Notif, f *openFile) bool {
 	off, end, ok := f.Range(n.Args)
 	here := f.shared != sharedFile{}
-	if !ok || f.reader == nil || f.volatile() && !here { // home's agent does not wait for a file server
+	if !ok || f.reader == nil || f.volatile() && !here { // home's agent does not fetch from a file server, which could block it
 		return false
 	}
 	var ask []known.Fetch
@@ -27,7 +27,7 @@ func (g *Guest) readsCacheLocked(c *call, n *kern.Notif, f *openFile) bool {
 		done = b.Read(f.reader.Content, off, end, func(data []byte) bool {
 			got, _ := g.WriteMemory(to, data)
 			to += mem.Addr(got)
-			return got == len(data) // otherwise home's kernel says how the call ends
+			return got == len(data) // after a short copy, home's kernel decides the result
 		})
 		if done {
 			ask = fetches.Answered(b, f.reader, off, end)
@@ -53,7 +53,7 @@ func (g *Guest) readsCacheLocked(c *call, n *kern.Notif, f *openFile) bool {
 	return done || wait
 }
 
-// Fetched takes home's answer to the oldest Fetch frame. It does not keep data.
+// Fetched handles home's answer to the oldest Fetch frame. It does not retain the slice data.
 func (g *Guest) Fetched(data []byte) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -12,11 +12,11 @@ import (
 	"mosix/migrator/freeze"
 )
 
-// The leading thread of a process may end while others go on. The kernel keeps it as a zombie with
-// the process's number. But it has no access to the memory any more: home and host could not reach
-// that by the process's number. So away from home the leading thread only retires. The threads that
-// wait for its end are woken, it blocks all signals on both sides, and its call does not return. At
-// home it repeats the call, and ends.
+// The leading thread of a process may end while other threads continue. The kernel keeps it as a
+// zombie under the process's PID. But a zombie has no memory, so the agents could no longer reach
+// the process's memory by that PID. So away from home the leading thread only pretends to end (it
+// retires). The threads that wait for its end are woken, it blocks all signals on both sides, and
+// its exit call does not return. Back at home it repeats the call, and ends.
 
 // retire serves the exit of the leading thread. The caller holds mu.
 func (g *Guest) retire(c *call) {
@@ -28,7 +28,7 @@ func (g *Guest) retire(c *call) {
 	g.makeAgain(c, g.tellOfEnd)
 }
 
-// tellOfEnd does what the kernel does at the end of the held thread t. It clears the word at the
+// tellOfEnd imitates the kernel's work at the exit of the held thread t. It clears the word at the
 // thread's clear_child_tid address, and wakes the threads that wait there.
 func (g *Guest) tellOfEnd(t *tracer.Thread) error {
 	defer g.limitInjection(t.TID)()
@@ -52,8 +52,8 @@ func (g *Guest) tellOfEnd(t *tracer.Thread) error {
 		}
 	}
 	t.Mask, told = freeze.Ended, true
-	// With this mask home's kernel does not choose this thread for a signal to the process, which
-	// would reach the others late. If home is out of reach, that may happen.
+	// With this mask, home's kernel does not choose this thread for a signal to the process. Such a
+	// signal would reach the other threads late. That can still happen if home is out of reach.
 	g.link.Masks(map[id.HomePID]uint64{g.Process.PID: freeze.Ended}, nil)
 	return nil
 }

@@ -10,19 +10,19 @@ import (
 	"mosix/internal/twin"
 )
 
-// This agent reads files on shared mounts itself, see decision 0034. Their blocks enter the same cache
-// as those from home.
+// This agent reads files on shared mounts itself, see decision 0034. Their blocks enter the same
+// cache as the blocks from home.
 
 const (
-	// volatileLife is how long the attributes of a file count that other machines can change. It is the
-	// default of NFS (acregmin).
+	// volatileLife is how long cached attributes stay valid if other machines can change the file.
+	// It equals the default of the NFS option acregmin.
 	volatileLife = 3 * time.Second
-	// sharedIdle is how long files stay open after the last read. They keep their mount busy.
+	// sharedIdle is how long files stay open after the last read. Open files keep their mount busy.
 	sharedIdle     = 2 * time.Second
 	mostSharedOpen = 16
 )
 
-// sharedFile is a file that this host may have, too.
+// sharedFile identifies a file of home that this host may also reach, through a shared mount.
 type sharedFile struct{ path, identity string }
 
 // sharedRead is a fetch that this agent executes.
@@ -32,10 +32,10 @@ type sharedRead struct {
 	open *openFile
 }
 
-// sharedReads has a guest's reads from shared mounts. Guest.mu guards it.
+// sharedReads holds a guest's reads from shared mounts. Guest.mu guards it.
 type sharedReads struct {
 	fetches known.Fetches
-	queue   chan sharedRead // the same ones; nil while readShared does not run
+	queue   chan sharedRead // the fetches for readShared; nil while it does not run
 }
 
 // fetchSharedLocked starts a fetch that sharedReads.fetches has planned.
@@ -43,7 +43,7 @@ func (g *Guest) fetchSharedLocked(f *openFile, x known.Fetch) {
 	s := &g.names.open.shared
 	if s.queue == nil {
 		s.queue = make(chan sharedRead, known.MostFetches)
-		go g.readShared(s.queue) // not by startLocked: Stop must not wait for a dead file server
+		go g.readShared(s.queue) // no startLocked here: Stop must not wait for a dead file server
 	}
 	s.queue <- sharedRead{x, f.shared, f}
 }
@@ -65,7 +65,8 @@ func (g *Guest) readShared(queue chan sharedRead) {
 	}
 }
 
-// endSharedReads returns false if a fetch has just been added.
+// endSharedReads removes the queue so that readShared can end. It returns false, and keeps the
+// queue, if a fetch has just been added.
 func (g *Guest) endSharedReads() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -87,14 +88,14 @@ func (g *Guest) sharedArrived(r sharedRead, data []byte) {
 	g.arrivedLocked(r.Fetch, data)
 }
 
-// sharedOpener reads shared files, and keeps them open: a home that is the file server notices each
-// open, and would withdraw its description of the file.
+// sharedOpener reads shared files, and keeps them open. If home is the file server, it notices each
+// open, and would invalidate the file's cached attributes.
 type sharedOpener struct {
 	mounts twin.Mounts
 	open   map[sharedFile]*os.File
 }
 
-// read fills b from offset off on. It returns nil unless the file here is the same as at home.
+// read fills b starting at offset off. It returns nil unless the file here is the same as at home.
 func (o *sharedOpener) read(from sharedFile, off int64, b []byte) []byte {
 	f := o.open[from]
 	if f == nil {
@@ -109,7 +110,8 @@ func (o *sharedOpener) read(from sharedFile, off int64, b []byte) []byte {
 	if _, err := f.ReadAt(b, off); err != nil {
 		return nil
 	}
-	// After the read: a writer changes the times before the content.
+	// Check the identity after the read, because a writer changes the timestamps before the
+	// content.
 	if stat, err := kern.StatBytes(f); err != nil || (&homeproxy.File{Stat: stat}).Identity() != from.identity {
 		return nil
 	}

@@ -13,8 +13,8 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// answerStopped interrupts the thread of c, answers c, and queues signals before the thread goes
-// on.
+// answerStopped interrupts the thread of c, answers c, and queues signals before the thread
+// continues.
 func (g *Guest) answerStopped(c *call, ret int64) {
 	g.traceMu.Lock()
 	defer g.traceMu.Unlock()
@@ -79,10 +79,11 @@ func (g *Guest) makeAgain(c *call, f func(t *tracer.Thread) error) {
 // answerAgain is the pause before another attempt, if a thread could not be stopped.
 const answerAgain = 100 * time.Millisecond
 
-// whileStopped stops a thread, makes it queue the signals that have come until then, calls f and
-// lets the thread go. between is called after PTRACE_INTERRUPT and before the stop. It answers the
-// call c, which may be nil; the answer may be newer than the signals, so these come first. If
-// another tracer has the thread, whileStopped tries again for 2 s. The caller holds traceMu.
+// whileStopped stops a thread, makes it queue the waiting signals, calls f and lets the thread go.
+// between is called after PTRACE_INTERRUPT and before the stop. between answers the call c, which
+// may be nil. The signals may be older than that answer, so all are queued before the thread
+// continues. If another tracer has the thread, whileStopped tries again for 2 s. The caller holds
+// traceMu.
 func (g *Guest) whileStopped(host int, c *call, between func() error, f func(*tracer.Process, *tracer.Thread) error) error {
 	var sigs, later []signal
 	err := tracer.Run(func() error {
@@ -118,13 +119,13 @@ func (g *Guest) whileStopped(host int, c *call, between func() error, f func(*tr
 	return err
 }
 
-// queueTime is how long a thread that is in no call may be held to queue signals. The rest waits
-// for the next stop. So a flood of signals cannot keep the thread from its work, nor the guest from
-// its move home.
+// queueTime is how long a thread that is in no call may be held to queue signals. The remaining
+// signals wait for the next stop. So a flood of signals cannot keep the thread from its work, nor
+// the guest from its move home.
 const queueTime = 100 * time.Millisecond
 
-// queue makes the held thread t queue signals. It returns those that must be queued later: by
-// another thread or, unless all is set, because queueTime is over.
+// queue makes the held thread t queue signals. It returns the signals that must be queued later or
+// by another thread. Unless all is set, it stops after queueTime.
 func (g *Guest) queue(t *tracer.Thread, sigs []signal, all bool) (later []signal) {
 	if len(sigs) == 0 {
 		return nil
@@ -166,9 +167,9 @@ func (g *Guest) queue(t *tracer.Thread, sigs []signal, all bool) (later []signal
 	return later
 }
 
-// inheritLocked makes s a signal for the whole process if its thread has ended and it was sent by
-// sigqueue. It may have been for the process (see thaw.Directed), and must not be lost then. The
-// caller holds mu.
+// inheritLocked makes s a signal for the whole process if s was sent by sigqueue and its thread has
+// ended. Such a signal may have been meant for the process (see thaw.Directed), so it must not be
+// lost. The caller holds mu.
 func (g *Guest) inheritLocked(s *signal) {
 	if !s.process && !g.threads.has(s.tid) && s.info.Code() == abi.SIQueue {
 		s.process, s.tid = true, g.Process.PID
@@ -179,15 +180,15 @@ func (g *Guest) inheritLocked(s *signal) {
 type way int
 
 const (
-	wayNone    way = iota // not at all: the thread that it is for has ended
+	wayNone    way = iota // the signal is dropped: its thread has ended
 	wayOther              // another thread must queue it
-	wayThread             // for itself
-	wayProcess            // for the whole process
+	wayThread             // the thread queues it for itself
+	wayProcess            // the thread queues it for the whole process
 )
 
-// wayLocked returns how the held thread host, which blocks mask, queues s. In the name of the
-// kernel or of kill, a thread may signal only itself, and the leading thread also the whole
-// process. The caller holds mu.
+// wayLocked returns how a held thread queues s; host and mask are its host TID and signal mask. If
+// si_code names the kernel, kill or tkill as the sender, a thread may queue the signal only for
+// itself. The leading thread may also queue it for the whole process. The caller holds mu.
 func (g *Guest) wayLocked(host int, mask uint64, s signal) way {
 	self, code := g.threads.onHost(host).tid, s.info.Code()
 	switch {
@@ -205,14 +206,15 @@ func (g *Guest) wayLocked(host int, mask uint64, s signal) way {
 	return wayOther
 }
 
-// leaderTakesLocked reports whether the leading thread does not block sig: then the kernel gives it
-// the signals for the process. The caller holds mu.
+// leaderTakesLocked reports whether the leading thread has sig unblocked. If so, the kernel chooses
+// that thread when sig is sent to the process. The caller holds mu.
 func (g *Guest) leaderTakesLocked(sig int) bool {
 	host := g.threads.of(g.Process.PID).host
 	return host != 0 && g.signalState(host).blocked&abi.SigBit(sig) == 0
 }
 
-// requeue puts signals back that could not be queued yet, and starts threads that can queue them.
+// requeue puts signals back into the inbox after they could not be queued. It kicks the threads
+// that can queue them.
 func (g *Guest) requeue(sigs []signal) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -240,8 +242,8 @@ func (g *Guest) requeue(sigs []signal) {
 	g.signals.putBack(sigs)
 }
 
-// Signal takes a signal that reached the shadow. directed: it was sent to thread tid alone, which
-// si_code does not always tell.
+// Signal delivers a signal that reached the shadow. directed says that it was sent to thread tid
+// alone, which si_code does not always show.
 func (g *Guest) Signal(tid id.HomePID, si abi.Siginfo, directed bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -263,8 +265,9 @@ func (g *Guest) Signal(tid id.HomePID, si abi.Siginfo, directed bool) {
 	g.kick(s, s.process)
 }
 
-// kick makes a thread queue the waiting signals: the one that s is for or, with anyone, any that is
-// in no call. If there is none, it cancels a call. The caller holds mu.
+// kick makes a thread queue the waiting signals. It chooses the thread of s if that thread is in no
+// call. Otherwise, if anyone is true, it chooses any thread that is in no call. If it finds no
+// thread, it cancels a call. The caller holds mu.
 func (g *Guest) kick(s signal, anyone bool) {
 	if g.leaving || !g.running || g.ended || s.home {
 		return
@@ -303,7 +306,7 @@ func (g *Guest) kickAllLocked() {
 	}
 }
 
-// Begin says that the guest runs.
+// Begin records that the guest runs, and starts to queue its waiting signals.
 func (g *Guest) Begin() {
 	g.mu.Lock()
 	g.running = true
@@ -336,7 +339,7 @@ func (g *Guest) letGo(t *tracer.Thread) error {
 	defer g.limitInjection(t.TID)()
 	g.injecting(t.TID, true)
 	err := t.PutBack()
-	g.injecting(t.TID, false) // before the thread runs: its own calls must not pass
+	g.injecting(t.TID, false) // before the thread runs: its own calls must not count as injected
 	return errors.Join(err, t.Release())
 }
 
@@ -366,8 +369,8 @@ func (g *Guest) release(c *call) {
 	}
 }
 
-// pokeWaiters cancels the forwarded calls of threads that have a signal to take, after sigs were
-// queued.
+// pokeWaiters cancels the forwarded calls of threads that have a signal to take. It is called after
+// sigs were queued.
 func (g *Guest) pokeWaiters(sigs []signal) {
 	if len(sigs) == 0 {
 		return
@@ -385,7 +388,7 @@ func (g *Guest) pokeWaiters(sigs []signal) {
 	}
 }
 
-// signalState has the signal masks from /proc/PID/task/TID/status.
+// signalState holds the signal masks from /proc/PID/task/TID/status.
 type signalState struct{ pending, blocked, ignored, caught uint64 }
 
 func (g *Guest) signalState(host int) (st signalState) {
@@ -400,7 +403,7 @@ func (g *Guest) signalState(host int) (st signalState) {
 		if i < 0 || i+len(key)+16 > len(text) {
 			return 0
 		}
-		text = text[i+len(key):] // the keys are in the order of the file
+		text = text[i+len(key):] // the keys are looked up in the order in which the file has them
 		var x uint64
 		for _, c := range text[:16] {
 			x = x<<4 | uint64(c&0xf+c>>6*9)

@@ -8,19 +8,19 @@ import (
 	"mosix/internal/kern"
 )
 
-// mostStatusFiles limits the descriptors that one guest takes.
+// mostStatusFiles limits the number of status files that stay open for one guest.
 const mostStatusFiles = 16
 
-// statusFiles keeps /proc/PID/task/TID/status of some threads open. Many forwarded calls need the signal
-// masks in it, and the lookup of its path costs a large part of the time.
+// statusFiles keeps /proc/PID/task/TID/status of some threads open. Many forwarded calls need the
+// signal masks in that file. The path lookup would be a large part of the cost of reading it.
 type statusFiles struct {
 	mu     sync.Mutex
 	open   map[int]*os.File // by host TID
 	closed bool
 }
 
-// read returns the present content of a thread's file, in buf if it fits. It is empty if the thread
-// has ended.
+// read returns the current content of a thread's status file, in buf if it fits. The result is
+// empty if the thread has ended.
 func (s *statusFiles) read(pid, host int, buf []byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -28,7 +28,7 @@ func (s *statusFiles) read(pid, host int, buf []byte) []byte {
 		if text := fromStart(f, buf); len(text) > 0 {
 			return text
 		}
-		s.dropLocked(host) // a new thread may have the number now
+		s.dropLocked(host) // the thread has ended; a new thread may have its TID
 	}
 	f, err := os.Open(fmt.Sprintf("/proc/%d/task/%d/status", pid, host))
 	if err != nil {
@@ -53,7 +53,7 @@ func fromStart(f *os.File, buf []byte) []byte {
 		if n := kern.ReadStart(f, buf); n < len(buf) {
 			return buf[:n]
 		}
-		buf = make([]byte, 4*len(buf)) // the user is in very many groups
+		buf = make([]byte, 4*len(buf)) // the Groups line can be very long
 	}
 }
 

@@ -11,24 +11,24 @@ import (
 type thread struct {
 	tid  id.HomePID
 	host int    // its TID on this host
-	seq  id.Seq // number of its last call that was sent home
+	seq  id.Seq // serial number of its last call that was sent home
 
-	// The call that it repeats or continues after a stop:
+	// These fields describe the call that the thread repeats or continues after a stop.
 	restartBlock uint32     // the call that restart_syscall continues at home
-	until        int64      // its end, as call.until
-	waited       waitedCall // its restart code
+	until        int64      // the call's deadline, like call.until
+	waited       waitedCall // the call's restart code
 	partial      partial    // the part of a transfer that was done before the move
-	shortSleep   [2]uint64  // its arguments, if it is a short sleep
+	shortSleep   [2]uint64  // the call's arguments, if it is a short sleep
 
 	sentTo    sentTo     // signals that other threads have just sent
-	refusedAt uint64     // address of its last touch of anchored memory, if the shadow cannot execute that
-	kicked    bool       // bringIn was started: one stop queues all signals
-	stopping  bool       // it was sent PTRACE_INTERRUPT, and has not stopped yet
-	injecting bool       // this agent injects calls in it
+	refusedAt uint64     // RIP of its last touch, if the shadow cannot execute that instruction
+	kicked    bool       // bringIn was started for the thread; its one stop queues all signals
+	stopping  bool       // the thread was sent PTRACE_INTERRUPT, and has not stopped yet
+	injecting bool       // this agent is injecting calls into the thread
 	cloning   *[5]uint64 // the arguments of a clone that this agent injects
 }
 
-// nextSeq returns the number for a new call at home.
+// nextSeq returns the serial number for a new call at home.
 func (t *thread) nextSeq() id.Seq {
 	t.seq++
 	return t.seq
@@ -37,15 +37,15 @@ func (t *thread) nextSeq() id.Seq {
 // continues reports whether the thread's next call may be the rest of an earlier one.
 func (t *thread) continues() bool { return t.restartBlock != 0 || t.until != 0 || t.partial.n != 0 }
 
-// threads finds the threads of a guest by either of their numbers. Guest.mu guards it.
+// threads finds the threads of a guest by home TID or by host TID. Guest.mu guards it.
 //
-// A thread can end at any time, so a lookup never fails. It then returns a blank thread, whose
-// numbers are 0 and whose changes are lost.
+// A thread can end at any time, so a lookup never fails. For an unknown TID it returns a blank
+// thread. The TIDs of that thread are 0, and changes to it are lost.
 type threads struct {
 	all     map[id.HomePID]*thread
 	byHost  map[int]*thread
-	exits   map[id.HomePID]threadExit // home does not answer them, so Resend repeats all
-	retired bool                      // the leading thread has ended, others go on
+	exits   map[id.HomePID]threadExit // home does not answer exits, so Resend repeats all
+	retired bool                      // the leading thread has called exit (see retire.go)
 }
 
 // threadExit is the last call of a thread that has ended here.
@@ -63,7 +63,7 @@ func newThreads(tids map[id.HomePID]int) threads {
 	return ts
 }
 
-// add enters a new thread. Home may have given it the number of one that has ended.
+// add records a new thread. Home may have given it the TID of a thread that has ended.
 func (ts *threads) add(tid id.HomePID, host int) {
 	t := &thread{tid: tid, host: host}
 	ts.all[tid], ts.byHost[host] = t, t

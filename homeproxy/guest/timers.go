@@ -11,16 +11,16 @@ import (
 	"mosix/internal/mem"
 )
 
-// A POSIX timer has at most one queued signal. If it expires again, the kernel only raises a count
-// (timer_getoverrun). Timers run at home, where the shadow takes each signal at once. So the next
-// signal can arrive here while the last one is still pending in the guest. It waits in timerSignals
-// then. Otherwise a program that is slower than its timer would get more and more signals, and do
-// nothing but handle them.
+// timerSignals holds back the signals of POSIX timers. A timer has at most one queued signal. If
+// the timer expires again, the kernel only raises a count (timer_getoverrun). Timers run at home,
+// where the shadow takes each signal at once. So the next signal can arrive here while the previous
+// one is still pending in the guest. The new signal then waits in timerSignals. Otherwise a program
+// that is slower than its timer would get more and more signals, and do nothing but handle them.
 type timerSignals struct {
-	// Signals that were queued in the guest, and may still be pending there.
+	// queued marks the timers whose last signal was queued in the guest and may still be pending.
 	queued  map[timerKey]bool
-	waiting []signal // one for each timer at most
-	polling bool     // a timer for lookAtTimers runs
+	waiting []signal // at most one signal for each timer
+	polling bool     // a call of lookAtTimers is scheduled
 }
 
 // timerKey identifies a timer by the signal that it sends.
@@ -42,7 +42,7 @@ func timerKeyOf(s *signal) timerKey {
 }
 
 // timerWaitsLocked reports whether the last signal of a timer may still be pending in the guest. If
-// so, it keeps the next one, s, back. The caller holds mu.
+// so, it holds back the new signal s. The caller holds mu.
 func (g *Guest) timerWaitsLocked(s *signal) bool {
 	t := &g.timers
 	if merges(t.waiting, s) {
@@ -76,7 +76,8 @@ func (g *Guest) timerPendsLocked(s *signal) bool {
 	return false
 }
 
-// timerQueuedLocked notes that s was queued in the guest, if it is the signal of a timer. The caller holds mu.
+// timerQueuedLocked notes that s was queued in the guest, if it is the signal of a timer. The
+// caller holds mu.
 func (g *Guest) timerQueuedLocked(s *signal) {
 	if s.info.Code() != abi.SITimer {
 		return
@@ -102,8 +103,8 @@ func (g *Guest) lookAtTimers() {
 	}
 }
 
-// releaseTimersLocked hands over the waiting signals of timers whose last signal was taken. The
-// caller holds mu.
+// releaseTimersLocked moves a timer's waiting signal to the inbox once the guest has taken the
+// timer's previous signal. The caller holds mu.
 func (g *Guest) releaseTimersLocked() {
 	g.timers.waiting = slices.DeleteFunc(g.timers.waiting, func(s signal) bool {
 		if g.timerPendsLocked(&s) {
@@ -115,10 +116,10 @@ func (g *Guest) releaseTimersLocked() {
 	})
 }
 
-// timerStopsLocked drops the waiting signal of a timer that the call c has deleted or stopped: a
-// kernel would only have counted it. The caller holds mu.
+// timerStopsLocked drops the waiting signal of a timer that the call c has deleted or stopped. The
+// kernel would only have counted that signal as an overrun. The caller holds mu.
 func (g *Guest) timerStopsLocked(c *call) {
-	const settime, remove, valueOff = 223, 226, 16 // struct itimerspec has the period first
+	const settime, remove, valueOff = 223, 226, 16 // valueOff: offset of it_value in struct itimerspec
 	stops := c.nr == remove
 	if c.nr == settime {
 		for _, in := range c.req.In {
@@ -130,7 +131,7 @@ func (g *Guest) timerStopsLocked(c *call) {
 	}
 }
 
-// merges reports whether a signal like s is among those that are not queued yet, so that s adds nothing to it.
+// merges reports whether list has a signal with which the kernel would merge s.
 func merges(list []signal, s *signal) bool {
 	for i := range list {
 		if w := &list[i]; w.process == s.process && (s.process || w.tid == s.tid) && w.info.Merges(&s.info) {

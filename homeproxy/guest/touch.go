@@ -19,21 +19,23 @@ import (
 	"mosix/internal/tracer"
 )
 
-// A thread that touches anchored memory waits in a page fault. This agent stops it, sends its registers
-// and its instruction home, and lets it continue with the registers that come back. It holds traceMu all
-// that time, so no signal and no move comes in between.
+// A thread that touches anchored memory waits in a page fault. This agent stops it, sends its
+// registers and its instruction home, and lets it continue with the registers that come back. The
+// agent holds traceMu throughout, so no signal and no move can intervene.
 //
-// The agent may die after home has executed the instruction. So it first sets the thread aside: without a
-// tracer the thread waits in pause(2), and the next agent finds its registers in the region.
+// The agent may die after home has executed the instruction. So it first sets the thread aside: it
+// saves the registers in the region, and points the thread at a pause(2) loop. If the agent dies,
+// the thread waits there for the next agent.
 
-// Fault points of a touch.
+// Points in a touch at which tests can inject failures.
 var (
 	TouchAside    = fault.Register("touch-before-request")
 	TouchAnswered = fault.Register("touch-after-result")
 	TouchApplied  = fault.Register("touch-after-registers")
 )
 
-// touch is a burst on its way. The guest can change the copy in its region: it misleads only itself.
+// touch is an access to anchored memory that was sent home, or is about to be. The guest can change
+// the copy in its region, but would mislead only itself.
 type touch struct {
 	TID  id.HomePID
 	Seq  id.Seq
@@ -45,8 +47,8 @@ type touch struct {
 // States of the touch at stub.TouchOff.
 const (
 	noTouch   = iota
-	touchKept // its thread may be set aside
-	touchSent // home may have executed it
+	touchKept // the touch is stored, and its thread may be set aside
+	touchSent // home may have executed the instruction
 )
 
 func (g *Guest) touchState() *uint32 { return kern.Word(g.Region.B, stub.TouchOff) }
@@ -64,28 +66,29 @@ func (g *Guest) endTouch() {
 	g.aside.Store(nil)
 }
 
-// touches has the state of serveTouches. Guest.mu guards it.
+// touches holds the state of serveTouches. Guest.mu guards it.
 type touches struct {
-	left   *touch        // of an earlier agent
-	errand *errand       // of left; nil: home has not got it
-	count  int           // touches since cpu was read
-	cpu    time.Duration // CPU time of the guest
+	left   *touch        // the touch that an earlier agent left unfinished
+	errand *errand       // the request for that touch; nil: it was not sent home
+	count  int           // number of touches since the last sample
+	cpu    time.Duration // CPU time of the guest at the last sample
 }
 
-// A guest goes home if it computes for less than touchWork between two touches, on the average of
-// touchSample touches. A touch takes about as long.
+// A guest goes home if it computes for less than touchWork between two touches, averaged over
+// touchSample touches. One touch takes about as long as touchWork.
 const (
 	touchSample = 1000
 	touchWork   = 250 * time.Microsecond
 )
 
-// touchLooks is when a thread that waits for home is first checked for its end, or for SIGSTOP.
+// touchLooks is how long awaitTouch waits before it first checks whether the thread has ended or
+// the shadow is stopped.
 const touchLooks = 50 * time.Millisecond
 
 // serveTouches runs until Stop is called.
 func (g *Guest) serveTouches() {
 	g.finishLeftTouch()
-	g.anchors.wake() // an earlier agent may have read their reports
+	g.anchors.wake() // an earlier agent may have read the userfaultfd messages of waiting threads
 	var wait kern.Linger
 	for {
 		if _, ended := wait.PollIn(g.anchors.faults, g.anchors.quit); ended {
@@ -105,8 +108,8 @@ func (g *Guest) serveTouches() {
 
 var errNotNow = errors.New("the guest is arriving or leaving")
 
-// withTouching stops thread tid for f. It does nothing if there is no such thread, or if it waits for
-// the move home.
+// withTouching stops thread tid and calls f. It does nothing if there is no such thread, or if the
+// thread waits for the move home.
 func (g *Guest) withTouching(tid id.HomePID, f func(*tracer.Thread) error) error {
 	g.traceMu.Lock()
 	defer g.traceMu.Unlock()
@@ -127,9 +130,9 @@ func (g *Guest) withTouching(tid id.HomePID, f func(*tracer.Thread) error) error
 	return err
 }
 
-// serveTouch lets home execute the instruction at which the held thread t stands.
+// serveTouch lets home execute the instruction at which the held thread t has stopped.
 func (g *Guest) serveTouch(tid id.HomePID, t *tracer.Thread) error {
-	if t.Regs.OrigRAX != abi.NoCall || t.Halted { // it has left the fault; it will touch again
+	if t.Regs.OrigRAX != abi.NoCall || t.Halted { // the thread has left the fault, and will touch again
 		return nil
 	}
 	x, why, err := g.touchOf(tid, t)
@@ -143,7 +146,8 @@ func (g *Guest) serveTouch(tid id.HomePID, t *tracer.Thread) error {
 	return g.finishTouch(t, x, e)
 }
 
-// touchOf reads the touch of a held thread. why says why the shadow cannot execute it, or is "".
+// touchOf reads the touch of a held thread. If the shadow cannot execute the instruction, the
+// result why gives the reason. Otherwise it is "".
 func (g *Guest) touchOf(tid id.HomePID, t *tracer.Thread) (x *touch, why string, err error) {
 	x = &touch{TID: tid, Mask: t.Mask, Regs: t.Regs, Touch: burst.Touch{State: burst.StateOf(t.Regs)}}
 	copy(x.Code[:], bytes.Repeat([]byte{burst.Unreadable}, len(x.Code)))
@@ -163,23 +167,24 @@ func (g *Guest) touchOf(tid id.HomePID, t *tracer.Thread) (x *touch, why string,
 	return x, why, err
 }
 
-// locksRobustMutex reports whether a thread is about to lock a robust mutex in anchored memory. This
-// kernel could not release it at the thread's end.
+// locksRobustMutex reports whether a thread is about to lock a robust mutex in anchored memory. The
+// host's kernel could not release that mutex when the thread ends.
 func (g *Guest) locksRobustMutex(host int) bool {
 	var pending [8]byte // list_op_pending of struct robust_list_head
 	head, _, _ := kern.RobustList(host)
-	_, _ = g.ReadMemory(mem.Addr(head+16), pending[:]) // without a list it stays 0
+	_, _ = g.ReadMemory(mem.Addr(head+16), pending[:]) // without a robust list, pending stays 0
 	return g.isAnchored(mem.Addr(le.Uint64(pending[:])))
 }
 
-// sendTouch sets the held thread aside and sends x home. It returns nil if the thread must touch again,
-// here or at home.
+// sendTouch sets the held thread aside and sends x home. It returns nil if the thread must touch
+// again, here or at home.
 func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*errand, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	th := g.threads.of(x.TID)
 	if why != "" {
-		// A signal may have taken the thread elsewhere since its report. The second report is certain.
+		// A signal may have moved the thread to other code after its page fault. So go home only
+		// after a second fault at the same instruction.
 		if th.refusedAt == t.Regs.RIP {
 			g.goHome(why)
 		}
@@ -197,10 +202,10 @@ func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*errand, erro
 	aside.SetCall(0)
 	aside.RIP = uint64(g.Region.At(g.code.At.Entry))
 	g.aside.Store(&asideThread{t.TID, x.Mask})
-	if err := errors.Join(t.SetMask(^uint64(0)), t.SetRegs(aside)); err != nil { // no handler may run aside
+	if err := errors.Join(t.SetMask(^uint64(0)), t.SetRegs(aside)); err != nil { // block all signals while the thread is set aside
 		return nil, err
 	}
-	_ = TouchAside.Hit() // only for crashes
+	_ = TouchAside.Hit() // tests use this point only to crash the agent
 	atomic.StoreUint32(g.touchState(), touchSent)
 	e := x.errand()
 	g.run(e)
@@ -212,7 +217,7 @@ func (x *touch) errand() *errand {
 	return &errand{tid: x.TID, seq: x.Seq, req: req, result: make(chan homeproxy.Result, 1)}
 }
 
-// countTouchLocked sends a guest home that touches too often.
+// countTouchLocked counts a touch, and sends the guest home if it touches too often.
 func (g *Guest) countTouchLocked() {
 	s := &g.touches
 	if s.count++; s.count < touchSample {
@@ -225,8 +230,8 @@ func (g *Guest) countTouchLocked() {
 	s.count, s.cpu = 0, cpu
 }
 
-// finishTouch waits for the result of e, and gives it to the held thread t, which is set aside. Without
-// e the thread returns to its instruction.
+// finishTouch waits for the result of e, and gives it to the held thread t, which is set aside. If
+// e is nil, the thread returns to its instruction.
 func (g *Guest) finishTouch(t *tracer.Thread, x *touch, e *errand) (err error) {
 	res := homeproxy.Result{Ret: -abi.ERestartNoInt}
 	if e != nil {
@@ -291,7 +296,7 @@ func (g *Guest) adoptTouchLocked() {
 	}
 }
 
-// finishLeftTouch lets the thread continue that an earlier agent has set aside.
+// finishLeftTouch resumes the thread that an earlier agent has set aside.
 func (g *Guest) finishLeftTouch() {
 	g.mu.Lock()
 	x, e := g.touches.left, g.touches.errand

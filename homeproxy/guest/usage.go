@@ -21,28 +21,28 @@ const (
 	sysWait4     = 61
 	sysWaitid    = 247
 
-	tick = 10_000_000 // ns in a tick, by which /proc counts
+	tick = 10_000_000 // ns in a clock tick, the unit of CPU time in /proc
 )
 
-// account has the CPU time that a guest has used away from home. It is added to what home's kernel
-// has counted.
+// account holds the CPU time that a guest has used away from home. It is added to the CPU time that
+// home's kernel has counted.
 type account struct {
-	before       image.Usage                // on all hosts before this one
-	threads      map[id.HomePID]image.Usage // the same, by thread
-	atHome       uint64                     // ns, what home had counted when the process left
-	lastReported map[id.HomePID]image.Usage // by thread, 0 for all: a later report is never lower
+	before       image.Usage                // usage on all earlier hosts
+	threads      map[id.HomePID]image.Usage // usage on all earlier hosts, by thread
+	atHome       uint64                     // CPU time at home when the process left, in ns
+	lastReported map[id.HomePID]image.Usage // by TID (0: the process); later reports are never lower
 
-	// What home had counted when it was last asked, by thread, 0 for all. It changes only while
-	// home makes calls for the process.
+	// home holds the CPU time that home last reported, by TID (0: the process). That time changes
+	// only while home makes calls for the process.
 	home  map[id.HomePID]homeCount
-	calls uint64 // sent home, except those that ask for CPU time
+	calls uint64 // number of calls sent home, except those that read CPU time
 
-	// The page in which the guest's own code adds these times to the host's count. nil: the guest
-	// asks this agent each time.
+	// host is the page from which the guest's own code reads these times, to add them to the host's
+	// count. If it is nil, the guest asks this agent each time.
 	host  *thaw.HostCounts
-	aging bool // a timer for ageCounts runs
-	// By thread, 0 for all: user and system time on this host, as the kernel told the guest. It is
-	// set when the guest leaves.
+	aging bool // a check by ageCounts is scheduled
+	// exact holds user and system time on this host, by TID (0: the process), as getrusage in the
+	// guest reports them. leaveHost sets it.
 	exact map[id.HomePID]image.Usage
 }
 
@@ -57,10 +57,10 @@ const countFresh = 20 * time.Millisecond
 // accountRoom is the room for one guest's account in the keeper's scratch area, in bytes.
 const accountRoom = stub.ScratchSize / stub.MaxMembers &^ 7
 
-// openAccount begins the account from the image m. If m is nil it reads what an earlier agent has
-// written into the keeper's scratch area, which no guest can reach. A process that was forked here
-// has no threads in m. There is room for a limited number of threads: with more, the CPU clocks of
-// the others go back when a new agent takes over.
+// openAccount begins the account from the image m. If m is nil, it reads the account that an
+// earlier agent has stored in the keeper's scratch area, which no guest can reach. A process that
+// was forked here has no threads in m. The area has room for a limited number of threads. The CPU
+// clocks of any further threads go back when a new agent takes over.
 func (g *Guest) openAccount(m *image.Process) {
 	g.used = account{threads: map[id.HomePID]image.Usage{}, lastReported: map[id.HomePID]image.Usage{}, home: map[id.HomePID]homeCount{}}
 	b := g.Den.Keeper.Scratch()[g.entry*accountRoom:][:accountRoom]
@@ -110,7 +110,8 @@ func (g *Guest) openAccount(m *image.Process) {
 	}
 }
 
-// limitCPU sets the guest's RLIMIT_CPU to what remains of the limit: this kernel counts from 0.
+// limitCPU sets the guest's RLIMIT_CPU to the unused part of the limit, because the host's kernel
+// counts from 0.
 func (g *Guest) limitCPU(soft, hard uint64) {
 	used := (g.used.atHome + g.used.before.Run) / 1e9
 	rest := func(limit uint64) uint64 {
@@ -127,7 +128,7 @@ func (g *Guest) limitCPU(soft, hard uint64) {
 	}
 }
 
-// Charge stores the CPU time that was used away from home in the image with which the guest leaves.
+// Charge stores the CPU time used away from home in m, the image of the leaving guest.
 func (g *Guest) Charge(m *image.Process) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -137,7 +138,7 @@ func (g *Guest) Charge(m *image.Process) {
 	}
 }
 
-// Used returns the process's resource usage on other nodes so far.
+// Used returns the total resource usage of the process away from home.
 func (g *Guest) Used() image.Usage {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -147,8 +148,8 @@ func (g *Guest) Used() image.Usage {
 // lastUsage returns the usage to send home when the process ends.
 func (g *Guest) lastUsage() []homeproxy.Blob { return []homeproxy.Blob{{Data: g.usage(0).Encode()}} }
 
-// usage returns the usage of thread tid on other nodes, or of the whole process for 0. The caller
-// holds mu.
+// usage returns the usage away from home of thread tid or, if tid is 0, of the whole process. The
+// caller holds mu.
 func (g *Guest) usage(tid id.HomePID) image.Usage {
 	u, before := g.here(tid), g.used.before
 	if tid != 0 {
@@ -212,8 +213,9 @@ func (g *Guest) clockOwner(clock uint32, self id.HomePID) (tid id.HomePID, ok bo
 	return 0, n == 0 || n == g.Process.PID
 }
 
-// amend adds the CPU time that was used away from home to home's answer, if the call asks for it.
-// It also sets limits on the guest that were set at home. The caller holds mu.
+// amend completes home's answer to a call that reads CPU time: it adds the time used away from
+// home. If the call has set a resource limit at home, amend also sets it on the guest. The caller
+// holds mu.
 func (g *Guest) amend(c *call, res *homeproxy.Result) {
 	if g.used.host != nil && (c.nr == sysWait4 || c.nr == sysWaitid) {
 		g.used.host.StaleTimes()
@@ -260,7 +262,7 @@ func (g *Guest) amend(c *call, res *homeproxy.Result) {
 }
 
 // cpuClock answers a read of a CPU-time clock. Programs read them often, so home is asked only if
-// its count is not known. The caller holds mu.
+// its count is unknown or stale. The caller holds mu.
 func (g *Guest) cpuClock(c *call, row *homeproxy.Row, args [6]uint64) {
 	clock := uint32(args[0])
 	tid, own := g.clockOwner(clock, c.tid)
@@ -289,8 +291,8 @@ func clockPart(clock uint32, u image.Usage) uint64 {
 	return u.Run
 }
 
-// setLimit sets a limit on the guest that home has just set for the process. It uses the value that
-// home was sent: the guest's memory may have changed.
+// setLimit applies a resource limit to the guest, after home has set it for the process. It uses
+// the value that was sent home, because the guest's memory may have changed.
 func (g *Guest) setLimit(c *call, what uint32, at uint64) {
 	for _, b := range c.req.In {
 		if uint64(b.Addr) != at || len(b.Data) != 16 {
@@ -302,8 +304,8 @@ func (g *Guest) setLimit(c *call, what uint32, at uint64) {
 			g.limitCPU(soft, hard)
 		case kern.LimitCore:
 			if soft > 0 && !g.cores {
-				// After the next move away it has the fault handler that this needs (see
-				// thaw.Refault).
+				// A core file needs the agent's fault handler (see thaw.Refault). Only a move from
+				// home installs that handler.
 				c.homeward = "it may leave a core file from now on"
 			}
 			g.cores = soft > 0

@@ -9,8 +9,8 @@ import (
 	"mosix/internal/stub"
 )
 
-// showMemory corrects what the guest has read about itself in /proc: home's files show memory and
-// CPU time of the shadow. The caller holds mu.
+// showMemory corrects the result of a read from the guest's own files in /proc. At home these files
+// show the memory and CPU time of the shadow. The caller holds mu.
 func (g *Guest) showMemory(c *call, res *homeproxy.Result) {
 	if res.View == homeproxy.NoView || len(res.Out) == 0 {
 		return
@@ -33,7 +33,7 @@ func (g *Guest) showMemory(c *call, res *homeproxy.Result) {
 	res.Out[0].Data, res.Ret = b, int64(len(b))
 }
 
-// shown returns text, the content of such a file at home, with the values of the guest.
+// shown takes text, the content of a /proc file at home, and returns it with the guest's values.
 func (g *Guest) shown(v homeproxy.View, text []byte) []byte {
 	name := map[homeproxy.View]string{homeproxy.ViewStatus: "status", homeproxy.ViewStat: "stat", homeproxy.ViewThread: "stat", homeproxy.ViewStatm: "statm"}[v]
 	path := fmt.Sprintf("/proc/%d/%s", g.PID, name)
@@ -42,7 +42,7 @@ func (g *Guest) shown(v homeproxy.View, text []byte) []byte {
 	}
 	here, err := os.ReadFile(path)
 	if err != nil {
-		return text // it has just ended
+		return text // the guest or the thread has just ended
 	}
 	b := v.Amend(text, v.Uncaught(here, g.faulting.Load()), uint64(len(g.Region.B)), stub.CodeSize)
 	if v == homeproxy.ViewStat || v == homeproxy.ViewThread {

@@ -11,23 +11,23 @@ import (
 )
 
 // Some timed calls end with EINTR after a mere stop, and have no restart block that knows the
-// remaining time. This agent answers them with -516, as if they had one. If no handler runs, the
-// guest's kernel then makes restart_syscall. That tells a continued call from a new one, and the
-// call is forwarded again for the remaining time.
+// remaining time. This agent answers them with ERESTART_RESTARTBLOCK (-516), as if they had a
+// restart block. If no handler runs, the guest's kernel then makes restart_syscall. So this agent
+// can distinguish a continued call from a new one, and forwards it again with the remaining time.
 
 // homeMono returns home's CLOCK_MONOTONIC, in ns.
 func (g *Guest) homeMono() int64 { return kern.Now(kern.ClockMonotonic) + g.Clocks.Mono }
 
-// Until returns the end of the call that thread host repeats, in ns of home's CLOCK_MONOTONIC; 0:
-// it has none.
+// Until returns the deadline of the call that the thread with host TID host repeats, in ns of
+// home's CLOCK_MONOTONIC. It returns 0 if there is no deadline.
 func (g *Guest) Until(host int) int64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.threads.onHost(host).until
 }
 
-// applyTimeout records the end of such a call. If the call continues, it sets the remaining time.
-// The caller holds mu.
+// applyTimeout records the deadline of a timed call that has no restart block. For a continued call
+// it sets the timeout to the remaining time. The caller holds mu.
 func (g *Guest) applyTimeout(c *call, req *homeproxy.Request) {
 	form := abi.TimeoutOf(uint64(c.nr))
 	d, timed := req.Timeout()
@@ -38,7 +38,7 @@ func (g *Guest) applyTimeout(c *call, req *homeproxy.Request) {
 	case c.until == 0:
 	case timed:
 		req.SetTimeout(time.Duration(c.until - g.homeMono()))
-	default: // the timeout belongs to the socket, and would begin again
+	default: // the timeout is a socket option, which home's kernel would start again
 		g.startAfter(time.Duration(c.until-g.homeMono()), func() {
 			g.mu.Lock()
 			defer g.mu.Unlock()
@@ -59,9 +59,9 @@ func (g *Guest) outcome(c *call, ret int64) int64 {
 	return ret
 }
 
-// unfinished turns the result of such a call that was interrupted into a restart code. A stop, an
-// ignored signal and a signal for another thread must not show as EINTR. If a handler runs, the
-// guest's kernel returns EINTR.
+// unfinished turns the result of an interrupted timed call that has no restart block into a restart
+// code. A stop, an ignored signal and a signal for another thread must not show as EINTR. If a
+// handler runs, the guest's kernel returns EINTR.
 func (g *Guest) unfinished(c *call, ret int64) int64 {
 	if abi.TimeoutOf(uint64(c.nr)) == abi.TimeoutNone || c.restart || ret != -int64(kern.EINTR) && !abi.IsRestart(ret) {
 		return ret
@@ -82,8 +82,8 @@ func (g *Guest) unfinished(c *call, ret int64) int64 {
 
 const sysConnect = 42
 
-// isLocal reports whether at is the address of a Unix socket. Such a connect waits for room in the
-// listener's queue, and fails with another error at its timeout.
+// isLocal reports whether at is the address of a Unix socket. A connect to it waits for room in the
+// listener's queue. At its timeout it fails with EAGAIN, not EINPROGRESS.
 func (g *Guest) isLocal(at mem.Addr) bool {
 	const afUnix = 1
 	var family [2]byte

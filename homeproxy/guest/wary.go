@@ -9,14 +9,14 @@ import (
 	"mosix/internal/procfs"
 )
 
-// injectTime limits how long a thread of a guest may take for injected calls. They take
-// microseconds; on a busy machine, or with a call over much memory, perhaps seconds.
+// injectTime limits how long a thread of a guest may take for injected calls. They usually take
+// microseconds. On a busy machine, or for a call that covers much memory, they may take seconds.
 const injectTime = 30 * time.Second
 
 // limitInjection ends the guest if calls that this agent injects into thread host take too long.
-// The guest's other threads still run: they can change the code that makes the calls, and this
-// agent would wait for ever. A thread that is stopped is not to blame: it waits for this agent. The
-// caller calls done when it has the thread back.
+// The guest's other threads still run, and can change the code that makes the calls. This agent
+// would then wait forever. The guest is spared if the thread is in a ptrace stop, where it waits
+// for this agent. The caller calls done when the injected calls have ended.
 func (g *Guest) limitInjection(host int) (done func()) {
 	t := time.AfterFunc(injectTime, func() {
 		for range 3 { // if the whole machine was stopped, the calls get time to end
@@ -30,9 +30,10 @@ func (g *Guest) limitInjection(host int) (done func()) {
 	return func() { t.Stop() }
 }
 
-// Spoiled ends a guest in which this agent cannot inject calls any more, for the reason cause. No
-// signal would reach the guest, and it could never go home. Only a program that writes to memory
-// which is not its own gets into this state. Home learns of its end as of any other.
+// Spoiled ends a guest into which this agent can no longer inject calls, and logs cause. No signal
+// would reach such a guest, and it could never go home. Spoiled kills the keeper, and with it all
+// guests of the den. Only a program that writes to the agent's pages in its address space gets into
+// this state. Home learns of the guest's end in the usual way.
 func (g *Guest) Spoiled(cause error) {
 	g.log.Error("killing a guest that has changed the page it shares with this agent", "process", g.Process, "err", cause)
 	if err := kern.Kill(g.Den.KeeperID, abi.SIGKILL); err != nil && !kern.IsGone(err) {
@@ -47,7 +48,7 @@ func runs(pid, tid int) bool {
 }
 
 // flood is the number of calls in a floodWindow above which the agent pauses after each call of a
-// guest. So a guest whose calls cost it nothing cannot keep this agent from serving others. A
+// guest. So a guest that makes many cheap calls cannot keep this agent from serving other guests. A
 // forwarded call takes longer than the pause anyway.
 const (
 	flood       = 25000
@@ -55,7 +56,7 @@ const (
 	floodBreath = 100 * time.Microsecond
 )
 
-// meter counts the calls of a guest.
+// meter counts the calls that arrive on one seccomp listener, from a guest and its children.
 type meter struct {
 	since time.Time
 	calls int

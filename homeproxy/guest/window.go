@@ -7,13 +7,14 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// For a write that this agent answers, the processor must switch to the agent and back; on a busy
-// machine both wait for it. So while home has not confirmed earlier writes, the guest's own code
-// adds further ones to the same buffer (see thaw.Window). Each call that reaches this agent, each
-// signal and each answer to writes ends this: then the agent takes the writes over.
+// For each write that this agent answers, the processor must switch to the agent and back. On a
+// busy machine, both agent and guest wait for a processor. So while earlier writes are unconfirmed,
+// the guest's own code appends further writes to the same buffer (see thaw.Window). This window
+// closes at each call that reaches the agent, each signal, and each result of buffered writes. The
+// agent then takes over the appended writes.
 
-// openWindow lets the guest add writes by itself, if the next one would be answered here. The
-// caller holds mu.
+// openWindow lets the guest add writes by itself, if this agent would answer the next write itself.
+// The caller holds mu.
 func (g *Guest) openWindow() {
 	b := &g.behind
 	most := min(behindSize, b.room-b.sent)
@@ -28,9 +29,10 @@ func (g *Guest) openWindow() {
 	w.Open(uint32(b.to.fd), g.bufferAt(b.which), b.next, most)
 }
 
-// closeWindow ends this, and takes over the writes that the guest has added. The caller holds mu.
+// closeWindow stops the guest from adding writes by itself, and takes over the writes that the
+// guest has added. The caller holds mu.
 func (g *Guest) closeWindow() {
-	if g.Region == nil || g.Borrows() { // after vfork the window is its parent's
+	if g.Region == nil || g.Borrows() { // a child of vfork has its parent's window
 		return
 	}
 	w, b := thaw.WindowOf(g.Region), &g.behind
@@ -46,7 +48,7 @@ func (g *Guest) closeWindow() {
 	w.Forget()
 }
 
-// bufferAt returns the guest's address of a buffer of writes.
+// bufferAt returns the address of write buffer i in the guest.
 func (g *Guest) bufferAt(i int) mem.Addr {
 	return g.Region.Addr(stub.WritesOff + logData + i*behindSize)
 }
