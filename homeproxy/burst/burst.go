@@ -1,6 +1,7 @@
 // Package burst lets a shadow execute the instructions by which its guest touches anchored memory:
-// shared memory that stays at home (decision 0035). Its one invariant: whatever a host sends, the
-// compiled code ends soon, and uses only registers, its own stack and one anchored area.
+// shared memory that stays at home (decision 0035). Its one invariant: for any input from a host,
+// the compiled code runs a bounded number of instructions. It uses only registers, its own stack
+// and one anchored area.
 package burst
 
 import (
@@ -9,24 +10,26 @@ import (
 	"mosix/internal/abi"
 )
 
-// Call is the number of the request that carries a Touch. No kernel has such a system call.
+// Call is the system call number of a request that carries a Touch. No kernel has such a system
+// call.
 const Call = 0x4d5359
 
-// State has the registers that a burst can change.
+// State holds the registers that a burst can change.
 type State struct {
-	Regs   [16]uint64 // by their numbers in instructions; RSP is not used
-	Flags  uint64     // only the arithmetic ones count
-	Next   int64      // distance from the touching instruction to the one that comes next
+	Regs   [16]uint64 // indexed by x86 register number; RSP is not used
+	Flags  uint64     // RFLAGS; only the arithmetic flags are used
+	Next   int64      // bytes from the touching instruction to where the guest continues
 	Vector [16]byte   // the XMM register of the touching instruction, if it has one
 }
 
 // Touch is an instruction that has touched anchored memory, with the code around it.
 type Touch struct {
 	State
-	Code [Before + After]byte // the instruction begins at Before
+	Code [Before + After]byte // the touching instruction begins at offset Before
 }
 
-// Bytes of code in a Touch. Loops jump back to code before the instruction.
+// Before and After are the sizes of the code in a Touch that precedes the touching instruction, and
+// that begins with it. Earlier code is included because loops jump back to it.
 const (
 	Before = 64
 	After  = 128
@@ -54,7 +57,8 @@ func StateOf(r abi.Regs) State {
 	return s
 }
 
-// Apply changes the registers of a thread at the touching instruction to those after the burst.
+// Apply sets r, the registers of a thread at the touching instruction, to their values after the
+// burst.
 func (s *State) Apply(r *abi.Regs) {
 	for i, to := range numbered(r) {
 		*to = s.Regs[i]

@@ -10,24 +10,26 @@ import (
 	"mosix/internal/mem"
 )
 
-// A burst is a copy of the touching instruction and of those that follow it. It ends before the first
-// instruction that needs anything but registers and the area. So a compare-and-swap loop finishes at home,
-// and does not starve beside processes there.
+// A burst is a copy of the touching instruction and of those that follow it. It ends before the
+// first instruction that needs more than registers and the anchored area. So a compare-and-swap
+// loop finishes at home, and does not starve when it competes with processes there.
 //
-// The shadow's thread enters it by rt_sigreturn, which loads all registers and blocks all signals.
+// The shadow's thread enters a burst by rt_sigreturn, which loads all registers and blocks all
+// signals.
 
 // Limits of a burst.
 const (
 	CodeSize         = 4096 // bytes of compiled code
 	mostInstructions = 40
-	mostLoops        = 4096 // jumps backward
+	mostLoops        = 4096 // backward jumps that one burst may execute
 )
 
-// The data of a burst begins with a State. RSP points to its Vector, and the end of the burst pushes the
-// other fields. Behind the State follow the start of the area and the number of loops that are left.
+// The data of a burst begins with a State. RSP points to its Vector, and the end of the burst
+// pushes the other fields. After the State come the start address of the area and the number of
+// backward jumps that are still allowed.
 const (
 	stackAt  = 18 * 8
-	startAt  = 16 // from stackAt
+	startAt  = 16 // startAt and loopsAt are offsets from stackAt
 	loopsAt  = 24
 	DataSize = stackAt + 32
 )
@@ -37,19 +39,19 @@ type Place struct {
 	Area       mem.Range
 	Writable   bool
 	Code, Data mem.Addr // addresses for Burst.Code and Burst.Data
-	// The thread continues with these registers, and with 0 in RAX.
+	// After the burst, the shadow's thread continues with these registers, and with 0 in RAX.
 	RIP, RSP, R15 mem.Addr
 }
 
-// Burst has the bytes that a shadow needs.
+// Burst holds the bytes that a shadow needs to run a burst.
 type Burst struct {
 	Code    []byte
 	Data    []byte // after the burst it begins with the encoded State
 	Context []byte // struct ucontext; rt_sigreturn expects it at RSP
 }
 
-// Compile returns the burst for t. ok is false if the touching instruction is not allowed, or does not
-// stay within the area and its protection.
+// Compile returns the burst for t. ok is false if the touching instruction is not allowed, accesses
+// memory outside the area, or writes to a read-only area.
 func Compile(t *Touch, p Place) (b Burst, ok bool) {
 	r, xmm, ok := t.Operand()
 	first, _ := decode(t.Code[Before:])
@@ -78,12 +80,14 @@ func Compile(t *Touch, p Place) (b Burst, ok bool) {
 	return Burst{c.out, data, context(&t.State, p.Code+mem.Addr(entry), p.Data+stackAt)}, len(c.out) <= CodeSize
 }
 
-// Shorten makes the burst with this data end at its next jump backward. Its thread must be stopped.
+// Shorten makes the burst with this data end at its next backward jump. Its thread must be stopped.
 func Shorten(data []byte) { le.PutUint64(data[stackAt+loopsAt:], 1) }
 
 // context returns a struct ucontext with the registers of s, and with all signals blocked.
 func context(s *State, rip, sp mem.Addr) []byte {
-	const keepStack, userSS = 0xff, 0x2b // invalid flags: the kernel leaves the alternate stack as it is
+	// keepStack is an invalid value of ss_flags, so the kernel leaves the alternate stack
+	// unchanged.
+	const keepStack, userSS = 0xff, 0x2b
 	r := s.Regs
 	words := [38]uint64{3: keepStack, 5: r[8], r[9], r[10], r[11], r[12], r[13], r[14], r[15], r[7], r[6], r[5], r[3], r[2], r[0], r[1],
 		uint64(sp), uint64(rip), s.Flags & arithmetic, abi.UserCS64 | userSS<<48, 37: math.MaxUint64}
@@ -102,10 +106,11 @@ type compiler struct {
 	jumps  []jump
 }
 
-// jump is a jump that ends at an offset of out, and leads to the copy of an offset of the source.
+// jump is an emitted jump whose target must be filled in. end is the offset in compiler.out at
+// which the instruction ends. to is the offset of its target in compiler.source.
 type jump struct{ end, to int }
 
-// Instructions of one byte, and the first bytes of others.
+// Opcodes: whole one-byte instructions, and the first bytes of longer ones.
 const (
 	pushRAX, popRAX = 0x50, 0x58
 	pushf, popf     = 0x9c, 0x9d
@@ -115,10 +120,11 @@ const (
 
 func (c *compiler) emit(b ...byte) { c.out = append(c.out, b...) }
 
-// emit32 emits b and a number of 32 bits.
+// emit32 emits b, followed by n as a 32-bit number.
 func (c *compiler) emit32(n int, b ...byte) { c.out = le.AppendUint32(append(c.out, b...), uint32(n)) }
 
-// follow copies instructions from offset at on, until the burst ends or reaches an earlier copy.
+// follow copies instructions starting at offset at, until the burst ends or reaches an earlier
+// copy.
 func (c *compiler) follow(at int) {
 	for {
 		if _, copied := c.copies[at]; copied {
@@ -164,10 +170,11 @@ func (c *compiler) jump(cond byte, to int) {
 	c.jumps = append(c.jumps, jump{len(c.out), to})
 }
 
-// guard ends the burst before the instruction in, at offset at, unless its operand lies in the area.
+// guard emits a bounds check for the instruction in, at source offset at. The check ends the burst
+// unless the operand lies in the area.
 func (c *compiler) guard(in *instruction, at int) {
 	m := in.operand
-	base, index, scale := byte(m.Base-x86.RAX), byte(rsp), byte(0) // RSP stands for no index
+	base, index, scale := byte(m.Base-x86.RAX), byte(rsp), byte(0) // in a SIB byte, RSP means no index
 	if m.Index != 0 {
 		index, scale = byte(m.Index-x86.RAX), byte(bits.TrailingZeros8(m.Scale))
 	}
@@ -179,7 +186,8 @@ func (c *compiler) guard(in *instruction, at int) {
 	c.leaveUnless(jbe, at)
 }
 
-// leaveUnless ends the burst at offset at, unless the short jump op is taken. Both ways pop the flags.
+// leaveUnless emits code that ends the burst at source offset at, unless the short jump op is
+// taken. Both paths pop the flags.
 func (c *compiler) leaveUnless(op byte, at int) {
 	c.emit(op, 0, popf)
 	from := len(c.out) - 1
@@ -188,13 +196,14 @@ func (c *compiler) leaveUnless(op byte, at int) {
 	c.emit(popf)
 }
 
-// leave ends the burst. The guest continues at offset at of the source.
+// leave emits code that ends the burst. The guest continues at offset at of the source.
 func (c *compiler) leave(at int) {
 	c.emit32(at-Before, pushValue)
-	c.emit32(-len(c.out)-5, jmp) // to finish
+	c.emit32(-len(c.out)-5, jmp) // jump to offset 0, the code that finish emits
 }
 
-// finish emits the end of every burst, at offset 0. It completes the State and returns to the stub.
+// finish emits the end of every burst, at offset 0. That code completes the State and returns to
+// the stub.
 func (c *compiler) finish() {
 	c.emit(pushf)
 	for r := byte(15); r < 16; r-- {

@@ -9,12 +9,12 @@ import (
 	"mosix/internal/mem"
 )
 
-// The instructions that a shadow executes. None has an operand that it does not name, but for RAX and
-// RDX. None can fault inside an area, but for those in aligned.
+// These lists hold the instructions that a shadow executes. None has an implicit operand other than
+// RAX and RDX. Only those in the list aligned can fault inside an area.
 var (
 	lockable = []x86.Op{x86.ADD, x86.ADC, x86.SUB, x86.SBB, x86.AND, x86.OR, x86.XOR, x86.INC, x86.DEC, x86.NEG, x86.NOT,
 		x86.XADD, x86.XCHG, x86.CMPXCHG, x86.BTS, x86.BTR, x86.BTC}
-	reading = []x86.Op{x86.CMP, x86.TEST, x86.BT, x86.MUL, x86.IMUL} // they do not write their first operand to memory
+	reading = []x86.Op{x86.CMP, x86.TEST, x86.BT, x86.MUL, x86.IMUL} // these do not write to their memory operand
 	bitwise = []x86.Op{x86.BT, x86.BTS, x86.BTR, x86.BTC}
 	integer = slices.Concat(lockable, reading, []x86.Op{x86.MOV, x86.MOVZX, x86.MOVSX, x86.MOVSXD, x86.LEA, x86.CDQE,
 		x86.SHL, x86.SHR, x86.SAR, x86.ROL, x86.ROR,
@@ -28,20 +28,20 @@ var (
 type instruction struct {
 	op      x86.Op
 	code    []byte
-	operand *x86.Mem // nil: it uses no memory
-	size    int      // of the operand, in bytes
-	writes  bool     // the operand
+	operand *x86.Mem // the memory operand; nil if there is none
+	size    int      // size of the memory operand, in bytes
+	writes  bool     // the instruction writes to its memory operand
 	xmm     int      // the number of its XMM register, or -1
 }
 
-// decode returns the instruction with which code begins, unless it is a jump or is not allowed.
+// decode returns the first instruction in code. ok is false if it is a jump or is not allowed.
 func decode(code []byte) (in instruction, ok bool) {
 	x, err := x86.Decode(code, 64)
 	if err != nil {
 		return in, false
 	}
 	in = instruction{op: x.Op, code: code[:x.Len], size: x.MemBytes, xmm: -1}
-	if x.Op == x86.NOP { // compilers pad with many forms of it; a burst leaves it out
+	if x.Op == x86.NOP { // compilers pad code with many forms of NOP; a burst omits them
 		return in, bytes.IndexByte(in.code, lock) < 0
 	}
 	for i, arg := range x.Args {
@@ -65,24 +65,26 @@ func decode(code []byte) (in instruction, ok bool) {
 		}
 	}
 	if _, fixed := x.Args[1].(x86.Imm); in.operand != nil && (in.size == 0 || slices.Contains(bitwise, x.Op) && !fixed) {
-		return in, false // a bit number in a register reaches beyond the operand
+		return in, false // a bit offset in a register can reach beyond the operand
 	}
 	known := slices.Contains(integer, x.Op) && in.xmm < 0 || slices.Contains(vector, x.Op) && in.xmm >= 0 && in.operand != nil
 	return in, known && in.hasPlainPrefixes()
 }
 
-// addresses reports whether r may be a part of an address. The shadow has another RSP and RIP.
+// addresses reports whether r may be a part of an address. RSP and RIP may not, because they have
+// other values in the shadow.
 func addresses(r x86.Reg) bool { return r >= x86.RAX && r <= x86.R15 && r != x86.RSP }
 
-// Prefixes.
+// Instruction prefixes.
 const word, lock, repne, rep, rex = 0x66, 0xf0, 0xf2, 0xf3, 0x40
 
-// hasPlainPrefixes reports whether the prefixes are those that a compiler writes. With others,
-// processors can disagree with the decoder.
+// hasPlainPrefixes reports whether the prefixes are those that a compiler writes. With other
+// prefixes, processors can disagree with the decoder.
 func (in *instruction) hasPlainPrefixes() bool {
 	b := in.code
 	if b[0] == word || in.xmm >= 0 && (b[0] == repne || b[0] == rep) {
-		// With the wrong one of them, the decoder ignores it and the processor refuses the instruction.
+		// The prefix must select the opcode. The decoder ignores a prefix that does not, but the
+		// processor rejects the instruction.
 		if without, _ := x86.Decode(b[1:], 64); in.xmm >= 0 && without.Op == in.op && !isMMX(without) {
 			return false
 		}
@@ -102,11 +104,11 @@ func isMMX(x x86.Inst) bool {
 	return slices.ContainsFunc(x.Args[:], func(a x86.Arg) bool { r, _ := a.(x86.Reg); return r >= x86.M0 && r <= x86.M7 })
 }
 
-// always is the condition of JMP. The others have the numbers of the processor.
+// always is the condition code for JMP. Conditional jumps use the processor's codes, 0 to 15.
 const always = 0xff
 
-// decodeJump returns the condition and the length of the jump with which code begins, and the distance
-// of its target from its end. The length is 0 for other instructions.
+// decodeJump returns the condition and the length of the jump at the start of b. distance is the
+// offset of the target from the end of the jump. length is 0 for other instructions.
 func decodeJump(b []byte) (cond byte, length, distance int) {
 	switch {
 	case len(b) >= 2 && b[0]&0xf0 == 0x70:
@@ -119,8 +121,8 @@ func decodeJump(b []byte) (cond byte, length, distance int) {
 	return 0, 0, 0
 }
 
-// Operand returns the memory that the touching instruction uses, and the number of its XMM register,
-// or -1. ok is false if a shadow does not execute this instruction.
+// Operand returns the memory that the touching instruction uses, and the number of its XMM
+// register, or -1. ok is false if a shadow does not execute this instruction.
 func (t *Touch) Operand() (r mem.Range, xmm int, ok bool) {
 	in, ok := decode(t.Code[Before:])
 	if !ok || in.operand == nil {
