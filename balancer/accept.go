@@ -8,17 +8,17 @@ import (
 
 // Memory that must stay free on a target, so that it does not start to swap.
 const (
-	reserveShare = 16       // 1/16 of its memory,
-	reserveLeast = 32 << 20 // but at least this many bytes
+	reserveShare = 16       // the reserve is 1/16 of the total memory
+	reserveLeast = 32 << 20 // minimum reserve, in bytes
 )
 
-// Stability is the minimum difference of the slowdowns on source and target, as a part of the load
-// that one process adds to the smaller node. Otherwise nodes with equal loads would exchange
-// processes only because of measurement errors.
+// Stability is the minimum difference between the slowdowns on source and target. Its unit is the
+// load that one process adds to the smaller node. Without it, measurement errors would make nodes
+// with equal loads exchange processes.
 const Stability = 0.5
 
-// Accept decides on the target whether to take a process that is offered. Only the target knows its
-// present load, its free memory, and the processes that it has accepted already. If it accepts, the
+// Accept decides on the target whether to take an offered process. Only the target knows its
+// current load, its free memory, and which processes it has accepted. If the answer is OK, the
 // caller must call load.Meter.Promise before the next offer.
 func Accept(v View, o Offer, _ time.Duration) Answer {
 	t := v.Self
@@ -50,7 +50,7 @@ func Accept(v View, o Offer, _ time.Duration) Answer {
 	}
 	source := Node{Name: o.From, CPUs: o.CPUs, Speed: o.Speed}
 	present := t.True
-	if o.Birth { // a new process may end within a period, so the load at this moment counts
+	if o.Birth { // a new process may end within a period, so use the instantaneous load
 		present = t.Now
 	}
 	g := gain(source, o.Load, t, present, o.Ready)
@@ -66,11 +66,11 @@ func Accept(v View, o Offer, _ time.Duration) Answer {
 	return a
 }
 
-// gains has the slowdowns of a process before and after a move.
+// gains holds the slowdowns of a process before and after a move.
 type gains struct {
 	here, there float64 // slowdown: seconds per second of work
 	value       float64 // here - there
-	needed      float64 // minimum of value; see Stability
+	needed      float64 // threshold that value must exceed; see Stability
 }
 
 // gain compares the slowdown of a process on the source and on the target. The load n of the source
@@ -89,8 +89,8 @@ func weight(ready float64) float64 { return math.Max(1, ready) }
 // reserve returns how many bytes must stay free on a node.
 func reserve(t Node) uint64 { return max(reserveLeast, t.MemTotal/reserveShare) }
 
-// noRoom returns the reason if a node has not enough free memory for a process of this size. It
-// returns "" if it has, or if its memory is unknown.
+// noRoom returns a reason if node t has too little free memory for a process of the given size. It
+// returns "" if the process fits, or if the memory of t is unknown.
 func noRoom(t Node, bytes uint64) string {
 	if t.MemTotal == 0 {
 		return ""

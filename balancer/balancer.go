@@ -1,8 +1,10 @@
 // Package balancer decides which process moves to which node, and whether a node accepts a process
-// that is offered to it. Its one invariant: a decision depends only on the arguments: view, time
-// and random numbers. Every decision has a reason with figures, also the decision to do nothing.
+// that is offered to it. Its one invariant: a decision depends only on its arguments (view, time
+// and random numbers). Every decision comes with a reason in figures, including the decision to do
+// nothing.
 //
-// Loads are ready processes per unit of capacity (see package load); a process of one thread adds 1/capacity to a node.
+// A load is the number of ready tasks per unit of capacity (see package load). A single-threaded
+// process adds 1/capacity to the load of a node.
 package balancer
 
 import (
@@ -15,41 +17,49 @@ import (
 	"mosix/internal/id"
 )
 
-// Node has the known properties of a node. Fields marked "self" are set for this node only.
+// Node holds the known properties of a node. Fields marked "self" are set for this node only.
 type Node struct {
-	Name     id.Node
-	Unfit    string        // why it cannot be a target now ("suspect", "blocked by its owner", "lacks avx512f"); "" if it can
-	Exported float64       // load that it tells others: falls slowly, and includes accepted processes that have not arrived
-	Load     float64       // load that falls at once, so an idle node looks idle
-	Age      time.Duration // of this information
-	CPUs     float64       // number of processors, or the quota
-	Speed    float64       // of one processor, 1 = standard
+	Name id.Node
+	// Unfit says why the node cannot be a target now, such as "suspect", "blocked by its owner" or
+	// "lacks avx512f". It is "" if the node can be a target.
+	Unfit string
+	// Exported is the load that the node announces. It falls slowly, and includes accepted
+	// processes that have not arrived.
+	Exported float64
+	Load     float64       // load average that, unlike Exported, falls at once
+	Age      time.Duration // age of this information
+	CPUs     float64       // number of processors, or the cgroup's CPU quota
+	Speed    float64       // speed of one processor, 1 = standard
 	MemFree  uint64        // bytes
 	MemTotal uint64        // bytes
 
-	Mean        float64 // self: average load that rises slowly (load.Meter.Mean)
-	True        float64 // self: measured load, with accepted processes and without leaving ones (load.Meter.True)
-	Now         float64 // self: load at this moment, with accepted processes; True if only the last period is known
-	MemPromised uint64  // self: bytes reserved for accepted processes that have not arrived
-	MemFalls    uint64  // self: bytes per second by which MemFree has fallen for at least two periods
+	Mean float64 // self: average load that rises slowly (load.Meter.Mean)
+	True float64 // self: measured load, plus accepted and minus leaving processes
+	// Now is the instantaneous load, including accepted processes (self only). It equals the field
+	// True if only the average of the last period is known.
+	Now         float64
+	MemPromised uint64 // self: bytes reserved for accepted processes that have not arrived
+	MemFalls    uint64 // self: bytes/s by which MemFree fell; minimum of the last two periods
 }
 
 // Capacity returns the capacity of the node.
 func (n Node) Capacity() load.Capacity { return load.Capacity{CPUs: n.CPUs, Speed: n.Speed} }
 
-// Candidate is a process that runs on this node: one whose home is here, or a guest.
+// Candidate is a process that runs on this node, either at its home or as a guest.
 type Candidate struct {
 	Process   id.Process
-	CPU       time.Duration      // CPU time used so far on all nodes; the best guess of the time that remains
-	Ready     time.Duration      // time in which it ran or waited for a processor, in total
-	ReadyLast float64            // average number of its tasks that were ready in the last period; 1 for one busy thread
-	Bytes     uint64             // memory to move
+	CPU       time.Duration      // CPU time used on all nodes; predicts the remaining CPU time
+	Ready     time.Duration      // total time spent running or waiting for a processor
+	ReadyLast float64            // average ready tasks in the last period; 1 per busy thread
+	Bytes     uint64             // size of the memory to move
 	Residency time.Duration      // time since it arrived or started here
 	Left      []Departure        // nodes that it has left
-	Talk      float64            // time that its system calls wait for home per second of CPU time if it is away; 0: unknown
-	Written   float64            // bytes per second that it wrote to its memory during its last move; 0: unknown
+	Talk      float64            // seconds waited for home per CPU second when away; 0: unknown
+	Written   float64            // memory write rate during the last move, in bytes/s; 0: unknown
 	Barred    map[id.Node]string // nodes to which it may not move, and why
-	Unmovable string             // why it cannot move now ("locked", "desktop session", "own seccomp filter"); "" if it can
+	// Unmovable says why the process cannot move now, such as "locked", "desktop session" or "own
+	// seccomp filter". It is "" if the process can move.
+	Unmovable string
 }
 
 // Departure is a node that a process has left.
@@ -58,18 +68,18 @@ type Departure struct {
 	Ago  time.Duration
 }
 
-// Outcome of an attempt to move a process.
+// Outcome is the result of an attempt to move a process.
 type Outcome int
 
-// Outcomes.
+// Values of Outcome.
 const (
 	Pending Outcome = iota // offered or moving
 	Moved
-	Refused // by the target
+	Refused // the target refused the offer
 	Failed
 )
 
-// Attempt is a move from this node that it has started.
+// Attempt is an outgoing move that this node has started.
 type Attempt struct {
 	Process id.Process
 	To      id.Node
@@ -78,12 +88,12 @@ type Attempt struct {
 	Outcome Outcome
 }
 
-// View has all data on which a policy decides.
+// View holds all inputs of a policy's decision.
 type View struct {
 	Self      Node
 	Nodes     []Node // all other nodes
 	Processes []Candidate
-	Attempts  []Attempt // at least those of the last minute
+	Attempts  []Attempt // outgoing moves of at least the last minute
 	Costs     Costs
 }
 
@@ -91,50 +101,52 @@ type View struct {
 type Move struct {
 	Process id.Process
 	To      id.Node
-	Ask     []id.Node // nodes to ask, with To; the process moves to the one with the best answer. Empty: ask only To
+	Ask     []id.Node // nodes to ask, including To; the best answer wins. Empty: ask only To
 	Reason  string
-	Gain    float64 // slowdown here minus slowdown there
+	Gain    float64 // slowdown on this node minus slowdown on the target
 	Cost    time.Duration
-	Offer   Offer // for the target
+	Offer   Offer // the offer to send to the target
 }
 
-// Decision has the moves that a policy wants now.
+// Decision holds the moves that a policy wants to start now.
 type Decision struct {
-	Moves []Move // each to another node; they may run at the same time
-	Why   string // why there are not more moves
+	Moves []Move // each move has a different target; they may run concurrently
+	Why   string // why the policy starts no further move
 }
 
 // Offer describes a process to the target of its move, which accepts or refuses it.
 type Offer struct {
 	Process  id.Process
 	From     id.Node
-	Load     float64 // of the source, with the process
-	CPUs     float64 // of the source
-	Speed    float64 // of the source
+	Load     float64 // load of the source, including the process
+	CPUs     float64 // number of processors of the source
+	Speed    float64 // processor speed of the source
 	Ready    float64 // ready tasks that the process adds
 	Bytes    uint64
 	Explicit bool // a user requested this move, so it need not save time
 	Birth    bool // the process has not started yet
-	Booked   bool `json:"-"` // the target has reserved a place before, and sets this itself: the move need not save time
-	Relief   bool // the source is short of memory, so the move need not save time
+	// Booked is set by the target itself if it holds a reservation for the process. The move then
+	// need not save time.
+	Booked bool `json:"-"`
+	Relief bool // the source is short of memory, so the move need not save time
 }
 
-// Answer is the target's answer to an offer. Its figures are new information for the source, also
-// if the target refuses.
+// Answer is the target's answer to an offer. Its figures give the source fresh data about the
+// target, even if the target refuses.
 type Answer struct {
 	OK  bool
 	Why string
-	// Load is the load that the target exports, with this process if it was accepted.
+	// Load is the load that the target exports, including this process if it was accepted.
 	Load    float64
 	There   float64 // slowdown that the process would have on the target
-	MemFree uint64  // free bytes, without memory that is reserved for other processes
+	MemFree uint64  // free bytes, excluding memory reserved for other processes
 }
 
 // Policy decides which processes move.
 type Policy interface {
 	Name() string
-	// Decide is called once per period. It changes nothing. The next view has the results of its
-	// moves.
+	// Decide is called once per period. It has no side effects. The next View reports the outcomes
+	// of the returned moves.
 	Decide(v View, now time.Duration, rng *rand.Rand) Decision
 }
 
@@ -142,12 +154,12 @@ type Policy interface {
 type Birth struct {
 	Life   time.Duration      // expected CPU time
 	Bytes  uint64             // expected memory
-	Cost   time.Duration      // time that a start on another node costs
-	Talk   float64            // as in Candidate
-	Barred map[id.Node]string // as in Candidate
+	Cost   time.Duration      // extra time needed to start on another node
+	Talk   float64            // see Candidate.Talk
+	Barred map[id.Node]string // see Candidate.Barred
 }
 
-// Told is an answer with the node that gave it.
+// Told pairs an Answer with the node that gave it.
 type Told struct {
 	Node   id.Node
 	Answer Answer
@@ -156,22 +168,23 @@ type Told struct {
 // Placement is the node on which a process starts, or the nodes to ask before that is decided.
 type Placement struct {
 	Ask  []id.Node
-	To   id.Node // "": at home
+	To   id.Node // chosen node; "" means the home node
 	Done bool    // To is final; otherwise ask the nodes in Ask, and call Place again
 	Why  string
 }
 
 // Placer is a policy that chooses the node on which a process starts.
 type Placer interface {
-	// Place is called with all answers so far, until Placement.Done is true.
+	// Place is called repeatedly, with all answers received, until Placement.Done is true.
 	Place(v View, b Birth, told []Told, now time.Duration, rng *rand.Rand) Placement
 }
 
 // Puller is a policy by which idle nodes ask for work.
 type Puller interface {
-	// Pull returns the nodes to ask for work: none unless this node is idle.
+	// Pull returns the nodes to ask for work. It returns none unless this node is idle.
 	Pull(v View, now time.Duration, rng *rand.Rand) []id.Node
-	// Give returns the move of a process to the idle node asker, or the reason why there is none.
+	// Give chooses a process for the idle node asker. It returns the move, or the reason why there
+	// is none.
 	Give(v View, asker Node, now time.Duration, rng *rand.Rand) (Move, string)
 }
 

@@ -5,9 +5,9 @@ import (
 	"math"
 )
 
-// Best returns the other node on which a process would run fastest, and the reason. mosixctl
-// migrate PID best uses it. If no node can take the process, it returns no node, and the reason for
-// that.
+// Best returns the other node on which a process would run fastest, and the reason. It implements
+// "mosixctl migrate PID best". If no node can take the process, Best returns the zero Node and the
+// reason for that.
 func Best(v View, c Candidate) (to Node, why string) {
 	best, why := math.Inf(1), "no other node is known"
 	for _, n := range v.Nodes {

@@ -26,7 +26,7 @@ const (
 // twenty moves count.
 const forget = 0.95
 
-// fit has the weighted sums for a linear regression of seconds (y) over bytes (x).
+// fit holds the weighted sums for a linear regression of seconds (y) over bytes (x).
 type fit struct{ w, x, y, xx, xy float64 }
 
 func (f *fit) add(x, y, weight float64) {
@@ -40,14 +40,14 @@ func (f *fit) add(x, y, weight float64) {
 // DefaultCosts returns the estimate before the first move.
 func DefaultCosts() Costs {
 	c := Costs{Fixed: 50 * time.Millisecond, Bandwidth: 200 << 20}
-	// Two assumed moves make the slope of the regression defined after the first measurement.
+	// Seed the regression with two assumed moves. A single measurement would not define its slope.
 	for _, bytes := range []float64{0, 64 << 20} {
 		c.fit.add(bytes, c.Fixed.Seconds()+bytes/c.Bandwidth, 1)
 	}
 	return c
 }
 
-// Of returns the expected time of a move of this many bytes.
+// Of returns the expected duration of a move that sends the given number of bytes.
 func (c Costs) Of(bytes uint64) time.Duration {
 	s := c.Fixed.Seconds()
 	if c.Bandwidth > 0 {

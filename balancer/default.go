@@ -11,22 +11,22 @@ import (
 	"mosix/internal/id"
 )
 
-// Default is the default policy. It moves a process if that saves more time than the move costs, to
-// the best of three nodes that it asks. Idle nodes ask others for work. New processes start on a
+// Default is the default policy. It moves a process if that saves more time than the move costs. It
+// asks three nodes and takes the best one. Idle nodes ask others for work. New processes start on a
 // node with a free processor.
 //
 // The criterion is that of Harchol-Balter and Downey (1997, section 5): half of the processes that
-// have used a seconds of CPU time will use 2a. So the time used so far is the best guess of the
-// time that remains.
+// have used T seconds of CPU time will reach 2T. So the used CPU time is the best estimate of the
+// remaining CPU time.
 //
-// Gossip is old, and all nodes that trust it alone would choose the same target. So Default asks
-// the two nodes that look best, and a random one (Mitzenmacher 2000, Dahlin 2000).
+// Gossip data is stale, and nodes that relied on it alone would all choose the same target. So
+// Default asks the two nodes that look best, and a random one (Mitzenmacher 2000, Dahlin 2000).
 type Default struct {
 	Mosix         // limits and checks of the classic rule, with Margin 1
-	Known int     // number of nodes to ask that look best
+	Known int     // number of best-ranked nodes to ask
 	Blind int     // number of random nodes to ask
-	Asks  int     // maximum number of rounds of questions for a new process
-	Left  float64 // maximum load at which a node is idle and asks for work, as a part of the load of one process
+	Asks  int     // maximum number of rounds of offers for a new process
+	Left  float64 // tolerance of Pull's idle test, as a fraction of a lone process's slowdown
 }
 
 var (
@@ -45,8 +45,8 @@ func NewDefault() Default {
 // Name implements Policy.
 func (Default) Name() string { return "default" }
 
-// Decide implements Policy. First it moves processes to free memory, then guests that wait too long
-// for their home, then processes that gain processor time.
+// Decide implements Policy. It tries three steps in order: free memory (usher), send home guests
+// whose system calls wait too long (homesick), and balance the load (processors).
 func (p Default) Decide(v View, now time.Duration, rng *rand.Rand) Decision {
 	relief, done := p.usher(v, now)
 	if done {
@@ -77,7 +77,8 @@ func (p Default) processors(v View, now time.Duration, rng *rand.Rand) Decision 
 		d.Why = why
 		return d
 	}
-	if here, best := v.Self.Capacity().Slowdown(n), emptiest(v); here <= best && len(v.Nodes) > 0 { // the usual case, so it is checked early
+	// Usually no process can gain, so check that before ranking the targets.
+	if here, best := v.Self.Capacity().Slowdown(n), emptiest(v); here <= best && len(v.Nodes) > 0 {
 		d.Why = fmt.Sprintf("no process would run faster elsewhere: slowdown %.2f here, %.2f on an idle node", here, best)
 		return d
 	}
@@ -86,7 +87,8 @@ func (p Default) processors(v View, now time.Duration, rng *rand.Rand) Decision 
 	for len(d.Moves) < slots && len(pool) > 0 && len(targets) > 0 {
 		i, move, no := p.best(v, pool, targets[0], n, now)
 		if no != "" {
-			if d.Why = no; barredSome(pool, targets[0].Name) { // a process that may not move there may move to the next target
+			// A process that is barred from this target may fit the next one.
+			if d.Why = no; barredSome(pool, targets[0].Name) {
 				targets = targets[1:]
 				continue
 			}
@@ -117,7 +119,7 @@ func emptiest(v View) float64 {
 	return best
 }
 
-// barredSome reports whether any process of the pool may not move to the node.
+// barredSome reports whether at least one process in pool is barred from the node.
 func barredSome(pool []Candidate, node id.Node) bool {
 	return slices.ContainsFunc(pool, func(c Candidate) bool { return c.Barred[node] != "" })
 }
@@ -144,9 +146,9 @@ func (p Default) sides(v View, now time.Duration, rng *rand.Rand) (pool []Candid
 	return pool, targets, why
 }
 
-// recent returns v with the present loads of the other nodes instead of their exported loads, which
-// fall slowly. The exported loads protect idle nodes from too many processes. That is not necessary
-// here, because the target is asked first.
+// recent returns a copy of v in which Node.Load replaces Node.Exported, which falls slowly. The
+// slow fall protects idle nodes from a flood of processes. Default does not need that protection,
+// because it asks the target first.
 func recent(v View) View {
 	v.Nodes = slices.Clone(v.Nodes)
 	for i := range v.Nodes {
@@ -156,7 +158,7 @@ func recent(v View) View {
 }
 
 // pool returns the processes that may move, or the reason why there is none. It includes a process
-// that is alone on the node: on a faster node it may still gain.
+// that is alone on the node: on a faster node that process may still gain.
 func (p Default) pool(v View, now time.Duration) ([]Candidate, string) {
 	var out []Candidate
 	why := "no process has used or waited for a processor for long enough"
@@ -188,8 +190,8 @@ func (p Default) held(v View, c Candidate, now time.Duration) string {
 	return held
 }
 
-// best returns the process that gains most by a move to t, as its index in pool, and the move. If
-// none gains, why has the reason.
+// best returns the index in pool of the process that gains most by a move to t, and that move. If
+// no process gains, why gives the reason.
 func (p Default) best(v View, pool []Candidate, t target, n float64, now time.Duration) (at int, best Move, why string) {
 	most := math.Inf(-1)
 	for i, c := range pool {
@@ -200,8 +202,9 @@ func (p Default) best(v View, pool []Candidate, t target, n float64, now time.Du
 			}
 			continue
 		}
-		// Expected gain: the process runs as long again as it already has, minus the cost of the
-		// move. For guests it counts twice, so they leave before the node's own processes.
+		// Expected gain: the time saved if the process runs as long again as it already has, minus
+		// the weighted cost of the move. A guest's gain counts twice, so guests leave before the
+		// node's own processes.
 		worth := c.CPU.Seconds()*m.Gain - p.CostFactor*m.Cost.Seconds()
 		if c.Process.Home != v.Self.Name {
 			worth *= 2
@@ -216,7 +219,7 @@ func (p Default) best(v View, pool []Candidate, t target, n float64, now time.Du
 	return at, best, why
 }
 
-// ask returns the targets to ask: the Known best ones, and Blind random others.
+// ask returns the targets to ask: the p.Known best-ranked targets, and p.Blind random others.
 func (p Default) ask(ts []target, rng *rand.Rand) []target {
 	known := min(p.Known, len(ts))
 	out := slices.Clone(ts[:known])
@@ -242,7 +245,7 @@ func (p Default) Place(v View, b Birth, told []Told, now time.Duration, rng *ran
 	if at != "" && saved(best) <= b.Cost {
 		best, at = here, ""
 	}
-	// The best result of more questions would be a node with a free processor.
+	// Further offers could at best find a node with a free processor; free is the slowdown there.
 	free := math.Inf(1)
 	v.Nodes = slices.DeleteFunc(slices.Clone(v.Nodes), func(n Node) bool { return b.Barred[n.Name] != "" })
 	for _, n := range v.Nodes {
@@ -266,8 +269,8 @@ func (p Default) Place(v View, b Birth, told []Told, now time.Duration, rng *ran
 
 // Pull implements Puller.
 func (p Default) Pull(v View, now time.Duration, rng *rand.Rand) []id.Node {
-	// A node that has just become idle is kept for new processes. It pulls running processes only
-	// after it was idle for a whole period.
+	// A node that has just become idle keeps its capacity for new processes. It pulls running
+	// processes only after it was idle for a whole period.
 	c := v.Self.Capacity()
 	if math.Max(v.Self.Now, v.Self.True)+c.Of(1) > c.Alone()*(1+p.Left) || v.Self.Unfit != "" {
 		return nil

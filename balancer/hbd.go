@@ -7,8 +7,8 @@ import (
 )
 
 // HBD is the criterion of Harchol-Balter and Downey (1997, section 5): a process moves if its CPU
-// time so far, times the gain, exceeds the cost of the move. It uses gossip only, and asks no other
-// nodes.
+// time so far, times the gain, exceeds the cost of the move. It picks one target from gossip alone,
+// and does not compare the answers of several nodes.
 type HBD struct{ criterion Default }
 
 var _ Policy = HBD{}

@@ -13,22 +13,22 @@ import (
 
 // Mosix is the classic rule of MOSIX: a process moves if the exported load of the target, plus 1.3
 // processes, is below the mean load of this node. The second-heaviest process moves, and a single
-// heavy process stays. This version also considers the cost of the move, a minimum time on each
-// node, and makes it harder to return to a node.
+// heavy process stays. This version also weighs the cost of the move, and requires a minimum stay
+// on each node. It discourages a return to a node that the process has left.
 type Mosix struct {
-	Margin       float64       // load added to that of the target, in processes: the process itself and a margin
+	Margin       float64       // processes added to the target's load: the moved one and a margin
 	CostFactor   float64       // minimum ratio of the gain of a move to its cost
-	MinReady     time.Duration // minimum time that a process has run or waited for a processor, in total
-	HeavyShare   float64       // part of the last period in which a process must have been ready to count as heavy
+	MinReady     time.Duration // minimum total time that a process ran or waited for a processor
+	HeavyShare   float64       // minimum Candidate.ReadyLast of a heavy process
 	MinResidency time.Duration // minimum time on a node before the next move
-	ReturnHold   time.Duration // after leaving a node, time in which a return needs ReturnMargin more
-	ReturnNever  time.Duration // after leaving a node, time in which a process does not return
-	ReturnMargin float64       // in processes
+	ReturnHold   time.Duration // how long after a departure a return needs ReturnMargin
+	ReturnNever  time.Duration // how long after a departure a return is forbidden
+	ReturnMargin float64       // extra margin for a return, in processes
 	MaxAge       time.Duration // maximum age of information about a target
-	MaxMoves     int           // maximum number of moves at the same time, each to another target
-	RefusalHold  time.Duration // after a refusal, time in which the target is not asked about any process
-	PairHold     time.Duration // after a refusal, time in which it is not asked about the same process
-	FailHold     time.Duration // after a failed move, time in which the process stays
+	MaxMoves     int           // maximum number of concurrent moves, each to a different target
+	RefusalHold  time.Duration // how long a target gets no offers after it refused one
+	PairHold     time.Duration // how long a target is not offered a process that it refused
+	FailHold     time.Duration // how long a process stays after a failed move
 }
 
 var _ Policy = Mosix{}
@@ -66,7 +66,7 @@ func (m Mosix) Decide(v View, now time.Duration, rng *rand.Rand) Decision {
 			break
 		}
 		if d.Why != "" && t.load+t.Capacity().Of(m.Margin) >= n {
-			continue // no candidate meets the rule, and d.Why has the reason from a better target
+			continue // no candidate can meet the rule; keep d.Why from the better target
 		}
 		for i, c := range pool {
 			move, no := m.judge(v, c, t, n, now)
@@ -95,7 +95,7 @@ func (m Mosix) Decide(v View, now time.Duration, rng *rand.Rand) Decision {
 	return d
 }
 
-// slots returns how many more moves may start now. why is the reason if it is none.
+// slots returns how many more moves may start now. If n <= 0, why gives the reason.
 func (m Mosix) slots(v View) (n int, why string) {
 	n = m.MaxMoves
 	for _, a := range v.Attempts {
@@ -144,9 +144,9 @@ func (m Mosix) candidates(v View, now time.Duration) ([]Candidate, string) {
 	if len(movable) == 0 {
 		return nil, fmt.Sprintf("none of %d heavy processes can move: %s", heavy, why)
 	}
-	// Guests come before the node's own processes, and those that would wait much for home come
-	// last. Among equals the heavier comes first: it has used more CPU time, and will probably use
-	// more.
+	// Sort guests before the node's own processes. Within each group, processes that would wait
+	// long for home come last. Ties go to the process with more CPU time, because it will probably
+	// run longer.
 	native := func(c Candidate) int {
 		if c.Process.Home == v.Self.Name {
 			return 1
@@ -161,18 +161,18 @@ func (m Mosix) candidates(v View, now time.Duration) ([]Candidate, string) {
 		// One heavy process stays: the heaviest of the node's own, or else the heaviest guest.
 		stay := max(0, slices.IndexFunc(movable, func(c Candidate) bool { return native(c) == 1 }))
 		if last := len(movable) - 1; movable[last].talkative() == 1 {
-			stay = last // it would gain least by a move
+			stay = last // keep the process that would wait for home: it gains least
 		}
 		movable = slices.Delete(movable, stay, stay+1)
 	}
 	return movable, ""
 }
 
-// target is a possible target of a move, with its expected present load.
+// target is a possible target of a move, with its estimated current load.
 type target struct {
 	Node
-	load float64 // exported load, and the processes that this node has sent there since
-	rank float64 // slowdown of one more process, with the load corrected by aged
+	load float64 // exported load, plus processes sent there after it was measured
+	rank float64 // slowdown of one more process; function aged corrects the load
 }
 
 // targets returns the possible targets, the best one first, or the reason why there is none.
@@ -190,7 +190,7 @@ func (m Mosix) targets(v View, now time.Duration, rng *rand.Rand) ([]target, str
 	if len(ts) == 0 {
 		return nil, why
 	}
-	// Equal nodes are in random order. Otherwise all sources would choose the same one.
+	// Nodes of equal rank are in random order. Otherwise all sources would choose the same one.
 	rng.Shuffle(len(ts), func(i, j int) { ts[i], ts[j] = ts[j], ts[i] })
 	slices.SortStableFunc(ts, func(a, b target) int { return cmp.Compare(a.rank, b.rank) })
 	return ts, ""
@@ -221,8 +221,8 @@ func (m Mosix) target(v View, n Node, now time.Duration) (target, string) {
 	return t, ""
 }
 
-// aged corrects a low load by its age: other nodes soon send processes to an idle node, so its load
-// has probably grown since.
+// aged raises a load below 1 towards 1 as its age grows. Other nodes soon send processes to an idle
+// node, so an old low load is probably out of date.
 func aged(l float64, age time.Duration) float64 {
 	if l >= 1 {
 		return l
@@ -241,7 +241,7 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 	cost := v.Costs.Of(c.travels(v.Costs))
 	stay := m.MinResidency
 	if len(c.Left) > 0 || c.Process.Home != v.Self.Name {
-		stay += time.Duration(m.CostFactor * float64(cost)) // by then, the last move has paid for itself
+		stay += time.Duration(m.CostFactor * float64(cost)) // let the last move pay for itself first
 	}
 	if c.Residency < stay {
 		return no("it arrived %.1f s ago, and must stay for %.1f s", c.Residency.Seconds(), stay.Seconds())
@@ -257,8 +257,8 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 	}
 	added := t.Capacity().Of(margin)
 	g := gain(v.Self, n, t.Node, t.load, c.ReadyLast)
-	// If a shorter wait for home is reason enough for the move, the loads need not meet the classic
-	// rule.
+	// A guest that goes home stops waiting for forwarded calls. If that gain alone is enough, the
+	// loads need not meet the classic rule.
 	homesick := c.wait(t.Name) == 0 && c.wait(v.Self.Name) > g.needed
 	if t.load+added >= n && !homesick {
 		return no("the load of %s would be %.2f + %.1f processes (%.2f) = %.2f, which is not below the mean load here, %.2f", t.Name, t.load, margin, added, t.load+added, n)
@@ -296,8 +296,8 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 	}, ""
 }
 
-// leftAgo returns how long ago the process left a node, and whether it did. A guest left its home
-// when it came here, or before.
+// leftAgo returns how long ago the process left node, and whether it ever did. If c.Left has no
+// entry for a guest's home, the guest's arrival here counts as its departure from home.
 func leftAgo(c Candidate, node id.Node) (ago time.Duration, left bool) {
 	for _, d := range c.Left {
 		if d.Node == node && (!left || d.Ago < ago) {
@@ -310,8 +310,8 @@ func leftAgo(c Candidate, node id.Node) (ago time.Duration, left bool) {
 	return ago, left
 }
 
-// talkative returns 1 for a process that would wait for its home for more than a third of its time
-// if it were away, otherwise 0. candidates sorts by it.
+// talkative returns 1 if the process, when away, would spend more than a third of its time waiting
+// for home. Otherwise it returns 0. Mosix.candidates uses it as a sort key.
 func (c Candidate) talkative() int {
 	if c.Talk > 0.5 {
 		return 1

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// Opportunity adds up processor and memory by the opportunity cost of Amir, Awerbuch, Barak,
+// Opportunity combines processor and memory use into the opportunity cost of Amir, Awerbuch, Barak,
 // Borgstrom and Keren (2000, section 3). With N nodes, each resource of a node costs N to the power
-// of its utilisation. The utilisation of processors is load / highest load; highest estimates the
-// latter by doubling.
+// of its utilisation. The utilisation of processors is the load divided by the highest known load,
+// which is rounded up to a power of two.
 //
 // A process moves to the node on which it adds the least cost, if that is less than its cost here.
 // The move must also meet the criterion of Default, unless memory is short here.
@@ -79,8 +79,8 @@ func highest(v View) float64 {
 // price returns the cost of a resource with the utilisation u, for n nodes.
 func price(n, u float64) float64 { return math.Pow(n, math.Min(math.Max(u, 0), 8)) }
 
-// used returns which part of a node's memory is in use or reserved, from 0 to 1; 0 if it is
-// unknown.
+// used returns the fraction of a node's memory that is in use or reserved. It returns 0 if the
+// memory is unknown.
 func used(n Node) float64 {
 	if n.MemTotal == 0 {
 		return 0

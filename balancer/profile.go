@@ -7,7 +7,7 @@ import (
 	"mosix/internal/id"
 )
 
-// This file has the influence of system calls and of written memory on the decisions.
+// This file models how forwarded system calls and memory writes affect the decisions.
 
 // wait returns how long the process would wait for its home on a node, in seconds per second of CPU
 // time. At home this is 0.
@@ -18,8 +18,8 @@ func (c Candidate) wait(on id.Node) float64 {
 	return c.Talk
 }
 
-// rewritten limits how often a move is expected to copy memory again that the process writes
-// during the copying, in multiples of its size. Precopy ends when more rounds would not help.
+// rewritten caps the estimate of the memory that a move sends again because the process wrote to
+// it. The unit is the size of the process. Precopy ends when more rounds would not help.
 const rewritten = 3
 
 // travels returns the bytes that a move of the process sends: its memory, and the pages that it
@@ -32,8 +32,8 @@ func (c Candidate) travels(costs Costs) uint64 {
 	return c.Bytes + uint64(min(again, rewritten*float64(c.Bytes)))
 }
 
-// homesickShare is the minimum part of its time that a guest must wait for its home before homesick
-// sends it there.
+// homesickShare is the fraction of its time that a guest must spend waiting for home before
+// function homesick sends it home.
 const homesickShare = 0.05
 
 // homesick sends a guest home if its system calls wait too long for home. It chooses the guest that
@@ -45,8 +45,8 @@ func (p Default) homesick(v View, now time.Duration, rng *rand.Rand) (Decision, 
 	var best Move
 	for _, c := range v.Processes {
 		waits := c.wait(v.Self.Name)
-		// waits is per second of CPU time, and ReadyLast is the part of the period in which it
-		// computes.
+		// waits is per CPU second, and ReadyLast is the fraction of the period spent computing.
+		// Their product is the fraction of the period spent waiting for home.
 		if waits*c.ReadyLast <= homesickShare || c.Ready < p.MinReady || p.held(v, c, now) != "" {
 			continue
 		}

@@ -8,11 +8,11 @@ import (
 
 // usher moves a process away if this node is short of memory, before the kernel kills a process
 // (Barak and Braverman 1998, memory ushering). It chooses the smallest process that frees enough
-// memory, or the largest if none does, and the node with the least sufficient memory. The move need
-// not save time.
+// memory, or the largest if none does. The target is the node with the least free memory in which
+// the process fits. The move need not save time.
 //
-// done is false if memory is not short, or if no process can move; d.Why then has the reason.
-// Decide goes on with the loads of the processors.
+// done is false if memory is not short, or if no process can move; in the second case d.Why gives
+// the reason. Decide then continues with its other steps.
 func (p Default) usher(v View, now time.Duration) (d Decision, done bool) {
 	free := v.Self.MemFree - min(v.Self.MemFree, v.Self.MemPromised)
 	least := short(v.Self) + uint64(usherAhead.Seconds()*float64(v.Self.MemFalls))
@@ -26,7 +26,9 @@ func (p Default) usher(v View, now time.Duration) (d Decision, done bool) {
 	}
 	need := least + short(v.Self)/4 - free
 	pool := slices.Clone(v.Processes)
-	slices.SortFunc(pool, func(a, b Candidate) int { // first those that free enough, smallest first; then the others, largest first
+	// Processes that free enough memory come first, in ascending size. The others follow in
+	// descending size.
+	slices.SortFunc(pool, func(a, b Candidate) int {
 		enough := func(c Candidate) bool { return c.Bytes >= need }
 		switch {
 		case enough(a) != enough(b):
@@ -58,8 +60,9 @@ func (p Default) usher(v View, now time.Duration) (d Decision, done bool) {
 	return d, false
 }
 
-// short returns the limit of free memory below which a node is short of memory. It is higher than
-// reserve. So a process that fills almost a whole node still fits on another node of the same size.
+// short returns the number of free bytes below which a node is short of memory. This threshold is
+// higher than reserve(n). So a process that almost fills its node leaves while it still fits on
+// another node of the same size.
 func short(n Node) uint64 { return max(64<<20, reserve(n)*3/2) }
 
 // usherAhead is how far usher looks ahead if free memory is falling, because a move takes time.

@@ -10,8 +10,8 @@ import (
 	"mosix/internal/id"
 )
 
-// WhyNot returns the reason why policy p does not move process q now. If p would move q when no
-// other process can move, it returns that move.
+// WhyNot returns the reason why policy p does not move process q now. It runs p as if q were the
+// only movable process. If p then moves q, WhyNot returns that move.
 func WhyNot(p Policy, v View, q id.Process, now time.Duration, rng *rand.Rand) (m Move, would bool, why string) {
 	at := slices.IndexFunc(v.Processes, func(c Candidate) bool { return c.Process == q })
 	if at < 0 {
