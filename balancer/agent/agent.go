@@ -1,7 +1,7 @@
-// Package agent has the balancing of one node, without processes, network or clock. It connects the
-// measured load, gossip and a policy. mosixd drives one Agent, and the simulator drives thousands.
-// Its one invariant: from the moment when a process is accepted, or is about to leave, it counts
-// once on its new node and no longer on its old one.
+// Package agent does the load balancing of one node, without access to processes, network or clock.
+// It connects the measured load, gossip and a policy. mosixd drives one Agent, and the simulator
+// drives thousands. Its one invariant: a process counts exactly once on its new node as soon as it
+// is accepted. It stops counting on its old node as soon as it is about to leave.
 //
 // The driver calls Measure once per period, and gives the result of Entry to gossip. Then it builds
 // a View for the policy, and carries out its moves:
@@ -22,32 +22,32 @@ import (
 	"mosix/internal/id"
 )
 
-// Agent has the load of one node and its moves. It is not safe for concurrent use. All times must
-// come from one monotonic clock of the node.
+// Agent tracks the load of one node and its moves. It is not safe for concurrent use. All times
+// must come from one monotonic clock of the node.
 type Agent struct {
 	name     id.Node
 	policy   balancer.Policy
 	last     Measured
 	meter    load.Meter
-	counted  *float64 // see Count
-	falls    fall     // of free memory
+	counted  *float64 // ready tasks as set by Count; nil if Count was never called
+	falls    fall     // rate at which free memory falls
 	costs    balancer.Costs
 	attempts []balancer.Attempt
-	offered  map[id.Node]offered // by the idle node that asked
-	pulling  bool                // nodes were asked for work, and Take was not called yet
-	asked    float64             // load when they were asked
+	offered  map[id.Node]offered // last offered move, keyed by the idle node that asked
+	pulling  bool                // Pull has asked for work, and the call of Take is pending
+	asked    float64             // this node's load when Pull asked for work
 }
 
 // Measured is a node's load and memory in one period.
 type Measured struct {
-	Load     float64 // ready tasks per unit of capacity, on average
+	Load     float64 // average number of ready tasks per unit of capacity
 	Capacity load.Capacity
 	Period   time.Duration
 	MemFree  uint64 // bytes
 	MemTotal uint64 // bytes
 }
 
-// New returns the Agent of the node name.
+// New returns an Agent for the node with the given name.
 func New(name id.Node, policy balancer.Policy) *Agent {
 	return &Agent{name: name, policy: policy, costs: balancer.DefaultCosts(), offered: map[id.Node]offered{}}
 }
@@ -59,32 +59,33 @@ func (a *Agent) Measure(m Measured, now time.Duration) {
 	a.meter.Sample(m.Load, now)
 }
 
-// Began adds a process that started here at the time at to the present load, until it is measured.
+// Began records that process p started on this node; at is its start time. The process counts in
+// the load until a measurement includes it.
 func (a *Agent) Began(p id.Process, at time.Duration) {
 	a.meter.Promise(p, 1, 0, at)
 	a.meter.Arrived(p, at)
 }
 
-// Ended removes a process from the present load that has ended here since the last period. ready is
-// the number of its tasks that were ready then.
+// Ended removes the ended process p from the current load, although the last measurement still
+// includes it. ready is its number of ready tasks in that measurement.
 func (a *Agent) Ended(p id.Process, ready float64, now time.Duration) {
 	a.meter.Leaving(p, ready, now)
 	a.meter.Left(p, now)
 }
 
-// Count sets the number of tasks that are ready at this moment, without processes that are on their way.
-// A driver that cannot report every start and end calls it before each View and Book.
+// Count sets the number of tasks that are ready at this moment, excluding incoming processes. A
+// driver that cannot report every start and end calls it before each View and Book.
 func (a *Agent) Count(tasks float64) { a.counted = &tasks }
 
 // NoGuests is the bit of gossip.Entry.Caps that is set if a node takes no guests.
 const NoGuests = 1
 
-// Closed is the balancer.Node.Unfit of a node with NoGuests.
+// Closed is the value of balancer.Node.Unfit for a node that has set NoGuests.
 const Closed = "it takes no guests"
 
 // Entry returns the load entry of this node for gossip. The driver adds Guests, Away and Caps.
 func (a *Agent) Entry(now time.Duration) gossip.Entry {
-	// Loads are rounded to hundredths, and memory to a unit, because the messages get shorter.
+	// Loads are rounded to hundredths, and memory to 1 or 16 MiB, to shorten the messages.
 	milli := func(v float64) uint32 { return uint32(max(v, 0)*100+0.5) * 10 }
 	unit := uint64(16 << 20)
 	if a.last.MemTotal < 4<<30 {
@@ -95,8 +96,8 @@ func (a *Agent) Entry(now time.Duration) gossip.Entry {
 		MemTotal: (a.last.MemTotal + unit - 1) / unit * unit, MemFree: a.last.MemFree / unit * unit}
 }
 
-// Known converts the entry of another node for a View. unfit says why that node cannot be a target;
-// "" if only the entry may forbid it.
+// Known converts the gossip entry of another node for a View. unfit says why that node cannot be a
+// target. If unfit is "" and the entry has NoGuests, the reason is Closed.
 func Known(e *gossip.Entry, unfit string) balancer.Node {
 	if unfit == "" && e.Caps&NoGuests != 0 {
 		unfit = Closed
@@ -105,7 +106,7 @@ func Known(e *gossip.Entry, unfit string) balancer.Node {
 		CPUs: float64(e.CPUMilli) / 1000, Speed: float64(e.SpeedMilli) / 1000, MemFree: e.MemFree, MemTotal: e.MemTotal}
 }
 
-// Self returns this node for a View. unfit says why it takes no guests, or "".
+// Self returns this node for a View. unfit says why the node takes no guests, or is "".
 func (a *Agent) Self(unfit string, now time.Duration) balancer.Node {
 	present := a.meter.True(now)
 	moment := present
@@ -117,10 +118,10 @@ func (a *Agent) Self(unfit string, now time.Duration) balancer.Node {
 		MemPromised: a.meter.PromisedBytes(now), MemFalls: a.falls.rate()}
 }
 
-// attemptsKept is how long the policy sees a move that has ended.
+// attemptsKept is how long an attempt stays in View.Attempts, counted from its start.
 const attemptsKept = 90 * time.Second
 
-// View returns the input of the policy, but for the processes, which the driver adds.
+// View returns the input of the policy. The driver must add View.Processes.
 func (a *Agent) View(unfit string, nodes []balancer.Node, now time.Duration) balancer.View {
 	keep := a.attempts[:0]
 	for _, x := range a.attempts {
@@ -140,8 +141,8 @@ func (a *Agent) Start(m balancer.Move, now time.Duration) balancer.Attempt {
 	return x
 }
 
-// End records how an attempt has ended. x.To is the node to which the process has moved. took is
-// the time for bytes of memory; 0 bytes: unknown.
+// End records how an attempt has ended. x.To is the node to which the process has moved. bytes and
+// took are the size and duration of the move, for the cost estimate; bytes is 0 if unknown.
 func (a *Agent) End(x balancer.Attempt, now time.Duration, bytes uint64, took time.Duration) {
 	if x.Outcome != balancer.Moved {
 		a.meter.Stays(x.Process)
@@ -158,7 +159,7 @@ func (a *Agent) End(x balancer.Attempt, now time.Duration, bytes uint64, took ti
 	}
 }
 
-// IsLeaving reports whether a process is about to be sent somewhere.
+// IsLeaving reports whether a move of process p is pending.
 func (a *Agent) IsLeaving(p id.Process) bool {
 	for _, x := range a.attempts {
 		if x.Process == p && x.Outcome == balancer.Pending {
@@ -168,11 +169,11 @@ func (a *Agent) IsLeaving(p id.Process) bool {
 	return false
 }
 
-// mostBooked limits the number of reserved places, because other nodes may be faulty or hostile.
+// mostBooked limits the number of reservations, because other nodes may be faulty or hostile.
 const mostBooked = 256
 
-// Book judges the offer of a process. If it accepts, it reserves a place, which replaces an earlier
-// one for the same process. unfit says why this node takes no guests, or "".
+// Book decides whether to accept an offered process. If so, it reserves a place, which replaces any
+// earlier reservation for that process. unfit says why this node takes no guests, or is "".
 func (a *Agent) Book(o balancer.Offer, unfit string, now time.Duration) balancer.Answer {
 	a.meter.Cancel(o.Process)
 	if a.meter.Pending() >= mostBooked {
@@ -188,25 +189,26 @@ func (a *Agent) Book(o balancer.Offer, unfit string, now time.Duration) balancer
 // Holds reports whether a place is reserved for a process that has not arrived.
 func (a *Agent) Holds(p id.Process, now time.Duration) bool { return a.meter.Holds(p, now) }
 
-// Landed records that a process has taken its place.
+// Landed records that process p, which had a reservation, has arrived.
 func (a *Agent) Landed(p id.Process, now time.Duration) { a.meter.Arrived(p, now) }
 
-// Cancel frees the place of a process that does not come.
+// Cancel drops the reservation of a process that will not arrive.
 func (a *Agent) Cancel(p id.Process) { a.meter.Cancel(p) }
 
 // Costs returns the estimated costs of a move.
 func (a *Agent) Costs() balancer.Costs { return a.costs }
 
-// Place asks the policy where the new process p should start. told has the answers so far. Until
-// the result is Done, the driver must send the offer to the nodes in Ask, and call Place again.
+// Place asks the policy where the new process p should start. told holds the answers received.
+// Until the result is Done, the driver must send the offer to the nodes in Ask, and call Place
+// again.
 func Place(policy balancer.Policy, v balancer.View, p id.Process, b balancer.Birth, told []balancer.Told, now time.Duration, rng *rand.Rand) (balancer.Placement, balancer.Offer) {
 	o := balancer.Offer{Process: p, From: v.Self.Name, Load: v.Self.Now + v.Self.Capacity().Of(1), CPUs: v.Self.CPUs, Speed: v.Self.Speed, Ready: 1, Bytes: b.Bytes, Birth: true}
 	placer, ok := policy.(balancer.Placer)
 	if !ok {
 		return balancer.Placement{Done: true, Why: fmt.Sprintf("policy %s starts every process at home", policy.Name())}, o
 	}
-	// Several processes may start at once. The policy may ask a node again although another process
-	// is on its way there.
+	// Hide pending attempts from the policy. Several processes may start at once, so the policy may
+	// ask a node to which another process is moving.
 	var ended []balancer.Attempt
 	for _, x := range v.Attempts {
 		if x.Outcome != balancer.Pending {
@@ -217,8 +219,9 @@ func Place(policy balancer.Policy, v balancer.View, p id.Process, b balancer.Bir
 	return placer.Place(v, b, told, now, rng), o
 }
 
-// Unneeded returns the nodes that may have reserved a place which is not needed, because the
-// process goes to keep, or stays if keep is "". They include nodes that did not answer in time.
+// Unneeded returns the nodes whose reservations must be cancelled: all in told that did not refuse,
+// except keep. keep is the chosen target, or "" if the process stays. Nodes that did not answer in
+// time are included.
 func Unneeded(told []balancer.Told, keep id.Node) (out []id.Node) {
 	for _, x := range told {
 		if refused := !x.Answer.OK && x.Answer.Why != ""; !refused && x.Node != keep {

@@ -15,11 +15,11 @@ type offered struct {
 	at   time.Duration
 }
 
-// offerKept is how long an idle node may take to choose.
+// offerKept is how long an offer to an idle node stays valid.
 const offerKept = 5 * time.Second
 
-// Pull returns the nodes that this node asks for work: none unless it is idle. After their answers,
-// the driver must call Take.
+// Pull returns the nodes to ask for work, or none if this node is not idle. When they have
+// answered, the driver must call Take.
 func (a *Agent) Pull(v balancer.View, now time.Duration, rng *rand.Rand) []id.Node {
 	p, ok := a.policy.(balancer.Puller)
 	if !ok || a.pulling {
@@ -31,7 +31,7 @@ func (a *Agent) Pull(v balancer.View, now time.Duration, rng *rand.Rand) []id.No
 }
 
 // Take chooses one of the moves that other nodes have offered, and reserves a place for the
-// process. It returns the index, or -1 if it takes none.
+// process. It returns the index in moves, or -1 if it takes none.
 func (a *Agent) Take(moves []balancer.Move, now time.Duration) int {
 	a.pulling = false
 	best := -1
@@ -40,7 +40,7 @@ func (a *Agent) Take(moves []balancer.Move, now time.Duration) int {
 			best = i
 		}
 	}
-	if best < 0 || a.meter.True(now) > a.asked { // another process has come in the meantime
+	if best < 0 || a.meter.True(now) > a.asked { // no offer, or the load rose after Pull
 		return -1
 	}
 	m := &moves[best]
@@ -48,7 +48,8 @@ func (a *Agent) Take(moves []balancer.Move, now time.Duration) int {
 	return best
 }
 
-// Offer returns the move of a process to the idle node asker, or the reason why there is none.
+// Offer chooses a process for the idle node asker, and remembers the move for Hand. It returns the
+// move, or the reason why there is none.
 func (a *Agent) Offer(v balancer.View, asker balancer.Node, now time.Duration, rng *rand.Rand) (balancer.Move, string) {
 	p, ok := a.policy.(balancer.Puller)
 	if !ok {
@@ -61,9 +62,8 @@ func (a *Agent) Offer(v balancer.View, asker balancer.Node, now time.Duration, r
 	return m, no
 }
 
-// Hand returns the move by which this node sends p to the idle node to, or why it does not. p must
-// be the process that Offer has just offered to that node: nodes may not take any process they
-// like.
+// Hand returns the move that sends p to the idle node, or the reason for refusing it. The process
+// must be the one that Offer last offered to that node, so a node cannot take arbitrary processes.
 func (a *Agent) Hand(to id.Node, p id.Process, now time.Duration) (m balancer.Move, why string) {
 	o, ok := a.offered[to]
 	delete(a.offered, to)
