@@ -1,6 +1,7 @@
-// Package load computes the averages of a node's load on which balancing is based. Its one
-// invariant: for other nodes, the load is never lower than measured with accepted processes, and
-// for the node itself it is never higher. So errors can delay a move, but never cause one.
+// Package load computes the load averages on which balancing is based. Its one invariant: the load
+// announced to other nodes is never below the measured load plus accepted processes. The load that
+// the node uses for its own decisions is never above that sum. So errors can delay a move, but
+// never cause one.
 //
 // A load is the number of ready tasks per unit of capacity. It is 1 if each processor of standard
 // speed has one task that runs or waits. All times must come from one monotonic clock.
@@ -10,8 +11,8 @@ import "math"
 
 // Capacity is the computing power of a node.
 type Capacity struct {
-	CPUs  float64 // number of processors, or the quota; 0 counts as 1
-	Speed float64 // of one processor, 1 = standard; 0 counts as 1
+	CPUs  float64 // number of processors, or the cgroup's CPU quota; 0 counts as 1
+	Speed float64 // speed of one processor, 1 = standard; 0 counts as 1
 }
 
 // Value returns the capacity in standard processors.
@@ -20,8 +21,8 @@ func (c Capacity) Value() float64 { return c.cpus() * c.speed() }
 // Alone returns the slowdown of a process with one thread that is alone on the node.
 func (c Capacity) Alone() float64 { return 1 / (c.speed() * math.Min(1, c.cpus())) }
 
-// Slowdown returns how long a process takes for one CPU second of a standard processor, if the load
-// with this process is l.
+// Slowdown returns the seconds that a process needs for one CPU second of a standard processor. l
+// is the node's load including that process.
 func (c Capacity) Slowdown(l float64) float64 { return math.Max(l, c.Alone()) }
 
 // Of converts a number of ready tasks to load.
@@ -58,8 +59,8 @@ func (o *Own) Add(l float64) float64 {
 // Value returns the average.
 func (o *Own) Value() float64 { return o.mean }
 
-// Exported is the average load that a node tells others. It rises at once and falls slowly, so a
-// short pause does not attract many processes.
+// Exported is the average load that a node announces to other nodes. It rises at once and falls
+// slowly, so a short pause does not attract many processes.
 type Exported struct{ upper float64 }
 
 // Add adds the load of the last period and returns the new average.

@@ -7,16 +7,16 @@ import (
 	"mosix/internal/id"
 )
 
-// Hold is how long a process that was accepted, or is about to leave, counts if it neither arrives
-// nor leaves.
+// Hold is how long a Promise or Leaving entry stays in effect if the process never arrives or
+// leaves.
 const Hold = 60 * time.Second
 
-// Meter has the load averages of one node. The zero value is for a node with one standard
+// Meter holds the load averages of one node. The zero value is for a node with one standard
 // processor.
 //
-// An accepted process counts fully from its acceptance on (a "promise"), although it can only be
-// measured after its arrival. In the period of the arrival, the promise is reduced by the part that
-// was measured. The same holds for processes that leave, with the opposite sign.
+// An accepted process counts fully as soon as it is accepted (a "promise"), although it can only be
+// measured after it arrives. In the period of its arrival, the promise shrinks by the part that was
+// measured. Leaving processes are treated the same way, with the opposite sign.
 type Meter struct {
 	Capacity Capacity
 
@@ -120,23 +120,24 @@ func (m *Meter) PromisedBytes(now time.Duration) uint64 {
 	return sum
 }
 
-// True returns the best estimate of the present load: the last measurement, with accepted processes
-// and without leaving ones. Accept uses it.
+// True returns the best estimate of the current load: the last measurement, plus accepted processes
+// and minus leaving ones. balancer.Accept uses it.
 func (m *Meter) True(now time.Duration) float64 {
 	return math.Max(0, m.measured.Load+m.Promised(now)-m.departing(now))
 }
 
-// Mean returns the average that rises slowly and falls at once. It does not include accepted
-// processes before they are measured, nor leaving ones.
+// Mean returns the average that rises slowly and falls at once. It excludes leaving processes, and
+// accepted processes that have not been measured.
 func (m *Meter) Mean(now time.Duration) float64 {
 	return math.Max(0, m.own.Value()-m.departing(now))
 }
 
-// Exported returns the average for other nodes. It rises at once, also with each promise, and falls
-// slowly.
+// Exported returns the average that is announced to other nodes. It rises at once, with a
+// measurement or a promise, and falls slowly.
 func (m *Meter) Exported(now time.Duration) float64 { return m.exported.Value() + m.Promised(now) }
 
-// departing returns the load in the last measurement of processes that are leaving or have left.
+// departing returns the part of the last measured load that belongs to leaving or departed
+// processes.
 func (m *Meter) departing(now time.Duration) float64 {
 	var sum float64
 	for _, e := range m.out {
@@ -147,8 +148,8 @@ func (m *Meter) departing(now time.Duration) float64 {
 	return m.Capacity.Of(sum)
 }
 
-// seen returns which part of the last measured period was after the arrival or departure of e, 0 to
-// 1.
+// seen returns the fraction of the last measured period that lies after the arrival or departure of
+// e.
 func (m *Meter) seen(e entry) float64 {
 	w := m.measured
 	if !e.crossed || w.To <= w.From {
