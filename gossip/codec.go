@@ -29,13 +29,13 @@ var ErrMalformed = errors.New("malformed gossip message")
 //	entry: length of the rest | name 1+n | parts 1 | load | total memory, free memory (MiB) | age (10 ms)
 //	       | upper | cpus | speed | guests | away | capability bits | reserve
 //
-// The fields of the last line are optional: bits 0 to 6 of parts say which of them follow. Without
-// them, upper is equal to load, cpus and speed are 1, and the others are 0. Loads, processors and
-// speeds are in thousandths. Function short encodes these numbers, and those of memory.
+// The fields of the last line are optional: bits 0 to 6 of the parts byte say which are present. By
+// default, upper equals load, cpus and speed are 1, and the others are 0. Loads, processors and
+// speeds are in thousandths. These numbers and the memory sizes are encoded by function short.
 //
 // Later versions may add fields at the end of an entry or of the message. Decode ignores them.
 
-// Bits of parts: the optional fields that an entry has.
+// Bits of the parts byte. Each marks an optional field as present.
 const (
 	hasUpper = 1 << iota
 	hasCPUs
@@ -46,8 +46,8 @@ const (
 	hasReserve
 )
 
-// short encodes v in fewer bytes if it is a multiple of unit: it returns v/unit with the last bit
-// 0, or v with the last bit 1.
+// short encodes v in fewer bytes if v is a multiple of unit. It returns (v/unit)<<1 for a multiple,
+// and v<<1|1 otherwise.
 func short(v, unit uint64) uint64 {
 	if v%unit == 0 {
 		return v / unit << 1
@@ -160,7 +160,7 @@ func (r *reader) uvarint() uint64 {
 	return v
 }
 
-// upTo reads a number. One above limit is an error.
+// upTo reads a varint. A value above limit sets r.bad.
 func (r *reader) upTo(limit uint64) uint64 {
 	v := r.uvarint()
 	if v > limit {
@@ -172,7 +172,7 @@ func (r *reader) upTo(limit uint64) uint64 {
 
 func (r *reader) milli() uint32 { return uint32(r.upTo(math.MaxUint32)) }
 
-// short decodes a number that function short has encoded. One above limit is an error.
+// short decodes a number that function short has encoded. A value above limit sets r.bad.
 func (r *reader) short(unit, limit uint64) uint64 {
 	v := r.uvarint()
 	exact, v := v&1 != 0, v>>1
@@ -204,7 +204,7 @@ func (r *reader) take(n uint64) []byte {
 
 func (r *reader) entry() (Entry, bool) {
 	f := reader{b: r.take(r.uvarint())}
-	name := f.take(f.upTo(maxNameBytes)) // one byte: the limit is below 128
+	name := f.take(f.upTo(maxNameBytes)) // the length is one varint byte: maxNameBytes < 128
 	parts := byte(0)
 	if p := f.take(1); p != nil {
 		parts = p[0]

@@ -6,15 +6,15 @@ import (
 	"mosix/internal/id"
 )
 
-// Entry has the load of a node, as that node measured it. It is only a hint: other nodes forward
+// Entry holds the load of a node, as that node measured it. It is only a hint: other nodes forward
 // entries, and could change them. Before a process moves, the target itself is asked.
 type Entry struct {
 	Node id.Node
 
 	LoadMilli    uint32 // run-queue length / capacity, in thousandths of a process per standard processor
-	UpperMilli   uint32 // load for other nodes: with ReserveMilli; it rises at once and falls slowly
+	UpperMilli   uint32 // announced load, including ReserveMilli; rises at once, falls slowly
 	CPUMilli     uint32 // processors, in thousandths, because a quota can be half a processor
-	SpeedMilli   uint32 // of one processor; 1000 is the calibrated standard
+	SpeedMilli   uint32 // speed of one processor; 1000 is the calibrated standard
 	MemTotal     uint64 // bytes
 	MemFree      uint64 // bytes
 	Guests       uint32 // processes of other nodes that run here
@@ -22,10 +22,10 @@ type Entry struct {
 	Caps         uint64 // features of kernel and processor, as bits; this package does not interpret them
 	ReserveMilli uint32 // load reserved for incoming processes, a part of UpperMilli
 
-	Age time.Duration // since the node measured it; rounded up to 10 ms in messages
+	Age time.Duration // time since the node measured its load; rounded up to 10 ms in messages
 }
 
-// Kind is the type of a message. Messages contain these numbers.
+// Kind is the type of a message. Its values are part of the wire format.
 type Kind uint8
 
 // Kinds of messages.
@@ -50,7 +50,7 @@ func (k Kind) String() string {
 // Message is one datagram.
 type Message struct {
 	Kind    Kind
-	Entries []Entry // the sender's own first
+	Entries []Entry // the sender's own entry comes first
 }
 
 // Packet is a message with its receiver.
@@ -59,7 +59,7 @@ type Packet struct {
 	Msg Message
 }
 
-// Roster is the list of live nodes, with or without this node. A Machine only reads it, so all
+// Roster is the list of live nodes. It may include this node. A Machine only reads it, so all
 // machines of a simulation can share one.
 type Roster interface {
 	Len() int

@@ -1,11 +1,11 @@
 // Package gossip spreads the loads of nodes, as a state machine without clock, network or
-// goroutines. Its one invariant: a message never replaces an entry by an older one, and the vector,
-// the messages and the work per period have a fixed maximum size, however large the cluster is.
+// goroutines. Its one invariant: a message never replaces an entry by an older one. The vector, the
+// messages and the work per period are bounded, however large the cluster is.
 //
 // Each node keeps a vector: the newest entries of other nodes. Every period it updates its own
-// entry and sends the newest half of the vector to two random nodes. For at least one of these, it
-// has a recent entry. They answer with their own entry. Receivers keep the newest entry of each
-// node.
+// entry and sends the newest half of the vector to two random nodes. If possible, one of the two is
+// a node for which it has a recent entry. Each of them answers with its own entry. Receivers keep
+// the newest entry of each node.
 //
 // docs/balancing.md has the expected ages of entries, which the tests check.
 package gossip
@@ -18,16 +18,16 @@ import (
 	"mosix/internal/id"
 )
 
-// Config has the parameters of a Machine. A field that is 0 gets the default in its comment.
+// Config holds the parameters of a Machine. A field that is 0 gets the default in its comment.
 type Config struct {
-	Period    time.Duration // between two Ticks; 1 s
-	Vector    int           // maximum number of entries, with the node's own; 64
-	Fanout    int           // number of nodes that get a push each period; 2
-	Urgent    int           // number of nodes that are told at once when this node becomes idle; 16
-	Recent    int           // age up to which an entry is recent, in periods; 3
-	Forget    int           // age at which an entry is dropped, in periods; 120
-	IdleMilli uint32        // a node is idle below this load; 500
-	BusyMilli uint32        // a node is busy from this load on; 1000
+	Period    time.Duration // time between two Ticks; default 1 s
+	Vector    int           // maximum number of entries, including the node's own; default 64
+	Fanout    int           // number of nodes that get a push each period; default 2
+	Urgent    int           // number of nodes notified when this node becomes idle; default 16
+	Recent    int           // age up to which an entry is recent, in periods; default 3
+	Forget    int           // age at which an entry is dropped, in periods; default 120
+	IdleMilli uint32        // a node is idle below this load; default 500
+	BusyMilli uint32        // a node is busy at or above this load; default 1000
 }
 
 func (c Config) withDefaults() Config {
@@ -53,11 +53,11 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Ready has the packets that the caller must send. The caller may change them.
+// Ready holds the packets that the caller must send. The caller may change them.
 type Ready struct{ Send []Packet }
 
-// Machine is the gossip of one node. It is not safe for concurrent use. All times must come from
-// one monotonic clock of the node.
+// Machine is the gossip state machine of one node. It is not safe for concurrent use. All times
+// must come from one monotonic clock of the node.
 type Machine struct {
 	conf   Config
 	name   id.Node
@@ -66,7 +66,7 @@ type Machine struct {
 
 	self     Entry
 	selfAt   time.Duration // when self was updated
-	busy     bool          // it was busy, and not idle since then
+	busy     bool          // the load reached BusyMilli after the last KindUrgent
 	urgentAt time.Duration // when KindUrgent was last sent
 	started  bool          // Update was called
 
@@ -74,7 +74,7 @@ type Machine struct {
 	index map[id.Node]int
 
 	send  []Packet
-	order []ranked // scratch
+	order []ranked // buffer that rank reuses
 }
 
 // known is an entry with the time at which its node measured it, on this node's clock.
@@ -83,8 +83,8 @@ type known struct {
 	said time.Duration
 }
 
-// ranked sorts entries by age, and equally old ones at random. If they were sorted by node, some
-// nodes would always come last, and their entries would never be refreshed.
+// ranked is the key that sorts entries by age, with ties broken at random. If ties were broken by
+// name, some nodes would always come last, and their entries would never be refreshed.
 type ranked struct {
 	said time.Duration
 	tie  uint32
@@ -106,7 +106,7 @@ func newest(a, b ranked) int {
 	return 0
 }
 
-// New returns the Machine of the node name.
+// New returns a Machine for the node with the given name.
 func New(name id.Node, roster Roster, rng *rand.Rand, conf Config) *Machine {
 	return &Machine{
 		conf: conf.withDefaults(), name: name, roster: roster, rng: rng,
@@ -115,8 +115,8 @@ func New(name id.Node, roster Roster, rng *rand.Rand, conf Config) *Machine {
 }
 
 // Update sets this node's entry. Call it before each Tick, before each Step with a KindPush, and
-// when the load has fallen much. A node that becomes idle then tells others at once, at most once
-// per period.
+// when the load has dropped sharply. If the node has become idle, Update queues KindUrgent
+// messages, at most once per period.
 func (m *Machine) Update(e Entry, now time.Duration) {
 	e.Node, e.Age = m.name, 0
 	m.self, m.selfAt, m.started = e, now, true
@@ -149,8 +149,8 @@ func (m *Machine) Tick(now time.Duration) {
 	}
 }
 
-// Step processes a message from the node from. The caller has verified the sender, but not the
-// entries, which may be about other nodes.
+// Step processes a received message; from names its sender. The caller has verified the sender, but
+// not the entries, which may be about other nodes.
 func (m *Machine) Step(from id.Node, msg Message, now time.Duration) {
 	if from == m.name || !m.roster.Has(from) {
 		return
@@ -163,7 +163,7 @@ func (m *Machine) Step(from id.Node, msg Message, now time.Duration) {
 	}
 }
 
-// Ready returns the packets to send since the last call.
+// Ready returns the packets that were queued since the last call.
 func (m *Machine) Ready() Ready {
 	r := Ready{Send: m.send}
 	m.send = nil
@@ -205,8 +205,8 @@ func (m *Machine) at(i int, now time.Duration) Entry {
 	return e
 }
 
-// merge adds an entry to the vector if it is newer than the one of the same node. If the vector is
-// full, it replaces the oldest entry.
+// merge adds an entry to the vector if it is newer than the stored entry for that node. In a full
+// vector, the entry of a new node replaces the oldest entry, unless the new entry is even older.
 func (m *Machine) merge(e *Entry, now time.Duration) {
 	if e.Node == m.name || e.Age > m.maxAge() || e.Age < 0 || !m.roster.Has(e.Node) {
 		return
@@ -259,7 +259,7 @@ func (m *Machine) rank() []ranked {
 	return m.order
 }
 
-// newestHalf returns the node's own entry and the newest other ones, half a vector in all.
+// newestHalf returns the node's own entry and the newest other entries, about half of the vector.
 func (m *Machine) newestHalf(now time.Duration) []Entry {
 	n := min((m.conf.Vector+1)/2, 1+(len(m.vec)+1)/2)
 	out := append(make([]Entry, 0, n), m.own(now))
@@ -273,8 +273,8 @@ func (m *Machine) newestHalf(now time.Duration) []Entry {
 }
 
 // targets chooses the nodes that get the next push: one with a recent entry, if there is one, and
-// random others. The entry need not have come from that node directly. To prefer direct senders
-// makes entries 8 % older on average.
+// random others. The entry need not have come from that node directly. Preferring direct senders
+// would make entries 8 % older on average.
 func (m *Machine) targets(now time.Duration) []id.Node {
 	limit := now - time.Duration(m.conf.Recent)*m.conf.Period
 	first, seen := -1, 0
@@ -292,7 +292,8 @@ func (m *Machine) targets(now time.Duration) []id.Node {
 	return append([]id.Node{n}, m.pick(m.conf.Fanout-1, n)...)
 }
 
-// pick returns up to n different random nodes, but neither this one nor those in but.
+// pick returns up to n distinct random nodes. It excludes this node and the nodes in the argument
+// but.
 func (m *Machine) pick(n int, but ...id.Node) []id.Node {
 	var out []id.Node
 	all := m.roster.Len()
