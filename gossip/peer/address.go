@@ -22,12 +22,12 @@ type place struct {
 	why  string
 }
 
-// link has the properties of a network interface that matter for the choice of an address.
+// link holds the properties of a network interface that matter for the choice of an address.
 type link struct {
 	index  int
 	name   string
 	kind   string // as in the output of `ip -d link`; "device" for hardware
-	tunnel bool   // point to point, or no broadcast: a VPN, usually
+	tunnel bool   // point-to-point, no broadcast, or tuntap: usually a VPN
 	master int    // index of the bridge or bond that it belongs to
 	addrs  []netip.Addr
 }
@@ -39,13 +39,13 @@ type route struct {
 	ipv6   bool
 }
 
-// Ranks of links: the most likely network of the other nodes comes first.
+// Ranks of links. The link that most likely leads to the other nodes has the lowest rank.
 const (
 	byRoute  = iota // a local network with the default route
 	byWire          // hardware without a default route
 	byTunnel        // a VPN with the default route
-	byOther         // the inner end of a container's network, or a VPN
-	byBridge        // a network of this machine alone: Docker's, libvirt's
+	byOther         // a veth inside a container, or a VPN, without a default route
+	byBridge        // a machine-local network, such as Docker's or libvirt's bridge
 )
 
 var reasons = map[int]string{
@@ -53,8 +53,8 @@ var reasons = map[int]string{
 	byOther: "no other interface has an address", byBridge: "no other interface has an address",
 }
 
-// advertise chooses the address that this node announces: that of bind; otherwise the one from
-// which a seed is reached; otherwise one on the local network.
+// advertise chooses the address that this node announces. It prefers the configured bind address,
+// then the source address of the route to a seed, then an address on the local network.
 func advertise(ctx context.Context, c config.Config) (place, error) {
 	if c.Bind != "" {
 		a, err := netip.ParseAddr(c.Bind)
@@ -94,8 +94,8 @@ func withPort(seed string, port int) string {
 	return net.JoinHostPort(seed, strconv.Itoa(port))
 }
 
-// choose returns the address of the best link. Without one it returns loopback, which is enough for
-// a cluster on one machine.
+// choose returns the address of the best link. If no link has an address, it returns 127.0.0.1,
+// which is enough for a cluster on one machine.
 func choose(links []link, routes []route) place {
 	type candidate struct {
 		link
@@ -131,7 +131,8 @@ func choose(links []link, routes []route) place {
 	return place{best.addrs[first], "interface " + best.name + ": " + reasons[best.rank]}
 }
 
-// metricOf returns the lowest metric of the default routes through l. Those of IPv4 come before those of IPv6.
+// metricOf returns the lowest metric of the default routes through l. IPv4 routes rank before IPv6
+// routes.
 func metricOf(l link, routes []route) (metric int, ok bool) {
 	for _, r := range routes {
 		m := r.metric
@@ -145,7 +146,8 @@ func metricOf(l link, routes []route) (metric int, ok bool) {
 	return metric, ok
 }
 
-// wired reports whether l leads out of this machine: hardware, or a bridge, bond or VLAN over hardware.
+// wired reports whether l leads out of this machine: hardware, or a bridge, bond or VLAN over
+// hardware.
 func (l link) wired(all []link) bool {
 	if l.kind != "bridge" {
 		return slices.Contains([]string{"device", "bond", "team", "vlan", "macvlan", "ipvlan"}, l.kind)
@@ -157,7 +159,7 @@ func (l link) wired(all []link) bool {
 func network() (links []link, routes []route, err error) {
 	for range 5 {
 		if links, routes, err = dump(); !errors.Is(err, netlink.ErrDumpInterrupted) {
-			break // otherwise the interfaces changed during the dump: repeat it
+			break // only ErrDumpInterrupted (the interfaces changed) needs another try
 		}
 	}
 	return links, routes, err
@@ -193,7 +195,7 @@ func dump() ([]link, []route, error) {
 	}
 	var routes []route
 	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
-		rs, err := netlink.RouteList(nil, family) // of the main table
+		rs, err := netlink.RouteList(nil, family) // routes of the main routing table
 		if err != nil {
 			return nil, nil, err
 		}
@@ -211,7 +213,8 @@ func dump() ([]link, []route, error) {
 	return links, routes, nil
 }
 
-// present reports whether an interface that is up has the address.
+// present reports whether an interface that is up has the address a. It returns true if the
+// interfaces cannot be listed.
 func present(a netip.Addr) bool {
 	links, _, err := network()
 	return err != nil || slices.ContainsFunc(links, func(l link) bool { return slices.Contains(l.addrs, a) })

@@ -12,14 +12,15 @@ import (
 	"mosix/internal/identity"
 )
 
-// delegate has the callbacks of memberlist, which holds its lock while it calls them.
+// delegate implements the callbacks of memberlist. memberlist may hold its lock while it calls
+// them.
 type delegate struct {
 	meta     func() []byte
 	inbox    chan<- []byte
 	table    *table
 	problems *problems
-	removals func() [][]byte // that this node knows
-	learn    func([]byte)    // gets each removal that another node knows
+	removals func() [][]byte // returns the node removals that this node knows
+	learn    func([]byte)    // called for each removal received from another node
 }
 
 var (
@@ -52,8 +53,8 @@ func (d *delegate) NotifyMsg(b []byte) {
 // GetBroadcasts implements memberlist.Delegate.
 func (d *delegate) GetBroadcasts(int, int) [][]byte { return nil }
 
-// LocalState implements memberlist.Delegate. It returns the removals that this node knows, each after
-// its length in two bytes. So nodes that were off or cut off learn of them.
+// LocalState implements memberlist.Delegate. It returns the removals that this node knows, each
+// with a two-byte length prefix. This is how nodes that were down or unreachable learn of removals.
 func (d *delegate) LocalState(bool) (out []byte) {
 	for _, r := range d.removals() {
 		out = binary.BigEndian.AppendUint16(out, uint16(len(r)))
@@ -74,8 +75,8 @@ func (d *delegate) MergeRemoteState(b []byte, _ bool) {
 	}
 }
 
-// NotifyAlive implements memberlist.AliveDelegate: it refuses nodes that are not members, also if a
-// member has forwarded them.
+// NotifyAlive implements memberlist.AliveDelegate: it refuses nodes that are not members, even if a
+// member has forwarded their announcement.
 func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	if _, _, err := d.table.verify(n); err != nil {
 		if errors.Is(err, identity.ErrExpired) {
@@ -86,19 +87,19 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	return nil
 }
 
-// refuse adds a node that is not a member to the problems, and returns the reason.
+// refuse records a problem for the non-member n, and returns the error for memberlist.
 func (d *delegate) refuse(n *memberlist.Node, err error) error {
-	// Not a problem: other nodes still forward a certificate that was replaced. An expired
-	// certificate is reported with its member.
+	// A replaced certificate is not recorded as a problem, because other nodes may still forward
+	// it. Expired and removed members are not recorded either: their state shows the reason.
 	if s := d.table.state(id.Node(n.Name)); s != Expired && s != Removed && (!errors.Is(err, errOutdated) || errors.Is(err, errName)) {
 		d.problems.note("node "+n.Address(), d.table.refusal(n, err))
 	}
 	return fmt.Errorf("%s at %s is not a member: %w", n.Name, n.Address(), err)
 }
 
-// NotifyMerge implements memberlist.MergeDelegate: it refuses the whole list of another node if one
-// node in it (often the sender itself) was never a member. Members that were removed,
-// or whose certificate has expired or was replaced, do not matter here: NotifyAlive leaves them out.
+// NotifyMerge implements memberlist.MergeDelegate. It refuses another node's whole member list if
+// any node in it (often the sender) was never a member. Removed members and expired or replaced
+// certificates do not cause a refusal: NotifyAlive filters them out.
 func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 	for _, n := range nodes {
 		if n.State == memberlist.StateDead || n.State == memberlist.StateLeft {

@@ -49,8 +49,9 @@ func (p *Peer) announce() *mdns.Server {
 	return server
 }
 
-// discover finds nodes on the local network by mDNS: out are nodes of this cluster, others those of
-// other clusters. It uses the interface that has this node's address.
+// discover finds nodes on the local network by mDNS. out lists the nodes of this cluster, and
+// others lists the nodes of other clusters. The query uses the interface that has this node's
+// address.
 func (p *Peer) discover(ctx context.Context) (out, others []netip.AddrPort, err error) {
 	self := p.Addr().Addr()
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: self.AsSlice()})
@@ -59,8 +60,8 @@ func (p *Peer) discover(ctx context.Context) (out, others []netip.AddrPort, err 
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	// Without a default route, there is no route for multicast either, so the interface must be
-	// set.
+	// Without a default route, there is no route for multicast either, so the multicast interface
+	// must be set explicitly.
 	to := &net.UDPAddr{IP: net.IPv4(224, 0, 0, 251), Port: 5353}
 	if self.Is4() {
 		err = ipv4.NewPacketConn(conn).SetMulticastInterface(p.iface())
@@ -104,8 +105,8 @@ func (p *Peer) discover(ctx context.Context) (out, others []netip.AddrPort, err 
 	return out, others, nil
 }
 
-// announced parses the mDNS answer of one node. known reports whether it is a mosix node, and ours
-// whether its cluster has this fingerprint.
+// announced parses the mDNS answer of one node. The result known is true for a mosix node. The
+// result ours is true if the node's cluster has the given fingerprint.
 func announced(answer []dns.RR, fingerprint string) (a netip.AddrPort, known, ours bool) {
 	var ip netip.Addr
 	var port uint16

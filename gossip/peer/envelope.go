@@ -61,9 +61,9 @@ func sealedBy(raw []byte, to id.Node, key ed25519.PublicKey) bool {
 	return n >= 0 && len(key) == ed25519.PublicKeySize && ed25519.Verify(key, signedText(to, raw[:n]), raw[n:])
 }
 
-// window has the sequence numbers that were received from one sender: the highest, and a bit for
-// each of the 64 below it. Datagrams may arrive in another order, also because memberlist delivers
-// the last one of a burst first.
+// window records the sequence numbers that were received from one sender: the highest, and a bit
+// for each of the 64 below it. Datagrams may arrive out of order; memberlist itself delivers the
+// last datagram of a burst first.
 type window struct {
 	top  uint64
 	bits uint64 // bit i: top-1-i was received

@@ -17,15 +17,16 @@ import (
 )
 
 const (
-	joinAlone = 2 * time.Second  // between attempts to join while this node is alone
-	joinAgain = 15 * time.Second // between attempts to reach seeds and dead members otherwise
-	silence   = 5 * time.Second  // after this time and five periods without gossip, joinForever joins again
+	joinAlone = 2 * time.Second  // interval of join attempts while this node is alone
+	joinAgain = 15 * time.Second // interval of join attempts while other nodes are alive
+	silence   = 5 * time.Second  // joinForever rejoins after this time plus 5 periods without gossip
 
-	knockAgain = time.Minute // between attempts to join nodes of other clusters while this node is alone
+	knockAgain = time.Minute // interval at which a lone node tries to join other clusters
 )
 
 // joinForever tries to join seeds, dead members and nodes that mDNS finds, unless they are known to
-// be alive. While this node is alone, it also tries the members that it knew before its start. Nodes of other clusters are refused by their certificate.
+// be alive. While this node is alone, it also tries the members that it knew before it started
+// (Options.Former). The certificate check rejects nodes of other clusters.
 func (p *Peer) joinForever(ctx context.Context) {
 	server := p.announce()
 	defer func() { shutdown(server) }()
@@ -36,12 +37,12 @@ func (p *Peer) joinForever(ctx context.Context) {
 			server = p.announce()
 		}
 		alive, dead := p.table.addresses()
-		// No gossip from live members means that they do not know this node: they may have taken it
-		// for dead, or have an old address. So it joins some of them again.
+		// If live members send no gossip, they do not know this node: they may consider it dead, or
+		// have its old address. So this node joins up to three of them again.
 		forgotten := len(alive) > 1 && time.Since(p.started)-time.Duration(p.heard.Load()) > silence+5*p.period()
 		candidates := dead
 		if forgotten {
-			candidates = slices.Collect(maps.Keys(alive)) // dead members would only cost time now
+			candidates = slices.Collect(maps.Keys(alive)) // trying dead members would waste time
 			p.shuffle(candidates)
 			candidates = candidates[:min(3, len(candidates))]
 		}
@@ -104,7 +105,8 @@ func (p *Peer) judgeSeed(seed string, addrs []netip.AddrPort, tried map[netip.Ad
 	for _, a := range addrs {
 		err, asked := tried[a]
 		if !asked || err == nil || isKeyError(err.Error()) || strings.Contains(err.Error(), "is not a member") {
-			p.problems.solved("seed " + seed) // it answers; if it belongs to another cluster, that is another problem
+			// The seed answers. If it belongs to another cluster, that is reported separately.
+			p.problems.solved("seed " + seed)
 			return
 		}
 		why = append(why, fmt.Sprintf("%s: %s", a, dialError(err)))
@@ -140,7 +142,7 @@ func (p *Peer) pause(ctx context.Context, d time.Duration) bool {
 
 func shutdown(s *mdns.Server) {
 	if s != nil {
-		_ = s.Shutdown() // it closes the sockets also if it fails
+		_ = s.Shutdown() // Shutdown closes the sockets even if it fails
 	}
 }
 
@@ -150,8 +152,9 @@ func (p *Peer) shuffle(a []netip.AddrPort) {
 	p.o.Rand.Shuffle(len(a), func(i, j int) { a[i], a[j] = a[j], a[i] })
 }
 
-// lookup returns the addresses of a seed. If the seed has no port, these have all default ports, or
-// only the one at which a member is alive.
+// lookup returns the addresses of a seed. If the seed names no port, each IP address is combined
+// with this node's port and the default ports. If a member is alive at one of these ports, only
+// that port is used.
 func (p *Peer) lookup(ctx context.Context, seed string, alive map[netip.AddrPort]bool) []netip.AddrPort {
 	host, name, err := net.SplitHostPort(seed)
 	ports := []uint16{p.Addr().Port()}

@@ -12,9 +12,9 @@ import (
 
 const (
 	metaVersion = 1
-	metaContext = "mosix member\x00" // prefix of the signed data, so the signature is of no use elsewhere
+	metaContext = "mosix member\x00" // signed prefix; prevents reuse of the signature elsewhere
 
-	flagLeaving = 1 << 0 // the node is leaving: when it no longer answers, its state is left, not dead
+	flagLeaving = 1 << 0 // the node is leaving: when it goes silent, it becomes Left, not Dead
 	flagAdmits  = 1 << 1 // the node can admit others
 )
 

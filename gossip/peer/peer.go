@@ -1,7 +1,7 @@
 // Package peer runs membership and gossip for a node: hashicorp/memberlist finds out which nodes
 // are alive, and gossip.Machine spreads their loads. Its one invariant: a node counts as a member
-// only if it has a certificate of the cluster's authority, and has signed its address with the key
-// in it. The cluster key alone is not enough.
+// only if the cluster's authority has certified the key with which it signed its address. The
+// cluster key alone is not enough.
 //
 // Lock order: memberlist's locks, then table.mu. Peer.mu is never held together with these.
 package peer
@@ -30,36 +30,45 @@ import (
 	"mosix/internal/transport"
 )
 
-// Options of a Peer.
+// Options configures a Peer.
 type Options struct {
-	Config    config.Config // Bind, Port, Seeds, MDNS, Period; a Port of 0 picks a free one
+	Config    config.Config // uses Bind, Port, Seeds, MDNS and Period; Port 0 picks a free port
 	Identity  *identity.Identity
-	Former    []netip.AddrPort       // members that this node knew before its start
-	Transport *transport.Net         // its ports are published to the other members
-	Rand      *rand.Rand             // used by the Peer only, after Start
-	Self      func() gossip.Entry    // returns the node's load; called once per period, and for each push that arrives
-	Turn      <-chan struct{}        // gets a value once per period, when Self has a new load; nil: the Peer has a timer of its own
-	Beat      *beat.Beat             // times of other periodic work; may be nil
-	OnChange  func(Member)           // gets the changes of members in order, from one goroutine; may be nil
-	Bound     func(id.Node) bool     // reports whether one of the two nodes has guests of the other: then Resolve accepts an expired certificate; may be nil
-	Admits    func() bool            // reports whether this node can admit others; may be nil
-	OnRemoved func(identity.Removal) // gets each node that was removed from the cluster; must not block; may be nil
+	Former    []netip.AddrPort // members that this node knew before it started
+	Transport *transport.Net   // its ports are published to the other members
+	Rand      *rand.Rand       // after Start, only the Peer may use this source
+	// Self returns the node's load. It is called once per period, and for each received push.
+	Self func() gossip.Entry
+	// Turn receives a value once per period, when Self has a new load. If it is nil, the Peer uses
+	// its own timer.
+	Turn <-chan struct{}
+	Beat *beat.Beat // schedule of the agent's periodic work; may be nil
+	// OnChange is called for each change of a member, in order, from one goroutine. It may be nil.
+	OnChange func(Member)
+	// Bound reports whether this node has guests from the given node, or processes on it. If so,
+	// Resolve also finds that node when it is expired or removed. Bound may be nil.
+	Bound func(id.Node) bool
+	// Admits reports whether this node can admit other nodes. It may be nil.
+	Admits func() bool
+	// OnRemoved is called for each node that was removed from the cluster. It must not block. It
+	// may be nil.
+	OnRemoved func(identity.Removal)
 	Logger    *slog.Logger
 }
 
-// Peer is this node as a member of the cluster.
+// Peer represents this node as a member of the cluster.
 type Peer struct {
 	o        Options
 	log      *slog.Logger
 	started  time.Time
 	table    *table
 	problems problems
-	addr     atomic.Pointer[netip.AddrPort]        // announced to other nodes
+	addr     atomic.Pointer[netip.AddrPort]        // address announced to other nodes
 	list     atomic.Pointer[memberlist.Memberlist] // replaced when the address changes
 	inbox    chan []byte
-	seq      uint64 // of the last datagram that was sent; only run uses it
+	seq      uint64 // sequence number of the last sent datagram; only run uses it
 	leaving  atomic.Bool
-	heard    atomic.Int64 // when the last gossip message of a member arrived, as time since started
+	heard    atomic.Int64 // arrival of the last gossip message, as time since p.started
 	stop     context.CancelFunc
 	stopped  sync.WaitGroup
 	closing  sync.Once
@@ -72,11 +81,11 @@ type Peer struct {
 	roster  roster
 }
 
-// roster is the list of live members for the machine. step replaces the list, under Peer.mu.
+// roster is the list of live members for gossip.Machine. Peer.step replaces the list under Peer.mu.
 type roster struct{ *gossip.List }
 
-// Start joins the cluster. Until Close, it listens, and tries to reach the seeds and the nodes that
-// mDNS finds.
+// Start joins the cluster. Until Close, the Peer listens and tries to reach the seeds and the nodes
+// that mDNS finds.
 func Start(o Options) (*Peer, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -89,7 +98,7 @@ func Start(o Options) (*Peer, error) {
 		o: o, log: o.Logger, started: time.Now(), table: newTable(o.Identity), inbox: make(chan []byte, 1024),
 		problems: problems{log: o.Logger}, roster: roster{gossip.NewList()},
 	}
-	p.seq = uint64(p.started.UnixNano()) // higher than all numbers that this node used before a restart
+	p.seq = uint64(p.started.UnixNano()) // above all sequence numbers used before a restart
 	p.machine = gossip.New(o.Identity.Name(), &p.roster, o.Rand, gossip.Config{Period: p.period()})
 	at, err := advertise(context.Background(), o.Config)
 	if err == nil {
@@ -109,7 +118,7 @@ func Start(o Options) (*Peer, error) {
 
 func (p *Peer) period() time.Duration { return time.Duration(p.o.Config.Period) }
 
-// listen starts memberlist, and announces the address at.
+// listen starts memberlist, and announces at.addr to the other nodes.
 func (p *Peer) listen(at place) error {
 	bind := cmp.Or(p.o.Config.Bind, "0.0.0.0")
 	logger := log.New(logs{p.log, p.table.suspect, func(host string) { p.problems.note("key "+host, otherKey(host)) }}, "", 0)
@@ -137,12 +146,12 @@ func (p *Peer) listen(at place) error {
 	c.TCPTimeout = 5 * time.Second
 	c.EnableCompression = false // keys and signatures do not compress
 	c.HandoffQueueDepth = 4096
-	// A dead node may return with another address at once: its certificate and signature prove its
-	// name.
+	// A dead node may return immediately with another address: its certificate and signature prove
+	// its name.
 	c.DeadNodeReclaimTime = time.Nanosecond
 	c.PushPullInterval = 15 * time.Second
-	// memberlist adds its news to probes and to the messages of gossip. So it need not often send
-	// them alone, and can do that when it sends a probe.
+	// memberlist piggybacks its membership updates on probes. So separate update messages can be
+	// rare, and are sent at the same interval as probes.
 	c.GossipInterval = c.ProbeInterval
 	c.Logger = logger
 	list, err := memberlist.Create(c)
@@ -153,13 +162,13 @@ func (p *Peer) listen(at place) error {
 	return nil
 }
 
-// fixed reports whether the configuration sets the address, with bind.
+// fixed reports whether the configuration key bind sets a specific address.
 func (p *Peer) fixed() bool {
 	bind, _ := netip.ParseAddr(p.o.Config.Bind)
 	return bind.IsValid() && !bind.IsUnspecified()
 }
 
-// follow announces another address if the machine no longer has the present one. This happens if
+// follow announces another address if the machine no longer has the current one. This happens if
 // the network comes up after mosixd, or if a laptop changes networks. It reports whether the
 // address has changed.
 func (p *Peer) follow(ctx context.Context) bool {
@@ -170,8 +179,8 @@ func (p *Peer) follow(ctx context.Context) bool {
 	if err != nil || at.addr == p.Addr().Addr() || at.addr.IsLoopback() || ctx.Err() != nil {
 		return false
 	}
-	// memberlist cannot change its address, so a new one is started. Other nodes accept the new
-	// address after they have found out that the old one is dead.
+	// memberlist cannot change its address, so a new memberlist instance is started. Other nodes
+	// accept the new address after they have declared the old address dead.
 	if err := p.list.Load().Shutdown(); err != nil {
 		p.log.Warn("cannot end membership at the old address", "addr", p.Addr().String(), "err", err)
 	}
@@ -201,9 +210,9 @@ func (p *Peer) meta() []byte {
 	return m.sign(p.o.Identity.PrivateKey())
 }
 
-// run calls the machine once per period and for each message.
+// run drives p.machine once per period and for each message.
 func (p *Peer) run(ctx context.Context) {
-	var timer <-chan time.Time // with a random start and jitter
+	var timer <-chan time.Time // replaces a nil Turn; has a random start and jitter
 	if p.o.Turn == nil {
 		timer = time.After(p.random(p.period()))
 	}
@@ -232,15 +241,16 @@ func (p *Peer) tick() {
 	})
 }
 
-// random returns a random duration below limit. It takes p.mu, because the machine uses the same
-// random source, also for View.
+// random returns a random duration below limit. It takes p.mu, because p.machine uses the same
+// random source, even in View.
 func (p *Peer) random(limit time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return time.Duration(p.o.Rand.Int64N(int64(limit)))
 }
 
-// step calls do, which uses the machine, under p.mu. Then it sends the packets of the machine.
+// step updates the roster and runs the callback do under p.mu, so the callback may use p.machine.
+// Then it sends the packets that p.machine has queued.
 func (p *Peer) step(do func(now time.Duration)) {
 	list, gone, changed := p.table.roster()
 	p.mu.Lock()
@@ -296,7 +306,7 @@ func (p *Peer) receive(raw []byte) {
 		p.step(func(now time.Duration) { p.machine.Step(e.From, msg, now) })
 		return
 	}
-	self := p.o.Self() // the answer has the current load, with processes accepted since the last period
+	self := p.o.Self() // the ack carries the current load, including newly accepted processes
 	p.step(func(now time.Duration) {
 		p.machine.Update(self, now)
 		p.machine.Step(e.From, msg, now)
@@ -322,7 +332,8 @@ func (p *Peer) notify(ctx context.Context) {
 	}
 }
 
-// Members returns all members sorted by name, with this node and those that died or left recently.
+// Members returns all members sorted by name, including this node and those that died or left
+// recently.
 func (p *Peer) Members() []Member { return p.table.all() }
 
 // State returns the state of member n, or "" if this node does not know it.
@@ -344,8 +355,8 @@ func (p *Peer) Resolve(n id.Node) (transport.Address, bool) {
 	return a, ok
 }
 
-// Renewed tells other nodes that this node has a new certificate. It returns when they know it, or
-// after d.
+// Renewed tells other nodes that this node has a new certificate. It returns when the update has
+// been broadcast, or after d.
 func (p *Peer) Renewed(d time.Duration) error {
 	defer p.spread()()
 	return p.list.Load().UpdateNode(d)
@@ -354,13 +365,14 @@ func (p *Peer) Renewed(d time.Duration) error {
 // spreadEvery is the time between two pings of spread.
 const spreadEvery = 20 * time.Millisecond
 
-// spread tells others the news of this node at once, until the caller calls stop. memberlist sends them
-// only about once a second, see listen, but also with each ping.
+// spread pings the live members in turn until the caller calls stop. Each ping carries this node's
+// pending membership updates. Without the pings, memberlist would send them only about once a
+// second (see listen).
 func (p *Peer) spread() (stop func()) {
 	done := make(chan struct{})
 	p.stopped.Go(func() {
 		for i := 0; ; i++ {
-			ms := p.Members() // also this node
+			ms := p.Members() // never empty: it includes this node
 			if m := ms[i%len(ms)]; !m.Self && m.State == Alive {
 				p.stopped.Go(func() { _, _ = p.list.Load().Ping(string(m.Name), net.UDPAddrFromAddrPort(m.Addr)) })
 			}
@@ -377,7 +389,7 @@ func (p *Peer) spread() (stop func()) {
 // Addr returns the membership address that this node announces.
 func (p *Peer) Addr() netip.AddrPort { return *p.addr.Load() }
 
-// Stats has the number of gossip messages since the start of a Peer, and their bytes with signatures.
+// Stats counts the gossip messages since the Peer started, and their bytes including signatures.
 type Stats struct {
 	Sent, SentBytes         uint64
 	Received, ReceivedBytes uint64
@@ -388,8 +400,8 @@ func (p *Peer) Stats() Stats {
 	return Stats{Sent: p.sent.Load(), SentBytes: p.sentBytes.Load(), Received: p.received.Load(), ReceivedBytes: p.receivedBytes.Load()}
 }
 
-// Leave tells other nodes that this one leaves the cluster. It returns when they know it, or when
-// ctx ends. Call Close afterwards.
+// Leave tells other nodes that this one leaves the cluster. It returns when the announcement has
+// been broadcast, or at the deadline of ctx. Call Close afterwards.
 func (p *Peer) Leave(ctx context.Context) error {
 	defer p.spread()()
 	p.leaving.Store(true)
@@ -410,14 +422,15 @@ func timeLeft(ctx context.Context) time.Duration {
 	return 5 * time.Second
 }
 
-// Close ends membership without telling other nodes. If Leave was not called before, they will see
+// Close ends membership without telling other nodes. Unless Leave was called first, they will see
 // this node as dead.
 func (p *Peer) Close() error {
 	p.closing.Do(func() {
 		p.stop()
 		p.closeErr = p.list.Load().Shutdown()
 		p.stopped.Wait()
-		p.closeErr = errors.Join(p.closeErr, p.list.Load().Shutdown()) // follow may have started another list
+		// Shut down again, because Peer.follow may have started a new memberlist instance.
+		p.closeErr = errors.Join(p.closeErr, p.list.Load().Shutdown())
 	})
 	return p.closeErr
 }

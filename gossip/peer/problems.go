@@ -19,13 +19,14 @@ import (
 )
 
 const (
-	problemsMost  = 64               // maximum number of problems, because strangers can cause them
-	problemFresh  = 90 * time.Second // a problem that was not noted for this time is over
-	problemSettle = 5 * time.Second  // a silent seed is a problem after this time: it may be starting
+	problemsMost  = 64               // limit on stored problems, because non-members can cause them
+	problemFresh  = 90 * time.Second // a problem ends if it is not noted again within this time
+	problemSettle = 5 * time.Second  // grace period for a silent seed, which may still be starting
 	problemAgain  = time.Hour        // minimum time between two log lines about the same problem
 )
 
-// problems has the reasons why nodes cannot join each other. It logs each of them once an hour.
+// problems collects the reasons why nodes cannot join each other. It logs each reason at most once
+// an hour.
 type problems struct {
 	log *slog.Logger
 
@@ -82,8 +83,8 @@ func (p *problems) solved(key string) {
 	delete(p.all, key)
 }
 
-// list returns the current problems. Silent seeds are included only if alone is true: no other node
-// is alive.
+// list returns the current problems. Silent seeds are included only if alone is true, which means
+// that no other node is alive.
 func (p *problems) list(alone bool) (out []api.Warning) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -101,7 +102,7 @@ func (p *problems) list(alone bool) (out []api.Warning) {
 func (p *Peer) Problems() []api.Warning {
 	alive, _ := p.table.addresses()
 	delete(alive, p.Addr())
-	for a := range alive { // this node has joined in the meantime
+	for a := range alive { // these nodes have joined, so their problems are solved
 		p.problems.solved("key " + a.Addr().String())
 		p.problems.solved("node " + a.String())
 	}
@@ -120,7 +121,7 @@ func otherKey(host string) api.Warning {
 }
 
 // refusal returns the warning that n is not accepted as a member, for the reason err. Names of
-// strangers are quoted, because they can contain any character.
+// non-members are quoted, because they can contain any character.
 func (t *table) refusal(n *memberlist.Node, err error) api.Warning {
 	x := api.Warning{What: api.WarnNotAdmitted, Text: fmt.Sprintf("The node %q at %s was not accepted as a member: %v.", n.Name, n.Address(), err)}
 	switch {
@@ -146,8 +147,8 @@ func nameTaken(name id.Node, which string) api.Warning {
 		name, which, rename)}
 }
 
-// NotifyConflict implements memberlist.ConflictDelegate: two addresses have the same name. With the
-// same key, it is one node that got a new address.
+// NotifyConflict implements memberlist.ConflictDelegate: two addresses have the same name. If both
+// have the same key, one node has changed its address, and no problem is recorded.
 func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
 	a, aerr := decodeMeta(existing.Meta)
 	b, berr := decodeMeta(other.Meta)
@@ -167,7 +168,8 @@ const keyError = "no installed keys could decrypt the message"
 
 func isKeyError(text string) bool { return strings.Contains(strings.ToLower(text), keyError) }
 
-// stranger returns the host from a log line of memberlist, if the line has keyError.
+// stranger returns the remote host named in a log line of memberlist, if the line contains
+// keyError.
 func stranger(line string) (host string, ok bool) {
 	if !isKeyError(line) {
 		return "", false

@@ -5,11 +5,12 @@ import (
 	"fmt"
 )
 
-// removalMessage begins a message that contains a removal. Gossip begins with envelopeVersion.
+// removalMessage is the first byte of a message that contains a removal. The first byte of a gossip
+// message is envelopeVersion.
 const removalMessage = 2
 
-// Remove makes this node and all live members refuse the node of a removal. Other members learn of it
-// when they exchange their lists of members.
+// Remove applies the encoded identity.Removal raw, and sends it to all live members. They then
+// refuse the removed node. Other members get the removal with memberlist's next state exchange.
 func (p *Peer) Remove(raw []byte) error {
 	if err := p.learn(raw); err != nil {
 		return err
@@ -30,7 +31,7 @@ func (p *Peer) Remove(raw []byte) error {
 	return nil
 }
 
-// learnRemoval takes a removal from another node.
+// learnRemoval applies a removal that was received from another node.
 func (p *Peer) learnRemoval(raw []byte) {
 	if err := p.learn(raw); err != nil {
 		p.log.Debug("removal rejected", "err", err)

@@ -18,16 +18,16 @@ import (
 	"mosix/internal/transport"
 )
 
-// State is the state of a member, with the words of `mosixctl status --json`.
+// State is the state of a member. The values are those printed by `mosixctl status --json`.
 type State string
 
 // States of a member.
 const (
 	Alive   State = "alive"
-	Suspect State = "suspect" // did not answer the last probe of this node, nor those of the nodes that it asked for help
+	Suspect State = "suspect" // it answered neither the last direct probe nor the indirect ones
 	Dead    State = "dead"
-	Left    State = "left"    // it has announced that it leaves
-	Expired State = "expired" // its certificate has expired, so it is no longer a member; it may be running
+	Left    State = "left"    // it has announced its departure
+	Expired State = "expired" // its certificate has expired, which ends membership; it may still run
 	Removed State = "removed" // it was removed from the cluster; it may be running
 )
 
@@ -35,9 +35,9 @@ const (
 type Member struct {
 	Name    id.Node
 	PeerID  string
-	Addr    netip.AddrPort // for membership
+	Addr    netip.AddrPort // address of its memberlist listener
 	State   State
-	Since   time.Time // when it got this state
+	Since   time.Time // when it entered this state
 	Expires time.Time // when its certificate expires; then other nodes refuse it
 	Self    bool
 	Admits  bool // it can admit other machines
@@ -47,11 +47,11 @@ type Member struct {
 const (
 	keepLeft = 10 * time.Minute // how long a node is listed after it has left
 	keepDead = 24 * time.Hour   // how long a node is listed after it has died
-	keepName = 10 * time.Minute // how long no other machine can have the name of a dead node: the default lease
+	keepName = 10 * time.Minute // how long a dead node's name is reserved; equals the default lease
 	maxGone  = 1024             // maximum number of dead, left and expired members in the list
 )
 
-// table has the members that this node knows. The callbacks of memberlist update it, and hold
+// table holds the members that this node knows. memberlist's callbacks update it while they hold
 // memberlist's lock. So the methods of table must not call memberlist.
 type table struct {
 	self      id.Node
@@ -62,13 +62,13 @@ type table struct {
 	mu      sync.Mutex
 	members map[id.Node]*member
 	events  []Member
-	wake    chan struct{} // gets a value when there are events
+	wake    chan struct{} // signals Peer.notify that events is not empty
 	dirty   bool          // the set of live members has changed since roster was last called
 	list    *gossip.List
 }
 
 type member struct {
-	node  memberlist.Node // a copy
+	node  memberlist.Node // copy of memberlist's record
 	meta  meta
 	cert  identity.Certificate
 	state State
@@ -91,8 +91,9 @@ var (
 	errName     = errors.New("another machine has the same name")
 )
 
-// verify returns the metadata and the certificate of n, or the reason why n is not a member. It
-// also returns them with identity.ErrExpired. This node accepts its own expired certificate.
+// verify returns the metadata and the certificate of n, or the reason why n is not a member. If the
+// error is identity.ErrExpired, both results are still valid. This node accepts its own expired
+// certificate.
 func (t *table) verify(n *memberlist.Node) (meta, identity.Certificate, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -114,7 +115,8 @@ func (t *table) verifyLocked(n *memberlist.Node) (meta, identity.Certificate, er
 	switch {
 	case errors.Is(err, identity.ErrExpired):
 		late, err = err, nil
-	case errors.Is(err, identity.ErrRemoved) && cert.Name == t.self: // it goes on alone
+	// A removed node still accepts its own certificate, and continues alone.
+	case errors.Is(err, identity.ErrRemoved) && cert.Name == t.self:
 		err = nil
 	}
 	if err != nil {
@@ -153,7 +155,8 @@ func (t *table) nameFreeLocked(x *member) bool {
 	return x.state == Left || (x.state == Dead || x.state == Expired) && t.now().Sub(x.since) > keepName
 }
 
-// join, update and leave record an event of memberlist, if n passes verify.
+// join records that memberlist has added n, if n passes verify. update does the same for a changed
+// node.
 func (t *table) join(n *memberlist.Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -193,7 +196,8 @@ func (t *table) recordLocked(n *memberlist.Node, joined bool) {
 	}
 }
 
-// remove marks the members that have been removed from the cluster. This node no longer accepts them.
+// remove marks the members that have been removed from the cluster. This node no longer accepts
+// them.
 func (t *table) remove() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -232,7 +236,8 @@ func (t *table) lost() {
 	}
 }
 
-// suspect records that n did not answer a probe, answered that it did or has sent a message.
+// suspect records that n did not answer a probe. answered undoes this when n answers a probe or
+// sends a message.
 func (t *table) suspect(n id.Node) { t.swap(n, Alive, Suspect) }
 
 func (t *table) answered(n id.Node) { t.swap(n, Suspect, Alive) }
@@ -295,8 +300,8 @@ func (t *table) state(n id.Node) State {
 }
 
 // resolve returns the address of a member for the transport. It also finds dead members, because
-// membership may be wrong about them. With late, it also finds nodes whose certificate has expired,
-// and removed ones.
+// the failure detector may be wrong. If late is true, it also finds nodes whose certificate has
+// expired, and removed ones.
 func (t *table) resolve(n id.Node, late bool) (transport.Address, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -319,8 +324,8 @@ func (t *table) target(n id.Node) (*memberlist.Node, bool) {
 	return &node, true
 }
 
-// accept verifies a gossip datagram: it must be from a member, signed for this node, and not
-// repeated.
+// accept verifies a gossip datagram: it must be from a member, signed for this node, and not a
+// replay.
 func (t *table) accept(raw []byte) (envelope, error) {
 	e, err := openEnvelope(raw)
 	if err != nil {
@@ -348,8 +353,8 @@ func (t *table) accept(raw []byte) (envelope, error) {
 	return e, nil
 }
 
-// roster returns the list of live members, with this node. changed reports whether it differs from
-// the last call; gone has the nodes that are no longer in it.
+// roster returns the list of live members, including this node. changed reports whether the list
+// was rebuilt by this call. gone lists the nodes that have dropped out of it.
 func (t *table) roster() (list *gossip.List, gone []id.Node, changed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -398,7 +403,7 @@ func (t *table) prune() {
 }
 
 // addresses returns the addresses of live and of dead members. joinForever tries the dead ones,
-// because they may be back after an outage of the network.
+// because they may be back after a network outage.
 func (t *table) addresses() (alive map[netip.AddrPort]bool, dead []netip.AddrPort) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

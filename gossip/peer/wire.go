@@ -14,7 +14,7 @@ import (
 )
 
 // maxStreams is the maximum number of TCP connections that memberlist serves at the same time.
-// memberlist has no limit itself, and strangers can open connections.
+// memberlist has no limit itself, and non-members can open connections.
 const maxStreams = 128
 
 // wire is memberlist's network transport. It limits the number of connections.
@@ -80,7 +80,7 @@ func (w *wire) Shutdown() error {
 	return err
 }
 
-// placed is a connection that frees its place in wire.places when it is closed.
+// placed is a connection that frees its slot in wire.places when it is closed.
 type placed struct {
 	net.Conn
 	places chan struct{}
@@ -92,8 +92,8 @@ func (c *placed) Close() error {
 	return c.Conn.Close()
 }
 
-// logs receives the log lines of memberlist. Only they tell that a probe has failed: memberlist has
-// no callback for members that are suspect.
+// logs receives the log lines of memberlist. These lines are the only sign of a failed probe,
+// because memberlist has no callback for suspect members.
 type logs struct {
 	log     *slog.Logger
 	suspect func(id.Node)
@@ -111,9 +111,9 @@ func (l logs) Write(b []byte) (int, error) {
 	if host, ok := stranger(line); ok {
 		l.other(host)
 	}
-	// All lines have the level debug, because strangers must not be able to fill the log. Most
-	// errors of memberlist are about nodes that are gone or not members, which problems and
-	// counters show too.
+	// All lines are logged at debug level, so that non-members cannot fill the log. Most errors of
+	// memberlist concern nodes that are gone or are not members. Peer.Problems and the metrics
+	// report those too.
 	l.log.Debug(line)
 	return len(b), nil
 }
