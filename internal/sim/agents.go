@@ -26,7 +26,7 @@ func (agents) begin(c *cluster) {
 	}
 }
 
-// boot starts the agent of a node, without data from before.
+// boot starts the agent of a node, with empty state.
 func (c *cluster) boot(n *node) {
 	n.gossip = gossip.New(n.name, n.roster, n.rng, gossip.Config{Period: c.conf.Period, Vector: c.conf.Vector})
 	n.agent, n.ready = agent.New(n.name, n.policy), 0
@@ -52,7 +52,8 @@ func (agents) place(c *cluster, j *job) {
 	c.place(j, nil)
 }
 
-// place asks nodes until the policy of the home has chosen one for j. told has the answers so far.
+// place asks nodes until the policy of the home has chosen one for j. told holds the answers
+// received.
 func (c *cluster) place(j *job, told []balancer.Told) {
 	n := j.home
 	if j.orphaned() {
@@ -76,15 +77,15 @@ func (c *cluster) place(j *job, told []balancer.Told) {
 	c.startAt(j, to, func() { to.agent.Landed(j.id, to.clock()) })
 }
 
-// giveUp cancels the places that nodes have reserved for a process, but for the one on to.
+// giveUp cancels the reservations for process p on the nodes in told, except on the chosen target.
 func (c *cluster) giveUp(p id.Process, told []balancer.Told, to id.Node) {
 	for _, name := range agent.Unneeded(told, to) {
 		c.cancel(c.byName[name], p)
 	}
 }
 
-// ask sends an offer of node from to the nodes names. Each node that accepts reserves a place. ask
-// calls then with all answers.
+// ask sends the offer o to the named nodes; from is the sender. Each node that accepts reserves a
+// place. When all have answered or timed out, ask passes the answers to the callback.
 func (c *cluster) ask(from *node, names []id.Node, o balancer.Offer, then func([]balancer.Told)) {
 	var told []balancer.Told
 	answer := func(name id.Node, a balancer.Answer) {
@@ -97,7 +98,7 @@ func (c *cluster) ask(from *node, names []id.Node, o balancer.Offer, then func([
 		silent := func() { answer(name, balancer.Answer{}) }
 		c.message(from, to, func() {
 			a := balancer.Answer{OK: true}
-			if !c.conf.Unrefused { // otherwise the node does not count processes that have not arrived
+			if !c.conf.Unrefused { // with Unrefused, the target reserves nothing
 				if a = to.agent.Book(o, to.unfit(), to.clock()); !a.OK {
 					c.tally.refused++
 				}
@@ -107,7 +108,7 @@ func (c *cluster) ask(from *node, names []id.Node, o balancer.Offer, then func([
 	}
 }
 
-// cancel cancels a reserved place.
+// cancel drops the target's reservation for p after a message delay.
 func (c *cluster) cancel(to *node, p id.Process) {
 	c.after(c.delay(to, to), func() { to.agent.Cancel(p) })
 }
@@ -115,10 +116,10 @@ func (c *cluster) cancel(to *node, p id.Process) {
 // idle does nothing: an agent learns from its next measurement that its node is idle.
 func (agents) idle(*cluster, *node) {}
 
-// gone tells the agent of a node that a job has ended there.
+// gone tells the agent of a node that a job has ended on that node.
 func (agents) gone(n *node, j *job) { n.agent.Ended(j.id, 1, n.clock()) }
 
-// pull asks other nodes for work if the policy of n wants it, and takes the process that gains
+// pull asks other nodes for work if the policy of n decides to. It takes the process that gains
 // most.
 func (c *cluster) pull(n *node, v balancer.View) {
 	ask := n.agent.Pull(v, n.clock(), n.rng)
@@ -171,8 +172,8 @@ func (n *node) job(p id.Process) *job {
 	return nil
 }
 
-// tick runs period once per period of a node. The periods have a random length, from 0.95 to 1.05
-// times the configured one, so different nodes are not in step.
+// tick calls c.period for node n and schedules the next tick. Each interval is a random 0.95 to
+// 1.05 times Config.Period, so the nodes do not run in step.
 func (c *cluster) tick(n *node) {
 	if !n.down {
 		c.period(n)
@@ -217,7 +218,7 @@ func (n *node) unfit() string {
 // send sends the gossip messages of n.
 func (c *cluster) send(n *node) {
 	for _, p := range n.gossip.Ready().Send {
-		const each = 16 // encoding is slow: only one of 16 messages, chosen at random, is measured
+		const each = 16 // encoding is slow: measure a random sample of 1 in 16 messages
 		if c.tally.rng.IntN(each) == 0 {
 			c.tally.bytes += each * float64(len(p.Msg.Encode())+carrierBytes)
 		}
@@ -235,8 +236,8 @@ func (c *cluster) send(n *node) {
 	}
 }
 
-// carrierBytes is the size that the signature, the encryption and the headers of UDP and IP add to a gossip
-// message.
+// carrierBytes is the size that the signature, the encryption and the headers of UDP and IP add to
+// a gossip message.
 const carrierBytes = 64 + 28 + 28
 
 // view returns the view for the policy of n.
@@ -257,8 +258,8 @@ func (c *cluster) view(n *node, period time.Duration) balancer.View {
 	return v
 }
 
-// others returns n's view of the other nodes. The next call overwrites the result, which
-// policies do not keep.
+// others returns n's view of the other nodes. The next call overwrites the result; that is safe
+// because policies do not keep it.
 func (c *cluster) others(n *node) []balancer.Node {
 	c.entries = n.gossip.AppendView(c.entries[:0], n.clock())
 	out := c.known[:0]
@@ -289,7 +290,7 @@ func (c *cluster) offer(n *node, m balancer.Move) {
 		switch {
 		case best < 0:
 			x.Outcome = balancer.Refused
-		case j == nil: // it has ended in the meantime
+		case j == nil: // the job ended while the offer was pending
 			x.Outcome = balancer.Failed
 		default:
 			c.transfer(j, c.byName[keep], x, func(bool) {})
@@ -299,8 +300,8 @@ func (c *cluster) offer(n *node, m balancer.Move) {
 	})
 }
 
-// transfer moves a job to a node that has reserved a place for it, as the attempt x. It
-// calls then with the result.
+// transfer moves a job to a node that has reserved a place for it, and ends the attempt x. It
+// passes the result to the callback.
 func (c *cluster) transfer(j *job, to *node, x balancer.Attempt, then func(moved bool)) {
 	from, took := j.at, c.cost(j.at, to, j.bytes)
 	c.move(j, to, func(arrived bool) {
@@ -315,7 +316,7 @@ func (c *cluster) transfer(j *job, to *node, x balancer.Attempt, then func(moved
 	})
 }
 
-// history has the number and the total work of the processes of one home that have ended.
+// history holds the count and the total work of the finished jobs of one home.
 type history struct {
 	n   float64
 	sum float64

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// arrivals makes the random jobs. They depend only on the seed, so all policies get the same jobs.
+// arrivals generates the random jobs. They depend only on the seed, so all policies get the same
+// jobs.
 type arrivals struct {
 	conf                     *Config
 	rate                     float64 // jobs per second
@@ -22,8 +23,8 @@ func (a *arrivals) gap() time.Duration {
 	return time.Duration(a.when.ExpFloat64() / a.rate * 1e9)
 }
 
-// home returns a random node for the start of a job, with a probability in proportion to its
-// capacity.
+// home returns the index of a random home node for a job. A node's probability is proportional to
+// its capacity.
 func (a *arrivals) home() int {
 	if len(a.conf.Speeds) == 1 && len(a.conf.CPUs) == 1 {
 		return a.where.IntN(a.conf.Nodes)
@@ -37,7 +38,7 @@ func (a *arrivals) home() int {
 	return a.conf.Nodes - 1
 }
 
-// draw returns job n, with the home of this index.
+// draw returns job number n, with random work and memory. home is the index of its home node.
 func (a *arrivals) draw(n, home int) *job {
 	w := a.conf.Lifetime.Draw(a.what)
 	return &job{n: n, homeIndex: home, work: w, left: w, bytes: uint64(a.conf.Memory.Draw(a.bytes))}

@@ -12,11 +12,11 @@ import (
 	"mosix/internal/id"
 )
 
-// cluster is one run.
+// cluster is the state of one simulation run.
 type cluster struct {
 	loop
 	conf   Config
-	rng    *rand.Rand // for everything but the jobs: see arrivals
+	rng    *rand.Rand // general random source; jobs are drawn from arrivals instead
 	nodes  []*node
 	byName map[id.Node]*node
 	driver driver
@@ -25,14 +25,14 @@ type cluster struct {
 	began    time.Duration // when the workers were started
 	started  int
 	open     int // number of measured jobs that have not ended
-	sides    int // number of Cut faults so far; see node.side
+	sides    int // number of scheduled Cut faults; see node.side
 
-	entries []gossip.Entry  // scratch
-	known   []balancer.Node // scratch
+	entries []gossip.Entry  // buffer that cluster.others reuses
+	known   []balancer.Node // buffer for the result of cluster.others
 	tally   tally
 }
 
-// driver decides where jobs run: agents, or a yardstick.
+// driver decides where jobs run. It is either agents or one of the Yardsticks.
 type driver interface {
 	// begin is called once, before the first job.
 	begin(c *cluster)
@@ -49,8 +49,8 @@ type node struct {
 	station
 	i      int
 	name   id.Node
-	booked int    // for yardsticks: number of jobs that will arrive
-	memory uint64 // used by the jobs on this node
+	booked int    // number of incoming jobs; only yardsticks use it
+	memory uint64 // bytes used by the jobs on this node
 
 	agent   *agent.Agent
 	sampled time.Duration
@@ -60,9 +60,9 @@ type node struct {
 	history history
 
 	roster  *roster
-	skew    time.Duration // difference of its clock to the simulated time
+	skew    time.Duration // offset of its clock from the simulated time
 	site    int
-	side    int     // nodes can only reach nodes with the same side; 0 without a Cut fault
+	side    int     // network partition of the node; 0 without a Cut fault
 	slow    float64 // factor by which its links are slower; usually 1
 	down    bool
 	dead    bool // it is down, and other nodes know it
@@ -82,10 +82,10 @@ func Run(conf Config) (Result, error) {
 	return c.tally.result(c), nil
 }
 
-// Story has the events of a simulation.
+// Story holds the events of a simulation.
 type Story struct {
 	Ended []Ended // the measured jobs, in the order in which they ended
-	Loads []Point // once per period
+	Loads []Point // the loads, sampled once per period
 }
 
 // Tell runs a simulation, and also returns its events.
@@ -154,15 +154,16 @@ func play(conf Config) (*cluster, error) {
 func (c *cluster) addNode(capacity load.Capacity) {
 	i := len(c.nodes)
 	n := &node{i: i, name: id.Node(fmt.Sprintf("n%d", i+1))}
-	n.agent = agent.New(n.name, balancer.None{}) // for yardsticks; agents.begin replaces it
+	// Yardsticks keep this placeholder; agents.begin replaces it.
+	n.agent = agent.New(n.name, balancer.None{})
 	n.station = station{loop: &c.loop, capacity: capacity}
 	n.ended = func(j *job) { c.ended(n, j) }
 	c.nodes = append(c.nodes, n)
 	c.byName[n.name] = n
 }
 
-// arrive starts a job, and schedules the next. It goes on after the last measured job has started,
-// so the load stays the same until all have ended.
+// arrive starts a job, and schedules the next. Arrivals continue after the last measured job has
+// started, so the load stays the same until all measured jobs have ended.
 func (c *cluster) arrive() {
 	c.start(c.arrivals.draw(c.started, c.arrivals.home()))
 	c.after(c.arrivals.gap(), c.arrive)
@@ -215,7 +216,8 @@ func (c *cluster) ended(n *node, j *job) {
 	}
 }
 
-// finish tells the home of a job that it has ended on n. If the network is cut, it waits.
+// finish reports to a job's home that the job has ended on n. If the home is unreachable, finish
+// retries later.
 func (c *cluster) finish(n *node, j *job) {
 	switch {
 	case j.orphaned() || n.down && n != j.home:
@@ -235,8 +237,8 @@ func (c *cluster) finish(n *node, j *job) {
 	}
 }
 
-// move stops a job for the time that the move costs, and continues it on to. If to cannot be
-// reached then, the job continues where it was.
+// move stops a job for the duration of the move, and then continues it on the target. If the target
+// is unreachable at that time, the job continues on its source.
 func (c *cluster) move(j *job, to *node, done func(arrived bool)) {
 	cost := c.cost(j.at, to, j.bytes)
 	from := c.halt(j)

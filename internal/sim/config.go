@@ -11,54 +11,57 @@ import (
 	"mosix/balancer/load"
 )
 
-// Config describes a simulation. A field that is 0 gets the default at the end of its comment.
+// Config describes a simulation. A field that is 0 gets the default that its comment names.
 type Config struct {
-	Nodes int     // number of nodes; 16
-	Rho   float64 // work that arrives, divided by the capacity of all nodes; 0.7
-	Jobs  int     // number of jobs to measure, with those of the warm-up; 20,000
+	Nodes int     // number of nodes; default 16
+	Rho   float64 // arriving work divided by the capacity of all nodes; default 0.7
+	Jobs  int     // number of jobs, including the warm-up jobs; default 20,000
 	// Batch starts all Jobs at time 0, spread evenly over the nodes, instead of one after the
 	// other.
 	Batch bool
-	// Trace has all jobs, instead of random ones.
+	// Trace lists the jobs to run. If it is set, no random jobs are generated.
 	Trace []Work
-	// Workers runs all Jobs from the first node, so many at a time, as make -j does. With Pool they are
-	// tasks in one queue, and so many processes work through them.
+	// Workers, if positive, starts all Jobs on the first node, with Workers of them running at a
+	// time, like make -j. With Pool, the jobs are tasks in one queue, served by Workers long-lived
+	// processes.
 	Workers int
 	Pool    bool
 	// AtHome starts every job at its home, whatever the policy decides.
 	AtHome bool
 
-	Lifetime Dist // work of a job, in CPU seconds of a standard processor; pareto:1:1:3600
-	Memory   Dist // memory of a job, in bytes; lognormal:32MiB:1
+	Lifetime Dist // work of a job, in standard CPU seconds; default pareto:1:1:3600
+	Memory   Dist // memory of a job, in bytes; default lognormal:32MiB:1
 
-	Fixed       time.Duration // time for which each move stops a job, without the copy of its memory; 100 ms
-	Bandwidth   float64       // bytes of memory that a move copies per second; 100 MiB
-	RemoteStart time.Duration // time that it takes to start a job on another node than its home; 50 ms
+	Fixed       time.Duration // freeze time of a move, excluding the memory copy; default 100 ms
+	Bandwidth   float64       // bytes that a move copies per second; default 100 MiB
+	RemoteStart time.Duration // time to start a job away from its home; default 50 ms
 
-	Period  time.Duration // how often nodes gossip and balance; 1 s
-	Vector  int           // entries of a gossip vector; 64
-	Latency time.Duration // average delay of a message; the delays are 0.5 to 1.5 times this; 0.5 ms
-	Loss    float64       // part of the gossip messages that are lost, 0 to 1
+	Period  time.Duration // how often nodes gossip and balance; default 1 s
+	Vector  int           // entries of a gossip vector; default 64
+	Latency time.Duration // mean message delay, varied at random by ±50 %; default 0.5 ms
+	Loss    float64       // fraction of the gossip messages that are lost, 0 to 1
 
-	Speeds []float64 // speeds of the nodes, repeated if there are more nodes; 1
-	CPUs   []float64 // numbers of processors, like Speeds; 1
-	RAM    []uint64  // memory in bytes, like Speeds; 8 GiB
+	Speeds []float64 // speeds of the nodes, repeated if there are more nodes; default 1
+	CPUs   []float64 // processor counts, repeated like Speeds; default 1
+	RAM    []uint64  // memory sizes in bytes, repeated like Speeds; default 8 GiB
 
-	Sites        int           // number of sites to which the nodes belong; the links between sites are slow; 1
-	WANLatency   time.Duration // average delay of a message between sites; 20 ms
-	WANBandwidth float64       // bytes that a move between sites copies per second; 10 MiB
+	Sites        int           // number of sites, which are joined by slow links; default 1
+	WANLatency   time.Duration // average delay of a message between sites; default 20 ms
+	WANBandwidth float64       // bytes per second of a move between sites; default 10 MiB
 	Faults       []Fault
 	Owners       Owners
 
-	Policy string // name of a balancing policy or of a yardstick; none
-	// Brain is used instead of Policy if it is set, to try other parameters.
+	Policy string // name of a balancing policy or of a yardstick; default "none"
+	// Brain, if set, replaces the policy named by Policy, to try other parameters. Policy must
+	// still name a balancing policy other than "none".
 	Brain balancer.Policy
-	// Unrefused makes every target accept every process, to test what refusals are good for.
+	// Unrefused makes every target accept every process, to measure the benefit of refusals.
 	Unrefused bool
-	Warmup    float64 // part of the jobs, the first ones, that the results leave out
+	Warmup    float64 // initial fraction of the jobs that the results leave out
 	Seed      uint64
 
-	Progress func(ended, all int) // called once per simulated period with the number of jobs that have ended; may be nil
+	// Progress is called once per simulated period with the number of finished jobs. It may be nil.
+	Progress func(ended, all int)
 }
 
 // Work is a job of a trace.
@@ -69,10 +72,10 @@ type Work struct {
 	Bytes uint64
 }
 
-// Yardsticks returns policies for comparison that no real cluster can have. With fluid, work can be
-// divided freely, and moves cost nothing. jsq starts each job on the node with the shortest queue,
-// and knows all queues. With oracle, idle nodes also take running jobs, and know how much work
-// remains for each.
+// Yardsticks returns the names of ideal policies, which serve for comparison only. With fluid, work
+// can be divided freely, and moves cost nothing. jsq knows all queues, and starts each job on the
+// node with the shortest one. With oracle, idle nodes also take running jobs, and know each job's
+// remaining work.
 func Yardsticks() []string { return []string{"fluid", "jsq", "oracle"} }
 
 // Policies returns the valid values of Config.Policy.

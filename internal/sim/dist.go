@@ -16,7 +16,7 @@ type Dist interface {
 	String() string // the form that ParseDist accepts
 }
 
-// Fixed is a constant.
+// Fixed is a distribution that always returns the same value.
 type Fixed float64
 
 // Draw implements Dist.
@@ -40,7 +40,7 @@ func (d Exp) String() string { return "exp:" + number(float64(d)) }
 // Lifetimes of UNIX processes have a shape near 1 (Harchol-Balter and Downey 1997).
 type Pareto struct{ Shape, Lower, Upper float64 }
 
-// Draw implements Dist, by the inverse of the distribution function.
+// Draw implements Dist by inverse transform sampling.
 func (d Pareto) Draw(rng *rand.Rand) float64 {
 	below := 1 - math.Pow(d.Lower/d.Upper, d.Shape)
 	return d.Lower / math.Pow(1-rng.Float64()*below, 1/d.Shape)
@@ -96,8 +96,9 @@ func (d Empirical) String() string { return "file:" + d.Name }
 func number(v float64) string { return strconv.FormatFloat(v, 'g', -1, 64) }
 
 // ParseDist parses a distribution: fixed:V, exp:MEAN, pareto:SHAPE:LOWER:UPPER or
-// lognormal:MEDIAN:SIGMA. The function value parses its values, such as Seconds or Bytes. SHAPE and
-// SIGMA are plain numbers. For file:PATH, the caller reads the file and uses ParseValues.
+// lognormal:MEDIAN:SIGMA. The argument value, such as Seconds or Bytes, parses the numbers that
+// have a unit. SHAPE and SIGMA are plain numbers. For file:PATH, the caller reads the file and uses
+// ParseValues.
 func ParseDist(s string, value func(string) (float64, error)) (Dist, error) {
 	kind, rest, _ := strings.Cut(s, ":")
 	args := strings.Split(rest, ":")

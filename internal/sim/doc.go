@@ -4,6 +4,6 @@
 //
 // The jobs on a node share its processors equally (processor sharing). A job is a process with one
 // thread that computes until its work is done. Its home is the node where it was started. A move
-// stops it for a fixed time, and for the time that the copy of its memory takes. Times are those of
-// the simulated clock, from 0. Work is in CPU seconds of a standard processor.
+// stops it for a fixed time plus the time to copy its memory. All times are on the simulated clock,
+// which starts at 0. Work is in CPU seconds of a standard processor.
 package sim

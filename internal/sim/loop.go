@@ -2,7 +2,7 @@ package sim
 
 import "time"
 
-// loop is a queue of events, sorted by time. Events of the same time run in the order in which they
+// loop is a queue of events, sorted by time. Events with equal times run in the order in which they
 // were added.
 type loop struct {
 	now  time.Duration
@@ -33,7 +33,7 @@ func (l *loop) at(t time.Duration, do func()) {
 	}
 }
 
-// after schedules do for the time d from now.
+// after schedules do to run after the delay d.
 func (l *loop) after(d time.Duration, do func()) { l.at(l.now+d, do) }
 
 // step runs the next event, or returns false if there is none.

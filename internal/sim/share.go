@@ -9,7 +9,7 @@ import (
 	"mosix/internal/id"
 )
 
-// job is a process.
+// job is a simulated process.
 type job struct {
 	id        id.Process
 	n         int // number of the job, in the order of the starts
@@ -23,13 +23,13 @@ type job struct {
 	finish    float64 // value of station.served at which it ends
 	place     int     // index in station.jobs
 
-	arrived time.Duration // when it came to at
-	waited  time.Duration // total time on other nodes before
+	arrived time.Duration // when it arrived on its current node
+	waited  time.Duration // total time spent on earlier nodes
 	gone    []departure
 	moves   int
-	remote  bool // it was started on another node than its home
-	boots   int  // crashes of its home before its start
-	lost    bool // a crash has killed it
+	remote  bool // it was started away from its home
+	boots   int  // value of home.boots when the job started
+	lost    bool // a crash or an expired lease has killed it
 }
 
 type departure struct {
@@ -37,15 +37,16 @@ type departure struct {
 	at   time.Duration
 }
 
-// station has the processors of a node. Its jobs share them equally, and each can use at most one.
+// station models the processors of a node. Its jobs share them equally, and each can use at most
+// one.
 type station struct {
 	loop     *loop
 	capacity load.Capacity
 	jobs     []*job        // a heap; the job that ends next is the first
-	served   float64       // work done so far for a job that was here from the beginning
+	served   float64       // work served per job since the station was last empty
 	since    time.Duration // time up to which served is calculated
-	ready    float64       // sum of the times of all jobs here since the last period
-	plan     uint64        // number of the latest scheduled end; earlier ones are ignored
+	ready    float64       // job-seconds spent on this node in the current period
+	plan     uint64        // serial number of the latest end event; older events are ignored
 	ended    func(*job)
 }
 
@@ -93,7 +94,7 @@ func (s *station) advance() {
 	s.ready += float64(len(s.jobs)) * dt
 	s.since = s.loop.now
 	if len(s.jobs) == 0 {
-		s.served = 0 // small numbers are more precise
+		s.served = 0 // reset, because float64 loses precision as served grows
 	}
 }
 

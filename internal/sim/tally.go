@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Result has the results of a simulation. Slowdown is response time divided by work. Ages are in
+// Result holds the results of a simulation. Slowdown is response time divided by work. Ages are in
 // periods.
 type Result struct {
 	Policy                   string  `json:"policy"`
@@ -22,23 +22,24 @@ type Result struct {
 	ShareAbove5              float64 `json:"share_above_5"`
 	MeanResponseSeconds      float64 `json:"mean_response_seconds"`
 	LastEndSeconds           float64 `json:"last_end_seconds"`
-	Moves                    int     `json:"moves"` // of the measured jobs
+	Moves                    int     `json:"moves"` // total moves of the measured jobs
 	MovesPerProcess          float64 `json:"moves_per_process"`
-	MostMoves                int     `json:"most_moves"` // of the process that moved most often
+	MostMoves                int     `json:"most_moves"` // highest move count of one job
 	RemoteStartsPerProcess   float64 `json:"remote_starts_per_process"`
 	RefusalsPerProcess       float64 `json:"refusals_per_process"`
 	LoadStddev               float64 `json:"load_stddev"`
 	GossipAgeMean            float64 `json:"gossip_age_mean"`
 	GossipAgeP99             float64 `json:"gossip_age_p99"`
 	GossipAgeMax             float64 `json:"gossip_age_max"`
-	GossipAgeOldest          float64 `json:"gossip_age_oldest"` // age of the oldest entry of a node, on average
+	GossipAgeOldest          float64 `json:"gossip_age_oldest"` // mean age of a node's oldest entry
 	GossipBytesPerNodeSecond float64 `json:"gossip_bytes_per_node_second"`
 	MembershipBytes          float64 `json:"membership_bytes_per_node_second"`
 	LostJobs                 int     `json:"lost_jobs"`
-	OwnerReturns             int     `json:"owner_returns"` // returns of owners to machines with guests
-	OwnerLeaveSeconds        float64 `json:"owner_leave_seconds"`
-	MovesBetweenSites        float64 `json:"moves_between_sites_per_process"`
-	SimulatedSeconds         float64 `json:"simulated_seconds"`
+	// OwnerReturns counts how often guests had to leave because an owner returned.
+	OwnerReturns      int     `json:"owner_returns"`
+	OwnerLeaveSeconds float64 `json:"owner_leave_seconds"`
+	MovesBetweenSites float64 `json:"moves_between_sites_per_process"`
+	SimulatedSeconds  float64 `json:"simulated_seconds"`
 }
 
 // tally collects the data for Result and Story.
@@ -49,25 +50,25 @@ type tally struct {
 	response  float64
 	counted   int // moves of measured jobs
 	most      int // moves of the job that moved most often
-	remotely  int // measured jobs that were started on another node than their home
+	remotely  int // measured jobs that were started away from their home
 	refused   int
 	last      time.Duration
 	spread    float64 // sum of the standard deviations of the loads
-	looks     int     // number of these
+	looks     int     // number of samples in spread
 	ages      []float64
 	oldest    float64
-	oldests   float64 // sum of the oldest ages of the measured gossip views
-	views     int     // number of these views
+	oldests   float64 // sum of the age of the oldest entry in each sampled gossip view
+	views     int     // number of samples in oldests
 	bytes     float64
 	rng       *rand.Rand // chooses the messages to measure
 	lost      int
 	abroad    int       // moves between sites
-	left      []float64 // seconds until the last guest had left after the return of an owner
+	left      []float64 // for each return of an owner, seconds until the last guest left
 	ends      []Ended   // all measured jobs
 	points    []Point
 }
 
-// Ended has the results of one job.
+// Ended holds the results of one job.
 type Ended struct {
 	N        int // number of the job, in the order of the starts
 	Work     float64
@@ -75,10 +76,10 @@ type Ended struct {
 	Moves    int
 }
 
-// Point has the loads of the nodes at one time.
+// Point summarises the loads of the nodes at one time.
 type Point struct {
 	At           time.Duration
-	Mean, Spread float64 // jobs per unit of capacity, and their standard deviation
+	Mean, Spread float64 // mean and standard deviation of the loads (jobs per unit of capacity)
 	Most         float64 // highest load
 }
 

@@ -1,10 +1,10 @@
 package sim
 
-// Builds and pools: see Config.Workers.
+// This file simulates parallel builds and worker pools; see Config.Workers.
 
 const (
 	acquainted = 5     // periods of gossip before the workers start
-	taskAway   = 0.003 // seconds that a worker on another node needs to fetch a task and return its result
+	taskAway   = 0.003 // seconds that a remote worker needs to fetch a task and return its result
 )
 
 func (c *cluster) startWorkers() {
@@ -21,7 +21,8 @@ func (c *cluster) startChild() {
 	}
 }
 
-// nextTask gives the worker j of a pool its next task, on n. It returns false if there is none.
+// nextTask gives the next task to the pool worker j, which runs on n. It returns false if no task
+// is left, or if Config.Pool is not set.
 func (c *cluster) nextTask(n *node, j *job) bool {
 	if !c.conf.Pool || c.started == c.conf.Jobs {
 		return false

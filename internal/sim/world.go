@@ -14,19 +14,19 @@ import (
 
 // Kinds of faults.
 const (
-	Crash = "crash" // nodes end with their guests and their own jobs, and come again
-	Cut   = "cut"   // some nodes hear nothing of the others
+	Crash = "crash" // nodes crash, lose their guests and their own jobs, and reboot
+	Cut   = "cut"   // a network partition separates some nodes from the others
 	Slow  = "slow"  // the links of some nodes are slow
 	Skew  = "skew"  // the clocks of the nodes differ
 )
 
-// Fault is a fault to simulate. A Crash happens to each node, every Every on average. The other
-// faults begin at At.
+// Fault is a fault to simulate. A Crash hits each node repeatedly, after a mean uptime of Every.
+// Cut and Slow begin at the time At. Skew lasts for the whole run.
 type Fault struct {
 	Kind      string
 	Every, At time.Duration
 	For       time.Duration // how long it lasts; for Skew, the maximum difference of the clocks
-	Share     float64       // for Cut and Slow: part of the nodes that are affected, 0 to 1
+	Share     float64       // for Cut and Slow: fraction of the nodes that are affected, 0 to 1
 	Factor    float64       // for Slow: factor by which links are slower
 }
 
@@ -80,14 +80,15 @@ func parseFault(s string) (f Fault, err error) {
 }
 
 const (
-	detected = 5 * time.Second  // time until all nodes know that a node is dead, as with memberlist on a local network
+	detected = 5 * time.Second  // time until all nodes know of a crash, as with memberlist on a LAN
 	lease    = 10 * time.Minute // how long a guest runs without contact with its home
 	unheard  = time.Second      // timeout for answers
 )
 
 // trouble schedules the faults, and the arrivals of owners.
 func (c *cluster) trouble() {
-	rng := rand.New(rand.NewPCG(c.conf.Seed, 2000)) // a separate one, so all policies get the same faults
+	// Faults have a separate random source, so all policies get the same faults.
+	rng := rand.New(rand.NewPCG(c.conf.Seed, 2000))
 	for _, f := range c.conf.Faults {
 		switch f.Kind {
 		case Crash:
@@ -138,7 +139,7 @@ func (c *cluster) during(f Fault, do func(on bool)) {
 	c.at(f.At+f.For, func() { do(false) })
 }
 
-// some returns this part of the nodes, chosen at random; at least one.
+// some returns a random subset of at least one node. share is the fraction of the nodes to choose.
 func (c *cluster) some(share float64, rng *rand.Rand) []*node {
 	all := slices.Clone(c.nodes)
 	rng.Shuffle(len(all), func(i, k int) { all[i], all[k] = all[k], all[i] })
@@ -161,7 +162,8 @@ func (c *cluster) crashes(n *node, f Fault, rng *rand.Rand) {
 	})
 }
 
-// crash stops a node. It kills the jobs that run there, and those whose home it is.
+// crash stops a node. It kills the jobs that run there, and the jobs that have this node as their
+// home.
 func (c *cluster) crash(n *node) {
 	n.down = true
 	n.boots++
@@ -189,7 +191,8 @@ func (c *cluster) crash(n *node) {
 // orphaned reports whether the home of a job has crashed since its start.
 func (j *job) orphaned() bool { return j.home.down || j.home.boots != j.boots }
 
-// lose records that a crash has killed a job. The job must not run on any node.
+// lose records that a crash or an expired lease has killed a job. The caller must first remove the
+// job from its node.
 func (c *cluster) lose(j *job) {
 	if j.lost {
 		return
@@ -262,7 +265,7 @@ func (c *cluster) ownerComes(n *node, rng *rand.Rand) {
 	})
 }
 
-// expel sends the guests of n home, like mosixd, and records how long that took.
+// expel sends the guests of n home, like mosixd, and records how long they took to leave.
 func (c *cluster) expel(n *node) {
 	began, open := c.now, 0
 	for _, j := range slices.Clone(n.jobs) {

@@ -10,8 +10,8 @@ func (fluid) idle(*cluster, *node)     {}
 func (fluid) gone(*node, *job)         {}
 
 // placer starts each job on the node with the shortest queue, or at its home if that is as good
-// (join the shortest queue). With steals, a node that becomes idle also takes the running job that
-// gains most by a move.
+// (join the shortest queue). If steals is set, a node that becomes idle also takes the running job
+// that gains most by a move.
 type placer struct{ steals bool }
 
 func (p *placer) begin(*cluster)   {}
