@@ -1,5 +1,6 @@
-// Package api is the contract of the agent's control socket: HTTP with JSON over a unix socket. Its one invariant: names
-// and meanings of fields that were released never change; fields are only added.
+// Package api is the contract of the agent's control socket: HTTP with JSON over a unix socket. Its
+// one invariant: names and meanings of fields that were released never change; fields are only
+// added.
 package api
 
 import (
@@ -16,11 +17,11 @@ type Status struct {
 	Warnings []Warning `json:"warnings,omitempty"` // problems that need attention now
 }
 
-// Warning is something that an administrator should know or mend.
+// Warning is a problem that an administrator should know about or fix.
 type Warning struct {
-	What string  `json:"what"`           // a code for programs: WarnHostSilent, …
+	What string  `json:"what"`           // machine-readable code, such as WarnHostSilent
 	Node id.Node `json:"node,omitempty"` // the node with the problem
-	Text string  `json:"text"`           // in words, with the remedy
+	Text string  `json:"text"`           // description and remedy, for people
 }
 
 // Node is one row of mosixctl status.
@@ -28,10 +29,10 @@ type Node struct {
 	Name          id.Node `json:"name"`
 	ID            string  `json:"id"` // libp2p peer id
 	Address       string  `json:"address"`
-	State         string  `json:"state"` // alive suspect dead left expired removed
+	State         string  `json:"state"` // NodeAlive, NodeSuspect, …
 	Self          bool    `json:"self"`
 	Load          float64 `json:"load"` // ready processes per unit of capacity
-	CPUs          float64 `json:"cpus"` // processors, or the quota if there is one
+	CPUs          float64 `json:"cpus"` // number of processors, or the CPU quota
 	Speed         float64 `json:"speed"`
 	MemTotalBytes uint64  `json:"mem_total_bytes"`
 	MemFreeBytes  uint64  `json:"mem_free_bytes"`
@@ -39,24 +40,27 @@ type Node struct {
 	Away          int     `json:"away"`
 	AgeSeconds    float64 `json:"age_seconds"`
 	NodeWishes
-	// When its certificate expires; 0: not known.
+	// CertificateEndUnixMS is when the node's certificate expires, or 0 if that is unknown.
 	CertificateEndUnixMS int64  `json:"certificate_end_unix_ms,omitempty"`
 	Admits               bool   `json:"admits,omitempty"` // it can admit and remove nodes
 	CPUModel             string `json:"cpu_model"`
-	// CPULacks names the processor features because of which processes of this node cannot move
-	// there. CPUAlsoHas names those because of which its processes cannot move here.
+	// CPULacks lists the CPU features whose absence keeps local processes from moving to the listed
+	// node. CPUAlsoHas lists that node's extra features, which keep its processes from moving to
+	// the local node.
 	CPULacks   []string `json:"cpu_lacks"`
 	CPUAlsoHas []string `json:"cpu_also_has"`
-	// CPUPortable: programs started by mosixctl run --portable can move both ways nevertheless.
+	// CPUPortable means that programs started by mosixctl run --portable can move both ways,
+	// despite CPULacks and CPUAlsoHas.
 	CPUPortable bool `json:"cpu_portable,omitempty"`
-	// its vDSO differs: processes take the one of their home along
+	// OtherKernel means that the node's vDSO differs from the local one. A guest then keeps the
+	// vDSO of its home.
 	OtherKernel bool `json:"other_kernel"`
 }
 
 // Processes answers GET /v1/processes[?all=1].
 type Processes struct {
 	Processes []Process `json:"processes"`
-	Missing   []Missing `json:"missing,omitempty"` // only from mosixctl ps -A
+	Missing   []Missing `json:"missing,omitempty"` // set only by mosixctl ps -A
 }
 
 // Process is one row of mosixctl ps: a process whose home is this node, or a guest of this node.
@@ -67,7 +71,7 @@ type Process struct {
 	Guest      bool       `json:"guest"` // its home is another node, and it runs here
 	User       string     `json:"user"`
 	Command    string     `json:"command"`
-	State      string     `json:"state"`               // home moving away
+	State      string     `json:"state"`               // ProcessHome, ProcessMoving or ProcessAway
 	Name       string     `json:"name,omitempty"`      // as in ps -o comm
 	MovingTo   id.Node    `json:"moving_to,omitempty"` // the target of a move that is under way
 	CPUSeconds float64    `json:"cpu_seconds"`
@@ -75,23 +79,26 @@ type Process struct {
 	Threads    int        `json:"threads"`
 	Moves      int        `json:"moves"`
 	Epoch      id.Epoch   `json:"epoch"`
-	// it came home for a system call, and the balancer leaves it there for a while
+	// Locked means that the process came home for a system call. The balancer leaves it at home for
+	// a while.
 	Locked bool `json:"locked"`
 	Pinned bool `json:"pinned"` // locked by mosixctl lock: the balancer does not move it
-	// For a process that is away, since it came to its host: forwarded system calls, their bytes,
-	// and how long it waits for home, in seconds per second of CPU time.
+	// The next three fields are set for a process that is away, and count from its arrival on the
+	// host. They give its forwarded system calls, their bytes, and the seconds waited for home per
+	// CPU second.
 	ForwardedCalls uint64  `json:"forwarded_calls"`
 	ForwardedBytes uint64  `json:"forwarded_bytes"`
 	Talk           float64 `json:"talk"`
-	// Bytes per second that it wrote to its memory during the precopy of its last move from home;
-	// 0: not known.
+	// WrittenPerSecond is the memory write rate, in bytes per second, during the precopy of the
+	// last move from home. It is 0 if unknown.
 	WrittenPerSecond float64        `json:"written_per_second"`
 	Refusals         image.Refusals `json:"refusals"`
-	// For a process on a host that does not answer: since when, and until when it can come home if
-	// the host answers again.
+	// The next two fields are set if the process's host does not answer. They say when the host
+	// went silent, and the deadline by which it must answer for the process to survive.
 	SilentSinceUnixMS  int64 `json:"silent_since_unix_ms,omitempty"`
 	ReturnsUntilUnixMS int64 `json:"returns_until_unix_ms,omitempty"`
-	// it belongs to another user: command and evidence were removed
+	// Hidden means that the process belongs to another user. Command, Name and the evidence in
+	// Refusals were removed.
 	Hidden bool `json:"hidden,omitempty"`
 }
 
@@ -100,19 +107,19 @@ type MigrateRequest struct {
 	PID             id.HomePID `json:"pid"`
 	Home            id.Node    `json:"home,omitempty"`  // empty: this node
 	To              string     `json:"to"`              // a node's name, "home" or "best"
-	Alone           bool       `json:"alone,omitempty"` // without the processes with which it shares memory
+	Alone           bool       `json:"alone,omitempty"` // move it without the rest of its family
 	AllowPrivileged bool       `json:"allow_privileged,omitempty"`
 	Strategy        string     `json:"strategy,omitempty"` // "precopy" (default) or "stop-and-copy"
 }
 
-// MigrateResult answers a MigrateRequest, also if the move was refused (HTTP 409) or failed (HTTP
+// MigrateResult answers a MigrateRequest, even if the move was refused (HTTP 409) or failed (HTTP
 // 502).
 type MigrateResult struct {
 	PID      id.HomePID     `json:"pid"`
 	Home     id.Node        `json:"home"`
 	From     id.Node        `json:"from"`
 	To       id.Node        `json:"to"`
-	Result   string         `json:"result"` // moved refused failed
+	Result   string         `json:"result"` // ResultMoved, ResultRefused or ResultFailed
 	Strategy string         `json:"strategy"`
 	FreezeMS float64        `json:"freeze_ms"`
 	TotalMS  float64        `json:"total_ms"`
@@ -120,22 +127,26 @@ type MigrateResult struct {
 	Rounds   int            `json:"rounds"`
 	Refusals image.Refusals `json:"refusals"`
 	Error    string         `json:"error,omitempty"` // why it failed
-	// Where it runs now, if it came home on the way to another node but did not reach that one.
+	// Stopped is set if the process came home on its way to another host, but did not reach that
+	// host. It names the node where the process runs now.
 	Stopped id.Node `json:"stopped,omitempty"`
 }
 
 // Explanation answers GET /v1/explain?pid=N: everything that is known about whether PID may move.
 type Explanation struct {
 	Process   Process `json:"process"`
-	Movable   bool    `json:"movable"`   // by an explicit command of the asking user
-	Candidate bool    `json:"candidate"` // by the balancer, now
-	// why not movable; if it moves only together with others, why not alone
-	Refusals  image.Refusals `json:"refusals"`
-	Elsewhere image.Refusals `json:"elsewhere,omitempty"` // why it cannot go to some nodes, though movable
-	// the other processes that move together with it
+	Movable   bool    `json:"movable"`   // the requesting user may move it by command
+	Candidate bool    `json:"candidate"` // the balancer may move it now
+	// Refusals says why the process cannot move. If it can move only with its family, Refusals says
+	// why it cannot move alone.
+	Refusals image.Refusals `json:"refusals"`
+	// Elsewhere says why some nodes cannot take the process, although it is movable.
+	Elsewhere image.Refusals `json:"elsewhere,omitempty"`
+	// Family lists the other processes that move together with this one.
 	Family []id.HomePID   `json:"family,omitempty"`
-	Unfit  image.Refusals `json:"unfit"` // why not a candidate, though movable
-	// the shared memory that stays at home while it is away alone
+	Unfit  image.Refusals `json:"unfit"` // why the balancer skips a movable process
+	// Anchors lists the shared memory that stays at home while the process is away without its
+	// family.
 	Anchors []Anchor `json:"anchors,omitempty"`
 }
 
@@ -143,7 +154,7 @@ type Explanation struct {
 type Anchor struct {
 	Name    string `json:"name"` // as in /proc/PID/maps
 	Bytes   uint64 `json:"bytes"`
-	Touches uint64 `json:"touches"` // how often the guest has asked home for it since it left
+	Touches uint64 `json:"touches"` // number of the guest's accesses that home has served
 }
 
 // Error is the body of every answer with a status of 400 or more that is not a MigrateResult.

@@ -2,12 +2,13 @@ package api
 
 import "mosix/internal/id"
 
-// TokenRequest is the body of POST /v1/token. It makes a token, with which machines join the cluster.
-// Only root may send it.
+// TokenRequest is the body of POST /v1/token. It requests a token with which machines join the
+// cluster. Only root may send it.
 type TokenRequest struct {
 	ValidSeconds float64 `json:"valid_seconds"`
-	Machines     int     `json:"machines"` // how many may use it; 0: any number
-	// HOST:PORT at which machines reach this node; empty: its address for other nodes.
+	Machines     int     `json:"machines"` // number of machines that may use it; 0: no limit
+	// Address is the HOST:PORT at which joining machines reach this node. If it is empty, the
+	// node's announced address is used.
 	Address string `json:"address,omitempty"`
 }
 
@@ -17,10 +18,11 @@ type Token struct {
 	ExpiresUnixMS int64  `json:"expires_unix_ms"`
 }
 
-// RemoveRequest is the body of POST /v1/remove. It removes a node from the cluster. Only root may send it.
+// RemoveRequest is the body of POST /v1/remove. It removes a node from the cluster. Only root may
+// send it.
 type RemoveRequest struct {
 	Node   id.Node `json:"node"`
-	Unseen bool    `json:"unseen,omitempty"` // also if this agent does not know the node
+	Unseen bool    `json:"unseen,omitempty"` // remove the node even if this agent does not know it
 }
 
 // Removed answers a RemoveRequest.
@@ -28,8 +30,8 @@ type Removed struct {
 	Node id.Node `json:"node"`
 }
 
-// EmpowerRequest is the body of POST /v1/empower. It lets another node admit and remove machines. Only
-// root may send it.
+// EmpowerRequest is the body of POST /v1/empower. It lets another node admit and remove machines.
+// Only root may send it.
 type EmpowerRequest struct {
 	Node id.Node `json:"node"`
 }

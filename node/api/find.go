@@ -14,7 +14,7 @@ func FindNode(nodes []Node, text string) int {
 		}
 		if isAddress && text == hostOf(n.Address) || !isAddress && sameHost(string(n.Name), text) {
 			if found >= 0 {
-				found = len(nodes) // more than one
+				found = len(nodes) // marks an ambiguous match
 				continue
 			}
 			found = i
@@ -32,7 +32,8 @@ func hostOf(address string) string {
 	return strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
 }
 
-// sameHost compares host names without letter case. Where one has no domain, only the first labels count.
+// sameHost compares host names, ignoring case. If either name has no domain, only the first labels
+// are compared.
 func sameHost(a, b string) bool {
 	x, domain, _ := strings.Cut(a, ".")
 	y, other, _ := strings.Cut(b, ".")

@@ -18,6 +18,6 @@ type LinkRequest struct {
 // Link answers a LinkRequest.
 type Link struct {
 	To           id.Node   `json:"to"`
-	RoundTripsUS []float64 `json:"round_trips_us"` // one for each message
-	StreamMS     float64   `json:"stream_ms"`      // until the other node has confirmed the last byte
+	RoundTripsUS []float64 `json:"round_trips_us"` // round-trip time of each ping, in µs
+	StreamMS     float64   `json:"stream_ms"`      // time until the last byte was acknowledged
 }

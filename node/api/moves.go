@@ -7,15 +7,16 @@ import (
 	"mosix/internal/image"
 )
 
-// Reasons of moves: values of Move.Cause.
+// Causes of moves: values of Move.Cause.
 const (
 	CauseCommand  = "command"   // mosixctl migrate, run or bench
 	CauseBalancer = "balancer"  // the policy decided
 	CauseComeHome = "come-home" // the guest made a system call that only home can serve
 	CauseOwner    = "owner"     // the owner of the host came back
-	// not a move: the process was killed because its host did not answer before the lease expired
+	// CauseLost is not a real move: the process was killed because its host did not answer before
+	// the lease expired.
 	CauseLost     = "lost"
-	CauseShutdown = "shutdown" // an agent ends and sends guests away, or brings its own home
+	CauseShutdown = "shutdown" // an agent stops or a node is removed, so processes go home
 )
 
 // Moves answers GET /v1/moves: the latest moves of processes whose home is this node, oldest first.
@@ -24,17 +25,17 @@ type Moves struct {
 	Moves []Move `json:"moves"`
 }
 
-// Move is a move that has ended, also if the other side refused it or it failed.
+// Move is a move that has ended: it succeeded, was refused, or failed.
 type Move struct {
 	PID         id.HomePID     `json:"pid"`
 	Home        id.Node        `json:"home"`
 	From        id.Node        `json:"from"`
 	To          id.Node        `json:"to"`
 	Cause       string         `json:"cause"`
-	Reason      string         `json:"reason,omitempty"` // of the balancer, in words
+	Reason      string         `json:"reason,omitempty"` // the balancer's reason, as text
 	Result      string         `json:"result"`
 	Strategy    string         `json:"strategy"`
-	Epoch       id.Epoch       `json:"epoch"` // after the move
+	Epoch       id.Epoch       `json:"epoch"` // epoch of the process after the move
 	FreezeMS    float64        `json:"freeze_ms"`
 	TotalMS     float64        `json:"total_ms"`
 	Bytes       uint64         `json:"bytes"`
@@ -44,5 +45,5 @@ type Move struct {
 	EndedUnixMS int64          `json:"ended_unix_ms"`
 }
 
-// Milliseconds returns d as the fields whose names end in MS have it.
+// Milliseconds converts d to milliseconds, the unit of the duration fields whose names end in MS.
 func Milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }

@@ -22,14 +22,15 @@ type Missing struct {
 	Error string  `json:"error"`
 }
 
-// Location answers GET /v1/where?pid=N[&from=NODE]. With from, the agent answers when the process
-// runs on another node than that one.
+// Location answers GET /v1/where?pid=N[&from=NODE]. If from is given, the agent delays its answer
+// until the process runs on a node other than NODE.
 type Location struct {
 	Where id.Node `json:"where"`
 	Home  id.Node `json:"home"`
 }
 
-// Health answers GET /v1/health[?probe=NODE]. It has the facts of an agent for mosixctl doctor.
+// Health answers GET /v1/health[?probe=NODE]. It holds the data about an agent that mosixctl doctor
+// checks.
 type Health struct {
 	Node    id.Node  `json:"node"`
 	Version string   `json:"version"`
@@ -39,8 +40,8 @@ type Health struct {
 	MDNS    bool     `json:"mdns"`
 	Policy  string   `json:"policy"`
 	Lacks   []string `json:"lacks,omitempty"` // required features that its kernel lacks
-	Full    string   `json:"full,omitempty"`  // the limit for guests that is reached
+	Full    string   `json:"full,omitempty"`  // which guest limit is reached, if any
 	Held    []Left   `json:"held,omitempty"`  // busy processes that the balancer may not move
-	// Why the agent cannot connect to the ports of the node in probe.
+	// ProbeError says why the agent cannot connect to the ports of the node named by probe.
 	ProbeError string `json:"probe_error,omitempty"`
 }

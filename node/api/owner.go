@@ -7,37 +7,37 @@ const (
 	OpBlock    = "block"    // take no guests
 	OpUnblock  = "unblock"  // take guests again
 	OpStay     = "stay"     // the balancer sends none of this node's processes away
-	OpNoStay   = "nostay"   // the balancer may send them away again
+	OpNoStay   = "nostay"   // the balancer may send this node's processes away again
 	OpExpel    = "expel"    // send all guests home, and return when they have gone
 	OpBring    = "bring"    // bring all of this node's processes home, and return when they are here
 	OpLock     = "lock"     // the balancer leaves process PID where it is
-	OpUnlock   = "unlock"   // the balancer may move it again
-	OpSetSpeed = "setspeed" // set the speed of a processor: 1 is standard, 0 as measured
+	OpUnlock   = "unlock"   // the balancer may move process PID again
+	OpSetSpeed = "setspeed" // set the processor speed: 1 is standard, 0 selects the measured speed
 	OpHere     = "here"     // the owner counts as present, whatever the agent detects
 	OpGone     = "gone"     // the owner counts as away
 	OpAuto     = "auto"     // the agent detects whether the owner is present
-	OpShow     = "show"     // nothing changes
+	OpShow     = "show"     // only report the state
 )
 
 // OwnerRequest is the body of POST /v1/owner.
 type OwnerRequest struct {
 	Op    string     `json:"op"`
-	PID   id.HomePID `json:"pid,omitempty"`   // for lock and unlock
-	Speed float64    `json:"speed,omitempty"` // for setspeed
+	PID   id.HomePID `json:"pid,omitempty"`   // the process for OpLock and OpUnlock
+	Speed float64    `json:"speed,omitempty"` // the new speed for OpSetSpeed
 }
 
 // OwnerState answers an OwnerRequest, and GET /v1/owner.
 type OwnerState struct {
 	Node    id.Node `json:"node"`
-	Blocked bool    `json:"blocked"` // by command: it takes no guests
-	Stay    bool    `json:"stay"`    // the balancer sends none of its processes away
-	Speed   float64 `json:"speed"`   // of a processor, as used now
-	Owner   string  `json:"owner"`   // here, gone or auto
-	Present bool    `json:"present"` // the owner is at the machine, as detected or by command
-	Why     string  `json:"why"`     // why Present has its value
-	Guests  int     `json:"guests"`  // here now
+	Blocked bool    `json:"blocked"` // mosixctl block is in effect: the node takes no guests
+	Stay    bool    `json:"stay"`    // the balancer sends none of the node's processes away
+	Speed   float64 `json:"speed"`   // processor speed in effect
+	Owner   string  `json:"owner"`   // presence mode: OpHere, OpGone or OpAuto
+	Present bool    `json:"present"` // the owner is at the machine, as detected or declared
+	Why     string  `json:"why"`     // why the owner counts as present or absent
+	Guests  int     `json:"guests"`  // number of guests on this node
 	Away    int     `json:"away"`    // processes of this node on other nodes
-	Moved   int     `json:"moved"`   // by this expel or bring
+	Moved   int     `json:"moved"`   // processes moved by this OpExpel or OpBring
 	Left    []Left  `json:"left"`    // processes that expel or bring could not move
 	TookMS  float64 `json:"took_ms"`
 }
@@ -52,13 +52,14 @@ type Left struct {
 // Kinds of events.
 const (
 	EventDecision = "decision" // the balancer decided on a move, or has a new reason for no move
-	EventMove     = "move"     // one of this node's processes moved, or did not
+	EventMove     = "move"     // a move of one of this node's processes succeeded or failed
 	EventGuest    = "guest"    // a guest arrived or left
-	EventHost     = "host"     // a node with processes of this one does not answer, or answers again
+	EventHost     = "host"     // a host of this node's processes went silent, or answers again
 	EventOwner    = "owner"    // commands such as block and expel, and the return of the owner
 )
 
-// Events answers GET /v1/events?since=N: what happened after event N, oldest first. An agent remembers at least the last 1000.
+// Events answers GET /v1/events?since=N: the events after event N, oldest first. An agent keeps at
+// least the last 1000 events.
 type Events struct {
 	Events []Event `json:"events"`
 }
@@ -68,19 +69,19 @@ type Event struct {
 	Seq    uint64          `json:"seq"`
 	UnixMS int64           `json:"unix_ms"`
 	Kind   string          `json:"kind"`
-	Node   id.Node         `json:"node,omitempty"` // where it happened; only with -A or --node
+	Node   id.Node         `json:"node,omitempty"` // node of the event; set by mosixctl events
 	PID    id.HomePID      `json:"pid,omitempty"`
 	Home   id.Node         `json:"home,omitempty"`
 	To     id.Node         `json:"to,omitempty"`
-	Text   string          `json:"text"` // in words, with numbers
+	Text   string          `json:"text"` // description, with the relevant figures
 	Inputs *DecisionInputs `json:"inputs,omitempty"`
 }
 
-// DecisionInputs has the inputs of a decision of the balancer.
+// DecisionInputs holds the inputs of a decision of the balancer.
 type DecisionInputs struct {
 	Policy    string         `json:"policy"`
-	Mean      float64        `json:"mean"` // load as the node itself sees it: it rises slowly
-	Load      float64        `json:"load"` // measured load, with processes that are about to arrive
+	Mean      float64        `json:"mean"` // load average for the node's own decisions; rises slowly
+	Load      float64        `json:"load"` // measured load, including incoming processes
 	MemFree   uint64         `json:"mem_free_bytes"`
 	Processes []ProcessInput `json:"processes"`
 	Nodes     []NodeInput    `json:"nodes"`
@@ -92,9 +93,9 @@ type ProcessInput struct {
 	PID        id.HomePID `json:"pid"`
 	Home       id.Node    `json:"home"`
 	CPUSeconds float64    `json:"cpu_seconds"`
-	Ready      float64    `json:"ready"` // tasks that were ready on average over the last period
+	Ready      float64    `json:"ready"` // average number of ready tasks in the last period
 	Bytes      uint64     `json:"bytes"`
-	// seconds that it would wait for home per second of CPU time, if it were away
+	// Talk is the seconds that the process would wait for home per CPU second if it were away.
 	Talk      float64 `json:"talk"`
 	Unmovable string  `json:"unmovable,omitempty"`
 }
@@ -108,14 +109,16 @@ type NodeInput struct {
 	Unfit      string  `json:"unfit,omitempty"`
 }
 
-// WhyNot answers GET /v1/why-not?pid=N: why the balancer does not move a process now, or that it would.
+// WhyNot answers GET /v1/why-not?pid=N. It says whether the balancer would move the process now,
+// and why.
 type WhyNot struct {
 	Explanation
 	Policy string  `json:"policy"`
-	Would  bool    `json:"would"` // it would move it now
+	Would  bool    `json:"would"` // the balancer would move the process now
 	To     id.Node `json:"to,omitempty"`
-	Why    string  `json:"why"` // in words, with numbers
-	// where it was placed when it had just started, and why; empty if it was not considered
+	Why    string  `json:"why"` // the reason, with the relevant figures
+	// Began says where the balancer placed the process just after its start, and why. It is empty
+	// if the process was not considered for placement.
 	Began  string          `json:"began,omitempty"`
 	Inputs *DecisionInputs `json:"inputs,omitempty"`
 }
@@ -124,15 +127,16 @@ type WhyNot struct {
 // call execve.
 type PlaceRequest struct {
 	PID     id.HomePID `json:"pid"`
-	Program string     `json:"program"`          // path of its file
-	Select  string     `json:"select,omitempty"` // a condition for the node, kept for as long as the process lives
-	// expressions: the node with the lowest value is the best
+	Program string     `json:"program"` // path of the executable
+	// Select is a condition that the node must meet. It applies until the process ends.
+	Select string `json:"select,omitempty"`
+	// Order holds the expressions that rank the nodes. The node with the lowest value is the best.
 	Order string `json:"order,omitempty"`
 }
 
 // Placement answers a PlaceRequest.
 type Placement struct {
 	Home id.Node `json:"home"`
-	To   id.Node `json:"to,omitempty"` // empty: it starts at home
+	To   id.Node `json:"to,omitempty"` // chosen node; empty if the process starts at home
 	Why  string  `json:"why"`
 }

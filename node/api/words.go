@@ -6,7 +6,7 @@ const (
 	NodeSuspect = "suspect"
 	NodeDead    = "dead"
 	NodeLeft    = "left"
-	NodeExpired = "expired" // its certificate has ended
+	NodeExpired = "expired" // its certificate has expired
 	NodeRemoved = "removed" // it was removed from the cluster
 )
 
@@ -19,15 +19,15 @@ const (
 
 // Values of Warning.What.
 const (
-	WarnHostSilent  = "host-silent" // a node with processes of this one does not answer
-	WarnCertificate = "certificate" // a certificate ends soon, or has ended
-	WarnRules       = "rules"       // the rules for commands cannot be read
-	// If nodes do not find each other:
+	WarnHostSilent  = "host-silent" // a host of this node's processes does not answer
+	WarnCertificate = "certificate" // a certificate expires soon, or has expired
+	WarnRules       = "rules"       // the rules file cannot be read
+	// The following warnings explain why nodes cannot find or reach each other.
 	WarnSeed        = "seed"          // a seed cannot be found or does not answer, and this node is alone
 	WarnCluster     = "other-cluster" // a node belongs to another cluster
-	WarnNotAdmitted = "not-admitted"  // a node shows no good certificate
-	WarnName        = "name-taken"    // two machines have one name
-	WarnUnreachable = "unreachable"   // a node is alive, and does not accept connections
+	WarnNotAdmitted = "not-admitted"  // a node presents no valid certificate
+	WarnName        = "name-taken"    // two machines have the same name
+	WarnUnreachable = "unreachable"   // a node is alive, but does not accept connections
 	WarnRemoved     = "removed"       // this node was removed from its cluster
 )
 
@@ -38,7 +38,7 @@ const (
 	ResultFailed  = "failed"
 )
 
-// Values of MigrateRequest.To that are not the name of a node. No node may be called so.
+// Values of MigrateRequest.To that are not the name of a node. No node may have one of these names.
 const (
 	ToHome = "home"
 	ToBest = "best"
