@@ -14,41 +14,42 @@ import (
 	"mosix/internal/procfs"
 )
 
-// maxKept limits the descriptors that stay open. Reading an open file costs a fifth of opening it
-// again, but each one keeps some kernel memory of a process that may have ended.
+// maxKept limits the number of descriptors that stay open. Rereading an open file costs a fifth of
+// reopening it. But each descriptor pins kernel memory of a process that may have ended.
 const maxKept = 600
 
-// files reads /proc by plain system calls, and keeps the descriptors of the files that it reads each
-// time. Package os would enter each file into the poller, which costs as much as the reading does.
+// files reads /proc with plain system calls, and keeps files open that it reads in every period.
+// Package os would register each file with the runtime's poller, which costs as much as the read.
 type files struct {
 	procfs.FS
 	counts bool // the kernel has schedstat
 	// used reads the CPU time of a process. It is nil if FS is not the /proc of the agent's own PID
 	// namespace.
 	used   func(pid int) (time.Duration, error)
-	open   int // descriptors that are kept for processes
+	open   int // number of open per-process descriptors; at most maxKept
 	buf    []byte
-	steady map[string]*steady // by path
+	steady map[string]*steady // files read in every period, keyed by path
 }
 
 // steady is a file that is read in each period.
 type steady struct {
 	file   kept
-	absent int // number of reads that fail without a look, because the file was not there
+	absent int // remaining reads that return ErrNotExist without trying to open the file
 }
 
-// absentFor is how many periods pass before a missing file is looked for again. A control group
-// gets its files when an administrator turns on the controller.
+// absentFor is how many periods pass before the sampler tries to open a missing file again. A
+// control group gets its files when an administrator turns on the controller.
 const absentFor = 10
 
-// kept is a descriptor that stays open; its zero value is none.
+// kept is a descriptor that stays open; the zero value means no descriptor.
 type kept struct {
 	fd   int
 	open bool
 }
 
-// tids lists the threads of a process. single: it had one thread at the last look. Then the number
-// of links of its task directory shows whether that has changed, without reading the directory.
+// tids lists the TIDs of a process. single says that it had one thread at the last sample. In that
+// case the link count of /proc/PID/task shows whether this is still true, without reading the
+// directory.
 func (f *files) tids(pid int, single bool) ([]int, error) {
 	if single {
 		var st syscall.Stat_t
@@ -73,7 +74,7 @@ func (f *files) read(path string) ([]byte, error) {
 }
 
 // regular returns the contents of a file that is read in each period. Its descriptor stays open. A
-// file that does not exist is looked for again after absentFor periods.
+// missing file is tried again after absentFor periods.
 func (f *files) regular(path string) ([]byte, error) {
 	s := f.steady[path]
 	if s == nil {
@@ -102,7 +103,7 @@ func (f *files) regular(path string) ([]byte, error) {
 	return f.pread(fd)
 }
 
-// close closes the descriptors of regular.
+// close closes the descriptors that the method regular has opened.
 func (f *files) close() {
 	for _, s := range f.steady {
 		if s.file.open {
@@ -112,7 +113,8 @@ func (f *files) close() {
 	clear(f.steady)
 }
 
-// again returns the contents of a file whose descriptor is kept, or is kept from now on if there is room.
+// again rereads path through the descriptor k. If k is not open, it opens the file and keeps the
+// descriptor in k, unless maxKept descriptors are open.
 func (f *files) again(k *kept, path string) ([]byte, error) {
 	if !k.open {
 		if f.open >= maxKept {
@@ -147,7 +149,7 @@ func (f *files) drop(k *kept) {
 	}
 }
 
-// info reads the stat file of a process; with k its descriptor is kept.
+// info reads /proc/PID/stat. If k is not nil, the descriptor stays open in k.
 func (f *files) info(pid int, k *kept) (procfs.Stat, error) {
 	if k == nil {
 		return f.Stat(pid)
@@ -159,7 +161,7 @@ func (f *files) info(pid int, k *kept) (procfs.Stat, error) {
 	return procfs.ParseStat(b)
 }
 
-// counters reads the kernel's counters of a thread. The descriptor is kept if the process is followed.
+// counters reads the schedstat file of a thread. If follow is true, the descriptor stays open in k.
 func (f *files) counters(pid, tid int, k *kept, follow bool) (procfs.SchedStat, error) {
 	var b []byte
 	var err error
@@ -177,8 +179,8 @@ func (f *files) counters(pid, tid int, k *kept, follow bool) (procfs.SchedStat, 
 	return procfs.ParseSchedStat(b)
 }
 
-// guess replaces counters if the kernel has no schedstat: a thread in state R counts as ready since
-// the last look.
+// guess stands in for the method counters if the kernel has no schedstat. A thread in state R
+// counts as ready for the whole elapsed time.
 func (f *files) guess(pid, tid int, last procfs.SchedStat, elapsed time.Duration) (procfs.SchedStat, error) {
 	st, err := f.TaskStat(pid, tid)
 	if err == nil && st.State == 'R' {
@@ -196,8 +198,8 @@ func (f *files) uptime() (time.Duration, error) {
 	return procfs.ParseUptime(b)
 }
 
-// newest returns the number that the kernel gave to a process or thread last. ok is false if it is
-// not known.
+// newest returns the PID or TID that the kernel allocated most recently, from /proc/loadavg. ok is
+// false if it is unknown.
 func (f *files) newest() (pid int, ok bool) {
 	if f.used == nil {
 		return 0, false
@@ -211,8 +213,8 @@ func (f *files) newest() (pid int, ok bool) {
 	return pid, err == nil
 }
 
-// clock returns kern.UsedTime if it and newest tell about the processes of fs, or nil. self is the
-// agent's PID there.
+// clock returns kern.UsedTime if that function works and fs is the live /proc of the agent's PID
+// namespace. Otherwise it returns nil. self is the agent's PID according to fs.
 func clock(fs procfs.FS, self int) func(pid int) (time.Duration, error) {
 	_, err := kern.UsedTime(1)
 	if err != nil || self != os.Getpid() || !fs.Live() {

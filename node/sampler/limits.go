@@ -14,10 +14,11 @@ import (
 	"mosix/internal/procfs"
 )
 
-// limits are the control groups that limit guests: those of the configuration, and all above them.
+// limits are the control groups that limit guests: the configured groups and all their ancestors.
 type limits struct{ dirs []string }
 
-// findLimits lists the directories of control groups, from those that are given up to the roots of their hierarchies.
+// findLimits lists the given cgroup directories and their ancestors, up to the root of each
+// hierarchy.
 func findLimits(given []string) limits {
 	var l limits
 	seen := map[string]bool{}
@@ -33,8 +34,8 @@ func findLimits(given []string) limits {
 	return l
 }
 
-// cpus returns the number of processors that guests can have: the configured one, or else the
-// lowest of the quotas and the processors of the machine.
+// cpus returns the number of processors available to guests. This is Config.CPUs if set, or else
+// the minimum of the cgroup quotas and the machine's processor count.
 func (s *Sampler) cpus() float64 {
 	if s.opt.Config.CPUs > 0 {
 		return s.opt.Config.CPUs
@@ -76,9 +77,9 @@ func ratio(quota, period []byte) float64 {
 	return q / p
 }
 
-// memory returns the total memory and how much can be had without paging, in bytes: the lowest
-// values of the machine, of each control group and of the configured limit. followed is the memory
-// of the followed processes. If no control group measures the memory in use, it stands for that.
+// memory returns the total memory and the memory available without paging, in bytes. Each is the
+// minimum over the machine, the control groups and the configured limit. followed is the RSS of the
+// followed processes. It serves as the memory in use if no control group accounts for memory.
 func (s *Sampler) memory(followed uint64) (total, free uint64, err error) {
 	b, err := s.files.regular(filepath.Join(s.opt.FS.Root, "meminfo"))
 	if err != nil {
@@ -93,7 +94,7 @@ func (s *Sampler) memory(followed uint64) (total, free uint64, err error) {
 	for _, dir := range s.limits.dirs {
 		limit, usage, err := s.group(dir)
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // a group of another controller
+			continue // this cgroup has no memory controller
 		}
 		if err != nil {
 			return 0, 0, err
@@ -113,8 +114,8 @@ func (s *Sampler) memory(followed uint64) (total, free uint64, err error) {
 	return total, min(free, total), nil
 }
 
-// group reads the memory limit of a control group, and how much it uses, without file pages that
-// the kernel can drop at once. Both are in bytes.
+// group returns the memory limit and the memory usage of a control group, in bytes. The usage
+// excludes inactive file pages, which the kernel can drop immediately.
 func (s *Sampler) group(dir string) (limit, usage uint64, err error) {
 	names := [3]string{"memory.max", "memory.current", "inactive_file "}
 	b, err := s.files.regular(filepath.Join(dir, names[0]))
@@ -126,7 +127,7 @@ func (s *Sampler) group(dir string) (limit, usage uint64, err error) {
 		return 0, 0, err
 	}
 	limit = math.MaxUint64
-	// otherwise there is no limit: "max", or a huge number in v1
+	// "max" in cgroup v2, or a huge number in v1, means no limit.
 	if v, err := strconv.ParseUint(string(bytes.TrimSpace(b)), 10, 64); err == nil && v < 1<<60 {
 		limit = v
 	}

@@ -8,35 +8,35 @@ import (
 )
 
 const (
-	// coldAfter: a process that was idle in so many looks in a row is looked at less often, unless
-	// its CPU time shows that it computes.
+	// coldAfter is the number of consecutive idle samples after which a process is cold. A cold
+	// process is read less often, unless its CPU time shows that it computes.
 	coldAfter = 8
-	// coldTurns is how many periods then lie between two looks. What the process does in between is
-	// counted at the second look, as an average.
+	// coldTurns is the number of periods between two reads of a cold process. Its activity in
+	// between is counted at the next read, as an average.
 	coldTurns = 4
-	// youth is for how many periods after its start or its last execve a process is young. A young
-	// process computes if it was ready for at least youngReady in a period.
+	// youth is the number of periods for which a process is young after its start or last execve. A
+	// young process counts as computing if it was ready for at least youngReady in one period.
 	youth      = 3
 	youngReady = 100 * time.Millisecond
-	// idle is the number of ready tasks, on average, below which a process does nothing.
+	// idle is the average number of ready tasks below which a process counts as idle.
 	idle = 0.002
-	// slack allows for start times in units of 10 ms, and for the time that it takes to look at all
-	// processes.
+	// slack is the tolerance for the age of a process. Start times have a resolution of 10 ms, and
+	// reading all processes takes time.
 	slack = 50 * time.Millisecond
 )
 
 // process is the sampler's record of a process.
 type process struct {
 	pid      int
-	turn     int           // of the last sample that listed it
-	looked   time.Duration // when its counters were read last, or had not changed
-	used     time.Duration // its CPU time just before its counters were read last
-	idle     int           // looks in a row in which it did nothing
-	excluded bool          // by Options.Exclude
+	turn     int           // Sampler.turn of the last sample that listed the process
+	looked   time.Duration // when its counters were last read or known to be unchanged
+	used     time.Duration // its CPU time just before its counters were last read
+	idle     int           // number of consecutive samples in which it was idle
+	excluded bool          // Options.Exclude returned true for it
 	info     procfs.Stat
-	stat     kept          // its stat file
-	tasks    map[int]*task // by thread number
-	ready    time.Duration // of all threads, at the last look
+	stat     kept          // descriptor of its stat file
+	tasks    map[int]*task // its threads, keyed by TID
+	ready    time.Duration // total ready time of all its threads at the last read
 	dead     procfs.SchedStat
 	children int           // number of children whose start was seen
 	executed time.Duration // when its command name changed, by execve; 0: never
@@ -46,10 +46,10 @@ type process struct {
 type task struct {
 	turn int
 	last procfs.SchedStat
-	file kept // its schedstat file
+	file kept // descriptor of its schedstat file
 }
 
-// look measures one process, and enters it into the snapshot.
+// look measures one process, and adds it to the snapshot.
 func (s *Sampler) look(pid int, now, up time.Duration, snap *Snapshot) {
 	p := s.procs[pid]
 	young := p == nil
@@ -96,8 +96,8 @@ func (s *Sampler) look(pid int, now, up time.Duration, snap *Snapshot) {
 		if parent := s.procs[p.info.PPID]; parent != nil {
 			parent.children++
 		}
-		// Its average over its own short life counts for the whole period: it stands for others
-		// that came and went unseen.
+		// The average over the process's short life counts for the whole period. It stands in for
+		// other processes that started and ended between two samples.
 		elapsed = min(elapsed, max(age, procfs.Tick))
 		grown = min(grown, time.Duration(tasks)*elapsed)
 	}
@@ -115,15 +115,16 @@ func (s *Sampler) look(pid int, now, up time.Duration, snap *Snapshot) {
 	s.report(p, grown, average, age, snap)
 }
 
-// rests reports whether the counters of a process need not be read in this period: it has not run
-// since the last look, or it is cold. ran is its CPU time since then, if that is known.
+// rests reports whether this sample can skip the counters of a process, because it has not run or
+// is cold. ran is the CPU time used since the counters were last read; it is valid only if known is
+// true.
 func (s *Sampler) rests(p *process, known bool, ran, now time.Duration) bool {
 	turn := (s.turn+p.pid)%coldTurns == 0
 	if known && ran == 0 {
 		p.looked = now
 		p.idle++
 		if turn && p.ready >= s.opt.Follow {
-			s.refresh(p, &p.stat, now) // its memory may have changed all the same
+			s.refresh(p, &p.stat, now) // its RSS can change while it does not run
 		}
 		return true
 	}
@@ -136,7 +137,8 @@ func (s *Sampler) rests(p *process, known bool, ran, now time.Duration) bool {
 	return known && float64(ran) < idle*float64(now-p.looked)
 }
 
-// advance reads the counters of all threads of a process and returns by how much their ready time grew.
+// advance reads the counters of all threads of a process and returns by how much their ready time
+// grew.
 func (s *Sampler) advance(p *process, elapsed time.Duration) (grown time.Duration, tasks int, ok bool) {
 	tids, err := s.files.tids(p.pid, len(p.tasks) <= 1)
 	if err != nil {
@@ -179,7 +181,7 @@ func (s *Sampler) advance(p *process, elapsed time.Duration) (grown time.Duratio
 	return grown, tasks, tasks > 0
 }
 
-// refresh reads the stat file of a process again. k keeps its descriptor open, unless it is nil.
+// refresh reads the stat file of a process again. If k is not nil, the descriptor stays open in k.
 func (s *Sampler) refresh(p *process, k *kept, now time.Duration) {
 	info, err := s.files.info(p.pid, k)
 	if err != nil {
@@ -191,7 +193,7 @@ func (s *Sampler) refresh(p *process, k *kept, now time.Duration) {
 	p.info = info
 }
 
-// report enters a process into the snapshot if it is followed, or young and computing.
+// report adds a process to the snapshot if it is followed, or young and computing.
 func (s *Sampler) report(p *process, grown time.Duration, average float64, age time.Duration, snap *Snapshot) {
 	followed := p.ready >= s.opt.Follow
 	if p.info.Flags&procfs.FlagKthread != 0 || !followed && grown < youngReady {
@@ -212,7 +214,8 @@ func (s *Sampler) report(p *process, grown time.Duration, average float64, age t
 	for _, t := range p.tasks {
 		cpu += t.last.CPU
 	}
-	// The kernel also counts threads that came and went unseen, but only in units of 10 ms.
+	// The stat file also counts threads that started and ended between two samples, but only in
+	// units of 10 ms.
 	counted := p.info.CPU()
 	x := Process{
 		PID: p.pid, Start: p.info.Start, Command: p.info.Comm, State: p.info.State, PPID: p.info.PPID, Session: p.info.Session, TTY: int(p.info.TTY),

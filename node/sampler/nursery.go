@@ -9,8 +9,9 @@ import (
 	"mosix/internal/procfs"
 )
 
-// Nursery finds new processes between two samples. It looks only at the PIDs that the kernel has given
-// out since the last look, so it can look often. It is not safe for concurrent use.
+// Nursery finds new processes between two samples. It checks only the PIDs that the kernel has
+// allocated since the last call of Look, so frequent calls are cheap. It is not safe for concurrent
+// use.
 type Nursery struct {
 	files  files
 	newest int
@@ -18,9 +19,9 @@ type Nursery struct {
 }
 
 const (
-	nurseryTime = 3 * time.Second       // after this the Sampler knows a process
-	nurseryCPU  = 10 * time.Millisecond // most processes end before
-	nurserySize = 512                   // PIDs that one look tries, and processes that it follows
+	nurseryTime = 3 * time.Second       // age at which the Sampler takes over a process
+	nurseryCPU  = 10 * time.Millisecond // minimum CPU time to report; most processes use less
+	nurserySize = 512                   // limit on PIDs tried per Look, and on tracked processes
 )
 
 // NewNursery returns a Nursery for the processes of this machine.
@@ -35,14 +36,15 @@ func (n *Nursery) Close() { n.files.close() }
 func (n *Nursery) Look() (out []Process) {
 	newest, _ := n.files.newest()
 	for pid := max(n.newest, newest-nurserySize) + 1; pid <= newest && len(n.found) < nurserySize; pid++ {
-		if kern.Tgkill(os.Getpid(), pid, 0) != nil { // no thread of this agent: its own clock could be read
+		// Skip the agent's own threads: kern.UsedTime would succeed for their TIDs.
+		if kern.Tgkill(os.Getpid(), pid, 0) != nil {
 			n.found[pid] = time.Now()
 		}
 	}
 	n.newest = newest
 	up := time.Duration(kern.Now(kern.ClockBoottime))
 	for pid, at := range n.found {
-		cpu, err := n.files.used(pid) // it fails for a thread
+		cpu, err := n.files.used(pid) // fails if pid is a thread and not a process
 		if err != nil || time.Since(at) > nurseryTime {
 			delete(n.found, pid)
 			continue

@@ -1,15 +1,16 @@
 // Package sampler measures a node: its load, its memory, and the processes that use its processors.
-// Its one invariant: load is measured, not sampled. The kernel counts for each task how long it was
-// on a processor or waited for one. The load is the difference over the period. So nothing is lost
-// of a task that lives until the next look.
+// Its one invariant: load comes from the kernel's time counters, not from counting runnable tasks
+// at one instant. The kernel counts for each task how long it was on a processor or waited for one.
+// The load is the growth of these counters over the period. So a task that lives until the next
+// sample is counted in full.
 //
-// A process that starts and ends between two looks is not seen. The young processes that a look
-// does find stand for those that it misses: they count with the share of their own short life in
-// which they were ready.
+// A process that starts and ends between two samples is not seen. The young processes that a sample
+// finds stand in for the missed ones. Each counts with the fraction of its short life in which it
+// was ready.
 //
-// A thread that wakes up while a quota stops its group is ready until the quota lets it run. So a
-// thread that mostly sleeps counts for more under a quota than without, just as a user has to wait
-// longer for it.
+// A thread that wakes up while a CPU quota throttles its cgroup counts as ready until it may run.
+// So a mostly sleeping thread adds more load under a quota. This matches the longer wait that its
+// user sees.
 package sampler
 
 import (
@@ -27,17 +28,18 @@ import (
 	"mosix/internal/procfs"
 )
 
-// Options of a Sampler.
+// Options configures a Sampler.
 type Options struct {
-	FS     procfs.FS // zero: /proc
+	FS     procfs.FS // the zero value means /proc
 	Config config.Config
-	// Exclude reports whether a process is no load of the node, such as a keeper. It is called once
-	// for each process and period. The agent itself is always left out.
+	// Exclude reports whether a process, such as a keeper, must be left out of the load. It is
+	// called once per process in each period. The agent itself is always left out.
 	Exclude func(pid int) bool
-	// Follow is how long a process must have been ready in all before it is followed and reported.
-	// Default: 2 s.
+	// Follow is the total ready time after which a process is "followed": its /proc files stay
+	// open, and it appears in Snapshot.Processes. Default: 2 s.
 	Follow time.Duration
-	// Speed of a processor, 1 = standard. Default: measured, and saved in the state directory.
+	// Speed is the speed of a processor, 1 = standard. Default: measured, and saved in the state
+	// directory.
 	Speed float64
 	Log   *slog.Logger
 }
@@ -45,31 +47,31 @@ type Options struct {
 // Snapshot is the result of Sample.
 type Snapshot struct {
 	Load      float64 // ready tasks, averaged over the period, per unit of capacity
-	Ready     float64 // the same, not divided by capacity
-	CPUs      float64 // processors, or the share of them that a quota leaves
-	Speed     float64 // of one processor
+	Ready     float64 // ready tasks, averaged over the period
+	CPUs      float64 // number of processors, or the CPU quota if that is lower
+	Speed     float64 // speed of one processor
 	MemTotal  uint64  // bytes
-	MemFree   uint64  // bytes that can be had without paging
+	MemFree   uint64  // bytes available without paging
 	Period    time.Duration
-	Tasks     int       // tasks that were looked at
-	Processes []Process // those that were ready for Options.Follow in all, by PID
+	Tasks     int       // number of tasks whose counters were read
+	Processes []Process // followed processes (see Options.Follow), sorted by PID
 	Young     []Process // other processes that compute and have just started or called execve
 }
 
-// Process is one process that uses, or wants to use, the processors of this node. Guests are seen with the number that
-// the sampler's own PID namespace gives to them.
+// Process is one process that uses, or wants to use, the processors of this node. A guest appears
+// with its PID in the sampler's PID namespace.
 type Process struct {
 	PID        int
-	Start      uint64 // clock ticks since boot: tells it from a later process of the same number
+	Start      uint64 // start time in clock ticks since boot; detects reuse of the PID
 	Command    string
-	State      byte // as in ps
+	State      byte // state letter, as in ps
 	PPID       int
 	Session    int
 	TTY        int           // device number of its terminal; 0: none
-	CPU        time.Duration // used so far, by all its threads
-	Ready      time.Duration // on a processor or waiting for one, in all
-	ReadyLast  time.Duration // of it, in the last period
-	ReadyTasks float64       // its threads that were ready, averaged over the last period
+	CPU        time.Duration // total CPU time of all its threads
+	Ready      time.Duration // total time spent running or waiting for a processor
+	ReadyLast  time.Duration // the part of Ready that fell in the last period
+	ReadyTasks float64       // average number of its ready threads in the last period
 	Age        time.Duration
 	RSS        uint64 // bytes
 	Threads    int
@@ -80,17 +82,17 @@ type Process struct {
 // Sampler measures a node, once per period. It is not safe for concurrent use.
 type Sampler struct {
 	opt     Options
-	self    int // the agent's number in the PID namespace of /proc; 0: not known
+	self    int // the agent's PID in the PID namespace of /proc; 0: unknown
 	limits  limits
 	speed   float64
-	ordered atomic.Uint64 // speed from SetSpeed for the next sample, as bits; 0: none
+	ordered atomic.Uint64 // math.Float64bits of the speed from SetSpeed; 0: none pending
 	files   files
 
 	turn   int
 	last   time.Duration // time of the last Sample
 	procs  map[int]*process
-	pids   []int // the processes, ascending, as list has found them
-	newest int   // the last PID or TID that the kernel had given when pids was read
+	pids   []int // cached result of list: all PIDs, ascending
+	newest int   // most recently allocated PID or TID when pids was read
 }
 
 // New prepares the measurement. The first measurement of the processor's speed takes up to 100 ms.
@@ -140,14 +142,14 @@ func (s *Sampler) Close() {
 	s.files.close()
 }
 
-// listTurns is after how many periods the processes are listed in any case: a process that was
-// started with a given PID (set_tid of clone3) does not change the last PID.
+// listTurns is the number of periods after which list rereads /proc unconditionally. A process
+// created with set_tid of clone3 does not change the last PID in /proc/loadavg.
 const listTurns = 16
 
-// list returns the processes, ascending. It reads the directory only if the kernel has given a
-// number to a new process or thread since the last time.
+// list returns all PIDs in ascending order. It rereads /proc only if the kernel has allocated a PID
+// or TID since the last read, or every listTurns periods.
 func (s *Sampler) list() ([]int, error) {
-	newest, ok := s.files.newest() // before the directory is read: a later process is then found by the next call
+	newest, ok := s.files.newest() // read first, so the next call finds any later process
 	if ok && newest == s.newest && s.turn%listTurns != 0 {
 		s.pids = slices.DeleteFunc(s.pids, func(pid int) bool { return s.procs[pid] == nil })
 		return s.pids, nil
@@ -159,8 +161,8 @@ func (s *Sampler) list() ([]int, error) {
 	return pids, err
 }
 
-// Sample measures the period that ended at now, a reading of any clock that does not jump. The
-// first call only starts the measurement: it returns load 0 and no processes.
+// Sample measures the period that ended at now, which may come from any monotonic clock. The first
+// call only starts the measurement: it returns load 0 and no processes.
 func (s *Sampler) Sample(now time.Duration) (Snapshot, error) {
 	if v := s.ordered.Swap(0); v != 0 {
 		s.speed = math.Float64frombits(v)

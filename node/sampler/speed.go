@@ -16,34 +16,36 @@ import (
 	"time"
 )
 
-// StandardRounds is the speed 1.0: a processor that does so many rounds of mill.spin in a second.
-// One core of a server of 2021 at 2.6 GHz (AMD EPYC 7003) does about as many.
+// StandardRounds is the number of rounds of mill.spin per second that defines speed 1.0. One core
+// of a 2021 server at 2.6 GHz (AMD EPYC 7003) has about this speed.
 const StandardRounds = 170e6
 
-// speedVersion changes with mill.spin and the way it is timed: values of different versions cannot
-// be compared.
+// speedVersion must change whenever mill.spin or its timing changes. Speeds of different versions
+// cannot be compared.
 const speedVersion = "3"
 
 const (
 	speedFile = "speed"
-	speedSet  = "set" // instead of a version: the administrator has set the speed
-	// The fastest of many short runs counts: every disturbance, by another process or by a quota, only slows down. A run of 30 µs also fits
-	// between two disturbances by a program on the other thread of the same core.
+	speedSet  = "set" // replaces the version in the file if the administrator set the speed
+	// The fastest of many short runs counts, because another process or a quota can only slow a run
+	// down. A run of 30 µs is also short enough to fit between bursts of a program on the sibling
+	// hyperthread.
 	roundsOnce  = 5000
 	speedRuns   = 2000
-	speedLeast  = 30 // runs, however fast they are
+	speedLeast  = 30 // minimum number of runs before Recalibrate accepts a speed as enough
 	speedBudget = 90 * time.Millisecond
-	// A neighbour on the same core disturbs longer than one measurement takes. The fastest of this many measurements counts, so
-	// equal machines converge, and one that has become slower is noticed after some days.
+	// speedMemory is the number of recent measurements to keep; the fastest of them counts. A
+	// program on the same core can disturb a whole measurement. With the maximum, equal machines
+	// converge to one speed, and a real slowdown shows after some days.
 	speedMemory = 16
 )
 
-// keeping is held while the file of the speed is read and written.
+// keeping serializes the updates of the speed file by Speedometer.Again and SetSpeed.
 var keeping sync.Mutex
 
 // Speed returns the speed of a processor of this machine: as set by the administrator, or as
-// measured earlier. If neither is known, it measures it and saves it in dir. The value is valid
-// also if there is an error, which says why it was not saved.
+// measured earlier. If neither is known, it measures the speed and saves it in dir. The value is
+// valid even with an error, which only says why it was not saved.
 func Speed(dir string) (float64, error) {
 	path := filepath.Join(dir, speedFile)
 	b, err := os.ReadFile(path)
@@ -61,9 +63,9 @@ func Speed(dir string) (float64, error) {
 // Speedometer corrects the speed that was measured at the first start.
 type Speedometer struct {
 	Dir     string
-	Measure func(enough float64) float64 // Recalibrate
+	Measure func(enough float64) float64 // measures the speed; normally Recalibrate
 
-	recent []float64 // the oldest first
+	recent []float64 // the last speedMemory measurements, oldest first
 }
 
 // Again measures once more, and returns the speed to use from now on. A speed that the
@@ -96,7 +98,8 @@ func (m *Speedometer) Again() (float64, error) {
 	return v, saveSpeed(m.Dir, speedVersion, v)
 }
 
-// SetSpeed saves a speed that the administrator has set. With 0 the next start measures it again.
+// SetSpeed saves a speed that the administrator has set. If v is 0, it deletes the saved speed, and
+// the next start measures it again.
 func SetSpeed(dir string, v float64) error {
 	keeping.Lock()
 	defer keeping.Unlock()
@@ -120,7 +123,7 @@ func saveSpeed(dir, version string, v float64) error {
 		return fmt.Errorf("save speed: %w", err)
 	}
 	path := filepath.Join(dir, speedFile)
-	// Written to a new file and renamed, so that a crash leaves the old value or the new one.
+	// Write a new file and rename it, so that a crash leaves the old value or the new one.
 	if err := os.WriteFile(path+".new", fmt.Appendf(nil, "%s %.2f\n", version, v), 0o644); err != nil {
 		return fmt.Errorf("save speed: %w", err)
 	}
@@ -147,8 +150,8 @@ func plausible(v float64) bool { return v >= 0.01 && v <= 100 }
 // context switches.
 func Calibrate() float64 { return Recalibrate(math.Inf(1)) }
 
-// Recalibrate measures as Calibrate does, but ends early if the processor turns out to be at least
-// as fast as enough.
+// Recalibrate measures like Calibrate, but returns early once the measured speed reaches the
+// argument enough.
 func Recalibrate(enough float64) float64 {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -166,22 +169,21 @@ func Recalibrate(enough float64) float64 {
 	return speedOf(best)
 }
 
-// speedOf returns the speed of a processor that needs d for roundsOnce.
+// speedOf returns the speed of a processor that needs the time d for roundsOnce rounds.
 func speedOf(d time.Duration) float64 {
 	v := roundsOnce / d.Seconds() / StandardRounds
 	return math.Max(0.01, math.Min(100, math.Round(v*100)/100))
 }
 
-// mill is the state of the benchmark. It is kept from run to run: the processor would learn to
-// predict the branches of identical runs.
+// mill is the state of the benchmark. It is kept from run to run, because the processor would learn
+// to predict the branches of identical runs.
 type mill struct {
 	x     uint64
 	table [1024]uint64
 }
 
-// spin is the benchmark: in each round some dependent integer work, a multiplication and addition
-// of floats, and a load and a store in the first-level cache, about as a compiler or an interpreter
-// mixes them.
+// spin is the benchmark. Each round does dependent integer operations, a floating-point multiply
+// and add, and a load and a store in the L1 cache. This mix resembles a compiler or an interpreter.
 //
 //go:noinline
 func (m *mill) spin(rounds int) float64 {
