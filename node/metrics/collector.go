@@ -6,7 +6,8 @@ import (
 	"mosix/node/api"
 )
 
-// nodeCollector turns one Snapshot per scrape into gauges, so that all of them are of the same moment.
+// nodeCollector turns one Snapshot per scrape into gauges, so that all gauges describe the same
+// moment.
 type nodeCollector struct {
 	who      Identity
 	snapshot func() Snapshot
@@ -83,7 +84,8 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	put(descCandidates, float64(s.Candidates))
 	put(descLocked, float64(s.Locked))
-	// Every state is always there, so that a rule on "dead" does not have to know whether the series exists.
+	// Export every state, even with 0 members, so that an alert rule on "dead" need not handle a
+	// missing series.
 	for _, state := range []string{api.NodeAlive, api.NodeSuspect, api.NodeDead, api.NodeLeft, api.NodeExpired, api.NodeRemoved} {
 		put(descMembers, float64(s.Members[state]), state)
 	}

@@ -1,6 +1,6 @@
-// Package metrics exports the agent's metrics to Prometheus. Its one invariant: labels name nodes
-// and classes from closed or bounded sets, never commands, users or processes, because every user
-// of the machine may read the port.
+// Package metrics exports the agent's metrics to Prometheus. Its one invariant: labels hold only
+// node names and values from bounded sets, never commands, users or processes. The reason is that
+// every user of the machine can read the metrics port.
 package metrics
 
 import (
@@ -20,39 +20,42 @@ import (
 // Snapshot is the state of the node at the moment of a scrape.
 type Snapshot struct {
 	Load       float64 // ready processes per unit of capacity, measured over the last period
-	Mean       float64 // load as the node itself sees it: rises slowly
+	Mean       float64 // load average for the node's own decisions: rises slowly
 	Upper      float64 // load as announced to other nodes: falls slowly
 	Capacity   float64 // CPUs times speed
 	MemTotal   uint64  // bytes
 	MemFree    uint64  // bytes
 	Guests     int     // processes of other homes that run here
 	Away       int     // processes of this home that run elsewhere
-	Silent     int     // those of them on hosts that do not answer
+	Silent     int     // processes of this home whose host does not answer
 	Candidates int     // processes that the balancer may move now
-	// processes that came home for a system call, and that the balancer leaves there for a while
+	// Locked counts the processes that came home for a system call. The balancer leaves them at
+	// home for a while.
 	Locked int
 
-	CertificateEnd time.Time // of this node
+	CertificateEnd time.Time // when this node's certificate expires
 
-	Blocked bool // it takes no guests, by command
-	Stay    bool // its balancer sends no processes away
+	Blocked bool // mosixctl block is in effect: the node takes no guests
+	Stay    bool // mosixctl stay is in effect: the balancer sends no processes away
 	Owner   bool // a person uses the machine
-	Alone   bool // it sees no other node of the cluster alive
+	Alone   bool // the node sees no other node of the cluster alive
 
-	Sent, Received Traffic // gossip since the agent was started
+	Sent, Received Traffic // gossip traffic since the agent was started
 
-	Members map[string]int // number of nodes by state (api.NodeAlive, …), as membership sees them
+	Members map[string]int // number of members in each state (api.NodeAlive, …)
 	Vector  []Entry        // load of other nodes, as received by gossip
 }
 
 // Traffic is a number of messages and their bytes.
 type Traffic struct{ Messages, Bytes uint64 }
 
-// Identity names the agent, and what its counters count. It does not change while the agent runs.
+// Identity names the agent, and lists label values that are known in advance. It does not change
+// while the agent runs.
 type Identity struct {
 	Node    id.Node
 	Version string
-	// Names that get a series with 0 at the start, so that increase() sees the first event. Others get one when they occur.
+	// ComeHomes and Refusals list the label values whose series start at 0, so that PromQL's
+	// increase() sees the first event. Other values get a series when they first occur.
 	ComeHomes, Refusals []string
 }
 
@@ -60,7 +63,7 @@ type Identity struct {
 type Entry struct {
 	Node id.Node
 	Load float64
-	Age  time.Duration // since the node measured it
+	Age  time.Duration // time since the node measured its load
 }
 
 // Direction of a move as this node sees it: values of Move.Direction.
@@ -71,18 +74,20 @@ const (
 	Back = "back" // a guest leaves
 )
 
-// Move is a move that has ended. The times count for moves that were committed.
+// Move is a move that has ended. Its times, bytes and rounds are recorded only if Result is
+// api.ResultMoved.
 type Move struct {
 	Result    string // api.ResultMoved, …
 	Direction string // Out, …
 	Cause     string // api.CauseBalancer, …
 	Freeze    time.Duration
 	Total     time.Duration
-	Bytes     uint64 // sent or received
-	Rounds    int    // of precopy, before the freeze
+	Bytes     uint64 // bytes sent or received
+	Rounds    int    // number of precopy rounds before the freeze
 }
 
-// Metrics counts. Its methods may be called from any goroutine.
+// Metrics holds the counters and histograms of one agent. Its methods may be called from any
+// goroutine.
 type Metrics struct {
 	registry *prometheus.Registry
 
@@ -99,14 +104,15 @@ type Metrics struct {
 	expelled  *prometheus.CounterVec
 }
 
-// Bounds on names that arrive at run time, so that a defect elsewhere cannot fill the agent's memory with series.
+// Limits on the number of label values that arrive at run time. They keep a bug elsewhere from
+// filling the agent's memory with series.
 const (
-	maxCalls    = 400 // the table of amd64 calls has fewer rows
+	maxCalls    = 400 // more than the number of amd64 system calls
 	maxRefusals = 100
 	other       = "other" // label for values beyond the limit, and unknown ones
 )
 
-// New makes the metrics of one agent with a registry of their own. snapshot is called once per scrape.
+// New creates the metrics of one agent in a separate registry. snapshot is called once per scrape.
 func New(who Identity, snapshot func() Snapshot) *Metrics {
 	m := &Metrics{
 		registry: prometheus.NewRegistry(),
@@ -162,14 +168,14 @@ func New(who Identity, snapshot func() Snapshot) *Metrics {
 	return m
 }
 
-// Words of the labels of mosix_moves_total.
+// Label values of mosix_moves_total.
 var (
 	results    = []string{api.ResultMoved, api.ResultRefused, api.ResultFailed}
 	directions = []string{Out, In, Home, Back}
 	causes     = []string{api.CauseBalancer, api.CauseCommand, api.CauseComeHome, api.CauseLost, api.CauseOwner, api.CauseShutdown}
 )
 
-// begin makes the series of the counters, with 0.
+// begin creates all series that are known in advance, with the value 0.
 func (m *Metrics) begin(who Identity) {
 	for _, d := range directions {
 		for _, r := range results {
@@ -195,7 +201,8 @@ func (m *Metrics) begin(who Identity) {
 	}
 }
 
-// MoveDone counts a move that has ended. Each end of a move counts it once, with its own direction.
+// MoveDone counts a move that has ended. Source and target each count the move once, with their own
+// Direction.
 func (m *Metrics) MoveDone(v Move) {
 	direction := oneOf(v.Direction, directions)
 	m.moves.WithLabelValues(oneOf(v.Result, results), direction, oneOf(v.Cause, causes)).Inc()
@@ -208,13 +215,14 @@ func (m *Metrics) MoveDone(v Move) {
 	m.rounds.Observe(float64(v.Rounds))
 }
 
-// Call counts a call that this host forwarded to a guest's home and that took d. It costs well under a microsecond.
+// Call records the duration d of a system call that this host forwarded to a guest's home.
+// Recording costs well under a microsecond.
 func (m *Metrics) Call(name string, d time.Duration) { m.calls.get(name).Observe(d.Seconds()) }
 
 // ComeHome counts a guest that had to come home for the named call.
 func (m *Metrics) ComeHome(call string) { m.comeHomes.get(call).Inc() }
 
-// Refused counts a reason for which a process was not moved: image.Refusal.What.
+// Refused counts a refusal to move a process. what is the value of image.Refusal.What.
 func (m *Metrics) Refused(what string) { m.refusals.get(what).Inc() }
 
 // Decided counts one run of the balancer and whether it wanted a move.
@@ -233,13 +241,13 @@ func oneOf(word string, words []string) string {
 	return other
 }
 
-// bounded keeps the series of each name, so that a hot path pays one map lookup without a lock.
-// When it has max names, it counts new ones as other.
+// bounded caches the series for each label value, so that a hot path needs only one lock-free map
+// lookup. Once it holds max values, it counts new ones under the label "other".
 type bounded[T any] struct {
 	make func(name string) T
 	max  int
 
-	known atomic.Pointer[map[string]T] // never written in place
+	known atomic.Pointer[map[string]T] // copy-on-write: a stored map is never modified
 	mu    sync.Mutex                   // serializes replacement of known
 }
 
@@ -268,7 +276,8 @@ func (b *bounded[T]) get(name string) T {
 	return next[name]
 }
 
-// OwnerReturned counts guests that went when the owner of the machine came back, those that are left, and how long it took.
+// OwnerReturned records that the owner of the machine came back. went is the number of guests that
+// departed, left is the number that remain, and took is the duration of the eviction.
 func (m *Metrics) OwnerReturned(went, left int, took time.Duration) {
 	m.owner.Observe(took.Seconds())
 	m.expelled.WithLabelValues("went").Add(float64(went))

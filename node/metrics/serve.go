@@ -20,7 +20,7 @@ func (m *Metrics) Handler() http.Handler {
 	return mux
 }
 
-// Serve answers on addr, host:port, until ctx ends.
+// Serve serves the metrics on addr (host:port) until ctx ends.
 func (m *Metrics) Serve(ctx context.Context, addr string) error {
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
 	if err != nil {
@@ -34,7 +34,7 @@ func (m *Metrics) serve(ctx context.Context, l net.Listener) error {
 		Handler: m.Handler(), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 5 * time.Second, WriteTimeout: 30 * time.Second,
 		IdleTimeout: 5 * time.Minute, MaxHeaderBytes: 16 << 10,
 	}
-	// Prometheus repeats a scrape that is cut off
+	// Close without a graceful shutdown: Prometheus repeats an interrupted scrape.
 	stop := context.AfterFunc(ctx, func() { _ = s.Close() })
 	defer stop()
 	if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
