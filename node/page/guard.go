@@ -11,25 +11,26 @@ import (
 	"mosix/node/control"
 )
 
-// browserUser asks the kernel which user has made the socket at the other end of c.
+// browserUser asks the kernel which user owns the socket at the other end of c.
 func browserUser(c net.Conn) (control.Asker, error) {
 	from, to := c.RemoteAddr().(*net.TCPAddr), c.LocalAddr().(*net.TCPAddr)
 	s, err := netlink.SocketGet(from, to)
 	if err != nil {
 		return control.Asker{}, err
 	}
-	// The kernel compares only the ports. It also reports UID 0 for a socket that its user has closed.
+	// The kernel's sock_diag lookup compares only the ports, so check the addresses too. It also
+	// reports UID 0 for a closed socket, so check the state and the inode.
 	if !s.ID.Source.Equal(from.IP) || !s.ID.Destination.Equal(to.IP) || s.State != netlink.TCP_ESTABLISHED || s.INode == 0 {
 		return control.Asker{}, errors.New("no open socket of this machine has made the connection")
 	}
 	asker := control.Asker{UID: s.UID, GID: control.NoOwner}
-	if a, ok := control.AccountOf(s.UID); ok { // a socket has no group
+	if a, ok := control.AccountOf(s.UID); ok { // a socket has no GID, so use the account's
 		asker.GID = a.GID
 	}
 	return asker, nil
 }
 
-// guard refuses the requests that pages of other sites make in the user's browser.
+// guard sets security headers, and refuses cross-site requests from the user's browser.
 func guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
@@ -42,9 +43,10 @@ func guard(next http.Handler) http.Handler {
 		host, site, origin := (&url.URL{Host: r.Host}).Hostname(), r.Header.Get("Sec-Fetch-Site"), r.Header.Get("Origin")
 		foreign := site == "cross-site" || site == "same-site" || origin != "" && origin != "http://"+r.Host
 		switch {
-		case host != "localhost" && !net.ParseIP(host).IsLoopback(): // another site can point its own name at 127.0.0.1
+		// This blocks DNS rebinding: another site can point its own name at 127.0.0.1.
+		case host != "localhost" && !net.ParseIP(host).IsLoopback():
 			http.Error(w, "Open this page by the name localhost.", http.StatusForbidden)
-		case foreign && r.URL.Path != "/": // a link may lead to the page, which itself has no data
+		case foreign && r.URL.Path != "/": // other sites may link to "/", which holds no data
 			http.Error(w, "Pages of other sites may not read this address.", http.StatusForbidden)
 		default:
 			next.ServeHTTP(w, r)

@@ -19,7 +19,7 @@ import (
 //go:embed assets
 var assets embed.FS
 
-// Source returns the data of the page. control.Server is one.
+// Source returns the data of the page. control.Server implements it.
 type Source interface {
 	Overview(ctx context.Context, a control.Asker, all bool) (api.Overview, error)
 }
@@ -35,7 +35,7 @@ const (
 	connsPerUser = 32
 )
 
-// Serve answers on addr, host:port, until ctx ends.
+// Serve serves the page on addr (host:port) until ctx ends.
 func (p *Page) Serve(ctx context.Context, addr string) error {
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
 	if err != nil {
@@ -44,7 +44,7 @@ func (p *Page) Serve(ctx context.Context, addr string) error {
 	return p.ServeOn(ctx, l)
 }
 
-// ServeOn answers on the TCP listener l until ctx ends.
+// ServeOn serves the page on the TCP listener l until ctx ends.
 func (p *Page) ServeOn(ctx context.Context, l net.Listener) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /events", p.stream)
@@ -53,7 +53,7 @@ func (p *Page) ServeOn(ctx context.Context, l net.Listener) error {
 	}
 	s := &http.Server{Handler: guard(mux), ConnContext: control.WithAsker,
 		ReadHeaderTimeout: 5 * time.Second, WriteTimeout: writeTimeout, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10}
-	defer context.AfterFunc(ctx, func() { _ = s.Close() })() // browsers connect again by themselves
+	defer context.AfterFunc(ctx, func() { _ = s.Close() })() // browsers reconnect automatically
 	if err := s.Serve(control.Identify(l, browserUser, connsPerUser)); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
