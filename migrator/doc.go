@@ -1,6 +1,6 @@
-// Package migrator is the state machine of a move: what each end does next, also after a failure.
-// Its one invariant: in no combination of states of the two ends does the process run on both
-// nodes.
+// Package migrator is the state machine of a move: it decides the next step of each end, even after
+// a failure. Its one invariant: the process never runs on both nodes, whatever states the two ends
+// are in.
 //
 // The source (home when a process leaves, the host when it returns):
 //
@@ -13,6 +13,6 @@
 //	   └─────────┴──────────┴──→ Dropped
 //
 // Commit is the only irreversible message. A source that has sent it and gets no answer waits until
-// the target's lease must have ended. A target in state Complete discards its copy when its lease
+// the target's lease has certainly ended. A target in state Complete discards its copy if its lease
 // ends before Commit arrives.
 package migrator

@@ -19,7 +19,7 @@ const (
 	Parked    State = "Parked"
 	Committed State = "Committed"
 	Gone      State = "Gone"   // source: the process runs at the target
-	Stayed    State = "Stayed" // source: the process runs on here
+	Stayed    State = "Stayed" // source: the process continues on this node
 	Building  State = "Building"
 	Complete  State = "Complete"
 	Running   State = "Running"
@@ -29,7 +29,7 @@ const (
 // Event is something that happens at one end, or a message that it receives.
 type Event string
 
-// Events. Those that would be named like a state have the prefix Ev.
+// Events. An event that has the same name as a state gets the prefix Ev.
 const (
 	Accepted  Event = "Accepted" // the target has reserved memory for the process
 	Refused   Event = "Refused"
@@ -37,13 +37,13 @@ const (
 	Froze     Event = "Froze"    // every thread is stopped
 	SentAll   Event = "SentAll"  // the source has sent the image (Final)
 	EvReady   Event = "Ready"    // the target has restored the image and waits for Commit
-	EvParked  Event = "Parked"   // the source's copy cannot run its program any more, even if the agent dies
+	EvParked  Event = "Parked"   // the source's copy stays parked, even if the agent dies
 	EvCommit  Event = "Commit"   // sent by the source, received by the target
 	EvRunning Event = "Running"  // the target has started the guest
 	Lost      Event = "Lost"     // the connection is broken
 	Failed    Event = "Failed"   // a step failed at this end
 	EvAbort   Event = "Abort"    // the other end has aborted the move
-	// The lease has ended: the target's copy may not run any longer without news from home.
+	// LeaseEnd means that the target's lease has ended, so its copy may no longer run.
 	LeaseEnd Event = "LeaseEnd"
 	EvFinal  Event = "Final"
 )
@@ -54,8 +54,8 @@ type Action string
 // Actions.
 const (
 	Go      Action = "go"      // continue with the next step
-	Release Action = "release" // source: let the stopped process run on here
-	Unpark  Action = "unpark"  // source: restore the process from its shadow and let it run here
+	Release Action = "release" // source: let the stopped process continue on this node
+	Unpark  Action = "unpark"  // source: restore the process from its shadow and let it run
 	Wait    Action = "wait"    // source: the guest may be running; wait until its lease has ended
 	Discard Action = "discard" // target: kill the copy
 	Ignore  Action = "ignore"
@@ -71,8 +71,8 @@ type key struct {
 	ev Event
 }
 
-// sourceRules are all transitions of a source. A pair that is missing here is an error of one of
-// the agents.
+// sourceRules lists all transitions of a source. An event that is not listed for the current state
+// is a protocol error.
 var sourceRules = map[key]rule{
 	{Offered, Accepted}:    {Preparing, Go},
 	{Offered, Refused}:     {Stayed, Ignore},
@@ -84,9 +84,10 @@ var sourceRules = map[key]rule{
 	{Parked, EvCommit}:     {Committed, Go},
 	{Committed, EvRunning}: {Gone, Go},
 
-	{Committed, Lost}:     {Committed, Wait},
-	{Committed, Failed}:   {Committed, Wait},
-	{Committed, EvAbort}:  {Stayed, Unpark}, // Commit came after the lease: the target has discarded its copy
+	{Committed, Lost}:   {Committed, Wait},
+	{Committed, Failed}: {Committed, Wait},
+	// Commit arrived after the lease had ended, and the target has discarded its copy.
+	{Committed, EvAbort}:  {Stayed, Unpark},
 	{Committed, LeaseEnd}: {Stayed, Unpark},
 }
 
@@ -119,11 +120,11 @@ type End struct {
 	lease time.Duration
 }
 
-// NewSource returns the end that has the process now.
+// NewSource returns the sending end, on the node where the process runs.
 func NewSource() *End { return &End{State: Offered, rules: sourceRules} }
 
-// NewTarget returns the receiving end. Its copy may run only if Commit arrives within lease after
-// Ready was sent.
+// NewTarget returns the receiving end. Its copy may run only if Commit arrives before the duration
+// lease has passed since Ready.
 func NewTarget(lease time.Duration) *End {
 	return &End{State: Offered, rules: targetRules, lease: lease}
 }
@@ -151,8 +152,8 @@ const Margin = time.Second
 
 // Round is the result of one precopy round.
 type Round struct {
-	Bytes uint64        // sent
-	Took  time.Duration // from its scan to its acknowledgement
+	Bytes uint64        // bytes of memory that the round has sent
+	Took  time.Duration // time from the page scan to the target's acknowledgement
 }
 
 // Written returns how many bytes per second the process wrote to its memory during precopy. Each
@@ -172,8 +173,8 @@ func Written(done []Round) float64 {
 }
 
 // NextRound decides whether to send another precopy round before the freeze, and returns the
-// reason. Another round pays while each is clearly smaller than the one before, and the last sent
-// more than 512 KiB.
+// reason. Precopy ends after limit rounds, or when a round after the first sends at most 512 KiB.
+// From the third round on, it also ends when a round sends over 80 % as much as the previous round.
 func NextRound(done []Round, limit int) (bool, string) {
 	n := len(done)
 	if n == 0 {
