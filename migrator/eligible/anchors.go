@@ -7,8 +7,9 @@ import (
 	"mosix/internal/image"
 )
 
-// Anchors returns the areas that stay at home if the process leaves alone for t, which may be nil. There
-// are none if it can take its shared memory along, or if that cannot stay.
+// Anchors returns the shared areas that stay at home if the process moves to t without its family.
+// t may be nil. The result is empty if the shared memory can move with the process, or cannot be
+// anchored.
 func (f *Facts) Anchors(t *Target) (as []Area) {
 	var along refusals
 	if judgeShared(&along, f); f.Family != nil || len(along.list) == 0 || t != nil && !t.Anchors {
@@ -20,11 +21,13 @@ func (f *Facts) Anchors(t *Target) (as []Area) {
 	var bytes uint64
 	for _, s := range f.Shared {
 		switch {
-		case display(s.Others) != "", s.Statistics && len(s.Others) > 0: // it would touch them all the time
+		// The guest would access such memory all the time.
+		case display(s.Others) != "", s.Statistics && len(s.Others) > 0:
 			return nil
 		case s.Kind == SharedFile && !s.Writable && len(s.Others) == 0 && s.OwnFD < 0 && s.Unscanned == 0:
-			continue // no process writes it
-		case mpi && !ofPMIx(s.Area.Name): // the other ranks read its private memory too, by process_vm_readv
+			continue // no process writes to this file
+		// The other MPI ranks also read the process's private memory, by process_vm_readv.
+		case mpi && !ofPMIx(s.Area.Name):
 			return nil
 		}
 		for _, a := range f.Areas {

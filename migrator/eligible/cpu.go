@@ -16,17 +16,17 @@ func xgetbv() (eax, edx uint32)
 // CPU describes the features of a processor that a program can detect and then rely on. It is sent
 // between nodes, so fields may only be added.
 type CPU struct {
-	Model string   `json:"model"` // for people
+	Model string   `json:"model"` // brand string, only for display
 	Words []uint32 `json:"words"` // registers of CPUID, in the order of cpuWords
 	XCR0  uint64   `json:"xcr0"`  // register sets that the kernel saves
-	// XSave has the place of each register set of XCR0 in an XSAVE area, by its number. The first
-	// two have fixed places.
+	// XSave has the position of each register set of XCR0 in an XSAVE area, indexed by its bit
+	// number. The first two sets (x87 and SSE) have fixed positions.
 	XSave  []XSaveSet `json:"xsave"`
 	HWCap2 uint64     `json:"hwcap2"`
-	AVX10  uint8      `json:"avx10"` // version, 0 without
-	// Recalls means that the node's agent supports two things that agents of 61fddbf do not. A
-	// process goes home for an instruction that its host lacks. And registers move between
-	// processors that place PKRU differently.
+	AVX10  uint8      `json:"avx10"` // AVX10 version; 0 if the processor lacks AVX10
+	// Recalls means that the node's agent has two abilities that older agents lack. It sends a
+	// process home for an instruction that the host lacks. It also moves registers between
+	// processors that store PKRU at different XSAVE offsets.
 	Recalls bool `json:"recalls,omitempty"`
 }
 
@@ -48,8 +48,8 @@ var LocalCPU = sync.OnceValue(func() CPU {
 	return c
 })
 
-// describe returns the processor whose CPUID instruction is ask, under a kernel that saves the
-// register sets of xcr0.
+// describe builds the description of a processor. ask executes CPUID, and xcr0 returns the register
+// sets that the kernel saves.
 func describe(ask func(leaf, sub uint32) (eax, ebx, ecx, edx uint32), xcr0 func() uint64) CPU {
 	c := CPU{Recalls: true}
 	maxBasic, _, _, _ := ask(0, 0)
@@ -99,7 +99,7 @@ func describe(ask func(leaf, sub uint32) (eax, ebx, ecx, edx uint32), xcr0 func(
 
 func (c *CPU) has(name string) bool { return slices.Contains(c.Features(), name) }
 
-// Features returns the names of the processor's features, as Missing does.
+// Features returns the names of the processor's features, spelled as in the result of Missing.
 func (c CPU) Features() []string {
 	var out []string
 	for i := range min(len(cpuWords), len(c.Words)) {
@@ -112,8 +112,8 @@ func (c CPU) Features() []string {
 	return out
 }
 
-// Without returns c without the named feature and all higher bits of the same word, and without all
-// register sets but the first two.
+// Without returns a copy of c that lacks the named feature and all higher bits of the same CPUID
+// word. The copy keeps only the first two register sets (x87 and SSE).
 func (c CPU) Without(name string) CPU {
 	c.Words = append([]uint32(nil), c.Words...)
 	for i := range cpuWords {
@@ -146,8 +146,8 @@ func (c CPU) drop(unwanted func(name string) bool) CPU {
 }
 
 // setPKRU is the register set of the memory protection keys. A process can move even if the other
-// processor places it differently or lacks it: the C library does not save it during lazy binding,
-// and processes that use protection keys do not move.
+// processor lacks this set, or stores it at another XSAVE offset. The C library does not save it
+// during lazy binding, and processes that use protection keys do not move.
 const setPKRU = 1 << 9
 
 // compared returns the register sets that must match between two processors.
@@ -158,13 +158,14 @@ func compared(need, have CPU) uint64 {
 	return ^uint64(0)
 }
 
-// Missing returns the names of the features that need has and have lacks, and that prevent a move
-// from need to have. Features that do not prevent a move are in cpuWord.unused and Faulting.
+// Missing returns the names of the features that the source processor (need) has and the target
+// processor (have) lacks. It omits features that do not prevent a move: see cpuWord.unused and
+// cpuWord.faults.
 func Missing(need, have CPU) []string {
 	var out []string
 	lacking(need, have, func(w *cpuWord, i, bit int) {
 		switch {
-		case w == nil: // a newer agent compares more than this one knows
+		case w == nil: // the word comes from a newer agent, and is not in cpuWords
 			out = append(out, fmt.Sprintf("feature word %d bit %d", i, bit))
 		case need.Recalls && w.unused[bit] != "", need.Recalls && have.Recalls && slices.Contains(w.faults, bit):
 		default:
@@ -196,8 +197,8 @@ func Missing(need, have CPU) []string {
 	return out
 }
 
-// Faulting returns the instructions that need has and that raise SIGILL on have. They do not
-// prevent a move: the process comes home to execute them.
+// Faulting returns the instructions that work on the source processor (need) and raise SIGILL on
+// the target processor (have). They do not prevent a move: the process comes home to execute them.
 func Faulting(need, have CPU) []string {
 	var out []string
 	if need.Recalls && have.Recalls {
@@ -210,7 +211,8 @@ func Faulting(need, have CPU) []string {
 	return out
 }
 
-// lacking calls f for every feature bit that need has and have lacks; w is nil for words that this agent does not know.
+// lacking calls f for every feature bit that is set for the source processor (need) but not for the
+// target processor (have). w is nil for words that this agent does not know.
 func lacking(need, have CPU, f func(w *cpuWord, i, bit int)) {
 	for i, v := range need.Words {
 		if i < len(have.Words) {
@@ -228,11 +230,12 @@ func lacking(need, have CPU, f func(w *cpuWord, i, bit int)) {
 	}
 }
 
-// Wider returns the register sets that the kernel of have saves and that of need does not. They
-// prevent a move, because a program reads the size of an XSAVE area only once, at its start. With
-// more register sets, code that saves all of them writes past the end of its area. The C library's
-// lazy binding does so, and a signal frame can overflow an alternate stack. AMX tiles do not count:
-// they are saved only for processes that have requested them.
+// Wider returns the register sets that the kernel saves on the target processor (have), but not on
+// the source processor (need). They prevent a move, because a program reads the size of an XSAVE
+// area only once, at its start. With more register sets, code that saves all of them writes past
+// the end of its area. The C library's lazy binding does so, and a signal frame can overflow an
+// alternate stack. AMX tiles do not count: they are saved only for processes that have requested
+// them.
 func Wider(need, have CPU) (sets []string) {
 	const tiles = 1<<17 | 1<<18
 	for i := range 64 {

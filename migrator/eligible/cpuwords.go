@@ -15,21 +15,20 @@ const (
 )
 
 // cpuWord is one register of CPUID that contains feature bits. Bits that concern only the kernel or
-// the speed are not sent to other nodes. Bits that had no meaning when this table was written are
-// sent, and compared.
+// the speed are not sent to other nodes. Bits that this table does not list are sent and compared.
 type cpuWord struct {
 	leaf, sub uint32
 	reg       register
 	ignore    []int    // bits that are not sent
-	names     []string // "bit:name"
-	// unused are bits that do not prevent a move, because no program on Linux depends on them, for
-	// the given reason. They are still sent, because agents of 61fddbf compare them.
+	names     []string // entries of the form "bit:name"
+	// unused maps each bit that does not prevent a move to the reason why no Linux program depends
+	// on it. These bits are still sent, because older agents compare them.
 	unused map[int]string
-	// faults are instructions that raise SIGILL on processors without them, and have no other
-	// effect there. A process that meets one on its host comes home and executes it there.
-	// Instructions that the C library uses all the time are not among them, because the process
-	// would come home at once (rtm, xsavec, fma). Neither are those that older processors execute
-	// as other instructions (abm, bmi1).
+	// faults lists the bits of instructions that only raise SIGILL on a processor that lacks them.
+	// A guest that reaches such an instruction comes home to execute it. The list omits
+	// instructions that the C library uses all the time (rtm, xsavec, fma), because the process
+	// would come home at once. It also omits those that older processors execute as other
+	// instructions (abm, bmi1).
 	faults []int
 }
 
@@ -111,7 +110,7 @@ func (w *cpuWord) name(bit int) string {
 	return fmt.Sprintf("cpuid %#x.%d %s bit %d", w.leaf, w.sub, [...]string{"eax", "ebx", "ecx", "edx"}[w.reg], bit)
 }
 
-// hwcap2Names are the bits of AT_HWCAP2: what the kernel lets programs use.
+// hwcap2Names names the bits of AT_HWCAP2, the features that the kernel enables for programs.
 var hwcap2Names = []string{"ring3mwait", "fsgsbase instructions"}
 
 // xsaveNames are the register sets of XCR0.

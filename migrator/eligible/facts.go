@@ -6,19 +6,19 @@ import (
 	"mosix/internal/procfs"
 )
 
-// Facts describes a process. Collecting them does not touch it.
+// Facts describes a process. Collecting the facts does not disturb the process.
 type Facts struct {
 	PID     int
-	Stat    procfs.Stat   // of the first thread, with the times of all
-	Status  procfs.Status // of the first thread
+	Stat    procfs.Stat   // stat of the first thread, with the CPU times of all threads
+	Status  procfs.Status // status of the first thread
 	Command []string
-	Threads []Thread // ascending by number; the first thread is among them
+	Threads []Thread // sorted by TID; includes the first thread
 	Cgroups []procfs.Cgroup
 
-	Owner      uint32 // uid of its files in /proc
+	Owner      uint32 // uid that owns the process's files in /proc
 	OwnerKnown bool
 
-	NS, OwnNS      procfs.Namespaces // its own, and those of the agent
+	NS, OwnNS      procfs.Namespaces // namespaces of the process (NS) and of the agent (OwnNS)
 	UIDMap, GIDMap []procfs.IDRange  // read when the user namespace is not the agent's
 	Auxv           procfs.Auxv
 	Personality    uint32
@@ -28,14 +28,15 @@ type Facts struct {
 	Timers    []procfs.Timer
 	Shared    []Shared // shared mappings that may prevent a move
 	SameSpace []int    // other processes in the same address space
-	// Family are the processes that will move together with it, itself among them. Gather does not fill it.
+	// Family has the PIDs of all processes that move together, including this process. Gather does
+	// not set it.
 	Family map[int]bool
 
 	HasVDSO     bool
-	VDSOBuildID string // empty when it could not be read
+	VDSOBuildID string // empty if the build id could not be read
 
-	CPU      CPU  // of this machine: what the program may have detected
-	Portable bool // it was started to use no more than PortableLevel
+	CPU      CPU  // this machine's processor, whose features the program may have detected
+	Portable bool // the process was started to use only the features of PortableLevel
 	IsAgent  bool
 	Thorough bool
 	Unread   []string // files that could not be read, and why
@@ -43,23 +44,23 @@ type Facts struct {
 
 // Thread is one thread.
 type Thread struct {
-	TID, InnerTID int // in the agent's PID namespace, and in its own
+	TID, InnerTID int // TID in the agent's PID namespace, and in the thread's namespace
 	Comm          string
 	Flags, Policy uint32
 	Seccomp       int
 	TracerPID     int
 	UID, GID      procfs.IDs
 	Caps          procfs.Caps
-	Blocked       uint64 // signals, bit n-1 for signal n
+	Blocked       uint64 // blocked signals, bit n-1 for signal n
 }
 
 // Area is a mapping with the attributes of its file.
 type Area struct {
 	procfs.Area
-	Flags         procfs.VMFlags // only when Thorough
-	ProtectionKey int            // only when Thorough
-	FSType        string         // of the file system, where the process sees it mounted
-	Known         bool           // the fields below are set
+	Flags         procfs.VMFlags // set only with Options.Thorough
+	ProtectionKey int            // set only with Options.Thorough
+	FSType        string         // file system type, from the process's mountinfo
+	Known         bool           // Device, Nlink and SystemFile are valid
 	Device        bool           // a character or block device other than /dev/zero
 	Nlink         uint32
 	// SystemFile says that only root can change the file.
@@ -85,29 +86,31 @@ func (k Kind) String() string { return kindNames[k] }
 // Shared is one object that the process maps with MAP_SHARED.
 type Shared struct {
 	Kind       Kind
-	Area       procfs.Area // the first mapping of it
-	Writable   bool        // some mapping of it can be written, or could be after mprotect
-	WritableAt procfs.Area // that mapping
+	Area       procfs.Area // the first mapping of the object
+	Writable   bool        // some mapping is writable, or mprotect can make it writable
+	WritableAt procfs.Area // the first mapping for which Writable is true
 	SystemFile bool
 	// Statistics means that the file contains the counters of a Java virtual machine, for tools of
 	// the same user such as jstat.
 	Statistics bool
-	Attachable bool // System V: other processes can still attach it
-	OwnFD      int  // the process's own descriptor of it, or -1; for a file only if it is open for writing
-	Others     []Holder
-	Unscanned  int // processes that could not be looked at
+	Attachable bool // other processes can still attach this System V segment
+	// OwnFD is the process's own descriptor of the object, or -1. For a SharedFile, only a
+	// descriptor that is open for writing counts.
+	OwnFD     int
+	Others    []Holder
+	Unscanned int // number of processes whose /proc files could not be read
 }
 
 // Holder is another process that maps a shared object or has a descriptor of it.
 type Holder struct {
 	PID   int
-	FD    int // -1: it maps the object
+	FD    int // the holder's descriptor of the object; -1 if it maps the object
 	Write bool
-	Comm  string // its name; empty after the first few holders
+	Comm  string // the process's name; set only for the first four holders
 }
 
-// Sharers returns the processes that share memory with this one and can move together with it: the
-// memory has no file name by which others could open it.
+// Sharers returns the processes that share memory with this process and can move together with it.
+// Only memory without a file name counts, because unrelated processes cannot open it.
 func (f *Facts) Sharers() (pids []int) {
 	for i := range f.Shared {
 		s := &f.Shared[i]

@@ -9,8 +9,8 @@ import (
 	"mosix/internal/procfs"
 )
 
-// Family collects the facts of a process at home and of all processes that share memory with it, directly or
-// through others. The process itself comes first.
+// Family collects the facts of a process at home and of all processes that share memory with it,
+// directly or through others. The process itself comes first.
 func Family(pid int) (fs []Facts, err error) {
 	for range 10 {
 		if fs, err = lookAtFamily(pid); !errors.Is(err, errEnded) {
@@ -20,8 +20,8 @@ func Family(pid int) (fs []Facts, err error) {
 	return fs, err
 }
 
-// errEnded says that another member of the family has ended during the check. Without it the family
-// may be smaller.
+// errEnded says that another member of the family has ended during the check. The family may now be
+// smaller, so the check must be repeated.
 var errEnded = errors.New("a process that shares memory with it has ended during the check; try again")
 
 func lookAtFamily(pid int) ([]Facts, error) {
@@ -49,8 +49,8 @@ func lookAtFamily(pid int) ([]Facts, error) {
 	return fs, nil
 }
 
-// JudgeFamily returns the refusals for all members of a family. The evidence names the members that
-// are not the first.
+// JudgeFamily returns the refusals for all members of a family. If a refusal concerns a member
+// other than fs[0], its evidence names that member.
 func JudgeFamily(fs []Facts, asker Asker, t *Target) image.Refusals {
 	rs := Judge(fs[0], asker, t)
 	also := make([][]int, len(rs)) // other members with the same reason
@@ -74,7 +74,7 @@ func JudgeFamily(fs []Facts, asker Asker, t *Target) image.Refusals {
 	return rs
 }
 
-// listed returns the PIDs as text, of many only the first few.
+// listed formats the PIDs as text. It names at most five, and counts the others.
 func listed(pids []int) string {
 	const most = 5
 	s := "process"

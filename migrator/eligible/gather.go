@@ -14,20 +14,20 @@ import (
 	"mosix/internal/procfs"
 )
 
-// Options of Gather.
+// Options selects how Gather examines a process.
 type Options struct {
 	// Thorough also reads the flags of every area, which takes about 10 ms for each GiB that the
 	// process has in small pages. It also compares the address space with that of every other
-	// process. Commands of a user set it. The balancer sets it only for a process that it is about
-	// to move.
+	// process. It is set for commands that a user gives. The balancer sets it only for a process
+	// that it is about to move.
 	Thorough bool
-	// Agent is the agent's own PID; 0 is this process. Its mappings of shadows' regions do not
-	// count as shared memory.
+	// Agent is the agent's own PID; 0 means the calling process. Its mappings of shadows' regions
+	// do not count as shared memory.
 	Agent int
 }
 
 // Gather reads all facts about process pid. The error is procfs.ErrGone when there is no such
-// process; what cannot be read is listed in Facts.Unread and is not an error.
+// process. Files that cannot be read are listed in Facts.Unread, and cause no error.
 func Gather(fs procfs.FS, pid int, o Options) (Facts, error) {
 	g := gatherer{fs: fs, pid: pid, live: fs.Live(), agent: cmp.Or(o.Agent, os.Getpid())}
 	f := &g.f
@@ -100,7 +100,7 @@ func (g *gatherer) threads() {
 				ss, err = g.fs.TaskStatus(g.pid, tid)
 			}
 			if errors.Is(err, syscall.ESRCH) || errors.Is(err, iofs.ErrNotExist) || errors.Is(err, procfs.ErrGone) {
-				continue // ended since
+				continue // the thread has just ended
 			}
 			if err != nil {
 				g.note(fmt.Sprintf("task/%d", tid), err)
@@ -192,7 +192,7 @@ func (g *gatherer) files() {
 		}
 		st, err := kern.Cached(g.fs.Path(g.pid, "map_files", areaName(a)))
 		if err != nil {
-			continue // unmapped since, or not accessible: only the name is known
+			continue // the area was just unmapped or is not accessible: only its name is known
 		}
 		const groupOrOthersWrite = 0o022
 		zero := st.RdevMajor == 1 && st.RdevMinor == 5
@@ -210,7 +210,8 @@ func (g *gatherer) places() {
 	f := &g.f
 	var err error
 	f.Timers, err = g.fs.Timers(g.pid)
-	if !errors.Is(err, iofs.ErrNotExist) && !errors.Is(err, procfs.ErrGone) { // a kernel without CONFIG_CHECKPOINT_RESTORE does not show them
+	// A kernel without CONFIG_CHECKPOINT_RESTORE has no /proc/PID/timers.
+	if !errors.Is(err, iofs.ErrNotExist) && !errors.Is(err, procfs.ErrGone) {
 		g.note("timers", err)
 	}
 	f.FDs, err = g.fs.FDs(g.pid)

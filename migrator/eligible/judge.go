@@ -15,7 +15,7 @@ import (
 type Asker struct {
 	UID, GID uint32
 	Caps     uint64 // permitted capabilities, bit n for capability n
-	Root     bool   // may trace every process of this machine
+	Root     bool   // the asker may trace every process of this machine
 	// AllowPrivileged is root's explicit permission (--allow-privileged) to move a process with
 	// privileges to another machine. It has no effect without Root.
 	AllowPrivileged bool
@@ -25,8 +25,8 @@ type Asker struct {
 // balancer starts.
 func OwnerOf(f Facts) Asker { return Asker{UID: f.Status.UID.Real, GID: f.Status.GID.Real} }
 
-// refusals collects refusals. Equal ones are listed once, with the first evidence and the number of
-// others.
+// refusals collects refusals. Equal refusals are listed once, with the first evidence and a count
+// of the further cases.
 type refusals struct {
 	list image.Refusals
 	more []int
@@ -60,11 +60,11 @@ func (r *refusals) done() image.Refusals {
 	return r.list
 }
 
-// Judge returns all reasons why the process of f cannot be moved for asker, and to t if that is not
-// nil. Without reasons it can be moved.
+// Judge returns all reasons why asker cannot move the process of f. If t is not nil, Judge also
+// checks that target. An empty result means that the process can move.
 //
-// An asker who may not trace the process gets only reasons from files in /proc that every user can
-// read, so nothing about mappings and descriptors.
+// An asker who may not trace the process gets only reasons from world-readable files in /proc. It
+// learns nothing about mappings and descriptors.
 func Judge(f Facts, asker Asker, t *Target) image.Refusals {
 	r := &refusals{}
 	s := &f.Status
@@ -133,8 +133,9 @@ func judgeAlive(r *refusals, f *Facts) bool {
 	return true
 }
 
-// judgeTraceable applies the kernel's rule for ptrace, without Yama: the asker's ids equal the real, effective and saved ids
-// of every thread, and no thread has a capability that the asker lacks.
+// judgeTraceable applies the kernel's rule for ptrace, without Yama. The asker's ids must equal the
+// real, effective and saved ids of every thread. No thread may have a capability that the asker
+// lacks.
 func judgeTraceable(r *refusals, f *Facts, a Asker) bool {
 	if a.Root {
 		return true
@@ -154,7 +155,7 @@ func judgeTraceable(r *refusals, f *Facts, a Asker) bool {
 		}
 	}
 	if f.OwnerKnown && f.Owner != f.Status.UID.Effective {
-		return false // judgeRights says so
+		return false // the process is not dumpable; judgeRights adds the refusal
 	}
 	return true
 }
@@ -319,7 +320,7 @@ func numbersText(ns []int) string {
 }
 
 // judgeFDs refuses descriptors through which the kernel uses the process's memory or threads,
-// because these would no longer be at home.
+// because memory and threads would be on the host.
 func judgeFDs(r *refusals, f *Facts) {
 	for _, fd := range f.FDs {
 		kind, ok := strings.CutPrefix(fd.Link, "anon_inode:")
@@ -345,7 +346,8 @@ func judgeFDs(r *refusals, f *Facts) {
 	}
 }
 
-// judgeTimers refuses timers that count the CPU time which the process uses at home.
+// judgeTimers refuses POSIX timers on CPU-time clocks, because they would count only CPU time used
+// at home.
 func judgeTimers(r *refusals, f *Facts) {
 	const processCPU, threadCPU = 2, 3
 	for _, t := range f.Timers {
@@ -385,8 +387,8 @@ func judgeTarget(r *refusals, f *Facts, t *Target) {
 	}
 }
 
-// Signal masks: SIGILL, and the two internal signals of the C library. If a thread blocks these
-// two, the C library has set the mask, and only for a moment.
+// sigILL is the mask of SIGILL, and ofRuntime is the mask of the C library's internal signals 32
+// and 33. Only the C library blocks these two signals, and only for a moment.
 const (
 	sigILL    = 1 << 3
 	ofRuntime = 1<<31 | 1<<32

@@ -10,7 +10,8 @@ import (
 	"mosix/internal/stub"
 )
 
-// special reports whether an area is one that every program has.
+// special reports whether an area is a standard area that every program has, such as [heap] or
+// [vdso].
 func special(name string) bool {
 	switch name {
 	case "[vvar]", "[vvar_vclock]", "[vdso]", "[vsyscall]", "[heap]", "[stack]":
@@ -41,14 +42,14 @@ func judgeMemory(r *refusals, f *Facts) {
 	if f.Status.HugetlbBytes > 0 {
 		r.add(HugePages, hugeWhy, "HugetlbPages: %d kB in /proc/%d/status", f.Status.HugetlbBytes>>10, f.PID)
 	}
-	// An agent that is copying the process now tracks its memory.
+	// During a move the agent itself tracks writes with userfaultfd, which is no reason to refuse.
 	watched := slices.ContainsFunc(f.Areas, func(a Area) bool { return strings.HasPrefix(a.Name, "/memfd:"+stub.Name) })
 	for i := range f.Areas {
 		a := &f.Areas[i]
 		if special(a.Name) {
 			continue
 		}
-		// A function, because there may be thousands of areas, and few need the text.
+		// ev formats the evidence lazily: there may be thousands of areas, and few need the text.
 		ev := func() string { return fmt.Sprintf("%s in /proc/%d/maps", a.String(), f.PID) }
 		switch {
 		case strings.HasPrefix(a.Name, "anon_inode:[io_uring]"):
@@ -104,7 +105,7 @@ func judgeShared(r *refusals, f *Facts) {
 		case s.Statistics && (len(s.Others) > 0 || s.Unscanned > 0):
 			judgeStatistics(r, f, s)
 			continue
-		case s.Statistics: // no other process reads it
+		case s.Statistics: // no other process reads the counters
 			continue
 		case s.Kind == SharedFile && s.Writable && ofPMIx(s.WritableAt.Name):
 			r.add(SharedMemory, pmixWhy, "%s in /proc/%d/maps", s.WritableAt.String(), f.PID)
@@ -124,8 +125,8 @@ func judgeShared(r *refusals, f *Facts) {
 			r.add(SharedMemory, "It has shared memory, and the agent cannot see which other processes have it; an agent that runs as root can.",
 				"%s; %d processes could not be looked at", ev, s.Unscanned)
 		}
-		// This does not apply to memory without a file name: the process comes home before it uses
-		// such a descriptor.
+		// A descriptor of memory without a file name is harmless: the process comes home before it
+		// uses that descriptor.
 		if s.OwnFD >= 0 && s.Kind == SharedFile {
 			r.add(AliasedMemory, "It has a file open for writing that it also maps: away from home, what it writes would not be seen in the mapping. Programs that close the descriptor after mmap move.",
 				"%s; fd %d is the same", ev, s.OwnFD)
@@ -165,7 +166,8 @@ func judgeStatistics(r *refusals, f *Facts, s *Shared) {
 	r.add(SharedMemory, why, "%s in /proc/%d/maps; process %s (%s) has it too", s.WritableAt.String(), f.PID, numbersText(who), s.Others[0].Comm)
 }
 
-// judgeHolders refuses an object if a process has it that does not move together with this one.
+// judgeHolders refuses a shared object that is also held by a process that does not move together
+// with this process.
 func judgeHolders(r *refusals, f *Facts, s *Shared, ev string) {
 	var who []int
 	how := ""

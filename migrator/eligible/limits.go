@@ -12,8 +12,8 @@ import (
 	"mosix/internal/stub"
 )
 
-// spareMaps is how many more areas a process needs while it moves: for the shared page, the vDSO,
-// and areas that are split until their memory is complete.
+// spareMaps is the number of extra areas that a process needs while it moves. They are for the
+// shared page, the vDSO, and areas that are split until their memory is complete.
 const spareMaps = 64
 
 // localMaxMaps returns vm.max_map_count of this node, or 0 if it cannot be read.
@@ -29,7 +29,7 @@ func localMaxMaps() int {
 // judgeSize refuses processes with more areas than a kernel allows, or with more threads and areas
 // than fit into the shared page. Otherwise the move would fail after all memory was copied.
 func judgeSize(r *refusals, f *Facts, t *Target) {
-	const few = 300 // most processes have fewer
+	const few = 300 // most processes have fewer areas and threads
 	if len(f.Areas) < few && len(f.Threads) < few {
 		return
 	}
@@ -52,7 +52,7 @@ func judgeSize(r *refusals, f *Facts, t *Target) {
 // recordSize estimates the size of the process's image without its memory, in bytes. The result may
 // be a little too large.
 func recordSize(f *Facts) int {
-	const most = 16 << 10 // upper limit of the part that does not depend on threads and areas
+	const most = 16 << 10 // maximum size of the image without its threads and areas
 	w := &pack.Writer{}
 	xstate := 576 // the legacy area and the header of XSAVE
 	for _, s := range f.CPU.XSave {

@@ -9,20 +9,20 @@ import (
 )
 
 // A program that was started by mosixctl run --portable uses only the processor features of
-// PortableLevel (decision 0027). The environment with which it was started says so to the agent,
-// and to libraries that detect processor features.
+// PortableLevel (decision 0027). Variables in its initial environment announce this limit to the
+// agent, and to libraries that detect processor features.
 
 const (
-	// PortableEnv is the environment variable of such programs.
+	// PortableEnv is the environment variable that marks a portable program.
 	PortableEnv = "MOSIX_PORTABLE"
-	// PortableLevel is its value: a level of the x86-64 psABI.
+	// PortableLevel is the value of PortableEnv: a level of the x86-64 psABI.
 	PortableLevel = "x86-64-v3"
 )
 
 // isPortable reports whether a process was started with PortableEnv.
 func isPortable(fs procfs.FS, pid int) (yes bool) {
 	want := []byte(PortableEnv + "=" + PortableLevel)
-	// If it cannot be read, the program is not portable.
+	// If the environment cannot be read, the program counts as not portable.
 	_ = procfs.WithFile(fs.Path(pid, "environ"), func(b []byte) error {
 		yes = slices.ContainsFunc(bytes.Split(b, []byte{0}), func(v []byte) bool { return bytes.Equal(v, want) })
 		return nil
@@ -57,9 +57,9 @@ func (f *Facts) closed(to CPU) (missing, wider []string) {
 	return Missing(from, to), Wider(from, to)
 }
 
-// Closed returns the reasons against any move from one processor to another: features that only the
-// first has, and register sets for which its programs have no room. It returns nothing if processes
-// can move.
+// Closed returns the reasons why no process can move between two processors. These are features
+// that only the source processor has, and register sets for which its programs have no room. The
+// result is empty if processes can move.
 func Closed(from, to CPU) []string {
 	out := Missing(from, to)
 	for _, set := range Wider(from, to) {
@@ -68,8 +68,7 @@ func Closed(from, to CPU) []string {
 	return out
 }
 
-// NoRoom is the prefix of register sets in the result of Closed that only the second processor
-// saves.
+// NoRoom is the prefix that Closed puts before a register set that only the target processor saves.
 const NoRoom = "room for "
 
 // PortableMoves reports whether programs that were started by mosixctl run --portable can move from
@@ -80,12 +79,12 @@ func PortableMoves(from, to CPU) bool {
 	return len(missing)+len(wider) == 0
 }
 
-// Lacks returns the instructions that the process of f may execute and that the processor to lacks.
-// The process comes home to execute them.
+// Lacks returns the instructions that the process of f may execute and that the target processor
+// lacks. The process comes home to execute them.
 func (f *Facts) Lacks(to CPU) []string {
 	if !f.Portable || !f.CPU.Recalls || !to.Recalls {
 		return Faulting(f.CPU, to)
 	}
-	// It may still use features beyond PortableLevel.
+	// A portable program may still execute instructions beyond PortableLevel.
 	return append(Faulting(f.CPU, to), Missing(f.CPU, to)...)
 }

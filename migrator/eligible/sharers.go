@@ -14,7 +14,8 @@ import (
 	"mosix/internal/procfs"
 )
 
-// sharers finds the processes that have the process's shared memory, or its whole address space.
+// sharers finds the processes that share memory objects, or the whole address space, with the
+// examined process.
 func (g *gatherer) sharers() {
 	want := g.sharedObjects()
 	scan := slices.ContainsFunc(want, func(w *wanted) bool { return w.scan })
@@ -41,7 +42,7 @@ func (g *gatherer) sharers() {
 		for _, t := range g.f.Threads {
 			kids, err := g.fs.Children(g.pid, t.TID)
 			if err != nil {
-				continue // a kernel without CONFIG_PROC_CHILDREN: only Options.Thorough finds them
+				continue // without CONFIG_PROC_CHILDREN, only Options.Thorough checks the children
 			}
 			for _, pid := range kids {
 				g.sameSpace(pid)
@@ -88,7 +89,7 @@ func (g *gatherer) sharedObjects() []*wanted {
 			out = append(out, w)
 		}
 		// A read-only mapping of a file that was opened for writing can be made writable by
-		// mprotect. Only the flags in smaps show it.
+		// mprotect. Only the flags mw and sh in smaps show this case.
 		if a.Writable() || a.Flags.Has("mw") && a.Flags.Has("sh") {
 			if !w.Writable {
 				w.WritableAt = a.Area
@@ -97,20 +98,21 @@ func (g *gatherer) sharedObjects() []*wanted {
 		}
 	}
 	for _, w := range out {
-		// No search is needed for a writable mapping of a named file, which is always refused,
-		// except for statistics. Nor is it for a file that only root can change, which counts as
-		// private.
+		// The holders of a named file are not searched in two cases. A writable mapping never moves
+		// anyway, unless the file contains Java statistics. A file that only root can change counts
+		// as private.
 		w.Statistics = w.Kind == SharedFile && w.Writable && g.isStatistics(&w.Area)
 		w.scan = w.Kind != SharedFile || !w.Writable && !w.SystemFile || w.Statistics
 	}
 	return out
 }
 
-// statisticsMost is the largest file, in bytes, that can be a file of counters. Java's have 32 KiB.
+// statisticsMost is the maximum size in bytes of a file of Java counters. Such files normally have
+// 32 KiB.
 const statisticsMost = 1 << 20
 
-// isStatistics reports whether a maps the counters of the process itself, a Java virtual machine.
-// The file is hsperfdata_USER/PID in a directory for temporary files.
+// isStatistics reports whether the process is a Java virtual machine and area a maps its own
+// counters. The file is hsperfdata_USER/PID in a directory for temporary files.
 func (g *gatherer) isStatistics(a *procfs.Area) bool {
 	dir, number := path.Split(a.Name)
 	return number == strconv.Itoa(g.f.Status.InnerPID()) && strings.HasPrefix(path.Base(dir), "hsperfdata_") && a.Offset == 0 && a.Len() <= statisticsMost
@@ -126,7 +128,7 @@ func sharedKind(a *Area) (Kind, bool) {
 		return 0, false
 	}
 	name := a.Name
-	if a.Known && a.Nlink > 0 { // it has a name in a directory, whatever maps shows
+	if a.Known && a.Nlink > 0 { // the file is still linked, whatever name maps shows
 		return SharedFile, true
 	}
 	switch {
@@ -211,8 +213,8 @@ func (g *gatherer) scanProcess(pid int, want []*wanted) {
 	}
 	err := procfs.WithFile(g.fs.Path(pid, "maps"), mapped)
 	if err == nil {
-		// If the first thread has ended, /proc/PID/maps is empty, but that of another thread is
-		// not.
+		// If the first thread has ended, /proc/PID/maps is empty, so read the maps of the other
+		// threads.
 		if st, e := g.fs.Stat(pid); e == nil && st.State == 'Z' && st.Threads > 1 {
 			tids, _ := g.fs.Tasks(pid)
 			for _, tid := range tids {
@@ -227,7 +229,7 @@ func (g *gatherer) scanProcess(pid int, want []*wanted) {
 		return
 	}
 	if !slices.ContainsFunc(want, func(w *wanted) bool { return w.scan && w.Kind != SharedAnon && w.Kind != SharedSysV }) {
-		return // these have no descriptors
+		return // anonymous and System V memory have no descriptors
 	}
 	fds, err := g.fs.FDNumbers(pid)
 	if unread(err) && !errors.Is(err, procfs.ErrGone) {
@@ -254,7 +256,7 @@ func (g *gatherer) hold(w *wanted, h Holder) {
 	if slices.ContainsFunc(w.Others, func(o Holder) bool { return o.PID == h.PID }) {
 		return
 	}
-	if len(w.Others) < 4 { // no more names are shown
+	if len(w.Others) < 4 { // refusals show only the first few names
 		h.Comm, _ = g.fs.Comm(h.PID)
 	}
 	w.Others = append(w.Others, h)
@@ -273,7 +275,7 @@ func (g *gatherer) sameSpace(pid int) {
 	}
 	same, err := kern.SameMemory(g.pid, pid)
 	if errors.Is(err, kern.ENOSYS) {
-		// A kernel without kcmp. Two processes with the same layout hardly ever have the same
+		// This kernel lacks kcmp. Two processes with the same layout hardly ever have the same
 		// sizes, unless they share their memory.
 		a, e1 := g.fs.Status(g.pid)
 		b, e2 := g.fs.Status(pid)

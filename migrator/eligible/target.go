@@ -16,17 +16,16 @@ type Target struct {
 	CPU         CPU    `json:"cpu"`
 	VDSOBuildID string `json:"vdso_build_id"`
 	PIDMax      int    `json:"pid_max"`            // kernel.pid_max: all PIDs are lower
-	MaxMaps     int    `json:"max_maps,omitempty"` // vm.max_map_count: how many areas a process may have
-	Anchors     bool   `json:"anchors,omitempty"`  // it takes guests whose shared memory stays at home
+	MaxMaps     int    `json:"max_maps,omitempty"` // vm.max_map_count: limit of areas per process
+	Anchors     bool   `json:"anchors,omitempty"`  // the node accepts guests with anchored memory
 
 	Tags    []string           `json:"tags,omitempty"`
-	Indices map[string]float64 `json:"indices,omitempty"` // printed by the configured command
-	// IndicesDue means that the command that prints the indices has not finished for the first time
-	// yet.
+	Indices map[string]float64 `json:"indices,omitempty"` // output of the indices command
+	// IndicesDue means that the command that prints the indices has not yet finished its first run.
 	IndicesDue bool `json:"indices_due,omitempty"`
 }
 
-// LocalTarget describes this node, whose name is name.
+// LocalTarget describes this node, under the given name.
 func LocalTarget(name string) (*Target, error) {
 	id, err := LocalVDSO()
 	if err != nil {

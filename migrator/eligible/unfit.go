@@ -11,10 +11,10 @@ import (
 // Activity is the sampler's measurement of a process: how long its threads were on a processor
 // or waiting for one, in total.
 type Activity struct {
-	Ready  time.Duration // since its start
-	Last   time.Duration // in the last period
+	Ready  time.Duration // total since the process started
+	Last   time.Duration // total in the last sampling period
 	Period time.Duration // length of that period
-	Newly  bool          // it has just started, and the caller decides whether it is worth a move
+	Newly  bool          // the process is new: the caller decides if it is worth a move
 }
 
 // MinReady is how long a process must have been ready to run before it is worth a move.
@@ -23,7 +23,7 @@ const MinReady = 2 * time.Second
 //go:embed default.rules
 var defaultRules string
 
-// rule is a name in default.rules and the word before it.
+// rule is one entry of default.rules: the first word of a line, and one of the names after it.
 type rule struct{ kind, name string }
 
 var rules = parseRules(defaultRules)
@@ -31,7 +31,8 @@ var rules = parseRules(defaultRules)
 // commMax is how many bytes of a process's name the kernel keeps.
 const commMax = 15
 
-// parseRules reads lines of the form "KIND NAME, NAME". The kind of a comment is "#".
+// parseRules reads lines of the form "KIND NAME, NAME". A comment line yields rules of kind "#",
+// which never match.
 func parseRules(text string) map[rule]bool {
 	rules := map[rule]bool{}
 	for line := range strings.Lines(text) {
@@ -46,8 +47,8 @@ func parseRules(text string) map[rule]bool {
 	return rules
 }
 
-// Unfit returns all reasons why the balancer should not move the process of f by itself, even if it
-// can be moved.
+// Unfit returns all reasons why the balancer should not move the process of f automatically, even
+// if the process can move.
 func Unfit(f Facts, a Activity) image.Refusals {
 	r := &refusals{}
 	if a.Ready <= MinReady && !a.Newly {

@@ -12,13 +12,13 @@ import (
 	"mosix/internal/procfs"
 )
 
-// vdsoMax is the maximum number of bytes that are read of a vDSO. A real one has two pages.
+// vdsoMax is the maximum number of bytes that readVDSO reads. A real vDSO has two pages.
 const vdsoMax = 256 << 10
 
 var errNoBuildID = errors.New("no build id in the vDSO")
 
-// BuildID returns the build id of a 64-bit ELF image, in hexadecimal digits. The bytes need not be
-// valid.
+// BuildID returns the build id of a 64-bit ELF image, in hexadecimal digits. It returns an error if
+// b is malformed.
 func BuildID(b []byte) (string, error) {
 	const (
 		headerSize, phSize = 64, 56
