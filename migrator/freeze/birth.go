@@ -18,16 +18,16 @@ import (
 type Birth struct {
 	PID     int
 	Parent  *region.Region
-	Slot    int                         // its slot in that region
-	Actions [abi.NSig + 1]abi.SigAction // of the parent
+	Slot    int                         // index of its slot in Parent
+	Actions [abi.NSig + 1]abi.SigAction // the parent's signal actions
 	Home    id.Node
 	Peer    id.Node // the node on which its guest will run
 	Lease   time.Duration
 	Code    *stub.Code
 }
 
-// Settle turns the new process into a shadow with a region of its own, whose state is Away from the
-// beginning. If the agent dies before that, the process still waits in its parent's region.
+// Settle turns the new process into a shadow with its own region, which starts in StateAway. If the
+// agent dies before Settle has finished, the process still waits in its parent's region.
 func (b Birth) Settle() (f *image.Family, g *region.Region, err error) {
 	start, err := StartTime(b.PID)
 	if err != nil {

@@ -1,6 +1,7 @@
 // Package freeze takes the image of a stopped process, and parks the process as its own shadow. Its
-// one invariant: until Park has written the record, nothing that the package does outlives the
-// agent. After that, the record alone is enough to let the process run on here.
+// one invariant: until Park has written the record (the image in the shared page), nothing that the
+// package does outlives the agent. Once the record is written, it alone is enough to resume the
+// process on this node.
 package freeze
 
 import (
@@ -21,8 +22,9 @@ import (
 	"mosix/internal/tracer"
 )
 
-// Areas reads the areas of p, without the region, and the address of [vvar]. While the process
-// runs, /proc/PID/maps may show an area twice that has just changed; then it is read again.
+// Areas returns the memory areas of p, except the region, and the address of [vvar]. While the
+// process runs, /proc/PID/maps may list an area twice if it has just changed. Areas then reads the
+// file again.
 func Areas(p *tracer.Process) (as []image.Area, vvar mem.Addr, err error) {
 	var ex mem.Range
 	if p.Region != nil {
@@ -45,7 +47,7 @@ func Areas(p *tracer.Process) (as []image.Area, vvar mem.Addr, err error) {
 // FreeBase returns an address for the region: stub.Base if that is free, else the first gap above
 // it.
 func FreeBase(as []image.Area, slots int) mem.Addr {
-	const align = 1 << 20 // the clocks' code finds the region by rounding its own address down
+	const align = 1 << 20 // the stub's clock code finds the region by rounding RIP down
 	size := mem.Addr(stub.RegionSize(slots)+align-1) &^ (align - 1)
 	at := stub.Base
 	for _, a := range as {
@@ -60,11 +62,11 @@ func FreeBase(as []image.Area, slots int) mem.Addr {
 	return at
 }
 
-// Capture returns the image of the stopped process, without its memory and the guard pages in it.
-// tidOf converts a TID on this node into that at home. The registers are those with which the
-// threads resume, so that they restart system calls that our stop has interrupted. restarted
-// returns the system call that a thread in restart_syscall continues, because no register shows it.
-// 0 means that it is unknown.
+// Capture returns the image of the stopped process, without memory contents and the kernel's guard
+// pages. tidOf converts a TID on this node into the TID at home. The saved registers make each
+// thread restart a system call that our stop has interrupted. restarted returns the number of the
+// system call that a thread in restart_syscall continues, or 0 if it is unknown. No register holds
+// that number.
 func Capture(p *tracer.Process, tidOf func(int) id.HomePID, restarted func(tid int) uint64) (image.Process, error) {
 	var m image.Process
 	l := p.Leader()
@@ -110,7 +112,8 @@ func Sleeping(pid int, tids []int) map[int]uint64 {
 		out[tid] = 0
 		at, _ := procfs.Default.Read(pid, "task", strconv.Itoa(tid), "wchan")
 		w := string(at)
-		// The kernel leaves out the functions of nanosleep, which belong to the scheduler.
+		// wchan omits the functions of nanosleep, because they count as scheduler code. It shows
+		// the system call entry instead.
 		if w == "do_syscall_64" || w == "x64_sys_call" {
 			w = "nanosleep"
 		}
@@ -119,7 +122,8 @@ func Sleeping(pid int, tids []int) map[int]uint64 {
 			out[tid] = abi.SysFutex
 		case strings.Contains(w, "poll"):
 			out[tid] = abi.SysPoll
-		case strings.Contains(w, "nanosleep") && c.Args[0] < 64: // the first argument is a clock, not an address
+		// A small first argument is a clock ID, not the address of a timespec.
+		case strings.Contains(w, "nanosleep") && c.Args[0] < 64:
 			out[tid] = abi.SysClockNanosleep
 		case strings.Contains(w, "nanosleep"):
 			out[tid] = abi.SysNanosleep
@@ -128,7 +132,7 @@ func Sleeping(pid int, tids []int) map[int]uint64 {
 	return out
 }
 
-// describe fills in what /proc shows of a process.
+// describe fills in the fields of m that can be read from /proc.
 func describe(pid int, m *image.Process) error {
 	s, err := procfs.Default.Stat(pid)
 	if err != nil {
@@ -142,7 +146,7 @@ func describe(pid int, m *image.Process) error {
 		m.Auxv = m.Auxv[:1024]
 	}
 	for i := 0; i+16 <= len(m.Auxv); i += 16 {
-		if binary.LittleEndian.Uint64(m.Auxv[i:]) == 0 { // AT_NULL: nothing after it counts
+		if binary.LittleEndian.Uint64(m.Auxv[i:]) == 0 { // AT_NULL ends the vector
 			m.Auxv = m.Auxv[:i+16]
 			break
 		}
@@ -174,12 +178,12 @@ func StartTime(pid int) (uint64, error) {
 
 // CPUTime returns the user and system time in the content of /proc/PID/stat.
 func CPUTime(stat []byte) time.Duration {
-	st, _ := procfs.ParseStat(stat) // the kernel writes it without errors
+	st, _ := procfs.ParseStat(stat) // the kernel's output is always well-formed
 	return st.CPU()
 }
 
-// captureProcess fills in what only the process itself can query, by system calls of its first
-// thread.
+// captureProcess fills in the state that only the process itself can query, such as signal actions
+// and timers. It injects the system calls into l, the first thread.
 func captureProcess(l *tracer.Thread, m *image.Process) error {
 	g := l.Proc.Region
 	at := func(off int) uint64 { return uint64(g.Addr(stub.ScratchOff + off)) }
@@ -249,7 +253,7 @@ func captureThread(t *tracer.Thread, restarted func(tid int) uint64) (image.Thre
 		th.Regs.RAX = restartNoInt // continue the transfer even if a signal handler runs first
 	}
 	if th.Until = t.Until; th.Until != 0 {
-		th.Regs.RAX = restartBlock // marks the system call as a restarted one
+		th.Regs.RAX = restartBlock // mark the system call as restarted
 	}
 	if th.Regs.OrigRAX == abi.SysRestartSyscall && int64(th.Regs.RAX) == -abi.ERestartBlock {
 		if th.Regs.OrigRAX = restarted(t.TID); th.Regs.OrigRAX == 0 && th.Until == 0 {
@@ -257,7 +261,7 @@ func captureThread(t *tracer.Thread, restarted func(tid int) uint64) (image.Thre
 		}
 	}
 	if th.Regs.OrigRAX == abi.SysFutex && int64(th.Regs.RAX) == -abi.ERestartBlock {
-		th.Regs.RAX = restartSys // its restart block refers to memory of this node
+		th.Regs.RAX = restartSys // the kernel's restart block refers to memory on this node
 	}
 	return th, nil
 }

@@ -12,15 +12,18 @@ const Ended = ^uint64(0)
 // IdleMask returns the signal mask of a shadow's thread between system calls. mask is the last
 // known mask of the guest's thread. fds are the signals that the process can read from a signalfd.
 //
-// A signal that the recorder handles is blocked only if it is in both masks. Then it stays pending
-// at home, where the signalfd is. A signal that would stop the process is blocked if it is in mask.
-// An ignored signal is always blocked: the mask of the next system call decides whether it is
-// dropped or stays pending.
+// A signal that the recorder handles is blocked only if it is in both mask and fds. It then stays
+// pending at home, where the signalfd is. A signal that would stop the process is blocked if it is
+// in mask. An ignored standard signal is always blocked: the mask of the next system call decides
+// whether it is dropped or stays pending. An ignored real-time signal is blocked only if it is in
+// mask.
 func IdleMask(actions *[abi.NSig + 1]abi.SigAction, mask, fds uint64) uint64 {
 	if mask == Ended {
 		return mask
 	}
-	const realtime = 32 // real-time signals are queued one by one, and ignored ones would fill the queue
+	// Real-time signals begin at 32. The kernel queues each of them, so ignored signals would fill
+	// the queue if they were blocked.
+	const realtime = 32
 	idle := mask & fds
 	for s := 1; s <= abi.NSig; s++ {
 		bit := abi.SigBit(s)
@@ -37,10 +40,10 @@ func IdleMask(actions *[abi.NSig + 1]abi.SigAction, mask, fds uint64) uint64 {
 
 // SignalFDs lists, as a mask, the signals that process pid can read from its signalfds.
 func SignalFDs(pid int) (set uint64) {
-	fds, _ := procfs.Default.FDs(pid) // an error means that it has ended
+	fds, _ := procfs.Default.FDs(pid) // an error means that the process has ended
 	for _, fd := range fds {
 		if fd.Link == "anon_inode:[signalfd]" {
-			i, _ := procfs.Default.FDInfo(pid, fd.N) // an error means that it is closed
+			i, _ := procfs.Default.FDInfo(pid, fd.N) // an error means that fd has been closed
 			set |= i.SigMask
 		}
 	}

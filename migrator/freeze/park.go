@@ -12,9 +12,10 @@ import (
 	"mosix/internal/tracer"
 )
 
-// Recorded reports whether the recorder handles sig in a shadow whose program has action a for it:
-// every signal that can be caught and that the program does not ignore. It does not handle signals
-// that stop a process by default: the kernel stops the shadow, and the guest follows.
+// Recorded reports whether the recorder, the stub's signal handler, handles sig in a shadow. a is
+// the program's action for sig. The recorder handles every signal that can be caught and that the
+// program does not ignore. The exception is a stop signal with the default action: the kernel stops
+// the shadow, and the agents then stop the guest.
 func Recorded(sig int, a abi.SigAction) bool {
 	if sig == abi.SIGKILL || sig == abi.SIGSTOP || a.Handler == abi.SigIgn {
 		return false
@@ -22,12 +23,14 @@ func Recorded(sig int, a abi.SigAction) bool {
 	return a.Handler != abi.SigDfl || !abi.DefaultIgnored(sig) && !abi.DefaultStops(sig)
 }
 
-// ShadowAction is the action that a shadow has for sig when its program has a.
+// ShadowAction returns the shadow's action for sig, given the program's action a.
 func ShadowAction(g *region.Region, sig int, a abi.SigAction) abi.SigAction {
 	if !Recorded(sig, a) {
 		return a
 	}
-	const noCldStop, noCldWait = 1, 2 // SIGCHLD: the kernel decides by them whether to send it at all, and to reap
+	// SA_NOCLDSTOP and SA_NOCLDWAIT tell the kernel whether to send SIGCHLD for a stopped child,
+	// and whether to reap children.
+	const noCldStop, noCldWait = 1, 2
 	s := abi.SigAction{Handler: uint64(g.At(g.Code.At.Recorder)), Restorer: uint64(g.At(g.Code.At.Restorer)), Mask: ^uint64(0)}
 	s.Flags = abi.SASiginfo | abi.SARestorer | abi.SARestart
 	if sig == abi.SIGCHLD {
@@ -37,7 +40,7 @@ func ShadowAction(g *region.Region, sig int, a abi.SigAction) abi.SigAction {
 }
 
 // Park turns the stopped process into its own shadow. It writes the record, puts every thread into
-// the stub's loop, and releases it. Afterwards the shadow needs no agent.
+// the stub's loop, and releases the threads. Afterwards the shadow needs no agent.
 func Park(p *tracer.Process, f *image.Family, home, peer id.Node) error {
 	g, l, m := p.Region, p.Leader(), &f.Members[0]
 	if err := g.PutRecord(f.Encode()); err != nil {
@@ -56,10 +59,9 @@ func Park(p *tracer.Process, f *image.Family, home, peer id.Node) error {
 			return err
 		}
 	}
-	// The signal actions of the recorder are set last, because it must not run in the program.
-	// After them only registers are set. SIGTRAP comes first: if this agent dies from now on, the
-	// recorder handles the trap of the injected system call, and the thread waits for the next
-	// agent.
+	// The recorder is installed as late as possible, because it must not run in the program. Its
+	// action for SIGTRAP is set first. If this agent dies after that step, the recorder handles the
+	// trap of the injected system call, and the thread waits for the next agent.
 	p.Unattended = false
 	var calls []stub.Call
 	for i := range abi.NSig {
@@ -70,12 +72,12 @@ func Park(p *tracer.Process, f *image.Family, home, peer id.Node) error {
 			calls = append(calls, tracer.NewCall(abi.SysRtSigaction, uint64(s), uint64(g.Addr(off)), 0, 8))
 		}
 	}
-	// Interval timers that count the program's CPU time move with the program.
+	// Stop the interval timers that count CPU time. They continue in the guest.
 	clear(g.Scratch()[8192 : 8192+32])
 	for which := range m.ITimers {
 		calls = append(calls, tracer.NewCall(abi.SysSetitimer, uint64(which+1), uint64(g.Addr(stub.ScratchOff+8192)), 0))
 	}
-	// The children of a shadow begin in its region.
+	// MADV_DOFORK lets a child inherit the region, where it waits after the fork.
 	calls = append(calls, tracer.NewCall(abi.SysMadvise, uint64(g.Base), g.Range().Len(), abi.MadvDoFork))
 	if _, err := l.MustBatch("rt_sigaction, setitimer and madvise", calls); err != nil {
 		return err
@@ -103,8 +105,8 @@ func Park(p *tracer.Process, f *image.Family, home, peer id.Node) error {
 	return nil
 }
 
-// unregister removes what a thread has registered with the kernel: rseq, robust list, alternate
-// signal stack and clear_child_tid.
+// unregister removes a thread's registrations with the kernel: rseq, robust list, alternate signal
+// stack and clear_child_tid.
 func unregister(p *tracer.Process, th *image.Thread) error {
 	g, t := p.Region, p.Thread(int(th.TID))
 	if t == nil {

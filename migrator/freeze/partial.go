@@ -11,29 +11,30 @@ import (
 	"mosix/internal/tracer"
 )
 
-// Partial notes which of the stopped threads were interrupted in a transfer that programs expect to
-// be complete, and reports whether there are any. Such transfers are a write to a pipe, a socket or
-// a terminal, any sendfile, and a receive with MSG_WAITALL or of several messages. The kernel ends
-// them with a partial result. After a move the thread continues with the rest. If the process stays
-// here, the system call returns the partial result, as after any stop.
+// Partial sets Thread.Begun for each stopped thread that was interrupted in a transfer that
+// programs expect to complete. It reports whether it found such a thread. These transfers are
+// writes to a pipe, socket or terminal, any sendfile, and receives with MSG_WAITALL or of several
+// messages. The kernel ends them with a partial result. After a move the thread transfers the
+// remaining data. If the process stays here, the system call returns the partial result, as after
+// any stop.
 func Partial(p *tracer.Process) (some bool) {
 	for _, t := range p.Held() {
 		t.Begun = begun(t)
 		if r := &t.Regs; r.OrigRAX == abi.SysRecvmmsg && Shortened(int64(r.RAX), r.Args()) {
-			_, _ = Forgive(p.Pidfd, int(int32(r.RDI))) // it fails only if the socket is closed
+			_, _ = Forgive(p.Pidfd, int(int32(r.RDI))) // Forgive fails only if the socket is closed
 		}
 		some = some || t.Begun > 0
 	}
 	return some
 }
 
-// Shortened reports whether recvmmsg with args has returned (ret) before it had all messages.
+// Shortened reports whether ret, the result of recvmmsg, counts fewer messages than args requested.
 func Shortened(ret int64, args [6]uint64) bool { return ret > 0 && uint64(ret) < args[2] }
 
 // Forgive clears the pending error of socket fd in the process of pidfd. If a stop ends recvmmsg
-// after its first message, the kernel stores the restart code there, and the next call would return
-// it as an error (net/socket.c, do_recvmmsg). If the pending error was a real one, Forgive returns
-// it.
+// after its first message, the kernel stores the restart code as that error. The next call on the
+// socket would return it (net/socket.c, do_recvmmsg). Forgive returns the pending error unless it
+// was a restart code.
 func Forgive(pidfd *os.File, fd int) (errno kern.Errno, err error) {
 	f, err := kern.PidfdGetfd(pidfd, fd, "socket")
 	if err != nil {
@@ -61,7 +62,8 @@ func begun(t *tracer.Thread) uint64 {
 	case sysSendfile:
 		whole = args[3]
 	case sysRecvmmsg:
-		if args[3]&waitForOne != 0 || args[4] != 0 { // with a timeout it may have ended by itself
+		// With MSG_WAITFORONE or a timeout, recvmmsg may return early without our stop.
+		if args[3]&waitForOne != 0 || args[4] != 0 {
 			return 0
 		}
 	case sysWritev:
@@ -85,8 +87,8 @@ func begun(t *tracer.Thread) uint64 {
 	return uint64(done)
 }
 
-// waitsForRoom reports whether a write to a descriptor waits for room: to a pipe, a socket or a
-// terminal. A partial write to a file means that there is no room for the rest.
+// waitsForRoom reports whether fd is a pipe, a socket or a terminal, where a write waits for buffer
+// space. A partial write to a regular file means that the remaining data does not fit.
 func waitsForRoom(pid int, fd int32) bool {
 	f, err := kern.Cached(fmt.Sprintf("/proc/%d/fd/%d", pid, fd))
 	if err != nil {

@@ -40,8 +40,8 @@ func Pending(p *tracer.Process, m *image.Process) error {
 	return nil
 }
 
-// drain removes the signals that Pending has found from the kernel's queues. They are in the
-// record.
+// drain removes the signals that Pending has found from the kernel's queues. The record has a copy
+// of them.
 func drain(p *tracer.Process, m *image.Process) error {
 	for i := range m.Threads {
 		t := p.Thread(int(m.Threads[i].TID))
@@ -62,8 +62,8 @@ func drain(p *tracer.Process, m *image.Process) error {
 	return nil
 }
 
-// take removes a signal that is in the image from the kernel's queue. If it is from a timer that
-// has expired again since, another signal is queued for the additional overruns.
+// take removes a signal that is in the image from the kernel's queue. If the signal's timer has
+// expired again since Pending read it, take queues a new signal for the additional overruns.
 func take(t *tracer.Thread, si abi.Siginfo, process bool) error {
 	now, ok, err := t.TakeSignal(si.Signo())
 	if more := now.Overruns() - si.Overruns(); err == nil && ok && now.Code() == abi.SITimer && si.Code() == abi.SITimer && now.TimerID() == si.TimerID() && more > 0 {
@@ -73,7 +73,8 @@ func take(t *tracer.Thread, si abi.Siginfo, process bool) error {
 	return err
 }
 
-// Undrain queues the signals again that an incomplete parking has removed from the stopped process.
+// Undrain undoes drain after an incomplete Park: it queues the signals of m that are missing from
+// the stopped process's queues.
 func Undrain(p *tracer.Process, m *image.Process) error {
 	missing := func(want, have []abi.Siginfo) (out []abi.Siginfo) {
 		for _, si := range want {
@@ -93,7 +94,7 @@ func Undrain(p *tracer.Process, m *image.Process) error {
 	for i := range m.Threads {
 		t := p.Thread(int(m.Threads[i].TID))
 		if t == nil {
-			continue // it has ended
+			continue // the thread has ended
 		}
 		own, err := kern.PeekSiginfo(t.TID, false)
 		if err != nil {

@@ -15,18 +15,18 @@ import (
 	"mosix/internal/tracer"
 )
 
-// Waits are system calls with a timeout in which threads sleep, by TID. A stop ends them with
-// EINTR, and they are restarted with the remaining time.
+// Waits holds the system calls with a timeout in which threads sleep, by TID. A stop ends such
+// calls with EINTR, and the agent restarts them with the remaining time.
 type Waits map[int]wait
 
 type wait struct {
 	procfs.Call
-	until int64 // by CLOCK_MONOTONIC as this node has it, ns
+	until int64 // deadline on this node's CLOCK_MONOTONIC, in ns
 }
 
-// Waiting returns the waits of the threads tids. It must be called before they are stopped, because
-// the kernel shows only while a thread sleeps for how long it has slept. If that is unknown, the
-// wait restarts with its full timeout, so it may end late but never early.
+// Waiting returns the waits of the threads tids. Call it before stopping them, because the kernel
+// shows the time slept only while a thread sleeps. If that time is unknown, the wait restarts with
+// its full timeout, so it may end late but never early.
 func Waiting(p *tracer.Process, tids []int) Waits {
 	out := Waits{}
 	for _, tid := range tids {
@@ -42,7 +42,7 @@ func Waiting(p *tracer.Process, tids []int) Waits {
 		}
 		slept := sleptFor(p.PID, tid, sleep)
 		if again, err := procfs.Default.Sleep(p.PID, tid); err != nil || again != sleep {
-			continue // it has run: it may be another wait
+			continue // the thread has run, and may now be in another wait
 		}
 		w.until = kern.Now(kern.ClockMonotonic) + int64(d-slept)
 		if until, ok := tracer.Shortened(tid, c, sleep); ok {
@@ -82,8 +82,8 @@ func timeout(p *tracer.Process, c procfs.Call) (d time.Duration, ok bool) {
 	return time.Duration(sec)*time.Second + time.Duration(ns), sec < 1<<32 && ns < 1e9
 }
 
-// SocketTimeout returns the timeout for sending or receiving by descriptor fd of a process. It
-// returns 0 if there is none, or if the descriptor is not a socket.
+// SocketTimeout returns the timeout of descriptor fd of a process: SO_SNDTIMEO if sends is set,
+// otherwise SO_RCVTIMEO. It returns 0 if there is none, or if the descriptor is not a socket.
 func SocketTimeout(pid int, pidfd *os.File, fd int, sends bool) time.Duration {
 	if to, err := procfs.Default.Link(pid, "fd", strconv.Itoa(fd)); err != nil || !strings.HasPrefix(to, "socket:") {
 		return 0
@@ -93,7 +93,7 @@ func SocketTimeout(pid int, pidfd *os.File, fd int, sends bool) time.Duration {
 		return 0
 	}
 	defer s.Close()
-	receive, send, _ := kern.SocketTimeouts(s) // 0 after an error
+	receive, send, _ := kern.SocketTimeouts(s) // both are 0 after an error
 	if sends {
 		return send
 	}
@@ -106,7 +106,8 @@ func sleptFor(pid, tid int, sleep procfs.Sleep) (d time.Duration) {
 	if sleep.Began == 0 || err != nil {
 		return 0
 	}
-	_ = tracer.Run(func() error { // on a thread that ends afterwards, because it is pinned
+	// tracer.Run provides a thread that ends afterwards, so it may be pinned to a processor.
+	_ = tracer.Run(func() error {
 		if err := kern.Pin(0, st.Processor); err != nil {
 			// The scheduler's clock may differ between processors: it omits time that a hypervisor
 			// has taken.
@@ -123,7 +124,7 @@ func sleptFor(pid, tid int, sleep procfs.Sleep) (d time.Duration) {
 
 // Mend makes stopped threads restart the system calls that our stop has ended with EINTR, unless a
 // signal handler runs. So the program does not see this error, whether the process moves or stays.
-// A wait that is not in waits had not begun when those were read, so nearly all of its time
+// A wait that is missing from waits began after Waiting was called, so nearly all of its time
 // remains. If waits is nil, every wait restarts with its full timeout.
 func Mend(p *tracer.Process, waits Waits) {
 	now := kern.Now(kern.ClockMonotonic)
