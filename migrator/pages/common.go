@@ -10,16 +10,17 @@ import (
 	"mosix/internal/procfs"
 )
 
-// After fork two processes share each page until one of them writes it. A move must not end that:
-// while one of them is away, its shadow keeps such pages, because the other process uses them
-// anyway. When it comes home, only pages that differ are written.
+// After fork, two processes share each page until one of them writes it. A move must preserve this
+// sharing. So the shadow of a process that is away keeps such pages, which the other process uses
+// anyway. When the process comes home, only pages that differ are written.
 
-// leastCommon is the shortest run of shared pages that a shadow keeps: each run costs a system call
-// when the memory around it is freed.
+// leastCommon is the size in bytes of the shortest run of shared pages that a shadow keeps. Each
+// run costs a system call when the memory around it is freed.
 const leastCommon = 16 * mem.PageSize
 
-// Common lists the runs of private pages that process pid shares with others since a fork. The
-// result is empty if no other process, except for those in except, runs the same program.
+// Common lists the runs of private pages that process pid shares copy-on-write with other
+// processes. The result is empty if no other process runs the same program. Processes in except do
+// not count.
 func Common(pid int, except map[int]bool) ([]mem.Range, error) {
 	if !hasTwin(pid, except) {
 		return nil, nil
@@ -57,7 +58,8 @@ func Common(pid int, except map[int]bool) ([]mem.Range, error) {
 	return out, nil
 }
 
-// hasTwin reports whether a process, other than those of except, runs the same program as process pid.
+// hasTwin reports whether another process that is not in except runs the same program as process
+// pid.
 func hasTwin(pid int, except map[int]bool) bool {
 	exe, err := procfs.Default.Link(pid, "exe")
 	if err != nil {
@@ -73,8 +75,7 @@ func hasTwin(pid int, except map[int]bool) bool {
 	})
 }
 
-// differing returns the ranges rs and their bytes, without the shared pages that have this content
-// already.
+// differing returns rs and data without the copy-on-write pages that already have this content.
 func (s *Shelf) differing(m *os.File, rs []mem.Range, data []byte) (out []mem.Range, kept []byte) {
 	if !overlaps(s.common, rs) {
 		return rs, data

@@ -9,15 +9,16 @@ import (
 	"mosix/internal/pack"
 )
 
-// chunkBytes is how much memory travels in one frame, at most.
+// chunkBytes is the maximum number of bytes of memory in one frame.
 const chunkBytes = 1 << 20
 
-// maxRuns is how many ranges travel in one frame, at most. Pages of zeros may divide them further.
+// maxRuns is the maximum number of ranges that are read for one frame. Removing pages of zeros may
+// split them into more ranges.
 const maxRuns = 1000
 
-// Send reads the ranges rs and hands them to emit in frames of at most about chunkBytes; emit must be done with the frame when
-// it returns. It returns the bytes of memory in these frames. It leaves out pages that cannot be read (past the end of a file),
-// and pages of zeros where the target has zeros.
+// Send reads the ranges rs and passes them to emit in frames of at most about chunkBytes. emit must
+// not keep the frame after it returns. Send returns the number of bytes of memory in the frames. It
+// skips unreadable pages (past the end of a file), and pages of zeros where the target has zeros.
 func (s *Source) Send(rs []mem.Range, emit func(frame []byte) error) (uint64, error) {
 	var total uint64
 	var cur []mem.Range
@@ -50,7 +51,8 @@ func (s *Source) Send(rs []mem.Range, emit func(frame []byte) error) (uint64, er
 	return total, flush()
 }
 
-// read makes one frame: the number of ranges, the ranges, the bytes. size is the length of the ranges rs.
+// read builds one frame: the number of ranges, the ranges, and then their bytes. size is the total
+// length of the ranges rs.
 func (s *Source) read(rs []mem.Range, size uint64) ([]byte, uint64) {
 	room := headBytes(len(rs) + int(size/mem.PageSize)) // a page of zeros adds one range at most
 	b := slices.Grow(s.buf[:0], room+int(size))[:room+int(size)]
@@ -73,13 +75,14 @@ func (s *Source) read(rs []mem.Range, size uint64) ([]byte, uint64) {
 // headBytes is the length of the header of a frame with n ranges.
 func headBytes(n int) int { return 4 + 16*n }
 
-// readAll fills b with the ranges rs, and reports whether it could.
+// readAll reads the ranges rs into b, and reports whether it got every byte.
 func (s *Source) readAll(b []byte, rs []mem.Range) bool {
 	if !overlaps(s.common, rs) {
 		n, err := kern.ReadVM(s.PID, b, rs...)
 		return err == nil && n == len(b)
 	}
-	// process_vm_readv pins pages, and the kernel gives a process a copy of its own of each shared page that is pinned.
+	// Use /proc/PID/mem here: process_vm_readv pins pages, and the kernel unshares each
+	// copy-on-write page that is pinned.
 	for _, r := range rs {
 		if _, err := s.mem.ReadAt(b[:r.Len()], int64(r.Start)); err != nil {
 			return false
@@ -89,8 +92,8 @@ func (s *Source) readAll(b []byte, rs []mem.Range) bool {
 	return true
 }
 
-// readEach reads the pages of rs one by one into b, through /proc/PID/mem, which ignores protections. It
-// returns those that it could read. The process itself cannot read one of them.
+// readEach reads the pages of rs one by one into b, and returns the pages that it could read. It is
+// the fallback when the process itself may not read some page: /proc/PID/mem ignores protections.
 func (s *Source) readEach(rs []mem.Range, b []byte) (ok []mem.Range, data []byte) {
 	n := 0
 	for _, r := range rs {
@@ -106,8 +109,8 @@ func (s *Source) readEach(rs []mem.Range, b []byte) (ok []mem.Range, data []byte
 
 var zeroPage [mem.PageSize]byte
 
-// withoutZeros removes pages of zeros from the ranges rs and their bytes where the target has zeros. It
-// moves the other bytes together.
+// withoutZeros removes pages of zeros from rs and data, if the target already has zeros at their
+// addresses. It compacts data in place.
 func (s *Source) withoutZeros(rs []mem.Range, data []byte) ([]mem.Range, []byte) {
 	var out []mem.Range // nil as long as nothing was removed
 	from, to := 0, 0

@@ -1,5 +1,5 @@
-// Package pages finds, reads and writes the memory of a process that moves. Its one invariant: after the last round the target has
-// the pages that the process has, with their content, and no others.
+// Package pages finds, reads and writes the memory of a process that moves. Its one invariant:
+// after the last round the target has exactly the pages of the process, with the same content.
 package pages
 
 import (
@@ -22,33 +22,33 @@ import (
 // Source is the memory of a process that is about to move.
 type Source struct {
 	PID  int
-	Uffd *os.File // nil: no tracking, every Round takes everything (stop-and-copy)
+	Uffd *os.File // if nil, writes are not tracked, and every Round sends all pages
 	// Writers, if it is not nil, is locked while pages are scanned and protected again. Code that
 	// writes to the process through the kernel (process_vm_writev, /proc/PID/mem) must lock it too.
-	// The kernel marks a page as written before it copies the data, so a scan in between would miss
-	// the data.
+	// The kernel marks a page as written before it copies the data, so a scan between these two
+	// steps would miss the data.
 	Writers sync.Locker
-	// Held means that only Register registers areas for tracking, while the process is stopped. In
-	// a running process this can split an area that has just changed, and then mremap of the whole
-	// area fails.
+	// Held means that only Register may register areas for tracking, while the process is stopped.
+	// In a running process, registering can split an area that has just changed. A later mremap of
+	// the whole area would then fail.
 	Held bool
 	// Stale means that the target may have old memory of the process anywhere, as a shadow does.
 	Stale bool
 
 	missed  uint64      // bytes in areas that the last round could not track because of Held
-	clean   []mem.Range // registered ranges without protection from before they were registered; ascending
+	clean   []mem.Range // ranges whose stale write protection was cleared; ascending
 	pagemap *os.File
 	mem     *os.File
-	areas   []image.Area // of the last round: as the target has them
-	sent    []mem.Range  // where the target may hold pages from earlier rounds; ascending
-	full    []mem.Range  // where it may have anything but zeros before it gets the pages of this round; ascending
-	emptied []mem.Range  // with Stale: ranges whose old memory the target has discarded; ascending
-	common  []mem.Range  // pages that the process shares with others since a fork; ascending
-	looked  bool         // common has been read
-	zaps    int          // see manyZaps
-	guards  []mem.Range  // guard pages that the last Round has found, outside of unseen
-	known   []mem.Range  // guards of the Round before
-	unseen  []image.Area // areas in which it did not look for guard pages
+	areas   []image.Area // areas of the last round, which the target now has
+	sent    []mem.Range  // ranges where the target may have pages from earlier rounds; ascending
+	full    []mem.Range  // ranges that may be non-zero at the target before this round; ascending
+	emptied []mem.Range  // if Stale, ranges whose old memory the target has discarded; ascending
+	common  []mem.Range  // pages shared copy-on-write with other processes; ascending
+	looked  bool         // true once common has been read
+	zaps    int          // maximum length of Dirty.Zap; see manyZaps
+	guards  []mem.Range  // guard pages that the last Round found; it skipped the areas in unseen
+	known   []mem.Range  // guard pages that the Round before the last one found
+	unseen  []image.Area // areas that the last Round did not search for guard pages
 	scan    []kern.PageRegion
 	buf     []byte
 }
@@ -62,13 +62,13 @@ func Open(p *tracer.Process) (*Source, error) {
 	return &Source{PID: p.PID, pagemap: pm, mem: p.Mem, zaps: manyZaps, scan: make([]kern.PageRegion, 4096), buf: make([]byte, 0, chunkBytes+64*1024)}, nil
 }
 
-// Track starts tracking written pages. It opens a userfaultfd in the process of the stopped thread
-// t, copies it to this process, and closes it there.
+// Track starts tracking written pages. It makes the stopped thread t open a userfaultfd, copies the
+// descriptor to the agent, and closes the original.
 func (s *Source) Track(t *tracer.Thread) error {
 	const cloexecNonblock, userModeOnly = 0x80000 | 0x800, 1
 	fd, err := t.Call(abi.SysUserfaultfd, cloexecNonblock)
-	// Without privileges it reports only faults from user mode; writes by the kernel are tracked
-	// all the same.
+	// An unprivileged process needs UFFD_USER_MODE_ONLY. Writes by the kernel are tracked even with
+	// that flag.
 	if err == nil && abi.IsErr(fd) {
 		fd, err = t.Call(abi.SysUserfaultfd, cloexecNonblock|userModeOnly)
 	}
@@ -91,7 +91,8 @@ func (s *Source) Track(t *tracer.Thread) error {
 	return nil
 }
 
-// Untrack ends the tracking: the kernel forgets the registrations, and the next Round takes everything.
+// Untrack ends the tracking: the kernel drops the registrations, and the next Round sends all
+// pages.
 func (s *Source) Untrack() {
 	if s.Uffd != nil {
 		s.Uffd.Close()
@@ -108,13 +109,13 @@ func (s *Source) Close() {
 // Dirty is the result of one round.
 type Dirty struct {
 	Send []mem.Range // pages to read and send
-	Zap  []mem.Range // ranges that the target must empty before Send arrives
+	Zap  []mem.Range // ranges that the target must empty before it writes the pages of Send
 }
 
 // Round returns the pages to send now. It compares the pages of the process with those that the
-// target got in earlier rounds. New pages, and those written since, are sent. Pages that the
-// process has freed are emptied at the target. With last the process is stopped, and writes are not
-// tracked any more.
+// target got in earlier rounds. New pages are sent, and so are pages written since the previous
+// round. Pages that the process has freed are emptied at the target. If last is true, the process
+// must be stopped, and further writes are not tracked.
 //
 // Of a private file mapping, only the pages that the process has written are sent. Shared read-only
 // file mappings are left out, and so are areas for which skip returns true.
@@ -124,7 +125,7 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 	s.missed, s.guards, s.known, s.unseen = 0, nil, s.guards, nil
 	if !s.looked && !s.Stale {
 		s.looked = true
-		s.common, _ = Common(s.PID, nil) // a process that cannot be looked at has ended
+		s.common, _ = Common(s.PID, nil) // an error means that the process has ended
 	}
 	for _, a := range areas {
 		if skip != nil && skip(a) || a.Fixed() {
@@ -151,7 +152,8 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 	d.coarsen(s.zaps, looked, have)
 	s.full = mem.Subtract(s.sent, d.Zap)
 	for _, a := range areas {
-		if a.File || a.Shared || a.Advice.Has(image.Locked) { // locked zeros must be resident, too
+		// Pages of zeros are sent for locked areas too, because locked pages must be resident.
+		if a.File || a.Shared || a.Advice.Has(image.Locked) {
 			s.full = append(s.full, a.Range)
 		}
 	}
@@ -160,11 +162,12 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 	return d, nil
 }
 
-// manyZaps is the maximum number of ranges that the target must empty in one round: each takes a
-// system call.
+// manyZaps is the maximum number of ranges that the target must empty in one round. Each range
+// takes a system call.
 const manyZaps = 1 << 16
 
-// coarsen joins ranges to empty until there are no more than most. What the process has between them is sent again.
+// coarsen merges neighbouring ranges of d.Zap until no more than most ranges remain. Pages of the
+// process that lie between merged ranges are added to d.Send.
 func (d *Dirty) coarsen(most int, looked, have []mem.Range) {
 	if len(d.Zap) <= most {
 		return
@@ -181,12 +184,12 @@ func (d *Dirty) coarsen(most int, looked, have []mem.Range) {
 		}
 		zap = wide
 	}
-	d.Zap = mem.Subtract(zap, mem.Subtract(zap, looked)) // the target empties nothing between areas
+	d.Zap = mem.Subtract(zap, mem.Subtract(zap, looked)) // leave out the gaps between areas
 	d.Send = mem.Normalize(append(d.Send, mem.Subtract(have, mem.Subtract(have, d.Zap))...))
 }
 
-// Register starts tracking written pages in the areas of the process, which is stopped. What takes
-// long is left to the next Round.
+// Register starts tracking written pages in the areas of the process, which is stopped. The next
+// Round does the slow part: it write-protects the pages.
 func (s *Source) Register(areas []image.Area, skip func(image.Area) bool) {
 	for _, a := range areas {
 		if s.Uffd != nil && !a.Shared && (skip == nil || !skip(a)) && !kern.Watched(s.pagemap, a.Range) {
@@ -200,12 +203,12 @@ func (s *Source) register(r mem.Range) error {
 	return kern.UffdRegister(s.Uffd, r)
 }
 
-// Missed returns how many bytes the last round has found in areas that are not registered. They
-// will be sent again.
+// Missed returns how many bytes the last round found in areas that are not registered for tracking.
+// The next round sends these bytes again.
 func (s *Source) Missed() uint64 { return s.missed }
 
-// kept returns the ranges in which the target still has pages from earlier rounds after it has
-// changed its areas to these.
+// kept returns the ranges in which the target keeps pages from earlier rounds when it changes its
+// layout to areas.
 func (s *Source) kept(areas []image.Area) []mem.Range {
 	var stays []mem.Range
 	was := s.areas
@@ -218,7 +221,7 @@ func (s *Source) kept(areas []image.Area) []mem.Range {
 			if r.Len() == 0 {
 				break
 			}
-			// Before an area was locked, its pages of zeros were not sent.
+			// A newly locked area is sent again, because earlier rounds skipped its pages of zeros.
 			if a.Stays(x, r) && !(a.Advice &^ x.Advice).Has(image.Locked) {
 				stays = append(stays, r)
 			}
@@ -227,10 +230,10 @@ func (s *Source) kept(areas []image.Area) []mem.Range {
 	return mem.Subtract(s.sent, mem.Subtract(s.sent, stays))
 }
 
-// look returns the private pages of the area a, and those of them that were written since the last
-// round. If that is unknown, these are all of them.
+// look returns the private pages of area a (own), and the subset written since the last round. If
+// writes were not tracked, all private pages count as written.
 func (s *Source) look(a image.Area, last bool) (own, written []mem.Range, err error) {
-	if a.Shared { // another process may have written pages that this one has never touched
+	if a.Shared { // another process may have written pages that this process never touched
 		s.unseen = append(s.unseen, a)
 		return []mem.Range{a.Range}, []mem.Range{a.Range}, nil
 	}
@@ -252,8 +255,9 @@ func (s *Source) look(a image.Area, last bool) (own, written []mem.Range, err er
 	return own, own, err
 }
 
-// watched is look for a registered area. The error is EPERM if a part of the area is not
-// registered. With mark the pages are protected again, to track writes until the next round.
+// watched does the work of look for a registered area. The error is EPERM if a part of the area is
+// not registered. If mark is true, the pages are write-protected again, to track writes until the
+// next round.
 func (s *Source) watched(a image.Area, mark bool) (f found) {
 	var more uint64
 	if a.File {
@@ -268,7 +272,7 @@ func (s *Source) watched(a image.Area, mark bool) (f found) {
 	parts, dense := shares(a.Range, s.sent, runtime.GOMAXPROCS(0))
 	look := s.watchedPart
 	if dense && !a.File && feature.GuardScan.Err() == nil && feature.PagemapHoles.Err() == nil {
-		look = s.changedPart // it also looks at pages that were never used
+		look = s.changedPart // only for dense areas: it also visits pages that were never used
 	}
 	all := make([]found, len(parts))
 	var wg sync.WaitGroup
@@ -288,8 +292,9 @@ func (s *Source) watched(a image.Area, mark bool) (f found) {
 	return f
 }
 
-// protect is watched with mark. The process runs. While the kernel looks at pages, it cannot change its
-// areas, and no other code can write to it through the kernel. So protect does that in pieces.
+// protect does the work of watched if mark is true, while the process runs. During a scan the
+// process cannot change its areas, and no other code can write to it through the kernel. So protect
+// scans the area in pieces of 16 MiB.
 func (s *Source) protect(a image.Area, more uint64) (f found) {
 	const most, huge = 16 << 20, 2 << 20
 	fresh := mem.Subtract([]mem.Range{a.Range}, s.clean)
@@ -329,12 +334,13 @@ type found struct {
 	err                  error
 }
 
-// add adds x, which was found at higher addresses.
+// add appends the result x, whose addresses are higher than those in f.
 func (f *found) add(x found) {
 	f.own, f.written, f.guards, f.err = append(f.own, x.own...), append(f.written, x.written...), append(f.guards, x.guards...), x.err
 }
 
-// watchedPart is watched for p, a part of the area a. more are further categories to report.
+// watchedPart does the work of watched for p, a part of area a. more has further PAGEMAP_SCAN
+// categories to report.
 func (s *Source) watchedPart(a image.Area, p mem.Range, mark bool, more uint64, buf []kern.PageRegion) (f found) {
 	for p.Start < p.End {
 		rs, next, err := s.next(p, mark, more, buf)
@@ -350,8 +356,8 @@ func (s *Source) watchedPart(a image.Area, p mem.Range, mark bool, more uint64, 
 				continue
 			}
 			if a.File && r.Categories&(kern.PagePresent|kern.PageWritten) == 0 {
-				// The kernel also leaves such a mark where a tracked page of the file was evicted, or
-				// a private one was discarded.
+				// The page looks swapped out. But the kernel leaves the same marker where it
+				// evicted a tracked page of the file, or discarded a private page.
 				in, err := kern.ReadPages(s.pagemap, r.Range)
 				if err != nil {
 					return found{err: err}
@@ -374,10 +380,11 @@ func (s *Source) watchedPart(a image.Area, p mem.Range, mark bool, more uint64, 
 	return f
 }
 
-// changedPart is watchedPart without mark. It takes less time, because it looks only at pages that were
-// written, mapped or freed since the last round. The others are as they were then.
+// changedPart is a faster watchedPart that does not write-protect pages. It scans only pages that
+// were written, mapped or freed since the last round. For all other pages it reuses the results of
+// that round.
 func (s *Source) changedPart(a image.Area, p mem.Range, _ bool, more uint64, buf []kern.PageRegion) (f found) {
-	const near = 128 * mem.PageSize // to look at so many pages takes as long as another system call
+	const near = 128 * mem.PageSize // scanning 128 pages takes as long as one more system call
 	rs, err := kern.ScanWritten(s.pagemap, p, buf)
 	if err != nil {
 		return found{err: err}
@@ -401,7 +408,7 @@ func (s *Source) changedPart(a image.Area, p mem.Range, _ bool, more uint64, buf
 	return f
 }
 
-// within returns the parts of rs, ascending and without overlaps, that lie in r.
+// within returns the parts of rs that lie in r. rs must be ascending and without overlaps.
 func within(rs []mem.Range, r mem.Range) (out []mem.Range) {
 	for _, x := range rs[sort.Search(len(rs), func(i int) bool { return rs[i].End > r.Start }):] {
 		if x = x.Intersect(r); x.Len() == 0 {
@@ -412,12 +419,13 @@ func within(rs []mem.Range, r mem.Range) (out []mem.Range) {
 	return out
 }
 
-// shares divides r into at most n parts to scan at the same time. The kernel looks at each entry of
-// the page tables, so the parts have about equally many tables with pages of used. dense reports
-// whether at least half of the pages in these tables are used.
+// shares divides r into at most n parts that can be scanned in parallel. The kernel visits every
+// entry of a page table, so the parts get about equal numbers of page tables. Only tables that map
+// a page in used count. dense reports whether used covers at least half of the pages in these
+// tables.
 func shares(r mem.Range, used []mem.Range, n int) (out []mem.Range, dense bool) {
-	const table = 2 << 20 // bytes that one table describes
-	const least = 128     // tables that are worth a goroutine
+	const table = 2 << 20 // bytes that one page table maps
+	const least = 128     // minimum number of page tables for each goroutine
 	var tables []mem.Addr
 	var bytes uint64
 	for _, x := range used[sort.Search(len(used), func(i int) bool { return used[i].End > r.Start }):] {
@@ -459,7 +467,8 @@ func add(rs []mem.Range, r mem.Range) []mem.Range {
 	return append(rs, r)
 }
 
-// empty reports whether pages of a contain no private data: only zeros, or the content of the file.
+// empty reports whether the pages r of area a contain no private data: only zeros, or the content
+// of the file.
 func empty(a image.Area, r kern.PageRegion) bool {
 	if a.Shared {
 		return false
@@ -467,7 +476,8 @@ func empty(a image.Area, r kern.PageRegion) bool {
 	return r.Categories&(kern.PagePresent|kern.PageSwapped) == 0 || r.Categories&(kern.PageZero|kern.PageFile) != 0
 }
 
-// Own returns the private pages in r, a part of the private area a. pagemap is that of the process.
+// Own returns the private pages in r, a part of the private area a. pagemap is the process's
+// /proc/PID/pagemap.
 func Own(pagemap *os.File, a image.Area, r mem.Range) ([]mem.Range, error) {
 	rs, err := kern.ScanPages(pagemap, r, 0, nil)
 	var out []mem.Range
@@ -479,15 +489,15 @@ func Own(pagemap *os.File, a image.Area, r mem.Range) ([]mem.Range, error) {
 	return out, err
 }
 
-// Guards returns the guard pages of the process, which must have been stopped since before the last
-// Round.
+// Guards returns the guard pages of the process. The process must have been stopped before the last
+// Round, and must still be stopped.
 func (s *Source) Guards() ([]mem.Range, error) {
 	rest, err := Guards(s.pagemap, s.unseen)
 	return append(rest, s.guards...), err
 }
 
 // Guards returns the guard pages in the areas as: pages that fault although the area can be
-// accessed. pagemap is that of the process.
+// accessed. pagemap is the process's /proc/PID/pagemap.
 func Guards(pagemap *os.File, as []image.Area) ([]mem.Range, error) {
 	var out []mem.Range
 	buf := make([]kern.PageRegion, 256)
@@ -500,7 +510,7 @@ func Guards(pagemap *os.File, as []image.Area) ([]mem.Range, error) {
 		// PAGEMAP_SCAN of this kernel does not report guard pages.
 		if errors.Is(err, kern.EINVAL) || errors.Is(err, kern.ENOTTY) {
 			if feature.GuardPages.Err() != nil {
-				return nil, nil // and it has none
+				return nil, nil // this kernel has no guard pages at all
 			}
 			scan = kern.ReadGuards
 			rs, err = scan(pagemap, a.Range, buf)

@@ -8,17 +8,20 @@ import (
 	"mosix/internal/mem"
 )
 
-// Shelf keeps frames for a process that cannot be applied yet: memory for areas that it does
-// not have, and ranges that only the process itself can empty. To empty the zaps and then to write
-// what is held has the same effect as doing all of it in the order of arrival.
+// Shelf stores changes to a process's memory that cannot be applied yet. These are pages for areas
+// that the process lacks, and ranges that only the process itself can empty. The caller first
+// empties Zaps and then calls Write. This has the same effect as applying all changes in the order
+// of arrival.
 type Shelf struct {
-	zaps  []mem.Range // to be emptied first; ascending, without overlaps
-	held  []piece     // to be written then, in this order
+	zaps  []mem.Range // ranges to empty first; ascending, without overlaps
+	held  []piece     // data to write after the zaps, in this order
 	cover []mem.Range // the ranges in held; ascending, without overlaps
-	used  []mem.Range // where the process may have private pages; in any order
+	used  []mem.Range // ranges where the process may have private pages; in any order
 
 	looked bool
-	common []mem.Range // pages that the process shared with others when the first memory came; ascending, without overlaps
+	// common has the pages that the process shared copy-on-write when the first frame arrived. It
+	// is ascending and without overlaps.
+	common []mem.Range
 }
 
 type piece struct {
@@ -26,30 +29,30 @@ type piece struct {
 	data []byte
 }
 
-// Zap notes that rs must be emptied, and drops what is held for them.
+// Zap records that the ranges rs must be emptied, and drops the data stored for them.
 func (s *Shelf) Zap(rs []mem.Range) {
 	rs = mem.Normalize(append([]mem.Range(nil), rs...))
 	s.drop(rs)
 	s.zaps = mem.Normalize(append(s.zaps, rs...))
 }
 
-// Hold keeps the bytes of r. The caller must not use them any more.
+// Hold stores data as the content of r. The caller must not use data afterwards.
 func (s *Shelf) Hold(r mem.Range, data []byte) {
 	s.drop([]mem.Range{r})
 	s.held = append(s.held, piece{r, data})
 	s.cover = mem.Normalize(append(s.cover, r))
 }
 
-// Restore keeps old bytes of r, which must be written again. It leaves out ranges that are held or
-// must be emptied, because these are newer.
+// Restore stores data, the old content of r, so that Write puts it back. It skips ranges that have
+// stored data or must be emptied, because those changes are newer.
 func (s *Shelf) Restore(r mem.Range, data []byte) {
 	for _, x := range mem.Subtract(mem.Subtract([]mem.Range{r}, s.zaps), s.cover) {
 		s.Hold(x, data[x.Start-r.Start:x.End-r.Start])
 	}
 }
 
-// Wrote notes that rs, ascending and without overlaps, were written directly, and drops older
-// entries for them.
+// Wrote records that the ranges rs were written directly, and drops older changes for them. rs must
+// be ascending and without overlaps.
 func (s *Shelf) Wrote(rs []mem.Range) {
 	s.drop(rs)
 	if overlaps(s.zaps, rs) {
@@ -60,17 +63,18 @@ func (s *Shelf) Wrote(rs []mem.Range) {
 // Used notes that the process may have private pages in rs.
 func (s *Shelf) Used(rs []mem.Range) { s.used = append(s.used, rs...) }
 
-// Zaps returns the ranges to empty before Write: those in which the process may have pages. Each
-// takes a system call, so the space between pages that are far apart is left out.
+// Zaps returns the ranges to empty before Write. It leaves out ranges in which the process has no
+// pages (see Used), because each range takes a system call.
 func (s *Shelf) Zaps() []mem.Range {
 	s.used = mem.Normalize(s.used)
 	return mem.Subtract(s.zaps, mem.Subtract(s.zaps, s.used))
 }
 
-// Bytes returns how many bytes are held.
+// Bytes returns the number of bytes of stored data.
 func (s *Shelf) Bytes() uint64 { return mem.Bytes(s.cover) }
 
-// Write puts what is held into process pid, whose memory file is m. It returns the pages that could not be written.
+// Write writes the stored data into process pid, whose /proc/PID/mem is m. It returns the pages
+// that could not be written.
 func (s *Shelf) Write(pid int, m *os.File) (lost []mem.Addr, err error) {
 	for _, p := range s.held {
 		n, err := write(pid, m, []mem.Range{p.Range}, p.data)
@@ -82,10 +86,11 @@ func (s *Shelf) Write(pid int, m *os.File) (lost []mem.Addr, err error) {
 	return lost, nil
 }
 
-// Within forgets the memory held outside of areas, ascending and without overlaps: it was unmapped after it had been sent.
+// Within drops the stored data outside of areas, because that memory was unmapped after it was
+// sent. areas must be ascending and without overlaps.
 func (s *Shelf) Within(areas []mem.Range) { s.drop(mem.Subtract(s.cover, areas)) }
 
-// drop forgets the memory held for rs.
+// drop discards the data stored for rs.
 func (s *Shelf) drop(rs []mem.Range) {
 	if !overlaps(s.cover, rs) {
 		return
@@ -113,21 +118,22 @@ func overlaps(a, b []mem.Range) bool {
 	return false
 }
 
-// Put writes a frame into the process pid, whose memory file is m, as far as it has the areas, and holds the rest. The frame
-// must not be used again when it returns true.
+// Put writes a frame into process pid, whose /proc/PID/mem is m. It stores the ranges that it
+// cannot write because the process lacks their areas. If it returns true, the shelf refers to data,
+// and the caller must not reuse that buffer.
 func (s *Shelf) Put(pid int, m *os.File, rs []mem.Range, data []byte) (kept bool) {
 	if !s.looked {
 		s.looked = true
-		s.common, _ = Common(pid, nil) // without it everything is written
+		s.common, _ = Common(pid, nil) // after an error, all pages are written
 	}
 	all := rs
 	if rs, data = s.differing(m, rs, data); mem.Bytes(rs) < mem.Bytes(all) {
-		s.Wrote(sorted(all)) // pages that are left out already have this content
+		s.Wrote(sorted(all)) // the skipped pages already have the right content
 	}
 	if len(rs) == 0 {
 		return false
 	}
-	s.Used(rs) // also if only a part of them can be written
+	s.Used(rs) // even if only some of these pages can be written
 	if n, err := kern.WriteVM(pid, data, rs...); err == nil && n == len(data) {
 		s.Wrote(sorted(rs))
 		return false
