@@ -8,10 +8,10 @@ import (
 	"mosix/internal/tracer"
 )
 
-// Ahead returns the system calls that prepare the shadow pid for the coming areas want, while its
-// guest still runs. They map missing private memory, and make writable what became PROT_NONE when
-// the shadow's memory was given back. Most memory can then be written before the guest is stopped.
-// Fill does the rest.
+// Ahead returns the system calls that prepare shadow pid for the areas want, while its guest still
+// runs. The calls map missing private memory. They also make areas writable that became PROT_NONE
+// when the shadow's memory was freed. Most memory can then be written before the guest is stopped.
+// Fill completes the layout.
 func Ahead(pid int, g *region.Region, want []image.Area) ([]stub.Call, error) {
 	cur, err := areas(pid, "maps", g)
 	if err != nil {

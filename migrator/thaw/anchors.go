@@ -9,15 +9,17 @@ import (
 	"mosix/internal/tracer"
 )
 
-// watchAnchors makes a userfaultfd report each touch of an anchored area. The stand-ins of these areas stay
-// empty. The keeper holds the descriptor: if it ended with this agent, the guest would read zeros.
+// watchAnchors makes a userfaultfd report each access to an anchored area. The stand-ins (memfds)
+// of these areas stay empty. The keeper holds the descriptor, because the guest would read zeros if
+// the descriptor were closed when this agent dies.
 func (g *Guest) watchAnchors(l *tracer.Thread) error {
 	anchors := image.Anchors(g.areas)
 	if len(anchors) == 0 {
 		return nil
 	}
 	for _, a := range anchors {
-		// This discards data that was copied from an equal file. Only home knows where the file ends.
+		// Truncating discards data that was copied from an identical file on the host. The stand-in
+		// then covers the whole area, because only home knows where the file ends.
 		size := max(g.objects[a.Object].size, a.Offset+a.Len())
 		if err := errors.Join(g.File(a.Object, 0, 0, nil), g.File(a.Object, size, 0, nil)); err != nil {
 			return err

@@ -14,13 +14,14 @@ import (
 
 // Memory describes the memory of a shadow, for a homecoming.
 type Memory struct {
-	areas  []image.Area // with their advice
+	areas  []image.Area // the areas, including their Advice flags
 	guards []mem.Range  // guard pages
 	Pages  []mem.Range  // private pages
 }
 
-// Known reads the memory of a shadow before its guest is stopped, because that is slow if much
-// memory is in use. The advice is only in /proc/PID/smaps.
+// Known reads the areas, private pages and guard pages of a shadow. It is slow if much memory is in
+// use, so it is called before the guest is stopped. It reads /proc/PID/smaps, because only that
+// file shows the advice of an area.
 func Known(pid int, g *region.Region) (m Memory, err error) {
 	if m.areas, err = areas(pid, "smaps", g); err != nil {
 		return m, err
@@ -56,7 +57,8 @@ func areasOf(p *tracer.Process) ([]image.Area, error) {
 	return areas(p.PID, "maps", p.Region)
 }
 
-// areas reads the areas of a process without its region g, which may be nil. file is maps or smaps.
+// areas reads the areas of a process without its region g, which may be nil. file is "maps" or
+// "smaps".
 func areas(pid int, file string, g *region.Region) ([]image.Area, error) {
 	var ours mem.Range
 	if g != nil {

@@ -15,16 +15,16 @@ import (
 )
 
 // A kernel adds the CPU time of a child to its parent's count when the parent has waited for it.
-// The code in a page of counts does the same for CPU time that a child has used on other nodes:
-// each child has an entry there, which counts once the child no longer exists.
+// The code in a page of counts (see counts.go) does the same for CPU time that a child has used on
+// other nodes. Each child has an entry in that page, which is added once the child has been reaped.
 
-// countChildren is the table of children in a page of counts. The agent writes all of it at once,
-// from Begin to End. The code reads End before and Begin after the entries: if they differ, it
-// reads the table again.
+// countChildren is the table of children in a page of counts. The agent writes the whole table in
+// one write, from Begin to End. The code in the page reads End, then the entries, then Begin. If
+// Begin and End differ, it reads the table again.
 type countChildren struct {
 	Begin uint32
 	_     [1<<countShift/4 - 1]uint32
-	Entry [MostChildren + 2]countEntry // ends with an ID of 0; the first is Children.Gone, with the ID 1
+	Entry [MostChildren + 2]countEntry // ID 1 (first) is Children.Gone; ID 0 ends the list
 	_     [1<<countShift/4 - 1]uint32
 	End   uint32
 }
@@ -32,13 +32,14 @@ type countChildren struct {
 // MostChildren is how many entries Children.Each may have.
 const MostChildren = countChildrenSize>>countShift - 4
 
-// Children is the CPU time that the children of a process have used away from home, with that of their own children.
+// Children is the CPU time that the children of a process have used away from home, including the
+// time of their descendants.
 type Children struct {
-	Gone image.Usage         // of children for which it has waited and that are not in Each
-	Each map[int]image.Usage // by PID
+	Gone image.Usage         // total of the reaped children that are not in Each
+	Each map[int]image.Usage // usage of each child, by PID
 }
 
-// table encodes c for the page of counts. n is written to Begin and End, and must differ from that
+// table encodes c for the page of counts. n is written to Begin and End, and must differ from the n
 // of the previous table.
 func (c Children) table(n uint32) ([]byte, error) {
 	t := countChildren{Begin: n, End: n}
@@ -54,7 +55,8 @@ func (c Children) table(n uint32) ([]byte, error) {
 	return binary.Append(nil, le, t)
 }
 
-// childEntry rounds ticks down: the sum of several entries is never more than the entry that replaces them.
+// childEntry returns the table entry of a child. It rounds ticks down, so the sum of several
+// entries never exceeds the single entry that later replaces them.
 func childEntry(id int, u image.Usage) countEntry {
 	const tick = 1e7
 	e := entryOf(id, u)
@@ -87,20 +89,21 @@ func readChildren(pid int, a mem.Addr) (c Children, state uint32, err error) {
 	return c, t.Begin, nil
 }
 
-// countsOfProcess finds the page of counts of a process that runs.
+// countsOfProcess finds the page of counts of a running process.
 func countsOfProcess(pid int) (at mem.Addr, h countPage) {
-	as, _ := areas(pid, "maps", nil) // an error means that it has ended
+	as, _ := areas(pid, "maps", nil) // an error means that the process has ended
 	return findCounts(pid, as)
 }
 
-// ownCounts finds the page of counts of a process that runs at home. One that a forked child has from its parent is not its own.
+// ownCounts finds the page of counts of a process that runs at home. It ignores a page that the
+// process has inherited from its parent by fork.
 func ownCounts(pid int) (at mem.Addr, ok bool) {
 	at, h := countsOfProcess(pid)
 	return at, at != 0 && int(h.PID) == pid
 }
 
-// ChildrenOf reads the CPU time of its children from the page of counts of a process at home. It
-// returns false if there is no such page.
+// ChildrenOf reads the table of children from the page of counts of a process at home. It returns
+// false if there is no such page.
 func ChildrenOf(pid int) (c Children, ok bool) {
 	at, ok := ownCounts(pid)
 	if !ok {
@@ -110,8 +113,8 @@ func ChildrenOf(pid int) (c Children, ok bool) {
 	return c, err == nil
 }
 
-// ShowChildren writes the CPU time that its children have used on other nodes into the page of
-// counts of a process at home. It returns false if there is no such page.
+// ShowChildren writes c into the page of counts of a process at home. c is the CPU time that the
+// process's children have used on other nodes. It returns false if there is no such page.
 func ShowChildren(pid int, c Children) bool {
 	at, ok := ownCounts(pid)
 	if !ok {
@@ -134,7 +137,8 @@ func ShowChildren(pid int, c Children) bool {
 	return err == nil
 }
 
-// LacksCounts reports whether a process that runs at home has no page of counts, and could use one. It does not stop the process.
+// LacksCounts reports whether a process that runs at home has no page of counts, although its code
+// has sites that could use the page. It does not stop the process.
 func LacksCounts(p *tracer.Process) bool {
 	if _, ok := ownCounts(p.PID); ok {
 		return false
@@ -156,9 +160,9 @@ func CountChildren(p *tracer.Process) error {
 	return showCounts(p, Counts{})
 }
 
-// KeepChildren stores the CPU time that the children of a process have used on other nodes in the
-// region of its shadow, for the next agent. It uses the keeper's part of the region, which a shadow
-// does not need.
+// KeepChildren stores u in the shadow's region g, for the next agent. u is the CPU time that the
+// process's children have used on other nodes. It uses the keeper's part of the region, which a
+// shadow does not need.
 func KeepChildren(g *region.Region, u image.Usage) {
 	if b, err := binary.Append(nil, le, entryOf(1, u)); err == nil {
 		copy(g.B[stub.KeeperOff:], b)

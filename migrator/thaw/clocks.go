@@ -16,7 +16,7 @@ import (
 // PatchClocks makes the guest's vDSO return home's realtime: clock_gettime, gettimeofday and time
 // jump to code in the region. offset is home's realtime minus home's monotonic clock, in
 // nanoseconds. A guest without a vDSO (vdso is 0) makes system calls instead. In a copy of home's
-// vDSO the kernel's data pages are empty, so clock_getres makes a system call there.
+// vDSO the kernel's data pages are empty, so clock_getres is patched to make a system call.
 func PatchClocks(p *tracer.Process, vdso mem.Addr, offset int64) error {
 	h := p.Region.Header()
 	h.RealOffset, h.ClockCount, h.Clock[0] = offset, 0, stub.ClockLine{Offset: offset}
@@ -55,7 +55,7 @@ type clockEntry struct {
 }
 
 // clockEntries finds the vDSO functions that read realtime, and in a copied vDSO also clock_getres.
-// others are the ranges of getrandom and getcpu. It parses the vDSO as the kernel has made it,
+// others are the ranges of getrandom and getcpu. It parses the kernel's original vDSO image,
 // because a guest can overwrite its own pages.
 func clockEntries(p *tracer.Process, vdso foundVDSO) (out []clockEntry, others []mem.Range, err error) {
 	f, err := elf.NewFile(bytes.NewReader(vdso.code))
@@ -99,16 +99,16 @@ func clockEntries(p *tracer.Process, vdso foundVDSO) (out []clockEntry, others [
 	return out, others, nil
 }
 
-// Rewind moves every stopped thread that is in the code for home's clock back to the start of the
-// vDSO function, with its arguments, because this code does not exist at home. It does the same for
-// signal frames that return there.
+// Rewind restarts every stopped thread that is in the region's clock code, because that code does
+// not exist at home. The thread returns to the start of the vDSO function, with its original
+// arguments. Rewind also corrects signal frames that would return into that code.
 func Rewind(p *tracer.Process, vdso mem.Addr) error {
 	if vdso == 0 {
 		return nil
 	}
 	v, err := vdsoOf(p)
 	if errors.Is(err, errNoVDSO) {
-		return nil // it has unmapped what would be corrected
+		return nil // the process has unmapped its vDSO, so there is nothing to rewind
 	}
 	if err != nil {
 		return err
@@ -129,9 +129,9 @@ func Rewind(p *tracer.Process, vdso mem.Addr) error {
 	return nil
 }
 
-// rewind corrects one set of registers; it returns whether there was something to correct.
+// rewind corrects one set of registers, and reports whether rip was in the patched clock code.
 func rewind(entries []clockEntry, rip, rdi, rsi *uint64, r8, r10 uint64) bool {
-	const saved = 6 // bytes of the two instructions that keep the arguments
+	const saved = 6 // size of the two instructions that save the arguments in R8 and R10
 	for _, e := range entries {
 		at := mem.Addr(*rip)
 		switch {
@@ -148,15 +148,15 @@ func rewind(entries []clockEntry, rip, rdi, rsi *uint64, r8, r10 uint64) bool {
 	return false
 }
 
-// rewindFrames searches the stack above sp for frames of signals that interrupted the clock
-// functions. These call no other function, so an address in them is not a return address but the
-// RIP of a signal frame. It may be left from an old frame that is partly overwritten: isFrame
-// detects this, and nothing is changed.
+// rewindFrames corrects the signal frames above sp whose signal interrupted a clock function. These
+// functions call no other function, so their addresses appear on a stack only as the RIP of a
+// signal frame. Such an address may remain from an old, partly overwritten frame. isFrame detects
+// that case, and the stack is not changed.
 func rewindFrames(p *tracer.Process, entries []clockEntry, sp mem.Addr) error {
 	b := stackAbove(p, sp)
 	n := len(b)
 	le := binary.LittleEndian
-	const toR8, toR10, toRDI, toRSI = 128, 112, 64, 56 // from RIP back, in struct sigcontext
+	const toR8, toR10, toRDI, toRSI = 128, 112, 64, 56 // offsets below RIP in struct sigcontext
 	for i := toR8; i+8 <= n; i += 8 {
 		rip := le.Uint64(b[i:])
 		if rip < uint64(p.Region.Base) {

@@ -17,30 +17,32 @@ import (
 )
 
 // Home's kernel does not know the CPU time that a process has used on other nodes. getrusage and
-// times ask the kernel, so they would go back when the process comes home. Therefore the process
-// gets a page of counts: memory of its own, with the CPU time used on other nodes and a few
-// instructions that add it. The instructions of its libc that make these two system calls are
-// replaced by jumps to that page.
+// times ask the kernel, so their results would decrease when the process comes home. Therefore the
+// process gets a page of counts: private memory with that CPU time and a few instructions that add
+// it. The instructions of its libc that make these two system calls are replaced by jumps to that
+// page.
 //
-// The page belongs to the program: it travels with its memory, and a forked child has a copy. On
-// another node its code adds the counts in the guest's region instead (see HostCounts).
+// The page belongs to the program: it moves with the program's memory, and a forked child has a
+// copy. In a guest, the code in the page takes the counts from the guest's region instead (see
+// HostCounts).
 
-// countPage is the head of a page of counts. The code is at countCodeOff, the targets of the jumps
-// from the program at countJumpsOff, a countChildren at countChildrenOff, and the entries of
-// threads at countThreadsOff. These end with an ID of 0.
+// countPage is the head of a page of counts. The code is at countCodeOff, and the targets of the
+// program's jumps are at countJumpsOff. A countChildren table is at countChildrenOff. The entries
+// of the threads begin at countThreadsOff, and end with an ID of 0.
 type countPage struct {
 	Magic   uint64
 	Version uint32
-	PID     uint32 // the process to which the counts belong: a forked child has another number
-	Size    uint64 // of all pages, in bytes
+	PID     uint32 // the process that owns the counts; a forked child has another PID
+	Size    uint64 // size of the whole mapping, in bytes
 	Clock   uint64 // address of the vDSO's clock_gettime, which begins with MOVABS in a guest
-	// Again are the parts of the code that a stopped thread must repeat after a move, because the
-	// same system calls return other results on the new node.
+	// Again lists the parts of the code that a stopped thread must repeat after a move. The system
+	// calls in these parts return different results on the new node.
 	Again [4]countWindow
-	// For a guest: the addresses of the counts in its region, and of the code there that reads the
-	// other clocks. 0: its agent does not use this page.
+	// In a guest, Away is the address of the counts in its region. Region is the address of the
+	// region's code for all clocks other than CPU time. Both are 0 if the host's agent does not use
+	// this page.
 	Away, Region uint64
-	Zero         [2]uint64 // a struct timespec
+	Zero         [2]uint64 // a zero struct timespec, the futex timeout in READABLE
 	_            [2]uint64
 	Process      countEntry
 }
@@ -48,16 +50,17 @@ type countPage struct {
 // countWindow is a part of the code, relative to countCodeOff.
 type countWindow struct{ From, To uint32 }
 
-// countEntry is the CPU time of a process or a thread that the kernel here has not counted.
+// countEntry is the CPU time of a process or a thread that this node's kernel has not counted.
 type countEntry struct {
 	// ID is the TID of a thread, or 1 for the process. In a guest's region, ID is for getrusage,
-	// TimesID for times and ClockID for clock_gettime; each is 0 until the agent has answered that
-	// system call once. The Fresh fields are reset to 0 when home may have counted more.
+	// TimesID for times and ClockID for clock_gettime. Each of the three is 0 until the agent has
+	// answered that system call once. The Fresh fields are reset to 0 when home may have counted
+	// more CPU time.
 	ID, Fresh, TimesID, TimesFresh, ClockID, ClockFresh uint32
 	_                                                   uint64
-	Run, User, Sys, MinFlt, MajFlt, MaxRSS              uint64 // as image.Usage
+	Run, User, Sys, MinFlt, MajFlt, MaxRSS              uint64 // same meaning as in image.Usage
 	UserMicros, SysMicros                               uint64
-	Ticks                                               [4]uint64 // as struct tms
+	Ticks                                               [4]uint64 // same layout as struct tms
 }
 
 const (
@@ -75,17 +78,17 @@ const (
 	countThreadsOff   = countChildrenOff + countChildrenSize
 	countMostSites    = (countChildrenOff - countJumpsOff) / countJumpSize
 	countMark         = abi.HostCount
-	countAwayOff      = 64 // of countPage.Away
+	countAwayOff      = 64 // offset of countPage.Away
 
-	// In a guest's region, the entry of the process is in the part for a keeper's data. The table
-	// of threads, indexed by the TID modulo awayThreads, is in the first half of the part for a
-	// shadow's record.
+	// A guest's region has the entry of the process at stub.KeeperOff, which only keepers use
+	// otherwise. The table of threads is at stub.RecordOff, in the first half of the space for a
+	// shadow's record. Its index is the TID modulo awayThreads.
 	awayThreads      = (stub.WritesOff - stub.RecordOff) >> countShift
 	awayThreadsOff   = stub.RecordOff - stub.KeeperOff
 	windowOff        = stub.WindowOff - stub.KeeperOff
-	windowPiece      = 4096 // largest write that a guest buffers by itself, in bytes: it spans at most two pages
+	windowPiece      = 4096 // largest write that a guest buffers, in bytes; spans at most two pages
 	futexWaitPrivate = 128
-	unlikely         = 0x5d1b9a67 // four bytes that programs hardly ever write
+	unlikely         = 0x5d1b9a67 // futex value that is unlikely to match a program's data
 )
 
 // le is the byte order of the processor.
@@ -96,13 +99,13 @@ var countsCode = sync.OnceValue(loadCounts)
 // Counts is the CPU time that a process has used away from home.
 type Counts struct {
 	Process  image.Usage
-	Children *Children // nil: keep the values in the page of counts
+	Children *Children // if nil, the page of counts keeps its table of children
 	Threads  map[int]image.Usage
 }
 
 func entryOf(id int, u image.Usage) countEntry {
 	const tick, micro = 1e7, 1e3
-	up := func(ns uint64) uint64 { return (ns + tick - 1) / tick } // as homeproxy.AddTimes
+	up := func(ns uint64) uint64 { return (ns + tick - 1) / tick } // like homeproxy.AddTimes
 	return countEntry{ID: uint32(id), Run: u.Run, User: u.User, Sys: u.Sys, MinFlt: u.MinFlt, MajFlt: u.MajFlt, MaxRSS: u.MaxRSS,
 		UserMicros: u.User / micro, SysMicros: u.Sys / micro,
 		Ticks: [4]uint64{up(u.User), up(u.Sys)}}
@@ -112,7 +115,7 @@ func (e *countEntry) usage() image.Usage {
 	return image.Usage{Run: e.Run, User: e.User, Sys: e.Sys, MinFlt: e.MinFlt, MajFlt: e.MajFlt, MaxRSS: e.MaxRSS}
 }
 
-// errNoSites means that a program makes these system calls in an unknown way.
+// errNoSites means that a program calls getrusage and times in an unknown way.
 var errNoSites = errors.New("found no instructions that call getrusage or times")
 
 // showCounts makes getrusage and times add the counts c in a stopped process at home. It creates
@@ -130,9 +133,9 @@ func showCounts(p *tracer.Process, c Counts) error {
 	if err != nil {
 		return err
 	}
-	const spare = 64 // for threads in later moves
+	const spare = 64 // extra entries, for threads that the process has in later moves
 	need := uint64(countThreadsOff + (len(c.Threads)+1)*binary.Size(countEntry{}))
-	if need > mostCounts-3*mem.PageSize { // the spare entries need two, and one is for rounding up
+	if need > mostCounts-3*mem.PageSize { // two pages for spare entries, one for rounding up
 		return fmt.Errorf("process %d has too many threads to count their CPU time: %d", p.PID, len(c.Threads))
 	}
 	at, have := findCounts(p.PID, as)
@@ -152,7 +155,7 @@ func showCounts(p *tracer.Process, c Counts) error {
 	}
 	if c.Children == nil {
 		c.Children = &old
-	} else if c.Children.Gone.Run < old.Gone.Run { // an earlier agent had counted more
+	} else if c.Children.Gone.Run < old.Gone.Run { // keep an earlier agent's higher count
 		c.Children.Gone = old.Gone
 	}
 	b, err := countsOf(at, p.PID, clock, have.Size, sites, c)
@@ -190,7 +193,7 @@ var ownClock = sync.OnceValues(func() (mem.Addr, error) {
 	return 0, errors.Join(err, errors.New("the vDSO of this kernel has no __vdso_clock_gettime"))
 })
 
-// clockOf returns the address of the vDSO's clock_gettime in a process of this home.
+// clockOf returns the address of the vDSO's clock_gettime in a process at home.
 func clockOf(pid int) (mem.Addr, error) {
 	off, err := ownClock()
 	if err != nil {
@@ -200,9 +203,10 @@ func clockOf(pid int) (mem.Addr, error) {
 	return r.Start + off, err
 }
 
-// PlantCounts gives a stopped process that is about to leave home a page of counts, with which it
-// can read its CPU time on the host. In an existing page it clears the addresses that belong to the
-// previous host. Processes that share memory get no page, because they would share it too.
+// PlantCounts gives a page of counts to a stopped process that is about to leave home. The page
+// lets the process read its CPU time on the host. In an existing page PlantCounts clears the
+// addresses that belong to the previous host. If shared is true, the process shares memory with
+// others and gets no new page, because they would share the page too.
 func PlantCounts(p *tracer.Process, shared bool) error {
 	as, err := areasOf(p)
 	if err != nil {
@@ -229,8 +233,8 @@ func writeHost(pid int, a mem.Addr, away, region mem.Addr) error {
 	return err
 }
 
-// CountsOf reads the CPU time that a process of this home, with the areas as, has used on other
-// nodes from its page of counts. A new agent does not know it from elsewhere.
+// CountsOf reads the CPU time used on other nodes from the page of counts of a process at home. The
+// parameter as lists its areas. A new agent has no other source for these counts.
 func CountsOf(pid int, as []image.Area) (c Counts, ok bool) {
 	at, h := findCounts(pid, as)
 	if at == 0 || int(h.PID) != pid {
@@ -249,10 +253,11 @@ func CountsOf(pid int, as []image.Area) (c Counts, ok bool) {
 	return c, true
 }
 
-// mostCounts is the greatest size of the pages, in bytes. It has room for 32,000 threads.
+// mostCounts is the maximum size of the mapping of counts, in bytes. It has room for 32,000
+// threads.
 const mostCounts = 4 << 20
 
-// countsOf returns the content of the pages of counts, for the address at.
+// countsOf returns the content of a page of counts that will be mapped at address at.
 func countsOf(at mem.Addr, pid int, clock mem.Addr, size uint64, sites []countSite, c Counts) ([]byte, error) {
 	code := countsCode()
 	b, err := binary.Append(nil, le, countPage{Magic: countMagic, Version: countVersion, PID: uint32(pid), Clock: uint64(clock), Size: size,
@@ -270,18 +275,19 @@ func countsOf(at mem.Addr, pid int, clock mem.Addr, size uint64, sites []countSi
 	for i, s := range sites {
 		b = append(b, make([]byte, countJumpsOff+i*countJumpSize-len(b))...)
 		entry := map[uint32]uint32{sysGetrusage: code.getrusage, sysTimes: code.times, abi.SysWait4: code.waited, abi.SysWrite: code.write}[s.nr]
-		// The address after the four-byte operand that follows.
+		// here returns the offset after the next four-byte operand, to which a jump is relative.
 		here := func() int64 { return int64(len(b)) + 4 }
 		b = append(b, 0x48, 0x8d, 0x64, 0x24, 0x80) // lea -128(%rsp), %rsp: skip the red zone
-		b = append(b, 0xe8)                         // call
+		b = append(b, 0xe8)                         // call rel32
 		b = le.AppendUint32(b, uint32(int64(countCodeOff)+int64(entry)-here()))
 		b = append(b, 0x48, 0x8d, 0xa4, 0x24, 0x80, 0, 0, 0) // lea 128(%rsp), %rsp
 		b = append(b, s.then...)
 		if s.nr == abi.SysWrite {
-			b = append(b, 0x73, 5, 0xe9) // jnc over the next jmp, which leads to the program's own SYSCALL
+			// jnc over the next jmp, which leads to the program's own SYSCALL
+			b = append(b, 0x73, 5, 0xe9)
 			b = le.AppendUint32(b, uint32(int64(s.at)+siteJump-int64(at)-here()))
 		}
-		b = append(b, 0xe9) // jmp
+		b = append(b, 0xe9) // jmp rel32
 		b = le.AppendUint32(b, uint32(int64(s.next)-int64(at)-here()))
 	}
 	b = append(b, make([]byte, countChildrenOff-len(b))...)
@@ -294,8 +300,8 @@ func countsOf(at mem.Addr, pid int, clock mem.Addr, size uint64, sites []countSi
 	return append(b, make([]byte, int(size)-len(b))...), nil
 }
 
-// findCounts finds the page of counts of a process. The address is 0 if there is none, or none of
-// this version. The process may have written anything there, so an area of the wrong size is
+// findCounts finds the page of counts of a process. The address is 0 if the process has no such
+// page of this version. The process can overwrite the page, so an area of the wrong size is
 // ignored.
 func findCounts(pid int, as []image.Area) (at mem.Addr, h countPage) {
 	for _, a := range as {
@@ -329,8 +335,8 @@ func rewindCounts(p *tracer.Process, page mem.Addr) error {
 	return startAgain(p, func(rip uint64) (uint64, bool) { return h.again(page, rip) })
 }
 
-// RewindCounts does this for a guest whose page of counts is not opened (see OpenHostCounts). It
-// does not change signal frames.
+// RewindCounts restarts stopped threads that are in the middle of adding counts, in a guest that
+// has no HostCounts (see OpenHostCounts). Unlike rewindCounts, it does not change signal frames.
 func RewindCounts(p *tracer.Process) {
 	for _, t := range p.Held() {
 		page := mem.Addr(t.Regs.RIP).Page()
@@ -342,8 +348,8 @@ func RewindCounts(p *tracer.Process) {
 	}
 }
 
-// again returns the address at which a thread must restart that was stopped at rip. in is false if
-// it need not. a is the address of the page.
+// again returns the restart address for a thread that was stopped at rip. in is false if the thread
+// needs no restart. a is the address of the page.
 func (h *countPage) again(a mem.Addr, rip uint64) (again uint64, in bool) {
 	code := uint64(a) + countCodeOff
 	for _, w := range h.Again {
@@ -361,7 +367,7 @@ func mapNear(p *tracer.Process, as []image.Area, sites []countSite, size uint64)
 	for _, s := range sites {
 		lo, hi = min(lo, s.at), max(hi, s.at)
 	}
-	for i := len(as) - 1; i >= 0; i-- { // the next free place below, as the kernel itself would choose
+	for i := len(as) - 1; i >= 0; i-- { // take the nearest gap below the sites, as the kernel would
 		var below mem.Addr = 1 << 16
 		heap := false
 		if i > 0 {

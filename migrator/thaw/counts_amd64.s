@@ -1,10 +1,11 @@
 #include "go_asm.h"
 #include "textflag.h"
 
-// MARK(n) is an eight-byte NOP that contains n. loadCounts finds the parts of the code by it.
+// MARK(n) is an eight-byte NOP that contains n. loadCounts finds the parts of the code by these
+// marks.
 #define MARK(n) BYTE $0x0F; BYTE $0x1F; BYTE $0x84; BYTE $0x00; LONG $(0x4D430000+n)
 
-#define ESRCH -3 // as a system call returns it
+#define ESRCH -3 // negative, as a system call returns it
 #define EFAULT -14
 #define SYS_write 1
 #define SYS_getpid 39
@@ -18,8 +19,8 @@
 // PAGE sets BX to the address of the page that contains this code: LEAQ 0(RIP), BX, rounded down.
 #define PAGE BYTE $0x48; BYTE $0x8D; BYTE $0x1D; LONG $0; ANDQ $~0xFFF, BX
 
-// GUEST jumps to a label if this process is a guest. Then the first instruction of the vDSO's
-// clock_gettime is MOVABS.
+// GUEST jumps to a label if this process is a guest. In a guest, the first instruction of the
+// vDSO's clock_gettime is MOVABS.
 #define GUEST(page, there) \
 	MOVQ countPage_Clock(page), R9; \
 	MOVWLZX (R9), AX; \
@@ -53,8 +54,8 @@
 	LEAQ const_awayThreadsOff(R8)(AX*1), R8
 
 // READABLE jumps to callwrite if the program cannot read the byte at p, so that the kernel returns
-// EFAULT. It tests this by futex(FUTEX_WAIT), which reads the word at p. That does not wait: the
-// word hardly ever has the given value, and the timeout is 0.
+// EFAULT. It probes with futex(FUTEX_WAIT), which reads the word at p. The futex call does not
+// wait: the word hardly ever has the given value, and the timeout is 0.
 #define READABLE(p) \
 	MOVQ p, DI; \
 	ANDQ $~3, DI; \
@@ -84,8 +85,8 @@ faults: \
 	ADDWORD(countEntry_MinFlt, 64, SI); \
 	ADDWORD(countEntry_MajFlt, 72, SI)
 
-// REAPED jumps to a label if the child with the PID in DI still exists: it runs, or its parent has
-// not waited for it. It changes AX and SI.
+// REAPED falls through if the child with the PID in DI has been reaped. It jumps to the label still
+// if the child runs or is a zombie. It changes AX and SI.
 #define REAPED(still) \
 	XORL SI, SI; \
 	MOVL $SYS_kill, AX; \
@@ -93,14 +94,15 @@ faults: \
 	CMPL AX, $ESRCH; \
 	JNE  still
 
-// The code of a page of counts. Like a system call it changes no registers but RAX, RCX and R11.
-// Before a move, a thread that is stopped between certain marks is restarted at the first of them
-// (countPage.Again). Its arguments are on the stack, and each pass computes the whole result.
+// counts is the code of a page of counts. Like a system call, it changes no registers but RAX, RCX
+// and R11. countPage.Again lists pairs of marks. Before a move, a thread that is stopped between
+// such a pair is restarted at the first mark. This is safe because its arguments are on the stack,
+// and each pass computes the whole result.
 //
-// At home, R8 is the entry whose counts are added, or 0, and R9 is the entry of a child, or 0. A
-// guest has its entries in the region, where the agent writes them when it answers the same system
-// call. There R9 is the ID of a valid entry. If the entry is valid, the code asks the host's kernel
-// and adds the counts.
+// At home, R8 points to the entry whose counts are added, and R9 to the entry of a child. Either
+// may be 0. A guest has its entries in the region. The agent fills in an entry when it answers the
+// corresponding system call. In a guest, R9 is the ID that marks the entry as valid. If the entry
+// is valid, the code asks the host's kernel and adds the counts.
 TEXT ·counts(SB), NOSPLIT|NOFRAME, $0
 	MARK(1) // getrusage: DI = who, SI = struct rusage
 	PUSHQ BX
@@ -109,7 +111,7 @@ TEXT ·counts(SB), NOSPLIT|NOFRAME, $0
 	PUSHQ R9
 	PUSHQ DI // 16(SP)
 	PUSHQ SI // 8(SP)
-	PUSHQ AX // 0(SP), the state of the table of children
+	PUSHQ AX // 0(SP), saved value of countChildren.End
 	MARK(2)
 againusage:
 	MOVQ 16(SP), DI
@@ -198,7 +200,7 @@ childusage:
 lastusage:
 	MOVL (const_countChildrenOff+countChildren_Begin)(BX), AX
 	CMPL AX, 0(SP)
-	JNE  againusage // the agent has changed the table since
+	JNE  againusage // the agent changed the table while this code read it
 	XORL AX, AX
 doneusage:
 	MARK(3)
@@ -217,7 +219,7 @@ doneusage:
 	PUSHQ R8
 	PUSHQ R9
 	PUSHQ DI // 16(SP)
-	PUSHQ AX // 8(SP), the state of the table of children
+	PUSHQ AX // 8(SP), saved value of countChildren.End
 	PUSHQ AX // 0(SP), the result
 	MARK(5)
 againtimes:
@@ -300,8 +302,8 @@ donetimes:
 	POPQ BX
 	RET
 
-	// After wait4, which has returned AX: R10 = struct rusage or 0. It is not restarted, because
-	// the child no longer exists.
+	// This part runs after wait4: AX = its result, R10 = struct rusage or 0. It is never restarted,
+	// because the child no longer exists.
 	MARK(7)
 	TESTQ R10, R10
 	JEQ  waited
@@ -314,7 +316,7 @@ donetimes:
 	PUSHQ R8
 	PUSHQ R9
 	PAGE
-	GUEST(BX, counted) // home's agent has added these counts already
+	GUEST(BX, counted) // for a guest, home's agent has already added these counts
 	MOVL $SYS_getpid, AX
 	SYSCALL
 	CMPL AX, countPage_PID(BX)
@@ -340,10 +342,10 @@ counted:
 waited:
 	RET
 
-	// Before the system call write: DI = descriptor, SI = buffer, DX = length. The carry flag is
-	// set on return if the program must still make the system call, whose number is in AX. In a
-	// guest this code completes writes to /dev/null, and buffers small writes while the window is
-	// open: see writeWindow.
+	// This part runs before the system call write: DI = descriptor, SI = buffer, DX = length. The
+	// carry flag is set on return if the program must still make the system call, whose number is
+	// in AX. In a guest this code completes writes to /dev/null, and buffers small writes while the
+	// window is open: see writeWindow.
 	MARK(10)
 	PUSHQ BX
 	PUSHQ R8
@@ -414,7 +416,7 @@ copywrite:
 	MOVQ 16(SP), CX
 	MOVL $1, writeWindow_Busy(R8)
 	CMPQ R9, writeWindow_State(R8)
-	JNE  changed // a signal handler has written in between
+	JNE  changed // a signal handler has added a write
 	MOVL R9, DI
 	SHRL $1, DI
 	ADDQ writeWindow_Buffer(R8), DI
@@ -425,7 +427,7 @@ copywrite:
 	MOVQ R9, AX
 	LOCK; CMPXCHGQ DX, writeWindow_State(R8)
 	MARK(12)
-	JNE  againwrite // the agent has closed the window, or a signal handler has written in between
+	JNE  againwrite // the agent has closed the window, or a signal handler has added a write
 written:
 	MOVQ 16(SP), AX
 	CLC
@@ -443,8 +445,8 @@ donewrite:
 	POPQ BX
 	RET
 
-	// clock_gettime, to which the vDSO of a guest jumps: DI = clock, SI = struct timespec. It is
-	// called as a function, so it may change other registers.
+	// This part is clock_gettime, to which the vDSO of a guest jumps: DI = clock, SI = struct
+	// timespec. It is called as a function, so it may change other registers.
 	MARK(8)
 	BYTE $0x4C; BYTE $0x8D; BYTE $0x1D; LONG $0 // LEAQ 0(RIP), R11
 	ANDQ $~0xFFF, R11

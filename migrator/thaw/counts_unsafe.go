@@ -12,7 +12,8 @@ import (
 
 func countsAddr() unsafe.Pointer
 
-// counts is the code itself. Only its address is taken, by the assembly of countsAddr.
+// counts is the assembly code that is copied into a page of counts. Go never calls it: countsAddr
+// only takes its address.
 //
 //lint:ignore U1000 the assembly refers to it
 func counts()
@@ -24,7 +25,8 @@ type countCode struct {
 	again                                  [4]countWindow
 }
 
-// loadCounts copies the code out of this program. It finds the offsets by marks, like package stub.
+// loadCounts copies the code out of this program. It finds the offsets by the MARK instructions in
+// the code, as package stub does.
 func loadCounts() countCode {
 	const most, marks, last, markSize = countJumpsOff - countCodeOff, 12, 9, 8
 	b := unsafe.Slice((*byte)(countsAddr()), most)

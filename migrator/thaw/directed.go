@@ -10,10 +10,11 @@ import (
 	"mosix/internal/stub"
 )
 
-// Directed reports whether a signal that thread tid of the shadow pid took was sent to that thread
-// alone, and not to the process. The siginfo shows this only for tgkill. For POSIX timers and
-// descriptors the kernel can be asked. For a queued signal (SI_QUEUE) it cannot: then Directed
-// checks whether the first thread would have taken a signal that was sent to the process.
+// Directed reports whether a signal was sent to thread tid of shadow pid alone, and not to the
+// whole process. The thread has received that signal. The siginfo shows the answer only for tgkill.
+// For POSIX timers and descriptors, Directed asks the kernel. The kernel has no answer for a queued
+// signal (SI_QUEUE). Such a signal counts as directed if the first thread would have received a
+// signal for the whole process.
 func Directed(pid, tid int, g *region.Region, si *abi.Siginfo) bool {
 	fd, ready := si.ReadyFD()
 	switch code := si.Code(); {
@@ -29,7 +30,8 @@ func Directed(pid, tid int, g *region.Region, si *abi.Siginfo) bool {
 	return false
 }
 
-// timerSignalsThread reports whether the POSIX timer id of process pid signals one thread; gone is the answer for a timer that was deleted.
+// timerSignalsThread reports whether the POSIX timer id of process pid signals one thread. It
+// returns the value of gone if the timer was deleted.
 func timerSignalsThread(pid, id int, gone bool) bool {
 	timers, err := procfs.Default.Timers(pid)
 	if err != nil {
@@ -47,21 +49,22 @@ func timerSignalsThread(pid, id int, gone bool) bool {
 func ownedByThread(pid, fd int) bool {
 	pidfd, err := kern.PidfdOpen(pid)
 	if err != nil {
-		return false // it has ended
+		return false // the process has ended
 	}
 	defer pidfd.Close()
 	f, err := kern.PidfdGetfd(pidfd, fd, "descriptor")
 	if err != nil {
-		return false // it was closed: the process as a whole gets the signal
+		return false // fd was closed: the signal goes to the whole process
 	}
 	defer f.Close()
 	is, err := kern.OwnerIsThread(f)
 	return is && err == nil
 }
 
-// passedBy reports whether thread tid took a signal that the first thread would have taken if it
-// had been sent to the process. If the first thread blocks all signals now, because it is recording
-// one or is stopped, its mask in the stub's loop counts.
+// passedBy reports whether the first thread would have received the signal in bit, had it been sent
+// to the process. Thread tid has received it instead. The first thread blocks all signals while it
+// records a signal or is stopped. In that case passedBy uses its mask in the stub's loop
+// (Slot.Idle).
 func passedBy(pid, tid int, g *region.Region, bit uint64) bool {
 	st, err := procfs.Default.TaskStatus(pid, pid)
 	if err != nil || st.SigBlk&bit == 0 {
@@ -70,13 +73,15 @@ func passedBy(pid, tid int, g *region.Region, bit uint64) bool {
 	return deaf(st.SigBlk) && slotOf(g, pid, func(s *stub.Slot) bool { return s.Idle&bit == 0 }) && slotOf(g, tid, func(s *stub.Slot) bool { return s.Mask&bit == 0 })
 }
 
-// deaf reports whether a thread that blocks set takes no signal at all.
+// deaf reports whether the signal mask set blocks all signals.
 func deaf(set uint64) bool {
-	const never = 1<<(abi.SIGKILL-1) | 1<<(abi.SIGSTOP-1) | 1<<(abi.SIGTRAP-1) // that are not blocked, or not always
+	// SIGKILL and SIGSTOP cannot be blocked, and SIGTRAP is not always blocked.
+	const never = 1<<(abi.SIGKILL-1) | 1<<(abi.SIGSTOP-1) | 1<<(abi.SIGTRAP-1)
 	return set|never == ^uint64(0)
 }
 
-// slotOf returns the result of f for the slot of thread tid of a shadow, or false if it has none.
+// slotOf returns the result of f for the slot of thread tid of a shadow, or false if the thread has
+// no slot.
 func slotOf(g *region.Region, tid int, f func(*stub.Slot) bool) bool {
 	for i := range g.Slots {
 		if s := g.Slot(i); int(s.TID) == tid {

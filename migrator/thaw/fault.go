@@ -14,17 +14,18 @@ import (
 	"mosix/internal/tracer"
 )
 
-// An instruction that faults can end its process with a core file, which needs memory that home
-// does not have. So a guest that may leave a core file gets a handler of ours for each fault signal
-// that it does not handle. The handler makes a system call that does not exist, which brings the
-// guest home. There the thread executes the instruction and faults again, and home's kernel writes
-// the core file.
+// A faulting instruction can kill its process with a core dump. Home cannot write the core file
+// while the memory is on the host. So a guest that may dump core gets our handler for each fault
+// signal that it does not handle. The handler makes a system call that does not exist, which brings
+// the guest home. At home the thread executes the instruction and faults again, and home's kernel
+// writes the core file.
 //
-// A guest that blocks the signal of its fault, or has no room on its stack for the handler, ends on
-// its host without a core file.
+// A guest that blocks the fault signal dies on its host without a core file. So does a guest whose
+// stack has no room for the handler.
 //
 // If home's processor has instructions that this host lacks, the guest always gets that handler for
-// SIGILL, even in place of its own. The instruction is then executed at home (decision 0026).
+// SIGILL, even if the program has its own handler. The instruction is then executed at home
+// (decision 0026).
 
 // catchIllegal marks SIGILL as a signal for which the guest of region g gets our handler, whatever
 // its own action is.
@@ -34,24 +35,25 @@ func catchIllegal(g *region.Region) {
 }
 
 // blocksIllegal reports whether a missing instruction would kill a thread with this mask here,
-// because it blocks SIGILL. The short time for which a C library or Go's runtime blocks all 64
-// signals does not count.
+// because it blocks SIGILL. Masks of all 64 signals do not count, because a C library or Go's
+// runtime sets them only for a moment.
 func blocksIllegal(mask uint64) bool {
 	return mask&abi.SigBit(abi.SIGILL) != 0 && !OfRuntime(mask)
 }
 
-// OfRuntime reports whether a mask is one that only a C library or a language runtime sets, and
-// only for a moment.
+// OfRuntime reports whether mask blocks signals 32 and 33. Only a C library or a language runtime
+// sets such a mask, and only for a moment.
 func OfRuntime(mask uint64) bool {
-	const cancel, setXID = 32, 33 // SIGCANCEL and SIGSETXID, which sigprocmask of the C library leaves out
+	const cancel, setXID = 32, 33 // SIGCANCEL and SIGSETXID; libc's sigprocmask never blocks them
 	both := abi.SigBit(cancel) | abi.SigBit(setXID)
 	return mask&both == both
 }
 
 // Many libraries start threads that block all signals. On a host that lacks instructions SIGILL is
 // unblocked in such a thread, and blocked again at home. Region.Unblocked lists these threads. No
-// handler can run in them, so no signal frame contains a mask that must be corrected. They go home
-// before they read or change their mask, or create a thread that inherits it.
+// handler can run in them, so no signal frame contains a mask that must be corrected. The guest
+// goes home before such a thread reads or changes its mask, or creates a thread that inherits the
+// mask.
 
 // unblockIllegal unblocks SIGILL in thread th, whose TID on this host is tid.
 func unblockIllegal(g *region.Region, th *image.Thread, tid int) error {
@@ -82,7 +84,7 @@ func IsUnblocked(g *region.Region, tid int) bool {
 	return false
 }
 
-// ForgetUnblocked removes a thread that ends from the list, because its TID may be reused.
+// ForgetUnblocked removes an exiting thread from Region.Unblocked, because its TID may be reused.
 func ForgetUnblocked(g *region.Region, tid int) {
 	const none = ^uint32(0) // 0 would end the list
 	for i := range g.Unblocked() {
@@ -93,14 +95,14 @@ func ForgetUnblocked(g *region.Region, tid int) {
 }
 
 // faultAction returns the signal action with our handler. It blocks all signals, because the thread
-// executes nothing more of its program here.
+// must run no more of its program on this host.
 func faultAction(g *region.Region) abi.SigAction {
 	return abi.SigAction{Handler: uint64(g.At(g.Code.At.Fault)), Flags: abi.SASiginfo | abi.SAOnStack | abi.SANoDefer | abi.SARestorer,
 		Restorer: uint64(g.At(g.Code.At.Restorer)), Mask: ^uint64(0)}
 }
 
-// action returns the action that process p gets for signal s: its own one, or our fault handler if
-// the guest may leave a core file or lacks instructions (see catchIllegal).
+// action returns the action that process p gets for signal s. This is the program's own action, or
+// our fault handler if the guest may dump core or the host lacks instructions (see catchIllegal).
 func action(p *tracer.Process, m *image.Process, s int, home bool) abi.SigAction {
 	a := m.Actions[s]
 	if home {
@@ -114,14 +116,16 @@ func action(p *tracer.Process, m *image.Process, s int, home bool) abi.SigAction
 		h.FaultActions[i] = a
 		return faultAction(p.Region)
 	}
-	if BlocksIllegalIn(p.Region, a) { // a missing instruction in this handler would kill the guest
+	// With SIGILL blocked, an instruction that the host lacks would kill the guest in this handler.
+	if BlocksIllegalIn(p.Region, a) {
 		p.Region.Lacking().Handled |= abi.SigBit(s)
 		a.Mask &^= abi.SigBit(abi.SIGILL)
 	}
 	return a
 }
 
-// BlocksIllegalIn reports whether a is a handler that blocks SIGILL, on a host where it must not.
+// BlocksIllegalIn reports whether a is a handler that blocks SIGILL, and the host lacks
+// instructions that the guest may use.
 func BlocksIllegalIn(g *region.Region, a abi.SigAction) bool {
 	return g.Lacking().Host != 0 && a.Handler != abi.SigDfl && a.Handler != abi.SigIgn && a.Mask&abi.SigBit(abi.SIGILL) != 0
 }
@@ -141,10 +145,11 @@ func OwnActions(g *region.Region, m *image.Process) {
 	}
 }
 
-// Offsets in what the kernel writes on the stack for a handler: a return address, struct ucontext with struct sigcontext in it, struct siginfo.
+// Offsets in a signal frame. The frame consists of a return address, a struct ucontext that
+// contains a struct sigcontext, and a struct siginfo.
 const (
 	frameContext = 8
-	frameMachine = frameContext + 40 // R8 …
+	frameMachine = frameContext + 40 // struct sigcontext, which begins with R8
 	frameFP      = frameMachine + 184
 	frameMask    = frameMachine + 256
 	frameInfo    = frameMask + 8
@@ -153,8 +158,8 @@ const (
 
 // Refault moves every stopped thread that is in our fault handler back to the instruction that
 // faulted, with its registers and its mask. If the signal was sent by a process, it is queued
-// again. A thread that has jumped to the handler without a signal frame stays there: it goes home
-// like any other, and faults there.
+// again. A thread that has jumped to the handler without a signal frame is not changed. It goes
+// home like any other thread, and faults at home.
 func Refault(p *tracer.Process) error {
 	code := mem.Range{Start: p.Region.At(p.Region.Code.At.Fault), End: p.Region.At(p.Region.Code.At.FaultEnd)}
 	for _, t := range p.Held() {

@@ -11,14 +11,14 @@ import (
 	"mosix/internal/tracer"
 )
 
-// Signal frames that a process has on its stacks when it moves.
+// This file finds and corrects the signal frames on the stacks of a process that moves.
 
-// stackAbove reads up to 256 KiB of a stack from sp on, rounded down to a multiple of 8.
+// stackAbove reads up to 256 KiB of a stack, starting at sp rounded down to a multiple of 8.
 func stackAbove(p *tracer.Process, sp mem.Addr) []byte {
 	const depth = 256 << 10
 	b := make([]byte, depth)
 	n, _ := kern.ReadVM(p.PID, b, mem.Range{Start: sp &^ 7, End: sp&^7 + depth})
-	if n <= 0 { // the stack ends within: page by page
+	if n <= 0 { // the stack ends within these 256 KiB: read it page by page
 		for n = 0; n < depth; {
 			step := mem.PageSize - int(sp&^7+mem.Addr(n))%mem.PageSize
 			k, err := kern.ReadVM(p.PID, b[n:min(n+step, depth)], mem.Range{Start: sp&^7 + mem.Addr(n), End: sp&^7 + mem.Addr(min(n+step, depth))})
@@ -31,10 +31,10 @@ func stackAbove(p *tracer.Process, sp mem.Addr) []byte {
 	return b[:max(n, 0)]
 }
 
-// isFrame reports whether the word at i of the stack b, which begins at the address base, is the
-// RIP of a complete signal frame. It checks what the kernel has written around it. In struct
-// ucontext these are the flags and an empty link. In struct sigcontext they are EFLAGS, the code
-// segment, and the pointer to the FPU state, which lies above.
+// isFrame reports whether the word at offset i of stack b is the RIP of a complete signal frame. b
+// begins at address base. isFrame checks the fields that the kernel writes around RIP. In struct
+// ucontext these are uc_flags and a zero uc_link. In struct sigcontext they are EFLAGS, the code
+// segment, and the pointer to the FPU state, which lies above the frame.
 func isFrame(b []byte, i int, base uint64) bool {
 	const toFlags, toLink, flags, segments, fpstate = 168, 160, 8, 16, 56
 	if i < toFlags || i+fpstate+8 > len(b) {
@@ -49,8 +49,8 @@ func isFrame(b []byte, i int, base uint64) bool {
 		fp > base+uint64(i) && fp < base+uint64(i)+64<<10
 }
 
-// startAgain changes the RIP of stopped threads, and of signal frames on their stacks, as again
-// says. again returns the address at which to continue, or false if a thread can continue at rip.
+// startAgain rewrites the RIP of stopped threads, and of the signal frames on their stacks. The
+// callback again returns the new address, or false if rip needs no change.
 func startAgain(p *tracer.Process, again func(rip uint64) (uint64, bool)) error {
 	for _, t := range p.Held() {
 		if to, in := again(t.Regs.RIP); in {
@@ -71,11 +71,12 @@ func startAgain(p *tracer.Process, again func(rip uint64) (uint64, bool)) error 
 	return nil
 }
 
-// signalStack is the size of an alternate signal stack that has room for the registers of every processor: SIGSTKSZ of the C
-// libraries.
+// signalStack is the size of an alternate signal stack that has room for the registers of every
+// processor: SIGSTKSZ of the C libraries.
 const signalStack = 8192
 
-// checkSignalStack refuses a guest's thread whose alternate signal stack may be too small for the frames of this processor.
+// checkSignalStack refuses a guest's thread whose alternate signal stack may be too small for the
+// frames of this processor.
 func checkSignalStack(th *image.Thread, own []byte) error {
 	size := kern.XStateSize(own)
 	if alt := th.Alt; alt.Flags&abi.SSDisable == 0 && size > len(th.XState) && alt.Size < signalStack {
@@ -86,15 +87,16 @@ func checkSignalStack(th *image.Thread, own []byte) error {
 }
 
 // fitFrames adapts the signal frames on the stacks of thread th to the XSAVE layout of this
-// processor, which this kernel expects when the handlers return. The thread comes from a processor
-// with another layout.
+// processor. This kernel expects that layout when the handlers return. The thread comes from a
+// processor with another layout.
 func fitFrames(p *tracer.Process, th *image.Thread, own []byte) error {
 	size := kern.XStateSize(own)
-	const toSP, toFP = 8, 56 // from RIP, in struct sigcontext
+	const toSP, toFP = 8, 56 // offsets in struct sigcontext: RSP below RIP, fpstate above it
 	type span struct{ from, to mem.Addr }
 	var seen []span
 	le := binary.LittleEndian
-	// A handler on an alternate stack has interrupted code on another one, where there may be more frames.
+	// A handler on an alternate stack has interrupted code on another stack, which may have more
+	// frames.
 	for next := []mem.Addr{mem.Addr(th.Regs.RSP)}; len(next) > 0 && len(seen) < 16; next = next[1:] {
 		sp := next[0] &^ 7
 		known := false

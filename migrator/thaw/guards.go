@@ -14,9 +14,9 @@ import (
 	"mosix/internal/tracer"
 )
 
-// OlderKernel, armed with an error, makes this host treat its guests as if its kernel were older.
-// It then has no guard pages (Linux 6.13), only the first size of rseq areas (6.3), and may lose
-// the answer to a system call (6.18).
+// OlderKernel is a fault point for tests. When armed with an error, it makes this host act as if
+// its kernel were older. The host then lacks guard pages (Linux 6.13) and rseq sizes other than
+// FirstRseq (6.3). It may also lose the answer to a system call (fixed in 6.18).
 var OlderKernel = fault.Register("older-kernel")
 
 func lacks(p *feature.Probe) bool {
@@ -24,7 +24,8 @@ func lacks(p *feature.Probe) bool {
 }
 
 // installCalls returns the system calls that install the guard pages guards in the areas as. The
-// kernel installs none in locked memory, so this is unlocked before and locked again afterwards.
+// kernel refuses guard pages in locked memory, so the calls unlock such ranges first, and lock them
+// again afterwards.
 func installCalls(as []image.Area, guards []mem.Range) (calls []stub.Call) {
 	const onFault = 1
 	for _, r := range guards {
@@ -66,8 +67,8 @@ func (g *Guest) guard(l *tracer.Thread, guards []mem.Range) error {
 	return nil
 }
 
-// standForGuards maps an empty memfd with PROT_NONE at rs, parts of areas with protection prot. See
-// image.GuardName.
+// standForGuards maps an empty memfd with PROT_NONE over each range of rs, in place of guard pages.
+// The ranges lie in areas with protection prot. See image.GuardName.
 func standForGuards(l *tracer.Thread, prot uint8, rs []mem.Range) error {
 	const cloexec = 1
 	at, b := scratchAt(l.Proc, 0)
@@ -85,8 +86,8 @@ func standForGuards(l *tracer.Thread, prot uint8, rs []mem.Range) error {
 	return err
 }
 
-// unguard removes guards, the guard pages of a shadow with the areas as, because its guest may have
-// other ones by now.
+// unguard removes the guard pages guards from a shadow, as far as they lie in its areas. The guest
+// may have changed its guard pages while it was away.
 func unguard(l *tracer.Thread, as []image.Area, guards []mem.Range) error {
 	gone := mem.Subtract(guards, image.Ranges(as))
 	var calls []stub.Call
@@ -97,7 +98,8 @@ func unguard(l *tracer.Thread, as []image.Area, guards []mem.Range) error {
 	return err
 }
 
-// FirstRseq is the size of an rseq area, in bytes, that every kernel takes. Before Linux 6.3 it is the only one.
+// FirstRseq is the original size of an rseq area, in bytes, which every kernel accepts. Kernels
+// before Linux 6.3 accept no other size.
 const FirstRseq = 32
 
 // OneRseqSize reports whether this host's kernel accepts only FirstRseq.
@@ -113,7 +115,7 @@ func rseqCall(th *image.Thread, size uint32) stub.Call {
 func widenRseq(g *region.Region, m *image.Process) {
 	f, err := image.Decode(g.Record())
 	if err != nil || len(f.Members) == 0 {
-		return // there is nothing to compare with
+		return // without a record, the original sizes are unknown
 	}
 	for i := range m.Threads {
 		th := &m.Threads[i]

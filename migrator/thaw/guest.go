@@ -31,24 +31,24 @@ type Clocks struct{ Mono, Boot, Real int64 }
 // Plan describes the process for which Prepare creates a guest.
 type Plan struct {
 	Process id.Process
-	TIDs    []id.HomePID // the leader first
+	TIDs    []id.HomePID // all threads, with the leader first
 	VDSO    VDSO
 	Base    mem.Addr // address of the region at home
 	Clocks  Clocks
 	Cgroup  []string // directories in which to create the guest's cgroup
 	Limits  [16][2]uint64
-	Filter  []byte // the seccomp program, as the kernel reads it; Final needs it
-	Lacks   bool   // this host's processor lacks instructions that the process may use: see catchIllegal
+	Filter  []byte // the seccomp filter in the kernel's format; Final installs it
+	Lacks   bool   // the host lacks instructions that the process may use; see catchIllegal
 }
 
-// Nest is a family of guests that is being built, with their common parts: the keeper and its
+// Nest is a family of guests that is being built. It holds their common parts: the keeper and its
 // namespaces, the cgroups, and the stand-ins for files. All its methods, and those of its guests,
 // must run on the tracer's thread that created it.
 type Nest struct {
 	Keeper  *tracer.Process
-	LastPID int      // the keeper's descriptor of ns_last_pid, which sets the next PID; negative: none
-	Cgroups []string // created for the family
-	Guests  []*Guest // the family, its first member first
+	LastPID int      // the keeper's fd of ns_last_pid, which sets the next PID; negative if none
+	Cgroups []string // cgroup directories that were created for the family
+	Guests  []*Guest // the members of the family, in the order of the image
 
 	proc    *os.Process
 	objects map[image.Object]*standIn
@@ -59,18 +59,18 @@ type Guest struct {
 	*Nest
 	Plan     Plan
 	P        *tracer.Process
-	Listener *os.File // of its seccomp filter
+	Listener *os.File // notification descriptor of the guest's seccomp filter
 	KeeperFD int      // the keeper's descriptor of the listener
 
-	touches uint32 // as in stub.Member
+	touches uint32 // value for stub.Member.Touches
 	tids    map[id.HomePID]int
 	areas   []image.Area
-	parts   map[mem.Range]bool // areas that were put together from several
+	parts   map[mem.Range]bool // areas that were assembled from several mappings; see unite
 	lost    map[mem.Addr]bool  // pages that could not be written, and were not received again
 
 	protected map[mem.Range]uint8 // read-only areas that already have their final protection
 	patched   bool                // PatchClocks has been called
-	foreign   bool                // see Foreign
+	foreign   bool                // the guest has a copy of home's vDSO; see Foreign
 }
 
 // Prepare starts a keeper, and creates the empty first process of a family, with its threads, in
@@ -140,7 +140,7 @@ func (g *Guest) create(code *stub.Code) error {
 	return g.empty(child, code)
 }
 
-// enterCgroups puts the keeper, and so all its later children, into a cgroup of its own below each
+// enterCgroups puts the keeper, and thus all its future children, into a new cgroup below each
 // configured directory.
 func (g *Guest) enterCgroups() error {
 	for _, dir := range g.Plan.Cgroup {
@@ -179,7 +179,7 @@ func (g *Guest) isolate(k *tracer.Thread) error {
 	if err != nil {
 		return err
 	}
-	g.LastPID = int(fd) // without it guests go home for every process and thread that they create
+	g.LastPID = int(fd) // if negative, a guest must go home to create a process or thread
 	str := func(off int, s string) uint64 {
 		copy(b[off:], append([]byte(s), 0))
 		return at + uint64(off)
@@ -205,8 +205,8 @@ func secNsec(ns int64) string {
 	return fmt.Sprintf("%d %d", s, n)
 }
 
-// clone creates a process with the PID tid through the stopped thread t or, if exitSignal is 0, a
-// thread.
+// clone makes the stopped thread t create a process with the PID tid, and returns its ID on this
+// host. If exitSignal is 0, it creates a thread instead.
 func (g *Guest) clone(t *tracer.Thread, exitSignal uint64, tid id.HomePID) (int, error) {
 	at, b := scratchAt(t.Proc, 0)
 	var flags uint64
@@ -228,7 +228,8 @@ func (g *Guest) clone(t *tracer.Thread, exitSignal uint64, tid id.HomePID) (int,
 	return t.Proc.NewTask, nil
 }
 
-// empty turns the keeper's child into a process with nothing but the region and home's vDSO, and makes its threads.
+// empty turns the keeper's child into a process with nothing but the region and home's vDSO, and
+// creates its threads.
 func (g *Guest) empty(pid int, code *stub.Code) error {
 	p, err := tracer.Open(pid, code)
 	if err != nil {
@@ -275,8 +276,8 @@ func (g *Guest) empty(pid int, code *stub.Code) error {
 	return nil
 }
 
-// limit sets the guest's memory limits to those at home, as far as its hard limits on this node
-// allow. RLIMIT_AS is larger by the size of the region.
+// limit sets the guest's memory limits to the values at home, capped by its hard limits on this
+// node. RLIMIT_AS is raised by the size of the region.
 func (g *Guest) limit(l *tracer.Thread) error {
 	have, err := procfs.Default.Limits(g.P.PID)
 	if err != nil {
@@ -315,7 +316,8 @@ func (g *Guest) addThread(tid id.HomePID) error {
 	return err
 }
 
-// Layout makes the guest's areas equal to as, and empties zap.
+// Layout gives the guest exactly the areas in the list as, and discards the pages in the ranges
+// zap.
 func (g *Guest) Layout(as []image.Area, zap []mem.Range) error {
 	if err := image.CheckAreas(as); err != nil {
 		return err
@@ -349,7 +351,7 @@ func (g *Guest) Layout(as []image.Area, zap []mem.Range) error {
 	for _, a := range as {
 		if prot, ok := g.protected[a.Range]; ok && prot == a.Prot {
 			if c := image.Find(was, a.Start); c != nil && c.Range == a.Range && c.Prot == a.Prot && (&piece{a, c}).stays() {
-				protected[a.Range] = prot // its protection was not changed above
+				protected[a.Range] = prot // the calls above have not changed this protection
 			}
 		}
 	}
@@ -369,8 +371,8 @@ func (g *Guest) forget(was []image.Area, zap []mem.Range) {
 	}
 }
 
-// Settle is called after each precopy round, while the process still runs at home. It does what
-// would otherwise be left to Final, which repeats it only for later changes.
+// Settle is called after each precopy round, while the process still runs at home. It protects
+// read-only areas and patches the clocks, so that Final has to handle only later changes.
 func (g *Guest) Settle() error {
 	if err := g.close(g.P.Leader(), false); err != nil {
 		return err
@@ -378,8 +380,8 @@ func (g *Guest) Settle() error {
 	return g.setClocks()
 }
 
-// close sets the protection of read-only areas. Pages of private ones can still be written through
-// /proc/PID/mem. Those of shared ones cannot, so these are protected only with last.
+// close sets the protection of read-only areas. /proc/PID/mem can still write to private read-only
+// areas, but not to shared areas. So shared areas are protected only if last is true.
 func (g *Guest) close(l *tracer.Thread, last bool) error {
 	var calls []stub.Call
 	for _, a := range g.areas {
@@ -400,9 +402,9 @@ func (g *Guest) setClocks() error {
 	return PatchClocks(g.P, g.Plan.VDSO.Data, g.Plan.Clocks.Real)
 }
 
-// Pages writes a frame of memory. A page cannot be written if the guest still has a file there that
-// ends before it, while the process has mapped other memory since its areas were read. The source
-// sends such pages again. Final fails if one is still missing.
+// Pages writes a frame of memory into the guest. The process may have replaced a file mapping after
+// the source read its areas. The guest then still maps the file, and pages past the end of the file
+// cannot be written. The source sends such pages again. Final fails if a page is still missing.
 func (g *Guest) Pages(frame []byte) error {
 	lost, err := pages.Write(g.P.PID, g.P.Mem, frame)
 	if err != nil {
@@ -422,7 +424,7 @@ func (g *Guest) Pages(frame []byte) error {
 	for _, at := range lost {
 		g.lost[at] = true
 	}
-	const most = 1 << 16 // a process maps fewer while its areas are being read
+	const most = 1 << 16 // more pages than a process maps while the source reads its areas
 	if len(g.lost) > most {
 		return g.whole()
 	}
@@ -442,12 +444,13 @@ func (g *Guest) whole() error {
 	return fmt.Errorf("%d pages, from %#x on (%s), could not be written into the guest of %v", len(g.lost), uint64(first), where, g.Plan.Process)
 }
 
-// Final completes the guests from the image of the family. After it only Ready and Run remain.
+// Final completes the guests from the image of the family. The caller must then call Ready and Run.
 func (n *Nest) Final(f *image.Family) error {
 	if len(f.Members) != len(n.Guests) {
 		return fmt.Errorf("the image of %v has %d processes, %d were prepared", f.Process, len(f.Members), len(n.Guests))
 	}
-	for i, g := range n.Guests { // all before the first call of final, which closes the stand-ins of a guest
+	// Lay out all guests first, because final closes a guest's descriptors of the stand-ins.
+	for i, g := range n.Guests {
 		if g.Plan.Process.PID != f.Members[i].PID {
 			return fmt.Errorf("process %d in the image of %v has PID %d, but %v was prepared", i, f.Process, f.Members[i].PID, g.Plan.Process)
 		}
@@ -509,7 +512,8 @@ func (g *Guest) final(m *image.Process) error {
 			return err
 		}
 	}
-	for _, t := range g.P.Held() { // before the seccomp filter is installed, which would stop these calls
+	// Queue the signals before the seccomp filter is installed, which would intercept these calls.
+	for _, t := range g.P.Held() {
 		for _, si := range t.Stash {
 			if err := t.QueueSignal(si, false); err != nil {
 				return err
@@ -525,15 +529,15 @@ func (g *Guest) final(m *image.Process) error {
 	if err := g.guard(l, m.Guards); err != nil {
 		return err
 	}
-	// The limits come last: while the guest is built, it needs more memory than the process, and
-	// queues its own signals.
+	// Set the limits last: while the guest is being built, it needs more memory than the process,
+	// and queues signals to itself.
 	if err := g.limit(l); err != nil {
 		return err
 	}
 	return g.install(l)
 }
 
-// sameThreads creates and ends threads until the guest has those of the image.
+// sameThreads creates and ends threads until the guest has the threads of the image.
 func (g *Guest) sameThreads(m *image.Process) error {
 	want := map[id.HomePID]bool{}
 	for i := range m.Threads {
@@ -560,9 +564,9 @@ func (g *Guest) sameThreads(m *image.Process) error {
 	return nil
 }
 
-// Kept reports whether the shadow keeps the content of a while the process is away, because the
-// process cannot write it and it belongs to a file. a is an area of the image with which the
-// process left.
+// Kept reports whether the shadow keeps the content of area a while the process is away. It does so
+// for file mappings that the process cannot write. a comes from the image with which the process
+// left home.
 func Kept(a image.Area) bool { return a.File && !a.Writable() && a.Prot != abi.ProtNone }
 
 // install installs the seccomp filter in all threads. The keeper gets a copy of the listener, and
@@ -583,7 +587,7 @@ func (g *Guest) install(l *tracer.Thread) error {
 	if g.Listener, err = kern.PidfdGetfd(g.P.Pidfd, int(fd), "seccomp listener"); err != nil {
 		return err
 	}
-	_ = kern.NotifSyncWakeUp(g.Listener) // a hint: without it calls are slower
+	_ = kern.NotifSyncWakeUp(g.Listener) // only an optimization: if it fails, calls are slower
 	if g.KeeperFD, err = takeFD(g.Keeper.Leader(), g.Plan.Process.PID, int(fd)); err != nil {
 		return err
 	}
@@ -596,7 +600,7 @@ func (g *Guest) install(l *tracer.Thread) error {
 	return kern.SetOptions(l.TID, g.P.Options)
 }
 
-// Ready starts the keeper, which ends the guests after lease.
+// Ready lets the keeper run its loop, which kills the guests when the lease expires.
 func (n *Nest) Ready(lease time.Duration, epoch id.Epoch, host id.Node) error {
 	k := n.Keeper.Leader()
 	r := n.Keeper.Region
@@ -625,7 +629,7 @@ func (n *Nest) Ready(lease time.Duration, epoch id.Epoch, host id.Node) error {
 		return err
 	}
 	// The keeper runs from here on, so that it enforces the lease while this agent waits for
-	// Commit. It still dies with its tracer.
+	// Commit. Until Run, it still dies with this agent (PTRACE_O_EXITKILL).
 	if err := k.PutBack(); err != nil {
 		return err
 	}
@@ -711,8 +715,8 @@ func (n *Nest) Discard() {
 	n.proc = nil
 }
 
-// RemoveCgroups removes the cgroups of a guest that has ended. The kernel may need a moment until they are empty: those that are
-// not at once are removed later.
+// RemoveCgroups removes the cgroups of a guest that has ended. The kernel may need a moment to
+// empty a cgroup. If it takes over 100 ms, a goroutine keeps trying for a minute.
 func RemoveCgroups(dirs []string) {
 	var later []string
 	for _, d := range dirs {
@@ -759,7 +763,7 @@ func HostTIDs(pid int) (map[id.HomePID]int, error) {
 	return out, nil
 }
 
-// SortedTIDs returns the keys of m in ascending order, but the leader first.
+// SortedTIDs returns the keys of m with the leader first, and the others in ascending order.
 func SortedTIDs(m map[id.HomePID]int, leader id.HomePID) []id.HomePID {
 	out := make([]id.HomePID, 0, len(m))
 	for t := range m {

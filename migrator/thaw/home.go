@@ -14,24 +14,25 @@ import (
 
 // homeLayout changes the areas of a stopped shadow to those of an image. Memory that has not
 // changed stays. Missing anonymous memory is mapped. A missing file mapping is copied by mremap
-// from another area that maps the same part of the file. There is always one, because a shadow
-// keeps its file mappings.
+// from another area that maps the same part of the file. Such an area always exists, because a
+// shadow keeps its file mappings.
 type homeLayout struct {
 	p     *tracer.Process
 	l     *tracer.Thread
 	shelf *pages.Shelf
 
 	cur    []image.Area
-	stage  []stub.Call // calls that copy file mappings to room
+	stage  []stub.Call // calls that copy file mappings to the addresses at room
 	place  []stub.Call // calls that create the areas
 	advice []stub.Call
 	last   []stub.Call // calls that protect shared areas, after their pages are written
-	room   mem.Addr    // free addresses for the copies
+	room   mem.Addr    // next free address for temporary copies of file mappings
 	locked []mem.Range
-	parts  []image.Area // wanted areas that were put together from several
+	parts  []image.Area // wanted areas that were assembled from several mappings; see unite
 }
 
-// layOut changes the areas. Private pages that this would lose go on the shelf.
+// layOut changes the shadow's areas to want. It saves private pages that the change would discard
+// in h.shelf.
 func (h *homeLayout) layOut(want []image.Area, known Memory) error {
 	var err error
 	if h.cur, err = areasOf(h.p); err != nil {
@@ -78,7 +79,9 @@ func (h *homeLayout) layOut(want []image.Area, known Memory) error {
 			return fmt.Errorf("system call %d(%#x, %d): %w", calls[i].Nr, calls[i].Args[0], calls[i].Args[1], explainErrno(calls[i], kern.Errno(-ret)))
 		}
 	}
-	_, err = h.l.Batch(h.advice) // advice that this kernel does not know had no effect before either
+	// Errors of madvise are ignored: advice that this kernel lacks had no effect before the move
+	// either.
+	_, err = h.l.Batch(h.advice)
 	return err
 }
 
@@ -94,7 +97,8 @@ func (h *homeLayout) keep(p *piece) {
 	h.advice = append(h.advice, adviceCalls(p.Range, p.cur.Advice|image.AdviceKnown, p.Advice)...)
 }
 
-// copyObject maps a part of a file at p, by copying areas that map it.
+// copyObject maps the part of a file that p needs, by copying existing mappings of that file with
+// mremap.
 func (h *homeLayout) copyObject(p *piece) error {
 	if p.cur != nil {
 		if err := h.save(*p.cur, p.Range); err != nil {
@@ -115,7 +119,8 @@ func (h *homeLayout) copyObject(p *piece) error {
 				continue
 			}
 			src := mem.Range{Start: c.Start + (x.Start - have.Start), End: c.Start + (x.End - have.Start)}
-			if err := h.save(*c, src); err != nil { // mremap moves its private pages to the copy
+			// Save the private pages of src, because mremap moves them to the copy.
+			if err := h.save(*c, src); err != nil {
 				return err
 			}
 			dst := mem.Range{Start: p.Start + (x.Start - in.Start), End: p.Start + (x.End - in.Start)}
@@ -140,10 +145,10 @@ func (h *homeLayout) copyObject(p *piece) error {
 	return nil
 }
 
-// grow extends a stack downward by an access to its new end, as stacks grow. A part that is mapped
-// by mmap would remain a separate area.
+// grow extends a stack downward by accessing its new lowest address, and reports whether that is
+// possible. A part that is added by mmap would remain a separate area.
 func (h *homeLayout) grow(p *piece) bool {
-	for _, c := range h.cur { // the kernel does not grow a stack closer to other memory
+	for _, c := range h.cur { // the kernel keeps stackGap free below a stack
 		if c.End <= p.Start && p.Start-c.End < stackGap {
 			return false
 		}
@@ -152,15 +157,15 @@ func (h *homeLayout) grow(p *piece) bool {
 	if above == nil || above.Start != p.End || !above.GrowsDown || above.File {
 		return false
 	}
-	// The kernel reads the path at this address, and so grows the stack.
+	// access(2) reads its path from this address, which makes the kernel grow the stack.
 	h.place = append(h.place, tracer.NewCall(abi.SysAccess, uint64(p.Start), 0))
 	return true
 }
 
-// stackGap is how far a stack stays away from what is below it (256 pages).
+// stackGap is the kernel's minimum distance between a stack and the area below it (256 pages).
 const stackGap = 1 << 20
 
-// save puts the private pages of r, a part of the shadow's area c, on the shelf.
+// save puts the private pages of r, a part of the shadow's area c, into h.shelf.
 func (h *homeLayout) save(c image.Area, r mem.Range) error {
 	if c.Shared {
 		return nil // the pages belong to the file
@@ -184,7 +189,7 @@ func (h *homeLayout) save(c image.Area, r mem.Range) error {
 	return nil
 }
 
-// empty empties the ranges rs, also where they are locked.
+// empty discards the pages in the ranges rs, including locked pages.
 func (h *homeLayout) empty(rs []mem.Range) error {
 	calls := zapCalls(mem.Subtract(rs, h.locked))
 	for _, r := range rs {

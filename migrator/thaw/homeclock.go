@@ -14,18 +14,18 @@ import (
 	"mosix/internal/tracer"
 )
 
-// Home's kernel does not know the CPU time that a process has used on other nodes, and cannot be
-// told. So the CPU-time clocks of the process would go back when it comes home. Programs read these
-// clocks through the vDSO, which makes the system call clock_gettime in one place. That place gets
-// a jump to code in the unused end of the vDSO, which adds the CPU time used on other nodes. A
-// forked child inherits this code, which recognizes it by its PID. For getrusage and times see
-// counts.go; /proc shows home's count only.
+// Home's kernel does not know the CPU time that a process has used on other nodes, and offers no
+// way to add it. So the CPU-time clocks of the process would jump back when it comes home. Programs
+// read these clocks through the vDSO, which makes the system call clock_gettime in one place. That
+// call is replaced by a jump to a hook in the unused end of the vDSO. The hook adds the CPU time
+// used on other nodes. A forked child inherits the hook, which adds nothing because the child's PID
+// differs. For getrusage and times see counts.go. /proc shows only the CPU time used at home.
 
-// cpuHook has the offsets of that system call (site) and of the unused end (pad) in this kernel's
-// vDSO. room is the size of the unused end, in bytes.
+// cpuHook has two offsets in this kernel's vDSO: site is the system call clock_gettime, and pad is
+// the unused end. room is the size of the unused end, in bytes.
 type cpuHook struct{ site, pad, room int }
 
-// askClock is the code of that system call: mov $228, %eax; syscall.
+// askClock is the code of the system call clock_gettime: mov $228, %eax; syscall.
 var askClock = []byte{0xb8, 0xe4, 0, 0, 0, 0x0f, 0x05}
 
 var errNoHook = errors.New("this kernel's vDSO reads CPU time in an unknown way, or has no room for the code that corrects it")
@@ -53,12 +53,12 @@ func findHook(vdso []byte) (h cpuHook, err error) {
 
 const (
 	hookCodeSize  = 192
-	hookEntrySize = 24 // number, seconds, nanoseconds
+	hookEntrySize = 24 // PID or TID, seconds, nanoseconds
 )
 
-// code returns the code for pad, in a vDSO that begins at base. The table follows it. The code uses
-// only registers that a system call changes, and no stack. So a thread that is stopped in it can
-// restart at the site.
+// code returns the hook's machine code for offset pad of a vDSO that begins at base. The table of
+// CPU times follows the code. The code uses only registers that a system call changes, and no
+// stack. So a thread that is stopped in it can restart at the site.
 func (h cpuHook) code(base mem.Addr) []byte {
 	var b []byte
 	labels := map[string]int{}
@@ -76,7 +76,7 @@ func (h cpuHook) code(base mem.Addr) []byte {
 	}
 	const je, jne, jns, jl, jmp = 0x74, 0x75, 0x79, 0x7c, 0xeb
 
-	back := func() { // jmp to what follows the site
+	back := func() { // jmp to the instruction after the site
 		emit(0xe9)
 		b = binary.LittleEndian.AppendUint32(b, uint32(h.site+len(askClock)-(h.pad+len(b)+4)))
 	}
@@ -138,8 +138,8 @@ func (h cpuHook) code(base mem.Addr) []byte {
 	return b
 }
 
-// table returns the table after the code: an entry for the process, entries for as many threads as
-// fit, and an empty one.
+// table returns the table that follows the hook's code. It has an entry for the process, entries
+// for as many threads as fit, and a final empty entry.
 func (h cpuHook) table(m *image.Process) []byte {
 	var b []byte
 	entry := func(n uint32, ns uint64) {
@@ -168,7 +168,8 @@ func showAway(p *tracer.Process, m *image.Process, children *Children) error {
 	return errors.Join(showClock(p, m), showCounts(p, c))
 }
 
-// showClock does this for the CPU-time clocks, which are read through the vDSO.
+// showClock installs the hook in the vDSO, so that the CPU-time clocks include the time used on
+// other nodes.
 func showClock(p *tracer.Process, m *image.Process) error {
 	h, err := ownHook()
 	if err != nil {
@@ -208,8 +209,8 @@ func (h cpuHook) beginAgain(r *abi.Regs, vdso mem.Addr) {
 	}
 }
 
-// again returns the address at which a thread must restart that was stopped at rip. in is false if
-// it need not. vdso is the address of its vDSO.
+// again returns the restart address for a thread that was stopped at rip. in is false if the thread
+// needs no restart. vdso is the address of the process's vDSO.
 func (h cpuHook) again(vdso mem.Addr, rip uint64) (again uint64, in bool) {
 	at := int(mem.Addr(rip) - vdso)
 	in = mem.Addr(rip) >= vdso && (at > h.site && at < h.site+len(askClock) || at >= h.pad && at < h.pad+hookCodeSize)
@@ -221,7 +222,7 @@ func (h cpuHook) again(vdso mem.Addr, rip uint64) (again uint64, in bool) {
 func RewindCPUClock(p *tracer.Process) error {
 	h, err := ownHook()
 	if err != nil {
-		return nil // then no process has a hook
+		return nil // no hook fits this vDSO, so no process has one
 	}
 	r, _, err := findVDSO(p.PID, "[vdso]")
 	if errors.Is(err, errNoVDSO) {
@@ -232,18 +233,18 @@ func RewindCPUClock(p *tracer.Process) error {
 	}
 	now := make([]byte, len(askClock))
 	if n, err := p.ReadMemory(r.Start+mem.Addr(h.site), now); err != nil || n < len(now) || bytes.Equal(now, askClock) {
-		return err // it has never been away
+		return err // if err is nil, the vDSO has no hook
 	}
 	return startAgain(p, func(rip uint64) (uint64, bool) { return h.again(r.Start, rip) })
 }
 
 // fillHook writes the code of the hook into a guest's vDSO too, with an empty table and without the
-// jump to it. A signal handler that is still running may have interrupted this code at home, and
-// returns there.
+// jump to it. A signal handler that is still running may have interrupted the hook at home, and
+// will return into it.
 func fillHook(p *tracer.Process, vdso foundVDSO) error {
 	h, err := findHook(vdso.code)
 	if err != nil {
-		return nil // then no process has a hook
+		return nil // no hook fits this vDSO, so no process has one
 	}
 	_, err = p.WriteMemory(vdso.at.Start+mem.Addr(h.pad), h.code(vdso.at.Start))
 	return err

@@ -15,16 +15,16 @@ import (
 	"mosix/internal/tracer"
 )
 
-// HostCounts are the CPU times that a guest's own code adds to those of the host's kernel: what
-// home and earlier hosts have counted. They are in the guest's region. An entry is valid once the
-// agent has answered the same system call.
+// HostCounts are the CPU times that a guest has used at home and on earlier hosts. The code in its
+// page of counts adds them to the results of the host's kernel. They are stored in the guest's
+// region. An entry becomes valid when the agent first answers the corresponding system call.
 type HostCounts struct {
 	region *region.Region
 	page   mem.Addr
 }
 
-// OpenHostCounts lets a guest read its CPU time without asking this agent. The guest is stopped and
-// has the areas as. The result is nil if it has no page of counts.
+// OpenHostCounts lets a guest read its CPU time without asking this agent. The guest must be
+// stopped, and the parameter as lists its areas. The result is nil if it has no page of counts.
 func OpenHostCounts(pid int, as []image.Area, g *region.Region, code *stub.Code) (*HostCounts, error) {
 	at, h := findCounts(pid, as)
 	if at == 0 {
@@ -74,8 +74,7 @@ func (h *HostCounts) of(tid id.HomePID) (e *countEntry, n uint32) {
 // awayOff returns the offset of the entry of thread tid in a guest's region.
 func awayOff(tid id.HomePID) int { return stub.RecordOff + int(tid)%awayThreads<<countShift }
 
-// rise sets count to n if n is larger. Answers from home to two threads may arrive in another
-// order.
+// rise sets count to n if n is larger. Home's answers to two threads may arrive out of order.
 func rise(count *uint64, n uint64) { atomic.StoreUint64(count, max(*count, n)) }
 
 // SetUsage sets the usage that getrusage adds to the count of the host's kernel.
@@ -94,7 +93,7 @@ func (h *HostCounts) SetUsage(tid id.HomePID, userMicros, sysMicros, maxRSS, min
 	atomic.StoreUint32(&e.Fresh, 1)
 }
 
-// SetTimes sets what times adds.
+// SetTimes sets the ticks that the system call times adds to the count of the host's kernel.
 func (h *HostCounts) SetTimes(ticks [4]uint64) {
 	e, n := h.of(0)
 	for i, t := range ticks {
@@ -104,7 +103,8 @@ func (h *HostCounts) SetTimes(ticks [4]uint64) {
 	atomic.StoreUint32(&e.TimesFresh, 1)
 }
 
-// SetClock sets what the CPU-time clock of the process or of a thread adds, in nanoseconds.
+// SetClock sets the nanoseconds that are added to the CPU-time clock of thread tid, or of the
+// process if tid is 0.
 func (h *HostCounts) SetClock(tid id.HomePID, ns uint64) {
 	e, n := h.of(tid)
 	if e.ClockID != n {
@@ -116,8 +116,8 @@ func (h *HostCounts) SetClock(tid id.HomePID, ns uint64) {
 	atomic.StoreUint32(&e.ClockFresh, 1)
 }
 
-// Stale makes the guest ask this agent again at its next system call, because home may have counted
-// more.
+// Stale makes the guest ask this agent the next time it reads its CPU time, because home may have
+// counted more. It applies to the process and to the threads tids.
 func (h *HostCounts) Stale(tids []id.HomePID) {
 	for _, tid := range append(tids, 0) {
 		e, _ := h.of(tid)
@@ -127,7 +127,7 @@ func (h *HostCounts) Stale(tids []id.HomePID) {
 	}
 }
 
-// StaleTimes does this only for times, which also counts children.
+// StaleTimes is like Stale, but affects only the system call times, whose result includes children.
 func (h *HostCounts) StaleTimes() {
 	e, _ := h.of(0)
 	atomic.StoreUint32(&e.TimesFresh, 0)
@@ -136,8 +136,8 @@ func (h *HostCounts) StaleTimes() {
 // Leave prepares a stopped guest for the move home, where it has no region.
 func (h *HostCounts) Leave(p *tracer.Process) error { return rewindCounts(p, h.page) }
 
-// HostUsage returns a stopped guest's usage on this host: for thread t alone, or
-// for the whole process.
+// HostUsage returns a stopped guest's resource usage on this host. It covers only t if thread is
+// true, and otherwise the whole process.
 func HostUsage(t *tracer.Thread, thread bool) (u image.Usage, err error) {
 	at, b := scratchAt(t.Proc, 0)
 	var who uint64
@@ -151,7 +151,8 @@ func HostUsage(t *tracer.Thread, thread bool) (u image.Usage, err error) {
 	return image.Usage{User: ns(0), Sys: ns(16), MaxRSS: le.Uint64(b[32:]), MinFlt: le.Uint64(b[64:]), MajFlt: le.Uint64(b[72:])}, nil
 }
 
-// Asked reports whether the guest has read the CPU time of thread tid, or of the process for 0, by getrusage or times.
+// Asked reports whether the guest has read the CPU time of thread tid by getrusage or times. A tid
+// of 0 stands for the process.
 func (h *HostCounts) Asked(tid id.HomePID) bool {
 	e, n := h.of(tid)
 	return e.ID == n || e.TimesID == n

@@ -14,11 +14,11 @@ import (
 // piece is a part of a wanted area. Either the process has nothing mapped there (cur is nil), or
 // all of it is in the current area cur.
 type piece struct {
-	image.Area // as wanted, of this range
+	image.Area // the wanted area, cut to the range of this piece
 	cur        *image.Area
 }
 
-// pieces divides the wanted areas at the borders of the current ones. Both are ascending.
+// pieces divides the wanted areas at the borders of the current ones. Both lists must be ascending.
 func pieces(cur, want []image.Area) []piece {
 	var out []piece
 	j := 0
@@ -98,19 +98,19 @@ func explainErrno(c stub.Call, errno kern.Errno) error {
 	return errno
 }
 
-// writableProt returns the protection that a needs while its pages are written.
+// writableProt returns the protection that area a needs while its pages are written.
 func writableProt(a image.Area) uint8 {
 	switch {
 	case a.Prot != abi.ProtNone:
 		return a.Prot | abi.ProtWrite
-	case a.Shared: // /proc/PID/mem cannot write to it either
+	case a.Shared: // not even /proc/PID/mem can write to a shared PROT_NONE area
 		return abi.ProtRead | abi.ProtWrite
 	}
 	return a.Prot
 }
 
-// adviceCalls returns the calls that change the advice for r from have to want. A kernel may not
-// know all of them.
+// adviceCalls returns the calls that change the advice for r from have to want. A call fails if the
+// kernel does not know its madvise flag.
 func adviceCalls(r mem.Range, have, want image.Advice) []stub.Call {
 	if !want.Has(image.AdviceKnown) {
 		return nil

@@ -9,13 +9,13 @@ import (
 	"mosix/internal/tracer"
 )
 
-// Clockwork is the vDSO of a process at home, with which it reads its clocks. It is nil if the
-// process has none.
+// Clockwork is the vDSO of a process at home, with which it reads its clocks. A nil *Clockwork
+// means that the process has no vDSO.
 type Clockwork struct {
 	p       *tracer.Process
 	v       foundVDSO
 	entries []clockEntry
-	others  []mem.Range // functions that read no clock
+	others  []mem.Range // vDSO functions that read no clock (getrandom, getcpu)
 }
 
 // ClockworkOf returns the Clockwork of a stopped process.
@@ -32,9 +32,9 @@ func ClockworkOf(p *tracer.Process) (*Clockwork, error) {
 	return w, err
 }
 
-// FinishEntries lets every stopped thread that is in the first instructions of a clock function
-// execute the rest of these. In a guest they are replaced by a jump (see PatchClocks), and a thread
-// cannot continue in the middle of that. The instructions after them do not change.
+// FinishEntries single-steps every stopped thread out of the first instructions of a clock
+// function. In a guest a jump replaces these instructions (see PatchClocks), and a thread cannot
+// continue in the middle of the jump. The rest of the function does not change.
 func (w *Clockwork) FinishEntries() error {
 	if w == nil {
 		return nil
@@ -49,12 +49,12 @@ func (w *Clockwork) FinishEntries() error {
 	return nil
 }
 
-// Finish lets every stopped thread that is reading a clock in the vDSO finish that, in single
-// steps. On a host it would continue with the data of that kernel's clock, which is not home's.
-// Under some hypervisors the clock changes between two steps, so the thread reads it for ever. Busy
-// reports whether a thread is still reading.
+// Finish single-steps every stopped thread that is reading a clock until it leaves the vDSO. On a
+// host the thread would continue with the clock data of the host's kernel, which differs from
+// home's. Under some hypervisors the clock data changes between two steps, so the thread retries
+// for ever. Busy reports whether a thread is still reading.
 func (w *Clockwork) Finish() error {
-	const most = 400 // instructions; to read a clock takes a hundred
+	const most = 400 // maximum number of steps; reading a clock takes about 100 instructions
 	if w == nil {
 		return nil
 	}
@@ -69,9 +69,9 @@ func (w *Clockwork) Finish() error {
 	return nil
 }
 
-// Busy reports whether a stopped thread is in vDSO code that would read wrong data on the host.
-// This is the clock data of that kernel or, if the guest gets a copy of this vDSO (foreign), empty
-// pages.
+// Busy reports whether a stopped thread is in vDSO code that would read wrong data on the host. The
+// thread would read the clock data of the host's kernel. If the guest gets a copy of this vDSO
+// (foreign), the thread would read empty pages.
 func (w *Clockwork) Busy(foreign bool) bool {
 	return w != nil && slices.ContainsFunc(w.p.Held(), func(t *tracer.Thread) bool { return foreign && w.runs(t) || w.reads(t) })
 }
@@ -81,8 +81,8 @@ func (w *Clockwork) runs(t *tracer.Thread) bool {
 	return t.Regs.OrigRAX == abi.NoCall && w.v.at.Contains(mem.Addr(t.Regs.RIP))
 }
 
-// reads reports whether a thread is reading a clock: it is in the vDSO, and in none of the other
-// functions.
+// reads reports whether a thread is reading a clock: it is in the vDSO, but in none of the
+// functions in w.others.
 func (w *Clockwork) reads(t *tracer.Thread) bool {
 	return w.runs(t) && !slices.ContainsFunc(w.others, func(r mem.Range) bool { return r.Contains(mem.Addr(t.Regs.RIP)) })
 }

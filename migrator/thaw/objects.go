@@ -14,11 +14,11 @@ import (
 )
 
 // standIn is a memfd that a guest has in place of a file or other object of its home. It has the
-// size of the object, and its content as far as the process maps it. The guest's areas are mapped
-// from it as they were from the object. So madvise, mremap, and faults behind the end work as at
-// home.
+// size of the object, and contains the parts that the process maps. The guest's areas are mapped
+// from it as they were from the object. So madvise, mremap, and faults past the end of the file
+// work as at home.
 type standIn struct {
-	fds    map[*Guest]int // its descriptor in each guest that maps it, until that is complete
+	fds    map[*Guest]int // the memfd's descriptor in each guest, until that guest is complete
 	f      *os.File       // this agent's descriptor of the memfd
 	size   uint64
 	sealed bool
@@ -33,7 +33,7 @@ func (g *Guest) standIn(o image.Object) (*standIn, int, error) {
 		if fd, ok := s.fds[g]; ok {
 			return s, fd, nil
 		}
-		for other, fd := range s.fds { // any of them will do
+		for other, fd := range s.fds { // copy the descriptor from any guest that has it
 			got, err := takeFD(l, other.Plan.Process.PID, fd)
 			if err == nil {
 				s.fds[g] = got
@@ -60,8 +60,8 @@ func (g *Guest) standIn(o image.Object) (*standIn, int, error) {
 	return s, int(fd), nil
 }
 
-// takeFD copies descriptor fd of another process into that of the stopped thread t. Both are in the
-// same PID namespace.
+// takeFD copies descriptor fd of process from into the process of the stopped thread t. Both
+// processes are in the same PID namespace.
 func takeFD(t *tracer.Thread, from id.HomePID, fd int) (int, error) {
 	pidfd, err := t.MustCall("pidfd_open", abi.SysPidfdOpen, uint64(from), 0)
 	if err != nil {
@@ -93,7 +93,7 @@ func (g *Guest) File(o image.Object, size, off uint64, data []byte) error {
 		}
 		s.size = size
 	}
-	// The guest writes it itself, so that the memory is charged to its cgroup.
+	// The guest writes the data itself, so that the memory is charged to its cgroup.
 	at, b := scratchAt(g.P, 0)
 	for len(data) > 0 {
 		n := copy(b[:stub.ScratchSize], data)
@@ -109,8 +109,8 @@ func (g *Guest) File(o image.Object, size, off uint64, data []byte) error {
 	return nil
 }
 
-// mapCall returns the call that maps a in the guest, in place of existing mappings, with a
-// protection that lets pages be written. A shared read-only file mapping is private at first;
+// mapCall returns the call that maps area a in the guest, in place of existing mappings. The
+// protection lets the agent write pages. A shared read-only file mapping is private at first;
 // leaveObjects maps it shared when its content is complete.
 func (g *Guest) mapCall(a image.Area) (stub.Call, error) {
 	if !a.File {
@@ -188,7 +188,7 @@ func (g *Guest) leaveObjects(l *tracer.Thread) error {
 	if _, err := l.MustBatch("mlock2 of the memory that the process has locked", locks); err != nil {
 		return err
 	}
-	_, err := l.Batch(advice) // advice that this kernel does not know has no visible effect
+	_, err := l.Batch(advice) // madvise may fail: unknown advice has no visible effect
 	return err
 }
 
@@ -199,7 +199,7 @@ func (n *Nest) closeObjects() {
 	n.objects = nil
 }
 
-// inObject returns where r, a part of the area a, lies in its object.
+// inObject returns the file offsets that r, a part of area a, maps.
 func inObject(a image.Area, r mem.Range) mem.Range {
 	off := mem.Addr(a.At(r).Offset)
 	return mem.Range{Start: off, End: off + mem.Addr(r.Len())}

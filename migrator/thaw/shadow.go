@@ -18,9 +18,9 @@ import (
 	"mosix/migrator/pages"
 )
 
-// Hold stops every thread of a parked shadow. The system calls of the guest must have been
-// cancelled or answered before, because what the threads do in the stub is lost. The state of the
-// program is in the record or in an image.
+// Hold stops every thread of a parked shadow. The caller must first cancel or answer the guest's
+// system calls, because the threads' work in the stub is lost. The state of the program is in the
+// record or in an image.
 func Hold(p *tracer.Process, g *region.Region) error {
 	p.Region = g
 	for try := 0; ; try++ {
@@ -29,7 +29,7 @@ func Hold(p *tracer.Process, g *region.Region) error {
 		}
 		busy := false
 		for _, t := range p.Held() {
-			// The thread is recording a signal, which would be lost.
+			// Let a thread in the recorder finish, or its signal would be lost.
 			if at := mem.Addr(t.Regs.RIP); at >= g.At(g.Code.At.Recorder) && at < g.At(g.Code.At.Keeper)-8 && try < 200 {
 				busy = true
 				if err := t.Release(); err != nil {
@@ -77,9 +77,9 @@ func orphaned(pid, tid int, g *region.Region) bool {
 	return err == nil && s.NR != abi.NoCall && s.PC >= uint64(g.At(g.Code.At.Single)) && s.PC < uint64(g.At(g.Code.At.Batch))
 }
 
-// Fill gives the stopped shadow the areas of image m, and writes the memory on the shelf into them.
-// known was read before any memory was written. The process is still a shadow afterwards, and can be
-// released into its loop.
+// Fill gives the stopped shadow the areas of image m, and writes the pages stored in shelf into
+// them. known is the result of Known from before any page was written. The process is still a
+// shadow afterwards, and can be released into its loop.
 func Fill(p *tracer.Process, m *image.Process, shelf *pages.Shelf, known Memory) error {
 	l := p.Leader()
 	if l == nil {
@@ -96,7 +96,7 @@ func Fill(p *tracer.Process, m *image.Process, shelf *pages.Shelf, known Memory)
 	shelf.Within(mem.Normalize(image.Ranges(slices.DeleteFunc(slices.Clone(m.Areas), image.Area.StaysHome))))
 	lost, err := shelf.Write(p.PID, p.Mem)
 	lost = slices.DeleteFunc(lost, func(at mem.Addr) bool {
-		a := image.Find(m.Areas, at) // truncating a file also discards the private pages behind its end
+		a := image.Find(m.Areas, at) // truncating a file also discards private pages past its end
 		return a != nil && a.File && !a.Shared
 	})
 	if err != nil || len(lost) > 0 {
@@ -114,12 +114,12 @@ func Fill(p *tracer.Process, m *image.Process, shelf *pages.Shelf, known Memory)
 }
 
 // ErrTooManySignals means that the process runs, but has lost signals, because its user's
-// RLIMIT_SIGPENDING does not allow so many.
+// RLIMIT_SIGPENDING was too low for all pending signals.
 var ErrTooManySignals = errors.New("more signals wait for the process than RLIMIT_SIGPENDING allows its user; some are lost")
 
 // Back restores the process in its stopped shadow from image f, and lets it run. It ends a
-// homecoming or an aborted move. The memory must be complete already. children is the CPU time that
-// the children have used on other nodes; nil leaves it as it was.
+// homecoming or an aborted move. The caller must have restored the memory. children is the CPU time
+// that the children have used on other nodes; nil leaves the stored value unchanged.
 func Back(p *tracer.Process, f *image.Family, children *Children) error {
 	m, l := &f.Members[0], p.Leader()
 	if err := dropThreads(p, m); err != nil {
@@ -133,13 +133,13 @@ func Back(p *tracer.Process, f *image.Family, children *Children) error {
 		stopped = append(stopped, t.Stash...)
 		t.Stash = nil
 	}
-	// Until the end the threads keep the registers of the stub's loop. If this agent dies, the
-	// recorder handles the trap of an injected system call, and a new agent starts again from the
-	// record.
+	// The threads keep the registers of the stub's loop until the last step. If this agent dies,
+	// the recorder handles the trap of an injected system call, and a new agent starts again from
+	// the record.
 	if err := restoreProcess(l, m, true, true); err != nil {
 		return err
 	}
-	recorded := p.Region.TakeSignals() // that were not sent to the guest yet
+	recorded := p.Region.TakeSignals() // signals that the shadow has not forwarded to the guest
 	waits, err := waitingFor(p, f, recorded, stopped)
 	if err != nil {
 		return err
@@ -152,7 +152,7 @@ func Back(p *tracer.Process, f *image.Family, children *Children) error {
 	var tooMany error // set if signals are lost because of RLIMIT_SIGPENDING
 	defer kern.LiftLimit(p.PID, kern.LimitSigpending)()
 	if m.Away.Run > 0 || children != nil && (children.Gone.Run > 0 || len(children.Each) > 0) {
-		_ = showAway(p, m, children) // if it fails, the process sees only home's count
+		_ = showAway(p, m, children) // if it fails, the process sees only CPU time used at home
 	}
 	for i := range m.Threads {
 		th := &m.Threads[i]
@@ -165,7 +165,7 @@ func Back(p *tracer.Process, f *image.Family, children *Children) error {
 			return err
 		}
 		t.Until = th.Until
-		_ = t.Again(kern.Now(kern.ClockMonotonic)) // if it fails, the thread waits for its full timeout
+		_ = t.Again(kern.Now(kern.ClockMonotonic)) // on error, the full timeout applies
 		owns[t.TID] = own{t.Regs, t.Mask}
 		t.Regs, t.Mask = parked.regs, parked.mask
 		t.Stash = nil
@@ -196,7 +196,9 @@ func Back(p *tracer.Process, f *image.Family, children *Children) error {
 		return err
 	}
 	err = p.ReleaseAll()
-	if errors.Is(err, tracer.ErrGone) { // the program runs from the first release on, and may end before the last
+	// The program runs as soon as one thread is released, and may exit before the last thread is
+	// released.
+	if errors.Is(err, tracer.ErrGone) {
 		err = nil
 	}
 	if err != nil || tooMany == nil {
@@ -205,7 +207,7 @@ func Back(p *tracer.Process, f *image.Family, children *Children) error {
 	return fmt.Errorf("%w: %w", ErrTooManySignals, tooMany)
 }
 
-// dropThreads ends the threads that have ended in the guest.
+// dropThreads ends each thread of the shadow whose counterpart in the guest has ended.
 func dropThreads(p *tracer.Process, m *image.Process) error {
 	live := map[int]bool{}
 	for i := range m.Threads {
@@ -220,7 +222,7 @@ func dropThreads(p *tracer.Process, m *image.Process) error {
 		if err := t.Release(); err != nil && !errors.Is(err, tracer.ErrGone) {
 			return err
 		}
-		for range 1000 { // its code is about to be unmapped
+		for range 1000 { // wait for the exit, because the stub's code is about to be unmapped
 			if _, err := os.Stat(fmt.Sprintf("/proc/%d/task/%d", p.PID, t.TID)); err != nil {
 				break
 			}

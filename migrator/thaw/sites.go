@@ -20,9 +20,10 @@ import (
 // one instruction is replaced. So a thread that returns there from a system call or a signal
 // handler never lands in the middle of the jump.
 //
-// For getrusage and times it is MOVL $nr, AX before SYSCALL, and the code in the page makes the
-// system call. For wait4 it is CMPQ after SYSCALL, so that threads that are already waiting reach
-// the jump too. For write it is MOVL, and the program's own SYSCALL makes the system call.
+// For getrusage and times, the site is the MOVL $nr, AX before SYSCALL, and the code in the page
+// makes the system call. For wait4, the site is the CMPQ after SYSCALL, so that threads that are
+// already waiting reach the jump too. For write, the site is the MOVL, and the program's own
+// SYSCALL makes the system call.
 type countSite struct {
 	nr   uint32
 	at   mem.Addr
@@ -32,8 +33,8 @@ type countSite struct {
 }
 
 const (
-	siteJump = 5 // bytes that are replaced
-	siteSize = 7 // of MOVL and SYSCALL
+	siteJump = 5 // size in bytes of the jump that replaces a site
+	siteSize = 7 // size in bytes of MOVL and SYSCALL together
 
 	sysGetrusage = 98
 	sysTimes     = 100
@@ -46,7 +47,8 @@ func (s *countSite) jump(to mem.Addr) []byte {
 	return le.AppendUint32([]byte{0xe9}, uint32(int64(to)-int64(s.at)-siteJump))
 }
 
-// countSites finds the sites of a process: in its libc, or in the program itself if that has none (a static one).
+// countSites finds the sites of a process in its libc. For a static program it searches the
+// executable.
 func countSites(p *tracer.Process, as []image.Area) (out []countSite, err error) {
 	exe, _ := procfs.Default.Link(p.PID, "exe")
 	var libc, own []image.Area
@@ -75,7 +77,7 @@ func countSites(p *tracer.Process, as []image.Area) (out []countSite, err error)
 			if n, err := p.ReadMemory(s.at, now); err != nil || n != len(now) {
 				return nil, fmt.Errorf("read the code of process %d at %v: %w", p.PID, s.at, err)
 			}
-			// What the program has changed itself stays as it is.
+			// Skip a site that the program itself has modified.
 			if string(now) == s.code || now[0] == 0xe9 && leadsToCounts(p.PID, s.at, now) {
 				out = append(out, s)
 			}
@@ -110,8 +112,9 @@ var knownSites struct {
 // mostCode is the size in bytes of the largest mapping that is searched.
 const mostCode = 64 << 20
 
-// sitesOfFile finds the sites in the file that a process has mapped at a, relative to a's start. It
-// reads the file, because in the process some sites may already be replaced.
+// sitesOfFile finds the sites in the file that a process has mapped in area a. Their addresses are
+// relative to the start of the area. It reads the file, because in the process some sites may
+// already be replaced.
 func sitesOfFile(pid int, a image.Area) (out []countSite, err error) {
 	f, err := os.Open(procfs.Default.MapFile(pid, a.Range))
 	if err != nil {
@@ -164,8 +167,8 @@ func sitesIn(code []byte) (out []countSite) {
 	for _, nr := range []uint32{sysGetrusage, sysTimes} {
 		find(siteCode(nr), countSite{nr: nr, code: string(siteCode(nr)), next: siteSize})
 	}
-	// The write of glibc for a program with one thread: after SYSCALL come CMPQ AX, $-4096; JA;
-	// RET. The variant for several threads can be cancelled, and is left as it is.
+	// Find glibc's write for single-threaded programs: its SYSCALL is followed by CMPQ AX, $-4096;
+	// JA; RET. The variant for several threads is a cancellation point, and is not patched.
 	find(append(siteCode(abi.SysWrite), 0x48, 0x3d, 0, 0xf0, 0xff, 0xff, 0x77), countSite{nr: abi.SysWrite, code: string(siteCode(abi.SysWrite)), next: siteSize})
 	out = slices.DeleteFunc(out, func(s countSite) bool {
 		const ret = siteSize + 8

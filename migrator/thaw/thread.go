@@ -1,6 +1,6 @@
 // Package thaw restores a process from its image: as a guest in namespaces of its own, or in its
 // shadow at home. Its one invariant: the program executes nothing before the caller calls Run or
-// Back. If the agent dies before that, the new guest ends, or the shadow stays parked.
+// Back. If the agent dies before that call, the new guest ends, or the shadow stays parked.
 package thaw
 
 import (
@@ -15,14 +15,15 @@ import (
 	"mosix/internal/tracer"
 )
 
-// scratchAt returns the address and the bytes of the region's scratch memory, from off on.
+// scratchAt returns the address and the bytes of the region's scratch memory, starting at offset
+// off.
 func scratchAt(p *tracer.Process, off int) (uint64, []byte) {
 	return uint64(p.Region.Addr(stub.ScratchOff + off)), p.Region.Scratch()[off:]
 }
 
-// restoreProcess restores what all threads of a stopped process share: memory layout, signal
-// actions, membarrier registrations and interval timers. With trapLater the caller sets the action
-// for SIGTRAP. home means that the process is the original, not a guest.
+// restoreProcess restores the process-wide state of a stopped process: memory layout, signal
+// actions, membarrier registrations and interval timers. If trapLater is true, the caller sets the
+// action for SIGTRAP. home means that the process is the original, not a guest.
 func restoreProcess(l *tracer.Thread, m *image.Process, home, trapLater bool) error {
 	var recorded [abi.NSig + 1]bool
 	if home {
@@ -73,15 +74,15 @@ func restoreProcess(l *tracer.Thread, m *image.Process, home, trapLater bool) er
 	return err
 }
 
-// keepsAction reports whether a shadow has the process's own action a for signal s, because it is
-// ignored and so not recorded.
+// keepsAction reports whether a shadow keeps the program's own action a for signal s. It does so
+// for ignored signals, which are not recorded.
 func keepsAction(s int, a abi.SigAction) bool {
 	return a.Handler == abi.SigIgn || a.Handler == abi.SigDfl && abi.DefaultIgnored(s)
 }
 
 // stillRecorded finds signals that the process ignores, but that the shadow still records. This
 // happens if the process came home in the middle of rt_sigaction, which it then repeats. A signal
-// that arrives before that would call a handler that is no longer mapped.
+// that arrives before the repeated call would run the recorder, which is no longer mapped.
 func stillRecorded(l *tracer.Thread, m *image.Process) (out [abi.NSig + 1]bool, err error) {
 	at, b := scratchAt(l.Proc, 0)
 	var calls []stub.Call
@@ -103,9 +104,9 @@ func stillRecorded(l *tracer.Thread, m *image.Process) (out [abi.NSig + 1]bool, 
 	return out, nil
 }
 
-// restoreThread restores the registers of a stopped thread and what it had registered with the
-// kernel. fresh means that it is a new thread of a guest. Then its name and, last, the guest's uid
-// and gid are set too.
+// restoreThread restores the registers of a stopped thread, and its robust list, clear_child_tid,
+// rseq area and alternate signal stack. fresh means that t is a new thread of a guest. Such a
+// thread also gets its timer slack, its name and, last, the guest's uid and gid.
 func restoreThread(t *tracer.Thread, th *image.Thread, fresh bool) error {
 	at, b := scratchAt(t.Proc, 0)
 	var calls []stub.Call
@@ -141,7 +142,7 @@ func restoreThread(t *tracer.Thread, th *image.Thread, fresh bool) error {
 		return fmt.Errorf("restore what thread %d had registered with the kernel: %w", th.TID, err)
 	}
 	for i, ret := range out {
-		// The rseq area is still registered.
+		// At home, EBUSY means that the rseq area is still registered, which is no error.
 		there := !fresh && calls[i].Nr == abi.SysRseq && ret == -int64(kern.EBUSY)
 		if abi.IsErr(ret) && !there {
 			return fmt.Errorf("restore what thread %d had registered with the kernel: system call %d: %w", th.TID, calls[i].Nr, kern.Errno(-ret))
@@ -175,8 +176,8 @@ func restoreRegisters(t *tracer.Thread, th *image.Thread, fresh bool) error {
 	return kern.SetXState(t.TID, th.XState)
 }
 
-// Unlay restores what an incomplete parking has removed from a stopped process that still runs its
-// program.
+// Unlay undoes an incomplete freeze.Park in a stopped process that has not entered the stub's loop.
+// It restores the signal actions, the timers, and the threads' registrations with the kernel.
 func Unlay(p *tracer.Process, f *image.Family) error {
 	m, l := &f.Members[0], p.Leader()
 	if l == nil {
@@ -189,7 +190,7 @@ func Unlay(p *tracer.Process, f *image.Family) error {
 		th := &m.Threads[i]
 		t := p.Thread(int(th.TID))
 		if t == nil {
-			continue // it has ended
+			continue // the thread has ended
 		}
 		at, b := scratchAt(p, 0)
 		calls := []stub.Call{tracer.NewCall(abi.SysSetTidAddress, th.ClearTID)}
@@ -205,7 +206,8 @@ func Unlay(p *tracer.Process, f *image.Family) error {
 			alt.Put(b)
 			calls = append(calls, tracer.NewCall(abi.SysSigaltstack, at, 0))
 		}
-		if _, err := t.Batch(calls); err != nil { // what was not removed yet cannot be registered again
+		// The results are ignored: a call fails if Park had not yet removed that registration.
+		if _, err := t.Batch(calls); err != nil {
 			return err
 		}
 	}

@@ -12,12 +12,12 @@ import (
 	"mosix/migrator/pages"
 )
 
-// Memory that a program has mapped by one mmap is one area to the kernel, and system calls such as
-// mremap require that. If it is put together here from older areas with private pages, the kernel
-// cannot merge these, because each has an anon_vma of its own.
+// Memory that a program has mapped with one mmap is a single area (VMA) in the kernel. System calls
+// such as mremap depend on that. This package may assemble such an area from older areas that have
+// private pages. The kernel cannot merge those areas, because each has its own anon_vma.
 
-// divided returns the wanted areas that are put together from several parts, and so may not be one
-// area to the kernel.
+// divided returns the wanted areas that are assembled from several parts, which the kernel may keep
+// as separate VMAs.
 func divided(cur, want []image.Area) (out []image.Area) {
 	for i, ps := 0, pieces(cur, want); i < len(ps); {
 		n, stays := i, false
@@ -33,9 +33,8 @@ func divided(cur, want []image.Area) (out []image.Area) {
 	return out
 }
 
-// unite makes each of the areas one area to the kernel. If one consists of several parts, it is
-// mapped again as a whole, and its pages are copied. The areas are private memory of the stopped
-// process.
+// unite makes each of the areas a single VMA. It maps an area that consists of several VMAs again
+// as a whole, and copies its pages. The areas are private memory of the stopped process.
 func unite(p *tracer.Process, l *tracer.Thread, areas []image.Area) error {
 	if len(areas) == 0 {
 		return nil
@@ -52,7 +51,7 @@ func unite(p *tracer.Process, l *tracer.Thread, areas []image.Area) error {
 	for _, a := range areas {
 		c := image.Find(cur, a.Start)
 		if c == nil || c.Start > a.Start || c.End >= a.End {
-			continue // it is one
+			continue // the area is already a single VMA
 		}
 		if err := remap(p, l, pm, a, c.Prot); err != nil {
 			return fmt.Errorf("make %v one area again: %w", a.Range, err)
@@ -91,12 +90,14 @@ func remap(p *tracer.Process, l *tracer.Thread, pm *os.File, a image.Area, prot 
 	if _, err := l.MustBatch("munmap of the copy of an area", calls); err != nil {
 		return err
 	}
-	// Advice that this kernel does not know had no effect before either.
+	// Errors of madvise are ignored: advice that this kernel lacks had no effect on the old mapping
+	// either.
 	_, err = l.Batch(adviceCalls(a.Range, image.AdviceKnown, a.Advice))
 	return err
 }
 
-// copyPages copies the pages rs of the area at from into the area at to.
+// copyPages copies the pages rs from the area that starts at address from to the same offsets in
+// the area at address to.
 func copyPages(p *tracer.Process, rs []mem.Range, from, to mem.Addr) error {
 	b := make([]byte, 1<<20)
 	for _, r := range rs {

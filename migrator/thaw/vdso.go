@@ -17,20 +17,21 @@ import (
 	"mosix/internal/tracer"
 )
 
-// A program keeps addresses in its vDSO, so a guest has the vDSO of home's kernel, at the same
-// address. If the host runs the same kernel, that is the host's own. Otherwise it is a copy, with
-// empty pages in place of the kernel's data. The clock functions of a copy are replaced (see
-// PatchClocks). The others find no data, and make system calls.
+// A program stores addresses of vDSO functions, so a guest needs the vDSO of home's kernel, at the
+// same address. If the host runs the same kernel, the guest uses the host's vDSO. Otherwise it gets
+// a copy of home's vDSO, with empty pages in place of the kernel's data. The clock functions of a
+// copy are replaced (see PatchClocks). Its other functions find no data, and fall back to system
+// calls.
 
-// VDSODiffers, armed with an error, gives new guests a copy of home's vDSO even if the kernels are
-// the same. It tests moves between machines with different kernels.
+// VDSODiffers is a fault point. When armed with an error, it gives new guests a copy of home's vDSO
+// even if the kernels are the same. It tests moves between machines with different kernels.
 var VDSODiffers = fault.Register("vdso-differs")
 
-// VDSO is the vDSO of a process: its code, and where that lies.
+// VDSO is the vDSO of a process: its code and its addresses.
 type VDSO struct {
-	Data mem.Addr // address of the kernel's data pages ([vvar]), which lie before the code; 0: no vDSO
+	Data mem.Addr // address of [vvar], the kernel's data below the code; 0 without a vDSO
 	At   mem.Addr
-	Code []byte // as the kernel has made it
+	Code []byte // the kernel's original code, without patches
 }
 
 // mostVDSO is the largest accepted size of a vDSO with its data pages, in bytes.
@@ -49,7 +50,7 @@ func (v *VDSO) whole() mem.Range {
 	return mem.Range{Start: v.Data, End: v.At + mem.Addr(len(v.Code))}
 }
 
-// ownVDSO is the code that this machine's kernel gives to its programs.
+// ownVDSO returns the vDSO code of this machine's kernel.
 var ownVDSO = sync.OnceValues(func() ([]byte, error) {
 	r, _, err := findVDSO(os.Getpid(), "[vdso]")
 	if err != nil {
@@ -62,14 +63,15 @@ var ownVDSO = sync.OnceValues(func() ([]byte, error) {
 	return b, nil
 })
 
-// VDSOOf returns the vDSO of a process of this home whose [vvar] begins at vvar (0: it has none).
+// VDSOOf returns the vDSO of a process at home. vvar is the address of its [vvar], or 0 if the
+// process has no vDSO.
 func VDSOOf(pid int, vvar mem.Addr) (VDSO, error) {
 	if vvar == 0 {
 		return VDSO{}, nil
 	}
 	v := VDSO{Data: vvar}
 	r, _, err := findVDSO(pid, "[vdso]")
-	if errors.Is(err, errNoVDSO) { // it has unmapped the code, but not [vvar]
+	if errors.Is(err, errNoVDSO) { // the process has unmapped [vdso], but not [vvar]
 		return VDSO{}, nil
 	}
 	if err != nil {
@@ -83,11 +85,11 @@ func VDSOOf(pid int, vvar mem.Addr) (VDSO, error) {
 // foundVDSO is the vDSO of a process.
 type foundVDSO struct {
 	at     mem.Range
-	code   []byte // as a kernel has made it
+	code   []byte // the kernel's original code, without patches
 	copied bool   // the guest has a copy of home's vDSO
 }
 
-// vdsoOf returns the vDSO of a process on this node. A guest may have a copy of home's.
+// vdsoOf returns the vDSO of a process on this node. A guest may have a copy of home's vDSO.
 func vdsoOf(p *tracer.Process) (v foundVDSO, err error) {
 	v.at, _, err = findVDSO(p.PID, "[vdso]")
 	if err == nil {
@@ -112,7 +114,7 @@ func vdsoOf(p *tracer.Process) (v foundVDSO, err error) {
 	return v, err
 }
 
-// errNoVDSO says that a process has none, or none any more.
+// errNoVDSO means that a process never had a vDSO, or has unmapped it.
 var errNoVDSO = errors.New("it has no vDSO")
 
 // findVDSO returns the address range of the vDSO's code in a process, and its offset in the mapped
@@ -130,7 +132,8 @@ func findVDSO(pid int, name string) (r mem.Range, off uint64, err error) {
 	return r, 0, fmt.Errorf("process %d: %w", pid, errNoVDSO)
 }
 
-// Foreign reports whether the guest has a copy of home's vDSO, since this node's kernel has another.
+// Foreign reports whether the guest has a copy of home's vDSO, because the vDSO of this node's
+// kernel differs.
 func (g *Guest) Foreign() bool { return g.foreign }
 
 // mapVDSO gives the empty process the vDSO of its home.

@@ -9,16 +9,16 @@ import (
 	"mosix/internal/tracer"
 )
 
-// waiting are the signals that must be queued for a process that comes home, in the order in which
-// they arrived.
+// waiting holds the signals that must be queued for a process that comes home, in the order in
+// which they arrived.
 type waiting struct {
-	own    map[int][]abi.Siginfo // by thread
+	own    map[int][]abi.Siginfo // signals for a single thread, by TID
 	shared []abi.Siginfo
 }
 
-// waitingFor sorts the signals of an image by thread, followed by those that were recorded for the
-// guest and not delivered to it. It writes all of them to the record, in case this agent dies
-// before they are queued.
+// waitingFor collects the signals to queue, for each thread and for the process. The signals of
+// image f come first. They are followed by signals that the shadow received and the guest did not
+// get. waitingFor writes all of them to the record, in case this agent dies before they are queued.
 func waitingFor(p *tracer.Process, f *image.Family, recorded []region.Signal, stopped []abi.Siginfo) (w waiting, err error) {
 	m := &f.Members[0]
 	w = waiting{own: map[int][]abi.Siginfo{}, shared: slices.Clone(m.Pending)}
@@ -32,9 +32,9 @@ func waitingFor(p *tracer.Process, f *image.Family, recorded []region.Signal, st
 			w.shared = append(w.shared, sig.Info)
 		case there:
 			w.own[sig.TID] = append(w.own[sig.TID], sig.Info)
-		case sig.Info.Code() == abi.SIQueue: // it may have been for the process
+		case sig.Info.Code() == abi.SIQueue: // the signal may have been sent to the process
 			w.shared = append(w.shared, sig.Info)
-		} // else its thread has ended, and the signal is dropped
+		} // otherwise the target thread has ended, and the signal is dropped
 	}
 	w.shared = merged(append(w.shared, stopped...))
 	for tid := range w.own {

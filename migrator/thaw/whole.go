@@ -13,11 +13,12 @@ import (
 	"mosix/internal/tracer"
 )
 
-// TakesWhole reports whether Whole may be called: no area maps a stand-in yet, and no other guest has one.
+// TakesWhole reports whether Whole may be called: the guest has no areas yet, and is the only
+// member of its family.
 func (g *Guest) TakesWhole() bool { return len(g.Guests) == 1 && len(g.areas) == 0 }
 
-// Whole makes f the stand-in of o. It is a complete, read-only memfd that other guests may have too. The
-// Nest closes it.
+// Whole makes f the stand-in of o. f is a complete, read-only memfd that other guests may share.
+// The Nest closes f.
 func (g *Guest) Whole(o image.Object, size uint64, f *os.File) error {
 	s, empty, err := g.standIn(o)
 	if err != nil {
@@ -29,9 +30,11 @@ func (g *Guest) Whole(o image.Object, size uint64, f *os.File) error {
 	return err
 }
 
-// pass gives the guest a descriptor of f through a socket, and closes its descriptor old.
+// pass gives the guest a descriptor of f through a socket, and closes the guest's descriptor old.
 func (g *Guest) pass(f *os.File, old int) (int, error) {
-	const control, controlSize, passed = 64, 24, 64 + 16 // offsets behind struct msghdr
+	// The control message follows struct msghdr. These are its offset, its size, and the offset of
+	// the descriptor in it.
+	const control, controlSize, passed = 64, 24, 64 + 16
 	l := g.P.Leader()
 	at, b := scratchAt(g.P, 0)
 	if _, err := l.MustCall("socketpair", syscall.SYS_SOCKETPAIR, syscall.AF_UNIX, syscall.SOCK_DGRAM, 0, at); err != nil {
