@@ -6,12 +6,13 @@ import (
 	"mosix/internal/mem"
 )
 
-// System calls that name anchored memory: shared memory that stays at home (decision 0035).
+// This file handles system calls with an address in anchored memory: shared memory that stays at
+// home (decision 0035).
 
-// pointers is the number of arguments that can be addresses in a call of class Guest.
+// pointers is how many leading arguments of a Guest call can be addresses.
 const pointers = 5
 
-// pointerMask returns the arguments of a row that can be addresses, as bits.
+// pointerMask returns a bit mask of the row's arguments that can be addresses.
 func (r *Row) pointerMask() (mask uint32) {
 	for i, a := range r.Args {
 		if a.Kind >= Ptr {
@@ -24,7 +25,8 @@ func (r *Row) pointerMask() (mask uint32) {
 	return mask
 }
 
-// notifyAnchored emits a jump to notify for calls with an address in rs. X holds their pointerMask.
+// notifyAnchored emits a jump to notify for calls with an address in rs. The BPF register X must
+// hold the call's pointerMask.
 func (a *assembler) notifyAnchored(rs []mem.Range, notify label) {
 	for arg := range uint8(pointers) {
 		address, skip := a.newLabel(), a.newLabel()
@@ -33,8 +35,9 @@ func (a *assembler) notifyAnchored(rs []mem.Range, notify label) {
 		a.jeq(0, skip, address)
 		a.place(address)
 		for _, r := range rs {
-			// BPF compares 32 bits. Of a range across a multiple of 4 GiB it compares only the upper half of
-			// an address, so that no range makes the program longer. The agent sorts out the surplus calls.
+			// BPF compares 32 bits at a time. If a range crosses a multiple of 4 GiB, only the
+			// upper half of the address is compared, to keep the program short. The agent
+			// recognizes the calls that are notified needlessly.
 			first, last := r.Start>>32, (r.End-1)>>32
 			high, above, next := a.newLabel(), a.newLabel(), a.newLabel()
 			a.emit(bpfLdAbs, argLow(arg)+4)
@@ -53,7 +56,7 @@ func (a *assembler) notifyAnchored(rs []mem.Range, notify label) {
 	}
 }
 
-// Names reports whether is returns true for an argument of this very call that is an address.
+// Names reports whether an address in args satisfies the predicate is.
 func (r *Row) Names(args [6]uint64, is func(mem.Addr) bool) bool {
 	for i, a := range r.argsOf(args) {
 		if a.Kind >= Ptr && is(mem.Addr(args[i])) {
@@ -63,13 +66,13 @@ func (r *Row) Names(args [6]uint64, is func(mem.Addr) bool) bool {
 	return false
 }
 
-// Writes reports whether is returns true for an output that Gather has found.
+// Writes reports whether an output buffer that Gather has found satisfies the predicate is.
 func (c *Call) Writes(is func(mem.Range) bool) bool {
 	return slices.ContainsFunc(c.outs, func(o Out) bool { return is(mem.Range{Start: o.Addr, End: o.Addr + mem.Addr(o.Len)}) })
 }
 
-// PlainFutex reports whether a futex call only waits at its first address, or wakes threads there. A
-// shadow makes such calls. timed says that the fourth argument is the address of a struct timespec.
+// PlainFutex reports whether a futex call is a simple wait or wake at its first address. A shadow
+// can make such calls. timed says that the fourth argument is the address of a struct timespec.
 func PlainFutex(args [6]uint64) (timed, ok bool) {
 	switch futexOp(args) {
 	case futexWait, futexWaitBitset:

@@ -9,7 +9,7 @@ type SockFilter struct {
 	K      uint32
 }
 
-// Codes of the instructions in use.
+// The BPF opcodes that the filter uses.
 const (
 	bpfLdAbs = 0x20 // A = word at K of struct seccomp_data
 	bpfAnd   = 0x54 // A &= K
@@ -25,7 +25,7 @@ const (
 // maxInsns is BPF_MAXINSNS.
 const maxInsns = 4096
 
-// label is a place in a program. Its position is known later.
+// label is a jump target in a program. assembler.place sets its position.
 type label int
 
 // insn is an instruction whose jumps are not resolved yet. t and f are the targets of a conditional
@@ -53,9 +53,9 @@ func (i insn) size() int {
 
 // assembler collects instructions and labels. Jumps go forward only, as BPF demands.
 type assembler struct {
-	anchored bool // the program ends with notifyAnchored
+	anchored bool // the program ends with the check that notifyAnchored emits
 	code     []insn
-	places   []int // by label: index into code
+	places   []int // for each label, its index in code
 }
 
 func (a *assembler) newLabel() label {

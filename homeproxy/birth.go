@@ -1,10 +1,10 @@
 package homeproxy
 
-// Unserved, as a result, says that home cannot make this call for a guest: the process must come
-// home and make it there.
+// Unserved is the result of a call that home cannot make for a guest. The process must come home
+// and make the call there.
 const Unserved = -5000
 
-// Flags of clone, as <linux/sched.h> has them.
+// Flags of clone, from <linux/sched.h>.
 const (
 	cloneVM           = 0x100
 	cloneFS           = 0x200
@@ -22,39 +22,39 @@ const (
 	cloneIO           = 0x80000000
 	cloneSignal       = 0xff
 
-	// What a thread must share; with less, the shadow's threads would have tables of their own.
+	// A new thread needs these flags. With fewer, the shadow's threads would have separate tables.
 	threadFlags = cloneVM | cloneFS | cloneFiles | cloneSighand | cloneThread | cloneSysvsem
-	// What the shadow uses; the rest concerns memory, which is with the guest.
+	// The shadow's clone gets these flags. The others concern memory, which is on the host.
 	homeThread  = threadFlags | cloneIO
 	homeProcess = cloneFS | cloneFiles | cloneParent | cloneSysvsem | cloneIO | cloneSignal
 	servedFlags = homeThread | homeProcess | cloneVfork | cloneSetTLS | cloneParentSetTID | cloneChildClrTID | cloneChildSetTID | cloneDetached
 )
 
-// Birth is the thread or process that home must create, as the first argument of a forwarded clone
-// says.
+// Birth describes the thread or process that home must create for a forwarded clone.
 type Birth struct {
-	Flags uint64 // for the shadow's clone
-	Mask  uint64 // the signal mask with which it begins
+	Flags uint64 // flags for the shadow's clone call
+	Mask  uint64 // initial signal mask of the new thread or process
 }
 
-// Thread reports whether it is a thread.
+// Thread reports whether b creates a thread.
 func (b Birth) Thread() bool { return b.Flags&cloneThread != 0 }
 
-// SharesDescriptors reports whether it is a process that uses its parent's descriptor table.
+// SharesDescriptors reports whether b creates a process that uses its parent's descriptor table.
 func (b Birth) SharesDescriptors() bool { return !b.Thread() && b.Flags&cloneFiles != 0 }
 
-// SharesDirectory reports whether it is a process that uses its parent's working directory and root.
+// SharesDirectory reports whether b creates a process that uses its parent's working directory and
+// root.
 func (b Birth) SharesDirectory() bool { return !b.Thread() && b.Flags&cloneFS != 0 }
 
 // Clone has the arguments of a guest's clone, clone3, fork or vfork.
 type Clone struct {
-	Flags                         uint64 // with the signal that the parent gets when it ends
-	Stack                         uint64 // its stack pointer; 0: the parent's
+	Flags                         uint64 // clone flags, including the child's exit signal
+	Stack                         uint64 // the child's stack pointer; 0: same as the parent's
 	ParentTID, ChildTID, TLS      uint64
-	SharesMemory, Thread, Waiting bool // Waiting: vfork
+	SharesMemory, Thread, Waiting bool // CLONE_VM, CLONE_THREAD, CLONE_VFORK
 }
 
-// WishOfClone reads the registers of clone, fork or vfork.
+// WishOfClone decodes the arguments of clone, fork or vfork.
 func WishOfClone(nr uint32, args [6]uint64) Clone {
 	switch nr {
 	case 57:
@@ -67,8 +67,8 @@ func WishOfClone(nr uint32, args [6]uint64) Clone {
 
 const sigchld = 17
 
-// WishOfClone3 reads the struct clone_args of clone3, of at least 64 bytes. ok is false for what
-// clone cannot express.
+// WishOfClone3 decodes the struct clone_args of clone3, which has at least 64 bytes. ok is false if
+// clone cannot express these arguments.
 func WishOfClone3(b []byte) (c Clone, ok bool) {
 	if len(b) < 64 {
 		return c, false
@@ -95,10 +95,10 @@ func WishOfClone3(b []byte) (c Clone, ok bool) {
 	return c.sorted(), true
 }
 
-// SharesDescriptors is as Birth.SharesDescriptors.
+// SharesDescriptors is like Birth.SharesDescriptors.
 func (c Clone) SharesDescriptors() bool { return Birth{Flags: c.Flags}.SharesDescriptors() }
 
-// SharesDirectory is as Birth.SharesDirectory.
+// SharesDirectory is like Birth.SharesDirectory.
 func (c Clone) SharesDirectory() bool { return Birth{Flags: c.Flags}.SharesDirectory() }
 
 func (c Clone) sorted() Clone {
@@ -106,9 +106,9 @@ func (c Clone) sorted() Clone {
 	return c
 }
 
-// Served reports whether a host can create it for a process that is away. It can create a thread as
-// of pthread_create, a process with memory of its own, and one of vfork. For anything else the
-// process comes home.
+// Served reports whether this clone works while the process is away. Three kinds work: a thread as
+// pthread_create makes it, a process with its own memory, and a vfork child. For any other clone
+// the process comes home.
 func (c Clone) Served() bool {
 	switch {
 	case c.Flags&^servedFlags != 0 || c.Flags&cloneSignal > 64:
@@ -121,7 +121,7 @@ func (c Clone) Served() bool {
 	return c.SharesMemory == c.Waiting
 }
 
-// Request returns the request to home. mask is the signal mask of the thread that makes the call.
+// Request returns the clone request for home. mask is the signal mask of the calling thread.
 func (c Clone) Request(mask uint64) Request {
 	flags := c.Flags & homeProcess
 	if c.Thread {
@@ -132,8 +132,8 @@ func (c Clone) Request(mask uint64) Request {
 
 const nrClone = 56
 
-// GuestFlags returns the flags for the guest's own kernel. The keeper becomes the parent of the new
-// process, because home tells the real parent of its end.
+// GuestFlags returns the clone flags for the host's kernel. The keeper becomes the parent of a new
+// process, because home's kernel notifies the real parent when the child ends.
 func (c Clone) GuestFlags() uint64 {
 	if c.Thread {
 		return c.Flags
@@ -141,8 +141,8 @@ func (c Clone) GuestFlags() uint64 {
 	return c.Flags&(cloneVM|cloneFS|cloneFiles|cloneSetTLS|cloneParentSetTID|cloneChildClrTID|cloneChildSetTID) | cloneParent
 }
 
-// ParseBirth checks a request that came from a host. ok is false if Clone.Request cannot have made
-// it.
+// ParseBirth decodes a clone request from a host. ok is false if Clone.Request cannot have produced
+// r.
 func ParseBirth(r Request) (b Birth, ok bool) {
 	flags, may, ok := r.Args[0], uint64(homeProcess), true
 	if flags&cloneThread != 0 {

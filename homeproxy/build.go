@@ -1,6 +1,6 @@
 package homeproxy
 
-// The functions with which the table is written.
+// This file has the helpers that build the rows of the table.
 
 func val(name string) Arg                            { return Arg{Name: name, Kind: Val} }
 func num(name string) Arg                            { return Arg{Name: name, Kind: Int} }
@@ -19,7 +19,8 @@ func arr(name string, kind Kind, length uint8, size uint32) Arg {
 	return Arg{Name: name, Kind: kind, Len: length, Size: size}
 }
 
-// name is a string that is not a path. It has a limit and an errno of its own.
+// name describes a string argument that is not a path. A string of more than limit bytes fails with
+// the errno over.
 func name(what string, limit uint32, over int) Arg {
 	return Arg{Name: what, Kind: Path, Max: limit, Over: over}
 }
@@ -40,22 +41,22 @@ func guest(nr uint32, name string, args ...Arg) Row { return row(Guest, nr, name
 func home(nr uint32, name string, args ...Arg) Row  { return row(Home, nr, name, args) }
 func both(nr uint32, name string, args ...Arg) Row  { return row(Both, nr, name, args) }
 
-// come is a row of class ComeHome. Its arguments are not copied, so they need no description.
+// come returns a row of class ComeHome. Its arguments are not copied, so they need no description.
 func come(nr uint32, name, note string) Row {
 	r := row(ComeHome, nr, name, nil)
 	r.Note = note
 	return r
 }
 
-// gone is a call that no current kernel has.
+// gone returns the row of a call that no current kernel has.
 func gone(nr uint32, name string) Row {
 	r := row(Refuse, nr, name, nil)
 	r.Errno, r.Note = enosys, "no current kernel has it"
 	return r
 }
 
-// block marks a call that can wait. code is the kernel restart code that shows as EINTR; 0: the
-// EINTR is real.
+// block marks a call that can wait. code is the kernel restart code behind an EINTR that the stub
+// sees. 0 means that the program gets EINTR, too.
 func (r Row) block(code int) Row {
 	r.Blocks, r.Mask, r.Restart = true, true, code
 	return r
@@ -76,7 +77,8 @@ func (r Row) rule(c Class, conds ...Cond) Row {
 	return r
 }
 
-// refuse gives the errno with which the kernel refuses the call before it looks at anything else.
+// refuse adds a rule: if conds hold, the call fails with errno. The kernel makes this check before
+// all others.
 func (r Row) refuse(errno int, conds ...Cond) Row {
 	r.Errno = errno
 	return r.rule(Refuse, conds...)
@@ -97,7 +99,7 @@ func sub(c Class, sel uint32, name string, args ...Arg) []Sub {
 	return []Sub{{Sel: sel, Name: name, Class: c, Args: args}}
 }
 
-// same does so if the arguments are the row's own.
+// same is like sub, but keeps the row's own arguments.
 func same(c Class, sel uint32, name, note string) []Sub {
 	return []Sub{{Sel: sel, Name: name, Class: c, Note: note}}
 }
@@ -108,7 +110,7 @@ func is(arg uint8, vals ...uint64) Cond          { return Cond{arg, low32, vals}
 func isNull(arg uint8) Cond                      { return Cond{arg, ^uint64(0), []uint64{0}} }
 func bits(arg uint8, mask uint64, v uint64) Cond { return Cond{arg, mask, []uint64{v}} }
 
-// Errno values of linux/amd64 that the marshalling itself gives.
+// Errno values of linux/amd64 that this package returns without asking a kernel.
 const (
 	eintr        = 4
 	e2big        = 7
@@ -121,7 +123,7 @@ const (
 	enobufs      = 105
 )
 
-// Numbers of calls, flags and commands that the code names.
+// Numbers of system calls and flags that need special handling.
 const (
 	nrClockNanosleep = 230
 	nrRestart        = 219

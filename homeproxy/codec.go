@@ -10,13 +10,13 @@ import (
 	"mosix/internal/mem"
 )
 
-// Requests and results on the wire consist of varints, signed ones in zigzag form. Each blob has
-// address, length and bytes. Bytes after the last field are ignored: a later version can add fields
-// there.
+// On the wire, requests and results consist of varints; signed values use zigzag encoding. Each
+// blob has an address, a length and its bytes. Bytes after the last field are ignored, so a later
+// version can add fields.
 
 const (
 	maxBlobs    = 8192    // more than any call needs: 1024 messages with four parts each
-	maxPayload  = 2 << 20 // bytes of all blobs together; a slot holds MaxData
+	maxPayload  = 2 << 20 // total bytes of all blobs; a slot holds MaxData bytes
 	maxFilePath = 4096
 	maxThen     = 4096
 )
@@ -27,27 +27,27 @@ var ErrMalformed = errors.New("homeproxy: malformed call on the wire")
 // Flags of a request and of a result.
 const (
 	requestMore    = 1
-	requestHeard   = 2 // the number follows the blobs
+	requestHeard   = 2 // Request.Heard follows the blobs
 	requestDevice  = 4
 	requestRoom    = 8
 	requestFile    = 16
 	requestBlock   = 32
 	requestAt      = 64  // Request.Position
-	requestThen    = 128 // their number and the requests follow Heard
+	requestThen    = 128 // the length of Request.Then and its requests follow Heard
 	requestShared  = 256
 	resultRegular  = 1
-	resultLeft     = 2 // the remaining time follows the blobs
+	resultLeft     = 2 // Result.Left follows the blobs
 	resultAtHome   = 4
-	resultView     = 3 // the first bit of View, which has three
-	resultDevice   = 6 // the first bit of Device, which has two
+	resultView     = 3 // shift of Result.View, which takes three bits
+	resultDevice   = 6 // shift of Result.Device, which takes two bits
 	resultHomeward = 1 << 8
-	resultRoom     = 1 << 9  // the number follows Left
-	resultVouch    = 1 << 10 // it follows Room
-	resultFile     = 1 << 11 // it follows Vouch
-	resultPosition = 1 << 12 // it follows File
+	resultRoom     = 1 << 9  // Result.Room follows Left
+	resultVouch    = 1 << 10 // Result.Vouch follows Room
+	resultFile     = 1 << 11 // Result.File follows Vouch
+	resultPosition = 1 << 12 // Result.Position follows File
 	resultVersion  = 1 << 13 // File.Version follows Position
 	resultPath     = 1 << 14 // File.Path follows File.Version
-	resultVolatile = 1 << 15 // File.Volatile, with resultPath
+	resultVolatile = 1 << 15 // File.Volatile is true; valid only with resultPath
 )
 
 // AppendRequest appends r to b.
@@ -81,7 +81,7 @@ func ParseRequest(b []byte) (Request, error) {
 	return r, nil
 }
 
-// request decodes a request, which may have Then only if first is set.
+// request decodes a request. Only the outermost request, for which first is true, may have Then.
 func (d *decoder) request(first bool) (r Request) {
 	nr := d.uvarint()
 	if nr > low32 {
@@ -248,8 +248,7 @@ func (d *decoder) vouch() *known.Vouch {
 
 func (d *decoder) blobs() []Blob {
 	count := d.uvarint()
-	// Each blob takes at least two bytes. A larger count is wrong, and no memory is allocated for
-	// it.
+	// Each blob takes at least two bytes. Reject an impossible count before allocating memory.
 	if count > maxBlobs || count > uint64(len(d.b)/2) {
 		d.err = true
 		return nil

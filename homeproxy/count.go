@@ -24,7 +24,7 @@ func (c Class) Text() string {
 type Count struct {
 	Class Class
 	Calls int
-	// Partly counts the calls of other classes that are of this one for some arguments.
+	// Partly counts the calls of other classes that have this class for some arguments.
 	Partly int
 }
 

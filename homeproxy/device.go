@@ -12,7 +12,7 @@ const (
 	RandomDevice        // /dev/urandom
 )
 
-// DeviceOf returns the device with these numbers.
+// DeviceOf returns the Device with the given major and minor numbers, or NoDevice.
 func DeviceOf(major, minor uint32) Device {
 	if major != 1 {
 		return NoDevice
@@ -39,18 +39,18 @@ const (
 	nrSendmmsg   = 307
 	nrCloseRange = 436
 
-	maxTransfer = 0x7ffff000 // the most that the kernel moves in one call (MAX_RW_COUNT)
+	maxTransfer = 0x7ffff000 // MAX_RW_COUNT: maximum bytes in one read or write
 )
 
-// Devices has the devices behind the descriptors of a process whose descriptor table no other
-// process uses. Once home has described a descriptor, it is known until a call begins that could
-// replace it. Not safe for concurrent use.
+// Devices caches the Device behind each descriptor of a process that does not share its descriptor
+// table. An entry is valid until a call begins that could replace a descriptor. Devices is not safe
+// for concurrent use.
 type Devices struct {
 	known map[use]Device
-	age   uint64 // raised when such a call begins and when it ends
+	age   uint64 // incremented at the start and end of each call that may replace a descriptor
 }
 
-// use is one direction of a descriptor: one that can be read may not be writable.
+// use is a descriptor with a direction, because a readable descriptor may not be writable.
 type use struct {
 	fd    int32
 	write bool
@@ -65,8 +65,8 @@ func Replaces(nr uint32) bool {
 	return false
 }
 
-// Asks reports whether a call that is about to be sent home must ask what its descriptor is. age is
-// for Learn.
+// Asks reports whether the request for a call must ask home which Device its descriptor is. The
+// caller passes age to Learn.
 func (d *Devices) Asks(nr uint32, args [6]uint64) (age uint64, ask bool) {
 	if nr != nrRead && nr != nrWrite {
 		return 0, false
@@ -75,16 +75,16 @@ func (d *Devices) Asks(nr uint32, args [6]uint64) (age uint64, ask bool) {
 	return d.age, !known
 }
 
-// Forget must be called before a call is sent home that Replaces a descriptor, and when its result
-// arrives.
+// Forget empties the cache. If Replaces is true for a call, Forget must be called before the call
+// is sent home, and again when its result arrives.
 func (d *Devices) Forget() {
 	d.age++
 	clear(d.known)
 }
 
-// Learn stores home's answer to a call that has asked. age is that of Asks, and ret the result.
-// replacing says that a call is in flight that Replaces a descriptor: home may have made the two in
-// either order.
+// Learn caches the Device that home has reported for a call with the result ret. age comes from
+// Asks. replacing says that another call in flight may replace a descriptor. Nothing is cached
+// then, because home may have made the two calls in either order.
 func (d *Devices) Learn(nr uint32, args [6]uint64, age uint64, ret int64, is Device, replacing bool) {
 	if age != d.age || replacing || ret < 0 {
 		return
@@ -92,15 +92,15 @@ func (d *Devices) Learn(nr uint32, args [6]uint64, age uint64, ret int64, is Dev
 	if d.known == nil {
 		d.known = map[use]Device{}
 	}
-	if is == RandomDevice && nr == nrWrite { // home's kernel must get what is written there
+	if is == RandomDevice && nr == nrWrite { // writes to /dev/urandom must reach home's kernel
 		is = NoDevice
 	}
 	d.known[use{int32(args[0]), nr == nrWrite}] = is
 }
 
-// Answer makes a call here if its descriptor is known to be a device. ret is the result. If fill is
-// not 0, the caller must first fill so many bytes of the call's buffer from the device. The result
-// is then the number of bytes for which that worked.
+// Answer emulates a read or write on the host if its descriptor is known to be a Device. ret is the
+// result. If fill is not 0, the caller must first copy fill bytes from the device into the call's
+// buffer. The result is then the number of bytes copied.
 func (d *Devices) Answer(nr uint32, args [6]uint64) (is Device, ret int64, fill int) {
 	if nr != nrRead && nr != nrWrite {
 		return NoDevice, 0, 0
@@ -108,7 +108,8 @@ func (d *Devices) Answer(nr uint32, args [6]uint64) (is Device, ret int64, fill 
 	is = d.known[use{int32(args[0]), nr == nrWrite}]
 	n := min(args[2], maxTransfer)
 	switch {
-	case is == NoDevice, args[2] >= 1<<63, args[1] >= userTop, args[1]+n > userTop: // the kernel's own checks come first
+	// For an invalid buffer or length, home's kernel chooses the error.
+	case is == NoDevice, args[2] >= 1<<63, args[1] >= userTop, args[1]+n > userTop:
 		return NoDevice, 0, 0
 	case nr == nrWrite:
 		return is, int64(n), 0

@@ -9,13 +9,13 @@ import (
 
 // Exec has the arguments of a guest's execve or execveat.
 type Exec struct {
-	Dir   int32 // of execveat, or AT_FDCWD
+	Dir   int32 // dirfd of execveat, or AT_FDCWD for execve
 	Path  []byte
-	Argv  [][]byte // nil: the pointer is NULL
+	Argv  [][]byte // nil if the program passed NULL
 	Envp  [][]byte
-	Flags uint32 // of execveat
-	Heard uint64 // number of the last signal from home that has reached the guest
-	Mask  uint64 // of its thread
+	Flags uint32 // flags of execveat
+	Heard uint64 // serial number of the last signal from home that has reached the guest
+	Mask  uint64 // signal mask of the calling thread
 }
 
 const (
@@ -26,7 +26,7 @@ const (
 )
 
 // GatherExec reads the arguments of execve or execveat from guest memory. If errno is 0 and ok is
-// false, they have more than limit bytes: the process itself must make the call at home.
+// false, the arguments exceed limit bytes. The process must then come home to make the call.
 func GatherExec(nr uint32, args [6]uint64, m Memory, limit int) (e Exec, errno int, ok bool) {
 	e.Dir = atFDCWD
 	if nr == nrExecveat {
@@ -51,8 +51,8 @@ func GatherExec(nr uint32, args [6]uint64, m Memory, limit int) (e Exec, errno i
 	return e, 0, true
 }
 
-// readString reads a string that ends with a NUL within most bytes. left is how many bytes may
-// still be read for all strings.
+// readString reads a NUL-terminated string at address a. The parameter most limits its length.
+// *left is the remaining budget for all strings, in bytes; readString reduces it.
 func readString(m Memory, a mem.Addr, most int, left *int) (s []byte, errno int, ok bool) {
 	for len(s) < most && *left > 0 {
 		b := make([]byte, min(mem.PageSize-int(a&(mem.PageSize-1)), most-len(s)))
@@ -110,7 +110,8 @@ func (e Exec) Request() Request {
 		In: []Blob{{Data: e.Path}, {Data: join(e.Argv)}, {Data: join(e.Envp)}}}
 }
 
-// ParseExec reads a request that came from a host. ok is false if Exec.Request cannot have made it.
+// ParseExec decodes an exec request from a host. ok is false if Exec.Request cannot have produced
+// r.
 func ParseExec(r Request) (e Exec, ok bool) {
 	if r.Nr != nrExecveat || len(r.In) != 3 || bytes.IndexByte(r.In[0].Data, 0) >= 0 {
 		return e, false
@@ -134,8 +135,8 @@ func ParseExec(r Request) (e Exec, ok bool) {
 	return e, true
 }
 
-// Lay returns the data of the call, for a process that has it at base, and the registers of
-// execveat. ok is false if the data has more than size bytes.
+// Lay returns the strings and pointer arrays of the call, laid out for the address base, and the
+// arguments of execveat. ok is false if the data exceeds size bytes.
 func (e Exec) Lay(base mem.Addr, size int) (b []byte, args [6]uint64, ok bool) {
 	add := func(s []byte) uint64 {
 		at := uint64(base) + uint64(len(b))

@@ -6,15 +6,15 @@ import (
 	"mosix/internal/mem"
 )
 
-// What a seccomp filter returns.
+// Return values of a seccomp filter.
 const (
 	RetAllow  = 0x7fff0000
 	RetNotify = 0x7fc00000
 	RetNoSys  = 0x00050000 | enosys
 )
 
-// Offsets in struct seccomp_data. The filter never reads the instruction pointer, at 8: a guest can
-// jump to any code, so that the address proves nothing.
+// Offsets in struct seccomp_data. The filter never reads the instruction pointer, at offset 8. That
+// address proves nothing, because a guest can jump to any code.
 const (
 	dataNr   = 0
 	dataArch = 4
@@ -22,25 +22,25 @@ const (
 	x32Bit   = 0x40000000
 )
 
-// ArchAMD64 is AUDIT_ARCH_X86_64: the architecture of which the table's numbers are.
+// ArchAMD64 is AUDIT_ARCH_X86_64, the architecture to which the table's call numbers belong.
 const ArchAMD64 = 0xc000003e
 
-// FilterOptions adapt a filter to its host. They can only let fewer calls through.
+// FilterOptions adapt a filter to its host. They can only make the filter stricter.
 type FilterOptions struct {
-	// Notify has calls that are notified although their rows allow them, such as clock_gettime on a
-	// kernel without time namespaces.
+	// Notify lists calls that go to the agent although their class is Guest, such as clock_gettime
+	// on a kernel without time namespaces.
 	Notify []uint32
-	// Anchored has the memory that stays at home. Calls that name it are notified.
+	// Anchored lists the memory that stays at home. Calls with an address in it are notified.
 	Anchored []mem.Range
 }
 
-// Filter returns the seccomp program of a guest. It allows exactly the calls whose rows say Guest,
-// by number and, if the row has conditions, by argument. Everything else causes a notification,
-// also unknown numbers and calls of another architecture (int $0x80), which the process makes at
-// home. An x32 call returns ENOSYS, as on a kernel without x32.
+// Filter returns the seccomp program of a guest. It allows exactly the calls of class Guest, and
+// checks their arguments if the row has conditions. Every other call causes a notification. That
+// includes unknown numbers and calls of another architecture (int $0x80), which the process makes
+// at home. An x32 call returns ENOSYS, as on a kernel without x32.
 func Filter(opts FilterOptions) []SockFilter { return filterOf(table, opts) }
 
-// filterOf is Filter for the given rows, in ascending order of numbers.
+// filterOf is Filter for the given rows, which must be sorted by call number.
 func filterOf(rows []Row, opts FilterOptions) []SockFilter {
 	a := &assembler{anchored: len(opts.Anchored) > 0}
 	allow, notify, nosys := a.newLabel(), a.newLabel(), a.newLabel()
@@ -77,7 +77,7 @@ func filterOf(rows []Row, opts FilterOptions) []SockFilter {
 	return a.assemble()
 }
 
-// search emits a binary search for the call number in A.
+// search emits a binary search for the call number in the BPF register A.
 func (a *assembler) search(rows []*Row, allow, notify label) {
 	if len(rows) == 1 {
 		found := a.newLabel()
@@ -95,7 +95,7 @@ func (a *assembler) search(rows []*Row, allow, notify label) {
 	a.search(rows[mid:], allow, notify)
 }
 
-// judge emits the steps of Row.Classify.
+// judge emits the BPF equivalent of Row.Classify for r.
 func (a *assembler) judge(r *Row, allow, notify label) {
 	verdict := func(c Class) label {
 		if c == Guest {
@@ -125,7 +125,7 @@ func (a *assembler) judge(r *Row, allow, notify label) {
 	a.jump(verdict(r.Class))
 }
 
-// check emits the test of c: the program goes on if c holds, else it jumps to fail.
+// check emits the test of c. The code falls through if c holds, and otherwise jumps to fail.
 func (a *assembler) check(c Cond, fail label) {
 	if high := uint32(c.Mask >> 32); high != 0 {
 		a.load(argLow(c.Arg)+4, high)
@@ -148,7 +148,7 @@ func (a *assembler) check(c Cond, fail label) {
 	a.place(ok)
 }
 
-// load emits the loading of the masked word at off into A.
+// load emits code that loads the word at off into the register A and applies mask.
 func (a *assembler) load(off, mask uint32) {
 	a.emit(bpfLdAbs, off)
 	if mask != low32 {

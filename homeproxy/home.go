@@ -8,10 +8,10 @@ import (
 )
 
 // Lay puts a request into a slot of the shadow, whose data area has size bytes and begins at base.
-// The request may be hostile. Every pointer in the registers and structures of the Plan is NULL,
-// inside the slot, the address of an InPlace area, or nowhere. Every length is checked against the
-// memory behind the pointer. If errno is not 0 the call must not be made: no honest host sends this
-// request, or a shadow does not make such calls.
+// The request may be hostile. Every pointer in the Plan's registers and structures is NULL, inside
+// the slot, the address of an InPlace area, or the constant nowhere. Every length is checked
+// against the memory behind the pointer. If the returned errno is not 0, the call must not be made:
+// the request is malformed, or a shadow does not make such calls.
 //
 // InPlace areas are anywhere in the program's half of the address space, but not in the slot. The
 // caller must still check that they are outside the rest of the shadow's region.
@@ -50,9 +50,9 @@ func Lay(req Request, base mem.Addr, size int) (Plan, int) {
 	return plan, 0
 }
 
-// Resume returns the plan of restart_syscall, after the call of p ended with -516. The areas in
-// place are where the kernel's restart block expects them. Nothing is written, and the same outputs
-// are collected.
+// Resume returns the plan for restart_syscall, after the call of p has returned
+// ERESTART_RESTARTBLOCK (-516). The InPlace areas stay where the kernel's restart block expects
+// them. The new plan writes nothing to the slot, and collects the same outputs.
 func (p Plan) Resume() Plan {
 	r := Plan{Nr: nrRestart, Outs: p.Outs}
 	for _, a := range p.InPlace {
@@ -63,7 +63,7 @@ func (p Plan) Resume() Plan {
 	return r
 }
 
-// InPlacePages returns the addresses of the pages with areas in place.
+// InPlacePages returns the addresses of the pages that contain InPlace areas.
 func (p Plan) InPlacePages() (out []mem.Addr) {
 	for _, ip := range p.InPlace {
 		for a := ip.Addr.Page(); a < ip.Addr+mem.Addr(len(ip.Data)); a += mem.PageSize {
@@ -73,9 +73,9 @@ func (p Plan) InPlacePages() (out []mem.Addr) {
 	return out
 }
 
-// Collect returns the outputs of the call, whose result is ret. read returns n bytes at an
-// offset of the slot, inPlace n bytes at an address of the shadow. Data that they do not return is
-// left out.
+// Collect returns the outputs of the call, whose result is ret. read returns n bytes at an offset
+// of the slot. inPlace returns n bytes at an address of the shadow. An output that cannot be read
+// completely is left out.
 func (p Plan) Collect(ret int64, read func(off, n int) []byte, inPlace func(a mem.Addr, n int) []byte) []Blob {
 	var out []Blob
 	for _, o := range p.Outs {
@@ -130,7 +130,7 @@ func holds(w When, ret int64) bool {
 	return ret >= 0
 }
 
-// requestMemory is the source at home: the blobs of the request, in their order.
+// requestMemory implements source at home. It returns the blobs of the request in order.
 type requestMemory struct {
 	blobs []Blob
 	next  int

@@ -7,29 +7,29 @@ import (
 	"mosix/internal/mem"
 )
 
-// Call is one system call of a guest, as its host sees it. It knows the program's arguments and how
-// much of the call is done. Use it from one goroutine.
+// Call is one system call of a guest, on its host. It holds the program's arguments and the
+// progress of the call. Use it from one goroutine.
 //
 //	for {
-//		req, errno, class := c.Gather(m)     // errno: the result of the call; class ComeHome: the process goes home
-//		res := …                             // from home
-//		ret, again := c.Scatter(res, m)      // again: the next piece
+//		req, errno, class := c.Gather(m) // stop here if errno != 0 or class is ComeHome
+//		res := …                         // home's answer to req
+//		ret, again := c.Scatter(res, m)  // leave the loop unless again is true
 //	}
 type Call struct {
 	Row  *Row
-	Args [6]uint64 // as the program gave them
+	Args [6]uint64 // the program's arguments
 
-	// PID of the process: a path in /proc with this number shows its memory. With 0 every number
-	// counts as its own.
+	// PID identifies the process's own directory in /proc, whose files may show its memory. If PID
+	// is 0, the directory of every process counts as its own.
 	PID int
 
-	before int64 // done before the process came to this host; Args are those for the rest
+	before int64 // bytes or messages done before the move to this host; Args describe the rest
 	done   int64
 	more   bool // the current piece was cut, and more will follow
 	piece  int64
 	outs   []Out // outputs of the current piece; Off is not used here
 	device Device
-	lost   bool // the program's buffer ended early
+	lost   bool // a part of the program's buffer was not writable
 	once   map[mem.Addr][]byte
 }
 
@@ -38,18 +38,18 @@ func NewCall(nr uint32, args [6]uint64) *Call {
 	return &Call{Row: Lookup(nr), Args: args, once: map[mem.Addr][]byte{}}
 }
 
-// Class returns the class of the call, as far as its registers show it.
+// Class returns the class of the call, judged only by its registers.
 func (c *Call) Class() Class { return c.Row.Classify(c.Args) }
 
 // Total returns how many bytes the earlier pieces of a transfer have moved. If a later Gather
-// fails, the call ends with Total and not with the errno, as the kernel ends a transfer that fails
-// in the middle.
+// fails, the call returns Total instead of the errno. The kernel does the same when a transfer
+// fails halfway.
 func (c *Call) Total() int64 { return c.done + c.before }
 
 // Gather reads the inputs of the call from guest memory, once, and returns the request for home.
-// errno is not 0 if the kernel would refuse the call before it did anything. class is Home (or
-// Both, for home's half), or ComeHome if guest memory shows that home cannot make the call for a
-// guest. For any other class of the row nothing was read.
+// errno is not 0 if the kernel would refuse the call before doing anything. class is Home or Both
+// if home has a part in the call. It is ComeHome if guest memory shows that home cannot make the
+// call for a guest. If the row gives another class, Gather returns that class and reads nothing.
 func (c *Call) Gather(m Memory) (req Request, errno int, class Class) {
 	class = c.Class()
 	if class != Home && class != Both {
@@ -90,9 +90,9 @@ func (c *Call) describe(m Memory, args [6]uint64) (*builder, *guestMemory) {
 	return b, src
 }
 
-// withhold changes the arguments of a call that would write where the guest cannot. Home must learn
-// this first: otherwise it makes or takes something that never reaches the program. A transfer is
-// shortened to what can be written.
+// withhold changes the arguments of a call whose output buffer the guest cannot write. Otherwise
+// home would create a descriptor or consume data that never reaches the program. A transfer is
+// shortened to the writable part of its buffer.
 func (c *Call) withhold(m Prober, outs []Out, args *[6]uint64) (changed bool) {
 	for i, a := range c.Row.argsOf(*args) {
 		if !a.Kind.onlyWritten() || a.InPlace || args[i] == 0 {
@@ -104,7 +104,7 @@ func (c *Call) withhold(m Prober, outs []Out, args *[6]uint64) (changed bool) {
 			}
 			may := m.Writable(o.Addr, o.Len)
 			switch {
-			case may >= o.Len, may > 0 && a.Kind == OutArr: // an array is seldom filled
+			case may >= o.Len, may > 0 && a.Kind == OutArr: // a call seldom fills its whole array
 			case may > 0 && a.Kind == DataOut:
 				args[a.Len], changed = uint64(may), true
 			default:
@@ -116,8 +116,8 @@ func (c *Call) withhold(m Prober, outs []Out, args *[6]uint64) (changed bool) {
 	return changed
 }
 
-// advance moves the arguments of a simple transfer behind the part that is done. For scattered
-// transfers that happens when their iovecs are read.
+// advance adjusts the buffer, length and file offset of a transfer to skip the part that is done.
+// For scattered buffers, guestMemory.iovecs skips that part.
 func (c *Call) advance(args *[6]uint64) {
 	done := uint64(c.done)
 	for i, a := range c.Row.Args {
@@ -132,9 +132,9 @@ func (c *Call) advance(args *[6]uint64) {
 }
 
 // Scatter writes home's answer into guest memory, but only where the call has outputs. It returns
-// the value for the register. again says that Gather must be called for the next piece of a
-// transfer; if that fails, the call returns ret. A transfer that fails after its first piece ends
-// with the number of bytes that were moved, as in the kernel.
+// the call's return value. again says that Gather must be called for the next piece of a transfer;
+// if that Gather fails, the call returns ret. A transfer that fails after its first piece returns
+// the number of bytes moved, as in the kernel.
 func (c *Call) Scatter(res Result, m Memory) (ret int64, again bool) {
 	if ret, again = c.scatter(res, m); c.before > 0 && !again {
 		ret = c.before + max(ret, 0)
@@ -151,7 +151,7 @@ func (c *Call) scatter(res Result, m Memory) (ret int64, again bool) {
 		}
 		out, ok := c.allowed(blob, &at)
 		if !ok {
-			continue // the call has no output there
+			continue // the blob is outside the call's output buffers
 		}
 		n, err := m.WriteMemory(blob.Addr, blob.Data)
 		if err != nil {
@@ -166,7 +166,7 @@ func (c *Call) scatter(res Result, m Memory) (ret int64, again bool) {
 		}
 	}
 	c.lost = cut || failed
-	if res.Device != NoDevice { // home answers this only for the first piece
+	if res.Device != NoDevice { // home reports the device only for the first piece
 		c.device = res.Device
 	}
 	switch ret = res.Ret; {
@@ -174,7 +174,7 @@ func (c *Call) scatter(res Result, m Memory) (ret int64, again bool) {
 		return c.done, false
 	case ret < 0:
 		return ret, false
-	case cut && c.done+moved > 0: // the program's buffer ends early, and so does the call
+	case cut && c.done+moved > 0: // the buffer is only partly writable: return a short count
 		return c.done + moved, false
 	case cut || failed:
 		return -efault, false
@@ -189,7 +189,7 @@ func (c *Call) scatter(res Result, m Memory) (ret int64, again bool) {
 	return c.done + ret, false
 }
 
-// goesOn decides whether another piece follows one with the result ret.
+// goesOn reports whether the transfer continues after a piece with the result ret.
 func (c *Call) goesOn(ret int64, regular bool) bool {
 	if !c.more || ret != c.piece {
 		return false
@@ -205,8 +205,8 @@ func (c *Call) goesOn(ret int64, regular bool) bool {
 	return false
 }
 
-// AsksRegular reports whether the host of a call with the result ret must know if the descriptor is
-// a regular file. more: it is a piece of a larger transfer.
+// AsksRegular reports whether the host needs Result.Regular for a call with the result ret. more
+// says that the call is a piece of a larger transfer.
 func (r *Row) AsksRegular(args [6]uint64, ret int64, more bool) bool {
 	switch {
 	case r.Transfer == NoTransfer:
@@ -224,8 +224,8 @@ func (r *Row) AsksRegular(args [6]uint64, ret int64, more bool) bool {
 	return more && ret > 0
 }
 
-// GoOn skips the part of a transfer, done bytes or messages, that was done before the process came
-// to this host.
+// GoOn skips the part of a transfer that was finished before the process came to this host. done is
+// the size of that part, in bytes or messages.
 func (c *Call) GoOn(done int64) {
 	switch c.Row.Nr {
 	case nrRecvmmsg, nrSendmmsg:
@@ -243,8 +243,9 @@ func (c *Call) GoOn(done int64) {
 }
 
 // Short reports, after Scatter, whether the transfer was interrupted early and can continue with
-// another Gather. That is so only for transfers that a program may expect to be whole. If the other
-// end cannot take or give more, the next piece shows it.
+// another Gather. This applies only where a program expects a complete transfer: a write to
+// anything but a regular file, or a receive with MSG_WAITALL. If the peer cannot transfer more, the
+// next piece reports that.
 func (c *Call) Short(res Result) bool {
 	if res.Ret <= 0 || res.Ret >= c.piece || c.lost {
 		return false
@@ -279,8 +280,8 @@ func (c *Call) allowed(blob Blob, at *int) (Out, bool) {
 	return Out{}, false
 }
 
-// guestMemory is the source on the host. Structures are read once, for the first piece of a
-// transfer, and kept for the others.
+// guestMemory implements source on the host. Structures are read once, for the first piece of a
+// transfer, and cached for the later pieces.
 type guestMemory struct {
 	m     Memory
 	call  *Call
@@ -317,7 +318,7 @@ func (g *guestMemory) upTo(a mem.Addr, n int) []byte {
 }
 
 func (g *guestMemory) text(a mem.Addr, limit, over int, cut bool) ([]byte, int) {
-	// Most strings end in their first page. The next page is read only if this one has no end.
+	// Most strings end in their first page. The next page is read only if the first has no NUL.
 	data := g.upTo(a, int(min(uint64(limit), mem.PageSize-uint64(a)%mem.PageSize)))
 	end := bytes.IndexByte(data, 0)
 	if end < 0 && len(data) > 0 && len(data) < limit && (a+mem.Addr(len(data)))%mem.PageSize == 0 {
@@ -354,7 +355,7 @@ func (g *guestMemory) record(place int, a mem.Addr, data []byte) {
 func (g *guestMemory) mark() int    { return len(g.blobs) }
 func (g *guestMemory) rewind(n int) { g.blobs = g.blobs[:n] }
 
-// iovecs reads an array of struct iovec, and skips what earlier pieces have moved.
+// iovecs reads an array of struct iovec, and skips the bytes that earlier pieces have moved.
 func (g *guestMemory) iovecs(a mem.Addr, n int) ([]iovec, int) {
 	raw, ok := g.fixed(a, n*sizeIOVec)
 	if !ok {
@@ -378,9 +379,9 @@ func (g *guestMemory) iovecs(a mem.Addr, n int) ([]iovec, int) {
 	return iov, 0
 }
 
-// ShowsMemory reports whether path is a file in /proc that shows or changes the memory of the
-// process pid, or shows its current call. Home's file would be about the shadow. With pid 0 any
-// process counts.
+// ShowsMemory reports whether path is a /proc file that exposes the memory or the current system
+// call of process pid. At home such a file would describe the shadow. If pid is 0, any process
+// matches.
 func ShowsMemory(path []byte, pid int) bool {
 	parts := bytes.Split(path, []byte("/"))
 	var p []string

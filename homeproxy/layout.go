@@ -6,58 +6,58 @@ import (
 	"mosix/internal/mem"
 )
 
-// MaxData is the size of a slot's data area, in bytes. It has room for the data that one call reads and
-// writes, including structures.
+// MaxData is the size of a slot's data area, in bytes. The area holds all data that one call reads
+// and writes, including structures.
 const MaxData = 1 << 20
 
-// userTop is the end of the addresses that a program can have.
+// userTop is the end of the user address space.
 const userTop = 1 << 47
 
-// source is where describe reads the inputs of a call: guest memory on the host, the request at
-// home. Both sides read in the same order. So home need not search, and trusts only lengths that it
-// has computed itself.
+// source supplies the inputs of a call to describe: guest memory on the host, the request at home.
+// Both sides read in the same order. So home need not search, and trusts only lengths that it has
+// computed itself.
 type source interface {
 	// fixed returns the n bytes at a, or false.
 	fixed(a mem.Addr, n int) ([]byte, bool)
 	// upTo returns the accessible part of the n bytes at a.
 	upTo(a mem.Addr, n int) []byte
-	// text returns the string at a with its NUL, which must be within limit bytes. If there is
-	// none, it returns nil and an errno or, with cut, the beginning of the string.
+	// text returns the string at a with its NUL, which must be within limit bytes. A longer string
+	// is truncated if cut is set; otherwise text returns nil and an errno.
 	text(a mem.Addr, limit, over int, cut bool) ([]byte, int)
-	// reserve keeps a place in the order for a structure that will change before it is recorded.
+	// reserve keeps a position in the request's blobs for a structure that is recorded later.
 	reserve() int
-	// record adds data to the request: at the place given, or next if that is negative.
+	// record adds data to the request at a position from reserve. A negative place appends it.
 	record(place int, a mem.Addr, data []byte)
 	// mark and rewind undo the records of a message that did not fit.
 	mark() int
 	rewind(int)
 }
 
-// nowhere is the address in a request for an output that the guest cannot write, or data that it
-// cannot read. It is below the lowest address that an ordinary program can map. So home's kernel
-// fails as it would with the program's own address: it makes no pipe, and reads nothing.
+// nowhere replaces the address of a buffer that the guest cannot access. It is below the lowest
+// address that an ordinary program can map. So home's kernel fails as it would with the program's
+// own address: it creates no pipe, and consumes no data.
 const nowhere = mem.PageSize
 
 // Values of builder.argOff for an argument that points to nothing in the slot.
 const (
-	valueArg = -1 - iota // a value, passed as it is
+	valueArg = -1 - iota // a value that is passed unchanged
 	nullArg              // a pointer that is NULL, or that the kernel does not follow
-	ownArg               // the program's own address, of an area in place
+	ownArg               // an address that is passed unchanged: an InPlace area, or nowhere
 )
 
-// fixup is a pointer in write w, at byte at, to the offset to. It is written when the address of
-// the slot is known.
+// fixup describes a pointer that is filled in when the address of the slot is known. The pointer is
+// stored in writes[w].Data[at:], and its target is the slot offset in the field to.
 type fixup struct{ w, at, to int }
 
-// builder lays a call out, on both sides. cut allows it to shorten what does not fit; only the host
-// may do that.
+// builder lays out a call in a slot, both on the host and at home. cut allows it to shorten data
+// that does not fit; only the host sets cut.
 type builder struct {
 	src   source
 	limit int
 	cut   bool
-	pid   int                         // of the process, for paths in /proc; 0: not known
+	pid   int                         // PID of the process, for paths in /proc; 0: unknown
 	done  int64                       // bytes moved by earlier pieces
-	may   func(a mem.Addr, n int) int // how many of n bytes can be written there; nil: not known
+	may   func(a mem.Addr, n int) int // Prober.Writable, or nil if that is not available
 	iovs  func(a mem.Addr, n int) ([]iovec, int)
 
 	off     int
@@ -68,7 +68,7 @@ type builder struct {
 	outs    []Out
 	inPlace []InPlace
 
-	piece int64 // bytes of the transfer
+	piece int64 // bytes in this piece of the transfer
 	more  bool  // the transfer was cut to fit
 	errno int
 	class Class // ComeHome if the call cannot be described
@@ -79,7 +79,7 @@ type iovec struct {
 	n    uint64
 }
 
-// comeHome and fail end the description. The first of them counts.
+// comeHome and fail end the description of a call. An errno that fail has set is never replaced.
 func (b *builder) comeHome() bool {
 	if b.errno == 0 {
 		b.class = ComeHome
@@ -94,8 +94,8 @@ func (b *builder) fail(errno int) bool {
 	return false
 }
 
-// describe walks the arguments of row. Transfers come after structures, because they take the room
-// that remains.
+// describe lays out the arguments of row. Transfer buffers come after structures, because they take
+// the remaining room.
 func (b *builder) describe(row *Row) {
 	b.class = Home
 	as := row.argsOf(b.args)
@@ -123,12 +123,12 @@ func (k Kind) elastic() bool {
 	return false
 }
 
-// onlyWritten reports whether the kernel writes at the address, and reads nothing there.
+// onlyWritten reports whether the kernel writes an argument of this kind without reading it.
 func (k Kind) onlyWritten() bool { return k == StructOut || k == OutArr || k == DataOut }
 
 func (k Kind) array() bool { return k == InArr || k == OutArr || k == InOutArr }
 
-// argument describes one argument. It returns false if the description ends there.
+// argument lays out argument i. It returns false if the call fails or the process must come home.
 func (b *builder) argument(row *Row, as *[6]Arg, i int, a Arg) bool {
 	at := mem.Addr(b.args[i])
 	switch a.Kind {
@@ -139,10 +139,10 @@ func (b *builder) argument(row *Row, as *[6]Arg, i int, a Arg) bool {
 		at = nowhere
 		b.args[i] = uint64(at)
 	}
-	if at == 0 { // NULL has a meaning, or gives EFAULT: home's kernel decides
+	if at == 0 { // home's kernel decides whether NULL is valid or gives EFAULT
 		return true
 	}
-	if at >= userTop && a.Kind != StructIn { // a StructIn may be optional: reading it shows that
+	if at >= userTop && a.Kind != StructIn { // block checks a StructIn, which may be optional
 		if a.Kind.array() && b.number(as, a.Len) == 0 {
 			// The kernel does not use the address of an empty array.
 			_, ok := b.span(i, 0, nil)
@@ -214,7 +214,8 @@ func (b *builder) number(as *[6]Arg, i uint8) uint64 {
 	return b.args[i]
 }
 
-// count returns the number of elements of an array. It lowers the argument if the row allows that.
+// count returns the number of elements of an array. With Arg.Cap it lowers the count argument to
+// the limit.
 func (b *builder) count(as *[6]Arg, a Arg) (int, bool) {
 	n := b.number(as, a.Len)
 	limit := uint64(a.Max)
@@ -245,13 +246,13 @@ func (b *builder) alloc(n, align int) (int, bool) {
 	}
 	b.off = off + n
 	if n == 0 {
-		off = 0 // no bytes there, but the pointer must be valid
+		off = 0 // an empty buffer still needs a valid pointer
 	}
 	return off, true
 }
 
-// overflow handles a structure that finds no room. On the host the process must make such a large
-// call at home. At home the request is malformed.
+// overflow handles a structure that does not fit into the slot. On the host it makes the process
+// come home for the call. At home it rejects the request as malformed.
 func (b *builder) overflow() bool {
 	if b.cut {
 		return b.comeHome()
@@ -264,7 +265,8 @@ func (b *builder) put(off int, data []byte) int {
 	return len(b.writes) - 1
 }
 
-// span takes n bytes of the slot for argument i, and writes data there unless it is nil.
+// span allocates n bytes of the slot for argument i, or for no argument if i is negative. It writes
+// data there unless data is nil.
 func (b *builder) span(i, n int, data []byte) (int, bool) {
 	off, ok := b.alloc(n, 8)
 	if !ok {
@@ -279,8 +281,8 @@ func (b *builder) span(i, n int, data []byte) (int, bool) {
 	return off, true
 }
 
-// structure places data, which contains a pointer, for argument i. It returns the number of the
-// write, for the fixup.
+// structure places data, which contains a pointer, for argument i. It returns the index in
+// b.writes, which the pointer's fixup needs.
 func (b *builder) structure(i int, data []byte) (w int, ok bool) {
 	_, ok = b.span(i, len(data), data)
 	return len(b.writes) - 1, ok
@@ -334,7 +336,7 @@ func (b *builder) block(row *Row, i int, a Arg, at mem.Addr, n int) bool {
 		var ok bool
 		if data, ok = b.src.fixed(at, n); !ok {
 			if a.Opt {
-				b.args[i] = 0 // so that home's kernel gets NULL, too
+				b.args[i] = 0 // home's kernel gets NULL for the unreadable pointer
 				return true
 			}
 			return b.fail(efault)
@@ -402,7 +404,8 @@ func (b *builder) sigset(i int, at mem.Addr, size uint64) bool {
 	return b.input(i, at, 8)
 }
 
-// sigmaskArg places the pair of pselect6 and the mask that it points to.
+// sigmaskArg places the last argument of pselect6, a pointer and a size, and the signal mask that
+// it points to.
 func (b *builder) sigmaskArg(i int, at mem.Addr) bool {
 	pair, ok := b.read(at, 16)
 	if !ok {
@@ -457,7 +460,8 @@ func (b *builder) msgbuf(as *[6]Arg, i int, a Arg, at mem.Addr) bool {
 	return ok
 }
 
-// capability places the header or the data of capget. The data has one element in the first version and two in the others.
+// capability places the header or the data of capget and capset. The data has one element with
+// _LINUX_CAPABILITY_VERSION_1, and two with later versions.
 func (b *builder) capability(i int, a Arg, at mem.Addr) bool {
 	if a.Kind == CapHeader {
 		data, ok := b.read(at, 8)

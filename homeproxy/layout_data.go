@@ -6,8 +6,8 @@ import (
 	"mosix/internal/mem"
 )
 
-// dataAlign returns the alignment of a buffer in the slot. If the program's buffer begins at a
-// sector of 512 bytes, so must this one: direct I/O needs that.
+// dataAlign returns the alignment of a buffer in the slot. If the program's buffer is aligned to
+// 512 bytes, its copy must be, too, because direct I/O needs that.
 func dataAlign(at mem.Addr) int {
 	if at%512 == 0 {
 		return 512
@@ -21,7 +21,7 @@ func (b *builder) room(align int) int { return b.limit - (b.off+align-1)&^(align
 // data places the buffer of a transfer.
 func (b *builder) data(as *[6]Arg, i int, a Arg, at mem.Addr) bool {
 	n := b.number(as, a.Len)
-	if n >= 1<<63 && b.cut { // no buffer is so long, and the kernel checks that first
+	if n >= 1<<63 && b.cut { // the kernel rejects such a length before it uses the buffer
 		b.args[i], b.argOff[i] = nowhere, ownArg
 		return true
 	}
@@ -45,7 +45,7 @@ func (b *builder) data(as *[6]Arg, i int, a Arg, at mem.Addr) bool {
 	if a.Kind == DataIn && n > 0 {
 		data = b.src.upTo(at, int(n))
 		if len(data) == 0 && b.cut && b.done == 0 {
-			// Home's kernel returns EFAULT, or an error that comes before it.
+			// Home's kernel returns EFAULT, unless an earlier check fails.
 			b.args[i], b.argOff[i], b.more = nowhere, ownArg, false
 			return true
 		}
@@ -73,8 +73,9 @@ func (b *builder) data(as *[6]Arg, i int, a Arg, at mem.Addr) bool {
 	return true
 }
 
-// list places the array of iovecs at at and the buffers to which it points, as many as fit. It
-// returns the offset of the array and the number of its elements. It calls out for each output.
+// list places an array of count iovecs, and as many of their buffers as fit. at is the array's
+// address in the guest. list returns the array's offset in the slot and the number of elements
+// placed. It calls the function out for each output buffer.
 func (b *builder) list(at mem.Addr, count int, reads bool, out func(a mem.Addr, off, n, skip int)) (off, n int, ok bool) {
 	if count == 0 {
 		off, ok = b.alloc(0, 8)
@@ -225,10 +226,10 @@ func (b *builder) message(i int, a Arg, at mem.Addr) bool {
 	return true
 }
 
-// header places the data to which the msghdr hdr points. hdr is at at in the guest and at off in
-// the slot. Lengths in hdr are lowered to what fits. least and lenOff are for recvmmsg: least is
-// the result from which on this message was used, lenOff the place of its length. lenOff is -1 if
-// the result itself is the length.
+// header places the data to which the msghdr hdr points. at is the address of hdr in the guest, and
+// off its offset in the slot. Lengths in hdr are lowered to fit the slot. For recvmmsg, least is
+// the smallest result that includes this message, and lenOff is the slot offset of its msg_len.
+// lenOff is -1 if the call's result is the length.
 func (b *builder) header(hdr []byte, at mem.Addr, off int, reads bool, least int64, lenOff int) bool {
 	le := binary.LittleEndian
 	name, iov, control := mem.Addr(le.Uint64(hdr[msgName:])), mem.Addr(le.Uint64(hdr[msgIov:])), mem.Addr(le.Uint64(hdr[msgControl:]))
@@ -306,8 +307,8 @@ func (b *builder) header(hdr []byte, at mem.Addr, off int, reads bool, least int
 	return true
 }
 
-// messages places the array of sendmmsg and recvmmsg, with as many messages as fit. The first may
-// be cut.
+// messages places the array of sendmmsg and recvmmsg, with as many messages as fit. Only the first
+// message may be shortened.
 func (b *builder) messages(i int, a Arg, at mem.Addr) bool {
 	count := int(min(uint32(b.args[a.Len]), maxIOVecs))
 	if count == 0 {
@@ -333,7 +334,7 @@ func (b *builder) messages(i int, a Arg, at mem.Addr) bool {
 		elAt, elOff := at+mem.Addr(k*sizeMMsghdr), off+k*sizeMMsghdr
 		ok := b.header(el[:sizeMsghdr], elAt, elOff, reads, int64(k+1), elOff+mmsgLen)
 		if (!ok || b.more) && k > 0 && b.cut {
-			// The next call gets this message, and any error of it.
+			// This message, and any error that it causes, is left for the next call.
 			*b = before
 			b.src.rewind(mark)
 			break
@@ -350,8 +351,8 @@ func (b *builder) messages(i int, a Arg, at mem.Addr) bool {
 	return true
 }
 
-// sockIn places a socket address. One that is too long is not read: the kernel refuses it for its
-// length.
+// sockIn places a socket address. An address that is too long is not read, because the kernel
+// rejects its length.
 func (b *builder) sockIn(i int, at mem.Addr, length uint64) bool {
 	n := int32(uint32(length))
 	if n < 0 || n > maxSockaddr {
@@ -361,12 +362,12 @@ func (b *builder) sockIn(i int, at mem.Addr, length uint64) bool {
 	return b.input(i, at, int(n))
 }
 
-// lengthCell places the integer that contains the length of a buffer, and later that of the data in
-// it.
+// lengthCell places an in/out length argument. It holds the size of a buffer before the call, and
+// the length of the data after it.
 func (b *builder) lengthCell(arg uint8, when When, limit int32) (n int32, off int, ok bool) {
 	p := mem.Addr(b.args[arg])
 	if p == 0 {
-		return 0, 0, true // home's kernel returns EFAULT, in its own order of checks
+		return 0, 0, true // home's kernel returns EFAULT, unless an earlier check fails
 	}
 	data, ok := b.read(p, 4)
 	if !ok {
@@ -384,8 +385,8 @@ func (b *builder) lengthCell(arg uint8, when When, limit int32) (n int32, off in
 }
 
 // writesLength reports whether the kernel returns the length of an output even if it cannot write
-// to the buffer. With a length of 0 it does not use the buffer at all: programs ask for the length
-// so. accept and recvfrom return nothing if there is no buffer.
+// to the buffer. Programs ask for that length by passing a length of 0, and the kernel then ignores
+// the buffer. accept and recvfrom return no length if the buffer is NULL.
 func writesLength(row *Row, a Arg) bool {
 	const getsockname, getpeername = 51, 52
 	return a.Kind == OptOut || row.Nr == getsockname || row.Nr == getpeername
@@ -405,7 +406,7 @@ func (b *builder) sockOut(i int, a Arg, at mem.Addr) bool {
 	return b.measured(i, a, at, OnSuccess, maxSockaddr)
 }
 
-// measured places a buffer whose length is in and out at the pointer args[a.Len].
+// measured places an output buffer. args[a.Len] points to its in/out length.
 func (b *builder) measured(i int, a Arg, at mem.Addr, when When, limit int32) bool {
 	n, cell, ok := b.lengthCell(a.Len, when, limit)
 	if !ok {
@@ -439,19 +440,19 @@ func (b *builder) option(i int, a Arg, at mem.Addr) bool {
 	return b.input(i, at, int(n))
 }
 
-// plainOption reports whether a socket option is a plain value: without pointers and, for
-// getsockopt, not read by the kernel.
+// plainOption reports whether a socket option is a plain value without pointers. For getsockopt,
+// the kernel must also not read the buffer.
 func plainOption(level, opt uint32, get bool) bool {
 	switch level {
-	case 1: // SOL_SOCKET: SO_ATTACH_FILTER (SO_GET_FILTER) and SO_ATTACH_REUSEPORT_CBPF hold pointers
+	case 1: // SOL_SOCKET: SO_ATTACH_FILTER (= SO_GET_FILTER), SO_ATTACH_REUSEPORT_CBPF use pointers
 		return opt != 26 && opt != 51
 	case 0:
-		// IPPROTO_IP: from 64 on there are the tables of netfilter; getsockopt also reads the
-		// source filters
+		// IPPROTO_IP: options from 64 on are netfilter tables. For IP_MSFILTER and MCAST_MSFILTER,
+		// getsockopt reads the buffer.
 		return opt < 64 && !(get && (opt == 41 || opt == 48))
 	case 41: // IPPROTO_IPV6
 		return opt != 64 && opt != 65 && opt != 68 && opt != 69 && opt < 128 && !(get && opt == 48)
-	case 6: // IPPROTO_TCP: TCP_ZEROCOPY_RECEIVE and the keys of TCP-AO
+	case 6: // IPPROTO_TCP: TCP_ZEROCOPY_RECEIVE and the keys of TCP-AO are not plain
 		return opt != 35 && (opt < 38 || opt > 41) && !(get && opt == 36)
 	case 17, 58, 136, 255, 270, 279: // UDP, ICMPv6, UDP-Lite, raw, netlink, crypto
 		return true

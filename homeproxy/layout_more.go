@@ -6,9 +6,9 @@ import (
 	"mosix/internal/mem"
 )
 
-// Structures that contain their own size, or pointers.
+// This file lays out structures that contain their own size, or pointers.
 
-const maxHandle = 128 // bytes in a file handle; for more the kernel returns EINVAL
+const maxHandle = 128 // maximum bytes in a file handle; for more the kernel returns EINVAL
 
 // handle places a struct file_handle. name_to_handle_at writes the size that it needs, even if it
 // fails.
@@ -43,11 +43,11 @@ func (b *builder) handle(i int, a Arg, at mem.Addr) bool {
 	return ok
 }
 
-// sized places a structure whose first word is its size. For 0 the kernel assumes the smallest size
-// that it knows. It refuses sizes above a page, and may write the size that it accepts into the
-// word.
+// sized places a structure whose first 32-bit word is its size. For size 0 the kernel assumes the
+// smallest size that it knows. It refuses sizes above a page, and may write the size that it
+// accepts into that word.
 func (b *builder) sized(i int, at mem.Addr) bool {
-	const smallest = 48 // that of sched_attr, the only structure for which 0 is allowed
+	const smallest = 48 // smallest size of sched_attr, the only structure that allows size 0
 	word, ok := b.read(at, 4)
 	if !ok {
 		return false
@@ -108,7 +108,7 @@ func (b *builder) xattr(i int, a Arg, at mem.Addr) bool {
 	switch n := b.args[a.Len]; {
 	case n < size:
 		return b.fail(einval)
-	case n > size: // newer than this table
+	case n > size: // a version of the structure that is newer than this code
 		return b.overflow()
 	}
 	args, ok := b.read(at, size)
@@ -167,7 +167,7 @@ func (b *builder) ifConf(i int, at mem.Addr) bool {
 	}
 	off := b.argOff[i]
 	b.outs = append(b.outs, Out{Addr: at, Off: off, Len: 4})
-	if p == 0 { // the program asks how large it must be
+	if p == 0 { // the program only asks for the size of the array
 		return true
 	}
 	to, ok := b.span(-1, int(n), nil)

@@ -1,7 +1,8 @@
 package homeproxy
 
-// A file that was opened once has one position, even if several descriptors or processes share it.
-// While only one descriptor has it, the host of a guest can move it without asking home.
+// An open file description has one file position, even if several descriptors or processes share
+// it. While only one descriptor refers to it, the guest's host can move the position without asking
+// home.
 
 const (
 	nrLseek       = 8
@@ -36,8 +37,8 @@ const (
 	alwaysAllowed = 1<<31 - 1 // every file system allows files of this size
 )
 
-// Shares returns the descriptor whose position another descriptor or process may have after the call. all
-// means that this may concern every descriptor. fd is -1 if there is none.
+// Shares returns the descriptor whose position the call may share with another descriptor or
+// process, or -1. all means that the call may share the position of every descriptor.
 func Shares(nr uint32, args [6]uint64) (fd int32, all bool) {
 	switch nr {
 	case nrDup, nrDup2, nrDup3:
@@ -52,13 +53,12 @@ func Shares(nr uint32, args [6]uint64) (fd int32, all bool) {
 	return -1, false
 }
 
-// NeedsPosition calls f for each descriptor of which home must know the position before it makes the
-// call.
+// NeedsPosition calls f for each descriptor whose position home must know before it makes the call.
 func NeedsPosition(nr uint32, args [6]uint64, f func(fd int32)) {
 	switch nr {
 	case nrRead, nrLseek, nrClose, nrPread, nrFstat, nrMmap, nrFlock, nrFsync, nrFdatasync, nrFchmod, nrFchown, nrReadahead,
 		nrFadvise, nrPreadv, nrNewfstatat, nrStatx:
-		return // read, lseek and close have code of their own, the others do not use it
+		return // read, lseek and close are handled separately; the others ignore the position
 	case nrFcntl:
 		if cmd := uint32(args[1]); cmd == getFDFlags || cmd == setFDFlags || cmd == getFlags {
 			return
@@ -88,24 +88,24 @@ func Concerns(nr uint32, args [6]uint64, fd int32) bool {
 	return false
 }
 
-// MovesPosition reports whether the host makes the call itself, or in another form, if it has the
-// position of the descriptor args[0].
+// MovesPosition reports whether the call is read, lseek or close. A host that tracks the position
+// of the descriptor args[0] answers or rewrites these calls.
 func MovesPosition(nr uint32) bool { return nr == nrRead || nr == nrLseek || nr == nrClose }
 
-// ReadAt returns the pread that does the same as a read at the position at.
+// ReadAt returns the pread call that is equivalent to a read at the given position.
 func ReadAt(args [6]uint64, at int64) (nr uint32, same [6]uint64) {
 	args[3] = uint64(at)
 	return nrPread, args
 }
 
-// Seek makes an lseek of a regular file with the position at. f has the attributes of the file, or nil.
-// ok is false if home must make the call, with the arguments same.
+// Seek emulates lseek on a regular file whose current position is at. f may be nil if the file's
+// attributes are unknown. If ok is false, home must make the call with the arguments in same.
 func (f *OpenFile) Seek(args [6]uint64, at int64) (ret int64, same [6]uint64, ok bool) {
 	to := int64(args[1])
 	switch uint32(args[2]) {
 	case seekSet:
 	case seekCur:
-		to += at // a sum that is too large is negative, and refused below
+		to += at // an overflow makes the sum negative, which is refused below
 	case seekEnd:
 		if f == nil || to > 0 && f.Size()+to < to {
 			return 0, args, false

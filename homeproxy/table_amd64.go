@@ -5,7 +5,7 @@ import (
 	"sort"
 )
 
-// buildTable puts the parts together, in ascending order of numbers.
+// buildTable joins the three parts of the table, and sorts the rows by call number.
 func buildTable() []Row {
 	rows := slices.Concat(tableOld(), tableMiddle(), tableNew())
 	sort.Slice(rows, func(i, j int) bool { return rows[i].Nr < rows[j].Nr })
@@ -247,7 +247,7 @@ func tableOld() []Row {
 	}
 }
 
-// Flags of mmap. mmapHarmless are those that a guest may add to MAP_PRIVATE|MAP_ANONYMOUS.
+// Flags of mmap. mmapHarmless has the flags that a guest may add to MAP_PRIVATE|MAP_ANONYMOUS.
 const (
 	mapShared         = 0x01
 	mapPrivate        = 0x02
@@ -267,19 +267,20 @@ const (
 	mmapOfFile   = mmapHarmless &^ mapGrowsDown &^ mapAnonymous
 )
 
-// args gives a row of class ComeHome the arguments that some of its calls need.
+// args sets the arguments of a ComeHome row. They are needed if a Rule or Sub gives some of its
+// calls another class.
 func (r Row) args(args ...Arg) Row {
 	r.Args = args
 	return r
 }
 
-// personalityOfMemory has the bits of a personality that decide where memory is and how it can be
-// used: MMAP_PAGE_ZERO, ADDR_COMPAT_LAYOUT, READ_IMPLIES_EXEC, ADDR_LIMIT_32BIT, ADDR_LIMIT_3GB.
-// The others concern execve and the results of some calls, which are made at home.
+// personalityOfMemory has the personality bits that affect the layout and protection of memory:
+// MMAP_PAGE_ZERO, ADDR_COMPAT_LAYOUT, READ_IMPLIES_EXEC, ADDR_LIMIT_32BIT, ADDR_LIMIT_3GB. The
+// other bits affect only execve and some other calls that are made at home.
 const personalityOfMemory = 0x0100000 | 0x0200000 | 0x0400000 | 0x0800000 | 0x8000000
 
-// ordinaryPolicy holds for the scheduling policies that a guest may have: SCHED_OTHER, SCHED_BATCH, SCHED_IDLE, each also with
-// SCHED_RESET_ON_FORK.
+// ordinaryPolicy matches the scheduling policies that a guest may have: SCHED_OTHER, SCHED_BATCH
+// and SCHED_IDLE, with or without SCHED_RESET_ON_FORK.
 func ordinaryPolicy(arg uint8) Cond {
 	const resetOnFork = 0x40000000
 	return is(arg, 0, 3, 5, resetOnFork, 3|resetOnFork, 5|resetOnFork)

@@ -2,8 +2,8 @@ package homeproxy
 
 import "mosix/internal/abi"
 
-// Operations of futex that wait until a time of CLOCK_REALTIME: those with FUTEX_CLOCK_REALTIME,
-// and FUTEX_LOCK_PI always. The mask leaves FUTEX_PRIVATE_FLAG out.
+// Futex operations whose deadline can be on CLOCK_REALTIME. FUTEX_LOCK_PI always uses that clock;
+// the others use it with FUTEX_CLOCK_REALTIME. futexRealtimeMask leaves out FUTEX_PRIVATE_FLAG.
 const (
 	futexRealtime                    = 256
 	futexRealtimeMask                = 0x7f | futexRealtime
@@ -320,18 +320,18 @@ func xattrName() Arg { return name("name", 256, erange) }
 
 func xattrValue(length uint8) Arg { return wrN("value", length, 1).capped(maxXattr).when(RetBytes) }
 
-// cpuClock holds for the CPU-time clocks of a process or a thread, whose numbers are negative. The
-// lower two bits say what is counted; 3 means a clock device.
+// cpuClock matches the CPU-time clocks of a process or a thread, whose clock IDs are negative. The
+// lower two bits select the kind of CPU time; 3 means a clock device instead.
 func cpuClock() []Cond {
 	return []Cond{{Arg: 0, Mask: 0x80000003, Vals: []uint64{0x80000000, 0x80000001, 0x80000002}}}
 }
 
-// hostCount holds for calls that ask only for the count of the host's kernel: argument arg, which
-// the kernel ignores, is abi.HostCount.
+// hostCount matches calls that ask only for the CPU time that the host's kernel has counted. They
+// pass abi.HostCount in argument arg, which the kernel ignores.
 func hostCount(arg uint8) Cond { return bits(arg, ^uint64(0), abi.HostCount) }
 
 const noteHostCount = "Guest if an unused argument is abi.HostCount: so the code that mosix puts into a process reads the host's count, and adds the rest itself"
 
-// limitsOfGuest holds for the resource limits that a guest's own kernel enforces: CPU time, data, stack, locked memory,
-// address space, real-time CPU time.
+// limitsOfGuest matches the resource limits that the host's kernel enforces: CPU time, data, stack,
+// locked memory, address space and real-time CPU time.
 func limitsOfGuest(arg uint8) Cond { return is(arg, 0, 2, 3, 8, 9, 15) }

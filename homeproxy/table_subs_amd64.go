@@ -1,9 +1,9 @@
 package homeproxy
 
-// Calls whose meaning depends on one of their arguments.
+// This file describes calls whose meaning depends on one of their arguments.
 
-// safeAdvice has the advice of madvise that concerns only the caller's own memory, and costs next
-// to nothing.
+// safeAdvice returns the madvise advice values that affect only the caller's own memory, and cost
+// the host little.
 func safeAdvice() [][]Sub {
 	var out [][]Sub
 	for _, a := range []struct {
@@ -27,7 +27,7 @@ func itimers() [][]Sub {
 	}
 }
 
-// wallClocks are the clocks on which a call can wait at home.
+// wallClocks returns the clocks on which a call can wait at home.
 func wallClocks(c Class) [][]Sub {
 	return [][]Sub{
 		same(c, 0, "CLOCK_REALTIME", ""), same(c, 1, "CLOCK_MONOTONIC", ""), same(c, 7, "CLOCK_BOOTTIME", ""),
@@ -35,9 +35,9 @@ func wallClocks(c Class) [][]Sub {
 	}
 }
 
-// localClocks has the clocks that show home's time in the guest's time namespace.
-// CLOCK_MONOTONIC_RAW does not: the namespace shifts it by the same amount as CLOCK_MONOTONIC, but
-// their difference varies from machine to machine.
+// localClocks returns the clocks that show home's time in the guest's time namespace.
+// CLOCK_MONOTONIC_RAW is not among them. The namespace gives it the offset of CLOCK_MONOTONIC, but
+// the difference between the two clocks varies from machine to machine.
 func localClocks() []Sub {
 	var out []Sub
 	out = append(out, same(Guest, 1, "CLOCK_MONOTONIC", "home's, by the time namespace")...)
@@ -45,7 +45,7 @@ func localClocks() []Sub {
 	return append(out, same(Guest, 7, "CLOCK_BOOTTIME", "home's, by the time namespace")...)
 }
 
-// list makes Subs of class Home that share their arguments.
+// list gives all subs the class Home and the arguments args.
 func list(args []Arg, subs ...Sub) []Sub {
 	for i := range subs {
 		subs[i].Class, subs[i].Args = Home, args
@@ -53,7 +53,7 @@ func list(args []Arg, subs ...Sub) []Sub {
 	return subs
 }
 
-// quiet marks the Subs that neither wait nor raise a signal: all except those named.
+// quiet sets Sub.Quiet on all Subs except the named ones, which can wait or raise a signal.
 func (r Row) quiet(but ...string) Row {
 	for i := range r.Subs {
 		s := &r.Subs[i]
@@ -65,7 +65,7 @@ func (r Row) quiet(but ...string) Row {
 	return r
 }
 
-// quietReads marks the Subs that only read, and those that only change a flag of the descriptor.
+// quietReads sets Sub.Quiet on the Subs that only query a value or change a descriptor flag.
 func (r Row) quietReads() Row {
 	for i := range r.Subs {
 		s := &r.Subs[i]
@@ -124,7 +124,8 @@ func ioctlRow() Row {
 		list(in(1), Sub{Sel: 0x5412, Name: "TIOCSTI"}),
 		list(out(8), Sub{Sel: 0x5413, Name: "TIOCGWINSZ"}, Sub{Sel: 0x5460, Name: "FIOQSIZE"}),
 		list(in(8), Sub{Sel: 0x5414, Name: "TIOCSWINSZ"}),
-		// Files and block devices. FS_IOC_GETFLAGS uses an int, although its number says long.
+		// Files and block devices. FS_IOC_GETFLAGS uses an int, although its request number encodes
+		// the size of a long.
 		list(out(4), Sub{Sel: 2, Name: "FIGETBSZ"}, Sub{Sel: 0x80086601, Name: "FS_IOC_GETFLAGS"}, Sub{Sel: 0x80087601, Name: "FS_IOC_GETVERSION"},
 			Sub{Sel: 0x1268, Name: "BLKSSZGET"}, Sub{Sel: 0x80081270, Name: "BLKBSZGET"}, Sub{Sel: 0x125e, Name: "BLKROGET"}, Sub{Sel: 0x80045200, Name: "RNDGETENTCNT"}),
 		list(in(4), Sub{Sel: 0x40086602, Name: "FS_IOC_SETFLAGS"}),
@@ -197,7 +198,7 @@ func prctlRow() Row {
 		).looks()
 	r.Subs = append(r.Subs, Sub{Sel: 15, Name: "PR_SET_NAME", Class: Both, Args: []Arg{name("name", 16, 0).capped(16)},
 		Note: "set at home and on the host"})
-	for i := range r.Subs { // only these four can give the process privileges, or take some away
+	for i := range r.Subs { // only the four options below can change the process's privileges
 		switch s := &r.Subs[i]; s.Name {
 		case "PR_SET_KEEPCAPS", "PR_CAPBSET_DROP", "PR_SET_SECUREBITS", "PR_CAP_AMBIENT":
 		default:
@@ -207,7 +208,7 @@ func prctlRow() Row {
 	return r.note("Guest: PR_SET_VMA_ANON_NAME, which names own memory; Home: PR_SET_DUMPABLE with 1")
 }
 
-// keyctlRow has the keyctl commands that programs use. All of them use home's keyrings.
+// keyctlRow describes the keyctl commands that programs use. All of them use home's keyrings.
 func keyctlRow() Row {
 	key, what, ring := num("key"), name("type", 32, einval), num("ring")
 	return come(250, "keyctl", "a command that this table does not know").args(num("cmd"), val("arg2"), val("arg3"), val("arg4"), val("arg5")).by(0,

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// forever is a timeout so long that it counts as none.
+// forever is the duration from which a timeout counts as infinite.
 const forever = 100 * 365 * 24 * time.Hour
 
-// Timeout returns how long the call of r can wait. ok is false if it has no timeout, an absolute
-// one, or an invalid one: such a call can be repeated as it is.
+// Timeout returns how long the call of r can wait. ok is false if the timeout is missing, absolute
+// or invalid. Such a call can be repeated unchanged.
 func (r *Request) Timeout() (d time.Duration, ok bool) {
 	form, cell := r.timeout()
 	switch {
@@ -30,9 +30,9 @@ func (r *Request) Timeout() (d time.Duration, ok bool) {
 	return time.Duration(sec)*time.Second + time.Duration(part)*unit, true
 }
 
-// SetTimeout replaces the timeout of a request for which Timeout has returned ok. It is for a call
-// that a mere stop has interrupted with EINTR, and that is repeated for the remaining time. d below
-// 0 counts as 0; parts of a unit are rounded up.
+// SetTimeout replaces the timeout of a request for which Timeout has returned ok. It is used to
+// repeat a call for its remaining time, after a stop has interrupted it with EINTR. A negative d
+// counts as 0. d is rounded up to the unit of the timeout.
 func (r *Request) SetTimeout(d time.Duration) {
 	d = max(d, 0)
 	form, cell := r.timeout()
@@ -50,7 +50,8 @@ func (r *Request) SetTimeout(d time.Duration) {
 	}
 }
 
-// timeout returns the form of r's relative timeout and, if that is in memory, its 16 bytes.
+// timeout returns the form of r's relative timeout. For a timespec or timeval it also returns the
+// 16 bytes of that structure.
 func (r *Request) timeout() (TimeoutForm, []byte) {
 	row := Lookup(r.Nr)
 	form := row.Timeout

@@ -6,19 +6,19 @@ import (
 	"mosix/internal/image"
 )
 
-// CPU time that was used away from home is added to the values of home's kernel.
+// This file adds CPU time used on other nodes to the values that home's kernel reports.
 
 const (
 	rusageSize = 144
-	clockTick  = 10_000_000 // ns in a tick, by which times counts
+	clockTick  = 10_000_000 // length of a clock tick of times(2), in ns
 )
 
 func addWord(b []byte, n uint64) {
 	binary.LittleEndian.PutUint64(b, binary.LittleEndian.Uint64(b)+n)
 }
 
-// AddNanos adds ns to a struct timeval or timespec. per is how many units of its second word make a
-// second.
+// AddNanos adds ns nanoseconds to the struct timeval or timespec in b. per is 1e6 for a timeval and
+// 1e9 for a timespec.
 func AddNanos(b []byte, ns, per uint64) {
 	part := binary.LittleEndian.Uint64(b[8:]) + ns%1e9/(1e9/per)
 	addWord(b, ns/1e9+part/per)
@@ -34,16 +34,16 @@ func AddRusage(b []byte, u image.Usage) {
 	addWord(b[72:], u.MajFlt)
 }
 
-// AddTimes adds u to the first two words of a struct tms, in ticks. Home's kernel has rounded its
-// part down, so this part is rounded up. If both were rounded down, the sum could be four ticks
-// behind the CPU clock of the process.
+// AddTimes adds u to tms_utime and tms_stime of a struct tms, in ticks. Home's kernel has rounded
+// its part down, so u is rounded up. If both were rounded down, the sum could be four ticks behind
+// the CPU clock of the process.
 func AddTimes(b []byte, u image.Usage) {
 	addWord(b, (u.User+clockTick-1)/clockTick)
 	addWord(b[8:], (u.Sys+clockTick-1)/clockTick)
 }
 
-// AddChildTimes adds u to two words of a struct tms. It rounds down, as the process's own code does
-// at home.
+// AddChildTimes adds u to tms_cutime and tms_cstime, with which b begins. It rounds down, like the
+// code that mosix puts into the process at home.
 func AddChildTimes(b []byte, u image.Usage) {
 	addWord(b, u.User/clockTick)
 	addWord(b[8:], u.Sys/clockTick)
@@ -52,7 +52,7 @@ func AddChildTimes(b []byte, u image.Usage) {
 // Rusage returns the struct rusage that a call has written to address a, or nil.
 func Rusage(out []Blob, a uint64) []byte { return output(out, a, rusageSize) }
 
-// output returns the output of n bytes at a, or nil.
+// output returns the data of the blob in out that has address a and length n, or nil.
 func output(out []Blob, a uint64, n int) []byte {
 	for _, b := range out {
 		if a != 0 && uint64(b.Addr) == a && len(b.Data) == n {
@@ -62,10 +62,10 @@ func output(out []Blob, a uint64, n int) []byte {
 	return nil
 }
 
-// Reaped returns the process whose end a wait4 or waitid with the result ret has reported; 0 for
-// none. If the call itself does not show that, it asks ended whether the process has ended.
+// Reaped returns the PID of the child that a wait4 or waitid with the result ret has reaped, or 0.
+// If the call may have reported only a stop or continue, the callback ended decides.
 func Reaped(nr uint32, args [6]uint64, ret int64, out []Blob, ended func(pid int) bool) int {
-	const wnowait, unlessExit = 0x01000000, 2 | 8 // WSTOPPED, WCONTINUED
+	const wnowait, unlessExit = 0x01000000, 2 | 8 // WNOWAIT; WSTOPPED | WCONTINUED
 	switch {
 	case nr == nrWait4 && ret > 0:
 		if args[2]&unlessExit == 0 {

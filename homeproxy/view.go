@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// View says which file of /proc a call has read, if that shows the memory and the signals of the
-// process. At home the file is about the shadow. The host puts the guest's values in.
+// View identifies a /proc file that shows the memory usage and the signals of the process. At home
+// such a file describes the shadow, so the host substitutes the guest's values.
 type View uint8
 
 // The files, by their names in /proc/PID.
@@ -21,7 +21,7 @@ const (
 	ViewThread // stat of a thread
 )
 
-// ViewOf returns which of these files of the process pid path is.
+// ViewOf returns the View for path, or NoView if path is not such a file of process pid.
 func ViewOf(path string, pid int) View {
 	rest, ok := strings.CutPrefix(path, "/proc/"+strconv.Itoa(pid)+"/")
 	if !ok {
@@ -45,8 +45,7 @@ func ViewOf(path string, pid int) View {
 	return NoView
 }
 
-// Thread returns the number of the process or thread that text is about; 0 if text does not contain
-// it.
+// Thread returns the PID or TID that text describes, or 0 if text contains none.
 func (v View) Thread(text []byte) int {
 	number := text
 	if v == ViewStatus {
@@ -59,10 +58,10 @@ func (v View) Thread(text []byte) int {
 	return n
 }
 
-// Amend puts the guest's values into text, which home has read from such a file. guest is the same
-// file of the guest, as its host sees it. extra bytes of the guest's memory belong to mosix, and
-// code of these are code: they are left out. If text is not the beginning of the file, it is not
-// changed.
+// Amend puts the guest's values into text, which home has read from the file v. guest is the
+// content of the guest's file v on the host. extra is the size of mosix's own memory in the guest,
+// and code the size of its executable part. Both are in bytes, and are subtracted. If text is not
+// the beginning of the file, it is returned unchanged.
 func (v View) Amend(text, guest []byte, extra, code uint64) []byte {
 	switch v {
 	case ViewStatus:
@@ -118,7 +117,7 @@ func amendStatus(text, guest []byte, extra, code uint64) []byte {
 		case "VmLib":
 			n = less(n, code)
 		case "RssFile":
-			n += here["RssShmem"] // copies of mapped files are shared memory there
+			n += here["RssShmem"] // on the host, copies of mapped files count as shared memory
 		case "RssShmem":
 			n = home
 		}
@@ -127,7 +126,8 @@ func amendStatus(text, guest []byte, extra, code uint64) []byte {
 	return out
 }
 
-// signalLine reports whether a line of /proc/PID/status is about signals: these are the guest's.
+// signalLine reports whether key names a signal set in /proc/PID/status. These lines are taken from
+// the guest.
 func signalLine(key string) bool {
 	switch key {
 	case "SigPnd", "ShdPnd", "SigBlk", "SigIgn", "SigCgt":
@@ -136,8 +136,8 @@ func signalLine(key string) bool {
 	return false
 }
 
-// queued adds the signals that are queued on the host to the line SigQ, which counts those of the
-// user's processes.
+// queued returns home's SigQ line with the count from the host's SigQ line, away, added. SigQ
+// counts the signals queued for all processes of the user.
 func queued(line, away string) string {
 	number := func(line string) (int, string) {
 		_, rest, _ := strings.Cut(line, ":\t")
@@ -180,8 +180,8 @@ func joinStat(head []byte, f [][]byte) []byte {
 	return append(append(append(bytes.Clone(head), ' '), bytes.Join(f, []byte(" "))...), '\n')
 }
 
-// AddTime adds the CPU time, in ticks, that used returns for the process or thread to its line of
-// /proc/PID/stat.
+// AddTime adds CPU time to utime and stime in text, a line of /proc/PID/stat. The callback used
+// returns the ticks to add for the line's PID or TID.
 func AddTime(text []byte, used func(tid int) (user, sys uint64)) []byte {
 	head, f := statFields(text)
 	number, _, _ := bytes.Cut(head, []byte(" "))
@@ -204,7 +204,7 @@ func AddChildTime(text []byte, user, sys uint64) []byte {
 	return joinStat(head, f)
 }
 
-// addTicks adds more to the first numbers of f.
+// addTicks adds more[i] to the decimal number in f[i].
 func addTicks(f [][]byte, more ...uint64) {
 	for i, m := range more {
 		if n, err := strconv.ParseUint(string(f[i]), 10, 64); err == nil && m > 0 {
@@ -213,7 +213,7 @@ func addTicks(f [][]byte, more ...uint64) {
 	}
 }
 
-// Running sets the state in text to running.
+// Running sets the process state in text, the content of the file v, to R (running).
 func Running(v View, text []byte) []byte {
 	switch v {
 	case ViewStatus:
@@ -231,8 +231,8 @@ func Running(v View, text []byte) []byte {
 	return text
 }
 
-// Uncaught removes the signals of set from the caught ones in text, a file of the guest as its host
-// sees it.
+// Uncaught removes the signals in set from the mask of caught signals in text. text is the content
+// of the guest's file v on the host.
 func (v View) Uncaught(text []byte, set uint64) []byte {
 	if set == 0 {
 		return text
@@ -258,8 +258,8 @@ func (v View) Uncaught(text []byte, set uint64) []byte {
 	return text
 }
 
-// amendStat puts in the guest's address space and resident pages, fields 23 and 24 of
-// proc_pid_stat(5), and its signals. It adds its page faults.
+// amendStat substitutes the guest's vsize and rss (fields 23 and 24 of proc_pid_stat(5)) and its
+// signal masks. It adds the guest's page faults to home's.
 func amendStat(text, guest []byte, extra uint64) []byte {
 	head, f := statFields(text)
 	_, here := statFields(guest)
@@ -272,7 +272,7 @@ func amendStat(text, guest []byte, extra uint64) []byte {
 		return text
 	}
 	f[size], f[pages] = strconv.AppendUint(nil, less(n, extra), 10), here[pages]
-	for _, i := range []int{10 - 3, 12 - 3} { // page faults: home has counted those before the move
+	for _, i := range []int{10 - 3, 12 - 3} { // minflt, majflt: home counted up to the move
 		a, err1 := strconv.ParseUint(string(f[i]), 10, 64)
 		b, err2 := strconv.ParseUint(string(here[i]), 10, 64)
 		if err1 == nil && err2 == nil {
@@ -282,7 +282,7 @@ func amendStat(text, guest []byte, extra uint64) []byte {
 	copy(f[31-3:34-3+1], here[31-3:34-3+1]) // signals: pending, blocked, ignored, caught
 	const priority, nice = 18 - 3, 19 - 3
 	if n, err := strconv.Atoi(string(f[nice])); err == nil && f[priority][0] == '-' {
-		f[priority] = strconv.AppendInt(nil, int64(20+n), 10) // home has boosted the shadow
+		f[priority] = strconv.AppendInt(nil, int64(20+n), 10) // hide the shadow's priority boost
 	}
 	return joinStat(head, f)
 }
