@@ -9,9 +9,9 @@ import (
 	"mosix/internal/stub"
 )
 
-// Do makes calls in a thread of the shadow that has no call, and ignores their results. done is
-// called after the last one. Do does not wait. It returns ErrBusy if every thread is in a call of
-// the guest, or if the shadow is stopped.
+// Do makes calls in an idle thread of the shadow, and ignores their results. done is called after
+// the last call. Do does not wait. It returns ErrBusy if no thread is idle, or if the shadow is
+// stopped or closed.
 func (s *Shadow) Do(calls []stub.Call, done func()) error {
 	if len(calls) == 0 {
 		done()
@@ -35,7 +35,7 @@ func (s *Shadow) Do(calls []stub.Call, done func()) error {
 		return ErrBusy
 	}
 	last := calls[len(calls)-1]
-	sl.Saved = sl.Ret // the host may not have it yet
+	sl.Saved = sl.Ret // the host may not have received the last result
 	atomic.StoreUint32(&sl.IsSaved, 1)
 	s.push(sl, &job{pre: calls[:len(calls)-1], plan: homeproxy.Plan{Nr: uint32(last.Nr), Args: last.Args}, then: func(int64) {
 		sl.Ret = sl.Saved
@@ -45,19 +45,20 @@ func (s *Shadow) Do(calls []stub.Call, done func()) error {
 	return nil
 }
 
-// OwnLimits returns how many calls have set, or tried to set, limits of the process.
+// OwnLimits returns how many setrlimit and prlimit calls the process has made, including failed
+// ones.
 func (s *Shadow) OwnLimits() uint32 { return s.limits.Load() }
 
-// Beside runs f while no call can begin to use further pages of the process's own memory. busy are
-// the pages in use. The guest's copies of these must wait: they are older than what the call
-// writes, and would replace it.
+// Beside runs f with s.mu held, so no call can begin to use more InPlace pages. busy has the
+// InPlace pages in use. f must not write the guest's copies of these pages, which would overwrite
+// the newer output of a call.
 func (s *Shadow) Beside(f func(busy []mem.Range)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f(s.busyLocked())
 }
 
-// busyLocked returns the pages that calls use, or have used, at their own address.
+// busyLocked returns the pages that current or earlier calls use for InPlace areas.
 func (s *Shadow) busyLocked() []mem.Range {
 	var out []mem.Range
 	for a := range s.inPlace {

@@ -17,8 +17,9 @@ import (
 	"mosix/internal/tracer"
 )
 
-// Anchored memory is shared memory that stays in the shadow (decision 0035). The shadow executes the
-// guest's instructions and futex calls that touch it.
+// Anchored memory is shared memory that stays in the shadow (decision 0035). The shadow executes
+// the guest's instructions and futex calls that touch it. A burst is a short sequence of such
+// instructions.
 
 // BeforeBurstResult is the fault point between a burst and its result.
 var BeforeBurstResult = fault.Register("shadow-after-burst")
@@ -26,7 +27,7 @@ var BeforeBurstResult = fault.Register("shadow-after-burst")
 // Anchor is an anchored area of a shadow.
 type Anchor struct {
 	image.Area
-	Touches uint64 // bursts and futex calls, since this agent serves the shadow
+	Touches uint64 // number of bursts and futex calls since this agent opened the shadow
 }
 
 // Anchors returns the anchored areas.
@@ -46,7 +47,7 @@ func (s *Shadow) anchorAtLocked(at mem.Addr) *Anchor {
 	return nil
 }
 
-// touchLocked is anchorAtLocked, and counts a touch.
+// touchLocked is like anchorAtLocked, but also increments the area's Touches.
 func (s *Shadow) touchLocked(at mem.Addr) *Anchor {
 	a := s.anchorAtLocked(at)
 	if a != nil {
@@ -55,7 +56,8 @@ func (s *Shadow) touchLocked(at mem.Addr) *Anchor {
 	return a
 }
 
-// planFutex prepares a futex call on anchored memory. Any other one fails with EFAULT.
+// planFutex prepares a futex wait or wake on anchored memory. Any other futex call fails with
+// EFAULT.
 func (s *Shadow) planFutex(sl *slot, j *job, req homeproxy.Request) {
 	const timespec = 16
 	timed, ok := homeproxy.PlainFutex(req.Args)
@@ -69,15 +71,16 @@ func (s *Shadow) planFutex(sl *slot, j *job, req homeproxy.Request) {
 	}
 }
 
-// planBurst prepares the request of a burst. Its result is 0 with the new burst.State, a restart code,
-// or ENOSYS if the process must execute the instruction at home.
+// planBurst prepares the job for a burst. On success the result is 0, and the output is the new
+// burst.State. Otherwise it is a restart code, or ENOSYS if the process must execute the
+// instruction at home.
 func (s *Shadow) planBurst(sl *slot, j *job, req homeproxy.Request) {
 	j.masked, j.plan = true, homeproxy.Plan{Nr: burst.Call}
 	if t := new(burst.Touch); len(req.In) == 1 && burst.Decode(req.In[0].Data, t) {
 		j.touch = t
 	}
 	j.then = func(ret int64) {
-		_ = BeforeBurstResult.Hit() // only for crashes
+		_ = BeforeBurstResult.Hit() // tests inject only crashes here, no errors
 		res := homeproxy.Result{Ret: ret, Homeward: s.outdated()}
 		if ret == 0 {
 			res.Out = []homeproxy.Blob{{Data: bytes.Clone(s.Region.SlotData(sl.i)[:burst.DataSize])}}
@@ -88,8 +91,8 @@ func (s *Shadow) planBurst(sl *slot, j *job, req homeproxy.Request) {
 	}
 }
 
-// layBurstLocked compiles j.touch into the region, when its slot is idle. If it cannot, the job keeps its
-// unknown call, for which the kernel returns ENOSYS.
+// layBurstLocked compiles j.touch into the region; sl must be idle. On failure the job keeps the
+// invalid call number burst.Call, for which the kernel returns ENOSYS.
 func (s *Shadow) layBurstLocked(sl *slot, j *job) {
 	r, _, _ := j.touch.Operand()
 	a := s.touchLocked(r.Start)
@@ -102,7 +105,7 @@ func (s *Shadow) layBurstLocked(sl *slot, j *job) {
 	}
 	g := s.Region
 	sp := g.SlotAddr(sl.i) + stub.SlotSP
-	// Behind the end of the file the shadow would get SIGBUS.
+	// An access beyond the end of the file would raise SIGBUS in the shadow.
 	inFile := mem.Range{Start: a.Start, End: (a.Start + mem.Addr(min(f.Size-a.Offset, a.Len()))).PageUp()}
 	b, ok := burst.Compile(j.touch, burst.Place{Area: inFile, Writable: a.Writable(), Code: g.Addr(stub.BurstOff), Data: s.dataAddr(sl),
 		RIP: g.At(g.Code.At.CallEnd), RSP: sp, R15: g.SlotAddr(sl.i)})
@@ -114,7 +117,8 @@ func (s *Shadow) layBurstLocked(sl *slot, j *job) {
 	j.plan = homeproxy.Plan{Nr: abi.SysRtSigreturn, Writes: []homeproxy.Write{{Data: b.Data}}}
 }
 
-// runsBurstLocked reports whether a thread uses the page for the code. Hosts send one burst at a time.
+// runsBurstLocked reports whether a thread is running a burst. The region has room for the code of
+// only one burst, and hosts send one at a time.
 func (s *Shadow) runsBurstLocked() bool {
 	for _, sl := range s.slots {
 		if sl.Nr == abi.SysRtSigreturn && atomic.LoadUint32(&sl.Done) != atomic.LoadUint32(&sl.Req) {
@@ -124,8 +128,8 @@ func (s *Shadow) runsBurstLocked() bool {
 	return false
 }
 
-// leaveBurstLocked lets the held thread t finish its burst in single steps, if the process has stopped in
-// the middle of one.
+// leaveBurstLocked single-steps the traced thread t to the end of its burst, if the process was
+// stopped in the middle of a burst.
 func (s *Shadow) leaveBurstLocked(sl *slot, t *tracer.Thread) {
 	code := mem.Range{Start: s.Region.Addr(stub.BurstOff), End: s.Region.Addr(stub.CodeSize)}
 	if !t.Halted || !code.Contains(mem.Addr(t.Regs.RIP)) {
@@ -135,5 +139,5 @@ func (s *Shadow) leaveBurstLocked(sl *slot, t *tracer.Thread) {
 	if err := t.Leave(code, burst.CodeSize); err != nil {
 		s.log.Warn("cannot finish an access to shared memory for a stopped process", "process", s.Process, "err", err)
 	}
-	t.Regs.EFlags &^= abi.TrapFlag // POPF has restored that of a single step
+	t.Regs.EFlags &^= abi.TrapFlag // POPF has restored a trap flag saved while single-stepping
 }

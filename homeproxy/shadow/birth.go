@@ -13,14 +13,14 @@ import (
 	"mosix/migrator/freeze"
 )
 
-// Born makes a shadow of the process pid that a shadow has created. The process waits in slot slot
-// of its parent's region. Born returns its start time and epoch, or an error, after which the
-// process has ended.
+// Born turns the process pid, which a shadow has created, into a shadow of its own. The process
+// waits in the given slot of its parent's region. Born returns a blob with its start time and
+// epoch. After an error the process has ended.
 type Born func(pid int, slot int) (homeproxy.Blob, error)
 
-// Bear creates a thread or a process as call seq of thread tid asks, once. A new thread belongs to
-// this shadow; OnBorn makes a new process a shadow of its own. The result is that of clone. The caller
-// calls Output.Flush.
+// Bear executes the clone request seq of thread tid, at most once. A new thread belongs to this
+// shadow; OnBorn makes a new process a shadow of its own. The host gets the result of clone. The
+// caller must call Output.Flush.
 func (s *Shadow) Bear(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,7 +97,7 @@ func (s *Shadow) endBirth(sl *slot, j *job, ret int64) {
 		return
 	}
 	at := j.slot
-	if at == 0 { // an earlier agent has begun it
+	if at == 0 { // an earlier agent started the clone: find the slot by its TID
 		for i := 1; i < s.Region.Slots; i++ {
 			if id.HomePID(s.Region.Slot(i).TID) == id.HomePID(ret) {
 				at = i
@@ -118,7 +118,7 @@ func (s *Shadow) endBirth(sl *slot, j *job, ret int64) {
 	}
 	sl.fork = fork{seq: j.seq}
 	s.wg.Add(1)
-	go func() { // this takes a while, and the shadow must go on
+	go func() { // OnBorn is slow, and must not delay the shadow's other calls
 		defer s.wg.Done()
 		about, err := s.OnBorn(int(ret), at)
 		s.mu.Lock()
@@ -141,15 +141,15 @@ type fork struct {
 	result *homeproxy.Result // nil while OnBorn runs
 }
 
-// tellForkLocked reports the result of sl.fork, if there is one and a host is connected.
+// tellForkLocked sends the result of sl.fork, if it is ready and a host is connected.
 func (s *Shadow) tellForkLocked(sl *slot) {
 	if s.out != nil && sl.fork.result != nil {
 		s.out.Result(sl.tid, sl.fork.seq, *sl.fork.result)
 	}
 }
 
-// freeSlot returns a slot that neither a thread of this process nor a child of it uses, or -1. The
-// first slot belongs to the leading thread.
+// freeSlot returns a slot that no thread or child of this process uses, or -1. The first slot
+// belongs to the main thread.
 func (s *Shadow) freeSlot() int {
 	for i := 1; i < s.Region.Slots; i++ {
 		tid := s.Region.Slot(i).TID
@@ -169,7 +169,8 @@ func (s *Shadow) freeSlot() int {
 	return -1
 }
 
-// isPromised reports whether a clone in progress will use slot i. The slot has no TID until then.
+// isPromised reports whether a clone in progress will use slot i. The slot gets its TID only when
+// the clone is made.
 func (s *Shadow) isPromised(i int) bool {
 	for _, sl := range s.slots {
 		if sl.job != nil && sl.job.slot == i {
@@ -184,7 +185,7 @@ func (s *Shadow) childInSlot(i int) bool {
 	tid := int(s.Region.Slot(i).TID)
 	for _, sl := range s.slots {
 		if sl.i == i {
-			return false // it was a thread, and has ended
+			return false // the slot belonged to a thread that has ended
 		}
 	}
 	return exists(tid, tid)
@@ -195,7 +196,7 @@ func exists(pid, tid int) bool {
 	return err == nil
 }
 
-// Actions returns the program's signal actions, as the guest has them now.
+// Actions returns the guest's current signal actions.
 func (s *Shadow) Actions() [abi.NSig + 1]abi.SigAction {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,27 +9,27 @@ import (
 	"mosix/internal/kern"
 )
 
-// On a busy machine, a thread of a shadow waits for a processor before it makes a call: it competes
-// with the other processes of its user, and shares their CPU quota. So it is boosted while calls
-// come.
+// On a busy machine, a thread of a shadow waits for a processor before it makes a call. It competes
+// with the other processes of its user, and shares their CPU quota. So its priority is boosted
+// while the guest sends calls.
 
 const (
-	boostIdle = 2 * time.Second // a boost ends so long after the last call
-	// One shadow may use this part of a processor while it is boosted, and all shadows this part of
-	// all processors. More would slow down the ordinary processes of the machine.
+	boostIdle = 2 * time.Second // time from a thread's last call to the end of its boost
+	// One boosted shadow may use shadowShare of a processor. All boosted shadows together may use
+	// nodeShare of all processors. More would slow down the ordinary processes of the machine.
 	shadowShare, nodeShare = 0.25, 0.25
-	// CPU time that may be used at once.
+	// allowanceMost is the maximum CPU time that an allowance can accumulate.
 	allowanceMost = 100 * time.Millisecond
 )
 
 // allowance is the CPU time that boosted threads may use.
 type allowance struct {
-	left time.Duration // negative: they have used too much
+	left time.Duration // remaining CPU time; negative if the threads have used too much
 	at   time.Time     // when left was computed
 }
 
-// spend takes used from the allowance, and reports whether something is left. share is how much the
-// allowance grows per second, in seconds.
+// spend subtracts used from the allowance, and reports whether any CPU time is left. The allowance
+// grows by share seconds per second.
 func (a *allowance) spend(used time.Duration, now time.Time, share float64) bool {
 	if a.at.IsZero() {
 		a.left, a.at = allowanceMost, now
@@ -47,10 +47,10 @@ var allShadows struct {
 
 // boostLocked boosts the thread of a slot, which is about to make a call.
 func (s *Shadow) boostLocked(sl *slot) {
-	const schedRRGetInterval = 148 // its result depends on the priority
+	const schedRRGetInterval = 148 // a boost would change this call's result
 	sl.called = sl.job.started
 	switch {
-	case sl.job.seq == 0, sl.job.nr == schedRRGetInterval: // calls of this agent may take long
+	case sl.job.seq == 0, sl.job.nr == schedRRGetInterval: // the agent's own calls may take long
 		sl.unboost()
 	case sl.boost == nil && !s.overspent && !s.closed && !s.ended:
 		sl.boost = boost.Start(int(sl.tid))
@@ -63,11 +63,12 @@ func (sl *slot) unboost() {
 }
 
 // checkBoostsLocked ends the boosts of threads that make no calls. It ends all boosts of a shadow
-// that uses too much CPU time. again is true if it must soon be called once more.
+// that uses too much CPU time. again says that the check must be repeated soon, even if the process
+// does not run.
 func (s *Shadow) checkBoostsLocked(now time.Time) (again bool) {
 	total, err := kern.UsedTime(s.PID)
 	if err != nil {
-		return false // it has ended
+		return false // the process has ended
 	}
 	used := time.Duration(0)
 	for _, sl := range s.slots {
@@ -84,7 +85,8 @@ func (s *Shadow) checkBoostsLocked(now time.Time) (again bool) {
 		if s.overspent || sl.job == nil && now.Sub(sl.called) > boostIdle {
 			sl.unboost()
 		}
-		again = again || sl.boost != nil && sl.job == nil // a thread that returns from its call has run
+		// A thread in a call needs no polling: its return uses CPU time, which triggers a check.
+		again = again || sl.boost != nil && sl.job == nil
 	}
 	return again || s.overspent
 }

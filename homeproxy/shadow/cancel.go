@@ -18,8 +18,8 @@ import (
 // cancelled, in a slot's OutLen, marks an EINTR that Cancel has caused.
 const cancelled = 1
 
-// Cancel ends call seq of a thread now. If the call has no result yet, the result is the kernel
-// restart code with which it can be repeated. It is reported like any result.
+// Cancel interrupts call seq of thread tid. If the call has not finished, its result is the kernel
+// restart code with which it can be repeated. The result is reported to the Output as usual.
 func (s *Shadow) Cancel(tid id.HomePID, seq id.Seq) error {
 	s.traceMu.Lock()
 	defer s.traceMu.Unlock()
@@ -30,7 +30,7 @@ func (s *Shadow) Cancel(tid id.HomePID, seq id.Seq) error {
 		seq = sl.job.seq
 	}
 	if sl != nil && !s.closed {
-		for i, j := range sl.queue { // behind a call of this agent: it has not begun
+		for i, j := range sl.queue { // a queued job has not begun, so it can simply be removed
 			if j.seq == seq && seq != 0 {
 				sl.queue = append(sl.queue[:i:i], sl.queue[i+1:]...)
 				s.answer(sl, j, -abi.ERestartNoInt)
@@ -46,12 +46,12 @@ func (s *Shadow) Cancel(tid id.HomePID, seq id.Seq) error {
 	}
 	if s.closed || sl == nil || sl.job == nil || sl.job.seq != seq || seq == 0 {
 		s.mu.Unlock()
-		return nil // it is done, and its result is on the way
+		return nil // the call is done, and its result is on the way
 	}
 	ends := s.endsBySelf(sl.job)
 	s.mu.Unlock()
 	if ends {
-		return nil // it ends soon, with its whole result
+		return nil // the call will finish soon with its complete result
 	}
 	err := tracer.Run(func() error {
 		p, err := tracer.Open(s.PID, s.Region.Code)
@@ -67,7 +67,7 @@ func (s *Shadow) Cancel(tid id.HomePID, seq id.Seq) error {
 			}
 			settled := s.cut(sl, t, seq)
 			halted := t.Halted
-			// Release puts a signal back that our stop has taken from the queue.
+			// Release requeues any signal that the ptrace stop has dequeued.
 			if err := t.Release(); err != nil || try > 5000 {
 				return err
 			}
@@ -89,8 +89,9 @@ func (s *Shadow) Cancel(tid id.HomePID, seq id.Seq) error {
 	return err
 }
 
-// endsBySelf reports whether a call copies not too much between regular files. It ends soon, and
-// must not be interrupted: between files the kernel never copies only a part.
+// endsBySelf reports whether j is a sendfile or copy_file_range of at most 64 MiB between regular
+// files. Such a call ends soon. It must not be interrupted, because the program would get a short
+// copy that it does not expect.
 func (s *Shadow) endsBySelf(j *job) bool {
 	const sendfile, copyFileRange, much = 40, 326, 64 << 20
 	fds, n := [2]uint64{j.args[0], j.args[1]}, j.args[3]
@@ -109,9 +110,9 @@ func (s *Shadow) endsBySelf(j *job) bool {
 	return n <= much
 }
 
-// cut looks where the held thread is. Just before, in or just after its call, cut publishes the
-// result and sends the thread back into the stub's loop. If the thread has not reached its call
-// yet, cut returns false: look again.
+// cut ends call seq according to the instruction pointer of the traced thread t. If t is just
+// before, in or just after the call, cut publishes the result and sends t back into the stub's
+// loop. cut returns false if t has not reached the call; the caller must then try again.
 func (s *Shadow) cut(sl *slot, t *tracer.Thread, seq id.Seq) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -122,7 +123,8 @@ func (s *Shadow) cut(sl *slot, t *tracer.Thread, seq id.Seq) bool {
 	g := s.Region
 	taken, call, end := g.At(g.Code.At.Taken), g.At(g.Code.At.CallSys), g.At(g.Code.At.CallEnd)
 	rip, rax, inCall := mem.Addr(t.Regs.RIP), int64(t.Regs.RAX), t.Regs.OrigRAX != abi.NoCall
-	// The stub has not seen the request, and will not before we release the thread.
+	// If the slot is idle, the stub has not seen the request. It cannot see it while the thread is
+	// in the ptrace stop.
 	idle := atomic.LoadUint32(&sl.State) == stub.SlotIdle
 	ours := rip >= g.At(g.Code.At.Loop) && rip < g.At(g.Code.At.Recorder)-8
 	if idle && !ours {
@@ -135,32 +137,32 @@ func (s *Shadow) cut(sl *slot, t *tracer.Thread, seq id.Seq) bool {
 		return false
 	}
 	switch {
-	case idle, rip >= taken && rip <= call: // not begun
+	case idle, rip >= taken && rip <= call: // the call has not begun
 		sl.Ret = s.callHalted(sl, t)
 	case rip <= end+markSize && rip >= end && inCall && rax == -int64(kern.EINTR):
 		sl.Ret = rax
 		atomic.StoreUint32(&sl.OutLen, cancelled)
 	case rip >= end && ours && !t.Halted && s.recordsSignals(t):
 		s.clearSocketError(sl, rax)
-		return true // it records the signals that came before its result, and then publishes that
+		return true // the stub records the earlier signals, then publishes the result
 	case rip <= end+markSize && rip >= end: // the result is still in its register
 		sl.Ret = rax
 		s.clearSocketError(sl, rax)
-	case rip > end && ours: // about to publish
+	case rip > end && ours: // the stub has stored the result, but not published it
 	default:
 		return false
 	}
-	// Published by this agent: if the process is stopped, the stub cannot do it.
+	// The agent publishes the result, because the stub cannot do so in a stopped process.
 	t.Regs.RIP, t.Regs.OrigRAX = uint64(g.At(g.Code.At.Loop)), abi.NoCall
 	atomic.StoreUint32(&sl.Done, atomic.LoadUint32(&sl.Req))
 	s.ring()
 	return true
 }
 
-// callHalted makes the call in slot sl in the held thread t, if the process is stopped and the call
-// writes or seeks in a regular file. The program may have its answer already, and the process cannot go
-// home before. callHalted returns the result; for other calls it is the restart code for a call that has
-// not begun.
+// callHalted executes the call in sl through ptrace, if the process is stopped and the call writes
+// or seeks in a regular file. The host may have already reported success to the program. So the
+// call must be made before the process can come home. callHalted returns the call's result, or
+// -ERESTARTNOINTR if it has not made the call.
 func (s *Shadow) callHalted(sl *slot, t *tracer.Thread) int64 {
 	owed := sl.Nr == abi.SysWrite || sl.Nr == abi.SysPwrite64 || sl.Nr == abi.SysLseek
 	if !t.Halted || !owed || !s.isRegular(sl.Args[0]) {
@@ -180,8 +182,8 @@ func (s *Shadow) isRegular(fd uint64) bool {
 	return err == nil && f.Mode&modeType == modeRegular
 }
 
-// clearSocketError clears the error that the kernel leaves on a socket when our stop has ended
-// recvmmsg, which is about to return rax.
+// clearSocketError clears the error that the kernel leaves on a socket when the ptrace stop
+// interrupts recvmmsg. rax is the result of that call.
 func (s *Shadow) clearSocketError(sl *slot, rax int64) {
 	if sl.job.nr != abi.SysRecvmmsg || !freeze.Shortened(rax, sl.job.args) {
 		return
@@ -192,15 +194,15 @@ func (s *Shadow) clearSocketError(sl *slot, rax int64) {
 	}
 }
 
-// recordsSignals reports whether signals are pending for the held thread t, or for the process,
-// that the recorder takes between two calls. The guest must get them before the result, because
+// recordsSignals reports whether the traced thread t or its process has pending signals that the
+// stub's handler records between calls. The guest must get these signals before the result, because
 // they came first.
 func (s *Shadow) recordsSignals(t *tracer.Thread) bool {
 	if len(t.Stash) > 0 {
 		return true
 	}
 	for _, shared := range []bool{false, true} {
-		infos, _ := kern.PeekSiginfo(t.TID, shared) // a thread that has ended has none
+		infos, _ := kern.PeekSiginfo(t.TID, shared) // an ended thread has no pending signals
 		for _, si := range infos {
 			if sig := si.Signo(); sig > 0 && sig <= abi.NSig && freeze.Recorded(sig, s.actions[sig]) && s.slots[id.HomePID(t.TID)].Idle&abi.SigBit(sig) == 0 {
 				return true

@@ -9,9 +9,9 @@ import (
 	"mosix/internal/procfs"
 )
 
-// deviceOfLocked returns the device behind the descriptor of call j, whose result is ret, if the
-// host has asked for it. It returns NoDevice if other processes use the same descriptor table: the
-// host would not learn that they close the descriptor.
+// deviceOfLocked returns the device behind the descriptor of call j, if the host has asked for it.
+// ret is the call's result. It returns NoDevice if other processes use the same descriptor table:
+// the host would not notice if they closed the descriptor.
 func (s *Shadow) deviceOfLocked(j *job, ret int64) homeproxy.Device {
 	if !j.device || ret < 0 {
 		return homeproxy.NoDevice
@@ -32,16 +32,17 @@ const (
 	modeChar = 0x2000
 )
 
-// Whether other processes use the descriptor table of a process. Bear notes it if the guest makes a
-// child that does.
+// Values of Shadow.fdTable and looks.shares. They say whether other processes share the descriptor
+// table or the working directory. startBirth sets isShared for a clone with CLONE_FILES or
+// CLONE_FS.
 const (
 	unknown = iota
 	isAlone
 	isShared
 )
 
-// sharesNoDescriptors reports whether all threads use the same descriptor table, and no other process
-// does.
+// sharesNoDescriptors reports whether all threads use one descriptor table that no other process
+// shares.
 func (s *Shadow) sharesNoDescriptors() bool {
 	return oneTable(s.PID) && sharesWithNone(s.PID, kern.SameDescriptors)
 }
@@ -55,7 +56,7 @@ func oneTable(pid int) bool {
 	})
 }
 
-// sharesWithNone reports whether same returns false for process pid with every other process.
+// sharesWithNone reports whether same(pid, other) is false for every other process.
 func sharesWithNone(pid int, same func(a, b int) (bool, error)) bool {
 	pids, err := procfs.Default.PIDs()
 	return err == nil && !slices.ContainsFunc(pids, func(other int) bool {

@@ -13,9 +13,10 @@ import (
 	"mosix/internal/tracer"
 )
 
-// Exec executes a program in the shadow, whose only thread is tid. If done is true the process runs
-// the program, and is no shadow any more. It also has the signals that its guest has not received:
-// those in the ring, and unheard. Otherwise ret is the result for the guest.
+// Exec executes a program in the shadow, whose only thread is tid. If done is true, the process
+// runs the new program and is no longer a shadow. Exec then queues the signals that the guest has
+// not received: those in the region's signal ring, and those in unheard. If done is false, ret is
+// the result for the guest.
 func (s *Shadow) Exec(tid id.HomePID, e homeproxy.Exec, unheard []region.Signal) (ret int64, done bool, err error) {
 	s.traceMu.Lock()
 	defer s.traceMu.Unlock()
@@ -66,7 +67,7 @@ func (s *Shadow) Exec(tid id.HomePID, e homeproxy.Exec, unheard []region.Signal)
 	return ret, done, err
 }
 
-// idle waits until thread tid, which must be the only one, has no call, and reserves it.
+// idle waits until the main thread tid has no call in flight, and reserves its slot.
 func (s *Shadow) idle(tid id.HomePID) (*slot, error) {
 	for late := time.Now().Add(5 * time.Second); ; time.Sleep(200 * time.Microsecond) {
 		s.mu.Lock()

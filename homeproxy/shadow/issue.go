@@ -10,16 +10,16 @@ import (
 	"mosix/migrator/freeze"
 )
 
-// How a call gets into a slot. The agent may die after any store. One store, that to Req, decides
-// whether the call is made.
+// This file puts a call into a slot. The agent may die after any store to the slot. Only the store
+// to Slot.Req decides whether the call is made.
 
-// Fault points before and after that store.
+// Fault points before and after the store to Slot.Req.
 var (
 	BeforeCall = fault.Register("shadow-before-call")
 	BeforeWake = fault.Register("shadow-before-wake")
 )
 
-// issue hands call seq to the stub. seq is 0 for a call of this agent.
+// issue hands call seq to the stub. seq is 0 for the agent's own calls.
 func (s *Shadow) issue(sl *slot, seq id.Seq, nr uint64, args [6]uint64, masked bool, mask uint64) {
 	sl.Nr, sl.Args, sl.Cut, sl.Flags = nr, args, 0, 0
 	if masked {
@@ -28,14 +28,15 @@ func (s *Shadow) issue(sl *slot, seq id.Seq, nr uint64, args [6]uint64, masked b
 	s.send(sl, seq)
 }
 
-// send wakes the thread of a slot to make the call in it.
+// send publishes the call in sl, and wakes the slot's thread.
 func (s *Shadow) send(sl *slot, seq id.Seq) {
 	s.boostLocked(sl)
-	// Until the stub takes the call: the thread may still be returning from the last one.
+	// Mark the slot idle until the stub takes the call. The thread may still be returning from the
+	// previous call.
 	atomic.StoreUint32(&sl.State, stub.SlotIdle)
 	atomic.StoreUint32(&sl.NextReq, atomic.LoadUint32(&sl.Req)+1)
 	atomic.StoreUint64(&sl.NextSeq, uint64(seq))
-	_ = BeforeCall.Hit() // only for crashes
+	_ = BeforeCall.Hit() // tests inject only crashes here, no errors
 	atomic.AddUint32(&sl.Req, 1)
 	_ = BeforeWake.Hit()
 	s.wake(sl)
@@ -51,7 +52,7 @@ func (s *Shadow) wake(sl *slot) {
 	kern.FutexWake(&sl.Req, 1)
 }
 
-// takeOver continues where an earlier agent has left a slot.
+// takeOver resumes a slot in which an earlier agent may have left an unfinished call.
 func (s *Shadow) takeOver(sl *slot) {
 	if s.wake(sl); atomic.LoadUint32(&sl.Done) != atomic.LoadUint32(&sl.Req) {
 		// Other calls wait behind this job. A repeated request replaces it.

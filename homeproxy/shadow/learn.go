@@ -16,19 +16,19 @@ import (
 	"mosix/internal/procfs"
 )
 
-// A lesson is a lookup that Names must do before home can vouch for an answer. The guest does not wait
-// for it: its next call with the same name profits.
+// A lesson is a lookup that Names must do before home can vouch for an answer. The guest does not
+// wait for the lookup. It only makes the answer to a later call with the same path cacheable.
 type lesson struct {
 	s    *Shadow
 	tid  id.HomePID
 	q    known.Question
-	view *view // of the thread; nil: not known yet
-	// The Need from Tree.Vouch. It replaces the one from Tree.Ask for q.
+	view *view // the thread's view; nil if it is not known
+	// need and at come from Tree.Vouch. If need is set, only that step is done and q is ignored.
 	need known.Need
 	at   *known.Place
 }
 
-// teachLocked puts l on the list, unless that is full.
+// teachLocked queues l, or drops it if the queue is full.
 func (n *Names) teachLocked(l lesson) {
 	select {
 	case n.lessons <- l:
@@ -47,11 +47,11 @@ func (n *Names) learn() {
 	}
 }
 
-// mostSteps is how many names and directories a lesson may look at.
+// mostSteps limits the number of lookups and new watches in one walk.
 const mostSteps = 100
 
-// take learns what a lesson needs. An error means that the process has ended, or that the name has
-// changed in the meantime: the next call begins again.
+// take does the lookups of a lesson. It ignores errors, such as a process that has ended or a name
+// that has changed. The guest's next call with that path queues a new lesson.
 func (n *Names) take(l lesson) {
 	age := l.s.looks.age.Load()
 	root, err := kern.OpenPath(rootOf(l.s.PID, l.tid) + "/.")
@@ -60,7 +60,7 @@ func (n *Names) take(l lesson) {
 	}
 	defer root.Close()
 	if now := l.s.looks.age.Load(); now != age || l.view != nil && l.view.age != age {
-		return // the thread may have another root directory now
+		return // the thread's root directory may have changed
 	}
 	base := fmt.Sprintf("/proc/thread-self/fd/%d", root.Fd())
 	if l.need != known.Nothing {
@@ -76,7 +76,8 @@ func (n *Names) take(l lesson) {
 	_, _ = n.walk(l, base, v.root, v.cwd, l.q)
 }
 
-// walk learns each name that Tree.Ask needs for q, and returns the place that it is about.
+// walk looks up and watches each name that Tree.Ask needs for q. It returns the place to which q's
+// path leads.
 func (n *Names) walk(l lesson, base string, root, cwd *known.Place, q known.Question) (*known.Place, error) {
 	for range mostSteps {
 		n.mu.Lock()
@@ -122,7 +123,7 @@ func (n *Names) step(l lesson, base string, need known.Need, p *known.Place) err
 	return n.watch(base, p)
 }
 
-// look finds out what stands at p. base leads to the root directory.
+// look records the type of the object at p. base is a path to the thread's root directory.
 func (n *Names) look(pid int, base string, p *known.Place) error {
 	dir, err := kern.OpenPath(base + p.Parent().Path())
 	if err != nil {
@@ -161,7 +162,7 @@ func (n *Names) read(base string, p *known.Place) error {
 	if err != nil {
 		return err
 	}
-	// To read it changes its access time, unless a program has just done so.
+	// Reading the link would update its access time, unless that time is recent enough.
 	if stat, err := kern.StatBytes(f); err != nil || !times.Last(known.Stat, stat, kern.Now(kern.ClockRealtime)) {
 		return errors.New("its access time would change")
 	}
@@ -178,7 +179,7 @@ func (n *Names) read(base string, p *known.Place) error {
 	return nil
 }
 
-// saw stores the result of look, if the name has not changed since.
+// saw stores the result of look, unless the name has changed during the lookup.
 func (n *Names) saw(p *known.Place, kind known.Kind, times known.Times) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -189,7 +190,7 @@ func (n *Names) saw(p *known.Place, kind known.Kind, times known.Times) error {
 	return nil
 }
 
-// File systems that change only by system calls of this machine, which the kernel reports.
+// These file systems change only through system calls on this machine, which inotify reports.
 var (
 	watchable      = []int64{0xef53 /* ext */, 0x58465342 /* xfs */, 0x9123683e /* btrfs */, 0x01021994 /* tmpfs */, fsOverlay}
 	watchableTypes = []string{"ext2", "ext3", "ext4", "xfs", "btrfs", "tmpfs", "overlay"}
@@ -204,12 +205,12 @@ func mayWatchMount(pid int, path string) bool {
 	if err != nil {
 		return false
 	}
-	slices.Reverse(ms) // the last one hides those before it
+	slices.Reverse(ms) // a later mount hides earlier ones at the same path
 	i := slices.IndexFunc(ms, func(m procfs.Mount) bool { return m.Point == path })
 	return i >= 0 && slices.Contains(watchableTypes, ms[i].FSType)
 }
 
-// kindOf returns the type of the object behind f, and when its access time changes.
+// kindOf returns the type of the object behind f, and the access time policy of its mount.
 func kindOf(f *os.File) (known.Kind, known.Times, error) {
 	o, err := kern.ObjectOf(f)
 	if err != nil {
@@ -234,10 +235,12 @@ func kindOfObject(f *os.File, o kern.Object) (known.Kind, known.Times, error) {
 	}
 	const directory, link, regular = 0x4000, 0xa000, 0x8000
 	t := o.Mode & modeType
-	if !slices.Contains(watchable, fs) || times == known.Strict { // there each use of a link would have to change it
+	// With strictatime, each use of a link must update its access time, so nothing is cached.
+	if !slices.Contains(watchable, fs) || times == known.Strict {
 		return known.Foreign, times, nil
 	}
-	if fs == fsOverlay && t == directory { // a write to a file below a directory changes the times of that directory
+	// On overlayfs, a write to a file can change the times of the directories above it.
+	if fs == fsOverlay && t == directory {
 		times = known.Strict
 	}
 	switch {
@@ -245,7 +248,8 @@ func kindOfObject(f *os.File, o kern.Object) (known.Kind, known.Times, error) {
 		return known.Directory, times, nil
 	case t == link:
 		return known.Link, times, nil
-	case t == regular && fs != fsOverlay: // an overlay does not tell whether a process has a file mapped for writing
+	// Overlayfs does not tell whether a process has a file mapped for writing.
+	case t == regular && fs != fsOverlay:
 		return known.File, times, nil
 	}
 	return known.Other, times, nil
@@ -281,8 +285,8 @@ func (n *Names) watch(base string, p *known.Place) error {
 			return wd, true, err
 		})
 	}
-	// The watch must report the next process that opens the file, but not our own open. None has it open
-	// for writing if that is so after the watch has begun.
+	// The watch must report the next open by any process, but not the agent's own open. So IN_OPEN
+	// is added only after OpenToRead. The check for writers comes last, so no writer is missed.
 	if err := n.watched(p, func() (int32, bool, error) { wd, err := n.kernel.WatchFile(f, false); return wd, false, err }); err != nil {
 		return err
 	}
@@ -304,8 +308,8 @@ func (n *Names) watch(base string, p *known.Place) error {
 	return err
 }
 
-// watched adds a watch for p, if the name has not changed since its object was opened. add also returns
-// whether no process has the object open for writing.
+// watched calls add to create a watch for p, unless the name has changed since its object was
+// opened. add returns the watch descriptor, and whether the object has no writers.
 func (n *Names) watched(p *known.Place, add func() (wd int32, sole bool, err error)) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -329,9 +333,9 @@ func (n *Names) watched(p *known.Place, add func() (wd int32, sole bool, err err
 	return nil
 }
 
-// viewOf finds out how thread tid looks at names. It returns nil if that cannot be told. base leads to
-// the root directory that the thread had when looks.age was age. absolute says that the working
-// directory does not matter.
+// viewOf returns the view of thread tid, or nil if it cannot be determined. base is a path to the
+// root directory that the thread had when looks.age equalled age. absolute says that the working
+// directory is not needed.
 func (n *Names) viewOf(s *Shadow, tid id.HomePID, base string, age uint64, absolute bool) (*view, error) {
 	l := &s.looks
 	if s.movesView() || !s.ownsDirectory() {
@@ -399,7 +403,7 @@ func (n *Names) directoryOf(s *Shadow, tid id.HomePID, base string, root *known.
 	if err != nil {
 		return nil, err
 	}
-	// The path may be another one in the thread's own root directory.
+	// Below the thread's own root directory, the same path may lead to another directory.
 	if here, err := objectAt(base + p.Path() + "/."); err != nil || here != is {
 		return nil, errChanged
 	}
@@ -415,9 +419,9 @@ func objectAt(path string) (kern.Object, error) {
 	return kern.ObjectOf(f)
 }
 
-// rightsOf returns a text that is the same for threads with the same rights to use files. plain says
-// that access gives the thread the same answers as open: what it does otherwise also depends on
-// settings that /proc does not show.
+// rightsOf returns a text that is equal for threads with the same file access rights. plain says
+// that access(2) checks the same credentials as open(2) for this thread. Otherwise the result of
+// access(2) also depends on settings that /proc does not show.
 func rightsOf(pid, tid int) (text string, plain bool, err error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/status", pid, tid))
 	if err != nil {
@@ -441,7 +445,7 @@ func rightsOf(pid, tid int) (text string, plain bool, err error) {
 		return "", false, err
 	}
 	out.WriteString(user)
-	// The label of a security module; without such a module it cannot be read.
+	// Add the thread's security label. The read fails if no security module is active.
 	label, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/attr/current", pid, tid))
 	out.Write(label)
 	return out.String(), plain, nil
@@ -507,8 +511,9 @@ func (n *Names) enter(s *Shadow, tid id.HomePID) (string, error) {
 	return name, nil
 }
 
-// leaveLocked is called when a shadow no longer uses a mount namespace. After the last one the
-// namespace must be free to end, unless it is that of this agent.
+// leaveLocked is called when a shadow no longer uses a mount namespace. After the last user it
+// drops the namespace's watches, which would keep the namespace alive. The agent's own namespace
+// stays watched.
 func (n *Names) leaveLocked(name string) {
 	sp := n.spaces[name]
 	if sp == nil || n.closed {

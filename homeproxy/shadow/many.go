@@ -6,11 +6,11 @@ import (
 	"mosix/internal/id"
 )
 
-// A request can contain several writes (Request.Then). Each is a call with its own number. So an agent
-// that was started later sees in the slot which of them was made last.
+// A request can contain several writes (Request.Then). Each write is a call with its own serial
+// number. So a restarted agent sees in the slot which write was made last.
 
-// nextWrite returns the write with which a request number seq must go on, and its number. For a request
-// that is new, that is the first one.
+// nextWrite returns the write at which request seq must resume, and the serial number of that
+// write. A new request starts at its first write.
 func (s *Shadow) nextWrite(sl *slot, seq id.Seq, req homeproxy.Request) (id.Seq, homeproxy.Request) {
 	at := id.Seq(sl.Seq)
 	if sl.Epoch != uint64(s.Epoch) || at <= seq || at > seq+id.Seq(len(req.Then)) {
@@ -22,8 +22,8 @@ func (s *Shadow) nextWrite(sl *slot, seq id.Seq, req homeproxy.Request) (id.Seq,
 	return at, next
 }
 
-// goesOn begins the write that follows j, whose result is ret. It returns false if the host must get
-// this result: there is no other write, or j was not whole.
+// goesOn starts the write that follows j, whose result is ret. It returns false if the host must
+// get this result, for example after the last write or a short write.
 func (s *Shadow) goesOn(sl *slot, j *job, ret int64) bool {
 	if len(j.rest) == 0 || uint64(ret) != j.args[2] || s.out == nil {
 		return false
@@ -41,8 +41,8 @@ func (s *Shadow) goesOn(sl *slot, j *job, ret int64) bool {
 	return true
 }
 
-// nextOf takes the results that are there, and returns the write of request first that is in the slot
-// then.
+// nextOf collects finished calls. If the request with the serial number first has advanced to a
+// further write, nextOf returns that write's serial number.
 func (s *Shadow) nextOf(sl *slot, first id.Seq) (seq id.Seq, more bool) {
 	s.mu.Lock()
 	defer s.unlock()

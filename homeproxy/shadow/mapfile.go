@@ -20,8 +20,9 @@ import (
 )
 
 // mapFile maps a file of the guest in the shadow, too, at a free address. A private mapping is
-// read-only there, because the guest writes its own pages. When the process comes home its areas
-// are made from these mappings. A request for a piece of such a file is answered by this agent.
+// read-only in the shadow, because the guest writes to its own pages. When the process comes home,
+// its areas are made from these mappings. The agent itself answers a request for a piece of such a
+// file.
 func (s *Shadow) mapFile(sl *slot, j *job, req homeproxy.Request) {
 	if at, off, n, ok := homeproxy.PieceOf(req); ok {
 		j.plan = homeproxy.Plan{Nr: abi.SysGetpid}
@@ -43,15 +44,16 @@ func (s *Shadow) mapFile(sl *slot, j *job, req homeproxy.Request) {
 	}
 }
 
-// filesBase is where a shadow begins to map the files of its guest. A kernel never chooses an
-// address there by itself. So calls that use the guest's own addresses do not meet these mappings.
+// filesBase is the address from which a shadow maps the files of its guest. The kernel never
+// chooses an address in this range by itself. So InPlace areas, which use the guest's addresses, do
+// not collide with these mappings.
 const filesBase mem.Addr = 0x200000000000
 
 // roomFor proposes an address for n bytes of a file. If it is not free, the kernel chooses another.
 func (s *Shadow) roomFor(n uint64) mem.Addr {
 	if s.files == 0 {
 		s.files = filesBase
-		// It fails only if the process has ended.
+		// Areas fails only if the process has ended.
 		as, _, _ := procfs.Default.Areas(s.PID, "maps", s.Region.Range())
 		for _, a := range as {
 			if a.End > s.files && a.Start < filesBase*2 {
@@ -82,11 +84,12 @@ func (s *Shadow) describe(tid id.HomePID, seq id.Seq, fd int, r mem.Range) {
 	}
 	res := homeproxy.Result{Ret: int64(r.Start), AtHome: err != nil}
 	if err == nil {
-		s.watchFile(fmt.Sprintf("/proc/%d/fd/%d", s.PID, fd)) // before any of it is read
+		// The watch must begin before any part of the file is read.
+		s.watchFile(fmt.Sprintf("/proc/%d/fd/%d", s.PID, fd))
 		res.Out = []homeproxy.Blob{m.Blob(at)}
 		is := fileAt(fmt.Sprintf("/proc/%d/fd/%d", s.PID, fd))
 		s.mu.Lock()
-		if is != (file{}) { // otherwise it is closed by now, and the process cannot write by it
+		if is != (file{}) { // otherwise fd was closed, and the process cannot write through it
 			s.mapped[is] = true
 		}
 		s.mu.Unlock()
@@ -105,8 +108,8 @@ func (s *Shadow) result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 // settledFor is how long a file must be unchanged before equal timestamps prove equal content.
 const settledFor = 2 * time.Second
 
-// mappedAt returns which file the shadow has mapped at r. at is another address where it has mapped
-// the same, if there is one, else that of r.
+// mappedAt identifies the file that the shadow has mapped at r. If another mapping already covers
+// the same part of the file, at is the start of that mapping. Otherwise at is r.Start.
 func (s *Shadow) mappedAt(fd int, r mem.Range) (m homeproxy.Mapped, at mem.Addr, err error) {
 	as, _, err := procfs.Default.Areas(s.PID, "maps", s.Region.Range())
 	if err != nil {
@@ -184,7 +187,8 @@ func (s *Shadow) openArea(a image.Area) (*os.File, error) {
 	return os.Open(path)
 }
 
-// piece answers a request for n bytes at offset off of the file that the shadow has mapped at at.
+// piece answers a request for n bytes at offset off of a mapped file. at is the address of the
+// mapping in the shadow.
 func (s *Shadow) piece(tid id.HomePID, seq id.Seq, at mem.Addr, off, n uint64) {
 	b, err := s.readPiece(at, off, n)
 	if err != nil {

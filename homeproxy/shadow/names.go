@@ -16,29 +16,30 @@ import (
 	"mosix/internal/twin"
 )
 
-// Hosts keep home's answers about names (package known). Names watches these names at home, for all
-// shadows of an agent. What has changed goes to a host in front of every other frame, see Reader.
+// Hosts cache home's answers about file names (package known). Names watches these names at home,
+// for all shadows of an agent. Changes are sent to a host before any other frame; see Reader.
 
 // Limits of home's watches, for all hosts together.
 const (
 	mostNames   = 1 << 16
-	mostWatches = 1 << 12 // the kernel's smallest default for a user is 8192
+	mostWatches = 1 << 12 // the smallest default of fs.inotify.max_user_watches is 8192
 )
 
-// pushEvery is the pause between two looks for news that no other frame takes along.
+// pushEvery is how long push waits for another frame to carry a change, before it sends the change
+// separately.
 const pushEvery = 5 * time.Millisecond
 
 // idleNames is how long names are watched while no host is connected.
 const idleNames = 10 * time.Minute
 
-// Names watches names at home.
+// Names watches, at home, the file names about which hosts cache answers.
 type Names struct {
 	log     *slog.Logger
 	session uint64
 	shared  twin.Mounts
 	lessons chan lesson
 	done    chan struct{}
-	wake    chan struct{} // a host has connected
+	wake    chan struct{} // wakes push when a host connects
 
 	mu           sync.Mutex
 	closed       bool
@@ -47,20 +48,20 @@ type Names struct {
 	readers      map[*Reader]bool
 	spaces       map[string]*space // mount namespaces
 	idle         *time.Timer
-	cleared      time.Time       // when there were too many watches
+	cleared      time.Time       // when the tree was last cleared at mostWatches
 	disks        map[uint64]bool // results of isOnDisk, by mount; forgotten when mounts change
 	mountChanges int
 	own          string // the mount namespace of this agent
 }
 
-// space is a mount namespace of which the mounts are watched.
+// space is a mount namespace whose mounts are watched.
 type space struct {
 	mountinfo int32
 	users     int
 }
 
-// OpenNames begins to watch names. session must differ from that of earlier agents of this node, and
-// must not be 0.
+// OpenNames begins to watch names. session must not be 0, and must differ from the sessions of
+// earlier agents on this node.
 func OpenNames(session uint64, shared twin.Mounts, log *slog.Logger) (*Names, error) {
 	k, err := kern.NameWatchOpen()
 	if err != nil {
@@ -78,7 +79,7 @@ func OpenNames(session uint64, shared twin.Mounts, log *slog.Logger) (*Names, er
 	return n, nil
 }
 
-// Close ends the watching. Hosts that are still connected get no more answers to keep.
+// Close removes all watches. Hosts that are still connected get no more cacheable answers.
 func (n *Names) Close() {
 	n.mu.Lock()
 	was := n.closed
@@ -86,11 +87,11 @@ func (n *Names) Close() {
 	n.mu.Unlock()
 	if !was {
 		close(n.done)
-		n.kernel.Close() // without mu: it waits for push, which may be about to lock that
+		n.kernel.Close() // mu is not held: this waits for push, which may be about to lock mu
 	}
 }
 
-// takeLocked takes the pending events of the kernel. It returns false after Close.
+// takeLocked applies the kernel's pending events to the tree. It returns false after Close.
 func (n *Names) takeLocked() bool {
 	if n.closed {
 		return false
@@ -104,8 +105,9 @@ func (n *Names) takeLocked() bool {
 	return true
 }
 
-// releaseLocked ends the watches that the tree no longer needs. Between this and a new watch on the
-// same object mu must not be released: both have the same number.
+// releaseLocked removes the watches that the tree no longer needs. It must run before mu is
+// released. Otherwise a new watch on the same object could get the same watch descriptor, and be
+// removed.
 func (n *Names) releaseLocked() {
 	for _, wd := range n.tree.Unused() {
 		n.kernel.Forget(wd)
@@ -129,8 +131,8 @@ func eventOf(e kern.NameEvent) known.Event {
 	return known.Event{WD: e.WD, Name: e.Name, What: what}
 }
 
-// push sends news that no other frame takes along: a guest may wait for a change without asking home
-// for anything else.
+// push sends changes when no other frame carries them. A guest may poll a cached answer for a
+// change without sending any call home.
 func (n *Names) push() {
 	for {
 		select {
@@ -139,7 +141,7 @@ func (n *Names) push() {
 		case <-n.wake:
 		}
 		for first := true; n.kernel.Wait(func() bool { defer func() { first = false }(); return !first || n.late() }) == nil; first = true {
-			time.Sleep(pushEvery) // most news travel with other frames
+			time.Sleep(pushEvery) // most changes travel with other frames
 			n.mu.Lock()
 			ok, left := n.takeLocked(), len(n.readers)
 			for r := range n.readers {
@@ -159,7 +161,7 @@ func (n *Names) push() {
 	}
 }
 
-// late reports whether a host has not been told of a change yet.
+// late reports whether push has work: a host lacks a change, no host is connected, or n is closed.
 func (n *Names) late() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -174,24 +176,25 @@ func (n *Names) late() bool {
 	return false
 }
 
-// Reader is the connection of a host that keeps answers.
+// Reader reads the change log for one connection to a host that caches answers.
 type Reader struct {
 	n        *Names
 	flush    func()
-	at       uint64 // position in the log that the host has
+	at       uint64 // the host's position in the change log
 	started  bool
 	flushing bool
 }
 
-// Read registers a connection. session and at say what the host has, as known.Answers.Position
-// returns it. flush must send what News returns; it is called without locks.
+// Read registers a connection. session and at are the position of the host's cache, from
+// known.Answers.Position. flush must send the result of Reader.News; it is called without locks.
 func (n *Names) Read(session, at uint64, flush func()) *Reader {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	r := &Reader{n: n, flush: flush, at: at}
 	if session != n.session {
-		// The host may have got answers of this agent by another connection since it said this. It
-		// drops them if its news are older than the first of this connection.
+		// After reporting its position, the host may have cached answers from this agent over
+		// another connection. An invalid position makes the first News set All. The host then drops
+		// these answers, unless it is already up to date.
 		r.at = math.MaxUint64
 	}
 	n.readers[r] = true
@@ -206,7 +209,7 @@ func (n *Names) Read(session, at uint64, flush func()) *Reader {
 	return r
 }
 
-// News returns the changes to send before the next frame. ok is false if there is nothing.
+// News returns the changes to send before the next frame. ok is false if there is nothing to send.
 func (r *Reader) News() (news known.News, ok bool) {
 	r.n.mu.Lock()
 	defer r.n.mu.Unlock()
@@ -245,18 +248,18 @@ func (r *Reader) Close() {
 
 // looks has the views of a shadow's threads: root, working directory and rights.
 type looks struct {
-	names *Names      // nil: no answers are kept
-	keeps atomic.Bool // the host that is connected keeps answers
-	// age is raised when a call begins, and when it ends, that may change the root, directory or
-	// rights of a thread.
+	names *Names      // nil if this agent does not watch names
+	keeps atomic.Bool // the connected host caches answers
+	// age is incremented at the start and end of each call that may change a thread's root, working
+	// directory or rights.
 	age    atomic.Uint64
 	views  map[id.HomePID]*view // Names.mu guards it
 	spaces map[string]bool      // the mount namespaces of its threads; Names.mu guards it
 	gone   bool                 // the shadow is closed; Names.mu guards it
-	shares atomic.Int32         // whether other processes use its working directory: unknown, isAlone, isShared
+	shares atomic.Int32         // working directory sharing: unknown, isAlone or isShared
 }
 
-// view is how a thread looks at names.
+// view is the context in which a thread resolves paths: root, working directory and rights.
 type view struct {
 	tid       id.HomePID
 	age       uint64
@@ -266,20 +269,21 @@ type view struct {
 	cwdID     uint64
 }
 
-// ticket belongs to a call whose answer the host may keep.
+// ticket tracks a call whose answer the host may cache.
 type ticket struct {
 	known.Ticket
 	age  uint64
 	view *view
 }
 
-// KeepNames sets the watcher of names. It is called before the shadow serves.
+// KeepNames sets the Names that s uses. It must be called before s serves its first call.
 func (s *Shadow) KeepNames(n *Names) { s.looks.names = n }
 
-// HostKeeps says whether the host that is connected keeps answers.
+// HostKeeps records whether the connected host caches answers.
 func (s *Shadow) HostKeeps(yes bool) { s.looks.keeps.Store(yes) }
 
-// askLocked prepares the call of a thread whose answer the host may keep. It returns nil for others.
+// askLocked returns a ticket for a call of thread tid if the host may cache its answer, and nil
+// otherwise.
 func (s *Shadow) askLocked(tid id.HomePID, req homeproxy.Request) *ticket {
 	l := &s.looks
 	if known.MovesView(req.Nr) {
@@ -317,13 +321,12 @@ func (s *Shadow) askLocked(tid id.HomePID, req homeproxy.Request) *ticket {
 	return &ticket{k, age, v}
 }
 
-// base returns the path by which this agent can reach the root directory of the thread, which
-// belongs to process pid.
+// base returns the /proc path of the root directory of v's thread. pid is the thread's process.
 func (v *view) base(pid int) string { return rootOf(pid, v.tid) }
 
 func rootOf(pid int, tid id.HomePID) string { return fmt.Sprintf("/proc/%d/task/%d/root", pid, tid) }
 
-// fits reports whether v is complete enough for q.
+// fits reports whether v has the valid root, and if needed the working directory, to resolve q.
 func (v *view) fits(q known.Question) bool {
 	return v.root.Alive() && (q.Absolute() || v.cwd != nil && v.cwd.Alive())
 }
@@ -342,7 +345,7 @@ func (s *Shadow) vouchLocked(j *job, ret int64, out []homeproxy.Blob) *known.Vou
 		data = out[0].Data
 	}
 	n, v := l.names, j.ask.view
-	if j.ask.WantsLook(ret) { // the call has just been there, so this does not wait for a disk
+	if j.ask.WantsLook(ret) { // the call has just resolved this path, so look needs no disk access
 		_ = n.look(s.PID, v.base(s.PID), j.ask.End())
 	}
 	n.mu.Lock()
@@ -357,7 +360,7 @@ func (s *Shadow) vouchLocked(j *job, ret int64, out []homeproxy.Blob) *known.Vou
 	return &known.Vouch{At: n.tree.End(), Root: v.rootID, Cwd: v.cwdID, Numbers: numbers}
 }
 
-// stopLooking gives up what Names has for s.
+// stopLooking releases the views of s and its references to mount namespaces.
 func (s *Shadow) stopLooking() {
 	n := s.looks.names
 	if n == nil {
@@ -372,7 +375,8 @@ func (s *Shadow) stopLooking() {
 	s.looks.spaces = nil
 }
 
-// forgetView is called when a thread has been created: an earlier one may have had its number.
+// forgetView drops the view of tid when a thread is created, because an earlier thread may have had
+// the same TID.
 func (s *Shadow) forgetView(tid id.HomePID) {
 	if n := s.looks.names; n != nil {
 		n.mu.Lock()

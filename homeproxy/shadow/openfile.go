@@ -13,13 +13,13 @@ import (
 	"mosix/internal/twin"
 )
 
-// For a regular file that a guest has open only for reading, home tells the host the attributes and the
-// first bytes. The host uses them until another process opens the file: it might write. Home's watch
-// reports that.
+// For a regular file that a guest has open read-only, home sends the host the attributes and the
+// first bytes. The host uses them until home's watch reports that another process has opened the
+// file, possibly to write it.
 
-// fileOfLocked returns the description of the file of thread tid's call j, and the position
-// as in homeproxy.Result. It returns nil if the file can change without an event, or if another process
-// can replace the descriptor.
+// fileOfLocked returns Result.File and Result.Position for call j of thread tid. It returns nil if
+// the file can change without an inotify event and is not on a shared mount. It also returns nil if
+// another process can replace the descriptor.
 func (s *Shadow) fileOfLocked(tid id.HomePID, j *job, ret int64) (*homeproxy.File, uint64) {
 	if !j.file && !j.block && !j.position || ret < 0 || s.looks.names == nil || !s.ownsDescriptorsLocked() {
 		return nil, 0
@@ -36,7 +36,7 @@ func (s *Shadow) fileOfLocked(tid id.HomePID, j *job, ret int64) (*homeproxy.Fil
 		return nil, 0
 	}
 	defer f.Close()
-	// A FUSE program of a user must not be asked for anything: it could make this agent wait.
+	// Do not query the file system: a user's FUSE server could block this agent.
 	o, err := kern.ObjectOf(f)
 	if err != nil || o.Mode&modeType != modeRegular {
 		return nil, 0
@@ -54,8 +54,9 @@ func (s *Shadow) fileOfLocked(tid id.HomePID, j *job, ret int64) (*homeproxy.Fil
 	return is, s.positionLocked(j, fd, f)
 }
 
-// describe fills is with the attributes of the regular file o behind f. It returns false if the file can
-// change without an event, unless it is shared, or if f is not only for reading.
+// describe stores the attributes of the regular file o, open as f, in the given File. It returns
+// false if f is not read-only. It also returns false if the file can change without an inotify
+// event, unless it is volatile.
 func (n *Names) describe(f *os.File, o kern.Object, is *homeproxy.File) bool {
 	kind, times := known.File, known.Fixed // the host soon asks again about a volatile file
 	var err error
@@ -73,7 +74,7 @@ func (n *Names) describe(f *os.File, o kern.Object, is *homeproxy.File) bool {
 	if is.Stat, err = kern.StatBytes(f); err != nil || !times.Last(known.Stat, is.Stat, now) {
 		return false
 	}
-	if now-is.Changed() < int64(twin.Settled) { // another change could leave the times as they are
+	if now-is.Changed() < int64(twin.Settled) { // a further change might not alter the times
 		if is.Path = ""; is.Volatile {
 			return false
 		}
@@ -86,17 +87,17 @@ func (n *Names) describe(f *os.File, o kern.Object, is *homeproxy.File) bool {
 	return true
 }
 
-// fileID returns the name of the open file o in the known.Tree.
+// fileID returns the key of the open file o in the known.Tree.
 func fileID(o kern.Object) string { return fmt.Sprintf("file %d %d", o.Dev, o.Inode) }
 
-// Fetch reads the file behind descriptor fd into b from offset off on, and returns the number of bytes.
-// That is 0 if the file does not have the given version. Fetch never waits for a disk: the shadow
-// does that, when the host sends it the read.
+// Fetch reads the file behind descriptor fd into b, starting at offset off, and returns the number
+// of bytes. It returns 0 if the file does not have the given version. Fetch reads only from the
+// page cache. For other data the host must send the read to the shadow.
 func (s *Shadow) Fetch(fd int32, version uint64, off int64, b []byte) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := s.looks.names
-	if n == nil || s.closed || s.ended || off < 0 { // preadv2 takes -1 for the file's own offset
+	if n == nil || s.closed || s.ended || off < 0 { // for preadv2, -1 means the file position
 		return 0
 	}
 	f, err := kern.PidfdGetfd(s.pidfd, int(fd), "descriptor of a shadow")
@@ -119,8 +120,8 @@ func (n *Names) hasVersion(o kern.Object, version uint64) bool {
 
 const modeRegular = 0x8000
 
-// isOnDisk reports whether the file system of a mount, which thread tid of s sees, changes only by system
-// calls of this machine. It does not touch the file system.
+// isOnDisk reports whether a mounted file system changes only through system calls on this machine.
+// mount is a mount ID in the namespace of thread tid of s. isOnDisk does not touch the file system.
 func (n *Names) isOnDisk(s *Shadow, tid id.HomePID, mount uint64) bool {
 	n.mu.Lock()
 	is, ok := n.disks[mount]
@@ -129,7 +130,7 @@ func (n *Names) isOnDisk(s *Shadow, tid id.HomePID, mount uint64) bool {
 	if ok {
 		return is
 	}
-	if _, err := n.enter(s, tid); err != nil { // now changes of the mounts are reported
+	if _, err := n.enter(s, tid); err != nil { // enter starts to watch for mount changes
 		return false
 	}
 	ms, err := procfs.Default.Mounts(s.PID)
@@ -145,17 +146,17 @@ func (n *Names) isOnDisk(s *Shadow, tid id.HomePID, mount uint64) bool {
 	return is
 }
 
-// content returns the number on which the content of the file behind f depends, and the position in the
+// content watches the file f, and returns its File.Number and the current position in the change
 // log. ok is false if a process has the file open for writing. The file system of a volatile file
-// cannot tell that, so only its writes are watched.
+// cannot tell that, so only writes to such a file are watched.
 func (n *Names) content(f *os.File, id string, volatile bool) (number, at uint64, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.takeLocked() || n.tree.Watches() >= mostWatches {
 		return 0, 0, false
 	}
-	// Our own open must not be reported. While mu is held, no news are sent to a host: it does not
-	// matter that another open is not reported either.
+	// The agent's own open must not be reported, so IN_OPEN is off at first. Missing another open
+	// in this gap is harmless, because no changes are sent to a host while mu is held.
 	wd, err := n.kernel.WatchFile(f, false)
 	if err != nil {
 		return 0, 0, false

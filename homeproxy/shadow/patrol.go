@@ -8,9 +8,9 @@ import (
 	"mosix/internal/kern"
 )
 
-// A process that is stopped, continued, traced or signalled runs for a moment, also while it is
-// parked. So one goroutine compares the CPU time of all shadows, and only those that have run are
-// looked at. Nothing cheaper tells that a process was stopped.
+// A process that is stopped, continued, traced or signalled runs for a moment, even while it is
+// parked. So one goroutine polls the CPU time of all shadows, and only shadows whose time has grown
+// are examined. There is no cheaper way to notice that a process was stopped.
 
 // patrolEvery is how often the CPU times are compared. It is a little less than the 100 ms that
 // watch promises.
@@ -21,11 +21,11 @@ var patrol struct {
 	shadows map[*Shadow]time.Duration // CPU time at the last comparison
 }
 
-// stir wakes the goroutines that look after a shadow.
+// stir has the channels that report that a shadow's process has run.
 type stir struct {
-	watch    chan struct{} // for Shadow.watch
-	owner    chan struct{} // for the user of the Shadow
-	restless atomic.Bool   // watch must look at it each time
+	watch    chan struct{} // wakes Shadow.watch
+	owner    chan struct{} // returned by Shadow.Stirred
+	restless atomic.Bool   // wake Shadow.watch at every tick, even if the process has not run
 }
 
 func newStir() stir { return stir{watch: make(chan struct{}, 1), owner: make(chan struct{}, 1)} }
@@ -37,11 +37,11 @@ func poke(c chan struct{}) {
 	}
 }
 
-// Stirred gets a value when the process has run, for example because a debugger has attached, and
-// when it has ended.
+// Stirred returns a channel that receives a value when the process has run or ended. The process
+// runs, for example, when a debugger attaches.
 func (s *Shadow) Stirred() <-chan struct{} { return s.stir.owner }
 
-// enlist has s woken when its process has run, until the caller calls leave.
+// enlist adds s to the shadows whose CPU time is polled, until the caller calls leave.
 func (s *Shadow) enlist() (leave func()) {
 	patrol.mu.Lock()
 	defer patrol.mu.Unlock()
@@ -57,7 +57,7 @@ func (s *Shadow) enlist() (leave func()) {
 	}
 }
 
-// walk compares the CPU times of shadows until there are none.
+// walk polls the CPU times of shadows until the map is empty.
 func walk(shadows map[*Shadow]time.Duration) {
 	for tick := time.NewTicker(patrolEvery); ; <-tick.C {
 		patrol.mu.Lock()
@@ -83,11 +83,12 @@ func walk(shadows map[*Shadow]time.Duration) {
 
 // awaitEnd returns when the process has ended, or after Close.
 func (s *Shadow) awaitEnd() {
-	// If it has ended by now, s.end may belong to a later process with the same PID.
+	// Check pidfd first: if the process has already ended, s.end may belong to a later process with
+	// the same PID.
 	if gone, _ := kern.PidfdWait(s.pidfd, 0); gone || s.end.Wait() == nil {
 		return
 	}
-	for { // after Close, or if this kernel needs a thread for such a wait
+	for { // s.end.Wait has failed: s is closed, or this kernel needs a blocking wait
 		select {
 		case <-s.done:
 			return

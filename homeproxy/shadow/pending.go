@@ -14,7 +14,8 @@ import (
 )
 
 // A signal that the guest blocks is pending in the guest. The exception is a signal that the
-// process can read from a signalfd: it is pending here, where that descriptor is.
+// process can read from a signalfd. Such a signal is pending in the shadow, which has the
+// descriptor.
 
 // SignalFDs returns the signals that the process can read from a signalfd.
 func (s *Shadow) SignalFDs() uint64 {
@@ -32,8 +33,8 @@ func (s *Shadow) noteSignalFDLocked(req homeproxy.Request) {
 	s.updateIdleMasksLocked()
 }
 
-// updateIdleMasksLocked computes the mask between calls of every thread again. A thread without a
-// call gets it at once, the others after their call.
+// updateIdleMasksLocked recomputes Slot.Idle, each thread's signal mask between calls. An idle
+// thread gets the new mask at once, the others after their current call.
 func (s *Shadow) updateIdleMasksLocked() {
 	for _, sl := range s.slots {
 		if idle := freeze.IdleMask(&s.actions, sl.Mask, s.fds); idle != sl.Idle {
@@ -45,8 +46,8 @@ func (s *Shadow) updateIdleMasksLocked() {
 	}
 }
 
-// ownCallLocked makes a call of this agent in sl, after those of the guest. mask is the thread's
-// signal mask around it.
+// ownCallLocked queues the agent's own call c in sl, behind the guest's calls. mask is the thread's
+// signal mask during c.
 func (s *Shadow) ownCallLocked(sl *slot, mask uint64, c stub.Call) {
 	s.push(sl, &job{masked: true, mask: mask, own: true, plan: homeproxy.Plan{Nr: uint32(c.Nr), Args: c.Args}, then: func(int64) {
 		sl.Ret = sl.Saved
@@ -55,8 +56,8 @@ func (s *Shadow) ownCallLocked(sl *slot, mask uint64, c stub.Call) {
 }
 
 // startSigtimedwaitLocked begins rt_sigtimedwait. First it blocks the signals for which the call
-// waits. One that was recorded before that is on its way to the guest. The call must not overtake
-// it, so the guest repeats the call.
+// waits. Such a signal may have been recorded earlier, and still be on its way to the guest. The
+// call must not overtake that signal, so the guest is then told to repeat the call.
 func (s *Shadow) startSigtimedwaitLocked(sl *slot, j *job, req homeproxy.Request) {
 	var set uint64
 	if len(req.In) > 0 && len(req.In[0].Data) == 8 {
@@ -78,8 +79,8 @@ func (s *Shadow) startSigtimedwaitLocked(sl *slot, j *job, req homeproxy.Request
 	}})
 }
 
-// Masks stores which signals the guest's threads block now. It queues the signals that the guest
-// gives back because a signalfd reads them.
+// Masks stores the current signal masks of the guest's threads. It also queues the signals in back,
+// which the guest returns because a signalfd reads them.
 func (s *Shadow) Masks(masks map[id.HomePID]uint64, back []wire.Returned) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,16 +99,16 @@ func (s *Shadow) Masks(masks map[id.HomePID]uint64, back []wire.Returned) {
 	}
 }
 
-// requeue makes a thread of the shadow queue r when it has no call. In the name of the kernel or of
-// a user, a thread may signal only itself, and the leading thread also the whole process. The guest
-// cancels the call that the thread is in.
+// requeue makes a thread of the shadow queue the signal r after its current call, which the guest
+// cancels. The kernel restricts signals whose si_code names the kernel or kill(2) as the sender. A
+// thread may send them only to itself; the main thread may also send them to the whole process.
 func (s *Shadow) requeue(r wire.Returned) {
 	sl := s.slots[r.TID]
 	if l := s.slots[id.HomePID(s.Process.PID)]; r.Process && l != nil {
 		sl = l
 	}
 	if sl == nil {
-		return // its thread has ended, and with it the signal
+		return // the signal is dropped, because its thread has ended
 	}
 	const size = len(abi.Siginfo{})
 	off := stub.ScratchSize - returnedRoom*size + s.returned%returnedRoom*size
@@ -124,15 +125,15 @@ func (s *Shadow) requeue(r wire.Returned) {
 // returnedRoom is how many returned signals can wait to be queued.
 const returnedRoom = 512
 
-// pending reports whether a signal is pending, for the process or its leading thread, that the
-// process can read from a signalfd.
+// pending reports whether the process or its main thread has a pending signal that a signalfd can
+// read.
 func (s *Shadow) pending() bool {
-	st, _ := procfs.Default.Status(s.PID) // an error means that it has ended
+	st, _ := procfs.Default.Status(s.PID) // an error means that the process has ended
 	return (st.SigPnd|st.ShdPnd)&s.fds != 0
 }
 
-// saveResult keeps the result of the guest's last call, which the host may not have yet, if j is a
-// call of this agent.
+// saveResult saves the result of the guest's last call if j is the agent's own call. The host may
+// not have received that result.
 func (sl *slot) saveResult(j *job) {
 	if j.own && atomic.LoadUint32(&sl.IsSaved) == 0 {
 		sl.Saved = sl.Ret

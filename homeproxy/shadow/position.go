@@ -11,21 +11,22 @@ import (
 	"mosix/internal/procfs"
 )
 
-// A host moves the position of an open file itself while no other descriptor, of this process or of
-// another one, has the same position. That is so for a file that the guest has just opened, until a call
-// that may share it. For other files this agent compares all descriptors of all processes.
+// A host tracks the position of an open file locally while no other descriptor, in any process,
+// shares that position. A file that the guest has just opened is unshared until a call such as dup
+// or fork. For other files the agent compares the descriptors of all processes.
 
-// descriptions says which descriptors have a position of their own. Shadow.mu guards it.
+// descriptions records which descriptors share their file position with no other. Shadow.mu guards
+// it.
 type descriptions struct {
 	alone  map[int32]bool
-	age    uint64 // raised when a call begins, and when it ends, that may share a position
+	age    uint64 // incremented at the start and end of each call that may share a position
 	looked map[int32]look
 }
 
-// look is the last comparison with all descriptors.
+// look records when a descriptor was last compared with the descriptors of all processes.
 type look struct {
 	at    time.Time
-	pause time.Duration // until the next one
+	pause time.Duration // minimum time until the next comparison
 }
 
 const (
@@ -33,7 +34,8 @@ const (
 	lastLook  = time.Minute
 )
 
-// sharesPositionLocked notes a call that begins or has ended.
+// sharesPositionLocked updates s.descriptions for a call that may share or replace a descriptor. It
+// is called at the start and at the end of each call.
 func (s *Shadow) sharesPositionLocked(nr uint32, args [6]uint64) {
 	d := &s.descriptions
 	fd, all := homeproxy.Shares(nr, args)
@@ -52,8 +54,8 @@ func (s *Shadow) sharesPositionLocked(nr uint32, args [6]uint64) {
 	}
 }
 
-// positionLocked returns the position of descriptor fd, plus 1, after call j, if the host may move it. f
-// is that descriptor.
+// positionLocked returns the file position of descriptor fd after call j, plus 1. It returns 0 if
+// the host may not track the position. f is the agent's copy of fd.
 func (s *Shadow) positionLocked(j *job, fd int32, f *os.File) uint64 {
 	d := &s.descriptions
 	if !j.position {
@@ -76,7 +78,8 @@ func (s *Shadow) positionLocked(j *job, fd int32, f *os.File) uint64 {
 	return uint64(at) + 1
 }
 
-// lookLocked starts to find out whether descriptor fd has a position of its own. The next call profits.
+// lookLocked starts a background check of whether descriptor fd shares its position. Later calls
+// use the result.
 func (s *Shadow) lookLocked(fd int32) {
 	d := &s.descriptions
 	l := d.looked[fd]
@@ -100,8 +103,8 @@ func (s *Shadow) lookLocked(fd int32) {
 	}()
 }
 
-// isAloneWith reports whether no other descriptor of any process refers to the same open file as
-// descriptor fd of process pid. Those of the process agent do not count: it has copies for a moment.
+// isAloneWith reports whether descriptor fd of process pid is the only descriptor of its open file
+// description. It skips the process with the PID agent, which holds only temporary copies.
 func isAloneWith(pid, fd, agent int) bool {
 	pids, err := procfs.Default.PIDs()
 	if err != nil {

@@ -11,10 +11,11 @@ import (
 	"mosix/internal/stub"
 )
 
-// GiveBack gives the shadow's memory, which the guest has now, back to the kernel. Areas for which
-// kept returns true stay, and so do the ranges common, and the pages with arguments and
-// environment, which ps shows. Other areas become inaccessible: a debugger gets an error instead of
-// zeros. done is called when all is given back.
+// GiveBack frees the shadow's memory after the guest has taken over. It keeps shared areas, areas
+// for which kept returns true, and the pages with the arguments and environment, which ps shows.
+// The other areas become inaccessible, so a debugger gets an error instead of zeros. The ranges in
+// common, which other processes share copy-on-write, are not freed. done is called when the memory
+// is freed.
 func (s *Shadow) GiveBack(m *image.Process, kept func(image.Area) bool, common []mem.Range, done func()) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -34,7 +35,7 @@ func (s *Shadow) GiveBack(m *image.Process, kept func(image.Area) bool, common [
 	return s.releaseLocked(calls, done)
 }
 
-// Drop gives the ranges rs back, too, which were in common when GiveBack was called.
+// Drop frees the ranges rs, which GiveBack has kept because its argument common listed them.
 func (s *Shadow) Drop(rs []mem.Range, done func()) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -45,13 +46,13 @@ func (s *Shadow) Drop(rs []mem.Range, done func()) error {
 	return s.releaseLocked(calls, done)
 }
 
-// emptyCall returns the call that gives the memory in r back, locked or not.
+// emptyCall returns the madvise call that frees the memory in r, even if it is locked.
 func emptyCall(r mem.Range) stub.Call {
 	return stub.Call{Nr: abi.SysMadvise, Args: [6]uint64{uint64(r.Start), r.Len(), abi.MadvDontNeedLocked}}
 }
 
-// releaseLocked makes calls that give memory back. Until done is called, no call of the guest
-// begins to use the process's own memory.
+// releaseLocked executes calls that free memory. Guest calls with InPlace areas are delayed until
+// these calls have finished.
 func (s *Shadow) releaseLocked(calls []stub.Call, done func()) error {
 	if s.closed || s.releasing || s.isStopped(make([]byte, 512)) {
 		return ErrBusy
@@ -60,7 +61,7 @@ func (s *Shadow) releaseLocked(calls []stub.Call, done func()) error {
 		done()
 		return nil
 	}
-	var sl *slot // any thread without a call will do; a call may take for ever
+	var sl *slot // use any idle thread; a busy one may block for ever
 	for _, x := range s.slots {
 		if x.job == nil && (sl == nil || x.tid == id.HomePID(s.Process.PID)) {
 			sl = x
@@ -71,7 +72,7 @@ func (s *Shadow) releaseLocked(calls []stub.Call, done func()) error {
 	}
 	last := calls[len(calls)-1]
 	s.releasing = true
-	sl.Saved = sl.Ret // the host may not have it yet
+	sl.Saved = sl.Ret // the host may not have received the last result
 	atomic.StoreUint32(&sl.IsSaved, 1)
 	s.push(sl, &job{pre: calls[:len(calls)-1], plan: homeproxy.Plan{Nr: uint32(last.Nr), Args: last.Args}, then: func(int64) {
 		sl.Ret = sl.Saved

@@ -8,11 +8,12 @@ import (
 	"mosix/internal/procfs"
 )
 
-// roomOfLocked returns how many more bytes the descriptor of a write takes without waiting, if the
-// host has asked and the write was complete. It returns 0 if the process could notice that a later
-// write is still on its way. That is so if it shares its descriptor table, or has mapped the file.
+// roomOfLocked returns how many more bytes can be written to j's descriptor without blocking, if
+// the host has asked and the write was complete. It returns 0 if the process could notice that a
+// later write is delayed. That is the case if the process shares its descriptor table, has mapped
+// the file, or has RLIMIT_FSIZE set.
 func (s *Shadow) roomOfLocked(tid id.HomePID, j *job, ret int64) uint32 {
-	counts := j.nr != abi.SysWritev && j.nr != abi.SysPwritev // args[2] is the number of bytes
+	counts := j.nr != abi.SysWritev && j.nr != abi.SysPwritev // true if args[2] is a byte count
 	if !j.room || ret <= 0 || counts && uint64(ret) != j.args[2] || !s.ownsDescriptorsLocked() || s.limitsFilesLocked() {
 		return 0
 	}
@@ -30,8 +31,7 @@ func (s *Shadow) roomOfLocked(tid id.HomePID, j *job, ret int64) uint32 {
 	return uint32(min(kern.WriteRoom(f), homeproxy.MaxData))
 }
 
-// ownsDescriptorsLocked reports whether all threads use the same descriptor table, and no other process
-// does.
+// ownsDescriptorsLocked is like sharesNoDescriptors, but caches the answer in s.fdTable.
 func (s *Shadow) ownsDescriptorsLocked() bool {
 	if s.fdTable == unknown {
 		s.fdTable = isShared
@@ -42,7 +42,8 @@ func (s *Shadow) ownsDescriptorsLocked() bool {
 	return s.fdTable == isAlone
 }
 
-// fileLimit says whether RLIMIT_FSIZE was set when the process had set limits at times.
+// fileLimit caches whether RLIMIT_FSIZE is set. It is valid while Shadow.limits equals the field
+// at.
 type fileLimit struct {
 	known, limited bool
 	at             uint32

@@ -1,7 +1,7 @@
 // Package shadow makes the system calls of a guest in the parked original of its process, the
-// shadow. Its one invariant: a call is made once. Epoch, thread and call number identify it. A
-// repeated request is answered from the slot of the thread, also by an agent that was started
-// later.
+// shadow. Its one invariant: a call is made only once. Epoch, TID and serial number identify a
+// call. A repeated request is answered from the thread's slot in the shared region, even by a
+// restarted agent.
 //
 // Locks, in the order in which they are taken:
 //
@@ -12,8 +12,8 @@
 //	Names.mu        guards the names that are watched for hosts
 //	patrol.mu       guards the shadows whose CPU time is compared
 //
-// Shadow.mu is held during calls of Output, OnExit, Amend, Children and OnChange, and not during
-// those of Output.Flush, OnBorn, OnWritten and OnOpened.
+// Shadow.mu is held during calls of Output, OnExit, Amend, Children and OnChange. It is not held
+// during calls of Output.Flush, OnBorn, OnWritten and OnOpened.
 package shadow
 
 import (
@@ -39,9 +39,9 @@ import (
 	"mosix/migrator/freeze"
 )
 
-// Output receives results, signals and changes of a shadow. Its methods are called one at a time,
-// in the order of the events, and must not wait for the network. Only Flush may wait: it sends what
-// the others were told, and is called after them.
+// Output receives results, signals and state changes of a shadow. Its methods are called one at a
+// time, in the order of the events, and must not wait for the network. Only Flush may wait. It is
+// called after the other methods, and sends the frames that they have queued.
 type Output interface {
 	Flush()
 	Result(tid id.HomePID, seq id.Seq, res homeproxy.Result)
@@ -49,7 +49,7 @@ type Output interface {
 	Stopped(yes bool)
 	// Ahead reports whether a signal in set was sent to the host after signal number heard.
 	Ahead(heard, set uint64) bool
-	Pends() // signals are pending here that the guest may no longer block
+	Pends() // the shadow has pending signals, which the guest may have unblocked
 	Ended() // the process has ended
 }
 
@@ -70,29 +70,30 @@ type Shadow struct {
 	out     Output // nil while no host is connected
 	slots   map[id.HomePID]*slot
 	actions [abi.NSig + 1]abi.SigAction
-	// Pages that calls use at their own address; true: they are accessible.
+	// inPlace has the pages that calls use for InPlace areas. A value of true means that the page
+	// is accessible.
 	inPlace   map[mem.Addr]bool
 	files     mem.Addr // address for the next file that the guest maps; 0: not chosen yet
 	closed    bool
-	releasing bool     // memory is being given back to the kernel
-	delayed   []func() // calls that wait until that is done
-	hold      bool     // signals stay in the ring: the guest is about to come home
+	releasing bool     // the shadow's memory is being freed
+	delayed   []func() // calls that wait until releasing is false
+	hold      bool     // signals stay in the region's ring: the guest is about to come home
 	fds       uint64   // signals that the process can read from a signalfd
 	returned  int      // number of signals that the guest has given back
 	ended     bool
-	stopped   bool // as it was last reported
+	stopped   bool // the stop state that was last reported to the Output
 	done      chan struct{}
 	wg        sync.WaitGroup
 	stir      stir
 
-	// OnExit is called when the guest ends the process, with its usage away from home. It may be
-	// nil.
+	// OnExit is called when the guest ends the process. It gets the resource usage on other nodes.
+	// It may be nil.
 	OnExit func(image.Usage)
 	Amend  func(nr uint32, args [6]uint64, ret int64, out []homeproxy.Blob)
-	// Children returns the usage away from home of the children that the process has waited for. It
-	// may be nil.
+	// Children returns the resource usage, on other nodes, of the children that the process has
+	// waited for. It may be nil.
 	Children func() image.Usage
-	// OnChange is called when a call may have changed whether the process may be away. It may be
+	// OnChange is called after a call that may have made the process unfit to stay away. It may be
 	// nil.
 	OnChange func()
 	OnBorn   Born
@@ -104,18 +105,19 @@ type Shadow struct {
 	looks        looks
 	descriptions descriptions
 	common       map[file]bool // the files that the process has mapped shared and writable
-	mapped       map[file]bool // the files that it has mapped otherwise
-	writes                     // watches on these files
-	limits       atomic.Uint32 // how often the process has set limits
+	mapped       map[file]bool // all other files that the process has mapped
+	writes                     // inotify state of the files in common and mapped
+	limits       atomic.Uint32 // number of setrlimit and prlimit calls
 	fileLimit    fileLimit
-	fdTable      int           // whether its threads have one descriptor table, and no other process uses it
+	fdTable      int           // descriptor table sharing: unknown, isAlone or isShared
 	cpu          time.Duration // CPU time of the process when its boosts were last checked
 	allowance    allowance
-	overspent    bool // it has used its allowance: its threads are not boosted
-	// A call has returned a descriptor that shows the process's own memory.
+	overspent    bool // the CPU allowance is used up, so no thread is boosted
+	// foundMemoryFD is set when a call may have returned a descriptor that shows the process's own
+	// memory.
 	foundMemoryFD bool
 	noMemoryFD    atomic.Bool // no descriptor shows the process's own memory
-	hasSizeFD     atomic.Bool // a descriptor may show how much memory it uses
+	hasSizeFD     atomic.Bool // a descriptor may show the process's memory usage
 
 	traceMu sync.Mutex // see the package comment
 }
@@ -125,48 +127,49 @@ type slot struct {
 	*stub.Slot
 	i     int
 	tid   id.HomePID
-	job   *job   // in flight
-	queue []*job // waiting for it
+	job   *job   // the job in flight, or nil
+	queue []*job // jobs that wait for the job in flight
 	fork  fork
 
-	boost  *boost.Boost // nil: the thread has its own priority
-	called time.Time    // when its last call began
+	boost  *boost.Boost // nil while the thread has its normal priority
+	called time.Time    // start of the thread's last call
 }
 
 // job is a call, and the calls that must be made in the same thread before it.
 type job struct {
 	seq     id.Seq
-	nr      uint32 // as the guest has made it
+	nr      uint32 // number of the guest's system call; plan.Nr may differ
 	args    [6]uint64
 	masked  bool
 	mask    uint64
-	more    bool // a piece of a larger transfer
-	device  bool // the host asks what its descriptor is
-	room    bool // the host asks how many more bytes its descriptor takes
+	more    bool // the call is a piece of a larger transfer
+	device  bool // the host asks which Device the descriptor is
+	room    bool // the host asks for Result.Room
 	pre     []stub.Call
 	plan    homeproxy.Plan
 	started time.Time
-	then    func(ret int64) // gets the result, in place of the host
+	then    func(ret int64) // if set, gets the result instead of the host
 	touch   *burst.Touch
 	birth   *homeproxy.Birth
-	slot    int    // of the thread or process that it creates
-	pinned  bool   // no call: the thread is being traced
-	hold    uint64 // signals that stay blocked afterwards
-	next    *job   // the call of the guest that follows
-	dropped bool   // cancelled before it began
+	slot    int    // slot index of the thread or process that a clone creates
+	pinned  bool   // not a call: the job reserves the slot while the thread is traced
+	hold    uint64 // signals that stay blocked after the call
+	next    *job   // the guest's call that follows this job
+	dropped bool   // the job was cancelled before it began
 	ask     *ticket
 	shared  bool // the host has shared mounts
-	file    bool // the host asks about the file behind the descriptor …
-	// … and for its position
+	file    bool // the host asks for the attributes of the descriptor's file
+	// position says that the host asks for the descriptor's file position.
 	position bool
-	shares   uint64              // descriptions.age when the call began; the largest number for a repeated request
-	block    bool                // … and for a part of its content
-	own      bool                // it may run before the host has the result of the last call
-	first    id.Seq              // the number of the request that it came with …
-	rest     []homeproxy.Request // … and the writes of that request that follow it
+	shares   uint64              // descriptions.age at the start; MaxUint64 if repeated
+	block    bool                // the host asks for a block of the file's content
+	own      bool                // the agent's own call: the last result must be saved first
+	first    id.Seq              // serial number of the request that contained this call
+	rest     []homeproxy.Request // the remaining writes of that request
 }
 
-// Open takes charge of the parked process pid. f is the record in its region, or a newer one.
+// Open starts to serve the parked process pid, whose region is g. f is the image.Family that is
+// stored in the region, or a newer one.
 func Open(pid int, g *region.Region, f *image.Family, log *slog.Logger) (*Shadow, error) {
 	pidfd, err := kern.PidfdOpen(pid)
 	if err != nil {
@@ -194,7 +197,8 @@ func Open(pid int, g *region.Region, f *image.Family, log *slog.Logger) (*Shadow
 		slots: map[id.HomePID]*slot{}, actions: f.Members[0].Actions, inPlace: map[mem.Addr]bool{}, done: make(chan struct{}), stir: newStir()}
 	s.findFiles(f.Members[0].Areas)
 	for i := range g.Slots {
-		// By the TIDs in the slots: threads may have come and gone since the parking.
+		// Use the TIDs in the slots: threads may have started or ended since the process was
+		// parked.
 		if sl := (&slot{Slot: g.Slot(i), i: i, tid: id.HomePID(g.Slot(i).TID)}); sl.tid != 0 && exists(pid, int(sl.tid)) {
 			s.slots[sl.tid] = sl
 			s.takeOver(sl)
@@ -230,7 +234,7 @@ func (s *Shadow) Connect(out Output) {
 	s.ring()
 }
 
-// unlock releases s.mu, and lets the Output send what it was told.
+// unlock releases s.mu, and then flushes the Output.
 func (s *Shadow) unlock() {
 	out := s.out
 	s.mu.Unlock()
@@ -239,7 +243,8 @@ func (s *Shadow) unlock() {
 	}
 }
 
-// HoldSignals keeps signals in the ring, or lets them go to the host again.
+// HoldSignals stops or resumes the forwarding of signals to the host. Held signals stay in the
+// region's ring.
 func (s *Shadow) HoldSignals(yes bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -248,9 +253,9 @@ func (s *Shadow) HoldSignals(yes bool) {
 	}
 }
 
-// Close ends the service by this agent; the shadow stays parked.
+// Close stops serving the shadow, which stays parked.
 func (s *Shadow) Close() {
-	s.traceMu.Lock() // a Cancel in progress ends first
+	s.traceMu.Lock() // wait for a Cancel in progress
 	defer s.traceMu.Unlock()
 	s.mu.Lock()
 	if s.closed {
@@ -271,7 +276,7 @@ func (s *Shadow) Close() {
 	s.mem.Close()
 }
 
-// ring wakes listen.
+// ring wakes the goroutine in listen.
 func (s *Shadow) ring() {
 	h := s.Region.Header()
 	atomic.AddUint32(&h.Doorbell, 1)
@@ -289,8 +294,9 @@ func (s *Shadow) Threads() []id.HomePID {
 	return out
 }
 
-// Call makes call seq of thread tid, or answers it again. With restart it continues the call that
-// was interrupted with -516. The caller calls Output.Flush.
+// Call makes call seq of thread tid, or repeats its answer if the call was already made. With
+// restart it continues a call that has returned ERESTART_RESTARTBLOCK (-516). The caller must call
+// Output.Flush.
 func (s *Shadow) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -304,7 +310,7 @@ func (s *Shadow) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart
 	first := seq
 	seq, req = s.nextWrite(sl, seq, req)
 	if sl.job != nil && sl.job.seq == seq {
-		return nil // the result goes to the Output that is connected then
+		return nil // the call is in flight; its result goes to the Output connected at its end
 	}
 	for _, q := range sl.queue {
 		if q.seq == seq {
@@ -328,7 +334,7 @@ func (s *Shadow) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart
 	s.sharesPositionLocked(req.Nr, req.Args)
 	j.shares = s.descriptions.age
 	const closeRange, unshares = 436, 2
-	if req.Nr == closeRange && req.Args[2]&unshares != 0 { // the thread gets a table of its own
+	if req.Nr == closeRange && req.Args[2]&unshares != 0 { // CLOSE_RANGE_UNSHARE splits the table
 		s.fdTable = isShared
 	}
 	j.ask = s.askLocked(tid, req)
@@ -336,7 +342,8 @@ func (s *Shadow) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart
 		return err
 	}
 	if slices.ContainsFunc(j.plan.InPlacePages(), func(a mem.Addr) bool { return s.anchorAtLocked(a) != nil }) {
-		// The guest has mapped other memory there. The shadow would write the arguments into the shared one.
+		// The guest has mapped other memory over an anchored area. The shadow would write the
+		// call's arguments into the anchored memory, so the process must come home.
 		if s.out != nil {
 			s.out.Result(sl.tid, seq, homeproxy.Result{AtHome: true})
 		}
@@ -347,7 +354,7 @@ func (s *Shadow) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart
 		return nil
 	}
 	if s.releasing && len(j.plan.InPlace) > 0 {
-		// Its pages would become inaccessible during the call.
+		// The release in progress would make the InPlace pages inaccessible during the call.
 		s.delayed = append(s.delayed, func() { s.push(sl, j) })
 		return nil
 	}
@@ -355,7 +362,8 @@ func (s *Shadow) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart
 	return nil
 }
 
-// jobOf returns the job for call seq, which came with the request number first.
+// jobOf returns the job for call seq. first is the serial number of the request that contained the
+// call.
 func jobOf(first, seq id.Seq, req homeproxy.Request) *job {
 	return &job{first: first, seq: seq, nr: req.Nr, args: req.Args, mask: req.Mask, masked: homeproxy.Lookup(req.Nr).NeedsMask(req.Args), more: req.More,
 		device: req.Device, room: req.Room, shared: req.Shared, file: req.File, block: req.Block, position: req.Position, shares: ^uint64(0), rest: req.Then, started: time.Now()}
@@ -399,8 +407,8 @@ func (s *Shadow) repeat(sl *slot, j *job, req homeproxy.Request) error {
 
 func (s *Shadow) dataAddr(sl *slot) mem.Addr { return s.Region.SlotAddr(sl.i) + stub.SlotDataOff }
 
-// plan prepares the job: it lays out the data of the call, or finds the call that does the same for
-// a shadow.
+// plan prepares job j. It lays out the call's data in the slot, or chooses a substitute call for
+// the shadow.
 func (s *Shadow) plan(sl *slot, j *job, req homeproxy.Request, restart bool) error {
 	if restart && sl.Nest == 0 {
 		j.plan = homeproxy.Plan{Nr: abi.SysRestartSyscall}
@@ -437,10 +445,10 @@ func (s *Shadow) plan(sl *slot, j *job, req homeproxy.Request, restart bool) err
 		return nil
 	}
 	for _, a := range plan.InPlacePages() {
-		if !s.inPlace[a] { // not yet accessible, or only about to be, by a call of another thread
+		if !s.inPlace[a] { // the page is inaccessible, even if another thread is about to map it
 			s.inPlace[a] = false
-			// Memory that the guest has mapped since it left does not exist here: the first call
-			// maps it. Otherwise that one fails, and the second makes the page accessible.
+			// Memory that the guest has mapped after the move does not exist in the shadow, so mmap
+			// creates the page. If the page exists, mmap fails and mprotect makes it accessible.
 			j.pre = append(j.pre, stub.Call{Nr: abi.SysMmap, Args: [6]uint64{uint64(a), mem.PageSize, abi.ProtRead | abi.ProtWrite, abi.MapPrivate | abi.MapAnonymous | abi.MapFixedNoReplace, ^uint64(0)}})
 			j.pre = append(j.pre, stub.Call{Nr: abi.SysMprotect, Args: [6]uint64{uint64(a), mem.PageSize, abi.ProtRead | abi.ProtWrite}})
 		}
@@ -458,8 +466,8 @@ func (s *Shadow) fail(sl *slot, j *job, errno int) {
 	j.then = func(int64) { s.answer(sl, j, -int64(errno)) }
 }
 
-// mirror gives the shadow the guest's new action for a signal, before the guest's kernel changes
-// its own.
+// mirror applies the guest's new signal action to the shadow, before the host's kernel applies it
+// to the guest.
 func (s *Shadow) mirror(sl *slot, j *job, req homeproxy.Request) {
 	j.plan = homeproxy.Plan{Nr: abi.SysGetpid}
 	j.then = func(int64) {
@@ -514,8 +522,8 @@ func (s *Shadow) start(sl *slot, j *job) {
 	s.issue(sl, j.seq, uint64(j.plan.Nr), j.plan.Args, j.masked, j.mask)
 }
 
-// listen waits at the doorbell and reports what has happened. Signals come before results: a signal
-// that a call has raised must be pending when its result arrives.
+// listen waits on the futex Header.Doorbell, and reports new signals and results. Signals come
+// first: a signal that a call has raised must be pending when the call's result arrives.
 func (s *Shadow) listen() {
 	defer s.wg.Done()
 	h := s.Region.Header()
@@ -540,7 +548,7 @@ func (s *Shadow) collect() {
 			ready = append(ready, sl)
 		}
 	}
-	if s.out != nil && !s.hold && !s.outdated() { // without a receiver, signals stay in the ring
+	if s.out != nil && !s.hold && !s.outdated() { // otherwise signals stay in the ring
 		for _, sig := range s.Region.TakeSignals() {
 			s.out.Signal(id.HomePID(sig.TID), sig.Info)
 		}
@@ -574,11 +582,11 @@ func (s *Shadow) finish(sl *slot, j *job) {
 	if ret == -int64(kern.EINTR) {
 		left = s.left(j)
 		switch code := row.RestartCode(j.args); {
-		// A call with ERESTARTSYS is restarted by the recorder's action, and Cut is CutBefore then.
+		// For ERESTARTSYS, the stub's signal handler restarts the call and sets Cut to CutBefore.
 		case sl.Cut == stub.CutAfter && code != -abi.ERestartSys:
 			ret = code
 		case sl.Cut == 0 && atomic.LoadUint32(&sl.OutLen) == cancelled:
-			ret = -abi.ERestartNoHnd // our own stop has interrupted it, not a signal
+			ret = -abi.ERestartNoHnd // Cancel has interrupted the call, not a signal
 		}
 	}
 	sl.OutLen = 0
@@ -627,14 +635,15 @@ func (s *Shadow) finish(sl *slot, j *job) {
 	})
 }
 
-// hasResult reports whether the guest's last call in a slot has ended. A call of an agent may follow it.
+// hasResult reports whether the guest's last call in sl has ended. The slot may already be running
+// one of the agent's own calls.
 func (sl *slot) hasResult() bool {
 	return atomic.LoadUint32(&sl.IsSaved) != 0 || atomic.LoadUint32(&sl.Done) == atomic.LoadUint32(&sl.Req)
 }
 
 // resultOf returns the result of the guest's last call in a slot.
 func (s *Shadow) resultOf(sl *slot) int64 {
-	if atomic.LoadUint32(&sl.IsSaved) != 0 { // an earlier agent ended during a call of its own
+	if atomic.LoadUint32(&sl.IsSaved) != 0 { // an earlier agent died during one of its own calls
 		return sl.Saved
 	}
 	return sl.Ret
@@ -663,7 +672,7 @@ func (s *Shadow) watch() {
 	for {
 		select {
 		case <-s.done:
-			<-ended // it uses pidfd
+			<-ended // awaitEnd uses s.pidfd, so wait before closing it
 			return
 		case <-ended:
 			s.mu.Lock()
@@ -676,8 +685,8 @@ func (s *Shadow) watch() {
 			return
 		case <-s.stir.watch:
 		}
-		// Read and reported under the lock: a SIGCONT that is recorded later is also reported
-		// later.
+		// The state is read and reported under s.mu. So a SIGCONT that is recorded after the read
+		// also reaches the host after the report.
 		s.mu.Lock()
 		if now := s.isStopped(buf); now != s.stopped {
 			s.stopped = now
@@ -703,7 +712,8 @@ func (s *Shadow) HasEnded() bool {
 // IsStopped reports whether a signal has stopped the process.
 func (s *Shadow) IsStopped() bool { return s.isStopped(make([]byte, 512)) }
 
-// isStopped looks only for the state: it runs up to ten times a second for every shadow.
+// isStopped parses only the state field of /proc/PID/stat, because it runs up to ten times a second
+// for every shadow.
 func (s *Shadow) isStopped(buf []byte) bool {
 	n, err := s.stat.ReadAt(buf, 0)
 	if n == 0 && err != nil {

@@ -17,16 +17,16 @@ import (
 	"mosix/internal/procfs"
 )
 
-// A process may move while it has /proc/self/maps open, and read on. At home it would read about
-// the shadow's memory, so the process comes home for that. The same holds for a descriptor of
-// memory that it has mapped shared, such as a memfd: the guest's writes to the mapping are on the
-// host.
+// A process may move while it has /proc/self/maps open, and then continue to read it. The shadow's
+// file would show the shadow's memory, so the process comes home for such a read. The same holds
+// for the descriptor of a shared mapping, such as a memfd, because the guest's writes to the
+// mapping are on the host.
 //
-// Such a descriptor may belong to a single thread, come over a socket, or be opened by a path that
-// does not show it. So each new descriptor is checked. Calls are checked only once such a
-// descriptor was found.
+// Such a descriptor may belong to a single thread, arrive over a socket, or be opened through a
+// path that hides its target. So each new descriptor is checked. The descriptors of each call are
+// checked only after such a descriptor was found.
 
-// lookForViews checks whether the process has such a descriptor.
+// lookForViews scans all descriptors for those that show the process's memory or its memory usage.
 func (s *Shadow) lookForViews() {
 	defer s.wg.Done()
 	plain := true
@@ -66,9 +66,8 @@ func (s *Shadow) tables() []string {
 	return out
 }
 
-// shows checks the descriptor at path, in /proc. memory reports whether it shows or changes the
-// process's own memory. If not, tells is the file in /proc that it is, if that shows how much
-// memory there is.
+// shows examines the descriptor whose /proc link is path. memory reports whether the descriptor
+// gives access to the process's own memory. tells is its View if it shows the memory usage.
 func (s *Shadow) shows(path string) (memory bool, tells homeproxy.View) {
 	link, err := os.Readlink(path)
 	if err != nil {
@@ -97,14 +96,15 @@ func (s *Shadow) fdPath(tid id.HomePID, fd uint64) string {
 	return fmt.Sprintf("/proc/%d/task/%d/fd/%d", s.PID, tid, int32(fd))
 }
 
-// checkNewLocked checks the descriptor that a call has returned.
+// checkNewLocked records whether a descriptor that a call has returned shows the process's memory
+// or its memory usage.
 func (s *Shadow) checkNewLocked(tid id.HomePID, nr uint32, ret int64) {
 	const open, recvmsg, recvmmsg, openat2, openByHandle, pidfdGetfd = 2, 47, 299, 437, 304, 438
 	if ret < 0 || s.hasSizeFD.Load() && !s.noMemoryFD.Load() {
 		return
 	}
 	switch nr {
-	case recvmsg, recvmmsg: // the message contains the descriptors: assume both kinds
+	case recvmsg, recvmmsg: // the message may pass any descriptor, so assume the worst
 		s.foundMemoryFD = true
 		s.noMemoryFD.Store(false)
 		s.hasSizeFD.Store(true)
@@ -134,14 +134,15 @@ func fileAt(path string) file {
 	return file{uint64(st.DevMajor), uint64(st.DevMinor), st.Inode}
 }
 
-// findFiles fills anchors, common and mapped. common has the files that are mapped shared and writable,
-// mapped the files that it has mapped otherwise; these are watched. as has the areas of the process
-// when it left, and says which is which. The shadow's own areas say where they are.
+// findFiles fills s.anchors, s.common and s.mapped, and watches the mapped files. s.common gets the
+// files that are mapped shared and writable, and s.mapped gets the others. The areas in as, saved
+// when the process left, decide the kind of each mapping. The addresses come from the shadow's
+// current areas.
 func (s *Shadow) findFiles(as []image.Area) {
 	s.common, s.mapped = map[file]bool{}, map[file]bool{}
 	has, _, err := procfs.Default.Areas(s.PID, "maps", s.Region.Range())
 	if err != nil {
-		return // it has just ended
+		return // the process has just ended
 	}
 	shared, seen := map[image.Object]bool{}, map[image.Object]bool{}
 	for _, a := range as {
@@ -151,7 +152,7 @@ func (s *Shadow) findFiles(as []image.Area) {
 	}
 	for _, a := range has {
 		if left := image.Find(as, a.Start); left != nil && left.IsAnchored() && a.Shared && a.Object == left.Object {
-			s.anchors = append(s.anchors, Anchor{Area: a}) // the guest has no copy that could get old
+			s.anchors = append(s.anchors, Anchor{Area: a}) // no watch: the guest has no copy
 			continue
 		}
 		if !a.File || seen[a.Object] {
@@ -164,7 +165,7 @@ func (s *Shadow) findFiles(as []image.Area) {
 		} else if shared[a.Object] {
 			s.common[f] = true
 			if st, err := kern.Cached(path); err == nil && st.Nlink > 0 && strings.HasPrefix(a.Name, "/") {
-				s.watchReaders(path) // it has a name, by which others can open it
+				s.watchReaders(path) // other processes can open the file by its name
 			}
 		} else {
 			s.mapped[f] = true
@@ -173,9 +174,10 @@ func (s *Shadow) findFiles(as []image.Area) {
 	}
 }
 
-// viewOf reports whether a call of thread tid has read from a file that shows how much memory the
-// process uses. If it has read only a part, the whole file and the offset of the part are added to
-// the output. The host needs them if a number lies across the boundary.
+// viewOf returns the View that a call of thread tid has read, or NoView, and the call's outputs.
+// After a partial read, it appends a blob with the whole file and the offset of the read. The host
+// needs the whole file if the read ends or begins in the middle of a number. For ViewStat the blob
+// is always appended, with the children's CPU time added.
 func (s *Shadow) viewOf(tid id.HomePID, row *homeproxy.Row, j *job, ret int64, out []homeproxy.Blob) (homeproxy.View, []homeproxy.Blob) {
 	if ret <= 0 || !s.hasSizeFD.Load() || !readsPlainly(row) || len(out) != 1 {
 		return homeproxy.NoView, out
@@ -206,7 +208,7 @@ func (s *Shadow) viewOf(tid id.HomePID, row *homeproxy.Row, j *job, ret int64, o
 	} else if v != homeproxy.ViewStat {
 		return v, out
 	}
-	if v.Thread(whole) == int(tid) { // it waits by now, but it was running when it read this
+	if v.Thread(whole) == int(tid) { // the thread is idle now, but was running during its read
 		whole = homeproxy.Running(v, whole)
 	}
 	return v, append(out, homeproxy.Blob{Addr: mem.Addr(at), Data: s.withChildren(v, whole)})
@@ -217,12 +219,13 @@ func (s *Shadow) withChildren(v homeproxy.View, text []byte) []byte {
 	if v != homeproxy.ViewStat || s.Children == nil {
 		return text
 	}
-	const tick = 1e7 // ns
+	const tick = 1e7 // length of a clock tick in ns
 	u := s.Children()
 	return homeproxy.AddChildTime(text, u.User/tick, u.Sys/tick)
 }
 
-// readsPlainly reports whether a call can read such a file away from home.
+// readsPlainly reports whether a call is read or pread64. Only these calls can read a View while
+// the process is away.
 func readsPlainly(row *homeproxy.Row) bool { return row.Name == "read" || row.Name == "pread64" }
 
 // truncated returns the path of the file that a call is about to truncate by its name, or "" for
@@ -250,9 +253,9 @@ func (s *Shadow) truncated(row *homeproxy.Row, req homeproxy.Request) string {
 	return fmt.Sprintf("/proc/%d/fd/%d/%s", s.PID, at, name)
 }
 
-// viewsMemory reports whether the process must come home for a call because of a descriptor: one
-// that shows or changes the process's own memory, or that of a mapped file to which the call
-// writes. Such a write must show in the mapping.
+// viewsMemory reports whether the process must come home for a call. That is the case if the call
+// uses a descriptor that gives access to the process's own memory. It is also the case if the call
+// writes to a mapped file, because the write must show in the mapping.
 func (s *Shadow) viewsMemory(tid id.HomePID, req homeproxy.Request) bool {
 	row := homeproxy.Lookup(req.Nr)
 	if row.WritesFile() && len(s.mapped) > 0 {
@@ -269,7 +272,7 @@ func (s *Shadow) viewsMemory(tid id.HomePID, req homeproxy.Request) bool {
 		return false
 	}
 	if row.Name == "sendmsg" || row.Name == "sendmmsg" {
-		// The message may contain such a descriptor.
+		// The message may pass the descriptor of a shared mapping.
 		return len(s.common) > 0
 	}
 	for i, a := range row.Args {

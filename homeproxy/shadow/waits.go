@@ -7,7 +7,8 @@ import (
 	"mosix/migrator/freeze"
 )
 
-// left returns the rest of the socket's timeout when call j was interrupted; 0 if it has none.
+// left returns the remaining socket timeout of the interrupted call j, or 0 if the socket has no
+// timeout.
 func (s *Shadow) left(j *job) time.Duration {
 	form := abi.TimeoutOf(uint64(j.nr))
 	fd := int(int32(uint32(j.args[0])))

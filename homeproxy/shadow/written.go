@@ -9,21 +9,21 @@ import (
 )
 
 // A guest has its own copy of the files that it has mapped. When another process writes such a
-// file, the process comes home, where it has the file itself. Until then it must not learn of
-// anything that happened after the write, neither by results of calls nor by signals. So its
-// threads get new results only at home, and signals stay there.
+// file, the process comes home, where it maps the real file. Until then it must not observe any
+// event after the write, through results of calls or through signals. So its threads get new
+// results only at home, and signals are not forwarded.
 //
 // Writes through a mapping of another process are not noticed.
 //
-// The counters of a Java machine are a file that it writes through a mapping. While it is away they
-// do not change at home. If another process opens the file and goes on reading it, the Java machine
-// comes home.
+// A JVM writes its performance counters to a file through a shared mapping. While the JVM is away,
+// that file does not change at home. If another process opens the file and keeps reading it, the
+// JVM comes home.
 
-// watcher watches files for all shadows of an agent: the kernel limits the number of watchers of
-// each user.
+// watcher watches files for all shadows of an agent, because the kernel limits the number of
+// inotify instances per user.
 type watcher struct {
 	mu  sync.Mutex
-	n   *kern.Inotify // nil: the kernel gives no more
+	n   *kern.Inotify // nil if no inotify instance could be created
 	has map[int32]map[*Shadow]bool
 }
 
@@ -43,7 +43,7 @@ var watched = sync.OnceValue(func() *watcher {
 // watchFile makes s notice writes to the file at path.
 func (s *Shadow) watchFile(path string) { s.watchBy(path, (*kern.Inotify).Watch) }
 
-// watchReaders makes s notice when the file at path is opened, too.
+// watchReaders makes s notice both opens of and writes to the file at path.
 func (s *Shadow) watchReaders(path string) { s.watchBy(path, (*kern.Inotify).WatchOpen) }
 
 func (s *Shadow) watchBy(path string, watch func(*kern.Inotify, string) (int32, error)) {
@@ -81,8 +81,7 @@ func (s *Shadow) unwatch() {
 	}
 }
 
-// look handles what the kernel has reported since the last call, and returns whether there was
-// anything.
+// look handles the pending inotify events, and reports whether there were any.
 func (w *watcher) look() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -116,8 +115,8 @@ func (s *Shadow) isWritten() {
 	}
 }
 
-// readersStay is the time from the opening of a file to the call of OnOpened. jps reads a few bytes
-// within it, and a starting Java machine only tries to lock the file.
+// readersStay is the delay between the opening of a file and the call of OnOpened. Brief users
+// finish within this time: jps reads a few bytes, and a starting JVM only tries to lock the file.
 const readersStay = 200 * time.Millisecond
 
 func (s *Shadow) isOpened() {
@@ -146,21 +145,24 @@ func (s *Shadow) tell(f func()) {
 
 // writes tracks the mapped files that other processes have written or opened.
 type writes struct {
-	// A file of watchReaders was opened readersStay ago; set before the shadow serves.
+	// OnOpened is called when a file passed to watchReaders was opened, after the delay
+	// readersStay. It must be set before the shadow serves its first call.
 	OnOpened func()
 	opened   atomic.Bool
 	watches  atomic.Bool
 	written  atomic.Bool
 }
 
-// Succeeds takes over what old knew, which was in charge of the same process before s.
+// Succeeds tells s if a mapped file was written while old, the previous Shadow of the same process,
+// was in charge.
 func (s *Shadow) Succeeds(old *Shadow) {
 	if old.outdated() {
 		s.isWritten()
 	}
 }
 
-// outdated reports whether a file that the process has mapped was written since it left.
+// outdated reports whether a file that the process has mapped was written after the process left
+// home.
 func (s *Shadow) outdated() bool {
 	if s.watches.Load() && !s.written.Load() {
 		watched().look()
