@@ -2,24 +2,25 @@ package known
 
 import "container/list"
 
-// Silence is how long a host may use answers without hearing from home, in ns. A guest cannot learn
-// of a change in another way than by home, but it can expect one at a certain time.
+// Silence is how long a host may use cached answers without hearing from home, in ns. A guest
+// learns of changes only through home. But it may expect a change at a certain time, so a limit is
+// needed.
 const Silence = 3 * second
 
 // Answers is a host's cache for all its guests. It is not safe for concurrent use.
 type Answers struct {
-	most  int // bytes
+	most  int // capacity in bytes
 	used  int
 	homes map[string]*home
-	old   list.List // of *answer; the one that was used last comes first
+	old   list.List // list of *answer, the most recently used first
 }
 
-// home has the answers of one home.
+// home has the cached answers from one home node.
 type home struct {
-	session uint64          // of the agent there
+	session uint64          // session of home's current agent
 	former  map[uint64]bool // sessions of earlier agents
-	at      uint64          // position in its log
-	heard   int64           // when home was asked last that has answered since, in ns
+	at      uint64          // this host's position in home's change log
+	heard   int64           // send time of the latest message that home has answered, in ns
 	answers map[question]*answer
 	facts   map[uint64]*fact
 }
@@ -30,11 +31,11 @@ type question struct {
 	Question
 }
 
-// fact is the state of one number of home: valid or wrong.
+// fact records whether one of home's numbers is still valid.
 type fact struct {
 	number uint64
 	wrong  bool
-	uses   int // answers that depend on it
+	uses   int // count of answers and Trusts that depend on the number
 }
 
 type answer struct {
@@ -47,26 +48,27 @@ type answer struct {
 	at    *list.Element
 }
 
-// Vouch comes with a result that home vouches for.
+// Vouch accompanies a result that the host may cache.
 type Vouch struct {
 	At      uint64   // position in home's log up to which the answer is true
-	Root    uint64   // the view of the thread for absolute paths …
-	Cwd     uint64   // … and for relative ones; 0: not known
-	Numbers []uint64 // on which the answer depends
+	Root    uint64   // ID of the thread's view for absolute paths
+	Cwd     uint64   // ID of the thread's view for relative paths; 0: unknown
+	Numbers []uint64 // the numbers on which the answer depends
 }
 
-// News has the changes at home.
+// News tells a host which numbers have become invalid at home.
 type News struct {
-	Session uint64 // of the agent: it changes when the agent is started again
-	At      uint64 // position in its log, after Numbers
+	Session uint64 // session of home's agent; it changes when the agent restarts
+	At      uint64 // position in home's log after the entries in Numbers
 	All     bool   // everything may have changed
 	Numbers []uint64
 }
 
-// NewAnswers returns a memory for at most so many bytes.
+// NewAnswers returns an empty cache. The parameter most is its capacity in bytes.
 func NewAnswers(most int) *Answers { return &Answers{most: most, homes: map[string]*home{}} }
 
-// Position returns the session of home's agent and the position in its log that this host has.
+// Position returns the agent session and the log position that this host has reached for the named
+// home.
 func (a *Answers) Position(name string) (session, at uint64) {
 	if h := a.homes[name]; h != nil {
 		return h.session, h.at
@@ -74,15 +76,15 @@ func (a *Answers) Position(name string) (session, at uint64) {
 	return 0, 0
 }
 
-// Forget takes news from home. It must be called before anything that home has sent later reaches a
-// guest.
+// Forget invalidates the cached answers that n concerns. It must be called before any later frame
+// from home reaches a guest.
 func (a *Answers) Forget(name string, n News) {
 	h := a.homes[name]
 	switch {
 	case h == nil:
 		h = &home{session: n.Session, former: map[uint64]bool{}}
 		a.homes[name] = h
-	case h.former[n.Session]: // an old connection that has not ended yet
+	case h.former[n.Session]: // the news came over a leftover connection to an earlier agent
 		return
 	case h.session != n.Session:
 		a.clear(h)
@@ -95,14 +97,14 @@ func (a *Answers) Forget(name string, n News) {
 	}
 	for _, x := range n.Numbers {
 		if f := h.facts[x]; f != nil {
-			f.wrong = true // its answers are removed when they are found
+			f.wrong = true // Get removes the dependent answers when it finds them
 			delete(h.facts, x)
 		}
 	}
 	h.at = max(h.at, n.At)
 }
 
-// Heard records that home has answered what it was asked at the time at.
+// Heard records that home has answered a message. at is the time when the host sent it, in ns.
 func (a *Answers) Heard(name string, session uint64, at int64) {
 	if h := a.homes[name]; h != nil && h.session == session {
 		h.heard = max(h.heard, at)
@@ -119,15 +121,16 @@ func (a *Answers) clear(h *home) {
 	clear(h.facts)
 }
 
-// Trust says whether something that depends on one number of home is still true.
+// Trust tracks whether cached data that depends on one of home's numbers is still valid.
 type Trust struct {
 	home  *home
 	fact  *fact
 	until int64
 }
 
-// Trust returns a Trust in number, which came over a connection with the given session. at is the
-// position in home's log, as in Vouch. It returns nil if the host has news that are later.
+// Trust returns a Trust for number, which came over a connection with the given session. at is the
+// position in home's log, as in Vouch. It returns nil if the host has already received later
+// changes.
 func (a *Answers) Trust(name string, session, at, number uint64, now int64) *Trust {
 	h := a.homes[name]
 	if h == nil || h.session != session || at < h.at {
@@ -136,7 +139,8 @@ func (a *Answers) Trust(name string, session, at, number uint64, now int64) *Tru
 	return &Trust{h, h.factOf(number), now + Life}
 }
 
-// Holds reports whether home still vouches for it. session belongs to the connection of the guest.
+// Holds reports whether the data behind t is still valid. session is the session of the guest's
+// connection.
 func (t *Trust) Holds(session uint64, now int64) bool {
 	return t != nil && !t.fact.wrong && t.home.session == session && now-t.home.heard <= Silence && now <= t.until
 }
@@ -176,11 +180,11 @@ func (a *Answers) remove(x *answer) {
 	}
 }
 
-// size is about how many bytes an answer takes.
+// size estimates the memory that an answer takes, in bytes.
 func (x *answer) size() int { return 400 + len(x.of.Path) + len(x.out) + 16*len(x.facts) }
 
-// Put keeps an answer that came over a connection with the given session of home's agent. out must
-// not change later.
+// Put caches an answer that came over a connection with the given session of home's agent. The
+// caller must not modify out after the call.
 func (a *Answers) Put(name string, session uint64, v Vouch, q Question, ret int64, out []byte, now int64) {
 	h := a.homes[name]
 	view := v.view(q)
@@ -210,8 +214,8 @@ func (v Vouch) view(q Question) uint64 {
 	return v.Cwd
 }
 
-// Get returns home's answer to a question, if it is still true. v has the view of the thread that
-// asks, and session belongs to the connection of its guest.
+// Get returns the cached answer to q, if it is still valid. v has the view of the calling thread.
+// session is the session of the guest's connection.
 func (a *Answers) Get(name string, session uint64, v Vouch, q Question, now int64) (ret int64, out []byte, ok bool) {
 	h := a.homes[name]
 	if h == nil || h.session != session || now-h.heard > Silence {

@@ -2,31 +2,31 @@ package known
 
 import "strings"
 
-// Need is the next step before home can vouch for an answer.
+// Need is the next step that home must take before a host may cache an answer.
 type Need uint8
 
 // The needs.
 const (
 	Nothing Need = iota
-	Never        // the answer can change without an event
-	Look         // find the Kind of the name
-	Watch        // its object must be watched: for a directory, its names
-	Read         // the content of a link
+	Never        // no step helps: the answer can change without an inotify event
+	Look         // look up the Kind of the name
+	Watch        // watch the object; for a directory, also its entries
+	Read         // read the target of a symbolic link
 )
 
-// Learnable reports whether home can do something for n.
+// Learnable reports whether n is a step that home can take: Look, Watch or Read.
 func (n Need) Learnable() bool { return n >= Look }
 
-// Ticket belongs to a question while the call runs.
+// Ticket holds the result of Tree.Ask while the call runs.
 type Ticket struct {
 	Question Question
-	passed   []state // links and directories on which the way depends, except for end
+	passed   []state // links and directories on which the path depends, except for end
 	end      state
 	Need     Need
-	At       *Place // the place of this step
+	At       *Place // the place to which Need applies
 }
 
-// state is a place as it was when the question was asked.
+// state is a place with its age at the time of Tree.Ask.
 type state struct {
 	*Place
 	age uint64
@@ -38,8 +38,8 @@ const maxLinks = 40
 // MaxNumbers is how many numbers an answer may depend on.
 const MaxNumbers = 16
 
-// Ask finds the place that a question is about, before the call is made. root is the caller's root
-// directory and from its working directory; both are directories.
+// Ask resolves the path of q in the tree, before the call is made. root is the calling thread's
+// root directory, and from is its working directory.
 func (t *Tree) Ask(root, from *Place, q Question) Ticket {
 	k := Ticket{Question: q}
 	at, rest := from, q.Path
@@ -111,12 +111,14 @@ func (t *Tree) Ask(root, from *Place, q Question) Ticket {
 	}
 }
 
-// WantsLook reports whether home can vouch for the result ret at once, if it looks at End now.
+// WantsLook reports whether ret is -ENOENT and a lookup of End is the only step missing to cache
+// it.
 func (k Ticket) WantsLook(ret int64) bool {
 	return k.Need == Look && k.end.Place != nil && ret == -enoent
 }
 
-// End returns the place that the question is about, or nil if more must be learned to know it.
+// End returns the place to which the question's path leads, or nil if the path is not fully
+// resolved.
 func (k Ticket) End() *Place { return k.end.Place }
 
 func (k Ticket) ends(p *Place) Ticket {
@@ -124,7 +126,7 @@ func (k Ticket) ends(p *Place) Ticket {
 	return k
 }
 
-// pass adds p to what the answer depends on, unless that follows from the last one.
+// pass appends p to k.passed, unless p is the last entry or one of its ancestors.
 func (k *Ticket) pass(p *Place) {
 	if n := len(k.passed); n > 0 {
 		for x := k.passed[n-1].Place; x != nil; x = x.parent {
@@ -136,21 +138,21 @@ func (k *Ticket) pass(p *Place) {
 	k.passed = append(k.passed, state{p, p.age})
 }
 
-// Errors that are kept.
+// Errno values that a host may cache.
 const (
 	enoent  = 2
 	einval  = 22
 	enotdir = 20
 )
 
-// Vouch returns the numbers on which the answer to k depends: ret is the result of the call, out what
-// it has written and now the time in ns. If the answer cannot be kept yet, numbers is nil, and need
-// and at say what must be learned first.
+// Vouch returns the numbers on which the answer to k depends. ret is the result of the call, out is
+// its output, and now is the time in ns. If the answer cannot be cached, numbers is nil. The
+// results need and at then name the next step and its place.
 func (t *Tree) Vouch(k Ticket, ret int64, out []byte, now int64) (numbers []uint64, need Need, at *Place) {
 	aspect, keep := k.Question.aspect(ret, out)
 	p := k.end.Place
 	if k.WantsLook(ret) && p.kind == Missing {
-		k.Need = Nothing // nothing was there during the call either: its place would be another one
+		k.Need = Nothing // the name was also missing during the call: a change would replace p
 	}
 	switch {
 	case !keep, len(k.passed) >= MaxNumbers:
@@ -160,7 +162,7 @@ func (t *Tree) Vouch(k Ticket, ret int64, out []byte, now int64) (numbers []uint
 	case aspect == Existence:
 	case p.kind == Unseen:
 		return nil, Look, p
-	case p.kind == Missing: // something has just been made there
+	case p.kind == Missing: // the name has just been created
 		return nil, Never, p
 	case p.kind == Foreign, p.kind == Other, aspect == Attributes && !p.times.Last(k.Question.Op, out, now):
 		return nil, Never, p
@@ -168,12 +170,12 @@ func (t *Tree) Vouch(k Ticket, ret int64, out []byte, now int64) (numbers []uint
 		return nil, Never, p
 	case p.watch == nil, aspect == Attributes && p.kind == File && !p.sole:
 		return nil, Watch, p
-	case p.age != k.end.age: // the answer may be older than a change, or than the watch
+	case p.age != k.end.age: // the answer may predate a change or the start of the watch
 		return nil, Nothing, nil
 	}
 	for _, x := range k.passed {
 		a := Existence
-		if x.kind == Directory { // to look up a name in it takes the right to search it
+		if x.kind == Directory { // a lookup in a directory needs search permission
 			a = Rights
 		}
 		if x.dead || a == Rights && x.Place.age != x.age {
@@ -196,9 +198,9 @@ func (t *Tree) number(p *Place, a Aspect) uint64 {
 	return p.numbers[a]
 }
 
-// aspect returns the Aspect that an answer shows, and whether it may be kept.
+// aspect returns the Aspect on which an answer depends, and whether the answer may be cached.
 func (q Question) aspect(ret int64, out []byte) (a Aspect, keep bool) {
-	const writing = 2 // W_OK: the whole file system may become read-only
+	const writing = 2 // W_OK is not cached: the file system may become read-only
 	switch {
 	case ret == -enoent, ret == -enotdir:
 		return Existence, true

@@ -1,30 +1,30 @@
 package known
 
-// BlockSize is the unit in which a host keeps the content of files, in bytes.
+// BlockSize is the unit in which a host caches the content of files, in bytes.
 const BlockSize = 8 << 10
 
 // Content identifies the bytes that a file has between two changes.
 type Content struct {
 	Home    string
-	Session uint64 // of home's agent
+	Session uint64 // session of home's agent
 	Version uint64 // see Tree.Version
 	Size    int64
 }
 
-// Blocks is a cache for the content of files. When it is full, the oldest block makes room. Blocks
+// Blocks is a cache for the content of files. When it is full, the oldest block is evicted. Blocks
 // of a changed file need not be removed, because home gives the file another version.
 //
-// Missing and Read may run at the same time; Put may not.
+// Missing and Read may run concurrently; Put needs exclusive access.
 type Blocks struct {
 	memory []byte
-	owners []blockOwner // by slot
+	owners []blockOwner // the owner of each slot of memory
 	next   int          // the slot that is filled next
 	files  map[Content]*cachedFile
 }
 
 type cachedFile struct {
 	Content
-	slots map[int64]int // by offset
+	slots map[int64]int // maps a block's file offset to its slot
 }
 
 type blockOwner struct {
@@ -32,12 +32,14 @@ type blockOwner struct {
 	off  int64
 }
 
-// NewBlocks returns an empty cache that keeps its data in memory, which holds at least one block.
+// NewBlocks returns an empty cache that stores its data in the given slice. The slice must hold at
+// least one block.
 func NewBlocks(memory []byte) *Blocks {
 	return &Blocks{memory: memory, owners: make([]blockOwner, len(memory)/BlockSize), files: map[Content]*cachedFile{}}
 }
 
-// Put copies the complete blocks of data into the cache. data begins at off, a multiple of BlockSize.
+// Put copies the complete blocks of data into the cache. data begins at the file offset off, a
+// multiple of BlockSize.
 func (b *Blocks) Put(c Content, off int64, data []byte) {
 	for ; off < c.Size; off += BlockSize {
 		n := min(BlockSize, c.Size-off)
@@ -70,7 +72,7 @@ func (b *Blocks) take(c Content, off int64) []byte {
 }
 
 // Missing returns the offset of the first block between off and end that is not in the cache. It
-// returns end if all are there.
+// returns end if no block is missing.
 func (b *Blocks) Missing(c Content, off, end int64) int64 {
 	var slots map[int64]int
 	if f := b.files[c]; f != nil {
@@ -84,8 +86,8 @@ func (b *Blocks) Missing(c Content, off, end int64) int64 {
 	return end
 }
 
-// Read calls take with the bytes from off to end, in as few pieces as possible. It returns false
-// if a block is missing, or if take does.
+// Read calls take with the bytes from off to end, in as few pieces as possible. It returns false if
+// a block is missing, or if take returns false.
 func (b *Blocks) Read(c Content, off, end int64, take func([]byte) bool) bool {
 	if b.Missing(c, off, end) < end {
 		return false

@@ -1,22 +1,23 @@
-// Package known remembers answers of home about names: what a link contains, that a file does not
-// exist, what its attributes are. Its one invariant: a guest never learns of anything later than a
-// change at home while it still gets an answer from before that change.
+// Package known caches home's answers about file names: the target of a link, the absence of a
+// file, or its attributes. Its one invariant: once a guest has seen any event that follows a change
+// at home, it gets no answer from before that change.
 //
-// Home has a Tree of the names that it watches. Each name has numbers, one for each Aspect. An
-// answer that home vouches for carries the numbers on which it depends. When the kernel reports a
-// change, the numbers of the changed names go into a log. Home sends the log in front of every
-// frame to a host, and the host's Answers drops what depends on these numbers.
+// Home has a Tree of the names that it watches. Each name has a unique number for each Aspect. A
+// cacheable answer carries a Vouch, which lists the numbers on which the answer depends. When
+// inotify reports a change, the numbers of the changed names go into a log. Home sends new log
+// entries before every frame to a host. The host's Answers then drops the answers that depend on
+// these numbers.
 //
 //	home                                         host
 //	Tree.Ask     before the call                 Answers.Get  answers the next call
-//	Tree.Vouch   after it              Result →  Answers.Put  keeps the answer
+//	Tree.Vouch   after it              Result →  Answers.Put  caches the answer
 //	Tree.Changed events of the kernel  Forget →  Answers.Forget
 //
-// A host has a connection for each guest, but one memory for all of them. A result that was on its
-// way while another connection brought news may be older than the news. So both have a position in
-// the log, and Put refuses the result.
+// A host has a connection for each guest, but one cache for all guests. So a result on one
+// connection may arrive after newer News on another. Both carry a position in the log, and Put
+// refuses a result that is older than the last News.
 //
-// The host keeps the content of files in Blocks, under a version that Tree.Version has given. A guest
-// may read it only while home vouches that its descriptor has this version. Fetches plans which blocks
-// to ask for.
+// The host caches the content of files in Blocks, under a version from Tree.Version. A guest may
+// read that content only while home vouches that the file behind its descriptor has this version.
+// Fetches plans which blocks to ask for.
 package known

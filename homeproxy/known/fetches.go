@@ -2,10 +2,11 @@ package known
 
 import "slices"
 
-// Limits for reading ahead. Results and signals travel behind the data, so it must not take long.
+// Limits for reading ahead. Results and signals queue behind the fetched data, so the amount in
+// flight must be small.
 const (
-	FetchSize   = 256 << 10 // bytes that one Fetch asks for
-	MostFetches = 8         // that are on their way for one guest
+	FetchSize   = 256 << 10 // maximum bytes in one Fetch
+	MostFetches = 8         // maximum fetches in flight for one guest
 	firstWindow = 64 << 10
 	lastWindow  = MostFetches * FetchSize
 )
@@ -16,22 +17,23 @@ type Fetch struct {
 	Off, End int64
 }
 
-// Reader follows the reads of one descriptor. While each begins where the last one has ended, it
-// reads further and further ahead.
+// Reader tracks the reads of one descriptor. While the reads are sequential, its read-ahead window
+// grows.
 type Reader struct {
 	Content Content
 
 	next    int64 // end of the last read that was answered
 	window  int64 // bytes to read ahead
-	ahead   int64 // the blocks from next up to here were in the cache or asked for
-	fetched int64 // bytes that were asked for since the last answer
+	ahead   int64 // end of the range after next that is cached or requested
+	fetched int64 // bytes requested since the last answered read
 	failed  bool  // home has sent less than a Fetch asked for
 }
 
-// Fetches has the fetches of one guest that are on their way. Home answers them in order.
+// Fetches has the fetches in flight for one guest. Home answers them in order.
 type Fetches struct{ open []Fetch }
 
-// Answered records that the cache has answered a read from off to end. It returns the fetches that read ahead.
+// Answered records that the cache has answered a read from off to end. It returns the read-ahead
+// fetches to send.
 func (fs *Fetches) Answered(b *Blocks, r *Reader, off, end int64) (ask []Fetch) {
 	if off == r.next && off > 0 {
 		r.window = min(max(2*r.window, firstWindow), lastWindow)
@@ -40,17 +42,19 @@ func (fs *Fetches) Answered(b *Blocks, r *Reader, off, end int64) (ask []Fetch) 
 	}
 	r.next, r.ahead, r.fetched = end, max(r.ahead, end), 0
 	to := min(end+r.window, r.Content.Size)
-	if to-r.ahead >= min(r.window/2, FetchSize) || to == r.Content.Size { // no tiny fetches
+	if to-r.ahead >= min(r.window/2, FetchSize) || to == r.Content.Size { // avoid tiny fetches
 		ask, r.ahead = fs.plan(b, r, r.ahead, to)
 	}
 	return ask
 }
 
 // Missed returns the fetches to send if the cache cannot answer a read from off to end. wait says
-// that the read must be tried again when data has arrived. Otherwise home must execute it.
+// that the read must be tried again when data has arrived. If wait is false, home must execute the
+// read.
 func (fs *Fetches) Missed(b *Blocks, r *Reader, off, end int64) (ask []Fetch, wait bool) {
 	first := b.Missing(r.Content, off, end)
-	// Other reads may push blocks out of the cache before the last one has arrived.
+	// Do not fetch for a very large read, or after too many fetches for one read. Other reads may
+	// evict its first blocks before its last block arrives.
 	hopeless := end-off > int64(len(b.memory)/4) || r.fetched > end-off+lastWindow
 	if !r.failed && !hopeless {
 		ask, _ = fs.plan(b, r, first, end)
@@ -62,8 +66,8 @@ func (fs *Fetches) Missed(b *Blocks, r *Reader, off, end int64) (ask []Fetch, wa
 	return ask, false
 }
 
-// plan adds fetches for the blocks from off to end that are neither in b nor on their way. It
-// returns them, and the offset that it has reached.
+// plan adds fetches for the blocks from off to end that are neither in b nor in flight. It returns
+// the new fetches, and the offset that it has reached.
 func (fs *Fetches) plan(b *Blocks, r *Reader, off, end int64) (ask []Fetch, reached int64) {
 	c := r.Content
 	for off < end && len(fs.open) < MostFetches {
@@ -84,13 +88,13 @@ func (fs *Fetches) plan(b *Blocks, r *Reader, off, end int64) (ask []Fetch, reac
 	return ask, off
 }
 
-// brings reports whether the block of c at off is on its way.
+// brings reports whether a fetch in flight covers the block of c at off.
 func (fs *Fetches) brings(c Content, off int64) bool {
 	return slices.ContainsFunc(fs.open, func(f Fetch) bool { return f.Off <= off && off < f.End && f.Reader.Content == c })
 }
 
-// Arrived takes the oldest fetch, which home has answered with n bytes. ok is false if no fetch
-// has asked for so many.
+// Arrived removes and returns the oldest fetch, which home has answered with n bytes. ok is false
+// if no fetch is in flight, or if n exceeds the size of the oldest fetch.
 func (fs *Fetches) Arrived(n int) (f Fetch, ok bool) {
 	if len(fs.open) == 0 || int64(n) > fs.open[0].End-fs.open[0].Off {
 		return Fetch{}, false

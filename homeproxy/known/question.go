@@ -2,33 +2,33 @@ package known
 
 import "strings"
 
-// Op is the type of a call about a name.
+// Op is the type of a system call that takes a path.
 type Op uint8
 
-// The questions whose answers are kept.
+// The calls whose answers are cached.
 const (
 	None     Op = iota
 	Readlink    // readlink, readlinkat
 	Stat        // stat, lstat, newfstatat
 	Statx       // statx
 	Access      // access, faccessat, faccessat2
-	Open        // open, openat; only failures are kept
+	Open        // open, openat; only failures are cached
 )
 
-// Question is a call about a name, without the addresses in its arguments.
+// Question is a system call that takes a path, without the addresses in its arguments.
 type Question struct {
 	Op    Op
 	Path  string
 	Flags uint32 // AT_ flags, or the flags of open that matter for a failure
-	More  uint32 // the mode of access, the mask of statx
+	More  uint32 // the mode argument of access, or the mask argument of statx
 }
 
-// Call says where the arguments of a call about a name are.
+// Call says which arguments of a system call hold the path and the output buffer.
 type Call struct {
-	Question        // without its path
-	PathArg  int    // index of the path's address
-	OutArg   int    // index of the buffer's address; -1: the call has none
-	Size     uint64 // of the buffer of readlink
+	Question        // Question.Path is empty; see On
+	PathArg  int    // index of the path argument
+	OutArg   int    // index of the output buffer argument; -1: the call has none
+	Size     uint64 // size of readlink's buffer, in bytes
 	Cwd      bool   // a relative path begins in the working directory
 }
 
@@ -46,7 +46,7 @@ const (
 	maxName       = 255
 )
 
-// CallOf describes the call nr. ok is false if home's answer to it is never kept.
+// CallOf describes the call nr. ok is false if its answer is never cached.
 func CallOf(nr uint32, args [6]uint64) (c Call, ok bool) {
 	at := func(op Op, path, out int, flags, more uint64) (Call, bool) {
 		return Call{Question{Op: op, Flags: uint32(flags), More: uint32(more)}, path, out, 0, path == 0 || int32(args[0]) == atCwd}, true
@@ -74,7 +74,7 @@ func CallOf(nr uint32, args [6]uint64) (c Call, ok bool) {
 		return at(Access, 1, -1, args[3], args[2])
 	case 89: // readlink
 		c, ok = at(Readlink, 0, 1, 0, 0)
-		c.Size = uint64(uint32(args[2])) // an int
+		c.Size = uint64(uint32(args[2])) // bufsiz is a 32-bit int
 	case 267: // readlinkat
 		c, ok = at(Readlink, 1, 2, 0, 0)
 		c.Size = uint64(uint32(args[3]))
@@ -87,7 +87,7 @@ func openCall(path int, flags uint64) (Call, bool) {
 	return Call{q, path, -1, 0, true}, flags&(openCreate|openTmpfile) == 0
 }
 
-// On returns the question of c about path. ok is false if the answer is never kept.
+// On returns the Question of c with the given path. ok is false if its answer is never cached.
 func (c Call) On(path string) (q Question, ok bool) {
 	q = c.Question
 	q.Path = path

@@ -2,19 +2,19 @@ package known
 
 import "encoding/binary"
 
-// Times says when a file system changes the access time of its files. No event reports that change
-// for links and directories on the way.
+// Times says when a file system updates the access time of its files. No inotify event reports that
+// update for the links and directories in a path.
 type Times uint8
 
 // The mount options.
 const (
-	Strict   Times = iota // at each access
-	Relative              // relatime: if it is not newer than the other times, or a day old
-	NoDirs                // the same for files, and never for directories
-	Fixed                 // noatime: never
+	Strict   Times = iota // strictatime: at each access
+	Relative              // relatime: if atime is not newer than mtime or ctime, or is a day old
+	NoDirs                // relatime with nodiratime: like Relative, but never for directories
+	Fixed                 // noatime or read-only: never
 )
 
-// Life is how long an answer is kept at most, in ns.
+// Life is the maximum time for which an answer is cached, in ns.
 const Life = 3600 * second
 
 const (
@@ -22,8 +22,8 @@ const (
 	day    = 24 * 3600 * second
 )
 
-// Last reports whether the attributes in out, which stat or statx has written, cannot change without
-// an event within Life. now is the time in ns.
+// Last reports whether the attributes in out stay valid for the duration Life, unless inotify
+// reports a change. out is the output of stat or statx. now is the time in ns.
 func (m Times) Last(op Op, out []byte, now int64) bool {
 	const directory, typeMask = 0x4000, 0xf000
 	access, changed, written, mode, ok := timesIn(op, out)

@@ -10,42 +10,42 @@ type Kind uint8
 
 // The kinds.
 const (
-	Unseen    Kind = iota // home has not looked there yet
-	Missing               // nothing
+	Unseen    Kind = iota // home has not looked up the name
+	Missing               // the name does not exist
 	Directory             //
 	Link                  // a symbolic link
 	File                  // a regular file
 	Other                 // a device, pipe or socket: its times change without an event
-	Foreign               // it is on a file system that can change without an event
+	Foreign               // an object on a file system that can change without an event
 )
 
 // Aspect is a property of a name on which answers depend.
 type Aspect uint8
 
-// The aspects. A change of one also changes those after it.
+// The aspects. A change of one aspect also invalidates the aspects listed after it.
 const (
-	Existence  Aspect = iota // the object behind the name
-	Rights                   // its owner and permissions
+	Existence  Aspect = iota // which object the name refers to, if any
+	Rights                   // the object's owner and permissions
 	Attributes               // the result of stat
 	aspects
 )
 
 // Place is a name in a directory, or a root directory.
 type Place struct {
-	parent   *Place // nil: a root
+	parent   *Place // nil for a root
 	name     string
-	next     *Place            // another name that is the same without regard to case
-	children map[string]*Place // by fold(name)
+	next     *Place            // next sibling whose name differs only in case
+	children map[string]*Place // keyed by fold(name)
 	kind     Kind
-	target   string // of a Link; "": not read yet
+	target   string // target of a Link; empty until it is read
 	times    Times
-	watch    *watch // on the object at this name: for a directory, also on its names
-	sole     bool   // a File: no process had it open for writing, and none has opened it since
-	written  bool   // a File: a process has it open for writing
+	watch    *watch // watch on the object; for a directory it covers the entries, too
+	sole     bool   // for a File: it had no writer when watched, and no open has followed
+	written  bool   // for a File: a process has it open for writing
 	numbers  [aspects]uint64
-	version  uint64 // of the content of a File; 0: none was given since the last change
-	stamp    string // its size and times when it got the version
-	age      uint64 // raised by each change of the object and when a watch on it begins
+	version  uint64 // content version of a File; 0: none assigned since the last change
+	stamp    string // the file's size and times when version was assigned
+	age      uint64 // incremented when the object changes or a watch on it begins
 	dead     bool   // the name has changed: another Place replaces this one
 }
 
@@ -58,22 +58,23 @@ type watch struct {
 // Tree has the names that home watches, and a log of their changes. It is not safe for concurrent
 // use.
 type Tree struct {
-	most    int // places
+	most    int // maximum number of places
 	places  int
 	roots   map[string]*Place
 	watches map[int32]*watch
 	unused  []int32
 	views   map[string]uint64
-	last    uint64   // the last number that was given
-	files   []string // identities of the places of File, the oldest first
-	log     []uint64 // numbers that are no longer valid; 0: all
+	last    uint64   // the last number that was assigned
+	files   []string // IDs passed to Tree.File, the oldest first
+	log     []uint64 // numbers that have become invalid; an entry of 0 invalidates all
 	logAt   uint64   // position of the first entry of log
 }
 
-// maxLog is how many changes a host may miss before it has to forget everything.
+// maxLog is how many changes a host may miss before it has to clear its cache.
 const maxLog = 4096
 
-// NewTree returns an empty Tree for at most so many names.
+// NewTree returns an empty Tree. The parameter most is the number of names above which Trim clears
+// the tree.
 func NewTree(most int) *Tree {
 	return &Tree{most: most, roots: map[string]*Place{}, watches: map[int32]*watch{}, views: map[string]uint64{}}
 }
@@ -89,7 +90,7 @@ func (t *Tree) Root(id string) *Place {
 	return p
 }
 
-// File returns the place of an open file, whatever its names are.
+// File returns the place of the open file id. The place is independent of the file's names.
 func (t *Tree) File(id string) *Place {
 	if t.roots[id] == nil {
 		if t.files = append(t.files, id); len(t.files) > mostFiles {
@@ -105,11 +106,11 @@ func (t *Tree) File(id string) *Place {
 	return p
 }
 
-// mostFiles is how many open files are watched.
+// mostFiles is the maximum number of open files that are watched.
 const mostFiles = 1024
 
-// Content returns the number on which the content and attributes of the file p depend. The watch wd on
-// it reports each process that opens it, and none has it open for writing now.
+// Content returns the number on which the content and attributes of the file p depend. wd must be a
+// watch that reports each open of the file. No process may have the file open for writing.
 func (t *Tree) Content(p *Place, wd int32) uint64 {
 	w := t.watches[wd]
 	if w == nil {
@@ -124,12 +125,12 @@ func (t *Tree) Content(p *Place, wd int32) uint64 {
 	return t.number(p, Attributes)
 }
 
-// Version returns a number for the content of the open file id, or 0 if it is not watched. stamp has
-// its size and times of change. Unlike the number of Content, the version stays when the file is
-// opened for reading.
+// Version returns the content version of the open file id, or 0 if the file is not watched. stamp
+// has the file's size, mtime and ctime. Unlike the number from Content, the version stays the same
+// when the file is opened for reading.
 //
-// The caller has found that no process has the file open for writing, and has then passed all events to
-// Changed. So the close of each earlier writer has ended the old version.
+// The caller must first check that no process has the file open for writing, and then pass all
+// events to Changed. So the close event of each earlier writer has invalidated the old version.
 func (t *Tree) Version(id, stamp string) uint64 {
 	p := t.roots[id]
 	if p == nil || p.watch == nil {
@@ -150,7 +151,8 @@ func (t *Tree) HasVersion(id string, version uint64) bool {
 // IsWatched reports whether a place depends on the watch wd.
 func (t *Tree) IsWatched(wd int32) bool { return t.watches[wd] != nil }
 
-// View returns a number for id, which says from where and with which rights a thread looks at names.
+// View returns a unique number for id, which describes a thread's root or working directory and its
+// rights.
 func (t *Tree) View(id string) uint64 {
 	n := t.views[id]
 	if n == 0 {
@@ -162,7 +164,7 @@ func (t *Tree) View(id string) uint64 {
 	return n
 }
 
-// Path returns the path of p from its root, without a link in it.
+// Path returns the path of p from its root. No directory in that path is a symbolic link.
 func (p *Place) Path() string {
 	if p.parent == nil {
 		return "/"
@@ -175,13 +177,13 @@ func (p *Place) Path() string {
 	return "/" + strings.Join(parts, "/")
 }
 
-// Number returns a number for p. No other place ever has the same.
+// Number returns a number for p that no other place ever gets.
 func (t *Tree) Number(p *Place) uint64 { return t.number(p, Existence) }
 
 // Kind returns the type of the object at p.
 func (p *Place) Kind() Kind { return p.kind }
 
-// Alive reports whether nothing has changed the name since p was made.
+// Alive reports whether the name is unchanged since p was created.
 func (p *Place) Alive() bool { return !p.dead }
 
 // Parent returns the directory of p; nil for a root.
@@ -190,8 +192,8 @@ func (p *Place) Parent() *Place { return p.parent }
 // Name returns the last component of the path of p.
 func (p *Place) Name() string { return p.name }
 
-// fold returns a key that is the same for all names that a file system without regard to case may
-// take for name. ok is false if this cannot be told.
+// fold returns a key that is equal for names that a case-insensitive file system treats as equal.
+// ok is false if name is not ASCII.
 func fold(name string) (key string, ok bool) {
 	for i := range len(name) {
 		if name[i] >= 0x80 {
@@ -201,7 +203,8 @@ func fold(name string) (key string, ok bool) {
 	return strings.ToLower(name), true
 }
 
-// child returns the place of name in the directory p, or nil if it cannot be known.
+// child returns the place of name in the directory p, and creates it if needed. It returns nil if
+// name is too long or not ASCII.
 func (t *Tree) child(p *Place, name string) *Place {
 	key, ok := fold(name)
 	if !ok || len(name) > maxName {
@@ -221,19 +224,19 @@ func (t *Tree) child(p *Place, name string) *Place {
 	return c
 }
 
-// Saw records the type of the object at p. It was looked up after the directory of p was watched. For a root,
-// kind says whether its file system can be watched.
+// Saw records the type of the object at p. The caller must have looked it up after the watch on p's
+// directory began. For a root, kind says whether its file system can be watched.
 func (t *Tree) Saw(p *Place, kind Kind, times Times) {
 	if !p.dead && (p.kind == Unseen || p.parent == nil) {
 		p.kind, p.times = kind, times
 	}
 }
 
-// LeadsTo records the content of the link at p.
+// LeadsTo records the target of the link at p.
 func (t *Tree) LeadsTo(p *Place, target string) { p.target = target }
 
-// Watched records the watch wd on the object at p. sole says that no process has the object open for
-// writing, and that the watch reports the next that opens it.
+// Watched records the watch wd on the object at p. sole says that no process has the object open
+// for writing, and that the watch reports the next open.
 func (t *Tree) Watched(p *Place, wd int32, sole bool) {
 	w := t.watches[wd]
 	if w == nil {
@@ -269,7 +272,7 @@ func (t *Tree) unwatch(p *Place) {
 	}
 }
 
-// release gives up a watch that no place needs.
+// release marks w as unused if no place needs it.
 func (t *Tree) release(w *watch) {
 	if len(w.places) == 0 && t.watches[w.wd] == w {
 		delete(t.watches, w.wd)
@@ -290,24 +293,24 @@ func (t *Tree) Watches() int { return len(t.watches) }
 // Event is an inotify event of a watched object.
 type Event struct {
 	WD   int32
-	Name string // in a directory: the name that has changed; else ""
+	Name string // the changed entry of a watched directory; otherwise empty
 	What What
 }
 
-// What says what has happened.
+// What is the type of an Event.
 type What uint8
 
 // The events.
 const (
 	Named   What = iota // a name was made, removed or replaced
-	Changed             // rights, owner, times or links of the object were changed
-	Written             // its content was
-	Opened              // it was opened
+	Changed             // the object's permissions, owner, times or link count were changed
+	Written             // the object's content was written
+	Opened              // the object was opened
 	Gone                // the object was removed or moved, or the kernel has ended the watch
-	Lost                // events are missing
+	Lost                // the inotify queue has overflowed
 )
 
-// Changed takes an event of the kernel.
+// Changed applies an inotify event to the tree, and logs the numbers that it invalidates.
 func (t *Tree) Changed(e Event) {
 	w := t.watches[e.WD]
 	switch {
@@ -329,7 +332,7 @@ func (t *Tree) Changed(e Event) {
 				}
 			} else {
 				t.forget(p, Rights)
-				for _, c := range p.children { // a path below it may need other rights now
+				for _, c := range p.children { // the permissions for paths below p may have changed
 					t.dropAll(c)
 				}
 				p.children = nil
@@ -349,7 +352,8 @@ func (t *Tree) Changed(e Event) {
 	}
 }
 
-// named drops what is known of a name in the directory p.
+// named removes name, and everything below it, from the directory p. If name is not ASCII, all
+// entries of p are removed.
 func (t *Tree) named(p *Place, name string) {
 	key, ok := fold(name)
 	if !ok {
@@ -363,7 +367,7 @@ func (t *Tree) named(p *Place, name string) {
 	delete(p.children, key)
 }
 
-// drop removes p and all below it. A root only loses what is below it.
+// drop removes p and everything below it. A root stays in the tree, but loses its children.
 func (t *Tree) drop(p *Place) {
 	if p.parent != nil && !p.dead {
 		t.named(p.parent, p.name)
@@ -377,8 +381,8 @@ func (t *Tree) drop(p *Place) {
 	t.unwatch(p)
 }
 
-// dropAll removes c, the names that are linked to it, and all below them. The caller removes them
-// from their directory.
+// dropAll marks c, the places in its list c.next, and everything below them as dead. The caller
+// removes them from their directory.
 func (t *Tree) dropAll(c *Place) {
 	for ; c != nil; c = c.next {
 		c.dead = true
@@ -392,7 +396,7 @@ func (t *Tree) dropAll(c *Place) {
 	}
 }
 
-// forget makes the numbers of p from the aspect a on invalid.
+// forget invalidates the numbers of p for the aspect a and all later aspects.
 func (t *Tree) forget(p *Place, a Aspect) {
 	p.age++
 	for ; a < aspects; a++ {
@@ -411,7 +415,7 @@ func (t *Tree) note(number uint64) {
 	}
 }
 
-// Clear forgets everything. All hosts must do the same.
+// Clear empties the tree, and logs an entry that makes all hosts clear their caches.
 func (t *Tree) Clear() {
 	t.ClearRoots("")
 	t.files = nil
@@ -436,18 +440,18 @@ func (t *Tree) uproot(p *Place) {
 	t.places--
 }
 
-// Trim forgets everything if there are too many names.
+// Trim calls Clear if the tree has too many names.
 func (t *Tree) Trim() {
 	if t.places > t.most {
 		t.Clear()
 	}
 }
 
-// End returns the position behind the last entry of the log.
+// End returns the position after the last entry of the log.
 func (t *Tree) End() uint64 { return t.logAt + uint64(len(t.log)) }
 
-// Since returns the log from position at on. all says that the log no longer has these entries, or
-// that one of them concerns everything.
+// Since returns the log entries that start at the given position. all says that the host must clear
+// its cache: the log no longer has these entries, or one of them is 0.
 func (t *Tree) Since(at uint64) (numbers []uint64, all bool) {
 	if at < t.logAt || at > t.End() {
 		return nil, true
