@@ -169,10 +169,11 @@ func PeekSiginfo(tid int, shared bool) ([]abi.Siginfo, error) {
 		if e != 0 {
 			return all, wrap("ptrace peeksiginfo", tid, e)
 		}
-		all = append(all, buf[:n]...)
-		if n < 32 {
+		// Only 0 marks the end. The kernel also returns fewer than a.nr if this thread gets a signal.
+		if n == 0 {
 			return all, nil
 		}
+		all = append(all, buf[:n]...)
 	}
 }
 
