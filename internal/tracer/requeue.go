@@ -50,10 +50,14 @@ func (t *Thread) Requeue(own, shared []abi.Siginfo) error {
 				return nil
 			}
 		}
-		own, shared = slices.Concat(own, lateOwn), slices.Concat(shared, lateShared)
-		if len(own)+len(shared)+len(take) > most || try == 100 {
-			return nil // signals arrive too fast to be sorted; none is lost
+		if len(own)+len(lateOwn)+len(shared)+len(lateShared)+len(take) > most || try == 100 {
+			// The signals are too many or too fast to be sorted. Their order is lost, but no signal.
+			if try == 0 {
+				return t.queueBoth(own, shared)
+			}
+			return nil // the last batch has queued them
 		}
+		own, shared = slices.Concat(own, lateOwn), slices.Concat(shared, lateShared)
 		if err := t.queueBoth(own, shared, take...); err != nil {
 			return err
 		}

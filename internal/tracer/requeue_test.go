@@ -2,9 +2,14 @@ package tracer
 
 import (
 	"encoding/binary"
+	"fmt"
+	"os/exec"
+	"syscall"
 	"testing"
 
 	"mosix/internal/abi"
+	"mosix/internal/kern"
+	"mosix/internal/stub"
 )
 
 func info(sig, value int) (si abi.Siginfo) {
@@ -35,5 +40,50 @@ func TestInOrder(t *testing.T) {
 		if ok != c.ok || len(others) != c.others {
 			t.Errorf("%s: %v with %d others, want %v with %d", c.name, ok, len(others), c.ok, c.others)
 		}
+	}
+}
+
+// TestRequeueLosesNoSignal: all saved and all newer signals are pending afterwards, also if they are
+// too many to be sorted in one batch.
+func TestRequeueLosesNoSignal(t *testing.T) {
+	const sig, siQueue = 40, 0xffffffff
+	for _, c := range []struct{ saved, newer int }{{20, 6}, {2000, 600}, {1, 1500}, {3100, 10}} {
+		cmd := exec.Command("env", fmt.Sprintf("--block-signal=%d", sig), "sh", "-c", "echo ready; while :; do :; done")
+		ready(t, cmd)
+		saved := make([]abi.Siginfo, c.saved)
+		for i := range saved {
+			saved[i] = info(sig, i)
+			binary.LittleEndian.PutUint32(saved[i][8:], siQueue)
+		}
+		var pending []abi.Siginfo
+		err := Run(func() error {
+			p, err := Open(cmd.Process.Pid, stub.Load())
+			if err != nil {
+				return err
+			}
+			defer p.Close()
+			if err := p.SeizeAll(); err != nil {
+				return err
+			}
+			if err := p.Plant(p.Leader(), stub.Base, 1); err != nil {
+				return err
+			}
+			for range c.newer {
+				if err := cmd.Process.Signal(syscall.Signal(sig)); err != nil {
+					return err
+				}
+			}
+			if err := p.Leader().Requeue(nil, saved); err != nil {
+				return err
+			}
+			if pending, err = kern.PeekSiginfo(p.PID, true); err != nil {
+				return err
+			}
+			return p.ReleaseAll()
+		})
+		if err != nil || len(pending) != c.saved+c.newer {
+			t.Errorf("%d saved and %d newer signals: %d are pending (%v)", c.saved, c.newer, len(pending), err)
+		}
+		_ = cmd.Process.Kill() // its signals count against the user's RLIMIT_SIGPENDING
 	}
 }
