@@ -33,7 +33,8 @@ func (n *Inotify) WatchOpen(path string) (int32, error) {
 func (n *Inotify) watch(path string, events uint32) (int32, error) {
 	var wd int
 	err := n.do(func(fd int) (err error) {
-		wd, err = unix.InotifyAddWatch(fd, path, events)
+		// Without IN_MASK_ADD, a second watch of the file would replace the events of the first.
+		wd, err = unix.InotifyAddWatch(fd, path, events|unix.IN_MASK_ADD)
 		return err
 	})
 	if err != nil {
