@@ -118,3 +118,25 @@ func TestSliceOfPreferredThreads(t *testing.T) {
 		t.Errorf("afterwards a slice of %d ns, the usual one is %d", got, usual)
 	}
 }
+
+// TestIdleProcessKeepsNice: a process has its nice value again after a time with SCHED_IDLE.
+func TestIdleProcessKeepsNice(t *testing.T) {
+	feature.Need(t, feature.Root)
+	c := exec.Command("sleep", "60")
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = c.Process.Kill(); _ = c.Wait() }()
+	pid, want := c.Process.Pid, kern.Priority{Nice: 7}
+	if err := kern.SetPriority(pid, want); err != nil {
+		t.Fatal(err)
+	}
+	for _, idle := range []bool{true, false} {
+		if err := kern.IdleProcess(pid, idle); err != nil {
+			t.Fatal(err)
+		}
+		if got := kern.PriorityOf(pid); got.Nice != want.Nice || (got.Policy == unix.SCHED_IDLE) != idle {
+			t.Errorf("after IdleProcess(%v): %+v", idle, got)
+		}
+	}
+}

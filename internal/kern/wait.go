@@ -56,7 +56,7 @@ func SetSocketTimeout(f *os.File, send bool, d time.Duration) (err error) {
 }
 
 // IdleProcess gives all threads of process pid the policy SCHED_IDLE if yes is true, and
-// SCHED_OTHER otherwise.
+// SCHED_OTHER otherwise. Their nice values stay.
 func IdleProcess(pid int, yes bool) error {
 	es, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
 	if err != nil {
@@ -72,7 +72,7 @@ func IdleProcess(pid int, yes bool) error {
 		if err != nil {
 			continue
 		}
-		if err := unix.SchedSetAttr(tid, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: policy}, 0); err != nil {
+		if err := unix.SchedSetAttr(tid, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: policy, Nice: PriorityOf(tid).Nice}, 0); err != nil {
 			return fmt.Errorf("set the scheduling policy of thread %d: %w", tid, err)
 		}
 	}
