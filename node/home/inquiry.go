@@ -49,6 +49,7 @@ func (q *inquiry) begin(a *away) {
 	q.last = time.Now()
 	seen, ok := a.overdue()
 	if !ok {
+		q.missing = time.Time{} // a denial counts only for the outage in which it was given
 		q.busy.Store(false)
 		return
 	}
