@@ -330,7 +330,7 @@ func (g *Guest) addChild(c *call, p, q *tracer.Process, n *tracer.Thread, b *hom
 	}
 	var err error
 	if o.Entry, err = g.Den.addMember(stub.Member{PID: uint32(pid), Deadline: g.Deadline(), Start: o.Process.Start, Epoch: uint64(o.Epoch),
-		Base: uint64(g.Region.Base), Shares: shares, Listener: g.member().Listener}); err != nil {
+		Base: uint64(g.Region.Base), Shares: shares, Listener: g.member().Listener, UID: g.member().UID}); err != nil {
 		return err
 	}
 	if err := g.link.Born(Newborn{Options: o, Parent: g}); err != nil {

@@ -256,7 +256,7 @@ func (d *Den) addMember(m stub.Member) (int, error) {
 	// valid.
 	atomic.StoreUint32(&e.Ended, 1)
 	e.PID, e.Status, e.Deadline, e.Start, e.Epoch, e.Base, e.Shares, e.Listener, e.Together = m.PID, 0, m.Deadline, m.Start, m.Epoch, m.Base, m.Shares, m.Listener, 0
-	e.Touches = 0
+	e.Touches, e.UID = 0, m.UID
 	atomic.StoreUint32(&e.Ended, 0)
 	if i == n {
 		atomic.StoreUint32(&k.Count, uint32(n+1))

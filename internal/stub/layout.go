@@ -228,7 +228,7 @@ type Member struct {
 	Shares   uint32 // TID of the vfork parent, until this guest calls exec or ends; 0: none
 	Together uint32 // 1: member of the family that arrived together, and goes home together
 	Touches  uint32 // 1 + the keeper's descriptor of the userfaultfd for anchored memory; 0: none
-	_        uint32
+	UID      uint32 // UID of the process at home, for the limits of its user
 }
 
 // Position and size of the table of members. A shadow's region has the ring at this offset.

@@ -206,7 +206,7 @@ func (h *Host) adoptMember(den *guest.Den, entry int, home id.Node, body region.
 	m := den.Keeper.Member(entry)
 	p := id.Process{Home: home, PID: id.HomePID(m.PID), Start: m.Start}
 	cmd, _ := procfs.Default.Cmdline(body.PID)
-	t := &Tenant{h: h, Command: strings.Join(cmd, " "), done: make(chan struct{}), held: make(chan struct{}, 1)}
+	t := &Tenant{h: h, uid: m.UID, Command: strings.Join(cmd, " "), Came: time.Now(), done: make(chan struct{}), held: make(chan struct{}, 1)}
 	ahead, _ := procfs.Default.ClockOffsets(body.PID) // an error means that the guest has ended
 	g, err := guest.New(guest.Options{Process: p, Epoch: id.Epoch(m.Epoch), PID: body.PID, Den: den, Entry: entry, Region: body.Region, Listener: listener,
 		Clocks: thaw.Clocks{Mono: int64(ahead.Monotonic), Boot: int64(ahead.Boottime), Real: body.Header().RealOffset}, Link: t, Log: h.Log, Code: h.Code})

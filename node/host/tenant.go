@@ -103,6 +103,7 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 			return nil
 		}
 		t.Guest = g
+		den.Keeper.Member(entry).UID = t.uid // for the next agent
 		ts = append(ts, t)
 	}
 	for _, t := range ts { // fill the company only when all tenants exist: they go home together

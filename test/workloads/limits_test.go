@@ -1,0 +1,63 @@
+package workloads
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"mosix/internal/config"
+	"mosix/internal/id"
+	"mosix/internal/lab"
+	"mosix/node/api"
+	"mosix/test/cluster"
+)
+
+// TestUserLimitAfterRestart: a new agent on the host counts adopted guests for their user, also
+// those that were forked there.
+func TestUserLimitAfterRestart(t *testing.T) {
+	c := cluster.Start(t, lab.Options{Name: "userlimit", Nodes: 2, Policy: "none",
+		Configure: func(_ id.Node, c *config.Config) { c.Guests.User.Most = 2 }})
+	start := func(as lab.As, line string) int {
+		out, err := c.Shell("n1", as, line+" > /dev/null 2>&1 & echo $!")
+		pid, err2 := strconv.Atoi(strings.TrimSpace(out))
+		if err != nil || err2 != nil {
+			t.Fatalf("%q, %v, %v", out, err, err2)
+		}
+		return pid
+	}
+	// move repeats a move to n2 until it succeeds, or the limit refuses it.
+	move := func(as lab.As, pid int) (moved bool) {
+		var r api.MigrateResult
+		var err error
+		if _, ok := cluster.Until(time.Minute, func() bool {
+			r, err = c.Migrate("n1", as, pid, "n2")
+			return err == nil && (r.Result == api.ResultMoved || strings.Contains(r.Refusals.String(), "at most 2"))
+		}); !ok {
+			t.Fatalf("move %d: %+v, %v", pid, r, err)
+		}
+		return r.Result == api.ResultMoved
+	}
+	// The shell waits for a line from the pipe. Then it forks a subshell, which waits for ever.
+	if out, err := c.Shell("n1", cluster.User1, "mkfifo go never"); err != nil {
+		t.Fatal(out, err)
+	}
+	if !move(cluster.User1, start(cluster.User1, "sh -c 'read x < go; (: > forked; read x < never); exit'")) {
+		t.Fatal("the first guest was refused")
+	}
+	if out, err := c.Shell("n1", cluster.User1, "echo > go; until [ -e forked ]; do sleep 0.05; done"); err != nil {
+		t.Fatal(out, err)
+	}
+	if _, err := c.AgentKill("n2"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.AgentStart("n2"); err != nil {
+		t.Fatal(err)
+	}
+	if move(cluster.User1, start(cluster.User1, "sleep 600")) {
+		t.Error("a third guest of user1 was accepted")
+	}
+	if user2 := (lab.As{User: "user2"}); !move(user2, start(user2, "sleep 600")) {
+		t.Error("the first guest of user2 was refused")
+	}
+}
