@@ -61,7 +61,7 @@ type journey struct {
 	pid             id.HomePID
 	to, name        string
 	allowPrivileged bool
-	asked           bool // the user gave --on, --select, --order or --portable
+	asked           bool // the user gave --on, --select or --order
 }
 
 const (

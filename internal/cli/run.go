@@ -42,8 +42,9 @@ tag("lab"). Sizes may have units, such as 8GiB.
 
 --portable is for clusters in which only some processors have AVX-512; other programs cannot move
 between them. It makes the C library, OpenSSL, OpenBLAS, NumPy, MKL, oneDNN, PyTorch, Node.js,
-.NET, Go and Java use only instructions that every processor with AVX2 has. If a program uses
-others all the same, it comes home when a node lacks them.
+.NET, Go and Java use only instructions that every processor with AVX2 has. For Go and Java
+this works only if COMMAND is the program itself, not a script or a job of a queue. If a program uses
+other instructions all the same, it comes home when a node lacks them.
 
 Exit status: the command's own; 125 if mosixctl failed before it started the command, 126 if the
 command cannot be executed, 127 if it was not found.
@@ -90,6 +91,9 @@ type wish struct {
 	portable        bool
 }
 
+// choosesNode reports whether the user chooses the node. Otherwise the policy does.
+func (w wish) choosesNode() bool { return w.on != "" || w.sel != "" || w.order != "" }
+
 // become replaces mosixctl by the command with execve, and returns only if that fails. The hidden
 // command run-mover asks the agent for the move. The mover must not be a child of this process,
 // because the command would then have a child that it never started.
@@ -122,7 +126,7 @@ func (a *app) become(ctx context.Context, w wish, args []string) error {
 		return exitWith(ExitNotStarted, fmt.Errorf("run: %w", err))
 	}
 	mover := exec.Command("/proc/self/exe", "--socket", a.socket, moverName, "--allow-privileged="+strconv.FormatBool(w.allowPrivileged),
-		"--started=false", "--asked="+strconv.FormatBool(w != wish{allowPrivileged: w.allowPrivileged}), "--", strconv.Itoa(os.Getpid()), on, args[0])
+		"--started=false", "--asked="+strconv.FormatBool(w.choosesNode()), "--", strconv.Itoa(os.Getpid()), on, args[0])
 	mover.Stderr = os.Stderr
 	mover.ExtraFiles = []*os.File{r}
 	if err := mover.Run(); err != nil {

@@ -130,6 +130,16 @@ func TestRunOnAsksForTheCommandsMove(t *testing.T) {
 	}
 }
 
+// Only a user who has chosen a node is told that a short command ended before its move.
+func TestChoosesNode(t *testing.T) {
+	for w, want := range map[wish]bool{{}: false, {portable: true}: false, {allowPrivileged: true}: false,
+		{on: "n2"}: true, {sel: "load < 1", portable: true}: true, {order: "load"}: true} {
+		if w.choosesNode() != want {
+			t.Errorf("%+v: want %v", w, want)
+		}
+	}
+}
+
 func TestMoverSaysWhyTheCommandStays(t *testing.T) {
 	c := exec.Command("sleep", "60")
 	if err := c.Start(); err != nil {
