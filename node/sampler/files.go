@@ -2,8 +2,10 @@ package sampler
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"strconv"
@@ -130,7 +132,7 @@ func (f *files) again(k *kept, path string) ([]byte, error) {
 	b, err := f.pread(k.fd)
 	if err != nil || len(b) == 0 {
 		f.drop(k)
-		return nil, fmt.Errorf("read %s: %w", path, err)
+		return nil, fmt.Errorf("read %s: %w", path, cmp.Or(err, io.ErrUnexpectedEOF))
 	}
 	return b, nil
 }
