@@ -281,7 +281,7 @@ func (b *builder) span(i, n int, data []byte) (int, bool) {
 	return off, true
 }
 
-// structure places data, which contains a pointer, for argument i. It returns the index in
+// structure lays out data, which contains a pointer, for argument i. It returns the index in
 // b.writes, which the pointer's fixup needs.
 func (b *builder) structure(i int, data []byte) (w int, ok bool) {
 	_, ok = b.span(i, len(data), data)
@@ -301,7 +301,7 @@ func (b *builder) read(at mem.Addr, n int) ([]byte, bool) {
 	return data, true
 }
 
-// input places n bytes for argument i, which the kernel will read.
+// input lays out n bytes for argument i, which the kernel will read.
 func (b *builder) input(i int, at mem.Addr, n int) bool {
 	data, ok := b.read(at, n)
 	if !ok {
@@ -324,7 +324,7 @@ func (b *builder) path(row *Row, i int, a Arg, at mem.Addr) bool {
 	return ok
 }
 
-// block places a structure or an array of n bytes.
+// block lays out a structure or an array of n bytes.
 func (b *builder) block(row *Row, i int, a Arg, at mem.Addr, n int) bool {
 	reads := a.Kind == StructIn || a.Kind == StructInOut || a.Kind == InArr || a.Kind == InOutArr
 	writes := a.Kind != StructIn && a.Kind != InArr
@@ -404,7 +404,7 @@ func (b *builder) sigset(i int, at mem.Addr, size uint64) bool {
 	return b.input(i, at, 8)
 }
 
-// sigmaskArg places the last argument of pselect6, a pointer and a size, and the signal mask that
+// sigmaskArg lays out the last argument of pselect6, a pointer and a size, and the signal mask that
 // it points to.
 func (b *builder) sigmaskArg(i int, at mem.Addr) bool {
 	pair, ok := b.read(at, 16)
@@ -433,7 +433,7 @@ func (b *builder) sigmaskArg(i int, at mem.Addr) bool {
 	return ok
 }
 
-// msgbuf places a System V message: a type and a text.
+// msgbuf lays out a System V message: a type and a text.
 func (b *builder) msgbuf(as *[6]Arg, i int, a Arg, at mem.Addr) bool {
 	n := b.args[a.Len]
 	if n > uint64(a.Max) {
@@ -460,7 +460,7 @@ func (b *builder) msgbuf(as *[6]Arg, i int, a Arg, at mem.Addr) bool {
 	return ok
 }
 
-// capability places the header or the data of capget and capset. The data has one element with
+// capability lays out the header or the data of capget and capset. The data has one element with
 // _LINUX_CAPABILITY_VERSION_1, and two with later versions.
 func (b *builder) capability(i int, a Arg, at mem.Addr) bool {
 	if a.Kind == CapHeader {

@@ -18,7 +18,7 @@ func dataAlign(at mem.Addr) int {
 // room returns how many bytes remain for a buffer with this alignment.
 func (b *builder) room(align int) int { return b.limit - (b.off+align-1)&^(align-1) }
 
-// data places the buffer of a transfer.
+// data lays out the buffer of a transfer.
 func (b *builder) data(as *[6]Arg, i int, a Arg, at mem.Addr) bool {
 	n := b.number(as, a.Len)
 	if n >= 1<<63 && b.cut { // the kernel rejects such a length before it uses the buffer
@@ -73,7 +73,7 @@ func (b *builder) data(as *[6]Arg, i int, a Arg, at mem.Addr) bool {
 	return true
 }
 
-// list places an array of count iovecs, and as many of their buffers as fit. at is the array's
+// list lays out an array of count iovecs, and as many of their buffers as fit. at is the array's
 // address in the guest. list returns the array's offset in the slot and the number of elements
 // placed. It calls the function out for each output buffer.
 func (b *builder) list(at mem.Addr, count int, reads bool, out func(a mem.Addr, off, n, skip int)) (off, n int, ok bool) {
@@ -175,7 +175,7 @@ func (b *builder) list(at mem.Addr, count int, reads bool, out func(a mem.Addr, 
 	return off, n, true
 }
 
-// vector places the iovecs of readv and writev.
+// vector lays out the iovecs of readv and writev, and their buffers, in the slot.
 func (b *builder) vector(i int, a Arg, at mem.Addr) bool {
 	count := b.args[a.Len]
 	if count > maxIOVecs {
@@ -206,7 +206,7 @@ const (
 	maxControl = 128 << 10
 )
 
-// message places the msghdr of sendmsg and recvmsg.
+// message lays out the msghdr of sendmsg and recvmsg.
 func (b *builder) message(i int, a Arg, at mem.Addr) bool {
 	hdr, ok := b.src.fixed(at, sizeMsghdr)
 	if !ok {
@@ -226,7 +226,7 @@ func (b *builder) message(i int, a Arg, at mem.Addr) bool {
 	return true
 }
 
-// header places the data to which the msghdr hdr points. at is the address of hdr in the guest, and
+// header lays out the data to which the msghdr hdr points. at is the address of hdr in the guest, and
 // off its offset in the slot. Lengths in hdr are lowered to fit the slot. For recvmmsg, least is
 // the smallest result that includes this message, and lenOff is the slot offset of its msg_len.
 // lenOff is -1 if the call's result is the length.
@@ -307,7 +307,7 @@ func (b *builder) header(hdr []byte, at mem.Addr, off int, reads bool, least int
 	return true
 }
 
-// messages places the array of sendmmsg and recvmmsg, with as many messages as fit. Only the first
+// messages lays out the array of sendmmsg and recvmmsg, with as many messages as fit. Only the first
 // message may be shortened.
 func (b *builder) messages(i int, a Arg, at mem.Addr) bool {
 	count := int(min(uint32(b.args[a.Len]), maxIOVecs))
@@ -351,7 +351,7 @@ func (b *builder) messages(i int, a Arg, at mem.Addr) bool {
 	return true
 }
 
-// sockIn places a socket address. An address that is too long is not read, because the kernel
+// sockIn lays out a socket address. An address that is too long is not read, because the kernel
 // rejects its length.
 func (b *builder) sockIn(i int, at mem.Addr, length uint64) bool {
 	n := int32(uint32(length))
@@ -362,7 +362,7 @@ func (b *builder) sockIn(i int, at mem.Addr, length uint64) bool {
 	return b.input(i, at, int(n))
 }
 
-// lengthCell places an in/out length argument. It holds the size of a buffer before the call, and
+// lengthCell lays out an in/out length argument. It holds the size of a buffer before the call, and
 // the length of the data after it.
 func (b *builder) lengthCell(arg uint8, when When, limit int32) (n int32, off int, ok bool) {
 	p := mem.Addr(b.args[arg])
@@ -392,7 +392,7 @@ func writesLength(row *Row, a Arg) bool {
 	return a.Kind == OptOut || row.Nr == getsockname || row.Nr == getpeername
 }
 
-// lengthOnly places only the length of a buffer that cannot be written. Home's kernel gets NULL for
+// lengthOnly lays out only the length of a buffer that cannot be written. Home's kernel gets NULL for
 // the buffer.
 func (b *builder) lengthOnly(a Arg) bool {
 	_, _, ok := b.lengthCell(a.Len, Always, maxSockopt)
@@ -406,7 +406,7 @@ func (b *builder) sockOut(i int, a Arg, at mem.Addr) bool {
 	return b.measured(i, a, at, OnSuccess, maxSockaddr)
 }
 
-// measured places an output buffer. args[a.Len] points to its in/out length.
+// measured lays out an output buffer. args[a.Len] points to its in/out length.
 func (b *builder) measured(i int, a Arg, at mem.Addr, when When, limit int32) bool {
 	n, cell, ok := b.lengthCell(a.Len, when, limit)
 	if !ok {

@@ -10,7 +10,7 @@ import (
 
 const maxHandle = 128 // maximum bytes in a file handle; for more the kernel returns EINVAL
 
-// handle places a struct file_handle. name_to_handle_at writes the size that it needs, even if it
+// handle lays out a struct file_handle. name_to_handle_at writes the size that it needs, even if it
 // fails.
 func (b *builder) handle(i int, a Arg, at mem.Addr) bool {
 	const head = 8
@@ -43,7 +43,7 @@ func (b *builder) handle(i int, a Arg, at mem.Addr) bool {
 	return ok
 }
 
-// sized places a structure whose first 32-bit word is its size. For size 0 the kernel assumes the
+// sized lays out a structure whose first 32-bit word is its size. For size 0 the kernel assumes the
 // smallest size that it knows. It refuses sizes above a page, and may write the size that it
 // accepts into that word.
 func (b *builder) sized(i int, at mem.Addr) bool {
@@ -72,7 +72,7 @@ func (b *builder) sized(i int, at mem.Addr) bool {
 	return ok
 }
 
-// mqEvent places the sigevent of mq_notify. With SIGEV_THREAD its value points to a cookie, which
+// mqEvent lays out the sigevent of mq_notify. With SIGEV_THREAD its value points to a cookie, which
 // the kernel sends to a socket.
 func (b *builder) mqEvent(i int, at mem.Addr) bool {
 	const notify, thread, cookie = 12, 2, 32
@@ -102,7 +102,7 @@ func (b *builder) mqEvent(i int, at mem.Addr) bool {
 	return ok
 }
 
-// xattr places the xattr_args of setxattrat and getxattrat.
+// xattr lays out the xattr_args of setxattrat and getxattrat.
 func (b *builder) xattr(i int, a Arg, at mem.Addr) bool {
 	const size = 16
 	switch n := b.args[a.Len]; {
@@ -146,7 +146,7 @@ func (b *builder) xattr(i int, a Arg, at mem.Addr) bool {
 	return ok
 }
 
-// ifConf places the struct ifconf of SIOCGIFCONF.
+// ifConf lays out the struct ifconf of SIOCGIFCONF.
 func (b *builder) ifConf(i int, at mem.Addr) bool {
 	const size, most = 16, 64 << 10
 	conf, ok := b.read(at, size)
