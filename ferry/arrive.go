@@ -193,7 +193,7 @@ func (h *expected) layout(payload []byte) error {
 func (h *expected) clear(as []image.Area) error {
 	for _, a := range as {
 		if a.Overlaps(h.Region.Range()) {
-			return fmt.Errorf("the guest has an area %v where the shared page is", a.Range)
+			return fmt.Errorf("the guest's area %v overlaps the shared page", a.Range)
 		}
 	}
 	return nil

@@ -48,13 +48,13 @@ func (e *Env) awaitClocks(f *image.Family, c thaw.Clocks, late [3]int64) {
 		wait := behind(f, late, now, coarseLate())
 		held := time.Since(t0)
 		if left := longestWait - held; wait > left {
-			e.Log.Warn("a clock of the process goes back: it was too far ahead on the other node to wait for", "process", f.Process, "ahead", wait, "held", longestWait)
+			e.Log.Warn("a clock of the process steps back: the other node's clock was too far ahead to wait for this one", "process", f.Process, "ahead", wait, "held", longestWait)
 			time.Sleep(left)
 			return
 		}
 		if wait <= 0 {
 			if held > time.Millisecond {
-				e.Log.Debug("held until the clocks of this node had caught up", "process", f.Process, "for", held)
+				e.Log.Debug("delayed a process until the clocks of this node had caught up", "process", f.Process, "for", held)
 			}
 			return
 		}

@@ -92,7 +92,7 @@ func (m *source) plant(t *traveller) error {
 		return err
 	}
 	if m.env.Rounds > 0 && freeze.ReadsDirectly(p.PID) {
-		m.env.Log.Info("cannot track what the process reads with O_DIRECT; moving by stop-and-copy", "process", t.id)
+		m.env.Log.Info("cannot track pages that are filled by O_DIRECT reads; moving by stop-and-copy", "process", t.id)
 		m.stopAndCopy()
 	}
 	t.diskReads = freeze.DiskReads(p.PID)

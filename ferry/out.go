@@ -735,7 +735,7 @@ func (m *source) commit(f0 time.Time) error {
 		return m.giveUp(err)
 	}
 	_, _ = m.on(migrator.Lost)
-	return fmt.Errorf("sent Commit and got no answer; where the process runs is decided within %v, when the guest's lease has ended: %w", m.env.MoveLease+2*time.Second, err)
+	return fmt.Errorf("sent Commit and got no answer; the end of the guest's lease, within %v, decides where the process runs: %w", m.env.MoveLease+2*time.Second, err)
 }
 
 func (m *source) peer() id.Node {
