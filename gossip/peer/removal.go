@@ -26,7 +26,7 @@ func (p *Peer) Remove(raw []byte) error {
 		}
 	}
 	if len(missed) > 0 {
-		p.log.Info("not all nodes have learned at once that a node was removed", "err", errors.Join(missed...))
+		p.log.Info("the removal of a node has not reached all nodes yet", "err", errors.Join(missed...))
 	}
 	return nil
 }
@@ -44,7 +44,7 @@ func (p *Peer) learn(raw []byte) error {
 		return err
 	}
 	if err != nil {
-		p.log.Error("cannot save the removal of a node: it holds until this agent ends", "node", r.Name, "err", err)
+		p.log.Error("cannot save the removal of a node: the removal is forgotten when this agent ends", "node", r.Name, "err", err)
 	}
 	p.table.remove()
 	p.log.Warn("a node was removed from the cluster", "node", r.Name)

@@ -129,7 +129,7 @@ func (t *table) verifyLocked(n *memberlist.Node) (meta, identity.Certificate, er
 	case !signedBy(n.Meta, cert.Key):
 		err = fmt.Errorf("%w: the signature is not %s's", errOther, cert.Name)
 	case addr.Unmap() != m.Addr.Unmap() || n.Port != m.Port:
-		err = fmt.Errorf("%w: it names %s:%d, but came as %s:%d", errOther, m.Addr, m.Port, addr, n.Port)
+		err = fmt.Errorf("%w: the metadata names %s:%d, but the member's address is %s:%d", errOther, m.Addr, m.Port, addr, n.Port)
 	case !m.Addr.IsValid() || m.Addr.IsUnspecified() || m.Addr.IsMulticast() || m.Port == 0:
 		err = fmt.Errorf("%w: %s:%d is not a valid node address", errMeta, m.Addr, m.Port)
 	case cert.Name == t.self && !bytes.Equal(cert.Key, t.selfKey):
@@ -343,12 +343,12 @@ func (t *table) accept(raw []byte) (envelope, error) {
 		return envelope{}, fmt.Errorf("from %q: %w", e.From, transport.ErrNotMember)
 	}
 	if !sealedBy(raw, t.self, cert.Key) {
-		return envelope{}, fmt.Errorf("from %q: forged", e.From)
+		return envelope{}, fmt.Errorf("datagram from %q: its signature is invalid", e.From)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !x.seen.fresh(e.Seq) {
-		return envelope{}, fmt.Errorf("from %q: repeated", e.From)
+		return envelope{}, fmt.Errorf("datagram from %q: it is a replay", e.From)
 	}
 	return e, nil
 }
