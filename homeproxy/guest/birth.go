@@ -177,7 +177,7 @@ func (g *Guest) makeClone(c *call, b *homeBirth) {
 	}
 }
 
-var errAskAgain = errors.New("the thread was not in its call when it stopped")
+var errAskAgain = errors.New("the thread stopped outside of its clone call")
 
 // cloneStopped stops the thread of c and makes it create b. The caller holds traceMu.
 func (g *Guest) cloneStopped(c *call, b *homeBirth) error {

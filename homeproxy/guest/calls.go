@@ -109,7 +109,7 @@ func (g *Guest) restartUnnotified(ts ...*tracer.Thread) {
 
 func (g *Guest) proceed(id uint64) {
 	if err := kern.NotifSend(g.listener, id, 0, true); err != nil && !errors.Is(err, kern.ENOENT) {
-		g.log.Warn("cannot let a guest's call through", "process", g.Process, "err", err)
+		g.log.Warn("cannot let the host's kernel execute a guest's call", "process", g.Process, "err", err)
 	}
 }
 

@@ -17,7 +17,7 @@ func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, er
 		return nil, err
 	}
 	if !g.flushBehind(quit) {
-		return nil, errors.New("home does not confirm what the process has written")
+		return nil, errors.New("home does not confirm the writes of the process")
 	}
 	g.flushPositions(quit, false)
 	for waiting := g.aside.Load(); waiting != nil && g.aside.Load() == waiting; time.Sleep(50 * time.Microsecond) {

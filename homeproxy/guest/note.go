@@ -259,7 +259,7 @@ func (g *Guest) decideLast() {
 	if b := g.Den.noteOf(tid); b != nil && le.Uint64(b[16:]) == n.ID {
 		return
 	}
-	g.log.Info("taking over a call that an earlier agent had just received", "process", g.Process, "thread", tid, "call", n.Nr)
+	g.log.Info("handling a seccomp notification that the earlier agent left unanswered", "process", g.Process, "thread", tid, "call", n.Nr)
 	g.decide(n)
 }
 

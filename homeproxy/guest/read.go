@@ -59,7 +59,7 @@ func (g *Guest) Fetched(data []byte) error {
 	defer g.mu.Unlock()
 	f, ok := g.names.open.fetches.Arrived(len(data))
 	if !ok {
-		return fmt.Errorf("home has sent %d bytes of a file that this host has not asked for", len(data))
+		return fmt.Errorf("home sent %d bytes of a file without a request from this host", len(data))
 	}
 	g.traffic.Bytes += uint64(len(data))
 	g.arrivedLocked(f, data)

@@ -314,7 +314,7 @@ func (g *Guest) setLimit(c *call, what uint32, at uint64) {
 				soft, hard = thaw.Beside(soft, g.Region), thaw.Beside(hard, g.Region)
 			}
 			if err := kern.SetLimit(g.PID, int(what), soft, hard); err != nil && !kern.IsGone(err) {
-				g.log.Warn("cannot set a limit on a guest that it has set for itself", "process", g.Process, "err", err)
+				g.log.Warn("cannot apply a guest's own setrlimit call on this host", "process", g.Process, "err", err)
 			}
 		}
 	}
