@@ -38,7 +38,7 @@ func (s *Shadow) Bear(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
 	}
 	b, ok := homeproxy.ParseBirth(req)
 	if !ok {
-		return fmt.Errorf("thread %d of %v asks for a clone that no honest host sends: flags %#x", tid, s.Process, req.Args[0])
+		return fmt.Errorf("thread %d of %v asks for a clone with invalid flags %#x", tid, s.Process, req.Args[0])
 	}
 	j := &job{seq: seq, nr: abi.SysClone, started: time.Now(), birth: &b}
 	j.then = func(ret int64) { s.endBirth(sl, j, ret) }

@@ -190,7 +190,7 @@ func (s *Shadow) clearSocketError(sl *slot, rax int64) {
 	}
 	fd := int(int32(sl.job.args[0]))
 	if e, err := freeze.Forgive(s.pidfd, fd); err == nil && e != 0 {
-		s.log.Warn("a program will not see an error of its socket, which this agent has read", "process", s.Process, "fd", fd, "error", int(e))
+		s.log.Warn("an error of a program's socket is lost: this agent has cleared it by reading SO_ERROR", "process", s.Process, "fd", fd, "error", int(e))
 	}
 }
 

@@ -102,7 +102,7 @@ func (n *Names) walk(l lesson, base string, root, cwd *known.Place, q known.Ques
 	return nil, errors.New("its path is too long")
 }
 
-var errChanged = errors.New("a name on the way has changed")
+var errChanged = errors.New("a component of its path has changed")
 
 func (n *Names) step(l lesson, base string, need known.Need, p *known.Place) error {
 	switch need {
@@ -326,7 +326,7 @@ func (n *Names) watched(p *known.Place, add func() (wd int32, sole bool, err err
 	}
 	wd, sole, err := add()
 	if err != nil {
-		n.log.Debug("cannot watch a name; hosts ask for it each time", "path", p.Path(), "err", err)
+		n.log.Debug("cannot watch a path with inotify; hosts cannot cache answers about it", "path", p.Path(), "err", err)
 		return err
 	}
 	n.tree.Watched(p, wd, sole)

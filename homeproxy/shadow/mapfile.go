@@ -182,7 +182,7 @@ func (s *Shadow) openArea(a image.Area) (*os.File, error) {
 	case !fi.Mode().IsRegular():
 		return nil, errors.New("it is not a regular file")
 	case fs.Type == fsFUSE, fs.Type == fsHuge, fs.Type == fsProc, fs.Type == fsSysfs:
-		return nil, fmt.Errorf("its file system has the type %#x", fs.Type)
+		return nil, fmt.Errorf("its file system (type %#x) is FUSE, hugetlbfs, proc or sysfs, which a guest cannot map", fs.Type)
 	}
 	return os.Open(path)
 }

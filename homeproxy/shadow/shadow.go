@@ -516,7 +516,7 @@ func (s *Shadow) start(sl *slot, j *job) {
 	}
 	for _, ip := range j.plan.InPlace {
 		if _, err := s.mem.WriteAt(ip.Data, int64(ip.Addr)); err != nil {
-			s.log.Warn("cannot fill memory for a call", "process", s.Process, "at", ip.Addr, "err", err)
+			s.log.Warn("cannot write the input of a system call into the shadow", "process", s.Process, "at", ip.Addr, "err", err)
 		}
 	}
 	s.issue(sl, j.seq, uint64(j.plan.Nr), j.plan.Args, j.masked, j.mask)
