@@ -51,7 +51,7 @@ func (b *Book) New(valid time.Duration, machines int) (Secret, error) {
 		return Secret{}, err
 	}
 	if len(all) >= maxTokens {
-		return Secret{}, fmt.Errorf("there are %d valid tokens already; wait until some expire, or remove %s", len(all), b.path)
+		return Secret{}, fmt.Errorf("%d tokens are valid, which is the maximum; wait until some expire, or remove %s", len(all), b.path)
 	}
 	var s Secret
 	rand.Read(s[:]) // never fails

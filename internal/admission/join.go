@@ -69,7 +69,7 @@ func ask(ctx context.Context, t Token, addr, stateDir string, key ed25519.Privat
 	j := Joined{By: by, Members: a.Members, Clock: time.Until(a.Now)}
 	p := identity.Papers{Certificate: a.Certificate, Authority: authority, ClusterKey: a.ClusterKey}
 	if err := p.Store(stateDir, key.Public().(ed25519.PublicKey)); err != nil {
-		return j, fmt.Errorf("%w: %s has sent papers that are of no use here: %w (its clock is %v ahead)", ErrRefused, by, err, j.Clock.Round(time.Second))
+		return j, fmt.Errorf("%w: %s sent a certificate or key that this machine cannot use: %w (its clock is %v ahead)", ErrRefused, by, err, j.Clock.Round(time.Second))
 	}
 	return j, nil
 }
@@ -82,7 +82,7 @@ func certified(c net.Conn, want Fingerprint, key ed25519.PublicKey) (id.Node, ed
 		return "", nil, err
 	}
 	if len(p.Authority) != ed25519.PublicKeySize || FingerprintOf(p.Authority) != want {
-		return "", nil, errors.New("the node there belongs to another cluster than the token")
+		return "", nil, errors.New("the node at that address belongs to another cluster than the token")
 	}
 	cert, err := identity.DecodeCertificate(p.Certificate)
 	if err == nil {
@@ -92,7 +92,7 @@ func certified(c net.Conn, want Fingerprint, key ed25519.PublicKey) (id.Node, ed
 		return "", nil, err
 	}
 	if !cert.Key.Equal(key) {
-		return "", nil, errors.New("the node there shows the certificate of another node")
+		return "", nil, errors.New("the node at that address shows the certificate of another node")
 	}
 	return cert.Name, p.Authority, nil
 }

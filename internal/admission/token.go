@@ -25,7 +25,7 @@ const (
 )
 
 // ErrToken means that a text is not a token.
-var ErrToken = errors.New("this is no token of mosix")
+var ErrToken = errors.New("this is not a mosix token")
 
 // Token lets a machine join a cluster. Its text is "mosix-", followed by these fields in base64url
 // (the numbers are sizes in bytes):
