@@ -223,7 +223,7 @@ func (b *benchMove) watched(ctx context.Context, p *probe.Process, to, strategy 
 	case <-ctx.Done():
 		return aMove{}, context.Cause(ctx)
 	case w := <-ended:
-		return aMove{}, cmp.Or(w.err, errors.New("the program has stopped looking at the clock"))
+		return aMove{}, cmp.Or(w.err, errors.New("the measured program stopped reading the clock before the move began"))
 	case <-time.After(settle):
 	}
 	asked := time.Since(began)

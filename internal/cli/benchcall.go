@@ -84,7 +84,7 @@ func planCalls(b *benchPair) ([]*benchItem, error) {
 	b.after = func() error {
 		got, err := os.ReadFile(written)
 		if want := b.repeat * callOften * len(block); err == nil && !bytes.Equal(got, bytes.Repeat(block, min(want, callFileBytes)/len(block))) {
-			err = fmt.Errorf("the file that the program has written has %d bytes, and not what was written", len(got))
+			err = fmt.Errorf("the output file of the measured program has the wrong content (%d bytes)", len(got))
 		}
 		return err
 	}
@@ -146,7 +146,7 @@ const execsOnce = 10
 func planExec(b *benchPair) ([]*benchItem, error) {
 	path, err := exec.LookPath("true")
 	if err != nil {
-		return nil, fmt.Errorf("bench exec starts the program true: %w", err)
+		return nil, fmt.Errorf("bench exec needs the program true in PATH: %w", err)
 	}
 	p := b.program
 	status, name := p.Room(8), p.Text(path)

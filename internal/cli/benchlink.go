@@ -35,7 +35,7 @@ func (l *benchLink) measure(ctx context.Context, bytes uint64) []time.Duration {
 	x, err := l.client().Link(ctx, q)
 	if err != nil || len(x.RoundTripsUS) != q.Pings {
 		l.off = true
-		fmt.Fprintln(l.err, "mosixctl: no figures for TLS:", cmp.Or(err, errors.New("the agent has sent too few")))
+		fmt.Fprintln(l.err, "mosixctl: no figures for TLS:", cmp.Or(err, errors.New("the agent reported too few round trips")))
 		return nil
 	}
 	if bytes > 0 {

@@ -88,7 +88,7 @@ func benchTarget(st api.Status, to string) (id.Node, error) {
 		return n.Self || n.State != api.NodeAlive || to != "" && string(n.Name) != to
 	})
 	if len(nodes) == 0 {
-		return "", errors.New("no other node is alive that could take the program; see mosixctl status")
+		return "", errors.New("no other node is alive to take the program; see mosixctl status")
 	}
 	return slices.MinFunc(nodes, func(x, y api.Node) int { return cmp.Compare(x.Load, y.Load) }).Name, nil
 }

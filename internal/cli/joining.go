@@ -48,7 +48,7 @@ func (a *app) makeCluster(c *cobra.Command, file string) error {
 		return err
 	}
 	return show(a, t, nil, func(t api.Token) error {
-		fmt.Fprintf(a.out, "The cluster has one node, %s. On each machine that has mosix installed and is to join, run:\n\n", conf.Name)
+		fmt.Fprintf(a.out, "The cluster has one node, %s. To add a machine, install mosix there and run:\n\n", conf.Name)
 		a.printToken(t, 0)
 		return nil
 	})

@@ -56,7 +56,7 @@ func (a *app) homeClient(ctx context.Context, home id.Node) (*control.Client, er
 	case err != nil:
 		return nil, err
 	case i < 0:
-		return nil, usagef("node %q: %w; mosixctl status lists them", home, control.ErrNoNode)
+		return nil, usagef("node %q: %w; mosixctl status lists the nodes", home, control.ErrNoNode)
 	case st.Nodes[i].Self:
 		return a.client(), nil
 	}
