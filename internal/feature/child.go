@@ -28,7 +28,7 @@ type child struct {
 const scratchSize = 16 * mem.PageSize
 
 // errChildGone says that the child has ended instead of returning from a call.
-var errChildGone = errors.New("the process on which it was tried has ended")
+var errChildGone = errors.New("the test process has ended")
 
 // withChild runs fn with a child. It locks the calling goroutine to its thread, because ptrace
 // binds a tracee to a thread.
@@ -39,7 +39,7 @@ func withChild(fn func(c *child) error) error {
 		Sys: &syscall.SysProcAttr{Ptrace: true, Pdeathsig: syscall.SIGKILL},
 	})
 	if err != nil {
-		return fmt.Errorf("start a process to try it on: %w", err)
+		return fmt.Errorf("start a test process: %w", err)
 	}
 	tracees := []int{pid}
 	defer func() {

@@ -211,7 +211,7 @@ func (c *child) notify(listener *os.File) (n kern.Notif, err error) {
 	}
 	const limit = 30 * time.Second // a busy machine can need more than a second
 	if in, _ := kern.PollIn(listener, limit); !in {
-		return n, fmt.Errorf("a notified call did not arrive within %v", limit)
+		return n, fmt.Errorf("the seccomp notification did not arrive within %v", limit)
 	}
 	return n, kern.NotifRecv(listener, &n)
 }
