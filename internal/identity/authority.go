@@ -27,7 +27,7 @@ type Authority struct {
 func NewAuthority(dir string) (*Authority, error) {
 	path := filepath.Join(dir, AuthorityKeyFile)
 	if _, err := os.Lstat(path); err == nil {
-		return nil, fmt.Errorf("make an authority: %s exists already and was not changed; use it, or another directory", path)
+		return nil, fmt.Errorf("make an authority: %s already exists and was not changed; use it, or another directory", path)
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("make an authority: %w", err)
 	}

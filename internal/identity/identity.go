@@ -129,7 +129,7 @@ func (i *Identity) Reload() (changed bool, err error) {
 	defer i.mu.Unlock()
 	switch {
 	case next.Name() != i.Name() || next.PeerID() != i.PeerID():
-		return false, fmt.Errorf("%s now belongs to node %s with peer ID %s, before to %s with %s: restart the agent to use it", i.dir, next.Name(), next.PeerID(), i.Name(), i.PeerID())
+		return false, fmt.Errorf("%s now belongs to node %s with peer ID %s, instead of %s with %s: restart the agent to use it", i.dir, next.Name(), next.PeerID(), i.Name(), i.PeerID())
 	case !next.Authority.Equal(i.Authority) || !bytes.Equal(next.ClusterKey, i.ClusterKey):
 		return false, fmt.Errorf("%s or %s in %s was replaced: restart the agent to join the other cluster", AuthorityPubFile, ClusterKeyFile, i.dir)
 	case bytes.Equal(next.raw, i.raw):

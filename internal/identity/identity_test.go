@@ -63,7 +63,7 @@ func TestAuthorityIsKeptAndNeverReplaced(t *testing.T) {
 	if err != nil || !b.Public().Equal(a.Public()) {
 		t.Fatalf("loaded another authority: %v", err)
 	}
-	if _, err := identity.NewAuthority(dir); err == nil || !strings.Contains(err.Error(), "exists already") {
+	if _, err := identity.NewAuthority(dir); err == nil || !strings.Contains(err.Error(), "already exists") {
 		t.Errorf("a second NewAuthority in the same place: %v", err)
 	}
 	if fi, err := os.Stat(filepath.Join(dir, identity.AuthorityKeyFile)); err != nil || fi.Mode().Perm() != 0o600 {

@@ -148,7 +148,7 @@ func (i *Identity) Remove(raw []byte) (r Removal, fresh bool, err error) {
 	}
 	all := slices.DeleteFunc(slices.Clone(i.removed), func(x Removal) bool { return x.sameNode(r) || !now.Before(x.Until) })
 	if len(all) >= MaxRemovals {
-		return r, false, fmt.Errorf("removal of %s: this node knows %d already, the maximum", r.Name, MaxRemovals)
+		return r, false, fmt.Errorf("removal of %s: this node already knows %d removals, the maximum", r.Name, MaxRemovals)
 	}
 	i.removed = append(all, r)
 	return r, true, i.saveRemovedLocked()
@@ -227,7 +227,7 @@ func (i *Identity) Check(raw []byte, now time.Time) (Certificate, error) {
 	}
 	if c.Warrant != nil {
 		if gone := i.notRemovedLocked("", c.Warrant.Key, c.Warrant.Serial); gone != nil {
-			return c, fmt.Errorf("the node that has admitted it: %w", gone)
+			return c, fmt.Errorf("the admitting node: %w", gone)
 		}
 	}
 	return c, err

@@ -56,7 +56,7 @@ func (w Warrant) verify(authority ed25519.PublicKey, now time.Time) error {
 		return ErrForged
 	}
 	if !now.Before(w.Expires) {
-		return fmt.Errorf("the warrant of the node that has signed it: %w", ErrExpired)
+		return fmt.Errorf("the warrant of the signing node: %w", ErrExpired)
 	}
 	return nil
 }
