@@ -28,7 +28,7 @@ func (n *nodeInit) exec(c conn, req *execRequest, files []*os.File) {
 	err := shareEtc()
 	n.etc.Unlock()
 	if err != nil {
-		n.log.Warn("cannot add all files of the machine's /etc to the node's", "err", err)
+		n.log.Warn("cannot add all files of the machine's /etc to the node's /etc", "err", err)
 	}
 	passwd, err := os.ReadFile("/etc/passwd")
 	if err != nil {

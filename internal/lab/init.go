@@ -140,7 +140,7 @@ func (n *nodeInit) serve(l *net.UnixListener) error {
 		if err != nil {
 			// Too many open files, or no memory. The node keeps running, and the next attempt may
 			// succeed.
-			n.log.Error("accept on init.sock", "err", err)
+			n.log.Error("cannot accept on init.sock", "err", err)
 			time.Sleep(100 * time.Millisecond)
 			continue
 		}
@@ -159,7 +159,7 @@ func (n *nodeInit) handle(c conn) {
 	}()
 	if err != nil {
 		if !errors.Is(err, io.EOF) {
-			n.log.Error("read a request", "err", err)
+			n.log.Error("cannot read a request", "err", err)
 		}
 		return
 	}
@@ -199,7 +199,7 @@ func (n *nodeInit) handle(c conn) {
 		err = c.send(r, 0)
 	}
 	if err != nil && !errors.Is(err, syscall.EPIPE) { // EPIPE: the client is gone
-		n.log.Error("answer a request", "op", req.Op, "err", err)
+		n.log.Error("cannot answer a request", "op", req.Op, "err", err)
 	}
 }
 

@@ -115,7 +115,7 @@ func (p *processes) signal(c *child, target int, sig syscall.Signal) {
 		return
 	}
 	if err := syscall.Kill(target, sig); err != nil {
-		p.log.Error("send a signal", "to", target, "signal", sig, "err", err)
+		p.log.Error("cannot send a signal", "to", target, "signal", sig, "err", err)
 	}
 }
 
