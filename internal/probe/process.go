@@ -136,7 +136,7 @@ func (p *Process) ask(q request) (answer, []int64, error) {
 		return a, nil, fmt.Errorf("the measured program has ended: %w", err)
 	}
 	if a.Samples < 0 || a.Samples > maxSamples {
-		return a, nil, fmt.Errorf("the measured program says that it has %d samples", a.Samples)
+		return a, nil, fmt.Errorf("the measured program reports an invalid number of samples, %d", a.Samples)
 	}
 	samples := make([]int64, a.Samples)
 	if err := binary.Read(p.out, binary.LittleEndian, samples); err != nil {
