@@ -300,7 +300,7 @@ func ParseTimers(b []byte) (out []Timer, err error) {
 			return
 		}
 		if len(out) == 0 {
-			s.err = errors.New("it stands before the first timer")
+			s.err = errors.New("the line precedes the first ID line")
 			return
 		}
 		switch t := &out[len(out)-1]; string(key) {
