@@ -245,7 +245,7 @@ func (p *Process) timespecAt(tid int) (mem.Addr, error) {
 	i, ok := p.timespecs[tid]
 	if !ok {
 		if i = len(p.timespecs); i == SpareBytes/size {
-			return 0, fmt.Errorf("cannot shorten a wait: %d other threads have one", i)
+			return 0, fmt.Errorf("cannot shorten a wait: %d other threads use all the room for timeouts", i)
 		}
 		if p.timespecs == nil {
 			p.timespecs = map[int]int{}
