@@ -313,7 +313,7 @@ func (c *directConn) Recheck() error {
 	n := c.road.net
 	name, _, err := judge(n.cred, c.hello, c.key, c.proto, n.tolerate)
 	if err == nil && name != c.peer {
-		err = fmt.Errorf("%w: it was %s", ErrNotMember, c.peer)
+		err = fmt.Errorf("%w: its certificate no longer names %s", ErrNotMember, c.peer)
 	}
 	if err != nil || c.accepted {
 		return err
