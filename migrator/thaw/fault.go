@@ -58,7 +58,7 @@ func OfRuntime(mask uint64) bool {
 // unblockIllegal unblocks SIGILL in thread th, whose TID on this host is tid.
 func unblockIllegal(g *region.Region, th *image.Thread, tid int) error {
 	if !abi.BlocksAll(th.Mask) {
-		return fmt.Errorf("thread %d blocks SIGILL, which must bring it home for instructions that this processor lacks", th.TID)
+		return fmt.Errorf("thread %d blocks SIGILL; the agent needs that signal to notice instructions that this processor lacks", th.TID)
 	}
 	for i := range g.Unblocked() {
 		if e := &g.Unblocked()[i]; e.Load() == 0 {
@@ -67,7 +67,7 @@ func unblockIllegal(g *region.Region, th *image.Thread, tid int) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("more than %d threads block SIGILL, which must bring them home for instructions that this processor lacks", stub.Unblocked)
+	return fmt.Errorf("more than %d threads block SIGILL; the agent needs that signal to notice instructions that this processor lacks", stub.Unblocked)
 }
 
 // IsUnblocked reports whether a thread, whose TID on this host is tid, blocks SIGILL at home but

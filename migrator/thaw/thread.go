@@ -139,13 +139,13 @@ func restoreThread(t *tracer.Thread, th *image.Thread, fresh bool) error {
 	}
 	out, err := t.Batch(calls)
 	if err != nil {
-		return fmt.Errorf("restore what thread %d had registered with the kernel: %w", th.TID, err)
+		return fmt.Errorf("restore the kernel state of thread %d: %w", th.TID, err)
 	}
 	for i, ret := range out {
 		// At home, EBUSY means that the rseq area is still registered, which is no error.
 		there := !fresh && calls[i].Nr == abi.SysRseq && ret == -int64(kern.EBUSY)
 		if abi.IsErr(ret) && !there {
-			return fmt.Errorf("restore what thread %d had registered with the kernel: system call %d: %w", th.TID, calls[i].Nr, kern.Errno(-ret))
+			return fmt.Errorf("restore the kernel state of thread %d: system call %d: %w", th.TID, calls[i].Nr, kern.Errno(-ret))
 		}
 	}
 	if err := restoreRegisters(t, th, fresh); err != nil {

@@ -54,7 +54,7 @@ func unite(p *tracer.Process, l *tracer.Thread, areas []image.Area) error {
 			continue // the area is already a single VMA
 		}
 		if err := remap(p, l, pm, a, c.Prot); err != nil {
-			return fmt.Errorf("make %v one area again: %w", a.Range, err)
+			return fmt.Errorf("merge the parts of area %v: %w", a.Range, err)
 		}
 	}
 	return nil
