@@ -85,7 +85,7 @@ func (n *Node) adopt() error {
 			}
 		}
 		if err != nil && !errors.Is(err, tracer.ErrGone) {
-			n.log.Error("cannot adopt a process that an earlier agent has left", "pid", f.PID, "state", state, "err", err)
+			n.log.Error("cannot adopt a process of an earlier agent", "pid", f.PID, "state", state, "err", err)
 		}
 	}
 	return nil

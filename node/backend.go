@@ -201,7 +201,7 @@ func (n *Node) Migrate(ctx context.Context, asker control.Asker, req api.Migrate
 	default:
 		var ok bool
 		if o.To, ok = n.member(ctx, req.To); !ok {
-			return api.MigrateResult{}, fmt.Errorf("node %q: %w; mosixctl status lists them", req.To, control.ErrNoNode)
+			return api.MigrateResult{}, fmt.Errorf("node %q: %w; mosixctl status lists the nodes", req.To, control.ErrNoNode)
 		}
 	}
 	return n.home.Move(context.WithoutCancel(ctx), p, o), nil

@@ -332,7 +332,7 @@ func (n *Node) decide() {
 	v := b.view()
 	d := b.policy.Decide(v, now(), b.rng)
 	n.met.Decided(len(d.Moves) > 0)
-	n.log.Debug("decided", "moves", len(d.Moves), "why", d.Why)
+	n.log.Debug("the policy has decided", "moves", len(d.Moves), "why", d.Why)
 	n.logDecisions(v, d)
 	for _, m := range d.Moves {
 		x := b.start(m)
@@ -368,7 +368,7 @@ func (b *balance) act(ctx context.Context, m balancer.Move, x balancer.Attempt) 
 		}
 		m.To = to
 	}
-	n.log.Info("the balancer moves", "process", m.Process, "to", m.To, "reason", m.Reason)
+	n.log.Info("the balancer starts a move", "process", m.Process, "to", m.To, "reason", m.Reason)
 	t0 := time.Now()
 	var bytes uint64
 	if m.Process.Home == n.name {
@@ -377,7 +377,7 @@ func (b *balance) act(ctx context.Context, m balancer.Move, x balancer.Attempt) 
 			res := n.home.Move(ctx, m.Process, home.Order{To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Asker: eligible.OwnerOf(f), Auto: true, Relief: m.Offer.Relief, Load: m.Offer.Load, Ready: m.Offer.Ready})
 			result, bytes = res.Result, res.Bytes
 			if result != api.ResultMoved {
-				n.log.Info("a process that the balancer wanted to move has not moved", "process", m.Process, "to", m.To, "result", result, "refusals", res.Refusals.String(), "err", res.Error)
+				n.log.Info("a move of the balancer failed or was refused", "process", m.Process, "to", m.To, "result", result, "refusals", res.Refusals.String(), "err", res.Error)
 			}
 		}
 	} else {

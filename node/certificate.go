@@ -34,7 +34,7 @@ func (n *Node) watchCertificate() {
 		changed, err := n.ident.Reload()
 		switch {
 		case changed:
-			n.log.Info("uses a renewed certificate", "until", n.ident.Current().Expires)
+			n.log.Info("this node uses a renewed certificate", "until", n.ident.Current().Expires)
 			n.event(api.Event{Kind: api.EventHost, To: n.name, Text: fmt.Sprintf("%s uses a renewed certificate, until %s", n.name, n.ident.Current().Expires.Local().Format(time.DateTime))})
 			if err := n.peer.Renewed(5 * time.Second); err != nil {
 				n.log.Info("not all nodes may know the renewed certificate yet", "err", err)

@@ -212,6 +212,6 @@ func (b *balance) fetch(ask []id.Node, self balancer.Node) {
 	var res api.MigrateResult
 	if err := n.ask(ctx, ask[best], request{Op: opGive, Process: m.Process}, &res); err != nil || res.Result != api.ResultMoved {
 		b.cancel(m.Process)
-		n.log.Info("a process that this idle node wanted to take over has not come", "process", m.Process, "from", ask[best], "result", res.Result, "err", err)
+		n.log.Info("a move to this idle node failed or was refused", "process", m.Process, "from", ask[best], "result", res.Result, "err", err)
 	}
 }

@@ -46,11 +46,11 @@ func (o linkOrder) encode() []byte {
 
 func decodeLinkOrder(b []byte) (linkOrder, error) {
 	if len(b) != linkOrderSize {
-		return linkOrder{}, errors.New("malformed order to measure the connection")
+		return linkOrder{}, errors.New("malformed request to measure the connection")
 	}
 	o := linkOrder{Pings: binary.BigEndian.Uint32(b[4:]), Bytes: binary.BigEndian.Uint64(b[8:])}
 	if v := binary.BigEndian.Uint16(b); v != linkVersion {
-		return linkOrder{}, fmt.Errorf("version %d of the order to measure the connection is not known", v)
+		return linkOrder{}, fmt.Errorf("version %d of the request to measure the connection is not known", v)
 	}
 	if o.Pings > api.MaxLinkPings || o.Bytes > api.MaxLinkBytes {
 		return linkOrder{}, fmt.Errorf("refused to measure the connection with %d messages and %d bytes", o.Pings, o.Bytes)

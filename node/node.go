@@ -206,7 +206,7 @@ func (n *Node) open() error {
 	if n.conf.Cache {
 		answers = guest.NewAnswers(host.CacheSize(uint64(n.conf.Memory)), n.conf.Shared)
 		if n.names, err = shadow.OpenNames(uint64(time.Now().UnixNano()), n.conf.Shared, n.log); err != nil {
-			n.log.Warn("cannot watch names: processes that are away ask their home for each name again", "err", err)
+			n.log.Warn("cannot watch paths with inotify: hosts cannot cache answers about this node's files", "err", err)
 		}
 	}
 	n.home = home.New(home.Options{Env: &n.env, Beat: n.beat, Names: n.names, Context: n.ctx, Metrics: n.met, Spawn: n.spawn, Dial: n.dial, Event: n.event, Closing: n.isClosing, Capacity: n.balance.capacity,

@@ -36,7 +36,7 @@ func (n *Node) Relay(ctx context.Context, asker control.Asker, node string, req 
 	if n.peer.State(to) == "" {
 		var ok bool
 		if to, ok = n.member(ctx, node); !ok {
-			return reply, fmt.Errorf("node %q: %w; mosixctl status lists them", node, control.ErrNoNode)
+			return reply, fmt.Errorf("node %q: %w; mosixctl status lists the nodes", node, control.ErrNoNode)
 		}
 	}
 	if to == n.name {

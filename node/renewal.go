@@ -79,7 +79,7 @@ func replaces(next, old identity.Certificate) bool {
 	return next.Warrant == nil || time.Until(old.Expires) < renewBefore/2 && next.Expires.Sub(old.Expires) > time.Hour
 }
 
-var errNotBetter = errors.New("it signs with a warrant, and the present certificate is better")
+var errNotBetter = errors.New("that node can sign only with a warrant, so the current certificate is kept")
 
 func (n *Node) renewBy(by id.Node) error {
 	ctx, cancel := context.WithTimeout(n.ctx, targetTime)
@@ -177,7 +177,7 @@ func (n *Node) Empower(ctx context.Context, _ control.Asker, req api.EmpowerRequ
 		}
 		return api.Empowered(req), nil
 	}
-	return api.Empowered{}, fmt.Errorf("%q: %w; mosixctl cluster nodes lists them", req.Node, control.ErrNoNode)
+	return api.Empowered{}, fmt.Errorf("%q: %w; mosixctl cluster nodes lists the nodes", req.Node, control.ErrNoNode)
 }
 
 // takeWarrant stores a warrant for this node.
