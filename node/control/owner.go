@@ -50,7 +50,7 @@ func (s *Server) owner(w http.ResponseWriter, r *http.Request) (int, any) {
 	case api.OpShow, api.OpLock, api.OpUnlock: // the backend checks that the process belongs to the asker
 	case api.OpBlock, api.OpUnblock, api.OpStay, api.OpNoStay, api.OpExpel, api.OpBring, api.OpSetSpeed, api.OpHere, api.OpGone, api.OpAuto:
 		if !AskerOf(r).Root() {
-			return fail(http.StatusForbidden, fmt.Errorf("%s: %w: only root may say what this node does for others", req.Op, ErrForbidden))
+			return fail(http.StatusForbidden, fmt.Errorf("%s: %w: only root may change the owner's settings of this node", req.Op, ErrForbidden))
 		}
 	default:
 		return fail(http.StatusBadRequest, fmt.Errorf("op = %q is not known; is mosixctl newer than mosixd?", req.Op))
@@ -59,7 +59,7 @@ func (s *Server) owner(w http.ResponseWriter, r *http.Request) (int, any) {
 	case (req.Op == api.OpLock || req.Op == api.OpUnlock) && req.PID <= 0:
 		return fail(http.StatusBadRequest, fmt.Errorf("pid = %d: want the number of a process", req.PID))
 	case req.Op == api.OpSetSpeed && !(req.Speed >= 0 && req.Speed <= 1000):
-		return fail(http.StatusBadRequest, errors.New("speed: want a number above 0, 1 for a standard processor, or 0 for what was measured"))
+		return fail(http.StatusBadRequest, errors.New("speed: want a number above 0, 1 for a standard processor, or 0 for the measured speed"))
 	}
 	return s.askOwner(r, req)
 }
