@@ -59,7 +59,7 @@ func (a *away) tryExec(tid id.HomePID, e homeproxy.Exec) (ret int64, gone bool) 
 	}
 	ret, gone, err := a.shadow().Exec(tid, e, unheard)
 	if err != nil {
-		a.h.Log.Warn("errors while a shadow executed a program for its guest", "process", a.r.id, "done", gone, "err", err)
+		a.h.Log.Warn("the shadow had errors during the execve of its guest", "process", a.r.id, "done", gone, "err", err)
 	}
 	if gone {
 		a.mu.Lock()

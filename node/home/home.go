@@ -13,7 +13,7 @@
 //	Home.mu          guards the records of processes and the history
 //	away.mu          guards a process that is away; a family is locked in the order of its PIDs
 //	Shadow.mu        see package shadow; held while it calls methods of toHost
-//	Stream.mu        see package ferry; held while it calls the function that tellNews has set
+//	Stream.mu        see package ferry; held while it calls the callback of tellNews
 //	Names.mu         see package shadow
 //	kin.mu           guards the CPU time that processes have used on other nodes
 //	unconfirmed.mu   guards the signals that a host has not confirmed

@@ -43,7 +43,7 @@ type Order struct {
 }
 
 // errCalledOff is the error of a move whose command was interrupted.
-var errCalledOff = errors.New("the command that asked for the move was interrupted: the move was called off")
+var errCalledOff = errors.New("the command that asked for the move was interrupted: the move was cancelled")
 
 // Move moves a process of this home to o.To: away, home, or through home to another node.
 func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.MigrateResult) {

@@ -45,7 +45,7 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 			continue
 		}
 		if err != nil {
-			h.Log.Error("a process is home, but not everything could be restored", "process", r.id, "err", err)
+			h.Log.Error("a process is home, but a part of its state could not be restored", "process", r.id, "err", err)
 		}
 		h.mu.Lock()
 		r.Epoch = offer.Epoch
