@@ -73,7 +73,7 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 			if ok && host == body.PID {
 				t, err := h.adoptMember(den, i, home, body, listeners[k.Member(i).Listener])
 				if err != nil {
-					h.Log.Error("cannot adopt a guest that an earlier agent has left", "pid", body.PID, "home", home, "number", pid, "err", err)
+					h.Log.Error("cannot adopt a guest of an earlier agent", "pid", body.PID, "home", home, "number", pid, "err", err)
 					h.AddStray(body.PID)
 					continue
 				}

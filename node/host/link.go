@@ -133,7 +133,7 @@ func (t *Tenant) Died(status int) {
 
 // Expired implements guest.Link.
 func (t *Tenant) Expired() {
-	t.h.Log.Warn("the lease of a guest has expired: the guest was killed, and its home decides about the process", "process", t.Guest.Process, "epoch", t.Guest.Epoch)
+	t.h.Log.Warn("the lease of a guest has expired: the guest was killed; its home either continues or kills the original", "process", t.Guest.Process, "epoch", t.Guest.Epoch)
 	t.h.Spawn(t.forget)
 }
 
