@@ -21,7 +21,7 @@ func browserUser(c net.Conn) (control.Asker, error) {
 	// The kernel's sock_diag lookup compares only the ports, so check the addresses too. It also
 	// reports UID 0 for a closed socket, so check the state and the inode.
 	if !s.ID.Source.Equal(from.IP) || !s.ID.Destination.Equal(to.IP) || s.State != netlink.TCP_ESTABLISHED || s.INode == 0 {
-		return control.Asker{}, errors.New("no open socket of this machine has made the connection")
+		return control.Asker{}, errors.New("the connection does not come from an open socket of this machine")
 	}
 	asker := control.Asker{UID: s.UID, GID: control.NoOwner}
 	if a, ok := control.AccountOf(s.UID); ok { // a socket has no GID, so use the account's
