@@ -70,7 +70,8 @@ func TestPage(t *testing.T) {
 		t.Errorf("want the process of user2 without its command: %s", data)
 	}
 
-	b.eval(`new MutationObserver(ms => window.travelled ||= ms[0].addedNodes[0]?.textContent).observe(document.body, {childList: true})`)
+	// Record the last flight of a chip. The process moves by way of home, where the page may see it too.
+	b.eval(`new MutationObserver(ms => ms.forEach(m => m.addedNodes.forEach(n => window.travelled = n.textContent))).observe(document.body, {childList: true})`)
 	u.run("mosixctl migrate " + pid + " n3")
 	b.await(`$("[data-node=n3] .processes").textContent + window.travelled`, `(<img src=x> `+pid+`@n1){2}`)
 	b.await(`$("#moves button").textContent`, `n2 → n3`)
