@@ -84,6 +84,7 @@ func TestRequeueLosesNoSignal(t *testing.T) {
 		if err != nil || len(pending) != c.saved+c.newer {
 			t.Errorf("%d saved and %d newer signals: %d are pending (%v)", c.saved, c.newer, len(pending), err)
 		}
-		_ = cmd.Process.Kill() // its signals count against the user's RLIMIT_SIGPENDING
+		// Until it is reaped, its signals count against the user's RLIMIT_SIGPENDING.
+		_, _ = cmd.Process.Kill(), cmd.Wait()
 	}
 }
