@@ -45,7 +45,7 @@ func TestUserLimitAfterRestart(t *testing.T) {
 	if !move(cluster.User1, start(cluster.User1, "sh -c 'read x < go; (: > forked; read x < never); exit'")) {
 		t.Fatal("the first guest was refused")
 	}
-	if out, err := c.Shell("n1", cluster.User1, "echo > go; until [ -e forked ]; do sleep 0.05; done"); err != nil {
+	if out, err := c.Shell("n1", cluster.User1, "timeout 60 sh -c 'echo > go; until [ -e forked ]; do sleep 0.05; done'"); err != nil {
 		t.Fatal(out, err)
 	}
 	if _, err := c.AgentKill("n2"); err != nil {
