@@ -48,7 +48,7 @@ func (e *Env) awaitClocks(f *image.Family, c thaw.Clocks, late [3]int64) {
 		wait := behind(f, late, now, coarseLate())
 		held := time.Since(t0)
 		if left := longestWait - held; wait > left {
-			e.Log.Warn("a clock of the process steps back: the other node's clock was too far ahead to wait for this one", "process", f.Process, "ahead", wait, "held", longestWait)
+			e.Log.Warn("a clock of the process steps back: it was further ahead on the other node than a move may wait", "process", f.Process, "ahead", wait, "held", longestWait)
 			time.Sleep(left)
 			return
 		}

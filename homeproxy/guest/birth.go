@@ -289,7 +289,7 @@ func (g *Guest) injectClone(c *call, p *tracer.Process, t *tracer.Thread, b *hom
 // addChild makes a Guest of the new process q. Its only thread n is held.
 func (g *Guest) addChild(c *call, p, q *tracer.Process, n *tracer.Thread, b *homeBirth) error {
 	if len(b.res.Out) != 1 || len(b.res.Out[0].Data) != 16 {
-		return errors.New("home's answer does not describe the new process")
+		return errors.New("home's answer lacks the description of the new process")
 	}
 	pid, about := b.pid, b.res.Out[0].Data
 	o := Options{

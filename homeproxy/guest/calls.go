@@ -43,10 +43,10 @@ type call struct {
 	inVfork  bool   // the call is a vfork that waits for its child
 	exec     bool
 	tries    int       // how often home could not execute the program
-	age      uint64    // age of Guest.devices when the call was sent
-	view     uint64    // names.age when the call was sent
-	files    uint64    // openFiles.age when the call was sent
-	outlets  uint64    // late.age when the call was sent
+	age      uint64    // change counter of Guest.devices when the call was sent
+	view     uint64    // change counter names.age when the call was sent
+	files    uint64    // change counter openFiles.age when the call was sent
+	outlets  uint64    // change counter late.age when the call was sent
 	moves    *position // the file position that the call moves
 	cancels  bool      // a Cancel frame was sent for the call
 	// waitCode is the restart code of the previous attempt, if the thread had begun to wait in that

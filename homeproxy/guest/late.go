@@ -328,7 +328,8 @@ func (g *Guest) learnOutlet(c *call, res homeproxy.Result) {
 	}
 }
 
-// changesOutlets lists the calls after which home may have to answer the next write to an outlet.
+// changesOutlets lists the calls that may make it unsafe to answer writes on the host. After such a
+// call, the next write to an outlet waits for home's result.
 var changesOutlets = []uint32{abi.SysMmap, abi.SysIoctl, abi.SysSetrlimit, abi.SysPrlimit, abi.SysUnshare, abi.SysExecve, abi.SysExecveat}
 
 // movesOutlets is called when the call c is sent home, and when its result comes. It forgets the

@@ -33,7 +33,8 @@ func (g *Guest) showMemory(c *call, res *homeproxy.Result) {
 	res.Out[0].Data, res.Ret = b, int64(len(b))
 }
 
-// shown takes text, the content of a /proc file at home, and returns it with the guest's values.
+// shown returns text, a status, stat or statm file of home's /proc, with the guest's values in
+// place of the shadow's.
 func (g *Guest) shown(v homeproxy.View, text []byte) []byte {
 	name := map[homeproxy.View]string{homeproxy.ViewStatus: "status", homeproxy.ViewStat: "stat", homeproxy.ViewThread: "stat", homeproxy.ViewStatm: "statm"}[v]
 	path := fmt.Sprintf("/proc/%d/%s", g.PID, name)

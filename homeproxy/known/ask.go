@@ -26,7 +26,7 @@ type Ticket struct {
 	At       *Place // the place to which Need applies
 }
 
-// state is a place with its age at the time of Tree.Ask.
+// state is a place with its change counter at the time of Tree.Ask.
 type state struct {
 	*Place
 	age uint64

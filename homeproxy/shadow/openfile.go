@@ -58,7 +58,7 @@ func (s *Shadow) fileOfLocked(tid id.HomePID, j *job, ret int64) (*homeproxy.Fil
 // false if f is not read-only. It also returns false if the file can change without an inotify
 // event, unless it is volatile.
 func (n *Names) describe(f *os.File, o kern.Object, is *homeproxy.File) bool {
-	kind, times := known.File, known.Fixed // the host soon asks again about a volatile file
+	kind, times := known.File, known.Fixed // volatile files need no check: hosts cache them for 3 s
 	var err error
 	if !is.Volatile {
 		kind, times, err = kindOfObject(f, o)

@@ -88,8 +88,8 @@ home, brings this machine's own processes back, and exits.`,
 	return c
 }
 
-// checkFiles checks the rules for commands, and prints the state of both files. The caller has
-// loaded conf from path.
+// checkFiles validates the rules file, and prints whether it and the configuration file exist. The
+// caller has loaded conf from path.
 func checkFiles(w io.Writer, path string, conf config.Config) error {
 	missing := func(file string) bool {
 		_, err := os.Stat(file)
@@ -120,7 +120,7 @@ func warnOfMissingFeatures(log *slog.Logger) {
 			continue
 		}
 		if err := f.Err(); errors.Is(err, feature.ErrNotSupported) {
-			log.Warn("no process can move to or from this node: its kernel or processor lacks a required feature; mosixctl check lists all of them",
+			log.Warn("no process can move to or from this node: its kernel or processor lacks a required feature; mosixctl check lists the required features",
 				"feature", f.Name, "needed_for", f.Why, "err", err)
 		}
 	}

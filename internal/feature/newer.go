@@ -48,8 +48,8 @@ func rseqSizes() error {
 	})
 }
 
-// pagemapHoles frees one page, and the memory of a whole page table, and checks whether the kernel
-// reports both.
+// pagemapHoles frees one page, and the memory of a whole page table, and checks whether PAGEMAP_SCAN
+// reports both as written.
 func pagemapHoles() error {
 	const table = 2 << 20 // memory that one page table maps, in bytes
 	return withArmed(3*table/mem.PageSize, func(c *child, area mem.Range) error {

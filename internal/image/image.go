@@ -71,7 +71,7 @@ type Layout struct {
 	StartCode, EndCode, StartData, EndData, StartBrk, Brk, StartStack, ArgStart, ArgEnd, EnvStart, EnvEnd uint64
 }
 
-// Area is a mapping.
+// Area is one memory mapping of a process, like a line of /proc/PID/maps.
 type Area struct {
 	mem.Range
 	Prot      uint8 // bits abi.ProtRead, ProtWrite and ProtExec

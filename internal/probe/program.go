@@ -252,5 +252,5 @@ func findClock() (int64, error) {
 			}
 		}
 	}
-	return 0, errors.New("this kernel's vDSO lacks the symbol")
+	return 0, errors.New("this kernel has no vDSO with that symbol")
 }

@@ -114,11 +114,11 @@ func (a *away) room(as []image.Area) {
 	}
 }
 
-// beside calls f to write memory that comes home into the shadow, while the guest's calls are still
-// served.
+// beside calls f with Shadow.mu held, to write returning memory into the shadow while the guest
+// still runs. The guest's calls use the pages in busy, so f must not write them.
 func (a *away) beside(f func(busy []mem.Range)) { a.shadow().Beside(f) }
 
-// quiet closes the connection and the shadow of a guest whose last image has come.
+// quiet closes the connection and the shadow after the guest's final image has arrived.
 func (a *away) quiet() {
 	a.mu.Lock()
 	a.homing = make(chan struct{})

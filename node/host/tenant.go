@@ -214,7 +214,7 @@ func (t *Tenant) attach() error {
 		t.h.prepareLine(t.Guest.Process.Home)
 	}
 	if f.Type == wire.Kill {
-		t.h.Log.Warn("home has no shadow for this guest: killing the guest", "process", t.Guest.Process, "epoch", t.Guest.Epoch)
+		t.h.Log.Warn("home no longer accepts this guest: killing the guest", "process", t.Guest.Process, "epoch", t.Guest.Epoch)
 		t.h.Spawn(t.forget)
 		return nil
 	}
