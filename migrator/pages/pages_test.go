@@ -58,6 +58,11 @@ func TestRounds(t *testing.T) {
 			[]string{"forget 0x500000200000 0x200000", "nothing"}, true},
 		{"a huge page given back", "anon 0x500000000000 0x600000 3\nhuge 0x500000000000 0x600000 1\ndot 0x500000000000 0x600000 0x1000 1",
 			[]string{"forget 0x500000200000 0x200000", "touch 0x500000200000 0x200000\nforget 0x500000001000 0x3000"}, true},
+		// The last round has a faster scan, from which older kernels hide a missing page table.
+		{"2 MiB given back before the last round", "anon 0x500000000000 0x600000 3\ndot 0x500000000000 0x600000 0x1000 1",
+			[]string{"nothing", "forget 0x500000200000 0x200000"}, true},
+		{"a huge page given back before the last round", "anon 0x500000000000 0x600000 3\nhuge 0x500000000000 0x600000 1\ndot 0x500000000000 0x600000 0x1000 1",
+			[]string{"nothing", "forget 0x500000200000 0x200000"}, true},
 		{"given back and looked at", "anon 0x500000000000 0x40000 3\nfill 0x500000000000 0x40000 1",
 			[]string{"forget 0x500000000000 0x10000\ntouch 0x500000004000 0x1000", "touch 0x500000000000 0x10000"}, true},
 		{"memory that may be taken", "anon 0x500000000000 0x40000 3\nfill 0x500000000000 0x40000 1",
