@@ -19,8 +19,8 @@ func arr(name string, kind Kind, length uint8, size uint32) Arg {
 	return Arg{Name: name, Kind: kind, Len: length, Size: size}
 }
 
-// name describes a string argument that is not a path. A string of more than limit bytes fails with
-// the errno over.
+// name describes a string argument that is not a path. limit is its maximum size in bytes,
+// including the NUL. A longer string fails with the errno over, or is truncated if Arg.Cap is set.
 func name(what string, limit uint32, over int) Arg {
 	return Arg{Name: what, Kind: Path, Max: limit, Over: over}
 }

@@ -226,9 +226,9 @@ func (b *builder) message(i int, a Arg, at mem.Addr) bool {
 	return true
 }
 
-// header lays out the data to which the msghdr hdr points. at is the address of hdr in the guest, and
-// off its offset in the slot. Lengths in hdr are lowered to fit the slot. For recvmmsg, least is
-// the smallest result that includes this message, and lenOff is the slot offset of its msg_len.
+// header lays out the data to which the msghdr hdr points. at is the address of hdr in the guest,
+// and off its offset in the slot. Lengths in hdr are lowered to fit the slot. For recvmmsg, least
+// is the smallest result that includes this message, and lenOff is the slot offset of its msg_len.
 // lenOff is -1 if the call's result is the length.
 func (b *builder) header(hdr []byte, at mem.Addr, off int, reads bool, least int64, lenOff int) bool {
 	le := binary.LittleEndian
@@ -307,8 +307,8 @@ func (b *builder) header(hdr []byte, at mem.Addr, off int, reads bool, least int
 	return true
 }
 
-// messages lays out the array of sendmmsg and recvmmsg, with as many messages as fit. Only the first
-// message may be shortened.
+// messages lays out the array of sendmmsg and recvmmsg, with as many messages as fit. Only the
+// first message may be shortened.
 func (b *builder) messages(i int, a Arg, at mem.Addr) bool {
 	count := int(min(uint32(b.args[a.Len]), maxIOVecs))
 	if count == 0 {
@@ -392,8 +392,8 @@ func writesLength(row *Row, a Arg) bool {
 	return a.Kind == OptOut || row.Nr == getsockname || row.Nr == getpeername
 }
 
-// lengthOnly lays out only the length of a buffer that cannot be written. Home's kernel gets NULL for
-// the buffer.
+// lengthOnly lays out only the length of a buffer that cannot be written. Home's kernel gets NULL
+// for the buffer.
 func (b *builder) lengthOnly(a Arg) bool {
 	_, _, ok := b.lengthCell(a.Len, Always, maxSockopt)
 	return ok

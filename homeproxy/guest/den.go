@@ -157,7 +157,7 @@ var losesAnswers = sync.OnceValue(func() bool { return feature.SeccompAnswers.Er
 // does so only on kernels that could lose the answer when a signal comes.
 func protect(listener *os.File, id uint64) {
 	if thaw.OlderKernel.Hit() != nil || losesAnswers() {
-		_ = kern.NotifHold(listener, id) // fails only if the thread has ended
+		_ = kern.NotifHold(listener, id) // fails if the thread has ended
 	}
 }
 

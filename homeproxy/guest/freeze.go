@@ -11,7 +11,8 @@ import (
 
 // Freeze stops every thread of the guest. Each call in flight either gets its result before the
 // stop, or is repeated after it. Freeze gives up when quit returns true, for example if home is out
-// of reach. It returns the signals that were not queued into the guest, oldest first.
+// of reach. It returns the signals that were not queued into the guest: those of the inbox, oldest
+// first, and then the timer signals that were held back.
 func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, error) {
 	if err := g.awaitBirths(quit); err != nil {
 		return nil, err
@@ -66,8 +67,8 @@ func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, er
 	return waiting, nil
 }
 
-// Stay clears the flags that Freeze has set, so that the guest's calls are served again. Call it
-// before the threads are released.
+// Stay clears the flags that Freeze and goHome have set. So the guest's calls are served again, and
+// it can ask for another move home. Call Stay before the threads are released.
 func (g *Guest) Stay() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

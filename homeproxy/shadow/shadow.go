@@ -582,7 +582,8 @@ func (s *Shadow) finish(sl *slot, j *job) {
 	if ret == -int64(kern.EINTR) {
 		left = s.left(j)
 		switch code := row.RestartCode(j.args); {
-		// For ERESTARTSYS, the stub's signal handler restarts the call and sets Cut to CutBefore.
+		// ERESTARTSYS never shows as EINTR here, because the stub's signal handler has SA_RESTART.
+		// That handler prevents the restart, returns -ERESTARTSYS itself and sets Cut to CutBefore.
 		case sl.Cut == stub.CutAfter && code != -abi.ERestartSys:
 			ret = code
 		case sl.Cut == 0 && atomic.LoadUint32(&sl.OutLen) == cancelled:
