@@ -6,7 +6,7 @@ package stub
 //
 // For m below Base, Before takes the place of Rate. So a new line continues the old one, and a
 // clock that is slewed never jumps. At Base+Span the correction is complete. It stays in effect
-// even if the agent has died.
+// even if the agent has died. If m is more than clockReach below Base, the last term is 0.
 type ClockLine struct {
 	Base, Span, Offset, Rate, Before int64
 	_                                [3]int64

@@ -1,7 +1,7 @@
 // Package stub is the code that mosix runs inside processes. It has the loop of a parked shadow,
 // the handler that records the shadow's signals, the code for injected calls, and the keeper.
 // Its one invariant: the code can be copied into any process. It is position-independent, does not
-// use the program's stack, and finds all its data through R15.
+// use the program's stack, and finds all its data through registers: R15, or RAX for the clocks.
 //
 // The region is one sealed memfd, mapped shared by the process and by the agent:
 //
