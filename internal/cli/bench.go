@@ -41,8 +41,8 @@ type benchRow struct {
 	TotalMS      float64 `json:"total_ms"`
 	Bytes        uint64  `json:"bytes"`
 	Rounds       int     `json:"rounds"`
-	// A gap is a time in which the program did not run, as measured by the program. CopyGap is the
-	// longest gap while its memory was copied. EndGap is the gap at the end of the move.
+	// A gap is a time in which the program did not run, as measured by the program. CopyGapMS is
+	// the longest gap while its memory was copied. EndGapMS is the gap at the end of the move.
 	CopyGapMS    float64 `json:"copy_gap_ms"`
 	CopyGapMaxMS float64 `json:"copy_gap_max_ms"`
 	EndGapMS     float64 `json:"end_gap_ms"`
