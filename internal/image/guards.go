@@ -58,7 +58,9 @@ func (a *Area) unguarded() bool {
 // areas that unguarded has changed.
 func joinGuards(as []Area, guarded []mem.Addr) []Area {
 	out := as[:0]
-	ends, only := false, false // whether the last area of out ends with guard pages, or has only guard pages
+	// ends is true if the last area of out ends with guard pages. only is true if that area has
+	// nothing but guard pages.
+	ends, only := false, false
 	for _, a := range as {
 		_, guard := slices.BinarySearch(guarded, a.Start)
 		n := len(out)
