@@ -35,8 +35,8 @@ func catchIllegal(g *region.Region) {
 }
 
 // blocksIllegal reports whether a missing instruction would kill a thread with this mask here,
-// because it blocks SIGILL. Masks of all 64 signals do not count, because a C library or Go's
-// runtime sets them only for a moment.
+// because it blocks SIGILL. A mask that also blocks signals 32 and 33 does not count, because a C
+// library or Go's runtime sets it only for a moment (see OfRuntime).
 func blocksIllegal(mask uint64) bool {
 	return mask&abi.SigBit(abi.SIGILL) != 0 && !OfRuntime(mask)
 }

@@ -33,7 +33,7 @@ func (g *Guest) Whole(o image.Object, size uint64, f *os.File) error {
 // pass gives the guest a descriptor of f through a socket, and closes the guest's descriptor old.
 func (g *Guest) pass(f *os.File, old int) (int, error) {
 	// The control message follows struct msghdr. These are its offset, its size, and the offset of
-	// the descriptor in it.
+	// the passed descriptor. Both offsets count from the start of struct msghdr.
 	const control, controlSize, passed = 64, 24, 64 + 16
 	l := g.P.Leader()
 	at, b := scratchAt(g.P, 0)
