@@ -24,9 +24,9 @@ type CPU struct {
 	XSave  []XSaveSet `json:"xsave"`
 	HWCap2 uint64     `json:"hwcap2"`
 	AVX10  uint8      `json:"avx10"` // AVX10 version; 0 if the processor lacks AVX10
-	// Recalls means that the node's agent has two abilities that older agents lack. It sends a
-	// process home for an instruction that the host lacks. It also moves registers between
-	// processors that store PKRU at different XSAVE offsets.
+	// Recalls means that the node's agent has two abilities that older agents, such as those of
+	// commit 61fddbf, lack. It sends a process home for an instruction that the host lacks. It also
+	// moves registers between processors that store PKRU at different XSAVE offsets.
 	Recalls bool `json:"recalls,omitempty"`
 }
 

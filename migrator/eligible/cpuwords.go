@@ -22,7 +22,7 @@ type cpuWord struct {
 	ignore    []int    // bits that are not sent
 	names     []string // entries of the form "bit:name"
 	// unused maps each bit that does not prevent a move to the reason why no Linux program depends
-	// on it. These bits are still sent, because older agents compare them.
+	// on it. These bits are still sent, because older agents (commit 61fddbf) compare them.
 	unused map[int]string
 	// faults lists the bits of instructions that only raise SIGILL on a processor that lacks them.
 	// A guest that reaches such an instruction comes home to execute it. The list omits
