@@ -49,7 +49,7 @@ type balance struct {
 	prices   map[id.Node]*price // duration of a forwarded call, per node
 }
 
-// verdict caches why a process may not move. The check costs a millisecond.
+// verdict caches why a process may not move; why is "" if it may. The check costs a millisecond.
 type verdict struct {
 	at  time.Time
 	cpu time.Duration // CPU time of the process when it was judged
