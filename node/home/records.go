@@ -169,7 +169,8 @@ func (h *Home) markHome(a *away, cause string) {
 }
 
 // After a process has come home for a system call, the balancer leaves it at home for lockFirst.
-// The time doubles with each repetition, up to lockLongest.
+// The time doubles with each repetition, up to lockLongest. It is lockFirst again if the last lock
+// ended more than four times its duration ago.
 const (
 	lockFirst   = 2 * time.Second
 	lockLongest = 5 * time.Minute
