@@ -169,7 +169,7 @@ func PeekSiginfo(tid int, shared bool) ([]abi.Siginfo, error) {
 		if e != 0 {
 			return all, wrap("ptrace peeksiginfo", tid, e)
 		}
-		// Only 0 marks the end. The kernel also returns fewer than a.nr if this thread gets a signal.
+		// Only 0 marks the end: a signal to this thread makes the kernel return early.
 		if n == 0 {
 			return all, nil
 		}

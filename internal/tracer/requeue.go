@@ -51,7 +51,7 @@ func (t *Thread) Requeue(own, shared []abi.Siginfo) error {
 			}
 		}
 		if len(own)+len(lateOwn)+len(shared)+len(lateShared)+len(take) > most || try == 100 {
-			// The signals are too many or too fast to be sorted. Their order is lost, but no signal.
+			// Too many signals, or too fast, to sort. They stay out of order, but none is lost.
 			if try == 0 {
 				return t.queueBoth(own, shared)
 			}
