@@ -66,6 +66,17 @@ type Request struct {
 	// Position asks for the file position of the call's descriptor, which the host wants to track
 	// locally.
 	Position bool
+
+	// Reopen asks for a Result.Vouch if an open succeeds. With it, the host can answer the same open
+	// itself.
+	Reopen bool
+
+	// Owed says that the guest already relies on the effect of this call. So home must make it even
+	// while the process is stopped. See MayOwe.
+	Owed bool
+
+	// Ends asks for Result.Ends of the descriptor Args[0].
+	Ends bool
 }
 
 // Result is home's answer to a Request: the return value, and all memory that the call has written.
@@ -92,6 +103,8 @@ type Result struct {
 	// Position is the descriptor's file position after the call, plus 1. It is set only if no other
 	// descriptor shares the position. 0 means that home keeps track of the position.
 	Position uint64
+
+	Ends *Ends // nil unless Request.Ends is set
 }
 
 // Plan is a Request laid out in a slot of the shadow. It has the registers, the data to write

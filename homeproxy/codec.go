@@ -18,6 +18,7 @@ const (
 	maxBlobs    = 8192    // more than any call needs: 1024 messages with four parts each
 	maxPayload  = 2 << 20 // total bytes of all blobs; a slot holds MaxData bytes
 	maxFilePath = 4096
+	maxChannel  = 256 // bytes in Channel.Name
 	maxThen     = 4096
 )
 
@@ -35,6 +36,9 @@ const (
 	requestAt      = 64  // Request.Position
 	requestThen    = 128 // the length of Request.Then and its requests follow Heard
 	requestShared  = 256
+	requestReopen  = 512
+	requestOwed    = 1024
+	requestEnds    = 2048
 	resultRegular  = 1
 	resultLeft     = 2 // Result.Left follows the blobs
 	resultAtHome   = 4
@@ -48,6 +52,7 @@ const (
 	resultVersion  = 1 << 13 // File.Version follows Position
 	resultPath     = 1 << 14 // File.Path follows File.Version
 	resultVolatile = 1 << 15 // File.Volatile is true; valid only with resultPath
+	resultEnds     = 1 << 16 // Result.Ends follows File.Path
 )
 
 // AppendRequest appends r to b.
@@ -58,6 +63,7 @@ func AppendRequest(b []byte, r Request) []byte {
 	}
 	b = binary.AppendUvarint(b, r.Mask)
 	flags := flagIf(r.More, requestMore) | flagIf(r.Heard != 0, requestHeard) | flagIf(r.Device, requestDevice) | flagIf(r.Room, requestRoom) | flagIf(r.File, requestFile) | flagIf(r.Block, requestBlock) | flagIf(r.Position, requestAt) | flagIf(len(r.Then) > 0, requestThen) | flagIf(r.Shared, requestShared)
+	flags |= flagIf(r.Reopen, requestReopen) | flagIf(r.Owed, requestOwed) | flagIf(r.Ends, requestEnds)
 	b = appendBlobs(binary.AppendUvarint(b, flags), r.In)
 	if r.Heard != 0 {
 		b = binary.AppendUvarint(b, r.Heard)
@@ -95,6 +101,7 @@ func (d *decoder) request(first bool) (r Request) {
 	flags := d.uvarint()
 	r.More, r.Device, r.Room, r.File = flags&requestMore != 0, flags&requestDevice != 0, flags&requestRoom != 0, flags&requestFile != 0
 	r.Block, r.Position, r.Shared = flags&requestBlock != 0, flags&requestAt != 0, flags&requestShared != 0
+	r.Reopen, r.Owed, r.Ends = flags&requestReopen != 0, flags&requestOwed != 0, flags&requestEnds != 0
 	r.In = d.blobs()
 	if flags&requestHeard != 0 {
 		r.Heard = d.uvarint()
@@ -114,7 +121,7 @@ func AppendResult(b []byte, r Result) []byte {
 	b = binary.AppendVarint(b, r.Ret)
 	flags := flagIf(r.Regular, resultRegular) | flagIf(r.AtHome, resultAtHome) | flagIf(r.Homeward, resultHomeward) |
 		flagIf(r.Left > 0, resultLeft) | flagIf(r.Room > 0, resultRoom) | flagIf(r.Vouch != nil, resultVouch) | flagIf(r.File != nil, resultFile) | flagIf(r.Position > 0, resultPosition) | uint64(r.View&7)<<resultView | uint64(r.Device&3)<<resultDevice
-	flags |= flagIf(r.File != nil && r.File.Version != 0, resultVersion)
+	flags |= flagIf(r.File != nil && r.File.Version != 0, resultVersion) | flagIf(r.Ends != nil, resultEnds)
 	if f := r.File; f != nil && f.Path != "" {
 		flags |= resultPath | flagIf(f.Volatile, resultVolatile)
 	}
@@ -144,6 +151,12 @@ func AppendResult(b []byte, r Result) []byte {
 	}
 	if flags&resultPath != 0 {
 		b = append(binary.AppendUvarint(b, uint64(len(r.File.Path))), r.File.Path...)
+	}
+	if r.Ends != nil {
+		for _, c := range []Channel{r.Ends.In, r.Ends.Out} {
+			b = append(binary.AppendUvarint(b, uint64(len(c.Name))), c.Name...)
+			b = binary.AppendUvarint(binary.AppendUvarint(b, flagIf(c.Ready, 1)), c.Bytes)
+		}
 	}
 	return b
 }
@@ -178,6 +191,9 @@ func ParseResult(b []byte) (Result, error) {
 	if flags&resultPath != 0 && r.File != nil {
 		r.File.Path, r.File.Volatile = string(d.bytes()), flags&resultVolatile != 0
 		d.err = d.err || r.File.Path == "" || len(r.File.Path) > maxFilePath
+	}
+	if flags&resultEnds != 0 {
+		r.Ends = &Ends{d.channel(), d.channel()}
 	}
 	if d.err {
 		return Result{}, fmt.Errorf("%w: result of %d bytes", ErrMalformed, len(b))
@@ -232,6 +248,12 @@ func (d *decoder) bytes() []byte {
 	b := d.b[:n:n]
 	d.b = d.b[n:]
 	return b
+}
+
+func (d *decoder) channel() Channel {
+	c := Channel{string(d.bytes()), d.uvarint() != 0, d.uvarint()}
+	d.err = d.err || len(c.Name) > maxChannel
+	return c
 }
 
 func (d *decoder) vouch() *known.Vouch {

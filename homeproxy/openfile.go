@@ -38,6 +38,7 @@ func (f *File) Changed() int64 {
 // Offsets in struct stat. st_ctim follows st_mtim.
 const (
 	statInode = 8
+	statMode  = 24
 	statSize  = 48
 	statMtime = 88
 )
@@ -130,6 +131,9 @@ func (f *OpenFile) Range(args [6]uint64) (off, end int64, ok bool) {
 	}
 	return min(int64(args[3]), f.Size()), min(int64(args[3]+args[2]), f.Size()), true
 }
+
+// Attributes returns the file's struct stat.
+func (f *OpenFile) Attributes() []byte { return f.stat }
 
 // Size returns the size of the file in bytes.
 func (f *OpenFile) Size() int64 { return int64(binary.LittleEndian.Uint64(f.stat[statSize:])) }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"mosix/homeproxy/guest"
 	"mosix/internal/procfs"
 	"mosix/internal/region"
 	"mosix/internal/stub"
@@ -58,6 +59,7 @@ func (n *Node) adopt() error {
 			guests = append(guests, f)
 		}
 	}
+	guest.AgreeOnHandovers(guests)
 	for _, f := range all {
 		var err error
 		state := f.Header().State

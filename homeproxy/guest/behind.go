@@ -148,10 +148,17 @@ func (g *Guest) answerWrite(n *kern.Notif, ret int64) {
 
 // mayAnswerWrite reports whether the state of the guest and of thread tid allows this agent to
 // answer a write.
-func (g *Guest) mayAnswerWrite(tid id.HomePID, host int) bool {
+func (g *Guest) mayAnswerWrite(tid id.HomePID) bool {
 	b := &g.behind
-	return !b.closing && len(b.waiting) == 0 && !g.threads.of(tid).continues() &&
-		!g.leaving && !g.halted && !g.threads.onHost(host).stopping && g.signals.empty() && !g.isEnding() && !g.names.open.hasErrand(tid)
+	return !b.closing && len(b.waiting) == 0 && g.mayAnswerLocked(tid)
+}
+
+// mayAnswerLocked reports whether this agent may answer a call of thread tid whose effect home does
+// not have yet.
+func (g *Guest) mayAnswerLocked(tid id.HomePID) bool {
+	t, o := g.threads.of(tid), &g.names.open
+	return !t.continues() && !t.stopping && !g.leaving && !g.halted && g.signals.empty() && !g.isEnding() &&
+		!o.hasErrand(tid) && !o.closes && g.local.file == nil
 }
 
 // takesBehind buffers the data of a write that may be answered here, and reports whether it did.
@@ -163,7 +170,7 @@ func (g *Guest) takesBehind(tid id.HomePID, n *kern.Notif) bool {
 	to, ok := streamOf(tid, uint32(n.Nr), n.Args)
 	size := n.Args[2]
 	if !ok || to != b.to || size == 0 || size > behindPiece || b.next+int(size) > behindSize || b.sent+b.next+int(size) > b.room ||
-		time.Since(b.learned) > behindFresh || !g.mayAnswerWrite(tid, int(n.PID)) || thaw.WindowOf(g.Region).Busy() {
+		time.Since(b.learned) > behindFresh || !g.mayAnswerWrite(tid) || thaw.WindowOf(g.Region).Busy() {
 		return false
 	}
 	if got, err := g.ReadMemory(mem.Addr(n.Args[1]), g.behindBuffer(b.which)[b.next:][:size]); err != nil || got != int(size) {

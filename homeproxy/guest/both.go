@@ -117,6 +117,7 @@ func (g *Guest) exitThread(c *call, args [6]uint64) {
 	}
 	g.forgetTimersLocked(c.tid)
 	delete(g.names.views, c.tid)
+	g.forgetEndsOfLocked(c.tid)
 	g.Den.dropTask(c.host, g)
 	g.Den.freeNote(c.tid)
 	thaw.ForgetUnblocked(g.Region, c.host)

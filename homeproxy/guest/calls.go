@@ -47,7 +47,9 @@ type call struct {
 	view     uint64    // change counter names.age when the call was sent
 	files    uint64    // change counter openFiles.age when the call was sent
 	outlets  uint64    // change counter late.age when the call was sent
+	table    uint64    // the result of FreeDescriptor.Sent
 	moves    *position // the file position that the call moves
+	reads    *channel  // the channel from which the call reads at home
 	cancels  bool      // a Cancel frame was sent for the call
 	// waitCode is the restart code of the previous attempt, if the thread had begun to wait in that
 	// attempt. Otherwise it is 0.
@@ -188,7 +190,7 @@ func (g *Guest) decideNow(tid id.HomePID, n kern.Notif) {
 	if class != homeproxy.Guest && g.isEnding() {
 		class = homeproxy.ComeHome
 	}
-	if class != homeproxy.Guest && g.needsPositions(c, &n) {
+	if class != homeproxy.Guest && (g.needsDescriptorsLocked(c, &n) || g.needsPositions(c, &n)) {
 		return
 	}
 	switch class {
@@ -206,6 +208,7 @@ func (g *Guest) decideNow(tid id.HomePID, n kern.Notif) {
 			t.shortSleep = [2]uint64(n.Args[:2])
 			g.proceed(n.ID)
 		case row.Pending && g.servePendingSignals(c, n.Args), g.device(c, n.Args), g.failsLate(c, n.Args), g.answersName(c, n.Args), g.usesPosition(c, &n), g.answersFile(c, &n):
+		case g.closesHereLocked(c, n.Args), g.waitsForPartnerLocked(c, &n):
 		default:
 			g.forward(c, homeproxy.Lookup(c.nr), n.Args)
 		}
@@ -281,13 +284,9 @@ func (g *Guest) dispatch(c *call, req homeproxy.Request) {
 		c.moves.busy = c
 	}
 	g.behind.sendsHome(c)
-	if homeproxy.Replaces(c.nr) {
-		g.devices.Forget()
-	}
 	g.names.movesView(c.nr)
-	g.replacesFiles(c)
-	g.late.movesOutlets(c)
-	c.view, c.files, c.outlets = g.names.age, g.names.open.age, g.late.age
+	g.movesDescriptorsLocked(c)
+	c.view, c.files, c.outlets, c.table = g.names.age, g.names.open.age, g.late.age, g.local.free.Sent(req)
 	if c.nr != abi.SysClockGettime { // clock_gettime only reads the CPU time
 		g.used.calls++
 	}
@@ -297,6 +296,16 @@ func (g *Guest) dispatch(c *call, req homeproxy.Request) {
 	g.note(c)
 	g.link.Call(c.tid, c.seq, req, c.restart)
 	g.watchForRecentSignal(c)
+}
+
+// movesDescriptorsLocked is called when c is sent home, and when its result comes. It forgets what
+// is known of the descriptors that c may change.
+func (g *Guest) movesDescriptorsLocked(c *call) {
+	if homeproxy.Replaces(c.nr) {
+		g.devices.Forget()
+	}
+	g.replacesFiles(c)
+	g.late.movesOutlets(c)
 }
 
 // Resend repeats every call in flight, after a new connection or a restart of home's agent. If home
@@ -335,6 +344,9 @@ func (g *Guest) cancel(c *call) {
 func (g *Guest) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if res.Ends == nil {
+		g.ends.hears(time.Now())
+	}
 	if g.behind.seq == seq && seq != 0 && g.behind.to.tid == tid {
 		g.confirmBehind(res)
 		return
@@ -350,13 +362,10 @@ func (g *Guest) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 	if c == nil || c.seq != seq || c.answer != nil {
 		return
 	}
-	if homeproxy.Replaces(c.nr) {
-		g.devices.Forget()
-	}
 	g.learnName(c, res)
-	g.replacesFiles(c)
+	g.movesDescriptorsLocked(c)
 	g.learnFile(c, res)
-	g.late.movesOutlets(c)
+	g.local.free.Answered(c.req, res, c.table, g.changesTableLocked(c))
 	g.countBytes(res.Out)
 	if g.OnCall != nil && !res.AtHome {
 		g.OnCall(homeproxy.Lookup(c.nr).Name, time.Since(c.started))
@@ -474,6 +483,9 @@ func (g *Guest) finish(c *call, ret int64) {
 func (g *Guest) forget(c *call) {
 	if g.calls[c.tid] == c {
 		delete(g.calls, c.tid)
+	}
+	if c.reads != nil {
+		c.reads.readsAtHome.Store(false)
 	}
 	if c.moves != nil && c.moves.busy == c {
 		c.moves.busy = nil

@@ -20,7 +20,7 @@ func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, er
 	if !g.flushBehind(quit) {
 		return nil, errors.New("home does not confirm the writes of the process")
 	}
-	g.flushPositions(quit, false)
+	g.flushFiles(quit, false)
 	for waiting := g.aside.Load(); waiting != nil && g.aside.Load() == waiting; time.Sleep(50 * time.Microsecond) {
 		if quit != nil && quit() || g.stopped() {
 			return nil, errors.New("home does not answer an access to shared memory")
@@ -45,8 +45,8 @@ func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, er
 	g.restartUnnotified(p.Held()...)
 	g.restartShortSleeps(p.Held()...)
 	g.unsuspend(p.Held()...)
-	if err == nil && !g.flushPositions(quit, true) {
-		err = errors.New("home does not take over the positions of open files")
+	if err == nil && !g.flushFiles(quit, true) {
+		err = errors.New("home does not take over the open files and their positions")
 	}
 	if err == nil {
 		err = g.link.Hold() // home keeps later signals until the process is back at home

@@ -7,7 +7,9 @@
 //
 //	Guest.traceMu  held while this package traces a thread; guards the scratch area of the region
 //	Den.birthMu    held while a thread or process is created: the keeper sets one PID at a time
-//	Guest.mu       guards the fields of Guest below it that have no lock of their own
+//	Guest.mu       guards the fields of Guest below it that have no lock of their own; a handover
+//	               holds that of two guests, and waits only for the one with the higher PID
+//	channels.mu    guards the channels; no other lock is taken while it is held
 //	Answers.mu     guards the answers about names; no other lock is taken while it is held
 //	fileCache.mu   guards the content of files
 //	Den.mu         guards the fields of Den below it, and the deadline of the keeper
@@ -48,7 +50,7 @@ type Link interface {
 	Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart bool)
 	Cancel(tid id.HomePID, seq id.Seq)
 	Fetch(wire.FetchBody)
-	TakesMany() bool // reports whether home's agent supports Request.Then
+	Version() uint32 // version of the protocol on the connection; 0: home is out of reach
 	Died(status int)
 	// Expired reports that the keeper has killed the guest at the end of its lease. Home decides
 	// what happens to the process.
@@ -64,6 +66,13 @@ type Link interface {
 	// false if home is out of reach.
 	Masks(masks map[id.HomePID]uint64, back []wire.Returned) bool
 }
+
+// Versions of the protocol from which on home's agent knows a field of homeproxy.Request.
+const (
+	sinceThen = 10
+	sinceOwed = 13
+	sinceEnds = 13
+)
 
 // Guest is a running guest.
 type Guest struct {
@@ -105,10 +114,12 @@ type Guest struct {
 	used    account // CPU time
 	traffic Traffic // requests sent to home
 	devices homeproxy.Devices
-	behind  behind  // writes that were answered here and that home has not confirmed
-	late    late    // unconfirmed writes to regular files
-	names   names   // cached answers about paths and open files
-	touches touches // accesses to anchored memory
+	behind  behind     // writes that were answered here and that home has not confirmed
+	late    late       // unconfirmed writes to regular files
+	names   names      // cached answers about paths and open files
+	local   localFiles // the file that is open only on this host
+	ends    ends       // the descriptors of pipes and sockets
+	touches touches    // accesses to anchored memory
 
 	anchors anchors
 	aside   atomic.Pointer[asideThread]
@@ -385,6 +396,8 @@ func (g *Guest) Close() {
 	g.files.close()
 	g.mu.Lock()
 	g.forgetFiles()
+	g.releaseLocalLocked()
+	g.forgetAllEndsLocked()
 	g.mu.Unlock()
 	g.forgetMaps()
 	g.status.close()

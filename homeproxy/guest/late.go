@@ -115,7 +115,7 @@ func (g *Guest) buffersAt(a mem.Addr, n uint64) (out []mem.Range, size int, ok b
 func (g *Guest) takesLate(tid id.HomePID, n *kern.Notif) bool {
 	l := &g.late
 	o := l.outlets[int32(n.Args[0])]
-	if o == nil || o.room == 0 || time.Since(o.asked) > lateFresh || !g.behind.idle() || !g.mayAnswerWrite(tid, int(n.PID)) {
+	if o == nil || o.room == 0 || time.Since(o.asked) > lateFresh || !g.behind.idle() || !g.mayAnswerWrite(tid) {
 		return false
 	}
 	w, ok := g.lateWriteOf(uint32(n.Nr), n.Args)
@@ -191,7 +191,7 @@ func (l *late) left() (out []part) {
 func (g *Guest) callLate() {
 	l := &g.late
 	l.count = 1
-	if g.link.TakesMany() {
+	if g.link.Version() >= sinceThen {
 		l.count = len(l.left())
 	}
 	l.seq = g.threads.of(l.caller).seq + 1
@@ -219,7 +219,7 @@ func (g *Guest) repeatLate() {
 	}
 	// Home's agent may have been replaced by an older version that lacks Request.Then. Some of the
 	// calls may have been made.
-	if l.apart = l.count > 1 && !g.link.TakesMany(); l.apart {
+	if l.apart = l.count > 1 && g.link.Version() < sinceThen; l.apart {
 		for i, r := range all {
 			g.link.Call(l.caller, l.seq+id.Seq(i), r, false)
 		}

@@ -23,6 +23,16 @@ func (g *Guest) WriteMemory(a mem.Addr, b []byte) (int, error) {
 	return some(kern.WriteVM(g.PID, b, mem.Range{Start: a, End: a + mem.Addr(len(b))}))
 }
 
+// copiesOut writes the output b of a call to the address at. If it returns false, the call must go
+// home, where the kernel decides its result.
+func (g *Guest) copiesOut(at uint64, b []byte) bool {
+	if len(b) == 0 {
+		return true
+	}
+	got, _ := g.WriteMemory(mem.Addr(at), b)
+	return got == len(b)
+}
+
 // Writers returns the lock that keeps WriteMemory from writing into the guest. Hold it only
 // briefly: see pages.Source.
 func (g *Guest) Writers() sync.Locker { return &g.writes }

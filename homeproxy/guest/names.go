@@ -3,6 +3,7 @@ package guest
 import (
 	"bytes"
 	"sync"
+	"time"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/known"
@@ -19,11 +20,13 @@ import (
 
 // Answers is this host's cache of names and files, for all its guests.
 type Answers struct {
-	files  fileCache
-	shared twin.Mounts
+	files    fileCache
+	shared   twin.Mounts
+	channels channels
 
-	mu  sync.Mutex
-	all *known.Answers
+	mu     sync.Mutex
+	all    *known.Answers
+	filled time.Time // when the last answer was stored
 }
 
 // answersSize limits the size of the cached answers, in bytes.
@@ -129,18 +132,17 @@ func (g *Guest) answersName(c *call, args [6]uint64) bool {
 	}
 	n.answers.mu.Lock()
 	ret, out, ok := n.answers.all.Get(string(g.Process.Home), n.session, v, q, kern.Now(kern.ClockBoottime))
+	g.ends.hears(n.answers.filled)
 	n.answers.mu.Unlock()
 	if !ok {
-		return false
+		return q.Op == known.Open && g.opensLocalLocked(c, args, v, q)
 	}
 	if k.Question.Op == known.Readlink && ret > 0 {
 		out = out[:min(uint64(len(out)), k.Size)]
 		ret = int64(len(out))
 	}
-	if len(out) > 0 {
-		if got, err := g.WriteMemory(mem.Addr(args[k.OutArg]), out); err != nil || got < len(out) {
-			return false // forward the call: home's kernel decides its result
-		}
+	if k.OutArg >= 0 && !g.copiesOut(args[k.OutArg], out) {
+		return false
 	}
 	g.reply(c, ret)
 	return true
@@ -184,7 +186,16 @@ func (g *Guest) learnName(c *call, res homeproxy.Result) {
 	if len(res.Out) > 0 {
 		out = bytes.Clone(res.Out[0].Data)
 	}
+	if q.Op == known.Open && res.Ret >= 0 {
+		f := res.File
+		if !c.req.Reopen || f == nil {
+			return
+		}
+		q.Op, out = known.Reopen, f.AppendOpened(nil)
+		v = &known.Vouch{At: min(v.At, f.At), Root: v.Root, Cwd: v.Cwd, Numbers: append(v.Numbers, f.Number)}
+	}
 	n.answers.mu.Lock()
 	defer n.answers.mu.Unlock()
+	n.answers.filled = time.Now()
 	n.answers.all.Put(string(g.Process.Home), n.session, *v, q, res.Ret, out, kern.Now(kern.ClockBoottime))
 }

@@ -162,10 +162,13 @@ func (g *Guest) Adopt() error {
 	defer g.mu.Unlock()
 	g.findVforks()
 	defer g.decideLast()
+	g.adoptHandoverLocked()
 	g.adoptLate()
 	g.adoptBehind()
 	g.adoptPositions()
 	g.adoptTouchLocked()
+	g.adoptCloseLocked()
+	g.adoptLocalLocked()
 	defer g.resumeBehind()
 	defer g.resumeLate()
 	for tid, host := range g.threads.numbers {

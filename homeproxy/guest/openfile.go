@@ -10,12 +10,12 @@ import (
 )
 
 // Home sends this host the attributes and blocks of files that a guest has open only for reading.
-// So fstat, pread and isatty are answered here, until another process opens the file.
+// So fstat, pread and isatty are answered here, until a process opens it for writing.
 
 // openFile is a file that a guest has open.
 type openFile struct {
 	*homeproxy.OpenFile
-	trust  *known.Trust
+	trust  *known.Trust  // nil: the file was replaced, and home has a copy (see homeproxy.Reopening)
 	reader *known.Reader // nil: its content is not cached
 	shared sharedFile    // the file on a shared mount; zero value: home sends the content
 	until  time.Time     // when the attributes of a volatile file expire; zero for other files
@@ -40,7 +40,8 @@ type openFiles struct {
 	positions map[int32]*position
 	errands   []*errand     // this agent's own calls that home has not answered
 	waiting   []waitingCall // calls that wait for another call, an errand or a fetch
-	closing   bool          // the guest is about to be stopped: home gets all positions
+	closing   bool          // the guest is about to be stopped: home gets all files and positions
+	closes    bool          // home has not confirmed a close that was answered here
 }
 
 // askAgain is the pause before this agent asks again about a descriptor that home has declined to
@@ -59,7 +60,8 @@ func (g *Guest) askFile(c *call, req *homeproxy.Request) {
 	_, reads := homeproxy.BlockOf(c.nr, args)
 	switch {
 	case homeproxy.Opens(c.nr):
-		req.File, req.Block = o.early, o.early
+		_, reads := homeproxy.OpensToRead(c.nr, args)
+		req.File, req.Block, req.Reopen = o.early, o.early, o.early && reads
 	case f == nil && time.Since(o.refused[fd]) > askAgain:
 		req.File, req.Block = true, reads
 	}
@@ -134,17 +136,19 @@ func (g *Guest) openedFile(fd int32, c *call, f *homeproxy.File) bool {
 // trusted returns the cached attributes of a descriptor if they are still valid, or nil. The caller
 // holds mu.
 func (g *Guest) trusted(fd int32) *homeproxy.OpenFile {
-	n := &g.names
-	f := n.open.files[fd]
-	if f == nil || n.session == 0 || f.volatile() && time.Now().After(f.until) {
-		return nil
-	}
-	n.answers.mu.Lock()
-	defer n.answers.mu.Unlock()
-	if !f.trust.Holds(n.session, kern.Now(kern.ClockBoottime)) {
+	f := g.names.open.files[fd]
+	if f == nil || f.volatile() && time.Now().After(f.until) || f.trust != nil && !g.holdsLocked(f.trust) {
 		return nil
 	}
 	return f.OpenFile
+}
+
+// holdsLocked reports whether the data behind t is still valid.
+func (g *Guest) holdsLocked(t *known.Trust) bool {
+	n := &g.names
+	n.answers.mu.Lock()
+	defer n.answers.mu.Unlock()
+	return n.session != 0 && t.Holds(n.session, kern.Now(kern.ClockBoottime))
 }
 
 // forgetFile forgets the file behind descriptor fd. The caller holds mu.
@@ -185,9 +189,11 @@ func (g *Guest) replacesFiles(c *call) {
 	g.names.open.age++
 	if fd, one := homeproxy.Replaced(c.req.Nr, c.req.Args); one && !shares {
 		g.forgetFile(fd)
+		g.forgetEndsLocked(fd)
 		return
 	}
 	g.forgetFiles()
+	g.forgetAllEndsLocked()
 }
 
 // answersFile answers a call about an open file here, if the file's cached attributes are still
@@ -203,11 +209,8 @@ func (g *Guest) answersFile(c *call, n *kern.Notif) bool {
 	if !isatty && !homeproxy.AsksFile(c.nr, args) {
 		return false
 	}
-	if homeproxy.NeedsEmptyPath(c.nr) {
-		var b [1]byte
-		if got, err := g.ReadMemory(mem.Addr(args[1]), b[:]); err != nil || got != 1 || b[0] != 0 {
-			return false
-		}
+	if g.namesPath(c.nr, args) {
+		return false
 	}
 	if g.trusted(fd) == nil {
 		g.forgetFile(fd) // the forwarded call then asks for new attributes
@@ -222,9 +225,19 @@ func (g *Guest) answersFile(c *call, n *kern.Notif) bool {
 	if !ok {
 		return g.readsCacheLocked(c, n, f)
 	}
-	if got, err := g.WriteMemory(mem.Addr(at), out); err != nil || got < len(out) {
-		return false // forward the call: home's kernel decides its result
+	if !g.copiesOut(at, out) {
+		return false
 	}
 	g.reply(c, 0)
 	return true
+}
+
+// namesPath reports whether a call that may be about the descriptor args[0] has a path instead.
+func (g *Guest) namesPath(nr uint32, args [6]uint64) bool {
+	if !homeproxy.NeedsEmptyPath(nr) {
+		return false
+	}
+	var b [1]byte
+	got, _ := g.ReadMemory(mem.Addr(args[1]), b[:])
+	return got != 1 || b[0] != 0
 }

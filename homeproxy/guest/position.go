@@ -1,9 +1,7 @@
 package guest
 
 import (
-	"slices"
 	"sync/atomic"
-	"time"
 
 	"mosix/homeproxy"
 	"mosix/internal/abi"
@@ -27,17 +25,6 @@ type position struct {
 	home     int64 // the position in home's kernel; -1: unknown
 	busy     *call // the call in flight that moves the position; other threads wait for it
 	settling bool  // an lseek in flight returns the position to home
-}
-
-// errand is a call that this agent makes at home on behalf of a thread. Home remembers only the
-// last result of each thread. So the thread makes no other call at home until the result has
-// arrived.
-type errand struct {
-	tid    id.HomePID
-	seq    id.Seq
-	req    homeproxy.Request
-	ends   *position             // for an lseek: the position that it returns to home
-	result chan homeproxy.Result // for a burst: receives the result
 }
 
 // takesPositions reports whether this host may take over one more position from home. The caller
@@ -178,138 +165,28 @@ func (g *Guest) settle(p *position, tid id.HomePID) bool {
 		return false
 	}
 	p.settling = true
-	g.run(&errand{tid: tid, req: homeproxy.Request{Nr: abi.SysLseek, Args: [6]uint64{uint64(p.fd), uint64(p.at)}}, ends: p})
+	g.run(&errand{tid: tid, req: homeproxy.Request{Nr: abi.SysLseek, Args: [6]uint64{uint64(p.fd), uint64(p.at)}}, then: func(homeproxy.Result) {
+		if g.names.open.positions[p.fd] == p {
+			g.dropPosition(p)
+		}
+	}})
 	return false
 }
 
-// hasErrand reports whether an errand of thread tid has no result yet.
-func (o *openFiles) hasErrand(tid id.HomePID) bool {
-	return slices.ContainsFunc(o.errands, func(e *errand) bool { return e.tid == tid })
-}
-
-// run sends an errand home. The errand's thread must be in no call at home. The caller holds mu.
-func (g *Guest) run(e *errand) {
-	e.seq = g.threads.of(e.tid).nextSeq()
-	if note := g.Den.noteOf(e.tid); note != nil {
-		le.PutUint64(note[8:], uint64(e.seq))
-	}
-	g.names.open.errands = append(g.names.open.errands, e)
-	g.used.calls++
-	g.traffic.Calls++
-	g.link.Call(e.tid, e.seq, e.req, false)
-}
-
-// repeatErrands resends the errands that home has not answered. The caller holds mu.
-func (g *Guest) repeatErrands() {
-	for _, e := range g.names.open.errands {
-		g.link.Call(e.tid, e.seq, e.req, false)
-	}
-}
-
-// endErrand handles the result of an errand. It returns false if the call is not an errand. The
-// caller holds mu.
-func (g *Guest) endErrand(tid id.HomePID, seq id.Seq, res homeproxy.Result) bool {
-	o := &g.names.open
-	for i, e := range o.errands {
-		if e.tid != tid || e.seq != seq {
+// settleAllLocked returns positions to home, and counts those that are not there yet. To send a
+// position, it needs a thread that is in no call at home. If there is none and stopped is false, it
+// skips that position.
+func (g *Guest) settleAllLocked(stopped bool) (left int) {
+	for _, p := range g.names.open.positions {
+		tid, free := g.threadAtRest()
+		if !free && !stopped && p.at != p.home {
 			continue
 		}
-		o.errands = append(o.errands[:i:i], o.errands[i+1:]...)
-		if e.result != nil {
-			for i := range res.Out {
-				res.Out[i].Data = slices.Clone(res.Out[i].Data)
-			}
-			e.result <- res
-			g.startLocked(g.endWaits)
-			return true
-		}
-		if abi.IsRestart(res.Ret) { // a signal arrived before the lseek began
-			g.run(e)
-			return true
-		}
-		if o.positions[e.ends.fd] == e.ends {
-			g.dropPosition(e.ends)
-		}
-		g.startLocked(g.endWaits)
-		return true
-	}
-	return false
-}
-
-// park makes the thread of c wait until endWaits runs. If the thread is stopped while it waits, it
-// repeats the call. The caller holds mu.
-func (g *Guest) park(c *call, n *kern.Notif) {
-	again := int64(-abi.ERestartNoInt)
-	c.answer = &again
-	g.calls[c.tid] = c
-	if g.awaitsAnswerLocked(c.host) {
-		g.release(c)
-		return
-	}
-	o := &g.names.open
-	o.waiting = append(o.waiting, waitingCall{c, &again, *n})
-}
-
-// endWaits starts the calls that wait for a position or a fetch.
-func (g *Guest) endWaits() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.endWaitsLocked()
-}
-
-func (g *Guest) endWaitsLocked() {
-	o := &g.names.open
-	waiting := o.waiting
-	o.waiting = nil
-	for _, w := range waiting {
-		g.beginWaiting(w, false)
-	}
-}
-
-// flushPositions returns all positions to home, and stops taking over new ones. It returns false if
-// quit returns true first. To send a position, it needs a thread that is in no call at home. If
-// there is none and stopped is false, it skips that position.
-func (g *Guest) flushPositions(quit func() bool, stopped bool) bool {
-	cancelAt := time.Now().Add(behindStuck)
-	for ; ; time.Sleep(50 * time.Microsecond) {
-		g.mu.Lock()
-		o := &g.names.open
-		o.closing = true
-		left := 0
-		for _, p := range o.positions {
-			tid, free := g.threadAtRest()
-			if !free && !stopped && p.at != p.home {
-				continue
-			}
-			if p.at != p.home && !free || !g.settle(p, tid) {
-				left++
-			}
-		}
-		if time.Now().After(cancelAt) && g.halted { // a stopped shadow answers only to Cancel
-			cancelAt = time.Now().Add(behindStuck)
-			for _, e := range o.errands {
-				g.link.Cancel(e.tid, e.seq)
-			}
-		}
-		g.mu.Unlock()
-		if left == 0 {
-			return true
-		}
-		if quit != nil && quit() || g.stopped() {
-			return false
+		if p.at != p.home && !free || !g.settle(p, tid) {
+			left++
 		}
 	}
-}
-
-// threadAtRest returns a thread that is in no call at home. The caller holds mu.
-func (g *Guest) threadAtRest() (id.HomePID, bool) {
-	aside := g.aside.Load()
-	for tid, host := range g.threads.numbers {
-		if c := g.calls[tid]; (c == nil || c.seq == 0) && (aside == nil || aside.host != host) {
-			return tid, true
-		}
-	}
-	return 0, false
+	return left
 }
 
 // positionLog stores the positions for the next agent, at stub.FilesOff of the guest's region. The

@@ -29,7 +29,7 @@ func TestPositionsAfterLostResults(t *testing.T) {
 		o.positions[fd] = &position{fd: fd, at: 10, entry: g.positionLog().add(fd, 10)}
 	}
 	for range files {
-		g.flushPositions(func() bool { return true }, true)
+		g.flushFiles(func() bool { return true }, true)
 		g.Resend()
 		g.Result(tid, home.seq, homeproxy.Result{Ret: 10})
 	}

@@ -258,6 +258,8 @@ func (g *Guest) Signal(tid id.HomePID, si abi.Siginfo, directed bool) {
 	}
 	g.closeWindow()
 	g.behind.room = 0 // the signal may tell the program that its writes fail from now on
+	g.ends.hears(time.Now())
+	g.sendHeldHomeLocked(time.Now())
 	if si.Code() == abi.SITimer && g.timerWaitsLocked(&s) {
 		return
 	}

@@ -191,7 +191,7 @@ func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*errand, erro
 		th.refusedAt = t.Regs.RIP
 		return nil, nil
 	}
-	if th.refusedAt = 0; g.names.open.hasErrand(x.TID) {
+	if th.refusedAt = 0; g.names.open.hasErrand(x.TID) || g.names.open.closes {
 		return nil, nil
 	}
 	g.countTouchLocked()
@@ -214,7 +214,14 @@ func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*errand, erro
 
 func (x *touch) errand() *errand {
 	req := homeproxy.Request{Nr: burst.Call, Mask: x.Mask, In: []homeproxy.Blob{{Data: burst.Encode(&x.Touch)}}}
-	return &errand{tid: x.TID, seq: x.Seq, req: req, result: make(chan homeproxy.Result, 1)}
+	e := &errand{tid: x.TID, seq: x.Seq, req: req, optional: true, result: make(chan homeproxy.Result, 1)}
+	e.then = func(res homeproxy.Result) {
+		for i := range res.Out {
+			res.Out[i].Data = bytes.Clone(res.Out[i].Data)
+		}
+		e.result <- res
+	}
+	return e
 }
 
 // countTouchLocked counts a touch, and sends the guest home if it touches too often.

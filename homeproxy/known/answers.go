@@ -217,13 +217,31 @@ func (v Vouch) view(q Question) uint64 {
 // Get returns the cached answer to q, if it is still valid. v has the view of the calling thread.
 // session is the session of the guest's connection.
 func (a *Answers) Get(name string, session uint64, v Vouch, q Question, now int64) (ret int64, out []byte, ok bool) {
+	x := a.find(name, session, v, q, now)
+	if x == nil {
+		return 0, nil, false
+	}
+	return x.ret, x.out, true
+}
+
+// GetTrusted is like Get, but also returns a Trust for the last number of the answer. The Trust is
+// nil if there is no valid answer.
+func (a *Answers) GetTrusted(name string, session uint64, v Vouch, q Question, now int64) (out []byte, t *Trust) {
+	x := a.find(name, session, v, q, now)
+	if x == nil {
+		return nil, nil
+	}
+	return x.out, &Trust{x.home, x.home.factOf(x.facts[len(x.facts)-1].number), x.until}
+}
+
+func (a *Answers) find(name string, session uint64, v Vouch, q Question, now int64) *answer {
 	h := a.homes[name]
 	if h == nil || h.session != session || now-h.heard > Silence {
-		return 0, nil, false
+		return nil
 	}
 	x := h.answers[question{v.view(q), q}]
 	if x == nil {
-		return 0, nil, false
+		return nil
 	}
 	wrong := now > x.until
 	for _, f := range x.facts {
@@ -231,8 +249,8 @@ func (a *Answers) Get(name string, session uint64, v Vouch, q Question, now int6
 	}
 	if wrong {
 		a.remove(x)
-		return 0, nil, false
+		return nil
 	}
 	a.old.MoveToFront(x.at)
-	return x.ret, x.out, true
+	return x
 }

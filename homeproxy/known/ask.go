@@ -173,20 +173,36 @@ func (t *Tree) Vouch(k Ticket, ret int64, out []byte, now int64) (numbers []uint
 	case p.age != k.end.age: // the answer may predate a change or the start of the watch
 		return nil, Nothing, nil
 	}
+	return t.numbers(k, aspect), Nothing, nil
+}
+
+// VouchOpen returns the numbers on which it depends that the path of k leads to the regular file
+// that an open has just returned. It returns nil if the answer cannot be cached. The answer also
+// depends on the file's number from Content, so one of the MaxNumbers stays free.
+func (t *Tree) VouchOpen(k Ticket) []uint64 {
+	if p := k.end.Place; p == nil || p.kind != File || len(k.passed) >= MaxNumbers-1 {
+		return nil
+	}
+	return t.numbers(k, Existence)
+}
+
+// numbers returns the numbers of the places on the path of k, and of an aspect of its end. It
+// returns nil if the path has changed since Ask.
+func (t *Tree) numbers(k Ticket, aspect Aspect) (numbers []uint64) {
 	for _, x := range k.passed {
 		a := Existence
 		if x.kind == Directory { // a lookup in a directory needs search permission
 			a = Rights
 		}
 		if x.dead || a == Rights && x.Place.age != x.age {
-			return nil, Nothing, nil
+			return nil
 		}
 		numbers = append(numbers, t.number(x.Place, a))
 	}
-	if p.dead {
-		return nil, Nothing, nil
+	if k.end.dead {
+		return nil
 	}
-	return append(numbers, t.number(p, aspect)), Nothing, nil
+	return append(numbers, t.number(k.end.Place, aspect))
 }
 
 // number returns the number of an aspect of p.

@@ -12,7 +12,8 @@ const (
 	Stat        // stat, lstat, newfstatat
 	Statx       // statx
 	Access      // access, faccessat, faccessat2
-	Open        // open, openat; only failures are cached
+	Open        // open, openat, if they fail
+	Reopen      // open, openat of a regular file for reading, if they succeed
 )
 
 // Question is a system call that takes a path, without the addresses in its arguments.

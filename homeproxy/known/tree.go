@@ -125,6 +125,15 @@ func (t *Tree) Content(p *Place, wd int32) uint64 {
 	return t.number(p, Attributes)
 }
 
+// ContentOf returns the watch and the number from the last call of Content for the open file id.
+// The number is 0 if it is no longer valid.
+func (t *Tree) ContentOf(id string) (wd int32, number uint64) {
+	if p := t.roots[id]; p != nil && p.watch != nil {
+		return p.watch.wd, p.numbers[Attributes]
+	}
+	return 0, 0
+}
+
 // Version returns the content version of the open file id, or 0 if the file is not watched. stamp
 // has the file's size, mtime and ctime. Unlike the number from Content, the version stays the same
 // when the file is opened for reading.

@@ -345,7 +345,7 @@ func (n *Names) viewOf(s *Shadow, tid id.HomePID, base string, age uint64, absol
 	if err != nil {
 		return nil, err
 	}
-	rights, plain, err := rightsOf(s.PID, int(tid))
+	rights, err := rightsOf(s.PID, int(tid))
 	if err != nil {
 		return nil, err
 	}
@@ -359,14 +359,14 @@ func (n *Names) viewOf(s *Shadow, tid id.HomePID, base string, age uint64, absol
 		return nil, err
 	}
 	root := fmt.Sprintf("%s %d %d %d", space, o.Dev, o.Inode, o.Mount)
-	v := &view{tid: tid, age: age, plain: plain}
+	v := &view{tid: tid, age: age, rights: rights}
 	n.mu.Lock()
 	if ok := n.takeLocked(); !ok {
 		n.mu.Unlock()
 		return nil, errChanged
 	}
 	v.root = n.tree.Root(root)
-	v.rootID = n.tree.View(root + "\n" + rights)
+	v.rootID = n.tree.View(root + "\n" + rights.text)
 	n.mu.Unlock()
 	if !absolute {
 		if v.cwd, err = n.directoryOf(s, tid, base, v.root); err != nil {
@@ -419,19 +419,28 @@ func objectAt(path string) (kern.Object, error) {
 	return kern.ObjectOf(f)
 }
 
-// rightsOf returns a text that is equal for threads with the same file access rights. plain says
-// that access(2) checks the same credentials as open(2) for this thread. Otherwise the result of
-// access(2) also depends on settings that /proc does not show.
-func rightsOf(pid, tid int) (text string, plain bool, err error) {
+// rights describes what a thread may do with files.
+type rights struct {
+	text string // equal for threads with the same rights
+	// plain says that access(2) checks the same credentials as open(2). Otherwise the result of
+	// access(2) also depends on settings that /proc does not show.
+	plain bool
+	// confined says that the thread has no_new_privs. It may then have Landlock rules, which /proc
+	// does not show.
+	confined bool
+}
+
+func rightsOf(pid, tid int) (r rights, err error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/status", pid, tid))
 	if err != nil {
-		return "", false, err
+		return r, err
 	}
 	st, err := procfs.ParseStatus(status)
 	if err != nil {
-		return "", false, err
+		return r, err
 	}
-	plain = st.UID.Same(st.UID.Real) && st.GID.Same(st.GID.Real) && st.Caps.Permitted == st.Caps.Effective && (st.UID.Real == 0 || st.Caps.Permitted == 0)
+	r.confined = !bytes.Contains(status, []byte("\nNoNewPrivs:\t0\n"))
+	r.plain = st.UID.Same(st.UID.Real) && st.GID.Same(st.GID.Real) && st.Caps.Permitted == st.Caps.Effective && (st.UID.Real == 0 || st.Caps.Permitted == 0)
 	var out strings.Builder
 	for line := range bytes.Lines(status) {
 		key, _, _ := bytes.Cut(line, []byte(":"))
@@ -442,13 +451,14 @@ func rightsOf(pid, tid int) (text string, plain bool, err error) {
 	}
 	user, err := os.Readlink(fmt.Sprintf("/proc/%d/task/%d/ns/user", pid, tid))
 	if err != nil {
-		return "", false, err
+		return r, err
 	}
 	out.WriteString(user)
 	// Add the thread's security label. The read fails if no security module is active.
 	label, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/attr/current", pid, tid))
 	out.Write(label)
-	return out.String(), plain, nil
+	r.text = out.String()
+	return r, nil
 }
 
 // movesView reports whether a thread of s is in a call that may change its view.

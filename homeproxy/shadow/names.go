@@ -46,7 +46,8 @@ type Names struct {
 	tree         *known.Tree
 	kernel       *kern.NameWatch
 	readers      map[*Reader]bool
-	spaces       map[string]*space // mount namespaces
+	spaces       map[string]*space    // mount namespaces
+	unwritten    map[int32]*unwritten // by watch; see readers.go
 	idle         *time.Timer
 	cleared      time.Time       // when the tree was last cleared at mostWatches
 	disks        map[uint64]bool // results of isOnDisk, by mount; forgotten when mounts change
@@ -73,7 +74,8 @@ func OpenNames(session uint64, shared twin.Mounts, log *slog.Logger) (*Names, er
 		return nil, err
 	}
 	n := &Names{log: log, session: session, shared: shared, own: own, lessons: make(chan lesson, 64), done: make(chan struct{}), wake: make(chan struct{}, 1),
-		tree: known.NewTree(mostNames), kernel: k, readers: map[*Reader]bool{}, spaces: map[string]*space{}, disks: map[uint64]bool{}}
+		tree: known.NewTree(mostNames), kernel: k, readers: map[*Reader]bool{}, spaces: map[string]*space{}, disks: map[uint64]bool{},
+		unwritten: map[int32]*unwritten{}}
 	go n.learn()
 	go n.push()
 	return n, nil
@@ -96,7 +98,7 @@ func (n *Names) takeLocked() bool {
 	if n.closed {
 		return false
 	}
-	if n.kernel.News(func(e kern.NameEvent) { n.tree.Changed(eventOf(e)) }) {
+	if n.takeEventsLocked() {
 		n.tree.Clear()
 		n.mountChanges++
 		clear(n.disks)
@@ -111,6 +113,7 @@ func (n *Names) takeLocked() bool {
 func (n *Names) releaseLocked() {
 	for _, wd := range n.tree.Unused() {
 		n.kernel.Forget(wd)
+		delete(n.unwritten, wd)
 	}
 }
 
@@ -261,9 +264,9 @@ type looks struct {
 
 // view is the context in which a thread resolves paths: root, working directory and rights.
 type view struct {
-	tid       id.HomePID
-	age       uint64
-	plain     bool         // see rightsOf
+	tid id.HomePID
+	age uint64
+	rights
 	root, cwd *known.Place // cwd is nil if it cannot be known
 	rootID    uint64
 	cwdID     uint64
@@ -358,6 +361,25 @@ func (s *Shadow) vouchLocked(j *job, ret int64, out []homeproxy.Blob) *known.Vou
 		return nil
 	}
 	return &known.Vouch{At: n.tree.End(), Root: v.rootID, Cwd: v.cwdID, Numbers: numbers}
+}
+
+// vouchOpenLocked adds the numbers to v with which the host may answer the open j itself. f is the
+// file that the call has opened.
+func (s *Shadow) vouchOpenLocked(j *job, v *known.Vouch, f *homeproxy.File) {
+	// A chmod during the call would precede the watch on the file.
+	if !j.reopen || v == nil || f == nil || f.Version == 0 || f.Volatile || j.ask.view.confined || !f.ChangedBefore(j.started.UnixNano()) {
+		return
+	}
+	n, p := s.looks.names, j.ask.End()
+	n.mu.Lock()
+	unseen := p != nil && p.Kind() == known.Unseen
+	n.mu.Unlock()
+	if unseen { // the call has just resolved this path, so look needs no disk access
+		_ = n.look(s.PID, j.ask.view.base(s.PID), p)
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	v.Numbers = n.tree.VouchOpen(j.ask.Ticket)
 }
 
 // stopLooking releases the views of s and its references to mount namespaces.

@@ -14,25 +14,21 @@ import (
 )
 
 // For a regular file that a guest has open read-only, home sends the host the attributes and the
-// first bytes. The host uses them until home's watch reports that another process has opened the
-// file, possibly to write it.
+// first bytes. The host uses them until another process opens the file for writing.
 
 // fileOfLocked returns Result.File and Result.Position for call j of thread tid. It returns nil if
 // the file can change without an inotify event and is not on a shared mount. It also returns nil if
 // another process can replace the descriptor.
 func (s *Shadow) fileOfLocked(tid id.HomePID, j *job, ret int64) (*homeproxy.File, uint64) {
-	if !j.file && !j.block && !j.position || ret < 0 || s.looks.names == nil || !s.ownsDescriptorsLocked() {
-		return nil, 0
-	}
-	if same, err := kern.SameDescriptors(s.PID, int(tid)); err != nil || !same {
+	if !j.file && !j.block && !j.position || ret < 0 || s.looks.names == nil {
 		return nil, 0
 	}
 	fd := int32(j.args[0])
 	if homeproxy.Opens(j.nr) {
 		fd = int32(ret)
 	}
-	f, err := kern.PidfdGetfd(s.pidfd, int(fd), "descriptor of a shadow")
-	if err != nil {
+	f := s.ownDescriptorLocked(tid, fd)
+	if f == nil {
 		return nil, 0
 	}
 	defer f.Close()
@@ -83,6 +79,9 @@ func (n *Names) describe(f *os.File, o kern.Object, is *homeproxy.File) bool {
 	defer n.mu.Unlock()
 	if n.takeLocked() {
 		is.Version = n.tree.Version(fileID(o), is.Stamp())
+		if !is.Volatile {
+			n.noteUnwrittenLocked(fileID(o), f, is)
+		}
 	}
 	return true
 }
@@ -152,27 +151,24 @@ func (n *Names) isOnDisk(s *Shadow, tid id.HomePID, mount uint64) bool {
 func (n *Names) content(f *os.File, id string, volatile bool) (number, at uint64, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !n.takeLocked() || n.tree.Watches() >= mostWatches {
+	if !n.takeLocked() {
 		return 0, 0, false
 	}
-	// The agent's own open must not be reported, so IN_OPEN is off at first. Missing another open
-	// in this gap is harmless, because no changes are sent to a host while mu is held.
-	wd, err := n.kernel.WatchFile(f, false)
-	if err != nil {
+	if _, number := n.tree.ContentOf(id); number != 0 { // no writer has come since the last check
+		return number, n.tree.End(), true
+	}
+	if n.tree.Watches() >= mostWatches {
 		return 0, 0, false
 	}
+	var wd int32
 	if volatile {
-		ok = true
-	} else if r := kern.OpenToRead(f); r != nil {
-		defer r.Close()
-		_, err = n.kernel.WatchFile(f, true)
-		ok = err == nil && kern.Unwritten(r)
+		var err error
+		wd, err = n.kernel.WatchFile(f, false)
+		ok = err == nil
+	} else {
+		wd, ok = n.watchReadersLocked(f)
 	}
 	if !ok {
-		n.tree.Changed(known.Event{WD: wd, What: known.Opened})
-		if !n.tree.IsWatched(wd) {
-			n.kernel.Forget(wd)
-		}
 		return 0, 0, false
 	}
 	return n.tree.Content(n.tree.File(id), wd), n.tree.End(), true

@@ -1,6 +1,8 @@
 package shadow
 
 import (
+	"os"
+
 	"mosix/homeproxy"
 	"mosix/internal/abi"
 	"mosix/internal/id"
@@ -14,21 +16,34 @@ import (
 // the file, or has RLIMIT_FSIZE set.
 func (s *Shadow) roomOfLocked(tid id.HomePID, j *job, ret int64) uint32 {
 	counts := j.nr != abi.SysWritev && j.nr != abi.SysPwritev // true if args[2] is a byte count
-	if !j.room || ret <= 0 || counts && uint64(ret) != j.args[2] || !s.ownsDescriptorsLocked() || s.limitsFilesLocked() {
-		return 0
-	}
-	if same, err := kern.SameDescriptors(s.PID, int(tid)); err != nil || !same {
+	if !j.room || ret <= 0 || counts && uint64(ret) != j.args[2] || s.limitsFilesLocked() {
 		return 0
 	}
 	if at := fileAt(s.fdPath(tid, j.args[0])); s.mapped[at] || s.common[at] {
 		return 0
 	}
-	f, err := kern.PidfdGetfd(s.pidfd, int(int32(j.args[0])), "descriptor of a shadow")
-	if err != nil {
+	f := s.ownDescriptorLocked(tid, int32(j.args[0]))
+	if f == nil {
 		return 0
 	}
 	defer f.Close()
 	return uint32(min(kern.WriteRoom(f), homeproxy.MaxData))
+}
+
+// ownDescriptorLocked returns a copy of descriptor fd of thread tid. It returns nil if another
+// process can replace the descriptor, or if the thread has a descriptor table of its own.
+func (s *Shadow) ownDescriptorLocked(tid id.HomePID, fd int32) *os.File {
+	if !s.ownsDescriptorsLocked() {
+		return nil
+	}
+	if same, err := kern.SameDescriptors(s.PID, int(tid)); err != nil || !same {
+		return nil
+	}
+	f, err := kern.PidfdGetfd(s.pidfd, int(fd), "descriptor of a shadow")
+	if err != nil {
+		return nil
+	}
+	return f
 }
 
 // ownsDescriptorsLocked is like sharesNoDescriptors, but caches the answer in s.fdTable.

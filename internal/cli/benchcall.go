@@ -44,16 +44,17 @@ func randomFile(path string, size uint64, seed uint64) error {
 	return os.WriteFile(path, b, 0o600)
 }
 
-// planCalls returns the measurements of bench call. They read a file of random data, and write to a
-// second file.
+// planCalls returns the measurements of bench call. They read a large and a small file of random
+// data, and write to a third file.
 func planCalls(b *benchPair) ([]*benchItem, error) {
 	// Descriptors 3 and 4 are the pipes from and to the mate (see benchPair.mated). Each open then
 	// returns the lowest free descriptor.
 	const fromMate, toMate, data, out, next = 3, 4, 5, 6, 7
 	b.mated = true
 	in, atHome, written := filepath.Join(b.dir, "data"), filepath.Join(b.dir, "written-at-home"), filepath.Join(b.dir, "written-away")
+	small := filepath.Join(b.dir, "small")
 	block := bytes.Repeat([]byte("mosix\n.."), 1024/8)
-	err := errors.Join(randomFile(in, callFileBytes, 1), os.WriteFile(atHome, nil, 0o600), os.WriteFile(written, nil, 0o600))
+	err := errors.Join(randomFile(in, callFileBytes, 1), randomFile(small, fileSmall, 2), os.WriteFile(atHome, nil, 0o600), os.WriteFile(written, nil, 0o600))
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +62,7 @@ func planCalls(b *benchPair) ([]*benchItem, error) {
 	buf, stat := p.Room(64<<10), p.Room(4096)
 	path, missing, content := p.Text(in), p.Text(filepath.Join(b.dir, "missing")), p.Data(block, 8)
 
-	open := func(fd int64) probe.Call {
+	open := func(path uint64, fd int64) probe.Call {
 		return probe.Call{Nr: syscall.SYS_OPEN, Args: [6]uint64{path}, Low: fd, High: fd}
 	}
 	closing := probe.Call{Nr: syscall.SYS_CLOSE, Args: [6]uint64{next}}
@@ -71,9 +72,10 @@ func planCalls(b *benchPair) ([]*benchItem, error) {
 			Sum: probe.Sum{At: buf, Stride: stride}, Vary: probe.Vary{Arg: 3, Add: size, Mask: callFileBytes - 1},
 		}
 	}
+	first := probe.Call{Nr: syscall.SYS_READ, Args: [6]uint64{next, buf, fileSmall}, Low: fileSmall, High: fileSmall, Sum: probe.Sum{At: buf, Stride: 4088}}
 	getppid := probe.Call{Nr: syscall.SYS_GETPPID, Low: int64(os.Getpid()), High: int64(os.Getpid())}
 	files := func(written string) probe.Calls {
-		return p.Calls(open(data), probe.Call{Nr: syscall.SYS_OPEN, Args: [6]uint64{p.Text(written), syscall.O_WRONLY}, Low: out, High: out})
+		return p.Calls(open(path, data), probe.Call{Nr: syscall.SYS_OPEN, Args: [6]uint64{p.Text(written), syscall.O_WRONLY}, Low: out, High: out})
 	}
 	filesHome, filesAway := files(atHome), files(written)
 	b.setup = func(home, away *probe.Process) error {
@@ -99,9 +101,9 @@ func planCalls(b *benchPair) ([]*benchItem, error) {
 		often("pread 64 KiB", read(64<<10, 4088)),
 		often("stat", probe.Call{Nr: syscall.SYS_STAT, Args: [6]uint64{path, stat}, Sum: probe.Sum{At: stat, Size: 56}}), // the checksum ends after st_size
 		often("open that fails", probe.Call{Nr: syscall.SYS_OPEN, Args: [6]uint64{missing}, Low: -int64(syscall.ENOENT), High: -int64(syscall.ENOENT)}),
-		often("open + close", open(next), closing),
-		often("open + read 4 KiB + close", open(next),
-			probe.Call{Nr: syscall.SYS_READ, Args: [6]uint64{next, buf, 4 << 10}, Low: 4 << 10, High: 4 << 10, Sum: probe.Sum{At: buf, Stride: 4088}}, closing),
+		often("open + close", open(path, next), closing),
+		often("open + read 4 KiB + close", open(path, next), first, closing),
+		often("the same, file of 4 KiB", open(p.Text(small), next), first, closing),
 		often("pwrite 1 KiB", probe.Call{
 			Nr: syscall.SYS_PWRITE64, Args: [6]uint64{out, content, uint64(len(block))}, Low: int64(len(block)), High: int64(len(block)),
 			Vary: probe.Vary{Arg: 3, Add: uint64(len(block)), Mask: callFileBytes - 1},

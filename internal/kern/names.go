@@ -173,6 +173,17 @@ func OpenPath(path string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), path), nil
 }
 
+// OpenCached is like OpenPath, but fails unless the kernel has cached all names in path. It follows
+// no symbolic link. So a dead file server cannot block the caller.
+func OpenCached(path string) (*os.File, error) {
+	const cached = 0x20 // RESOLVE_CACHED
+	fd, err := unix.Openat2(unix.AT_FDCWD, path, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS | cached})
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), path), nil
+}
+
 // LinkText returns the content of the symbolic link behind f.
 func LinkText(f *os.File) (string, error) {
 	b := make([]byte, unix.PathMax)

@@ -288,9 +288,16 @@ const WritesOff = RecordOff + RecordSize/2
 // writes mosix's code in the guest may buffer without calling the agent.
 const WindowOff = WritesOff + 2048
 
-// FilesOff is the offset of the state of open files in a guest's region. It has the file positions
-// and the closed descriptors that home has not been told about.
+// FilesOff is the offset in a guest's region of the file positions that home has not been told
+// about.
 const FilesOff = WritesOff + 1<<20
+
+// Offsets in a guest's region of other calls that the host's agent has answered itself.
+const (
+	HandoverOff  = FilesOff + 0x1000 // the last read or write between two guests
+	CloseOff     = FilesOff + 0x1100 // a close that home has not confirmed
+	LocalFileOff = FilesOff + 0x4000 // a file that is open only on the host, with its content
+)
 
 // TouchOff is the offset in a guest's region of the saved registers of a thread that has touched
 // anchored memory.

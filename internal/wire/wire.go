@@ -37,9 +37,11 @@ import (
 //	   of the file
 //	12  2026-12  areas can be anchored; a Call can be a burst (package burst), or a futex call on an
 //	   anchored area; Grant has the priorities of threads
+//	13  2026-12  a Call can ask for a vouch for a successful open, or for the ends of a pipe or socket;
+//	   home makes an owed Call even for a stopped process
 const (
 	MinVersion = 6
-	MaxVersion = 12
+	MaxVersion = 13
 )
 
 // MaxFrame is the largest payload, in bytes.

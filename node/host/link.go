@@ -39,12 +39,14 @@ func (t *Tenant) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart
 // Fetch implements guest.Link.
 func (t *Tenant) Fetch(b wire.FetchBody) { t.send(wire.Fetch, wire.Encode(b)) }
 
-// TakesMany implements guest.Link.
-func (t *Tenant) TakesMany() bool {
-	const since = 10
+// Version implements guest.Link.
+func (t *Tenant) Version() uint32 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.conn != nil && t.conn.Version() >= since
+	if t.conn == nil {
+		return 0
+	}
+	return t.conn.Version()
 }
 
 // Cancel implements guest.Link.

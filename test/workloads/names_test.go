@@ -107,30 +107,45 @@ func (n *namer) request(r *rand.Rand, paths []string) string {
 	return op + " " + path() + " " + other
 }
 
-func startNamers(t *testing.T, shared ...string) (c *cluster.Cluster, ns []*namer) {
-	w := Workload{Name: "names", Uses: []string{"names"}}
+// startCaching starts two nodes that have program and use the cache.
+func startCaching(t *testing.T, program string, shared ...string) *cluster.Cluster {
+	w := Workload{Name: program, Uses: []string{program}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
-	c = cluster.Start(t, lab.Options{Name: "names", Nodes: 2, Bind: append(files, shared...), Configure: func(_ id.Node, c *config.Config) {
+	return cluster.Start(t, lab.Options{Name: program, Nodes: 2, Bind: append(files, shared...), Configure: func(_ id.Node, c *config.Config) {
 		c.Cache = true
 		for _, dir := range shared {
 			c.Shared = append(c.Shared, onNodes(dir))
 		}
 	}})
+}
+
+func startNamers(t *testing.T, shared ...string) (*cluster.Cluster, []*namer) {
+	c := startCaching(t, "names", shared...)
+	return c, startFour(t, c, "names")
+}
+
+// startFour starts program four times. The second and the third process move to n2.
+func startFour(t *testing.T, c *cluster.Cluster, program string) (ns []*namer) {
 	for i := range 4 {
-		n, err := startAnswering(c, "names")
+		n, err := startAnswering(c, program)
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { n.in.Close() })
 		ns, n.home = append(ns, n), i == 0
 		if !n.home && i < 3 {
-			if r, err := c.Migrate("n1", cluster.User1, n.pid, "n2"); err != nil || r.Result != api.ResultMoved {
-				t.Fatalf("%v: %s %v %s", err, r.Result, r.Refusals, r.Error)
-			}
+			moveToN2(t, c, n.pid)
 		}
 	}
-	return c, ns
+	return ns
+}
+
+func moveToN2(t *testing.T, c *cluster.Cluster, pid int) {
+	t.Helper()
+	if r, err := c.Migrate("n1", cluster.User1, pid, "n2"); err != nil || r.Result != api.ResultMoved {
+		t.Fatalf("%v: %s %v %s", err, r.Result, r.Refusals, r.Error)
+	}
 }
 
 // TestNames lets processes at home and away change names and ask about them, in a random order. Each
@@ -227,21 +242,29 @@ func TestCrashAsCallBegins(t *testing.T) {
 
 // crashAt runs step. When that reaches a fault point, it kills the agent of node and starts another.
 func crashAt(t *testing.T, c *cluster.Cluster, node id.Node, point string, step func()) {
+	blockAt(t, c, node, point, step, func() error {
+		_, killed := c.AgentKill(node)
+		disarmed := c.Disarm(node)
+		_, started := c.AgentStart(node)
+		return errors.Join(killed, disarmed, started)
+	})
+}
+
+// blockAt runs step. When that reaches a fault point, the agent of node waits, and blockAt calls
+// release. That function must disarm the agent.
+func blockAt(t *testing.T, c *cluster.Cluster, node id.Node, point string, step func(), release func() error) {
 	if err := c.Arm(node, point+" block"); err != nil {
 		t.Fatal(err)
 	}
-	restarted := make(chan error, 1)
+	ended := make(chan error, 1)
 	go func() {
 		if _, hit := cluster.Until(time.Minute, func() bool { return c.Hit(node, point) }); !hit {
 			t.Errorf("the agent has not reached %s", point)
 		}
-		_, killed := c.AgentKill(node)
-		disarmed := c.Disarm(node)
-		_, started := c.AgentStart(node)
-		restarted <- errors.Join(killed, disarmed, started)
+		ended <- release()
 	}()
 	step()
-	if err := <-restarted; err != nil {
+	if err := <-ended; err != nil {
 		t.Fatal(err)
 	}
 }
@@ -347,6 +370,11 @@ func restart(c *cluster.Cluster, node id.Node) error {
 	if _, err := c.AgentKill(node); err != nil {
 		return err
 	}
+	return startAgent(c, node)
+}
+
+// startAgent starts the agent of node, and waits until it answers.
+func startAgent(c *cluster.Cluster, node id.Node) error {
 	if _, err := c.AgentStart(node); err != nil {
 		return err
 	}
