@@ -1,5 +1,7 @@
 package homeproxy
 
+import "strings"
+
 // A channel is one direction of a pipe, a FIFO, a Unix stream socket or a TCP connection. If one
 // guest writes to an empty channel while another guest of the same host waits in a read, the host
 // can hand the data over. Home's kernel would have done the same.
@@ -9,12 +11,19 @@ const MaxHandover = 256 << 10
 
 // Channel is the state of a channel, as one of its two ends shows it.
 type Channel struct {
-	Name string // equal at both ends; empty if the descriptor is no such end
+	// Name is equal at both ends, and begins with "pipe ", "unix " or "tcp ". It is empty if the
+	// descriptor is no such end.
+	Name string
 	// Ready says that a read would wait because the channel is empty, or that a write would succeed.
 	Ready bool
 	// Bytes counts the bytes that have passed this end of a TCP connection. If the counts of the two
 	// ends differ, data is on its way.
 	Bytes uint64
+}
+
+// Allows reports whether the call nr can use the channel: send and recv fail on a pipe.
+func (c Channel) Allows(nr uint32) bool {
+	return nr == nrRead || nr == nrWrite || !strings.HasPrefix(c.Name, "pipe ")
 }
 
 // Ends is home's description of a descriptor: the channel from which it reads, and the one to which

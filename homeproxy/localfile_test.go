@@ -105,7 +105,7 @@ func TestReopening(t *testing.T) {
 		r := NewReopening(&LocalFile{OpenFile: &OpenFile{stat}, FD: 3, Path: "doc", Content: []byte("ab"), At: 1}, false)
 		var made []string
 		for req, ok := r.Request(); ok; req, ok = r.Request() {
-			if _, errno := Lay(req, 1<<30, MaxData); errno != 0 || !MayOwe(req.Nr) {
+			if _, errno := Lay(req, 1<<30, MaxData); errno != 0 || !MayOwe(req.Nr, req.Args) {
 				t.Fatalf("%s: home refuses %+v with errno %d", x.name, req, errno)
 			}
 			made = append(made, Lookup(req.Nr).Name)

@@ -52,6 +52,8 @@ const (
 const (
 	nrPwrite      = 18
 	nrMemfdCreate = 319
+	setFlags      = 4    // F_SETFL
+	addSeals      = 1033 // F_ADD_SEALS
 )
 
 // NewReopening begins the sequence for f. again says that an earlier sequence may have been
@@ -67,12 +69,11 @@ func NewReopening(f *LocalFile, again bool) *Reopening {
 // Request returns the next call. ok is false after the last one.
 func (r *Reopening) Request() (req Request, ok bool) {
 	const (
-		in, out            = 2 * mem.PageSize, 1 << 20 // any two addresses: Lay replaces them
-		atCwd              = 1<<32 - 100
-		setFlags, addSeals = 4, 1033
-		allSeals           = 0xf
-		inodeAndBirth      = 0x100 | 0x800 // STATX_INO, STATX_BTIME
-		cloexec, sealable  = 1, 2          // flags of memfd_create
+		in, out           = 2 * mem.PageSize, 1 << 20 // any two addresses: Lay replaces them
+		atCwd             = 1<<32 - 100
+		allSeals          = 0xf
+		inodeAndBirth     = 0x100 | 0x800 // STATX_INO, STATX_BTIME
+		cloexec, sealable = 1, 2          // flags of memfd_create
 	)
 	f := r.file
 	fd := uint64(f.FD)
@@ -165,10 +166,15 @@ func (f *OpenFile) isFile(x []byte) bool {
 		(le.Uint32(x)&hasBirth == 0 || born <= (&File{Stat: f.stat}).Changed())
 }
 
-// MayOwe reports whether a request for the call nr may have Request.Owed.
-func MayOwe(nr uint32) bool {
+// MayOwe reports whether a request for this call may have Request.Owed. Such a call waits for no
+// other process.
+func MayOwe(nr uint32, args [6]uint64) bool {
 	switch nr {
-	case nrClose, nrOpenat, nrStatx, nrFcntl, nrMemfdCreate, nrFchmod, nrPwrite, nrLseek:
+	case nrOpenat:
+		return args[2]&openNonblock != 0
+	case nrFcntl:
+		return args[1] == setFlags || args[1] == addSeals
+	case nrClose, nrStatx, nrMemfdCreate, nrFchmod, nrPwrite, nrLseek:
 		return true
 	}
 	return false

@@ -68,15 +68,19 @@ func (g *Guest) isAnchored(at mem.Addr) bool {
 
 // namesAnchorLocked serves a call with an address in anchored memory, and reports whether it did.
 // Futex calls go to the shadow. For all other calls the process goes home.
-func (g *Guest) namesAnchorLocked(c *call, row *homeproxy.Row, args [6]uint64) bool {
+func (g *Guest) namesAnchorLocked(c *call, row *homeproxy.Row, n *kern.Notif) bool {
 	if g.anchors.faults == nil {
 		return false
 	}
+	args := n.Args
 	if req, ok := g.anchoredFutexLocked(c, args); ok {
-		if c.hasSignal(g.signalState(c.host)) || g.interruptedLocked(c.host) || g.isEnding() || g.names.open.hasErrand(c.tid) {
+		switch {
+		case c.hasSignal(g.signalState(c.host)) || g.interruptedLocked(c.host) || g.isEnding():
 			g.calls[c.tid] = c
 			g.finish(c, futexResult(args, -abi.ERestartNoInt))
-		} else {
+		case g.lacksDescriptorsLocked() || g.names.open.hasErrand(c.tid):
+			g.park(c, n)
+		default:
 			g.dispatch(c, req)
 		}
 		return true

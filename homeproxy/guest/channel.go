@@ -15,8 +15,10 @@ type channels struct {
 	all map[channelKey]*channel
 }
 
+// channelKey identifies a channel. Inode numbers can repeat, so users never share a channel.
 type channelKey struct {
 	home id.Node
+	uid  uint32
 	name string
 }
 

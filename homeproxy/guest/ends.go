@@ -132,6 +132,7 @@ func (g *Guest) waitsForPartnerLocked(c *call, n *kern.Notif) bool {
 	cs := &g.names.answers.channels
 	other, paused := cs.partner(e.channel, e, c.started)
 	size := n.Args[2]
+	may = may && e.state.Allows(c.nr)
 	if writes && (e.channel.readsAtHome.Load() || size > homeproxy.MaxHandover || size <= behindPiece && g.ends.run > mostRun) {
 		may = false
 	}
@@ -182,7 +183,7 @@ func (g *Guest) lookLocked(e *end) {
 			e.state = res.Ends.In
 		}
 		if e.channel == nil && e.state.Name != "" {
-			e.channel = g.names.answers.channels.join(channelKey{g.Process.Home, e.state.Name}, e)
+			e.channel = g.names.answers.channels.join(channelKey{g.Process.Home, g.member().UID, e.state.Name}, e)
 		}
 		if e.held != nil {
 			g.offerLocked(e)

@@ -95,6 +95,8 @@ func (g *Guest) park(c *call, n *kern.Notif) {
 	again := int64(-abi.ERestartNoInt)
 	c.answer = &again
 	g.calls[c.tid] = c
+	t := g.threads.of(c.tid) // the call continues an earlier attempt when it begins again
+	t.until, t.waited = c.until, waitedCall{c.nr, c.waitCode}
 	if g.awaitsAnswerLocked(c.host) {
 		g.release(c)
 		return

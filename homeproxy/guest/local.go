@@ -71,7 +71,7 @@ func (g *Guest) opensLocalLocked(c *call, args [6]uint64, v known.Vouch, q known
 	l, a := &g.local, g.names.answers
 	flags, reads := homeproxy.OpensToRead(c.nr, args)
 	fd, ok := l.free.Lowest()
-	if !reads || !ok || g.names.open.closing || !g.mayAnswerLocked(c.tid) || !g.behind.idle() || g.Borrows() || g.changesTableLocked(c) {
+	if !reads || !ok || g.names.open.closing || !g.mayAnswerLocked(c.tid) || !g.behind.idle() || !g.apartLocked() || g.changesTableLocked(c) {
 		return false
 	}
 	q.Op = known.Reopen
@@ -148,6 +148,13 @@ func (g *Guest) needsDescriptorsLocked(c *call, n *kern.Notif) bool {
 	g.reopenLocked()
 	g.park(c, n)
 	return true
+}
+
+// lacksDescriptorsLocked reports whether the shadow's descriptors are not those that the program
+// expects. It starts to correct that. No access to anchored memory may go home until then.
+func (g *Guest) lacksDescriptorsLocked() bool {
+	g.reopenLocked()
+	return g.local.file != nil || g.names.open.closes
 }
 
 // usesLocalLocked answers c if it reads, examines or closes the local file f. It reports whether it

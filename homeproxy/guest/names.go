@@ -188,7 +188,7 @@ func (g *Guest) learnName(c *call, res homeproxy.Result) {
 	}
 	if q.Op == known.Open && res.Ret >= 0 {
 		f := res.File
-		if !c.req.Reopen || f == nil {
+		if !c.req.Reopen || f == nil || c.files != n.open.age || g.replacing() { // f may be another thread's file
 			return
 		}
 		q.Op, out = known.Reopen, f.AppendOpened(nil)

@@ -162,13 +162,16 @@ func (s *Shadow) cut(sl *slot, t *tracer.Thread, seq id.Seq) bool {
 // callHalted executes the call in sl through ptrace, if the process is stopped and the call is
 // owed, or writes or seeks in a regular file. The host may have already reported success to the
 // program. So the call must be made before the process can come home. callHalted returns the call's
-// result, or -ERESTARTNOINTR if it has not made the call.
+// result, or -ERESTARTNOINTR if it has not made the call. The caller holds mu and traceMu.
 func (s *Shadow) callHalted(sl *slot, t *tracer.Thread) int64 {
 	moves := sl.Nr == abi.SysWrite || sl.Nr == abi.SysPwrite64 || sl.Nr == abi.SysLseek
 	if !t.Halted || !sl.job.owed && (!moves || !s.isRegular(sl.Args[0])) {
 		return -abi.ERestartNoInt
 	}
-	ret, err := t.Call(sl.Nr, sl.Args[:]...)
+	nr, args := sl.Nr, sl.Args
+	s.mu.Unlock() // a file server may block the call; traceMu keeps the shadow open
+	ret, err := t.Call(nr, args[:]...)
+	s.mu.Lock()
 	if err != nil {
 		s.log.Warn("cannot make a system call for a stopped process", "process", s.Process, "err", err)
 		return -abi.ERestartNoInt

@@ -425,8 +425,8 @@ type rights struct {
 	// plain says that access(2) checks the same credentials as open(2). Otherwise the result of
 	// access(2) also depends on settings that /proc does not show.
 	plain bool
-	// confined says that the thread has no_new_privs. It may then have Landlock rules, which /proc
-	// does not show.
+	// confined says that the thread has no_new_privs or capabilities. It may then have given itself
+	// Landlock rules, which /proc does not show.
 	confined bool
 }
 
@@ -439,7 +439,7 @@ func rightsOf(pid, tid int) (r rights, err error) {
 	if err != nil {
 		return r, err
 	}
-	r.confined = !bytes.Contains(status, []byte("\nNoNewPrivs:\t0\n"))
+	r.confined = st.Caps.Permitted != 0 || !bytes.Contains(status, []byte("\nNoNewPrivs:\t0\n"))
 	r.plain = st.UID.Same(st.UID.Real) && st.GID.Same(st.GID.Real) && st.Caps.Permitted == st.Caps.Effective && (st.UID.Real == 0 || st.Caps.Permitted == 0)
 	var out strings.Builder
 	for line := range bytes.Lines(status) {

@@ -370,7 +370,7 @@ func (s *Shadow) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart
 func jobOf(first, seq id.Seq, req homeproxy.Request) *job {
 	return &job{first: first, seq: seq, nr: req.Nr, args: req.Args, mask: req.Mask, masked: homeproxy.Lookup(req.Nr).NeedsMask(req.Args), more: req.More,
 		device: req.Device, room: req.Room, shared: req.Shared, file: req.File, block: req.Block, position: req.Position, shares: ^uint64(0), rest: req.Then, started: time.Now(),
-		reopen: req.Reopen && homeproxy.Opens(req.Nr), ends: req.Ends, owed: req.Owed && homeproxy.MayOwe(req.Nr)}
+		reopen: req.Reopen && homeproxy.Opens(req.Nr), ends: req.Ends, owed: req.Owed && homeproxy.MayOwe(req.Nr, req.Args)}
 }
 
 // repeat answers a repeated request from the slot, now or when the call is done.
