@@ -12,15 +12,22 @@ import (
 )
 
 // Linger waits for the next event of a series, such as the system calls of a guest. While events
-// come in quick succession, the waiting thread keeps its P (Go scheduler slot) for up to
-// lingerTime. Otherwise each event would wake several threads of the Go runtime, which costs about
+// come in quick succession, the waiting thread keeps its P (Go scheduler slot) for a
+// moment. Otherwise each event would wake several threads of the Go runtime, which costs about
 // as much as handling the call. Use one Linger for each source of events.
 type Linger struct {
 	fast    bool // the last event came within lingerTime
 	yielded time.Time
 }
 
-const lingerTime = 400 * time.Microsecond
+const (
+	// lingerTime is how long a thread keeps the last free P.
+	lingerTime = 400 * time.Microsecond
+	// lingerLong is how long it keeps another P. That is longer than a tick of the kernel at 250 Hz. A
+	// shorter timeout makes the kernel set the hardware timer twice, which is slow in a virtual
+	// machine.
+	lingerLong = 5 * time.Millisecond
+)
 
 // lingering counts the threads that currently wait without releasing their P.
 var lingering atomic.Int32
@@ -36,8 +43,11 @@ func (l *Linger) wait(f func(*unix.Timespec) bool, rest func()) {
 	}
 	done := false
 	if l.fast {
-		if int(lingering.Add(1)) <= runtime.GOMAXPROCS(0) {
+		if free := runtime.GOMAXPROCS(0) - int(lingering.Add(1)); free >= 0 {
 			ts := unix.NsecToTimespec(int64(lingerTime))
+			if free > 0 {
+				ts = unix.NsecToTimespec(int64(lingerLong))
+			}
 			done = f(&ts)
 		}
 		lingering.Add(-1)
@@ -57,7 +67,7 @@ func (l *Linger) PollIn(f *os.File, stop *Bell) (in, ended bool) {
 	return in, ended
 }
 
-// Read reads from the socket c into b. If no data arrives within lingerTime, it calls rest, which
+// Read reads from the socket c into b. If no data arrives soon, it calls rest, which
 // must do an ordinary blocking read.
 func (l *Linger) Read(c syscall.RawConn, b []byte, rest func([]byte) (int, error)) (n int, err error) {
 	l.wait(func(ts *unix.Timespec) bool {
