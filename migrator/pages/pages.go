@@ -127,6 +127,9 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 		s.looked = true
 		s.common, _ = Common(s.PID, nil) // an error means that the process has ended
 	}
+	if !last { // an agent's first probe takes some 30 ms, which must not be part of a freeze
+		_ = feature.PagemapHoles.Err()
+	}
 	for _, a := range areas {
 		if skip != nil && skip(a) || a.Fixed() {
 			s.unseen = append(s.unseen, a)
