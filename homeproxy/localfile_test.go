@@ -79,7 +79,7 @@ func TestFreeDescriptor(t *testing.T) {
 
 // TestReopening: the shadow keeps the file that it finds only if that is the file of the guest.
 func TestReopening(t *testing.T) {
-	const copies = "memfd_create pwrite64 pwrite64 fchmod fcntl lseek"
+	const copies = "memfd_create pwrite64 pwrite64 fchmod fcntl fcntl lseek"
 	le := binary.LittleEndian
 	stat := make([]byte, sizeStat)
 	le.PutUint64(stat, 0x100fe03) // device 254:4099

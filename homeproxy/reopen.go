@@ -38,12 +38,12 @@ const (
 	reopenClear reopenStep = iota // close what an earlier sequence has left
 	reopenOpen
 	reopenCompare
-	reopenFlags
 	reopenDiscard // close a descriptor of the wrong file
 	reopenCreate
 	reopenFill
 	reopenMode
 	reopenSeal
+	reopenFlags
 	reopenSeek
 	reopenFail // close a descriptor that is of no use
 	reopenDone
@@ -91,8 +91,6 @@ func (r *Reopening) Request() (req Request, ok bool) {
 		return call(nrOpenat, []byte(f.Path+"\x00"), atCwd, in, uint64(f.Flags|openNonblock|openNoCTTY))
 	case reopenCompare:
 		return call(nrStatx, []byte{0}, fd, in, atEmptyPath, inodeAndBirth, out)
-	case reopenFlags:
-		return call(nrFcntl, nil, fd, setFlags, uint64(f.Flags&openNonblock))
 	case reopenCreate:
 		return call(nrMemfdCreate, []byte("mosix-replaced-file\x00"), in, sealable|flagIf(f.Flags&openCloexec != 0, cloexec))
 	case reopenFill:
@@ -102,6 +100,8 @@ func (r *Reopening) Request() (req Request, ok bool) {
 		return call(nrFchmod, nil, fd, uint64(binary.LittleEndian.Uint32(f.stat[statMode:])&0o777))
 	case reopenSeal:
 		return call(nrFcntl, nil, fd, addSeals, allSeals)
+	case reopenFlags:
+		return call(nrFcntl, nil, fd, setFlags, uint64(f.Flags&openNonblock))
 	case reopenSeek:
 		return call(nrLseek, nil, fd, uint64(f.At), seekSet)
 	case reopenFail:
@@ -128,11 +128,9 @@ func (r *Reopening) Answered(res Result) {
 			fail(res.Ret, "home returned %d instead of descriptor %d", res.Ret, f.FD)
 		}
 	case reopenCompare:
-		if res.Ret != 0 || len(res.Out) != 1 || !f.isFile(res.Out[0].Data) {
-			next = reopenDiscard
+		if res.Ret == 0 && len(res.Out) == 1 && f.isFile(res.Out[0].Data) {
+			next = reopenFlags
 		}
-	case reopenFlags:
-		next = reopenSeek
 	case reopenFill:
 		if res.Ret <= 0 || res.Ret > int64(len(f.Content)-r.filled) {
 			fail(int64(f.FD), "home returned %d for a write to the copy", res.Ret)
