@@ -39,8 +39,7 @@ func (s *Shadow) Cancel(tid id.HomePID, seq id.Seq) error {
 			}
 		}
 	}
-	if sl != nil && sl.job != nil && sl.job.next != nil && sl.job.next.seq == seq {
-		sl.job.next.dropped = true
+	if sl != nil && sl.dropNext(seq) {
 		s.mu.Unlock()
 		return nil
 	}
@@ -87,6 +86,17 @@ func (s *Shadow) Cancel(tid id.HomePID, seq id.Seq) error {
 		return nil
 	}
 	return err
+}
+
+// dropNext cancels call seq if it follows one of the agent's own jobs, which may still be queued. It
+// reports whether it did.
+func (sl *slot) dropNext(seq id.Seq) (found bool) {
+	for _, j := range append([]*job{sl.job}, sl.queue...) {
+		if j != nil && j.next != nil && j.next.seq == seq {
+			j.next.dropped, found = true, true
+		}
+	}
+	return found
 }
 
 // endsBySelf reports whether j is a sendfile or copy_file_range of at most 64 MiB between regular
