@@ -130,7 +130,9 @@ func (h *homecomer) collect() error {
 			err = x.layout(f.Payload)
 		case wire.Pages:
 			h.stats.Bytes += uint64(len(f.Payload))
+			done := copying(f)
 			err = x.page(f.Payload)
+			done()
 		case wire.RoundEnd:
 			h.stats.Rounds++
 			err = errors.Join(h.s.Send(wire.RoundAck, f.Epoch, nil), AtPages.Hit())

@@ -116,7 +116,10 @@ func (t *target) build() error {
 				return g.Layout(b.Areas, b.Zap)
 			})
 		case wire.Pages:
-			err = t.withGuest(func(g *thaw.Guest) error { return g.Pages(f.Payload) })
+			err = t.withGuest(func(g *thaw.Guest) error {
+				defer copying(f)()
+				return g.Pages(f.Payload)
+			})
 			Reuse(f.Payload)
 		case wire.File:
 			err = t.withGuest(func(g *thaw.Guest) error {
