@@ -60,7 +60,12 @@ func (n *Node) adopt() error {
 		}
 	}
 	guest.AgreeOnHandovers(guests)
+	newborns := home.Newborns(all)
 	for _, f := range all {
+		if b, ok := newborns[f.PID]; ok && !b.Settled {
+			f.Close()
+			continue
+		}
 		var err error
 		state := f.Header().State
 		// The uid tells whether a process is a keeper or a guest. The state in a region does not: a
@@ -89,6 +94,9 @@ func (n *Node) adopt() error {
 		if err != nil && !errors.Is(err, tracer.ErrGone) {
 			n.log.Error("cannot adopt a process of an earlier agent", "pid", f.PID, "state", state, "err", err)
 		}
+	}
+	for _, b := range newborns {
+		n.home.AdoptNewborn(b)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package shadow
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -10,13 +11,14 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/stub"
+	"mosix/internal/tracer"
 	"mosix/migrator/freeze"
 )
 
 // Born turns the process pid, which a shadow has created, into a shadow of its own. The process
-// waits in the given slot of its parent's region. Born returns a blob with its start time and
-// epoch. After an error the process has ended.
-type Born func(pid int, slot int) (homeproxy.Blob, error)
+// waits in the given slot of its parent's region. Born calls tell with the start time and the
+// epoch of the process, as soon as the host may create it. After an error the process has ended.
+type Born func(pid, slot int, tell func(homeproxy.Blob)) error
 
 // Bear executes the clone request seq of thread tid, at most once. A new thread belongs to this
 // shadow; OnBorn makes a new process a shadow of its own. The host gets the result of clone. The
@@ -118,27 +120,39 @@ func (s *Shadow) endBirth(sl *slot, j *job, ret int64) {
 	}
 	sl.fork = fork{seq: j.seq}
 	s.wg.Add(1)
-	go func() { // OnBorn is slow, and must not delay the shadow's other calls
+	go func() { // OnBorn is slow, and must not delay results and signals
 		defer s.wg.Done()
-		about, err := s.OnBorn(int(ret), at)
-		s.mu.Lock()
-		defer s.unlock()
-		if at > 0 {
-			s.Region.Slot(at).TID = 0
+		told := false
+		tell := func(res homeproxy.Result) {
+			s.mu.Lock()
+			defer s.unlock()
+			told, sl.fork = true, fork{j.seq, &res}
+			s.tellForkLocked(sl)
 		}
-		sl.fork = fork{j.seq, &homeproxy.Result{Ret: ret, Out: []homeproxy.Blob{about}}}
-		if err != nil {
+		err := s.OnBorn(int(ret), at, func(about homeproxy.Blob) { tell(homeproxy.Result{Ret: ret, Out: []homeproxy.Blob{about}}) })
+		s.FreeSlot(at, int(ret))
+		if err != nil && !errors.Is(err, tracer.ErrGone) {
 			s.log.Error("cannot make a shadow of a new process", "process", s.Process, "child", ret, "err", err)
-			sl.fork.result = &homeproxy.Result{Ret: -int64(kern.EAGAIN)}
 		}
-		s.tellForkLocked(sl)
+		if !told {
+			tell(homeproxy.Result{Ret: -int64(kern.EAGAIN)})
+		}
 	}()
+}
+
+// FreeSlot frees slot i, in which the child pid has waited.
+func (s *Shadow) FreeSlot(i, pid int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i > 0 && int(s.Region.Slot(i).TID) == pid {
+		s.Region.Slot(i).TID = 0
+	}
 }
 
 // fork is the last call by which a thread has created a process.
 type fork struct {
 	seq    id.Seq
-	result *homeproxy.Result // nil while OnBorn runs
+	result *homeproxy.Result // nil until OnBorn has told it
 }
 
 // tellForkLocked sends the result of sl.fork, if it is ready and a host is connected.

@@ -28,10 +28,11 @@ func TestRepeatedClone(t *testing.T) {
 	const child = 8
 	var attempts atomic.Int32
 	out, settled := &results{}, make(chan struct{})
-	s := &Shadow{out: out, Region: &region.Region{}, OnBorn: func(int, int) (homeproxy.Blob, error) {
+	s := &Shadow{out: out, Region: &region.Region{}, OnBorn: func(_, _ int, tell func(homeproxy.Blob)) error {
 		attempts.Add(1)
 		<-settled
-		return homeproxy.Blob{}, nil
+		tell(homeproxy.Blob{})
+		return nil
 	}}
 	sl := &slot{tid: 7}
 	request := func() {

@@ -13,6 +13,9 @@ import (
 	"mosix/internal/tracer"
 )
 
+// FirstEpoch is the epoch of a process that a guest has created.
+const FirstEpoch = 1
+
 // Birth is a process that a shadow has forked for its guest. It waits in a slot of its parent's
 // region.
 type Birth struct {
@@ -60,7 +63,7 @@ func (b Birth) Settle() (f *image.Family, g *region.Region, err error) {
 			return err
 		}
 		m.Threads = []image.Thread{th}
-		f = &image.Family{Process: id.Process{Home: b.Home, PID: m.PID, Start: start}, Epoch: 1, Members: []image.Process{m}}
+		f = &image.Family{Process: id.Process{Home: b.Home, PID: m.PID, Start: start}, Epoch: FirstEpoch, Members: []image.Process{m}}
 		if err := g.PutRecord(f.Encode()); err != nil {
 			return err
 		}

@@ -39,6 +39,7 @@ type away struct {
 	looking    atomic.Bool
 	called     atomic.Bool // observe is recalling the process
 	changes    atomic.Uint32
+	births     atomic.Int32 // number of its children in Home.births
 
 	mu        sync.Mutex
 	sh        *shadow.Shadow   // the shadow; replaced when a homecoming fails

@@ -119,12 +119,12 @@ func TestEndDuringBirth(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := &away{region: g, sh: sh, ended: make(chan struct{})}
-	sh.OnBorn = func(int, int) (homeproxy.Blob, error) {
+	sh.OnBorn = func(int, int, func(homeproxy.Blob)) error {
 		<-a.ended
 		if _, ok := a.use(); ok {
 			t.Error("the process has ended, and its region can be used")
 		}
-		return homeproxy.Blob{}, errors.New("it is no longer away")
+		return errors.New("it is no longer away")
 	}
 	if err := sh.Bear(pid, 1, homeproxy.Clone{}.Request(0)); err != nil {
 		t.Fatal(err)

@@ -75,11 +75,14 @@ type Home struct {
 
 	mu      sync.Mutex
 	records map[id.Process]*record // processes that have moved, or are moving
+	births  map[id.Process]*birth  // children that are being settled
 	history []control.Move
 }
 
 // New returns a Home without processes.
-func New(o Options) *Home { return &Home{Options: o, records: map[id.Process]*record{}} }
+func New(o Options) *Home {
+	return &Home{Options: o, records: map[id.Process]*record{}, births: map[id.Process]*birth{}}
+}
 
 // State returns the state of a process. ok is false if the process has not moved and is not locked.
 func (h *Home) State(p id.Process) (s State, ok bool) {

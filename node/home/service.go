@@ -46,7 +46,7 @@ func (h *Home) serveGuest(s *ferry.Stream, f wire.Frame, host id.Node) (again bo
 	var b wire.AttachBody
 	err := wire.Decode(f.Payload, &b)
 	p := id.Process{Home: h.Node, PID: b.PID, Start: b.Start}
-	a := h.find(p)
+	a := h.findSettled(p)
 	if err != nil || a == nil || a.epoch != f.Epoch || a.where != host {
 		h.Log.Warn("attach refused: no such process is away on that host", "process", p, "epoch", f.Epoch, "host", host)
 		_ = s.Send(wire.Kill, f.Epoch, nil)
@@ -254,6 +254,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		if err != nil {
 			return err
 		}
+		a.awaitChildren()
 		sh := a.shadow()
 		serve := func() error { return sh.Call(c.TID, c.Seq, req, c.Restart) }
 		switch req.Nr {

@@ -2,6 +2,7 @@ package outage
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -37,9 +38,9 @@ func TestKilledWhileForking(t *testing.T) {
 	if _, err := c.Shell("n1", cluster.User1, fmt.Sprintf("kill -KILL %d", pid)); err != nil {
 		t.Fatal(err)
 	}
-	if left := listed(t, c); len(left) == 0 {
-		t.Error("the child has already ended, so this test shows nothing")
-	}
+	until(t, c, 20*time.Second, "the child is away", func() bool {
+		return slices.ContainsFunc(listed(t, c), func(p id.HomePID) bool { return int(p) != pid })
+	})
 	took := until(t, c, 20*time.Second, "no process is away", func() bool { return len(listed(t, c)) == 0 })
 	t.Logf("the child has ended after %v", took)
 	if n := metric(t, c, "n1", "mosix_away"); n != 0 {

@@ -436,6 +436,24 @@ static void collect(int n)
 		printf("bad: %d signals are missing\n", n);
 }
 
+/* bear creates a child and sends it a signal at once. The child must get it, and the parent not. */
+static void bear(void)
+{
+	sigset_t set, old;
+	int status = 0, child;
+	sigemptyset(&set);
+	sigaddset(&set, SIGUSR1);
+	sigprocmask(SIG_BLOCK, &set, &old);
+	signal(SIGUSR1, tick);
+	if ((child = fork()) == 0)
+		_exit(sigtimedwait(&set, 0, &(struct timespec){.tv_sec = 60}) == SIGUSR1 ? 7 : 1);
+	if (child < 0 || kill(child, SIGUSR1) != 0 || waitpid(child, &status, 0) != child || status != 7 << 8)
+		printf("bad: child %d has ended with status %#x: %d\n", child, status, errno);
+	if (sigtimedwait(&set, 0, &(struct timespec){0}) > 0)
+		printf("bad: the parent has the signal of its child\n");
+	sigprocmask(SIG_SETMASK, &old, 0);
+}
+
 int main(void)
 {
 	char s[1000], out[1000], truth[1000], way[1100];
@@ -456,6 +474,8 @@ int main(void)
 			scan(a, atol(b));
 		else if (!strcmp(op, "scanticks") && b)
 			ticks(50000), scan(a, atol(b)), ticks(0);
+		else if (!strcmp(op, "bear"))
+			bear();
 		else if (!strcmp(op, "bulk"))
 			bulk(a);
 		else if (!strcmp(op, "queue"))
