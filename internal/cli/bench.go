@@ -78,7 +78,7 @@ before the move: other programs on the machine cause it.`,
 	c.Flags().StringSliceVar(&b.dirtyWords, "dirty", []string{"0%", "10%"}, "part of its pages that the program writes per second")
 	c.Flags().IntVar(&b.repeat, "repeat", 5, "number of moves in each direction for each line")
 	c.Flags().StringVar(&b.to, "to", "", "node to move to (default: the least loaded other node)")
-	bench.AddCommand(c, a.benchCallCommand(), a.benchFileCommand(), a.benchExecCommand(), a.benchMakeCommand(), a.benchIdleCommand(), a.benchBalanceCommand())
+	bench.AddCommand(c, a.benchAllCommand(), a.benchCallCommand(), a.benchFileCommand(), a.benchExecCommand(), a.benchMakeCommand(), a.benchIdleCommand(), a.benchBalanceCommand())
 	return bench
 }
 

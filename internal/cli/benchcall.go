@@ -103,7 +103,7 @@ func planCalls(b *benchPair) ([]*benchItem, error) {
 		often("open that fails", probe.Call{Nr: syscall.SYS_OPEN, Args: [6]uint64{missing}, Low: -int64(syscall.ENOENT), High: -int64(syscall.ENOENT)}),
 		often("open + close", open(path, next), closing),
 		often("open + read 4 KiB + close", open(path, next), first, closing),
-		often("the same, file of 4 KiB", open(p.Text(small), next), first, closing),
+		often("open + read + close, file of 4 KiB", open(p.Text(small), next), first, closing),
 		often("pwrite 1 KiB", probe.Call{
 			Nr: syscall.SYS_PWRITE64, Args: [6]uint64{out, content, uint64(len(block))}, Low: int64(len(block)), High: int64(len(block)),
 			Vary: probe.Vary{Arg: 3, Add: uint64(len(block)), Mask: callFileBytes - 1},

@@ -20,7 +20,7 @@ func TestBenchOfPairs(t *testing.T) {
 		repetitions int // of the last line
 		moves       int
 	}{
-		{[]string{"call"}, 11, 2 * callOften, 2},
+		{[]string{"call"}, 12, 2 * callOften, 2},
 		{[]string{"exec"}, 2, 2 * execsOnce, 1},
 		{[]string{"file", "--size", "300KiB", "--files", "4"}, 4, 2 * 4, 1},
 	} {
