@@ -2,6 +2,7 @@ package ferry
 
 import (
 	"errors"
+	"time"
 
 	"mosix/internal/abi"
 	"mosix/internal/image"
@@ -157,6 +158,9 @@ const missedMuch = 1 << 20
 func (m *source) hold(t *traveller) error {
 	p := t.p
 	var clocks *thaw.Clockwork
+	// To single-step a thread out of the vDSO takes milliseconds. Short stops disturb the program
+	// less, so there are so many tries before the steps.
+	steps := 40
 	for try := 0; ; try++ {
 		waits, err := m.stop(t)
 		if err != nil {
@@ -168,17 +172,24 @@ func (m *source) hold(t *traveller) error {
 			if clocks, err = thaw.ClockworkOf(p); err != nil {
 				return err
 			}
+		}
+		partial := freeze.Partial(p)
+		if try == steps || partial && try < steps {
 			if err := clocks.Finish(); err != nil {
 				return err
 			}
 		}
-		if partial := freeze.Partial(p); partial || try == 20 || !clocks.Busy(t.foreign) {
+		if partial || try == steps+20 || !clocks.Busy(t.foreign) {
 			break
+		}
+		if len(p.Held()) > 1 { // another stop would hardly find all threads outside
+			steps = min(steps, try+1)
 		}
 		m.restartWaits(t)
 		if err := p.ReleaseAll(); err != nil {
 			return err
 		}
+		kern.Nap(20 * time.Microsecond) // lets the threads run
 	}
 	m.took.mark("clocks")
 	if l := p.Leader(); l != nil { // Halted comes from the ptrace stop itself, so it is up to date
