@@ -67,6 +67,9 @@ home, brings this machine's own processes back, and exits.`,
 			if err := kern.Prefer(-10); err != nil {
 				log.Info("cannot raise the priority of mosixd: on a busy machine, processes are frozen longer when they move", "err", err)
 			}
+			if err := kern.CalmMonitor(); err != nil {
+				log.Debug("cannot set a timer slack: mosixd uses more CPU time", "err", err)
+			}
 			if err := boost.Check(); err != nil {
 				log.Info("cannot boost processes that are away: while this machine is busy, their system calls take longer", "err", err)
 			}

@@ -70,6 +70,22 @@ func Prefer(n int) error {
 	return err
 }
 
+// CalmMonitor gives the monitor thread of the Go runtime a timer slack of 0.5 ms. While any goroutine
+// runs, that thread wakes up every 70 µs, which takes a quarter of an agent's CPU time. The runtime
+// starts it before all other threads. CalmMonitor needs CAP_SYS_NICE.
+func CalmMonitor() error {
+	dir, err := os.Open("/proc/self/task")
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	tids, err := dir.Readdirnames(2) // the kernel lists threads in the order of their creation
+	if err != nil || len(tids) < 2 {
+		return err
+	}
+	return os.WriteFile("/proc/"+tids[1]+"/timerslack_ns", []byte("500000"), 0)
+}
+
 func setSessionNice(n int) error {
 	return os.WriteFile("/proc/self/autogroup", []byte(strconv.Itoa(n)), 0)
 }
