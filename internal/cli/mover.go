@@ -25,7 +25,7 @@ import (
 const moverName = "run-mover"
 
 func (a *app) moverCommand() *cobra.Command {
-	var started, allowPrivileged, asked bool
+	var allowPrivileged, asked bool
 	c := &cobra.Command{
 		Use:    moverName + " PID NODE NAME",
 		Short:  "Ask for the move of a process that is about to be executed (used by run)",
@@ -36,24 +36,27 @@ func (a *app) moverCommand() *cobra.Command {
 			if err != nil {
 				return exitWith(ExitUsage, err)
 			}
-			gate := os.NewFile(3, "gate")
-			if started {
-				return a.move(c.Context(), journey{pid: pid, to: args[1], name: args[2], allowPrivileged: allowPrivileged, asked: asked}, gate, moverPatience)
-			}
-			// Start this command again as a grandchild in a new session, and exit. So the mover is
-			// neither a child of the user's command nor in its terminal's session.
-			next := exec.Command("/proc/self/exe", "--socket", a.socket, moverName, "--allow-privileged="+strconv.FormatBool(allowPrivileged),
-				"--started=true", "--asked="+strconv.FormatBool(asked), "--", args[0], args[1], args[2])
-			next.Stderr = os.Stderr
-			next.ExtraFiles = []*os.File{gate}
-			next.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-			return next.Start()
+			return a.move(c.Context(), journey{pid: pid, to: args[1], name: args[2], allowPrivileged: allowPrivileged, asked: asked}, os.NewFile(3, "gate"), moverPatience)
 		},
 	}
-	c.Flags().BoolVar(&started, "started", false, "this process is the grandchild that asks for the move")
 	c.Flags().BoolVar(&allowPrivileged, "allow-privileged", false, "see run")
 	c.Flags().BoolVar(&asked, "asked", false, "the user has chosen a node")
 	return c
+}
+
+// startMover starts the mover for j, which reads gate. A shell starts it in the background and exits.
+// So the mover is neither a child of the user's command nor in its terminal's session, and the
+// command need not wait until a second mosixctl has started.
+func (a *app) startMover(j journey, gate *os.File) error {
+	self, err := os.Open("/proc/self/exe")
+	if err != nil {
+		return err
+	}
+	defer self.Close()
+	shell := exec.Command("/bin/sh", "-c", `/proc/self/fd/4 "$@" &`, "sh", "--socket", a.socket, moverName,
+		"--allow-privileged="+strconv.FormatBool(j.allowPrivileged), "--asked="+strconv.FormatBool(j.asked), "--", fmt.Sprint(j.pid), j.to, j.name)
+	shell.Stderr, shell.ExtraFiles, shell.SysProcAttr = os.Stderr, []*os.File{gate, self}, &syscall.SysProcAttr{Setsid: true}
+	return shell.Run()
 }
 
 // journey is the move of a command that mosixctl run has started.

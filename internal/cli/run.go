@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -125,11 +124,7 @@ func (a *app) become(ctx context.Context, w wish, args []string) error {
 	if err != nil {
 		return exitWith(ExitNotStarted, fmt.Errorf("run: %w", err))
 	}
-	mover := exec.Command("/proc/self/exe", "--socket", a.socket, moverName, "--allow-privileged="+strconv.FormatBool(w.allowPrivileged),
-		"--started=false", "--asked="+strconv.FormatBool(w.choosesNode()), "--", strconv.Itoa(os.Getpid()), on, args[0])
-	mover.Stderr = os.Stderr
-	mover.ExtraFiles = []*os.File{r}
-	if err := mover.Run(); err != nil {
+	if err := a.startMover(journey{id.HomePID(os.Getpid()), on, args[0], w.allowPrivileged, w.choosesNode()}, r); err != nil {
 		return exitWith(ExitNotStarted, fmt.Errorf("run: start the process that asks for the move: %w", err))
 	}
 	err = syscall.Exec(path, args, env)
