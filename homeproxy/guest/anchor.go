@@ -68,19 +68,15 @@ func (g *Guest) isAnchored(at mem.Addr) bool {
 
 // namesAnchorLocked serves a call with an address in anchored memory, and reports whether it did.
 // Futex calls go to the shadow. For all other calls the process goes home.
-func (g *Guest) namesAnchorLocked(c *call, row *homeproxy.Row, n *kern.Notif) bool {
+func (g *Guest) namesAnchorLocked(c *call, row *homeproxy.Row, args [6]uint64) bool {
 	if g.anchors.faults == nil {
 		return false
 	}
-	args := n.Args
 	if req, ok := g.anchoredFutexLocked(c, args); ok {
-		switch {
-		case c.hasSignal(g.signalState(c.host)) || g.interruptedLocked(c.host) || g.isEnding():
+		if c.hasSignal(g.signalState(c.host)) || g.interruptedLocked(c.host) || g.isEnding() || g.names.open.hasErrand(c.tid) {
 			g.calls[c.tid] = c
 			g.finish(c, futexResult(args, -abi.ERestartNoInt))
-		case g.lacksDescriptorsLocked() || g.names.open.hasErrand(c.tid):
-			g.park(c, n)
-		default:
+		} else {
 			g.dispatch(c, req)
 		}
 		return true

@@ -183,7 +183,7 @@ func (g *Guest) decideNow(tid id.HomePID, n kern.Notif) {
 	t.until = 0 // the call is repeated now, or a signal handler has ended it
 	t.shortSleep = [2]uint64{}
 	row := homeproxy.Lookup(c.nr)
-	if g.namesAnchorLocked(c, row, &n) {
+	if g.namesAnchorLocked(c, row, n.Args) {
 		return
 	}
 	class := row.Classify(n.Args)

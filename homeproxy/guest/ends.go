@@ -116,7 +116,7 @@ func (g *Guest) dropEndsLocked(match func(*end) bool) {
 // must go home now.
 func (g *Guest) waitsForPartnerLocked(c *call, n *kern.Notif) bool {
 	writes, ok := homeproxy.UsesChannel(c.nr, n.Args)
-	if !ok || g.names.session == 0 || g.anchors.faults != nil {
+	if !ok || g.names.session == 0 {
 		return false
 	}
 	e := g.endOfLocked(endKey{c.tid, int32(n.Args[0]), writes})

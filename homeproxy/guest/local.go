@@ -16,7 +16,8 @@ import (
 //
 // A guest has at most one such local file. Before any other call goes home, the shadow opens the
 // file under the same descriptor (homeproxy.Reopening). So no process that hears from the guest
-// misses the descriptor.
+// misses the descriptor. A guest with shared or anchored memory could be heard without such a call,
+// so it gets no local files.
 
 // Points at which tests can inject failures.
 var (
@@ -148,13 +149,6 @@ func (g *Guest) needsDescriptorsLocked(c *call, n *kern.Notif) bool {
 	g.reopenLocked()
 	g.park(c, n)
 	return true
-}
-
-// lacksDescriptorsLocked reports whether the shadow's descriptors are not those that the program
-// expects. It starts to correct that. No access to anchored memory may go home until then.
-func (g *Guest) lacksDescriptorsLocked() bool {
-	g.reopenLocked()
-	return g.local.file != nil || g.names.open.closes
 }
 
 // usesLocalLocked answers c if it reads, examines or closes the local file f. It reports whether it

@@ -191,7 +191,7 @@ func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*errand, erro
 		th.refusedAt = t.Regs.RIP
 		return nil, nil
 	}
-	if th.refusedAt = 0; g.lacksDescriptorsLocked() || g.names.open.hasErrand(x.TID) {
+	if th.refusedAt = 0; g.names.open.hasErrand(x.TID) {
 		return nil, nil
 	}
 	g.countTouchLocked()
