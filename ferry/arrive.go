@@ -127,10 +127,13 @@ func (h *homecomer) collect() error {
 		case wire.Member:
 			h.member, err = h.offer.member(f.Payload)
 		case wire.Layout:
-			err = x.layout(f.Payload)
+			var b wire.LayoutBody
+			if b, err = decodeLayout(f.Payload); err == nil {
+				h.running, err = b.Running, x.layout(b)
+			}
 		case wire.Pages:
 			h.stats.Bytes += uint64(len(f.Payload))
-			done := copying(f)
+			done := h.copying()
 			err = x.page(f.Payload)
 			done()
 		case wire.RoundEnd:
@@ -175,11 +178,7 @@ func (h *homecomer) checkImage() error {
 
 // layout handles a Layout frame. It notes the ranges to empty, and in the first round it calls
 // Room.
-func (h *expected) layout(payload []byte) error {
-	b, err := decodeLayout(payload)
-	if err != nil {
-		return err
-	}
+func (h *expected) layout(b wire.LayoutBody) error {
 	if err := h.clear(b.Areas); err != nil {
 		return err
 	}

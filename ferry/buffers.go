@@ -4,8 +4,6 @@ import (
 	"sync"
 
 	"mosix/homeproxy/known"
-	"mosix/internal/kern"
-	"mosix/internal/wire"
 )
 
 const largeFrame = 1<<20 + 64<<10 // largest frame of package pages, with its header
@@ -38,13 +36,4 @@ func Reuse(payload []byte) {
 			p.Put(&b)
 		}
 	}
-}
-
-// copying lets the caller write the pages of the frame f with ordinary priority, until it calls done.
-// Only full frames count: the few pages of a freeze must not wait for other programs.
-func copying(f wire.Frame) (done func()) {
-	if len(f.Payload) < 1<<20 {
-		return func() {}
-	}
-	return kern.OrdinaryPriority()
 }

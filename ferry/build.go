@@ -32,14 +32,23 @@ type Arrived struct {
 
 // target is the receiving end of a move, which builds the guests of one family.
 type target struct {
-	env    *Env
-	s      *Stream
-	offer  Offer
-	end    *migrator.End
-	cgroup []string
-	nest   *thaw.Nest
-	member int // index of the member to which the next frames belong
-	family *image.Family
+	env     *Env
+	s       *Stream
+	offer   Offer
+	end     *migrator.End
+	cgroup  []string
+	nest    *thaw.Nest
+	member  int // index of the member to which the next frames belong
+	family  *image.Family
+	running bool // wire.LayoutBody.Running of the current round
+}
+
+// copying gives the caller ordinary priority until it calls done, unless the process is frozen.
+func (t *target) copying() (done func()) {
+	if !t.running {
+		return func() {}
+	}
+	return kern.OrdinaryPriority()
 }
 
 // Admit decides about an offer. If it returns no refusals, it has reserved memory and processors
@@ -113,11 +122,12 @@ func (t *target) build() error {
 				if err != nil {
 					return err
 				}
+				t.running = b.Running
 				return g.Layout(b.Areas, b.Zap)
 			})
 		case wire.Pages:
 			err = t.withGuest(func(g *thaw.Guest) error {
-				defer copying(f)()
+				defer t.copying()()
 				return g.Pages(f.Payload)
 			})
 			Reuse(f.Payload)

@@ -530,7 +530,7 @@ func sendAreas(s *Stream, e id.Epoch, as []image.Area, src *pages.Source, objs *
 			}
 		}
 	}
-	if err := s.Send(wire.Layout, e, wire.Encode(wire.LayoutBody{Areas: as, Zap: d.Zap})); err != nil {
+	if err := s.Send(wire.Layout, e, wire.Encode(wire.LayoutBody{Areas: as, Zap: d.Zap, Running: common.sent == nil})); err != nil {
 		return 0, err
 	}
 	if objs != nil {

@@ -57,8 +57,9 @@ type (
 	}
 	PreparedBody struct{ Foreign bool } // the guest uses the vDSO of its home
 	LayoutBody   struct {
-		Areas []image.Area
-		Zap   []mem.Range // ranges to clear
+		Areas   []image.Area
+		Zap     []mem.Range // ranges to clear
+		Running bool        `wire:"optional"` // the process runs while the following pages are sent
 	}
 	CommitBody struct {
 		Frozen uint64 `wire:"optional"` // how long the process has been frozen, in ns; only on the way home

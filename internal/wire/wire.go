@@ -38,7 +38,7 @@ import (
 //	12  2026-12  areas can be anchored; a Call can be a burst (package burst), or a futex call on an
 //	   anchored area; Grant has the priorities of threads
 //	13  2026-12  a Call can ask for a vouch for a successful open, or for the ends of a pipe or socket;
-//	   home makes an owed Call even for a stopped process
+//	   home makes an owed Call even for a stopped process; Layout has Running
 const (
 	MinVersion = 6
 	MaxVersion = 13
