@@ -125,9 +125,11 @@ func (s *Shadow) endBirth(sl *slot, j *job, ret int64) {
 		told := false
 		tell := func(res homeproxy.Result) {
 			s.mu.Lock()
-			defer s.unlock()
+			defer s.mu.Unlock()
 			told, sl.fork = true, fork{j.seq, &res}
-			s.tellForkLocked(sl)
+			if s.tellForkLocked(sl); s.out != nil {
+				go s.out.Flush() // the birth must not wait for a host that does not read
+			}
 		}
 		err := s.OnBorn(int(ret), at, func(about homeproxy.Blob) { tell(homeproxy.Result{Ret: ret, Out: []homeproxy.Blob{about}}) })
 		s.FreeSlot(at, int(ret))

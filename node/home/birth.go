@@ -64,8 +64,9 @@ func (a *away) beginBirth(p id.Process) (end func()) {
 	}
 }
 
-// awaitBirths waits until the children for which match is true are settled, at most for birthTime.
-func (h *Home) awaitBirths(match func(id.Process, *birth) bool) {
+// awaitBirths waits until the children for which match is true are settled. It returns false if that
+// takes longer than birthTime.
+func (h *Home) awaitBirths(match func(id.Process, *birth) bool) bool {
 	var all []*birth
 	h.mu.Lock()
 	for p, b := range h.births {
@@ -79,14 +80,19 @@ func (h *Home) awaitBirths(match func(id.Process, *birth) bool) {
 		select {
 		case <-b.done:
 		case <-time.After(time.Until(late)):
+			return false
 		}
 	}
+	return true
 }
 
-// findSettled is like find, but first waits until p is settled.
-func (h *Home) findSettled(p id.Process) *away {
-	h.awaitBirths(func(child id.Process, _ *birth) bool { return child == p })
-	return h.find(p)
+// findSettled is like find, but first waits until p is settled. late says that this takes longer than
+// birthTime.
+func (h *Home) findSettled(p id.Process) (a *away, late bool) {
+	if !h.awaitBirths(func(child id.Process, _ *birth) bool { return child == p }) {
+		return nil, true
+	}
+	return h.find(p), false
 }
 
 // awaitChildren waits until the children of a are settled. Before that, a signal for a child would
@@ -104,16 +110,15 @@ func (a *away) adoptChild(pid, slot int, tell func(homeproxy.Blob)) error {
 		return err
 	}
 	p := id.Process{Home: a.h.Node, PID: id.HomePID(pid), Start: start}
-	about := func(e id.Epoch) homeproxy.Blob {
-		return homeproxy.Blob{Data: binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, p.Start), uint64(e))}
-	}
-	if known := a.h.findSettled(p); known != nil { // the host has repeated its request
-		tell(about(known.epoch))
+	about := homeproxy.Blob{Data: binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, p.Start), freeze.FirstEpoch)}
+	known, _ := a.h.findSettled(p)
+	if known != nil && a.mayHaveCreated(known) { // the host has repeated its request
+		tell(about)
 		return nil
 	}
 	// The PID comes from the region, into which the user can write anything.
-	if !mapsRegion(pid, a.region) {
-		return fmt.Errorf("process %d does not have the shared page of its parent", pid)
+	if known != nil || !mapsRegion(pid, a.region) {
+		return fmt.Errorf("process %d is not a new child of %v", pid, a.r.id)
 	}
 	end := a.beginBirth(p)
 	if end == nil {
@@ -124,12 +129,18 @@ func (a *away) adoptChild(pid, slot int, tell func(homeproxy.Blob)) error {
 		if err := AtBirth.Hit(); err != nil {
 			return err
 		}
-		tell(about(freeze.FirstEpoch))
+		tell(about)
 		return BeforeSettle.Hit()
 	})
 }
 
 var _ shadow.Born = (*away)(nil).adoptChild
+
+// mayHaveCreated reports whether x can be a child that a has just created: it has never moved, and has
+// no other rights.
+func (a *away) mayHaveCreated(x *away) bool {
+	return x.epoch == freeze.FirstEpoch && x.where == a.where && x.uid == a.uid && (a.privileged || !x.privileged)
+}
 
 // mapsRegion reports whether process pid has the region g in its memory.
 func mapsRegion(pid int, g *region.Region) bool {
@@ -185,6 +196,7 @@ type Newborn struct {
 	pid    int
 	parent id.Process
 	slot   int
+	shares bool // it still has its parent's region, and the parent may have ended
 }
 
 // Newborns finds such children among all processes that have a region. The keys are their PIDs.
@@ -195,7 +207,7 @@ func Newborns(all []region.Found) map[int]Newborn {
 	}
 	for _, f := range all {
 		h := f.Header()
-		if h.State != stub.StateAway || int(h.PID) != f.PID || thaw.IsGuest(f.UID) || thaw.IsKeeper(f.UID) {
+		if h.State != stub.StateAway || thaw.IsGuest(f.UID) || thaw.IsKeeper(f.UID) {
 			continue
 		}
 		for i := 1; i < f.Slots; i++ {
@@ -203,21 +215,32 @@ func Newborns(all []region.Found) map[int]Newborn {
 			if !ok || child.UID != f.UID {
 				continue
 			}
-			if st, err := procfs.Default.Stat(child.PID); err == nil && st.PPID == f.PID {
-				own := child.Header()
-				out[child.PID] = Newborn{Settled: int(own.PID) == child.PID && own.State == stub.StateAway, pid: child.PID, parent: id.Process{PID: id.HomePID(f.PID), Start: h.Start}, slot: i}
+			own := child.Header()
+			b := Newborn{Settled: int(own.PID) == child.PID && own.State == stub.StateAway, pid: child.PID, parent: id.Process{PID: id.HomePID(h.PID), Start: h.Start}, slot: i}
+			b.shares = child.PID == f.PID && !b.Settled
+			st, err := procfs.Default.Stat(child.PID)
+			if _, seen := out[child.PID]; b.shares || !seen && err == nil && st.PPID == f.PID && int(h.PID) == f.PID {
+				out[child.PID] = b
 			}
 		}
 	}
 	return out
 }
 
-// AdoptNewborn settles a child in the background, after its parent was adopted.
+// AdoptNewborn settles a child in the background, after its parent was adopted. Without its parent,
+// a child that is not settled can never run, and is killed.
 func (h *Home) AdoptNewborn(n Newborn) {
 	n.parent.Home = h.Node
 	a := h.find(n.parent)
 	start, err := freeze.StartTime(n.pid)
-	if a == nil || err != nil {
+	if err != nil {
+		return // the child has ended
+	}
+	if a == nil || n.shares && !mapsRegion(n.pid, a.region) {
+		if !n.Settled {
+			h.Log.Warn("killing a new process: its parent and the earlier agent have ended during its birth", "process", n.parent, "child", n.pid)
+			_ = kern.Kill(n.pid, abi.SIGKILL) // fails if it has just ended
+		}
 		return
 	}
 	end := a.beginBirth(id.Process{Home: h.Node, PID: id.HomePID(n.pid), Start: start})

@@ -8,8 +8,10 @@ import (
 
 	"mosix/ferry"
 	"mosix/homeproxy"
+	"mosix/internal/id"
 	"mosix/internal/region"
 	"mosix/internal/stub"
+	"mosix/migrator/freeze"
 )
 
 // TestStrangerIsNoChild: a user can write any PID into the region of a shadow, as the result of its clone.
@@ -19,11 +21,22 @@ func TestStrangerIsNoChild(t *testing.T) {
 	if err := stranger.Start(); err != nil {
 		t.Fatal(err)
 	}
-	a := &away{h: New(Options{Env: &ferry.Env{}}), region: &region.Region{File: os.Stdin, Base: stub.Base, Slots: 2}}
-	err := a.adoptChild(stranger.Process.Pid, 0, func(homeproxy.Blob) { t.Error("the host is told of a child") })
+	pid := stranger.Process.Pid
+	start, err := freeze.StartTime(pid)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := New(Options{Env: &ferry.Env{}})
+	a := &away{h: h, r: &record{}, uid: 1000, region: &region.Region{File: os.Stdin, Base: stub.Base, Slots: 2}}
+	for _, r := range []*record{{}, {State: State{away: &away{uid: 1001, epoch: freeze.FirstEpoch}}}} { // at home, and away for another user
+		h.records[id.Process{PID: id.HomePID(pid), Start: start}] = r
+		if err := a.adoptChild(pid, 0, func(homeproxy.Blob) { t.Error("the host is told of a child") }); err == nil {
+			t.Error("the agent reports no error")
+		}
+	}
 	_ = stranger.Process.Signal(syscall.SIGTERM) // if this fails, the status below is wrong
 	_ = stranger.Wait()
-	if status := stranger.ProcessState.Sys().(syscall.WaitStatus); err == nil || status.Signal() != syscall.SIGTERM {
-		t.Errorf("the agent returns %v, and the process has ended by %v", err, status.Signal())
+	if status := stranger.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != syscall.SIGTERM {
+		t.Errorf("the process has ended by %v", status.Signal())
 	}
 }

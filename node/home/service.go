@@ -46,7 +46,10 @@ func (h *Home) serveGuest(s *ferry.Stream, f wire.Frame, host id.Node) (again bo
 	var b wire.AttachBody
 	err := wire.Decode(f.Payload, &b)
 	p := id.Process{Home: h.Node, PID: b.PID, Start: b.Start}
-	a := h.findSettled(p)
+	a, late := h.findSettled(p)
+	if late {
+		return false // the host connects again
+	}
 	if err != nil || a == nil || a.epoch != f.Epoch || a.where != host {
 		h.Log.Warn("attach refused: no such process is away on that host", "process", p, "epoch", f.Epoch, "host", host)
 		_ = s.Send(wire.Kill, f.Epoch, nil)
