@@ -48,14 +48,13 @@ func (a *app) moverCommand() *cobra.Command {
 // So the mover is neither a child of the user's command nor in its terminal's session, and the
 // command need not wait until a second mosixctl has started.
 func (a *app) startMover(j journey, gate *os.File) error {
-	self, err := os.Open("/proc/self/exe")
+	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	defer self.Close()
-	shell := exec.Command("/bin/sh", "-c", `/proc/self/fd/4 "$@" &`, "sh", "--socket", a.socket, moverName,
+	shell := exec.Command("/bin/sh", "-c", `"$@" &`, "sh", self, "--socket", a.socket, moverName,
 		"--allow-privileged="+strconv.FormatBool(j.allowPrivileged), "--asked="+strconv.FormatBool(j.asked), "--", fmt.Sprint(j.pid), j.to, j.name)
-	shell.Stderr, shell.ExtraFiles, shell.SysProcAttr = os.Stderr, []*os.File{gate, self}, &syscall.SysProcAttr{Setsid: true}
+	shell.Stderr, shell.ExtraFiles, shell.SysProcAttr = os.Stderr, []*os.File{gate}, &syscall.SysProcAttr{Setsid: true}
 	return shell.Run()
 }
 
