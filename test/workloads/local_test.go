@@ -74,22 +74,27 @@ func TestLocalFiles(t *testing.T) {
 			n.must(t, c, fmt.Sprint("slurp ", i+2))
 		}
 	}
-	writer.must(t, c, "publish 9 map")
+	writer.must(t, c, "age")
+	reader.must(t, c, "slurp 5")
+	writer.must(t, c, "publish 9 poke")
 	reader.must(t, c, "slurp 9")
 }
 
-// TestLocalFileAndLandlock: the rules of a process hold, although the host opens the file for others.
+// TestLocalFileAndLandlock: the rules of a process hold, although another guest of its user may read the file.
 func TestLocalFileAndLandlock(t *testing.T) {
 	c, ns := startSlurpers(t)
-	ns[1].slurpsLocally(t, c, 1)
-	ns[2].slurpsLocally(t, c, 1)
+	for _, n := range ns[1:3] {
+		n.must(t, c, "humble") // now /proc shows the same rights for both
+		n.must(t, c, "slurp 1")
+	}
 	said, err := ns[2].ask("confine")
 	if said == "no Landlock\n" {
 		t.Skip("this kernel has no Landlock")
 	}
 	if err != nil || said != "" {
-		t.Errorf("%v, %s", err, said)
+		t.Fatalf("%v, %s", err, said)
 	}
+	ns[2].must(t, c, "denied")
 }
 
 // TestLocalFileIsReplaced: a file changes while it is open only on a host. The reader continues with the

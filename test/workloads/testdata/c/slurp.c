@@ -52,8 +52,12 @@ static void publish(const char *how, long e)
 		unlink("doc");
 	if (!strcmp(how, "remove"))
 		return;
+	if (!strcmp(how, "poke")) { /* no event reports this write */
+		fill(mapping, e);
+		return;
+	}
 	f = open(renames ? "new" : "doc", O_RDWR | O_CREAT, 0640);
-	if (!strcmp(how, "map")) { /* the mapping stays, so no event reports this write */
+	if (!strcmp(how, "map")) { /* the mapping stays */
 		if (!mapping)
 			mapping = mmap(0, WORDS * 8, PROT_WRITE, MAP_SHARED, f, 0);
 		fill(mapping, e);
@@ -222,18 +226,27 @@ static void churn(void)
 	close(board);
 }
 
-/* confine forbids this process to read files, by Landlock. It says whether doc can still be opened. */
+/* confine forbids this process to read files outside /etc, by Landlock. */
 static void confine(void)
 {
-	unsigned long reads = 4; /* LANDLOCK_ACCESS_FS_READ_FILE */
-	int rules = syscall(444, &reads, sizeof reads, 0);
-	if (rules < 0 || prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0 || syscall(446, rules, 0) != 0) {
+	struct __attribute__((packed)) {
+		unsigned long access;
+		int dir;
+	} etc = {4 /* LANDLOCK_ACCESS_FS_READ_FILE */, open("/etc", O_PATH)};
+	int rules = syscall(444, &etc, sizeof etc.access, 0);
+	if (rules < 0 || syscall(445, rules, 1, &etc, 0) != 0 || syscall(446, rules, 0) != 0)
 		printf("no Landlock\n");
-		return;
-	}
 	close(rules);
+	close(etc.dir);
+}
+
+/* denied tries to open doc. Between the tries it reads another file, so that the host knows the next
+ * descriptor. */
+static void denied(void)
+{
 	for (int i = 0; i < 20; i++) {
-		close(open(".", O_RDONLY));
+		int f = open("/etc/passwd", O_RDONLY);
+		check(read(f, words, 8) == 8 && close(f) == 0);
 		check(open("doc", O_RDONLY) < 0 && errno == EACCES);
 	}
 }
@@ -258,8 +271,9 @@ int main(void)
 		else if (!strcmp(op, "lock"))
 			lock();
 		else if (!strcmp(op, "denied"))
-			for (int i = 0; i < 20; i++, close(open("/etc/passwd", O_RDONLY)))
-				check(open("doc", O_RDONLY) < 0 && errno == EACCES);
+			denied();
+		else if (!strcmp(op, "humble"))
+			check(prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0);
 		else if (!strcmp(op, "confine"))
 			confine();
 		else if (!strcmp(op, "follow"))
