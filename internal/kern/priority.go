@@ -72,7 +72,8 @@ func Prefer(n int) error {
 
 // CalmMonitor gives the monitor thread of the Go runtime a timer slack of 0.5 ms. While any goroutine
 // runs, that thread wakes up every 70 µs, which takes a quarter of an agent's CPU time. The runtime
-// starts it before all other threads. CalmMonitor needs CAP_SYS_NICE.
+// starts it before all other threads. Threads that the monitor starts inherit the slack, so code that
+// needs exact timeouts calls NapExactly. CalmMonitor needs CAP_SYS_NICE.
 func CalmMonitor() error {
 	dir, err := os.Open("/proc/self/task")
 	if err != nil {
