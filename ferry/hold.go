@@ -159,7 +159,7 @@ func (m *source) hold(t *traveller) error {
 	p := t.p
 	var clocks *thaw.Clockwork
 	// To single-step a thread out of the vDSO takes milliseconds. Short stops disturb the program
-	// less, so there are so many tries before the steps.
+	// less, so they are tried first. steps is the number of the try that single-steps.
 	steps := 40
 	for try := 0; ; try++ {
 		waits, err := m.stop(t)

@@ -8,7 +8,7 @@
 //	Guest.traceMu  held while this package traces a thread; guards the scratch area of the region
 //	Den.birthMu    held while a thread or process is created: the keeper sets one PID at a time
 //	Guest.mu       guards the fields of Guest below it that have no lock of their own; a handover
-//	               holds that of two guests, and waits only for the one with the higher PID
+//	               locks two guests: the lower PID first, or the second one by TryLock
 //	channels.mu    guards the channels; no other lock is taken while it is held
 //	Answers.mu     guards the answers about names; no other lock is taken while it is held
 //	fileCache.mu   guards the content of files
@@ -67,7 +67,7 @@ type Link interface {
 	Masks(masks map[id.HomePID]uint64, back []wire.Returned) bool
 }
 
-// Versions of the protocol from which on home's agent knows a field of homeproxy.Request.
+// The first versions of the protocol that have these fields of homeproxy.Request.
 const (
 	sinceThen = 10
 	sinceOwed = 13
