@@ -128,7 +128,7 @@ func (s *Shadow) endBirth(sl *slot, j *job, ret int64) {
 			defer s.mu.Unlock()
 			told, sl.fork = true, fork{j.seq, &res}
 			if s.tellForkLocked(sl); s.out != nil {
-				go s.out.Flush() // the birth must not wait for a host that does not read
+				s.wg.Go(s.out.Flush) // the birth must not wait for a host that does not read
 			}
 		}
 		err := s.OnBorn(int(ret), at, func(about homeproxy.Blob) { tell(homeproxy.Result{Ret: ret, Out: []homeproxy.Blob{about}}) })

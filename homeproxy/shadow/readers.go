@@ -81,6 +81,9 @@ func (n *Names) stillUnwrittenLocked(wd int32) bool {
 		return false
 	}
 	if now, ok := n.watchReadersLocked(f); !ok || now != wd {
+		if ok && !n.tree.IsWatched(now) { // a new file has just got the inode
+			n.kernel.Forget(now)
+		}
 		return false
 	}
 	stat, err := kern.StatBytes(f)
