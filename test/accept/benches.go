@@ -29,7 +29,7 @@ func benches(b *bench) (figures string, err error) {
 		lines       int
 		quick, args []string
 	}{
-		{11, []string{"--repeat=1"}, []string{"call"}},
+		{12, []string{"--repeat=1"}, []string{"call"}},
 		{2, []string{"--repeat=1"}, []string{"exec"}},
 		{4, []string{"--repeat=1", "--size=4MiB", "--files=32"}, []string{"file"}},
 	}
