@@ -29,11 +29,13 @@ func startTalk(tty *os.File, heard *sharedBuffer) *talk {
 	t := &talk{tty: tty, heard: heard, stop: make(chan struct{}), done: make(chan error, 1)}
 	go func() {
 		b := make([]byte, 4096)
-		for {
+		// EIO means that the program has ended. The kernel looks for output first, and then for the end.
+		// So a second read is needed for output that came between the two.
+		for failed := 0; failed < 2; {
 			n, err := tty.Read(b)
 			_, _ = heard.Write(bytes.ReplaceAll(b[:n], []byte("\r"), nil)) // writes to a buffer never fail
 			if err != nil {
-				return // EIO: the program has ended
+				failed++
 			}
 		}
 	}()
@@ -138,8 +140,11 @@ func (t *talk) line() (string, error) {
 func (t *talk) expect(want string) error {
 	for {
 		line, err := t.line()
-		if err != nil || line == want {
-			return err
+		if err != nil {
+			return fmt.Errorf("wait for %q: %w", want, err)
+		}
+		if line == want {
+			return nil
 		}
 	}
 }
