@@ -89,14 +89,14 @@ func (s *Shadow) Cancel(tid id.HomePID, seq id.Seq) error {
 }
 
 // dropNext cancels call seq if it follows one of the agent's own jobs, which may still be queued. It
-// reports whether it did.
+// reports whether that is all: a repeated request can wait behind the call itself.
 func (sl *slot) dropNext(seq id.Seq) (found bool) {
 	for _, j := range append([]*job{sl.job}, sl.queue...) {
 		if j != nil && j.next != nil && j.next.seq == seq {
 			j.next.dropped, found = true, true
 		}
 	}
-	return found
+	return found && (sl.job == nil || sl.job.seq != seq)
 }
 
 // endsBySelf reports whether j is a sendfile or copy_file_range of at most 64 MiB between regular

@@ -30,3 +30,17 @@ func TestCancelBeforeBegin(t *testing.T) {
 		t.Errorf("the host got %+v", out.sent)
 	}
 }
+
+// TestCancelOfSigtimedwait: the call follows a job of the agent, and its request can arrive twice.
+func TestCancelOfSigtimedwait(t *testing.T) {
+	const seq = 5
+	for _, begun := range []bool{false, true} {
+		sl := &slot{job: &job{}, queue: []*job{{next: &job{seq: seq}}}}
+		if begun {
+			sl.job.seq = seq
+		}
+		if done := sl.dropNext(seq); done == begun || !sl.queue[0].next.dropped {
+			t.Errorf("the call has begun: %t; Cancel ends early: %t; the queued call is dropped: %t", begun, done, sl.queue[0].next.dropped)
+		}
+	}
+}
