@@ -2,8 +2,10 @@ package ferry
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"mosix/internal/image"
 	"mosix/internal/mem"
@@ -20,6 +22,21 @@ func (m *source) anchor(as []image.Area) error {
 		return refused(eligible.SharedMemory, "Its shared memory must stay at home, and the agent of the target is too old for that; upgrade it.", "")
 	case !image.Anchor(as, m.hooks.Anchored):
 		return refused(eligible.SharedMemory, "It has mapped shared memory during the move that cannot stay at home.", "")
+	}
+	return nil
+}
+
+// ErrMapped means that a process mapped shared memory while it was copied. The caller must check
+// again which processes share it.
+var ErrMapped = errors.New("the new mapping may be shared with other processes")
+
+// checkMappings refuses a stopped process that would take a copy of shared memory that was not
+// checked. Only a child can share anonymous memory: checkNewborns looks for that.
+func (m *source) checkMappings(as []image.Area) error {
+	for _, a := range as {
+		if a.Shared && a.File && !a.StaysHome() && !strings.HasPrefix(a.Name, "/dev/zero") && !slices.Contains(m.hooks.Checked, a.Object.Inode) {
+			return errors.Join(ErrMapped, refused(eligible.SharedMemory, "It has mapped shared memory during the move; try again in a moment.", a.Name))
+		}
 	}
 	return nil
 }

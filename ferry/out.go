@@ -165,6 +165,8 @@ type Hooks struct {
 	Since uint64
 	// Anchored has the inodes of the shared memory that stays at home, for image.Anchor.
 	Anchored []uint64
+	// Checked has the inodes of all shared mappings that were checked for other users.
+	Checked []uint64
 }
 
 // Send moves the processes of the offer from this node, their home, to the node at the other end of
@@ -648,7 +650,7 @@ func (m *source) capture(t *traveller) error {
 	img.Stopped = t.stopped && !img.Pends(abi.SIGCONT)
 	m.hooks.Used(t.id, &img)
 	img.Areas = t.view.advise(img.Areas, p.PID, p.Region.Range(), true, true)
-	if err := errors.Join(m.anchor(img.Areas), checkAnchors(p, &img)); err != nil {
+	if err := errors.Join(m.anchor(img.Areas), checkAnchors(p, &img), m.checkMappings(img.Areas)); err != nil {
 		return err
 	}
 	m.took.mark("capture")

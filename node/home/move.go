@@ -159,7 +159,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 		out, err = h.leave(ctx, append([]*record{r}, others...), fs, since, o)
 		// Try again if the family or its memory has changed during the move, for example because a
 		// member was created or has ended.
-		changed := errors.Is(err, ferry.ErrNewborn) || errors.Is(err, ferry.ErrWritten) ||
+		changed := errors.Is(err, ferry.ErrNewborn) || errors.Is(err, ferry.ErrMapped) || errors.Is(err, ferry.ErrWritten) ||
 			IsAlive(p) && slices.ContainsFunc(others, func(x *record) bool { return !IsAlive(x.id) })
 		if out.State != migrator.Stayed || !changed || try == newbornTries || ctx.Err() != nil {
 			defer release()
@@ -278,7 +278,14 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 	if o.Strategy == api.StopAndCopy {
 		env.Rounds = 0
 	}
-	var anchored []uint64
+	var anchored, checked []uint64
+	for i := range fs {
+		for _, a := range fs[i].Areas {
+			if a.Shared {
+				checked = append(checked, a.Inode)
+			}
+		}
+	}
 	for _, a := range fs[0].Anchors(nil) {
 		anchored = append(anchored, a.Inode)
 	}
@@ -290,7 +297,7 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 		}
 	}()
 	out, err := ferry.Send(&env, s, offer, ferry.Hooks{
-		Since: since, Anchored: anchored,
+		Since: since, Anchored: anchored, Checked: checked,
 		Used: func(p id.Process, m *image.Process) {
 			for _, r := range rs {
 				if r.id == p {
