@@ -10,6 +10,7 @@ mkfifo keyboard # stays open, because script sends extra characters at the end o
 exec 9<> keyboard
 script -q -c "stty rows 24 cols 80; $t attach -t one" typescript <&9 > /dev/null 2>&1 &
 for i in 1 2 3 4; do
+	await one '^>$' # text that is typed before the prompt would show twice
 	$t send-keys -t one "x=0; for i in \$(seq 20000); do x=\$(( (x*31+i) % 1000003 )); done; echo sum $i \$x" Enter
 	await one "^sum $i [0-9]"
 done
