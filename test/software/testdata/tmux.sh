@@ -14,6 +14,7 @@ for i in 1 2 3 4; do
 	$t send-keys -t one "x=0; for i in \$(seq 20000); do x=\$(( (x*31+i) % 1000003 )); done; echo sum $i \$x" Enter
 	await one "^sum $i [0-9]"
 done
+await one '^>$' # bash draws its prompt again for the new size
 $t split-window -t one -h 'bash --norc --noprofile'
 $t send-keys -t one.1 "PS1='> '" Enter clear Enter "seq 1 40 | tail -n 3; echo half \$((COLUMNS))" Enter
 await one.1 '^half'
