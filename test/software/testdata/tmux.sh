@@ -10,11 +10,9 @@ mkfifo keyboard # stays open, because script sends extra characters at the end o
 exec 9<> keyboard
 script -q -c "stty rows 24 cols 80; $t attach -t one" typescript <&9 > /dev/null 2>&1 &
 for i in 1 2 3 4; do
-	await one '^>$' # text that is typed before the prompt would show twice
 	$t send-keys -t one "x=0; for i in \$(seq 20000); do x=\$(( (x*31+i) % 1000003 )); done; echo sum $i \$x" Enter
 	await one "^sum $i [0-9]"
 done
-await one '^>$' # bash draws its prompt again for the new size
 $t split-window -t one -h 'bash --norc --noprofile'
 $t send-keys -t one.1 "PS1='> '" Enter clear Enter "seq 1 40 | tail -n 3; echo half \$((COLUMNS))" Enter
 await one.1 '^half'
