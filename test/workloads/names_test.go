@@ -393,9 +393,7 @@ func followNames(t *testing.T, c *cluster.Cluster, ns []*namer, disturb func() e
 		}
 	}
 	for _, n := range ns[1:] {
-		if _, err := io.WriteString(n.in, fmt.Sprintf("follow %d\n", versions)); err != nil {
-			t.Fatal(err)
-		}
+		n.send(t, fmt.Sprint("follow ", versions))
 	}
 	disturbed := make(chan error, 1)
 	go func() {
