@@ -71,6 +71,7 @@ int main(int argc, char **argv)
 	CHECK(timer_settime(back, 0, &every, NULL) == 0);
 	int fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC), running = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK);
 	CHECK(timerfd_settime(running, 0, &every, NULL) == 0);
+	uint64_t armed = clock_ns(CLOCK_MONOTONIC); /* on a busy machine, several periods after began */
 	while (work_more()) {
 		alarms = 0;
 		t = clock_ns(CLOCK_MONOTONIC);
@@ -114,7 +115,7 @@ int main(int argc, char **argv)
 		nap(3000);
 	}
 	/* the background timer has fired 50 times a second, none lost and none twice */
-	double want = (double)(clock_ns(CLOCK_MONOTONIC) - began) / 20e6;
+	double want = (double)(clock_ns(CLOCK_MONOTONIC) - armed) / 20e6;
 	if (read(running, &n, 8) == 8)
 		fd_total += n;
 	double most = (double)(clock_ns(CLOCK_MONOTONIC) - began) / 20e6; /* the process may have waited for a processor before this reading */
