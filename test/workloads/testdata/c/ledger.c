@@ -1,95 +1,80 @@
-/* Writes rising numbers into the file "ledger" until it is killed, or reads them. Number n is in word
- * n % WORDS. The writer holds a lock on the file "alive", so readers can tell when it has died. The
- * program serves one request for each line of its input, and says what is wrong. */
-#include <errno.h>
-#include <fcntl.h>
-#include <stdio.h>
-#include <string.h>
-#include <sys/file.h>
-#include <sys/mman.h>
-#include <unistd.h>
+/*
+ * ledger COUNT: checks that every call is made exactly once. It copies COUNT numbers, one by one,
+ * from one file to another, which is open in append mode, and passes each number through a pipe. It
+ * sleeps a little after each, and sometimes sends itself a signal. If a read was made twice, a
+ * number is missing. If a result was lost, a number is repeated. If a write was made twice, a
+ * number is there twice. At the end it reads the new file, prints "COUNT entered once", and ends
+ * with 7.
+ */
+#include "work.h"
+#include <signal.h>
 
-enum { WORDS = 8192, REPORT_EVERY = 500 };
+static volatile sig_atomic_t signals;
 
-static long words[WORDS];
-
-#define check(ok) ((ok) ? 1 : (printf("bad: line %d: %s (errno %d)\n", __LINE__, #ok, errno), 0))
-
-/* begin takes the lock and fills the ledger with the first numbers. */
-static void begin(void)
+static void on_usr1(int sig)
 {
-	int f = open("ledger", O_WRONLY | O_CREAT, 0644);
-	check(flock(open("alive", O_RDONLY | O_CREAT, 0644), LOCK_EX) == 0);
-	for (long i = 0; i < WORDS; i++)
-		words[i] = i;
-	check(write(f, words, sizeof words) == sizeof words && close(f) == 0);
+	(void)sig;
+	signals++;
 }
 
-/* scribble never returns. Now and then it prints the last number that it has written. */
-static void scribble(int mapped)
+static void fail(const char *what, long i, long got)
 {
-	int f = open("ledger", O_RDWR);
-	volatile long *map = mapped ? mmap(0, sizeof words, PROT_WRITE, MAP_SHARED, f, 0) : 0;
-	if (mapped)
-		close(f);
-	for (long n = WORDS;; n++) {
-		if (mapped)
-			map[n % WORDS] = n;
-		else
-			check(pwrite(f, &n, 8, n % WORDS * 8) == 8);
-		if (n % REPORT_EVERY == 0)
-			printf("%ld\n", n);
+	dprintf(2, "bad: %s at %ld: %ld, errno %d\n", what, i, got, errno);
+	_exit(1);
+}
+
+int main(int argc, char **argv)
+{
+	long count = argc > 1 ? atol(argv[1]) : 100, v, sent = 0;
+	char from[64], into[64];
+	int ends[2], in, out;
+	struct sigaction sa = {.sa_handler = on_usr1, .sa_flags = SA_RESTART};
+	sigaction(SIGUSR1, &sa, NULL);
+	snprintf(from, sizeof from, "/tmp/ledger-%d-from", getpid());
+	snprintf(into, sizeof into, "/tmp/ledger-%d-into", getpid());
+	out = open(from, O_CREAT | O_TRUNC | O_WRONLY, 0600);
+	for (v = 0; v < count; v++)
+		if (write(out, &v, sizeof v) != sizeof v)
+			return 2;
+	close(out);
+	in = open(from, O_RDONLY);
+	out = open(into, O_CREAT | O_TRUNC | O_WRONLY | O_APPEND, 0600);
+	if (in < 0 || out < 0 || pipe(ends) != 0)
+		return 2;
+	dprintf(2, "pid %d\n", getpid());
+	for (long i = 0; i < count; i++) {
+		struct timespec rest = {0, 2000000};
+		ssize_t n = read(in, &v, sizeof v);
+		if (n != sizeof v || v != i)
+			fail("read", i, n == sizeof v ? v : n);
+		if ((n = write(ends[1], &v, sizeof v)) != sizeof v)
+			fail("write into the pipe", i, n);
+		v = -1;
+		if ((n = read(ends[0], &v, sizeof v)) != sizeof v || v != i)
+			fail("read from the pipe", i, n == sizeof v ? v : n);
+		if ((n = write(out, &v, sizeof v)) != sizeof v)
+			fail("write", i, n);
+		if (i % 16 == 0) {
+			raise(SIGUSR1);
+			sent++;
+		}
+		while (nanosleep(&rest, &rest) != 0)
+			if (errno != EINTR)
+				fail("nanosleep", i, -1);
 	}
-}
-
-/* load reads the ledger through the descriptor kept, or through a new one if kept is -1. */
-static void load(int kept)
-{
-	int f = kept < 0 ? open("ledger", O_RDONLY) : kept;
-	check(pread(f, words, sizeof words, 0) == sizeof words);
-	if (kept < 0)
-		close(f);
-}
-
-/* witness reads until the writer is dead. Then it reads again, and prints the last number. */
-static void witness(int kept)
-{
-	int alive = open("alive", O_RDONLY);
-	long last = 0;
-	do
-		for (int i = 0; i < 10; i++)
-			load(kept);
-	while (flock(alive, LOCK_SH | LOCK_NB) != 0);
-	load(kept);
-	for (int i = 0; i < WORDS; i++)
-		last = words[i] > last ? words[i] : last;
-	for (long n = last - WORDS + 1; n <= last && check(words[n % WORDS] == n); n++)
-		;
-	close(alive);
-	printf("%ld\n", last);
-}
-
-int main(void)
-{
-	char s[100];
-	int kept = -1;
-	setvbuf(stdout, 0, _IOLBF, 0);
-	printf("pid %d\n", getpid());
-	while (fgets(s, sizeof s, stdin)) {
-		if (!strcmp(s, "begin\n"))
-			begin();
-		else if (!strcmp(s, "keep\n"))
-			check((kept = open("ledger", O_RDONLY | O_CREAT, 0644)) >= 0);
-		else if (!strcmp(s, "load\n"))
-			for (int i = 0; i < 100; i++)
-				load(kept);
-		else if (!strcmp(s, "write\n") || !strcmp(s, "map\n"))
-			scribble(s[0] == 'm');
-		else if (!strcmp(s, "witness\n"))
-			witness(kept);
-		else
-			printf("bad: unknown request\n");
-		printf("done\n");
-	}
-	return 0;
+	if (signals != sent)
+		fail("signals", sent, signals);
+	close(out);
+	if ((in = open(into, O_RDONLY)) < 0)
+		fail("open", 0, in);
+	for (long i = 0; i < count; i++)
+		if (read(in, &v, sizeof v) != sizeof v || v != i)
+			fail("entry", i, v);
+	if (read(in, &v, 1) != 0)
+		fail("end", count, 1);
+	unlink(from);
+	unlink(into);
+	printf("%ld entered once\n", count);
+	fflush(stdout);
+	return 7;
 }

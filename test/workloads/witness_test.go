@@ -14,8 +14,8 @@ import (
 // that have learnt of its death get its last bytes. The file has every write that the writer has
 // reported, and no gap. A writer that runs away is killed through its shadow.
 func TestWriterIsKilled(t *testing.T) {
-	c := startCaching(t, "ledger")
-	ns := startFour(t, c, "ledger")
+	c := startCaching(t, "witness")
+	ns := startFour(t, c, "witness")
 	atHome, away := ns[0], ns[1:3]
 	away[0].must(t, c, "keep") // the other one opens the file for each read
 	for _, x := range []struct {
@@ -23,7 +23,7 @@ func TestWriterIsKilled(t *testing.T) {
 		away bool
 	}{{"write", false}, {"map", false}, {"write", true}} {
 		for _, reports := range []int{1, 3, 40} {
-			writer, err := startAnswering(c, "ledger")
+			writer, err := startAnswering(c, "witness")
 			if err != nil {
 				t.Fatal(err)
 			}
