@@ -137,9 +137,11 @@ func (a *away) adoptChild(pid, slot int, tell func(homeproxy.Blob)) error {
 var _ shadow.Born = (*away)(nil).adoptChild
 
 // mayHaveCreated reports whether x can be a child that a has just created: it has never moved, and has
-// no other rights.
+// no other rights. The parent may have called setuid since it left.
 func (a *away) mayHaveCreated(x *away) bool {
-	return x.epoch == freeze.FirstEpoch && x.where == a.where && x.uid == a.uid && (a.privileged || !x.privileged)
+	now, err := procfs.Default.Status(int(a.r.id.PID))
+	sameUser := x.uid == a.uid || err == nil && x.uid == now.UID.Effective
+	return x.epoch == freeze.FirstEpoch && x.where == a.where && sameUser && (a.privileged || !x.privileged)
 }
 
 // mapsRegion reports whether process pid has the region g in its memory.

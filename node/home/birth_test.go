@@ -40,3 +40,14 @@ func TestStrangerIsNoChild(t *testing.T) {
 		t.Errorf("the process has ended by %v", status.Signal())
 	}
 }
+
+// TestChildAfterSetuid: a child has the UID that its parent has now, not the one with which it left.
+func TestChildAfterSetuid(t *testing.T) {
+	now := uint32(os.Geteuid())
+	a := &away{r: &record{id: id.Process{PID: id.HomePID(os.Getpid())}}, uid: now + 1}
+	for uid, want := range map[uint32]bool{now: true, now + 2: false} {
+		if got := a.mayHaveCreated(&away{uid: uid, epoch: freeze.FirstEpoch}); got != want {
+			t.Errorf("a process with UID %d counts as a child: %t", uid, got)
+		}
+	}
+}
