@@ -2,6 +2,7 @@ package shadow
 
 import (
 	"errors"
+	"slices"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -39,7 +40,7 @@ func (s *Shadow) Cancel(tid id.HomePID, seq id.Seq) error {
 			}
 		}
 	}
-	if sl != nil && sl.dropNext(seq) {
+	if sl != nil && seq != 0 && sl.dropNext(seq) {
 		s.mu.Unlock()
 		return nil
 	}
@@ -88,15 +89,28 @@ func (s *Shadow) Cancel(tid id.HomePID, seq id.Seq) error {
 	return err
 }
 
-// dropNext cancels call seq if it follows one of the agent's own jobs, which may still be queued. It
-// reports whether that is all: a repeated request can wait behind the call itself.
-func (sl *slot) dropNext(seq id.Seq) (found bool) {
-	for _, j := range append([]*job{sl.job}, sl.queue...) {
-		if j != nil && j.next != nil && j.next.seq == seq {
-			j.next.dropped, found = true, true
-		}
+// jobFor returns the job in sl that makes call seq, or the agent's own job that this call follows. It
+// returns nil if there is neither.
+func (sl *slot) jobFor(seq id.Seq) *job {
+	makes := func(j *job) bool { return j != nil && (j.seq == seq || j.next != nil && j.next.seq == seq) }
+	if makes(sl.job) {
+		return sl.job
 	}
-	return found && (sl.job == nil || sl.job.seq != seq)
+	if i := slices.IndexFunc(sl.queue, makes); i >= 0 {
+		return sl.queue[i]
+	}
+	return nil
+}
+
+// dropNext cancels call seq if it follows one of the agent's own jobs, which may still be queued. It
+// reports whether it did.
+func (sl *slot) dropNext(seq id.Seq) bool {
+	j := sl.jobFor(seq)
+	if j == nil || j.next == nil {
+		return false
+	}
+	j.next.dropped = true
+	return true
 }
 
 // endsBySelf reports whether j is a sendfile or copy_file_range of at most 64 MiB between regular

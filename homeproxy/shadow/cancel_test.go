@@ -31,16 +31,22 @@ func TestCancelBeforeBegin(t *testing.T) {
 	}
 }
 
-// TestCancelOfSigtimedwait: the call follows a job of the agent, and its request can arrive twice.
+// TestCancelOfSigtimedwait: the call follows a job of the agent, and its request can arrive twice. A second
+// job would take the Cancel, or leave the awaited signals blocked.
 func TestCancelOfSigtimedwait(t *testing.T) {
 	const seq = 5
-	for _, begun := range []bool{false, true} {
-		sl := &slot{job: &job{}, queue: []*job{{next: &job{seq: seq}}}}
-		if begun {
-			sl.job.seq = seq
+	for _, queued := range []bool{false, true} {
+		call := &job{seq: seq}
+		sl := &slot{Slot: &stub.Slot{}, tid: 7, job: &job{next: call}}
+		if queued {
+			sl.job, sl.queue = &job{}, []*job{sl.job}
 		}
-		if done := sl.dropNext(seq); done == begun || !sl.queue[0].next.dropped {
-			t.Errorf("the call has begun: %t; Cancel ends early: %t; the queued call is dropped: %t", begun, done, sl.queue[0].next.dropped)
+		s, jobs := &Shadow{slots: map[id.HomePID]*slot{7: sl}}, len(sl.queue)
+		if err := s.Call(7, seq, homeproxy.Request{Nr: abi.SysRtSigtimedwait}, false); err != nil || len(sl.queue) != jobs {
+			t.Errorf("queued: %t: the second request adds %d jobs: %v", queued, len(sl.queue)-jobs, err)
+		}
+		if err := s.Cancel(7, seq); err != nil || !call.dropped {
+			t.Errorf("queued: %t: the call is not dropped: %v", queued, err)
 		}
 	}
 }

@@ -66,10 +66,6 @@ func (s *Shadow) startSigtimedwaitLocked(sl *slot, j *job, req homeproxy.Request
 	s.push(sl, &job{masked: true, mask: j.mask, hold: set, next: j, own: true, plan: homeproxy.Plan{Nr: abi.SysGetpid}, then: func(int64) {
 		sl.Ret = sl.Saved
 		atomic.StoreUint32(&sl.IsSaved, 0)
-		if sl.Epoch == uint64(s.Epoch) && sl.Seq >= uint64(j.seq) {
-			// The host has sent the request again: the first copy was handled.
-			return
-		}
 		if j.dropped || s.out == nil || s.out.Ahead(req.Heard, set) {
 			s.ownCallLocked(sl, j.mask, stub.Call{Nr: abi.SysGetpid})
 			s.answer(sl, j, -abi.ERestartNoInt)

@@ -312,13 +312,8 @@ func (s *Shadow) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart
 	}
 	first := seq
 	seq, req = s.nextWrite(sl, seq, req)
-	if sl.job != nil && sl.job.seq == seq {
+	if sl.jobFor(seq) != nil {
 		return nil // the call is in flight; its result goes to the Output connected at its end
-	}
-	for _, q := range sl.queue {
-		if q.seq == seq {
-			return nil
-		}
 	}
 	j := jobOf(first, seq, req)
 	if sl.Epoch == uint64(s.Epoch) && sl.Seq == uint64(seq) {
