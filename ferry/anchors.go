@@ -34,7 +34,10 @@ var ErrMapped = errors.New("the new mapping may be shared with other processes")
 // checked. Only a child can share anonymous memory: checkNewborns looks for that.
 func (m *source) checkMappings(as []image.Area) error {
 	for _, a := range as {
-		if a.Shared && a.File && !a.StaysHome() && !strings.HasPrefix(a.Name, "/dev/zero") && !slices.Contains(m.hooks.Checked, a.Object.Inode) {
+		if !a.Shared || !a.File || a.IsAnchored() || strings.HasPrefix(a.Name, "/dev/zero") {
+			continue
+		}
+		if writable, checked := m.hooks.Checked[a.Object]; !checked || !writable && !a.Fixed() {
 			return errors.Join(ErrMapped, refused(eligible.SharedMemory, "It has mapped shared memory during the move; try again in a moment.", a.Name))
 		}
 	}

@@ -165,8 +165,9 @@ type Hooks struct {
 	Since uint64
 	// Anchored has the inodes of the shared memory that stays at home, for image.Anchor.
 	Anchored []uint64
-	// Checked has the inodes of all shared mappings that were checked for other users.
-	Checked []uint64
+	// Checked has the objects of all shared mappings that were checked for other users. The value
+	// says whether the process could write the object then.
+	Checked map[image.Object]bool
 }
 
 // Send moves the processes of the offer from this node, their home, to the node at the other end of

@@ -56,11 +56,8 @@ func ParseMaps(b []byte, exclude mem.Range) (as []Area, vvar mem.Addr) {
 			major, minor, _ := strings.Cut(f[2], ":")
 			hi, _ := strconv.ParseUint(major, 16, 32)
 			lo, _ := strconv.ParseUint(minor, 16, 32)
-			a.Object.Dev = hi<<32 | lo
-			if segment {
-				a.Object.Dev |= 1 << 63
-			}
-			a.Object.Inode, _ = strconv.ParseUint(inode, 10, 64)
+			number, _ := strconv.ParseUint(inode, 10, 64)
+			a.Object = ObjectOf(uint32(hi), uint32(lo), number, segment)
 			a.Offset, _ = strconv.ParseUint(f[1], 16, 64)
 		}
 		guard := a.unguarded()

@@ -88,6 +88,16 @@ type Area struct {
 // /proc/PID/maps at home. The zero Object stands for private anonymous memory.
 type Object struct{ Dev, Inode uint64 }
 
+// ObjectOf returns the Object of a line of /proc/PID/maps. For a System V segment, inode is its
+// shmid, which may equal the inode of other memory.
+func ObjectOf(major, minor uint32, inode uint64, segment bool) Object {
+	o := Object{uint64(major)<<32 | uint64(minor), inode}
+	if segment {
+		o.Dev |= 1 << 63
+	}
+	return o
+}
+
 // Advice holds the VmFlags of an area in /proc/PID/smaps that madvise, mlock and mmap set.
 type Advice uint32
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 )
@@ -88,9 +89,7 @@ func (g *gatherer) sharedObjects() []*wanted {
 			byObject[o] = w
 			out = append(out, w)
 		}
-		// A read-only mapping of a file that was opened for writing can be made writable by
-		// mprotect. Only the flags mw and sh in smaps show this case.
-		if a.Writable() || a.Flags.Has("mw") && a.Flags.Has("sh") {
+		if a.mayWrite() {
 			if !w.Writable {
 				w.WritableAt = a.Area
 			}
@@ -103,6 +102,25 @@ func (g *gatherer) sharedObjects() []*wanted {
 		// as private.
 		w.Statistics = w.Kind == SharedFile && w.Writable && g.isStatistics(&w.Area)
 		w.scan = w.Kind != SharedFile || !w.Writable && !w.SystemFile || w.Statistics
+	}
+	return out
+}
+
+// mayWrite reports whether the process can write to the shared area a. A read-only mapping of a file
+// that was opened for writing can be made writable by mprotect. Only the flags in smaps show that.
+func (a *Area) mayWrite() bool { return a.Writable() || a.Flags.Has("mw") && a.Flags.Has("sh") }
+
+// SharedObjects returns the objects that the processes map with MAP_SHARED. The value says whether
+// one of them can write the object.
+func SharedObjects(fs []Facts) map[image.Object]bool {
+	out := map[image.Object]bool{}
+	for i := range fs {
+		for _, a := range fs[i].Areas {
+			if a.Shared {
+				o := image.ObjectOf(a.Dev.Major, a.Dev.Minor, a.Inode, strings.HasPrefix(a.Name, "/SYSV"))
+				out[o] = out[o] || a.mayWrite()
+			}
+		}
 	}
 	return out
 }

@@ -278,14 +278,7 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 	if o.Strategy == api.StopAndCopy {
 		env.Rounds = 0
 	}
-	var anchored, checked []uint64
-	for i := range fs {
-		for _, a := range fs[i].Areas {
-			if a.Shared {
-				checked = append(checked, a.Inode)
-			}
-		}
-	}
+	var anchored []uint64
 	for _, a := range fs[0].Anchors(nil) {
 		anchored = append(anchored, a.Inode)
 	}
@@ -297,7 +290,7 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 		}
 	}()
 	out, err := ferry.Send(&env, s, offer, ferry.Hooks{
-		Since: since, Anchored: anchored, Checked: checked,
+		Since: since, Anchored: anchored, Checked: eligible.SharedObjects(fs),
 		Used: func(p id.Process, m *image.Process) {
 			for _, r := range rs {
 				if r.id == p {

@@ -194,6 +194,17 @@ static int map(const char *path)
 	return held ? 0 : -1;
 }
 
+static volatile char *viewed;
+
+/* view maps the first byte of a file, shared and read-only. */
+static int view(const char *path)
+{
+	int f = open(path, O_RDONLY);
+	viewed = mmap(0, 1, PROT_READ, MAP_SHARED, f, 0);
+	close(f);
+	return viewed == MAP_FAILED ? -1 : 0;
+}
+
 /* otherMoves lets a child change the working directory, which it shares. */
 static int otherMoves(const char *path)
 {
@@ -232,6 +243,10 @@ static int change(const char *op, const char *a, const char *b)
 		return truncate(a, 3);
 	if (!strcmp(op, "map"))
 		return held ? 0 : map(a);
+	if (!strcmp(op, "view"))
+		return view(a);
+	if (!strcmp(op, "viewed"))
+		return printf("%c\n", *viewed) < 0;
 	if (!strcmp(op, "poke") && held) {
 		++*held;
 		return msync((void *)((long)held & ~4095L), 1, MS_SYNC);
