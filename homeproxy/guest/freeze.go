@@ -43,6 +43,9 @@ func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, er
 	})
 	p.Quit = nil
 	g.restartUnnotified(p.Held()...)
+	for _, t := range p.Held() {
+		t.ShowRestart()
+	}
 	g.restartShortSleeps(p.Held()...)
 	g.unsuspend(p.Held()...)
 	if err == nil && !g.flushFiles(quit, true) {

@@ -129,6 +129,7 @@ func sleptFor(pid, tid int, sleep procfs.Sleep) (d time.Duration) {
 func Mend(p *tracer.Process, waits Waits) {
 	now := kern.Now(kern.ClockMonotonic)
 	for _, t := range p.Held() {
+		t.ShowRestart()
 		if int64(t.Regs.RAX) != -int64(kern.EINTR) || t.Regs.OrigRAX == abi.NoCall || abi.TimeoutOf(t.Regs.OrigRAX) == abi.TimeoutNone {
 			continue
 		}
