@@ -24,8 +24,8 @@ import (
 )
 
 // soakKinds are the workloads of the soak. They compute, create children and threads, execute
-// programs, send signals, wait, and use files, pipes and sockets. The last two still fail within
-// half an hour, so the small size has others in their place.
+// programs, send signals, wait, and use files, pipes and sockets. The small size has two other
+// kinds in place of the last two, which depend on time.
 var soakKinds = []string{"compute", "threads", "heap", "writer", "pipe", "children", "objects", "shell", "rtsignals", "timers"}
 
 // soak is check 14. It runs thirty processes of ten kinds at the same time, each again and again,
