@@ -148,6 +148,8 @@ type (
 		Realtime int64  // home's realtime clock, ns
 		// Priorities has an entry for each thread whose priority is below the default.
 		Priorities map[id.HomePID]Priority `wire:"optional"`
+		// Family lists the other guests that get this lease. Only the first Grant has it.
+		Family []id.HomePID `wire:"optional"`
 	}
 	// Priority has the fields of kern.Priority.
 	Priority struct {

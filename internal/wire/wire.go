@@ -39,9 +39,10 @@ import (
 //	   anchored area; Grant has the priorities of threads
 //	13  2026-12  a Call can ask for a vouch for a successful open, or for the ends of a pipe or socket;
 //	   home makes an owed Call even for a stopped process; Layout has Running
+//	14  2026-12  Grant has Family
 const (
 	MinVersion = 6
-	MaxVersion = 13
+	MaxVersion = 14
 )
 
 // MaxFrame is the largest payload, in bytes.

@@ -58,6 +58,26 @@ func claimAll(all []*away) bool {
 	return true
 }
 
+// extendFamily records the long lease for the other members of a's family, and returns their PIDs.
+// Once one member is known to run, none can continue at home. So the network must not be able to
+// fail between their first long leases.
+func (a *away) extendFamily() (pids []id.HomePID) {
+	all := a.h.family(a)
+	defer lockAll(all)()
+	for _, b := range all {
+		select {
+		case <-b.ended: // its region is unmapped
+		default:
+			if b != a && !b.claimed && b.homing == nil {
+				end := &b.region.Header().LeaseEnd
+				atomic.StoreUint64(end, max(atomic.LoadUint64(end), b.leaseEnd(a.h.Lease)))
+				pids = append(pids, b.r.id.PID)
+			}
+		}
+	}
+	return pids
+}
+
 // expire reports whether the lease of a's guest has expired. If so, it sets a.claimed, and the
 // guest may no longer run. The state in the region's header says whether the process continues
 // here.

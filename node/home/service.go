@@ -88,7 +88,8 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) (again bool) {
 		if f.Type != wire.Lease || f.Epoch != a.epoch || wire.Decode(f.Payload, &b) != nil || !a.attach(a.h.Lease) {
 			return false
 		}
-		if BeforeGrant.Hit() != nil || a.grant(s, b.At) != nil {
+		family := a.extendFamily()
+		if BeforeGrant.Hit() != nil || s.Send(wire.Grant, a.epoch, a.grantBody(b.At, family)) != nil {
 			return false
 		}
 		f, err = s.Recv(ferry.ServiceSilence)
@@ -195,13 +196,9 @@ func (a *away) leaseEnd(lease time.Duration) uint64 {
 	return uint64(kern.Now(kern.ClockBoottime) + int64(lease+migrator.Margin))
 }
 
-// grant sends the long lease to the host. The lease begins when the host requested it. The last
-// argument is that time, on the host's clock.
-func (a *away) grant(s *ferry.Stream, at uint64) error {
-	return s.Send(wire.Grant, a.epoch, a.grantBody(at))
-}
-
-func (a *away) grantBody(at uint64) []byte {
+// grantBody returns the payload that grants the long lease to a, and to the processes in family. The
+// lease begins when the host requested it: at is that time, on the host's clock.
+func (a *away) grantBody(at uint64, family []id.HomePID) []byte {
 	priorities := map[id.HomePID]wire.Priority{}
 	tids, _ := procfs.Default.Tasks(int(a.r.id.PID)) // empty if the process has ended
 	for _, tid := range tids {
@@ -209,7 +206,7 @@ func (a *away) grantBody(at uint64) []byte {
 			priorities[id.HomePID(tid)] = wire.Priority(p)
 		}
 	}
-	return wire.Encode(wire.GrantBody{At: at, Lease: uint64(a.h.Lease), Realtime: a.h.Realtime(), Priorities: priorities})
+	return wire.Encode(wire.GrantBody{At: at, Lease: uint64(a.h.Lease), Realtime: a.h.Realtime(), Priorities: priorities, Family: family})
 }
 
 // connect installs a new connection for the guest's calls. It queues all unconfirmed signals whose
@@ -298,7 +295,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 			return err
 		}
 		atomic.StoreUint64(&a.region.Header().LeaseEnd, a.leaseEnd(a.h.Lease))
-		out.queue(wire.Grant, a.grantBody(b.At))
+		out.queue(wire.Grant, a.grantBody(b.At, nil))
 	case wire.Hold:
 		var b wire.HoldBody
 		if err := wire.Decode(f.Payload, &b); err != nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -322,7 +323,26 @@ func (t *Tenant) firstLease(s *ferry.Stream, end uint64) (at, lease uint64, err 
 	}
 	t.followClock(b)
 	t.followPriorities(b.Priorities)
+	t.extendCompany(b.Family, b.At+b.Lease)
 	return b.At, b.Lease, nil
+}
+
+// extendCompany lets the leases of the guests pids, which arrived with t, last at least until end.
+func (t *Tenant) extendCompany(pids []id.HomePID, end uint64) {
+	if t.company == nil {
+		return
+	}
+	for _, x := range t.company.all {
+		x.mu.Lock()
+		select {
+		case <-x.done:
+		default:
+			if slices.Contains(pids, x.Guest.Process.PID) {
+				_ = x.extendLocked(max(end, x.Guest.Deadline())) // a guest that is going home keeps its lease
+			}
+		}
+		x.mu.Unlock()
+	}
 }
 
 // extendLocked sets the end of the guest's lease, unless the guest is moving home or its lease is
