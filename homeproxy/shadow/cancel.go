@@ -2,8 +2,8 @@ package shadow
 
 import (
 	"errors"
-	"slices"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
