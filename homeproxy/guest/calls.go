@@ -21,7 +21,9 @@ type call struct {
 	seq     id.Seq
 	c       *homeproxy.Call
 	req     homeproxy.Request
-	restart bool
+	restart bool // home continues the call by restart_syscall
+	// continued says that the thread is in restart_syscall, and nr is the call that it continues.
+	continued bool
 	// until is the call's deadline, in ns of home's CLOCK_MONOTONIC. It is 0 if the call has no
 	// timeout, or if home's kernel keeps track of it.
 	until    int64
@@ -79,6 +81,9 @@ func (g *Guest) reply(c *call, ret int64) {
 		g.threads.onHost(c.host).waited = waitedCall{c.nr, ret}
 	}
 	g.send(c.id, ret)
+	if c.continued && !abi.IsRestart(ret) { // a later restart_syscall may continue a futex call
+		g.noteBlock(c.tid, 0)
+	}
 }
 
 // restartUnnotified corrects the result of calls that were interrupted before this agent received
@@ -170,8 +175,10 @@ func (g *Guest) decideNow(tid id.HomePID, n kern.Notif) {
 			g.proceed(n.ID)
 			return
 		}
-		c.nr, c.until = nr, until
-		c.restart = until == 0
+		// Home's kernel has no restart block for the calls of abi.TimeoutOf. After a restart of this
+		// agent their deadline is unknown, and their timeout starts again.
+		c.nr, c.until, c.continued = nr, until, true
+		c.restart = until == 0 && abi.TimeoutOf(uint64(nr)) == abi.TimeoutNone
 	} else if t.restartBlock != 0 {
 		// A signal handler has ended the call that restart_syscall would have continued.
 		t.restartBlock = 0

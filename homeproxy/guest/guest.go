@@ -191,7 +191,9 @@ func New(o Options) (*Guest, error) {
 		}
 	}
 	for tid, t := range g.threads.all {
-		t.restartBlock, t.until = o.Restarts[tid], o.Until[tid]
+		if t.restartBlock, t.until = o.Restarts[tid], o.Until[tid]; t.restartBlock != 0 {
+			g.noteBlock(tid, t.restartBlock)
+		}
 	}
 	g.cores = true // the default if there is no image
 	g.faulting.Store(g.Region.Header().Faulting)

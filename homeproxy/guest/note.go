@@ -66,7 +66,7 @@ func (g *Guest) noteTaken(tid id.HomePID, n *kern.Notif) {
 	le.PutUint64(b[16:], n.ID)
 }
 
-// noteBlock records which call restart_syscall continues for a thread at home.
+// noteBlock records which call restart_syscall continues for a thread.
 func (g *Guest) noteBlock(tid id.HomePID, nr uint32) {
 	if b := g.Den.noteOf(tid); b != nil {
 		le.PutUint32(b[28:], nr)
@@ -198,6 +198,9 @@ func (g *Guest) Adopt() error {
 			continue
 		}
 		c := &call{tid: tid, host: host, id: nid, nr: nr, seq: seq, started: time.Now()}
+		if block := g.threads.of(tid).restartBlock; nr == abi.SysRestartSyscall && block != 0 {
+			c.nr, c.continued = block, true
+		}
 		var done int64
 		if state := le.Uint32(b[24:]); state&begun != 0 {
 			done = int64(state>>begunShift)<<32 | int64(restart)
@@ -232,6 +235,7 @@ func (g *Guest) Adopt() error {
 				return fmt.Errorf("cannot read the arguments of %s of thread %d again", row.Name, tid)
 			}
 			req.Mask = c.mask
+			g.applyTimeout(c, &req)
 			c.req = req
 			g.calls[tid] = c
 		default:

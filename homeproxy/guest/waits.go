@@ -71,7 +71,7 @@ func (g *Guest) unfinished(c *call, ret int64) int64 {
 		return -int64(kern.EINPROGRESS)
 	case c.expired:
 		return -int64(kern.EAGAIN)
-	case c.until != 0:
+	case c.until != 0, c.continued:
 		g.threads.of(c.tid).until = c.until
 		return -abi.ERestartBlock
 	case ret == -int64(kern.EINTR):

@@ -31,3 +31,27 @@ func TestTimedWaitGoesHome(t *testing.T) {
 		shell(t, c, fmt.Sprintf("cat moves.%d; test $(cat moves.%[1]d) -ge %d", n.pid, trips))
 	}
 }
+
+// TestTimedWaitOutlivesTheAgent: a process moves while it waits with a timeout, and then its host's agent
+// is killed. The wait must still return its event, on the host and at home.
+func TestTimedWaitOutlivesTheAgent(t *testing.T) {
+	c := startCaching(t, "epoller")
+	for _, home := range []bool{false, true} {
+		n, err := startAnswering(c, "epoller")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer n.in.Close()
+		shell(t, c, fmt.Sprintf("until grep -q '^232 ' /proc/%d/syscall; do sleep 0.01; done", n.pid))
+		moveToN2(t, c, n.pid)
+		shell(t, c, fmt.Sprintf("until grep -q '^232 ' /proc/%d/syscall; do sleep 0.01; done", n.pid)) // now in the shadow
+		_, killed := c.AgentKill("n2")
+		if _, err := c.AgentStart("n2"); err != nil || killed != nil {
+			t.Fatal(killed, err)
+		}
+		if home {
+			shell(t, c, fmt.Sprintf("for i in $(seq 300); do mosixctl migrate %d home && exit; sleep 0.1; done; false", n.pid))
+		}
+		n.must(t, c, "wake")
+	}
+}
