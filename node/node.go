@@ -300,6 +300,8 @@ func (n *Node) onMove(c transport.Conn) {
 	}
 	if offer.Homeward {
 		n.home.Welcome(c.Peer(), s, offer)
+		now, _ := n.home.State(offer.Process)
+		n.balance.landed(offer, now.Where == "") // the host's balancer may have reserved a place here
 		return
 	}
 	n.host.Receive(c.Peer(), s, offer, n.admit(c.Peer(), transport.Late(c)))

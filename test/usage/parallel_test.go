@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"mosix/balancer/load"
 	"mosix/internal/id"
 	"mosix/internal/lab"
 	"mosix/node/api"
@@ -108,6 +110,42 @@ func TestPriorities(t *testing.T) {
 	startLoop(t, c, "n2", "")
 	if _, ok := cluster.Until(time.Minute, func() bool { p, _ := c.Process("n1", pid); return p.State == api.ProcessHome }); !ok {
 		t.Errorf("the guest starves on n2\n%s", c.Says(pid))
+	}
+}
+
+// TestReturnEndsReservation: when guests have come back to their home and ended, home is idle again. So a
+// new command starts there.
+func TestReturnEndsReservation(t *testing.T) {
+	c := cluster.Start(t, lab.Options{Name: "returned", Nodes: 2, CPUs: []float64{0.1}, Policy: "default"})
+	runScript(t, c, cluster.Root, "mosixctl stay")
+	loops := ""
+	for range 6 {
+		loops += fmt.Sprint(" ", startLoop(t, c, "n1", ""))
+	}
+	runScript(t, c, cluster.User1, "mosixctl migrate%s n2", loops)
+	if _, ok := cluster.Until(patience, func() bool {
+		out, _ := runScript(t, c, cluster.User1, "mosixctl moves")
+		return regexp.MustCompile(`n2 +n1 +balancer +moved`).MatchString(out)
+	}); !ok {
+		t.Fatal("no guest returns to its idle home")
+	}
+	runScript(t, c, cluster.Root, "kill%s; mosixctl nostay", loops)
+	if _, ok := cluster.Until(load.Hold/2, func() bool {
+		before := departures(t, c)["n2"]
+		runScript(t, c, cluster.User1, "sleep 3; mosixctl run -- sleep 2")
+		return departures(t, c)["n2"] == before
+	}); !ok {
+		t.Error("new commands leave an idle home")
+	}
+}
+
+// TestWritesOfComputingGuest: what a guest writes to a file arrives, although it makes no further call.
+func TestWritesOfComputingGuest(t *testing.T) {
+	c := cluster.Start(t, lab.Options{Name: "gathered", Nodes: 2})
+	runScript(t, c, cluster.User1, `perl -e 'select undef, undef, undef, 0.01 until -e "go"; syswrite STDOUT, "$_\n" for 1..1000; 1 while 1' >out 2>&- &
+		until mosixctl migrate $! n2; do sleep 0.1; done; touch go`)
+	if _, ok := cluster.Until(patience, func() bool { _, err := c.Shell("n1", cluster.User1, "seq 1000 | cmp - out"); return err == nil }); !ok {
+		t.Error("the file lacks lines")
 	}
 }
 
