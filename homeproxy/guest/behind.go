@@ -34,6 +34,9 @@ const (
 	// behindStuck is the time without a result after which this agent asks home whether the write
 	// is blocked.
 	behindStuck = 50 * time.Millisecond
+	// behindGather is how long writes to a regular file wait for more writes. A round trip costs
+	// the two agents as much CPU time as a compiler needs to produce several writes.
+	behindGather = 25 * time.Millisecond
 
 	msgNoSignal = 0x4000
 )
@@ -67,6 +70,8 @@ type behind struct {
 	mask     uint64   // the signal mask of to.tid at the last write that home answered
 	room     int      // bytes that home can write without blocking; 0: forward each write
 	learned  time.Time
+	regular  bool // to.fd is a regular file
+	timed    bool // endGathering will run
 	apart    apartness
 	seq      id.Seq // serial number of the write in flight; 0: none
 	sent     int    // size of the write in flight, whose data is in the other buffer
@@ -101,16 +106,27 @@ type waitingCall struct {
 
 func (b *behind) idle() bool { return b.sent == 0 && b.next == 0 }
 
+// gathers reports whether buffered writes wait although no write is in flight.
+func (b *behind) gathers() bool { return b.sent == 0 && b.next > 0 }
+
+// fresh reports whether b.room is still valid.
+func (b *behind) fresh() bool {
+	age := time.Since(b.learned)
+	return age <= behindFresh || b.regular && age <= lateFresh
+}
+
 // writesBehind answers a write here, or makes a call wait until home has the earlier writes. It
 // returns false for a call that can begin now. The caller holds mu.
 func (g *Guest) writesBehind(tid id.HomePID, n *kern.Notif) bool {
 	b := &g.behind
-	if g.takesBehind(tid, n) {
+	took := g.takesBehind(tid, n)
+	if !took && b.gathers() { // another call, or the buffer is full
+		g.sendGatheredLocked()
+		took = g.takesBehind(tid, n)
+	}
+	if took {
 		g.answerWrite(n, int64(n.Args[2]))
-		if b.seq == 0 && b.sent == 0 {
-			g.sendBehind()
-		}
-		g.openWindow()
+		g.sendOrGatherLocked()
 		return true
 	}
 	if g.takesLate(tid, n) {
@@ -170,7 +186,7 @@ func (g *Guest) takesBehind(tid id.HomePID, n *kern.Notif) bool {
 	to, ok := streamOf(tid, uint32(n.Nr), n.Args)
 	size := n.Args[2]
 	if !ok || to != b.to || size == 0 || size > behindPiece || b.next+int(size) > behindSize || b.sent+b.next+int(size) > b.room ||
-		time.Since(b.learned) > behindFresh || !g.mayAnswerWrite(tid) || thaw.WindowOf(g.Region).Busy() {
+		!b.fresh() || !g.mayAnswerWrite(tid) || thaw.WindowOf(g.Region).Busy() {
 		return false
 	}
 	if got, err := g.ReadMemory(mem.Addr(n.Args[1]), g.behindBuffer(b.which)[b.next:][:size]); err != nil || got != int(size) {
@@ -183,6 +199,38 @@ func (g *Guest) takesBehind(tid id.HomePID, n *kern.Notif) bool {
 	b.next += int(size)
 	g.behindLog().took(n.ID, b)
 	return true
+}
+
+// sendOrGatherLocked sends the buffered writes home, unless a write is in flight. Writes to a regular
+// file wait for up to behindGather.
+func (g *Guest) sendOrGatherLocked() {
+	b := &g.behind
+	switch {
+	case !b.gathers():
+	case !b.regular || b.room <= b.next || b.closing || len(b.waiting) > 0:
+		g.sendBehind()
+	case !b.timed:
+		b.timed = true
+		g.startAfter(behindGather, g.endGathering)
+	}
+	g.openWindow()
+}
+
+// endGathering sends the writes that have waited for behindGather.
+func (g *Guest) endGathering() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.behind.timed = false; !g.stopped() {
+		g.sendGatheredLocked()
+	}
+}
+
+// sendGatheredLocked sends the writes that wait for more writes, if there are any.
+func (g *Guest) sendGatheredLocked() {
+	if g.behind.gathers() {
+		g.closeWindow()
+		g.sendBehind()
+	}
 }
 
 // sendBehind sends the buffered writes home.
@@ -254,12 +302,11 @@ func (g *Guest) confirmBehind(res homeproxy.Result) {
 		b.room = 0
 		g.goHome("another process has written a file that it has mapped")
 	}
+	g.behindLog().set(b)
 	if b.next > 0 {
-		g.sendBehind()
-		g.openWindow()
+		g.sendOrGatherLocked()
 		return
 	}
-	g.behindLog().set(b)
 	g.beginAllWaiting()
 }
 
@@ -370,7 +417,7 @@ func (g *Guest) learnRoom(c *call, res homeproxy.Result) {
 	}
 	if to, ok := streamOf(c.tid, c.nr, c.c.Args); ok && g.apartLocked() {
 		b.to = to
-		b.mask, b.room, b.learned = c.mask, int(res.Room), b.lastAt
+		b.mask, b.room, b.learned, b.regular = c.mask, int(res.Room), b.lastAt, res.Regular
 	}
 }
 
@@ -441,6 +488,7 @@ func (g *Guest) flushBehind(quit func() bool) bool {
 		b := &g.behind
 		b.closing = true
 		g.closeWindow()
+		g.sendGatheredLocked()
 		idle := b.idle() && g.late.idle()
 		if !idle && time.Now().After(ask) {
 			// If the shadow is stopped, home answers only to Cancel.
@@ -531,7 +579,9 @@ func (l behindLog) took(nid uint64, b *behind) {
 // set records the state. It stores the serial number of the write in flight first: without that
 // number, home could make the same write twice.
 func (l behindLog) set(b *behind) {
-	atomic.StoreUint64(l.word(logSeq0+1-b.which), uint64(b.seq))
+	if b.sent > 0 {
+		atomic.StoreUint64(l.word(logSeq0+1-b.which), uint64(b.seq))
+	}
 	atomic.StoreUint64(l.word(logState), b.state())
 }
 

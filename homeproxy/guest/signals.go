@@ -257,6 +257,7 @@ func (g *Guest) Signal(tid id.HomePID, si abi.Siginfo, directed bool) {
 		g.goHome("a core dump")
 	}
 	g.closeWindow()
+	g.sendGatheredLocked()
 	g.behind.room = 0 // the signal may tell the program that its writes fail from now on
 	g.ends.hears(time.Now())
 	g.sendHeldHomeLocked(time.Now())

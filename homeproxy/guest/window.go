@@ -18,7 +18,7 @@ import (
 func (g *Guest) openWindow() {
 	b := &g.behind
 	most := min(behindSize, b.room-b.sent)
-	if g.used.host == nil || g.threads.count() != 1 || b.to.nr != abi.SysWrite || b.seq == 0 || b.next >= most || b.closing || len(b.waiting) > 0 ||
+	if g.used.host == nil || g.threads.count() != 1 || b.to.nr != abi.SysWrite || b.seq == 0 && !b.gathers() || b.next >= most || b.closing || len(b.waiting) > 0 ||
 		g.leaving || g.halted || g.threads.of(b.to.tid).stopping || !g.signals.empty() || g.isEnding() {
 		return
 	}

@@ -16,6 +16,18 @@ import (
 // before home has them. The agent is killed again and again. No write may be lost, repeated or out
 // of order.
 func TestWritesOutliveTheAgent(t *testing.T) {
+	const check = `awk '$0+0 != n++ { print "line", n, "is", $0; bad = 1; exit } END { if (!bad) print "right", n }'`
+	writer := Program("pieces") + " 1 stop > pieces 2> /dev/null & echo $!"
+	t.Run("pipe", func(t *testing.T) {
+		writesOutliveTheAgent(t, "mkfifo pieces; "+check+" < pieces > result 2> /dev/null & "+writer)
+	})
+	t.Run("file", func(t *testing.T) {
+		writesOutliveTheAgent(t, "touch result; "+writer+"; (tail --pid=$! -f /dev/null; "+check+" < pieces > result) > /dev/null 2>&1 &")
+	})
+}
+
+// writesOutliveTheAgent runs the command start, which prints the PID of the writer.
+func writesOutliveTheAgent(t *testing.T, start string) {
 	w := Workload{Name: "pieces", Uses: []string{"pieces"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
@@ -28,8 +40,7 @@ func TestWritesOutliveTheAgent(t *testing.T) {
 		}
 		return strings.TrimSpace(out)
 	}
-	const check = `awk '$0+0 != n++ { print "line", n, "is", $0; bad = 1; exit } END { if (!bad) print "right", n }'`
-	pid, err := strconv.Atoi(do(fmt.Sprintf("mkfifo pieces; %s < pieces > result 2> /dev/null & %s 1 stop > pieces 2> /dev/null & echo $!", check, Program("pieces"))))
+	pid, err := strconv.Atoi(do(start))
 	if err != nil {
 		t.Fatal(err)
 	}
