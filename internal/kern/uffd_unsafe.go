@@ -196,7 +196,7 @@ func ScanGuards(pagemap *os.File, r mem.Range, buf []PageRegion) ([]PageRegion, 
 func scanAll(pagemap *os.File, r mem.Range, arg scanArg, buf []PageRegion) ([]PageRegion, error) {
 	var out []PageRegion
 	if buf == nil {
-		buf = make([]PageRegion, 4096)
+		buf = make([]PageRegion, min(4096, r.Len()/mem.PageSize+1))
 	}
 	for r.Start < r.End {
 		n, next, err := scan(pagemap, r, arg, buf)
