@@ -212,7 +212,11 @@ func BenchmarkBuild(b *testing.B) {
 	}
 	moved := build("mosix", "")
 	b.Log("moves:", departures(b, c))
-	runScript(b, c, cluster.Root, "mosixctl stay")
+	for _, n := range c.Nodes() { // the compilers of distccd must not move either
+		if out, err := c.Shell(n.Name, cluster.Root, "mosixctl stay"); err != nil {
+			b.Fatal(out, err)
+		}
+	}
 	build("distcc", "distcc ") // its objects have other debug information
 	if !*skipAlone && build("alone", "") != moved {
 		b.Error("with mosix the objects differ")
