@@ -60,6 +60,8 @@ type Candidate struct {
 	// Unmovable says why the process cannot move now, such as "locked", "desktop session" or "own
 	// seccomp filter". It is "" if the process can move.
 	Unmovable string
+	// Brief says that others of its kind have ended within seconds, as the compilers of a build do.
+	Brief bool
 }
 
 // Departure is a node that a process has left.

@@ -190,12 +190,19 @@ func (p Default) held(v View, c Candidate, now time.Duration) string {
 	return held
 }
 
+// briefFactor is how many times as fast a Brief process must run on its target. Smaller differences
+// end without a move of grown processes, because the next new ones start on the emptier node.
+const briefFactor = 1.8
+
 // best returns the index in pool of the process that gains most by a move to t, and that move. If
 // no process gains, why gives the reason.
 func (p Default) best(v View, pool []Candidate, t target, n float64, now time.Duration) (at int, best Move, why string) {
 	most := math.Inf(-1)
 	for i, c := range pool {
 		m, no := p.judge(v, c, t, n, now)
+		if g := gain(v.Self, n, t.Node, t.load, c.ReadyLast); no == "" && c.Brief && g.here < briefFactor*g.there {
+			no = fmt.Sprintf("%s stays: others of its kind end within seconds, and on %s it would run only %.1f times as fast", c.Process, t.Name, g.here/g.there)
+		}
 		if no != "" {
 			if why == "" {
 				why = no
@@ -206,7 +213,10 @@ func (p Default) best(v View, pool []Candidate, t target, n float64, now time.Du
 		// the weighted cost of the move. A guest's gain counts twice, so guests leave before the
 		// node's own processes.
 		worth := c.CPU.Seconds()*m.Gain - p.CostFactor*m.Cost.Seconds()
-		if c.Process.Home != v.Self.Name {
+		switch {
+		case c.Brief: // the oldest one would end first, so the cheapest move is best
+			worth = 1 / (1 + m.Cost.Seconds())
+		case c.Process.Home != v.Self.Name:
 			worth *= 2
 		}
 		if worth > most {

@@ -181,3 +181,25 @@ func TestBookedPlaces(t *testing.T) {
 		t.Errorf("a node without room takes one: %+v", a)
 	}
 }
+
+// The compilers of a build move only for a large gain, and the smallest one goes.
+func TestDefaultKeepsBriefOnes(t *testing.T) {
+	for load, moves := range map[float64]bool{0: true, 1: false} {
+		v := balancer.View{Self: one("n1", 3, 0), Costs: balancer.DefaultCosts(), Nodes: []balancer.Node{one("n2", load, 0)}}
+		for i, mib := range []uint64{30, 10, 20} {
+			c := old(101+i, time.Duration(mib)*time.Second/2)
+			c.Bytes = mib << 20
+			v.Processes = append(v.Processes, c)
+		}
+		decide := func() balancer.Decision { return balancer.NewDefault().Decide(v, time.Hour, rand.New(rand.NewPCG(1, 1))) }
+		if d := decide(); len(d.Moves) != 1 || d.Moves[0].Process.PID != 101 {
+			t.Errorf("load %g, not brief: %+v", load, d)
+		}
+		for i := range v.Processes {
+			v.Processes[i].Brief = true
+		}
+		if d := decide(); len(d.Moves) > 0 != moves || moves && d.Moves[0].Process.PID != 102 {
+			t.Errorf("load %g: %+v", load, d)
+		}
+	}
+}

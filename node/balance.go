@@ -290,6 +290,7 @@ func (b *balance) candidate(p sampler.Process) balancer.Candidate {
 			c.Unmovable = why
 		}
 	}
+	c.Brief = b.births.endsSoon(c.Process, shortLife) != ""
 	if c.Unmovable == "" {
 		c.Unmovable = cmp.Or(b.eligible(c.Process, p), b.births.endsSoon(c.Process, b.cpuDuringMove(p)))
 	}
