@@ -60,8 +60,21 @@ func (b *balance) recount() (c present) {
 		young[x.PID] = x.Young
 		c.others -= x.ReadyTasks
 	}
+	var unseen []sampler.Process // newborn processes that the nursery does not count
+	for _, x := range b.snap.Newborn {
+		if p := n.processOf(x); ready[p] > 0 || b.agent.IsLeaving(p) {
+			c.others -= x.ReadyTasks
+		} else {
+			unseen = append(unseen, x)
+		}
+	}
 	maps.DeleteFunc(ready, func(p id.Process, tasks float64) bool { return tasks == 0 || b.agent.IsLeaving(p) })
 	b.mu.Unlock()
+	for _, x := range unseen {
+		if s, _ := n.home.State(n.processOf(x)); s.Where != "" {
+			c.others -= x.ReadyTasks
+		}
+	}
 	guests := map[int]bool{}
 	for _, t := range n.host.Guests() {
 		tasks := measured[t.Guest.PID]

@@ -105,7 +105,9 @@ func (s *Sampler) look(pid int, now, up time.Duration, snap *Snapshot) {
 		return
 	}
 	average := float64(grown) / float64(elapsed)
-	snap.Ready += average
+	if snap.Ready += average; young && grown < youngReady && average >= idle {
+		snap.Newborn = append(snap.Newborn, Process{PID: pid, Start: p.info.Start, ReadyTasks: average})
+	}
 	if p.idle++; average >= idle {
 		p.idle = 0
 	}

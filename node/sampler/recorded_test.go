@@ -183,7 +183,10 @@ func TestShortLivedProcessesCount(t *testing.T) {
 				r.end(strconv.Itoa(pid - 4))
 			}
 		}
-		sum += r.sample(s).Ready
+		snap := r.sample(s)
+		if sum += snap.Ready; len(snap.Newborn) != 4 {
+			t.Errorf("four new jobs are listed as %+v", snap.Newborn)
+		}
 	}
 	if got := sum / looks; !near(got, 4, 0.2) {
 		t.Errorf("four short jobs at a time are measured as %.2f ready tasks", got)

@@ -56,6 +56,9 @@ type Snapshot struct {
 	Tasks     int       // number of tasks whose counters were read
 	Processes []Process // followed processes (see Options.Follow), sorted by PID
 	Young     []Process // other processes that compute and have just started or called execve
+	// Newborn lists the processes that count in Ready, but are too new for Young. Only PID, Start and
+	// ReadyTasks are set.
+	Newborn []Process
 }
 
 // Process is one process that uses, or wants to use, the processors of this node. A guest appears
