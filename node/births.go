@@ -78,6 +78,9 @@ func (b *balance) watchBirths() {
 		b.mu.Unlock()
 		full := places && snap.Ready > math.Ceil(snap.CPUs)-0.5
 		if full || quick != nil {
+			for _, p := range b.n.home.UnlockSharers() {
+				nursery.Add(int(p.PID))
+			}
 			fresh = b.natives(nursery.Look())
 		}
 		if sampled && full && len(fresh) > 0 && !b.allStay() && len(b.n.peer.Members()) > 1 {

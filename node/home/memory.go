@@ -7,6 +7,7 @@ import (
 
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
+	"mosix/internal/image"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
 	"mosix/internal/stub"
@@ -173,6 +174,13 @@ func (a *away) fixed() []mem.Range {
 		}
 	}
 	return mem.Normalize(out)
+}
+
+// hasAnchors reports whether the process has left shared memory at home.
+func (a *away) hasAnchors() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(image.Anchors(a.family.Members[0].Areas)) > 0
 }
 
 // Anchors lists the shared memory that a process has left at home.

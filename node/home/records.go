@@ -29,6 +29,8 @@ type record struct {
 	passing bool          // the process comes home only to move on to another node
 	leg     *api.Move     // its last homecoming
 	lockFor time.Duration // duration of the last lock, see lockFirst
+	mayMap  bool          // it may have come home to map shared memory, see UnlockSharers
+	shared  int           // its writable shared areas at the last call of UnlockSharers
 	used    image.Usage   // CPU time on other nodes up to the last homecoming
 	usedBy  map[id.HomePID]image.Usage
 }
@@ -144,37 +146,19 @@ func (h *Home) claimLocked(r *record) bool {
 
 // markHome notes that a process runs at home again.
 func (h *Home) markHome(a *away, cause string) {
-	talk := a.lastTraffic().Talk
+	talk, anchored := a.lastTraffic().Talk, a.hasAnchors()
 	h.mu.Lock()
 	if a.r.away == a {
 		a.r.away = nil
 		a.r.LastHome, a.r.Talk = time.Now(), talk
 		a.r.Left[a.where] = time.Now()
 		if cause == api.CauseComeHome {
-			// The first stay on a host may have covered only the program's start, which reads many
-			// files.
-			if a.r.lockFor == 0 {
-				a.r.Talk = 0
-			}
-			if a.r.lockFor == 0 || time.Since(a.r.LockedUntil) > a.r.lockFor*4 {
-				a.r.lockFor = lockFirst
-			} else {
-				a.r.lockFor = min(2*a.r.lockFor, lockLongest)
-			}
-			a.r.LockedUntil = time.Now().Add(a.r.lockFor)
+			a.r.lockLocked(anchored)
 		}
 	}
 	h.mu.Unlock()
 	a.end()
 }
-
-// After a process has come home for a system call, the balancer leaves it at home for lockFirst.
-// The time doubles with each repetition, up to lockLongest. It is lockFirst again if the last lock
-// ended more than four times its duration ago.
-const (
-	lockFirst   = 2 * time.Second
-	lockLongest = 5 * time.Minute
-)
 
 // markEnded forgets a process that has ended.
 func (h *Home) markEnded(a *away) {

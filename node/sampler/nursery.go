@@ -15,7 +15,13 @@ import (
 type Nursery struct {
 	files  files
 	newest int
-	found  map[int]time.Time
+	found  map[int]tracked
+}
+
+// tracked is a process that Look checks.
+type tracked struct {
+	since time.Time
+	old   bool // Add has named it
 }
 
 const (
@@ -26,11 +32,14 @@ const (
 
 // NewNursery returns a Nursery for the processes of this machine.
 func NewNursery() *Nursery {
-	return &Nursery{files: files{FS: procfs.Default, buf: make([]byte, 16<<10), steady: map[string]*steady{}, used: kern.UsedTime}, found: map[int]time.Time{}}
+	return &Nursery{files: files{FS: procfs.Default, buf: make([]byte, 16<<10), steady: map[string]*steady{}, used: kern.UsedTime}, found: map[int]tracked{}}
 }
 
 // Close closes the descriptors.
 func (n *Nursery) Close() { n.files.close() }
+
+// Add makes Look report an older process as if it had just started, but without Process.Young.
+func (n *Nursery) Add(pid int) { n.found[pid] = tracked{since: time.Now(), old: true} }
 
 // Look returns the new processes that compute now. Each counts as one ready task.
 func (n *Nursery) Look() (out []Process) {
@@ -38,14 +47,14 @@ func (n *Nursery) Look() (out []Process) {
 	for pid := max(n.newest, newest-nurserySize) + 1; pid <= newest && len(n.found) < nurserySize; pid++ {
 		// Skip the agent's own threads: kern.UsedTime would succeed for their TIDs.
 		if kern.Tgkill(os.Getpid(), pid, 0) != nil {
-			n.found[pid] = time.Now()
+			n.found[pid] = tracked{since: time.Now()}
 		}
 	}
 	n.newest = newest
 	up := time.Duration(kern.Now(kern.ClockBoottime))
-	for pid, at := range n.found {
+	for pid, t := range n.found {
 		cpu, err := n.files.used(pid) // fails if pid is a thread and not a process
-		if err != nil || time.Since(at) > nurseryTime {
+		if err != nil || time.Since(t.since) > nurseryTime {
 			delete(n.found, pid)
 			continue
 		}
@@ -53,9 +62,9 @@ func (n *Nursery) Look() (out []Process) {
 			continue
 		}
 		st, err := n.files.info(pid, nil)
-		if age := up - time.Duration(st.Start)*procfs.Tick; err == nil && st.State == 'R' && age < nurseryTime {
+		if age := up - time.Duration(st.Start)*procfs.Tick; err == nil && st.State == 'R' && (age < nurseryTime || t.old) {
 			out = append(out, Process{PID: pid, Start: st.Start, Command: st.Comm, PPID: st.PPID, CPU: cpu, ReadyTasks: 1, Age: age,
-				RSS: uint64(st.RSSPages) * mem.PageSize, Young: true})
+				RSS: uint64(st.RSSPages) * mem.PageSize, Young: !t.old})
 		}
 	}
 	return out
