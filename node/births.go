@@ -33,6 +33,11 @@ const (
 const (
 	lookFactor = 3
 	lastLook   = 250 * time.Millisecond
+	// lastBriefLook replaces lastLook for workers that end within seconds. A compiler has some
+	// 50 MiB at its next look, and the next new one evens out the loads with a tenth of that.
+	lastBriefLook = 50 * time.Millisecond
+	// firstGuess is the CPU time after which an unknown program is expected to use leastLife more.
+	firstGuess = 21 * time.Millisecond
 )
 
 const (
@@ -50,6 +55,9 @@ type young struct {
 	process id.Process
 	sampler.Process
 	birth balancer.Birth
+	// usualTalk limits birth.Talk. A compiler reads most at its start, and a host has these files in
+	// its cache. So earlier workers tell more than the first reads of this one.
+	usualTalk float64
 }
 
 // watchBirths places new processes, and learns the CPU time of programs from processes that end. It
@@ -118,7 +126,8 @@ func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []youn
 	// Many workers come home once while they start, to open their semaphores. They are placed
 	// again.
 	back := map[id.Process]bool{}
-	for _, s := range b.n.home.All() {
+	states := b.n.home.All()
+	for _, s := range states {
 		back[s.Process] = s.Where == "" && s.Moves == 2 && !s.LockedUntil.IsZero() && time.Now().After(s.LockedUntil)
 		used[s.Process] = s.Used
 		if s.Where != "" {
@@ -135,10 +144,13 @@ func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []youn
 			computing[p] = x.ReadyTasks > 0.5 && x.ReadyTasks < 1.5 // a reservation covers one task
 		}
 	}
-	for p, l := range s.running {
-		if away[p] {
-			l.cpu = max(l.cpu, used[p])
+	for _, x := range states {
+		if l := s.running[x.Process]; l != nil && x.Where != "" {
+			l.cpu = max(l.cpu, x.CPU)
+			l.noteTraffic(x.Traffic, l.cpu-l.before)
 		}
+	}
+	for p, l := range s.running {
 		if away[p] || computing[p] {
 			kinds[l.kind]++
 		}
@@ -165,11 +177,19 @@ func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []youn
 			continue
 		}
 		l.next = l.before + lookFactor*(l.cpu-l.before) + 1
-		if l.cpu-l.before > lastLook {
+		switch used := l.cpu - l.before; {
+		case used > lastLook, used > lastBriefLook && group && s.knowsLocked(name) && s.wholeLocked(name) < shortLife:
 			l.next = math.MaxInt64
+		case used < firstGuess && group:
+			l.next = l.before + firstGuess
 		}
 		x.CPU = l.cpu
-		due = append(due, young{p, x, balancer.Birth{Life: s.remainsLocked(name, l.cpu-l.before), Bytes: x.RSS, Cost: birthFactor * costs.Of(x.RSS)}})
+		y := young{process: p, Process: x, usualTalk: math.Inf(1),
+			birth: balancer.Birth{Life: s.remainsLocked(name, l.cpu-l.before), Bytes: x.RSS, Cost: birthFactor * costs.Of(x.RSS)}}
+		if group {
+			y.usualTalk = s.talkLocked(l.kind)
+		}
+		due = append(due, y)
 	}
 	if sampled {
 		s.endLocked(away)
@@ -260,7 +280,7 @@ func (b *balance) stays(y *young, v *balancer.View) string {
 		return fmt.Sprintf("it is expected to end after %.2f s more of CPU time; its move would cost this node as much", y.birth.Life.Seconds())
 	}
 	if calls, bytes, err := readIO(y.PID); err == nil && y.CPU > 0 {
-		if y.birth.Talk = waitFor(calls, bytes, b.anyPrice()) / float64(y.CPU); y.birth.Talk > startFactor*talkMost {
+		if y.birth.Talk = min(waitFor(calls, bytes, b.anyPrice())/float64(y.CPU), y.usualTalk); y.birth.Talk > startFactor*talkMost {
 			return fmt.Sprintf("while away it would wait for home %.1f s per second of CPU time", y.birth.Talk)
 		}
 	}

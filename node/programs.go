@@ -14,6 +14,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
+	"mosix/internal/wire"
 	"mosix/node/home"
 	"mosix/node/sampler"
 )
@@ -40,6 +41,10 @@ type program struct {
 	Ends int     `json:"ends"`
 	CPU  float64 `json:"cpu_seconds"` // average CPU time per process
 	Used int64   `json:"used_unix"`   // when the last process was recorded
+
+	// The fields below are not saved, because they depend on the network and on the hosts' caches.
+	guests int     // processes that have reported their traffic as guests
+	talk   float64 // their average of life.talk
 }
 
 // life is the record of a running process.
@@ -53,6 +58,8 @@ type life struct {
 	back    bool          // it came home for a system call and was considered again
 	seen    bool          // noteLocked saw it in this period
 	word    string        // where it was placed, and why
+	guest   bool          // a host has reported its traffic
+	talk    float64       // how long it has waited for home, in seconds per second of CPU time
 }
 
 const (
@@ -98,7 +105,7 @@ func (s *births) noteLocked(p id.Process, x sampler.Process, cpu time.Duration) 
 	if name := programOf(x.PID, x.Command); name != "" && name != l.program {
 		if l.program != "" { // the process has called execve: start a new count
 			s.retireLocked(l)
-			l.before, l.next = l.cpu, 0
+			l.before, l.next, l.guest = l.cpu, 0, false
 		}
 		parent, _ := procfs.Default.Comm(x.PPID)
 		l.program, l.kind = name, name+" < "+parent
@@ -243,4 +250,25 @@ func (s *births) knowsLocked(name string) bool {
 func (s *births) retireLocked(l *life) {
 	s.learnLocked(l.program, l.cpu-l.before)
 	s.learnLocked(l.kind, l.cpu-l.before)
+	if p := s.programs[l.kind]; p != nil && l.guest {
+		p.guests++
+		p.talk += (l.talk - p.talk) / float64(min(p.guests, recentEnds))
+	}
+}
+
+// noteTraffic records the traffic that a host has reported for a guest. cpu is the CPU time of its
+// program.
+func (l *life) noteTraffic(t wire.TrafficBody, cpu time.Duration) {
+	if t.Price > 0 && cpu >= leastLife {
+		l.guest, l.talk = true, (waitFor(t.Calls, t.Bytes, time.Duration(t.Price))+float64(t.Births)*float64(birthCost))/float64(cpu)
+	}
+}
+
+// talkLocked returns how long the ended guests of a kind have waited for home, in seconds per second
+// of CPU time. It returns +Inf if none has ended.
+func (s *births) talkLocked(kind string) float64 {
+	if p := s.programs[kind]; p != nil && p.guests > 0 {
+		return p.talk
+	}
+	return math.Inf(1)
 }
