@@ -30,14 +30,15 @@ func (m *source) anchor(as []image.Area) error {
 // again which processes share it.
 var ErrMapped = errors.New("the new mapping may be shared with other processes")
 
-// checkMappings refuses a stopped process that would take a copy of shared memory that was not
-// checked. Only a child can share anonymous memory: checkNewborns looks for that.
+// checkMappings refuses a stopped process with shared memory that was not checked. Such memory may
+// be unfit both to move and to stay, as that of an MPI rank is. Only a child can share anonymous
+// memory: checkNewborns looks for that.
 func (m *source) checkMappings(as []image.Area) error {
 	for _, a := range as {
-		if !a.Shared || !a.File || a.IsAnchored() || strings.HasPrefix(a.Name, "/dev/zero") {
+		if !a.Shared || !a.File || strings.HasPrefix(a.Name, "/dev/zero") {
 			continue
 		}
-		if writable, checked := m.hooks.Checked[a.Object]; !checked || !writable && !a.Fixed() {
+		if writable, checked := m.hooks.Checked[a.Object]; !checked || !writable && !a.StaysHome() {
 			return errors.Join(ErrMapped, refused(eligible.SharedMemory, "It has mapped shared memory during the move; try again in a moment.", a.Name))
 		}
 	}
