@@ -46,6 +46,7 @@ const (
 	noteImage     = "changes the program itself, or inspects it"
 	noteIDs       = "changed at home, for this thread; then home checks that the process may still be away"
 	noteMemory    = "changes or shows memory, which is on the host"
+	noteRelative  = "the host's agent copies one range of up to 64 MiB between two members of a family, if home's kernel permits that"
 	notePrivilege = "administers the machine: the process does it at home"
 	noteLocal     = "uses only the caller's own memory or thread"
 	noteSignals   = "from then on its signals, if blocked, are pending at home, where the descriptor is"

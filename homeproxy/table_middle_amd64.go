@@ -217,8 +217,8 @@ func tableMiddle() []Row {
 			rule(ComeHome, bits(3, msgZerocopy, msgZerocopy)).note("messages that do not fit into a slot are left for the next call"),
 		come(308, "setns", "namespaces"),
 		guest(309, "getcpu", ptr("cpu"), ptr("node"), ptr("unused")).note("shows the processor of the host"),
-		come(310, "process_vm_readv", noteMemory),
-		come(311, "process_vm_writev", noteMemory),
+		come(310, "process_vm_readv", noteRelative).byHand(),
+		come(311, "process_vm_writev", noteRelative).byHand(),
 		home(312, "kcmp", num("pid1"), num("pid2"), num("type"), val("idx1"), val("idx2")).
 			by(2, list([]Arg{val("idx1"), rd("idx2", 12)}, Sub{Sel: 7, Name: "KCMP_EPOLL_TFD"})).note("compares objects of home's kernel"),
 		come(313, "finit_module", notePrivilege),

@@ -67,10 +67,13 @@ func (g *Guest) isAnchored(at mem.Addr) bool {
 }
 
 // namesAnchorLocked serves a call with an address in anchored memory, and reports whether it did.
-// Futex calls go to the shadow. For all other calls the process goes home.
+// Futex calls go to the shadow. For nearly all other calls the process goes home.
 func (g *Guest) namesAnchorLocked(c *call, row *homeproxy.Row, args [6]uint64) bool {
 	if g.anchors.faults == nil {
 		return false
+	}
+	if g.unmapsAnchorLocked(c, args) {
+		return true
 	}
 	if req, ok := g.anchoredFutexLocked(c, args); ok {
 		if c.hasSignal(g.signalState(c.host)) || g.interruptedLocked(c.host) || g.isEnding() || g.names.open.hasErrand(c.tid) {
@@ -93,10 +96,26 @@ func (g *Guest) namesAnchorLocked(c *call, row *homeproxy.Row, args [6]uint64) b
 	return true
 }
 
+// unmapsAnchorLocked lets the guest's kernel make the call c, if c unmaps exactly one anchored area.
+// Workers do so just before they end. The shadow keeps the area until the process ends or comes
+// home, as it keeps mapped files.
+func (g *Guest) unmapsAnchorLocked(c *call, args [6]uint64) bool {
+	a := image.Find(g.anchors.areas, mem.Addr(args[0]))
+	if c.nr != abi.SysMunmap || a == nil || a.Range != (mem.Range{Start: mem.Addr(args[0]), End: mem.Addr(args[0] + args[1]).PageUp()}) {
+		return false
+	}
+	if !slices.Contains(g.unmapped, a.Range) {
+		g.unmapped = append(g.unmapped, a.Range)
+	}
+	g.proceed(c.id)
+	return true
+}
+
 // anchoredFutexLocked returns the request for c, if c is a futex call that the shadow must make.
 func (g *Guest) anchoredFutexLocked(c *call, args [6]uint64) (req homeproxy.Request, ok bool) {
 	timed, plain := homeproxy.PlainFutex(args)
-	if c.nr != abi.SysFutex || !plain || !g.isAnchored(mem.Addr(args[0])) {
+	at := mem.Addr(args[0])
+	if c.nr != abi.SysFutex || !plain || !g.isAnchored(at) || slices.ContainsFunc(g.unmapped, func(r mem.Range) bool { return r.Contains(at) }) {
 		return req, false
 	}
 	req = homeproxy.Request{Nr: c.nr, Args: args, Mask: g.signalState(c.host).blocked}

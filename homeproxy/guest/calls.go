@@ -31,7 +31,7 @@ type call struct {
 	mask     uint64
 	masked   bool
 	started  time.Time
-	args     [6]uint64 // arguments of an mmap
+	args     [6]uint64 // arguments of an mmap, or of a copy between processes
 	filling  *filling
 	answer   *int64 // the answer, kept until the thread is interrupted
 	own      uint64 // the signal mask that a call such as ppoll has as an argument
@@ -222,7 +222,9 @@ func (g *Guest) decideNow(tid id.HomePID, n kern.Notif) {
 	case homeproxy.Both:
 		g.both(c, row, n.Args)
 	default:
-		g.comeHome(c, row.Name)
+		if !g.copiesRelativeLocked(c, n.Args) {
+			g.comeHome(c, row.Name)
+		}
 	}
 }
 
@@ -389,6 +391,9 @@ func (g *Guest) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 		return
 	case c.nr == abi.SysMmap:
 		g.mapResult(c, res)
+		return
+	case homeproxy.CopiesMemory(c.nr):
+		g.permitResultLocked(c, res.Ret)
 		return
 	}
 	if res.Homeward {

@@ -35,6 +35,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
+	"mosix/internal/mem"
 	"mosix/internal/procfs"
 	"mosix/internal/region"
 	"mosix/internal/stub"
@@ -120,6 +121,9 @@ type Guest struct {
 	local   localFiles // the file that is open only on this host
 	ends    ends       // the descriptors of pipes and sockets
 	touches touches    // accesses to anchored memory
+	// unmapped lists the anchored areas that the guest has unmapped. The shadow still has them.
+	unmapped []mem.Range
+	permits  map[id.HomePID]time.Time // when home last permitted access to the memory of each relative
 
 	anchors anchors
 	aside   atomic.Pointer[asideThread]

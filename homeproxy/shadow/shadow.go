@@ -423,6 +423,9 @@ func (s *Shadow) plan(sl *slot, j *job, req homeproxy.Request, restart bool) err
 	case abi.SysFutex:
 		s.planFutex(sl, j, req)
 		return nil
+	case abi.SysProcessVMReadv, abi.SysProcessVMWritev:
+		j.plan = homeproxy.PermitPlan(req.Args[0], s.dataAddr(sl))
+		return nil
 	case burst.Call:
 		s.planBurst(sl, j, req)
 		return nil

@@ -270,6 +270,8 @@ const (
 	SysMmap            = 9
 	SysMprotect        = 10
 	SysMunmap          = 11
+	SysProcessVMReadv  = 310
+	SysProcessVMWritev = 311
 	SysBrk             = 12
 	SysRtSigaction     = 13
 	SysRtSigprocmask   = 14

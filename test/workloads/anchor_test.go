@@ -126,3 +126,38 @@ func TestStoppedWhileTouching(t *testing.T) {
 		s.move("n2")
 	}
 }
+
+// TestAnchorIsUnmapped: a worker unmaps a semaphore without coming home. The address is then invalid.
+func TestAnchorIsUnmapped(t *testing.T) {
+	s := startSharer(t)
+	s.do("unmap")
+	s.do("count 10")
+	s.is(api.ProcessAway, "unmap")
+	s.do("unmapped")
+	s.is(api.ProcessHome, "a futex call on the old address")
+	s.do("count 10")
+}
+
+// TestRankStartsDuringMove: a process maps the messages of an MPI job while it is copied. It must not
+// leave, because the other ranks would read the private memory of its shadow.
+func TestRankStartsDuringMove(t *testing.T) {
+	s := startSharer(t)
+	s.move("home")
+	if r := askDuringMove(t, s.c, s.namer, "segment", "--alone"); !strings.Contains(r.Refusals.String(), "MPI") {
+		t.Errorf("%+v", r)
+	}
+}
+
+// TestFamilyCopies: the members of a family read and write each other's private memory on their host.
+// For a copy that ends early they come home.
+func TestFamilyCopies(t *testing.T) {
+	s := startSharer(t)
+	s.move("home")
+	moveToN2(t, s.c, s.pid)
+	for _, request := range []string{"copy 1", "copy 4096"} {
+		s.do(request)
+		s.is(api.ProcessAway, request)
+	}
+	s.do("copy 4097")
+	s.is(api.ProcessHome, "a partial copy")
+}

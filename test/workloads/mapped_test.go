@@ -11,8 +11,8 @@ import (
 )
 
 // askDuringMove sends a request to n while it is copied to n2. The move may be refused.
-func askDuringMove(t *testing.T, c *cluster.Cluster, n *namer, request string) (result api.MigrateResult) {
-	blockAt(t, c, "n1", ferry.AtPlant.Name(), func() { result, _ = c.Migrate("n1", cluster.User1, n.pid, "n2") }, func() error {
+func askDuringMove(t *testing.T, c *cluster.Cluster, n *namer, request string, flags ...string) (result api.MigrateResult) {
+	blockAt(t, c, "n1", ferry.AtPlant.Name(), func() { result, _ = c.Migrate("n1", cluster.User1, n.pid, "n2", flags...) }, func() error {
 		_, err := n.ask(request)
 		return errors.Join(err, c.Disarm("n1"))
 	})

@@ -3,6 +3,7 @@
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/futex.h>
 #include <pthread.h>
 #include <semaphore.h>
 #include <signal.h>
@@ -11,6 +12,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/syscall.h>
 #include <sys/time.h>
 #include <sys/uio.h>
 #include <time.h>
@@ -105,6 +107,21 @@ static void transfer(const char *call)
 	CHECK(own[1] == shared->text[1]);
 }
 
+/* copy writes into the private memory of a child, and reads it back. The child's memory ends after one page,
+ * so the kernel copies no more than that. */
+static char *lent;
+
+static void copy(pid_t child, long size)
+{
+	static char out[2 * PAGE], in[2 * PAGE];
+	const long want = size < PAGE ? size : PAGE;
+	struct iovec far = {lent, size};
+	memset(out, out[0] + 1, sizeof out);
+	CHECK(process_vm_writev(child, &(struct iovec){out, size}, 1, &far, 1, 0) == want);
+	CHECK(process_vm_readv(child, &(struct iovec){in, size}, 1, &far, 1, 0) == want);
+	CHECK(memcmp(in, out, want) == 0 && lent[0] == 0);
+}
+
 int main(void)
 {
 	const int rw = PROT_READ | PROT_WRITE, private = MAP_PRIVATE | MAP_ANONYMOUS;
@@ -120,9 +137,12 @@ int main(void)
 	pthread_mutex_init(&shared->lock, &a);
 	pthread_mutexattr_setrobust(&a, PTHREAD_MUTEX_ROBUST);
 	pthread_mutex_init(&shared->robust, &a);
+	pid_t child = 0;
+	lent = mmap(NULL, 2 * PAGE, rw, private, -1, 0);
+	CHECK(mprotect(lent + PAGE, PAGE, PROT_NONE) == 0);
 	sigaction(SIGALRM, &(struct sigaction){.sa_handler = on_alarm}, NULL);
 	for (int i = 0; i < 2; i++)
-		if (fork() == 0)
+		if ((child = fork()) == 0)
 			for (prctl(PR_SET_PDEATHSIG, SIGKILL);; sem_post(&shared->end))
 				take(&shared->start), add(NULL);
 	setlinebuf(stdout);
@@ -150,6 +170,15 @@ int main(void)
 			CHECK(pthread_mutex_unlock(&shared->robust) == 0);
 		else if (!strcmp(word, "protect"))
 			CHECK(mprotect(shared, PAGE, rw) == 0);
+		else if (!strcmp(word, "unmap"))
+			CHECK(munmap(pages + PAGE, 32) == 0);
+		else if (!strcmp(word, "unmapped"))
+			CHECK(syscall(SYS_futex, pages + PAGE, FUTEX_WAKE, 1) == -1 && errno == EFAULT);
+		else if (!strcmp(word, "segment")) {
+			int fd = open("/dev/shm/vader_segment.test", O_RDWR | O_CREAT, 0600);
+			CHECK(ftruncate(fd, PAGE) == 0 && mmap(NULL, PAGE, rw, MAP_SHARED, fd, 0) != MAP_FAILED && close(fd) == 0);
+		} else if (!strcmp(word, "copy"))
+			copy(child, n);
 		else if (!strcmp(word, "replace"))
 			memset(mmap(pages, 3 * PAGE, rw, private | MAP_FIXED, -1, 0), 'r', 3 * PAGE);
 		else if (!strcmp(word, "replaced"))

@@ -1,0 +1,24 @@
+package homeproxy
+
+import (
+	"encoding/binary"
+
+	"mosix/internal/mem"
+)
+
+const nrProcessVMReadv, nrProcessVMWritev = 310, 311
+
+// CopiesMemory reports whether a call reads or writes the memory of another process.
+func CopiesMemory(nr uint32) bool { return nr == nrProcessVMReadv || nr == nrProcessVMWritev }
+
+// PermitPlan returns a call that asks the kernel whether the shadow may access the memory of process
+// pid. The call reads a byte at an invalid address. So it transfers nothing, and fails with EFAULT
+// only if access is permitted. base is the address of the slot's data area.
+func PermitPlan(pid uint64, base mem.Addr) Plan {
+	const iovec, invalid = 16, 1 << 63
+	var data []byte
+	for _, v := range []uint64{uint64(base) + 2*iovec, 1, invalid, 1} {
+		data = binary.LittleEndian.AppendUint64(data, v)
+	}
+	return Plan{Nr: nrProcessVMReadv, Args: [6]uint64{pid, uint64(base), 1, uint64(base) + iovec, 1}, Writes: []Write{{Data: data}}}
+}
