@@ -44,6 +44,6 @@ func (f *Facts) Anchors(t *Target) (as []Area) {
 
 // Alone returns the facts of the process for a move without its family.
 func (f Facts) Alone() []Facts {
-	f.Family = nil
+	f.Family, f.WholeJob = nil, false
 	return []Facts{f}
 }

@@ -31,6 +31,8 @@ type Facts struct {
 	// Family has the PIDs of all processes that move together, including this process. Gather does
 	// not set it.
 	Family map[int]bool
+	// WholeJob says that Family is an MPI job with its launcher and all its ranks.
+	WholeJob bool
 
 	HasVDSO     bool
 	VDSOBuildID string // empty if the build id could not be read
@@ -110,11 +112,12 @@ type Holder struct {
 }
 
 // Sharers returns the processes that share memory with this process and can move together with it.
-// Only memory without a file name counts, because unrelated processes cannot open it.
+// Files with a name do not count, because unrelated processes can open them. The exception is the
+// files of an MPI job.
 func (f *Facts) Sharers() (pids []int) {
 	for i := range f.Shared {
 		s := &f.Shared[i]
-		if s.Kind == SharedFile || display(s.Others) != "" {
+		if s.Kind == SharedFile && !s.OfJob() || display(s.Others) != "" {
 			continue
 		}
 		for _, h := range s.Others {

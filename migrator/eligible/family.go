@@ -43,8 +43,9 @@ func lookAtFamily(pid int) ([]Facts, error) {
 			}
 		}
 	}
+	job := isWholeJob(fs)
 	for i := range fs {
-		fs[i].Family = members
+		fs[i].Family, fs[i].WholeJob = members, job
 	}
 	return fs, nil
 }

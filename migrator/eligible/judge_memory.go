@@ -107,6 +107,8 @@ func judgeShared(r *refusals, f *Facts) {
 			continue
 		case s.Statistics: // no other process reads the counters
 			continue
+		case f.movesWithJob(s):
+			continue
 		case s.Kind == SharedFile && s.Writable && ofPMIx(s.WritableAt.Name):
 			r.add(SharedMemory, pmixWhy, "%s in /proc/%d/maps", s.WritableAt.String(), f.PID)
 			continue
@@ -134,19 +136,9 @@ func judgeShared(r *refusals, f *Facts) {
 	}
 }
 
-// ofPMIx reports whether a file belongs to PMIx, the part of Open MPI through which the processes
-// of a job find each other.
-func ofPMIx(name string) bool { return strings.Contains(name, "/pmix_dstor") }
-
-// ofOpenMPI reports whether a file is shared memory through which the processes of an MPI job
-// exchange messages.
-func ofOpenMPI(name string) bool {
-	return hasPrefix(name, "/dev/shm/vader_segment", "/dev/shm/sm_segment")
-}
-
 const (
 	notAnchored = "A process can leave up to 64 MiB of shared memory in 64 areas at home, if that holds no code or MPI messages and the target has a current agent."
-	openMPIWhy  = "It exchanges messages with other processes of its MPI job through shared memory; with OMPI_MCA_btl=tcp,self in the job's environment they use TCP, and move."
+	openMPIWhy  = "It exchanges messages with other processes of its MPI job through shared memory. Once all ranks have started, mosixctl migrate moves the whole job. With OMPI_MCA_btl=tcp,self in the job's environment, ranks move one by one."
 	pmixWhy     = "It is an MPI program that shares files with its launcher (PMIx); start it with PMIX_MCA_gds=hash in its environment, as mosixctl run does."
 	mappedWhy   = "It writes a file through a shared mapping, and other programs must see that at once. " + notAnchored
 )

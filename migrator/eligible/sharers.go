@@ -98,10 +98,10 @@ func (g *gatherer) sharedObjects() []*wanted {
 	}
 	for _, w := range out {
 		// The holders of a named file are not searched in two cases. A writable mapping never moves
-		// anyway, unless the file contains Java statistics. A file that only root can change counts
-		// as private.
+		// anyway, unless the file contains Java statistics or belongs to an MPI job. A file that only
+		// root can change counts as private.
 		w.Statistics = w.Kind == SharedFile && w.Writable && g.isStatistics(&w.Area)
-		w.scan = w.Kind != SharedFile || !w.Writable && !w.SystemFile || w.Statistics
+		w.scan = w.Kind != SharedFile || !w.Writable && !w.SystemFile || w.Statistics || w.OfJob()
 	}
 	return out
 }
@@ -266,9 +266,9 @@ func (g *gatherer) scanProcess(pid int, want []*wanted) {
 }
 
 // hold records a holder. A process that only reads a named file does not count, unless the file
-// contains statistics.
+// contains statistics or belongs to an MPI job.
 func (g *gatherer) hold(w *wanted, h Holder) {
-	if w.Kind == SharedFile && !h.Write && !w.Statistics {
+	if w.Kind == SharedFile && !h.Write && !w.Statistics && !w.OfJob() {
 		return
 	}
 	if slices.ContainsFunc(w.Others, func(o Holder) bool { return o.PID == h.PID }) {

@@ -275,7 +275,8 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 	offer := h.offer(rs, fs, o)
 	offer.Lacks = h.lacks(ctx, o.To, fs)
 	env := *h.Env
-	if o.Strategy == api.StopAndCopy {
+	// Precopy would miss what the ranks of a job write into each other by process_vm_writev.
+	if o.Strategy == api.StopAndCopy || fs[0].WholeJob {
 		env.Rounds = 0
 	}
 	var anchored []uint64

@@ -1,0 +1,74 @@
+package usage
+
+import (
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"mosix/internal/lab"
+	"mosix/node/api"
+	"mosix/test/cluster"
+)
+
+// TestMPIJob: a job of Open MPI with its defaults moves as a whole, and its ranks exchange messages on
+// the host.
+func TestMPIJob(t *testing.T) {
+	need(t, "mpicc", "mpirun")
+	ring := filepath.Join(t.TempDir(), "ring")
+	if out, err := exec.Command("mpicc", "-O2", "-o", ring, "testdata/ring.c").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	c := cluster.Start(t, lab.Options{Name: "mpi", Nodes: 3, Bind: []string{ring}})
+	do := func(format string, args ...any) string {
+		t.Helper()
+		out, _ := runScript(t, c, cluster.User1, format, args...)
+		return out
+	}
+	do("touch out; (mpirun --oversubscribe -np 2 ring; echo status $?) >out 2>&1 </dev/null &")
+	advances := func() {
+		t.Helper()
+		lines := func() int { n, _ := strconv.Atoi(do("wc -l <out")); return n }
+		before := lines()
+		if _, ok := cluster.Until(patience, func() bool { return lines() > before+20 }); !ok {
+			t.Fatalf("the job does not advance: %s", do("tail out"))
+		}
+	}
+	advances()
+	job := strings.Fields(do("pgrep -x ring; pgrep -x mpirun"))
+	all := func(state string) bool {
+		for _, pid := range job {
+			n, _ := strconv.Atoi(pid)
+			if p, _ := c.Process("n1", n); p.State != state {
+				return false
+			}
+		}
+		return len(job) == 3
+	}
+	rank, _ := strconv.Atoi(job[0])
+	if r, _ := c.Migrate("n1", cluster.User1, rank, "n2", "--alone"); r.Result != api.ResultRefused {
+		t.Fatalf("a rank leaves alone: %+v", r)
+	}
+	for _, to := range []string{"n2", "n3", "home", "n2"} {
+		do("mosixctl migrate %d %s", rank, to)
+		if advances(); to != "home" && !all(api.ProcessAway) {
+			t.Fatalf("the job has not stayed on %s\n%s", to, c.Says(rank))
+		}
+	}
+	_, err := c.AgentKill("n2")
+	check(t, err)
+	_, err = c.AgentStart("n2")
+	check(t, err)
+	advances()
+
+	do("set /dev/shm/vader_segment*; sleep 600 <$1 >&- 2>&- &") // home's copy of this file is old
+	if _, ok := cluster.Until(patience, func() bool { return all(api.ProcessHome) }); !ok {
+		t.Errorf("the job stays away while another process has its file open\n%s", c.Says(rank))
+	}
+	do("touch stop")
+	cluster.Until(patience, func() bool { return strings.Contains(do("tail -1 out"), "status") })
+	if got, want := do("grep -v ^round out"), "status 0"; got != want {
+		t.Errorf("the job says %q, want %q", got, want)
+	}
+}
