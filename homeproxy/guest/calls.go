@@ -82,7 +82,7 @@ func (g *Guest) reply(c *call, ret int64) {
 	}
 	g.send(c.id, ret)
 	if c.continued && !abi.IsRestart(ret) { // a later restart_syscall may continue a futex call
-		g.noteBlock(c.tid, 0)
+		g.endBlockLocked(c.tid)
 	}
 }
 
@@ -170,7 +170,7 @@ func (g *Guest) decideNow(tid id.HomePID, n kern.Notif) {
 	}
 	if n.Nr == abi.SysRestartSyscall {
 		nr, until := t.restartBlock, t.until
-		if nr == 0 && until == 0 {
+		if !t.hasBlock() {
 			// A futex is the only call on this host that restart_syscall continues.
 			g.proceed(n.ID)
 			return
@@ -178,16 +178,16 @@ func (g *Guest) decideNow(tid id.HomePID, n kern.Notif) {
 		// Home's kernel has no restart block for the calls of abi.TimeoutOf. After a restart of this
 		// agent their deadline is unknown, and their timeout starts again.
 		c.nr, c.until, c.continued = nr, until, true
+		t.readsOn = nr == abi.SysRead // the call may have to wait, and begin again
 		c.restart = until == 0 && abi.TimeoutOf(uint64(nr)) == abi.TimeoutNone
-	} else if t.restartBlock != 0 {
+	} else if t.hasBlock() {
 		// A signal handler has ended the call that restart_syscall would have continued.
-		t.restartBlock = 0
-		g.noteBlock(tid, 0)
+		g.endBlockLocked(tid)
 	}
 	if was.nr == c.nr {
 		c.waitCode = was.ret
 	}
-	t.until = 0 // the call is repeated now, or a signal handler has ended it
+	t.until = 0 // c has the deadline now
 	t.shortSleep = [2]uint64{}
 	row := homeproxy.Lookup(c.nr)
 	if g.namesAnchorLocked(c, row, n.Args) {
@@ -465,9 +465,10 @@ func (g *Guest) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 // stopped first. While Guest.holding is set, the answer is kept in c.answer. The caller holds mu.
 func (g *Guest) finish(c *call, ret int64) {
 	ret = g.outcome(c, ret)
-	g.threads.of(c.tid).restartBlock = 0
+	t := g.threads.of(c.tid)
+	t.restartBlock, t.readsOn = 0, false
 	if ret == -abi.ERestartBlock {
-		g.threads.of(c.tid).restartBlock = c.nr
+		t.restartBlock, t.readsOn = c.nr, c.nr == abi.SysRead
 		g.noteBlock(c.tid, c.nr)
 	}
 	if g.holding || (g.isEnding() || c.homeward != "") && !g.interruptedLocked(c.host) {

@@ -195,7 +195,8 @@ func New(o Options) (*Guest, error) {
 		}
 	}
 	for tid, t := range g.threads.all {
-		if t.restartBlock, t.until = o.Restarts[tid], o.Until[tid]; t.restartBlock != 0 {
+		t.restartBlock, t.until = o.Restarts[tid], o.Until[tid]
+		if t.hasBlock() {
 			g.noteBlock(tid, t.restartBlock)
 		}
 	}
@@ -442,7 +443,7 @@ func (g *Guest) computingLocked() int {
 func (g *Guest) Restarted(host int) uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if t := g.threads.onHost(host); t.restartBlock != 0 || t.until != 0 {
+	if t := g.threads.onHost(host); t.hasBlock() {
 		return uint64(t.restartBlock)
 	}
 	return abi.SysFutex

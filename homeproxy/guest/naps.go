@@ -36,7 +36,7 @@ func (g *Guest) restartShortSleeps(ts ...*tracer.Thread) {
 	defer g.mu.Unlock()
 	for _, t := range ts {
 		r := &t.Regs
-		if int64(r.RAX) != -abi.ERestartBlock || g.threads.onHost(t.TID).restartBlock != 0 {
+		if int64(r.RAX) != -abi.ERestartBlock || g.threads.onHost(t.TID).hasBlock() {
 			// The thread was not interrupted in a sleep, or home's kernel continues the call.
 			continue
 		}

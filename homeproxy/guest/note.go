@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"cmp"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -66,10 +67,22 @@ func (g *Guest) noteTaken(tid id.HomePID, n *kern.Notif) {
 	le.PutUint64(b[16:], n.ID)
 }
 
-// noteBlock records which call restart_syscall continues for a thread.
+// noteBlock records that restart_syscall continues the call nr for a thread.
 func (g *Guest) noteBlock(tid id.HomePID, nr uint32) {
 	if b := g.Den.noteOf(tid); b != nil {
-		le.PutUint32(b[28:], nr)
+		le.PutUint32(b[28:], cmp.Or(nr, notedRead))
+	}
+}
+
+// notedRead stands for the call read in a note, where 0 means no call.
+const notedRead = 1 << 16
+
+// endBlockLocked records that restart_syscall continues no forwarded call for a thread.
+func (g *Guest) endBlockLocked(tid id.HomePID) {
+	t := g.threads.of(tid)
+	t.restartBlock, t.readsOn, t.until = 0, false, 0
+	if b := g.Den.noteOf(tid); b != nil {
+		le.PutUint32(b[28:], 0)
 	}
 }
 
@@ -177,9 +190,10 @@ func (g *Guest) Adopt() error {
 			continue
 		}
 		seq, nid, restart := id.Seq(le.Uint64(b[8:])), le.Uint64(b[16:]), le.Uint32(b[4:])
-		g.threads.of(tid).seq = seq
+		t := g.threads.of(tid)
+		t.seq = seq
 		if nr := le.Uint32(b[28:]); nr != 0 {
-			g.threads.of(tid).restartBlock = nr
+			t.restartBlock, t.readsOn = nr&^notedRead, nr == notedRead
 		}
 		if nid == 0 || !g.waitsStill(nid) {
 			continue
@@ -198,8 +212,8 @@ func (g *Guest) Adopt() error {
 			continue
 		}
 		c := &call{tid: tid, host: host, id: nid, nr: nr, seq: seq, started: time.Now()}
-		if block := g.threads.of(tid).restartBlock; nr == abi.SysRestartSyscall && block != 0 {
-			c.nr, c.continued = block, true
+		if nr == abi.SysRestartSyscall && t.hasBlock() {
+			c.nr, c.continued = t.restartBlock, true
 		}
 		var done int64
 		if state := le.Uint32(b[24:]); state&begun != 0 {

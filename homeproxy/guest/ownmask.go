@@ -81,8 +81,7 @@ func (g *Guest) suspend(c *call, t *tracer.Thread, ret int64) error {
 	r.RDI, r.RSI = uint64(g.Region.Addr(at)), 8
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.threads.of(c.tid).restartBlock = 0
-	g.threads.of(c.tid).until = 0
+	g.endBlockLocked(c.tid)
 	return nil
 }
 

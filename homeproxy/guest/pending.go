@@ -116,8 +116,7 @@ func (g *Guest) takeSignals(c *call, args [6]uint64, set uint64) {
 			t.Regs.RAX, t.Regs.OrigRAX = uint64(ret), abi.NoCall
 			g.mu.Lock()
 			defer g.mu.Unlock()
-			g.threads.of(c.tid).restartBlock = 0
-			g.threads.of(c.tid).until = 0
+			g.endBlockLocked(c.tid)
 			return nil
 		}
 	})

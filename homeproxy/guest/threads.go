@@ -15,6 +15,7 @@ type thread struct {
 
 	// These fields describe the call that the thread repeats or continues after a stop.
 	restartBlock uint32     // the call that restart_syscall continues at home
+	readsOn      bool       // that call is read, whose number is 0
 	until        int64      // the call's deadline, like call.until
 	waited       waitedCall // the call's restart code
 	partial      partial    // the part of a transfer that was done before the move
@@ -35,7 +36,10 @@ func (t *thread) nextSeq() id.Seq {
 }
 
 // continues reports whether the thread's next call may be the rest of an earlier one.
-func (t *thread) continues() bool { return t.restartBlock != 0 || t.until != 0 || t.partial.n != 0 }
+func (t *thread) continues() bool { return t.hasBlock() || t.partial.n != 0 }
+
+// hasBlock reports whether the thread's next restart_syscall continues the call t.restartBlock.
+func (t *thread) hasBlock() bool { return t.restartBlock != 0 || t.readsOn || t.until != 0 }
 
 // threads finds the threads of a guest by home TID or by host TID. Guest.mu guards it.
 //

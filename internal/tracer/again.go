@@ -22,16 +22,16 @@ import (
 // timespec in the program's memory must not change. So the new timespec is written to unused bytes
 // at the end of the vDSO, where the kernel reads it when the call begins.
 func (t *Thread) Again(now int64) error {
-	if t.Until == 0 || t.Regs.OrigRAX == abi.NoCall {
-		return nil
-	}
-	left := max(t.Until-now, 0)
 	r := &t.Regs
 	form := abi.TimeoutOf(r.OrigRAX)
-	if form == abi.TimeoutNone {
+	if form == abi.TimeoutNone || t.Until == 0 && int64(r.RAX) != -abi.ERestartBlock {
 		return nil
 	}
 	r.RAX = ^uint64(abi.ERestartNoHnd - 1)
+	if t.Until == 0 { // an agent has died with the deadline
+		return nil
+	}
+	left := max(t.Until-now, 0)
 	var arg *uint64
 	switch form {
 	case abi.TimeoutMillis:

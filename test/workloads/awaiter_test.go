@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"mosix/internal/abi"
 )
 
 // TestTimedWaitGoesHome moves processes to and fro while their timed waits are interrupted and
@@ -33,25 +35,32 @@ func TestTimedWaitGoesHome(t *testing.T) {
 }
 
 // TestTimedWaitOutlivesTheAgent: a process moves while it waits with a timeout, and then its host's agent
-// is killed. The wait must still return its event, on the host and at home.
+// is killed. The wait must still return its data, on the host and at home.
 func TestTimedWaitOutlivesTheAgent(t *testing.T) {
-	c := startCaching(t, "epoller")
-	for _, home := range []bool{false, true} {
-		n, err := startAnswering(c, "epoller")
+	c := startCaching(t, "patient")
+	for _, endsAtHome := range []bool{false, true} {
+		n, err := startAnswering(c, "patient")
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer n.in.Close()
-		shell(t, c, fmt.Sprintf("until grep -q '^232 ' /proc/%d/syscall; do sleep 0.01; done", n.pid))
-		moveToN2(t, c, n.pid)
-		shell(t, c, fmt.Sprintf("until grep -q '^232 ' /proc/%d/syscall; do sleep 0.01; done", n.pid)) // now in the shadow
-		_, killed := c.AgentKill("n2")
-		if _, err := c.AgentStart("n2"); err != nil || killed != nil {
-			t.Fatal(killed, err)
+		goHome := fmt.Sprintf("for i in $(seq 300); do mosixctl migrate %d home && exit; sleep 0.1; done; false", n.pid)
+		for _, call := range []int{abi.SysEpollWait, abi.SysRead} {
+			waits := fmt.Sprintf("until grep -q '^%d ' /proc/%d/syscall; do sleep 0.01; done", call, n.pid)
+			shell(t, c, waits)
+			moveToN2(t, c, n.pid)
+			shell(t, c, waits) // now in the shadow
+			_, killed := c.AgentKill("n2")
+			if _, err := c.AgentStart("n2"); err != nil || killed != nil {
+				t.Fatal(killed, err)
+			}
+			if endsAtHome {
+				shell(t, c, goHome)
+			}
+			n.must(t, c, "wake")
+			if !endsAtHome && call != abi.SysRead {
+				shell(t, c, goHome)
+			}
 		}
-		if home {
-			shell(t, c, fmt.Sprintf("for i in $(seq 300); do mosixctl migrate %d home && exit; sleep 0.1; done; false", n.pid))
-		}
-		n.must(t, c, "wake")
 	}
 }
