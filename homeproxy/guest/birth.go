@@ -41,7 +41,9 @@ func (g *Guest) clone(c *call, name string, args [6]uint64) {
 		g.startClone(c, b)
 		return
 	}
-	if !ok || int32(g.Den.Keeper.Keeper().LastPID) < 0 || !wish.Thread && g.sharesMemory() ||
+	// The shadow still has the anchored areas that the guest has unmapped, and a child would get them.
+	shares := func() bool { return g.anchors.faults != nil || g.sharesMemory() }
+	if !ok || int32(g.Den.Keeper.Keeper().LastPID) < 0 || !wish.Thread && shares() ||
 		thaw.IsUnblocked(g.Region, c.host) { // the child would inherit a mask that lacks SIGILL
 		g.comeHome(c, name)
 		return

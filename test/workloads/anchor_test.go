@@ -138,6 +138,15 @@ func TestAnchorIsUnmapped(t *testing.T) {
 	s.do("count 10")
 }
 
+// TestForkAfterUnmap: a process that has unmapped all its anchored memory comes home to fork. The shadow
+// of a child would still have that memory, and the child's own pages could overwrite it.
+func TestForkAfterUnmap(t *testing.T) {
+	s := startSharer(t)
+	s.do("unmap")
+	s.do("fork")
+	s.is(api.ProcessHome, "fork")
+}
+
 // TestRankStartsDuringMove: a process maps the messages of an MPI job while it is copied. It must not
 // leave, because the other ranks would read the private memory of its shadow.
 func TestRankStartsDuringMove(t *testing.T) {

@@ -172,7 +172,11 @@ int main(void)
 			CHECK(mprotect(shared, PAGE, rw) == 0);
 		else if (!strcmp(word, "unmap"))
 			CHECK(munmap(pages + PAGE, 32) == 0);
-		else if (!strcmp(word, "unmapped"))
+		else if (!strcmp(word, "fork")) {
+			CHECK(munmap(shared, PAGE) == 0);
+			if (fork() == 0)
+				_exit(0);
+		} else if (!strcmp(word, "unmapped"))
 			CHECK(syscall(SYS_futex, pages + PAGE, FUTEX_WAKE, 1) == -1 && errno == EFAULT);
 		else if (!strcmp(word, "segment")) {
 			int fd = open("/dev/shm/vader_segment.test", O_RDWR | O_CREAT, 0600);
