@@ -31,7 +31,7 @@ type Facts struct {
 	// Family has the PIDs of all processes that move together, including this process. Gather does
 	// not set it.
 	Family map[int]bool
-	// WholeJob says that Family is an MPI job with its launcher and all its ranks.
+	// WholeJob says that Family has all ranks of an MPI job on this machine.
 	WholeJob bool
 
 	HasVDSO     bool

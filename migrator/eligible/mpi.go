@@ -2,13 +2,14 @@ package eligible
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"mosix/internal/procfs"
 )
 
 // The processes of an Open MPI job share files that have names, but that no other program uses. So a
-// whole job can move as a family, with its launcher (decision 0038).
+// whole job can move as a family (decision 0038).
 
 // ofPMIx reports whether a file belongs to PMIx, the part of Open MPI through which the processes
 // of a job find each other.
@@ -30,25 +31,23 @@ func (f *Facts) isRank() bool {
 	return slices.ContainsFunc(f.Shared, func(s Shared) bool { return ofOpenMPI(s.Area.Name) })
 }
 
-// isWholeJob reports whether the family fs is an MPI job with its launcher and all its ranks. A rank
-// that is still starting would open the job's files at home, and find old content there.
+// isWholeJob reports whether the family fs has all ranks of an MPI job on this machine. A rank that
+// is still starting would open the job's files at home, and find old content there. The launcher is a
+// member only if it shares files with its ranks.
 func isWholeJob(fs []Facts) bool {
-	ranks, started := 0, 0
-	for i := range fs {
-		f := &fs[i]
-		if f.isRank() {
-			ranks++
-			continue
-		}
-		for _, t := range f.Threads {
-			kids, err := procfs.Default.Children(f.PID, t.TID)
-			if err != nil {
-				return false
-			}
-			started += len(kids)
-		}
+	ranks := slices.DeleteFunc(slices.Clone(fs), func(f Facts) bool { return !f.isRank() })
+	size := "OMPI_COMM_WORLD_LOCAL_SIZE=" + strconv.Itoa(len(ranks))
+	return len(ranks) > 0 && !slices.ContainsFunc(ranks, func(f Facts) bool { return !startedWith(procfs.Default, f.PID, size) }) &&
+		!slices.ContainsFunc(fs, func(f Facts) bool { return !f.isRank() && f.children() > len(ranks) }) // as in MPI_Comm_spawn
+}
+
+// children counts the children of the process.
+func (f *Facts) children() (n int) {
+	for _, t := range f.Threads {
+		kids, _ := procfs.Default.Children(f.PID, t.TID) // fails if the thread has ended
+		n += len(kids)
 	}
-	return ranks > 0 && ranks == started
+	return n
 }
 
 // movesWithJob reports whether s is a file of an MPI job, and all processes that have it move

@@ -20,9 +20,14 @@ const (
 )
 
 // isPortable reports whether a process was started with PortableEnv.
-func isPortable(fs procfs.FS, pid int) (yes bool) {
-	want := []byte(PortableEnv + "=" + PortableLevel)
-	// If the environment cannot be read, the program counts as not portable.
+func isPortable(fs procfs.FS, pid int) bool {
+	return startedWith(fs, pid, PortableEnv+"="+PortableLevel)
+}
+
+// startedWith reports whether the initial environment of a process has the entry NAME=VALUE. It
+// returns false if the environment cannot be read.
+func startedWith(fs procfs.FS, pid int, entry string) (yes bool) {
+	want := []byte(entry)
 	_ = procfs.WithFile(fs.Path(pid, "environ"), func(b []byte) error {
 		yes = slices.ContainsFunc(bytes.Split(b, []byte{0}), func(v []byte) bool { return bytes.Equal(v, want) })
 		return nil

@@ -18,9 +18,11 @@ func (a *away) countersOpened() {
 		if err != nil {
 			return // the process has ended
 		}
-		away := a.h.shadows()
+		stranger := func(h eligible.Holder) bool {
+			return !slices.ContainsFunc(a.h.family(a), func(b *away) bool { return int(b.r.id.PID) == h.PID })
+		}
 		for _, s := range f.Shared {
-			if i := slices.IndexFunc(s.Others, func(h eligible.Holder) bool { return !away[h.PID] }); s.OfJob() && i >= 0 && !a.hasAnchors() {
+			if i := slices.IndexFunc(s.Others, stranger); s.OfJob() && i >= 0 && !a.hadArea(image.Area.IsAnchored) {
 				a.callHome(image.Refusal{What: eligible.SharedMemory, Evidence: fmt.Sprintf("process %d has opened a file of its MPI job", s.Others[i].PID)})
 				return
 			}

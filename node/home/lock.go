@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"mosix/internal/id"
+	"mosix/internal/image"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
 )
@@ -16,11 +17,12 @@ const (
 	lockLongest = 5 * time.Minute
 )
 
-// lockLocked starts the lock of a process that has come home for a system call. anchored says that
-// it had left shared memory at home. The caller holds Home.mu.
-func (r *record) lockLocked(anchored bool) {
+// lockLocked starts the lock of a process that has come home for a system call. shared says that it
+// had writable shared memory when it left. The caller holds Home.mu.
+func (r *record) lockLocked(shared bool) {
 	first := r.lockFor == 0
-	if r.mayMap = first && !anchored; first {
+	r.mayMap = first && !shared
+	if first {
 		r.Talk = 0 // its first stay may have covered only the program's start, which reads many files
 	}
 	if first || time.Since(r.LockedUntil) > r.lockFor*4 {
@@ -60,9 +62,11 @@ func (h *Home) UnlockSharers() (out []id.Process) {
 func sharedAreas(pid int) (n int) {
 	as, _, _ := procfs.Default.Areas(pid, "maps", mem.Range{}) // fails only if the process has ended
 	for _, a := range as {
-		if a.Shared && a.Writable() {
+		if isSharedMemory(a) {
 			n++
 		}
 	}
 	return n
 }
+
+func isSharedMemory(a image.Area) bool { return a.Shared && a.Writable() }

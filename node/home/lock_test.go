@@ -14,10 +14,10 @@ import (
 // for its first lock, and not if it had such memory before.
 func TestUnlockSharers(t *testing.T) {
 	h := testHome()
-	self := func(start uint64, locks int, anchored bool) *record {
+	self := func(start uint64, locks int, shared bool) *record {
 		r := h.record(id.Process{Home: "n1", PID: id.HomePID(os.Getpid()), Start: start})
 		for range locks {
-			r.lockLocked(anchored)
+			r.lockLocked(shared)
 			r.LockedUntil = time.Now().Add(time.Hour)
 		}
 		return r

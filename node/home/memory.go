@@ -2,6 +2,7 @@ package home
 
 import (
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -176,11 +177,11 @@ func (a *away) fixed() []mem.Range {
 	return mem.Normalize(out)
 }
 
-// hasAnchors reports whether the process has left shared memory at home.
-func (a *away) hasAnchors() bool {
+// hadArea reports whether the process had an area that satisfies is when it left.
+func (a *away) hadArea(is func(image.Area) bool) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(image.Anchors(a.family.Members[0].Areas)) > 0
+	return slices.ContainsFunc(a.family.Members[0].Areas, is)
 }
 
 // Anchors lists the shared memory that a process has left at home.

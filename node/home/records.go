@@ -146,14 +146,14 @@ func (h *Home) claimLocked(r *record) bool {
 
 // markHome notes that a process runs at home again.
 func (h *Home) markHome(a *away, cause string) {
-	talk, anchored := a.lastTraffic().Talk, a.hasAnchors()
+	talk, shared := a.lastTraffic().Talk, a.hadArea(isSharedMemory)
 	h.mu.Lock()
 	if a.r.away == a {
 		a.r.away = nil
 		a.r.LastHome, a.r.Talk = time.Now(), talk
 		a.r.Left[a.where] = time.Now()
 		if cause == api.CauseComeHome {
-			a.r.lockLocked(anchored)
+			a.r.lockLocked(shared)
 		}
 	}
 	h.mu.Unlock()

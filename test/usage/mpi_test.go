@@ -20,13 +20,20 @@ func TestMPIJob(t *testing.T) {
 	if out, err := exec.Command("mpicc", "-O2", "-o", ring, "testdata/ring.c").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+	// With mosixctl run, the launcher shares no files with its ranks, and stays at home.
+	t.Run("defaults", func(t *testing.T) { moveJob(t, ring, "", "ring", "mpirun") })
+	t.Run("run", func(t *testing.T) { moveJob(t, ring, "mosixctl run --on home --", "ring") })
+}
+
+// moveJob starts ring below the command prefix. The processes with the given names must move together.
+func moveJob(t *testing.T, ring, prefix string, names ...string) {
 	c := cluster.Start(t, lab.Options{Name: "mpi", Nodes: 3, Bind: []string{ring}})
 	do := func(format string, args ...any) string {
 		t.Helper()
 		out, _ := runScript(t, c, cluster.User1, format, args...)
 		return out
 	}
-	do("touch out; (mpirun --oversubscribe -np 2 ring; echo status $?) >out 2>&1 </dev/null &")
+	do("touch out; (%s mpirun --oversubscribe -np 2 ring; echo status $?) >out 2>&1 </dev/null &", prefix)
 	advances := func() {
 		t.Helper()
 		lines := func() int { n, _ := strconv.Atoi(do("wc -l <out")); return n }
@@ -36,7 +43,7 @@ func TestMPIJob(t *testing.T) {
 		}
 	}
 	advances()
-	job := strings.Fields(do("pgrep -x ring; pgrep -x mpirun"))
+	job := strings.Fields(do("for name in %s; do pgrep -x $name; done", strings.Join(names, " ")))
 	all := func(state string) bool {
 		for _, pid := range job {
 			n, _ := strconv.Atoi(pid)
@@ -44,7 +51,7 @@ func TestMPIJob(t *testing.T) {
 				return false
 			}
 		}
-		return len(job) == 3
+		return len(job) == len(names)+1
 	}
 	rank, _ := strconv.Atoi(job[0])
 	if r, _ := c.Migrate("n1", cluster.User1, rank, "n2", "--alone"); r.Result != api.ResultRefused {
