@@ -60,7 +60,7 @@ type Candidate struct {
 	// Unmovable says why the process cannot move now, such as "locked", "desktop session" or "own
 	// seccomp filter". It is "" if the process can move.
 	Unmovable string
-	// Brief says that others of its kind have ended within seconds, as the compilers of a build do.
+	// Brief says that others of its kind need only seconds and keep ending, as in a build.
 	Brief bool
 }
 

@@ -191,7 +191,9 @@ func TestDefaultKeepsBriefOnes(t *testing.T) {
 			c.Bytes = mib << 20
 			v.Processes = append(v.Processes, c)
 		}
-		decide := func() balancer.Decision { return balancer.NewDefault().Decide(v, time.Hour, rand.New(rand.NewPCG(1, 1))) }
+		decide := func() balancer.Decision {
+			return balancer.NewDefault().Decide(v, time.Hour, rand.New(rand.NewPCG(1, 1)))
+		}
 		if d := decide(); len(d.Moves) != 1 || d.Moves[0].Process.PID != 101 {
 			t.Errorf("load %g, not brief: %+v", load, d)
 		}

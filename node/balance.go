@@ -290,7 +290,7 @@ func (b *balance) candidate(p sampler.Process) balancer.Candidate {
 			c.Unmovable = why
 		}
 	}
-	c.Brief = b.births.endsSoon(c.Process, shortLife) != ""
+	c.Brief = b.births.isBrief(c.Process)
 	if c.Unmovable == "" {
 		c.Unmovable = cmp.Or(b.eligible(c.Process, p), b.births.endsSoon(c.Process, b.cpuDuringMove(p)))
 	}

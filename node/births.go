@@ -33,8 +33,8 @@ const (
 const (
 	lookFactor = 3
 	lastLook   = 250 * time.Millisecond
-	// lastBriefLook replaces lastLook for workers that end within seconds. A compiler has some
-	// 50 MiB at its next look, and the next new one evens out the loads with a tenth of that.
+	// lastBriefLook replaces lastLook for workers that end within seconds. A compiler would have
+	// some 50 MiB at its next look. It is cheaper to move the next new one, which has 5 MiB.
 	lastBriefLook = 50 * time.Millisecond
 	// firstGuess is the CPU time after which an unknown program is expected to use leastLife more.
 	firstGuess = 21 * time.Millisecond
@@ -55,8 +55,8 @@ type young struct {
 	process id.Process
 	sampler.Process
 	birth balancer.Birth
-	// usualTalk limits birth.Talk. A compiler reads most at its start, and a host has these files in
-	// its cache. So earlier workers tell more than the first reads of this one.
+	// usualTalk is the upper limit of birth.Talk: what earlier guests of its kind have waited. The
+	// first reads of a compiler overstate that, because a host has these files in its cache.
 	usualTalk float64
 }
 
@@ -147,7 +147,7 @@ func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []youn
 	for _, x := range states {
 		if l := s.running[x.Process]; l != nil && x.Where != "" {
 			l.cpu = max(l.cpu, x.CPU)
-			l.noteTraffic(x.Traffic, l.cpu-l.before)
+			l.noteTraffic(x.Traffic)
 		}
 	}
 	for p, l := range s.running {
@@ -177,16 +177,17 @@ func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []youn
 			continue
 		}
 		l.next = l.before + lookFactor*(l.cpu-l.before) + 1
-		switch used := l.cpu - l.before; {
-		case used > lastLook, used > lastBriefLook && group && s.knowsLocked(name) && s.wholeLocked(name) < shortLife:
+		cpu := l.cpu - l.before
+		switch {
+		case cpu > lastLook, cpu > lastBriefLook && group && s.isBriefLocked(l):
 			l.next = math.MaxInt64
-		case used < firstGuess && group:
+		case cpu < firstGuess && group:
 			l.next = l.before + firstGuess
 		}
 		x.CPU = l.cpu
 		y := young{process: p, Process: x, usualTalk: math.Inf(1),
-			birth: balancer.Birth{Life: s.remainsLocked(name, l.cpu-l.before), Bytes: x.RSS, Cost: birthFactor * costs.Of(x.RSS)}}
-		if group {
+			birth: balancer.Birth{Life: s.remainsLocked(name, cpu), Bytes: x.RSS, Cost: birthFactor * costs.Of(x.RSS)}}
+		if group && cpu <= lastLook {
 			y.usualTalk = s.talkLocked(l.kind)
 		}
 		due = append(due, y)

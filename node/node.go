@@ -299,9 +299,11 @@ func (n *Node) onMove(c transport.Conn) {
 		return
 	}
 	if offer.Homeward {
+		before, _ := n.home.State(offer.Process)
 		n.home.Welcome(c.Peer(), s, offer)
-		now, _ := n.home.State(offer.Process)
-		n.balance.landed(offer, now.Where == "") // the host's balancer may have reserved a place here
+		if after, _ := n.home.State(offer.Process); before.Where == c.Peer() {
+			n.balance.landed(offer, after.Where == "") // the host's balancer may have reserved a place here
+		}
 		return
 	}
 	n.host.Receive(c.Peer(), s, offer, n.admit(c.Peer(), transport.Late(c)))

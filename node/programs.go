@@ -54,6 +54,7 @@ type life struct {
 	next    time.Duration // CPU time at which it is next considered for placement
 	before  time.Duration // CPU time before its last execve
 	cpu     time.Duration // total CPU time, at home and away
+	left    time.Duration // value of cpu when it was last seen at home
 	clock   time.Duration // its CPU clock at the last call of life.lives
 	back    bool          // it came home for a system call and was considered again
 	seen    bool          // noteLocked saw it in this period
@@ -111,6 +112,7 @@ func (s *births) noteLocked(p id.Process, x sampler.Process, cpu time.Duration) 
 		l.program, l.kind = name, name+" < "+parent
 	}
 	l.cpu, l.seen = max(l.cpu, cpu), true
+	l.left = l.cpu
 }
 
 // lives reports whether p is still alive. It skips the check in /proc if the CPU clock of p is
@@ -240,6 +242,22 @@ func (s *births) endsSoon(p id.Process, within time.Duration) string {
 	return fmt.Sprintf("it is nearly done: it has used %.1f s of CPU time, and others of its kind ended after %.1f s", used.Seconds(), usual.Seconds())
 }
 
+// briefLife limits the usual CPU time of a brief kind, and the time since the last one of it ended.
+const briefLife = 10 * time.Second
+
+// isBrief reports whether p is one of a stream of short processes, such as the compilers of a build.
+func (s *births) isBrief(p id.Process) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.running[p]
+	return l != nil && s.isBriefLocked(l)
+}
+
+func (s *births) isBriefLocked(l *life) bool {
+	usual := s.wholeLocked(l.kind)
+	return s.knowsLocked(l.kind) && usual < briefLife && l.cpu-l.before < 3*usual && time.Since(time.Unix(s.programs[l.kind].Used, 0)) < briefLife
+}
+
 // knowsLocked reports whether at least enoughEnds processes of a program or kind have ended.
 func (s *births) knowsLocked(name string) bool {
 	return s.programs[name] != nil && s.programs[name].Ends >= enoughEnds
@@ -256,10 +274,10 @@ func (s *births) retireLocked(l *life) {
 	}
 }
 
-// noteTraffic records the traffic that a host has reported for a guest. cpu is the CPU time of its
-// program.
-func (l *life) noteTraffic(t wire.TrafficBody, cpu time.Duration) {
-	if t.Price > 0 && cpu >= leastLife {
+// noteTraffic records the traffic that a host has reported for a guest. It covers the time since the
+// process left home.
+func (l *life) noteTraffic(t wire.TrafficBody) {
+	if cpu := l.cpu - l.left; t.Price > 0 && cpu >= leastLife {
 		l.guest, l.talk = true, (waitFor(t.Calls, t.Bytes, time.Duration(t.Price))+float64(t.Births)*float64(birthCost))/float64(cpu)
 	}
 }

@@ -35,11 +35,31 @@ func TestTalkOfKind(t *testing.T) {
 		t.Errorf("without a guest: %g", got)
 	}
 	for _, calls := range []uint64{100, 300} {
-		l := &life{program: "cc1", kind: "cc1 < gcc", cpu: 2 * time.Second}
-		l.noteTraffic(wire.TrafficBody{Calls: calls, Price: int64(time.Millisecond)}, l.cpu)
+		l := &life{program: "cc1", kind: "cc1 < gcc", cpu: 3 * time.Second, left: time.Second}
+		l.noteTraffic(wire.TrafficBody{Calls: calls, Price: int64(time.Millisecond)})
 		s.retireLocked(l)
 	}
 	if got, other := s.talkLocked("cc1 < gcc"), s.talkLocked("cc1 < make"); math.Abs(got-0.1) > 1e-9 || !math.IsInf(other, 1) {
 		t.Errorf("got %g and %g, want 0.1 and +Inf", got, other)
+	}
+}
+
+// TestIsBrief: a process is brief while short ones of its kind keep ending, and it is like them.
+func TestIsBrief(t *testing.T) {
+	p := id.Process{Home: "n1", PID: 1}
+	for name, c := range map[string]struct {
+		usual, used, ago time.Duration
+		brief            bool
+	}{"build": {2, 1, 0, true}, "long jobs": {25, 1, 0, false}, "unusual": {2, 7, 0, false}, "last ones": {2, 1, 60, false}} {
+		var s births
+		s.open(t.TempDir())
+		for range enoughEnds {
+			s.retireLocked(&life{kind: "cc1 < gcc", cpu: c.usual * time.Second})
+		}
+		s.programs["cc1 < gcc"].Used -= int64(c.ago)
+		s.running[p] = &life{kind: "cc1 < gcc", cpu: c.used * time.Second}
+		if s.isBrief(p) != c.brief {
+			t.Errorf("%s: brief is %v", name, !c.brief)
+		}
 	}
 }

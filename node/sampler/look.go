@@ -105,7 +105,8 @@ func (s *Sampler) look(pid int, now, up time.Duration, snap *Snapshot) {
 		return
 	}
 	average := float64(grown) / float64(elapsed)
-	if snap.Ready += average; young && grown < youngReady && average >= idle {
+	snap.Ready += average
+	if young && grown < youngReady && average >= idle {
 		snap.Newborn = append(snap.Newborn, Process{PID: pid, Start: p.info.Start, ReadyTasks: average})
 	}
 	if p.idle++; average >= idle {

@@ -21,7 +21,7 @@ type Nursery struct {
 // tracked is a process that Look checks.
 type tracked struct {
 	since time.Time
-	old   bool // Add has named it
+	old   bool // it comes from Nursery.Add, and may have any age
 }
 
 const (
