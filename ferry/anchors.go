@@ -30,9 +30,9 @@ func (m *source) anchor(as []image.Area) error {
 // again which processes share it.
 var ErrMapped = errors.New("the new mapping may be shared with other processes")
 
-// checkMappings refuses a stopped process with shared memory that was not checked. Such memory may
-// be unfit both to move and to stay, as that of an MPI rank is. Only a child can share anonymous
-// memory: checkNewborns looks for that.
+// checkMappings refuses a stopped process with shared memory that was not checked. That includes
+// anchored memory, because the messages of an MPI rank must not be anchored. Only a child can share
+// anonymous memory: checkNewborns looks for that.
 func (m *source) checkMappings(as []image.Area) error {
 	for _, a := range as {
 		if !a.Shared || !a.File || strings.HasPrefix(a.Name, "/dev/zero") {

@@ -27,7 +27,7 @@ import (
 // agent sends the data.
 
 const (
-	// behindFresh is how long Result.Room is valid: the descriptor's other end may change.
+	// behindFresh is how long Result.Room of a pipe or socket is valid: its other end may change.
 	behindFresh = 30 * time.Millisecond
 	behindSize  = 128 << 10 // most bytes that are sent home together
 	behindPiece = 16 << 10  // larger writes are sent home one by one
@@ -220,7 +220,8 @@ func (g *Guest) sendOrGatherLocked() {
 func (g *Guest) endGathering() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.behind.timed = false; !g.stopped() {
+	g.behind.timed = false
+	if !g.stopped() {
 		g.sendGatheredLocked()
 	}
 }

@@ -24,13 +24,15 @@ const (
 
 var relativeBuffers = sync.Pool{New: func() any { return new([relativePart]byte) }}
 
-// copiesRelativeLocked begins to serve c, if c is such a call. It reports whether it did.
+// copiesRelativeLocked begins to serve c, if c copies one range to or from another member of the
+// family. It reports whether it did.
 func (g *Guest) copiesRelativeLocked(c *call, args [6]uint64) bool {
 	pid := id.HomePID(int32(args[0]))
 	if !homeproxy.CopiesMemory(c.nr) || args[2] != 1 || args[4] != 1 || args[5] != 0 || g.isEnding() || g.interruptedLocked(c.host) || g.Den.relative(g, pid) == nil {
 		return false
 	}
-	if c.args = args; time.Since(g.permits[pid]) > permitLife {
+	c.args = args
+	if time.Since(g.permits[pid]) > permitLife {
 		g.dispatch(c, homeproxy.Request{Nr: c.nr, Args: [6]uint64{args[0]}})
 		return true
 	}

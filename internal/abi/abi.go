@@ -270,8 +270,6 @@ const (
 	SysMmap            = 9
 	SysMprotect        = 10
 	SysMunmap          = 11
-	SysProcessVMReadv  = 310
-	SysProcessVMWritev = 311
 	SysBrk             = 12
 	SysRtSigaction     = 13
 	SysRtSigprocmask   = 14
@@ -317,6 +315,8 @@ const (
 	SysSethostname     = 170
 	SysGettid          = 186
 	SysTkill           = 200
+	SysProcessVMReadv  = 310
+	SysProcessVMWritev = 311
 	SysFutexWaitv      = 449
 	SysFutexRequeue    = 456
 	SysFutex           = 202
