@@ -16,7 +16,7 @@ var Reasons = map[string]string{
 	"vfork":         "as clone",
 	"execve":        "the guest has other threads, or a signal is pending: only home's kernel can decide about them",
 	"ioctl":         "it makes a request that mosix does not forward",
-	"munmap":        "it unmaps shared memory that has stayed at home",
+	"munmap":        "it unmaps a part of an area of shared memory that has stayed at home, or several areas at once",
 	"mmap":          "it maps shared memory for writing, a file that the descriptor can write, or more than 64 MiB of files in all",
 	"fcntl":         "its descriptor belongs to memory that the guest shares",
 	"openat":        "it opens a file of /proc that shows the guest's own memory, such as /proc/self/maps",
