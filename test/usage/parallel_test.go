@@ -94,6 +94,7 @@ func startLoop(t testing.TB, c *cluster.Cluster, node id.Node, prefix string) in
 // the processor.
 func TestPriorities(t *testing.T) {
 	c := cluster.Start(t, lab.Options{Name: "priorities", Nodes: 2, CPUs: []float64{0.1}, Policy: "default"})
+	runScript(t, c, cluster.Root, "mosixctl stay") // or the balancer may move the loop before the command does
 	pid := startLoop(t, c, "n1", "nice -n 7 chrt -b 0 ionice -c 3")
 	runScript(t, c, cluster.User1, "mosixctl migrate %d n2", pid)
 	for _, nice := range []int{7, 12} {

@@ -33,15 +33,20 @@ func TestHomesick(t *testing.T) {
 		}
 		return p
 	}
+	asRoot := func(command string) {
+		t.Helper()
+		if out, err := c.Shell("n1", cluster.Root, command); err != nil {
+			t.Fatal(err, out)
+		}
+	}
+	asRoot("mosixctl stay") // or the balancer may move the process before the command does
 	// It computes until it gets SIGUSR1, and then opens a file in a loop. At home this needs no
 	// forwarded call.
 	talker := start("trap \"told=1\" USR1; while [ -z \"$told\" ]; do :; done; while :; do : < /etc/passwd; done")
 	if r, err := c.Migrate("n1", cluster.User1, talker, "n2"); err != nil || r.Result != api.ResultMoved {
 		t.Fatalf("%+v, %v", r, err)
 	}
-	if out, err := c.Shell("n1", cluster.User1, "kill -USR1 "+strconv.Itoa(talker)); err != nil {
-		t.Fatal(err, out)
-	}
+	asRoot("mosixctl nostay; kill -USR1 " + strconv.Itoa(talker))
 	var away api.Process
 	if _, ok := cluster.Until(90*time.Second, func() bool {
 		p := row(talker)
