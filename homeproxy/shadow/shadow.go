@@ -233,6 +233,9 @@ func (s *Shadow) Connect(out Output) {
 		if s.written.Load() {
 			go s.tellWritten()
 		}
+		if s.missedOpen.Load() {
+			s.isOpened()
+		}
 	}
 	s.ring()
 }

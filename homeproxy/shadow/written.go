@@ -44,7 +44,10 @@ var watched = sync.OnceValue(func() *watcher {
 func (s *Shadow) watchFile(path string) { s.watchBy(path, (*kern.Inotify).Watch) }
 
 // watchReaders makes s notice both opens of and writes to the file at path.
-func (s *Shadow) watchReaders(path string) { s.watchBy(path, (*kern.Inotify).WatchOpen) }
+func (s *Shadow) watchReaders(path string) {
+	s.watchesOpens.Store(true)
+	s.watchBy(path, (*kern.Inotify).WatchOpen)
+}
 
 func (s *Shadow) watchBy(path string, watch func(*kern.Inotify, string) (int32, error)) {
 	w := watched()
@@ -123,10 +126,21 @@ func (s *Shadow) isOpened() {
 	if s.opened.CompareAndSwap(false, true) {
 		time.AfterFunc(readersStay, func() {
 			s.opened.Store(false)
-			s.tell(s.OnOpened)
+			s.missedOpen.Store(true) // stays set if no host is connected
+			s.tell(s.tellOpened)
 		})
 	}
 }
+
+func (s *Shadow) tellOpened() {
+	if s.missedOpen.Store(false); s.OnOpened != nil {
+		s.OnOpened()
+	}
+}
+
+// MayHaveMissedOpens tells s that the process was away before s watched its files. The next Connect
+// then causes a call of OnOpened.
+func (s *Shadow) MayHaveMissedOpens() { s.missedOpen.Store(s.watchesOpens.Load()) }
 
 // tellWritten calls OnWritten, if a host is connected.
 func (s *Shadow) tellWritten() { s.tell(s.OnWritten) }
@@ -145,17 +159,20 @@ func (s *Shadow) tell(f func()) {
 
 // writes tracks the mapped files that other processes have written or opened.
 type writes struct {
-	// OnOpened is called when a file passed to watchReaders was opened, after the delay
+	// OnOpened is called when a file passed to watchReaders may have been opened, after the delay
 	// readersStay. It must be set before the shadow serves its first call.
-	OnOpened func()
-	opened   atomic.Bool
-	watches  atomic.Bool
-	written  atomic.Bool
+	OnOpened     func()
+	opened       atomic.Bool
+	missedOpen   atomic.Bool // Connect must cause a call of OnOpened
+	watchesOpens atomic.Bool // watchReaders was called
+	watches      atomic.Bool
+	written      atomic.Bool
 }
 
-// Succeeds tells s if a mapped file was written while old, the previous Shadow of the same process,
-// was in charge.
+// Succeeds tells s that a mapped file may have been written or opened while old, the previous
+// Shadow of the same process, was in charge.
 func (s *Shadow) Succeeds(old *Shadow) {
+	s.MayHaveMissedOpens()
 	if old.outdated() {
 		s.isWritten()
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"mosix/internal/id"
 	"mosix/internal/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
@@ -21,12 +22,14 @@ func TestMPIJob(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	// With mosixctl run, the launcher shares no files with its ranks, and stays at home.
-	t.Run("defaults", func(t *testing.T) { moveJob(t, ring, "", "ring", "mpirun") })
-	t.Run("run", func(t *testing.T) { moveJob(t, ring, "mosixctl run --on home --", "ring") })
+	t.Run("defaults", func(t *testing.T) { moveJob(t, ring, "", "", "ring", "mpirun") })
+	t.Run("home restarts", func(t *testing.T) { moveJob(t, ring, "", "n1", "ring", "mpirun") })
+	t.Run("run", func(t *testing.T) { moveJob(t, ring, "mosixctl run --on home --", "n2", "ring") })
 }
 
 // moveJob starts ring below the command prefix. The processes with the given names must move together.
-func moveJob(t *testing.T, ring, prefix string, names ...string) {
+// At the end another process opens a file of the job. The node absent, if set, has no agent then.
+func moveJob(t *testing.T, ring, prefix string, absent id.Node, names ...string) {
 	c := cluster.Start(t, lab.Options{Name: "mpi", Nodes: 3, Bind: []string{ring}})
 	do := func(format string, args ...any) string {
 		t.Helper()
@@ -63,13 +66,23 @@ func moveJob(t *testing.T, ring, prefix string, names ...string) {
 			t.Fatalf("the job has not stayed on %s\n%s", to, c.Says(rank))
 		}
 	}
-	_, err := c.AgentKill("n2")
-	check(t, err)
-	_, err = c.AgentStart("n2")
-	check(t, err)
+	withoutAgent := func(node id.Node, command string) {
+		t.Helper()
+		_, err := c.AgentKill(node)
+		check(t, err)
+		do("%s", command)
+		_, err = c.AgentStart(node)
+		check(t, err)
+	}
+	withoutAgent("n2", ":")
 	advances()
 
-	do("set /dev/shm/vader_segment*; sleep 600 <$1 >&- 2>&- &") // home's copy of this file is old
+	const open = "set /dev/shm/vader_segment*; sleep 600 <$1 >&- 2>&- &" // home's copy of this file is old
+	if absent != "" {
+		withoutAgent(absent, open+" sleep 1") // home reacts to an open after 200 ms
+	} else {
+		do(open)
+	}
 	if _, ok := cluster.Until(patience, func() bool { return all(api.ProcessHome) }); !ok {
 		t.Errorf("the job stays away while another process has its file open\n%s", c.Says(rank))
 	}
