@@ -111,13 +111,15 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 				}
 			}()
 		}
-		if o.To == h.Node {
-			res.Result, res.TotalMS = api.ResultMoved, api.Milliseconds(time.Since(t0))
-			return res
-		}
 	}
-	r.trip.Lock() // a homecoming that has just ended may still hold the lock
+	// Recall returns before the homecoming has released r.trip. Until then, the next move would be
+	// refused.
+	r.trip.Lock()
 	defer r.trip.Unlock()
+	if o.To == h.Node {
+		res.Result, res.TotalMS = api.ResultMoved, api.Milliseconds(time.Since(t0))
+		return res
+	}
 	h.mu.Lock()
 	elsewhere, locked := r.away != nil, time.Now().Before(r.LockedUntil)
 	h.mu.Unlock()
