@@ -110,8 +110,8 @@ func TestStoppedWhileTouching(t *testing.T) {
 		// A stopped shadow gets the request, or SIGSTOP finds it in a burst.
 		moved := make(chan error, 1)
 		go func() {
-			out, err := s.c.Shell("n1", cluster.User1, stopAndRecall(s.pid))
-			if strings.Contains(out, "already runs on") || strings.Contains(out, "is being moved") { // it has come by itself
+			_, err := s.c.Shell("n1", cluster.User1, stopAndRecall(s.pid))
+			if said := fmt.Sprint(err); strings.Contains(said, "already runs on") || strings.Contains(said, "is being moved") { // it has come by itself
 				err = nil
 			}
 			moved <- err

@@ -10,6 +10,7 @@ import (
 	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/lab"
+	"mosix/node/api"
 	"mosix/test/cluster"
 )
 
@@ -48,7 +49,10 @@ func TestPlaced(t *testing.T) {
 	}
 	goesTo := func(pid int, want id.Node) {
 		t.Helper()
-		if _, ok := cluster.Until(30*time.Second, func() bool { return where(pid) == want }); !ok {
+		if _, ok := cluster.Until(30*time.Second, func() bool {
+			p, _ := c.Process("n1", pid)
+			return p.Where == want && p.State == api.ProcessAway // Where changes before the move ends
+		}); !ok {
 			said, _ := c.Shell("n1", cluster.User1, "cat /tmp/out")
 			t.Errorf("it is on %s, want %s\n%s\n%s", where(pid), want, said, c.Says(pid))
 		}
