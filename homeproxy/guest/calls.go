@@ -239,10 +239,7 @@ func injected(nr int32) bool {
 
 // forward reads the inputs of a call and sends it home. The caller holds mu.
 func (g *Guest) forward(c *call, row *homeproxy.Row, args [6]uint64) {
-	if g.interruptedLocked(c.host) {
-		// The thread has just been interrupted. It repeats the call after the stop.
-		g.calls[c.tid] = c
-		g.finish(c, -abi.ERestartNoInt)
+	if g.repeatsAfterStopLocked(c) {
 		return
 	}
 	c.c = homeproxy.NewCall(c.nr, args)
@@ -509,6 +506,17 @@ func (g *Guest) forget(c *call) {
 // interruptedLocked reports whether a thread is being stopped. Such a thread must not begin a call
 // at home.
 func (g *Guest) interruptedLocked(host int) bool { return g.leaving || g.threads.onHost(host).stopping }
+
+// repeatsAfterStopLocked answers c with a restart code if its thread has just been interrupted, and
+// reports whether it did. The thread repeats the call after the stop.
+func (g *Guest) repeatsAfterStopLocked(c *call) bool {
+	if !g.interruptedLocked(c.host) {
+		return false
+	}
+	g.calls[c.tid] = c
+	g.finish(c, -abi.ERestartNoInt)
+	return true
+}
 
 // awaitsAnswerLocked reports whether a thread was sent PTRACE_INTERRUPT. Such a thread stops only
 // when its call is answered.

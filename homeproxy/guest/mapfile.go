@@ -43,10 +43,7 @@ type filling struct {
 // mapFile maps a file of home. The shadow maps the file first, and home sends the missing content.
 // Then the guest's own kernel maps the stand-in. The caller holds mu.
 func (g *Guest) mapFile(c *call, args [6]uint64) {
-	if g.interruptedLocked(c.host) {
-		// The thread has just been interrupted. It repeats the call after the stop.
-		g.calls[c.tid] = c
-		g.finish(c, -abi.ERestartNoInt)
+	if g.repeatsAfterStopLocked(c) {
 		return
 	}
 	c.args = args

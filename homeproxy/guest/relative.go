@@ -28,8 +28,11 @@ var relativeBuffers = sync.Pool{New: func() any { return new([relativePart]byte)
 // family. It reports whether it did.
 func (g *Guest) copiesRelativeLocked(c *call, args [6]uint64) bool {
 	pid := id.HomePID(int32(args[0]))
-	if !homeproxy.CopiesMemory(c.nr) || args[2] != 1 || args[4] != 1 || args[5] != 0 || g.isEnding() || g.interruptedLocked(c.host) || g.Den.relative(g, pid) == nil {
+	if !homeproxy.CopiesMemory(c.nr) || args[2] != 1 || args[4] != 1 || args[5] != 0 || g.isEnding() || g.Den.relative(g, pid) == nil {
 		return false
+	}
+	if g.repeatsAfterStopLocked(c) {
+		return true
 	}
 	c.args = args
 	if time.Since(g.permits[pid]) > permitLife {

@@ -158,12 +158,12 @@ func TestRankStartsDuringMove(t *testing.T) {
 }
 
 // TestFamilyCopies: the members of a family read and write each other's private memory on their host.
-// For a copy that ends early they come home.
+// Signals do not change that. For a copy that ends early they come home.
 func TestFamilyCopies(t *testing.T) {
 	s := startSharer(t)
 	s.move("home")
 	moveToN2(t, s.c, s.pid)
-	for _, request := range []string{"copy 1", "copy 4096"} {
+	for _, request := range []string{"copy 1", "copy 4096", "interrupted 30000"} {
 		s.do(request)
 		s.is(api.ProcessAway, request)
 	}

@@ -183,7 +183,11 @@ int main(void)
 			CHECK(ftruncate(fd, PAGE) == 0 && mmap(NULL, PAGE, rw, MAP_SHARED, fd, 0) != MAP_FAILED && close(fd) == 0);
 		} else if (!strcmp(word, "copy"))
 			copy(child, n);
-		else if (!strcmp(word, "replace"))
+		else if (!strcmp(word, "interrupted")) {
+			for (alarms(2000); n > 0; n--)
+				copy(child, 1);
+			alarms(0);
+		} else if (!strcmp(word, "replace"))
 			memset(mmap(pages, 3 * PAGE, rw, private | MAP_FIXED, -1, 0), 'r', 3 * PAGE);
 		else if (!strcmp(word, "replaced"))
 			CHECK(pages[PAGE] == 'r' && pages[2 * PAGE] == 'r');
