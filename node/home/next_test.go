@@ -135,7 +135,13 @@ func TestNextGuest(t *testing.T) {
 		free()
 		last = p
 	}
-	if a := h.find(last); a != nil {
+	if a := h.find(last); a != nil { // home sends Kill first, and then forgets the process
+		select {
+		case <-a.ended:
+		case <-time.After(10 * time.Second):
+		}
+	}
+	if h.find(last) != nil {
 		t.Errorf("%v has ended and is still away", last)
 	}
 	p, c := sleeper(t, h)
