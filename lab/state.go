@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"time"
 
@@ -84,21 +85,29 @@ func (l *Lab) configOf(n Node, o Options) config.Config {
 	c.Cgroup = n.Guests
 	c.ClockSkew, c.ClockDrift = config.Duration(n.ClockSkew), n.ClockDrift
 	c.Policy = cmp.Or(o.Policy, c.Policy)
+	c.Protect = cmp.Or(config.Protect(o.Protect), c.Protect)
 	c.Period = cmp.Or(config.Duration(o.Period), c.Period)
 	c.LogLevel = cmp.Or(o.LogLevel, c.LogLevel)
 	return c
 }
 
+// writeConfig writes the keys of c that differ from the defaults. An older agent refuses keys that
+// it does not know, and can still run in the lab if they are left out.
 func writeConfig(path string, c config.Config) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
+	defaults := config.Default()
+	defaults.Name = "" // the default is the host name, which is another inside the node
+	keys := map[string]any{}
+	for field, value := range reflect.ValueOf(c).Fields() {
+		if !reflect.DeepEqual(value.Interface(), reflect.ValueOf(defaults).FieldByIndex(field.Index).Interface()) {
+			key, _, _ := strings.Cut(field.Tag.Get("toml"), ",")
+			keys[key] = value.Interface()
+		}
 	}
-	defer f.Close()
-	if err := toml.NewEncoder(f).Encode(c); err != nil {
+	text, err := toml.Marshal(keys)
+	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
-	return f.Close()
+	return os.WriteFile(path, text, 0o600)
 }
 
 // WaitReady waits until all agents answer and see all nodes alive, for at most d.

@@ -32,6 +32,7 @@ type Options struct {
 	Link string // profile of the link between each node and the switch (see link.Profile); "": no limits
 
 	Policy   string                    // balancing policy; "": the default of mosixd
+	Protect  string                    // on, strict or off; "": the default of mosixd
 	Period   time.Duration             // how often nodes balance; 0: the default of mosixd
 	Clock    map[id.Node]time.Duration // shift of the clock that a node's agent reads
 	Drift    map[id.Node]int           // how fast this clock runs, in ppm above normal

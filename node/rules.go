@@ -35,6 +35,8 @@ type rule struct {
 	Prefer  string `toml:"prefer"`  // if any node meets it, only such nodes are targets
 	Most    int    `toml:"most"`    // maximum matching processes away at once; 0: no limit
 
+	Protect config.Protect `toml:"protect"` // "": as the configuration says
+
 	require, prefer *require.Expr
 	resolved        string // Command without symbolic links, if it is an absolute path
 	warning         string // why the rule can never apply
@@ -61,6 +63,9 @@ func parseRules(b []byte) ([]rule, error) {
 		}
 		if r.Move != "" && r.Move != "never" {
 			return nil, fail("move", fmt.Errorf("%q is not valid: want never, or leave the line out", r.Move))
+		}
+		if r.Protect != "" && !r.Protect.Valid() {
+			return nil, fail("protect", fmt.Errorf("%q is not valid: want on, strict or off, or leave the line out", r.Protect))
 		}
 		if r.Most < 0 {
 			return nil, fail("most", errors.New("want 0 or more"))

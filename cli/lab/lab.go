@@ -153,6 +153,7 @@ drift=200ppm the shifted clock also runs fast, with drift=-200ppm slow.
 	f.StringVar(&memory, "memory", "", "memory for all programs of a node, such as 512MiB")
 	f.StringVar(&o.Link, "link", "", "network between the nodes: gige, fast, wifi or vpn (default: no delay and no limit)")
 	f.StringVar(&o.Policy, "policy", "", "balancing policy: none, random, mosix, hbd, opportunity or default (without the flag: mosixd's default)")
+	f.StringVar(&o.Protect, "protect", "", "whether processes survive the loss of their host: on, strict or off (default: mosixd's default)")
 	f.DurationVar(&o.Period, "period", 0, "how often the nodes balance (default: mosixd's default)")
 	f.StringSliceVar(&clock, "clock", nil, "NODE=SKEW[,drift=PPM]: shift the clock of mosixd on a node, such as n2=+3s or n2=+3s,drift=200ppm")
 	f.StringArrayVar(&o.Bind, "bind", nil, "program to add to PATH on the nodes (may be repeated)")

@@ -38,6 +38,19 @@ const (
 	TrustNone      = "none"
 )
 
+// Protect says whether a process survives the loss of its host.
+type Protect string
+
+// Values of Protect.
+const (
+	ProtectOn     Protect = "on"     // home keeps a copy; terminals and appended files get output at once
+	ProtectStrict Protect = "strict" // home keeps a copy, and all output waits for one
+	ProtectOff    Protect = "off"    // no copies: the process is lost with its host
+)
+
+// Valid reports whether p is one of the three values.
+func (p Protect) Valid() bool { return p == ProtectOn || p == ProtectStrict || p == ProtectOff }
+
 // Config is everything an administrator can set.
 type Config struct {
 	Name     string `toml:"name"`      // name of this node; default: the host name
@@ -71,12 +84,13 @@ type Config struct {
 	Lease      Duration `toml:"lease"`       // how long a running guest may go without contact with its home
 	MoveLease  Duration `toml:"move_lease"`  // lease of a guest during its move, until it has connected to its home
 	MaxFreeze  Duration `toml:"max_freeze"`  // how long a move may stop a process
+	Protect    Protect  `toml:"protect"`     // whether this node keeps copies of its processes that are away
+	CopyEvery  Duration `toml:"copy_every"`  // time between two copies of a guest here; 0: the budgets decide
 	LogLevel   string   `toml:"log_level"`   // debug, info, warn or error
 	FaultsFile string   `toml:"faults_file"` // file that arms fault points, for tests
 
-	// LeaveParents says that the parents of a process that leaves get no page of counts. Older agents
-	// refuse the key, so it is written only if it is set.
-	LeaveParents bool `toml:"leave_parents,omitempty"`
+	// LeaveParents says that the parents of a process that leaves get no page of counts.
+	LeaveParents bool `toml:"leave_parents"`
 }
 
 // Guests has the limits for guests of this node.
@@ -147,6 +161,7 @@ func Default() Config {
 		Name: name, StateDir: "/var/lib/mosix", RunDir: "/run/mosix", Port: Port, MDNS: true, Metrics: "127.0.0.1:9464", Page: "127.0.0.1:7953", Trust: TrustAdmitters,
 		Policy: "default", Period: Duration(time.Second), Lease: Duration(10 * time.Minute), MoveLease: Duration(10 * time.Second), MaxFreeze: Duration(500 * time.Millisecond),
 		IndexEvery: Duration(10 * time.Second), Rules: RulesPath, LogLevel: "info", Owner: "auto", OwnerIdle: Duration(5 * time.Minute), Cache: true, GuestNice: 19,
+		Protect: ProtectOn,
 	}
 }
 
@@ -224,6 +239,10 @@ func (c Config) Check() error {
 		return fmt.Errorf("lease = %s, move_lease = %s: want 1s <= move_lease <= lease", time.Duration(c.Lease), time.Duration(c.MoveLease))
 	case time.Duration(c.MaxFreeze) < 10*time.Millisecond:
 		return fmt.Errorf("max_freeze = %s: want at least 10ms", time.Duration(c.MaxFreeze))
+	case !c.Protect.Valid():
+		return fmt.Errorf("protect = %q: want on, strict or off", c.Protect)
+	case c.CopyEvery != 0 && time.Duration(c.CopyEvery) < 10*time.Millisecond:
+		return fmt.Errorf("copy_every = %s: want at least 10ms, or 0s to let mosix decide", time.Duration(c.CopyEvery))
 	case !(c.CPUs >= 0): // written this way to refuse NaN too
 		return fmt.Errorf("cpus = %g: want a number of processors, or 0 for all", c.CPUs)
 	case slices.ContainsFunc([]Bytes{c.Memory, c.Guests.Memory, c.Guests.Home.Memory, c.Guests.User.Memory}, func(b Bytes) bool { return b > 0 && b < leastMemory }):

@@ -72,6 +72,8 @@ clock_drift = 200
 lease = "1h"
 move_lease = "5s"
 max_freeze = "2s"
+protect = "strict"
+copy_every = "50ms"
 log_level = "debug"
 faults_file = "/run/faults"
 [guests]
@@ -87,13 +89,14 @@ cpus = 1
 		Page: "[::1]:80", Trust: TrustAll, GuestNice: 5, Shared: []string{"/data"}, Policy: "none", Period: Duration(250 * time.Millisecond), CPUs: 1.5, Memory: 512 << 20, Cgroup: []string{"/sys/fs/cgroup/mosix"},
 		Tags: []string{"lab", "fast"}, Indices: "/usr/local/bin/indices", IndexEvery: Duration(5 * time.Second), Rules: "/rules.toml",
 		Guests: Guests{Limits: Limits{8, 4 << 30, 2.5}, Home: Limits{Most: 4}, User: Limits{CPUs: 1}},
-		Owner:  "none", OwnerIdle: Duration(90 * time.Second), ClockSkew: Duration(-3 * time.Second), ClockDrift: 200, Lease: Duration(time.Hour), MoveLease: Duration(5 * time.Second), MaxFreeze: Duration(2 * time.Second), LogLevel: "debug", FaultsFile: "/run/faults", LeaveParents: true}
+		Owner:  "none", OwnerIdle: Duration(90 * time.Second), ClockSkew: Duration(-3 * time.Second), ClockDrift: 200, Lease: Duration(time.Hour), MoveLease: Duration(5 * time.Second), MaxFreeze: Duration(2 * time.Second), LogLevel: "debug", FaultsFile: "/run/faults", LeaveParents: true,
+		Protect: ProtectStrict, CopyEvery: Duration(50 * time.Millisecond)}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v, %v\nwant %+v", got, err, want)
 	}
 	// Fails when somebody adds a key: it must be added to this test too.
-	if v := reflect.ValueOf(want); v.NumField() != 33 {
-		t.Errorf("the configuration has %d keys, the test reads 33", v.NumField())
+	if v := reflect.ValueOf(want); v.NumField() != 35 {
+		t.Errorf("the configuration has %d keys, the test reads 35", v.NumField())
 	}
 	if got.ControlSocket() != "/run/n1/control.sock" {
 		t.Errorf("the control socket is %s", got.ControlSocket())
@@ -137,6 +140,8 @@ func TestRefused(t *testing.T) {
 		{`period = "-1s"`, `period = -1s`},
 		{`period = "soon"`, `line 2: period: "soon" is not a time`},
 		{`max_freeze = "1ms"`, `max_freeze = 1ms`},
+		{`protect = "yes"`, `protect = "yes": want on, strict or off`},
+		{`copy_every = "-1s"`, `copy_every = -1s`},
 		{`move_lease = "500ms"`, `move_lease = 500ms`},
 		{"lease = \"5s\"\nmove_lease = \"6s\"", `lease = 5s`},
 		{`cpus = -1.0`, `cpus = -1`},

@@ -17,6 +17,8 @@ const (
 	// the lease expired.
 	CauseLost     = "lost"
 	CauseShutdown = "shutdown" // an agent stops or a node is removed, so processes go home
+	// CauseTakeover says that the host was lost, and the process continued at home from its copy.
+	CauseTakeover = "takeover"
 )
 
 // Moves answers GET /v1/moves: the latest moves of processes whose home is this node, oldest first.
@@ -43,6 +45,8 @@ type Move struct {
 	Refusals    image.Refusals `json:"refusals"`
 	Error       string         `json:"error,omitempty"`
 	EndedUnixMS int64          `json:"ended_unix_ms"`
+	// RepeatedSeconds is the work since the last copy, which the process does again after a takeover.
+	RepeatedSeconds float64 `json:"repeated_seconds,omitempty"`
 }
 
 // Milliseconds converts d to milliseconds, the unit of the duration fields whose names end in MS.

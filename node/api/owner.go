@@ -56,6 +56,7 @@ const (
 	EventHost     = "host"     // a host of this node's processes went silent, or answers again
 	EventOwner    = "owner"    // commands such as block and expel, and the return of the owner
 	EventWrite    = "write"    // a process has ended before it got the error of a write
+	EventTakeover = "takeover" // a process has lost its host, and continues at home from its copy
 )
 
 // Events answers GET /v1/events?since=N: the events after event N, oldest first. An agent keeps at

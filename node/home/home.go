@@ -35,6 +35,7 @@ import (
 	"mosix/ferry"
 	"mosix/gossip/peer"
 	"mosix/homeproxy/shadow"
+	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/tick"
@@ -61,6 +62,8 @@ type Options struct {
 	// Kept reports whether a lock or a rule keeps a process at home.
 	Kept         func(id.Process) bool
 	LeaveParents bool // see config.Config
+	// Protect returns what the configuration and the rules ask for a process.
+	Protect func(id.Process) config.Protect
 
 	// Functions about other nodes:
 	Member   func(id.Node) peer.State                                 // "": unknown node

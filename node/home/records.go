@@ -62,6 +62,14 @@ type State struct {
 	Privileged bool          // it left with root's rights
 	CPU        time.Duration // total CPU time, as the host reports it
 	Traffic    wire.TrafficBody
+	Copy       Copy
+}
+
+// Copy describes the copy that home keeps of a process that is away.
+type Copy struct {
+	At     time.Time // when the copy was taken; zero: there is none
+	Strict bool      // all output waits for a copy
+	Why    string    // a sentence that says why there is none
 }
 
 // copyLocked returns the state of a process, except for the fields that away.mu guards.

@@ -55,6 +55,8 @@ type Options struct {
 	// Talk returns the time of a forwarded call of a guest, and how many seconds the guest waits
 	// for home per second of CPU time.
 	Talk func(id.Process) (call time.Duration, share float64)
+	// CopyEvery is the time between two copies of a protected guest; 0: the budgets decide.
+	CopyEvery time.Duration
 }
 
 // Host manages the guests of this node.

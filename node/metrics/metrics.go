@@ -102,6 +102,7 @@ type Metrics struct {
 	decisions *prometheus.CounterVec
 	owner     prometheus.Histogram
 	expelled  *prometheus.CounterVec
+	copies    copies
 }
 
 // Limits on the number of label values that arrive at run time. They keep a bug elsewhere from
@@ -116,8 +117,9 @@ const (
 func New(who Identity, snapshot func() Snapshot) *Metrics {
 	m := &Metrics{
 		registry: prometheus.NewRegistry(),
+		copies:   newCopies(),
 		moves: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "mosix_moves_total", Help: "Moves that have ended, by result (moved, refused, failed), direction (out, in, home, back) and cause (balancer, command, come-home, lost, owner, shutdown). lost: the process was killed, since its host did not answer.",
+			Name: "mosix_moves_total", Help: "Moves that have ended, by result (moved, refused, failed), direction (out, in, home, back) and cause (balancer, command, come-home, lost, owner, shutdown, takeover). lost: the process was killed, since its host did not answer.",
 		}, []string{"result", "direction", "cause"}),
 		freeze: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "mosix_move_freeze_seconds", Help: "Time for which a moved process ran nowhere.",
@@ -162,6 +164,7 @@ func New(who Identity, snapshot func() Snapshot) *Metrics {
 	m.registry.MustRegister(
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		m.moves, m.freeze, m.total, m.bytes, m.rounds, m.decisions, m.owner, m.expelled, calls, comeHomes, refusals,
+		m.copies.stop, m.copies.bytes, m.copies.takeovers, m.copies.repeated,
 		&nodeCollector{who, snapshot},
 	)
 	m.begin(who)
@@ -172,7 +175,7 @@ func New(who Identity, snapshot func() Snapshot) *Metrics {
 var (
 	results    = []string{api.ResultMoved, api.ResultRefused, api.ResultFailed}
 	directions = []string{Out, In, Home, Back}
-	causes     = []string{api.CauseBalancer, api.CauseCommand, api.CauseComeHome, api.CauseLost, api.CauseOwner, api.CauseShutdown}
+	causes     = []string{api.CauseBalancer, api.CauseCommand, api.CauseComeHome, api.CauseLost, api.CauseOwner, api.CauseShutdown, api.CauseTakeover}
 )
 
 // begin creates all series that are known in advance, with the value 0.

@@ -146,7 +146,7 @@ func TestNamesAreGoodNames(t *testing.T) {
 // Every user of the machine can read the port. Before you add a label to this list, think about
 // what it shows.
 func TestLabelsNameOnlyNodesAndClasses(t *testing.T) {
-	allowed := []string{"call", "cause", "direction", "node", "outcome", "result", "state", "version", "what"}
+	allowed := []string{"call", "cause", "direction", "node", "outcome", "kind", "result", "state", "version", "what"}
 	for name, f := range families(t, full()) {
 		if !strings.HasPrefix(name, "mosix_") {
 			continue

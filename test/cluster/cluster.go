@@ -6,6 +6,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -101,6 +102,7 @@ func Up(o lab.Options) (*Cluster, error) {
 		o.Name = fmt.Sprintf("test-%d", os.Getpid())
 	}
 	o.Mosixctl, o.Mosixd = filepath.Join(bin, "mosixctl"), filepath.Join(bin, "mosixd")
+	o.Protect = cmp.Or(o.Protect, os.Getenv("MOSIX_TEST_PROTECT"), string(config.ProtectOff))
 	configure := o.Configure
 	o.Configure = func(node id.Node, c *config.Config) {
 		c.FaultsFile = faults
