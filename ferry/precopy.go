@@ -54,6 +54,7 @@ func (m *source) round() (r migrator.Round, err error) {
 	if err != nil {
 		return r, err
 	}
+	r.Size = b.Bytes
 	done := make(chan error, 1)
 	go func() {
 		defer kern.OrdinaryPriority()()

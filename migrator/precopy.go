@@ -24,6 +24,7 @@ type Precopy struct {
 
 // Round is a round of precopy, or the part of it that is done.
 type Round struct {
+	Size    uint64        // memory that it has found to send
 	Bytes   uint64        // memory that it has sent, before compression
 	Took    time.Duration // time since its scan for written pages
 	Written uint64        // memory that the process has written in that time
@@ -127,11 +128,12 @@ func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
 		p.speed = max(p.speed, float64(now.Written-p.wrote)/p.run.Seconds())
 	}
 	p.run, p.wrote = 0, now.Written
-	// The process may write half as much as is sent. Until it is first stopped, it may also write
+	// The process may write half as much as is sent. Until it is first stopped, it has a lead: a
+	// large process writes during its long scan, in which nothing is sent. It may then also write
 	// what fits into the freeze with a margin.
 	room := float64(now.Bytes)/2 - float64(now.Written)
 	if !p.stopped {
-		room = max(room, 0.7*fits-float64(now.Written))
+		room = max(room+float64(now.Size)/16, 0.7*fits-float64(now.Written))
 	}
 	if room < 0 && stood < p.Budget/2 {
 		p.slows, p.stopped = true, true

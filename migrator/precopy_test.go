@@ -15,6 +15,7 @@ type writer struct {
 	writes      float64 // bytes per second
 	link, known float64 // true and expected bytes per second
 	trip        time.Duration
+	scan        time.Duration // at the start of the first round, in which nothing is sent
 }
 
 // copied is how the precopy of a writer has ended.
@@ -39,8 +40,8 @@ func (w writer) copy(must bool) (c copied) {
 		} else {
 			stood = max(stood, 1)
 		}
-		var now Round
-		for end := seconds(left/w.link) + w.trip; now.Took < end; {
+		now := Round{Size: uint64(left)}
+		for end := w.scan + seconds(left/w.link) + w.trip; now.Took < end; {
 			step, wait := p.Look(now, stood)
 			if step == GiveUp {
 				c.step = step
@@ -51,9 +52,10 @@ func (w writer) copy(must bool) (c copied) {
 				stood, now.Written = 0, uint64(min(w.hot, float64(now.Written)+w.writes*wait.Seconds()))
 			}
 			now.Took, c.took, c.longest = now.Took+wait, c.took+wait, max(c.longest, stood)
-			now.Bytes = uint64(min(left, w.link*now.Took.Seconds()))
+			now.Bytes = uint64(min(left, w.link*max(now.Took-w.scan, 0).Seconds()))
 		}
 		c.sent, left, p.Rounds = c.sent+left, float64(now.Written), append(p.Rounds, now)
+		w.scan = min(w.scan, 150*time.Millisecond) // later scans protect fewer pages
 	}
 }
 
@@ -75,6 +77,10 @@ func TestPrecopy(t *testing.T) {
 		if c := small.copy(must); c.step != Freeze || c.longest > 0 || c.sent > small.size+3*mib {
 			t.Errorf("a process with a small working set: %+v", c)
 		}
+	}
+	large := writer{size: 8192 * mib, hot: 8192 * mib, writes: 82 * mib, link: 200 * mib, known: 200 * mib, scan: 600 * time.Millisecond}
+	if c := large.copy(true); c.step != Freeze || c.longest > 0 || c.freeze > 500*time.Millisecond {
+		t.Errorf("a large process that writes slower than the link carries: %+v", c)
 	}
 	if step, _ := (&Precopy{}).Next(); step != Freeze {
 		t.Errorf("stop-and-copy begins with step %d", step)
