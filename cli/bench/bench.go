@@ -214,8 +214,11 @@ func (b *benchMove) start(ctx context.Context, size uint64) (*probe.Process, err
 	return p, nil
 }
 
-// leastGap is the shortest stall that counts as a gap. Shorter stalls are common on a busy machine.
-const leastGap = 500 * time.Microsecond
+// leastGap returns the shortest stall that counts as a gap. Shorter stalls are common on a busy
+// machine. A large program moves for longer, and has no room to record them all.
+func leastGap(size uint64) time.Duration {
+	return 500 * time.Microsecond * time.Duration(max(1, size/(2<<30)))
+}
 
 // watched moves the program while the program polls the clock to detect gaps. The argument pages is
 // the number of pages that it writes per second.
@@ -227,7 +230,7 @@ func (b *benchMove) watched(ctx context.Context, p *probe.Process, to, strategy 
 	ended := make(chan watch, 1)
 	began := time.Now()
 	go func() {
-		gaps, err := p.Watch(leastGap, size, pages)
+		gaps, err := p.Watch(leastGap(size), size, pages)
 		ended <- watch{gaps, err}
 	}()
 	select {
