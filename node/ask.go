@@ -46,9 +46,6 @@ type request struct {
 
 const maxRequest = 64 << 10
 
-// backHold is how long the balancer waits before it sends a process back to a previous host.
-const backHold = 2 * time.Minute
-
 // onControl answers one request of another agent.
 func (n *Node) onControl(c transport.Conn) {
 	defer c.Close()
@@ -105,15 +102,10 @@ func (n *Node) onControl(c transport.Conn) {
 	_ = c.SetDeadline(time.Time{})
 	var res api.MigrateResult
 	s, _ := n.home.State(q.Process)
-	fits, left := s.Where == c.Peer(), s.Left[q.To]
-	barred, soon := "", n.balance.births.endsSoon(q.Process, agent.ShortLife)
-	if fits {
-		barred = n.barredFrom(q.Process, q.To)
-	}
 	switch {
 	case q.Op != "pass-on":
 		res = api.MigrateResult{Result: api.ResultFailed, Error: fmt.Sprintf("%s does not know the request %q", n.name, q.Op)}
-	case !fits:
+	case s.Where != c.Peer():
 		res = api.MigrateResult{Result: api.ResultFailed, Error: fmt.Sprintf("%v is not a guest of %s", q.Process, c.Peer())}
 	case q.Explicit:
 		o := home.Order{To: q.To, Cause: api.CauseCommand, Asker: eligible.Asker{Root: true, AllowPrivileged: s.Privileged}}
@@ -122,16 +114,12 @@ func (n *Node) onControl(c transport.Conn) {
 		} else {
 			res = n.home.Move(n.ctx, q.Process, o)
 		}
-	case n.isLocked(q.Process):
-		res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "locked", Why: "The process is locked (mosixctl lock): the balancer does not move it."}}}
-	case barred != "":
-		res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "not-for-it", Why: fmt.Sprintf("The process may not run on %s: %s.", q.To, barred)}}}
-	case soon != "" && !q.Relief:
-		res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "nearly-done", Why: "The process does not move again: " + soon + "."}}}
-	case time.Since(left) < backHold && !q.Relief: // only home knows the earlier hosts of the process
-		res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "came-from-there", Why: fmt.Sprintf(
-			"The process left %s %.0f s ago; the balancer does not send it back within %.0f s.", q.To, time.Since(left).Seconds(), backHold.Seconds())}}}
 	default:
+		pass := agent.Pass{To: q.To, Relief: q.Relief, Barred: n.barredFrom(q.Process, q.To), EndsSoon: n.balance.births.endsSoon(q.Process, agent.ShortLife)}
+		if what, why := n.balance.standing(q.Process, s).Refuses(pass); what != "" {
+			res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: what, Why: why}}}
+			break
+		}
 		o := home.Order{To: q.To, Cause: api.CauseBalancer, Reason: q.Reason, Auto: true, Relief: q.Relief, Load: q.Load, Ready: q.Ready, CPUs: q.CPUs, Speed: q.Speed, Asker: eligible.Asker{Root: true}}
 		res = n.home.Move(n.ctx, q.Process, o)
 	}

@@ -1,9 +1,7 @@
 package node
 
 import (
-	"cmp"
 	"context"
-	"maps"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -257,53 +255,51 @@ func (b *balance) guestCandidate(t *host.Tenant, p sampler.Process) balancer.Can
 		Talk: talk.Share(b.n.links.To(who.Home)), Sends: talk.Sends, Waited: talk.Waited}
 }
 
+// standing returns what this home knows about its process p, whose state is s.
+func (b *balance) standing(p id.Process, s home.State) agent.Standing {
+	k := agent.Standing{Moving: s.Moving, Away: s.Where != "", Locked: b.n.isLocked(p), Called: time.Now().Before(s.LockedUntil), Stay: b.allStay()}
+	for node, at := range s.Left {
+		k.Left = append(k.Left, balancer.Departure{Node: node, Ago: time.Since(at)})
+	}
+	if !s.LastHome.IsZero() {
+		k.Talk = s.Talk
+	}
+	return k
+}
+
 // candidate describes a busy process of this home for the policy.
 func (b *balance) candidate(v *balancer.View, p sampler.Process) balancer.Candidate {
-	n := b.n
-	c := balancer.Candidate{Process: n.processOf(p), CPU: p.CPU, Ready: p.Ready,
-		ReadyLast: p.ReadyTasks, Bytes: p.RSS, Residency: p.Age}
-	n.mu.Lock()
-	stay := n.own.Stay
-	n.mu.Unlock()
-	s, _ := n.home.State(c.Process)
-	for node, at := range s.Left {
-		c.Left = append(c.Left, balancer.Departure{Node: node, Ago: time.Since(at)})
-	}
-	c.Written = s.Writes.Recent(time.Now())
-	waited := ""
+	who := b.n.processOf(p)
+	s, _ := b.n.home.State(who)
+	c := balancer.Candidate{Process: who, CPU: p.CPU, Ready: p.Ready, ReadyLast: p.ReadyTasks, Bytes: p.RSS, Residency: p.Age,
+		Written: s.Writes.Recent(time.Now())}
 	if !s.LastHome.IsZero() {
 		c.Residency = time.Since(s.LastHome)
-		c.Talk, waited = agent.Recall(s.Talk, c.Residency)
 	}
-	switch {
-	case s.Moving:
-		c.Unmovable = "it is being moved now"
-	case s.Where != "":
-		c.Unmovable = "it is away; the balancer of its host decides about it"
-	case n.isLocked(c.Process):
-		c.Unmovable = "it is locked (mosixctl lock)"
-	case time.Now().Before(s.LockedUntil):
-		c.Unmovable = "it came home for a system call, and the balancer leaves it here for a while"
-	case stay:
-		c.Unmovable = "the processes of this node stay at home (mosixctl stay)"
-	}
+	b.births.with(func(k *agent.Births) { c.Brief = k.IsBrief(who, time.Now()) })
+	var talk *agent.Talk
 	if s.Where == "" {
-		b.chatter(&c, v, p)
-		c.Unmovable = cmp.Or(c.Unmovable, waited)
+		talk = b.homeTalk(who, p)
 	}
-	b.births.with(func(k *agent.Births) { c.Brief = k.IsBrief(c.Process, time.Now()) })
-	if c.Unmovable == "" {
-		c.Unmovable = cmp.Or(b.eligible(c.Process, p), b.births.endsSoon(c.Process, agent.CPUDuringMove(p, b.costs())))
-	}
-	if slow := c.Barred; c.Unmovable == "" {
-		if c.Barred, c.Unmovable = n.barred(v, c.Process); c.Barred == nil {
-			c.Barred = slow
-		} else {
-			maps.Copy(c.Barred, slow)
-		}
-	}
+	b.standing(who, s).Describe(&c, v, talk, checks{b, v, who, p})
 	return c
 }
+
+// checks implements agent.Checks.
+type checks struct {
+	b   *balance
+	v   *balancer.View
+	who id.Process
+	p   sampler.Process
+}
+
+func (c checks) Unable() string { return c.b.eligible(c.who, c.p) }
+
+func (c checks) EndsSoon() string {
+	return c.b.births.endsSoon(c.who, agent.CPUDuringMove(c.p, c.b.costs()))
+}
+
+func (c checks) Rules() (map[id.Node]string, string) { return c.b.n.barred(c.v, c.who) }
 
 // eligible returns why the balancer may not move a process at home, or "". It caches the answer.
 func (b *balance) eligible(p id.Process, s sampler.Process) string {

@@ -221,7 +221,7 @@ const birthTime = 5 * time.Second
 // mosixctl stay is in force.
 func (b *balance) isBusy(p id.Process) bool {
 	s, _ := b.n.home.State(p)
-	return s.Where != "" || s.Moving || b.n.isLocked(p) || time.Now().Before(s.LockedUntil) || b.isLeaving(p) || b.allStay()
+	return b.standing(p, s).Held() != "" || b.isLeaving(p)
 }
 
 // allStay reports whether mosixctl stay keeps the processes of this node at home.

@@ -3,7 +3,6 @@ package node
 import (
 	"time"
 
-	"mosix/balancer"
 	"mosix/balancer/agent"
 	"mosix/internal/id"
 	"mosix/internal/procfs"
@@ -11,21 +10,23 @@ import (
 	"mosix/node/sampler"
 )
 
-// chatter measures the reads, writes and forks of a process at home, and adds them to c.
-func (b *balance) chatter(c *balancer.Candidate, v *balancer.View, s sampler.Process) {
+// homeTalk measures the reads, writes and forks of a process at home. It returns nil if the process has
+// ended, or if the kernel has no I/O accounting.
+func (b *balance) homeTalk(p id.Process, s sampler.Process) *agent.Talk {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	t := b.talks.Of(c.Process)
+	t := b.talks.Of(p)
 	if !t.Holds(s.CPU) {
 		b.mu.Unlock()
 		io, err := procfs.Default.IO(s.PID)
 		b.mu.Lock()
 		if err != nil {
-			return // the process has ended, or the kernel has no I/O accounting
+			return nil
 		}
 		t.Look(agent.Traffic{Calls: io.Calls, Bytes: io.Bytes, Forks: uint64(s.Children)}, s.CPU, now())
 	}
-	t.Describe(c, v)
+	copied := *t
+	return &copied
 }
 
 // guestTalk measures the traffic of a guest that has used so much CPU time here.
