@@ -176,7 +176,7 @@ func (c *cluster) take(n *node, offers []balancer.Move) {
 			n.agent.Cancel(p)
 			return
 		}
-		c.transfer(j, n, from.agent.Start(m, from.clock()), func(bool) {})
+		c.carryOut(j, n, from.agent.Start(m, from.clock()), m.Offer)
 	}, func() { n.agent.Cancel(p) })
 }
 
@@ -281,29 +281,30 @@ func (c *cluster) view(n *node, period time.Duration) balancer.View {
 		if period > 0 {
 			k.ReadyLast = math.Min(1, float64(here)/float64(period))
 		}
-		for _, d := range j.gone {
-			k.Left = append(k.Left, balancer.Departure{Node: d.from.name, Ago: c.now - d.at})
-		}
-		if n.nursery != nil {
-			n.nursery.describe(&k, v.Costs)
-		}
-		if c.conf.Calls > 0 {
-			c.describeCalls(&k, &v, j)
-		}
+		c.describe(&k, &v, j)
 		v.Processes = append(v.Processes, k)
 	}
 	return v
 }
 
-// describeCalls measures the calls of j as its agent would, and adds them to its candidate k.
-func (c *cluster) describeCalls(k *balancer.Candidate, v *balancer.View, j *job) {
-	work := k.CPU.Seconds()
-	j.talk.Look(agent.Traffic{Calls: uint64(c.conf.Calls * work), Waited: time.Duration(j.waits * work * 1e9)}, k.CPU, c.now)
-	if j.at == j.home {
-		j.talk.Describe(k, v)
-	} else {
-		k.Talk, k.Sends, k.Waited = j.talk.Share(balancer.Link{}), j.talk.Sends, j.talk.Waited
+// describe measures the calls of j as its agent would, and completes its candidate k.
+func (c *cluster) describe(k *balancer.Candidate, v *balancer.View, j *job) {
+	var talk *agent.Talk
+	if work := k.CPU.Seconds(); c.conf.Calls > 0 {
+		talk = &j.talk
+		talk.Look(agent.Traffic{Calls: uint64(c.conf.Calls * work), Waited: time.Duration(j.waits * work * 1e9)}, k.CPU, c.now)
 	}
+	if j.at != j.home { // a host knows only that its guest has left home
+		k.Left = []balancer.Departure{{Node: j.home.name, Ago: k.Residency}}
+		if talk != nil {
+			k.Talk, k.Sends, k.Waited = talk.Share(balancer.Link{}), talk.Sends, talk.Waited
+		}
+		return
+	}
+	if s := j.home.nursery; s != nil {
+		k.Brief = s.births.IsBrief(j.id, s.now())
+	}
+	c.standing(j).Describe(k, v, talk, checks{j.home, k})
 }
 
 // others returns n's view of the other nodes. The next call overwrites the result; that is safe
@@ -345,7 +346,7 @@ func (c *cluster) offer(n *node, m balancer.Move) {
 		case j == nil: // the job ended while the offer was pending
 			x.Outcome = balancer.Failed
 		default:
-			c.transfer(j, c.byName[keep], x, func(bool) {})
+			c.carryOut(j, c.byName[keep], x, m.Offer)
 			return
 		}
 		n.agent.End(x, n.clock(), 0, 0)

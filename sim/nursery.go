@@ -97,9 +97,3 @@ func (s *nursery) place(y agent.Young, told []balancer.Told) {
 		}
 	}
 }
-
-// describe adds what the history of the program says about a candidate.
-func (s *nursery) describe(k *balancer.Candidate, costs balancer.Costs) {
-	k.Brief = s.births.IsBrief(k.Process, s.now())
-	k.Unmovable = s.births.EndsSoon(k.Process, agent.CPUDuringMove(load.Process{CPU: k.CPU, Ready: k.Ready, RSS: k.Bytes}, costs))
-}
