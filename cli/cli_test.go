@@ -61,6 +61,7 @@ func TestWhatPeopleAndProgramsSee(t *testing.T) {
 		{name: "owner-json", args: []string{"owner", "--json"}, width: 80},
 		{name: "block", args: []string{"block"}},
 		{name: "expel", args: []string{"expel"}, code: console.ExitFailed},
+		{name: "evacuate", args: []string{"evacuate"}, code: console.ExitFailed},
 		{name: "setspeed-bad", args: []string{"setspeed", "fast"}, code: console.ExitUsage},
 		{name: "owner-bad", args: []string{"owner", "maybe"}, code: console.ExitUsage},
 		{name: "events", args: []string{"events"}},
@@ -81,7 +82,7 @@ func TestWhatPeopleAndProgramsSee(t *testing.T) {
 	} {
 		socket := clitest.Serve(t, &clitest.Agent{Results: []api.MigrateResult{tc.result}})
 		code, stdout, stderr := mosixctl(socket, tc.width, tc.args...)
-		if (tc.name == "block" || tc.name == "expel") && os.Geteuid() != 0 {
+		if (tc.name == "block" || tc.name == "expel" || tc.name == "evacuate") && os.Geteuid() != 0 {
 			tc.name, tc.code = tc.name+"-user", console.ExitFailed
 		}
 		if code != tc.code {

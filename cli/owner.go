@@ -29,12 +29,13 @@ func (a *app) ownerCommands() []*cobra.Command {
 	}
 	all := []*cobra.Command{
 		simple("block", api.OpBlock, "Take no guests", "Take no new guests, also after a restart. Guests that are here stay; mosixctl expel sends them home. Root only."),
-		simple("unblock", api.OpUnblock, "Take guests again", "Undo mosixctl block: take guests again. Root only."),
+		simple("unblock", api.OpUnblock, "Take guests again", "Undo mosixctl block or mosixctl evacuate: take guests again. Root only."),
 		simple("expel", api.OpExpel, "Send all guests home", `Send all guests to their homes, eight at a time, and wait until they are gone. Their homes may move
 them again, also back to this node; mosixctl block prevents that. After Ctrl-C, guests that have
 not started to move stay here. Root only.`),
 		simple("bring", api.OpBring, "Bring all processes of this node home", `Bring all processes of this node home, eight at a time, and wait until they are here. After Ctrl-C,
 processes that have not started to move stay where they are. Root only.`),
+		a.evacuateCommand(),
 		simple("stay", api.OpStay, "Keep the balancer from sending this node's processes away", "Keep the balancer from sending this node's processes away, also after a restart. Users still can, with mosixctl migrate. Root only."),
 		simple("nostay", api.OpNoStay, "Let the balancer send this node's processes away again", "Undo mosixctl stay: the balancer may send this node's processes away again. Root only."),
 		lock("lock", api.OpLock, "Keep the balancer from moving a process and its later children"),
@@ -109,7 +110,7 @@ func printOwner(w io.Writer, op string, st api.OwnerState) {
 		fmt.Fprintf(w, "%s stays: %s\n", id.Process{Home: x.Home, PID: x.PID}, console.Printable(x.Why))
 	}
 	switch op {
-	case api.OpExpel, api.OpBring:
+	case api.OpExpel, api.OpBring, api.OpEvacuate:
 		fmt.Fprintf(w, "%s moved in %.1f s\n", console.Count(st.Moved, "process"), st.TookMS/1000)
 	case api.OpShow:
 		says := map[bool]string{true: "yes", false: "no"}

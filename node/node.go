@@ -28,6 +28,7 @@ import (
 	"net"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -95,6 +96,8 @@ type Node struct {
 	balance balance
 	link    link
 	links   links
+
+	arriving atomic.Int32 // incoming moves of guests
 
 	crew    sync.Mutex
 	stopped bool // spawn starts no more goroutines
@@ -320,6 +323,8 @@ func (n *Node) onMove(c transport.Conn) {
 		}
 		return
 	}
+	n.arriving.Add(1)
+	defer n.arriving.Add(-1)
 	n.host.Receive(c.Peer(), s, offer, n.admit(c.Peer(), transport.Late(c)))
 }
 

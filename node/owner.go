@@ -8,8 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"sync"
 	"time"
 
 	"mosix/balancer"
@@ -19,8 +17,6 @@ import (
 	"mosix/internal/procfs"
 	"mosix/node/api"
 	"mosix/node/control"
-	"mosix/node/home"
-	"mosix/node/host"
 	"mosix/node/sampler"
 )
 
@@ -30,6 +26,22 @@ type wishes struct {
 	Blocked bool   `json:"blocked"`
 	Stay    bool   `json:"stay"`
 	Owner   string `json:"owner"` // api.OpHere, api.OpGone or api.OpAuto
+	// Evacuated says that only mosixctl evacuate has set Stay, so mosixctl unblock ends it.
+	Evacuated bool `json:"evacuated,omitempty"`
+}
+
+// apply changes Blocked and Stay as the command op demands.
+func (w *wishes) apply(op string) {
+	switch op {
+	case api.OpBlock:
+		w.Blocked = true
+	case api.OpUnblock:
+		w.Blocked, w.Stay, w.Evacuated = false, w.Stay && !w.Evacuated, false
+	case api.OpStay, api.OpNoStay:
+		w.Stay, w.Evacuated = op == api.OpStay, false
+	case api.OpEvacuate:
+		w.Blocked, w.Stay, w.Evacuated = true, true, w.Evacuated || !w.Stay
+	}
 }
 
 // ownership holds the settings of the node's owner, and whether the owner is at the machine.
@@ -126,10 +138,10 @@ func (n *Node) Owner(ctx context.Context, asker control.Asker, req api.OwnerRequ
 	var err error
 	switch req.Op {
 	case api.OpShow:
-	case api.OpBlock, api.OpUnblock:
-		err = n.order(func(w *wishes) { w.Blocked = req.Op == api.OpBlock })
-	case api.OpStay, api.OpNoStay:
-		err = n.order(func(w *wishes) { w.Stay = req.Op == api.OpStay })
+	case api.OpBlock, api.OpUnblock, api.OpStay, api.OpNoStay:
+		err = n.order(func(w *wishes) { w.apply(req.Op) })
+	case api.OpEvacuate:
+		moved, left, err = n.evacuate(ctx)
 	case api.OpHere, api.OpGone, api.OpAuto:
 		if err = n.order(func(w *wishes) { w.Owner = req.Op }); err == nil {
 			n.lookForOwner()
@@ -139,10 +151,10 @@ func (n *Node) Owner(ctx context.Context, asker control.Asker, req api.OwnerRequ
 	case api.OpLock, api.OpUnlock:
 		err = n.pin(asker, req.PID, req.Op == api.OpLock)
 	case api.OpExpel:
-		moved, left = n.expel(ctx, api.CauseCommand, tripsAtOnce, "")
+		moved, left = n.expel(ctx, api.CauseCommand, "")
 	case api.OpBring:
 		patient, cancel := n.flow.patient(ctx, time.Minute, looksFlow, nil)
-		moved, left = n.bring(patient, api.CauseCommand, tripsAtOnce, "")
+		moved, left = n.bring(patient, api.CauseCommand, "")
 		cancel()
 	default:
 		err = fmt.Errorf("op %q: %w", req.Op, control.ErrInvalid)
@@ -164,6 +176,9 @@ func (n *Node) Owner(ctx context.Context, asker control.Asker, req api.OwnerRequ
 	}
 	st := n.ownerState()
 	st.Moved, st.Left, st.TookMS = moved, left, api.Milliseconds(time.Since(t0))
+	if req.Op == api.OpEvacuate {
+		st.Jobs = n.jobs(asker)
+	}
 	return st, nil
 }
 
@@ -247,55 +262,6 @@ func (n *Node) watchLocks() {
 	}
 }
 
-// trips calls trip for each element of all, with at most atOnce concurrent calls, and waits for
-// them. It starts no more calls after ctx has ended.
-func trips[T any](ctx context.Context, all []T, atOnce int, name func(T) id.Process, trip func(context.Context, T) error) (moved int, left []api.Left) {
-	var mu sync.Mutex // guards moved and left
-	var wg sync.WaitGroup
-	room := make(chan struct{}, max(atOnce, 1))
-	for _, x := range all {
-		wg.Go(func() {
-			room <- struct{}{}
-			defer func() { <-room }()
-			err := context.Cause(ctx)
-			if err == nil {
-				err = trip(ctx, x)
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			if err == nil {
-				moved++
-				return
-			}
-			left = append(left, api.Left{PID: name(x).PID, Home: name(x).Home, Why: err.Error()})
-		})
-	}
-	wg.Wait()
-	return moved, left
-}
-
-// tripsAtOnce is how many concurrent moves a command makes. More moves would only compete for the
-// network.
-const tripsAtOnce = 8
-
-// expel sends guests home, atOnce at a time, and waits until they have left. The last argument
-// selects the guests of one home; "" selects all guests.
-func (n *Node) expel(ctx context.Context, cause string, atOnce int, of id.Node) (moved int, left []api.Left) {
-	guests := slices.DeleteFunc(n.host.Guests(), func(t *host.Tenant) bool { return of != "" && t.Guest.Process.Home != of })
-	return trips(ctx, guests, atOnce, func(t *host.Tenant) id.Process { return t.Guest.Process }, func(ctx context.Context, t *host.Tenant) error {
-		return t.RetrySendHome(ctx, cause)
-	})
-}
-
-// bring recalls the processes of this home from their hosts, atOnce at a time, and waits for them
-// until ctx ends. The last argument selects one host; "" selects all hosts.
-func (n *Node) bring(ctx context.Context, cause string, atOnce int, from id.Node) (moved int, left []api.Left) {
-	away := slices.DeleteFunc(n.home.All(), func(s home.State) bool { return s.Where == "" || from != "" && s.Where != from })
-	return trips(ctx, away, atOnce, func(s home.State) id.Process { return s.Process }, func(ctx context.Context, s home.State) error {
-		return n.home.Recall(ctx, s.Process, cause)
-	})
-}
-
 // watchOwner sends guests home when the owner comes back to the machine.
 func (n *Node) watchOwner() {
 	if n.machine != nil {
@@ -320,7 +286,7 @@ func (n *Node) watchOwner() {
 		t0 := time.Now()
 		n.host.Idle(true)
 		ctx, cancel := context.WithTimeout(n.ctx, expelTime)
-		moved, left := n.expel(ctx, api.CauseOwner, tripsAtOnce, "")
+		moved, left := n.expel(ctx, api.CauseOwner, "")
 		cancel()
 		back.add(t0, time.Now(), moved, len(left), n.met.OwnerReturned)
 		n.event(api.Event{Kind: api.EventOwner, Text: fmt.Sprintf("the owner is back: %d guests went in %.2f s, %d are left", moved, time.Since(t0).Seconds(), len(left))})

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"strings"
 	"testing"
 	"time"
 
@@ -77,5 +78,21 @@ func TestComeback(t *testing.T) {
 	c.end(report)
 	if want := []string{"3 0 11s", "0 1 1s"}; !slices.Equal(got, want) {
 		t.Errorf("reported %q, want %q", got, want)
+	}
+}
+
+// TestUnblockUndoesEvacuate: unblock ends the stay of evacuate, but not one that the owner has ordered.
+func TestUnblockUndoesEvacuate(t *testing.T) {
+	for ops, stay := range map[string]bool{
+		"evacuate unblock": false, "evacuate evacuate unblock": false, "evacuate block unblock": false,
+		"stay evacuate unblock": true, "evacuate stay unblock": true, "evacuate unblock stay unblock": true,
+	} {
+		var w wishes
+		for op := range strings.FieldsSeq(ops) {
+			w.apply(op)
+		}
+		if w != (wishes{Stay: stay}) {
+			t.Errorf("%s: %+v", ops, w)
+		}
 	}
 }

@@ -99,8 +99,8 @@ func (n *Node) onRemoved(r identity.Removal) {
 	ctx, cancel := context.WithTimeout(n.ctx, removalGrace)
 	defer cancel()
 	var wg sync.WaitGroup
-	wg.Go(func() { n.expel(ctx, api.CauseShutdown, tripsAtOnce, node) })
-	wg.Go(func() { n.bring(ctx, api.CauseShutdown, tripsAtOnce, node) })
+	wg.Go(func() { n.expel(ctx, api.CauseShutdown, node) })
+	wg.Go(func() { n.bring(ctx, api.CauseShutdown, node) })
 	wg.Wait()
 	if r.Name != n.name {
 		<-ctx.Done() // during removalGrace the removed node may still ask for results

@@ -96,20 +96,19 @@ func (n *Node) shutdown() {
 	n.mu.Lock()
 	n.closing = true
 	n.mu.Unlock()
-	const all = 1 << 10
 	ctx, cancel := n.flow.patient(n.ctx, stillFor, looksFlow, func() {
 		n.toSystemd(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\nSTATUS=guests and own processes go home", extension.Microseconds()))
 	})
 	defer cancel()
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		_, left := n.expel(context.WithoutCancel(ctx), api.CauseShutdown, all, "")
+		_, left := trips(ctx, allAtOnce, n.allGuests, guestName, departure(api.CauseShutdown))
 		for _, x := range left {
 			n.log.Warn("cannot send a guest home before the agent ends; its system calls wait for the next agent", "process", id.Process{Home: x.Home, PID: x.PID}, "err", x.Why)
 		}
 	})
 	wg.Go(func() {
-		_, left := n.bring(ctx, api.CauseShutdown, all, "")
+		_, left := trips(ctx, allAtOnce, n.allAway, ownName, n.recall(api.CauseShutdown))
 		for _, x := range left {
 			n.log.Warn("cannot bring a process home before the agent ends; the next agent adopts it", "process", id.Process{Home: x.Home, PID: x.PID}, "err", x.Why)
 		}

@@ -10,6 +10,7 @@ const (
 	OpNoStay   = "nostay"   // the balancer may send this node's processes away again
 	OpExpel    = "expel"    // send all guests home, and return when they have gone
 	OpBring    = "bring"    // bring all of this node's processes home, and return when they are here
+	OpEvacuate = "evacuate" // OpBlock, OpExpel and OpBring; also OpStay, until OpUnblock
 	OpLock     = "lock"     // the balancer leaves process PID and its later children where they are
 	OpUnlock   = "unlock"   // the balancer may move process PID again
 	OpSetSpeed = "setspeed" // set the processor speed: 1 is standard, 0 selects the measured speed
@@ -37,9 +38,12 @@ type OwnerState struct {
 	Why     string  `json:"why"`     // why the owner counts as present or absent
 	Guests  int     `json:"guests"`  // number of guests on this node
 	Away    int     `json:"away"`    // processes of this node on other nodes
-	Moved   int     `json:"moved"`   // processes moved by this OpExpel or OpBring
-	Left    []Left  `json:"left"`    // processes that expel or bring could not move
+	Moved   int     `json:"moved"`   // processes moved by this OpExpel, OpBring or OpEvacuate
+	Left    []Left  `json:"left"`    // processes that the command could not move
 	TookMS  float64 `json:"took_ms"`
+	// Jobs answers OpEvacuate. It lists what a reboot would end: the processes of this node that have
+	// moved or have computed for a while.
+	Jobs []Process `json:"jobs,omitzero"`
 }
 
 // Left is a process that could not be moved.

@@ -48,7 +48,7 @@ func (s *Server) owner(w http.ResponseWriter, r *http.Request) (int, any) {
 	}
 	switch req.Op {
 	case api.OpShow, api.OpLock, api.OpUnlock: // the backend checks that the process belongs to the asker
-	case api.OpBlock, api.OpUnblock, api.OpStay, api.OpNoStay, api.OpExpel, api.OpBring, api.OpSetSpeed, api.OpHere, api.OpGone, api.OpAuto:
+	case api.OpBlock, api.OpUnblock, api.OpStay, api.OpNoStay, api.OpExpel, api.OpBring, api.OpEvacuate, api.OpSetSpeed, api.OpHere, api.OpGone, api.OpAuto:
 		if !AskerOf(r).Root() {
 			return fail(http.StatusForbidden, fmt.Errorf("%s: %w: only root may change the owner's settings of this node", req.Op, ErrForbidden))
 		}

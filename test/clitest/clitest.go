@@ -120,7 +120,11 @@ func (a *Agent) Explain(_ context.Context, _ control.Asker, pid id.HomePID, _ id
 
 func (a *Agent) Owner(_ context.Context, _ control.Asker, req api.OwnerRequest) (api.OwnerState, error) {
 	st := api.OwnerState{Node: "n1", Blocked: true, Speed: 1.5, Owner: api.OpAuto, Present: true, Why: "anna has an active session on seat0", Guests: 2, Away: 1}
-	if req.Op == api.OpExpel {
+	if req.Op == api.OpEvacuate {
+		rows, _ := a.Processes(context.Background(), control.Asker{}, true)
+		st.Guests, st.Jobs = 1, []api.Process{rows[0].Process}
+	}
+	if req.Op == api.OpExpel || req.Op == api.OpEvacuate {
 		st.Moved, st.TookMS, st.Left = 2, 1234, []api.Left{{PID: 88, Home: "n3", Why: "n3 is out of reach"}}
 	}
 	return st, a.Err
