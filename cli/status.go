@@ -24,8 +24,8 @@ LOAD is the number of processes that run or wait for a processor, per unit of ca
 age of this information; for a node that left or died, the time since then.
 
 STATE also shows why a node takes no guests: "blocked" (mosixctl block), "owner" (its owner is at
-the machine) or "closed" (it is shutting down). "stays" means that the balancer sends none of its
-processes away (mosixctl stay).
+the machine), "battery" (it runs on battery), "asleep", or "closed" (it is shutting down). "stays"
+means that the balancer sends none of its processes away (mosixctl stay).
 
 Below the table are the links from this node, as far as it has measured them: bandwidth and round
 trip. Then come nodes with another processor or kernel, and what that means for moves.`,
@@ -71,14 +71,8 @@ func (a *app) printStatus(st api.Status) error {
 
 // nodeState returns the state of a node with the settings of its owner, such as "alive,blocked".
 func nodeState(n api.Node) string {
-	words := []string{n.State}
-	if n.Blocked {
-		words = append(words, "blocked")
-	}
-	if n.OwnerPresent {
-		words = append(words, "owner")
-	}
-	if n.TakesNoGuests && !n.Blocked && !n.OwnerPresent { // the node is shutting down, or runs an older mosixd that gives no reason
+	words := append([]string{n.State}, n.WhyClosed()...)
+	if n.TakesNoGuests && len(words) == 1 { // the node is shutting down, or runs an older mosixd that gives no reason
 		words = append(words, "closed")
 	}
 	if n.Stay {

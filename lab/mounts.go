@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"mosix/internal/power"
 )
 
 // searchPath is PATH on a node: the directory of the lab, then the standard directories.
@@ -30,6 +32,7 @@ var private = []struct {
 	{"/dev/shm", 0o1777, false},
 	{"/home", 0o755, true},
 	{"/run", 0o755, true},
+	{power.Supplies, 0o755, false}, // a node takes guests even if this machine runs on battery
 }
 
 // makeMounts makes the mounts of a node, in the mount namespace of its init. The new mounts hide

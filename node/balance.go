@@ -213,7 +213,7 @@ func (b *balance) nodes() balancer.View {
 		if unfit == api.NodeAlive {
 			unfit = ""
 		}
-		nodes = append(nodes, agent.Known(&e, unfit))
+		nodes = append(nodes, known(&e, unfit))
 	}
 	n.links.price(nodes)
 	b.recount()

@@ -16,6 +16,7 @@ import (
 	"mosix/balancer/agent"
 	"mosix/internal/id"
 	"mosix/internal/kern"
+	"mosix/internal/power"
 	"mosix/internal/procfs"
 	"mosix/migrator/eligible"
 	"mosix/node/home"
@@ -224,11 +225,11 @@ func (b *balance) isBusy(p id.Process) bool {
 	return b.standing(p, s).Held() != "" || b.isLeaving(p)
 }
 
-// allStay reports whether mosixctl stay keeps the processes of this node at home.
+// allStay reports whether mosixctl stay, or a coming sleep or shutdown, keeps the processes of this node at home.
 func (b *balance) allStay() bool {
 	b.n.mu.Lock()
 	defer b.n.mu.Unlock()
-	return b.n.own.Stay
+	return b.n.own.Stay || b.n.supply.halt != power.None
 }
 
 // stays returns the reason why a young process stays at home, or "". It fills in y.Birth.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"mosix/ferry"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/node/api"
@@ -30,7 +31,7 @@ const (
 // trips calls trip once for each process that list returns, with at most atOnce concurrent calls. The
 // list may grow: a guest may fork, and a move may have begun before the node was closed. So list also
 // says whether more processes are on their way. trips returns when all calls have ended, and either no
-// process is on its way or ctx has ended.
+// process is on its way or ctx has ended. It starts no call after ctx has ended.
 func trips[T any](ctx context.Context, atOnce int, list func() (all []T, more bool), name func(T) id.Process, trip func(context.Context, T) error) (moved int, left []api.Left) {
 	var mu sync.Mutex // guards moved and left
 	var wg sync.WaitGroup
@@ -49,7 +50,10 @@ func trips[T any](ctx context.Context, atOnce int, list func() (all []T, more bo
 			wg.Go(func() {
 				room <- struct{}{}
 				defer func() { <-room }()
-				err := trip(ctx, x)
+				err := context.Cause(ctx)
+				if err == nil {
+					err = trip(ctx, x)
+				}
 				mu.Lock()
 				defer mu.Unlock()
 				if err == nil {
@@ -69,14 +73,9 @@ func trips[T any](ctx context.Context, atOnce int, list func() (all []T, more bo
 func guestName(t *host.Tenant) id.Process { return t.Guest.Process }
 func ownName(s home.State) id.Process     { return s.Process }
 
-// departure returns a function for trips that sends a guest home while it computes, unless ctx has ended.
+// departure returns a function for trips that sends a guest home while it computes.
 func departure(cause string) func(context.Context, *host.Tenant) error {
-	return func(ctx context.Context, t *host.Tenant) error {
-		if err := context.Cause(ctx); err != nil {
-			return err
-		}
-		return t.RetrySendHome(ctx, cause)
-	}
+	return func(ctx context.Context, t *host.Tenant) error { return t.RetrySendHome(ctx, cause) }
 }
 
 // recall returns a function for trips that brings a process of this home back.
@@ -98,13 +97,28 @@ func (n *Node) bring(ctx context.Context, cause string, from id.Node) (moved int
 	return trips(ctx, tripsAtOnce, func() ([]home.State, bool) { return away, false }, ownName, n.recall(cause))
 }
 
-// allGuests lists the guests for trips, and reports whether more are arriving. It lists none once
-// the node takes guests again.
+// receive handles the move of a guest to this node, and lets allGuests see it.
+func (n *Node) receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit ferry.Admit) {
+	n.arriving.Store(s, false)
+	defer n.arriving.Delete(s)
+	n.host.Receive(from, s, offer, func(o ferry.Offer) (image.Refusals, func(bool)) {
+		rs, landed := admit(o)
+		n.arriving.Store(s, len(rs) == 0)
+		return rs, landed
+	})
+}
+
+// allGuests lists the guests for trips. It cancels the moves of further guests, and reports whether any
+// is still under way. It does nothing if the node takes guests again.
 func (n *Node) allGuests() (all []*host.Tenant, more bool) {
 	if what, _ := n.closed(); what == "" {
 		return nil, false
 	}
-	more = n.arriving.Load() > 0 // read first: a guest is listed before its move ends
+	for s, accepted := range n.arriving.Range { // first, because a guest is listed before its move ends
+		if more = true; accepted.(bool) {
+			s.(*ferry.Stream).CallOff()
+		}
+	}
 	return n.host.Guests(), more
 }
 
@@ -118,6 +132,14 @@ func (n *Node) allAway() (away []home.State, more bool) {
 		}
 	}
 	return away, more
+}
+
+// yield makes all guests stop computing at once, and waits until they have left. When ctx ends, the homes
+// of protected guests continue from their copies.
+func (n *Node) yield(ctx context.Context, cause string) (moved int, left []api.Left) {
+	return trips(n.ctx, allAtOnce, n.allGuests, guestName, func(_ context.Context, t *host.Tenant) error {
+		return t.RetrySendHome(ctx, cause)
+	})
 }
 
 // evacuate blocks this node, sends its guests home and brings its own processes home. It waits for as

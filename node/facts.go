@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -39,7 +40,7 @@ func (n *Node) facts(ctx context.Context, age time.Duration) (known []require.No
 	known = []require.Node{{Name: string(n.name), Numbers: numbers(v.Self, self.Guests, self.Away)}}
 	own := n.describeTarget()
 	targets := []*eligible.Target{&own}
-	alive := slices.DeleteFunc(slices.Clone(v.Nodes), func(x balancer.Node) bool { return x.Unfit != "" && x.Unfit != agent.Closed })
+	alive := slices.DeleteFunc(slices.Clone(v.Nodes), func(x balancer.Node) bool { return x.Unfit != "" && !strings.HasPrefix(x.Unfit, agent.Closed) })
 	told := make([]*eligible.Target, len(alive))
 	var wg sync.WaitGroup
 	for i, x := range alive {

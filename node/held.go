@@ -7,10 +7,12 @@ import (
 	"strings"
 	"time"
 
+	"mosix/balancer"
 	"mosix/balancer/agent"
 	"mosix/gossip"
 	"mosix/internal/id"
 	"mosix/internal/image"
+	"mosix/internal/power"
 	"mosix/node/api"
 	"mosix/node/control"
 )
@@ -87,6 +89,8 @@ const (
 	capBlocked = 2 << iota // mosixctl block: the node takes no guests
 	capStays               // mosixctl stay: the node's processes stay at home
 	capOwner               // the node's owner is at the machine
+	capBattery             // the machine runs on battery
+	capAsleep              // the machine sleeps, or is about to
 )
 
 // entry returns the load entry of this node for gossip.
@@ -94,7 +98,8 @@ func (n *Node) entry() gossip.Entry {
 	e := n.balance.entry()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for bit, set := range map[uint64]bool{capBlocked: n.own.Blocked, capStays: n.own.Stay, capOwner: n.own.present} {
+	for bit, set := range map[uint64]bool{capBlocked: n.own.Blocked, capStays: n.own.Stay, capOwner: n.own.present,
+		capBattery: n.supply.battery, capAsleep: n.supply.halt == power.Sleep} {
 		if set {
 			e.Caps |= bit
 		}
@@ -104,5 +109,15 @@ func (n *Node) entry() gossip.Entry {
 
 // wishesOf decodes the bits of gossip.Entry.Caps for mosixctl status.
 func wishesOf(caps uint64) api.NodeWishes {
-	return api.NodeWishes{TakesNoGuests: caps&agent.NoGuests != 0, Blocked: caps&capBlocked != 0, Stay: caps&capStays != 0, OwnerPresent: caps&capOwner != 0}
+	return api.NodeWishes{TakesNoGuests: caps&agent.NoGuests != 0, Blocked: caps&capBlocked != 0, Stay: caps&capStays != 0, OwnerPresent: caps&capOwner != 0,
+		OnBattery: caps&capBattery != 0, Asleep: caps&capAsleep != 0}
+}
+
+// known converts the gossip entry of another node for the policy, and adds why it takes no guests.
+func known(e *gossip.Entry, unfit string) balancer.Node {
+	x := agent.Known(e, unfit)
+	if why := wishesOf(e.Caps).WhyClosed(); x.Unfit == agent.Closed && len(why) > 0 {
+		x.Unfit += " (" + strings.Join(why, ", ") + ")"
+	}
+	return x
 }

@@ -28,7 +28,6 @@ import (
 	"net"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -97,7 +96,7 @@ type Node struct {
 	link    link
 	links   links
 
-	arriving atomic.Int32 // incoming moves of guests
+	arriving sync.Map // the *ferry.Stream of each incoming guest, and whether it was accepted
 
 	crew    sync.Mutex
 	stopped bool // spawn starts no more goroutines
@@ -105,6 +104,7 @@ type Node struct {
 	mu               sync.Mutex
 	events           events
 	own              ownership
+	supply           supply
 	closing          bool
 	certificateError string // why the present certificate files of this node cannot be used
 }
@@ -128,6 +128,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 		return err
 	}
 	n.openOwner()
+	n.lookAtBattery()
 	n.locks = locks.Open(filepath.Join(conf.RunDir, "locks.json"), log)
 	if !n.awaitAddress(ctx) {
 		return nil
@@ -158,6 +159,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	n.spawn(n.run)
 	n.spawn(n.balance.watchBirths)
 	n.spawn(n.watchOwner)
+	n.spawn(n.watchPower)
 	n.spawn(n.watchLocks)
 	n.spawn(n.watchIndices)
 	n.spawn(n.home.WatchHosts)
@@ -323,9 +325,7 @@ func (n *Node) onMove(c transport.Conn) {
 		}
 		return
 	}
-	n.arriving.Add(1)
-	defer n.arriving.Add(-1)
-	n.host.Receive(c.Peer(), s, offer, n.admit(c.Peer(), transport.Late(c)))
+	n.receive(c.Peer(), s, offer, n.admit(c.Peer(), transport.Late(c)))
 }
 
 // hostState returns the membership state of a host. It returns "" for an unknown host, and before

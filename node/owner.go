@@ -14,6 +14,7 @@ import (
 	"mosix/balancer/agent"
 	"mosix/internal/id"
 	"mosix/internal/owner"
+	"mosix/internal/power"
 	"mosix/internal/procfs"
 	"mosix/node/api"
 	"mosix/node/control"
@@ -120,12 +121,16 @@ func (n *Node) closed() (what, why string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {
-	case n.closing:
+	case n.closing || n.supply.halt == power.Shutdown:
 		return "shutting-down", "it is shutting down"
+	case n.supply.halt == power.Sleep:
+		return "asleep", "it is going to sleep"
 	case n.own.Blocked:
 		return "blocked", "it is blocked (mosixctl block)"
 	case n.own.present:
 		return "owner", "its owner is at the machine"
+	case n.supply.battery:
+		return "battery", "it runs on battery"
 	}
 	return "", ""
 }
@@ -187,7 +192,7 @@ func (n *Node) ownerState() api.OwnerState {
 	guests, away := len(n.host.Guests()), n.home.Away("")
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return api.OwnerState{Node: n.name, Blocked: n.own.Blocked, Stay: n.own.Stay, Speed: speed, Owner: n.own.Owner, Present: n.own.present, Why: n.own.why, Guests: guests, Away: away}
+	return api.OwnerState{Node: n.name, Blocked: n.own.Blocked, Stay: n.own.Stay, Speed: speed, Owner: n.own.Owner, Present: n.own.present, Why: n.own.why, OnBattery: n.supply.battery, Guests: guests, Away: away}
 }
 
 func (n *Node) setSpeed(v float64) error {

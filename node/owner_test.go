@@ -8,8 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync/atomic"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -52,7 +52,7 @@ func TestWishesOutliveTheAgent(t *testing.T) {
 func TestTripsEndWithTheirContext(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	var began atomic.Int32
-	moved, left := trips(ctx, []int{1, 2, 3, 4, 5}, 2, func(i int) id.Process { return id.Process{Home: "n3", PID: id.HomePID(i)} }, func(context.Context, int) error {
+	moved, left := trips(ctx, 2, func() ([]int, bool) { return []int{1, 2, 3, 4, 5}, false }, func(i int) id.Process { return id.Process{Home: "n3", PID: id.HomePID(i)} }, func(context.Context, int) error {
 		if began.Add(1) == 2 {
 			cancel(errors.New("the user has had enough"))
 		}
@@ -61,6 +61,28 @@ func TestTripsEndWithTheirContext(t *testing.T) {
 	})
 	if began.Load() != 2 || moved != 2 || len(left) != 3 || left[0].Home != "n3" || left[0].Why != "the user has had enough" {
 		t.Errorf("%d began, %d moved, left: %v", began.Load(), moved, left)
+	}
+}
+
+// TestTripsFollowTheList: a process that appears during a trip, or after it, moves too. One that fails
+// is tried once.
+func TestTripsFollowTheList(t *testing.T) {
+	var last, looks atomic.Int32
+	last.Store(1)
+	list := func() (all []int32, more bool) {
+		if last.Load() == 2 && looks.Add(1) == 5 {
+			last.Store(3)
+		}
+		return []int32{1, 2, 3}[:last.Load()], last.Load() == 2
+	}
+	moved, left := trips(t.Context(), 2, list, func(i int32) id.Process { return id.Process{PID: id.HomePID(i)} }, func(_ context.Context, i int32) error {
+		if last.CompareAndSwap(1, 2) {
+			return errors.New("it has forked")
+		}
+		return nil
+	})
+	if moved != 2 || len(left) != 1 || left[0].PID != 1 {
+		t.Errorf("%d moved, left: %v", moved, left)
 	}
 }
 

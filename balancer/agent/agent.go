@@ -83,7 +83,7 @@ func (a *Agent) Count(tasks float64) { a.counted = &tasks }
 // NoGuests is the bit of gossip.Entry.Caps that is set if a node takes no guests.
 const NoGuests = 1
 
-// Closed is the value of balancer.Node.Unfit for a node that has set NoGuests.
+// Closed is the value of balancer.Node.Unfit for a node that has set NoGuests. A driver may append a reason.
 const Closed = "it takes no guests"
 
 // Entry returns the load entry of this node for gossip. The driver adds Guests, Away and Caps.

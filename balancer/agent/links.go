@@ -2,6 +2,7 @@ package agent
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"mosix/balancer"
@@ -131,7 +132,7 @@ func (ls Links) Due(v balancer.View, now time.Duration) (due id.Node) {
 		there := n.Capacity().Slowdown(n.Load + n.Capacity().Of(1))
 		wanted := n.Unfit == "" && there < here
 		switch {
-		case n.Unfit != "" && n.Unfit != Closed, l != nil && l.holds > 0 && now-l.at < l.holds:
+		case n.Unfit != "" && !strings.HasPrefix(n.Unfit, Closed), l != nil && l.holds > 0 && now-l.at < l.holds:
 		case !wanted && (known >= eagerLinks || l != nil && l.bandwidth > 0):
 		case due == "" || there < least:
 			due, least = n.Name, there

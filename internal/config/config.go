@@ -76,6 +76,7 @@ type Config struct {
 	Rules      string   `toml:"rules"`       // file with rules for commands; it may be missing
 	Owner      string   `toml:"owner"`       // auto: guests leave when the owner uses the machine; none: only after mosixctl owner here
 	OwnerIdle  Duration `toml:"owner_idle"`  // time after the last input until the owner counts as absent
+	KeepAwake  bool     `toml:"keep_awake"`  // guests keep a machine on mains power from sleeping
 	GuestNice  int      `toml:"guest_nice"`  // nice value of all guests together, 0 to 19
 	ClockSkew  Duration `toml:"clock_skew"`  // added to every reading of the realtime clock, for tests
 	ClockDrift int      `toml:"clock_drift"` // how fast this clock runs, in ppm above normal, for tests

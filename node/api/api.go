@@ -178,7 +178,19 @@ type Error struct {
 // sends only TakesNoGuests.
 type NodeWishes struct {
 	TakesNoGuests bool `json:"takes_no_guests"`
-	Blocked       bool `json:"blocked"`       // mosixctl block is in effect: no guests
-	Stay          bool `json:"stay"`          // the balancer keeps the node's processes at home
-	OwnerPresent  bool `json:"owner_present"` // a person uses the machine, so it takes no guests
+	Blocked       bool `json:"blocked"`              // mosixctl block is in effect: no guests
+	Stay          bool `json:"stay"`                 // the balancer keeps the node's processes at home
+	OwnerPresent  bool `json:"owner_present"`        // a person uses the machine, so it takes no guests
+	OnBattery     bool `json:"on_battery,omitempty"` // the machine runs on battery, so it takes no guests
+	Asleep        bool `json:"asleep,omitempty"`     // the machine sleeps, or is about to
+}
+
+// WhyClosed returns a word for each known reason why the node takes no guests.
+func (w NodeWishes) WhyClosed() (words []string) {
+	for i, set := range []bool{w.Blocked, w.OwnerPresent, w.OnBattery, w.Asleep} {
+		if set {
+			words = append(words, []string{"blocked", "owner", "battery", "asleep"}[i])
+		}
+	}
+	return words
 }

@@ -17,6 +17,8 @@ const (
 	// the lease expired.
 	CauseLost     = "lost"
 	CauseShutdown = "shutdown" // an agent stops or a node is removed, so processes go home
+	CauseSleep    = "sleep"    // the host or the home is about to sleep
+	CauseBattery  = "battery"  // the host runs on battery
 	// CauseTakeover says that the host was lost, and the process continued at home from its copy.
 	CauseTakeover = "takeover"
 )

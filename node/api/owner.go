@@ -29,18 +29,19 @@ type OwnerRequest struct {
 
 // OwnerState answers an OwnerRequest, and GET /v1/owner.
 type OwnerState struct {
-	Node    id.Node `json:"node"`
-	Blocked bool    `json:"blocked"` // mosixctl block is in effect: the node takes no guests
-	Stay    bool    `json:"stay"`    // the balancer sends none of the node's processes away
-	Speed   float64 `json:"speed"`   // processor speed in effect
-	Owner   string  `json:"owner"`   // presence mode: OpHere, OpGone or OpAuto
-	Present bool    `json:"present"` // the owner is at the machine, as detected or declared
-	Why     string  `json:"why"`     // why the owner counts as present or absent
-	Guests  int     `json:"guests"`  // number of guests on this node
-	Away    int     `json:"away"`    // processes of this node on other nodes
-	Moved   int     `json:"moved"`   // processes moved by this OpExpel, OpBring or OpEvacuate
-	Left    []Left  `json:"left"`    // processes that the command could not move
-	TookMS  float64 `json:"took_ms"`
+	Node      id.Node `json:"node"`
+	Blocked   bool    `json:"blocked"`              // mosixctl block is in effect: the node takes no guests
+	Stay      bool    `json:"stay"`                 // the balancer sends none of the node's processes away
+	Speed     float64 `json:"speed"`                // processor speed in effect
+	Owner     string  `json:"owner"`                // presence mode: OpHere, OpGone or OpAuto
+	Present   bool    `json:"present"`              // the owner is at the machine, as detected or declared
+	Why       string  `json:"why"`                  // why the owner counts as present or absent
+	OnBattery bool    `json:"on_battery,omitempty"` // the machine runs on battery, so it takes no guests
+	Guests    int     `json:"guests"`               // number of guests on this node
+	Away      int     `json:"away"`                 // processes of this node on other nodes
+	Moved     int     `json:"moved"`                // processes moved by this OpExpel, OpBring or OpEvacuate
+	Left      []Left  `json:"left"`                 // processes that the command could not move
+	TookMS    float64 `json:"took_ms"`
 	// Jobs answers OpEvacuate. It lists what a reboot would end: the processes of this node that have
 	// moved or have computed for a while.
 	Jobs []Process `json:"jobs,omitzero"`
@@ -59,6 +60,7 @@ const (
 	EventMove     = "move"     // a move of one of this node's processes succeeded or failed
 	EventHost     = "host"     // a host of this node's processes went silent, or answers again
 	EventOwner    = "owner"    // commands such as block and expel, and the return of the owner
+	EventPower    = "power"    // the machine sleeps, wakes up, shuts down, or changes to or from its battery
 	EventWrite    = "write"    // a process has ended before it got the error of a write
 	EventTakeover = "takeover" // a process has lost its host, and continues at home from its copy
 )

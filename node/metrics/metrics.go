@@ -119,7 +119,7 @@ func New(who Identity, snapshot func() Snapshot) *Metrics {
 		registry: prometheus.NewRegistry(),
 		copies:   newCopies(),
 		moves: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "mosix_moves_total", Help: "Moves that have ended, by result (moved, refused, failed), direction (out, in, home, back) and cause (balancer, command, come-home, lost, owner, shutdown, takeover). lost: the process was killed, since its host did not answer.",
+			Name: "mosix_moves_total", Help: "Moves that have ended, by result (moved, refused, failed), direction (out, in, home, back) and cause (balancer, battery, command, come-home, lost, owner, shutdown, sleep, takeover). lost: the process was killed, since its host did not answer.",
 		}, []string{"result", "direction", "cause"}),
 		freeze: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "mosix_move_freeze_seconds", Help: "Time for which a moved process ran nowhere.",
@@ -175,7 +175,7 @@ func New(who Identity, snapshot func() Snapshot) *Metrics {
 var (
 	results    = []string{api.ResultMoved, api.ResultRefused, api.ResultFailed}
 	directions = []string{Out, In, Home, Back}
-	causes     = []string{api.CauseBalancer, api.CauseCommand, api.CauseComeHome, api.CauseLost, api.CauseOwner, api.CauseShutdown, api.CauseTakeover}
+	causes     = []string{api.CauseBalancer, api.CauseBattery, api.CauseCommand, api.CauseComeHome, api.CauseLost, api.CauseOwner, api.CauseShutdown, api.CauseSleep, api.CauseTakeover}
 )
 
 // begin creates all series that are known in advance, with the value 0.

@@ -1,7 +1,6 @@
 package outage
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -57,14 +56,17 @@ func TestEvacuate(t *testing.T) {
 	}
 	until(t, c, time.Minute, "n2 has accepted the late guest", func() bool { return c.Hit("n1", ferry.AtRound.Name()) })
 	var st api.OwnerState
-	done := make(chan error, 1)
-	go func() { done <- c.Mosixctl("n1", cluster.Root, &st, "evacuate", "--node", "n2") }()
-	until(t, c, time.Minute, "the others are at home", func() bool { return place(c, "n1", guest) == "n1" && place(c, "n2", own) == "n2" })
-	if err := errors.Join(c.Disarm("n1"), move.Wait(), <-done); err != nil {
+	if err := c.Mosixctl("n1", cluster.Root, &st, "evacuate", "--node", "n2"); err != nil {
 		t.Fatal(err)
 	}
-	if st.Moved != 3 || st.Guests+st.Away+len(st.Left) != 0 || !st.Blocked || !st.Stay || place(c, "n1", late) != "n1" {
-		t.Errorf("%+v; the late guest is on %q", st, place(c, "n1", late))
+	if st.Moved != 2 || st.Guests+st.Away+len(st.Left) != 0 || !st.Blocked || !st.Stay || place(c, "n1", guest) != "n1" || place(c, "n2", own) != "n2" {
+		t.Errorf("%+v", st)
+	}
+	if err := c.Disarm("n1"); err != nil {
+		t.Fatal(err)
+	}
+	if err := move.Wait(); err == nil || place(c, "n1", late) != "n1" {
+		t.Errorf("the late guest is on %q: %v", place(c, "n1", late), err)
 	}
 	if !slices.ContainsFunc(st.Jobs, func(p api.Process) bool { return int(p.PID) == own && p.Command == "sleep 600" }) {
 		t.Errorf("process %d is missing from what a reboot would end: %+v", own, st.Jobs)

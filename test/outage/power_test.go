@@ -1,0 +1,155 @@
+package outage
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"mosix/internal/config"
+	"mosix/internal/feature"
+	"mosix/internal/id"
+	"mosix/internal/power"
+	"mosix/lab"
+	"mosix/node/api"
+	"mosix/test/cluster"
+)
+
+// TestInhibitorLocks checks when the locks are held, also while logind and its bus come and go.
+func TestInhibitorLocks(t *testing.T) {
+	socket := filepath.Join(t.TempDir(), "bus")
+	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+socket)
+	calls, ready, awake := make(chan string, 10), make(chan struct{}), make(chan bool)
+	client := &power.Logind{Log: slog.New(slog.DiscardHandler), Awake: awake, Resume: func() { calls <- "resume" },
+		Prepare: func(ctx context.Context, h power.Halt) {
+			calls <- string(h)
+			select {
+			case <-ready:
+			case <-ctx.Done():
+				calls <- ctx.Err().Error()
+			}
+		}}
+	expect := func(want ...string) {
+		t.Helper()
+		for _, w := range want {
+			select {
+			case got := <-calls:
+				if got != w {
+					t.Fatalf("got the call %q, want %q", got, w)
+				}
+			case <-time.After(time.Minute):
+				t.Fatalf("no call %q", w)
+			}
+		}
+	}
+	var wg sync.WaitGroup
+	ctx, stop := context.WithCancel(t.Context())
+	defer wg.Wait()
+	defer stop()
+	wg.Go(func() { client.Watch(ctx) })
+	awake <- true // there is no bus yet
+
+	stopBus := startBus(t, socket)
+	login := startLogind(t, socket, time.Hour, "")
+	login.await(blockLock, delayLock)
+	login.prepare("Sleep", true)
+	expect("sleep")
+	login.await(delayLock)
+	ready <- struct{}{}
+	login.await()
+	login.prepare("Sleep", false)
+	expect("resume")
+	login.await(blockLock, delayLock)
+	awake <- false
+	login.await(delayLock)
+
+	login.prepare("Shutdown", true)
+	login.prepare("Shutdown", false)
+	expect("shutdown", "context canceled", "resume")
+	login.await(delayLock)
+
+	login.conn.Close()
+	login.await()
+	login = startLogind(t, socket, 100*time.Millisecond, "")
+	login.await(delayLock)
+	login.prepare("Sleep", true)
+	expect("sleep", "context deadline exceeded")
+	login.await()
+
+	stopBus() // the end of this sleep is never announced
+	expect("resume")
+	startBus(t, socket)
+	login = startLogind(t, socket, time.Hour, "Sleep")
+	expect("sleep")
+	login.prepare("Sleep", false)
+	expect("context canceled", "resume")
+	login.await(delayLock)
+	stop()
+	login.await()
+}
+
+// nodeLogind gives a node a system bus of its own, with a logind that waits for the time delay.
+func nodeLogind(t *testing.T, c *cluster.Cluster, node id.Node, delay time.Duration) *logind {
+	t.Helper()
+	socket := filepath.Join(c.Dir(), string(node), "bus")
+	startBus(t, socket)
+	login := startLogind(t, socket, delay, "")
+	asRoot(t, c, node, "mkdir /run/dbus && ln -s "+lab.Root+"/state/bus /run/dbus/system_bus_socket")
+	return login
+}
+
+func asRoot(t *testing.T, c *cluster.Cluster, node id.Node, line string) string {
+	t.Helper()
+	out, err := c.Shell(node, cluster.Root, "("+line+") 2>&1")
+	if err != nil {
+		t.Fatalf("%s: %v: %s", line, err, out)
+	}
+	return out
+}
+
+// TestPower: n2 is a host and a home. It sleeps, wakes up, and then runs on battery.
+func TestPower(t *testing.T) {
+	_, err := os.Stat(power.Supplies)
+	feature.Unless(t, err)
+	c := cluster.Start(t, lab.Options{Name: "power", Nodes: 2, Configure: func(_ id.Node, c *config.Config) { c.KeepAwake = true }})
+	login := nodeLogind(t, c, "n2", time.Minute)
+	login.await(delayLock)
+	guest, own := spin(t, c, "n2"), sleeper(t, c, "n2")
+	send(t, c, "n2", own, "n1")
+	login.await(blockLock, delayLock)
+	closed := func(word string) {
+		t.Helper()
+		if r, err := c.Migrate("n1", cluster.User1, guest, "n2"); err != nil || len(r.Refusals) != 1 || r.Refusals[0].What != word {
+			t.Errorf("want the refusal %s: %+v, %v", word, r, err)
+		}
+		until(t, c, time.Minute, "status shows "+word, func() bool { return strings.Contains(asRoot(t, c, "n1", "mosixctl status"), "alive,"+word) })
+	}
+
+	login.prepare("Sleep", true)
+	login.await()
+	if g, o := place(c, "n1", guest), place(c, "n2", own); g != "n1" || o != "n2" {
+		t.Fatalf("the machine may sleep, and its guest is on %q, its own process on %q", g, o)
+	}
+	closed("asleep")
+	login.prepare("Sleep", false)
+	login.await(delayLock)
+	send(t, c, "n1", guest, "n2")
+	login.await(blockLock, delayLock)
+
+	asRoot(t, c, "n2", "cd "+power.Supplies+" && mkdir BAT0 && echo Battery > BAT0/type && echo Discharging > BAT0/status")
+	login.await(delayLock)
+	until(t, c, time.Minute, "the guest has left the battery", func() bool { return place(c, "n1", guest) == "n1" })
+	closed("battery")
+	asRoot(t, c, "n2", "echo Charging > "+power.Supplies+"/BAT0/status")
+	until(t, c, time.Minute, "n2 takes guests again", func() bool {
+		r, err := c.Migrate("n1", cluster.User1, guest, "n2")
+		return err == nil && r.Result == api.ResultMoved
+	})
+	if moves := events(t, c, api.EventMove); !strings.Contains(moves, "(sleep)") || !strings.Contains(moves, "(battery)") {
+		t.Errorf("the moves lack their causes:\n%s", moves)
+	}
+}
