@@ -43,6 +43,7 @@ func (a *app) printExplanation(e api.Explanation) error {
 	fmt.Fprintf(&b, "%s  %s  %s\n", id.Process{Home: p.Home, PID: p.PID}, console.Printable(p.User), console.Cut(console.Printable(command(p)), max(a.Width-20, 0)))
 	fmt.Fprintf(&b, "runs on    %s (%s), %s so far\n", p.Where, processState(p), console.Count(p.Moves, "move"))
 	fmt.Fprintf(&b, "uses       %s of CPU time, %s of memory, %s\n", console.HumanCPU(p.CPUSeconds), console.HumanBytes(p.RSSBytes), console.Count(p.Threads, "thread"))
+	printCopy(&b, p)
 	yes, refusals, unfit := "you may move it", e.Refusals, e.Unfit
 	if len(e.Family) > 0 {
 		yes += fmt.Sprintf(", together with %s", listPIDs(e.Family))

@@ -28,6 +28,8 @@ may not move is not touched. On a terminal, a long move shows its progress. A pr
 memory faster than the link carries it is slowed down until the move ends. Ctrl-C cancels the move
 if that is still possible, and prints where the process is.
 
+A process that cannot be protected by a copy at home moves too, with a warning on standard error.
+
 ` + processHelp + `
 
 Exit status: 0 only if it moved, 3 if the move was refused, 1 if the move failed and the process
@@ -120,6 +122,7 @@ func (a *app) printMigrate(res api.MigrateResult) error {
 	}
 	switch res.Result {
 	case api.ResultMoved:
+		defer a.warnUnprotected(process, res)
 		if a.JSON {
 			return nil
 		}

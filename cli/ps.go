@@ -36,6 +36,10 @@ Only root sees the commands of other users.
 STATE has "locked" if the balancer leaves the process where it is: after mosixctl lock, or for a
 while after the process came home for a system call.
 
+COPY is the age of the copy from which a process continues at home if its host is lost. With "none"
+the process would be lost; mosixctl explain says why. Only home knows the copy, so a guest has "?"
+unless you give -A.
+
 --wide adds columns. For a process that is away, CALLS is the number of system calls made at its
 home since it reached its current host. WAITS is the time that it waits for home per second of CPU
 time.`,
@@ -78,7 +82,7 @@ func (a *app) printProcesses(ps api.Processes, o psOptions) error {
 	if wide {
 		t.Columns = append(t.Columns, console.Column{Title: "HOME"}, console.Column{Title: "THR", Right: true}, console.Column{Title: "MOVES", Right: true}, console.Column{Title: "CALLS", Right: true}, console.Column{Title: "WAITS", Right: true})
 	}
-	t.Columns = append(t.Columns, console.Column{Title: "COMMAND"})
+	t.Columns = append(t.Columns, console.Column{Title: "COPY", Right: true}, console.Column{Title: "COMMAND"})
 	if all {
 		t.Columns = append(t.Columns, console.Column{Title: "STAYS"})
 	}
@@ -99,7 +103,7 @@ func (a *app) printProcesses(ps api.Processes, o psOptions) error {
 		if a.Width > 0 && !wide {
 			text = withoutFolder(text)
 		}
-		row = append(row, text)
+		row = append(row, copyAge(p), text)
 		if all {
 			row = append(row, kinds(p.Refusals))
 		}
@@ -210,6 +214,9 @@ func (a *app) printMoves(ms api.Moves) error {
 		switch m.Result {
 		case api.ResultMoved:
 			copy(row[6:], []string{console.HumanMS(m.FreezeMS), console.HumanMS(m.TotalMS), console.HumanBytes(m.Bytes), strconv.Itoa(m.Rounds)})
+			if m.Cause == api.CauseTakeover {
+				row[10] = repeated(m)
+			}
 		case api.ResultRefused:
 			row[10] = kinds(m.Refusals)
 		}

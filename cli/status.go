@@ -28,7 +28,8 @@ the machine), "battery" (it runs on battery), "asleep", or "closed" (it is shutt
 means that the balancer sends none of its processes away (mosixctl stay).
 
 Below the table are the links from this node, as far as it has measured them: bandwidth and round
-trip. Then come nodes with another processor or kernel, and what that means for moves.`,
+trip. Then come nodes that cannot protect their guests, or have another processor or kernel, and
+what that means for moves.`,
 		Args: cobra.NoArgs,
 	})), func(ctx context.Context) error {
 		st, err := a.Client().Status(ctx)
@@ -65,6 +66,7 @@ func (a *app) printStatus(st api.Status) error {
 	if len(st.Nodes) == 1 && len(st.Warnings) == 0 {
 		fmt.Fprintln(a.Out, "No other node was found. On one network, nodes find each other. To join a node on another network, add its address to seeds in mosixd.toml.")
 	}
+	a.sayCannotProtect(st.Nodes)
 	sayDifferences(a.Out, st.Nodes)
 	return nil
 }

@@ -29,7 +29,8 @@ const topKeys = `Keys:
   q         quit
 
 The red part of a bar is processes that wait for a processor. WHERE shows an
-arrow while a process moves. FREEZE is how long its last move stopped it.`
+arrow while a process moves. FREEZE is how long its last move stopped it. COPY is the age of the
+copy from which it continues at home if its host is lost.`
 
 func (a *app) topCommand() *cobra.Command {
 	return &cobra.Command{

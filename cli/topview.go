@@ -79,7 +79,11 @@ func (t *top) statusLine() string {
 		return red.Styled(console.Printable(t.failure.Error()))
 	case t.message == "" && len(moves) > 0:
 		m := moves[len(moves)-1]
-		return console.Printable(fmt.Sprintf("last move: %d@%s %s → %s (%s), %s", m.PID, m.Home, m.From, m.To, m.Cause, m.Result))
+		result := m.Result
+		if m.Cause == api.CauseTakeover && m.Result == api.ResultMoved {
+			result = repeated(m)
+		}
+		return console.Printable(fmt.Sprintf("last move: %d@%s %s → %s (%s), %s", m.PID, m.Home, m.From, m.To, m.Cause, result))
 	}
 	return console.Printable(t.message)
 }
@@ -129,12 +133,12 @@ func (t *top) processLines(room int) []string {
 			freezes[id.Process{Home: m.Home, PID: m.PID}] = console.HumanMS(m.FreezeMS)
 		}
 	}
-	tab := console.Table{Columns: []console.Column{{Title: "PID", Right: true}, {Title: "USER"}, {Title: "WHERE"}, {Title: "STATE"}, {Title: "CPU", Right: true}, {Title: "MEMORY", Right: true}, {Title: "FREEZE", Right: true}, {Title: "COMMAND"}}}
+	tab := console.Table{Columns: []console.Column{{Title: "PID", Right: true}, {Title: "USER"}, {Title: "WHERE"}, {Title: "STATE"}, {Title: "CPU", Right: true}, {Title: "MEMORY", Right: true}, {Title: "FREEZE", Right: true}, {Title: "COPY", Right: true}, {Title: "COMMAND"}}}
 	tab.Columns[tab.Find(topOrders[t.order].column)].Title += map[bool]string{false: "▾", true: "▴"}[t.reversed]
 	first := t.cursor / room * room
 	for _, p := range t.rows[first:min(first+room, len(t.rows))] {
 		tab.Add(console.Cut(processID(p).String(), 18), console.Cut(p.User, 8), console.Cut(location(p), 22), processState(p), console.HumanCPU(p.CPUSeconds), console.HumanBytes(p.RSSBytes),
-			cmp.Or(freezes[processID(p)], "-"), console.Cut(withoutFolder(command(p)), t.width))
+			cmp.Or(freezes[processID(p)], "-"), copyAge(p), console.Cut(withoutFolder(command(p)), t.width))
 	}
 	for _, title := range []string{"USER", "MEMORY", "FREEZE"} {
 		if tab.Find(title) >= 0 && tab.Room(len(tab.Columns)-1, t.width) < readable/2 {

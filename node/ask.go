@@ -112,7 +112,7 @@ func (n *Node) onControl(c transport.Conn) {
 		if !n.knows(n.ctx, q.To) {
 			res = api.MigrateResult{Result: api.ResultFailed, Error: fmt.Sprintf("%s, the home of the process, does not know the node %q", n.name, q.To)}
 		} else {
-			res = n.home.Move(n.ctx, q.Process, o)
+			res = n.moveByCommand(n.ctx, q.Process, o)
 		}
 	default:
 		pass := agent.Pass{To: q.To, Relief: q.Relief, Barred: n.barredFrom(q.Process, q.To), EndsSoon: n.balance.births.endsSoon(q.Process, agent.ShortLife)}

@@ -123,7 +123,7 @@ func (n *Node) row(s home.State) (control.Process, bool) {
 		WrittenPerSecond: s.Writes.Rate, Moves: s.Moves, Epoch: s.Epoch, Locked: time.Now().Before(s.LockedUntil), Pinned: n.isLocked(s.Process)}}
 	if s.Where != "" {
 		s.MarkSilence(&p.Process)
-		p.Where, p.State = s.Where, api.ProcessAway
+		p.Where, p.State, p.Copy = s.Where, api.ProcessAway, describeCopy(s.Copy)
 		p.CPUSeconds = max(s.CPU.Seconds(), p.CPUSeconds)
 		p.ForwardedCalls, p.ForwardedBytes, p.Talk = s.Traffic.Calls, s.Traffic.Bytes, s.Traffic.Talk
 		if bytes := s.Traffic.Resident; bytes > 0 { // RSS of the guest, not of its shadow
@@ -220,7 +220,7 @@ func (n *Node) Migrate(ctx context.Context, asker control.Asker, req api.Migrate
 			return api.MigrateResult{}, fmt.Errorf("node %q: %w; mosixctl status lists the nodes", req.To, control.ErrNoNode)
 		}
 	}
-	return n.home.Move(context.WithoutCancel(ctx), p, o), nil
+	return n.moveByCommand(context.WithoutCancel(ctx), p, o), nil
 }
 
 // explain does the work of Explain, but omits the reasons from Node.held.

@@ -44,7 +44,7 @@ func (n *Node) describeTarget() eligible.Target {
 	if withoutSHA.Hit() != nil {
 		t.CPU = t.CPU.Lacking("sha_ni")
 	}
-	t.Tags = n.conf.Tags
+	t.Tags, t.Protects = n.conf.Tags, true
 	t.Indices, t.IndicesDue = n.indices.values()
 	return t
 }
@@ -113,6 +113,7 @@ func (n *Node) differences(ctx context.Context, nodes []api.Node) {
 				x.CPUPortable = len(x.CPULacks)+len(x.CPUAlsoHas) > 0 &&
 					eligible.PortableMoves(n.target.CPU, t.CPU) && eligible.PortableMoves(t.CPU, n.target.CPU)
 				x.OtherKernel = t.VDSOBuildID != n.target.VDSOBuildID
+				x.CannotProtect = !t.Protects
 			}
 		})
 	}

@@ -18,6 +18,7 @@ type Target struct {
 	PIDMax      int    `json:"pid_max"`            // kernel.pid_max: all PIDs are lower
 	MaxMaps     int    `json:"max_maps,omitempty"` // vm.max_map_count: limit of areas per process
 	Anchors     bool   `json:"anchors,omitempty"`  // the node accepts guests with anchored memory
+	Protects    bool   `json:"protects,omitempty"` // the node sends copies of its guests home
 
 	Tags    []string           `json:"tags,omitempty"`
 	Indices map[string]float64 `json:"indices,omitempty"` // output of the indices command

@@ -58,6 +58,8 @@ type Node struct {
 	// OtherKernel means that the node's vDSO differs from the local one. A guest then keeps the
 	// vDSO of its home.
 	OtherKernel bool `json:"other_kernel"`
+	// CannotProtect means that the node's agent is too old to send copies of its guests home.
+	CannotProtect bool `json:"cannot_protect,omitempty"`
 }
 
 // Processes answers GET /v1/processes[?all=1].
@@ -101,10 +103,23 @@ type Process struct {
 	// went silent, and the deadline by which it must answer for the process to survive.
 	SilentSinceUnixMS  int64 `json:"silent_since_unix_ms,omitempty"`
 	ReturnsUntilUnixMS int64 `json:"returns_until_unix_ms,omitempty"`
+	// Copy is set for a process that is away, in the row from its home. An older home sends none.
+	Copy *Copy `json:"copy,omitempty"`
 	// Hidden means that the process belongs to another user. Command, Name and the evidence in
 	// Refusals were removed.
 	Hidden bool `json:"hidden,omitempty"`
 }
+
+// Copy describes the copy from which a process continues at home if its host is lost.
+type Copy struct {
+	Exists     bool    `json:"exists"`
+	AgeSeconds float64 `json:"age_seconds"`      // time since the copy was taken; 0 if none exists
+	Strict     bool    `json:"strict,omitempty"` // all output waits for a copy
+	Why        string  `json:"why,omitempty"`    // a sentence that says why none exists
+}
+
+// Protected reports whether the row shows a process that survives the loss of its host.
+func (p Process) Protected() bool { return p.Copy != nil && p.Copy.Exists }
 
 // Progress is how far a move has come. Bytes are those of the memory, before compression.
 type Progress struct {
@@ -142,6 +157,9 @@ type MigrateResult struct {
 	// Stopped is set if the process came home on its way to another host, but did not reach that
 	// host. It names the node where the process runs now.
 	Stopped id.Node `json:"stopped,omitempty"`
+	// Unprotected is set if the process has moved, and has no copy at home although protect is not
+	// off. It is a sentence that says why.
+	Unprotected string `json:"unprotected,omitempty"`
 }
 
 // Explanation answers GET /v1/explain?pid=N: everything that is known about whether PID may move.

@@ -24,7 +24,7 @@ func TestTop(t *testing.T) {
 	u.expect("mosixctl top", 2, "needs a terminal")
 
 	top := u.terminal("mosixctl top")
-	top.press("", `(?s)3 nodes, 2 processes, 2 away.*n3 +[■·]{16}.* n2 +away .* m?s +\./ant\?\[2J 3600.*q quit`)
+	top.press("", `(?s)3 nodes, 2 processes, 2 away.*n3 +[■·]{16}.* n2 +away .* m?s +\S+ +\./ant\?\[2J 3600.*q quit`)
 	top.press("ss", `(?s)COMMAND▾.*ant.*zebra`)
 	top.press("r", `(?s)COMMAND▴.*zebra.*ant`)
 	top.press("/zeb\r", `zebra 3600\s+last move`)

@@ -11,6 +11,7 @@ const CAUSES = {
   owner: "The owner of its host came back.",
   lost: "Its host did not answer, so the process was killed.",
   shutdown: "An agent was stopped.",
+  takeover: "Its host was lost, so it continued at home from its copy.",
 };
 
 const $ = (selector, root = document) => root.querySelector(selector);
@@ -26,6 +27,7 @@ const idOf = (p) => (p.id ??= `${p.pid}@${p.home}`);
 const count = (n, one, many) => `${n} ${n === 1 ? one : many}`;
 const size = (n) => (n >= 2 ** 30 ? `${(n / 2 ** 30).toFixed(1)} GiB` : `${(n / 2 ** 20).toFixed(1)} MiB`);
 const fullLoad = (node) => 1 / (node.speed || 1); // one ready process for each processor
+const repeated = (m) => m.cause === "takeover" && m.result === "moved" && `repeats ${(m.repeated_seconds ?? 0).toFixed(1)} s of work`;
 const xOf = (ms, now) => (HISTORY_SECONDS - (now - ms) / 1000).toFixed(1);
 
 // setText leaves equal text alone, because each change costs a new layout.
@@ -89,7 +91,7 @@ const screen = new IntersectionObserver((changes) => {
 });
 
 function drawCard({ element, loads, item: n }) {
-  const state = [n.self && "this node", n.state !== "alive" && n.state, n.blocked && "blocked", n.owner_present && "owner present", n.stay && "processes stay"];
+  const state = [n.self && "this node", n.state !== "alive" && n.state, n.blocked && "blocked", n.owner_present && "owner present", n.stay && "processes stay", n.cannot_protect && "cannot protect"];
   element.classList.toggle("down", n.state !== "alive");
   setText($(".state", element), state.filter(Boolean).join(", "));
   setText($(".figures", element), n.mem_total_bytes ? `load ${n.load.toFixed(2)} · ${count(n.cpus, "CPU", "CPUs")} · ${size(n.mem_free_bytes)} free` : "load not known");
@@ -162,6 +164,7 @@ function drawProcesses(changed, gone) {
     const chip = Object.assign(chips.get(p.id), { item: p });
     const { element } = chip;
     const label = `${p.name || p.user} ${p.where === p.home ? p.pid : idOf(p)}${p.moving_to ? ` → ${p.moving_to}` : ""}`;
+    if (element.dataset.copy !== p.copyText) element.dataset.copy = p.copyText;
     if (chip.label !== label) element.textContent = chip.label = label;
     if (chip.card === cards.get(p.where)) continue;
     chip.card = cards.get(p.where);
@@ -172,7 +175,7 @@ function drawProcesses(changed, gone) {
 
 function createRow(m) {
   const moved = m.result === "moved";
-  const outcome = moved ? `frozen for ${m.freeze_ms.toFixed(1)} ms` : m.result;
+  const outcome = repeated(m) || (moved ? `frozen for ${m.freeze_ms.toFixed(1)} ms` : m.result);
   const textContent = `${chips.get(idOf(m))?.item.name ?? ""} ${idOf(m)}: ${m.from} → ${m.to}\n${clock.format(m.ended_unix_ms)} · ${m.cause} · ${outcome}`;
   return { element: make("button", { textContent, className: moved ? "" : "failed", tabIndex: -1, onclick: () => showMove(m) }) };
 }
@@ -203,12 +206,19 @@ function showDetails(title, facts) {
   $("dialog").showModal();
 }
 
+function copyOf(p) {
+  if (p.where === p.home || p.guest) return "";
+  if (p.copy?.exists) return `${p.copy.age_seconds.toFixed(1)} s old. If ${p.where} is lost, the process continues from it on ${p.home}.`;
+  return `None. If ${p.where} is lost, the process is lost too. ${p.copy?.why ?? ""}`;
+}
+
 function showProcess(p) {
   showDetails(`Process ${idOf(p)}`, {
     Command: p.hidden ? "(another user's)" : p.command,
     User: p.user,
     "Runs on": p.where + (p.locked || p.pinned ? ", locked" : ""),
     Uses: `${p.cpu_seconds.toFixed(1)} s of CPU time, ${size(p.rss_bytes)}, ${count(p.threads, "thread", "threads")}`,
+    Copy: copyOf(p),
     Moves: String(p.moves),
     More: `mosixctl explain ${idOf(p)}`,
   });
@@ -219,7 +229,7 @@ function showMove(m) {
     Reason: m.reason || CAUSES[m.cause] || m.cause,
     Result: `${m.result} at ${clock.format(m.ended_unix_ms)}`,
     Problem: m.error || m.refusals?.map((r) => r.why).join(" "),
-    Cost: m.result === "moved" && `frozen for ${m.freeze_ms.toFixed(1)} ms, ${m.total_ms.toFixed(0)} ms in all, ${size(m.bytes)} sent`,
+    Cost: repeated(m) || (m.result === "moved" && `frozen for ${m.freeze_ms.toFixed(1)} ms, ${m.total_ms.toFixed(0)} ms in all, ${size(m.bytes)} sent`),
   });
 }
 
