@@ -40,6 +40,9 @@ type Node struct {
 	MemFree  uint64        // bytes
 	MemTotal uint64        // bytes
 	Link     Link          `json:"-"` // from the node that decides to this one
+	// Protects says that the node can send copies of its guests home. With WholeCopies each copy has all
+	// private memory, because the kernel does not report written pages.
+	Protects, WholeCopies bool
 
 	Mean float64 // self: average load that rises slowly (load.Meter.Mean)
 	True float64 // self: measured load, plus accepted and minus leaving processes
@@ -72,6 +75,8 @@ type Candidate struct {
 	Unmovable string
 	// Brief says that others of its kind need only seconds and keep ending, as in a build.
 	Brief bool
+	// Protection keeps the process off nodes that cannot protect it, unless memory is short.
+	Protection Protection
 }
 
 // Departure is a node that a process has left.
@@ -173,6 +178,8 @@ type Birth struct {
 	Talk   float64            // see Candidate.Talk
 	Sends  Rates              // see Candidate.Sends
 	Barred map[id.Node]string // see Candidate.Barred
+
+	Protection Protection // see Candidate.Protection
 }
 
 // Told pairs an Answer with the node that gave it.

@@ -91,12 +91,12 @@ func (p Default) processors(v View, now time.Duration, rng *rand.Rand) Decision 
 		i, move, no := p.best(v, pool, targets[0], n, now)
 		if no != "" {
 			// A process that is barred from this target may fit the next one.
-			if d.Why = no; barredSome(pool, targets[0].Name) {
+			if d.Why = no; barredSome(pool, targets[0].Node) {
 				targets = targets[1:]
 				continue
 			}
-			first := targets[0].Link // a busier node may still pay if its link is better
-			targets = slices.DeleteFunc(targets, func(t target) bool { return !t.Link.beats(first) })
+			first := targets[0].Node // a busier node may still pay if its link or kernel is better
+			targets = slices.DeleteFunc(targets, func(t target) bool { return !t.beats(first) })
 			continue
 		}
 		asked := p.ask(p.open(v, pool[i], targets, n, now), rng)
@@ -125,21 +125,21 @@ func emptiest(v View) float64 {
 }
 
 // barredSome reports whether at least one process in pool is barred from the node.
-func barredSome(pool []Candidate, node id.Node) bool {
-	return slices.ContainsFunc(pool, func(c Candidate) bool { return c.Barred[node] != "" })
+func barredSome(pool []Candidate, node Node) bool {
+	return slices.ContainsFunc(pool, func(c Candidate) bool { return c.barred(node) != "" })
 }
 
 // open returns the targets that c may be offered to, beside ts[0], to which it would move. Their loads
-// may be out of date. So only a bar or a worse link excludes them.
+// may be out of date. So only a bar, a worse link or an older kernel excludes them.
 func (p Default) open(v View, c Candidate, ts []target, n float64, now time.Duration) []target {
 	return slices.DeleteFunc(slices.Clone(ts), func(t target) bool {
-		if alike := ts[0]; alike.Link.beats(t.Link) {
-			alike.Link = t.Link
+		if alike := ts[0]; alike.beats(t.Node) {
+			alike.Link, alike.WholeCopies = t.Link, t.WholeCopies
 			if _, no := p.judge(v, c, alike, n, now); no != "" {
 				return true
 			}
 		}
-		return c.Barred[t.Name] != ""
+		return c.barred(t.Node) != ""
 	})
 }
 
@@ -257,12 +257,13 @@ func (p Default) ask(ts []target, rng *rand.Rand) []target {
 func (p Default) Place(v View, b Birth, told []Told, now time.Duration, rng *rand.Rand) Placement {
 	here := v.Self.Capacity().Slowdown(v.Self.Now + v.Self.Capacity().Of(1))
 	best, at := here, id.Node("")
-	// toll is the slowdown that a link adds, by the calls and by a slower start.
-	toll := func(l Link) float64 {
-		return max(b.Talk, l.Wait(b.Sends)) + p.CostFactor*v.surcharge(l, b.Bytes-min(b.Files, b.Bytes)).Seconds()/max(b.Life, time.Millisecond).Seconds()
+	// toll is the slowdown that being on n adds, by the calls, the protection and a slower start.
+	toll := func(n Node) float64 {
+		waits := n.Link.Wait(b.Sends) + b.Protection.PriceOn(n, b.Life).Total()
+		return max(b.Talk, waits) + p.CostFactor*v.surcharge(n.Link, b.Bytes-min(b.Files, b.Bytes)).Seconds()/max(b.Life, time.Millisecond).Seconds()
 	}
 	for _, x := range told {
-		if there := x.Answer.There + toll(v.linkTo(x.Node)); x.Answer.OK && there < best {
+		if there := x.Answer.There + toll(v.node(x.Node)); x.Answer.OK && there < best {
 			best, at = there, x.Node
 		}
 	}
@@ -272,14 +273,22 @@ func (p Default) Place(v View, b Birth, told []Told, now time.Duration, rng *ran
 	}
 	// Further offers could at best find a node with a free processor; free is the slowdown there.
 	free := math.Inf(1)
+	unprotected := ""
 	v.Nodes = slices.DeleteFunc(slices.Clone(v.Nodes), func(n Node) bool {
-		return b.Barred[n.Name] != "" || n.Link != Link{} && n.Capacity().Alone()+toll(n.Link) >= here
+		if why := b.Protection.bars(n, b.Life); why != "" {
+			unprotected = fmt.Sprintf("; it may not move to %s: %s", n.Name, why)
+			return true
+		}
+		return b.Barred[n.Name] != "" || n.Link != Link{} && n.Capacity().Alone()+toll(n) >= here
 	})
 	for _, n := range v.Nodes {
-		free = math.Min(free, n.Capacity().Alone()+toll(n.Link))
+		free = math.Min(free, n.Capacity().Alone()+toll(n))
 	}
 	settled := Placement{To: at, Done: true, Why: fmt.Sprintf("slowdown %.2f here, %.2f on the chosen node; saves %.2f s in an expected %.2f s of CPU time; a start elsewhere costs %.2f s",
 		here, best, saved(best).Seconds(), b.Life.Seconds(), b.Cost.Seconds())}
+	if at == "" {
+		settled.Why += unprotected
+	}
 	if best <= free || time.Duration((best-free)*float64(b.Life)) <= b.Cost || len(told) >= p.Asks*(p.Known+p.Blind) {
 		return settled
 	}
@@ -325,7 +334,7 @@ func (p Default) Give(v View, asker Node, now time.Duration, rng *rand.Rand) (Mo
 	if len(pool) == 0 {
 		return Move{}, why
 	}
-	asker.Link = v.linkTo(asker.Name)
+	asker.Link = v.node(asker.Name).Link
 	t := target{Node: asker, load: asker.Load}
 	_, m, no := p.best(v, pool, t, math.Min(v.Self.Mean, v.Self.Now), now)
 	return m, no

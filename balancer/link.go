@@ -56,14 +56,14 @@ func (c Costs) Over(l Link) Costs {
 	return c
 }
 
-// linkTo returns the link to a node, or the zero Link if v does not have that node.
-func (v View) linkTo(node NodeID) Link {
+// node returns the node with this name, or the zero Node if v does not have it.
+func (v View) node(name NodeID) Node {
 	for i := range v.Nodes {
-		if v.Nodes[i].Name == node {
-			return v.Nodes[i].Link
+		if v.Nodes[i].Name == name {
+			return v.Nodes[i]
 		}
 	}
-	return Link{}
+	return Node{}
 }
 
 // surcharge returns how much longer a move of so many bytes takes because of l.
@@ -76,7 +76,7 @@ func (v View) cost(c Candidate, t Node) time.Duration {
 	costs := v.Costs.Over(t.Link)
 	d := costs.Of(c.travels(costs))
 	if home := c.Process.Home; home != v.Self.Name && home != t.Name {
-		d += v.surcharge(v.linkTo(home), c.Bytes)
+		d += v.surcharge(v.node(home).Link, c.Bytes)
 	}
 	return d
 }
@@ -106,4 +106,9 @@ func (l Link) phrase() string {
 // beats reports whether l is clearly better than other, in one respect at least.
 func (l Link) beats(other Link) bool {
 	return 2*l.Call() < other.Call() || 2*l.carry(1) < other.carry(1)
+}
+
+// beats reports whether a guest may be clearly cheaper on n than on other, whatever their loads are.
+func (n Node) beats(other Node) bool {
+	return n.Link.beats(other.Link) || other.WholeCopies && !n.WholeCopies
 }

@@ -238,7 +238,7 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 	no := func(format string, args ...any) (Move, string) {
 		return Move{}, fmt.Sprintf("%s stays: ", c.Process) + fmt.Sprintf(format, args...)
 	}
-	if why := c.Barred[t.Name]; why != "" {
+	if why := c.barred(t.Node); why != "" {
 		return no("it may not move to %s: %s", t.Name, why)
 	}
 	if why := v.freezesLong(c, t.Link); why != "" {
@@ -274,13 +274,17 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 		if waits == 0 {
 			return no("slowdown %.2f here and %.2f on %s differ by less than %.2f", g.here, g.there, t.Name, g.needed)
 		}
-		return no("slowdown %.2f here and %.2f on %s, with %+.2f for its calls to home, differ by less than %.2f", g.here, g.there, t.Name, waits, g.needed)
+		what := "its calls to home"
+		if c.Protection.On {
+			what += " and its protection"
+		}
+		return no("slowdown %.2f here and %.2f on %s, with %+.2f for %s, differ by less than %.2f", g.here, g.there, t.Name, waits, what, g.needed)
 	}
 	if c.CPU.Seconds()*g.value <= m.CostFactor*cost.Seconds() {
 		return no("%.2f s of CPU time x %.2f gained on %s does not exceed %.0f x %.2f s for moving %s%s",
 			c.CPU.Seconds(), g.value, t.Name, m.CostFactor, cost.Seconds(), bytesText(c.Bytes), t.Link.phrase())
 	}
-	if why := noRoom(t.Node, c.Bytes); why != "" {
+	if why := noRoom(t.Node, c.needs(t.Node)); why != "" {
 		return no("%s", why)
 	}
 	for _, a := range v.Attempts {

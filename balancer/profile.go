@@ -8,12 +8,12 @@ import (
 // This file models how forwarded system calls and memory writes affect the decisions.
 
 // wait returns how long the process would wait for its home on a node, in seconds per second of CPU
-// time. At home this is 0.
+// time. That includes the price of protection. At home this is 0.
 func (c Candidate) wait(on Node) float64 {
 	if on.Name == c.Process.Home {
 		return 0
 	}
-	return max(c.Talk, on.Link.Wait(c.Sends))
+	return max(c.Talk, on.Link.Wait(c.Sends)+c.protection(on).PriceOn(on, c.CPU).Total())
 }
 
 // rewritten caps the estimate of the memory that a move sends again because the process wrote to

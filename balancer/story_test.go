@@ -18,9 +18,13 @@ import (
 // TestStories plays the transcripts in testdata. Verbs:
 //
 //	self NAME, node NAME   cpus= speed= exported= mean= true= age= free= total= promised= falls= unfit=
+//	                       protects, whole; mbit= rtt= (its link)
 //	process PID@HOME       cpu= ready= last= bytes= residency= left=NODE/AGO unmovable= talk= written= (MiB/s)
+//	                       protect, held, forced= piped= (MiB/s) forks=
+//	price PID@HOME         the same arguments: the price of its protection on the cheapest node
+//	place PID@HOME         the same arguments: whom policy default asks for a new process with that CPU time ahead
 //	attempt PID@HOME NODE  at= outcome= ready=
-//	decide at= policy=     what the policy does with the view so far
+//	decide at= policy=     what the policy does with the view so far; asks: and whom it asks
 //	accept PID@HOME        from= load= cpus= ready= bytes= explicit, relief: what self answers to this offer
 //	best PID@HOME          where an order without a name would send it
 //	reset                  forget the view
@@ -62,6 +66,9 @@ func (s *story) do(t *testing.T, d *datadriven.TestData) string {
 		var b strings.Builder
 		for _, m := range dec.Moves {
 			fmt.Fprintf(&b, "%s → %s: %s\n", m.Process, m.To, m.Reason)
+			if d.HasArg("asks") {
+				fmt.Fprintf(&b, "asks %v\n", m.Ask)
+			}
 		}
 		return b.String() + "no more: " + dec.Why + "\n"
 	case "accept":
@@ -73,6 +80,13 @@ func (s *story) do(t *testing.T, d *datadriven.TestData) string {
 	case "best":
 		to, why := balancer.Best(s.view, a.candidate())
 		return fmt.Sprintf("%q: %s\n", to.Name, why)
+	case "price":
+		host, price := balancer.Cheapest(s.view, a.candidate())
+		return fmt.Sprintf("%q: %s\n", host, price)
+	case "place":
+		c := a.candidate()
+		p := balancer.NewDefault().Place(s.view, balancer.Birth{Life: c.CPU, Bytes: c.Bytes, Protection: c.Protection}, nil, time.Minute, rand.New(rand.NewPCG(1, 1)))
+		return fmt.Sprintf("asks %v: %s\n", p.Ask, p.Why)
 	case "cluster":
 		return a.cluster()
 	default:
@@ -139,6 +153,7 @@ func (a args) node() balancer.Node {
 		Name: id.Node(a.d.CmdArgs[0].Key), CPUs: a.number("cpus", 0.5), Speed: a.number("speed", 1), Exported: a.number("exported", l),
 		Mean: a.number("mean", l), True: a.number("true", l), Load: l, Now: l, Age: a.duration("age", time.Second), MemFree: a.bytes("free", 1<<30),
 		MemTotal: a.bytes("total", 2<<30), MemPromised: a.bytes("promised", 0), MemFalls: a.bytes("falls", 0), Unfit: a.text("unfit", ""),
+		Protects: a.d.HasArg("protects"), WholeCopies: a.d.HasArg("whole"), Link: balancer.Link{RoundTrip: a.duration("rtt", 0), Bandwidth: a.number("mbit", 0) * 1e6 / 8},
 	}
 }
 
@@ -148,6 +163,8 @@ func (a args) candidate() balancer.Candidate {
 		Bytes: a.bytes("bytes", 8<<20), Residency: a.duration("residency", 10*time.Second), Unmovable: a.text("unmovable", ""),
 		Talk: a.number("talk", 0), Written: a.number("written", 0) * (1 << 20),
 	}
+	c.Protection = balancer.Protection{On: a.d.HasArg("protect"), Bytes: c.Bytes, Forced: a.number("forced", 0), Piped: a.number("piped", 0) * (1 << 20),
+		Held: a.d.HasArg("held"), Forks: a.number("forks", 0)}
 	if l := a.text("left", ""); l != "" {
 		node, ago, _ := strings.Cut(l, "/")
 		v, err := time.ParseDuration(ago)

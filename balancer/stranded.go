@@ -27,7 +27,7 @@ func (p Default) stranded(v View, now time.Duration) (moves []Move) {
 				continue
 			}
 			cost, g := v.cost(c, home), gain(v.Self, v.Self.Mean, home, home.Load, c.ReadyLast)
-			if c.Waited < cost || g.value+c.Talk <= g.needed || noRoom(home, c.Bytes) != "" {
+			if c.Waited < cost || g.value+c.Talk <= g.needed || noRoom(home, c.needs(home)) != "" {
 				continue
 			}
 			moves = append(moves, Move{Process: c.Process, To: home.Name, Gain: g.value + c.Talk, Cost: cost, Must: true,

@@ -15,8 +15,9 @@ import (
 func (a *app) whyNotCommand() *cobra.Command {
 	return a.nodeFlag(a.JSONFlag(&cobra.Command{
 		Use: "why-not PROCESS...", Short: "Show why the balancer does not move a process now", Args: cobra.MinimumNArgs(1),
-		Long: `Show why the balancer does not move a process now, and on which node the process started. To see
-whether it may move at all, and every reason why not, use mosixctl explain.
+		Long: `Show why the balancer does not move a process now, on which node the process started, and what its
+protection would cost. To see whether it may move at all, and every reason why not, use
+mosixctl explain.
 
 ` + processHelp,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -51,6 +52,9 @@ func (a *app) printWhyNot(w api.WhyNot) error {
 			head = "would move it to " + string(w.To)
 		}
 		fmt.Fprintf(&b, "policy     %s %s: %s\n", w.Policy, head, console.Printable(strings.TrimSpace(w.Why)))
+	}
+	if w.Protection != "" {
+		fmt.Fprintf(&b, "protection %s\n", console.Printable(w.Protection))
 	}
 	_, err := fmt.Fprint(a.Out, b.String())
 	return err

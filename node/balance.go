@@ -11,6 +11,7 @@ import (
 	"mosix/balancer/load"
 	"mosix/ferry"
 	"mosix/gossip"
+	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
@@ -47,9 +48,10 @@ type balance struct {
 
 // verdict caches why a process may not move; why is "" if it may. The check costs a millisecond.
 type verdict struct {
-	at  time.Time
-	cpu time.Duration // CPU time of the process when it was judged
-	why string
+	at       time.Time
+	cpu      time.Duration // CPU time of the process when it was judged
+	why      string
+	exposure agent.Exposure
 }
 
 // A verdict is valid for verdictKept. It is valid for idleVerdictKept if the process has used less
@@ -79,6 +81,7 @@ func (b *balance) open(n *Node) error {
 	}
 	b.agent = agent.New(n.name, b.policy)
 	b.agent.GuestNice = n.conf.GuestNice
+	b.agent.Caps = protectionCaps()
 	if b.sampler, err = sampler.New(sampler.Options{Config: n.conf, Exclude: n.host.IsKeeper, Log: n.log}); err != nil {
 		return err
 	}
@@ -293,7 +296,9 @@ type checks struct {
 	p   sampler.Process
 }
 
-func (c checks) Unable() string { return c.b.eligible(c.who, c.p) }
+func (c checks) Unable() string { return c.b.eligible(c.who, c.p).why }
+
+func (c checks) Exposure() agent.Exposure { return c.b.eligible(c.who, c.p).exposure }
 
 func (c checks) EndsSoon() string {
 	return c.b.births.endsSoon(c.who, agent.CPUDuringMove(c.p, c.b.costs()))
@@ -301,8 +306,8 @@ func (c checks) EndsSoon() string {
 
 func (c checks) Rules() (map[id.Node]string, string) { return c.b.n.barred(c.v, c.who) }
 
-// eligible returns why the balancer may not move a process at home, or "". It caches the answer.
-func (b *balance) eligible(p id.Process, s sampler.Process) string {
+// eligible judges whether the balancer may move a process at home. It caches the answer.
+func (b *balance) eligible(p id.Process, s sampler.Process) verdict {
 	b.mu.Lock()
 	v, ok := b.verdicts[p]
 	if len(b.verdicts) > 4096 {
@@ -310,19 +315,21 @@ func (b *balance) eligible(p id.Process, s sampler.Process) string {
 	}
 	b.mu.Unlock()
 	if ok && v.holds(s.CPU) {
-		return v.why
+		return v
 	}
 	f, err := eligible.Gather(procfs.Default, s.PID, eligible.Options{})
-	why := ""
+	v = verdict{at: time.Now(), cpu: s.CPU}
 	if err != nil {
-		why = err.Error()
+		v.why = err.Error()
 	} else if rs := append(eligible.Judge(f, eligible.OwnerOf(f), nil), b.unfit(f, false)...); len(rs) > 0 {
-		why = rs[0].Why
+		v.why = rs[0].Why
+	} else {
+		v.exposure = exposureOf(f, b.n.protectOf(p))
 	}
 	b.mu.Lock()
-	b.verdicts[p] = verdict{time.Now(), s.CPU, why}
+	b.verdicts[p] = v
 	b.mu.Unlock()
-	return why
+	return v
 }
 
 // decide asks the policy once and starts the moves that it wants.
@@ -447,6 +454,7 @@ func (b *balance) best(p id.Process) (id.Node, string) {
 			c = x
 		}
 	}
+	c.Protection.On = b.n.protectOf(p) != config.ProtectOff
 	to, why := balancer.Best(v, c)
 	return to.Name, why
 }

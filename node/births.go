@@ -244,7 +244,7 @@ func (b *balance) stays(y *agent.Young, v *balancer.View) string {
 		return why
 	}
 	if io, err := procfs.Default.IO(y.PID); err == nil {
-		if why := y.Talks(agent.Traffic{Calls: io.Calls, Bytes: io.Bytes}, v); why != "" {
+		if why := y.Talks(trafficOf(io, 0), v); why != "" {
 			return why
 		}
 	}
@@ -253,6 +253,7 @@ func (b *balance) stays(y *agent.Young, v *balancer.View) string {
 		return err.Error()
 	}
 	y.Birth.Files = f.Status.RSSFileBytes
+	y.Protect(exposureOf(f, n.protectOf(y.ID)))
 	if rs := append(eligible.Judge(f, eligible.OwnerOf(f), nil), b.unfit(f, true)...); len(rs) > 0 {
 		return rs[0].Why
 	}

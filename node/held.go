@@ -83,8 +83,8 @@ func (n *Node) isKept(p id.Process) bool {
 	return slices.ContainsFunc(n.held(p), func(r image.Refusal) bool { return r.What == "locked" || r.What == "rule" })
 }
 
-// More bits of gossip.Entry.Caps, after agent.NoGuests. Their meaning must not change. An older
-// agent neither sets nor reads them.
+// More bits of gossip.Entry.Caps, between agent.NoGuests and agent.Protects. Their meaning must not
+// change. An older agent neither sets nor reads them.
 const (
 	capBlocked = 2 << iota // mosixctl block: the node takes no guests
 	capStays               // mosixctl stay: the node's processes stay at home

@@ -400,6 +400,7 @@ func (n *Node) WhyNot(ctx context.Context, asker control.Asker, pid id.HomePID) 
 		w.Inputs = nil
 	}
 	w.Would, w.To, w.Why = would, m.To, why
+	w.Protection = protectionPrice(v, p)
 	n.balance.births.with(func(k *agent.Births) { w.Began = k.PlacementOf(p) })
 	return w, nil
 }

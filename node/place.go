@@ -13,6 +13,7 @@ import (
 
 	"mosix/balancer"
 	"mosix/balancer/agent"
+	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/procfs"
 	"mosix/internal/require"
@@ -148,7 +149,9 @@ func (n *Node) Place(ctx context.Context, asker control.Asker, req api.PlaceRequ
 	ctx, cancel := context.WithTimeout(ctx, birthTime)
 	defer cancel()
 	cost := n.balance.costs().Of(unknownBytes)
-	out.To, _, out.Why = n.balance.place(ctx, v, p, balancer.Birth{Life: life, Bytes: unknownBytes, Cost: cost, Barred: barred}, map[id.Node]bool{})
+	birth := balancer.Birth{Life: life, Bytes: unknownBytes, Cost: cost, Barred: barred,
+		Protection: balancer.Protection{On: n.protectFor(planned(req)) != config.ProtectOff, Bytes: unknownBytes}}
+	out.To, _, out.Why = n.balance.place(ctx, v, p, birth, map[id.Node]bool{})
 	if out.To == "" {
 		n.balance.began(p)
 	}

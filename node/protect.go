@@ -3,10 +3,17 @@ package node
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"slices"
 	"time"
 
+	"mosix/balancer"
+	"mosix/balancer/agent"
 	"mosix/internal/config"
+	"mosix/internal/feature"
 	"mosix/internal/id"
+	"mosix/internal/procfs"
+	"mosix/migrator/eligible"
 	"mosix/node/api"
 	"mosix/node/home"
 )
@@ -14,7 +21,12 @@ import (
 // protectOf returns how a process of this home is protected: as its rule says, or else as the
 // configuration does.
 func (n *Node) protectOf(p id.Process) config.Protect {
-	found, _ := n.rulesFor(func() command { return commandOf(int(p.PID)) })
+	return n.protectFor(func() command { return commandOf(int(p.PID)) })
+}
+
+// protectFor is like protectOf, for a command with the given names.
+func (n *Node) protectFor(names func() command) config.Protect {
+	found, _ := n.rulesFor(names)
 	return cmp.Or(setting(found, func(r rule) bool { return r.Protect != "" }).Protect, n.conf.Protect)
 }
 
@@ -33,4 +45,52 @@ func (n *Node) moveByCommand(ctx context.Context, p id.Process, o home.Order) ap
 		res.Unprotected = s.Copy.Why
 	}
 	return res
+}
+
+// protectionCaps returns the bits of gossip that say how this node protects its guests.
+func protectionCaps() uint64 {
+	if feature.UffdWPAsync.Err() != nil || feature.PagemapScan.Err() != nil {
+		return agent.Protects | agent.WholeCopies
+	}
+	return agent.Protects
+}
+
+// lacksProtection reports whether a process of this home needs protection, and host cannot give it.
+func (n *Node) lacksProtection(p id.Process, host id.Node) bool {
+	if host == n.name || n.protectOf(p) == config.ProtectOff {
+		return false
+	}
+	t := n.targetOf(n.ctx, host)
+	return t == nil || !t.Protects
+}
+
+// mostExposed limits the descriptors that exposureOf reads, because each takes three system calls.
+const mostExposed = 256
+
+// exposureOf collects the facts that decide the price of protecting a process at home.
+func exposureOf(f eligible.Facts, protect config.Protect) (e agent.Exposure) {
+	if protect == config.ProtectOff {
+		return e
+	}
+	e.On, e.Strict, e.Private = true, protect == config.ProtectStrict, f.Status.VMRSSBytes-min(f.Status.RSSFileBytes, f.Status.VMRSSBytes)
+	for _, fd := range f.FDs[:min(len(f.FDs), mostExposed)] {
+		if info, err := procfs.Default.FDInfo(f.PID, fd.N); err == nil { // it may be closed by now
+			e.Holds(fd.Link, info.Readable(), info.Writable())
+		}
+	}
+	return e
+}
+
+// protectionPrice says what the protection of a candidate in v would cost, for mosixctl why-not. It
+// returns "" for a process that needs none, or that the policy does not consider.
+func protectionPrice(v balancer.View, p id.Process) string {
+	i := slices.IndexFunc(v.Processes, func(c balancer.Candidate) bool { return c.Process == p && c.Protection.On })
+	if i < 0 {
+		return ""
+	}
+	host, price := balancer.Cheapest(v, v.Processes[i])
+	if host == "" {
+		return "no other node can protect it"
+	}
+	return fmt.Sprintf("on %s it would take %s", host, price)
 }

@@ -23,10 +23,15 @@ func (b *balance) homeTalk(p id.Process, s sampler.Process) *agent.Talk {
 		if err != nil {
 			return nil
 		}
-		t.Look(agent.Traffic{Calls: io.Calls, Bytes: io.Bytes, Forks: uint64(s.Children)}, s.CPU, now())
+		t.Look(trafficOf(io, s.Children), s.CPU, now())
 	}
 	copied := *t
 	return &copied
+}
+
+// trafficOf returns the totals of a process at home.
+func trafficOf(io procfs.IO, forks int) agent.Traffic {
+	return agent.Traffic{Calls: io.Calls, Bytes: io.Bytes, Writes: io.Writes, Written: io.Written, Forks: uint64(forks)}
 }
 
 // guestTalk measures the traffic of a guest that has used so much CPU time here.

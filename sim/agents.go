@@ -32,6 +32,9 @@ func (c *cluster) boot(n *node) {
 	n.agent, n.ready = agent.New(n.name, n.policy), 0
 	n.agent.Measure(c.measure(n, 0), n.clock())
 	n.agent.GuestNice, n.nice, n.lags = c.conf.GuestNice, c.conf.GuestNice, n.lags || c.conf.GuestNice > 0
+	if c.protects(n) {
+		n.agent.Caps = agent.Protects
+	}
 	if len(c.conf.Links) > 0 {
 		n.links = agent.Links{}
 	}
@@ -72,7 +75,7 @@ func (c *cluster) place(j *job, told []balancer.Told) {
 		c.lose(j)
 		return
 	}
-	b := balancer.Birth{Life: time.Duration(n.history.mean() * 1e9), Bytes: j.bytes, Cost: c.conf.RemoteStart}
+	b := balancer.Birth{Life: time.Duration(n.history.mean() * 1e9), Bytes: j.bytes, Cost: c.conf.RemoteStart, Protection: c.protection(j)}
 	d, o := agent.Place(n.policy, n.agent.View(n.unfit(), c.others(n), n.clock()), j.id, b, told, n.clock(), n.rng)
 	if !d.Done {
 		c.ask(n, d.Ask, o, func(more []balancer.Told) { c.place(j, append(told, more...)) })
@@ -233,7 +236,7 @@ func (n *node) count() agent.Present {
 func (n *node) entry() gossip.Entry {
 	e := n.agent.Entry(n.clock())
 	if n.present {
-		e.Caps = agent.NoGuests
+		e.Caps |= agent.NoGuests
 	}
 	return e
 }
@@ -296,6 +299,7 @@ func (c *cluster) describe(k *balancer.Candidate, v *balancer.View, j *job) {
 	}
 	if j.at != j.home { // a host knows only that its guest has left home
 		k.Left = []balancer.Departure{{Node: j.home.name, Ago: k.Residency}}
+		k.Protection = c.protection(j)
 		if talk != nil {
 			k.Talk, k.Sends, k.Waited = talk.Share(balancer.Link{}), talk.Sends, talk.Waited
 		}
@@ -304,7 +308,7 @@ func (c *cluster) describe(k *balancer.Candidate, v *balancer.View, j *job) {
 	if s := j.home.nursery; s != nil {
 		k.Brief = s.births.IsBrief(j.id, s.now())
 	}
-	c.standing(j).Describe(k, v, talk, checks{j.home, k})
+	c.standing(j).Describe(k, v, talk, checks{j.home, k, c.exposure(j.bytes)})
 }
 
 // others returns n's view of the other nodes. The next call overwrites the result; that is safe

@@ -159,7 +159,7 @@ func (c *cluster) addNode(capacity load.Capacity) {
 	n := &node{i: i, name: id.Node(fmt.Sprintf("n%d", i+1))}
 	// Yardsticks keep this placeholder; agents.begin replaces it.
 	n.agent = agent.New(n.name, balancer.None{})
-	n.station = station{loop: &c.loop, capacity: capacity, lags: c.conf.Calls > 0}
+	n.station = station{loop: &c.loop, capacity: capacity, lags: c.conf.Calls > 0 || c.conf.Protect}
 	n.ended = func(j *job) { c.ended(n, j) }
 	c.nodes = append(c.nodes, n)
 	c.byName[n.name] = n
@@ -193,7 +193,7 @@ func (c *cluster) start(j *job) {
 func (c *cluster) run(j *job, n *node) {
 	j.at, j.arrived, j.waits, j.talk = n, c.now, 0, agent.Talk{}
 	if n != j.home {
-		j.waits = c.link(n, j.home).Wait(balancer.Rates{Calls: c.conf.Calls})
+		j.waits = c.link(n, j.home).Wait(balancer.Rates{Calls: c.conf.Calls}) + c.copying(j, n)
 	}
 	n.memory += j.bytes
 	n.add(j)

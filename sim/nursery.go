@@ -74,6 +74,7 @@ func (s *nursery) look(sampled bool) {
 	for _, y := range s.births.Note(s, look, s.now()) {
 		v := n.agent.View(n.unfit(), c.others(n), n.clock())
 		if s.births.TooShort(y, look.Costs) == "" && y.Talks(agent.Traffic{Calls: uint64(c.conf.Calls * y.CPU.Seconds())}, &v) == "" {
+			y.Protect(c.exposure(y.RSS))
 			s.place(y, nil)
 		}
 	}

@@ -18,12 +18,14 @@ func (c *cluster) standing(j *job) agent.Standing {
 
 // checks implements agent.Checks for a candidate at its home. Every job can move, and there are no rules.
 type checks struct {
-	home *node
-	k    *balancer.Candidate
+	home     *node
+	k        *balancer.Candidate
+	exposure agent.Exposure
 }
 
 func (checks) Unable() string                      { return "" }
 func (checks) Rules() (map[id.Node]string, string) { return nil, "" }
+func (x checks) Exposure() agent.Exposure          { return x.exposure }
 
 func (x checks) EndsSoon() string {
 	if x.home.nursery == nil {
@@ -37,7 +39,7 @@ func (c *cluster) refuses(j *job, to *node, o balancer.Offer) bool {
 	if j.at == j.home || to == j.home {
 		return false
 	}
-	pass := agent.Pass{To: to.name, Relief: o.Relief}
+	pass := agent.Pass{To: to.name, Relief: o.Relief, Unprotected: c.conf.Protect && !c.protects(to)}
 	if s := j.home.nursery; s != nil {
 		pass.EndsSoon = s.births.EndsSoon(j.id, agent.ShortLife)
 	}

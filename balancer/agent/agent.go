@@ -25,7 +25,8 @@ import (
 // Agent tracks the load of one node and its moves. It is not safe for concurrent use. All times
 // must come from one monotonic clock of the node.
 type Agent struct {
-	GuestNice int // nice value of all guests together
+	GuestNice int    // nice value of all guests together
+	Caps      uint64 // Protects and WholeCopies, as far as they hold for this node
 
 	name     id.Node
 	policy   balancer.Policy
@@ -86,7 +87,7 @@ const NoGuests = 1
 // Closed is the value of balancer.Node.Unfit for a node that has set NoGuests. A driver may append a reason.
 const Closed = "it takes no guests"
 
-// Entry returns the load entry of this node for gossip. The driver adds Guests, Away and Caps.
+// Entry returns the load entry of this node for gossip. The driver adds Guests, Away and more Caps.
 func (a *Agent) Entry(now time.Duration) gossip.Entry {
 	// Loads are rounded to hundredths, and memory to 1 or 16 MiB, to shorten the messages.
 	milli := func(v float64) uint32 { return uint32(max(v, 0)*100+0.5) * 10 }
@@ -96,7 +97,7 @@ func (a *Agent) Entry(now time.Duration) gossip.Entry {
 	}
 	return gossip.Entry{Node: a.name, LoadMilli: milli(a.meter.Mean(now)), UpperMilli: milli(a.meter.Exported(now)), ReserveMilli: milli(a.meter.Promised(now)),
 		CPUMilli: milli(a.last.Capacity.CPUs), SpeedMilli: milli(a.last.Capacity.Speed),
-		MemTotal: (a.last.MemTotal + unit - 1) / unit * unit, MemFree: a.last.MemFree / unit * unit}
+		MemTotal: (a.last.MemTotal + unit - 1) / unit * unit, MemFree: a.last.MemFree / unit * unit, Caps: a.Caps}
 }
 
 // Known converts the gossip entry of another node for a View. unfit says why that node cannot be a
@@ -106,7 +107,8 @@ func Known(e *gossip.Entry, unfit string) balancer.Node {
 		unfit = Closed
 	}
 	return balancer.Node{Name: e.Node, Unfit: unfit, Exported: float64(e.UpperMilli) / 1000, Load: float64(e.LoadMilli) / 1000, Age: e.Age,
-		CPUs: float64(e.CPUMilli) / 1000, Speed: float64(e.SpeedMilli) / 1000, MemFree: e.MemFree, MemTotal: e.MemTotal}
+		CPUs: float64(e.CPUMilli) / 1000, Speed: float64(e.SpeedMilli) / 1000, MemFree: e.MemFree, MemTotal: e.MemTotal,
+		Protects: e.Caps&Protects != 0, WholeCopies: e.Caps&WholeCopies != 0}
 }
 
 // Self returns this node for a View. unfit says why the node takes no guests, or is "".
@@ -118,7 +120,7 @@ func (a *Agent) Self(unfit string, now time.Duration) balancer.Node {
 	}
 	return balancer.Node{Name: a.name, Unfit: unfit, Exported: a.meter.Exported(now), Load: present, CPUs: a.last.Capacity.CPUs, Speed: a.last.Capacity.Speed,
 		MemFree: a.last.MemFree, MemTotal: a.last.MemTotal, Mean: a.meter.Mean(now), True: present, Now: moment,
-		MemPromised: a.meter.PromisedBytes(now), MemFalls: a.falls.rate()}
+		MemPromised: a.meter.PromisedBytes(now), MemFalls: a.falls.rate(), Protects: a.Caps&Protects != 0, WholeCopies: a.Caps&WholeCopies != 0}
 }
 
 // attemptsKept is how long an attempt stays in View.Attempts, counted from its start.

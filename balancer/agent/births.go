@@ -47,6 +47,8 @@ type Young struct {
 	// first reads of a compiler overstate that, because a host has these files in its cache.
 	usualTalk float64
 	life      *life
+	worker    bool // it is one of a group, or of a stream of short processes
+	out       output
 }
 
 // Look is what the driver knows about the processes of this home.
@@ -131,7 +133,7 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 			l.next = l.before + firstGuess
 		}
 		x.CPU = l.cpu
-		y := Young{ID: p, Process: x, usualTalk: math.Inf(1), life: l,
+		y := Young{ID: p, Process: x, usualTalk: math.Inf(1), life: l, worker: group || s.isBrief(l, now),
 			Birth: balancer.Birth{Life: s.remains(name, cpu), Bytes: x.RSS, Cost: birthFactor * look.Costs.Of(x.RSS)}}
 		if group && cpu <= lastLook {
 			y.usualTalk = s.talk(l.kind)
@@ -170,12 +172,12 @@ func (y *Young) Talks(did Traffic, v *balancer.View) string {
 	cpu, l := y.CPU, y.life
 	if was, then := l.did, l.didCPU; cpu >= min(2*then, then+lastBriefLook) && did.Calls >= was.Calls && did.Bytes >= was.Bytes {
 		l.did, l.didCPU = did, cpu
-		did, cpu = Traffic{Calls: did.Calls - was.Calls, Bytes: did.Bytes - was.Bytes}, cpu-then
+		did, cpu = did.since(was), cpu-then
 	}
 	if wait := leastWait(v, did.per(cpu)); wait > y.usualTalk {
 		cpu = time.Duration(float64(cpu) * min(wait/y.usualTalk, 1e6))
 	}
-	y.Birth.Sends = did.per(cpu)
+	y.Birth.Sends, y.out = did.per(cpu), did.outputPer(cpu)
 	if why := bar(&y.Birth.Barred, v, y.Birth.Sends, startFactor*talkMost); why != "" {
 		if l.next != math.MaxInt64 { // look again soon: its start may be over
 			l.next = min(l.next, y.CPU+lastBriefLook)

@@ -40,15 +40,16 @@ func (s Standing) Held() string {
 }
 
 // Checks are the checks of a process at home that take time. Describe makes one only if nothing else
-// holds the process. Each returns a reason why the process stays, or "".
+// holds the process. A string is a reason why the process stays, or "".
 type Checks interface {
 	Unable() string                      // it cannot move
 	EndsSoon() string                    // it would end during its move
 	Rules() (map[id.Node]string, string) // the rules keep it at home, or bar nodes
+	Exposure() Exposure                  // the facts for the price of its protection
 }
 
-// Describe completes the candidate c of a process of this home: why it stays, and to which nodes of v
-// it may not go. talk is nil if its traffic cannot be measured.
+// Describe completes the candidate c of a process of this home: why it stays, to which nodes of v it
+// may not go, and which protection it needs. talk is nil if its traffic cannot be measured.
 func (s Standing) Describe(c *balancer.Candidate, v *balancer.View, talk *Talk, check Checks) {
 	var waited string
 	c.Left, c.Unmovable = s.Left, s.Held()
@@ -61,6 +62,7 @@ func (s Standing) Describe(c *balancer.Candidate, v *balancer.View, talk *Talk, 
 	if c.Unmovable = cmp.Or(check.Unable(), check.EndsSoon()); c.Unmovable != "" {
 		return
 	}
+	cmp.Or(talk, &Talk{}).protect(c, check.Exposure())
 	var barred map[id.Node]string
 	if barred, c.Unmovable = check.Rules(); barred != nil {
 		maps.Copy(barred, c.Barred)
@@ -77,6 +79,8 @@ type Pass struct {
 	Relief   bool   // the host is short of memory
 	Barred   string // why the rules keep the process from To, or ""
 	EndsSoon string // Births.EndsSoon within ShortLife
+	// Unprotected says that the process needs protection, and To is not known to give it.
+	Unprotected bool
 }
 
 // Refuses returns the name and the text of home's refusal of p. what is "" if home agrees.
@@ -88,6 +92,8 @@ func (s Standing) Refuses(p Pass) (what, why string) {
 		return "not-for-it", fmt.Sprintf("The process may not run on %s: %s.", p.To, p.Barred)
 	case p.Relief:
 		return "", ""
+	case p.Unprotected:
+		return "cannot-protect", fmt.Sprintf("%s does not answer, or its mosixd is too old to protect guests.", p.To)
 	case p.EndsSoon != "":
 		return "nearly-done", "The process does not move again: " + p.EndsSoon + "."
 	}

@@ -23,6 +23,8 @@ func (a *answers) EndsSoon() string { a.asked++; return a.soon }
 
 func (a *answers) Rules() (map[id.Node]string, string) { a.asked++; return a.barred, a.stays }
 
+func (a *answers) Exposure() Exposure { a.asked++; return Exposure{} }
+
 func TestWhatHoldsACandidate(t *testing.T) {
 	for _, tc := range []struct {
 		s     Standing
@@ -74,6 +76,8 @@ func TestHomeRefusesToPassOn(t *testing.T) {
 		{left, Pass{To: "new", EndsSoon: "soon"}, "nearly-done"},
 		{left, Pass{To: "last", EndsSoon: "soon", Relief: true}, ""},
 		{left, Pass{To: "new", Barred: "rule", Relief: true}, "not-for-it"},
+		{left, Pass{To: "new", Unprotected: true}, "cannot-protect"},
+		{left, Pass{To: "new", Unprotected: true, Relief: true}, ""},
 		{Standing{Locked: true}, Pass{To: "new", Relief: true}, "locked"},
 	} {
 		if what, why := tc.s.Refuses(tc.p); what != tc.want || (why == "") != (what == "") {

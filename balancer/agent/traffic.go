@@ -13,6 +13,7 @@ import (
 // Traffic has the totals of a process: its calls for home, their bytes, and its forks.
 type Traffic struct {
 	Calls, Bytes, Forks uint64
+	Writes, Written     uint64        // the part of Calls and Bytes that a process at home has written
 	Waited              time.Duration // how long the calls of a guest were in transit, by the clock
 }
 
@@ -20,6 +21,18 @@ type Traffic struct {
 func (t Traffic) per(cpu time.Duration) balancer.Rates {
 	s := cpu.Seconds()
 	return balancer.Rates{Calls: float64(t.Calls) / s, Bytes: float64(t.Bytes) / s, Forks: float64(t.Forks) / s}
+}
+
+// since returns what was added after was, without Waited.
+func (t Traffic) since(was Traffic) Traffic {
+	added := func(now, then uint64) uint64 { return now - min(now, then) }
+	return Traffic{Calls: added(t.Calls, was.Calls), Bytes: added(t.Bytes, was.Bytes), Forks: added(t.Forks, was.Forks),
+		Writes: added(t.Writes, was.Writes), Written: added(t.Written, was.Written)}
+}
+
+// outputPer returns the writes per second of the CPU time cpu.
+func (t Traffic) outputPer(cpu time.Duration) output {
+	return output{float64(t.Writes) / cpu.Seconds(), float64(t.Written) / cpu.Seconds()}
 }
 
 // talkMost is how long a process may wait for home, in seconds per second of CPU time. Above this
@@ -37,6 +50,7 @@ type Talk struct {
 	Sends  balancer.Rates // a moving average
 	Waited time.Duration  // see balancer.Candidate.Waited
 
+	out     output  // a moving average
 	waits   float64 // measured seconds in transit per second of CPU time; a moving average
 	known   bool    // Sends was measured
 	seen    bool    // updated in this period
@@ -71,7 +85,9 @@ func (t *Talk) Look(did Traffic, cpu, now time.Duration) {
 			weight = 0.5
 		}
 		mix := func(mean *float64, x float64) { *mean += weight * (x - *mean) }
-		r := Traffic{Calls: did.Calls - was.Calls, Bytes: did.Bytes - was.Bytes, Forks: did.Forks - min(did.Forks, was.Forks)}.per(used)
+		r, out := did.since(was).per(used), did.since(was).outputPer(used)
+		mix(&t.out.calls, out.calls)
+		mix(&t.out.bytes, out.bytes)
 		mix(&t.Sends.Calls, r.Calls)
 		mix(&t.Sends.Bytes, r.Bytes)
 		mix(&t.Sends.Forks, r.Forks)

@@ -97,6 +97,9 @@ type FDInfo struct {
 	SigMask uint64 // the signals of a signalfd
 }
 
+// Readable reports whether the descriptor was opened for reading.
+func (f FDInfo) Readable() bool { return f.Flags&3 == 0 || f.Flags&3 == 2 }
+
 // Writable reports whether the descriptor can write.
 func (f FDInfo) Writable() bool { return f.Flags&3 == 1 || f.Flags&3 == 2 }
 
@@ -125,6 +128,8 @@ func ParseFDInfo(b []byte) (FDInfo, error) {
 type IO struct {
 	Calls     uint64 // number of read and write calls
 	Bytes     uint64 // bytes transferred by read and write calls
+	Writes    uint64 // the write calls among Calls
+	Written   uint64 // their bytes
 	DiskReads uint64 // bytes that were read from disks
 }
 
@@ -132,10 +137,14 @@ type IO struct {
 func ParseIO(b []byte) (io IO, err error) {
 	err = eachKey(b, func(key []byte, s *scanner) {
 		switch n := s.uint(); string(key) {
-		case "rchar", "wchar":
+		case "rchar":
 			io.Bytes += n
-		case "syscr", "syscw":
+		case "wchar":
+			io.Bytes, io.Written = io.Bytes+n, n
+		case "syscr":
 			io.Calls += n
+		case "syscw":
+			io.Calls, io.Writes = io.Calls+n, n
 		case "read_bytes":
 			io.DiskReads = n
 		}

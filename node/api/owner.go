@@ -128,6 +128,8 @@ type WhyNot struct {
 	Would  bool    `json:"would"` // the balancer would move the process now
 	To     id.Node `json:"to,omitempty"`
 	Why    string  `json:"why"` // the reason, with the relevant figures
+	// Protection says what copies of the process would cost on the node where they cost least.
+	Protection string `json:"protection,omitempty"`
 	// Began says where the balancer placed the process just after its start, and why. It is empty
 	// if the process was not considered for placement.
 	Began  string          `json:"began,omitempty"`

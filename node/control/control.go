@@ -120,6 +120,8 @@ type WhyNot struct {
 	Why    string
 	Began  string
 	Inputs *api.DecisionInputs
+
+	Protection string // see api.WhyNot
 }
 
 // Errors that a Backend wraps to choose the status of the answer. Any other error is an Internal

@@ -1,0 +1,74 @@
+package agent
+
+import (
+	"strings"
+
+	"mosix/balancer"
+)
+
+// This file estimates which copies a process would need as a guest. /proc counts the reads and writes
+// of a process, but not by descriptor. In doubt the estimate is low: a host measures the true price and
+// sends the guest home, but nothing would correct an estimate that keeps a process at home.
+
+// Bits of gossip.Entry.Caps. An older agent neither sets nor reads them.
+const (
+	Protects    = 1 << 6 // see balancer.Node.Protects
+	WholeCopies = 1 << 7 // see balancer.Node.WholeCopies
+)
+
+// Exposure has the facts about a process at home that decide the price of its protection.
+type Exposure struct {
+	On, Strict bool   // its value of protect is not off; it is strict
+	Private    uint64 // bytes of private memory
+
+	readsFile, writesFile, readsPipe, writesPipe, socket, terminal bool
+}
+
+// Holds adds a descriptor. link is its target in /proc/PID/fd.
+func (e *Exposure) Holds(link string, reads, writes bool) {
+	switch {
+	case strings.HasPrefix(link, "socket:"):
+		e.socket = true
+	case strings.HasPrefix(link, "pipe:"):
+		e.readsPipe, e.writesPipe = e.readsPipe || reads, e.writesPipe || writes
+	case strings.HasPrefix(link, "/dev/pts/"), strings.HasPrefix(link, "/dev/tty"):
+		e.terminal = true
+	case strings.HasPrefix(link, "/") && !strings.HasPrefix(link, "/dev/"):
+		e.readsFile, e.writesFile = e.readsFile || reads, e.writesFile || writes
+	}
+}
+
+// output is the part of a process's traffic that it writes, per second of its CPU time.
+type output struct{ calls, bytes float64 }
+
+// protection divides the traffic among the descriptors. An open file gets all reads or writes that it
+// allows. opens says that the process probably reads files that it closes at once, like a compiler.
+func (e Exposure) protection(all balancer.Rates, out output, opens bool) balancer.Protection {
+	if !e.On {
+		return balancer.Protection{}
+	}
+	p := balancer.Protection{On: true, Bytes: e.Private, Forks: all.Forks, Held: e.Strict && out.calls > 0}
+	if (e.readsPipe || e.socket) && !e.readsFile && !opens {
+		p.Forced = max(all.Calls-out.calls, 0)
+	}
+	switch {
+	case e.writesFile:
+	case e.socket && e.terminal: // count only requests that get an answer
+		p.Forced += min(p.Forced, out.calls)
+	case e.socket:
+		p.Forced += out.calls
+	case e.writesPipe:
+		p.Piped, p.Held = out.bytes, out.calls > 0
+	}
+	return p
+}
+
+// protect sets c.Protection for a process at home. c.Brief must be set.
+func (t *Talk) protect(c *balancer.Candidate, e Exposure) {
+	c.Protection = e.protection(t.Sends, t.out, c.Brief)
+}
+
+// Protect sets y.Birth.Protection. It follows Talks, which measures the traffic.
+func (y *Young) Protect(e Exposure) {
+	y.Birth.Protection = e.protection(y.Birth.Sends, y.out, y.worker)
+}

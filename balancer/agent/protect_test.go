@@ -1,0 +1,42 @@
+package agent
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"mosix/balancer"
+)
+
+// Each process makes 100 reads and 10 writes of 1000 bytes in a second.
+func TestDescriptorsDecideWhatForcesCopies(t *testing.T) {
+	for name, x := range map[string]struct {
+		fds           string // <link: for reading; >link: for writing
+		strict, brief bool
+		forced, piped float64
+		held          bool
+	}{
+		"files":               {fds: "</in >/out"},
+		"files, strict":       {fds: "</in >/out", strict: true, held: true},
+		"terminal":            {fds: "</dev/pts/0 >/dev/pts/0"},
+		"filter":              {fds: "<pipe:[1] >pipe:[2] >/dev/null", forced: 100, piped: 10000, held: true},
+		"file into a pipe":    {fds: "<pipe:[1] </in >pipe:[2]", piped: 10000, held: true},
+		"compiler under make": {fds: "<pipe:[1] >pipe:[2] >/tmp/a.s", brief: true},
+		"server":              {fds: ">socket:[1]", forced: 110},
+		"client":              {fds: ">socket:[1] >/dev/tty1", forced: 110},
+		"idle socket":         {fds: ">socket:[1] </in >/dev/tty1"},
+	} {
+		e := Exposure{On: true, Strict: x.strict, Private: 1 << 20}
+		for _, fd := range strings.Fields(x.fds) {
+			e.Holds(fd[1:], fd[0] == '<', fd[0] == '>')
+		}
+		var talk Talk
+		talk.Look(Traffic{}, time.Second, time.Second)
+		talk.Look(Traffic{Calls: 110, Bytes: 110000, Writes: 10, Written: 10000, Forks: 1}, 2*time.Second, 2*time.Second)
+		c := balancer.Candidate{Brief: x.brief}
+		talk.protect(&c, e)
+		if want := (balancer.Protection{On: true, Bytes: 1 << 20, Forced: x.forced, Piped: x.piped, Held: x.held, Forks: 1}); c.Protection != want {
+			t.Errorf("%s: got %+v, want %+v", name, c.Protection, want)
+		}
+	}
+}

@@ -1,0 +1,167 @@
+package balancer
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"time"
+)
+
+// Protection describes the copies that a process needs as a guest, so that it survives its host. The
+// zero value needs none. Rates are per second of CPU time.
+type Protection struct {
+	On      bool
+	Bytes   uint64  // private memory
+	Written float64 // bytes of it that the process writes; 0: unknown, so all of it
+	Forced  float64 // system calls that must wait for a copy
+	Piped   float64 // bytes written to pipes
+	Held    bool    // it has output that waits for the next copy
+	Forks   float64 // a protected guest comes home for each
+}
+
+// Costs of a copy.
+const (
+	copyFixed    = 3e-3        // seconds for a small copy, without the round trip
+	copyByte     = 3e-6 / 4096 // seconds to track and read a written byte
+	pipeRoom     = 64 << 10    // bytes that a guest can write to a pipe between two copies
+	hostLossRate = 1.0 / 86400 // per second: a desktop is switched off about once a day
+)
+
+// A host spaces the copies of a guest by these budgets and periods (in seconds).
+const (
+	timeBudget, linkBudget                 = 0.02, 0.5
+	heldPeriod, usualPeriod, longestPeriod = 5.0, 60.0, 300.0
+)
+
+// mostPrice limits Price.Total. A dearer guest would mainly keep the agents and the link busy.
+const mostPrice = 1.0
+
+// Price is the time that protection takes, in seconds per second of CPU time.
+type Price struct {
+	Copies   float64 // periodic copies, which travel while the guest runs
+	Forced   float64 // copies for which a system call waits
+	Forks    float64 // moves home and away again
+	Repeated float64 // work that is expected to be done again after takeovers
+}
+
+// Total returns the sum of the parts.
+func (p Price) Total() float64 { return p.Copies + p.Forced + p.Forks + p.Repeated }
+
+func (p Price) String() string {
+	var parts []string
+	add := func(seconds float64, what string) {
+		if seconds >= 0.0005 {
+			parts = append(parts, fmt.Sprintf("%.3f for %s", seconds, what))
+		}
+	}
+	add(p.Copies, "periodic copies")
+	add(p.Forced, "copies that its pipes and sockets force")
+	add(p.Forks, "coming home to fork")
+	add(p.Repeated, "work that it may have to repeat")
+	text := fmt.Sprintf("%.3f s per second of CPU time", p.Total())
+	if len(parts) > 0 {
+		text += " (" + strings.Join(parts, ", ") + ")"
+	}
+	return text
+}
+
+// PriceOn returns the price on host for a process that has the CPU time life ahead. The first copy is
+// free, because home keeps the memory of a process that leaves.
+func (p Protection) PriceOn(host Node, life time.Duration) (price Price) {
+	if !p.On {
+		return price
+	}
+	l, ahead := host.Link, max(life, time.Millisecond).Seconds()
+	fixed := copyFixed + l.RoundTrip.Seconds()
+	bytes, period := p.periodic(host)
+	between := min(period, ahead)
+	if forced := max(p.Forced, math.Floor(p.Piped*between/pipeRoom)/between); forced*period > 1 {
+		sent := forced * p.changed(host, 1/forced)
+		price.Forced, between = forced*fixed+sent*copyByte+l.carry(sent), min(between, 1/forced)
+	} else {
+		late := max(0, l.carry(bytes)-period)
+		price.Copies = math.Floor(ahead/period) * (fixed + bytes*copyByte + late) / ahead
+	}
+	if p.Forks > 0 {
+		price.Forks = p.Forks * 2 * DefaultCosts().Over(l).Of(p.Bytes).Seconds()
+	}
+	price.Repeated = hostLossRate * between / 2
+	return price
+}
+
+// periodic returns the size of a copy that no call forces, and the seconds between two of them.
+func (p Protection) periodic(host Node) (bytes, period float64) {
+	least, most := usualPeriod, longestPeriod
+	if p.Held {
+		least, most = 0, heldPeriod
+	}
+	bytes = p.changed(host, max(least, heldPeriod))
+	period = max((copyFixed+bytes*copyByte)/timeBudget, host.Link.carry(bytes)/linkBudget)
+	return bytes, min(max(period, least), most)
+}
+
+// changed returns the size of a copy that follows the previous one after so many seconds. Until its
+// writes are measured, a process is assumed to rewrite all private memory once a second.
+func (p Protection) changed(host Node, seconds float64) float64 {
+	all := float64(p.Bytes)
+	switch {
+	case host.WholeCopies:
+		return all
+	case p.Written > 0:
+		return min(all, p.Written*seconds)
+	}
+	return min(all, all*seconds)
+}
+
+// bars returns why a process with the CPU time life ahead cannot be a guest of host, or "".
+func (p Protection) bars(host Node, life time.Duration) string {
+	if !p.On {
+		return ""
+	}
+	if !host.Protects {
+		return "its mosixd is too old to protect guests"
+	}
+	if price := p.PriceOn(host, life); price.Total() > mostPrice {
+		return "protection there would take " + price.String()
+	}
+	return ""
+}
+
+// protection returns the protection that c needs on a node. At home it needs none.
+func (c Candidate) protection(on Node) Protection {
+	if on.Name == c.Process.Home {
+		return Protection{}
+	}
+	p := c.Protection
+	p.Written = max(p.Written, c.Written)
+	return p
+}
+
+// barred returns why c may not move to t in order to save time, or "".
+func (c Candidate) barred(t Node) string {
+	if why := c.Barred[t.Name]; why != "" {
+		return why
+	}
+	return c.protection(t).bars(t, c.CPU)
+}
+
+// needs returns the free memory that c needs on t. Home has the memory of a protected guest already.
+func (c Candidate) needs(t Node) uint64 {
+	if c.Protection.On && t.Name == c.Process.Home {
+		return 0
+	}
+	return c.Bytes
+}
+
+// Cheapest returns the node of v on which the protection of c costs least, and the price. The name is
+// "" if c needs no protection, or if no node can give it.
+func Cheapest(v View, c Candidate) (host NodeID, price Price) {
+	for _, n := range v.Nodes {
+		if p := c.protection(n); p.On && n.Protects {
+			if x := p.PriceOn(n, c.CPU); host == "" || x.Total() < price.Total() {
+				host, price = n.Name, x
+			}
+		}
+	}
+	return host, price
+}
