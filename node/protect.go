@@ -10,6 +10,7 @@ import (
 	"mosix/balancer"
 	"mosix/balancer/agent"
 	"mosix/internal/config"
+	"mosix/internal/fault"
 	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/internal/procfs"
@@ -47,8 +48,15 @@ func (n *Node) moveByCommand(ctx context.Context, p id.Process, o home.Order) ap
 	return res
 }
 
+// unprotecting is a fault point for tests on one machine. Armed with an error before the agent starts, it
+// makes a node announce that it cannot protect guests, like an older agent.
+var unprotecting = fault.Register("agent-without-protection")
+
 // protectionCaps returns the bits of gossip that say how this node protects its guests.
 func protectionCaps() uint64 {
+	if unprotecting.Hit() != nil {
+		return 0
+	}
 	if feature.UffdWPAsync.Err() != nil || feature.PagemapScan.Err() != nil {
 		return agent.Protects | agent.WholeCopies
 	}

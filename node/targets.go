@@ -44,7 +44,7 @@ func (n *Node) describeTarget() eligible.Target {
 	if withoutSHA.Hit() != nil {
 		t.CPU = t.CPU.Lacking("sha_ni")
 	}
-	t.Tags, t.Protects = n.conf.Tags, true
+	t.Tags, t.Protects = n.conf.Tags, unprotecting.Hit() == nil
 	t.Indices, t.IndicesDue = n.indices.values()
 	return t
 }
