@@ -56,8 +56,9 @@ var floors = map[string]floor{
 	"lab":         {8, world},
 	"cli/console": {8, world},
 
-	"balancer/agent":  {4, pure},
-	"homeproxy/files": {4, pure},
+	"balancer/agent":   {4, pure},
+	"homeproxy/files":  {4, pure},
+	"homeproxy/ledger": {4, pure},
 
 	"ferry": {7, world},
 	"sim":   {7, pure},
@@ -67,6 +68,7 @@ var floors = map[string]floor{
 
 	"node/page":         {5, world},
 	"migrator/freeze":   {5, world},
+	"migrator/store":    {5, world},
 	"migrator/snapshot": {5, world},
 	"migrator/thaw":     {5, world},
 

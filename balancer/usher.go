@@ -65,6 +65,9 @@ func (p Default) usher(v View, now time.Duration) (d Decision, done bool) {
 // another node of the same size.
 func short(n Node) uint64 { return max(64<<20, reserve(n)*3/2) }
 
+// IsShort reports whether the node n is short of memory.
+func IsShort(n Node) bool { return n.MemTotal > 0 && n.MemFree < short(n) }
+
 // usherAhead is how far usher looks ahead if free memory is falling, because a move takes time.
 const usherAhead = 2 * time.Second
 

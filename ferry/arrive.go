@@ -18,6 +18,7 @@ import (
 	"mosix/internal/wire"
 	"mosix/migrator"
 	"mosix/migrator/pages"
+	"mosix/migrator/store"
 	"mosix/migrator/thaw"
 )
 
@@ -37,6 +38,10 @@ type Returning struct {
 	// serves them again. Its argument is the guest's last image, or nil if none has arrived.
 	Quiet  func()
 	Resume func(*image.Family)
+	// Store has the copy of a protected process, or is nil. Complete is called before Quiet, when the
+	// last image has arrived. shelf has the changes of memory that the shadow still lacks.
+	Store    *store.Store
+	Complete func(f *image.Family, shelf *pages.Shelf) error
 	// Children returns the CPU time that the process's children have used on other nodes.
 	Children func() *thaw.Children
 	// Follower returns what must follow the process at home, or nil.
@@ -65,6 +70,19 @@ type homeMember struct {
 	last  *image.Family // image of this process alone, as in the record of its region
 }
 
+func newHomeMember(r Returning) (x *homeMember, err error) {
+	x = &homeMember{Returning: r}
+	if x.shelf.Zap(r.Clear); r.Store != nil {
+		x.shelf.Save = func(pages mem.Range) error { return r.Store.Save([]mem.Range{pages}, false) }
+	}
+	if x.known, err = thaw.Known(int(r.Process.PID), r.Region); err != nil {
+		return nil, err
+	}
+	x.shelf.Used(x.known.Pages)
+	x.mem, err = kern.OpenMem(int(r.Process.PID))
+	return x, err
+}
+
 // Welcome receives guests over s, whose Offer has been read, and lets the processes run in their
 // shadows again. After Commit it calls claim. claim returns false if a guest has attached again,
 // and therefore keeps running on its host. Welcome returns the image from which the processes run
@@ -72,25 +90,13 @@ type homeMember struct {
 func Welcome(env *Env, s *Stream, offer Offer, meter *Meter, family []Returning, claim func() bool) (*image.Family, Stats, error) {
 	t0 := time.Now()
 	h := &homecomer{receiver: newReceiver(env, s, offer, meter), claim: claim}
-	defer func() {
-		for _, x := range h.all {
-			if x.mem != nil {
-				x.mem.Close()
-			}
-		}
-	}()
 	for _, r := range family {
-		x := &homeMember{Returning: r}
+		x, err := newHomeMember(r)
+		if err != nil {
+			return nil, h.stats, err
+		}
+		defer x.mem.Close()
 		h.all = append(h.all, x)
-		x.shelf.Zap(r.Clear)
-		var err error
-		if x.known, err = thaw.Known(int(r.Process.PID), r.Region); err != nil {
-			return nil, h.stats, err
-		}
-		x.shelf.Used(x.known.Pages)
-		if x.mem, err = kern.OpenMem(int(r.Process.PID)); err != nil {
-			return nil, h.stats, err
-		}
 	}
 	if _, err := h.on(migrator.Accepted); err != nil {
 		return nil, h.stats, err
@@ -149,16 +155,19 @@ func (h *homeMember) layout(b wire.LayoutBody) error {
 	if err := h.clear(b.Areas); err != nil {
 		return err
 	}
-	h.shelf.Zap(b.Zap)
 	if !h.roomy {
 		h.roomy = true
 		h.Room(b.Areas)
+		if err := h.pour(); err != nil {
+			return err
+		}
 	}
+	h.shelf.Zap(b.Zap)
 	return nil
 }
 
 // clear returns an error if an area in as overlaps the region.
-func (h *homeMember) clear(as []image.Area) error {
+func (h Returning) clear(as []image.Area) error {
 	for _, a := range as {
 		if a.Overlaps(h.Region.Range()) {
 			return fmt.Errorf("the guest's area %v overlaps the region", a.Range)
@@ -180,7 +189,19 @@ func (h *homeMember) page(frame []byte) error {
 			return fmt.Errorf("the guest sent memory for the region at %v", r)
 		}
 	}
-	kept := false
+	if h.Store != nil { // the host may fail before all pages are here
+		if err := h.Store.Save(rs, false); err != nil {
+			return err
+		}
+	}
+	if !h.put(rs, data) {
+		Reuse(frame)
+	}
+	return nil
+}
+
+// put does the work of page, and reports whether the shelf refers to data.
+func (h *homeMember) put(rs []mem.Range, data []byte) (kept bool) {
 	h.Beside(func(busy []mem.Range) {
 		// If pages arrive for h.Fixed, the guest has mapped other memory at these addresses.
 		busy = mem.Normalize(append(busy, h.Fixed...))
@@ -193,10 +214,7 @@ func (h *homeMember) page(frame []byte) error {
 		}
 		kept = len(now) > 0 && h.shelf.Put(int(h.Process.PID), h.mem, now, dataNow)
 	})
-	if !kept {
-		Reuse(frame)
-	}
-	return nil
+	return kept
 }
 
 // within returns the parts of the ranges rs that overlap the ranges some, and a copy of their
@@ -318,6 +336,9 @@ func (h *homecomer) run() error {
 
 // fill stops one shadow and gives it the memory of its image.
 func (h *homecomer) fill(i int, x *homeMember) (err error) {
+	if err := x.Complete(&image.Family{Process: x.Process, Epoch: h.family.Epoch, Members: h.family.Members[i : i+1]}, &x.shelf); err != nil {
+		return err
+	}
 	x.Quiet()
 	x.quiet = true
 	if x.p, err = tracer.Open(int(x.Process.PID), h.env.Code); err != nil {

@@ -39,19 +39,22 @@ type backMember struct {
 	service Service
 	reader  *tracer.Process // the guest, for reading its memory
 	copy    *snapshot.Member
-	view    snapshot.Adviser
+	view    *snapshot.Adviser
 	p       *tracer.Process // the guest, with its threads stopped
 	brake   *guest.Brake    // holds its threads during precopy, or is nil
 	waits   freeze.Waits    // the timed waits before the freeze
 	pending []wire.Returned // signals that were not delivered to the guest yet
+	copying bool            // the stop is for a copy
+	heard   uint64          // in a copy: the number of the last signal that the guest has
 }
 
 // Service is a guest and the node's functions for it.
 type Service struct {
-	Guest  *guest.Guest
-	Lost   func() bool // reports whether home is unreachable; called while threads are being stopped
-	Freeze func()      // keeps the guest from attaching again; its connection still renews the lease
-	Pause  func()      // stops serving the guest's system calls until it attaches again
+	Guest   *guest.Guest
+	Tracker *Tracker    // nil: home has no copy
+	Lost    func() bool // reports whether home is unreachable; called while threads are being stopped
+	Freeze  func()      // keeps the guest from attaching again; its connection still renews the lease
+	Pause   func()      // stops serving the guest's system calls until it attaches again
 }
 
 // SendHome moves the guests of one family from this node back into their shadows, over s. It
@@ -61,7 +64,11 @@ type Service struct {
 func SendHome(env *Env, s *Stream, offer Offer, how Manner, family []Service) (Outcome, error) {
 	m := &homeward{}
 	for n, who := range offer.Family() {
-		m.all = append(m.all, &backMember{m: m, id: who, n: n, g: family[n].Guest, service: family[n]})
+		m.all = append(m.all, &backMember{m: m, id: who, n: n, g: family[n].Guest, service: family[n], view: &snapshot.Adviser{}})
+	}
+	if k := family[0].Tracker; k != nil {
+		offer.Protected = true
+		defer k.Settle(false) // matters only if the guest stays
 	}
 	return m.move(m, env, s, offer, how)
 }
@@ -75,7 +82,9 @@ func (m *homeward) begin() (err error) {
 			return err
 		}
 		t.reader.Region = t.g.Region
-		if t.copy, err = m.copier.Add(t, t.reader, false); err != nil {
+		if k := t.service.Tracker; k != nil {
+			t.copy = m.copier.AddTracked(t, t.reader, k.pages)
+		} else if t.copy, err = m.copier.Add(t, t.reader, false); err != nil {
 			return err
 		}
 		t.copy.Pages.Writers, m.runners = t.g.Writers(), append(m.runners, &runners{pid: t.g.PID})
@@ -112,9 +121,14 @@ func (m *homeward) watch(t *backMember) error {
 		short = m.plan.Budget
 	}
 	var err error
-	if host := t.computing(); host != 0 {
+	quick := m.plan.Predict(m.offer.Bytes)-m.plan.Predict(0) <= short
+	if t.copy.Pages.Uffd != nil {
+		if quick {
+			m.plan.Limit = 0
+		}
+	} else if host := t.computing(); host != 0 {
 		err = t.g.With(host, func(_ *tracer.Process, l *tracer.Thread) error { return t.copy.Track(l) })
-	} else if m.plan.Predict(m.offer.Bytes)-m.plan.Predict(0) <= short {
+	} else if quick {
 		m.plan.Limit = 0
 	} else if err = m.hold(t); err != nil {
 		return err
@@ -231,11 +245,16 @@ func (t *backMember) release() error {
 		return nil
 	}
 	defer p.Close()
+	t.plainTracer()
 	t.p, t.pending = nil, nil
-	for _, x := range p.Held() {
+	return t.g.Resume(p, pending)
+}
+
+// plainTracer undoes trust, so that the seccomp filter judges all calls again.
+func (t *backMember) plainTracer() {
+	for _, x := range t.p.Held() {
 		_ = kern.SetOptions(x.TID, 0)
 	}
-	return t.g.Resume(p, pending)
 }
 
 func (m *homeward) freeze() error {
@@ -268,7 +287,11 @@ func (m *homeward) hold(t *backMember) (err error) {
 	most := 2 * tracer.StopTime // for the writes that home must confirm first, and for the stop
 	t.waits = freeze.Waiting(t.p, slices.Collect(maps.Values(t.g.Threads())))
 	late := time.Now().Add(most)
-	t.pending, err = t.g.Freeze(t.p, func() bool { return t.service.Lost() || time.Now().After(late) })
+	if quit := func() bool { return t.service.Lost() || time.Now().After(late) }; t.copying {
+		t.pending, t.heard, err = t.g.Copies.Stop(t.p, quit)
+	} else {
+		t.pending, err = t.g.Freeze(t.p, quit)
+	}
 	t.waits.Confirm(t.p)
 	freeze.Mend(t.p, nil)
 	if err != nil && time.Now().After(late) {

@@ -28,13 +28,15 @@ type Arrived struct {
 	Image    *image.Process
 	Until    map[id.HomePID]int64
 	Begun    map[id.HomePID]uint64
+	Tracker  *Tracker // nil: the guest is not protected
 }
 
 // target is the receiving end of a move that builds the guests of one family.
 type target struct {
 	receiver
-	cgroup []string
-	den    *thaw.Den
+	cgroup  []string
+	den     *thaw.Den
+	tracker *Tracker // nil: the guest is not protected, or runs
 }
 
 // Admit decides about an offer. If it returns no refusals, it has reserved memory and processors
@@ -71,7 +73,9 @@ func Receive(env *Env, s *Stream, offer Offer, cgroup []string, admit Admit, run
 		}
 		return err
 	})
-	arrived = t.end.State == migrator.Running
+	if arrived = t.end.State == migrator.Running; t.tracker != nil {
+		t.tracker.Close()
+	}
 	if err != nil && !arrived {
 		abort(s, offer.Epoch, err)
 	}
@@ -123,7 +127,21 @@ func (t *target) settle(*thaw.Guest) error {
 			return err
 		}
 	}
-	return nil
+	return t.seed()
+}
+
+// seed tracks the writes to a protected guest from now on. The pages that it has are in its shadow too.
+func (t *target) seed() (err error) {
+	if !t.offer.Protected || len(t.offer.Others) > 0 {
+		return nil
+	}
+	g := t.den.Guests[0]
+	if t.tracker == nil {
+		if t.tracker, err = NewTracker(t.env, g.P.PID); err != nil {
+			return err
+		}
+	}
+	return t.tracker.seed(g.P.Leader(), g.Areas())
 }
 
 // prepare creates the empty process for the next member of the family.
@@ -208,6 +226,11 @@ func (t *target) complete() error {
 			return fmt.Errorf("%v has more than %d areas or %d MiB of shared memory that stay at home", f.Process, image.MaxAnchors, image.MaxAnchorBytes>>20)
 		}
 		g.Plan.Filter = filterBytes(g.Plan.Lacks, anchors)
+	}
+	if t.tracker == nil { // after precopy, the first copy repeats the pages of the freeze
+		if err := t.seed(); err != nil {
+			return err
+		}
 	}
 	if err := t.den.Final(f); err != nil {
 		return err
@@ -305,6 +328,7 @@ func (t *target) arrived() []*Arrived {
 				}
 			}
 		}
+		a.Tracker, t.tracker = t.tracker, nil
 		all = append(all, a)
 	}
 	return all

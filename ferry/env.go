@@ -44,7 +44,8 @@ type Links interface {
 // usualBandwidth is assumed for a link until it is measured, in bytes per second.
 const usualBandwidth = 100 << 20
 
-func (e *Env) linkTo(node id.Node) (l balancer.Link) {
+// LinkTo returns the link to another node. Its bandwidth is never 0.
+func (e *Env) LinkTo(node id.Node) (l balancer.Link) {
 	if e.Links != nil {
 		l = e.Links.To(node)
 	}

@@ -34,6 +34,8 @@ type Offer struct {
 	Speed    float64 // speed of the source's processors
 	Explicit bool
 	Relief   bool // the source is short of memory
+	// Protected: see wire.OfferBody. Send clears it if the target cannot protect.
+	Protected bool
 
 	token uint64 // see wire.OfferBody.Token
 }
@@ -42,7 +44,7 @@ type Offer struct {
 func (o Offer) Encode() []byte {
 	b := wire.OfferBody{Process: o.Process, Epoch: o.Epoch, Homeward: o.Homeward, UID: o.UID, Command: o.Command, Threads: o.Threads, Bytes: o.Bytes,
 		ReadyMilli: uint64(o.Ready * 1000), CPUTime: o.CPUTime, VDSO: o.VDSO, Lacks: o.Lacks, Auto: o.Auto, Cause: o.Cause,
-		Load: o.Load, CPUs: o.CPUs, Speed: o.Speed, Relief: o.Relief, Token: o.token}
+		Load: o.Load, CPUs: o.CPUs, Speed: o.Speed, Relief: o.Relief, Token: o.token, Protected: o.Protected}
 	for _, p := range o.Others {
 		b.Others = append(b.Others, wire.Relative{PID: p.PID, Start: p.Start})
 	}
@@ -60,7 +62,7 @@ func DecodeOffer(payload []byte) (Offer, error) {
 	}
 	o := Offer{Process: b.Process, Epoch: b.Epoch, Homeward: b.Homeward, UID: b.UID, Command: b.Command, Threads: b.Threads, Bytes: b.Bytes,
 		Ready: float64(b.ReadyMilli) / 1000, CPUTime: b.CPUTime, VDSO: b.VDSO, Lacks: b.Lacks, Auto: b.Auto, Explicit: !b.Auto, Cause: b.Cause,
-		Load: b.Load, CPUs: b.CPUs, Speed: b.Speed, Relief: b.Relief, token: b.Token}
+		Load: b.Load, CPUs: b.CPUs, Speed: b.Speed, Relief: b.Relief, token: b.Token, Protected: b.Protected}
 	if len(b.Others) >= image.MaxMembers {
 		return o, fmt.Errorf("a family of %d processes, the limit is %d", len(b.Others)+1, image.MaxMembers)
 	}
@@ -121,7 +123,7 @@ func ReadOffer(env *Env, s *Stream) (Offer, error) {
 	}
 	o, err := DecodeOffer(f.Payload)
 	if err == nil {
-		s.guard(env.Incoming.expect(s, o.token), env.linkTo(s.peer).RoundTrip)
+		s.guard(env.Incoming.expect(s, o.token), env.LinkTo(s.peer).RoundTrip)
 	}
 	return o, err
 }

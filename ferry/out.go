@@ -49,7 +49,8 @@ type outMember struct {
 type Hooks struct {
 	Used func(id.Process, *image.Process) // adds to the image the CPU time used on other nodes
 	// Parked is called before Commit is sent. After it, system calls of the guests may arrive.
-	Parked func([]*image.Family, []*region.Region) error
+	// protected says that the target sends copies.
+	Parked func(records []*image.Family, regions []*region.Region, protected bool) error
 	// Unparked is called when the move is aborted after Parked, before the processes continue here.
 	Unparked func()
 	// Since is a start time, in ticks since boot. Processes that started then or later were not
@@ -308,7 +309,7 @@ func (t *outMember) Capture() (img image.Process, err error) {
 	if err := freeze.Pending(p, &img); err != nil {
 		return img, err
 	}
-	if len(img.Threads) > p.Region.Slots {
+	if len(img.Threads) >= p.Region.Slots { // the last slot is for held writes
 		return img, fmt.Errorf("process %d started threads while it was copied: it has %d now, and its region has room for %d; try again", p.PID, len(img.Threads), p.Region.Slots)
 	}
 	for i := range img.Threads {
@@ -360,7 +361,7 @@ func (m *outward) park() error {
 	for _, g := range m.regions {
 		g.Header().LeaseEnd = uint64(kern.Now(kern.ClockBoottime) + int64(m.env.MoveLease+migrator.Margin))
 	}
-	if err := m.hooks.Parked(records, m.regions); err != nil {
+	if err := m.hooks.Parked(records, m.regions, m.offer.Protected); err != nil {
 		return err
 	}
 	if m.copier.FilesChanged() {

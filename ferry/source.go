@@ -54,8 +54,9 @@ type Outcome struct {
 type Manner struct {
 	// Must says that the process is slowed down if its freeze would exceed Env.MaxFreeze. Otherwise
 	// the move is given up.
-	Must  bool
-	Meter *Meter // follows the progress; may be nil
+	Must   bool
+	AtOnce bool   // the process is frozen first, however long its memory then takes
+	Meter  *Meter // follows the progress; may be nil
 }
 
 // source is the sending end of a move, in either direction. A move is a snapshot, and then Commit.
@@ -101,9 +102,12 @@ type way interface {
 
 // move makes the move, and returns how it has ended.
 func (m *source) move(w way, env *Env, s *Stream, offer Offer, how Manner) (Outcome, error) {
-	t0, link := time.Now(), env.linkTo(s.peer)
+	t0, link := time.Now(), env.LinkTo(s.peer)
 	*m = source{way: w, env: env, s: s, offer: offer, end: migrator.NewSource(),
 		plan: migrator.Precopy{Budget: env.MaxFreeze, Must: how.Must, Limit: env.Rounds, RoundTrip: link.RoundTrip, Bandwidth: link.Bandwidth}}
+	if how.AtOnce {
+		m.plan.Limit = 0
+	}
 	m.sink = newSink(s, &m.offer, link.Bandwidth, how.Meter)
 	err := m.negotiate()
 	if err == nil {
@@ -129,6 +133,7 @@ func (m *source) sendOffer() error {
 	if err := m.s.Hello(); err != nil {
 		return err
 	}
+	m.offer.Protected = m.offer.Protected && m.s.version >= wire.SinceCopies
 	var again redial
 	if m.s.version >= wire.SinceLinks && m.env.Dial != nil {
 		m.offer.token = rand.Uint64() | 1

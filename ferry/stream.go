@@ -39,6 +39,7 @@ type Stream struct {
 	phase  atomic.Int32 // of a move: copying, ending or calledOff
 	closed chan struct{}
 	once   sync.Once
+	paced  sync.Once
 
 	mu    sync.Mutex
 	sent  uint64 // number of bytes sent
@@ -108,6 +109,32 @@ func (s *Stream) Send(t wire.Type, e id.Epoch, payload []byte) error {
 		return errPassed
 	}
 	return s.sendLocked(wire.Frame{Type: t, Epoch: e, Payload: payload})
+}
+
+// SendAll writes frames at once. The stream must carry no move.
+func (s *Stream) SendAll(frames []wire.Frame) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.state.Load() == isPassed {
+		return errPassed
+	}
+	var b []byte
+	last := frames[len(frames)-1]
+	for _, f := range frames[:len(frames)-1] {
+		b = f.Append(b)
+	}
+	if len(last.Payload) <= smallCopy {
+		return s.writeLocked(last.Append(b))
+	}
+	h := last.Head()
+	return s.writeLocked(append(b, h[:]...), last.Payload)
+}
+
+// Pace prepares the connection for a guest's calls to carry memory too.
+func (s *Stream) Pace() {
+	if c, ok := s.conn().(interface{ Pace() }); ok {
+		s.paced.Do(c.Pace)
+	}
 }
 
 func (s *Stream) sendLocked(f wire.Frame) error {

@@ -69,6 +69,8 @@ type Request struct {
 	// Owed says that the host has answered this call already. If it fails, home keeps the error for
 	// the process. See MayOwe.
 	Owed bool
+	// Copy is the number of the copy in which the thread stands at this call; 0: there is none.
+	Copy uint64
 }
 
 // Result is home's answer to a Request: the return value, and all memory that the call has written.
@@ -80,8 +82,12 @@ type Result struct {
 	// Homeward says that the process must come home before the thread gets this result, because a
 	// mapped file has changed.
 	Homeward bool
-	Device   Device
-	View     View // the /proc file that was read, if it shows the process's memory usage
+	// NeedsCopy says that the call was not made: home needs a copy in which the thread stands at it.
+	NeedsCopy bool
+	// Kept says that home keeps this result with the copy that Request.Copy names.
+	Kept   bool
+	Device Device
+	View   View // the /proc file that was read, if it shows the process's memory usage
 
 	// Room is how many bytes can surely be written to the regular file. 0 means that home must
 	// answer each write.

@@ -37,6 +37,7 @@ const (
 	requestThen    = 128 // the length of Request.Then and its requests follow Heard
 	requestShared  = 256
 	requestOwed    = 1024
+	requestCopy    = 4096 // Request.Copy follows Then
 	resultRegular  = 1
 	resultLeft     = 2 // Result.Left follows the blobs
 	resultAtHome   = 4
@@ -52,6 +53,8 @@ const (
 	resultVolatile = 1 << 15 // File.Volatile is true; valid only with resultPath
 	resultStable   = 1 << 17 // File.Stable is true
 	resultTook     = 1 << 18 // Result.Took follows File.Path
+	resultNeeds    = 1 << 19 // Result.NeedsCopy
+	resultKept     = 1 << 20
 )
 
 // AppendRequest appends r to b.
@@ -62,7 +65,7 @@ func AppendRequest(b []byte, r Request) []byte {
 	}
 	b = binary.AppendUvarint(b, r.Mask)
 	flags := flagIf(r.More, requestMore) | flagIf(r.Heard != 0, requestHeard) | flagIf(r.Device, requestDevice) | flagIf(r.Room, requestRoom) | flagIf(r.File, requestFile) | flagIf(r.Position, requestAt) | flagIf(len(r.Then) > 0, requestThen) | flagIf(r.Shared, requestShared)
-	flags |= flagIf(r.Owed, requestOwed)
+	flags |= flagIf(r.Owed, requestOwed) | flagIf(r.Copy != 0, requestCopy)
 	b = appendBlobs(binary.AppendUvarint(b, flags), r.In)
 	if r.Heard != 0 {
 		b = binary.AppendUvarint(b, r.Heard)
@@ -72,6 +75,9 @@ func AppendRequest(b []byte, r Request) []byte {
 		for _, t := range r.Then {
 			b = AppendRequest(b, t)
 		}
+	}
+	if r.Copy != 0 {
+		b = binary.AppendUvarint(b, r.Copy)
 	}
 	return b
 }
@@ -111,6 +117,9 @@ func (d *decoder) request(first bool) (r Request) {
 			r.Then = append(r.Then, d.request(false))
 		}
 	}
+	if flags&requestCopy != 0 {
+		r.Copy = d.Uvarint()
+	}
 	return r
 }
 
@@ -120,6 +129,7 @@ func AppendResult(b []byte, r Result) []byte {
 	flags := flagIf(r.Regular, resultRegular) | flagIf(r.AtHome, resultAtHome) | flagIf(r.Homeward, resultHomeward) |
 		flagIf(r.Left > 0, resultLeft) | flagIf(r.Room > 0, resultRoom) | flagIf(r.Vouch != nil, resultVouch) | flagIf(r.File != nil, resultFile) | flagIf(r.Position > 0, resultPosition) | uint64(r.View&7)<<resultView | uint64(r.Device&3)<<resultDevice
 	flags |= flagIf(r.File != nil && r.File.Version != 0, resultVersion) | flagIf(r.File != nil && r.File.Stable, resultStable) | flagIf(r.Took > 0, resultTook)
+	flags |= flagIf(r.NeedsCopy, resultNeeds) | flagIf(r.Kept, resultKept)
 	if f := r.File; f != nil && f.Path != "" {
 		flags |= resultPath | flagIf(f.Volatile, resultVolatile)
 	}
@@ -162,6 +172,7 @@ func ParseResult(b []byte) (Result, error) {
 	flags := d.Uvarint()
 	r.Regular, r.AtHome, r.Homeward = flags&resultRegular != 0, flags&resultAtHome != 0, flags&resultHomeward != 0
 	r.View, r.Device = View(flags>>resultView&7), Device(flags>>resultDevice&3)
+	r.NeedsCopy, r.Kept = flags&resultNeeds != 0, flags&resultKept != 0
 	r.Out = d.blobs()
 	if flags&resultLeft != 0 {
 		r.Left = time.Duration(d.Uvarint() & (1<<63 - 1))

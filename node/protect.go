@@ -102,3 +102,10 @@ func protectionPrice(v balancer.View, p id.Process) string {
 	}
 	return fmt.Sprintf("on %s it would take %s", host, price)
 }
+
+// shortOfMemory reports whether this node has so little memory that copies must give way.
+func (b *balance) shortOfMemory() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return balancer.IsShort(balancer.Node{MemTotal: b.snap.MemTotal, MemFree: b.snap.MemFree})
+}

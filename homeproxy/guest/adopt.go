@@ -81,7 +81,7 @@ func (g *Guest) adoptCallLocked(tid id.HomePID, host int) (n kern.Notif, again b
 		c.wish, c.req = &wish, wish.Request(g.signalState(host).blocked)
 		g.children.unfinished++
 	} else if c.req, ok = g.anchoredFutexLocked(c, args); !ok {
-		if row.Classify(args) != homeproxy.Home && !actsAtHome(c.nr) {
+		if row.Classify(args) != homeproxy.Home && !homeproxy.ActsAtHome(c.nr) {
 			return n, true, nil
 		}
 		c.c = homeproxy.NewCall(c.nr, args)
@@ -100,16 +100,6 @@ func (g *Guest) adoptCallLocked(tid id.HomePID, host int) (n kern.Notif, again b
 	}
 	g.calls[tid] = c
 	return n, false, nil
-}
-
-// actsAtHome reports whether a call of class Both has an effect at home that must not happen twice.
-// Adopt starts the other calls of that class again, under a new serial number.
-func actsAtHome(nr uint32) bool {
-	switch nr {
-	case abi.SysTkill, abi.SysTgkill, abi.SysRtSigqueueinfo, abi.SysRtTgsigqueue, abi.SysPrlimit:
-		return true
-	}
-	return false
 }
 
 // decideLastLocked handles the last notification from this guest's filter if it has no note. That happens

@@ -155,6 +155,7 @@ func (g *Guest) signalLocked(c *call, row *homeproxy.Row, tgid id.HomePID, to ta
 	// once the signal is pending.
 	for _, tid := range tids {
 		t := g.threads.of(tid)
+		t.stand = stand{}
 		t.sentTo = sentTo{t.sentTo.signals | abi.SigBit(sig), time.Now()}
 		if x := g.calls[tid]; x != nil && x.atHome() {
 			g.watchForSignalLocked(x, abi.SigBit(sig))

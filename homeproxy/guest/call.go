@@ -27,6 +27,8 @@ type call struct {
 
 	answer   *int64 // the answer, kept until the thread is interrupted
 	parked   bool   // wakeLocked decides the call again
+	copy     uint64 // see homeproxy.Request.Copy
+	uncopied bool   // the call is parked until home has a copy
 	homeward string // why the process goes home before the thread gets the result
 
 	restart bool // home continues the call by restart_syscall

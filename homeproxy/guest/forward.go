@@ -37,7 +37,12 @@ func (g *Guest) forwardLocked(c *call, row *homeproxy.Row, args [6]uint64) step 
 
 // resultLocked returns the step that follows home's result for c.
 func (g *Guest) resultLocked(c *call, res homeproxy.Result) step {
+	if !res.Kept && !res.NeedsCopy && !abi.IsRestart(res.Ret) { // a further piece does not begin at the copy
+		c.copy = 0
+	}
 	switch {
+	case res.NeedsCopy:
+		return g.Copies.needLocked(c)
 	case res.AtHome:
 		return comeHome(homeproxy.Lookup(c.nr).Name)
 	case c.wish != nil:

@@ -14,15 +14,35 @@ import (
 // of reach. It returns the signals that were not queued into the guest: those of the inbox, oldest
 // first, and then the timer signals that were held back.
 func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, error) {
+	if err := g.stopAll(p, quit, g.link.Hold); err != nil { // home keeps later signals until the process is back
+		return nil, err
+	}
 	g.mu.Lock()
-	g.frozeHalted = false
+	defer g.mu.Unlock()
+	waiting := g.waitingLocked()
+	g.signals.waiting, g.timers.waiting = nil, nil
+	g.threads.leaveStands()
+	return waiting, nil
+}
+
+func (g *Guest) waitingLocked() (waiting []wire.Returned) {
+	for _, s := range slices.Concat(g.signals.waiting, g.timers.waiting) {
+		waiting = append(waiting, s.returned())
+	}
+	return waiting
+}
+
+// stopAll stops every thread, and waits until home has made the owed calls. Then it calls stopped.
+func (g *Guest) stopAll(p *tracer.Process, quit func() bool, stopped func() error) error {
+	g.mu.Lock()
+	g.frozeHalted, g.Copies.naps = false, nil
 	g.mu.Unlock()
 	if err := g.awaitBirths(quit); err != nil {
-		return nil, err
+		return err
 	}
 	for waiting := g.aside.Load(); waiting != nil && g.aside.Load() == waiting; time.Sleep(50 * time.Microsecond) {
 		if quit != nil && quit() || g.stopped() {
-			return nil, errors.New("home does not answer an access to shared memory")
+			return errors.New("home does not answer an access to shared memory")
 		}
 	}
 	g.traceMu.Lock()
@@ -45,28 +65,20 @@ func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, er
 	for _, t := range p.Held() {
 		t.ShowRestart()
 	}
-	g.restartShortSleeps(p.Held()...)
+	g.Copies.naps = g.restartShortSleeps(p.Held()...)
 	g.unsuspend(p.Held()...)
 	if err == nil && !g.drain(quit) {
 		err = errors.New("home does not confirm the writes and file positions of the process")
 	}
 	if err == nil {
-		err = g.link.Hold() // home keeps later signals until the process is back at home
+		err = stopped()
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if err := g.leaveHostLocked(p); err != nil {
-		return nil, err
-	}
-	var waiting []wire.Returned
-	for _, s := range slices.Concat(g.signals.waiting, g.timers.waiting) {
-		waiting = append(waiting, s.returned())
-	}
-	g.signals.waiting, g.timers.waiting = nil, nil
-	return waiting, nil
+	return g.leaveHostLocked(p)
 }
 
 // Stay lets the guest ask for another move home, after one has failed.
@@ -78,7 +90,12 @@ func (g *Guest) Stay() {
 
 // Resume undoes Freeze, also one that has failed: it lets the threads of p continue on this host. again
 // has the signals that Freeze has returned.
-func (g *Guest) Resume(p *tracer.Process, again []wire.Returned) (err error) {
+func (g *Guest) Resume(p *tracer.Process, again []wire.Returned) error {
+	defer g.link.Unhold()
+	return g.resumeAll(p, again)
+}
+
+func (g *Guest) resumeAll(p *tracer.Process, again []wire.Returned) (err error) {
 	g.traceMu.Lock()
 	defer g.traceMu.Unlock()
 	g.mu.Lock()
@@ -99,7 +116,6 @@ func (g *Guest) Resume(p *tracer.Process, again []wire.Returned) (err error) {
 	if halted || was { // the shadow may have been stopped or continued during the freeze
 		g.halt(halted)
 	}
-	g.link.Unhold()
 	return err
 }
 

@@ -46,6 +46,10 @@ func (g *Guest) enterLocked(n kern.Notif) {
 	default:
 		g.noteTakenLocked(t.tid, &n)
 		c := &call{tid: t.tid, host: t.host, notif: n, nr: uint32(n.Nr), started: time.Now()}
+		if !t.stand.isCall(&n) {
+			t.stand = stand{}
+		}
+		c.copy = t.stand.copy
 		g.takeLocked(c, g.decideLocked(c, t))
 	}
 }
@@ -155,6 +159,7 @@ func (g *Guest) takeLocked(c *call, s step) {
 		g.table.Push()
 	case stepProceed:
 		delete(g.calls, c.tid)
+		g.threads.of(c.tid).moveOn()
 		respond(g.listener, g.log, c.notif.ID, 0, true)
 	case stepForward:
 		g.dispatchLocked(c, s.req)
@@ -182,6 +187,7 @@ func (g *Guest) dispatchLocked(c *call, req homeproxy.Request) {
 	if c.seq == 0 {
 		c.seq = g.threads.of(c.tid).nextSeq()
 	}
+	req.Copy = c.copy
 	c.ticket = g.table.Sent(c.tid, &req, now())
 	c.req, c.cancels, c.started = req, false, time.Now()
 	if c.nr != abi.SysClockGettime { // clock_gettime only reads the CPU time
@@ -256,7 +262,7 @@ func (g *Guest) keepLocked(c *call, ret int64) bool {
 func (g *Guest) wakeLocked() {
 	var parked []*call
 	for _, c := range g.calls {
-		if c.parked && !g.interruptedLocked(c.host) && !g.stopped() {
+		if c.parked && !c.uncopied && !g.interruptedLocked(c.host) && !g.stopped() {
 			parked = append(parked, c)
 		}
 	}
@@ -301,7 +307,9 @@ func (g *Guest) releaseLocked(c *call) {
 	case c.answer != nil:
 		ret := *c.answer
 		delete(g.calls, c.tid)
-		g.knowsTooMuch = g.knowsTooMuch || c.homeward != ""
+		if g.knowsTooMuch = g.knowsTooMuch || c.homeward != ""; !abi.IsRestart(ret) {
+			g.threads.of(c.tid).moveOn()
+		}
 		// Futex is excluded: the next futex call may be a FUTEX_WAKE, which never returns EINTR.
 		if isWaitCode(ret) && c.nr != abi.SysFutex {
 			g.threads.of(c.tid).waited = waitedCall{c.nr, ret}

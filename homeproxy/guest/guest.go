@@ -80,6 +80,7 @@ type Guest struct {
 	Den     *Den
 	Region  *region.Region // the memory that the guest shares with this agent
 	Clocks  thaw.Clocks
+	Copies  Copies
 
 	entry    int      // index in the keeper's table of members
 	listener *os.File // for the notifications of its seccomp filter
@@ -189,6 +190,7 @@ func New(o Options) (*Guest, error) {
 	g := &Guest{Process: o.Process, Epoch: o.Epoch, PID: o.PID, Den: o.Den, entry: o.Entry, listener: o.Listener, Region: o.Region,
 		Clocks: o.Clocks, memory: memory{pid: o.PID}, link: o.Link, log: o.Log, code: o.Code,
 		threads: newThreads(tids), calls: map[id.HomePID]*call{}, children: newChildren(), done: make(chan struct{})}
+	g.Copies.g = g
 	if g.mapped = o.mapped; g.mapped == nil {
 		if g.mapped = (mappedFiles{}); o.Image != nil {
 			g.mapped.add(o.Image.Areas)
@@ -391,6 +393,13 @@ func (g *Guest) Kill() {
 	}
 	if err := kern.Kill(who, abi.SIGKILL); err != nil && !kern.IsGone(err) {
 		g.log.Warn("cannot kill a guest", "process", g.Process, "err", err)
+	}
+}
+
+// Abandon kills the guest, and lets home know that. Home continues a protected process from its copy.
+func (g *Guest) Abandon() {
+	if atomic.LoadUint32(&g.member().Ended) == 0 {
+		_ = kern.Kill(g.PID, abi.SIGKILL) // fails only if it has just ended
 	}
 }
 

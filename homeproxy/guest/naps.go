@@ -30,8 +30,10 @@ func (g *Guest) isShortSleep(c *call, args [6]uint64) bool {
 }
 
 // restartShortSleeps makes held threads repeat their short sleeps from the beginning, unless a
-// handler runs. Only this host's kernel knows the remaining time of these sleeps.
-func (g *Guest) restartShortSleeps(ts ...*tracer.Thread) {
+// handler runs. Only this host's kernel knows the remaining time of these sleeps. undo lets them
+// continue instead.
+func (g *Guest) restartShortSleeps(ts ...*tracer.Thread) (undo func()) {
+	was := map[*abi.Regs]uint64{}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, t := range ts {
@@ -44,7 +46,12 @@ func (g *Guest) restartShortSleeps(ts ...*tracer.Thread) {
 		// Compare the arguments: restart_syscall also continues futex waits, which this agent does
 		// not see.
 		if again := args[0] != 0 && r.OrigRAX == abi.SysRestartSyscall && args == [2]uint64{r.RDI, r.RSI}; again || r.OrigRAX == abi.SysNanosleep {
-			r.OrigRAX, r.RAX = abi.SysNanosleep, ^uint64(abi.ERestartNoHnd-1)
+			was[r], r.OrigRAX, r.RAX = r.OrigRAX, abi.SysNanosleep, ^uint64(abi.ERestartNoHnd-1)
+		}
+	}
+	return func() {
+		for r, nr := range was {
+			r.OrigRAX, r.RAX = nr, ^uint64(abi.ERestartBlock-1)
 		}
 	}
 }

@@ -19,6 +19,9 @@ func (g *Guest) atStop(c *call, f func(t *tracer.Thread) error) {
 	defer g.traceMu.Unlock()
 	g.mu.Lock()
 	stale := g.calls[c.tid] != c || g.leaving
+	if !stale {
+		g.threads.of(c.tid).stand = stand{} // f may end the call
+	}
 	g.mu.Unlock()
 	if stale {
 		return
@@ -111,6 +114,7 @@ func (g *Guest) queue(t *tracer.Thread, sigs []signal, all bool) (later []signal
 		}
 		g.mu.Lock()
 		g.inheritLocked(&s)
+		g.threads.leaveStands()
 		way := g.wayLocked(t.TID, t.Mask, s)
 		if way == wayThread || way == wayProcess {
 			g.timers.entered(&s)
@@ -219,6 +223,10 @@ func (g *Guest) requeue(sigs []signal) {
 func (g *Guest) Signal(tid id.HomePID, si abi.Siginfo, directed bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.hearLocked(tid, si, directed)
+}
+
+func (g *Guest) hearLocked(tid id.HomePID, si abi.Siginfo, directed bool) {
 	s := signal{tid: tid, info: si, process: si.Code() != abi.SITkill && !directed}
 	if si.Signo() == abi.SIGCONT {
 		// The shadow continues: a SIGSTOP to the guest now would discard this signal.
@@ -244,7 +252,7 @@ func (g *Guest) kickLocked(s signal, anyone bool) {
 		return
 	}
 	host := 0
-	if c := g.calls[s.tid]; c == nil || c.retired {
+	if c := g.calls[s.tid]; c == nil || c.retired || c.uncopied {
 		host = g.threads.of(s.tid).host
 	}
 	if host == 0 && anyone {

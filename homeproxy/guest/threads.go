@@ -24,6 +24,10 @@ type thread struct {
 	cut          partial    // the transfer that the latest result from home has ended early
 	shortSleep   [2]uint64  // the call's arguments, if it is a short sleep
 
+	stand    stand // its place in the last copy
+	copies   int   // how many copies its present call has asked for
+	touching bool  // its access to anchored memory waits for a copy
+
 	sentTo    sentTo     // signals that other threads have just sent
 	refusedAt uint64     // RIP of its last touch, if the shadow cannot execute that instruction
 	kicked    bool       // bringIn was started for the thread; its one stop queues all signals
@@ -37,6 +41,9 @@ func (t *thread) nextSeq() id.Seq {
 	t.seq++
 	return t.seq
 }
+
+// moveOn notes that the thread has ended its call or its touch.
+func (t *thread) moveOn() { t.stand, t.copies, t.touching = stand{}, 0, false }
 
 // continues reports whether the thread's next call may be the rest of an earlier one.
 func (t *thread) continues() bool { return t.hasBlock() || t.partial.n != 0 }
@@ -88,6 +95,13 @@ func (ts *threads) end(tid id.HomePID, status uint64) threadExit {
 	delete(ts.byHost, t.host)
 	ts.exits[tid] = threadExit{t.nextSeq(), status}
 	return ts.exits[tid]
+}
+
+// leaveStands notes that any thread may execute instructions before it repeats its call.
+func (ts *threads) leaveStands() {
+	for _, t := range ts.all {
+		t.stand = stand{}
+	}
 }
 
 // of returns the thread with this TID at home.

@@ -96,6 +96,9 @@ func (g *Guest) serveTouches() {
 			return
 		}
 		tid := id.HomePID(kern.NextMissing(g.anchors.faults))
+		if g.Copies.delaysTouch(tid) {
+			continue
+		}
 		if err := g.withTouching(tid, func(t *tracer.Thread) error { return g.serveTouch(tid, t) }); err != nil && !over(err) {
 			if !errors.Is(err, errNotNow) {
 				g.log.Warn("cannot serve an access to shared memory; trying again", "process", g.Process, "thread", tid, "err", err)
@@ -195,6 +198,10 @@ func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*agentCall, e
 	if th.refusedAt = 0; g.table.Sending() || g.touches.call != nil { // the thread's slot at home may be in use
 		return nil, nil
 	}
+	if g.Copies.want != nil && !th.stand.isTouch(t.Regs) {
+		th.stand = stand{}
+		return nil, nil
+	}
 	g.countTouchLocked()
 	x.Seq = th.seq + 1
 	_, _ = binary.Encode(g.touchBytes(), le, x) // the region has room
@@ -209,6 +216,7 @@ func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*agentCall, e
 	_ = TouchAside.Hit() // tests use this point only to crash the agent
 	atomic.StoreUint32(g.touchState(), touchSent)
 	e := x.agentCall()
+	e.req.Copy, th.stand = th.stand.copy, stand{}
 	g.touches.call = e
 	g.sendOwnLocked(e.tid, e.seq, e.req)
 	return e, nil
@@ -273,9 +281,12 @@ func (g *Guest) finishTouch(t *tracer.Thread, x *touch, e *agentCall) (err error
 	}
 	err = errors.Join(err, t.SetRegs(regs), TouchApplied.Hit(), t.SetMask(x.Mask))
 	g.endTouch()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if done {
+		g.threads.of(x.TID).moveOn()
+	}
 	if res.Homeward || !done && !abi.IsRestart(res.Ret) {
-		g.mu.Lock()
-		defer g.mu.Unlock()
 		g.threads.of(x.TID).refusedAt = x.Regs.RIP
 		g.goHomeLocked("an access to shared memory that the shadow cannot make")
 	}

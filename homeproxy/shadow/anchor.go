@@ -85,7 +85,7 @@ func (s *Shadow) planBurst(sl *slot, j *job, req homeproxy.Request) {
 		if ret == 0 {
 			res.Out = []homeproxy.Blob{{Data: bytes.Clone(s.Region.SlotData(sl.i)[:burst.DataSize])}}
 		}
-		if s.out != nil {
+		if s.endLocked(sl, j.seq, res); s.out != nil {
 			s.out.Result(sl.tid, j.seq, res)
 		}
 	}

@@ -56,7 +56,7 @@ func (s *Shadow) Bear(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
 // uses its own slot.
 func (s *Shadow) startBirth(sl *slot, j *job) {
 	i := s.freeSlot()
-	if i < 0 || !j.birth.Thread() && (s.Copies.lends.Load() || !s.childHasRoomLocked(sl.tid)) {
+	if i < 0 || !j.birth.Thread() && (s.guard != nil && (s.protectsLocked() || s.guard.Holds()) || s.Copies.lends.Load() || !s.childHasRoomLocked(sl.tid)) {
 		sl.job = nil
 		s.decline(sl, j, homeproxy.Result{Ret: homeproxy.Unserved})
 		return
@@ -99,7 +99,9 @@ func (s *Shadow) endBirth(sl *slot, j *job, ret int64) {
 		}
 	}
 	if j.birth.Thread() {
-		s.forgetView(id.HomePID(ret))
+		if s.forgetView(id.HomePID(ret)); s.guard != nil {
+			s.guard.Born(id.HomePID(ret))
+		}
 		if at > 0 {
 			s.slots[id.HomePID(ret)] = &slot{Slot: s.Region.Slot(at), i: at, tid: id.HomePID(ret)}
 		}
@@ -159,7 +161,7 @@ func (s *Shadow) tellForkLocked(sl *slot) {
 // freeSlot returns a slot that no thread or child of this process uses, or -1. The first slot
 // belongs to the main thread.
 func (s *Shadow) freeSlot() int {
-	for i := 1; i < s.Region.Slots; i++ {
+	for i := 1; i < heldSlot(s.Region); i++ {
 		tid := s.Region.Slot(i).TID
 		if tid != 0 && exists(s.PID, int(tid)) {
 			continue

@@ -62,7 +62,7 @@ func (s *Shadow) withdrawLocked(sl *slot, seq id.Seq) *job {
 	}
 	j := sl.jobFor(seq)
 	switch {
-	case j == nil:
+	case j == nil, j.nr == abi.SysExitGroup && s.guard != nil && s.guard.IsReleased(): // no copy can follow
 		return nil
 	case j != sl.job:
 		sl.queue = slices.DeleteFunc(sl.queue, func(q *job) bool { return q == j })

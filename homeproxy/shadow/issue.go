@@ -56,6 +56,6 @@ func (s *Shadow) wake(sl *slot) {
 func (s *Shadow) takeOver(sl *slot) {
 	if s.wake(sl); atomic.LoadUint32(&sl.Done) != atomic.LoadUint32(&sl.Req) {
 		// Other calls wait behind this job. A repeated request replaces it.
-		sl.job = &job{then: func(int64) {}}
+		sl.job = &job{earlier: true, then: func(int64) {}}
 	}
 }

@@ -34,10 +34,10 @@ func (s *Shadow) goesOn(sl *slot, j *job, ret int64) bool {
 	}
 	next := jobOf(j.first, j.seq+1, req)
 	next.rest, next.masked = j.rest[1:], false // no signal interrupts a write to a file
-	if s.plan(sl, next, req, false) != nil {
-		return false
-	}
-	s.push(sl, next)
+	s.submit(sl, next, req, func() {
+		s.plan(sl, next, req, false)
+		s.push(sl, next)
+	})
 	return true
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/ledger"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/procfs"
@@ -21,6 +22,19 @@ func (s *Shadow) SignalFDs() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.fds
+}
+
+// Kills reports whether sig, whose default action ends a process, would end this one at once. That is
+// judged by the masks of the threads' last calls.
+func (s *Shadow) Kills(sig int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, sl := range s.slots {
+		if sl.Mask&abi.SigBit(sig) == 0 {
+			return s.actions[sig].Handler == abi.SigDfl
+		}
+	}
+	return false
 }
 
 // noteSignalFDLocked records the signals of a new signalfd before the call is made.
@@ -88,6 +102,9 @@ func (s *Shadow) Masks(masks map[id.HomePID]uint64, back []wire.Returned) {
 	}
 	s.updateIdleMasksLocked()
 	for _, r := range back {
+		if s.protectsLocked() {
+			s.recordLocked(ledger.Entry{Kind: ledger.Returned, Data: r.Info[:]})
+		}
 		s.requeue(r)
 	}
 }

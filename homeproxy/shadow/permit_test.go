@@ -48,8 +48,8 @@ func TestForgedPermits(t *testing.T) {
 			req.In = []homeproxy.Blob{{Addr: mem.Addr(req.Args[1+2*r.IntN(2)]), Data: bytes.Clone(data[iovecs:][:32])}}
 		}
 		j := jobOf(1, 1, req)
-		if err := s.plan(sl, j, req, false); err != nil || len(j.plan.Outs)+len(j.plan.InPlace)+len(j.pre) > 0 {
-			t.Fatalf("round %d: the plan is %+v: %v", round, j.plan, err)
+		if s.plan(sl, j, req, false); len(j.plan.Outs)+len(j.plan.InPlace)+len(j.pre) > 0 {
+			t.Fatalf("round %d: the plan is %+v", round, j.plan)
 		}
 		for _, w := range j.plan.Writes {
 			copy(data[w.Off:], w.Data)

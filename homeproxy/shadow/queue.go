@@ -17,7 +17,11 @@ import (
 
 // push adds j to the jobs of sl, and begins it if it need not wait.
 func (s *Shadow) push(sl *slot, j *job) {
-	sl.queue = append(sl.queue, j)
+	if j.decided {
+		sl.queue = slices.Insert(sl.queue, 0, j)
+	} else {
+		sl.queue = append(sl.queue, j)
+	}
 	s.advance(sl)
 }
 
@@ -30,7 +34,15 @@ func (s *Shadow) advance(sl *slot) {
 			return
 		}
 		sl.queue = slices.Delete(sl.queue, 0, 1)
-		s.start(sl, j)
+		decide := j.decide
+		if decide == nil {
+			s.start(sl, j)
+			continue
+		}
+		if j.decide, j.decided = nil, true; !decide() {
+			j.decide, sl.queue = decide, slices.Insert(sl.queue, 0, j)
+			return
+		}
 	}
 }
 

@@ -46,12 +46,13 @@ import (
 type Output interface {
 	Flush()
 	Result(tid id.HomePID, seq id.Seq, res homeproxy.Result)
-	Signal(tid id.HomePID, si abi.Siginfo)
+	Signal(tid id.HomePID, si abi.Siginfo) (number uint64)
 	Stopped(yes bool)
 	// Ahead reports whether a signal in set was sent to the host after signal number heard.
 	Ahead(heard, set uint64) bool
-	Pends() // the shadow has pending signals, which the guest may have unblocked
-	Ended() // the process has ended
+	Pends()     // the shadow has pending signals, which the guest may have unblocked
+	WantsCopy() // output waits for the next copy
+	Ended()     // the process has ended
 }
 
 // Shadow is a parked process.
@@ -100,6 +101,10 @@ type Shadow struct {
 	// OnWritten is called when another process may have written a file that this process has
 	// mapped. The process must come home.
 	OnWritten func(why error)
+	// OnDoubt is called in a new goroutine when an error has ended the protection.
+	OnDoubt func(why error)
+
+	guard *guard // nil: the guest has never been protected
 
 	anchors      []Anchor
 	looks        looks
@@ -168,6 +173,12 @@ type job struct {
 	own      bool                // the agent's own call: the last result must be saved first
 	first    id.Seq              // serial number of the request that contained this call
 	rest     []homeproxy.Request // the remaining writes of that request
+
+	earlier bool        // the job stands for an unknown call that an earlier agent has begun
+	decide  func() bool // if set, it replaces the start of the job; false: the job goes on waiting
+	decided bool        // the job must begin ahead of the queue
+	answer  *int64      // the result of a call that is not made now
+	timer   *time.Timer // see pipeWait
 }
 
 // Open starts to serve the parked process pid, whose region is g. f is the image.Family that is
@@ -235,6 +246,10 @@ func (s *Shadow) Connect(out Output) {
 		if s.missedOpen.Load() {
 			s.isOpened()
 		}
+		if s.guard != nil {
+			s.guard.asked = false
+			s.askForCopyLocked()
+		}
 	}
 	s.ring()
 }
@@ -270,6 +285,9 @@ func (s *Shadow) Close() {
 	s.closed, s.out = true, nil
 	for _, sl := range s.slots {
 		sl.unboost()
+	}
+	if s.guard != nil {
+		closeEnds(s.guard.ends)
 	}
 	close(s.done)
 	s.end.Close()
@@ -319,12 +337,19 @@ func (s *Shadow) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart
 		return nil
 	}
 	if sl.Epoch == uint64(s.Epoch) && sl.Seq == uint64(seq) {
-		return s.repeat(sl, j, req)
+		s.repeat(sl, j, req)
+		return nil
 	}
 	if !j.owed && s.viewsMemory(tid, req) || limitsMemory(req) {
 		s.decline(sl, j, homeproxy.Result{AtHome: true})
 		return nil
 	}
+	s.submit(sl, j, req, func() { s.begin(sl, j, req, restart) })
+	return nil
+}
+
+// begin plans the new call j, and starts it when its slot is free.
+func (s *Shadow) begin(sl *slot, j *job, req homeproxy.Request, restart bool) {
 	s.endBoostsForLocked(req)
 	s.noteSignalFDLocked(req)
 	s.sharesPositionLocked(req.Nr, req.Args)
@@ -333,22 +358,18 @@ func (s *Shadow) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart
 	if req.Nr == closeRange && req.Args[2]&unshares != 0 { // CLOSE_RANGE_UNSHARE splits the table
 		s.fdTable = isShared
 	}
-	j.ask = s.askLocked(tid, req)
-	if err := s.plan(sl, j, req, restart); err != nil {
-		return err
-	}
-	if slices.ContainsFunc(j.plan.InPlacePages(), func(a mem.Addr) bool { return s.anchorAtLocked(a) != nil }) {
+	j.ask = s.askLocked(sl.tid, req)
+	s.plan(sl, j, req, restart)
+	switch {
+	case slices.ContainsFunc(j.plan.InPlacePages(), func(a mem.Addr) bool { return s.anchorAtLocked(a) != nil }):
 		// The guest has mapped other memory over an anchored area. The shadow would write the
 		// call's arguments into the anchored memory, so the process must come home.
 		s.decline(sl, j, homeproxy.Result{AtHome: true})
-		return nil
-	}
-	if j.nr == abi.SysRtSigtimedwait {
+	case j.nr == abi.SysRtSigtimedwait:
 		s.startSigtimedwaitLocked(sl, j, req)
-		return nil
+	default:
+		s.push(sl, j)
 	}
-	s.push(sl, j)
-	return nil
 }
 
 // jobOf returns the job for call seq. first is the serial number of the request that contained the
@@ -360,13 +381,11 @@ func jobOf(first, seq id.Seq, req homeproxy.Request) *job {
 }
 
 // repeat answers a repeated request from the slot, now or when the call is done.
-func (s *Shadow) repeat(sl *slot, j *job, req homeproxy.Request) error {
+func (s *Shadow) repeat(sl *slot, j *job, req homeproxy.Request) {
 	// An earlier agent began the call, so there is no job for it. The plan depends on the request
 	// alone.
 	if homeproxy.Lookup(req.Nr).ByHand || req.Nr == burst.Call {
-		if err := s.plan(sl, j, req, false); err != nil {
-			return err
-		}
+		s.plan(sl, j, req, false)
 		if !sl.hasResult() {
 			sl.job = j
 			s.ring()
@@ -375,12 +394,12 @@ func (s *Shadow) repeat(sl *slot, j *job, req homeproxy.Request) error {
 		} else {
 			s.finish(sl, j)
 		}
-		return nil
+		return
 	}
 	plan, errno := homeproxy.Lay(req, s.dataAddr(sl), stub.SlotDataSize)
 	if errno != 0 {
 		s.answer(sl, j, -int64(errno))
-		return nil
+		return
 	}
 	j.plan = plan
 	for _, a := range plan.InPlacePages() { // the earlier agent has made them accessible
@@ -388,47 +407,46 @@ func (s *Shadow) repeat(sl *slot, j *job, req homeproxy.Request) error {
 	}
 	if sl.hasResult() {
 		s.finish(sl, j)
-		return nil
+		return
 	}
 	sl.job = j
 	s.ring()
-	return nil
 }
 
 func (s *Shadow) dataAddr(sl *slot) mem.Addr { return s.Region.SlotAddr(sl.i) + stub.SlotDataOff }
 
 // plan prepares job j. It lays out the call's data in the slot, or chooses a substitute call for
 // the shadow.
-func (s *Shadow) plan(sl *slot, j *job, req homeproxy.Request, restart bool) error {
+func (s *Shadow) plan(sl *slot, j *job, req homeproxy.Request, restart bool) {
 	if restart && sl.Nest == 0 {
 		j.plan = homeproxy.Plan{Nr: abi.SysRestartSyscall}
-		return nil
+		return
 	}
 	switch j.nr {
 	case abi.SysRtSigaction:
 		s.mirror(sl, j, req)
-		return nil
+		return
 	case abi.SysMmap:
 		s.mapFile(sl, j, req)
-		return nil
+		return
 	case abi.SysMunmap:
 		s.planUnmap(sl, j, req)
-		return nil
+		return
 	case abi.SysFutex:
 		s.planFutex(sl, j, req)
-		return nil
+		return
 	case abi.SysProcessVMReadv, abi.SysProcessVMWritev:
 		j.plan = homeproxy.PermitPlan(req.Args[0], s.dataAddr(sl))
-		return nil
+		return
 	case burst.Call:
 		s.planBurst(sl, j, req)
-		return nil
+		return
 	case abi.SysExit, abi.SysExitGroup:
 		if s.OnExit != nil && len(req.In) == 1 {
 			s.OnExit(image.DecodeUsage(req.In[0].Data))
 		}
 		j.plan = homeproxy.Plan{Nr: j.nr, Args: [6]uint64{req.Args[0]}}
-		return nil
+		return
 	}
 	plan, errno := homeproxy.Lay(req, s.dataAddr(sl), stub.SlotDataSize)
 	for _, ip := range plan.InPlace {
@@ -438,7 +456,7 @@ func (s *Shadow) plan(sl *slot, j *job, req homeproxy.Request, restart bool) err
 	}
 	if errno != 0 {
 		s.fail(sl, j, errno)
-		return nil
+		return
 	}
 	for _, a := range plan.InPlacePages() {
 		if !s.inPlace[a] { // the page is inaccessible, even if another thread is about to map it
@@ -453,7 +471,6 @@ func (s *Shadow) plan(sl *slot, j *job, req homeproxy.Request, restart bool) err
 		plan = plan.Resume()
 	}
 	j.plan = plan
-	return nil
 }
 
 // fail plans a job that only answers with errno.
@@ -487,6 +504,13 @@ func (s *Shadow) start(sl *slot, j *job) {
 		s.startBirth(sl, j)
 		return
 	}
+	if j.answer != nil { // as if the stub had made the call
+		sl.Ret, sl.Cut = *j.answer, 0
+		atomic.StoreUint32(&sl.IsSaved, 0)
+		sl.Epoch, sl.Seq = uint64(s.Epoch), uint64(j.seq)
+		s.ring()
+		return
+	}
 	sl.saveResult(j)
 	if len(j.pre) > 0 {
 		s.issue(sl, 0, j.pre[0].Nr, j.pre[0].Args, false, 0)
@@ -498,6 +522,7 @@ func (s *Shadow) start(sl *slot, j *job) {
 	for _, a := range j.plan.InPlacePages() {
 		s.inPlace[a] = true
 	}
+	s.savePagesLocked(j)
 	data := s.Region.SlotData(sl.i)
 	for _, w := range j.plan.Writes {
 		copy(data[w.Off:], w.Data)
@@ -542,7 +567,7 @@ func (s *Shadow) collect() {
 	}
 	if s.out != nil && !s.hold { // otherwise signals stay in the ring
 		for _, sig := range s.Region.TakeSignalsUntil(s.outdated) {
-			s.out.Signal(id.HomePID(sig.TID), sig.Info)
+			s.keepSignalLocked(sig, s.out.Signal(id.HomePID(sig.TID), sig.Info))
 		}
 	}
 	for _, sl := range ready {
@@ -561,6 +586,7 @@ func (s *Shadow) collect() {
 		} else {
 			s.finish(sl, j)
 		}
+		s.sendOutboxLocked()
 		s.advance(sl)
 	}
 }
@@ -591,9 +617,6 @@ func (s *Shadow) finish(sl *slot, j *job) {
 		s.log.Warn("a write that the host had answered has failed: the next call on that file returns the error", "process", s.Process, "err", failure)
 	}
 	ret = *kept
-	if s.goesOn(sl, j, ret) {
-		return
-	}
 	if ret == -abi.ERestartBlock && j.nr != abi.SysRestartSyscall {
 		sl.Nest = j.nr
 	}
@@ -610,7 +633,11 @@ func (s *Shadow) finish(sl *slot, j *job) {
 		}
 		return b
 	})
-	vouch := s.vouchLocked(j, ret, out)
+	res := homeproxy.Result{Ret: ret, Out: out, Regular: row.AsksRegular(j.args, ret, j.more) && s.regular(int(int32(j.args[0])))}
+	if res.Kept = s.endLocked(sl, j.seq, res); s.goesOn(sl, j, ret) {
+		return
+	}
+	res.Vouch = s.vouchLocked(j, ret, out)
 	s.checkNewLocked(sl.tid, j.nr, ret)
 	s.sharesPositionLocked(j.nr, j.args)
 	if j.nr == abi.SysSetrlimit || j.nr == abi.SysPrlimit {
@@ -625,12 +652,11 @@ func (s *Shadow) finish(sl *slot, j *job) {
 	if s.Amend != nil {
 		s.Amend(j.nr, j.args, ret, out)
 	}
-	view, out := s.viewOf(sl.tid, row, j, ret, out)
-	file, position := s.fileOfLocked(sl.tid, j, ret)
-	s.out.Result(sl.tid, j.seq, homeproxy.Result{
-		Ret: ret, Out: out, Left: left, Took: time.Since(j.started), View: view, Device: s.deviceOfLocked(j, ret), Room: s.roomOfLocked(sl.tid, j, ret),
-		Regular: row.AsksRegular(j.args, ret, j.more) && s.regular(int(int32(j.args[0]))), Homeward: s.outdated(), Vouch: vouch, File: file, Position: position,
-	})
+	res.View, res.Out = s.viewOf(sl.tid, row, j, ret, out)
+	res.File, res.Position = s.fileOfLocked(sl.tid, j, ret)
+	res.Left, res.Took, res.Homeward = left, time.Since(j.started), s.outdated()
+	res.Device, res.Room = s.deviceOfLocked(j, ret), s.roomOfLocked(sl.tid, j, ret)
+	s.out.Result(sl.tid, j.seq, res)
 }
 
 // hasResult reports whether the guest's last call in sl has ended. The slot may already be running
@@ -673,6 +699,7 @@ func (s *Shadow) watch() {
 		case <-ended:
 			s.mu.Lock()
 			s.ended = true
+			s.writeLeftLocked()
 			if s.out != nil && !s.closed {
 				s.out.Ended()
 			}

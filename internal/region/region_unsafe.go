@@ -27,6 +27,8 @@ type Region struct {
 	Base  mem.Addr // address of the region in the process
 	Slots int
 	Code  *stub.Code
+	// HasStore says that File has stub.StoreSize further bytes behind B.
+	HasStore bool
 
 	closed sync.Once
 }
@@ -42,14 +44,22 @@ type Found struct {
 // not know.
 var ErrVersion = errors.New("the region has a layout that this agent does not know")
 
+// FileSize returns the size of the memfd of a region with n slots. Only shadows have slots.
+func FileSize(n int) uint64 {
+	if n == 0 {
+		return stub.RegionSize(n)
+	}
+	return stub.RegionSize(n) + stub.StoreSize
+}
+
 // Init maps f and writes the code and the header into it. f must be sealed, with a size of
-// stub.RegionSize(slots) bytes.
+// FileSize(slots) bytes.
 func Init(f *os.File, base mem.Addr, slots int, code *stub.Code) (*Region, error) {
 	b, err := kern.Map(f, stub.RegionSize(slots))
 	if err != nil {
 		return nil, err
 	}
-	r := &Region{File: f, B: b, Base: base, Slots: slots, Code: code}
+	r := &Region{File: f, B: b, Base: base, Slots: slots, Code: code, HasStore: slots > 0}
 	copy(b[stub.CodeOff:], code.Bytes)
 	h := r.Header()
 	*h = stub.Header{
@@ -65,7 +75,7 @@ func Attach(f *os.File, code *stub.Code) (*Region, error) {
 	if err != nil {
 		return nil, err
 	}
-	size := uint64(st.Size())
+	size, hasStore := uint64(st.Size())%stub.StoreSize, st.Size() > stub.StoreSize
 	if !kern.Sealed(f) || size < stub.SlotsOff || (size-stub.SlotsOff)%stub.SlotSize != 0 {
 		return nil, fmt.Errorf("%s is not a sealed region: %w", f.Name(), ErrVersion)
 	}
@@ -73,7 +83,7 @@ func Attach(f *os.File, code *stub.Code) (*Region, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Region{File: f, B: b, Slots: int((size - stub.SlotsOff) / stub.SlotSize), Code: code}
+	r := &Region{File: f, B: b, Slots: int((size - stub.SlotsOff) / stub.SlotSize), Code: code, HasStore: hasStore}
 	h := r.Header()
 	if h.Magic != stub.Magic || h.Version < stub.OldestVersion || h.Version > stub.Version || int(h.Slots) != r.Slots {
 		v := h.Version
@@ -224,8 +234,7 @@ func (r *Region) TakeSignalsUntil(stop func() bool) []Signal {
 	var out []Signal
 	for range stub.RingEntries {
 		tail := atomic.LoadUint32(&h.RingTail)
-		off := stub.RingOff + int(tail%stub.RingEntries)*stub.EntrySize
-		e := (*stub.Entry)(unsafe.Pointer(&r.B[off : off+stub.EntrySize][0]))
+		e := r.entry(tail)
 		if atomic.LoadUint32(&e.Seq) != tail+1 || stop() {
 			return out
 		}
@@ -234,6 +243,20 @@ func (r *Region) TakeSignalsUntil(stop func() bool) []Signal {
 		kern.FutexWake(&h.RingTail, 1<<30)
 	}
 	return out
+}
+
+// PeekSignals returns the signals in the ring, and leaves them there.
+func (r *Region) PeekSignals() (out []Signal) {
+	tail := atomic.LoadUint32(&r.Header().RingTail)
+	for ; len(out) < stub.RingEntries && atomic.LoadUint32(&r.entry(tail).Seq) == tail+1; tail++ {
+		out = append(out, Signal{int(r.entry(tail).TID), r.entry(tail).Info})
+	}
+	return out
+}
+
+func (r *Region) entry(ticket uint32) *stub.Entry {
+	off := stub.RingOff + int(ticket%stub.RingEntries)*stub.EntrySize
+	return (*stub.Entry)(unsafe.Pointer(&r.B[off : off+stub.EntrySize][0]))
 }
 
 // String returns a zero-terminated field of the header as a string.

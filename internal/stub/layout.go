@@ -33,7 +33,8 @@ import (
 //	4  2026-11  families: Header.FamilyPID and FamilyStart; each Member has its own Listener
 //	5  2026-11  a batch may end without a trap (R13); a guest's region has Suspended at RingOff
 //	6  2026-11  handlers for faults that would dump core: Header.Faulting and FaultActions
-//	7  2026-12  a guest's region has one journal at JournalOff, in place of several logs
+//	7  2026-12  a guest's region has one journal at JournalOff, in place of several logs;
+//	   a shadow's memfd ends with a store
 //
 // A new field needs no new version if it is 0 in older regions and the stub's code does not use it.
 const Version = 7
@@ -59,6 +60,7 @@ const (
 	RecordSize  = 0x400000
 	SlotsOff    = 0x500000
 	SlotSize    = 0x120000
+	StoreSize   = 1 << 61 // a shadow's memfd has this sparse part after its slots: see package store
 
 	SlotStackTop = 0x10000           // top of a slot's stack for signal handlers; it grows down to offset 0x1000
 	SlotSP       = SlotStackTop - 64 // RSP in the shadow's loop, as an offset in the slot

@@ -298,7 +298,7 @@ func (p *Process) plant(t *Thread, base mem.Addr, slots int, fixed uint64) error
 		return err
 	}
 	size := stub.RegionSize(slots)
-	if err := kern.SizeAndSeal(f, size); err != nil {
+	if err := kern.SizeAndSeal(f, region.FileSize(slots)); err != nil {
 		f.Close()
 		return err
 	}

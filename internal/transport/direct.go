@@ -297,6 +297,13 @@ type directConn struct {
 	key      ed25519.PublicKey // public key of the other end
 }
 
+// Pace prepares a connection for a guest's calls to carry large transfers too.
+func (c *directConn) Pace() {
+	if c.socket.raw != nil {
+		pace(c.socket.raw)
+	}
+}
+
 // Late reports whether the certificate of the other end was expired or revoked when c was accepted.
 func Late(c Conn) bool {
 	d, ok := c.(*directConn)

@@ -33,12 +33,17 @@ func (s *socket) tune(proto string) {
 	case proto == ProtoService: // the calls of a guest often come in quick succession
 		s.raw = raw
 	default:
-		_ = raw.Control(func(fd uintptr) {
-			_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, sockNotSentLow, unsentMost)
-			// BBR paces by the round trip, so the queues of the link stay short for other users.
-			_ = syscall.SetsockoptString(int(fd), syscall.IPPROTO_TCP, syscall.TCP_CONGESTION, "bbr")
-		})
+		pace(raw)
 	}
+}
+
+// pace prepares a socket for large transfers.
+func pace(raw syscall.RawConn) {
+	_ = raw.Control(func(fd uintptr) {
+		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, sockNotSentLow, unsentMost)
+		// BBR paces by the round trip, so the queues of the link stay short for other users.
+		_ = syscall.SetsockoptString(int(fd), syscall.IPPROTO_TCP, syscall.TCP_CONGESTION, "bbr")
+	})
 }
 
 // Read implements net.Conn.

@@ -39,6 +39,8 @@ type (
 		Relief     bool    // the source is short of memory
 		Others     []Relative
 		Token      uint64 `wire:"optional"` // names the move in ResumeBody; 0: it cannot be resumed
+		// Protected says that home keeps a copy. A homecoming then sends only what that copy lacks.
+		Protected bool `wire:"optional"`
 	}
 	ResumeBody struct {
 		Token    uint64
@@ -136,7 +138,8 @@ type (
 		Short     bool   // Lease is the short lease: the host must ask for the long one
 		// Again says that after Kill home sends nothing and waits for Free. It is set only if
 		// AttachBody.Again is set.
-		Again bool `wire:"optional"`
+		Again     bool `wire:"optional"`
+		Protected bool `wire:"optional"` // home keeps a copy
 	}
 	CancelBody struct {
 		TID id.HomePID
@@ -147,6 +150,7 @@ type (
 		Info     abi.Siginfo
 		Number   uint64
 		Directed bool // the signal is for thread TID, not for the whole process
+		Urgent   bool `wire:"optional"` // the host must send a frame at once, to show that it lives
 	}
 	// LeaseBody has the current time and the end of the current lease, by the host's
 	// CLOCK_BOOTTIME, in ns.
@@ -186,6 +190,15 @@ type (
 		Talk                 float64 // seconds that the guest waits for home per second of CPU time
 		Price                int64   // duration of one forwarded call, ns
 		Resident             uint64  `wire:"optional"` // the guest's resident memory, bytes; 0: unknown
+	}
+	CutBody struct {
+		Number uint64 // of the copy
+		Heard  uint64 // serial number of the last signal that the copy has
+	}
+	CopiedBody struct {
+		Number uint64
+		Taken  bool   // otherwise home has dropped the copy
+		Guests uint32 // number of protected processes, which share home's link
 	}
 	HoldBody  struct{ Hold bool }
 	MasksBody struct {

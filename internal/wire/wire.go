@@ -46,9 +46,11 @@ import (
 //	16  2026-12  Resume, Packed; Offer has Token; Beat counts the received frames; Layout has Bytes;
 //	   a result says how long home has worked on the call; Ahead; the result of an mmap has
 //	   checksums; a file that is opened for writing is described
+//	17  2026-12  Copy, Cut, Copied, WantCopy, Unprotect; Offer and Attached have Protected; a Call names
+//	   a copy, and its result can ask for one
 const (
 	MinVersion = 6
-	MaxVersion = 16
+	MaxVersion = 17
 )
 
 // SinceOwed is the first version in which hosts may use caches and answer writes early.
@@ -56,6 +58,9 @@ const SinceOwed = 15
 
 // SinceLinks is the first version with compressed frames, moves that resume, and Ahead.
 const SinceLinks = 16
+
+// SinceCopies is the first version in which guests can be protected.
+const SinceCopies = 17
 
 // MaxFrame is the largest payload, in bytes.
 const MaxFrame = 8 << 20
@@ -115,6 +120,13 @@ const (
 	Fetch    Type = 60 // host: asks for a part of an open file whose version home has reported
 	Fetched  Type = 61 // home: answers the oldest Fetch, as far as the bytes are in its page cache
 	Ahead    Type = 62 // host: the request of the next Call frame that has none
+
+	// A copy is the frames Copy, then Layout and Pages as in a move with one Cut among them, and Final.
+	Copy      Type = 63 // host: a copy begins
+	Cut       Type = 64 // host: the guest stands still, and all its calls have their results
+	Copied    Type = 65 // home: answers the Final of a copy
+	WantCopy  Type = 66 // home: output waits for the next copy
+	Unprotect Type = 67 // home: the guest is no longer protected
 )
 
 // ErrVersion means that two agents have no version in common.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"sort"
 	"sync"
 
@@ -45,6 +46,7 @@ type Source struct {
 	sent    []mem.Range  // ranges where the target may have pages from earlier rounds; ascending
 	full    []mem.Range  // ranges that may be non-zero at the target before this round; ascending
 	emptied []mem.Range  // if Stale, ranges whose old memory the target has discarded; ascending
+	unsure  []mem.Range  // ranges that the rounds since Confirm have changed at the target
 	common  []mem.Range  // pages shared copy-on-write with other processes; ascending
 	looked  bool         // true once common has been read
 	zaps    int          // maximum length of Dirty.Zap; see manyZaps
@@ -145,7 +147,11 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 		have = append(have, own...)
 		d.Send = append(d.Send, written...)
 	}
-	if more := mem.Subtract(mem.Subtract(have, s.kept(areas)), d.Send); len(more) > 0 {
+	kept := s.kept(areas)
+	if s.Stale {
+		kept = mem.Subtract(kept, mem.Subtract(kept, s.emptied))
+	}
+	if more := mem.Subtract(mem.Subtract(have, kept), d.Send); len(more) > 0 {
 		d.Send = mem.Normalize(append(d.Send, more...))
 	}
 	elsewhere := mem.Subtract(s.sent, looked)
@@ -155,6 +161,9 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 		s.emptied = mem.Normalize(append(s.emptied, looked...))
 	}
 	d.coarsen(s.zaps, looked, have)
+	if s.Stale {
+		s.unsure = mem.Normalize(slices.Concat(s.unsure, d.Send, d.Zap))
+	}
 	s.full = mem.Subtract(s.sent, d.Zap)
 	for _, a := range areas {
 		// Pages of zeros are sent for locked areas too, because locked pages must be resident.
@@ -165,6 +174,20 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 	s.full = mem.Normalize(s.full)
 	s.areas, s.sent = areas, mem.Normalize(append(elsewhere, have...))
 	return d, nil
+}
+
+// Confirm says that the target keeps what the rounds so far have found. The Source must be Stale.
+func (s *Source) Confirm() { s.unsure = nil }
+
+// Rewind says that the target may have lost the rounds since Confirm. The next round repeats them.
+func (s *Source) Rewind() { s.emptied, s.unsure = mem.Subtract(s.emptied, s.unsure), nil }
+
+// Seed says that the target has the pages that the process has now in its areas. It tracks the writes
+// from now on. The process must be stopped, and the Source must be Stale.
+func (s *Source) Seed(areas []image.Area, skip func(image.Area) bool) error {
+	_, err := s.Round(areas, false, skip)
+	s.emptied, s.unsure = slices.Clone(s.sent), nil
+	return err
 }
 
 // manyZaps is the maximum number of ranges that the target must empty in one round. Each range
@@ -207,6 +230,9 @@ func (s *Source) register(r mem.Range) error {
 	s.clean = mem.Remove(s.clean, r)
 	return kern.UffdRegister(s.Uffd, r)
 }
+
+// Size returns how many bytes of private memory the last round has found.
+func (s *Source) Size() uint64 { return mem.Bytes(s.sent) }
 
 // Missed returns how many bytes the last round found in areas that are not registered for tracking.
 // The next round sends these bytes again.

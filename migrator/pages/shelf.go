@@ -1,6 +1,7 @@
 package pages
 
 import (
+	"iter"
 	"os"
 	"slices"
 	"sort"
@@ -14,6 +15,9 @@ import (
 // empties Zaps and then calls Write. This has the same effect as applying all changes in the order
 // of arrival.
 type Shelf struct {
+	// Save, if it is not nil, is called with pages of the process that are about to be mapped again.
+	Save func(mem.Range) error
+
 	zaps  []mem.Range // ranges to empty first; ascending, without overlaps
 	held  []piece     // data to write after the zaps; ascending, without overlaps
 	cover []mem.Range // the ranges in held; ascending, without overlaps
@@ -76,6 +80,17 @@ func (s *Shelf) Used(rs []mem.Range) { s.used = append(s.used, rs...) }
 func (s *Shelf) Zaps() []mem.Range {
 	s.used = mem.Normalize(s.used)
 	return mem.Subtract(s.zaps, mem.Subtract(s.zaps, s.used))
+}
+
+// Changes returns all ranges to empty, and the stored data.
+func (s *Shelf) Changes() (zaps []mem.Range, held iter.Seq2[mem.Range, []byte]) {
+	return s.zaps, func(yield func(mem.Range, []byte) bool) {
+		for _, p := range s.held {
+			if !yield(p.Range, p.data) {
+				return
+			}
+		}
+	}
 }
 
 // Bytes returns the number of bytes of stored data.

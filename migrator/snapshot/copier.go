@@ -46,6 +46,8 @@ type Copier struct {
 	// of a file (inotify, leases) do not notice that. But it prolongs the cut, because a running
 	// process could map something else at any moment.
 	Quiet uint64
+	// Again says that further cuts follow, so a cut goes on tracking written pages.
+	Again bool
 
 	seen   objectSet
 	common commons
@@ -58,6 +60,7 @@ type Member struct {
 
 	p    *tracer.Process
 	objs *objects // nil: the sink has the mapped files itself
+	lent bool     // Pages outlives the Copier
 }
 
 // Add adds the process p, which must stay open until Close. files says whether the sink needs the
@@ -78,10 +81,24 @@ func (c *Copier) Add(s Subject, p *tracer.Process, files bool) (*Member, error) 
 	return m, nil
 }
 
+// AddTracked is like Add for a guest whose shadow has an earlier copy. src knows what that copy lacks,
+// and stays open after Close.
+func (c *Copier) AddTracked(s Subject, p *tracer.Process, src *pages.Source) *Member {
+	m := &Member{Subject: s, Pages: src, p: p, lent: true}
+	src.Held = kern.Threads(p.PID) == 1
+	c.Members = append(c.Members, m)
+	return m
+}
+
+// Seed says that the sink has the memory that a stopped process has now in the areas as.
+func Seed(src *pages.Source, as []image.Area) error { return src.Seed(as, isCommon) }
+
 // Close ends the tracking of written pages.
 func (c *Copier) Close() {
 	for _, m := range c.Members {
-		m.Pages.Close()
+		if !m.lent {
+			m.Pages.Close()
+		}
 	}
 	c.seen.close()
 }
@@ -183,7 +200,8 @@ func (c *Copier) Cut(sink Sink) (*Batch, error) {
 // scan adds member n, whose areas are as. The sink gets the sizes of new objects at once.
 func (b *Batch) scan(sink Sink, n int, as []image.Area) error {
 	m, stopped := b.c.Members[n], b.c.common.sent != nil
-	d, err := m.Pages.Round(as, stopped, isCommon)
+	m.Pages.Held = m.Pages.Held && !stopped
+	d, err := m.Pages.Round(as, stopped && !b.c.Again, isCommon)
 	if err != nil {
 		return err
 	}

@@ -368,6 +368,9 @@ func (g *Guest) Layout(as []image.Area, zap []mem.Range) error {
 	return nil
 }
 
+// Areas returns the areas of the last Layout.
+func (g *Guest) Areas() []image.Area { return g.areas }
+
 // forget removes the pages from g.lost that the source sends again: those in zap, and those whose
 // memory has been replaced.
 func (g *Guest) forget(was []image.Area, zap []mem.Range) {

@@ -187,7 +187,11 @@ func (h *homeLayout) save(c image.Area, r mem.Range) error {
 		if _, err := h.p.Mem.ReadAt(b, int64(x.Start)); err != nil {
 			return fmt.Errorf("read %v before it is mapped again: %w", x, err)
 		}
-		h.shelf.Restore(x, b)
+		if h.shelf.Restore(x, b); h.shelf.Save != nil {
+			if err := h.shelf.Save(x); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }

@@ -166,7 +166,7 @@ func (h *Home) adoptShadow(f region.Found) error {
 	h.mu.Lock()
 	r.Moves = int(fam.Epoch)
 	h.mu.Unlock()
-	a, err := h.depart(r, fam, f.Region, id.Node(region.String(hd.Peer[:])))
+	a, err := h.depart(r, fam, f.Region, id.Node(region.String(hd.Peer[:])), protection{why: whyEarlier})
 	if err != nil {
 		return err
 	}

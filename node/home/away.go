@@ -31,15 +31,19 @@ type away struct {
 	first  id.Process // first member of the family that it moved with; zero: it moved alone
 	// privileged is set if the process had root's rights when it left. Root allowed that move with
 	// --allow-privileged.
-	privileged bool
-	ended      chan struct{}  // closed when the process is no longer away
-	users      sync.WaitGroup // goroutines that use region
-	signals    unconfirmed
-	memory     atomic.Int32 // state of the shadow's memory, such as memoryHeld
-	looking    atomic.Bool
-	called     atomic.Bool // observe is recalling the process
-	changes    atomic.Uint32
-	births     atomic.Int32 // number of its children in Home.births
+	privileged      bool
+	ended           chan struct{}  // closed when the process is no longer away
+	users           sync.WaitGroup // goroutines that use region
+	signals         unconfirmed
+	copies          copies
+	doomed          atomic.Pointer[string] // why home takes over, or nil
+	urgent          chan struct{}          // wakes keepLease
+	failedTakeovers int                    // only keepLease uses it
+	memory          atomic.Int32           // state of the shadow's memory, such as memoryHeld
+	looking         atomic.Bool
+	called          atomic.Bool // observe is recalling the process
+	changes         atomic.Uint32
+	births          atomic.Int32 // number of its children in Home.births
 
 	// handling is held while a frame of the host is handled. So no frame of an old connection comes
 	// after one of the new connection. It is taken before mu.
@@ -51,6 +55,7 @@ type away struct {
 	conn      *toHost          // connection to the host; nil: not connected
 	seen      int              // counts calls of attach since the last image arrived
 	heard     time.Time        // when the last frame about the guest came
+	asked     time.Time        // when a signal that may end the process was sent, if that was after heard
 	unknown   bool             // the host says that it does not have the guest
 	within    time.Time        // end of the short lease; renewed at each attach
 	homing    chan struct{}    // non-nil from the last image to the end of a homecoming
@@ -66,7 +71,7 @@ type away struct {
 
 // depart registers a parked process as away on the given host, and opens its shadow. Home may not
 // know yet whether the guest runs.
-func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Node) (*away, error) {
+func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Node, p protection) (*away, error) {
 	sh, err := shadow.Open(int(f.Process.PID), g, f, h.Log)
 	if err != nil {
 		return nil, fmt.Errorf("open the shadow of %v: %w", f.Process, err)
@@ -74,13 +79,24 @@ func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Nod
 	hd := g.Header()
 	freeze.PutName(&hd.Peer, string(where))
 	st, err := procfs.Default.Status(int(f.Process.PID))
-	a := &away{h: h, r: r, privileged: err == nil && st.Privileged(), epoch: f.Epoch, where: where, family: f, region: g, sh: sh, uid: f.Members[0].UID, ended: make(chan struct{}), heard: time.Now(),
+	a := &away{h: h, r: r, privileged: err == nil && st.Privileged(), epoch: f.Epoch, where: where, family: f, region: g, sh: sh, uid: f.Members[0].UID, ended: make(chan struct{}), urgent: make(chan struct{}, 1), heard: time.Now(),
 		within: time.Now().Add(h.MoveLease + migrator.Margin)}
 	if hd.FamilyPID != 0 {
 		a.first = id.Process{Home: h.Node, PID: id.HomePID(hd.FamilyPID), Start: hd.FamilyStart}
 	}
+	if err := a.copies.open(f, g, p); err != nil {
+		sh.Close()
+		return nil, fmt.Errorf("open the copy of %v: %w", f.Process, err)
+	}
 	h.kin.departed(r.id, g)
-	a.attend(sh)
+	if err := a.attend(sh); err != nil {
+		a.end()
+		return nil, err
+	}
+	if a.copies.valid() {
+		a.copies.why.Store(new(string))
+		sh.Signals(a.signals.restore)
+	}
 	h.mu.Lock()
 	r.away, r.Epoch, r.UID, r.Command = a, f.Epoch, a.uid, f.Members[0].Command
 	h.records[r.id] = r // tidy may have removed the record of a child that a guest has forked
@@ -102,14 +118,22 @@ func (a *away) keepLease() {
 		case <-a.h.Context.Done():
 			return
 		case <-a.shadow().Stirred():
+		case <-a.urgent:
 		case <-a.nextLook(&seen):
 		}
 		if a.endedUnheard() {
 			a.h.markEnded(a)
 			return
 		}
+		if why := a.takeoverDue(); why != "" {
+			if a.tryTakeOver(why) {
+				return
+			}
+			continue
+		}
 		h := a.region.Header()
-		if kern.Now(kern.ClockBoottime) < int64(atomic.LoadUint64(&h.LeaseEnd)) {
+		if a.leaseLeft() > 0 {
+			a.heedSignals()
 			ask.begin(a)
 			a.observe(&seen)
 			continue
@@ -147,13 +171,17 @@ func (a *away) keepLease() {
 func (a *away) nextLook(seen *observed) <-chan time.Time {
 	const soon, often = 5 * time.Second, 100 * time.Millisecond
 	a.mu.Lock()
-	connected := a.conn != nil
+	connected := a.conn != nil && a.asked.IsZero() && a.doomed.Load() == nil
 	a.mu.Unlock()
-	left := time.Duration(int64(atomic.LoadUint64(&a.region.Header().LeaseEnd)) - kern.Now(kern.ClockBoottime))
-	if !connected || left < soon || seen.seen != 0 || seen.why != "" {
+	if !connected || a.leaseLeft() < soon || seen.seen != 0 || seen.why != "" {
 		return time.After(often)
 	}
 	return a.h.Tick.After(observeEvery)
+}
+
+// leaseLeft returns the time until home regards the lease as ended.
+func (a *away) leaseLeft() time.Duration {
+	return time.Duration(int64(atomic.LoadUint64(&a.region.Header().LeaseEnd)) - kern.Now(kern.ClockBoottime))
 }
 
 // end closes the connection, the shadow and, after its last user, the region.
@@ -173,6 +201,8 @@ func (a *away) end() {
 
 	go func() { // not awaited: a system call in the shadow may take for ever
 		a.users.Wait()
+		a.copies.bar()
+		a.copies.close()
 		a.region.Close()
 	}()
 }

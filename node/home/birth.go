@@ -178,7 +178,7 @@ func (a *away) settle(pid, slot int, begun func() error) (err error) {
 	if err != nil {
 		return err
 	}
-	child, err := h.depart(h.record(f.Process), f, g, a.where)
+	child, err := h.depart(h.record(f.Process), f, g, a.where, protection{why: whyParent})
 	if err != nil {
 		g.Close()
 		return err

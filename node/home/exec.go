@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"mosix/homeproxy"
+	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/region"
 	"mosix/internal/wire"
@@ -25,7 +26,12 @@ func (a *away) exec(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
 		return nil // a repeated request: the goroutine of the first request will answer
 	}
 	a.h.Spawn(func() {
-		ret, gone := a.tryExec(tid, e)
+		var gone bool
+		res := homeproxy.Result{Ret: -abi.ERestartNoInt, NeedsCopy: true} // a failure leaves the guest running
+		if sh := a.shadow(); sh.AwaitOutbox(a.h.Context) == nil && !sh.Holds() {
+			res = homeproxy.Result{}
+			res.Ret, gone = a.tryExec(tid, e)
+		}
 		a.mu.Lock()
 		a.executing = 0
 		s := a.conn
@@ -34,7 +40,7 @@ func (a *away) exec(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
 		case gone:
 			a.h.Log.Debug("a guest called execve: the process is at home again", "process", a.r.id)
 		case s != nil:
-			s.Result(tid, seq, homeproxy.Result{Ret: ret})
+			s.Result(tid, seq, res)
 			s.Flush()
 		}
 	})

@@ -30,6 +30,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"mosix/ferry"
@@ -60,8 +61,9 @@ type Options struct {
 	Exited   func(p id.Process, away time.Duration)
 	Capacity func() (cpus, speed float64)
 	// Kept reports whether a lock or a rule keeps a process at home.
-	Kept         func(id.Process) bool
-	LeaveParents bool // see config.Config
+	Kept          func(id.Process) bool
+	LeaveParents  bool // see config.Config
+	ShortOfMemory func() bool
 	// Protect returns what the configuration and the rules ask for a process.
 	Protect func(id.Process) config.Protect
 
@@ -76,7 +78,8 @@ type Options struct {
 // Home manages the processes of this node that have moved.
 type Home struct {
 	Options
-	kin kin
+	kin       kin
+	protected atomic.Int32 // number of processes with a copy, at the last look
 
 	mu      sync.Mutex
 	records map[id.Process]*record // processes that have moved, or are moving

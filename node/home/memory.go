@@ -41,8 +41,13 @@ func (a *away) giveBack(sh *shadow.Shadow, from int32) {
 	if !a.memory.CompareAndSwap(from, memoryGoing) {
 		return
 	}
-	common := commonPages(int(a.r.id.PID))
-	err := sh.GiveBack(&a.family.Members[0], thaw.Kept, common, func() { a.memory.Store(memoryGone) })
+	var common []mem.Range
+	keep := image.Ranges(a.family.Members[0].Areas) // the pages are the copy, and only become inaccessible
+	if !a.copies.valid() {
+		common = commonPages(int(a.r.id.PID))
+		keep = common
+	}
+	err := sh.GiveBack(&a.family.Members[0], thaw.Kept, keep, func() { a.memory.Store(memoryGone) })
 	if err != nil {
 		a.memory.CompareAndSwap(memoryGoing, memoryHeld)
 	}

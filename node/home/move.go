@@ -282,6 +282,8 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 	defer unfollow()
 	offer := h.offer(rs, fs, o)
 	offer.Lacks = h.lacks(ctx, o.To, fs)
+	guard := h.protectionFor(rs[0].id, fs, o)
+	offer.Protected = guard.on
 	env := *h.Env
 	// Precopy would miss what the ranks of a job write into each other by process_vm_writev.
 	if o.Strategy == api.StopAndCopy || fs[0].WholeJob {
@@ -320,12 +322,15 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 				}
 			}
 		},
-		Parked: func(records []*image.Family, regions []*region.Region) error {
+		Parked: func(records []*image.Family, regions []*region.Region, protected bool) error {
+			if guard.on && !protected {
+				guard = protection{why: whyOldHost}
+			}
 			if !keep() {
 				return ferry.ErrCalledOff
 			}
 			for i, r := range rs {
-				a, err := h.depart(r, records[i], regions[i], o.To)
+				a, err := h.depart(r, records[i], regions[i], o.To, guard)
 				if err != nil {
 					return err
 				}

@@ -89,6 +89,7 @@ func (s *State) complete() {
 		a.mu.Lock()
 		s.CPU, s.Traffic = a.cpu, a.traffic
 		a.mu.Unlock()
+		s.Copy = a.copies.describe()
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"mosix/internal/transport"
 	"mosix/internal/wire"
 	"mosix/migrator"
+	"mosix/migrator/store"
 	"mosix/migrator/thaw"
 )
 
@@ -81,11 +82,15 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) (again bool) {
 	if short {
 		lease = a.h.MoveLease
 	}
+	if a.copies.valid() && s.Version() < wire.SinceCopies {
+		a.takeOverSoon(fmt.Sprintf("the agent of %s is now of an earlier release", a.where))
+		return false
+	}
 	if !a.attach(lease) {
 		_ = s.Send(wire.Kill, a.epoch, nil)
 		return false
 	}
-	if err := s.Send(wire.Attached, a.epoch, wire.Encode(wire.AttachedBody{Lease: uint64(lease), SignalFDs: a.shadow().SignalFDs(), Short: short, Again: b.Again})); err != nil {
+	if err := s.Send(wire.Attached, a.epoch, wire.Encode(wire.AttachedBody{Lease: uint64(lease), SignalFDs: a.shadow().SignalFDs(), Short: short, Again: b.Again, Protected: a.copies.valid()})); err != nil {
 		return false
 	}
 	f, err := s.Recv(ferry.ServiceSilence)
@@ -131,7 +136,7 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) (again bool) {
 		}
 		a.handling.Lock()
 		a.mu.Lock()
-		a.heard = time.Now()
+		a.heard, a.asked = time.Now(), time.Time{}
 		current := a.conn == out
 		a.mu.Unlock()
 		if !current {
@@ -177,12 +182,12 @@ func (a *away) tellNews(s *ferry.Stream, keeps wire.KeepsBody) (done func()) {
 // attach extends the lease of the guest. It returns false if the guest may not run any more.
 func (a *away) attach(lease time.Duration) bool {
 	a.mu.Lock()
-	if a.claimed {
+	if a.claimed || a.copies.phase() == store.Taking {
 		a.mu.Unlock()
 		return false
 	}
 	a.seen++
-	a.heard, a.unknown = time.Now(), false
+	a.heard, a.asked, a.unknown = time.Now(), time.Time{}, false
 	a.within = time.Now().Add(a.h.MoveLease + migrator.Margin)
 	h := a.region.Header()
 	atomic.StoreUint64(&h.LeaseEnd, max(atomic.LoadUint64(&h.LeaseEnd), a.leaseEnd(lease)))
@@ -246,6 +251,7 @@ func (a *away) connectLocked(out *toHost, heard uint64) bool {
 	a.conn = out
 	a.arrivedLocked()
 	a.sh.Connect(nil) // stop signals to the old connection; the loop resends unconfirmed ones
+	a.signals.attached(heard)
 	for _, u := range a.signals.after(heard) {
 		out.signal(u)
 	}
@@ -285,6 +291,8 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 			a.h.Log.Warn("the shadow cannot make a system call of its guest", "process", a.r.id, "err", err)
 			out.Result(c.TID, c.Seq, homeproxy.Result{Ret: -int64(kern.ENOSYS)})
 		}
+	case wire.Copy, wire.Layout, wire.Pages, wire.Packed, wire.Cut, wire.Final:
+		return a.receiveCopy(out, f)
 	case wire.Fetch:
 		var b wire.FetchBody
 		if err := wire.Decode(f.Payload, &b); err != nil {
@@ -346,7 +354,12 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		if err := wire.Decode(f.Payload, &b); err != nil {
 			return err
 		}
+		if _, exits := a.shadow().Exit(); b.Status == abi.SIGKILL && a.copies.valid() && !exits {
+			a.takeOverSoon(fmt.Sprintf("its guest was killed on %s", a.where))
+			return nil
+		}
 		a.h.kin.ended(a.r.id, b.Used)
+		a.shadow().Ends(int(b.Status))
 		a.h.Spawn(func() { a.die(int(b.Status)) })
 	}
 	return nil
@@ -360,6 +373,9 @@ func (a *away) die(status int) {
 	}
 	defer done()
 	a.h.Log.Info("a guest has ended", "process", a.r.id, "status", fmt.Sprintf("%#x", status))
+	if a.shadow().AwaitOutbox(a.h.Context) != nil {
+		return
+	}
 	err := a.endAs(status)
 	// EPERM: a thread is still traced because its call is being cancelled.
 	for try := 0; errors.Is(err, kern.EPERM) && try < 400; try++ {

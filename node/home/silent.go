@@ -30,6 +30,9 @@ const (
 	silentWhenDead = 3 * time.Second
 	// silentAnyway is the silence that counts as an outage even if the host is a live member.
 	silentAnyway = ferry.ServiceSilence
+	// silentWhenAsked is how long the host of a protected process may leave an urgent signal unanswered.
+	silentWhenAsked = time.Second
+
 	silentGather = 2500 * time.Millisecond
 	hostsEvery   = time.Second
 	sweepEvery   = 10 // number of host checks between two calls of sweep
@@ -66,28 +69,36 @@ func clockTime(t time.Time) string {
 }
 
 // outage describes the silence of a's host. It returns nil if the host answers, or if the process
-// is coming home. The caller must not hold a.mu.
+// is coming home or protected. The caller must not hold a.mu.
 func (a *away) outage() *outage {
 	done, ok := a.use()
 	if !ok {
 		return nil
 	}
 	defer done()
-	a.mu.Lock()
-	heard, homing := a.heard, a.homing != nil
-	a.mu.Unlock()
-	quiet := time.Since(heard)
-	if homing || quiet < silentWhenDead || quiet < silentAnyway && a.h.Member(a.where) == peer.Alive {
+	heard, silent := a.silentSince()
+	if !silent || a.copies.valid() { // keepLease takes over
 		return nil
 	}
-	h := a.region.Header()
-	left := time.Duration(int64(atomic.LoadUint64(&h.LeaseEnd)) - kern.Now(kern.ClockBoottime))
+	h, left := a.region.Header(), a.leaseLeft()
 	o := &outage{pid: a.r.id.PID, host: a.where, since: heard, resume: atomic.LoadUint32(&h.State) != stub.StateAway}
 	if !o.resume {
 		left -= migrator.Margin // the host ends the guest before the lease expires at home
 	}
 	o.until = time.Now().Add(left)
 	return o
+}
+
+// silentSince returns when the host was last heard, and whether that is too long ago.
+func (a *away) silentSince() (heard time.Time, silent bool) {
+	a.mu.Lock()
+	heard, asked, homing := a.heard, a.asked, a.homing != nil
+	a.mu.Unlock()
+	quiet := time.Since(heard)
+	if !asked.IsZero() && !homing && (quiet > silentWhenDead || time.Since(asked) > silentWhenAsked+4*a.h.LinkTo(a.where).RoundTrip) && a.copies.valid() {
+		return heard, true
+	}
+	return heard, !homing && quiet >= silentWhenDead && (quiet >= silentAnyway || a.h.Member(a.where) != peer.Alive)
 }
 
 // endedUnheard reports whether the process has ended at home while its host was not connected. The
@@ -143,6 +154,7 @@ func (h *Home) WatchHosts() {
 		if looks%sweepEvery == 0 {
 			h.sweep()
 		}
+		h.relieve()
 		out := h.outages()
 		for host, os := range out {
 			if first[host].IsZero() {
@@ -214,6 +226,7 @@ func (a *away) killLost() {
 		why = fmt.Sprintf("%s no longer has the process (was it restarted?): the process was killed", a.where)
 	}
 	h.Log.Error("a process was killed: its host was lost", "process", a.r.id, "host", a.where, "why", why)
+	a.shadow().TellUser(fmt.Sprintf("mosix: process %d is lost, because it had no copy: %s", a.r.id.PID, why))
 	_ = kern.Kill(int(a.r.id.PID), abi.SIGKILL)
 	h.moved(a.r, api.Move{PID: a.r.id.PID, Home: h.Node, From: a.where, To: h.Node, Cause: api.CauseLost, Epoch: a.epoch, Result: api.ResultFailed, Error: why}, metrics.Home, ferry.Stats{})
 	h.markEnded(a)

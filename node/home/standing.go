@@ -3,6 +3,7 @@ package home
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -50,8 +51,9 @@ func (r *record) takeUsageLocked(m *image.Process) {
 	}
 }
 
-// attend connects the callbacks of a's shadow.
-func (a *away) attend(sh *shadow.Shadow) {
+// attend connects the callbacks of a's shadow, and its copy.
+func (a *away) attend(sh *shadow.Shadow) error {
+	sh.OnDoubt = func(err error) { a.unprotect(fmt.Sprintf("Its copy could not be kept: %v.", err)) }
 	sh.OnBorn, sh.OnChange, sh.OnWritten, sh.OnOpened = a.adoptChild, a.rightsChanged, a.fileWritten, a.countersOpened
 	sh.KeepNames(a.h.Names)
 	sh.OnExit = func(u image.Usage) {
@@ -64,6 +66,10 @@ func (a *away) attend(sh *shadow.Shadow) {
 			a.h.kin.keep(a.r.id, a.region) // the region stays mapped while the shadow is open
 		}
 	}
+	if a.copies.store == nil {
+		return nil
+	}
+	return sh.Protect(a.copies.store)
 }
 
 // rightsChanged is called after a system call that may have changed the rights of the process. If

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"mosix/ferry"
 	"mosix/homeproxy"
@@ -106,14 +107,22 @@ func (o *toHost) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 }
 
 // Signal implements shadow.Output.
-func (o *toHost) Signal(tid id.HomePID, si abi.Siginfo) {
-	o.signal(o.a.signals.add(region.Signal{TID: int(tid), Info: si}))
+func (o *toHost) Signal(tid id.HomePID, si abi.Siginfo) uint64 {
+	u := o.a.signals.add(region.Signal{TID: int(tid), Info: si})
+	if o.signal(u); isUrgent(&si) {
+		sent := time.Now()
+		o.a.h.Spawn(func() { o.a.awaitAnswer(sent) }) // in a goroutine, because Shadow.mu is held here
+	}
+	return u.number
 }
+
+// WantsCopy implements shadow.Output.
+func (o *toHost) WantsCopy() { o.queue(wire.WantCopy, nil) }
 
 func (o *toHost) signal(u numbered) {
 	// A signal that a thread of the shadow received may be directed at that thread alone.
 	directed := thaw.Directed(int(o.a.r.id.PID), u.TID, o.a.region, &u.Info)
-	o.queue(wire.Signal, wire.Encode(wire.SignalBody{TID: id.HomePID(u.TID), Info: u.Info, Number: u.number, Directed: directed}))
+	o.queue(wire.Signal, wire.Encode(wire.SignalBody{TID: id.HomePID(u.TID), Info: u.Info, Number: u.number, Directed: directed, Urgent: isUrgent(&u.Info)}))
 }
 
 // Stopped implements shadow.Output.

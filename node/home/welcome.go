@@ -13,6 +13,7 @@ import (
 	"mosix/internal/wire"
 	"mosix/migrator/thaw"
 	"mosix/node/api"
+	"mosix/node/metrics"
 )
 
 // This file has home's side of a homecoming.
@@ -32,8 +33,8 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 		records = append(records, a.r)
 		a.setArriving(s)
 		defer a.setArriving(nil)
-		family = append(family, ferry.Returning{Process: a.r.id, Region: a.region, Clear: a.areasToClear(), Fixed: a.fixed(),
-			Beside: a.beside, Room: a.room, Quiet: a.quiet, Resume: a.reopen, Follower: a.follower, Children: func() *thaw.Children { return h.kin.childrenOf(a.r.id) }})
+		defer a.copies.bar()()
+		family = append(family, a.returning())
 	}
 	meter, unfollow := h.follow(records...)
 	defer unfollow()
@@ -52,17 +53,33 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 		if err != nil {
 			h.Log.Error("a process is home, but a part of its state could not be restored", "process", r.id, "err", err)
 		}
-		h.mu.Lock()
-		r.Epoch = offer.Epoch
-		r.takeUsageLocked(&f.Members[i])
-		h.mu.Unlock()
-		h.kin.note(r.id, f.Members[i].Away)
-		h.kin.show(r.id)
-		h.moved(r, m, "home", stats)
-		h.markHome(a, offer.Cause)
-		h.Spawn(func() { h.keepCPULimit(r) })
+		a.arrived(m, &f.Members[i], stats)
 		h.Log.Info("came home", "process", r.id, "from", from, "cause", offer.Cause, "freeze", stats.Freeze, "bytes", stats.Bytes)
 	}
+}
+
+// returning describes the shadow for a homecoming or a takeover.
+func (a *away) returning() ferry.Returning {
+	r := ferry.Returning{Process: a.r.id, Region: a.region, Clear: a.areasToClear(), Fixed: a.fixed(), Beside: a.beside, Room: a.room,
+		Complete: a.complete, Quiet: a.quiet, Resume: a.reopen, Follower: a.follower, Children: func() *thaw.Children { return a.h.kin.childrenOf(a.r.id) }}
+	if a.copies.valid() {
+		r.Clear, r.Store = nil, a.copies.store
+	}
+	return r
+}
+
+// arrived records the move m, after which the process runs at home from the image p.
+func (a *away) arrived(m api.Move, p *image.Process, stats ferry.Stats) {
+	h, r := a.h, a.r
+	h.mu.Lock()
+	r.Epoch = m.Epoch
+	r.takeUsageLocked(p)
+	h.mu.Unlock()
+	h.kin.note(r.id, p.Away)
+	h.kin.show(r.id)
+	h.moved(r, m, metrics.Home, stats)
+	h.markHome(a, m.Cause)
+	h.Spawn(func() { h.keepCPULimit(r) })
 }
 
 // lockReturning finds the processes named in a homecoming offer, and locks them against other moves
@@ -94,6 +111,9 @@ func (h *Home) lockReturning(from id.Node, offer ferry.Offer) (all []*away, rele
 			return nil, nil, fmt.Errorf("%v is no longer away", p)
 		}
 		undo = append(undo, done)
+		if a.doomed.Load() != nil || offer.Protected && !a.copies.valid() {
+			return nil, nil, fmt.Errorf("%v continues from its copy, or has just lost it", p)
+		}
 		h.setMoving(r, true)
 		undo = append(undo, func() { h.setMoving(r, false) })
 		all = append(all, a)
@@ -169,7 +189,10 @@ func (a *away) reopen(last *image.Family) {
 		a.h.Log.Error("cannot reopen the shadow after a failed homecoming", "process", a.r.id, "err", err)
 		return
 	}
-	a.attend(sh)
+	if err := a.attend(sh); err != nil {
+		a.h.Log.Error("cannot read the copy of a process again", "process", a.r.id, "err", err)
+		a.h.Spawn(func() { a.unprotect("Its copy is damaged.") })
+	}
 	sh.Inherit(&a.shadow().Copies)
 	sh.WasUnwatched()
 	a.mu.Lock()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"mosix/balancer/agent"
@@ -81,6 +82,10 @@ func (t *Tenant) SendHome(cause string) error { return t.GoHome(context.Backgrou
 // GoHome is like SendHome. Unless must is set, it gives up if the freeze would be too long. The end of
 // ctx cancels the move, as long as the guest runs.
 func (t *Tenant) GoHome(ctx context.Context, cause string, must bool) error {
+	return t.goHome(ctx, cause, ferry.Manner{Must: must})
+}
+
+func (t *Tenant) goHome(ctx context.Context, cause string, how ferry.Manner) error {
 	if cause != api.CauseComeHome {
 		if err := t.awaitOwnMemory(); err != nil {
 			return err
@@ -97,12 +102,19 @@ func (t *Tenant) GoHome(ctx context.Context, cause string, must bool) error {
 	}
 	defer unlock()
 	h := t.h
+	tracker, done := t.copier.bar()
+	done = sync.OnceFunc(done)
+	defer done()
 	s, err := h.Dial(ctx, t.Guest.Process.Home, transport.ProtoMove)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	defer context.AfterFunc(ctx, s.CallOff)()
+	defer context.AfterFunc(ctx, func() {
+		if s.CallOff(); how.AtOnce { // Yield kills the guest, so home loses nothing if Commit is cut off
+			s.Close()
+		}
+	})()
 	first := ts[0]
 	offer := ferry.Offer{Process: first.Guest.Process, Homeward: true, UID: first.uid, Command: first.Command, Cause: cause}
 	var services []ferry.Service
@@ -120,9 +132,10 @@ func (t *Tenant) GoHome(ctx context.Context, cause string, must bool) error {
 		x.lost = lost
 		x.mu.Unlock()
 		x.send(wire.Usage, wire.Encode(x.usage())) // home keeps the guest's final traffic for the balancer
-		services = append(services, ferry.Service{Guest: x.Guest, Lost: lost, Freeze: x.freeze, Pause: x.pause})
+		services = append(services, ferry.Service{Guest: x.Guest, Tracker: tracker, Lost: lost, Freeze: x.freeze, Pause: x.pause})
 	}
-	out, err := ferry.SendHome(h.Env, s, offer, ferry.Manner{Must: must}, services)
+	out, err := ferry.SendHome(h.Env, s, offer, how, services)
+	done()
 	if w := out.Stats.Written; len(ts) == 1 && out.Stats.Written > 0 {
 		first.written.Store(&agent.Writes{Rate: w, At: time.Now()})
 	}

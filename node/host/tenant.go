@@ -33,12 +33,13 @@ type Tenant struct {
 	Relief  bool // it came because its last node was short of memory
 
 	h       *Host
-	uid     uint32                       // UID of the process at home
-	parent  *Tenant                      // the guest that has created this one here; nil: it arrived from home
-	family  *family                      // nil: it came alone, or was created here
-	calls   int                          // number of forwarded close calls; guarded by Guest.mu
-	ahead   sentAhead                    // guarded by Guest.mu
-	lowered bool                         // a thread has less than the ordinary priority
+	uid     uint32    // UID of the process at home
+	parent  *Tenant   // the guest that has created this one here; nil: it arrived from home
+	family  *family   // nil: it came alone, or was created here
+	calls   int       // number of forwarded close calls; guarded by Guest.mu
+	ahead   sentAhead // guarded by Guest.mu
+	lowered bool      // a thread has less than the ordinary priority
+	copier  copier
 	heard   atomic.Uint64                // serial number of the last signal queued for the guest
 	written atomic.Pointer[agent.Writes] // as measured by the last attempt to go home
 	overdue atomic.Uint32                // how often in a row isOverdue has reported true
@@ -108,7 +109,9 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 			Listener: a.Guest.Listener, Clocks: a.Guest.Plan.Clocks, Restarts: a.Restarts, Until: a.Until, Begun: a.Begun, Image: a.Image, Link: t, Log: h.Log, Code: h.Code})
 		if err != nil {
 			h.Log.Error("a guest cannot be served", "process", a.Process, "err", err)
-			first.Discard()
+			if first.Discard(); a.Tracker != nil {
+				a.Tracker.Close()
+			}
 			return nil
 		}
 		t.Guest = g
@@ -120,7 +123,10 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 			together.all = append(together.all, t)
 		}
 	}
-	for _, t := range ts {
+	for i, t := range ts {
+		if k := as[i].Tracker; k != nil {
+			t.protect(k, as[i].Image)
+		}
 		t.register(t.Guest)
 	}
 	return ts
@@ -165,13 +171,16 @@ func (t *Tenant) forget() {
 			t.conn.Close()
 		}
 		t.mu.Unlock()
+		t.copier.giveUp(errors.New("the guest has ended"))
 		t.Guest.Kill()
 		t.Guest.AwaitEnd(time.Second)
 		if t.parent != nil {
 			t.parent.Guest.Parted(t.Guest.Process.PID)
 		}
 		t.Guest.Stop()
+		_, done := t.copier.bar() // a copy may still use the guest's files
 		t.Guest.Close()
+		done()
 		t.h.mu.Lock()
 		if t.h.leaving[t.Guest.Process]--; t.h.leaving[t.Guest.Process] == 0 {
 			delete(t.h.leaving, t.Guest.Process)
@@ -235,6 +244,7 @@ func (t *Tenant) attach() error {
 		return err
 	}
 	t.Guest.SetSignalFDs(b.SignalFDs)
+	t.followHome(b.Protected)
 	lease := b.Lease
 	if b.Short {
 		if at, lease, err = t.firstLease(s, at+lease); err != nil {
@@ -255,6 +265,7 @@ func (t *Tenant) attach() error {
 			t.conn = nil
 		}
 		t.mu.Unlock()
+		t.copier.giveUp(errors.New("the connection to home has ended"))
 		t.Guest.Disconnected()
 	}()
 	if err != nil {
@@ -391,7 +402,7 @@ func (t *Tenant) sendAttach(s *ferry.Stream) (at uint64, err error) {
 // number. Only the goroutine of serve calls it.
 func (t *Tenant) signal(b wire.SignalBody) {
 	if b.Number > t.heard.Load() {
-		t.Guest.Signal(b.TID, b.Info, b.Directed)
+		t.Guest.Copies.Hear(b)
 		t.heard.Store(b.Number)
 	}
 }
@@ -506,7 +517,19 @@ func (t *Tenant) handle(f wire.Frame) error {
 		if err := wire.Decode(f.Payload, &b); err != nil {
 			return err
 		}
-		t.signal(b)
+		if t.signal(b); b.Urgent {
+			t.h.Spawn(func() { t.send(wire.Usage, wire.Encode(t.usage())) })
+		}
+	case wire.Copied:
+		var b wire.CopiedBody
+		if err := wire.Decode(f.Payload, &b); err != nil {
+			return err
+		}
+		t.copier.answered(b)
+	case wire.WantCopy:
+		t.copier.holds()
+	case wire.Unprotect:
+		t.followHome(false)
 	case wire.Held:
 		select {
 		case t.held <- struct{}{}:

@@ -1,0 +1,205 @@
+package guest
+
+import (
+	"time"
+
+	"mosix/internal/abi"
+	"mosix/internal/id"
+	"mosix/internal/image"
+	"mosix/internal/kern"
+	"mosix/internal/tracer"
+	"mosix/internal/wire"
+)
+
+// Home makes an effect of a protected guest only for a thread that stands at that call in home's copy.
+// This file remembers where each thread stands, and lets calls wait for a copy.
+
+// FirstCopy is the number of the copy with which a guest arrives.
+const FirstCopy = 1
+
+// mostCopies is how many copies in a row one call may need. Signals or other threads can keep a
+// thread from its call, and the process then goes home.
+const mostCopies = 8
+
+// Copies is the part of a Guest that takes part in copies. Guest.mu guards its fields.
+type Copies struct {
+	g        *Guest
+	want     func() // asks for a copy; nil: the guest is not protected
+	wanted   bool   // a thread waits for a copy that has not begun
+	complete uint64 // number of the last copy that home has, or gets ahead of all later calls
+	heard    uint64 // number of the last signal from home
+	naps     func() // lets the short sleeps that Stop has restarted continue
+}
+
+// stand is the place of a thread in a copy. It is valid while the thread has executed nothing since.
+type stand struct {
+	copy uint64 // number of the copy; 0: the thread has moved on
+	regs abi.Regs
+}
+
+// isCall reports whether the notification n is the call at which the thread stands.
+func (s *stand) isCall(n *kern.Notif) bool {
+	r := &s.regs
+	return r.OrigRAX != abi.NoCall && n.Args == r.Args() && n.IP == r.RIP && (uint64(n.Nr) == r.OrigRAX || n.Nr == abi.SysRestartSyscall)
+}
+
+// isTouch reports whether a thread with the registers r has not left its instruction.
+func (s *stand) isTouch(r abi.Regs) bool {
+	const resume = 1 << 16 // a fault sets this flag
+	was := s.regs
+	r.EFlags, was.EFlags = r.EFlags&^resume, was.EFlags&^resume
+	return s.copy != 0 && r == was
+}
+
+// Protect makes the calls of g wait for copies. want asks for one, and must not block. first is the image
+// with which the guest is about to start, or nil.
+func (k *Copies) Protect(first *image.Process, want func()) {
+	g := k.g
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if k.want = want; first == nil {
+		return
+	}
+	k.complete = FirstCopy
+	for _, th := range first.Threads {
+		if th.Regs.OrigRAX != abi.NoCall && abi.IsRestart(int64(th.Regs.RAX)) && len(th.Pending)+len(first.Pending) == 0 {
+			g.threads.of(th.TID).stand = stand{FirstCopy, th.Regs}
+		}
+	}
+}
+
+// End says that the guest is no longer protected.
+func (k *Copies) End() {
+	k.g.mu.Lock()
+	k.want = nil
+	k.g.mu.Unlock()
+	k.Done(0, 0, 0)
+}
+
+// Hear delivers a signal from home, unless the guest has it already.
+func (k *Copies) Hear(b wire.SignalBody) {
+	k.g.mu.Lock()
+	defer k.g.mu.Unlock()
+	if b.Number > k.heard {
+		k.heard = b.Number
+		k.g.hearLocked(b.TID, b.Info, b.Directed)
+	}
+}
+
+// Wanted reports whether a thread waits for a copy that has not begun.
+func (k *Copies) Wanted() bool {
+	k.g.mu.Lock()
+	defer k.g.mu.Unlock()
+	return k.wanted
+}
+
+// needLocked returns the step of the call c, which home makes only after a copy.
+func (k *Copies) needLocked(c *call) step {
+	t := k.g.threads.of(c.tid)
+	if c.c != nil && c.c.Total() > 0 {
+		t.partial = partial{c.nr, c.notif.Args, uint64(c.c.Total())}
+	}
+	if k.want == nil {
+		return repeat
+	}
+	if c.copy <= k.complete && !k.askLocked(t) {
+		return comeHome("a call that no copy reaches")
+	}
+	c.uncopied = true
+	return park
+}
+
+// askLocked asks for a copy for thread t. It returns false if t has had too many.
+func (k *Copies) askLocked(t *thread) bool {
+	if t.copies++; t.copies > mostCopies {
+		t.copies = 0
+		return false
+	}
+	t.stand, k.wanted = stand{}, true
+	k.want()
+	return true
+}
+
+// delaysTouch reports whether thread tid, which has touched anchored memory, must wait for a copy.
+func (k *Copies) delaysTouch(tid id.HomePID) bool {
+	g := k.g
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch t := g.threads.of(tid); {
+	case k.want == nil || t.tid == 0:
+		return false
+	case t.stand.copy != 0 && t.stand.regs.OrigRAX == abi.NoCall:
+		return t.stand.copy > k.complete
+	case !k.askLocked(t):
+		g.goHomeLocked("an access to shared memory that no copy reaches")
+	default:
+		t.touching = true
+	}
+	return true
+}
+
+// Stop is like Guest.Freeze, for a guest that runs on afterwards. The signals that it returns stay in
+// the guest too. With them, the guest has all signals up to number heard.
+func (k *Copies) Stop(p *tracer.Process, quit func() bool) (signals []wire.Returned, heard uint64, err error) {
+	g := k.g
+	err = g.stopAll(p, quit, func() error { return nil })
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	k.wanted = false
+	return g.waitingLocked(), k.heard, err
+}
+
+// Resume lets the guest continue after Stop. number is that of the copy, or 0 if none was taken. sent says
+// that home gets all of it ahead of later calls.
+func (k *Copies) Resume(p *tracer.Process, number uint64, sent bool) error {
+	g := k.g
+	if k.naps != nil {
+		k.naps()
+	}
+	g.Unsettle(p.Held()...)
+	g.mu.Lock()
+	for _, x := range p.Held() {
+		t, r := g.threads.onHost(x.TID), &x.Regs
+		waits := r.OrigRAX != abi.NoCall && abi.IsRestart(int64(r.RAX)) && (r.OrigRAX != abi.SysFutex || g.anchors.faults != nil)
+		if t.stand = (stand{}); !waits && !t.touching || len(x.Stash) > 0 {
+			continue
+		}
+		if st := g.signalState(x.TID); st.pending&^x.Mask&^st.ignored == 0 { // a handler would run first
+			t.stand, t.touching = stand{number, *r}, false
+		}
+	}
+	if sent {
+		k.complete = number
+	}
+	g.mu.Unlock()
+	err := g.resumeAll(p, nil)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.kickAllLocked()
+	return err
+}
+
+// Done says that home has the copy with this number, or that a copy has failed if the number is 0. The
+// guest has lost the time cost by it.
+func (k *Copies) Done(number uint64, cost time.Duration, bytes uint64) {
+	g := k.g
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.traffic.Waited, g.traffic.Bytes = g.traffic.Waited+cost, g.traffic.Bytes+bytes
+	if k.complete = max(k.complete, number); number == 0 {
+		g.threads.leaveStands()
+	}
+	for _, c := range g.calls {
+		c.uncopied = c.uncopied && k.wanted && k.want != nil && c.copy != number
+	}
+	if g.wakeLocked(); g.anchors.faults != nil && !g.stopped() {
+		g.anchors.wake()
+	}
+}
+
+// Runs reports whether the guest has begun to run, and has not ended.
+func (k *Copies) Runs() bool {
+	k.g.mu.Lock()
+	defer k.g.mu.Unlock()
+	return k.g.running && !k.g.ended
+}

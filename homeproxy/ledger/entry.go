@@ -1,0 +1,56 @@
+package ledger
+
+import (
+	"mosix/internal/id"
+	"mosix/internal/wire"
+)
+
+// Kind says what an Entry records, and which of its fields are used. The next agent reads these
+// numbers, so they keep their meaning.
+type Kind uint32
+
+// The kinds. TID and Seq name a call of the guest.
+const (
+	Cut      Kind = 1  // the guest stands still for a copy
+	Opens    Kind = 2  // TID, Seq: the call may open a descriptor
+	Appends  Kind = 3  // TID, Seq: the call adds at most N bytes to File, which has Size bytes, through FD
+	Acts     Kind = 4  // TID, Seq: the thread stands at the request Data in the copy
+	Ended    Kind = 5  // TID, Seq: the call has returned N; after Acts, Data is its result
+	Moves    Kind = 6  // the position of FD in File is N, and is about to change
+	Closes   Kind = 7  // FD, which was opened after the cut, is closed
+	Foreign  Kind = 8  // another process has written to File
+	Shows    Kind = 9  // the terminal FD gets output
+	Held     Kind = 10 // TID, Seq: call Nr on FD, a File of Type, waits with Data and the offset N
+	Issued   Kind = 11 // thread TID makes the held call at Size; Seq is the count of its slot
+	Made     Kind = 12 // N bytes of the held call at Size are written; a negative N ends the call
+	Signal   Kind = 13 // the signal Data with the number Seq was sent to the host; TID 0: for the process
+	Returned Kind = 14 // the guest has given the signal Data back
+	Released Kind = 15 // the copy is given up, so all held calls are due
+	Exits    Kind = 16 // like Released; the process then ends with the wait status N
+)
+
+// File identifies a file.
+type File struct{ Dev, Inode uint64 }
+
+// Entry is one event in the life of a protected guest.
+type Entry struct {
+	At      int64 // its position in the journal
+	Kind    Kind
+	TID     id.HomePID
+	Seq     id.Seq
+	Nr      uint32
+	FD      int32
+	Type    Type
+	File    File
+	N, Size int64
+	Data    []byte
+}
+
+// Encode returns the form of e in the journal.
+func (e Entry) Encode() []byte { return wire.Encode(e) }
+
+// Decode parses the output of Encode. The entry shares memory with b.
+func Decode(b []byte) (e Entry, err error) {
+	err = wire.Decode(b, &e)
+	return e, err
+}

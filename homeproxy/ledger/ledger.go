@@ -1,0 +1,123 @@
+package ledger
+
+import (
+	"slices"
+
+	"mosix/internal/id"
+)
+
+// Ledger is home's account of one protected guest. It is not safe for concurrent use.
+type Ledger struct {
+	strict  bool
+	cut     int64   // position of the cut of the complete copy
+	entries []Entry // all since that cut, except those of the outbox
+	signals int     // number of Signal entries among them
+	since   interval
+	open    map[id.HomePID]Entry // the calls for which Ended is due
+	foreign map[File]bool
+	exit    *Entry
+	Outbox
+}
+
+// interval has what the guest has done since the last cut, whose copy may still be on its way.
+type interval struct {
+	opened map[int32]bool
+	moved  map[int32]File
+	wrote  map[int32]bool // the descriptors of Appends entries
+	ends   map[File]int64 // the greatest size that the guest can have given each file
+	born   map[id.HomePID]bool
+	shown  bool
+}
+
+func newInterval() interval {
+	return interval{opened: map[int32]bool{}, moved: map[int32]File{}, wrote: map[int32]bool{}, ends: map[File]int64{}, born: map[id.HomePID]bool{}}
+}
+
+// New returns an empty Ledger. With strict, terminals and appends are output too.
+func New(strict bool) *Ledger {
+	return &Ledger{strict: strict, since: newInterval(), open: map[id.HomePID]Entry{}, foreign: map[File]bool{}}
+}
+
+// Add records e. Entries must come in the order of their positions.
+func (l *Ledger) Add(e Entry) {
+	switch e.Kind {
+	case Held, Issued, Made:
+		l.Outbox.add(e)
+		return
+	case Exits:
+		l.exit, l.released = &e, true
+	case Released:
+		l.released = true
+	case Cut:
+		l.since = newInterval()
+	case Opens, Acts:
+		l.open[e.TID] = e
+	case Appends:
+		l.open[e.TID], l.since.wrote[e.FD] = e, true
+		l.since.ends[e.File] = max(l.since.ends[e.File], e.Size) + e.N
+	case Ended:
+		l.end(e)
+	case Moves:
+		l.since.moved[e.FD] = e.File
+	case Closes:
+		delete(l.since.opened, e.FD)
+	case Foreign:
+		l.foreign[e.File] = true
+	case Shows:
+		l.since.shown = true
+	case Signal:
+		l.signals++
+	}
+	l.entries = append(l.entries, e)
+}
+
+func (l *Ledger) end(e Entry) {
+	switch began := l.open[e.TID]; {
+	case began.Seq != e.Seq:
+		return
+	case began.Kind == Opens && e.N >= 0:
+		l.since.opened[int32(e.N)] = true
+	case began.Kind == Appends:
+		l.since.ends[began.File] -= began.N - max(e.N, 0)
+	}
+	delete(l.open, e.TID)
+}
+
+// Born notes a new thread. Its exit need not be held, because no copy has it.
+func (l *Ledger) Born(tid id.HomePID) { l.since.born[tid] = true }
+
+// Awaits returns the entry of the call of thread tid that needs an Ended entry.
+func (l *Ledger) Awaits(tid id.HomePID) (began Entry, ok bool) {
+	began, ok = l.open[tid]
+	return began, ok
+}
+
+// Commit says that the copy whose Cut entry is at the position cut is complete. It returns the
+// position before which the journal is no longer needed.
+func (l *Ledger) Commit(cut int64) int64 {
+	l.cut, l.due, l.signals = cut, cut, 0
+	l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool { return e.At < cut })
+	for _, e := range l.entries {
+		if e.Kind == Signal {
+			l.signals++
+		}
+	}
+	if len(l.held) > 0 {
+		return min(cut, l.held[0].At)
+	}
+	return cut
+}
+
+// Long reports whether so much has happened that a copy should shorten the account.
+func (l *Ledger) Long() bool {
+	const entries, signals = 100_000, 1000 // RLIMIT_SIGPENDING must hold the signals at a takeover
+	return len(l.entries) > entries || l.signals > signals
+}
+
+// Exit returns the wait status with which the process must end once the outbox is empty.
+func (l *Ledger) Exit() (status int, ok bool) {
+	if l.exit == nil {
+		return 0, false
+	}
+	return int(l.exit.N), true
+}

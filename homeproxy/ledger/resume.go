@@ -1,0 +1,124 @@
+package ledger
+
+import (
+	"errors"
+
+	"mosix/homeproxy"
+	"mosix/homeproxy/burst"
+	"mosix/internal/abi"
+	"mosix/internal/id"
+	"mosix/internal/image"
+)
+
+// Takeover has all that the copy lacks.
+type Takeover struct {
+	Undo
+	Kept     map[id.HomePID][]Outcome
+	Signals  []Entry
+	Returned [][]byte
+	// Diverged has the threads of the shadow that have made a call which the copy does not know. Their
+	// kernel can no longer continue an interrupted sleep.
+	Diverged map[id.HomePID]bool
+}
+
+// Resume gives the image p of the copy the results and signals that belong to it. m is its memory.
+func (t *Takeover) Resume(p *image.Process, m homeproxy.Memory) (err error) {
+	for i := range p.Threads {
+		th := &p.Threads[i]
+		err = errors.Join(err, replay(th, t.Kept[th.TID], m))
+		// A signal handler of the shadow, too, ends the kernel's memory of a sleep.
+		if int64(th.Regs.RAX) == -abi.ERestartBlock && th.Regs.OrigRAX != abi.NoCall && th.Until == 0 && (t.Diverged[th.TID] || len(t.Signals) > 0) {
+			th.Regs.RAX = ^uint64(abi.ERestartNoHnd - 1)
+		}
+	}
+	for _, si := range t.Returned {
+		lists := []*[]abi.Siginfo{&p.Pending}
+		for i := range p.Threads {
+			lists = append(lists, &p.Threads[i].Pending)
+		}
+		removeOne(lists, si)
+	}
+	for _, e := range t.Signals {
+		var si abi.Siginfo
+		copy(si[:], e.Data)
+		to := &p.Pending
+		if th := threadOf(p, e.TID); th != nil {
+			to = &th.Pending
+		} else if e.TID != 0 && si.Code() == abi.SITkill {
+			continue // its thread was never created
+		}
+		*to = append(*to, si)
+	}
+	return err
+}
+
+func threadOf(p *image.Process, tid id.HomePID) *image.Thread {
+	for i := range p.Threads {
+		if p.Threads[i].TID == tid {
+			return &p.Threads[i]
+		}
+	}
+	return nil
+}
+
+func removeOne(lists []*[]abi.Siginfo, si []byte) {
+	for _, list := range lists {
+		for i, x := range *list {
+			if string(x[:]) == string(si) {
+				*list = append((*list)[:i], (*list)[i+1:]...)
+				return
+			}
+		}
+	}
+}
+
+// replay ends the call at which th stands, as far as home has made it.
+func replay(th *image.Thread, all []Outcome, m homeproxy.Memory) error {
+	const eintr = 4
+	r := &th.Regs
+	call := homeproxy.NewCall(uint32(r.OrigRAX), r.Args())
+	if done := int64(r.RAX); done > 0 && r.OrigRAX != abi.NoCall { // the copy has interrupted a transfer
+		call.GoOn(done)
+	}
+	for _, o := range all {
+		if o.Result == nil {
+			continue
+		}
+		req, err := homeproxy.ParseRequest(o.Request)
+		res, err2 := homeproxy.ParseResult(o.Result)
+		switch {
+		case err != nil || err2 != nil:
+			return errors.Join(err, err2)
+		case req.Nr == burst.Call:
+			touch(th, req, res)
+			continue
+		case uint64(req.Nr) != r.OrigRAX || call.Class() != homeproxy.Home && !homeproxy.ActsAtHome(req.Nr) && req.Nr != abi.SysFutex:
+			continue // the thread makes the call again, with the same effect
+		}
+		ret := res.Ret
+		if _, errno, class := call.Gather(m); errno == 0 && class != homeproxy.ComeHome && req.Nr != abi.SysFutex {
+			ret, _ = call.Scatter(res, m)
+		}
+		if ret == -abi.ERestartBlock && req.Nr != abi.SysFutex {
+			r.RAX = uint64(ret)
+		} else if !abi.IsRestart(ret) && ret != -eintr {
+			r.RAX, th.Until = uint64(ret), 0
+		}
+	}
+	return nil
+}
+
+// touch gives th the registers after an access to anchored memory.
+func touch(th *image.Thread, req homeproxy.Request, res homeproxy.Result) {
+	const xmmOff, xmmSize, presentOff, sse = 160, 16, 512, 2 // of the XSAVE area
+	var before burst.Touch
+	var after burst.State
+	if res.Ret != 0 || len(req.In) != 1 || len(res.Out) != 1 || !burst.Decode(req.In[0].Data, &before) || !burst.Decode(res.Out[0].Data, &after) {
+		return
+	}
+	after.Apply(&th.Regs)
+	if _, xmm, _ := before.Operand(); xmm >= 0 && len(th.XState) > presentOff {
+		copy(th.XState[xmmOff+xmm*xmmSize:], after.Vector[:])
+		th.XState[presentOff] |= sse
+	}
+}

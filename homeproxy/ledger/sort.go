@@ -1,0 +1,259 @@
+package ledger
+
+import (
+	"slices"
+
+	"mosix/homeproxy"
+	"mosix/internal/abi"
+	"mosix/internal/id"
+)
+
+// Type is the type of the file behind a descriptor.
+type Type uint32
+
+// The types.
+const (
+	Other    Type = 0 // a socket, a device, or a descriptor that other processes can replace
+	Closed   Type = 1
+	Disk     Type = 2 // a regular file on a local disk, whose writes the kernel buffers
+	Seekable Type = 3 // any other regular file, or a directory
+	Pipe     Type = 4
+	Terminal Type = 5
+	Empty    Type = 6 // a device without a state, such as /dev/null
+)
+
+// Descriptor describes a descriptor of the shadow.
+type Descriptor struct {
+	Type              Type
+	File              File
+	Position, Size    int64
+	Writes, Appending bool // it is open for writing; it has O_APPEND
+	Nonblocking       bool
+}
+
+// Process answers questions about the shadow.
+type Process interface {
+	Describe(fd int32) Descriptor
+	// Alone reports whether no other process shares the position of fd.
+	Alone(fd int32) bool
+	// Room returns how many bytes can be written to fd without an error or a wait. It is 0 if the
+	// process could read them itself from a pipe, or see them in a mapping.
+	Room(fd int32, d Descriptor) int
+	// Idle reports whether a read of fd, or an epoll_wait if epoll is true, would surely find nothing.
+	Idle(fd int32, epoll bool) bool
+	// Now reads a clock, in ns.
+	Now(clock int) int64
+}
+
+// Action is what home does with a call.
+type Action uint8
+
+// The actions. The zero value is the safe one.
+const (
+	Effect Action = iota // make it only if the thread stands at it in the copy, and keep its result
+	Make                 // make it
+	Sleep                // make it; keep its result if the thread stands at it in the copy
+	Probe                // an open: look at the file first, and ask SortOpen
+	Answer               // return Verdict.Ret without making the call now
+)
+
+// Verdict is the decision about a call. Entries must be added before the Action is taken.
+type Verdict struct {
+	Action  Action
+	Ret     int64
+	Entries []Entry
+}
+
+// Call is a request of the guest.
+type Call struct {
+	TID id.HomePID
+	Seq id.Seq
+	homeproxy.Request
+}
+
+func (c Call) fd() int32 { return int32(c.Args[0]) }
+
+func (c Call) entry(k Kind) Entry {
+	return Entry{Kind: k, TID: c.TID, Seq: c.Seq, Nr: c.Nr, FD: c.fd()}
+}
+
+func makes(yes bool, entries ...Entry) Verdict {
+	if !yes {
+		return Verdict{}
+	}
+	return Verdict{Action: Make, Entries: entries}
+}
+
+// Sort decides a call. An owed call, which the host has answered already, is never an Effect.
+func (l *Ledger) Sort(c Call, p Process) Verdict {
+	reach := homeproxy.ReachOf(c.Request)
+	switch reach {
+	case homeproxy.ReachesNothing:
+		return makes(true)
+	case homeproxy.ReachesPath:
+		return makes(l.visible == 0)
+	case homeproxy.ReachesOpen:
+		if l.visible == 0 {
+			return Verdict{Action: Probe}
+		}
+	case homeproxy.ReachesWait:
+		// A peer may answer only after it has got the output.
+		if !l.Holds() || homeproxy.WaitsBriefly(c.Request, p.Now) {
+			return Verdict{Action: Sleep}
+		}
+	case homeproxy.ReachesExit:
+		if l.since.born[c.TID] {
+			return makes(true)
+		}
+		return l.hold(c, Descriptor{}, nil, 0)
+	case homeproxy.ReachesMapping:
+		var objects []byte
+		for _, b := range c.In {
+			objects = append(objects, b.Data...)
+		}
+		return l.hold(c, Descriptor{}, objects, 0)
+	case homeproxy.ReachesWorld:
+	default:
+		if !l.closing[c.fd()] {
+			return l.sortUse(c, reach, p)
+		}
+	}
+	return Verdict{}
+}
+
+// sortUse decides a call on the descriptor in its first argument.
+func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
+	const eagain = 11
+	d := p.Describe(c.fd())
+	behind := l.files[d.File] > 0 // the file lacks held calls
+	switch {
+	case d.Type == Closed:
+		return makes(true)
+	case reach == homeproxy.ReachesWrite:
+		return l.sortWrite(c, d, p)
+	case reach == homeproxy.ReachesClose:
+		return l.sortClose(c, d)
+	case reach == homeproxy.ReachesFlags:
+		return makes(l.since.opened[c.fd()])
+	case reach == homeproxy.ReachesFile:
+		return makes(!behind || d.Type == Terminal)
+	case reach == homeproxy.ReachesEvents:
+		if p.Idle(c.fd(), true) {
+			return Verdict{Action: Answer}
+		}
+	case d.Type == Disk || d.Type == Seekable:
+		if behind && c.Owed {
+			return l.hold(c, d, nil, int64(c.Args[1]))
+		}
+		return makes(!behind && (c.Owed || homeproxy.Tells(c.Request) || l.since.opened[c.fd()] || p.Alone(c.fd())), l.moves(c, d)...)
+	case d.Type == Empty, c.Nr == abi.SysLseek && (d.Type == Pipe || d.Type == Terminal):
+		return makes(true)
+	case c.Nr == abi.SysRead && c.Args[2] >= 8 && d.Nonblocking && (d.Type != Pipe || !d.Writes) && !l.Holds() && p.Idle(c.fd(), false):
+		return Verdict{Action: Answer, Ret: -eagain}
+	}
+	return Verdict{}
+}
+
+// moves returns the entry that saves the position of the call's descriptor, if that is needed.
+func (l *Ledger) moves(c Call, d Descriptor) []Entry {
+	if _, saved := l.since.moved[c.fd()]; saved || l.since.opened[c.fd()] || homeproxy.Tells(c.Request) {
+		return nil
+	}
+	return []Entry{{Kind: Moves, FD: c.fd(), File: d.File, N: d.Position}}
+}
+
+func (l *Ledger) sortClose(c Call, d Descriptor) Verdict {
+	switch fd := c.fd(); {
+	case l.since.opened[fd] && !l.since.wrote[fd] && l.files[d.File] == 0:
+		return makes(true, c.entry(Closes))
+	case d.Type == Disk, d.Type == Seekable && !d.Writes:
+		return l.hold(c, d, nil, 0)
+	}
+	return Verdict{}
+}
+
+func (l *Ledger) sortWrite(c Call, d Descriptor, p Process) Verdict {
+	const largestOffset = 1 << 34 // every file system with Room takes files of this size
+	data, offset, ok := homeproxy.Payload(c.Request)
+	at := d.Position
+	if offset >= 0 {
+		at = offset
+	}
+	direct := !l.strict && !l.Holds() // no write overtakes held output
+	var found []Entry
+	switch {
+	case d.Type == Empty:
+		return makes(true)
+	case c.Owed:
+	case !ok, !d.Writes, offset >= 0 && d.Type != Disk:
+		return Verdict{}
+	case d.Type == Terminal && direct:
+		if l.since.shown {
+			return makes(true)
+		}
+		return makes(true, c.entry(Shows))
+	}
+	if d.Type == Disk && direct && !l.foreign[d.File] && (d.Appending || at == d.Size) {
+		if end, known := l.since.ends[d.File]; !known || d.Size <= end {
+			e := c.entry(Appends)
+			e.File, e.Size, e.N = d.File, d.Size, int64(len(data))
+			return makes(true, append(l.moves(c, d), e)...)
+		}
+		found = []Entry{{Kind: Foreign, File: d.File}}
+	}
+	var v Verdict
+	pending := 0
+	if d.Type == Pipe {
+		pending = l.files[d.File]
+	}
+	holdable := d.Type == Disk && at <= largestOffset || d.Type == Pipe || d.Type == Terminal && !d.Nonblocking
+	if c.Owed || holdable && len(data) > 0 && !l.Full() && pending+len(data) <= p.Room(c.fd(), d) {
+		v = l.hold(c, d, data, offset)
+		v.Ret = int64(len(data))
+	}
+	v.Entries = append(found, v.Entries...)
+	return v
+}
+
+// hold answers a call with 0, or lseek with its offset, and puts it into the outbox.
+func (l *Ledger) hold(c Call, d Descriptor, data []byte, offset int64) Verdict {
+	v := Verdict{Action: Answer, Ret: offset}
+	if l.Has(c.TID, c.Seq) { // an agent has died before its answer
+		return v
+	}
+	e := c.entry(Held)
+	e.Type, e.File, e.N, e.Data = d.Type, d.File, offset, data
+	if homeproxy.ReachOf(c.Request) == homeproxy.ReachesWrite {
+		if e.Nr = abi.SysWrite; offset >= 0 {
+			e.Nr = abi.SysPwrite64
+		}
+	}
+	v.Entries = []Entry{e}
+	return v
+}
+
+// SortOpen decides an open after Probe. t is the type of its file, or Closed if there is none.
+func (l *Ledger) SortOpen(c Call, t Type) Verdict {
+	plain := t == Disk || t == Seekable || t == Empty || t == Closed && !homeproxy.Creates(c.Request)
+	return makes(plain && l.visible == 0, c.entry(Opens))
+}
+
+// Disturbs reports whether the effect c may use a descriptor that has changed since the last cut. Another
+// thread has made that change, and a takeover could not undo it afterwards.
+func (l *Ledger) Disturbs(c Call) bool {
+	if slices.Contains([]uint32{abi.SysFsync, abi.SysFdatasync}, c.Nr) {
+		return false
+	}
+	uses := func(fd int32) bool { return homeproxy.Uses(c.Request, fd) }
+	for fd := range l.since.opened {
+		if uses(fd) {
+			return true
+		}
+	}
+	for fd := range l.since.moved {
+		if uses(fd) {
+			return true
+		}
+	}
+	return false
+}

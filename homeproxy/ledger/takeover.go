@@ -1,0 +1,132 @@
+package ledger
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"mosix/internal/abi"
+	"mosix/internal/id"
+)
+
+// Step is a system call that undoes a call of the guest.
+type Step struct {
+	Nr   uint64
+	Args [3]uint64
+}
+
+// Undo says how home takes back the calls since the copy.
+type Undo struct {
+	Steps     []Step
+	Tails     []int32 // descriptors of files that keep their tails, because others have written there too
+	Terminals []int32 // descriptors of terminals that have shown output
+}
+
+// tail is the end of a file that the guest has appended since the copy.
+type tail struct {
+	fd         int32
+	from, most int64
+}
+
+// Undo returns the calls that take the descriptors and files back to the copy. No call may be in
+// flight. Steps that were made already are left out, or change nothing.
+func (l *Ledger) Undo(p Process) (u Undo) {
+	const ftruncate = 77
+	opened, open, tails := map[int32]bool{}, map[id.HomePID]Entry{}, map[File]*tail{}
+	var moves []Entry
+	var files []File
+	for _, e := range l.entries {
+		switch began := open[e.TID]; {
+		case e.Kind == Opens, e.Kind == Acts:
+			open[e.TID] = e
+		case e.Kind == Appends:
+			if open[e.TID] = e; tails[e.File] == nil {
+				tails[e.File], files = &tail{e.FD, e.Size, e.Size}, append(files, e.File)
+			}
+			tails[e.File].most += e.N
+		case e.Kind == Ended && began.Kind == Opens && e.N >= 0:
+			opened[int32(e.N)] = true
+		case e.Kind == Ended && began.Kind == Appends:
+			tails[began.File].most -= began.N - max(e.N, 0)
+		case e.Kind == Closes:
+			delete(opened, e.FD)
+		case e.Kind == Moves:
+			moves = append(moves, e)
+		case e.Kind == Shows && len(u.Terminals) == 0:
+			u.Terminals = append(u.Terminals, e.FD)
+		}
+	}
+	kept := map[File]bool{}
+	for _, f := range files {
+		t := tails[f]
+		switch d := p.Describe(t.fd); {
+		case d.File != f, d.Size <= t.from:
+		case d.Size > t.most, l.foreign[f]:
+			kept[f], u.Tails = true, append(u.Tails, t.fd)
+		default:
+			u.Steps = append(u.Steps, Step{ftruncate, [3]uint64{uint64(t.fd), uint64(t.from)}})
+		}
+	}
+	for _, e := range slices.Backward(moves) { // descriptors may share a position: the oldest counts
+		if !kept[e.File] {
+			u.Steps = append(u.Steps, Step{abi.SysLseek, [3]uint64{uint64(e.FD), uint64(e.N)}})
+		}
+	}
+	for _, fd := range slices.Sorted(maps.Keys(opened)) {
+		u.Steps = append(u.Steps, Step{abi.SysClose, [3]uint64{uint64(fd)}})
+	}
+	return u
+}
+
+// Outcome is a request at which a thread stands in the copy, and its encoded result. The result is nil
+// if home has not made the call.
+type Outcome struct {
+	Seq             id.Seq
+	Request, Result []byte
+}
+
+// Kept returns, for each thread, the outcomes of the call at which it stands in the copy. There are
+// several if the call was made in pieces, or again after an interruption.
+func (l *Ledger) Kept() map[id.HomePID][]Outcome {
+	all := map[id.HomePID][]Outcome{}
+	for _, e := range l.entries {
+		own := all[e.TID]
+		if n := len(own) - 1; e.Kind == Ended && n >= 0 && own[n].Seq == e.Seq {
+			own[n].Result = e.Data
+		} else if e.Kind == Acts {
+			all[e.TID] = append(own, Outcome{Seq: e.Seq, Request: e.Data})
+		}
+	}
+	return all
+}
+
+// Signals returns the Signal entries that the copy lacks, and the signals that the guest has given
+// back although the copy has them.
+func (l *Ledger) Signals() (missing []Entry, returned [][]byte) {
+	var last id.Seq // Unheard repeats entries
+	for _, e := range l.entries {
+		if e.Kind == Signal && e.Seq > last {
+			last = e.Seq
+			missing = append(missing, e)
+		} else if e.Kind == Returned {
+			if i := slices.IndexFunc(missing, func(s Entry) bool { return bytes.Equal(s.Data, e.Data) }); i >= 0 {
+				missing = slices.Delete(missing, i, i+1)
+			} else {
+				returned = append(returned, e.Data)
+			}
+		}
+	}
+	return missing, returned
+}
+
+// Unheard returns the signals whose numbers are above heard. They were on their way at a cut, so the
+// caller adds them again behind the Cut entry.
+func (l *Ledger) Unheard(heard uint64) (all []Entry) {
+	missing, _ := l.Signals()
+	for _, e := range missing {
+		if uint64(e.Seq) > heard {
+			all = append(all, e)
+		}
+	}
+	return all
+}

@@ -1,0 +1,229 @@
+package homeproxy
+
+import (
+	"encoding/binary"
+	"slices"
+	"strings"
+	"time"
+
+	"mosix/internal/abi"
+	"mosix/internal/mem"
+)
+
+// Reach says what a call can change or notice at home. Package ledger needs it for protected guests.
+type Reach uint8
+
+// The reaches. The zero value is the safe one. From ReachesFile on, the first argument is a descriptor.
+const (
+	ReachesWorld    Reach = iota // anything
+	ReachesNothing               // it reads the state of the process or the machine
+	ReachesPath                  // it reads the state of files that it names
+	ReachesOpen                  // it opens a file, and leaves its content alone
+	ReachesWait                  // it waits, and consumes nothing
+	ReachesExit                  // it ends one thread
+	ReachesMapping               // it unmaps files in the shadow
+	ReachesFile                  // it reads the state of its file
+	ReachesFlags                 // it sets FD_CLOEXEC
+	ReachesEvents                // it takes the events of an epoll descriptor, and does not wait
+	ReachesPosition              // it reads or seeks
+	ReachesWrite
+	ReachesClose
+)
+
+// reaches has the calls whose name decides their reach.
+var reaches = func() (of [len(index)]Reach) {
+	for reach, names := range map[Reach]string{
+		ReachesNothing: `uname sysinfo times getrusage getrlimit getuid geteuid getgid getegid getresuid getresgid getgroups getppid getpgrp
+			getpgid getsid getpriority ioprio_get capget sched_getparam sched_getscheduler sched_getattr sched_getaffinity
+			sched_get_priority_max sched_get_priority_min sched_rr_get_interval clock_gettime clock_getres gettimeofday time getitimer
+			timer_gettime timer_getoverrun rt_sigpending getcwd`,
+		ReachesPath: `stat lstat access faccessat faccessat2 readlink readlinkat statfs getxattr lgetxattr listxattr llistxattr`,
+		ReachesWait: `nanosleep clock_nanosleep poll ppoll select pselect6`,
+		ReachesFile: `fstat fstatfs pread64 preadv fadvise64 readahead fgetxattr flistxattr getsockname getpeername timerfd_gettime`,
+
+		ReachesPosition: `read readv lseek getdents getdents64`,
+		ReachesWrite:    `write writev pwrite64 pwritev`,
+		ReachesClose:    `close`,
+		ReachesExit:     `exit`,
+	} {
+		for _, name := range strings.Fields(names) {
+			of[table[slices.IndexFunc(table, func(r Row) bool { return r.Name == name })].Nr] = reach
+		}
+	}
+	return of
+}()
+
+const (
+	openCreate, openExclusive, openTruncate, openTemporary = 0x40, 0x80, 0x200, 0x400000
+
+	nrSelect, nrPselect, nrPpoll, nrStatx = 23, 270, 271, 332
+)
+
+// ReachOf returns the reach of a request.
+func ReachOf(r Request) Reach {
+	const getFD, setFD, getFlags, getPipeSize = 1, 2, 3, 1032
+	const foreground, window, unread, setCloexec = 0x540f, 0x5413, 0x541b, 0x5451
+	a, cmd := r.Args, uint32(r.Args[1])
+	switch r.Nr {
+	case nrOpen, nrOpenat:
+		return when(openFlags(r.Nr, a)&(openExclusive|openTruncate|openTemporary) == 0, ReachesOpen)
+	case nrNewfstatat, nrStatx:
+		if path := r.Input(a[1]); int32(a[0]) >= 0 && (len(path) == 0 || path[0] == 0) {
+			return ReachesFile
+		}
+		return ReachesPath
+	case abi.SysMmap:
+		if _, _, _, piece := PieceOf(r); piece {
+			return ReachesNothing
+		}
+		return ReachesPath
+	case abi.SysMunmap:
+		return ReachesMapping
+	case abi.SysPrlimit:
+		return when(a[2] == 0, ReachesNothing)
+	case abi.SysFutex: // on anchored memory; a thread that waits again checks the value again
+		if WaitsAtFutex(r.Nr, a) {
+			return ReachesWait
+		}
+		return ReachesNothing
+	case abi.SysEpollWait, abi.SysEpollPwait:
+		return when(int32(a[3]) == 0 && int32(a[2]) > 0, ReachesEvents)
+	case nrFcntl:
+		if cmd == setFD {
+			return ReachesFlags
+		}
+		return when(cmd == getFD || cmd == getFlags || cmd == getPipeSize, ReachesFile)
+	case nrIoctl:
+		if cmd == setCloexec {
+			return ReachesFlags
+		}
+		return when(AsksTerminal(r.Nr, a) || cmd == foreground || cmd == window || cmd == unread, ReachesFile)
+	}
+	if int(r.Nr) < len(reaches) {
+		return reaches[r.Nr]
+	}
+	return ReachesWorld
+}
+
+func when(yes bool, r Reach) Reach {
+	if yes {
+		return r
+	}
+	return ReachesWorld
+}
+
+// Input returns the input of r at the address at, or nil.
+func (r Request) Input(at uint64) []byte {
+	for _, b := range r.In {
+		if uint64(b.Addr) == at {
+			return b.Data
+		}
+	}
+	return nil
+}
+
+// Tells reports whether r is an lseek that only asks for the position.
+func Tells(r Request) bool { return r.Nr == nrLseek && r.Args[1] == 0 && uint32(r.Args[2]) == seekCur }
+
+// Creates reports whether the open r has O_CREAT.
+func Creates(r Request) bool { return openFlags(r.Nr, r.Args)&openCreate != 0 }
+
+// Opened returns the directory, the path and the flags of the open r.
+func Opened(r Request) (dir uint64, path []byte, flags uint64) {
+	const atWorkingDirectory = ^uint64(99)
+	if r.Nr == nrOpen {
+		return atWorkingDirectory, r.Input(r.Args[0]), r.Args[1]
+	}
+	return r.Args[0], r.Input(r.Args[1]), r.Args[2]
+}
+
+// Uses reports whether r has the descriptor fd as an argument, or closes a range of descriptors.
+func Uses(r Request, fd int32) bool {
+	for i, a := range Lookup(r.Nr).argsOf(r.Args) {
+		if a.Kind == FD && int32(r.Args[i]) == fd {
+			return true
+		}
+	}
+	replaced, one := Replaced(r.Nr, r.Args)
+	return one && replaced == fd || r.Nr == nrCloseRange
+}
+
+// WaitsBriefly reports whether r, whose reach is ReachesWait, sleeps for less than a second, or only
+// looks whether descriptors are readable. now reads a clock.
+func WaitsBriefly(r Request, now func(clock int) int64) bool {
+	const pollOut, pollfd = 4, 8
+	le, a := binary.LittleEndian, r.Args
+	span := func(at uint64, unit time.Duration) time.Duration {
+		b := r.Input(at)
+		if len(b) != 16 || le.Uint64(b) > 1<<32 {
+			return time.Hour << 20
+		}
+		return time.Duration(le.Uint64(b))*time.Second + time.Duration(le.Uint64(b[8:])%1e9)*unit
+	}
+	var wait time.Duration
+	switch r.Nr {
+	case abi.SysNanosleep:
+		return span(a[0], 1) < time.Second
+	case nrClockNanosleep:
+		if wait = span(a[2], 1); a[1]&timerAbstime != 0 && a[0] <= 1 {
+			wait -= time.Duration(now(int(a[0])))
+		}
+		return wait < time.Second
+	case nrSelect, nrPselect:
+		if wait = span(a[4], 1); r.Nr == nrSelect {
+			wait = span(a[4], time.Microsecond)
+		}
+		return int32(a[0]) == 0 && wait < time.Second || wait == 0 && !slices.ContainsFunc(r.Input(a[2]), func(b byte) bool { return b != 0 })
+	case abi.SysPoll, nrPpoll:
+		for b := r.Input(a[0]); len(b) >= pollfd; b = b[pollfd:] {
+			if b[4]&pollOut != 0 {
+				return false
+			}
+		}
+		return r.Nr == nrPpoll && span(a[2], 1) == 0 || r.Nr == abi.SysPoll && int32(a[2]) == 0
+	}
+	return false
+}
+
+// Payload returns the bytes that r writes, and their offset, or -1 if it writes at the file's position.
+// ok is false if the kernel may refuse the arguments.
+func Payload(r Request) (data []byte, offset int64, ok bool) {
+	const base, iovec = mem.PageSize, 16
+	if offset = -1; r.Nr == abi.SysPwrite64 || r.Nr == abi.SysPwritev {
+		if offset = int64(r.Args[3]); offset < 0 {
+			return nil, -1, false
+		}
+	}
+	if r.Nr == abi.SysWrite || r.Nr == abi.SysPwrite64 {
+		data = r.Input(r.Args[1])
+		return data, offset, uint64(len(data)) == r.Args[2]
+	}
+	plan, errno := Lay(r, base, 2*MaxData)
+	var slot []byte
+	for _, w := range plan.Writes {
+		slot = append(slot, make([]byte, max(0, w.Off+len(w.Data)-len(slot)))...)
+		copy(slot[w.Off:], w.Data)
+	}
+	part := func(at, n uint64) []byte {
+		if size := uint64(len(slot)); at < base || at-base > size || n > size-(at-base) {
+			ok = ok && n == 0
+			return nil
+		}
+		return slot[at-base:][:n]
+	}
+	ok = errno == 0
+	for v := part(plan.Args[1], plan.Args[2]*iovec); len(v) >= iovec && len(data) <= MaxData; v = v[iovec:] {
+		data = append(data, part(binary.LittleEndian.Uint64(v), binary.LittleEndian.Uint64(v[8:]))...)
+	}
+	return data, offset, ok && len(data) <= MaxData
+}
+
+// ActsAtHome reports whether a call of class Both has an effect at home that must not happen twice.
+// The other calls of that class can begin again.
+func ActsAtHome(nr uint32) bool {
+	switch nr {
+	case abi.SysTkill, abi.SysTgkill, abi.SysRtSigqueueinfo, abi.SysRtTgsigqueue, abi.SysPrlimit:
+		return true
+	}
+	return false
+}

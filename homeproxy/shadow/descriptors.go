@@ -1,0 +1,182 @@
+package shadow
+
+import (
+	"encoding/binary"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+
+	"mosix/homeproxy"
+	"mosix/homeproxy/late"
+	"mosix/homeproxy/ledger"
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/procfs"
+)
+
+// descriptors implements ledger.Process. It asks no file server. Shadow.mu is held during its methods.
+type descriptors struct {
+	s     *Shadow
+	alone map[int32]bool       // the answers of Alone
+	reads map[ledger.File]bool // whether the process has the reading end of a pipe
+}
+
+func (ds *descriptors) path(fd int32) string { return fmt.Sprintf("/proc/%d/fd/%d", ds.s.PID, fd) }
+
+func fileIn(f kern.FileFacts) ledger.File {
+	return ledger.File{Dev: uint64(f.DevMajor)<<32 | uint64(f.DevMinor), Inode: f.Inode}
+}
+
+// typeOf returns the type of a file with this mode and device number. It is never ledger.Disk.
+func typeOf(mode, major, minor uint32) ledger.Type {
+	const memory, console, control, firstPty, lastPty = 1, 4, 5, 136, 143
+	switch mode & syscall.S_IFMT {
+	case syscall.S_IFREG, syscall.S_IFDIR, syscall.S_IFLNK:
+		return ledger.Seekable
+	case syscall.S_IFIFO:
+		return ledger.Pipe
+	case syscall.S_IFCHR:
+		if major == memory && slices.Contains([]uint32{3, 5, 8, 9}, minor) { // null, zero, random, urandom
+			return ledger.Empty
+		}
+		if major == console || major == control && minor == 0 || major >= firstPty && major <= lastPty {
+			return ledger.Terminal
+		}
+	}
+	return ledger.Other
+}
+
+// typeOfStat is typeOf for a struct stat.
+func typeOfStat(b []byte) ledger.Type {
+	const modeOff, deviceOff = 24, 40
+	d := binary.LittleEndian.Uint32(b[deviceOff:])
+	return typeOf(binary.LittleEndian.Uint32(b[modeOff:]), d>>8&0xfff, d&0xff|d>>12&0xfff00)
+}
+
+// Describe implements ledger.Process.
+func (ds *descriptors) Describe(fd int32) (d ledger.Descriptor) {
+	const openPath, unbuffered = 0x200000, syscall.O_DIRECT | syscall.O_DSYNC
+	s := ds.s
+	f, err := kern.Cached(ds.path(fd))
+	info, err2 := procfs.Default.FDInfo(s.PID, int(fd))
+	if err == nil && err2 == nil {
+		d = ledger.Descriptor{Type: typeOf(f.Mode, f.RdevMajor, f.RdevMinor), File: fileIn(f), Position: int64(info.Pos), Size: int64(f.Size),
+			Writes: info.Writable(), Appending: info.Flags&syscall.O_APPEND != 0, Nonblocking: info.Flags&syscall.O_NONBLOCK != 0}
+	} else if os.IsNotExist(err) {
+		d.Type = ledger.Closed
+	}
+	switch is := fileOf(f); {
+	case !s.ownsDescriptorsLocked(), late.In(s.Region).Pending(), d.Type == ledger.Pipe && info.Flags&(syscall.O_DIRECT|openPath) != 0:
+		d.Type = ledger.Other
+	case f.IsRegular() && info.Flags&unbuffered == 0 && !s.mapped[is] && !s.common[is] && isOnDisk(s.PID, ds.path(fd)):
+		d.Type = ledger.Disk
+	}
+	return d
+}
+
+// Alone implements ledger.Process.
+func (ds *descriptors) Alone(fd int32) bool {
+	alone, known := ds.alone[fd]
+	if known {
+		return alone
+	}
+	pids, err := procfs.Default.PIDs()
+	alone = err == nil && !slices.ContainsFunc(pids, func(pid int) bool {
+		fds, _ := procfs.Default.FDNumbers(pid) // empty if that process has ended
+		return pid != ds.s.PID && pid != os.Getpid() && slices.ContainsFunc(fds, func(n int) bool { return kern.SameOpenFile(ds.s.PID, int(fd), pid, n) })
+	})
+	ds.set(fd, alone)
+	return alone
+}
+
+func (ds *descriptors) set(fd int32, alone bool) {
+	if ds.alone == nil {
+		ds.alone = map[int32]bool{}
+	}
+	ds.alone[fd] = alone
+}
+
+// opened notes that the process has just opened fd.
+func (ds *descriptors) opened(fd int32) { ds.set(fd, true) }
+
+// forget drops the answers that the call r may change.
+func (ds *descriptors) forget(r homeproxy.Request) {
+	if _, all := homeproxy.Shares(r.Nr, r.Args); all {
+		clear(ds.alone)
+	} else if fd, one := homeproxy.Replaced(r.Nr, r.Args); one {
+		delete(ds.alone, fd)
+	}
+	if !homeproxy.Lookup(r.Nr).MovesData() && homeproxy.ReachOf(r) != homeproxy.ReachesWait {
+		clear(ds.reads)
+	}
+}
+
+// Room implements ledger.Process.
+func (ds *descriptors) Room(fd int32, d ledger.Descriptor) int {
+	f, err := kern.PidfdGetfd(ds.s.pidfd, int(fd), "descriptor of a shadow")
+	if err != nil {
+		return 0
+	}
+	defer f.Close()
+	if d.Type == ledger.Disk {
+		if ds.s.limitsFiles() {
+			return 0
+		}
+		return kern.WriteRoom(f)
+	}
+	switch _, broken := kern.Events(f); {
+	case broken:
+		return 0
+	case d.Type == ledger.Terminal:
+		return homeproxy.MaxData
+	case ds.readsPipe(d.File):
+		return 0
+	}
+	size, unread := kern.PipeFill(f)
+	return size - unread
+}
+
+func (ds *descriptors) readsPipe(pipe ledger.File) bool {
+	if reads, known := ds.reads[pipe]; known {
+		return reads
+	}
+	fds, err := procfs.Default.FDNumbers(ds.s.PID)
+	reads := err != nil || slices.ContainsFunc(fds, func(fd int) bool {
+		f, _ := kern.Cached(ds.path(int32(fd)))
+		link, err := os.Lstat(ds.path(int32(fd))) // its mode shows how the file was opened
+		return fileIn(f) == pipe && err == nil && link.Mode()&0o400 != 0
+	})
+	if ds.reads == nil {
+		ds.reads = map[ledger.File]bool{}
+	}
+	ds.reads[pipe] = reads
+	return reads
+}
+
+// Idle implements ledger.Process.
+func (ds *descriptors) Idle(fd int32, epoll bool) bool {
+	link, _ := os.Readlink(ds.path(fd))
+	// A signalfd, also one in an epoll set, would be asked about the signals of this agent.
+	if ds.s.fds != 0 || epoll != (link == "anon_inode:[eventpoll]") || !epoll && link != "anon_inode:[eventfd]" && !strings.HasPrefix(link, "pipe:") {
+		return false
+	}
+	f, err := kern.PidfdGetfd(ds.s.pidfd, int(fd), "descriptor of a shadow")
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	readable, broken := kern.Events(f)
+	return !readable && !broken
+}
+
+// Now implements ledger.Process.
+func (*descriptors) Now(clock int) int64 { return kern.Now(clock) }
+
+func pageRanges(pages []mem.Addr) (rs []mem.Range) {
+	for _, a := range pages {
+		rs = append(rs, mem.Range{Start: a, End: a + mem.PageSize})
+	}
+	return rs
+}

@@ -1,0 +1,58 @@
+package migrator
+
+import "time"
+
+// Limits of the time between two copies of a protected guest.
+const (
+	usualPeriod   = time.Minute
+	longestPeriod = 5 * time.Minute
+	// longestHold is how long output waits until its copy is at home. A short sleep of the program can
+	// delay it by another second.
+	longestHold = 4 * time.Second
+	// shortestHold keeps a guest computing whose copies take longer than longestHold.
+	shortestHold = 500 * time.Millisecond
+	// idleHold is how long a guest must have been idle before a copy counts as free.
+	idleHold = 100 * time.Millisecond
+
+	timeShare = 0.02 // of the guest's time that copies may take
+	linkShare = 0.5  // of home's link that the copies of all its guests may take
+)
+
+// Period decides when the next copy of a protected guest is taken, unless a call forces one.
+type Period struct {
+	Every     time.Duration // if not 0, it replaces the budgets
+	Bandwidth float64       // of the link to home, in bytes per second
+	Guests    int           // number of guests that share home's link
+
+	// The last copy. Before the first one, the caller estimates it.
+	Cost  time.Duration // time that it has taken from the guest
+	Took  time.Duration // time from its cut until home had it
+	Bytes uint64
+}
+
+// Moment describes a guest at one moment.
+type Moment struct {
+	Since time.Duration // time since its last copy
+	Idle  time.Duration // time since it last computed
+	Holds bool          // home holds output for it
+	Held  time.Duration // for how long
+}
+
+// Budget returns the shortest period at which copies stay within their shares of time and link.
+func (p Period) Budget() time.Duration {
+	link := float64(p.Bytes) * float64(max(p.Guests, 1)) / (linkShare * max(p.Bandwidth, 1))
+	return time.Duration(min(max(p.Cost.Seconds()/timeShare, link), longestPeriod.Seconds()) * float64(time.Second))
+}
+
+// Due reports whether a copy must be taken now.
+func (p Period) Due(m Moment) bool {
+	switch {
+	case m.Holds && (m.Held >= max(longestHold-p.Took, shortestHold) || m.Idle >= idleHold):
+		return true
+	case p.Every > 0:
+		return m.Since >= p.Every
+	case m.Holds:
+		return m.Since >= p.Budget()
+	}
+	return m.Since >= max(usualPeriod, p.Budget()) && m.Idle < m.Since
+}

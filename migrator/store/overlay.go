@@ -1,0 +1,122 @@
+package store
+
+import (
+	"fmt"
+	"slices"
+
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/wire"
+	"mosix/migrator/pages"
+)
+
+// piece is how many bytes of the overlay are copied at once.
+const piece = 1 << 20
+
+func (s *Store) overlayAt(bank uint32, a mem.Addr) int64 {
+	return s.base + int64(bank)*addresses + int64(a)
+}
+
+// uncoverLocked removes the ascending ranges rs from the overlay.
+func (s *Store) uncoverLocked(rs []mem.Range) error {
+	m := &s.now.memory
+	for _, r := range rs {
+		if len(mem.Within(m.Overlay, r)) == 0 {
+			continue
+		}
+		m.Overlay = mem.Remove(m.Overlay, r)
+		if err := kern.Punch(s.f, s.overlayAt(m.Bank, r.Start), int64(r.Len())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Save must be called before anything changes the pages rs of the shadow. It puts those that belong
+// to the copy into the overlay. With pin, later copies leave these pages of the shadow alone.
+func (s *Store) Save(rs []mem.Range, pin bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.now.Phase == Ended {
+		return nil
+	}
+	var more state
+	m := &s.now.memory
+	if rs = mem.Normalize(slices.Clone(rs)); pin {
+		more.Pinned = mem.Subtract(rs, m.Pinned)
+	}
+	for _, r := range pieces(mem.Subtract(mem.Subtract(rs, m.Overlay), m.Zaps)) {
+		for b := make([]byte, r.Len()); len(b) > 0; {
+			n, _ := s.shadow.ReadAt(b, int64(r.Start)) // the copy has nothing in a page that the shadow lacks
+			if _, err := s.f.WriteAt(b[:n], s.overlayAt(m.Bank, r.Start)); err != nil {
+				return fmt.Errorf("write to the store: %w", err)
+			}
+			more.Overlay = mem.Add(more.Overlay, mem.Range{Start: r.Start, End: r.Start + mem.Addr(n)})
+			n = min(n+mem.PageSize, len(b))
+			b, r.Start = b[n:], r.Start+mem.Addr(n)
+		}
+	}
+	if len(more.Overlay)+len(more.Pinned) == 0 {
+		return nil
+	}
+	if err := s.states.Append(wire.Encode(more)); err != nil {
+		return err
+	}
+	m.Overlay, m.Pinned = union(m.Overlay, more.Overlay), union(m.Pinned, more.Pinned)
+	return nil
+}
+
+// pieces cuts ranges into pieces.
+func pieces(rs []mem.Range) (out []mem.Range) {
+	for _, r := range rs {
+		for at := r.Start; at < r.End; at += piece {
+			out = append(out, mem.Range{Start: at, End: min(at+piece, r.End)})
+		}
+	}
+	return out
+}
+
+// Zaps returns the ranges that are empty in the copy, whatever the shadow has there.
+func (s *Store) Zaps() []mem.Range {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.now.Zaps)
+}
+
+// Overlay passes the pages of the copy that are not in the shadow to put. put returns whether it keeps data.
+func (s *Store) Overlay(put func(r mem.Range, data []byte) (kept bool)) error {
+	s.mu.Lock()
+	all, bank := pieces(s.now.Overlay), s.now.Bank
+	s.mu.Unlock()
+	var b []byte
+	for _, r := range all {
+		b = slices.Grow(b[:0], int(r.Len()))[:r.Len()]
+		if _, err := s.f.ReadAt(b, s.overlayAt(bank, r.Start)); err != nil {
+			return fmt.Errorf("read the store: %w", err)
+		}
+		if put(r, b) {
+			b = nil
+		}
+	}
+	return nil
+}
+
+// Replace makes c the complete copy, after a homecoming has written its pages into the shadow. shelf
+// has the changes that the shadow still lacks.
+func (s *Store) Replace(c Copy, shelf *pages.Shelf) error {
+	s.mu.Lock()
+	next := memory{Bank: 1 - s.now.Bank, Pinned: slices.Clone(s.now.Pinned)}
+	s.mu.Unlock()
+	if err := kern.Punch(s.f, s.overlayAt(next.Bank, 0), addresses); err != nil {
+		return err
+	}
+	zaps, held := shelf.Changes()
+	for r, data := range held {
+		if _, err := s.f.WriteAt(data, s.overlayAt(next.Bank, r.Start)); err != nil {
+			return fmt.Errorf("write to the store: %w", err)
+		}
+		next.Overlay = mem.Add(next.Overlay, r)
+	}
+	next.Zaps, s.stage.looked = mem.Subtract(zaps, next.Overlay), false
+	return s.change(func(x *state) { x.Copy, x.memory = c, next })
+}

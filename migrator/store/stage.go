@@ -1,0 +1,166 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"mosix/internal/image"
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/procfs"
+	"mosix/internal/wire"
+	"mosix/migrator/pages"
+)
+
+// stage has the parts of a new copy in the order of their arrival. A part is its kind, its length and
+// its bytes.
+type stage struct {
+	end    int64
+	buffer []byte
+	own    []mem.Range // the private anonymous memory of the shadow
+	looked bool
+}
+
+// Kinds of parts, and the length of their head.
+const (
+	partZap, partPages = 1, 2
+	partHead           = 8
+)
+
+// zapPart lists ranges to empty.
+type zapPart struct{ Ranges []mem.Range }
+
+// Discard empties the stage, for a new copy.
+func (s *Store) Discard() error {
+	const kept = 256 << 10 // small copies reuse these pages
+	end := s.stage.end
+	if s.stage.end = 0; end <= kept {
+		return nil
+	}
+	s.stage.buffer = nil
+	return kern.Punch(s.f, s.base+stageOff+kept, end-kept+mem.PageSize)
+}
+
+// Staged returns the number of bytes on the stage.
+func (s *Store) Staged() int64 { return s.stage.end }
+
+// Zap adds ranges that the new copy has emptied.
+func (s *Store) Zap(rs []mem.Range) error {
+	if err := checkRanges(rs); err != nil || len(rs) == 0 {
+		return err
+	}
+	return s.put(partZap, wire.Encode(zapPart{rs}))
+}
+
+// Pages adds a frame of package pages to the new copy.
+func (s *Store) Pages(frame []byte) error {
+	rs, _, err := pages.Parse(frame)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(rs, s.region.Overlaps) {
+		return errors.New("the guest sent memory for the region")
+	}
+	return errors.Join(s.put(partPages, frame), atStage.Hit())
+}
+
+func (s *Store) put(kind uint32, b []byte) error {
+	at := s.base + stageOff + s.stage.end
+	_, err := s.f.WriteAt(binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(nil, kind), uint32(len(b))), at)
+	if err == nil {
+		_, err = s.f.WriteAt(b, at+partHead)
+	}
+	if err != nil {
+		return fmt.Errorf("write to the store: %w", err)
+	}
+	s.stage.end += partHead + int64(len(b))
+	return nil
+}
+
+// Commit makes c, with the pages on the stage, the complete copy. Apply must follow before any other
+// use of the stage or of the overlay.
+func (s *Store) Commit(c Copy) error {
+	err := s.change(func(x *state) { x.Copy, x.Staged = c, s.stage.end })
+	_ = atCommit.Hit() // tests inject only crashes here
+	return err
+}
+
+// Apply moves the committed pages from the stage into the shadow, or into the overlay. It can be
+// repeated after it was interrupted.
+func (s *Store) Apply() error {
+	s.mu.Lock()
+	end := s.now.Staged
+	s.mu.Unlock()
+	if !s.stage.looked { // only Fill unmaps this memory, and Replace comes before it
+		as, _, err := procfs.Default.Areas(s.pid, "maps", s.region)
+		if err != nil {
+			return err
+		}
+		s.stage.own = mem.Normalize(image.Ranges(slices.DeleteFunc(as, func(a image.Area) bool { return a.File || a.Shared })))
+		s.stage.looked = true
+	}
+	for at := int64(0); at < end; {
+		var head [partHead]byte
+		_, err := s.f.ReadAt(head[:], s.base+stageOff+at)
+		n := int(binary.LittleEndian.Uint32(head[4:]))
+		if err != nil || n == 0 || n > 2*wire.MaxFrame {
+			return errors.Join(errors.New("the stage of the store is damaged"), err)
+		}
+		s.stage.buffer = slices.Grow(s.stage.buffer[:0], n)[:n]
+		if _, err := s.f.ReadAt(s.stage.buffer, s.base+stageOff+at+partHead); err != nil {
+			return err
+		}
+		if err := s.applyPart(binary.LittleEndian.Uint32(head[:]), s.stage.buffer); err != nil {
+			return err
+		}
+		at += partHead + int64(n)
+		_ = atApply.Hit() // tests inject only crashes here
+	}
+	s.stage.end = end
+	if err := s.change(func(x *state) { x.Staged = 0 }); err != nil {
+		return err
+	}
+	return s.Discard()
+}
+
+func (s *Store) applyPart(kind uint32, b []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m := &s.now.memory
+	if kind == partZap {
+		var z zapPart
+		if err := errors.Join(wire.Decode(b, &z), checkRanges(z.Ranges)); err != nil {
+			return err
+		}
+		rs := mem.Normalize(z.Ranges)
+		m.Zaps = mem.Normalize(append(m.Zaps, rs...))
+		return s.uncoverLocked(rs)
+	}
+	rs, data, err := pages.Parse(b)
+	if err != nil {
+		return err
+	}
+	var direct []mem.Range
+	for _, r := range rs {
+		for _, x := range mem.Subtract(mem.Within(s.stage.own, r), m.Pinned) {
+			if _, err := s.shadow.WriteAt(data[x.Start-r.Start:x.End-r.Start], int64(x.Start)); err == nil {
+				direct = append(direct, x)
+			}
+		}
+		for _, x := range mem.Subtract([]mem.Range{r}, direct) {
+			if _, err := s.f.WriteAt(data[x.Start-r.Start:x.End-r.Start], s.overlayAt(m.Bank, x.Start)); err != nil {
+				return fmt.Errorf("write to the store: %w", err)
+			}
+			m.Overlay = mem.Add(m.Overlay, x)
+		}
+		if err := s.uncoverLocked(direct); err != nil {
+			return err
+		}
+		if direct, data = direct[:0], data[r.Len():]; len(mem.Within(m.Zaps, r)) > 0 {
+			m.Zaps = mem.Remove(m.Zaps, r)
+		}
+	}
+	return nil
+}

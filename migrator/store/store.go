@@ -1,0 +1,203 @@
+// Package store keeps the copy of a protected guest at its home. Its one invariant: whenever an agent
+// dies, the store and the shadow together hold one complete copy.
+//
+// Most pages of the copy are in the shadow, at their own addresses. The store is the end of the
+// region's memfd, which no process maps. It has the image, the ranges that must be emptied, and an
+// overlay with the pages that the shadow cannot hold. The pages of a new copy wait on a stage. One
+// record commits them, and then they replace the older ones.
+package store
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+
+	"mosix/internal/fault"
+	"mosix/internal/id"
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/region"
+	"mosix/internal/stub"
+	"mosix/internal/wire"
+)
+
+// Fault points, at which tests crash the agent.
+var (
+	atStage  = fault.Register("store-after-pages")
+	atCommit = fault.Register("store-after-commit")
+	atApply  = fault.Register("store-within-apply")
+)
+
+// Offsets of the parts of a store. A page of an overlay is at its own address.
+const (
+	addresses   = 1 << 47
+	stageOff    = 2 * addresses // behind two overlays
+	journalSize = stub.StoreSize / 4
+	statesOff   = journalSize
+	callsOff    = 2 * journalSize
+)
+
+// Copy describes a complete copy.
+type Copy struct {
+	Number uint64 // the host's number for it; 0: it has none
+	Cut    int64  // position of its cut in the journal of calls
+	At     int64  // time of the cut, in ns of home's CLOCK_BOOTTIME
+	Serial map[id.HomePID]id.Seq // each thread's last call before the cut
+	Image  []byte
+}
+
+// Phase says what has become of the protection.
+type Phase uint32
+
+// The phases.
+const (
+	None    Phase = 0 // the process was never protected
+	Keeping Phase = 1
+	Taking  Phase = 2 // home has begun to take over, so the guest must have no further effect
+	Ended   Phase = 3 // the copy is given up
+)
+
+// state is a record in the journal of states. If Phase is None, it only adds Overlay and Pinned to the
+// state before it.
+type state struct {
+	Phase  Phase
+	Strict bool
+	Copy   Copy
+	memory
+}
+
+// memory says where the pages of the copy are. All lists are ascending, and have no overlaps.
+type memory struct {
+	Staged  int64       // bytes on the stage that replace older pages
+	Bank    uint32      // which of the two overlays is valid
+	Overlay []mem.Range // pages in the overlay
+	Zaps    []mem.Range // pages that count as empty, whatever the shadow has there
+	Pinned  []mem.Range // pages of the shadow that its system calls may write
+}
+
+// Store is the store of one shadow.
+type Store struct {
+	f      *os.File
+	base   int64
+	pid    int
+	region mem.Range
+
+	stage stage // only the goroutine that receives a copy uses it
+
+	mu     sync.Mutex
+	now    state
+	states *Journal
+	shadow *os.File // its /proc/PID/mem
+}
+
+// ErrNoRoom says that an earlier release has made the region.
+var ErrNoRoom = errors.New("the region has no store")
+
+// Open opens the store in the region g of the shadow pid, and completes the work of an earlier agent.
+func Open(pid int, g *region.Region) (*Store, error) {
+	if !g.HasStore {
+		return nil, ErrNoRoom
+	}
+	s := &Store{f: g.File, base: int64(len(g.B)), pid: pid, region: g.Range()}
+	var err error
+	if s.states, err = openJournal(s.f, s.base+statesOff, s.now.add); err != nil {
+		return nil, fmt.Errorf("read the store of process %d: %w", pid, err)
+	}
+	if s.shadow, err = kern.OpenMem(pid); err != nil {
+		return nil, err
+	}
+	if s.now.Staged > 0 {
+		if err := s.Apply(); err != nil {
+			s.Close()
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+// add applies a record of the journal. The process can write to its region, so the record is checked.
+func (s *state) add(record []byte) error {
+	var x state
+	if err := wire.Decode(record, &x); err != nil {
+		return err
+	}
+	for _, rs := range []*[]mem.Range{&x.Overlay, &x.Zaps, &x.Pinned} {
+		if err := checkRanges(*rs); err != nil {
+			return err
+		}
+		*rs = mem.Normalize(*rs)
+	}
+	if x.Bank > 1 || x.Phase > Ended {
+		return errors.New("a record is damaged")
+	}
+	if x.Phase != None {
+		*s = x
+		return nil
+	}
+	s.Overlay, s.Pinned = union(s.Overlay, x.Overlay), union(s.Pinned, x.Pinned)
+	return nil
+}
+
+func checkRanges(rs []mem.Range) error {
+	if i := slices.IndexFunc(rs, func(r mem.Range) bool { return r.End > addresses || (r.Start|r.End)%mem.PageSize != 0 }); i >= 0 {
+		return fmt.Errorf("invalid range %v in a copy", rs[i])
+	}
+	return nil
+}
+
+func union(a, b []mem.Range) []mem.Range {
+	for _, r := range b {
+		a = mem.Add(a, r)
+	}
+	return a
+}
+
+// Close ends the use of s. The store lives as long as its region.
+func (s *Store) Close() { s.shadow.Close() }
+
+// Calls opens the journal for package ledger, and passes its records to each.
+func (s *Store) Calls(each func(record []byte) error) (*Journal, error) {
+	return openJournal(s.f, s.base+callsOff, each)
+}
+
+// Current returns the phase, and the complete copy. The caller must not change the copy.
+func (s *Store) Current() (p Phase, strict bool, c Copy) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.now.Phase, s.now.Strict, s.now.Copy
+}
+
+// Begin makes the memory of the shadow, with the image in c, the first copy.
+func (s *Store) Begin(c Copy, strict bool) error {
+	return s.change(func(x *state) { *x = state{Phase: Keeping, Strict: strict, Copy: c} })
+}
+
+// Take records that home takes over.
+func (s *Store) Take() error { return s.change(func(x *state) { x.Phase = Taking }) }
+
+// End gives the copy up, and frees its pages in the store.
+func (s *Store) End() error {
+	err := kern.Punch(s.f, s.base+statesOff, journalSize) // needs no memory, and invalidates the copy
+	s.mu.Lock()
+	s.now, s.states = state{Phase: Ended}, &Journal{f: s.f, base: s.base + statesOff, start: mem.PageSize, end: mem.PageSize, freed: mem.PageSize}
+	s.mu.Unlock()
+	return errors.Join(err, kern.Punch(s.f, s.base, statesOff))
+}
+
+// change records the state that f makes of the present one.
+func (s *Store) change(f func(*state)) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.now.Phase == Ended {
+		return errors.New("the copy is given up")
+	}
+	x, at := s.now, s.states.End()
+	f(&x)
+	if err := s.states.Append(wire.Encode(x)); err != nil {
+		return err
+	}
+	s.now = x
+	return s.states.Trim(at)
+}

@@ -1,0 +1,295 @@
+package home
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"mosix/ferry"
+	"mosix/homeproxy/guest"
+	"mosix/internal/config"
+	"mosix/internal/id"
+	"mosix/internal/image"
+	"mosix/internal/kern"
+	"mosix/internal/region"
+	"mosix/internal/wire"
+	"mosix/migrator/eligible"
+	"mosix/migrator/pages"
+	"mosix/migrator/store"
+	"mosix/node/api"
+)
+
+// This file keeps the copy of a protected process up to date, and ends its protection.
+
+// Reasons why a process has no copy.
+const (
+	whyOff     = `The key or a rule says protect = "off".`
+	whyFamily  = "It has moved together with other processes."
+	whyRelief  = "It has left because its home was short of memory."
+	whyOldHost = "The agent of its host is of an earlier release."
+	whyParent  = "It was created on its host by a process without a copy."
+	whyEarlier = "It had none when this agent started."
+)
+
+// copies is home's end of the copies of one process.
+type copies struct {
+	store *store.Store           // nil: the process has never had a copy
+	why   atomic.Pointer[string] // why it has none
+
+	mu     sync.Mutex  // held while the stage of the store is in use
+	from   *toHost     // the connection on which a copy is arriving, or nil
+	cut    *store.Copy // that copy, after its cut
+	number uint64      // the number in the last Cut frame
+	barred bool        // a homecoming or a takeover is under way
+}
+
+// protection is what home wants for a process that leaves.
+type protection struct {
+	on, strict bool
+	why        string // why it is not on
+}
+
+// protectionFor decides whether the processes fs get a copy when they leave by the order o.
+func (h *Home) protectionFor(p id.Process, fs []eligible.Facts, o Order) protection {
+	switch mode := h.Protect(p); {
+	case mode == config.ProtectOff:
+		return protection{why: whyOff}
+	case len(fs) > 1 || fs[0].WholeJob:
+		return protection{why: whyFamily}
+	case o.Relief:
+		return protection{why: whyRelief}
+	default:
+		return protection{on: true, strict: mode == config.ProtectStrict}
+	}
+}
+
+// open opens the store in the region g. If p.on is set, the shadow's memory and f become the first copy.
+// Otherwise the store may have the copy of an earlier agent.
+func (k *copies) open(f *image.Family, g *region.Region, p protection) (err error) {
+	k.why.Store(&p.why)
+	if !p.on && (p.why != whyEarlier || !g.HasStore) {
+		return nil
+	}
+	if k.store, err = store.Open(int(f.Process.PID), g); err != nil || !p.on {
+		return err
+	}
+	return k.store.Begin(store.Copy{Number: guest.FirstCopy, At: kern.Now(kern.ClockBoottime), Image: f.Encode()}, p.strict)
+}
+
+func (k *copies) close() {
+	if k.store != nil {
+		k.store.Close()
+	}
+}
+
+func (k *copies) phase() store.Phase {
+	if k.store == nil {
+		return store.None
+	}
+	p, _, _ := k.store.Current()
+	return p
+}
+
+// valid reports whether the process can continue from a copy.
+func (k *copies) valid() bool {
+	p := k.phase()
+	return p == store.Keeping || p == store.Taking
+}
+
+// describe returns the copy for users.
+func (k *copies) describe() Copy {
+	if !k.valid() {
+		return Copy{Why: *k.why.Load()}
+	}
+	_, strict, c := k.store.Current()
+	return Copy{At: time.Now().Add(-time.Duration(kern.Now(kern.ClockBoottime) - c.At)), Strict: strict}
+}
+
+// bar drops the copy that is arriving, and all further ones until done is called.
+func (k *copies) bar() (done func()) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.barred, k.from = true, nil
+	if k.store != nil {
+		_ = k.store.Discard() // the next copy tries again
+	}
+	return func() {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.barred = false
+	}
+}
+
+// quickCopy is the size up to which a copy is applied before the next frame is read, in bytes.
+const quickCopy = 8 << 20
+
+// receiveCopy handles a frame of a copy.
+func (a *away) receiveCopy(out *toHost, f wire.Frame) error {
+	k := &a.copies
+	k.mu.Lock()
+	unlock := k.mu.Unlock
+	defer func() { unlock() }()
+	var err error
+	if f.Type == wire.Copy {
+		if k.from, k.cut = nil, nil; !k.barred && k.phase() == store.Keeping {
+			k.from, err = out, k.store.Discard()
+		}
+	}
+	var cut wire.CutBody
+	if f.Type == wire.Cut {
+		if err := wire.Decode(f.Payload, &cut); err != nil {
+			return err
+		}
+		k.number = cut.Number
+	}
+	switch {
+	case k.from != out && f.Type == wire.Final:
+		out.queue(wire.Copied, wire.Encode(wire.CopiedBody{Number: k.number}))
+	case k.from != out, f.Type == wire.Copy:
+	case f.Type == wire.Cut:
+		var c store.Copy
+		c, err = a.shadow().Cut(cut.Number, max(cut.Heard, a.signals.inherited()))
+		k.cut = &c
+	case f.Type == wire.Final:
+		if err = a.commitLocked(f.Payload); err != nil {
+			out.queue(wire.Copied, wire.Encode(wire.CopiedBody{Number: k.number}))
+		} else if k.store.Staged() <= quickCopy {
+			a.applyLocked(out)
+		} else {
+			unlock = func() {}
+			a.h.Spawn(func() {
+				a.applyLocked(out)
+				k.mu.Unlock()
+				out.Flush()
+			})
+		}
+	default:
+		err = ferry.Stage(k.store, f)
+	}
+	if err != nil {
+		k.from = nil
+		a.h.Log.Warn("cannot take a copy of a process", "process", a.r.id, "host", a.where, "err", err)
+		a.h.Spawn(func() { a.takeOverSoon(fmt.Sprintf("a copy from %s could not be stored", a.where)) })
+	}
+	return nil
+}
+
+// commitLocked makes the copy on the stage, whose image is b, the complete one.
+func (a *away) commitLocked(b []byte) error {
+	k := &a.copies
+	if k.from = nil; k.cut == nil {
+		return errors.New("the copy has no cut")
+	}
+	if _, err := ferry.ImageOf(ferry.Returning{Process: a.r.id, Region: a.region}, b); err != nil {
+		return err
+	}
+	k.cut.Image = b
+	if err := k.store.Commit(*k.cut); err != nil {
+		return err
+	}
+	if err := a.shadow().Commit(*k.cut); err != nil {
+		a.h.Log.Debug("cannot shorten the journal of a process", "process", a.r.id, "err", err)
+	}
+	return nil
+}
+
+// applyLocked moves the pages of the new copy into their places, and answers the host.
+func (a *away) applyLocked(out *toHost) {
+	k := &a.copies
+	err := k.store.Apply()
+	if err != nil && IsAlive(a.r.id) {
+		a.shadow().Release()
+		a.h.Spawn(func() { a.unprotect(fmt.Sprintf("Its copy could not be stored: %v.", err)) })
+	}
+	out.queue(wire.Copied, wire.Encode(wire.CopiedBody{Number: k.number, Taken: err == nil, Guests: uint32(max(a.h.protected.Load(), 1))}))
+}
+
+// outboxTime is how long a homecoming waits for the held calls.
+const outboxTime = 5 * time.Second
+
+// complete makes the last image f of a homecoming the copy, and waits until the held calls are made.
+// shelf has the memory that the shadow still lacks.
+func (a *away) complete(f *image.Family, shelf *pages.Shelf) error {
+	sh := a.shadow()
+	if a.copies.valid() {
+		c, err := sh.Cut(0, ^uint64(0))
+		if err != nil {
+			return err
+		}
+		c.Image = f.Encode()
+		if err := a.copies.store.Replace(c, shelf); err != nil {
+			return err
+		}
+		if err := sh.Commit(c); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeoutCause(a.h.Context, outboxTime, errors.New("its output cannot be written: the process or its terminal is stopped"))
+	defer cancel()
+	return sh.AwaitOutbox(ctx)
+}
+
+// unprotect ends the protection, and frees the memory of the copy. why is a sentence.
+func (a *away) unprotect(why string) {
+	done, ok := a.use()
+	if !ok {
+		return
+	}
+	defer done()
+	a.r.trip.Lock() // a homecoming may rely on the copy
+	a.mu.Lock()
+	first := !a.claimed && *a.copies.why.Load() == ""
+	conn := a.conn
+	a.mu.Unlock()
+	if first {
+		a.copies.why.Store(&why)
+		a.copies.bar()
+		a.shadow().Release()
+		a.memory.CompareAndSwap(memoryGone, memoryHeld)
+	}
+	a.r.trip.Unlock()
+	if !first {
+		return
+	}
+	if conn != nil {
+		conn.queue(wire.Unprotect, nil)
+		conn.Flush()
+	}
+	a.h.Log.Warn("a process is no longer protected", "process", a.r.id, "why", why)
+	a.h.Event(api.Event{Kind: api.EventHost, PID: a.r.id.PID, Home: a.h.Node, To: a.where, Text: fmt.Sprintf("%s would now be lost with %s. %s", a.r.id, a.where, why)})
+	for state := a.memory.Load(); state != memoryGone && state != memoryKept; state = a.memory.Load() {
+		if a.r.trip.TryLock() {
+			a.giveBack(a.shadow(), memoryHeld)
+			a.r.trip.Unlock()
+		}
+		select {
+		case <-a.ended:
+			return
+		case <-a.h.Context.Done():
+			return
+		case <-a.h.Tick.After(time.Second):
+		}
+	}
+}
+
+// relieve ends the protection of the largest process if this node is short of memory. Without mosix the
+// process would take that memory too, but the kernel would soon kill some process.
+func (h *Home) relieve() {
+	var largest *away
+	var count int32
+	for _, a := range h.aways() {
+		if !a.copies.valid() {
+			continue
+		}
+		if count++; largest == nil || a.lastTraffic().Resident > largest.lastTraffic().Resident {
+			largest = a
+		}
+	}
+	const least = 4 << 20 // bytes that are worth the protection
+	if h.protected.Store(count); largest != nil && largest.lastTraffic().Resident >= least && h.ShortOfMemory() {
+		h.Spawn(func() { largest.unprotect("Its home was short of memory.") })
+	}
+}

@@ -1,0 +1,166 @@
+package home
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"mosix/ferry"
+	"mosix/homeproxy"
+	"mosix/homeproxy/ledger"
+	"mosix/homeproxy/shadow"
+	"mosix/internal/abi"
+	"mosix/internal/fault"
+	"mosix/internal/id"
+	"mosix/internal/image"
+	"mosix/internal/region"
+	"mosix/internal/wire"
+	"mosix/migrator/store"
+	"mosix/node/api"
+)
+
+// This file lets a protected process continue at home from its copy. Home does not wait for the end of
+// the lease: a guest that still runs has effects only through home, which no longer serves it.
+
+// Fault points of a takeover, at which tests crash the agent.
+var (
+	atClaim   = fault.Register("takeover-after-claim")
+	atSettled = fault.Register("takeover-after-settle")
+)
+
+// takeOverSoon makes keepLease take over. why completes the sentence "It continues at home, because".
+func (a *away) takeOverSoon(why string) {
+	a.doomed.CompareAndSwap(nil, &why)
+	a.wake()
+}
+
+// takeoverDue returns why home must take over now, or "".
+func (a *away) takeoverDue() string {
+	if !a.copies.valid() {
+		return ""
+	}
+	if why := a.doomed.Load(); why != nil {
+		return *why
+	}
+	if a.copies.phase() == store.Taking {
+		return "an earlier agent has begun to take it over"
+	}
+	if since, silent := a.silentSince(); silent || a.leaseLeft() <= 0 {
+		return fmt.Sprintf("%s has not answered since %s", a.where, clockTime(since))
+	}
+	return ""
+}
+
+// tryTakeOver takes over, and reports whether the process is no longer away.
+func (a *away) tryTakeOver(why string) bool {
+	if !a.r.trip.TryLock() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if s := a.arriving; s != nil && a.homing == nil {
+			a.h.Spawn(func() { s.Close() })
+		}
+		return false
+	}
+	defer a.r.trip.Unlock()
+	a.mu.Lock()
+	if a.claimed && a.doomed.Load() == nil || !a.copies.valid() { // it has come home, or has lost its copy
+		a.mu.Unlock()
+		return false
+	}
+	a.doomed.CompareAndSwap(nil, &why)
+	conn, heard := a.conn, a.heard
+	a.claimed, a.conn = true, nil
+	a.mu.Unlock()
+	if conn != nil {
+		conn.queue(wire.Kill, nil)
+		a.h.Spawn(func() { conn.Flush(); conn.close() })
+	}
+	t0 := time.Now()
+	f, t, err := a.takeOver()
+	switch {
+	case f != nil:
+		a.tookOver(f, t, why, max(heard.Sub(a.copies.describe().At), 0), time.Since(t0), err)
+	case !IsAlive(a.r.id):
+		a.h.markEnded(a)
+	case a.h.Context.Err() == nil && !errors.Is(err, errExits):
+		if a.failedTakeovers++; a.failedTakeovers&(a.failedTakeovers-1) == 0 {
+			a.h.Log.Error("cannot continue a process from its copy; it waits", "process", a.r.id, "err", err)
+			a.h.Event(api.Event{Kind: api.EventTakeover, PID: a.r.id.PID, Home: a.h.Node, UID: a.uid, Private: ": " + err.Error(),
+				Text: fmt.Sprintf("%s cannot continue from its copy yet, and waits", a.r.id)})
+		}
+		time.Sleep(time.Second)
+		return false
+	default:
+		return false
+	}
+	return true
+}
+
+var errExits = errors.New("the process is about to end")
+
+// takeOver returns the image from which the process runs, or nil.
+func (a *away) takeOver() (*image.Family, *ledger.Takeover, error) {
+	a.handling.Lock() // the frame that is being handled
+	a.copies.bar()
+	a.handling.Unlock()
+	sh := a.shadow()
+	sh.Connect(recorder{a})
+	if status, exits := sh.Exit(); exits {
+		a.die(status)
+		return nil, nil, errExits
+	}
+	if err := errors.Join(a.copies.store.Take(), atClaim.Hit()); err != nil {
+		return nil, nil, err
+	}
+	r := a.returning()
+	t, err := sh.Settle(a.h.Context)
+	if err = errors.Join(err, atSettled.Hit()); err != nil {
+		return nil, nil, err
+	}
+	for _, fd := range t.Terminals {
+		sh.Tell(fd, fmt.Sprintf("mosix: process %d has lost %s and continues from its last copy: some lines may appear again", a.r.id.PID, a.where))
+	}
+	sh.Close()
+	f, err := ferry.TakeOver(a.h.Env, r, t)
+	if f == nil {
+		a.reopen(nil)
+	}
+	return f, t, err
+}
+
+// tookOver records a takeover, after which the process repeats the work of the time repeated.
+func (a *away) tookOver(f *image.Family, t *ledger.Takeover, why string, repeated, took time.Duration, err error) {
+	h, r := a.h, a.r
+	if err != nil {
+		h.Log.Error("a process is home, but a part of its state could not be restored", "process", r.id, "err", err)
+	}
+	text := fmt.Sprintf("%s continues on %s from its copy, because %s: it repeats %.1f s of work", r.id, h.Node, why, repeated.Seconds())
+	if len(t.Tails) > 0 {
+		text += fmt.Sprintf("; its last lines may appear twice in the file of descriptor %s, to which other processes write too", strings.Trim(fmt.Sprint(t.Tails), "[]"))
+	}
+	h.Log.Warn("a process continues from its copy", "process", r.id, "host", a.where, "why", why, "repeated", repeated, "took", took)
+	h.Metrics.Takeover(repeated)
+	h.Event(api.Event{Kind: api.EventTakeover, PID: r.id.PID, Home: h.Node, To: h.Node, Text: text})
+	m := api.Move{PID: r.id.PID, Home: h.Node, From: a.where, To: h.Node, Cause: api.CauseTakeover, Reason: why, Epoch: a.epoch + 1, Result: api.ResultMoved,
+		FreezeMS: api.Milliseconds(took), TotalMS: api.Milliseconds(took), RepeatedSeconds: repeated.Seconds()}
+	a.arrived(m, &f.Members[0], ferry.Stats{Freeze: took, Total: took})
+}
+
+// recorder is the shadow.Output during a takeover. The shadow records the signals to which it gives
+// numbers.
+type recorder struct{ a *away }
+
+var _ shadow.Output = recorder{}
+
+func (r recorder) Signal(tid id.HomePID, si abi.Siginfo) uint64 {
+	return r.a.signals.add(region.Signal{TID: int(tid), Info: si}).number
+}
+
+func (recorder) Flush()                                      {}
+func (recorder) Result(id.HomePID, id.Seq, homeproxy.Result) {}
+func (recorder) Stopped(bool)                                {}
+func (recorder) Ahead(_, _ uint64) bool                      { return true }
+func (recorder) Pends()                                      {}
+func (recorder) WantsCopy()                                  {}
+func (recorder) Ended()                                      {}

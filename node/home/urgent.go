@@ -1,0 +1,66 @@
+package home
+
+import (
+	"slices"
+	"time"
+
+	"mosix/internal/abi"
+	"mosix/internal/region"
+)
+
+// This file lets Ctrl-C and kill act while a host is silent.
+
+// isUrgent reports whether a user may have sent the signal to end the process.
+func isUrgent(si *abi.Siginfo) bool {
+	const hangup, interrupt, quit, abort, terminate = 1, 2, 3, 6, 15
+	return slices.Contains([]int{hangup, interrupt, quit, abort, terminate}, si.Signo())
+}
+
+// awaitAnswer notes that an urgent signal was sent at the time sent, unless the host has been heard since.
+func (a *away) awaitAnswer(sent time.Time) {
+	a.mu.Lock()
+	if a.asked.IsZero() && !a.heard.After(sent) {
+		a.asked = sent
+	}
+	a.mu.Unlock()
+	a.wake()
+}
+
+// wake makes keepLease look at the process.
+func (a *away) wake() {
+	select {
+	case a.urgent <- struct{}{}:
+	default:
+	}
+}
+
+// urgentSignals returns the urgent signals that the host has not confirmed, or that wait for a connection.
+func (a *away) urgentSignals() (all []region.Signal) {
+	for _, u := range a.signals.after(0) {
+		all = append(all, u.Signal)
+	}
+	return slices.DeleteFunc(append(all, a.region.PeekSignals()...), func(s region.Signal) bool { return !isUrgent(&s.Info) })
+}
+
+// heedSignals treats urgent signals that wait for a connection as sent. It ends an unprotected process
+// whose host is silent, if the default action of such a signal would end it there.
+func (a *away) heedSignals() {
+	a.mu.Lock()
+	waits := a.homing == nil && (a.conn == nil || !a.asked.IsZero())
+	a.mu.Unlock()
+	if !waits {
+		return
+	}
+	for _, s := range a.urgentSignals() {
+		a.mu.Lock()
+		if a.asked.IsZero() {
+			a.asked = time.Now()
+		}
+		a.mu.Unlock()
+		if o := a.outage(); o != nil && a.shadow().Kills(s.Info.Signo()) && a.r.trip.TryLock() {
+			a.die(s.Info.Signo())
+			a.r.trip.Unlock()
+			return
+		}
+	}
+}

@@ -1,0 +1,252 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"mosix/ferry"
+	"mosix/homeproxy/guest"
+	"mosix/internal/image"
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/wire"
+	"mosix/migrator"
+)
+
+// copier sends the copies of a protected guest to its home.
+type copier struct {
+	t       *Tenant
+	on      atomic.Bool
+	wake    chan struct{}
+	answers chan wire.CopiedBody
+	held    atomic.Pointer[time.Time] // since when output waits at home, or nil
+
+	busy    sync.Mutex // held during a copy or a homecoming
+	tracker *ferry.Tracker
+
+	mu     sync.Mutex
+	cancel context.CancelCauseFunc // gives the copy under way up, or is nil
+	barred int                     // number of homecomings that wait for busy
+}
+
+const (
+	// faultCost is the time that a guest loses when it first writes to a page after a copy.
+	faultCost = 2 * time.Microsecond
+	// pageCost is the time that a guest stands still for each page of a copy.
+	pageCost = time.Microsecond
+	// heldLook is how often the period is checked while output waits.
+	heldLook = 25 * time.Millisecond
+	// copyAgain is the pause after a copy has failed.
+	copyAgain = 50 * time.Millisecond
+)
+
+// Protected reports whether the home of the guest keeps a copy of it.
+func (t *Tenant) Protected() bool { return t.copier.on.Load() }
+
+// protect begins to send copies. tracker and first are nil for the guest of an earlier agent.
+func (t *Tenant) protect(tracker *ferry.Tracker, first *image.Process) {
+	k := &t.copier
+	k.t, k.tracker, k.wake, k.answers = t, tracker, make(chan struct{}, 1), make(chan wire.CopiedBody, 1)
+	k.on.Store(true)
+	t.Guest.Copies.Protect(first, k.ring)
+	t.h.Spawn(k.run)
+}
+
+// followHome starts or ends the copies, as home says.
+func (t *Tenant) followHome(protected bool) {
+	switch k := &t.copier; {
+	case protected && k.t == nil:
+		t.protect(nil, nil)
+	case !protected && k.on.Swap(false):
+		t.Guest.Copies.End()
+		k.giveUp(errors.New("home no longer keeps a copy"))
+		k.ring()
+	}
+}
+
+func (k *copier) ring() {
+	select {
+	case k.wake <- struct{}{}:
+	default:
+	}
+}
+
+// holds notes that output waits at home.
+func (k *copier) holds() {
+	now := time.Now()
+	k.held.CompareAndSwap(nil, &now)
+	k.ring()
+}
+
+// answered passes home's answer to the copy under way.
+func (k *copier) answered(b wire.CopiedBody) {
+	select {
+	case <-k.answers: // the answer to a copy that was given up
+	default:
+	}
+	select {
+	case k.answers <- b:
+	default:
+	}
+}
+
+func (k *copier) giveUp(why error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.cancel != nil {
+		k.cancel(why)
+	}
+}
+
+// bar ends the copy under way, and prevents further ones until done is called. It returns the tracker
+// for a homecoming, or nil.
+func (k *copier) bar() (tracker *ferry.Tracker, done func()) {
+	k.mu.Lock()
+	k.barred++
+	k.mu.Unlock()
+	k.giveUp(errors.New("the guest goes home"))
+	k.busy.Lock()
+	if !k.on.Load() {
+		k.closeLocked()
+	}
+	return k.tracker, func() {
+		k.busy.Unlock()
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.barred--
+	}
+}
+
+func (k *copier) closeLocked() {
+	if k.tracker != nil {
+		k.tracker.Close()
+		k.tracker = nil
+	}
+}
+
+// run takes copies until the guest or its protection ends.
+func (k *copier) run() {
+	t := k.t
+	defer func() {
+		k.busy.Lock()
+		defer k.busy.Unlock()
+		k.closeLocked()
+	}()
+	size := rss(t.Guest.PID)
+	period := migrator.Period{Every: t.h.CopyEvery, Bytes: size, Cost: time.Duration(size/mem.PageSize) * (faultCost + pageCost)}
+	last, active := time.Now(), time.Now()
+	var cpu time.Duration
+	for k.on.Load() {
+		look := t.h.Tick.After(time.Second)
+		if k.held.Load() != nil || period.Every > 0 {
+			look = time.After(heldLook)
+		}
+		select {
+		case <-t.done:
+			return
+		case <-t.h.Context.Done():
+			return
+		case <-k.wake:
+		case <-look:
+		}
+		if used, _ := kern.UsedTime(t.Guest.PID); used != cpu {
+			cpu, active = used, time.Now()
+		}
+		now := migrator.Moment{Since: time.Since(last), Idle: time.Since(active)}
+		if held := k.held.Load(); held != nil {
+			now.Holds, now.Held = true, time.Since(*held)
+		}
+		period.Bandwidth = t.h.LinkTo(t.Guest.Process.Home).Bandwidth
+		if period.Took == 0 {
+			period.Took = time.Duration(float64(size) / period.Bandwidth * float64(time.Second))
+		}
+		forced := t.Guest.Copies.Wanted()
+		if !forced && !period.Due(now) {
+			continue
+		}
+		began := time.Now()
+		if err := k.copy(&period, forced); err != nil {
+			t.h.Log.Debug("a copy has failed", "process", t.Guest.Process, "err", err)
+			time.Sleep(copyAgain)
+			k.ring()
+			continue
+		}
+		cpu, _ = kern.UsedTime(t.Guest.PID) // the calls that a copy injects are not work
+		last, active = began, began
+	}
+}
+
+// copy sends one copy, waits until home has it, and enters its figures into p.
+func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
+	t, g := k.t, k.t.Guest
+	k.busy.Lock()
+	defer k.busy.Unlock()
+	ctx, cancel := context.WithCancelCause(t.h.Context)
+	defer cancel(nil)
+	k.mu.Lock()
+	k.cancel = cancel
+	barred := k.barred > 0
+	k.mu.Unlock()
+	s := t.connection()
+	if barred || s == nil || !t.mayAttach() || guest.WantsHome(g) || !g.Copies.Runs() {
+		return errors.New("the guest is arriving or leaving, or home is out of reach")
+	}
+	if k.tracker == nil {
+		if k.tracker, err = ferry.NewTracker(t.h.Env, g.PID); err != nil {
+			return err
+		}
+	}
+	held := k.held.Swap(nil)
+	c, err := k.tracker.Copy(ctx, t.h.Env, s, g)
+	var b wire.CopiedBody
+	for err == nil && b.Number != c.Number {
+		select {
+		case b = <-k.answers:
+		case <-ctx.Done():
+			err = context.Cause(ctx)
+		}
+	}
+	if err == nil && !b.Taken {
+		err = errors.New("home has dropped the copy")
+	}
+	if k.tracker.Settle(err == nil); err != nil {
+		if held != nil {
+			k.held.Store(held)
+		}
+		g.Copies.Done(0, c.Stop, c.Bytes)
+		return err
+	}
+	p.Cost, p.Took, p.Bytes, p.Guests = c.Stop+time.Duration(c.Memory/mem.PageSize)*faultCost, time.Since(c.Cut), c.Bytes, int(b.Guests)
+	g.Copies.Done(c.Number, p.Cost, c.Bytes)
+	t.h.Metrics.Copy(c.Bytes, c.Stop, forced)
+	return nil
+}
+
+// Yield makes the guest stop computing at once, and sends it home. If ctx ends first, a protected guest
+// is killed, and its home takes over. Yield returns when the guest is gone, or its move has failed.
+func (t *Tenant) Yield(ctx context.Context, cause string) error {
+	if !t.Protected() {
+		return t.SendHome(cause)
+	}
+	defer context.AfterFunc(ctx, t.Guest.Abandon)()
+	for ctx.Err() == nil && t.Protected() {
+		err := t.goHome(ctx, cause, ferry.Manner{Must: true, AtOnce: true})
+		if err == nil {
+			return nil
+		}
+		t.h.Log.Debug("a guest cannot go home at once", "process", t.Guest.Process, "err", err)
+		select {
+		case <-ctx.Done():
+		case <-time.After(copyAgain):
+		}
+	}
+	if ctx.Err() == nil {
+		return t.SendHome(cause)
+	}
+	t.Guest.Abandon()
+	t.Guest.AwaitEnd(time.Second)
+	return nil
+}
