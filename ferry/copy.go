@@ -137,7 +137,7 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest)
 			if err == nil {
 				err = out.flush()
 			}
-			g.Abandon()
+			g.Copies.Abandon()
 			t.p.AwaitEnd()
 			return err
 		}

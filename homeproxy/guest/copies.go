@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"sync/atomic"
 	"time"
 
 	"mosix/internal/abi"
@@ -146,7 +147,7 @@ func (k *Copies) Stop(p *tracer.Process, quit func() bool) (signals []wire.Retur
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	k.wanted = false
-	return g.waitingLocked(), k.heard, err
+	return returnedOf(&g.signals, &g.timers), k.heard, err
 }
 
 // Resume lets the guest continue after Stop. number is that of the copy, or 0 if none was taken. sent says
@@ -194,6 +195,13 @@ func (k *Copies) Done(number uint64, cost time.Duration, bytes uint64) {
 	}
 	if g.wakeLocked(); g.anchors.faults != nil && !g.stopped() {
 		g.anchors.wake()
+	}
+}
+
+// Abandon kills the guest, and lets home know that. Home then continues the process from its copy.
+func (k *Copies) Abandon() {
+	if atomic.LoadUint32(&k.g.member().Ended) == 0 {
+		_ = kern.Kill(k.g.PID, abi.SIGKILL) // fails only if it has just ended
 	}
 }
 

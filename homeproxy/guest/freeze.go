@@ -19,17 +19,18 @@ func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, er
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	waiting := g.waitingLocked()
+	waiting := returnedOf(&g.signals, &g.timers)
 	g.signals.waiting, g.timers.waiting = nil, nil
 	g.threads.leaveStands()
 	return waiting, nil
 }
 
-func (g *Guest) waitingLocked() (waiting []wire.Returned) {
-	for _, s := range slices.Concat(g.signals.waiting, g.timers.waiting) {
-		waiting = append(waiting, s.returned())
+// returnedOf returns the signals of the inbox, and then those of timers that were held back.
+func returnedOf(in *inbox, timers *timerSignals) (all []wire.Returned) {
+	for _, s := range slices.Concat(in.waiting, timers.waiting) {
+		all = append(all, s.returned())
 	}
-	return waiting
+	return all
 }
 
 // stopAll stops every thread, and waits until home has made the owed calls. Then it calls stopped.

@@ -396,13 +396,6 @@ func (g *Guest) Kill() {
 	}
 }
 
-// Abandon kills the guest, and lets home know that. Home continues a protected process from its copy.
-func (g *Guest) Abandon() {
-	if atomic.LoadUint32(&g.member().Ended) == 0 {
-		_ = kern.Kill(g.PID, abi.SIGKILL) // fails only if it has just ended
-	}
-}
-
 // Close frees the files and memory that this agent has for the guest. Call Kill and Stop first.
 func (g *Guest) Close() {
 	g.standIns.close()

@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"errors"
+	"fmt"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/burst"
@@ -98,6 +99,8 @@ func replay(th *image.Thread, all []Outcome, m homeproxy.Memory) error {
 		ret := res.Ret
 		if _, errno, class := call.Gather(m); errno == 0 && class != homeproxy.ComeHome && req.Nr != abi.SysFutex {
 			ret, _ = call.Scatter(res, m)
+		} else if len(res.Out) > 0 {
+			return fmt.Errorf("the copy lacks the arguments of %s of thread %d", call.Row.Name, th.TID)
 		}
 		if ret == -abi.ERestartBlock && req.Nr != abi.SysFutex {
 			r.RAX = uint64(ret)

@@ -13,7 +13,7 @@ import (
 // TestSlotOfCloneInProgress: two threads that call clone at the same time get different slots for
 // their children, although the kernel has not written a TID into the first one yet.
 func TestSlotOfCloneInProgress(t *testing.T) {
-	const slots = 3
+	const slots = 4 // the last one is for held writes
 	s := &Shadow{Region: &region.Region{B: make([]byte, stub.SlotOff(slots)), Slots: slots}}
 	first := s.freeSlot()
 	s.slots = map[id.HomePID]*slot{7: {Slot: s.Region.Slot(0), tid: 7, job: &job{birth: &homeproxy.Birth{}, slot: first}}}

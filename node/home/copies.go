@@ -1,6 +1,7 @@
 package home
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -102,7 +103,7 @@ func (k *copies) valid() bool {
 // describe returns the copy for users.
 func (k *copies) describe() Copy {
 	if !k.valid() {
-		return Copy{Why: *k.why.Load()}
+		return Copy{Why: *cmp.Or(k.why.Load(), new(string))}
 	}
 	_, strict, c := k.store.Current()
 	return Copy{At: time.Now().Add(-time.Duration(kern.Now(kern.ClockBoottime) - c.At)), Strict: strict}

@@ -231,7 +231,7 @@ func (t *Tenant) Yield(ctx context.Context, cause string) error {
 	if !t.Protected() {
 		return t.SendHome(cause)
 	}
-	defer context.AfterFunc(ctx, t.Guest.Abandon)()
+	defer context.AfterFunc(ctx, t.Guest.Copies.Abandon)()
 	for ctx.Err() == nil && t.Protected() {
 		err := t.goHome(ctx, cause, ferry.Manner{Must: true, AtOnce: true})
 		if err == nil {
@@ -246,7 +246,7 @@ func (t *Tenant) Yield(ctx context.Context, cause string) error {
 	if ctx.Err() == nil {
 		return t.SendHome(cause)
 	}
-	t.Guest.Abandon()
+	t.Guest.Copies.Abandon()
 	t.Guest.AwaitEnd(time.Second)
 	return nil
 }

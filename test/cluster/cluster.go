@@ -103,9 +103,13 @@ func Up(o lab.Options) (*Cluster, error) {
 	}
 	o.Mosixctl, o.Mosixd = filepath.Join(bin, "mosixctl"), filepath.Join(bin, "mosixd")
 	o.Protect = cmp.Or(o.Protect, os.Getenv("MOSIX_TEST_PROTECT"), string(config.ProtectOff))
+	every, err := time.ParseDuration(cmp.Or(os.Getenv("MOSIX_TEST_COPY_EVERY"), "0"))
+	if err != nil {
+		return nil, fmt.Errorf("MOSIX_TEST_COPY_EVERY: %w", err)
+	}
 	configure := o.Configure
 	o.Configure = func(node id.Node, c *config.Config) {
-		c.FaultsFile = faults
+		c.FaultsFile, c.CopyEvery = faults, config.Duration(every)
 		c.Cache = os.Getenv("MOSIX_TEST_CACHE") != "off"
 		if configure != nil {
 			configure(node, c)

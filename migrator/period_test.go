@@ -1,0 +1,41 @@
+package migrator
+
+import (
+	"testing"
+	"time"
+)
+
+func TestPeriod(t *testing.T) {
+	const ms, s, gigabit = time.Millisecond, time.Second, 125e6
+	small := Period{Bandwidth: gigabit, Cost: 10 * ms, Took: 20 * ms, Bytes: 1 << 20}
+	large := Period{Bandwidth: gigabit, Cost: 300 * ms, Took: s, Bytes: 100 << 20}
+	crowded, huge, fixed := large, large, small
+	crowded.Guests, huge.Cost, huge.Took, fixed.Every = 50, 20*s, time.Minute, 50*ms
+	for _, c := range []struct {
+		name  string
+		p     Period
+		holds bool
+		idle  time.Duration
+		want  time.Duration // the first moment at which a copy is due; 0: none within ten minutes
+	}{
+		{"no output", small, false, 0, time.Minute},
+		{"no output and no work", small, false, time.Hour, 0},
+		{"output waits for 2 % of the time", small, true, 0, 500 * ms},
+		{"output waits no longer than the limit", large, true, 0, 3 * s},
+		{"an idle guest loses nothing by a copy", large, true, s, 10 * ms},
+		{"guests share half of the link", crowded, false, 0, 83890 * ms},
+		{"the longest period", huge, false, 0, 5 * time.Minute},
+		{"a guest with slow copies still computes", huge, true, 0, 500 * ms},
+		{"copy_every", fixed, false, time.Hour, 50 * ms},
+	} {
+		var got time.Duration
+		for at := 10 * ms; at < 10*time.Minute && got == 0; at += 10 * ms {
+			if c.p.Due(Moment{Since: at, Idle: c.idle, Holds: c.holds, Held: at}) {
+				got = at
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: the copy is due after %v, want %v", c.name, got, c.want)
+		}
+	}
+}
