@@ -11,12 +11,12 @@ import (
 	"mosix/node/api"
 )
 
-// copyAge returns the column COPY. Only the home of a process knows its copy.
+// copyAge returns the column COPY. Only the home of a process knows the age of its copy.
 func copyAge(p api.Process) string {
 	switch {
 	case p.Protected():
 		return console.HumanSeconds(p.Copy.AgeSeconds)
-	case p.Guest:
+	case p.Guest && p.Copy == nil:
 		return "?"
 	case p.Where != p.Home:
 		return "none"

@@ -12,10 +12,8 @@ func TestProtectionIsShown(t *testing.T) {
 	away := api.Process{PID: 7, Home: "n1", Where: "n2", State: api.ProcessAway, Command: "job"}
 	copied, bare, guest := away, away, away
 	copied.Copy, bare.Copy, guest.Guest = &api.Copy{Exists: true, AgeSeconds: 12}, &api.Copy{Why: "It moved with its family."}, true
-	silent := func(p api.Process) api.Process {
-		p.SilentSinceUnixMS, p.ReturnsUntilUnixMS = 1, 2
-		return p
-	}
+	known := guest
+	known.Copy = &api.Copy{}
 	ps := func(rows ...api.Process) func(*app) error {
 		return func(a *app) error { return a.printProcesses(api.Processes{Processes: rows}, psOptions{}) }
 	}
@@ -30,9 +28,7 @@ func TestProtectionIsShown(t *testing.T) {
 		{ps(bare), " none  job", "?"},
 		{ps(away), " none  job", "?"},
 		{ps(guest), " ?  job", "none"},
-		{ps(silent(copied)), "with a copy will continue at home.", "killed"},
-		{ps(silent(bare), silent(copied)), "at home. The others can come home until", "Its processes"},
-		{ps(silent(bare)), "Its processes can come home until", "with a copy"},
+		{ps(known), " none  job", "?"},
 		{explain(copied), "12s old: if n2 is lost, the process continues from it on n1", "none"},
 		{explain(bare), "- It moved with its family.", "older"},
 		{explain(away), "- Its home runs an older mosixd.", "continues"},

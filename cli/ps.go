@@ -37,8 +37,8 @@ STATE has "locked" if the balancer leaves the process where it is: after mosixct
 while after the process came home for a system call.
 
 COPY is the age of the copy from which a process continues at home if its host is lost. With "none"
-the process would be lost; mosixctl explain says why. Only home knows the copy, so a guest has "?"
-unless you give -A.
+the process would be lost; mosixctl explain says why. Only home knows the age, so a protected guest
+has "?" unless you give -A.
 
 --wide adds columns. For a process that is away, CALLS is the number of system calls made at its
 home since it reached its current host. WAITS is the time that it waits for home per second of CPU

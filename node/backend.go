@@ -61,7 +61,7 @@ func (n *Node) Processes(_ context.Context, asker control.Asker, all bool) ([]co
 		guests[g.PID], guests[g.Den.KeeperID] = true, true
 		out = append(out, control.Process{UID: control.NoOwner, Process: api.Process{PID: g.Process.PID, Home: g.Process.Home, Where: n.name, Guest: true,
 			User: "-", Command: t.Command, State: api.ProcessAway, CPUSeconds: t.CPU().Seconds(), RSSBytes: p.Resident, Threads: len(g.Threads()),
-			Moves: int(g.Epoch), Epoch: g.Epoch, ForwardedCalls: p.Calls, ForwardedBytes: p.Bytes, Talk: p.Talk}})
+			Moves: int(g.Epoch), Epoch: g.Epoch, ForwardedCalls: p.Calls, ForwardedBytes: p.Bytes, Talk: p.Talk, Copy: guestCopy(t)}})
 	}
 	states := n.home.All()
 	for _, p := range n.locks.Named() {

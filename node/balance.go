@@ -255,7 +255,8 @@ func (b *balance) guestCandidate(t *host.Tenant, p sampler.Process) balancer.Can
 	who, here, talk := t.Guest.Process, time.Since(t.Came), b.guestTalk(t, p.CPU)
 	return balancer.Candidate{Process: who, CPU: t.Before + p.CPU, Ready: p.Ready, ReadyLast: p.ReadyTasks, Bytes: p.RSS, Residency: here,
 		Left: []balancer.Departure{{Node: who.Home, Ago: here}}, Written: t.Writes().Recent(time.Now()),
-		Talk: talk.Share(b.n.links.To(who.Home)), Sends: talk.Sends, Waited: talk.Waited}
+		Talk: talk.Share(b.n.links.To(who.Home)), Sends: talk.Sends, Waited: talk.Waited,
+		Protection: balancer.Protection{On: t.Protected(), Bytes: p.RSS}} // Talk includes its forced copies
 }
 
 // standing returns what this home knows about its process p, whose state is s.

@@ -17,6 +17,7 @@ import (
 	"mosix/migrator/eligible"
 	"mosix/node/api"
 	"mosix/node/home"
+	"mosix/node/host"
 )
 
 // protectOf returns how a process of this home is protected: as its rule says, or else as the
@@ -37,6 +38,14 @@ func describeCopy(c home.Copy) *api.Copy {
 		return &api.Copy{Why: c.Why}
 	}
 	return &api.Copy{Exists: true, AgeSeconds: max(time.Since(c.At), 0).Round(time.Millisecond).Seconds(), Strict: c.Strict}
+}
+
+// guestCopy returns the copy for the row of a guest. Only home can describe a copy that exists.
+func guestCopy(t *host.Tenant) *api.Copy {
+	if t.Protected() {
+		return nil
+	}
+	return &api.Copy{}
 }
 
 // moveByCommand moves a process, and adds a warning to the result if the process is now unprotected.
@@ -63,12 +72,12 @@ func protectionCaps() uint64 {
 	return agent.Protects
 }
 
-// lacksProtection reports whether a process of this home needs protection, and host cannot give it.
-func (n *Node) lacksProtection(p id.Process, host id.Node) bool {
-	if host == n.name || n.protectOf(p) == config.ProtectOff {
+// lacksProtection reports whether a process of this home needs protection, and the node to cannot give it.
+func (n *Node) lacksProtection(p id.Process, to id.Node) bool {
+	if to == n.name || n.protectOf(p) == config.ProtectOff {
 		return false
 	}
-	t := n.targetOf(n.ctx, host)
+	t := n.targetOf(n.ctx, to)
 	return t == nil || !t.Protects
 }
 
@@ -96,11 +105,11 @@ func protectionPrice(v balancer.View, p id.Process) string {
 	if i < 0 {
 		return ""
 	}
-	host, price := balancer.Cheapest(v, v.Processes[i])
-	if host == "" {
+	on, price := balancer.Cheapest(v, v.Processes[i])
+	if on == "" {
 		return "no other node can protect it"
 	}
-	return fmt.Sprintf("on %s it would take %s", host, price)
+	return fmt.Sprintf("on %s it would take %s", on, price)
 }
 
 // shortOfMemory reports whether this node has so little memory that copies must give way.

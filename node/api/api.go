@@ -103,7 +103,8 @@ type Process struct {
 	// went silent, and the deadline by which it must answer for the process to survive.
 	SilentSinceUnixMS  int64 `json:"silent_since_unix_ms,omitempty"`
 	ReturnsUntilUnixMS int64 `json:"returns_until_unix_ms,omitempty"`
-	// Copy is set for a process that is away, in the row from its home. An older home sends none.
+	// Copy is set for a process that is away, in the row from its home. A host sets it only for an
+	// unprotected guest. An older agent sends none.
 	Copy *Copy `json:"copy,omitempty"`
 	// Hidden means that the process belongs to another user. Command, Name and the evidence in
 	// Refusals were removed.

@@ -60,7 +60,7 @@ func (h *Home) protectionFor(p id.Process, fs []eligible.Facts, o Order) protect
 		return protection{why: whyOff}
 	case len(fs) > 1 || fs[0].WholeJob:
 		return protection{why: whyFamily}
-	case o.Relief:
+	case o.Relief && o.CPUs == 0: // the memory of a host is no reason
 		return protection{why: whyRelief}
 	default:
 		return protection{on: true, strict: mode == config.ProtectStrict}

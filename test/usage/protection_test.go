@@ -31,3 +31,24 @@ func TestOlderHostGetsOnlyUnprotected(t *testing.T) {
 	runScript(t, c, cluster.Root, `printf '[[rule]]\ncommand = "sh"\nprotect = "off"\n' >/tmp/rules.toml`)
 	u.await("mosixctl ps", ` n2 +away .* none +sh`)
 }
+
+// TestCopiesAndTakeoversAreShown follows a process through its move and its takeover.
+func TestCopiesAndTakeoversAreShown(t *testing.T) {
+	need(t, "chromium")
+	c := cluster.Start(t, lab.Options{Name: "copies", Nodes: 2, Policy: "none", Protect: "on"})
+	u := userOn(t, c, "n1")
+	pid := u.sleeper("zebra")
+	u.expect("mosixctl migrate "+pid+" n2 2>&1 >/dev/null", 0, `^$`)
+	u.expect("mosixctl ps", 0, ` n2 +away .* \d\S*s +\./zebra`)
+	u.expect("mosixctl ps --json", 0, `"exists":true`)
+	u.expect("mosixctl explain "+pid, 0, `copy +\S+ old: if n2 is lost`)
+	u.on("n2").expect("mosixctl ps", 0, ` \? `)
+
+	b := u.browser()
+	b.open(pageURL)
+	b.await(`$("[data-node=n2] .process").dataset.copy`, `^copy < \d+0 s$`)
+	u.on("n2").root().run("kill -KILL $(pgrep -x zebra)")
+	u.await("mosixctl moves", `n2 +n1 +takeover +moved .* repeats \S+ of work`)
+	u.expect("mosixctl events", 0, `takeover +`+pid+`@n1 .* repeats [\d.]+ s`)
+	b.await(`$("#moves button").textContent`, `takeover · repeats [\d.]+ s of work`)
+}
