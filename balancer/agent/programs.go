@@ -1,9 +1,11 @@
 package agent
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"mosix/balancer/load"
@@ -122,12 +124,18 @@ func (s *Births) record(m Machine, p id.Process, x load.Process, cpu time.Durati
 // end adds ended processes to the history. It checks only processes that record has not seen since
 // the last call, and that are not away.
 func (s *Births) end(m Machine, moved map[id.Process]Moved, now time.Time) {
+	var ended []id.Process
 	for p, l := range s.running {
 		if gone := !l.seen && !moved[p].Away; gone && !m.Lives(p, &l.clock) {
-			s.retire(l, now)
-			delete(s.running, p)
+			ended = append(ended, p)
 		}
 		l.seen = false
+	}
+	// The moving average depends on the order, and a simulation must be repeatable.
+	slices.SortFunc(ended, func(a, b id.Process) int { return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(a.PID, b.PID)) })
+	for _, p := range ended {
+		s.retire(s.running[p], now)
+		delete(s.running, p)
 	}
 }
 

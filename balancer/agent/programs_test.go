@@ -119,3 +119,21 @@ func FuzzNewBirths(f *testing.F) {
 		s.Save(noon.Add(time.Hour))
 	})
 }
+
+// noneLives is a Machine on which every process has ended.
+type noneLives struct{ Machine }
+
+func (noneLives) Lives(id.Process, *time.Duration) bool { return false }
+
+// TestEndsAreLearntInOrder: processes that end in one period count in the order of their starts.
+func TestEndsAreLearntInOrder(t *testing.T) {
+	together, single := NewBirths("n1", nil, noon), NewBirths("n1", nil, noon)
+	for i := range 2 * recentEnds {
+		l := &life{kind: "job", cpu: time.Duration(i) * time.Second}
+		together.running[id.Process{Start: uint64(i)}] = l
+		single.retire(l, noon)
+	}
+	if together.end(noneLives{}, nil, noon); together.Whole("job") != single.Whole("job") {
+		t.Errorf("got %v, want %v", together.Whole("job"), single.Whole("job"))
+	}
+}
