@@ -58,6 +58,7 @@ func checks() []check {
 		{19, "ten thousand nodes are played faster than the clock", largeCluster},
 		{20, "every bench has all figures, and its programs get the right data", benches},
 		{21, "random scripts get the same results moved and unmoved", judge},
+		{22, "on a slow link, the owner has processors and memory back at once", ownerGetsAll},
 	}
 }
 

@@ -1,0 +1,53 @@
+package cluster
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"mosix/internal/id"
+	"mosix/internal/procfs"
+)
+
+// Guests returns the PIDs on this machine of the guests of node that have arrived from their homes. They
+// are the children of the keepers in the node's cgroups for guests.
+func (c *Cluster) Guests(node id.Node) (pids []int, err error) {
+	n, err := c.Node(node)
+	if err != nil || len(n.Guests) == 0 {
+		return nil, err
+	}
+	agent, err := c.Agent(node)
+	if err != nil {
+		return nil, err
+	}
+	files, err := filepath.Glob(filepath.Join(n.Guests[0], "*", "cgroup.procs"))
+	for _, file := range files {
+		b, _ := os.ReadFile(file) // the group of a guest that has just left is missing
+		for word := range strings.FieldsSeq(string(b)) {
+			pid, _ := strconv.Atoi(word)
+			if st, err := procfs.Default.Stat(pid); err == nil && st.PPID != agent.HostPID {
+				pids = append(pids, pid)
+			}
+		}
+	}
+	return pids, err
+}
+
+// Usage is what a process has used.
+type Usage struct {
+	State     byte   // as in /proc/PID/stat
+	UserTicks uint64 // CPU time in its own code
+	CPU       time.Duration
+	Bytes     uint64 // resident memory
+}
+
+// Measure returns the usage of a process of this machine, or zeros if it has ended.
+func Measure(pid int) Usage {
+	st, err := procfs.Default.Stat(pid)
+	if err != nil {
+		return Usage{}
+	}
+	return Usage{st.State, st.UTime, st.CPU(), uint64(st.RSSPages) * uint64(os.Getpagesize())}
+}
