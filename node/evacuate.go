@@ -138,7 +138,7 @@ func (n *Node) allAway() (away []home.State, more bool) {
 // of protected guests continue from their copies.
 func (n *Node) yield(ctx context.Context, cause string) (moved int, left []api.Left) {
 	return trips(n.ctx, allAtOnce, n.allGuests, guestName, func(_ context.Context, t *host.Tenant) error {
-		return t.RetrySendHome(ctx, cause)
+		return t.Yield(ctx, cause)
 	})
 }
 

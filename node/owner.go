@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
+	"runtime/debug"
 	"time"
 
 	"mosix/balancer"
@@ -57,9 +59,9 @@ const (
 	// ownerLooks is how often watchOwner checks whether the owner has left. The owner's return is
 	// signalled on Node.owner.
 	ownerLooks = time.Second
-	// expelTime is how long after the owner's return expel may start moves of guests. Failed moves
-	// are retried after expelAgain.
-	expelTime  = 30 * time.Second
+	// yieldTime is how long protected guests may send their last changes after the owner's return.
+	yieldTime = 8 * time.Second
+	// expelAgain is the pause after a guest could not leave.
 	expelAgain = 5 * time.Second
 )
 
@@ -290,9 +292,11 @@ func (n *Node) watchOwner() {
 		}
 		t0 := time.Now()
 		n.host.Idle(true)
-		ctx, cancel := context.WithTimeout(n.ctx, expelTime)
-		moved, left := n.expel(ctx, api.CauseOwner, "")
+		ctx, cancel := context.WithTimeout(n.ctx, yieldTime)
+		moved, left := n.yield(ctx, api.CauseOwner)
 		cancel()
+		runtime.GC() // the buffers of moves leave their pools only in the second collection
+		debug.FreeOSMemory()
 		back.add(t0, time.Now(), moved, len(left), n.met.OwnerReturned)
 		n.event(api.Event{Kind: api.EventOwner, Text: fmt.Sprintf("the owner is back: %d guests went in %.2f s, %d are left", moved, time.Since(t0).Seconds(), len(left))})
 		n.log.Info("the owner is back: guests were sent home", "went", moved, "left", len(left), "took", time.Since(t0))

@@ -12,6 +12,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/transport"
 	"mosix/node/api"
+	"mosix/node/host"
 )
 
 const (
@@ -89,6 +90,23 @@ func (n *Node) isClosing() bool {
 	return n.closing
 }
 
+// dismiss sends a guest home while it computes. If that fails, or ctx ends first, a protected guest
+// yields: its home must not wait for the next agent.
+func dismiss(ctx context.Context, t *host.Tenant) error {
+	defer context.AfterFunc(ctx, func() {
+		if t.Protected() {
+			_ = t.Yield(ctx, api.CauseShutdown) // this ends the move below, which reports the result
+		}
+	})()
+	err := t.RetrySendHome(ctx, api.CauseShutdown)
+	if err == nil || !t.Protected() {
+		return err
+	}
+	last, cancel := context.WithTimeout(ctx, yieldTime)
+	defer cancel()
+	return t.Yield(last, api.CauseShutdown)
+}
+
 // shutdown sends guests home and brings the processes of this home back, as far as the other nodes
 // can be reached. While memory is being sent, it asks systemd for more time.
 func (n *Node) shutdown() {
@@ -102,7 +120,7 @@ func (n *Node) shutdown() {
 	defer cancel()
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		_, left := trips(ctx, allAtOnce, n.allGuests, guestName, departure(api.CauseShutdown))
+		_, left := trips(ctx, allAtOnce, n.allGuests, guestName, dismiss)
 		for _, x := range left {
 			n.log.Warn("cannot send a guest home before the agent ends; its system calls wait for the next agent", "process", id.Process{Home: x.Home, PID: x.PID}, "err", x.Why)
 		}

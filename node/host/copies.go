@@ -229,7 +229,7 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 // is killed, and its home takes over. Yield returns when the guest is gone, or its move has failed.
 func (t *Tenant) Yield(ctx context.Context, cause string) error {
 	if !t.Protected() {
-		return t.SendHome(cause)
+		return t.yieldWhole(cause)
 	}
 	defer context.AfterFunc(ctx, t.Guest.Copies.Abandon)()
 	for ctx.Err() == nil && t.Protected() {
@@ -244,7 +244,7 @@ func (t *Tenant) Yield(ctx context.Context, cause string) error {
 		}
 	}
 	if ctx.Err() == nil {
-		return t.SendHome(cause)
+		return t.yieldWhole(cause)
 	}
 	t.Guest.Copies.Abandon()
 	t.Guest.AwaitEnd(time.Second)

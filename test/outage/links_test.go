@@ -54,7 +54,13 @@ func shape(t *testing.T, c *cluster.Cluster, profile string, change func(*link.S
 
 func scribble(t *testing.T, c *cluster.Cluster, args string) scribbler {
 	t.Helper()
-	out, err := c.Shell("n1", cluster.User1, `sh -c 'exec scribble `+args+` >said.$$ 2>&1' >/dev/null 2>&1 & until [ -e ready.$! ]; do sleep 0.05; done; echo $!`)
+	return scribbleWith(t, c, "scribble "+args)
+}
+
+// scribbleWith starts a command line whose program is scribble, or a copy of it.
+func scribbleWith(t *testing.T, c *cluster.Cluster, command string) scribbler {
+	t.Helper()
+	out, err := c.Shell("n1", cluster.User1, `sh -c 'exec `+command+` >said.$$ 2>&1' >/dev/null 2>&1 & until [ -e ready.$! ]; do sleep 0.05; done; echo $!`)
 	pid, err2 := strconv.Atoi(out)
 	if err != nil || err2 != nil {
 		t.Fatalf("%q, %v", out, err)

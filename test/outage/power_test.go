@@ -113,9 +113,10 @@ func asRoot(t *testing.T, c *cluster.Cluster, node id.Node, line string) string 
 
 // TestPower: n2 is a host and a home. It sleeps, wakes up, and then runs on battery.
 func TestPower(t *testing.T) {
+	t.Parallel()
 	_, err := os.Stat(power.Supplies)
 	feature.Unless(t, err)
-	c := cluster.Start(t, lab.Options{Name: "power", Nodes: 2, Configure: func(_ id.Node, c *config.Config) { c.KeepAwake = true }})
+	c := cluster.Start(t, lab.Options{Name: "power", Nodes: 2, Protect: "on", Configure: func(_ id.Node, c *config.Config) { c.KeepAwake = true }})
 	login := nodeLogind(t, c, "n2", time.Minute)
 	login.await(delayLock)
 	guest, own := spin(t, c, "n2"), sleeper(t, c, "n2")
