@@ -22,7 +22,8 @@ var errTampered = errors.New("the guest has changed the region")
 // All threads are stopped, so nothing can change after the check.
 func (t *backMember) trust() error {
 	if err := checkRegion(t.p); err != nil {
-		if errors.Is(err, errTampered) {
+		// A guest that is being killed loses its areas, and leaves its ptrace stop.
+		if _, gone := kern.GetRegs(t.p.PID); errors.Is(err, errTampered) && gone == nil {
 			t.g.Spoiled(err)
 		}
 		return fmt.Errorf("cannot read the state of the guest of %v: %w", t.id, err)

@@ -146,6 +146,8 @@ func (g *Guest) signalLocked(c *call, row *homeproxy.Row, tgid id.HomePID, to ta
 		return comeHome(row.Name)
 	case !valid:
 		return proceed
+	case to.tid != c.tid && g.Copies.delaysSignalLocked(to, sig) && !g.threads.of(c.tid).needs:
+		return park
 	}
 	tids := []id.HomePID{to.tid}
 	if to.process { // the kernel chooses the thread, and does not say which

@@ -106,8 +106,43 @@ func (k *Copies) needLocked(c *call) step {
 	if c.copy <= k.complete && !k.askLocked(t) {
 		return comeHome("a call that no copy reaches")
 	}
-	c.uncopied = true
+	c.uncopied, t.needs = true, true
 	return park
+}
+
+// delaysLocked reports whether the call c must wait until home has the copy that it has asked for.
+func (k *Copies) delaysLocked(c *call) bool {
+	c.uncopied = c.copy > k.complete
+	return c.uncopied
+}
+
+// beginsLocked reports whether thread t is in a call that waits for its copy. For the program that call
+// has begun. So signals wait until home has begun it too, and can interrupt it.
+func (k *Copies) beginsLocked(t *thread) bool {
+	c := k.g.calls[t.tid]
+	return t.needs && (c == nil && t.stand.copy != 0 || c != nil && c.parked)
+}
+
+// delaysSignalLocked reports whether the signal sig for the receiver to must wait for such a call.
+func (k *Copies) delaysSignalLocked(to target, sig int) bool {
+	if k.want == nil {
+		return false
+	}
+	for _, t := range k.g.threads.all {
+		if (to.process || to.tid == t.tid) && k.beginsLocked(t) {
+			return k.g.signalState(t.host).caught&abi.SigBit(sig) != 0
+		}
+	}
+	return false
+}
+
+// enteredLocked is called after a call of thread t was decided. Signals may have waited for that.
+func (k *Copies) enteredLocked(t *thread) {
+	if t.needs && !k.beginsLocked(t) {
+		t.needs = false
+		k.g.wakeLocked()
+		k.g.kickAllLocked()
+	}
 }
 
 // askLocked asks for a copy for thread t. It returns false if t has had too many.
@@ -162,12 +197,12 @@ func (k *Copies) Resume(p *tracer.Process, number uint64, sent bool) error {
 	for _, x := range p.Held() {
 		t, r := g.threads.onHost(x.TID), &x.Regs
 		waits := r.OrigRAX != abi.NoCall && abi.IsRestart(int64(r.RAX)) && (r.OrigRAX != abi.SysFutex || g.anchors.faults != nil)
-		if t.stand = (stand{}); !waits && !t.touching || len(x.Stash) > 0 {
-			continue
+		if t.stand = (stand{}); (waits || t.touching) && len(x.Stash) == 0 {
+			if st := g.signalState(x.TID); st.pending&^x.Mask&^st.ignored == 0 { // a handler would run first
+				t.stand, t.touching = stand{number, *r}, false
+			}
 		}
-		if st := g.signalState(x.TID); st.pending&^x.Mask&^st.ignored == 0 { // a handler would run first
-			t.stand, t.touching = stand{number, *r}, false
-		}
+		t.needs = t.needs && t.stand.copy != 0
 	}
 	if sent {
 		k.complete = number
@@ -193,7 +228,8 @@ func (k *Copies) Done(number uint64, cost time.Duration, bytes uint64) {
 	for _, c := range g.calls {
 		c.uncopied = c.uncopied && k.wanted && k.want != nil && c.copy != number
 	}
-	if g.wakeLocked(); g.anchors.faults != nil && !g.stopped() {
+	g.wakeLocked()
+	if g.kickAllLocked(); g.anchors.faults != nil && !g.stopped() {
 		g.anchors.wake()
 	}
 }
@@ -203,6 +239,13 @@ func (k *Copies) Abandon() {
 	if atomic.LoadUint32(&k.g.member().Ended) == 0 {
 		_ = kern.Kill(k.g.PID, abi.SIGKILL) // fails only if it has just ended
 	}
+}
+
+// GoHome starts the move home. why is for the log.
+func (k *Copies) GoHome(why string) {
+	k.g.mu.Lock()
+	defer k.g.mu.Unlock()
+	k.g.goHomeLocked(why)
 }
 
 // Runs reports whether the guest has begun to run, and has not ended.

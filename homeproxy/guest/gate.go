@@ -51,6 +51,7 @@ func (g *Guest) enterLocked(n kern.Notif) {
 		}
 		c.copy = t.stand.copy
 		g.takeLocked(c, g.decideLocked(c, t))
+		g.Copies.enteredLocked(t)
 	}
 }
 
@@ -74,7 +75,7 @@ func (g *Guest) decideLocked(c *call, t *thread) step {
 		c.waitCode = was.ret
 	}
 	t.until = 0 // c has the deadline now
-	if g.touches.call.of(c.tid) {
+	if g.touches.call.of(c.tid) || t.needs && g.Copies.delaysLocked(c) {
 		return park
 	}
 	plain := !t.continues() && !g.interruptedLocked(c.host) && !g.halted && g.signals.empty()
@@ -267,6 +268,9 @@ func (g *Guest) wakeLocked() {
 		}
 	}
 	for _, c := range parked {
+		if g.calls[c.tid] != c { // an earlier call has woken it
+			continue
+		}
 		g.traffic.Waited += time.Since(c.started)
 		delete(g.calls, c.tid)
 		g.enterLocked(c.notif)

@@ -248,7 +248,7 @@ func (g *Guest) hearLocked(tid id.HomePID, si abi.Siginfo, directed bool) {
 // call. Otherwise, if anyone is true, it chooses any thread that is in no call. If it finds no
 // thread, it cancels a call.
 func (g *Guest) kickLocked(s signal, anyone bool) {
-	if g.leaving || !g.running || g.ended || s.home {
+	if g.leaving || !g.running || g.ended || s.home || g.Copies.delaysSignalLocked(target{s.tid, s.process}, s.info.Signo()) {
 		return
 	}
 	host := 0

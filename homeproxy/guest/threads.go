@@ -26,6 +26,7 @@ type thread struct {
 
 	stand    stand // its place in the last copy
 	copies   int   // how many copies its present call has asked for
+	needs    bool  // its call has asked for a copy, and has not been sent again
 	touching bool  // its access to anchored memory waits for a copy
 
 	sentTo    sentTo     // signals that other threads have just sent

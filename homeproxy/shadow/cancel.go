@@ -1,6 +1,7 @@
 package shadow
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/migrator/freeze"
@@ -30,6 +32,7 @@ var errUncut = errors.New("the thread does not reach its system call")
 // Cancel ignores a call that has not arrived. The host repeats Call and Cancel after a new
 // connection, and if no answer comes. An answer from here could be taken for that of an execve.
 func (s *Shadow) Cancel(tid id.HomePID, seq id.Seq) error {
+	s.letBegin(tid, seq)
 	for mine := (*job)(nil); ; time.Sleep(time.Second) {
 		s.mu.Lock()
 		sl := s.slots[tid]
@@ -52,6 +55,28 @@ func (s *Shadow) Cancel(tid id.HomePID, seq id.Seq) error {
 		}
 		mine = j
 	}
+}
+
+// beginTime is how long Cancel waits for a call that has waited for a copy.
+const beginTime = time.Second
+
+// letBegin waits until such a call sleeps in the kernel, or has ended. Otherwise each copy could cancel it
+// again, and the signal that came during its copy would not interrupt it.
+func (s *Shadow) letBegin(tid id.HomePID, seq id.Seq) {
+	ctx, cancel := context.WithTimeout(context.Background(), beginTime)
+	defer cancel()
+	_ = s.await(ctx, func() bool {
+		sl := s.slots[tid]
+		if sl == nil || s.guard == nil || s.guard.taking || s.stopped {
+			return true
+		}
+		j := sl.jobFor(seq)
+		if j == nil || !j.call().begins {
+			return true
+		}
+		st, err := procfs.Default.TaskStat(s.PID, int(tid))
+		return err != nil || j == sl.job && j.next == nil && len(j.pre) == 0 && atomic.LoadUint32(&sl.State) == stub.SlotRunning && st.State != 'R'
+	})
 }
 
 // withdrawLocked answers call seq with ERESTARTNOINTR if the stub has not got it yet. That needs no

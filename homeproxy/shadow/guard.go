@@ -100,6 +100,7 @@ func (s *Shadow) submit(sl *slot, j *job, req homeproxy.Request, proceed func())
 		proceed()
 		return
 	}
+	j.begins = req.Copy != 0
 	j.decide = func() bool { return s.admitLocked(sl, j, req, proceed) }
 	s.push(sl, j)
 }

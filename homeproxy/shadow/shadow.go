@@ -174,6 +174,7 @@ type job struct {
 	first    id.Seq              // serial number of the request that contained this call
 	rest     []homeproxy.Request // the remaining writes of that request
 
+	begins  bool        // Cancel lets the call begin first: it has waited for a copy
 	earlier bool        // the job stands for an unknown call that an earlier agent has begun
 	decide  func() bool // if set, it replaces the start of the job; false: the job goes on waiting
 	decided bool        // the job must begin ahead of the queue

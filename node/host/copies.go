@@ -139,6 +139,8 @@ func (k *copier) run() {
 	period := migrator.Period{Every: t.h.CopyEvery, Bytes: size, Cost: time.Duration(size/mem.PageSize) * (faultCost + pageCost)}
 	last, active := time.Now(), time.Now()
 	var cpu time.Duration
+	var strain migrator.Strain
+	ended := last
 	for k.on.Load() {
 		look := t.h.Tick.After(time.Second)
 		if k.held.Load() != nil || period.Every > 0 {
@@ -175,7 +177,10 @@ func (k *copier) run() {
 			continue
 		}
 		cpu, _ = kern.UsedTime(t.Guest.PID) // the calls that a copy injects are not work
-		last, active = began, began
+		if forced && strain.Add(began.Sub(ended), time.Since(began)) {
+			t.Guest.Copies.GoHome("calls that need a copy too often")
+		}
+		last, active, ended = began, began, time.Now()
 	}
 }
 
