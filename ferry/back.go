@@ -317,11 +317,7 @@ func (m *homeward) hold(t *backMember) (err error) {
 // Capture implements snapshot.Subject.
 func (t *backMember) Capture() (img image.Process, err error) {
 	m, p := t.m, t.p
-	_, vvar, err := freeze.Areas(p)
-	if err != nil {
-		return img, err
-	}
-	if err := errors.Join(thaw.Rewind(p, vvar), thaw.Refault(p)); err != nil {
+	if err := errors.Join(thaw.Rewind(p), thaw.Refault(p)); err != nil {
 		return img, err
 	}
 	tids := map[int]id.HomePID{}

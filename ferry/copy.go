@@ -53,7 +53,7 @@ func NewTracker(env *Env, pid int) (*Tracker, error) {
 	}
 	src.Stale = true
 	// The numbers must differ from those of an earlier agent.
-	return &Tracker{reader: reader, pages: src, number: uint64(time.Now().UnixMicro())}, nil
+	return &Tracker{reader: reader, pages: src, view: snapshot.Adviser{Often: true}, number: uint64(time.Now().UnixMicro())}, nil
 }
 
 // Close ends the tracking.

@@ -73,13 +73,9 @@ func Capture(p *tracer.Process, tidOf func(int) id.HomePID, restarted func(tid i
 	if l == nil {
 		return m, fmt.Errorf("the first thread of process %d has ended: it cannot move", p.PID)
 	}
-	var err error
-	if m.Areas, m.VDSO, err = Areas(p); err != nil {
-		return m, err
-	}
 	maps, err := procfs.Default.Read(p.PID, "maps")
-	if err != nil {
-		return m, fmt.Errorf("%w (%v)", tracer.ErrGone, err)
+	if m.Areas, m.VDSO = image.ParseMaps(maps, p.Region.Range()); len(m.Areas) == 0 {
+		return m, fmt.Errorf("%w (its memory is gone: %v)", tracer.ErrGone, err)
 	}
 	m.Guards = image.StandInGuards(maps)
 	m.PID = tidOf(l.TID)

@@ -5,13 +5,21 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"mosix/internal/image"
 	"mosix/internal/mem"
 )
 
 // Adviser caches the flags that a process has set on its areas with madvise and mlock.
-type Adviser struct{ known []image.Area }
+type Adviser struct {
+	// Often says that the process is stopped again and again, for copies.
+	Often bool
+
+	known []image.Area
+	at    time.Time     // when known was read
+	took  time.Duration // how long that has taken
+}
 
 // Limits below which /proc/PID/smaps can be read quickly: resident pages, and bytes of page tables.
 // Reading smaps takes about 10 ms per GiB in small pages. It also takes a few ms per MiB of page
@@ -27,9 +35,11 @@ const (
 // the areas from smaps instead of as. Otherwise an area that is missing in smaps would have no
 // advice, and the target would map it with MAP_NORESERVE.
 func (v *Adviser) Advise(as []image.Area, pid int, exclude mem.Range, held, home bool) []image.Area {
-	if !held || v.known == nil || quickSmaps(pid) {
+	if !held || v.known == nil || v.isStale(as, pid) {
+		t0 := time.Now()
 		if b, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", pid)); err == nil {
 			v.known, _ = image.ParseMaps(b, exclude)
+			v.at, v.took = t0, time.Since(t0)
 			if !home {
 				image.AtHome(v.known)
 			}
@@ -40,6 +50,17 @@ func (v *Adviser) Advise(as []image.Area, pid int, exclude mem.Range, held, home
 	}
 	image.Advise(as, v.known)
 	return as
+}
+
+// isStale reports whether smaps must be read again for the stopped process pid, whose areas are as.
+// Between two copies with the same areas, it is read only so often that this takes 2 % of the time.
+func (v *Adviser) isStale(as []image.Area, pid int) bool {
+	const share = 50
+	same := func(a, b image.Area) bool { return a.Range == b.Range && a.Prot == b.Prot && a.Object == b.Object }
+	if v.Often && time.Since(v.at) > share*v.took {
+		return true
+	}
+	return !(v.Often && slices.EqualFunc(as, v.known, same)) && quickSmaps(pid)
 }
 
 // quickSmaps reports whether /proc/PID/smaps of a process can be read fast.

@@ -102,10 +102,7 @@ func clockEntries(p *tracer.Process, vdso foundVDSO) (out []clockEntry, others [
 // Rewind restarts every stopped thread that is in the region's clock code, because that code does
 // not exist at home. The thread returns to the start of the vDSO function, with its original
 // arguments. Rewind also corrects signal frames that would return into that code.
-func Rewind(p *tracer.Process, vdso mem.Addr) error {
-	if vdso == 0 {
-		return nil
-	}
+func Rewind(p *tracer.Process) error {
 	v, err := vdsoOf(p)
 	if errors.Is(err, errNoVDSO) {
 		return nil // the process has unmapped its vDSO, so there is nothing to rewind
