@@ -252,6 +252,10 @@ func (t *Tenant) Yield(ctx context.Context, cause string) error {
 		return t.yieldWhole(cause)
 	}
 	t.Guest.Copies.Abandon()
-	t.Guest.AwaitEnd(time.Second)
+	select {
+	case <-t.done: // home has heard of its end
+	case <-time.After(time.Second):
+		t.forget() // home takes over after a silence too
+	}
 	return nil
 }

@@ -66,6 +66,21 @@ func TestOwnerReturns(t *testing.T) {
 	}
 }
 
+// TestOwnerReturnsWithoutHome: a protected guest whose home does not answer is gone after one attempt.
+func TestOwnerReturnsWithoutHome(t *testing.T) {
+	t.Parallel()
+	c := cluster.Start(t, lab.Options{Name: "homeless", Protect: "on"})
+	send(t, c, "n1", sleeper(t, c, "n1"), "n2")
+	if err := c.Link("n1", "n2", true); err != nil {
+		t.Fatal(err)
+	}
+	asRoot(t, c, "n2", "mosixctl owner here")
+	until(t, c, time.Minute, "the guest has gone", func() bool { return strings.Contains(asRoot(t, c, "n2", "mosixctl events"), "1 guests went") })
+	if out := asRoot(t, c, "n2", "mosixctl ps -q"); out != "" {
+		t.Errorf("n2 still lists %s", out)
+	}
+}
+
 // TestStopWithoutHomecoming: an agent that stops leaves no protected guest behind, even if its moves fail.
 func TestStopWithoutHomecoming(t *testing.T) {
 	t.Parallel()
