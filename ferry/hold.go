@@ -98,7 +98,7 @@ func (m *outward) plant(t *outMember) error {
 	if err != nil {
 		return err
 	}
-	slots := len(tids) + 64 // spare slots for threads that the process creates while it is away
+	slots := len(tids) + 64 // for held writes, and for threads that the process creates while it is away
 	if err := p.Plant(l, freeze.FreeBase(as, slots), slots); errors.Is(err, kern.EACCES) {
 		return refused(eligible.WriteExec, "It may not make memory executable (prctl PR_SET_MDWE, systemd's MemoryDenyWriteExecute), which mosix needs for its own code in the process; start it without.", err.Error())
 	} else if errors.Is(err, kern.EMFILE) || errors.Is(err, kern.ENOMEM) {
