@@ -1,10 +1,12 @@
 package shadow
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -21,6 +23,7 @@ type descriptors struct {
 	s     *Shadow
 	alone map[int32]bool       // the answers of Alone
 	reads map[ledger.File]bool // whether the process has the reading end of a pipe
+	locks map[uint64]bool      // the inodes on which the process has POSIX locks; nil: not known
 }
 
 func (ds *descriptors) path(fd int32) string { return fmt.Sprintf("/proc/%d/fd/%d", ds.s.PID, fd) }
@@ -48,11 +51,25 @@ func typeOf(mode, major, minor uint32) ledger.Type {
 	return ledger.Other
 }
 
-// typeOfStat is typeOf for a struct stat.
-func typeOfStat(b []byte) ledger.Type {
-	const modeOff, deviceOff = 24, 40
-	d := binary.LittleEndian.Uint32(b[deviceOff:])
-	return typeOf(binary.LittleEndian.Uint32(b[modeOff:]), d>>8&0xfff, d&0xff|d>>12&0xfff00)
+// typeOfStat returns the type of a file that the process is about to open, from its struct stat. To
+// undo the open of a file would release the process's POSIX locks on it.
+func (ds *descriptors) typeOfStat(b []byte) ledger.Type {
+	const inodeOff, modeOff, deviceOff = 8, 24, 40
+	if ds.locks == nil {
+		ds.locks = map[uint64]bool{}
+		fds, _ := procfs.Default.FDNumbers(ds.s.PID) // empty if the process has ended
+		for _, fd := range fds {
+			if info, _ := procfs.Default.Read(ds.s.PID, "fdinfo", strconv.Itoa(fd)); bytes.Contains(info, []byte(" POSIX ")) {
+				ds.locks[fileAt(ds.path(int32(fd))).inode] = true
+			}
+		}
+	}
+	le := binary.LittleEndian
+	if ds.locks[le.Uint64(b[inodeOff:])] {
+		return ledger.Other
+	}
+	d := le.Uint32(b[deviceOff:])
+	return typeOf(le.Uint32(b[modeOff:]), d>>8&0xfff, d&0xff|d>>12&0xfff00)
 }
 
 // Describe implements ledger.Process.
@@ -110,6 +127,7 @@ func (ds *descriptors) forget(r homeproxy.Request) {
 	}
 	if !homeproxy.Lookup(r.Nr).MovesData() && homeproxy.ReachOf(r) != homeproxy.ReachesWait {
 		clear(ds.reads)
+		ds.locks = nil
 	}
 }
 

@@ -184,7 +184,7 @@ func (s *Shadow) probeLocked(sl *slot, j *job, c ledger.Call, proceed func()) {
 	s.start(sl, &job{own: true, next: j, plan: plan, then: func(ret int64) {
 		t := ledger.Closed
 		if ret == 0 {
-			t = typeOfStat(s.Region.SlotData(sl.i))
+			t = s.guard.files.typeOfStat(s.Region.SlotData(sl.i))
 		} else if ret == -int64(kern.EINTR) || abi.IsRestart(ret) {
 			t = ledger.Other
 		}

@@ -50,18 +50,19 @@ type away struct {
 	handling sync.Mutex
 
 	mu        sync.Mutex
-	sh        *shadow.Shadow   // the shadow; replaced when a homecoming fails
-	family    *image.Family    // last image; replaced with sh, while r.trip is held
-	conn      *toHost          // connection to the host; nil: not connected
-	seen      int              // counts calls of attach since the last image arrived
-	heard     time.Time        // when the last frame about the guest came
-	asked     time.Time        // when a signal that may end the process was sent, if that was after heard
-	unknown   bool             // the host says that it does not have the guest
-	within    time.Time        // end of the short lease; renewed at each attach
-	homing    chan struct{}    // non-nil from the last image to the end of a homecoming
-	claimed   bool             // home has decided that the guest may no longer run
-	fallen    bool             // claimed was set for the whole family: its leases had expired
-	cpu       time.Duration    // total CPU time, as the host reports it
+	sh        *shadow.Shadow // the shadow; replaced when a homecoming fails
+	family    *image.Family  // last image; replaced with sh, while r.trip is held
+	conn      *toHost        // connection to the host; nil: not connected
+	seen      int            // counts calls of attach since the last image arrived
+	heard     time.Time      // when the last frame about the guest came
+	asked     time.Time      // when a signal that may end the process was sent, if that was after heard
+	unknown   bool           // the host says that it does not have the guest
+	within    time.Time      // end of the short lease; renewed at each attach
+	homing    chan struct{}  // non-nil from the last image to the end of a homecoming
+	claimed   bool           // home has decided that the guest may no longer run
+	fallen    bool           // claimed was set for the whole family: its leases had expired
+	cpu       time.Duration  // total CPU time, as the host reports it
+	pace      pace
 	traffic   wire.TrafficBody // the guest's traffic with home, as the host reports it
 	failure   error            // why the last homecoming has failed
 	failures  int              // number of failed homecomings

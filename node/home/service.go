@@ -344,6 +344,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 			return err
 		}
 		a.mu.Lock()
+		a.pace.note(time.Duration(b.CPU))
 		a.cpu = time.Duration(b.CPU)
 		a.mu.Unlock()
 		a.signals.after(b.Heard)

@@ -69,7 +69,7 @@ func (a *away) tryTakeOver(why string) bool {
 		return false
 	}
 	a.doomed.CompareAndSwap(nil, &why)
-	conn, heard := a.conn, a.heard
+	conn, repeated := a.conn, a.pace.work(a.heard.Sub(a.copies.describe().At))
 	a.claimed, a.conn = true, nil
 	a.mu.Unlock()
 	if conn != nil {
@@ -80,7 +80,7 @@ func (a *away) tryTakeOver(why string) bool {
 	f, t, err := a.takeOver()
 	switch {
 	case f != nil:
-		a.tookOver(f, t, why, max(heard.Sub(a.copies.describe().At), 0), time.Since(t0), err)
+		a.tookOver(f, t, why, repeated, time.Since(t0), err)
 	case !IsAlive(a.r.id):
 		a.h.markEnded(a)
 	case a.h.Context.Err() == nil && !errors.Is(err, errExits):
@@ -145,6 +145,27 @@ func (a *away) tookOver(f *image.Family, t *ledger.Takeover, why string, repeate
 	m := api.Move{PID: r.id.PID, Home: h.Node, From: a.where, To: h.Node, Cause: api.CauseTakeover, Reason: why, Epoch: a.epoch + 1, Result: api.ResultMoved,
 		FreezeMS: api.Milliseconds(took), TotalMS: api.Milliseconds(took), RepeatedSeconds: repeated.Seconds()}
 	a.arrived(m, &f.Members[0], ferry.Stats{Freeze: took, Total: took})
+}
+
+// pace estimates how much of its time a guest computes, from the reports of its host.
+type pace struct {
+	at   time.Time
+	cpu  time.Duration
+	idle float64 // share of the time between the last two reports
+}
+
+func (p *pace) note(cpu time.Duration) {
+	if span := time.Since(p.at); span > time.Second {
+		if !p.at.IsZero() {
+			p.idle = 1 - min(max((cpu-p.cpu).Seconds()/span.Seconds(), 0), 1)
+		}
+		p.at, p.cpu = time.Now(), cpu
+	}
+}
+
+// work returns for how long the guest computes during the time d.
+func (p *pace) work(d time.Duration) time.Duration {
+	return time.Duration(float64(max(d, 0)) * (1 - p.idle))
 }
 
 // recorder is the shadow.Output during a takeover. The shadow records the signals to which it gives

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -23,6 +24,7 @@ type copier struct {
 	wake    chan struct{}
 	answers chan wire.CopiedBody
 	held    atomic.Pointer[time.Time] // since when output waits at home, or nil
+	began   atomic.Pointer[time.Time] // when the copy under way began, or nil
 
 	busy    sync.Mutex // held during a copy or a homecoming
 	tracker *ferry.Tracker
@@ -77,7 +79,7 @@ func (k *copier) ring() {
 // holds notes that output waits at home.
 func (k *copier) holds() {
 	now := time.Now()
-	k.held.CompareAndSwap(nil, &now)
+	k.held.CompareAndSwap(nil, cmp.Or(k.began.Load(), &now)) // during a copy, home says so only at its end
 	k.ring()
 }
 
@@ -204,7 +206,10 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 			return err
 		}
 	}
-	held := k.held.Swap(nil)
+	began := time.Now()
+	held := cmp.Or(k.held.Swap(nil), &began)
+	k.began.Store(&began)
+	defer k.began.Store(nil)
 	c, err := k.tracker.Copy(ctx, t.h.Env, s, g)
 	var b wire.CopiedBody
 	for err == nil && b.Number != c.Number {
@@ -218,9 +223,7 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 		err = errors.New("home has dropped the copy")
 	}
 	if k.tracker.Settle(err == nil); err != nil {
-		if held != nil {
-			k.held.Store(held)
-		}
+		k.held.Store(held) // home asks no more after a cut
 		g.Copies.Done(0, c.Stop, c.Bytes)
 		return err
 	}
