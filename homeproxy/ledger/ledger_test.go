@@ -337,3 +337,14 @@ type unreadable struct{}
 
 func (unreadable) ReadMemory(mem.Addr, []byte) (int, error)  { return 0, homeproxy.ErrMalformed }
 func (unreadable) WriteMemory(mem.Addr, []byte) (int, error) { return 0, homeproxy.ErrMalformed }
+
+func TestNoMmapOvertakesHeldMunmap(t *testing.T) {
+	h := &home{Ledger: New(false), w: newWorld()}
+	mmap := Call{Request: homeproxy.Request{Nr: abi.SysMmap}}
+	if !h.call(homeproxy.Request{Nr: abi.SysMunmap}) || !h.Disturbs(mmap) {
+		t.Error("an mmap may pass a munmap that would remove its mapping")
+	}
+	if h.commit(h.takeCut()); h.Disturbs(mmap) {
+		t.Error("an mmap still waits after the munmap")
+	}
+}
