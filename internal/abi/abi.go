@@ -168,6 +168,9 @@ func (s *Siginfo) ReadyFD() (fd int, ok bool) {
 	return int(int32(binary.LittleEndian.Uint32(s[24:]))), s.Code() >= pollIn && s.Code() <= pollHup
 }
 
+// Sender is si_pid. It is valid if Code is SIQueue.
+func (s *Siginfo) Sender() int { return int(int32(binary.LittleEndian.Uint32(s[16:]))) }
+
 // TimerID is the ID of the POSIX timer. It is valid if Code is SITimer.
 func (s *Siginfo) TimerID() int { return int(int32(binary.LittleEndian.Uint32(s[16:]))) }
 

@@ -14,7 +14,8 @@ import (
 // whole process. The thread has received that signal. The siginfo shows the answer only for tgkill.
 // For POSIX timers and descriptors, Directed asks the kernel. The kernel has no answer for a queued
 // signal (SI_QUEUE). Such a signal counts as directed if the first thread would have received a
-// signal for the whole process.
+// signal for the whole process. It does not if another process has sent it and the thread blocks it
+// in the guest: it could then wait for ever, and sigqueue(3) cannot name a thread.
 func Directed(pid, tid int, g *region.Region, si *abi.Siginfo) bool {
 	fd, ready := si.ReadyFD()
 	switch code := si.Code(); {
@@ -25,7 +26,11 @@ func Directed(pid, tid int, g *region.Region, si *abi.Siginfo) bool {
 	case ready:
 		return ownedByThread(pid, fd)
 	case code == abi.SIQueue && tid != pid:
-		return passedBy(pid, tid, g, abi.SigBit(si.Signo()))
+		bit := abi.SigBit(si.Signo())
+		if si.Sender() != pid && slotOf(g, tid, func(s *stub.Slot) bool { return s.Mask&bit != 0 }) {
+			return false
+		}
+		return passedBy(pid, tid, g, bit)
 	}
 	return false
 }
