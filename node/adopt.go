@@ -96,6 +96,7 @@ func (n *Node) adopt() error {
 	for _, b := range newborns {
 		n.home.AdoptNewborn(b)
 	}
+	n.host.SweepCgroups()
 	return nil
 }
 
