@@ -59,6 +59,11 @@ func checks() []check {
 		{20, "every bench has all figures, and its programs get the right data", benches},
 		{21, "random scripts get the same results moved and unmoved", judge},
 		{22, "on a slow link, the owner has processors and memory back at once", ownerGetsAll},
+		{23, "jobs survive 500 kills and cuts of their host", randomKills},
+		{24, "deaths at every step of a copy and of a takeover", copyCrashes},
+		{25, "real software gives the same results after its host is killed", softwareSurvives},
+		{26, "a large guest runs at home 10 s after a power cut", recovery},
+		{27, "held output breaks no everyday use of a large guest", habits},
 	}
 }
 
@@ -66,7 +71,7 @@ func checks() []check {
 type bench struct {
 	ctx      context.Context
 	full     bool           // full sizes and time limits; otherwise small sizes without time limits
-	match    *regexp.Regexp // runs only those crashes of check 5, programs of check 12 and kinds of check 14 whose name matches; nil: all
+	match    *regexp.Regexp // runs only the crashes, programs, kinds and habits whose name matches; nil: all
 	policy   string         // balancing policy of the agents in check 7; empty: their default
 	programs *workloads.Programs
 	progress func(format string, args ...any)
@@ -126,7 +131,7 @@ func tail(s string, lines int) string {
 func main() {
 	only := flag.String("only", "", "numbers of the checks to run, such as 4,6")
 	quick := flag.Bool("quick", false, "small sizes, no time limits")
-	match := flag.String("match", "", "run only those crashes of check 5, programs of check 12 and kinds of check 14 whose name matches this regular expression, such as \"out, source-after-park: the link is cut\"")
+	match := flag.String("match", "", "run only those crashes (checks 5, 24), programs (12, 25), kinds (14) and habits (27) whose name matches this regular expression, such as \"out, source-after-park: the link is cut\"")
 	policy := flag.String("policy", "", "balancing policy of the agents in check 7 (default: that of the agents)")
 	flag.Parse()
 	if err := run(*only, *quick, *match, *policy); err != nil {

@@ -1,0 +1,137 @@
+package survive
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+
+	"mosix/internal/config"
+	"mosix/internal/feature"
+	"mosix/lab"
+	"mosix/test/cluster"
+)
+
+func TestMain(m *testing.M) {
+	code := m.Run()
+	cluster.RemovePrograms()
+	os.Exit(code)
+}
+
+// need checks for root, a C compiler and further programs. The tests mostly wait, so they run in parallel.
+func need(t *testing.T, programs ...string) {
+	t.Helper()
+	feature.Need(t, feature.Root)
+	for _, p := range append(programs, "cc") {
+		_, err := exec.LookPath(p)
+		feature.Unless(t, err)
+	}
+	t.Parallel()
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestCrashes(t *testing.T) {
+	need(t)
+	list := Crashes(Guest, HomeAgent)
+	if len(list) == 0 {
+		t.Fatal("there is no fault point of a copy or a takeover")
+	}
+	began := time.Now()
+	must(t, RunCrashes(t.Context(), config.ProtectOn, list, func(c Crash, err error) {
+		t.Logf("%v: %.1f s", c, time.Since(began).Seconds())
+		if began = time.Now(); err != nil {
+			t.Errorf("%v: %v", c, err)
+		}
+	}))
+}
+
+func TestKills(t *testing.T) {
+	for protect, last := range map[config.Protect]Blow{config.ProtectOn: Cut, config.ProtectStrict: Power} {
+		t.Run(string(protect), func(t *testing.T) {
+			need(t)
+			count, err := Kills{Protect: protect, Jobs: 4, Blows: []Blow{Kill, Kill, last}, Seed: 1}.Run(t.Context())
+			must(t, err)
+			if count[Kill] == 0 || count[last] == 0 {
+				t.Errorf("takeovers: %v", count)
+			}
+		})
+	}
+}
+
+func TestWithoutOutbox(t *testing.T) {
+	need(t)
+	must(t, WithoutOutbox())
+}
+
+func TestTerminal(t *testing.T) {
+	for _, protect := range []config.Protect{config.ProtectOn, config.ProtectStrict} {
+		t.Run(string(protect), func(t *testing.T) {
+			need(t)
+			must(t, Terminal(protect))
+		})
+	}
+}
+
+func TestPool(t *testing.T) {
+	need(t, Python)
+	must(t, Pool(t.Context(), Kill, Power))
+}
+
+// TestUnprotected: the job passes at home and on a host, and its check notices a loss.
+func TestUnprotected(t *testing.T) {
+	need(t)
+	s, err := Up(lab.Options{Name: "unprotected", Protect: string(config.ProtectOff)})
+	must(t, err)
+	defer func() { must(t, s.Down()) }()
+	mixes := []Mix{Full().With(Mix{"child": 20})}
+	must(t, s.withJobs(Watch{Strict: true}, mixes, func(js []*Job) error {
+		return errors.Join(js[0].advance(50), js[0].send("n2"), js[0].advance(50))
+	}))
+	if err := s.withJobs(Watch{}, []Mix{Quiet()}, func(js []*Job) error { return s.killPrinting(js[0]) }); !errors.Is(err, ErrLost) {
+		t.Errorf("an unprotected guest was killed: %v", err)
+	}
+}
+
+func TestLedger(t *testing.T) {
+	// history returns three lines. Two histories have only their first line in common.
+	history := func(random uint64) (lines []string) {
+		var hash uint64
+		for step := range uint64(3) {
+			hash = mix(mix(mix(mix(hash, step), 0), random*step), 0)
+			lines = append(lines, fmt.Sprint(step, step, 0, random*step, 0, hash))
+		}
+		return lines
+	}
+	a, b, notice := history(1), history(2), "mosix: a notice"
+	for name, c := range map[string]struct {
+		mayRepeat, ok bool
+		lines         []string
+	}{
+		"whole":              {false, true, []string{a[0], a[1], a[2], "end 3"}},
+		"lost":               {false, false, []string{a[0], a[2]}},
+		"lost last line":     {false, false, []string{a[0], a[1], "end 3"}},
+		"spliced":            {false, false, []string{a[0], a[1], b[2]}},
+		"notice":             {false, false, []string{a[0], notice}},
+		"repeated":           {true, true, []string{a[0], a[1], notice, b[1], b[2], "end 3"}},
+		"repeated silently":  {true, false, []string{a[0], a[1], b[1]}},
+		"lost after notice":  {true, false, []string{a[0], notice, a[2]}},
+		"repeated too often": {true, false, []string{a[0], a[1], notice, b[1], b[1]}},
+	} {
+		l := ledger{mayRepeat: c.mayRepeat}
+		var err error
+		for _, line := range c.lines {
+			err = errors.Join(err, l.add(line))
+		}
+		if (err == nil) != c.ok {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
