@@ -23,7 +23,7 @@ export RAPID_SEED ?= 1
 KERNEL_DIRS  := internal/feature internal/kern internal/boost internal/stub internal/region internal/tracer internal/keeper \
                 migrator/pages migrator/snapshot migrator/freeze migrator/thaw lab
 # The longest comes first, so that the others run beside it.
-CLUSTER_DIRS := test/workloads test/accept test/conformance test/judge test/usage test/outage test/cluster test/vm
+CLUSTER_DIRS := test/workloads test/accept test/conformance test/judge test/chaos test/usage test/outage test/survive test/cluster test/vm
 
 # These packages start no goroutines (floors_test.go checks it), so the race detector would only
 # slow them down.
@@ -57,7 +57,7 @@ define gotest
 	CGO_ENABLED=$(if $(findstring -race,$(2)),1,0) $(GO) test -json $(2) $(3) | $(TESTSUM) -name $(1) -save $(RESULTS)/$(1).json
 endef
 
-.PHONY: help build demo check test test-unit test-pure test-race test-kernel test-cluster test-agents lint fuzz bench bench-harm bench-usage bench-parallel accept balance-report install uninstall package screenshots clean go
+.PHONY: help build demo check test test-unit test-pure test-race test-kernel test-cluster test-agents lint fuzz bench bench-harm bench-usage bench-parallel bench-protect chaos accept balance-report install uninstall package screenshots clean go
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
@@ -122,6 +122,16 @@ bench-usage: go ## measure the live page, and the queue beside GNU parallel (nee
 
 bench-parallel: go ## measure pools of Python, guests beside busy programs and, with ARGS="-source DIR", a build beside distcc (needs root)
 	$(GO) test -count=1 -timeout 3h -run '^$$' -bench 'Pool|Fair|Build' -benchtime 1x ./test/usage $(ARGS)
+
+bench-protect: go ## measure what protection costs programs, pools, a link and, with ARGS="-source DIR", a build (needs root; takes 10 minutes)
+	@mkdir -p $(BIN)
+	$(GO) build -o $(BIN)/price ./test/survive/price
+	$(BIN)/price $(ARGS)
+
+chaos: go ## run 50 programs on five nodes that keep failing (needs root and a C compiler; takes 30 minutes, or ARGS="-duration 5m -seed 7")
+	@mkdir -p $(BIN)
+	$(GO) build -o $(BIN)/chaos ./test/chaos
+	$(BIN)/chaos $(ARGS)
 
 demo: build ## three nodes on this machine, nine programs that spread by themselves (needs root)
 	@if [ "$$(id -u)" != 0 ]; then echo "The demo makes namespaces and cgroups and needs root. It is built; now run: sudo $(BIN)/mosixctl demo"; exit 1; fi
