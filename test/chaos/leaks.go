@@ -32,6 +32,7 @@ type item struct {
 var kept = map[string]int{
 	"socket":             2 * (len(nodes) - 1), // connections to the other nodes
 	"anon_inode:inotify": 1,
+	"loadavg":            1,
 	"members":            1,
 	"programs.json":      1,
 }
