@@ -3,12 +3,13 @@ package ferry
 import (
 	"context"
 	"errors"
-	"fmt"
+	"slices"
 	"time"
 
 	"mosix/homeproxy/guest"
 	"mosix/internal/fault"
 	"mosix/internal/image"
+	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/squeeze"
 	"mosix/internal/tracer"
@@ -37,7 +38,9 @@ type Tracker struct {
 	view   snapshot.Adviser
 	codecs *squeeze.Chooser
 	number uint64 // of the last copy
-	tried  bool   // the guest was asked for a userfaultfd
+	last   uint64 // bytes of memory in the last copy that no call has forced
+	huge   bool
+	tried  bool // the guest was asked for a userfaultfd
 }
 
 // NewTracker returns a Tracker for which home lacks all pages of the guest pid.
@@ -75,8 +78,17 @@ func (k *Tracker) seed(t *tracer.Thread, as []image.Area) error {
 	if k.track(t); k.pages.Uffd == nil {
 		return nil
 	}
-	return snapshot.Seed(k.pages, as)
+	err := snapshot.Seed(k.pages, as)
+	k.last = k.pages.Size()
+	k.huge = slices.ContainsFunc(as, func(a image.Area) bool { return pages.IsHuge(a) && min(a.Len(), k.last) >= largeArea })
+	return err
 }
+
+// largeArea is the size from which huge pages make a program faster, in bytes.
+const largeArea = 64 << 20
+
+// HasHugePages reports whether the guest has arrived with many huge pages. They are split until its first copy.
+func (k *Tracker) HasHugePages() bool { return k.huge }
 
 // Settle says whether home has taken the last copy.
 func (k *Tracker) Settle(taken bool) {
@@ -110,9 +122,9 @@ const (
 	readRate = 1 << 30
 )
 
-// Copy sends a copy of g over s, the connection for its calls. The caller must then wait for home's
-// answer, and call Settle, also after an error.
-func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest) (c Copied, err error) {
+// Copy sends a copy of g over s, the connection for its calls. forced says that a call waits for it. The
+// caller must then wait for home's answer, and call Settle, also after an error.
+func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest, forced bool) (c Copied, err error) {
 	if k.codecs == nil {
 		k.codecs = squeeze.NewChooser(env.LinkTo(g.Process.Home).Bandwidth)
 	}
@@ -126,6 +138,11 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest)
 	if err := k.precopy(m, out); err != nil {
 		return c, err
 	}
+	defer out.release()
+	if !forced {
+		out.reserve(k.last)
+	}
+	var split []mem.Range
 	c.Cut = time.Now()
 	err = tracer.Run(func() error {
 		sent, err := k.cut(m, out, c.Number)
@@ -141,6 +158,11 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest)
 			t.p.AwaitEnd()
 			return err
 		}
+		if forced || err != nil {
+			k.pages.SpareNone()
+		} else {
+			split = k.pages.Spare()
+		}
 		number := c.Number
 		if t.plainTracer(); err != nil {
 			number = 0
@@ -150,7 +172,12 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest)
 	if c.Stop = time.Since(c.Cut); err == nil {
 		err = errors.Join(atCopyResume.Hit(), out.flush(), atCopySent.Hit())
 	}
-	c.Memory, c.Bytes = out.memory, out.bytes
+	if c.Memory, c.Bytes = out.memory, out.bytes; !forced {
+		k.last = c.Memory
+	}
+	for _, r := range split {
+		kern.Collapse(k.reader.Pidfd, r)
+	}
 	env.Log.Debug("copy sent; time of each phase", append([]any{"process", g.Process, "bytes", c.Memory, "stop", c.Stop, "err", err}, m.took.took...)...)
 	return c, err
 }
@@ -195,6 +222,9 @@ func (k *Tracker) cut(m *homeward, out *copySink, number uint64) (sent bool, err
 			return false, err
 		}
 	}
+	if !out.direct {
+		out.reserve(b.Bytes)
+	}
 	if err := b.Send(out); err != nil {
 		return false, err
 	}
@@ -205,76 +235,4 @@ func (k *Tracker) cut(m *homeward, out *copySink, number uint64) (sent bool, err
 	err = out.flush()
 	m.took.mark("send")
 	return err == nil, err
-}
-
-// copySink is the snapshot.Sink of a copy. It keeps the frames until flush.
-type copySink struct {
-	ctx           context.Context
-	to            sink // packs the frames
-	frames        []wire.Frame
-	direct        bool // pages are written at once
-	memory, bytes uint64
-}
-
-func (o *copySink) add(t wire.Type, payload []byte) {
-	o.frames = append(o.frames, wire.Frame{Type: t, Epoch: o.to.offer.Epoch, Payload: payload})
-}
-
-// Member implements snapshot.Sink.
-func (*copySink) Member(int) error { return nil }
-
-// File implements snapshot.Sink.
-func (*copySink) File(wire.FileBody) error { return errors.New("a copy contains no files") }
-
-// Layout implements snapshot.Sink. The image has the areas.
-func (o *copySink) Layout(b wire.LayoutBody) error {
-	if len(b.Zap) > 0 {
-		o.add(wire.Layout, wire.Encode(wire.LayoutBody{Zap: b.Zap}))
-	}
-	return nil
-}
-
-// Space implements snapshot.Sink.
-func (*copySink) Space(n int) []byte { return Buffer(n) }
-
-// Pages implements snapshot.Sink.
-func (o *copySink) Pages(frame []byte) error {
-	o.memory += uint64(len(frame)) &^ (mem.PageSize - 1)
-	if o.add(wire.Pages, frame); o.direct {
-		return o.flush()
-	}
-	return nil
-}
-
-// flush writes the frames. Calls of the guest can pass between large ones.
-func (o *copySink) flush() error {
-	var small []wire.Frame
-	for i, f := range o.frames {
-		if o.frames[i].Payload = nil; o.ctx.Err() != nil {
-			return fmt.Errorf("the copy was given up: %w", context.Cause(o.ctx))
-		}
-		if f.Type == wire.Final {
-			if err := atCopyPages.Hit(); err != nil {
-				return err
-			}
-		}
-		large := f.Type == wire.Pages && len(f.Payload) > smallCopy
-		if large {
-			o.to.s.Pace()
-			f = o.to.pack(f.Type, f.Payload)
-		}
-		small, o.bytes = append(small, f), o.bytes+uint64(len(f.Payload))
-		if large || i == len(o.frames)-1 {
-			t0 := time.Now()
-			if err := o.to.s.SendAll(small); err != nil {
-				return err
-			}
-			if small = small[:0]; large {
-				o.to.codecs.Sent(len(f.Payload), time.Since(t0))
-			}
-			Reuse(f.Payload)
-		}
-	}
-	o.frames = o.frames[:0]
-	return nil
 }

@@ -21,6 +21,7 @@ const (
 // Period decides when the next copy of a protected guest is taken, unless a call forces one.
 type Period struct {
 	Every     time.Duration // if not 0, it replaces the budgets
+	Eager     bool          // the guest is slower until its first copy
 	Bandwidth float64       // of the link to home, in bytes per second
 	Guests    int           // number of guests that share home's link
 
@@ -53,6 +54,8 @@ func (p Period) Due(m Moment) bool {
 		return m.Since >= p.Every
 	case m.Holds:
 		return m.Since >= p.Budget()
+	case p.Eager:
+		return m.Since >= p.Budget() && m.Idle < m.Since
 	}
 	return m.Since >= max(usualPeriod, p.Budget()) && m.Idle < m.Since
 }

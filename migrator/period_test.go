@@ -26,6 +26,7 @@ func TestPeriod(t *testing.T) {
 		{"guests share half of the link", crowded, false, 0, 83890 * ms},
 		{"the longest period", huge, false, 0, 5 * time.Minute},
 		{"a guest with slow copies still computes", huge, true, 0, 500 * ms},
+		{"huge pages are joined again early", Period{Bandwidth: gigabit, Cost: 100 * ms, Eager: true}, false, 0, 5 * s},
 		{"copy_every", fixed, false, time.Hour, 50 * ms},
 	} {
 		var got time.Duration

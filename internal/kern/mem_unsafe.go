@@ -138,3 +138,9 @@ func ReadableMemfd(name string, size uint64) (rw, ro *os.File, err error) {
 	}
 	return rw, ro, nil
 }
+
+// Collapse makes huge pages of the memory r of the process behind pidfd, as far as that is possible.
+func Collapse(pidfd *os.File, r mem.Range) {
+	v := unix.RemoteIovec{Base: uintptr(r.Start), Len: int(r.Len())}
+	_, _, _ = unix.Syscall6(unix.SYS_PROCESS_MADVISE, pidfd.Fd(), uintptr(unsafe.Pointer(&v)), 1, unix.MADV_COLLAPSE, 0, 0)
+}

@@ -42,17 +42,19 @@ type Source struct {
 	clean   []mem.Range // ranges whose stale write protection was cleared; ascending
 	pagemap *os.File
 	mem     *os.File
-	areas   []image.Area // areas of the last round, which the target now has
-	sent    []mem.Range  // ranges where the target may have pages from earlier rounds; ascending
-	full    []mem.Range  // ranges that may be non-zero at the target before this round; ascending
-	emptied []mem.Range  // if Stale, ranges whose old memory the target has discarded; ascending
-	unsure  []mem.Range  // ranges that the rounds since Confirm have changed at the target
-	common  []mem.Range  // pages shared copy-on-write with other processes; ascending
-	looked  bool         // true once common has been read
-	zaps    int          // maximum length of Dirty.Zap; see manyZaps
-	guards  []mem.Range  // guard pages that the last Round found; it skipped the areas in unseen
-	known   []mem.Range  // guard pages that the Round before the last one found
-	unseen  []image.Area // areas that the last Round did not search for guard pages
+	areas   []image.Area        // areas of the last round, which the target now has
+	sent    []mem.Range         // ranges where the target may have pages from earlier rounds; ascending
+	full    []mem.Range         // ranges that may be non-zero at the target before this round; ascending
+	emptied []mem.Range         // if Stale, ranges whose old memory the target has discarded; ascending
+	unsure  []mem.Range         // ranges that the rounds since Confirm have changed at the target
+	written []mem.Range         // Dirty.Send of the last round
+	hot     map[mem.Addr]uint32 // the checksum of a sample of each block that Spare has left unprotected
+	common  []mem.Range         // pages shared copy-on-write with other processes; ascending
+	looked  bool                // true once common has been read
+	zaps    int                 // maximum length of Dirty.Zap; see manyZaps
+	guards  []mem.Range         // guard pages that the last Round found; it skipped the areas in unseen
+	known   []mem.Range         // guard pages that the Round before the last one found
+	unseen  []image.Area        // areas that the last Round did not search for guard pages
 	scan    []kern.PageRegion
 	buf     []byte
 }
@@ -172,6 +174,7 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 		}
 	}
 	s.full = mem.Normalize(s.full)
+	s.written = d.Send
 	s.areas, s.sent = areas, mem.Normalize(append(elsewhere, have...))
 	return d, nil
 }

@@ -54,7 +54,8 @@ func (t *Tenant) protect(tracker *ferry.Tracker, first *image.Process) {
 	k.t, k.tracker, k.wake, k.answers = t, tracker, make(chan struct{}, 1), make(chan wire.CopiedBody, 1)
 	k.on.Store(true)
 	t.Guest.Copies.Protect(first, k.ring)
-	t.h.Spawn(k.run)
+	eager := tracker != nil && tracker.HasHugePages()
+	t.h.Spawn(func() { k.run(eager) })
 }
 
 // followHome starts or ends the copies, as home says.
@@ -129,8 +130,8 @@ func (k *copier) closeLocked() {
 	}
 }
 
-// run takes copies until the guest or its protection ends.
-func (k *copier) run() {
+// run takes copies until the guest or its protection ends. eager is migrator.Period.Eager.
+func (k *copier) run(eager bool) {
 	t := k.t
 	defer func() {
 		k.busy.Lock()
@@ -138,7 +139,7 @@ func (k *copier) run() {
 		k.closeLocked()
 	}()
 	size := rss(t.Guest.PID)
-	period := migrator.Period{Every: t.h.CopyEvery, Bytes: size, Cost: time.Duration(size/mem.PageSize) * (faultCost + pageCost)}
+	period := migrator.Period{Every: t.h.CopyEvery, Eager: eager, Bytes: size, Cost: time.Duration(size/mem.PageSize) * (faultCost + pageCost)}
 	last, active := time.Now(), time.Now()
 	var cpu time.Duration
 	var strain migrator.Strain
@@ -210,7 +211,7 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 	held := cmp.Or(k.held.Swap(nil), &began)
 	k.began.Store(&began)
 	defer k.began.Store(nil)
-	c, err := k.tracker.Copy(ctx, t.h.Env, s, g)
+	c, err := k.tracker.Copy(ctx, t.h.Env, s, g, forced)
 	var b wire.CopiedBody
 	for err == nil && b.Number != c.Number {
 		select {
@@ -228,6 +229,7 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 		return err
 	}
 	p.Cost, p.Took, p.Bytes, p.Guests = c.Stop+time.Duration(c.Memory/mem.PageSize)*faultCost, time.Since(c.Cut), c.Bytes, int(b.Guests)
+	p.Eager = p.Eager && forced
 	g.Copies.Done(c.Number, p.Cost, c.Bytes)
 	t.h.Metrics.Copy(c.Bytes, c.Stop, forced)
 	return nil

@@ -1,0 +1,112 @@
+package ferry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/wire"
+)
+
+// copySink is the snapshot.Sink of a copy. It keeps the frames until flush.
+type copySink struct {
+	ctx           context.Context
+	to            sink // packs the frames
+	frames        []wire.Frame
+	direct        bool // pages are written at once
+	memory, bytes uint64
+	space         []byte // holds the pages of a large copy, outside of the heap
+	used          int
+}
+
+func (o *copySink) add(t wire.Type, payload []byte) {
+	o.frames = append(o.frames, wire.Frame{Type: t, Epoch: o.to.offer.Epoch, Payload: payload})
+}
+
+// Member implements snapshot.Sink.
+func (*copySink) Member(int) error { return nil }
+
+// File implements snapshot.Sink.
+func (*copySink) File(wire.FileBody) error { return errors.New("a copy contains no files") }
+
+// Layout implements snapshot.Sink. The image has the areas.
+func (o *copySink) Layout(b wire.LayoutBody) error {
+	if len(b.Zap) > 0 {
+		o.add(wire.Layout, wire.Encode(wire.LayoutBody{Zap: b.Zap}))
+	}
+	return nil
+}
+
+// Space implements snapshot.Sink.
+func (o *copySink) Space(n int) []byte {
+	if o.direct || o.used+n > len(o.space) {
+		return Buffer(n)
+	}
+	o.used += n
+	return o.space[o.used-n : o.used : o.used]
+}
+
+// reserve gets memory for a copy of the given size, unless o has some. The kernel takes longer to provide
+// the pages than the agent takes to fill them. So this is best done while the guest still runs.
+func (o *copySink) reserve(bytes uint64) {
+	const least, headers = 8 << 20, 64 // frames have headers of 1/64 of their size at most
+	if o.space != nil || bytes < least || bytes > mostBuffered {
+		return
+	}
+	o.space, _ = kern.MapAnonymous(int(bytes + bytes/headers)) // without it, Space uses the heap
+	for at := 0; at < len(o.space); at += mem.PageSize {
+		o.space[at] = 1
+	}
+}
+
+// release frees the memory of reserve.
+func (o *copySink) release() {
+	if o.space != nil {
+		_ = kern.Unmap(o.space)
+	}
+}
+
+// Pages implements snapshot.Sink.
+func (o *copySink) Pages(frame []byte) error {
+	o.memory += uint64(len(frame)) &^ (mem.PageSize - 1)
+	if o.add(wire.Pages, frame); o.direct {
+		return o.flush()
+	}
+	return nil
+}
+
+// flush writes the frames. Calls of the guest can pass between large ones.
+func (o *copySink) flush() error {
+	var small []wire.Frame
+	for i, f := range o.frames {
+		if o.frames[i].Payload = nil; o.ctx.Err() != nil {
+			return fmt.Errorf("the copy was given up: %w", context.Cause(o.ctx))
+		}
+		if f.Type == wire.Final {
+			if err := atCopyPages.Hit(); err != nil {
+				return err
+			}
+		}
+		large := f.Type == wire.Pages && len(f.Payload) > smallCopy
+		if large {
+			o.to.s.Pace()
+			f = o.to.pack(f.Type, f.Payload)
+		}
+		small, o.bytes = append(small, f), o.bytes+uint64(len(f.Payload))
+		if large || i == len(o.frames)-1 {
+			t0 := time.Now()
+			if err := o.to.s.SendAll(small); err != nil {
+				return err
+			}
+			if small = small[:0]; large {
+				o.to.codecs.Sent(len(f.Payload), time.Since(t0))
+			}
+			Reuse(f.Payload)
+		}
+	}
+	o.frames = o.frames[:0]
+	return nil
+}
