@@ -172,6 +172,11 @@ test-agents: $(TESTSUM) ## some cluster tests again, with agents that report dat
 	CGO_ENABLED=1 $(GO) build -race -o $(MOSIX_BIN)/ ./cmd/mosixd ./cmd/mosixctl
 	$(call gotest,agents,-count=1 -timeout 20m -run '$(AGENT_TESTS)',./test/workloads)
 
+test-protected: go ## conformance and the judge with protected guests: a copy every 50 ms, then at the default period (needs root)
+	export MOSIX_TEST_PROTECT=on; for every in 50ms 0; do \
+	  MOSIX_TEST_COPY_EVERY=$$every $(GO) test -count=1 -timeout 20m -run 'TestConformance$$|TestJudge' ./test/conformance ./test/judge || exit 1; \
+	done
+
 lint: go ## gofmt, go vet, staticcheck
 	@echo "--- gofmt, vet, staticcheck"
 	@files=$$(gofmt -l $$($(GO) list -f '{{.Dir}}' ./...)); \

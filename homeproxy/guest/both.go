@@ -149,6 +149,7 @@ func (g *Guest) signalLocked(c *call, row *homeproxy.Row, tgid id.HomePID, to ta
 	case to.tid != c.tid && g.Copies.delaysSignalLocked(to, sig) && !g.threads.of(c.tid).needs:
 		return park
 	}
+	g.threads.interrupt(to, sig)
 	tids := []id.HomePID{to.tid}
 	if to.process { // the kernel chooses the thread, and does not say which
 		tids = g.threads.tids()
@@ -157,7 +158,6 @@ func (g *Guest) signalLocked(c *call, row *homeproxy.Row, tgid id.HomePID, to ta
 	// once the signal is pending.
 	for _, tid := range tids {
 		t := g.threads.of(tid)
-		t.stand = stand{}
 		t.sentTo = sentTo{t.sentTo.signals | abi.SigBit(sig), time.Now()}
 		if x := g.calls[tid]; x != nil && x.atHome() {
 			g.watchForSignalLocked(x, abi.SigBit(sig))

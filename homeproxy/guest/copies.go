@@ -36,6 +36,7 @@ type Copies struct {
 type stand struct {
 	copy uint64 // number of the copy; 0: the thread has moved on
 	regs abi.Regs
+	mask uint64 // the signals that it blocks
 }
 
 // isCall reports whether the notification n is the call at which the thread stands.
@@ -64,7 +65,7 @@ func (k *Copies) Protect(first *image.Process, want func()) {
 	k.complete = FirstCopy
 	for _, th := range first.Threads {
 		if th.Regs.OrigRAX != abi.NoCall && abi.IsRestart(int64(th.Regs.RAX)) && len(th.Pending)+len(first.Pending) == 0 {
-			g.threads.of(th.TID).stand = stand{FirstCopy, th.Regs}
+			g.threads.of(th.TID).stand = stand{FirstCopy, th.Regs, th.Mask}
 		}
 	}
 }
@@ -199,7 +200,7 @@ func (k *Copies) Resume(p *tracer.Process, number uint64, sent bool) error {
 		waits := r.OrigRAX != abi.NoCall && abi.IsRestart(int64(r.RAX)) && (r.OrigRAX != abi.SysFutex || g.anchors.faults != nil)
 		if t.stand = (stand{}); (waits || t.touching) && len(x.Stash) == 0 {
 			if st := g.signalState(x.TID); st.pending&^x.Mask&^st.ignored == 0 { // a handler would run first
-				t.stand, t.touching = stand{number, *r}, false
+				t.stand, t.touching = stand{number, *r, x.Mask}, false
 			}
 		}
 		t.needs = t.needs && t.stand.copy != 0

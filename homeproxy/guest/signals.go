@@ -114,7 +114,7 @@ func (g *Guest) queue(t *tracer.Thread, sigs []signal, all bool) (later []signal
 		}
 		g.mu.Lock()
 		g.inheritLocked(&s)
-		g.threads.leaveStands()
+		g.threads.interrupt(target{s.tid, s.process}, s.info.Signo())
 		way := g.wayLocked(t.TID, t.Mask, s)
 		if way == wayThread || way == wayProcess {
 			g.timers.entered(&s)

@@ -98,6 +98,15 @@ func (ts *threads) end(tid id.HomePID, status uint64) threadExit {
 	return ts.exits[tid]
 }
 
+// interrupt notes that a handler for the signal sig may run in the threads that can receive it.
+func (ts *threads) interrupt(to target, sig int) {
+	for _, t := range ts.all {
+		if (to.process || to.tid == t.tid) && t.stand.mask&abi.SigBit(sig) == 0 {
+			t.stand = stand{}
+		}
+	}
+}
+
 // leaveStands notes that any thread may execute instructions before it repeats its call.
 func (ts *threads) leaveStands() {
 	for _, t := range ts.all {

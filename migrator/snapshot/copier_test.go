@@ -100,10 +100,7 @@ func TestRoundsAndCuts(t *testing.T) {
 			if whole = cmp.Or(whole, sink.bytes); i > 0 && sink.bytes > whole/2 {
 				t.Errorf("step %d has sent %d bytes of %d", i, sink.bytes, whole)
 			}
-			cpu, _ := kern.UsedTime(p.PID)
-			for now := cpu; now < cpu+5*time.Millisecond && err == nil; now, err = kern.UsedTime(p.PID) {
-				time.Sleep(time.Millisecond)
-			}
+			letRun(p.PID, 5*time.Millisecond)
 		}
 		return nil
 	})
@@ -144,4 +141,69 @@ func copyOnce(t *testing.T, c *Copier, p *tracer.Process, sink *mirror, cut bool
 		}
 	}
 	return p.ReleaseAll()
+}
+
+// TestLostCopies takes copies of a program that rewrites, frees and maps memory. Some copies never reach
+// the sink, and some leave memory unprotected. The sink is exact after each that does.
+func TestLostCopies(t *testing.T) {
+	feature.Need(t, feature.PagemapScan)
+	const script = `$| = 1; $hot = "a" x 7e6; print "\n"; for (;;) { $hot =~ tr/a-z/b-za/; $i = rand 8; undef $some[$i]; $some[$i] = $hot x (rand() < .3) }`
+	_, err := exec.LookPath("perl")
+	feature.Unless(t, err)
+	cmd := exec.Command("perl", "-e", script)
+	out, err := cmd.StdoutPipe()
+	if err := errors.Join(err, cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
+	if _, err := out.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	err = tracer.Run(func() error {
+		p, err := tracer.Open(cmd.Process.Pid, stub.Load())
+		if err != nil {
+			return err
+		}
+		defer p.Close()
+		src, err := pages.Open(p)
+		if err := errors.Join(err, p.SeizeAll()); err != nil {
+			return err
+		}
+		defer src.Close()
+		if err := errors.Join(src.Track(p.Leader()), p.ReleaseAll()); err != nil {
+			return err
+		}
+		src.Stale = true
+		home := &mirror{pages: map[mem.Addr][]byte{}}
+		for _, step := range "CLCSSLLSCSC" {
+			c := Copier{Again: true}
+			c.AddTracked(child{p.PID}, p, src)
+			sink := &mirror{pages: maps.Clone(home.pages)}
+			if err := copyOnce(t, &c, p, sink, true); err != nil {
+				return err
+			}
+			if step == 'L' {
+				src.Rewind()
+			} else {
+				src.Confirm()
+				home = sink
+			}
+			if step == 'S' {
+				src.Spare()
+			}
+			letRun(p.PID, 30*time.Millisecond)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// letRun waits until a process has computed for the time d, or has ended.
+func letRun(pid int, d time.Duration) {
+	cpu, err := kern.UsedTime(pid)
+	for now := cpu; now < cpu+d && err == nil; now, err = kern.UsedTime(pid) {
+		time.Sleep(time.Millisecond)
+	}
 }
