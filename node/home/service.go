@@ -248,6 +248,11 @@ func (a *away) connectLocked(out *toHost, heard uint64) bool {
 	if a.claimed || a.homing != nil {
 		return false
 	}
+	if heard == 0 && a.signals.any() && a.copies.valid() {
+		// A new agent of the host cannot tell which signals the guest has got. The copy can.
+		a.takeOverSoon(fmt.Sprintf("the agent of %s has lost count of its signals", a.where))
+		return false
+	}
 	a.conn = out
 	a.arrivedLocked()
 	a.sh.Connect(nil) // stop signals to the old connection; the loop resends unconfirmed ones
@@ -355,7 +360,9 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		if err := wire.Decode(f.Payload, &b); err != nil {
 			return err
 		}
-		if _, exits := a.shadow().Exit(); b.Status == abi.SIGKILL && a.copies.valid() && !exits {
+		// SIGTRAP can end a guest whose agent has died in an injected call. A program's own trap comes again.
+		killed := b.Status == abi.SIGKILL || b.Status == abi.SIGTRAP
+		if _, exits := a.shadow().Exit(); killed && a.copies.valid() && !exits {
 			a.takeOverSoon(fmt.Sprintf("its guest was killed on %s", a.where))
 			return nil
 		}

@@ -62,6 +62,13 @@ func (u *unconfirmed) attached(heard uint64) {
 	}
 }
 
+// any reports whether a signal was sent since the process left.
+func (u *unconfirmed) any() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.last > 0
+}
+
 // inherited returns the number of the last signal that an earlier agent of the host has confirmed.
 func (u *unconfirmed) inherited() uint64 {
 	u.mu.Lock()

@@ -44,6 +44,7 @@ func TestCrashes(t *testing.T) {
 	if len(list) == 0 {
 		t.Fatal("there is no fault point of a copy or a takeover")
 	}
+	list = append(list, Crash{"copy-after-final", HostAgent})
 	began := time.Now()
 	must(t, RunCrashes(t.Context(), config.ProtectOn, list, func(c Crash, err error) {
 		t.Logf("%v: %.1f s", c, time.Since(began).Seconds())
