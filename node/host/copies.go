@@ -257,6 +257,10 @@ func (t *Tenant) Yield(ctx context.Context, cause string) error {
 		return t.yieldWhole(cause)
 	}
 	t.Guest.Copies.Abandon()
+	// On a busy machine, a guest with SCHED_IDLE would need seconds to free its own memory.
+	if err := kern.ReleaseMemory(t.Guest.PID); err != nil {
+		t.h.Log.Debug("cannot free the memory of a killed guest early", "process", t.Guest.Process, "err", err)
+	}
 	select {
 	case <-t.done: // home has heard of its end
 	case <-time.After(time.Second):
