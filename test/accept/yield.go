@@ -60,22 +60,32 @@ func ownerGetsAll(b *bench) (figures string, err error) {
 	}
 	load, _ := os.ReadFile("/proc/loadavg") // only for the figures
 	agentBefore := cluster.Measure(agent.HostPID)
+	last := map[int]uint64{}
+	for _, pid := range there {
+		last[pid] = cluster.Measure(pid).UserTicks
+	}
 	began := time.Now()
 	if _, err := c.Shell("n2", cluster.Root, "mosixctl owner here"); err != nil {
 		return "", err
 	}
-	// The agent's buffers count too: it may keep 2 % of the guests' memory.
-	var computed time.Duration
-	stopped := map[int]bool{}
-	for last := map[int]uint64{}; ; time.Sleep(20 * time.Millisecond) {
+	// On a busy machine a guest may wait for a processor until it is killed, and never reach its stop.
+	var computed, stood, held time.Duration
+	var ticks uint64
+	for stopped := map[int]bool{}; ; time.Sleep(20 * time.Millisecond) {
 		var bytes uint64
 		for _, pid := range there {
 			now := cluster.Measure(pid)
-			if bytes += now.Bytes; now.UserTicks > last[pid] || now.State == 'R' && !stopped[pid] {
-				computed, last[pid] = time.Since(began), now.UserTicks
+			if bytes += now.Bytes; now.UserTicks > last[pid] {
+				computed, ticks, last[pid] = time.Since(began), ticks+now.UserTicks-last[pid], now.UserTicks
 			}
-			stopped[pid] = stopped[pid] || now.State == 't' // later it runs in the kernel: for injected calls, and to end
+			if !stopped[pid] {
+				stood, stopped[pid] = time.Since(began), now.State == 't' || now.Bytes == 0
+			}
 		}
+		if bytes > 0 {
+			held = time.Since(began)
+		}
+		// The agent's buffers count too: it may keep 2 % of the guests' memory.
 		if bytes == 0 && cluster.Measure(agent.HostPID).Bytes < idle.Bytes+guests*mib<<20/50 {
 			break
 		}
@@ -84,8 +94,8 @@ func ownerGetsAll(b *bench) (figures string, err error) {
 		}
 	}
 	freed, agentAfter := time.Since(began), cluster.Measure(agent.HostPID)
-	figures = fmt.Sprintf("%d guests of %d MiB stopped after %.2f s, their memory was free after %.2f s; the agent used %.2f s of CPU time and has %d MiB, %d before the guests; load of the machine: %.5s",
-		guests, mib, computed.Seconds(), freed.Seconds(), (agentAfter.CPU - agentBefore.CPU).Seconds(), agentAfter.Bytes>>20, idle.Bytes>>20, load)
+	figures = fmt.Sprintf("%d guests of %d MiB computed for %d more ticks, the last after %.2f s, and all stood still after %.2f s; their memory was free after %.2f s, with the agent's buffers after %.2f s; the agent used %.2f s of CPU time and has %d MiB, %d before the guests; load of the machine: %.5s",
+		guests, mib, ticks, computed.Seconds(), stood.Seconds(), held.Seconds(), freed.Seconds(), (agentAfter.CPU - agentBefore.CPU).Seconds(), agentAfter.Bytes>>20, idle.Bytes>>20, load)
 	for _, pid := range pids {
 		line := fmt.Sprintf("kill %d; for i in $(seq 1200); do [ -s said.%[1]d ] && break; sleep 0.1; done; cat said.%[1]d", pid)
 		if out, err := c.Shell("n1", cluster.User1, line); out != "whole" {

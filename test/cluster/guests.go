@@ -38,7 +38,7 @@ func (c *Cluster) Guests(node id.Node) (pids []int, err error) {
 // Usage is what a process has used.
 type Usage struct {
 	State     byte   // as in /proc/PID/stat
-	UserTicks uint64 // CPU time in its own code
+	UserTicks uint64 // CPU time in its own code; 0 while it exits
 	CPU       time.Duration
 	Bytes     uint64 // resident memory
 }
@@ -48,6 +48,10 @@ func Measure(pid int) Usage {
 	st, err := procfs.Default.Stat(pid)
 	if err != nil {
 		return Usage{}
+	}
+	const exiting = 0x4 // PF_EXITING
+	if st.Flags&exiting != 0 {
+		st.UTime = 0 // the kernel would count a share of the exit as user time
 	}
 	return Usage{st.State, st.UTime, st.CPU(), uint64(st.RSSPages) * uint64(os.Getpagesize())}
 }
