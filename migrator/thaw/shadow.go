@@ -21,7 +21,11 @@ import (
 // Hold stops every thread of a parked shadow. The caller must first cancel or answer the guest's
 // system calls, because the threads' work in the stub is lost. The state of the program is in the
 // record or in an image.
-func Hold(p *tracer.Process, g *region.Region) error {
+func Hold(p *tracer.Process, g *region.Region) error { return HoldTaking(p, g, nil) }
+
+// HoldTaking is Hold for a shadow whose ring may be full. If a thread waits for room there, the signals
+// of the ring are passed to take.
+func HoldTaking(p *tracer.Process, g *region.Region, take func([]region.Signal)) error {
 	p.Region = g
 	for try := 0; ; try++ {
 		if err := p.SeizeAll(); err != nil {
@@ -39,6 +43,9 @@ func Hold(p *tracer.Process, g *region.Region) error {
 		}
 		if !busy {
 			return nil
+		}
+		if take != nil && len(g.PeekSignals()) == stub.RingEntries {
+			take(g.TakeSignals())
 		}
 		time.Sleep(50 * time.Microsecond)
 	}

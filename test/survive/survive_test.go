@@ -67,6 +67,18 @@ func TestKills(t *testing.T) {
 	}
 }
 
+// TestSignalsDuringSilence: more signals than the shadow's ring takes wait for the takeover.
+func TestSignalsDuringSilence(t *testing.T) {
+	need(t)
+	s, err := Up(lab.Options{Name: "silence"})
+	must(t, err)
+	defer func() { must(t, s.Down()) }()
+	must(t, s.withJobs(Watch{}, []Mix{Quiet().With(Mix{"signals": 10})}, func(js []*Job) error {
+		j := js[0]
+		return errors.Join(j.send("n2"), j.advance(5), s.Isolate("n2", true), j.awaitHome(), j.advance(5))
+	}))
+}
+
 func TestWithoutOutbox(t *testing.T) {
 	need(t)
 	must(t, WithoutOutbox())
