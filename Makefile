@@ -57,7 +57,7 @@ define gotest
 	CGO_ENABLED=$(if $(findstring -race,$(2)),1,0) $(GO) test -json $(2) $(3) | $(TESTSUM) -name $(1) -save $(RESULTS)/$(1).json
 endef
 
-.PHONY: help build demo check test test-unit test-pure test-race test-kernel test-cluster test-agents lint fuzz bench bench-harm bench-usage bench-parallel bench-protect chaos accept balance-report install uninstall package screenshots clean go
+.PHONY: help build demo check test test-unit test-pure test-race test-kernel test-cluster test-agents test-protected lint fuzz bench bench-harm bench-usage bench-parallel bench-protect chaos accept balance-report install uninstall package screenshots clean go
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile

@@ -253,7 +253,7 @@ func (t *backMember) release() error {
 // plainTracer undoes trust, so that the seccomp filter judges all calls again.
 func (t *backMember) plainTracer() {
 	for _, x := range t.p.Held() {
-		_ = kern.SetOptions(x.TID, 0)
+		_ = kern.SetOptions(x.TID, t.p.Options)
 	}
 }
 
@@ -364,7 +364,7 @@ func (t *backMember) Capture() (img image.Process, err error) {
 	}
 	img.Pending = withoutStops(shared)
 	for _, x := range p.Held() {
-		if err := kern.SetOptions(x.TID, 0); err != nil {
+		if err := kern.SetOptions(x.TID, p.Options); err != nil {
 			return img, err
 		}
 	}

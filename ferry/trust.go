@@ -28,8 +28,11 @@ func (t *backMember) trust() error {
 		}
 		return fmt.Errorf("cannot read the state of the guest of %v: %w", t.id, err)
 	}
+	if t.copying { // if this agent dies among the injected calls, home continues from the last copy
+		t.p.Options = kern.OptExitKill
+	}
 	for _, x := range t.p.Held() {
-		if err := kern.SetOptions(x.TID, kern.OptSuspendFilter); err != nil {
+		if err := kern.SetOptions(x.TID, t.p.Options|kern.OptSuspendFilter); err != nil {
 			return err
 		}
 	}

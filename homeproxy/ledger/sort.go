@@ -239,10 +239,11 @@ func (l *Ledger) SortOpen(c Call, t Type) Verdict {
 }
 
 // Disturbs reports whether the effect c may use a descriptor that has changed since the last cut. Another
-// thread has made that change, and a takeover could not undo it afterwards. It also reports an mmap
-// behind a held munmap, which would remove all mappings of its file.
+// thread has made that change, and a takeover could not undo it afterwards. It also reports any effect
+// behind a held munmap. The host notices an munmap late, so that may be older than c. It releases locks,
+// and removes all mappings of its file.
 func (l *Ledger) Disturbs(c Call) bool {
-	if c.Nr == abi.SysMmap && slices.ContainsFunc(l.held, func(e Entry) bool { return e.Nr == abi.SysMunmap }) {
+	if slices.ContainsFunc(l.held, func(e Entry) bool { return e.Nr == abi.SysMunmap }) {
 		return true
 	}
 	if slices.Contains([]uint32{abi.SysFsync, abi.SysFdatasync}, c.Nr) {

@@ -152,7 +152,7 @@ func (a *away) receiveCopy(out *toHost, f wire.Frame) error {
 	case k.from != out, f.Type == wire.Copy:
 	case f.Type == wire.Cut:
 		var c store.Copy
-		c, err = a.shadow().Cut(cut.Number, max(cut.Heard, a.signals.inherited()))
+		c, err = a.shadow().Cut(cut.Number, cut.Heard)
 		k.cut = &c
 	case f.Type == wire.Final:
 		if err = a.commitLocked(f.Payload); err != nil {

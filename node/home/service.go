@@ -256,7 +256,6 @@ func (a *away) connectLocked(out *toHost, heard uint64) bool {
 	a.conn = out
 	a.arrivedLocked()
 	a.sh.Connect(nil) // stop signals to the old connection; the loop resends unconfirmed ones
-	a.signals.attached(heard)
 	for _, u := range a.signals.after(heard) {
 		out.signal(u)
 	}

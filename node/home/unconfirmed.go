@@ -10,11 +10,9 @@ import (
 // unconfirmed keeps the signals that were sent to a guest until its host has confirmed them, so
 // that a broken connection loses none.
 type unconfirmed struct {
-	mu        sync.Mutex
-	last      uint64
-	list      []numbered
-	base      uint64 // see inherited
-	confirmed uint64
+	mu   sync.Mutex
+	last uint64
+	list []numbered
 }
 
 // numbered is a signal with its serial number. Serial numbers start at 1 each time the process
@@ -39,7 +37,7 @@ func (u *unconfirmed) add(s region.Signal) numbered {
 func (u *unconfirmed) after(heard uint64) []numbered {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.last, u.confirmed = max(u.last, heard), max(u.confirmed, heard)
+	u.last = max(u.last, heard)
 	for len(u.list) > 0 && u.list[0].number <= heard {
 		u.list = u.list[1:]
 	}
@@ -53,27 +51,11 @@ func (u *unconfirmed) restore(number uint64, s region.Signal) {
 	u.last, u.list = max(u.last, number), append(u.list, numbered{s, number})
 }
 
-// attached is called with the number of the last signal that the host's agent has received.
-func (u *unconfirmed) attached(heard uint64) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if heard < u.confirmed {
-		u.base = u.confirmed
-	}
-}
-
 // any reports whether a signal was sent since the process left.
 func (u *unconfirmed) any() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.last > 0
-}
-
-// inherited returns the number of the last signal that an earlier agent of the host has confirmed.
-func (u *unconfirmed) inherited() uint64 {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.base
 }
 
 // ahead reports whether a signal in set was sent after signal number heard.
