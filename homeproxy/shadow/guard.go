@@ -64,6 +64,9 @@ func (s *Shadow) Protect(st *store.Store) (err error) {
 		}
 		g.Add(ledger.Entry{Kind: ledger.Released})
 	}
+	if kept := g.Unheard(0); len(kept) > 0 { // an agent may have died before it took the last one from the ring
+		s.Region.OfferSignals(func(_ region.Signal, ticket uint32) bool { return int64(ticket) == kept[len(kept)-1].N })
+	}
 	s.guard = g
 	s.resumeOutboxLocked()
 	return nil
@@ -229,11 +232,11 @@ func (s *Shadow) savePagesLocked(j *job) {
 }
 
 // keepSignalLocked records a signal that was sent to the host with the given number.
-func (s *Shadow) keepSignalLocked(sig region.Signal, number uint64) {
+func (s *Shadow) keepSignalLocked(sig region.Signal, ticket uint32, number uint64) {
 	if s.guard == nil || s.guard.IsReleased() {
 		return
 	}
-	e := ledger.Entry{Kind: ledger.Signal, Seq: id.Seq(number), Data: sig.Info[:]}
+	e := ledger.Entry{Kind: ledger.Signal, Seq: id.Seq(number), N: int64(ticket), Data: sig.Info[:]}
 	if thaw.Directed(s.PID, sig.TID, s.Region, &sig.Info) {
 		e.TID = id.HomePID(sig.TID)
 	}

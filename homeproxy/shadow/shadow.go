@@ -567,9 +567,13 @@ func (s *Shadow) collect() {
 		}
 	}
 	if s.out != nil && !s.hold { // otherwise signals stay in the ring
-		for _, sig := range s.Region.TakeSignalsUntil(s.outdated) {
-			s.keepSignalLocked(sig, s.out.Signal(id.HomePID(sig.TID), sig.Info))
-		}
+		s.Region.OfferSignals(func(sig region.Signal, ticket uint32) bool {
+			if s.outdated() {
+				return false
+			}
+			s.keepSignalLocked(sig, ticket, s.out.Signal(id.HomePID(sig.TID), sig.Info))
+			return true
+		})
 	}
 	for _, sl := range ready {
 		j := sl.job

@@ -225,24 +225,27 @@ type Signal struct {
 
 // TakeSignals removes the recorded signals from the ring and returns them, oldest first. It returns
 // at most stub.RingEntries signals, even if the process keeps adding more.
-func (r *Region) TakeSignals() []Signal { return r.TakeSignalsUntil(func() bool { return false }) }
+func (r *Region) TakeSignals() (all []Signal) {
+	r.OfferSignals(func(s Signal, _ uint32) bool {
+		all = append(all, s)
+		return true
+	})
+	return all
+}
 
-// TakeSignalsUntil is like TakeSignals, but calls stop when it has found a signal. If stop returns
-// true, that signal and all later ones stay in the ring.
-func (r *Region) TakeSignalsUntil(stop func() bool) []Signal {
+// OfferSignals passes each signal and its ticket to take, and only then removes it from the ring. If take
+// returns false, that signal and all later ones stay.
+func (r *Region) OfferSignals(take func(s Signal, ticket uint32) bool) {
 	h := r.Header()
-	var out []Signal
 	for range stub.RingEntries {
 		tail := atomic.LoadUint32(&h.RingTail)
 		e := r.entry(tail)
-		if atomic.LoadUint32(&e.Seq) != tail+1 || stop() {
-			return out
+		if atomic.LoadUint32(&e.Seq) != tail+1 || !take(Signal{int(e.TID), e.Info}, tail) {
+			return
 		}
-		out = append(out, Signal{int(e.TID), e.Info})
 		atomic.StoreUint32(&h.RingTail, tail+1)
 		kern.FutexWake(&h.RingTail, 1<<30)
 	}
-	return out
 }
 
 // PeekSignals returns the signals in the ring, and leaves them there.

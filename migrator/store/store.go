@@ -41,9 +41,9 @@ const (
 
 // Copy describes a complete copy.
 type Copy struct {
-	Number uint64 // the host's number for it; 0: it has none
-	Cut    int64  // position of its cut in the journal of calls
-	At     int64  // time of the cut, in ns of home's CLOCK_BOOTTIME
+	Number uint64                // the host's number for it; 0: it has none
+	Cut    int64                 // position of its cut in the journal of calls
+	At     int64                 // time of the cut, in ns of home's CLOCK_BOOTTIME
 	Serial map[id.HomePID]id.Seq // each thread's last call before the cut
 	Image  []byte
 }

@@ -30,8 +30,8 @@ func startPerl(t *testing.T, s *Site, script string) (*lab.Cmd, *bufio.Reader) {
 // process can run its handler.
 func TestUrgentSignal(t *testing.T) {
 	for protect, c := range map[config.Protect]struct{ script, output, end string }{
-		config.ProtectOn:  {`$SIG{TERM} = sub { print "handled"; exit 7 }; print "\n"; sleep 1000`, "handled", "7"},
-		config.ProtectOff: {`print "\n"; sleep 1000`, "", "terminated"},
+		config.ProtectOn:  {`$SIG{TERM} = sub { print "handled"; exit 7 }; print "\n"; sleep 1000`, "handled", "status 7"},
+		config.ProtectOff: {`print "\n"; sleep 1000`, "", "status 143"},
 	} {
 		t.Run(string(protect), func(t *testing.T) {
 			need(t, "perl")
