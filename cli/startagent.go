@@ -28,8 +28,7 @@ func (a *app) startAgent(c *cobra.Command, conf config.Config, file string) erro
 	if !c.Flags().Changed("socket") {
 		a.Socket = conf.ControlSocket()
 	}
-	ctx, cancel := context.WithTimeout(c.Context(), agentStart)
-	defer cancel()
+	ctx := c.Context()
 	var ended <-chan error // gets a value when an agent in the background has ended
 	log := "journalctl -u mosixd"
 	if file == config.Path && hasUnit(ctx) {
@@ -39,6 +38,8 @@ func (a *app) startAgent(c *cobra.Command, conf config.Config, file string) erro
 			}
 		}
 	} else {
+		ctx, cancel := context.WithTimeout(ctx, agentStart)
+		defer cancel()
 		if _, err := a.Client().Status(ctx); err == nil {
 			return errors.New("an agent without a systemd unit still uses the old certificate: run sudo mosixctl agent restart")
 		}
@@ -49,6 +50,9 @@ func (a *app) startAgent(c *cobra.Command, conf config.Config, file string) erro
 		}
 		fmt.Fprintf(a.Err, "mosixctl: started mosixd in the background; its log is %s. It does not start at boot: systemd has no unit for it\n", log)
 	}
+	// The time counts from here: systemd has its own limits, and the old agent may need minutes to stop.
+	ctx, cancel := context.WithTimeout(ctx, agentStart)
+	defer cancel()
 	for {
 		if _, err := a.Client().Status(ctx); err == nil {
 			return nil
