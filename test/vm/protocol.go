@@ -11,6 +11,7 @@ import (
 type Request struct {
 	ID     int
 	Args   []string // program to start, with its arguments
+	Get    string   // instead of Args: a route of the agent's control socket, whose answer is the output
 	UID    int      // user and group of the program
 	Dir    string
 	Env    []string
@@ -54,6 +55,9 @@ type Setup struct {
 	Address  string // of eth0, with its prefix length: 10.0.0.3/24; empty: there is no eth0
 	Modules  []string
 	Start    []Request // programs to start at boot
+	// Disk makes the init program hand the machine over to the systemd of the disk. The program
+	// then runs as a service.
+	Disk bool
 }
 
 // Paths that the init program uses.
@@ -61,4 +65,6 @@ const (
 	SetupFile  = "/etc/vm.json"
 	ModuleDir  = "/lib/modules"
 	ControlTTY = "/dev/ttyS1"
+	DiskFiles  = "/for-disk" // directory whose content is copied to the disk
+	InitOnDisk = "/usr/local/sbin/vm-init"
 )

@@ -2,9 +2,11 @@ package vm
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"net"
 	"os"
@@ -30,13 +32,27 @@ type Options struct {
 	Start    []Request // programs to start at boot
 	CPU      string    // CPU model of qemu
 	MiB      int
-	NetNS    string // path of the network namespace that contains Tap
+	NetNS    string   // path of the network namespace that contains Tap
+	Cable    *os.File // instead of Tap: a datagram socket that carries the frames of the card
+	CPUs     int      // 0: one; the others are offline at first
+	// Disk is a raw ext4 image with systemd, which the machine boots and changes. Programs and Files
+	// are copied to it. Empty: the machine has only those, and no systemd.
+	Disk string
 }
+
+// Emulated is a CPU model that is the same on every machine, because it has no AVX. Without cx16,
+// Linux uses another path through its memory allocator: qemu sometimes faults in the normal one.
+const Emulated = "SandyBridge,-rdtscp,-avx,-cx16"
 
 // commandLine is that of the kernel. An emulated processor does not speculate, and page-table isolation
 // would make qemu empty its TLB at each system call. Without tsc=reliable, the kernel of a slow
-// machine changes to a clock that is slower to read.
-const commandLine = "console=ttyS0 quiet panic=-1 net.ifnames=0 mitigations=off tsc=reliable"
+// machine changes to a clock that is slower to read. Emulated processors wait long for each other on a busy
+// machine, so only the first one is online.
+const commandLine = "console=ttyS0 quiet panic=-1 net.ifnames=0 mitigations=off tsc=reliable maxcpus=1"
+
+// forSystemd is added for a machine with a disk. qemu translates a library again for each address
+// that it gets, so addresses are not random during the boot.
+const forSystemd = " norandmaps cgroup_no_v1=all systemd.journald.forward_to_console=1"
 
 // VM is a running machine.
 type VM struct {
@@ -44,6 +60,7 @@ type VM struct {
 	proc  *exec.Cmd
 	leash io.Closer // qemu ends when it is closed, which also happens when this process ends
 	ended chan struct{}
+	lost  chan struct{} // closed when the serial port to the machine has ended
 	line  *Line
 	conn  net.Conn
 
@@ -59,7 +76,7 @@ func Boot(o Options, patience time.Duration) (v *VM, err error) {
 	if err != nil {
 		return nil, err
 	}
-	v = &VM{dir: dir, procs: map[int]*Process{}, ended: make(chan struct{})}
+	v = &VM{dir: dir, procs: map[int]*Process{}, ended: make(chan struct{}), lost: make(chan struct{})}
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("start a machine with kernel %s: %w\n%s", filepath.Base(o.Kernel.Image), err, v.Console())
@@ -81,14 +98,18 @@ func Boot(o Options, patience time.Duration) (v *VM, err error) {
 	if o.Tap != "" {
 		args = append(args, "nsenter", "--net="+o.NetNS)
 	}
-	// Emulated agents are slow, and other agents would time out. So qemu gets a higher priority.
-	args = append(args, "nice", "-n", "-10", qemu, "-accel", "tcg", "-cpu", o.CPU, "-m", fmt.Sprint(o.MiB), "-smp", "1", "-display", "none", "-no-reboot", "-nodefaults",
-		"-kernel", o.Kernel.Image, "-initrd", initrd, "-append", commandLine,
-		"-serial", "file:"+v.console(), "-serial", "unix:"+control)
-	if o.Tap != "" {
-		args = append(args, "-netdev", "tap,id=net,script=no,downscript=no,ifname="+o.Tap, "-device", "virtio-net-pci,netdev=net,romfile=")
+	line := commandLine
+	if o.Disk != "" {
+		line += forSystemd
 	}
-	v.proc = exec.Command("sh", args...)
+	// Emulated agents are slow, and other agents would time out. So qemu gets a higher priority.
+	args = append(args, "nice", "-n", "-10", qemu, "-accel", "tcg", "-cpu", o.CPU, "-m", fmt.Sprint(o.MiB), "-smp", fmt.Sprint(max(o.CPUs, 1)), "-display", "none", "-no-reboot", "-nodefaults",
+		"-kernel", o.Kernel.Image, "-initrd", initrd, "-append", line,
+		"-serial", "file:"+v.console(), "-serial", "unix:"+control, "-qmp", "unix:"+v.monitor()+",server=on,wait=off")
+	v.proc = exec.Command("sh", append(args, o.devices()...)...)
+	if o.Cable != nil {
+		v.proc.ExtraFiles = []*os.File{o.Cable}
+	}
 	if v.leash, err = v.proc.StdinPipe(); err != nil {
 		return v, err
 	}
@@ -128,6 +149,23 @@ func Boot(o Options, patience time.Duration) (v *VM, err error) {
 	return v, nil
 }
 
+// devices returns the arguments of qemu for the network card and the disk.
+func (o Options) devices() (args []string) {
+	const card = "virtio-net-pci,netdev=net,romfile="
+	switch {
+	case o.Tap != "":
+		args = []string{"-netdev", "tap,id=net,script=no,downscript=no,ifname=" + o.Tap, "-device", card}
+	case o.Cable != nil:
+		sum := crc32.ChecksumIEEE([]byte(o.Hostname)) // qemu gives all machines the same MAC address
+		mac := net.HardwareAddr(binary.BigEndian.AppendUint32([]byte{0x52, 0x54}, sum))
+		args = []string{"-netdev", "socket,id=net,fd=3", "-device", card + ",mac=" + mac.String()}
+	}
+	if o.Disk != "" { // Debian's cloud kernels need no module for NVMe
+		args = append(args, "-drive", "id=disk,if=none,format=raw,cache=unsafe,file="+o.Disk, "-device", "nvme,drive=disk,serial=disk")
+	}
+	return args
+}
+
 func writeTree(o Options, to string) error {
 	root, err := cluster.ModuleRoot()
 	if err != nil {
@@ -143,7 +181,7 @@ func writeTree(o Options, to string) error {
 	if err := t.copy(init, "/init"); err != nil {
 		return err
 	}
-	s := Setup{Hostname: o.Hostname, Address: o.Address, Start: o.Start}
+	s := Setup{Hostname: o.Hostname, Address: o.Address, Start: o.Start, Disk: o.Disk != ""}
 	for _, m := range o.Kernel.Modules {
 		t.put(filepath.Join(ModuleDir, m.Name), modeFile|0o644, m.Body)
 		s.Modules = append(s.Modules, m.Name)
@@ -153,13 +191,18 @@ func writeTree(o Options, to string) error {
 		return err
 	}
 	t.put(SetupFile, modeFile|0o644, b)
+	add, below := t.program, ""
+	if s.Disk { // the disk has the libraries
+		add, below = t.copy, DiskFiles
+		t.put(DiskFiles+InitOnDisk, modeFile|0o755, t.files["/init"].body)
+	}
 	for name, from := range o.Programs {
-		if err := t.program(from, name); err != nil {
+		if err := add(from, below+name); err != nil {
 			return err
 		}
 	}
 	for name, b := range o.Files {
-		t.put(name, modeFile|0o644, b)
+		t.put(below+name, modeFile|0o644, b)
 	}
 	for _, dir := range []string{"/proc", "/sys", "/dev", "/run", "/tmp", "/home"} {
 		t.put(dir, modeDir|0o755, nil)
@@ -197,6 +240,7 @@ func (v *VM) Down() error {
 }
 
 func (v *VM) receive() {
+	defer close(v.lost)
 	for {
 		var r Reply
 		err := v.line.Receive(&r)

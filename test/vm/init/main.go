@@ -3,10 +3,13 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,14 +19,19 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"mosix/node/api"
 	"mosix/test/vm"
 )
 
 func main() {
-	line, err := open()
+	first := os.Getpid() == 1 // otherwise it is a service, and systemd has set the machine up
+	line, err := open(first)
 	if err == nil {
 		var s vm.Setup
-		if s, err = setUp(); err == nil {
+		if first {
+			s, err = setUp()
+		}
+		if err == nil {
 			m := &machine{line: line, groups: map[int]int{}}
 			for _, r := range s.Start {
 				go m.run(r)
@@ -38,17 +46,27 @@ func main() {
 	select {}
 }
 
-// open mounts the necessary file systems and opens the serial port to the test.
-func open() (*vm.Line, error) {
+// mount mounts the necessary file systems.
+func mount() error {
 	for _, m := range []struct{ dir, kind, data string }{
 		{"/proc", "proc", ""}, {"/sys", "sysfs", ""}, {"/dev", "devtmpfs", ""}, {"/dev/pts", "devpts", "mode=620,ptmxmode=666"},
 		{"/dev/shm", "tmpfs", "mode=1777"}, {"/sys/fs/cgroup", "cgroup2", ""},
 	} {
 		if err := os.MkdirAll(m.dir, 0o755); err != nil {
-			return nil, err
+			return err
 		}
 		if err := unix.Mount(m.kind, m.dir, m.kind, 0, m.data); err != nil && !errors.Is(err, unix.EBUSY) {
-			return nil, fmt.Errorf("mount %s: %w", m.dir, err)
+			return fmt.Errorf("mount %s: %w", m.dir, err)
+		}
+	}
+	return nil
+}
+
+// open opens the serial port to the test. The first process must mount /dev for that.
+func open(first bool) (*vm.Line, error) {
+	if first {
+		if err := mount(); err != nil {
+			return nil, err
 		}
 	}
 	tty, err := os.OpenFile(vm.ControlTTY, os.O_RDWR|unix.O_NOCTTY, 0)
@@ -113,6 +131,9 @@ func setUp() (s vm.Setup, err error) {
 			return s, err
 		}
 	}
+	if s.Disk {
+		return s, startSystemd(s)
+	}
 	return s, nil
 }
 
@@ -154,6 +175,9 @@ func (m *machine) run(r vm.Request) {
 }
 
 func (m *machine) program(r vm.Request, end *vm.Reply) error {
+	if r.Get != "" {
+		return get(r.Get, &stream{m, r.ID, false})
+	}
 	c := exec.Command(r.Args[0], r.Args[1:]...)
 	c.Dir, c.Env = r.Dir, r.Env
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -182,6 +206,22 @@ func (m *machine) program(r vm.Request, end *vm.Reply) error {
 		}
 		return nil
 	}
+	return err
+}
+
+// get copies the agent's answer for a route to w.
+func get(route string, w io.Writer) error {
+	dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", api.Socket) }
+	c := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
+	r, err := c.Get("http://mosix" + route)
+	if err != nil {
+		return err
+	}
+	defer r.Body.Close()
+	if r.StatusCode != http.StatusOK {
+		return fmt.Errorf("GET %s: %s", route, r.Status)
+	}
+	_, err = io.Copy(w, r.Body)
 	return err
 }
 
