@@ -64,6 +64,7 @@ func checks() []check {
 		{25, "real software gives the same results after its host is killed", softwareSurvives},
 		{26, "a large guest runs at home 10 s after a power cut", recovery},
 		{27, "held output breaks no everyday use of a large guest", habits},
+		{28, "Debian with systemd: unit, limits, sleep and a power cut", realSystem},
 	}
 }
 
