@@ -39,7 +39,8 @@ type Node struct {
 
 	ctx     context.Context
 	options Options
-	past    string // the console of earlier boots
+	past    string   // the console of earlier boots
+	sleeper *Process // ends when the machine has woken up
 }
 
 // StartPair boots n1 and n2 with the named kernels of kernels.txt, installs the package of these
@@ -278,18 +279,27 @@ func (n *Node) Suspend() error { return n.sleepBy("systemctl suspend") }
 // SuspendAtOnce is like Suspend, but goes straight to the kernel, so no program gets notice.
 func (n *Node) SuspendAtOnce() error { return n.sleepBy("echo mem >/sys/power/state") }
 
-func (n *Node) sleepBy(command string) error {
-	// The machine may fall asleep before it has reported the end of the command.
-	if _, err := n.start(Request{Args: []string{"/bin/sh", "-c", command}}, io.Discard, io.Discard); err != nil {
+func (n *Node) sleepBy(command string) (err error) {
+	const count = "$(cat /sys/power/suspend_stats/success)"
+	script := fmt.Sprintf("old=%s; %s; while [ %[1]s = $old ]; do sleep 1; done", count, command)
+	if n.sleeper, err = n.start(Request{Args: []string{"/bin/sh", "-ec", script}}, io.Discard, io.Discard); err != nil {
 		return err
 	}
 	return n.Await("sleep", func() error {
-		asleep, err := n.Asleep()
+		asleep, err := n.asleep()
 		if err == nil && !asleep {
 			return errors.New("the machine runs")
 		}
 		return err
 	})
+}
+
+// Wake wakes the machine, and returns when its programs run. Until then its serial port loses requests.
+func (n *Node) Wake() error {
+	if err := n.wake(); err != nil {
+		return err
+	}
+	return n.wait(n.sleeper.done, "the end of its sleep")
 }
 
 // PowerOff shuts the machine down in an orderly way, and returns when it is off.

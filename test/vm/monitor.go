@@ -36,12 +36,12 @@ func (v *VM) ask(command string, result any) error {
 	return json.Unmarshal(answer.Return, result)
 }
 
-// Asleep reports whether the machine is suspended to RAM.
-func (v *VM) Asleep() (bool, error) {
+// asleep reports whether the machine is suspended to RAM.
+func (v *VM) asleep() (bool, error) {
 	var r struct{ Status string }
 	err := v.ask("query-status", &r)
 	return r.Status == "suspended", err
 }
 
-// Wake wakes a machine that is asleep.
-func (v *VM) Wake() error { return v.ask("system_wakeup", new(struct{})) }
+// wake wakes a machine that is asleep.
+func (v *VM) wake() error { return v.ask("system_wakeup", new(struct{})) }
