@@ -14,7 +14,7 @@ import (
 // A write to a protected page costs a fault, and splits its huge page. That is wasted on memory that the
 // process rewrites between all copies. Such memory stays unprotected, and so counts as written.
 
-const hugePage = 2 << 20
+const blockSize = 2 << 20 // the size of a huge page
 
 // hugeAlways reports whether this kernel gives huge pages to areas that do not ask for them.
 var hugeAlways = sync.OnceValue(func() bool {
@@ -38,12 +38,12 @@ func (s *Source) Spare() (split []mem.Range) {
 	s.hot = map[mem.Addr]uint32{}
 	var blocks []mem.Range
 	for _, r := range s.written {
-		for at := (r.Start + hugePage - 1) &^ (hugePage - 1); at+hugePage <= r.End; at += hugePage {
+		for at := (r.Start + blockSize - 1) &^ (blockSize - 1); at+blockSize <= r.End; at += blockSize {
 			a := image.Find(s.areas, at)
-			if _, err := s.mem.ReadAt(page, int64(at)+hugePage/2); err != nil || a == nil || a.File {
+			if _, err := s.mem.ReadAt(page, int64(at)+blockSize/2); err != nil || a == nil || a.File {
 				continue
 			}
-			block, sum := mem.Range{Start: at, End: at + hugePage}, crc32.ChecksumIEEE(page)
+			block, sum := mem.Range{Start: at, End: at + blockSize}, crc32.ChecksumIEEE(page)
 			before, spared := was[at]
 			if spared && before == sum {
 				continue
