@@ -63,20 +63,26 @@ func (c child) Capture() (img image.Process, err error) {
 	return img, err
 }
 
+// startReady starts cmd and waits for its first byte of output. The end of the test kills it.
+func startReady(t *testing.T, cmd *exec.Cmd) {
+	t.Helper()
+	out, err := cmd.StdoutPipe()
+	if err := errors.Join(err, cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	if _, err := out.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // TestRoundsAndCuts copies a shell that keeps changing a large array. After each cut the sink has its
 // anonymous memory exactly, and only the first copy is a whole one.
 func TestRoundsAndCuts(t *testing.T) {
 	feature.Need(t, feature.PagemapScan)
 	cmd := exec.Command("bash", "-c", "a=($(seq 100000)); echo; while :; do a[RANDOM % 200]=$RANDOM; done")
-	out, err := cmd.StdoutPipe()
-	if err := errors.Join(err, cmd.Start()); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
-	if _, err := out.Read(make([]byte, 1)); err != nil {
-		t.Fatal(err)
-	}
-	err = tracer.Run(func() error {
+	startReady(t, cmd)
+	err := tracer.Run(func() error {
 		p, err := tracer.Open(cmd.Process.Pid, stub.Load())
 		if err != nil {
 			return err
@@ -151,14 +157,7 @@ func TestLostCopies(t *testing.T) {
 	_, err := exec.LookPath("perl")
 	feature.Unless(t, err)
 	cmd := exec.Command("perl", "-e", script)
-	out, err := cmd.StdoutPipe()
-	if err := errors.Join(err, cmd.Start()); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
-	if _, err := out.Read(make([]byte, 1)); err != nil {
-		t.Fatal(err)
-	}
+	startReady(t, cmd)
 	err = tracer.Run(func() error {
 		p, err := tracer.Open(cmd.Process.Pid, stub.Load())
 		if err != nil {

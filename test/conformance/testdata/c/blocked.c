@@ -229,7 +229,7 @@ CASE(wait_with_a_blocked_signal)
 		OK(kill(me, SIGUSR1));
 		snprintf(line, sizeof line, "mosixctl migrate %d home >/dev/null", me);
 		if (away && !moving)
-			EQ(system(line) & ~(3 << 8), 0); /* 3: a protected guest has come home to fork */
+			EQ(system(line), 0);
 	}
 	EQ(sigwaitinfo(&s, NULL), SIGUSR1);
 	unblock(SIGUSR1, 0);
