@@ -43,6 +43,7 @@ type Node struct {
 	// Protects says that the node can send copies of its guests home. With WholeCopies each copy has all
 	// private memory, because the kernel does not report written pages.
 	Protects, WholeCopies bool
+	CopiesOnDisk          bool // a process of this home has its copy on disk, and needs memory to return
 
 	Mean float64 // self: average load that rises slowly (load.Meter.Mean)
 	True float64 // self: measured load, plus accepted and minus leaving processes

@@ -145,9 +145,9 @@ func (c Candidate) barred(t Node) string {
 	return c.protection(t).bars(t, c.CPU)
 }
 
-// needs returns the free memory that c needs on t. Home has the memory of a protected guest already.
+// needs returns the free memory that c needs on t. A copy in home's memory needs no more there.
 func (c Candidate) needs(t Node) uint64 {
-	if c.Protection.On && t.Name == c.Process.Home {
+	if c.Protection.On && t.Name == c.Process.Home && !t.CopiesOnDisk {
 		return 0
 	}
 	return c.Bytes

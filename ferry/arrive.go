@@ -38,6 +38,8 @@ type Returning struct {
 	// serves them again. Its argument is the guest's last image, or nil if none has arrived.
 	Quiet  func()
 	Resume func(*image.Family)
+	// Keep is for thaw.Hold. Its signals count as sent to the guest, so none is lost if the process stays away.
+	Keep func(sig region.Signal, ticket uint32)
 	// Store has the copy of a protected process, or is nil. Complete is called before Quiet, when the
 	// last image has arrived. shelf has the changes of memory that the shadow still lacks.
 	Store    *store.Store
@@ -345,9 +347,11 @@ func (h *homecomer) fill(i int, x *homeMember) (err error) {
 		return err
 	}
 	x.p.Impatient = true
-	if err := thaw.Hold(x.p, x.Region); err != nil {
+	taken, err := thaw.Hold(x.p, x.Region, x.Keep)
+	if err != nil {
 		return err
 	}
+	thaw.Enqueue(x.p, &h.family.Members[i], taken)
 	x.Beside(x.shelf.Used) // forwarded calls may have written to the busy pages
 	return thaw.Fill(x.p, &h.family.Members[i], &x.shelf, x.known)
 }

@@ -391,7 +391,9 @@ func Unpark(pid int, g *region.Region, code *stub.Code, follower tracer.Follower
 			return err
 		}
 		defer p.Close()
-		if err := thaw.Hold(p, g); err != nil {
+		taken, err := thaw.Hold(p, g, nil)
+		thaw.Enqueue(p, &f.Members[0], taken)
+		if err := errors.Join(err, g.PutRecord(f.Encode())); err != nil {
 			return err
 		}
 		if err := thaw.Back(p, f, nil, follower); !errors.Is(err, thaw.ErrTooManySignals) {

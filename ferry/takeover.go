@@ -7,10 +7,8 @@ import (
 
 	"mosix/homeproxy/ledger"
 	"mosix/internal/fault"
-	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/mem"
-	"mosix/internal/region"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
@@ -92,16 +90,8 @@ func TakeOver(env *Env, r Returning, t *ledger.Takeover) (running *image.Family,
 // rewind stops the shadow, and gives it the descriptors and the memory that belong to the image m. It
 // completes m.
 func (h *homeMember) rewind(m *image.Process, t *ledger.Takeover) error {
-	take := func(all []region.Signal) { // signals pile up while the host is silent
-		for _, sig := range all {
-			e := ledger.Entry{Kind: ledger.Signal, Data: sig.Info[:]}
-			if thaw.Directed(h.p.PID, sig.TID, h.Region, &sig.Info) {
-				e.TID = id.HomePID(sig.TID)
-			}
-			t.Signals = append(t.Signals, e)
-		}
-	}
-	if err := errors.Join(thaw.HoldTaking(h.p, h.Region, take), atTakeoverHold.Hit()); err != nil {
+	taken, err := thaw.Hold(h.p, h.Region, h.Keep)
+	if err := errors.Join(err, atTakeoverHold.Hit()); err != nil {
 		return err
 	}
 	l := h.p.Leader()
@@ -126,7 +116,9 @@ func (h *homeMember) rewind(m *image.Process, t *ledger.Takeover) error {
 	if err := errors.Join(thaw.Fill(h.p, m, &h.shelf, h.known), atTakeoverFill.Hit()); err != nil {
 		return err
 	}
-	return errors.Join(t.Resume(m, h.p), atTakeoverResume.Hit())
+	err = t.Resume(m, h.p)
+	thaw.Enqueue(h.p, m, taken)
+	return errors.Join(err, atTakeoverResume.Hit())
 }
 
 // pour writes the pages of the copy that are in the store into the shadow, or onto the shelf.

@@ -97,6 +97,7 @@ func (n *Node) adopt() error {
 		n.home.AdoptNewborn(b)
 	}
 	n.host.SweepCgroups()
+	n.home.SweepCopies()
 	return nil
 }
 

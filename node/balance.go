@@ -160,6 +160,9 @@ func (b *balance) entry() gossip.Entry {
 	if what, _ := n.closed(); what != "" {
 		e.Caps |= agent.NoGuests
 	}
+	if n.home.HasCopiesOnDisk() {
+		e.Caps |= agent.CopiesOnDisk
+	}
 	e.Guests = uint32(len(n.host.Guests()))
 	e.Away = uint32(n.home.Away(""))
 	return e

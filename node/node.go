@@ -225,8 +225,8 @@ func (n *Node) open() error {
 	}
 	n.home = home.New(home.Options{Env: &n.env, Tick: n.tick, Names: n.names, Context: n.ctx, Metrics: n.met, Spawn: n.spawn, Event: n.event, Closing: n.isClosing, Capacity: n.balance.capacity,
 		Member: n.hostState, Target: n.targetOf, Admits: n.askAdmission, HasGuest: n.askForGuest, Exited: n.balance.births.exited,
-		Price:         func(host id.Node, call time.Duration) { n.links.called(host, balancer.LinkOfCall(call).RoundTrip) },
-		ShortOfMemory: n.balance.shortOfMemory, Kept: n.isKept, Protect: n.protectOf, LeaveParents: n.conf.LeaveParents})
+		Price:  func(host id.Node, call time.Duration) { n.links.called(host, balancer.LinkOfCall(call).RoundTrip) },
+		Memory: n.balance.memory, CopyDir: filepath.Join(n.conf.StateDir, "copies"), Kept: n.isKept, Protect: n.protectOf, LeaveParents: n.conf.LeaveParents})
 	n.host = host.New(host.Options{Env: &n.env, Tick: n.tick, Answers: answers, Context: n.ctx, Cgroup: n.conf.Cgroup, Limits: n.conf.Guests, Nice: n.conf.GuestNice, Metrics: n.met, Spawn: n.spawn, Event: n.event,
 		RoundTrip: n.links.called, Talk: n.balance.talk, CopyEvery: time.Duration(n.conf.CopyEvery)})
 	n.net, err = transport.New(n.ctx, transport.Options{Identity: n.ident, Bind: n.conf.Bind, Port: n.conf.Port, Logger: n.log, Tolerate: n.tolerates, Join: n.answerDoor})

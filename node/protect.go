@@ -112,9 +112,9 @@ func protectionPrice(v balancer.View, p id.Process) string {
 	return fmt.Sprintf("on %s it would take %s", on, price)
 }
 
-// shortOfMemory reports whether this node has so little memory that copies must give way.
-func (b *balance) shortOfMemory() bool {
+// memory returns the free memory of this node, and whether it is so little that copies must give way.
+func (b *balance) memory() (free uint64, short bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return balancer.IsShort(balancer.Node{MemTotal: b.snap.MemTotal, MemFree: b.snap.MemFree})
+	return b.snap.MemFree, balancer.IsShort(balancer.Node{MemTotal: b.snap.MemTotal, MemFree: b.snap.MemFree})
 }

@@ -108,7 +108,7 @@ func Known(e *gossip.Entry, unfit string) balancer.Node {
 	}
 	return balancer.Node{Name: e.Node, Unfit: unfit, Exported: float64(e.UpperMilli) / 1000, Load: float64(e.LoadMilli) / 1000, Age: e.Age,
 		CPUs: float64(e.CPUMilli) / 1000, Speed: float64(e.SpeedMilli) / 1000, MemFree: e.MemFree, MemTotal: e.MemTotal,
-		Protects: e.Caps&Protects != 0, WholeCopies: e.Caps&WholeCopies != 0}
+		Protects: e.Caps&Protects != 0, WholeCopies: e.Caps&WholeCopies != 0, CopiesOnDisk: e.Caps&CopiesOnDisk != 0}
 }
 
 // Self returns this node for a View. unfit says why the node takes no guests, or is "".

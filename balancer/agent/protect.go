@@ -12,8 +12,9 @@ import (
 
 // Bits of gossip.Entry.Caps. An older agent neither sets nor reads them.
 const (
-	Protects    = 1 << 6 // see balancer.Node.Protects
-	WholeCopies = 1 << 7 // see balancer.Node.WholeCopies
+	Protects     = 1 << 6 // see balancer.Node.Protects
+	WholeCopies  = 1 << 7 // see balancer.Node.WholeCopies
+	CopiesOnDisk = 1 << 8 // see balancer.Node.CopiesOnDisk
 )
 
 // Exposure has the facts about a process at home that decide the price of its protection.

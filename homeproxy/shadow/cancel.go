@@ -17,6 +17,7 @@ import (
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/migrator/freeze"
+	"mosix/migrator/thaw"
 )
 
 // cancelled, in a slot's OutLen, marks an EINTR that Cancel has caused.
@@ -123,6 +124,11 @@ func (s *Shadow) interrupt(sl *slot, first, seq id.Seq) error {
 			t, err := p.Seize(int(sl.tid))
 			if err != nil {
 				return err
+			}
+			if t.Halted && thaw.Records(t) { // it would stay there until SIGCONT
+				if err := t.Advance(); err != nil {
+					return err
+				}
 			}
 			settled := s.cut(sl, t, seq)
 			halted := t.Halted

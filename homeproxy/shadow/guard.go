@@ -243,6 +243,13 @@ func (s *Shadow) keepSignalLocked(sig region.Signal, ticket uint32, number uint6
 	s.recordLocked(e)
 }
 
+// KeepSignal records a signal as sent to the host with the given number. It may be called after Close.
+func (s *Shadow) KeepSignal(sig region.Signal, ticket uint32, number uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keepSignalLocked(sig, ticket, number)
+}
+
 // Signals returns the signals that were sent to the host since the copy, by their numbers.
 func (s *Shadow) Signals(each func(number uint64, sig region.Signal)) {
 	s.mu.Lock()

@@ -16,7 +16,7 @@ func (s *Shadow) GiveBack(m *image.Process, kept func(image.Area) bool, common [
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var calls []stub.Call
-	keep := mem.Normalize(append(s.busyLocked(), mem.Range{Start: mem.Addr(m.Layout.ArgStart).Page(), End: mem.Addr(m.Layout.EnvEnd).PageUp()}))
+	keep := mem.Normalize(append(s.busyLocked(), m.Layout.Arguments()))
 	for _, a := range m.Areas {
 		if a.Shared || kept(a) {
 			continue

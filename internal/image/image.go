@@ -71,6 +71,11 @@ type Layout struct {
 	StartCode, EndCode, StartData, EndData, StartBrk, Brk, StartStack, ArgStart, ArgEnd, EnvStart, EnvEnd uint64
 }
 
+// Arguments returns the pages with the arguments and the environment, which ps shows.
+func (l Layout) Arguments() mem.Range {
+	return mem.Range{Start: mem.Addr(l.ArgStart).Page(), End: mem.Addr(l.EnvEnd).PageUp()}
+}
+
 // Area is one memory mapping of a process, like a line of /proc/PID/maps.
 type Area struct {
 	mem.Range

@@ -30,6 +30,17 @@ func WriteRoom(f *os.File) (room int) {
 	return room
 }
 
+// DiskRoom returns the free bytes of the file system of f, or 0 if that keeps its files in memory.
+func DiskRoom(f *os.File) (room uint64) {
+	_ = control(f, func(fd int) {
+		var fs unix.Statfs_t
+		if unix.Fstatfs(fd, &fs) == nil && fs.Type != unix.TMPFS_MAGIC && fs.Type != unix.RAMFS_MAGIC {
+			room = fs.Bavail * uint64(fs.Bsize)
+		}
+	})
+	return room
+}
+
 func hasFreeSpace(fd int) bool {
 	var fs unix.Statfs_t
 	if unix.Fstatfs(fd, &fs) != nil || fs.Flags&(unix.ST_RDONLY|unix.ST_SYNCHRONOUS) != 0 {

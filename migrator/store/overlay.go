@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"io"
 	"slices"
 
 	"mosix/internal/kern"
@@ -45,15 +46,13 @@ func (s *Store) Save(rs []mem.Range, pin bool) error {
 	if rs = mem.Normalize(slices.Clone(rs)); pin {
 		more.Pinned = mem.Subtract(rs, m.Pinned)
 	}
-	for _, r := range pieces(mem.Subtract(mem.Subtract(rs, m.Overlay), m.Zaps)) {
-		for b := make([]byte, r.Len()); len(b) > 0; {
-			n, _ := s.shadow.ReadAt(b, int64(r.Start)) // the copy has nothing in a page that the shadow lacks
-			if _, err := s.f.WriteAt(b[:n], s.overlayAt(m.Bank, r.Start)); err != nil {
+	for _, r := range pieces(rs) {
+		if lacking := m.inShadow(r); len(lacking) > 0 {
+			saved, err := s.copyShadow(lacking, make([]byte, r.Len()), s.f, s.overlayAt(m.Bank, 0))
+			if err != nil {
 				return fmt.Errorf("write to the store: %w", err)
 			}
-			more.Overlay = mem.Add(more.Overlay, mem.Range{Start: r.Start, End: r.Start + mem.Addr(n)})
-			n = min(n+mem.PageSize, len(b))
-			b, r.Start = b[n:], r.Start+mem.Addr(n)
+			more.Overlay = union(more.Overlay, saved)
 		}
 	}
 	if len(more.Overlay)+len(more.Pinned) == 0 {
@@ -64,6 +63,22 @@ func (s *Store) Save(rs []mem.Range, pin bool) error {
 	}
 	m.Overlay, m.Pinned = union(m.Overlay, more.Overlay), union(m.Pinned, more.Pinned)
 	return nil
+}
+
+// copyShadow writes the shadow's pages in rs to w, each at base plus its address, and returns their ranges.
+// Each of rs must fit into buffer.
+func (s *Store) copyShadow(rs []mem.Range, buffer []byte, w io.WriterAt, base int64) (copied []mem.Range, err error) {
+	for _, r := range rs {
+		for r.Start < r.End {
+			n, _ := s.shadow.ReadAt(buffer[:r.Len()], int64(r.Start)) // the copy has nothing in a page that the shadow lacks
+			if _, err := w.WriteAt(buffer[:n], base+int64(r.Start)); err != nil {
+				return nil, err
+			}
+			copied = mem.Add(copied, mem.Range{Start: r.Start, End: r.Start + mem.Addr(n)})
+			r.Start += mem.Addr(n + mem.PageSize)
+		}
+	}
+	return copied, nil
 }
 
 // pieces cuts ranges into pieces.
@@ -86,16 +101,33 @@ func (s *Store) Zaps() []mem.Range {
 // Overlay passes the pages of the copy that are not in the shadow to put. put returns whether it keeps data.
 func (s *Store) Overlay(put func(r mem.Range, data []byte) (kept bool)) error {
 	s.mu.Lock()
-	all, bank := pieces(s.now.Overlay), s.now.Bank
+	all := pieces(union(slices.Clone(s.now.Disk), s.now.Overlay))
 	s.mu.Unlock()
 	var b []byte
 	for _, r := range all {
 		b = slices.Grow(b[:0], int(r.Len()))[:r.Len()]
-		if _, err := s.f.ReadAt(b, s.overlayAt(bank, r.Start)); err != nil {
+		if err := s.read(r, b); err != nil {
 			return fmt.Errorf("read the store: %w", err)
 		}
 		if put(r, b) {
 			b = nil
+		}
+	}
+	return nil
+}
+
+// read fills b with the pages r, which the store has. Spill may move them at any time.
+func (s *Store) read(r mem.Range, b []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, x := range mem.Within(s.now.Overlay, r) {
+		if _, err := s.f.ReadAt(b[x.Start-r.Start:x.End-r.Start], s.overlayAt(s.now.Bank, x.Start)); err != nil {
+			return err
+		}
+	}
+	for _, x := range mem.Within(s.now.Disk, r) {
+		if _, err := s.disk.ReadAt(b[x.Start-r.Start:x.End-r.Start], int64(x.Start)); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 
 	"mosix/internal/image"
@@ -18,6 +19,7 @@ import (
 // its bytes.
 type stage struct {
 	end    int64
+	onDisk bool
 	buffer []byte
 	own    []mem.Range // the private anonymous memory of the shadow
 	looked bool
@@ -39,8 +41,25 @@ func (s *Store) Discard() error {
 	if s.stage.end = 0; end <= kept {
 		return nil
 	}
-	s.stage.buffer = nil
+	if s.stage.buffer = nil; s.stage.onDisk {
+		s.disk.free(diskStage+kept, diskStage+end+mem.PageSize)
+		return nil
+	}
 	return kern.Punch(s.f, s.base+stageOff+kept, end-kept+mem.PageSize)
+}
+
+// file can be read and written at any offset.
+type file interface {
+	io.ReaderAt
+	io.WriterAt
+}
+
+// stageFile returns the file that has the stage, and the offset of the stage.
+func (s *Store) stageFile() (file, int64) {
+	if s.stage.onDisk {
+		return s.disk, diskStage
+	}
+	return s.f, s.base + stageOff
 }
 
 // Staged returns the number of bytes on the stage.
@@ -67,10 +86,16 @@ func (s *Store) Pages(frame []byte) error {
 }
 
 func (s *Store) put(kind uint32, b []byte) error {
-	at := s.base + stageOff + s.stage.end
-	_, err := s.f.WriteAt(binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(nil, kind), uint32(len(b))), at)
+	if s.stage.end == 0 {
+		s.mu.Lock()
+		s.stage.onDisk = s.now.OnDisk
+		s.mu.Unlock()
+	}
+	f, at := s.stageFile()
+	at += s.stage.end
+	_, err := f.WriteAt(binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(nil, kind), uint32(len(b))), at)
 	if err == nil {
-		_, err = s.f.WriteAt(b, at+partHead)
+		_, err = f.WriteAt(b, at+partHead)
 	}
 	if err != nil {
 		return fmt.Errorf("write to the store: %w", err)
@@ -82,17 +107,19 @@ func (s *Store) put(kind uint32, b []byte) error {
 // Commit makes c, with the pages on the stage, the complete copy. Apply must follow before any other
 // use of the stage or of the overlay.
 func (s *Store) Commit(c Copy) error {
-	err := s.change(func(x *state) { x.Copy, x.Staged = c, s.stage.end })
+	err := s.change(func(x *state) { x.Copy, x.Staged, x.DiskStage = c, s.stage.end, s.stage.onDisk })
 	_ = atCommit.Hit() // tests inject only crashes here
 	return err
 }
 
-// Apply moves the committed pages from the stage into the shadow, or into the overlay. It can be
+// Apply moves the committed pages from the stage into the shadow, the overlay or the disk. It can be
 // repeated after it was interrupted.
 func (s *Store) Apply() error {
 	s.mu.Lock()
 	end := s.now.Staged
+	s.stage.onDisk = s.now.DiskStage
 	s.mu.Unlock()
+	f, base := s.stageFile()
 	if !s.stage.looked { // only Fill unmaps this memory, and Replace comes before it
 		as, _, err := procfs.Default.Areas(s.pid, "maps", s.region)
 		if err != nil {
@@ -103,13 +130,13 @@ func (s *Store) Apply() error {
 	}
 	for at := int64(0); at < end; {
 		var head [partHead]byte
-		_, err := s.f.ReadAt(head[:], s.base+stageOff+at)
+		_, err := f.ReadAt(head[:], base+at)
 		n := int(binary.LittleEndian.Uint32(head[4:]))
 		if err != nil || n == 0 || n > 2*wire.MaxFrame {
 			return errors.Join(errors.New("the stage of the store is damaged"), err)
 		}
 		s.stage.buffer = slices.Grow(s.stage.buffer[:0], n)[:n]
-		if _, err := s.f.ReadAt(s.stage.buffer, s.base+stageOff+at+partHead); err != nil {
+		if _, err := f.ReadAt(s.stage.buffer, base+at+partHead); err != nil {
 			return err
 		}
 		if err := s.applyPart(binary.LittleEndian.Uint32(head[:]), s.stage.buffer); err != nil {
@@ -136,31 +163,50 @@ func (s *Store) applyPart(kind uint32, b []byte) error {
 		}
 		rs := mem.Normalize(z.Ranges)
 		m.Zaps = mem.Normalize(append(m.Zaps, rs...))
+		for _, r := range rs {
+			if len(mem.Within(m.Disk, r)) > 0 {
+				m.Disk = mem.Remove(m.Disk, r)
+				s.disk.free(int64(r.Start), int64(r.End))
+			}
+		}
 		return s.uncoverLocked(rs)
 	}
 	rs, data, err := pages.Parse(b)
 	if err != nil {
 		return err
 	}
-	var direct []mem.Range
 	for _, r := range rs {
-		for _, x := range mem.Subtract(mem.Within(s.stage.own, r), m.Pinned) {
-			if _, err := s.shadow.WriteAt(data[x.Start-r.Start:x.End-r.Start], int64(x.Start)); err == nil {
-				direct = append(direct, x)
-			}
-		}
-		for _, x := range mem.Subtract([]mem.Range{r}, direct) {
-			if _, err := s.f.WriteAt(data[x.Start-r.Start:x.End-r.Start], s.overlayAt(m.Bank, x.Start)); err != nil {
-				return fmt.Errorf("write to the store: %w", err)
-			}
-			m.Overlay = mem.Add(m.Overlay, x)
-		}
-		if err := s.uncoverLocked(direct); err != nil {
+		if err := s.placeLocked(r, data[:r.Len()]); err != nil {
 			return err
 		}
-		if direct, data = direct[:0], data[r.Len():]; len(mem.Within(m.Zaps, r)) > 0 {
+		if data = data[r.Len():]; len(mem.Within(m.Zaps, r)) > 0 {
 			m.Zaps = mem.Remove(m.Zaps, r)
 		}
 	}
 	return nil
+}
+
+// placeLocked writes the new content of the pages r.
+func (s *Store) placeLocked(r mem.Range, data []byte) error {
+	m := &s.now.memory
+	if s.now.OnDisk {
+		if _, err := s.disk.WriteAt(data, int64(r.Start)); err != nil {
+			return err
+		}
+		m.Disk = mem.Add(m.Disk, r)
+		return s.uncoverLocked([]mem.Range{r})
+	}
+	var direct []mem.Range
+	for _, x := range mem.Subtract(mem.Within(s.stage.own, r), m.Pinned) {
+		if _, err := s.shadow.WriteAt(data[x.Start-r.Start:x.End-r.Start], int64(x.Start)); err == nil {
+			direct = append(direct, x)
+		}
+	}
+	for _, x := range mem.Subtract([]mem.Range{r}, direct) {
+		if _, err := s.f.WriteAt(data[x.Start-r.Start:x.End-r.Start], s.overlayAt(m.Bank, x.Start)); err != nil {
+			return fmt.Errorf("write to the store: %w", err)
+		}
+		m.Overlay = mem.Add(m.Overlay, x)
+	}
+	return s.uncoverLocked(direct)
 }

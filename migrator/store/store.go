@@ -4,7 +4,8 @@
 // Most pages of the copy are in the shadow, at their own addresses. The store is the end of the
 // region's memfd, which no process maps. It has the image, the ranges that must be emptied, and an
 // overlay with the pages that the shadow cannot hold. The pages of a new copy wait on a stage. One
-// record commits them, and then they replace the older ones.
+// record commits them, and then they replace the older ones. If home is short of memory, the pages and
+// the stage move to a disk.
 package store
 
 import (
@@ -59,22 +60,35 @@ const (
 	Ended   Phase = 3 // the copy is given up
 )
 
-// state is a record in the journal of states. If Phase is None, it only adds Overlay and Pinned to the
-// state before it.
+// state is a record in the journal of states. If Phase is None, it only adds Overlay, Disk and Pinned
+// to the state before it.
 type state struct {
 	Phase  Phase
 	Strict bool
+	OnDisk bool // new pages go to the disk
 	Copy   Copy
 	memory
 }
 
-// memory says where the pages of the copy are. All lists are ascending, and have no overlaps.
+// memory says where the pages of the copy are. All lists are ascending, and have no overlaps. A page is in
+// at most one of Overlay, Disk and Zaps. Otherwise it is in the shadow.
 type memory struct {
-	Staged  int64       // bytes on the stage that replace older pages
-	Bank    uint32      // which of the two overlays is valid
-	Overlay []mem.Range // pages in the overlay
-	Zaps    []mem.Range // pages that count as empty, whatever the shadow has there
-	Pinned  []mem.Range // pages of the shadow that its system calls may write
+	Staged    int64       // bytes on the stage that replace older pages
+	DiskStage bool        // that stage is on the disk
+	Bank      uint32      // which of the two overlays is valid
+	Overlay   []mem.Range // pages in the overlay
+	Disk      []mem.Range // pages on the disk
+	Zaps      []mem.Range // pages that count as empty, whatever the shadow has there
+	Pinned    []mem.Range // pages of the shadow that its system calls may write
+}
+
+// inShadow returns the parts of r for which the shadow's pages are the copy.
+func (m *memory) inShadow(r mem.Range) []mem.Range {
+	rs := []mem.Range{r}
+	for _, elsewhere := range [][]mem.Range{m.Overlay, m.Disk, m.Zaps} {
+		rs = mem.Subtract(rs, mem.Within(elsewhere, r))
+	}
+	return rs
 }
 
 // Store is the store of one shadow.
@@ -83,6 +97,7 @@ type Store struct {
 	base   int64
 	pid    int
 	region mem.Range
+	disk   *disk
 
 	stage stage // only the goroutine that receives a copy uses it
 
@@ -96,11 +111,12 @@ type Store struct {
 var ErrNoRoom = errors.New("the region has no store")
 
 // Open opens the store in the region g of the shadow pid, and completes the work of an earlier agent.
-func Open(pid int, g *region.Region) (*Store, error) {
+// The store creates the directory dir when it needs the disk.
+func Open(pid int, g *region.Region, dir string) (*Store, error) {
 	if !g.HasStore {
 		return nil, ErrNoRoom
 	}
-	s := &Store{f: g.File, base: int64(len(g.B)), pid: pid, region: g.Range()}
+	s := &Store{f: g.File, base: int64(len(g.B)), pid: pid, region: g.Range(), disk: &disk{dir: dir, files: map[int64]*os.File{}}}
 	var err error
 	if s.states, err = openJournal(s.f, s.base+statesOff, s.now.add); err != nil {
 		return nil, fmt.Errorf("read the store of process %d: %w", pid, err)
@@ -123,7 +139,7 @@ func (s *state) add(record []byte) error {
 	if err := wire.Decode(record, &x); err != nil {
 		return err
 	}
-	for _, rs := range []*[]mem.Range{&x.Overlay, &x.Zaps, &x.Pinned} {
+	for _, rs := range []*[]mem.Range{&x.Overlay, &x.Disk, &x.Zaps, &x.Pinned} {
 		if err := checkRanges(*rs); err != nil {
 			return err
 		}
@@ -136,7 +152,10 @@ func (s *state) add(record []byte) error {
 		*s = x
 		return nil
 	}
-	s.Overlay, s.Pinned = union(s.Overlay, x.Overlay), union(s.Pinned, x.Pinned)
+	s.Overlay, s.Disk, s.Pinned = union(s.Overlay, x.Overlay), union(s.Disk, x.Disk), union(s.Pinned, x.Pinned)
+	for _, r := range x.Disk {
+		s.Overlay = mem.Remove(s.Overlay, r)
+	}
 	return nil
 }
 
@@ -154,8 +173,17 @@ func union(a, b []mem.Range) []mem.Range {
 	return a
 }
 
-// Close ends the use of s. The store lives as long as its region.
-func (s *Store) Close() { s.shadow.Close() }
+// Close ends the use of s. The next agent can open the store again.
+func (s *Store) Close() {
+	s.shadow.Close()
+	_ = s.disk.close(false)
+}
+
+// Remove is Close for a process that is no longer away. The rest of the store ends with its region.
+func (s *Store) Remove() error {
+	s.shadow.Close()
+	return s.disk.close(true)
+}
 
 // Calls opens the journal for package ledger, and passes its records to each.
 func (s *Store) Calls(each func(record []byte) error) (*Journal, error) {
@@ -183,7 +211,7 @@ func (s *Store) End() error {
 	s.mu.Lock()
 	s.now, s.states = state{Phase: Ended}, &Journal{f: s.f, base: s.base + statesOff, start: mem.PageSize, end: mem.PageSize, freed: mem.PageSize}
 	s.mu.Unlock()
-	return errors.Join(err, kern.Punch(s.f, s.base, statesOff))
+	return errors.Join(err, kern.Punch(s.f, s.base, statesOff), s.disk.close(true))
 }
 
 // change records the state that f makes of the present one.

@@ -3,12 +3,15 @@ package store
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
 
+	"mosix/internal/feature"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
@@ -104,15 +107,31 @@ func (m *model) read(t fataler, s *Store) (all [2 * testPages]byte) {
 // Whatever arrives, whatever overwrites the shadow, and whenever an agent dies, the store has the last
 // committed copy.
 func TestOneCompleteCopy(t *testing.T) {
+	steps := []string{"page", "page", "page", "zap", "commit", "commit and die", "die", "call", "homecoming"}
+	t.Run("in memory", func(t *testing.T) { oneCompleteCopy(t, t.TempDir(), steps) })
+	t.Run("on disk", func(t *testing.T) { oneCompleteCopy(t, diskDir(t), append(steps, "spill", "spill")) })
+}
+
+// diskDir returns a name for the directory of a store, on a disk that takes copies.
+func diskDir(t *testing.T) string {
+	dir := must(os.MkdirTemp("/var/tmp", "mosix-store-"))(t) // /tmp is often in memory
+	t.Cleanup(func() { check(t, os.RemoveAll(dir)) })
+	d := disk{dir: filepath.Join(dir, "copy"), files: map[int64]*os.File{}}
+	_, err := d.WriteAt([]byte{1}, 0)
+	feature.Unless(t, errors.Join(err, d.close(true)))
+	return d.dir
+}
+
+func oneCompleteCopy(t *testing.T, dir string, steps []string) {
 	m := newModel(t)
 	rapid.Check(t, func(t *rapid.T) {
 		g := newRegion(t)
 		defer g.Close()
-		s := must(Open(os.Getpid(), g))(t)
+		s := must(Open(os.Getpid(), g, dir))(t)
 		defer func() { s.Close() }()
 		restart := func() {
 			s.Close()
-			s = must(Open(os.Getpid(), g))(t)
+			s = must(Open(os.Getpid(), g, dir))(t)
 		}
 		var want [2 * testPages]byte
 		for n := range testPages {
@@ -123,7 +142,7 @@ func TestOneCompleteCopy(t *testing.T) {
 		next, number := want, uint64(1)
 		for i := range rapid.IntRange(0, 30).Draw(t, "steps") {
 			n, v := rapid.IntRange(0, len(want)-1).Draw(t, "page"), byte(i+2)
-			switch step := rapid.SampledFrom([]string{"page", "page", "page", "zap", "commit", "commit and die", "die", "call", "homecoming"}).Draw(t, "step"); step {
+			switch step := rapid.SampledFrom(steps).Draw(t, "step"); step {
 			case "page":
 				next[n] = v
 				check(t, s.Pages(frameOf(m.page(n), v)))
@@ -143,6 +162,15 @@ func TestOneCompleteCopy(t *testing.T) {
 			case "call":
 				check(t, s.Save([]mem.Range{m.page(n % testPages)}, rapid.Bool().Draw(t, "pin")))
 				m.write(n%testPages, 0xff)
+			case "spill":
+				must(s.ToDisk())(t)
+				page := []mem.Range{m.page(n)}
+				if check(t, s.Spill(page)); n < testPages {
+					if len(s.Spare(page)) == 0 {
+						t.Fatalf("the shadow must still hold page %d", n)
+					}
+					m.write(n, 0xfe)
+				}
 			case "homecoming":
 				var shelf pages.Shelf
 				check(t, s.Discard())
@@ -165,7 +193,31 @@ func TestOneCompleteCopy(t *testing.T) {
 		if restart(); s.now.Phase != None || len(s.now.Overlay) > 0 {
 			t.Fatalf("after End the next agent finds %+v", s.now)
 		}
+		if left, _ := os.ReadDir(dir); len(left) > 0 {
+			t.Fatalf("after End the disk has %v", left)
+		}
 	})
+}
+
+func TestDiskSpansItsFiles(t *testing.T) {
+	d := disk{dir: diskDir(t), files: map[int64]*os.File{}}
+	defer d.close(true)
+	want := append(filled(1), filled(2)...)
+	got := make([]byte, len(want))
+	must(d.WriteAt(want, 3*window-mem.PageSize))(t)
+	if must(d.ReadAt(got, 3*window-mem.PageSize))(t); !bytes.Equal(got, want) || len(d.files) != 2 {
+		t.Errorf("%d files have other bytes", len(d.files))
+	}
+}
+
+func TestMemoryIsNoDisk(t *testing.T) {
+	dir, err := os.MkdirTemp("/dev/shm", "mosix-store-")
+	feature.Unless(t, err)
+	d := disk{dir: dir, files: map[int64]*os.File{}}
+	defer d.close(true)
+	if _, err := d.WriteAt([]byte{1}, 0); !errors.Is(err, ErrDisk) {
+		t.Errorf("a write to tmpfs: %v", err)
+	}
 }
 
 func TestJournalEndsAtATornRecord(t *testing.T) {
@@ -202,7 +254,7 @@ func FuzzOpen(f *testing.F) {
 	f.Fuzz(func(t *testing.T, record, stage []byte) {
 		g := newRegion(t)
 		defer g.Close()
-		s := must(Open(os.Getpid(), g))(t)
+		s := must(Open(os.Getpid(), g, t.TempDir()))(t)
 		defer s.Close()
 		must(g.File.WriteAt(stage, s.base+stageOff))(t)
 		if s.stage.looked = true; s.now.add(record) != nil { // no page goes into this process

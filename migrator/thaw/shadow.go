@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"mosix/internal/abi"
@@ -21,34 +22,53 @@ import (
 // Hold stops every thread of a parked shadow. The caller must first cancel or answer the guest's
 // system calls, because the threads' work in the stub is lost. The state of the program is in the
 // record or in an image.
-func Hold(p *tracer.Process, g *region.Region) error { return HoldTaking(p, g, nil) }
-
-// HoldTaking is Hold for a shadow whose ring may be full. If a thread waits for room there, the signals
-// of the ring are passed to take.
-func HoldTaking(p *tracer.Process, g *region.Region, take func([]region.Signal)) error {
-	p.Region = g
-	for try := 0; ; try++ {
-		if err := p.SeizeAll(); err != nil {
-			return err
+//
+// Some signals are neither in the ring nor in the kernel then: a thread waits for room in the ring, or its
+// stop has dequeued one. Hold returns them for Enqueue, behind those of the ring. It first passes each to
+// keep, which may be nil, with its ticket or that of the signal before.
+func Hold(p *tracer.Process, g *region.Region, keep func(region.Signal, uint32)) (taken []region.Signal, err error) {
+	take := func(sig region.Signal, ticket uint32) bool {
+		if taken = append(taken, sig); keep != nil {
+			keep(sig, ticket)
 		}
-		busy := false
-		for _, t := range p.Held() {
-			// Let a thread in the recorder finish, or its signal would be lost.
-			if at := mem.Addr(t.Regs.RIP); at >= g.At(g.Code.At.Recorder) && at < g.At(g.Code.At.Keeper)-8 && try < 200 {
-				busy = true
-				if err := t.Release(); err != nil {
-					return err
-				}
+		return true
+	}
+	p.Region = g
+	if err := p.SeizeAll(); err != nil {
+		return nil, err
+	}
+	for range recordSteps {
+		busy := slices.DeleteFunc(p.Held(), func(t *tracer.Thread) bool { return !Records(t) })
+		if len(busy) == 0 {
+			break
+		}
+		g.OfferSignals(take)
+		for _, t := range busy {
+			if err := t.Advance(); err != nil {
+				return taken, err
 			}
 		}
-		if !busy {
-			return nil
-		}
-		if take != nil && len(g.PeekSignals()) == stub.RingEntries {
-			take(g.TakeSignals())
-		}
-		time.Sleep(50 * time.Microsecond)
 	}
+	for _, t := range p.Held() {
+		t.Stash = slices.DeleteFunc(t.Stash, func(si abi.Siginfo) bool {
+			if abi.DefaultStops(si.Signo()) { // it may be meant for the shadow itself
+				return false
+			}
+			g.OfferSignals(take)
+			return take(region.Signal{TID: t.TID, Info: si}, atomic.LoadUint32(&g.Header().RingTail)-1)
+		})
+	}
+	return taken, nil
+}
+
+// recordSteps is more than the system calls that a thread needs to record a signal, even behind the
+// signals of all other threads.
+const recordSteps = 64
+
+// Records reports whether the held thread t of a shadow is in the recorder, the handler of its signals.
+func Records(t *tracer.Thread) bool {
+	g, at := t.Proc.Region, mem.Addr(t.Regs.RIP)
+	return at >= g.At(g.Code.At.Recorder) && at < g.At(g.Code.At.Keeper)-8
 }
 
 // Rescue puts threads of a shadow back into the stub's loop if an agent died while they executed a

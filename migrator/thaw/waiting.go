@@ -16,39 +16,42 @@ type waiting struct {
 	shared []abi.Siginfo
 }
 
+// Enqueue adds signals that the shadow has recorded, and that the guest did not get, to the image m.
+func Enqueue(p *tracer.Process, m *image.Process, recorded []region.Signal) {
+	for _, sig := range recorded {
+		i := slices.IndexFunc(m.Threads, func(th image.Thread) bool { return int(th.TID) == sig.TID })
+		switch {
+		case !Directed(p.PID, sig.TID, p.Region, &sig.Info):
+			m.Pending = append(m.Pending, sig.Info)
+		case i >= 0:
+			m.Threads[i].Pending = append(m.Threads[i].Pending, sig.Info)
+		case sig.Info.Code() == abi.SIQueue: // the signal may have been sent to the process
+			m.Pending = append(m.Pending, sig.Info)
+		} // otherwise the target thread has ended, and the signal is dropped
+	}
+}
+
 // waitingFor collects the signals to queue, for each thread and for the process. The signals of
 // image f come first. They are followed by signals that the shadow received and the guest did not
 // get. waitingFor writes all of them to the record, in case this agent dies before they are queued.
 func waitingFor(p *tracer.Process, f *image.Family, recorded []region.Signal, stopped []abi.Siginfo) (w waiting, err error) {
-	m := &f.Members[0]
-	w = waiting{own: map[int][]abi.Siginfo{}, shared: slices.Clone(m.Pending)}
+	whole := *f
+	whole.Members = slices.Clone(f.Members[:1])
+	m := &whole.Members[0]
+	m.Pending, m.Threads = slices.Clone(m.Pending), slices.Clone(m.Threads)
 	for i := range m.Threads {
-		w.own[int(m.Threads[i].TID)] = slices.Clone(m.Threads[i].Pending)
+		m.Threads[i].Pending = slices.Clone(m.Threads[i].Pending)
 	}
-	for _, sig := range recorded {
-		_, there := w.own[sig.TID]
-		switch {
-		case !Directed(p.PID, sig.TID, p.Region, &sig.Info):
-			w.shared = append(w.shared, sig.Info)
-		case there:
-			w.own[sig.TID] = append(w.own[sig.TID], sig.Info)
-		case sig.Info.Code() == abi.SIQueue: // the signal may have been sent to the process
-			w.shared = append(w.shared, sig.Info)
-		} // otherwise the target thread has ended, and the signal is dropped
-	}
-	w.shared = merged(append(w.shared, stopped...))
-	for tid := range w.own {
-		w.own[tid] = merged(w.own[tid])
+	Enqueue(p, m, recorded)
+	m.Pending = merged(append(m.Pending, stopped...))
+	w = waiting{own: map[int][]abi.Siginfo{}, shared: m.Pending}
+	for i := range m.Threads {
+		th := &m.Threads[i]
+		th.Pending = merged(th.Pending)
+		w.own[int(th.TID)] = th.Pending
 	}
 	if len(recorded)+len(stopped) == 0 {
 		return w, nil
-	}
-	whole := *f
-	whole.Members = []image.Process{*m}
-	all := &whole.Members[0]
-	all.Pending, all.Threads = w.shared, slices.Clone(m.Threads)
-	for i := range all.Threads {
-		all.Threads[i].Pending = w.own[int(all.Threads[i].TID)]
 	}
 	return w, p.Region.PutRecord(whole.Encode())
 }

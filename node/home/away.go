@@ -38,6 +38,7 @@ type away struct {
 	copies          copies
 	doomed          atomic.Pointer[string] // why home takes over, or nil
 	urgent          chan struct{}          // wakes keepLease
+	lacksRoom       bool                   // only keepLease uses it
 	failedTakeovers int                    // only keepLease uses it
 	memory          atomic.Int32           // state of the shadow's memory, such as memoryHeld
 	looking         atomic.Bool
@@ -85,7 +86,7 @@ func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Nod
 	if hd.FamilyPID != 0 {
 		a.first = id.Process{Home: h.Node, PID: id.HomePID(hd.FamilyPID), Start: hd.FamilyStart}
 	}
-	if err := a.copies.open(f, g, p); err != nil {
+	if err := a.copies.open(f, g, p, h.diskOf(r.id, f.Epoch)); err != nil {
 		sh.Close()
 		return nil, fmt.Errorf("open the copy of %v: %w", f.Process, err)
 	}
@@ -203,7 +204,9 @@ func (a *away) end() {
 	go func() { // not awaited: a system call in the shadow may take for ever
 		a.users.Wait()
 		a.copies.bar()
-		a.copies.close()
+		if err := a.copies.remove(); err != nil {
+			a.h.Log.Warn("cannot delete the copy of a process", "process", a.r.id, "err", err)
+		}
 		a.region.Close()
 	}()
 }

@@ -29,7 +29,6 @@ import (
 const (
 	whyOff     = `The key or a rule says protect = "off".`
 	whyFamily  = "It has moved together with other processes."
-	whyRelief  = "It has left because its home was short of memory."
 	whyOldHost = "The agent of its host is of an earlier release."
 	whyParent  = "It was created on its host by a process without a copy."
 	whyEarlier = "It had none when this agent started."
@@ -53,37 +52,36 @@ type protection struct {
 	why        string // why it is not on
 }
 
-// protectionFor decides whether the processes fs get a copy when they leave by the order o.
-func (h *Home) protectionFor(p id.Process, fs []eligible.Facts, o Order) protection {
+// protectionFor decides whether the processes fs get a copy when they leave.
+func (h *Home) protectionFor(p id.Process, fs []eligible.Facts) protection {
 	switch mode := h.Protect(p); {
 	case mode == config.ProtectOff:
 		return protection{why: whyOff}
 	case len(fs) > 1 || fs[0].WholeJob:
 		return protection{why: whyFamily}
-	case o.Relief && o.CPUs == 0: // the memory of a host is no reason
-		return protection{why: whyRelief}
 	default:
 		return protection{on: true, strict: mode == config.ProtectStrict}
 	}
 }
 
 // open opens the store in the region g. If p.on is set, the shadow's memory and f become the first copy.
-// Otherwise the store may have the copy of an earlier agent.
-func (k *copies) open(f *image.Family, g *region.Region, p protection) (err error) {
+// Otherwise the store may have the copy of an earlier agent. dir is for store.Open.
+func (k *copies) open(f *image.Family, g *region.Region, p protection, dir string) (err error) {
 	k.why.Store(&p.why)
 	if !p.on && (p.why != whyEarlier || !g.HasStore) {
 		return nil
 	}
-	if k.store, err = store.Open(int(f.Process.PID), g); err != nil || !p.on {
+	if k.store, err = store.Open(int(f.Process.PID), g, dir); err != nil || !p.on {
 		return err
 	}
 	return k.store.Begin(store.Copy{Number: guest.FirstCopy, At: kern.Now(kern.ClockBoottime), Image: f.Encode()}, p.strict)
 }
 
-func (k *copies) close() {
-	if k.store != nil {
-		k.store.Close()
+func (k *copies) remove() error {
+	if k.store == nil {
+		return nil
 	}
+	return k.store.Remove()
 }
 
 func (k *copies) phase() store.Phase {
@@ -173,7 +171,11 @@ func (a *away) receiveCopy(out *toHost, f wire.Frame) error {
 	if err != nil {
 		k.from = nil
 		a.h.Log.Warn("cannot take a copy of a process", "process", a.r.id, "host", a.where, "err", err)
-		a.h.Spawn(func() { a.takeOverSoon(fmt.Sprintf("a copy from %s could not be stored", a.where)) })
+		if errors.Is(err, store.ErrDisk) { // home has no memory for a takeover either
+			a.h.Spawn(func() { a.unprotect(fmt.Sprintf("Its copy could not be stored: %v.", err)) })
+		} else {
+			a.takeOverSoon(fmt.Sprintf("a copy from %s could not be stored", a.where))
+		}
 	}
 	return nil
 }
@@ -273,24 +275,5 @@ func (a *away) unprotect(why string) {
 			return
 		case <-a.h.Tick.After(time.Second):
 		}
-	}
-}
-
-// relieve ends the protection of the largest process if this node is short of memory. Without mosix the
-// process would take that memory too, but the kernel would soon kill some process.
-func (h *Home) relieve() {
-	var largest *away
-	var count int32
-	for _, a := range h.aways() {
-		if !a.copies.valid() {
-			continue
-		}
-		if count++; largest == nil || a.lastTraffic().Resident > largest.lastTraffic().Resident {
-			largest = a
-		}
-	}
-	const least = 4 << 20 // bytes that are worth the protection
-	if h.protected.Store(count); largest != nil && largest.lastTraffic().Resident >= least && h.ShortOfMemory() {
-		h.Spawn(func() { largest.unprotect("Its home was short of memory.") })
 	}
 }

@@ -61,9 +61,10 @@ type Options struct {
 	Exited   func(p id.Process, away time.Duration)
 	Capacity func() (cpus, speed float64)
 	// Kept reports whether a lock or a rule keeps a process at home.
-	Kept          func(id.Process) bool
-	LeaveParents  bool // see config.Config
-	ShortOfMemory func() bool
+	Kept         func(id.Process) bool
+	LeaveParents bool                             // see config.Config
+	Memory       func() (free uint64, short bool) // of this node
+	CopyDir      string                           // has a directory for each copy that is on disk
 	// Protect returns what the configuration and the rules ask for a process.
 	Protect func(id.Process) config.Protect
 
@@ -80,6 +81,8 @@ type Home struct {
 	Options
 	kin       kin
 	protected atomic.Int32 // number of processes with a copy, at the last look
+	onDisk    atomic.Bool  // one of them is on disk
+	spilling  atomic.Bool  // spillAll runs
 
 	mu      sync.Mutex
 	records map[id.Process]*record // processes that have moved, or are moving

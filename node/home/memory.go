@@ -90,15 +90,15 @@ func (a *away) tend(common []mem.Range) {
 			return
 		}
 		alone := mem.Subtract(common, shared)
-		if len(alone) > 0 && a.drop(alone) {
+		if len(alone) > 0 && a.drop(func() []mem.Range { return alone }) {
 			common = mem.Subtract(common, alone)
 		}
 	}
 }
 
-// drop frees pages of the shadow. It returns false if the process is on its way home, or may have
-// to continue here.
-func (a *away) drop(rs []mem.Range) bool {
+// drop frees the pages of the shadow that which returns. It returns false if the process is on its way
+// home, or may have to continue here.
+func (a *away) drop(which func() []mem.Range) bool {
 	if !a.r.trip.TryLock() {
 		return false
 	}
@@ -111,7 +111,7 @@ func (a *away) drop(rs []mem.Range) bool {
 	if atomic.LoadUint32(&a.region.Header().State) != stub.StateAway || !a.memory.CompareAndSwap(memoryGone, memoryGoing) {
 		return false
 	}
-	if err := a.shadow().Drop(rs, func() { a.memory.Store(memoryGone) }); err != nil {
+	if err := a.shadow().Drop(which(), func() { a.memory.Store(memoryGone) }); err != nil {
 		a.memory.Store(memoryGone)
 		return false
 	}
@@ -153,8 +153,9 @@ func (a *away) areasToClear() []mem.Range {
 	kept := func() bool {
 		return a.memory.CompareAndSwap(memoryHeld, memoryKept) || a.memory.CompareAndSwap(memoryLater, memoryKept)
 	}
-	for try := 0; !kept() && a.memory.Load() == memoryGoing && try < 500; try++ {
-		time.Sleep(10 * time.Millisecond)
+	if !kept() {
+		a.awaitFreeing()
+		kept()
 	}
 	if a.memory.Load() == memoryGone {
 		return nil
@@ -169,6 +170,13 @@ func (a *away) areasToClear() []mem.Range {
 		}
 	}
 	return out
+}
+
+// awaitFreeing waits for up to 5 s while the shadow frees memory.
+func (a *away) awaitFreeing() {
+	for try := 0; a.memory.Load() == memoryGoing && try < 1000; try++ {
+		time.Sleep(5 * time.Millisecond)
+	}
 }
 
 // fixed lists the areas whose content stays at home.

@@ -282,7 +282,7 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 	defer unfollow()
 	offer := h.offer(rs, fs, o)
 	offer.Lacks = h.lacks(ctx, o.To, fs)
-	guard := h.protectionFor(rs[0].id, fs, o)
+	guard := h.protectionFor(rs[0].id, fs)
 	offer.Protected = guard.on
 	env := *h.Env
 	// Precopy would miss what the ranks of a job write into each other by process_vm_writev.

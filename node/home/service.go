@@ -404,7 +404,7 @@ func (a *away) endAs(status int) error {
 			return err
 		}
 		defer p.Close()
-		if err := thaw.Hold(p, a.region); err != nil {
+		if _, err := thaw.Hold(p, a.region, nil); err != nil {
 			return err
 		}
 		l := p.Leader()

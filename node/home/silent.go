@@ -154,7 +154,7 @@ func (h *Home) WatchHosts() {
 		if looks%sweepEvery == 0 {
 			h.sweep()
 		}
-		h.relieve()
+		h.tendCopies()
 		out := h.outages()
 		for host, os := range out {
 			if first[host].IsZero() {

@@ -54,6 +54,9 @@ func (a *away) takeoverDue() string {
 
 // tryTakeOver takes over, and reports whether the process is no longer away.
 func (a *away) tryTakeOver(why string) bool {
+	if !a.hasRoom() {
+		return false
+	}
 	if !a.r.trip.TryLock() {
 		a.mu.Lock()
 		defer a.mu.Unlock()

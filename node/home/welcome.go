@@ -1,6 +1,7 @@
 package home
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,7 +11,9 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/mem"
+	"mosix/internal/region"
 	"mosix/internal/wire"
+	"mosix/migrator/pages"
 	"mosix/migrator/thaw"
 	"mosix/node/api"
 	"mosix/node/metrics"
@@ -60,10 +63,13 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 
 // returning describes the shadow for a homecoming or a takeover.
 func (a *away) returning() ferry.Returning {
-	r := ferry.Returning{Process: a.r.id, Region: a.region, Clear: a.areasToClear(), Fixed: a.fixed(), Beside: a.beside, Room: a.room,
+	r := ferry.Returning{Process: a.r.id, Region: a.region, Clear: a.areasToClear(), Fixed: a.fixed(), Beside: a.beside, Room: a.room, Keep: a.keepSignal,
 		Complete: a.complete, Quiet: a.quiet, Resume: a.reopen, Follower: a.follower, Children: func() *thaw.Children { return a.h.kin.childrenOf(a.r.id) }}
 	if a.copies.valid() {
 		r.Clear, r.Store = nil, a.copies.store
+	}
+	if r.Store != nil && a.memory.Load() == memoryGoing { // it could free pages that have come home
+		r.Complete = func(*image.Family, *pages.Shelf) error { return errors.New("its shadow is still freeing memory") }
 	}
 	return r
 }
@@ -142,6 +148,10 @@ func (a *away) room(as []image.Area) {
 // beside calls f with Shadow.mu held, to write returning memory into the shadow while the guest
 // still runs. The guest's calls use the pages in busy, so f must not write them.
 func (a *away) beside(f func(busy []mem.Range)) { a.shadow().Beside(f) }
+
+func (a *away) keepSignal(sig region.Signal, ticket uint32) {
+	a.shadow().KeepSignal(sig, ticket, a.signals.add(sig).number)
+}
 
 // quiet closes the connection and the shadow after the guest's final image has arrived.
 func (a *away) quiet() {

@@ -32,8 +32,10 @@ const (
 )
 
 const (
-	between  = 100 * time.Millisecond
-	patience = 25 * time.Second // time limit of a run, in addition to its planned time
+	between = 100 * time.Millisecond
+	// patience ends a run that hangs. It adds to the planned time. A case with thousands of calls at home
+	// needs half a minute on a busy machine.
+	patience = 2 * time.Minute
 )
 
 // Outcome is the result of a run.

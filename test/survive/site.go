@@ -28,6 +28,9 @@ const Patience = 90 * time.Second
 // Folder is the directory in the nodes' PATH with the files of testdata.
 const Folder = "survive"
 
+// diskFolder is beside Folder, and takes copies. The state of a lab is in /run, which is often in memory.
+const diskFolder = "disk"
+
 // Site is a lab with the programs of testdata.
 type Site struct {
 	*cluster.Cluster
@@ -52,21 +55,22 @@ var labs atomic.Int64
 // Up creates a site. Its agents move nothing by themselves, unless o.Policy is set.
 func Up(o lab.Options) (s *Site, err error) {
 	s = &Site{inits: map[id.Node]int{}, moves: map[moveKey]api.Move{}, cuts: map[[2]id.Node]int{}}
-	if s.scratch, err = os.MkdirTemp("", "mosix-survive-"); err != nil {
+	if s.scratch, err = os.MkdirTemp("/var/tmp", "mosix-survive-"); err != nil {
 		return nil, err
 	}
-	folder := filepath.Join(s.scratch, Folder)
+	folder, disk := filepath.Join(s.scratch, Folder), filepath.Join(s.scratch, diskFolder)
 	o.Name = fmt.Sprintf("%s-%d-%d", o.Name, os.Getpid(), labs.Add(1))
-	o.Bind = append(o.Bind, folder)
+	o.Bind = append(o.Bind, folder, disk)
 	o.Policy, o.Protect = cmp.Or(o.Policy, "none"), cmp.Or(o.Protect, string(config.ProtectOn))
-	if err = build(folder); err == nil {
+	if err = errors.Join(build(folder), os.Mkdir(disk, 0o755)); err == nil {
 		s.Cluster, err = cluster.Up(o)
 	}
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(s.scratch))
 	}
 	for _, n := range s.Nodes() {
-		if s.inits[n.Name], err = s.HostPID(n.Name, 1); err != nil {
+		s.inits[n.Name], err = s.HostPID(n.Name, 1)
+		if err = errors.Join(err, os.Mkdir(s.CopyDir(n.Name), 0o700), s.linkCopies(n.Name, filepath.Join(lab.Root, "bin", diskFolder, string(n.Name)))); err != nil {
 			return nil, errors.Join(err, s.Down())
 		}
 	}
@@ -93,6 +97,17 @@ func build(folder string) error {
 
 // Down removes the site.
 func (s *Site) Down() error { return errors.Join(s.Cluster.Down(), os.RemoveAll(s.scratch)) }
+
+// CopyDir returns the directory of this machine in which the agent of a node keeps copies on disk.
+func (s *Site) CopyDir(node id.Node) string {
+	return filepath.Join(s.scratch, diskFolder, string(node))
+}
+
+// linkCopies makes the agent of a node use its directory dir for copies.
+func (s *Site) linkCopies(node id.Node, dir string) error {
+	link := filepath.Join(s.StateDir(node), "copies")
+	return errors.Join(os.RemoveAll(link), os.Symlink(dir, link))
+}
 
 // Path returns the name on this machine of a node's file.
 func (s *Site) Path(node id.Node, file string) string {

@@ -63,8 +63,11 @@ func startPrometheus(u login) func(query, want string) {
 
 func TestPrometheus(t *testing.T) {
 	need(t, "prometheus", "perl")
-	c := cluster.Start(t, lab.Options{Name: "prometheus", Nodes: 3, Configure: func(_ id.Node, c *config.Config) {
-		c.Metrics, c.Lease = ":9464", config.Duration(25*time.Second)
+	c := cluster.Start(t, lab.Options{Name: "prometheus", Nodes: 3, Configure: func(node id.Node, c *config.Config) {
+		c.Metrics, c.Lease, c.Protect = ":9464", config.Duration(25*time.Second), config.ProtectOff
+		if node == "n3" {
+			c.Protect = config.ProtectOn
+		}
 	}})
 	u := userOn(t, c, "n1")
 	expect := startPrometheus(u.on("n3"))
@@ -83,7 +86,9 @@ func TestPrometheus(t *testing.T) {
 	expect(`sum(mosix_blocked + mosix_stays + mosix_owner_present)`, `=3`)
 	u.on("n2").root().run("mosixctl owner gone; mosixctl unblock")
 	u.run("mosixctl migrate " + pid + " n2")
-	expect(`sum(mosix_away)`, `=1`)
+	guarded := u.on("n3").background(`perl -e 'select undef, undef, undef, 0.2 while kill 0, $$'`) // each kill forces a copy
+	u.on("n3").run("mosixctl migrate " + guarded + " n1")
+	expect(`sum(mosix_away)`, `=2`)
 	expect(`ALERTS`, ``)
 
 	fires := func(alert, node string) {

@@ -225,6 +225,9 @@ CASE(wait_with_a_blocked_signal)
 	block(SIGUSR1, 0);
 	IN_CHILD {
 		char line[100];
+		snprintf(line, sizeof line, "mosixctl migrate %d n2 >/dev/null 2>&1", me);
+		if (away && !moving) /* a protected guest has come home to fork; another is refused */
+			OK(system(line));
 		nap(wait_ms());
 		OK(kill(me, SIGUSR1));
 		snprintf(line, sizeof line, "mosixctl migrate %d home >/dev/null", me);

@@ -1,0 +1,167 @@
+package home
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"mosix/internal/id"
+	"mosix/internal/image"
+	"mosix/internal/mem"
+	"mosix/internal/procfs"
+	"mosix/migrator/thaw"
+	"mosix/node/api"
+)
+
+// This file moves copies to the disk when this node is short of memory. Without mosix their processes
+// would take that memory too, but the kernel would soon kill some process.
+
+const (
+	leastSpill = 4 << 20  // bytes of memory that are worth a use of the disk
+	spillStep  = 64 << 20 // bytes that are written before their memory is freed
+)
+
+// diskOf returns the directory for the copy of a process that has left with this epoch.
+func (h *Home) diskOf(p id.Process, epoch id.Epoch) string {
+	return filepath.Join(h.CopyDir, fmt.Sprintf("%d-%d-%d", p.PID, p.Start, epoch))
+}
+
+// SweepCopies deletes the copies on disk whose processes have ended without an agent. It must follow Adopt.
+func (h *Home) SweepCopies() {
+	entries, _ := os.ReadDir(h.CopyDir) // most nodes never need it
+	for _, e := range entries {
+		var p id.Process
+		if _, err := fmt.Sscanf(e.Name(), "%d-%d-", &p.PID, &p.Start); err != nil || IsAlive(p) {
+			continue
+		}
+		if err := os.RemoveAll(filepath.Join(h.CopyDir, e.Name())); err != nil {
+			h.Log.Warn("cannot delete the copy of a process that has ended", "err", err)
+		}
+	}
+}
+
+// HasCopiesOnDisk reports whether a process needs memory to come home, although it is protected.
+func (h *Home) HasCopiesOnDisk() bool { return h.onDisk.Load() }
+
+// tendCopies counts the copies, and begins to move them to the disk if memory is short.
+func (h *Home) tendCopies() {
+	all := slices.DeleteFunc(h.aways(), func(a *away) bool { return !a.copies.valid() })
+	h.protected.Store(int32(len(all)))
+	h.onDisk.Store(slices.ContainsFunc(all, func(a *away) bool { _, bytes := a.copies.store.Bytes(); return bytes > 0 }))
+	if _, short := h.Memory(); short && len(all) > 0 && h.spilling.CompareAndSwap(false, true) {
+		h.Spawn(func() {
+			defer h.spilling.Store(false)
+			h.spillLargest(all)
+		})
+	}
+}
+
+// spillLargest frees the memory of the largest copy that can give some up.
+func (h *Home) spillLargest(all []*away) {
+	sizes := map[*away]uint64{}
+	for _, a := range all {
+		st, _ := procfs.Default.Status(int(a.r.id.PID)) // a process that has ended has nothing
+		overlay, _ := a.copies.store.Bytes()
+		sizes[a] = st.VMRSSBytes - st.RSSFileBytes + overlay
+	}
+	slices.SortFunc(all, func(a, b *away) int { return cmp.Compare(sizes[b], sizes[a]) })
+	for _, a := range all {
+		if sizes[a] < leastSpill {
+			return
+		}
+		freed, err := a.spill()
+		if err != nil && IsAlive(a.r.id) {
+			h.Spawn(func() { a.unprotect(fmt.Sprintf("Its home was short of memory, and %v.", err)) })
+		}
+		if freed >= leastSpill || err != nil {
+			return
+		}
+	}
+}
+
+// spill moves the copy to the disk, and returns how much memory that has freed. The shadow can free its
+// pages only while one of its threads is not in a call.
+func (a *away) spill() (freed uint64, err error) {
+	done, ok := a.use()
+	if !ok {
+		return 0, nil
+	}
+	defer done()
+	st := a.copies.store
+	_, before := st.Bytes()
+	overlay, err := st.ToDisk()
+	if err == nil {
+		err = st.Spill(overlay)
+	}
+	var own []mem.Range
+	if err == nil {
+		own, err = a.sparePages()
+	}
+	if err != nil {
+		return 0, err
+	}
+	for freed = mem.Bytes(overlay); len(own) > 0 && a.h.Context.Err() == nil; {
+		step := firstBytes(own, spillStep)
+		if err := st.Spill(step); err != nil {
+			return freed, err
+		}
+		if a.memory.Load() != memoryGone && a.r.trip.TryLock() {
+			a.giveBack(a.shadow(), memoryHeld)
+			a.r.trip.Unlock()
+		}
+		a.awaitFreeing()
+		if !a.drop(func() []mem.Range { return st.Spare(step) }) {
+			break
+		}
+		freed, own = freed+mem.Bytes(step), mem.Subtract(own, step)
+	}
+	if _, after := st.Bytes(); before == 0 && after > 0 {
+		a.h.Log.Info("the copy of a process moves to the disk", "process", a.r.id)
+		a.h.Event(api.Event{Kind: api.EventHost, PID: a.r.id.PID, Home: a.h.Node, To: a.where,
+			Text: fmt.Sprintf("%s is short of memory, and keeps the copy of %s on its disk", a.h.Node, a.r.id)})
+	}
+	return freed, nil
+}
+
+// sparePages lists the shadow's private pages that it has only for the copy.
+func (a *away) sparePages() ([]mem.Range, error) {
+	known, err := thaw.Known(int(a.r.id.PID), a.region)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	m := &a.family.Members[0]
+	kept := image.Ranges(slices.DeleteFunc(slices.Clone(m.Areas), func(x image.Area) bool { return !thaw.Kept(x) }))
+	return mem.Subtract(known.Pages, mem.Normalize(append(kept, m.Layout.Arguments()))), err
+}
+
+// firstBytes returns the beginning of rs with at most n bytes.
+func firstBytes(rs []mem.Range, n uint64) (first []mem.Range) {
+	for _, r := range rs {
+		if n == 0 {
+			break
+		}
+		r.End = r.Start + mem.Addr(min(r.Len(), n))
+		first, n = append(first, r), n-r.Len()
+	}
+	return first
+}
+
+// hasRoom reports whether this node has the memory for a takeover. Otherwise it warns once, and waits for a
+// moment. A signal that may end the process does not wait.
+func (a *away) hasRoom() bool {
+	_, needed := a.copies.store.Bytes()
+	if free, _ := a.h.Memory(); needed <= free || len(a.urgentSignals()) > 0 {
+		return true
+	}
+	if !a.lacksRoom {
+		a.lacksRoom = true
+		text := fmt.Sprintf("%s has lost %s, and waits until %s has %d MiB of free memory", a.r.id, a.where, a.h.Node, needed>>20+1)
+		a.h.Log.Warn(text, "process", a.r.id)
+		a.h.Event(api.Event{Kind: api.EventHost, PID: a.r.id.PID, Home: a.h.Node, To: a.where, Text: text})
+		a.shadow().TellUser("mosix: process " + text)
+	}
+	time.Sleep(100 * time.Millisecond)
+	return false
+}
