@@ -143,10 +143,15 @@ check: export MOSIX_TEST_ROOT = off
 check: $(TESTSUM) ## the quick tests, after each edit: no root, no race detector, no long simulations
 	$(call gotest,check,-short -vet=off -p 6 -timeout 5m,$(UNIT) $(filter-out mosix/lab,$(KERNEL)))
 
+# The linters and the pure tests depend on no clock, so they use the time in which the cluster tests wait.
 test: go ## everything that must hold: lint, unit, kernel and cluster tests; ends with the totals
 	@rm -rf $(RESULTS)
 	@status=0; \
-	for t in lint test-unit test-kernel test-cluster $(if $(RACE),test-agents); do $(MAKE) $$t || status=1; done; \
+	for t in test-race test-kernel; do $(MAKE) $$t || status=1; done; \
+	nice -n 19 $(MAKE) -k lint test-pure >$(RESULTS)/pure.log 2>&1 & \
+	for t in test-cluster $(if $(RACE),test-agents); do $(MAKE) $$t || status=1; done; \
+	wait $$! || status=1; \
+	cat $(RESULTS)/pure.log; \
 	echo "--- all tests"; \
 	$(TESTSUM) -total $(RESULTS)/*.json || status=1; \
 	exit $$status
@@ -155,7 +160,7 @@ test-unit: $(TESTSUM) ## tests that need nothing but Go, in their full size and 
 	@status=0; for t in test-pure test-race; do $(MAKE) $$t || status=1; done; exit $$status
 
 test-pure: $(TESTSUM)
-	$(call gotest,pure,-timeout 10m,$(PURE))
+	$(call gotest,pure,-timeout 30m,$(PURE))
 
 test-race: $(TESTSUM)
 	$(call gotest,unit,$(RACE) -timeout 10m,$(filter-out $(PURE),$(UNIT)))

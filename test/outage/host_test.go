@@ -14,6 +14,7 @@ import (
 // TestHostSwitchedOff switches a host off. Home must say at once that the host is silent and until
 // when its processes may return, and then report their end.
 func TestHostSwitchedOff(t *testing.T) {
+	t.Parallel()
 	const lease = 20 * time.Second
 	c := start(t, "off", 2, lease)
 	var pids []int

@@ -139,6 +139,7 @@ func stateAt(c *cluster.Cluster, at, node id.Node) string {
 
 // TestRemoving removes a node that is on, and one that is off. Another node than the first may do it.
 func TestRemoving(t *testing.T) {
+	t.Parallel()
 	c := bare(t, "removing", 4)
 	line := joinLine(t, onNode(t, c, "n1", "mosixctl cluster init --config "+own+"/mosixd.toml"))
 	for _, n := range []id.Node{"n2", "n3"} {

@@ -73,6 +73,7 @@ func startAway(t *testing.T, c *cluster.Cluster, command string) int {
 // TestLostCall: the host's agent drops a notification, so the thread can never stop. A signal leads to
 // an error in the log, and the move home returns with the reason.
 func TestLostCall(t *testing.T) {
+	t.Parallel()
 	c := start(t, "lostcall", 2, 10*time.Minute)
 	pid := startAway(t, c, "bash -c 'while :; do kill -0 1; done'")
 	if err := c.Arm("n2", guest.LosesCall.Name()+" error once"); err != nil {
@@ -92,6 +93,7 @@ func TestLostCall(t *testing.T) {
 
 // TestLostCancel: home drops the Cancel for a call that blocks. The host notices, and the move succeeds.
 func TestLostCancel(t *testing.T) {
+	t.Parallel()
 	c := start(t, "lostcancel", 2, 10*time.Minute)
 	pid := startAway(t, c, "sleep 3600")
 	until(t, c, time.Minute, "the shadow sleeps for its guest", func() bool {

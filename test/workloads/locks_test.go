@@ -103,7 +103,8 @@ func TestLockedGuestsStay(t *testing.T) {
 		log, _ := c.AgentLog("n2")
 		return strings.Contains(log, "a locked guest stays") || oneIsHome()
 	}); !ok || oneIsHome() {
-		t.Fatalf("the balancer has not tried to move a guest, or has moved it\n%s", c.Says(number(pids[0])))
+		events, _ := c.Shell("n2", cluster.Root, "mosixctl events")
+		t.Fatalf("the balancer has not tried to move a guest, or has moved it\n%s\n%s", events, c.Says(number(pids[0])))
 	}
 	if out, err := c.Shell("n1", cluster.User1, "mosixctl unlock "+strings.Join(pids, " ")); err != nil {
 		t.Fatal(out, err)
