@@ -129,7 +129,8 @@ func linkUse(ctx context.Context) (figures string, met bool, err error) {
 		}
 	}
 	if protected != guests {
-		return "", false, fmt.Errorf("only %d of %d guests have a copy", protected, guests)
+		events, _ := s.Shell("n1", cluster.Root, "mosixctl events | grep -v 'from n1 to'")
+		return "", false, fmt.Errorf("only %d of %d guests have a copy\n%s", protected, guests, events)
 	}
 	const percent = 1e9 / 8 / 100 // of the link, in bytes per second
 	use := total / float64(seconds/10*10) / percent
