@@ -22,6 +22,7 @@ const (
 type Period struct {
 	Every     time.Duration // if not 0, it replaces the budgets
 	Eager     bool          // the guest is slower until its first copy
+	Phase     float64       // from 0 to 1; shortens the usual period by up to a half, so that guests differ
 	Bandwidth float64       // of the link to home, in bytes per second
 	Guests    int           // number of guests that share home's link
 
@@ -57,7 +58,7 @@ func (p Period) Due(m Moment) bool {
 	case p.Eager:
 		return m.Since >= p.Budget() && m.Idle < m.Since
 	}
-	return m.Since >= max(usualPeriod, p.Budget()) && m.Idle < m.Since
+	return m.Since >= max(time.Duration(float64(usualPeriod)*(1-p.Phase/2)), p.Budget()) && m.Idle < m.Since
 }
 
 // Strain notices a guest that does little else than wait for the copies that its calls force.

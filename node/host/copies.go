@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -139,7 +140,7 @@ func (k *copier) run(eager bool) {
 		k.closeLocked()
 	}()
 	size := rss(t.Guest.PID)
-	period := migrator.Period{Every: t.h.CopyEvery, Eager: eager, Bytes: size, Cost: time.Duration(size/mem.PageSize) * (faultCost + pageCost)}
+	period := migrator.Period{Every: t.h.CopyEvery, Eager: eager, Phase: rand.Float64(), Bytes: size, Cost: time.Duration(size/mem.PageSize) * (faultCost + pageCost)}
 	last, active := time.Now(), time.Now()
 	var cpu time.Duration
 	var strain migrator.Strain
@@ -172,8 +173,13 @@ func (k *copier) run(eager bool) {
 		if !forced && !period.Due(now) {
 			continue
 		}
+		done, ok := t.h.turns.take(t.Guest.Process.Home, forced || now.Holds || period.Every > 0)
+		if !ok {
+			continue
+		}
 		began := time.Now()
-		if err := k.copy(&period, forced); err != nil {
+		err := k.copy(&period, forced)
+		if done(); err != nil {
 			t.h.Log.Debug("a copy has failed", "process", t.Guest.Process, "err", err)
 			time.Sleep(copyAgain)
 			k.ring()
@@ -229,7 +235,9 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 		return err
 	}
 	p.Cost, p.Took, p.Bytes, p.Guests = c.Stop+time.Duration(c.Memory/mem.PageSize)*faultCost, time.Since(c.Cut), c.Bytes, int(b.Guests)
-	p.Eager = p.Eager && forced
+	if !forced {
+		p.Eager, p.Phase = false, 0
+	}
 	g.Copies.Done(c.Number, p.Cost, c.Bytes)
 	t.h.Metrics.Copy(c.Bytes, c.Stop, forced)
 	return nil

@@ -64,6 +64,7 @@ type Host struct {
 	Options
 	group *cgroup.Guests // cgroup of all guests; nil if its setup failed or Options.Cgroup was given
 	lines lines
+	turns turns
 	idle  atomic.Bool // see Idle
 
 	mu      sync.Mutex

@@ -109,9 +109,9 @@ func linkUse(ctx context.Context) (figures string, met bool, err error) {
 	if out, err := s.CommandContext(ctx, "n1", cluster.User1, "sh", "-ec", line).CombinedOutput(); err != nil {
 		return "", false, fmt.Errorf("start the guests: %w\n%s", err, out)
 	}
-	// Idle guests need a copy only once a minute, so the time must be longer than that.
+	// Idle guests need a copy only once a minute, so this covers two periods.
 	var total, peak float64
-	seconds := int(70 * *scale)
+	seconds := int(120 * *scale)
 	last, err := received(s, "n1")
 	for i := 0; i < seconds/10 && err == nil && survive.Sleep(ctx, 10*time.Second); i++ {
 		var now float64
