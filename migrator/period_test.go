@@ -19,6 +19,7 @@ func TestPeriod(t *testing.T) {
 		want  time.Duration // the first moment at which a copy is due; 0: none within ten minutes
 	}{
 		{"no output", small, false, 0, time.Minute},
+		{"a later phase", Period{Bandwidth: gigabit, Phase: 0.5}, false, 0, 45 * s},
 		{"no output and no work", small, false, time.Hour, 0},
 		{"output waits for 2 % of the time", small, true, 0, 500 * ms},
 		{"output waits no longer than the limit", large, true, 0, 3 * s},
