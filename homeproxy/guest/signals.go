@@ -305,13 +305,10 @@ func (g *Guest) bringIn(host int) {
 		return
 	}
 	nothing := func(*tracer.Process, *tracer.Thread) error { return nil }
-	if err := g.whileStopped(host, nil, func() error { return g.unblock(host) }, nothing); err != nil && !errors.Is(err, tracer.ErrQuit) && !(errors.Is(err, tracer.ErrGone) && g.gone()) {
+	if err := g.whileStopped(host, nil, func() error { return g.unblock(host) }, nothing); err != nil && !errors.Is(err, tracer.ErrQuit) && !(errors.Is(err, tracer.ErrGone) && tracer.IsKilled(g.PID)) {
 		g.log.Error("cannot stop a guest's thread; its signals wait", "process", g.Process, "err", err)
 	}
 }
-
-// gone reports whether the whole guest has ended, and not just a thread of it.
-func (g *Guest) gone() bool { return kern.IsGone(kern.Kill(g.PID, 0)) }
 
 // letGo releases a single held thread.
 func (g *Guest) letGo(t *tracer.Thread) error {

@@ -115,3 +115,6 @@ func ParseStat(b []byte) (Stat, error) {
 	st.ArgStart, st.ArgEnd, st.EnvStart, st.EnvEnd = s.uint(), s.uint(), s.uint(), s.uint()
 	return st, s.err
 }
+
+// Exits reports whether the thread has begun to exit (PF_EXITING).
+func (s Stat) Exits() bool { return s.Flags&0x4 != 0 }

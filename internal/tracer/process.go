@@ -89,7 +89,7 @@ func Open(pid int, code *stub.Code) (*Process, error) {
 	m, err := kern.OpenMem(pid)
 	if err != nil {
 		pidfd.Close()
-		return nil, err
+		return nil, gone(err)
 	}
 	return &Process{PID: pid, Mem: m, Pidfd: pidfd, Code: code, threads: map[int]*Thread{}, unstopped: map[int]bool{}}, nil
 }
@@ -277,6 +277,13 @@ func (p *Process) AwaitEnd() {
 		p.hurry.unboost(t.TID)
 		delete(p.threads, t.TID)
 	}
+}
+
+// IsKilled reports whether process pid has got SIGKILL, or its first thread has begun to exit.
+func IsKilled(pid int) bool {
+	status, err := procfs.Default.Status(pid) // first, because the signal is pending before the exit
+	stat, err2 := procfs.Default.Stat(pid)
+	return err != nil || err2 != nil || (status.SigPnd|status.ShdPnd)&abi.SigBit(abi.SIGKILL) != 0 || stat.Exits()
 }
 
 func gone(err error) error {

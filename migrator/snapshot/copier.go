@@ -242,6 +242,10 @@ func (b *Batch) Send(sink Sink) error {
 		if _, err := m.Pages.Send(p.dirty.Send, sink.Pages); err != nil {
 			return err
 		}
+		// The memory of a dying process reads as missing or as zeros, without an error.
+		if !running && tracer.IsKilled(m.Pages.PID) {
+			return fmt.Errorf("process %d was killed while its memory was read: %w", m.Pages.PID, tracer.ErrGone)
+		}
 	}
 	return nil
 }

@@ -115,6 +115,37 @@ func TestRoundsAndCuts(t *testing.T) {
 	}
 }
 
+// TestKilledDuringACut: the sink must not take the rest of a dying process for a complete copy.
+func TestKilledDuringACut(t *testing.T) {
+	cmd := exec.Command("sh", "-c", "echo; while :; do :; done")
+	startReady(t, cmd)
+	err := tracer.Run(func() error {
+		p, err := tracer.Open(cmd.Process.Pid, stub.Load())
+		if err != nil {
+			return err
+		}
+		defer p.Close()
+		var c Copier
+		defer c.Close()
+		sink := &mirror{pages: map[mem.Addr][]byte{}}
+		_, err = c.Add(child{p.PID}, p, false)
+		if err := errors.Join(err, p.SeizeAll()); err != nil {
+			return err
+		}
+		b, err := c.Cut(sink)
+		if err := errors.Join(err, cmd.Process.Kill()); err != nil {
+			return err
+		}
+		if err := b.Send(sink); !errors.Is(err, tracer.ErrGone) {
+			t.Errorf("Send returns %v", err)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // copyOnce sends a round, or a cut that it then compares with the process.
 func copyOnce(t *testing.T, c *Copier, p *tracer.Process, sink *mirror, cut bool) error {
 	if !cut {

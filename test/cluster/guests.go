@@ -49,8 +49,7 @@ func Measure(pid int) Usage {
 	if err != nil {
 		return Usage{}
 	}
-	const exiting = 0x4 // PF_EXITING
-	if st.Flags&exiting != 0 {
+	if st.Exits() {
 		st.UTime = 0 // the kernel would count a share of the exit as user time
 	}
 	return Usage{st.State, st.UTime, st.CPU(), uint64(st.RSSPages) * uint64(os.Getpagesize())}

@@ -73,7 +73,7 @@ static void put(int fd, const void *data, size_t left, off_t at) {
 			usleep(100000);
 			continue;
 		}
-		MUST(n > 0);
+		if (n <= 0 || (size_t)n > left) wrong("a write of %zu bytes to descriptor %d returns %zd (%s)", left, fd, n, strerror(errno));
 		p += n, left -= n;
 	}
 }
