@@ -29,7 +29,7 @@ var systemScenes = []struct {
 	{"shutdown", (*scene).shutdown},
 }
 
-const systemConfig = "keep_awake = true\nguests = { cpus = 1.0, memory = '64MiB' }\n"
+const systemConfig = "keep_awake = true\nguests = { cpus = 1.0, memory = '16MiB' }\n"
 
 // realSystem runs mosix as its users do: from its package, on Debian with systemd, logind and only
 // cgroup v2. Each of two kernels is once the home and once the host. The journals stay in bin.
@@ -118,7 +118,7 @@ func (s *scene) limits() error {
 	in := "cd /sys/fs/cgroup/mosix-" + string(s.host.Name) + "; "
 	return inTurn(
 		do(s.host, "systemctl daemon-reload; systemd-run --wait -p CPUQuota=50% -p MemoryMax=64M true"),
-		prints(s.host, in+"cat cpu.max memory.high cpu.weight.nice", `^20000 20000\n67108864\n1[89]$`),
+		prints(s.host, in+"cat cpu.max memory.high cpu.weight.nice", `^20000 20000\n16777216\n1[89]$`),
 		prints(s.host, in+"cat */cgroup.procs | xargs ps -o comm=", `(?m)^work-chain$`),
 		do(s.host, "echo 1 >"+second), s.counts(in+"sed -n 's/^nr_throttled //p' cpu.stat", "USR1"), s.isAway, do(s.host, "echo 0 >"+second),
 		s.counts(in+"sed -n 's/^high //p' memory.events", "USR2"), s.cameHome(api.CauseOwner),

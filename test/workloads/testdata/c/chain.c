@@ -1,15 +1,15 @@
 /*
  * chain [LINES]: prints numbered lines. Each has a hash of all earlier steps, which read and write
  * 4 MiB. Without LINES it prints ten lines a second until SIGTERM. With LINES it prints the same
- * lines at once. SIGUSR1 makes two more threads compute, and SIGUSR2 makes it fill 96 MiB more.
- * Neither changes the output.
+ * lines at once. SIGUSR1 makes two more threads compute, until SIGUSR2 makes it fill 16 MiB
+ * more. Neither changes the output.
  */
 #include "work.h"
 #include <pthread.h>
 #include <semaphore.h>
 #include <signal.h>
 
-enum { WORDS = 1 << 19, MORE = 96 << 20 };
+enum { WORDS = 1 << 19, MORE = 16 << 20 };
 
 static uint64_t words[WORDS];
 static unsigned char more[MORE];
@@ -30,7 +30,7 @@ static void *spin(void *arg)
 {
 	while (sem_wait(&busy) != 0)
 		;
-	while (!over)
+	while (!over && !grow)
 		;
 	return arg;
 }
