@@ -1,6 +1,9 @@
 package tracer
 
 import (
+	"errors"
+	"time"
+
 	"mosix/internal/abi"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
@@ -67,6 +70,26 @@ func (t *Thread) enterCall() error {
 	if err := kern.SetSigMask(t.TID, ^ignored); err != nil {
 		return gone(err)
 	}
+	if err := t.toCall(ignored); err != nil {
+		return err
+	}
+	return gone(kern.SetSigMask(t.TID, t.Mask))
+}
+
+// Advance lets a thread run through its next system call, even if its process is stopped, and holds it again.
+// A call that would wait is interrupted. No call may have been injected into the thread.
+func (t *Thread) Advance() error {
+	if err := t.toCall(0); err != nil {
+		return err
+	}
+	if err := errors.Join(kern.SetOptions(t.TID, t.Proc.Options), kern.Interrupt(t.TID), kern.Cont(t.TID, t.takeStop())); err != nil {
+		return gone(err)
+	}
+	return t.awaitStop(time.Time{})
+}
+
+// toCall lets the thread run to its next syscall-stop. It discards the signals in the mask ignored.
+func (t *Thread) toCall(ignored uint64) error {
 	if err := kern.SetOptions(t.TID, t.Proc.Options|kern.OptTraceSysGood); err != nil {
 		return gone(err)
 	}
@@ -87,5 +110,5 @@ func (t *Thread) enterCall() error {
 			}
 		}
 	}
-	return gone(kern.SetSigMask(t.TID, t.Mask))
+	return nil
 }

@@ -332,28 +332,6 @@ func (t *Thread) awaitStop(late time.Time) error {
 	return gone(err)
 }
 
-// Advance lets a thread run through its next system call, even if its process is stopped, and holds it again.
-// A call that would wait is interrupted. No call may have been injected into the thread.
-func (t *Thread) Advance() error {
-	if err := kern.SetOptions(t.TID, t.Proc.Options|kern.OptTraceSysGood); err != nil {
-		return gone(err)
-	}
-	if err := kern.ToCall(t.TID, t.takeStop()); err != nil {
-		return gone(err)
-	}
-	s, err := t.wait(nil)
-	if err == nil && s.Kind == SignalStop {
-		err = t.keepSignal()
-	}
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(kern.SetOptions(t.TID, t.Proc.Options), kern.Interrupt(t.TID), kern.Cont(t.TID, t.takeStop())); err != nil {
-		return gone(err)
-	}
-	return t.awaitStop(time.Time{})
-}
-
 // keepSignal stores the signal for which the thread has stopped, because it is no longer in the
 // kernel's queue.
 func (t *Thread) keepSignal() error {

@@ -11,8 +11,6 @@ import (
 	"testing"
 
 	"mosix/internal/config"
-	"mosix/internal/feature"
-	"mosix/internal/kern"
 	"mosix/lab"
 	"mosix/test/cluster"
 )
@@ -61,89 +59,31 @@ func TestUrgentSignal(t *testing.T) {
 	}
 }
 
-// shortOfMemory starts a guest of 60 MB, and a process that fills the memory of its home. SIGUSR1 makes the
-// guest change its memory and force a copy. SIGUSR2 makes it count its letters.
-func shortOfMemory(t *testing.T, s *Site) (guest *lab.Cmd, out *bufio.Reader, endHog func()) {
-	guest, out = startPerl(t, s, `$SIG{USR1} = sub { substr($x, 0, 1e6) =~ tr/a/b/; kill 0, 1; print "changed\n" };
-		$SIG{USR2} = sub { print $x =~ tr/a//, " ", $x =~ tr/b//; exit }; $x = "a"; $x x= 60e6; print "\n"; select undef, undef, undef, 0.002 while 1`)
-	must(t, Await("a copy", func() bool { p, err := s.Cluster.Process("n1", guest.PID()); return err == nil && p.Protected() }))
-	hog := s.Command("n1", cluster.User1, "perl", "-e", `$x = "b"; $x x= 150e6; sleep 1000`)
-	must(t, hog.Start())
-	return guest, out, func() {
-		must(t, hog.Signal(syscall.SIGKILL))
-		_ = hog.Wait() // it was killed
-	}
-}
-
-func wantLetters(t *testing.T, guest *lab.Cmd, out io.Reader, want string) {
-	t.Helper()
-	must(t, guest.Signal(syscall.SIGUSR2))
-	if got, _ := io.ReadAll(out); guest.Wait() != nil || string(got) != want {
-		t.Errorf("the process counts %q letters, want %s", got, want)
-	}
-}
-
-func hasRoom(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	if kern.DiskRoom(f) < 2<<30 {
-		return fmt.Errorf("%s is not on a disk with 2 GiB free", dir)
-	}
-	return nil
-}
-
-// TestHomeShortOfMemory: the copy moves to the disk, where it takes changes and outlives an agent. It
-// serves a homecoming, and a takeover.
-func TestHomeShortOfMemory(t *testing.T) {
-	for _, end := range []string{"homecoming", "takeover"} {
-		t.Run(end, func(t *testing.T) {
-			need(t, "perl")
-			s, err := Up(lab.Options{Name: "short", Memory: 256 << 20})
-			must(t, err)
-			defer func() { must(t, s.Down()) }()
-			dir := s.CopyDir("n1")
-			feature.Unless(t, hasRoom(dir))
-			guest, out, endHog := shortOfMemory(t, s)
-			shadow, err := s.HostPID("n1", guest.PID())
-			must(t, err)
-			must(t, Await("the shadow to free its memory", func() bool { return cluster.Measure(shadow).Bytes < 10<<20 }))
-			must(t, guest.Signal(syscall.SIGUSR1))
-			_, err = out.ReadString('\n')
-			must(t, err)
-			_, err = s.AgentKill("n1")
-			must(t, errors.Join(err, s.StartAgent("n1")))
-			if endHog(); end == "takeover" {
-				must(t, s.PowerOff("n2"))
-			} else {
-				_, err = s.Migrate("n1", cluster.User1, guest.PID(), "home")
-				must(t, err)
-			}
-			must(t, Await("the return of the process", func() bool { return s.where(guest.PID()) == "n1" }))
-			wantLetters(t, guest, out, "59000000 1000000")
-			must(t, Await("an empty disk", func() bool { left, err := os.ReadDir(dir); return err == nil && len(left) == 0 }))
-		})
-	}
-}
-
-// TestHomeWithoutDisk: a process gives its copy up when home needs the memory, and still comes home whole.
-func TestHomeWithoutDisk(t *testing.T) {
-	need(t, "perl")
-	s, err := Up(lab.Options{Name: "diskless", Memory: 256 << 20})
+// TestLockOutlivesTakeover: to undo an open closes a descriptor, which would release the POSIX locks on its file.
+func TestLockOutlivesTakeover(t *testing.T) {
+	need(t, Python)
+	s, err := Up(lab.Options{Name: "lock"})
 	must(t, err)
 	defer func() { must(t, s.Down()) }()
-	must(t, s.linkCopies("n1", "/dev/shm"))
-	guest, out, endHog := shortOfMemory(t, s)
-	must(t, Await("the end of the copy", func() bool {
-		p, err := s.Cluster.Process("n1", guest.PID())
-		return err == nil && p.Copy != nil && strings.Contains(p.Copy.Why, "short of memory")
+	cmd, out := startAway(t, s, Python, "-uc", `import fcntl, os
+f = open("/tmp/locked", "w"); fcntl.lockf(f, fcntl.LOCK_EX); print()
+while not os.path.exists("/tmp/go"): sum(range(10**5))
+os.open("/tmp/locked", os.O_RDONLY); os.open("/dev/null", os.O_RDONLY)
+while not os.path.exists("/tmp/end"): sum(range(10**5))
+print(" POSIX " in open(f"/proc/self/fdinfo/{f.fileno()}").read())`)
+	must(t, os.WriteFile(s.Path("n1", "/tmp/go"), nil, 0o644))
+	must(t, Await("the opens", func() bool {
+		_, err := os.Stat(s.Path("n1", fmt.Sprintf("/proc/%d/fd/5", cmd.PID())))
+		return err == nil
 	}))
-	endHog()
-	_, err = s.Migrate("n1", cluster.User1, guest.PID(), "home")
-	must(t, err)
-	wantLetters(t, guest, out, "60000000 0")
+	if !s.killGuest("n2", cmd.PID()) {
+		t.Fatal("the process is not on n2")
+	}
+	must(t, Await("the takeover", func() bool { return s.where(cmd.PID()) == "n1" }))
+	must(t, os.WriteFile(s.Path("n1", "/tmp/end"), nil, 0o644))
+	if got, _ := io.ReadAll(out); cmd.Wait() != nil || string(got) != "True\n" {
+		t.Errorf("the process has its lock: %q", got)
+	}
 }
 
 // TestStoppedWithSignals: a process is stopped while its shadow records signals, and comes home. More
@@ -163,10 +103,12 @@ print(len(list(i.takewhile(bool, (s.sigtimedwait([40], 0) for _ in i.count()))))
 			must(t, err)
 			_, err = s.Shell("n1", cluster.User1, fmt.Sprintf("for i in $(seq 500); do kill -40 %d; done; kill -STOP %[1]d", cmd.PID()))
 			must(t, errors.Join(err, s.StartAgent("n1")))
-			must(t, Await("the homecoming", func() bool {
+			if err := Await("the homecoming", func() bool {
 				_, _ = s.Migrate("n1", cluster.User1, cmd.PID(), "home") // fails until the host has connected again
 				return s.where(cmd.PID()) == "n1"
-			}))
+			}); err != nil {
+				t.Fatalf("%v\n%s", err, s.Says(cmd.PID()))
+			}
 			must(t, errors.Join(cmd.Signal(41), cmd.Signal(syscall.SIGCONT)))
 			if got, _ := io.ReadAll(out); cmd.Wait() != nil || string(got) != "500\n" {
 				t.Errorf("the process has got %q of 500 signals", got)

@@ -1,6 +1,6 @@
 /*
  * chain [LINES]: prints numbered lines. Each has a hash of all earlier steps, which read and write
- * 4 MiB. Without LINES it prints ten lines a second until SIGTERM. With LINES it prints the same
+ * 512 KiB. Without LINES it prints ten lines a second until SIGTERM. With LINES it prints the same
  * lines at once. SIGUSR1 makes two more threads compute, until SIGUSR2 makes it fill 16 MiB
  * more. Neither changes the output.
  */
@@ -9,7 +9,7 @@
 #include <semaphore.h>
 #include <signal.h>
 
-enum { WORDS = 1 << 19, MORE = 16 << 20 };
+enum { WORDS = 1 << 16, MORE = 16 << 20 };
 
 static uint64_t words[WORDS];
 static unsigned char more[MORE];

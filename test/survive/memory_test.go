@@ -1,0 +1,110 @@
+package survive
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"mosix/internal/feature"
+	"mosix/internal/kern"
+	"mosix/lab"
+	"mosix/test/cluster"
+)
+
+// shortOfMemory starts a guest of 60 MB, and a process that fills the memory of its home. SIGUSR1 makes the
+// guest change its memory and force a copy. SIGUSR2 makes it count its letters.
+func shortOfMemory(t *testing.T, s *Site) (guest *lab.Cmd, out *bufio.Reader, endHog func()) {
+	guest, out = startPerl(t, s, `$SIG{USR1} = sub { substr($x, 0, 1e6) =~ tr/a/b/; kill 0, 1; print "changed\n" };
+		$SIG{USR2} = sub { print $x =~ tr/a//, " ", $x =~ tr/b//; exit }; $x = "a"; $x x= 60e6; print "\n"; select undef, undef, undef, 0.002 while 1`)
+	must(t, Await("a copy", func() bool { p, err := s.Cluster.Process("n1", guest.PID()); return err == nil && p.Protected() }))
+	return guest, out, hog(t, s, "150e6")
+}
+
+// hog takes so many bytes of home's memory until end is called.
+func hog(t *testing.T, s *Site, bytes string) (end func()) {
+	hog := s.Command("n1", cluster.User1, "perl", "-e", `$x = "b"; $x x= `+bytes+`; sleep 1000`)
+	must(t, hog.Start())
+	return func() {
+		must(t, hog.Signal(syscall.SIGKILL))
+		_ = hog.Wait() // it was killed
+	}
+}
+
+func wantLetters(t *testing.T, guest *lab.Cmd, out io.Reader, want string) {
+	t.Helper()
+	must(t, guest.Signal(syscall.SIGUSR2))
+	if got, _ := io.ReadAll(out); guest.Wait() != nil || string(got) != want {
+		t.Errorf("the process counts %q letters, want %s", got, want)
+	}
+}
+
+func hasRoom(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if kern.DiskRoom(f) < 2<<30 {
+		return fmt.Errorf("%s is not on a disk with 2 GiB free", dir)
+	}
+	return nil
+}
+
+// TestHomeShortOfMemory: the copy moves to the disk, where it takes changes and outlives an agent. It
+// serves a homecoming, and a takeover, which waits for memory.
+func TestHomeShortOfMemory(t *testing.T) {
+	for _, end := range []string{"homecoming", "takeover"} {
+		t.Run(end, func(t *testing.T) {
+			need(t, "perl")
+			s, err := Up(lab.Options{Name: "short", Memory: 256 << 20})
+			must(t, err)
+			defer func() { must(t, s.Down()) }()
+			dir := s.CopyDir("n1")
+			feature.Unless(t, hasRoom(dir))
+			guest, out, endHog := shortOfMemory(t, s)
+			shadow, err := s.HostPID("n1", guest.PID())
+			must(t, err)
+			must(t, Await("the shadow to free its memory", func() bool { return cluster.Measure(shadow).Bytes < 10<<20 }))
+			must(t, guest.Signal(syscall.SIGUSR1))
+			_, err = out.ReadString('\n')
+			must(t, err)
+			_, err = s.AgentKill("n1")
+			must(t, errors.Join(err, s.StartAgent("n1")))
+			if end == "takeover" {
+				defer hog(t, s, "60e6")()
+				must(t, s.PowerOff("n2"))
+				must(t, Await("the warning", func() bool { log, _ := s.AgentLog("n1"); return strings.Contains(log, "and waits until n1 has") }))
+			}
+			if endHog(); end == "homecoming" {
+				_, err = s.Migrate("n1", cluster.User1, guest.PID(), "home")
+				must(t, err)
+			}
+			must(t, Await("the return of the process", func() bool { return s.where(guest.PID()) == "n1" }))
+			wantLetters(t, guest, out, "59000000 1000000")
+			must(t, Await("an empty disk", func() bool { left, err := os.ReadDir(dir); return err == nil && len(left) == 0 }))
+		})
+	}
+}
+
+// TestHomeWithoutDisk: a process gives its copy up when home needs the memory, and still comes home whole.
+func TestHomeWithoutDisk(t *testing.T) {
+	need(t, "perl")
+	s, err := Up(lab.Options{Name: "diskless", Memory: 256 << 20})
+	must(t, err)
+	defer func() { must(t, s.Down()) }()
+	must(t, s.linkCopies("n1", "/dev/shm"))
+	guest, out, endHog := shortOfMemory(t, s)
+	must(t, Await("the end of the copy", func() bool {
+		p, err := s.Cluster.Process("n1", guest.PID())
+		return err == nil && p.Copy != nil && strings.Contains(p.Copy.Why, "short of memory")
+	}))
+	endHog()
+	_, err = s.Migrate("n1", cluster.User1, guest.PID(), "home")
+	must(t, err)
+	wantLetters(t, guest, out, "60000000 0")
+}
