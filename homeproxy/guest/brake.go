@@ -57,11 +57,7 @@ func (b *Brake) Release() error {
 // release makes the held threads of p queue the waiting signals, and then lets them go. So no thread
 // sees the result of a call before a signal that is older. The caller holds traceMu.
 func release(g *Guest, p *tracer.Process) (err error) {
-	sigs := takeSignals(g)
-	later := sigs
-	for _, t := range p.Held() {
-		later = g.queue(t, later, false)
-	}
+	sigs, later := queueWaiting(g, p)
 	if len(later) == 0 {
 		g.Unsettle(p.Held()...)
 	}
@@ -73,4 +69,15 @@ func release(g *Guest, p *tracer.Process) (err error) {
 	g.requeue(later)
 	g.pokeWaiters(sigs)
 	return err
+}
+
+// queueWaiting makes the held threads of p queue the waiting signals sigs. The caller holds traceMu, and
+// must pass later to requeue.
+func queueWaiting(g *Guest, p *tracer.Process) (sigs, later []signal) {
+	sigs = takeSignals(g)
+	later = sigs
+	for _, t := range p.Held() {
+		later = g.queue(t, later, false)
+	}
+	return sigs, later
 }

@@ -24,12 +24,13 @@ const mostCopies = 8
 
 // Copies is the part of a Guest that takes part in copies. Guest.mu guards its fields.
 type Copies struct {
-	g        *Guest
-	want     func() // asks for a copy; nil: the guest is not protected
-	wanted   bool   // a thread waits for a copy that has not begun
-	complete uint64 // number of the last copy that home has, or gets ahead of all later calls
-	heard    uint64 // number of the last signal from home
-	naps     func() // lets the short sleeps that Stop has restarted continue
+	g         *Guest
+	want      func() // asks for a copy; nil: the guest is not protected
+	wanted    bool   // a thread waits for a copy that has not begun
+	complete  uint64 // number of the last copy that home has, or gets ahead of all later calls
+	heard     uint64 // number of the last signal from home
+	overtaken bool   // the stop has given a thread a result that is newer than a waiting signal
+	naps      func() // lets the short sleeps that Stop has restarted continue
 }
 
 // stand is the place of a thread in a copy. It is valid while the thread has executed nothing since.
@@ -193,6 +194,7 @@ func (k *Copies) Resume(p *tracer.Process, number uint64, sent bool) error {
 	if k.naps != nil {
 		k.naps()
 	}
+	k.queueOvertaken(p)
 	g.Unsettle(p.Held()...)
 	g.mu.Lock()
 	for _, x := range p.Held() {
@@ -214,6 +216,22 @@ func (k *Copies) Resume(p *tracer.Process, number uint64, sent bool) error {
 	defer g.mu.Unlock()
 	g.kickAllLocked()
 	return err
+}
+
+// queueOvertaken queues the waiting signals if a thread must get one of them before its result. Otherwise
+// they wait, because a call that has waited for this copy must begin first.
+func (k *Copies) queueOvertaken(p *tracer.Process) {
+	g := k.g
+	g.traceMu.Lock()
+	defer g.traceMu.Unlock()
+	g.mu.Lock()
+	overtaken := k.overtaken
+	k.overtaken = false
+	g.mu.Unlock()
+	if overtaken {
+		_, later := queueWaiting(g, p)
+		g.requeue(later)
+	}
 }
 
 // Done says that home has the copy with this number, or that a copy has failed if the number is 0. The

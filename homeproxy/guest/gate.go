@@ -313,6 +313,7 @@ func (g *Guest) releaseLocked(c *call) {
 		delete(g.calls, c.tid)
 		if g.knowsTooMuch = g.knowsTooMuch || c.homeward != ""; !abi.IsRestart(ret) {
 			g.threads.of(c.tid).moveOn()
+			g.Copies.overtaken = g.Copies.overtaken || g.leaving && !g.signals.empty()
 		}
 		// Futex is excluded: the next futex call may be a FUTEX_WAKE, which never returns EINTR.
 		if isWaitCode(ret) && c.nr != abi.SysFutex {

@@ -9,8 +9,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"mosix/internal/config"
+	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/test/cluster"
 )
@@ -56,6 +58,21 @@ func TestUrgentSignal(t *testing.T) {
 				t.Errorf("the process has printed %q, and ended with %v", got, err)
 			}
 		})
+	}
+}
+
+// TestSignalBeforeResult: a signal that a process sends to itself arrives before kill returns, even if a
+// copy stops the process during that call.
+func TestSignalBeforeResult(t *testing.T) {
+	need(t, "perl")
+	s, err := Up(lab.Options{Name: "order", Configure: func(_ id.Node, c *config.Config) { c.CopyEvery = config.Duration(10 * time.Millisecond) }})
+	must(t, err)
+	defer func() { must(t, s.Down()) }()
+	cmd, out := startPerl(t, s, `$SIG{USR1} = sub { $got++ }; print "\n"; select undef, undef, undef, 0.01 until -e "/tmp/go";
+		for $sent (1..300) { select undef, undef, undef, rand 0.03; kill USR1, $$; $late++ if $got != $sent } print 0 + $late`)
+	must(t, os.WriteFile(s.Path("n1", "/tmp/go"), nil, 0o644))
+	if got, _ := io.ReadAll(out); cmd.Wait() != nil || string(got) != "0" {
+		t.Errorf("%q of 300 signals came late", got)
 	}
 }
 
