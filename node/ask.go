@@ -66,7 +66,7 @@ func (n *Node) onControl(c transport.Conn) {
 		return
 	case opLocked:
 		s, _ := n.home.State(q.Process)
-		_ = json.NewEncoder(c).Encode(lockedAnswer{Locked: s.Where == c.Peer() && n.isLocked(q.Process)})
+		_ = json.NewEncoder(c).Encode(lockedAnswer{Locked: s.Where != c.Peer() || n.isLocked(q.Process)}) // home may not know yet that it has arrived
 		return
 	case opOffer:
 		if q.Offer != nil {

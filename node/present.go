@@ -10,6 +10,7 @@ import (
 	"mosix/balancer/agent"
 	"mosix/internal/id"
 	"mosix/internal/procfs"
+	"mosix/migrator/thaw"
 	"mosix/node/api"
 	"mosix/node/home"
 	"mosix/node/sampler"
@@ -31,6 +32,12 @@ func computes(pid int) bool {
 		st, err := procfs.Default.TaskStat(pid, tid)
 		return err == nil && st.State == 'R'
 	})
+}
+
+// isNative reports whether p lives, and is neither a guest nor a keeper. The host lists those only after their arrival.
+func isNative(p id.Process) bool {
+	st, err := procfs.Default.Status(int(p.PID))
+	return err == nil && !thaw.IsGuest(st.UID.Real) && !thaw.IsKeeper(st.UID.Real) && home.IsAlive(p)
 }
 
 // recount corrects the last sample for the processes that started, ended, arrived or left after it.
@@ -78,7 +85,7 @@ func (b *balance) recount() (c agent.Present) {
 		c.Guests += tasks
 	}
 	for p, tasks := range ready {
-		if s, _ := n.home.State(p); !guests[int(p.PID)] && s.Where == "" && !s.Moving && home.IsAlive(p) && (!young[int(p.PID)] || computes(int(p.PID))) {
+		if s, _ := n.home.State(p); !guests[int(p.PID)] && s.Where == "" && !s.Moving && isNative(p) && (!young[int(p.PID)] || computes(int(p.PID))) {
 			c.Own += tasks
 		}
 	}
