@@ -211,11 +211,7 @@ func (k *Copies) Resume(p *tracer.Process, number uint64, sent bool) error {
 		k.complete = number
 	}
 	g.mu.Unlock()
-	err := g.resumeAll(p, nil)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.kickAllLocked()
-	return err
+	return g.resumeAll(p, nil)
 }
 
 // queueOvertaken queues the waiting signals if a thread must get one of them before its result. Otherwise

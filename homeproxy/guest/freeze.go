@@ -93,6 +93,7 @@ func (g *Guest) Stay() {
 // has the signals that Freeze has returned.
 func (g *Guest) Resume(p *tracer.Process, again []wire.Returned) error {
 	defer g.link.Unhold()
+	g.Copies.queueOvertaken(p)
 	return g.resumeAll(p, again)
 }
 
@@ -113,6 +114,7 @@ func (g *Guest) resumeAll(p *tracer.Process, again []wire.Returned) (err error) 
 	err = errors.Join(err, p.ReleaseAll())
 	g.mu.Lock()
 	halted, was := g.halted, g.frozeHalted
+	g.kickAllLocked()
 	g.mu.Unlock()
 	if halted || was { // the shadow may have been stopped or continued during the freeze
 		g.halt(halted)

@@ -14,6 +14,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"syscall"
 
 	"mosix/internal/fault"
 	"mosix/internal/id"
@@ -125,12 +126,24 @@ func Open(pid int, g *region.Region, dir string) (*Store, error) {
 		return nil, err
 	}
 	if s.now.Staged > 0 {
-		if err := s.Apply(); err != nil {
-			s.Close()
-			return nil, err
-		}
+		err = s.Apply()
+	}
+	if errors.Is(err, ErrDisk) || err == nil && !s.hasOverlay() { // the guest can run on without a copy
+		err = s.End()
+	}
+	if err != nil {
+		s.Close()
+		return nil, err
 	}
 	return s, nil
+}
+
+// hasOverlay reports whether the memfd is large enough for the pages that the state lists. A process that
+// lists more could make Spill fill the disk.
+func (s *Store) hasOverlay() bool {
+	const block = 512
+	st, err := s.f.Stat()
+	return err == nil && mem.Bytes(s.now.Overlay) <= uint64(st.Sys().(*syscall.Stat_t).Blocks)*block
 }
 
 // add applies a record of the journal. The process can write to its region, so the record is checked.

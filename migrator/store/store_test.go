@@ -199,6 +199,25 @@ func oneCompleteCopy(t *testing.T, dir string, steps []string) {
 	})
 }
 
+// The next agent gives up a copy that it cannot complete, or that lists pages which the store lacks.
+func TestOpenGivesUp(t *testing.T) {
+	for name, damage := range map[string]func(*state){
+		"a stage that the disk has lost": func(x *state) { x.Staged, x.DiskStage = 1, true },
+		"a forged overlay":               func(x *state) { x.Overlay = []mem.Range{{End: 1 << 40}} },
+	} {
+		g, dir := newRegion(t), t.TempDir()
+		s := must(Open(os.Getpid(), g, dir))(t)
+		check(t, errors.Join(s.Begin(Copy{Number: 1}, false), s.change(damage)))
+		s.Close()
+		s = must(Open(os.Getpid(), g, dir))(t)
+		if phase, _, _ := s.Current(); phase != Ended {
+			t.Errorf("%s: the phase is %d", name, phase)
+		}
+		check(t, s.Remove())
+		g.Close()
+	}
+}
+
 func TestDiskSpansItsFiles(t *testing.T) {
 	d := disk{dir: diskDir(t), files: map[int64]*os.File{}}
 	defer d.close(true)

@@ -214,10 +214,13 @@ func (a *away) applyLocked(out *toHost) {
 const outboxTime = 5 * time.Second
 
 // complete makes the last image f of a homecoming the copy, and waits until the held calls are made.
-// shelf has the memory that the shadow still lacks.
-func (a *away) complete(f *image.Family, shelf *pages.Shelf) error {
-	sh := a.shadow()
-	if a.copies.valid() {
+// shelf has the memory that the shadow still lacks. partial says that the host has sent only what the copy lacked.
+func (a *away) complete(f *image.Family, shelf *pages.Shelf, partial bool) error {
+	sh, valid := a.shadow(), a.copies.valid()
+	if partial && !valid {
+		return errors.New("it has lost its copy on the way")
+	}
+	if valid {
 		c, err := sh.Cut(0, ^uint64(0))
 		if err != nil {
 			return err

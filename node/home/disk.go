@@ -63,33 +63,42 @@ func (h *Home) tendCopies() {
 func (h *Home) spillLargest(all []*away) {
 	sizes := map[*away]uint64{}
 	for _, a := range all {
-		st, _ := procfs.Default.Status(int(a.r.id.PID)) // a process that has ended has nothing
 		overlay, _ := a.copies.store.Bytes()
-		sizes[a] = st.VMRSSBytes - st.RSSFileBytes + overlay
+		sizes[a] = a.shadowBytes() + overlay
 	}
 	slices.SortFunc(all, func(a, b *away) int { return cmp.Compare(sizes[b], sizes[a]) })
 	for _, a := range all {
 		if sizes[a] < leastSpill {
 			return
 		}
-		freed, err := a.spill()
-		if err != nil && IsAlive(a.r.id) {
-			h.Spawn(func() { a.unprotect(fmt.Sprintf("Its home was short of memory, and %v.", err)) })
-		}
-		if freed >= leastSpill || err != nil {
+		if a.relieve() {
 			return
 		}
 	}
 }
 
+// relieve moves the copy to the disk, or else gives it up. It reports whether that frees memory. A process
+// that has lost its host keeps its copy where it is.
+func (a *away) relieve() bool {
+	done, ok := a.use()
+	if !ok {
+		return false
+	}
+	defer done()
+	if a.takeoverDue() != "" {
+		return false
+	}
+	freed, err := a.spill()
+	if err != nil && IsAlive(a.r.id) && a.takeoverDue() == "" {
+		a.h.Spawn(func() { a.unprotect(fmt.Sprintf("Its home was short of memory, and %v.", err)) })
+		return true
+	}
+	return freed >= leastSpill
+}
+
 // spill moves the copy to the disk, and returns how much memory that has freed. The shadow can free its
 // pages only while one of its threads is not in a call.
 func (a *away) spill() (freed uint64, err error) {
-	done, ok := a.use()
-	if !ok {
-		return 0, nil
-	}
-	defer done()
 	st := a.copies.store
 	_, before := st.Bytes()
 	overlay, err := st.ToDisk()
@@ -148,13 +157,26 @@ func firstBytes(rs []mem.Range, n uint64) (first []mem.Range) {
 	return first
 }
 
-// hasRoom reports whether this node has the memory for a takeover. Otherwise it warns once, and waits for a
-// moment. A signal that may end the process does not wait.
-func (a *away) hasRoom() bool {
+// shadowBytes returns the memory of the shadow that no file backs.
+func (a *away) shadowBytes() uint64 {
+	st, _ := procfs.Default.Status(int(a.r.id.PID)) // a process that has ended has none
+	return st.VMRSSBytes - st.RSSFileBytes
+}
+
+// promiseTime is how long it takes until Options.Memory shows the memory that a takeover has used.
+const promiseTime = 3 * time.Second
+
+// reserveMemory reports whether this node has the memory for a takeover, and keeps it for this one until done
+// is called. Otherwise it warns once. A signal that may end the process does not wait.
+func (a *away) reserveMemory() (done func(), ok bool) {
 	_, needed := a.copies.store.Bytes()
-	if free, _ := a.h.Memory(); needed <= free || len(a.urgentSignals()) > 0 {
-		return true
+	needed -= min(needed, a.shadowBytes()) // an earlier attempt may have filled the shadow
+	release := func() { a.h.promised.Add(-int64(needed)) }
+	free, _ := a.h.Memory()
+	if a.h.promised.Add(int64(needed)) <= int64(free) || needed == 0 || len(a.urgentSignals()) > 0 {
+		return func() { time.AfterFunc(promiseTime, release) }, true
 	}
+	release()
 	if !a.lacksRoom {
 		a.lacksRoom = true
 		text := fmt.Sprintf("%s has lost %s, and waits until %s has %d MiB of free memory", a.r.id, a.where, a.h.Node, needed>>20+1)
@@ -162,6 +184,5 @@ func (a *away) hasRoom() bool {
 		a.h.Event(api.Event{Kind: api.EventHost, PID: a.r.id.PID, Home: a.h.Node, To: a.where, Text: text})
 		a.shadow().TellUser("mosix: process " + text)
 	}
-	time.Sleep(100 * time.Millisecond)
-	return false
+	return nil, false
 }

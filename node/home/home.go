@@ -82,7 +82,8 @@ type Home struct {
 	kin       kin
 	protected atomic.Int32 // number of processes with a copy, at the last look
 	onDisk    atomic.Bool  // one of them is on disk
-	spilling  atomic.Bool  // spillAll runs
+	promised  atomic.Int64 // bytes of memory for takeovers from the disk
+	spilling  atomic.Bool  // spillLargest runs
 
 	mu      sync.Mutex
 	records map[id.Process]*record // processes that have moved, or are moving

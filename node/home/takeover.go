@@ -54,9 +54,6 @@ func (a *away) takeoverDue() string {
 
 // tryTakeOver takes over, and reports whether the process is no longer away.
 func (a *away) tryTakeOver(why string) bool {
-	if !a.hasRoom() {
-		return false
-	}
 	if !a.r.trip.TryLock() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
@@ -66,6 +63,11 @@ func (a *away) tryTakeOver(why string) bool {
 		return false
 	}
 	defer a.r.trip.Unlock()
+	done, ok := a.reserveMemory()
+	if !ok {
+		return false
+	}
+	defer done()
 	a.mu.Lock()
 	if a.claimed && a.doomed.Load() == nil || !a.copies.valid() { // it has come home, or has lost its copy
 		a.mu.Unlock()

@@ -37,7 +37,15 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 		a.setArriving(s)
 		defer a.setArriving(nil)
 		defer a.copies.bar()()
-		family = append(family, a.returning())
+		r := a.returning()
+		freeing := r.Store != nil && a.memory.Load() == memoryGoing
+		r.Complete = func(f *image.Family, shelf *pages.Shelf) error {
+			if freeing { // it could free pages that have come home
+				return errors.New("its shadow is still freeing memory")
+			}
+			return a.complete(f, shelf, offer.Protected)
+		}
+		family = append(family, r)
 	}
 	meter, unfollow := h.follow(records...)
 	defer unfollow()
@@ -64,12 +72,9 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 // returning describes the shadow for a homecoming or a takeover.
 func (a *away) returning() ferry.Returning {
 	r := ferry.Returning{Process: a.r.id, Region: a.region, Clear: a.areasToClear(), Fixed: a.fixed(), Beside: a.beside, Room: a.room, Keep: a.keepSignal,
-		Complete: a.complete, Quiet: a.quiet, Resume: a.reopen, Follower: a.follower, Children: func() *thaw.Children { return a.h.kin.childrenOf(a.r.id) }}
+		Quiet: a.quiet, Resume: a.reopen, Follower: a.follower, Children: func() *thaw.Children { return a.h.kin.childrenOf(a.r.id) }}
 	if a.copies.valid() {
 		r.Clear, r.Store = nil, a.copies.store
-	}
-	if r.Store != nil && a.memory.Load() == memoryGoing { // it could free pages that have come home
-		r.Complete = func(*image.Family, *pages.Shelf) error { return errors.New("its shadow is still freeing memory") }
 	}
 	return r
 }
@@ -171,6 +176,9 @@ func (a *away) settled(err error) {
 	defer a.mu.Unlock()
 	if a.failure = err; err != nil {
 		a.failures++
+		if a.copies.valid() { // spill may free it again
+			a.memory.CompareAndSwap(memoryKept, memoryHeld)
+		}
 	}
 	if a.homing != nil {
 		close(a.homing)
