@@ -41,7 +41,7 @@ func tests(b *bench) (string, error) {
 	if !strings.Contains(string(ci), "make test") {
 		return "", errors.New(".ci/run does not call make test")
 	}
-	out, took, err := b.command(nil, "./.ci/run")
+	out, took, err := b.command([]string{"MOSIX_TEST_ALL_KERNELS=1"}, "./.ci/run")
 	if err != nil {
 		return "", err
 	}
