@@ -86,8 +86,8 @@ func TestPrometheus(t *testing.T) {
 	expect(`sum(mosix_blocked + mosix_stays + mosix_owner_present)`, `=3`)
 	u.on("n2").root().run("mosixctl owner gone; mosixctl unblock")
 	u.run("mosixctl migrate " + pid + " n2")
-	guarded := u.on("n3").background(`perl -e 'select undef, undef, undef, 0.2 while kill 0, $$'`) // each kill forces a copy
-	u.on("n3").run("mosixctl migrate " + guarded + " n1")
+	guarded := u.on("n3").background(`nice perl -e '$SIG{USR1} = sub { kill 0, $$ }; 1 while 1'`)
+	u.on("n3").run("mosixctl migrate " + guarded + " n1; kill -USR1 " + guarded) // its kill forces a copy
 	expect(`sum(mosix_away)`, `=2`)
 	expect(`ALERTS`, ``)
 
