@@ -54,7 +54,7 @@ processes that have not started to move stay where they are. Root only.`),
 		a.JSONFlag(&cobra.Command{
 			Use: "owner [here|gone|auto]", Short: "Show or set whether the owner is at the machine", Args: cobra.MaximumNArgs(1), ValidArgs: []string{api.OpHere, api.OpGone, api.OpAuto},
 			Long: `Show whether the owner is at the machine, and the other settings of this node. While the owner is
-there, the node takes no guests, and guests that are here are stopped and leave.
+there, the node takes no guests, and guests that are here stop at once and leave.
 
 With auto (the default), mosixd detects the owner by logind sessions and input devices. here and
 gone set the state by hand, until you change it again. Only root can set it.`,
