@@ -145,7 +145,7 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest,
 	var split []mem.Range
 	c.Cut = time.Now()
 	err = tracer.Run(func() error {
-		sent, err := k.cut(m, out, c.Number, forced)
+		sent, err := k.cut(m, out, c.Number)
 		if t.p == nil {
 			return err
 		}
@@ -203,7 +203,7 @@ func (k *Tracker) precopy(m *homeward, out *copySink) error {
 }
 
 // cut stops the guest, and reads the rest of the copy. sent says that all frames are written.
-func (k *Tracker) cut(m *homeward, out *copySink, number uint64, forced bool) (sent bool, err error) {
+func (k *Tracker) cut(m *homeward, out *copySink, number uint64) (sent bool, err error) {
 	t := m.all[0]
 	m.took.mark("")
 	if err := errors.Join(m.hold(t), atCopyStop.Hit()); err != nil {
@@ -217,8 +217,7 @@ func (k *Tracker) cut(m *homeward, out *copySink, number uint64, forced bool) (s
 	}
 	m.took.mark("scan")
 	out.add(wire.Cut, wire.Encode(wire.CutBody{Number: number, Heard: t.heard}))
-	waits := forced && len(t.p.Held()) == 1 && b.Bytes > smallCopy // a buffer would only delay its call
-	if out.direct = waits || b.Bytes > mostBuffered; b.Bytes > smallCopy {
+	if out.direct = b.Bytes > mostBuffered; b.Bytes > smallCopy {
 		if err := errors.Join(out.flush(), atCopyCut.Hit()); err != nil {
 			return false, err
 		}
