@@ -116,7 +116,7 @@ func TestStoppedWithSignals(t *testing.T) {
 s.signal(40, print); s.pthread_sigmask(s.SIG_BLOCK, [40, 41]); s.signal(41, print); print()
 while 41 not in s.sigpending(): sum(range(10**5))
 print(len(list(i.takewhile(bool, (s.sigtimedwait([40], 0) for _ in i.count())))))`)
-			_, err = s.AgentKill("n1") // nobody empties the ring
+			_, err = s.AgentKill("n1") // without an agent, the ring of signals fills up
 			must(t, err)
 			_, err = s.Shell("n1", cluster.User1, fmt.Sprintf("for i in $(seq 500); do kill -40 %d; done; kill -STOP %[1]d", cmd.PID()))
 			must(t, errors.Join(err, s.StartAgent("n1")))
