@@ -488,7 +488,7 @@ func (g *Guest) final(m *image.Process) error {
 	}
 	l := g.P.Leader()
 	parts := slices.DeleteFunc(slices.Clone(g.areas), func(a image.Area) bool { return !g.parts[a.Range] })
-	if err := unite(g.P, l, parts); err != nil {
+	if err := unite(g.P, l, parts, nil); err != nil {
 		return err
 	}
 	if err := g.close(l, true); err != nil {

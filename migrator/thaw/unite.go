@@ -34,8 +34,9 @@ func divided(cur, want []image.Area) (out []image.Area) {
 }
 
 // unite makes each of the areas a single VMA. It maps an area that consists of several VMAs again
-// as a whole, and copies its pages. The areas are private memory of the stopped process.
-func unite(p *tracer.Process, l *tracer.Thread, areas []image.Area) error {
+// as a whole, and copies its pages. The areas are private memory of the stopped process. save is
+// like pages.Shelf.Save.
+func unite(p *tracer.Process, l *tracer.Thread, areas []image.Area, save func(mem.Range) error) error {
 	if len(areas) == 0 {
 		return nil
 	}
@@ -53,7 +54,7 @@ func unite(p *tracer.Process, l *tracer.Thread, areas []image.Area) error {
 		if c == nil || c.Start > a.Start || c.End >= a.End {
 			continue // the area is already a single VMA
 		}
-		if err := remap(p, l, pm, a, c.Prot); err != nil {
+		if err := remap(l, pm, a, c.Prot, save); err != nil {
 			return fmt.Errorf("merge the parts of area %v: %w", a.Range, err)
 		}
 	}
@@ -61,7 +62,7 @@ func unite(p *tracer.Process, l *tracer.Thread, areas []image.Area) error {
 }
 
 // remap maps the area a again as a whole, with its content.
-func remap(p *tracer.Process, l *tracer.Thread, pm *os.File, a image.Area, prot uint8) error {
+func remap(l *tracer.Thread, pm *os.File, a image.Area, prot uint8, save func(mem.Range) error) error {
 	rs, err := pages.Own(pm, a, a.Range)
 	if err != nil {
 		return err
@@ -72,7 +73,7 @@ func remap(p *tracer.Process, l *tracer.Thread, pm *os.File, a image.Area, prot 
 		return err
 	}
 	there := mem.Addr(spare)
-	if err := copyPages(p, rs, a.Start, there); err != nil {
+	if err := movePages(l, rs, a.Start, there, save); err != nil {
 		return err
 	}
 	calls := portions([]stub.Call{mapCall(a, rw)})
@@ -83,7 +84,7 @@ func remap(p *tracer.Process, l *tracer.Thread, pm *os.File, a image.Area, prot 
 	for i, r := range rs {
 		back[i] = mem.Range{Start: r.Start - a.Start + there, End: r.End - a.Start + there}
 	}
-	if err := copyPages(p, back, there, a.Start); err != nil {
+	if err := movePages(l, back, there, a.Start, nil); err != nil {
 		return err
 	}
 	calls = append(calls[:0], tracer.NewCall(abi.SysMunmap, uint64(there), a.Len()), tracer.NewCall(abi.SysMprotect, uint64(a.Start), a.Len(), uint64(prot)))
@@ -96,20 +97,32 @@ func remap(p *tracer.Process, l *tracer.Thread, pm *os.File, a image.Area, prot 
 	return err
 }
 
-// copyPages copies the pages rs from the area that starts at address from to the same offsets in
-// the area at address to.
-func copyPages(p *tracer.Process, rs []mem.Range, from, to mem.Addr) error {
-	b := make([]byte, 1<<20)
+// movePages moves the pages rs from the area that starts at address from to the same offsets in the
+// area at address to. It passes them to save first, which may be nil. It frees them as it goes, so
+// that a large area is not in memory twice.
+func movePages(l *tracer.Thread, rs []mem.Range, from, to mem.Addr, save func(mem.Range) error) error {
+	const piece, mostTwice = 1 << 20, 32 << 20
+	b, freed := make([]byte, piece), from
 	for _, r := range rs {
-		for at := r.Start; at < r.End; {
-			n := min(int(r.End-at), len(b))
-			if _, err := p.Mem.ReadAt(b[:n], int64(at)); err != nil {
+		for at := r.Start; at < r.End; at += piece {
+			x := mem.Range{Start: at, End: min(at+piece, r.End)}
+			if save != nil {
+				if err := save(x); err != nil {
+					return err
+				}
+			}
+			if _, err := l.Proc.Mem.ReadAt(b[:x.Len()], int64(at)); err != nil {
 				return err
 			}
-			if _, err := p.Mem.WriteAt(b[:n], int64(at-from+to)); err != nil {
+			if _, err := l.Proc.Mem.WriteAt(b[:x.Len()], int64(at-from+to)); err != nil {
 				return err
 			}
-			at += mem.Addr(n)
+			if x.End-freed > mostTwice {
+				if _, err := l.MustBatch("madvise", zapCalls([]mem.Range{{Start: freed, End: x.End}})); err != nil {
+					return err
+				}
+				freed = x.End
+			}
 		}
 	}
 	return nil
