@@ -75,18 +75,22 @@ func readChildren(pid int, a mem.Addr) (c Children, state uint32, err error) {
 	if _, err := binary.Decode(b, le, &t); err != nil {
 		return c, 0, err
 	}
-	c.Each = map[int]image.Usage{}
-	for _, e := range t.Entry {
+	return childrenIn(t.Entry[:]), t.Begin, nil
+}
+
+func childrenIn(entries []countEntry) Children {
+	c := Children{Each: map[int]image.Usage{}}
+	for _, e := range entries {
 		switch e.ID {
 		case 0:
-			return c, t.Begin, nil
+			return c
 		case 1:
 			c.Gone = e.usage()
 		default:
 			c.Each[int(e.ID)] = e.usage()
 		}
 	}
-	return c, t.Begin, nil
+	return c
 }
 
 // countsOfProcess finds the page of counts of a running process.
@@ -163,20 +167,17 @@ func CountChildren(p *tracer.Process) error {
 	return showCounts(p, Counts{})
 }
 
-// KeepChildren stores u in the shadow's region g, for the next agent. u is the CPU time that the
-// process's children have used on other nodes. It uses the keeper's part of the region, which a
-// shadow does not need.
-func KeepChildren(g *region.Region, u image.Usage) {
-	if b, err := binary.Append(nil, le, entryOf(1, u)); err == nil {
-		copy(g.B[stub.KeeperOff:], b)
+// KeepChildren stores c in the shadow's region g, for the next agent. It uses the keeper's part of the
+// region, which a shadow does not need.
+func KeepChildren(g *region.Region, c Children) {
+	if b, err := c.table(0); err == nil {
+		copy(g.B[stub.KeeperOff:], b[1<<countShift:]) // from the first entry
 	}
 }
 
-// KeptChildren returns the value that KeepChildren has stored.
-func KeptChildren(g *region.Region) image.Usage {
-	var e countEntry
-	if _, err := binary.Decode(g.B[stub.KeeperOff:], le, &e); err != nil || e.ID != 1 {
-		return image.Usage{}
-	}
-	return e.usage()
+// KeptChildren returns the value that KeepChildren has stored, or false if there is none.
+func KeptChildren(g *region.Region) (Children, bool) {
+	var t countChildren
+	_, err := binary.Decode(g.B[stub.KeeperOff:], le, &t.Entry)
+	return childrenIn(t.Entry[:]), err == nil && t.Entry[0].ID == 1
 }

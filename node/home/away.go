@@ -200,6 +200,7 @@ func (a *away) end() {
 	a.mu.Unlock()
 	conn.close()
 	sh.Close() // without a.mu: Close waits for adoptChild, which locks a.mu
+	a.h.kin.returned(a.r.id, a.region)
 
 	go func() { // not awaited: a system call in the shadow may take for ever
 		a.users.Wait()

@@ -29,9 +29,11 @@ type kin struct {
 // account is the CPU time that one process and its children have used on other nodes. A child's
 // time includes the time of its own children.
 type account struct {
-	used     image.Usage // usage of the process itself
-	gone     image.Usage // sum for reaped children; see foldLocked
-	children map[id.Process]childTime
+	used      image.Usage // usage of the process itself
+	gone      image.Usage // sum for reaped children; see foldLocked
+	children  map[id.Process]childTime
+	region    *region.Region // of its shadow; nil: the process is at home
+	travelled bool           // it was away while this agent ran, so no region has newer values
 }
 
 // childTime is the usage that the parent counts once it has waited for the child.
@@ -107,6 +109,28 @@ func (a *account) foldLocked(after time.Duration) (some bool) {
 	return some
 }
 
+// showLocked stores the usage of the children where the process p, or the next agent, finds it.
+func (a *account) showLocked(p id.Process) {
+	if a.region != nil {
+		thaw.KeepChildren(a.region, *a.shownLocked())
+	} else {
+		thaw.ShowChildren(int(p.PID), *a.shownLocked())
+	}
+}
+
+// restoreLocked replaces the usage of the children with the values that showLocked has stored.
+func (a *account) restoreLocked(home id.Node, told thaw.Children) {
+	a.gone, a.children = told.Gone, map[id.Process]childTime{}
+	for pid, u := range told.Each {
+		start, _ := freeze.StartTime(pid) // 0 for a reaped child, whose wait4 may still need its entry
+		p, c := id.Process{Home: home, PID: id.HomePID(pid), Start: start}, childTime{used: u}
+		if !IsAlive(p) {
+			c.final = u
+		}
+		a.children[p] = c
+	}
+}
+
 // accountLocked returns the account of a process. It initializes a new account from the page of
 // counts, which an earlier agent may have written.
 func (k *kin) accountLocked(p id.Process) *account {
@@ -116,14 +140,7 @@ func (k *kin) accountLocked(p id.Process) *account {
 	}
 	a = &account{children: map[id.Process]childTime{}}
 	if told, ok := thaw.ChildrenOf(int(p.PID)); ok {
-		a.gone = told.Gone
-		for pid, u := range told.Each {
-			if start, err := freeze.StartTime(pid); err == nil {
-				a.children[id.Process{Home: p.Home, PID: id.HomePID(pid), Start: start}] = childTime{used: u}
-			} else {
-				a.gone = a.gone.Plus(u)
-			}
-		}
+		a.restoreLocked(p.Home, told)
 	}
 	if k.of == nil {
 		k.of = map[id.Process]*account{}
@@ -181,7 +198,7 @@ func (k *kin) tellLocked(p id.Process, levels int) {
 			return
 		}
 		a.children[p] = c
-		thaw.ShowChildren(int(parent.PID), *a.shownLocked())
+		a.showLocked(parent)
 		p = parent
 	}
 }
@@ -197,7 +214,7 @@ func (k *kin) tidy() {
 			continue
 		}
 		if a.foldLocked(foldAfter / 2) {
-			thaw.ShowChildren(int(p.PID), *a.shownLocked())
+			a.showLocked(p)
 			k.tellLocked(p, mostAncestors)
 		}
 	}
@@ -212,7 +229,7 @@ func (k *kin) show(p id.Process) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if a := k.of[p]; a != nil {
-		thaw.ShowChildren(int(p.PID), *a.shownLocked())
+		a.showLocked(p)
 	}
 }
 
@@ -237,30 +254,31 @@ func (k *kin) waitedFor(p id.Process) image.Usage {
 }
 
 // departed opens the account of a process that is away. An earlier agent may have stored the CPU
-// time of its children in g, the region of the shadow.
+// time of its children in g, the region of the shadow. g must stay mapped until returned is called.
 func (k *kin) departed(p id.Process, g *region.Region) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	a := k.accountLocked(p)
-	if kept := thaw.KeptChildren(g); kept.Run > a.gone.Run {
-		a.gone = kept
+	if kept, ok := thaw.KeptChildren(g); ok && !a.travelled {
+		a.restoreLocked(p.Home, kept)
 	}
-	thaw.KeepChildren(g, a.waitedForLocked())
+	a.region, a.travelled = g, true
+	a.showLocked(p)
 }
 
-// keep stores the CPU time of the reaped children of p in g, the region of its shadow.
-func (k *kin) keep(p id.Process, g *region.Region) {
+// returned says that g is no longer the region of p.
+func (k *kin) returned(p id.Process, g *region.Region) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if a := k.of[p]; a != nil {
-		thaw.KeepChildren(g, a.waitedForLocked())
+	if a := k.of[p]; a != nil && a.region == g {
+		a.region = nil
+		a.showLocked(p)
 	}
 }
 
 // amend corrects the result of wait4, waitid, getrusage or times for process p, which is away. It
-// adds the CPU time that p's children have used on other nodes. It returns true if the call reports
-// on children.
-func (k *kin) amend(p id.Process, nr uint32, args [6]uint64, ret int64, out []homeproxy.Blob) (children bool) {
+// adds the CPU time that p's children have used on other nodes.
+func (k *kin) amend(p id.Process, nr uint32, args [6]uint64, ret int64, out []homeproxy.Blob) {
 	const getrusage, times, wait4, waitid = 98, 100, 61, 247
 	switch nr {
 	case wait4, waitid:
@@ -274,7 +292,7 @@ func (k *kin) amend(p id.Process, nr uint32, args [6]uint64, ret int64, out []ho
 		}
 		b := homeproxy.Rusage(out, at)
 		if pid == 0 || b == nil {
-			return pid != 0
+			return
 		}
 		k.mu.Lock()
 		defer k.mu.Unlock()
@@ -284,10 +302,7 @@ func (k *kin) amend(p id.Process, nr uint32, args [6]uint64, ret int64, out []ho
 			}
 		}
 	case getrusage:
-		if int32(args[0]) != -1 {
-			return false
-		}
-		if b := homeproxy.Rusage(out, args[1]); b != nil {
+		if b := homeproxy.Rusage(out, args[1]); b != nil && int32(args[0]) == -1 {
 			homeproxy.AddRusage(b, k.waitedFor(p))
 		}
 	case times:
@@ -296,8 +311,5 @@ func (k *kin) amend(p id.Process, nr uint32, args [6]uint64, ret int64, out []ho
 				homeproxy.AddChildTimes(b.Data[16:], k.waitedFor(p))
 			}
 		}
-	default:
-		return false
 	}
-	return true
 }

@@ -62,9 +62,7 @@ func (a *away) attend(sh *shadow.Shadow) error {
 	}
 	sh.Children = func() image.Usage { return a.h.kin.waitedFor(a.r.id) }
 	sh.Amend = func(nr uint32, args [6]uint64, ret int64, out []homeproxy.Blob) {
-		if a.h.kin.amend(a.r.id, nr, args, ret, out) {
-			a.h.kin.keep(a.r.id, a.region) // the region stays mapped while the shadow is open
-		}
+		a.h.kin.amend(a.r.id, nr, args, ret, out)
 	}
 	if a.copies.store == nil {
 		return nil

@@ -87,7 +87,7 @@ func (a *away) arrived(m api.Move, p *image.Process, stats ferry.Stats) {
 	r.takeUsageLocked(p)
 	h.mu.Unlock()
 	h.kin.note(r.id, p.Away)
-	h.kin.show(r.id)
+	h.kin.returned(r.id, a.region)
 	h.moved(r, m, metrics.Home, stats)
 	h.markHome(a, m.Cause)
 	h.Spawn(func() { h.keepCPULimit(r) })

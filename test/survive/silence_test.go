@@ -133,3 +133,23 @@ print(len(list(i.takewhile(bool, (s.sigtimedwait([40], 0) for _ in i.count()))))
 		})
 	}
 }
+
+// TestTimeOfEndedChild: the CPU time that a child has used on its host outlives home's agent.
+func TestTimeOfEndedChild(t *testing.T) {
+	need(t, "perl")
+	s, err := Up(lab.Options{Name: "childtime", Protect: string(config.ProtectOff)})
+	must(t, err)
+	defer func() { must(t, s.Down()) }()
+	cmd, out := startPerl(t, s, `$SIG{USR1} = sub { $go++ }; print "\n"; sleep 1 until $go;
+		pipe R, W; if (!fork) { do { $x++ for 1..1e6 } until (times)[0] > 0.5; exit } close W; <R>; print "ended\n";
+		sleep 1 until $go == 2; wait; print((times)[2] >= 0.4 ? "counted" : "lost")`)
+	must(t, cmd.Signal(syscall.SIGUSR1))
+	_, err = out.ReadString('\n')
+	must(t, err)
+	_, err = s.AgentKill("n1")
+	must(t, errors.Join(err, s.StartAgent("n1"), cmd.Signal(syscall.SIGUSR1)))
+	got, _ := io.ReadAll(out)
+	if err := cmd.Wait(); string(got) != "counted" || err != nil {
+		t.Errorf("the time is %q: %v", got, err)
+	}
+}
