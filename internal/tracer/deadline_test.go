@@ -3,6 +3,7 @@ package tracer
 import (
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -35,22 +36,18 @@ func (l lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestThreadThatDoesNotStop: an impatient tracer gives the thread up, and holds the others. A patient
-// one logs an error, and gets the thread when it wakes up.
-func TestThreadThatDoesNotStop(t *testing.T) {
-	log := make(lines, 100)
-	defer slog.SetDefault(slog.Default())
-	slog.SetDefault(slog.New(slog.NewTextHandler(log, nil)))
+// stuckVictim starts a process whose thread stuck cannot stop until wake is closed.
+func stuckVictim(t *testing.T) (pid, stuck int, wake io.Closer) {
+	t.Helper()
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Env = append(os.Environ(), "TRACER_VICTIM=vfork")
 	wake, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer wake.Close()
+	t.Cleanup(func() { wake.Close() })
 	ready(t, cmd)
-	pid, stuck := cmd.Process.Pid, 0
-	for ; stuck == 0; time.Sleep(time.Millisecond) {
+	for pid = cmd.Process.Pid; stuck == 0; time.Sleep(time.Millisecond) {
 		tids, _ := procfs.Default.Tasks(pid)
 		for _, tid := range tids {
 			if children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, tid)); len(children) > 0 {
@@ -58,7 +55,41 @@ func TestThreadThatDoesNotStop(t *testing.T) {
 			}
 		}
 	}
-	err = Run(func() error {
+	return pid, stuck, wake
+}
+
+// TestEndAfterAFailedStop: the leader ends only when the thread that was given up is reaped too.
+func TestEndAfterAFailedStop(t *testing.T) {
+	pid, _, _ := stuckVictim(t)
+	err := Run(func() error {
+		p, err := Open(pid, stub.Load())
+		if err != nil {
+			return err
+		}
+		defer p.Close()
+		p.Impatient = true
+		if err := p.SeizeAll(); !errors.Is(err, ErrNoStop) {
+			return fmt.Errorf("got %v, want %v", err, ErrNoStop)
+		}
+		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+			return err
+		}
+		p.AwaitEnd()
+		return nil
+	})
+	if tids, _ := procfs.Default.Tasks(pid); err != nil || len(tids) > 1 {
+		t.Errorf("threads %v are left: %v", tids, err)
+	}
+}
+
+// TestThreadThatDoesNotStop: an impatient tracer gives the thread up, and holds the others. A patient
+// one logs an error, and gets the thread when it wakes up.
+func TestThreadThatDoesNotStop(t *testing.T) {
+	log := make(lines, 100)
+	defer slog.SetDefault(slog.Default())
+	slog.SetDefault(slog.New(slog.NewTextHandler(log, nil)))
+	pid, stuck, wake := stuckVictim(t)
+	err := Run(func() error {
 		p, err := Open(pid, stub.Load())
 		if err != nil {
 			return err

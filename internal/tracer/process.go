@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sort"
 	"time"
 
@@ -28,7 +29,9 @@ type Process struct {
 	// Impatient makes Seize and SeizeAll fail with ErrNoStop if a thread still sleeps after
 	// StopTime. The kernel drops the request to stop when Run returns.
 	Impatient bool
-	NewTask   int // ID of the thread or process that the last injected clone created
+	// Spared has the threads that SeizeAll leaves alone. The caller must keep them from running.
+	Spared  map[int]bool
+	NewTask int // ID of the thread or process that the last injected clone created
 	// Unattended says that the process runs its own program, at home. If this agent dies during an
 	// injected call, the program must continue: see epilogue.
 	Unattended bool
@@ -207,7 +210,7 @@ func (p *Process) SeizeAllWith(between func() error) error {
 		}
 		var fresh []*Thread
 		for _, tid := range tids {
-			if p.threads[tid] != nil {
+			if p.threads[tid] != nil || p.Spared[tid] {
 				continue
 			}
 			if err := p.seize(tid); err != nil {
@@ -262,11 +265,14 @@ func (p *Process) deadline() (late time.Time) {
 	return late
 }
 
-// AwaitEnd waits until all held threads of a process that is being killed have ended. Its parent
+// AwaitEnd waits until all attached threads of a process that is being killed have ended. Its parent
 // can reap it only after that.
 func (p *Process) AwaitEnd() {
-	for held := p.Held(); len(held) > 0; held = held[:len(held)-1] { // the leader last: it ends after all others
-		t := held[len(held)-1]
+	for tid := range p.unstopped {
+		p.threads[tid] = &Thread{TID: tid, Proc: p}
+	}
+	clear(p.unstopped)
+	for _, t := range slices.Backward(p.Held()) { // the leader last: it ends after all others
 		p.hurry.begin(t.TID)
 		for {
 			if _, err := waitFor(t.TID, 0); err != nil {
