@@ -45,7 +45,7 @@ type backMember struct {
 	waits   freeze.Waits    // the timed waits before the freeze
 	pending []wire.Returned // signals that were not delivered to the guest yet
 	copying bool            // the stop is for a copy
-	heard   uint64          // in a copy: the number of the last signal that the guest has
+	cut     wire.CutBody    // in a copy
 }
 
 // Service is a guest and the node's functions for it.
@@ -288,7 +288,7 @@ func (m *homeward) hold(t *backMember) (err error) {
 	t.waits = freeze.Waiting(t.p, slices.Collect(maps.Values(t.g.Threads())))
 	late := time.Now().Add(most)
 	if quit := func() bool { return t.service.Lost() || time.Now().After(late) }; t.copying {
-		t.pending, t.heard, err = t.g.Copies.Stop(t.p, quit)
+		t.pending, t.cut, err = t.g.Copies.Stop(t.p, quit)
 	} else {
 		t.pending, err = t.g.Freeze(t.p, quit)
 	}
@@ -347,7 +347,10 @@ func (t *backMember) Capture() (img image.Process, err error) {
 			img.Threads[i].Mask |= abi.SigBit(abi.SIGILL)
 		}
 	}
-	shared, err := kern.PeekSiginfo(p.PID, true)
+	if t.copying {
+		t.g.Copies.Complete(&img)
+	}
+	shared, err := kern.PeekSiginfo(p.Held()[0].TID, true)
 	if err != nil {
 		return img, err
 	}

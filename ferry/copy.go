@@ -216,7 +216,8 @@ func (k *Tracker) cut(m *homeward, out *copySink, number uint64) (sent bool, err
 		return false, err
 	}
 	m.took.mark("scan")
-	out.add(wire.Cut, wire.Encode(wire.CutBody{Number: number, Heard: t.heard}))
+	t.cut.Number = number
+	out.add(wire.Cut, wire.Encode(t.cut))
 	if out.direct = b.Bytes > mostBuffered; b.Bytes > smallCopy {
 		if err := errors.Join(out.flush(), atCopyCut.Hit()); err != nil {
 			return false, err

@@ -23,7 +23,7 @@ var errTampered = errors.New("the guest has changed the region")
 func (t *backMember) trust() error {
 	if err := checkRegion(t.p); err != nil {
 		// A guest that is being killed loses its areas, and leaves its ptrace stop.
-		if _, gone := kern.GetRegs(t.p.PID); errors.Is(err, errTampered) && gone == nil {
+		if _, gone := kern.GetRegs(t.p.Held()[0].TID); errors.Is(err, errTampered) && gone == nil {
 			t.g.Spoiled(err)
 		}
 		return fmt.Errorf("cannot read the state of the guest of %v: %w", t.id, err)

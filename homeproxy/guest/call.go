@@ -29,6 +29,7 @@ type call struct {
 	parked   bool   // wakeLocked decides the call again
 	copy     uint64 // see homeproxy.Request.Copy
 	uncopied bool   // the call is parked until home has a copy
+	lasts    lasts
 	homeward string // why the process goes home before the thread gets the result
 
 	restart bool // home continues the call by restart_syscall

@@ -30,6 +30,7 @@ type Copies struct {
 	complete  uint64 // number of the last copy that home has, or gets ahead of all later calls
 	heard     uint64 // number of the last signal from home
 	overtaken bool   // the stop has given a thread a result that is newer than a waiting signal
+	threads   int    // how many threads the last copy has; 0: that copy has failed
 	naps      func() // lets the short sleeps that Stop has restarted continue
 }
 
@@ -63,7 +64,8 @@ func (k *Copies) Protect(first *image.Process, want func()) {
 	if k.want = want; first == nil {
 		return
 	}
-	k.complete = FirstCopy
+	k.complete, k.threads = FirstCopy, len(first.Threads)
+	k.keepImagesLocked(first)
 	for _, th := range first.Threads {
 		if th.Regs.OrigRAX != abi.NoCall && abi.IsRestart(int64(th.Regs.RAX)) && len(th.Pending)+len(first.Pending) == 0 {
 			g.threads.of(th.TID).stand = stand{FirstCopy, th.Regs, th.Mask}
@@ -176,15 +178,15 @@ func (k *Copies) delaysTouch(tid id.HomePID) bool {
 	return true
 }
 
-// Stop is like Guest.Freeze, for a guest that runs on afterwards. The signals that it returns stay in
-// the guest too. With them, the guest has all signals up to number heard.
-func (k *Copies) Stop(p *tracer.Process, quit func() bool) (signals []wire.Returned, heard uint64, err error) {
+// Stop is like Guest.Freeze, for a guest that runs on afterwards. It leaves out the threads whose calls
+// last. The signals that it returns stay in the guest too. It describes the cut, except for its number.
+func (k *Copies) Stop(p *tracer.Process, quit func() bool) (signals []wire.Returned, cut wire.CutBody, err error) {
 	g := k.g
-	err = g.stopAll(p, quit, func() error { return nil })
+	err = g.stopAll(p, quit, k.seizeOthers, func() error { return nil })
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	k.wanted = false
-	return returnedOf(&g.signals, &g.timers), k.heard, err
+	return returnedOf(&g.signals, &g.timers), wire.CutBody{Heard: k.heard, Lasting: k.sparedLocked()}, err
 }
 
 // Resume lets the guest continue after Stop. number is that of the copy, or 0 if none was taken. sent says
@@ -206,6 +208,15 @@ func (k *Copies) Resume(p *tracer.Process, number uint64, sent bool) error {
 			}
 		}
 		t.needs = t.needs && t.stand.copy != 0
+	}
+	if number != 0 {
+		k.threads = g.threads.count()
+		for _, tid := range k.sparedLocked() {
+			g.calls[tid].copy = number
+			if s := &g.threads.of(tid).stand; s.copy != 0 {
+				s.copy = number
+			}
+		}
 	}
 	if sent {
 		k.complete = number
@@ -238,6 +249,7 @@ func (k *Copies) Done(number uint64, cost time.Duration, bytes uint64) {
 	defer g.mu.Unlock()
 	g.traffic.Waited, g.traffic.Bytes = g.traffic.Waited+cost, g.traffic.Bytes+bytes
 	if k.complete = max(k.complete, number); number == 0 {
+		k.threads = 0
 		g.threads.leaveStands()
 	}
 	for _, c := range g.calls {

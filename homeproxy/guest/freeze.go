@@ -14,7 +14,7 @@ import (
 // of reach. It returns the signals that were not queued into the guest: those of the inbox, oldest
 // first, and then the timer signals that were held back.
 func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, error) {
-	if err := g.stopAll(p, quit, g.link.Hold); err != nil { // home keeps later signals until the process is back
+	if err := g.stopAll(p, quit, g.seizeAll, g.link.Hold); err != nil { // home keeps later signals until the process is back
 		return nil, err
 	}
 	g.mu.Lock()
@@ -33,8 +33,21 @@ func returnedOf(in *inbox, timers *timerSignals) (all []wire.Returned) {
 	return all
 }
 
-// stopAll stops every thread, and waits until home has made the owed calls. Then it calls stopped.
-func (g *Guest) stopAll(p *tracer.Process, quit func() bool, stopped func() error) error {
+// seizeAll stops the threads of p, and ends their calls.
+func (g *Guest) seizeAll(p *tracer.Process) error {
+	return p.SeizeAllWith(func() error {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.holding = false
+		for _, c := range g.calls {
+			g.releaseLocked(c)
+		}
+		return nil
+	})
+}
+
+// stopAll stops the threads by seize, and waits until home has made the owed calls. Then it calls stopped.
+func (g *Guest) stopAll(p *tracer.Process, quit func() bool, seize func(*tracer.Process) error, stopped func() error) error {
 	g.mu.Lock()
 	g.frozeHalted, g.Copies.naps = false, nil
 	g.mu.Unlock()
@@ -52,15 +65,7 @@ func (g *Guest) stopAll(p *tracer.Process, quit func() bool, stopped func() erro
 	g.leaving, g.holding, g.frozeHalted = true, true, g.halted
 	g.mu.Unlock()
 	p.Quit = quit
-	err := p.SeizeAllWith(func() error {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.holding = false
-		for _, c := range g.calls {
-			g.releaseLocked(c)
-		}
-		return nil
-	})
+	err := seize(p)
 	p.Quit = nil
 	g.restartUnnotified(p.Held()...)
 	for _, t := range p.Held() {
@@ -102,6 +107,7 @@ func (g *Guest) resumeAll(p *tracer.Process, again []wire.Returned) (err error) 
 	defer g.traceMu.Unlock()
 	g.mu.Lock()
 	g.leaving, g.holding, g.knowsTooMuch, g.children.closing = false, false, false, false
+	g.Copies.endSparingLocked()
 	g.wakeLocked()
 	g.mu.Unlock()
 	for _, s := range again {

@@ -124,8 +124,14 @@ func (g *Guest) classifyLocked(c *call, row *homeproxy.Row, args [6]uint64) step
 func (g *Guest) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.receiveLocked(tid, seq, res)
+}
+
+func (g *Guest) receiveLocked(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 	switch c := g.calls[tid]; {
 	case g.stopped(): // the region may be unmapped; the next agent repeats the call
+	case c != nil && c.seq == seq && c.lasts.spared:
+		c.lasts.result = &res
 	case g.table.Confirm(tid, seq, res, now()):
 		if res.Homeward {
 			g.goHomeLocked(mappedFileWritten)
@@ -307,7 +313,7 @@ func (g *Guest) finishLocked(c *call, ret int64) {
 // or cancels the call at home. c may be nil.
 func (g *Guest) releaseLocked(c *call) {
 	switch {
-	case c == nil:
+	case c == nil, c.lasts.spared:
 	case c.answer != nil:
 		ret := *c.answer
 		delete(g.calls, c.tid)

@@ -54,6 +54,7 @@ type Link interface {
 	// like Call, and has no other effect.
 	Ahead(req homeproxy.Request)
 	Cancel(tid id.HomePID, seq id.Seq)
+	AskLasts(tid id.HomePID, seq id.Seq) // is called like Cancel; Copies.Lasts gets the answer
 	Fetch(wire.FetchBody)
 	Version() uint32 // version of the protocol on the connection; 0: home is out of reach
 	Died(status int)

@@ -122,8 +122,8 @@ func (g *Guest) leaveHostLocked(p *tracer.Process) error {
 		g.used.exact[tid] = u
 		return err
 	}
-	if l := p.Leader(); l != nil && g.used.host.Asked(0) {
-		if err := ask(l, 0); err != nil {
+	if g.used.host.Asked(0) {
+		if err := ask(p.Held()[0], 0); err != nil {
 			return err
 		}
 	}

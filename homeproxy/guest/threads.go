@@ -7,6 +7,7 @@ import (
 	"mosix/homeproxy"
 	"mosix/internal/abi"
 	"mosix/internal/id"
+	"mosix/internal/image"
 )
 
 // thread is the agent's state of one thread of a guest.
@@ -24,10 +25,11 @@ type thread struct {
 	cut          partial    // the transfer that the latest result from home has ended early
 	shortSleep   [2]uint64  // the call's arguments, if it is a short sleep
 
-	stand    stand // its place in the last copy
-	copies   int   // how many copies its present call has asked for
-	needs    bool  // its call has asked for a copy, and has not been sent again
-	touching bool  // its access to anchored memory waits for a copy
+	stand    stand         // its place in the last copy
+	image    *image.Thread // its part of the last copy that has stopped it, if it stands at a call there
+	copies   int           // how many copies its present call has asked for
+	needs    bool          // its call has asked for a copy, and has not been sent again
+	touching bool          // its access to anchored memory waits for a copy
 
 	sentTo    sentTo     // signals that other threads have just sent
 	refusedAt uint64     // RIP of its last touch, if the shadow cannot execute that instruction

@@ -44,6 +44,7 @@ type Entry struct {
 	File    File
 	N, Size int64
 	Data    []byte
+	Result  []byte `wire:"optional"` // of an Acts entry that Carried repeats after the end of its call
 }
 
 // Encode returns the form of e in the journal.

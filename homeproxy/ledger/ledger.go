@@ -51,7 +51,9 @@ func (l *Ledger) Add(e Entry) {
 	case Cut:
 		l.since = newInterval()
 	case Opens, Acts:
-		l.open[e.TID] = e
+		if len(e.Result) == 0 {
+			l.open[e.TID] = e
+		}
 	case Appends:
 		l.open[e.TID], l.since.wrote[e.FD] = e, true
 		l.since.ends[e.File] = max(l.since.ends[e.File], e.Size) + e.N

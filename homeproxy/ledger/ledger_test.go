@@ -348,3 +348,29 @@ func TestNoMmapOvertakesHeldMunmap(t *testing.T) {
 		t.Error("an mmap still waits after the munmap")
 	}
 }
+
+// TestCarried: the outcomes of a call that lasts are kept once, whether the next copy is completed or not,
+// and wherever an agent dies while it repeats them.
+func TestCarried(t *testing.T) {
+	want := []Outcome{{1, []byte("first"), []byte("piece")}, {2, []byte("second"), []byte("rest")}}
+	for repeated := range len(want) + 1 {
+		h := &home{Ledger: New(false)}
+		h.add(Entry{Kind: Acts, TID: 7, Seq: 1, Data: want[0].Request}, Entry{Kind: Ended, TID: 7, Seq: 1, Data: want[0].Result},
+			Entry{Kind: Acts, TID: 7, Seq: 2, Data: want[1].Request})
+		if _, ok := h.Carried([]id.HomePID{7, 8}); ok || !h.Lasts(7, 2) || h.Lasts(7, 1) || h.Lasts(8, 2) {
+			t.Fatal("only call 2 of thread 7 lasts")
+		}
+		carried, _ := h.Carried([]id.HomePID{7})
+		cut := h.takeCut()
+		if h.add(carried[:repeated]...); repeated == len(carried) {
+			h.commit(cut)
+		}
+		if began, ok := h.Awaits(7); !ok || began.Seq != 2 {
+			t.Fatalf("after %d entries, the result of %+v is awaited", repeated, began)
+		}
+		h.add(Entry{Kind: Ended, TID: 7, Seq: 2, Data: want[1].Result})
+		if got := h.Kept()[7]; !reflect.DeepEqual(got, want) {
+			t.Errorf("after %d entries, %v are kept", repeated, got)
+		}
+	}
+}

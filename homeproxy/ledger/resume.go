@@ -82,7 +82,7 @@ func replay(th *image.Thread, all []Outcome, m homeproxy.Memory) error {
 		call.GoOn(done)
 	}
 	for _, o := range all {
-		if o.Result == nil {
+		if len(o.Result) == 0 {
 			continue
 		}
 		req, err := homeproxy.ParseRequest(o.Request)

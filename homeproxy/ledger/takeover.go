@@ -78,7 +78,7 @@ func (l *Ledger) Undo(p Process) (u Undo) {
 	return u
 }
 
-// Outcome is a request at which a thread stands in the copy, and its encoded result. The result is nil
+// Outcome is a request at which a thread stands in the copy, and its encoded result. The result is empty
 // if home has not made the call.
 type Outcome struct {
 	Seq             id.Seq
@@ -93,11 +93,39 @@ func (l *Ledger) Kept() map[id.HomePID][]Outcome {
 		own := all[e.TID]
 		if n := len(own) - 1; e.Kind == Ended && n >= 0 && own[n].Seq == e.Seq {
 			own[n].Result = e.Data
-		} else if e.Kind == Acts {
-			all[e.TID] = append(own, Outcome{Seq: e.Seq, Request: e.Data})
+		} else if e.Kind == Acts && (n < 0 || e.Seq > own[n].Seq) { // Carried repeats entries
+			all[e.TID] = append(own, Outcome{Seq: e.Seq, Request: e.Data, Result: e.Result})
 		}
 	}
 	return all
+}
+
+// mostCarried is the greatest number of outcomes that Carried repeats for a call. A transfer with more
+// pieces is interrupted, and goes on from the next copy.
+const mostCarried = 4
+
+// Lasts reports whether call seq of thread tid is an effect in progress that may go on during copies.
+func (l *Ledger) Lasts(tid id.HomePID, seq id.Seq) bool {
+	began := l.open[tid]
+	return began.Kind == Acts && began.Seq == seq && len(l.Kept()[tid]) <= mostCarried
+}
+
+// Carried returns the entries of the effects at which the threads tids stand. The next copy has them at the
+// same place, so the caller adds the entries again behind its Cut entry. ok is false if a thread has none.
+func (l *Ledger) Carried(tids []id.HomePID) (all []Entry, ok bool) {
+	if len(tids) == 0 {
+		return nil, true
+	}
+	kept := l.Kept()
+	for _, tid := range tids {
+		if len(kept[tid]) == 0 {
+			return nil, false
+		}
+		for _, o := range kept[tid] {
+			all = append(all, Entry{Kind: Acts, TID: tid, Seq: o.Seq, Data: o.Request, Result: o.Result})
+		}
+	}
+	return all, true
 }
 
 // Signals returns the Signal entries that the copy lacks, and the signals that the guest has given

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/ledger"
@@ -266,21 +267,33 @@ func (s *Shadow) Signals(each func(number uint64, sig region.Signal)) {
 	}
 }
 
-// Cut notes that the guest stands still for a copy, and has all signals up to number heard. It returns
-// the description of that copy, without the image.
-func (s *Shadow) Cut(number, heard uint64) (c store.Copy, err error) {
+// Lasts reports whether call seq of thread tid waits in the kernel, and may go on during copies.
+func (s *Shadow) Lasts(tid id.HomePID, seq id.Seq) bool {
+	s.letBegin(tid, seq)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.closed && s.protectsLocked() && s.guard.Lasts(tid, seq)
+}
+
+// Cut notes that the guest stands still for a copy, and has all signals up to number heard. The calls of
+// the threads lasting go on. Cut returns the description of that copy, without the image.
+func (s *Shadow) Cut(number, heard uint64, lasting []id.HomePID) (c store.Copy, err error) {
 	s.mu.Lock()
 	defer s.unlock()
 	g := s.guard
 	if s.closed || g == nil || g.IsReleased() {
 		return c, errors.New("the process is not protected")
 	}
+	carried, ok := g.Carried(lasting)
+	if !ok {
+		return c, fmt.Errorf("one of the threads %v is not in the call that its host names", lasting)
+	}
 	c = store.Copy{Number: number, Cut: g.journal.End(), At: kern.Now(kern.ClockBoottime), Serial: map[id.HomePID]id.Seq{}}
 	for tid, sl := range s.slots {
 		c.Serial[tid] = id.Seq(sl.Seq)
 	}
 	g.number, g.asked = 0, true // only output after this cut needs a further copy
-	s.recordLocked(append([]ledger.Entry{{Kind: ledger.Cut}}, g.Unheard(heard)...)...)
+	s.recordLocked(slices.Concat([]ledger.Entry{{Kind: ledger.Cut}}, g.Unheard(heard), carried)...)
 	return c, nil
 }
 

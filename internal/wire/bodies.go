@@ -192,8 +192,15 @@ type (
 		Resident             uint64  `wire:"optional"` // the guest's resident memory, bytes; 0: unknown
 	}
 	CutBody struct {
-		Number uint64 // of the copy
-		Heard  uint64 // serial number of the last signal that the copy has
+		Number  uint64       // of the copy
+		Heard   uint64       // serial number of the last signal that the copy has
+		Lasting []id.HomePID `wire:"optional"` // threads whose calls go on; they stand where they stood in the last copy
+	}
+	// LastsBody is the payload of AskLasts and Lasts.
+	LastsBody struct {
+		TID id.HomePID
+		Seq id.Seq
+		Yes bool
 	}
 	CopiedBody struct {
 		Number uint64

@@ -46,8 +46,8 @@ import (
 //	16  2026-12  Resume, Packed; Offer has Token; Beat counts the received frames; Layout has Bytes;
 //	   a result says how long home has worked on the call; Ahead; the result of an mmap has
 //	   checksums; a file that is opened for writing is described
-//	17  2026-12  Copy, Cut, Copied, WantCopy, Unprotect; Offer and Attached have Protected; a Call names
-//	   a copy, and its result can ask for one
+//	17  2026-12  Copy, Cut, Copied, WantCopy, Unprotect, AskLasts, Lasts; Offer and Attached have
+//	   Protected; a Call names a copy, and its result can ask for one
 const (
 	MinVersion = 6
 	MaxVersion = 17
@@ -123,10 +123,12 @@ const (
 
 	// A copy is the frames Copy, then Layout and Pages as in a move with one Cut among them, and Final.
 	Copy      Type = 63 // host: a copy begins
-	Cut       Type = 64 // host: the guest stands still, and all its calls have their results
+	Cut       Type = 64 // host: the guest stands still, and all calls but those that last have their results
 	Copied    Type = 65 // home: answers the Final of a copy
 	WantCopy  Type = 66 // home: output waits for the next copy
 	Unprotect Type = 67 // home: the guest is no longer protected
+	AskLasts  Type = 68 // host: may this call go on during copies?
+	Lasts     Type = 69 // home: answers AskLasts
 )
 
 // ErrVersion means that two agents have no version in common.

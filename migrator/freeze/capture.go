@@ -69,8 +69,7 @@ func FreeBase(as []image.Area, slots int) mem.Addr {
 // that number.
 func Capture(p *tracer.Process, tidOf func(int) id.HomePID, restarted func(tid int) uint64) (image.Process, error) {
 	var m image.Process
-	l := p.Leader()
-	if l == nil {
+	if p.Leader() == nil && !p.Spared[p.PID] {
 		return m, fmt.Errorf("the first thread of process %d has ended: it cannot move", p.PID)
 	}
 	maps, err := procfs.Default.Read(p.PID, "maps")
@@ -78,11 +77,11 @@ func Capture(p *tracer.Process, tidOf func(int) id.HomePID, restarted func(tid i
 		return m, fmt.Errorf("%w (its memory is gone: %v)", tracer.ErrGone, err)
 	}
 	m.Guards = image.StandInGuards(maps)
-	m.PID = tidOf(l.TID)
+	m.PID = tidOf(p.PID)
 	if err := describe(p.PID, &m); err != nil {
 		return m, err
 	}
-	if err := captureProcess(l, &m); err != nil {
+	if err := captureProcess(p.Held()[0], &m); err != nil {
 		return m, err
 	}
 	for _, t := range p.Held() {
@@ -179,7 +178,7 @@ func CPUTime(stat []byte) time.Duration {
 }
 
 // captureProcess fills in the state that only the process itself can query, such as signal actions
-// and timers. It injects the system calls into l, the first thread.
+// and timers. It injects the system calls into l.
 func captureProcess(l *tracer.Thread, m *image.Process) error {
 	g := l.Proc.Region
 	at := func(off int) uint64 { return uint64(g.Addr(stub.ScratchOff + off)) }

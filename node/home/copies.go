@@ -150,7 +150,7 @@ func (a *away) receiveCopy(out *toHost, f wire.Frame) error {
 	case k.from != out, f.Type == wire.Copy:
 	case f.Type == wire.Cut:
 		var c store.Copy
-		c, err = a.shadow().Cut(cut.Number, cut.Heard)
+		c, err = a.shadow().Cut(cut.Number, cut.Heard, cut.Lasting)
 		k.cut = &c
 	case f.Type == wire.Final:
 		if err = a.commitLocked(f.Payload); err != nil {
@@ -176,6 +176,24 @@ func (a *away) receiveCopy(out *toHost, f wire.Frame) error {
 		} else {
 			a.takeOverSoon(fmt.Sprintf("a copy from %s could not be stored", a.where))
 		}
+	}
+	return nil
+}
+
+// answerLasts handles an AskLasts frame.
+func (a *away) answerLasts(out *toHost, payload []byte) error {
+	var b wire.LastsBody
+	if err := wire.Decode(payload, &b); err != nil {
+		return err
+	}
+	sh := a.shadow()
+	if done, ok := a.use(); ok {
+		a.h.Spawn(func() {
+			defer done()
+			b.Yes = sh.Lasts(b.TID, b.Seq)
+			out.queue(wire.Lasts, wire.Encode(b))
+			out.Flush()
+		})
 	}
 	return nil
 }
@@ -221,7 +239,7 @@ func (a *away) complete(f *image.Family, shelf *pages.Shelf, partial bool) error
 		return errors.New("it has lost its copy on the way")
 	}
 	if valid {
-		c, err := sh.Cut(0, ^uint64(0))
+		c, err := sh.Cut(0, ^uint64(0), nil)
 		if err != nil {
 			return err
 		}

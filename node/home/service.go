@@ -297,6 +297,8 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		}
 	case wire.Copy, wire.Layout, wire.Pages, wire.Packed, wire.Cut, wire.Final:
 		return a.receiveCopy(out, f)
+	case wire.AskLasts:
+		return a.answerLasts(out, f.Payload)
 	case wire.Fetch:
 		var b wire.FetchBody
 		if err := wire.Decode(f.Payload, &b); err != nil {

@@ -214,10 +214,15 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 		}
 	}
 	began := time.Now()
-	held := cmp.Or(k.held.Swap(nil), &began)
+	held := k.held.Swap(nil)
 	k.began.Store(&began)
 	defer k.began.Store(nil)
 	c, err := k.tracker.Copy(ctx, t.h.Env, s, g, forced)
+	if errors.Is(err, guest.ErrUnchanged) {
+		k.tracker.Settle(false)
+		k.held.CompareAndSwap(nil, held)
+		return nil
+	}
 	var b wire.CopiedBody
 	for err == nil && b.Number != c.Number {
 		select {
@@ -230,7 +235,7 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 		err = errors.New("home has dropped the copy")
 	}
 	if k.tracker.Settle(err == nil); err != nil {
-		k.held.Store(held) // home asks no more after a cut
+		k.held.Store(cmp.Or(held, &began)) // home asks no more after a cut
 		g.Copies.Done(0, c.Stop, c.Bytes)
 		return err
 	}

@@ -84,6 +84,11 @@ func (t *Tenant) Cancel(tid id.HomePID, seq id.Seq) {
 	t.send(wire.Cancel, wire.CancelBody{TID: tid, Seq: seq}.Append(nil))
 }
 
+// AskLasts implements guest.Link.
+func (t *Tenant) AskLasts(tid id.HomePID, seq id.Seq) {
+	t.send(wire.AskLasts, wire.Encode(wire.LastsBody{TID: tid, Seq: seq}))
+}
+
 // Heard implements guest.Link.
 func (t *Tenant) Heard() uint64 { return t.heard.Load() }
 

@@ -526,6 +526,12 @@ func (t *Tenant) handle(f wire.Frame) error {
 			return err
 		}
 		t.copier.answered(b)
+	case wire.Lasts:
+		var b wire.LastsBody
+		if err := wire.Decode(f.Payload, &b); err != nil {
+			return err
+		}
+		t.Guest.Copies.Lasts(b)
 	case wire.WantCopy:
 		t.copier.holds()
 	case wire.Unprotect:

@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"testing"
-	"time"
 
 	"mosix/internal/config"
 	"mosix/internal/feature"
@@ -45,10 +44,8 @@ func TestCrashes(t *testing.T) {
 		t.Fatal("there is no fault point of a copy or a takeover")
 	}
 	list = append(list, Crash{"copy-after-final", HostAgent})
-	began := time.Now()
 	must(t, RunCrashes(t.Context(), config.ProtectOn, list, func(c Crash, err error) {
-		t.Logf("%v: %.1f s", c, time.Since(began).Seconds())
-		if began = time.Now(); err != nil {
+		if err != nil {
 			t.Errorf("%v: %v", c, err)
 		}
 	}))
