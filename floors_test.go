@@ -108,11 +108,12 @@ var floors = map[string]floor{
 	"internal/samefile":   {2, world},
 	"internal/region":     {2, world},
 
-	"internal/image": {1, pure},
-	"balancer/load":  {1, pure},
-	"lab/link":       {1, pure},
-	"internal/kern":  {1, world},
-	"internal/stub":  {1, world},
+	"internal/image":   {1, pure},
+	"internal/seccomp": {1, pure},
+	"balancer/load":    {1, pure},
+	"lab/link":         {1, pure},
+	"internal/kern":    {1, world},
+	"internal/stub":    {1, world},
 
 	"internal/require": {0, pure},
 
@@ -142,7 +143,7 @@ var impure = []string{"net", "os", "syscall", "unsafe", "sync", "log", "crypto/r
 
 // pureLibraries are the third-party modules that pure code may import: their results depend on
 // their arguments alone.
-var pureLibraries = []string{"github.com/klauspost/compress", "golang.org/x/arch"}
+var pureLibraries = []string{"github.com/klauspost/compress", "golang.org/x/arch", "golang.org/x/net/bpf"}
 
 // clock lists what pure code must not use from package time, seeded what it may use from math/rand.
 var (

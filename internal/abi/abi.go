@@ -269,6 +269,10 @@ const (
 	SysMprotect        = 10
 	SysMunmap          = 11
 	SysBrk             = 12
+	SysGetrusage       = 98
+	SysTimes           = 100
+	SysRtSigsuspend    = 130
+	SysNewfstatat      = 262
 	SysRtSigaction     = 13
 	SysRtSigprocmask   = 14
 	SysRtSigreturn     = 15
@@ -320,6 +324,9 @@ const (
 	SysRestartSyscall  = 219
 	SysClockGettime    = 228
 	SysClockGetres     = 229
+	SysPpoll           = 271
+	SysSendto          = 44
+	SysRecvfrom        = 45
 	SysClockNanosleep  = 230
 	SysExitGroup       = 231
 	SysSignalfd        = 282
