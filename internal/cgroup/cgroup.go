@@ -1,5 +1,5 @@
-// Package cgroup finds the mounted cgroup hierarchies, and creates the group in which all guests of
-// a node run. Its one invariant: it changes no group that it did not create, except that it enables
+// Package cgroup finds the mounted cgroup hierarchies, creates the group in which all guests of
+// a node run, and reads the limits of a process. Its one invariant: it changes no group that it did not create, except that it enables
 // controllers for the children of a v2 root.
 package cgroup
 
@@ -70,15 +70,20 @@ func (d Dir) LimitCPUs(cpus float64) error {
 // limit gets a longer period, because the kernel's minimum quota is 1 ms.
 func Quota(cpus float64) (quota, period time.Duration) {
 	period = 20 * time.Millisecond
-	if cpus < 0.1 {
+	if cpus < 0.01 {
+		period = time.Second
+	} else if cpus < 0.1 {
 		period = 100 * time.Millisecond
 	}
-	return time.Duration(cpus * float64(period)), period
+	return time.Duration(cpus * float64(period)).Round(time.Microsecond), period
 }
 
 // Hierarchies maps each controller to the root of its hierarchy. If cgroup v2 has the controller,
 // it is preferred to v1.
 type Hierarchies map[string]Dir
+
+// unified is the key for the root of cgroup v2, which can freeze processes without any controller.
+const unified = ""
 
 // Find reads /proc/self/mountinfo and the list of controllers of v2.
 func Find() (Hierarchies, error) {
@@ -103,7 +108,7 @@ func parse(mountinfo string, v2Controllers func(dir string) string) Hierarchies 
 		dir := unescape(l[4])
 		switch r[0] {
 		case "cgroup2":
-			for _, c := range strings.Fields(v2Controllers(dir)) {
+			for _, c := range append(strings.Fields(v2Controllers(dir)), unified) {
 				if !h[c].V2 {
 					h[c] = Dir{Path: dir, V2: true}
 				}

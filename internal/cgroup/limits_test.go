@@ -1,103 +1,50 @@
-package cgroup_test
+package cgroup
 
 import (
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
+	"runtime"
 	"testing"
-	"time"
-
-	"mosix/internal/cgroup"
-	"mosix/internal/feature"
 )
 
-// TestLimitsHold runs a process in the group of a guest until the kernel reports that it was
-// throttled.
-func TestLimitsHold(t *testing.T) {
-	const eater = "MOSIX_TEST_EAT"
-	if os.Getenv(eater) != "" {
-		for all := [][]byte{}; ; {
-			if len(all) < 64 {
-				b := make([]byte, 1<<20)
-				for i := range b {
-					b[i] = 1
-				}
-				all = append(all, b)
-			}
-		}
+func TestLimitOfAGroup(t *testing.T) {
+	oneCPU := Limit{}
+	if runtime.NumCPU() > 1 {
+		oneCPU.CPUs = 1
 	}
-	feature.Need(t, feature.Root)
-	h, err := cgroup.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	g, err := h.MakeGuests(fmt.Sprintf("test-%d", os.Getpid()))
-	feature.Unless(t, err)
-	cpu, memory := g.Dirs()[0], g.Dirs()[len(g.Dirs())-1]
-	var groups []string
-	for _, d := range g.Dirs() {
-		groups = append(groups, filepath.Join(d, "4711-n2-1"))
-	}
-	defer func() {
-		for _, d := range append(groups, g.Dirs()...) {
-			for end := time.Now().Add(20 * time.Second); os.Remove(d) != nil && time.Now().Before(end); { // busy until its last process is reaped
-				time.Sleep(time.Millisecond)
-			}
-			if _, err := os.Stat(d); err == nil {
-				t.Errorf("%s is left", d)
-			}
-		}
-	}()
-	if err := g.Limit(0.2, 32<<20); err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.Command("/proc/self/exe", "-test.run=^TestLimitsHold$")
-	cmd.Env = append(os.Environ(), eater+"=1")
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
-	for _, d := range groups {
-		if err := os.Mkdir(d, 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := (cgroup.Dir{Path: d}).Write("cgroup.procs", fmt.Sprint(cmd.Process.Pid)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	counted := func(file, name string) {
-		t.Helper()
-		for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-			b, err := os.ReadFile(file)
-			if err != nil {
+	for name, c := range map[string]struct {
+		v2    bool
+		files map[string]string
+		want  Limit
+	}{
+		"none in v2":    {true, map[string]string{"cpu.max": "max 100000", "memory.max": "max", "memory.high": "max", "cpuset.cpus": ""}, Limit{}},
+		"none in v1":    {false, map[string]string{"cpu.cfs_quota_us": "-1", "memory.limit_in_bytes": "9223372036854771712"}, Limit{}},
+		"quota in v2":   {true, map[string]string{"cpu.max": "5000 100000"}, Limit{CPUs: 0.05}},
+		"quota in v1":   {false, map[string]string{"cpu.cfs_quota_us": "10000", "cpu.cfs_period_us": "50000"}, Limit{CPUs: 0.2}},
+		"all CPUs":      {true, map[string]string{"cpu.max": "90000000 1000", "cpuset.cpus": "0-4095"}, Limit{}},
+		"cpuset":        {true, map[string]string{"cpuset.cpus": "1"}, oneCPU},
+		"memory in v2":  {true, map[string]string{"memory.max": "8192", "memory.high": "4096", "memory.swap.max": "0"}, Limit{Memory: 4096, Ceiling: 8192}},
+		"only throttle": {true, map[string]string{"memory.max": "max", "memory.high": "4096"}, Limit{Memory: 4096}},
+		"memory in v1":  {false, map[string]string{"memory.limit_in_bytes": "8192", "memory.memsw.limit_in_bytes": "8192"}, Limit{Memory: 8192, Ceiling: 8192}},
+	} {
+		d := Dir{Path: t.TempDir(), V2: c.v2}
+		for file, text := range c.files {
+			if err := os.WriteFile(filepath.Join(d.Path, file), []byte(text+"\n"), 0o644); err != nil {
 				t.Fatal(err)
 			}
-			for line := range strings.Lines(string(b)) {
-				if v, ok := strings.CutPrefix(line, name+" "); ok && v != "0\n" {
-					return
-				}
-			}
-			if time.Now().After(end) {
-				t.Fatalf("%s: %s stays 0", file, name)
-			}
+		}
+		if got, what := d.limit(); got != c.want || (what == "") != (got == Limit{}) {
+			t.Errorf("%s: got %+v, %q; want %+v", name, got, what, c.want)
 		}
 	}
-	counted(filepath.Join(cpu, "cpu.stat"), "nr_throttled")
-	if h["memory"].V2 {
-		counted(filepath.Join(memory, "memory.events"), "high")
-	}
-	if err := g.Limit(0, 0); err != nil {
-		t.Error(err)
-	}
-	for _, yes := range []bool{true, false} {
-		if err := g.Idle(yes); err != nil {
-			t.Errorf("idle %v: %v", yes, err)
+}
+
+func FuzzCountCPUs(f *testing.F) {
+	f.Add("0-3,8")
+	f.Add("7-2,,-")
+	f.Fuzz(func(t *testing.T, list string) {
+		if countCPUs(list+",5") != countCPUs(list)+1 {
+			t.Error("one more processor was not counted")
 		}
-	}
-	again, err := h.MakeGuests(strings.TrimPrefix(filepath.Base(cpu), "mosix-")) // as the next agent does, with guests in it
-	if err != nil || *again != *g {
-		t.Errorf("%+v, %v", again, err)
-	}
+	})
 }

@@ -1,0 +1,238 @@
+package cgroup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+// Limit is what a process may use by its control groups. 0 means no limit.
+type Limit struct {
+	CPUs    float64 // by a quota, or by a cpuset
+	Memory  uint64  // bytes above which the kernel reclaims or throttles
+	Ceiling uint64  // bytes of memory and swap above which it kills
+}
+
+// Bounds are the limits and freezers of a process.
+type Bounds struct {
+	Limit   Limit
+	Shared  string // names a limit that other processes count against too, or is ""
+	Freezer Freezer
+}
+
+// Scope tells the groups of a process from those that limit its whole node. A nil Scope finds no limits.
+type Scope struct {
+	roots Hierarchies
+	node  []string // the groups of the agent and of its guests
+}
+
+// NewScope returns the Scope of this agent. guests are the directories for its guests.
+func NewScope(guests []string) (*Scope, error) {
+	roots, err := Find()
+	if err != nil {
+		return nil, err
+	}
+	s := &Scope{roots: roots}
+	own, err := os.ReadFile("/proc/self/cgroup")
+	for _, d := range s.groups(string(own)) {
+		s.node = append(s.node, d.Path)
+	}
+	for _, dir := range guests {
+		s.node = append(s.node, filepath.Clean(dir))
+	}
+	return s, err
+}
+
+// groups returns the directories that the text of /proc/PID/cgroup names.
+func (s *Scope) groups(text string) (dirs []Dir) {
+	for line := range strings.Lines(text) {
+		if f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3); len(f) == 3 && !strings.HasPrefix(f[2], "/..") {
+			for _, c := range []string{unified, "cpu", "cpuset", "memory", "freezer"} {
+				if root, ok := s.roots[c]; ok && slices.Contains(strings.Split(f[1], ","), c) {
+					dirs = append(dirs, root.Join(f[2]))
+					break
+				}
+			}
+		}
+	}
+	return dirs
+}
+
+// Of returns the bounds of process pid. It returns none if the process has ended.
+func (s *Scope) Of(pid int) (b Bounds) {
+	if s == nil {
+		return b
+	}
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
+	for _, d := range s.groups(string(text)) {
+		for ; !s.isNodes(d); d = d.Join("..") {
+			b.Freezer = b.Freezer.with(d)
+			l, what := d.limit()
+			switch {
+			case what == "":
+			case !d.holdsOnly(pid):
+				b.Shared = what + " in " + d.Path
+			default:
+				b.Limit = Limit{least(b.Limit.CPUs, l.CPUs), least(b.Limit.Memory, l.Memory), least(b.Limit.Ceiling, l.Ceiling)}
+			}
+		}
+	}
+	return b
+}
+
+// isNodes reports whether d contains the agent or its guests.
+func (s *Scope) isNodes(d Dir) bool {
+	return d.Path == "/" || slices.ContainsFunc(s.node, func(own string) bool { return strings.HasPrefix(own+"/", d.Path+"/") })
+}
+
+// least returns the stricter of two limits.
+func least[T float64 | uint64](a, b T) T {
+	if a == 0 || b == 0 {
+		return a + b
+	}
+	return min(a, b)
+}
+
+func (d Dir) read(name string) string {
+	b, _ := os.ReadFile(filepath.Join(d.Path, name)) // the group lacks the controller, or is gone
+	return strings.TrimSpace(string(b))
+}
+
+// limit returns the limits of d itself that are below the size of the machine. what names one of them.
+func (d Dir) limit() (l Limit, what string) {
+	var machine syscall.Sysinfo_t
+	_ = syscall.Sysinfo(&machine) // cannot fail
+	memory, swap := machine.Totalram*uint64(machine.Unit), machine.Totalswap*uint64(machine.Unit)
+	cpus := func(name, text string, n float64) {
+		if n > 0 && n < float64(runtime.NumCPU()) {
+			l.CPUs, what = least(l.CPUs, n), name+" is "+text
+		}
+	}
+	bytes := func(name string) uint64 {
+		n, err := strconv.ParseUint(d.read(name), 10, 64)
+		if err != nil || n >= memory {
+			return 0
+		}
+		n = max(n, 1)
+		l.Memory, what = least(l.Memory, n), fmt.Sprintf("%s is %d MiB", name, n>>20)
+		return n
+	}
+	quotaFile, maxFile, swapFile := "cpu.cfs_quota_us", "memory.limit_in_bytes", "memory.memsw.limit_in_bytes"
+	if d.V2 {
+		quotaFile, maxFile, swapFile = "cpu.max", "memory.max", "memory.swap.max"
+		bytes("memory.high")
+	}
+	var quota, period float64
+	text := d.read(quotaFile)
+	if !d.V2 && text != "" && text != "-1" {
+		text += " " + d.read("cpu.cfs_period_us")
+	}
+	if _, err := fmt.Sscan(text, &quota, &period); err == nil {
+		cpus(quotaFile, text, quota/period)
+	}
+	set := d.read("cpuset.cpus")
+	cpus("cpuset.cpus", set, float64(countCPUs(set)))
+	if most := bytes(maxFile); most > 0 {
+		if n, err := strconv.ParseUint(d.read(swapFile), 10, 64); err == nil && d.V2 {
+			swap = min(swap, n)
+		} else if err == nil {
+			swap = min(swap, n-min(n, most)) // memory and swap together
+		}
+		l.Ceiling = most + swap
+	}
+	return l, what
+}
+
+// countCPUs returns the length of a list such as 0-3,8.
+func countCPUs(list string) (n uint64) {
+	for part := range strings.SplitSeq(list, ",") {
+		from, to, _ := strings.Cut(part, "-")
+		first, err := strconv.ParseUint(from, 10, 16)
+		if last, _ := strconv.ParseUint(to, 10, 16); err == nil {
+			n += max(first, last) - first + 1
+		}
+	}
+	return n
+}
+
+// holdsOnly reports whether no process but pid is in d or below it.
+func (d Dir) holdsOnly(pid int) bool {
+	other := errors.New("another process")
+	return filepath.WalkDir(d.Path, func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() && slices.ContainsFunc(strings.Fields(Dir{Path: path}.read("cgroup.procs")), func(p string) bool { return p != strconv.Itoa(pid) }) {
+			return other
+		}
+		return nil
+	}) == nil
+}
+
+// Controls reports whether one of the groups dirs can limit CPU time, and whether one can limit memory.
+// In v2 the groups below them must have the controller.
+func Controls(dirs []string) (cpu, memory bool) {
+	for _, path := range dirs {
+		d := Dir{Path: path}
+		below := strings.Fields(d.read("cgroup.subtree_control"))
+		cpu = cpu || slices.Contains(below, "cpu") && d.read("cpu.max") != "" || d.read("cpu.cfs_quota_us") != ""
+		memory = memory || slices.Contains(below, "memory") || d.read("memory.limit_in_bytes") != ""
+	}
+	return cpu, memory
+}
+
+// Impose gives the groups dirs of a guest the limit of CPU time and the ceiling of l.
+func (l Limit) Impose(dirs []string) error {
+	const slack = 16 << 20 // for the keeper and the region
+	cpu, memory := l.CPUs == 0, l.Ceiling == 0
+	var errs []error
+	for _, path := range dirs {
+		d := Dir{Path: path}
+		d.V2 = d.read("cgroup.type") != ""
+		if d.read("cpu.max")+d.read("cpu.cfs_quota_us") != "" {
+			cpu, errs = true, append(errs, d.LimitCPUs(l.CPUs))
+		}
+		name, most := "memory.limit_in_bytes", uint64(math.MaxInt64)
+		if l.Ceiling > 0 {
+			most = l.Ceiling + slack
+		}
+		if d.V2 {
+			name = "memory.max"
+		}
+		if d.read(name) != "" {
+			memory, errs = true, append(errs, d.Write(name, fmt.Sprint(most)))
+		}
+	}
+	if !cpu || !memory {
+		errs = append(errs, errors.New("its control group lacks a controller"))
+	}
+	return errors.Join(errs...)
+}
+
+// Freezer has the groups that can freeze a process.
+type Freezer []Dir
+
+func (f Freezer) with(d Dir) Freezer {
+	if d.V2 || !f.IsSilent() && d.read("freezer.state") != "" { // in v1 the innermost group shows the state of all
+		return append(f, d)
+	}
+	return f
+}
+
+// IsSilent reports whether a sleeping process can be frozen without running for a moment, as in v1.
+func (f Freezer) IsSilent() bool { return slices.ContainsFunc(f, func(d Dir) bool { return !d.V2 }) }
+
+// Frozen reports whether the process is frozen, or about to be.
+func (f Freezer) Frozen() bool {
+	return slices.ContainsFunc(f, func(d Dir) bool {
+		if d.V2 {
+			return d.read("cgroup.freeze") == "1"
+		}
+		return strings.HasPrefix(d.read("freezer.state"), "F")
+	})
+}
