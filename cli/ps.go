@@ -82,7 +82,7 @@ func (a *app) printProcesses(ps api.Processes, o psOptions) error {
 	if wide {
 		t.Columns = append(t.Columns, console.Column{Title: "HOME"}, console.Column{Title: "THR", Right: true}, console.Column{Title: "MOVES", Right: true}, console.Column{Title: "CALLS", Right: true}, console.Column{Title: "WAITS", Right: true})
 	}
-	t.Columns = append(t.Columns, console.Column{Title: "COPY", Right: true}, console.Column{Title: "COMMAND"})
+	t.Columns = append(t.Columns, console.Column{Title: "COPY", Right: true}, console.Column{Title: "IN"}, console.Column{Title: "COMMAND"})
 	if all {
 		t.Columns = append(t.Columns, console.Column{Title: "STAYS"})
 	}
@@ -103,12 +103,13 @@ func (a *app) printProcesses(ps api.Processes, o psOptions) error {
 		if a.Width > 0 && !wide {
 			text = withoutFolder(text)
 		}
-		row = append(row, copyAge(p), text)
+		row = append(row, copyAge(p), enclosure(p), text)
 		if all {
 			row = append(row, kinds(p.Refusals))
 		}
 		t.Add(row...)
 	}
+	dropEnclosures(&t, ps.Processes)
 	if err := a.fitProcesses(&t, all, wide); err != nil {
 		return err
 	}
@@ -117,6 +118,16 @@ func (a *app) printProcesses(ps api.Processes, o psOptions) error {
 	}
 	sayOutages(a.Out, ps.Processes)
 	return nil
+}
+
+// enclosure returns the container or the unit of a process, for the column IN.
+func enclosure(p api.Process) string { return console.Cut(cmp.Or(p.Container, p.Unit, "-"), readable) }
+
+// dropEnclosures removes the column IN, unless one of the processes has a container or a unit.
+func dropEnclosures(t *console.Table, ps []api.Process) {
+	if !slices.ContainsFunc(ps, func(p api.Process) bool { return p.Container+p.Unit != "" }) {
+		t.Drop("IN")
+	}
 }
 
 // fitProcesses prints the table. On a narrow terminal, it drops columns to show more of the

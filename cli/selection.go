@@ -27,7 +27,7 @@ var processStates = []string{api.ProcessHome, api.ProcessMoving, api.ProcessAway
 func (f *processFilter) flags(c *cobra.Command) {
 	c.Flags().StringSliceVarP(&f.users, "user", "u", nil, "only processes of these `USERS`")
 	c.Flags().StringSliceVar(&f.nodes, "on", nil, "only processes that run on these `NODES`")
-	c.Flags().StringSliceVarP(&f.names, "name", "C", nil, "only programs with these `NAMES`; * and ? work as in a shell")
+	c.Flags().StringSliceVarP(&f.names, "name", "C", nil, "only programs, containers and services with these `NAMES`; * and ? work as in a shell")
 	c.Flags().StringSliceVar(&f.states, "state", nil, "only processes in these `STATES`: "+strings.Join(processStates, ", "))
 }
 
@@ -58,19 +58,19 @@ func (f processFilter) matches(p api.Process) bool {
 }
 
 // isCalled reports whether pattern matches the name of a process. The kernel cuts names after 15
-// bytes, so the first word of the command counts too.
+// bytes, so the first word of the command counts too. So do its container and its unit.
 func isCalled(p api.Process, pattern string) bool {
 	program, _, _ := strings.Cut(p.Command, " ")
-	return !p.Hidden && slices.ContainsFunc([]string{p.Name, program, path.Base(program)}, func(name string) bool {
+	return !p.Hidden && slices.ContainsFunc([]string{p.Name, program, path.Base(program), p.Container, p.Unit, strings.TrimSuffix(p.Unit, ".service")}, func(name string) bool {
 		ok, _ := path.Match(pattern, name) // a malformed pattern is compared literally below
 		return name != "" && (ok || pattern == name)
 	})
 }
 
 // processHelp explains the arguments of eachProcess.
-const processHelp = `A PROCESS is a PID, the name of a program, or a job of your shell such as %1. A name means all your
-processes of that program; for root, those of all users. Add @NODE to a PID or a name if the process
-was started on another node. With --json, each process gets one JSON object.`
+const processHelp = `A PROCESS is a PID, the name of a program, container or service, or a job of your shell such as %1.
+A name means all your processes of that name; for root, those of all users. Add @NODE to a PID or a
+name if the process was started on another node. With --json, each process gets one JSON object.`
 
 // eachProcess calls do for each process named in words. It continues after an error. The exit
 // status is that of the first error.

@@ -133,14 +133,15 @@ func (t *top) processLines(room int) []string {
 			freezes[id.Process{Home: m.Home, PID: m.PID}] = console.HumanMS(m.FreezeMS)
 		}
 	}
-	tab := console.Table{Columns: []console.Column{{Title: "PID", Right: true}, {Title: "USER"}, {Title: "WHERE"}, {Title: "STATE"}, {Title: "CPU", Right: true}, {Title: "MEMORY", Right: true}, {Title: "FREEZE", Right: true}, {Title: "COPY", Right: true}, {Title: "COMMAND"}}}
+	tab := console.Table{Columns: []console.Column{{Title: "PID", Right: true}, {Title: "USER"}, {Title: "WHERE"}, {Title: "STATE"}, {Title: "CPU", Right: true}, {Title: "MEMORY", Right: true}, {Title: "FREEZE", Right: true}, {Title: "COPY", Right: true}, {Title: "IN"}, {Title: "COMMAND"}}}
 	tab.Columns[tab.Find(topOrders[t.order].column)].Title += map[bool]string{false: "▾", true: "▴"}[t.reversed]
 	first := t.cursor / room * room
 	for _, p := range t.rows[first:min(first+room, len(t.rows))] {
 		tab.Add(console.Cut(processID(p).String(), 18), console.Cut(p.User, 8), console.Cut(location(p), 22), processState(p), console.HumanCPU(p.CPUSeconds), console.HumanBytes(p.RSSBytes),
-			cmp.Or(freezes[processID(p)], "-"), copyAge(p), console.Cut(withoutFolder(command(p)), t.width))
+			cmp.Or(freezes[processID(p)], "-"), copyAge(p), enclosure(p), console.Cut(withoutFolder(command(p)), t.width))
 	}
-	for _, title := range []string{"USER", "MEMORY", "FREEZE"} {
+	dropEnclosures(&tab, t.rows)
+	for _, title := range []string{"USER", "MEMORY", "FREEZE", "IN"} {
 		if tab.Find(title) >= 0 && tab.Room(len(tab.Columns)-1, t.width) < readable/2 {
 			tab.Drop(title)
 		}

@@ -12,7 +12,9 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/region"
+	"mosix/internal/seccomp"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
@@ -44,6 +46,8 @@ type Returning struct {
 	// last image has arrived. shelf has the changes of memory that the shadow still lacks.
 	Store    *store.Store
 	Complete func(f *image.Family, shelf *pages.Shelf) error
+	Numbers  *procfs.Numbers // nil: it is not in a PID namespace
+	Filters  seccomp.Programs
 	// Children returns the CPU time that the process's children have used on other nodes.
 	Children func() *thaw.Children
 	// Follower returns what must follow the process at home, or nil.
@@ -137,6 +141,9 @@ func (*homecomer) other(f wire.Frame) error {
 // checkImage checks that the image describes the processes in the offer.
 func (h *homecomer) checkImage() error {
 	f := h.family
+	if err := h.all[0].ownNumbers(f); err != nil {
+		return err
+	}
 	if len(f.Members) != len(h.all) {
 		return fmt.Errorf("the image has %d processes; expected %d", len(f.Members), len(h.all))
 	}
@@ -286,7 +293,7 @@ func (h *homecomer) run() error {
 	// makes no system call before it has attached again, so until then the process can continue
 	// from this image.
 	for i, x := range h.all {
-		own := &image.Family{Process: x.Process, Epoch: h.family.Epoch, Members: h.family.Members[i : i+1]}
+		own := &image.Family{Process: x.Process, Epoch: h.family.Epoch, Members: h.family.Members[i : i+1], Filters: x.Filters}
 		if err := x.Region.PutRecord(own.Encode()); err != nil {
 			return h.abandon(err)
 		}

@@ -78,7 +78,7 @@ func (m *homeward) begin() (err error) {
 		return err
 	}
 	for _, t := range m.all {
-		if t.reader, err = tracer.Open(t.g.PID, m.env.Code); err != nil {
+		if t.reader, err = tracer.OpenGuest(t.g.PID, m.env.Code); err != nil {
 			return err
 		}
 		t.reader.Region = t.g.Region
@@ -272,15 +272,16 @@ func (m *homeward) freeze() error {
 	return nil
 }
 
-func (m *homeward) final([]image.Process) {
+func (m *homeward) final(images []image.Process) image.Family {
 	for _, t := range m.all {
 		t.service.Pause()
 	}
+	return image.Family{Process: m.offer.Process, Epoch: m.offer.Epoch, Members: images, Nested: m.all[0].g.Den.Nested}
 }
 
 // hold stops every thread of a guest.
 func (m *homeward) hold(t *backMember) (err error) {
-	if t.p, err = tracer.Open(t.g.PID, m.env.Code); err != nil {
+	if t.p, err = tracer.OpenGuest(t.g.PID, m.env.Code); err != nil {
 		return err
 	}
 	t.p.Region, t.p.Impatient = t.g.Region, true

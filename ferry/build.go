@@ -12,6 +12,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/pack"
+	"mosix/internal/seccomp"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
 	"mosix/migrator"
@@ -28,7 +29,9 @@ type Arrived struct {
 	Image    *image.Process
 	Until    map[id.HomePID]int64
 	Begun    map[id.HomePID]uint64
-	Tracker  *Tracker // nil: the guest is not protected
+	Filter   *seccomp.Filter // the family's own
+	Nested   bool            // see image.Family
+	Tracker  *Tracker        // nil: the guest is not protected
 }
 
 // target is the receiving end of a move that builds the guests of one family.
@@ -36,7 +39,8 @@ type target struct {
 	receiver
 	cgroup  []string
 	den     *thaw.Den
-	tracker *Tracker // nil: the guest is not protected, or runs
+	filter  *seccomp.Filter // the family's own
+	tracker *Tracker        // nil: the guest is not protected, or runs
 }
 
 // Admit decides about an offer. If it returns no refusals, it has reserved memory and processors
@@ -168,10 +172,14 @@ func (t *target) prepare(payload []byte) error {
 
 // filterBytes returns the seccomp program as an array of struct sock_filter. lacks says that this
 // processor lacks instructions that the guest may use. Then the filter also notifies this agent of
-// rt_sigprocmask, because the guest must not block SIGILL.
-func filterBytes(lacks bool, anchors []image.Area) []byte {
+// rt_sigprocmask, because the guest must not block SIGILL. It also notifies each call that the
+// process's own filter may forbid.
+func filterBytes(lacks bool, anchors []image.Area, own *seccomp.Filter) []byte {
 	w := &pack.Writer{}
 	opts := homeproxy.FilterOptions{Anchored: mem.Normalize(image.Ranges(anchors))}
+	if own != nil {
+		opts.Judged = func(nr uint32) bool { return !own.Always(nr) }
+	}
 	if len(anchors) > 0 {
 		opts.Notify = append(opts.Notify, abi.SysFutexWaitv, abi.SysFutexRequeue) // BPF cannot see their futexes
 	}
@@ -220,12 +228,16 @@ func (t *target) complete() error {
 	f := t.family
 	var took phases
 	took.mark("")
+	var err error
+	if t.filter, err = seccomp.Parse(f.Filters); err != nil {
+		return fmt.Errorf("read the seccomp filters of %v: %w", f.Process, err)
+	}
 	for i, g := range t.den.Guests[:min(len(t.den.Guests), len(f.Members))] {
 		anchors := image.Anchors(f.Members[i].Areas)
 		if len(anchors) > image.MaxAnchors || mem.Bytes(image.Ranges(anchors)) > image.MaxAnchorBytes {
 			return fmt.Errorf("%v has more than %d areas or %d MiB of shared memory that stay at home", f.Process, image.MaxAnchors, image.MaxAnchorBytes>>20)
 		}
-		g.Plan.Filter = filterBytes(g.Plan.Lacks, anchors)
+		g.Plan.Filter = filterBytes(g.Plan.Lacks, anchors, t.filter)
 	}
 	if t.tracker == nil { // after precopy, the first copy repeats the pages of the freeze
 		if err := t.seed(); err != nil {
@@ -316,7 +328,7 @@ func (t *target) arrived() []*Arrived {
 	var all []*Arrived
 	for n, g := range t.den.Guests {
 		m := &t.family.Members[n]
-		a := &Arrived{Process: g.Plan.Process, Offer: t.offer, Guest: g, PID: g.P.PID, Restarts: map[id.HomePID]uint32{}, Until: map[id.HomePID]int64{}, Begun: map[id.HomePID]uint64{}, Image: m}
+		a := &Arrived{Process: g.Plan.Process, Offer: t.offer, Guest: g, PID: g.P.PID, Restarts: map[id.HomePID]uint32{}, Until: map[id.HomePID]int64{}, Begun: map[id.HomePID]uint64{}, Image: m, Filter: t.filter, Nested: t.family.Nested}
 		for i := range m.Threads {
 			if th := &m.Threads[i]; th.Begun > 0 {
 				a.Begun[th.TID] = th.Begun

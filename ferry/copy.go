@@ -45,7 +45,7 @@ type Tracker struct {
 
 // NewTracker returns a Tracker for which home lacks all pages of the guest pid.
 func NewTracker(env *Env, pid int) (*Tracker, error) {
-	reader, err := tracer.Open(pid, env.Code)
+	reader, err := tracer.OpenGuest(pid, env.Code)
 	if err != nil {
 		return nil, err
 	}
@@ -229,7 +229,7 @@ func (k *Tracker) cut(m *homeward, out *copySink, number uint64) (sent bool, err
 	if err := b.Send(out); err != nil {
 		return false, err
 	}
-	whole := image.Family{Process: t.id, Epoch: t.g.Epoch, Members: b.Images}
+	whole := image.Family{Process: t.id, Epoch: t.g.Epoch, Members: b.Images, Nested: t.g.Den.Nested}
 	if out.add(wire.Final, whole.Encode()); b.Bytes > smallCopy {
 		return false, nil
 	}

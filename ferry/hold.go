@@ -17,8 +17,13 @@ import (
 // mend lets the calls that the agent's stop has interrupted continue, here or on the target.
 func (m *outward) mend(t *outMember, waits freeze.Waits) {
 	for _, x := range t.p.Held() {
-		if int64(x.Regs.RAX) == -abi.ERestartBlock && x.Regs.OrigRAX != abi.SysRestartSyscall {
+		if int64(x.Regs.RAX) != -abi.ERestartBlock || x.Regs.OrigRAX == abi.SysRestartSyscall {
+			continue
+		}
+		if x.Allows(abi.SysRestartSyscall, abi.SysFutex) {
 			t.cutShort[x.TID] = x.Regs
+		} else { // the move will be refused, and the filter would judge the call that continues this one
+			x.Regs.RAX = ^uint64(abi.ERestartNoHnd - 1)
 		}
 	}
 	waits.Confirm(t.p)
@@ -90,6 +95,9 @@ func (m *outward) plant(t *outMember) error {
 			"prctl PR_SET_SYSCALL_USER_DISPATCH")
 	}
 	m.mend(t, waits) // before any refusal, or the program would see EINTR
+	if err := checkFilter(l); err != nil {
+		return err
+	}
 	as, _, err := freeze.Areas(p)
 	if err != nil {
 		return err
@@ -100,7 +108,7 @@ func (m *outward) plant(t *outMember) error {
 	}
 	slots := len(tids) + 64 // for held writes, and for threads that the process creates while it is away
 	if err := p.Plant(l, freeze.FreeBase(as, slots), slots); errors.Is(err, kern.EACCES) {
-		return refused(eligible.WriteExec, "It may not make memory executable (prctl PR_SET_MDWE, systemd's MemoryDenyWriteExecute), which mosix needs for its own code in the process; start it without.", err.Error())
+		return refused(eligible.WriteExec, "It may not map executable memory, which mosix needs for its own code in the process; see its SELinux policy, and vm.memfd_noexec.", err.Error())
 	} else if errors.Is(err, kern.EMFILE) || errors.Is(err, kern.ENOMEM) {
 		return refused(eligible.Limit, "It has used up its descriptors or its memory (ulimit -n, -v or -d), and a move needs a little of both; raise the limit.", err.Error())
 	} else if err != nil {
@@ -118,6 +126,12 @@ func (m *outward) plant(t *outMember) error {
 		m.plan.Limit = 0
 	}
 	t.diskReads = freeze.DiskReads(p.PID)
+	if m.plan.Limit > 0 && !l.Allows(abi.SysUserfaultfd) { // no thread of the program may get at that descriptor
+		waits, err := m.stop(t)
+		if m.mend(t, waits); err != nil {
+			return err
+		}
+	}
 	if m.plan.Limit > 0 {
 		if err := t.copy.Track(l); err != nil {
 			m.env.Log.Info("cannot track written pages; moving by stop-and-copy", "process", t.id, "err", err)
@@ -125,7 +139,7 @@ func (m *outward) plant(t *outMember) error {
 		}
 	}
 	m.restartWaits(t)
-	return l.Release()
+	return p.ReleaseAll()
 }
 
 // Interrupt implements snapshot.Subject.

@@ -12,6 +12,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/internal/region"
+	"mosix/internal/seccomp"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
@@ -27,6 +28,7 @@ type outward struct {
 	hooks   Hooks
 	all     []*outMember
 	regions []*region.Region
+	filters seccomp.Programs // of all members, at the freeze
 }
 
 // outMember is one process of the family that moves.
@@ -76,6 +78,9 @@ func (m *outward) begin() error {
 		if err := m.open(n, who); err != nil {
 			return err
 		}
+	}
+	if err := m.checkTarget(m.offer.Limit != (wire.Limit{}) || procfs.NumbersOf(m.all[0].p.PID) != nil); err != nil {
+		return err
 	}
 	for _, t := range m.all {
 		if err := m.plant(t); err != nil {
@@ -233,11 +238,12 @@ func (m *outward) planFor(p *tracer.Process) (plan thaw.Plan, err error) {
 	if plan.VDSO, err = thaw.VDSOOf(p.PID, vvar); err != nil {
 		return plan, err
 	}
-	set := map[id.HomePID]int{}
+	set, numbers := map[id.HomePID]int{}, procfs.NumbersOf(p.PID)
 	for _, t := range tids {
-		set[id.HomePID(t)] = t
+		set[numbers.Inner(id.HomePID(t))] = t
 	}
-	plan.TIDs = thaw.SortedTIDs(set, id.HomePID(p.PID))
+	delete(set, 0) // a thread that has just ended
+	plan.TIDs = thaw.SortedTIDs(set, numbers.Inner(id.HomePID(p.PID)))
 	limits, err := procfs.Default.Limits(p.PID)
 	if err != nil {
 		return plan, fmt.Errorf("read the resource limits of %d: %w", p.PID, err)
@@ -302,6 +308,9 @@ func (m *outward) checkNewborns() error {
 // Capture implements snapshot.Subject.
 func (t *outMember) Capture() (img image.Process, err error) {
 	m, p := t.m, t.p
+	if err := m.captureSandbox(t); err != nil {
+		return img, err
+	}
 	img, err = freeze.Capture(p, func(t int) id.HomePID { return id.HomePID(t) }, t.continues)
 	if err != nil {
 		return img, err
@@ -330,10 +339,11 @@ func (t *outMember) Capture() (img image.Process, err error) {
 	return img, errors.Join(m.anchor(img.Areas), checkAnchors(p, &img), checkLimits(&img), checkTimers(&img), m.checkMappings(img.Areas))
 }
 
-func (m *outward) final(images []image.Process) {
+func (m *outward) final(images []image.Process) image.Family {
 	for i, t := range m.all {
-		t.record = &image.Family{Process: t.id, Epoch: m.offer.Epoch, Members: images[i : i+1]}
+		t.record = &image.Family{Process: t.id, Epoch: m.offer.Epoch, Members: images[i : i+1], Filters: m.filters}
 	}
+	return m.forHost(images)
 }
 
 func (m *outward) park() error {

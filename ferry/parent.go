@@ -6,6 +6,7 @@ import (
 	"mosix/internal/abi"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
+	"mosix/internal/seccomp"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/migrator/freeze"
@@ -66,15 +67,14 @@ func CountChildren(pid int, code *stub.Code, allowed func() bool) error {
 			return err
 		}
 		freeze.Mend(p, nil)
-		if kern.Dispatches(pid) { // like PR_GET_MDWE, a reason against a move that only a stop shows
+		if kern.Dispatches(pid) { // a reason against a move that only a stop shows
+			return nil
+		}
+		if !t.Allows(seccomp.Needed...) { // the page makes some of these calls
 			return nil
 		}
 		if !isWait(t.Regs.OrigRAX) || kern.Threads(pid) != 1 { // it blocks SIGCHLD, and has run on
 			return errors.Join(ErrBusy, freeze.CarryOn(p), t.Release())
-		}
-		const getMDWE = 66
-		if mdwe, err := t.Call(abi.SysPrctl, getMDWE, 0, 0, 0, 0); err != nil || mdwe > 0 {
-			return err
 		}
 		return errors.Join(thaw.CountChildren(p), t.Release())
 	})

@@ -88,8 +88,8 @@ type way interface {
 	resume() error
 	// freeze stops them for the cut.
 	freeze() error
-	// final is called when only the images remain to be sent.
-	final([]image.Process)
+	// final is called when only the images remain to be sent. It returns them as they are sent.
+	final([]image.Process) image.Family
 	// park makes sure that the processes cannot run here by themselves, and that the target still answers.
 	park() error
 	// committing is the last step before Commit, and cannot fail.
@@ -279,8 +279,7 @@ func (m *source) sendCut() error {
 	if err := errors.Join(b.Send(m.sink), m.sink.wait()); err != nil {
 		return err
 	}
-	m.way.final(b.Images)
-	whole := image.Family{Process: m.offer.Process, Epoch: m.offer.Epoch, Members: b.Images}
+	whole := m.way.final(b.Images)
 	if err := m.sink.send(wire.Final, whole.Encode()); err != nil {
 		return err
 	}

@@ -49,6 +49,9 @@ func ImageOf(r Returning, b []byte) (*image.Family, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := r.ownNumbers(f); err != nil {
+		return nil, err
+	}
 	if f.Process != r.Process || len(f.Members) != 1 || f.Members[0].PID != r.Process.PID {
 		return nil, fmt.Errorf("the copy is of %v and has %d processes; expected %v", f.Process, len(f.Members), r.Process)
 	}

@@ -31,6 +31,7 @@ func (a Arg) elems(n uint32) Arg           { a.When, a.Elem = RetElems, n; retur
 func (a Arg) capped(n uint32) Arg          { a.Max, a.Cap = n, true; return a }
 func (a Arg) over(n uint32, errno int) Arg { a.Max, a.Over = n, errno; return a }
 func (a Arg) inPlace() Arg                 { a.InPlace = true; return a }
+func (a Arg) nodes() Arg                   { a.Nodes = true; return a }
 func (a Arg) opt() Arg                     { a.Opt = true; return a }
 
 func row(c Class, nr uint32, name string, args []Arg) Row {

@@ -32,6 +32,8 @@ type FilterOptions struct {
 	Notify []uint32
 	// Anchored lists the memory that stays at home. Calls with an address in it are notified.
 	Anchored []mem.Range
+	// Judged reports whether a filter of the process itself must judge a call. It is nil if there is none.
+	Judged func(nr uint32) bool
 }
 
 // Filter returns the seccomp program of a guest. It allows exactly the calls of class Guest, and
@@ -50,12 +52,16 @@ func filterOf(rows []Row, opts FilterOptions) []SockFilter {
 	a.jeq(ArchAMD64, native, notify)
 	a.place(native)
 	a.emit(bpfLdAbs, dataNr)
-	a.jge(x32Bit, nosys, calls)
+	if opts.Judged != nil {
+		a.jge(x32Bit, notify, calls)
+	} else {
+		a.jge(x32Bit, nosys, calls)
+	}
 	a.place(calls)
 
 	var open []*Row
 	for i := range rows {
-		if rows[i].canBe(Guest) && !slices.Contains(opts.Notify, rows[i].Nr) {
+		if rows[i].canBe(Guest) && !slices.Contains(opts.Notify, rows[i].Nr) && (opts.Judged == nil || !opts.Judged(rows[i].Nr)) {
 			open = append(open, &rows[i])
 		}
 	}

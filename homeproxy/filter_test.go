@@ -199,7 +199,8 @@ func TestClassByArgument(t *testing.T) {
 		{9, [6]uint64{0, 4096, 1, 0x03, 3}, ComeHome},             // MAP_SHARED_VALIDATE
 		{9, [6]uint64{0, 4096, 1, 0x2002, 3}, ComeHome},           // a file, MAP_LOCKED
 		{9, [6]uint64{0, 4096, 3, 0x8022, ^uint64(0)}, Guest},     // MAP_POPULATE
-		{9, [6]uint64{0, 4096, 3, 0x40022, ^uint64(0)}, ComeHome}, // MAP_HUGETLB
+		{9, [6]uint64{0, 4096, 3, 0x40022, ^uint64(0)}, Both},     // MAP_HUGETLB
+		{9, [6]uint64{0, 4096, 3, 0x44022, ^uint64(0)}, ComeHome}, // and MAP_NORESERVE
 		{9, [6]uint64{0, 4096, 3, 0x2022, ^uint64(0)}, ComeHome},  // MAP_LOCKED
 		{9, [6]uint64{0, 4096, 3, 0x22 | 1<<35, 3}, ComeHome},     // bits that no kernel knows
 		{28, [6]uint64{0, 4096, 4}, Guest},                        // MADV_DONTNEED

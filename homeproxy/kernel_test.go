@@ -241,14 +241,17 @@ func (k *kernel) call(row *Row, args [6]uint64) int64 {
 				k.look(at, int(a.Size))
 			}
 			k.output(row, i, a, at, int(a.Size))
-		case InArr:
-			k.look(at, num(a.Len)*int(a.Size))
-		case OutArr, InOutArr:
+		case InArr, OutArr, InOutArr:
 			n := num(a.Len) * int(a.Size)
-			if a.Kind == InOutArr {
+			if a.Nodes {
+				n = (max(num(a.Len), 1) - 1 + 63) / 64 * 8
+			}
+			if a.Kind != OutArr {
 				k.look(at, n)
 			}
-			k.output(row, i, a, at, n)
+			if a.Kind != InArr {
+				k.output(row, i, a, at, n)
+			}
 		case DataIn:
 			k.seen.Write(k.read(at, num(a.Len)))
 		case DataOut:

@@ -162,6 +162,11 @@ func (b *builder) argument(row *Row, as *[6]Arg, i int, a Arg) bool {
 	case StructIn, StructOut, StructInOut:
 		return b.block(row, i, a, at, int(a.Size))
 	case InArr, OutArr, InOutArr:
+		if most := b.args[a.Len]; a.Nodes && most > 8*mem.PageSize {
+			return b.comeHome()
+		} else if a.Nodes {
+			return b.block(row, i, a, at, int(most+62)/64*int(a.Size))
+		}
 		n, ok := b.count(as, a)
 		if !ok {
 			return false

@@ -1,6 +1,7 @@
 package homeproxy
 
 import (
+	"mosix/internal/abi"
 	"mosix/internal/mem"
 	"mosix/internal/pack"
 )
@@ -9,6 +10,12 @@ import (
 // permission, and the mapping exists when the process comes home. Home then identifies the file to
 // the host, which asks for the pieces that it lacks. The host's kernel chooses the guest's address,
 // and maps a memfd with that content.
+
+const hugePrivate = abi.MapPrivate | abi.MapAnonymous | 0x40000 // MAP_HUGETLB
+
+// AsksForHugePages reports whether an mmap asks for private huge pages. Allocators try that, and take
+// ordinary pages if the machine has none.
+func AsksForHugePages(args [6]uint64) bool { return args[0] == 0 && args[3] == hugePrivate }
 
 // Mapped identifies the content of a mapped file. If Stable is set, equal values mean equal
 // content.

@@ -83,6 +83,7 @@ type Arg struct {
 	Min     int64  // a successful call has this output only if it returns at least Min
 	Elem    uint32 // size of an element in bytes, for RetElems
 	InPlace bool   // the data must be at the program's own address during the call
+	Nodes   bool   // the array is a mask of args[Len]-1 NUMA nodes
 	Opt     bool   // an unreadable pointer is passed as NULL: the kernel does not always use it
 }
 

@@ -73,10 +73,11 @@ func callsFrom0() []Row {
 			rule(Guest, bits(3, ^uint64(mmapHarmless), mapPrivate|mapAnonymous)).
 			rule(Both, bits(3, ^uint64(mmapOfFile), mapPrivate)).
 			rule(Both, bits(3, ^uint64(mmapOfFile), mapShared)).
+			rule(Both, isNull(0), bits(3, ^uint64(0), hugePrivate)).
 			note("Guest: private anonymous memory, without MAP_HUGETLB and MAP_LOCKED. " +
 				"Both: a regular file whose descriptor is open only for reading; for a shared mapping only root may be able to change the file. Home maps it, too, " +
 				"and the mapped content travels once. If another process writes to the file, the process comes home before it gets any later result. " +
-				"ComeHome: devices, huge pages, locked memory, files whose descriptor is open for writing, memory that is shared for " +
+				"A request for private huge pages fails if home has none. ComeHome: devices, huge pages, locked memory, files whose descriptor is open for writing, memory that is shared for " +
 				"writing, and more than 64 MiB of files in all"),
 		guest(10, "mprotect", ptr("addr"), val("len"), num("prot")).note(noteLocal),
 		guest(11, "munmap", ptr("addr"), val("length")).note(noteLocal),
@@ -266,6 +267,7 @@ const (
 	mapNonblock       = 0x10000
 	mapStack          = 0x20000
 	mapFixedNoReplace = 0x100000
+	mpolMemsAllowed   = 4
 
 	mmapHarmless = mapFixed | map32Bit | mapGrowsDown | mapDenyWrite | mapExecutable | mapNoReserve | mapStack | mapFixedNoReplace | mapPopulate | mapNonblock
 	mmapOfFile   = mmapHarmless &^ mapGrowsDown &^ mapAnonymous
@@ -413,8 +415,11 @@ func callsFrom156() []Row {
 		home(235, "utimes", str("filename"), rd("times", 32)),
 		gone(236, "vserver"),
 		come(237, "mbind", noteMemory),
-		come(238, "set_mempolicy", noteMemory),
-		come(239, "get_mempolicy", noteMemory),
+		home(238, "set_mempolicy", num("mode"), rdN("nodemask", 2, 8).nodes(), val("maxnode")).
+			note("the policy of the shadow's thread: it places memory once the process is at home"),
+		come(239, "get_mempolicy", "Home: the thread's policy, or its allowed nodes. ComeHome: the policy of an address").
+			args(wr("mode", 4), wrN("nodemask", 2, 8).nodes(), val("maxnode"), ptr("addr"), val("flags")).
+			rule(Home, isNull(3), bits(4, ^uint64(mpolMemsAllowed), 0)),
 		home(240, "mq_open", name("name", 256, enametoolong), num("oflag"), num("mode"), rd("attr", 64)),
 		home(241, "mq_unlink", name("name", 256, enametoolong)),
 		home(242, "mq_timedsend", dsc("mqdes"), rdN("msg", 2, 1).over(1<<19, emsgsize), val("len"), num("prio"), rd("timeout", sizeTimespec)).

@@ -118,9 +118,11 @@ func (n *Node) row(s home.State) (control.Process, bool) {
 		return control.Process{}, false
 	}
 	cmd, _ := procfs.Default.Cmdline(pid)
-	p := control.Process{UID: status.UID.Real, Process: api.Process{PID: s.Process.PID, Home: n.name, Where: n.name, User: userName(status.UID.Real),
+	user := procfs.Default.User(&status)
+	p := control.Process{UID: user, Process: api.Process{PID: s.Process.PID, Home: n.name, Where: n.name, User: userName(user),
 		Command: commandText(cmd, st.Comm), Name: st.Comm, State: api.ProcessHome, CPUSeconds: (st.CPU() + s.Used).Seconds(), RSSBytes: status.VMRSSBytes, Threads: st.Threads,
 		WrittenPerSecond: s.Writes.Rate, Moves: s.Moves, Epoch: s.Epoch, Locked: time.Now().Before(s.LockedUntil), Pinned: n.isLocked(s.Process)}}
+	p.Container, p.Unit = placeOf(pid)
 	if s.Where != "" {
 		s.MarkSilence(&p.Process)
 		p.Where, p.State, p.Copy = s.Where, api.ProcessAway, describeCopy(s.Copy)
@@ -151,9 +153,22 @@ func (n *Node) showMove(p *api.Process, s home.State) {
 	}
 }
 
+// gather returns the facts about a process.
+func (n *Node) gather(pid int) (eligible.Facts, error) {
+	return eligible.Gather(procfs.Default, pid, eligible.Options{Groups: n.groups})
+}
+
+// balancerFor returns the rights with which the balancer moves the process of f.
+func (n *Node) balancerFor(f eligible.Facts) eligible.Asker {
+	if n.conf.MoveContainerRoot && f.IsContainedRoot() {
+		return eligible.Asker{Root: true, AllowPrivileged: true}
+	}
+	return eligible.OwnerOf(f)
+}
+
 // describe describes a process that has not moved.
 func (n *Node) describe(pid int, asker control.Asker) (control.Process, bool) {
-	f, err := eligible.Gather(procfs.Default, pid, eligible.Options{})
+	f, err := n.gather(pid)
 	if err != nil {
 		return control.Process{}, false
 	}
@@ -161,8 +176,8 @@ func (n *Node) describe(pid int, asker control.Asker) (control.Process, bool) {
 }
 
 func (n *Node) fromFacts(f eligible.Facts, asker control.Asker) control.Process {
-	return control.Process{UID: f.Status.UID.Real, Process: api.Process{PID: id.HomePID(f.PID), Home: n.name, Where: n.name, User: userName(f.Status.UID.Real),
-		Command: commandText(f.Command, f.Stat.Comm), Name: f.Stat.Comm, State: api.ProcessHome, CPUSeconds: f.Stat.CPU().Seconds(), RSSBytes: f.Status.VMRSSBytes,
+	return control.Process{UID: f.User(), Process: api.Process{PID: id.HomePID(f.PID), Home: n.name, Where: n.name, User: userName(f.User()),
+		Command: commandText(f.Command, f.Stat.Comm), Name: f.Stat.Comm, Container: containerOf(procfs.Default, f.Status), Unit: unitOf(f.Cgroups), State: api.ProcessHome, CPUSeconds: f.Stat.CPU().Seconds(), RSSBytes: f.Status.VMRSSBytes,
 		Pinned: n.isLocked(id.Process{Home: n.name, PID: id.HomePID(f.PID), Start: f.Stat.Start}), Threads: f.Stat.Threads, Refusals: eligible.Judge(f, n.rights(asker, false), nil)}}
 }
 
@@ -272,7 +287,7 @@ func (n *Node) explain(ctx context.Context, asker control.Asker, pid id.HomePID,
 		e.Elsewhere = n.elsewhere(ctx, fs, n.rights(asker, false))
 	}
 	e.Unfit = n.balance.unfit(f, false)
-	own := eligible.Judge(f, eligible.OwnerOf(f), nil)
+	own := eligible.Judge(f, n.balancerFor(f), nil)
 	for _, r := range own { // refusals that apply to the balancer, but not to a command of root
 		if !slices.ContainsFunc(e.Refusals, func(x image.Refusal) bool { return x.What == r.What }) {
 			e.Unfit = append(e.Unfit, r)
@@ -285,7 +300,7 @@ func (n *Node) explain(ctx context.Context, asker control.Asker, pid id.HomePID,
 
 // unfit returns why the balancer does not consider a process, according to the last sample.
 func (n *Node) unfit(pid int) image.Refusals {
-	f, err := eligible.Gather(procfs.Default, pid, eligible.Options{})
+	f, err := n.gather(pid)
 	if err != nil {
 		return image.Refusals{{What: "gone"}}
 	}

@@ -15,7 +15,6 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
-	"mosix/internal/procfs"
 	"mosix/migrator/eligible"
 	"mosix/node/api"
 	"mosix/node/home"
@@ -202,7 +201,7 @@ func (b *balance) unfit(f eligible.Facts, newly bool) image.Refusals {
 		act.Period = b.snap.Period
 	}
 	b.mu.Unlock()
-	return eligible.Unfit(f, act)
+	return eligible.Unfit(f, act, b.n.balancerFor(f))
 }
 
 // nodes returns the input of the policy, without the processes.
@@ -321,11 +320,11 @@ func (b *balance) eligible(p id.Process, s sampler.Process) verdict {
 	if ok && v.holds(s.CPU) {
 		return v
 	}
-	f, err := eligible.Gather(procfs.Default, s.PID, eligible.Options{})
+	f, err := b.n.gather(s.PID)
 	v = verdict{at: time.Now(), cpu: s.CPU}
 	if err != nil {
 		v.why = err.Error()
-	} else if rs := append(eligible.Judge(f, eligible.OwnerOf(f), nil), b.unfit(f, false)...); len(rs) > 0 {
+	} else if rs := append(eligible.Judge(f, b.n.balancerFor(f), nil), b.unfit(f, false)...); len(rs) > 0 {
 		v.why = rs[0].Why
 	} else {
 		v.exposure = exposureOf(f, b.n.protectOf(p))
@@ -384,9 +383,9 @@ func (b *balance) act(ctx context.Context, m balancer.Move, x balancer.Attempt) 
 	t0 := time.Now()
 	var bytes uint64
 	if m.Process.Home == n.name {
-		f, err := eligible.Gather(procfs.Default, int(m.Process.PID), eligible.Options{})
+		f, err := n.gather(int(m.Process.PID))
 		if err == nil {
-			res := n.home.Move(ctx, m.Process, home.Order{To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Asker: eligible.OwnerOf(f), Auto: true, Relief: m.Offer.Relief, Load: m.Offer.Load, Ready: m.Offer.Ready})
+			res := n.home.Move(ctx, m.Process, home.Order{To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Asker: n.balancerFor(f), Auto: true, Relief: m.Offer.Relief, Load: m.Offer.Load, Ready: m.Offer.Ready})
 			result, bytes = res.Result, res.Bytes
 			if result != api.ResultMoved {
 				n.log.Info("a move of the balancer failed or was refused", "process", m.Process, "to", m.To, "result", result, "refusals", res.Refusals.String(), "err", res.Error)

@@ -248,13 +248,13 @@ func (b *balance) stays(y *agent.Young, v *balancer.View) string {
 			return why
 		}
 	}
-	f, err := eligible.Gather(procfs.Default, y.PID, eligible.Options{})
+	f, err := n.gather(y.PID)
 	if err != nil {
 		return err.Error()
 	}
 	y.Birth.Files = f.Status.RSSFileBytes
 	y.Protect(exposureOf(f, n.protectOf(y.ID)))
-	if rs := append(eligible.Judge(f, eligible.OwnerOf(f), nil), b.unfit(f, true)...); len(rs) > 0 {
+	if rs := append(eligible.Judge(f, n.balancerFor(f), nil), b.unfit(f, true)...); len(rs) > 0 {
 		return rs[0].Why
 	}
 	return ""

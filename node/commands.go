@@ -19,6 +19,8 @@ type command struct {
 	exe    string   // its program, without symbolic links
 	script string   // the argument that names its script, or ""
 	paths  []string // its program and its script; relative if the directory is not known
+
+	container, unit string
 }
 
 // commandOf reads the names of a process. They stay at home while the process is away.
@@ -26,7 +28,9 @@ func commandOf(pid int) command {
 	comm, _ := procfs.Default.Comm(pid) // these fail only if the process has ended
 	args, _ := procfs.Default.Cmdline(pid)
 	exe, _ := procfs.Default.Link(pid, "exe")
-	return newCommand(comm, strings.TrimSuffix(exe, " (deleted)"), args, directoriesOf(pid))
+	c := newCommand(comm, strings.TrimSuffix(exe, " (deleted)"), args, directoriesOf(pid))
+	c.container, c.unit = placeOf(pid)
+	return c
 }
 
 // directoriesOf returns the working directory of a process, and the one that its shell had.
@@ -48,7 +52,7 @@ func commOf(file string) string {
 // of a script may begin in any of dirs.
 func newCommand(comm, exe string, args, dirs []string) command {
 	script := scriptOf(exe, args)
-	c := command{comm, exe, script, []string{exe}}
+	c := command{comm: comm, exe: exe, script: script, paths: []string{exe}}
 	for i, word := range args {
 		switch {
 		case i == 0:
@@ -155,7 +159,8 @@ func whyUnmatched(list []rule, i int) string {
 	for _, r := range list[:i] {
 		// If * is the only wildcard of an earlier rule, it matches all that the wildcards here match.
 		plain := !strings.ContainsAny(name, `[\`) && !(strings.ContainsAny(r.Command, "?[\\") && strings.ContainsAny(name, "*?"))
-		if r.Command == name || plain && matchPath(r.Command, name) {
+		wider := (r.Container == "" || r.Container == list[i].Container) && (r.Unit == "" || r.Unit == list[i].Unit)
+		if wider && (r.Command == name || plain && matchPath(r.Command, name)) {
 			return "the earlier rule for \"" + r.Command + "\" matches first"
 		}
 	}

@@ -40,6 +40,7 @@ import (
 	"mosix/homeproxy/guest"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/admission"
+	"mosix/internal/cgroup"
 	"mosix/internal/config"
 	"mosix/internal/fault"
 	"mosix/internal/id"
@@ -70,6 +71,7 @@ type Node struct {
 	met     *metrics.Metrics
 	control *control.Server
 	target  *eligible.Target
+	groups  *cgroup.Scope
 	names   *shadow.Names // watches file names that hosts cache; nil: no caching
 	env     ferry.Env
 	home    *home.Home      // the processes of this node that have moved
@@ -223,12 +225,16 @@ func (n *Node) open() error {
 			n.log.Warn("cannot watch paths with inotify: hosts cannot cache answers about this node's files", "err", err)
 		}
 	}
-	n.home = home.New(home.Options{Env: &n.env, Tick: n.tick, Names: n.names, Context: n.ctx, Metrics: n.met, Spawn: n.spawn, Event: n.event, Closing: n.isClosing, Capacity: n.balance.capacity,
+	if n.groups, err = cgroup.NewScope(n.conf.Cgroup); err != nil {
+		return fmt.Errorf("find the control groups: %w", err)
+	}
+	n.home = home.New(home.Options{Env: &n.env, Groups: n.groups, Tick: n.tick, Names: n.names, Context: n.ctx, Metrics: n.met, Spawn: n.spawn, Event: n.event, Closing: n.isClosing, Capacity: n.balance.capacity,
 		Member: n.hostState, Target: n.targetOf, Admits: n.askAdmission, HasGuest: n.askForGuest, Exited: n.balance.births.exited,
 		Price:  func(host id.Node, call time.Duration) { n.links.called(host, balancer.LinkOfCall(call).RoundTrip) },
 		Memory: n.balance.memory, CopyDir: filepath.Join(n.conf.StateDir, "copies"), Kept: n.isKept, Protect: n.protectOf, LeaveParents: n.conf.LeaveParents})
 	n.host = host.New(host.Options{Env: &n.env, Tick: n.tick, Answers: answers, Context: n.ctx, Cgroup: n.conf.Cgroup, Limits: n.conf.Guests, Nice: n.conf.GuestNice, Metrics: n.met, Spawn: n.spawn, Event: n.event,
 		RoundTrip: n.links.called, Talk: n.balance.talk, CopyEvery: time.Duration(n.conf.CopyEvery)})
+	n.target.LimitsCPU, n.target.LimitsMemory = cgroup.Controls(n.host.Cgroup)
 	n.net, err = transport.New(n.ctx, transport.Options{Identity: n.ident, Bind: n.conf.Bind, Port: n.conf.Port, Logger: n.log, Tolerate: n.tolerates, Join: n.answerDoor})
 	if err != nil {
 		return err

@@ -243,7 +243,7 @@ func (n *Node) pin(asker control.Asker, pid id.HomePID, yes bool) error {
 	if err != nil {
 		return fmt.Errorf("process %d: %w", pid, control.ErrNoProcess)
 	}
-	if !asker.Root() && st.UID.Real != asker.UID {
+	if !asker.Root() && procfs.Default.User(&st) != asker.UID {
 		return fmt.Errorf("process %d belongs to another user: %w; ask that user, or root", pid, control.ErrForbidden)
 	}
 	if yes {

@@ -123,7 +123,7 @@ func (n *Node) Place(ctx context.Context, asker control.Asker, req api.PlaceRequ
 		return out, err
 	}
 	st, err := procfs.Default.Status(int(req.PID))
-	if err != nil || !asker.Root() && st.UID.Real != asker.UID {
+	if err != nil || !asker.Root() && procfs.Default.User(&st) != asker.UID {
 		return out, fmt.Errorf("process %d is not yours: %w", req.PID, control.ErrForbidden)
 	}
 	if req.Select != "" || req.Order != "" {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -35,6 +36,10 @@ type rule struct {
 	Prefer  string `toml:"prefer"`  // if any node meets it, only such nodes are targets
 	Most    int    `toml:"most"`    // maximum matching processes away at once; 0: no limit
 
+	// Container and Unit confine the rule to the processes in them. With one of them, Command may be missing.
+	Container string `toml:"container"`
+	Unit      string `toml:"unit"`
+
 	Protect config.Protect `toml:"protect"` // "": as the configuration says
 
 	require, prefer *require.Expr
@@ -57,6 +62,13 @@ func parseRules(b []byte) ([]rule, error) {
 		r := &f.Rule[i]
 		fail := func(what string, err error) error {
 			return fmt.Errorf("%srule %d (%q): %s: %w", config.Line(text, "rule", i), i+1, r.Command, what, err)
+		}
+		for key, pattern := range map[string]string{"container": r.Container, "unit": r.Unit} {
+			if _, err := path.Match(pattern, ""); err != nil {
+				return nil, fail(key, errors.New("want a name, in which * and ? stand for anything"))
+			} else if pattern != "" {
+				r.Command = cmp.Or(r.Command, "*")
+			}
 		}
 		if _, err := path.Match(r.Command, ""); err != nil || r.Command == "" {
 			return nil, fail("command", errors.New("want the name of a command, in which * and ? stand for anything"))
@@ -197,14 +209,20 @@ func (r *rules) unmatchedLocked() (all []string) {
 func (r *rule) matches(c command) bool {
 	// A process shows its program's path without symbolic links, and the link's name as its own name.
 	linked := matchPath(r.resolved, c.exe) || slices.ContainsFunc(c.paths, func(p string) bool { return matchPath(r.resolved, p) })
-	return r.matchesComm(c) || slices.ContainsFunc(c.paths, func(p string) bool {
+	return r.matchesComm(c) || r.covers(c) && slices.ContainsFunc(c.paths, func(p string) bool {
 		return matchPath(r.Command, p) || linked && matchPath(path.Base(r.Command), p)
 	})
 }
 
 func (r *rule) matchesComm(c command) bool {
 	ok, _ := path.Match(r.Command, c.comm)
-	return ok
+	return ok && r.covers(c)
+}
+
+// covers reports whether the command runs in the container and the unit of the rule, if it names any.
+func (r *rule) covers(c command) bool {
+	return (r.Container == "" || matchPath(r.Container, c.container)) &&
+		(r.Unit == "" || matchPath(r.Unit, c.unit) || matchPath(r.Unit+".service", c.unit))
 }
 
 // choose returns the rules for a command. The first rule that matches the kernel's name has precedence.

@@ -46,6 +46,26 @@ move = "never"
 	}
 }
 
+func TestRulesForContainersAndUnits(t *testing.T) {
+	rs, err := parseRules([]byte("[[rule]]\ncontainer = 'db-*'\n[[rule]]\nunit = 'sim'\ncommand = 'run'"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, x := range []struct {
+		c    command
+		want [2]bool
+	}{
+		{command{comm: "run"}, [2]bool{}},
+		{command{comm: "run", container: "db-1", unit: "other.service"}, [2]bool{true, false}},
+		{command{comm: "run", container: "web", unit: "sim.service"}, [2]bool{false, true}},
+		{command{comm: "sh", unit: "sim.service"}, [2]bool{}},
+	} {
+		if got := [2]bool{rs[0].matches(x.c), rs[1].matches(x.c)}; got != x.want {
+			t.Errorf("%+v: %v, want %v", x.c, got, x.want)
+		}
+	}
+}
+
 // TestBrokenRules: if the rules cannot be read, no process leaves that they may keep here.
 func TestBrokenRules(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "rules.toml")

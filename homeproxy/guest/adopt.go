@@ -85,7 +85,7 @@ func (g *Guest) adoptCallLocked(tid id.HomePID, host int) (n kern.Notif, again b
 			return n, true, nil
 		}
 		c.c = homeproxy.NewCall(c.nr, args)
-		c.c.PID = int(g.Process.PID)
+		c.c.PID = int(g.Leader)
 		c.c.GoOn(done)
 		if row.NeedsMask(args) {
 			c.mask = g.signalState(host).blocked

@@ -84,7 +84,7 @@ func (g *Guest) anchoredLocked(c *call, row *homeproxy.Row, args [6]uint64) (s s
 		return proceed, true
 	}
 	if req, ok := g.anchoredFutexLocked(c, args); ok {
-		if c.hasSignal(g.signalState(c.host)) || g.interruptedLocked(c.host) || g.isEndingLocked() {
+		if c.hasSignal(g.signalState(c.host)) || g.interruptedLocked(c.host) || g.signals.ends() {
 			return answer(futexResult(args, -abi.ERestartNoInt)), true
 		}
 		return forward(req), true

@@ -139,11 +139,11 @@ var errAskAgain = errors.New("the thread stopped outside of its clone call")
 func (g *Guest) cloneStopped(c *call, b *homeBirth) error {
 	g.Den.birthMu.Lock()
 	defer g.Den.birthMu.Unlock()
-	if err := g.Den.setNextPID(b.pid); err != nil {
+	if err := g.Sandbox.chooseNumber(b.pid); err != nil {
 		return err
 	}
 	return tracer.Run(func() error {
-		p, err := tracer.Open(g.PID, g.code)
+		p, err := tracer.OpenGuest(g.PID, g.code)
 		if err != nil {
 			return err
 		}
@@ -198,7 +198,7 @@ func (g *Guest) injectClone(c *call, p *tracer.Process, t *tracer.Thread, b *hom
 	host := p.NewTask
 	q := p
 	if !w.Thread {
-		if q, err = tracer.Open(host, g.code); err != nil {
+		if q, err = tracer.OpenGuest(host, g.code); err != nil {
 			return err
 		}
 		defer q.Close()

@@ -43,7 +43,7 @@ func (g *Guest) bothLocked(c *call, row *homeproxy.Row, args [6]uint64) step {
 	case abi.SysTgkill, abi.SysRtTgsigqueue:
 		return g.signalLocked(c, row, id.HomePID(int32(args[0])), target{tid: id.HomePID(int32(args[1]))}, int(int32(args[2])))
 	case abi.SysTkill:
-		return g.signalLocked(c, row, g.Process.PID, target{tid: id.HomePID(int32(args[0]))}, int(int32(args[1])))
+		return g.signalLocked(c, row, g.Leader, target{tid: id.HomePID(int32(args[0]))}, int(int32(args[1])))
 	case abi.SysRtSigqueueinfo:
 		return g.signalLocked(c, row, id.HomePID(int32(args[0])), target{process: true}, int(int32(args[1])))
 	case abi.SysClockGettime, sysGettimeofday, sysTime:
@@ -103,9 +103,9 @@ func (g *Guest) exitLocked(args [6]uint64) step {
 // process.
 func (g *Guest) exitThreadLocked(c *call, args [6]uint64) step {
 	switch {
-	case g.threads.count() == 1, g.threads.count() == 2 && g.threads.retired && c.tid != g.Process.PID: // the process gets the exit status of its last thread
+	case g.threads.count() == 1, g.threads.count() == 2 && g.threads.retired && c.tid != g.Leader: // the process gets the exit status of its last thread
 		return g.exitLocked(args)
-	case c.tid == g.Process.PID: // see retire.go
+	case c.tid == g.Leader: // see retire.go
 		if c.retired = g.threads.retired; c.retired {
 			return hold(nil)
 		}
@@ -139,7 +139,7 @@ type target struct {
 func (g *Guest) signalLocked(c *call, row *homeproxy.Row, tgid id.HomePID, to target, sig int) step {
 	own, valid := to.process || g.threads.has(to.tid), sig > 0 && sig <= abi.NSig
 	switch {
-	case tgid != g.Process.PID || !own || sig == abi.SIGSTOP || sig == abi.SIGCONT || abi.DefaultStops(sig),
+	case tgid != g.Leader || !own || sig == abi.SIGSTOP || sig == abi.SIGCONT || abi.DefaultStops(sig),
 		valid && g.signals.fds&abi.SigBit(sig) != 0 && g.blockedByLocked(to.tid, to.process, sig):
 		return g.forwardLocked(c, row, c.notif.Args)
 	case g.dumpsHereLocked(to.tid, to.process, sig):

@@ -15,7 +15,7 @@ type Brake struct {
 
 // OpenBrake returns a Brake that holds no thread yet. No signal reaches g until Release is called.
 func OpenBrake(g *Guest) (*Brake, error) {
-	p, err := tracer.Open(g.PID, g.code)
+	p, err := tracer.OpenGuest(g.PID, g.code)
 	if err != nil {
 		return nil, err
 	}

@@ -158,7 +158,7 @@ func (g *Guest) restartUnnotified(ts ...*tracer.Thread) {
 	defer g.mu.Unlock()
 	for _, t := range ts {
 		r := &t.Regs
-		local := homeproxy.Lookup(uint32(r.OrigRAX)).Class == homeproxy.Guest &&
+		local := homeproxy.Lookup(uint32(r.OrigRAX)).Class == homeproxy.Guest && g.Den.Filter.Always(uint32(r.OrigRAX)) &&
 			// The filter may notify these two calls: see blocksSIGILL and unknownRseq.
 			r.OrigRAX != abi.SysRtSigprocmask && r.OrigRAX != abi.SysRseq
 		// With anchored memory the filter may notify any call. Only a futex wait can also get

@@ -268,13 +268,6 @@ func (k *Copies) Abandon() {
 	}
 }
 
-// GoHome starts the move home. why is for the log.
-func (k *Copies) GoHome(why string) {
-	k.g.mu.Lock()
-	defer k.g.mu.Unlock()
-	k.g.goHomeLocked(why)
-}
-
 // Runs reports whether the guest has begun to run, and has not ended.
 func (k *Copies) Runs() bool {
 	k.g.mu.Lock()

@@ -24,10 +24,17 @@ func (g *Guest) dumpsHereLocked(tid id.HomePID, process bool, sig int) bool {
 	return sig > 0 && sig <= abi.NSig && g.cores && abi.DumpsCore(sig) && g.dumps(sig, g.signalState(g.PID)) && !g.blockedByLocked(tid, process, sig)
 }
 
-// isEndingLocked reports whether the guest is going home to end there with a core file. Such a guest
+// ends reports whether the guest is going home to end there with a core file. Such a guest
 // makes no more calls.
-func (g *Guest) isEndingLocked() bool {
-	return slices.ContainsFunc(g.signals.waiting, func(s signal) bool { return s.home })
+func (in *inbox) ends() bool {
+	return slices.ContainsFunc(in.waiting, func(s signal) bool { return s.home })
+}
+
+// GoHome starts the move home. why is for the log.
+func (g *Guest) GoHome(why string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.goHomeLocked(why)
 }
 
 // goHomeLocked starts the move home, unless the move has already started. why is for the log.

@@ -14,6 +14,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/region"
+	"mosix/internal/seccomp"
 	"mosix/internal/stub"
 	"mosix/migrator/thaw"
 )
@@ -26,6 +27,8 @@ type Den struct {
 	KeeperID int
 	Cgroups  []string
 	Log      *slog.Logger
+	Filter   *seccomp.Filter // the guests' own
+	Nested   bool            // its only guest is in a PID namespace at home
 
 	birthMu sync.Mutex // see the package comment
 

@@ -43,7 +43,7 @@ func (g *Guest) inheritLogsLocked() error {
 	if !files.IsUnused(g.journal()) {
 		return nil
 	}
-	in := files.Inherited{Writer: g.Process.PID}
+	in := files.Inherited{Writer: g.Leader}
 	// The guest's own code may still append to the stream, and drop writes to /dev/null.
 	atomic.StoreUint32(kern.Word(l, formerWindow), 0)
 	window := atomic.AndUint64(kern.Long(l, formerWindow+8), ^uint64(1))

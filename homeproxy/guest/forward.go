@@ -11,7 +11,7 @@ func (g *Guest) forwardLocked(c *call, row *homeproxy.Row, args [6]uint64) step 
 		return repeat
 	}
 	c.c = homeproxy.NewCall(c.nr, args)
-	c.c.PID = int(g.Process.PID)
+	c.c.PID = int(g.Leader)
 	if row.NeedsMask(args) {
 		st := g.signalState(c.host)
 		if c.mask = st.blocked; st.pending&^st.blocked&^st.ignored != 0 {

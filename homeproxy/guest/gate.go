@@ -64,6 +64,11 @@ func (g *Guest) decideLocked(c *call, t *thread) step {
 		return comeHome("int 0x80")
 	case g.isFaultCall(&c.notif):
 		return comeHome("a fault that may leave a core file")
+	}
+	if s, ok := g.Sandbox.forbidden(c); ok {
+		return s
+	}
+	switch {
 	case c.nr == abi.SysRestartSyscall && !t.hasBlock():
 		return proceed // a futex is the only call on this host that restart_syscall continues
 	case c.nr == abi.SysRestartSyscall:
@@ -103,7 +108,7 @@ func (g *Guest) classifyLocked(c *call, row *homeproxy.Row, args [6]uint64) step
 		return comeHome(row.Name)
 	case class == homeproxy.Guest:
 		return proceed
-	case g.isEndingLocked():
+	case g.signals.ends():
 		return comeHome(row.Name)
 	case class == homeproxy.Refuse:
 		return answer(-int64(row.Errno))
@@ -301,7 +306,7 @@ func (g *Guest) finishLocked(c *call, ret int64) {
 		g.releaseLocked(c)
 	case c.homeward != "":
 		g.goHomeLocked(c.homeward)
-	case g.holding, g.isEndingLocked():
+	case g.holding, g.signals.ends():
 	case abi.IsRestart(ret), !g.signals.empty():
 		g.startLocked(func() { g.atStop(c, func(t *tracer.Thread) error { return g.suspend(c, t, ret) }) })
 	default:

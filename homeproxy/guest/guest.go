@@ -77,11 +77,13 @@ type Link interface {
 type Guest struct {
 	Process id.Process
 	Epoch   id.Epoch
-	PID     int // PID on this host
+	PID     int        // PID on this host
+	Leader  id.HomePID // the PID that it sees itself; all its TIDs are of that namespace
 	Den     *Den
 	Region  *region.Region // the memory that the guest shares with this agent
 	Clocks  thaw.Clocks
 	Copies  Copies
+	Sandbox Sandbox
 
 	entry    int      // index in the keeper's table of members
 	listener *os.File // for the notifications of its seccomp filter
@@ -103,7 +105,7 @@ type Guest struct {
 	frozeHalted  bool          // halted was set when Freeze began
 	knowsTooMuch bool          // see KnowsTooMuch
 	halted       bool          // the shadow is stopped, so the guest gets SIGSTOP too
-	cores        bool          // RLIMIT_CORE allows a core file
+	cores        bool          // RLIMIT_CORE allows a core file, or it is an init: it must crash at home
 	faulting     atomic.Uint64 // mask of the signals with this agent's handler (see faults.go)
 	ended        bool
 	told         bool // home knows that the guest has ended
@@ -191,7 +193,7 @@ func New(o Options) (*Guest, error) {
 	g := &Guest{Process: o.Process, Epoch: o.Epoch, PID: o.PID, Den: o.Den, entry: o.Entry, listener: o.Listener, Region: o.Region,
 		Clocks: o.Clocks, memory: memory{pid: o.PID}, link: o.Link, log: o.Log, code: o.Code,
 		threads: newThreads(tids), calls: map[id.HomePID]*call{}, children: newChildren(), done: make(chan struct{})}
-	g.Copies.g = g
+	g.Copies.g, g.Sandbox.g, g.Leader = g, g, g.threads.onHost(o.PID).tid
 	if g.mapped = o.mapped; g.mapped == nil {
 		if g.mapped = (mappedFiles{}); o.Image != nil {
 			g.mapped.add(o.Image.Areas)
@@ -214,7 +216,7 @@ func New(o Options) (*Guest, error) {
 	g.cores = true // the default if there is no image
 	g.faulting.Store(g.Region.Header().Faulting)
 	if o.Image != nil {
-		g.cores = o.Image.Limits[kern.LimitCore][0] > 0
+		g.cores = o.Image.Limits[kern.LimitCore][0] > 0 || g.Sandbox.isInit()
 		g.halted = o.Image.Stopped
 		g.timers.arrived(o.Image)
 		for i := range o.Image.Threads {
@@ -373,8 +375,12 @@ func (g *Guest) halt(yes bool) {
 	sig := abi.SIGCONT
 	if yes {
 		sig = abi.SIGSTOP
-	} else if g.signalState(g.PID).caught&abi.SigBit(abi.SIGCONT) != 0 {
-		return // home forwards the shadow's SIGCONT, which continues the guest
+		defer g.startAfter(stopTakes, g.Sandbox.stopEach)
+	} else if st := g.signalState(g.PID); (st.caught|st.blocked)&abi.SigBit(abi.SIGCONT) != 0 {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.startLocked(g.Sandbox.continueQuietly) // home forwards the shadow's SIGCONT, but a thawed shadow gets none
+		return
 	}
 	if err := kern.Kill(g.PID, sig); err != nil && !kern.IsGone(err) {
 		g.log.Warn("cannot stop or continue a guest", "process", g.Process, "err", err)

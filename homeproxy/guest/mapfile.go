@@ -40,6 +40,9 @@ type filling struct {
 
 // mapResultLocked handles home's answer to an mmap: the identity of the file, or a piece of its content.
 func (g *Guest) mapResultLocked(c *call, res homeproxy.Result) step {
+	if homeproxy.AsksForHugePages(c.notif.Args) && res.Ret != -int64(kern.ENOMEM) { // an older home takes it for a file
+		return comeHome("mmap")
+	}
 	if res.Ret < 0 {
 		return answer(res.Ret)
 	}

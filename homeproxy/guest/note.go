@@ -17,7 +17,7 @@ const (
 	// A note holds, in this order: TID, number of the restarted call (or a byte count, see begun),
 	// serial number, notification ID, flags, and thread.restartBlock.
 	noteSize = 32
-	maxNotes = (stub.NoticesOff - stub.RecordOff) / noteSize
+	maxNotes = (stub.SandboxOff - stub.RecordOff) / noteSize
 )
 
 // noteLocked records a call in flight.

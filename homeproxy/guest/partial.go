@@ -68,7 +68,7 @@ func (g *Guest) Unsettle(ts ...*tracer.Thread) {
 // undisturbedLocked reports whether a partly done transfer may continue: neither a signal nor a timeout
 // has ended it.
 func (g *Guest) undisturbedLocked(c *call) bool {
-	if c.expired || g.leaving || g.holding || g.halted || g.threads.onHost(c.host).stopping || g.isEndingLocked() || !g.signals.empty() {
+	if c.expired || g.leaving || g.holding || g.halted || g.threads.onHost(c.host).stopping || g.signals.ends() || !g.signals.empty() {
 		return false
 	}
 	st := g.signalState(c.host)

@@ -50,7 +50,7 @@ func (g *Guest) pendingSignalsLocked(c *call, row *homeproxy.Row, args [6]uint64
 		g.signals.fds |= set
 		set &= st.blocked
 	}
-	if g.pendingHereLocked(c, st)&set == 0 {
+	if g.signals.pendingHere(c, st)&set == 0 {
 		return g.forwardLocked(c, row, args)
 	}
 	return hold(func() { g.takeSignals(c, args, set) })
@@ -138,7 +138,7 @@ func (g *Guest) giveBack(back []wire.Returned) {
 	for _, r := range back { // only a thread that is in no call can queue a signal at home
 		tid := r.TID
 		if r.Process {
-			tid = g.Process.PID
+			tid = g.Leader
 		}
 		if c := g.calls[tid]; c != nil && c.atHome() {
 			g.cancelLocked(c)
@@ -179,16 +179,13 @@ func (g *Guest) blockedByLocked(tid id.HomePID, process bool, sig int) bool {
 	return true
 }
 
-// pendingHereLocked returns the signals for the thread of c that are pending in the guest or will be
-// queued there.
-func (g *Guest) pendingHereLocked(c *call, st signalState) uint64 {
-	return st.pending | g.signals.forThread(c.tid)
-}
+// pendingHere returns the signals for the thread of c that are pending in the guest or will be queued there.
+func (in *inbox) pendingHere(c *call, st signalState) uint64 { return st.pending | in.forThread(c.tid) }
 
 // addPendingLocked adds the signals that are pending here to the result of rt_sigpending.
 func (g *Guest) addPendingLocked(c *call, res *homeproxy.Result) {
 	st := g.signalState(c.host)
-	local := g.pendingHereLocked(c, st) & st.blocked
+	local := g.signals.pendingHere(c, st) & st.blocked
 	for i := range res.Out {
 		for k := range res.Out[i].Data {
 			if k < 8 {

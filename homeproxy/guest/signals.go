@@ -53,7 +53,7 @@ const answerAgain = 100 * time.Millisecond
 func (g *Guest) whileStopped(host int, c *call, between func() error, f func(*tracer.Process, *tracer.Thread) error) error {
 	var sigs, later []signal
 	err := tracer.Run(func() error {
-		p, err := tracer.Open(g.PID, g.code)
+		p, err := tracer.OpenGuest(g.PID, g.code)
 		if err != nil {
 			return err
 		}
@@ -148,7 +148,7 @@ func (g *Guest) queue(t *tracer.Thread, sigs []signal, all bool) (later []signal
 // lost.
 func (g *Guest) inheritLocked(s *signal) {
 	if !s.process && !g.threads.has(s.tid) && s.info.Code() == abi.SIQueue {
-		s.process, s.tid = true, g.Process.PID
+		s.process, s.tid = true, g.Leader
 	}
 }
 
@@ -174,7 +174,7 @@ func (g *Guest) wayLocked(host int, mask uint64, s signal) way {
 		return wayThread
 	case !s.process:
 		return wayOther
-	case self == g.Process.PID || code < 0 && code != abi.SITkill:
+	case self == g.Leader || code < 0 && code != abi.SITkill:
 		return wayProcess
 	case mask&abi.SigBit(s.info.Signo()) == 0 && !g.leaderTakesLocked(s.info.Signo()):
 		return wayThread // the kernel could have chosen this thread as well
@@ -185,7 +185,7 @@ func (g *Guest) wayLocked(host int, mask uint64, s signal) way {
 // leaderTakesLocked reports whether the leading thread has sig unblocked. If so, the kernel chooses
 // that thread when sig is sent to the process.
 func (g *Guest) leaderTakesLocked(sig int) bool {
-	host := g.threads.of(g.Process.PID).host
+	host := g.threads.of(g.Leader).host
 	return host != 0 && g.signalState(host).blocked&abi.SigBit(sig) == 0
 }
 
@@ -199,7 +199,7 @@ func (g *Guest) requeue(sigs []signal) {
 	for i := range sigs {
 		s := &sigs[i]
 		if s.process {
-			s.tid = g.Process.PID
+			s.tid = g.Leader
 		}
 		if s.tries == 0 {
 			g.kickLocked(*s, false)

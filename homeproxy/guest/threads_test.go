@@ -25,9 +25,10 @@ const nowhere = 1 << 30 // no process has this number
 
 // threadsOf makes a guest whose threads, first to last, exist in this agent's tables only.
 func threadsOf(first, last id.HomePID) *Guest {
-	g := &Guest{Process: id.Process{Home: "n1", PID: first}, PID: nowhere, Den: &Den{Keeper: &region.Region{B: make([]byte, stub.TableOff)}}, link: noHome{}, mapped: mappedFiles{}, log: slog.New(slog.DiscardHandler), code: stub.Load(),
+	g := &Guest{Process: id.Process{Home: "n1", PID: first}, Leader: first, PID: nowhere, Den: &Den{Keeper: &region.Region{B: make([]byte, stub.TableOff)}}, link: noHome{}, mapped: mappedFiles{}, log: slog.New(slog.DiscardHandler), code: stub.Load(),
 		Region:  &region.Region{B: make([]byte, stub.SlotsOff)},
 		threads: newThreads(nil), calls: map[id.HomePID]*call{}, done: make(chan struct{})}
+	g.Sandbox.g = g
 	g.table = files.New(tableGuest{g}, g.journal())
 	for tid := first; tid <= last; tid++ {
 		g.threads.add(tid, nowhere+int(tid))

@@ -204,7 +204,7 @@ func (g *Guest) clockOwnerLocked(clock uint32, self id.HomePID) (tid id.HomePID,
 	case thread:
 		return n, g.threads.has(n)
 	}
-	return 0, n == 0 || n == g.Process.PID
+	return 0, n == 0 || n == g.Leader
 }
 
 // amendLocked completes home's answer to a call that reads CPU time: it adds the time used away from
@@ -246,7 +246,7 @@ func (g *Guest) amendLocked(c *call, res *homeproxy.Result) {
 			homeproxy.AddNanos(b, clockPart(clock, g.usageLocked(tid)), 1e9)
 		}
 	case abi.SysPrlimit:
-		if pid := id.HomePID(int32(a[0])); a[2] != 0 && (pid == 0 || pid == g.Process.PID) {
+		if pid := id.HomePID(int32(a[0])); a[2] != 0 && (pid == 0 || pid == g.Leader) {
 			g.setLimitLocked(c, uint32(a[1]), a[2])
 		}
 	case sysSetaffinity:
@@ -304,7 +304,7 @@ func (g *Guest) setLimitLocked(c *call, what uint32, at uint64) {
 				// home installs that handler.
 				c.homeward = "it may leave a core file from now on"
 			}
-			g.cores = soft > 0
+			g.cores = soft > 0 || g.Sandbox.isInit()
 		case kern.LimitData, kern.LimitStack, kern.LimitMemlock, kern.LimitAS, kern.LimitSigpending:
 			soft, hard = thaw.LimitAway(int(what), soft, hard, g.Region)
 			if err := kern.SetLimit(g.PID, int(what), soft, hard); err != nil && !kern.IsGone(err) {

@@ -10,7 +10,7 @@ import (
 
 // TestClocksOfCPUTime: which clocks count CPU time, and whose.
 func TestClocksOfCPUTime(t *testing.T) {
-	g := &Guest{Process: id.Process{Home: "n1", PID: 100}, threads: newThreads(map[id.HomePID]int{100: 5100, 101: 5101})}
+	g := &Guest{Process: id.Process{Home: "n1", PID: 100}, Leader: 100, threads: newThreads(map[id.HomePID]int{100: 5100, 101: 5101})}
 	of := func(n int, low uint32) uint32 { return uint32(^int32(n))<<3 | low }
 	for _, c := range []struct {
 		clock uint32

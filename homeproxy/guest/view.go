@@ -38,7 +38,7 @@ func (g *Guest) showMemoryLocked(c *call, res *homeproxy.Result) {
 func (g *Guest) shownLocked(v homeproxy.View, text []byte) []byte {
 	name := map[homeproxy.View]string{homeproxy.ViewStatus: "status", homeproxy.ViewStat: "stat", homeproxy.ViewThread: "stat", homeproxy.ViewStatm: "statm"}[v]
 	path := fmt.Sprintf("/proc/%d/%s", g.PID, name)
-	if tid := v.Thread(text); g.threads.has(id.HomePID(tid)) && (id.HomePID(tid) != g.Process.PID || v == homeproxy.ViewThread) {
+	if tid := v.Thread(text); g.threads.has(id.HomePID(tid)) && (id.HomePID(tid) != g.Leader || v == homeproxy.ViewThread) {
 		path = fmt.Sprintf("/proc/%d/task/%d/%s", g.PID, g.threads.of(id.HomePID(tid)).host, name)
 	}
 	here, err := os.ReadFile(path)

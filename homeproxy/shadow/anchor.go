@@ -3,6 +3,7 @@ package shadow
 import (
 	"bytes"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"mosix/homeproxy"
@@ -101,7 +102,9 @@ func (s *Shadow) layBurstLocked(sl *slot, j *job) {
 	}
 	path := procfs.Default.MapFile(s.PID, a.Range)
 	f, err := kern.Cached(path)
-	if err != nil || f.Size <= a.Offset || kern.MayFault(path) {
+	if strings.HasSuffix(a.Name, "[io_uring]") && f.Size == 0 { // its pages are always there
+		f.Size = a.Offset + a.Len()
+	} else if err != nil || f.Size <= a.Offset || kern.MayFault(path) {
 		return
 	}
 	g := s.Region

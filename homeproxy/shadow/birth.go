@@ -56,7 +56,8 @@ func (s *Shadow) Bear(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
 // uses its own slot.
 func (s *Shadow) startBirth(sl *slot, j *job) {
 	i := s.freeSlot()
-	if i < 0 || !j.birth.Thread() && (s.guard != nil && (s.protectsLocked() || s.guard.Holds()) || s.Copies.lends.Load() || !s.childHasRoomLocked(sl.tid)) {
+	flags := j.birth.Flags | abi.CloneParentSetTID
+	if i < 0 || !s.allows(abi.SysClone, [6]uint64{flags}) || !j.birth.Thread() && (!s.mayFork() || s.guard != nil && (s.protectsLocked() || s.guard.Holds()) || s.Copies.lends.Load() || !s.childHasRoomLocked(sl.tid)) {
 		sl.job = nil
 		s.decline(sl, j, homeproxy.Result{Ret: homeproxy.Unserved})
 		return
@@ -76,7 +77,7 @@ func (s *Shadow) startBirth(sl *slot, j *job) {
 	at := uint64(s.Region.SlotAddr(i))
 	j.slot = i
 	sl.Nr, sl.Cut, sl.Child = abi.SysClone, 0, at
-	sl.Args = [6]uint64{j.birth.Flags | abi.CloneParentSetTID, at + stub.SlotSP, uint64(s.Region.SlotTID(i))}
+	sl.Args = [6]uint64{flags, at + stub.SlotSP, uint64(s.Region.SlotTID(i, s.Numbers != nil))}
 	sl.Flags, sl.Mask = stub.SlotMask|stub.SlotClone, ^uint64(0)
 	s.send(sl, j.seq)
 }
@@ -90,20 +91,21 @@ func (s *Shadow) endBirth(sl *slot, j *job, ret int64) {
 		s.answer(sl, j, ret)
 		return
 	}
-	at := j.slot
+	s.numberNewThreads()
+	at, tid := j.slot, s.Numbers.Outer(id.HomePID(ret))
 	if at == 0 { // an earlier agent started the clone: find the slot by its TID
 		for i := 1; i < s.Region.Slots; i++ {
-			if id.HomePID(s.Region.Slot(i).TID) == id.HomePID(ret) {
+			if id.HomePID(s.Region.Slot(i).TID) == tid {
 				at = i
 			}
 		}
 	}
 	if j.birth.Thread() {
-		if s.forgetView(id.HomePID(ret)); s.guard != nil {
-			s.guard.Born(id.HomePID(ret))
+		if s.forgetView(tid); s.guard != nil {
+			s.guard.Born(tid)
 		}
 		if at > 0 {
-			s.slots[id.HomePID(ret)] = &slot{Slot: s.Region.Slot(at), i: at, tid: id.HomePID(ret)}
+			s.slots[tid] = &slot{Slot: s.Region.Slot(at), i: at, tid: tid}
 		}
 		s.answer(sl, j, ret)
 		return

@@ -42,6 +42,9 @@ func (s *Shadow) Cancel(tid id.HomePID, seq id.Seq) error {
 		if s.unlock(); skip {
 			return nil
 		}
+		if s.IsFrozen() {
+			continue
+		}
 		err := s.interrupt(sl, j.first, j.seq)
 		stuck := errors.Is(err, errUncut) || errors.Is(err, tracer.ErrNoStop)
 		s.mu.Lock()

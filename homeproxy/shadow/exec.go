@@ -34,7 +34,7 @@ func (s *Shadow) Exec(tid id.HomePID, e homeproxy.Exec, unheard []region.Signal,
 		}
 	}()
 	b, args, ok := e.Lay(s.dataAddr(sl), len(s.Region.SlotData(sl.i)))
-	if !ok {
+	if !ok || !s.allows(abi.SysExecveat, args) {
 		return homeproxy.Unserved, false, nil
 	}
 	copy(s.Region.SlotData(sl.i), b)
@@ -57,7 +57,9 @@ func (s *Shadow) Exec(tid id.HomePID, e homeproxy.Exec, unheard []region.Signal,
 		t.Mask = e.Mask
 		ret, done, err = t.Exec(args[:5]...)
 		if !done {
-			t.Mask = idle
+			if t.Mask = idle; errors.Is(err, tracer.ErrFilter) {
+				ret = homeproxy.Unserved
+			}
 			return errors.Join(err, t.Release())
 		}
 		if err = errors.Join(err, p.Follow(f)); err == nil && t.Regs.CS == abi.UserCS64 {

@@ -3,6 +3,7 @@ package shadow
 import (
 	"sync/atomic"
 
+	"mosix/internal/abi"
 	"mosix/internal/fault"
 	"mosix/internal/id"
 	"mosix/internal/kern"
@@ -21,6 +22,9 @@ var (
 
 // issue hands call seq to the stub. seq is 0 for the agent's own calls.
 func (s *Shadow) issue(sl *slot, seq id.Seq, nr uint64, args [6]uint64, masked bool, mask uint64) {
+	if !s.allows(nr, args) { // one of the agent's own calls, which only save memory
+		nr = abi.SysGetpid
+	}
 	sl.Nr, sl.Args, sl.Cut, sl.Flags = nr, args, 0, 0
 	if masked {
 		sl.Flags, sl.Mask, sl.Idle = stub.SlotMask, mask, freeze.IdleMask(&s.actions, mask, s.fds)|sl.job.hold

@@ -34,6 +34,13 @@ func (s *Shadow) mapFile(sl *slot, j *job, req homeproxy.Request) {
 		return
 	}
 	a, prot := req.Args, req.Args[2]|abi.ProtRead
+	if homeproxy.AsksForHugePages(a) {
+		j.plan = homeproxy.Plan{Nr: abi.SysGetpid}
+		j.then = func(int64) {
+			s.resultLocked(sl, j.seq, homeproxy.Result{Ret: -int64(kern.ENOMEM), AtHome: a[1] == 0 || !procfs.Default.LacksHugePages()})
+		}
+		return
+	}
 	// A guest cannot map such a file, and the munmap after a trial would write its dirty pages back.
 	if strings.HasPrefix(kern.FileSystemOf(s.PID, fmt.Sprintf("/proc/%d/fd/%d", s.PID, int32(a[4]))), "fuse") {
 		j.plan = homeproxy.Plan{Nr: abi.SysGetpid}

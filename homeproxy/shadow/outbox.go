@@ -200,10 +200,17 @@ func (s *Shadow) releaseOutboxLocked() {
 func (s *Shadow) Ends(status int) {
 	s.mu.Lock()
 	defer s.unlock()
-	if s.guard != nil && !s.closed && !s.guard.taking {
+	if s.exits = status != abi.SIGKILL; s.guard != nil && !s.closed && !s.guard.taking {
 		s.recordLocked(ledger.Entry{Kind: ledger.Exits, N: int64(status)})
 		s.sendOutboxLocked()
 	}
+}
+
+// EndsByItself reports whether the guest has ended otherwise than by SIGKILL.
+func (s *Shadow) EndsByItself() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.exits
 }
 
 // Exit returns the wait status with which the process is about to end.

@@ -31,7 +31,7 @@ func (s *Shadow) Kills(sig int) bool {
 	defer s.mu.Unlock()
 	for _, sl := range s.slots {
 		if sl.Mask&abi.SigBit(sig) == 0 {
-			return s.actions[sig].Handler == abi.SigDfl
+			return s.actions[sig].Handler == abi.SigDfl && !s.IsInit()
 		}
 	}
 	return false
@@ -125,9 +125,9 @@ func (s *Shadow) requeue(r wire.Returned) {
 	s.returned++
 	copy(s.Region.Scratch()[off:], r.Info[:])
 	at := uint64(s.Region.Addr(stub.ScratchOff + off))
-	c := stub.Call{Nr: abi.SysRtTgsigqueue, Args: [6]uint64{uint64(s.Process.PID), uint64(sl.tid), uint64(r.Info.Signo()), at}}
+	c := stub.Call{Nr: abi.SysRtTgsigqueue, Args: [6]uint64{s.inner(s.Process.PID), s.inner(sl.tid), uint64(r.Info.Signo()), at}}
 	if code := r.Info.Code(); r.Process && (sl.tid == id.HomePID(s.Process.PID) || code < 0 && code != abi.SITkill) {
-		c = stub.Call{Nr: abi.SysRtSigqueueinfo, Args: [6]uint64{uint64(s.Process.PID), uint64(r.Info.Signo()), at}}
+		c = stub.Call{Nr: abi.SysRtSigqueueinfo, Args: [6]uint64{s.inner(s.Process.PID), uint64(r.Info.Signo()), at}}
 	}
 	s.ownCallLocked(sl, sl.Mask|abi.SigBit(r.Info.Signo()), c)
 }

@@ -25,7 +25,9 @@ func (s *Shadow) GiveBack(m *image.Process, kept func(image.Area) bool, common [
 			for _, x := range mem.Subtract([]mem.Range{r}, common) {
 				calls = append(calls, emptyCall(x))
 			}
-			calls = append(calls, stub.Call{Nr: abi.SysMprotect, Args: [6]uint64{uint64(r.Start), r.Len(), abi.ProtNone}})
+			if a.Prot&abi.ProtExec == 0 || s.filter == nil { // PR_SET_MDWE would not let it become executable again
+				calls = append(calls, stub.Call{Nr: abi.SysMprotect, Args: [6]uint64{uint64(r.Start), r.Len(), abi.ProtNone}})
+			}
 		}
 	}
 	return s.releaseLocked(calls, done)

@@ -82,6 +82,7 @@ type Shadow struct {
 	fds       uint64 // signals that the process can read from a signalfd
 	returned  int    // number of signals that the guest has given back
 	ended     bool
+	exits     bool // the guest has called exit_group, or has ended
 	stopped   bool // the stop state that was last reported to the Output
 	done      chan struct{}
 	wg        sync.WaitGroup
@@ -104,6 +105,7 @@ type Shadow struct {
 	// OnDoubt is called in a new goroutine when an error has ended the protection.
 	OnDoubt func(why error)
 
+	sandbox
 	guard *guard // nil: the guest has never been protected
 
 	anchors      []Anchor
@@ -209,7 +211,11 @@ func Open(pid int, g *region.Region, f *image.Family, log *slog.Logger) (*Shadow
 	}
 	s := &Shadow{Process: f.Process, Epoch: f.Epoch, PID: pid, Region: g, mem: m, pidfd: pidfd, end: end, stat: st, log: log,
 		slots: map[id.HomePID]*slot{}, actions: f.Members[0].Actions, inPlace: map[mem.Addr]bool{}, done: make(chan struct{}), stir: newStir()}
+	if err := s.sandbox.open(pid, f.Filters); err != nil {
+		return nil, errors.Join(err, pidfd.Close(), m.Close(), st.Close(), end.Close())
+	}
 	s.findFiles(f.Members[0].Areas)
+	s.numberNewThreads()
 	for i := range g.Slots {
 		// Use the TIDs in the slots: threads may have started or ended since the process was
 		// parked.
@@ -443,6 +449,7 @@ func (s *Shadow) plan(sl *slot, j *job, req homeproxy.Request, restart bool) {
 		s.planBurst(sl, j, req)
 		return
 	case abi.SysExit, abi.SysExitGroup:
+		s.exits = s.exits || j.nr == abi.SysExitGroup
 		if s.OnExit != nil && len(req.In) == 1 {
 			s.OnExit(image.DecodeUsage(req.In[0].Data))
 		}
@@ -512,6 +519,11 @@ func (s *Shadow) start(sl *slot, j *job) {
 		s.ring()
 		return
 	}
+	if j.seq != 0 && j.touch == nil && !s.allowsJob(j) {
+		sl.job = nil
+		s.decline(sl, j, homeproxy.Result{AtHome: true})
+		return
+	}
 	sl.saveResult(j)
 	if len(j.pre) > 0 {
 		s.issue(sl, 0, j.pre[0].Nr, j.pre[0].Args, false, 0)
@@ -570,6 +582,9 @@ func (s *Shadow) collect() {
 		s.Region.OfferSignals(func(sig region.Signal, ticket uint32) bool {
 			if s.outdated() {
 				return false
+			}
+			if abi.DefaultStops(sig.Info.Signo()) && s.stopped { // a later end of the guest's stop would discard it
+				s.tellStopLocked(make([]byte, 512))
 			}
 			s.keepSignalLocked(sig, ticket, s.out.Signal(id.HomePID(sig.TID), sig.Info))
 			return true
@@ -716,16 +731,11 @@ func (s *Shadow) watch() {
 		// The state is read and reported under s.mu. So a SIGCONT that is recorded after the read
 		// also reaches the host after the report.
 		s.mu.Lock()
-		if now := s.isStopped(buf); now != s.stopped {
-			s.stopped = now
-			if s.out != nil {
-				s.out.Stopped(now)
-			}
-		}
+		s.tellStopLocked(buf)
 		if s.fds != 0 && s.out != nil && !s.hold && s.pending() {
 			s.out.Pends()
 		}
-		s.stir.restless.Store(s.checkBoostsLocked(time.Now()) || s.fds != 0)
+		s.stir.restless.Store(s.checkBoostsLocked(time.Now()) || s.fds != 0 || s.bound().Freezer.IsSilent())
 		s.unlock()
 	}
 }
@@ -737,12 +747,15 @@ func (s *Shadow) HasEnded() bool {
 	return s.ended
 }
 
-// IsStopped reports whether a signal has stopped the process.
+// IsStopped reports whether a signal has stopped the process, or its control group has frozen it.
 func (s *Shadow) IsStopped() bool { return s.isStopped(make([]byte, 512)) }
 
 // isStopped parses only the state field of /proc/PID/stat, because it runs up to ten times a second
 // for every shadow.
 func (s *Shadow) isStopped(buf []byte) bool {
+	if s.IsFrozen() {
+		return true
+	}
 	n, err := s.stat.ReadAt(buf, 0)
 	if n == 0 && err != nil {
 		return false

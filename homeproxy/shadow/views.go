@@ -74,14 +74,14 @@ func (s *Shadow) shows(path string) (memory bool, tells homeproxy.View) {
 	if err != nil {
 		return false, homeproxy.NoView
 	}
-	link = s.inProc(path, link)
-	return homeproxy.ShowsMemory([]byte(link), s.PID) || len(s.common) > 0 && s.common[fileAt(path)], homeproxy.ViewOf(link, s.PID)
+	link = s.belowProc(path, link)
+	return homeproxy.ShowsMemory([]byte(link), s.inProc) || len(s.common) > 0 && s.common[fileAt(path)], homeproxy.ViewOf(link, s.inProc)
 }
 
-// inProc returns link, the target of the descriptor at path, as it would be if its proc file system
+// belowProc returns link, the target of the descriptor at path, as it would be if its proc file system
 // were mounted at /proc.
-func (s *Shadow) inProc(path, link string) string {
-	at := strings.LastIndex(link, "/"+strconv.Itoa(s.PID)+"/")
+func (s *Shadow) belowProc(path, link string) string {
+	at := strings.LastIndex(link, "/"+strconv.Itoa(s.inProc)+"/")
 	if strings.HasPrefix(link, "/proc/") || at < 0 {
 		return link
 	}
@@ -193,8 +193,8 @@ func (s *Shadow) viewOf(tid id.HomePID, row *homeproxy.Row, j *job, ret int64, o
 	if err != nil {
 		return homeproxy.NoView, out
 	}
-	link = s.inProc(path, link)
-	v := homeproxy.ViewOf(link, s.PID)
+	link = s.belowProc(path, link)
+	v := homeproxy.ViewOf(link, s.inProc)
 	if v == homeproxy.NoView {
 		return v, out
 	}
@@ -208,13 +208,13 @@ func (s *Shadow) viewOf(tid id.HomePID, row *homeproxy.Row, j *job, ret int64, o
 	}
 	whole := out[0].Data
 	if at != 0 || ret == int64(j.args[2]) {
-		if whole, err = os.ReadFile(link); err != nil {
+		if whole, err = os.ReadFile(path); err != nil {
 			return v, out
 		}
 	} else if v != homeproxy.ViewStat {
 		return v, out
 	}
-	if v.Thread(whole) == int(tid) { // the thread is idle now, but was running during its read
+	if v.Thread(whole) == int(s.inner(tid)) { // the thread is idle now, but was running during its read
 		whole = homeproxy.Running(v, whole)
 	}
 	return v, append(out, homeproxy.Blob{Addr: mem.Addr(at), Data: s.withChildren(v, whole)})

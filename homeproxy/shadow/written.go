@@ -65,6 +65,8 @@ type original struct {
 	f     *os.File       // opened with O_PATH, which no other process notices
 	stamp kern.FileFacts // attributes when the watch began
 	wd    int32          // 0 if inotify cannot watch the file
+	// served: it is on FUSE. To begin a watch would wait for the server.
+	served bool
 
 	// watcher.mu guards the following fields.
 	users   map[*Copies]bool
@@ -101,7 +103,7 @@ func WatchCopies(pid int, skip func(image.Area) bool) *Copies {
 	as, _, _ := procfs.Default.Areas(pid, "maps", mem.Range{}) // fails only if the process has ended
 	seen := map[image.Object]bool{}
 	for _, a := range as {
-		if a.File && !skip(a) && (a.Shared || !seen[a.Object]) {
+		if a.File && !skip(a) && (a.Shared || !seen[a.Object]) && c.why.Load() == nil {
 			seen[a.Object] = true
 			c.add(a, false)
 		}
@@ -138,16 +140,20 @@ func (c *Copies) add(a image.Area, writes bool) {
 	}
 }
 
-// openOriginal returns the file of an area of process pid. It returns nil if the area is gone or
-// maps no regular file.
+// openOriginal returns the file of an area of process pid. It returns nil if the area is gone, or
+// maps no regular file that can change.
 func openOriginal(pid int, a image.Area, writes bool) (*original, error) {
+	system := kern.FileSystemOf(pid, procfs.Default.MapFile(pid, a.Range))
+	if !a.Shared && kern.IsPacked(system) {
+		return nil, nil
+	}
 	f, err := kern.OpenTarget(procfs.Default.MapFile(pid, a.Range))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {
 		return nil, fmt.Errorf("cannot watch %s: %w", a.Name, err)
 	}
-	o := &original{area: a, f: f, users: map[*Copies]bool{}}
+	o := &original{area: a, f: f, served: strings.HasPrefix(system, "fuse"), users: map[*Copies]bool{}}
 	o.stamp, err = kern.CachedOf(f)
 	switch st := o.stamp; {
 	case err != nil || !st.IsRegular():
@@ -159,7 +165,12 @@ func openOriginal(pid int, a image.Area, writes bool) (*original, error) {
 		!a.Shared && (isLibrary(a.Name) || fileOf(st) == fileAt(procfs.Default.Path(pid, "exe"))):
 		o.kind = installed
 	default:
-		switch fs, _, _ := kern.FSOf(f); {
+		var fs int64
+		if err := kern.InTime(kern.ServerTime, func() { fs, _, _ = kern.FSOf(f) }); err != nil {
+			f.Close()
+			return nil, fmt.Errorf("%s: %w", a.Name, err)
+		}
+		switch {
 		case slices.Contains(timedTypes, fs) && st.Ctime%1e9 != 0 && time.Since(time.Unix(0, st.Ctime)) > stampStep:
 			o.kind = timed
 		case slices.Contains(timedTypes, fs), slices.Contains(searchedTypes, fs):
@@ -189,7 +200,9 @@ func (o *original) watchLocked() (err error) {
 			})
 		}
 	}
-	if err == nil {
+	if err == nil && o.served {
+		err = errors.New("a program serves it")
+	} else if err == nil {
 		o.wd, err = watcher.n.Watch(o.f, o.events())
 	}
 	if err != nil && (o.kind == searched || o.kind == counters) {

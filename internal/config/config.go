@@ -92,6 +92,8 @@ type Config struct {
 
 	// LeaveParents says that the parents of a process that leaves get no page of counts.
 	LeaveParents bool `toml:"leave_parents"`
+	// MoveContainerRoot lets the balancer move root in a container with at most Docker's default capabilities.
+	MoveContainerRoot bool `toml:"move_container_root"`
 }
 
 // Guests has the limits for guests of this node.

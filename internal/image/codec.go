@@ -29,6 +29,10 @@ const CodecVersion = 7
 // thread has a mask. Older agents ignore it, so it needs no new version.
 const cpusMark = "CPUS"
 
+// boxMark begins a further supplement, with Family.Nested and Family.Filters. No agent that would ignore
+// it gets such an image.
+const boxMark = "BOX1"
+
 // Encode returns the binary form of the family.
 func (f *Family) Encode() []byte {
 	w := &pack.Writer{B: make([]byte, 0, 4096)}
@@ -45,6 +49,14 @@ func (f *Family) Encode() []byte {
 		w.B = append(w.B, cpusMark...)
 		for _, t := range all {
 			w.Bytes(t.CPUs)
+		}
+	}
+	if f.Nested || len(f.Filters) > 0 {
+		w.B = append(w.B, boxMark...)
+		w.Bool(f.Nested)
+		w.U32(uint32(len(f.Filters)))
+		for _, b := range f.Filters {
+			w.Bytes(b)
 		}
 	}
 	return w.B
@@ -76,6 +88,13 @@ func Decode(b []byte) (*Family, error) {
 			t.CPUs = append([]byte(nil), r.Bytes()...)
 		}
 	}
+	if rest, ok := bytes.CutPrefix(r.Rest(), []byte(boxMark)); ok && r.Err() == nil {
+		r = pack.NewReader(rest)
+		f.Nested = r.Bool()
+		for range r.Count(4) {
+			f.Filters = append(f.Filters, bytes.Clone(r.Bytes()))
+		}
+	}
 	if r.Err() != nil {
 		return nil, fmt.Errorf("decode image: %w", r.Err())
 	}
@@ -87,7 +106,7 @@ func (f *Family) check() error {
 	if len(f.Members) == 0 || len(f.Members) > MaxMembers {
 		return fmt.Errorf("the image of %v has %d processes, want 1 to %d", f.Process, len(f.Members), MaxMembers)
 	}
-	if f.Members[0].PID != f.Process.PID {
+	if f.Nested && len(f.Members) > 1 || !f.Nested && f.Members[0].PID != f.Process.PID {
 		return fmt.Errorf("the first process in the image of %v is %d", f.Process, f.Members[0].PID)
 	}
 	seen := map[id.HomePID]bool{}

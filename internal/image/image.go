@@ -14,6 +14,21 @@ type Family struct {
 	Process id.Process // the first member, which identifies the family
 	Epoch   id.Epoch   // the epoch that begins with this move
 	Members []Process
+	Filters [][]byte // the seccomp filters of all members, as in seccomp.Programs
+	// Nested says that the only member has the numbers of its own PID namespace. Process.PID is always
+	// the number that the agent of home sees.
+	Nested bool
+}
+
+// Renumber turns the numbers that a nested process sees into those that its agent sees, or back. It
+// does not change the members of other copies of f.
+func (f *Family) Renumber(to func(id.HomePID) id.HomePID) {
+	m := f.Members[0]
+	m.PID, m.Threads = to(m.PID), slices.Clone(m.Threads)
+	for i := range m.Threads {
+		m.Threads[i].TID = to(m.Threads[i].TID)
+	}
+	f.Members, f.Nested = []Process{m}, !f.Nested
 }
 
 // MaxMembers is how many processes may move together.

@@ -26,13 +26,13 @@ const (
 // SyscallAt returns the address of a syscall instruction in a keeper.
 func SyscallAt(c *stub.Code) mem.Addr { return LoadAddr + codeOff + c.At.Single }
 
-// program returns a minimal ELF executable that contains the stub's code.
-func program(c *stub.Code) []byte {
-	size := uint64(codeOff + len(c.Bytes))
+// program returns a minimal ELF executable with this code, which begins at the offset entry.
+func program(code []byte, entry mem.Addr) []byte {
+	size := uint64(codeOff + len(code))
 	head := elf.Header64{
 		Ident: [elf.EI_NIDENT]byte{0x7f, 'E', 'L', 'F', byte(elf.ELFCLASS64), byte(elf.ELFDATA2LSB), byte(elf.EV_CURRENT)},
 		Type:  uint16(elf.ET_EXEC), Machine: uint16(elf.EM_X86_64), Version: uint32(elf.EV_CURRENT),
-		Entry: uint64(LoadAddr + codeOff + c.At.Entry), Phoff: 64, Ehsize: 64, Phentsize: 56, Phnum: 2,
+		Entry: uint64(LoadAddr + codeOff + entry), Phoff: 64, Ehsize: 64, Phentsize: 56, Phnum: 2,
 	}
 	segments := [2]elf.Prog64{
 		{Type: uint32(elf.PT_LOAD), Flags: uint32(elf.PF_R | elf.PF_X), Vaddr: uint64(LoadAddr), Paddr: uint64(LoadAddr), Filesz: size, Memsz: size, Align: mem.PageSize},
@@ -41,32 +41,36 @@ func program(c *stub.Code) []byte {
 	b := make([]byte, size)
 	n, _ := binary.Encode(b, binary.LittleEndian, head) // b is large enough
 	_, _ = binary.Encode(b[n:], binary.LittleEndian, segments)
-	copy(b[codeOff:], c.Bytes)
+	copy(b[codeOff:], code)
 	return b
 }
+
+// executable returns a file with the program prog.
+func executable(prog []byte) (*os.File, error) {
+	f, err := kern.Memfd("mosix-keeper", uint64(len(prog)))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close() // a program that is still open for writing cannot be executed
+	if _, err := f.WriteAt(prog, 0); err != nil {
+		return nil, fmt.Errorf("write the keeper's program: %w", err)
+	}
+	return os.Open(pathOf(f))
+}
+
+func pathOf(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }
 
 // Start starts a keeper in new namespaces. In its user namespace the keeper has UID and GID 0, and
 // its guests have UID and GID 1. On the host these IDs are base and base+1, which no other process
 // may have. The keeper waits in pause(2) until the agent changes its registers.
 func Start(c *stub.Code, base uint32) (*os.Process, error) {
-	prog := program(c)
-	f, err := kern.Memfd("mosix-keeper", uint64(len(prog)))
+	ro, err := executable(program(c.Bytes, c.At.Entry))
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
-	if _, err := f.WriteAt(prog, 0); err != nil {
-		return nil, fmt.Errorf("write the keeper's program: %w", err)
-	}
-	// A program that is still open for writing cannot be executed.
-	ro, err := os.Open(fmt.Sprintf("/proc/self/fd/%d", f.Fd()))
-	if err != nil {
-		return nil, fmt.Errorf("open the keeper's program: %w", err)
-	}
 	defer ro.Close()
-	f.Close()
 	ids := []syscall.SysProcIDMap{{ContainerID: 0, HostID: int(base), Size: 1}, {ContainerID: 1, HostID: int(base) + 1, Size: 1}}
-	p, err := os.StartProcess(fmt.Sprintf("/proc/self/fd/%d", ro.Fd()), []string{"mosix-keeper"}, &os.ProcAttr{
+	p, err := os.StartProcess(pathOf(ro), []string{"mosix-keeper"}, &os.ProcAttr{
 		Env: []string{},
 		Sys: &syscall.SysProcAttr{
 			Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWPID | syscall.CLONE_NEWNS | syscall.CLONE_NEWNET |

@@ -2,6 +2,7 @@ package kern
 
 import (
 	"runtime"
+	"slices"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -223,3 +224,23 @@ func wait(tid, flags int) (int, int, error) {
 
 // WNoHang makes Wait return at once, with TID 0, if nothing has changed.
 const WNoHang = unix.WNOHANG
+
+// SeccompFilters returns the seccomp filters of a stopped thread, the newest first.
+func SeccompFilters(tid int) (programs [][]byte, err error) {
+	for i := uintptr(0); ; i++ {
+		_, _, e := unix.RawSyscall6(unix.SYS_PTRACE, unix.PTRACE_SECCOMP_GET_FILTER, uintptr(tid), i, 0, 0, 0)
+		if e == unix.EINVAL || e == unix.ENOENT { // it has none, or no more
+			slices.Reverse(programs)
+			return programs, nil
+		}
+		var n uintptr
+		b := make([]byte, unix.BPF_MAXINSNS*unix.SizeofSockFilter)
+		if e == 0 {
+			n, _, e = unix.RawSyscall6(unix.SYS_PTRACE, unix.PTRACE_SECCOMP_GET_FILTER, uintptr(tid), i, uintptr(unsafe.Pointer(&b[0])), 0, 0)
+		}
+		if e != 0 {
+			return nil, wrap("read the seccomp filter", tid, e)
+		}
+		programs = append(programs, slices.Clone(b[:n*unix.SizeofSockFilter]))
+	}
+}

@@ -35,16 +35,20 @@ type Status struct {
 
 	HasVM bool // the task has an address space; false for kernel threads and zombies
 	// HugetlbBytes is memory in huge pages of hugetlbfs.
-	VMPeakBytes, VMHWMBytes, VMRSSBytes, RSSFileBytes, VMPTEBytes, HugetlbBytes uint64
-	CoreDumping                                                                 bool
+	VMPeakBytes, VMHWMBytes, VMRSSBytes, RSSFileBytes, RSSAnonBytes, VMSwapBytes, VMPTEBytes, HugetlbBytes uint64
+	CoreDumping                                                                                            bool
 
 	SigPnd, ShdPnd uint64 // pending signals of the thread and of the process; bit n-1 is signal n
 	SigBlk         uint64
 	SigIgn, SigCgt uint64
 	Caps           Caps
 	Seccomp        int // 0 none, 1 strict, 2 filter
+	Filters        int // number of seccomp filters
 	ThreadFeatures string
 }
+
+// OwnBytes returns the private memory of the process, also that in swap space.
+func (s *Status) OwnBytes() uint64 { return s.RSSAnonBytes + s.VMSwapBytes }
 
 // InnerPID returns the ID of the task in its own PID namespace.
 func (s *Status) InnerPID() int {
@@ -88,6 +92,12 @@ func ParseStatus(b []byte) (Status, error) {
 			st.VMHWMBytes = s.kb()
 		case "RssFile":
 			st.RSSFileBytes = s.kb()
+		case "RssAnon":
+			st.RSSAnonBytes = s.kb()
+		case "VmSwap":
+			st.VMSwapBytes = s.kb()
+		case "Seccomp_filters":
+			st.Filters = int(s.uint())
 		case "VmRSS":
 			st.VMRSSBytes = s.kb()
 		case "VmPTE":

@@ -173,8 +173,12 @@ func (r *Region) Slot(i int) *stub.Slot {
 // SlotAddr returns the address of slot i in the process.
 func (r *Region) SlotAddr(i int) mem.Addr { return r.Base + mem.Addr(stub.SlotOff(i)) }
 
-// SlotTID returns the address in the process of field TID of slot i.
-func (r *Region) SlotTID(i int) mem.Addr {
+// SlotTID returns the address in the process at which clone stores the number of the new thread of slot i:
+// that of field Inner if the process is nested, and otherwise that of TID.
+func (r *Region) SlotTID(i int, nested bool) mem.Addr {
+	if nested {
+		return r.SlotAddr(i) + mem.Addr(unsafe.Offsetof(stub.Slot{}.Inner))
+	}
 	return r.SlotAddr(i) + mem.Addr(unsafe.Offsetof(stub.Slot{}.TID))
 }
 

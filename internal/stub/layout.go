@@ -168,6 +168,7 @@ type Slot struct {
 	// these writes.
 	NextReq uint32
 	NextSeq uint64
+	Inner   uint32 // the number of a new thread in its PID namespace, until TID is set
 }
 
 // States of a slot.
@@ -302,6 +303,13 @@ const (
 	Notices    = 256 // the index is the listener's descriptor in the keeper, modulo Notices
 	NoticeSize = 128
 	NoticesOff = RecordOff + RecordSize - Notices*NoticeSize
+)
+
+// Position and size, in a keeper's region, of its encoded thaw.Sandbox. The bytes are 0 in the keeper of
+// an earlier release.
+const (
+	SandboxOff  = NoticesOff - SandboxSize
+	SandboxSize = 0x50000
 )
 
 // WritesOff divides the space of the record in a guest's region. The first half has, for each

@@ -170,6 +170,9 @@ func (t *Thread) mapDetours() error {
 // a deadline. No later move can prolong that wait. until is in ns of the thread's CLOCK_MONOTONIC.
 func (t *Thread) WaitUntil(until int64) error {
 	const waitBitset, matchAny = 9, 0xffffffff
+	if !t.Allows(abi.SysFutex) {
+		return ErrFilter
+	}
 	r := &t.Regs
 	d := detour{Time: [2]int64{until / 1e9, until % 1e9}}
 	return t.divert(r, &d, afterCall.single, abi.SysFutex, r.RDI, r.RSI|waitBitset, r.RDX, detourFor(r)+detourTime, 0, matchAny)

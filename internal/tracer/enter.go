@@ -17,7 +17,6 @@ import (
 const (
 	sysRtSigsuspend = 130
 	sysPselect6     = 270
-	sysPpoll        = 271
 )
 
 // mustEnter reports whether the thread needs enterCall after PutBack: it restarts a call that has
@@ -27,7 +26,7 @@ func (t *Thread) mustEnter() bool {
 	switch args := t.Regs.Args(); t.Regs.OrigRAX {
 	case sysRtSigsuspend:
 		mask = args[0]
-	case sysPpoll:
+	case abi.SysPpoll:
 		mask = args[3]
 	case abi.SysEpollPwait, abi.SysEpollPwait2:
 		mask = args[4]

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"mosix/internal/abi"
@@ -142,9 +143,17 @@ func (t *Thread) Call(nr uint64, args ...uint64) (int64, error) {
 		}
 		r.RIP, e.call = uint64(t.Proc.syscallAt), true
 	}
-	if !ok && t.mustAvoidTraps(NewCall(nr, args...)) {
-		out, err := t.callByStops(r)
+	forbidden := t.forbids(stub.Call{Nr: nr, Args: r.Args()})
+	if !ok && (forbidden || t.mustAvoidTraps(NewCall(nr, args...))) {
+		out, err := t.callByStops(r, forbidden)
 		return int64(out.RAX), err
+	}
+	if forbidden { // the rest of the epilogue follows
+		var err error
+		if r, err = t.throughCall(r, true); err != nil {
+			return 0, err
+		}
+		r.OrigRAX = abi.NoCall
 	}
 	out, err := t.runTo(r, e)
 	if ok {
@@ -160,6 +169,9 @@ var errExecuted = errors.New("the process executes another program")
 // done is true, the thread is still held, before the first instruction of the new program and with
 // signal mask t.Mask. The region is gone.
 func (t *Thread) Exec(args ...uint64) (ret int64, done bool, err error) {
+	if t.forbids(NewCall(abi.SysExecveat, args...)) { // the call is the program's own
+		return 0, false, ErrFilter
+	}
 	if err := kern.SetOptions(t.TID, t.Proc.Options|kern.OptTraceExec); err != nil {
 		return 0, false, gone(err)
 	}
@@ -208,6 +220,9 @@ func NewCall(nr uint64, args ...uint64) stub.Call {
 // results. The table of calls lies in memory that the process can write. So if the process is not
 // trusted, all its threads must be held.
 func (t *Thread) Batch(calls []stub.Call) ([]int64, error) {
+	if i := slices.IndexFunc(calls, t.forbids); i >= 0 {
+		return t.batchAround(calls, i)
+	}
 	g := t.Proc.Region
 	out := make([]int64, 0, len(calls))
 	for len(calls) > 0 {
@@ -318,8 +333,8 @@ func (p *Process) plant(t *Thread, base mem.Addr, slots int, fixed uint64) error
 	if err == nil && fixed == abi.MapFixed {
 		_, err = t.MustCall("mprotect", abi.SysMprotect, uint64(base)+stub.CodeSize, size-stub.CodeSize, abi.ProtRead|abi.ProtWrite)
 	}
-	if err == nil {
-		_, err = t.MustCall("mprotect", abi.SysMprotect, uint64(base), stub.CodeSize, abi.ProtRead|abi.ProtExec)
+	if err == nil { // PR_SET_MDWE would forbid an mprotect
+		_, err = t.MustCall("mmap", abi.SysMmap, uint64(base), stub.CodeSize, abi.ProtRead|abi.ProtExec, abi.MapShared|abi.MapFixed, fd, 0)
 	}
 	if err != nil {
 		g.Close()

@@ -14,6 +14,7 @@ import (
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
 	"mosix/internal/region"
+	"mosix/internal/seccomp"
 	"mosix/internal/stub"
 )
 
@@ -47,7 +48,9 @@ type Process struct {
 	uncaught     uint64                         // signals without a handler; valid if signalsRead is set
 	avoidTraps   bool                           // the program uses SIGTRAP itself: see mustAvoidTraps
 	signalsRead  bool
-	followed     bool // released threads stay traced: see Follow
+	guest        bool            // see OpenGuest
+	filter       *seccomp.Filter // that of the last thread that was asked
+	followed     bool            // released threads stay traced: see Follow
 	hurry        hurry
 }
 
@@ -66,6 +69,8 @@ type Thread struct {
 
 	Halted bool // the process is stopped by a signal (group-stop)
 
+	filter      *seccomp.Filter // valid if filterRead is set
+	filterRead  bool
 	onRelease   func(late time.Time) // called after the release; must return by the time late
 	stopped     bool
 	stopDue     int       // SIGSTOP if one arrived while the thread was held, else 0: see takeStop

@@ -109,8 +109,18 @@ func (t *Thread) QueueLate() error {
 }
 
 // callByStops makes the thread execute the system call in r with all signals blocked, and returns
-// its registers. r.RIP must be at a syscall instruction.
-func (t *Thread) callByStops(r abi.Regs) (abi.Regs, error) {
+// its registers. r.RIP must be at a syscall instruction. forbidden says that the process's filter must be
+// suspended for the call.
+func (t *Thread) callByStops(r abi.Regs, forbidden bool) (abi.Regs, error) {
+	cur, err := t.throughCall(r, forbidden)
+	if err != nil {
+		return cur, err
+	}
+	return cur, t.leaveCall()
+}
+
+// throughCall is callByStops up to the syscall-exit-stop.
+func (t *Thread) throughCall(r abi.Regs, forbidden bool) (abi.Regs, error) {
 	if err := kern.SetSigMask(t.TID, ^uint64(0)); err != nil {
 		return r, gone(err)
 	}
@@ -138,8 +148,15 @@ func (t *Thread) callByStops(r abi.Regs) (abi.Regs, error) {
 			if cur.RIP != r.RIP+syscallSize {
 				return r, fmt.Errorf("%w: thread %d made a call at %#x instead of %#x", ErrSpoiled, t.TID, cur.RIP-syscallSize, r.RIP)
 			}
-			if entered {
-				return cur, t.leaveCall()
+			switch {
+			case entered && forbidden:
+				return cur, gone(kern.SetOptions(t.TID, t.Proc.Options))
+			case entered:
+				return cur, nil
+			case forbidden:
+				if err := t.suspendFilter(&r, &cur); err != nil {
+					return r, err
+				}
 			}
 			entered = true
 		case s.Kind == SignalStop: // a SIGSTOP, which no mask blocks
@@ -204,7 +221,7 @@ func (t *Thread) batchByStops(calls []stub.Call) ([]int64, error) {
 		r := t.Regs
 		r.SetCall(c.Nr, c.Args[:]...)
 		r.RIP, r.RSP = uint64(g.At(t.Proc.Code.At.Single)), uint64(g.Addr(stub.ScratchOff))
-		cur, err := t.callByStops(r)
+		cur, err := t.callByStops(r, false)
 		if err != nil {
 			return out, err
 		}

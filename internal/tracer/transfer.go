@@ -1,6 +1,7 @@
 package tracer
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"syscall"
@@ -47,11 +48,14 @@ func (t *Thread) CarryOn(r *abi.Regs) error {
 		r.RAX = ^uint64(abi.ERestartSys - 1)
 		return nil
 	}
+	if !t.Allows(abi.SysPpoll, uint32(d.Steps[0].Nr), uint32(cmp.Or(d.Steps[1].Nr, abi.SysPpoll))) {
+		return fmt.Errorf("%w: it may forbid the calls that transfer the rest", ErrFilter)
+	}
 	var timeout uint64
 	if e.timeout > 0 {
 		d.Time, timeout = [2]int64{int64(e.timeout / time.Second), int64(e.timeout % time.Second)}, detourFor(r)+detourTime
 	}
-	return t.divert(r, &d, afterCall.poll, sysPpoll, detourFor(r)+detourPoll, 1, timeout, 0, 0, 0)
+	return t.divert(r, &d, afterCall.poll, abi.SysPpoll, detourFor(r)+detourPoll, 1, timeout, 0, 0, 0)
 }
 
 // transferOf describes the call in r. ok is false if it is no transfer.

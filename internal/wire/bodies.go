@@ -40,7 +40,13 @@ type (
 		Others     []Relative
 		Token      uint64 `wire:"optional"` // names the move in ResumeBody; 0: it cannot be resumed
 		// Protected says that home keeps a copy. A homecoming then sends only what that copy lacks.
-		Protected bool `wire:"optional"`
+		Protected bool  `wire:"optional"`
+		Limit     Limit `wire:"optional"`
+	}
+	// Limit has the fields of cgroup.Limit.
+	Limit struct {
+		CPUs            float64
+		Memory, Ceiling uint64
 	}
 	ResumeBody struct {
 		Token    uint64
@@ -163,6 +169,7 @@ type (
 		Priorities map[id.HomePID]Priority `wire:"optional"`
 		// Family lists the other guests that get this lease. Only the first Grant has it.
 		Family []id.HomePID `wire:"optional"`
+		Limit  Limit        `wire:"optional"`
 	}
 	// Priority has the fields of kern.Priority.
 	Priority struct {

@@ -48,9 +48,10 @@ import (
 //	   checksums; a file that is opened for writing is described
 //	17  2026-12  Copy, Cut, Copied, WantCopy, Unprotect, AskLasts, Lasts; Offer and Attached have
 //	   Protected; a Call names a copy, and its result can ask for one
+//	18  2026-12  an image can have seccomp filters, and the numbers of a PID namespace; Offer and Grant have Limit
 const (
 	MinVersion = 6
-	MaxVersion = 17
+	MaxVersion = 18
 )
 
 // SinceOwed is the first version in which hosts may use caches and answer writes early.
@@ -61,6 +62,9 @@ const SinceLinks = 16
 
 // SinceCopies is the first version in which guests can be protected.
 const SinceCopies = 17
+
+// SinceContainers is the first version in which hosts keep filters, PID namespaces and limits.
+const SinceContainers = 18
 
 // MaxFrame is the largest payload, in bytes.
 const MaxFrame = 8 << 20

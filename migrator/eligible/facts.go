@@ -3,6 +3,7 @@ package eligible
 import (
 	"slices"
 
+	"mosix/internal/cgroup"
 	"mosix/internal/procfs"
 )
 
@@ -17,6 +18,13 @@ type Facts struct {
 
 	Owner      uint32 // uid that owns the process's files in /proc
 	OwnerKnown bool
+	// Rootless says that the ordinary user Maker has made the user namespace of the process.
+	Rootless bool
+	Maker    uint32
+
+	Bounds cgroup.Bounds // set only with Options.Groups
+	Frozen bool
+	Rings  []procfs.Ring
 
 	NS, OwnNS      procfs.Namespaces // namespaces of the process (NS) and of the agent (OwnNS)
 	UIDMap, GIDMap []procfs.IDRange  // read when the user namespace is not the agent's
@@ -45,16 +53,24 @@ type Facts struct {
 	Unread   []string // files that could not be read, and why
 }
 
+// User returns the user to whom the process belongs.
+func (f *Facts) User() uint32 {
+	if f.Rootless {
+		return f.Maker
+	}
+	return f.Status.UID.Real
+}
+
 // Thread is one thread.
 type Thread struct {
-	TID, InnerTID int // TID in the agent's PID namespace, and in the thread's namespace
-	Comm          string
-	Flags, Policy uint32
-	Seccomp       int
-	TracerPID     int
-	UID, GID      procfs.IDs
-	Caps          procfs.Caps
-	Blocked       uint64 // blocked signals, bit n-1 for signal n
+	TID, InnerTID    int // TID in the agent's PID namespace, and in the thread's namespace
+	Comm             string
+	Flags, Policy    uint32
+	Seccomp, Filters int
+	TracerPID        int
+	UID, GID         procfs.IDs
+	Caps             procfs.Caps
+	Blocked          uint64 // blocked signals, bit n-1 for signal n
 }
 
 // Area is a mapping with the attributes of its file.

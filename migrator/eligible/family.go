@@ -11,9 +11,9 @@ import (
 
 // Family collects the facts of a process at home and of all processes that share memory with it,
 // directly or through others. The process itself comes first.
-func Family(pid int) (fs []Facts, err error) {
+func Family(pid int, o Options) (fs []Facts, err error) {
 	for range 10 {
-		if fs, err = lookAtFamily(pid); !errors.Is(err, errEnded) {
+		if fs, err = lookAtFamily(pid, o); !errors.Is(err, errEnded) {
 			break
 		}
 	}
@@ -24,11 +24,11 @@ func Family(pid int) (fs []Facts, err error) {
 // smaller, so the check must be repeated.
 var errEnded = errors.New("a process that shares memory with it has ended during the check; try again")
 
-func lookAtFamily(pid int) ([]Facts, error) {
+func lookAtFamily(pid int, o Options) ([]Facts, error) {
 	var fs []Facts
 	members := map[int]bool{pid: true}
 	for queue := []int{pid}; len(queue) > 0; queue = queue[1:] {
-		f, err := Gather(procfs.Default, queue[0], Options{Thorough: true})
+		f, err := Gather(procfs.Default, queue[0], o)
 		if errors.Is(err, procfs.ErrGone) && queue[0] != pid {
 			return nil, errEnded
 		}

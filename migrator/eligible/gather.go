@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"mosix/internal/cgroup"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 )
@@ -23,7 +24,8 @@ type Options struct {
 	Thorough bool
 	// Agent is the agent's own PID; 0 means the calling process. Its mappings of shadows' regions
 	// do not count as shared memory.
-	Agent int
+	Agent  int
+	Groups *cgroup.Scope // nil: the limits of its control groups are not read
 }
 
 // Gather reads all facts about process pid. The error is procfs.ErrGone when there is no such
@@ -56,6 +58,8 @@ func Gather(fs procfs.FS, pid int, o Options) (Facts, error) {
 		if limits, err := fs.Limits(pid); err == nil {
 			f.Confined = Confined(limits[kern.LimitAS].Hard, limits[kern.LimitData].Hard)
 		}
+		f.Bounds = o.Groups.Of(pid)
+		f.Frozen = f.Bounds.Freezer.Frozen()
 		g.threads()
 		g.space(o.Thorough)
 		g.places()
@@ -112,7 +116,7 @@ func (g *gatherer) threads() {
 		}
 		g.f.Threads = append(g.f.Threads, Thread{
 			TID: tid, InnerTID: ss.InnerPID(), Comm: st.Comm, Flags: st.Flags, Policy: st.Policy,
-			Seccomp: ss.Seccomp, TracerPID: ss.TracerPID, UID: ss.UID, GID: ss.GID, Caps: ss.Caps, Blocked: ss.SigBlk,
+			Seccomp: ss.Seccomp, Filters: ss.Filters, TracerPID: ss.TracerPID, UID: ss.UID, GID: ss.GID, Caps: ss.Caps, Blocked: ss.SigBlk,
 		})
 	}
 }
@@ -219,11 +223,14 @@ func (g *gatherer) places() {
 	}
 	f.FDs, err = g.fs.FDs(g.pid)
 	g.note("fd", err)
+	f.Rings, err = g.fs.Rings(g.pid, f.FDs)
+	g.note("fdinfo", err)
 	f.NS, err = g.fs.Namespaces(g.pid)
 	g.note("ns", err)
 	f.OwnNS, err = g.fs.SelfNamespaces()
 	g.note("own ns", err)
 	if f.NS.User != f.OwnNS.User {
+		f.Maker, f.Rootless = g.fs.Maker(g.pid)
 		f.UIDMap, err = g.fs.UIDMap(g.pid)
 		g.note("uid_map", err)
 		f.GIDMap, err = g.fs.GIDMap(g.pid)

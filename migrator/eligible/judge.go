@@ -23,7 +23,7 @@ type Asker struct {
 
 // OwnerOf returns an asker with only the rights of the process's own user, for moves that the
 // balancer starts.
-func OwnerOf(f Facts) Asker { return Asker{UID: f.Status.UID.Real, GID: f.Status.GID.Real} }
+func OwnerOf(f Facts) Asker { return Asker{UID: f.User(), GID: f.Status.GID.Real} }
 
 // refusals collects refusals. Equal refusals are listed once, with the first evidence and a count
 // of the further cases.
@@ -82,9 +82,8 @@ func Judge(f Facts, asker Asker, t *Target) image.Refusals {
 	traceable := judgeTraceable(r, &f, asker)
 	judgeRights(r, &f, asker)
 	judgeThreads(r, &f)
-	if s.InnerPID() == 1 {
-		r.add(Init, "It is process 1 of its PID namespace, a number that another process has on every node; move its children instead.",
-			"NSpid in /proc/%d/status ends with 1", f.PID)
+	if f.PID == 1 {
+		r.add(Init, "It is process 1 of this machine, and must stay here; move its children instead.", "PID 1")
 	}
 	if s.ThreadFeatures != "" && slices.Contains(strings.Fields(s.ThreadFeatures), "shstk") {
 		r.add(ShadowStack, "It uses a shadow stack of the processor, which cannot be set up on another node; start it with GLIBC_TUNABLES=glibc.cpu.hwcaps=-SHSTK.",
@@ -97,6 +96,8 @@ func Judge(f Facts, asker Asker, t *Target) image.Refusals {
 		return r.done()
 	}
 	judgePlace(r, &f)
+	judgeBounds(r, &f, t)
+	judgeRings(r, &f)
 	judgeFDs(r, &f)
 	judgeTimers(r, &f)
 	judgeMemory(r, &f)
@@ -137,7 +138,7 @@ func judgeAlive(r *refusals, f *Facts) bool {
 // real, effective and saved ids of every thread. No thread may have a capability that the asker
 // lacks.
 func judgeTraceable(r *refusals, f *Facts, a Asker) bool {
-	if a.Root {
+	if a.Root || f.Rootless && a.UID == f.Maker {
 		return true
 	}
 	for _, th := range f.threads() {
@@ -175,7 +176,16 @@ func (f *Facts) threads() []Thread {
 	}
 	s := &f.Status
 	return []Thread{{TID: f.PID, InnerTID: s.InnerPID(), Comm: f.Stat.Comm, Flags: f.Stat.Flags, Policy: f.Stat.Policy,
-		Seccomp: s.Seccomp, TracerPID: s.TracerPID, UID: s.UID, GID: s.GID, Caps: s.Caps, Blocked: s.SigBlk}}
+		Seccomp: s.Seccomp, Filters: s.Filters, TracerPID: s.TracerPID, UID: s.UID, GID: s.GID, Caps: s.Caps, Blocked: s.SigBlk}}
+}
+
+// allUIDs returns the user IDs of all threads.
+func (f *Facts) allUIDs() (all []uint32) {
+	for _, th := range f.threads() {
+		ids := th.UID.All()
+		all = append(all, ids[:]...)
+	}
+	return all
 }
 
 // judgeRights refuses processes that have more rights than their user, or that their user may not
@@ -194,7 +204,7 @@ func judgeRights(r *refusals, f *Facts, a Asker) {
 		r.add(Undumpable, "It forbids its user to look into its memory (it handles secrets, was set-id, or its file cannot be read), so its memory goes nowhere.",
 			"/proc/%d/maps belongs to uid %d, the process to %d", f.PID, f.Owner, f.Status.UID.Effective)
 	}
-	if a.Root && a.AllowPrivileged {
+	if a.Root && a.AllowPrivileged || f.Rootless && !slices.Contains(f.allUIDs(), 0) {
 		return
 	}
 	for _, th := range f.threads() {
@@ -220,17 +230,13 @@ func judgeThreads(r *refusals, f *Facts) {
 	for _, th := range f.threads() {
 		switch {
 		case th.Flags&procfs.FlagIOWorker != 0 || strings.HasPrefix(th.Comm, "iou-") && th.Flags&procfs.FlagUserWorker != 0:
-			r.add(IOUring, "It uses io_uring, whose kernel side cannot be moved; if the program has another backend (epoll, threads), start it with that.",
-				"thread %d (%s) is a worker of io_uring", th.TID, th.Comm)
+			r.add(IOUring, BusyRingWhy, "thread %d (%s) is a worker of io_uring", th.TID, th.Comm)
 			continue
 		case th.Flags&procfs.FlagUserWorker != 0:
 			r.add(KernelWorker, "The kernel works inside it on behalf of a device; it must stay where the device is.", "thread %d (%s)", th.TID, th.Comm)
 			continue
 		}
-		if th.Seccomp != 0 {
-			r.add(Seccomp, "It runs in a sandbox of its own (seccomp), which would not hold at a distance; start it without the sandbox to let it move.",
-				"Seccomp: %d in %s", th.Seccomp, f.statusFile(th.TID))
-		}
+		judgeFilters(r, f, &th)
 		if th.TracerPID != 0 {
 			r.add(Traced, "A debugger or tracer has hold of it; detach that first.", "TracerPid: %d in %s", th.TracerPID, f.statusFile(th.TID))
 		}
@@ -263,9 +269,9 @@ func judgePIDs(r *refusals, f *Facts, t *Target) {
 func (t *Target) name() string { return cmp.Or(t.Name, "the other node") }
 
 func judgePlace(r *refusals, f *Facts) {
-	if n := f.Status.InnerPID(); n > 1 && n != f.PID {
-		r.add(PIDNamespace, "It runs in a PID namespace (a container) in which its PID differs from its PID here, and a guest can have only one; an agent inside that namespace can move it.",
-			"NSpid in /proc/%d/status ends with %d", f.PID, n)
+	if f.Status.Nested() && len(f.Family) > 1 {
+		r.add(PIDNamespace, "It runs in a PID namespace (a container), and shares memory with other processes; there each process must move alone.",
+			"NSpid in /proc/%d/status ends with %d", f.PID, f.Status.InnerPID())
 	}
 	for kind, ns := range map[string][2]uint64{"pid": {f.NS.PID, f.NS.PIDChildren}, "time": {f.NS.Time, f.NS.TimeChildren}} {
 		if ns[1] != 0 && ns[0] != 0 && ns[1] != ns[0] {
@@ -330,8 +336,6 @@ func judgeFDs(r *refusals, f *Facts) {
 		kind = strings.Trim(kind, "[]")
 		ev := fmt.Sprintf("fd %d is %s", fd.N, fd.Link)
 		switch {
-		case kind == "io_uring":
-			r.add(IOUring, "It uses io_uring, whose kernel side cannot be moved; if the program has another backend (epoll, threads), start it with that.", "%s", ev)
 		case strings.HasPrefix(kind, "bpf"):
 			r.add(BPF, "It holds BPF objects of this machine's kernel and must stay here.", "%s", ev)
 		case kind == "perf_event":

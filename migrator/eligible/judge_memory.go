@@ -24,6 +24,8 @@ func special(name string) bool {
 // checks the type of the file if that is known, else the name.
 func deviceName(a *Area) bool {
 	switch {
+	case a.Name == procfs.RingName: // it stays at home like a file that others write
+		return false
 	case hasPrefix(a.Name, "anon_inode:", "socket:", "/dmabuf:", "/[aio]", "/secretmem", "/anon_hugepage"):
 		return true
 	case a.Known:
@@ -52,8 +54,6 @@ func judgeMemory(r *refusals, f *Facts) {
 		// ev formats the evidence lazily: there may be thousands of areas, and few need the text.
 		ev := func() string { return fmt.Sprintf("%s in /proc/%d/maps", a.String(), f.PID) }
 		switch {
-		case strings.HasPrefix(a.Name, "anon_inode:[io_uring]"):
-			r.add(IOUring, "It uses io_uring, whose kernel side cannot be moved; if the program has another backend (epoll, threads), start it with that.", "%s", ev())
 		case strings.HasPrefix(a.Name, "/[aio]"):
 			r.add(AIO, "It uses the kernel's asynchronous I/O (libaio), which cannot be moved.", "%s", ev())
 		case strings.HasPrefix(a.Name, "/secretmem"):
@@ -68,13 +68,13 @@ func judgeMemory(r *refusals, f *Facts) {
 			r.add(DeviceMapping, "It has memory of a graphics card mapped (OpenGL, Vulkan, CUDA and their like) and must stay where the card is; a program that draws in software moves (LIBGL_ALWAYS_SOFTWARE=1).", "%s", ev())
 		case deviceName(a):
 			r.add(DeviceMapping, "It has memory of a device mapped and must stay where the device is.", "%s", ev())
-		case isFUSE(a.FSType):
-			r.add(FUSEMapping, "It has a file mapped that another program serves (FUSE); copying its memory would wait for that program. Use a copy of the file on a local disk.", "%s", ev())
+		case isFUSE(a.FSType) && a.Shared:
+			r.add(FUSEMapping, "It has a shared mapping of a file that another program serves (FUSE), and would not see changes of that file. Use a copy of the file on a local disk.", "%s", ev())
 		}
 		if a.Flags == "" {
 			continue
 		}
-		if (a.Flags.Has(procfs.FlagIO) || a.Flags.Has(procfs.FlagPFNMap)) && !graphics(a.Name) {
+		if (a.Flags.Has(procfs.FlagIO) || a.Flags.Has(procfs.FlagPFNMap)) && !graphics(a.Name) && a.Name != procfs.RingName {
 			r.add(DeviceMapping, "It has memory of a device mapped and must stay where the device is.", "%s", ev())
 		}
 		if a.Flags.Has(procfs.FlagUffdMissing) || a.Flags.Has(procfs.FlagUffdMinor) || a.Flags.Has(procfs.FlagUffdWP) && !watched {

@@ -97,6 +97,12 @@ func TestJudge(t *testing.T) {
 	alone := Shared{Kind: SharedMemfd, OwnFD: -1, Writable: true}
 	with := func(set func(*Shared)) Shared { s := alone; set(&s); return s }
 
+	ring := func(busy string) func(*Facts) {
+		return func(f *Facts) {
+			area(procfs.RingName, func(a *Area) { a.Inode = 9 })(f)
+			f.Rings = []procfs.Ring{{Inode: 9, Busy: busy}}
+		}
+	}
 	for name, c := range map[string]struct {
 		change func(*Facts)
 		want   []string
@@ -114,7 +120,7 @@ func TestJudge(t *testing.T) {
 		"capability":              {thread(func(th *Thread) { th.Caps.Permitted = 1 << 10 }), []string{NotTraceable, Privileged}},
 		"inheritable only":        {thread(func(th *Thread) { th.Caps.Inheritable = 1 << 10 }), nil},
 		"undumpable":              {func(f *Facts) { f.Owner = 0 }, []string{Undumpable}},
-		"filter in one thread":    {thread(func(th *Thread) { th.Seccomp = 2 }), []string{Seccomp}},
+		"filter in one thread":    {thread(func(th *Thread) { th.Seccomp, th.Filters = 2, 1 }), []string{Seccomp}},
 		"strict mode":             {thread(func(th *Thread) { th.Seccomp = 1 }), []string{Seccomp}},
 		"one thread traced":       {thread(func(th *Thread) { th.TracerPID = 9 }), []string{Traced}},
 		"worker of io_uring":      {thread(func(th *Thread) { th.Comm, th.Flags = "iou-wrk-4711", th.Flags|procfs.FlagIOWorker }), []string{IOUring}},
@@ -123,15 +129,16 @@ func TestJudge(t *testing.T) {
 		"fifo":                    {thread(func(th *Thread) { th.Policy = procfs.SchedFIFO }), []string{Realtime}},
 		"deadline":                {thread(func(th *Thread) { th.Policy = procfs.SchedDeadline }), []string{Realtime}},
 		"batch":                   {thread(func(th *Thread) { th.Policy = procfs.SchedBatch }), nil},
-		"init of a container":     {func(f *Facts) { f.Status.NSPID = []int{4711, 1} }, []string{Init}},
-		"deep in a container":     {func(f *Facts) { f.Status.NSPID = []int{4711, 12, 7} }, []string{PIDNamespace}},
+		"init of a container":     {func(f *Facts) { f.Status.NSPID = []int{4711, 1} }, nil},
+		"init of the machine":     {func(f *Facts) { f.PID = 1 }, []string{Init}},
+		"deep in a container":     {func(f *Facts) { f.Status.NSPID = []int{4711, 12, 7} }, nil},
 		"high number":             {thread(func(th *Thread) { th.InnerTID = 32768 }), []string{PIDMax}},
 		"highest number":          {thread(func(th *Thread) { th.InnerTID = 32767 }), nil},
 		"high only outside":       {thread(func(th *Thread) { th.TID, th.InnerTID = 99999, 12 }), nil},
 		"time namespace":          {func(f *Facts) { f.NS.Time++ }, []string{TimeNamespace}},
 		"time of its children":    {func(f *Facts) { f.NS.Time, f.NS.TimeChildren = 5, 6 }, []string{TimeNamespace}},
 		"PIDs of its children":    {func(f *Facts) { f.NS.PID, f.NS.PIDChildren = 5, procfs.NoNamespace }, []string{PIDNamespace}},
-		"another number inside":   {func(f *Facts) { f.Status.NSPID = []int{f.PID, 7} }, []string{PIDNamespace}},
+		"a family in a container": {func(f *Facts) { f.Status.NSPID, f.Family = []int{f.PID, 7}, map[int]bool{f.PID: true, 5: true} }, []string{PIDNamespace}},
 		"other namespaces":        {func(f *Facts) { f.NS.PID, f.NS.Mount, f.NS.Net, f.NS.UTS, f.NS.IPC, f.NS.Cgroup = 1, 1, 1, 1, 1, 1 }, nil},
 		"user namespace, no map":  {func(f *Facts) { f.NS.User++ }, []string{UserNamespace}},
 		"user namespace, mapped": {func(f *Facts) {
@@ -139,12 +146,18 @@ func TestJudge(t *testing.T) {
 			f.UIDMap = []procfs.IDRange{{Inside: 0, Outside: recordedUID, Count: 1}}
 			f.GIDMap = f.UIDMap
 		}, nil},
-		"32 bits":                   {func(f *Facts) { f.Auxv.Class32 = true }, []string{Bits32}},
-		"read implies exec":         {func(f *Facts) { f.Personality = 0x400000 }, []string{Personality}},
-		"no randomization":          {func(f *Facts) { f.Personality = 0x40000 }, nil},
-		"shadow stack":              {func(f *Facts) { f.Status.ThreadFeatures = "shstk wrss" }, []string{ShadowStack}},
-		"vfork":                     {func(f *Facts) { f.SameSpace = []int{5} }, []string{SharedSpace}},
-		"io_uring":                  {fd("anon_inode:[io_uring]"), []string{IOUring}},
+		"32 bits":           {func(f *Facts) { f.Auxv.Class32 = true }, []string{Bits32}},
+		"read implies exec": {func(f *Facts) { f.Personality = 0x400000 }, []string{Personality}},
+		"no randomization":  {func(f *Facts) { f.Personality = 0x40000 }, nil},
+		"shadow stack":      {func(f *Facts) { f.Status.ThreadFeatures = "shstk wrss" }, []string{ShadowStack}},
+		"vfork":             {func(f *Facts) { f.SameSpace = []int{5} }, []string{SharedSpace}},
+		"idle ring":         {ring(""), nil},
+		"busy ring":         {ring("a request"), []string{IOUring}},
+		"unmapped ring":     {func(f *Facts) { f.Rings = []procfs.Ring{{Inode: 9}} }, []string{IOUring}},
+		"frozen":            {func(f *Facts) { f.Frozen = true }, []string{Frozen}},
+		"shared limit":      {func(f *Facts) { f.Bounds.Shared = "cpu.max" }, []string{CgroupLimit}},
+		"own quota":         {func(f *Facts) { f.Bounds.Limit.CPUs = 0.2 }, nil},
+		"own memory limit, which the target lacks": {func(f *Facts) { f.Bounds.Limit.Memory = 1 << 40 }, []string{CgroupLimit}},
 		"bpf map":                   {fd("anon_inode:bpf-map"), []string{BPF}},
 		"bpf program":               {fd("anon_inode:bpf-prog"), []string{BPF}},
 		"perf":                      {fd("anon_inode:[perf_event]"), []string{Perf}},
@@ -172,7 +185,8 @@ func TestJudge(t *testing.T) {
 		"huge pages":                {area("/anon_hugepage (deleted)", nil), []string{HugePages}},
 		"huge pages by flag":        {area("/SYSV00000000 (deleted)", func(a *Area) { a.Flags = "rd wr sh ht" }), []string{HugePages}},
 		"huge pages in use":         {func(f *Facts) { f.Status.HugetlbBytes = 2 << 20 }, []string{HugePages}},
-		"fuse":                      {area("/home/u/remote/prog", func(a *Area) { a.FSType = "fuse.sshfs" }), []string{FUSEMapping}},
+		"fuse":                      {area("/home/u/remote/prog", func(a *Area) { a.FSType = "fuse.sshfs" }), nil},
+		"fuse, shared":              {area("/home/u/remote/data", func(a *Area) { a.FSType, a.Shared = "fuse.sshfs", true }), []string{FUSEMapping}},
 		"virtiofs":                  {area("/prog", func(a *Area) { a.FSType = "virtiofs" }), nil},
 		"uprobes":                   {area("[uprobes]", nil), []string{Uprobes}},
 		"sealed":                    {area("", func(a *Area) { a.Flags = "rd wr sl" }), []string{SealedMemory}},
@@ -198,15 +212,15 @@ func TestJudge(t *testing.T) {
 		"read file":                {shared(with(func(s *Shared) { s.Kind, s.Writable = SharedFile, false })), nil},
 		"could not be read":        {func(f *Facts) { f.Unread = []string{"maps: permission denied"} }, []string{Unreadable}},
 		"all at once": {func(f *Facts) {
-			thread(func(th *Thread) { th.Seccomp, th.TracerPID, th.Policy = 2, 3, procfs.SchedRR })(f)
+			thread(func(th *Thread) { th.Seccomp, th.TracerPID, th.Policy = 1, 3, procfs.SchedRR })(f)
 			area("/dev/fb0", nil)(f)
-			fd("anon_inode:[io_uring]")(f)
+			ring("a request")(f)
 			f.NS.Time++
 		}, []string{Seccomp, Traced, Realtime, DeviceMapping, IOUring, TimeNamespace}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := recorded(t, 4711, false)
-			target := &Target{Name: "n2", CPU: LocalCPU(), VDSOBuildID: f.VDSOBuildID, PIDMax: 32768}
+			target := &Target{Name: "n2", CPU: LocalCPU(), VDSOBuildID: f.VDSOBuildID, PIDMax: 32768, Contains: true, LimitsCPU: true}
 			c.change(&f)
 			wantWords(t, Judge(f, OwnerOf(f), target), c.want...)
 		})
@@ -232,12 +246,14 @@ func TestAskers(t *testing.T) {
 		"undumpable, root's word":   {func(f *Facts) { f.Owner = 0 }, Asker{Root: true, AllowPrivileged: true}, []string{Undumpable}},
 		"set-id, root's word":       {setID, Asker{Root: true, AllowPrivileged: true}, []string{SetID}},
 		"set-id, its user":          {setID, Asker{UID: recordedUID, GID: recordedUID}, []string{NotTraceable, SetID, Privileged}},
+		"rootless, its maker":       {rootless, Asker{UID: 1000, GID: 1000}, nil},
+		"rootless, another user":    {rootless, Asker{UID: 1001, GID: 1001}, []string{NotTraceable}},
 		// Refusals for other users contain nothing that only the owner may read in /proc.
 		"private reasons": {func(f *Facts) {
 			f.FDs = append(f.FDs, procfs.FD{N: 7, Link: "anon_inode:[io_uring]"})
 			f.Areas[0].Name = "/dev/secret"
 			f.Areas[0].Known = false
-			f.Threads[0].Seccomp = 2
+			f.Threads[0].Seccomp = 1
 		}, Asker{UID: 1000, GID: 1000}, []string{NotTraceable, Seccomp}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -253,6 +269,12 @@ func TestAskers(t *testing.T) {
 func capable(f *Facts) {
 	f.Threads[0].Caps.Permitted = 1 << 21
 	f.Status.Caps = f.Threads[0].Caps
+}
+
+// rootless makes it root of a user namespace that user 1000 has made.
+func rootless(f *Facts) {
+	capable(f)
+	f.Rootless, f.Maker = true, 1000
 }
 
 func setID(f *Facts) {
@@ -397,6 +419,7 @@ func TestUnfit(t *testing.T) {
 		"root":                   {func(f *Facts) { f.Threads[0].UID = procfs.IDs{}; f.Status.UID = procfs.IDs{}; f.Owner = 0 }, busy, []string{Privileged}},
 		"capability":             {capable, busy, []string{Privileged}},
 		"linker":                 {name("ld.gold"), busy, []string{Linker}},
+		"DataLoader":             {name("pt_data_worker"), busy, []string{SharedMemory}},
 		"compositor":             {name("gnome-shell"), busy, []string{Desktop}},
 		"a long name":            {name("xdg-desktop-por"), busy, []string{Desktop}},
 		"a name with a blank":    {name("tmux: server"), busy, []string{Session}},
@@ -415,7 +438,7 @@ func TestUnfit(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			f := recorded(t, 4711, false)
 			c.change(&f)
-			wantWords(t, Unfit(f, c.act), c.want...)
+			wantWords(t, Unfit(f, c.act, Asker{}), c.want...)
 		})
 	}
 }

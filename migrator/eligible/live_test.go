@@ -187,7 +187,7 @@ func TestLive(t *testing.T) {
 	}{
 		{mode: "plain"},
 		{mode: "plain", asRoot: true},
-		{mode: "seccomp", want: []string{Seccomp}},
+		{mode: "seccomp"},
 		{mode: "seccomp-thread", want: []string{Seccomp}},
 		{mode: "undumpable", want: []string{Undumpable}},
 		{mode: "traced", want: []string{Traced}},
@@ -225,8 +225,8 @@ func TestLive(t *testing.T) {
 		{mode: "realtime", asRoot: true, want: []string{Realtime}},
 		{mode: "personality", want: []string{Personality}},
 		{mode: "time-namespace", asRoot: true, want: []string{TimeNamespace}},
-		{mode: "user-namespace", want: []string{Privileged, NotTraceable}},
-		{mode: "pid-namespace", asRoot: true, want: []string{Init}},
+		{mode: "user-namespace", want: []string{UserNamespace}},
+		{mode: "pid-namespace", asRoot: true},
 		{mode: "vfork", want: []string{SharedSpace}},
 		{mode: "leader-ended", want: []string{LeaderEnded}},
 		{mode: "zombie", want: []string{Ended}},
@@ -285,8 +285,8 @@ func TestInnerNumber(t *testing.T) {
 			t.Errorf("the second process calls itself %d", n)
 		}
 		root := Asker{Root: true, AllowPrivileged: true}
-		wantWords(t, Judge(f, root, &Target{PIDMax: 3, CPU: f.CPU, VDSOBuildID: f.VDSOBuildID}), PIDNamespace)
-		wantWords(t, Judge(f, root, &Target{PIDMax: 2, CPU: f.CPU, VDSOBuildID: f.VDSOBuildID}), PIDMax, PIDNamespace)
+		wantWords(t, Judge(f, root, &Target{PIDMax: 3, CPU: f.CPU, VDSOBuildID: f.VDSOBuildID, Contains: true}))
+		wantWords(t, Judge(f, root, &Target{PIDMax: 2, CPU: f.CPU, VDSOBuildID: f.VDSOBuildID}), PIDMax, OlderAgent)
 	}
 }
 
@@ -355,7 +355,7 @@ func TestOtherUsersProcess(t *testing.T) {
 	f = gather(t, r.pid, false)
 	wantWords(t, Judge(f, ordinary(), nil), NotTraceable, Privileged)
 	wantWords(t, Judge(f, Asker{Root: true}, nil), Privileged)
-	wantWords(t, Unfit(f, Activity{}), Privileged, Young, Idle)
+	wantWords(t, Unfit(f, Activity{}, Asker{}), Privileged, Young, Idle)
 }
 
 // A 32-bit program without any library: it writes its PID and waits.

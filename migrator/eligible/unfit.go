@@ -48,8 +48,8 @@ func parseRules(text string) map[rule]bool {
 }
 
 // Unfit returns all reasons why the balancer should not move the process of f automatically, even
-// if the process can move.
-func Unfit(f Facts, a Activity) image.Refusals {
+// if the process can move. balancer has the rights with which the balancer moves it.
+func Unfit(f Facts, a Activity, balancer Asker) image.Refusals {
 	r := &refusals{}
 	if a.Ready <= MinReady && !a.Newly {
 		r.add(Young, "It has worked too little so far to be worth a move; most processes end soon.",
@@ -62,9 +62,11 @@ func Unfit(f Facts, a Activity) image.Refusals {
 	if rules[rule{"linker", f.Stat.Comm}] {
 		r.add(Linker, "It links a program, which is fastest where the objects are; mosixctl migrate moves it nevertheless.", "it is called %q", f.Stat.Comm)
 	}
+	if rules[rule{"sharer", f.Stat.Comm}] {
+		r.add(SharedMemory, "It hands over each result in new shared memory, so it would come home at once.", "it is called %q", f.Stat.Comm)
+	}
 	judgePerson(r, &f)
-	// The balancer never moves privileged processes.
-	judgeRights(r, &f, Asker{})
+	judgeRights(r, &f, balancer)
 	return r.done()
 }
 

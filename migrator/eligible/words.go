@@ -5,7 +5,7 @@ package eligible
 const (
 	Agent          = "agent"            // it is this node's agent
 	Ended          = "ended"            // the process is a zombie, or is exiting
-	Init           = "init"             // it is PID 1 of its namespace
+	Init           = "init"             // it is PID 1 of the machine
 	KernelThread   = "kernel-thread"    //
 	LeaderEnded    = "leader-ended"     // its first thread has ended, but others still run
 	NotTraceable   = "not-traceable"    // the user may not trace it
@@ -14,7 +14,10 @@ const (
 	Traced         = "traced"           // a debugger is attached
 	Undumpable     = "undumpable"       // its user may not read its memory
 	Unreadable     = "unreadable"       // the agent could not read some files in /proc
-	Seccomp        = "seccomp"          // it has a seccomp filter of its own
+	Seccomp        = "seccomp"          // its seccomp filter cannot be kept on another node
+	CgroupLimit    = "cgroup-limit"     // a limit of its control group cannot be kept on another node
+	Frozen         = "frozen"           // its control group is frozen
+	OlderAgent     = "older-agent"      // the target would ignore its filter, namespace or limit
 	Realtime       = "realtime"         // it has a real-time scheduling policy
 	KernelWorker   = "kernel-worker"    // it has threads that run kernel code
 	IOUring        = "io-uring"         //
@@ -27,7 +30,7 @@ const (
 	CPUTimer       = "cpu-timer"        // it has a POSIX timer that counts CPU time
 	TimerSignal    = "timer-signal"     // it blocks a pending signal of a POSIX timer
 	DeviceMapping  = "device-mapping"   //
-	FUSEMapping    = "fuse-mapping"     // it maps a file of a FUSE file system
+	FUSEMapping    = "fuse-mapping"     // it has a shared mapping on a FUSE file system
 	HugePages      = "hugetlb"          //
 	SecretMemory   = "secret-memory"    // it has memory from memfd_secret
 	SealedMemory   = "sealed-memory"    // it has sealed memory with mseal
@@ -42,7 +45,7 @@ const (
 	Bits32         = "32-bit"           //
 	Personality    = "personality"      //
 	TimeNamespace  = "time-namespace"   //
-	PIDNamespace   = "pid-namespace"    // it or its children are in another PID namespace
+	PIDNamespace   = "pid-namespace"    // its children, or its family, are in another PID namespace
 	UserNamespace  = "user-namespace"   // its uid or gid is not mapped
 	VDSO           = "vdso"             // it has changed its vDSO
 	Dispatch       = "syscall-dispatch" // it handles its own system calls

@@ -23,6 +23,7 @@ type Birth struct {
 	Parent  *region.Region
 	Slot    int                         // index of its slot in Parent
 	Actions [abi.NSig + 1]abi.SigAction // the parent's signal actions
+	Filters [][]byte                    // the parent's seccomp filters
 	Home    id.Node
 	Peer    id.Node // the node on which its guest will run
 	Lease   time.Duration
@@ -63,7 +64,7 @@ func (b Birth) Settle() (f *image.Family, g *region.Region, err error) {
 			return err
 		}
 		m.Threads = []image.Thread{th}
-		f = &image.Family{Process: id.Process{Home: b.Home, PID: m.PID, Start: start}, Epoch: FirstEpoch, Members: []image.Process{m}}
+		f = &image.Family{Process: id.Process{Home: b.Home, PID: m.PID, Start: start}, Epoch: FirstEpoch, Members: []image.Process{m}, Filters: b.Filters}
 		if err := g.PutRecord(f.Encode()); err != nil {
 			return err
 		}

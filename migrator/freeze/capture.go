@@ -159,6 +159,9 @@ func describe(pid int, m *image.Process) error {
 	if syscall.Stat(fmt.Sprintf("/proc/%d", pid), &st) == nil {
 		m.UID, m.GID = st.Uid, st.Gid
 	}
+	if uid, ok := procfs.Default.Maker(pid); ok {
+		m.UID = uid
+	}
 	return nil
 }
 

@@ -3,6 +3,7 @@ package snapshot
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -67,7 +68,10 @@ func (o *objects) markChanged(sink Sink, as []image.Area) error {
 		if !a.File || x == nil || x.f == nil || a.Shared && !a.Fixed() {
 			continue
 		}
-		now := stampOf(x.f)
+		now, err := inTime(func() stamp { return stampOf(x.f) })
+		if err != nil {
+			return err
+		}
 		if !x.stamp.changed(now) {
 			continue
 		}
@@ -90,7 +94,7 @@ func (s objectSet) changed() bool {
 		if x.f == nil || len(x.sent) == 0 {
 			continue
 		}
-		if stampOf(x.f).Stamp != x.stamp.Stamp {
+		if now, err := inTime(func() stamp { return stampOf(x.f) }); err != nil || now.Stamp != x.stamp.Stamp {
 			return true
 		}
 	}
@@ -115,7 +119,11 @@ func (o *objects) sendSizes(sink Sink, n int, as []image.Area) error {
 		}
 		x := o.seen[a.Object]
 		if x == nil {
-			if x = o.open(a); x == nil {
+			var err error
+			if x, err = inTime(func() *object { return o.open(a) }); err != nil {
+				return fmt.Errorf("%s: %w", a.Name, err)
+			}
+			if x == nil {
 				continue // the area is gone; the next round sees what replaced it
 			}
 			o.seen[a.Object] = x
@@ -190,25 +198,20 @@ func (o *objects) send(sink Sink, as []image.Area, stopped bool, room uint64) er
 				if room -= min(room, max(r.Len(), objectPiece)); !stopped {
 					continue
 				}
-				quiet = o.src.FileBytes(a, mem.Range{Start: at, End: at + mem.Addr(r.Len())})
+				var err error
+				if quiet, err = inTime(func() []byte { return o.src.FileBytes(a, mem.Range{Start: at, End: at + mem.Addr(r.Len())}) }); err != nil {
+					return fmt.Errorf("%s: %w", a.Name, err)
+				}
 			}
 			switch {
 			case quiet != nil:
 				read = func(b []byte, off mem.Addr) int { return copy(b, quiet[off-r.Start:]) }
 			case x.f != nil:
-				if !x.open {
-					if err := x.refuseWatched(as, a.Object); err != nil {
-						return err
-					}
-					f, err := kern.Reopen(x.f)
-					if err != nil {
-						return err
-					}
-					x.f.Close()
-					x.f, x.open = f, true
-				}
 				if _, ok := data[x]; !ok {
-					data[x] = dataIn(x.f)
+					var err error
+					if data[x], err = x.openData(as, a.Object); err != nil {
+						return err
+					}
 				}
 				// Holes are not read, except where the target has older data.
 				parts = mem.Normalize(append(mem.Within(data[x], r), mem.Within(x.data, r)...))
@@ -223,6 +226,33 @@ func (o *objects) send(sink Sink, as []image.Area, stopped bool, room uint64) er
 		}
 	}
 	return nil
+}
+
+// openData makes x.f readable, and returns the ranges of the file that are no holes. x is the object o.
+func (x *object) openData(as []image.Area, o image.Object) ([]mem.Range, error) {
+	if !x.open {
+		if err := x.refuseWatched(as, o); err != nil {
+			return nil, err
+		}
+		var f *os.File
+		handle := x.f
+		failed, err := inTime(func() (err error) { f, err = kern.Reopen(handle); return err })
+		if err := errors.Join(err, failed); err != nil {
+			return nil, fmt.Errorf("%s: %w", x.path, err)
+		}
+		x.f.Close()
+		x.f, x.open = f, true
+	}
+	return inTime(func() []mem.Range { return dataIn(x.f) })
+}
+
+// inTime returns the result of f, which uses a mapped file, unless the file's server hangs.
+func inTime[T any](f func() T) (none T, err error) {
+	var result T
+	if err := kern.InTime(kern.ServerTime, func() { result = f() }); err != nil {
+		return none, err
+	}
+	return result, nil
 }
 
 // refuseWatched returns a WatchedError if a process would notice that this agent opens the file of object
@@ -252,7 +282,11 @@ func (x *object) sendParts(sink Sink, o image.Object, parts []mem.Range, read fu
 	buf := make([]byte, min(objectFrame, mem.Bytes(parts)))
 	for _, p := range parts {
 		for at := p.Start; at < p.End; at += mem.Addr(len(buf)) {
-			n := read(buf[:min(uint64(len(buf)), uint64(p.End-at))], at)
+			b, from := buf[:min(uint64(len(buf)), uint64(p.End-at))], at
+			n, err := inTime(func() int { return read(b, from) })
+			if err != nil {
+				return err
+			}
 			for i := 0; i < n; i += objectPiece {
 				piece := buf[i:min(i+objectPiece, n)]
 				in := mem.Range{Start: at + mem.Addr(i), End: at + mem.Addr(i+len(piece))}
@@ -281,9 +315,11 @@ func (o *objects) readPages(b []byte, at mem.Addr) int {
 }
 
 func (s objectSet) close() {
-	for _, x := range s {
-		x.f.Close() // f may be nil
-	}
+	_ = kern.InTime(100*time.Millisecond, func() { // a server that hangs delays only this goroutine
+		for _, x := range s {
+			x.f.Close() // f may be nil
+		}
+	})
 }
 
 var zeros [objectPiece]byte

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"fmt"
 	"slices"
 
 	"mosix/internal/image"
@@ -43,7 +44,16 @@ func (c *Copier) Sums(sink Sink, n int, as []image.Area, book *samefile.Book) (b
 				pieces = append(pieces, p)
 			}
 		}
-		if sums, stamp, ok := book.Sums(x.f, pieces); ok && stamp == x.stamp.Stamp {
+		sums, err := inTime(func() []samefile.Sum {
+			if sums, stamp, ok := book.Sums(x.f, pieces); ok && stamp == x.stamp.Stamp {
+				return sums
+			}
+			return nil
+		})
+		if err != nil {
+			return body, fmt.Errorf("%s: %w", x.path, err)
+		}
+		if sums != nil {
 			body.Files = append(body.Files, wire.FileSums{Object: object, Size: x.size, Path: x.path, Pieces: pieces, Sums: sums})
 		}
 	}

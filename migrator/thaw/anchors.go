@@ -37,7 +37,7 @@ func (g *Guest) watchAnchors(l *tracer.Thread) error {
 	if err := kern.ReportMissing(f, image.Ranges(anchors)); err != nil {
 		return err
 	}
-	kept, err := takeFD(g.Keeper.Leader(), g.Plan.Process.PID, int(fd))
+	kept, err := takeFD(g.Keeper.Leader(), InDen(g.Plan.leader()), int(fd))
 	g.touches = uint32(kept + 1)
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/region"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
@@ -103,7 +104,7 @@ func countsOfProcess(pid int) (at mem.Addr, h countPage) {
 // process has inherited from its parent by fork.
 func ownCounts(pid int) (at mem.Addr, ok bool) {
 	at, h := countsOfProcess(pid)
-	return at, at != 0 && int(h.PID) == pid
+	return at, at != 0 && int(h.PID) == procfs.Default.Inner(pid)
 }
 
 // ChildrenOf reads the table of children from the page of counts of a process at home. It returns

@@ -12,6 +12,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 )
@@ -152,7 +153,7 @@ func showCounts(p *tracer.Process, c Counts) error {
 		}
 	}
 	var old Children
-	if int(have.PID) == p.PID {
+	if int(have.PID) == procfs.Default.Inner(p.PID) {
 		if old, _, err = readChildren(p.PID, before); err != nil {
 			return err
 		}
@@ -162,7 +163,7 @@ func showCounts(p *tracer.Process, c Counts) error {
 	} else if c.Children.Gone.Run < old.Gone.Run { // keep an earlier agent's higher count
 		c.Children.Gone = old.Gone
 	}
-	b, err := countsOf(at, p.PID, clock, have.Size, sites, c)
+	b, err := countsOf(at, procfs.Default.Inner(p.PID), clock, have.Size, sites, c)
 	if err != nil {
 		return err
 	}
@@ -241,7 +242,7 @@ func writeHost(pid int, a mem.Addr, away, region mem.Addr) error {
 // parameter as lists its areas. A new agent has no other source for these counts.
 func CountsOf(pid int, as []image.Area) (c Counts, ok bool) {
 	at, h := findCounts(pid, as)
-	if at == 0 || int(h.PID) != pid {
+	if at == 0 || int(h.PID) != procfs.Default.Inner(pid) {
 		return c, false
 	}
 	c = Counts{Process: h.Process.usage(), Threads: map[int]image.Usage{}}

@@ -27,7 +27,7 @@ func Directed(pid, tid int, g *region.Region, si *abi.Siginfo) bool {
 		return ownedByThread(pid, fd)
 	case code == abi.SIQueue && tid != pid:
 		bit := abi.SigBit(si.Signo())
-		if si.Sender() != pid && slotOf(g, tid, func(s *stub.Slot) bool { return s.Mask&bit != 0 }) {
+		if si.Sender() != procfs.Default.Inner(pid) && slotOf(g, tid, func(s *stub.Slot) bool { return s.Mask&bit != 0 }) {
 			return false
 		}
 		return passedBy(pid, tid, g, bit)

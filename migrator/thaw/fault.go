@@ -102,7 +102,8 @@ func faultAction(g *region.Region) abi.SigAction {
 }
 
 // action returns the action that process p gets for signal s. This is the program's own action, or
-// our fault handler if the guest may dump core or the host lacks instructions (see catchIllegal).
+// our fault handler if the guest may dump core or the host lacks instructions (see catchIllegal). An
+// init must crash at home too, because it ignores the signal that would end its shadow.
 func action(p *tracer.Process, m *image.Process, s int, home bool) abi.SigAction {
 	a := m.Actions[s]
 	if home {
@@ -111,7 +112,7 @@ func action(p *tracer.Process, m *image.Process, s int, home bool) abi.SigAction
 	i := slices.Index(abi.Faults[:], s)
 	h := p.Region.Header()
 	caught := i >= 0 && h.Faulting&abi.SigBit(s) != 0
-	if i >= 0 && (caught || a.Handler == abi.SigDfl && m.Limits[kern.LimitCore][0] != 0) {
+	if i >= 0 && (caught || a.Handler == abi.SigDfl && (m.Limits[kern.LimitCore][0] != 0 || m.PID == 1)) {
 		h.Faulting |= abi.SigBit(s)
 		h.FaultActions[i] = a
 		return faultAction(p.Region)

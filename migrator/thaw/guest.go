@@ -6,10 +6,9 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"sort"
-	"strconv"
+	"syscall"
 	"time"
 
 	"mosix/internal/abi"
@@ -116,7 +115,7 @@ func (g *Guest) startKeeper(code *stub.Code) error {
 	if err := g.enterCgroups(); err != nil {
 		return err
 	}
-	if g.Keeper, err = tracer.Open(g.proc.Pid, code); err != nil {
+	if g.Keeper, err = tracer.OpenGuest(g.proc.Pid, code); err != nil {
 		return err
 	}
 	g.Keeper.Options = kern.OptTraceClone | kern.OptTraceFork | kern.OptTraceVfork | kern.OptExitKill
@@ -134,32 +133,16 @@ func (g *Guest) startKeeper(code *stub.Code) error {
 
 // create creates the guest's process, a child of the keeper.
 func (g *Guest) create(code *stub.Code) error {
-	child, err := g.clone(g.Keeper.Leader(), abi.SIGCHLD, g.Plan.Process.PID)
+	if g.Plan.leader() == 1 {
+		if _, err := g.Keeper.Leader().MustCall("unshare(CLONE_NEWPID)", abi.SysUnshare, syscall.CLONE_NEWPID); err != nil {
+			return err
+		}
+	}
+	child, err := g.clone(g.Keeper.Leader(), abi.SIGCHLD, g.Plan.leader())
 	if err != nil {
 		return err
 	}
 	return g.empty(child, code)
-}
-
-// enterCgroups puts the keeper, and thus all its future children, into a new cgroup below each
-// configured directory.
-func (g *Guest) enterCgroups() error {
-	for _, dir := range g.Plan.Cgroup {
-		d := CgroupOf(dir, g.Plan.Process, g.proc.Pid)
-		if err := os.MkdirAll(d, 0o755); err != nil {
-			return fmt.Errorf("make the guest's cgroup: %w", err)
-		}
-		g.Cgroups = append(g.Cgroups, d)
-		if err := os.WriteFile(filepath.Join(d, "cgroup.procs"), []byte(strconv.Itoa(g.proc.Pid)), 0); err != nil {
-			return fmt.Errorf("put the guest into its cgroup: %w", err)
-		}
-	}
-	return nil
-}
-
-// CgroupOf names the cgroup of a guest below dir.
-func CgroupOf(dir string, p id.Process, keeper int) string {
-	return filepath.Join(dir, fmt.Sprintf("%d-%s-%d", p.PID, p.Home, keeper))
 }
 
 // isolate sets the clocks of the keeper's children, and replaces the file system by an empty one.
@@ -218,11 +201,15 @@ func (g *Guest) clone(t *tracer.Thread, exitSignal uint64, tid id.HomePID) (int,
 		putU64(b[8*i:], v)
 	}
 	putU32(b[128:], uint32(tid))
+	if tid == 1 { // set_tid has a number for each of two namespaces
+		putU64(b[72:], 2)
+		putU32(b[132:], initInDen)
+	}
 	out, err := t.Batch([]stub.Call{tracer.NewCall(abi.SysClone3, at, 88)})
 	if err != nil {
 		return 0, err
 	}
-	if out[0] != int64(tid) {
+	if out[0] != int64(InDen(tid)) {
 		return 0, fmt.Errorf("clone3 with PID %d: %w; the PID must be below this node's kernel.pid_max", tid, kern.Errno(-out[0]))
 	}
 	g.tids[tid] = t.Proc.NewTask
@@ -232,7 +219,7 @@ func (g *Guest) clone(t *tracer.Thread, exitSignal uint64, tid id.HomePID) (int,
 // empty turns the keeper's child into a process with nothing but the region and home's vDSO, and
 // creates its threads.
 func (g *Guest) empty(pid int, code *stub.Code) error {
-	p, err := tracer.Open(pid, code)
+	p, err := tracer.OpenGuest(pid, code)
 	if err != nil {
 		return err
 	}
@@ -268,7 +255,7 @@ func (g *Guest) empty(pid int, code *stub.Code) error {
 		return err
 	}
 	for _, tid := range g.Plan.TIDs {
-		if tid != g.Plan.Process.PID {
+		if tid != g.Plan.leader() {
 			if err := g.addThread(tid); err != nil {
 				return err
 			}
@@ -463,7 +450,7 @@ func (n *Den) Final(f *image.Family) error {
 	}
 	// Lay out all guests first, because final closes a guest's descriptors of the stand-ins.
 	for i, g := range n.Guests {
-		if g.Plan.Process.PID != f.Members[i].PID {
+		if g.Plan.leader() != f.Members[i].PID {
 			return fmt.Errorf("process %d in the image of %v has PID %d, but %v was prepared", i, f.Process, f.Members[i].PID, g.Plan.Process)
 		}
 		if err := g.whole(); err != nil {
@@ -479,7 +466,7 @@ func (n *Den) Final(f *image.Family) error {
 		}
 	}
 	n.closeObjects()
-	return nil
+	return Sandbox{f.Filters, f.Nested}.put(n.Keeper.Region)
 }
 
 func (g *Guest) final(m *image.Process) error {
@@ -600,7 +587,7 @@ func (g *Guest) install(l *tracer.Thread) error {
 		return err
 	}
 	_ = kern.NotifSyncWakeUp(g.Listener) // only an optimization: if it fails, calls are slower
-	if g.KeeperFD, err = takeFD(g.Keeper.Leader(), g.Plan.Process.PID, int(fd)); err != nil {
+	if g.KeeperFD, err = takeFD(g.Keeper.Leader(), InDen(g.Plan.leader()), int(fd)); err != nil {
 		return err
 	}
 	if err := kern.SetOptions(l.TID, g.P.Options|kern.OptSuspendFilter); err != nil {
@@ -628,7 +615,7 @@ func (n *Den) Ready(lease time.Duration, epoch id.Epoch, host id.Node) error {
 	}
 	for i, g := range n.Guests {
 		*r.Member(i) = stub.Member{
-			PID: uint32(g.Plan.Process.PID), Deadline: end, Start: g.Plan.Process.Start, Epoch: uint64(epoch), Base: uint64(g.Plan.Base),
+			PID: uint32(InDen(g.Plan.leader())), Deadline: end, Start: g.Plan.Process.Start, Epoch: uint64(epoch), Base: uint64(g.Plan.Base),
 			Listener: uint32(g.KeeperFD), Together: together, Touches: g.touches,
 		}
 	}
@@ -726,34 +713,6 @@ func (n *Den) Discard() {
 	n.closeObjects()
 	RemoveCgroups(n.Cgroups)
 	n.proc = nil
-}
-
-// RemoveCgroups removes the cgroups of a guest that has ended. The kernel may need a moment to
-// empty a cgroup. If it takes over 100 ms, a goroutine keeps trying for a minute.
-func RemoveCgroups(dirs []string) {
-	var later []string
-	for _, d := range dirs {
-		if !removed(d, 50, 2*time.Millisecond) {
-			later = append(later, d)
-		}
-	}
-	if len(later) > 0 {
-		go func() {
-			for _, d := range later {
-				removed(d, 600, 100*time.Millisecond)
-			}
-		}()
-	}
-}
-
-func removed(dir string, tries int, pause time.Duration) bool {
-	for range tries {
-		if err := os.Remove(dir); err == nil || os.IsNotExist(err) {
-			return true
-		}
-		time.Sleep(pause)
-	}
-	return false
 }
 
 func putName(field *[64]byte, s string) {

@@ -11,6 +11,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/tracer"
 )
 
@@ -159,6 +160,11 @@ func (h cpuHook) table(m *image.Process) []byte {
 // showAway makes a process that is about to run at home see the CPU time that it has used on other
 // nodes.
 func showAway(p *tracer.Process, m *image.Process, children *Children) error {
+	if n := procfs.NumbersOf(p.PID); n != nil {
+		inner := image.Family{Members: []image.Process{*m}}
+		inner.Renumber(n.Inner)
+		m = &inner.Members[0]
+	}
 	c := Counts{Process: m.Away, Children: children, Threads: map[int]image.Usage{}}
 	for i := range m.Threads {
 		if u := m.Threads[i].Away; u != (image.Usage{}) {

@@ -35,7 +35,7 @@ func (g *Guest) standIn(o image.Object) (*standIn, int, error) {
 			return s, fd, nil
 		}
 		for other, fd := range s.fds { // copy the descriptor from any guest that has it
-			got, err := takeFD(l, other.Plan.Process.PID, fd)
+			got, err := takeFD(l, other.Plan.leader(), fd)
 			if err == nil {
 				s.fds[g] = got
 			}

@@ -78,6 +78,8 @@ type Process struct {
 	Command    string     `json:"command"`
 	State      string     `json:"state"`               // ProcessHome, ProcessMoving or ProcessAway
 	Name       string     `json:"name,omitempty"`      // as in ps -o comm
+	Container  string     `json:"container,omitempty"` // the name of its container of Podman or Docker
+	Unit       string     `json:"unit,omitempty"`      // its service of systemd
 	MovingTo   id.Node    `json:"moving_to,omitempty"` // the target of a move that is under way
 	Progress   *Progress  `json:"progress,omitempty"`  // of that move, once it sends memory
 	CPUSeconds float64    `json:"cpu_seconds"`
@@ -106,8 +108,8 @@ type Process struct {
 	// Copy is set for a process that is away, in the row from its home. A host sets it only for an
 	// unprotected guest. An older agent sends none.
 	Copy *Copy `json:"copy,omitempty"`
-	// Hidden means that the process belongs to another user. Command, Name and the evidence in
-	// Refusals were removed.
+	// Hidden means that the process belongs to another user. Command, Name, Container, Unit and the
+	// evidence in Refusals were removed.
 	Hidden bool `json:"hidden,omitempty"`
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"mosix/internal/id"
 	"mosix/internal/image"
+	"mosix/internal/procfs"
 	"mosix/node/api"
 )
 
@@ -25,6 +26,15 @@ type Asker struct {
 
 // Root says whether the asker is root.
 func (a Asker) Root() bool { return a.UID == 0 }
+
+// means returns the process that the asker means by pid. An asker in a PID namespace names itself by its
+// inner number.
+func (a Asker) means(pid id.HomePID) id.HomePID {
+	if a.PID > 0 && !a.Remote && procfs.Default.Inner(int(a.PID)) == int(pid) {
+		return id.HomePID(a.PID)
+	}
+	return pid
+}
 
 // NoOwner is the UID of a guest: its user exists only at its home. Only root sees its command.
 const NoOwner = ^uint32(0)
@@ -147,7 +157,7 @@ func (a Asker) processes(in []Process) api.Processes {
 func (a Asker) process(owner uint32, p api.Process) api.Process {
 	p.Refusals = a.refusals(owner, p.Refusals)
 	if !a.mayRead(owner) {
-		p.Command, p.Name, p.Hidden = "", "", true
+		p.Command, p.Name, p.Container, p.Unit, p.Hidden = "", "", "", "", true
 	}
 	return p
 }

@@ -61,6 +61,7 @@ func (s *Server) owner(w http.ResponseWriter, r *http.Request) (int, any) {
 	case req.Op == api.OpSetSpeed && !(req.Speed >= 0 && req.Speed <= 1000):
 		return fail(http.StatusBadRequest, errors.New("speed: want a number above 0, 1 for a standard processor, or 0 for the measured speed"))
 	}
+	req.PID = AskerOf(r).means(req.PID)
 	return s.askOwner(r, req)
 }
 

@@ -125,7 +125,7 @@ func (s *Server) explain(_ http.ResponseWriter, r *http.Request) (int, any) {
 		return fail(http.StatusBadRequest, err)
 	}
 	home = cmp.Or(id.Node(r.URL.Query().Get("home")), home)
-	e, err := s.backend.Explain(r.Context(), AskerOf(r), pid, home)
+	e, err := s.backend.Explain(r.Context(), AskerOf(r), AskerOf(r).means(pid), home)
 	return result(AskerOf(r).explanation(e), err)
 }
 
@@ -138,7 +138,7 @@ func (s *Server) where(_ http.ResponseWriter, r *http.Request) (int, any) {
 	if err != nil {
 		return fail(http.StatusBadRequest, err)
 	}
-	return result(s.backend.Where(r.Context(), pid, id.Node(r.URL.Query().Get("from"))))
+	return result(s.backend.Where(r.Context(), AskerOf(r).means(pid), id.Node(r.URL.Query().Get("from"))))
 }
 
 func (s *Server) moves(_ http.ResponseWriter, r *http.Request) (int, any) {
@@ -195,6 +195,7 @@ func (s *Server) place(w http.ResponseWriter, r *http.Request) (int, any) {
 	if err != nil {
 		return fail(http.StatusBadRequest, err)
 	}
+	req.PID = AskerOf(r).means(req.PID)
 	return result(s.backend.Place(r.Context(), AskerOf(r), req))
 }
 
@@ -264,6 +265,7 @@ func readMigrate(w http.ResponseWriter, r *http.Request) (api.MigrateRequest, er
 	case req.To == "":
 		return req, fmt.Errorf("to is empty: want the name of a node, %q or %q", api.ToHome, api.ToBest)
 	}
+	req.PID = AskerOf(r).means(req.PID)
 	switch req.Strategy {
 	case "":
 		req.Strategy = api.Precopy

@@ -13,6 +13,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/internal/region"
+	"mosix/internal/seccomp"
 	"mosix/internal/stub"
 	"mosix/internal/wire"
 	"mosix/migrator"
@@ -50,6 +51,11 @@ type away struct {
 	// after one of the new connection. It is taken before mu.
 	handling sync.Mutex
 
+	killed  atomic.Bool      // SIGKILL has ended the process while it was away
+	filters seccomp.Programs // the process's own
+	// numbers translates the numbers of threads in frames, which are those that the process sees.
+	numbers *procfs.Numbers
+
 	mu        sync.Mutex
 	sh        *shadow.Shadow // the shadow; replaced when a homecoming fails
 	family    *image.Family  // last image; replaced with sh, while r.trip is held
@@ -81,7 +87,7 @@ func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Nod
 	hd := g.Header()
 	freeze.PutName(&hd.Peer, string(where))
 	st, err := procfs.Default.Status(int(f.Process.PID))
-	a := &away{h: h, r: r, privileged: err == nil && st.Privileged(), epoch: f.Epoch, where: where, family: f, region: g, sh: sh, uid: f.Members[0].UID, ended: make(chan struct{}), urgent: make(chan struct{}, 1), heard: time.Now(),
+	a := &away{h: h, r: r, privileged: err == nil && st.Privileged(), epoch: f.Epoch, where: where, family: f, filters: f.Filters, numbers: sh.Numbers, region: g, sh: sh, uid: f.Members[0].UID, ended: make(chan struct{}), urgent: make(chan struct{}, 1), heard: time.Now(),
 		within: time.Now().Add(h.MoveLease + migrator.Margin)}
 	if hd.FamilyPID != 0 {
 		a.first = id.Process{Home: h.Node, PID: id.HomePID(hd.FamilyPID), Start: hd.FamilyStart}
@@ -140,8 +146,8 @@ func (a *away) keepLease() {
 			a.observe(&seen)
 			continue
 		}
-		if !a.r.trip.TryLock() {
-			continue // the process is moving
+		if a.copies.valid() || !a.r.trip.TryLock() {
+			continue // the takeover waits for a thaw, or the process is moving
 		}
 		if !a.expire() {
 			a.r.trip.Unlock()

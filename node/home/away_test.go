@@ -79,7 +79,7 @@ func TestUnconfirmedSignals(t *testing.T) {
 func TestHostThatOnlyWrites(t *testing.T) {
 	here, host := net.Pipe()
 	defer here.Close()
-	a := &away{h: testHome(), r: &record{}, region: page(t, there, 0, time.Minute), ended: make(chan struct{})}
+	a := &away{h: testHome(), r: &record{}, sh: &shadow.Shadow{}, region: page(t, there, 0, time.Minute), ended: make(chan struct{})}
 	out := &toHost{a: a, s: ferry.NewStream(here)}
 	taken := make(chan error)
 	go func() {
@@ -118,7 +118,7 @@ func TestEndDuringBirth(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &away{region: g, sh: sh, ended: make(chan struct{})}
+	a := &away{h: testHome(), r: &record{}, region: g, sh: sh, ended: make(chan struct{})}
 	sh.OnBorn = func(int, int, func(homeproxy.Blob)) error {
 		<-a.ended
 		if _, ok := a.use(); ok {

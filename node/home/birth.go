@@ -170,7 +170,7 @@ func (a *away) settle(pid, slot int, begun func() error) (err error) {
 	}
 	defer done()
 	h := a.h
-	b := freeze.Birth{PID: pid, Parent: a.region, Slot: slot, Actions: a.shadow().Actions(), Home: h.Node, Peer: a.where, Lease: h.MoveLease + migrator.Margin, Code: h.Code}
+	b := freeze.Birth{PID: pid, Parent: a.region, Slot: slot, Actions: a.shadow().Actions(), Filters: a.filters, Home: h.Node, Peer: a.where, Lease: h.MoveLease + migrator.Margin, Code: h.Code}
 	if err := begun(); err != nil {
 		return err
 	}

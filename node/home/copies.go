@@ -143,6 +143,9 @@ func (a *away) receiveCopy(out *toHost, f wire.Frame) error {
 			return err
 		}
 		k.number = cut.Number
+		for i, tid := range cut.Lasting {
+			cut.Lasting[i] = a.numbers.Outer(tid)
+		}
 	}
 	switch {
 	case k.from != out && f.Type == wire.Final:
@@ -190,7 +193,7 @@ func (a *away) answerLasts(out *toHost, payload []byte) error {
 	if done, ok := a.use(); ok {
 		a.h.Spawn(func() {
 			defer done()
-			b.Yes = sh.Lasts(b.TID, b.Seq)
+			b.Yes = sh.Lasts(a.numbers.Outer(b.TID), b.Seq)
 			out.queue(wire.Lasts, wire.Encode(b))
 			out.Flush()
 		})
@@ -204,10 +207,13 @@ func (a *away) commitLocked(b []byte) error {
 	if k.from = nil; k.cut == nil {
 		return errors.New("the copy has no cut")
 	}
-	if _, err := ferry.ImageOf(ferry.Returning{Process: a.r.id, Region: a.region}, b); err != nil {
+	f, err := ferry.ImageOf(ferry.Returning{Process: a.r.id, Region: a.region, Numbers: a.numbers}, b)
+	if err != nil {
 		return err
 	}
-	k.cut.Image = b
+	if k.cut.Image = b; a.numbers != nil {
+		k.cut.Image = f.Encode()
+	}
 	if err := k.store.Commit(*k.cut); err != nil {
 		return err
 	}

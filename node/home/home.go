@@ -36,6 +36,7 @@ import (
 	"mosix/ferry"
 	"mosix/gossip/peer"
 	"mosix/homeproxy/shadow"
+	"mosix/internal/cgroup"
 	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -62,6 +63,7 @@ type Options struct {
 	Capacity func() (cpus, speed float64)
 	// Kept reports whether a lock or a rule keeps a process at home.
 	Kept         func(id.Process) bool
+	Groups       *cgroup.Scope                    // finds the limits of processes
 	LeaveParents bool                             // see config.Config
 	Memory       func() (free uint64, short bool) // of this node
 	CopyDir      string                           // has a directory for each copy that is on disk

@@ -38,9 +38,10 @@ type account struct {
 
 // childTime is the usage that the parent counts once it has waited for the child.
 type childTime struct {
-	used  image.Usage
-	final image.Usage // part of used that is final because it comes from ended processes
-	gone  time.Time   // when the child was first seen to be gone
+	number int // the PID by which the parent knows the child
+	used   image.Usage
+	final  image.Usage // part of used that is final because it comes from ended processes
+	gone   time.Time   // when the child was first seen to be gone
 }
 
 const (
@@ -83,7 +84,7 @@ func (a *account) shownLocked() *thaw.Children {
 	})
 	for _, p := range oldest {
 		if u := a.children[p].used; u != (image.Usage{}) && len(c.Each) < thaw.MostChildren {
-			c.Each[int(p.PID)] = u
+			c.Each[a.children[p].number] = u
 		}
 	}
 	return c
@@ -119,11 +120,12 @@ func (a *account) showLocked(p id.Process) {
 }
 
 // restoreLocked replaces the usage of the children with the values that showLocked has stored.
-func (a *account) restoreLocked(home id.Node, told thaw.Children) {
+func (a *account) restoreLocked(parent id.Process, told thaw.Children) {
 	a.gone, a.children = told.Gone, map[id.Process]childTime{}
-	for pid, u := range told.Each {
+	for number, u := range told.Each {
+		pid := procfs.Default.ChildCalled(int(parent.PID), number)
 		start, _ := freeze.StartTime(pid) // 0 for a reaped child, whose wait4 may still need its entry
-		p, c := id.Process{Home: home, PID: id.HomePID(pid), Start: start}, childTime{used: u}
+		p, c := id.Process{Home: parent.Home, PID: id.HomePID(cmp.Or(pid, number)), Start: start}, childTime{number: number, used: u}
 		if !IsAlive(p) {
 			c.final = u
 		}
@@ -140,7 +142,7 @@ func (k *kin) accountLocked(p id.Process) *account {
 	}
 	a = &account{children: map[id.Process]childTime{}}
 	if told, ok := thaw.ChildrenOf(int(p.PID)); ok {
-		a.restoreLocked(p.Home, told)
+		a.restoreLocked(p, told)
 	}
 	if k.of == nil {
 		k.of = map[id.Process]*account{}
@@ -196,6 +198,9 @@ func (k *kin) tellLocked(p id.Process, levels int) {
 		}
 		if was := a.children[p]; c.used == was.used && c.final == was.final {
 			return
+		}
+		if c.number = a.children[p].number; c.number == 0 {
+			c.number = procfs.Default.SeenBy(int(parent.PID), int(p.PID))
 		}
 		a.children[p] = c
 		a.showLocked(parent)
@@ -260,7 +265,7 @@ func (k *kin) departed(p id.Process, g *region.Region) {
 	defer k.mu.Unlock()
 	a := k.accountLocked(p)
 	if kept, ok := thaw.KeptChildren(g); ok && !a.travelled {
-		a.restoreLocked(p.Home, kept)
+		a.restoreLocked(p, kept)
 	}
 	a.region, a.travelled = g, true
 	a.showLocked(p)
@@ -283,7 +288,7 @@ func (k *kin) amend(p id.Process, nr uint32, args [6]uint64, ret int64, out []ho
 	switch nr {
 	case wait4, waitid:
 		pid := homeproxy.Reaped(nr, args, ret, out, func(pid int) bool {
-			_, err := freeze.StartTime(pid)
+			_, err := freeze.StartTime(procfs.Default.ChildCalled(int(p.PID), pid))
 			return err != nil
 		})
 		at := args[3]
@@ -296,8 +301,8 @@ func (k *kin) amend(p id.Process, nr uint32, args [6]uint64, ret int64, out []ho
 		}
 		k.mu.Lock()
 		defer k.mu.Unlock()
-		for child, c := range k.accountLocked(p).children {
-			if int(child.PID) == pid {
+		for _, c := range k.accountLocked(p).children {
+			if c.number == pid {
 				homeproxy.AddRusage(b, c.used)
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	"mosix/internal/region"
 	"mosix/internal/tracer"
 	"mosix/internal/transport"
+	"mosix/internal/wire"
 	"mosix/migrator"
 	"mosix/migrator/eligible"
 	"mosix/node/api"
@@ -151,7 +152,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 			return refuse(rs...)
 		}
 		h.mu.Lock()
-		r.UID = fs[0].Status.UID.Real // lets the process's user read in the history why a move failed
+		r.UID = fs[0].User() // lets the process's user read in the history why a move failed
 		h.mu.Unlock()
 		grown, release, refusal := h.gather(ctx, fs[1:])
 		if refusal != nil {
@@ -189,7 +190,9 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 		for _, x := range ref.Refusals {
 			h.Metrics.Refused(x.What)
 		}
-		if o.Auto && slices.ContainsFunc(ref.Refusals, func(x image.Refusal) bool { return x.What == eligible.FileWritten || x.What == eligible.FileWatched }) {
+		if o.Auto && slices.ContainsFunc(ref.Refusals, func(x image.Refusal) bool {
+			return slices.Contains([]string{eligible.FileWritten, eligible.FileWatched, eligible.Seccomp}, x.What)
+		}) {
 			h.mu.Lock()
 			r.lockLocked(true) // every other target would be refused too
 			h.mu.Unlock()
@@ -241,11 +244,12 @@ func (h *Home) judge(ctx context.Context, pid int, o Order) (fs []eligible.Facts
 // moves single processes. A command moves the whole family if possible. Otherwise the process
 // leaves alone, provided that its shared memory can stay at home.
 func (h *Home) Members(pid int, o Order, target *eligible.Target) ([]eligible.Facts, error) {
+	look := eligible.Options{Thorough: true, Groups: h.Groups}
 	if o.Auto || o.Alone {
-		f, err := eligible.Gather(procfs.Default, pid, eligible.Options{Thorough: true})
+		f, err := eligible.Gather(procfs.Default, pid, look)
 		return f.Alone(), err
 	}
-	fs, err := eligible.Family(pid)
+	fs, err := eligible.Family(pid, look)
 	if err != nil {
 		return nil, err
 	}
@@ -377,7 +381,7 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 // offer returns the offer of a move for the target.
 func (h *Home) offer(rs []*record, fs []eligible.Facts, o Order) ferry.Offer {
 	f, r := &fs[0], rs[0]
-	offer := ferry.Offer{Process: r.id, UID: f.Status.UID.Real, Command: strings.Join(f.Command, " "),
+	offer := ferry.Offer{Process: r.id, UID: f.User(), Limit: wire.Limit(f.Bounds.Limit), Command: strings.Join(f.Command, " "),
 		Ready: max(o.Ready, 1), VDSO: f.VDSOBuildID, Auto: o.Auto, Relief: o.Relief, Cause: o.Cause, Load: o.Load, CPUTime: uint64(f.Stat.CPU())}
 	h.mu.Lock()
 	offer.CPUTime += r.used.Run // add the CPU time used on other nodes

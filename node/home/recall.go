@@ -26,8 +26,13 @@ func (h *Home) Recall(ctx context.Context, p id.Process, cause string) error {
 }
 
 // fetch recalls a process for the order o. It waits for as long as the process is on its way.
-func (h *Home) fetch(ctx context.Context, p id.Process, o Order) error {
-	began := time.Now()
+func (h *Home) fetch(ctx context.Context, p id.Process, o Order) (err error) {
+	began, a := time.Now(), h.find(p)
+	defer func() {
+		if err == nil && a != nil && a.killed.Load() {
+			err = fmt.Errorf("%v was killed before it arrived; dmesg shows whether it lacked memory", p)
+		}
+	}()
 	return h.recall(ctx, p, wire.RecallBody{Cause: o.Cause, Optional: !o.must()}, func(arriving *ferry.Stream, failures int) error {
 		interrupted := o.Asking != nil && o.Asking.Err() != nil
 		switch {

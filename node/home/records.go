@@ -195,6 +195,7 @@ func (h *Home) markEnded(a *away) {
 	}
 	h.mu.Unlock()
 	if first {
+		a.killed.Store(!a.shadow().EndsByItself())
 		h.reportLate(a.r.id.PID, a.uid, late.In(a.region))
 	}
 	a.end()

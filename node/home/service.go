@@ -86,6 +86,10 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) (again bool) {
 		a.takeOverSoon(fmt.Sprintf("the agent of %s is now of an earlier release", a.where))
 		return false
 	}
+	if (len(a.filters) > 0 || a.numbers != nil) && s.Version() < wire.SinceContainers {
+		a.takeOverSoon(fmt.Sprintf("the agent of %s is now of an earlier release, and would ignore its sandbox", a.where))
+		return false
+	}
 	if !a.attach(lease) {
 		_ = s.Send(wire.Kill, a.epoch, nil)
 		return false
@@ -100,7 +104,7 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) (again bool) {
 			return false
 		}
 		family := a.extendFamily()
-		if BeforeGrant.Hit() != nil || s.Send(wire.Grant, a.epoch, a.grantBody(b.At, family)) != nil {
+		if BeforeGrant.Hit() != nil || s.Send(wire.Grant, a.epoch, a.grantBody(s, b.At, family)) != nil {
 			return false
 		}
 		f, err = s.Recv(ferry.ServiceSilence)
@@ -213,15 +217,15 @@ func (a *away) leaseEnd(lease time.Duration) uint64 {
 
 // grantBody returns the payload that grants the long lease to a, and to the processes in family. The
 // lease begins when the host requested it: at is that time, on the host's clock.
-func (a *away) grantBody(at uint64, family []id.HomePID) []byte {
+func (a *away) grantBody(s *ferry.Stream, at uint64, family []id.HomePID) []byte {
 	priorities := map[id.HomePID]wire.Priority{}
 	tids, _ := procfs.Default.Tasks(int(a.r.id.PID)) // empty if the process has ended
 	for _, tid := range tids {
 		if p := kern.PriorityOf(tid); p != (kern.Priority{}) {
-			priorities[id.HomePID(tid)] = wire.Priority(p)
+			priorities[a.numbers.Inner(id.HomePID(tid))] = wire.Priority(p)
 		}
 	}
-	return wire.Encode(wire.GrantBody{At: at, Lease: uint64(a.h.Lease), Realtime: a.h.Realtime(), Priorities: priorities, Family: family})
+	return wire.Encode(wire.GrantBody{At: at, Lease: uint64(a.h.Lease), Realtime: a.h.Realtime(), Priorities: priorities, Family: family, Limit: a.limitFor(s.Version())})
 }
 
 // connect installs a new connection for the guest's calls. It queues all unconfirmed signals whose
@@ -283,6 +287,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 			req.Room, req.File = false, false
 		}
 		a.awaitChildren()
+		c.TID = a.numbers.Outer(c.TID)
 		sh := a.shadow()
 		serve := func() error { return sh.Call(c.TID, c.Seq, req, c.Restart) }
 		switch req.Nr {
@@ -320,7 +325,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		}
 		a.h.Spawn(func() {
 			defer done()
-			if err := sh.Cancel(b.TID, b.Seq); err != nil {
+			if err := sh.Cancel(a.numbers.Outer(b.TID), b.Seq); err != nil {
 				a.h.Log.Warn("cannot cancel a system call in the shadow", "process", a.r.id, "thread", b.TID, "err", err)
 			}
 		})
@@ -330,7 +335,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 			return err
 		}
 		atomic.StoreUint64(&a.region.Header().LeaseEnd, a.leaseEnd(a.h.Lease))
-		out.queue(wire.Grant, a.grantBody(b.At, nil))
+		out.queue(wire.Grant, a.grantBody(out.s, b.At, nil))
 	case wire.Hold:
 		var b wire.HoldBody
 		if err := wire.Decode(f.Payload, &b); err != nil {
@@ -343,7 +348,14 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		if err := wire.Decode(f.Payload, &b); err != nil {
 			return err
 		}
-		a.shadow().Masks(b.Masks, b.Back)
+		masks := map[id.HomePID]uint64{}
+		for tid, m := range b.Masks {
+			masks[a.numbers.Outer(tid)] = m
+		}
+		for i := range b.Back {
+			b.Back[i].TID = a.numbers.Outer(b.Back[i].TID)
+		}
+		a.shadow().Masks(masks, b.Back)
 	case wire.Usage:
 		var b wire.UsageBody
 		if err := wire.Decode(f.Payload, &b); err != nil {
@@ -410,6 +422,10 @@ func (a *away) endAs(status int) error {
 			return err
 		}
 		l := p.Leader()
+		isInit := a.shadow().IsInit() && sig != abi.SIGKILL
+		if isInit && sig != 0 && sig != abi.SIGSEGV { // an init ignores the signal; engines show both ends alike
+			sig, status = 0, (128+sig)<<8
+		}
 		if sig == 0 || l == nil {
 			if l != nil {
 				_, err = l.Call(abi.SysExitGroup, late.In(a.region).Status(uint64(status>>8&0xff)))
@@ -431,7 +447,10 @@ func (a *away) endAs(status int) error {
 		for _, t := range p.Held() {
 			t.Mask = 0
 		}
-		if err := p.ReleaseAll(); err != nil {
+		if isInit { // only a real fault ends it
+			l.Regs.RIP, l.Regs.OrigRAX = 0, abi.NoCall
+		}
+		if err := p.ReleaseAll(); err != nil || isInit {
 			return err
 		}
 		return kern.Kill(pid, sig)

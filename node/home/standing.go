@@ -31,7 +31,7 @@ func (h *Home) addUsageTo(m *image.Process, r *record) {
 		if c, ok := thaw.CountsOf(int(m.PID), m.Areas); ok {
 			m.Away = c.Process
 			for i := range m.Threads {
-				m.Threads[i].Away = c.Threads[int(m.Threads[i].TID)]
+				m.Threads[i].Away = c.Threads[procfs.Default.Inner(int(m.Threads[i].TID))]
 			}
 			return
 		}
@@ -56,6 +56,8 @@ func (a *away) attend(sh *shadow.Shadow) error {
 	sh.OnDoubt = func(err error) { a.unprotect(fmt.Sprintf("Its copy could not be kept: %v.", err)) }
 	sh.OnBorn, sh.OnChange, sh.OnWritten, sh.OnOpened = a.adoptChild, a.rightsChanged, a.fileWritten, a.countersOpened
 	sh.KeepNames(a.h.Names)
+	sh.Numbers = a.numbers
+	sh.Bound(a.h.Groups.Of(sh.PID))
 	sh.OnExit = func(u image.Usage) {
 		a.h.kin.ended(a.r.id, u)
 		a.h.Exited(a.r.id, time.Duration(u.Run))

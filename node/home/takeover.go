@@ -37,7 +37,7 @@ func (a *away) takeOverSoon(why string) {
 
 // takeoverDue returns why home must take over now, or "".
 func (a *away) takeoverDue() string {
-	if !a.copies.valid() {
+	if !a.copies.valid() || a.shadow().IsFrozen() {
 		return ""
 	}
 	if why := a.doomed.Load(); why != nil {

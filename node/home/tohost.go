@@ -103,7 +103,7 @@ func (o *toHost) fetch(b wire.FetchBody) error {
 
 // Result implements shadow.Output.
 func (o *toHost) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
-	o.queue(wire.Result, homeproxy.AppendResult(wire.CancelBody{TID: tid, Seq: seq}.Append(nil), res))
+	o.queue(wire.Result, homeproxy.AppendResult(wire.CancelBody{TID: o.a.numbers.Inner(tid), Seq: seq}.Append(nil), res))
 }
 
 // Signal implements shadow.Output.
@@ -122,7 +122,7 @@ func (o *toHost) WantsCopy() { o.queue(wire.WantCopy, nil) }
 func (o *toHost) signal(u numbered) {
 	// A signal that a thread of the shadow received may be directed at that thread alone.
 	directed := thaw.Directed(int(o.a.r.id.PID), u.TID, o.a.region, &u.Info)
-	o.queue(wire.Signal, wire.Encode(wire.SignalBody{TID: id.HomePID(u.TID), Info: u.Info, Number: u.number, Directed: directed, Urgent: isUrgent(&u.Info)}))
+	o.queue(wire.Signal, wire.Encode(wire.SignalBody{TID: o.a.numbers.Inner(id.HomePID(u.TID)), Info: u.Info, Number: u.number, Directed: directed, Urgent: isUrgent(&u.Info)}))
 }
 
 // Stopped implements shadow.Output.

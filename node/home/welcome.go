@@ -61,6 +61,12 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 			h.moved(r, m, "home", stats)
 			continue
 		}
+		if !IsAlive(r.id) && err != nil { // as by the limit of its control group
+			m.Result, m.Error = api.ResultFailed, "it has ended on its way home"
+			h.moved(r, m, metrics.Home, stats)
+			h.markEnded(a)
+			continue
+		}
 		if err != nil {
 			h.Log.Error("a process is home, but a part of its state could not be restored", "process", r.id, "err", err)
 		}
@@ -71,7 +77,7 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 
 // returning describes the shadow for a homecoming or a takeover.
 func (a *away) returning() ferry.Returning {
-	r := ferry.Returning{Process: a.r.id, Region: a.region, Clear: a.areasToClear(), Fixed: a.fixed(), Beside: a.beside, Room: a.room, Keep: a.keepSignal,
+	r := ferry.Returning{Process: a.r.id, Region: a.region, Numbers: a.numbers, Filters: a.filters, Clear: a.areasToClear(), Fixed: a.fixed(), Beside: a.beside, Room: a.room, Keep: a.keepSignal,
 		Quiet: a.quiet, Resume: a.reopen, Follower: a.follower, Children: func() *thaw.Children { return a.h.kin.childrenOf(a.r.id) }}
 	if a.copies.valid() {
 		r.Clear, r.Store = nil, a.copies.store
@@ -124,6 +130,9 @@ func (h *Home) lockReturning(from id.Node, offer ferry.Offer) (all []*away, rele
 		undo = append(undo, done)
 		if a.doomed.Load() != nil || offer.Protected && !a.copies.valid() {
 			return nil, nil, fmt.Errorf("%v continues from its copy, or has just lost it", p)
+		}
+		if a.shadow().IsFrozen() {
+			return nil, nil, fmt.Errorf("the control group of %v is frozen", p)
 		}
 		h.setMoving(r, true)
 		undo = append(undo, func() { h.setMoving(r, false) })

@@ -2,6 +2,7 @@ package host
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/internal/region"
+	"mosix/internal/seccomp"
 	"mosix/internal/stub"
 	"mosix/internal/transport"
 	"mosix/internal/wire"
@@ -33,7 +35,13 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 	if home == "" {
 		return kern.Kill(k.PID, 9) // the keeper has never had a guest
 	}
-	told := h.reportEnds(k.Region, home)
+	box, err := thaw.SandboxOf(k.Region)
+	filter, err2 := seccomp.Parse(box.Filters)
+	if err := errors.Join(err, err2); err != nil {
+		return fmt.Errorf("read the seccomp filters of the guests of keeper %d: %w", k.PID, err)
+	}
+	den := &guest.Den{Keeper: k.Region, KeeperID: k.PID, Log: h.Log, Filter: filter, Nested: box.Nested}
+	told := h.reportEnds(den, home)
 	if len(members) == 0 {
 		h.Spawn(func() {
 			// after a shutdown the keeper must stay, so that the next agent tells home
@@ -48,7 +56,6 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 	if err != nil {
 		return err
 	}
-	den := &guest.Den{Keeper: k.Region, KeeperID: k.PID, Log: h.Log}
 	for _, d := range h.Cgroup {
 		den.Cgroups = append(den.Cgroups, thaw.CgroupOf(d, id.Process{Home: home, PID: id.HomePID(hd.PID)}, k.PID))
 	}
@@ -65,7 +72,7 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 			continue // the guest has ended
 		}
 		for pid, host := range tids {
-			i, ok := members[pid]
+			i, ok := members[thaw.InDen(pid)]
 			if !ok && host == body.PID {
 				// a fork was not complete when the agent died: the parent repeats it
 				_ = kern.Kill(body.PID, 9)
@@ -104,6 +111,14 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 	return nil
 }
 
+// processOf returns the process whose guest is the member m of a den.
+func processOf(den *guest.Den, m *stub.Member, home id.Node) id.Process {
+	if den.Nested {
+		return id.Process{Home: home, PID: id.HomePID(den.Keeper.Header().PID), Start: m.Start}
+	}
+	return id.Process{Home: home, PID: id.HomePID(m.PID), Start: m.Start}
+}
+
 // listenersOf duplicates the seccomp listeners of members from their keeper. The keys of the result
 // are the descriptor numbers in the keeper.
 func listenersOf(k region.Found, members map[id.HomePID]int) (map[uint32]*os.File, error) {
@@ -132,14 +147,15 @@ func listenersOf(k region.Found, members map[id.HomePID]int) (map[uint32]*os.Fil
 
 // reportEnds tells home which guests have ended while no agent ran. The returned WaitGroup is done
 // when all reports have finished.
-func (h *Host) reportEnds(k *region.Region, home id.Node) *sync.WaitGroup {
+func (h *Host) reportEnds(den *guest.Den, home id.Node) *sync.WaitGroup {
 	var wg sync.WaitGroup
+	k := den.Keeper
 	for i := range int(min(k.Keeper().Count, stub.MaxMembers)) {
 		m := k.Member(i)
 		if m.PID == 0 || atomic.LoadUint32(&m.Ended) == 0 {
 			continue
 		}
-		p := id.Process{Home: home, PID: id.HomePID(m.PID), Start: m.Start}
+		p := processOf(den, m, home)
 		h.mu.Lock()
 		h.leaving[p]++ // HasGuest must answer yes until home has the wait status
 		h.mu.Unlock()
@@ -205,7 +221,7 @@ func (h *Host) reportEnd(p id.Process, e id.Epoch, status int) {
 // adoptMember takes charge of one guest. It does not serve its system calls yet.
 func (h *Host) adoptMember(den *guest.Den, entry int, home id.Node, body region.Found, listener *os.File) (*Tenant, error) {
 	m := den.Keeper.Member(entry)
-	p := id.Process{Home: home, PID: id.HomePID(m.PID), Start: m.Start}
+	p := processOf(den, m, home)
 	cmd, _ := procfs.Default.Cmdline(body.PID)
 	t := &Tenant{h: h, uid: m.UID, Command: strings.Join(cmd, " "), Came: time.Now(), done: make(chan struct{}), held: make(chan struct{}, 1)}
 	ahead, _ := procfs.Default.ClockOffsets(body.PID) // an error means that the guest has ended

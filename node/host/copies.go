@@ -187,7 +187,7 @@ func (k *copier) run(eager bool) {
 		}
 		cpu, _ = kern.UsedTime(t.Guest.PID) // the calls that a copy injects are not work
 		if forced && strain.Add(began.Sub(ended), time.Since(began)) {
-			t.Guest.Copies.GoHome("calls that need a copy too often")
+			t.Guest.GoHome("calls that need a copy too often")
 		}
 		last, active, ended = began, began, time.Now()
 	}

@@ -186,11 +186,11 @@ func tooLarge(all []resident, l config.Guests) (r resident, why string) {
 	return r, why
 }
 
-// rss returns the memory of a process in bytes, or 0 if it has ended.
+// rss returns the memory of a process in bytes, with its part of swap space, or 0 if it has ended.
 func rss(pid int) uint64 {
 	st, err := procfs.Default.Status(pid)
 	if err != nil {
 		return 0
 	}
-	return st.VMRSSBytes
+	return st.VMRSSBytes + st.VMSwapBytes
 }

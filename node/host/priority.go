@@ -47,6 +47,6 @@ func (t *Tenant) followPriorities(of map[id.HomePID]wire.Priority) {
 		}
 	}
 	if t.parent == nil { // only the first guest sets the weight: its children share its control group
-		h.weigh(t.Guest.Den.Cgroups, int(of[t.Guest.Process.PID].Nice))
+		h.weigh(t.Guest.Den.Cgroups, int(of[t.Guest.Leader].Nice))
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"mosix/ferry"
 	"mosix/homeproxy"
 	"mosix/homeproxy/guest"
+	"mosix/internal/cgroup"
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/tracer"
@@ -33,12 +34,13 @@ type Tenant struct {
 	Relief  bool // it came because its last node was short of memory
 
 	h       *Host
-	uid     uint32    // UID of the process at home
-	parent  *Tenant   // the guest that has created this one here; nil: it arrived from home
-	family  *family   // nil: it came alone, or was created here
-	calls   int       // number of forwarded close calls; guarded by Guest.mu
-	ahead   sentAhead // guarded by Guest.mu
-	lowered bool      // a thread has less than the ordinary priority
+	uid     uint32       // UID of the process at home
+	parent  *Tenant      // the guest that has created this one here; nil: it arrived from home
+	family  *family      // nil: it came alone, or was created here
+	calls   int          // number of forwarded close calls; guarded by Guest.mu
+	ahead   sentAhead    // guarded by Guest.mu
+	lowered bool         // a thread has less than the ordinary priority
+	limit   cgroup.Limit // that its control groups have
 	copier  copier
 	heard   atomic.Uint64                // serial number of the last signal queued for the guest
 	written atomic.Pointer[agent.Writes] // as measured by the last attempt to go home
@@ -96,7 +98,7 @@ func (h *Host) Receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit f
 // newTenants takes charge of guests that are about to run.
 func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 	first := as[0].Guest
-	den := &guest.Den{Keeper: first.Region(), KeeperID: first.KeeperPID(), Cgroups: first.Cgroups, Log: h.Log}
+	den := &guest.Den{Keeper: first.Region(), KeeperID: first.KeeperPID(), Cgroups: first.Cgroups, Log: h.Log, Filter: as[0].Filter, Nested: as[0].Nested}
 	var together *family
 	if len(as) > 1 {
 		together = &family{}
@@ -127,6 +129,7 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 		if k := as[i].Tracker; k != nil {
 			t.protect(k, as[i].Image)
 		}
+		t.followLimit(as[i].Offer.Limit)
 		t.register(t.Guest)
 	}
 	return ts
@@ -554,6 +557,7 @@ func (t *Tenant) handle(f wire.Frame) error {
 		}
 		t.followClock(b)
 		t.followPriorities(b.Priorities)
+		t.followLimit(b.Limit)
 		t.Guest.HomeAnswered(int64(b.At))
 		t.mu.Lock()
 		if !t.doomed && !t.paused {

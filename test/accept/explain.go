@@ -44,7 +44,7 @@ func explain(b *bench) (figures string, err error) {
 		{"shared memory of a file", []string{"work-kinds", "mapped"}, cluster.User1, eligible.SharedMemory, false},
 		{"shared memory of a family", []string{"work-kinds", "shared"}, cluster.User1, eligible.SharedMemory, true},
 		{"traced", []string{"work-kinds", "traced"}, cluster.User1, eligible.Traced, false},
-		{"its own seccomp filter", []string{"work-kinds", "seccomp"}, cluster.User1, eligible.Seccomp, false},
+		{"threads with different seccomp filters", []string{"work-kinds", "seccomp"}, cluster.User1, eligible.Seccomp, false},
 		{"set-uid", []string{setid, "setid"}, cluster.User1, eligible.SetID, false},
 		{"another user's", []string{"work-kinds", "plain"}, lab.As{User: "user2"}, eligible.NotTraceable, false},
 		{"root's", []string{"work-kinds", "plain"}, cluster.Root, eligible.Privileged, false},

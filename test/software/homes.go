@@ -10,19 +10,18 @@ import (
 // server, may come home, with the reason. Any other call that brings them home is a fault, because
 // common programs must be able to stay away. docs/operations.md has the same list.
 var Reasons = map[string]string{
-	"clone":         "the guest shares memory with other processes, or has no room for another thread",
-	"clone3":        "as clone",
-	"fork":          "as clone",
-	"vfork":         "as clone",
-	"execve":        "the guest has other threads, or a signal is pending: only home's kernel can decide about them",
-	"ioctl":         "it makes a request that mosix does not forward",
-	"munmap":        "it unmaps a part of an area of shared memory that has stayed at home, or several areas at once, or one of several mappings of a data file",
-	"mmap":          "it maps shared memory for writing, a file that the descriptor or another process can write, a data file that it has mapped already, or more than 64 MiB of files in all",
-	"fcntl":         "its descriptor belongs to memory that the guest shares",
-	"openat":        "it opens a file of /proc that shows the guest's own memory, such as /proc/self/maps",
-	"futex":         "it waits until a time of CLOCK_REALTIME, and the clocks of home and host differ by more than 1 ms",
-	"get_mempolicy": "it asks for the NUMA policy of its memory, as ffmpeg does when it starts",
-	"madvise":       "its advice would take time of the host's kernel",
+	"clone":   "the guest shares memory with other processes, or has no room for another thread",
+	"clone3":  "as clone",
+	"fork":    "as clone",
+	"vfork":   "as clone",
+	"execve":  "the guest has other threads, or a signal is pending: only home's kernel can decide about them",
+	"ioctl":   "it makes a request that mosix does not forward",
+	"munmap":  "it unmaps a part of an area of shared memory that has stayed at home, or several areas at once, or one of several mappings of a data file",
+	"mmap":    "it maps shared memory for writing, a file that the descriptor or another process can write, a data file that it has mapped already, or more than 64 MiB of files in all",
+	"fcntl":   "its descriptor belongs to memory that the guest shares",
+	"openat":  "it opens a file of /proc that shows the guest's own memory, such as /proc/self/maps",
+	"futex":   "it waits until a time of CLOCK_REALTIME, and the clocks of home and host differ by more than 1 ms",
+	"madvise": "its advice would take time of the host's kernel",
 }
 
 // Unlisted returns the calls in homes that are not in Reasons.

@@ -192,7 +192,7 @@ function applySearch() {
   const found = new Set();
   for (const [key, chip] of chips) {
     const p = chip.item;
-    if (show(chip, !words.length || matches(`${key} ${p.where} ${p.user} ${p.name ?? ""} ${p.command}`))) found.add(chip.card);
+    if (show(chip, !words.length || matches(`${key} ${p.where} ${p.user} ${p.name ?? ""} ${p.container ?? ""} ${p.unit ?? ""} ${p.command}`))) found.add(chip.card);
   }
   for (const [name, card] of cards) if (show(card, found.has(card) || matches(name))) found.add(card);
   for (const row of rows.values()) show(row, matches(row.element.textContent) || chips.get(idOf(row.item))?.element.hidden === false);
@@ -215,6 +215,8 @@ function copyOf(p) {
 function showProcess(p) {
   showDetails(`Process ${idOf(p)}`, {
     Command: p.hidden ? "(another user's)" : p.command,
+    Container: p.container,
+    Service: p.unit,
     User: p.user,
     "Runs on": p.where + (p.locked || p.pinned ? ", locked" : ""),
     Uses: `${p.cpu_seconds.toFixed(1)} s of CPU time, ${size(p.rss_bytes)}, ${count(p.threads, "thread", "threads")}`,

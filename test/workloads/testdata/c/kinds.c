@@ -12,6 +12,7 @@
 #include "work.h"
 #include <linux/filter.h>
 #include <linux/seccomp.h>
+#include <pthread.h>
 #include <signal.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
@@ -71,6 +72,8 @@ int main(int argc, char **argv)
 	} else if (strcmp(kind, "seccomp") == 0) {
 		struct sock_filter all[] = {BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)};
 		struct sock_fprog prog = {1, all};
+		pthread_t unfiltered;
+		pthread_create(&unfiltered, NULL, (void *(*)(void *))(void *)wait_for_ever, NULL);
 		prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
 		if (prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &prog) != 0)
 			return 2;

@@ -22,7 +22,7 @@ int main(int argc, char **argv)
 		for (volatile int i = 0; i < 1000000; i++)
 			;
 	dprintf(2, "end %d after %ld rounds\n", getpid(), work_rounds);
-	syscall(SYS_get_mempolicy, NULL, NULL, 0, NULL, 0); /* brings it home */
+	syscall(SYS_mbind, NULL, 0, 0, NULL, 0, 0); /* brings it home */
 	syscall(SYS_exit_group, work_bad ? 1 : 7);
 	return 1;
 }

@@ -1,0 +1,48 @@
+package keeper
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"mosix/internal/id"
+	"mosix/internal/kern"
+)
+
+// writer is a program that writes the first ten bytes of its argument to standard output, and ends with
+// the result.
+var writer = []byte{
+	0xbf, 1, 0, 0, 0, // mov edi, 1
+	0x48, 0x8b, 0x74, 0x24, 16, // mov rsi, [rsp+16]
+	0xba, numberLength, 0, 0, 0, // mov edx, numberLength
+	0xb8, 1, 0, 0, 0, 0x0f, 0x05, // write
+	0x89, 0xc7, // mov edi, eax
+	0xb8, 60, 0, 0, 0, 0x0f, 0x05, // exit
+}
+
+const numberLength = 10
+
+// SetNextPID makes the PID namespace of process in assign next to its next thread. It is for a namespace
+// below that of a keeper. Only a process inside can set this, and it must start no threads.
+func SetNextPID(in int, next id.HomePID) error {
+	f, err := executable(program(writer, 0))
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	last, err := os.OpenFile("/proc/sys/kernel/ns_last_pid", os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer last.Close()
+	return kern.InPIDNamespace(in, func() error {
+		p, err := os.StartProcess(pathOf(f), []string{"mosix-next-pid", fmt.Sprintf("%*d", numberLength, next-1)}, &os.ProcAttr{Env: []string{}, Files: []*os.File{nil, last}})
+		if err != nil {
+			return err
+		}
+		if st, err := p.Wait(); err != nil || st.ExitCode() != numberLength {
+			return errors.Join(fmt.Errorf("choose the TID %d for a new thread: %v", next, st), err)
+		}
+		return nil
+	})
+}

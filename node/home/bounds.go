@@ -1,0 +1,36 @@
+package home
+
+import (
+	"fmt"
+
+	"mosix/internal/cgroup"
+	"mosix/internal/image"
+	"mosix/internal/wire"
+	"mosix/migrator/eligible"
+)
+
+// This file keeps the limits of a process's control groups in force while it is away.
+
+// bounds reads the bounds of the process again, and tells its shadow.
+func (a *away) bounds() cgroup.Bounds {
+	b := a.h.Groups.Of(int(a.r.id.PID))
+	a.shadow().Bound(b)
+	return b
+}
+
+// limitFor returns the limit for a host that speaks the given version. It calls the process home if the
+// host cannot keep the limits.
+func (a *away) limitFor(version uint32) wire.Limit {
+	b := a.bounds()
+	why := b.Shared
+	if why == "" && b.Limit != (cgroup.Limit{}) && version < wire.SinceContainers {
+		why = fmt.Sprintf("the agent of %s is of an earlier release", a.where)
+	}
+	if why != "" && !b.Freezer.Frozen() && a.called.CompareAndSwap(false, true) {
+		a.h.Spawn(func() {
+			defer a.called.Store(false)
+			a.callHome(image.Refusal{What: eligible.CgroupLimit, Evidence: why})
+		})
+	}
+	return wire.Limit(b.Limit)
+}
