@@ -23,7 +23,7 @@ export RAPID_SEED ?= 1
 KERNEL_DIRS  := internal/feature internal/kern internal/boost internal/stub internal/region internal/tracer internal/keeper \
                 migrator/pages migrator/snapshot migrator/freeze migrator/thaw lab
 # The longest comes first, so that the others run beside it.
-CLUSTER_DIRS := test/workloads test/accept test/conformance test/judge test/chaos test/usage test/outage test/survive test/cluster test/vm
+CLUSTER_DIRS := test/workloads test/accept test/conformance test/judge test/chaos test/usage test/outage test/survive test/contain test/cluster test/vm
 
 # These packages start no goroutines (floors_test.go checks it), so the race detector would only
 # slow them down.
@@ -57,7 +57,7 @@ define gotest
 	CGO_ENABLED=$(if $(findstring -race,$(2)),1,0) $(GO) test -json $(2) $(3) | $(TESTSUM) -name $(1) -save $(RESULTS)/$(1).json
 endef
 
-.PHONY: help build demo check test test-unit test-pure test-race test-kernel test-cluster test-agents test-protected lint fuzz bench bench-harm bench-usage bench-parallel bench-protect chaos accept balance-report install uninstall package screenshots clean go
+.PHONY: help build demo check test test-unit test-pure test-race test-kernel test-cluster test-agents test-protected lint fuzz bench bench-harm bench-usage bench-parallel bench-protect programs chaos accept balance-report install uninstall package screenshots clean go
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
@@ -111,6 +111,9 @@ package: build ## build a .deb and an .rpm in bin
 
 screenshots: go ## take the pictures in docs/pictures from a lab (needs root and chromium)
 	$(GO) test -count=1 -run '^TestLiveViews$$' ./test/usage -pictures $(CURDIR)/docs/pictures
+
+programs: go ## check docs/programs.md with the real programs (needs root, and those programs on PATH)
+	$(GO) run ./test/programs $(ARGS)
 
 bench-harm: go ## measure six jobs with and without mosix on four kinds of links (needs root, a C compiler, xz and numpy; takes 10 minutes)
 	@mkdir -p $(BIN)

@@ -16,11 +16,12 @@ import (
 	"mosix/test/vm"
 )
 
-// systemScenes are the parts of the check realSystem. Each begins with a job of home that runs on host.
+// systemScenes are the parts of the check realSystem. All but the first begin with a job of home that runs on host.
 var systemScenes = []struct {
 	name string
 	play func(*scene) error
 }{
+	{"services", (*scene).services},
 	{"unit", (*scene).unit},
 	{"limits", (*scene).limits},
 	{"sleep", (*scene).sleep},
@@ -42,6 +43,11 @@ func realSystem(b *bench) (figures string, err error) {
 	if err != nil {
 		return "", err
 	}
+	box := filepath.Join(b.programs.Dir, "box")
+	if _, _, err := b.command(nil, "cc", "-O1", "-pthread", "-o", box, "test/contain/testdata/box.c"); err != nil {
+		return "", err
+	}
+	programs = append(programs, box)
 	kernels := [2]string{"6.1", "6.12.95"}
 	p, err := vm.StartPair(b.ctx, kernels, systemConfig, programs...)
 	if err != nil {
@@ -63,7 +69,11 @@ func realSystem(b *bench) (figures string, err error) {
 				continue
 			}
 			s := &scene{pair: p, home: p.Nodes[1-i], host: host}
-			if err := inTurn(s.begin, s.leave, func() error { return kind.play(s) }, s.end); err != nil {
+			steps := []func() error{s.begin, s.leave, func() error { return kind.play(s) }, s.end}
+			if kind.name == "services" {
+				steps = steps[2:3]
+			}
+			if err := inTurn(steps...); err != nil {
 				return fmt.Sprintf("%d scenes", played), fmt.Errorf("%s: %w\nthe job says: %s\n%s", name, err, s.said.String(), p.Logs(30))
 			}
 			played++
@@ -165,7 +175,9 @@ func (s *scene) night() error {
 		}
 	}
 	return inTurn(
-		s.host.SuspendAtOnce, s.cameHome(api.CauseTakeover), s.host.Wake, awaits(s.host, guests, `^$`), lease("1m"), s.leave,
+		// The kernel cannot freeze a thread that waits for a call at home, so the job stands still.
+		do(s.home, "kill -STOP "+s.pid), awaits(s.host, guests, `^T`), s.host.SuspendAtOnce,
+		do(s.home, "kill -CONT "+s.pid+" $(ps -o ppid= "+s.pid+")"), s.cameHome(api.CauseTakeover), s.host.Wake, awaits(s.host, guests, `^$`), lease("1m"), s.leave,
 		s.home.SuspendAtOnce, awaits(s.host, guests, `^$`), s.home.Wake, s.cameHome(api.CauseTakeover), lease("10m"), s.leave,
 	)
 }

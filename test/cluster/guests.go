@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -53,4 +54,14 @@ func Measure(pid int) Usage {
 		st.UTime = 0 // the kernel would count a share of the exit as user time
 	}
 	return Usage{st.State, st.UTime, st.CPU(), uint64(st.RSSPages) * uint64(os.Getpagesize())}
+}
+
+// Innermost returns the process of node at the end of the chain of first children that begins with pid.
+// That is the program which a launcher such as bwrap has started.
+func (c *Cluster) Innermost(node id.Node, pid int) (int, error) {
+	out, err := c.Shell(node, Root, fmt.Sprintf(`p=%d; while set -- $(cat /proc/$p/task/$p/children) && [ $1 ]; do p=$1; done; echo $p`, pid))
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(strings.TrimSpace(out))
 }

@@ -170,6 +170,42 @@ func TestConformance(t *testing.T) {
 	}
 }
 
+// TestInContainers runs cases as PID 1 and as PID 2, under the seccomp profile of Podman. A case counts if
+// it passes there at home. The level quick takes every eighth case.
+func TestInContainers(t *testing.T) {
+	feature.Need(t, feature.Root)
+	feature.Unless(t, cluster.HasEngines())
+	all := *suite(t)
+	c := cluster.Start(t, lab.Options{Name: "conformance-boxed", Nodes: 3, Bind: all.Files})
+	for i, flags := range []string{"--as-pid-1", ""} {
+		launcher, err := c.Sandbox("n1", "--proc /proc --tmpfs /tmp --chdir /tmp "+flags)
+		if err != nil {
+			t.Fatal(err)
+		}
+		some := all
+		some.Cases = nil
+		for n, c := range all.Cases {
+			// One case gives mosixctl a PID of its own namespace.
+			if (n%8 == 4*i || os.Getenv(levelEnv) == "full" || os.Getenv(onlyEnv) != "") && c.Name != "wait_with_a_blocked_signal" {
+				some.Cases = append(some.Cases, c)
+			}
+		}
+		r := &Runner{Suite: &some, Cluster: c, Home: "n1", Others: []id.Node{"n2", "n3"}, Seconds: 1, Launcher: launcher}
+		tried, atHome := len(some.Cases), runAll(t.Context(), r, []Mode{AtHome})
+		some.Cases = slices.DeleteFunc(some.Cases, func(c Case) bool { return atHome[c][AtHome].o.Wrong != "" })
+		if t.Logf("as PID %d, %d of %d cases pass at home", i+1, len(some.Cases), tried); 4*len(some.Cases) < 3*tried {
+			t.Errorf("too few cases pass at home")
+		}
+		for c, of := range runAll(t.Context(), r, []Mode{Forwarded, Moving}) {
+			for mode, got := range of {
+				if _, isKnown := knownFault(c, mode); !isKnown {
+					t.Run(fmt.Sprintf("PID %d/%v/%s", i+1, c, mode), func(t *testing.T) { check(t, r, c, mode, got) })
+				}
+			}
+		}
+	}
+}
+
 // provoke repeats known faults that did not show, one by one and for longer. In every other try each
 // move stops the process for a long time, so a fault that depends on the moment shows too.
 func provoke(t *testing.T, r *Runner, all map[Case]map[Mode]result) {

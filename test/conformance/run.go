@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -53,6 +54,8 @@ type Runner struct {
 	Home    id.Node
 	Others  []id.Node
 	Seconds float64 // duration of a case in mode Moving
+	// Launcher is a command that starts each program on its node, in a sandbox. It may be nil.
+	Launcher []string
 
 	mu    sync.Mutex
 	count Count
@@ -83,6 +86,7 @@ func (r *Runner) Counted() Count {
 // process is a started program, on a node or on this machine.
 type process struct {
 	wait     func() error
+	launched int // the PID of Runner.Launcher on its node
 	complain said
 	out      said
 	begin    io.WriteCloser // the program begins its case when it reads a byte
@@ -164,6 +168,11 @@ func (r *Runner) moveAbout(ctx context.Context, p *process, mode Mode) (pid, mov
 			pid, _ = strconv.Atoi(m[1])
 		} else if p.hasEnded(time.Millisecond) {
 			return 0, 0, fmt.Errorf("the program ended before its case began: %v", p.err)
+		}
+	}
+	if r.Launcher != nil { // the program may see another PID
+		if pid, err = r.Cluster.Innermost(r.Home, p.launched); err != nil {
+			return 0, 0, err
 		}
 	}
 	stop := func(err error) (int, int, error) {
@@ -267,10 +276,13 @@ func (r *Runner) start(ctx context.Context, prog Program, mode Mode, args []stri
 		p.wait = c.Wait
 		err = c.Start()
 	} else {
-		c := r.Cluster.CommandContext(ctx, r.Home, lab.As{User: lab.DefaultUser, Dir: "/tmp"}, prog.file(), args...)
+		words := slices.Concat(r.Launcher, []string{prog.file()}, args)
+		c := r.Cluster.CommandContext(ctx, r.Home, lab.As{User: lab.DefaultUser, Dir: "/tmp"}, words[0], words[1:]...)
 		c.Stdin, c.Stdout, c.Stderr = in, p.out.File, p.complain.File
 		p.wait = c.Wait
-		err = c.Start()
+		if err = c.Start(); err == nil {
+			p.launched = c.PID()
+		}
 	}
 	if err != nil {
 		p.close()

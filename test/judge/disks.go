@@ -22,6 +22,8 @@ type disk struct {
 	mount string   // mounts it on mnt
 	reset string   // makes w and race in the directory $place as they are at the start of a script
 
+	launcher []string // starts the player in a sandbox; nil: there is none
+
 	small       bool // scripts can fill it
 	roomVaries  bool // the call at which it is full differs between two unmoved runs
 	blocksVary  bool // st_blocks depends on writeback

@@ -27,6 +27,7 @@ var (
 	shrinking = flag.Duration("shrink", time.Minute, "time limit for shrinking one finding")
 	onlyDisks = flag.String("disks", "", "use only the disks whose name matches this regular expression")
 	onlyKinds = flag.String("kinds", "", "shrink only the kinds of findings that match this regular expression")
+	confined  = flag.Int("confined", 4, "seeds that this number divides run in a container, with random seccomp filters")
 	replay    = flag.String("script", "", "run the script in this file instead of drawn ones")
 )
 
@@ -63,6 +64,11 @@ func start(t *testing.T) (*cluster.Cluster, map[string]*disk) {
 
 func TestJudge(t *testing.T) {
 	c, disks := start(t)
+	feature.Unless(t, cluster.HasEngines())
+	sandbox, err := c.Sandbox(home, "--setenv JUDGE_SANDBOX 1")
+	if err != nil {
+		t.Fatal(err)
+	}
 	draw := scripts(allDisks()).Example // a seed gives the same script on every machine
 	if *replay != "" {
 		text, err := os.ReadFile(*replay)
@@ -80,6 +86,9 @@ func TestJudge(t *testing.T) {
 		if d == nil {
 			spent += time.Since(began)
 			continue
+		}
+		if d.launcher = nil; n%*confined == 0 {
+			d.launcher = sandbox
 		}
 		v, moved, err := try(c, d, s)
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,7 +46,8 @@ func play(c *cluster.Cluster, d *disk, s script, mode string) (trace, error) {
 	defer cancel()
 	var out, complaints bytes.Buffer
 	err := d.use(c, mode == "moved", func(as lab.As) error {
-		cmd := c.CommandContext(ctx, home, as, player, mode)
+		words := slices.Concat(d.launcher, []string{player, mode})
+		cmd := c.CommandContext(ctx, home, as, words[0], words[1:]...)
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(s.String()), &out, &complaints
 		return cmd.Run()
 	})

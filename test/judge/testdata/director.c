@@ -13,7 +13,7 @@ static void flush(void) {
 
 static void born(int actor, pid_t p) {
 	if ((pidfd[actor] = syscall(SYS_pidfd_open, p, 0)) < 0) die("open a pidfd");
-	pid[actor] = p, alive[actor] = 1;
+	pid[actor] = p, known_as[actor] = outer_pid(pidfd[actor]), alive[actor] = 1;
 	printf("#pid %d p%d\n", p, actor);
 }
 
@@ -152,7 +152,7 @@ static void start(const struct line *l) {
 	for (int c = 0; c < CHANNELS; c++) fcntl(channel[c][0], F_SETFL, O_NONBLOCK);
 	if (is(&script[lines - 1], 0, "race")) prepare_race(&script[lines - 1]);
 	for (int a = 0; a < l->n[2]; a++)
-		if ((pid[a] = fork()) == 0) act(a);
+		if ((pid[a] = fork()) == 0) confine(a), act(a);
 	for (int a = 0; a < l->n[2]; a++) born(a, pid[a]);
 	if (!l->n[3]) return;
 	inotify = inotify_init1(IN_NONBLOCK);

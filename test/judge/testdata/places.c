@@ -4,7 +4,7 @@
 #include "mosix.h"
 
 int moves_allowed;
-pid_t pid[ACTORS];
+pid_t pid[ACTORS], known_as[ACTORS];
 
 static struct place {
 	const char *wanted; // the node of the last move in the script; NULL: home
@@ -17,7 +17,7 @@ static struct place {
 static int ask_away(int actor) {
 	struct mosix_internal_answer a;
 	char target[64];
-	snprintf(target, sizeof target, "GET /v1/where?pid=%d", pid[actor]);
+	snprintf(target, sizeof target, "GET /v1/where?pid=%d", known_as[actor]);
 	return moves_allowed && !mosix_internal_ask(target, "", &a) && !strstr(a.text, "\"where\":\"n1\"");
 }
 
@@ -29,7 +29,7 @@ static void say_failure(const char *answer) {
 static void ask_move(int actor, const char *node) {
 	struct mosix_internal_answer a;
 	char body[128];
-	snprintf(body, sizeof body, "{\"pid\":%d,\"to\":\"%s\"}", pid[actor], node);
+	snprintf(body, sizeof body, "{\"pid\":%d,\"to\":\"%s\"}", known_as[actor], node);
 	if (!mosix_internal_ask("POST /v1/migrate", body, &a)) printf("#moved\n");
 	else if (strstr(a.text, "\"result\":\"failed\"")) say_failure(a.text);
 	else printf("#refused\n");

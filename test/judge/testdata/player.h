@@ -67,6 +67,10 @@ void say_statx(int fd, const char *name, int flags);
 int fill_disk(long room);
 int take_lock(int fd, const char *kind, int type, long start, long size, int wait);
 
+// sandbox.c
+void confine(int actor);
+pid_t outer_pid(int pidfd);
+
 // races.c
 void prepare_race(const struct line *race);
 void run_race(const struct line *race, int actor);
@@ -76,7 +80,7 @@ void check_race(const struct line *race, const int *took_part, const int *status
 
 // places.c
 extern int moves_allowed;
-extern pid_t pid[ACTORS];
+extern pid_t pid[ACTORS], known_as[ACTORS]; // as an actor sees its PID, and as the agent does
 void inherit_place(int child, int parent);
 void move(int actor, const char *node, int in_background);
 void send_away_again(int actor);

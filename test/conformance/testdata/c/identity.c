@@ -262,6 +262,25 @@ CASE(affinity)
 	ERR(sched_setaffinity(0, sizeof one, &one), EINVAL);
 }
 
+/* The kernel writes maxnode - 1 bits, in whole words. */
+CASE(memory_policy)
+{
+	enum { DEFAULT, INTERLEAVE = 3, MEMS_ALLOWED = 4, WORDS = 16 };
+	unsigned long allowed[WORDS + 1], got[WORDS + 1];
+	int mode = -1;
+	memset(allowed, 0x55, sizeof allowed), memset(got, 0x55, sizeof got);
+	if (syscall(SYS_get_mempolicy, NULL, NULL, 0, NULL, 0) < 0) /* a kernel without NUMA, or a sandbox */
+		return;
+	OK(syscall(SYS_get_mempolicy, NULL, allowed, 64 * WORDS + 1, NULL, MEMS_ALLOWED));
+	OK(syscall(SYS_set_mempolicy, INTERLEAVE, allowed, 64 * WORDS + 1));
+	nap(wait_ms() / 4);
+	OK(syscall(SYS_get_mempolicy, &mode, got, 64 * WORDS, NULL, 0));
+	EQ(mode, INTERLEAVE);
+	IS(!memcmp(got, allowed, sizeof got) && got[WORDS] == 0x5555555555555555 && got[WORDS - 1] == 0, "%lx", got[0]);
+	ERR(syscall(SYS_set_mempolicy, INTERLEAVE, allowed, 1), EINVAL);
+	OK(syscall(SYS_set_mempolicy, DEFAULT, NULL, 0));
+}
+
 /* glibc reads the processor from rseq or the vDSO, without a system call. */
 CASE(getcpu_names_a_processor_of_the_mask)
 {
