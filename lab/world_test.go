@@ -240,7 +240,7 @@ func TestVersion2Groups(t *testing.T) {
 	}
 	controller := ""
 	for c, dir := range h {
-		if dir.V2 {
+		if dir.V2 && c != "" {
 			controller = c
 		}
 	}
