@@ -49,7 +49,7 @@ func Do(p Place, w Workload, run string, steps func(pid int) error) (r Result, e
 			select {
 			case <-ended:
 			case <-time.After(5 * time.Second):
-				return Result{Complaints: complaints.String()}, fmt.Errorf("%w; the process did not end after SIGKILL either", cause)
+				return Result{PID: r.PID, Complaints: complaints.String()}, fmt.Errorf("%w; the process did not end after SIGKILL either; stderr:\n%s%s", cause, complaints.String(), standstill(p, r.PID))
 			}
 		}
 		r.Out, r.Complaints = out.bytes(), complaints.String()

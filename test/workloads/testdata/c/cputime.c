@@ -153,7 +153,8 @@ static uint64_t of_children_times(void)
 }
 
 /*
- * child waits for a child that works for 30 ms. The CPU time of all children must grow by as much.
+ * child waits for a child that works for 50 ms. The CPU time of all children must grow by as much.
+ * times rounds down to ticks four times: user and system time, at home and away.
  */
 static void child(void)
 {
@@ -162,17 +163,17 @@ static void child(void)
 	CHECK(pid >= 0);
 	if (pid == 0) {
 		uint64_t from = clock_ns(CLOCK_PROCESS_CPUTIME_ID);
-		while (clock_ns(CLOCK_PROCESS_CPUTIME_ID) - from < 30000000)
+		while (clock_ns(CLOCK_PROCESS_CPUTIME_ID) - from < 50000000)
 			burn(20);
 		_exit(0);
 	}
 	int st;
 	while (waitpid(pid, &st, 0) < 0)
 		CHECK(errno == EINTR);
-	if (of_children() < used + 29000000)
-		bad("round %ld: children have used %llu ns, and after one of 30 ms %llu ns", work_rounds, (unsigned long long)used, (unsigned long long)of_children());
+	if (of_children() < used + 49000000)
+		bad("round %ld: children have used %llu ns, and after one of 50 ms %llu ns", work_rounds, (unsigned long long)used, (unsigned long long)of_children());
 	if (of_children_times() < ticks + 10000000)
-		bad("round %ld: times says %llu ns of children, and after one of 30 ms %llu ns", work_rounds, (unsigned long long)ticks, (unsigned long long)of_children_times());
+		bad("round %ld: times says %llu ns of children, and after one of 50 ms %llu ns", work_rounds, (unsigned long long)ticks, (unsigned long long)of_children_times());
 }
 
 static void rings(const char *name, int which, volatile sig_atomic_t *count)
