@@ -68,8 +68,8 @@ CASE(write_to_a_full_pipe)
 	static char b[300000];
 	make_pipe();
 	memset(b, 'w', sizeof b);
-	ask_friend(WISH_READ, wait_ms(), sizeof b, 0, piped[0]);
 	int64_t began = MONO;
+	ask_friend(WISH_READ, wait_ms(), sizeof b, 0, piped[0]);
 	EQ(write(piped[1], b, sizeof b), sizeof b);
 	IS(MONO - began >= wait_ms() - 30, "%lld ms", (long long)(MONO - began));
 	end_pipe();
@@ -745,12 +745,12 @@ CASE(wait4_for_a_child)
 {
 	int fd[2], st;
 	OK(pipe2(fd, O_CLOEXEC));
+	int64_t began = MONO;
 	pid_t p = forked();
 	if (p == 0) {
 		nap(wait_ms());
 		_exit(12);
 	}
-	int64_t began = MONO;
 	EQ(waitpid(p, &st, 0), p);
 	IS(MONO - began >= wait_ms() - 40);
 	EQ(st, 12 << 8);
