@@ -7,14 +7,28 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"mosix/internal/procfs"
 )
 
 // This file finds the names of the container and the systemd service of a process. It asks no engine.
 
-// unitOf returns the service in which a process runs, or "".
-func unitOf(groups []procfs.Cgroup) (unit string) {
+// unitOf returns the service in which a process runs, or "". The agent's own one does not count: all
+// processes of a lab may be in it.
+func unitOf(groups []procfs.Cgroup) string {
+	if unit := serviceOf(groups); unit != ownService() {
+		return unit
+	}
+	return ""
+}
+
+var ownService = sync.OnceValue(func() string {
+	groups, _ := procfs.Default.Cgroups(os.Getpid()) // none on a kernel without control groups
+	return serviceOf(groups)
+})
+
+func serviceOf(groups []procfs.Cgroup) (unit string) {
 	for _, g := range groups {
 		for part := range strings.SplitSeq(g.Path, "/") {
 			if strings.HasSuffix(part, ".service") && !strings.HasPrefix(part, "user@") {
