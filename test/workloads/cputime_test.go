@@ -1,6 +1,7 @@
 package workloads
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -57,13 +58,7 @@ func TestCPUTimeOfKilledAgents(t *testing.T) {
 				if to == api.ToHome {
 					continue
 				}
-				if _, err := c.AgentKill(node); err != nil {
-					return err
-				}
-				if _, err := c.AgentStart(node); err != nil {
-					return err
-				}
-				if err := c.WaitAgent(node, time.Minute); err != nil {
+				if err := restartBetweenCalls(c, node, pid); err != nil {
 					return err
 				}
 				if _, ok := cluster.Until(time.Minute, func() bool { p, err := c.Process("n1", pid); return err == nil && p.State == api.ProcessAway }); !ok {
@@ -80,4 +75,26 @@ func TestCPUTimeOfKilledAgents(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, c.Says(r.PID))
 	}
+}
+
+// restartBetweenCalls kills the agent of node, and starts the next one. A guest may end if the agent of its
+// host dies during a fork or a signal (docs/limits.md). So process pid of n1 is stopped for that.
+func restartBetweenCalls(c *cluster.Cluster, node id.Node, pid int) (err error) {
+	if node != "n1" {
+		if _, err := c.Shell("n1", cluster.User1, fmt.Sprint("kill -STOP ", pid)); err != nil {
+			return err
+		}
+		defer func() {
+			_, failed := c.Shell("n1", cluster.User1, fmt.Sprint("kill -CONT ", pid))
+			err = errors.Join(err, failed)
+		}()
+		time.Sleep(between)
+	}
+	if _, err := c.AgentKill(node); err != nil {
+		return err
+	}
+	if _, err := c.AgentStart(node); err != nil {
+		return err
+	}
+	return c.WaitAgent(node, time.Minute)
 }
