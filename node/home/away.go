@@ -51,7 +51,7 @@ type away struct {
 	// after one of the new connection. It is taken before mu.
 	handling sync.Mutex
 
-	killed  atomic.Bool      // SIGKILL has ended the process while it was away
+	killed  atomic.Bool      // the process has ended, and home has not seen it exit
 	filters seccomp.Programs // the process's own
 	// numbers translates the numbers of threads in frames, which are those that the process sees.
 	numbers *procfs.Numbers

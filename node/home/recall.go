@@ -30,7 +30,7 @@ func (h *Home) fetch(ctx context.Context, p id.Process, o Order) (err error) {
 	began, a := time.Now(), h.find(p)
 	defer func() {
 		if err == nil && a != nil && a.killed.Load() {
-			err = fmt.Errorf("%v was killed before it arrived; dmesg shows whether it lacked memory", p)
+			err = fmt.Errorf("%v has ended on its way; if it was killed, dmesg shows whether it lacked memory", p)
 		}
 	}()
 	return h.recall(ctx, p, wire.RecallBody{Cause: o.Cause, Optional: !o.must()}, func(arriving *ferry.Stream, failures int) error {
