@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"mosix/homeproxy"
@@ -14,6 +16,7 @@ import (
 	"mosix/internal/fault"
 	"mosix/internal/id"
 	"mosix/internal/kern"
+	"mosix/internal/region"
 	"mosix/internal/stub"
 )
 
@@ -94,6 +97,14 @@ func (o *outbox) isBroken(f ledger.File) bool {
 	}
 	_, broken := kern.Events(o.ends[f])
 	return broken
+}
+
+// isOfHeldWriteLocked reports whether sig is the SIGPIPE of a held write whose reader has just gone. That
+// write has succeeded for the program, whose next write causes the signal again.
+func (s *Shadow) isOfHeldWriteLocked(sig region.Signal) bool {
+	g, sl := s.guard, s.slots[id.HomePID(sig.TID)]
+	return sig.Info.Signo() == int(syscall.SIGPIPE) && g != nil && g.sending != nil && sl != nil && sl.job == g.sending &&
+		uint64(sig.Info.Sender()) == s.inner(s.Process.PID) && slices.ContainsFunc(g.All(), func(e ledger.Entry) bool { return g.isBroken(e.File) })
 }
 
 func (s *Shadow) startHeldLocked(sl *slot, e ledger.Entry) {

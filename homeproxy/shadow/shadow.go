@@ -583,6 +583,9 @@ func (s *Shadow) collect() {
 			if s.outdated() {
 				return false
 			}
+			if s.isOfHeldWriteLocked(sig) {
+				return true
+			}
 			if abi.DefaultStops(sig.Info.Signo()) && s.stopped { // a later end of the guest's stop would discard it
 				s.tellStopLocked(make([]byte, 512))
 			}
