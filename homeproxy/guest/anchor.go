@@ -145,3 +145,8 @@ func (m *anchorCheck) ReadMemory(a mem.Addr, b []byte) (int, error) {
 	m.met = m.met || n < len(b) && m.isAnchored(a+mem.Addr(max(n, 0)))
 	return n, err
 }
+
+// areRings reports whether all areas belong to io_uring. Home only reads these, so a touch needs no copy.
+func (a *anchors) areRings() bool {
+	return !slices.ContainsFunc(a.areas, func(x image.Area) bool { return !x.IsRing() })
+}

@@ -166,7 +166,7 @@ func (k *Copies) delaysTouch(tid id.HomePID) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch t := g.threads.of(tid); {
-	case k.want == nil || t.tid == 0:
+	case k.want == nil || t.tid == 0 || g.anchors.areRings():
 		return false
 	case t.stand.copy != 0 && t.stand.regs.OrigRAX == abi.NoCall:
 		return t.stand.copy > k.complete

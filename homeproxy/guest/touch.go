@@ -198,7 +198,7 @@ func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*agentCall, e
 	if th.refusedAt = 0; g.table.Sending() || g.touches.call != nil { // the thread's slot at home may be in use
 		return nil, nil
 	}
-	if g.Copies.want != nil && !th.stand.isTouch(t.Regs) {
+	if g.Copies.want != nil && !g.anchors.areRings() && !th.stand.isTouch(t.Regs) {
 		th.stand = stand{}
 		return nil, nil
 	}

@@ -3,7 +3,6 @@ package shadow
 import (
 	"bytes"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"mosix/homeproxy"
@@ -29,6 +28,18 @@ var BeforeBurstResult = fault.Register("shadow-after-burst")
 type Anchor struct {
 	image.Area
 	Touches uint64 // number of bursts and futex calls since this agent opened the shadow
+}
+
+// readsRingLocked reports whether req is a burst on a ring, which has no effect: such a
+// burst cannot write.
+func (s *Shadow) readsRingLocked(req homeproxy.Request) bool {
+	var t burst.Touch
+	if req.Nr != burst.Call || len(req.In) != 1 || !burst.Decode(req.In[0].Data, &t) {
+		return false
+	}
+	r, _, _ := t.Operand()
+	a := s.anchorAtLocked(r.Start)
+	return a != nil && a.IsRing()
 }
 
 // Anchors returns the anchored areas.
@@ -102,7 +113,7 @@ func (s *Shadow) layBurstLocked(sl *slot, j *job) {
 	}
 	path := procfs.Default.MapFile(s.PID, a.Range)
 	f, err := kern.Cached(path)
-	if strings.HasSuffix(a.Name, "[io_uring]") && f.Size == 0 { // its pages are always there
+	if a.IsRing() && f.Size == 0 { // its pages are always there
 		f.Size = a.Offset + a.Len()
 	} else if err != nil || f.Size <= a.Offset || kern.MayFault(path) {
 		return
@@ -111,7 +122,7 @@ func (s *Shadow) layBurstLocked(sl *slot, j *job) {
 	sp := g.SlotAddr(sl.i) + stub.SlotSP
 	// An access beyond the end of the file would raise SIGBUS in the shadow.
 	inFile := mem.Range{Start: a.Start, End: (a.Start + mem.Addr(min(f.Size-a.Offset, a.Len()))).PageUp()}
-	b, ok := burst.Compile(j.touch, burst.Place{Area: inFile, Writable: a.Writable(), Code: g.Addr(stub.BurstOff), Data: s.dataAddr(sl),
+	b, ok := burst.Compile(j.touch, burst.Place{Area: inFile, Writable: a.Writable() && !a.IsRing(), Code: g.Addr(stub.BurstOff), Data: s.dataAddr(sl),
 		RIP: g.At(g.Code.At.CallEnd), RSP: sp, R15: g.SlotAddr(sl.i)})
 	if !ok {
 		return

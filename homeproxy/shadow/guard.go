@@ -135,6 +135,9 @@ func (s *Shadow) admitLocked(sl *slot, j *job, req homeproxy.Request, proceed fu
 	c := ledger.Call{TID: sl.tid, Seq: j.seq, Request: req}
 	c.Owed, j.room = j.owed, j.room && !g.Full()
 	v := g.Sort(c, &g.files)
+	if s.readsRingLocked(req) {
+		v.Action = ledger.Make
+	}
 	stands := req.Copy != 0 && req.Copy == g.number
 	if v.Action == ledger.Probe && !stands {
 		s.probeLocked(sl, j, c, proceed)

@@ -3,6 +3,7 @@ package image
 import (
 	"slices"
 	"sort"
+	"strings"
 
 	"mosix/internal/abi"
 	"mosix/internal/id"
@@ -229,3 +230,6 @@ func Find(as []Area, a mem.Addr) *Area {
 	}
 	return nil
 }
+
+// IsRing reports whether a is memory of an io_uring.
+func (a Area) IsRing() bool { return strings.HasSuffix(a.Name, "[io_uring]") }

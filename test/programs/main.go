@@ -107,7 +107,7 @@ func try(ctx context.Context, script string) (o outcome, err error) {
 	if strings.Contains(string(text), "# as: root\n") {
 		as.User = "root"
 	}
-	cmd := c.CommandContext(ctx, "n1", as, "bash", "-ec", "PATH=$PATH:$MORE\n"+string(text))
+	cmd := c.CommandContext(ctx, "n1", as, "bash", "-ec", "PATH=$MORE:$PATH\n"+string(text))
 	cmd.Stderr = os.Stderr
 	if err := errors.Join(c.PreparePodman("n1"), cmd.Start()); err != nil {
 		return o, err
