@@ -60,7 +60,7 @@ func (k *Copies) seizeOthers(p *tracer.Process) error {
 	return k.g.seizeAll(p)
 }
 
-// askHome learns which calls last. No new call begins meanwhile.
+// askHome asks home which calls last, and waits for the answers. The guest begins no new call then.
 func (k *Copies) askHome(quit func() bool) error {
 	g := k.g
 	g.mu.Lock()

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// UserNSOwner returns the user who has made the outermost user namespace of process pid below the
+// UserNSOwner returns the UID of the creator of the outermost user namespace of process pid below the
 // caller's. ok is false if the process is in the caller's namespace, or has ended.
 func UserNSOwner(pid int) (uid uint32, ok bool) {
 	var own, its unix.Stat_t

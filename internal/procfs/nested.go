@@ -47,7 +47,7 @@ func (fs FS) ChildCalled(parent, number int) int {
 	return 0
 }
 
-// Maker returns the ordinary user who has made the user namespace of process pid, as for a rootless
+// Maker returns the UID of the ordinary creator of the user namespace of process pid, as for a rootless
 // container. Nothing in that namespace has more rights than this user.
 func (fs FS) Maker(pid int) (uid uint32, ok bool) {
 	if !fs.Live() {
@@ -57,7 +57,7 @@ func (fs FS) Maker(pid int) (uid uint32, ok bool) {
 	return uid, ok && uid != 0
 }
 
-// User returns the user to whom the process with this status belongs.
+// User returns the UID of the owner of the process with this status.
 func (fs FS) User(st *Status) uint32 {
 	if uid, ok := fs.Maker(st.PID); ok {
 		return uid

@@ -53,7 +53,7 @@ type Facts struct {
 	Unread   []string // files that could not be read, and why
 }
 
-// User returns the user to whom the process belongs.
+// User returns the UID of the process's owner.
 func (f *Facts) User() uint32 {
 	if f.Rootless {
 		return f.Maker
