@@ -141,6 +141,9 @@ func (m *homeward) watch(t *backMember) error {
 			return err
 		}
 	}
+	if errors.Is(err, tracer.ErrNoStop) { // the freeze would wait for that thread again
+		return err
+	}
 	if err != nil {
 		m.plan.Limit = 0
 		t.copy.Pages.Untrack()
