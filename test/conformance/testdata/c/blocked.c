@@ -766,8 +766,8 @@ CASE(flock_waits_for_another)
 	snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
 	int other = (int)OK(open(path, O_RDWR | O_CLOEXEC)); /* another open file description */
 	EQ(ask_friend(WISH_FLOCK, wait_ms(), 0, 0, other), 0);
-	close(other); /* the friend's copy is the last one */
 	ERR(flock(fd, LOCK_EX | LOCK_NB), EAGAIN);
+	close(other); /* the friend's copy is the last one */
 	int64_t began = MONO;
 	OK(flock(fd, LOCK_EX));
 	IS(MONO - began < 5000);
@@ -779,8 +779,10 @@ CASE(record_lock_waits_for_another)
 {
 	int fd = temp("0123456789abc", 13);
 	struct flock l = {.l_type = F_RDLCK, .l_whence = SEEK_SET, .l_start = 5, .l_len = 1};
+	int64_t asked = MONO;
 	EQ(ask_friend(WISH_LOCK, wait_ms(), 0, 0, fd), 0);
-	ERR(fcntl(fd, F_SETLK, &l), EAGAIN);
+	int got = fcntl(fd, F_SETLK, &l);
+	IS(got == 0 ? MONO - asked >= wait_ms() : errno == EAGAIN); /* it may come after the friend's time */
 	OK(fcntl(fd, F_SETLKW, &l));
 	EQ(ask_friend(WISH_LOCK, wait_ms(), 0, 0, fd) != -1, 0); /* now the friend cannot get the lock */
 	l.l_type = F_UNLCK;
