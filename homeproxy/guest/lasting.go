@@ -3,6 +3,7 @@ package guest
 import (
 	"errors"
 	"slices"
+	"syscall"
 	"time"
 
 	"mosix/homeproxy"
@@ -15,8 +16,9 @@ import (
 )
 
 // A copy must not interrupt a call that waits for a socket, a pipe or a terminal: its timeout would start
-// again, and it could return too few bytes. Such a call is an effect, so its thread stands at it in
-// home's copy. The call lasts: further copies spare the thread, and repeat its image.
+// again, and it could return too few bytes. A wait for a System V object would miss its removal. Such a
+// call is an effect, so its thread stands at it in home's copy. The call lasts: further copies spare the
+// thread, and repeat its image.
 
 // ErrUnchanged says that all threads wait where they stand in the last copy, so no new one is needed.
 var ErrUnchanged = errors.New("the guest has not run since its last copy")
@@ -42,7 +44,8 @@ func (k *Copies) Lasts(b wire.LastsBody) {
 // mayLastLocked reports whether the call c can last, if home agrees.
 func (k *Copies) mayLastLocked(c *call) bool {
 	form := abi.TimeoutOf(uint64(c.nr))
-	return (form == abi.TimeoutReceive || form == abi.TimeoutSend) && c.atHome() && c.copy != 0 && !c.cancels &&
+	ipc := slices.Contains([]uint32{syscall.SYS_SEMOP, syscall.SYS_SEMTIMEDOP, syscall.SYS_MSGSND, syscall.SYS_MSGRCV}, c.nr)
+	return (form == abi.TimeoutReceive || form == abi.TimeoutSend || ipc) && c.atHome() && c.copy != 0 && !c.cancels &&
 		!k.g.halted && k.g.threads.of(c.tid).image != nil
 }
 
