@@ -18,6 +18,7 @@
 //	after-freeze error           Hit returns an error that wraps ErrInjected
 //	after-freeze block           Hit blocks until the line is removed
 //	after-freeze crash once      any action with "once" runs only once, even across restarts
+//	after-freeze crash at 7      any action with "at" runs only at that hit since the line appeared
 //
 // Before each action the program appends a line such as "after-freeze crash PID" to a second file.
 // Its name is that of the faults file plus ".hits". A test waits for that line instead of guessing
@@ -30,6 +31,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -55,7 +57,10 @@ var (
 )
 
 // Point is one named place in the code.
-type Point struct{ name string }
+type Point struct {
+	name string
+	hits atomic.Int64 // since the faults file has had a line for the point
+}
 
 // Register creates the point called name: lower-case words with dashes. Call it for package
 // variables only. It panics if a name is used twice, because a test could not tell which point it
@@ -69,7 +74,7 @@ func Register(name string) *Point {
 	if points[name] != nil {
 		panic(fmt.Sprintf("fault point %q is registered twice", name))
 	}
-	p := &Point{name}
+	p := &Point{name: name}
 	points[name] = p
 	return p
 }
@@ -132,7 +137,11 @@ func (p *Point) Hit() error {
 	}
 	l, path, err := p.line()
 	if err != nil || l == nil {
+		p.hits.Store(0)
 		return err
+	}
+	if l.at != 0 && p.hits.Add(1) != l.at {
+		return nil
 	}
 	if err := recordHit(path, l); err != nil {
 		return err
@@ -191,6 +200,7 @@ type line struct {
 	action string // "crash", "delay", "error" or "block"
 	delay  time.Duration
 	once   bool
+	at     int64 // the only hit that acts; 0: all
 }
 
 func read(path string) ([]line, error) {
@@ -219,6 +229,10 @@ func parse(text string) ([]line, error) {
 		l := line{number: i + 1, point: f[0]}
 		if n := len(f) - 1; n > 1 && f[n] == "once" {
 			l.once, f = true, f[:n]
+		} else if n > 2 && f[n-1] == "at" {
+			if l.at, _ = strconv.ParseInt(f[n], 10, 64); l.at > 0 {
+				f = f[:n-1]
+			}
 		}
 		switch {
 		case len(f) == 2 && (f[1] == "crash" || f[1] == "error" || f[1] == "block"):
@@ -230,7 +244,7 @@ func parse(text string) ([]line, error) {
 			}
 			l.action, l.delay = f[1], d
 		default:
-			return nil, fmt.Errorf("%d: %q: want POINT crash | error | block | delay TIME, optionally followed by once", l.number, strings.TrimSpace(s))
+			return nil, fmt.Errorf("%d: %q: want POINT crash | error | block | delay TIME, optionally followed by once or at NUMBER", l.number, strings.TrimSpace(s))
 		}
 		lines = append(lines, l)
 	}

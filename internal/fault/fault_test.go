@@ -104,6 +104,15 @@ func TestOnce(t *testing.T) {
 	}
 }
 
+func TestAt(t *testing.T) {
+	arm(t, "test-alpha error at 2")
+	for i, want := range []error{nil, ErrInjected, nil} {
+		if err := alpha.Hit(); !errors.Is(err, want) {
+			t.Errorf("hit %d: %v", i+1, err)
+		}
+	}
+}
+
 func TestDelay(t *testing.T) {
 	arm(t, "test-alpha delay 30ms")
 	start := time.Now()
@@ -167,6 +176,7 @@ func TestBadFiles(t *testing.T) {
 		{"test-alpha delay soon", "not a duration"},
 		{"test-alpha delay -1s", "not a duration"},
 		{"test-alpha", "want POINT crash"},
+		{"test-alpha crash at 0", "want POINT crash"},
 		{"test-alpha once", "want POINT crash"},
 		{"\nno-such-point crash", `:2: this program has no fault point "no-such-point"`},
 	} {
