@@ -146,18 +146,18 @@ func (m *outward) fail(cause error) error {
 
 // undo lets a process continue here, whatever step of the move it has reached.
 func (m *outward) undo(t *outMember) error {
-	state := uint32(stub.StatePlanted)
-	if t.p.Region != nil {
-		state = t.p.Region.Header().State
-	}
-	switch state {
-	case stub.StatePlanted:
+	g := t.p.Region
+	if g == nil || g.Header().State == stub.StatePlanted {
 		return m.release(t)
-	case stub.StateParking:
-		err := errors.Join(thaw.Unlay(t.p, t.record), freeze.Undrain(t.p, &t.record.Members[0]))
-		return errors.Join(err, m.release(t))
 	}
-	return Unpark(t.p.PID, t.p.Region, m.env.Code, nil)
+	defer g.Close()
+	if g.Header().State == stub.StateParking {
+		return thaw.Wake(t.p, &t.record.Members[0])
+	}
+	for _, x := range t.p.Held() {
+		_ = x.Abandon() // Unpark notices that the process has ended
+	}
+	return Unpark(t.p.PID, g, m.env.Code, nil)
 }
 
 // release removes the region from a process that is not parked, and lets the process continue.
@@ -402,6 +402,9 @@ func Unpark(pid int, g *region.Region, code *stub.Code, follower tracer.Follower
 		}
 		defer p.Close()
 		taken, err := thaw.Hold(p, g, nil)
+		if err == nil && g.Header().State == stub.StateResting {
+			err = freeze.DropQueued(p, &f.Members[0])
+		}
 		thaw.Enqueue(p, &f.Members[0], taken)
 		if err := errors.Join(err, g.PutRecord(f.Encode())); err != nil {
 			return err

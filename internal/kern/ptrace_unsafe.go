@@ -8,11 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"mosix/internal/abi"
+	"mosix/internal/fault"
 )
 
 // Options of PTRACE_SEIZE, and events of a stop.
 const (
-	OptTraceSysGood  = unix.PTRACE_O_TRACESYSGOOD
 	OptTraceFork     = unix.PTRACE_O_TRACEFORK
 	OptTraceVfork    = unix.PTRACE_O_TRACEVFORK
 	OptTraceClone    = unix.PTRACE_O_TRACECLONE
@@ -41,16 +41,25 @@ func ptrace(what string, req, tid int, addr uintptr, data unsafe.Pointer) error 
 	return wrap(what, tid, e)
 }
 
+// sysGood is an option of every tracee. Without it, a thread gets SIGTRAP if its tracer dies during a
+// syscall-stop.
+const sysGood = unix.PTRACE_O_TRACESYSGOOD
+
 // Seize attaches to tid without stopping it.
 func Seize(tid, options int) error {
-	_, _, e := unix.RawSyscall6(unix.SYS_PTRACE, ptraceSeize, uintptr(tid), 0, uintptr(options), 0, 0)
+	_, _, e := unix.RawSyscall6(unix.SYS_PTRACE, ptraceSeize, uintptr(tid), 0, uintptr(options|sysGood), 0, 0)
 	return wrap("ptrace seize", tid, e)
 }
 
 // Interrupt asks a seized thread to stop.
 func Interrupt(tid int) error { return ptrace("ptrace interrupt", ptraceInterrupt, tid, 0, nil) }
 
+// BeforeChange is the fault point before each request that resumes a thread, or changes its registers
+// or mask. An error is ignored.
+var BeforeChange = fault.Register("ptrace-before-change")
+
 func ptraceSig(what string, req, tid, sig int) error {
+	_ = BeforeChange.Hit()
 	_, _, e := unix.RawSyscall6(unix.SYS_PTRACE, uintptr(req), uintptr(tid), 0, uintptr(sig), 0, 0)
 	return wrap(what, tid, e)
 }
@@ -75,7 +84,7 @@ func Listen(tid int) error { return ptrace("ptrace listen", ptraceListen, tid, 0
 
 // SetOptions changes the options of a stopped thread.
 func SetOptions(tid, options int) error {
-	return ptraceSig("ptrace setoptions", unix.PTRACE_SETOPTIONS, tid, options)
+	return ptraceSig("ptrace setoptions", unix.PTRACE_SETOPTIONS, tid, options|sysGood)
 }
 
 // Dispatches reports whether the stopped thread tid handles its own system calls
@@ -111,6 +120,7 @@ func GetRegs(tid int) (r abi.Regs, err error) {
 
 // SetRegs writes the general registers.
 func SetRegs(tid int, r *abi.Regs) error {
+	_ = BeforeChange.Hit()
 	return ptrace("ptrace setregs", unix.PTRACE_SETREGS, tid, 0, unsafe.Pointer(r))
 }
 
@@ -148,6 +158,7 @@ func GetSigMask(tid int) (m uint64, err error) {
 
 // SetSigMask writes the mask of blocked signals.
 func SetSigMask(tid int, m uint64) error {
+	_ = BeforeChange.Hit()
 	return ptrace("ptrace setsigmask", ptraceSetSigMask, tid, 8, unsafe.Pointer(&m))
 }
 

@@ -86,9 +86,12 @@ const (
 	StateGuest     = 4 // the region of a guest, on its host
 	StateKeeper    = 5
 	StateAway      = 6 // the host has confirmed that the guest runs: the shadow's memory was freed
-	// In StateParking the record is complete. The threads still have the program's registers, but
-	// their rseq areas and robust lists are being unregistered.
+	// In StateParking the threads change between the program and their rest (tracer.Thread.Rest), in
+	// either direction. The record has the registers of those that rest.
 	StateParking = 8
+	// In StateResting all threads rest, and the record is complete. Some of its signals may be in the
+	// kernel's queues too.
+	StateResting = 9
 	// In StateReturning the guest is coming home, and its last image and its memory have arrived.
 	// The guest may still run on the host until its lease ends.
 	StateReturning = 7

@@ -89,9 +89,6 @@ func (t *Thread) Advance() error {
 
 // toCall lets the thread run to its next syscall-stop. It discards the signals in the mask ignored.
 func (t *Thread) toCall(ignored uint64) error {
-	if err := kern.SetOptions(t.TID, t.Proc.Options|kern.OptTraceSysGood); err != nil {
-		return gone(err)
-	}
 	for range 100 {
 		if err := kern.ToCall(t.TID, t.takeStop()); err != nil {
 			return gone(err)

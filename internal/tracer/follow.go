@@ -30,7 +30,7 @@ func (p *Process) Follow(f Follower) error {
 	all, _ := followers.LoadOrStore(syscall.Gettid(), map[int]Follower{})
 	all.(map[int]Follower)[p.PID] = f
 	p.followed = true
-	p.Options = kern.OptTraceSysGood | kern.OptTraceClone | kern.OptTraceExec | kern.OptExitKill
+	p.Options = kern.OptTraceClone | kern.OptTraceExec | kern.OptExitKill
 	for _, t := range p.Held() {
 		if err := kern.SetOptions(t.TID, p.Options); err != nil {
 			return gone(err)

@@ -1,6 +1,7 @@
 package tracer
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -18,43 +19,39 @@ import (
 // No call can be injected.
 var ErrSpoiled = errors.New("the code for injected calls was overwritten")
 
-// blockSignals blocks all signals of the thread except the one that ends an injected call, as e
-// describes it.
-func (t *Thread) blockSignals(e end) error {
-	mask := injectMask
-	if e.sig != 0 {
-		mask = ^abi.SigBit(e.sig)
-	}
-	if err := kern.SetSigMask(t.TID, mask); err != nil {
-		return gone(err)
-	}
+// aim gives the thread the registers and the mask of an injected call. If this agent dies between the
+// two steps, an epilogue restores the mask, and no signal may reach a shadow outside its loop.
+func (t *Thread) aim(r *abi.Regs, mask uint64) error {
+	r.EFlags &^= abi.TrapFlag // turn off single-stepping, even if the program has turned it on
 	t.injected, t.dirty = true, true
-	return nil
+	if t.Proc.Unattended {
+		return gone(cmp.Or(kern.SetRegs(t.TID, r), kern.SetSigMask(t.TID, mask)))
+	}
+	return gone(cmp.Or(kern.SetSigMask(t.TID, mask), kern.SetRegs(t.TID, r)))
 }
 
 // settle restores the thread's own registers and mask after each injected call. So if this agent
-// dies between two calls, the thread continues its program.
+// dies between two calls, the thread continues its program. The order is the reverse of aim's.
 func (t *Thread) settle() error {
-	if err := kern.SetRegs(t.TID, &t.Regs); err != nil {
-		return gone(err)
-	}
-	if err := kern.SetSigMask(t.TID, t.Mask); err != nil {
-		return gone(err)
+	if t.loan != nil && t.Proc.Unattended { // the epilogue closes the descriptor first
+		return nil
 	}
 	t.injected, t.mask = false, t.Mask
-	return nil
+	if t.Proc.Unattended {
+		return gone(cmp.Or(kern.SetSigMask(t.TID, t.Mask), kern.SetRegs(t.TID, &t.Regs)))
+	}
+	return gone(cmp.Or(kern.SetRegs(t.TID, &t.Regs), kern.SetSigMask(t.TID, t.Mask)))
 }
 
 // runTo continues the thread with the registers r until it reaches the stop that e describes. It
 // returns the registers at that stop.
 func (t *Thread) runTo(r abi.Regs, e end) (abi.Regs, error) {
-	stop := e.at
-	if err := t.blockSignals(e); err != nil {
-		return r, err
+	stop, mask := e.at, injectMask
+	if e.sig != 0 {
+		mask = ^abi.SigBit(e.sig)
 	}
-	r.EFlags &^= abi.TrapFlag // turn off single-stepping, even if the program has turned it on
-	if err := kern.SetRegs(t.TID, &r); err != nil {
-		return r, gone(err)
+	if err := t.aim(&r, mask); err != nil {
+		return r, err
 	}
 	for faults := 0; ; {
 		var err error
@@ -133,7 +130,7 @@ func (t *Thread) Call(nr uint64, args ...uint64) (int64, error) {
 	r.SetCall(nr, args...)
 	e, ok := t.putEpilogue()
 	if g := t.Proc.Region; ok {
-		r.RIP = uint64(e.code)
+		r.RIP, r.R12 = uint64(e.code), t.loan.register()
 	} else if g != nil {
 		r.RIP = uint64(g.At(t.Proc.Code.At.Single))
 		e.at = mem.Addr(r.RIP) + 3
@@ -144,8 +141,11 @@ func (t *Thread) Call(nr uint64, args ...uint64) (int64, error) {
 		r.RIP, e.call = uint64(t.Proc.syscallAt), true
 	}
 	forbidden := t.forbids(stub.Call{Nr: nr, Args: r.Args()})
-	if !ok && (forbidden || t.mustAvoidTraps(NewCall(nr, args...))) {
-		out, err := t.callByStops(r, forbidden)
+	if ok && e.sig == 0 || !ok && (forbidden || t.mustAvoidTraps(NewCall(nr, args...))) {
+		out, err := t.throughCall(r, forbidden)
+		if err == nil {
+			err = t.leaveCall()
+		}
 		return int64(out.RAX), err
 	}
 	if forbidden { // the rest of the epilogue follows
@@ -231,8 +231,8 @@ func (t *Thread) Batch(calls []stub.Call) ([]int64, error) {
 		r := t.Regs
 		r.RIP = uint64(g.At(t.Proc.Code.At.Batch))
 		e, ok := t.putEpilogue()
-		if !ok && t.mustAvoidTraps(calls...) {
-			more, err := t.batchByStops(calls)
+		if ok && e.sig == 0 || !ok && t.mustAvoidTraps(calls...) {
+			more, err := t.batchByStops(calls, cmp.Or(e.code, g.At(t.Proc.Code.At.Single)))
 			return append(out, more...), err
 		}
 		if !ok {
@@ -241,6 +241,7 @@ func (t *Thread) Batch(calls []stub.Call) ([]int64, error) {
 		r.R15, r.R14, r.R13, r.OrigRAX = uint64(g.Addr(stub.TableOff)), uint64(n), uint64(e.code), abi.NoCall
 		if ok {
 			r.R13 += syscallSize // skip the epilogue's first instruction, which is a syscall
+			r.R12 = t.loan.register()
 		}
 		r.RSP = uint64(g.Addr(stub.ScratchOff)) // sigaltstack fails for a thread that is on its alternate stack
 		if _, err := t.runTo(r, e); err != nil {
@@ -290,24 +291,16 @@ func (p *Process) Replant(t *Thread, old *region.Region) error {
 
 func (p *Process) plant(t *Thread, base mem.Addr, slots int, fixed uint64) error {
 	defer t.Roomy()()
+	defer t.Return()
 	var fd uint64
-	err := t.withBytes(append([]byte(stub.Name), 0), func(name mem.Addr) error {
+	err := t.withBytes(append([]byte(stub.Name), 0), func(name mem.Addr) (err error) {
 		const cloexecSealing = 1 | 2
-		var err error
-		fd, err = t.MustCall("memfd_create", abi.SysMemfdCreate, uint64(name), cloexecSealing)
+		fd, err = t.Borrow("memfd_create", abi.SysMemfdCreate, uint64(name), cloexecSealing)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	closed := false
-	shut := func() {
-		if !closed {
-			closed = true
-			_, _ = t.Call(abi.SysClose, fd)
-		}
-	}
-	defer shut()
 	f, err := kern.PidfdGetfd(p.Pidfd, int(fd), stub.Name)
 	if err != nil {
 		return err
@@ -340,7 +333,7 @@ func (p *Process) plant(t *Thread, base mem.Addr, slots int, fixed uint64) error
 		g.Close()
 		return err
 	}
-	shut()
+	t.Return()
 	p.Region = g
 	return nil
 }

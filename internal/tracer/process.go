@@ -71,6 +71,7 @@ type Thread struct {
 
 	filter      *seccomp.Filter // valid if filterRead is set
 	filterRead  bool
+	loan        *loan                // see Borrow
 	onRelease   func(late time.Time) // called after the release; must return by the time late
 	stopped     bool
 	stopDue     int       // SIGSTOP if one arrived while the thread was held, else 0: see takeStop

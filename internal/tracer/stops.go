@@ -108,26 +108,12 @@ func (t *Thread) QueueLate() error {
 	return nil
 }
 
-// callByStops makes the thread execute the system call in r with all signals blocked, and returns
-// its registers. r.RIP must be at a syscall instruction. forbidden says that the process's filter must be
-// suspended for the call.
-func (t *Thread) callByStops(r abi.Regs, forbidden bool) (abi.Regs, error) {
-	cur, err := t.throughCall(r, forbidden)
-	if err != nil {
-		return cur, err
-	}
-	return cur, t.leaveCall()
-}
-
-// throughCall is callByStops up to the syscall-exit-stop.
+// throughCall makes the thread execute the system call in r with all signals blocked, and returns
+// its registers at the syscall-exit-stop. r.RIP must be at a syscall instruction. forbidden says that
+// the process's filter must be suspended for the call.
 func (t *Thread) throughCall(r abi.Regs, forbidden bool) (abi.Regs, error) {
-	if err := kern.SetSigMask(t.TID, ^uint64(0)); err != nil {
-		return r, gone(err)
-	}
-	t.injected, t.dirty = true, true
-	r.EFlags &^= abi.TrapFlag
-	if err := kern.SetRegs(t.TID, &r); err != nil {
-		return r, gone(err)
+	if err := t.aim(&r, ^uint64(0)); err != nil {
+		return r, err
 	}
 	sig := t.takeStop()
 	for entered := false; ; {
@@ -140,7 +126,7 @@ func (t *Thread) throughCall(r abi.Regs, forbidden bool) (abi.Regs, error) {
 			return r, err
 		}
 		switch {
-		case s.Kind == SyscallStop, s.Kind == SignalStop && s.Signal == abi.SIGTRAP:
+		case s.Kind == SyscallStop:
 			cur, err := kern.GetRegs(t.TID)
 			if err != nil {
 				return r, gone(err)
@@ -213,21 +199,20 @@ func (t *Thread) event(s Stop) error {
 	return nil
 }
 
-// batchByStops is like Batch, but injects each call with callByStops.
-func (t *Thread) batchByStops(calls []stub.Call) ([]int64, error) {
-	g := t.Proc.Region
+// batchByStops is like Batch, but stops at each call. at is the address of a syscall instruction.
+func (t *Thread) batchByStops(calls []stub.Call, at mem.Addr) ([]int64, error) {
 	out := make([]int64, 0, len(calls))
 	for _, c := range calls {
 		r := t.Regs
 		r.SetCall(c.Nr, c.Args[:]...)
-		r.RIP, r.RSP = uint64(g.At(t.Proc.Code.At.Single)), uint64(g.Addr(stub.ScratchOff))
-		cur, err := t.callByStops(r, false)
+		r.RIP, r.RSP, r.R12 = uint64(at), uint64(t.Proc.Region.Addr(stub.ScratchOff)), t.loan.register()
+		cur, err := t.throughCall(r, false)
 		if err != nil {
 			return out, err
 		}
 		out = append(out, int64(cur.RAX))
 	}
-	return out, nil
+	return out, t.leaveCall()
 }
 
 // willQueue must be called before signals are queued in the process. If a SIGTRAP is among them,

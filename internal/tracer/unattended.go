@@ -13,7 +13,8 @@ import (
 // the vDSO.
 // The epilogue ends the call with a signal that only a tracer notices: it is ignored by default,
 // and the program neither catches nor blocks it. If the tracer has died, the next instructions
-// restore the thread's mask and registers, and jump back into the program.
+// restore the thread's mask and registers, and jump back into the program. If there is no such
+// signal, the call ends with a syscall-exit-stop, which is slower.
 
 var le = binary.LittleEndian
 
@@ -26,7 +27,7 @@ const endBytes = 256
 // end says how an injected call ends.
 type end struct {
 	at   mem.Addr // address at which the thread stops; 0: after one instruction
-	sig  int      // the signal that stops the thread; 0: SIGTRAP
+	sig  int      // the signal that stops the thread; 0: SIGTRAP, or none in an epilogue
 	code mem.Addr // address of the epilogue; 0: a trap ends the call
 	call bool     // with at == 0: the stepped instruction is a system call
 }
@@ -45,17 +46,13 @@ func (t *Thread) unseenSignal() int {
 }
 
 // putEpilogue writes the epilogue for an injected call of t into the process. The first instruction
-// of the epilogue makes the call. ok is false if no epilogue can be used, and then a trap must end
-// the call.
+// of the epilogue makes the call. ok is false if no epilogue can be used.
 func (t *Thread) putEpilogue() (e end, ok bool) {
 	p := t.Proc
 	if !p.Unattended {
 		return e, false
 	}
 	sig := t.unseenSignal()
-	if sig == 0 {
-		return e, false
-	}
 	if p.epilogueAt == 0 {
 		hi, err := p.vdsoEnd(SpareBytes + endBytes)
 		if err != nil {
@@ -64,7 +61,7 @@ func (t *Thread) putEpilogue() (e end, ok bool) {
 		}
 		p.epilogueAt = hi - SpareBytes - endBytes
 	}
-	code, stop := epilogue(&t.Regs, t.Mask, sig)
+	code, stop := epilogue(&t.Regs, t.Mask, sig, t.loan != nil && t.loan.fd < 0)
 	if _, err := p.WriteMemory(p.epilogueAt, code); err != nil {
 		return e, false
 	}
@@ -73,9 +70,10 @@ func (t *Thread) putEpilogue() (e end, ok bool) {
 
 // epilogue returns the machine code of the epilogue. The code makes a system call and keeps the
 // result in R15. Then it sends signal sig to its own thread, which stops at offset stop. Then it
-// restores mask and the registers in r. For a single call, the thread enters at offset 0 with the
-// call in its registers. After a batch it enters at the second instruction.
-func epilogue(r *abi.Regs, mask uint64, sig int) (code []byte, stop int) {
+// closes the descriptor in R12, unless that is negative, and restores mask and the registers in r.
+// opens says that the call returns that descriptor. For a single call, the thread enters at offset 0
+// with the call in its registers. After a batch it enters at the second instruction.
+func epilogue(r *abi.Regs, mask uint64, sig int, opens bool) (code []byte, stop int) {
 	var b []byte
 	put := func(x ...byte) { b = append(b, x...) }
 	imm32 := func(x uint32) { b = binary.LittleEndian.AppendUint32(b, x) }
@@ -86,7 +84,12 @@ func epilogue(r *abi.Regs, mask uint64, sig int) (code []byte, stop int) {
 
 	syscall()
 	put(0x49, 0x89, 0xc7) // mov r15, rax
-	put(0xb8)             // mov eax, gettid
+	if opens {
+		put(0x49, 0x89, 0xc4) // mov r12, rax
+	} else {
+		put(0x4d, 0x89, 0xe4) // mov r12, r12: a thread may stand at the stop of the last epilogue
+	}
+	put(0xb8) // mov eax, gettid
 	imm32(abi.SysGettid)
 	syscall()
 	put(0x89, 0xc7) // mov edi, eax
@@ -97,6 +100,10 @@ func epilogue(r *abi.Regs, mask uint64, sig int) (code []byte, stop int) {
 	syscall()
 	stop = len(b)
 
+	put(0x44, 0x89, 0xe7) // mov edi, r12d
+	put(0xb8)             // mov eax, close
+	imm32(abi.SysClose)
+	syscall()
 	put(0x48, 0x8d, 0x25) // lea rsp, [flags]: all other signals are blocked, so no handler uses this stack
 	hole(0)
 	put(0x9d)       // popfq
@@ -126,7 +133,7 @@ func epilogue(r *abi.Regs, mask uint64, sig int) (code []byte, stop int) {
 	}{
 		{0x48, 0xb8, rax}, {0x48, 0xb9, r.RCX}, {0x48, 0xba, r.RDX}, {0x48, 0xbe, r.RSI}, {0x48, 0xbf, r.RDI},
 		{0x49, 0xb8, r.R8}, {0x49, 0xb9, r.R9}, {0x49, 0xba, r.R10}, {0x49, 0xbb, r.R11},
-		{0x49, 0xbd, r.R13}, {0x49, 0xbe, r.R14}, {0x49, 0xbf, r.R15},
+		{0x49, 0xbc, r.R12}, {0x49, 0xbd, r.R13}, {0x49, 0xbe, r.R14}, {0x49, 0xbf, r.R15},
 	} {
 		put(m.rex, m.op)
 		imm64(m.x)

@@ -118,9 +118,9 @@ func TestAgentDiesInjecting(t *testing.T) {
 // TestEpilogue disassembles the epilogue: all of it decodes, no instruction changes the flags after
 // they are restored, and each register gets its own value again.
 func TestEpilogue(t *testing.T) {
-	r := abi.Regs{RAX: 1, RCX: 2, RDX: 3, RSI: 4, RDI: 5, R8: 6, R9: 7, R10: 8, R11: 9, R13: 10, R14: 11, R15: 12, RSP: 13, RIP: 0x1000,
+	r := abi.Regs{RAX: 1, RCX: 2, RDX: 3, RSI: 4, RDI: 5, R8: 6, R9: 7, R10: 8, R11: 9, R12: 14, R13: 10, R14: 11, R15: 12, RSP: 13, RIP: 0x1000,
 		EFlags: 0x246, OrigRAX: abi.NoCall}
-	code, stop := epilogue(&r, 0x55, abi.SIGURG)
+	code, stop := epilogue(&r, 0x55, abi.SIGURG, true)
 	if len(code) > endBytes {
 		t.Fatalf("%d bytes, there is room for %d", len(code), endBytes)
 	}
@@ -155,7 +155,7 @@ func TestEpilogue(t *testing.T) {
 		t.Error("the flags are not restored")
 	}
 	for reg, want := range map[x86asm.Reg]uint64{x86asm.RAX: 1, x86asm.RCX: 2, x86asm.RDX: 3, x86asm.RSI: 4, x86asm.RDI: 5, x86asm.R8: 6,
-		x86asm.R9: 7, x86asm.R10: 8, x86asm.R11: 9, x86asm.R13: 10, x86asm.R14: 11, x86asm.R15: 12, x86asm.RSP: 13} {
+		x86asm.R9: 7, x86asm.R10: 8, x86asm.R11: 9, x86asm.R12: 14, x86asm.R13: 10, x86asm.R14: 11, x86asm.R15: 12, x86asm.RSP: 13} {
 		if got[reg] != want {
 			t.Errorf("%v is %#x at the end, want %#x", reg, got[reg], want)
 		}
@@ -163,7 +163,7 @@ func TestEpilogue(t *testing.T) {
 	restart := r
 	neg := int64(-abi.ERestartBlock)
 	restart.OrigRAX, restart.RAX = 7, uint64(neg)
-	code, _ = epilogue(&restart, 0, abi.SIGURG)
+	code, _ = epilogue(&restart, 0, abi.SIGURG, false)
 	if to := le.Uint64(code[len(code)-8:]); to != r.RIP-2 {
 		t.Errorf("a call that is to go on is continued at %#x", to)
 	}

@@ -54,14 +54,14 @@ func Park(p *tracer.Process, f *image.Family, home, peer id.Node) error {
 		return fmt.Errorf("%v has %d threads, its region has room for %d", f.Process, len(m.Threads), g.Slots)
 	}
 	h.State = stub.StateParking
-	for i := range m.Threads {
-		if err := unregister(p, &m.Threads[i]); err != nil {
+	for _, t := range p.Held() {
+		if err := t.Rest(); err != nil {
 			return err
 		}
 	}
-	// The recorder is installed as late as possible, because it must not run in the program. Its
-	// action for SIGTRAP is set first. If this agent dies after that step, the recorder handles the
-	// trap of the injected system call, and the thread waits for the next agent.
+	h.State = stub.StateResting
+	// The recorder's action for SIGTRAP is set first. If this agent dies after that step, the recorder
+	// handles the trap of the injected system call, and the thread rests again.
 	p.Unattended = false
 	var calls []stub.Call
 	for i := range abi.NSig {
@@ -81,6 +81,11 @@ func Park(p *tracer.Process, f *image.Family, home, peer id.Node) error {
 	calls = append(calls, tracer.NewCall(abi.SysMadvise, uint64(g.Base), g.Range().Len(), abi.MadvDoFork))
 	if _, err := l.MustBatch("rt_sigaction, setitimer and madvise", calls); err != nil {
 		return err
+	}
+	for i := range m.Threads {
+		if err := unregister(p, &m.Threads[i]); err != nil {
+			return err
+		}
 	}
 	if err := drain(p, m); err != nil {
 		return err

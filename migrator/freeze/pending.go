@@ -1,7 +1,7 @@
 package freeze
 
 import (
-	"bytes"
+	"slices"
 
 	"mosix/internal/abi"
 	"mosix/internal/image"
@@ -73,44 +73,23 @@ func take(t *tracer.Thread, si abi.Siginfo, process bool) error {
 	return err
 }
 
-// Undrain undoes drain after an incomplete Park: it queues the signals of m that are missing from
-// the stopped process's queues.
-func Undrain(p *tracer.Process, m *image.Process) error {
-	missing := func(want, have []abi.Siginfo) (out []abi.Siginfo) {
-		for _, si := range want {
-			found := false
-			for k := range have {
-				if found = bytes.Equal(have[k][:], si[:]); found {
-					have = append(have[:k:k], have[k+1:]...)
-					break
-				}
-			}
-			if !found {
-				out = append(out, si)
+// DropQueued removes the signals from m that are in the queues of the stopped process.
+func DropQueued(p *tracer.Process, m *image.Process) error {
+	drop := func(from *[]abi.Siginfo, tid int, shared bool) error {
+		queued, err := kern.PeekSiginfo(tid, shared)
+		for _, si := range queued {
+			if i := slices.Index(*from, si); i >= 0 {
+				*from = slices.Delete(*from, i, i+1)
 			}
 		}
-		return out
+		return err
 	}
 	for i := range m.Threads {
-		t := p.Thread(int(m.Threads[i].TID))
-		if t == nil {
-			continue // the thread has ended
-		}
-		own, err := kern.PeekSiginfo(t.TID, false)
-		if err != nil {
-			return err
-		}
-		again := missing(m.Threads[i].Pending, append(own, t.Stash...))
-		var shared []abi.Siginfo
-		if t == p.Leader() {
-			if shared, err = kern.PeekSiginfo(p.PID, true); err != nil {
+		if th := &m.Threads[i]; p.Thread(int(th.TID)) != nil {
+			if err := drop(&th.Pending, int(th.TID), false); err != nil {
 				return err
 			}
-			shared = missing(m.Pending, shared)
-		}
-		if err := t.Requeue(again, shared); err != nil {
-			return err
 		}
 	}
-	return nil
+	return drop(&m.Pending, p.PID, true)
 }

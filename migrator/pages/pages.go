@@ -72,19 +72,16 @@ func Open(p *tracer.Process) (*Source, error) {
 // descriptor to the agent, and closes the original.
 func (s *Source) Track(t *tracer.Thread) error {
 	const cloexecNonblock, userModeOnly = 0x80000 | 0x800, 1
-	fd, err := t.Call(abi.SysUserfaultfd, cloexecNonblock)
+	defer t.Return()
+	fd, err := t.Borrow("userfaultfd", abi.SysUserfaultfd, cloexecNonblock)
 	// An unprivileged process needs UFFD_USER_MODE_ONLY. Writes by the kernel are tracked even with
 	// that flag.
-	if err == nil && abi.IsErr(fd) {
-		fd, err = t.Call(abi.SysUserfaultfd, cloexecNonblock|userModeOnly)
+	if errors.Is(err, kern.EPERM) {
+		fd, err = t.Borrow("userfaultfd", abi.SysUserfaultfd, cloexecNonblock|userModeOnly)
 	}
 	if err != nil {
 		return err
 	}
-	if abi.IsErr(fd) {
-		return fmt.Errorf("userfaultfd in %d: %w", s.PID, kern.Errno(-fd))
-	}
-	defer func() { _, _ = t.Call(abi.SysClose, uint64(fd)) }()
 	f, err := kern.PidfdGetfd(t.Proc.Pidfd, int(fd), "userfaultfd")
 	if err != nil {
 		return err

@@ -497,7 +497,7 @@ func (g *Guest) final(m *image.Process) error {
 		}
 		catchIllegal(g.P.Region)
 	}
-	if err := restoreProcess(l, m, false, false); err != nil {
+	if err := restoreProcess(l, m, false); err != nil {
 		return err
 	}
 	if m.Limits != ([16][2]uint64{}) { // the process may have changed its limits during precopy

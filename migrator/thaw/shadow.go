@@ -161,24 +161,29 @@ func Back(p *tracer.Process, f *image.Family, children *Children, follower trace
 		stopped = append(stopped, t.Stash...)
 		t.Stash = nil
 	}
-	// The threads keep the registers of the stub's loop until the last step. If this agent dies,
-	// the recorder handles the trap of an injected system call, and a new agent starts again from
-	// the record.
-	done := l.Roomy() // PR_SET_MM_MAP fails if the heap exceeds RLIMIT_DATA
-	err := restoreProcess(l, m, true, true)
-	if done(); err != nil {
-		return err
+	// The threads rest until the last step. If this agent dies, the recorder handles the trap of an
+	// injected system call, and a new agent starts again from the record.
+	h := p.Region.Header()
+	if h.FamilyPID = 0; h.State != stub.StateResting {
+		h.State = stub.StateParked
+	}
+	for _, t := range p.Held() {
+		if err := t.Rest(); err != nil {
+			return err
+		}
 	}
 	recorded := p.Region.TakeSignals() // signals that the shadow has not forwarded to the guest
 	waits, err := waitingFor(p, f, recorded, stopped)
 	if err != nil {
 		return err
 	}
-	type own struct {
-		regs abi.Regs
-		mask uint64
+	h.State = stub.StateResting
+	done := l.Roomy() // PR_SET_MM_MAP fails if the heap exceeds RLIMIT_DATA
+	err = restoreProcess(l, m, true)
+	if done(); err != nil {
+		return err
 	}
-	owns := map[int]own{}
+	owns := map[int]abi.Regs{}
 	var tooMany error // set if signals are lost because of RLIMIT_SIGPENDING
 	defer kern.LiftLimit(p.PID, kern.LimitSigpending)()
 	narrow := l.Roomy() // LiftLimit needs CAP_SYS_RESOURCE
@@ -191,19 +196,12 @@ func Back(p *tracer.Process, f *image.Family, children *Children, follower trace
 		if t == nil {
 			return fmt.Errorf("thread %d of %v is not in its shadow: %w", th.TID, f.Process, tracer.ErrGone)
 		}
-		parked := own{t.Regs, t.Mask}
-		if th.Begun > 0 {
-			th.Regs.RAX, th.Begun = th.Begun, 0
-		}
-		_ = t.CarryOn(&th.Regs) // on error, the call returns what is done
+		rest, mask := t.Regs, t.Mask
 		if err := restoreThread(t, th, false); err != nil {
 			return err
 		}
-		t.Until = th.Until
-		_ = t.Again(kern.Now(kern.ClockMonotonic)) // on error, the full timeout applies
-		owns[t.TID] = own{t.Regs, t.Mask}
-		t.Regs, t.Mask = parked.regs, parked.mask
-		t.Stash = nil
+		t.Regs, t.Mask, t.Stash = rest, mask, nil
+		owns[t.TID] = continuation(t, th)
 		if t == l {
 			continue // its signals are queued below, with those of the process
 		}
@@ -222,28 +220,67 @@ func Back(p *tracer.Process, f *image.Family, children *Children, follower trace
 		return err
 	}
 	narrow()
-	p.Region.Header().State = stub.StatePlanted
 	for _, t := range p.Held() {
-		t.Regs, t.Mask = owns[t.TID].regs, owns[t.TID].mask
-		if err := t.PutBack(); err != nil {
+		if err := t.QueueLate(); err != nil {
 			return err
+		}
+	}
+	h.State = stub.StateParking
+	if err := wake(p, m, owns); err != nil || tooMany == nil {
+		return err
+	}
+	return fmt.Errorf("%w: %w", ErrTooManySignals, tooMany)
+}
+
+// continuation returns the registers with which the resting thread t continues the program at th.
+func continuation(t *tracer.Thread, th *image.Thread) abi.Regs {
+	rest, own := t.Regs, th.Regs
+	defer func() { t.Regs = rest }()
+	if th.Begun > 0 {
+		own.RAX = th.Begun
+	}
+	_ = t.CarryOn(&own) // on error, the call returns what is done
+	t.Regs, t.Until = own, th.Until
+	_ = t.Again(kern.Now(kern.ClockMonotonic)) // on error, the full timeout applies
+	return t.Regs
+}
+
+// Wake lets a stopped process in StateParking continue its program. m is its record.
+func Wake(p *tracer.Process, m *image.Process) error {
+	if p.Leader() == nil {
+		return tracer.ErrGone
+	}
+	owns := map[int]abi.Regs{}
+	for i := range m.Threads {
+		if t := p.Thread(int(m.Threads[i].TID)); t != nil && t.Rests() {
+			owns[t.TID] = continuation(t, &m.Threads[i])
+		}
+	}
+	return wake(p, m, owns)
+}
+
+// wake gives threads the registers in owns and their masks in m. Then it removes the region, and lets
+// the process run.
+func wake(p *tracer.Process, m *image.Process, owns map[int]abi.Regs) error {
+	for i := range m.Threads {
+		th := &m.Threads[i]
+		if own, ok := owns[int(th.TID)]; ok {
+			if err := p.Thread(int(th.TID)).Wake(own, th.Mask); err != nil {
+				return err
+			}
 		}
 	}
 	at, b := scratchAt(p, 0)
 	m.Actions[abi.SIGTRAP].Put(b)
-	if err := p.Uproot(l, tracer.NewCall(abi.SysRtSigaction, abi.SIGTRAP, at, 0, 8)); err != nil {
+	if err := p.Uproot(p.Leader(), tracer.NewCall(abi.SysRtSigaction, abi.SIGTRAP, at, 0, 8)); err != nil {
 		return err
 	}
-	err = p.ReleaseAll()
 	// The program runs as soon as one thread is released, and may exit before the last thread is
 	// released.
-	if errors.Is(err, tracer.ErrGone) {
-		err = nil
-	}
-	if err != nil || tooMany == nil {
+	if err := p.ReleaseAll(); !errors.Is(err, tracer.ErrGone) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", ErrTooManySignals, tooMany)
+	return nil
 }
 
 // dropThreads ends each thread of the shadow whose counterpart in the guest has ended.

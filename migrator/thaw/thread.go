@@ -22,9 +22,9 @@ func scratchAt(p *tracer.Process, off int) (uint64, []byte) {
 }
 
 // restoreProcess restores the process-wide state of a stopped process: memory layout, signal
-// actions, membarrier registrations and interval timers. If trapLater is true, the caller sets the
-// action for SIGTRAP. home means that the process is the original, not a guest.
-func restoreProcess(l *tracer.Thread, m *image.Process, home, trapLater bool) error {
+// actions, membarrier registrations and interval timers. home means that the process is the original,
+// not a guest. The caller then sets the action for SIGTRAP.
+func restoreProcess(l *tracer.Thread, m *image.Process, home bool) error {
 	var recorded [abi.NSig + 1]bool
 	if home {
 		var err error
@@ -46,7 +46,7 @@ func restoreProcess(l *tracer.Thread, m *image.Process, home, trapLater bool) er
 	const mapSize = 104
 	calls := []stub.Call{tracer.NewCall(abi.SysPrctl, abi.PrSetMM, abi.PrSetMMMap, at, mapSize, 0)}
 	for s := 1; s <= abi.NSig; s++ {
-		if s == abi.SIGKILL || s == abi.SIGSTOP || s == abi.SIGTRAP && trapLater {
+		if s == abi.SIGKILL || s == abi.SIGSTOP || s == abi.SIGTRAP && home {
 			continue
 		}
 		if home && keepsAction(s, m.Actions[s]) && !recorded[s] {
@@ -179,44 +179,6 @@ func restoreRegisters(t *tracer.Thread, th *image.Thread, fresh bool) error {
 		}
 	}
 	return kern.SetXState(t.TID, th.XState)
-}
-
-// Unlay undoes an incomplete freeze.Park in a stopped process that has not entered the stub's loop.
-// It restores the signal actions, the timers, and the threads' registrations with the kernel.
-func Unlay(p *tracer.Process, f *image.Family) error {
-	m, l := &f.Members[0], p.Leader()
-	if l == nil {
-		return tracer.ErrGone
-	}
-	if err := restoreProcess(l, m, true, false); err != nil {
-		return err
-	}
-	for i := range m.Threads {
-		th := &m.Threads[i]
-		t := p.Thread(int(th.TID))
-		if t == nil {
-			continue // the thread has ended
-		}
-		at, b := scratchAt(p, 0)
-		calls := []stub.Call{tracer.NewCall(abi.SysSetTidAddress, th.ClearTID)}
-		if th.Robust != 0 {
-			calls = append(calls, tracer.NewCall(abi.SysSetRobustList, th.Robust, th.RobustLen))
-		}
-		if th.Rseq != 0 {
-			calls = append(calls, rseqCall(th, th.RseqSize))
-		}
-		if th.Alt.Flags&abi.SSDisable == 0 {
-			alt := th.Alt
-			alt.Flags &= abi.SSAutoDisrm
-			alt.Put(b)
-			calls = append(calls, tracer.NewCall(abi.SysSigaltstack, at, 0))
-		}
-		// The results are ignored: a call fails if Park had not yet removed that registration.
-		if _, err := t.Batch(calls); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // guestID is the uid and gid of a guest inside its user namespace; the keeper has 0.

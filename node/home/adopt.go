@@ -1,7 +1,6 @@
 package home
 
 import (
-	"errors"
 	"fmt"
 
 	"mosix/ferry"
@@ -59,8 +58,8 @@ func (h *Home) Adopt(f region.Found) error {
 	case stub.StatePlanted:
 		return h.removeRegion(f)
 	case stub.StateParking:
-		return h.undoParking(f)
-	case stub.StateParked:
+		return h.wake(f)
+	case stub.StateParked, stub.StateResting:
 		h.Log.Info("the earlier agent did not commit a move: the parked process continues here", "pid", f.PID)
 		return ferry.Unpark(f.PID, f.Region, h.Code, h.follower(id.HomePID(f.PID), f.UID, f.Region))
 	case stub.StateCommitted, stub.StateAway, stub.StateReturning:
@@ -90,8 +89,8 @@ func (h *Home) removeRegion(f region.Found) error {
 	})
 }
 
-// undoParking undoes an incomplete parking: the process continues its program.
-func (h *Home) undoParking(f region.Found) error {
+// wake lets a process in StateParking continue its program.
+func (h *Home) wake(f region.Found) error {
 	fam, err := image.Decode(f.Record())
 	if err != nil {
 		return fmt.Errorf("read the record of a process that was about to be parked: %w", err)
@@ -107,13 +106,7 @@ func (h *Home) undoParking(f region.Found) error {
 			return err
 		}
 		freeze.Mend(p, nil)
-		if err := errors.Join(thaw.Unlay(p, fam), freeze.Undrain(p, &fam.Members[0])); err != nil {
-			return err
-		}
-		if err := p.Uproot(p.Leader()); err != nil {
-			return err
-		}
-		return p.ReleaseAll()
+		return thaw.Wake(p, &fam.Members[0])
 	})
 }
 

@@ -75,6 +75,31 @@ func copyCrashes(b *bench) (string, error) {
 	return fmt.Sprintf("%d of %d crashes left no trace", passed, 2*len(list)), errors.Join(errs...)
 }
 
+// ptraceCrashes is check 29.
+func ptraceCrashes(b *bench) (string, error) {
+	deaths := 0
+	var errs []error
+	for _, catches := range []bool{false, true} {
+		for _, journey := range survive.Journeys {
+			name := fmt.Sprintf("%s, catches = %t", journey, catches)
+			if !b.matches(name) {
+				continue
+			}
+			err := survive.Steps{Journey: journey, First: 1, Every: 1, Catches: catches}.Run(b.ctx, func(step int, err error) {
+				if deaths++; err != nil {
+					b.progress("%s, request %d: %v", name, step, err)
+					errs = append(errs, fmt.Errorf("%s, request %d: %s", name, step, firstLine(err.Error())))
+				}
+			})
+			errs = append(errs, err)
+		}
+	}
+	if deaths == 0 {
+		errs = append(errs, errors.New("the agent has never died"))
+	}
+	return fmt.Sprintf("%d deaths", deaths), errors.Join(errs...)
+}
+
 // softwareSurvives is check 25. Frequent copies make the programs continue from the middle of their work.
 func softwareSurvives(b *bench) (string, error) {
 	var same []string

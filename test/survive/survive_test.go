@@ -145,3 +145,21 @@ func TestLedger(t *testing.T) {
 		}
 	}
 }
+
+// TestSteps takes a sample of the steps. make accept tries them all.
+func TestSteps(t *testing.T) {
+	for _, k := range []Steps{{Out, 1, 9, false}, {Out, 2, 29, true}, {Home, 3, 9, false}, {Takeover, 4, 13, true}} {
+		t.Run(fmt.Sprint(k.Journey, ",", k.Catches), func(t *testing.T) {
+			need(t)
+			deaths := 0
+			must(t, k.Run(t.Context(), func(step int, err error) {
+				if deaths++; err != nil {
+					t.Errorf("request %d: %v", step, err)
+				}
+			}))
+			if deaths == 0 {
+				t.Error("the agent has not died")
+			}
+		})
+	}
+}

@@ -146,6 +146,8 @@ static void on_signal(int sig, siginfo_t *info, void *context) {
 	signals++;
 }
 
+static void nothing(int sig) { (void)sig; }
+
 static void start_sender(int ms) {
 	pid_t parent = getpid();
 	MUST(!pipe(to_sender) && !pipe(from_sender) && (sender = fork()) >= 0);
@@ -380,6 +382,7 @@ static void begin(void) {
 	umask(022);
 	struct sigaction action = {.sa_sigaction = on_signal, .sa_flags = SA_RESTART | SA_SIGINFO};
 	MUST(!sigaction(SIGRTMIN, &action, NULL) && !sigaction(SIGALRM, &action, NULL));
+	if (option("catches")) MUST(signal(SIGURG, nothing) != SIG_ERR && signal(SIGWINCH, nothing) != SIG_ERR && signal(SIGCHLD, nothing) != SIG_ERR);
 	single = option("threads") == 1 && !option("relay") && !option("thread");
 	if (option("signals")) start_sender(option("signals"));
 	struct timeval every = {0, option("timer") * 1000};

@@ -1,0 +1,47 @@
+package tracer
+
+import (
+	"mosix/internal/abi"
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/stub"
+)
+
+// While the agent turns a process into a shadow or back, neither the program nor the stub's loop may
+// run. So the threads rest: if the agent dies, they pause in the region until the next agent comes.
+// One request cannot change registers and mask. Between the two, a handler of the program may run. It
+// finds the program's stack.
+
+// restAt returns the address of the stub's endless pause, behind the trap of a single call.
+func (p *Process) restAt() mem.Addr { return p.Region.At(p.Code.At.Single) + syscallSize + 1 }
+
+// Rest gives the held thread the registers and the mask of a thread that rests.
+func (t *Thread) Rest() error {
+	r := t.Regs
+	r.RIP, r.OrigRAX = uint64(t.Proc.restAt()), abi.NoCall
+	if err := t.SetRegs(r); err != nil {
+		return err
+	}
+	t.Regs.RSP = uint64(t.Proc.Region.Addr(stub.ScratchOff)) // for the trap of an injected call
+	return t.SetMask(^uint64(0))
+}
+
+// Rests reports whether the held thread rests.
+func (t *Thread) Rests() bool {
+	at := mem.Addr(t.Regs.RIP)
+	return at >= t.Proc.restAt() && at < t.Proc.Region.At(t.Proc.Code.At.Batch)
+}
+
+// Wake gives a resting thread the program's registers and mask. It stays held.
+func (t *Thread) Wake(own abi.Regs, mask uint64) error {
+	r := own
+	r.RIP, r.OrigRAX = uint64(t.Proc.restAt()), abi.NoCall
+	if err := kern.SetRegs(t.TID, &r); err != nil {
+		return gone(err)
+	}
+	if err := t.SetMask(mask); err != nil {
+		return err
+	}
+	t.dirty = false
+	return t.SetRegs(own)
+}

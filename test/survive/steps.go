@@ -1,0 +1,89 @@
+package survive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"mosix/internal/kern"
+	"mosix/lab"
+	"mosix/node/api"
+)
+
+// Journey is a change of place for which home's agent traces the process.
+type Journey string
+
+// The journeys.
+const (
+	Out      Journey = "out"
+	Home     Journey = "home"
+	Takeover Journey = "takeover"
+)
+
+// Journeys lists them all.
+var Journeys = []Journey{Out, Home, Takeover}
+
+// Steps kills home's agent before the ptrace requests of a journey, each time with a new job.
+type Steps struct {
+	Journey      Journey
+	First, Every int  // the numbers of the requests
+	Catches      bool // the job catches all signals that are ignored by default, as a Go program does
+}
+
+// Run calls report with the result of each death. It returns when the journey has no further request.
+func (k Steps) Run(ctx context.Context, report func(step int, err error)) (err error) {
+	s, err := Up(lab.Options{Name: "steps"})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.Down()) }()
+	mix := Full().With(Mix{"reader": 1, "signals": 5, "timer": 9, "thread": 0, "pause": 3000})
+	if k.Catches {
+		mix["catches"] = 1
+	}
+	for step := k.First; ctx.Err() == nil; step += k.Every {
+		died := true
+		err := s.withJobs(Watch{}, []Mix{mix}, func(jobs []*Job) (err error) {
+			died, err = s.dieAt(step, k.Journey, jobs[0])
+			return err
+		})
+		if !died {
+			return err
+		}
+		report(step, err)
+	}
+	return ctx.Err()
+}
+
+// dieAt lets j make a journey, and starts a new agent if the old one has reached the step.
+func (s *Site) dieAt(step int, journey Journey, j *Job) (died bool, err error) {
+	if journey != Out {
+		err = j.send("n2")
+	}
+	point := kern.BeforeChange.Name()
+	if err := errors.Join(err, j.advance(3), s.Arm("n1", fmt.Sprintf("%s crash at %d", point, step))); err != nil {
+		return true, errors.Join(err, s.Disarm("n1"))
+	}
+	var r api.MigrateResult
+	switch journey {
+	case Out:
+		r, err = s.Migrate("n1", lab.As{User: lab.DefaultUser}, j.PID, "n2", "--alone")
+	case Home:
+		r, err = s.Migrate("n1", lab.As{User: lab.DefaultUser}, j.PID, api.ToHome)
+	case Takeover:
+		s.killGuest("n2", j.PID)
+		err = j.await("the takeover", func() bool { return s.Hit("n1", point) || s.where(j.PID) == "n1" })
+	}
+	if err := s.Disarm("n1"); err != nil {
+		return true, err
+	}
+	if !s.Hit("n1", point) {
+		if r.Error != "" {
+			err = errors.Join(err, errors.New(r.Error))
+		}
+		return false, err
+	}
+	time.Sleep(100 * time.Millisecond) // the job gets signals without an agent
+	return true, errors.Join(s.StartAgent("n1"), j.advance(10))
+}
