@@ -3,6 +3,7 @@ package ferry
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"mosix/homeproxy/ledger"
@@ -103,7 +104,14 @@ func (h *homeMember) rewind(m *image.Process, t *ledger.Takeover) error {
 	}
 	var calls []stub.Call
 	for _, s := range t.Steps {
-		calls = append(calls, tracer.NewCall(s.Nr, s.Args[:]...))
+		if s.Path == nil {
+			calls = append(calls, tracer.NewCall(s.Nr, s.Args[:]...))
+			continue
+		}
+		copy(h.Region.Scratch(), append(slices.Clip(s.Path), 0))
+		if _, err := l.Call(s.Nr, uint64(h.Region.Addr(stub.ScratchOff)), s.Args[1], s.Args[2]); err != nil {
+			return fmt.Errorf("undo the calls since the copy: %w", err)
+		}
 	}
 	room, err := thaw.Ahead(h.p.PID, h.Region, m.Areas)
 	if err != nil {

@@ -17,7 +17,7 @@ const (
 	Acts     Kind = 4  // TID, Seq: the thread stands at the request Data in the copy
 	Ended    Kind = 5  // TID, Seq: the call has returned N; after Acts, Data is its result
 	Moves    Kind = 6  // the position of FD in File is N, and is about to change
-	Closes   Kind = 7  // FD, which was opened after the cut, is closed
+	Closes   Kind = 7  // FD, which was opened after the cut, is closed; if it was written, Data is the path of its File
 	Foreign  Kind = 8  // another process has written to File
 	Shows    Kind = 9  // the terminal FD gets output
 	Held     Kind = 10 // TID, Seq: call Nr on FD, a File of Type, waits with Data and the offset N
@@ -46,6 +46,10 @@ type Entry struct {
 	Data    []byte
 	Result  []byte `wire:"optional"` // of an Acts entry that Carried repeats after the end of its call
 }
+
+// Lingers reports whether e closes a file whose tail a takeover would cut off. No watcher may learn of
+// that close before the next copy, so the caller keeps the file open.
+func (e Entry) Lingers() bool { return e.Kind == Closes && len(e.Data) > 0 }
 
 // Encode returns the form of e in the journal.
 func (e Entry) Encode() []byte { return wire.Encode(e) }

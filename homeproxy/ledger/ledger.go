@@ -8,25 +8,27 @@ import (
 
 // Ledger is home's account of one protected guest. It is not safe for concurrent use.
 type Ledger struct {
-	strict  bool
-	cut     int64   // position of the cut of the complete copy
-	entries []Entry // all since that cut, except those of the outbox
-	signals int     // number of Signal entries among them
-	since   interval
-	open    map[id.HomePID]Entry // the calls for which Ended is due
-	foreign map[File]bool
-	exit    *Entry
+	strict    bool
+	cut       int64   // position of the cut of the complete copy
+	entries   []Entry // all since that cut, except those of the outbox
+	signals   int     // number of Signal entries among them
+	lingering int     // number of entries among them that linger
+	since     interval
+	open      map[id.HomePID]Entry // the calls for which Ended is due
+	foreign   map[File]bool
+	exit      *Entry
 	Outbox
 }
 
 // interval has what the guest has done since the last cut, whose copy may still be on its way.
 type interval struct {
-	opened map[int32]bool
-	moved  map[int32]File
-	wrote  map[int32]bool // the descriptors of Appends entries
-	ends   map[File]int64 // the greatest size that the guest can have given each file
-	born   map[id.HomePID]bool
-	shown  bool
+	opened  map[int32]bool
+	moved   map[int32]File
+	wrote   map[int32]bool // the descriptors of Appends entries
+	ends    map[File]int64 // the greatest size that the guest can have given each file
+	born    map[id.HomePID]bool
+	shown   bool
+	lingers bool
 }
 
 func newInterval() interval {
@@ -63,6 +65,10 @@ func (l *Ledger) Add(e Entry) {
 		l.since.moved[e.FD] = e.File
 	case Closes:
 		delete(l.since.opened, e.FD)
+		delete(l.since.wrote, e.FD)
+		if e.Lingers() {
+			l.lingering, l.since.lingers = l.lingering+1, true
+		}
 	case Foreign:
 		l.foreign[e.File] = true
 	case Shows:
@@ -97,11 +103,13 @@ func (l *Ledger) Awaits(tid id.HomePID) (began Entry, ok bool) {
 // Commit says that the copy whose Cut entry is at the position cut is complete. It returns the
 // position before which the journal is no longer needed.
 func (l *Ledger) Commit(cut int64) int64 {
-	l.cut, l.due, l.signals = cut, cut, 0
+	l.cut, l.due, l.signals, l.lingering = cut, cut, 0, 0
 	l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool { return e.At < cut })
 	for _, e := range l.entries {
 		if e.Kind == Signal {
 			l.signals++
+		} else if e.Lingers() {
+			l.lingering++
 		}
 	}
 	if len(l.held) > 0 {
@@ -110,11 +118,14 @@ func (l *Ledger) Commit(cut int64) int64 {
 	return cut
 }
 
-// Long reports whether so much has happened that a copy should shorten the account.
-func (l *Ledger) Long() bool {
+// WantsCopy reports whether something waits for a further copy, or a copy should shorten the account.
+func (l *Ledger) WantsCopy() bool {
 	const entries, signals = 100_000, 1000 // RLIMIT_SIGPENDING must hold the signals at a takeover
-	return len(l.entries) > entries || l.signals > signals
+	return l.Waits() || l.lingering > 0 && !l.released || len(l.entries) > entries || l.signals > signals
 }
+
+// owes reports whether the guest has done something of which other processes cannot know yet.
+func (l *Ledger) owes() bool { return l.Holds() || l.lingering > 0 }
 
 // Exit returns the wait status with which the process must end once the outbox is empty.
 func (l *Ledger) Exit() (status int, ok bool) {

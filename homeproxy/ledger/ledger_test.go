@@ -33,6 +33,9 @@ type opened struct {
 // Descriptors of a new world.
 const input, log, pipe, terminal, socket = 0, 1, 2, 3, 4
 
+// result is the inode of the file that an openat with an odd first argument opens for appending.
+const result = 6
+
 func newWorld() *world {
 	return &world{files: map[uint64]string{1: "0123456789"},
 		fds: map[int32]opened{input: {Disk, 1, 0}, log: {Disk, 2, 0}, pipe: {Pipe, 3, 0}, terminal: {Terminal, 4, 0}, socket: {Other, 5, 0}}}
@@ -45,7 +48,23 @@ func (w *world) Describe(fd int32) Descriptor {
 	if !ok {
 		return Descriptor{Type: Closed}
 	}
-	return Descriptor{Type: o.kind, File: File{Inode: o.inode}, Position: o.at, Size: int64(len(w.files[o.inode])), Writes: o.inode != 1}
+	return Descriptor{Type: o.kind, File: File{Inode: o.inode}, Position: o.at, Size: int64(len(w.files[o.inode])), Writes: o.inode != 1, Appending: o.inode == result}
+}
+
+// A file's path is its inode.
+func (w *world) Path(fd int32) []byte { return []byte{byte(w.fds[fd].inode)} }
+func (w *world) Find(path []byte) Descriptor {
+	return Descriptor{File: File{Inode: uint64(path[0])}, Size: int64(len(w.files[uint64(path[0])]))}
+}
+
+func (w *world) undo(u Undo) {
+	for _, s := range u.Steps {
+		if s.Path != nil {
+			w.files[uint64(s.Path[0])] = w.files[uint64(s.Path[0])][:s.Args[1]]
+		} else {
+			w.do(s.Nr, int32(s.Args[0]), int64(s.Args[1]), nil)
+		}
+	}
 }
 
 func (w *world) Alone(int32) bool         { return !w.shared }
@@ -59,9 +78,10 @@ func (w *world) do(nr uint64, fd int32, n int64, data []byte) int64 {
 	o, ok := w.fds[fd]
 	switch text := w.files[o.inode]; {
 	case nr == abi.SysOpenat:
+		inode := []uint64{1, result}[fd%2]
 		for fd = 0; w.fds[fd].inode != 0; fd++ {
 		}
-		w.fds[fd] = opened{Disk, 1, 0}
+		w.fds[fd] = opened{Disk, inode, 0}
 		return int64(fd)
 	case !ok:
 		return -9
@@ -75,6 +95,9 @@ func (w *world) do(nr uint64, fd int32, n int64, data []byte) int64 {
 	case nr == abi.SysRead && o.kind == Disk:
 		o.at = max(o.at, min(o.at+2, int64(len(text))))
 	case nr == abi.SysWrite && o.inode != 1:
+		if o.inode == result {
+			o.at = int64(len(text))
+		}
 		text += string(make([]byte, max(0, int(o.at)+len(data)-len(text))))
 		w.files[o.inode] = text[:o.at] + string(data) + text[int(o.at)+len(data):]
 		o.at += int64(len(data))
@@ -195,9 +218,7 @@ func TestTakeoverReturnsToTheCopy(t *testing.T) {
 				do(atCopy) // its result is kept
 			}
 		}
-		for _, s := range h.Undo(h.w).Steps {
-			h.w.do(s.Nr, int32(s.Args[0]), int64(s.Args[1]), nil)
-		}
+		h.w.undo(h.Undo(h.w))
 		if !h.strict { // lines on a terminal stay
 			for _, w := range []*world{h.w, atCopy} {
 				delete(w.files, 4)
@@ -252,6 +273,22 @@ func TestNoWriteOvertakesHeldOutput(t *testing.T) {
 	}
 	if h.commit(h.takeCut()); h.w.files[4] != "xx" || h.w.files[2] != "xx" || h.w.files[3] != "x" {
 		t.Errorf("after the copy the files are %v", h.w.files)
+	}
+}
+
+func TestReopenedFileNeedsNoCopy(t *testing.T) {
+	const fd = 5
+	h := &home{Ledger: New(false), w: newWorld()}
+	for round := range 3 {
+		if !h.call(request(abi.SysOpenat, 1, "")) || !h.call(request(abi.SysWrite, fd, "x")) || !h.call(request(abi.SysClose, fd, "")) {
+			t.Fatalf("round %d needs a copy", round)
+		}
+	}
+	if h.call(request(abi.SysWrite, terminal, "saved")); h.w.files[result] != "xxx" || h.w.files[4] != "" || !h.WantsCopy() {
+		t.Errorf("before the copy the files are %v", h.w.files)
+	}
+	if h.w.undo(h.Undo(h.w)); h.w.files[result] != "" {
+		t.Errorf("after the takeover the file has %q", h.w.files[result])
 	}
 }
 

@@ -34,6 +34,10 @@ type Descriptor struct {
 // Process answers questions about the shadow.
 type Process interface {
 	Describe(fd int32) Descriptor
+	// Path returns a path by which the process reaches the file of fd, or nil.
+	Path(fd int32) []byte
+	// Find returns File and Size of the file at a path.
+	Find(path []byte) Descriptor
 	// Alone reports whether no other process shares the position of fd.
 	Alone(fd int32) bool
 	// Room returns how many bytes can be written to fd without an error or a wait. It is 0 if the
@@ -98,7 +102,7 @@ func (l *Ledger) Sort(c Call, p Process) Verdict {
 		}
 	case homeproxy.ReachesWait:
 		// A peer may answer only after it has got the output.
-		if !l.Holds() || homeproxy.WaitsBriefly(c.Request, p.Now) {
+		if !l.owes() || homeproxy.WaitsBriefly(c.Request, p.Now) {
 			return Verdict{Action: Sleep}
 		}
 	case homeproxy.ReachesExit:
@@ -132,7 +136,7 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 	case reach == homeproxy.ReachesWrite:
 		return l.sortWrite(c, d, p)
 	case reach == homeproxy.ReachesClose:
-		return l.sortClose(c, d)
+		return l.sortClose(c, d, p)
 	case reach == homeproxy.ReachesFlags:
 		return makes(l.since.opened[c.fd()])
 	case reach == homeproxy.ReachesFile:
@@ -148,7 +152,7 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 		return makes(!behind && (c.Owed || homeproxy.Tells(c.Request) || l.since.opened[c.fd()] || p.Alone(c.fd())), l.moves(c, d)...)
 	case d.Type == Empty, c.Nr == abi.SysLseek && (d.Type == Pipe || d.Type == Terminal):
 		return makes(true)
-	case c.Nr == abi.SysRead && c.Args[2] >= 8 && d.Nonblocking && (d.Type != Pipe || !d.Writes) && !l.Holds() && p.Idle(c.fd(), false):
+	case c.Nr == abi.SysRead && c.Args[2] >= 8 && d.Nonblocking && (d.Type != Pipe || !d.Writes) && !l.owes() && p.Idle(c.fd(), false):
 		return Verdict{Action: Answer, Ret: -eagain}
 	}
 	return Verdict{}
@@ -162,10 +166,16 @@ func (l *Ledger) moves(c Call, d Descriptor) []Entry {
 	return []Entry{{Kind: Moves, FD: c.fd(), File: d.File, N: d.Position}}
 }
 
-func (l *Ledger) sortClose(c Call, d Descriptor) Verdict {
-	switch fd := c.fd(); {
-	case l.since.opened[fd] && !l.since.wrote[fd] && l.files[d.File] == 0:
-		return makes(true, c.entry(Closes))
+func (l *Ledger) sortClose(c Call, d Descriptor, p Process) Verdict {
+	const mostLingering = 100 // each takes a descriptor of the agent
+	fd, e := c.fd(), c.entry(Closes)
+	young := l.since.opened[fd] && l.files[d.File] == 0
+	if young && l.since.wrote[fd] && d.Type == Disk && !l.Holds() && l.lingering < mostLingering {
+		e.File, e.Data = d.File, p.Path(fd)
+	}
+	switch {
+	case young && !l.since.wrote[fd], e.Lingers():
+		return makes(true, e)
 	case d.Type == Disk, d.Type == Seekable && !d.Writes:
 		return l.hold(c, d, nil, 0)
 	}
@@ -187,7 +197,7 @@ func (l *Ledger) sortWrite(c Call, d Descriptor, p Process) Verdict {
 	case c.Owed:
 	case !ok, !d.Writes, offset >= 0 && d.Type != Disk:
 		return Verdict{}
-	case d.Type == Terminal && direct:
+	case d.Type == Terminal && direct && !l.owes():
 		if l.since.shown {
 			return makes(true)
 		}
@@ -244,6 +254,10 @@ func (l *Ledger) SortOpen(c Call, t Type) Verdict {
 // and removes all mappings of its file.
 func (l *Ledger) Disturbs(c Call) bool {
 	if slices.ContainsFunc(l.held, func(e Entry) bool { return e.Nr == abi.SysMunmap }) {
+		return true
+	}
+	const rename, renameat, renameat2 = 82, 264, 316 // a takeover finds a lingering file by its path
+	if l.since.lingers && slices.Contains([]uint32{rename, renameat, renameat2}, c.Nr) {
 		return true
 	}
 	if slices.Contains([]uint32{abi.SysFsync, abi.SysFdatasync}, c.Nr) {

@@ -13,6 +13,7 @@ import (
 type Step struct {
 	Nr   uint64
 	Args [3]uint64
+	Path []byte // if not nil, its address is the first argument
 }
 
 // Undo says how home takes back the calls since the copy.
@@ -26,12 +27,22 @@ type Undo struct {
 type tail struct {
 	fd         int32
 	from, most int64
+	path       []byte // if fd is closed
+}
+
+// locate returns the file's present state, and the call that cuts the tail off.
+func (t *tail) locate(p Process) (Descriptor, Step) {
+	const truncate, ftruncate = 76, 77
+	args := [3]uint64{uint64(t.fd), uint64(t.from)}
+	if t.path != nil {
+		return p.Find(t.path), Step{truncate, args, t.path}
+	}
+	return p.Describe(t.fd), Step{Nr: ftruncate, Args: args}
 }
 
 // Undo returns the calls that take the descriptors and files back to the copy. No call may be in
 // flight. Steps that were made already are left out, or change nothing.
 func (l *Ledger) Undo(p Process) (u Undo) {
-	const ftruncate = 77
 	opened, open, tails := map[int32]bool{}, map[id.HomePID]Entry{}, map[File]*tail{}
 	var moves []Entry
 	var files []File
@@ -41,7 +52,7 @@ func (l *Ledger) Undo(p Process) (u Undo) {
 			open[e.TID] = e
 		case e.Kind == Appends:
 			if open[e.TID] = e; tails[e.File] == nil {
-				tails[e.File], files = &tail{e.FD, e.Size, e.Size}, append(files, e.File)
+				tails[e.File], files = &tail{fd: e.FD, from: e.Size, most: e.Size}, append(files, e.File)
 			}
 			tails[e.File].most += e.N
 		case e.Kind == Ended && began.Kind == Opens && e.N >= 0:
@@ -50,6 +61,9 @@ func (l *Ledger) Undo(p Process) (u Undo) {
 			tails[began.File].most -= began.N - max(e.N, 0)
 		case e.Kind == Closes:
 			delete(opened, e.FD)
+			if t := tails[e.File]; e.Lingers() && t != nil && t.fd == e.FD {
+				t.path = e.Data
+			}
 		case e.Kind == Moves:
 			moves = append(moves, e)
 		case e.Kind == Shows && len(u.Terminals) == 0:
@@ -59,21 +73,21 @@ func (l *Ledger) Undo(p Process) (u Undo) {
 	kept := map[File]bool{}
 	for _, f := range files {
 		t := tails[f]
-		switch d := p.Describe(t.fd); {
-		case d.File != f, d.Size <= t.from:
-		case d.Size > t.most, l.foreign[f]:
+		switch d, cut := t.locate(p); {
+		case d.File != f && t.path == nil, d.File == f && d.Size <= t.from:
+		case d.File != f, d.Size > t.most, l.foreign[f]:
 			kept[f], u.Tails = true, append(u.Tails, t.fd)
 		default:
-			u.Steps = append(u.Steps, Step{ftruncate, [3]uint64{uint64(t.fd), uint64(t.from)}})
+			u.Steps = append(u.Steps, cut)
 		}
 	}
 	for _, e := range slices.Backward(moves) { // descriptors may share a position: the oldest counts
 		if !kept[e.File] {
-			u.Steps = append(u.Steps, Step{abi.SysLseek, [3]uint64{uint64(e.FD), uint64(e.N)}})
+			u.Steps = append(u.Steps, Step{Nr: abi.SysLseek, Args: [3]uint64{uint64(e.FD), uint64(e.N)}})
 		}
 	}
 	for _, fd := range slices.Sorted(maps.Keys(opened)) {
-		u.Steps = append(u.Steps, Step{abi.SysClose, [3]uint64{uint64(fd)}})
+		u.Steps = append(u.Steps, Step{Nr: abi.SysClose, Args: [3]uint64{uint64(fd)}})
 	}
 	return u
 }

@@ -93,6 +93,25 @@ func (ds *descriptors) Describe(fd int32) (d ledger.Descriptor) {
 	return d
 }
 
+// Path implements ledger.Process.
+func (ds *descriptors) Path(fd int32) []byte {
+	path, err := os.Readlink(ds.path(fd))
+	f, err2 := kern.Cached(ds.path(fd))
+	if err != nil || err2 != nil || ds.Find([]byte(path)).File != fileIn(f) {
+		return nil
+	}
+	return []byte(path)
+}
+
+// Find implements ledger.Process.
+func (ds *descriptors) Find(path []byte) ledger.Descriptor {
+	f, err := kern.Cached(fmt.Sprintf("/proc/%d/root%s", ds.s.PID, path))
+	if err != nil {
+		return ledger.Descriptor{}
+	}
+	return ledger.Descriptor{File: fileIn(f), Size: int64(f.Size)}
+}
+
 // Alone implements ledger.Process.
 func (ds *descriptors) Alone(fd int32) bool {
 	alone, known := ds.alone[fd]

@@ -39,6 +39,7 @@ type guard struct {
 	taking  bool   // home takes over
 	files   descriptors
 	outbox
+	lingering lingering
 }
 
 // Protect makes s keep the copy in st valid. It continues the work of an earlier agent. It must be
@@ -91,7 +92,7 @@ func (s *Shadow) recordLocked(entries ...ledger.Entry) {
 }
 
 func (s *Shadow) askForCopyLocked() {
-	if g := s.guard; g != nil && s.out != nil && !g.asked && (g.Waits() || g.Long()) {
+	if g := s.guard; g != nil && s.out != nil && !g.asked && g.WantsCopy() {
 		g.asked = true
 		s.out.WantsCopy()
 	}
@@ -113,6 +114,9 @@ func (s *Shadow) submit(sl *slot, j *job, req homeproxy.Request, proceed func())
 func (s *Shadow) admitLocked(sl *slot, j *job, req homeproxy.Request, proceed func()) bool {
 	g := s.guard
 	_, exits := g.Exit()
+	if req.Nr == abi.SysExitGroup && !g.taking {
+		g.lingering.closeAll()
+	}
 	switch {
 	case g.taking:
 		return false
@@ -138,8 +142,7 @@ func (s *Shadow) admitLocked(sl *slot, j *job, req homeproxy.Request, proceed fu
 	if s.readsRingLocked(req) {
 		v.Action = ledger.Make
 	}
-	stands := req.Copy != 0 && req.Copy == g.number
-	if v.Action == ledger.Probe && !stands {
+	if v.Action == ledger.Probe {
 		s.probeLocked(sl, j, c, proceed)
 		return true
 	}
@@ -156,6 +159,9 @@ func (s *Shadow) obeyLocked(sl *slot, j *job, c ledger.Call, v ledger.Verdict, p
 			s.keepEndLocked(e)
 		} else if e.Kind == ledger.Closes {
 			g.files.forget(c.Request)
+		}
+		if e.Lingers() && !g.IsReleased() {
+			g.lingering.keep(s.pidfd, e.FD, g.journal.End())
 		}
 	}
 	_, due := g.Due()
@@ -309,6 +315,7 @@ func (s *Shadow) Commit(c store.Copy) error {
 		return errors.New("the process is not protected")
 	}
 	g.number, g.asked = c.Number, false
+	g.lingering.closeUpTo(c.Cut)
 	err := g.journal.Trim(g.Ledger.Commit(c.Cut))
 	s.askForCopyLocked()
 	s.sendOutboxLocked()

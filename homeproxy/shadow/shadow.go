@@ -294,7 +294,7 @@ func (s *Shadow) Close() {
 		sl.unboost()
 	}
 	if s.guard != nil {
-		closeEnds(s.guard.ends)
+		s.guard.closeFiles()
 	}
 	close(s.done)
 	s.end.Close()
