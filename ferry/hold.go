@@ -27,8 +27,7 @@ func (m *outward) mend(t *outMember, waits freeze.Waits) {
 		}
 	}
 	waits.Confirm(t.p)
-	freeze.Mend(t.p, waits)
-	if err := errors.Join(freeze.CarryOn(t.p), freeze.Deadlines(t.p, waits, 0)); err != nil && !errors.Is(err, tracer.ErrGone) {
+	if err := freeze.Repair(t.p, waits); err != nil && !errors.Is(err, tracer.ErrGone) {
 		m.env.Log.Warn("an interrupted call may return a partial count, or end late", "process", t.id, "err", err)
 	}
 }

@@ -155,7 +155,7 @@ func (m *outward) undo(t *outMember) error {
 		return thaw.Wake(t.p, &t.record.Members[0])
 	}
 	for _, x := range t.p.Held() {
-		_ = x.Abandon() // Unpark notices that the process has ended
+		_ = errors.Join(x.QueueLate(), x.Abandon()) // Unpark notices that the process has ended
 	}
 	return Unpark(t.p.PID, g, m.env.Code, nil)
 }

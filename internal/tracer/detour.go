@@ -132,10 +132,10 @@ func setArgs(r *abi.Regs, a [6]uint64) {
 	r.RDI, r.RSI, r.RDX, r.R10, r.R8, r.R9 = a[0], a[1], a[2], a[3], a[4], a[5]
 }
 
-// unwind ends the detour of a thread whose step has just transferred data. r then shows the
+// Unwind ends the detour of a thread whose step has just transferred data. r then shows the
 // program's own call, which returns all that is done. So detours do not pile up on the stack.
-func (t *Thread) unwind(r *abi.Regs) error {
-	if r.RIP != afterCall.steps[0] && r.RIP != afterCall.steps[1] {
+func (t *Thread) Unwind(r *abi.Regs) error {
+	if r.OrigRAX == abi.NoCall || int64(r.RAX) <= 0 || r.RIP != afterCall.steps[0] && r.RIP != afterCall.steps[1] {
 		return nil
 	}
 	var d detour

@@ -59,6 +59,10 @@ func (t *Thread) ignored() uint64 {
 func (t *Thread) enterCall() error {
 	r := t.Regs
 	r.RIP, r.RAX, r.OrigRAX = r.RIP-syscallSize, r.OrigRAX, abi.NoCall
+	e, safe := t.putEpilogue()
+	if safe { // the thread enters a harmless call, which is then replaced
+		r.RIP, r.RAX, r.R12 = uint64(e.code), abi.SysGettid, t.loan.register()
+	}
 	if err := kern.SetRegs(t.TID, &r); err != nil {
 		return gone(err)
 	}
@@ -72,7 +76,12 @@ func (t *Thread) enterCall() error {
 	if err := t.toCall(ignored); err != nil {
 		return err
 	}
-	return gone(kern.SetSigMask(t.TID, t.Mask))
+	if err := kern.SetSigMask(t.TID, t.Mask); err != nil || !safe {
+		return gone(err)
+	}
+	r = t.Regs
+	r.RAX = ^uint64(kern.ENOSYS - 1) // as the kernel sets it at the entry
+	return gone(kern.SetRegs(t.TID, &r))
 }
 
 // Advance lets a thread run through its next system call, even if its process is stopped, and holds it again.

@@ -143,6 +143,10 @@ func (t *Thread) Call(nr uint64, args ...uint64) (int64, error) {
 	forbidden := t.forbids(stub.Call{Nr: nr, Args: r.Args()})
 	if ok && e.sig == 0 || !ok && (forbidden || t.mustAvoidTraps(NewCall(nr, args...))) {
 		out, err := t.throughCall(r, forbidden)
+		if err == nil && ok && t.loan.opens() { // the next epilogue would not keep the descriptor
+			out.R12 = out.RAX
+			err = gone(kern.SetRegs(t.TID, &out))
+		}
 		if err == nil {
 			err = t.leaveCall()
 		}
@@ -563,10 +567,10 @@ func (t *Thread) detach() error {
 }
 
 // Abandon lets the thread run with the registers that the caller has set. If calls were injected
-// since the last PutBack, its signals stay blocked.
+// since the last PutBack, its signals stay blocked. So do those of a thread that rests.
 func (t *Thread) Abandon() error {
 	delete(t.Proc.threads, t.TID)
-	if t.dirty {
+	if t.dirty && t.Mask != restMask {
 		if err := kern.SetSigMask(t.TID, injectMask); err != nil {
 			return gone(err)
 		}

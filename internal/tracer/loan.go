@@ -7,6 +7,9 @@ type loan struct {
 	fd int64 // negative until it is open
 }
 
+// opens reports whether the next call opens the descriptor.
+func (l *loan) opens() bool { return l != nil && l.fd < 0 }
+
 // register returns the descriptor that the epilogue closes.
 func (l *loan) register() uint64 {
 	if l == nil {

@@ -12,6 +12,8 @@ import (
 // One request cannot change registers and mask. Between the two, a handler of the program may run. It
 // finds the program's stack.
 
+const restMask = ^uint64(0)
+
 // restAt returns the address of the stub's endless pause, behind the trap of a single call.
 func (p *Process) restAt() mem.Addr { return p.Region.At(p.Code.At.Single) + syscallSize + 1 }
 
@@ -23,7 +25,7 @@ func (t *Thread) Rest() error {
 		return err
 	}
 	t.Regs.RSP = uint64(t.Proc.Region.Addr(stub.ScratchOff)) // for the trap of an injected call
-	return t.SetMask(^uint64(0))
+	return t.SetMask(restMask)
 }
 
 // Rests reports whether the held thread rests.

@@ -32,7 +32,7 @@ func (t *Thread) CarryOn(r *abi.Regs) error {
 	if r.OrigRAX == abi.NoCall || int64(r.RAX) <= 0 {
 		return nil
 	}
-	if err := t.unwind(r); err != nil {
+	if err := t.Unwind(r); err != nil {
 		return err
 	}
 	x, ok := t.Proc.transferOf(r)

@@ -53,19 +53,33 @@ func (t *Thread) putEpilogue() (e end, ok bool) {
 		return e, false
 	}
 	sig := t.unseenSignal()
-	if p.epilogueAt == 0 {
-		hi, err := p.vdsoEnd(SpareBytes + endBytes)
-		if err != nil {
-			p.Unattended = false
-			return e, false
-		}
-		p.epilogueAt = hi - SpareBytes - endBytes
+	if !p.findEpilogue() {
+		p.Unattended = false
+		return e, false
 	}
-	code, stop := epilogue(&t.Regs, t.Mask, sig, t.loan != nil && t.loan.fd < 0)
+	code, stop := epilogue(&t.Regs, t.Mask, sig, t.loan.opens())
 	if _, err := p.WriteMemory(p.epilogueAt, code); err != nil {
 		return e, false
 	}
 	return end{at: p.epilogueAt + mem.Addr(stop), sig: sig, code: p.epilogueAt}, true
+}
+
+// findEpilogue sets p.epilogueAt, and reports whether the vDSO has room there.
+func (p *Process) findEpilogue() bool {
+	if p.epilogueAt == 0 {
+		if hi, err := p.vdsoEnd(SpareBytes + endBytes); err == nil {
+			p.epilogueAt = hi - SpareBytes - endBytes
+		}
+	}
+	return p.epilogueAt != 0
+}
+
+// Unfinished reports whether the held thread is still in a call that a dead agent has injected, because
+// its process is stopped or frozen. Then only the epilogue has the program's registers.
+func (t *Thread) Unfinished() bool {
+	p, at := t.Proc, mem.Addr(t.Regs.RIP)
+	return p.findEpilogue() && at >= p.epilogueAt && at < p.epilogueAt+endBytes ||
+		at >= p.Region.At(p.Code.At.Batch) && at < p.Region.At(p.Code.At.BatchEnd)
 }
 
 // epilogue returns the machine code of the epilogue. The code makes a system call and keeps the

@@ -9,6 +9,24 @@ import (
 	"mosix/internal/tracer"
 )
 
+// Repair lets the calls that a stop has interrupted continue in a process at home. It gives the kernel
+// the repaired registers at once, because this agent may die.
+func Repair(p *tracer.Process, waits Waits) error {
+	held := p.Held()
+	before := make([]abi.Regs, len(held))
+	for i, t := range held {
+		before[i] = t.Regs
+	}
+	Mend(p, waits)
+	err := errors.Join(CarryOn(p), Deadlines(p, waits, 0))
+	for i, t := range held {
+		if t.Regs != before[i] {
+			err = errors.Join(err, t.SetRegs(t.Regs))
+		}
+	}
+	return err
+}
+
 // CarryOn lets the stopped threads of a process at home complete the transfers that the stop has
 // cut short, whether the process moves or stays.
 func CarryOn(p *tracer.Process) (err error) {

@@ -164,20 +164,20 @@ func Back(p *tracer.Process, f *image.Family, children *Children, follower trace
 	// The threads rest until the last step. If this agent dies, the recorder handles the trap of an
 	// injected system call, and a new agent starts again from the record.
 	h := p.Region.Header()
-	if h.FamilyPID = 0; h.State != stub.StateResting {
-		h.State = stub.StateParked
-	}
+	h.FamilyPID, h.State = 0, stub.StateParked
 	for _, t := range p.Held() {
 		if err := t.Rest(); err != nil {
 			return err
 		}
+	}
+	if err := unwind(p, f); err != nil {
+		return err
 	}
 	recorded := p.Region.TakeSignals() // signals that the shadow has not forwarded to the guest
 	waits, err := waitingFor(p, f, recorded, stopped)
 	if err != nil {
 		return err
 	}
-	h.State = stub.StateResting
 	done := l.Roomy() // PR_SET_MM_MAP fails if the heap exceeds RLIMIT_DATA
 	err = restoreProcess(l, m, true)
 	if done(); err != nil {
@@ -202,6 +202,9 @@ func Back(p *tracer.Process, f *image.Family, children *Children, follower trace
 		}
 		t.Regs, t.Mask, t.Stash = rest, mask, nil
 		owns[t.TID] = continuation(t, th)
+	}
+	h.State = stub.StateResting
+	for _, t := range p.Held() {
 		if t == l {
 			continue // its signals are queued below, with those of the process
 		}
@@ -232,13 +235,29 @@ func Back(p *tracer.Process, f *image.Family, children *Children, follower trace
 	return fmt.Errorf("%w: %w", ErrTooManySignals, tooMany)
 }
 
+// unwind gives each thread of f that is in a transfer the program's own call, with all that is done. The
+// record then no longer depends on the thread's detour, which continuation overwrites.
+func unwind(p *tracer.Process, f *image.Family) error {
+	changed := false
+	for i := range f.Members[0].Threads {
+		th := &f.Members[0].Threads[i]
+		before := th.Regs
+		if th.Begun > 0 {
+			th.Regs.RAX, th.Begun = th.Begun, 0
+		}
+		_ = p.Leader().Unwind(&th.Regs) // on error, the detour ends by itself
+		changed = changed || th.Regs != before
+	}
+	if !changed {
+		return nil
+	}
+	return p.Region.PutRecord(f.Encode())
+}
+
 // continuation returns the registers with which the resting thread t continues the program at th.
 func continuation(t *tracer.Thread, th *image.Thread) abi.Regs {
 	rest, own := t.Regs, th.Regs
 	defer func() { t.Regs = rest }()
-	if th.Begun > 0 {
-		own.RAX = th.Begun
-	}
 	_ = t.CarryOn(&own) // on error, the call returns what is done
 	t.Regs, t.Until = own, th.Until
 	_ = t.Again(kern.Now(kern.ClockMonotonic)) // on error, the full timeout applies

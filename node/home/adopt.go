@@ -1,7 +1,11 @@
 package home
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"mosix/ferry"
 	"mosix/internal/id"
@@ -55,10 +59,17 @@ func Agree(all []region.Found) {
 // park.
 func (h *Home) Adopt(f region.Found) error {
 	switch f.Header().State {
-	case stub.StatePlanted:
-		return h.removeRegion(f)
-	case stub.StateParking:
-		return h.wake(f)
+	case stub.StatePlanted, stub.StateParking:
+		for {
+			if err := tracer.Run(func() error { return h.removeRegion(f) }); !errors.Is(err, errUnfinished) {
+				return err
+			}
+			select {
+			case <-h.Context.Done():
+				return errUnfinished
+			case <-time.After(time.Second):
+			}
+		}
 	case stub.StateParked, stub.StateResting:
 		h.Log.Info("the earlier agent did not commit a move: the parked process continues here", "pid", f.PID)
 		return ferry.Unpark(f.PID, f.Region, h.Code, h.follower(id.HomePID(f.PID), f.UID, f.Region))
@@ -68,46 +79,36 @@ func (h *Home) Adopt(f region.Found) error {
 	return nil
 }
 
-// removeRegion removes the region from a process whose move ended before it was parked.
-func (h *Home) removeRegion(f region.Found) error {
-	return tracer.Run(func() error {
-		p, err := tracer.Open(f.PID, h.Code)
-		if err != nil {
-			return err
-		}
-		defer p.Close()
-		p.Region, p.Unattended = f.Region, true
-		l, err := p.Seize(f.PID)
-		if err != nil {
-			return err
-		}
-		freeze.Mend(p, nil)
-		if err := p.Uproot(l); err != nil {
-			return err
-		}
-		return l.Release()
-	})
-}
+var errUnfinished = errors.New("the process has not left a call of the earlier agent")
 
-// wake lets a process in StateParking continue its program.
-func (h *Home) wake(f region.Found) error {
+// removeRegion lets a process that is no shadow continue its program without the region.
+func (h *Home) removeRegion(f region.Found) error {
+	p, err := tracer.Open(f.PID, h.Code)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	p.Region, p.Unattended = f.Region, true
+	err = p.SeizeAll()
+	if slices.ContainsFunc(p.Held(), (*tracer.Thread).Unfinished) {
+		freeze.Mend(p, nil) // Repair could overwrite the epilogue, and so could a release
+		p.Unattended = false
+		return errUnfinished
+	}
+	if repaired := freeze.Repair(p, nil); repaired != nil {
+		h.Log.Warn("an interrupted call may return a partial count, or end late", "pid", f.PID, "err", repaired)
+	}
+	if err != nil || p.Leader() == nil {
+		return cmp.Or(err, tracer.ErrGone)
+	}
+	if f.Header().State == stub.StatePlanted {
+		return errors.Join(p.Uproot(p.Leader()), p.ReleaseAll())
+	}
 	fam, err := image.Decode(f.Record())
 	if err != nil {
-		return fmt.Errorf("read the record of a process that was about to be parked: %w", err)
+		return fmt.Errorf("read the record of a process whose threads rest: %w", err)
 	}
-	return tracer.Run(func() error {
-		p, err := tracer.Open(f.PID, h.Code)
-		if err != nil {
-			return err
-		}
-		defer p.Close()
-		p.Region = f.Region
-		if err := p.SeizeAll(); err != nil {
-			return err
-		}
-		freeze.Mend(p, nil)
-		return thaw.Wake(p, &fam.Members[0])
-	})
+	return thaw.Wake(p, &fam.Members[0])
 }
 
 // adoptShadow takes charge of a shadow whose guest runs on another node, or may run there.
