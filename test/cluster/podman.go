@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -35,7 +36,8 @@ func (c *Cluster) PreparePodman(node id.Node) error {
 }
 
 // Sandbox returns a command that runs a program in new user and PID namespaces, with the seccomp filter of a
-// real container of Podman. It starts much faster than such a container. flags are further ones for bwrap.
+// real container of Podman, or of Docker with MOSIX_TEST_ENGINE=docker. It starts much faster than such a
+// container. flags are further ones for bwrap.
 func (c *Cluster) Sandbox(node id.Node, flags string) ([]string, error) {
 	const file = "/tmp/container.bpf"
 	launcher := []string{"sh", "-c", "exec bwrap --unshare-user --unshare-pid --dev-bind / / --seccomp 9 " + flags + ` "$@" 9<` + file, "sh"}
@@ -51,11 +53,25 @@ func (c *Cluster) Sandbox(node id.Node, flags string) ([]string, error) {
 	return launcher, save.Run()
 }
 
-func (c *Cluster) containerFilter(node id.Node) (program []byte, err error) {
-	if err := c.PreparePodman(node); err != nil {
-		return nil, err
+// sleepInContainer starts a container, and returns the PID of its process.
+func (c *Cluster) sleepInContainer(node id.Node) (string, error) {
+	const root = "mkdir empty && ln -s usr/lib usr/lib64 empty && "
+	if os.Getenv("MOSIX_TEST_ENGINE") == "docker" {
+		return c.Shell(node, Root, `containerd --root /tmp/c --state /run/c --address /run/c.sock >/dev/null 2>&1 &
+			dockerd --containerd /run/c.sock --data-root /tmp/d --cgroup-parent /mosix-lab.`+c.Name()+`/docker --bridge=none \
+				--iptables=false --ip6tables=false --ip-forward=false --ip-masq=false >/dev/null 2>&1 &
+			timeout 120 sh -c 'until docker version; do sleep 0.5; done' >/dev/null 2>&1; cd /tmp
+			`+root+`tar cC empty . | docker import - job >&2 &&
+			docker inspect -f {{.State.Pid}} $(docker run -d --network none --user 1000 -v /usr:/usr:ro job /usr/bin/sleep inf)`)
 	}
-	out, err := c.Shell(node, User1, "mkdir empty && ln -s usr/lib usr/lib64 empty && "+PodmanRun+"-d --pidfile pid -v /usr:/usr:ro --rootfs $PWD/empty /usr/bin/sleep inf >&2 && cat pid")
+	if err := c.PreparePodman(node); err != nil {
+		return "", err
+	}
+	return c.Shell(node, User1, root+PodmanRun+"-d --pidfile pid -v /usr:/usr:ro --rootfs $PWD/empty /usr/bin/sleep inf >&2 && cat pid")
+}
+
+func (c *Cluster) containerFilter(node id.Node) (program []byte, err error) {
+	out, err := c.sleepInContainer(node)
 	if err != nil {
 		return nil, err
 	}
