@@ -65,7 +65,7 @@ func checks() []check {
 		{26, "a large guest runs at home 10 s after a power cut", recovery},
 		{27, "held output breaks no everyday use of a large guest", habits},
 		{28, "Debian with systemd: unit, limits, sleep and a power cut", realSystem},
-		{29, "home's agent dies before each ptrace request of a move or a takeover", ptraceCrashes},
+		{29, "an agent dies before each ptrace request of a move, a copy or a takeover", ptraceCrashes},
 	}
 }
 

@@ -82,7 +82,7 @@ func ptraceCrashes(b *bench) (string, error) {
 	for _, catches := range []bool{false, true} {
 		for _, journey := range survive.Journeys {
 			name := fmt.Sprintf("%s, catches = %t", journey, catches)
-			if !b.matches(name) {
+			if !b.matches(name) || catches && journey == survive.Visit { // a host ends its calls with a trap anyway
 				continue
 			}
 			err := survive.Steps{Journey: journey, First: 1, Every: 1, Catches: catches}.Run(b.ctx, func(step int, err error) {

@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"time"
 
+	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/lab"
 	"mosix/node/api"
 )
 
-// Journey is a change of place for which home's agent traces the process.
+// Journey is something for which an agent traces the process.
 type Journey string
 
 // The journeys.
@@ -19,12 +20,13 @@ const (
 	Out      Journey = "out"
 	Home     Journey = "home"
 	Takeover Journey = "takeover"
+	Visit    Journey = "visit" // the host's agent makes copies, and sends the guest home
 )
 
 // Journeys lists them all.
-var Journeys = []Journey{Out, Home, Takeover}
+var Journeys = []Journey{Out, Home, Takeover, Visit}
 
-// Steps kills home's agent before the ptrace requests of a journey, each time with a new job.
+// Steps kills an agent before the ptrace requests of a journey, each time with a new job.
 type Steps struct {
 	Journey      Journey
 	First, Every int  // the numbers of the requests
@@ -39,6 +41,9 @@ func (k Steps) Run(ctx context.Context, report func(step int, err error)) (err e
 	}
 	defer func() { err = errors.Join(err, s.Down()) }()
 	mix := Full().With(Mix{"reader": 1, "signals": 5, "timer": 9, "thread": 0, "pause": 3000})
+	if k.Journey == Visit { // after a signal, a new agent would not serve the guest
+		mix = Quiet().With(Mix{"state": 1, "areas": 1, "reader": 1, "append": 1, "replace": 20, "pause": 3000})
+	}
 	if k.Catches {
 		mix["catches"] = 1
 	}
@@ -61,9 +66,12 @@ func (s *Site) dieAt(step int, journey Journey, j *Job) (died bool, err error) {
 	if journey != Out {
 		err = j.send("n2")
 	}
-	point := kern.BeforeChange.Name()
-	if err := errors.Join(err, j.advance(3), s.Arm("n1", fmt.Sprintf("%s crash at %d", point, step))); err != nil {
-		return true, errors.Join(err, s.Disarm("n1"))
+	point, node := kern.BeforeChange.Name(), id.Node("n1")
+	if journey == Visit {
+		node = "n2"
+	}
+	if err := errors.Join(err, j.advance(3), s.Arm(node, fmt.Sprintf("%s crash at %d", point, step))); err != nil {
+		return true, errors.Join(err, s.Disarm(node))
 	}
 	var r api.MigrateResult
 	switch journey {
@@ -71,19 +79,26 @@ func (s *Site) dieAt(step int, journey Journey, j *Job) (died bool, err error) {
 		r, err = s.Migrate("n1", lab.As{User: lab.DefaultUser}, j.PID, "n2", "--alone")
 	case Home:
 		r, err = s.Migrate("n1", lab.As{User: lab.DefaultUser}, j.PID, api.ToHome)
+	case Visit:
+		if lines := j.Lines() + 21; j.await("a copy", func() bool { return s.Hit(node, point) || j.Lines() > lines }) == nil && !s.Hit(node, point) {
+			home := s.Command("n1", lab.As{User: lab.DefaultUser}, "mosixctl", "migrate", fmt.Sprint(j.PID), api.ToHome)
+			err = home.Start()
+			defer func() { _ = home.Wait() }() // it fails if the host's agent dies
+			err = errors.Join(err, j.await("its return", func() bool { return s.Hit(node, point) || s.where(j.PID) == "n1" }))
+		}
 	case Takeover:
 		s.killGuest("n2", j.PID)
-		err = j.await("the takeover", func() bool { return s.Hit("n1", point) || s.where(j.PID) == "n1" })
+		err = j.await("the takeover", func() bool { return s.Hit(node, point) || s.where(j.PID) == "n1" })
 	}
-	if err := s.Disarm("n1"); err != nil {
+	if err := s.Disarm(node); err != nil {
 		return true, err
 	}
-	if !s.Hit("n1", point) {
+	if !s.Hit(node, point) {
 		if r.Error != "" {
 			err = errors.Join(err, errors.New(r.Error))
 		}
 		return false, err
 	}
 	time.Sleep(100 * time.Millisecond) // the job gets signals without an agent
-	return true, errors.Join(s.StartAgent("n1"), j.advance(10))
+	return true, errors.Join(s.StartAgent(node), j.advance(10))
 }
