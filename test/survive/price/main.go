@@ -90,7 +90,10 @@ func measureAll(ctx context.Context) (met bool, errs error) {
 }
 
 // times has the seconds of the runs of a job.
-type times struct{ on, off []float64 }
+type times struct {
+	on, off []float64
+	profile string // of the last run with protection
+}
 
 func median(list []float64) float64 {
 	list = slices.Sorted(slices.Values(list))
@@ -101,7 +104,7 @@ func median(list []float64) float64 {
 func (t times) loss() float64 { return 100 * (median(t.on)/median(t.off) - 1) }
 
 func (t times) String() string {
-	return fmt.Sprintf("%+.1f %%: on %.2f s %.2f, off %.2f s %.2f", t.loss(), median(t.on), t.on, median(t.off), t.off)
+	return fmt.Sprintf("%+.1f %%: on %.2f s %.2f, off %.2f s %.2f; copies: %s", t.loss(), median(t.on), t.on, median(t.off), t.off, t.profile)
 }
 
 // alternate makes pairs of runs, in the order off, on, on, off and so on. Each has a lab of its own.
@@ -120,6 +123,9 @@ func alternate(o lab.Options, pairs int, run func(*survive.Site) (seconds float6
 			return t, err
 		}
 		seconds, err := run(s)
+		if err == nil && protect == config.ProtectOn {
+			t.profile, err = profileOf(s)
+		}
 		if err := errors.Join(err, s.Down()); err != nil {
 			return t, fmt.Errorf("with protect = %q: %w", protect, err)
 		}
