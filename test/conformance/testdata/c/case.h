@@ -179,7 +179,7 @@ MAYBE static int64_t now_ms(clockid_t c)
  */
 MAYBE static int wait_ms(void)
 {
-	return moving ? 400 : 120;
+	return 400;
 }
 
 /*
