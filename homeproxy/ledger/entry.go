@@ -47,9 +47,8 @@ type Entry struct {
 	Result  []byte `wire:"optional"` // of an Acts entry that Carried repeats after the end of its call
 }
 
-// Lingers reports whether e closes a file whose tail a takeover would cut off. No watcher may learn of
-// that close before the next copy, so the caller keeps the file open.
-func (e Entry) Lingers() bool { return e.Kind == Closes && len(e.Data) > 0 }
+// lingers reports whether e closes a file whose tail a takeover would cut off.
+func (e Entry) lingers() bool { return e.Kind == Closes && len(e.Data) > 0 }
 
 // Encode returns the form of e in the journal.
 func (e Entry) Encode() []byte { return wire.Encode(e) }

@@ -66,7 +66,7 @@ func (l *Ledger) Add(e Entry) {
 	case Closes:
 		delete(l.since.opened, e.FD)
 		delete(l.since.wrote, e.FD)
-		if e.Lingers() {
+		if e.lingers() {
 			l.lingering, l.since.lingers = l.lingering+1, true
 		}
 	case Foreign:
@@ -108,7 +108,7 @@ func (l *Ledger) Commit(cut int64) int64 {
 	for _, e := range l.entries {
 		if e.Kind == Signal {
 			l.signals++
-		} else if e.Lingers() {
+		} else if e.lingers() {
 			l.lingering++
 		}
 	}

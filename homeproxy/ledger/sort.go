@@ -34,7 +34,8 @@ type Descriptor struct {
 // Process answers questions about the shadow.
 type Process interface {
 	Describe(fd int32) Descriptor
-	// Path returns a path by which the process reaches the file of fd, or nil.
+	// Path returns a path by which the process reaches the file of fd. It is nil if there is none, or if a
+	// watcher would learn of its close.
 	Path(fd int32) []byte
 	// Find returns File and Size of the file at a path.
 	Find(path []byte) Descriptor
@@ -167,14 +168,13 @@ func (l *Ledger) moves(c Call, d Descriptor) []Entry {
 }
 
 func (l *Ledger) sortClose(c Call, d Descriptor, p Process) Verdict {
-	const mostLingering = 100 // each takes a descriptor of the agent
 	fd, e := c.fd(), c.entry(Closes)
 	young := l.since.opened[fd] && l.files[d.File] == 0
-	if young && l.since.wrote[fd] && d.Type == Disk && !l.Holds() && l.lingering < mostLingering {
+	if young && l.since.wrote[fd] && d.Type == Disk && !l.Holds() {
 		e.File, e.Data = d.File, p.Path(fd)
 	}
 	switch {
-	case young && !l.since.wrote[fd], e.Lingers():
+	case young && !l.since.wrote[fd], e.lingers():
 		return makes(true, e)
 	case d.Type == Disk, d.Type == Seekable && !d.Writes:
 		return l.hold(c, d, nil, 0)

@@ -61,7 +61,7 @@ func (l *Ledger) Undo(p Process) (u Undo) {
 			tails[began.File].most -= began.N - max(e.N, 0)
 		case e.Kind == Closes:
 			delete(opened, e.FD)
-			if t := tails[e.File]; e.Lingers() && t != nil && t.fd == e.FD {
+			if t := tails[e.File]; e.lingers() && t != nil && t.fd == e.FD {
 				t.path = e.Data
 			}
 		case e.Kind == Moves:

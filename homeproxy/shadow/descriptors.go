@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,10 +21,11 @@ import (
 
 // descriptors implements ledger.Process. It asks no file server. Shadow.mu is held during its methods.
 type descriptors struct {
-	s     *Shadow
-	alone map[int32]bool       // the answers of Alone
-	reads map[ledger.File]bool // whether the process has the reading end of a pipe
-	locks map[uint64]bool      // the inodes on which the process has POSIX locks; nil: not known
+	s       *Shadow
+	alone   map[int32]bool       // the answers of Alone
+	reads   map[ledger.File]bool // whether the process has the reading end of a pipe
+	locks   map[uint64]bool      // the inodes on which the process has POSIX locks; nil: not known
+	watched map[uint64]int       // the inodes whose closes another process watches; nil: not read since the last copy
 }
 
 func (ds *descriptors) path(fd int32) string { return fmt.Sprintf("/proc/%d/fd/%d", ds.s.PID, fd) }
@@ -98,6 +100,12 @@ func (ds *descriptors) Path(fd int32) []byte {
 	path, err := os.Readlink(ds.path(fd))
 	f, err2 := kern.Cached(ds.path(fd))
 	if err != nil || err2 != nil || ds.Find([]byte(path)).File != fileIn(f) {
+		return nil
+	}
+	if ds.watched == nil {
+		ds.watched = procfs.Default.Watchers(syscall.IN_CLOSE_WRITE)
+	}
+	if dir := ds.Find([]byte(filepath.Dir(path))); ds.watched[f.Inode]+ds.watched[dir.File.Inode]+ds.watched[procfs.WholeMount] != 0 {
 		return nil
 	}
 	return []byte(path)

@@ -39,7 +39,6 @@ type guard struct {
 	taking  bool   // home takes over
 	files   descriptors
 	outbox
-	lingering lingering
 }
 
 // Protect makes s keep the copy in st valid. It continues the work of an earlier agent. It must be
@@ -114,9 +113,6 @@ func (s *Shadow) submit(sl *slot, j *job, req homeproxy.Request, proceed func())
 func (s *Shadow) admitLocked(sl *slot, j *job, req homeproxy.Request, proceed func()) bool {
 	g := s.guard
 	_, exits := g.Exit()
-	if req.Nr == abi.SysExitGroup && !g.taking {
-		g.lingering.closeAll()
-	}
 	switch {
 	case g.taking:
 		return false
@@ -159,9 +155,6 @@ func (s *Shadow) obeyLocked(sl *slot, j *job, c ledger.Call, v ledger.Verdict, p
 			s.keepEndLocked(e)
 		} else if e.Kind == ledger.Closes {
 			g.files.forget(c.Request)
-		}
-		if e.Lingers() && !g.IsReleased() {
-			g.lingering.keep(s.pidfd, e.FD, g.journal.End())
 		}
 	}
 	_, due := g.Due()
@@ -315,7 +308,7 @@ func (s *Shadow) Commit(c store.Copy) error {
 		return errors.New("the process is not protected")
 	}
 	g.number, g.asked = c.Number, false
-	g.lingering.closeUpTo(c.Cut)
+	g.files.watched = nil
 	err := g.journal.Trim(g.Ledger.Commit(c.Cut))
 	s.askForCopyLocked()
 	s.sendOutboxLocked()

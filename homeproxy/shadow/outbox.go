@@ -204,7 +204,6 @@ func (s *Shadow) releaseOutboxLocked() {
 		s.log.Error("cannot free the copy of a process", "process", s.Process, "err", err)
 	}
 	s.recordLocked(ledger.Entry{Kind: ledger.Released})
-	s.guard.lingering.closeAll()
 	s.sendOutboxLocked()
 }
 
@@ -214,7 +213,6 @@ func (s *Shadow) Ends(status int) {
 	defer s.unlock()
 	if s.exits = status != abi.SIGKILL; s.guard != nil && !s.closed && !s.guard.taking {
 		s.recordLocked(ledger.Entry{Kind: ledger.Exits, N: int64(status)})
-		s.guard.lingering.closeAll()
 		s.sendOutboxLocked()
 	}
 }
@@ -277,7 +275,6 @@ func (s *Shadow) writeLeftLocked() {
 	if g == nil {
 		return
 	}
-	g.lingering.closeAll()
 	left, ends := g.All(), g.ends
 	if g.ends = map[ledger.File]*os.File{}; g.sending != nil || g.taking {
 		left = nil // it is not known how much of the oldest call is done

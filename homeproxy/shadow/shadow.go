@@ -294,7 +294,7 @@ func (s *Shadow) Close() {
 		sl.unboost()
 	}
 	if s.guard != nil {
-		s.guard.closeFiles()
+		closeEnds(s.guard.ends)
 	}
 	close(s.done)
 	s.end.Close()

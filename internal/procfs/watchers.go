@@ -13,6 +13,21 @@ import (
 // on one of these inodes, or 0. It ignores devices, whose numbers differ on btrfs and overlayfs.
 func (fs FS) Watcher(inodes ...uint64) int {
 	const access, closeNoWrite, open = 0x1, 0x10, 0x20
+	all := fs.Watchers(access | closeNoWrite | open)
+	for _, inode := range inodes {
+		if pid := all[inode]; pid != 0 {
+			return pid
+		}
+	}
+	return 0
+}
+
+// WholeMount is the key of Watchers for a fanotify mark on a mount or a file system.
+const WholeMount = 0
+
+// Watchers returns the inodes that other processes watch for one of the events, each with such a process.
+func (fs FS) Watchers(events uint64) map[uint64]int {
+	all := map[uint64]int{}
 	pids, _ := fs.PIDs()
 	for _, pid := range slices.DeleteFunc(pids, func(pid int) bool { return pid == os.Getpid() }) {
 		fds, _ := fs.Descriptors(pid)
@@ -27,11 +42,11 @@ func (fs FS) Watcher(inodes ...uint64) int {
 					_, _ = fmt.Sscanf(string(value), "%x", &n) // 0 if the line lacks the key
 					return n
 				}
-				if field(" mask:")&(access|closeNoWrite|open) != 0 && slices.Contains(inodes, field(" ino:")) {
-					return pid
+				if field(" mask:")&events != 0 {
+					all[field(" ino:")] = pid
 				}
 			}
 		}
 	}
-	return 0
+	return all
 }

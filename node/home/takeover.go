@@ -118,7 +118,6 @@ func (a *away) takeOver() (*image.Family, *ledger.Takeover, error) {
 	if err := errors.Join(a.copies.store.Take(), atClaim.Hit()); err != nil {
 		return nil, nil, err
 	}
-	defer sh.Linger()()
 	r := a.returning()
 	t, err := sh.Settle(a.h.Context)
 	if err = errors.Join(err, atSettled.Hit()); err != nil {
