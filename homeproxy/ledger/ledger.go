@@ -12,7 +12,7 @@ type Ledger struct {
 	cut       int64   // position of the cut of the complete copy
 	entries   []Entry // all since that cut, except those of the outbox
 	signals   int     // number of Signal entries among them
-	lingering int     // number of entries among them that linger
+	lingering File    // the file of those among them that linger; zero: none
 	since     interval
 	open      map[id.HomePID]Entry // the calls for which Ended is due
 	foreign   map[File]bool
@@ -67,7 +67,7 @@ func (l *Ledger) Add(e Entry) {
 		delete(l.since.opened, e.FD)
 		delete(l.since.wrote, e.FD)
 		if e.lingers() {
-			l.lingering, l.since.lingers = l.lingering+1, true
+			l.lingering, l.since.lingers = e.File, true
 		}
 	case Foreign:
 		l.foreign[e.File] = true
@@ -103,13 +103,13 @@ func (l *Ledger) Awaits(tid id.HomePID) (began Entry, ok bool) {
 // Commit says that the copy whose Cut entry is at the position cut is complete. It returns the
 // position before which the journal is no longer needed.
 func (l *Ledger) Commit(cut int64) int64 {
-	l.cut, l.due, l.signals, l.lingering = cut, cut, 0, 0
+	l.cut, l.due, l.signals, l.lingering = cut, cut, 0, File{}
 	l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool { return e.At < cut })
 	for _, e := range l.entries {
 		if e.Kind == Signal {
 			l.signals++
 		} else if e.lingers() {
-			l.lingering++
+			l.lingering = e.File
 		}
 	}
 	if len(l.held) > 0 {
@@ -121,11 +121,14 @@ func (l *Ledger) Commit(cut int64) int64 {
 // WantsCopy reports whether something waits for a further copy, or a copy should shorten the account.
 func (l *Ledger) WantsCopy() bool {
 	const entries, signals = 100_000, 1000 // RLIMIT_SIGPENDING must hold the signals at a takeover
-	return l.Waits() || l.lingering > 0 && !l.released || len(l.entries) > entries || l.signals > signals
+	return l.Waits() || l.lingering != File{} && !l.released || len(l.entries) > entries || l.signals > signals
 }
 
+// owesOnly reports whether the guest owes nothing, or only closes of the file f.
+func (l *Ledger) owesOnly(f File) bool { return !l.owes() || !l.Holds() && l.lingering == f }
+
 // owes reports whether the guest has done something of which other processes cannot know yet.
-func (l *Ledger) owes() bool { return l.Holds() || l.lingering > 0 }
+func (l *Ledger) owes() bool { return l.Holds() || l.lingering != File{} }
 
 // Exit returns the wait status with which the process must end once the outbox is empty.
 func (l *Ledger) Exit() (status int, ok bool) {

@@ -170,7 +170,7 @@ func (l *Ledger) moves(c Call, d Descriptor) []Entry {
 func (l *Ledger) sortClose(c Call, d Descriptor, p Process) Verdict {
 	fd, e := c.fd(), c.entry(Closes)
 	young := l.since.opened[fd] && l.files[d.File] == 0
-	if young && l.since.wrote[fd] && d.Type == Disk && !l.Holds() {
+	if young && l.since.wrote[fd] && d.Type == Disk && l.owesOnly(d.File) {
 		e.File, e.Data = d.File, p.Path(fd)
 	}
 	switch {
@@ -189,7 +189,8 @@ func (l *Ledger) sortWrite(c Call, d Descriptor, p Process) Verdict {
 	if offset >= 0 {
 		at = offset
 	}
-	direct := !l.strict && !l.Holds() // no write overtakes held output
+	// No write overtakes held output, or tells of a close that is not final.
+	direct := !l.strict && l.owesOnly(d.File)
 	var found []Entry
 	switch {
 	case d.Type == Empty:
@@ -197,7 +198,7 @@ func (l *Ledger) sortWrite(c Call, d Descriptor, p Process) Verdict {
 	case c.Owed:
 	case !ok, !d.Writes, offset >= 0 && d.Type != Disk:
 		return Verdict{}
-	case d.Type == Terminal && direct && !l.owes():
+	case d.Type == Terminal && direct:
 		if l.since.shown {
 			return makes(true)
 		}
