@@ -167,13 +167,17 @@ func (m *source) negotiate() error {
 	return m.clocks()
 }
 
-// clocks measures the offsets of home's clocks from the target's. It uses the shortest of three
-// round trips. While that takes 1 ms longer than the link usually does, it tries up to 20, for at most
-// 100 ms. The error is at most half of the shortest round trip (Mills, RFC 5905, section 8).
+// clocks measures the offsets of home's clocks from the target's. Each ping gives a lower bound, and its
+// answer an upper one. The error is at most half the distance between the best bounds (Mills, RFC 5905,
+// section 8). A busy machine delays most frames, so it gets more tries.
 func (m *source) clocks() error {
-	const trips, most = 3, 20
-	best, short, late := int64(1<<62), int64(m.plan.RoundTrip+time.Millisecond), time.Now().Add(100*time.Millisecond)
-	for i := 0; i < trips || best > short && i < most && time.Now().Before(late); i++ {
+	const trips, most, exact = 3, 50, time.Millisecond
+	low, high, best, began := int64(-1<<61), int64(1<<61), int64(1<<62), time.Now()
+	var asleep int64 // how much longer home has slept than the target
+	vague := func(width, patience time.Duration) bool {
+		return time.Duration(high-low) > width && time.Since(began) < patience
+	}
+	for i := 0; i < trips || i < most && (vague(exact, 50*time.Millisecond) || vague(m.plan.RoundTrip+exact, 300*time.Millisecond)); i++ {
 		m0, b0 := kern.Now(kern.ClockMonotonic), kern.Now(kern.ClockBoottime)
 		if err := m.s.Send(wire.Ping, m.offer.Epoch, nil); err != nil {
 			return err
@@ -187,11 +191,13 @@ func (m *source) clocks() error {
 		if err := wire.Decode(f.Payload, &b); err != nil {
 			return fmt.Errorf("read the target's clocks: %w", err)
 		}
+		low, high = max(low, m0-b.Monotonic), min(high, m1-b.Monotonic)
 		if rtt := m1 - m0; rtt < best {
-			best = rtt
-			m.clk.Mono, m.clk.Boot = m0+rtt/2-b.Monotonic, b0+rtt/2-b.Boottime
+			best, asleep = rtt, b0-m0-(b.Boottime-b.Monotonic)
 		}
 	}
+	m.clk.Mono = low + (high-low)/2
+	m.clk.Boot = m.clk.Mono + asleep
 	m.clk.Real, m.plan.RoundTrip = m.env.realOffset(), time.Duration(best)
 	return nil
 }
