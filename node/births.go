@@ -152,7 +152,7 @@ func (b *balance) natives(ps []sampler.Process) []sampler.Process {
 func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []agent.Young) {
 	look := agent.Look{Found: found, Fresh: fresh, Sampled: sampled, Costs: b.costs(), Moved: map[id.Process]agent.Moved{}}
 	for _, s := range b.n.home.All() {
-		look.Moved[s.Process] = agent.Moved{Away: s.Where != "", Moves: int(s.Moves), LockedUntil: s.LockedUntil, CPU: s.CPU, Used: s.Used,
+		look.Moved[s.Process] = agent.Moved{Away: s.Where != "", Moves: int(s.Moves), LockedUntil: s.LockedUntil, CPU: s.CPU, Used: s.Used, Talk: s.Talk,
 			Traffic: agent.Traffic{Calls: s.Traffic.Calls, Bytes: s.Traffic.Bytes, Forks: s.Traffic.Births}, Reported: s.Traffic.Price > 0, Link: b.n.links.To(s.Where)}
 	}
 	var history []byte

@@ -68,6 +68,7 @@ type Moved struct {
 	CPU         time.Duration // total CPU time, while it is away
 	Used        time.Duration // CPU time on other nodes, while it is at home
 	Traffic     Traffic       // since it left home
+	Talk        float64       // see Standing.Talk
 	Reported    bool          // its host has reported Traffic
 	Link        balancer.Link // to its host
 }
@@ -112,7 +113,7 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 		if !look.Moved[p].Away && x.ReadyTasks == 0 { // a pool may get more work later
 			l.next = 0
 		}
-		if look.Moved[p].Away || l.cpu < l.next {
+		if look.Moved[p].Away || look.Moved[p].Talk > talkMost || l.cpu < l.next {
 			continue
 		}
 		name, group := l.kind, computing[p] && kinds[l.kind] >= groupSize && (look.Moved[p].Used == 0 || back)

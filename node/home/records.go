@@ -179,6 +179,8 @@ func (h *Home) markHome(a *away, cause string) {
 		a.r.Left[a.where] = time.Now()
 		if cause == api.CauseComeHome {
 			a.r.lockLocked(shared)
+		} else if cause == "" { // it has not left, or runs another program now
+			a.r.Talk = 0
 		}
 	}
 	h.mu.Unlock()

@@ -85,6 +85,6 @@ func TestHomesick(t *testing.T) {
 		t.Errorf("mosixctl why-not gives another reason: %q", out)
 	}
 	if p := row(talker); gone == id.HomePID(talker) || p.Moves != moves {
-		t.Errorf("the process left home again: %+v", p)
+		t.Errorf("the process left home again: %+v\n%s", p, c.Says(talker))
 	}
 }
