@@ -41,8 +41,8 @@ func (n *Node) describeTarget() eligible.Target {
 	if withoutAVX.Hit() != nil {
 		t.CPU = t.CPU.Without("avx")
 	}
-	if withoutSHA.Hit() != nil {
-		t.CPU = t.CPU.Lacking("sha_ni")
+	if withoutRDRAND.Hit() != nil {
+		t.CPU = t.CPU.Lacking("rdrand")
 	}
 	t.Tags, t.Protects = n.conf.Tags, unprotecting.Hit() == nil
 	t.Indices, t.IndicesDue = n.indices.values()
@@ -120,6 +120,6 @@ func (n *Node) differences(ctx context.Context, nodes []api.Node) {
 	wg.Wait()
 }
 
-// withoutSHA is a fault point for tests on one machine. Armed with an error, it makes a node report
-// a processor without SHA instructions: processes that use them must come home.
-var withoutSHA = fault.Register("processor-without-sha")
+// withoutRDRAND is a fault point for tests on one machine. Armed with an error, it makes a node report
+// a processor without RDRAND, which all test machines have. Processes that use it must come home.
+var withoutRDRAND = fault.Register("processor-without-rdrand")

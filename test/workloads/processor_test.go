@@ -21,7 +21,7 @@ func TestSimplerProcessor(t *testing.T) {
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
 	c := cluster.Start(t, lab.Options{Name: "simpler", Nodes: 2, Bind: files, Policy: "none"})
-	if err := c.Arm("n2", "processor-without-sha error"); err != nil {
+	if err := c.Arm("n2", "processor-without-rdrand error"); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(11 * time.Second)
