@@ -85,7 +85,7 @@ type outcome struct {
 }
 
 // try runs a script in a new lab, and moves its busiest process. A line "# needs: " names programs, and a
-// line "# as: root" makes root run it.
+// line "# as: root" makes root run it. A line "# moves: " has the beginning of the command of that process.
 func try(ctx context.Context, script string) (o outcome, err error) {
 	text, err := os.ReadFile(script)
 	if err != nil {
@@ -113,16 +113,20 @@ func try(ctx context.Context, script string) (o outcome, err error) {
 		return o, err
 	}
 	var p api.Process
-	if _, ok := cluster.Until(time.Minute, func() bool { p = busiest(c); return p.CPUSeconds > warm || ctx.Err() != nil }); !ok {
+	_, part, _ := strings.Cut(string(text), "# moves: ")
+	part, _, _ = strings.Cut(part, "\n")
+	if _, ok := cluster.Until(time.Minute, func() bool { p = busiest(c, part); return p.CPUSeconds > warm || ctx.Err() != nil }); !ok {
 		return o, errors.New("no process computes")
 	}
 	return send(c, int(p.PID))
 }
 
-func busiest(c *cluster.Cluster) api.Process {
+func busiest(c *cluster.Cluster, part string) api.Process {
 	time.Sleep(500 * time.Millisecond)
 	var list api.Processes
-	if c.Mosixctl("n1", cluster.Root, &list, "ps", "-a", "--json") != nil || len(list.Processes) == 0 {
+	err := c.Mosixctl("n1", cluster.Root, &list, "ps", "-a", "--json")
+	list.Processes = slices.DeleteFunc(list.Processes, func(p api.Process) bool { return !strings.HasPrefix(p.Command, part) })
+	if err != nil || len(list.Processes) == 0 {
 		return api.Process{}
 	}
 	return slices.MaxFunc(list.Processes, func(a, b api.Process) int { return cmp.Compare(a.CPUSeconds, b.CPUSeconds) })

@@ -1,4 +1,5 @@
 # needs: dotnet
+# moves: dotnet out/w.dll
 export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_SYSTEM_GLOBALIZATION_INVARIANT=1
 major=$(dotnet --version | cut -d. -f1)
 echo "<Project Sdk='Microsoft.NET.Sdk'><PropertyGroup><OutputType>Exe</OutputType><TargetFramework>net$major.0</TargetFramework>
