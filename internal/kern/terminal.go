@@ -67,3 +67,14 @@ func control(f *os.File, do func(fd int)) error {
 	}
 	return c.Control(func(fd uintptr) { do(int(fd)) })
 }
+
+// IsTerminal reports whether the file is a terminal, but not the master of a pseudoterminal.
+func (f FileFacts) IsTerminal() bool {
+	return f.Mode&unix.S_IFMT == unix.S_IFCHR && (f.RdevMajor == 4 || f.RdevMajor == 5 && f.RdevMinor < 2 || f.RdevMajor >= 136 && f.RdevMajor <= 143)
+}
+
+// TerminalModes returns a function that gives a terminal the modes that the terminal f has now.
+func TerminalModes(f *os.File) (apply func(to *os.File) error, err error) {
+	t, err := termios(f)
+	return func(to *os.File) error { return setTermios(to, t) }, err
+}

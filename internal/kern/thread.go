@@ -2,6 +2,7 @@ package kern
 
 import (
 	"runtime"
+	"sync"
 	"syscall"
 )
 
@@ -21,4 +22,21 @@ func OnDyingThread(do func()) {
 		do()
 	}()
 	<-done
+}
+
+// SpareThreads makes the Go runtime start enough threads now that it needs no new one in the next moments.
+// A new thread would take a PID that the caller has chosen for another task.
+func SpareThreads() {
+	var locked, done sync.WaitGroup
+	n := min(runtime.GOMAXPROCS(0), 16) + 4
+	locked.Add(n)
+	for range n {
+		done.Go(func() {
+			runtime.LockOSThread()
+			defer runtime.UnlockOSThread()
+			locked.Done()
+			locked.Wait()
+		})
+	}
+	done.Wait()
 }

@@ -29,9 +29,9 @@ func TestParseStat(t *testing.T) {
 			}},
 		{"hostile name", "77 (a) R 1 (\n) 3) Z 10 20 30 34817 -1 4194304 1 2 3 4 5 6 -7 -8 -51 0 9 0 4711 8 9 10 11 12 13 14 15 0 0 0 0 0 0 0 17 3 50 1 2 3 4 5 6 7 8 9 10 11 256\n",
 			func(t *testing.T, s Stat) {
-				want := Stat{PID: 77, Comm: "a) R 1 (\n) 3", State: 'Z', PPID: 10, Group: 20, Session: 30, TTY: 34817, Flags: 4194304, MinFlt: 1, MajFlt: 3, UTime: 5, STime: 6,
+				want := Stat{PID: 77, Comm: "a) R 1 (\n) 3", State: 'Z', PPID: 10, Group: 20, Session: 30, TTY: 34817, Flags: 4194304, Foreground: -1, MinFlt: 1, MajFlt: 3, UTime: 5, STime: 6,
 					Threads: 9, Start: 4711, RSSPages: 9, StartCode: 11, EndCode: 12, StartStack: 13, Processor: 3, Policy: SchedFIFO,
-					StartData: 5, EndData: 6, StartBrk: 7, ArgStart: 8, ArgEnd: 9, EnvStart: 10, EnvEnd: 11}
+					StartData: 5, EndData: 6, StartBrk: 7, ArgStart: 8, ArgEnd: 9, EnvStart: 10, EnvEnd: 11, ExitStatus: 256}
 				if s != want || s.TTYMajor() != 136 || s.TTYMinor() != 1 || s.CPU() != 110*time.Millisecond {
 					t.Errorf("%+v", s)
 				}
@@ -66,7 +66,7 @@ func TestParseStatus(t *testing.T) {
 		State: 'S', TGID: 41, PID: 41, TracerPID: 9, UID: IDs{1000, 0, 0, 1000}, GID: IDs{1, 2, 3, 4}, NSPID: []int{41, 7},
 		HasVM: true, VMPeakBytes: 5004 << 10, VMRSSBytes: 2008 << 10, HugetlbBytes: 2048 << 10,
 		SigPnd: 1, ShdPnd: 2, SigBlk: 0x10000, SigIgn: 1 << 63, SigCgt: 0x14002,
-		Caps: Caps{Permitted: 0x1fffeffffff, Effective: 0x400}, Seccomp: 2, Filters: 3, ThreadFeatures: "shstk",
+		Caps: Caps{Permitted: 0x1fffeffffff, Effective: 0x400}, Seccomp: 2, Filters: 3, ThreadFeatures: "shstk", Umask: 0o22, NoNewPrivs: true,
 	}
 	if !reflect.DeepEqual(s, want) {
 		t.Errorf("got  %+v\nwant %+v", s, want)
@@ -194,7 +194,9 @@ func TestParseSmallFiles(t *testing.T) {
 	cg, err := ParseCgroups([]byte("4:cpu,cpuacct:/a:b\n0::/user.slice\n"))
 	check("cgroup", cg, []Cgroup{{"/a:b"}, {"/user.slice"}}, err)
 	tm, err := ParseTimers([]byte("ID: 0\nsignal: 60/00007fff86e452a8\nnotify: signal/pid.2634\nClockID: 0\nID: 3\nsignal: 14/0000000000000000\nnotify: none/pid.2634\nClockID: -2\n"))
-	check("timers", tm, []Timer{{0, "signal/pid.2634", 0}, {3, "none/pid.2634", -2}}, err)
+	check("timers", tm, []Timer{{0, "signal/pid.2634", 0, 60, 0x7fff86e452a8}, {3, "none/pid.2634", -2, 14, 0}}, err)
+	state, err := ParseFDState([]byte(fdStateText))
+	check("fdinfo", state, FDState{Count: 31, Watches: []EpollWatch{{5, 0x19, 0xabc, 0x61af}}, Locks: []FileLock{{"POSIX", true, 1, 3}, {"FLOCK", false, 0, 0}}}, err)
 	fi, err := ParseFDInfo([]byte("pos:\t12\nflags:\t02100002\nmnt_id:\t24\nino:\t3\nsigmask:\t0000000000004000\n"))
 	check("fdinfo", fi, FDInfo{12, 0o2100002, 0x4000}, err)
 	if !fi.Writable() {
@@ -412,6 +414,9 @@ func fuzz[T any](f *testing.F, parse func([]byte) (T, error), file string, seeds
 	})
 }
 
+const fdStateText = "eventfd-count:               1f\ntfd:        5 events:       19 data:              abc  pos:0 ino:61af sdev:7\n" +
+	"lock:\t1: POSIX  ADVISORY  WRITE 359 00:13:11691 1 3\nlock:\t2: FLOCK  ADVISORY  READ 359 00:13:11691 0 EOF\n"
+
 func FuzzStat(f *testing.F)     { fuzz(f, ParseStat, "stat", "1 (a) b) R 1 2") }
 func FuzzStatus(f *testing.F)   { fuzz(f, ParseStatus, "status", statusText) }
 func FuzzSmaps(f *testing.F)    { fuzz(f, ParseSmaps, "smaps") }
@@ -421,6 +426,7 @@ func FuzzLimits(f *testing.F)   { fuzz(f, ParseLimits, "limits") }
 func FuzzMounts(f *testing.F)   { fuzz(f, ParseMounts, "mountinfo") }
 func FuzzIDMap(f *testing.F)    { fuzz(f, ParseIDMap, "uid_map") }
 func FuzzFDInfo(f *testing.F)   { fuzz(f, ParseFDInfo, "fdinfo/*") }
+func FuzzFDState(f *testing.F)  { fuzz(f, ParseFDState, "fdinfo/*", fdStateText) }
 func FuzzInts(f *testing.F)     { fuzz(f, ParseInts, "task/*/children", "1 2 3", "1-2") }
 func FuzzSysVShm(f *testing.F)  { fuzz(f, ParseSysVShm, "", "head\n1 2 600 4096 1 1 1\n") }
 func FuzzCmdline(f *testing.F)  { fuzz(f, ParseCmdline, "cmdline") }

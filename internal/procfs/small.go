@@ -299,6 +299,8 @@ type Timer struct {
 	ID     int
 	Notify string // "signal", "none" or "thread", with "/pid.N" or "/tid.N"
 	Clock  int    // clock ID; negative for the CPU clock of a process or thread
+	Signal int
+	Value  uint64 // sigev_value
 }
 
 // ParseTimers parses /proc/PID/timers.
@@ -313,6 +315,10 @@ func ParseTimers(b []byte) (out []Timer, err error) {
 			return
 		}
 		switch t := &out[len(out)-1]; string(key) {
+		case "signal":
+			t.Signal = int(s.uint())
+			s.want('/')
+			t.Value = s.hex()
 		case "notify":
 			t.Notify = string(s.rest())
 		case "ClockID":

@@ -40,6 +40,8 @@ type Stat struct {
 	TTY     uint32 // device number of the controlling terminal, 0 without one
 	Flags   uint32
 
+	Foreground int // the process group in the foreground of that terminal
+
 	MinFlt, MajFlt uint64
 	UTime, STime   uint64 // CPU time in ticks: of the process, or of one thread for TaskStat
 	Threads        int
@@ -52,6 +54,7 @@ type Stat struct {
 	StartData, EndData, StartBrk   uint64
 	ArgStart, ArgEnd               uint64
 	EnvStart, EnvEnd               uint64
+	Nice, ExitStatus               int // ExitStatus is that of a zombie, as wait4 gives it
 }
 
 // TTYMajor returns the major device number of the controlling terminal.
@@ -91,14 +94,15 @@ func ParseStat(b []byte) (Stat, error) {
 	st.Group = int(s.int())
 	st.Session = int(s.int())
 	st.TTY = uint32(s.int())
-	s.skip(1) // tpgid
+	st.Foreground = int(s.int())
 	st.Flags = uint32(s.uint())
 	st.MinFlt = s.uint()
 	s.skip(1) // cminflt
 	st.MajFlt = s.uint()
 	s.skip(1) // cmajflt
 	st.UTime, st.STime = s.uint(), s.uint()
-	s.skip(4) // cutime, cstime, priority, nice
+	s.skip(3) // cutime, cstime, priority
+	st.Nice = int(s.int())
 	st.Threads = int(s.int())
 	s.skip(1) // itrealvalue
 	st.Start = s.uint()
@@ -113,6 +117,7 @@ func ParseStat(b []byte) (Stat, error) {
 	s.skip(3) // delayacct_blkio_ticks, guest_time, cguest_time
 	st.StartData, st.EndData, st.StartBrk = s.uint(), s.uint(), s.uint()
 	st.ArgStart, st.ArgEnd, st.EnvStart, st.EnvEnd = s.uint(), s.uint(), s.uint(), s.uint()
+	st.ExitStatus = int(s.int())
 	return st, s.err
 }
 

@@ -45,6 +45,8 @@ type Status struct {
 	Seccomp        int // 0 none, 1 strict, 2 filter
 	Filters        int // number of seccomp filters
 	ThreadFeatures string
+	Umask          uint32
+	NoNewPrivs     bool
 }
 
 // OwnBytes returns the private memory of the process, also that in swap space.
@@ -70,6 +72,10 @@ func ParseStatus(b []byte) (Status, error) {
 				st.State, seenState = t[0], true
 			}
 			whole = false
+		case "Umask":
+			st.Umask = uint32(s.octal())
+		case "NoNewPrivs":
+			st.NoNewPrivs = s.uint() != 0
 		case "Tgid":
 			st.TGID = int(s.uint())
 		case "Pid":

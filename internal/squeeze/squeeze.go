@@ -86,8 +86,11 @@ func Unpack(block []byte, space func(n int) []byte) (data []byte, err error) {
 		return nil, fmt.Errorf("a compressed block is damaged: %w", err)
 	case len(got) != len(data):
 		return nil, fmt.Errorf("a compressed block does not expand to its stated size of %d bytes", size)
-	case crc32.Checksum(data, castagnoli) != binary.LittleEndian.Uint32(block[5:]):
+	case crc32.Checksum(data, castagnoli) != Sum(block):
 		return nil, errors.New("a compressed block is damaged: its checksum is wrong")
 	}
 	return data, nil
 }
+
+// Sum returns the CRC-32C of the content of a block that Pack has made, or Unpack has accepted.
+func Sum(block []byte) uint32 { return binary.LittleEndian.Uint32(block[5:]) }
