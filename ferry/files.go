@@ -26,7 +26,7 @@ func (m *outward) nameFiles() error {
 		return nil
 	}
 	for _, t := range m.all {
-		as, _, err := freeze.Areas(t.p)
+		as, _, err := freeze.Areas(t.P)
 		if err != nil {
 			return err
 		}

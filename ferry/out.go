@@ -33,16 +33,14 @@ type outward struct {
 
 // outMember is one process of the family that moves.
 type outMember struct {
+	*Holder
 	m         *outward
 	id        id.Process
 	n         int // index in the family
-	p         *tracer.Process
 	copy      *snapshot.Member
 	view      snapshot.Adviser
-	diskReads uint64           // read_bytes of /proc/PID/io when the tracking of written pages began
-	foreign   bool             // the target's kernel has a different vDSO
-	restarted map[int]uint64   // for each thread in restart_syscall: the system call that it continues
-	cutShort  map[int]abi.Regs // for each thread: the last sleep that this move has interrupted
+	diskReads uint64 // read_bytes of /proc/PID/io when the tracking of written pages began
+	foreign   bool   // the target's kernel has a different vDSO
 	stopped   bool
 	record    *image.Family // image of this process alone, for the record in its region
 }
@@ -79,7 +77,7 @@ func (m *outward) begin() error {
 			return err
 		}
 	}
-	if err := m.checkTarget(m.offer.Limit != (wire.Limit{}) || procfs.NumbersOf(m.all[0].p.PID) != nil); err != nil {
+	if err := m.checkTarget(m.offer.Limit != (wire.Limit{}) || procfs.NumbersOf(m.all[0].P.PID) != nil); err != nil {
 		return err
 	}
 	for _, t := range m.all {
@@ -105,12 +103,11 @@ var ErrNewborn = errors.New("the new process may share memory with its parent: t
 
 // open opens a process for tracing and for reading its memory. It does not stop the process.
 func (m *outward) open(n int, who id.Process) error {
-	p, err := tracer.Open(int(who.PID), m.env.Code)
+	h, err := NewHolder(int(who.PID), m.env.Code, m.env.Log.With("process", who))
 	if err != nil {
 		return err
 	}
-	p.Unattended, p.Impatient = true, true
-	t := &outMember{m: m, cutShort: map[int]abi.Regs{}, id: who, n: n, p: p}
+	p, t := h.P, &outMember{Holder: h, m: m, id: who, n: n}
 	m.all = append(m.all, t)
 	if st, err := freeze.StartTime(p.PID); err != nil || st != who.Start {
 		return fmt.Errorf("process %d has ended: %w", p.PID, tracer.ErrGone)
@@ -122,7 +119,7 @@ func (m *outward) open(n int, who id.Process) error {
 
 func (m *outward) close(bool) {
 	for _, t := range m.all {
-		t.p.Close()
+		t.P.Close()
 	}
 }
 
@@ -146,62 +143,24 @@ func (m *outward) fail(cause error) error {
 
 // undo lets a process continue here, whatever step of the move it has reached.
 func (m *outward) undo(t *outMember) error {
-	g := t.p.Region
+	g := t.P.Region
 	if g == nil || g.Header().State == stub.StatePlanted {
-		return m.release(t)
+		return t.Release()
 	}
 	defer g.Close()
 	if g.Header().State == stub.StateParking {
-		return thaw.Wake(t.p, &t.record.Members[0])
+		return thaw.Wake(t.P, &t.record.Members[0])
 	}
-	for _, x := range t.p.Held() {
+	for _, x := range t.P.Held() {
 		_ = errors.Join(x.QueueLate(), x.Abandon()) // Unpark notices that the process has ended
 	}
-	return Unpark(t.p.PID, g, m.env.Code, nil)
-}
-
-// release removes the region from a process that is not parked, and lets the process continue.
-func (m *outward) release(t *outMember) error {
-	p := t.p
-	if p.Region == nil {
-		m.restartWaits(t)
-		return p.ReleaseAll()
-	}
-	l := p.Leader()
-	if l == nil {
-		// The region must be removed, however long the leader takes to stop. The other threads do
-		// not wait for that.
-		m.restartWaits(t)
-		err := p.ReleaseAll()
-		if p.Impatient = false; err != nil && !errors.Is(err, tracer.ErrGone) {
-			return err
-		}
-		waits := freeze.Waiting(p, []int{p.PID})
-		if l, err = p.Seize(p.PID); err != nil {
-			if errors.Is(err, tracer.ErrGone) {
-				return nil
-			}
-			return err
-		}
-		m.mend(t, waits)
-	}
-	m.restartWaits(t)
-	g := p.Region
-	err := p.Uproot(l)
-	g.Close()
-	if err2 := p.ReleaseAll(); err == nil {
-		err = err2
-	}
-	if errors.Is(err, tracer.ErrGone) {
-		return nil
-	}
-	return err
+	return Unpark(t.P.PID, g, m.env.Code, nil)
 }
 
 // prepare makes the target create the empty processes.
 func (m *outward) prepare() error {
 	for _, t := range m.all {
-		plan, err := m.planFor(t.p)
+		plan, err := m.planFor(t.P)
 		if err != nil {
 			return err
 		}
@@ -256,11 +215,11 @@ func (m *outward) planFor(p *tracer.Process) (plan thaw.Plan, err error) {
 
 // Areas implements snapshot.Subject.
 func (t *outMember) Areas() ([]image.Area, error) {
-	as, _, err := freeze.Areas(t.p)
+	as, _, err := freeze.Areas(t.P)
 	if err != nil {
 		return nil, err
 	}
-	as = t.view.Advise(as, t.p.PID, t.p.Region.Range(), false, true)
+	as = t.view.Advise(as, t.P.PID, t.P.Region.Range(), false, true)
 	return as, t.m.anchor(as)
 }
 
@@ -278,7 +237,7 @@ func (m *outward) freeze() error {
 func (m *outward) checkNewborns() error {
 	shared := false
 	for _, t := range m.all {
-		as, _, err := freeze.Areas(t.p)
+		as, _, err := freeze.Areas(t.P)
 		if err != nil {
 			return err
 		}
@@ -288,16 +247,16 @@ func (m *outward) checkNewborns() error {
 		return nil
 	}
 	for _, t := range m.all {
-		for _, x := range t.p.Held() {
-			kids, err := procfs.Default.Children(t.p.PID, x.TID)
+		for _, x := range t.P.Held() {
+			kids, err := procfs.Default.Children(t.P.PID, x.TID)
 			if err != nil {
 				continue // the kernel lacks CONFIG_PROC_CHILDREN
 			}
 			for _, kid := range kids {
 				st, err := procfs.Default.Stat(kid)
-				known := slices.ContainsFunc(m.all, func(o *outMember) bool { return o.p.PID == kid })
+				known := slices.ContainsFunc(m.all, func(o *outMember) bool { return o.P.PID == kid })
 				if err == nil && !known && st.Start >= m.hooks.Since && st.State != 'Z' {
-					return fmt.Errorf("process %d created process %d while it was copied: %w", t.p.PID, kid, ErrNewborn)
+					return fmt.Errorf("process %d created process %d while it was copied: %w", t.P.PID, kid, ErrNewborn)
 				}
 			}
 		}
@@ -307,11 +266,11 @@ func (m *outward) checkNewborns() error {
 
 // Capture implements snapshot.Subject.
 func (t *outMember) Capture() (img image.Process, err error) {
-	m, p := t.m, t.p
+	m, p := t.m, t.P
 	if err := m.captureSandbox(t); err != nil {
 		return img, err
 	}
-	img, err = freeze.Capture(p, func(t int) id.HomePID { return id.HomePID(t) }, t.continues)
+	img, err = freeze.Capture(p, func(t int) id.HomePID { return id.HomePID(t) }, t.Continues)
 	if err != nil {
 		return img, err
 	}
@@ -350,16 +309,16 @@ func (m *outward) park() error {
 	var records []*image.Family
 	for i, t := range m.all {
 		if len(m.all) > 1 {
-			h := t.p.Region.Header()
+			h := t.P.Region.Header()
 			h.FamilyPID, h.FamilyStart = uint32(m.offer.Process.PID), m.offer.Process.Start
 		}
-		if err := freeze.Park(t.p, t.record, m.env.Node, m.s.peer); err != nil {
-			if i > 0 || t.p.Region.Header().State == stub.StateParked {
+		if err := freeze.Park(t.P, t.record, m.env.Node, m.s.peer); err != nil {
+			if i > 0 || t.P.Region.Header().State == stub.StateParked {
 				m.end.State = migrator.Parked // some threads may already be parked
 			}
 			return err
 		}
-		records, m.regions = append(records, t.record), append(m.regions, t.p.Region)
+		records, m.regions = append(records, t.record), append(m.regions, t.P.Region)
 	}
 	if err := m.step(migrator.EvParked, AtPark); err != nil {
 		return err

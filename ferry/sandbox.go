@@ -56,7 +56,7 @@ func sandboxOf(p *tracer.Process) (seccomp.Programs, error) {
 
 // captureSandbox notes the filters of the stopped member t. It refuses what the target would ignore.
 func (m *outward) captureSandbox(t *outMember) error {
-	filters, err := sandboxOf(t.p)
+	filters, err := sandboxOf(t.P)
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (m *outward) captureSandbox(t *outMember) error {
 	if err := m.checkTarget(len(filters) > 0); err != nil {
 		return err
 	}
-	return checkRings(t.p)
+	return checkRings(t.P)
 }
 
 // checkTarget refuses a target that knows no containers, if the process is confined in a way that needs that.

@@ -10,15 +10,15 @@ import (
 )
 
 // Repair lets the calls that a stop has interrupted continue in a process at home. It gives the kernel
-// the repaired registers at once, because this agent may die.
-func Repair(p *tracer.Process, waits Waits) error {
+// the repaired registers at once, because this agent may die. offset is as for Deadlines.
+func Repair(p *tracer.Process, waits Waits, offset int64) error {
 	held := p.Held()
 	before := make([]abi.Regs, len(held))
 	for i, t := range held {
 		before[i] = t.Regs
 	}
 	Mend(p, waits)
-	err := errors.Join(CarryOn(p), Deadlines(p, waits, 0))
+	err := errors.Join(CarryOn(p), Deadlines(p, waits, offset))
 	for i, t := range held {
 		if t.Regs != before[i] {
 			err = errors.Join(err, t.SetRegs(t.Regs))

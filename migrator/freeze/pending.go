@@ -14,9 +14,18 @@ import (
 // signalfd stay at home. The kernel's queues do not change yet.
 func Pending(p *tracer.Process, m *image.Process) error {
 	fds := SignalFDs(p.PID)
+	return pending(p, m, func(s int, blocked uint64) bool { return Recorded(s, m.Actions[s]) && fds&blocked&abi.SigBit(s) == 0 })
+}
+
+// AllPending is like Pending for a process that has no shadow afterwards. It leaves out only SIGSTOP.
+func AllPending(p *tracer.Process, m *image.Process) error {
+	return pending(p, m, func(s int, _ uint64) bool { return s != abi.SIGSTOP })
+}
+
+func pending(p *tracer.Process, m *image.Process, wanted func(sig int, blocked uint64) bool) error {
 	goes := func(infos []abi.Siginfo, blocked uint64) (out []abi.Siginfo) {
 		for _, si := range infos {
-			if s := si.Signo(); s > 0 && s <= abi.NSig && Recorded(s, m.Actions[s]) && fds&blocked&abi.SigBit(s) == 0 {
+			if s := si.Signo(); s > 0 && s <= abi.NSig && wanted(s, blocked) {
 				out = append(out, si)
 			}
 		}

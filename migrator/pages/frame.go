@@ -85,7 +85,7 @@ func headBytes(n int) int { return 4 + 16*n }
 
 // readAll reads the ranges rs into b, and reports whether it got every byte.
 func (s *Source) readAll(b []byte, rs []mem.Range) bool {
-	if !overlaps(s.common, rs) {
+	if !s.Bound && !overlaps(s.common, rs) {
 		n, err := kern.ReadVM(s.PID, b, rs...)
 		return err == nil && n == len(b)
 	}

@@ -35,6 +35,9 @@ type Source struct {
 	Held bool
 	// Stale means that the target may have old memory of the process anywhere, as a shadow does.
 	Stale bool
+	// Bound means that memory is read only through /proc/PID/mem. That file never shows a program that
+	// the process executes later, which may have more rights.
+	Bound bool
 	// Space, if it is not nil, returns the buffer of n bytes for the next frame of Send.
 	Space func(n int) []byte
 

@@ -6,6 +6,7 @@ package snapshot
 
 import (
 	"fmt"
+	"slices"
 
 	"mosix/internal/image"
 	"mosix/internal/kern"
@@ -57,6 +58,8 @@ type Copier struct {
 type Member struct {
 	Subject
 	Pages *pages.Source
+	// StopsAll means that all threads are stopped during Track and Interrupt, not only the first.
+	StopsAll bool
 
 	p    *tracer.Process
 	objs *objects // nil: the sink has the mapped files itself
@@ -90,6 +93,16 @@ func (c *Copier) AddTracked(s Subject, p *tracer.Process, src *pages.Source) *Me
 	return m
 }
 
+// Only returns a Copier for a round of member m alone, whose failure does not concern the other members.
+// It needs no Close.
+func (c *Copier) Only(m *Member) *Copier { return &Copier{Members: []*Member{m}, seen: c.seen} }
+
+// Drop removes a member. The later members move up.
+func (c *Copier) Drop(m *Member) {
+	m.Pages.Close()
+	c.Members = slices.DeleteFunc(c.Members, func(x *Member) bool { return x == m })
+}
+
 // Seed says that the sink has the memory that a stopped process has now in the areas as.
 func Seed(src *pages.Source, as []image.Area) error { return src.Seed(as, isCommon) }
 
@@ -111,10 +124,10 @@ func (m *Member) Track(t *tracer.Thread) error {
 	return m.register()
 }
 
-// register tracks written pages in the current areas of a process, if it has only one thread. That
-// thread must be stopped. With several threads, pages.Source.Round registers the areas.
+// register tracks written pages in the current areas of a process, if all its threads are stopped.
+// Otherwise pages.Source.Round registers the areas.
 func (m *Member) register() error {
-	if m.Pages.Held = kern.Threads(m.Pages.PID) == 1; !m.Pages.Held {
+	if m.Pages.Held = m.StopsAll || kern.Threads(m.Pages.PID) == 1; !m.Pages.Held {
 		return nil
 	}
 	as, err := m.maps()
