@@ -217,6 +217,25 @@ func judgeRights(r *refusals, f *Facts, a Asker) {
 	}
 }
 
+// Rights returns the reasons why asker must not read the memory of process pid. It is quick.
+func Rights(fs procfs.FS, pid int, asker Asker) (image.Refusals, error) {
+	g := gatherer{fs: fs, pid: pid, f: Facts{PID: pid, OwnerKnown: true}}
+	f := &g.f
+	var errs [3]error
+	f.Stat, errs[0] = fs.Stat(pid)
+	f.Status, errs[1] = fs.Status(pid)
+	f.Owner, _, errs[2] = fs.Owner(pid)
+	if err := cmp.Or(errs[:]...); err != nil {
+		return nil, err
+	}
+	f.Maker, f.Rootless = fs.Maker(pid)
+	g.threads()
+	r := &refusals{}
+	judgeTraceable(r, f, asker)
+	judgeRights(r, f, asker)
+	return r.done(), nil
+}
+
 // Standing returns the reasons why a process that is away must come home: its rights, or its
 // scheduling policy, have changed.
 func Standing(f Facts, asker Asker) image.Refusals {

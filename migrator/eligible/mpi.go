@@ -2,6 +2,7 @@ package eligible
 
 import (
 	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +21,15 @@ func OfPMIx(name string) bool { return strings.Contains(name, "/pmix_dstor") }
 // exchange messages.
 func ofOpenMPI(name string) bool {
 	return hasPrefix(name, "/dev/shm/vader_segment", "/dev/shm/sm_segment")
+}
+
+// sessionDir matches the files in the directory ompi.HOST.UID, which Open MPI removes when a job is killed.
+var sessionDir = regexp.MustCompile(`/ompi\.[^/]+\.\d+/`)
+
+// IsScratch reports whether a mapped file only serves the processes of one job while they run: it has the
+// counters of Java, or the shared memory of Open MPI.
+func IsScratch(name string) bool {
+	return OfPMIx(name) || ofOpenMPI(name) || sessionDir.MatchString(name) || strings.HasPrefix(path.Base(path.Dir(name)), "hsperfdata_")
 }
 
 // OfJob reports whether s is a file that the processes of an MPI job share.

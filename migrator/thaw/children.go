@@ -155,7 +155,7 @@ func CanCount(p *tracer.Process) bool {
 	if err != nil {
 		return false
 	}
-	sites, err := countSites(p, as)
+	sites, err := countSites(p, as, nil)
 	return err == nil && len(sites) > 0
 }
 

@@ -79,6 +79,8 @@ func clockEntries(p *tracer.Process, vdso foundVDSO) (out []clockEntry, others [
 		}
 		code, ok := to[s.Name]
 		switch {
+		case ok && p.Region == nil: // the caller needs only the addresses
+			delete(to, s.Name)
 		case ok:
 			delete(to, s.Name)
 			e.code = mem.Range{Start: p.Region.At(code.Start), End: p.Region.At(code.End)}

@@ -100,6 +100,8 @@ type Counts struct {
 	Process  image.Usage
 	Children *Children // if nil, the page of counts keeps its table of children
 	Threads  map[int]image.Usage
+
+	files mappedFiles
 }
 
 func entryOf(id int, u image.Usage) countEntry {
@@ -128,7 +130,7 @@ func showCounts(p *tracer.Process, c Counts) error {
 	if err != nil {
 		return err
 	}
-	sites, err := countSites(p, as)
+	sites, err := countSites(p, as, c.files)
 	if err != nil {
 		return err
 	}

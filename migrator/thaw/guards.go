@@ -43,17 +43,17 @@ func installCalls(as []image.Area, guards []mem.Range) (calls []stub.Call) {
 }
 
 // guard installs the guard pages of the process, or stand-ins if this kernel has no guard pages.
-func (g *Guest) guard(l *tracer.Thread, guards []mem.Range) error {
+func guard(l *tracer.Thread, as []image.Area, guards []mem.Range) error {
 	if len(guards) == 0 {
 		return nil
 	}
 	if !lacks(feature.GuardPages) {
-		_, err := l.MustBatch("guard pages", installCalls(g.areas, guards))
+		_, err := l.MustBatch("guard pages", installCalls(as, guards))
 		return err
 	}
 	byProt := map[uint8][]mem.Range{}
 	for _, r := range guards {
-		a := image.Find(g.areas, r.Start)
+		a := image.Find(as, r.Start)
 		if a == nil || a.File {
 			return fmt.Errorf("the process has guard pages in a mapped file, at %v: this host's kernel does not support them", r)
 		}

@@ -147,12 +147,8 @@ func (g *Guest) create(code *stub.Code) error {
 
 // isolate sets the clocks of the keeper's children, and replaces the file system by an empty one.
 func (g *Guest) isolate(k *tracer.Thread) error {
-	if _, err := k.MustCall("unshare(CLONE_NEWTIME)", abi.SysUnshare, abi.CloneNewTime); err != nil {
+	if err := SetChildrensClocks(k, g.Plan.Clocks.Mono, g.Plan.Clocks.Boot); err != nil {
 		return err
-	}
-	offs := fmt.Sprintf("monotonic %s\nboottime %s\n", secNsec(g.Plan.Clocks.Mono), secNsec(g.Plan.Clocks.Boot))
-	if err := os.WriteFile(fmt.Sprintf("/proc/%d/timens_offsets", k.TID), []byte(offs), 0); err != nil {
-		return fmt.Errorf("set the guest's clocks (%q): %w", offs, err)
 	}
 	at, b := scratchAt(g.Keeper, 0)
 	// Opening this file needs /proc, which the keeper is about to lose. Writing it needs a
@@ -179,6 +175,18 @@ func (g *Guest) isolate(k *tracer.Thread) error {
 		tracer.NewCall(abi.SysChdir, root),
 	})
 	return err
+}
+
+// SetChildrensClocks gives the future children of the stopped thread t a time namespace with these offsets, in ns.
+func SetChildrensClocks(t *tracer.Thread, monotonic, boottime int64) error {
+	if _, err := t.MustCall("unshare(CLONE_NEWTIME)", abi.SysUnshare, abi.CloneNewTime); err != nil {
+		return err
+	}
+	offs := fmt.Sprintf("monotonic %s\nboottime %s\n", secNsec(monotonic), secNsec(boottime))
+	if err := os.WriteFile(fmt.Sprintf("/proc/%d/timens_offsets", t.TID), []byte(offs), 0); err != nil {
+		return fmt.Errorf("set the clocks of a time namespace (%q): %w", offs, err)
+	}
+	return nil
 }
 
 func secNsec(ns int64) string {
@@ -234,23 +242,9 @@ func (g *Guest) empty(pid int, code *stub.Code) error {
 		return err
 	}
 	p.Region.Header().State = stub.StateGuest
-	r := p.Region.Range()
-	const top = 0x7ffffffff000
-	calls := []stub.Call{
-		tracer.NewCall(abi.SysMunmap, 0, uint64(r.Start)),
-		tracer.NewCall(abi.SysMunmap, uint64(r.End), top-uint64(r.End)),
-		tracer.NewCall(abi.SysCloseRange, 0, uint64(^uint32(0)), 0),
-	}
-	out, err := l.Batch(calls)
-	if err != nil {
+	if err := unmapAll(l, tracer.NewCall(abi.SysCloseRange, 0, uint64(^uint32(0)), 0)); err != nil {
 		return err
 	}
-	for i, ret := range out {
-		if abi.IsErr(ret) {
-			return fmt.Errorf("empty the new process, step %d: %w", i+1, kern.Errno(-ret))
-		}
-	}
-	p.SetSyscall(0)
 	if err := g.mapVDSO(l); err != nil {
 		return err
 	}
@@ -262,6 +256,17 @@ func (g *Guest) empty(pid int, code *stub.Code) error {
 		}
 	}
 	return nil
+}
+
+// unmapAll unmaps all but the region from the process of the stopped thread l, and makes further calls.
+func unmapAll(l *tracer.Thread, more ...stub.Call) error {
+	const top = 0x7ffffffff000
+	r := l.Proc.Region.Range()
+	_, err := l.MustBatch("calls that empty a new process", append([]stub.Call{
+		tracer.NewCall(abi.SysMunmap, 0, uint64(r.Start)), tracer.NewCall(abi.SysMunmap, uint64(r.End), top-uint64(r.End)),
+	}, more...))
+	l.Proc.SetSyscall(0)
+	return err
 }
 
 // limit sets the guest's limits of memory and signals to the values at home, capped by its hard
@@ -497,7 +502,7 @@ func (g *Guest) final(m *image.Process) error {
 		}
 		catchIllegal(g.P.Region)
 	}
-	if err := restoreProcess(l, m, false); err != nil {
+	if err := restoreProcess(l, m, asGuest); err != nil {
 		return err
 	}
 	if m.Limits != ([16][2]uint64{}) { // the process may have changed its limits during precopy
@@ -507,7 +512,7 @@ func (g *Guest) final(m *image.Process) error {
 		return err
 	}
 	for i := range m.Threads {
-		if err := restoreThread(g.P.Thread(g.tids[m.Threads[i].TID]), &m.Threads[i], true); err != nil {
+		if err := restoreThread(g.P.Thread(g.tids[m.Threads[i].TID]), &m.Threads[i], asGuest); err != nil {
 			return err
 		}
 	}
@@ -525,7 +530,7 @@ func (g *Guest) final(m *image.Process) error {
 			return err
 		}
 	}
-	if err := g.guard(l, m.Guards); err != nil {
+	if err := guard(l, g.areas, m.Guards); err != nil {
 		return err
 	}
 	// Set the limits last: while the guest is being built, it needs more memory than the process,

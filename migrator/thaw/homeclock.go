@@ -165,7 +165,12 @@ func showAway(p *tracer.Process, m *image.Process, children *Children) error {
 		inner.Renumber(n.Inner)
 		m = &inner.Members[0]
 	}
-	c := Counts{Process: m.Away, Children: children, Threads: map[int]image.Usage{}}
+	return showUsage(p, m, Counts{Children: children})
+}
+
+// showUsage does the work of showAway. m has the numbers that the process itself sees.
+func showUsage(p *tracer.Process, m *image.Process, c Counts) error {
+	c.Process, c.Threads = m.Away, map[int]image.Usage{}
 	for i := range m.Threads {
 		if u := m.Threads[i].Away; u != (image.Usage{}) {
 			c.Threads[int(m.Threads[i].TID)] = u

@@ -179,7 +179,7 @@ func Back(p *tracer.Process, f *image.Family, children *Children, follower trace
 		return err
 	}
 	done := l.Roomy() // PR_SET_MM_MAP fails if the heap exceeds RLIMIT_DATA
-	err = restoreProcess(l, m, true)
+	err = restoreProcess(l, m, asOriginal)
 	if done(); err != nil {
 		return err
 	}
@@ -197,7 +197,7 @@ func Back(p *tracer.Process, f *image.Family, children *Children, follower trace
 			return fmt.Errorf("thread %d of %v is not in its shadow: %w", th.TID, f.Process, tracer.ErrGone)
 		}
 		rest, mask := t.Regs, t.Mask
-		if err := restoreThread(t, th, false); err != nil {
+		if err := restoreThread(t, th, asOriginal); err != nil {
 			return err
 		}
 		t.Regs, t.Mask, t.Stash = rest, mask, nil
@@ -289,9 +289,7 @@ func wake(p *tracer.Process, m *image.Process, owns map[int]abi.Regs) error {
 			}
 		}
 	}
-	at, b := scratchAt(p, 0)
-	m.Actions[abi.SIGTRAP].Put(b)
-	if err := p.Uproot(p.Leader(), tracer.NewCall(abi.SysRtSigaction, abi.SIGTRAP, at, 0, 8)); err != nil {
+	if err := uproot(p, m); err != nil {
 		return err
 	}
 	// The program runs as soon as one thread is released, and may exit before the last thread is
@@ -300,6 +298,13 @@ func wake(p *tracer.Process, m *image.Process, owns map[int]abi.Regs) error {
 		return err
 	}
 	return nil
+}
+
+// uproot gives a stopped process its action for SIGTRAP, which injected calls use, and removes the region.
+func uproot(p *tracer.Process, m *image.Process) error {
+	at, b := scratchAt(p, 0)
+	m.Actions[abi.SIGTRAP].Put(b)
+	return p.Uproot(p.Leader(), tracer.NewCall(abi.SysRtSigaction, abi.SIGTRAP, at, 0, 8))
 }
 
 // dropThreads ends each thread of the shadow whose counterpart in the guest has ended.

@@ -45,9 +45,16 @@ func (s *countSite) jump(to mem.Addr) []byte {
 	return le.AppendUint32([]byte{0xe9}, uint32(int64(to)-int64(s.at)-siteJump))
 }
 
+// mappedFiles returns a path of the file that a process has mapped in an area. nil stands for
+// /proc/PID/map_files, which only root can use.
+type mappedFiles func(image.Area) string
+
 // countSites finds the sites of a process in its libc. For a static program it searches the
 // executable.
-func countSites(p *tracer.Process, as []image.Area) (out []countSite, err error) {
+func countSites(p *tracer.Process, as []image.Area, files mappedFiles) (out []countSite, err error) {
+	if files == nil {
+		files = func(a image.Area) string { return procfs.Default.MapFile(p.PID, a.Range) }
+	}
 	exe, _ := procfs.Default.Link(p.PID, "exe")
 	var libc, own []image.Area
 	for _, a := range as {
@@ -65,7 +72,7 @@ func countSites(p *tracer.Process, as []image.Area) (out []countSite, err error)
 		libc = own
 	}
 	for _, a := range libc {
-		found, err := sitesOfFile(p.PID, a)
+		found, err := sitesOfFile(files(a), a)
 		if err != nil {
 			return nil, err
 		}
@@ -110,13 +117,13 @@ var knownSites struct {
 // mostCode is the size in bytes of the largest mapping that is searched.
 const mostCode = 64 << 20
 
-// sitesOfFile finds the sites in the file that a process has mapped in area a. Their addresses are
+// sitesOfFile finds the sites in the file at path, which area a maps. Their addresses are
 // relative to the start of the area. It reads the file, because in the process some sites may
 // already be replaced.
-func sitesOfFile(pid int, a image.Area) (out []countSite, err error) {
-	f, err := kern.Handle(procfs.Default.MapFile(pid, a.Range))
+func sitesOfFile(path string, a image.Area) (out []countSite, err error) {
+	f, err := kern.Handle(path)
 	if err != nil {
-		return nil, fmt.Errorf("open the code of process %d: %w", pid, err)
+		return nil, fmt.Errorf("open the code of %s: %w", a.Name, err)
 	}
 	defer f.Close()
 	st, err := f.Stat()

@@ -21,10 +21,20 @@ func scratchAt(p *tracer.Process, off int) (uint64, []byte) {
 	return uint64(p.Region.Addr(stub.ScratchOff + off)), p.Region.Scratch()[off:]
 }
 
+// role says in which kind of process an image is restored.
+type role int
+
+const (
+	asOriginal role = iota // the shadow
+	asGuest
+	asSuccessor // a new process that continues a checkpoint
+)
+
 // restoreProcess restores the process-wide state of a stopped process: memory layout, signal
-// actions, membarrier registrations and interval timers. home means that the process is the original,
-// not a guest. The caller then sets the action for SIGTRAP.
-func restoreProcess(l *tracer.Thread, m *image.Process, home bool) error {
+// actions, membarrier registrations and interval timers. Unless the process is a guest, the caller then
+// sets the action for SIGTRAP.
+func restoreProcess(l *tracer.Thread, m *image.Process, as role) error {
+	home := as == asOriginal
 	var recorded [abi.NSig + 1]bool
 	if home {
 		var err error
@@ -46,13 +56,13 @@ func restoreProcess(l *tracer.Thread, m *image.Process, home bool) error {
 	const mapSize = 104
 	calls := []stub.Call{tracer.NewCall(abi.SysPrctl, abi.PrSetMM, abi.PrSetMMMap, at, mapSize, 0)}
 	for s := 1; s <= abi.NSig; s++ {
-		if s == abi.SIGKILL || s == abi.SIGSTOP || s == abi.SIGTRAP && home {
+		if s == abi.SIGKILL || s == abi.SIGSTOP || s == abi.SIGTRAP && as != asGuest {
 			continue
 		}
 		if home && keepsAction(s, m.Actions[s]) && !recorded[s] {
 			continue // the shadow has this action, and setting it again would drop pending signals
 		}
-		action(l.Proc, m, s, home).Put(b[actOff+s*abi.SigActionSize:])
+		action(l.Proc, m, s, as != asGuest).Put(b[actOff+s*abi.SigActionSize:])
 		calls = append(calls, tracer.NewCall(abi.SysRtSigaction, uint64(s), at+actOff+uint64(s)*abi.SigActionSize, 0, 8))
 	}
 	for bit := uint32(1); bit != 0 && bit <= m.Expedit; bit <<= 1 {
@@ -105,9 +115,10 @@ func stillRecorded(l *tracer.Thread, m *image.Process) (out [abi.NSig + 1]bool, 
 }
 
 // restoreThread restores the registers of a stopped thread, and its robust list, clear_child_tid,
-// rseq area and alternate signal stack. fresh means that t is a new thread of a guest. Such a
-// thread also gets its timer slack, its name and, last, the guest's uid and gid.
-func restoreThread(t *tracer.Thread, th *image.Thread, fresh bool) error {
+// rseq area and alternate signal stack. A new thread also gets its timer slack and its name. Last, that
+// of a guest gets the guest's uid and gid.
+func restoreThread(t *tracer.Thread, th *image.Thread, as role) error {
+	fresh := as != asOriginal
 	at, b := scratchAt(t.Proc, 0)
 	var calls []stub.Call
 	if th.Robust != 0 {
@@ -137,8 +148,10 @@ func restoreThread(t *tracer.Thread, th *image.Thread, fresh bool) error {
 			calls = append(calls, tracer.NewCall(abi.SysPrctl, abi.PrSetTimerSlack, th.Slack))
 		}
 		copy(b[64:], append([]byte(th.Comm), 0))
-		calls = append(calls, tracer.NewCall(abi.SysPrctl, abi.PrSetName, at+64),
-			tracer.NewCall(abi.SysSetgroups, 0, 0),
+		calls = append(calls, tracer.NewCall(abi.SysPrctl, abi.PrSetName, at+64))
+	}
+	if as == asGuest {
+		calls = append(calls, tracer.NewCall(abi.SysSetgroups, 0, 0),
 			tracer.NewCall(abi.SysSetresgid, guestID, guestID, guestID),
 			tracer.NewCall(abi.SysSetresuid, guestID, guestID, guestID))
 	}
@@ -162,7 +175,7 @@ func restoreThread(t *tracer.Thread, th *image.Thread, fresh bool) error {
 }
 
 // restoreRegisters sets the registers of the stopped thread t that are in the XSAVE area of th.
-// fresh means that t is a new thread of a guest.
+// fresh means that t is a new thread.
 func restoreRegisters(t *tracer.Thread, th *image.Thread, fresh bool) error {
 	own, err := kern.GetXState(t.TID)
 	if err != nil {
