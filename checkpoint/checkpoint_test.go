@@ -1,0 +1,188 @@
+package checkpoint
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"mosix/internal/image"
+	"mosix/internal/mem"
+	"mosix/internal/pack"
+	"mosix/internal/wire"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func golden() *Manifest { return must(Decode(must(os.ReadFile("testdata/golden/1.manifest")))) }
+
+const heapAt = 1 << 30
+
+// save adds a version whose only process has the memory heap. The stream carries it.
+func save(t *testing.T, d *Dir, heap []byte, keep int) *Manifest {
+	t.Helper()
+	job := golden().Job
+	job.Objects, job.Processes[0].Space = nil, 0
+	job.Processes[0].Image.Areas = []image.Area{{Range: mem.Range{Start: heapAt, End: heapAt + mem.Addr(len(heap))}, Prot: 3}}
+	w := must(d.NewVersion())
+	defer w.Abort()
+	got := must(NewStream(streamOf(t, &job, heap)).Receive(w.Take))
+	return must(w.Commit(got, keep))
+}
+
+func streamOf(t testing.TB, job *Job, heap []byte) *bytes.Buffer {
+	var pages pack.Writer
+	pages.U32(1)
+	pages.U64(heapAt)
+	pages.U64(heapAt + uint64(len(heap)))
+	var b bytes.Buffer
+	s := NewStream(&b)
+	if s.Layout(wire.LayoutBody{Areas: job.Processes[0].Areas()}) != nil || s.Pages(append(pages.B, heap...)) != nil || s.Job(job) != nil {
+		t.Fatal("cannot encode the job")
+	}
+	return &b
+}
+
+func load(d *Dir, version, size int) ([]byte, error) {
+	r, err := d.Read(version)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	var mu sync.Mutex // guards heap
+	heap := make([]byte, size)
+	return heap, r.Load(Target{r.Processes[0].Memory, func(at mem.Addr, b []byte) error {
+		mu.Lock()
+		defer mu.Unlock()
+		copy(heap[at-heapAt:], b)
+		return nil
+	}})
+}
+
+// Each version must read back whole, add little more than what has changed, and leave the directory bounded.
+func TestVersions(t *testing.T) {
+	const pages, keep, rounds = 400, 2, 30
+	random := rand.NewChaCha8([32]byte{1})
+	d := must(Create(t.TempDir()))
+	defer d.Close()
+	heap, before := make([]byte, pages*mem.PageSize), []byte(nil)
+	_, _ = random.Read(heap)
+	var written int64
+	for version := 1; version <= rounds; version++ {
+		written += save(t, d, heap, keep).Written
+		for v, want := range map[int][]byte{version: heap, version - 1: before} {
+			if got, err := load(d, v, len(heap)); v > 0 && (err != nil || !bytes.Equal(got, want)) {
+				t.Fatalf("after version %d, version %d differs: %v", version, v, err)
+			}
+		}
+		before = bytes.Clone(heap)
+		for range pages / 10 {
+			_, _ = random.Read(heap[random.Uint64()%pages*mem.PageSize:][:8])
+		}
+	}
+	var size int64
+	for _, name := range must(filepath.Glob(filepath.Join(d.Path, "*"+pagesSuffix))) {
+		size += must(os.Stat(name)).Size()
+	}
+	if all := int64(len(heap)); written > rounds*all/4 || size > 3*all || len(must(d.Versions())) != keep {
+		t.Errorf("%d bytes of memory: wrote %d, and keeps %d in the versions %v", all, written, size, must(d.Versions()))
+	}
+}
+
+func TestNewVersionNeedsNoDamagedBlock(t *testing.T) {
+	d := must(Create(t.TempDir()))
+	defer d.Close()
+	heap := make([]byte, 300*mem.PageSize)
+	_, _ = rand.NewChaCha8([32]byte{2}).Read(heap)
+	save(t, d, heap, 2)
+	f := must(os.OpenFile(filepath.Join(d.Path, "1.pages"), os.O_WRONLY, 0))
+	defer f.Close()
+	must(f.WriteAt([]byte("damage"), 5000))
+	save(t, d, heap, 2)
+	if _, err := load(d, 1, len(heap)); err == nil {
+		t.Error("the damaged version loads")
+	}
+	if got, err := load(d, 2, len(heap)); err != nil || !bytes.Equal(got, heap) {
+		t.Errorf("the new version differs: %v", err)
+	}
+}
+
+func TestAbsurdManifests(t *testing.T) {
+	for name, change := range map[string]func(*Manifest){
+		"block":      func(m *Manifest) { m.Blocks[0].Length = 1 << 31 },
+		"pages":      func(m *Manifest) { m.Processes[0].Memory[0].Pages = 60000 },
+		"address":    func(m *Manifest) { m.Processes[0].Memory[0].At = 1 << 60 },
+		"object":     func(m *Manifest) { m.Objects[0].Size = 1 << 60 },
+		"pipe":       func(m *Manifest) { m.Pipes[0].Size = 1 << 40 },
+		"descriptor": func(m *Manifest) { m.Processes[0].FDs[0].N = 1 << 30 },
+		"timer":      func(m *Manifest) { m.Processes[0].Timers = []Timer{{ID: 1 << 30}} },
+		"processes":  func(m *Manifest) { m.Processes = make([]Process, MaxProcesses+1) },
+		"entries":    func(m *Manifest) { m.Pipes = make([]Pipe, maxValues) },
+		"parent":     func(m *Manifest) { m.Processes[0].Parent = 0 },
+	} {
+		m := golden()
+		change(m)
+		if _, err := Decode(must(m.Encode())); err == nil || !strings.Contains(err.Error(), "invalid") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// FuzzReader gives each manifest its checksum, so that the checks behind that are reached.
+func FuzzReader(f *testing.F) {
+	_, body, _ := bytes.Cut(must(golden().Encode()), []byte("\n"))
+	f.Add(body, must(os.ReadFile("testdata/golden/1.pages")))
+	f.Add(body, []byte("cut"))
+	f.Add([]byte(`{"keep":1,"processes":[{"pid":5,"parent":-1,"group":-1,"image":null}]}`), []byte{})
+	f.Fuzz(func(t *testing.T, body, pages []byte) {
+		d := must(Create(t.TempDir()))
+		defer d.Close()
+		if d.root.WriteFile("1.manifest", append(fmt.Appendf(nil, headLine, Format, sha256.Sum256(body)), body...), 0o600) != nil || d.root.WriteFile("1.pages", pages, 0o600) != nil {
+			t.Fatal("cannot write the checkpoint")
+		}
+		r, err := d.Read(0)
+		if err != nil {
+			return
+		}
+		defer r.Close()
+		for _, runs := range r.allRuns() {
+			_ = r.Load(Target{*runs, func(at mem.Addr, b []byte) error { // damaged pages are an error
+				if len(mem.Subtract([]mem.Range{{Start: at, End: at + mem.Addr(len(b))}}, runs.Ranges())) > 0 {
+					t.Errorf("%d bytes at %v are not in the list", len(b), at)
+				}
+				return nil
+			}})
+		}
+	})
+}
+
+// FuzzStream checks that a stream gives an error, or a version that can be read.
+func FuzzStream(f *testing.F) {
+	job := golden().Job
+	job.Processes[0].Image.Areas = []image.Area{{Range: mem.Range{Start: heapAt, End: heapAt + mem.PageSize}}}
+	f.Add(streamOf(f, &job, make([]byte, mem.PageSize)).Bytes())
+	f.Add([]byte{pagesFrame, 255, 255, 255, 255})
+	f.Fuzz(func(t *testing.T, stream []byte) {
+		d := must(Create(t.TempDir()))
+		defer d.Close()
+		w := must(d.NewVersion())
+		defer w.Abort()
+		job, err := NewStream(bytes.NewBuffer(stream)).Receive(w.Take)
+		if err == nil {
+			_, err = w.Commit(job, 1)
+		}
+		if err == nil {
+			must(d.Read(0)).Close()
+		}
+	})
+}

@@ -1,0 +1,247 @@
+// Package checkpoint is the format of saved jobs: the directory, and the stream in which an agent sends a
+// job to mosixctl. docs/checkpoints.md describes it. Its one invariant: a manifest exists only when all
+// that it refers to is on the disk, and nothing that a manifest refers to ever changes.
+//
+// Only mosixctl touches a directory, with the rights of its user. No agent reads or writes one.
+package checkpoint
+
+import (
+	"net/netip"
+	"os"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"mosix/internal/id"
+	"mosix/internal/image"
+	"mosix/internal/mem"
+	"mosix/internal/procfs"
+	"mosix/migrator/eligible"
+)
+
+// None is an index that refers to nothing.
+const None = -1
+
+// Job is a process with its descendants, at one moment.
+type Job struct {
+	SavedUnixMS int64   `json:"saved_unix_ms"`
+	FrozenMS    float64 `json:"frozen_ms"`
+	Node        id.Node `json:"node"`
+
+	CPU       eligible.CPU `json:"cpu"`
+	Kernel    string       `json:"kernel"`       // build ID of the vDSO
+	Monotonic int64        `json:"monotonic_ns"` // the clocks as the job saw them
+	Boottime  int64        `json:"boottime_ns"`
+
+	Processes []Process `json:"processes"` // each comes after its parent
+	Files     []File    `json:"files"`
+	Pipes     []Pipe    `json:"pipes,omitempty"`
+	Sockets   []Socket  `json:"sockets,omitempty"`
+	Objects   []Object  `json:"objects"`
+}
+
+// Process is one process of a job. All PIDs are those that the job itself sees.
+type Process struct {
+	PID     id.HomePID `json:"pid"`
+	Parent  int        `json:"parent"`            // index; None for the first process
+	Group   int        `json:"group"`             // index of the leader of its process group; None: the group is not the job's
+	Session bool       `json:"session,omitempty"` // it leads a session
+	Origin  Instance   `json:"origin"`
+	Zombie  *int       `json:"zombie,omitempty"` // its wait status, if it has ended; the fields below are then empty
+
+	Image       Image       `json:"image,omitzero"`
+	VDSO        VDSO        `json:"vdso,omitzero"`
+	Directory   Text        `json:"directory,omitempty"`
+	Umask       uint32      `json:"umask"`
+	Nice        int         `json:"nice"`
+	Personality uint32      `json:"personality,omitempty"`
+	NoNewPrivs  bool        `json:"no_new_privs,omitempty"`
+	Subreaper   bool        `json:"subreaper,omitempty"`
+	Alarm       [4]uint64   `json:"alarm"` // ITIMER_REAL, as struct itimerval
+	Timers      []Timer     `json:"timers,omitempty"`
+	Reaped      image.Usage `json:"reaped"` // the CPU time of the children for which it has waited
+	FDs         []FD        `json:"fds,omitempty"`
+
+	Space  int  `json:"space"` // the number under which the stream has sent its memory
+	Memory Runs `json:"memory,omitempty"`
+}
+
+// Image is the state of a process, encoded like that of a move. Its Away fields have all CPU time so far.
+type Image struct{ *image.Process }
+
+// VDSO is the vDSO of a process, with the changes that mosix has made there.
+type VDSO struct {
+	Data mem.Addr `json:"data"`
+	At   mem.Addr `json:"at"`
+	Code []byte   `json:"code"`
+}
+
+// Timer is a POSIX timer.
+type Timer struct {
+	ID     int        `json:"id"`
+	Clock  int        `json:"clock"`
+	Notify int        `json:"notify"` // Notify, Signal, Value and Thread are the fields of struct sigevent
+	Signal int        `json:"signal"`
+	Value  uint64     `json:"value"`
+	Thread id.HomePID `json:"thread,omitempty"`
+	Left   [4]uint64  `json:"left"` // struct itimerspec
+}
+
+// FD is a descriptor.
+type FD struct {
+	N           int     `json:"n"`
+	File        int     `json:"file"` // index
+	CloseOnExec bool    `json:"close_on_exec,omitempty"`
+	Locks       []Lock  `json:"locks,omitempty"`   // the locks that the process takes through it
+	Watches     []Watch `json:"watches,omitempty"` // for the first descriptor of an epoll instance
+}
+
+// Lock is a lock on a file. Its Kind is FLOCK, POSIX or OFDLCK, and a Length of 0 means all the rest.
+type Lock struct {
+	Kind   string `json:"kind"`
+	Write  bool   `json:"write"`
+	Start  int64  `json:"start"`
+	Length int64  `json:"length"`
+}
+
+// Watch is an entry of an epoll instance.
+type Watch struct {
+	FD     int    `json:"fd"`
+	Events uint32 `json:"events"`
+	Data   uint64 `json:"data"`
+}
+
+// Kind says how a File is opened again.
+type Kind string
+
+// Values of Kind. The comments say what File.Ref is.
+const (
+	Regular   Kind = "file"
+	Directory Kind = "directory"
+	Special   Kind = "special"  // /dev/null and its like, or a file of /proc or /sys
+	Standard  Kind = "standard" // 0, 1 or 2: the stream of mosixctl restart
+	Unnamed   Kind = "unnamed"  // index in Objects
+	PipeEnd   Kind = "pipe"     // index in Pipes
+	SocketEnd Kind = "socket"   // index in Sockets
+	EventFD   Kind = "eventfd"  // 1 with EFD_SEMAPHORE
+	SignalFD  Kind = "signalfd"
+	Epoll     Kind = "epoll"
+)
+
+// File is an open file description, which several descriptors may share.
+type File struct {
+	Kind  Kind   `json:"kind"`
+	Flags int    `json:"flags"`
+	Pos   int64  `json:"pos,omitempty"`
+	Ref   int    `json:"ref,omitempty"`
+	Value uint64 `json:"value,omitempty"` // the count of an eventfd, or the signals of a signalfd
+
+	Path  Text   `json:"path,omitempty"`
+	Inode uint64 `json:"inode,omitempty"`
+	Size  int64  `json:"size,omitempty"`
+	Mtime int64  `json:"mtime_ns,omitempty"`
+	Sum   string `json:"sum,omitempty"` // see Fingerprint; empty: not known
+}
+
+// Writes reports whether f is open for writing.
+func (f *File) Writes() bool { return f.Flags&syscall.O_ACCMODE != syscall.O_RDONLY }
+
+// Appends reports whether the job only adds to the end of the regular file f.
+func (f *File) Appends() bool {
+	return f.Writes() && f.Flags&syscall.O_APPEND != 0 || f.Flags&syscall.O_ACCMODE == syscall.O_WRONLY && f.Pos == f.Size
+}
+
+// Pipe is a pipe within the job.
+type Pipe struct {
+	Size   int    `json:"size"`
+	Unread []byte `json:"unread,omitempty"`
+}
+
+// Socket is a listening TCP socket, or one end of a connection within the job.
+type Socket struct {
+	Domain  int      `json:"domain"`
+	Type    int      `json:"type"`
+	Address string   `json:"address,omitempty"` // its own IP address and port
+	Backlog int      `json:"backlog,omitempty"` // above 0 if it listens
+	Peer    int      `json:"peer"`              // index; None: it listens, or the other end is closed
+	Unread  []byte   `json:"unread,omitempty"`
+	Ended   bool     `json:"ended,omitempty"` // the peer will send no more
+	Options []Option `json:"options,omitempty"`
+}
+
+// AddressOf returns an IP address with its port, or "" for another kind of address.
+func AddressOf(a syscall.Sockaddr) string {
+	switch a := a.(type) {
+	case *syscall.SockaddrInet4:
+		return netip.AddrPortFrom(netip.AddrFrom4(a.Addr), uint16(a.Port)).String()
+	case *syscall.SockaddrInet6:
+		return netip.AddrPortFrom(netip.AddrFrom16(a.Addr), uint16(a.Port)).String()
+	}
+	return ""
+}
+
+// Option is a socket option, as setsockopt takes it.
+type Option struct {
+	Level int    `json:"level"`
+	Name  int    `json:"name"`
+	Value []byte `json:"value"`
+}
+
+// Use says how a job uses an Object.
+type Use string
+
+// Values of Use.
+const (
+	Library Use = "library" // a file that it cannot write through its mappings; the saved pages can replace it
+	Shared  Use = "shared"  // a file that it writes through a mapping
+	Memory  Use = "memory"  // shared memory, or a file without a name
+)
+
+// Object is what areas map, or an open file without a name.
+type Object struct {
+	Dev   uint64 `json:"dev"` // Dev and Inode are an image.Object
+	Inode uint64 `json:"inode"`
+	Use   Use    `json:"use"`
+	Path  Text   `json:"path"`
+	Size  int64  `json:"size"`
+	Pages Runs   `json:"pages,omitempty"` // by offset; the other pages are zeros, or not mapped
+}
+
+// ID returns the name of o in the areas of an image.
+func (o *Object) ID() image.Object { return image.Object{Dev: o.Dev, Inode: o.Inode} }
+
+// Text is a string of any bytes. JSON has it with the escapes of Go, because a path need not be UTF-8.
+type Text string
+
+// MarshalText implements encoding.TextMarshaler.
+func (t Text) MarshalText() ([]byte, error) {
+	q := strconv.Quote(string(t))
+	return []byte(q[1 : len(q)-1]), nil
+}
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (t *Text) UnmarshalText(b []byte) error {
+	s, err := strconv.Unquote(`"` + string(b) + `"`)
+	*t = Text(s)
+	return err
+}
+
+// Instance names a process for as long as its machine runs.
+type Instance struct {
+	Boot  string `json:"boot_id"`
+	PID   int    `json:"pid"`
+	Start uint64 `json:"start"`
+}
+
+// InstanceOf returns the Instance of process pid, or the zero Instance if it has ended.
+func InstanceOf(pid int) Instance {
+	st, err := procfs.Default.Stat(pid)
+	if err != nil || st.State == 'Z' {
+		return Instance{}
+	}
+	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it, PID and start time must do
+	return Instance{strings.TrimSpace(string(boot)), pid, st.Start}
+}
+
+// Runs reports whether the process runs on this machine.
+func (i Instance) Runs() bool { return i.PID > 0 && InstanceOf(i.PID) == i }
