@@ -78,6 +78,11 @@ func (n *Node) onControl(c transport.Conn) {
 			n.answerRelayed(c, *q.Relayed, q.Warrant)
 		}
 		return
+	case opRehome:
+		if q.Relayed != nil {
+			n.answerRehome(c, *q.Relayed, q.Warrant)
+		}
+		return
 	case opRenew:
 		_ = json.NewEncoder(c).Encode(n.renewFor(c.Peer(), q.Warrant))
 		return

@@ -30,6 +30,7 @@ func (n *Node) Explain(ctx context.Context, asker control.Asker, pid id.HomePID,
 		held := n.held(p)
 		e.Unfit = append(e.Unfit, held...)
 		e.Candidate = e.Candidate && len(held) == 0
+		n.explainSaving(ctx, asker, &e)
 	}
 	return e, nil
 }

@@ -31,7 +31,7 @@ const (
 // watchPower holds logind's inhibitor locks, and sends guests home while the machine runs on battery.
 func (n *Node) watchPower() {
 	awake := make(chan bool)
-	login := &power.Logind{Log: n.log, Prepare: n.prepareHalt, Resume: n.resume, Awake: awake}
+	login := &power.Logind{Log: n.log, Why: "Guests leave, and processes of this machine come home", Prepare: n.prepareHalt, Resume: n.resume, Awake: awake}
 	n.spawn(func() { login.Watch(n.ctx) })
 	for looks, kept := 1, false; ; looks++ {
 		select {

@@ -37,6 +37,7 @@ const (
 // Logind holds inhibitor locks of systemd-logind or elogind. See org.freedesktop.login1(5).
 type Logind struct {
 	Log *slog.Logger
+	Why string // what the delay is for, as systemd-inhibit shows it
 	// Prepare is called when the machine is about to halt. logind waits until Prepare returns. Its context
 	// ends shortly before logind stops waiting, or when the halt is over.
 	Prepare func(context.Context, Halt)
@@ -170,7 +171,7 @@ func (s *session) begin(ctx context.Context) (err error) {
 	case p["PreparingForSleep"].Value() == true:
 		s.prepare(ctx, Sleep)
 	default:
-		s.delay, err = s.inhibit(ctx, Sleep+":"+Shutdown, "Guests leave, and processes of this machine come home", "delay")
+		s.delay, err = s.inhibit(ctx, Sleep+":"+Shutdown, s.Why, "delay")
 	}
 	return err
 }

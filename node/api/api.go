@@ -181,6 +181,10 @@ type Explanation struct {
 	// Anchors lists the shared memory that stays at home while the process is away without its
 	// family.
 	Anchors []Anchor `json:"anchors,omitempty"`
+	// Savable says that the requesting user can save the process with its descendants. An older agent
+	// sets neither of the two fields.
+	Savable   bool           `json:"savable,omitempty"`
+	Unsavable image.Refusals `json:"unsavable,omitempty"`
 }
 
 // Anchor is an area of shared memory that stays at home.

@@ -15,6 +15,20 @@ import (
 type Account struct {
 	Name     string
 	UID, GID uint32
+	Home     string
+}
+
+// Groups returns the groups of the user. It asks id, because package user does not see LDAP or SSSD.
+func (a Account) Groups() (gids []uint32) {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	out, _ := exec.CommandContext(ctx, "id", "-G", "--", a.Name).Output() // without an answer it has only its own
+	for word := range strings.FieldsSeq(string(out)) {
+		if gid, err := strconv.ParseUint(word, 10, 32); err == nil {
+			gids = append(gids, uint32(gid))
+		}
+	}
+	return gids
 }
 
 // AccountOf returns the user with a UID.
@@ -34,14 +48,14 @@ func findAccount(key string, lookup func(string) (*user.User, error)) (Account, 
 	u, err := lookup(key)
 	if err != nil {
 		f := strings.Split(getent(key), ":")
-		if len(f) < 4 {
+		if len(f) < 6 {
 			return Account{}, false
 		}
-		u = &user.User{Username: f[0], Uid: f[2], Gid: f[3]}
+		u = &user.User{Username: f[0], Uid: f[2], Gid: f[3], HomeDir: f[5]}
 	}
 	uid, uidErr := strconv.ParseUint(u.Uid, 10, 32)
 	gid, gidErr := strconv.ParseUint(u.Gid, 10, 32)
-	return Account{u.Username, uint32(uid), uint32(gid)}, errors.Join(uidErr, gidErr) == nil
+	return Account{u.Username, uint32(uid), uint32(gid), u.HomeDir}, errors.Join(uidErr, gidErr) == nil
 }
 
 // passwdLines caches the output of getent for up to a minute.

@@ -167,6 +167,7 @@ func (a Asker) explanation(e Explanation) api.Explanation {
 	out.Process = a.process(e.UID, out.Process)
 	out.Refusals = a.refusals(e.UID, out.Refusals)
 	out.Unfit = a.refusals(e.UID, out.Unfit)
+	out.Unsavable = a.refusals(e.UID, out.Unsavable)
 	return out
 }
 

@@ -58,7 +58,7 @@ func TestAccountsOfADirectoryService(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir)
-	if a, ok := AccountOf(7654321); !ok || a != (Account{"ldap-ann", 7654321, 55}) {
+	if a, ok := AccountOf(7654321); !ok || a != (Account{"ldap-ann", 7654321, 55, "/"}) {
 		t.Errorf("%+v, %t", a, ok)
 	}
 	if a, ok := AccountNamed("7654321"); ok {

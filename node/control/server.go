@@ -65,6 +65,9 @@ func NewServer(b Backend, log *slog.Logger) *Server {
 	handle("POST /v1/token", s.token)
 	handle("POST /v1/remove", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Remove) })
 	handle("POST /v1/empower", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Empower) })
+	if jobs, ok := b.(Jobs); ok {
+		s.handleJobs(mux, jobs)
+	}
 	handle("/", func(_ http.ResponseWriter, r *http.Request) (int, any) {
 		return fail(http.StatusNotFound, fmt.Errorf("%s %s: this agent does not know that request; is mosixctl newer than mosixd?", r.Method, r.URL.Path))
 	})

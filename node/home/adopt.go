@@ -95,7 +95,7 @@ func (h *Home) removeRegion(f region.Found) error {
 		p.Unattended = false
 		return errUnfinished
 	}
-	if repaired := freeze.Repair(p, nil); repaired != nil {
+	if repaired := freeze.Repair(p, nil, 0); repaired != nil {
 		h.Log.Warn("an interrupted call may return a partial count, or end late", "pid", f.PID, "err", repaired)
 	}
 	if err != nil || p.Leader() == nil {

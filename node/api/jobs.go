@@ -1,0 +1,33 @@
+package api
+
+import "mosix/internal/id"
+
+// CheckpointRequest is the body of POST /v1/checkpoint. The connection then carries a checkpoint.Stream.
+type CheckpointRequest struct {
+	PID  id.HomePID `json:"pid"`
+	Stop bool       `json:"stop,omitempty"`
+}
+
+// RehomeRequest is the body of POST /v1/rehome. The connection then leads to a mosixctl of the asker on the node To.
+type RehomeRequest struct {
+	To string `json:"to"`
+}
+
+// NextPID is the body of POST /v1/next-pid, and its answer: the PID that would have been next.
+type NextPID struct {
+	PID id.HomePID `json:"pid"`
+}
+
+// RedirectRequest is the body of POST /v1/redirect.
+type RedirectRequest struct {
+	PID id.HomePID `json:"pid"`
+	// Streams has the absolute paths for standard input, output and error. An empty one stays as it is.
+	Streams  [3][]byte `json:"streams"`
+	Terminal string    `json:"terminal,omitempty"` // replaces every terminal of the processes
+	NoHangup bool      `json:"no_hangup,omitempty"`
+}
+
+// Redirected is the answer to a RedirectRequest.
+type Redirected struct {
+	PIDs []id.HomePID `json:"pids"` // the process, and the descendants that had the same files
+}

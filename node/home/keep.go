@@ -1,0 +1,43 @@
+package home
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"mosix/internal/id"
+	"mosix/internal/image"
+	"mosix/node/api"
+)
+
+// Keep brings a process home if it is away, and prevents its moves until release is called. host is the
+// node from which it came, or "".
+func (h *Home) Keep(ctx context.Context, p id.Process) (host id.Node, release func(), err error) {
+	for IsAlive(p) {
+		r := h.record(p)
+		if a := h.find(p); a != nil {
+			host = a.where
+			if err := h.fetch(ctx, p, Order{Cause: api.CauseCommand, Asking: ctx}); err != nil && IsAlive(p) {
+				return host, nil, fmt.Errorf("bring process %d home: %w", p.PID, err)
+			}
+		} else if r.trip.TryLock() {
+			if h.find(p) == nil && h.claimLocked(r) {
+				return host, func() {
+					h.setMoving(r, false)
+					r.trip.Unlock()
+					h.tidy(r)
+				}, nil
+			}
+			r.trip.Unlock()
+		}
+		select {
+		case <-ctx.Done():
+			return host, nil, context.Cause(ctx)
+		case <-time.After(5 * time.Millisecond):
+		}
+	}
+	return host, func() {}, nil
+}
+
+// AddUsage adds to the image of a process at home the CPU time that it has used on other nodes.
+func (h *Home) AddUsage(p id.Process, m *image.Process) { h.addUsageTo(m, h.record(p)) }

@@ -1,0 +1,132 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"mosix/checkpoint"
+	"mosix/checkpoint/save"
+	"mosix/internal/id"
+	"mosix/internal/kern"
+	"mosix/node/api"
+	"mosix/node/control"
+	"mosix/node/home"
+	"mosix/node/redirect"
+)
+
+// This file serves the commands that take hold of a whole job: checkpoint, restart, redirect and attach.
+
+var _ control.Jobs = (*Node)(nil)
+
+// visit keeps the processes of a job at home for a command, and remembers where they were.
+type visit struct {
+	n     *Node
+	ctx   context.Context
+	asker control.Asker
+	hosts map[id.Process]id.Node
+}
+
+func (n *Node) newVisit(ctx context.Context, asker control.Asker) *visit {
+	return &visit{n, ctx, asker, map[id.Process]id.Node{}}
+}
+
+func (v *visit) keep(p id.Process) (func(), error) {
+	host, release, err := v.n.home.Keep(v.ctx, p)
+	if host != "" {
+		v.hosts[p] = host
+	}
+	return release, err
+}
+
+// end sends the processes back to their hosts. One that cannot return stays for the balancer.
+func (v *visit) end() {
+	for p, host := range v.hosts {
+		if home.IsAlive(p) {
+			v.n.spawn(func() {
+				v.n.home.Move(v.n.ctx, p, home.Order{To: host, Cause: api.CauseCommand, Alone: true, Asker: v.n.rights(v.asker, false)})
+			})
+		}
+	}
+}
+
+func (v *visit) saveOptions() save.Options {
+	n := v.n
+	return save.Options{Node: n.name, Code: n.code, Log: n.log, Groups: n.groups, Asker: n.rights(v.asker, true), Client: int(v.asker.PID),
+		Keep: v.keep, Used: n.home.AddUsage, IsAway: func(p id.Process) bool {
+			s, _ := n.home.State(p)
+			return s.Where != ""
+		}}
+}
+
+// Checkpoint implements control.Jobs.
+func (n *Node) Checkpoint(asker control.Asker, req api.CheckpointRequest, conn net.Conn) {
+	defer context.AfterFunc(n.ctx, func() { conn.Close() })()
+	p, err := n.locate(req.PID)
+	if err != nil {
+		_ = checkpoint.NewStream(conn).Fail(err) // the client may have gone
+		return
+	}
+	v := n.newVisit(n.ctx, asker)
+	defer v.end()
+	began := time.Now()
+	err = save.Save(v.saveOptions(), p, req.Stop, patientConn{conn})
+	n.log.Info("checkpoint", "process", p, "stop", req.Stop, "took", time.Since(began), "err", err)
+}
+
+// clientPatience is how long a job may stand still while its user's mosixctl neither reads nor writes.
+const clientPatience = 10 * time.Minute
+
+// patientConn gives each read and write a deadline.
+type patientConn struct{ net.Conn }
+
+func (c patientConn) Read(b []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(clientPatience)) // fails only if the read does
+	return c.Conn.Read(b)
+}
+
+func (c patientConn) Write(b []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(clientPatience))
+	return c.Conn.Write(b)
+}
+
+// explainSaving adds to e whether the asker can save the process.
+func (n *Node) explainSaving(ctx context.Context, asker control.Asker, e *control.Explanation) {
+	o := n.newVisit(ctx, asker).saveOptions()
+	o.Client = 0 // the command that saves it may come from another shell
+	rs, err := save.Check(o, int(e.Process.PID))
+	e.Savable, e.Unsavable = err == nil && len(rs) == 0, rs
+}
+
+// NextPID implements control.Jobs. Every user can reach any free PID by creating enough processes, so this
+// gives no new right (decision 0042).
+func (n *Node) NextPID(_ context.Context, _ control.Asker, req api.NextPID) (api.NextPID, error) {
+	const path = "/proc/sys/kernel/ns_last_pid"
+	kern.SpareThreads()
+	b, err := os.ReadFile(path)
+	last, err2 := strconv.Atoi(strings.TrimSpace(string(b)))
+	if err = errors.Join(err, err2); err == nil && os.WriteFile(path, fmt.Append(nil, req.PID-1), 0) != nil {
+		err = fmt.Errorf("%w: pid = %d: want a number up to kernel.pid_max", control.ErrInvalid, req.PID)
+	}
+	return api.NextPID{PID: id.HomePID(last + 1)}, err
+}
+
+// Redirect implements control.Jobs.
+func (n *Node) Redirect(ctx context.Context, asker control.Asker, req api.RedirectRequest) (api.Redirected, error) {
+	p, err := n.locate(req.PID)
+	if err != nil {
+		return api.Redirected{}, err
+	}
+	v := n.newVisit(ctx, asker)
+	defer v.end()
+	pids, err := redirect.Do(redirect.Options{Code: n.code, Log: n.log, Asker: n.rights(asker, true), Client: int(asker.PID), Keep: v.keep}, p, req)
+	if errors.Is(err, redirect.ErrRefused) {
+		err = fmt.Errorf("%w: %w", control.ErrForbidden, err)
+	}
+	return api.Redirected{PIDs: pids}, err
+}

@@ -1,0 +1,118 @@
+package node
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"mosix/internal/kern"
+	"mosix/internal/transport"
+	"mosix/node/api"
+	"mosix/node/control"
+)
+
+// This file connects the mosixctl of a user with one of the same user on another node, for mosixctl rehome.
+// The agents do not look at what the two send.
+
+// opRehome carries request.Relayed and request.Warrant, and is answered with a line that has a rehomeAnswer.
+const opRehome = "rehome"
+
+type rehomeAnswer struct {
+	Ready bool   `json:"ready"`
+	Error string `json:"error"` // an older agent has the same key
+}
+
+// Rehome implements control.Jobs.
+func (n *Node) Rehome(ctx context.Context, asker control.Asker, req api.RehomeRequest) (io.ReadWriteCloser, error) {
+	to, ok := n.member(ctx, req.To)
+	account, _ := control.AccountOf(asker.UID) // the other node refuses an empty name
+	switch {
+	case !ok:
+		return nil, fmt.Errorf("node %q: %w; mosixctl status lists the nodes", req.To, control.ErrNoNode)
+	case to == n.name:
+		return nil, fmt.Errorf("%w: %s is already the home of this node's processes", control.ErrInvalid, to)
+	case asker.Root():
+		return nil, fmt.Errorf("%w: no job gets root's rights on another node; give the command as the user of the job", control.ErrForbidden)
+	}
+	c, err := n.net.Dial(ctx, to, transport.ProtoControl)
+	if err != nil {
+		return nil, fmt.Errorf("connect to %s: %w", to, err)
+	}
+	var answer rehomeAnswer
+	in := bufio.NewReader(c)
+	_ = c.SetDeadline(time.Now().Add(20 * time.Second))
+	q, err := json.Marshal(request{Op: opRehome, Warrant: n.ident.Credential(), Relayed: &relayed{User: account.Name}}) // without a newline, which would remain unread
+	if err == nil {
+		_, err = c.Write(q)
+	}
+	if line, unread := in.ReadSlice('\n'); cmp.Or(err, unread, json.Unmarshal(line, &answer)) != nil || !answer.Ready {
+		c.Close()
+		return nil, fmt.Errorf("%w: %s takes no job: %s", control.ErrForbidden, to, cmp.Or(answer.Error, "it does not answer"))
+	}
+	return struct {
+		io.Reader
+		io.WriteCloser
+	}{in, c}, c.SetDeadline(time.Time{})
+}
+
+// answerRehome starts mosixctl for a user of the node at the other end of c, and connects the two.
+func (n *Node) answerRehome(c transport.Conn, q relayed, warrant []byte) {
+	var conn *os.File
+	var err error
+	switch _, closed := n.closed(); {
+	case !n.trusts(c.Peer(), warrant):
+		err = fmt.Errorf("it does not trust the users of %s; see the key trust in mosixd.toml(5)", c.Peer())
+	case closed != "":
+		err = errors.New(closed)
+	default:
+		conn, err = startReceiver(q.User, n.conf.ControlSocket())
+	}
+	n.log.Info("a user of another node moves a job here for good", "node", c.Peer(), "user", q.User, "err", err)
+	if err != nil {
+		_ = json.NewEncoder(c).Encode(rehomeAnswer{Error: err.Error()})
+		return
+	}
+	_ = json.NewEncoder(c).Encode(rehomeAnswer{Ready: true})
+	_ = c.SetDeadline(time.Time{})
+	control.Splice(c, conn)
+}
+
+// startReceiver starts mosixctl rehome-receiver as an ordinary user, and returns the other end of its standard input.
+func startReceiver(user, socket string) (*os.File, error) {
+	a, ok := control.AccountNamed(user)
+	if !ok || a.UID == 0 {
+		return nil, fmt.Errorf("it has no ordinary user with the name %q", user)
+	}
+	self, err := os.Executable()
+	ends, err2 := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
+	if err := cmp.Or(err2, err); err != nil {
+		return nil, err
+	}
+	ours, its := os.NewFile(uintptr(ends[0]), "rehome"), os.NewFile(uintptr(ends[1]), "rehome")
+	defer its.Close()
+	cmd := exec.Command(filepath.Join(filepath.Dir(self), "mosixctl"), "--socket", socket, "rehome-receiver")
+	cmd.Stdin, cmd.Dir, cmd.Env = its, "/", []string{"HOME=" + a.Home}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: &syscall.Credential{Uid: a.UID, Gid: a.GID, Groups: a.Groups()}}
+	kern.OnDyingThread(func() { // the job must not inherit the agent's priority
+		if err = syscall.Setpriority(syscall.PRIO_PROCESS, syscall.Gettid(), 0); err == nil {
+			err = cmd.Start()
+		}
+	})
+	if err == nil {
+		go func() { _ = cmd.Wait() }() // it reports its errors on the connection
+		err = kern.Ordinary(cmd.Process.Pid)
+	}
+	if err != nil {
+		ours.Close()
+	}
+	return ours, err
+}
