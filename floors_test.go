@@ -49,12 +49,15 @@ var floors = map[string]floor{
 	"cli/bench": {9, world},
 	"cli/demo":  {9, world},
 	"cli/lab":   {9, world},
+	"cli/jobs":  {9, world},
 	"cli/sim":   {9, world},
 
-	"node/home":   {8, world},
-	"node/host":   {8, world},
-	"lab":         {8, world},
-	"cli/console": {8, world},
+	"node/home":       {8, world},
+	"node/host":       {8, world},
+	"lab":             {8, world},
+	"cli/console":     {8, world},
+	"checkpoint/save": {8, world},
+	"node/redirect":   {8, world},
 
 	"balancer/agent":   {4, pure},
 	"homeproxy/files":  {4, pure},
@@ -63,9 +66,12 @@ var floors = map[string]floor{
 	"ferry": {7, world},
 	"sim":   {7, pure},
 
-	"homeproxy/shadow": {6, world},
-	"homeproxy/guest":  {6, world},
+	"homeproxy/shadow":   {6, world},
+	"homeproxy/guest":    {6, world},
+	"checkpoint/restart": {6, world},
+	"queue":              {6, world},
 
+	"checkpoint":        {5, world},
 	"node/page":         {5, world},
 	"migrator/freeze":   {5, world},
 	"migrator/store":    {5, world},
@@ -91,7 +97,6 @@ var floors = map[string]floor{
 	"internal/feature":   {3, world},
 	"internal/transport": {3, world},
 	"doctor":             {3, world},
-	"queue":              {3, world},
 	"internal/probe":     {3, world},
 	"internal/tracer":    {3, world},
 

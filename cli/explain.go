@@ -20,7 +20,7 @@ func (a *app) explainCommand() *cobra.Command {
 		Use:        "explain PROCESS...",
 		SuggestFor: []string{"why", "describe"},
 		Short:      "Show whether a process may move, and every reason why not",
-		Long:       "Show whether you or the balancer may move a process, and every reason why not. The process is not touched.\n\n" + processHelp,
+		Long:       "Show whether you or the balancer may move a process, whether you can save it, and every reason why not. The process is not touched.\n\n" + processHelp,
 		Args:       cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.eachProcess(c.Context(), args, func(p id.Process) error { return a.explain(c.Context(), p) })
@@ -58,6 +58,9 @@ func (a *app) printExplanation(e api.Explanation) error {
 		reasons(&b, e.Elsewhere)
 	}
 	verdict(&b, "balancer   ", "the balancer moves it when that saves time", e.Candidate, unfit)
+	if e.Savable || len(e.Unsavable) > 0 {
+		verdict(&b, "checkpoint ", "you can save it with its descendants", e.Savable, e.Unsavable)
+	}
 	printAnchors(&b, e)
 	_, err := fmt.Fprint(a.Out, b.String())
 	return err

@@ -67,7 +67,7 @@ func (q queueOptions) wanted() (yes bool) {
 	return yes
 }
 
-func (q queueOptions) check(w wish, args []string) error {
+func (q queueOptions) check(w wish, s savingOptions, args []string) error {
 	switch {
 	case slices.Contains(q.files, ""), q.flags.Changed("file") && q.list == "", q.flags.Changed("joblog") && q.joblog == "":
 		return errors.New("the name of a file is empty")
@@ -75,6 +75,8 @@ func (q queueOptions) check(w wish, args []string) error {
 		return errors.New("the balancer places the jobs of a queue, so --on, --select, --order and --allow-privileged do not apply; rules for commands do")
 	case (q.resume || q.resumeFailed) && q.joblog == "":
 		return errors.New("to resume, name the log of the earlier run with --joblog")
+	case s.dir != "" && q.joblog == "":
+		return errors.New("a queue with --checkpoint needs --joblog, because only --resume continues its jobs")
 	case q.list != "" && len(args)+len(q.files) > 0:
 		return errors.New("--file has whole commands; for the arguments of one command, use -a")
 	case q.jobs > queue.MaxRunning:
@@ -83,15 +85,15 @@ func (q queueOptions) check(w wish, args []string) error {
 	return nil
 }
 
-func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, args []string) error {
-	if err := q.check(w, args); err != nil {
+func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, s savingOptions, args []string) error {
+	if err := q.check(w, s, args); err != nil {
 		return console.ExitWith(console.ExitNotStarted, err) // not ExitUsage: for a queue, status 2 means two failed jobs
 	}
 	jobs, err := a.readJobs(q, args)
 	if err != nil {
 		return console.ExitWith(console.ExitNotStarted, err)
 	}
-	o := queue.Options{Log: q.joblog, Resume: q.resume, ResumeFailed: q.resumeFailed}
+	o := queue.Options{Log: q.joblog, Resume: q.resume, ResumeFailed: q.resumeFailed, Checkpoints: s.dir, Saved: a.forJob(s)}
 	if q.dryRun {
 		if err := queue.List(a.Out, jobs, o); err != nil {
 			return console.ExitWith(console.ExitNotStarted, err)

@@ -25,6 +25,7 @@ import (
 func (a *app) runCommand() *cobra.Command {
 	var w wish
 	var q queueOptions
+	var s savingOptions
 	c := &cobra.Command{
 		Use:   "run [--on NODE|home|best] [--select CONDITION] [--order NUMBERS] [--portable] -- COMMAND [ARGUMENT]...",
 		Short: "Run a command on another node, or many commands through a queue",
@@ -51,11 +52,12 @@ other instructions all the same, it comes home when a node lacks them.
 Exit status: the command's own; 125 if mosixctl failed before it started the command, 126 if the
 command cannot be executed, 127 if it was not found.
 
-` + queueHelp,
+` + savingHelp + "\n\n" + queueHelp,
 		Example: `  mosixctl run --on n2 -- make -j4
   mosixctl run -- ./simulate --steps 1e9
   mosixctl run --portable -- ./simulate
   mosixctl run --select 'cpus >= 4 && mem >= 8GiB && feature("avx512f") && tag("lab")' --order 'load, -mem' -- ./simulate
+  mosixctl run --checkpoint 10m --dir ~/saved -- ./simulate
   mosixctl run --queue ./simulate --seed {} ::: 1 2 3 4
   mosixctl run --file commands.txt --joblog jobs.log --resume`,
 		Args: func(c *cobra.Command, args []string) error {
@@ -65,8 +67,14 @@ command cannot be executed, 127 if it was not found.
 			return cobra.MinimumNArgs(1)(c, args)
 		},
 		RunE: func(c *cobra.Command, args []string) error {
+			if err := s.check(c); err != nil {
+				return console.ExitWith(console.ExitNotStarted, err)
+			}
 			if q.wanted() {
-				return a.runQueue(c.Context(), q, w, args)
+				return a.runQueue(c.Context(), q, w, s, args)
+			}
+			if s.period > 0 {
+				return a.runSaved(c.Context(), s, w, args)
 			}
 			if i := slices.IndexFunc(args, queue.IsMark); i >= 0 && !slices.ContainsFunc(args[:i], readsMarks) {
 				fmt.Fprintf(a.Err, "mosixctl: the command runs once, with %s as an argument; to run it for each input, put --queue before it\n", args[i])
@@ -76,6 +84,7 @@ command cannot be executed, 127 if it was not found.
 	}
 	c.Flags().SetInterspersed(false)
 	q.addFlags(c)
+	s.addFlags(c)
 	c.Flags().StringVar(&w.on, "on", "", "name of the node, "+api.ToHome+" or "+api.ToBest)
 	c.Flags().StringVar(&w.sel, "select", "", "condition that a node must meet")
 	c.Flags().StringVar(&w.order, "order", "", "choose the node with the smallest of these numbers, such as 'load, -mem'")
@@ -108,12 +117,9 @@ func (w wish) choosesNode() bool { return w.on != "" || w.sel != "" || w.order !
 // command run-mover asks the agent for the move. The mover must not be a child of this process,
 // because the command would then have a child that it never started.
 func (a *app) become(ctx context.Context, w wish, args []string) error {
-	path, err := exec.LookPath(args[0])
-	switch {
-	case errors.Is(err, fs.ErrPermission):
-		return console.ExitWith(console.ExitNotExecutable, fmt.Errorf("run %s: %w", args[0], err))
-	case err != nil && !errors.Is(err, exec.ErrDot):
-		return console.ExitWith(console.ExitNotFound, fmt.Errorf("run: %w", err))
+	path, err := lookUp(args[0])
+	if err != nil {
+		return err
 	}
 	name := args[0]
 	args, env, cannot := prepared(path, args, os.Environ(), w.portable)
@@ -141,6 +147,18 @@ func (a *app) become(ctx context.Context, w wish, args []string) error {
 	err = syscall.Exec(path, args, env)
 	_, _ = gate.Write([]byte{'x'}) // tells the mover that execve failed; fails only if the mover has ended
 	return notExecuted(path, err)
+}
+
+// lookUp finds a program, as a shell would.
+func lookUp(name string) (string, error) {
+	path, err := exec.LookPath(name)
+	switch {
+	case errors.Is(err, fs.ErrPermission):
+		return "", console.ExitWith(console.ExitNotExecutable, fmt.Errorf("run %s: %w", name, err))
+	case err != nil && !errors.Is(err, exec.ErrDot):
+		return "", console.ExitWith(console.ExitNotFound, fmt.Errorf("run: %w", err))
+	}
+	return path, nil
 }
 
 // placed asks the agent on which node the command starts. If no agent answers and the user has set

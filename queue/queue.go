@@ -25,6 +25,10 @@ type Options struct {
 	Log            string // path of the job log; empty: none
 	Resume         bool   // skip the jobs in Log
 	ResumeFailed   bool   // skip only the jobs in Log that have succeeded
+	// Checkpoints is the directory in which each running job has one for its checkpoints; empty: none. Saved
+	// returns the words that run a command with such a directory, or continue it from there.
+	Checkpoints string
+	Saved       func(dir string) []string
 	// Room returns how many jobs may run now, at least 1. groups has the process groups of the
 	// running jobs.
 	Room     func(groups []int) int
@@ -79,6 +83,7 @@ func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error
 		return nil, err
 	}
 	defer s.close()
+	s.checkpoints = o.Checkpoints
 	q := &queue{Options: o, jobs: jobs, store: s, running: map[int]running{}, ends: make(chan Result), done: map[int]bool{}}
 	if q.shell, err = exec.LookPath("bash"); err != nil {
 		q.shell = "/bin/sh"
@@ -157,7 +162,7 @@ func (q *queue) groups() (out []int) {
 }
 
 func (q *queue) start(seq int) error {
-	files, err := q.store.create(seq)
+	files, err := q.store.create(seq, q.resumes())
 	if err != nil {
 		return err
 	}
@@ -168,7 +173,10 @@ func (q *queue) start(seq int) error {
 	// output.
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = struct{ io.Writer }{files[0]}, struct{ io.Writer }{files[1]}, outputAfter
 	cmd.Env, cmd.SysProcAttr = slices.Concat(q.Env, job.Env), &syscall.SysProcAttr{Setpgid: true}
-	if q.store.log != nil {
+	if q.Checkpoints != "" { // a restart cuts files back to the checkpoint, which it cannot do with pipes
+		cmd.Args = append(q.Saved(q.store.checkpointsOf(seq)), cmd.Args...)
+		cmd.Path, cmd.Stdout, cmd.Stderr = cmd.Args[0], files[0], files[1]
+	} else if q.store.log != nil {
 		cmd.ExtraFiles = append(make([]*os.File, logDescriptor-3), q.store.log)
 	}
 	switch err = cmd.Start(); {
@@ -219,10 +227,12 @@ func (q *queue) finish(ctx context.Context, r Result) error {
 		}
 	}
 	if r.failed() && ctx.Err() != nil {
-		q.store.discard(r.Seq)
+		q.store.abandon(r.Seq)
 		return nil
 	}
-	q.count(r)
+	if q.count(r); q.store.canContinue(r) {
+		return nil
+	}
 	q.timed, q.took = q.timed+1, q.took+r.took
 	return q.store.record(r)
 }
@@ -246,7 +256,7 @@ func (q *queue) stop() {
 	}
 	send(syscall.SIGKILL)
 	for range q.running {
-		q.store.discard((<-q.ends).Seq)
+		q.store.abandon((<-q.ends).Seq)
 	}
 }
 

@@ -8,13 +8,16 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"mosix/checkpoint"
 )
 
 // store has the files of a queue: the job log, and the output that is not printed yet. With a job
 // log, that output is in the directory LOG.output, where a resumed queue finds it.
 type store struct {
-	log *os.File // nil: the queue has no job log
-	dir string
+	log         *os.File // nil: the queue has no job log
+	dir         string
+	checkpoints string // see Options
 }
 
 // openStore returns the store, and the results of an earlier run.
@@ -68,16 +71,37 @@ func (s store) paths(seq int) [2]string {
 	return [2]string{base + ".out", base + ".err"}
 }
 
-// create makes the output files of a job.
-func (s store) create(seq int) (files [2]*os.File, err error) {
-	s.discard(seq)
+func (s store) checkpointsOf(seq int) string { return filepath.Join(s.checkpoints, fmt.Sprint(seq)) }
+
+// isSaved reports whether a job continues from a checkpoint, or has finished without entering the log.
+func (s store) isSaved(seq int) bool {
+	return s.checkpoints != "" && checkpoint.HasProgress(s.checkpointsOf(seq))
+}
+
+// create makes the output files of a job. A saved job keeps its files.
+func (s store) create(seq int, resume bool) (files [2]*os.File, err error) {
+	flags := os.O_WRONLY | os.O_APPEND | os.O_CREATE
+	switch {
+	case !s.isSaved(seq):
+		flags |= os.O_EXCL
+		s.discard(seq)
+	case !resume:
+		return files, fmt.Errorf("%s has a checkpoint of an earlier run: add --resume, or remove it", s.checkpointsOf(seq))
+	}
 	for i, path := range s.paths(seq) {
-		if files[i], err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
+		if files[i], err = os.OpenFile(path, flags, 0o600); err != nil {
 			files[0].Close()
 			return files, err
 		}
 	}
 	return files, nil
+}
+
+// abandon removes the output of an interrupted job, unless a resumed queue continues it.
+func (s store) abandon(seq int) {
+	if !s.isSaved(seq) {
+		s.discard(seq)
+	}
 }
 
 func (s store) discard(seq int) {
@@ -105,12 +129,24 @@ func (s store) record(r Result) error {
 		}
 	}
 	_, err := s.log.WriteString(r.line())
-	return errors.Join(err, s.log.Sync())
+	if err = errors.Join(err, s.log.Sync()); err == nil && s.checkpoints != "" {
+		checkpoint.Remove(s.checkpointsOf(r.Seq))
+	}
+	return err
+}
+
+// canContinue reports whether a job has failed before its end, and has a checkpoint. It does not enter the
+// job log, so that a resumed queue continues it.
+func (s store) canContinue(r Result) bool {
+	return (r.Signal != 0 || !checkpoint.IsFinal(r.Exit)) && s.isSaved(r.Seq)
 }
 
 // print copies the output of a job to the writers, and removes its files. If an earlier run has
 // printed the output, the files are gone and nothing is copied.
 func (s store) print(seq int, to [2]io.Writer) error {
+	if s.isSaved(seq) { // its output is not complete
+		to[0] = io.Discard
+	}
 	for i, path := range s.paths(seq) {
 		f, err := os.Open(path)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -124,6 +160,6 @@ func (s store) print(seq int, to [2]io.Writer) error {
 			return fmt.Errorf("print the output of job %d: %w", seq, err)
 		}
 	}
-	s.discard(seq)
+	s.abandon(seq)
 	return nil
 }
