@@ -57,7 +57,7 @@ define gotest
 	CGO_ENABLED=$(if $(findstring -race,$(2)),1,0) $(GO) test -json $(2) $(3) | $(TESTSUM) -name $(1) -save $(RESULTS)/$(1).json
 endef
 
-.PHONY: help build demo check test test-unit test-pure test-race test-kernel test-cluster test-agents test-protected lint fuzz bench bench-harm bench-usage bench-parallel bench-protect programs chaos accept balance-report install uninstall package screenshots clean go
+.PHONY: help build demo check test test-unit test-pure test-race test-kernel test-cluster test-agents test-protected lint fuzz bench bench-harm bench-usage bench-parallel bench-protect bench-checkpoint programs chaos accept balance-report install uninstall package screenshots clean go
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
@@ -125,6 +125,9 @@ bench-usage: go ## measure the live page, and the queue beside GNU parallel (nee
 
 bench-parallel: go ## measure pools of Python, guests beside busy programs and, with ARGS="-source DIR", a build beside distcc (needs root)
 	$(GO) test -count=1 -timeout 3h -run '^$$' -bench 'Pool|Fair|Build' -benchtime 1x ./test/usage $(ARGS)
+
+bench-checkpoint: go ## measure checkpoint and restart beside cp and CRIU (needs root, a C compiler, and 10 GiB of memory and of disk)
+	$(GO) test -count=1 -timeout 1h -run '^$$' -bench Checkpoint -benchtime 1x ./test/usage $(ARGS)
 
 bench-protect: go ## measure what protection costs programs, pools, a link and, with ARGS="-source DIR", a build (needs root; takes 10 minutes)
 	@mkdir -p $(BIN)

@@ -66,6 +66,7 @@ func checks() []check {
 		{27, "held output breaks no everyday use of a large guest", habits},
 		{28, "Debian with systemd: unit, limits, sleep and a power cut", realSystem},
 		{29, "an agent dies before each ptrace request of a move, a copy or a takeover", ptraceCrashes},
+		{30, "real software is saved, killed, and restarted on another node", softwareRestarts},
 	}
 }
 

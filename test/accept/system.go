@@ -16,12 +16,13 @@ import (
 	"mosix/test/vm"
 )
 
-// systemScenes are the parts of the check realSystem. All but the first begin with a job of home that runs on host.
+// systemScenes are the parts of the check realSystem. All but the first two begin with a job of home that runs on host.
 var systemScenes = []struct {
 	name string
 	play func(*scene) error
 }{
 	{"services", (*scene).services},
+	{"checkpoints", (*scene).checkpoints},
 	{"unit", (*scene).unit},
 	{"limits", (*scene).limits},
 	{"sleep", (*scene).sleep},
@@ -70,7 +71,7 @@ func realSystem(b *bench) (figures string, err error) {
 			}
 			s := &scene{pair: p, home: p.Nodes[1-i], host: host}
 			steps := []func() error{s.begin, s.leave, func() error { return kind.play(s) }, s.end}
-			if kind.name == "services" {
+			if kind.name == "services" || kind.name == "checkpoints" {
 				steps = steps[2:3]
 			}
 			if err := inTurn(steps...); err != nil {

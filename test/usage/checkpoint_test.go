@@ -1,0 +1,418 @@
+package usage
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"mosix/checkpoint"
+	"mosix/cli/jobs"
+	"mosix/internal/config"
+	"mosix/internal/id"
+	"mosix/internal/procfs"
+	"mosix/lab"
+	"mosix/migrator/eligible"
+	"mosix/test/cluster"
+)
+
+// savingLab starts a lab whose nodes have the program state, and returns a function for its subtests.
+func savingLab(t *testing.T, o lab.Options) (scene func(name string, play func(u login))) {
+	need(t, "cc")
+	t.Parallel()
+	state := filepath.Join(t.TempDir(), "state")
+	if out, err := exec.Command("cc", "-O1", "-Wall", "-Werror", "-pthread", "-o", state, "testdata/state.c").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	o.Bind, o.Policy = []string{state}, "none"
+	c := cluster.Start(t, o)
+	return func(name string, play func(login)) {
+		t.Run(name, func(t *testing.T) {
+			u := userOn(t, c, "n1")
+			u.run("mkdir " + name)
+			u.as.Dir = "/home/user1/" + name
+			play(u)
+		})
+	}
+}
+
+// path returns the name on this machine of a file in the directory of l.
+func (l login) path(name string) string {
+	pid, err := l.c.HostPID(l.node, 1)
+	check(l.t, err)
+	return procfs.Default.Path(pid, "root", l.as.Dir, name)
+}
+
+// copyTo copies the directory of l to another node, without the times of its files.
+func (l login) copyTo(to login) login {
+	to.as.Dir = l.as.Dir
+	check(l.t, exec.Command("cp", "-rT", "--preserve=mode,ownership", l.path(""), to.path("")).Run())
+	return to
+}
+
+// forge changes the manifest of version 1 in the directory saved, and gives it the right checksum.
+func (l login) forge(change func(*checkpoint.Manifest)) {
+	b, err := os.ReadFile(l.path("saved/1.manifest"))
+	check(l.t, err)
+	m, err := checkpoint.Decode(b)
+	check(l.t, err)
+	change(m)
+	b, err = m.Encode()
+	check(l.t, err)
+	check(l.t, os.WriteFile(l.path("saved/1.manifest"), b, 0))
+}
+
+// begin starts a command that creates the file ready, and returns its PID.
+func (l login) begin(command string) string {
+	l.t.Helper()
+	return l.run(command + ` </dev/null >>out 2>&1 & until [ -e ready ]; do sleep 0.02; kill -0 $!; done; echo $!`)
+}
+
+// awaitEnd waits until a process has ended, and no orphan of it is a zombie.
+func (l login) awaitEnd(pid string) {
+	l.await("ps -p "+pid+" >/dev/null || pgrep -P 1 -r Z || echo gone", "gone")
+}
+
+// counter prints the numbers from 1 to 20, and waits for the file goN after line N, if stopN exists.
+const counter = `sh -c 'for i in $(seq 20); do echo $i; while [ -e stop$i -a ! -e go$i ]; do : >ready; : >at$i; sleep 0.05; done; done; exit 5'`
+
+// notices matches what mosixctl says before it continues a job.
+const notices = `^(?:mosixctl: .*\n)+`
+
+const twenty = `seq 20 | cmp - out`
+
+func TestRestart(t *testing.T) {
+	scene := savingLab(t, lab.Options{Name: "restart", Nodes: 2})
+	stopped := func(u login) string {
+		pid := u.begin("state")
+		u.expect("mosixctl explain "+pid, 0, `checkpoint yes`)
+		u.expect("mosixctl checkpoint --stop "+pid+" saved", 0, `^Saved 4 processes .* as checkpoint 1 in saved`)
+		u.awaitEnd(pid)
+		return pid
+	}
+	whole := func(u login) {
+		u.t.Helper()
+		u.expect("touch go; mosixctl restart saved || echo $?; cat out log", 0, notices+`7\nwhole\none\ntwo$`)
+	}
+	scene("same-pids", func(u login) {
+		pid := stopped(u)
+		u.expect("stat -c %a saved saved/* | sort -u", 0, `^600\n700$`)
+		u.expect("mosixctl restart --detach saved", 0, `^Checkpoint 1 continues as process `+pid+`\.$`)
+		u.expect("mosixctl checkpoint --stop "+pid+" saved", 0, `checkpoint 2`)
+		u.awaitEnd(pid)
+		whole(u)
+	})
+	scene("runs-on", func(u login) {
+		pid := u.begin("state")
+		u.run("for i in 1 2 3; do mosixctl checkpoint " + pid + " saved; done")
+		u.expect("mosixctl restart saved", 125, `still runs as process `+pid+`, and writes .*/log`)
+		u.run("touch go")
+		u.await("cat out", `^whole$`)
+	})
+	scene("taken-pids-and-a-younger-kernel", func(u login) {
+		pid := stopped(u)
+		u.root().run(fmt.Sprintf(`echo $((%s - 1)) >/proc/sys/kernel/ns_last_pid; sleep 600 >/dev/null 2>&1 &`, pid))
+		u.forge(func(m *checkpoint.Manifest) { m.Kernel, m.Monotonic = "another", m.Monotonic+int64(time.Hour) })
+		var r jobs.Restarted
+		check(u.t, json.Unmarshal([]byte(u.run("mosixctl restart --detach --json saved")), &r))
+		if fmt.Sprint(r.InnerPID) != pid || r.PID == int(r.InnerPID) {
+			u.t.Fatalf("process %s continues as %+v", pid, r)
+		}
+		u.expect(fmt.Sprint("awk '/^monotonic/ {print ($2 > 3000)}' /proc/", r.PID, "/timens_offsets"), 0, `^1$`)
+		u.run(fmt.Sprint("mosixctl checkpoint --stop ", r.PID, " saved"))
+		u.awaitEnd(fmt.Sprint(r.PID))
+		whole(u)
+	})
+	scene("another-node-and-place", func(u login) {
+		stopped(u)
+		u = u.copyTo(u.on("n2"))
+		u.expect(`mv $PWD ../moved; cd ../moved; touch go; mosixctl restart saved`, 125, `(?s)Cannot open .*/log: no such file.*--map`)
+		u.as.Dir = "/home/user1/moved"
+		u.expect(`mosixctl restart --map /home/user1/another-node-and-place=. saved || echo $?; cat out`, 0, notices+`7\nwhole$`)
+	})
+	scene("away", func(u login) {
+		pid := u.begin(`sh -c 'i=0; : >ready; until [ -e go ]; do i=$((i+1)); done; echo done'`)
+		u.run("mosixctl migrate " + pid + " n2; mosixctl checkpoint " + pid + " saved")
+		u.await("mosixctl explain "+pid, `runs on +n2`)
+		u.run("kill -9 " + pid)
+		u.awaitEnd(pid)
+		u.expect("mosixctl restart --detach saved; mosixctl migrate "+pid+" n2; touch go", 0, ``)
+		u.await("cat out", `^done$`)
+	})
+	scene("versions", func(u login) {
+		pid := u.begin("touch stop5 stop9 stop12; " + counter)
+		u.run("mosixctl checkpoint --keep 2 " + pid + " saved; mosixctl checkpoint " + pid + " saved; touch go5")
+		u.await("ls", "at9")
+		u.run("mosixctl checkpoint " + pid + " saved; touch go9")
+		u.await("ls", "at12")
+		u.run("kill -9 " + pid + "; touch go12")
+		u.awaitEnd(pid)
+		u.expect("mosixctl checkpoints saved", 0, `^VERSION .*\n +2 .* n1 +`+pid+` .*\n +3 .*sh -c for.*$`)
+		u.expect("mosixctl restart --version 1 saved", 125, `no checkpoint with version 1`)
+		u.expect("mosixctl restart saved || echo $?; "+twenty+"; cat saved/tail-*-out", 0, notices+`5\n10\n11\n12$`)
+		u.expect("mosixctl restart --version 2 saved || echo $?; "+twenty, 0, notices+`5$`)
+	})
+	scene("changed-files", func(u login) {
+		stopped(u)
+		u.run(`cp -p log mapped ..; echo more >>log; printf X | dd of=mapped conv=notrunc status=none; echo more | tee -a data*`)
+		u.expect("mosixctl restart --detach saved", 3, `(?s)/data . has changed.*/mapped has changed.*--force`)
+		u.expect("cat log; : >log; mosixctl restart saved", 125, `^one\nmore\n(?s).*/log has 0 bytes, and had 4`)
+		u.expect("mosixctl restart --detach --force saved", 0, `continues`)
+	})
+	scene("other-writers", func(u login) {
+		pid := u.begin(`touch stop5; sh -c '"$@"; echo end' - ` + counter)
+		u.run("mosixctl checkpoint " + pid + " saved; kill -9 " + pid)
+		u.awaitEnd(pid)
+		u.expect("mosixctl restart saved", 125, `still runs as process`)
+		u.run("touch go5")
+		u.await(twenty+" && ! pgrep -f '^sh -c for' && echo same", `^same$`)
+		writer := u.run("sleep 600 >>out 2>&1 & echo $!")
+		u.expect("mosixctl restart saved", 125, `process `+writer+` writes it too`)
+		u.run("kill " + writer + "; " + twenty)
+	})
+	scene("changed-input", func(u login) {
+		pid := u.begin("seq 100000 >in; touch stop5; " + counter + " 3<in")
+		u.run("mosixctl checkpoint --stop " + pid + " saved; printf X | dd of=in bs=1 seek=300000 conv=notrunc status=none")
+		u.expect("mosixctl restart saved", 125, `/in has changed`)
+	})
+	scene("changed-library", func(u login) {
+		u.run(`mkdir lib; cp $(ldd /bin/sh | awk '/libc\./ {print $3}') lib; cp /bin/sh .; touch stop5`)
+		pid := u.begin("LD_LIBRARY_PATH=$PWD/lib ./" + counter)
+		u.run("mosixctl checkpoint --stop " + pid + " saved; rm sh lib/*; touch go5")
+		u.expect("mosixctl restart saved || echo $?; "+twenty, 0, notices+`5$`)
+	})
+	scene("terminal", func(u login) {
+		first := u.terminal(`sh -c 'echo $$ >pid; echo first; read a; echo "got $a"; while :; do sleep 1; done'`)
+		first.press("", "first")
+		u.run("mosixctl checkpoint --stop $(cat pid) saved")
+		next := u.terminal("bash --norc")
+		next.press("mosixctl restart saved\r", "continues as process")
+		next.press("this\r", "got this")
+		next.press("\x1a", "Stopped")
+		next.press("fg\r", `(?s)Stopped.*\nmosixctl restart saved`)
+		next.press("\x03", `(?s)\^C.*\$ *(\n|$)`)
+		next.press("echo status $?\r", "status 130")
+	})
+	scene("golden", func(u login) {
+		check(u.t, os.CopyFS(u.path("saved"), os.DirFS(source(u.t, "checkpoint/testdata/golden"))))
+		u.forge(func(m *checkpoint.Manifest) { m.CPU = eligible.LocalCPU() }) // its program uses no special instruction
+		u.root().run("chown -R user1 saved")
+		u.expect("printf 'before\\n' >out; touch go; mosixctl restart saved || echo $?; cat out", 0, notices+`42\nbefore\nafter$`)
+	})
+}
+
+func TestCheckpointFails(t *testing.T) {
+	scene := savingLab(t, lab.Options{Name: "unsaved", Nodes: 1})
+	scene("refused", func(u login) {
+		pid := u.run(`mkfifo fifo; sleep 600 2>&- | bash -c 'exec 3<>/dev/udp/127.0.0.1/9 4<>fifo 5</proc/self/stat; : >ready; sleep 600; :' >out 2>&1 &
+			until [ -e ready ]; do sleep 0.02; done; echo $!`)
+		const all = `(?s)a FIFO.*fd 4.*cannot open again.*fd 5.*a pipe to a process.*fd 0.*a socket.*fd 3`
+		u.expect("mosixctl checkpoint --stop "+pid+" saved", 3, all)
+		u.expect("mosixctl explain "+pid, 0, `checkpoint no: 4 reasons(?s).*`+all)
+		u.expect("mosixctl restart saved", 125, `^mosixctl: there is no checkpoint in saved$`)
+		u.expect("mosixctl checkpoint "+pid+" .", 1, `has other files than checkpoints`)
+		u.expect("mosixctl checkpoint $$ saved; :", 3, `give the command from another shell`)
+		other := u.su("user2")
+		other.as.Dir = ""
+		other.expect("mosixctl checkpoint "+pid+" saved", 3, `^[^\n]*not yours[^\n]*$`)
+		other.expect("mosixctl redirect --stdout taken "+pid, 3, `not yours`)
+		u.run("kill " + pid)
+	})
+	scene("damaged", func(u login) {
+		pid := u.begin("touch stop5; " + counter)
+		u.run("mosixctl checkpoint --stop " + pid + " whole; touch go5; echo tail >>out")
+		for damage, want := range map[string]string{
+			"printf XXXX | dd of=saved/1.pages bs=1 seek=9000 conv=notrunc status=none":   `1.pages is damaged`,
+			"printf XXXX | dd of=saved/1.manifest bs=1 seek=900 conv=notrunc status=none": `manifest is damaged`,
+			"truncate -s -1 saved/1.pages":                  `1.pages is cut short`,
+			"truncate -s 5000 saved/1.manifest":             `cut short`,
+			"rm saved/1.pages":                              `1.pages is missing`,
+			"cp /bin/sh saved/1.manifest":                   `not a manifest of mosix`,
+			"sed -i '1s/point 1/point 2/' saved/1.manifest": `format 2: a newer mosix`,
+			"truncate -s 100G saved/1.manifest":             `the limit is`,
+			"rm saved/1.manifest; mkfifo saved/1.manifest":  `not a regular file`,
+			"ln -sf /etc/passwd saved/1.pages":              `escapes`,
+		} {
+			u.expect("rm -rf saved; cp -a whole saved; "+damage+"; mosixctl restart saved", 125, `^mosixctl: [^\n]*`+want+`[^\n]*$`)
+		}
+		u.expect("tail -n 2 out; pgrep -xf 'mosix-restart' || :", 0, `^5\ntail$`)
+		u.root().expect("mosixctl restart whole", 125, `belongs to the user with UID`)
+		u.root().expect("cp -r whole roots; mosixctl restart roots", 125, `would run as root`)
+		u.expect("mosixctl checkpoint "+u.sleeper("other")+" whole", 1, `checkpoint of another job`)
+		u.expect("mosixctl restart whole || echo $?; "+twenty, 0, notices+`5$`)
+	})
+	scene("crafted", func(u login) {
+		u.root().run("umask 077; echo secret >/tmp/secret")
+		pid := u.begin(`sh -c ': >ready; until [ -e go ]; do sleep 0.05; done; id -u; grep ^Cap[PEA] /proc/$$/status; ulimit -Hl; cat /tmp/secret'`)
+		u.run("mosixctl checkpoint --stop " + pid + " saved; touch go")
+		u.forge(func(m *checkpoint.Manifest) {
+			m.Monotonic += int64(time.Hour) // it gets a user namespace, and capabilities while it is built
+			for _, p := range m.Processes {
+				if p.Zombie == nil {
+					p.Image.UID, p.Image.GID, p.Image.Exe, p.Image.Limits[8] = 0, 0, "/bin/su", [2]uint64{1 << 60, 1 << 60}
+				}
+			}
+		})
+		limit := u.run("ulimit -Hl")
+		u.expect("mosixctl restart saved || cat out", 0, fmt.Sprintf(notices+`%d\n(Cap...:\t0+\n){3}%s\n.*Permission denied$`, lab.User1ID, limit))
+		u.forge(func(m *checkpoint.Manifest) {
+			m.Files[0] = checkpoint.File{Kind: checkpoint.Regular, Path: "/tmp/secret"}
+		})
+		u.expect("mosixctl restart --force saved", 125, `Cannot open /tmp/secret: permission denied`)
+	})
+	scene("full-disk", func(u login) {
+		u.root().run("mkdir saved; mount -t tmpfs -o size=8M,uid=user1 small saved")
+		pid := u.begin("touch stop5 stop9; " + counter)
+		u.run("mosixctl checkpoint " + pid + " saved; touch go5; cat /dev/zero >saved/filler 2>&- || :")
+		u.expect("mosixctl checkpoint --stop "+pid+" saved", 1, `^mosixctl: process \d+ is not saved, and runs on: [^\n]*no space left on device$`)
+		u.await("ls", "at9")
+		u.run("kill -9 " + pid + "; touch go9")
+		u.awaitEnd(pid)
+		u.expect("mosixctl restart saved", 125, `^[^\n]*no space left on device$`)
+		u.expect("wc -l <out; rm saved/filler; mosixctl restart saved || echo $?; "+twenty, 0, `^9\n`+notices[1:]+`5$`)
+	})
+	for _, point := range []string{"round", "freeze", "job"} {
+		scene("agent-dies-after-"+point, func(u login) {
+			pid := u.begin("state")
+			u.run("mosixctl checkpoint " + pid + " saved")
+			check(u.t, u.c.Arm("n1", "checkpoint-after-"+point+" crash once"))
+			u.expect("mosixctl checkpoint --stop "+pid+" saved", 1, `runs on|may still run`)
+			_, err := u.c.AgentStart("n1")
+			check(u.t, cmp.Or(err, u.c.WaitAgent("n1", patience)))
+			u.expect("mosixctl checkpoints saved; touch go", 0, `\n +[12] .*state$`)
+			u.await("cat out", `^whole$`)
+		})
+	}
+}
+
+func TestRunWithCheckpoints(t *testing.T) {
+	scene := savingLab(t, lab.Options{Name: "saving", Nodes: 1})
+	// twoMore waits until a checkpoint is complete that began after now.
+	twoMore := func(u login, dir string) {
+		u.t.Helper()
+		u.run(`last() { mosixctl checkpoints ` + dir + ` 2>&- | awk 'END {print $1 + 0}'; }; n=$(last); while [ $(last) -lt $((n + 2)) ]; do sleep 0.1; done`)
+	}
+	scene("command", func(u login) {
+		const run = "mosixctl run --checkpoint 200ms --dir saved -- " + counter
+		pid := u.begin("touch stop5; setsid " + run)
+		twoMore(u, "saved")
+		u.expect(run+" </dev/null", 125, `still runs`)
+		u.run("kill -9 -" + pid + "; touch go5")
+		u.await("pgrep -s "+pid+" || echo gone", "gone")
+		u.expect("mkdir other; cd other; ln -s ../saved; "+run+" </dev/null", 125, `belongs to this command in /home/user1/command;`)
+		u.expect("mosixctl run --checkpoint 1m --dir saved -- true </dev/null", 125, `belongs to another command`)
+		for range 2 {
+			u.expect(run+" </dev/null >>out || echo $?; "+twenty, 0, notices+`5$`)
+		}
+		u.expect("mosixctl restart saved", 125, `has finished with status 5`)
+		u.expect("mosixctl run --checkpoint 1m -- true", 125, `both --checkpoint TIME and --dir DIR`)
+	})
+	scene("ends", func(u login) {
+		const run = `mosixctl run --checkpoint 200ms --dir saved -- sh -c 'trap "" HUP; : >ready; until [ -e go ]; do sleep 0.05; done; echo done; exit 255'`
+		u.expect(strings.Replace(run, "run", "run --on n9", 1)+" </dev/null", 125, `n9`)
+		pid := u.begin(run)
+		u.run("kill -HUP " + pid)
+		twoMore(u, "saved")
+		twoMore(u, "saved")
+		u.run("touch go")
+		u.awaitEnd(pid)
+		u.expect(run+" </dev/null || echo $?", 0, `already finished.*\n255$`)
+	})
+	scene("unnoticed", func(u login) {
+		u.expect("mosixctl run --checkpoint 100ms --dir saved -- state remap </dev/null", 0, `^remapped$`)
+	})
+	scene("interrupted", func(u login) {
+		const run = `mosixctl run --checkpoint 200ms --dir saved -- sh -c 'trap "exit 1" TERM; : >ready; until [ -e go ]; do sleep 0.05; done; echo done'`
+		pid := u.begin(run)
+		twoMore(u, "saved")
+		u.run("kill " + pid)
+		u.awaitEnd(pid)
+		u.expect("touch go; "+run+" </dev/null >>out; cat out", 0, notices+`done$`)
+	})
+	scene("queue", func(u login) {
+		const run = `mosixctl run -j 2 --joblog log --resume --checkpoint 200ms --dir saved 'echo {} >>begun; echo a{}; : >ready{}; until [ {} = 1 -o -e go ]; do sleep 0.05; done; echo b{}' ::: 1 2 3`
+		pid := u.run(run + " >out 2>&1 & until [ -e ready2 -a -e ready3 ]; do sleep 0.02; done; echo $!")
+		twoMore(u, "saved/2")
+		twoMore(u, "saved/3")
+		u.run("kill " + pid)
+		u.awaitEnd(pid)
+		u.await("pgrep -f 'echo [23] >>begu[n]' || echo gone", "gone")
+		u.expect("touch go; head -n 2 out; "+run+"; sort begun; ls saved; wc -l <log", 0, `^a1\nb1\na2\nb2\na3\nb3\n1\n2\n3\n4$`)
+	})
+}
+
+func TestRehome(t *testing.T) {
+	scene := savingLab(t, lab.Options{Name: "rehome", Nodes: 2, Configure: func(node id.Node, c *config.Config) {
+		c.Trust = map[id.Node]string{"n1": config.TrustNone, "n2": config.TrustAll}[node]
+	}})
+	scene("refused", func(u login) {
+		pid := u.begin("touch stop5; " + counter)
+		u.expect("mosixctl rehome "+pid+" n2", 3, `(?s)runs on here.*Cannot open /home/user1/refused/out`)
+		u.root().expect("mosixctl rehome "+pid+" n2", 3, `root's rights`)
+		there := u.on("n2")
+		there.as.Dir = ""
+		there.expect("ls .local/state/mosix; mosixctl rehome "+there.sleeper("far")+" n1", 3, `^mosixctl: .*does not trust the users of n2`)
+		u.run("touch go5")
+		u.await(twenty+" && echo same", `^same$`)
+	})
+	for point, survivor := range map[string]id.Node{"job": "n1", "kill": "n2"} {
+		scene("agent-dies-after-"+point, func(u login) {
+			pid := u.begin("touch stop5; " + counter)
+			there := u.copyTo(u.on("n2"))
+			check(u.t, u.c.Arm("n1", "checkpoint-after-"+point+" crash once"))
+			out := u.expect("mosixctl rehome "+pid+" n2", 1, `has not moved`)
+			_, err := u.c.AgentStart("n1")
+			check(u.t, cmp.Or(err, u.c.WaitReady(patience, nil)))
+			u.run("touch go5")
+			there.run("touch go5")
+			winner, loser := u, there
+			if survivor == "n2" {
+				winner, loser = there, u
+				there.expect(regexp.MustCompile(`mosixctl restart \S+$`).FindString(out), 5, ``)
+			}
+			winner.await(twenty+" && echo same", `^same$`)
+			loser.expect("wc -l <out", 0, `^5$`)
+		})
+	}
+	scene("for-good", func(u login) {
+		pid := u.begin("state")
+		there := u.copyTo(u.on("n2"))
+		u.expect("mosixctl rehome "+pid+" n2", 0, `^On n2, the job continues as process \d+`)
+		u.awaitEnd(pid)
+		check(u.t, u.c.Link("n1", "n2", true))
+		_, _ = u.root().try("kill -9 -1")
+		there.run("touch go")
+		there.await("cat out log", `^whole\none\ntwo$`)
+	})
+}
+
+func TestRedirect(t *testing.T) {
+	scene := savingLab(t, lab.Options{Name: "redirect", Nodes: 2})
+	scene("files", func(u login) {
+		old := u.terminal(`sh -c 'echo $$ >pid; echo waiting; head -n 1 | cat; echo after >&2; until [ -e go ]; do sleep 0.05; done; echo last'`)
+		old.press("", "waiting")
+		u.await("pgrep -P $(cat pid) -x head", `\d`)
+		u.expect("mosixctl redirect $(cat pid) --stdout missing/out", 1, `no such file`)
+		u.run("echo earlier >out; echo typed >in; mosixctl redirect $(cat pid) --stdin in --stdout out --stderr out --nohup")
+		old.cmd.Terminal.Close()
+		u.run("kill -HUP $(cat pid); touch go")
+		u.await("cat out", `^earlier\ntyped\nafter\nlast$`)
+	})
+	scene("attach", func(u login) {
+		old := u.terminal("bash --norc")
+		old.press(`sh -c 'echo $$ >pid; trap "echo int; exit" INT; while read a; do echo "<$a>"; done'`+"\rold\r", "<old>")
+		u.run("mosixctl migrate $(cat pid) n2")
+		next := u.terminal("mosixctl attach $(cat pid)")
+		u.await("readlink /proc/$(cat pid)/fd/0 /proc/$(pgrep -f '^mosixctl attach')/fd/0 | uniq -c", `^2 `)
+		old.cmd.Terminal.Close()
+		next.press("new\r", "<new>")
+		next.press("\x03", "int")
+		next.quit("")
+	})
+}
