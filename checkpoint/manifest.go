@@ -48,7 +48,7 @@ type Block struct {
 	File   uint32 // the version that has written the file
 	Length uint32
 	Pages  uint32
-	Sum    uint32 // CRC-32C of the pages
+	Sum    uint32 // CRC-32C of the compressed bytes
 }
 
 // Run says where the content of neighbouring pages is.

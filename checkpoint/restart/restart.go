@@ -1,5 +1,5 @@
-// Package restart continues a saved job. It runs in mosixctl, so the job gets the rights of the user who
-// restarts it, whatever the checkpoint claims. Its one invariant: until every process is complete and every
+// Package restart continues a saved job. It runs in mosixctl, so the job gets the rights of that
+// process, whatever the checkpoint claims. Its one invariant: until every process is complete and every
 // page is checked, no file has changed and no instruction of the job has run.
 package restart
 

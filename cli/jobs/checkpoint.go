@@ -65,7 +65,8 @@ opened again, such as a connection, it is not touched, and the command lists all
 
 ` + processHelp + `
 
-Exit status: 0 saved, 1 failed, 3 refused. Without status 0 the job runs on.`,
+Exit status: 0 saved, 1 failed, 3 refused. Without status 0 the job runs on, unless the message
+says otherwise.`,
 		Example: "  mosixctl checkpoint 4711 ~/saved\n  mosixctl checkpoint --stop %1 ~/saved && sudo reboot\n  mosixctl checkpoint --keep 5 simulate ~/saved",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
