@@ -79,6 +79,13 @@ func (l login) awaitEnd(pid string) {
 	l.await("ps -p "+pid+" >/dev/null || pgrep -P 1 -r Z || echo gone", "gone")
 }
 
+// kill kills a process, and waits until its children no longer have the file out open.
+func (l login) kill(pid string) {
+	l.run("kill -9 " + pid)
+	l.await(`find /proc/[0-9]*/fd -lname "$PWD/out" 2>&- | wc -l`, `^0$`)
+	l.awaitEnd(pid)
+}
+
 // counter prints the numbers from 1 to 20, and waits for the file goN after line N, if stopN exists.
 const counter = `sh -c 'for i in $(seq 20); do echo $i; while [ -e stop$i -a ! -e go$i ]; do : >ready; : >at$i; sleep 0.05; done; done; exit 5'`
 
@@ -140,8 +147,7 @@ func TestRestart(t *testing.T) {
 		pid := u.begin(`sh -c 'i=0; : >ready; until [ -e go ]; do i=$((i+1)); done; echo done'`)
 		u.run("mosixctl migrate " + pid + " n2; mosixctl checkpoint " + pid + " saved")
 		u.await("mosixctl explain "+pid, `runs on +n2`)
-		u.run("kill -9 " + pid)
-		u.awaitEnd(pid)
+		u.kill(pid)
 		u.expect("mosixctl restart --detach saved; mosixctl migrate "+pid+" n2; touch go", 0, ``)
 		u.await("cat out", `^done$`)
 	})
@@ -151,8 +157,8 @@ func TestRestart(t *testing.T) {
 		u.await("ls", "at9")
 		u.run("mosixctl checkpoint " + pid + " saved; touch go9")
 		u.await("ls", "at12")
-		u.run("kill -9 " + pid + "; touch go12")
-		u.awaitEnd(pid)
+		u.kill(pid)
+		u.run("touch go12")
 		u.expect("mosixctl checkpoints saved", 0, `^VERSION .*\n +2 .* n1 +`+pid+` .*\n +3 .*sh -c for.*$`)
 		u.expect("mosixctl restart --version 1 saved", 125, `no checkpoint with version 1`)
 		u.expect("mosixctl restart saved || echo $?; "+twenty+"; cat saved/tail-*-out", 0, notices+`5\n10\n11\n12$`)
@@ -272,8 +278,8 @@ func TestCheckpointFails(t *testing.T) {
 		u.run("mosixctl checkpoint " + pid + " saved; touch go5; cat /dev/zero >saved/filler 2>&- || :")
 		u.expect("mosixctl checkpoint --stop "+pid+" saved", 1, `^mosixctl: process \d+ is not saved, and runs on: [^\n]*no space left on device$`)
 		u.await("ls", "at9")
-		u.run("kill -9 " + pid + "; touch go9")
-		u.awaitEnd(pid)
+		u.kill(pid)
+		u.run("touch go9")
 		u.expect("mosixctl restart saved", 125, `^[^\n]*no space left on device$`)
 		u.expect("wc -l <out; rm saved/filler; mosixctl restart saved || echo $?; "+twenty, 0, `^9\n`+notices[1:]+`5$`)
 	})
