@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -112,7 +113,7 @@ func (a App) supervise(ctx context.Context, path string, keep int, start func(*c
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if s.period > 0 {
-		login := &power.Logind{Log: slog.New(slog.DiscardHandler), Why: "A job is saved", Prepare: s.prepare, Resume: s.resume}
+		login := &power.Logind{Log: slog.New(slog.DiscardHandler), Why: "A job is saved", Prepare: s.prepare, Resume: s.resume, Refused: s.refused}
 		go login.Watch(ctx)
 	}
 	return s.run(ctx)
@@ -127,6 +128,7 @@ type supervisor struct {
 	signals chan os.Signal
 	halts   chan halt
 	resumed chan struct{}
+	warning sync.Once
 
 	job   *running
 	ended chan ending
@@ -182,6 +184,12 @@ func (s *supervisor) resume() {
 	case s.resumed <- struct{}{}:
 	default:
 	}
+}
+
+func (s *supervisor) refused(err error) {
+	s.warning.Do(func() {
+		s.notice("The job will not be saved before a shutdown: cannot %v. logind needs polkit to give users this lock.", err)
+	})
 }
 
 // retryTime is the longest pause after a checkpoint has failed.

@@ -43,6 +43,8 @@ type Logind struct {
 	Prepare func(context.Context, Halt)
 	// Resume is called after Prepare, when the machine has woken up or the halt was cancelled.
 	Resume func()
+	// Refused is called when logind runs, but grants no delay. It may be nil.
+	Refused func(error)
 	// Awake receives whether the machine must not sleep. It may be nil.
 	Awake <-chan bool
 
@@ -171,7 +173,9 @@ func (s *session) begin(ctx context.Context) (err error) {
 	case p["PreparingForSleep"].Value() == true:
 		s.prepare(ctx, Sleep)
 	default:
-		s.delay, err = s.inhibit(ctx, Sleep+":"+Shutdown, s.Why, "delay")
+		if s.delay, err = s.inhibit(ctx, Sleep+":"+Shutdown, s.Why, "delay"); err != nil && ctx.Err() == nil && s.Refused != nil {
+			s.Refused(err)
+		}
 	}
 	return err
 }

@@ -62,6 +62,8 @@ type logind struct {
 	t     *testing.T
 	conn  *dbus.Conn
 	props *prop.Properties
+	// denies makes it answer as it answers an ordinary user on a machine without polkit.
+	denies atomic.Bool
 
 	mu    sync.Mutex
 	locks []string // mode and subject of each lock that is held
@@ -117,6 +119,9 @@ func (s *sentFDs) RetireSerial(serial uint32) {
 func (l *logind) Inhibit(what, _, _, mode string) (dbus.UnixFD, *dbus.Error) {
 	if l.props.GetMust(manager, "PreparingForSleep") == true || l.props.GetMust(manager, "PreparingForShutdown") == true {
 		return 0, dbus.NewError(login1+".OperationInProgress", nil)
+	}
+	if l.denies.Load() {
+		return 0, dbus.NewError("org.freedesktop.DBus.Error.AccessDenied", []any{"Access denied"})
 	}
 	var pipe [2]int
 	if err := syscall.Pipe2(pipe[:], syscall.O_CLOEXEC); err != nil {

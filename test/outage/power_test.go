@@ -92,6 +92,20 @@ func TestInhibitorLocks(t *testing.T) {
 	login.await()
 }
 
+func TestRefusedLock(t *testing.T) {
+	socket := filepath.Join(t.TempDir(), "bus")
+	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+socket)
+	startBus(t, socket)
+	startLogind(t, socket, time.Hour, "").denies.Store(true)
+	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
+	var refusal error
+	(&power.Logind{Log: slog.New(slog.DiscardHandler), Refused: func(err error) { refusal = err; stop() }}).Watch(ctx)
+	if refusal == nil || !strings.Contains(refusal.Error(), "Access denied") {
+		t.Fatalf("the refusal is %v", refusal)
+	}
+}
+
 // nodeLogind gives a node a system bus of its own, with a logind that waits for the time delay.
 func nodeLogind(t *testing.T, c *cluster.Cluster, node id.Node, delay time.Duration) *logind {
 	t.Helper()
