@@ -113,7 +113,8 @@ func (a App) supervise(ctx context.Context, path string, keep int, start func(*c
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if s.period > 0 {
-		login := &power.Logind{Log: slog.New(slog.DiscardHandler), Why: "A job is saved", Prepare: s.prepare, Resume: s.resume, Refused: s.refused}
+		login := &power.Logind{Log: slog.New(slog.DiscardHandler), Why: "A job is saved", ShutdownOnly: true,
+			Prepare: s.prepare, Resume: s.resume, Refused: s.refused}
 		go login.Watch(ctx)
 	}
 	return s.run(ctx)
@@ -169,13 +170,12 @@ func (s *supervisor) start(start func(*checkpoint.Dir, checkpoint.Record) (*runn
 	return nil
 }
 
-func (s *supervisor) prepare(ctx context.Context, what power.Halt) {
-	if h := (halt{make(chan struct{})}); what == power.Shutdown {
-		select {
-		case s.halts <- h:
-			<-h.done
-		case <-ctx.Done():
-		}
+func (s *supervisor) prepare(ctx context.Context, _ power.Halt) {
+	h := halt{make(chan struct{})}
+	select {
+	case s.halts <- h:
+		<-h.done
+	case <-ctx.Done():
 	}
 }
 
@@ -263,7 +263,7 @@ func (s *supervisor) passOn(sig syscall.Signal) {
 // cancelled, it restarts the job and returns nil.
 func (s *supervisor) shutDown(ctx context.Context, h halt) error {
 	select {
-	case <-s.resumed: // from an earlier sleep
+	case <-s.resumed: // from an earlier shutdown that was cancelled
 	default:
 	}
 	err := s.saveJob(ctx, true)

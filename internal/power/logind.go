@@ -38,6 +38,9 @@ const (
 type Logind struct {
 	Log *slog.Logger
 	Why string // what the delay is for, as systemd-inhibit shows it
+	// ShutdownOnly leaves sleep out of the delay lock. A user over ssh needs that: logind 252 judges a lock
+	// for both by polkit's action inhibit-handle-lid-switch, which only local sessions have.
+	ShutdownOnly bool
 	// Prepare is called when the machine is about to halt. logind waits until Prepare returns. Its context
 	// ends shortly before logind stops waiting, or when the halt is over.
 	Prepare func(context.Context, Halt)
@@ -170,10 +173,14 @@ func (s *session) begin(ctx context.Context) (err error) {
 	switch {
 	case p["PreparingForShutdown"].Value() == true:
 		s.prepare(ctx, Shutdown)
-	case p["PreparingForSleep"].Value() == true:
+	case p["PreparingForSleep"].Value() == true && !s.ShutdownOnly:
 		s.prepare(ctx, Sleep)
 	default:
-		if s.delay, err = s.inhibit(ctx, Sleep+":"+Shutdown, s.Why, "delay"); err != nil && ctx.Err() == nil && s.Refused != nil {
+		what := Sleep + ":" + Shutdown
+		if s.ShutdownOnly {
+			what = Shutdown
+		}
+		if s.delay, err = s.inhibit(ctx, what, s.Why, "delay"); err != nil && ctx.Err() == nil && s.Refused != nil {
 			s.Refused(err)
 		}
 	}
@@ -215,7 +222,7 @@ func (s *session) handle(ctx context.Context, x *dbus.Signal) error {
 
 // prepare starts Prepare, unless the machine already halts. The delay lock is released when it returns.
 func (s *session) prepare(ctx context.Context, halt Halt) {
-	if s.cancel != nil {
+	if s.cancel != nil || s.ShutdownOnly && halt != Shutdown {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.limit-min(s.limit/5, time.Second))

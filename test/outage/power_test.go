@@ -100,8 +100,8 @@ func TestRefusedLock(t *testing.T) {
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
 	var refusal error
-	(&power.Logind{Log: slog.New(slog.DiscardHandler), Refused: func(err error) { refusal = err; stop() }}).Watch(ctx)
-	if refusal == nil || !strings.Contains(refusal.Error(), "Access denied") {
+	(&power.Logind{Log: slog.New(slog.DiscardHandler), ShutdownOnly: true, Refused: func(err error) { refusal = err; stop() }}).Watch(ctx)
+	if refusal == nil || !strings.Contains(refusal.Error(), "for shutdown: Access denied") {
 		t.Fatalf("the refusal is %v", refusal)
 	}
 }
