@@ -80,7 +80,7 @@ type Result struct {
 	Regular bool // the descriptor is a regular file: a transfer that was split continues
 	AtHome  bool // the call was not made: the process must make it at home
 	// Homeward says that the process must come home before the thread gets this result, because a
-	// mapped file has changed.
+	// mapped file has changed, or because Cancel has ended a read below SO_RCVLOWAT or VMIN.
 	Homeward bool
 	// NeedsCopy says that the call was not made: home needs a copy in which the thread stands at it.
 	NeedsCopy bool

@@ -55,7 +55,9 @@ func (g *Guest) resultLocked(c *call, res homeproxy.Result) step {
 		return g.permitResultLocked(c, res.Ret)
 	}
 	if res.Homeward {
-		c.homeward = mappedFileWritten
+		if c.homeward = mappedFileWritten; c.cancels && res.Ret > 0 {
+			c.homeward = "a stop has interrupted its " + homeproxy.Lookup(c.nr).Name
+		}
 	}
 	switch {
 	case c.nr == abi.SysFutex:

@@ -221,6 +221,9 @@ func (s *Shadow) cut(sl *slot, t *tracer.Thread, seq id.Seq) bool {
 	case rip <= end+markSize && rip >= end: // the result is still in its register
 		sl.Ret = rax
 		s.clearSocketError(sl, rax)
+		if x := homeproxy.Lookup(sl.job.nr).Transfer; rax > 0 && (x == homeproxy.TransferRead || x == homeproxy.TransferRecv) {
+			sl.job.short = t.Proc.BelowMinimum(int(int32(sl.job.args[0])), uint64(rax))
+		}
 	case rip > end && ours: // the stub has stored the result, but not published it
 	default:
 		return false

@@ -165,6 +165,7 @@ type job struct {
 	next    *job   // the guest's call that follows this job
 	dropped bool   // the job was cancelled before it began
 	stuck   bool   // Cancel cannot interrupt the call, and keeps trying
+	short   bool   // Cancel has ended a read below its minimum, which only a process at home can complete
 	ask     *ticket
 	shared  bool // the host has shared mounts
 	file    bool // the host asks for the attributes of the descriptor's file
@@ -677,7 +678,7 @@ func (s *Shadow) finish(sl *slot, j *job) {
 	}
 	res.View, res.Out = s.viewOf(sl.tid, row, j, ret, out)
 	res.File, res.Position = s.fileOfLocked(sl.tid, j, ret)
-	res.Left, res.Took, res.Homeward = left, time.Since(j.started), s.outdated()
+	res.Left, res.Took, res.Homeward = left, time.Since(j.started), s.outdated() || j.short
 	res.Device, res.Room = s.deviceOfLocked(j, ret), s.roomOfLocked(sl.tid, j, ret)
 	s.out.Result(sl.tid, j.seq, res)
 }

@@ -145,6 +145,13 @@ func (p *Process) endOf(fd int, sends bool) (e channelEnd, ok bool) {
 	return e, err == nil && err2 == nil
 }
 
+// BelowMinimum reports whether a read of descriptor fd waits for more than n bytes, because of SO_RCVLOWAT
+// or VMIN.
+func (p *Process) BelowMinimum(fd int, n uint64) bool {
+	e, ok := p.endOf(fd, false)
+	return ok && n < e.least && e.least != math.MaxUint64
+}
+
 // plan fills in the steps for the rest of transfer x, whose registers are r. It returns false if
 // the kernel would not have waited for more.
 func (d *detour) plan(r *abi.Regs, x transfer, e channelEnd) bool {

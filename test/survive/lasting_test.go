@@ -1,11 +1,17 @@
 package survive
 
 import (
+	"cmp"
+	"fmt"
 	"io"
 	"syscall"
 	"testing"
 
+	"mosix/internal/config"
+	"mosix/internal/kern"
+	"mosix/internal/tracer"
 	"mosix/lab"
+	"mosix/test/cluster"
 )
 
 // waitsForMinimum has a thread that has got 3 of 8 bytes while another one forces copies. Each role is
@@ -53,5 +59,49 @@ func TestLastingCalls(t *testing.T) {
 	rest, _ := io.ReadAll(out)
 	if err := cmd.Wait(); err != nil || string(rest) != "water\n" {
 		t.Errorf("after the takeover: %q, %v", rest, err)
+	}
+}
+
+// TestReadBelowMinimum: the stop that begins the precopy of a homecoming does not end a read early.
+func TestReadBelowMinimum(t *testing.T) {
+	const script = `
+import signal, socket
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+a, b = socket.socketpair()
+a.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 8)
+print(flush=True)
+signal.sigwait([signal.SIGUSR1])
+ballast = b"x" * (200 << 20)
+b.send(b"low")
+print(b.fileno(), flush=True)
+print(a.recv(20).decode())
+`
+	need(t, Python)
+	s, err := Up(lab.Options{Name: "minimum", Protect: string(config.ProtectOff)})
+	must(t, err)
+	defer func() { must(t, s.Down()) }()
+	cmd, out := startAway(t, s, Python, "-c", script)
+	must(t, cmd.Signal(syscall.SIGUSR1))
+	var fd int
+	_, err = fmt.Fscanln(out, &fd)
+	must(t, err)
+	shadow, err := s.HostPID("n1", cmd.PID())
+	must(t, err)
+	pidfd, err := kern.PidfdOpen(shadow)
+	must(t, err)
+	defer pidfd.Close()
+	peer, err := kern.PidfdGetfd(pidfd, fd, "socket")
+	must(t, err)
+	defer peer.Close()
+	if _, ok := cluster.Until(Patience, func() bool {
+		c, in, _ := tracer.InCall(shadow, shadow)
+		return in && c.NR == syscall.SYS_RECVFROM
+	}); !ok {
+		t.Fatal("the shadow does not read")
+	}
+	_, err = s.Migrate("n1", cluster.User1, cmd.PID(), "home")
+	_, _ = peer.WriteString("water") // fails if the read has ended early
+	if got, _ := io.ReadAll(out); cmp.Or(err, cmd.Wait()) != nil || string(got) != "lowwater\n" {
+		t.Errorf("it has read %q; the move: %v", got, err)
 	}
 }
