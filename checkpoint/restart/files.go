@@ -62,7 +62,7 @@ func (f *files) refuseMissing(path string, err error) {
 	if failure, ok := errors.AsType[*fs.PathError](err); ok {
 		err = failure.Err
 	}
-	f.refuse(fileMissing, "Cannot open %s: %v; --map OLD=NEW names another place.", path, err)
+	f.refuse(fileMissing, "Cannot open %s: %v; %s.", path, err, cmp.Or(f.Remedy, "mosixctl restart --map OLD=NEW names another place"))
 }
 
 func (f *files) refuseChanged(path, how string) {

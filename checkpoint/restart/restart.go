@@ -25,6 +25,8 @@ import (
 type Options struct {
 	Streams [3]*os.File // the job's new standard input, output and error
 	Maps    []PathMap
+	// Remedy says what the user can do about a missing file. The default names --map.
+	Remedy string
 	// Force accepts files that have changed, and lets root run the job of another user.
 	Force bool
 	// Detach puts the job into a session of its own.

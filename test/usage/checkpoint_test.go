@@ -359,7 +359,7 @@ func TestRehome(t *testing.T) {
 	}})
 	scene("refused", func(u login) {
 		pid := u.begin("touch stop5; " + counter)
-		u.expect("mosixctl rehome "+pid+" n2", 3, `(?s)runs on here.*Cannot open /home/user1/refused/out`)
+		u.expect("mosixctl rehome "+pid+" n2", 3, `(?s)runs on here.*Cannot open /home/user1/refused/out.*copy it to that node`)
 		u.root().expect("mosixctl rehome "+pid+" n2", 3, `root's rights`)
 		there := u.on("n2")
 		there.as.Dir = ""
