@@ -4,7 +4,8 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
-GO       ?= go
+# The PATH of sudo lacks /usr/local/go/bin, where go.dev's instructions put Go.
+GO       ?= $(or $(shell command -v go),$(wildcard /usr/local/go/bin/go),go)
 BIN      := $(CURDIR)/bin
 RESULTS  := $(BIN)/test
 TOOL     := $(GO) tool -modfile=tools/go.mod
@@ -74,8 +75,9 @@ CONF    := $(DESTDIR)/etc/mosix/mosixd.toml
 PROFILE := $(DESTDIR)/etc/profile.d/mosix.sh
 COMPLETIONS := $(SHARE)/bash-completion/completions/mosixctl $(SHARE)/zsh/site-functions/_mosixctl $(SHARE)/fish/vendor_completions.d/mosixctl.fish
 
-install: ## install the programs, systemd unit, manual pages, completions and bindings below PREFIX (needs root; run make build before)
-	@test -x $(BIN)/mosixd -a -x $(BIN)/mosixctl || $(MAKE) build
+install: ## install the programs, systemd unit, manual pages, completions and bindings below PREFIX (needs root; builds if a source is newer than bin)
+	@test -x $(BIN)/mosixd -a -x $(BIN)/mosixctl && \
+		test -z "$$(find * -path bin -prune -o -type f -newer $(BIN)/mosixd -print -quit)" || $(MAKE) build
 	install -D -m 755 -t $(DESTDIR)$(PREFIX)/bin $(BIN)/mosixd $(BIN)/mosixctl
 	install -d $(dir $(SERVICE) $(COMPLETIONS)) $(SHARE)/man/man{1,5,8}
 	umask 022; sed 's|/usr/local/bin/|$(PREFIX)/bin/|' packaging/mosixd.service >$(SERVICE)
