@@ -75,6 +75,9 @@ CONF    := $(DESTDIR)/etc/mosix/mosixd.toml
 PROFILE := $(DESTDIR)/etc/profile.d/mosix.sh
 COMPLETIONS := $(SHARE)/bash-completion/completions/mosixctl $(SHARE)/zsh/site-functions/_mosixctl $(SHARE)/fish/vendor_completions.d/mosixctl.fish
 
+# Prints the recipe of uninstall as a script, which works without the checkout.
+UNINSTALLER = { echo '\#!/bin/bash -e'; MAKEFLAGS= $(MAKE) --no-print-directory -n uninstall PREFIX=$(PREFIX) DESTDIR='$$$$DESTDIR'; }
+
 install: ## install the programs, systemd unit, manual pages, completions and bindings below PREFIX (needs root; builds if a source is newer than bin)
 	@test -x $(BIN)/mosixd -a -x $(BIN)/mosixctl && \
 		test -z "$$(find * -path bin -prune -o -type f -newer $(BIN)/mosixd -print -quit)" || $(MAKE) build
@@ -86,6 +89,7 @@ install: ## install the programs, systemd unit, manual pages, completions and bi
 	install -D -m 644 -t $(DESTDIR)$(PREFIX)/include bindings/mosix.h
 	install -D -m 644 -t $(SHARE)/mosix bindings/mosix.py LICENSE README.md
 	find dashboards docs -type f ! -name '*.go' -exec install -D -m 644 {} $(SHARE)/mosix/{} ';'
+	$(UNINSTALLER) | install -m 755 /dev/stdin $(SHARE)/mosix/uninstall
 	sed -i 's|/usr/share/|$(PREFIX)/share/|' $(SHARE)/mosix/dashboards/provisioning/dashboards/mosix.yml
 	umask 022; $(BIN)/mosixctl docs man $(SHARE)/man/man1
 	mv $(SHARE)/man/man1/mosixd.toml.5 $(SHARE)/man/man5
@@ -108,6 +112,7 @@ package: build ## build a .deb and an .rpm in bin
 	@test -n "$(VERSION)" || { echo "This is not a git checkout. Name a version: make package VERSION=1.0"; exit 1; }
 	@nfpm=$$($(TOOL) -n nfpm); stage=$$(mktemp -d); trap 'rm -rf $$stage' EXIT; \
 	$(MAKE) -s install DESTDIR=$$stage/root PREFIX=/usr; \
+	rm $$stage/root/usr/share/mosix/uninstall; \
 	gzip -9nr $$stage/root/usr/share/man; cp -r packaging/nfpm.yaml packaging/scripts $$stage; cd $$stage; \
 	for format in deb rpm; do VERSION=$(VERSION) $$nfpm package --packager $$format --target $(abspath $(PACKAGES_DIR)); done
 

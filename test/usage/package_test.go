@@ -91,7 +91,7 @@ func TestPackages(t *testing.T) {
 	}
 	const leftOver = "cd /machine/tmp/own/upper; find etc usr var/lib -path '*mosix*' ! -type c ! -type d -o -name mosix -type d -prune | sort | xargs; pgrep -x mosixd || true"
 	deb.expect("dpkg --purge mosix >/dev/null; "+leftOver, 0, `^$`)
-	made.expect("make -s -C "+downloads+"checkout uninstall 2>/dev/null; "+leftOver, 0, `^etc/mosix var/lib/mosix$`)
+	made.expect("/usr/local/share/mosix/uninstall 2>/dev/null; "+leftOver, 0, `^etc/mosix var/lib/mosix$`)
 }
 
 var (
