@@ -7,10 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
+	"math/big"
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -139,22 +140,30 @@ func (n *Bytes) UnmarshalText(b []byte) error {
 // MarshalText implements encoding.TextMarshaler.
 func (n Bytes) MarshalText() ([]byte, error) { return []byte(fmt.Sprintf("%d", uint64(n))), nil }
 
-// ParseBytes reads a number of bytes with an optional binary unit: 4096, 64KiB, 512MiB, 2GiB. K, M
-// and G mean KiB, MiB and GiB.
+var size = regexp.MustCompile(`^((?:0|[1-9]\d{0,30})(?:\.(\d{1,30}))?)[\s\p{Zs}]*([A-Za-z]*)$`)
+
+// ParseBytes reads a number of bytes with an optional binary unit in any letter case: 4096, 64KiB,
+// 512mib, 1.5GiB. K, M and G mean KiB, MiB and GiB. It drops a fraction of a byte.
 func ParseBytes(s string) (uint64, error) {
-	num := strings.TrimRight(s, "KMGTiB")
-	var n uint64
-	if _, err := fmt.Sscanf(num, "%d", &n); err != nil || strings.TrimSpace(num) != fmt.Sprint(n) {
-		return 0, fmt.Errorf("%q is not a size: want a number and a unit, such as 512MiB", s)
+	m := size.FindStringSubmatch(strings.TrimSpace(s))
+	if m == nil {
+		return 0, fmt.Errorf("%q is not a size: want a number without commas and a unit, such as 512MiB or 1.5GiB", s)
 	}
-	shift, ok := require.Unit(s[len(num):])
-	if !ok {
+	shift, ok := require.Unit(strings.ReplaceAll(strings.ToUpper(m[3]), "I", "i"))
+	switch {
+	case !ok:
 		return 0, fmt.Errorf("%q is not a size: the unit must be KiB, MiB, GiB or TiB", s)
+	case m[2] != "" && shift == 0:
+		return 0, fmt.Errorf("%q is not a size: a number with a point needs a unit, such as 1.5GiB", s)
+	case len(m[2]) == 3 && m[1][0] != '0':
+		return 0, fmt.Errorf("%q is not a size: the point may separate thousands; leave it out, or write two or four decimals", s)
 	}
-	if n > math.MaxUint64>>shift {
+	r, _ := new(big.Rat).SetString(m[1]) // the pattern admits only numbers
+	n := new(big.Int).Lsh(r.Num(), shift)
+	if n.Quo(n, r.Denom()); !n.IsUint64() {
 		return 0, fmt.Errorf("%q is not a size: it does not fit into 64 bits", s)
 	}
-	return n << shift, nil
+	return n.Uint64(), nil
 }
 
 // Default returns the configuration that applies without a file.

@@ -184,9 +184,10 @@ func TestParseBytes(t *testing.T) {
 		{"18446744073709551615", 1<<64 - 1, true},
 		{"16777215TiB", 16777215 << 40, true},
 		{"16777216TiB", 0, false}, {"18446744073709551615K", 0, false}, {"18446744073709551616", 0, false},
-		{"", 0, false}, {"MiB", 0, false}, {"-1", 0, false}, {"+1", 0, false}, {"1.5GiB", 0, false}, {"0x10", 0, false},
-		{"1PiB", 0, false}, {"1 000", 0, false}, {"1mib", 0, false}, {"1MiBB", 0, false}, {"1KM", 0, false}, {"1iB", 0, false},
+		{"", 0, false}, {"MiB", 0, false}, {"-1", 0, false}, {"+1", 0, false}, {"1.5GiB", 3 << 29, true}, {"0x10", 0, false},
+		{"1PiB", 0, false}, {"1 000", 0, false}, {"1mib", 1 << 20, true}, {"1MiBB", 0, false}, {"1KM", 0, false}, {"1iB", 0, false},
 		{"1i", 0, false}, {"1KiB1", 0, false},
+		{" 2\u00a0gb ", 2 << 30, true}, {"0.125G", 1 << 27, true}, {"1,5GiB", 0, false}, {"1.024MiB", 0, false}, {"1.5", 0, false},
 	} {
 		n, err := ParseBytes(c.text)
 		if (err == nil) != c.ok || n != c.n {
