@@ -68,6 +68,9 @@ home, brings this machine's own processes back, and exits.`,
 			}
 			log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: lv}))
 			slog.SetDefault(log) // for package tracer
+			for _, text := range conf.Warnings() {
+				log.Warn("the configuration has a doubtful value", "file", path, "why", text)
+			}
 			if err := kern.Prefer(-10); err != nil {
 				log.Info("cannot raise the priority of mosixd: on a busy machine, processes are frozen longer when they move", "err", err)
 			}
@@ -106,6 +109,9 @@ func checkFiles(w io.Writer, path string, conf config.Config) error {
 		fmt.Fprintf(w, "%s: no such file; the defaults apply\n", path)
 	} else {
 		fmt.Fprintf(w, "%s: valid\n", path)
+	}
+	for _, text := range conf.Warnings() {
+		fmt.Fprintf(w, "%s: warning: %s\n", path, text)
 	}
 	n, warnings, err := node.CheckRules(conf.Rules)
 	for _, text := range warnings {

@@ -93,6 +93,9 @@ func plain(err error) error {
 	}
 	have := func(kind string) string { return cmp.Or(wordsHave[kind], kind) }
 	if m := mismatch.FindStringSubmatch(rest); m != nil {
+		if at[2] == "rule" && m[1] == "map[string]any" {
+			return fmt.Errorf("%sbegin each rule with [[rule]], in double brackets", where)
+		}
 		if want := wordsWant[m[2]]; want != "" {
 			return fmt.Errorf("%swant %s, and this is %s", where, want, have(m[1]))
 		}

@@ -1,0 +1,29 @@
+package config
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestWarningsNameJoinedItems(t *testing.T) {
+	t.Parallel()
+	got := Config{Seeds: []string{"alpha:7950", "beta, gamma"}, Tags: []string{"lab;fast", "gpu"}}.Warnings()
+	want := []string{
+		`seeds: "beta, gamma" counts as one item; for several, write "beta", "gamma"`,
+		`tags: "lab;fast" counts as one item; for several, write "lab", "fast"`,
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestRuleInSingleBrackets(t *testing.T) {
+	t.Parallel()
+	var f struct {
+		Rule []struct{ Command string } `toml:"rule"`
+	}
+	if err := Decode([]byte("[rule]\ncommand = \"x\"\n"), &f); err == nil || !strings.Contains(err.Error(), "[[rule]]") {
+		t.Errorf("got %v, want the advice to write [[rule]]", err)
+	}
+}
