@@ -26,6 +26,9 @@ func Text(b []byte) string {
 // and the expected type.
 func Decode(b []byte, v any) error {
 	text := Text(b)
+	if !strings.Contains(text, "\n") { // lines end in CR alone
+		text = strings.ReplaceAll(text, "\r", "\n")
+	}
 	md, err := toml.Decode(text, v)
 	if err != nil {
 		return plain(err)

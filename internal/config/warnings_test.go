@@ -27,3 +27,11 @@ func TestRuleInSingleBrackets(t *testing.T) {
 		t.Errorf("got %v, want the advice to write [[rule]]", err)
 	}
 }
+
+func TestLinesThatEndInCR(t *testing.T) {
+	t.Parallel()
+	var c Config
+	if err := Decode([]byte("# first\rname = \"a\"\rport = 7\r"), &c); err != nil || c.Name != "a" || c.Port != 7 {
+		t.Errorf("got name %q, port %d, error %v", c.Name, c.Port, err)
+	}
+}
