@@ -91,6 +91,7 @@ command cannot be executed, 127 if it was not found.
 	c.Flags().BoolVar(&w.portable, "portable", false, "let it move between processors with and without AVX-512")
 	c.MarkFlagsMutuallyExclusive("on", "select")
 	c.MarkFlagsMutuallyExclusive("on", "order")
+	a.addStay(c, &w, &q)
 	c.Flags().BoolVar(&w.allowPrivileged, "allow-privileged", false, "also move a process of root (root only); the other node can then act here with its rights")
 	_ = c.RegisterFlagCompletionFunc("on", func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		return append(a.completeNodes(c), api.ToHome, api.ToBest), cobra.ShellCompDirectiveNoFileComp

@@ -195,7 +195,7 @@ func (a *Agent) Where(context.Context, id.HomePID, id.Node) (api.Location, error
 }
 
 // Serve runs ag behind a control socket, and returns its path.
-func Serve(t *testing.T, ag *Agent) string {
+func Serve(t *testing.T, ag control.Backend) string {
 	t.Helper()
 	socket := filepath.Join(t.TempDir(), "control.sock")
 	l, err := control.Listen(socket)
