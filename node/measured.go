@@ -42,6 +42,8 @@ var usualRefusals = []string{
 func (n *Node) snapshot() metrics.Snapshot {
 	s := metrics.Snapshot{Members: map[string]int{}, CertificateEnd: n.ident.Current().Expires}
 	n.balance.describe(&s)
+	gain := n.earnings.sinceStart()
+	s.Borrowed, s.Lent, s.Saved = gain.BorrowedCPUSeconds, gain.LentCPUSeconds, n.Gains().All.SavedSeconds
 	s.Silent = n.home.Silent()
 	s.Guests = len(n.host.Guests())
 	n.mu.Lock()

@@ -16,7 +16,8 @@
 //	links.mu          guards the measurements of links
 //	reach.mu          guards the nodes that cannot be reached
 //
-// Locks of other packages are taken after these. Node.crew is taken last; it guards Node.stopped.
+// Locks of other packages are taken after these. The last ones are earnings.mu, and Node.crew, which
+// guards Node.stopped.
 package node
 
 import (
@@ -98,6 +99,8 @@ type Node struct {
 	link    link
 	links   links
 
+	earnings earnings
+
 	arriving sync.Map // the *ferry.Stream of each incoming guest, and whether it was accepted
 
 	crew    sync.Mutex
@@ -130,6 +133,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 		return err
 	}
 	n.openOwner()
+	n.openPast()
 	n.lookAtBattery()
 	n.locks = locks.Open(filepath.Join(conf.RunDir, "locks.json"), log)
 	if !n.awaitAddress(ctx) {
@@ -159,6 +163,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	}
 	n.rulesFor(nil) // logs errors in the rules file now
 	n.spawn(n.run)
+	n.spawn(n.keepPast)
 	n.spawn(n.balance.watchBirths)
 	n.spawn(n.watchOwner)
 	n.spawn(n.watchPower)
@@ -180,6 +185,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	n.stopped = true
 	n.crew.Unlock()
 	n.wg.Wait()
+	n.savePast()
 	return nil
 }
 
@@ -231,9 +237,9 @@ func (n *Node) open() error {
 	n.home = home.New(home.Options{Env: &n.env, Groups: n.groups, Tick: n.tick, Names: n.names, Context: n.ctx, Metrics: n.met, Spawn: n.spawn, Event: n.event, Closing: n.isClosing, Capacity: n.balance.capacity,
 		Member: n.hostState, Target: n.targetOf, Admits: n.askAdmission, HasGuest: n.askForGuest, Exited: n.balance.births.exited,
 		Price:  func(host id.Node, call time.Duration) { n.links.called(host, balancer.LinkOfCall(call).RoundTrip) },
-		Memory: n.balance.memory, CopyDir: filepath.Join(n.conf.StateDir, "copies"), Kept: n.isKept, Protect: n.protectOf, LeaveParents: n.conf.LeaveParents})
+		Memory: n.balance.memory, CopyDir: filepath.Join(n.conf.StateDir, "copies"), Kept: n.isKept, Protect: n.protectOf, LeaveParents: n.conf.LeaveParents, Watcher: watcher{n}})
 	n.host = host.New(host.Options{Env: &n.env, Tick: n.tick, Answers: answers, Context: n.ctx, Cgroup: n.conf.Cgroup, Limits: n.conf.Guests, Nice: n.conf.GuestNice, Metrics: n.met, Spawn: n.spawn, Event: n.event,
-		RoundTrip: n.links.called, Talk: n.balance.talk, CopyEvery: time.Duration(n.conf.CopyEvery)})
+		RoundTrip: n.links.called, Talk: n.balance.talk, Lent: n.earnings.lent, CopyEvery: time.Duration(n.conf.CopyEvery)})
 	n.target.LimitsCPU, n.target.LimitsMemory = cgroup.Controls(n.host.Cgroup)
 	n.net, err = transport.New(n.ctx, transport.Options{Identity: n.ident, Bind: n.conf.Bind, Port: n.conf.Port, Logger: n.log, Tolerate: n.tolerates, Join: n.answerDoor})
 	if err != nil {

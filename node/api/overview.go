@@ -6,6 +6,8 @@ import "mosix/internal/id"
 type Activity struct {
 	Processes []Process `json:"processes"`
 	Moves     []Move    `json:"moves"` // oldest first
+	// Gains has the totals of each node. An older agent sends none.
+	Gains []Gains `json:"gains,omitempty"`
 }
 
 // Overview answers GET /v1/overview[?all=1]: the activity of all nodes. It lists each process once.

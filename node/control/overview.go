@@ -26,7 +26,7 @@ func (s *Server) activity(_ http.ResponseWriter, r *http.Request) (int, any) {
 		return result(nil, err)
 	}
 	ms, err := s.backend.Moves(r.Context(), a)
-	return result(api.Activity{Processes: a.processes(ps).Processes, Moves: a.moves(ms[max(len(ms)-recentMoves, 0):]).Moves}, err)
+	return result(api.Activity{Processes: a.processes(ps).Processes, Moves: a.moves(ms[max(len(ms)-recentMoves, 0):]).Moves, Gains: s.gainTotals()}, err)
 }
 
 func (s *Server) overview(_ http.ResponseWriter, r *http.Request) (int, any) {
@@ -92,6 +92,7 @@ func merge(parts []api.Activity) api.Activity {
 			}
 		}
 		out.Moves = append(out.Moves, part.Moves...)
+		out.Gains = append(out.Gains, part.Gains...)
 	}
 	order := func(a, b api.Process) int { return cmp.Or(cmp.Compare(a.Home, b.Home), cmp.Compare(a.PID, b.PID)) }
 	out.Processes = append(out.Processes, guests...)

@@ -65,6 +65,9 @@ func NewServer(b Backend, log *slog.Logger) *Server {
 	handle("POST /v1/token", s.token)
 	handle("POST /v1/remove", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Remove) })
 	handle("POST /v1/empower", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Empower) })
+	if past, ok := b.(Past); ok {
+		s.handlePast(handle, past)
+	}
 	if jobs, ok := b.(Jobs); ok {
 		s.handleJobs(mux, jobs)
 	}

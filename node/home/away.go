@@ -37,6 +37,7 @@ type away struct {
 	users           sync.WaitGroup // goroutines that use region
 	signals         unconfirmed
 	copies          copies
+	work            workMeter
 	doomed          atomic.Pointer[string] // why home takes over, or nil
 	urgent          chan struct{}          // wakes keepLease
 	lacksRoom       bool                   // only keepLease uses it
@@ -96,6 +97,9 @@ func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Nod
 		sh.Close()
 		return nil, fmt.Errorf("open the copy of %v: %w", f.Process, err)
 	}
+	if p.why != whyEarlier { // an earlier agent has counted an unknown part of the total
+		a.work.at, a.work.total = time.Now(), f.Members[0].Away.Run
+	}
 	h.kin.departed(r.id, g)
 	if err := a.attend(sh); err != nil {
 		a.end()
@@ -105,6 +109,7 @@ func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Nod
 		a.copies.why.Store(new(string))
 		sh.Signals(a.signals.restore)
 	}
+	h.Watcher.Left(a.stay())
 	h.mu.Lock()
 	r.away, r.Epoch, r.UID, r.Command = a, f.Epoch, a.uid, f.Members[0].Command
 	h.records[r.id] = r // tidy may have removed the record of a child that a guest has forked
@@ -204,6 +209,7 @@ func (a *away) end() {
 	}
 	conn, sh := a.conn, a.sh
 	a.mu.Unlock()
+	a.h.Watcher.Returned(a.stay())
 	conn.close()
 	sh.Close() // without a.mu: Close waits for adoptChild, which locks a.mu
 	a.h.kin.returned(a.r.id, a.region)
@@ -248,6 +254,7 @@ func (a *away) noteTraffic(p wire.TrafficBody) {
 		p.Talk = 0
 	}
 	p.Talk = min(p.Talk, most)
+	a.work.noteTalk(p.Talk)
 	a.mu.Lock()
 	if p.Resident == 0 {
 		p.Resident = a.traffic.Resident

@@ -17,6 +17,7 @@
 //	Names.mu         see package shadow
 //	kin.mu           guards the CPU time that processes have used on other nodes
 //	unconfirmed.mu   guards the signals that a host has not confirmed
+//	workMeter.mu     guards the last report of a host
 //	toHost.mu        guards the frames that wait to be sent to a host
 //
 // toHost.sending is held while frames are sent. When it is taken, no lock of this list may be held
@@ -56,6 +57,7 @@ type Options struct {
 	Metrics *metrics.Metrics
 	Spawn   func(func()) // starts a goroutine, which must return soon after Context ends
 	Event   func(api.Event)
+	Watcher Watcher
 	// Closing reports whether the agent is shutting down. In that case no process may leave.
 	Closing func() bool
 	// Exited is called when a guest exits, with its CPU time on other nodes. Shadow.mu is held.
@@ -95,6 +97,9 @@ type Home struct {
 
 // New returns a Home without processes.
 func New(o Options) *Home {
+	if o.Watcher == nil {
+		o.Watcher = unwatched{}
+	}
 	return &Home{Options: o, records: map[id.Process]*record{}, births: map[id.Process]*birth{}}
 }
 

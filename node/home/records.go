@@ -249,11 +249,13 @@ func (h *Home) remember(r *record, m api.Move) {
 	if m.Result == api.ResultMoved {
 		r.Moves++
 	}
-	h.history = append(h.history, control.Move{UID: r.UID, Move: m})
+	uid := r.UID
+	h.history = append(h.history, control.Move{UID: uid, Move: m})
 	if len(h.history) > 2000 {
 		h.history = append([]control.Move(nil), h.history[1000:]...)
 	}
 	h.mu.Unlock()
+	h.Watcher.Moved(r.id, uid, m)
 	h.Event(api.Event{Kind: api.EventMove, PID: m.PID, Home: m.Home, To: m.To, Text: moveText(m)})
 }
 

@@ -368,11 +368,13 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		a.signals.after(b.Heard)
 		a.h.kin.note(a.r.id, b.Used)
 		a.noteTraffic(b.Traffic)
+		a.worked(b.Used)
 	case wire.Died:
 		var b wire.DiedBody
 		if err := wire.Decode(f.Payload, &b); err != nil {
 			return err
 		}
+		a.worked(b.Used)
 		// SIGTRAP can end a guest whose agent has died in an injected call. A program's own trap comes again.
 		killed := b.Status == abi.SIGKILL || b.Status == abi.SIGTRAP
 		if _, exits := a.shadow().Exit(); killed && a.copies.valid() && !exits {

@@ -59,6 +59,7 @@ func (a *away) attend(sh *shadow.Shadow) error {
 	sh.Numbers = a.numbers
 	sh.Bound(a.h.Groups.Of(sh.PID))
 	sh.OnExit = func(u image.Usage) {
+		a.worked(u)
 		a.h.kin.ended(a.r.id, u)
 		a.h.Exited(a.r.id, time.Duration(u.Run))
 	}

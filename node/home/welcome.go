@@ -92,6 +92,9 @@ func (a *away) arrived(m api.Move, p *image.Process, stats ferry.Stats) {
 	r.Epoch = m.Epoch
 	r.takeUsageLocked(p)
 	h.mu.Unlock()
+	if m.Cause != api.CauseTakeover {
+		a.worked(p.Away)
+	}
 	h.kin.note(r.id, p.Away)
 	h.kin.returned(r.id, a.region)
 	h.moved(r, m, metrics.Home, stats)

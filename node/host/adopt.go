@@ -231,5 +231,7 @@ func (h *Host) adoptMember(den *guest.Den, entry int, home id.Node, body region.
 		return nil, err
 	}
 	t.Guest = g
-	return t, g.Adopt()
+	err = g.Adopt()
+	t.lent.Store(g.Used().Run) // an earlier agent has counted an unknown part of it
+	return t, err
 }

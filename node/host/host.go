@@ -55,6 +55,8 @@ type Options struct {
 	// Talk returns the time of a forwarded call of a guest, and how many seconds the guest waits
 	// for home per second of CPU time.
 	Talk func(id.Process) (call time.Duration, share float64)
+	// Lent is called with CPU time that a guest has used. uid is its user at home. Any lock may be held.
+	Lent func(home id.Node, uid uint32, cpu time.Duration)
 	// CopyEvery is the time between two copies of a protected guest; 0: the budgets decide.
 	CopyEvery time.Duration
 }

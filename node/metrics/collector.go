@@ -42,10 +42,14 @@ var (
 	descMembers    = gauge("mosix_members", "Nodes of the cluster as membership sees them, by state.", "state")
 	descEntryLoad  = gauge("mosix_vector_load", "Load of another node, as received by gossip.", "node")
 	descEntryAge   = gauge("mosix_vector_age_seconds", "Age of the entry about another node in the load vector.", "node")
+	descBorrowed   = gauge("mosix_borrowed_cpu_seconds_total", "CPU time that processes of this home have used on other nodes.")
+	descLent       = gauge("mosix_lent_cpu_seconds_total", "CPU time that guests have used on this node.")
+	descSaved      = gauge("mosix_saved_seconds", "Estimated waiting time that this node has saved in all, less moves, calls and repeated work. A loss lowers it. It survives restarts.")
 
 	nodeDescs = []*prometheus.Desc{
 		descLoad, descMean, descUpper, descCapacity, descMemTotal, descMemFree, descGuests, descAway, descCandidates, descLocked,
 		descInfo, descBlocked, descStay, descOwner, descAlone, descGossip, descGossipB, descSilent, descPapers, descMembers, descEntryLoad, descEntryAge,
+		descBorrowed, descLent, descSaved,
 	}
 )
 
@@ -82,6 +86,9 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(descGossip, prometheus.CounterValue, float64(t.Messages), direction)
 		ch <- prometheus.MustNewConstMetric(descGossipB, prometheus.CounterValue, float64(t.Bytes), direction)
 	}
+	ch <- prometheus.MustNewConstMetric(descBorrowed, prometheus.CounterValue, s.Borrowed)
+	ch <- prometheus.MustNewConstMetric(descLent, prometheus.CounterValue, s.Lent)
+	put(descSaved, s.Saved)
 	put(descCandidates, float64(s.Candidates))
 	put(descLocked, float64(s.Locked))
 	// Export every state, even with 0 members, so that an alert rule on "dead" need not handle a

@@ -42,6 +42,9 @@ type Snapshot struct {
 
 	Sent, Received Traffic // gossip traffic since the agent was started
 
+	Borrowed, Lent float64 // CPU seconds since the agent was started
+	Saved          float64 // api.Gain.SavedSeconds in all
+
 	Members map[string]int // number of members in each state (api.NodeAlive, …)
 	Vector  []Entry        // load of other nodes, as received by gossip
 }

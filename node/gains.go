@@ -1,0 +1,178 @@
+package node
+
+import (
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"mosix/balancer/load"
+	"mosix/internal/id"
+	"mosix/internal/kern"
+	"mosix/internal/procfs"
+	"mosix/node/api"
+	"mosix/node/gains"
+	"mosix/node/home"
+)
+
+// earnings counts the CPU time that this node borrows and lends, and the waiting time that it saves.
+type earnings struct {
+	mu      sync.Mutex
+	book    gains.Book
+	changed bool     // book has changed since it was saved
+	started api.Gain // the sum since this agent started
+	home    gains.Home
+	hosts   map[id.Node]hostPace
+	away    map[id.Process]*borrower
+	agent   time.Duration // CPU time of this agent at the last sample
+	moved   bool          // a move has ended since the last sample
+}
+
+// hostPace has the fields Speed and Crowd of a gains.Stretch.
+type hostPace struct{ speed, crowd float64 }
+
+// borrower is a process of this home that is away.
+type borrower struct {
+	user    string
+	host    id.Node
+	threads int
+	ready   float64 // see gains.Stretch.Ready
+	heard   time.Time
+}
+
+func (e *earnings) addLocked(user string, node id.Node, g api.Gain) {
+	if g != (api.Gain{}) {
+		e.book.Add(time.Now(), user, node, g)
+		e.started, e.changed = e.started.Plus(g), true
+	}
+}
+
+// homeLocked returns the state of this node for an estimate.
+func (e *earnings) homeLocked() gains.Home {
+	h := e.home
+	for _, b := range e.away {
+		h.Away += b.ready
+	}
+	return h
+}
+
+// lent counts CPU time of a guest. This node does not know the names of other nodes' users.
+func (e *earnings) lent(home id.Node, uid uint32, cpu time.Duration) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.addLocked(fmt.Sprintf("%d@%s", uid, home), home, api.Gain{LentCPUSeconds: cpu.Seconds()})
+}
+
+// left begins to count for a process that is away.
+func (e *earnings) left(s home.Stay) {
+	b := &borrower{user: userName(s.UID), host: s.Host, heard: time.Now()}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.away[s.Process] = b
+}
+
+// returned stops counting for a process that has come home or ended.
+func (e *earnings) returned(p id.Process) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	delete(e.away, p)
+}
+
+// worked counts the work of a process on its host.
+func (e *earnings) worked(s home.Stay, w home.Work) {
+	st, _ := procfs.Default.Stat(int(s.Process.PID)) // the shadow has as many threads as the guest
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	b := e.away[s.Process]
+	if b == nil {
+		return
+	}
+	pace, known := e.hosts[s.Host]
+	if !known {
+		pace = hostPace{speed: 1, crowd: 1}
+	}
+	b.threads = max(b.threads, st.Threads)
+	x := gains.Stretch{Seconds: w.Span.Seconds(), CPU: w.CPU.Seconds(), Threads: b.threads, Speed: pace.speed, Crowd: pace.crowd, Talk: w.Talk}
+	b.ready, b.heard = x.Ready(), time.Now()
+	e.addLocked(b.user, s.Host, e.homeLocked().Work(x))
+}
+
+// paid counts the cost of a move, also of one that has failed.
+func (e *earnings) paid(uid uint32, m api.Move) {
+	user, host := userName(uid), m.To
+	if host == m.Home {
+		host = m.From
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if m.FreezeMS > 0 {
+		e.moved = true
+		e.addLocked(user, host, e.homeLocked().Pause(m.FreezeMS/1000))
+	}
+}
+
+// wasted counts cpu seconds of work that were lost with the host of p, and the wait for that host.
+func (e *earnings) wasted(p id.Process, cpu float64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if b := e.away[p]; b != nil {
+		e.addLocked(b.user, b.host, e.homeLocked().Repeat(cpu, b.ready*time.Since(b.heard).Seconds()))
+	}
+}
+
+// sample notes the state of the nodes. The processes that are away share the cost of the CPU time
+// that the agent has used since the last sample.
+func (e *earnings) sample(h gains.Home, hosts map[id.Node]hostPace) {
+	agent, _ := kern.UsedTime(os.Getpid()) // cannot fail for the own process
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.home, e.hosts = h, hosts
+	h = e.homeLocked()
+	for _, b := range e.away {
+		if b.ready > 0 {
+			e.addLocked(b.user, b.host, h.Overhead((agent-e.agent).Seconds()*b.ready/h.Away, e.moved))
+		}
+	}
+	e.agent, e.moved = agent, false
+}
+
+// sampleGains passes the latest loads of this node and of its hosts to n.earnings.
+func (n *Node) sampleGains() {
+	b := &n.balance
+	b.mu.Lock()
+	h, speed := gains.Home{CPUs: b.snap.CPUs, Ready: b.snap.Ready}, b.snap.Speed
+	for _, p := range b.snap.Processes {
+		if _, guest := b.guests[p.PID]; guest {
+			h.Ready = max(h.Ready-p.ReadyTasks, 0)
+		}
+	}
+	b.mu.Unlock()
+	if h.CPUs <= 0 || speed <= 0 { // no sample has succeeded yet
+		return
+	}
+	hosts := map[id.Node]hostPace{}
+	if n.home.Away("") > 0 {
+		for _, x := range n.peer.View() {
+			if c := (load.Capacity{CPUs: float64(x.CPUMilli) / 1000, Speed: float64(x.SpeedMilli) / 1000}); c.Speed > 0 {
+				hosts[x.Node] = hostPace{speed: c.Speed / speed, crowd: c.Slowdown(float64(x.UpperMilli)/1000) * c.Speed}
+			}
+		}
+	}
+	n.earnings.sample(h, hosts)
+}
+
+// Gains implements control.Past.
+func (n *Node) Gains() api.Gains {
+	n.earnings.mu.Lock()
+	defer n.earnings.mu.Unlock()
+	g := n.earnings.book.Report(time.Now())
+	g.Node = n.name
+	return g
+}
+
+// sinceStart returns the gain since this agent started.
+func (e *earnings) sinceStart() api.Gain {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.started
+}
