@@ -103,6 +103,7 @@ var floors = map[string]floor{
 	"homeproxy/burst":     {2, pure},
 	"homeproxy/namecache": {2, pure},
 	"internal/wire":       {2, pure},
+	"node/history":        {3, pure},
 	"node/gains":          {3, pure},
 	"node/api":            {2, pure},
 	"internal/config":     {2, world},

@@ -65,7 +65,7 @@ func parseSince(s string, now time.Time) (time.Time, error) {
 }
 
 func (a *app) eventsCommand() *cobra.Command {
-	var follow, allNodes bool
+	var follow, allNodes, verbose bool
 	var pid, since string
 	last := -1
 	c := a.JSONFlag(&cobra.Command{
@@ -74,7 +74,7 @@ func (a *app) eventsCommand() *cobra.Command {
 of the owner. If the balancer moves nothing for the same reason again, it reports this every five
 minutes only. mosixctl why-not shows the current reason.
 
-With --json, events include the data on which the balancer decided.`,
+--verbose shows the arithmetic. With --json, events also include the data on which the balancer decided.`,
 		Example: "  mosixctl events -f --pid 4711\n  mosixctl events --since 10m\n  mosixctl events -n 20",
 		RunE: func(c *cobra.Command, _ []string) error {
 			f := eventFilter{last: last}
@@ -97,11 +97,12 @@ With --json, events include the data on which the balancer decided.`,
 			}
 			ctx, cancel := console.Interruptible(c.Context())
 			defer cancel()
-			return a.events(ctx, f, follow, allNodes)
+			return a.events(ctx, f, follow, allNodes, verbose)
 		},
 	})
 	c.Flags().BoolVarP(&follow, "follow", "f", false, fmt.Sprintf("show the last %d events, and new ones as they happen", followLines))
 	c.Flags().IntVarP(&last, "lines", "n", last, "number of events to show, the latest ones (default: all that mosixd remembers)")
+	c.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the figures behind decisions and moves")
 	c.Flags().StringVar(&pid, "pid", "", "only events of this process")
 	c.Flags().StringVar(&since, "since", "", "only events after this time, or in this duration before now")
 	c.Flags().Lookup("lines").DefValue = "0" // hide the default -1; the help text describes it
@@ -146,7 +147,7 @@ func (a *app) newEvents(ctx context.Context, last map[id.Node]uint64, allNodes b
 }
 
 // events prints the events that match f. With follow, it waits for new ones until ctx ends.
-func (a *app) events(ctx context.Context, f eventFilter, follow, allNodes bool) error {
+func (a *app) events(ctx context.Context, f eventFilter, follow, allNodes, verbose bool) error {
 	for last, reported := map[id.Node]uint64{}, 0; ; f.last = -1 {
 		es, missing, err := a.newEvents(ctx, last, allNodes)
 		if ctx.Err() != nil {
@@ -163,6 +164,9 @@ func (a *app) events(ctx context.Context, f eventFilter, follow, allNodes bool) 
 			if a.JSON {
 				err = a.PrintJSON(e)
 			} else {
+				if !verbose {
+					e.Text = cmp.Or(e.Summary, e.Text)
+				}
 				if allNodes {
 					e.Text = string(e.Node) + ": " + e.Text
 				}

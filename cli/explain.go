@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,21 +17,39 @@ import (
 )
 
 func (a *app) explainCommand() *cobra.Command {
-	return a.nodeFlag(a.JSONFlag(&cobra.Command{
+	var verbose bool
+	c := a.nodeFlag(a.JSONFlag(&cobra.Command{
 		Use:        "explain PROCESS...",
 		SuggestFor: []string{"why", "describe"},
-		Short:      "Show whether a process may move, and every reason why not",
-		Long:       "Show whether you or the balancer may move a process, whether you can save it, and every reason why not. The process is not touched.\n\n" + processHelp,
-		Args:       cobra.MinimumNArgs(1),
+		Short:      "Show whether a process may move, and what mosix has done with it",
+		Long: "Show whether you or the balancer may move a process, whether you can save it, and every reason why not. The process is not touched.\n\n" +
+			"If it has run on another node, also show where and why. That history stays after the process has ended: name it by its PID.\n\n" + processHelp,
+		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.eachProcess(c.Context(), args, func(p id.Process) error { return a.explain(c.Context(), p) })
+			return a.eachProcess(c.Context(), args, func(p id.Process) error { return a.explain(c.Context(), p, verbose) })
 		},
 	}))
+	c.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the figures behind each move")
+	return c
 }
 
-func (a *app) explain(ctx context.Context, p id.Process) error {
+func (a *app) explain(ctx context.Context, p id.Process, verbose bool) error {
 	e, err := a.explanation(ctx, p)
-	return console.Show(a.App, e, err, a.printExplanation)
+	if e.History = a.history(ctx, p); e.History != nil && e.History.End != nil {
+		e, err = endedExplanation(e.History), nil
+	}
+	if answer, ok := errors.AsType[*control.AnswerError](err); ok && strings.HasSuffix(answer.Message, control.ErrNoProcess.Error()) {
+		err = fmt.Errorf("%w; mosix remembers only the latest processes that have run on another node", err)
+	}
+	return console.Show(a.App, e, err, func(e api.Explanation) error {
+		var b strings.Builder
+		printHistory(&b, e.History, verbose)
+		if err := a.printExplanation(e); err != nil {
+			return err
+		}
+		_, err := fmt.Fprint(a.Out, b.String())
+		return err
+	})
 }
 
 func (a *app) explanation(ctx context.Context, p id.Process) (api.Explanation, error) {
@@ -41,6 +60,10 @@ func (a *app) printExplanation(e api.Explanation) error {
 	p := e.Process
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s  %s  %s\n", id.Process{Home: p.Home, PID: p.PID}, console.Printable(p.User), console.Cut(console.Printable(command(p)), max(a.Width-20, 0)))
+	if p.State == api.ProcessEnded {
+		_, err := fmt.Fprint(a.Out, b.String())
+		return err
+	}
 	fmt.Fprintf(&b, "runs on    %s (%s), %s so far\n", p.Where, processState(p), console.Count(p.Moves, "move"))
 	fmt.Fprintf(&b, "uses       %s of CPU time, %s of memory, %s\n", console.HumanCPU(p.CPUSeconds), console.HumanBytes(p.RSSBytes), console.Count(p.Threads, "thread"))
 	printCopy(&b, p)

@@ -227,6 +227,8 @@ func (a *app) printMoves(ms api.Moves) error {
 			copy(row[6:], []string{console.HumanMS(m.FreezeMS), console.HumanMS(m.TotalMS), console.HumanBytes(m.Bytes), strconv.Itoa(m.Rounds)})
 			if m.Cause == api.CauseTakeover {
 				row[10] = repeated(m)
+			} else if m.Call != "" {
+				row[10] = m.Call
 			}
 		case api.ResultRefused:
 			row[10] = kinds(m.Refusals)

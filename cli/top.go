@@ -206,7 +206,7 @@ func (t *top) command(key string) tea.Cmd {
 		}
 		return t.run(func(a *app) error { return a.lock(t.ctx, op, processID(p)) })
 	case "e", "enter":
-		return t.run(func(a *app) error { return a.explain(t.ctx, processID(p)) })
+		return t.run(func(a *app) error { return a.explain(t.ctx, processID(p), false) })
 	}
 	return nil
 }

@@ -92,6 +92,9 @@ func (fs *findings) warnings(f Facts) {
 			topic, command = Departures, "sudo mosixd --check"
 		case api.WarnCertificate, api.WarnNotAdmitted:
 			command = "mosixctl cluster nodes"
+		case api.WarnLost: // it is over, so nothing is left to repair
+			fs.remark(Departures, w.What, "mosixctl events --since 24h", "%s", w.Text)
+			continue
 		case api.WarnHostSilent:
 			command = "mosixctl ps --state silent"
 		case api.WarnSeed:

@@ -352,6 +352,7 @@ func userName(uid uint32) string {
 // that cannot be reached or may not join.
 func (n *Node) warnings() []api.Warning {
 	ws := append(n.certificateWarnings(), n.home.Warnings()...)
+	ws = append(ws, n.histories.losses()...)
 	n.rulesFor(nil) // reloads the rules file, which an idle node would not do
 	ws = append(ws, n.rules.warnings(n.conf.Rules)...)
 	ws = append(ws, n.reach.warnings(n.peer.Members())...)

@@ -9,6 +9,7 @@ import (
 
 	"mosix/balancer"
 	"mosix/node/api"
+	"mosix/node/history"
 )
 
 // events keeps the recent events of this node, for mosixctl events.
@@ -75,13 +76,14 @@ func (n *Node) logDecisions(v balancer.View, d balancer.Decision) {
 		n.logDecision(m, in)
 	}
 	if len(d.Moves) == 0 {
-		n.event(api.Event{Kind: api.EventDecision, Text: "no move: " + d.Why, Inputs: in})
+		n.event(api.Event{Kind: api.EventDecision, Text: "no move: " + d.Why, Summary: history.NoMove(d.Why), Inputs: in})
 	}
 }
 
 // logDecision records the decision to send a process away.
 func (n *Node) logDecision(m balancer.Move, in *api.DecisionInputs) {
-	n.event(api.Event{Kind: api.EventDecision, PID: m.Process.PID, Home: m.Process.Home, To: m.To, Text: fmt.Sprintf("move %s to %s: %s", m.Process, m.To, m.Reason), Inputs: in})
+	n.event(api.Event{Kind: api.EventDecision, PID: m.Process.PID, Home: m.Process.Home, To: m.To, Text: fmt.Sprintf("move %s to %s: %s", m.Process, m.To, m.Reason),
+		Summary: history.Decision(m.Process, m.To, m.Reason), Inputs: in})
 }
 
 // inputs returns the inputs of the policy, for mosixctl events and why-not.

@@ -38,6 +38,7 @@ type borrower struct {
 	threads int
 	ready   float64 // see gains.Stretch.Ready
 	heard   time.Time
+	gain    api.Gain // of this stay
 }
 
 func (e *earnings) addLocked(user string, node id.Node, g api.Gain) {
@@ -45,6 +46,12 @@ func (e *earnings) addLocked(user string, node id.Node, g api.Gain) {
 		e.book.Add(time.Now(), user, node, g)
 		e.started, e.changed = e.started.Plus(g), true
 	}
+}
+
+// creditLocked adds a gain of a process that is away.
+func (e *earnings) creditLocked(b *borrower, g api.Gain) {
+	b.gain = b.gain.Plus(g)
+	e.addLocked(b.user, b.host, g)
 }
 
 // homeLocked returns the state of this node for an estimate.
@@ -71,11 +78,21 @@ func (e *earnings) left(s home.Stay) {
 	e.away[s.Process] = b
 }
 
-// returned stops counting for a process that has come home or ended.
-func (e *earnings) returned(p id.Process) {
+// returned stops counting for a process that has come home or ended. It returns the gain of its stay.
+func (e *earnings) returned(p id.Process) (g api.Gain) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if b := e.away[p]; b != nil {
+		g = b.gain
+	}
 	delete(e.away, p)
+	return g
+}
+
+func (e *earnings) isAway(p id.Process) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.away[p] != nil
 }
 
 // worked counts the work of a process on its host.
@@ -94,20 +111,22 @@ func (e *earnings) worked(s home.Stay, w home.Work) {
 	b.threads = max(b.threads, st.Threads)
 	x := gains.Stretch{Seconds: w.Span.Seconds(), CPU: w.CPU.Seconds(), Threads: b.threads, Speed: pace.speed, Crowd: pace.crowd, Talk: w.Talk}
 	b.ready, b.heard = x.Ready(), time.Now()
-	e.addLocked(b.user, s.Host, e.homeLocked().Work(x))
+	e.creditLocked(b, e.homeLocked().Work(x))
 }
 
 // paid counts the cost of a move, also of one that has failed.
-func (e *earnings) paid(uid uint32, m api.Move) {
+func (e *earnings) paid(p id.Process, uid uint32, m api.Move) {
 	user, host := userName(uid), m.To
 	if host == m.Home {
 		host = m.From
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if m.FreezeMS > 0 {
-		e.moved = true
-		e.addLocked(user, host, e.homeLocked().Pause(m.FreezeMS/1000))
+	e.moved = true
+	if cost, b := e.homeLocked().Pause(m.FreezeMS/1000), e.away[p]; b != nil {
+		e.creditLocked(b, cost)
+	} else {
+		e.addLocked(user, host, cost)
 	}
 }
 
@@ -116,7 +135,7 @@ func (e *earnings) wasted(p id.Process, cpu float64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if b := e.away[p]; b != nil {
-		e.addLocked(b.user, b.host, e.homeLocked().Repeat(cpu, b.ready*time.Since(b.heard).Seconds()))
+		e.creditLocked(b, e.homeLocked().Repeat(cpu, b.ready*time.Since(b.heard).Seconds()))
 	}
 }
 
@@ -130,7 +149,7 @@ func (e *earnings) sample(h gains.Home, hosts map[id.Node]hostPace) {
 	h = e.homeLocked()
 	for _, b := range e.away {
 		if b.ready > 0 {
-			e.addLocked(b.user, b.host, h.Overhead((agent-e.agent).Seconds()*b.ready/h.Away, e.moved))
+			e.creditLocked(b, h.Overhead((agent-e.agent).Seconds()*b.ready/h.Away, e.moved))
 		}
 	}
 	e.agent, e.moved = agent, false

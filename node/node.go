@@ -16,8 +16,8 @@
 //	links.mu          guards the measurements of links
 //	reach.mu          guards the nodes that cannot be reached
 //
-// Locks of other packages are taken after these. The last ones are earnings.mu, and Node.crew, which
-// guards Node.stopped.
+// Locks of other packages are taken after these. The last ones are histories.mu, earnings.mu, and
+// Node.crew, which guards Node.stopped.
 package node
 
 import (
@@ -99,7 +99,8 @@ type Node struct {
 	link    link
 	links   links
 
-	earnings earnings
+	earnings  earnings
+	histories histories
 
 	arriving sync.Map // the *ferry.Stream of each incoming guest, and whether it was accepted
 

@@ -12,16 +12,16 @@ import (
 	"time"
 
 	"mosix/internal/id"
-	"mosix/node/api"
 	"mosix/node/control"
 	"mosix/node/gains"
-	"mosix/node/home"
+	"mosix/node/history"
 )
 
 // This file keeps the gains and the history of jobs in the state directory.
 
 const (
 	gainsFile     = "gains.json"
+	historyFile   = "history.json"
 	saveEvery     = 30 * time.Second // a crash loses at most so much of the past
 	mostPastBytes = 64 << 20         // more than the largest file that an agent writes
 )
@@ -30,6 +30,7 @@ var _ control.Past = (*Node)(nil)
 
 // openPast reads what earlier agents have saved.
 func (n *Node) openPast() {
+	n.histories.resume(loadPast[history.Log](n, historyFile))
 	e := &n.earnings
 	e.home, e.away = gains.Home{CPUs: float64(runtime.NumCPU())}, map[id.Process]*borrower{}
 	if e.book = loadPast[gains.Book](n, gainsFile); e.book.SinceUnixMS == 0 {
@@ -55,6 +56,7 @@ func loadPast[T any](n *Node, name string) (v T) {
 // savePast writes the files whose content has changed.
 func (n *Node) savePast() {
 	n.saveChanged(gainsFile, &n.earnings.mu, &n.earnings.changed, &n.earnings.book)
+	n.saveChanged(historyFile, &n.histories.mu, &n.histories.changed, &n.histories.log)
 }
 
 // saveChanged writes v to a file if *changed is set. mu guards both.
@@ -68,7 +70,7 @@ func (n *Node) saveChanged(name string, mu *sync.Mutex, changed *bool, v any) {
 	*changed = false
 	mu.Unlock()
 	if err == nil {
-		err = writePrivate(filepath.Join(n.conf.StateDir, name), b)
+		err = replaceFile(filepath.Join(n.conf.StateDir, name), b)
 	}
 	if err != nil {
 		n.log.Warn("cannot write a file of the state directory: trying again later", "file", name, "err", err)
@@ -78,23 +80,11 @@ func (n *Node) saveChanged(name string, mu *sync.Mutex, changed *bool, v any) {
 	}
 }
 
-// writePrivate gives a file new content, which only root can read. A crash leaves the old or the new.
-func writePrivate(path string, b []byte) error {
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
-}
-
-// keepPast samples the loads once per period, and saves the past, until the agent ends.
+// keepPast samples loads and ends once per period, and saves the past, until the agent ends.
 func (n *Node) keepPast() {
 	for saved := time.Now(); ; {
 		n.sampleGains()
+		n.noticeEnds()
 		if time.Since(saved) > saveEvery {
 			n.savePast()
 			saved = time.Now()
@@ -104,19 +94,5 @@ func (n *Node) keepPast() {
 			return
 		case <-n.tick.After(time.Duration(n.conf.Period)):
 		}
-	}
-}
-
-// watcher implements home.Watcher.
-type watcher struct{ n *Node }
-
-func (w watcher) Left(s home.Stay)                { w.n.earnings.left(s) }
-func (w watcher) Worked(s home.Stay, x home.Work) { w.n.earnings.worked(s, x) }
-func (w watcher) Returned(s home.Stay)            { w.n.earnings.returned(s.Process) }
-
-func (w watcher) Moved(p id.Process, uid uint32, m api.Move) {
-	w.n.earnings.paid(uid, m)
-	if m.Cause == api.CauseTakeover {
-		w.n.earnings.wasted(p, m.RepeatedSeconds)
 	}
 }

@@ -35,12 +35,14 @@ func Commands(c *console.App) []*cobra.Command {
 }
 
 // Constants of the demonstration. The report has a remark if fewer than demoMinMoved processes
-// moved, or if the speed-up is below demoMinGain.
+// moved, if the speed-up is below demoMinGain, or if the estimated saving is off by more than
+// the share demoGainError.
 const (
 	demoNodes     = 3
 	demoCPUs      = 0.5
 	demoMinMoved  = 6
 	demoMinGain   = 1.5
+	demoGainError = 0.2
 	demoLabName   = "demo"
 	demoHome      = id.Node("n1")
 	demoPollEvery = time.Second
@@ -54,8 +56,8 @@ func (a *app) demoCommand() *cobra.Command {
 		Short: "Show how the balancer spreads nine real programs over three small nodes",
 		Long: `Make a lab of three nodes with half a CPU each, and start nine real programs on the first. Show where
 they run while the balancer moves them. Then repeat the same work on a single node, and compare the
-outputs byte by byte. Print the moves and the speed-up. This needs root, and takes less than two
-minutes on two free processors.
+outputs byte by byte. Print the moves, the speed-up, and the saving that mosixctl gains has estimated.
+This needs root, and takes less than two minutes on two free processors.
 
 Exit status: 0 if all outputs are equal. On a busy machine fewer programs move, and the speed-up is
 lower; the report says so.`,
@@ -81,6 +83,7 @@ type demoRun struct {
 	share   float64           // part of the work that is done, 0 to 1
 	seconds float64
 	moves   []api.Move
+	gain    api.Gain // as mosixctl gains shows it after the run
 }
 
 func (a *app) demo(ctx context.Context, feed time.Duration) (err error) {
@@ -258,7 +261,11 @@ func (a *app) demoRun(ctx context.Context, nodes int, feed time.Duration, tree [
 	if err := l.Get(demoHome, "/v1/moves", &ms); err != nil {
 		return nil, err
 	}
-	r.moves = ms.Moves
+	var gains api.Gains
+	if err := l.Get(demoHome, "/v1/gains", &gains); err != nil {
+		return nil, err
+	}
+	r.moves, r.gain = ms.Moves, gains.All.Gain
 	return r, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"strconv"
@@ -23,6 +24,9 @@ type demoReport struct {
 	NoneSeconds    float64       `json:"none_seconds"`
 	MosixSeconds   float64       `json:"mosix_seconds"`
 	SpeedUp        float64       `json:"speed_up"`
+	SavedSeconds   float64       `json:"saved_seconds"` // NoneSeconds less MosixSeconds
+	Estimate       api.Gain      `json:"estimate"`      // of mosixctl gains, after the balanced run
+	NoneEstimate   api.Gain      `json:"none_estimate"` // the same after the run on one node
 	TotalSeconds   float64       `json:"total_seconds"` // time of both runs, including making and removing the labs
 	OK             bool          `json:"ok"`            // all outputs are equal
 	Missing        []string      `json:"missing"`       // why OK is false
@@ -47,6 +51,7 @@ type demoProgram struct {
 // judge compares the run on one node with the balanced run.
 func judge(none, mosix *demoRun) (demoReport, error) {
 	r := demoReport{NoneSeconds: none.seconds, MosixSeconds: mosix.seconds, SpeedUp: none.seconds / mosix.seconds, Moves: []api.Move{}, Missing: []string{}, Remarks: []string{}}
+	r.SavedSeconds, r.Estimate, r.NoneEstimate = none.seconds-mosix.seconds, mosix.gain, none.gain
 	missing := func(format string, args ...any) { r.Missing = append(r.Missing, fmt.Sprintf(format, args...)) }
 	remark := func(format string, args ...any) { r.Remarks = append(r.Remarks, fmt.Sprintf(format, args...)) }
 	var freezes []float64
@@ -98,6 +103,9 @@ func judge(none, mosix *demoRun) (demoReport, error) {
 	if r.SpeedUp < demoMinGain {
 		remark("The speed-up is %.2f. On a machine with two free processors it is %.1f or more: other programs kept this machine busy.", r.SpeedUp, demoMinGain)
 	}
+	if math.Abs(r.Estimate.SavedSeconds-r.SavedSeconds) > demoGainError*math.Abs(r.SavedSeconds) {
+		remark("The estimate of the saving is off by more than %.0f %%. That happens if other programs disturb one of the two runs.", 100*demoGainError)
+	}
 	r.OK = len(r.Missing) == 0
 	return r, nil
 }
@@ -121,6 +129,7 @@ func (a *app) printDemo(r demoReport) error {
 	fmt.Fprintf(a.Out, "\n%s moved by the balancer, %s in all; frozen for %s (median), %s at most\n",
 		console.Count(r.MovedProcesses, "process"), console.Count(len(r.Moves), "move"), console.HumanMS(r.FreezeMedianMS), console.HumanMS(r.FreezeMaxMS))
 	fmt.Fprintf(a.Out, "speed-up %.2f: %.1f s balanced, %.1f s on n1 alone; %.0f s for all of this\n", r.SpeedUp, r.MosixSeconds, r.NoneSeconds, r.TotalSeconds)
+	fmt.Fprintf(a.Out, "saved %.1f s; mosixctl gains estimated %.1f s, and %.1f s for the run on n1 alone\n", r.SavedSeconds, r.Estimate.SavedSeconds, r.NoneEstimate.SavedSeconds)
 	for _, m := range r.Missing {
 		fmt.Fprintln(a.Out, "missing:", m)
 	}

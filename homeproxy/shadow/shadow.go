@@ -88,9 +88,9 @@ type Shadow struct {
 	wg        sync.WaitGroup
 	stir      stir
 
-	// OnExit is called when the guest ends the process. It gets the resource usage on other nodes.
-	// It may be nil.
-	OnExit func(image.Usage)
+	// OnExit is called when the guest ends the process. It gets the resource usage on other nodes, and
+	// the exit status. It may be nil.
+	OnExit func(used image.Usage, status uint8)
 	Amend  func(nr uint32, args [6]uint64, ret int64, out []homeproxy.Blob)
 	// Children returns the resource usage, on other nodes, of the children that the process has
 	// waited for. It may be nil.
@@ -452,7 +452,7 @@ func (s *Shadow) plan(sl *slot, j *job, req homeproxy.Request, restart bool) {
 	case abi.SysExit, abi.SysExitGroup:
 		s.exits = s.exits || j.nr == abi.SysExitGroup
 		if s.OnExit != nil && len(req.In) == 1 {
-			s.OnExit(image.DecodeUsage(req.In[0].Data))
+			s.OnExit(image.DecodeUsage(req.In[0].Data), uint8(req.Args[0]))
 		}
 		j.plan = homeproxy.Plan{Nr: j.nr, Args: [6]uint64{req.Args[0]}}
 		return

@@ -40,8 +40,9 @@ type (
 		Others     []Relative
 		Token      uint64 `wire:"optional"` // names the move in ResumeBody; 0: it cannot be resumed
 		// Protected says that home keeps a copy. A homecoming then sends only what that copy lacks.
-		Protected bool  `wire:"optional"`
-		Limit     Limit `wire:"optional"`
+		Protected bool   `wire:"optional"`
+		Limit     Limit  `wire:"optional"`
+		Call      string `wire:"optional"` // the system call for which a guest comes home
 	}
 	// Limit has the fields of cgroup.Limit.
 	Limit struct {

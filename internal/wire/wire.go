@@ -49,9 +49,10 @@ import (
 //	17  2026-12  Copy, Cut, Copied, WantCopy, Unprotect, AskLasts, Lasts; Offer and Attached have
 //	   Protected; a Call names a copy, and its result can ask for one
 //	18  2026-12  an image can have seccomp filters, and the numbers of a PID namespace; Offer and Grant have Limit
+//	19  2026-12  Offer has Call
 const (
 	MinVersion = 6
-	MaxVersion = 18
+	MaxVersion = 19
 )
 
 // SinceOwed is the first version in which hosts may use caches and answer writes early.

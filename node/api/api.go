@@ -185,6 +185,7 @@ type Explanation struct {
 	// sets neither of the two fields.
 	Savable   bool           `json:"savable,omitempty"`
 	Unsavable image.Refusals `json:"unsavable,omitempty"`
+	History   *History       `json:"history,omitempty"` // set only by mosixctl explain
 }
 
 // Anchor is an area of shared memory that stays at home.

@@ -47,6 +47,8 @@ type Move struct {
 	Refusals    image.Refusals `json:"refusals"`
 	Error       string         `json:"error,omitempty"`
 	EndedUnixMS int64          `json:"ended_unix_ms"`
+	// Call is the system call that caused a move with CauseComeHome, or a phrase for another event.
+	Call string `json:"call,omitempty"`
 	// RepeatedSeconds is the work since the last copy, which the process does again after a takeover.
 	RepeatedSeconds float64 `json:"repeated_seconds,omitempty"`
 }

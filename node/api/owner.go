@@ -82,6 +82,8 @@ type Event struct {
 	To     id.Node         `json:"to,omitempty"`
 	Text   string          `json:"text"` // description, with the relevant figures
 	Inputs *DecisionInputs `json:"inputs,omitempty"`
+	// Summary is a sentence without the arithmetic of Text. It is empty if Text has none.
+	Summary string `json:"summary,omitempty"`
 
 	// The agent appends Private to Text if root or the user UID asks.
 	Private string `json:"-"`

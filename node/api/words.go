@@ -15,6 +15,7 @@ const (
 	ProcessHome   = "home"
 	ProcessMoving = "moving"
 	ProcessAway   = "away"
+	ProcessEnded  = "ended" // only in the output of mosixctl explain
 )
 
 // Values of Warning.What.
@@ -22,6 +23,7 @@ const (
 	WarnHostSilent  = "host-silent" // a host of this node's processes does not answer
 	WarnCertificate = "certificate" // a certificate expires soon, or has expired
 	WarnRules       = "rules"       // the rules file cannot be read
+	WarnLost        = "lost"        // a process was lost with its host in the last 24 hours
 	// The following warnings explain why nodes cannot find or reach each other.
 	WarnSeed        = "seed"          // a seed cannot be found or does not answer, and this node is alone
 	WarnCluster     = "other-cluster" // a node belongs to another cluster

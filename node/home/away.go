@@ -19,6 +19,7 @@ import (
 	"mosix/migrator"
 	"mosix/migrator/freeze"
 	"mosix/node/api"
+	"mosix/node/history"
 )
 
 // away is a process of this home whose guest runs on another node.
@@ -52,8 +53,10 @@ type away struct {
 	// after one of the new connection. It is taken before mu.
 	handling sync.Mutex
 
-	killed  atomic.Bool      // the process has ended, and home has not seen it exit
-	filters seccomp.Programs // the process's own
+	exit      atomic.Pointer[history.Ending] // how the guest has ended, or nil
+	calledFor atomic.Pointer[string]         // image.Refusal.What of the last callHome
+	killed    atomic.Bool                    // the process has ended, and home has not seen it exit
+	filters   seccomp.Programs               // the process's own
 	// numbers translates the numbers of threads in frames, which are those that the process sees.
 	numbers *procfs.Numbers
 
@@ -109,7 +112,7 @@ func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Nod
 		a.copies.why.Store(new(string))
 		sh.Signals(a.signals.restore)
 	}
-	h.Watcher.Left(a.stay())
+	h.Watcher.Left(a.stay(), f.Members[0].Command)
 	h.mu.Lock()
 	r.away, r.Epoch, r.UID, r.Command = a, f.Epoch, a.uid, f.Members[0].Command
 	h.records[r.id] = r // tidy may have removed the record of a child that a guest has forked
@@ -167,6 +170,7 @@ func (a *away) keepLease() {
 			a.h.mu.Lock()
 			a.r.Epoch = a.epoch + 1 // a failed homecoming may have used that epoch
 			a.h.mu.Unlock()
+			a.h.Watcher.Noted(a.r.id, fmt.Sprintf("It continued at home, because %s did not confirm that it runs there.", a.where))
 			a.h.markHome(a, "")
 			a.h.Event(api.Event{Kind: api.EventMove, PID: a.r.id.PID, Home: a.h.Node, To: a.h.Node,
 				Text: fmt.Sprintf("%s continues on %s: %s did not confirm that it runs there", a.r.id, a.h.Node, a.where)})

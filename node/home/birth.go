@@ -183,6 +183,7 @@ func (a *away) settle(pid, slot int, begun func() error) (err error) {
 		g.Close()
 		return err
 	}
+	h.Watcher.Noted(f.Process, fmt.Sprintf("It started on %s, as a child of process %d.", a.where, a.r.id.PID))
 	child.shadow().Inherit(&a.shadow().Copies)
 	child.memory.Store(memoryGoing)
 	if err := child.shadow().GiveBack(&f.Members[0], thaw.Kept, nil, func() { child.memory.Store(memoryGone) }); err != nil {

@@ -18,6 +18,7 @@ import (
 	"mosix/migrator/freeze"
 	"mosix/node/api"
 	"mosix/node/control"
+	"mosix/node/history"
 	"mosix/node/metrics"
 )
 
@@ -198,6 +199,7 @@ func (h *Home) markEnded(a *away) {
 	h.mu.Unlock()
 	if first {
 		a.killed.Store(!a.shadow().EndsByItself())
+		a.reportEnd()
 		h.reportLate(a.r.id.PID, a.uid, late.In(a.region))
 	}
 	a.end()
@@ -256,7 +258,7 @@ func (h *Home) remember(r *record, m api.Move) {
 	}
 	h.mu.Unlock()
 	h.Watcher.Moved(r.id, uid, m)
-	h.Event(api.Event{Kind: api.EventMove, PID: m.PID, Home: m.Home, To: m.To, Text: moveText(m)})
+	h.Event(api.Event{Kind: api.EventMove, PID: m.PID, Home: m.Home, To: m.To, Text: moveText(m), Summary: fmt.Sprintf("%s %s", r.id, history.Move(m))})
 }
 
 func exists(p id.Process) bool {
@@ -275,6 +277,9 @@ func moveText(m api.Move) string {
 	p := id.Process{Home: m.Home, PID: m.PID}
 	if m.Cause == api.CauseLost {
 		return fmt.Sprintf("%s has ended: %s", p, m.Error)
+	}
+	if m.Call != "" {
+		m.Cause += ", " + m.Call
 	}
 	switch m.Result {
 	case api.ResultMoved:

@@ -381,6 +381,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 			a.takeOverSoon(fmt.Sprintf("its guest was killed on %s", a.where))
 			return nil
 		}
+		a.noteDeath(int(b.Status))
 		a.h.kin.ended(a.r.id, b.Used)
 		a.shadow().Ends(int(b.Status))
 		a.h.Spawn(func() { a.die(int(b.Status)) })

@@ -16,6 +16,7 @@ import (
 	"mosix/migrator/eligible"
 	"mosix/migrator/thaw"
 	"mosix/node/api"
+	"mosix/node/history"
 )
 
 // This file tracks the CPU time that a process has used on other nodes, and whether the process may
@@ -58,7 +59,8 @@ func (a *away) attend(sh *shadow.Shadow) error {
 	sh.KeepNames(a.h.Names)
 	sh.Numbers = a.numbers
 	sh.Bound(a.h.Groups.Of(sh.PID))
-	sh.OnExit = func(u image.Usage) {
+	sh.OnExit = func(u image.Usage, status uint8) {
+		a.exit.Store(&history.Ending{Known: true, Status: int(status) << 8})
 		a.worked(u)
 		a.h.kin.ended(a.r.id, u)
 		a.h.Exited(a.r.id, time.Duration(u.Run))
@@ -143,6 +145,7 @@ func (a *away) standing() (image.Refusals, error) {
 
 func (a *away) callHome(why image.Refusal) {
 	a.h.Log.Info("calling a process home", "process", a.r.id, "where", a.where, "why", why.What, "evidence", why.Evidence)
+	a.calledFor.Store(&why.What)
 	ctx, cancel := context.WithTimeoutCause(a.h.Context, time.Minute, errors.New("its host did not send it home within a minute"))
 	defer cancel()
 	if err := a.h.Recall(ctx, a.r.id, api.CauseComeHome); err != nil {

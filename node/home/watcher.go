@@ -1,12 +1,17 @@
 package home
 
 import (
+	"cmp"
+	"fmt"
 	"sync"
 	"time"
 
+	"mosix/ferry"
+	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/node/api"
+	"mosix/node/history"
 )
 
 // Stay names a process that is away, and its host.
@@ -52,19 +57,54 @@ func (a *away) worked(used image.Usage) {
 	}
 }
 
+// noteDeath records the wait status of a guest. A SIGKILL for the process hits the shadow first. So
+// if the shadow lives, the signal came from the host.
+func (a *away) noteDeath(status int) {
+	e := history.Ending{Known: true, Status: status}
+	if status == abi.SIGKILL && IsAlive(a.r.id) {
+		e.Lost = fmt.Sprintf("%s killed it, for example for lack of memory or at a limit", a.where)
+	}
+	if a.exit.CompareAndSwap(nil, &e) && e.Lost != "" {
+		a.shadow().TellUser(fmt.Sprintf("mosix: process %d is lost, because it had no copy: %s", a.r.id.PID, e.Lost))
+	}
+}
+
+// reportEnd tells the Watcher that the process has ended.
+func (a *away) reportEnd() {
+	a.mu.Lock()
+	cpu := a.cpu
+	a.mu.Unlock()
+	a.h.Watcher.Ended(a.stay(), *cmp.Or(a.exit.Load(), &history.Ending{}), cpu)
+}
+
+// callOf returns api.Move.Call for a homecoming.
+func (a *away) callOf(o ferry.Offer) string {
+	const most = 100 // a host may send any text
+	if what := a.calledFor.Load(); what != nil && o.Call == "" && o.Cause == api.CauseComeHome {
+		return fmt.Sprintf("a change that keeps it from running elsewhere (%s)", *what)
+	}
+	return o.Call[:min(len(o.Call), most)]
+}
+
 // Watcher learns what the processes of a Home do. Its methods must not call the Home.
 type Watcher interface {
 	// Left and Returned enclose each stay on a host.
-	Left(Stay)
+	Left(s Stay, command string)
 	Returned(Stay)
 	Worked(Stay, Work)
 	// Moved reports each entry of Home.Moves.
 	Moved(p id.Process, uid uint32, m api.Move)
+	// Noted reports a change of place that is no move, as a sentence.
+	Noted(p id.Process, text string)
+	// Ended comes before Returned if the process has ended while it was away. cpu is its total CPU time.
+	Ended(s Stay, e history.Ending, cpu time.Duration)
 }
 
 type unwatched struct{}
 
-func (unwatched) Left(Stay)                          {}
-func (unwatched) Returned(Stay)                      {}
-func (unwatched) Worked(Stay, Work)                  {}
-func (unwatched) Moved(id.Process, uint32, api.Move) {}
+func (unwatched) Left(Stay, string)                         {}
+func (unwatched) Returned(Stay)                             {}
+func (unwatched) Noted(id.Process, string)                  {}
+func (unwatched) Ended(Stay, history.Ending, time.Duration) {}
+func (unwatched) Worked(Stay, Work)                         {}
+func (unwatched) Moved(id.Process, uint32, api.Move)        {}

@@ -53,7 +53,7 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 	for i, a := range all {
 		a.settled(err)
 		r := a.r
-		m := api.Move{PID: r.id.PID, Home: h.Node, From: from, To: h.Node, Cause: offer.Cause, Strategy: stats.Strategy, Epoch: offer.Epoch,
+		m := api.Move{PID: r.id.PID, Home: h.Node, From: from, To: h.Node, Cause: offer.Cause, Call: a.callOf(offer), Strategy: stats.Strategy, Epoch: offer.Epoch,
 			FreezeMS: api.Milliseconds(stats.Freeze), TotalMS: api.Milliseconds(stats.Total), Bytes: stats.Bytes, Rounds: stats.Rounds, Result: api.ResultMoved}
 		if f == nil {
 			m.Result, m.Error = api.ResultFailed, err.Error()

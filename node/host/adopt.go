@@ -231,7 +231,7 @@ func (h *Host) adoptMember(den *guest.Den, entry int, home id.Node, body region.
 		return nil, err
 	}
 	t.Guest = g
-	err = g.Adopt()
-	t.lent.Store(g.Used().Run) // an earlier agent has counted an unknown part of it
-	return t, err
+	counted, _ := kern.UsedTime(body.PID) // by an earlier agent; an error means that the guest has ended
+	t.lent.Store(int64(counted))
+	return t, g.Adopt()
 }

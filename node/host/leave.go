@@ -117,6 +117,9 @@ func (t *Tenant) goHome(ctx context.Context, cause string, how ferry.Manner) err
 	})()
 	first := ts[0]
 	offer := ferry.Offer{Process: first.Guest.Process, Homeward: true, UID: first.uid, Command: first.Command, Cause: cause}
+	if call := t.wants.Load(); call != nil && cause == api.CauseComeHome {
+		offer.Call = *call
+	}
 	var services []ferry.Service
 	for _, x := range ts {
 		offer.Epoch = max(offer.Epoch, x.Guest.Epoch+1)

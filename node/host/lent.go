@@ -3,20 +3,16 @@ package host
 import (
 	"time"
 
-	"mosix/internal/image"
+	"mosix/internal/kern"
 )
 
-// lend reports the guest's CPU time since the last call. used is the process's total usage away from
-// home.
-func (t *Tenant) lend(used image.Usage) {
-	for {
-		before := t.lent.Load()
-		if used.Run <= before {
-			return
-		}
-		if t.lent.CompareAndSwap(before, used.Run) {
-			t.h.Lent(t.Guest.Process.Home, t.uid, time.Duration(used.Run-before))
-			return
-		}
+// lend reports the CPU time that the guest has used here since the last call.
+func (t *Tenant) lend() {
+	used, err := kern.UsedTime(t.Guest.PID)
+	if err != nil {
+		return // the guest has ended
+	}
+	if before := t.lent.Load(); int64(used) > before && t.lent.CompareAndSwap(before, int64(used)) {
+		t.h.Lent(t.Guest.Process.Home, t.uid, used-time.Duration(before))
 	}
 }

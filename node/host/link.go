@@ -183,6 +183,7 @@ func (t *Tenant) Expired() {
 // WantHome implements guest.Link.
 func (t *Tenant) WantHome(call string) {
 	t.h.Log.Info("a guest goes home for a system call", "process", t.Guest.Process, "call", call)
+	t.wants.Store(&call)
 	t.h.Spawn(func() {
 		for wait := 50 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
 			err := t.SendHome(api.CauseComeHome)

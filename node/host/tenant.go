@@ -43,7 +43,8 @@ type Tenant struct {
 	limit   cgroup.Limit // that its control groups have
 	copier  copier
 	heard   atomic.Uint64                // serial number of the last signal queued for the guest
-	lent    atomic.Uint64                // CPU time away from home that is already counted, ns
+	lent    atomic.Int64                 // CPU time here that is already counted, ns
+	wants   atomic.Pointer[string]       // the call for which it must go home
 	written atomic.Pointer[agent.Writes] // as measured by the last attempt to go home
 	overdue atomic.Uint32                // how often in a row isOverdue has reported true
 	held    chan struct{}                // receives a value when home has answered Hold
@@ -118,7 +119,6 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 			return nil
 		}
 		t.Guest = g
-		t.lent.Store(a.Image.Away.Run)
 		den.Keeper.Member(entry).UID = t.uid // for the next agent
 		ts = append(ts, t)
 	}
@@ -177,7 +177,7 @@ func (t *Tenant) forget() {
 		}
 		t.mu.Unlock()
 		t.copier.giveUp(errors.New("the guest has ended"))
-		t.lend(t.Guest.Used())
+		t.lend()
 		t.Guest.Kill()
 		t.Guest.AwaitEnd(time.Second)
 		if t.parent != nil {
@@ -482,9 +482,8 @@ func (t *Tenant) isOverdue(since map[wire.CancelBody]time.Time) bool {
 
 // usage returns the guest's resource usage, for home.
 func (t *Tenant) usage() wire.UsageBody {
-	used := t.Guest.Used()
-	t.lend(used)
-	return wire.UsageBody{CPU: uint64(t.CPU()), Heard: t.Heard(), Used: used, Traffic: t.Traffic()}
+	t.lend()
+	return wire.UsageBody{CPU: uint64(t.CPU()), Heard: t.Heard(), Used: t.Guest.Used(), Traffic: t.Traffic()}
 }
 
 // Traffic returns the traffic between the guest and its home.

@@ -1,0 +1,134 @@
+package node
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"mosix/internal/id"
+	"mosix/internal/kern"
+	"mosix/internal/procfs"
+	"mosix/node/api"
+	"mosix/node/control"
+	"mosix/node/history"
+	"mosix/node/home"
+)
+
+// histories keeps the history of each process of this home that has been away.
+type histories struct {
+	mu      sync.Mutex
+	log     history.Log
+	changed bool                    // log has changed since it was saved
+	running map[id.Process]*os.File // pidfds of the jobs that have not ended; nil if none could be opened
+}
+
+// resume takes over the log of an earlier agent.
+func (h *histories) resume(log history.Log) {
+	h.log, h.running = log, map[id.Process]*os.File{}
+	for i := range log.Jobs {
+		if j := &log.Jobs[i]; j.End == nil {
+			h.running[j.Process()] = pidfdOf(j.Process())
+		}
+	}
+}
+
+// pidfdOf returns a pidfd of p, or nil if p has ended.
+func pidfdOf(p id.Process) *os.File {
+	f, err := kern.PidfdOpen(int(p.PID))
+	if err != nil {
+		return nil
+	}
+	if st, err := procfs.Default.Stat(int(p.PID)); err != nil || st.Start != p.Start {
+		f.Close()
+		return nil
+	}
+	return f
+}
+
+// left notes that a process is away.
+func (h *histories) left(s home.Stay, command string) {
+	user := userName(s.UID)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.log.Begin(s.Process, s.UID, user, command).Where, h.changed = s.Host, true
+	if h.running[s.Process] == nil {
+		h.running[s.Process] = pidfdOf(s.Process)
+	}
+}
+
+// update calls change with the job of p, if it has one.
+func (h *histories) update(p id.Process, change func(*history.Job)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if j := h.log.Find(p); j != nil {
+		change(j)
+		h.changed = true
+	}
+}
+
+// ended records the end of a process that was away.
+func (h *histories) ended(p id.Process, e history.Ending) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.endLocked(p, e)
+}
+
+// endLocked records the end of p. If e lacks the status, it asks the kernel.
+func (h *histories) endLocked(p id.Process, e history.Ending) {
+	if st, err := procfs.Default.Stat(int(p.PID)); !e.Known && err == nil && st.Start == p.Start && st.State == 'Z' {
+		e.Status, e.Known = st.ExitStatus, true
+	}
+	if f := h.running[p]; f != nil {
+		if !e.Known {
+			e.Status, e.Known = kern.ReapedStatus(f)
+		}
+		f.Close()
+	}
+	delete(h.running, p)
+	e.Signal = kern.SignalName(e.Status & 0x7f)
+	h.log.End(time.Now(), p, e)
+	h.changed = true
+}
+
+// noticeEnds records the end of processes that have ended at home, or while no agent ran.
+func (n *Node) noticeEnds() {
+	h := &n.histories
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for p, f := range h.running {
+		var ended bool
+		if f == nil {
+			ended = !home.IsAlive(p)
+		} else {
+			ended, _ = kern.PidfdWait(f, 0) // after an error the next call tries again
+		}
+		if ended && !n.earnings.isAway(p) { // otherwise watcher.Ended will know more
+			h.endLocked(p, history.Ending{})
+		}
+	}
+}
+
+// History implements control.Past.
+func (n *Node) History(pid id.HomePID) (control.History, error) {
+	n.noticeEnds()
+	present, err := n.locate(pid)
+	h := &n.histories
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	j := h.log.Latest(pid)
+	if j == nil || err == nil && present.Start != j.Start {
+		return control.History{}, fmt.Errorf("process %d has no history: %w", pid, control.ErrNoProcess)
+	}
+	out := control.History{UID: j.UID, History: j.History}
+	out.Steps = slices.Clone(j.Steps)
+	return out, nil
+}
+
+// losses returns the warnings about lost processes.
+func (h *histories) losses() []api.Warning {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.log.Warnings(time.Now())
+}
