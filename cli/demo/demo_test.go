@@ -297,6 +297,7 @@ func TestJudge(t *testing.T) {
 		says  string // "": it is good
 	}{
 		{"all well", func(_, _ *demoRun) {}, ""},
+		{"bad estimate", func(n, m *demoRun) { m.gain.SavedSeconds = 1.25 * (n.seconds - m.seconds) }, "estimate of the saving is off"},
 		{"other output", func(_, m *demoRun) { overwrite(t, m.outputs["gzip"], "output of gzIp") }, "gzip had another output"},
 		{"output cut", func(_, m *demoRun) { overwrite(t, m.outputs["gzip"], "output of gzi") }, "gzip had another output"},
 		{"no output", func(n, m *demoRun) { overwrite(t, n.outputs["gzip"], ""); overwrite(t, m.outputs["gzip"], "") }, "after 0B of output"},
@@ -329,7 +330,7 @@ func TestJudge(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		remark := strings.Contains(tc.says, "speed-up") || strings.Contains(tc.says, "moved ") && !strings.Contains(tc.says, "on one node")
+		remark := strings.Contains(tc.says, "speed-up") || strings.Contains(tc.says, "estimate") || strings.Contains(tc.says, "moved ") && !strings.Contains(tc.says, "on one node")
 		if r.OK != (tc.says == "" || remark) || !strings.Contains(strings.Join(append(r.Missing, r.Remarks...), "\n"), tc.says) {
 			t.Errorf("%s: ok %t, missing %q, remarks %q; want %q", tc.name, r.OK, r.Missing, r.Remarks, tc.says)
 		}
@@ -349,6 +350,7 @@ func overwrite(t *testing.T, path, text string) {
 func TestDemoReportForPeople(t *testing.T) {
 	none, mosix := goodRun(t, 97.25), goodRun(t, 41)
 	mosix.moves = append(goodMoves(7), api.Move{PID: 100, Home: "n1", From: "n2", To: "n1", Cause: api.CauseComeHome, Result: api.ResultMoved, FreezeMS: 12.5})
+	mosix.gain.SavedSeconds = 54.1
 	r, err := judge(none, mosix)
 	if err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 func TestPast(t *testing.T) {
 	t.Parallel()
 	c := cluster.Start(t, lab.Options{Name: "gains-past", Nodes: 2, Configure: func(_ id.Node, c *config.Config) { c.Protect, c.Policy = config.ProtectOff, "none" }})
+	other := lab.As{User: "user2"}
 	shell := func(node id.Node, as lab.As, format string, args ...any) string {
 		t.Helper()
 		out, err := c.Shell(node, as, fmt.Sprintf(format, args...))
@@ -91,14 +92,14 @@ func TestPast(t *testing.T) {
 	says(cluster.User1, fmt.Sprint("explain ", lost), "while :", "It moved from n1 to n2, because a command asked for it.", "It was lost", "n2 killed it")
 	says(cluster.User1, fmt.Sprint("explain -v ", pids[0]), "frozen for", "It ended on n2 with status 7.")
 	says(cluster.User1, fmt.Sprint("explain ", pids[1]), "io_setup", "It ended on n1")
-	if out := says(cluster.User2, fmt.Sprint("explain --json ", lost), `"lost": true`); strings.Contains(out, "while :") {
+	if out := says(other, fmt.Sprint("explain --json ", lost), `"lost":true`); strings.Contains(out, "while :") {
 		t.Error("another user sees the command")
 	}
-	says(cluster.User2, "status 2>&1", fmt.Sprintf("Process %d of user1 was lost on n2", lost))
-	says(cluster.User2, "doctor", fmt.Sprintf("Process %d of user1", lost))
-	says(cluster.User2, "gains", "user1")
+	says(other, "status 2>&1", fmt.Sprintf("Process %d of user1 was lost on n2", lost))
+	says(other, "doctor", fmt.Sprintf("Process %d of user1", lost))
+	says(other, "gains", "user1")
 	var g api.Gains
-	if err := c.Mosixctl("n1", cluster.User2, &g, "gains"); err != nil || g.All.BorrowedCPUSeconds < 0.1 || g.All.RepeatedSeconds <= 0 {
+	if err := c.Mosixctl("n1", other, &g, "gains"); err != nil || g.All.BorrowedCPUSeconds < 0.1 || g.All.RepeatedSeconds <= 0 {
 		t.Errorf("after a restart: %+v, %v", g, err)
 	}
 }
