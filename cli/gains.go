@@ -50,7 +50,7 @@ func (a *app) printGains(g api.Gains) error {
 		_, err := fmt.Fprintf(a.Out, "No gain and no loss: %s has neither borrowed nor lent CPU time since %s.\n", console.Printable(string(g.Node)), since)
 		return err
 	}
-	fmt.Fprintf(a.Out, "%s has %s today, and %s since %s.\n\n", console.Printable(string(g.Node)), saving(g.Today.SavedSeconds), saving(g.All.SavedSeconds), since)
+	fmt.Fprintf(a.Out, "%s has %s today. Since %s it has %s.\n\n", console.Printable(string(g.Node)), saving(g.Today.SavedSeconds), since, saving(g.All.SavedSeconds))
 	totals := gainTable("PERIOD")
 	totals.Columns = append(totals.Columns, console.Column{Title: "COST OF MOVES", Right: true}, console.Column{Title: "CALLS", Right: true}, console.Column{Title: "REPEATED", Right: true})
 	users, nodes := gainTable("USER", "PERIOD"), gainTable("WITH NODE", "PERIOD")

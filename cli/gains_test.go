@@ -17,7 +17,7 @@ func TestLossShowsAsLoss(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := out.String()
-	if !strings.Contains(got, "n1 has saved no time today, and lost about 1m15s since") || strings.Count(got, "-1m15s") != 6 || strings.Contains(got, "\x1b") || strings.Contains(got, "\nn3") {
+	if !strings.HasPrefix(got, "n1 has saved no time today.") || !strings.Contains(got, "it has lost about 1m15s.") || strings.Count(got, "-1m15s") != 6 || strings.Contains(got, "\x1b") || strings.Contains(got, "\nn3") {
 		t.Errorf("%q", got)
 	}
 }

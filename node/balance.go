@@ -138,6 +138,7 @@ func (n *Node) run() {
 		}
 		n.balance.sample()
 		poke(n.sampled)
+		n.sampleGains()
 		n.decide()
 	}
 }

@@ -24,8 +24,10 @@ type earnings struct {
 	home    gains.Home
 	hosts   map[id.Node]hostPace
 	away    map[id.Process]*borrower
-	agent   time.Duration // CPU time of this agent at the last sample
-	moved   bool          // a move has ended since the last sample
+	agent   time.Duration         // CPU time of this agent at the last sample
+	used    map[int]time.Duration // the same for the busy processes at home, by PID
+	surplus float64               // CPU seconds that these have got above their share
+	moved   bool                  // a move has ended since the last sample
 }
 
 // hostPace has the fields Speed and Crowd of a gains.Stretch.
@@ -139,30 +141,45 @@ func (e *earnings) wasted(p id.Process, cpu float64) {
 	}
 }
 
-// sample notes the state of the nodes. The processes that are away share the cost of the CPU time
-// that the agent has used since the last sample.
-func (e *earnings) sample(h gains.Home, hosts map[id.Node]hostPace) {
+// sample notes the state of the nodes. own lists the busy processes that are no guests. If these got
+// less than their share of CPU time, the agent has taken it, as far as the agent has used any. The
+// processes that are away share that cost.
+func (e *earnings) sample(h gains.Home, hosts map[id.Node]hostPace, own []load.Process) {
 	agent, _ := kern.UsedTime(os.Getpid()) // cannot fail for the own process
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.home, e.hosts = h, hosts
 	h = e.homeLocked()
+	missing, used := -e.surplus, map[int]time.Duration{}
+	for _, p := range own {
+		if before, ok := e.used[p.PID]; ok && p.CPU >= before {
+			missing += h.Share(p.ReadyLast.Seconds()) - (p.CPU - before).Seconds()
+		}
+		used[p.PID] = p.CPU
+	}
+	taken := min(missing, (agent - e.agent).Seconds())
 	for _, b := range e.away {
-		if b.ready > 0 {
-			e.creditLocked(b, h.Overhead((agent-e.agent).Seconds()*b.ready/h.Away, e.moved))
+		if b.ready > 0 && taken > 0 {
+			e.creditLocked(b, h.Overhead(taken*b.ready/h.Away, e.moved))
 		}
 	}
-	e.agent, e.moved = agent, false
+	e.agent, e.moved, e.used, e.surplus = agent, false, used, min(max(-missing, 0), mostSurplus*h.CPUs)
 }
+
+// mostSurplus limits earnings.surplus, in seconds for each processor. It is the period of a CPU quota.
+const mostSurplus = 0.1
 
 // sampleGains passes the latest loads of this node and of its hosts to n.earnings.
 func (n *Node) sampleGains() {
 	b := &n.balance
 	b.mu.Lock()
 	h, speed := gains.Home{CPUs: b.snap.CPUs, Ready: b.snap.Ready}, b.snap.Speed
+	var own []load.Process
 	for _, p := range b.snap.Processes {
 		if _, guest := b.guests[p.PID]; guest {
 			h.Ready = max(h.Ready-p.ReadyTasks, 0)
+		} else {
+			own = append(own, p)
 		}
 	}
 	b.mu.Unlock()
@@ -177,7 +194,7 @@ func (n *Node) sampleGains() {
 			}
 		}
 	}
-	n.earnings.sample(h, hosts)
+	n.earnings.sample(h, hosts, own)
 }
 
 // Gains implements control.Past.

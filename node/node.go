@@ -163,6 +163,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 		return err
 	}
 	n.rulesFor(nil) // logs errors in the rules file now
+	n.sampleGains()
 	n.spawn(n.run)
 	n.spawn(n.keepPast)
 	n.spawn(n.balance.watchBirths)

@@ -80,10 +80,9 @@ func (n *Node) saveChanged(name string, mu *sync.Mutex, changed *bool, v any) {
 	}
 }
 
-// keepPast samples loads and ends once per period, and saves the past, until the agent ends.
+// keepPast notices ends once per period, and saves the past, until the agent ends.
 func (n *Node) keepPast() {
 	for saved := time.Now(); ; {
-		n.sampleGains()
 		n.noticeEnds()
 		if time.Since(saved) > saveEvery {
 			n.savePast()

@@ -80,10 +80,13 @@ func (h Home) Repeat(cpu, waited float64) api.Gain {
 	return api.Gain{RepeatedSeconds: cost, SavedSeconds: -cost}
 }
 
-// Overhead returns the cost of cpu seconds that home's agent has spent on moves, or else on calls and
-// copies. The busier home is, the more of that time is taken from programs.
+// Share returns the CPU time that threads at home should get while they are ready for so many seconds.
+func (h Home) Share(ready float64) float64 { return ready * min(h.CPUs/max(h.Ready, 1), 1) }
+
+// Overhead returns the cost of cpu seconds that home's agent has taken from programs: for moves, or
+// else for calls and copies.
 func (h Home) Overhead(cpu float64, moves bool) api.Gain {
-	cost := h.alone(cpu) * h.used() / h.CPUs
+	cost := h.alone(cpu)
 	if moves {
 		return api.Gain{MovesSeconds: cost, SavedSeconds: -cost}
 	}

@@ -51,8 +51,7 @@ func TestCosts(t *testing.T) {
 		{busy.Pause(3), {}},
 		{idle.Repeat(8, 5), {RepeatedSeconds: 13, SavedSeconds: -13}},
 		{busy.Repeat(8, 5), {RepeatedSeconds: 4, SavedSeconds: -4}},
-		{idle.Overhead(1, false), {}},
-		{busy.Overhead(1, false), {CallsSeconds: 0.5, SavedSeconds: -0.5}},
+		{busy.Overhead(busy.Share(3), false), {CallsSeconds: 0.5, SavedSeconds: -0.5}},
 		{busy.Overhead(1, true), {MovesSeconds: 0.5, SavedSeconds: -0.5}},
 	} {
 		if tc[0] != tc[1] {
