@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 
 	"github.com/charmbracelet/x/ansi"
@@ -17,6 +18,7 @@ type progressLine struct {
 	to     io.Writer
 	width  int  // columns of the terminal; 0: the output is not a terminal
 	always bool // without a terminal, print a line for each finished job
+	bar    bool
 
 	mu      sync.Mutex
 	done    int
@@ -28,6 +30,10 @@ func (l *progressLine) show(p queue.Progress) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	text := fmt.Sprintf("%d of %d done, %d running, %d failed", p.Done, p.Total, p.Running, p.Failed)
+	if l.bar && p.Total > 0 {
+		const cells = 20
+		text = fmt.Sprintf("%3d%% [%-*s] %s", 100*p.Done/p.Total, cells, strings.Repeat("#", cells*p.Done/p.Total), text)
+	}
 	if p.Left > 0 {
 		text += ", about " + console.HumanSeconds(p.Left.Seconds()) + " left"
 	}

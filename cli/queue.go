@@ -13,9 +13,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
-
 	"mosix/cli/console"
 	"mosix/internal/id"
 	"mosix/queue"
@@ -27,73 +24,25 @@ are the words after :::, the lines of the files after :::: or -a, or the lines o
 Several lists give all combinations. Without COMMAND, each input is a command for the shell.
 
 In COMMAND, {} is the input; {.} drops its extension, {/} its directory, and {/.} both; {//} is its
-directory. {1} and {2} take it from one list, and {#} is the number of the job. Without any of
-these, the input is appended. The first word of COMMAND may be a whole line for the shell. Other
-words are plain arguments, except operators such as '|' and '>'.
+directory. {1} and {2} take it from one list or column, and {#} is the number of the job. Without
+any of these, the input is appended. The first word of COMMAND may be a whole line for the shell.
+Other words are plain arguments, except operators such as '|' and '>'.
 
-Exit status of a queue: the number of failed jobs, at most 101; 125 if mosixctl failed; 130 if it
-was interrupted.`
+--halt counts the jobs that fail, succeed or are done: fail=3, success=1, done=50%. With now, it
+then ends the running jobs; with soon, it waits for them. A job that mosix has lost with its host
+runs again, up to three times.
 
-// queueOptions has the flags with which mosixctl run starts a queue.
-type queueOptions struct {
-	flags *pflag.FlagSet
-
-	jobs                                         uint
-	files                                        []string
-	list, joblog                                 string
-	null, resume, resumeFailed, dryRun, progress bool
-}
-
-func (q *queueOptions) addFlags(c *cobra.Command) {
-	f := pflag.NewFlagSet("queue", pflag.ContinueOnError)
-	f.Bool("queue", false, "run COMMAND once for each input")
-	f.UintVarP(&q.jobs, "jobs", "j", 0, "queue: run `N` jobs at once (default, or 0: as many as the cluster has room for)")
-	f.UintVarP(&q.jobs, "max-procs", "P", 0, "queue: the same as -j `N`, as in xargs")
-	f.StringArrayVarP(&q.files, "arg-file", "a", nil, "queue: take the inputs from this `FILE`; - is standard input")
-	f.StringVar(&q.list, "file", "", "queue: run the commands in this `FILE`, one in each line")
-	f.BoolVarP(&q.null, "null", "0", false, "queue: inputs end with a zero byte, as from find -print0")
-	f.StringVar(&q.joblog, "joblog", "", "queue: list finished jobs in this `FILE`, as GNU parallel does")
-	f.BoolVar(&q.resume, "resume", false, "queue: skip the jobs that are in the job log")
-	f.BoolVar(&q.resumeFailed, "resume-failed", false, "queue: skip only the jobs that have succeeded")
-	f.BoolVar(&q.dryRun, "dry-run", false, "queue: only print the commands")
-	f.BoolVar(&q.progress, "progress", false, "queue: show the progress also if standard error is not a terminal")
-	f.BoolP("keep-order", "k", false, "queue: accepted as in GNU parallel; the order is always kept")
-	c.Flags().AddFlagSet(f)
-	q.flags = f
-}
-
-func (q queueOptions) wanted() (yes bool) {
-	q.flags.VisitAll(func(f *pflag.Flag) { yes = yes || f.Changed && f.Value.String() != "false" })
-	return yes
-}
-
-func (q queueOptions) check(w wish, s savingOptions, args []string) error {
-	switch {
-	case slices.Contains(q.files, ""), q.flags.Changed("file") && q.list == "", q.flags.Changed("joblog") && q.joblog == "":
-		return errors.New("the name of a file is empty")
-	case w != wish{portable: w.portable}:
-		return errors.New("the balancer places the jobs of a queue, so --on, --select, --order and --allow-privileged do not apply; rules for commands do")
-	case (q.resume || q.resumeFailed) && q.joblog == "":
-		return errors.New("to resume, name the log of the earlier run with --joblog")
-	case s.dir != "" && q.joblog == "":
-		return errors.New("a queue with --checkpoint needs --joblog, because only --resume continues its jobs")
-	case q.list != "" && len(args)+len(q.files) > 0:
-		return errors.New("--file has whole commands; for the arguments of one command, use -a")
-	case q.jobs > queue.MaxRunning:
-		return fmt.Errorf("--jobs %d: want at most %d", q.jobs, queue.MaxRunning)
-	}
-	return nil
-}
+Exit status of a queue: the number of failed jobs, at most 101; 125 if mosixctl failed or the
+command line is wrong; 130 if it was interrupted. After --halt: 0 for success; the status of the
+last job for fail=1 and done=1; the percentage of failed jobs for a condition in percent.`
 
 func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, s savingOptions, args []string) error {
-	if err := q.check(w, s, args); err != nil {
-		return console.ExitWith(console.ExitNotStarted, err) // not ExitUsage: for a queue, status 2 means two failed jobs
-	}
 	jobs, err := a.readJobs(q, args)
 	if err != nil {
 		return console.ExitWith(console.ExitNotStarted, err)
 	}
-	o := queue.Options{Log: q.joblog, Resume: q.resume, ResumeFailed: q.resumeFailed, Checkpoints: s.dir, Saved: a.forJob(s)}
+	o := queue.Options{Log: q.joblog, Resume: q.resume, ResumeFailed: q.resumeFailed, Checkpoints: s.dir, Saved: a.forJob(s),
+		Tries: int(q.retries), Halt: q.halt, Timeout: q.timeout, Tag: q.tag}
 	if q.dryRun {
 		if err := queue.List(a.Out, jobs, o); err != nil {
 			return console.ExitWith(console.ExitNotStarted, err)
@@ -105,21 +54,26 @@ func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, s savingOpti
 	// Catch SIGPIPE: a write to a closed pipe then returns EPIPE, and the queue can end its jobs.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
-	line := &progressLine{to: a.Err, width: widthOf(a.Err), always: q.progress}
-	if isPipe(a.Out) { // no progress line: the reader of the pipe may write to the same terminal
+	line := &progressLine{to: a.Err, width: widthOf(a.Err), always: q.progress || q.bar, bar: q.bar}
+	if isPipe(a.Out) && !q.bar { // no progress line: the reader of the pipe may write to the same terminal
 		line.width = 0
 	}
 	_, o.Env, _ = prepared("/bin/sh", []string{"sh"}, os.Environ(), w.portable)
 	o.Stdout, o.Stderr, o.Progress = line.before(a.Out), line.before(a.Err), line.show
-	if o.Room = func([]int) int { return int(q.jobs) }; q.jobs == 0 {
-		o.Room = a.clusterRoom(ctx, o.Stderr)
+	if o.Room = func([]int) int { return q.width.Fixed }; q.width.Fixed == 0 {
+		o.Room = a.clusterRoom(ctx, q.width, o.Stderr)
 	}
+	o.Hosts = &queue.Hosts{Home: a.homeName(ctx), Moves: a.Client().Moves}
+	o.Rerun = func(r queue.Result) { reportJob(o.Stderr, r, r.Outcome(o.Hosts.Home)+", and runs again") }
 	failed, err := queue.Run(ctx, jobs, o)
 	line.erase()
 	for _, f := range failed {
-		fmt.Fprintf(a.Err, "mosixctl: job %d failed with %s: %s\n", f.Seq, f.Outcome(), console.Printable(f.Command))
+		reportJob(a.Err, f, f.Outcome(o.Hosts.Home))
 	}
-	switch {
+	switch halted, ok := errors.AsType[*queue.Halted](err); {
+	case ok:
+		fmt.Fprintln(a.Err, "mosixctl:", halted)
+		return console.ExitWith(halted.Status, nil)
 	case errors.Is(err, context.Canceled) && q.joblog != "":
 		return console.ExitWith(128+int(syscall.SIGINT), errors.New("interrupted; --resume runs the remaining jobs, and prints only the remaining output (append it with >>)"))
 	case errors.Is(err, context.Canceled):
@@ -129,7 +83,28 @@ func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, s savingOpti
 	case err != nil:
 		return console.ExitWith(console.ExitNotStarted, err)
 	}
-	return console.ExitWith(min(len(failed), 101), nil)
+	return console.ExitWith(min(len(failed), queue.MaxStatus), nil)
+}
+
+func reportJob(w io.Writer, r queue.Result, outcome string) {
+	fmt.Fprintf(w, "mosixctl: job %d %s: %s\n", r.Seq, console.Printable(outcome), console.Printable(r.Command))
+	if doubt := queue.Doubt(r.Command); doubt != "" && r.Exit == console.ExitNotFound {
+		fmt.Fprintln(w, "  the command", doubt)
+	}
+}
+
+// homeName returns the name of this node. Without an agent, that is the name of the machine.
+func (a *app) homeName(ctx context.Context) id.Node {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	st, _ := a.Client().Status(ctx) // a queue also works without an agent
+	for _, n := range st.Nodes {
+		if n.Self {
+			return n.Name
+		}
+	}
+	name, _ := os.Hostname()
+	return id.Node(cmp.Or(name, ":"))
 }
 
 // queueSignals returns the signals that end a queue. Under nohup, SIGHUP is not one of them.
@@ -157,18 +132,22 @@ func (a *app) readJobs(q queueOptions, args []string) (*queue.Jobs, error) {
 	}
 	lists := make([][]string, len(sources))
 	for i, s := range sources {
+		if len(command) == 0 {
+			s.Warn = func(text string) { fmt.Fprintln(a.Err, "mosixctl: warning:", console.Printable(text)) }
+		}
 		if lists[i], err = s.Read(a.In, q.null); err != nil {
 			return nil, err
 		}
 	}
-	return queue.NewJobs(command, lists)
+	q.form.PerJob = cmp.Or(int(q.perJob), queue.NoInputs)
+	return queue.NewJobs(command, lists, q.form)
 }
 
 // clusterRoom returns a function for queue.Options.Room that asks the agent at most twice a second.
-func (a *app) clusterRoom(ctx context.Context, warnings io.Writer) func(groups []int) int {
-	var room queue.Room
+func (a *app) clusterRoom(ctx context.Context, width queue.Width, warnings io.Writer) func(groups []int) int {
+	room, local := queue.Room{Width: width}, width.Of(runtime.NumCPU())
 	var asked time.Time
-	limit, warned := runtime.NumCPU(), false
+	limit, warned := local, false
 	return func(groups []int) int {
 		if time.Since(asked) < time.Second/2 {
 			return limit
@@ -182,7 +161,7 @@ func (a *app) clusterRoom(ctx context.Context, warnings io.Writer) func(groups [
 			if !warned && ctx.Err() == nil {
 				fmt.Fprintf(warnings, "mosixctl: jobs run only on this machine: %v\n", err)
 			}
-			limit, warned = min(limit, runtime.NumCPU()), true
+			limit, warned = min(limit, local), true
 			return limit
 		}
 		hosts := map[int]id.Node{} // host of each process group that is away

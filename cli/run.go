@@ -62,7 +62,7 @@ command cannot be executed, 127 if it was not found.
   mosixctl run --file commands.txt --joblog jobs.log --resume`,
 		Args: func(c *cobra.Command, args []string) error {
 			if q.wanted() {
-				return nil // the commands may come from a file
+				return queueUsage(q.check(w, s, args)) // args may be empty: the commands may come from a file
 			}
 			return cobra.MinimumNArgs(1)(c, args)
 		},
@@ -84,6 +84,12 @@ command cannot be executed, 127 if it was not found.
 	}
 	c.Flags().SetInterspersed(false)
 	q.addFlags(c)
+	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
+		if q.isQueueLine(c, a.Line) {
+			return queueUsage(err)
+		}
+		return err
+	})
 	s.addFlags(c)
 	c.Flags().StringVar(&w.on, "on", "", "name of the node, "+api.ToHome+" or "+api.ToBest)
 	c.Flags().StringVar(&w.sel, "select", "", "condition that a node must meet")

@@ -14,6 +14,7 @@ import (
 const (
 	MaxJobs       = 1_000_000
 	MaxRunning    = 5000 // each running job needs an OS thread that waits for it
+	MaxStatus     = 101  // the exit status counts failed jobs up to this number
 	maxInputBytes = 64 << 20
 )
 
@@ -21,6 +22,8 @@ const (
 type Source struct {
 	File  string // "-" is standard input
 	Words []string
+	// Warn is set if the lines of File are commands. Read calls it for the doubtful ones.
+	Warn func(string)
 }
 
 // IsMark reports whether a word of a command line begins a list of inputs.
@@ -84,6 +87,9 @@ func (s Source) Read(stdin io.Reader, null bool) ([]string, error) {
 		}
 		if !strings.Contains(text, "\n") {
 			separator = "\r"
+		}
+		if s.Warn != nil {
+			warnOfDoubts(name, text, separator, s.Warn)
 		}
 	}
 	var inputs []string

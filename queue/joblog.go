@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"mosix/internal/id"
 )
 
 // logHeader names the columns of a job log. GNU parallel uses the same columns.
@@ -20,11 +22,17 @@ var logStart = regexp.MustCompile("^\ufeff?Seq\tHost\t[^\r\n]*\r?\n")
 
 const maxLogBytes = 1 << 30
 
+// exitTimedOut is the Exitval of a job that --timeout has ended.
+const exitTimedOut = -1
+
 // Result is a job that has ended.
 type Result struct {
 	Seq          int // job number, counted from 1
 	Command      string
 	Exit, Signal int
+	Host         id.Node // where it has ended
+	Lost         bool    // mosix has killed a process of it, because Host was lost
+	TimedOut     bool
 
 	start time.Time
 	took  time.Duration
@@ -33,21 +41,46 @@ type Result struct {
 
 func (r Result) failed() bool { return r.Exit != 0 || r.Signal != 0 }
 
-// Outcome says how the job has ended.
-func (r Result) Outcome() string {
-	if r.Signal != 0 {
-		return fmt.Sprintf("signal %d (%v)", r.Signal, syscall.Signal(r.Signal))
+// status returns the exit status as a shell reports it; 255 after a timeout.
+func (r Result) status() int {
+	if r.Exit == 0 && r.Signal != 0 {
+		return 128 + r.Signal
 	}
-	return fmt.Sprintf("status %d", r.Exit)
+	return r.Exit & 0xff
 }
 
-var lineBreaks = strings.NewReplacer("\n", `\n`, "\r", `\r`)
+// Outcome says how a job has failed, such as "failed with status 1". It names a host other than home.
+func (r Result) Outcome(home id.Node) string {
+	on := ""
+	if r.Host != home && r.Host != "" {
+		on = " on " + string(r.Host)
+	}
+	switch {
+	case r.Lost:
+		return "was lost with its host " + string(r.Host)
+	case r.TimedOut:
+		return "timed out" + on
+	case r.Signal != 0:
+		return fmt.Sprintf("failed with signal %d (%v)%s", r.Signal, syscall.Signal(r.Signal), on)
+	}
+	return fmt.Sprintf("failed with status %d%s", r.Exit, on)
+}
 
-// logged returns a command in the form that the job log uses.
-func logged(command string) string { return strings.TrimSpace(lineBreaks.Replace(command)) }
+var (
+	lineBreaks = strings.NewReplacer("\n", `\n`, "\r", `\r`)
+	control    = regexp.MustCompile(`\p{Cc}`)
+)
+
+// logged returns a text in the form that the job log uses: control characters become escapes. The
+// result of logged stays as it is.
+func logged(text string) string {
+	return control.ReplaceAllStringFunc(strings.TrimSpace(lineBreaks.Replace(text)), func(c string) string {
+		return strings.Trim(strconv.Quote(c), `"`)
+	})
+}
 
 func (r Result) line() string {
-	return fmt.Sprintf("%d\t:\t%.3f\t%10.3f\t0\t%d\t%d\t%d\t%s\n", r.Seq, float64(r.start.UnixMilli())/1000, r.took.Seconds(), r.bytes, r.Exit, r.Signal, logged(r.Command))
+	return fmt.Sprintf("%d\t%s\t%.3f\t%10.3f\t0\t%d\t%d\t%d\t%s\n", r.Seq, logged(string(r.Host)), float64(r.start.UnixMilli())/1000, r.took.Seconds(), r.bytes, r.Exit, r.Signal, logged(r.Command))
 }
 
 // readLog returns the complete lines of a job log. A power failure can leave half a line.
@@ -101,7 +134,7 @@ func List(w io.Writer, jobs *Jobs, o Options) error {
 	}
 	for i := range jobs.Len() {
 		if r, ok := earlier[i+1]; !ok || o.repeats(r) {
-			fmt.Fprintln(w, jobs.At(i).Text)
+			fmt.Fprintln(o.tagged(w, jobs, i+1), jobs.At(i).Text)
 		}
 	}
 	return nil
@@ -119,7 +152,10 @@ func parseLog(text string, jobs *Jobs) (map[int]Result, error) {
 		if len(f) < 9 {
 			return nil, fmt.Errorf("line %d has %d columns, want 9", n, len(f))
 		}
-		r := Result{Command: strings.TrimSpace(f[8])}
+		r := Result{Command: logged(strings.TrimSpace(f[8]))}
+		if f[1] != ":" { // GNU parallel writes this for the local machine
+			r.Host = id.Node(f[1])
+		}
 		for column, to := range map[int]*int{0: &r.Seq, 6: &r.Exit, 7: &r.Signal} {
 			var err error
 			if *to, err = strconv.Atoi(f[column]); err != nil {
@@ -133,6 +169,7 @@ func parseLog(text string, jobs *Jobs) (map[int]Result, error) {
 		if now == "" || now != r.Command {
 			return nil, fmt.Errorf("line %d: job %d was %q, and is now %q; resume with the same command and inputs", n, r.Seq, r.Command, now)
 		}
+		r.TimedOut = r.Exit == exitTimedOut
 		results[r.Seq] = r
 	}
 	return results, nil

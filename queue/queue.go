@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -33,6 +34,14 @@ type Options struct {
 	// running jobs.
 	Room     func(groups []int) int
 	Progress func(Progress)
+
+	Hosts   *Hosts
+	Tries   int // how often a job that fails runs in all; 0 means 1
+	Halt    Halt
+	Timeout Timeout
+	Tag     bool // begin each line of output with the job's inputs
+	// Rerun reports a lost job that starts again. Run calls it only when it could call Progress.
+	Rerun func(Result)
 }
 
 func (o Options) resumes() bool         { return o.Resume || o.ResumeFailed }
@@ -43,6 +52,9 @@ type Progress struct {
 	Total, Done, Running, Failed int
 	Left                         time.Duration // estimated remaining time; 0: no estimate
 }
+
+// maxLosses is how often a lost job runs again. A job may itself be what kills its hosts.
+const maxLosses = 3
 
 // killAfter is how long a job may take to end after SIGTERM.
 const killAfter = 5 * time.Second
@@ -62,21 +74,31 @@ type queue struct {
 	store store
 	shell string
 
-	running map[int]running // running jobs, by Seq
-	ends    chan Result
-	done    map[int]bool // finished jobs, by Seq
-	failed  []Result
-	timed   int           // number of jobs that have ended in this run
-	took    time.Duration // total run time of those jobs
+	running  map[int]*running // running jobs, by Seq
+	started  int              // the jobs up to this number have started, or need not
+	again    []int            // jobs that wait for another attempt
+	attempts map[int]attempts // of the jobs that have had to run again, by Seq
+	reruns   []Result         // lost jobs that Rerun has not got yet
+	halted   *Halted
+	ends     chan Result
+	done     map[int]bool // finished jobs, by Seq
+	failed   []Result
+	tally    tally
+	took     time.Duration // total run time of the jobs in tally
 }
 
 type running struct {
-	group int
-	start time.Time
+	group   int
+	start   time.Time
+	overdue time.Time // when the timeout has sent SIGTERM
+	ended   atomic.Bool
 }
 
+// attempts counts the runs of one job that have not succeeded.
+type attempts struct{ failed, lost int }
+
 // Run runs the jobs, prints their output in order, and returns the jobs that have failed. If ctx
-// ends or an error occurs, it ends the running jobs first.
+// ends or an error occurs, it ends the running jobs first. If o.Halt holds, the error is a *Halted.
 func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error) {
 	s, earlier, err := openStore(o.Log, jobs, o.resumes())
 	if err != nil {
@@ -84,7 +106,7 @@ func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error
 	}
 	defer s.close()
 	s.checkpoints = o.Checkpoints
-	q := &queue{Options: o, jobs: jobs, store: s, running: map[int]running{}, ends: make(chan Result), done: map[int]bool{}}
+	q := &queue{Options: o, jobs: jobs, store: s, running: map[int]*running{}, attempts: map[int]attempts{}, ends: make(chan Result), done: map[int]bool{}}
 	if q.shell, err = exec.LookPath("bash"); err != nil {
 		q.shell = "/bin/sh"
 	}
@@ -93,7 +115,11 @@ func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error
 			q.count(r)
 		}
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go q.Hosts.follow(ctx)
 	err = q.run(ctx)
+	cancel()
 	q.stop()
 	slices.SortFunc(q.failed, func(a, b Result) int { return cmp.Compare(a.Seq, b.Seq) })
 	return q.failed, err
@@ -101,27 +127,36 @@ func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error
 
 func (q *queue) run(ctx context.Context) error {
 	tick := time.NewTicker(time.Second)
+	if q.Timeout.isSet() {
+		tick.Reset(time.Second / 10)
+	}
 	defer tick.Stop()
 	jobControl := make(chan os.Signal, 2) // signals from the terminal do not reach the process groups of the jobs
 	signal.Notify(jobControl, syscall.SIGTSTP, syscall.SIGCONT)
 	defer signal.Stop(jobControl)
 	var printing chan error // not nil while output is written: a slow reader must not hold up the jobs
-	for next, printed := 1, 0; ctx.Err() == nil; {
-		for room := q.Room(q.groups()); next <= q.jobs.Len() && len(q.running) < room; next++ {
-			if q.done[next] {
-				continue
-			}
-			if err := q.start(next); err != nil {
-				return fmt.Errorf("start job %d: %w", next, err)
-			}
+	for printed := 0; ctx.Err() == nil; {
+		if err := q.fill(ctx); err != nil {
+			return err
 		}
 		if printing == nil {
+			for _, r := range q.reruns {
+				q.Rerun(r)
+			}
+			q.reruns = nil
+			for q.halted != nil && len(q.running) == 0 && printed < q.jobs.Len() && !q.done[printed+1] {
+				printed++ // that job will not run
+			}
 			if q.Progress(q.progress(time.Now())); printed == q.jobs.Len() {
+				if q.halted != nil {
+					return q.halted
+				}
 				return nil
 			}
 			if q.done[printed+1] {
 				printed, printing = printed+1, make(chan error, 1)
-				go func(seq int, done chan error) { done <- q.store.print(seq, [2]io.Writer{q.Stdout, q.Stderr}) }(printed, printing)
+				to := [2]io.Writer{q.tagged(q.Stdout, q.jobs, printed), q.tagged(q.Stderr, q.jobs, printed)}
+				go func(seq int, done chan error) { done <- q.store.print(seq, to) }(printed, printing)
 			}
 		}
 		select {
@@ -133,6 +168,7 @@ func (q *queue) run(ctx context.Context) error {
 			q.passOn(sig.(syscall.Signal))
 		case <-ctx.Done():
 		case <-tick.C:
+			q.endOverdue(time.Now())
 		case r := <-q.ends:
 			if err := q.finish(ctx, r); err != nil {
 				return fmt.Errorf("write the job log: %w", err)
@@ -140,6 +176,29 @@ func (q *queue) run(ctx context.Context) error {
 		}
 	}
 	return ctx.Err()
+}
+
+// fill starts as many jobs as there is room for. Jobs that run again come first.
+func (q *queue) fill(ctx context.Context) error {
+	for room := q.Room(q.groups()); q.halted == nil && len(q.running) < room; {
+		var seq int
+		switch {
+		case len(q.again) > 0:
+			seq, q.again = q.again[0], q.again[1:]
+		case q.started == q.jobs.Len():
+			return nil
+		default:
+			q.started++
+			seq = q.started
+		}
+		if q.done[seq] {
+			continue
+		}
+		if err := q.start(ctx, seq); err != nil {
+			return fmt.Errorf("start job %d: %w", seq, err)
+		}
+	}
+	return nil
 }
 
 // passOn stops or continues the jobs together with this process.
@@ -161,13 +220,13 @@ func (q *queue) groups() (out []int) {
 	return out
 }
 
-func (q *queue) start(seq int) error {
-	files, err := q.store.create(seq, q.resumes())
+func (q *queue) start(ctx context.Context, seq int) error {
+	files, err := q.store.create(seq, q.resumes() || q.attempts[seq] != attempts{})
 	if err != nil {
 		return err
 	}
 	job := q.jobs.At(seq - 1)
-	r := Result{Seq: seq, Command: job.Text, start: time.Now()}
+	r := Result{Seq: seq, Command: job.Text, Host: q.Hosts.Home, start: time.Now()}
 	cmd := exec.Command(q.shell, "-c", "--", job.Script, fmt.Sprint("job ", seq)) // $0 shows in ps, and in the shell's errors
 	// The job gets pipes. If it got the files directly, ">/dev/stderr" would truncate its earlier
 	// output.
@@ -179,20 +238,26 @@ func (q *queue) start(seq int) error {
 	} else if q.store.log != nil {
 		cmd.ExtraFiles = append(make([]*os.File, logDescriptor-3), q.store.log)
 	}
+	run := &running{start: r.start}
+	var t *trail
 	switch err = cmd.Start(); {
 	case err == nil:
-		q.running[seq] = running{cmd.Process.Pid, r.start}
+		run.group, t = cmd.Process.Pid, q.Hosts.begin(cmd.Process.Pid, r.start)
 	case errors.Is(err, syscall.E2BIG): // the command is too long: only this job fails
-		q.running[seq] = running{start: r.start}
 	default:
 		return errors.Join(err, files[0].Close(), files[1].Close())
 	}
+	q.running[seq] = run
 	go func() {
 		if err == nil {
 			err = cmd.Wait()
 		}
+		run.ended.Store(true)
 		r.end(cmp.Or(err, files[0].Close()), files[1])
 		files[1].Close()
+		if t != nil {
+			r.Host, r.Lost = q.Hosts.end(ctx, t)
+		}
 		q.ends <- r
 	}()
 	return nil
@@ -217,24 +282,67 @@ func (r *Result) end(err error, stderr io.Writer) {
 }
 
 func (q *queue) finish(ctx context.Context, r Result) error {
+	if run := q.running[r.Seq]; !run.overdue.IsZero() {
+		_ = syscall.Kill(-run.group, syscall.SIGKILL) // its children may have ignored SIGTERM
+		r.TimedOut, r.Exit, r.Signal = true, exitTimedOut, cmp.Or(r.Signal, int(syscall.SIGTERM))
+	}
 	delete(q.running, r.Seq)
 	// At a shutdown, all processes get a signal, and a job may get it just before the queue does.
 	// Such a job has not failed: a resumed queue must repeat it.
-	if sig := syscall.Signal(cmp.Or(r.Signal, r.Exit-128)); sig == syscall.SIGTERM || sig == syscall.SIGHUP {
+	if sig := syscall.Signal(cmp.Or(r.Signal, r.Exit-128)); !r.TimedOut && (sig == syscall.SIGTERM || sig == syscall.SIGHUP) {
 		select {
 		case <-ctx.Done():
 		case <-time.After(time.Until(r.start.Add(r.took + time.Second))):
 		}
 	}
+	continues := q.store.canContinue(r)
+	if r.Lost && !r.failed() { // a pipeline hides the end of its first commands
+		r.Signal = int(syscall.SIGKILL)
+	}
 	if r.failed() && ctx.Err() != nil {
 		q.store.abandon(r.Seq)
 		return nil
 	}
-	if q.count(r); q.store.canContinue(r) {
+	if r.failed() && q.halted == nil && q.repeat(r) {
+		if !continues {
+			q.store.reset(r.Seq)
+		}
 		return nil
 	}
-	q.timed, q.took = q.timed+1, q.took+r.took
-	return q.store.record(r)
+	q.count(r)
+	q.tally.done, q.took = q.tally.done+1, q.took+r.took
+	if r.failed() {
+		q.tally.failed++
+	} else {
+		q.Timeout.learn(r.took)
+	}
+	if !continues {
+		if err := q.store.record(r); err != nil {
+			return err
+		}
+	}
+	if q.halted == nil {
+		if q.halted = q.Halt.check(r, q.tally, q.jobs.Len()); q.halted != nil && q.Halt.now {
+			q.stop()
+		}
+	}
+	return nil
+}
+
+// repeat queues a failed job again, if it has attempts left. A loss does not use up Tries.
+func (q *queue) repeat(r Result) bool {
+	a := q.attempts[r.Seq]
+	switch {
+	case r.Lost && a.lost < maxLosses:
+		a.lost++
+		q.reruns = append(q.reruns, r)
+	case a.failed+1 < q.Tries:
+		a.failed++
+	default:
+		return false
+	}
+	q.attempts[r.Seq], q.again = a, append(q.again, r.Seq)
+	return true
 }
 
 func (q *queue) count(r Result) {
@@ -258,14 +366,15 @@ func (q *queue) stop() {
 	for range q.running {
 		q.store.abandon((<-q.ends).Seq)
 	}
+	clear(q.running)
 }
 
 func (q *queue) progress(now time.Time) Progress {
 	p := Progress{Total: q.jobs.Len(), Done: len(q.done), Running: len(q.running), Failed: len(q.failed)}
-	if q.timed == 0 || p.Running == 0 {
+	if q.tally.done == 0 || p.Running == 0 {
 		return p
 	}
-	mean := q.took / time.Duration(q.timed)
+	mean := q.took / time.Duration(q.tally.done)
 	work := mean * time.Duration(p.Total-p.Done-p.Running)
 	for _, r := range q.running {
 		work += max(mean-now.Sub(r.start), 0)

@@ -22,11 +22,15 @@ func jobsOf(t testing.TB, args ...string) *Jobs {
 	for _, s := range sources {
 		lists = append(lists, s.Words)
 	}
-	jobs, err2 := NewJobs(command, lists)
+	jobs, err2 := NewJobs(command, lists, Form{})
 	if err := errors.Join(err, err2); err != nil {
 		t.Fatal(err)
 	}
 	return jobs
+}
+
+func noMoves() *Hosts {
+	return &Hosts{Home: "home", Moves: func(context.Context) (api.Moves, error) { return api.Moves{}, nil }}
 }
 
 // output runs three jobs at a time. It returns their output, the failures and the error as one text.
@@ -36,9 +40,13 @@ func output(ctx context.Context, jobs *Jobs, o Options) string {
 	if o.Progress == nil {
 		o.Progress = func(Progress) {}
 	}
+	if o.Hosts == nil {
+		o.Hosts = noMoves()
+	}
+	o.Rerun = func(r Result) { fmt.Fprintf(&b, "(%d %s)", r.Seq, r.Outcome("home")) }
 	failed, err := Run(ctx, jobs, o)
 	for _, f := range failed {
-		fmt.Fprintf(&b, "[%d: %s]", f.Seq, f.Outcome())
+		fmt.Fprintf(&b, "[%d: %s]", f.Seq, strings.TrimPrefix(f.Outcome("home"), "failed with "))
 	}
 	if err != nil {
 		b.WriteString(err.Error())
@@ -68,11 +76,11 @@ func TestCommands(t *testing.T) {
 		t.Errorf("an input that is too long: %.200s", got)
 	}
 	for _, command := range []string{"", "echo;", "echo |", "echo >", "X=1", "echo {%}", "echo {1=s/a/b/=}", "echo # comment", "cat <<E\n{}\nE"} {
-		if _, err := NewJobs([]string{command}, [][]string{{"input"}}); err == nil {
+		if _, err := NewJobs([]string{command}, [][]string{{"input"}}, Form{}); err == nil {
 			t.Errorf("%q was accepted", command)
 		}
 	}
-	if _, err := NewJobs([]string{"echo"}, slices.Repeat([][]string{make([]string, 1000)}, 9)); err == nil {
+	if _, err := NewJobs([]string{"echo"}, slices.Repeat([][]string{make([]string, 1000)}, 9), Form{}); err == nil {
 		t.Error("10^27 jobs were accepted")
 	}
 }
@@ -111,8 +119,8 @@ func FuzzInputsStayText(f *testing.F) {
 		if strings.Contains(input, "\x00") || len(input) > 1000 {
 			return
 		}
-		jobs, _ := NewJobs([]string{`printf '<%s>' {} '{}' "{}" "$(printf %s. {})"`}, [][]string{{input}})
-		want := fmt.Sprintf("<%s><%[1]s><%[1]s><%[1]s.>", input)
+		jobs, _ := NewJobs([]string{`printf '<%s>' {} '{}' "{}" "$(printf %s. {})" $'\'{}\'' {}`}, [][]string{{input}}, Form{})
+		want := fmt.Sprintf("<%s><%[1]s><%[1]s><%[1]s.><'%[1]s'><%[1]s>", input)
 		for _, jobs := range []*Jobs{jobs, jobsOf(t, ":::", jobs.At(0).Text)} {
 			if got := output(t.Context(), jobs, Options{}); got != want {
 				t.Errorf("%s prints %q, want %q", jobs.At(0).Script, got, want)
@@ -125,7 +133,7 @@ func FuzzInputsStayText(f *testing.F) {
 func FuzzCommandAndLog(f *testing.F) {
 	f.Add("echo \"$(x '{1/.}')\"\t)`\n\\", "1\t:\t0\t0\t0\t0\t0\t0\tx\n-1\t\t\t\t\t\t0\t0\t")
 	f.Fuzz(func(t *testing.T, command, log string) {
-		jobs, err := NewJobs([]string{command}, [][]string{{"a b"}})
+		jobs, err := NewJobs([]string{command}, [][]string{{"a b"}}, Form{})
 		if err != nil {
 			return
 		}
@@ -191,7 +199,7 @@ func TestReaderThatDoesNotRead(t *testing.T) {
 	defer r.Close()
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	_, err := Run(ctx, jobsOf(t, ":::", "echo", "echo", "sleep 1000"), Options{Stdout: w, Progress: func(Progress) {}, Room: func(groups []int) int {
+	_, err := Run(ctx, jobsOf(t, ":::", "echo", "echo", "sleep 1000"), Options{Hosts: noMoves(), Stdout: w, Progress: func(Progress) {}, Room: func(groups []int) int {
 		for _, g := range groups {
 			if line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", g)); strings.Contains(string(line), "1000") {
 				interrupt()

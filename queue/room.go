@@ -21,6 +21,8 @@ const (
 
 // Room estimates how many jobs of one queue the cluster can run at once.
 type Room struct {
+	Width Width
+
 	others map[id.Node][]sample // samples of each node within loadMemory, oldest first
 }
 
@@ -30,8 +32,8 @@ type sample struct {
 	at    time.Time
 }
 
-// Limit returns the number of processors that other work does not use, at least 1. jobs has the
-// number of running jobs by node, with "" for home.
+// Limit returns the number of jobs for the processors that other work does not use, at least 1.
+// jobs has the number of running jobs by node, with "" for home.
 func (r *Room) Limit(nodes []api.Node, jobs map[id.Node]int, now time.Time) int {
 	if r.others == nil {
 		r.others = map[id.Node][]sample{}
@@ -53,7 +55,8 @@ func (r *Room) Limit(nodes []api.Node, jobs map[id.Node]int, now time.Time) int 
 	if home.Stay || home.MemFreeBytes < home.MemTotalBytes/10 {
 		waiting = 0
 	}
-	return min(max(here+min(elsewhere, away+waiting), 1), MaxRunning)
+	reachable := here + min(elsewhere, away+waiting)
+	return min(r.Width.Of(here+elsewhere), max(r.Width.Of(reachable), reachable))
 }
 
 // free returns the number of a node's processors that are idle, or busy with jobs of this queue.

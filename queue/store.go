@@ -104,6 +104,13 @@ func (s store) abandon(seq int) {
 	}
 }
 
+// reset removes the output and the checkpoints of a job that starts again from its beginning.
+func (s store) reset(seq int) {
+	if s.discard(seq); s.checkpoints != "" {
+		checkpoint.Remove(s.checkpointsOf(seq))
+	}
+}
+
 func (s store) discard(seq int) {
 	for _, path := range s.paths(seq) {
 		_ = os.Remove(path)

@@ -34,7 +34,8 @@ type App struct {
 	Err    io.Writer
 	Width  int // columns of the terminal; 0: do not cut lines
 
-	Answered bool // JSON was printed to out
+	Line     []string // the arguments of mosixctl
+	Answered bool     // JSON was printed to out
 
 	mu     sync.Mutex
 	Shared *control.Client // client for socket, made at the first use
@@ -42,6 +43,7 @@ type App struct {
 
 // Run executes a command line, prints its error, and returns the exit status.
 func (a *App) Run(root *cobra.Command, args []string) int {
+	a.Line = args
 	root.SetArgs(args)
 	cmd, err := root.ExecuteC()
 	err = plainUsage(cmd, err)

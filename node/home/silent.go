@@ -229,8 +229,8 @@ func (a *away) killLost() {
 	h.Log.Error("a process was killed: its host was lost", "process", a.r.id, "host", a.where, "why", why)
 	a.shadow().TellUser(fmt.Sprintf("mosix: process %d is lost, because it had no copy: %s", a.r.id.PID, why))
 	a.exit.Store(&history.Ending{Known: true, Status: abi.SIGKILL, Lost: why})
-	_ = kern.Kill(int(a.r.id.PID), abi.SIGKILL)
 	h.moved(a.r, api.Move{PID: a.r.id.PID, Home: h.Node, From: a.where, To: h.Node, Cause: api.CauseLost, Epoch: a.epoch, Result: api.ResultFailed, Error: why}, metrics.Home, ferry.Stats{})
+	_ = kern.Kill(int(a.r.id.PID), abi.SIGKILL) // after the record: a queue asks for it when its job ends
 	h.markEnded(a)
 }
 

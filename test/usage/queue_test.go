@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"mosix/lab"
@@ -51,4 +52,25 @@ func TestQueue(t *testing.T) {
 	u.await("ps -o state= -C sleep", `^S$`)
 	term.press("\x03", `interrupted`)
 	u.expect("pgrep -x sleep", 1, "")
+
+	// n2 restarts while it has a job without a copy.
+	u.write("jobs", "mkdir once 2>&- && { echo first; exec sleep 1000; }; echo second\nsleep 1001; true\n")
+	u.run("{ mosixctl run -j 2 --joblog hosts --file jobs >out 2>errors; echo $? >>out; } >/dev/null 2>&1 &")
+	for node, command := range map[string]string{"n2": "sleep 1000", "n3": "sleep 1001"} {
+		pid := u.await("pgrep -xf '"+command+"'", `^\d+$`)
+		u.run("mosixctl lock " + pid + " && mosixctl migrate " + pid + " " + node)
+	}
+	guests, err := u.c.Guests("n2")
+	check(t, err)
+	_, err = u.c.AgentKill("n2")
+	check(t, err)
+	for _, pid := range guests {
+		check(t, syscall.Kill(pid, syscall.SIGKILL))
+	}
+	_, err = u.c.AgentStart("n2")
+	check(t, err)
+	u.await("cat out", `^second$`)
+	u.run("kill $(pgrep -xf 'sleep 1001')")
+	u.await("cat out; cut -f 1,2 hosts", `^second\n0\nSeq\tHost\n1\tn1\n2\tn3$`)
+	u.expect("cat errors", 0, `job 1 was lost with its host n2, and runs again`)
 }
