@@ -59,10 +59,13 @@ func TestQueueBesideGNUParallel(t *testing.T) {
 	if testing.Short() {
 		lines = lines[:4]
 	}
+	// GNU parallel measures the machine at its first start, and keeps the results in this directory.
+	parallel := "env PARALLEL_HOME=" + t.TempDir() + " parallel -k"
+	inShell(t, parallel, "$P true ::: 1")
 	for _, line := range lines {
 		t.Run("", func(t *testing.T) {
 			t.Parallel()
-			want, theirs, wantStatus := inShell(t, "parallel -k", line)
+			want, theirs, wantStatus := inShell(t, parallel, line)
 			got, ours, status := inShell(t, runWithoutAgent+" --queue", line)
 			if got != want || status != wantStatus || want == "" && status == 0 {
 				t.Errorf("%s\nmosixctl: status %d, %q, errors %q\nparallel: status %d, %q, errors %q", line, status, got, ours, wantStatus, want, theirs)

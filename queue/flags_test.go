@@ -117,3 +117,16 @@ func TestLostJobs(t *testing.T) {
 		})
 	}
 }
+
+func TestLogFromASpreadsheet(t *testing.T) {
+	t.Parallel()
+	o := Options{Log: t.TempDir() + "/log", Resume: true}
+	if err := os.WriteFile(o.Log, []byte(logHeader+"1\t:\t0\t0\t0\t0\t0\t0\t"+`"echo ""a"""`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"b\n", ""} {
+		if got := output(t.Context(), jobsOf(t, ":::", `echo "a"`, "echo b"), o); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

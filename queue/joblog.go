@@ -83,8 +83,9 @@ func (r Result) line() string {
 	return fmt.Sprintf("%d\t%s\t%.3f\t%10.3f\t0\t%d\t%d\t%d\t%s\n", r.Seq, logged(string(r.Host)), float64(r.start.UnixMilli())/1000, r.took.Seconds(), r.bytes, r.Exit, r.Signal, logged(r.Command))
 }
 
-// readLog returns the complete lines of a job log. A power failure can leave half a line.
-func readLog(f *os.File) ([]byte, error) {
+// readLog returns the complete lines of a job log. A power failure can leave half a line. An editor
+// can leave a whole line without its line feed.
+func readLog(f *os.File, jobs *Jobs) ([]byte, error) {
 	if st, err := f.Stat(); err != nil || !st.Mode().IsRegular() || st.Size() > maxLogBytes {
 		return nil, errors.New("want a regular file of at most 1 GiB")
 	}
@@ -92,7 +93,11 @@ func readLog(f *os.File) ([]byte, error) {
 	if len(b) > 0 && !logStart.Match(b) {
 		return nil, errors.New("the file exists, and is not a job log in UTF-8")
 	}
-	return b[:bytes.LastIndexByte(b, '\n')+1], err
+	end := bytes.LastIndexByte(b, '\n') + 1
+	if last, _ := parseLog(logHeader+string(b[end:]), jobs); len(last) == 1 {
+		return b, err
+	}
+	return b[:end], err
 }
 
 // loadLog locks the job log f, and prepares it for appending. With resume it returns the latest
@@ -101,7 +106,7 @@ func loadLog(f *os.File, jobs *Jobs, resume bool) (results map[int]Result, err e
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
 		return nil, errors.New("another queue uses it, or a job of a killed one still runs")
 	}
-	b, err := readLog(f)
+	b, err := readLog(f, jobs)
 	if err != nil {
 		return nil, err
 	}
@@ -116,6 +121,8 @@ func loadLog(f *os.File, jobs *Jobs, resume bool) (results map[int]Result, err e
 	}
 	if err = f.Truncate(int64(len(b))); err == nil && len(b) == 0 {
 		_, err = f.WriteString(logHeader)
+	} else if err == nil && b[len(b)-1] != '\n' {
+		_, err = f.WriteString("\n")
 	}
 	return results, errors.Join(err, f.Sync())
 }
@@ -124,7 +131,7 @@ func loadLog(f *os.File, jobs *Jobs, resume bool) (results map[int]Result, err e
 func List(w io.Writer, jobs *Jobs, o Options) error {
 	var earlier map[int]Result
 	if f, err := os.Open(o.Log); err == nil {
-		b, err := readLog(f)
+		b, err := readLog(f, jobs)
 		if f.Close(); err == nil && o.resumes() {
 			earlier, err = parseLog(string(b), jobs)
 		}
@@ -165,6 +172,9 @@ func parseLog(text string, jobs *Jobs) (map[int]Result, error) {
 		now := ""
 		if r.Seq >= 1 && r.Seq <= jobs.Len() {
 			now = logged(jobs.At(r.Seq - 1).Text)
+		}
+		if r.Command == `"`+strings.ReplaceAll(now, `"`, `""`)+`"` { // as a spreadsheet saves it
+			r.Command = now
 		}
 		if now == "" || now != r.Command {
 			return nil, fmt.Errorf("line %d: job %d was %q, and is now %q; resume with the same command and inputs", n, r.Seq, r.Command, now)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"mosix/lab"
@@ -60,13 +59,10 @@ func TestQueue(t *testing.T) {
 		pid := u.await("pgrep -xf '"+command+"'", `^\d+$`)
 		u.run("mosixctl lock " + pid + " && mosixctl migrate " + pid + " " + node)
 	}
-	guests, err := u.c.Guests("n2")
+	_, err := u.c.AgentKill("n2")
 	check(t, err)
-	_, err = u.c.AgentKill("n2")
-	check(t, err)
-	for _, pid := range guests {
-		check(t, syscall.Kill(pid, syscall.SIGKILL))
-	}
+	// Keepers and guests are in PID namespaces other than the node's.
+	u.on("n2").root().run(`own=$(readlink /proc/1/ns/pid); for p in /proc/[0-9]*; do ns=$(readlink $p/ns/pid) && [ "$ns" != "$own" ] && kill -KILL ${p#/proc/}; done; true`)
 	_, err = u.c.AgentStart("n2")
 	check(t, err)
 	u.await("cat out", `^second$`)
