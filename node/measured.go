@@ -52,6 +52,9 @@ func (n *Node) snapshot() metrics.Snapshot {
 	for _, x := range n.home.All() {
 		if x.Where != "" {
 			s.Away++
+			if x.Copy.At.IsZero() {
+				s.Unprotected++
+			}
 		}
 		if time.Now().Before(x.LockedUntil) {
 			s.Locked++
@@ -62,6 +65,10 @@ func (n *Node) snapshot() metrics.Snapshot {
 		for _, m := range n.peer.Members() {
 			s.Members[string(m.State)]++
 			s.Alone = s.Alone && (m.Self || m.State != peer.Alive)
+			if !m.Self && m.State == peer.Alive {
+				l := n.links.To(m.Name)
+				s.Links = append(s.Links, metrics.Link{Node: m.Name, BytesPerSecond: l.Bandwidth, RoundTrip: l.RoundTrip})
+			}
 		}
 		for _, e := range n.peer.View() {
 			s.Vector = append(s.Vector, metrics.Entry{Node: e.Node, Load: float64(e.UpperMilli) / 1000, Age: e.Age})

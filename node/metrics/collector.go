@@ -46,10 +46,15 @@ var (
 	descLent       = gauge("mosix_lent_cpu_seconds_total", "CPU time that guests have used on this node.")
 	descSaved      = gauge("mosix_saved_seconds", "Estimated waiting time that this node has saved in all, less moves, calls and repeated work. A loss lowers it. It survives restarts.")
 
+	descUnprotected = gauge("mosix_away_unprotected", "Processes of this home that run elsewhere and have no copy.")
+	descBandwidth   = gauge("mosix_link_bytes_per_second", "Bandwidth of the link to another node, once it is measured.", "node")
+	descRoundTrip   = gauge("mosix_link_round_trip_seconds", "Round-trip time of the link to another node, once it is measured.", "node")
+
 	nodeDescs = []*prometheus.Desc{
 		descLoad, descMean, descUpper, descCapacity, descMemTotal, descMemFree, descGuests, descAway, descCandidates, descLocked,
 		descInfo, descBlocked, descStay, descOwner, descAlone, descGossip, descGossipB, descSilent, descPapers, descMembers, descEntryLoad, descEntryAge,
 		descBorrowed, descLent, descSaved,
+		descUnprotected, descBandwidth, descRoundTrip,
 	}
 )
 
@@ -73,6 +78,7 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 	put(descGuests, float64(s.Guests))
 	put(descAway, float64(s.Away))
 	put(descSilent, float64(s.Silent))
+	put(descUnprotected, float64(s.Unprotected))
 	put(descPapers, float64(s.CertificateEnd.Unix()))
 	put(descInfo, 1, string(c.who.Node), c.who.Version)
 	for d, yes := range map[*prometheus.Desc]bool{descBlocked: s.Blocked, descStay: s.Stay, descOwner: s.Owner, descAlone: s.Alone} {
@@ -95,6 +101,14 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 	// missing series.
 	for _, state := range []string{api.NodeAlive, api.NodeSuspect, api.NodeDead, api.NodeLeft, api.NodeExpired, api.NodeRemoved} {
 		put(descMembers, float64(s.Members[state]), state)
+	}
+	for _, l := range s.Links {
+		if l.BytesPerSecond > 0 {
+			put(descBandwidth, l.BytesPerSecond, string(l.Node))
+		}
+		if l.RoundTrip > 0 {
+			put(descRoundTrip, l.RoundTrip.Seconds(), string(l.Node))
+		}
 	}
 	for _, e := range s.Vector {
 		put(descEntryLoad, e.Load, string(e.Node))

@@ -29,6 +29,8 @@ type Snapshot struct {
 	Away       int     // processes of this home that run elsewhere
 	Silent     int     // processes of this home whose host does not answer
 	Candidates int     // processes that the balancer may move now
+	// Unprotected counts the processes of this home that run elsewhere and have no copy.
+	Unprotected int
 	// Locked counts the processes that came home for a system call. The balancer leaves them at
 	// home for a while.
 	Locked int
@@ -47,6 +49,7 @@ type Snapshot struct {
 
 	Members map[string]int // number of members in each state (api.NodeAlive, …)
 	Vector  []Entry        // load of other nodes, as received by gossip
+	Links   []Link         // links to the nodes that are alive
 }
 
 // Traffic is a number of messages and their bytes.
@@ -67,6 +70,13 @@ type Entry struct {
 	Node id.Node
 	Load float64
 	Age  time.Duration // time since the node measured its load
+}
+
+// Link is the link to another node. A field is 0 if it was not measured.
+type Link struct {
+	Node           id.Node
+	BytesPerSecond float64
+	RoundTrip      time.Duration
 }
 
 // Direction of a move as this node sees it: values of Move.Direction.

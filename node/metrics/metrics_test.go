@@ -28,6 +28,8 @@ func full() *Metrics {
 			CertificateEnd: time.Unix(1<<31, 0),
 			Members:        map[string]int{api.NodeAlive: 3, api.NodeDead: 1},
 			Vector:         []Entry{{Node: "n2", Load: 0.25, Age: 1500 * time.Millisecond}},
+			Links:          []Link{{Node: "n2", BytesPerSecond: 1e8, RoundTrip: time.Millisecond}, {Node: "n3"}},
+			Unprotected:    2,
 		}
 	})
 	m.MoveDone(Move{Result: api.ResultMoved, Direction: Out, Cause: api.CauseBalancer, Freeze: 7 * time.Millisecond, Total: time.Second, Bytes: 4096, Rounds: 3})
