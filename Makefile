@@ -58,7 +58,7 @@ define gotest
 	CGO_ENABLED=$(if $(findstring -race,$(2)),1,0) $(GO) test -json $(2) $(3) | $(TESTSUM) -name $(1) -save $(RESULTS)/$(1).json
 endef
 
-.PHONY: help build demo check test test-unit test-pure test-race test-kernel test-cluster test-agents test-protected lint fuzz bench bench-harm bench-usage bench-parallel bench-protect bench-checkpoint programs chaos accept balance-report install uninstall package screenshots clean go
+.PHONY: help build demo check test test-unit test-pure test-race test-kernel test-cluster test-agents test-protected lint fuzz bench bench-harm bench-usage bench-parallel bench-protect bench-checkpoint programs chaos accept balance-report install uninstall package screenshots dashboard clean go
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
@@ -118,6 +118,9 @@ package: build ## build a .deb and an .rpm in bin
 
 screenshots: go ## take the pictures in docs/pictures from a lab (needs root and chromium)
 	$(GO) test -count=1 -run '^TestLiveViews$$' ./test/usage -pictures $(CURDIR)/docs/pictures
+
+dashboard: go ## write dashboards/mosix.json from dashboards/panels.go
+	$(GO) test -count=1 ./dashboards -update
 
 programs: go ## check docs/programs.md with the real programs (needs root, and those programs on PATH)
 	$(GO) run ./test/programs $(ARGS)

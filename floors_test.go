@@ -124,6 +124,7 @@ var floors = map[string]floor{
 
 	"internal/require": {0, pure},
 
+	"dashboards":       {0, world},
 	"docs":             {0, pure},
 	"internal/id":      {0, pure},
 	"internal/mem":     {0, pure},

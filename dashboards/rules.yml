@@ -13,6 +13,13 @@ groups:
           (histogram_quantile(0.95, sum by (instance, job, le) (rate(mosix_move_freeze_seconds_bucket{direction=~"out|home"}[5m]))) >= 0)
           * on (instance, job) group_left (node) mosix_node_info
 
+      - alert: MosixAgentDown
+        # An agent that is down has no mosix_node_info, so node is a copy of instance.
+        expr: label_replace(up{job="mosix"} == 0, "node", "$1", "instance", "(.*)")
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The agent of {{ $labels.node }} does not answer Prometheus. Run mosixctl doctor there."
       - alert: MosixNodeAlone
         expr: (mosix_alone == 1) * on (instance, job) group_left (node) mosix_node_info
         for: 5m
@@ -40,6 +47,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Processes of {{ $labels.node }} were lost with their host. mosixctl moves there lists them."
+      - alert: MosixTakeover
+        expr: (increase(mosix_takeovers_total[30m]) > 0) * on (instance, job) group_left (node) mosix_node_info
+        labels: {severity: info}
+        annotations:
+          summary: "Processes of {{ $labels.node }} lost their host, and continue at home. mosixctl moves there names the host."
       - alert: MosixOwnerDisturbed
         expr: >
           (mosix_guests > 0 and mosix_owner_present == 1)

@@ -107,6 +107,8 @@ func TestPrometheus(t *testing.T) {
 	check(t, c.Link("n1", "n3", true))
 	check(t, c.Link("n2", "n3", true))
 	fires("MosixNodeAlone", "n3")
+	fires("MosixTakeover", "n3")
+	fires("MosixAgentDown", "10.77.0.1") // Prometheus runs on n3, which is cut off
 	rules := readSource(t, "dashboards/rules.yml")
 	expect(`count(count by (alertname) (max_over_time(ALERTS[1h])))`, fmt.Sprint("=", strings.Count(rules, "- alert:")))
 
@@ -123,7 +125,10 @@ func TestPrometheus(t *testing.T) {
 			if strings.Contains(q.Expr, `"suspect"`) || strings.Contains(q.Expr, "mosix_locked") {
 				want = `=[01]` // these states can begin and end between two scrapes
 			}
-			query := strings.NewReplacer("$instance", ".*", "$__rate_interval", "1m").Replace(q.Expr)
+			if strings.Contains(q.Expr, "mosix_saved_seconds") {
+				q.Expr = "abs(" + q.Expr + ")" // a loss is negative
+			}
+			query := strings.NewReplacer("$instance", ".*", "$__rate_interval", "1m", "$__range", "5m").Replace(q.Expr)
 			expect(`max(max_over_time((`+query+`)[15m:1s])) > bool 0`, want)
 		}
 	}
