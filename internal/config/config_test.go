@@ -248,3 +248,22 @@ func TestForgiven(t *testing.T) {
 		}
 	}
 }
+
+// FuzzParseBytes checks that an accepted size has the same value in upper case, and as a plain number.
+func FuzzParseBytes(f *testing.F) {
+	for _, s := range []string{"4096", "1.5GiB", "512 mib", "1,5G", "1.024MiB", "16777216TiB"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		n, err := ParseBytes(s)
+		if err != nil {
+			return
+		}
+		plain, _ := Bytes(n).MarshalText()
+		for _, same := range []string{strings.ToUpper(s), string(plain)} {
+			if m, err := ParseBytes(same); m != n || err != nil {
+				t.Errorf("%q is %d, but %q is %d, %v", s, n, same, m, err)
+			}
+		}
+	})
+}
