@@ -53,7 +53,7 @@ func TestPackages(t *testing.T) {
 	}
 	deb.expect("dpkg -i "+downloads+"mosix_1_amd64.deb", 0, `sudo mosixctl cluster init`)
 	rpm.run("rpm -U --nodeps " + downloads + "mosix-1-1.x86_64.rpm") // Debian's rpm does not know that /bin/sh is installed
-	made.run("cp -r " + downloads + "checkout .; make -C checkout install; rm -r checkout")
+	made.run("cp -a " + downloads + "checkout .; make -C checkout install; rm -r checkout")
 	for _, n := range c.Nodes() { // the nodes share the control groups and the keyboard of this machine
 		groups, err := json.Marshal(append([]string{}, n.Guests...))
 		check(t, err)
