@@ -86,6 +86,17 @@ func (l login) kill(pid string) {
 	l.awaitEnd(pid)
 }
 
+// detach restarts the job in saved, which must see itself as pid. It returns the PID that the node sees.
+func (l login) detach(pid string) string {
+	l.t.Helper()
+	var r jobs.Restarted
+	check(l.t, json.Unmarshal([]byte(l.run("mosixctl restart --detach --json saved")), &r))
+	if fmt.Sprint(r.InnerPID) != pid {
+		l.t.Fatalf("process %s continues as %+v", pid, r)
+	}
+	return fmt.Sprint(r.PID)
+}
+
 // counter prints the numbers from 1 to 20, and waits for the file goN after line N, if stopN exists.
 const counter = `sh -c 'for i in $(seq 20); do echo $i; while [ -e stop$i -a ! -e go$i ]; do : >ready; : >at$i; sleep 0.05; done; done; exit 5'`
 
@@ -108,12 +119,19 @@ func TestRestart(t *testing.T) {
 		u.expect("touch go; mosixctl restart saved || echo $?; cat out log", 0, notices+`7\nwhole\none\ntwo$`)
 	}
 	scene("same-pids", func(u login) {
-		pid := stopped(u)
-		u.expect("stat -c %a saved saved/* | sort -u", 0, `^600\n700$`)
-		u.expect("mosixctl restart --detach saved", 0, `^Checkpoint 1 continues as process `+pid+`\.$`)
-		u.expect("mosixctl checkpoint --stop "+pid+" saved", 0, `checkpoint 2`)
-		u.awaitEnd(pid)
-		whole(u)
+		// Any new thread on the node can take a free PID first. The job must then continue in a namespace.
+		for range 3 {
+			pid := stopped(u)
+			u.expect("stat -c %a saved saved/* | sort -u", 0, `^600\n700$`)
+			outer := u.detach(pid)
+			u.expect("mosixctl checkpoint --stop "+outer+" saved", 0, `checkpoint 2`)
+			u.awaitEnd(outer)
+			if whole(u); outer == pid {
+				return
+			}
+			u.run("rm -r ./*")
+		}
+		u.t.Error("none of three jobs has got its free PIDs without a namespace")
 	})
 	scene("runs-on", func(u login) {
 		pid := u.begin("state")
@@ -126,14 +144,13 @@ func TestRestart(t *testing.T) {
 		pid := stopped(u)
 		u.root().run(fmt.Sprintf(`echo $((%s - 1)) >/proc/sys/kernel/ns_last_pid; sleep 600 >/dev/null 2>&1 &`, pid))
 		u.forge(func(m *checkpoint.Manifest) { m.Kernel, m.Monotonic = "another", m.Monotonic+int64(time.Hour) })
-		var r jobs.Restarted
-		check(u.t, json.Unmarshal([]byte(u.run("mosixctl restart --detach --json saved")), &r))
-		if fmt.Sprint(r.InnerPID) != pid || r.PID == int(r.InnerPID) {
-			u.t.Fatalf("process %s continues as %+v", pid, r)
+		outer := u.detach(pid)
+		if outer == pid {
+			u.t.Fatalf("process %s has got a PID that is taken", pid)
 		}
-		u.expect(fmt.Sprint("awk '/^monotonic/ {print ($2 > 3000)}' /proc/", r.PID, "/timens_offsets"), 0, `^1$`)
-		u.run(fmt.Sprint("mosixctl checkpoint --stop ", r.PID, " saved"))
-		u.awaitEnd(fmt.Sprint(r.PID))
+		u.expect("awk '/^monotonic/ {print ($2 > 3000)}' /proc/"+outer+"/timens_offsets", 0, `^1$`)
+		u.run("mosixctl checkpoint --stop " + outer + " saved")
+		u.awaitEnd(outer)
 		whole(u)
 	})
 	scene("another-node-and-place", func(u login) {
@@ -148,7 +165,7 @@ func TestRestart(t *testing.T) {
 		u.run("mosixctl migrate " + pid + " n2; mosixctl checkpoint " + pid + " saved")
 		u.await("mosixctl explain "+pid, `runs on +n2`)
 		u.kill(pid)
-		u.expect("mosixctl restart --detach saved; mosixctl migrate "+pid+" n2; touch go", 0, ``)
+		u.run("mosixctl migrate " + u.detach(pid) + " n2; touch go")
 		u.await("cat out", `^done$`)
 	})
 	scene("versions", func(u login) {
