@@ -2,6 +2,7 @@ package home
 
 import (
 	"os"
+	"os/exec"
 	"slices"
 	"syscall"
 	"testing"
@@ -13,6 +14,14 @@ import (
 // TestUnlockSharers: a process may leave again once it has mapped its shared memory. That holds only
 // for its first lock, and not if it had such memory before.
 func TestUnlockSharers(t *testing.T) {
+	if os.Getenv("MOSIX_TEST_ALONE") == "" { // the collector unmaps the regions of other tests at any time
+		cmd := exec.Command(os.Args[0], "-test.run=^TestUnlockSharers$")
+		cmd.Env = append(os.Environ(), "MOSIX_TEST_ALONE=1")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		return
+	}
 	h := testHome()
 	self := func(start uint64, locks int, shared bool) *record {
 		r := h.record(id.Process{Home: "n1", PID: id.HomePID(os.Getpid()), Start: start})
