@@ -48,8 +48,7 @@ type Returning struct {
 	Complete func(f *image.Family, shelf *pages.Shelf) error
 	Numbers  *procfs.Numbers // nil: it is not in a PID namespace
 	Filters  seccomp.Programs
-	// Children returns the CPU time that the process's children have used on other nodes.
-	Children func() *thaw.Children
+	Kin      thaw.Kin
 	// Follower returns what must follow the process at home, or nil.
 	Follower func() tracer.Follower
 }
@@ -242,8 +241,8 @@ func within(rs []mem.Range, data []byte, some []mem.Range) (out []mem.Range, kep
 
 // restore lets the process run again in its stopped shadow. Lost signals are logged, and are not an
 // error.
-func (env *Env) restore(p *tracer.Process, f *image.Family, children *thaw.Children, follower tracer.Follower) error {
-	err := thaw.Back(p, f, children, follower)
+func (env *Env) restore(p *tracer.Process, f *image.Family, kin thaw.Kin, follower tracer.Follower) error {
+	err := thaw.Back(p, f, kin, follower)
 	if errors.Is(err, thaw.ErrTooManySignals) {
 		env.Log.Warn("process is home; some signals that were queued for it are lost", "process", f.Process, "err", err)
 		return nil
@@ -329,7 +328,7 @@ func (h *homecomer) run() error {
 	h.env.awaitClocks(h.family, thaw.Clocks{Real: h.env.realOffset()}, h.late)
 	took.mark("clocks")
 	for _, x := range h.all {
-		if err := h.env.restore(x.p, x.last, x.Children(), x.Follower()); err != nil {
+		if err := h.env.restore(x.p, x.last, x.Kin, x.Follower()); err != nil {
 			return err
 		}
 		h.env.Log.Debug("process runs at home", "process", x.Process, "shelved", x.shelf.Bytes(), "emptied", len(x.shelf.Zaps()))

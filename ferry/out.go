@@ -154,7 +154,7 @@ func (m *outward) undo(t *outMember) error {
 	for _, x := range t.P.Held() {
 		_ = errors.Join(x.QueueLate(), x.Abandon()) // Unpark notices that the process has ended
 	}
-	return Unpark(t.P.PID, g, m.env.Code, nil)
+	return Unpark(t.P.PID, g, m.env.Code, nil, nil)
 }
 
 // prepare makes the target create the empty processes.
@@ -349,7 +349,7 @@ func (m *outward) committing() {
 
 // Unpark restores the parked process pid from the record in its region and lets it run here. It
 // ends a move that was not committed.
-func Unpark(pid int, g *region.Region, code *stub.Code, follower tracer.Follower) error {
+func Unpark(pid int, g *region.Region, code *stub.Code, kin thaw.Kin, follower tracer.Follower) error {
 	f, err := image.Decode(g.Record())
 	if err != nil {
 		return fmt.Errorf("read the record in the region of process %d: %w", pid, err)
@@ -368,7 +368,7 @@ func Unpark(pid int, g *region.Region, code *stub.Code, follower tracer.Follower
 		if err := errors.Join(err, g.PutRecord(f.Encode())); err != nil {
 			return err
 		}
-		if err := thaw.Back(p, f, nil, follower); !errors.Is(err, thaw.ErrTooManySignals) {
+		if err := thaw.Back(p, f, kin, follower); !errors.Is(err, thaw.ErrTooManySignals) {
 			return err
 		}
 		return nil // the process runs, and has only lost some signals

@@ -86,7 +86,7 @@ func TakeOver(env *Env, r Returning, t *ledger.Takeover) (running *image.Family,
 		}
 		atomic.StoreUint32(&r.Region.Header().State, stub.StateParked) // a new agent needs only the record
 		_, running = atTakeoverRecord.Hit(), f
-		return env.restore(x.p, f, r.Children(), r.Follower())
+		return env.restore(x.p, f, r.Kin, r.Follower())
 	})
 	return running, err
 }

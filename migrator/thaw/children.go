@@ -40,6 +40,15 @@ type Children struct {
 	Each map[int]image.Usage // usage of each child, by PID
 }
 
+// Kin keeps the CPU time that one process and its children have used away from home.
+type Kin interface {
+	// Children returns the values for the table in the page of counts.
+	Children() *Children
+	// AtHome is called when that page is written and the process does not run yet. Its first
+	// instructions may reap a child, or end it. used is its own CPU time on other nodes.
+	AtHome(used image.Usage)
+}
+
 // table encodes c for the page of counts. n is written to Begin and End, and must differ from the n
 // of the previous table.
 func (c Children) table(n uint32) ([]byte, error) {

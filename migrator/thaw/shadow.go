@@ -145,10 +145,9 @@ func Fill(p *tracer.Process, m *image.Process, shelf *pages.Shelf, known Memory)
 var ErrTooManySignals = errors.New("more signals wait for the process than RLIMIT_SIGPENDING allows its user; some are lost")
 
 // Back restores the process in its stopped shadow from image f, and lets it run. It ends a
-// homecoming or an aborted move. The caller must have restored the memory. children is the CPU time
-// that the children have used on other nodes; nil leaves the stored value unchanged. follower may
-// be nil.
-func Back(p *tracer.Process, f *image.Family, children *Children, follower tracer.Follower) error {
+// homecoming or an aborted move. The caller must have restored the memory. If kin is nil, the
+// stored CPU time of the children is unchanged. follower may be nil.
+func Back(p *tracer.Process, f *image.Family, kin Kin, follower tracer.Follower) error {
 	m, l := &f.Members[0], p.Leader()
 	if err := dropThreads(p, m); err != nil {
 		return err
@@ -187,8 +186,15 @@ func Back(p *tracer.Process, f *image.Family, children *Children, follower trace
 	var tooMany error // set if signals are lost because of RLIMIT_SIGPENDING
 	defer kern.LiftLimit(p.PID, kern.LimitSigpending)()
 	narrow := l.Roomy() // LiftLimit needs CAP_SYS_RESOURCE
+	var children *Children
+	if kin != nil {
+		children = kin.Children()
+	}
 	if m.Away.Run > 0 || children != nil && (children.Gone.Run > 0 || len(children.Each) > 0) {
 		_ = showAway(p, m, children) // if it fails, the process sees only CPU time used at home
+	}
+	if kin != nil {
+		kin.AtHome(m.Away)
 	}
 	for i := range m.Threads {
 		th := &m.Threads[i]

@@ -72,7 +72,7 @@ func (h *Home) Adopt(f region.Found) error {
 		}
 	case stub.StateParked, stub.StateResting:
 		h.Log.Info("the earlier agent did not commit a move: the parked process continues here", "pid", f.PID)
-		return ferry.Unpark(f.PID, f.Region, h.Code, h.follower(id.HomePID(f.PID), f.UID, f.Region))
+		return ferry.Unpark(f.PID, f.Region, h.Code, nil, h.follower(id.HomePID(f.PID), f.UID, f.Region))
 	case stub.StateCommitted, stub.StateAway, stub.StateReturning:
 		return h.adoptShadow(f)
 	}

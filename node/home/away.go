@@ -164,7 +164,7 @@ func (a *away) keepLease() {
 		if st := atomic.LoadUint32(&h.State); st == stub.StateCommitted || st == stub.StateReturning {
 			a.h.Log.Warn("a host did not confirm a move before the lease expired: the process continues here", "process", a.r.id)
 			a.shadow().Close()
-			if err := ferry.Unpark(int(a.r.id.PID), a.region, a.h.Code, a.follower()); err != nil {
+			if err := ferry.Unpark(int(a.r.id.PID), a.region, a.h.Code, kinOf{a}, a.follower()); err != nil {
 				a.h.Log.Error("cannot resume a parked process", "process", a.r.id, "err", err)
 			}
 			a.h.mu.Lock()

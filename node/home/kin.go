@@ -281,6 +281,16 @@ func (k *kin) returned(p id.Process, g *region.Region) {
 	}
 }
 
+// kinOf is the thaw.Kin of a process that comes home.
+type kinOf struct{ *away }
+
+func (a kinOf) Children() *thaw.Children { return a.h.kin.childrenOf(a.r.id) }
+
+func (a kinOf) AtHome(used image.Usage) {
+	a.h.kin.note(a.r.id, used)
+	a.h.kin.returned(a.r.id, a.region)
+}
+
 // amend corrects the result of wait4, waitid, getrusage or times for process p, which is away. It
 // adds the CPU time that p's children have used on other nodes.
 func (k *kin) amend(p id.Process, nr uint32, args [6]uint64, ret int64, out []homeproxy.Blob) {

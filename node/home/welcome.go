@@ -78,7 +78,7 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 // returning describes the shadow for a homecoming or a takeover.
 func (a *away) returning() ferry.Returning {
 	r := ferry.Returning{Process: a.r.id, Region: a.region, Numbers: a.numbers, Filters: a.filters, Clear: a.areasToClear(), Fixed: a.fixed(), Beside: a.beside, Room: a.room, Keep: a.keepSignal,
-		Quiet: a.quiet, Resume: a.reopen, Follower: a.follower, Children: func() *thaw.Children { return a.h.kin.childrenOf(a.r.id) }}
+		Quiet: a.quiet, Resume: a.reopen, Follower: a.follower, Kin: kinOf{a}}
 	if a.copies.valid() {
 		r.Clear, r.Store = nil, a.copies.store
 	}
@@ -95,8 +95,6 @@ func (a *away) arrived(m api.Move, p *image.Process, stats ferry.Stats) {
 	if m.Cause != api.CauseTakeover {
 		a.worked(p.Away)
 	}
-	h.kin.note(r.id, p.Away)
-	h.kin.returned(r.id, a.region)
 	h.moved(r, m, metrics.Home, stats)
 	h.markHome(a, m.Cause)
 	h.Spawn(func() { h.keepCPULimit(r) })

@@ -8,13 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"mosix/ferry"
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
 )
 
-// TestElder checks that a parent that never moves sees the CPU time that its children have used on
-// another node. The child may end there or at home, or be a grandchild.
+// TestElder checks that a parent at home sees the CPU time that its children have used on another
+// node. The child may end there or at home, or be a grandchild.
 func TestElder(t *testing.T) {
 	w := Workload{Name: "elder", Uses: []string{"elder"}}
 	build(t, w)
@@ -81,8 +82,22 @@ func TestElder(t *testing.T) {
 		if n == 2 {
 			move(child, api.ToHome)
 		}
+		if n == 3 { // the parent runs at home again, and the agent has not finished that move
+			move(parent, "n2")
+			point := ferry.AtRun.Name()
+			if err := c.Arm("n1", point+" block"); err != nil {
+				t.Fatal(err)
+			}
+			go c.Migrate("n1", cluster.User1, parent, api.ToHome)
+			if _, ok := cluster.Until(patience, func() bool { return c.Hit("n1", point) }); !ok {
+				t.Fatalf("process %d has not come home\n%s", parent, c.Says(parent))
+			}
+		}
 		touch("end", n)
 		told(fmt.Sprintf("ended%d", n))
+		if err := c.Disarm("n1"); err != nil {
+			t.Fatal(err)
+		}
 	}
 	<-ended
 	if t.Log(says.String()); werr != nil {
