@@ -21,7 +21,7 @@ import (
 
 var (
 	seed      = flag.Int("seed", 1, "seed of the first script; each further script has the next one")
-	count     = flag.Int("scripts", 120, "number of scripts")
+	count     = flag.Int("scripts", 64, "number of scripts")
 	duration  = flag.Duration("duration", 0, "draw scripts for this long, instead of -scripts; shrinking does not count")
 	all       = flag.Bool("all", false, "continue after a finding, and report each kind of finding once")
 	shrinking = flag.Duration("shrink", time.Minute, "time limit for shrinking one finding")

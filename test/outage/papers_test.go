@@ -60,6 +60,7 @@ func stateOf(t *testing.T, c *cluster.Cluster, at, node id.Node) string {
 // without a restart, and both sides must warn. After the expiry, a process that is away must be
 // able to come home, whichever node's certificate it was, even after a restart of the agent.
 func TestCertificateEnds(t *testing.T) {
+	t.Parallel()
 	c := start(t, "papers", 2, 2*time.Minute)
 	if ws := status(t, c, "n1").Warnings; len(ws) != 0 {
 		t.Errorf("warnings with a certificate for a year: %v", ws)
