@@ -68,7 +68,13 @@ func (a *Authority) Sign(key ed25519.PublicKey, name id.Node, validity time.Dura
 
 // Renew returns the successor of old, with a serial number that is only 1 higher. So a removal that
 // has not reached this node yet revokes both certificates.
+//
+// It refuses a serial number in the future, which no removal covers. A node with a warrant could sign
+// such a certificate for itself, and would outlast its removal with the successor.
 func (a *Authority) Renew(old Certificate, validity time.Duration) (Certificate, error) {
+	if old.Serial > uint64(time.Now().UnixNano()) {
+		return Certificate{}, fmt.Errorf("renew the certificate of %s: it was admitted in the future; check the clocks", old.Name)
+	}
 	return a.sign(old.Key, old.Name, old.Serial+1, validity)
 }
 
@@ -144,7 +150,7 @@ func (p Papers) Store(stateDir string, key ed25519.PublicKey) error {
 	if err := writePublic(filepath.Join(stateDir, AuthorityPubFile), p.Authority); err != nil {
 		return err
 	}
-	if err := writeFile(filepath.Join(stateDir, ClusterKeyFile), p.ClusterKey, 0o600); err != nil {
+	if err := WriteFile(filepath.Join(stateDir, ClusterKeyFile), p.ClusterKey, 0o600); err != nil {
 		return err
 	}
 	return writePEM(filepath.Join(stateDir, NodeCertFile), pemCertificate, p.Certificate, 0o644)

@@ -27,7 +27,7 @@ const (
 func NewClusterKey(path string) error {
 	key := make([]byte, clusterKeyBytes)
 	rand.Read(key) // never fails
-	if err := writeFile(path, key, 0o600); err != nil {
+	if err := WriteFile(path, key, 0o600); err != nil {
 		return fmt.Errorf("make a cluster key: %w", err)
 	}
 	return nil
@@ -136,11 +136,11 @@ func readSmall(path string) ([]byte, error) {
 }
 
 func writePEM(path, kind string, der []byte, mode fs.FileMode) error {
-	return writeFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), mode)
+	return WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), mode)
 }
 
-// writeFile replaces path atomically. The content is never readable with a wider mode than mode.
-func writeFile(path string, b []byte, mode fs.FileMode) error {
+// WriteFile replaces path atomically. The content is never readable with a wider mode than mode.
+func WriteFile(path string, b []byte, mode fs.FileMode) error {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*") // created with mode 0600
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package identity
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/ed25519"
 	"encoding/binary"
 	"encoding/pem"
@@ -25,7 +26,8 @@ const (
 	removalVersion = 1
 	removalFixed   = 1 + 8 + 8 + ed25519.PublicKeySize + 1 + 1 + ed25519.SignatureSize
 
-	// MaxRemovals is the maximum number of removals that a node keeps.
+	// MaxRemovals is the maximum number of removals that a node keeps. It drops a removal only after
+	// its Until, and only to make room: the signer may not have known that the node had a warrant.
 	MaxRemovals = 1000
 )
 
@@ -40,7 +42,7 @@ type Removal struct {
 	Name      id.Node
 	Key       ed25519.PublicKey // key of the removed node; all zeros if it is not known
 	Serial    uint64            // certificates and warrants up to this serial number are not valid
-	Until     time.Time         // time at which all revoked certificates have expired
+	Until     time.Time         // time at which all that the signer knew to revoke has expired
 	Warrant   *Warrant          // warrant of the signing node; nil: the authority has signed
 	Signature []byte
 }
@@ -88,7 +90,7 @@ func DecodeRemoval(b []byte) (Removal, error) {
 }
 
 // Remove returns a signed Removal for a node. key is the node's key, or nil if it is not known.
-// until is the expiry time of the node's certificate.
+// until is the expiry time of the node's certificate, or of its warrant.
 func (a *Authority) Remove(name id.Node, key ed25519.PublicKey, until time.Time) Removal {
 	if key == nil {
 		key = make(ed25519.PublicKey, ed25519.PublicKeySize)
@@ -124,9 +126,8 @@ func (r Removal) covers(name id.Node, key ed25519.PublicKey, serial uint64) bool
 	return serial <= r.Serial && (r.Name == name || r.Key.Equal(key))
 }
 
-// Remove verifies and saves the encoded removal raw. fresh is false if the removal is known,
-// expired or rejected. If fresh is true and err is not nil, the removal is in effect but was not
-// saved.
+// Remove verifies and saves the encoded removal raw. fresh is false if the removal is known or
+// rejected. If fresh is true and err is not nil, the removal is in effect but was not saved.
 func (i *Identity) Remove(raw []byte) (r Removal, fresh bool, err error) {
 	if r, err = DecodeRemoval(raw); err != nil {
 		return r, false, err
@@ -134,8 +135,16 @@ func (i *Identity) Remove(raw []byte) (r Removal, fresh bool, err error) {
 	now := time.Now()
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if !now.Before(r.Until) || slices.ContainsFunc(i.removed, func(x Removal) bool { return x.sameNode(r) && x.Serial >= r.Serial }) {
+	if slices.ContainsFunc(i.removed, func(x Removal) bool { return x.sameNode(r) && x.Serial >= r.Serial }) {
 		return r, false, nil
+	}
+	all := slices.DeleteFunc(slices.Clone(i.removed), r.sameNode)
+	if len(all) >= MaxRemovals {
+		first := slices.MinFunc(all, func(a, b Removal) int { return a.Until.Compare(b.Until) })
+		if now.Before(first.Until) || !first.Until.Before(r.Until) {
+			return r, false, fmt.Errorf("removal of %s: this node already knows %d removals, the maximum", r.Name, MaxRemovals)
+		}
+		all = slices.DeleteFunc(all, first.sameNode)
 	}
 	// The warrant must have been valid at the time of the removal (r.Serial), but may be expired
 	// now.
@@ -145,10 +154,6 @@ func (i *Identity) Remove(raw []byte) (r Removal, fresh bool, err error) {
 	}
 	if err != nil {
 		return r, false, fmt.Errorf("removal of %s: %w", r.Name, err)
-	}
-	all := slices.DeleteFunc(slices.Clone(i.removed), func(x Removal) bool { return x.sameNode(r) || !now.Before(x.Until) })
-	if len(all) >= MaxRemovals {
-		return r, false, fmt.Errorf("removal of %s: this node already knows %d removals, the maximum", r.Name, MaxRemovals)
 	}
 	i.removed = append(all, r)
 	return r, true, i.saveRemovedLocked()
@@ -161,7 +166,7 @@ func (i *Identity) saveRemovedLocked() error {
 			return err
 		}
 	}
-	return writeFile(filepath.Join(i.dir, RemovedFile), b.Bytes(), 0o644)
+	return WriteFile(filepath.Join(i.dir, RemovedFile), b.Bytes(), 0o644)
 }
 
 // loadRemoved reads the saved removals. A damaged file is an error, because ignoring it would let a
@@ -179,7 +184,7 @@ func (i *Identity) loadRemoved() error {
 			break
 		}
 		var r Removal
-		if r, err = DecodeRemoval(block.Bytes); err == nil && time.Now().Before(r.Until) {
+		if r, err = DecodeRemoval(block.Bytes); err == nil {
 			i.removed = append(i.removed, r)
 		}
 	}
@@ -220,17 +225,34 @@ func (i *Identity) Check(raw []byte, now time.Time) (Certificate, error) {
 	if err = c.Verify(i.Authority, now); err != nil && !errors.Is(err, ErrExpired) {
 		return Certificate{}, err
 	}
+	return c, cmp.Or(i.Removed(c), err)
+}
+
+// Removed returns ErrRemoved, wrapped, if a removal revokes c or the warrant of its signer.
+func (i *Identity) Removed(c Certificate) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if gone := i.notRemovedLocked(c.Name, c.Key, c.Serial); gone != nil {
-		return c, gone
+		return gone
 	}
 	if c.Warrant != nil {
 		if gone := i.notRemovedLocked("", c.Warrant.Key, c.Warrant.Serial); gone != nil {
-			return c, fmt.Errorf("the admitting node: %w", gone)
+			return fmt.Errorf("the admitting node: %w", gone)
 		}
 	}
-	return c, err
+	return nil
+}
+
+// RemovedUntil returns the latest Until of the removals of a key, or the zero time.
+func (i *Identity) RemovedUntil(key ed25519.PublicKey) (until time.Time) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	for _, r := range i.removed {
+		if r.Key.Equal(key) && r.Until.After(until) {
+			until = r.Until
+		}
+	}
+	return until
 }
 
 // RemovedAt returns the time of the removal that revokes the certificate with this name and serial

@@ -2,7 +2,9 @@ package identity_test
 
 import (
 	"bytes"
+	"encoding/pem"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -183,6 +185,47 @@ func TestRenewalGivesNoNewRights(t *testing.T) {
 	}
 	if _, err := n1.Check(sure(a.Renew(n2.Cert, time.Hour)).Encode(), time.Now()); !errors.Is(err, identity.ErrRemoved) {
 		t.Errorf("a certificate that was renewed after the removal: %v", err)
+	}
+}
+
+// A promoted node could sign itself a serial number that no removal covers. No other signer may take
+// that number over.
+func TestNoRenewalFromTheFuture(t *testing.T) {
+	t.Parallel()
+	a, dir := admitted(t, "n1", time.Hour)
+	c := sure(identity.Admitted(dir))
+	c.Serial = uint64(time.Now().Add(time.Hour).UnixNano())
+	if _, err := a.Renew(c, time.Hour); err == nil {
+		t.Error("it was renewed")
+	}
+}
+
+// A removal holds after its Until, because its signer may not have known of a warrant. It only makes
+// room for a later one.
+func TestOldRemovalsOnlyMakeRoom(t *testing.T) {
+	t.Parallel()
+	a, dir := admitted(t, "n1", time.Hour)
+	old, later := a.Remove("old", nil, time.Now().Add(-time.Hour)), time.Now().Add(time.Hour)
+	file := pem.EncodeToMemory(&pem.Block{Type: "MOSIX REMOVAL", Bytes: old.Encode()})
+	for i := range identity.MaxRemovals - 1 {
+		r := old
+		r.Name, r.Until = id.Node(fmt.Sprint("x", i)), later
+		file = append(file, pem.EncodeToMemory(&pem.Block{Type: "MOSIX REMOVAL", Bytes: r.Encode()})...)
+	}
+	if err := os.WriteFile(filepath.Join(dir, identity.RemovedFile), file, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	n1 := sure(identity.Load(dir))
+	if n1.RemovedAt("old", 0).IsZero() {
+		t.Error("the removal was dropped without need")
+	}
+	if _, fresh, err := n1.Remove(a.Remove("new", nil, later).Encode()); !fresh || err != nil || !n1.RemovedAt("old", 0).IsZero() {
+		t.Errorf("the old removal has not made room: %v", err)
+	}
+	for _, r := range []identity.Removal{old, a.Remove("newer", nil, later.Add(time.Hour))} {
+		if _, fresh, err := n1.Remove(r.Encode()); fresh || err == nil {
+			t.Errorf("the removal of %s displaces one that is needed", r.Name)
+		}
 	}
 }
 

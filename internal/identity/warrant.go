@@ -13,6 +13,10 @@ import (
 // WarrantFile is the file in a node's state directory that holds its warrant.
 const WarrantFile = "warrant"
 
+// WarrantValidity is how long a warrant is valid. Only the authority can renew one, and a cluster must
+// outlive the machine that has the authority. So a warrant ends by a Removal, not by time.
+const WarrantValidity = 100 * 365 * 24 * time.Hour
+
 const (
 	pemWarrant     = "MOSIX WARRANT"
 	warrantContext = "mosix warrant\x00"
@@ -35,6 +39,9 @@ func (w Warrant) body() []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(w.Expires.Unix()))
 	return append(b, w.Key...)
 }
+
+// Lasts reports whether w was signed for WarrantValidity. Earlier releases sign warrants for a year.
+func (w Warrant) Lasts() bool { return time.Until(w.Expires) > WarrantValidity/10 }
 
 // Encode returns the warrant as it is stored and sent.
 func (w Warrant) Encode() []byte { return append(w.body(), w.Signature...) }
@@ -121,16 +128,12 @@ func Deputy(stateDir string) (*Authority, error) {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return a, err
 	}
-	raw, werr := readPEM(filepath.Join(stateDir, WarrantFile), pemWarrant)
+	w, werr := readWarrant(stateDir)
 	if errors.Is(werr, fs.ErrNotExist) {
 		return nil, err
 	}
 	if werr != nil {
 		return nil, werr
-	}
-	w, err := DecodeWarrant(raw)
-	if err != nil {
-		return nil, err
 	}
 	key, err := readPrivate(filepath.Join(stateDir, NodeKeyFile))
 	if err != nil {
@@ -140,6 +143,26 @@ func Deputy(stateDir string) (*Authority, error) {
 		return nil, fmt.Errorf("the warrant in %s belongs to another node", stateDir)
 	}
 	return &Authority{key: key, warrant: &w}, nil
+}
+
+func readWarrant(stateDir string) (Warrant, error) {
+	raw, err := readPEM(filepath.Join(stateDir, WarrantFile), pemWarrant)
+	if err != nil {
+		return Warrant{}, err
+	}
+	return DecodeWarrant(raw)
+}
+
+// Warrant returns the warrant of this node, also if it has expired. ok is false if the node has none,
+// or if a removal has revoked it.
+func (i *Identity) Warrant() (w Warrant, ok bool) {
+	w, err := readWarrant(i.dir)
+	if err != nil {
+		return w, false
+	}
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return w, w.Key.Equal(public(i.key)) && i.notRemovedLocked("", w.Key, w.Serial) == nil
 }
 
 // Credential returns an encoded warrant that proves to other nodes that this node can admit
@@ -170,7 +193,8 @@ func (i *Identity) CheckWarrant(raw []byte, key ed25519.PublicKey) error {
 	return i.notRemovedLocked("", key, w.Serial)
 }
 
-// StoreWarrant writes the warrant of this node into its state directory.
+// StoreWarrant writes the warrant of this node into its state directory. It keeps a present warrant
+// that ends later: an authority of an earlier release renews each warrant for a year.
 func (i *Identity) StoreWarrant(w Warrant) error {
 	if err := w.verify(i.Authority, time.Now()); err != nil {
 		return err
@@ -178,17 +202,17 @@ func (i *Identity) StoreWarrant(w Warrant) error {
 	if !w.Key.Equal(public(i.key)) {
 		return fmt.Errorf("%w: the warrant belongs to another node", ErrForged)
 	}
+	if old, ok := i.Warrant(); ok && old.Expires.After(w.Expires) {
+		return nil
+	}
 	return writePEM(filepath.Join(i.dir, WarrantFile), pemWarrant, w.Encode(), 0o644)
 }
 
 // StoreCertificate writes a new certificate of this node into its state directory. Reload then uses
 // it.
 func (i *Identity) StoreCertificate(raw []byte) error {
-	c, err := DecodeCertificate(raw)
+	c, err := i.Check(raw, time.Now())
 	if err != nil {
-		return err
-	}
-	if err := c.Verify(i.Authority, time.Now()); err != nil {
 		return err
 	}
 	if c.Name != i.Name() || !c.Key.Equal(public(i.key)) {
