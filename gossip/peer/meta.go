@@ -19,6 +19,7 @@ const (
 	// With flagAdmits, one of these two says how. An older agent sets neither.
 	flagAuthority = 1 << 2 // the node has the authority's key
 	flagWarrant   = 1 << 3 // it has only a warrant
+	flagLasting   = 1 << 4 // with flagWarrant: the warrant needs no renewal
 )
 
 var errMeta = errors.New("invalid node metadata")

@@ -212,6 +212,8 @@ func (p *Peer) meta() []byte {
 		how := byte(flagWarrant)
 		if p.o.HasAuthority != nil && p.o.HasAuthority() {
 			how = flagAuthority
+		} else if w, ok := p.o.Identity.Warrant(); ok && w.Lasts() {
+			how |= flagLasting
 		}
 		m.Flags |= flagAdmits | how
 	}

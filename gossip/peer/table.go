@@ -45,6 +45,10 @@ type Member struct {
 
 	// HasAuthority and HasWarrant say how it can admit machines. An older agent reports neither.
 	HasAuthority, HasWarrant bool
+	// Lasting says that its warrant needs no renewal by the authority.
+	Lasting bool
+	// Ended says that it was removed, and that its agent has ended.
+	Ended bool
 }
 
 const (
@@ -76,6 +80,7 @@ type member struct {
 	cert  identity.Certificate
 	state State
 	since time.Time
+	gone  bool // memberlist has reported its departure or death
 	seen  window
 }
 
@@ -188,7 +193,7 @@ func (t *table) recordLocked(n *memberlist.Node, joined bool) {
 	if joined || x.meta.Started != m.Started {
 		x.seen = window{} // after a restart, its sequence numbers may be lower
 	}
-	x.node, x.meta, x.cert = *n, m, cert
+	x.node, x.meta, x.cert, x.gone = *n, m, cert, false
 	x.node.Meta = bytes.Clone(n.Meta)
 	x.node.Addr = slices.Clone(n.Addr)
 	t.dirty = true
@@ -216,7 +221,10 @@ func (t *table) leave(n *memberlist.Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	x := t.members[id.Node(n.Name)]
-	if x == nil || x.state == Removed {
+	if x == nil {
+		return
+	}
+	if x.gone = true; x.state == Removed {
 		return
 	}
 	t.dirty = true
@@ -269,7 +277,8 @@ func (t *table) publicLocked(x *member) Member {
 	return Member{
 		Name: x.cert.Name, PeerID: x.cert.PeerID(), Addr: netip.AddrPortFrom(x.meta.Addr, x.meta.Port), State: x.state, Since: x.since,
 		Expires: x.cert.Expires, Self: x.cert.Name == t.self, Admits: x.meta.Flags&flagAdmits != 0, Cert: x.cert,
-		HasAuthority: x.meta.Flags&flagAuthority != 0, HasWarrant: x.meta.Flags&flagWarrant != 0,
+		HasAuthority: x.meta.Flags&flagAuthority != 0, HasWarrant: x.meta.Flags&flagWarrant != 0, Lasting: x.meta.Flags&flagLasting != 0,
+		Ended: x.state == Removed && x.gone,
 	}
 }
 
