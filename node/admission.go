@@ -31,8 +31,11 @@ func (n *Node) answerDoor(c net.Conn, key ed25519.PublicKey) {
 		return // this node has just started; the machine tries again
 	}
 	desk := admission.Desk{StateDir: n.conf.StateDir, Identity: n.ident, Book: n.book, Taken: n.nameTaken, Members: n.memberAddresses, Log: n.log,
-		Admitted: func(name id.Node, from net.Addr) {
+		Admitted: func(cert identity.Certificate, from net.Addr) {
+			name := cert.Name
 			host, _, _ := net.SplitHostPort(from.String())
+			n.roster.Note(admission.Machine{Cert: cert, Address: host, LastSeen: time.Now()})
+			n.saveRoster(false)
 			n.log.Info("admitted a machine to the cluster", "node", name, "addr", host)
 			n.event(api.Event{Kind: api.EventHost, To: name, Text: fmt.Sprintf("%s at %s was admitted to the cluster by a token", name, host)})
 		}}
@@ -61,7 +64,7 @@ func (n *Node) memberAddresses() []string {
 // Token implements control.Backend.
 func (n *Node) Token(_ context.Context, _ control.Asker, req api.TokenRequest) (api.Token, error) {
 	if _, err := identity.Deputy(n.conf.StateDir); err != nil {
-		return api.Token{}, n.cannotAdmit(err)
+		return api.Token{}, n.clerk.cannotAdmit(err)
 	}
 	if req.Address == "" {
 		_, direct := n.net.Ports()

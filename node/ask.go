@@ -42,6 +42,9 @@ type request struct {
 
 	Warrant []byte   `json:"warrant,omitempty"` // for opEmpower, opRenew and opRelay
 	Relayed *relayed `json:"relayed,omitempty"` // for opRelay
+
+	Certificate []byte `json:"certificate,omitempty"` // for opCertify
+	Force       bool   `json:"force,omitempty"`       // for opLeave
 }
 
 const maxRequest = 64 << 10
@@ -83,11 +86,8 @@ func (n *Node) onControl(c transport.Conn) {
 			n.answerRehome(c, *q.Relayed, q.Warrant)
 		}
 		return
-	case opRenew:
-		_ = json.NewEncoder(c).Encode(n.renewFor(c.Peer(), q.Warrant))
-		return
-	case opEmpower:
-		_ = json.NewEncoder(c).Encode(n.takeWarrant(q.Warrant))
+	case opRenew, opEmpower, opCertify, opRoster, opLeave:
+		_ = json.NewEncoder(c).Encode(n.clerk.answer(n.ctx, c.Peer(), q))
 		return
 	case opCancel:
 		n.balance.cancel(q.Process)

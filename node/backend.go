@@ -30,6 +30,9 @@ func (n *Node) Status(ctx context.Context) (api.Status, error) {
 			MemTotalBytes: e.MemTotal, MemFreeBytes: e.MemFree, Guests: int(e.Guests), Away: int(e.Away), AgeSeconds: e.Age.Seconds(), NodeWishes: wishesOf(e.Caps)}
 	}
 	for _, m := range n.peer.Members() {
+		if m.Ended {
+			continue
+		}
 		x, ok := view[m.Name]
 		if !ok { // no load entry: show the age of the membership state
 			x.AgeSeconds = time.Since(m.Since).Seconds()

@@ -33,7 +33,7 @@ func (n *Node) watchCertificate() {
 		if n.hasAuthority() != authority && n.peer.Renewed(5*time.Second) == nil { // cluster remove must know
 			authority = !authority
 		}
-		n.renew()
+		n.clerk.renew(n.ctx)
 		changed, err := n.ident.Reload()
 		switch {
 		case changed:
@@ -121,6 +121,9 @@ func (n *Node) certificateWarnings() (ws []api.Warning) {
 		ws = append(ws, api.Warning{What: api.WarnRemoved, Node: n.name, Text: text})
 	}
 	if text := n.ownCertificateWarning(); text != "" {
+		ws = append(ws, api.Warning{What: api.WarnCertificate, Node: n.name, Text: text})
+	}
+	if text := n.clerk.warrantWarning(); text != "" {
 		ws = append(ws, api.Warning{What: api.WarnCertificate, Node: n.name, Text: text})
 	}
 	var soon []string

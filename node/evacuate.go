@@ -142,19 +142,25 @@ func (n *Node) yield(ctx context.Context, cause string) (moved int, left []api.L
 	})
 }
 
-// evacuate blocks this node, sends its guests home and brings its own processes home. It waits for as
-// long as any move makes progress.
+// evacuate blocks this node, sends its guests home and brings its own processes home.
 func (n *Node) evacuate(ctx context.Context) (moved int, left []api.Left, err error) {
 	if err := n.order(func(w *wishes) { w.apply(api.OpEvacuate) }); err != nil {
 		return 0, nil, err
 	}
+	moved, left = n.empty(ctx)
+	return moved, left, nil
+}
+
+// empty sends the guests of this closed node home, and brings its own processes home. It waits for as
+// long as any move makes progress.
+func (n *Node) empty(ctx context.Context) (moved int, left []api.Left) {
 	ctx, cancel := n.flow.patient(ctx, time.Minute, looksFlow, nil)
 	defer cancel()
 	var wg sync.WaitGroup
 	wg.Go(func() { moved, left = trips(ctx, tripsAtOnce, n.allGuests, guestName, departure(api.CauseCommand)) })
 	came, away := trips(ctx, tripsAtOnce, n.allAway, ownName, n.recall(api.CauseCommand))
 	wg.Wait()
-	return moved + came, append(left, away...), nil
+	return moved + came, append(left, away...)
 }
 
 // jobs lists the processes of this home that have moved or have computed for a while, the largest CPU

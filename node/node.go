@@ -75,19 +75,20 @@ type Node struct {
 	groups  *cgroup.Scope
 	names   *shadow.Names // watches file names that hosts cache; nil: no caching
 	env     ferry.Env
-	home    *home.Home      // the processes of this node that have moved
-	host    *host.Host      // the guests
-	locks   *locks.Table    // what users have said about processes
-	machine *owner.Machine  // nil: only commands say whether the owner is present
-	ctx     context.Context // ends when the agent does
-	adopted chan struct{}   // closed when adopt has ended; incoming moves and Attach frames wait for it
-	joined  chan struct{}   // closed when peer is set; requests of other nodes wait for it
-	tick    *tick.Ticker    // schedules the periodic work
-	sampled chan struct{}   // tells gossip of a new load sample
-	owner   chan struct{}   // gets a value when the owner may have come or gone
-	book    *admission.Book // the tokens with which machines join
-	renewed time.Time       // when this node last tried to renew its certificate
-	wg      sync.WaitGroup  // goroutines started by spawn
+	home    *home.Home        // the processes of this node that have moved
+	host    *host.Host        // the guests
+	locks   *locks.Table      // what users have said about processes
+	machine *owner.Machine    // nil: only commands say whether the owner is present
+	ctx     context.Context   // ends when the agent does
+	adopted chan struct{}     // closed when adopt has ended; incoming moves and Attach frames wait for it
+	joined  chan struct{}     // closed when peer is set; requests of other nodes wait for it
+	tick    *tick.Ticker      // schedules the periodic work
+	sampled chan struct{}     // tells gossip of a new load sample
+	owner   chan struct{}     // gets a value when the owner may have come or gone
+	book    *admission.Book   // the tokens with which machines join
+	roster  *admission.Roster // the machines that were admitted
+	clerk   *clerk            // renews certificates, and removes nodes
+	wg      sync.WaitGroup    // goroutines started by spawn
 
 	targets targets
 	indices indices
@@ -112,6 +113,7 @@ type Node struct {
 	own              ownership
 	supply           supply
 	closing          bool
+	leaving          int    // number of requests to leave the cluster that run, or have succeeded
 	certificateError string // why the present certificate files of this node cannot be used
 }
 
@@ -175,6 +177,8 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	n.spawn(n.watchCertificate)
 	n.spawn(n.watchReach)
 	n.spawn(n.rememberMembers)
+	n.spawn(n.keepRoster)
+	n.spawn(n.shareRoster)
 	n.spawn(n.watchSpeed)
 	n.spawn(n.host.KeepLimits)
 	log.Info("ready", "node", n.name, "policy", conf.Policy, "id", n.ident.PeerID())
@@ -188,6 +192,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	n.crew.Unlock()
 	n.wg.Wait()
 	n.savePast()
+	n.saveRoster(true)
 	return nil
 }
 
@@ -219,6 +224,7 @@ func (n *Node) open() error {
 	if n.name = n.ident.Name(); n.conf.Name != string(n.name) {
 		return fmt.Errorf("this node is called %q by its configuration and %q by its certificate in %s: set name = %[2]q in the configuration, or admit it as %[1]q: %[4]s --replace", n.conf.Name, n.name, n.conf.StateDir, admit)
 	}
+	n.openRoster()
 	if n.target, err = eligible.LocalTarget(string(n.name)); err != nil {
 		return err
 	}
@@ -300,6 +306,7 @@ func (n *Node) join() error {
 		return err
 	}
 	n.peer = p
+	n.clerk = n.newClerk(p)
 	close(n.joined)
 	n.net.SetResolver(p.Resolve)
 	return nil

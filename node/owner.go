@@ -125,6 +125,8 @@ func (n *Node) closed() (what, why string) {
 	switch {
 	case n.closing || n.supply.halt == power.Shutdown:
 		return "shutting-down", "it is shutting down"
+	case n.leaving > 0:
+		return "shutting-down", "it is leaving the cluster"
 	case n.supply.halt == power.Sleep:
 		return "asleep", "it is going to sleep"
 	case n.own.Blocked:

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,44 +20,121 @@ import (
 // Removal of nodes from the cluster. Other nodes refuse a removed node at once. For removalGrace
 // they still allow the connections that processes need to go home.
 
-const removalGrace = time.Minute
+const (
+	removalGrace = time.Minute
+	// removalTime outlasts a certificate that a disconnected node renews after the removal.
+	removalTime   = 2 * admission.Validity
+	recertifyTime = 20 * time.Second // how long a removal waits for nodes to take new certificates
+)
 
 // Remove implements control.Backend.
-func (n *Node) Remove(_ context.Context, _ control.Asker, req api.RemoveRequest) (api.Removed, error) {
+func (n *Node) Remove(ctx context.Context, _ control.Asker, req api.RemoveRequest) (api.Removed, error) {
 	if req.Node == n.name {
-		return api.Removed{}, fmt.Errorf("%w: this is %s itself; run this on another node that can admit machines", control.ErrInvalid, n.name)
+		return api.Removed{}, fmt.Errorf("%w: this is %s itself; use mosixctl cluster leave, or run this on another node that can admit machines", control.ErrInvalid, n.name)
 	}
-	a, err := identity.Deputy(n.conf.StateDir)
-	if err != nil {
-		return api.Removed{}, n.cannotAdmit(err)
-	}
-	var key ed25519.PublicKey
-	until, found := time.Now().Add(2*admission.Validity), false // a disconnected node may still renew the removed node's certificate
-	for _, m := range n.peer.Members() {
-		if m.Name == req.Node {
-			found, key = true, m.Cert.Key
-			if m.Expires.After(until) {
-				until = m.Expires
-			}
+	return n.clerk.remove(ctx, req, true)
+}
+
+var errStrands = errors.New("other machines would have to join again")
+
+// remove removes all machines that have the name req.Node. Unless force is set, it returns errStrands
+// if other machines would lose their certificates.
+func (k *clerk) remove(ctx context.Context, req api.RemoveRequest, force bool) (api.Removed, error) {
+	out := api.Removed{Node: req.Node}
+	a, err := identity.Deputy(k.dir)
+	if err == nil && a.Warrant() != nil {
+		if err = k.ident.CheckWarrant(a.Warrant(), k.ident.Cert.Key); err != nil {
+			err = fmt.Errorf("%s cannot remove machines: %w", k.ident.Name(), err)
 		}
 	}
-	if !found && !req.Unseen {
-		return api.Removed{}, fmt.Errorf("this node does not know %q: %w. If it has been off for long, add --unseen", req.Node, control.ErrNoNode)
+	if err != nil {
+		return out, k.cannotAdmit(err)
+	}
+	all := k.machines()
+	named := slices.DeleteFunc(slices.Clone(all), func(m peer.Member) bool { return m.Name != req.Node })
+	if len(named) == 0 && !req.Unseen {
+		return out, fmt.Errorf("this node does not know %q: %w. If it has been off for long, add --unseen", req.Node, control.ErrNoNode)
 	}
 	if err := identity.CheckName(req.Node); err != nil {
-		return api.Removed{}, fmt.Errorf("%w: %w", control.ErrInvalid, err)
+		return out, fmt.Errorf("%w: %w", control.ErrInvalid, err)
 	}
-	if why := mayHaveAuthority(req.Node, n.peer.Members()); why != "" && !req.KeyDestroyed {
-		return api.Removed{}, fmt.Errorf("%s was not removed: %s. With that key a machine can admit itself again. "+
+	if why := mayHaveAuthority(req.Node, all); why != "" && !req.KeyDestroyed {
+		return out, fmt.Errorf("%s was not removed: %s. With that key a machine can admit itself again. "+
 			"Move %s off that machine first. If the key there is destroyed, add --key-destroyed. "+
 			"If you no longer control the machine, make a new cluster", req.Node, why, identity.AuthorityKeyFile)
 	}
-	for _, r := range a.Confirm(n.ident, key) {
-		if err := n.peer.Remove(r.Encode()); err != nil {
-			return api.Removed{}, err
+	if len(named) == 0 {
+		return out, k.publish(a.Remove(req.Node, nil, time.Now().Add(removalTime)).Encode())
+	}
+	for _, m := range named {
+		if k.recertify(ctx, a, m, all, &out); len(out.MustJoin) > 0 && !force {
+			return out, errStrands
+		}
+		for _, r := range append(a.Confirm(k.ident, m.Cert.Key), a.Remove(m.Name, m.Cert.Key, k.removalEnd(m))) {
+			if err := k.publish(r.Encode()); err != nil {
+				return out, err
+			}
 		}
 	}
-	return api.Removed{Node: req.Node}, n.peer.Remove(a.Remove(req.Node, key, until).Encode())
+	return out, nil
+}
+
+// removalEnd returns a time at which all certificates and warrants of m have expired.
+func (k *clerk) removalEnd(m peer.Member) time.Time {
+	end := time.Now().Add(removalTime)
+	if m.Admits {
+		end = end.Add(identity.WarrantValidity)
+	}
+	// The new removal replaces an earlier one of the same machine, which may have had a warrant then.
+	return slices.MaxFunc([]time.Time{end, m.Expires, k.ident.RemovedUntil(m.Cert.Key)}, time.Time.Compare)
+}
+
+// recertify replaces the certificates that the promoted node signer has signed, because its removal
+// revokes them. It adds the result for each machine to out.
+func (k *clerk) recertify(ctx context.Context, a *identity.Authority, signer peer.Member, all []peer.Member, out *api.Removed) {
+	ctx, cancel := context.WithTimeout(ctx, recertifyTime)
+	defer cancel()
+	signed := slices.DeleteFunc(slices.Clone(all), func(m peer.Member) bool {
+		return m.Name == signer.Name || m.State == peer.Removed || m.Cert.Warrant == nil || !m.Cert.Warrant.Key.Equal(signer.Cert.Key)
+	})
+	errs := make([]error, len(signed))
+	var wg sync.WaitGroup
+	for i, m := range signed {
+		wg.Go(func() { errs[i] = k.certify(ctx, a, m) })
+	}
+	wg.Wait()
+	for i, m := range signed {
+		if errs[i] == nil {
+			out.Recertified = append(out.Recertified, m.Name)
+		} else if !m.Lasting { // a promoted node signs its own when it hears of the removal
+			k.log.Warn("cannot replace a certificate that a departing node has signed", "node", m.Name, "err", errs[i])
+			out.MustJoin = append(out.MustJoin, m.Name)
+		}
+	}
+}
+
+// certify signs the next certificate of m, and sends it there.
+func (k *clerk) certify(ctx context.Context, a *identity.Authority, m peer.Member) error {
+	if m.State != peer.Alive && m.State != peer.Suspect {
+		return fmt.Errorf("its state is %s", m.State)
+	}
+	next, err := a.Renew(m.Cert, admission.Validity)
+	if err != nil {
+		return err
+	}
+	if m.Self {
+		return k.adopt(next.Encode())
+	}
+	var got papersAnswer
+	switch err := k.ask(ctx, m.Name, request{Op: opCertify, Certificate: next.Encode()}, &got); {
+	case err != nil:
+		return err
+	case got.Op != opCertify:
+		return errors.New("it has an earlier release")
+	case got.Error != "":
+		return errors.New(got.Error)
+	}
+	return nil
 }
 
 // mayHaveAuthority returns why a node may have the authority's key, or "". No removal revokes that key.
@@ -91,6 +167,9 @@ func (n *Node) onRemoved(r identity.Removal) {
 	}
 	text, node := fmt.Sprintf("%s was removed from the cluster", r.Name), r.Name
 	if r.Name == n.name {
+		if n.isClosing() {
+			return // no process is left, or shutdown moves them
+		}
 		text = n.removedWarning()
 		node = "" // all processes go home
 		n.log.Error(text)
@@ -112,11 +191,15 @@ func (n *Node) onRemoved(r identity.Removal) {
 
 // removedWarning returns a warning if this node was removed from its cluster, otherwise "".
 func (n *Node) removedWarning() string {
-	at := n.ident.RemovedAt(n.name, n.ident.Current().Serial)
-	if at.IsZero() {
-		return ""
+	const again = "To add it again, run here: sudo mosixctl cluster join --replace TOKEN"
+	c := n.ident.Current()
+	if at := n.ident.RemovedAt(n.name, c.Serial); !at.IsZero() {
+		return fmt.Sprintf("This node was removed from the cluster on %s. %s", at.Format(time.DateTime), again)
 	}
-	return fmt.Sprintf("This node was removed from the cluster on %s. To add it again, run here: sudo mosixctl cluster join --replace TOKEN", at.Format(time.DateTime))
+	if n.ident.Removed(c) != nil {
+		return "This node is no longer in the cluster, because the node that signed its certificate was removed. " + again
+	}
+	return ""
 }
 
 // removedAt returns when node x was removed. It returns the zero time if x was never removed or was
@@ -142,10 +225,10 @@ func (n *Node) inGrace(x id.Node) bool {
 }
 
 // cannotAdmit explains an error of identity.Deputy.
-func (n *Node) cannotAdmit(err error) error {
+func (k *clerk) cannotAdmit(err error) error {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return fmt.Errorf("%s cannot admit or remove machines. Run this on a node that can: mosixctl cluster nodes shows them. "+
-		"If the authority is on a machine that is not a node, use mosixctl cluster admit there", n.name)
+		"If the authority is on a machine that is not a node, use mosixctl cluster admit there", k.ident.Name())
 }

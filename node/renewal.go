@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"mosix/gossip/peer"
@@ -16,14 +17,16 @@ import (
 
 // Certificates are renewed automatically. Four months before its certificate expires, a node asks
 // for a new one. A node that can admit others signs it. If no such node is online, the
-// administrator must renew the certificate.
+// administrator must renew the certificate. See decision 0043.
 
 const (
 	opRenew   = "renew"   // asks for a new certificate; answered with a papersAnswer
 	opEmpower = "empower" // carries an identity.Warrant; answered with a papersAnswer
+	opCertify = "certify" // carries a certificate that replaces one with a warrant; answered with a papersAnswer
 
 	renewBefore = admission.Validity / 3 // renewal begins this long before the expiry
 	renewAgain  = time.Minute            // interval between two attempts
+	warrantWarn = admission.Validity / 2 // warnings begin this long before a warrant ends
 )
 
 type papersAnswer struct {
@@ -45,31 +48,65 @@ func (n *Node) hasAuthority() bool {
 	return err == nil
 }
 
-// renew gets a new certificate for this node when renewal is due. A certificate that was signed
-// with a warrant is always due, because earlier releases cannot read it.
-func (n *Node) renew() {
-	c := n.ident.Current()
-	if !renewable(c) || time.Until(c.Expires) > renewBefore && c.Warrant == nil || time.Since(n.renewed) < renewAgain {
+// renew gets a new certificate and warrant for this node when renewal is due. It turns to the
+// authority first, then to its own warrant, and then to the warrants of other nodes.
+func (k *clerk) renew(ctx context.Context) {
+	c := k.ident.Current()
+	if !renewable(c) || time.Since(k.tried) < renewAgain {
 		return
 	}
-	if a, err := identity.LoadAuthority(n.conf.StateDir); err == nil {
-		next, err := a.Renew(c, admission.Validity)
-		if err == nil {
-			err = n.ident.StoreCertificate(next.Encode())
+	done := func(by id.Node, err error) bool {
+		if k.tried = time.Now(); err != nil {
+			k.log.Debug("cannot renew the certificate of this node; trying again later", "by", by, "err", err)
 		}
-		n.noteRenewal(n.name, err)
+		return err == nil
+	}
+	// A certificate that was signed with a warrant is always due, because earlier releases cannot
+	// read it.
+	due := time.Until(c.Expires) <= renewBefore || c.Warrant != nil
+	if a, err := identity.LoadAuthority(k.dir); err == nil {
+		if due {
+			done(c.Name, k.renewOwn(a))
+		}
 		return
 	}
-	for _, m := range n.peer.Members() {
-		if m.Self || !m.Admits || m.State != peer.Alive {
-			continue
-		}
-		err := n.renewBy(m.Name)
-		n.noteRenewal(m.Name, err)
-		if err == nil {
+	w, promoted := k.ident.Warrant()
+	short := promoted && !w.Lasts() && time.Now().Before(w.Expires)
+	if !due && !short {
+		return
+	}
+	others := k.admitters()
+	for _, m := range others {
+		// An older agent does not report HasAuthority. It renews a warrant only for a year.
+		wanted := due || m.HasAuthority || time.Until(w.Expires) < warrantWarn+certificateWarn
+		if !m.HasWarrant && wanted && done(m.Name, k.renewBy(ctx, m.Name)) {
 			return
 		}
 	}
+	if time.Until(c.Expires) >= renewBefore/2 && k.ident.Removed(c) == nil {
+		return
+	}
+	if a, err := identity.Deputy(k.dir); err == nil && promoted && done(c.Name, k.renewOwn(a)) {
+		return
+	}
+	for _, m := range others {
+		if m.HasWarrant && done(m.Name, k.renewBy(ctx, m.Name)) {
+			return
+		}
+	}
+}
+
+// renewOwn signs the next certificate of this node with a.
+func (k *clerk) renewOwn(a *identity.Authority) error {
+	old := k.ident.Current()
+	next, err := a.Renew(old, admission.Validity)
+	if err != nil {
+		return err
+	}
+	if k.ident.Removed(old) == nil && !replaces(next, old) {
+		return errNotBetter
+	}
+	return k.ident.StoreCertificate(next.Encode())
 }
 
 // renewable reports whether c may be renewed without the administrator. A node that was admitted
@@ -87,15 +124,15 @@ func replaces(next, old identity.Certificate) bool {
 
 var errNotBetter = errors.New("that node can sign only with a warrant, so the current certificate is kept")
 
-func (n *Node) renewBy(by id.Node) error {
-	ctx, cancel := context.WithTimeout(n.ctx, targetTime)
+func (k *clerk) renewBy(ctx context.Context, by id.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, targetTime)
 	defer cancel()
 	var a papersAnswer
 	q := request{Op: opRenew}
-	if own, err := identity.Deputy(n.conf.StateDir); err == nil {
+	if own, err := identity.Deputy(k.dir); err == nil {
 		q.Warrant = own.Warrant()
 	}
-	if err := n.ask(ctx, by, q, &a); err != nil {
+	if err := k.ask(ctx, by, q, &a); err != nil {
 		return err
 	}
 	switch {
@@ -104,38 +141,30 @@ func (n *Node) renewBy(by id.Node) error {
 	case a.Op != opRenew:
 		return fmt.Errorf("%s has an earlier release", by)
 	}
-	if next, err := identity.DecodeCertificate(a.Certificate); err == nil && !replaces(next, n.ident.Current()) {
+	if next, err := identity.DecodeCertificate(a.Certificate); err == nil && !replaces(next, k.ident.Current()) {
 		return errNotBetter
 	}
-	if err := n.ident.StoreCertificate(a.Certificate); err != nil || a.Warrant == nil {
+	if err := k.ident.StoreCertificate(a.Certificate); err != nil || a.Warrant == nil {
 		return err
 	}
 	w, err := identity.DecodeWarrant(a.Warrant)
 	if err != nil {
 		return err
 	}
-	return n.ident.StoreWarrant(w)
-}
-
-// noteRenewal records an attempt to renew the certificate.
-func (n *Node) noteRenewal(by id.Node, err error) {
-	n.renewed = time.Now() // only watchCertificate uses it
-	if err != nil {
-		n.log.Debug("cannot renew the certificate of this node; trying again later", "by", by, "err", err)
-	}
+	return k.ident.StoreWarrant(w)
 }
 
 // renewFor signs a new certificate for another member. If the member has sent a valid warrant,
 // renewFor renews the warrant too.
-func (n *Node) renewFor(node id.Node, warrant []byte) papersAnswer {
+func (k *clerk) renewFor(node id.Node, warrant []byte) papersAnswer {
 	out := papersAnswer{Op: opRenew}
-	a, err := identity.Deputy(n.conf.StateDir)
+	a, err := identity.Deputy(k.dir)
 	if err != nil {
-		out.Error = n.cannotAdmit(err).Error()
+		out.Error = k.cannotAdmit(err).Error()
 		return out
 	}
-	for _, m := range n.peer.Members() {
-		if m.Name != node {
+	for _, m := range k.members() {
+		if m.Name != node || m.State == peer.Removed {
 			continue
 		}
 		if !renewable(m.Cert) {
@@ -148,55 +177,95 @@ func (n *Node) renewFor(node id.Node, warrant []byte) papersAnswer {
 			return out
 		}
 		out.Certificate = c.Encode()
-		if w, err := a.RenewWarrant(warrant, m.Cert.Key, admission.Validity); err == nil && n.ident.CheckWarrant(warrant, m.Cert.Key) == nil {
+		if w, err := a.RenewWarrant(warrant, m.Cert.Key, identity.WarrantValidity); err == nil && k.ident.CheckWarrant(warrant, m.Cert.Key) == nil {
 			out.Warrant = w.Encode()
 		}
 		return out
 	}
-	out.Error = fmt.Sprintf("%s does not know %s as a member yet", n.name, node)
+	out.Error = fmt.Sprintf("%s does not know %s as a member yet", k.ident.Name(), node)
 	return out
+}
+
+// warrantWarning returns advice if the warrant of this node has ended or ends within warrantWarn,
+// otherwise "".
+func (k *clerk) warrantWarning() string {
+	w, ok := k.ident.Warrant()
+	if !ok || time.Until(w.Expires) > warrantWarn {
+		return ""
+	}
+	if _, err := identity.LoadAuthority(k.dir); err == nil {
+		return ""
+	}
+	verb := "ends"
+	if !time.Now().Before(w.Expires) {
+		verb = "ended"
+	}
+	return fmt.Sprintf("The warrant with which %[1]s admits machines %[2]s on %[3]s, and so do the certificates that %[1]s has signed. "+
+		"For a warrant that lasts, update the first machine and run there: sudo mosixctl cluster promote %[1]s. "+
+		"If that machine is gone, copy its %[4]s to %[5]s. Without that file, make a new cluster.",
+		k.ident.Name(), verb, w.Expires.Local().Format(time.DateOnly), identity.AuthorityKeyFile, k.dir)
 }
 
 // Empower implements control.Backend.
 func (n *Node) Empower(ctx context.Context, _ control.Asker, req api.EmpowerRequest) (api.Empowered, error) {
-	a, err := identity.LoadAuthority(n.conf.StateDir)
-	if err != nil {
-		return api.Empowered{}, fmt.Errorf("only the node where the cluster was made can do this: %w", err)
-	}
-	for _, m := range n.peer.Members() {
-		if m.Name != req.Node {
-			continue
-		}
-		w, err := a.Empower(m.Cert.Key, admission.Validity)
-		if err != nil {
-			return api.Empowered{}, err
-		}
-		var got papersAnswer
-		if err := n.ask(ctx, req.Node, request{Op: opEmpower, Warrant: w.Encode()}, &got); err != nil {
-			return api.Empowered{}, err
-		}
-		if got.Error != "" {
-			return api.Empowered{}, fmt.Errorf("%s: %s", req.Node, got.Error)
-		}
-		if got.Op != opEmpower {
-			return api.Empowered{}, fmt.Errorf("%s has an earlier release, which cannot admit machines: update it first", req.Node)
-		}
-		return api.Empowered(req), nil
-	}
-	return api.Empowered{}, fmt.Errorf("%q: %w; mosixctl cluster nodes lists the nodes", req.Node, control.ErrNoNode)
+	return api.Empowered(req), n.clerk.promote(ctx, req.Node)
 }
 
-// takeWarrant stores a warrant for this node.
-func (n *Node) takeWarrant(raw []byte) papersAnswer {
-	out := papersAnswer{Op: opEmpower}
+// promote gives a member a warrant.
+func (k *clerk) promote(ctx context.Context, node id.Node) error {
+	a, err := identity.LoadAuthority(k.dir)
+	if err != nil {
+		return fmt.Errorf("only the node where the cluster was made can do this: %w", err)
+	}
+	members := k.members()
+	i := slices.IndexFunc(members, func(m peer.Member) bool { return m.Name == node && m.State != peer.Removed })
+	if i < 0 {
+		return fmt.Errorf("%q: %w; mosixctl status lists the nodes that are on", node, control.ErrNoNode)
+	}
+	w, err := a.Empower(members[i].Cert.Key, identity.WarrantValidity)
+	if err != nil {
+		return err
+	}
+	var got papersAnswer
+	switch err := k.ask(ctx, node, request{Op: opEmpower, Warrant: w.Encode()}, &got); {
+	case err != nil:
+		return err
+	case got.Error != "":
+		return fmt.Errorf("%s: %s", node, got.Error)
+	case got.Op != opEmpower:
+		return fmt.Errorf("%s has an earlier release, which cannot admit machines: update it first", node)
+	}
+	return nil
+}
+
+// adopt uses and announces the encoded certificate raw, which must be the successor of a certificate
+// with a warrant.
+func (k *clerk) adopt(raw []byte) error {
+	next, err := identity.DecodeCertificate(raw)
+	if err != nil {
+		return err
+	}
+	if old := k.ident.Current(); old.Warrant == nil || next.Serial != old.Serial+1 {
+		return fmt.Errorf("%s keeps its certificate", old.Name)
+	}
+	if err := k.ident.StoreCertificate(raw); err != nil {
+		return err
+	}
+	if _, err := k.ident.Reload(); err != nil {
+		return err
+	}
+	k.announce()
+	return nil
+}
+
+// takeWarrant stores and announces a warrant for this node.
+func (k *clerk) takeWarrant(raw []byte) error {
 	w, err := identity.DecodeWarrant(raw)
 	if err == nil {
-		err = n.ident.StoreWarrant(w)
+		err = k.ident.StoreWarrant(w)
 	}
-	if err != nil {
-		out.Error = err.Error()
-		return out
+	if err == nil {
+		k.announce()
 	}
-	n.spawn(func() { _ = n.peer.Renewed(5 * time.Second) }) // the others learn that this node can admit machines
-	return out
+	return err
 }

@@ -83,11 +83,11 @@ func (n *Node) toSystemd(state string) {
 	}
 }
 
-// isClosing reports whether shutdown has begun.
+// isClosing reports whether shutdown has begun, or the node is leaving the cluster.
 func (n *Node) isClosing() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.closing
+	return n.closing || n.leaving > 0
 }
 
 // dismiss sends a guest home while it computes. If that fails, or ctx ends first, a protected guest

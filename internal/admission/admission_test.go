@@ -46,7 +46,7 @@ func newCluster(t *testing.T) *cluster {
 	}
 	c := &cluster{came: make(chan id.Node, 10)}
 	c.Desk = Desk{StateDir: dir, Identity: ident, Book: OpenBook(dir), Taken: func(n id.Node, _ ed25519.PublicKey) bool { return n == "taken" },
-		Members: func() []string { return []string{"10.0.0.1:7946"} }, Admitted: func(n id.Node, _ net.Addr) { c.came <- n }, Log: slog.New(slog.NewTextHandler(&c.log, nil))}
+		Members: func() []string { return []string{"10.0.0.1:7946"} }, Admitted: func(x identity.Certificate, _ net.Addr) { c.came <- x.Name }, Log: slog.New(slog.NewTextHandler(&c.log, nil))}
 	c.net, err = transport.New(t.Context(), transport.Options{Identity: ident, Bind: "127.0.0.1", Join: c.Serve})
 	if err != nil {
 		t.Fatal(err)

@@ -53,7 +53,7 @@ type Desk struct {
 	Book     *Book
 	Taken    func(name id.Node, key ed25519.PublicKey) bool // reports whether another machine has the name
 	Members  func() []string                                // addresses at which nodes can be joined
-	Admitted func(name id.Node, from net.Addr)              // hook that runs after a machine was admitted
+	Admitted func(c identity.Certificate, from net.Addr)    // hook that runs after a machine was admitted
 	Log      *slog.Logger
 }
 
@@ -67,43 +67,43 @@ func (d *Desk) Serve(c net.Conn, key ed25519.PublicKey) {
 	if err := receive(c, &q); err != nil {
 		return
 	}
-	a, err := d.admit(q, key)
+	cert, err := d.admit(q, key)
+	var a answer
 	if err != nil {
 		d.Log.Warn("did not admit a machine that wants to join", "name", fmt.Sprintf("%.64q", q.Name), "addr", c.RemoteAddr().String(), "err", err)
 		a = answer{Refusal: err.Error()}
+	} else {
+		a = answer{Certificate: cert.Encode(), ClusterKey: d.Identity.ClusterKey, Members: d.Members()}
 	}
 	a.Now = time.Now()
 	if err := send(c, a); err == nil && a.Refusal == "" {
-		d.Admitted(q.Name, c.RemoteAddr())
+		d.Admitted(cert, c.RemoteAddr())
 	}
 }
 
-func (d *Desk) admit(q request, key ed25519.PublicKey) (answer, error) {
+func (d *Desk) admit(q request, key ed25519.PublicKey) (none identity.Certificate, err error) {
 	if len(q.Secret) != len(Secret{}) {
-		return answer{}, ErrNotValid
+		return none, ErrNotValid
 	}
 	secret := Secret(q.Secret)
 	if err := d.Book.Check(secret); err != nil { // a machine without a token learns nothing else
-		return answer{}, err
+		return none, err
 	}
 	if err := identity.CheckName(q.Name); err != nil {
-		return answer{}, err
+		return none, err
 	}
 	if d.Taken(q.Name, key) {
-		return answer{}, fmt.Errorf("another machine of the cluster has the name %s: choose another one with --name", q.Name)
+		return none, fmt.Errorf("another machine of the cluster has the name %s: choose another one with --name", q.Name)
 	}
 	authority, err := identity.Deputy(d.StateDir)
 	if err != nil {
-		return answer{}, fmt.Errorf("%s cannot admit machines: %w", d.Identity.Name(), err)
+		return none, fmt.Errorf("%s cannot admit machines: %w", d.Identity.Name(), err)
 	}
 	cert, err := authority.Sign(key, q.Name, Validity)
 	if err != nil {
-		return answer{}, err
+		return none, err
 	}
-	if err := d.Book.Use(secret); err != nil {
-		return answer{}, err
-	}
-	return answer{Certificate: cert.Encode(), ClusterKey: d.Identity.ClusterKey, Members: d.Members()}, nil
+	return cert, d.Book.Use(secret)
 }
 
 func send(c net.Conn, v any) error {

@@ -60,6 +60,7 @@ type Node struct {
 	OtherKernel bool `json:"other_kernel"`
 	// CannotProtect means that the node's agent is too old to send copies of its guests home.
 	CannotProtect bool `json:"cannot_protect,omitempty"`
+	Admission
 }
 
 // Processes answers GET /v1/processes[?all=1].

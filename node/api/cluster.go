@@ -2,6 +2,15 @@ package api
 
 import "mosix/internal/id"
 
+// Admission has the fields of a Node that only GET /v1/status?admitted=1 sets. That request also lists
+// the admitted machines that are off.
+type Admission struct {
+	LastSeenUnixMS int64 `json:"last_seen_unix_ms,omitempty"` // when it was last alive, or was admitted
+	// AdmitsWith is WithAuthority, WithWarrant or WithShortWarrant. It is empty if the node cannot
+	// admit machines, or if its agent is too old to say how.
+	AdmitsWith string `json:"admits_with,omitempty"`
+}
+
 // TokenRequest is the body of POST /v1/token. It requests a token with which machines join the
 // cluster. Only root may send it.
 type TokenRequest struct {
@@ -30,6 +39,25 @@ type RemoveRequest struct {
 // Removed answers a RemoveRequest.
 type Removed struct {
 	Node id.Node `json:"node"`
+	// The removal of a promoted node revokes the certificates that it has signed. Recertified lists the
+	// nodes that got new ones, and MustJoin those that did not.
+	Recertified []id.Node `json:"recertified,omitempty"`
+	MustJoin    []id.Node `json:"must_join,omitempty"`
+}
+
+// LeaveRequest is the body of POST /v1/leave. It empties this node, and has the cluster remove it. The
+// agent then takes and sends no processes until it ends. Only root may send it.
+type LeaveRequest struct {
+	Force bool `json:"force,omitempty"` // also if other machines then lose their certificates, now or within a year
+}
+
+// Departure answers a LeaveRequest.
+type Departure struct {
+	Removed
+	Moved int  `json:"moved"` // number of guests and own processes that went home
+	Told  bool `json:"told"`  // the other nodes have the removal
+	// AuthorityDir is where mosixctl has put the key of the cluster's authority, if this machine had it.
+	AuthorityDir string `json:"authority_dir,omitempty"`
 }
 
 // EmpowerRequest is the body of POST /v1/empower. It lets another node admit and remove machines.

@@ -8,6 +8,14 @@ const (
 	NodeLeft    = "left"
 	NodeExpired = "expired" // its certificate has expired
 	NodeRemoved = "removed" // it was removed from the cluster
+	NodeOff     = "off"     // it was admitted, but is no member now; only with ?admitted=1
+)
+
+// Values of Node.AdmitsWith.
+const (
+	WithAuthority    = "authority"     // the key of the cluster's authority
+	WithWarrant      = "warrant"       // a warrant that needs no renewal
+	WithShortWarrant = "short-warrant" // a warrant that the authority must renew each year
 )
 
 // Values of Process.State.

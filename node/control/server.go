@@ -65,6 +65,9 @@ func NewServer(b Backend, log *slog.Logger) *Server {
 	handle("POST /v1/token", s.token)
 	handle("POST /v1/remove", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Remove) })
 	handle("POST /v1/empower", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Empower) })
+	if m, ok := b.(Membership); ok {
+		handle("POST /v1/leave", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, m.Leave) })
+	}
 	if past, ok := b.(Past); ok {
 		s.handlePast(handle, past)
 	}
@@ -113,7 +116,11 @@ func WithAsker(ctx context.Context, c net.Conn) context.Context {
 func AskerOf(r *http.Request) Asker { return r.Context().Value(askerKey{}).(Asker) }
 
 func (s *Server) status(_ http.ResponseWriter, r *http.Request) (int, any) {
-	st, err := s.backend.Status(r.Context())
+	status := s.backend.Status
+	if m, ok := s.backend.(Membership); ok && r.URL.Query().Get("admitted") == "1" {
+		status = m.Admitted
+	}
+	st, err := status(r.Context())
 	if st.Nodes == nil {
 		st.Nodes = []api.Node{}
 	}

@@ -34,6 +34,7 @@ var kept = map[string]int{
 	"anon_inode:inotify": 1,
 	"loadavg":            1,
 	"members":            1,
+	"nodes.json":         1,
 	"gains.json":         1,
 	"history.json":       1,
 	"programs.json":      1,

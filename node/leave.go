@@ -1,0 +1,134 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"mosix/gossip/peer"
+	"mosix/internal/id"
+	"mosix/internal/identity"
+	"mosix/node/api"
+	"mosix/node/control"
+)
+
+// A node leaves its cluster: it is emptied, and then a node that can admit machines removes it.
+// mosixctl stops the agent afterwards, and deletes the keys.
+
+const (
+	opLeave = "leave" // asks for the removal of the sender; answered with a leaveAnswer
+
+	releaseTime = recertifyTime + 20*time.Second // how long a node waits for that answer
+)
+
+type leaveAnswer struct {
+	Op      string      `json:"op"` // opLeave; an older agent does not send it
+	Removed api.Removed `json:"removed"`
+	Error   string      `json:"error,omitempty"`
+}
+
+// Leave implements control.Membership.
+func (n *Node) Leave(ctx context.Context, _ control.Asker, req api.LeaveRequest) (out api.Departure, err error) {
+	if err := n.clerk.needed(); err != nil && !req.Force {
+		return out, err
+	}
+	n.addLeaving(1)
+	moved, left := n.empty(ctx)
+	if err = cmp.Or(notEmpty(left, len(n.host.Guests())+n.home.Away("")), ctx.Err()); err == nil {
+		out, err = n.clerk.leave(n.ctx, req.Force)
+	}
+	if err != nil {
+		n.addLeaving(-1)
+		return out, fmt.Errorf("%s stays in the cluster: %w", n.name, err)
+	}
+	out.Moved = moved
+	n.log.Info("this node leaves the cluster", "moved", moved, "others_told", out.Told)
+	return out, nil
+}
+
+func (n *Node) addLeaving(requests int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.leaving += requests
+}
+
+// notEmpty returns an error if count processes are still guests or away. left has the reasons.
+func notEmpty(left []api.Left, count int) error {
+	if count == 0 {
+		return nil
+	}
+	const most = 5
+	var why strings.Builder
+	for _, x := range left[:min(most, len(left))] {
+		fmt.Fprintf(&why, "\n  %d@%s: %s", x.PID, x.Home, x.Why)
+	}
+	return fmt.Errorf("not all processes could go home. mosixctl ps lists them; try again when they are at home or have ended%s", &why)
+}
+
+// needed returns an error if the cluster cannot admit machines and renew certificates without this
+// node. A node that is off does not count, because it may never return.
+func (k *clerk) needed() error {
+	_, err := identity.LoadAuthority(k.dir)
+	_, promoted := k.ident.Warrant()
+	first := err == nil
+	if !first && !promoted || !k.ident.RemovedAt(k.ident.Name(), k.ident.Current().Serial).IsZero() {
+		return nil
+	}
+	others := k.admitters()
+	if slices.ContainsFunc(others, func(m peer.Member) bool { return m.HasAuthority || m.Lasting }) {
+		return nil
+	}
+	advice := "Start the first machine or another promoted node"
+	switch {
+	case len(others) > 0:
+		advice = fmt.Sprintf("The right of %s may end within a year, because it comes from an earlier release. Update mosix there and on the first machine", others[0].Name)
+	case first:
+		advice = "Let another node take over first: sudo mosixctl cluster promote NODE"
+	}
+	return fmt.Errorf("%s stays in the cluster: no other running node can go on admitting machines and renewing certificates.\n%s\n"+
+		"With --force it leaves, and all certificates may end within a year", k.ident.Name(), advice)
+}
+
+// leave has this node removed from the cluster, if a node can be found that signs the removal. Unless
+// force is set, it fails if other machines would lose their certificates.
+func (k *clerk) leave(ctx context.Context, force bool) (api.Departure, error) {
+	d := api.Departure{Removed: api.Removed{Node: k.ident.Name()}}
+	if _, promoted := k.ident.Warrant(); !promoted && k.ident.Removed(k.ident.Current()) != nil {
+		d.Told = true
+		return d, nil
+	}
+	for _, m := range k.admitters() {
+		var got leaveAnswer
+		limited, cancel := context.WithTimeout(ctx, releaseTime)
+		err := k.ask(limited, m.Name, request{Op: opLeave, Force: force}, &got)
+		cancel()
+		switch {
+		case err == nil && got.Op == opLeave && got.Error == "":
+			return api.Departure{Removed: got.Removed, Told: true}, nil
+		case len(got.Removed.MustJoin) > 0 && !force:
+			return d, fmt.Errorf("it has signed the certificates of %q, which are off or have an earlier release. "+
+				"Start or update them. With --force it leaves, and they must join again", got.Removed.MustJoin)
+		}
+		k.log.Warn("another node has not removed this one", "node", m.Name, "err", err, "answer", got.Error)
+	}
+	// A promoted node does not remove itself: that would revoke the certificates that it has signed.
+	a, err := identity.LoadAuthority(k.dir)
+	if err == nil && slices.ContainsFunc(k.members(), func(m peer.Member) bool { return !m.Self && m.State == peer.Alive }) {
+		d.Told = k.publish(a.Remove(d.Node, k.ident.Cert.Key, time.Now().Add(removalTime)).Encode()) == nil
+	}
+	return d, nil
+}
+
+// release removes a node at its own request.
+func (k *clerk) release(ctx context.Context, node id.Node, force bool) leaveAnswer {
+	// A machine that leaves takes the authority's key out of use.
+	r, err := k.remove(ctx, api.RemoveRequest{Node: node, KeyDestroyed: true}, force)
+	out := leaveAnswer{Op: opLeave, Removed: r}
+	if err != nil {
+		out.Error = err.Error()
+	}
+	return out
+}

@@ -1,0 +1,177 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"mosix/gossip/peer"
+	"mosix/internal/admission"
+	"mosix/node/api"
+	"mosix/node/control"
+)
+
+// This file remembers the admitted machines, also while they are off. See admission.Roster.
+
+const (
+	opRoster = "roster" // asks for the machines that are not alive; answered with an admission.List
+
+	shareEvery = time.Hour // time between two requests for the roster of another node
+
+	// off is the state of a machine that only the roster has.
+	off peer.State = api.NodeOff
+)
+
+var _ control.Membership = (*Node)(nil)
+
+// openRoster reads the machines that earlier agents have saved. Earlier releases have no such file.
+func (n *Node) openRoster() {
+	n.roster = admission.NewRoster(n.conf.StateDir, n.ident, loadPast[admission.List](n, admission.RosterFile))
+}
+
+// keepRoster records the members in the roster, until the agent ends.
+func (n *Node) keepRoster() {
+	for n.ctx.Err() == nil {
+		select {
+		case <-n.ctx.Done():
+		case <-n.tick.After(certificateEvery):
+			n.saveRoster(false)
+		}
+	}
+}
+
+// saveRoster records the members, and writes the roster if that is due. final is as in Roster.Save.
+func (n *Node) saveRoster(final bool) {
+	n.clerk.noteMembers()
+	if err := n.roster.Save(final); err != nil {
+		n.log.Warn("after a restart, this node may not list the machines that are off", "err", err)
+	}
+}
+
+// shareRoster learns from other nodes of machines that this node has never seen, until the agent ends.
+func (n *Node) shareRoster() {
+	for pause := certificateEvery; ; {
+		select {
+		case <-n.ctx.Done():
+			return
+		case <-n.tick.After(pause):
+		}
+		if n.clerk.learnMachines(n.ctx) {
+			pause = shareEvery
+		} else if len(n.peer.Members()) > 1 {
+			pause = min(2*pause, shareEvery)
+		}
+	}
+}
+
+// learnMachines merges the roster of another live member, and reports whether one has answered. It
+// prefers members that can admit machines: only they know a machine whose agent has never run.
+func (k *clerk) learnMachines(ctx context.Context) bool {
+	others := k.admitters()
+	if len(others) == 0 {
+		others = slices.DeleteFunc(k.members(), func(m peer.Member) bool { return m.Self || m.State != peer.Alive })
+	}
+	if len(others) == 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	var l admission.List // the answer of an older agent leaves it empty
+	if err := k.ask(ctx, others[rand.IntN(len(others))].Name, request{Op: opRoster}, &l); err != nil {
+		k.log.Debug("cannot ask another node for the admitted machines; trying again later", "err", err)
+		return false
+	}
+	k.roster.Merge(l)
+	return true
+}
+
+// absent returns the machines that another node cannot learn from the list of live members.
+func (k *clerk) absent() admission.List {
+	alive := map[string]bool{}
+	for _, m := range k.noteMembers() {
+		alive[string(m.Cert.Key)] = m.State == peer.Alive
+	}
+	return admission.ListOf(slices.DeleteFunc(k.roster.Machines(), func(m admission.Machine) bool { return alive[string(m.Cert.Key)] }))
+}
+
+// noteMembers records the members in the roster, and returns them.
+func (k *clerk) noteMembers() []peer.Member {
+	members, now := k.members(), time.Now()
+	seen := make([]admission.Machine, len(members))
+	for i, m := range members {
+		seen[i] = admission.Machine{Cert: m.Cert, Address: m.Addr.String(), LastSeen: m.Since,
+			Rights: admission.Rights{Admits: m.Admits, HasAuthority: m.HasAuthority, HasWarrant: m.HasWarrant, Lasting: m.Lasting}}
+		if m.State == peer.Alive {
+			seen[i].LastSeen = now
+		}
+	}
+	k.roster.Note(seen...)
+	return members
+}
+
+// machines returns the members, and then the other admitted machines with the state off.
+func (k *clerk) machines() []peer.Member {
+	all, member := k.noteMembers(), map[string]bool{}
+	for _, m := range all {
+		member[string(m.Cert.Key)] = true
+	}
+	for _, m := range k.roster.Machines() {
+		if !member[string(m.Cert.Key)] {
+			all = append(all, peer.Member{Name: m.Cert.Name, PeerID: m.Cert.PeerID(), State: off, Since: m.LastSeen, Expires: m.Cert.Expires, Cert: m.Cert,
+				Admits: m.Admits, HasAuthority: m.HasAuthority, HasWarrant: m.HasWarrant, Lasting: m.Lasting})
+		}
+	}
+	return all
+}
+
+// Admitted implements control.Membership.
+func (n *Node) Admitted(ctx context.Context) (api.Status, error) {
+	st, err := n.Status(ctx)
+	if err != nil {
+		return st, err
+	}
+	rows := map[string]api.Node{}
+	for _, x := range st.Nodes {
+		rows[x.ID] = x
+	}
+	all, kept := n.clerk.machines(), map[string]admission.Machine{}
+	for _, m := range n.roster.Machines() {
+		kept[string(m.Cert.Key)] = m
+	}
+	st.Nodes = nil
+	for _, m := range all {
+		x, ok := rows[m.PeerID]
+		r, admitted := kept[string(m.Cert.Key)]
+		if !ok && !admitted {
+			continue
+		}
+		if !ok {
+			x = api.Node{Name: m.Name, ID: m.PeerID, Address: r.Address, State: api.NodeOff, AgeSeconds: time.Since(r.LastSeen).Seconds(),
+				CertificateEndUnixMS: m.Expires.UnixMilli(), Admits: m.Admits, CPULacks: []string{}, CPUAlsoHas: []string{}}
+			if !time.Now().Before(m.Expires) {
+				x.State = api.NodeExpired
+			}
+		}
+		x.Admission = api.Admission{LastSeenUnixMS: cmp.Or(r.LastSeen, m.Since).UnixMilli(), AdmitsWith: admitsWith(m)}
+		if m.Self {
+			x.LastSeenUnixMS = time.Now().UnixMilli()
+		}
+		st.Nodes = append(st.Nodes, x)
+	}
+	slices.SortStableFunc(st.Nodes, func(a, b api.Node) int { return cmp.Compare(a.Name, b.Name) })
+	return st, nil
+}
+
+func admitsWith(m peer.Member) string {
+	switch {
+	case m.HasAuthority:
+		return api.WithAuthority
+	case m.Lasting:
+		return api.WithWarrant
+	case m.HasWarrant:
+		return api.WithShortWarrant
+	}
+	return ""
+}
