@@ -19,7 +19,7 @@ import (
 // clusterCommand returns the command "cluster", which makes clusters and adds nodes to them.
 func (a *app) clusterCommand() *cobra.Command {
 	c := &cobra.Command{Use: "cluster", Short: "Make a cluster and add nodes to it", Args: cobra.NoArgs}
-	c.AddCommand(a.clusterInit(), a.clusterToken(), a.clusterJoin(), a.clusterNodes(), a.clusterRemove(), a.clusterPromote(), clusterAdmit())
+	c.AddCommand(a.clusterInit(), a.clusterToken(), a.clusterJoin(), a.clusterLeave(), a.clusterNodes(), a.clusterRemove(), a.clusterPromote(), clusterAdmit())
 	return c
 }
 
