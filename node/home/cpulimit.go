@@ -60,6 +60,16 @@ func (h *Home) checkCPULimit(r *record, epoch id.Epoch) bool {
 	return sig != abi.SIGKILL
 }
 
+// nearCPULimit reports whether the guest may have reached its hard limit of CPU time.
+func (a *away) nearCPULimit() bool {
+	const unreported = 3 * time.Second // CPU time that it may have used since its host's last report
+	a.mu.Lock()
+	used := a.cpu + unreported
+	a.mu.Unlock()
+	limits, err := procfs.Default.Limits(int(a.r.id.PID))
+	return err == nil && uint64(used/time.Second) >= limits[kern.LimitCPU].Hard
+}
+
 // overCPULimit returns the signal for a process that has exceeded a limit, or 0. used is its CPU
 // time in ns; soft and hard are in seconds. With SIGXCPU, next is the new soft limit. As in the
 // kernel, the next SIGXCPU follows after another second.

@@ -58,10 +58,11 @@ func (a *away) worked(used image.Usage) {
 }
 
 // noteDeath records the wait status of a guest. A SIGKILL for the process hits the shadow first. So
-// if the shadow lives, the signal came from the host.
+// if the shadow lives, the signal came from the host. At the process's own RLIMIT_CPU, home would have
+// sent it too.
 func (a *away) noteDeath(status int) {
 	e := history.Ending{Known: true, Status: status}
-	if status == abi.SIGKILL && IsAlive(a.r.id) {
+	if status == abi.SIGKILL && IsAlive(a.r.id) && !a.nearCPULimit() {
 		e.Lost = fmt.Sprintf("%s killed it, for example for lack of memory or at a limit", a.where)
 	}
 	if a.exit.CompareAndSwap(nil, &e) && e.Lost != "" {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -38,6 +39,17 @@ func TestCPULimitAtHome(t *testing.T) {
 	until(func() bool { return false })
 	if t.Logf("ended after %.1f s of CPU time, %v after it came home", used, time.Since(began)); used >= limit+away-1 {
 		t.Errorf("a process with a limit of %d s has used %.1f s", limit, used)
+	}
+}
+
+// TestCPULimitAway checks that a guest that its own hard limit kills does not count as lost.
+func TestCPULimitAway(t *testing.T) {
+	t.Parallel()
+	c := cluster.Start(t, lab.Options{Name: "hard", Nodes: 2, Policy: "none"})
+	pid := startAway(t, c, "bash -c 'ulimit -t 2; mkfifo go; read <go; while :; do :; done'")
+	out, err := c.Shell("n1", cluster.User1, fmt.Sprintf("until [ -p go ]; do sleep 0.1; done; echo >go; timeout 120 tail -s 0.1 --pid %[1]d -f /dev/null && mosixctl explain %[1]d", pid))
+	if err != nil || !strings.Contains(out, "n2") || strings.Contains(out, "lost") {
+		t.Errorf("%v\n%s", err, out)
 	}
 }
 
