@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"mosix/cli/console"
+	"mosix/doctor"
 	"mosix/internal/config"
 	"mosix/node/control"
 )
@@ -47,6 +48,9 @@ func (a *app) controlAgent(c *cobra.Command, verb, file string) error {
 	}
 	pid, err := control.AgentPID(conf.ControlSocket())
 	runs := err == nil
+	if !runs && (verb == "start" || verb == "restart") && doctor.LacksCertificate(conf) {
+		return fmt.Errorf("the agent cannot start, because this machine is not in a cluster. This starts it:\n  %s", doctor.InitOrJoin)
+	}
 	// An agent that was started before its unit was installed does not belong to systemd.
 	if ctx := c.Context(); file == config.Path && hasUnit(ctx) && (!runs || systemctl(ctx, "is-active", agentUnit) == nil) {
 		return systemctl(ctx, verb, agentUnit)

@@ -19,6 +19,7 @@ import (
 	"mosix/internal/boost"
 	"mosix/internal/config"
 	"mosix/internal/feature"
+	"mosix/internal/identity"
 	"mosix/internal/kern"
 	"mosix/node"
 )
@@ -27,12 +28,19 @@ import (
 func Main(args []string) int {
 	c := Command()
 	c.SetArgs(args)
-	if err := c.Execute(); err != nil {
-		fmt.Fprintln(os.Stderr, "mosixd:", err)
-		return 1
+	err := c.Execute()
+	if err == nil {
+		return 0
 	}
-	return 0
+	fmt.Fprintln(os.Stderr, "mosixd:", err)
+	if service, _ := c.Flags().GetBool("service"); service && errors.Is(err, identity.ErrNotAdmitted) {
+		return exitNoCluster
+	}
+	return 1
 }
+
+// exitNoCluster is EX_CONFIG of sysexits.h. mosixd.service names it in RestartPreventExitStatus.
+const exitNoCluster = 78
 
 // Command returns the command mosixd. mosixctl writes the manual page from it.
 func Command() *cobra.Command {
@@ -93,6 +101,7 @@ home, brings this machine's own processes back, and exits.`,
 	}
 	c.Flags().StringVarP(&path, "config", "c", path, "configuration file")
 	c.Flags().BoolVar(&check, "check", false, "check the configuration and the rules for commands, and exit")
+	c.Flags().Bool("service", false, "exit with status 78 instead of 1 if this machine is not in a cluster, so that systemd does not try again")
 	c.Flags().StringVar(&level, "log-level", "", "debug, info, warn or error; overrides log_level in the configuration file")
 	c.Flags().StringVar(&policy, "policy", "", "balancing policy; overrides policy in the configuration file")
 	return c

@@ -5,12 +5,24 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"os"
+	"path/filepath"
 	"strconv"
 	"syscall"
 
 	"mosix/internal/config"
 	"mosix/internal/identity"
 )
+
+// InitOrJoin is the advice for a machine that is not in a cluster.
+const InitOrJoin = "sudo mosixctl cluster init   # or: sudo mosixctl cluster join TOKEN"
+
+// LacksCertificate reports whether this machine has no certificate. It returns false if the caller
+// may not look into the state directory.
+func LacksCertificate(conf config.Config) bool {
+	_, err := os.Stat(filepath.Join(conf.StateDir, identity.NodeCertFile))
+	return errors.Is(err, fs.ErrNotExist)
+}
 
 // ExamineStopped returns the findings about this machine if its agent does not answer. file is the
 // agent's configuration.
@@ -21,11 +33,17 @@ func ExamineStopped(file string) []Finding {
 		out.problem(Agent, "configuration", editConfig, "The agent cannot start: %v.", err)
 		return out
 	}
-	switch ident, err := identity.Load(conf.StateDir); {
+	var ident *identity.Identity
+	if err = identity.ErrNotAdmitted; !LacksCertificate(conf) { // Load would create a key
+		ident, err = identity.Load(conf.StateDir)
+	}
+	start := "sudo mosixctl agent start"
+	switch {
 	case errors.Is(err, fs.ErrPermission):
-		out.remark(Agent, "not-root", "sudo mosixctl doctor", "Only root can check the certificate of this node.")
+		out.remark(Agent, "not-root", InitOrJoin, "Only root can see whether this machine is in a cluster. If it is not, make one or join one.")
+		start = "sudo mosixctl doctor   # says why"
 	case errors.Is(err, identity.ErrNotAdmitted):
-		out.problem(Agent, "not-admitted", "sudo mosixctl cluster init   # or: sudo mosixctl cluster join TOKEN", "No agent answers, and %s has no certificate: this machine is not in a cluster.", conf.StateDir)
+		out.problem(Agent, "not-admitted", InitOrJoin, "No agent answers, and %s has no certificate: this machine is not in a cluster.", conf.StateDir)
 		return out
 	case err != nil:
 		out.problem(Agent, "certificate", joinAgain, "The certificate cannot be used: %v.", err)
@@ -33,7 +51,7 @@ func ExamineStopped(file string) []Finding {
 		out.problem(Agent, "name", editConfig, "This machine is called %q, but its certificate is for %q. Set name = %[2]q.", conf.Name, ident.Name())
 	}
 	out.ports(conf)
-	out.problem(Agent, "stopped", "sudo mosixctl agent start", "The agent does not answer.")
+	out.problem(Agent, "stopped", start, "The agent does not answer.")
 	return out
 }
 
