@@ -31,9 +31,9 @@ func (a *app) doctorCommand() *cobra.Command {
 	file := config.Path
 	c := a.nodeFlag(a.JSONFlag(&cobra.Command{
 		Use: "doctor", Short: "Find out why this node is alone, gets no guests, or sends nothing away", Args: cobra.NoArgs,
-		Long: `Check configuration, certificate, names, seeds, ports, clocks, versions, kernel and owner. The other
-nodes try to connect to this one, which shows a firewall. Each finding says what to type. This
-command changes nothing.
+		Long: `Check configuration, certificate, names, seeds, ports, clocks, versions, kernel and owner. This node
+and the others try to connect to each other, which shows a firewall. Each finding says what to type.
+This command changes nothing.
 
 Exit status: 0 if there are only remarks, 1 if there is a problem.`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -75,7 +75,13 @@ func (a *app) doctorFacts(ctx context.Context) (f doctor.Facts, err error) {
 		return f, err
 	}
 	others := slices.DeleteFunc(liveNodes(f.Status), func(n id.Node) bool { return n == f.Self.Node })
-	f.Peers = askNodes(others, func(n id.Node) doctor.Report { return report(a.Client().At(n), f.Self.Node) })
+	f.Peers = askNodes(others, func(n id.Node) doctor.Report {
+		closed := make(chan string, 1)
+		go func() { closed <- report(a.Client(), n).ProbeError }()
+		r := report(a.Client().At(n), f.Self.Node)
+		r.Closed = <-closed
+		return r
+	})
 	for _, program := range []string{"ufw", "firewall-cmd"} {
 		if a.Node == "" && (isFile("/usr/sbin/"+program) || isFile("/usr/bin/"+program)) {
 			f.Firewall = program

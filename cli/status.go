@@ -25,7 +25,8 @@ age of this information; for a node that left or died, the time since then.
 
 STATE also shows why a node takes no guests: "blocked" (mosixctl block), "owner" (its owner is at
 the machine), "battery" (it runs on battery), "asleep", or "closed" (it is shutting down). "stays"
-means that the balancer sends none of its processes away (mosixctl stay).
+means that the balancer sends none of its processes away (mosixctl stay). "unreachable" means
+that this node cannot connect to its TCP ports, usually because of a firewall.
 
 Below the table are the links from this node, as far as it has measured them: bandwidth and round
 trip. Then come nodes that cannot protect their guests, or have another processor or kernel, and
@@ -76,6 +77,9 @@ func nodeState(n api.Node) string {
 	words := append([]string{n.State}, n.WhyClosed()...)
 	if n.TakesNoGuests && len(words) == 1 { // the node is shutting down, or runs an older mosixd that gives no reason
 		words = append(words, "closed")
+	}
+	if n.Unreachable {
+		words = append(words, "unreachable")
 	}
 	if n.Stay {
 		words = append(words, "stays")

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"net"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -44,6 +45,7 @@ type Report struct {
 	api.Health
 	Asked, Answered time.Time
 	Err             error
+	Closed          string // why the examined node cannot connect to the ports of this agent
 }
 
 // offset returns the lower and upper bound of how far the agent's clock is ahead of the local
@@ -77,6 +79,7 @@ func Examine(f Facts) []Finding {
 		fs.problem(Agent, "kernel", "sudo mosixctl check", "No process can move, because the kernel lacks %s.", strings.Join(f.Self.Lacks, ", "))
 	}
 	fs.warnings(f)
+	fs.unreachable(f)
 	fs.cluster(f)
 	fs.arrivals(f)
 	fs.departures(f)
@@ -103,10 +106,21 @@ func (fs *findings) warnings(f Facts) {
 			command = joinAgain
 		case api.WarnName:
 			command = joinAgain + " --name NEWNAME"
-		case api.WarnUnreachable:
-			command = "mosixctl doctor   # on " + string(w.Node)
+		case api.WarnUnreachable: // findings.unreachable has the result of a newer probe
+			continue
 		}
 		fs.problem(topic, w.What, command, "%s", w.Text)
+	}
+}
+
+// unreachable adds a problem for each live node whose ports are closed to this node.
+func (fs *findings) unreachable(f Facts) {
+	for _, n := range f.Status.Nodes {
+		if why := f.Peers[n.Name].Closed; why != "" {
+			addr, _ := netip.ParseAddrPort(n.Address) // the agent has formatted it
+			fs.problem(Cluster, api.WarnUnreachable, fmt.Sprintf("mosixctl doctor   # on %s; it prints the command for the firewall", n.Name),
+				"%s is alive, but no process can move there: %s. Open the TCP ports %d to %d in its firewall.", n.Name, why, addr.Port(), addr.Port()+2)
+		}
 	}
 }
 
@@ -128,6 +142,7 @@ func (fs *findings) cluster(f Facts) {
 			fs.problem(Cluster, "address", editConfig, "This node announces the address %s, which no other machine can reach. Connect a network, or set bind.", host)
 		case n.State == api.NodeDead || n.State == api.NodeSuspect || n.State == api.NodeLeft:
 			down = append(down, fmt.Sprintf("%s (%s)", n.Name, n.State))
+		case r.Closed != "" && r.Err != nil: // see findings.unreachable
 		case alive && r.Err != nil:
 			fs.remark(Cluster, "no-answer", "mosixctl version && mosixctl doctor   # on "+string(n.Name), "One node could not be checked from this terminal: %v.", r.Err)
 		case alive:

@@ -44,6 +44,7 @@ func (n *Node) Status(ctx context.Context) (api.Status, error) {
 		}
 		x.Name, x.ID, x.Address, x.State, x.Self = m.Name, m.PeerID, m.Addr.String(), string(m.State), m.Self
 		x.CertificateEndUnixMS, x.Admits = m.Expires.UnixMilli(), m.Admits
+		x.Unreachable = n.reach.isClosed(m)
 		link := n.links.To(m.Name)
 		x.LinkBytesPerSecond, x.LinkRoundTripMS = math.Round(link.Bandwidth), api.Milliseconds(link.RoundTrip)
 		st.Nodes = append(st.Nodes, x)

@@ -48,6 +48,7 @@ func (n *Node) ask(ctx context.Context, to id.Node, q request, answer any) error
 func (n *Node) askFor(ctx context.Context, to id.Node, q request, answer any, limit int64) error {
 	c, err := n.net.Dial(ctx, to, transport.ProtoControl)
 	if err != nil {
+		n.reach.doubt(to, err)
 		return err
 	}
 	defer c.Close()

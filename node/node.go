@@ -122,7 +122,8 @@ type Node struct {
 func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	n := &Node{conf: conf, log: log, code: stub.Load(), adopted: make(chan struct{}), joined: make(chan struct{}),
 		tick: tick.New(min(time.Duration(conf.Period), time.Second)), sampled: make(chan struct{}, 1), owner: make(chan struct{}, 1),
-		indices: indices{due: conf.Indices != ""}, book: admission.OpenBook(conf.StateDir), links: links{known: agent.Links{}}}
+		indices: indices{due: conf.Indices != ""}, book: admission.OpenBook(conf.StateDir), links: links{known: agent.Links{}},
+		reach: reach{doubted: make(chan struct{}, 1)}}
 	life, end := context.WithCancel(context.Background())
 	defer end()
 	n.ctx, n.control = life, control.NewServer(n, log)
@@ -318,7 +319,7 @@ func (n *Node) dial(ctx context.Context, to id.Node, proto string) (*ferry.Strea
 	defer cancel()
 	c, err := n.net.Dial(ctx, to, proto)
 	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", to, err)
+		return nil, n.cannotConnect(to, proto, err)
 	}
 	if proto == transport.ProtoMove {
 		c = n.flow.moves(c)

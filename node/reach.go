@@ -2,14 +2,17 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"sync"
 	"time"
 
 	"mosix/gossip/peer"
 	"mosix/internal/id"
+	"mosix/internal/transport"
 	"mosix/node/api"
 )
 
@@ -26,6 +29,8 @@ const (
 
 // reach records the nodes that are alive but do not accept connections.
 type reach struct {
+	doubted chan struct{} // gets a value when doubt has shortened the pause
+
 	mu  sync.Mutex
 	bad map[id.Node]unreached
 }
@@ -43,10 +48,41 @@ func (r *reach) note(node id.Node, err error) {
 		delete(r.bad, node)
 		return
 	}
+	r.failedLocked(node, err)
+}
+
+func (r *reach) failedLocked(node id.Node, err error) {
 	if r.bad == nil {
 		r.bad = map[id.Node]unreached{}
 	}
 	r.bad[node] = unreached{err, r.bad[node].times + 1}
+}
+
+// doubt records that a move or a request could not connect to a node. That counts only as the first
+// failure: a probe must confirm it.
+func (r *reach) doubt(node id.Node, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.bad) == 0 {
+		select {
+		case r.doubted <- struct{}{}:
+		default:
+		}
+	}
+	if r.bad[node].times == 0 {
+		r.failedLocked(node, err)
+	}
+}
+
+// isClosed reports whether m is alive, but does not accept connections.
+func (r *reach) isClosed(m peer.Member) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.isClosedLocked(m)
+}
+
+func (r *reach) isClosedLocked(m peer.Member) bool {
+	return m.State == peer.Alive && r.bad[m.Name].times >= reachTwice
 }
 
 // next returns the nodes to probe now, unreachable nodes first. It forgets nodes that are no longer
@@ -79,10 +115,10 @@ func (r *reach) warnings(members []peer.Member) (ws []api.Warning) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, m := range members {
-		if f := r.bad[m.Name]; m.State == peer.Alive && f.times >= reachTwice {
+		if r.isClosedLocked(m) {
 			port := m.Addr.Port()
 			ws = append(ws, api.Warning{What: api.WarnUnreachable, Node: m.Name, Text: fmt.Sprintf(
-				"%s is alive, but no process can move there: %v. Firewalls must let through UDP port %d and the TCP ports %d to %d between all nodes.", m.Name, f.err, port, port, port+2)})
+				"%s is alive, but no process can move there: %v. Firewalls must let through UDP port %d and the TCP ports %d to %d between all nodes.", m.Name, r.bad[m.Name].err, port, port, port+2)})
 		}
 	}
 	return ws
@@ -95,6 +131,8 @@ func (n *Node) watchReach() {
 		select {
 		case <-n.ctx.Done():
 			return
+		case <-n.reach.doubted:
+			continue
 		case <-n.tick.After(pause):
 		}
 		var alive []id.Node
@@ -122,4 +160,18 @@ func (n *Node) watchReach() {
 			said[w.Node] = true
 		}
 	}
+}
+
+// cannotConnect returns the error for a stream to a node that failed with err. It names the remedy if a
+// move finds the port of a live node closed.
+func (n *Node) cannotConnect(to id.Node, proto string, err error) error {
+	var op *net.OpError
+	if proto == transport.ProtoMove && errors.As(err, &op) && op.Op == "dial" && n.hostState(to) == peer.Alive {
+		if addr, ok := op.Addr.(*net.TCPAddr); ok {
+			n.reach.doubt(to, err)
+			return fmt.Errorf("connect to %[1]s: %[2]w. If its agent runs, open the TCP ports %[3]d to %[4]d in its firewall: mosixctl doctor on %[1]s prints the command",
+				to, op, addr.Port-2, addr.Port)
+		}
+	}
+	return fmt.Errorf("connect to %s: %w", to, err)
 }

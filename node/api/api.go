@@ -61,6 +61,8 @@ type Node struct {
 	// CannotProtect means that the node's agent is too old to send copies of its guests home.
 	CannotProtect bool `json:"cannot_protect,omitempty"`
 	Admission
+	// Unreachable means that the node is alive, but accepts no TCP connection from the answering node.
+	Unreachable bool `json:"unreachable,omitempty"`
 }
 
 // Processes answers GET /v1/processes[?all=1].
