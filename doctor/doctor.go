@@ -102,7 +102,10 @@ func (fs *findings) warnings(f Facts) {
 			command = "mosixctl ps --state silent"
 		case api.WarnSeed:
 			command = editConfig
-		case api.WarnCluster, api.WarnRemoved:
+		case api.WarnCluster: // two clusters may share a network
+			fs.remark(Cluster, w.What, joinAgain+"   # only on a machine in the wrong cluster", "%s That does no harm, unless a machine has joined the wrong one. The agent's log lists all addresses.", w.Text)
+			continue
+		case api.WarnRemoved:
 			command = joinAgain
 		case api.WarnName:
 			command = joinAgain + " --name NEWNAME"

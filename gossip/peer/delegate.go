@@ -93,7 +93,7 @@ func (d *delegate) refuse(n *memberlist.Node, err error) error {
 	// A replaced certificate is not recorded as a problem, because other nodes may still forward
 	// it. Expired and removed members are not recorded either: their state shows the reason.
 	if s := d.table.state(id.Node(n.Name)); s != Expired && s != Removed && (!errors.Is(err, errOutdated) || errors.Is(err, errName)) {
-		d.problems.note("node "+n.Address(), d.table.refusal(n, err))
+		d.problems.noteAt("node "+n.Address(), n.Addr.String(), d.table.refusal(n, err))
 	}
 	return fmt.Errorf("%s at %s is not a member: %w", n.Name, n.Address(), err)
 }

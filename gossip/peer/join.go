@@ -79,7 +79,7 @@ func (p *Peer) joinForever(ctx context.Context) {
 			if err := tried[a]; err != nil {
 				p.log.Debug("cannot join the node at this address; trying again later", "addr", a.String(), "err", err)
 				if isKeyError(err.Error()) {
-					p.problems.note("key "+a.Addr().String(), otherKey(a.Addr().String()))
+					p.problems.otherKey(a.Addr().String())
 				}
 			}
 		}

@@ -28,7 +28,7 @@ func TestNodesFindEachOtherByMDNS(t *testing.T) {
 		t.Errorf("clusters mixed: %+v, %+v", other.Members(), n1.Members())
 	}
 	// A node that is alone may have been admitted by the wrong authority: both sides say so.
-	eventually(t, "the node that is alone sees another cluster", other.says(api.WarnCluster, "another cluster key"))
+	eventually(t, "the node that is alone sees another cluster", other.says(api.WarnCluster, "Another cluster runs at 10.9.8."))
 	eventually(t, "the cluster hears of the node that is alone", func() bool {
 		return n1.says(api.WarnCluster, "10.9.8.3")() || n2.says(api.WarnCluster, "10.9.8.3")()
 	})

@@ -125,7 +125,7 @@ func (p *Peer) period() time.Duration { return time.Duration(p.o.Config.Period) 
 // listen starts memberlist, and announces at.addr to the other nodes.
 func (p *Peer) listen(at place) error {
 	bind := cmp.Or(p.o.Config.Bind, "0.0.0.0")
-	logger := log.New(logs{p.log, p.table.suspect, func(host string) { p.problems.note("key "+host, otherKey(host)) }}, "", 0)
+	logger := log.New(logs{p.log, p.table.suspect, p.problems.otherKey}, "", 0)
 	port := p.o.Config.Port
 	if old := p.addr.Load(); old != nil {
 		port = int(old.Port())

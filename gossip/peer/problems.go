@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -36,11 +37,15 @@ type problems struct {
 
 type problem struct {
 	api.Warning
+	host   string // the address of a node of another cluster
 	first, last, logged time.Time
 }
 
 // note records that the problem x was seen now. key identifies it.
-func (p *problems) note(key string, x api.Warning) {
+func (p *problems) note(key string, x api.Warning) { p.noteAt(key, "", x) }
+
+// noteAt is like note, for a problem with the node at the address host.
+func (p *problems) noteAt(key, host string, x api.Warning) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -65,7 +70,7 @@ func (p *problems) note(key string, x api.Warning) {
 	if now.Sub(old.last) > problemFresh {
 		old.first = now
 	}
-	old.Warning, old.last = x, now
+	old.Warning, old.host, old.last = x, host, now
 	if old.settled(now) && now.Sub(old.logged) > problemAgain {
 		old.logged = now
 		p.log.Warn(x.Text, "problem", x.What)
@@ -84,15 +89,23 @@ func (p *problems) solved(key string) {
 }
 
 // list returns the current problems. Silent seeds are included only if alone is true, which means
-// that no other node is alive.
+// that no other node is alive. All nodes of other clusters share one warning.
 func (p *problems) list(alone bool) (out []api.Warning) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
+	foreign := map[string]bool{}
 	for _, x := range p.all {
-		if now.Sub(x.last) <= problemFresh && x.settled(now) && (alone || x.What != api.WarnSeed) {
+		switch {
+		case now.Sub(x.last) > problemFresh || !x.settled(now):
+		case x.What == api.WarnCluster:
+			foreign[x.host] = true
+		case alone || x.What != api.WarnSeed:
 			out = append(out, x.Warning)
 		}
+	}
+	if len(foreign) > 0 {
+		out = append(out, otherCluster(slices.Sorted(maps.Keys(foreign))))
 	}
 	slices.SortFunc(out, func(a, b api.Warning) int { return strings.Compare(a.What+a.Text, b.What+b.Text) })
 	return out
@@ -115,9 +128,19 @@ const (
 	oneCluster = "If both should be in one cluster, admit one of them again with the authority of the other (" + admitAgain + "), and restart its mosixd."
 )
 
-// otherKey returns the warning that the node at host uses another cluster key.
-func otherKey(host string) api.Warning {
-	return api.Warning{What: api.WarnCluster, Text: fmt.Sprintf("The node at %s belongs to another cluster: it has another cluster key. %s", host, oneCluster)}
+// otherKey records that the node at host uses another cluster key.
+func (p *problems) otherKey(host string) {
+	p.noteAt("key "+host, host, api.Warning{What: api.WarnCluster, Text: fmt.Sprintf("The node at %s belongs to another cluster: it has another cluster key. %s", host, oneCluster)})
+}
+
+// otherCluster returns one short warning about the nodes at these addresses. The log has a line for each.
+func otherCluster(hosts []string) api.Warning {
+	const most = 2
+	where := strings.Join(hosts[:min(len(hosts), most)], ", ")
+	if len(hosts) > most {
+		where += fmt.Sprintf(" and %d more", len(hosts)-most)
+	}
+	return api.Warning{What: api.WarnCluster, Text: "Another cluster runs at " + where + "."}
 }
 
 // refusal returns the warning that n is not accepted as a member, for the reason err. Names of

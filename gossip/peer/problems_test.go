@@ -44,11 +44,11 @@ func TestBothSidesSayWhyTheyAreApart(t *testing.T) {
 		name, what, words string
 		second            func(t *testing.T, c *cluster) *identity.Identity
 	}{
-		{"another cluster", api.WarnCluster, "another cluster key", func(t *testing.T, c *cluster) *identity.Identity {
+		{"another cluster", api.WarnCluster, "Another cluster runs at 127.0.0.1.", func(t *testing.T, c *cluster) *identity.Identity {
 			other := newCluster(t)
 			return other.identity(other.authority, "x")
 		}},
-		{"another authority", api.WarnCluster, "from another authority", func(t *testing.T, c *cluster) *identity.Identity {
+		{"another authority", api.WarnCluster, "Another cluster runs at 127.0.0.1.", func(t *testing.T, c *cluster) *identity.Identity {
 			return c.identity(another(t, filepath.Join(c.dir, "other")), "x")
 		}},
 		{"the same name", api.WarnName, "Two machines have the name n1", func(t *testing.T, c *cluster) *identity.Identity {
@@ -156,4 +156,21 @@ func TestSeedMayBeStarting(t *testing.T) {
 			t.Error("the seed is not reported")
 		}
 	})
+}
+
+func TestOtherClustersShareOneWarning(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	p := problems{log: slog.New(slog.NewTextHandler(&log, nil))}
+	for _, host := range []string{"10.0.0.4", "10.0.0.2", "10.0.0.3", "10.0.0.1"} {
+		p.otherKey(host)
+	}
+	p.noteAt("node 10.0.0.1:7946", "10.0.0.1", api.Warning{What: api.WarnCluster, Text: "another authority"})
+	want := api.Warning{What: api.WarnCluster, Text: "Another cluster runs at 10.0.0.1, 10.0.0.2 and 2 more."}
+	if got := p.list(false); len(got) != 1 || got[0] != want {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	if !strings.Contains(log.String(), "10.0.0.4 belongs to another cluster") {
+		t.Errorf("the log lacks a node:\n%s", &log)
+	}
 }
