@@ -78,6 +78,14 @@ func Examine(f Facts) []Finding {
 	if len(f.Self.Lacks) > 0 {
 		fs.problem(Agent, "kernel", "sudo mosixctl check", "No process can move, because the kernel lacks %s.", strings.Join(f.Self.Lacks, ", "))
 	}
+	if f.Self.CgroupError != "" {
+		add := fs.remark
+		if f.Self.LimitsGuests {
+			add = fs.problem
+		}
+		add(Agent, "cgroup", "findmnt -t cgroup,cgroup2   # cpu and memory must be writable; then restart the agent",
+			"The agent cannot set up the control group for guests, so the kernel does not limit them: %s.", f.Self.CgroupError)
+	}
 	fs.warnings(f)
 	fs.unreachable(f)
 	fs.cluster(f)

@@ -44,6 +44,10 @@ type Health struct {
 	Lacks   []string `json:"lacks,omitempty"` // required features that its kernel lacks
 	Full    string   `json:"full,omitempty"`  // which guest limit is reached, if any
 	Held    []Left   `json:"held,omitempty"`  // busy processes that the balancer may not move
+	// CgroupError says why the agent could not set up the control group for guests.
+	CgroupError string `json:"cgroup_error,omitempty"`
+	// LimitsGuests means that the configuration limits the processors or the memory of all guests.
+	LimitsGuests bool `json:"limits_guests,omitempty"`
 	// ProbeError says why the agent cannot connect to the ports of the node named by probe.
 	ProbeError string `json:"probe_error,omitempty"`
 }

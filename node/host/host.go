@@ -64,6 +64,9 @@ type Options struct {
 // Host manages the guests of this node.
 type Host struct {
 	Options
+	// GroupError says why New could not set up the control group for guests.
+	GroupError error
+
 	group *cgroup.Guests // cgroup of all guests; nil if its setup failed or Options.Cgroup was given
 	lines lines
 	turns turns
@@ -107,7 +110,7 @@ func (h *Host) makeGroup() {
 			err = g.Idle(false)
 		}
 	}
-	if err != nil {
+	if h.GroupError = err; err != nil {
 		h.Log.Warn("cannot set up the control group for guests: the kernel does not limit them", "err", err)
 		return
 	}
