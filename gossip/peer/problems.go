@@ -37,7 +37,7 @@ type problems struct {
 
 type problem struct {
 	api.Warning
-	host   string // the address of a node of another cluster
+	host                string // the address of a node of another cluster
 	first, last, logged time.Time
 }
 
