@@ -25,10 +25,10 @@ func checkFilter(l *tracer.Thread) error {
 		err = fmt.Errorf("%w: this kernel does not show it", tracer.ErrFilter)
 	}
 	if errors.Is(err, tracer.ErrFilter) {
-		return refused(eligible.Seccomp, "It has a seccomp filter that mosix cannot apply on another node; it stays where it is.", err.Error())
+		return refused(eligible.Seccomp, eligible.OddFilterWhy, err.Error())
 	}
 	if nr, lacks := f.Lacks(); lacks {
-		return refused(eligible.Seccomp, "Its seccomp filter forbids a call that a process needs to be away; allow that call to let it move.", homeproxy.Lookup(nr).Name)
+		return refused(eligible.Seccomp, eligible.ForbiddenCallWhy, homeproxy.Lookup(nr).Name)
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
+	"mosix/internal/unit"
 	"mosix/migrator/eligible"
 )
 
@@ -135,6 +136,9 @@ func judgePlace(o Options, root, pid int) (rs image.Refusals) {
 		ns.PIDChildren != ns.PID, ns.TimeChildren != ns.Time, ns.User != own.User && status.Caps.Permitted != 0:
 		rs = append(rs, image.Refusal{What: Container, Why: "It runs in a container or a sandbox, which a restart cannot make again.", Evidence: evidence})
 	case status.Seccomp != 0 && status.Filters != ownStatus.Filters:
+		if pid == root { // its descendants have the same unit
+			evidence = unit.Blame(evidence, pid, "")
+		}
 		rs = append(rs, image.Refusal{What: eligible.Seccomp, Why: "It has a seccomp filter, which a restart would drop.", Evidence: evidence})
 	}
 	return rs

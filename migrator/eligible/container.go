@@ -21,6 +21,8 @@ const (
 const (
 	OlderAgentWhy    = "It has a seccomp filter, a PID namespace or a limit of its own, which the agent of the target would ignore; upgrade that agent."
 	ThreadFiltersWhy = "Its threads have different seccomp filters, and a guest can have only one set."
+	OddFilterWhy     = "It has a seccomp filter that mosix cannot apply on another node; it stays where it is."
+	ForbiddenCallWhy = "Its seccomp filter forbids a call that a process needs to be away; allow that call to let it move." // the evidence is the call
 	BusyRingWhy      = "The kernel may work for its io_uring, which cannot be moved; try again later, or turn io_uring off (Julia and others with libuv: UV_USE_IO_URING=0)."
 )
 

@@ -18,6 +18,7 @@ import (
 	"mosix/internal/region"
 	"mosix/internal/tracer"
 	"mosix/internal/transport"
+	"mosix/internal/unit"
 	"mosix/internal/wire"
 	"mosix/migrator"
 	"mosix/migrator/eligible"
@@ -186,6 +187,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 	case out.State == migrator.Gone:
 		res.Result = api.ResultMoved
 	case errors.As(err, &ref):
+		blameUnit(int(p.PID), ref.Refusals)
 		res.Result, res.Refusals = api.ResultRefused, ref.Refusals
 		for _, x := range ref.Refusals {
 			h.Metrics.Refused(x.What)
@@ -213,6 +215,18 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 		h.remember(x, m)
 	}
 	return res
+}
+
+// blameUnit adds to each refusal for the seccomp filter of process pid which lines of its unit cause it.
+func blameUnit(pid int, rs image.Refusals) {
+	for i, r := range rs {
+		switch r.Why {
+		case eligible.ForbiddenCallWhy:
+			rs[i].Evidence = unit.Blame(r.Evidence, pid, r.Evidence)
+		case eligible.OddFilterWhy:
+			rs[i].Evidence = unit.Blame(r.Evidence, pid, "")
+		}
+	}
 }
 
 // newbornTries limits the retries of a move whose family changes while it is copied, for example by
