@@ -99,6 +99,8 @@ var floors = map[string]floor{
 	"doctor":             {3, world},
 	"internal/probe":     {3, world},
 	"internal/tracer":    {3, world},
+	"internal/unit":      {3, world},
+	"internal/userdb":    {3, world},
 
 	"homeproxy/burst":     {2, pure},
 	"homeproxy/namecache": {2, pure},

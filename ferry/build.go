@@ -157,7 +157,7 @@ func (t *target) prepare(payload []byte) error {
 	if t.member != n {
 		return fmt.Errorf("received Prepare for member %d of the family; expected member %d", t.member, n)
 	}
-	plan := thaw.Plan{Process: t.offer.Family()[n], Cgroup: t.cgroup, Lacks: len(t.offer.Lacks) > 0}
+	plan := thaw.Plan{Process: t.offer.Family()[n], Cgroup: t.cgroup, Lacks: len(t.offer.Lacks) > 0, Name: t.env.NameDen}
 	err := decodePlan(payload, &plan)
 	if err != nil {
 		return fmt.Errorf("read the plan of the guest: %w", err)

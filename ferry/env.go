@@ -29,6 +29,8 @@ type Env struct {
 	MaxFreeze time.Duration  // the budget of a freeze
 	Links     Links          // nil: every link is fast
 	Incoming  *Incoming
+	// NameDen is called with the user IDs of each new den; it may be nil.
+	NameDen func(home id.Node, keeper, guests uint32)
 	// Dial opens a stream to another node.
 	Dial func(ctx context.Context, to id.Node, proto string) (*Stream, error)
 }

@@ -52,6 +52,7 @@ import (
 	"mosix/internal/stub"
 	"mosix/internal/tick"
 	"mosix/internal/transport"
+	"mosix/internal/userdb"
 	"mosix/migrator/eligible"
 	"mosix/node/control"
 	"mosix/node/home"
@@ -102,6 +103,7 @@ type Node struct {
 
 	earnings  earnings
 	histories histories
+	userNames userdb.Names
 
 	arriving sync.Map // the *ferry.Stream of each incoming guest, and whether it was accepted
 
@@ -123,7 +125,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	n := &Node{conf: conf, log: log, code: stub.Load(), adopted: make(chan struct{}), joined: make(chan struct{}),
 		tick: tick.New(min(time.Duration(conf.Period), time.Second)), sampled: make(chan struct{}, 1), owner: make(chan struct{}, 1),
 		indices: indices{due: conf.Indices != ""}, book: admission.OpenBook(conf.StateDir), links: links{known: agent.Links{}},
-		reach: reach{doubted: make(chan struct{}, 1)}}
+		reach: reach{doubted: make(chan struct{}, 1)}, userNames: userdb.Names{Dir: userdb.Dir}}
 	life, end := context.WithCancel(context.Background())
 	defer end()
 	n.ctx, n.control = life, control.NewServer(n, log)
@@ -177,6 +179,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	n.spawn(n.home.WatchHosts)
 	n.spawn(n.watchCertificate)
 	n.spawn(n.watchReach)
+	n.spawn(n.sweepUserNames)
 	n.spawn(n.rememberMembers)
 	n.spawn(n.keepRoster)
 	n.spawn(n.shareRoster)
@@ -231,7 +234,7 @@ func (n *Node) open() error {
 	}
 	n.env = ferry.Env{Node: n.name, Code: n.code, Files: &samefile.Book{}, Log: n.log, MoveLease: time.Duration(n.conf.MoveLease), Lease: time.Duration(n.conf.Lease),
 		Rounds: ferry.MaxRounds, MaxFreeze: time.Duration(n.conf.MaxFreeze), Links: &n.links, Incoming: &ferry.Incoming{}, Dial: n.dial, Skew: time.Duration(n.conf.ClockSkew),
-		DriftPPM: float64(n.conf.ClockDrift), Began: kern.Now(kern.ClockMonotonic)}
+		DriftPPM: float64(n.conf.ClockDrift), Began: kern.Now(kern.ClockMonotonic), NameDen: n.nameDen}
 	n.met = metrics.New(n.identity(), n.snapshot)
 	var answers *guest.Answers
 	if n.conf.Cache {

@@ -39,6 +39,8 @@ type Plan struct {
 	Limits  [16][2]uint64
 	Filter  []byte // the seccomp filter in the kernel's format; Final installs it
 	Lacks   bool   // the host lacks instructions that the process may use; see catchIllegal
+	// Name, if not nil, is called with the user IDs of a new den before a process has them.
+	Name func(home id.Node, keeper, guests uint32)
 }
 
 // Den is a den under construction. It holds the common parts of a family's guests: the keeper and
@@ -108,8 +110,12 @@ func (n *Den) add(plan Plan) *Guest {
 
 // startKeeper starts the keeper of the family.
 func (g *Guest) startKeeper(code *stub.Code) error {
+	uid := newIDs()
+	if g.Plan.Name != nil {
+		g.Plan.Name(g.Plan.Process.Home, uid, uid+1)
+	}
 	var err error
-	if g.proc, err = keeper.Start(code, newIDs()); err != nil {
+	if g.proc, err = keeper.Start(code, uid); err != nil {
 		return err
 	}
 	if err := g.enterCgroups(); err != nil {

@@ -1,0 +1,34 @@
+package node
+
+import (
+	"time"
+
+	"mosix/internal/id"
+)
+
+// This file gives the user IDs of guests and keepers names, which the host's ps and top show.
+
+const sweepNamesEvery = time.Minute
+
+// nameDen names the user IDs of a new den from home. A den works without names.
+func (n *Node) nameDen(home id.Node, keeper, guests uint32) {
+	for uid, label := range map[uint32]string{keeper: "keeper", guests: string(home)} {
+		if err := n.userNames.Add(uid, label); err != nil {
+			n.log.Debug("cannot name the user ID of a guest or keeper: ps shows its number", "uid", uid, "err", err)
+		}
+	}
+}
+
+// sweepUserNames removes the names of dens that have ended, until the agent ends.
+func (n *Node) sweepUserNames() {
+	for last := false; !last; {
+		select {
+		case <-n.ctx.Done():
+			last = true
+		case <-n.tick.After(sweepNamesEvery):
+		}
+		if err := n.userNames.Sweep(last); err != nil {
+			n.log.Debug("cannot remove the user names of former guests", "err", err)
+		}
+	}
+}
