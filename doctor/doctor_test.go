@@ -19,16 +19,22 @@ func TestExamine(t *testing.T) {
 		},
 		`clock true .*b \(by 9s\).*`:                                func(_ *Facts, p *Report) { p.UnixMS -= 9000 },
 		`firewall true b cannot connect.*ufw allow 7950:7952/tcp.*`: func(_ *Facts, p *Report) { p.ProbeError = "timeout" },
-		`version false .*b \(v2\).*`:                                func(_ *Facts, p *Report) { p.Version = "v2" },
-		`no-answer false .*# on b`:                                  func(_ *Facts, p *Report) { p.Err = errors.New("old") },
-		`closed true .*--node b`:                                    func(_ *Facts, p *Report) { p.Full = "limit" },
-		`others-stay false .*`:                                      func(_ *Facts, p *Report) { p.Policy = "none" },
-		`kernel true .*pidfd.*mosixctl check`:                       func(f *Facts, _ *Report) { f.Self.Lacks = []string{"pidfd"} },
-		`policy true .*`:                                            func(f *Facts, _ *Report) { f.Self.Policy = "none" },
-		`held false .*explain 7@a`:                                  func(f *Facts, _ *Report) { f.Self.Held = []api.Left{{PID: 7, Home: "a"}} },
-		`address true .*`:                                           func(f *Facts, _ *Report) { f.Status.Nodes[0].Address = "127.0.0.1:7950" },
-		`owner false .*`:                                            func(f *Facts, _ *Report) { f.Owner.Present = true },
-		`name-taken true .*--name NEWNAME`:                          func(f *Facts, _ *Report) { f.Status.Warnings = []api.Warning{{What: api.WarnName}} },
+		`unreachable true b is alive.*: timeout. Open the TCP ports 7950 to 7952 .*# on b.*`: func(f *Facts, p *Report) {
+			f.Status.Nodes[1].Address, f.Status.Warnings = "10.0.0.2:7950", []api.Warning{{What: api.WarnUnreachable, Node: "b"}}
+			p.Closed, p.Err = "timeout", errors.New("no answer")
+		},
+		`other-cluster false .*join --replace.*`: func(f *Facts, _ *Report) { f.Status.Warnings = []api.Warning{{What: api.WarnCluster}} },
+		`cgroup false .*read-only.*`:             func(f *Facts, _ *Report) { f.Self.CgroupError = "read-only" },
+		`version false .*b \(v2\).*`:             func(_ *Facts, p *Report) { p.Version = "v2" },
+		`no-answer false .*# on b`:               func(_ *Facts, p *Report) { p.Err = errors.New("old") },
+		`closed true .*--node b`:                 func(_ *Facts, p *Report) { p.Full = "limit" },
+		`others-stay false .*`:                   func(_ *Facts, p *Report) { p.Policy = "none" },
+		`kernel true .*pidfd.*mosixctl check`:    func(f *Facts, _ *Report) { f.Self.Lacks = []string{"pidfd"} },
+		`policy true .*`:                         func(f *Facts, _ *Report) { f.Self.Policy = "none" },
+		`held false .*explain 7@a`:               func(f *Facts, _ *Report) { f.Self.Held = []api.Left{{PID: 7, Home: "a"}} },
+		`address true .*`:                        func(f *Facts, _ *Report) { f.Status.Nodes[0].Address = "127.0.0.1:7950" },
+		`owner false .*`:                         func(f *Facts, _ *Report) { f.Owner.Present = true },
+		`name-taken true .*--name NEWNAME`:       func(f *Facts, _ *Report) { f.Status.Warnings = []api.Warning{{What: api.WarnName}} },
 	} {
 		now := time.Unix(1e9, 0)
 		peer := Report{Health: api.Health{Port: 7950, UnixMS: now.UnixMilli()}, Asked: now, Answered: now}

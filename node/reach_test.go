@@ -44,3 +44,17 @@ func TestReach(t *testing.T) {
 		t.Errorf("it is gone: %v", ws)
 	}
 }
+
+// TestDoubt: failed requests wake the prober once, and cause no warning until a probe has failed.
+func TestDoubt(t *testing.T) {
+	r := reach{doubted: make(chan struct{}, 2)}
+	m, closed := peer.Member{Name: "a", State: peer.Alive}, errors.New("timeout")
+	r.doubt("a", closed)
+	r.doubt("a", closed)
+	if r.isClosed(m) || len(r.doubted) != 1 || r.pause() != reachSoon {
+		t.Errorf("closed: %t, woken %d times, pause %v", r.isClosed(m), len(r.doubted), r.pause())
+	}
+	if r.note("a", closed); !r.isClosed(m) {
+		t.Error("the probe has not confirmed the doubt")
+	}
+}

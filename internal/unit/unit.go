@@ -42,10 +42,13 @@ func blame(groups []procfs.Cgroup, call string, output func(string, ...string) s
 	if call != "" && len(lines) > 0 {
 		lines = forbidding(lines, call, parseSets(output("systemd-analyze", "syscall-filter")))
 	}
-	if len(lines) == 0 {
+	switch {
+	case len(lines) == 0:
 		return ""
+	case call != "":
+		return "forbidden by " + describe(lines)
 	}
-	return "caused by " + describe(lines)
+	return "its unit sets a filter with " + describe(lines) // the program may have added others
 }
 
 // serviceOf returns the service that these control groups belong to, or "". ofUser says that a user's

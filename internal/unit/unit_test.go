@@ -36,7 +36,7 @@ func TestBlame(t *testing.T) {
 		got := blame([]procfs.Cgroup{{Path: "/"}, {Path: c.cgroup}}, c.call, func(command string, args ...string) string {
 			return map[string]string{"systemctl cat -- a.service": fragment + c.lines + "\n", "systemd-analyze syscall-filter": someSets}[command+" "+strings.Join(args, " ")]
 		})
-		if strings.TrimPrefix(got, "caused by ") != c.want {
+		if strings.TrimPrefix(strings.TrimPrefix(got, "forbidden by "), "its unit sets a filter with ") != c.want {
 			t.Errorf("%s, call %q:\n%s\ngot  %s\nwant %s", c.cgroup, c.call, c.lines, got, c.want)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"mosix/internal/feature"
 	"mosix/lab"
 	"mosix/migrator/eligible"
+	"mosix/test/cluster"
 	"mosix/node/api"
 )
 
@@ -78,10 +79,23 @@ func TestFilterOfAChild(t *testing.T) {
 }
 
 func TestFilterThatForbidsAMove(t *testing.T) {
-	b := start(t, up(t, lab.Options{}))
+	c := up(t, lab.Options{})
+	b := start(t, c)
 	b.forbid(syscall.SYS_FUTEX, kills)
 	b.refused(eligible.Seccomp, "futex")
 	b.want("handled", "handled 0")
+
+	// A lab has no systemd. So the process gets the cgroup file of a service, and the agent a mock of systemctl.
+	_, err := c.Shell("n1", lab.As{User: "root"}, fmt.Sprintf(`set -e; mount -t tmpfs mock /usr/local/sbin; cd /usr/local/sbin
+		echo 1:name=systemd:/system.slice/a.service >cgroup; mount --bind cgroup /proc/%d/cgroup
+		printf '# /a.service\n[Service]\nDynamicUser=yes\nSystemCallFilter=~futex\n' >a.service
+		printf '#!/bin/sh\ncat /usr/local/sbin/$3' >systemctl; chmod +x systemctl`, b.pid))
+	must(t, err)
+	b.refused(eligible.Seccomp, "(futex; forbidden by SystemCallFilter=~futex in /a.service)")
+	out, err := c.Shell("n1", cluster.User1, fmt.Sprint("mosixctl explain ", b.pid))
+	if !strings.Contains(out, "its unit sets a filter with DynamicUser=yes") {
+		b.fail("explain does not say why it cannot be saved: %v\n%s", err, out)
+	}
 }
 
 // TestRefusalDuringASleep: the kernel would continue the interrupted sleep by a call that the filter forbids.
