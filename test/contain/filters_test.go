@@ -11,8 +11,8 @@ import (
 	"mosix/internal/feature"
 	"mosix/lab"
 	"mosix/migrator/eligible"
-	"mosix/test/cluster"
 	"mosix/node/api"
+	"mosix/test/cluster"
 )
 
 // Return values of a filter.
