@@ -146,6 +146,8 @@ func whyUnmatched(list []rule, i int) string {
 	switch {
 	case strings.TrimSpace(name) != name || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }):
 		return "it has a space at one end, or an invisible character"
+	case strings.TrimSpace(list[i].Container) != list[i].Container || strings.TrimSpace(list[i].Unit) != list[i].Unit:
+		return "its container or unit has a space at one end"
 	case spaced && (interprets || strings.ContainsAny(rest[:1], "-/") || len(name) > 15 && !path.IsAbs(name)):
 		return "rules do not see arguments; name only the program or the script"
 	case strings.ContainsAny(name[:1], `~^"'“‘`) || strings.ContainsAny(name, "$|{,"):

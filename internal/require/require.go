@@ -45,9 +45,10 @@ func (e *Error) Error() string { return fmt.Sprintf("column %d: %s", e.Column, e
 
 // Expr is a condition.
 type Expr struct {
-	text  string
-	holds func(Node) (value, bool)
-	names []string
+	text   string
+	holds  func(Node) (value, bool)
+	names  []string
+	doubts []string
 }
 
 // String returns the text that was parsed.
@@ -103,7 +104,7 @@ func Parse(text string) (*Expr, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Expr{text: text, holds: t.of, names: p.indices()}, nil
+	return &Expr{text: text, holds: t.of, names: p.indices(), doubts: p.doubts()}, nil
 }
 
 // Order ranks nodes.
@@ -194,13 +195,13 @@ func (p *parser) fail(t token, format string, args ...any) error {
 }
 
 // Unit returns the shift for a unit of sizes, such as 10 for KiB. K, Ki, KB and KiB mean the same,
-// and likewise for M, G and T.
+// in any letter case, and likewise for M, G and T.
 func Unit(s string) (shift uint, ok bool) {
-	if s == "" || s == "B" {
+	if s = strings.ToUpper(s); s == "" || s == "B" {
 		return 0, true
 	}
 	i := strings.IndexByte("KMGT", s[0])
-	return 10 * uint(i+1), i >= 0 && slices.Contains([]string{"", "i", "B", "iB"}, s[1:])
+	return 10 * uint(i+1), i >= 0 && slices.Contains([]string{"", "I", "B", "IB"}, s[1:])
 }
 
 func (p *parser) scan() error {
@@ -219,6 +220,9 @@ func (p *parser) scan() error {
 			v, err := strconv.ParseFloat(s[from:i], 64)
 			if err != nil {
 				return &Error{from + 1, fmt.Sprintf("%q is not a number", s[from:i])}
+			}
+			if rest := strings.TrimLeftFunc(s[i:], unicode.IsSpace); rest != "" && strings.IndexByte("KMGTkmgt", rest[0]) >= 0 {
+				i = len(s) - len(rest) // a space before the unit
 			}
 			unit := i
 			for i < len(s) && (letter(s[i]) || digit(s[i])) {
@@ -280,7 +284,8 @@ func (p *parser) take(s string) bool {
 // indices returns the external indices that the expression uses, sorted, each once.
 func (p *parser) indices() []string {
 	slices.Sort(p.asked)
-	return slices.Compact(p.asked)
+	p.asked = slices.Compact(p.asked)
+	return p.asked
 }
 
 // ---- grammar, from the lowest operator precedence to the highest
