@@ -36,8 +36,15 @@ not started to move stay here. Root only.`),
 		simple("bring", api.OpBring, "Bring all processes of this node home", `Bring all processes of this node home, eight at a time, and wait until they are here. After Ctrl-C,
 processes that have not started to move stay where they are. Root only.`),
 		a.evacuateCommand(),
-		simple("stay", api.OpStay, "Keep the balancer from sending this node's processes away", "Keep the balancer from sending this node's processes away, also after a restart. Users still can, with mosixctl migrate. Root only."),
-		simple("nostay", api.OpNoStay, "Let the balancer send this node's processes away again", "Undo mosixctl stay: the balancer may send this node's processes away again. Root only."),
+		a.stayCommand(api.OpStay, "Keep your programs at home; as root, those of all users", `Keep the balancer from sending programs away from this node, also after a reboot. mosixctl migrate and
+run --on still move them.
+
+For an ordinary user, or with --user, this holds for your own programs. Those that are away come home.
+mosixctl rules shows your choice.
+
+For root, or with --system, it holds for all users. Processes that are away stay there until
+mosixctl bring.`),
+		a.stayCommand(api.OpNoStay, "Undo mosixctl stay", "Undo mosixctl stay: the balancer may send your programs away again. For root, or with --system, this undoes the stay of the whole node; the choices of users remain."),
 		lock("lock", api.OpLock, "Keep the balancer from moving a process and its later children"),
 		lock("unlock", api.OpUnlock, "Let the balancer move a locked process again"),
 		a.JSONFlag(&cobra.Command{

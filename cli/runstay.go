@@ -15,7 +15,7 @@ import (
 )
 
 // addStay adds --stay to mosixctl run. The flag locks this process before it starts the command,
-// so the command and its descendants inherit the lock.
+// so the command and its descendants inherit the lock. Without the flag, they are offered.
 func (a *app) addStay(c *cobra.Command, w *wish, q *queueOptions) {
 	stay := c.Flags().Bool("stay", false, "keep the command and all that it starts at home, as mosixctl lock does")
 	for _, other := range []string{"on", "select", "order"} {
@@ -24,6 +24,9 @@ func (a *app) addStay(c *cobra.Command, w *wish, q *queueOptions) {
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if !*stay {
+			if w.on != "" || q.wanted() && !q.dryRun { // otherwise the request for a node is the offer
+				a.offerSelf(c.Context())
+			}
 			return run(c, args)
 		}
 		if q.wanted() {
@@ -31,7 +34,7 @@ func (a *app) addStay(c *cobra.Command, w *wish, q *queueOptions) {
 		}
 		ctx, cancel := context.WithTimeout(c.Context(), 10*time.Second)
 		defer cancel()
-		if _, err := a.Client().Owner(ctx, api.OwnerRequest{Op: api.OpLock, PID: id.HomePID(os.Getpid())}); err != nil {
+		if _, err := a.Client().Owner(ctx, api.OwnerRequest{Op: api.OpLock, PID: id.HomePID(os.Getpid()), Run: true}); err != nil {
 			return console.ExitWith(console.ExitNotStarted, fmt.Errorf("run --stay: the command was not started, because it cannot be locked: %w", err))
 		}
 		w.on = api.ToHome

@@ -31,7 +31,7 @@ func TestRunStayLocksTheCommand(t *testing.T) {
 	if err := c.Wait(); err != nil || len(ag.asked) != 1 {
 		t.Fatalf("%v, %d requests, errors %q", err, len(ag.asked), stderr)
 	}
-	if req := <-ag.asked; req.Op != api.OpLock || fmt.Sprintf("%d\n", req.PID) != stdout.String() {
+	if req := <-ag.asked; req.Op != api.OpLock || !req.Run || fmt.Sprintf("%d\n", req.PID) != stdout.String() {
 		t.Errorf("asked for %+v, want a lock of process %s", req, stdout)
 	}
 }

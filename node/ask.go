@@ -120,6 +120,7 @@ func (n *Node) onControl(c transport.Conn) {
 			res = n.moveByCommand(n.ctx, q.Process, o)
 		}
 	default:
+		n.awaitUser(n.ctx, q.Process, rulesPatience)
 		pass := agent.Pass{To: q.To, Relief: q.Relief, Barred: n.barredFrom(q.Process, q.To), EndsSoon: n.balance.births.endsSoon(q.Process, agent.ShortLife),
 			Unprotected: n.lacksProtection(q.Process, q.To)}
 		if what, why := n.balance.standing(q.Process, s).Refuses(pass); what != "" {

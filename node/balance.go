@@ -139,6 +139,7 @@ func (n *Node) run() {
 		n.balance.sample()
 		poke(n.sampled)
 		n.sampleGains()
+		n.watchAwayUsers()
 		n.decide()
 	}
 }
@@ -383,7 +384,9 @@ func (b *balance) act(ctx context.Context, m balancer.Move, x balancer.Attempt) 
 	n.log.Info("the balancer starts a move", "process", m.Process, "to", m.To, "reason", m.Reason)
 	t0 := time.Now()
 	var bytes uint64
-	if m.Process.Home == n.name {
+	if m.Process.Home == n.name && n.keptByUser(ctx, m.Process).What != "" { // the decision may rest on older rules
+		result = api.ResultRefused
+	} else if m.Process.Home == n.name {
 		f, err := n.gather(int(m.Process.PID))
 		if err == nil {
 			res := n.home.Move(ctx, m.Process, home.Order{To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Asker: n.balancerFor(f), Auto: true, Relief: m.Offer.Relief, Load: m.Offer.Load, Ready: m.Offer.Ready})

@@ -236,6 +236,7 @@ func (b *balance) allStay() bool {
 func (b *balance) stays(y *agent.Young, v *balancer.View) string {
 	n := b.n
 	var why string
+	n.awaitUser(n.ctx, y.ID, birthPatience)
 	if y.Birth.Barred, why = n.barred(v, y.ID); why != "" {
 		return why
 	}

@@ -27,8 +27,9 @@ func (n *Node) Explain(ctx context.Context, asker control.Asker, pid id.HomePID,
 		return e, err
 	}
 	if p, err := n.locate(pid); err == nil {
+		n.awaitUser(ctx, p, rulesPatience)
 		held := n.held(p)
-		e.Unfit = append(e.Unfit, held...)
+		e.Unfit = slices.Concat(held, e.Unfit) // why-not shows only the first reasons
 		e.Candidate = e.Candidate && len(held) == 0
 		n.explainSaving(ctx, asker, &e)
 	}
@@ -46,7 +47,10 @@ func (n *Node) held(p id.Process) (why image.Refusals) {
 	n.mu.Unlock()
 	s, _ := n.home.State(p)
 	away := s.Where != ""
-	switch by := n.locks.Of(p).LockedBy; {
+	order := n.locks.Of(p)
+	switch by := order.LockedBy; {
+	case order.Run:
+		add("locked", "It is locked, because mosixctl run --stay has started it or an ancestor; mosixctl unlock %d ends that.", p.PID)
 	case by == p:
 		add("locked", "It is locked; mosixctl unlock %d ends that.", p.PID)
 	case by.PID != 0:
@@ -60,8 +64,13 @@ func (n *Node) held(p id.Process) (why image.Refusals) {
 	}
 	v := n.balance.view()
 	barred, stays := n.barred(&v, p)
-	if stays != "" && !away {
+	own := n.userRefusal(n.willOf(userOf(p)), p, namesOf(p))
+	if stays != "" && stays != own.Why && !away {
 		add("rule", "%s.", stays)
+	}
+	if own.What != "" && !away {
+		own.Why = strings.ToUpper(own.Why[:1]) + own.Why[1:] + "."
+		why = append(why, own)
 	}
 	var no []string
 	for _, x := range v.Nodes {
@@ -79,9 +88,11 @@ func (n *Node) held(p id.Process) (why image.Refusals) {
 	return why
 }
 
-// isKept reports whether a lock or a rule keeps a process at home.
+// isKept reports whether a lock, a rule or its user keeps a process at home.
 func (n *Node) isKept(p id.Process) bool {
-	return slices.ContainsFunc(n.held(p), func(r image.Refusal) bool { return r.What == "locked" || r.What == "rule" })
+	return slices.ContainsFunc(n.held(p), func(r image.Refusal) bool {
+		return r.What == "locked" || r.What == "rule" || r.What == "not-offered" || strings.HasPrefix(r.What, "user-")
+	})
 }
 
 // More bits of gossip.Entry.Caps, between agent.NoGuests and agent.Protects. Their meaning must not

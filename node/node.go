@@ -15,6 +15,8 @@
 //	indices.mu        guards the external indices of this node
 //	links.mu          guards the measurements of links
 //	reach.mu          guards the nodes that cannot be reached
+//	choices.mu        guards the choices of users
+//	userFiles.mu      guards the rules of users
 //
 // Locks of other packages are taken after these. The last ones are histories.mu, earnings.mu, and
 // Node.crew, which guards Node.stopped.
@@ -101,6 +103,9 @@ type Node struct {
 	link    link
 	links   links
 
+	choices   choices
+	userFiles userFiles
+
 	earnings  earnings
 	histories histories
 	userNames userdb.Names
@@ -139,6 +144,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 		return err
 	}
 	n.openOwner()
+	n.openUsers()
 	n.openPast()
 	n.lookAtBattery()
 	n.locks = locks.Open(filepath.Join(conf.RunDir, "locks.json"), log)

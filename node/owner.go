@@ -158,7 +158,7 @@ func (n *Node) Owner(ctx context.Context, asker control.Asker, req api.OwnerRequ
 	case api.OpSetSpeed:
 		err = n.setSpeed(req.Speed)
 	case api.OpLock, api.OpUnlock:
-		err = n.pin(asker, req.PID, req.Op == api.OpLock)
+		err = n.pin(asker, req)
 	case api.OpExpel:
 		moved, left = n.expel(ctx, api.CauseCommand, "")
 	case api.OpBring:
@@ -236,7 +236,8 @@ func (n *Node) watchSpeed() {
 }
 
 // pin locks a process, so that the balancer does not move it, or unlocks it.
-func (n *Node) pin(asker control.Asker, pid id.HomePID, yes bool) error {
+func (n *Node) pin(asker control.Asker, req api.OwnerRequest) error {
+	pid := req.PID
 	p, err := n.locate(pid)
 	if err != nil {
 		return err
@@ -248,10 +249,13 @@ func (n *Node) pin(asker control.Asker, pid id.HomePID, yes bool) error {
 	if !asker.Root() && procfs.Default.User(&st) != asker.UID {
 		return fmt.Errorf("process %d belongs to another user: %w; ask that user, or root", pid, control.ErrForbidden)
 	}
-	if yes {
-		return n.locks.Lock(p)
+	switch {
+	case req.Op == api.OpUnlock:
+		return n.locks.Unlock(p)
+	case req.Run:
+		return n.locks.LockRun(p)
 	}
-	return n.locks.Unlock(p)
+	return n.locks.Lock(p)
 }
 
 func (n *Node) isLocked(p id.Process) bool { return n.locks.Of(p).Locked() }

@@ -40,7 +40,7 @@ const longestSelect = 4096
 // barred returns the nodes of v to which the balancer may not send a process of this home, and why.
 // stays says why the process must stay at home, or "".
 func (n *Node) barred(v *balancer.View, p id.Process) (out map[id.Node]string, stays string) {
-	return n.barredBy(nil, v, p, n.locks.Of(p).Select, func() command { return commandOf(int(p.PID)) })
+	return n.barredBy(nil, v, p, n.locks.Of(p).Select, namesOf(p))
 }
 
 // barredBy is like barred, for the given --select condition and names. It uses the node facts in known.
@@ -50,8 +50,44 @@ func (n *Node) barredBy(known map[id.Node]require.Node, v *balancer.View, p id.P
 	if why != "" {
 		return nil, why
 	}
-	if r := setting(found, func(r rule) bool { return r.Move == "never" }); r.Move != "" {
-		return nil, fmt.Sprintf("the rule for %q keeps it here", r.Command)
+	system := ruling{found: found, name: func(r rule) string { return fmt.Sprintf("the rule for %q", r.Command) }, text: (*require.Expr).String,
+		counts: func(r rule, x id.Process) bool { return r.matches(commandOf(int(x.PID))) }}
+	if out, stays = n.barredByRules(known, v, p, sel, system); stays != "" {
+		return nil, stays
+	}
+	uid := userOf(p)
+	will := n.willOf(uid)
+	if own := n.userRefusal(will, p, names); own.What != "" {
+		return out, own.Why
+	}
+	user := ruling{found: will.rulesFor(names), name: func(rule) string { return "a rule of its user" }, text: func(*require.Expr) string { return "other nodes" },
+		counts: func(r rule, x id.Process) bool { return userOf(x) == uid && r.matches(commandOf(int(x.PID)).bounded()) }}
+	if len(user.found) == 0 {
+		return out, ""
+	}
+	rest := *v // the user chooses among the nodes that the administrator allows
+	rest.Nodes = slices.DeleteFunc(slices.Clone(v.Nodes), func(x balancer.Node) bool { return out[x.Name] != "" })
+	more, stays := n.barredByRules(known, &rest, p, "", user)
+	if more == nil {
+		return out, stays
+	}
+	maps.Copy(more, out)
+	return more, ""
+}
+
+// ruling has the rules of one file that match a process, and the words for them in a reason.
+type ruling struct {
+	found  []rule
+	name   func(rule) string
+	text   func(*require.Expr) string
+	counts func(rule, id.Process) bool // whether another process counts for the rule's limit
+}
+
+// barredByRules is like barredBy, for the rules of one file.
+func (n *Node) barredByRules(known map[id.Node]require.Node, v *balancer.View, p id.Process, sel string, by ruling) (out map[id.Node]string, stays string) {
+	found := by.found
+	if r := setting(found, func(r rule) bool { return r.Move == moveNever }); r.Move != "" {
+		return nil, by.name(r) + " keeps it here"
 	}
 	if r := setting(found, func(r rule) bool { return r.Most > 0 }); r.Most > 0 {
 		away := map[id.Process]bool{}
@@ -61,9 +97,9 @@ func (n *Node) barredBy(known map[id.Node]require.Node, v *balancer.View, p id.P
 		for _, x := range v.Attempts {
 			away[x.Process] = away[x.Process] || x.Outcome == balancer.Pending && x.Process.Home == n.name
 		}
-		maps.DeleteFunc(away, func(x id.Process, is bool) bool { return !is || x == p || !r.matches(commandOf(int(x.PID))) })
+		maps.DeleteFunc(away, func(x id.Process, is bool) bool { return !is || x == p || !by.counts(r, x) })
 		if len(away) >= r.Most {
-			return nil, fmt.Sprintf("the rule for %q allows %d processes to be away at once, and that many are", r.Command, r.Most)
+			return nil, fmt.Sprintf("%s allows %d processes to be away at once, and that many are", by.name(r), r.Most)
 		}
 	}
 	must, wish := setting(found, func(r rule) bool { return r.require != nil }), setting(found, func(r rule) bool { return r.prefer != nil })
@@ -91,14 +127,14 @@ func (n *Node) barredBy(known map[id.Node]require.Node, v *balancer.View, p id.P
 		case own != nil && !own.Holds(f):
 			out[x.Name] = "it does not fit --select " + own.String()
 		case all != nil && !all.Holds(f):
-			out[x.Name] = fmt.Sprintf("the rule for %q requires %s", must.Command, all)
+			out[x.Name] = fmt.Sprintf("%s requires %s", by.name(must), by.text(all))
 		case some != nil && x.Unfit == "" && some.Holds(f):
 			preferred = true
 		}
 	}
 	for _, x := range v.Nodes {
 		if f := known[x.Name]; preferred && out[x.Name] == "" && !some.Holds(f) {
-			out[x.Name] = fmt.Sprintf("the rule for %q prefers %s, and there are such nodes", wish.Command, some)
+			out[x.Name] = fmt.Sprintf("%s prefers %s, and there are such nodes", by.name(wish), by.text(some))
 		}
 	}
 	return out, ""
@@ -126,6 +162,8 @@ func (n *Node) Place(ctx context.Context, asker control.Asker, req api.PlaceRequ
 	if err != nil || !asker.Root() && procfs.Default.User(&st) != asker.UID {
 		return out, fmt.Errorf("process %d is not yours: %w", req.PID, control.ErrForbidden)
 	}
+	n.offer(p)
+	n.awaitUser(ctx, p, rulesPatience)
 	if req.Select != "" || req.Order != "" {
 		return n.choose(ctx, p, req)
 	}
@@ -150,7 +188,7 @@ func (n *Node) Place(ctx context.Context, asker control.Asker, req api.PlaceRequ
 	defer cancel()
 	cost := n.balance.costs().Of(unknownBytes)
 	birth := balancer.Birth{Life: life, Bytes: unknownBytes, Cost: cost, Barred: barred,
-		Protection: balancer.Protection{On: n.protectFor(planned(req)) != config.ProtectOff, Bytes: unknownBytes}}
+		Protection: balancer.Protection{On: n.protectFor(p, planned(req)) != config.ProtectOff, Bytes: unknownBytes}}
 	out.To, _, out.Why = n.balance.place(ctx, v, p, birth, map[id.Node]bool{})
 	if out.To == "" {
 		n.balance.began(p)

@@ -20,15 +20,16 @@ import (
 	"mosix/node/host"
 )
 
-// protectOf returns how a process of this home is protected: as its rule says, or else as the
-// configuration does.
+// protectOf returns how a process of this home is protected: as the administrator's rule says, or else
+// its user's rule, or else the configuration.
 func (n *Node) protectOf(p id.Process) config.Protect {
-	return n.protectFor(func() command { return commandOf(int(p.PID)) })
+	return n.protectFor(p, namesOf(p))
 }
 
 // protectFor is like protectOf, for a command with the given names.
-func (n *Node) protectFor(names func() command) config.Protect {
+func (n *Node) protectFor(p id.Process, names func() command) config.Protect {
 	found, _ := n.rulesFor(names)
+	found = append(found, n.willOf(userOf(p)).rulesFor(names)...)
 	return cmp.Or(setting(found, func(r rule) bool { return r.Protect != "" }).Protect, n.conf.Protect)
 }
 
@@ -50,7 +51,11 @@ func guestCopy(t *host.Tenant) *api.Copy {
 
 // moveByCommand moves a process, and adds a warning to the result if the process is now unprotected.
 func (n *Node) moveByCommand(ctx context.Context, p id.Process, o home.Order) api.MigrateResult {
+	n.awaitUser(ctx, p, rulesPatience) // a rule may set protect
 	res := n.home.Move(ctx, p, o)
+	if res.Result == api.ResultMoved && o.To != n.name {
+		n.offer(p)
+	}
 	if s, _ := n.home.State(p); res.Result == api.ResultMoved && s.Where != "" && s.Copy.At.IsZero() && n.protectOf(p) != config.ProtectOff {
 		res.Unprotected = s.Copy.Why
 	}

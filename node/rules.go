@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path"
 	"path/filepath"
@@ -31,7 +32,7 @@ type rules struct {
 // rule is one rule of the rules file. See choose for which rule applies.
 type rule struct {
 	Command string `toml:"command"` // name or path of a program or script; * and ? are wildcards
-	Move    string `toml:"move"`    // "never" or ""
+	Move    string `toml:"move"`    // moveNever, moveOffer or ""
 	Require string `toml:"require"` // condition that a target node must meet
 	Prefer  string `toml:"prefer"`  // if any node meets it, only such nodes are targets
 	Most    int    `toml:"most"`    // maximum matching processes away at once; 0: no limit
@@ -43,14 +44,24 @@ type rule struct {
 	Protect config.Protect `toml:"protect"` // "": as the configuration says
 
 	require, prefer *require.Expr
-	resolved        string // Command without symbolic links, if it is an absolute path
-	warning         string // why the rule can never apply
+	resolved        string   // Command without symbolic links, if it is an absolute path
+	warning         string   // why the rule can never apply
+	doubts          []string // probable mistakes in its conditions
 }
+
+// Values of rule.Move.
+const (
+	moveNever = "never"
+	moveOffer = "offer" // the balancer may move it, also with config.MoveOffered
+)
 
 const rulesAge = time.Second // how often the file is checked
 
 // parseRules parses a file of rules. If one rule is wrong, it returns none.
-func parseRules(b []byte) ([]rule, error) {
+func parseRules(b []byte) ([]rule, error) { return parseSomeRules(b, math.MaxInt) }
+
+// parseSomeRules is like parseRules, and refuses a file with more than most rules.
+func parseSomeRules(b []byte, most int) ([]rule, error) {
 	text := config.Text(b)
 	var f struct {
 		Rule []rule `toml:"rule"`
@@ -58,10 +69,14 @@ func parseRules(b []byte) ([]rule, error) {
 	if err := config.Decode(b, &f); err != nil {
 		return nil, err
 	}
+	if len(f.Rule) > most {
+		return nil, fmt.Errorf("it has %d rules: want at most %d", len(f.Rule), most)
+	}
 	for i := range f.Rule {
 		r := &f.Rule[i]
+		line := sync.OnceValue(func() string { return config.Line(text, "rule", i) })
 		fail := func(what string, err error) error {
-			return fmt.Errorf("%srule %d (%q): %s: %w", config.Line(text, "rule", i), i+1, r.Command, what, err)
+			return fmt.Errorf("%srule %d (%q): %s: %w", line(), i+1, r.Command, what, err)
 		}
 		for key, pattern := range map[string]string{"container": r.Container, "unit": r.Unit} {
 			if _, err := path.Match(pattern, ""); err != nil {
@@ -73,8 +88,8 @@ func parseRules(b []byte) ([]rule, error) {
 		if _, err := path.Match(r.Command, ""); err != nil || r.Command == "" {
 			return nil, fail("command", errors.New("want the name of a command, in which * and ? stand for anything"))
 		}
-		if r.Move != "" && r.Move != "never" {
-			return nil, fail("move", fmt.Errorf("%q is not valid: want never, or leave the line out", r.Move))
+		if r.Move != "" && r.Move != moveNever && r.Move != moveOffer {
+			return nil, fail("move", fmt.Errorf("%q is not valid: want never or offer, or leave the line out", r.Move))
 		}
 		if r.Protect != "" && !r.Protect.Valid() {
 			return nil, fail("protect", fmt.Errorf("%q is not valid: want on, strict or off, or leave the line out", r.Protect))
@@ -96,18 +111,26 @@ func parseRules(b []byte) ([]rule, error) {
 				return nil, fail("prefer", err)
 			}
 		}
+		for k, e := range []*require.Expr{r.require, r.prefer} {
+			if e == nil {
+				continue
+			}
+			for _, doubt := range e.Doubts() {
+				r.doubts = append(r.doubts, fail([]string{"require", "prefer"}[k], errors.New(doubt)).Error())
+			}
+		}
 	}
 	return f.Rule, nil
 }
 
 // CheckRules reads a file of rules as the agent does, and returns how many there are. It warns of
-// each rule that can never match.
+// each rule that can never match, and of doubtful conditions.
 func CheckRules(file string) (count int, warnings []string, err error) {
 	var r rules // not shared: no lock is necessary
 	if err := r.loadLocked(file); err != nil {
 		return 0, nil, fmt.Errorf("read rules %s: %w", file, err)
 	}
-	return len(r.list), r.unmatchedLocked(), nil
+	return len(r.list), warningsOf(r.list), nil
 }
 
 // rulesFor returns the rules for a command, as choose does. It reloads the rules file if that has
@@ -125,9 +148,9 @@ func (n *Node) rulesFor(names func() command) (found []rule, why string) {
 		switch {
 		case err == nil:
 			r.failed, r.usable = "", true
-			for _, w := range r.unmatchedLocked() {
+			for _, w := range warningsOf(r.list) {
 				if r.text != before {
-					n.log.Warn("a rule for commands has no effect", "file", n.conf.Rules, "why", w)
+					n.log.Warn("a rule for commands is doubtful", "file", n.conf.Rules, "why", w)
 				}
 			}
 		case err.Error() != r.failed:
@@ -195,12 +218,13 @@ func (r *rule) resolve() {
 	}
 }
 
-// unmatchedLocked returns a warning for each rule that can never apply.
-func (r *rules) unmatchedLocked() (all []string) {
-	for _, x := range r.list {
+// warningsOf returns a warning for each rule that can never apply, and for each doubtful condition.
+func warningsOf(list []rule) (all []string) {
+	for _, x := range list {
 		if x.warning != "" {
 			all = append(all, x.warning)
 		}
+		all = append(all, x.doubts...)
 	}
 	return all
 }

@@ -39,6 +39,12 @@ const (
 	TrustNone      = "none"
 )
 
+// Values of Config.Move.
+const (
+	MoveAll     = "all"     // the balancer moves all programs that no rule or user keeps at home
+	MoveOffered = "offered" // it moves only programs that their users offer
+)
+
 // Protect says whether a process survives the loss of its host.
 type Protect string
 
@@ -75,6 +81,8 @@ type Config struct {
 	Indices    string   `toml:"indices"`     // command that prints external indices, one "NAME VALUE" per line
 	IndexEvery Duration `toml:"index_every"` // how often to run the Indices command
 	Rules      string   `toml:"rules"`       // file with rules for commands; it may be missing
+	UserRules  bool     `toml:"user_rules"`  // also read the rules in the home directories of users
+	Move       string   `toml:"move"`        // programs that the balancer may move: MoveAll or MoveOffered
 	Owner      string   `toml:"owner"`       // auto: guests leave when the owner uses the machine; none: only after mosixctl owner here
 	OwnerIdle  Duration `toml:"owner_idle"`  // time after the last input until the owner counts as absent
 	KeepAwake  bool     `toml:"keep_awake"`  // guests keep a machine on mains power from sleeping
@@ -149,7 +157,7 @@ func ParseBytes(s string) (uint64, error) {
 	if m == nil {
 		return 0, fmt.Errorf("%q is not a size: want a number without commas and a unit, such as 512MiB or 1.5GiB", s)
 	}
-	shift, ok := require.Unit(strings.ReplaceAll(strings.ToUpper(m[3]), "I", "i"))
+	shift, ok := require.Unit(m[3])
 	switch {
 	case !ok:
 		return 0, fmt.Errorf("%q is not a size: the unit must be KiB, MiB, GiB or TiB", s)
@@ -173,7 +181,7 @@ func Default() Config {
 		Name: name, StateDir: "/var/lib/mosix", RunDir: "/run/mosix", Port: Port, MDNS: true, Metrics: "127.0.0.1:9464", Page: "127.0.0.1:7953", Trust: TrustAdmitters,
 		Policy: "default", Period: Duration(time.Second), Lease: Duration(10 * time.Minute), MoveLease: Duration(10 * time.Second), MaxFreeze: Duration(500 * time.Millisecond),
 		IndexEvery: Duration(10 * time.Second), Rules: RulesPath, LogLevel: "info", Owner: "auto", OwnerIdle: Duration(5 * time.Minute), Cache: true, GuestNice: 19,
-		Protect: ProtectOn,
+		Protect: ProtectOn, UserRules: true, Move: MoveAll,
 	}
 }
 
@@ -265,6 +273,8 @@ func (c Config) Check() error {
 		return fmt.Errorf("tags = %q: want at most 32 words of 1 to 64 characters, without quotes", c.Tags)
 	case time.Duration(c.IndexEvery) < time.Second:
 		return fmt.Errorf("index_every = %s: want at least 1s", time.Duration(c.IndexEvery))
+	case c.Move != MoveAll && c.Move != MoveOffered:
+		return fmt.Errorf("move = %q: want all or offered", c.Move)
 	case c.Owner != "auto" && c.Owner != "none":
 		return fmt.Errorf("owner = %q: want auto or none", c.Owner)
 	case time.Duration(c.OwnerIdle) < time.Second:

@@ -75,6 +75,8 @@ max_freeze = "2s"
 protect = "strict"
 keep_awake = true
 move_container_root = true
+user_rules = false
+move = "offered"
 copy_every = "50ms"
 log_level = "debug"
 faults_file = "/run/faults"
@@ -92,13 +94,13 @@ cpus = 1
 		Tags: []string{"lab", "fast"}, Indices: "/usr/local/bin/indices", IndexEvery: Duration(5 * time.Second), Rules: "/rules.toml",
 		Guests: Guests{Limits: Limits{8, 4 << 30, 2.5}, Home: Limits{Most: 4}, User: Limits{CPUs: 1}},
 		Owner:  "none", OwnerIdle: Duration(90 * time.Second), ClockSkew: Duration(-3 * time.Second), ClockDrift: 200, Lease: Duration(time.Hour), MoveLease: Duration(5 * time.Second), MaxFreeze: Duration(2 * time.Second), LogLevel: "debug", FaultsFile: "/run/faults", LeaveParents: true,
-		KeepAwake: true, MoveContainerRoot: true, Protect: ProtectStrict, CopyEvery: Duration(50 * time.Millisecond)}
+		KeepAwake: true, MoveContainerRoot: true, Move: MoveOffered, Protect: ProtectStrict, CopyEvery: Duration(50 * time.Millisecond)}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v, %v\nwant %+v", got, err, want)
 	}
 	// Fails when somebody adds a key: it must be added to this test too.
-	if v := reflect.ValueOf(want); v.NumField() != 37 {
-		t.Errorf("the configuration has %d keys, the test reads 37", v.NumField())
+	if v := reflect.ValueOf(want); v.NumField() != 39 {
+		t.Errorf("the configuration has %d keys, the test reads 39", v.NumField())
 	}
 	if got.ControlSocket() != "/run/n1/control.sock" {
 		t.Errorf("the control socket is %s", got.ControlSocket())

@@ -25,6 +25,7 @@ type OwnerRequest struct {
 	Op    string     `json:"op"`
 	PID   id.HomePID `json:"pid,omitempty"`   // the process for OpLock and OpUnlock
 	Speed float64    `json:"speed,omitempty"` // the new speed for OpSetSpeed
+	Run   bool       `json:"run,omitempty"`   // the OpLock comes from mosixctl run --stay
 }
 
 // OwnerState answers an OwnerRequest, and GET /v1/owner.

@@ -71,6 +71,9 @@ func NewServer(b Backend, log *slog.Logger) *Server {
 	if past, ok := b.(Past); ok {
 		s.handlePast(handle, past)
 	}
+	if users, ok := b.(Users); ok {
+		handleUsers(handle, users)
+	}
 	if jobs, ok := b.(Jobs); ok {
 		s.handleJobs(mux, jobs)
 	}

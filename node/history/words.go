@@ -52,6 +52,8 @@ func Cause(m api.Move) string {
 		return "an agent stopped, or a node left the cluster"
 	case api.CauseSleep:
 		return "a machine went to sleep"
+	case api.CauseUser:
+		return "its user keeps it at home"
 	case api.CauseBattery:
 		return fmt.Sprintf("%s runs on battery", m.From)
 	}

@@ -1,6 +1,6 @@
-// Package locks keeps what users have said about processes: locks, and the conditions of mosixctl run
-// --select. Its one invariant: such an order holds for a process and for the children that it starts
-// later, until they end, whichever agent runs.
+// Package locks keeps what users have said about processes: locks, offers, and the conditions of
+// mosixctl run --select. Its one invariant: such an order holds for a process and for the children
+// that it starts later, until they end, whichever agent runs.
 package locks
 
 import (
@@ -23,6 +23,8 @@ import (
 type Order struct {
 	LockedBy id.Process `json:"locked_by,omitzero"` // the process that was locked: this one, or an ancestor
 	Select   string     `json:"select,omitempty"`   // condition that a target node must meet
+	Run      bool       `json:"run,omitempty"`      // mosixctl run --stay has set the lock
+	Offered  bool       `json:"offered,omitempty"`  // its user has offered it to the balancer
 }
 
 // Locked reports whether the balancer must leave the process where it is.
@@ -100,22 +102,27 @@ func (t *Table) Named() (all []id.Process) {
 }
 
 // Lock locks a process, and the children that it starts from now on.
-func (t *Table) Lock(p id.Process) error {
+func (t *Table) Lock(p id.Process) error { return t.lock(p, false) }
+
+// LockRun is like Lock, for mosixctl run --stay.
+func (t *Table) LockRun(p id.Process) error { return t.lock(p, true) }
+
+func (t *Table) lock(p id.Process, run bool) error {
 	return t.change(p, func(e *entry) {
 		if !e.Locked() {
 			e.Since = uint64(time.Duration(kern.Now(kern.ClockBoottime)) / procfs.Tick)
 		}
-		e.LockedBy = p
+		e.LockedBy, e.Run = p, run
 	})
 }
 
 // Unlock unlocks a process, and all that have inherited a lock that was set on it.
 func (t *Table) Unlock(p id.Process) error {
 	return t.change(p, func(e *entry) {
-		e.LockedBy = id.Process{}
+		e.LockedBy, e.Run = id.Process{}, false
 		for pid, x := range t.entries {
 			if x.LockedBy == p {
-				x.LockedBy = id.Process{}
+				x.LockedBy, x.Run = id.Process{}, false
 				t.entries[pid] = x
 			}
 		}
@@ -125,6 +132,11 @@ func (t *Table) Unlock(p id.Process) error {
 // Select sets the condition for a process, and for the children that it starts from now on.
 func (t *Table) Select(p id.Process, condition string) error {
 	return t.change(p, func(e *entry) { e.Select = condition })
+}
+
+// Offer marks a process and its descendants as offered.
+func (t *Table) Offer(p id.Process) error {
+	return t.change(p, func(e *entry) { e.Offered = true })
 }
 
 func (t *Table) change(p id.Process, change func(*entry)) error {

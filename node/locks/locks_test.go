@@ -148,7 +148,7 @@ func TestNextAgent(t *testing.T) {
 	old, first := s.start(child), open(t, dir)
 	must(t, first.Lock(s.Process))
 	must(t, first.Select(s.Process, "cpus > 1"))
-	want := Order{s.Process, "cpus > 1"}
+	want := Order{LockedBy: s.Process, Select: "cpus > 1"}
 	all := map[string]id.Process{"script": s.Process, "child without an agent": s.start(child), "orphan without an agent": s.start(orphan)}
 	next := open(t, dir)
 	expect(t, next, want, all)
