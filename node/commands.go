@@ -2,7 +2,9 @@ package node
 
 import (
 	"cmp"
+	"fmt"
 	"os"
+	"os/exec"
 	"path"
 	"slices"
 	"strings"
@@ -136,6 +138,20 @@ func matchPath(pattern, file string) bool {
 	}
 	ok, _ := path.Match(pattern, file)
 	return ok && file != ""
+}
+
+// doubtAbout returns why the name of a command is probably mistyped, or "".
+func doubtAbout(name string) string {
+	installed := func(name string) bool { _, err := exec.LookPath(name); return err == nil }
+	switch lower := strings.ToLower(name); {
+	case strings.HasSuffix(name, "."):
+		return "the period at its end counts as part of the name"
+	case strings.ContainsFunc(name, func(r rune) bool { return r >= '！' && r <= '～' }):
+		return "it has full-width letters, which do not match ordinary ones"
+	case lower != name && !strings.Contains(name, "/") && installed(lower) && !installed(name):
+		return fmt.Sprintf("letter case counts; did you mean %q?", lower)
+	}
+	return ""
 }
 
 // whyUnmatched returns why rule i can never apply, or "".

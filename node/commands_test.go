@@ -125,9 +125,12 @@ func TestRulesThatNeverMatch(t *testing.T) {
 		}
 	}
 	for _, r := range rulesOf(t, "nightly_backup_job", "/usr/local/bin/backup", "backup", "train.py", "Web Content", "g++", "a?", "a*", "/opt/my app/*", "*") {
-		if r.warning != "" {
-			t.Error(r.warning)
+		if r.warning != "" || r.doubts != nil {
+			t.Error(r.warning, r.doubts)
 		}
+	}
+	if got := warningsOf(rulesOf(t, "Sleep", "backup.", "ｂａｃｋｕｐ")); len(got) != 3 {
+		t.Errorf("want three doubts: %q", got)
 	}
 }
 

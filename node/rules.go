@@ -46,7 +46,7 @@ type rule struct {
 	require, prefer *require.Expr
 	resolved        string   // Command without symbolic links, if it is an absolute path
 	warning         string   // why the rule can never apply
-	doubts          []string // probable mistakes in its conditions
+	doubts          []string // probable mistakes in its command and conditions
 }
 
 // Values of rule.Move.
@@ -99,6 +99,8 @@ func parseSomeRules(b []byte, most int) ([]rule, error) {
 		}
 		if why := whyUnmatched(f.Rule, i); why != "" {
 			r.warning = fail("can never match", errors.New(why)).Error()
+		} else if doubt := doubtAbout(r.Command); doubt != "" {
+			r.doubts = append(r.doubts, fail("command", errors.New(doubt)).Error())
 		}
 		var err error
 		if r.Require != "" {
@@ -124,7 +126,7 @@ func parseSomeRules(b []byte, most int) ([]rule, error) {
 }
 
 // CheckRules reads a file of rules as the agent does, and returns how many there are. It warns of
-// each rule that can never match, and of doubtful conditions.
+// each rule that can never match, and of probable mistakes.
 func CheckRules(file string) (count int, warnings []string, err error) {
 	var r rules // not shared: no lock is necessary
 	if err := r.loadLocked(file); err != nil {
@@ -218,7 +220,7 @@ func (r *rule) resolve() {
 	}
 }
 
-// warningsOf returns a warning for each rule that can never apply, and for each doubtful condition.
+// warningsOf returns a warning for each rule that can never apply, and for each probable mistake.
 func warningsOf(list []rule) (all []string) {
 	for _, x := range list {
 		if x.warning != "" {
