@@ -83,6 +83,9 @@ func (a *app) userRules(ctx context.Context, op string) error {
 			fmt.Fprintf(&b, "%d is still away: %s\n", x.PID, console.Printable(x.Why))
 		}
 		_, err := fmt.Fprint(a.Out, b.String())
+		for _, text := range u.Warnings {
+			fmt.Fprintf(a.Err, "mosixctl: warning: %s: %s\n", console.Printable(u.File), console.Printable(text))
+		}
 		return err
 	})
 	switch {
@@ -135,8 +138,5 @@ func printRules(b *strings.Builder, u api.UserRules) {
 			fmt.Fprintf(b, ", most = %d", r.Most)
 		}
 		fmt.Fprintln(b)
-	}
-	for _, text := range u.Warnings {
-		fmt.Fprintf(b, "warning: %s\n", console.Printable(text))
 	}
 }

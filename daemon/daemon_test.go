@@ -16,6 +16,7 @@ func TestCheck(t *testing.T) {
 		"never matches":   {"", "[[rule]]\ncommand = 'a/'", "can never match: a path must not end with /, or contain //, ./ or ../\nrules.toml: valid, 1 rule\n", ""},
 		"typo":            {"", "[[rule]]\ncommand = 'a'\nrequire = 'cpu >= 4'", "did you mean cpus?\nrules.toml: valid, 1 rule\n", ""},
 		"bytes":           {"", "[[rule]]\ncommand = 'a'\nprefer = 'mem >= 8'", "prefer: mem is compared with 8 bytes; add a unit, such as 8MiB or 8GiB\nrules.toml: valid, 1 rule\n", ""},
+		"decimal comma":   {"cpus = 1,5", "", "", "line 1: a comma follows the value"},
 		"unknown move":    {"move = 'none'", "", "", "want all or offered"},
 		"wrong value":     {"port = 'ssh'", "", "", "line 1: port: want a whole number"},
 		"unknown policy":  {"policy = 'best'", "", "", `policy "best" is not known`},

@@ -121,6 +121,9 @@ func plain(err error) error {
 	if number, ok := strings.CutSuffix(rest, " is out of range for int64"); ok {
 		return fmt.Errorf("%s%s is too large", where, number)
 	}
+	if strings.HasSuffix(rest, "or EOF, but got ',' instead") {
+		return fmt.Errorf(`%sa comma follows the value: write decimals with a point, and a list in brackets: ["…", "…"]`, where)
+	}
 	if strings.Contains(rest, "invalid UTF-8") {
 		return fmt.Errorf("%s%s: save the file as UTF-8", where, rest)
 	}

@@ -95,6 +95,9 @@ func Parse(text string) (*Expr, error) {
 		return nil, err
 	}
 	t, err := p.or()
+	if err == nil && p.next().text == "," {
+		err = p.fail(p.next(), `"," is not expected here; write decimals with a point, and join conditions with &&`)
+	}
 	if err == nil && p.next().kind != end {
 		err = p.fail(p.next(), "%q is not expected here", p.next().text)
 	}

@@ -47,6 +47,7 @@ func TestErrorsSayWhere(t *testing.T) {
 		`load <`:                  "column 7: the expression ends",
 		`load = 1`:                `column 6: unexpected "="; did you mean ==?`,
 		`cpus >= 4 & mem > 1`:     "column 11",
+		`mem >= 1,5GiB`:           `column 9: "," is not expected here; write decimals with a point, and join conditions with &&`,
 		`mem >= 8PB`:              `column 9: "PB" is not a unit`,
 		`mem ≥ 8GB`:               `column 5: unexpected "≥"`,
 		`feature(avx)`:            "column 9: feature() needs a word",
