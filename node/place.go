@@ -61,7 +61,13 @@ func (n *Node) barredBy(known map[id.Node]require.Node, v *balancer.View, p id.P
 		return out, own.Why
 	}
 	user := ruling{found: will.rulesFor(names), name: func(rule) string { return "a rule of its user" }, text: func(*require.Expr) string { return "other nodes" },
-		counts: func(r rule, x id.Process) bool { return userOf(x) == uid && r.matches(commandOf(int(x.PID)).bounded()) }}
+		counts: func(r rule, x id.Process) bool {
+			if userOf(x) != uid {
+				return false
+			}
+			c := commandOf(int(x.PID))
+			return tooCostly([]rule{r}, c) || r.matches(c)
+		}}
 	if len(user.found) == 0 {
 		return out, ""
 	}

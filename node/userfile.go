@@ -141,15 +141,18 @@ func parseUserRules(b []byte) (list []rule, err error) {
 	return parseSomeRules(b, mostUserRules)
 }
 
-// bounded returns c without the names that no file can have, and without repetitions. A process
-// chooses its own arguments, and the time for a match grows with their size.
-func (c command) bounded() command {
-	var paths []string
-	for _, p := range c.paths {
-		if len(paths) < 8 && len(p) < 4096 && len(filepath.Base(p)) < 256 && !slices.Contains(paths, p) {
-			paths = append(paths, p)
+// tooCostly reports whether matching a command with a user's rules could take more than milliseconds.
+// The user chooses both, and each byte after a * may be compared with each byte of a name.
+func tooCostly(list []rule, c command) bool {
+	wild, names := 0, len(c.container)+len(c.unit)
+	for _, r := range list {
+		for _, pattern := range []string{r.Command, r.resolved, r.Container, r.Unit} {
+			_, rest, _ := strings.Cut(pattern, "*")
+			wild += len(rest)
 		}
 	}
-	c.paths = paths
-	return c
+	for _, p := range c.paths {
+		names += len(p) + 32
+	}
+	return (wild+len(list))*names > 1<<20
 }

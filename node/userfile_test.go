@@ -119,6 +119,17 @@ func TestHangingHome(t *testing.T) {
 	})
 }
 
+func TestCostlyPatternsKeepAProcess(t *testing.T) {
+	t.Parallel()
+	names := func() command { return command{comm: "x", paths: []string{"/" + strings.Repeat("a", 255)}} }
+	for size, kept := range map[int]bool{10: false, 120: true} {
+		list, err := parseUserRules([]byte(strings.Repeat("[[rule]]\ncommand = '*"+strings.Repeat("a", size)+"b'\n", mostUserRules)))
+		if found := (userWill{file: userFile{list: list}}).rulesFor(names); err != nil || (len(found) > 0) != kept {
+			t.Errorf("patterns of %d bytes: %v, %v", size, found, err)
+		}
+	}
+}
+
 // The limits for users refuse no small file that is valid for the administrator, and accept no other.
 func FuzzUserRules(f *testing.F) {
 	f.Add(neverBackup)

@@ -73,12 +73,17 @@ func (n *Node) awaitUser(ctx context.Context, p id.Process, patience time.Durati
 	}
 }
 
-// rulesFor returns the user's rules for a command, as choose does.
+// rulesFor returns the user's rules for a command, as choose does. If that is too costly, it returns
+// a rule that keeps the command at home.
 func (w userWill) rulesFor(names func() command) []rule {
 	if len(w.file.list) == 0 {
 		return nil
 	}
-	return choose(w.file.list, names().bounded())
+	c := names()
+	if tooCostly(w.file.list, c) {
+		return []rule{{Move: moveNever}}
+	}
+	return choose(w.file.list, c)
 }
 
 // userRefusal returns why the owner of p keeps it at home; What is "" if the owner does not. w is
@@ -93,6 +98,8 @@ func (n *Node) userRefusal(w userWill, p id.Process, names func() command) image
 		return image.Refusal{What: "user-rules-unreadable", Why: n.choices.err.Error()}
 	case w.file.err != nil:
 		return image.Refusal{What: "user-rules-unreadable", Why: "the rules of its user cannot be read now; mosixctl rules says why", Evidence: w.file.problem()}
+	case never.Move != "" && never.Command == "":
+		return image.Refusal{What: "user-rule", Why: "its name is too long to compare with all patterns in the rules of its user"}
 	case never.Move != "":
 		return image.Refusal{What: "user-rule", Why: "a rule of its user keeps it at home", Evidence: fmt.Sprintf("the rule for %q in %s", never.Command, w.file.path)}
 	case n.conf.Move != config.MoveOffered || w.offer || slices.ContainsFunc(found, offers) || n.locks.Of(p).Offered:
