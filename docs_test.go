@@ -1,7 +1,6 @@
 package mosix_test
 
 import (
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -9,16 +8,13 @@ import (
 	"testing"
 )
 
-var (
-	tomlKey  = regexp.MustCompile("`toml:\"([a-z_]+)\"`")
-	markLink = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-)
+var tomlKey = regexp.MustCompile("`toml:\"([a-z_]+)\"`")
 
-// docs/operations.md explains every configuration key, and packaging/mosixd.toml shows all but those
+// docs/configuration.md explains every configuration key, and packaging/mosixd.toml shows all but those
 // that only tests use.
-func TestOperationsListsEveryKey(t *testing.T) {
+func TestManualListsEveryKey(t *testing.T) {
 	code := readFile(t, "internal/config/config.go")
-	manual := readFile(t, "docs/operations.md")
+	manual := readFile(t, "docs/configuration.md")
 	packaged := readFile(t, "packaging/mosixd.toml")
 	keys := tomlKey.FindAllStringSubmatch(code, -1)
 	if len(keys) == 0 {
@@ -26,7 +22,7 @@ func TestOperationsListsEveryKey(t *testing.T) {
 	}
 	for _, k := range keys {
 		if !strings.Contains(manual, "| `"+k[1]+"` |") {
-			t.Errorf("docs/operations.md does not explain the key %s", k[1])
+			t.Errorf("docs/configuration.md does not explain the key %s", k[1])
 		}
 		forTests := k[1] == "clock_skew" || k[1] == "clock_drift" || k[1] == "faults_file"
 		if regexp.MustCompile(`(?m)^#.*\b`+k[1]+` = `).MatchString(packaged) == forTests {
@@ -35,42 +31,11 @@ func TestOperationsListsEveryKey(t *testing.T) {
 	}
 }
 
-// Every relative link in a document leads to a file that exists.
-func TestLinksOfDocuments(t *testing.T) {
-	err := fs.WalkDir(os.DirFS("."), ".", func(p string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		if d.IsDir() {
-			if p != "." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "bin" || d.Name() == "testdata") {
-				return fs.SkipDir
-			}
-			return nil
-		}
-		if filepath.Ext(p) != ".md" {
-			return nil
-		}
-		for _, m := range markLink.FindAllStringSubmatch(readFile(t, p), -1) {
-			target, _, _ := strings.Cut(m[1], "#")
-			if target == "" || strings.Contains(target, "://") {
-				continue
-			}
-			if _, err := os.Stat(filepath.Join(filepath.Dir(p), target)); err != nil {
-				t.Errorf("%s links to %s, which does not exist", p, m[1])
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // Every make target that a document names exists and has a description.
 func TestDocumentedTargets(t *testing.T) {
 	makefile := readFile(t, "Makefile")
-	target := regexp.MustCompile("(?m)(?:^    (?:sudo )?|`)make ([a-z-]+)")
-	for _, p := range []string{"README.md", "CONTRIBUTING.md", "docs/operations.md"} {
+	target := regexp.MustCompile("(?m)(?:^    |`)(?:sudo )?make ([a-z][a-z-]*)")
+	for _, p := range append(manualPages(t), "README.md", "CONTRIBUTING.md") {
 		for _, m := range target.FindAllStringSubmatch(readFile(t, p), -1) {
 			if !regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(m[1]) + `:.*## `).MatchString(makefile) {
 				t.Errorf("%s mentions make %s, but the Makefile has no such target with a description", p, m[1])

@@ -10,7 +10,7 @@ import (
 	_ "mosix/gossip"
 )
 
-// Another module can name every type that gossip and balancer need, by the steps in docs/usage.md.
+// Another module can name every type that gossip and balancer need, by the steps in docs/bindings.md.
 func TestUseFromAnotherModule(t *testing.T) {
 	run := exec.Command("go", "run", ".")
 	run.Dir, run.Env = "test/usage/testdata/outside", append(os.Environ(), "GOPROXY=off", "GOWORK=off")

@@ -228,13 +228,18 @@ func TestManual(t *testing.T) {
 	if code, _, stderr := mosixctl("", 0, "docs", "man", dir); code != 0 {
 		t.Fatalf("exit status %d: %s", code, stderr)
 	}
-	b, err := os.ReadFile(filepath.Join(dir, "mosixctl-migrate.1"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []string{"allow-privileged", "Exit status: 0 only if it moved"} {
-		if !strings.Contains(string(b), want) {
-			t.Errorf("no %q in the manual page", want)
+	for page, wants := range map[string][]string{
+		"mosixctl-migrate.1": {"allow-privileged", "Exit status: 0 only if it moved"},
+		"mosixd.toml.5":      {"owner_idle", "[[rule]]", "memtotal"},
+	} {
+		b, err := os.ReadFile(filepath.Join(dir, page))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range wants {
+			if !strings.Contains(string(b), want) {
+				t.Errorf("no %q in the manual page %s", want, page)
+			}
 		}
 	}
 }

@@ -2,9 +2,14 @@
 // manual page has no text of its own that could differ from these files.
 package docs
 
-import _ "embed" // needed for the embed directive below
+import _ "embed" // needed for the embed directives below
 
-// Operations is the text of operations.md.
+// Configuration is the text of configuration.md.
 //
-//go:embed operations.md
-var Operations string
+//go:embed configuration.md
+var Configuration string
+
+// Usage is the text of usage.md.
+//
+//go:embed usage.md
+var Usage string

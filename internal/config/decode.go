@@ -34,7 +34,7 @@ func Decode(b []byte, v any) error {
 		return plain(err)
 	}
 	if u := md.Undecoded(); len(u) > 0 {
-		return fmt.Errorf("%skey %q is not known; docs/operations.md lists the keys", Line(text, u[0].String(), 0), u[0])
+		return fmt.Errorf("%skey %q is not known; docs/configuration.md lists the keys", Line(text, u[0].String(), 0), u[0])
 	}
 	return nil
 }

@@ -52,15 +52,15 @@ func TestDiffer(t *testing.T) {
 	}
 }
 
-// TestReasons checks that docs/operations.md has the same list.
+// TestReasons checks that docs/limits.md has the same list.
 func TestReasons(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/operations.md")
+	doc, err := os.ReadFile("../../docs/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for call, why := range Reasons {
 		if !strings.Contains(string(doc), "| "+call+" | "+why+" |\n") {
-			t.Errorf("docs/operations.md does not say that %s comes home because %s", call, why)
+			t.Errorf("docs/limits.md does not say that %s comes home because %s", call, why)
 		}
 	}
 	if got := Unlisted(map[string]int{"mmap": 2, "read": 3}); len(got) != 1 || !strings.Contains(got[0], "3 times for read") {
