@@ -8,7 +8,7 @@ import (
 
 // Reasons lists the system calls for which the programs of this package, and clients of an X
 // server, may come home, with the reason. Any other call that brings them home is a fault, because
-// common programs must be able to stay away. docs/limits.md has the same list.
+// common programs must be able to stay away. docs/limits.md names each of them.
 var Reasons = map[string]string{
 	"clone":   "the guest shares memory with other processes, or has no room for another thread",
 	"clone3":  "as clone",

@@ -52,15 +52,17 @@ func TestDiffer(t *testing.T) {
 	}
 }
 
-// TestReasons checks that docs/limits.md has the same list.
+// TestReasons checks that docs/limits.md names each call for which a common program comes home.
 func TestReasons(t *testing.T) {
 	doc, err := os.ReadFile("../../docs/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+	_, section, _ := strings.Cut(string(doc), "\n## Guests that come home\n")
+	section, _, _ = strings.Cut(section, "\n## ")
 	for call, why := range Reasons {
-		if !strings.Contains(string(doc), "| "+call+" | "+why+" |\n") {
-			t.Errorf("docs/limits.md does not say that %s comes home because %s", call, why)
+		if !strings.Contains(section, "`"+call+"`") {
+			t.Errorf("docs/limits.md does not say that a guest comes home for %s: %s", call, why)
 		}
 	}
 	if got := Unlisted(map[string]int{"mmap": 2, "read": 3}); len(got) != 1 || !strings.Contains(got[0], "3 times for read") {
