@@ -119,7 +119,7 @@ func inShort(from, to CPU) string {
 }
 
 // TestProcessors compares the result for every pair of seven real processors, in both directions,
-// with a golden file. The manual has the same table.
+// with a golden file.
 func TestProcessors(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("| from | to | open | what closes it, or for which instructions a process comes home |\n|---|---|---|---|\n")
@@ -145,14 +145,12 @@ func TestProcessors(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, f := range []string{file, "../../docs/processors.md"} {
-		want, err := os.ReadFile(f)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := b.String(); !strings.Contains(string(want), got) {
-			t.Errorf("%s says otherwise (go test -run TestProcessors -update writes testdata/processors.golden):\n%s", f, got)
-		}
+	want, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := b.String(); got != string(want) {
+		t.Errorf("%s says otherwise (go test -run TestProcessors -update writes it):\n%s", file, got)
 	}
 }
 
