@@ -200,7 +200,7 @@ test-protected: go ## conformance and the judge with protected guests: a copy ev
 
 lint: go ## gofmt, go vet, staticcheck
 	@echo "--- gofmt, vet, staticcheck"
-	@files=$$(gofmt -l $$($(GO) list -f '{{.Dir}}' ./...)); \
+	@files=$$($$($(GO) env GOROOT)/bin/gofmt -l $$($(GO) list -f '{{.Dir}}' ./...)); \
 	if [ -n "$$files" ]; then echo "gofmt would change these; run gofmt -w on them:"; echo "$$files"; exit 1; fi
 	$(GO) vet ./...
 	$(TOOL) staticcheck ./...
