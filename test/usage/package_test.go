@@ -105,7 +105,7 @@ var (
 // runManual types the commands of README and the manual.
 func runManual(u login) {
 	var text string
-	for _, page := range []string{"README.md", "docs/install.md", "docs/cluster.md", "docs/configuration.md", "docs/usage.md", "docs/queue.md", "docs/architecture.md"} {
+	for _, page := range []string{"README.md", "docs/install.md", "docs/cluster.md", "docs/configuration.md", "docs/usage.md", "docs/queue.md", "docs/performance.md", "docs/architecture.md"} {
 		text += readSource(u.t, page)
 	}
 	pid := u.sleeper("simulate")
