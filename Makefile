@@ -1,6 +1,7 @@
 # Everything here needs Go and make. A target that needs more says so.
 SHELL := /bin/bash
-.SHELLFLAGS := -eu -o pipefail -c
+# Below sshd, bash would read ~/.bashrc, which fails with -u.
+.SHELLFLAGS := --norc -eu -o pipefail -c
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
