@@ -24,6 +24,7 @@ type rules struct {
 	list   []rule
 	read   time.Time // when the file was last checked
 	text   string    // content of the file when it was parsed
+	empty  time.Time // since when the file is empty or missing, if text is not
 	wrong  error     // error from parsing that version of the file
 	failed string    // why the file cannot be read
 	usable bool      // the file could be read at least once
@@ -55,7 +56,12 @@ const (
 	moveOffer = "offer" // the balancer may move it, also with config.MoveOffered
 )
 
-const rulesAge = time.Second // how often the file is checked
+const (
+	rulesAge = time.Second // how often the file is checked
+	// savingTime is how long a file with rules must be empty or missing before the rules end. It is
+	// in that state while an editor saves it.
+	savingTime = 2 * time.Second
+)
 
 // parseRules parses a file of rules. If one rule is wrong, it returns none.
 func parseRules(b []byte) ([]rule, error) { return parseSomeRules(b, math.MaxInt) }
@@ -194,6 +200,11 @@ func (r *rules) loadLocked(file string) error {
 	b, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
+	}
+	if len(b) > 0 || r.text == "" {
+		r.empty = time.Time{}
+	} else if r.empty = cmp.Or(r.empty, time.Now()); time.Since(r.empty) < savingTime {
+		return r.wrong
 	}
 	if string(b) != r.text {
 		var list []rule

@@ -39,6 +39,9 @@ type userFile struct {
 	err     error
 }
 
+// isEmpty reports whether the file is empty or missing.
+func (f userFile) isEmpty() bool { return len(f.text) == 0 && f.err == nil }
+
 // readUserFile reads the rules of an account. last is the previous result. The call blocks for as
 // long as the file system does.
 func readUserFile(a control.Account, last userFile) userFile {

@@ -119,6 +119,34 @@ func TestHangingHome(t *testing.T) {
 	})
 }
 
+// TestRulesLastWhileSaved empties a user's file and the administrator's, as an editor does for a moment.
+func TestRulesLastWhileSaved(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const never = "[[rule]]\ncommand = 'backup'\nmove = 'never'"
+		file := filepath.Join(t.TempDir(), "rules.toml")
+		var system rules
+		u := &userFiles{valid: 5 * time.Second, byUID: map[uint32]*cachedFile{}, changed: func(uint32, userFile, userFile) {},
+			read: func(uint32, userFile) (f userFile) {
+				f.text, f.err = os.ReadFile(file)
+				return f
+			}}
+		for i, step := range []struct {
+			text string
+			kept bool
+		}{{never, true}, {"", true}, {never, true}, {never, true}, {"", true}, {"", true}, {"", false}} {
+			if err := errors.Join(os.WriteFile(file, []byte(step.text), 0o600), system.loadLocked(file)); err != nil {
+				t.Fatal(err)
+			}
+			u.of(1)
+			if synctest.Wait(); (len(system.list) > 0) != step.kept || u.of(1).isEmpty() == step.kept {
+				t.Errorf("step %d: %d rules of the administrator, and %q of the user", i, len(system.list), u.of(1).text)
+			}
+			time.Sleep(rulesAge + time.Millisecond)
+		}
+	})
+}
+
 func TestCostlyPatternsKeepAProcess(t *testing.T) {
 	t.Parallel()
 	names := func() command { return command{comm: "x", paths: []string{"/" + strings.Repeat("a", 255)}} }

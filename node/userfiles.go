@@ -79,6 +79,10 @@ func (u *userFiles) refreshLocked(uid uint32, age time.Duration) *cachedFile {
 	go func() { // not Node.spawn: the agent must be able to end while a reading hangs
 		defer close(done)
 		after := u.read(uid, before)
+		if after.isEmpty() && !before.isEmpty() {
+			time.Sleep(savingTime)
+			after = u.read(uid, before)
+		}
 		u.mu.Lock()
 		c.userFile, c.ended, c.reading = after, time.Now(), nil
 		u.mu.Unlock()
