@@ -313,7 +313,7 @@ func (n *Node) unfit(pid int) image.Refusals {
 
 // Moves implements control.Backend.
 func (n *Node) Moves(context.Context, control.Asker) ([]control.Move, error) {
-	return n.home.Moves(), nil
+	return n.earnings.withSavings(n.home.Moves()), nil
 }
 
 // Where implements control.Backend.

@@ -140,6 +140,7 @@ func (n *Node) run() {
 		poke(n.sampled)
 		n.sampleGains()
 		n.watchAwayUsers()
+		n.sampleTrend()
 		n.decide()
 	}
 }

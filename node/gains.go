@@ -24,6 +24,7 @@ type earnings struct {
 	home    gains.Home
 	hosts   map[id.Node]hostPace
 	away    map[id.Process]*borrower
+	stays   []stay                // the latest ones, oldest first
 	agent   time.Duration         // CPU time of this agent at the last sample
 	used    map[int]time.Duration // the same for the busy processes at home, by PID
 	surplus float64               // CPU seconds that these have got above their share

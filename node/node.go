@@ -107,6 +107,7 @@ type Node struct {
 	userFiles userFiles
 
 	earnings  earnings
+	trend     trend
 	histories histories
 	userNames userdb.Names
 

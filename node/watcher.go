@@ -33,6 +33,7 @@ func (w watcher) Moved(p id.Process, uid uint32, m api.Move) {
 		return
 	}
 	w.n.earnings.paid(p, uid, m)
+	w.n.earnings.departed(p, m)
 	if m.Cause == api.CauseTakeover {
 		w.n.earnings.wasted(p, m.RepeatedSeconds)
 	}

@@ -52,6 +52,9 @@ type Move struct {
 	Call string `json:"call,omitempty"`
 	// RepeatedSeconds is the work since the last copy, which the process does again after a takeover.
 	RepeatedSeconds float64 `json:"repeated_seconds,omitempty"`
+	// SavedSeconds is set for a move to a host. It is the Gain.SavedSeconds of the stay there, and
+	// changes until the process leaves. An older agent sends none.
+	SavedSeconds *float64 `json:"saved_seconds,omitempty"`
 }
 
 // Milliseconds converts d to milliseconds, the unit of the duration fields whose names end in MS.

@@ -8,6 +8,18 @@ type Activity struct {
 	Moves     []Move    `json:"moves"` // oldest first
 	// Gains has the totals of each node. An older agent sends none.
 	Gains []Gains `json:"gains,omitempty"`
+	// Trends has the recent load of each node. An older agent sends none.
+	Trends []Trend `json:"trends,omitempty"`
+}
+
+// Trend is the load of one node in the last five minutes, or since its agent started.
+type Trend struct {
+	Node        id.Node `json:"node"`
+	CPUs        float64 `json:"cpus"`
+	StepSeconds float64 `json:"step_seconds"`
+	// BusyPercent has one value for each step, oldest first. At 100, each processor has one thread
+	// that runs or waits for it.
+	BusyPercent []int `json:"busy_percent"`
 }
 
 // Overview answers GET /v1/overview[?all=1]: the activity of all nodes. It lists each process once.

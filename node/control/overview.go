@@ -19,6 +19,16 @@ const (
 	activityTimeout = 3 * time.Second
 )
 
+// Trending is the part of an agent that remembers its recent load. A Backend may implement it.
+type Trending interface{ Trend() api.Trend }
+
+func (s *Server) trends() []api.Trend {
+	if t, ok := s.backend.(Trending); ok {
+		return []api.Trend{t.Trend()}
+	}
+	return nil
+}
+
 func (s *Server) activity(_ http.ResponseWriter, r *http.Request) (int, any) {
 	a := AskerOf(r)
 	ps, err := s.backend.Processes(r.Context(), a, r.URL.Query().Get("all") == "1")
@@ -26,7 +36,8 @@ func (s *Server) activity(_ http.ResponseWriter, r *http.Request) (int, any) {
 		return result(nil, err)
 	}
 	ms, err := s.backend.Moves(r.Context(), a)
-	return result(api.Activity{Processes: a.processes(ps).Processes, Moves: a.moves(ms[max(len(ms)-recentMoves, 0):]).Moves, Gains: s.gainTotals()}, err)
+	return result(api.Activity{Processes: a.processes(ps).Processes, Moves: a.moves(ms[max(len(ms)-recentMoves, 0):]).Moves,
+		Gains: s.gainTotals(), Trends: s.trends()}, err)
 }
 
 func (s *Server) overview(_ http.ResponseWriter, r *http.Request) (int, any) {
@@ -93,6 +104,7 @@ func merge(parts []api.Activity) api.Activity {
 		}
 		out.Moves = append(out.Moves, part.Moves...)
 		out.Gains = append(out.Gains, part.Gains...)
+		out.Trends = append(out.Trends, part.Trends...)
 	}
 	order := func(a, b api.Process) int { return cmp.Or(cmp.Compare(a.Home, b.Home), cmp.Compare(a.PID, b.PID)) }
 	out.Processes = append(out.Processes, guests...)
