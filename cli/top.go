@@ -35,7 +35,8 @@ copy from which it continues at home if its host is lost.`
 func (a *app) topCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "top", Short: "Watch the nodes and processes of the cluster, and move processes", Args: cobra.NoArgs,
-		Long: "Show the nodes with their loads, and the processes of mosixctl ps -A.\n\n" + topKeys,
+		Long: "Show the nodes with their loads, and the processes of mosixctl ps -A.\n\n" +
+			"BUSY is 100% if each processor of a node has one thread to run. Above that, threads wait.\n\n" + topKeys,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if a.Width == 0 {
 				return console.Usagef("top needs a terminal; for a pipe, use mosixctl ps -A --watch")

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +20,7 @@ var (
 	bold     = ansi.Style{}.Bold()
 	selected = ansi.Style{}.Reverse(true)
 	red      = ansi.Style{}.ForegroundColor(ansi.Red)
+	yellow   = ansi.Style{}.ForegroundColor(ansi.Yellow)
 	green    = ansi.Style{}.ForegroundColor(ansi.Green)
 )
 
@@ -89,26 +91,30 @@ func (t *top) statusLine() string {
 }
 
 // nodeLines returns a title and the lines for the nodes; room is the maximum number of these lines.
-// If not all nodes fit, it shows the busiest nodes.
+// If not all nodes fit, it shows the failed and the busiest nodes.
 func (t *top) nodeLines(room int) []string {
 	const cells = 16 // width of a load bar
 	nodes := slices.Clone(t.overview.Nodes)
 	if len(nodes) > room {
-		slices.SortStableFunc(nodes, func(a, b api.Node) int { return cmp.Compare(b.Load, a.Load) })
+		slices.SortStableFunc(nodes, func(a, b api.Node) int { return cmp.Compare(urgency(b), urgency(a)) })
 		nodes = nodes[:room-1]
 	}
-	tab := console.Table{Columns: []console.Column{{Title: "NODE"}, {Title: ""}, {Title: "LOAD", Right: true}, {Title: "CPUS", Right: true}, {Title: "FREE", Right: true}, {Title: "GUESTS", Right: true}, {Title: "AWAY", Right: true}, {Title: "STATE"}}}
+	tab := console.Table{Columns: []console.Column{{Title: "NODE"}, {Title: ""}, {Title: "BUSY", Right: true}, {Title: "CPUS", Right: true}, {Title: "FREE", Right: true}, {Title: "GUESTS", Right: true}, {Title: "AWAY", Right: true}, {Title: "STATE"}}}
 	empty := strings.Repeat("·", cells)
 	scale := 2.0 // runnable processes per processor that fill a bar
 	for _, n := range nodes {
 		scale = max(scale, n.Load*n.Speed)
-		tab.Add(console.Cut(string(n.Name), 16), empty, fmt.Sprintf("%.2f", n.Load), console.Number(n.CPUs), console.HumanBytes(n.MemFreeBytes), strconv.Itoa(n.Guests), strconv.Itoa(n.Away), nodeState(n))
+		row := []string{console.Cut(string(n.Name), 16), empty, "-", "-", "-", "-", "-", nodeWords(n)}
+		if n.MemTotalBytes > 0 { // the load of this node is known from gossip
+			copy(row[2:], []string{fmt.Sprintf("%.0f%%", 100*n.Load*n.Speed), console.Number(n.CPUs), console.HumanBytes(n.MemFreeBytes), strconv.Itoa(n.Guests), strconv.Itoa(n.Away)})
+		}
+		tab.Add(row...)
 	}
 	lines := tab.Lines()
 	for i, n := range nodes {
 		full := min(max(int(n.Load*n.Speed*cells/scale+0.5), 0), cells)
 		running := min(full, int(cells/scale+0.5))
-		bar := green.Styled(strings.Repeat("■", running)) + red.Styled(strings.Repeat("■", full-running)) + strings.Repeat("·", cells-full)
+		bar := green.Styled(strings.Repeat("■", running)) + yellow.Styled(strings.Repeat("■", full-running)) + strings.Repeat("·", cells-full)
 		lines[i+1] = strings.Replace(lines[i+1], empty, bar, 1)
 	}
 	lines[0] = bold.Styled(lines[0])
@@ -116,6 +122,27 @@ func (t *top) nodeLines(room int) []string {
 		lines = append(lines, fmt.Sprintf("and %d more (press n)", more))
 	}
 	return lines
+}
+
+// urgency orders nodes for a short list.
+func urgency(n api.Node) float64 {
+	if n.State == api.NodeDead || n.State == api.NodeSuspect || n.State == api.NodeExpired {
+		return math.Inf(1)
+	}
+	return n.Load * n.Speed
+}
+
+// nodeWords returns the state of a node as the live page words it, such as "owner present".
+func nodeWords(n api.Node) string {
+	phrases := map[string]string{"owner": "owner present", "battery": "on battery", "closed": "takes no guests", "stays": "keeps its jobs"}
+	words := strings.Split(nodeState(n), ",")
+	if n.State != api.NodeAlive || len(words) == 1 {
+		return n.State
+	}
+	for i, w := range words {
+		words[i] = cmp.Or(phrases[w], w)
+	}
+	return strings.Join(words[1:], ", ")
 }
 
 // processLines returns a title and the page of rows that contains the cursor. room is the number of
