@@ -59,12 +59,12 @@ func (a *app) explanation(ctx context.Context, p id.Process) (api.Explanation, e
 func (a *app) printExplanation(e api.Explanation) error {
 	p := e.Process
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s  %s  %s\n", id.Process{Home: p.Home, PID: p.PID}, console.Printable(p.User), console.Cut(console.Printable(command(p)), max(a.Width-20, 0)))
+	fmt.Fprintf(&b, "%s  %s  %s\n", console.Printable(id.Process{Home: p.Home, PID: p.PID}.String()), console.Printable(p.User), console.Cut(console.Printable(command(p)), max(a.Width-20, 0)))
 	if p.State == api.ProcessEnded {
 		_, err := fmt.Fprint(a.Out, b.String())
 		return err
 	}
-	fmt.Fprintf(&b, "runs on    %s (%s), %s so far\n", p.Where, processState(p), console.Count(p.Moves, "move"))
+	fmt.Fprintf(&b, "runs on    %s (%s), %s so far\n", console.Printable(string(p.Where)), processState(p), console.Count(p.Moves, "move"))
 	fmt.Fprintf(&b, "uses       %s of CPU time, %s of memory, %s\n", console.HumanCPU(p.CPUSeconds), console.HumanBytes(p.RSSBytes), console.Count(p.Threads, "thread"))
 	printCopy(&b, p)
 	yes, refusals, unfit := "you may move it", e.Refusals, e.Unfit

@@ -26,14 +26,15 @@ func copyAge(p api.Process) string {
 
 // printCopy says what happens to a process that is away if its host is lost.
 func printCopy(w io.Writer, p api.Process) {
+	host, home := console.Printable(string(p.Where)), console.Printable(string(p.Home))
 	switch {
 	case p.Protected():
-		fmt.Fprintf(w, "copy       %s old: if %s is lost, the process continues from it on %s\n", copyAge(p), p.Where, p.Home)
+		fmt.Fprintf(w, "copy       %s old: if %s is lost, the process continues from it on %s\n", copyAge(p), host, home)
 		if p.Copy.Strict {
 			fmt.Fprintln(w, "           All output waits for a copy (protect = \"strict\").")
 		}
 	case p.Where != p.Home:
-		fmt.Fprintf(w, "copy       none: if %s is lost, the process is lost too\n", p.Where)
+		fmt.Fprintf(w, "copy       none: if %s is lost, the process is lost too\n", host)
 		if why := cmp.Or(p.Copy, &api.Copy{Why: "Its home runs an older mosixd."}).Why; why != "" {
 			fmt.Fprintf(w, "           - %s\n", console.Printable(why))
 		}

@@ -72,6 +72,12 @@ func TestLogKeepsNamesAsText(t *testing.T) {
 	if line := (Result{Seq: 1, Host: "a\tb\n", Command: command}).line(); strings.Count(line, "\t") != 8 || strings.Count(line, "\n") != 1 || strings.Contains(line, "\x1b") {
 		t.Errorf("logged %q", line)
 	}
+	const odd, escaped = `<b>"'%s` + "\x1b[2J\n\r\t\u009b.", `<b>"'%s\x1b[2J\n\r\t\u009b.`
+	const inContainer = "podman run --name container" + odd + " program" + odd
+	line := Result{Seq: 1, Host: "node" + odd, Command: inContainer}.line()
+	if f := strings.Split(line, "\t"); len(f) != 9 || f[1] != "node"+escaped || f[8] != "podman run --name container"+escaped+" program"+escaped+"\n" {
+		t.Errorf("logged %q", line)
+	}
 	if _, err := parseLog(logHeader+"1\t:\t0\t0\t0\t0\t0\t0\t"+command+"\n", jobsOf(t, ":::", command)); err != nil {
 		t.Errorf("a log with raw control characters: %v", err)
 	}
