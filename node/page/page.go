@@ -48,7 +48,8 @@ func (p *Page) Serve(ctx context.Context, addr string) error {
 func (p *Page) ServeOn(ctx context.Context, l net.Listener) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /events", p.stream)
-	for path, file := range map[string]string{"/{$}": "page.html", "/page.css": "page.css", "/page.js": "page.js", "/feed.js": "feed.js"} {
+	for path, file := range map[string]string{"/{$}": "page.html", "/page.css": "page.css", "/page.js": "page.js",
+		"/feed.js": "feed.js", "/answers.js": "answers.js", "/words.js": "words.js"} {
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) { http.ServeFileFS(w, r, assets, "assets/"+file) })
 	}
 	s := &http.Server{Handler: guard(mux), ConnContext: control.WithAsker,
@@ -60,6 +61,12 @@ func (p *Page) ServeOn(ctx context.Context, l net.Listener) error {
 	return nil
 }
 
+// message is one event of the stream.
+type message struct {
+	api.Overview
+	Root bool `json:"root"` // the browser's user sees the commands of all users
+}
+
 // stream sends overviews as server-sent events until the browser disconnects.
 func (p *Page) stream(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/event-stream")
@@ -69,7 +76,7 @@ func (p *Page) stream(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return
 		}
-		line, err := json.Marshal(o)
+		line, err := json.Marshal(message{o, control.AskerOf(r).Root()})
 		if err != nil || out.SetWriteDeadline(time.Now().Add(writeTimeout)) != nil {
 			return
 		}

@@ -5,7 +5,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -16,7 +15,6 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/node/control"
-	"mosix/node/page"
 	"mosix/test/cluster"
 )
 
@@ -26,10 +24,11 @@ type largeCluster struct{ round atomic.Int64 }
 
 func (l *largeCluster) Overview(context.Context, control.Asker, bool) (api.Overview, error) {
 	round := int(l.round.Add(1))
-	name := func(i int) id.Node { return id.Node(fmt.Sprintf("node%03d", i%200)) }
+	name := func(i int) id.Node { return nodeName(i % 200) }
 	o := api.Overview{UnixMS: int64(round) * 2000, Missing: []api.Missing{}}
 	for i := range 200 {
 		o.Nodes = append(o.Nodes, api.Node{Name: name(i), State: api.NodeAlive, Load: float64((i+round)*37%200) / 100, CPUs: 8, Speed: 1, MemTotalBytes: 1 << 35, MemFreeBytes: 1 << 34})
+		o.Trends = append(o.Trends, madeUpTrend(i, round))
 	}
 	for i := range 2000 {
 		moves, age := (round+i/20)/100, (round+i/20)%100
@@ -43,17 +42,10 @@ func (l *largeCluster) Overview(context.Context, control.Asker, bool) (api.Overv
 
 // BenchmarkPage reports the browser's time for 30 updates: script, layout and paint.
 func BenchmarkPage(b *testing.B) {
-	need(b, "chromium")
-	c := cluster.Start(b, lab.Options{Name: "large", Nodes: 1, NoAgents: true})
-	l, err := inNetwork(c, "n1", func() (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:7953") })
-	check(b, err)
-	go func() { // the server looks for the browser's socket in its own network namespace
-		_, _ = inNetwork(c, "n1", func() (any, error) { return nil, page.New(&largeCluster{}).ServeOn(b.Context(), l) })
-	}()
-	browser := userOn(b, c, "n1").browser()
+	browser := pageOf(b, "large", &largeCluster{})
 	browser.resize(1920, 1080)
 	browser.open(pageURL)
-	browser.await(`$$("#moves button").length + " " + $$("article .process").length`, `^100 2000$`)
+	browser.await(`$$("#moves button").length + " " + $$("article").length`, `^100 200$`)
 	browser.eval(`times = []; new PerformanceObserver(l => times.push(l.getEntries()[0].duration)).observe({type: "measure"})`)
 	browser.call("Performance.enable", object{"timeDomain": "threadTicks"})
 	browser.await(`times.length >= 30`, `true`)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"testing"
 )
 
@@ -40,7 +41,7 @@ func (l login) browser() *browser {
 	b := &browser{t: l.t, in: in, out: bufio.NewReader(out)}
 	tab := b.call("Target.createTarget", object{"url": "about:blank"}).TargetID
 	b.session = b.call("Target.attachToTarget", object{"targetId": tab, "flatten": true}).SessionID
-	b.resize(1200, 480)
+	b.resize(1200, 700)
 	return b
 }
 
@@ -125,5 +126,7 @@ func (b *browser) press(keys ...string) {
 }
 
 func (b *browser) picture(path string) {
+	b.eval(`new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done)))`) // the page adapts to a new size
+	check(b.t, os.MkdirAll(filepath.Dir(path), 0o755))
 	check(b.t, os.WriteFile(path, b.call("Page.captureScreenshot", object{}).Data, 0o644))
 }

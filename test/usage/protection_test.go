@@ -46,9 +46,9 @@ func TestCopiesAndTakeoversAreShown(t *testing.T) {
 
 	b := u.browser()
 	b.open(pageURL)
-	b.await(`$("[data-node=n2] .process").dataset.copy`, `^copy < \d+0 s$`)
+	b.await(`$("#safety .verdict").textContent + $$("#jobs .row")`+lastCell, `^Your job is safegood:copy [\d.]+ s old$`)
 	u.on("n2").root().run("kill -KILL $(pgrep -x zebra)")
 	u.await("mosixctl moves", `n2 +n1 +takeover +moved .* repeats \S+ of work`)
 	u.expect("mosixctl events", 0, `takeover +`+pid+`@n1 .* repeats [\d.]+ s`)
-	b.await(`$("#moves button").textContent`, `takeover · repeats [\d.]+ s of work`)
+	b.await(`$("#moves button").textContent`, `takeoverrepeats [\d.]+ s$`)
 }

@@ -1,14 +1,9 @@
 package usage
 
 import (
-	"flag"
 	"fmt"
-	"net/url"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"mosix/lab"
 	"mosix/test/cluster"
@@ -65,6 +60,7 @@ func TestPage(t *testing.T) {
 	b := u.browser()
 	b.open(pageURL)
 	b.await(`$("[data-node=n2] .processes").textContent`, `^<img src=x> `+pid+`@n1user2 \d+@n1$`)
+	b.await(`$$("article polyline").filter(e => e.points.length).length + " " + $("#health .verdict").textContent`, `^3 All 3 nodes are healthy$`)
 	const overview = `new Promise(done => { const s = new EventSource("` + pageURL + `events"); s.onmessage = s.onerror = e => { s.close(); done(e.data ?? "refused") } })`
 	if data := b.eval(overview); strings.Contains(data, "secret") || !strings.Contains(data, "user2") {
 		t.Errorf("want the process of user2 without its command: %s", data)
@@ -74,20 +70,20 @@ func TestPage(t *testing.T) {
 	b.eval(`new MutationObserver(ms => ms.forEach(m => m.addedNodes.forEach(n => window.travelled = n.textContent))).observe(document.body, {childList: true})`)
 	u.run("mosixctl migrate " + pid + " n3")
 	b.await(`$("[data-node=n3] .processes").textContent + window.travelled`, `(<img src=x> `+pid+`@n1){2}`)
-	b.await(`$("#moves button").textContent`, `n2 → n3`)
+	b.await(`$("#moves button").textContent`, `n2 → n3by command(saved|lost) `)
 
 	b.press("/", "i", "m", "g")
-	b.await(`$$("article:not([hidden]) h3").map(e => e.textContent).join()`, `^n3$`)
+	b.await(`$$("article h3").map(e => e.textContent).join()`, `^n3$`)
 	b.press("Tab", "Enter")
 	b.await(`getComputedStyle(document.body).backgroundColor`, `rgb\(20, 23, 28\)`)
-	b.press("Tab", "ArrowDown", "Enter")
+	b.press("Tab", "ArrowDown", "ArrowDown", "Enter")
 	b.await(`$("dialog[open]").innerText + document.images.length`, `(?s)\./<img src=x> 3600.*0$`)
-	b.press("Escape", "Tab", "ArrowDown", "Enter")
+	b.press("Escape", "Tab", "Tab", "ArrowDown", "Enter")
 	b.await(`$("dialog[open]").innerText`, `(?s)from n2 to n3.*A command asked for it.*frozen for`)
 
 	_, err := c.AgentKill("n1")
 	check(t, err)
-	b.await(`$("#warnings").textContent`, `The agent does not answer`)
+	b.await(`$("#connection").textContent`, `The agent does not answer`)
 	_, err = c.AgentStart("n1")
 	check(t, err)
 	b.await(`document.body.className`, `^$`)
@@ -96,34 +92,31 @@ func TestPage(t *testing.T) {
 	b.await(`document.body.innerText`, `^Open this page by the name localhost`)
 }
 
-var pictures = flag.String("pictures", "", "directory for the pictures of the manual")
+// startJob starts a program with this name that computes for ever, and returns its PID.
+func (l login) startJob(name string, part int) string {
+	l.t.Helper()
+	return l.background(fmt.Sprintf(`cp -n $(command -v perl) %s || true; echo '1 while 1' >part%d; ./%[1]s part%[2]d`, name, part))
+}
 
 // TestLiveViews lets the balancer spread programs, and looks at them in both views.
 func TestLiveViews(t *testing.T) {
 	need(t, "chromium", "perl")
-	// The browser needs a node without a quota.
-	c := cluster.Start(t, lab.Options{Name: "views", Nodes: 4, Policy: "default", CPUs: []float64{0.2, 0.2, 0.2, 0}})
-	u := userOn(t, c, "n4")
-	u.root().run("mosixctl owner here; mosixctl stay")
-	b := u.browser()
-	b.open(pageURL)
-	b.await(`$("#summary").textContent`, `4 nodes`)
-	for i, name := range []string{"render", "render", "simulate", "simulate", "simulate", "fold"} {
-		u.on("n1").background(fmt.Sprintf(`cp -n $(command -v perl) %s || true; echo '1 while 1' >part%d; ./%[1]s part%[2]d`, name, i+1))
-	}
-	b.await(`$("#moves button:not(.failed)").click(), $("dialog[open]").innerText`, `Reason\s.*\d`) // the policy's own words have numbers
-	b.press("Escape")
-	top := u.terminal("mosixctl top")
-	top.press("", `(?s)n2 +■.*n3 +■.*@n1 +user1 +n[23] +away`)
-	if *pictures == "" {
+	if *pictures != "" || *screens != "" {
+		takePictures(t)
 		return
 	}
-	time.Sleep(100 * time.Second) // the curves grow
-	check(t, os.MkdirAll(*pictures, 0o755))
-	b.resize(1100, 510)
-	b.picture(filepath.Join(*pictures, "page.png"))
-	b.open("data:text/html," + url.PathEscape(top.html()))
-	b.await(`location.protocol + document.readyState`, `data:complete`)
-	b.resize(748, 482)
-	b.picture(filepath.Join(*pictures, "top.png"))
+	// The browser needs a node without a quota.
+	c := cluster.Start(t, lab.Options{Name: "views", Nodes: 3, Policy: "default", CPUs: []float64{0.2, 0.2, 0}})
+	u := userOn(t, c, "n3")
+	u.root().run("mosixctl owner here; mosixctl stay")
+	for i := range 4 {
+		u.on("n1").startJob("render", i)
+	}
+	u.await("mosixctl ps -A", ` n2 +away`)
+	b := u.browser()
+	b.open(pageURL)
+	b.await(`$$("#moves .row").find(e => /saved \d/.test(e.lastChild.textContent)).click(), $("dialog[open]").innerText`,
+		`(?s)Reason\s[^\n]*\d.*The stay on n2 has saved \d`) // the policy's own words have numbers
+	b.await(`$("[data-node=n1] .y").textContent`, `^([2-9]|\d\d+)[05]0 %`) // the scale has grown with the load
+	u.terminal("mosixctl top").press("", `(?s)BUSY.*n2 +■\S+ +\d+% .*n3 .* owner present.*@n1 +user1 +n2 +away`)
 }

@@ -1,254 +1,220 @@
-// Draws the overviews (api.Overview) that the agent sends. Text from the cluster enters the document
-// only through textContent.
+// Draws the answers that feed.js sends. Text from the cluster enters the document only through setText.
 
-const HISTORY_SECONDS = 120; // also the width of the viewBox of curves and timeline
+import { count, printable } from "./words.js";
+
 const MOST_FLIGHTS = 20; // animations for one update
 const FEED = window.trustedTypes?.createPolicy("feed", { createScriptURL: () => "feed.js" }).createScriptURL("") ?? "feed.js";
-const CAUSES = {
-  balancer: "The balancer expected it to finish sooner there.",
-  command: "A command asked for it.",
-  "come-home": "It made a system call that works only at home.",
-  owner: "The owner of its host came back.",
-  lost: "Its host did not answer, so the process was killed.",
-  shutdown: "An agent was stopped.",
-  takeover: "Its host was lost, so it continued at home from its copy.",
-};
 
 const $ = (selector, root = document) => root.querySelector(selector);
+const clone = (template) => $(template).content.firstElementChild.cloneNode(true);
+const make = (tag, properties) => Object.assign(document.createElement(tag), properties);
 const cards = new Map(); // by name of the node
 const chips = new Map(); // by PID@home
-const rows = new Map(); // by process and end of the move
-const hues = new Map(); // by name of the node
-let whole; // the last overview, as JSON
-let highest = 0; // load in all curves, which have one scale
-const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
+const jobRows = new Map(); // by PID@home
+const moveRows = new Map(); // by process and end of the move
+const warnings = new Map(); // by text
+let last; // the answers that are shown
 
-const idOf = (p) => (p.id ??= `${p.pid}@${p.home}`);
-const count = (n, one, many) => `${n} ${n === 1 ? one : many}`;
-const size = (n) => (n >= 2 ** 30 ? `${(n / 2 ** 30).toFixed(1)} GiB` : `${(n / 2 ** 20).toFixed(1)} MiB`);
-const fullLoad = (node) => 1 / (node.speed || 1); // one ready process for each processor
-const repeated = (m) => m.cause === "takeover" && m.result === "moved" && `repeats ${(m.repeated_seconds ?? 0).toFixed(1)} s of work`;
-const xOf = (ms, now) => (HISTORY_SECONDS - (now - ms) / 1000).toFixed(1);
-
-// setText leaves equal text alone, because each change costs a new layout.
+// setText and setData leave equal values alone, because each change costs a new layout.
 function setText(element, text) {
+  text = printable(text);
   if (element.textContent !== text) element.textContent = text;
+  return element;
 }
 
-function paint(element, node) {
-  if (!hues.has(node)) hues.set(node, (210 + 137.5 * hues.size) % 360); // the golden angle keeps neighbours apart
-  element.style.setProperty("--hue", hues.get(node));
-}
-
-function make(tag, properties) {
-  return Object.assign(document.createElement(tag), properties);
+function setData(element, key, value) {
+  if (value === undefined) delete element.dataset[key];
+  else if (element.dataset[key] !== value) element.dataset[key] = value;
 }
 
 // sync gives views one entry for each item, and returns these entries in the order of items.
 function sync(views, items, keyOf, create) {
-  const round = Symbol();
-  const out = [];
+  const out = new Set();
   for (const item of items) {
     const key = keyOf(item);
-    let view = views.get(key);
-    if (!view) views.set(key, (view = create(item, key)));
-    if (view.round !== round) out.push(view);
-    view.item = item;
-    view.round = round;
+    if (!views.has(key)) views.set(key, create(key));
+    out.add(Object.assign(views.get(key), { item }));
   }
   views.forEach((view, key) => {
-    if (view.round === round) return;
+    if (out.has(view)) return;
     view.element.remove();
     views.delete(key);
   });
-  return out;
+  return [...out];
 }
 
-// arrange moves only elements that are out of order, so the others keep the focus.
+// arrange moves only elements that are out of order, and keeps the focus.
 function arrange(parent, views) {
+  const focused = document.activeElement;
   let next = parent.firstChild;
   for (const { element } of views) {
     if (element === next) next = next.nextSibling;
     else parent.insertBefore(element, next);
   }
+  if (focused !== document.activeElement) focused.focus({ preventScroll: true });
 }
 
-function createCard(node) {
-  const element = $("#card").content.firstElementChild.cloneNode(true);
-  element.dataset.node = $("h3", element).textContent = node.name;
-  paint(element, node.name);
-  const card = { element, list: $(".processes", element), loads: [], onScreen: false };
-  screen.observe(element);
+// clickable returns a view whose element opens the details of its item.
+function clickable(element) {
+  const view = { element };
+  element.onclick = (event) => {
+    event.stopPropagation();
+    showDetails(view.item);
+  };
+  return view;
+}
+
+function showDetails({ title, facts, curve }) {
+  setText($("#details-title"), title);
+  $("#details-curve").replaceChildren();
+  if (curve) plot($("#details-curve"), curve, scaleOf([curve]));
+  const lines = Object.entries(facts).filter(([, value]) => value);
+  $("dl").replaceChildren(...lines.flatMap(([name, value]) => [setText(make("dt"), name), setText(make("dd"), value)]));
+  $("dialog").showModal();
+}
+
+// scaleOf returns one scale for curves: whole minutes that the longest one fills, and steps of 50 %.
+function scaleOf(curves) {
+  const minutes = Math.max(1, ...curves.map((c) => Math.floor(((c.percent.length - 1) * c.step) / 60)));
+  const highest = Math.max(0, ...curves.map((c) => Math.max(...c.percent.slice(-1 - Math.ceil((60 * minutes) / c.step)))));
+  return { minutes, top: 50 * Math.max(Math.ceil(highest / 50), 2) };
+}
+
+function plot(parent, { step, percent }, { minutes, top }) {
+  if (!parent.firstChild) parent.append(clone("#plot"));
+  const xOf = (i) => (100 - (100 * (percent.length - 1 - i) * step) / (60 * minutes)).toFixed(1);
+  const yOf = (value) => (100 - (99 * value) / top).toFixed(1);
+  const points = percent.map((value, i) => `${xOf(i)},${yOf(value)}`).join(" ");
+  $("polyline", parent).setAttribute("points", points);
+  $("polygon", parent).setAttribute("points", `${xOf(0)},100 ${points} 100,100`);
+  $("path", parent).setAttribute("d", `M0 ${yOf(100)}H100`);
+  setText($(".y span", parent), `${top} %`);
+  setText($(".x span", parent), `${minutes} min ago`);
+}
+
+// fit chooses the columns with which n cards are large and leave few holes. It returns how much a card can show.
+function fit(n) {
+  const box = $("#nodes");
+  const rem = parseFloat(getComputedStyle(document.documentElement).fontSize);
+  const [width, height] = [box.offsetWidth / rem, box.offsetHeight / rem];
+  const best = (leastWidth, leastHeight) => {
+    const room = (columns) => Math.min(width / columns / leastWidth, height / Math.ceil(n / columns) / leastHeight);
+    const filled = (columns) => n / (columns * Math.ceil(n / columns));
+    const worth = (columns) => room(columns) * filled(columns) ** 2;
+    const fitting = Array.from({ length: n }, (_, i) => i + 1).filter((columns) => room(columns) >= 1);
+    return fitting.sort((a, b) => worth(b) - worth(a))[0];
+  };
+  const sizes = { large: best(17, 14), medium: best(10.5, 6.3), small: best(4.4, 2.1) ?? Math.floor(width / 4.4) };
+  const size = Object.keys(sizes).find((s) => sizes[s]) ?? "small";
+  box.style.setProperty("--columns", sizes[size] || 1);
+  setData(box, "size", size);
+  return size;
+}
+
+function createCard(name) {
+  const card = clickable(clone("#card"));
+  card.element.dataset.node = name;
+  setText($("h3", card.element), name);
   return card;
 }
 
-// Figures and curves are drawn only for cards on the screen.
-const screen = new IntersectionObserver((changes) => {
-  for (const { target, isIntersecting } of changes) {
-    const card = cards.get(target.dataset.node);
-    if (card && (card.onScreen = isIntersecting)) drawCard(card);
-  }
-});
-
-function drawCard({ element, loads, item: n }) {
-  const state = [n.self && "this node", n.state !== "alive" && n.state, n.blocked && "blocked", n.owner_present && "owner present", n.stay && "processes stay", n.cannot_protect && "cannot protect"];
-  element.classList.toggle("down", n.state !== "alive");
-  setText($(".state", element), state.filter(Boolean).join(", "));
-  setText($(".figures", element), n.mem_total_bytes ? `load ${n.load.toFixed(2)} · ${count(n.cpus, "CPU", "CPUs")} · ${size(n.mem_free_bytes)} free` : "load not known");
-  const now = loads.at(-1).ms;
-  const top = 1.15 * highest;
-  const yOf = (load) => (30 - (30 * load) / top).toFixed(1);
-  const points = loads.map((l) => `${xOf(l.ms, now)},${yOf(l.load)}`).join(" ");
-  $("polygon", element).setAttribute("points", `${xOf(loads[0].ms, now)},30 ${points} ${HISTORY_SECONDS},30`);
-  $("path", element).setAttribute("d", `M0 ${yOf(fullLoad(n))}H${HISTORY_SECONDS}`);
+function drawCard({ element, item: n }, size, scale) {
+  const small = size === "small";
+  const busy = n.busy === null ? "" : `${n.busy} %`;
+  setData(element, "health", n.health);
+  setText($(".busy", element), size === "large" ? busy && `${busy} busy` : n.health === "good" ? busy : n.word);
+  setData($(".risk", element), "health", n.risk?.health);
+  setText($(".risk", element), n.risk ? `${n.risk.jobs}${small ? "" : " at risk"}` : "");
+  if (small) return element.style.setProperty("--busy", `${Math.min(n.busy ?? 0, 100)}%`);
+  setText($(".word", element), n.word);
+  setText($(".figures", element), [n.machine, n.note].filter(Boolean).join(" · "));
+  setText($(".today", element), n.today ? `today: ${n.today}` : "");
+  setText($(".count span", element), count(n.jobs, "job"));
+  setData($(".curve", element), "blank", n.curve ? undefined : n.blank);
+  if (n.curve) plot($(".curve", element), n.curve, scale);
+  else $(".curve", element).replaceChildren();
 }
 
-function drawNodes(nodes, now) {
+function drawNodes(nodes, size) {
   const all = sync(cards, nodes, (n) => n.name, createCard);
+  const scale = scaleOf(nodes.map((n) => n.curve).filter(Boolean));
   arrange($("#nodes"), all);
-  highest = 0;
-  for (const { loads, item: n } of all) {
-    loads.push({ ms: now, load: n.load });
-    while (xOf(loads[0].ms, now) < 0) loads.shift();
-    highest = Math.max(highest, fullLoad(n), ...loads.map((l) => l.load));
-  }
-  all.filter((card) => card.onScreen || card.loads.length === 1).forEach(drawCard);
+  for (const card of all) drawCard(card, size, scale);
 }
 
-function createChip(p, key) {
-  const element = make("button", { className: "process", tabIndex: -1, onclick: () => showProcess(JSON.parse(whole).processes.find((p) => idOf(p) === key)) });
-  element.dataset.process = key;
-  paint(element, p.home);
-  return { element };
-}
-
-// placeOf returns the position of a chip. For a card outside of the screen, it avoids a layout of the card's content.
-const placeOf = (chip) => (chip.card.onScreen ? chip : chip.card).element.getBoundingClientRect();
-
-// departures returns the chips that will visibly change their card, with their present positions.
-function departures(processes) {
-  const out = [];
-  if (matchMedia("(prefers-reduced-motion: reduce)").matches) return out;
-  for (const p of processes) {
-    const chip = chips.get(idOf(p));
-    const to = cards.get(p.where);
-    if (!chip || !to || chip.card === to || chip.element.hidden) continue;
-    if ((chip.card.onScreen || to.onScreen) && out.length < MOST_FLIGHTS) out.push({ chip, from: placeOf(chip) });
-  }
-  return out;
+// departures returns the chips that will change their card, with their present positions.
+function departures(nodes) {
+  if (matchMedia("(prefers-reduced-motion: reduce)").matches) return [];
+  const moving = nodes.flatMap((n) => n.chips.map((job) => chips.get(job.id)).filter((chip) => chip && chip.node !== n.name));
+  return moving.slice(0, MOST_FLIGHTS).map(({ element }) => ({ element, from: element.getBoundingClientRect() }));
 }
 
 // fly lets copies of the chips travel above the cards, which cut off their own content.
 function fly(flights) {
-  const timing = { duration: 800, easing: "ease-in-out" };
-  for (const { chip, from, to } of flights.map((f) => ({ ...f, to: placeOf(f.chip) }))) {
-    const copy = document.body.appendChild(chip.element.cloneNode(true));
+  for (const { element, from, to } of flights.map((f) => ({ ...f, to: f.element.getBoundingClientRect() }))) {
+    const copy = document.body.appendChild(element.cloneNode(true));
     copy.classList.add("travels");
     copy.inert = true;
-    copy.animate({ translate: [`${from.x}px ${from.y}px`, `${to.x}px ${to.y}px`] }, timing).onfinish = () => {
+    copy.animate({ translate: [`${from.x}px ${from.y}px`, `${to.x}px ${to.y}px`] }, { duration: 800, easing: "ease-in-out" }).onfinish = () => {
       copy.remove();
-      chip.element.style.opacity = "";
+      element.style.opacity = "";
     };
-    chip.element.style.opacity = 0;
+    element.style.opacity = 0;
   }
 }
 
-function drawProcesses(changed, gone) {
-  for (const key of gone) {
-    chips.get(key).element.remove();
-    chips.delete(key);
-  }
-  const focused = document.activeElement;
-  for (const p of changed) {
-    if (!chips.has(p.id)) chips.set(p.id, createChip(p, p.id));
-    const chip = Object.assign(chips.get(p.id), { item: p });
-    const { element } = chip;
-    const label = `${p.name || p.user} ${p.where === p.home ? p.pid : idOf(p)}${p.moving_to ? ` → ${p.moving_to}` : ""}`;
-    if (element.dataset.copy !== p.copyText) element.dataset.copy = p.copyText;
-    if (chip.label !== label) element.textContent = chip.label = label;
-    if (chip.card === cards.get(p.where)) continue;
-    chip.card = cards.get(p.where);
-    chip.card.list.append(element);
-    if (element === focused) element.focus({ preventScroll: true });
+function drawChips(nodes) {
+  sync(chips, nodes.flatMap((n) => n.chips), (job) => job.id, () => clickable(make("button", { className: "process", tabIndex: -1 })));
+  for (const n of nodes) {
+    const here = n.chips.map((job) => Object.assign(chips.get(job.id), { node: n.name }));
+    for (const { element, item: job } of here) setData(setText(element, `${job.name} ${job.id}`), "health", job.health);
+    arrange($(".processes", cards.get(n.name).element), here);
   }
 }
 
-function createRow(m) {
-  const moved = m.result === "moved";
-  const outcome = repeated(m) || (moved ? `frozen for ${m.freeze_ms.toFixed(1)} ms` : m.result);
-  const textContent = `${chips.get(idOf(m))?.item.name ?? ""} ${idOf(m)}: ${m.from} → ${m.to}\n${clock.format(m.ended_unix_ms)} · ${m.cause} · ${outcome}`;
-  return { element: make("button", { textContent, className: moved ? "" : "failed", tabIndex: -1, onclick: () => showMove(m) }) };
-}
-
-function drawMoves(moves, now) {
-  arrange($("#moves"), sync(rows, moves.toReversed(), (m) => `${idOf(m)} ${m.to} ${m.ended_unix_ms}`, createRow));
-  $("#timeline path").setAttribute("d", moves.map((m) => `M${xOf(m.ended_unix_ms, now)} 2V10`).join(""));
-}
-
-function applySearch() {
-  const words = $("#search").value.toLowerCase().split(/\s+/).filter(Boolean);
-  const matches = (text) => words.every((word) => text.toLowerCase().includes(word));
-  const show = ({ element }, yes) => !element.toggleAttribute("hidden", !yes);
-  const found = new Set();
-  for (const [key, chip] of chips) {
-    const p = chip.item;
-    if (show(chip, !words.length || matches(`${key} ${p.where} ${p.user} ${p.name ?? ""} ${p.container ?? ""} ${p.unit ?? ""} ${p.command}`))) found.add(chip.card);
+// drawRows draws a table. The last cell of a row carries the mark of its health.
+function drawRows(parent, views, items, cellsOf) {
+  const rows = sync(views, items, (item) => item.id, () => clickable(make("button", { className: "row", tabIndex: -1 })));
+  for (const { element, item } of rows) {
+    const cells = cellsOf(item);
+    if (!element.firstChild) element.append(...cells.map((_, i) => make("span", i === cells.length - 1 && { className: "judged" })));
+    cells.forEach((text, i) => setText(element.children[i], text));
+    setData(element, "health", item.health);
+    element.classList.toggle("foreign", item.mine === false);
   }
-  for (const [name, card] of cards) if (show(card, found.has(card) || matches(name))) found.add(card);
-  for (const row of rows.values()) show(row, matches(row.element.textContent) || chips.get(idOf(row.item))?.element.hidden === false);
-  $("#nothing").hidden = found.size > 0;
+  arrange(parent, rows);
 }
 
-function showDetails(title, facts) {
-  setText($("#details-title"), title);
-  const lines = Object.entries(facts).filter(([, value]) => value);
-  $("dl").replaceChildren(...lines.flatMap(([name, value]) => [make("dt", { textContent: name }), make("dd", { textContent: value })]));
-  $("dialog").showModal();
+function drawVerdict(section, { health, verdict, detail }) {
+  setData($("hgroup", section), "health", health);
+  setText($(".verdict", section), verdict);
+  setText($(".detail", section), detail);
 }
 
-function copyOf(p) {
-  if (p.where === p.home || p.guest) return "";
-  if (p.copy?.exists) return `${p.copy.age_seconds.toFixed(1)} s old. If ${p.where} is lost, the process continues from it on ${p.home}.`;
-  return `None. If ${p.where} is lost, the process is lost too. ${p.copy?.why ?? ""}`;
+function drawWarnings(texts) {
+  const create = (text) => {
+    const element = setText(make("li"), text);
+    setData(element, "health", "warn");
+    return { element };
+  };
+  arrange($("#warnings"), sync(warnings, texts, (text) => text, create));
 }
 
-function showProcess(p) {
-  showDetails(`Process ${idOf(p)}`, {
-    Command: p.hidden ? "(another user's)" : p.command,
-    Container: p.container,
-    Service: p.unit,
-    User: p.user,
-    "Runs on": p.where + (p.locked || p.pinned ? ", locked" : ""),
-    Uses: `${p.cpu_seconds.toFixed(1)} s of CPU time, ${size(p.rss_bytes)}, ${count(p.threads, "thread", "threads")}`,
-    Copy: copyOf(p),
-    Moves: String(p.moves),
-    More: `mosixctl explain ${idOf(p)}`,
-  });
-}
-
-function showMove(m) {
-  showDetails(`${idOf(m)} from ${m.from} to ${m.to}`, {
-    Reason: m.reason || CAUSES[m.cause] || m.cause,
-    Result: `${m.result} at ${clock.format(m.ended_unix_ms)}`,
-    Problem: m.error || m.refusals?.map((r) => r.why).join(" "),
-    Cost: repeated(m) || (m.result === "moved" && `frozen for ${m.freeze_ms.toFixed(1)} ms, ${m.total_ms.toFixed(0)} ms in all, ${size(m.bytes)} sent`),
-  });
-}
-
-// update draws a message of feed.js. The first one of a connection has all processes.
-function update(event, first) {
+function draw(a) {
   const start = performance.now();
-  const o = event.data;
-  if (!o) return reconnect();
-  whole = o.whole;
-  const flights = first ? [] : departures(o.processes);
-  drawNodes(o.nodes, o.unix_ms);
-  drawProcesses(o.processes, first ? [...chips.keys()] : o.gone);
-  drawMoves(o.moves, o.unix_ms);
-  if ($("#search").value) applySearch();
-  setText($("#summary"), `${count(o.nodes.length, "node", "nodes")} · ${count(o.total, "process", "processes")} · ${o.away} away from home`);
-  setText($("#warnings"), [...(o.warnings ?? []).map((w) => w.text), ...o.missing.map((m) => `Processes of ${m.node} are missing: ${m.error}`)].join("\n"));
-  document.body.classList.remove("stale");
+  const size = fit(a.nodes.length);
+  const withChips = size === "large" ? a.nodes : [];
+  const flights = departures(withChips);
+  for (const question of ["health", "safety", "gains"]) drawVerdict($(`#${question}`), a[question]);
+  drawWarnings(a.problems);
+  setText($("#load"), a.curve ? `All CPUs: ${a.curve.percent.at(-1)} % busy.` : "");
+  if (a.curve) plot($("#cluster"), a.curve, scaleOf([a.curve]));
+  drawNodes(a.nodes, size);
+  drawChips(withChips);
+  drawRows($("#jobs"), jobRows, a.jobs, (j) => [j.label, j.id, j.where, j.safe]);
+  setText($("#more"), a.moreJobs ? `The search finds the other ${count(a.moreJobs, "job")}.` : "");
+  a.gains.costs.forEach((text, i) => setText($("#costs").children[i], text));
+  drawRows($("#moves"), moveRows, a.moves, (m) => [m.time, m.label, m.way, m.cause, m.result]);
   fly(flights);
   measure(performance.now() - start);
 }
@@ -264,20 +230,28 @@ function measure(script) {
   });
 }
 
+function showConnection(problem) {
+  document.body.classList.toggle("stale", problem !== "");
+  setData(setText($("#connection"), problem), "health", problem && "bad");
+}
+
 // Each overview costs a request to every node. So a hidden tab disconnects.
 let feed;
 function connect() {
   feed?.terminate();
   if (document.hidden) return;
-  let messages = 0;
-  feed = new Worker(FEED);
-  feed.onmessage = (event) => update(event, messages++ === 0);
+  feed = new Worker(FEED, { type: "module" });
+  feed.postMessage($("#search").value);
   feed.onerror = reconnect;
+  feed.onmessage = ({ data }) => {
+    if (!data) return reconnect();
+    draw((last = data));
+    showConnection("");
+  };
 }
 
 function reconnect() {
-  document.body.classList.add("stale");
-  setText($("#warnings"), "The agent does not answer. Trying again…");
+  showConnection("The agent does not answer. Trying again…");
   feed.terminate();
   setTimeout(connect, 2000);
 }
@@ -286,7 +260,7 @@ function reconnect() {
 function stepFocus(event) {
   const step = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 }[event.key];
   if (!step || event.altKey) return;
-  const buttons = [...event.currentTarget.querySelectorAll("button:not([hidden])")];
+  const buttons = [...event.currentTarget.querySelectorAll("button")];
   buttons[Math.max(buttons.indexOf(event.target) + step, 0)]?.focus();
   event.preventDefault();
 }
@@ -297,13 +271,14 @@ $("#theme").onclick = () => {
   const dark = theme.colorScheme ? theme.colorScheme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
   localStorage.theme = theme.colorScheme = dark ? "light" : "dark";
 };
-$("#search").oninput = applySearch;
-$("#nodes").onkeydown = $("#moves").onkeydown = stepFocus;
+$("#search").oninput = () => feed?.postMessage($("#search").value);
+$("#nodes").onkeydown = $("#jobs").onkeydown = $("#moves").onkeydown = stepFocus;
 $("dialog button").onclick = () => $("dialog").close();
 document.onkeydown = (event) => {
   if (event.key !== "/" || event.target === $("#search")) return;
   event.preventDefault();
   $("#search").select();
 };
+new ResizeObserver(() => last && draw(last)).observe($("#nodes"), { box: "border-box" });
 document.onvisibilitychange = connect;
 connect();
