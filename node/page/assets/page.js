@@ -125,7 +125,8 @@ function drawCard({ element, item: n }, size, scale) {
   setText($(".busy", element), size === "large" ? busy && `${busy} busy` : n.health === "good" ? busy : n.word);
   setData($(".risk", element), "health", n.risk?.health);
   setText($(".risk", element), n.risk ? `${n.risk.jobs}${small ? "" : " at risk"}` : "");
-  if (small) return element.style.setProperty("--busy", `${Math.min(n.busy ?? 0, 100)}%`);
+  element.style.backgroundSize = `${Math.min(n.busy ?? 0, 100)}% 100%`;
+  if (small) return;
   setText($(".word", element), n.word);
   setText($(".figures", element), [n.machine, n.note].filter(Boolean).join(" · "));
   setText($(".today", element), n.today ? `today: ${n.today}` : "");
