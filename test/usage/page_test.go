@@ -123,7 +123,7 @@ func checkTroubledCluster(b *browser, nodes int) {
 	b.await(verdicts, fmt.Sprintf(`^bad:node007 is dead\|bad:3 of your %d jobs are at risk\|:Saved \d+ h \d+ min today$`, 2*nodes))
 	b.await(`$$("#jobs .row").slice(0, 4)`+lastCell, `^bad:host dead, no copy\|warn:host dead, has copy\|warn:no copy\|good:`)
 	b.await(`$$("article:not([data-health=good])").map(e => e.innerText).join()`, `^node007\s+dead\s`)
-	b.await(`$$("article .busy").filter(e => /\d %/.test(e.textContent)).length`, fmt.Sprintf("^%d$", nodes-1))
+	b.await(`$$("article").filter(e => parseInt(e.style.backgroundSize) > 0).length`, fmt.Sprintf("^%d$", nodes-1))
 	b.await(`$("#cluster").innerText + $("#cluster polyline").points.length`, `^100 %\s+0\s+5 min ago\s+now\s*101$`)
 	for _, size := range [][2]int{{1920, 1080}, {1366, 768}} {
 		// All nodes are in the window, reach its lower edge, and show their whole names.

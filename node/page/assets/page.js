@@ -120,7 +120,8 @@ function createCard(name) {
 
 function drawCard({ element, item: n }, size, scale) {
   const small = size === "small";
-  const busy = n.busy === null ? "" : `${n.busy} %`;
+  // A bar has a figure only if it is overfull: hundreds of changing texts are slow to draw.
+  const busy = n.busy === null || (small && n.busy <= 100) ? "" : `${n.busy} %`;
   setData(element, "health", n.health);
   setText($(".busy", element), size === "large" ? busy && `${busy} busy` : n.health === "good" ? busy : n.word);
   setData($(".risk", element), "health", n.risk?.health);
@@ -210,6 +211,7 @@ function draw(a) {
   drawWarnings(a.problems);
   setText($("#load"), a.curve ? `All CPUs: ${a.curve.percent.at(-1)} % busy.` : "");
   if (a.curve) plot($("#cluster"), a.curve, scaleOf([a.curve]));
+  $("#bars").hidden = size !== "small";
   drawNodes(a.nodes, size);
   drawChips(withChips);
   drawRows($("#jobs"), jobRows, a.jobs, (j) => [j.label, j.id, j.where, j.safe]);
