@@ -13,6 +13,7 @@ const CAUSES = {
   command: ["by command", "A command asked for it."],
   "come-home": ["needs home", "It made a system call that works only at home."],
   owner: ["owner is back", "The owner of its host came back."],
+  user: ["kept at home", "Its user keeps it at home."],
   lost: ["host failed", "Its host did not answer, so the process was killed."],
   shutdown: ["agent stopped", "An agent was stopped."],
   sleep: ["sleep", "A machine went to sleep."],
@@ -72,7 +73,7 @@ function nodeOf(n, trend, gains, problems, jobs) {
   // Gossip knows the loads of only some nodes of a large cluster. It serves for agents that send no trend.
   const busy = trend?.busy_percent.at(-1) ?? (alive && n.mem_total_bytes ? Math.round(100 * n.load * n.speed) : null);
   const wishes = [n.self && "this node", n.blocked && "blocked", n.owner_present && "owner present", n.on_battery && "on battery", n.asleep && "asleep", n.stay && "keeps its jobs", n.cannot_protect && "cannot protect"];
-  const word = !alive ? n.state : problems.length ? "warning" : "healthy";
+  const word = !alive ? n.state : n.unreachable ? "unreachable" : problems.length ? "warning" : "healthy";
   const down = !alive && !n.mem_total_bytes && `${n.state} for ${duration(n.age_seconds)}`; // otherwise the age is that of its load
   const today = gains && [gains.today.borrowed_cpu_seconds && saving(gains.today.saved_seconds), gains.today.lent_cpu_seconds && `lent ${duration(gains.today.lent_cpu_seconds)} of CPU`].filter(Boolean).join(", ");
   const note = wishes.filter(Boolean).join(", ");
@@ -80,7 +81,7 @@ function nodeOf(n, trend, gains, problems, jobs) {
   const risky = endangered(jobs);
   return {
     name: n.name, state: n.state, word, note, machine, today, cpus, busy,
-    health: alive && problems.length ? "warn" : NODE_HEALTH[n.state] ?? "",
+    health: alive && (n.unreachable || problems.length) ? "warn" : NODE_HEALTH[n.state] ?? "",
     curve: trend?.busy_percent.length ? { step: trend.step_seconds, percent: trend.busy_percent } : null,
     blank: down || (alive ? "no curve" : n.state),
     jobs: jobs.length, risk: risky.length ? { health: worst(risky), jobs: risky.length } : null,
@@ -177,7 +178,8 @@ export function answers(o, search) {
   const states = new Map(o.nodes.map((n) => [n.name, n.state]));
   const jobs = o.processes.map((p) => jobOf(p, states)).sort((a, b) => b.mine - a.mine || RANK[b.health] - RANK[a.health]);
   const found = jobs.filter(({ id, process: p }) => matches(id, p.where, p.user, p.name, p.container, p.unit, p.command));
-  const problems = [...(o.warnings ?? []), ...o.missing.map((m) => ({ node: m.node, text: `The jobs of ${m.node} are missing: ${m.error}` }))];
+  const warnings = (o.warnings ?? []).filter((w) => w.what !== "other-cluster"); // two clusters may share a network
+  const problems = [...warnings, ...o.missing.map((m) => ({ node: m.node, text: `The jobs of ${m.node} are missing: ${m.error}` }))];
 
   const per = (items, key) => {
     const groups = Map.groupBy(items ?? [], key);
