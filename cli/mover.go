@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -106,10 +107,13 @@ func (a *app) move(ctx context.Context, j journey, gate io.Reader, patience time
 			a.sayEnded(j)
 			return nil
 		}
-		res, err := console.MigrateResult(a.Client().Migrate(ctx, api.MigrateRequest{PID: j.pid, To: j.to, AllowPrivileged: j.allowPrivileged, Strategy: api.Precopy}))
+		res, err := console.MigrateResult(a.Client().Migrate(ctx, api.MigrateRequest{PID: j.pid, To: j.to, AllowPrivileged: j.allowPrivileged, Strategy: api.Precopy, Placed: !j.asked}))
 		if err == nil && (res.Result == api.ResultMoved || string(res.From) == j.to) { // the balancer may have moved the process there first
 			a.warnUnprotected(fmt.Sprintf("%s (%d)", j.name, j.pid), res)
 			return nil
+		}
+		if slices.ContainsFunc(res.Refusals, func(r image.Refusal) bool { return r.What == api.RefusalKept }) {
+			return nil // as if the placement had chosen home
 		}
 		if hasEnded(p) {
 			a.sayEnded(j)

@@ -128,6 +128,7 @@ func (n *Node) onControl(c transport.Conn) {
 			break
 		}
 		o := home.Order{To: q.To, Cause: api.CauseBalancer, Reason: q.Reason, Auto: true, Relief: q.Relief, Load: q.Load, Ready: q.Ready, CPUs: q.CPUs, Speed: q.Speed, Asker: eligible.Asker{Root: true}}
+		o.Veto = n.vetoBut(whyAllStay) // that does not limit a process that is away
 		res = n.home.Move(n.ctx, q.Process, o)
 	}
 	_ = json.NewEncoder(c).Encode(res)

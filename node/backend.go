@@ -239,6 +239,13 @@ func (n *Node) Migrate(ctx context.Context, asker control.Asker, req api.Migrate
 			return api.MigrateResult{}, fmt.Errorf("node %q: %w; mosixctl status lists the nodes", req.To, control.ErrNoNode)
 		}
 	}
+	if req.Placed { // the placement knew only the first program, which may be a launcher such as nice
+		n.awaitUser(ctx, p, rulesPatience)
+		if why := n.barredFrom(p, o.To); why != "" {
+			return api.MigrateResult{PID: p.PID, Home: n.name, From: n.name, To: o.To, Result: api.ResultRefused, Refusals: keptBecause(why)}, nil
+		}
+		o.Veto = n.vetoBut("")
+	}
 	return n.moveByCommand(context.WithoutCancel(ctx), p, o), nil
 }
 

@@ -29,28 +29,27 @@ type visit struct {
 	n     *Node
 	ctx   context.Context
 	asker control.Asker
-	hosts map[id.Process]id.Node
+	back  map[id.Process]home.Order // the moves back to the hosts
 }
 
 func (n *Node) newVisit(ctx context.Context, asker control.Asker) *visit {
-	return &visit{n, ctx, asker, map[id.Process]id.Node{}}
+	return &visit{n, ctx, asker, map[id.Process]home.Order{}}
 }
 
 func (v *visit) keep(p id.Process) (func(), error) {
+	overruled := v.n.veto(p)
 	host, release, err := v.n.home.Keep(v.ctx, p)
 	if host != "" {
-		v.hosts[p] = host
+		v.back[p] = home.Order{To: host, Cause: api.CauseCommand, Alone: true, Asker: v.n.rights(v.asker, false), Veto: v.n.vetoBut(overruled)}
 	}
 	return release, err
 }
 
 // end sends the processes back to their hosts. One that cannot return stays for the balancer.
 func (v *visit) end() {
-	for p, host := range v.hosts {
+	for p, o := range v.back {
 		if home.IsAlive(p) {
-			v.n.spawn(func() {
-				v.n.home.Move(v.n.ctx, p, home.Order{To: host, Cause: api.CauseCommand, Alone: true, Asker: v.n.rights(v.asker, false)})
-			})
+			v.n.spawn(func() { v.n.home.Move(v.n.ctx, p, o) })
 		}
 	}
 }

@@ -181,6 +181,9 @@ func (n *Node) Place(ctx context.Context, asker control.Asker, req api.PlaceRequ
 	case order.Locked():
 		out.Why = "it is locked (mosixctl lock)"
 		return out, nil
+	case n.balance.allStay():
+		out.Why = whyAllStay
+		return out, nil
 	case stays != "":
 		out.Why = stays
 		return out, nil

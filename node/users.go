@@ -136,11 +136,13 @@ func (n *Node) offer(p id.Process) {
 	}
 }
 
-// watchAwayUsers keeps the rules of users with processes on other nodes up to date. It does not block.
+// watchAwayUsers keeps the rules of users with processes away or moving up to date. It does not block.
 func (n *Node) watchAwayUsers() {
 	for _, s := range n.home.All() {
 		if s.Where != "" {
 			n.userFiles.of(s.UID)
+		} else if s.Moving {
+			n.willOf(userOf(s.Process))
 		}
 	}
 }

@@ -143,7 +143,11 @@ type MigrateRequest struct {
 	Alone           bool       `json:"alone,omitempty"` // move it without the rest of its family
 	AllowPrivileged bool       `json:"allow_privileged,omitempty"`
 	Strategy        string     `json:"strategy,omitempty"` // "precopy" (default) or "stop-and-copy"
+	Placed          bool       `json:"placed,omitempty"`   // the policy has chosen To, so locks, rules and mosixctl stay hold
 }
+
+// RefusalKept is the kind of a refusal for a lock, a rule or mosixctl stay.
+const RefusalKept = "kept"
 
 // MigrateResult answers a MigrateRequest, even if the move was refused (HTTP 409) or failed (HTTP
 // 502).

@@ -44,6 +44,9 @@ type Order struct {
 	// Asking is cancelled when the command that asked for the move is interrupted. It is nil if no
 	// command waits for the move.
 	Asking context.Context
+	// Veto may refuse the move at its last moment, when the process stands still and cannot execute
+	// another program. It may be nil, and must not block.
+	Veto func(id.Process) image.Refusals
 }
 
 // must reports whether the move must happen, even if the process has to be slowed down for that.
@@ -346,6 +349,11 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 			}
 			if !keep() {
 				return ferry.ErrCalledOff
+			}
+			if o.Veto != nil {
+				if why := o.Veto(rs[0].id); len(why) > 0 {
+					return &ferry.RefusedError{Refusals: why}
+				}
 			}
 			for i, r := range rs {
 				a, err := h.depart(r, records[i], regions[i], o.To, guard)

@@ -55,6 +55,19 @@ func TestUsersDecide(t *testing.T) {
 	if _, ok := cluster.Until(time.Minute, func() bool { return runsOn(mine) == "n1" }); !ok || runsOn(theirs) != "n2" {
 		t.Errorf("after user1's rule, its process runs on %s, and that of user2 on %s", runsOn(mine), runsOn(theirs))
 	}
+	// After a plain mosixctl run, this asks for the move. The placement may have seen another program.
+	placed := func(as lab.As, pid string, want id.Node) {
+		t.Helper()
+		if out := says("n1", as, "mosixctl run-mover "+pid+" n2 nice 3</dev/null 2>&1"); runsOn(pid) != want || want == "n1" && out != "" {
+			t.Errorf("the placed process %s runs on %s, want %s: %s", pid, runsOn(pid), want, out)
+		}
+	}
+	placed(one, mine, "n1")
+	other := start("n1", two, "")
+	says("n1", cluster.Root, "mosixctl stay")
+	placed(two, other, "n1")
+	says("n1", cluster.Root, "mosixctl nostay")
+	placed(two, other, "n2")
 	says("n1", one, "mosixctl why-not "+mine, `the rule for "sl*p" in /home/user1/.config/mosix/rules.toml`)
 	says("n1", two, "mosixctl why-not "+mine, "A rule of its user", "!sl*p")
 	says("n1", one, "echo 'hunter2 = 1' >>"+file+"; ! mosixctl rules 2>&1", "stay at home", `line 4: key "rule.hunter2"`)
