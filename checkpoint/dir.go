@@ -256,6 +256,7 @@ func (d *Dir) KeepTail(f *os.File, from int64) (path string, err error) {
 // Record is what a directory knows about the runs of its job.
 type Record struct {
 	Command   []Text        `json:"command,omitempty"` // set by mosixctl run --checkpoint, with Directory and Period
+	Inputs    string        `json:"inputs,omitempty"`  // for a job of a queue: a digest of its inputs; earlier releases have none
 	Directory Text          `json:"directory,omitempty"`
 	Period    time.Duration `json:"period_ns,omitempty"`
 	Last      Instance      `json:"last,omitzero"`    // the process that was last started from the directory
@@ -301,6 +302,17 @@ func HasProgress(path string) bool {
 	versions, _ := d.Versions()
 	r, _ := d.Record() // the command that uses the directory reports errors
 	return len(versions) > 0 || r.Status != nil
+}
+
+// HasOtherInputs reports whether the record at path has Inputs that differ from inputs.
+func HasOtherInputs(path, inputs string) bool {
+	d, err := Open(path)
+	if err != nil {
+		return false
+	}
+	defer d.Close()
+	r, _ := d.Record() // the command that uses the directory reports errors
+	return r.Inputs != "" && r.Inputs != inputs
 }
 
 // Remove removes the checkpoints and the record at path, and the directory if it has no tails of files.

@@ -25,12 +25,15 @@ type savingOptions struct {
 	period time.Duration
 	dir    string
 	keep   int
+	inputs string
 }
 
 func (s *savingOptions) addFlags(c *cobra.Command) {
 	c.Flags().DurationVar(&s.period, "checkpoint", 0, "save the command after each `TIME`, such as 10m, and before a shutdown")
 	c.Flags().StringVar(&s.dir, "dir", "", "the `DIR` for --checkpoint")
 	c.Flags().IntVar(&s.keep, "keep", 0, "keep the last `N` checkpoints (default 1)")
+	c.Flags().StringVar(&s.inputs, "job-inputs", "", "the digest of the inputs of a job (used by the queue)")
+	c.Flags().Lookup("job-inputs").Hidden = true
 }
 
 func (s savingOptions) check(c *cobra.Command) error {
@@ -72,12 +75,12 @@ func (a *app) runSaved(ctx context.Context, s savingOptions, w wish, args []stri
 			flags = append(flags, name+value)
 		}
 	}
-	return a.jobs().Run(ctx, jobs.Run{Period: s.period, Dir: s.dir, Keep: s.keep, Args: args, Start: append(a.again(flags...), args...)})
+	return a.jobs().Run(ctx, jobs.Run{Period: s.period, Dir: s.dir, Keep: s.keep, Args: args, Inputs: s.inputs, Start: append(a.again(flags...), args...)})
 }
 
 // forJob returns the words that run a job of a queue with checkpoints in dir.
-func (a *app) forJob(s savingOptions) func(dir string) []string {
-	return func(dir string) []string {
-		return a.again("--on="+api.ToHome, "--checkpoint="+s.period.String(), "--dir="+dir, "--keep="+strconv.Itoa(max(s.keep, 1)))
+func (a *app) forJob(s savingOptions) func(dir, inputs string) []string {
+	return func(dir, inputs string) []string {
+		return a.again("--on="+api.ToHome, "--checkpoint="+s.period.String(), "--dir="+dir, "--keep="+strconv.Itoa(max(s.keep, 1)), "--job-inputs="+inputs)
 	}
 }

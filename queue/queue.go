@@ -6,6 +6,7 @@ package queue
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -27,9 +29,10 @@ type Options struct {
 	Resume         bool   // skip the jobs in Log
 	ResumeFailed   bool   // skip only the jobs in Log that have succeeded
 	// Checkpoints is the directory in which each running job has one for its checkpoints; empty: none. Saved
-	// returns the words that run a command with such a directory, or continue it from there.
+	// returns the words that run a command with such a directory, or continue it from there. inputs is a
+	// digest of the job's inputs, which are not part of that command.
 	Checkpoints string
-	Saved       func(dir string) []string
+	Saved       func(dir, inputs string) []string
 	// Room returns how many jobs may run now, at least 1. groups has the process groups of the
 	// running jobs.
 	Room     func(groups []int) int
@@ -221,11 +224,12 @@ func (q *queue) groups() (out []int) {
 }
 
 func (q *queue) start(ctx context.Context, seq int) error {
-	files, err := q.store.create(seq, q.resumes() || q.attempts[seq] != attempts{})
+	job := q.jobs.At(seq - 1)
+	inputs := fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(job.Env, "\x00"))))
+	files, err := q.store.create(seq, inputs, q.resumes() || q.attempts[seq] != attempts{})
 	if err != nil {
 		return err
 	}
-	job := q.jobs.At(seq - 1)
 	r := Result{Seq: seq, Command: job.Text, Host: q.Hosts.Home, start: time.Now()}
 	cmd := exec.Command(q.shell, "-c", "--", job.Script, fmt.Sprint("job ", seq)) // $0 shows in ps, and in the shell's errors
 	// The job gets pipes. If it got the files directly, ">/dev/stderr" would truncate its earlier
@@ -233,7 +237,7 @@ func (q *queue) start(ctx context.Context, seq int) error {
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = struct{ io.Writer }{files[0]}, struct{ io.Writer }{files[1]}, outputAfter
 	cmd.Env, cmd.SysProcAttr = slices.Concat(q.Env, job.Env), &syscall.SysProcAttr{Setpgid: true}
 	if q.Checkpoints != "" { // a restart cuts files back to the checkpoint, which it cannot do with pipes
-		cmd.Args = append(q.Saved(q.store.checkpointsOf(seq)), cmd.Args...)
+		cmd.Args = append(q.Saved(q.store.checkpointsOf(seq), inputs), cmd.Args...)
 		cmd.Path, cmd.Stdout, cmd.Stderr = cmd.Args[0], files[0], files[1]
 	} else if q.store.log != nil {
 		cmd.ExtraFiles = append(make([]*os.File, logDescriptor-3), q.store.log)

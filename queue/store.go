@@ -78,8 +78,8 @@ func (s store) isSaved(seq int) bool {
 	return s.checkpoints != "" && checkpoint.HasProgress(s.checkpointsOf(seq))
 }
 
-// create makes the output files of a job. A saved job keeps its files.
-func (s store) create(seq int, resume bool) (files [2]*os.File, err error) {
+// create makes the output files of a job. A saved job keeps its files. inputs is as in Options.Saved.
+func (s store) create(seq int, inputs string, resume bool) (files [2]*os.File, err error) {
 	flags := os.O_WRONLY | os.O_APPEND | os.O_CREATE
 	switch {
 	case !s.isSaved(seq):
@@ -87,6 +87,8 @@ func (s store) create(seq int, resume bool) (files [2]*os.File, err error) {
 		s.discard(seq)
 	case !resume:
 		return files, fmt.Errorf("%s has a checkpoint of an earlier run: add --resume, or remove it", s.checkpointsOf(seq))
+	case checkpoint.HasOtherInputs(s.checkpointsOf(seq), inputs):
+		return files, fmt.Errorf("%s has a checkpoint of a job with other inputs: give the earlier inputs in their order, or remove it", s.checkpointsOf(seq))
 	}
 	for i, path := range s.paths(seq) {
 		if files[i], err = os.OpenFile(path, flags, 0o600); err != nil {

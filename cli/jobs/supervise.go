@@ -26,6 +26,7 @@ type Run struct {
 	Dir    string
 	Keep   int
 	Args   []string // the user's command
+	Inputs string   // see checkpoint.Record
 	Start  []string // the command line that begins it
 }
 
@@ -63,7 +64,7 @@ func (a App) Run(ctx context.Context, r Run) error {
 		case record.Last.Runs():
 			return nil, fmt.Errorf("the job in %s still runs, as process %d", r.Dir, record.Last.PID)
 		}
-		record.Command, record.Directory, record.Period = command, checkpoint.Text(here), r.Period
+		record.Command, record.Inputs, record.Directory, record.Period = command, r.Inputs, checkpoint.Text(here), r.Period
 		if err := dir.SetRecord(record); err != nil {
 			return nil, err
 		}

@@ -366,7 +366,8 @@ func TestRunWithCheckpoints(t *testing.T) {
 		u.run("kill " + pid)
 		u.awaitEnd(pid)
 		u.await("pgrep -f 'echo [23] >>begu[n]' || echo gone", "gone")
-		u.expect("touch go; head -n 2 out; "+run+"; sort begun; ls saved; wc -l <log", 0, `^a1\nb1\na2\nb2\na3\nb3\n1\n2\n3\n4$`)
+		u.expect("touch go; "+strings.Replace(run, "::: 1 2 3", "::: 1 4 5", 1), 125, `saved/2 has a checkpoint of a job with other inputs`)
+		u.expect("head -n 2 out; "+run+"; sort begun; ls saved; wc -l <log", 0, `^a1\nb1\na2\nb2\na3\nb3\n1\n2\n3\n4$`)
 	})
 }
 
