@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"mosix/cli/jobs"
+	"mosix/internal/id"
 	"mosix/node/api"
 )
 
@@ -69,6 +70,7 @@ func (a *app) runSaved(ctx context.Context, s savingOptions, w wish, args []stri
 	if isPipe(os.Stdin) {
 		fmt.Fprintln(a.Err, "mosixctl: the command cannot be saved while another process can write to its standard input; add </dev/null if it reads none")
 	}
+	a.bequeath(ctx, w)
 	flags := []string{"--portable=" + strconv.FormatBool(w.portable), "--allow-privileged=" + strconv.FormatBool(w.allowPrivileged)}
 	for name, value := range map[string]string{"--on=": w.on, "--select=": w.sel, "--order=": w.order} {
 		if value != "" {
@@ -76,6 +78,19 @@ func (a *app) runSaved(ctx context.Context, s savingOptions, w wish, args []stri
 		}
 	}
 	return a.jobs().Run(ctx, jobs.Run{Period: s.period, Dir: s.dir, Keep: s.keep, Args: args, Inputs: s.inputs, Start: append(a.again(flags...), args...)})
+}
+
+// bequeath gives this process the offer and the condition of its job. A job that continues from a
+// checkpoint does not ask for a node, and so can only inherit them.
+func (a *app) bequeath(ctx context.Context, w wish) {
+	if w.sel != "" {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+		// A job also continues without an agent. A new job reports a wrong condition itself.
+		_, _ = a.Client().Place(ctx, api.PlaceRequest{PID: id.HomePID(os.Getpid()), Select: w.sel, ForChildren: true})
+	} else if w.on == "" { // with --on, addStay has made the offer
+		a.offerSelf(ctx)
+	}
 }
 
 // forJob returns the words that run a job of a queue with checkpoints in dir.

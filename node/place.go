@@ -226,6 +226,9 @@ func (n *Node) choose(ctx context.Context, p id.Process, req api.PlaceRequest) (
 	if err != nil {
 		return api.Placement{}, err
 	}
+	if req.ForChildren {
+		return api.Placement{Home: n.name}, n.locks.Select(p, req.Select)
+	}
 	began, age := time.Now(), targetAge
 	for {
 		all, due := n.facts(ctx, age)

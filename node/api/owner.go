@@ -150,6 +150,8 @@ type PlaceRequest struct {
 	Select string `json:"select,omitempty"`
 	// Order holds the expressions that rank the nodes. The node with the lowest value is the best.
 	Order string `json:"order,omitempty"`
+	// ForChildren means that the process needs no node: the agent only keeps Select.
+	ForChildren bool `json:"for_children,omitempty"`
 }
 
 // Placement answers a PlaceRequest.

@@ -336,6 +336,16 @@ func TestRunWithCheckpoints(t *testing.T) {
 		u.expect("mosixctl restart saved", 125, `has finished with status 5`)
 		u.expect("mosixctl run --checkpoint 1m -- true", 125, `both --checkpoint TIME and --dir DIR`)
 	})
+	scene("select", func(u login) {
+		const run = `mosixctl run --select 'cpus < 9876' --checkpoint 200ms --dir saved -- sh -c ': >ready; until [ -e go ]; do sleep 0.05; done; : >on; exec sleep 600'`
+		pid := u.begin(strings.Replace(run, "< 9876", "> 0", 1))
+		u.await("ls saved", `manifest`)
+		u.run("kill " + pid)
+		u.awaitEnd(pid)
+		pid = u.run("touch go; " + run + " </dev/null >>out 2>&1 & until [ -e on ]; do sleep 0.02; done; echo $!")
+		defer u.run("kill " + pid)
+		u.root().await("cat /run/mosix/locks.json", `9876`)
+	})
 	scene("ends", func(u login) {
 		const run = `mosixctl run --checkpoint 200ms --dir saved -- sh -c 'trap "" HUP; : >ready; until [ -e go ]; do sleep 0.05; done; echo done; exit 255'`
 		u.expect(strings.Replace(run, "run", "run --on n9", 1)+" </dev/null", 125, `n9`)
