@@ -189,8 +189,10 @@ func plan(root, pid int, req api.RedirectRequest) (out []change) {
 // replace makes the changes in a stopped process.
 func replace(p *tracer.Process, changes []change, noHangup bool) error {
 	l, at := p.Leader(), uint64(p.Region.Addr(stub.ScratchOff))
-	for _, c := range changes {
-		if err := replaceOne(l, c); err != nil {
+	for i, c := range changes {
+		if err := replaceOne(l, c); err != nil && i > 0 {
+			return fmt.Errorf("open %s: %w; its descriptor %d already leads to %s, so repeat the command with all streams", c.path, err, changes[i-1].fds[0], changes[i-1].path)
+		} else if err != nil {
 			return fmt.Errorf("open %s: %w", c.path, err)
 		}
 	}

@@ -437,6 +437,7 @@ func TestRedirect(t *testing.T) {
 		old.cmd.Terminal.Close()
 		u.run("kill -HUP $(cat pid); touch go")
 		u.await("cat out", `^earlier\ntyped\nafter\nlast$`)
+		u.expect("mosixctl redirect "+u.sleeper("half")+" --stdout new --stderr missing/err", 1, `descriptor 1 already leads to \S*/new`)
 	})
 	scene("attach", func(u login) {
 		old := u.terminal("bash --norc")
