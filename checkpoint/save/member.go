@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"syscall"
 
 	"mosix/ferry"
 	"mosix/internal/abi"
@@ -170,5 +172,20 @@ func (m *member) Capture() (image.Process, error) {
 			th.Until += int64(m.Clocks.Monotonic)
 		}
 	}
-	return img, cmp.Or(freeze.AllPending(m.P, &img), refuse(judgeAreas(m.P.PID, img.Areas)...))
+	if err := freeze.AllPending(m.P, &img); err != nil {
+		return img, err
+	}
+	return img, cmp.Or(doomed(m.P.PID, &img), refuse(judgeAreas(m.P.PID, img.Areas)...))
+}
+
+// doomed returns an error if a signal waits that ends the process as soon as it runs. Such a
+// checkpoint would replace a good one, and each restart would end at once.
+func doomed(pid int, p *image.Process) error {
+	for _, sig := range []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM} {
+		takes := func(t image.Thread) bool { return t.Mask&(1<<(sig-1)) == 0 }
+		if p.Pends(int(sig)) && p.Actions[sig].Handler == abi.SigDfl && slices.ContainsFunc(p.Threads, takes) {
+			return fmt.Errorf("process %d is about to end by signal %d (%v)", pid, sig, sig)
+		}
+	}
+	return nil
 }

@@ -247,6 +247,13 @@ func TestCheckpointFails(t *testing.T) {
 		other.expect("mosixctl redirect --stdout taken "+pid, 3, `not yours`)
 		u.run("kill " + pid)
 	})
+	scene("doomed", func(u login) {
+		pid := u.sleeper("doomed")
+		defer u.run("kill -9 " + pid)
+		u.run("kill -STOP " + pid)
+		u.await("ps -o stat= -p "+pid, `^T`)
+		u.expect("kill "+pid+"; mosixctl checkpoint "+pid+" saved", 1, `about to end by signal 15`)
+	})
 	scene("damaged", func(u login) {
 		pid := u.begin("touch stop5; " + counter)
 		u.run("mosixctl checkpoint --stop " + pid + " whole; touch go5; echo tail >>out")
