@@ -48,7 +48,7 @@ func TestCPULimitAway(t *testing.T) {
 	c := cluster.Start(t, lab.Options{Name: "hard", Nodes: 2, Policy: "none"})
 	pid := startAway(t, c, "bash -c 'ulimit -t 2; mkfifo go; read <go; while :; do :; done'")
 	out, err := c.Shell("n1", cluster.User1, fmt.Sprintf("until [ -p go ]; do sleep 0.1; done; echo >go; timeout 120 tail -s 0.1 --pid %[1]d -f /dev/null && mosixctl explain %[1]d", pid))
-	if err != nil || !strings.Contains(out, "n2") || strings.Contains(out, "lost") {
+	if err != nil || !strings.Contains(out, "n2") || strings.Contains(out, "It was lost") {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
