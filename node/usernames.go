@@ -8,7 +8,8 @@ import (
 
 // This file gives the user IDs of guests and keepers names, which the host's ps and top show.
 
-const sweepNamesEvery = time.Minute
+// A name ends at most two sweeps after its den.
+const sweepNamesEvery = 15 * time.Second
 
 // nameDen names the user IDs of a new den from home. A den works without names.
 func (n *Node) nameDen(home id.Node, keeper, guests uint32) {
