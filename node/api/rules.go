@@ -2,7 +2,7 @@ package api
 
 import "mosix/internal/id"
 
-// Values of RulesRequest.Op, besides OpStay and OpNoStay.
+// Values of RulesRequest.Op. It can also be OpStay or OpNoStay.
 const (
 	OpOffer   = "offer"   // the balancer may move the asker's programs where only offered ones move
 	OpNoOffer = "nooffer" // undoes OpOffer
