@@ -67,8 +67,7 @@ type Guest struct {
 	touches uint32 // value for stub.Member.Touches
 	tids    map[id.HomePID]int
 	areas   []image.Area
-	parts   map[mem.Range]bool // areas that were assembled from several mappings; see unite
-	lost    map[mem.Addr]bool  // pages that could not be written, and were not received again
+	lost    map[mem.Addr]bool // pages that could not be written, and were not received again
 
 	protected map[mem.Range]uint8 // read-only areas that already have their final protection
 	patched   bool                // PatchClocks has been called
@@ -103,7 +102,7 @@ func (n *Den) Join(plan Plan, code *stub.Code) error {
 }
 
 func (n *Den) add(plan Plan) *Guest {
-	g := &Guest{Den: n, Plan: plan, tids: map[id.HomePID]int{}, lost: map[mem.Addr]bool{}, parts: map[mem.Range]bool{}}
+	g := &Guest{Den: n, Plan: plan, tids: map[id.HomePID]int{}, lost: map[mem.Addr]bool{}}
 	n.Guests = append(n.Guests, g)
 	return g
 }
@@ -349,9 +348,6 @@ func (g *Guest) Layout(as []image.Area, zap []mem.Range) error {
 		}
 	}
 	was := g.areas
-	for _, a := range divided(was, as) {
-		g.parts[a.Range] = true
-	}
 	g.areas = as
 	g.forget(was, zap)
 	protected := map[mem.Range]uint8{}
@@ -485,8 +481,7 @@ func (g *Guest) final(m *image.Process) error {
 		return err
 	}
 	l := g.P.Leader()
-	parts := slices.DeleteFunc(slices.Clone(g.areas), func(a image.Area) bool { return !g.parts[a.Range] })
-	if err := unite(g.P, l, parts, nil); err != nil {
+	if err := unite(g.P, l, g.areas, nil); err != nil {
 		return err
 	}
 	if err := g.close(l, true); err != nil {

@@ -28,7 +28,6 @@ type homeLayout struct {
 	last   []stub.Call // calls that protect shared areas, after their pages are written
 	room   mem.Addr    // next free address for temporary copies of file mappings
 	locked []mem.Range
-	parts  []image.Area // wanted areas that were assembled from several mappings; see unite
 }
 
 // layOut changes the shadow's areas to want. It saves private pages that the change would discard
@@ -48,7 +47,6 @@ func (h *homeLayout) layOut(want []image.Area, known Memory) error {
 		}
 	}
 	h.room = h.gap(want)
-	h.parts = divided(h.cur, want)
 	for _, p := range pieces(h.cur, want) {
 		var err error
 		switch {

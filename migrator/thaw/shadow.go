@@ -132,7 +132,7 @@ func Fill(p *tracer.Process, m *image.Process, shelf *pages.Shelf, known Memory)
 	if err := h.finish(); err != nil {
 		return err
 	}
-	if err := unite(p, l, h.parts, shelf.Save); err != nil {
+	if err := unite(p, l, m.Areas, shelf.Save); err != nil {
 		return err
 	}
 	widenRseq(p.Region, m)

@@ -16,30 +16,10 @@ import (
 // such as mremap depend on that. This package may assemble such an area from older areas that have
 // private pages. The kernel cannot merge those areas, because each has its own anon_vma.
 
-// divided returns the wanted areas that are assembled from several parts, which the kernel may keep
-// as separate VMAs.
-func divided(cur, want []image.Area) (out []image.Area) {
-	for i, ps := 0, pieces(cur, want); i < len(ps); {
-		n, stays := i, false
-		a := image.Find(want, ps[i].Start)
-		for ; n < len(ps) && ps[n].Start < a.End; n++ {
-			stays = stays || ps[n].stays()
-		}
-		if n-i > 1 && stays && !a.File && !a.Shared && !a.GrowsDown && !a.Advice.Has(image.Locked) {
-			out = append(out, *a)
-		}
-		i = n
-	}
-	return out
-}
-
-// unite makes each of the areas a single VMA. It maps an area that consists of several VMAs again
-// as a whole, and copies its pages. The areas are private memory of the stopped process. save is
-// like pages.Shelf.Save.
+// unite makes each area of private anonymous memory in areas a single VMA of the stopped process. It maps
+// an area that consists of several VMAs again as a whole, and copies its pages. save is like
+// pages.Shelf.Save.
 func unite(p *tracer.Process, l *tracer.Thread, areas []image.Area, save func(mem.Range) error) error {
-	if len(areas) == 0 {
-		return nil
-	}
 	cur, err := areasOf(p)
 	if err != nil {
 		return err
@@ -51,8 +31,8 @@ func unite(p *tracer.Process, l *tracer.Thread, areas []image.Area, save func(me
 	defer pm.Close()
 	for _, a := range areas {
 		c := image.Find(cur, a.Start)
-		if c == nil || c.Start > a.Start || c.End >= a.End {
-			continue // the area is already a single VMA
+		if c == nil || c.End >= a.End || a.File || a.Shared || a.GrowsDown || a.Advice.Has(image.Locked) {
+			continue
 		}
 		if err := remap(l, pm, a, c.Prot, save); err != nil {
 			return fmt.Errorf("merge the parts of area %v: %w", a.Range, err)
