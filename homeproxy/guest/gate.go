@@ -58,7 +58,9 @@ func (g *Guest) enterLocked(n kern.Notif) {
 // decideLocked returns the first step of the call c of thread t.
 func (g *Guest) decideLocked(c *call, t *thread) step {
 	was, args := t.waited, c.notif.Args
-	t.waited, t.shortSleep = waitedCall{}, [2]uint64{}
+	if t.waited = (waitedCall{}); c.nr != abi.SysRestartSyscall {
+		t.shortSleep = [6]uint64{}
+	}
 	switch {
 	case c.notif.Arch != homeproxy.ArchAMD64: // a 32-bit call: its number belongs to another table
 		return comeHome("int 0x80")
@@ -70,7 +72,7 @@ func (g *Guest) decideLocked(c *call, t *thread) step {
 	}
 	switch {
 	case c.nr == abi.SysRestartSyscall && !t.hasBlock():
-		return proceed // a futex is the only call on this host that restart_syscall continues
+		return proceed // it continues a futex wait or a short sleep, which run on this host
 	case c.nr == abi.SysRestartSyscall:
 		c.continues(t)
 	case t.hasBlock(): // a signal handler has ended the call that restart_syscall would have continued
@@ -117,7 +119,7 @@ func (g *Guest) classifyLocked(c *call, row *homeproxy.Row, args [6]uint64) step
 	case class == homeproxy.ComeHome:
 		return g.copyRelativeLocked(c, row)
 	case g.isShortSleep(c, args):
-		g.threads.of(c.tid).shortSleep = [2]uint64(args[:2])
+		g.threads.of(c.tid).shortSleep = args
 		return proceed
 	case row.Pending:
 		return g.pendingSignalsLocked(c, row, args)

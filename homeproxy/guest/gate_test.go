@@ -16,6 +16,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/stub"
+	"mosix/internal/tracer"
 )
 
 // TestOnlyTheGateAnswers: no other file answers a call, keeps an answer, or sends a call home. And
@@ -118,6 +119,28 @@ func TestParkedCallKeepsDeadline(t *testing.T) {
 	g.enter(notifOf(abi.SysRestartSyscall))
 	if c := g.calls[owingThread]; c == nil || !c.parked || th.until != until || th.waited != waited {
 		t.Errorf("the call is %+v; the thread has the deadline %d, and has waited in %+v", c, th.until, th.waited)
+	}
+}
+
+// TestSleepStoppedTwice: a move must tell a short sleep in restart_syscall from a futex wait there.
+func TestSleepStoppedTwice(t *testing.T) {
+	sleep, wait := abi.Regs{RDI: 0x7000}, abi.Regs{RDI: 0x8000, R10: 0x9000}
+	for name, c := range map[string]struct {
+		regs abi.Regs
+		due  uint64
+	}{
+		"sleep":                     {sleep, abi.SysNanosleep},
+		"sleep of an earlier agent": {abi.Regs{RDI: 0x6000, RSI: 0x6010}, abi.SysNanosleep},
+		"futex wait after a sleep":  {wait, abi.SysRestartSyscall},
+	} {
+		g, _ := owing(t)
+		g.threads.of(owingThread).shortSleep = sleep.Args()
+		g.enter(notifOf(abi.SysRestartSyscall))
+		held := &tracer.Thread{TID: nowhere + owingThread, Regs: c.regs}
+		held.Regs.OrigRAX, held.Regs.RAX = abi.SysRestartSyscall, ^uint64(abi.ERestartBlock-1)
+		if g.restartShortSleeps(held); held.Regs.OrigRAX != c.due {
+			t.Errorf("%s: the thread continues with call %d; want %d", name, held.Regs.OrigRAX, c.due)
+		}
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"mosix/homeproxy"
 	"mosix/internal/abi"
 	"mosix/internal/mem"
 	"mosix/internal/tracer"
@@ -42,10 +43,10 @@ func (g *Guest) restartShortSleeps(ts ...*tracer.Thread) (undo func()) {
 			// The thread was not interrupted in a sleep, or home's kernel continues the call.
 			continue
 		}
-		args := g.threads.onHost(t.TID).shortSleep
-		// Compare the arguments: restart_syscall also continues futex waits, which this agent does
-		// not see.
-		if again := args[0] != 0 && r.OrigRAX == abi.SysRestartSyscall && args == [2]uint64{r.RDI, r.RSI}; again || r.OrigRAX == abi.SysNanosleep {
+		// restart_syscall also continues futex waits, which this agent does not see. And an earlier
+		// agent may have let the sleep begin.
+		sleeps := r.Args() == g.threads.onHost(t.TID).shortSleep || !homeproxy.WaitsAtFutex(abi.SysFutex, r.Args())
+		if r.OrigRAX == abi.SysNanosleep || r.OrigRAX == abi.SysRestartSyscall && sleeps {
 			was[r], r.OrigRAX, r.RAX = r.OrigRAX, abi.SysNanosleep, ^uint64(abi.ERestartNoHnd-1)
 		}
 	}

@@ -23,7 +23,7 @@ type thread struct {
 	waited       waitedCall // the call's restart code
 	partial      partial    // the transfer that the thread repeats
 	cut          partial    // the transfer that the latest result from home has ended early
-	shortSleep   [2]uint64  // the call's arguments, if it is a short sleep
+	shortSleep   [6]uint64  // the call's arguments, if it is a short sleep
 
 	stand    stand         // its place in the last copy
 	image    *image.Thread // its part of the last copy that has stopped it, if it stands at a call there

@@ -696,6 +696,20 @@ CASE(short_sleeps)
 }
 
 /*
+ * A move stops a thread several times. The longest sleep that runs on a host gets more than one of
+ * these stops. Without a remainder, its arguments are also those of a futex wait.
+ */
+CASE(short_sleeps_stopped_twice)
+{
+	for (int i = 0; i < 6; i++) {
+		struct timespec t = {0, 20000000}, rem;
+		int64_t began = nanos();
+		OK(syscall(SYS_nanosleep, &t, i % 2 ? &rem : NULL));
+		IS(nanos() - began >= 20000000, "%lld ns", (long long)(nanos() - began));
+	}
+}
+
+/*
  * A listener with a full queue: connect on a Unix socket waits for room, at most for the send
  * timeout.
  */
