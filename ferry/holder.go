@@ -3,6 +3,7 @@ package ferry
 import (
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"mosix/internal/abi"
@@ -124,6 +125,24 @@ func (h *Holder) Stop() error {
 	return err
 }
 
+// stopKnown is Stop, but lets threads fall asleep again whose restart_syscall it cannot name. Such a thread
+// has had no processor since an earlier stop.
+func (h *Holder) stopKnown() error {
+	const longest = 200 * time.Millisecond
+	unknown := func(t *tracer.Thread) bool {
+		return !t.Halted && t.Regs.OrigRAX == abi.SysRestartSyscall && int64(t.Regs.RAX) == -abi.ERestartBlock && h.Continues(t.TID) == 0
+	}
+	for pause := 100 * time.Microsecond; ; pause *= 2 {
+		if err := h.Stop(); err != nil || pause > longest || !slices.ContainsFunc(h.P.Held(), unknown) {
+			return err
+		}
+		if err := h.Resume(); err != nil {
+			return err
+		}
+		kern.Nap(pause)
+	}
+}
+
 // Freeze stops every thread at a place from which it can continue on another kernel. foreign says that
 // the vDSO of that kernel may differ.
 func (h *Holder) Freeze(foreign bool) error {
@@ -133,7 +152,7 @@ func (h *Holder) Freeze(foreign bool) error {
 	// less, so they are tried first. steps is the number of the try that single-steps.
 	steps := 40
 	for try := 0; ; try++ {
-		err := h.Stop()
+		err := h.stopKnown()
 		if err == nil && try == 0 {
 			clocks, err = thaw.ClockworkOf(p)
 		}

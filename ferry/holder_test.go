@@ -1,0 +1,44 @@
+package ferry
+
+import (
+	"fmt"
+	"log/slog"
+	"os/exec"
+	"testing"
+	"time"
+
+	"mosix/internal/abi"
+	"mosix/internal/stub"
+	"mosix/internal/tracer"
+)
+
+// TestFreezeAfterFreeze: a sleeper is stopped again before it has had a processor. Each Holder must know its call.
+func TestFreezeAfterFreeze(t *testing.T) {
+	cmd := exec.Command("sleep", "600")
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
+	pid := cmd.Process.Pid
+	for c, _, _ := tracer.InCall(pid, pid); c.NR != abi.SysClockNanosleep; c, _, _ = tracer.InCall(pid, pid) {
+		time.Sleep(time.Millisecond)
+	}
+	err := tracer.Run(func() error {
+		for i := range 200 {
+			h, err := NewHolder(pid, stub.Load(), slog.New(slog.DiscardHandler))
+			if err != nil {
+				return err
+			}
+			if err = h.Freeze(false); err == nil && h.Continues(pid) != abi.SysClockNanosleep {
+				err = fmt.Errorf("stop %d: the thread continues call %d", i, h.Continues(pid))
+			}
+			if h.P.Close(); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
