@@ -14,6 +14,7 @@ type Ledger struct {
 	signals   int     // number of Signal entries among them
 	lingering File    // the file of those among them that linger; zero: none
 	since     interval
+	earlier   map[File]int64       // the ends of the last interval before that has had appends
 	open      map[id.HomePID]Entry // the calls for which Ended is due
 	foreign   map[File]bool
 	exit      *Entry
@@ -51,6 +52,9 @@ func (l *Ledger) Add(e Entry) {
 	case Released:
 		l.released = true
 	case Cut:
+		if len(l.since.ends) > 0 {
+			l.earlier = l.since.ends
+		}
 		l.since = newInterval()
 	case Opens, Acts:
 		if len(e.Result) == 0 {

@@ -304,6 +304,20 @@ func TestTailOfAnotherWriterStays(t *testing.T) {
 	}
 }
 
+// TestOtherWriterAcrossCopies: a worker of a pool gets a copy between any two of its appends.
+func TestOtherWriterAcrossCopies(t *testing.T) {
+	for theirs, due := range map[string]string{"": "minelater", "theirs": "minetheirs"} {
+		h := &home{Ledger: New(false), w: newWorld()}
+		h.call(request(abi.SysWrite, log, "mine"))
+		h.commit(h.takeCut())
+		h.commit(h.takeCut())
+		h.w.do(abi.SysWrite, log, 0, []byte(theirs))
+		if h.call(request(abi.SysWrite, log, "later")); h.w.files[2] != due {
+			t.Errorf("the file has %q; want %q", h.w.files[2], due)
+		}
+	}
+}
+
 type buffer []byte
 
 func (b buffer) ReadMemory(a mem.Addr, p []byte) (int, error)  { return copy(p, b[a:]), nil }

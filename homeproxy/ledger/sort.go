@@ -197,6 +197,7 @@ func (l *Ledger) sortWrite(c Call, d Descriptor, p Process) Verdict {
 		return makes(true)
 	case c.Owed:
 	case !ok, !d.Writes, offset >= 0 && d.Type != Disk:
+		l.loseEnd(d.File)
 		return Verdict{}
 	case d.Type == Terminal && direct:
 		if l.since.shown {
@@ -205,13 +206,14 @@ func (l *Ledger) sortWrite(c Call, d Descriptor, p Process) Verdict {
 		return makes(true, c.entry(Shows))
 	}
 	if d.Type == Disk && direct && !l.foreign[d.File] && (d.Appending || at == d.Size) {
-		if end, known := l.since.ends[d.File]; !known || d.Size <= end {
+		if !l.hasGrown(d) {
 			e := c.entry(Appends)
 			e.File, e.Size, e.N = d.File, d.Size, int64(len(data))
 			return makes(true, append(l.moves(c, d), e)...)
 		}
 		found = []Entry{{Kind: Foreign, File: d.File}}
 	}
+	l.loseEnd(d.File)
 	var v Verdict
 	pending := 0
 	if d.Type == Pipe {
@@ -224,6 +226,21 @@ func (l *Ledger) sortWrite(c Call, d Descriptor, p Process) Verdict {
 	}
 	v.Entries = append(found, v.Entries...)
 	return v
+}
+
+// hasGrown reports whether another process has appended to the file of d since the guest's last append.
+func (l *Ledger) hasGrown(d Descriptor) bool {
+	end, known := l.since.ends[d.File]
+	if !known {
+		end, known = l.earlier[d.File]
+	}
+	return known && d.Size > end
+}
+
+// loseEnd notes that the guest writes to f otherwise than by an Appends entry.
+func (l *Ledger) loseEnd(f File) {
+	delete(l.earlier, f)
+	delete(l.since.ends, f)
 }
 
 // hold answers a call with 0, or lseek with its offset, and puts it into the outbox.

@@ -8,10 +8,10 @@ def task(number):
     end = time.process_time() + 0.01
     while time.process_time() < end:
         pass
-    nonce = os.urandom(8).hex()
+    line = f"{number} {os.urandom(8).hex()} {os.getpid()}\n"
     with open("tasks", "a") as log:
-        log.write(f"{number} {nonce}\n")
-    return f"{number} {nonce}\n"
+        log.write(line)
+    return line
 
 
 def workers():
