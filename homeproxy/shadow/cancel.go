@@ -229,8 +229,13 @@ func (s *Shadow) cut(sl *slot, t *tracer.Thread, seq id.Seq) bool {
 		return false
 	}
 	// The agent publishes the result, because the stub cannot do so in a stopped process.
-	t.Regs.RIP, t.Regs.OrigRAX = uint64(g.At(g.Code.At.Loop)), abi.NoCall
+	// If this agent dies between the steps, the thread must not make the call again.
+	r := t.Regs
+	r.RIP, r.RAX, r.OrigRAX = uint64(end), uint64(sl.Ret), abi.NoCall
+	_ = t.SetRegs(r) // Release reports an error
 	atomic.StoreUint32(&sl.Done, atomic.LoadUint32(&sl.Req))
+	r.RIP = uint64(g.At(g.Code.At.Loop))
+	_ = t.SetRegs(r)
 	s.ring()
 	return true
 }
