@@ -42,6 +42,8 @@ type Returning struct {
 	Resume func(*image.Family)
 	// Keep is for thaw.Hold. Its signals count as sent to the guest, so none is lost if the process stays away.
 	Keep func(sig region.Signal, ticket uint32)
+	// Withheld returns the signals that have left the ring, but were not sent to the guest.
+	Withheld func() []region.Signal
 	// Store has the copy of a protected process, or is nil. Complete is called before Quiet, when the
 	// last image has arrived. shelf has the changes of memory that the shadow still lacks.
 	Store    *store.Store
@@ -353,11 +355,12 @@ func (h *homecomer) fill(i int, x *homeMember) (err error) {
 		return err
 	}
 	x.p.Impatient = true
+	withheld := x.Withheld()
 	taken, err := thaw.Hold(x.p, x.Region, x.Keep)
 	if err != nil {
 		return err
 	}
-	thaw.Enqueue(x.p, &h.family.Members[i], taken)
+	thaw.Enqueue(x.p, &h.family.Members[i], append(withheld, taken...))
 	x.Beside(x.shelf.Used) // forwarded calls may have written to the busy pages
 	return thaw.Fill(x.p, &h.family.Members[i], &x.shelf, x.known)
 }

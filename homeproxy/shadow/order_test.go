@@ -79,7 +79,9 @@ type model struct {
 	wrong     string
 }
 
-func (m *model) Flush()                 {}
+func (m *model) Flush()                                         {}
+func (m *model) Withhold(tid id.HomePID, si abi.Siginfo) uint64 { return m.Signal(tid, si) }
+
 func (m *model) Ahead(_, _ uint64) bool { return false }
 func (m *model) Result(_ id.HomePID, seq id.Seq, res homeproxy.Result) {
 	m.down = append(m.down, modelFrame{seq: seq, ret: res.Ret})

@@ -214,6 +214,7 @@ func (s *Shadow) Ends(status int) {
 	if s.exits = status != abi.SIGKILL; s.guard != nil && !s.closed && !s.guard.taking {
 		s.recordLocked(ledger.Entry{Kind: ledger.Exits, N: int64(status)})
 		s.sendOutboxLocked()
+		s.ring()
 	}
 }
 

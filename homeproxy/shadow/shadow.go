@@ -47,6 +47,8 @@ type Output interface {
 	Flush()
 	Result(tid id.HomePID, seq id.Seq, res homeproxy.Result)
 	Signal(tid id.HomePID, si abi.Siginfo) (number uint64)
+	// Withhold is like Signal, but the process gets the signal only at home.
+	Withhold(tid id.HomePID, si abi.Siginfo) (number uint64)
 	Stopped(yes bool)
 	// Ahead reports whether a signal in set was sent to the host after signal number heard.
 	Ahead(heard, set uint64) bool
@@ -579,21 +581,7 @@ func (s *Shadow) collect() {
 			ready = append(ready, sl)
 		}
 	}
-	if s.out != nil && !s.hold { // otherwise signals stay in the ring
-		s.Region.OfferSignals(func(sig region.Signal, ticket uint32) bool {
-			if s.outdated() {
-				return false
-			}
-			if s.isOfHeldWriteLocked(sig) {
-				return true
-			}
-			if abi.DefaultStops(sig.Info.Signo()) && s.stopped { // a later end of the guest's stop would discard it
-				s.tellStopLocked(make([]byte, 512))
-			}
-			s.keepSignalLocked(sig, ticket, s.out.Signal(id.HomePID(sig.TID), sig.Info))
-			return true
-		})
-	}
+	s.Region.OfferSignals(s.takeSignalLocked)
 	for _, sl := range ready {
 		j := sl.job
 		if len(j.pre) > 0 && j.seq != 0 && j.pre[0].Nr == abi.SysMprotect && sl.Ret == -int64(kern.ENOMEM) {
@@ -613,6 +601,35 @@ func (s *Shadow) collect() {
 		s.sendOutboxLocked()
 		s.advance(sl)
 	}
+}
+
+// takeSignalLocked reports whether sig may leave the ring. The threads make no calls while they wait for
+// room there, and a homecoming or a takeover needs them. So an outdated guest, which may get no signals,
+// must not keep the ring full.
+func (s *Shadow) takeSignalLocked(sig region.Signal, ticket uint32) bool {
+	if s.guard != nil {
+		if _, ends := s.guard.Exit(); ends {
+			return true
+		}
+	}
+	if s.out == nil || s.hold {
+		return false
+	}
+	pass := s.out.Signal
+	if s.outdated() {
+		if atomic.LoadUint32(&s.Region.Header().RingHead)-ticket < stub.RingEntries {
+			return false
+		}
+		pass = s.out.Withhold
+	}
+	if s.isOfHeldWriteLocked(sig) {
+		return true
+	}
+	if abi.DefaultStops(sig.Info.Signo()) && s.stopped { // a later end of the guest's stop would discard it
+		s.tellStopLocked(make([]byte, 512))
+	}
+	s.keepSignalLocked(sig, ticket, pass(id.HomePID(sig.TID), sig.Info))
+	return true
 }
 
 // finish reports the result of a call, which is in its slot.

@@ -245,7 +245,8 @@ func (a *away) complete(f *image.Family, shelf *pages.Shelf, partial bool) error
 		return errors.New("it has lost its copy on the way")
 	}
 	if valid {
-		c, err := sh.Cut(0, ^uint64(0), nil)
+		_, sent := a.signals.withheld()
+		c, err := sh.Cut(0, sent, nil)
 		if err != nil {
 			return err
 		}

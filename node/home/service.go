@@ -260,7 +260,7 @@ func (a *away) connectLocked(out *toHost, heard uint64) bool {
 	a.conn = out
 	a.arrivedLocked()
 	a.sh.Connect(nil) // stop signals to the old connection; the loop resends unconfirmed ones
-	for _, u := range a.signals.after(heard) {
+	for _, u := range a.signals.resend(heard) {
 		out.signal(u)
 	}
 	a.sh.Connect(out)

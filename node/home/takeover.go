@@ -183,6 +183,8 @@ func (r recorder) Signal(tid id.HomePID, si abi.Siginfo) uint64 {
 	return r.a.signals.add(region.Signal{TID: int(tid), Info: si}).number
 }
 
+func (r recorder) Withhold(tid id.HomePID, si abi.Siginfo) uint64 { return r.Signal(tid, si) }
+
 func (recorder) Flush()                                      {}
 func (recorder) Result(id.HomePID, id.Seq, homeproxy.Result) {}
 func (recorder) Stopped(bool)                                {}

@@ -116,6 +116,11 @@ func (o *toHost) Signal(tid id.HomePID, si abi.Siginfo) uint64 {
 	return u.number
 }
 
+// Withhold implements shadow.Output.
+func (o *toHost) Withhold(tid id.HomePID, si abi.Siginfo) uint64 {
+	return o.a.signals.withhold(region.Signal{TID: int(tid), Info: si})
+}
+
 // WantsCopy implements shadow.Output.
 func (o *toHost) WantsCopy() { o.queue(wire.WantCopy, nil) }
 

@@ -79,6 +79,10 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 func (a *away) returning() ferry.Returning {
 	r := ferry.Returning{Process: a.r.id, Region: a.region, Numbers: a.numbers, Filters: a.filters, Clear: a.areasToClear(), Fixed: a.fixed(), Beside: a.beside, Room: a.room, Keep: a.keepSignal,
 		Quiet: a.quiet, Resume: a.reopen, Follower: a.follower, Kin: kinOf{a}}
+	r.Withheld = func() []region.Signal {
+		all, _ := a.signals.withheld()
+		return all
+	}
 	if a.copies.valid() {
 		r.Clear, r.Store = nil, a.copies.store
 	}

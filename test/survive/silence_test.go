@@ -134,6 +134,41 @@ print(len(list(i.takewhile(bool, (s.sigtimedwait([40], 0) for _ in i.count()))))
 	}
 }
 
+// TestCallsBehindSignals: more signals wait than the ring takes, and the shadow has calls to make. The guest
+// may not get the signals, because a file has changed that it maps.
+func TestCallsBehindSignals(t *testing.T) {
+	for way, protect := range map[string]config.Protect{"takeover": config.ProtectOn, "homecoming": config.ProtectOn, "unprotected": config.ProtectOff} {
+		t.Run(way, func(t *testing.T) {
+			need(t, Python)
+			s, err := Up(lab.Options{Name: "behind", Protect: string(protect)})
+			must(t, err)
+			defer func() { must(t, s.Down()) }()
+			cmd, out := startAway(t, s, Python, "-uc", `import mmap, os, signal as s, itertools as i
+f = open("/tmp/mapped", "w+"); f.truncate(4096); m = mmap.mmap(f.fileno(), 0, mmap.MAP_PRIVATE)
+s.signal(40, print); s.pthread_sigmask(s.SIG_BLOCK, [40]); print()
+while not os.path.exists("/tmp/go"): sum(range(10**5))
+print("held"); os.open("/dev/null", os.O_RDONLY)
+while not os.path.exists("/tmp/end"): sum(range(10**5))
+print(len(list(i.takewhile(bool, (s.sigtimedwait([40], 0) for _ in i.count())))))`)
+			must(t, os.WriteFile(s.Path("n1", "/tmp/go"), nil, 0o644))
+			time.Sleep(200 * time.Millisecond) // output is held for longer; without it, the test only shows less
+			_, err = s.AgentKill("n1")
+			must(t, err)
+			_, err = s.Shell("n1", cluster.User1, fmt.Sprintf("for i in $(seq 500); do kill -40 %d; done; touch /tmp/end; echo >>/tmp/mapped", cmd.PID()))
+			if way == "takeover" && !s.killGuest("n2", cmd.PID()) {
+				t.Fatal("the process is not on n2")
+			}
+			must(t, errors.Join(err, s.StartAgent("n1")))
+			if err := Await("the return", func() bool { return s.where(cmd.PID()) != "n2" }); err != nil {
+				t.Fatalf("%v\n%s", err, s.Says(cmd.PID()))
+			}
+			if got, _ := io.ReadAll(out); cmd.Wait() != nil || string(got) != "held\n500\n" {
+				t.Errorf("the process has printed %q\n%s", got, s.Says(cmd.PID()))
+			}
+		})
+	}
+}
+
 // TestTimeOfEndedChild: the CPU time that a child has used on its host outlives home's agent.
 func TestTimeOfEndedChild(t *testing.T) {
 	need(t, "perl")
