@@ -64,6 +64,12 @@ func TestContainersSpread(t *testing.T) {
 	for i := range 4 {
 		run(fmt.Sprintf("run -d -i --network host --name job%d localhost/job /box 'work 1000000000'", i))
 	}
+	defer func() {
+		if t.Failed() {
+			out, _ := c.Shell("n1", cluster.User1, "mosixctl status; mosixctl ps -a; mosixctl moves") // an error is in the output
+			t.Log(out)
+		}
+	}()
 	await(t, "containers on all three nodes", func() bool {
 		var list api.Processes
 		must(t, c.Mosixctl("n1", cluster.User1, &list, "ps", "-a", "--json"))

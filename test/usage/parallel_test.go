@@ -137,7 +137,8 @@ func TestReturnEndsReservation(t *testing.T) {
 		runScript(t, c, cluster.User1, "sleep 3; mosixctl run -- sleep 2")
 		return departures(t, c)["n2"] == before
 	}); !ok {
-		t.Error("new commands leave an idle home")
+		out, _ := runScript(t, c, cluster.User1, "mosixctl status; mosixctl moves")
+		t.Errorf("new commands leave an idle home\n%s", out)
 	}
 }
 
