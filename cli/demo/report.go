@@ -101,10 +101,10 @@ func judge(none, mosix *demoRun) (demoReport, error) {
 		remark("The balancer moved %s. On a machine with two free processors it moves %d or more.", console.Count(r.MovedProcesses, "process"), demoMinMoved)
 	}
 	if r.SpeedUp < demoMinGain {
-		remark("The speed-up is %.2f. On a machine with two free processors it is %.1f or more: other programs kept this machine busy.", r.SpeedUp, demoMinGain)
+		remark("The speed-up is %.2f. On a machine with two free processors it is %.1f or more. Other programs lower it, also those beside a virtual machine.", r.SpeedUp, demoMinGain)
 	}
 	if math.Abs(r.Estimate.SavedSeconds-r.SavedSeconds) > demoGainError*math.Abs(r.SavedSeconds) {
-		remark("The estimate of the saving is off by more than %.0f %%. That happens if other programs disturb one of the two runs.", 100*demoGainError)
+		remark("The estimate of the saving is off by more than %.0f %%. That happens if the processors are busier or slower in one of the two runs.", 100*demoGainError)
 	}
 	r.OK = len(r.Missing) == 0
 	return r, nil
