@@ -219,6 +219,26 @@ func RobustList(tid int) (head, size uint64, err error) {
 // the TID and the wait status. flags is 0 or WNoHang.
 func Wait(tid, flags int) (int, int, error) { return wait(tid, unix.WALL|flags) }
 
+// PeekStop is like Wait, but leaves the change for Wait. code is the status of a ptrace stop, shifted
+// right by 8 bits, and 0 for any other change.
+func PeekStop(tid, flags int) (changed bool, code int, err error) {
+	const trapped = 4 // CLD_TRAPPED
+	var si struct {
+		_, _, code, _, pid, _, status int32
+		_                             [100]byte
+	}
+	for {
+		_, _, e := unix.Syscall6(unix.SYS_WAITID, unix.P_PID, uintptr(tid), uintptr(unsafe.Pointer(&si)), uintptr(unix.WALL|unix.WEXITED|unix.WNOWAIT|flags), 0, 0)
+		if e == unix.EINTR {
+			continue
+		}
+		if si.code == trapped {
+			code = int(si.status)
+		}
+		return si.pid != 0, code, wrap("waitid", tid, e)
+	}
+}
+
 // WaitTracee is like Wait for any tracee of the calling thread. It reaps no ordinary child.
 func WaitTracee() (int, int, error) { return wait(-1, unix.WCLONE|unix.WNOTHREAD) }
 

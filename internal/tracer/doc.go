@@ -8,11 +8,14 @@
 package tracer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"syscall"
 	"time"
 
+	"mosix/internal/abi"
 	"mosix/internal/kern"
 )
 
@@ -111,16 +114,19 @@ func decode(tid, st int) Stop {
 // The kernel reports the exit of a thread-group leader only after the tracer has reaped all other
 // threads. The caller is that tracer, so a blocking wait4 would never return. For this reason wait
 // polls the leader of a process with several threads.
-func (t *Thread) wait(quit func() bool) (Stop, error) {
+func (t *Thread) wait(quit func() bool) (Stop, error) { return t.waitBy(waitFor, quit) }
+
+// waitBy is wait with waitFor or waitPassing.
+func (t *Thread) waitBy(next func(tid, flags int) (Stop, error), quit func() bool) (Stop, error) {
 	t.Proc.hurry.begin(t.TID)
 	defer t.Proc.hurry.end()
 	leads := t.TID == t.Proc.PID && !t.Proc.single
 	if quit == nil && !leads {
-		return waitFor(t.TID, 0)
+		return next(t.TID, 0)
 	}
 	const first, longest = time.Microsecond, time.Millisecond
 	for pause := first; ; pause = min(2*pause, longest) {
-		s, err := waitFor(t.TID, kern.WNoHang)
+		s, err := next(t.TID, kern.WNoHang)
 		switch {
 		case err != nil || s.TID != 0:
 			return s, err
@@ -132,6 +138,26 @@ func (t *Thread) wait(quit func() bool) (Stop, error) {
 		kern.Nap(pause)
 	}
 }
+
+// waitPassing is waitFor after PTRACE_INTERRUPT. If the thread has stopped for a signal first, it gets that
+// signal, and is interrupted again. After wait4 only this agent would have the signal, and it may die.
+func waitPassing(tid, flags int) (Stop, error) {
+	for {
+		changed, sig, err := kern.PeekStop(tid, flags)
+		if err != nil || !changed {
+			return Stop{}, gone(err)
+		}
+		if sig == 0 || sig > abi.NSig || abi.DefaultStops(sig) || slices.Contains(ownSignals, sig) {
+			return waitFor(tid, flags)
+		}
+		if err := cmp.Or(kern.Interrupt(tid), kern.Cont(tid, sig)); err != nil && !kern.IsGone(err) {
+			return Stop{}, err
+		}
+	}
+}
+
+// ownSignals may come from the tracer or from a fault, so the tracer must look at them.
+var ownSignals = []int{abi.SIGSTOP, abi.SIGTRAP, abi.SIGSEGV, abi.SIGBUS, abi.SIGILL, abi.SIGFPE}
 
 // waitFor calls wait4 for tid. With WNoHang it returns a Stop without a TID if nothing has changed.
 func waitFor(tid, flags int) (Stop, error) {

@@ -315,7 +315,11 @@ func (t *Thread) awaitStop(late time.Time) error {
 			return asleep || p.Quit != nil && p.Quit()
 		}
 	}
-	s, err := t.wait(quit)
+	next := waitPassing
+	if p.guest { // its agent decides when it gets a signal
+		next = waitFor
+	}
+	s, err := t.waitBy(next, quit)
 	if errors.Is(err, ErrQuit) {
 		p.hurry.unboost(t.TID)
 		delete(p.threads, t.TID)
