@@ -42,6 +42,24 @@ func (b *box) like(unmoved *box, commands ...string) {
 	}
 }
 
+// level makes threads until both containers have used the same PIDs. runc uses a varying number for its own threads.
+func (b *box) level(other *box) {
+	b.t.Helper()
+	next := func(x *box) (tid int) {
+		if _, err := fmt.Sscanf(x.ask("thread"), "thread %d", &tid); err != nil {
+			x.fail("thread: %v", err)
+		}
+		return tid
+	}
+	for own, its := next(b), next(other); own != its; {
+		if own < its {
+			own = next(b)
+		} else {
+			its = next(other)
+		}
+	}
+}
+
 // tour moves b about. It must answer like unmoved, which is in a container of the same kind.
 func (b *box) tour(unmoved *box) {
 	b.t.Helper()

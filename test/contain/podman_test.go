@@ -38,6 +38,7 @@ func TestPodman(t *testing.T) {
 		return b
 	}
 	b, unmoved := container("moved", " --user 1000"), container("unmoved", "")
+	b.level(unmoved)
 	b.tour(unmoved)
 	b.like(unmoved, "call 323 0") // the profile forbids userfaultfd
 	if p := b.row(); p.Container != "moved" || p.User != "user1" {
