@@ -448,7 +448,8 @@ func TestRedirect(t *testing.T) {
 	})
 	scene("attach", func(u login) {
 		old := u.terminal("bash --norc")
-		old.press(`sh -c 'echo $$ >pid; trap "echo int; exit" INT; while read a; do echo "<$a>"; done'`+"\rold\r", "<old>")
+		old.press(`sh -c 'echo $$ >pid; trap "echo int; exit" INT; echo "<$((6*7))>"; while read a; do echo "<$a>"; done'`+"\r", "<42>")
+		old.press("old\r", "<old>")
 		u.run("mosixctl migrate $(cat pid) n2")
 		next := u.terminal("mosixctl attach $(cat pid)")
 		u.await("readlink /proc/$(cat pid)/fd/0 /proc/$(pgrep -f '^mosixctl attach')/fd/0 | uniq -c", `^2 `)
