@@ -65,3 +65,10 @@ func (c *Cluster) Innermost(node id.Node, pid int) (int, error) {
 	}
 	return strconv.Atoi(strings.TrimSpace(out))
 }
+
+// KillGuests kills the keepers and guests of node, as a restart would. They are the processes in PID
+// namespaces other than the node's. The death of a keeper ends its guest, which may then be gone already.
+func (c *Cluster) KillGuests(node id.Node) error {
+	_, err := c.Shell(node, Root, `own=$(readlink /proc/1/ns/pid); for p in /proc/[0-9]*; do ns=$(readlink $p/ns/pid) && [ "$ns" != "$own" ] && kill -KILL ${p#/proc/}; done; true`)
+	return err
+}

@@ -50,8 +50,7 @@ func TestHostRestarted(t *testing.T) {
 	if _, err := c.AgentKill("n2"); err != nil {
 		t.Fatal(err)
 	}
-	// Kill all processes in PID namespaces other than the node's: keepers and guests.
-	if _, err := c.Shell("n2", cluster.Root, `own=$(readlink /proc/1/ns/pid); for p in /proc/[0-9]*; do ns=$(readlink $p/ns/pid) && [ "$ns" != "$own" ] && kill -KILL ${p#/proc/}; done; true`); err != nil {
+	if err := c.KillGuests("n2"); err != nil {
 		t.Fatal(err)
 	}
 	if !runs(t, c, pid) {

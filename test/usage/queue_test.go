@@ -61,8 +61,7 @@ func TestQueue(t *testing.T) {
 	}
 	_, err := u.c.AgentKill("n2")
 	check(t, err)
-	// Keepers and guests are in PID namespaces other than the node's.
-	u.on("n2").root().run(`own=$(readlink /proc/1/ns/pid); for p in /proc/[0-9]*; do ns=$(readlink $p/ns/pid) && [ "$ns" != "$own" ] && kill -KILL ${p#/proc/}; done; true`)
+	check(t, u.c.KillGuests("n2"))
 	_, err = u.c.AgentStart("n2")
 	check(t, err)
 	u.await("cat out", `^second$`)
