@@ -26,28 +26,13 @@ func (s *Shadow) issue(sl *slot, seq id.Seq, nr uint64, args [6]uint64, masked b
 		nr = abi.SysGetpid
 	}
 	if nr == abi.SysKill && masked {
-		args = s.aimKill(sl, args, mask)
+		args, _ = s.aimKill(sl, args, mask)
 	}
 	sl.Nr, sl.Args, sl.Cut, sl.Flags = nr, args, 0, 0
 	if masked {
 		sl.Flags, sl.Mask, sl.Idle = stub.SlotMask, mask, freeze.IdleMask(&s.actions, mask, s.fds)|sl.job.hold
 	}
 	s.send(sl, seq)
-}
-
-// aimKill returns the arguments of a kill for which the kernel chooses the calling thread, if the signal is
-// for the own process and mask admits it. Another thread might record it only after the result. A thread's
-// ID names its whole process too, and the guest's masks still decide which thread gets the signal there.
-func (s *Shadow) aimKill(sl *slot, args [6]uint64, mask uint64) [6]uint64 {
-	sig := int(int32(args[1]))
-	if uint64(uint32(args[0])) != s.inner(s.Process.PID) || sig <= 0 || sig > abi.NSig || !freeze.Recorded(sig, s.actions[sig]) || mask&abi.SigBit(sig) != 0 {
-		return args
-	}
-	aimed := args
-	if aimed[0] = s.inner(sl.tid); !s.allows(abi.SysKill, aimed) {
-		return args
-	}
-	return aimed
 }
 
 // send publishes the call in sl, and wakes the slot's thread.

@@ -350,7 +350,7 @@ func (s *Shadow) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart
 		s.repeat(sl, j, req)
 		return nil
 	}
-	if !j.owed && s.viewsMemory(tid, req) || limitsMemory(req) {
+	if !j.owed && s.viewsMemory(tid, req) || limitsMemory(req) || s.signalComesLate(sl, req) {
 		s.decline(sl, j, homeproxy.Result{AtHome: true})
 		return nil
 	}

@@ -350,6 +350,7 @@ const (
 	SysMembarrier      = 324
 	SysRseq            = 334
 	SysPwritev         = 296
+	SysPidfdSendSignal = 424
 	SysPidfdOpen       = 434
 	SysClone3          = 435
 	SysCloseRange      = 436

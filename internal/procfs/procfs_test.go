@@ -198,7 +198,7 @@ func TestParseSmallFiles(t *testing.T) {
 	state, err := ParseFDState([]byte(fdStateText))
 	check("fdinfo", state, FDState{Count: 31, Watches: []EpollWatch{{5, 0x19, 0xabc, 0x61af}}, Locks: []FileLock{{"POSIX", true, 1, 3}, {"FLOCK", false, 0, 0}}}, err)
 	fi, err := ParseFDInfo([]byte("pos:\t12\nflags:\t02100002\nmnt_id:\t24\nino:\t3\nsigmask:\t0000000000004000\n"))
-	check("fdinfo", fi, FDInfo{12, 0o2100002, 0x4000}, err)
+	check("fdinfo", fi, FDInfo{Pos: 12, Flags: 0o2100002, SigMask: 0x4000}, err)
 	if !fi.Writable() {
 		t.Error("O_RDWR cannot write")
 	}

@@ -95,6 +95,7 @@ type FDInfo struct {
 	Pos     uint64
 	Flags   uint64 // flags of open(2), including O_CLOEXEC
 	SigMask uint64 // the signals of a signalfd
+	PID     int    // the task of a pidfd; -1 if it has ended
 }
 
 // Readable reports whether the descriptor was opened for reading.
@@ -113,6 +114,8 @@ func ParseFDInfo(b []byte) (FDInfo, error) {
 			f.Pos = uint64(s.int())
 		case "flags":
 			f.Flags, seen = s.octal(), true
+		case "Pid":
+			f.PID = int(s.int())
 		case "sigmask":
 			f.SigMask = s.mask()
 		}

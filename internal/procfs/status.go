@@ -31,6 +31,7 @@ type Status struct {
 	TracerPID int
 	UID, GID  IDs
 	NSPID     []int // the task's ID in each PID namespace, from the reader's to the innermost
+	NSPGID    []int // likewise for its process group; 0 where the group has no ID
 	Kthread   bool  // always false before Linux 6.8: see FlagKthread
 
 	HasVM bool // the task has an address space; false for kernel threads and zombies
@@ -88,6 +89,8 @@ func ParseStatus(b []byte) (Status, error) {
 			st.GID = s.ids()
 		case "NSpid":
 			st.NSPID = s.ints()
+		case "NSpgid":
+			st.NSPGID = s.ints()
 		case "Kthread":
 			st.Kthread = s.uint() != 0
 		case "VmPeak":

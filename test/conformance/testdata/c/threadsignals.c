@@ -292,3 +292,72 @@ CASE(sigtrap_ends_a_process)
 	}
 	DIES(p, SIGTRAP);
 }
+
+/* The ways in which a process can send a signal to itself as a whole. */
+enum way { BY_PID, BY_GROUP, BY_GROUP_ID, BY_PIDFD };
+
+static void to_itself(enum way way, int sig)
+{
+	if (way != BY_PIDFD) {
+		OK(kill(way == BY_PID ? getpid() : way == BY_GROUP ? 0 : -getpid(), sig));
+		return;
+	}
+	int fd = (int)OK(syscall(SYS_pidfd_open, getpid(), 0));
+	OK(syscall(SYS_pidfd_send_signal, fd, sig, NULL, 0));
+	OK(close(fd));
+}
+
+/* The signal is pending, or its handler has run, when the call that sends it returns. */
+static void *signals_itself(void *way)
+{
+	sigset_t set = set_of(SIGUSR1, 0), pending;
+	for (int i = 0; i < 10; i++) {
+		seen = 0;
+		unblock(SIGUSR1, 0);
+		to_itself(*(enum way *)way, SIGUSR1);
+		EQ(seen, SIGUSR1);
+		block(SIGUSR1, 0);
+		to_itself(*(enum way *)way, SIGUSR1);
+		OK(sigpending(&pending));
+		EQ(sigismember(&pending, SIGUSR1), 1);
+		EQ(sigwaitinfo(&set, NULL), SIGUSR1);
+	}
+	return NULL;
+}
+
+static void *waits_for_ever(MAYBE void *unused)
+{
+	for (;;)
+		pause();
+}
+
+/* among_threads runs signals_itself in a new process group. All other threads block the signal. */
+static void among_threads(enum way way, int in_first)
+{
+	pid_t p = forked();
+	if (p == 0) {
+		pthread_t t;
+		OK(setpgid(0, 0));
+		caught(SIGUSR1, 0);
+		block(SIGUSR1, 0);
+		EQ(pthread_create(&t, NULL, in_first ? waits_for_ever : signals_itself, &way), 0);
+		if (in_first)
+			signals_itself(&way);
+		else
+			EQ(pthread_join(t, NULL), 0);
+		_exit(0);
+	}
+	EXITS(p, 0);
+}
+
+CASE(own_signal_of_the_first_thread_is_prompt)
+{
+	for (enum way way = BY_PID; way <= BY_PIDFD; way++)
+		among_threads(way, 1);
+}
+
+CASE(own_signal_of_another_thread_is_prompt)
+{
+	for (enum way way = BY_PID; way <= BY_PIDFD; way++)
+		among_threads(way, 0);
+}
