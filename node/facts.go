@@ -31,6 +31,7 @@ const (
 // facts returns the facts about all live nodes, this node first. Cached answers of other nodes may
 // be as old as age. due names a missing answer; it is "" if the facts are complete.
 func (n *Node) facts(ctx context.Context, age time.Duration) (known []require.Node, due string) {
+	due = n.newsDue() // first, because the view lacks what arrives later
 	v := n.balance.view()
 	numbers := func(x balancer.Node, guests, away uint32) map[string]float64 {
 		return map[string]float64{"cpus": x.CPUs, "speed": x.Speed, "load": x.Load, "mem": float64(x.MemFree), "memtotal": float64(x.MemTotal),
@@ -51,7 +52,6 @@ func (n *Node) facts(ctx context.Context, age time.Duration) (known []require.No
 	for _, e := range n.peer.View() {
 		counts[e.Node] = [2]uint32{e.Guests, e.Away}
 	}
-	due = n.newsDue()
 	for i, x := range alive {
 		if told[i] == nil {
 			due = fmt.Sprintf("%s has not told its processor, tags and indices yet", x.Name)
@@ -100,13 +100,15 @@ func (n *Node) newsDue() string {
 // await polls done and reports whether it returned true. It gives up when newsDue expects no more
 // information, but not before the given minimum time. It always gives up after newsPatience.
 func (n *Node) await(ctx context.Context, least time.Duration, done func() bool) bool {
-	for began := time.Now(); !done(); {
-		d := time.Since(began)
-		if d >= newsPatience || d >= least && n.newsDue() == "" || !pause(ctx, newsPause) {
+	for began := time.Now(); ; {
+		complete := n.newsDue() == "" // first, because done misses what arrives later
+		if done() {
+			return true
+		}
+		if d := time.Since(began); d >= newsPatience || d >= least && complete || !pause(ctx, newsPause) {
 			return false
 		}
 	}
-	return true
 }
 
 // pause waits for d, and returns false if ctx has ended.
