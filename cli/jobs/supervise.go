@@ -136,6 +136,9 @@ type supervisor struct {
 	ended chan ending
 	// A signal or a shutdown may be the cause of the job's end, unless the job was saved afterwards.
 	interrupted, savedAt time.Time
+
+	failingSince time.Time // zero if the last checkpoint has succeeded
+	complaint    string    // the last error that was reported
 }
 
 // halt announces a shutdown, which waits until done is closed.
@@ -196,6 +199,10 @@ func (s *supervisor) refused(err error) {
 // retryTime is the longest pause after a checkpoint has failed.
 const retryTime = 30 * time.Second
 
+// passingTime is how long checkpoints may fail without a report. They do so for a moment while the job
+// begins, executes another program, or ends.
+const passingTime = 3 * time.Second
+
 func (s *supervisor) run(ctx context.Context) error {
 	var due <-chan time.Time
 	if s.period > 0 {
@@ -209,20 +216,17 @@ func (s *supervisor) run(ctx context.Context) error {
 			saved = nil
 		}
 	}
-	for complaint := ""; ; {
+	for {
 		select {
 		case <-due:
 			done := make(chan error, 1)
 			saved, began = done, time.Now()
 			go func() { done <- s.saveJob(ctx, false) }()
 		case err := <-saved:
-			if saved, due = nil, time.After(s.period); err == nil {
-				s.savedAt = began
-			} else if checkpoint.InstanceOf(s.job.pid).Runs() {
-				if due = time.After(min(s.period, retryTime)); err.Error() != complaint {
-					complaint = err.Error()
-					s.Complain(fmt.Errorf("no checkpoint: %w", err))
-				}
+			if saved = nil; err != nil {
+				due = time.After(min(s.period, s.failed(err)))
+			} else {
+				due, s.savedAt, s.failingSince = time.After(s.period), began, time.Time{}
 			}
 		case sig := <-s.signals:
 			s.passOn(sig.(syscall.Signal))
@@ -237,6 +241,21 @@ func (s *supervisor) run(ctx context.Context) error {
 			return s.finish(e)
 		}
 	}
+}
+
+// failed reports a failure of checkpoints if it lasts, and returns the longest pause before the next one.
+func (s *supervisor) failed(err error) time.Duration {
+	if s.failingSince.IsZero() {
+		s.failingSince = time.Now()
+	}
+	if time.Since(s.failingSince) < passingTime {
+		return passingTime
+	}
+	if err.Error() != s.complaint && checkpoint.InstanceOf(s.job.pid).Runs() {
+		s.complaint = err.Error()
+		s.Complain(fmt.Errorf("no checkpoint: %w", err))
+	}
+	return retryTime
 }
 
 func (s *supervisor) saveJob(ctx context.Context, stop bool) error {

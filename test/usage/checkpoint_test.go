@@ -367,6 +367,12 @@ func TestRunWithCheckpoints(t *testing.T) {
 	scene("unnoticed", func(u login) {
 		u.expect("mosixctl run --checkpoint 100ms --dir saved -- state remap </dev/null", 0, `^remapped$`)
 	})
+	scene("refused", func(u login) {
+		const run = `mosixctl run --checkpoint 100ms --dir saved -- sh -c ': >ready; until [ -e go ]; do sleep 0.05; done'`
+		u.begin("{ until [ -e go ]; do sleep 0.05; done | " + run + "; }")
+		u.await("cat out", `no checkpoint: `)
+		u.run("touch go")
+	})
 	scene("interrupted", func(u login) {
 		const run = `mosixctl run --checkpoint 200ms --dir saved -- sh -c 'trap "exit 1" TERM; : >ready; until [ -e go ]; do sleep 0.05; done; echo done'`
 		pid := u.begin(run)
