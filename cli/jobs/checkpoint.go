@@ -121,7 +121,7 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 	}
 	defer conn.Close()
 	stream := checkpoint.NewStream(conn)
-	m, err := store(stream, w, max(s.keep, 1), (*checkpoint.Job).Seal)
+	m, err := store(stream, w, max(s.keep, 1), func(j *checkpoint.Job) error { return cmp.Or(j.Seal(), ctx.Err()) })
 	if _, told := errors.AsType[*checkpoint.Failure](err); told {
 		return v, err
 	} else if err != nil {

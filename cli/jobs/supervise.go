@@ -210,6 +210,7 @@ func (s *supervisor) run(ctx context.Context) error {
 	}
 	var began time.Time  // of the last checkpoint
 	var saved chan error // not nil while a checkpoint is under way
+	giveUp := func() {}  // cancels that checkpoint
 	await := func() {
 		if saved != nil {
 			<-saved
@@ -220,8 +221,12 @@ func (s *supervisor) run(ctx context.Context) error {
 		select {
 		case <-due:
 			done := make(chan error, 1)
-			saved, began = done, time.Now()
-			go func() { done <- s.saveJob(ctx, false) }()
+			ctx, cancel := context.WithCancel(ctx)
+			saved, began, giveUp = done, time.Now(), cancel
+			go func() {
+				defer cancel()
+				done <- s.saveJob(ctx, false)
+			}()
 		case err := <-saved:
 			if saved = nil; err != nil {
 				due = time.After(min(s.period, s.failed(err)))
@@ -229,6 +234,9 @@ func (s *supervisor) run(ctx context.Context) error {
 				due, s.savedAt, s.failingSince = time.After(s.period), began, time.Time{}
 			}
 		case sig := <-s.signals:
+			if mayEnd(sig) {
+				giveUp() // the checkpoint might contain the signal, and then each restart would get it
+			}
 			s.passOn(sig.(syscall.Signal))
 		case h := <-s.halts:
 			await()
@@ -263,9 +271,12 @@ func (s *supervisor) saveJob(ctx context.Context, stop bool) error {
 	return err
 }
 
+// mayEnd reports whether sig asks a job to end.
+func mayEnd(sig os.Signal) bool { return sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 }
+
 // note records a signal that may end the job.
 func (s *supervisor) note(sig os.Signal) {
-	if sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 {
+	if mayEnd(sig) {
 		s.interrupted = time.Now()
 	}
 }
