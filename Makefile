@@ -29,7 +29,7 @@ CLUSTER_DIRS := test/workloads test/accept test/conformance test/judge test/chao
 
 # These packages start no goroutines (floors_test.go checks it), so the race detector would only
 # slow them down.
-PURE_DIRS    := gossip balancer migrator homeproxy sim
+PURE_DIRS    := gossip balancer migrator homeproxy balancer/sim
 
 PACKAGES = $(shell $(GO) list ./...)
 KERNEL   = $(filter $(KERNEL_DIRS:%=mosix/%),$(PACKAGES))

@@ -41,42 +41,42 @@ var floors = map[string]floor{
 	"cmd/mosixd":   {12, world},
 	"cmd/mosixctl": {12, world},
 
-	"cli": {11, world},
+	"cmd/mosixctl/cli": {11, world},
 
-	"daemon": {10, world},
+	"node/daemon": {10, world},
 
-	"node":      {9, world},
-	"cli/bench": {9, world},
-	"cli/demo":  {9, world},
-	"cli/lab":   {9, world},
-	"cli/jobs":  {9, world},
-	"cli/sim":   {9, world},
+	"node":                   {9, world},
+	"cmd/mosixctl/cli/bench": {9, world},
+	"cmd/mosixctl/cli/demo":  {9, world},
+	"cmd/mosixctl/cli/lab":   {9, world},
+	"cmd/mosixctl/cli/jobs":  {9, world},
+	"cmd/mosixctl/cli/sim":   {9, world},
 
-	"node/home":       {8, world},
-	"node/host":       {8, world},
-	"lab":             {8, world},
-	"cli/console":     {8, world},
-	"checkpoint/save": {8, world},
-	"node/redirect":   {8, world},
+	"node/home":                {8, world},
+	"node/host":                {8, world},
+	"lab":                      {8, world},
+	"cmd/mosixctl/cli/console": {8, world},
+	"node/save":                {8, world},
+	"node/redirect":            {8, world},
 
 	"balancer/agent":   {4, pure},
 	"homeproxy/files":  {4, pure},
 	"homeproxy/ledger": {4, pure},
 
-	"ferry": {7, world},
-	"sim":   {7, pure},
+	"node/ferry":   {7, world},
+	"balancer/sim": {7, pure},
 
-	"homeproxy/shadow":   {6, world},
-	"homeproxy/guest":    {6, world},
-	"checkpoint/restart": {6, world},
-	"queue":              {6, world},
+	"homeproxy/shadow":            {6, world},
+	"homeproxy/guest":             {6, world},
+	"migrator/checkpoint/restart": {6, world},
+	"cmd/mosixctl/queue":          {6, world},
 
-	"checkpoint":        {5, world},
-	"node/page":         {5, world},
-	"migrator/freeze":   {5, world},
-	"migrator/store":    {5, world},
-	"migrator/snapshot": {5, world},
-	"migrator/thaw":     {5, world},
+	"migrator/checkpoint": {5, world},
+	"node/page":           {5, world},
+	"migrator/freeze":     {5, world},
+	"migrator/store":      {5, world},
+	"migrator/snapshot":   {5, world},
+	"migrator/thaw":       {5, world},
 
 	"internal/keeper":    {4, world},
 	"homeproxy/late":     {4, world},
@@ -90,17 +90,17 @@ var floors = map[string]floor{
 	"self":               {5, world},
 	"node/metrics":       {4, world},
 
-	"gossip":             {3, pure},
-	"balancer":           {3, pure},
-	"migrator":           {3, pure},
-	"homeproxy":          {3, pure},
-	"internal/feature":   {3, world},
-	"internal/transport": {3, world},
-	"doctor":             {3, world},
-	"internal/probe":     {3, world},
-	"internal/tracer":    {3, world},
-	"internal/unit":      {3, world},
-	"internal/userdb":    {3, world},
+	"gossip":              {3, pure},
+	"balancer":            {3, pure},
+	"migrator":            {3, pure},
+	"homeproxy":           {3, pure},
+	"internal/feature":    {3, world},
+	"internal/transport":  {3, world},
+	"cmd/mosixctl/doctor": {3, world},
+	"internal/probe":      {3, world},
+	"internal/tracer":     {3, world},
+	"internal/unit":       {3, world},
+	"internal/userdb":     {3, world},
 
 	"homeproxy/burst":     {2, pure},
 	"homeproxy/namecache": {2, pure},
@@ -173,7 +173,7 @@ var directSkip = regexp.MustCompile(`\b(t|tb)\.Skip(f|Now)?\(`)
 var maySkip = []string{
 	"internal/feature/feature.go", "internal/feature/feature_test.go",
 	"homeproxy/hostile_test.go", "homeproxy/roundtrip_test.go", // rapid draws another input
-	"sim/laws_test.go",                     // -short
+	"balancer/sim/laws_test.go",            // -short
 	"internal/kern/priority_test.go",       // the kernel is too old
 	"test/conformance/conformance_test.go", // known faults, and CONFORMANCE_ONLY
 }

@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 
-	"mosix/ferry"
 	"mosix/gossip/peer"
 	"mosix/internal/id"
 	"mosix/internal/image"
+	"mosix/node/ferry"
 	"mosix/node/host"
 )
 

@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"mosix/ferry"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/node/api"
 	"mosix/node/control"
+	"mosix/node/ferry"
 	"mosix/node/home"
 	"mosix/node/host"
 )

@@ -10,14 +10,14 @@ import (
 	"strings"
 	"time"
 
-	"mosix/checkpoint"
-	"mosix/checkpoint/save"
 	"mosix/internal/id"
 	"mosix/internal/kern"
+	"mosix/migrator/checkpoint"
 	"mosix/node/api"
 	"mosix/node/control"
 	"mosix/node/home"
 	"mosix/node/redirect"
+	"mosix/node/save"
 )
 
 // This file serves the commands that take hold of a whole job: checkpoint, restart, redirect and attach.

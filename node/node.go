@@ -38,7 +38,6 @@ import (
 
 	"mosix/balancer"
 	"mosix/balancer/agent"
-	"mosix/ferry"
 	"mosix/gossip/peer"
 	"mosix/homeproxy/guest"
 	"mosix/homeproxy/shadow"
@@ -57,6 +56,7 @@ import (
 	"mosix/internal/userdb"
 	"mosix/migrator/eligible"
 	"mosix/node/control"
+	"mosix/node/ferry"
 	"mosix/node/home"
 	"mosix/node/host"
 	"mosix/node/locks"

@@ -7,7 +7,7 @@ package main
 import (
 	"os"
 
-	"mosix/cli"
+	"mosix/cmd/mosixctl/cli"
 )
 
 func main() { os.Exit(cli.Main(os.Args[1:])) }

@@ -12,7 +12,7 @@ import (
 // The agent runs as root on every node, so it must not carry the libraries of mosixctl.
 func TestLinksNothingForPlotsOrTerminals(t *testing.T) {
 	forbidden := []string{
-		"mosix/cli", "mosix/lab", "mosix/sim", "mosix/test",
+		"mosix/cmd/mosixctl/cli", "mosix/lab", "mosix/balancer/sim", "mosix/test",
 		"gonum.org/v1/plot", "codeberg.org/go-", "git.sr.ht/~sbinet/gg", "github.com/ajstarks/svgo", "golang.org/x/image", "image",
 		"charm.land/", "github.com/charmbracelet/", "github.com/creack/pty", "github.com/muesli/", "github.com/xo/terminfo", "golang.org/x/term",
 		"github.com/cpuguy83/go-md2man",

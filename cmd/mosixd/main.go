@@ -10,7 +10,7 @@ package main
 import (
 	"os"
 
-	"mosix/daemon"
+	"mosix/node/daemon"
 )
 
 func main() { os.Exit(daemon.Main(os.Args[1:])) }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"mosix/ferry"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/procfs"
@@ -16,6 +15,7 @@ import (
 	"mosix/internal/tracer"
 	"mosix/migrator/freeze"
 	"mosix/migrator/thaw"
+	"mosix/node/ferry"
 )
 
 // Agree gives all members of a family the same state, in case the previous agent died halfway.

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"mosix/ferry"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -19,6 +18,7 @@ import (
 	"mosix/migrator"
 	"mosix/migrator/freeze"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/node/history"
 )
 

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"mosix/ferry"
 	"mosix/homeproxy"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
@@ -18,6 +17,7 @@ import (
 	"mosix/internal/region"
 	"mosix/internal/wire"
 	"mosix/node/api"
+	"mosix/node/ferry"
 )
 
 // testHome returns a Home on node n1 that knows of no other nodes.

@@ -6,12 +6,12 @@ import (
 	"syscall"
 	"testing"
 
-	"mosix/ferry"
 	"mosix/homeproxy"
 	"mosix/internal/id"
 	"mosix/internal/region"
 	"mosix/internal/stub"
 	"mosix/migrator/freeze"
+	"mosix/node/ferry"
 )
 
 // TestStrangerIsNoChild: a user can write any PID into the region of a shadow, as the result of its clone.

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"mosix/ferry"
 	"mosix/homeproxy/guest"
 	"mosix/internal/config"
 	"mosix/internal/id"
@@ -21,6 +20,7 @@ import (
 	"mosix/migrator/pages"
 	"mosix/migrator/store"
 	"mosix/node/api"
+	"mosix/node/ferry"
 )
 
 // This file keeps the copy of a protected process up to date, and ends its protection.

@@ -34,7 +34,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"mosix/ferry"
 	"mosix/gossip/peer"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/cgroup"
@@ -45,6 +44,7 @@ import (
 	"mosix/migrator/eligible"
 	"mosix/node/api"
 	"mosix/node/control"
+	"mosix/node/ferry"
 	"mosix/node/metrics"
 )
 

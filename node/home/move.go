@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"mosix/balancer/agent"
-	"mosix/ferry"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -23,6 +22,7 @@ import (
 	"mosix/migrator"
 	"mosix/migrator/eligible"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/node/metrics"
 )
 

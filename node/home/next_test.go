@@ -12,12 +12,12 @@ import (
 	"testing"
 	"time"
 
-	"mosix/ferry"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/wire"
 	"mosix/migrator/freeze"
+	"mosix/node/ferry"
 )
 
 // hostConn is a connection with the node n2.

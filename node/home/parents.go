@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"mosix/ferry"
 	"mosix/internal/id"
 	"mosix/internal/procfs"
 	"mosix/migrator/eligible"
+	"mosix/node/ferry"
 )
 
 // tellParents gives a page of counts to the ancestors of a process that has just left home. Without

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"mosix/ferry"
 	"mosix/internal/id"
 	"mosix/internal/wire"
 	"mosix/node/api"
+	"mosix/node/ferry"
 )
 
 const (

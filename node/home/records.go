@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"mosix/balancer/agent"
-	"mosix/ferry"
 	"mosix/homeproxy/late"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -18,6 +17,7 @@ import (
 	"mosix/migrator/freeze"
 	"mosix/node/api"
 	"mosix/node/control"
+	"mosix/node/ferry"
 	"mosix/node/history"
 	"mosix/node/metrics"
 )

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"mosix/ferry"
 	"mosix/homeproxy"
 	"mosix/homeproxy/late"
 	"mosix/internal/abi"
@@ -22,6 +21,7 @@ import (
 	"mosix/migrator"
 	"mosix/migrator/store"
 	"mosix/migrator/thaw"
+	"mosix/node/ferry"
 )
 
 // LosesCancel is the fault point at which an error drops a Cancel frame.

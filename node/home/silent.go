@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"mosix/ferry"
 	"mosix/gossip/peer"
 	"mosix/internal/abi"
 	"mosix/internal/id"
@@ -18,6 +17,7 @@ import (
 	"mosix/internal/stub"
 	"mosix/migrator"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/node/history"
 	"mosix/node/metrics"
 )

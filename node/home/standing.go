@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"mosix/ferry"
 	"mosix/homeproxy"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
@@ -16,6 +15,7 @@ import (
 	"mosix/migrator/eligible"
 	"mosix/migrator/thaw"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/node/history"
 )
 

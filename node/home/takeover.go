@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"mosix/ferry"
 	"mosix/homeproxy"
 	"mosix/homeproxy/ledger"
 	"mosix/homeproxy/shadow"
@@ -18,6 +17,7 @@ import (
 	"mosix/internal/wire"
 	"mosix/migrator/store"
 	"mosix/node/api"
+	"mosix/node/ferry"
 )
 
 // This file lets a protected process continue at home from its copy. Home does not wait for the end of

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"mosix/ferry"
 	"mosix/homeproxy"
 	"mosix/homeproxy/namecache"
 	"mosix/internal/abi"
@@ -15,6 +14,7 @@ import (
 	"mosix/internal/stub"
 	"mosix/internal/wire"
 	"mosix/migrator/thaw"
+	"mosix/node/ferry"
 )
 
 // toHost is a connection with the host of a process. The shadow reports results and signals with

@@ -6,11 +6,11 @@ import (
 	"sync"
 	"time"
 
-	"mosix/ferry"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/node/history"
 )
 

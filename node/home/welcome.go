@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"mosix/ferry"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -16,6 +15,7 @@ import (
 	"mosix/migrator/pages"
 	"mosix/migrator/thaw"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/node/metrics"
 )
 

@@ -9,13 +9,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"mosix/ferry"
 	"mosix/homeproxy/guest"
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/wire"
 	"mosix/migrator"
+	"mosix/node/ferry"
 )
 
 // copier sends the copies of a protected guest to its home.

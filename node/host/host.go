@@ -26,7 +26,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"mosix/ferry"
 	"mosix/homeproxy/guest"
 	"mosix/internal/cgroup"
 	"mosix/internal/config"
@@ -35,6 +34,7 @@ import (
 	"mosix/internal/procfs"
 	"mosix/internal/tick"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/node/metrics"
 )
 

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"mosix/balancer/agent"
-	"mosix/ferry"
 	"mosix/internal/transport"
 	"mosix/internal/wire"
 	"mosix/migrator"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/node/metrics"
 )
 

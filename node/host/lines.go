@@ -4,9 +4,9 @@ import (
 	"sync"
 	"time"
 
-	"mosix/ferry"
 	"mosix/internal/id"
 	"mosix/internal/transport"
+	"mosix/node/ferry"
 )
 
 // lines is a pool of idle connections to homes. A new connection costs both nodes milliseconds, and

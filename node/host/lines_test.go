@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"mosix/ferry"
 	"mosix/internal/id"
+	"mosix/node/ferry"
 )
 
 // lineConn counts how often it was closed, and may fail its check.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"mosix/ferry"
 	"mosix/homeproxy"
 	"mosix/homeproxy/guest"
 	"mosix/internal/abi"
@@ -14,6 +13,7 @@ import (
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
 	"mosix/node/api"
+	"mosix/node/ferry"
 )
 
 // This file implements guest.Link, through which package guest talks to a guest's home.

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"mosix/balancer/agent"
-	"mosix/ferry"
 	"mosix/homeproxy"
 	"mosix/homeproxy/guest"
 	"mosix/internal/cgroup"
@@ -22,6 +21,7 @@ import (
 	"mosix/internal/wire"
 	"mosix/migrator/freeze"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/node/metrics"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"mosix/ferry"
+	"mosix/node/ferry"
 )
 
 // yieldWhole sends an unprotected guest home, however long that takes. The guest stands still from the

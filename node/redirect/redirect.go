@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"syscall"
 
-	"mosix/ferry"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/kern"
@@ -22,6 +21,7 @@ import (
 	"mosix/internal/tracer"
 	"mosix/migrator/eligible"
 	"mosix/node/api"
+	"mosix/node/ferry"
 )
 
 // ErrRefused means that no process was touched.

@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
-	_ "mosix/ferry" // registers the fault points of a move
 	"mosix/internal/fault"
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/node/api"
+	_ "mosix/node/ferry" // registers the fault points of a move
 	"mosix/node/home"
 	"mosix/test/cluster"
 	"mosix/test/workloads"

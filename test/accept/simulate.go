@@ -17,7 +17,7 @@ import (
 // laws is check 18: the simulator must agree with queueing theory and with the known behaviour of
 // gossip, in clusters of up to 4096 nodes.
 func laws(b *bench) (string, error) {
-	out, took, err := b.command([]string{"LAWS=full"}, "go", "test", "-count=1", "-v", "-timeout", "30m", "-run", "TestUnbalanced|TestFluid|TestEqualJobs|TestAges", "./sim")
+	out, took, err := b.command([]string{"LAWS=full"}, "go", "test", "-count=1", "-v", "-timeout", "30m", "-run", "TestUnbalanced|TestFluid|TestEqualJobs|TestAges", "./balancer/sim")
 	worst, held := 0.0, 0
 	for line := range strings.Lines(out) {
 		if at := strings.LastIndex(line, "("); at >= 0 && strings.HasSuffix(strings.TrimSpace(line), "% off)") && strings.Contains(line, "laws_test.go") {

@@ -12,10 +12,10 @@ import (
 	"syscall"
 	"time"
 
-	"mosix/ferry"
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/test/cluster"
 	"mosix/test/workloads"
 )

@@ -21,7 +21,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"mosix/sim"
+	"mosix/balancer/sim"
 )
 
 // The cells of the report: every combination of nodes, rho, policy and seed. The constants of the

@@ -17,7 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"mosix/cli/console"
+	"mosix/cmd/mosixctl/cli/console"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/node/api"

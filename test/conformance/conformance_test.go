@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"mosix/ferry"
 	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/lab"
+	"mosix/node/ferry"
 	"mosix/test/cluster"
 )
 

@@ -11,13 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"mosix/ferry"
 	"mosix/internal/config"
 	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/lab/link"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/test/cluster"
 )
 

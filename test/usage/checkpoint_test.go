@@ -12,12 +12,12 @@ import (
 	"testing"
 	"time"
 
-	"mosix/checkpoint"
-	"mosix/cli/jobs"
+	"mosix/cmd/mosixctl/cli/jobs"
 	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/procfs"
 	"mosix/lab"
+	"mosix/migrator/checkpoint"
 	"mosix/migrator/eligible"
 	"mosix/test/cluster"
 )
@@ -223,7 +223,7 @@ func TestRestart(t *testing.T) {
 		next.press("echo status $?\r", "status 130")
 	})
 	scene("golden", func(u login) {
-		check(u.t, os.CopyFS(u.path("saved"), os.DirFS(source(u.t, "checkpoint/testdata/golden"))))
+		check(u.t, os.CopyFS(u.path("saved"), os.DirFS(source(u.t, "migrator/checkpoint/testdata/golden"))))
 		u.forge(func(m *checkpoint.Manifest) { m.CPU = eligible.LocalCPU() }) // its program uses no special instruction
 		u.root().run("chown -R user1 saved")
 		u.expect("printf 'before\\n' >out; touch go; mosixctl restart saved || echo $?; cat out", 0, notices+`42\nbefore\nafter$`)

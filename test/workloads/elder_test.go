@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"mosix/ferry"
 	"mosix/lab"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/test/cluster"
 )
 

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"mosix/ferry"
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/test/cluster"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"mosix/ferry"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/test/cluster"
 )
 

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"mosix/ferry"
 	"mosix/lab"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/test/cluster"
 )
 

@@ -1,0 +1,214 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"mosix/cmd/mosixctl/cli/console"
+	"mosix/internal/id"
+	"mosix/internal/procfs"
+	"mosix/migrator/checkpoint"
+	"mosix/node/api"
+)
+
+// Version describes a checkpoint, for --json.
+type Version struct {
+	Version      int        `json:"version"`
+	Error        string     `json:"error,omitempty"` // why it cannot be read; the other keys are then zero
+	SavedUnixMS  int64      `json:"saved_unix_ms"`
+	Node         id.Node    `json:"node"`
+	PID          id.HomePID `json:"pid"`
+	Command      string     `json:"command"`
+	Processes    int        `json:"processes"`
+	CPUSeconds   float64    `json:"cpu_seconds"`
+	MemoryBytes  uint64     `json:"memory_bytes"`
+	WrittenBytes int64      `json:"written_bytes"`
+	FreezeMS     float64    `json:"freeze_ms"`
+}
+
+func describe(version int, m *checkpoint.Manifest) Version {
+	first := m.Processes[0]
+	v := Version{Version: version, SavedUnixMS: m.SavedUnixMS, Node: m.Node, PID: first.PID, Command: first.Image.Command,
+		Processes: len(m.Processes), MemoryBytes: m.Bytes(), WrittenBytes: m.Written, FreezeMS: m.FrozenMS}
+	for _, p := range m.Processes {
+		if p.Zombie == nil {
+			v.CPUSeconds += time.Duration(p.Image.Away.Run + p.Reaped.Run).Seconds()
+		}
+	}
+	return v
+}
+
+// saving says how a job is saved.
+type saving struct {
+	stop bool
+	keep int // 0: as many as before
+}
+
+func (a App) checkpointCommand() *cobra.Command {
+	var s saving
+	c := a.JSONFlag(&cobra.Command{
+		Use:        "checkpoint PROCESS DIR",
+		SuggestFor: []string{"save", "dump"},
+		Short:      "Save a running job, so that it can continue after a reboot",
+		Long: `Save a process and its descendants in the directory DIR, and let them run on. mosixctl restart
+continues them from there. Memory is copied while the job runs. A further checkpoint into the same
+directory writes only what has changed. The earlier one stays whole until the new one is complete.
+
+The job's files are not saved: a restart opens them again. If the job has something that cannot be
+opened again, such as a connection, it is not touched, and the command lists all reasons.
+
+` + processHelp + `
+
+Exit status: 0 saved, 1 failed, 3 refused. Without status 0 the job runs on, unless the message
+says otherwise.`,
+		Example: "  mosixctl checkpoint 4711 ~/saved\n  mosixctl checkpoint --stop %1 ~/saved && sudo reboot\n  mosixctl checkpoint --keep 5 simulate ~/saved",
+		Args:    cobra.ExactArgs(2),
+		RunE: func(c *cobra.Command, args []string) error {
+			if c.Flags().Changed("keep") && s.keep < 1 {
+				return console.Usagef("--keep %d: want 1 or more", s.keep)
+			}
+			ctx, cancel := console.Interruptible(c.Context())
+			defer cancel()
+			pid, err := a.one(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			began := time.Now()
+			v, err := a.save(ctx, pid, args[1], s)
+			return console.Show(a.App, v, withStatus(err), func(v Version) error {
+				say(a.Out, "Saved %s with %s as checkpoint %d in %s: wrote %s in %s.", console.Count(v.Processes, "process"), console.HumanBytes(v.MemoryBytes),
+					v.Version, args[1], console.HumanBytes(uint64(v.WrittenBytes)), console.HumanSeconds(time.Since(began).Seconds()))
+				if s.stop {
+					say(a.Out, "The job has ended. To continue it: mosixctl restart %s", args[1])
+				} else {
+					say(a.Out, "The job stood still for %s, and runs on.", console.HumanMS(v.FreezeMS))
+				}
+				return nil
+			})
+		},
+	})
+	c.Flags().BoolVar(&s.stop, "stop", false, "kill the job at the moment that the checkpoint has")
+	c.Flags().IntVar(&s.keep, "keep", 0, "keep the last `N` checkpoints (default: as many as last time, at first 1)")
+	return c
+}
+
+// save adds a checkpoint of process pid to the directory at path.
+func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v Version, err error) {
+	dir, err := checkpoint.Create(path)
+	if err != nil {
+		return v, err
+	}
+	defer dir.Close()
+	w, err := dir.NewVersion()
+	if err != nil {
+		return v, err
+	}
+	defer w.Abort()
+	if old := w.Earlier; old != nil {
+		if s.keep = cmp.Or(s.keep, old.Keep); int(old.Processes[0].PID) != procfs.Default.Inner(int(pid)) {
+			return v, fmt.Errorf("%s has the checkpoint of another job, process %d; remove it, or name another directory", path, old.Processes[0].PID)
+		}
+	}
+	conn, err := a.Client().Checkpoint(ctx, api.CheckpointRequest{PID: pid, Stop: s.stop})
+	if err != nil {
+		return v, err
+	}
+	defer conn.Close()
+	stream := checkpoint.NewStream(conn)
+	m, err := store(stream, w, max(s.keep, 1), func(j *checkpoint.Job) error { return cmp.Or(j.Seal(), ctx.Err()) })
+	if _, told := errors.AsType[*checkpoint.Failure](err); told {
+		return v, err
+	} else if err != nil {
+		return v, fmt.Errorf("process %d is not saved, and runs on: %w", pid, cmp.Or(context.Cause(ctx), err))
+	}
+	if s.stop {
+		if err := end(stream); err != nil {
+			return v, fmt.Errorf("process %d is saved in %s, but may still run: %w", pid, path, err)
+		}
+	}
+	return describe(w.Version, m), nil
+}
+
+// store receives a job, lets complete finish its description, and makes it a version.
+func store(from *checkpoint.Stream, w *checkpoint.Writer, keep int, complete func(*checkpoint.Job) error) (*checkpoint.Manifest, error) {
+	job, err := from.Receive(w.Take)
+	if err == nil {
+		err = complete(job)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return w.Commit(job, keep)
+}
+
+// end makes the agent kill the job that it has sent.
+func end(agent *checkpoint.Stream) error {
+	if err := agent.Done(true); err != nil {
+		return err
+	}
+	return agent.AwaitDone(new(bool))
+}
+
+// Versions is the output of mosixctl checkpoints --json.
+type Versions struct {
+	Versions []Version `json:"versions"`
+	Status   *int      `json:"status,omitempty"` // the exit status, if the command of run --checkpoint has finished
+}
+
+func (a App) checkpointsCommand() *cobra.Command {
+	return a.JSONFlag(&cobra.Command{
+		Use:   "checkpoints DIR",
+		Short: "List the checkpoints in a directory",
+		Long:  "List the checkpoints in DIR, the oldest first. WRITTEN is what each has added to the directory.",
+		Args:  cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			all, err := list(args[0])
+			return console.Show(a.App, all, err, a.printVersions)
+		},
+	})
+}
+
+func list(path string) (all Versions, err error) {
+	dir, err := checkpoint.Open(path)
+	if err != nil {
+		return all, err
+	}
+	defer dir.Close()
+	versions, err := dir.Versions()
+	record, err2 := dir.Record()
+	all = Versions{[]Version{}, record.Status}
+	for _, n := range versions {
+		r, err := dir.Read(n)
+		if err != nil {
+			all.Versions = append(all.Versions, Version{Version: n, Error: err.Error()})
+			continue
+		}
+		all.Versions = append(all.Versions, describe(n, r.Manifest))
+		r.Close()
+	}
+	return all, cmp.Or(err, err2)
+}
+
+func (a App) printVersions(all Versions) error {
+	t := console.Table{Columns: []console.Column{{Title: "VERSION", Right: true}, {Title: "SAVED"}, {Title: "NODE"}, {Title: "PID", Right: true},
+		{Title: "PROCESSES", Right: true}, {Title: "CPU", Right: true}, {Title: "MEMORY", Right: true}, {Title: "WRITTEN", Right: true}, {Title: "COMMAND"}}}
+	for _, v := range all.Versions {
+		if v.Error != "" {
+			t.Add(strconv.Itoa(v.Version), "-", "-", "-", "-", "-", "-", "-", v.Error)
+			continue
+		}
+		t.Add(strconv.Itoa(v.Version), time.UnixMilli(v.SavedUnixMS).Format(time.DateTime), string(v.Node), fmt.Sprint(v.PID), strconv.Itoa(v.Processes),
+			console.HumanCPU(v.CPUSeconds), console.HumanBytes(v.MemoryBytes), console.HumanBytes(uint64(v.WrittenBytes)), v.Command)
+	}
+	if err := t.Print(a.Out, a.Width); err != nil || all.Status == nil {
+		return err
+	}
+	say(a.Out, "The job has finished with status %d.", *all.Status)
+	return nil
+}

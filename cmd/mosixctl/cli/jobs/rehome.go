@@ -1,0 +1,171 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"mosix/cmd/mosixctl/cli/console"
+	"mosix/internal/id"
+	"mosix/migrator/checkpoint"
+	"mosix/migrator/checkpoint/restart"
+	"mosix/node/api"
+)
+
+// A job moves for good in four steps. The agent sends it, and keeps it frozen. The receiver stores it, builds
+// its processes, and answers with the directory. The agent kills the original. Only then does the receiver
+// get the Done that lets its processes run. So whatever fails, at most one instance runs.
+
+func (a App) rehomeCommand() *cobra.Command {
+	return a.JSONFlag(&cobra.Command{
+		Use:   "rehome PROCESS NODE",
+		Short: "Move a job to another node for good, so that this one can be switched off",
+		Long: `Save a process and its descendants, end them here, and continue them on NODE in the background, as
+mosixctl restart --detach would. NODE must have an account with your name, and the job's files under
+the same paths. It must trust this node (the key trust in mosixd.toml(5)).
+
+If NODE cannot continue the job, it runs on here, and the command lists the reasons. The job's parent
+sees it killed. What it writes to its terminal goes to a file in ~/` + rehomedDir + ` on NODE.
+
+` + processHelp + `
+
+Exit status: 0 moved, 1 failed, 3 refused.`,
+		Example: "  mosixctl rehome 4711 n2",
+		Args:    cobra.ExactArgs(2),
+		RunE: func(c *cobra.Command, args []string) error {
+			ctx, cancel := console.Interruptible(c.Context())
+			defer cancel()
+			pid, err := a.one(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			r, err := a.rehome(ctx, pid, args[1])
+			return console.Show(a.App, r, withStatus(err), func(r Restarted) error {
+				r.tell("On "+args[1]+", the job", func(format string, args ...any) { say(a.Out, format, args...) })
+				return nil
+			})
+		},
+	})
+}
+
+func (a App) rehome(ctx context.Context, pid id.HomePID, node string) (r Restarted, err error) {
+	// Ctrl-C closes the connections only while the original lives.
+	lasting, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	unhook := context.AfterFunc(ctx, cancel)
+	far, err := a.Client().Rehome(lasting, api.RehomeRequest{To: node})
+	if err != nil {
+		return r, refusedIfForbidden(err)
+	}
+	near, err := a.Client().Checkpoint(lasting, api.CheckpointRequest{PID: pid, Stop: true})
+	if err != nil {
+		return r, err
+	}
+	agent, receiver := checkpoint.NewStream(near), checkpoint.NewStream(far)
+	dir, err := offer(agent, receiver, cancel)
+	if f, told := errors.AsType[*checkpoint.Failure](err); told && len(f.Refusals) > 0 {
+		f.Text = fmt.Sprintf("process %d cannot move to %s, and runs on here", pid, node)
+		return r, f
+	} else if err != nil || !unhook() {
+		return r, fmt.Errorf("process %d has not moved to %s, and runs on here: %w", pid, node, cmp.Or(context.Cause(ctx), err))
+	}
+	defer time.AfterFunc(answerTime, cancel).Stop()
+	if err := end(agent); err != nil {
+		return r, fmt.Errorf("process %d has not moved (%w); if it has ended here, continue it on %s with: mosixctl restart %s", pid, err, node, dir)
+	}
+	if err = receiver.Done(true); err == nil {
+		err = receiver.AwaitDone(&r)
+	}
+	if err != nil {
+		return r, fmt.Errorf("process %d has ended here, and %s has not confirmed its start (%w); if it does not run there, continue it there with: mosixctl restart %s", pid, node, err, dir)
+	}
+	return r, nil
+}
+
+// answerTime is how long either side waits for a step of the other, while the job stands still.
+const answerTime = 2 * time.Minute
+
+// offer passes the job from the agent to the receiver, and returns the receiver's directory. It calls giveUp if
+// the receiver is silent.
+func offer(agent, receiver *checkpoint.Stream, giveUp func()) (dir string, err error) {
+	var unsent error
+	send := func(do func() error) error {
+		defer time.AfterFunc(answerTime, giveUp).Stop()
+		unsent = do()
+		return unsent
+	}
+	job, err := agent.Receive(func(f checkpoint.Frame) error { return send(func() error { return receiver.Take(f) }) })
+	if err == nil {
+		err = job.Seal()
+	}
+	if err == nil {
+		err = send(func() error { return receiver.Job(job) })
+	}
+	if err != nil && unsent == nil {
+		return "", err
+	}
+	return dir, send(func() error { return receiver.AwaitDone(&dir) }) // after a failed write, this finds the reason
+}
+
+// rehomedDir is where jobs arrive, below the home directory.
+const rehomedDir = ".local/state/mosix"
+
+func (a App) receiverCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "rehome-receiver", Hidden: true, Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			sender := checkpoint.NewStream(os.Stdin)
+			r, err := a.receive(c.Context(), sender)
+			if err != nil {
+				return errors.Join(err, sender.Fail(err))
+			}
+			return sender.Done(r)
+		},
+	}
+}
+
+// receive stores and restarts a job. The checkpoint stays only if the original may have ended, and the job does not run.
+func (a App) receive(ctx context.Context, sender *checkpoint.Stream) (r Restarted, err error) {
+	parent := filepath.Join(os.Getenv("HOME"), rehomedDir)
+	if err := os.MkdirAll(parent, 0o700); err != nil {
+		return r, err
+	}
+	path, err := os.MkdirTemp(parent, "rehomed-")
+	if err != nil {
+		return r, err
+	}
+	promised := false
+	defer func() {
+		if !promised {
+			_ = os.RemoveAll(path)
+		}
+	}()
+	dir, err := checkpoint.Create(path)
+	if err != nil {
+		return r, err
+	}
+	defer dir.Close()
+	w, err := dir.NewVersion()
+	if err != nil {
+		return r, err
+	}
+	defer w.Abort()
+	if _, err := store(sender, w, 1, func(*checkpoint.Job) error { return nil }); err != nil {
+		return r, err
+	}
+	r, _, err = a.restart(ctx, dir, 0, restart.Options{Detach: true, Remedy: "copy it to that node first", Ready: func() error {
+		promised = true
+		_ = os.Stdin.SetReadDeadline(time.Now().Add(2 * answerTime))
+		return cmp.Or(sender.Done(path), sender.AwaitDone(new(bool)))
+	}})
+	if err == nil {
+		_ = dir.Prune(0) // it only takes room
+	}
+	return r, err
+}

@@ -1,0 +1,173 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"mosix/cmd/mosixctl/cli/console"
+	"mosix/internal/id"
+	"mosix/migrator/checkpoint"
+	"mosix/migrator/checkpoint/restart"
+	"mosix/node/api"
+)
+
+// Restarted describes a job that was restarted in the background, for --json.
+type Restarted struct {
+	Version  int           `json:"version"`
+	PID      int           `json:"pid"`
+	InnerPID id.HomePID    `json:"inner_pid"`        // differs from PID in a PID namespace
+	Output   string        `json:"output,omitempty"` // the file that has what it writes to its terminal
+	Cuts     []restart.Cut `json:"cuts"`
+}
+
+func (a App) restartCommand() *cobra.Command {
+	var o restart.Options
+	var version int
+	var maps []string
+	c := a.JSONFlag(&cobra.Command{
+		Use:        "restart DIR",
+		SuggestFor: []string{"restore", "resume"},
+		Short:      "Continue a saved job",
+		Long: `Continue the job that mosixctl checkpoint has saved in DIR, with your rights and on this terminal.
+
+Files are opened again by path and position. A file that the job only appended to is cut back to its
+saved length, and the removed tail is kept in DIR. If any other open file has changed, the job is
+refused. Files that were closed at the checkpoint stay as they are. If a library has changed, the job
+uses the saved one.
+
+The job keeps its PIDs, and its clocks never go back. It gets namespaces of its own if the PIDs are
+taken, or if this machine has been up for a shorter time than the job has seen. Unless you are root,
+that needs user namespaces, which some systems forbid (kernel.apparmor_restrict_unprivileged_userns,
+user.max_user_namespaces).
+
+Exit status: the job's own, or 128 plus the signal that killed it; 125 if it was not started. With
+--detach: 0 started, 1 failed, 3 refused.`,
+		Example: "  mosixctl restart ~/saved\n  mosixctl restart --detach --version 3 ~/saved\n  mosixctl restart --map /scratch/me=/home/me/run ~/saved",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			if o.Maps, err = parseMaps(maps); err != nil {
+				return err
+			}
+			if c.Flags().Changed("version") && version < 1 {
+				return console.Usagef("--version %d: want a number that mosixctl checkpoints lists", version)
+			}
+			if !o.Detach {
+				return a.restartHere(c.Context(), args[0], version, o)
+			}
+			dir, err := checkpoint.Open(args[0])
+			if err != nil {
+				return err
+			}
+			defer dir.Close()
+			r, _, err := a.restart(c.Context(), dir, version, o)
+			return console.Show(a.App, r, withStatus(err), func(r Restarted) error {
+				r.tell(fmt.Sprint("Checkpoint ", r.Version), func(format string, args ...any) { say(a.Out, format, args...) })
+				return nil
+			})
+		},
+	})
+	c.Flags().BoolVarP(&o.Detach, "detach", "d", false, "return at once; what the job writes to its terminal goes to DIR/"+checkpoint.OutputName)
+	c.Flags().IntVar(&version, "version", 0, "continue checkpoint `K` (default: the latest)")
+	c.Flags().StringArrayVar(&maps, "map", nil, "`OLD=NEW`: look for the file or directory OLD at NEW")
+	c.Flags().BoolVar(&o.Force, "force", false, "accept files that have changed or that other programs write, a job that has finished, and as root the job of a user")
+	return c
+}
+
+func parseMaps(words []string) (maps []restart.PathMap, err error) {
+	for _, w := range words {
+		old, now, ok := strings.Cut(w, "=")
+		if !ok || !filepath.IsAbs(old) || now == "" {
+			return nil, console.Usagef("--map %s: want OLD=NEW, where OLD begins with /", w)
+		}
+		if now, err = filepath.Abs(now); err != nil {
+			return nil, err
+		}
+		maps = append(maps, restart.PathMap{Old: filepath.Clean(old), New: now})
+	}
+	return maps, nil
+}
+
+func (r Restarted) tell(subject string, line func(format string, args ...any)) {
+	for _, c := range r.Cuts {
+		line("Cut %s from %s; they are kept in %s.", console.Count(int(c.Bytes), "byte"), c.Path, c.Tail)
+	}
+	text := fmt.Sprintf("%s continues as process %d", subject, r.PID)
+	if r.PID != int(r.InnerPID) {
+		text += fmt.Sprintf(", which sees itself as %d", r.InnerPID)
+	}
+	if r.Output != "" {
+		text += "; its output goes to " + r.Output
+	}
+	line("%s.", text)
+}
+
+// restartHere restarts a job in the foreground.
+func (a App) restartHere(ctx context.Context, path string, version int, o restart.Options) error {
+	return a.supervise(ctx, path, 0, func(dir *checkpoint.Dir, _ checkpoint.Record) (*running, error) {
+		return a.resume(ctx, dir, version, o)
+	})
+}
+
+// resume restarts a job with the streams of this process.
+func (a App) resume(ctx context.Context, dir *checkpoint.Dir, version int, o restart.Options) (*running, error) {
+	r, job, err := a.restart(ctx, dir, version, o)
+	if err != nil {
+		return nil, err
+	}
+	r.tell(fmt.Sprint("Checkpoint ", r.Version), a.notice)
+	return &running{pid: job.PID, ownGroup: job.OwnGroup, wait: job.Wait}, nil
+}
+
+// restart starts a version of dir; 0 is the latest.
+func (a App) restart(ctx context.Context, dir *checkpoint.Dir, version int, o restart.Options) (out Restarted, job *restart.Job, err error) {
+	if record, _ := dir.Record(); record.Status != nil && version == 0 && !o.Force { // restart.Start reports a damaged record
+		return out, nil, fmt.Errorf("the job in %s has finished with status %d; --force repeats its end", dir.Path, *record.Status)
+	}
+	r, err := dir.Read(version)
+	if err != nil {
+		return out, nil, err
+	}
+	defer r.Close()
+	o.Streams = [3]*os.File{os.Stdin, os.Stdout, os.Stderr}
+	if o.Detach {
+		if out.Output, err = detached(&o.Streams, dir, r); err != nil {
+			return out, nil, err
+		}
+		defer o.Streams[0].Close()
+		defer o.Streams[1].Close()
+	}
+	o.NextPID = func(pid id.HomePID) (id.HomePID, error) {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		was, err := a.Client().NextPID(ctx, api.NextPID{PID: pid})
+		return was.PID, err
+	}
+	if job, err = restart.Start(dir, r, o); err != nil {
+		return out, nil, err
+	}
+	out.Version, out.PID, out.InnerPID, out.Cuts = r.Version, job.PID, job.InnerPID, append([]restart.Cut{}, job.Cuts...)
+	return out, job, nil
+}
+
+// detached opens the streams for a job in the background. It returns the path of its output, if it has any.
+func detached(streams *[3]*os.File, dir *checkpoint.Dir, r *checkpoint.Reader) (output string, err error) {
+	to := os.DevNull
+	if slices.ContainsFunc(r.Files, func(f checkpoint.File) bool { return f.Kind == checkpoint.Standard && f.Ref > 0 }) {
+		output = filepath.Join(dir.Path, checkpoint.OutputName)
+		to = output
+	}
+	if streams[0], err = os.Open(os.DevNull); err != nil {
+		return "", err
+	}
+	streams[1], err = os.OpenFile(to, os.O_WRONLY|os.O_APPEND|os.O_CREATE|syscall.O_NOFOLLOW, 0o600)
+	streams[2] = streams[1]
+	return output, err
+}

@@ -1,0 +1,364 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/signal"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"mosix/cmd/mosixctl/cli/console"
+	"mosix/internal/id"
+	"mosix/internal/power"
+	"mosix/internal/procfs"
+	"mosix/migrator/checkpoint"
+	"mosix/migrator/checkpoint/restart"
+)
+
+// Run is a command that is saved periodically, by mosixctl run --checkpoint.
+type Run struct {
+	Period time.Duration
+	Dir    string
+	Keep   int
+	Args   []string // the user's command
+	Inputs string   // see checkpoint.Record
+	Start  []string // the command line that begins it
+}
+
+// running is a job in the foreground.
+type running struct {
+	pid      int
+	ownGroup bool // signals of the terminal do not reach it
+	wait     func() (syscall.WaitStatus, error)
+}
+
+// Run runs a command, or continues it from its last checkpoint.
+func (a App) Run(ctx context.Context, r Run) error {
+	dir, err := checkpoint.Create(r.Dir)
+	if err != nil {
+		return console.ExitWith(console.ExitNotStarted, err)
+	}
+	dir.Close()
+	here, _ := syscall.Getwd() // empty if it was removed
+	var command []checkpoint.Text
+	for _, word := range r.Args {
+		command = append(command, checkpoint.Text(word))
+	}
+	return a.supervise(ctx, r.Dir, r.Keep, func(dir *checkpoint.Dir, record checkpoint.Record) (*running, error) {
+		versions, err := dir.Versions()
+		switch used := len(versions) > 0 || record.Status != nil || record.Last.Runs(); {
+		case err != nil:
+			return nil, err
+		case used && !slices.Equal(record.Command, command):
+			return nil, fmt.Errorf("%s belongs to another command; remove it, or name another directory", r.Dir)
+		case used && string(record.Directory) != here:
+			return nil, fmt.Errorf("%s belongs to this command in %s; give it there, or name another directory", r.Dir, record.Directory)
+		case record.Status != nil:
+			a.notice("The job in %s has already finished, with status %d. To run it again, remove that directory.", r.Dir, *record.Status)
+			return nil, finished(*record.Status)
+		case record.Last.Runs():
+			return nil, fmt.Errorf("the job in %s still runs, as process %d", r.Dir, record.Last.PID)
+		}
+		record.Command, record.Inputs, record.Directory, record.Period = command, r.Inputs, checkpoint.Text(here), r.Period
+		if err := dir.SetRecord(record); err != nil {
+			return nil, err
+		}
+		if len(versions) > 0 {
+			return a.resume(ctx, dir, 0, restart.Options{})
+		}
+		return begin(dir, record, r.Start)
+	})
+}
+
+// finished is the exit status of a job that has finished earlier.
+type finished int
+
+func (f finished) Error() string { return fmt.Sprint("finished with status ", int(f)) }
+
+// begin starts a job from its beginning.
+func begin(dir *checkpoint.Dir, record checkpoint.Record, args []string) (*running, error) {
+	p, err := os.StartProcess(args[0], args, &os.ProcAttr{Files: []*os.File{os.Stdin, os.Stdout, os.Stderr}})
+	if err != nil {
+		return nil, err
+	}
+	record.Last = checkpoint.InstanceOf(p.Pid)
+	if err := dir.SetRecord(record); err != nil {
+		return nil, errors.Join(err, p.Kill())
+	}
+	return &running{pid: p.Pid, wait: func() (syscall.WaitStatus, error) {
+		st, err := p.Wait()
+		if err != nil {
+			return 0, err
+		}
+		return st.Sys().(syscall.WaitStatus), nil
+	}}, nil
+}
+
+// supervise lets start start a job, and returns its exit status as an error. If the directory at path is one
+// of mosixctl run, it saves the job periodically and before a shutdown.
+func (a App) supervise(ctx context.Context, path string, keep int, start func(*checkpoint.Dir, checkpoint.Record) (*running, error)) error {
+	s := &supervisor{App: a, path: path, keep: keep, signals: make(chan os.Signal, 8), halts: make(chan halt), resumed: make(chan struct{}, 1)}
+	if err := s.start(start); err != nil {
+		if status, ok := errors.AsType[finished](err); ok {
+			return console.ExitWith(int(status), nil)
+		}
+		return console.ExitWith(console.ExitNotStarted, err)
+	}
+	signal.Notify(s.signals, slices.DeleteFunc([]os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2}, signal.Ignored)...)
+	defer signal.Stop(s.signals)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if s.period > 0 {
+		login := &power.Logind{Log: slog.New(slog.DiscardHandler), Why: "A job is saved", ShutdownOnly: true,
+			Prepare: s.prepare, Resume: s.resume, Refused: s.refused}
+		go login.Watch(ctx)
+	}
+	return s.run(ctx)
+}
+
+// supervisor waits for a job.
+type supervisor struct {
+	App
+	path    string
+	keep    int
+	period  time.Duration // 0: the job is not saved
+	signals chan os.Signal
+	halts   chan halt
+	resumed chan struct{}
+	warning sync.Once
+
+	job   *running
+	ended chan ending
+	// A signal or a shutdown may be the cause of the job's end, unless the job was saved afterwards.
+	interrupted, savedAt time.Time
+
+	failingSince time.Time // zero if the last checkpoint has succeeded
+	complaint    string    // the last error that was reported
+}
+
+// halt announces a shutdown, which waits until done is closed.
+type halt struct{ done chan struct{} }
+
+type ending struct {
+	status syscall.WaitStatus
+	err    error
+}
+
+func (s *supervisor) start(start func(*checkpoint.Dir, checkpoint.Record) (*running, error)) error {
+	dir, err := checkpoint.Open(s.path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	record, err := dir.Record()
+	if err != nil {
+		return err
+	}
+	if s.job, err = start(dir, record); err != nil {
+		return err
+	}
+	if now, err := dir.Record(); err == nil {
+		s.period = now.Period
+	}
+	job, ended := s.job, make(chan ending, 1)
+	s.ended = ended
+	go func() {
+		status, err := job.wait()
+		ended <- ending{status, err}
+	}()
+	return nil
+}
+
+func (s *supervisor) prepare(ctx context.Context, _ power.Halt) {
+	h := halt{make(chan struct{})}
+	select {
+	case s.halts <- h:
+		<-h.done
+	case <-ctx.Done():
+	}
+}
+
+func (s *supervisor) resume() {
+	select {
+	case s.resumed <- struct{}{}:
+	default:
+	}
+}
+
+func (s *supervisor) refused(err error) {
+	s.warning.Do(func() {
+		s.notice("The job will not be saved before a shutdown: cannot %v. logind needs polkit to give users this lock.", err)
+	})
+}
+
+// retryTime is the longest pause after a checkpoint has failed.
+const retryTime = 30 * time.Second
+
+// passingTime is how long checkpoints may fail without a report. They do so for a moment while the job
+// begins, executes another program, or ends.
+const passingTime = 3 * time.Second
+
+func (s *supervisor) run(ctx context.Context) error {
+	var due <-chan time.Time
+	if s.period > 0 {
+		due = time.After(s.period)
+	}
+	var began time.Time  // of the last checkpoint
+	var saved chan error // not nil while a checkpoint is under way
+	giveUp := func() {}  // cancels that checkpoint
+	await := func() {
+		if saved != nil {
+			<-saved
+			saved = nil
+		}
+	}
+	for {
+		select {
+		case <-due:
+			done := make(chan error, 1)
+			ctx, cancel := context.WithCancel(ctx)
+			saved, began, giveUp = done, time.Now(), cancel
+			go func() {
+				defer cancel()
+				done <- s.saveJob(ctx, false)
+			}()
+		case err := <-saved:
+			if saved = nil; err != nil {
+				due = time.After(min(s.period, s.failed(err)))
+			} else {
+				due, s.savedAt, s.failingSince = time.After(s.period), began, time.Time{}
+			}
+		case sig := <-s.signals:
+			if mayEnd(sig) {
+				giveUp() // the checkpoint might contain the signal, and then each restart would get it
+			}
+			s.passOn(sig.(syscall.Signal))
+		case h := <-s.halts:
+			await()
+			if err := s.shutDown(ctx, h); err != nil {
+				return err
+			}
+			due = time.After(s.period)
+		case e := <-s.ended:
+			await()
+			return s.finish(e)
+		}
+	}
+}
+
+// failed reports a failure of checkpoints if it lasts, and returns the longest pause before the next one.
+func (s *supervisor) failed(err error) time.Duration {
+	if s.failingSince.IsZero() {
+		s.failingSince = time.Now()
+	}
+	if time.Since(s.failingSince) < passingTime {
+		return passingTime
+	}
+	if err.Error() != s.complaint && checkpoint.InstanceOf(s.job.pid).Runs() {
+		s.complaint = err.Error()
+		s.Complain(fmt.Errorf("no checkpoint: %w", err))
+	}
+	return retryTime
+}
+
+func (s *supervisor) saveJob(ctx context.Context, stop bool) error {
+	_, err := s.save(ctx, id.HomePID(s.job.pid), s.path, saving{stop: stop, keep: s.keep})
+	return err
+}
+
+// mayEnd reports whether sig asks a job to end.
+func mayEnd(sig os.Signal) bool { return sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 }
+
+// note records a signal that may end the job.
+func (s *supervisor) note(sig os.Signal) {
+	if mayEnd(sig) {
+		s.interrupted = time.Now()
+	}
+}
+
+// passOn gives a signal to the job, unless the terminal has done that.
+func (s *supervisor) passOn(sig syscall.Signal) {
+	self, _ := procfs.Default.Stat(os.Getpid())
+	s.note(sig)
+	if typed := sig == syscall.SIGINT || sig == syscall.SIGQUIT; !typed || s.job.ownGroup || self.Foreground != self.Group {
+		_ = syscall.Kill(s.job.pid, sig) // it may have ended
+	}
+}
+
+// shutDown saves and ends the job, so that it writes nothing that the checkpoint lacks. If the shutdown is
+// cancelled, it restarts the job and returns nil.
+func (s *supervisor) shutDown(ctx context.Context, h halt) error {
+	select {
+	case <-s.resumed: // from an earlier shutdown that was cancelled
+	default:
+	}
+	err := s.saveJob(ctx, true)
+	if close(h.done); err != nil {
+		s.interrupted = time.Now()
+		s.Complain(fmt.Errorf("no checkpoint before the shutdown: %w", err))
+		return nil
+	}
+	<-s.ended
+	s.notice("The job is saved in %s, because the machine shuts down. The same command continues it.", s.path)
+	select {
+	case sig := <-s.signals:
+		return console.ExitWith(128+int(sig.(syscall.Signal)), nil)
+	case <-s.resumed:
+	}
+	select {
+	case sig := <-s.signals: // logind has only ended first
+		return console.ExitWith(128+int(sig.(syscall.Signal)), nil)
+	case <-time.After(retryTime):
+	}
+	err = s.start(func(dir *checkpoint.Dir, _ checkpoint.Record) (*running, error) {
+		return s.App.resume(ctx, dir, 0, restart.Options{})
+	})
+	if err != nil {
+		return console.ExitWith(console.ExitNotStarted, err)
+	}
+	return nil
+}
+
+// finish marks the directory if the job has ended by itself, and returns the job's status.
+func (s *supervisor) finish(e ending) error {
+	const together = 100 * time.Millisecond // a signal for all processes may reach the job first
+	switch {
+	case e.err != nil:
+		return console.ExitWith(console.ExitNotStarted, e.err)
+	case e.status.Signaled():
+		return console.ExitWith(128+int(e.status.Signal()), nil)
+	}
+	status := e.status.ExitStatus()
+	if s.period > 0 {
+		select {
+		case sig := <-s.signals:
+			s.note(sig)
+		case <-time.After(together):
+		}
+	}
+	if s.period == 0 || s.interrupted.After(s.savedAt) || !checkpoint.IsFinal(status) {
+		return console.ExitWith(status, nil)
+	}
+	return console.ExitWith(status, mark(s.path, status))
+}
+
+// mark records that the job has finished, after its results have reached the disk.
+func mark(path string, status int) error {
+	dir, err := checkpoint.Open(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	record, err := dir.Record()
+	if err != nil {
+		return err
+	}
+	syscall.Sync()
+	record.Status = &status
+	return dir.SetRecord(record)
+}

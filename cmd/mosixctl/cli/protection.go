@@ -1,0 +1,68 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+
+	"github.com/charmbracelet/x/ansi"
+
+	"mosix/cmd/mosixctl/cli/console"
+	"mosix/node/api"
+)
+
+// copyAge returns the column COPY. Only the home of a process knows the age of its copy.
+func copyAge(p api.Process) string {
+	switch {
+	case p.Protected():
+		return console.HumanSeconds(p.Copy.AgeSeconds)
+	case p.Guest && p.Copy == nil:
+		return "?"
+	case p.Where != p.Home:
+		return "none"
+	}
+	return "-"
+}
+
+// printCopy says what happens to a process that is away if its host is lost.
+func printCopy(w io.Writer, p api.Process) {
+	host, home := console.Printable(string(p.Where)), console.Printable(string(p.Home))
+	switch {
+	case p.Protected():
+		fmt.Fprintf(w, "copy       %s old: if %s is lost, the process continues from it on %s\n", copyAge(p), host, home)
+		if p.Copy.Strict {
+			fmt.Fprintln(w, "           All output waits for a copy (protect = \"strict\").")
+		}
+	case p.Where != p.Home:
+		fmt.Fprintf(w, "copy       none: if %s is lost, the process is lost too\n", host)
+		if why := cmp.Or(p.Copy, &api.Copy{Why: "Its home runs an older mosixd."}).Why; why != "" {
+			fmt.Fprintf(w, "           - %s\n", console.Printable(why))
+		}
+	}
+}
+
+// warnUnprotected warns if the process with this name has moved without protection.
+func (a *app) warnUnprotected(name string, res api.MigrateResult) {
+	if res.Unprotected != "" {
+		fmt.Fprintln(a.Err, console.Printable(fmt.Sprintf("mosixctl: warning: %s has no copy at home, and is lost if %s fails. %s", name, res.To, res.Unprotected)))
+	}
+}
+
+// sayCannotProtect names the nodes that cannot protect their guests, and what follows from that.
+func (a *app) sayCannotProtect(nodes []api.Node) {
+	var old []string
+	for _, n := range nodes {
+		if n.CannotProtect {
+			old = append(old, string(n.Name))
+		}
+	}
+	if len(old) > 0 {
+		fmt.Fprintln(a.Out, ansi.Wrap(fmt.Sprintf(`Cannot protect guests: %s. A process there is lost if its host fails. Processes go there only by command, `+
+			`with protect = "off", or if memory is short. Upgrade mosix there.`, some(old)), a.Width, ""))
+	}
+}
+
+// repeated says how much work a takeover has cost.
+func repeated(m api.Move) string {
+	return "repeats " + console.HumanSeconds(m.RepeatedSeconds) + " of work"
+}

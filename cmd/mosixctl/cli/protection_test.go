@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"mosix/cmd/mosixctl/cli/console"
+	"mosix/node/api"
+)
+
+func TestProtectionIsShown(t *testing.T) {
+	away := api.Process{PID: 7, Home: "n1", Where: "n2", State: api.ProcessAway, Command: "job"}
+	copied, bare, guest := away, away, away
+	copied.Copy, bare.Copy, guest.Guest = &api.Copy{Exists: true, AgeSeconds: 12}, &api.Copy{Why: "It moved with its family."}, true
+	known := guest
+	known.Copy = &api.Copy{}
+	ps := func(rows ...api.Process) func(*app) error {
+		return func(a *app) error { return a.printProcesses(api.Processes{Processes: rows}, psOptions{}) }
+	}
+	explain := func(p api.Process) func(*app) error {
+		return func(a *app) error { return a.printExplanation(api.Explanation{Process: p}) }
+	}
+	for _, tc := range []struct {
+		print     func(*app) error
+		want, not string
+	}{
+		{ps(copied), " 12s  job", "none"},
+		{ps(bare), " none  job", "?"},
+		{ps(away), " none  job", "?"},
+		{ps(guest), " ?  job", "none"},
+		{ps(known), " none  job", "?"},
+		{explain(copied), "12s old: if n2 is lost, the process continues from it on n1", "none"},
+		{explain(bare), "- It moved with its family.", "older"},
+		{explain(away), "- Its home runs an older mosixd.", "continues"},
+		{func(a *app) error {
+			return a.printMoves(api.Moves{Moves: []api.Move{{Cause: api.CauseTakeover, Result: api.ResultMoved, RepeatedSeconds: 4.2}}})
+		}, "repeats 4.2s of work", "failed"},
+		{func(a *app) error {
+			return a.printStatus(api.Status{Nodes: []api.Node{{Name: "n1"}, {Name: "n2", CannotProtect: true}}})
+		}, "Cannot protect guests: n2.", "n1,"},
+	} {
+		var out strings.Builder
+		if err := tc.print(&app{&console.App{Out: &out}}); err != nil || !strings.Contains(out.String(), tc.want) || strings.Contains(out.String(), tc.not) {
+			t.Errorf("want %q without %q, got %v:\n%s", tc.want, tc.not, err, &out)
+		}
+	}
+}
+
+func TestMigrateWarnsAndSucceeds(t *testing.T) {
+	for _, asJSON := range []bool{false, true} {
+		var out, complaints strings.Builder
+		a := &app{&console.App{Out: &out, Err: &complaints, JSON: asJSON}}
+		err := a.printMigrate(api.MigrateResult{PID: 7, Home: "n1", To: "n2", Result: api.ResultMoved, Unprotected: "The host is too old."})
+		if err != nil || !strings.Contains(complaints.String(), "7@n1 has no copy at home, and is lost if n2 fails. The host is too old.") || strings.Contains(out.String(), "too old") != asJSON {
+			t.Errorf("JSON %t: %v\nstdout: %s\nstderr: %s", asJSON, err, &out, &complaints)
+		}
+	}
+}

@@ -1,0 +1,194 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"runtime"
+	"slices"
+	"syscall"
+	"time"
+
+	"mosix/cmd/mosixctl/cli/console"
+	"mosix/cmd/mosixctl/queue"
+	"mosix/internal/id"
+)
+
+const queueHelp = `With --queue, or another flag of the queue, COMMAND runs once for each input. As many jobs run at
+once as the cluster has room for, and their output appears in the order of the inputs. The inputs
+are the words after :::, the lines of the files after :::: or -a, or the lines of standard input.
+Several lists give all combinations. Without COMMAND, each input is a command for the shell.
+
+In COMMAND, {} is the input; {.} drops its extension, {/} its directory, and {/.} both; {//} is its
+directory. {1} and {2} take it from one list or column, and {#} is the number of the job. Without
+any of these, the input is appended. The first word of COMMAND may be a whole line for the shell.
+Other words are plain arguments, except operators such as '|' and '>'.
+
+--halt counts the jobs that fail, succeed or are done: fail=3, success=1, done=50%. With now, it
+then ends the running jobs; with soon, it waits for them. A job that mosix has lost with its host
+runs again, up to three times.
+
+Exit status of a queue: the number of failed jobs, at most 101; 125 if mosixctl failed or the
+command line is wrong; 130 if it was interrupted. After --halt: 0 for success; the status of the
+last job for fail=1 and done=1; the percentage of failed jobs for a condition in percent.`
+
+func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, s savingOptions, args []string) error {
+	jobs, err := a.readJobs(q, args)
+	if err != nil {
+		return console.ExitWith(console.ExitNotStarted, err)
+	}
+	o := queue.Options{Log: q.joblog, Resume: q.resume, ResumeFailed: q.resumeFailed, Checkpoints: s.dir, Saved: a.forJob(s),
+		Tries: int(q.retries), Halt: q.halt, Timeout: q.timeout, Tag: q.tag}
+	if q.dryRun {
+		if err := queue.List(a.Out, jobs, o); err != nil {
+			return console.ExitWith(console.ExitNotStarted, err)
+		}
+		return nil
+	}
+	ctx, stop := signal.NotifyContext(ctx, queueSignals()...)
+	defer stop()
+	// Catch SIGPIPE: a write to a closed pipe then returns EPIPE, and the queue can end its jobs.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	defer signal.Reset(syscall.SIGPIPE)
+	line := &progressLine{to: a.Err, width: widthOf(a.Err), always: q.progress || q.bar, bar: q.bar}
+	if isPipe(a.Out) && !q.bar { // no progress line: the reader of the pipe may write to the same terminal
+		line.width = 0
+	}
+	_, o.Env, _ = prepared("/bin/sh", []string{"sh"}, os.Environ(), w.portable)
+	o.Stdout, o.Stderr, o.Progress = line.before(a.Out), line.before(a.Err), line.show
+	if o.Room = func([]int) int { return q.width.Fixed }; q.width.Fixed == 0 {
+		o.Room = a.clusterRoom(ctx, q.width, o.Stderr)
+	}
+	o.Hosts = &queue.Hosts{Home: a.homeName(ctx), Moves: a.Client().Moves}
+	o.Rerun = func(r queue.Result) { reportJob(o.Stderr, r, r.Outcome(o.Hosts.Home)+", and runs again") }
+	failed, err := queue.Run(ctx, jobs, o)
+	line.erase()
+	for _, f := range failed {
+		reportJob(a.Err, f, f.Outcome(o.Hosts.Home))
+	}
+	switch halted, ok := errors.AsType[*queue.Halted](err); {
+	case ok:
+		fmt.Fprintln(a.Err, "mosixctl:", halted)
+		return console.ExitWith(halted.Status, nil)
+	case errors.Is(err, context.Canceled) && q.joblog != "":
+		return console.ExitWith(128+int(syscall.SIGINT), errors.New("interrupted; --resume runs the remaining jobs, and prints only the remaining output (append it with >>)"))
+	case errors.Is(err, context.Canceled):
+		return console.ExitWith(128+int(syscall.SIGINT), errors.New("interrupted; output that waited for earlier jobs is lost, because there is no --joblog"))
+	case errors.Is(err, syscall.EPIPE):
+		return console.ExitWith(128+int(syscall.SIGPIPE), nil)
+	case err != nil:
+		return console.ExitWith(console.ExitNotStarted, err)
+	}
+	return console.ExitWith(min(len(failed), queue.MaxStatus), nil)
+}
+
+func reportJob(w io.Writer, r queue.Result, outcome string) {
+	fmt.Fprintf(w, "mosixctl: job %d %s: %s\n", r.Seq, console.Printable(outcome), console.Printable(r.Command))
+	if doubt := queue.Doubt(r.Command); doubt != "" && r.Exit == console.ExitNotFound {
+		fmt.Fprintln(w, "  the command", doubt)
+	}
+}
+
+// homeName returns the name of this node. Without an agent, that is the name of the machine.
+func (a *app) homeName(ctx context.Context) id.Node {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	st, _ := a.Client().Status(ctx) // a queue also works without an agent
+	for _, n := range st.Nodes {
+		if n.Self {
+			return n.Name
+		}
+	}
+	name, _ := os.Hostname()
+	return id.Node(cmp.Or(name, ":"))
+}
+
+// queueSignals returns the signals that end a queue. Under nohup, SIGHUP is not one of them.
+func queueSignals() []os.Signal {
+	return slices.DeleteFunc([]os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}, signal.Ignored)
+}
+
+// readJobs reads all inputs of a queue.
+func (a *app) readJobs(q queueOptions, args []string) (*queue.Jobs, error) {
+	command, sources, err := queue.Split(args)
+	if err != nil {
+		return nil, err
+	}
+	if q.list != "" {
+		q.files = []string{q.list}
+	}
+	if len(q.files)+len(sources) == 0 {
+		if widthOf(a.In) > 0 {
+			return nil, errors.New("the queue has no inputs: give them after :::, with -a FILE, or through a pipe")
+		}
+		q.files = []string{"-"}
+	}
+	for i, file := range q.files {
+		sources = slices.Insert(sources, i, queue.Source{File: file})
+	}
+	lists := make([][]string, len(sources))
+	for i, s := range sources {
+		if len(command) == 0 {
+			s.Warn = func(text string) { fmt.Fprintln(a.Err, "mosixctl: warning:", console.Printable(text)) }
+		}
+		if lists[i], err = s.Read(a.In, q.null); err != nil {
+			return nil, err
+		}
+	}
+	q.form.PerJob = cmp.Or(int(q.perJob), queue.NoInputs)
+	return queue.NewJobs(command, lists, q.form)
+}
+
+// clusterRoom returns a function for queue.Options.Room that asks the agent at most twice a second.
+func (a *app) clusterRoom(ctx context.Context, width queue.Width, warnings io.Writer) func(groups []int) int {
+	room, local := queue.Room{Width: width}, width.Of(runtime.NumCPU())
+	var asked time.Time
+	limit, warned := local, false
+	return func(groups []int) int {
+		if time.Since(asked) < time.Second/2 {
+			return limit
+		}
+		defer func() { asked = time.Now() }()
+		brief, cancel := context.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		st, statusErr := a.Client().Status(brief)
+		ps, err := a.Client().Processes(brief, false)
+		if err = cmp.Or(statusErr, err); err != nil {
+			if !warned && ctx.Err() == nil {
+				fmt.Fprintf(warnings, "mosixctl: jobs run only on this machine: %v\n", err)
+			}
+			limit, warned = min(limit, local), true
+			return limit
+		}
+		hosts := map[int]id.Node{} // host of each process group that is away
+		for _, p := range ps.Processes {
+			if group, err := syscall.Getpgid(int(p.PID)); err == nil && !p.Guest && p.Where != p.Home {
+				hosts[group] = p.Where
+			}
+		}
+		jobs := map[id.Node]int{}
+		for _, group := range groups {
+			jobs[hosts[group]]++
+		}
+		limit = room.Limit(st.Nodes, jobs, time.Now())
+		return limit
+	}
+}
+
+// widthOf returns the number of columns if stream is a terminal, otherwise 0.
+func widthOf(stream any) int {
+	if f, ok := stream.(*os.File); ok {
+		return console.TerminalWidth(f)
+	}
+	return 0
+}
+
+func isPipe(w io.Writer) bool {
+	f, _ := w.(*os.File)
+	st, err := f.Stat() // fails if f is nil
+	return err == nil && st.Mode()&os.ModeNamedPipe != 0
+}

@@ -1,0 +1,88 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/charmbracelet/x/ansi"
+	"github.com/spf13/cobra"
+
+	"mosix/cmd/mosixctl/cli/console"
+	"mosix/node/api"
+)
+
+func (a *app) statusCommand() *cobra.Command {
+	return a.watchable(a.nodeFlag(a.JSONFlag(&cobra.Command{
+		Use:        "status",
+		SuggestFor: []string{"nodes", "list"},
+		Short:      "Show the nodes of the cluster",
+		Long: `Show the nodes of the cluster as this node knows them. * marks this node.
+
+LOAD is the number of processes that run or wait for a processor, per unit of capacity. AGE is the
+age of this information; for a node that left or died, the time since then.
+
+STATE also shows why a node takes no guests: "blocked" (mosixctl block), "owner" (its owner is at
+the machine), "battery" (it runs on battery), "asleep", or "closed" (it is shutting down). "stays"
+means that the balancer sends none of its processes away (mosixctl stay). "unreachable" means
+that this node cannot connect to its TCP ports, usually because of a firewall.
+
+Below the table are the links from this node, as far as it has measured them: bandwidth and round
+trip. Then come nodes that cannot protect their guests, or have another processor or kernel, and
+what that means for moves.`,
+		Args: cobra.NoArgs,
+	})), func(ctx context.Context) error {
+		st, err := a.Client().Status(ctx)
+		return console.Show(a.App, st, err, a.printStatus)
+	})
+}
+
+func (a *app) printStatus(st api.Status) error {
+	t := console.Table{Columns: []console.Column{
+		{Title: " "}, {Title: "NODE"}, {Title: "STATE"}, {Title: "LOAD", Right: true}, {Title: "CPUS", Right: true}, {Title: "SPEED", Right: true}, {Title: "MEMORY", Right: true}, {Title: "FREE", Right: true},
+		{Title: "GUESTS", Right: true}, {Title: "AWAY", Right: true}, {Title: "AGE", Right: true}, {Title: "ADDRESS"},
+	}}
+	for _, n := range st.Nodes {
+		self := " "
+		if n.Self {
+			self = "*"
+		}
+		row := []string{self, string(n.Name), nodeState(n), "-", "-", "-", "-", "-", "-", "-", console.HumanSeconds(n.AgeSeconds), n.Address}
+		if n.MemTotalBytes > 0 { // the load of this node is known from gossip
+			copy(row[3:], []string{fmt.Sprintf("%.2f", n.Load), console.Number(n.CPUs), fmt.Sprintf("%.2f", n.Speed), console.HumanBytes(n.MemTotalBytes),
+				console.HumanBytes(n.MemFreeBytes), strconv.Itoa(n.Guests), strconv.Itoa(n.Away)})
+		}
+		t.Add(row...)
+	}
+	if err := t.Print(a.Out, a.Width); err != nil {
+		return err
+	}
+	for _, line := range linkLines(st.Nodes) {
+		fmt.Fprintln(a.Out, ansi.Wrap(console.Printable("Link to "+line), a.Width, ""))
+	}
+	for _, w := range st.Warnings {
+		fmt.Fprintln(a.Out, console.Printable(w.Text))
+	}
+	if len(st.Nodes) == 1 && len(st.Warnings) == 0 {
+		fmt.Fprintln(a.Out, "No other node was found. On one network, nodes find each other. To join a node on another network, add its address to seeds in mosixd.toml.")
+	}
+	a.sayCannotProtect(st.Nodes)
+	sayDifferences(a.Out, st.Nodes)
+	return nil
+}
+
+// nodeState returns the state of a node with the settings of its owner, such as "alive,blocked".
+func nodeState(n api.Node) string {
+	words := append([]string{n.State}, n.WhyClosed()...)
+	if n.TakesNoGuests && len(words) == 1 { // the node is shutting down, or runs an older mosixd that gives no reason
+		words = append(words, "closed")
+	}
+	if n.Unreachable {
+		words = append(words, "unreachable")
+	}
+	if n.Stay {
+		words = append(words, "stays")
+	}
+	return strings.Join(words, ",")
+}

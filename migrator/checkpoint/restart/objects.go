@@ -1,0 +1,153 @@
+package restart
+
+import (
+	"bytes"
+	"cmp"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+
+	"mosix/internal/image"
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/migrator/checkpoint"
+)
+
+// openObjects opens the files that the job maps. It takes an installed library if that has the saved content,
+// and otherwise makes a file in memory.
+func (f *files) openObjects() error {
+	all := f.r.Objects
+	f.objects = make([]int, len(all))
+	mapped := f.mapped()
+	differs := make([]atomic.Bool, len(all))
+	var targets []checkpoint.Target
+	for i := range all {
+		o := &all[i]
+		file, err := f.openObject(o)
+		if file == nil {
+			if differs[i].Store(true); o.Use == checkpoint.Shared {
+				f.refuseMissing(f.path(o.Path), err)
+			}
+			continue
+		}
+		defer file.Close()
+		if f.objects[i], err = f.own(kern.Fcntl(int(file.Fd()), syscall.F_DUPFD_CLOEXEC, 0)); err != nil {
+			return err
+		}
+		size, _ := file.Seek(0, io.SeekEnd)
+		differs[i].Store(size != o.Size || !isZero(file, mem.Subtract(mem.Within(mapped[o.ID()], mem.Range{End: mem.Addr(size)}), o.Pages.Ranges())))
+		targets = append(targets, checkpoint.Target{Runs: o.Pages, Put: func(at mem.Addr, b []byte) error {
+			if !differs[i].Load() && !has(file, at, b[:min(int64(len(b)), o.Size-int64(at))]) {
+				differs[i].Store(true)
+			}
+			return nil
+		}})
+	}
+	if err := f.r.Load(targets...); err != nil {
+		return err
+	}
+	var copies []int
+	for i := range all {
+		switch o := &all[i]; {
+		case o.Use == checkpoint.Shared && differs[i].Load() && f.objects[i] != 0:
+			f.refuseChanged(f.path(o.Path), "has changed since the checkpoint")
+		case o.Use != checkpoint.Shared && differs[i].Load():
+			copies = append(copies, i)
+		}
+	}
+	if len(f.refusals) > 0 {
+		return nil
+	}
+	return f.makeObjects(copies)
+}
+
+// mapped returns the parts of each object that the job maps.
+func (f *files) mapped() map[image.Object][]mem.Range {
+	out := map[image.Object][]mem.Range{}
+	for i := range f.r.Processes {
+		for _, a := range f.r.Processes[i].Areas() {
+			out[a.Object] = mem.Add(out[a.Object], mem.Range{Start: mem.Addr(a.Offset), End: mem.Addr(a.Offset + a.Len())})
+		}
+	}
+	return out
+}
+
+// openObject opens the regular file that is now at the path of o. It returns nil if there is none.
+func (f *files) openObject(o *checkpoint.Object) (*os.File, error) {
+	access := os.O_RDONLY
+	switch o.Use {
+	case checkpoint.Memory:
+		return nil, nil
+	case checkpoint.Shared:
+		access = os.O_RDWR
+		f.refuseInUse(o.Path)
+	}
+	path := f.path(o.Path)
+	if st, err := os.Stat(path); err != nil || !st.Mode().IsRegular() {
+		return nil, cmp.Or(err, error(syscall.EINVAL))
+	}
+	return os.OpenFile(path, access|syscall.O_NONBLOCK, 0)
+}
+
+// has reports whether file has the bytes want at an offset.
+func has(file *os.File, at mem.Addr, want []byte) bool {
+	var b [64 << 10]byte
+	for piece := range slices.Chunk(want, len(b)) {
+		if n, _ := file.ReadAt(b[:len(piece)], int64(at)); !bytes.Equal(b[:n], piece) {
+			return false
+		}
+		at += mem.Addr(len(piece))
+	}
+	return true
+}
+
+// isZero reports whether file has only zeros in the ranges rs.
+func isZero(file *os.File, rs []mem.Range) bool {
+	zeros := make([]byte, 64<<10)
+	for _, r := range rs {
+		for at := r.Start; at < r.End; {
+			data, _, found, err := kern.NextData(file, int64(at))
+			if err == nil && !found {
+				return true
+			}
+			if at = max(at, mem.Addr(data)); at >= r.End {
+				break
+			}
+			n := min(mem.Addr(len(zeros)), r.End-at)
+			if !has(file, at, zeros[:n]) {
+				return false
+			}
+			at += n
+		}
+	}
+	return true
+}
+
+// makeObjects makes the objects with these indices from their saved pages.
+func (f *files) makeObjects(indices []int) error {
+	var targets []checkpoint.Target
+	for _, i := range indices {
+		o := &f.r.Objects[i]
+		name := strings.TrimPrefix(strings.TrimSuffix(string(o.Path), " (deleted)"), "/memfd:")
+		file, err := kern.GrowingMemfd(name[max(0, len(name)-200):], uint64(o.Size))
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		access := os.O_RDWR
+		if o.Use == checkpoint.Library {
+			access = os.O_RDONLY
+		}
+		if f.objects[i], err = f.own(syscall.Open(pathOf(int(file.Fd())), access|syscall.O_CLOEXEC, 0)); err != nil {
+			return err
+		}
+		targets = append(targets, checkpoint.Target{Runs: o.Pages, Put: func(at mem.Addr, b []byte) error {
+			_, err := file.WriteAt(b[:min(int64(len(b)), o.Size-int64(at))], int64(at))
+			return err
+		}})
+	}
+	return f.r.Load(targets...)
+}

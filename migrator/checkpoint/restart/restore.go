@@ -1,0 +1,174 @@
+package restart
+
+import (
+	"cmp"
+	"fmt"
+	"syscall"
+
+	"mosix/internal/abi"
+	"mosix/internal/image"
+	"mosix/internal/kern"
+	"mosix/internal/procfs"
+	"mosix/internal/stub"
+	"mosix/internal/tracer"
+	"mosix/migrator/checkpoint"
+	"mosix/migrator/eligible"
+	"mosix/migrator/thaw"
+)
+
+// restore gives the new processes their memory, descriptors and all else.
+func (t *tree) restore() error {
+	inherited, ours := map[image.Object]int{}, map[image.Object]int{}
+	for i, o := range t.job.Objects {
+		inherited[o.ID()], ours[o.ID()] = t.base+firstFD+len(t.opened)+i, t.objects[i]
+	}
+	kernel, err := eligible.LocalVDSO()
+	foreign := err != nil || kernel != t.job.Kernel
+	var targets []checkpoint.Target
+	err = t.eachLiving(func(m *thaw.Successor, p *checkpoint.Process) error {
+		m.Files = inherited
+		targets = append(targets, checkpoint.Target{Runs: p.Memory, Put: m.Write})
+		return cmp.Or(m.LayOut(thaw.VDSO(p.VDSO), foreign), t.placeFiles(m.P, p))
+	})
+	if err != nil {
+		return err
+	}
+	if err := t.r.Load(targets...); err != nil {
+		return err
+	}
+	return t.eachLiving(func(m *thaw.Successor, p *checkpoint.Process) error {
+		if err := cmp.Or(t.takeLocks(m.P, p), t.setAttributes(m, p)); err != nil {
+			return err
+		}
+		if err := m.Restore(t.job.Monotonic, t.childrenOf(p), func(o image.Object) string { return pathOf(ours[o]) }); err != nil {
+			return err
+		}
+		if err := cmp.Or(setTimers(m.P, p), m.Finish()); err != nil {
+			return err
+		}
+		return setLimits(m.P.PID, m.Image.Limits)
+	})
+}
+
+func (t *tree) eachLiving(do func(*thaw.Successor, *checkpoint.Process) error) error {
+	for i, m := range t.members {
+		if p := &t.job.Processes[i]; p.Zombie == nil {
+			if err := do(m, p); err != nil {
+				return fmt.Errorf("process %d: %w", p.PID, err)
+			}
+		}
+	}
+	return nil
+}
+
+// childrenOf returns the CPU time that the children of p had used at the checkpoint.
+func (t *tree) childrenOf(p *checkpoint.Process) thaw.Children {
+	c := thaw.Children{Gone: p.Reaped, Each: map[int]image.Usage{}}
+	for _, x := range t.job.Processes[1:] {
+		if &t.job.Processes[x.Parent] == p && x.Zombie == nil {
+			c.Each[int(x.PID)] = x.Image.Away.Plus(x.Reaped)
+		}
+	}
+	return c
+}
+
+// placeFiles gives a process its descriptors and its working directory, and closes all else that it has inherited.
+func (t *tree) placeFiles(p *tracer.Process, saved *checkpoint.Process) error {
+	calls := []stub.Call{tracer.NewCall(abi.SysCloseRange, 0, uint64(t.base-1), 0)}
+	for _, fd := range saved.FDs {
+		var flags uint64
+		if fd.CloseOnExec {
+			flags = syscall.O_CLOEXEC
+		}
+		calls = append(calls, tracer.NewCall(syscall.SYS_DUP3, uint64(t.base+firstFD+fd.File), uint64(fd.N), flags))
+	}
+	calls = append(calls, tracer.NewCall(abi.SysCloseRange, uint64(t.base), 1<<31, 0), tracer.NewCall(abi.SysChdir, put(p, text(t.path(saved.Directory)))))
+	_, err := p.Leader().MustBatch("its descriptors and its directory", calls)
+	for _, fd := range saved.FDs {
+		for _, w := range fd.Watches {
+			if err == nil {
+				_, err = p.Leader().MustCall("epoll_ctl", syscall.SYS_EPOLL_CTL, uint64(fd.N), syscall.EPOLL_CTL_ADD, uint64(w.FD), put(p, w.Events, w.Data))
+			}
+		}
+	}
+	return err
+}
+
+// takeLocks takes the locks of a process again. It must not close a descriptor afterwards.
+func (t *tree) takeLocks(p *tracer.Process, saved *checkpoint.Process) error {
+	const setOFD = 37
+	for _, fd := range saved.FDs {
+		for _, l := range fd.Locks {
+			lock, how := syscall.Flock_t{Type: syscall.F_RDLCK, Start: l.Start, Len: l.Length}, uint64(syscall.LOCK_SH)
+			if l.Write {
+				lock.Type, how = syscall.F_WRLCK, syscall.LOCK_EX
+			}
+			call := map[string]stub.Call{
+				"FLOCK":  tracer.NewCall(syscall.SYS_FLOCK, uint64(fd.N), how|syscall.LOCK_NB),
+				"POSIX":  tracer.NewCall(syscall.SYS_FCNTL, uint64(fd.N), syscall.F_SETLK, put(p, lock)),
+				"OFDLCK": tracer.NewCall(syscall.SYS_FCNTL, uint64(fd.N), setOFD, put(p, lock)),
+			}[l.Kind]
+			if call.Nr == 0 {
+				return fmt.Errorf("it has a lock of the unknown kind %q", l.Kind)
+			}
+			if ret, err := p.Leader().Call(call.Nr, call.Args[:]...); err != nil || ret < 0 {
+				return cmp.Or(err, fmt.Errorf("cannot lock %s again; does another process have the lock? (%w)", t.path(t.job.Files[fd.File].Path), kern.Errno(-ret)))
+			}
+		}
+	}
+	return nil
+}
+
+// setAttributes restores what a move leaves in the shadow, and drops the capabilities.
+func (t *tree) setAttributes(m *thaw.Successor, p *checkpoint.Process) error {
+	const setSubreaper = 36
+	for i, th := range m.Threads {
+		calls := append(t.lastCalls(m.P), tracer.NewCall(syscall.SYS_PERSONALITY, uint64(p.Personality)))
+		if p.NoNewPrivs {
+			calls = append(calls, tracer.NewCall(abi.SysPrctl, abi.PrSetNoNewPrivs, 1))
+		}
+		if i == 0 {
+			calls = append(calls, tracer.NewCall(syscall.SYS_UMASK, uint64(p.Umask)))
+		}
+		if i == 0 && p.Subreaper {
+			calls = append(calls, tracer.NewCall(abi.SysPrctl, setSubreaper, 1))
+		}
+		if _, err := th.MustBatch("its attributes", calls); err != nil {
+			return err
+		}
+		_ = syscall.Setpriority(syscall.PRIO_PROCESS, th.TID, p.Nice) // only root can lower the value
+	}
+	return nil
+}
+
+// setTimers starts the timers of a process again. A new process numbers its POSIX timers from 0.
+func setTimers(p *tracer.Process, saved *checkpoint.Process) (err error) {
+	call := func(what string, nr uint64, args ...uint64) {
+		if err == nil {
+			_, err = p.Leader().MustCall(what, nr, args...)
+		}
+	}
+	next := 0
+	for _, x := range saved.Timers {
+		const eventSize = 64 // struct sigevent
+		for ; next <= x.ID && err == nil; next++ {
+			at := put(p, x.Value, [eventSize/4 - 2]int32{int32(x.Signal), int32(x.Notify), int32(x.Thread)})
+			if call("timer_create", syscall.SYS_TIMER_CREATE, uint64(x.Clock), at, at+eventSize); next < x.ID {
+				call("timer_delete", syscall.SYS_TIMER_DELETE, uint64(next))
+			}
+		}
+		call("timer_settime", syscall.SYS_TIMER_SETTIME, uint64(x.ID), 0, put(p, x.Left), 0)
+	}
+	call("setitimer", abi.SysSetitimer, 0, put(p, saved.Alarm), 0)
+	return err
+}
+
+// setLimits gives a process its resource limits, as far as those of this user allow.
+func setLimits(pid int, limits [16][2]uint64) error {
+	have, err := procfs.Default.Limits(pid)
+	for what, l := range limits {
+		hard := min(l[1], have[what].Hard)
+		err = cmp.Or(err, kern.SetLimit(pid, what, min(l[0], hard), hard))
+	}
+	return err
+}

@@ -1,0 +1,356 @@
+package restart
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"mosix/internal/abi"
+	"mosix/internal/id"
+	"mosix/internal/keeper"
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/procfs"
+	"mosix/internal/stub"
+	"mosix/internal/tracer"
+	"mosix/migrator/checkpoint"
+	"mosix/migrator/freeze"
+	"mosix/migrator/thaw"
+)
+
+// tree creates the processes of a job. Their ancestor is the parent, a tiny program that reaps them. All
+// methods run on one thread of tracer.Run.
+type tree struct {
+	*files
+	job                 *checkpoint.Job
+	ownPIDs             bool // the parent is PID 1 of a new namespace
+	ownClocks, ownUsers bool // the job has a time namespace, and a user namespace
+	code                *stub.Code
+
+	parent  *tracer.Process
+	reap    mem.Addr
+	status  *os.File          // gets the wait status of the first process
+	members []*thaw.Successor // by the index in Job.Processes
+	base    int               // the first descriptor that a new process inherits
+}
+
+// The new processes inherit these descriptors, counted from tree.base. The files and then the objects follow.
+const (
+	programFD = iota
+	statusFD
+	firstFD
+)
+
+var errTaken = errors.New("a PID of the job is taken")
+
+const traceOptions = kern.OptTraceClone | kern.OptTraceFork | kern.OptExitKill
+
+// behind returns how far the clocks of this machine are behind those of the job, as after a reboot.
+func (t *tree) behind() (monotonic, boottime int64) {
+	return max(0, t.job.Monotonic-kern.Now(kern.ClockMonotonic)), max(0, t.job.Boottime-kern.Now(kern.ClockBoottime))
+}
+
+// leads reports whether process i gets its own process group again. The first one stays in that of this
+// process if there is a terminal, so that job control works.
+func (t *tree) leads(i int) bool {
+	self, _ := procfs.Default.Stat(os.Getpid())
+	return t.job.Processes[i].Group == i && (i > 0 || t.Detach || self.TTY == 0)
+}
+
+// create creates all processes and threads, each with its number. They stay stopped.
+func (t *tree) create() error {
+	if err := t.startParent(); err != nil {
+		return err
+	}
+	for i := range t.job.Processes {
+		if err := t.fork(i); err != nil {
+			return fmt.Errorf("create process %d: %w", t.job.Processes[i].PID, err)
+		}
+	}
+	for _, leaders := range []bool{true, false} {
+		for i, p := range t.job.Processes {
+			if p.Group == checkpoint.None || (p.Group == i) != leaders || !t.leads(p.Group) || p.Session {
+				continue
+			}
+			if _, err := t.members[i].P.Leader().MustCall("setpgid", syscall.SYS_SETPGID, 0, uint64(t.job.Processes[p.Group].PID)); err != nil {
+				return err
+			}
+		}
+	}
+	for i, p := range t.job.Processes {
+		if p.Zombie != nil {
+			if err := end(t.members[i].P, syscall.WaitStatus(*p.Zombie)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// startParent starts the parent, in the namespaces that the job needs.
+func (t *tree) startParent() error {
+	const capSysAdmin, capSysTime = 21, 25
+	t.code = stub.Load()
+	program, reap, err := keeper.Parent(t.code)
+	if err != nil {
+		return err
+	}
+	defer program.Close()
+	var report *os.File
+	if t.status, report, err = os.Pipe(); err != nil {
+		return err
+	}
+	defer report.Close()
+	t.reap, t.base = reap, 3
+	for _, p := range t.job.Processes {
+		for _, fd := range p.FDs {
+			t.base = max(t.base, fd.N+1)
+		}
+	}
+	fds := append(slices.Repeat([]uintptr{^uintptr(0)}, t.base), program.Fd(), report.Fd())
+	for _, fd := range slices.Concat(t.opened, t.objects) {
+		fds = append(fds, uintptr(fd))
+	}
+	monotonic, boottime := t.behind()
+	t.ownClocks = monotonic+boottime > 0
+	sys := &syscall.SysProcAttr{Setsid: t.Detach}
+	if t.ownPIDs {
+		sys.Cloneflags = syscall.CLONE_NEWPID | syscall.CLONE_NEWNS
+	}
+	if t.ownUsers = os.Geteuid() != 0 && (t.ownPIDs || t.ownClocks); t.ownUsers {
+		sys.Cloneflags, sys.AmbientCaps = sys.Cloneflags|syscall.CLONE_NEWUSER, []uintptr{capSysAdmin, capSysTime}
+		sys.UidMappings = []syscall.SysProcIDMap{{ContainerID: os.Geteuid(), HostID: os.Geteuid(), Size: 1}}
+		sys.GidMappings = []syscall.SysProcIDMap{{ContainerID: os.Getegid(), HostID: os.Getegid(), Size: 1}}
+	}
+	pid, err := syscall.ForkExec(pathOf(t.base+programFD), []string{"mosix-restart"}, &syscall.ProcAttr{Files: fds, Sys: sys})
+	if err == nil {
+		err = t.holdParent(pid, monotonic, boottime)
+	}
+	if err != nil && t.ownUsers {
+		return fmt.Errorf("the job needs a user namespace, because its PIDs are taken or this machine's clock is behind its own; see mosixctl restart --help: %w", err)
+	}
+	return err
+}
+
+// holdParent stops the parent, and prepares the namespaces of its children.
+func (t *tree) holdParent(pid int, monotonic, boottime int64) (err error) {
+	if t.parent, err = tracer.Open(pid, t.code); err != nil {
+		return err
+	}
+	t.parent.Options = traceOptions
+	t.parent.SetSyscall(keeper.SyscallAt(t.code))
+	l, err := t.parent.Seize(pid)
+	if err != nil {
+		return err
+	}
+	limits, err := procfs.Default.Limits(pid)
+	files := limits[syscall.RLIMIT_NOFILE].Hard
+	if err := cmp.Or(err, l.SetMask(^uint64(0)), kern.SetLimit(pid, syscall.RLIMIT_NOFILE, files, files), t.parent.Plant(l, keeper.Base, 0)); err != nil {
+		return err
+	}
+	at := put(t.parent, []byte("mosix-restart\x00\x00\x00/\x00/proc\x00proc\x00"))
+	calls := []stub.Call{tracer.NewCall(abi.SysPrctl, abi.PrSetName, at)}
+	if t.ownPIDs {
+		calls = append(calls, tracer.NewCall(abi.SysMount, 0, at+16, 0, syscall.MS_REC|syscall.MS_SLAVE, 0),
+			tracer.NewCall(abi.SysMount, at+24, at+18, at+24, syscall.MS_NOSUID|syscall.MS_NODEV|syscall.MS_NOEXEC, 0))
+	}
+	if _, err := l.MustBatch("the mounts of a namespace", calls); err != nil || !t.ownClocks {
+		return err
+	}
+	own, _ := procfs.Default.ClockOffsets(os.Getpid()) // zero outside of a time namespace
+	return thaw.SetChildrensClocks(l, monotonic+int64(own.Monotonic), boottime+int64(own.Boottime))
+}
+
+// put copies fixed-size values into the scratch memory of p, and returns its address.
+func put(p *tracer.Process, values ...any) uint64 {
+	b := p.Region.Scratch()
+	for _, v := range values {
+		n, _ := binary.Encode(b, binary.LittleEndian, v) // a path that does not fit leaves the memory as it is
+		b = b[n:]
+	}
+	return uint64(p.Region.Addr(stub.ScratchOff))
+}
+
+// text returns s as a C string. The kernel refuses a path that is as long as the limit.
+func text(s string) []byte { return append([]byte(s[:min(len(s), syscall.PathMax)]), 0) }
+
+// fork creates process i with its threads.
+func (t *tree) fork(i int) error {
+	saved, parent := &t.job.Processes[i], t.parent
+	if i > 0 {
+		parent = t.members[saved.Parent].P
+	}
+	m := &thaw.Successor{Image: saved.Image.Process}
+	t.members = append(t.members, m)
+	err := t.clone(parent, saved.PID, 0, func(pid int) (err error) {
+		if m.P, err = tracer.Open(pid, t.code); err == nil {
+			m.P.Options, m.P.Region = traceOptions, parent.Region // it shares that until execve
+			_, err = m.P.Adopt(pid)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	p, l := m.P, m.P.Leader()
+	if err := t.exec(l, saved); err != nil {
+		return err
+	}
+	if err := p.Plant(l, freeze.FreeBase(saved.Areas(), 0), 0); err != nil {
+		return err
+	}
+	if saved.Session && t.leads(i) {
+		if _, err := l.MustCall("setsid", syscall.SYS_SETSID); err != nil {
+			return err
+		}
+	}
+	m.Threads = []*tracer.Thread{l}
+	for _, tid := range saved.TIDs()[1:] {
+		const thread = abi.CloneVM | abi.CloneFS | abi.CloneFiles | abi.CloneSighand | abi.CloneThread | abi.CloneSysvsem
+		err = cmp.Or(err, t.clone(p, tid, thread, func(tid int) error {
+			th, err := p.Adopt(tid)
+			m.Threads = append(m.Threads, th)
+			return err
+		}))
+	}
+	return err
+}
+
+// clone makes p create a task with the number want, and passes the number that this process sees to adopt.
+func (t *tree) clone(p *tracer.Process, want id.HomePID, flags uint64, adopt func(int) error) error {
+	const size = 88
+	at := put(p)
+	args := [size / 8]uint64{0: flags, 8: at + size, 9: 1} // struct clone_args, with set_tid
+	if flags == 0 {
+		args[4] = abi.SIGCHLD
+	}
+	if !t.ownPIDs && os.Geteuid() != 0 {
+		kern.SpareThreads()
+		was, err := t.NextPID(want)
+		if err != nil {
+			return errTaken
+		}
+		defer func() { _, _ = t.NextPID(was) }() // or other programs would take the next numbers of the job
+		args[8], args[9] = 0, 0
+	}
+	put(p, args, uint32(want))
+	out, err := p.Leader().Batch([]stub.Call{tracer.NewCall(abi.SysClone3, at, size)})
+	if err == nil && out[0] > 0 {
+		err = adopt(p.NewTask)
+	}
+	switch {
+	case err != nil || out[0] == int64(want):
+		return err
+	case !t.ownPIDs:
+		return errTaken
+	}
+	return fmt.Errorf("clone3 with PID %d: %w; see kernel.pid_max and ulimit -u", want, kern.Errno(-out[0]))
+}
+
+// exec gives a new process its program, so that /proc/PID/exe is right. If that is missing, any other will do.
+func (t *tree) exec(l *tracer.Thread, saved *checkpoint.Process) (err error) {
+	paths := []string{pathOf(t.base + programFD)}
+	if saved.Zombie == nil {
+		path := t.path(checkpoint.Text(strings.TrimSuffix(saved.Image.Exe, " (deleted)")))
+		if st, err := os.Stat(path); err == nil && st.Mode()&(os.ModeSetuid|os.ModeSetgid) == 0 {
+			paths = slices.Insert(paths, 0, path)
+		}
+	}
+	p, ret, done := l.Proc, int64(0), false
+	for _, path := range paths {
+		const atCWD = ^uint64(99)
+		at := put(p)
+		put(p, [2]uint64{at + 16}, text(path))
+		if ret, done, err = l.Exec(atCWD, at+16, at, at+8, 0); err != nil {
+			return err
+		} else if done {
+			p.Mem.Close()
+			p.Mem, err = kern.OpenMem(p.PID)
+			return err
+		}
+	}
+	return fmt.Errorf("execve: %w", kern.Errno(-ret))
+}
+
+// end makes a new process a zombie with this status.
+func end(p *tracer.Process, status syscall.WaitStatus) error {
+	l := p.Leader()
+	l.Regs.SetCall(abi.SysExitGroup, uint64(status.ExitStatus()))
+	l.Regs.RIP, l.Mask = uint64(p.Region.At(p.Code.At.Single)), 0
+	if status.Signaled() {
+		_, err := l.MustBatch("the default action of a signal", []stub.Call{tracer.NewCall(abi.SysPrctl, syscall.PR_SET_DUMPABLE, 0)})
+		_, _ = l.Call(abi.SysRtSigaction, uint64(status.Signal()), put(p, [4]uint64{}), 0, 8) // fails for SIGKILL
+		if err = cmp.Or(err, syscall.Kill(p.PID, status.Signal())); err != nil {
+			return err
+		}
+	}
+	if err := l.Release(); err != nil {
+		_, _, _ = kern.Wait(p.PID, 0) // SIGKILL has ended it while it was traced
+	}
+	_, err := kern.PidfdWait(p.Pidfd, time.Minute)
+	return err
+}
+
+// run lets the job run. The children begin first, so that none is still traced when its parent signals it.
+func (t *tree) run() error {
+	l := t.parent.Leader()
+	report := uint64(t.base + statusFD)
+	calls := append(t.lastCalls(t.parent), tracer.NewCall(abi.SysCloseRange, 0, report-1, 0), tracer.NewCall(abi.SysCloseRange, report+1, 1<<31, 0))
+	if _, err := l.MustBatch("the parent's last calls", calls); err != nil {
+		return err
+	}
+	g := t.parent.Region
+	defer g.Close()
+	if err := t.parent.Uproot(l); err != nil {
+		return err
+	}
+	l.Regs.RIP, l.Regs.OrigRAX, l.Regs.R12, l.Regs.R13 = uint64(t.reap), abi.NoCall, uint64(t.job.Processes[0].PID), report
+	err := l.Release()
+	for i, m := range slices.Backward(t.members) {
+		// If the whole job was stopped, as by Ctrl-Z, the user wants it to run now.
+		if m.Image != nil && m.Image.Stopped && !t.job.Processes[0].Image.Stopped && i > 0 {
+			err = cmp.Or(err, syscall.Kill(m.P.PID, syscall.SIGSTOP))
+		}
+		if e := m.P.ReleaseAll(); !errors.Is(e, tracer.ErrGone) { // its first thread may end it at once
+			err = cmp.Or(err, e)
+		}
+	}
+	return err
+}
+
+// lastCalls returns the calls by which a thread of p drops the capabilities that its new user namespace has given it.
+func (t *tree) lastCalls(p *tracer.Process) []stub.Call {
+	const version3 = 0x20080522
+	if !t.ownUsers {
+		return nil
+	}
+	at := put(p, [8]uint32{version3})
+	return []stub.Call{tracer.NewCall(syscall.SYS_CAPSET, at, at+8)}
+}
+
+// close ends the tracing. If failed is true, it first kills all processes.
+func (t *tree) close(failed bool) {
+	all := []*tracer.Process{t.parent}
+	for _, m := range t.members {
+		all = append(all, m.P)
+	}
+	for _, p := range slices.Backward(all) {
+		if p == nil {
+			continue
+		}
+		if failed && len(p.Held()) > 0 {
+			_ = syscall.Kill(p.PID, syscall.SIGKILL) // the PID of a traced process is not reused
+			p.AwaitEnd()
+		}
+		p.Close()
+	}
+	if failed {
+		t.status.Close() // may be nil
+	}
+}

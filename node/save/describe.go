@@ -1,0 +1,229 @@
+package save
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"mosix/internal/abi"
+	"mosix/internal/id"
+	"mosix/internal/image"
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/procfs"
+	"mosix/internal/stub"
+	"mosix/internal/tracer"
+	"mosix/internal/wire"
+	"mosix/migrator/checkpoint"
+	"mosix/migrator/eligible"
+	"mosix/migrator/thaw"
+)
+
+// describe returns the frozen job without its images. order has its PIDs.
+func (s *saver) describe(order []int) (*checkpoint.Job, error) {
+	clocks := s.memberOf(s.root).Clocks
+	job := &checkpoint.Job{SavedUnixMS: time.Now().UnixMilli(), Node: s.Node, CPU: eligible.LocalCPU(),
+		Monotonic: kern.Now(kern.ClockMonotonic) + int64(clocks.Monotonic), Boottime: kern.Now(kern.ClockBoottime) + int64(clocks.Boottime)}
+	job.Kernel, _ = eligible.LocalVDSO() // without it, a restart takes the kernel for another one
+	files := newFiles(s.Options, job, order, s.outside, true)
+	var first procfs.Stat
+	for i, pid := range order {
+		st, err := procfs.Default.Stat(pid)
+		status, err2 := procfs.Default.Status(pid)
+		if err := cmp.Or(err, err2); err != nil {
+			return nil, err
+		}
+		p := checkpoint.Process{PID: id.HomePID(status.InnerPID()), Parent: slices.Index(order, st.PPID), Group: slices.Index(order, st.Group),
+			Origin: checkpoint.InstanceOf(pid), Session: st.Session == pid, Umask: status.Umask, Nice: st.Nice, NoNewPrivs: status.NoNewPrivs}
+		if i == 0 {
+			first = st
+		}
+		if m := s.memberOf(pid); m == nil {
+			p.Zombie = &st.ExitStatus
+		} else {
+			if p.Group == checkpoint.None && st.Group != first.Group {
+				files.refuse(Group, "One of its processes is in a process group whose leader has ended or is not saved; try again later.", "process %d", pid)
+			}
+			files.refusals = append(files.refusals, judgePlace(s.Options, s.root, pid)...)
+			p.Space, p.Directory, p.FDs = m.space, files.directory(pid), files.of(pid)
+			p.Personality, _ = procfs.Default.Personality(pid) // the process cannot end while it is frozen
+		}
+		job.Processes = append(job.Processes, p)
+	}
+	return job, refuse(files.finish()...)
+}
+
+func (s *saver) memberOf(pid int) *member {
+	if i := slices.IndexFunc(s.members, func(m *member) bool { return m.P.PID == pid }); i >= 0 {
+		return s.members[i]
+	}
+	return nil
+}
+
+// complete adds the images of the members to job, and the objects that they map. It sends the content of
+// open files without a name.
+func (s *saver) complete(job *checkpoint.Job, order []int, images []image.Process) error {
+	opened := len(job.Objects)
+	for _, o := range job.Objects {
+		if err := s.sendUnnamed(job, order, o); err != nil {
+			return err
+		}
+	}
+	for i, m := range s.members {
+		p, img := &job.Processes[slices.Index(order, m.P.PID)], &images[i]
+		if err := m.ask(p, img); err != nil {
+			return err
+		}
+		v, err := thaw.OwnVDSO(m.P, img.VDSO)
+		if err != nil {
+			return err
+		}
+		s.addObjects(job, m.P.PID, img.Areas)
+		inner := image.Family{Members: []image.Process{*img}}
+		inner.Renumber(procfs.NumbersOf(m.P.PID).Inner)
+		p.VDSO, p.Image = checkpoint.VDSO(v), checkpoint.Image{Process: &inner.Members[0]}
+	}
+	for _, o := range job.Objects[opened:] {
+		if err := s.sendUnmapped(o, images); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sendUnmapped sends the parts of shared memory that no area maps. mremap can make them visible again.
+func (s *saver) sendUnmapped(o checkpoint.Object, images []image.Process) error {
+	rest, path := []mem.Range{{End: mem.Addr(o.Size)}}, ""
+	for i, m := range s.members {
+		for _, a := range images[i].Areas {
+			if o.Use == checkpoint.Memory && a.Object == o.ID() && a.Shared && !a.Fixed() {
+				rest = mem.Subtract(rest, []mem.Range{{Start: mem.Addr(a.Offset), End: mem.Addr(a.Offset + a.Len())}})
+				path = procfs.Default.MapFile(m.P.PID, a.Range)
+			}
+		}
+	}
+	switch {
+	case path == "" || len(rest) == 0:
+		return nil
+	case mem.Bytes(rest) > mostUnnamed:
+		return refuse(image.Refusal{What: Size, Why: "It has more than 1 GiB of shared memory that it does not map.", Evidence: string(o.Path)})
+	}
+	return s.sendFile(path, o, rest...)
+}
+
+// sendFile sends parts of the object o from the file at path.
+func (s *saver) sendFile(path string, o checkpoint.Object, parts ...mem.Range) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	b := make([]byte, 256*mem.PageSize)
+	for _, r := range parts {
+		for at := r.Start; at < r.End && err == nil; at += mem.Addr(len(b)) {
+			piece := b[:min(mem.Addr(len(b)), r.End-at)]
+			if _, err = file.ReadAt(piece, int64(at)); err == nil {
+				err = s.sink.Stream.File(wire.FileBody{Object: o.ID(), Size: uint64(o.Size), Offset: uint64(at), Data: piece})
+			}
+		}
+	}
+	return err
+}
+
+// addObjects adds the objects that the areas of process pid map.
+func (s *saver) addObjects(job *checkpoint.Job, pid int, as []image.Area) {
+	for _, a := range as {
+		if !a.File {
+			continue
+		}
+		i := slices.IndexFunc(job.Objects, func(o checkpoint.Object) bool { return o.ID() == a.Object })
+		if i < 0 {
+			i, job.Objects = len(job.Objects), append(job.Objects, checkpoint.Object{Dev: a.Object.Dev, Inode: a.Object.Inode,
+				Use: checkpoint.Library, Path: checkpoint.Text(a.Name), Size: int64(s.sink.sizes[a.Object])})
+		}
+		o := &job.Objects[i]
+		if !a.Shared || a.Fixed() {
+			continue
+		}
+		if o.Use = checkpoint.Shared; isUnnamed(a.Name) {
+			o.Use = checkpoint.Memory
+		}
+		if f, err := kern.Cached(procfs.Default.MapFile(pid, a.Range)); err == nil && f.IsRegular() { // it may have grown since precopy
+			o.Size = int64(f.Size)
+		}
+	}
+}
+
+// isUnnamed reports whether a restart makes a file again, instead of opening it by its name.
+func isUnnamed(name string) bool {
+	return strings.HasSuffix(name, " (deleted)") || eligible.IsScratch(name)
+}
+
+// sendUnnamed sends the content of an open file without a name.
+func (s *saver) sendUnnamed(job *checkpoint.Job, order []int, o checkpoint.Object) error {
+	for i, p := range job.Processes {
+		for _, fd := range p.FDs {
+			if f := job.Files[fd.File]; f.Kind == checkpoint.Unnamed && job.Objects[f.Ref].ID() == o.ID() {
+				return s.sendFile(procfs.Default.Path(order[i], "fd", strconv.Itoa(fd.N)), o, mem.Range{End: mem.Addr(o.Size)})
+			}
+		}
+	}
+	return nil
+}
+
+// ask adds what only the process itself can query: its timers, and its CPU time on this node.
+func (m *member) ask(p *checkpoint.Process, img *image.Process) error {
+	const getSubreaper, self, children, thread = 37, 0, ^uint64(0), 1
+	g := m.P.Region
+	query := func(t *tracer.Thread, into any, nr uint64, arg uint64) error {
+		if _, err := t.MustBatch("a query", []stub.Call{tracer.NewCall(nr, arg, uint64(g.Addr(stub.ScratchOff)))}); err != nil {
+			return err
+		}
+		_, err := binary.Decode(g.Scratch(), binary.LittleEndian, into)
+		return err
+	}
+	used := func(t *tracer.Thread, who uint64, sum *image.Usage) error {
+		var r syscall.Rusage
+		err := query(t, &r, abi.SysGetrusage, who)
+		const rounding = 2 * uint64(time.Microsecond) // the clock of CPU time is finer, and must not go back
+		user, sys := uint64(r.Utime.Nano()), uint64(r.Stime.Nano())
+		*sum = sum.Plus(image.Usage{Run: user + sys + rounding, User: user, Sys: sys, MinFlt: uint64(r.Minflt), MajFlt: uint64(r.Majflt), MaxRSS: uint64(r.Maxrss)})
+		return err
+	}
+	l := m.P.Leader()
+	var subreaper int32
+	err := cmp.Or(query(l, &p.Alarm, abi.SysGetitimer, 0), query(l, &subreaper, abi.SysPrctl, getSubreaper),
+		used(l, self, &img.Away), used(l, children, &p.Reaped))
+	p.Subreaper = subreaper != 0
+	for i, t := range m.P.Held() {
+		err = cmp.Or(err, used(t, thread, &img.Threads[i].Away))
+	}
+	timers, _ := procfs.Default.Timers(m.P.PID) // a kernel without the file cannot restart anyway
+	slices.SortFunc(timers, func(a, b procfs.Timer) int { return a.ID - b.ID })
+	for _, t := range timers {
+		x := timerOf(t)
+		err = cmp.Or(err, query(l, &x.Left, syscall.SYS_TIMER_GETTIME, uint64(t.ID)))
+		p.Timers = append(p.Timers, x)
+	}
+	if err != nil {
+		return fmt.Errorf("read the timers of process %d: %w", m.P.PID, err)
+	}
+	return nil
+}
+
+func timerOf(t procfs.Timer) checkpoint.Timer {
+	const toThread = 4 // SIGEV_THREAD_ID
+	how, whom, _ := strings.Cut(t.Notify, "/")
+	x := checkpoint.Timer{ID: t.ID, Clock: t.Clock, Signal: t.Signal, Value: t.Value, Notify: max(0, slices.Index([]string{"signal", "none", "thread"}, how))}
+	if tid, ok := strings.CutPrefix(whom, "tid."); ok {
+		n, _ := strconv.Atoi(tid) // the kernel prints a number
+		x.Notify, x.Thread = x.Notify|toThread, id.HomePID(procfs.Default.Inner(n))
+	}
+	return x
+}

@@ -1,0 +1,191 @@
+package save
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"syscall"
+
+	"mosix/internal/abi"
+	"mosix/internal/id"
+	"mosix/internal/image"
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/procfs"
+	"mosix/internal/tracer"
+	"mosix/migrator/eligible"
+	"mosix/migrator/freeze"
+	"mosix/migrator/snapshot"
+	"mosix/migrator/thaw"
+	"mosix/node/ferry"
+)
+
+// member is a living process of the job, for as long as it runs one program.
+type member struct {
+	*ferry.Holder
+	s         *saver
+	id        id.Process
+	space     int
+	copy      *snapshot.Member
+	view      snapshot.Adviser
+	owner     uint32 // of its files in /proc, when its rights were checked
+	diskReads uint64
+	frozen    bool
+}
+
+var errReplaced = errors.New("it has executed another program, or changed its rights; try again")
+
+// add opens a process, if the asker may read it.
+func (s *saver) add(p id.Process) (*member, error) {
+	h, err := ferry.NewHolder(int(p.PID), s.Code, s.Log.With("process", p))
+	if err != nil {
+		return nil, err
+	}
+	s.spaces++
+	m := &member{Holder: h, s: s, id: p, space: s.spaces}
+	own, _ := procfs.Default.ClockOffsets(os.Getpid()) // zero without time namespaces
+	its, _ := procfs.Default.ClockOffsets(h.P.PID)
+	h.Clocks = procfs.ClockOffsets{Monotonic: its.Monotonic - own.Monotonic, Boottime: its.Boottime - own.Boottime}
+	m.owner, _, err = procfs.Default.Owner(h.P.PID)
+	if err = cmp.Or(err, m.checkRights()); err == nil {
+		m.copy, err = s.copier.Add(m, h.P, true)
+	}
+	if err != nil {
+		m.close()
+		return nil, err
+	}
+	m.copy.Pages.Bound, m.copy.StopsAll = true, true
+	s.members = append(s.members, m)
+	return m, nil
+}
+
+func (m *member) close() { m.P.Close() }
+
+func (m *member) checkRights() error {
+	rs, err := eligible.Rights(procfs.Default, m.P.PID, m.s.Asker)
+	if start, _ := freeze.StartTime(m.P.PID); err != nil || start != m.id.Start {
+		return fmt.Errorf("process %d: %w", m.P.PID, tracer.ErrGone)
+	}
+	return refuse(rs...)
+}
+
+// isReplaced reports whether the memory that P has opened is gone.
+func (m *member) isReplaced() bool {
+	var failure *os.PathError
+	_, err := m.P.Mem.ReadAt(make([]byte, 1), 0) // EIO shows that the memory exists
+	return err != nil && !errors.As(err, &failure)
+}
+
+// stillReadable is called between reading something from the process and sending it. The kernel gives the
+// files in /proc to root when a process gains rights.
+func (m *member) stillReadable() error {
+	if m.frozen {
+		return nil
+	}
+	if owner, _, err := procfs.Default.Owner(m.P.PID); err != nil || owner != m.owner || m.isReplaced() {
+		return errReplaced
+	}
+	return nil
+}
+
+// track starts to track the pages that the process writes. Where that is impossible, the cut sends all pages.
+func (m *member) track() error {
+	l, err := m.StopLeader()
+	if err == nil {
+		err = cmp.Or(m.Stop(), m.stillReadable(), m.checkRights())
+	}
+	if m.diskReads = freeze.DiskReads(m.P.PID); err == nil && !freeze.ReadsDirectly(m.P.PID) && l.Allows(abi.SysUserfaultfd) {
+		_ = m.copy.Track(l)
+	}
+	return errors.Join(err, m.Resume())
+}
+
+// Interrupt implements snapshot.Subject. It stops all threads, so that no mremap fails (decision 0022).
+func (m *member) Interrupt(f func() error) error {
+	err := m.Stop()
+	if err == nil {
+		err = f()
+	}
+	return errors.Join(err, m.Resume())
+}
+
+// freeze stops all threads, and maps the region.
+func (m *member) freeze() error {
+	pid := m.P.PID
+	if m.isReplaced() {
+		return errReplaced
+	}
+	err := m.Freeze(true)
+	switch {
+	case err != nil:
+		return err
+	case m.isReplaced():
+		return errReplaced
+	case m.P.Leader() == nil:
+		return tracer.ErrGone
+	}
+	if err := m.checkRights(); err != nil {
+		return err
+	}
+	if st, _ := procfs.Default.Stat(pid); sharesSpace(pid, st.PPID) || kern.Dispatches(pid) {
+		return fmt.Errorf("process %d shares the memory of its parent, or handles its own system calls", pid)
+	}
+	if err := m.Plant(0); err != nil {
+		return err
+	}
+	if freeze.ReadsDirectly(pid) || m.copy.Pages.Uffd != nil && freeze.DiskReads(pid) != m.diskReads { // see freeze.ReadsDirectly
+		m.copy.Pages.Untrack()
+	}
+	m.frozen = true
+	return thaw.PlantCounts(m.P, true)
+}
+
+func sharesSpace(a, b int) bool {
+	same, _ := kern.SameMemory(a, b)
+	return same
+}
+
+// Areas implements snapshot.Subject.
+func (m *member) Areas() ([]image.Area, error) {
+	as, _, err := freeze.Areas(m.P)
+	if err != nil {
+		return nil, err
+	}
+	as = m.view.Advise(as, m.P.PID, mem.Range{}, false, true)
+	return as, refuse(judgeAreas(m.P.PID, as)...)
+}
+
+// Capture implements snapshot.Subject.
+func (m *member) Capture() (image.Process, error) {
+	img, err := freeze.Capture(m.P, func(tid int) id.HomePID { return id.HomePID(tid) }, m.Continues)
+	if err != nil {
+		return img, err
+	}
+	img.Stopped = m.P.Leader().Halted
+	img.Areas = m.view.Advise(img.Areas, m.P.PID, m.P.Region.Range(), true, true)
+	m.s.Used(m.id, &img)
+	for i := range img.Threads {
+		th := &img.Threads[i]
+		if th.CPUs = kern.Pinned(int(th.TID)); th.Until != 0 {
+			th.Until += int64(m.Clocks.Monotonic)
+		}
+	}
+	if err := freeze.AllPending(m.P, &img); err != nil {
+		return img, err
+	}
+	return img, cmp.Or(doomed(m.P.PID, &img), refuse(judgeAreas(m.P.PID, img.Areas)...))
+}
+
+// doomed returns an error if a signal waits that ends the process as soon as it runs. Such a
+// checkpoint would replace a good one, and each restart would end at once.
+func doomed(pid int, p *image.Process) error {
+	for _, sig := range []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM} {
+		takes := func(t image.Thread) bool { return t.Mask&(1<<(sig-1)) == 0 }
+		if p.Pends(int(sig)) && p.Actions[sig].Handler == abi.SigDfl && slices.ContainsFunc(p.Threads, takes) {
+			return fmt.Errorf("process %d is about to end by signal %d (%v)", pid, sig, sig)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,318 @@
+// Package save is the agent's part of a checkpoint: it copies a process and its descendants into a
+// checkpoint.Stream. Its one invariant: the stream gets only memory that the asker could read with a debugger.
+package save
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"syscall"
+	"time"
+
+	"mosix/internal/cgroup"
+	"mosix/internal/fault"
+	"mosix/internal/id"
+	"mosix/internal/image"
+	"mosix/internal/kern"
+	"mosix/internal/procfs"
+	"mosix/internal/stub"
+	"mosix/internal/tracer"
+	"mosix/migrator/checkpoint"
+	"mosix/migrator/eligible"
+	"mosix/migrator/snapshot"
+	"mosix/node/ferry"
+)
+
+// Fault points, in the order in which a checkpoint passes them.
+var (
+	atRound  = fault.Register("checkpoint-after-round")
+	atFreeze = fault.Register("checkpoint-after-freeze")
+	atSent   = fault.Register("checkpoint-after-job")
+	atKilled = fault.Register("checkpoint-after-kill")
+)
+
+// Options are what a checkpoint needs from the agent.
+type Options struct {
+	Node   id.Node
+	Code   *stub.Code
+	Log    *slog.Logger
+	Groups *cgroup.Scope
+	Asker  eligible.Asker
+	Client int // the PID of the asker's mosixctl; 0: it is on another node
+
+	IsAway func(id.Process) bool
+	// Keep brings a process home, and keeps the balancer from it until release is called.
+	Keep func(id.Process) (release func(), err error)
+	Used func(id.Process, *image.Process) // adds to the image the CPU time used on other nodes
+}
+
+// Precopy ends after mostRounds, or after a round that is small, or more than half of the one before.
+const (
+	mostRounds = 8
+	smallRound = 2 << 20
+)
+
+// saver takes one checkpoint.
+type saver struct {
+	Options
+	root     int
+	sink     *sink
+	copier   snapshot.Copier
+	members  []*member // after the freeze: each comes after its parent
+	spaces   int       // how many members there have been
+	outside  map[string]int
+	releases map[id.Process]func()
+}
+
+// Save sends the job of process root. With stop, it kills the job when the other end has stored it. Otherwise,
+// and after an error, the job runs on.
+func Save(o Options, root id.Process, stop bool, conn io.ReadWriter) error {
+	s := &saver{Options: o, root: int(root.PID), sink: newSink(conn), releases: map[id.Process]func(){}}
+	defer func() {
+		for _, release := range s.releases {
+			release()
+		}
+	}()
+	err := s.gather(root)
+	if err == nil {
+		err = tracer.Run(func() error { return s.run(stop) })
+	}
+	if r, ok := errors.AsType[*ferry.RefusedError](err); ok {
+		err = &checkpoint.Failure{Text: fmt.Sprintf("process %d cannot be saved", root.PID), Refusals: r.Refusals}
+	}
+	if err != nil {
+		_ = s.sink.Fail(err) // the other end may have gone
+	}
+	return err
+}
+
+func refuse(rs ...image.Refusal) error {
+	if len(rs) == 0 {
+		return nil
+	}
+	return &ferry.RefusedError{Refusals: rs}
+}
+
+// gather checks the job, and brings it home. A process that was away is checked again.
+func (s *saver) gather(root id.Process) error {
+	for again := true; again; {
+		rs, outside, err := check(s.Options, s.root)
+		if s.outside, again = outside, false; err != nil || len(rs) > 0 {
+			return errors.Join(err, refuse(rs...))
+		}
+		for _, pid := range procfs.Default.Tree(s.root) {
+			if p, st, err := s.identify(pid); err == nil && st.State != 'Z' && s.releases[p] == nil {
+				again = again || s.IsAway(p)
+				if err := s.keep(p); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	if s.releases[root] == nil {
+		return tracer.ErrGone
+	}
+	return nil
+}
+
+func (o Options) identify(pid int) (id.Process, procfs.Stat, error) {
+	st, err := procfs.Default.Stat(pid)
+	return id.Process{Home: o.Node, PID: id.HomePID(pid), Start: st.Start}, st, err
+}
+
+func (s *saver) keep(p id.Process) error {
+	if s.releases[p] != nil {
+		return nil
+	}
+	release, err := s.Keep(p)
+	if err == nil {
+		s.releases[p] = release
+	}
+	return err
+}
+
+func (s *saver) run(stop bool) (err error) {
+	defer func() {
+		err = errors.Join(err, s.release())
+		s.copier.Close()
+		for _, m := range s.members {
+			m.close()
+		}
+	}()
+	if err := s.precopy(); err != nil {
+		return err
+	}
+	began := time.Now()
+	s.sink.hold()
+	job, err := s.cut()
+	if err == nil && !stop {
+		err = s.release()
+	}
+	if err != nil {
+		return err
+	}
+	job.FrozenMS = float64(time.Since(began).Microseconds()) / 1000
+	if err := errors.Join(s.sink.flush(), s.sink.Job(job), atSent.Hit()); err != nil || !stop {
+		return err
+	}
+	if err := s.sink.AwaitDone(new(bool)); err != nil {
+		return err
+	}
+	s.kill()
+	return errors.Join(atKilled.Hit(), s.sink.Done(true))
+}
+
+// precopy sends memory while the job runs. It leaves a member that causes any trouble to the cut.
+func (s *saver) precopy() error {
+	for _, pid := range procfs.Default.Tree(s.root) {
+		p, st, err := s.identify(pid)
+		if err != nil || sharesSpace(pid, st.PPID) || s.releases[p] == nil {
+			continue
+		}
+		if m, err := s.add(p); err == nil && m.track() != nil {
+			s.drop(m)
+		}
+	}
+	for round, before := 0, uint64(1<<62); round < mostRounds; round++ {
+		var bytes uint64
+		for _, m := range slices.Clone(s.members) {
+			if m.copy.Pages.Uffd == nil && round > 0 {
+				continue
+			}
+			s.sink.members = []*member{m}
+			b, err := s.copier.Only(m.copy).Round(s.sink)
+			if err == nil {
+				bytes += b.Bytes
+				err = b.Send(s.sink)
+			}
+			if s.sink.broken != nil {
+				return s.sink.broken
+			} else if err != nil {
+				s.drop(m)
+			}
+		}
+		if err := atRound.Hit(); err != nil || bytes < smallRound || bytes > before/2 {
+			return err
+		}
+		before = bytes
+	}
+	return nil
+}
+
+func (s *saver) drop(m *member) {
+	s.members = slices.DeleteFunc(s.members, func(x *member) bool { return x == m })
+	_ = m.Release() // fails if it has ended
+	s.copier.Drop(m.copy)
+	m.close()
+}
+
+// cut stops the job, sends the rest of its memory, and returns its description.
+func (s *saver) cut() (*checkpoint.Job, error) {
+	order, err := s.freeze()
+	if err = errors.Join(err, atFreeze.Hit()); err != nil {
+		return nil, err
+	}
+	s.sink.members = s.members
+	job, err := s.describe(order)
+	if err != nil {
+		return nil, err
+	}
+	b, err := s.copier.Cut(s.sink)
+	if err != nil {
+		return nil, err
+	}
+	if err := b.Send(s.sink); err != nil {
+		return nil, err
+	}
+	return job, s.complete(job, order, b.Images)
+}
+
+// freeze stops each process before it looks for its children. It returns the PIDs, including zombies.
+func (s *saver) freeze() (order []int, err error) {
+	order = []int{s.root}
+	for i := 0; i < len(order); i++ {
+		pid := order[i]
+		if len(order) > checkpoint.MaxProcesses {
+			return nil, refuse(tooMany)
+		}
+		err := s.freezeOne(pid)
+		switch {
+		case err == nil:
+			order = append(order, procfs.Default.AllChildren(pid)...)
+		case i == 0 || !hasEnded(pid):
+			return nil, err
+		case !exists(pid):
+			order, i = slices.Delete(order, i, i+1), i-1
+		}
+	}
+	for _, m := range slices.Clone(s.members) {
+		if !m.frozen {
+			s.drop(m)
+		}
+	}
+	return order, nil
+}
+
+func exists(pid int) bool { return syscall.Kill(pid, 0) == nil }
+
+// hasEnded reports whether a process has ended. It waits for one that is ending.
+func hasEnded(pid int) bool {
+	for began := time.Now(); time.Since(began) < tracer.StopTime; time.Sleep(time.Millisecond) {
+		st, err := procfs.Default.Stat(pid)
+		if err != nil || st.State == 'Z' && st.Threads == 1 {
+			_, _, _ = kern.Wait(pid, kern.WNoHang) // if it was traced, only this lets its parent see the end
+			return true
+		}
+		if !tracer.IsKilled(pid) {
+			break
+		}
+	}
+	return false
+}
+
+// freezeOne stops a process. It copies one that has executed another program from the beginning.
+func (s *saver) freezeOne(pid int) (err error) {
+	p, _, err := s.identify(pid)
+	if err == nil {
+		err = s.keep(p)
+	}
+	for try := 0; err == nil; try++ {
+		var m *member
+		if i := slices.IndexFunc(s.members, func(m *member) bool { return m.id == p }); i >= 0 {
+			m = s.members[i]
+		} else if m, err = s.add(p); err != nil {
+			break
+		}
+		if err = m.freeze(); try < 3 && err != nil && m.isReplaced() && !hasEnded(pid) {
+			s.drop(m)
+			err = nil
+			continue
+		}
+		break
+	}
+	return err
+}
+
+// release lets the job run on.
+func (s *saver) release() (err error) {
+	for _, m := range s.members {
+		if e := m.Release(); !errors.Is(e, tracer.ErrGone) {
+			err = errors.Join(err, e)
+		}
+	}
+	return err
+}
+
+// kill ends the frozen job.
+func (s *saver) kill() {
+	for _, m := range s.members {
+		_ = kern.Kill(m.P.PID, int(syscall.SIGKILL)) // the PID of a traced process is not reused
+	}
+	for _, m := range s.members {
+		m.P.AwaitEnd()
+		m.P.Region.Close()
+		m.P.Region = nil
+	}
+}
