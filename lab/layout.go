@@ -14,6 +14,7 @@ import (
 	"mosix/internal/cgroup"
 	"mosix/internal/id"
 	"mosix/internal/procfs"
+	"mosix/internal/replace"
 )
 
 // Root holds one directory per lab.
@@ -107,13 +108,7 @@ func writeJSON(path string, v any) error {
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
-	if err := os.WriteFile(path+".new", append(b, '\n'), 0o600); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
-	}
-	return nil
+	return replace.File(path, append(b, '\n'), 0o600)
 }
 
 func readJSON(path string, v any) error {

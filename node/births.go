@@ -18,6 +18,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/power"
 	"mosix/internal/procfs"
+	"mosix/internal/replace"
 	"mosix/migrator/eligible"
 	"mosix/node/home"
 	"mosix/node/sampler"
@@ -158,7 +159,8 @@ func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []agen
 	var history []byte
 	b.births.with(func(k *agent.Births) { due, history = k.Note(machine{}, look, time.Now()), k.Save(time.Now()) })
 	if history != nil {
-		_ = replaceFile(b.births.path, history) // after a failure the history is learned again
+		// The placing of due must not wait for the disk. After a failure the history is learned again.
+		b.n.spawn(func() { _ = replace.File(b.births.path, history, 0o600) })
 	}
 	return due
 }

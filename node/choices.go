@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"mosix/internal/replace"
 	"mosix/node/api"
 )
 
@@ -68,9 +69,9 @@ func (c *choices) set(name string, yes bool) error {
 	}
 	path, err := filepath.Join(c.dir, name), os.MkdirAll(c.dir, 0o700)
 	if err == nil && yes {
-		err = os.WriteFile(path, nil, 0o600)
+		err = replace.File(path, nil, 0o600)
 	} else if err == nil {
-		err = os.RemoveAll(path)
+		err = replace.Remove(path)
 	}
 	if err != nil {
 		return fmt.Errorf("save your choice: %w", err)

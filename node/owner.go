@@ -18,6 +18,7 @@ import (
 	"mosix/internal/owner"
 	"mosix/internal/power"
 	"mosix/internal/procfs"
+	"mosix/internal/replace"
 	"mosix/node/api"
 	"mosix/node/control"
 	"mosix/node/sampler"
@@ -102,19 +103,11 @@ func (n *Node) order(change func(*wishes)) error {
 	if err != nil {
 		return err
 	}
-	if err := replaceFile(filepath.Join(n.conf.StateDir, wishesFile), append(b, '\n')); err != nil {
+	if err := replace.File(filepath.Join(n.conf.StateDir, wishesFile), append(b, '\n'), 0o600); err != nil {
 		return fmt.Errorf("save the settings of the owner: %w", err)
 	}
 	n.own.wishes = w
 	return nil
-}
-
-// replaceFile replaces a file by renaming a new one: readers see the old content or the new one.
-func replaceFile(path string, b []byte) error {
-	if err := os.WriteFile(path+".new", b, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
 }
 
 // closed returns why this node takes no guests, as a code and as text. Both are "" if it takes

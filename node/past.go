@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"mosix/internal/id"
+	"mosix/internal/replace"
 	"mosix/node/control"
 	"mosix/node/gains"
 	"mosix/node/history"
@@ -70,7 +71,7 @@ func (n *Node) saveChanged(name string, mu *sync.Mutex, changed *bool, v any) {
 	*changed = false
 	mu.Unlock()
 	if err == nil {
-		err = replaceFile(filepath.Join(n.conf.StateDir, name), b)
+		err = replace.File(filepath.Join(n.conf.StateDir, name), b, 0o600)
 	}
 	if err != nil {
 		n.log.Warn("cannot write a file of the state directory: trying again later", "file", name, "err", err)

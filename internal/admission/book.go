@@ -12,6 +12,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"mosix/internal/replace"
 )
 
 // File is the file with the valid tokens of a node, in its state directory. It has hashes of the
@@ -130,9 +132,8 @@ func (b *Book) writeLocked(all []entry) error {
 	if err != nil {
 		return err
 	}
-	next := b.path + ".new"
-	if err := os.WriteFile(next, raw, 0o600); err != nil {
+	if err := replace.File(b.path, raw, 0o600); err != nil {
 		return fmt.Errorf("save the tokens: %w", err)
 	}
-	return os.Rename(next, b.path)
+	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"mosix/internal/identity"
+	"mosix/internal/replace"
 )
 
 // Forget deletes the keys of a node and all that it knows of its cluster from a state directory. No
@@ -25,10 +26,13 @@ func Forget(stateDir string) (authorityDir string, err error) {
 				return authorityDir, fmt.Errorf("keep the key of the cluster's authority: %w", err)
 			}
 		}
+		if err := replace.SyncDir(authorityDir); err != nil {
+			return authorityDir, fmt.Errorf("keep the key of the cluster's authority: %w", err)
+		}
 	}
 	for _, name := range []string{File, MembersFile, RosterFile, identity.RemovedFile, identity.WarrantFile,
 		identity.ClusterKeyFile, identity.AuthorityPubFile, identity.NodeKeyFile, identity.NodeCertFile} {
-		if err := os.Remove(filepath.Join(stateDir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := replace.Remove(filepath.Join(stateDir, name)); err != nil {
 			return authorityDir, err
 		}
 	}

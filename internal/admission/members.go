@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"mosix/internal/replace"
 )
 
 // MembersFile is the file with the last known addresses of the cluster's members, one per line. It
@@ -13,11 +15,7 @@ const MembersFile = "members"
 
 // SaveMembers writes MembersFile.
 func SaveMembers(stateDir string, addresses []string) error {
-	path := filepath.Join(stateDir, MembersFile)
-	if err := os.WriteFile(path+".new", []byte(strings.Join(addresses, "\n")+"\n"), 0o644); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return replace.File(filepath.Join(stateDir, MembersFile), []byte(strings.Join(addresses, "\n")+"\n"), 0o644)
 }
 
 // FormerMembers reads MembersFile. It skips lines that are not an address, because the file only

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"mosix/internal/identity"
+	"mosix/internal/replace"
 )
 
 // RosterFile is the file with the admitted machines that a node knows, in its state directory. It
@@ -206,7 +207,7 @@ func (r *Roster) Save(final bool) error {
 	r.changed, r.seen, r.saved = false, true, time.Now() // after an error, the next try is in seenEvery
 	b, err := json.Marshal(ListOf(r.sortedLocked()))
 	if err == nil {
-		err = identity.WriteFile(r.path, b, 0o644)
+		err = replace.File(r.path, b, 0o644)
 	}
 	if err != nil {
 		return fmt.Errorf("save the list of admitted machines: %w", err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"mosix/internal/id"
+	"mosix/internal/replace"
 )
 
 // AuthorityKeyFile is the file with the authority's private key. It is on the first node of the
@@ -150,7 +151,7 @@ func (p Papers) Store(stateDir string, key ed25519.PublicKey) error {
 	if err := writePublic(filepath.Join(stateDir, AuthorityPubFile), p.Authority); err != nil {
 		return err
 	}
-	if err := WriteFile(filepath.Join(stateDir, ClusterKeyFile), p.ClusterKey, 0o600); err != nil {
+	if err := replace.File(filepath.Join(stateDir, ClusterKeyFile), p.ClusterKey, 0o600); err != nil {
 		return err
 	}
 	return writePEM(filepath.Join(stateDir, NodeCertFile), pemCertificate, p.Certificate, 0o644)

@@ -5,11 +5,11 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
+
+	"mosix/internal/replace"
 )
 
 const (
@@ -27,7 +27,7 @@ const (
 func NewClusterKey(path string) error {
 	key := make([]byte, clusterKeyBytes)
 	rand.Read(key) // never fails
-	if err := WriteFile(path, key, 0o600); err != nil {
+	if err := replace.File(path, key, 0o600); err != nil {
 		return fmt.Errorf("make a cluster key: %w", err)
 	}
 	return nil
@@ -136,19 +136,5 @@ func readSmall(path string) ([]byte, error) {
 }
 
 func writePEM(path, kind string, der []byte, mode fs.FileMode) error {
-	return WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), mode)
-}
-
-// WriteFile replaces path atomically. The content is never readable with a wider mode than mode.
-func WriteFile(path string, b []byte, mode fs.FileMode) error {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*") // created with mode 0600
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name()) // fails after the rename, which is fine
-	_, err = f.Write(b)
-	if err := errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
+	return replace.File(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), mode)
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"mosix/internal/id"
+	"mosix/internal/replace"
 )
 
 // RemovedFile is the file in a node's state directory that lists the known removals.
@@ -166,7 +167,7 @@ func (i *Identity) saveRemovedLocked() error {
 			return err
 		}
 	}
-	return WriteFile(filepath.Join(i.dir, RemovedFile), b.Bytes(), 0o644)
+	return replace.File(filepath.Join(i.dir, RemovedFile), b.Bytes(), 0o644)
 }
 
 // loadRemoved reads the saved removals. A damaged file is an error, because ignoring it would let a

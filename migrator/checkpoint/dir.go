@@ -16,13 +16,13 @@ import (
 	"time"
 
 	"mosix/internal/abi"
+	"mosix/internal/replace"
 )
 
 // Names in a directory. The files of a version begin with its number.
 const (
 	manifestSuffix = ".manifest"
 	pagesSuffix    = ".pages"
-	newSuffix      = ".new" // a file that is not complete
 	tailPrefix     = "tail-"
 	lockName       = "checkpoint.lock"
 	recordName     = "job.json"
@@ -170,21 +170,7 @@ func (d *Dir) readFile(name string) ([]byte, error) {
 }
 
 // writeFile replaces a file, so that a crash leaves either the old or the new one.
-func (d *Dir) writeFile(name string, b []byte) error {
-	f, err := d.root.OpenFile(name+newSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	if err = cmp.Or(err, f.Sync(), f.Close()); err == nil {
-		err = d.root.Rename(name+newSuffix, name)
-	}
-	if err != nil {
-		_ = d.root.Remove(name + newSuffix)
-		return err
-	}
-	return d.sync()
-}
+func (d *Dir) writeFile(name string, b []byte) error { return replace.In(d.root, name, b, 0o600) }
 
 func (d *Dir) sync() error {
 	f, err := d.root.Open(".")

@@ -17,6 +17,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
+	"mosix/internal/replace"
 )
 
 // Order is what holds for one process. A child begins with the Order of its parent.
@@ -171,10 +172,7 @@ func (t *Table) saveLocked() error {
 	}
 	b, err := json.Marshal(stored{t.boot, t.entries})
 	if err == nil {
-		err = os.WriteFile(t.path+".new", b, 0o600)
-	}
-	if err == nil {
-		err = os.Rename(t.path+".new", t.path)
+		err = replace.File(t.path, b, 0o600)
 	}
 	if err != nil {
 		return fmt.Errorf("save the locks, which hold only until the agent ends: %w", err)

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"mosix/internal/replace"
 )
 
 // StandardRounds is the number of rounds of mill.spin per second that defines speed 1.0. One core
@@ -104,7 +106,7 @@ func SetSpeed(dir string, v float64) error {
 	keeping.Lock()
 	defer keeping.Unlock()
 	if v == 0 {
-		if err := os.Remove(filepath.Join(dir, speedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := replace.Remove(filepath.Join(dir, speedFile)); err != nil {
 			return fmt.Errorf("remove the saved speed: %w", err)
 		}
 		return nil
@@ -122,12 +124,7 @@ func saveSpeed(dir, version string, v float64) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("save speed: %w", err)
 	}
-	path := filepath.Join(dir, speedFile)
-	// Write a new file and rename it, so that a crash leaves the old value or the new one.
-	if err := os.WriteFile(path+".new", fmt.Appendf(nil, "%s %.2f\n", version, v), 0o644); err != nil {
-		return fmt.Errorf("save speed: %w", err)
-	}
-	if err := os.Rename(path+".new", path); err != nil {
+	if err := replace.File(filepath.Join(dir, speedFile), fmt.Appendf(nil, "%s %.2f\n", version, v), 0o644); err != nil {
 		return fmt.Errorf("save speed: %w", err)
 	}
 	return nil

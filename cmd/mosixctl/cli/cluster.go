@@ -14,6 +14,7 @@ import (
 	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/identity"
+	"mosix/internal/replace"
 )
 
 // clusterCommand returns the command "cluster", which makes clusters and adds nodes to them.
@@ -134,11 +135,7 @@ func admit(authorityDir, stateDir string, name id.Node, valid time.Duration) err
 	if err := authority.Admit(stateDir, name, valid); err != nil {
 		return err
 	}
-	path := filepath.Join(stateDir, identity.ClusterKeyFile)
-	if err := os.Remove(path); err != nil && !os.IsNotExist(err) {
-		return fmt.Errorf("admit %s: replace the cluster key: %w", name, err)
-	}
-	if err := os.WriteFile(path, secret, 0o600); err != nil {
+	if err := replace.File(filepath.Join(stateDir, identity.ClusterKeyFile), secret, 0o600); err != nil {
 		return fmt.Errorf("admit %s: write the cluster key: %w", name, err)
 	}
 	return nil

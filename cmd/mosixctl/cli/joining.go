@@ -17,6 +17,7 @@ import (
 	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/identity"
+	"mosix/internal/replace"
 	"mosix/node/api"
 )
 
@@ -216,8 +217,5 @@ func writeConfig(file, text string) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return err
 	}
-	if err := os.WriteFile(file+".new", []byte(text), mode); err != nil {
-		return err
-	}
-	return os.Rename(file+".new", file)
+	return replace.File(file, []byte(text), mode)
 }
