@@ -31,6 +31,7 @@ import (
 	"net"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -65,7 +66,7 @@ import (
 
 // Node is a running agent.
 type Node struct {
-	conf    config.Config
+	conf    config.Config // as at the start; see Node.current
 	log     *slog.Logger
 	ident   *identity.Identity
 	name    id.Node
@@ -110,6 +111,8 @@ type Node struct {
 	trend     trend
 	histories histories
 	userNames userdb.Names
+
+	reloaded atomic.Pointer[config.Config] // nil before the first reload
 
 	arriving sync.Map // the *ferry.Stream of each incoming guest, and whether it was accepted
 

@@ -84,8 +84,8 @@ func (n *Node) answerRelayed(c transport.Conn, q relayed, warrant []byte) {
 // trusts reports whether the users of a node get the rights of the local accounts with the same
 // names.
 func (n *Node) trusts(node id.Node, warrant []byte) bool {
-	if n.conf.Trust != config.TrustAdmitters {
-		return n.conf.Trust == config.TrustAll
+	if n.current().Trust != config.TrustAdmitters {
+		return n.current().Trust == config.TrustAll
 	}
 	return slices.ContainsFunc(n.peer.Members(), func(m peer.Member) bool {
 		return m.Name == node && n.ident.CheckWarrant(warrant, m.Cert.Key) == nil
