@@ -72,6 +72,7 @@ var floors = map[string]floor{
 	"cmd/mosixctl/queue":          {6, world},
 
 	"migrator/checkpoint": {5, world},
+	"node/membership":     {5, world},
 	"node/page":           {5, world},
 	"migrator/freeze":     {5, world},
 	"migrator/store":      {5, world},

@@ -37,7 +37,7 @@ func (n *Node) admits(home id.Node) admitsAnswer {
 // askAdmission asks another node whether it accepts a guest of this home, and returns the refusals.
 // It returns nil if the node accepts or does not answer.
 func (n *Node) askAdmission(ctx context.Context, to id.Node) image.Refusals {
-	if rs := n.expired(to, false); len(rs) > 0 {
+	if rs := n.clerk.RefusesMoves(to, false); len(rs) > 0 {
 		return rs
 	}
 	if s := n.hostState(to); s == peer.Dead || s == peer.Left {
@@ -65,7 +65,7 @@ func (n *Node) admit(from id.Node, late bool) ferry.Admit {
 		for _, p := range o.Family() {
 			highest = max(highest, int(p.PID))
 		}
-		rs := n.expired(from, late)
+		rs := n.clerk.RefusesMoves(from, late)
 		what, why := n.closed()
 		switch {
 		case what != "":

@@ -18,6 +18,7 @@ import (
 	"mosix/node/control"
 	"mosix/node/home"
 	"mosix/node/host"
+	"mosix/node/membership"
 )
 
 // request is a question or command from one agent to another. Op names the operation. For example,
@@ -40,11 +41,11 @@ type request struct {
 	Offer *balancer.Offer `json:"offer,omitempty"` // for opOffer
 	Asker *balancer.Node  `json:"asker,omitempty"` // for opWant
 
-	Warrant []byte   `json:"warrant,omitempty"` // for opEmpower, opRenew and opRelay
+	Warrant []byte   `json:"warrant,omitempty"` // for opRelay and a membership.Request
 	Relayed *relayed `json:"relayed,omitempty"` // for opRelay
 
-	Certificate []byte `json:"certificate,omitempty"` // for opCertify
-	Force       bool   `json:"force,omitempty"`       // for opLeave
+	Certificate []byte `json:"certificate,omitempty"` // for a membership.Request
+	Force       bool   `json:"force,omitempty"`       // for a membership.Request
 }
 
 const maxRequest = 64 << 10
@@ -55,6 +56,11 @@ func (n *Node) onControl(c transport.Conn) {
 	_ = c.SetDeadline(time.Now().Add(2 * time.Minute))
 	var q request
 	if err := json.NewDecoder(io.LimitReader(c, maxRequest)).Decode(&q); err != nil {
+		return
+	}
+	if membership.Answers(q.Op) {
+		// The asker notices a lost answer.
+		_ = json.NewEncoder(c).Encode(n.clerk.Answer(n.ctx, c.Peer(), membership.Request{Op: q.Op, Warrant: q.Warrant, Certificate: q.Certificate, Force: q.Force}))
 		return
 	}
 	switch q.Op {
@@ -85,9 +91,6 @@ func (n *Node) onControl(c transport.Conn) {
 		if q.Relayed != nil {
 			n.answerRehome(c, *q.Relayed, q.Warrant)
 		}
-		return
-	case opRenew, opEmpower, opCertify, opRoster, opLeave:
-		_ = json.NewEncoder(c).Encode(n.clerk.answer(n.ctx, c.Peer(), q))
 		return
 	case opCancel:
 		n.balance.cancel(q.Process)

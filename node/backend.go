@@ -362,7 +362,7 @@ func userName(uid uint32) string {
 // warnings lists the current problems of this node: silent hosts, certificates, rules, and nodes
 // that cannot be reached or may not join.
 func (n *Node) warnings() []api.Warning {
-	ws := append(n.certificateWarnings(), n.home.Warnings()...)
+	ws := append(n.clerk.Warnings(), n.home.Warnings()...)
 	ws = append(ws, n.histories.losses()...)
 	n.rulesFor(nil) // reloads the rules file, which an idle node would not do
 	ws = append(ws, n.rules.warnings(n.conf.Rules)...)

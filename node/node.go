@@ -61,6 +61,7 @@ import (
 	"mosix/node/home"
 	"mosix/node/host"
 	"mosix/node/locks"
+	"mosix/node/membership"
 	"mosix/node/metrics"
 )
 
@@ -89,9 +90,7 @@ type Node struct {
 	tick    *tick.Ticker      // schedules the periodic work
 	sampled chan struct{}     // tells gossip of a new load sample
 	owner   chan struct{}     // gets a value when the owner may have come or gone
-	book    *admission.Book   // the tokens with which machines join
-	roster  *admission.Roster // the machines that were admitted
-	clerk   *clerk            // renews certificates, and removes nodes
+	clerk   *membership.Clerk // admits and removes nodes, and renews certificates
 	wg      sync.WaitGroup    // goroutines started by spawn
 
 	targets targets
@@ -119,13 +118,12 @@ type Node struct {
 	crew    sync.Mutex
 	stopped bool // spawn starts no more goroutines
 
-	mu               sync.Mutex
-	events           events
-	own              ownership
-	supply           supply
-	closing          bool
-	leaving          int    // number of requests to leave the cluster that run, or have succeeded
-	certificateError string // why the present certificate files of this node cannot be used
+	mu      sync.Mutex
+	events  events
+	own     ownership
+	supply  supply
+	closing bool
+	leaving int // number of requests to leave the cluster that run, or have succeeded
 }
 
 // Run runs the agent until ctx ends. It then sends guests home and brings the processes of this
@@ -133,7 +131,7 @@ type Node struct {
 func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	n := &Node{conf: conf, log: log, code: stub.Load(), adopted: make(chan struct{}), joined: make(chan struct{}),
 		tick: tick.New(min(time.Duration(conf.Period), time.Second)), sampled: make(chan struct{}, 1), owner: make(chan struct{}, 1),
-		indices: indices{due: conf.Indices != ""}, book: admission.OpenBook(conf.StateDir), links: links{known: agent.Links{}},
+		indices: indices{due: conf.Indices != ""}, links: links{known: agent.Links{}},
 		reach: reach{doubted: make(chan struct{}, 1)}, userNames: userdb.Names{Dir: userdb.Dir}}
 	life, end := context.WithCancel(context.Background())
 	defer end()
@@ -187,12 +185,9 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	n.spawn(n.watchLocks)
 	n.spawn(n.watchIndices)
 	n.spawn(n.home.WatchHosts)
-	n.spawn(n.watchCertificate)
+	n.spawn(n.clerk.Run)
 	n.spawn(n.watchReach)
 	n.spawn(n.sweepUserNames)
-	n.spawn(n.rememberMembers)
-	n.spawn(n.keepRoster)
-	n.spawn(n.shareRoster)
 	n.spawn(n.watchSpeed)
 	n.spawn(n.host.KeepLimits)
 	log.Info("ready", "node", n.name, "policy", conf.Policy, "id", n.ident.PeerID())
@@ -206,7 +201,6 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	n.crew.Unlock()
 	n.wg.Wait()
 	n.savePast()
-	n.saveRoster(true)
 	return nil
 }
 
@@ -238,7 +232,7 @@ func (n *Node) open() error {
 	if n.name = n.ident.Name(); n.conf.Name != string(n.name) {
 		return fmt.Errorf("this node is called %q by its configuration and %q by its certificate in %s: set name = %[2]q in the configuration, or admit it as %[1]q: %[4]s --replace", n.conf.Name, n.name, n.conf.StateDir, admit)
 	}
-	n.openRoster()
+	n.clerk = n.newClerk()
 	if n.target, err = eligible.LocalTarget(string(n.name)); err != nil {
 		return err
 	}
@@ -263,7 +257,7 @@ func (n *Node) open() error {
 	n.host = host.New(host.Options{Env: &n.env, Tick: n.tick, Answers: answers, Context: n.ctx, Cgroup: n.conf.Cgroup, Limits: n.conf.Guests, Nice: n.conf.GuestNice, Metrics: n.met, Spawn: n.spawn, Event: n.event,
 		RoundTrip: n.links.called, Talk: n.balance.talk, Lent: n.earnings.lent, CopyEvery: time.Duration(n.conf.CopyEvery)})
 	n.target.LimitsCPU, n.target.LimitsMemory = cgroup.Controls(n.host.Cgroup)
-	n.net, err = transport.New(n.ctx, transport.Options{Identity: n.ident, Bind: n.conf.Bind, Port: n.conf.Port, Logger: n.log, Tolerate: n.tolerates, Join: n.answerDoor})
+	n.net, err = transport.New(n.ctx, transport.Options{Identity: n.ident, Bind: n.conf.Bind, Port: n.conf.Port, Logger: n.log, Tolerate: n.clerk.Tolerates, Join: n.clerk.Admit})
 	if err != nil {
 		return err
 	}
@@ -315,12 +309,12 @@ func (n *Node) after(ready chan struct{}, h func(transport.Conn)) func(transport
 // join joins the cluster.
 func (n *Node) join() error {
 	p, err := peer.Start(peer.Options{Config: n.conf, Identity: n.ident, Transport: n.net, Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
-		Former: admission.FormerMembers(n.conf.StateDir), Self: n.entry, Turn: n.sampled, OnPing: n.links.pinged, Tick: n.tick, Bound: n.bound, Admits: n.canAdmit, HasAuthority: n.hasAuthority, OnRemoved: func(r identity.Removal) { n.spawn(func() { n.onRemoved(r) }) }, Logger: n.log})
+		Former: admission.FormerMembers(n.conf.StateDir), Self: n.entry, Turn: n.sampled, OnPing: n.links.pinged, Tick: n.tick, Bound: n.bound, Admits: n.clerk.CanAdmit, HasAuthority: n.clerk.HasAuthority, OnRemoved: func(r identity.Removal) { n.spawn(func() { n.clerk.OnRemoved(r) }) }, Logger: n.log})
 	if err != nil {
 		return err
 	}
 	n.peer = p
-	n.clerk = n.newClerk(p)
+	n.clerk.Join(p)
 	close(n.joined)
 	n.net.SetResolver(p.Resolve)
 	return nil

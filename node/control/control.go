@@ -94,16 +94,8 @@ type Backend interface {
 	// Link measures the TLS connection between this node and another one.
 	Link(ctx context.Context, asker Asker, req api.LinkRequest) (api.Link, error)
 
-	// Token makes a token with which machines join the cluster. The server has checked that the
-	// asker is root.
-	Token(ctx context.Context, asker Asker, req api.TokenRequest) (api.Token, error)
-
-	// Remove removes a node from the cluster. The server has checked that the asker is root.
-	Remove(ctx context.Context, asker Asker, req api.RemoveRequest) (api.Removed, error)
-
-	// Empower lets another node admit and remove machines. The server has checked that the asker is
-	// root.
-	Empower(ctx context.Context, asker Asker, req api.EmpowerRequest) (api.Empowered, error)
+	// Membership returns the part of the agent that admits and removes machines.
+	Membership() Membership
 
 	// Moves lists the latest moves of processes whose home is this node, oldest first.
 	Moves(ctx context.Context, asker Asker) ([]Move, error)

@@ -108,6 +108,15 @@ func (f *fake) Place(_ context.Context, a Asker, req api.PlaceRequest) (api.Plac
 	return api.Placement{Home: "n1", To: id.Node(req.Order), Why: fmt.Sprint(a.UID, " ", req.Program)}, nil
 }
 
+func (f *fake) Membership() Membership { return f }
+
+func (f *fake) Admitted(ctx context.Context) (api.Status, error) { return f.Status(ctx) }
+
+func (f *fake) Leave(_ context.Context, a Asker, _ api.LeaveRequest) (api.Departure, error) {
+	f.note(a)
+	return api.Departure{}, f.err
+}
+
 func (f *fake) Remove(_ context.Context, a Asker, req api.RemoveRequest) (api.Removed, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

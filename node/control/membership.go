@@ -7,15 +7,23 @@ import (
 	"mosix/node/api"
 )
 
-// Membership is the part of an agent that knows the admitted machines, and can leave the cluster. A
-// Backend may implement it.
+// Membership is the part of an agent that admits and removes machines. For all methods with an Asker,
+// the server has checked that it is root.
 type Membership interface {
 	// Admitted is like Backend.Status, but adds the machines that are off, and sets api.Admission.
 	Admitted(ctx context.Context) (api.Status, error)
 
-	// Leave empties the node, and has the cluster remove it. The server has checked that the asker is
-	// root.
+	// Leave empties the node, and has the cluster remove it.
 	Leave(ctx context.Context, asker Asker, req api.LeaveRequest) (api.Departure, error)
+
+	// Token makes a token with which machines join the cluster.
+	Token(ctx context.Context, asker Asker, req api.TokenRequest) (api.Token, error)
+
+	// Remove removes a node from the cluster.
+	Remove(ctx context.Context, asker Asker, req api.RemoveRequest) (api.Removed, error)
+
+	// Empower lets another node admit and remove machines.
+	Empower(ctx context.Context, asker Asker, req api.EmpowerRequest) (api.Empowered, error)
 }
 
 // Admitted asks for all admitted machines. An agent of an earlier release answers as to Status.

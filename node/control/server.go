@@ -63,11 +63,9 @@ func NewServer(b Backend, log *slog.Logger) *Server {
 	handle("POST /v1/place", s.place)
 	handle("POST /v1/link", s.link)
 	handle("POST /v1/token", s.token)
-	handle("POST /v1/remove", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Remove) })
-	handle("POST /v1/empower", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Empower) })
-	if m, ok := b.(Membership); ok {
-		handle("POST /v1/leave", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, m.Leave) })
-	}
+	handle("POST /v1/remove", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Membership().Remove) })
+	handle("POST /v1/empower", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Membership().Empower) })
+	handle("POST /v1/leave", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Membership().Leave) })
 	if past, ok := b.(Past); ok {
 		s.handlePast(handle, past)
 	}
@@ -120,8 +118,8 @@ func AskerOf(r *http.Request) Asker { return r.Context().Value(askerKey{}).(Aske
 
 func (s *Server) status(_ http.ResponseWriter, r *http.Request) (int, any) {
 	status := s.backend.Status
-	if m, ok := s.backend.(Membership); ok && r.URL.Query().Get("admitted") == "1" {
-		status = m.Admitted
+	if r.URL.Query().Get("admitted") == "1" {
+		status = s.backend.Membership().Admitted
 	}
 	st, err := status(r.Context())
 	if st.Nodes == nil {
@@ -250,7 +248,7 @@ func (s *Server) token(w http.ResponseWriter, r *http.Request) (int, any) {
 	if !AskerOf(r).Root() {
 		return onlyRoot()
 	}
-	return result(s.backend.Token(r.Context(), AskerOf(r), req))
+	return result(s.backend.Membership().Token(r.Context(), AskerOf(r), req))
 }
 
 func onlyRoot() (int, any) {

@@ -153,6 +153,14 @@ func (a *Agent) Place(_ context.Context, _ control.Asker, req api.PlaceRequest) 
 	return api.Placement{Home: "n1", Why: "slowdown 1.00 here"}, nil
 }
 
+func (a *Agent) Membership() control.Membership { return a }
+
+func (a *Agent) Admitted(ctx context.Context) (api.Status, error) { return a.Status(ctx) }
+
+func (a *Agent) Leave(context.Context, control.Asker, api.LeaveRequest) (api.Departure, error) {
+	return api.Departure{}, nil
+}
+
 func (a *Agent) Remove(_ context.Context, _ control.Asker, req api.RemoveRequest) (api.Removed, error) {
 	return api.Removed{Node: req.Node}, nil
 }

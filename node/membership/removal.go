@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -27,19 +27,19 @@ const (
 	recertifyTime = 20 * time.Second // how long a removal waits for nodes to take new certificates
 )
 
-// Remove implements control.Backend.
-func (n *Node) Remove(ctx context.Context, _ control.Asker, req api.RemoveRequest) (api.Removed, error) {
-	if req.Node == n.name {
-		return api.Removed{}, fmt.Errorf("%w: this is %s itself; use mosixctl cluster leave, or run this on another node that can admit machines", control.ErrInvalid, n.name)
+// Remove implements control.Membership.
+func (k *Clerk) Remove(ctx context.Context, _ control.Asker, req api.RemoveRequest) (api.Removed, error) {
+	if req.Node == k.name {
+		return api.Removed{}, fmt.Errorf("%w: this is %s itself; use mosixctl cluster leave, or run this on another node that can admit machines", control.ErrInvalid, k.name)
 	}
-	return n.clerk.remove(ctx, req, true)
+	return k.remove(ctx, req, true)
 }
 
 var errStrands = errors.New("other machines would have to join again")
 
 // remove removes all machines that have the name req.Node. Unless force is set, it returns errStrands
 // if other machines would lose their certificates.
-func (k *clerk) remove(ctx context.Context, req api.RemoveRequest, force bool) (api.Removed, error) {
+func (k *Clerk) remove(ctx context.Context, req api.RemoveRequest, force bool) (api.Removed, error) {
 	out := api.Removed{Node: req.Node}
 	a, err := identity.Deputy(k.dir)
 	if err == nil && a.Warrant() != nil {
@@ -64,14 +64,14 @@ func (k *clerk) remove(ctx context.Context, req api.RemoveRequest, force bool) (
 			"If you no longer control the machine, make a new cluster", req.Node, why, identity.AuthorityKeyFile)
 	}
 	if len(named) == 0 {
-		return out, k.publish(a.Remove(req.Node, nil, time.Now().Add(removalTime)).Encode())
+		return out, k.peer.Remove(a.Remove(req.Node, nil, time.Now().Add(removalTime)).Encode())
 	}
 	for _, m := range named {
 		if k.recertify(ctx, a, m, all, &out); len(out.MustJoin) > 0 && !force {
 			return out, errStrands
 		}
 		for _, r := range append(a.Confirm(k.ident, m.Cert.Key), a.Remove(m.Name, m.Cert.Key, k.removalEnd(m))) {
-			if err := k.publish(r.Encode()); err != nil {
+			if err := k.peer.Remove(r.Encode()); err != nil {
 				return out, err
 			}
 		}
@@ -80,7 +80,7 @@ func (k *clerk) remove(ctx context.Context, req api.RemoveRequest, force bool) (
 }
 
 // removalEnd returns a time at which all certificates and warrants of m have expired.
-func (k *clerk) removalEnd(m peer.Member) time.Time {
+func (k *Clerk) removalEnd(m peer.Member) time.Time {
 	end := time.Now().Add(removalTime)
 	if m.Admits {
 		end = end.Add(identity.WarrantValidity)
@@ -91,7 +91,7 @@ func (k *clerk) removalEnd(m peer.Member) time.Time {
 
 // recertify replaces the certificates that the promoted node signer has signed, because its removal
 // revokes them. It adds the result for each machine to out.
-func (k *clerk) recertify(ctx context.Context, a *identity.Authority, signer peer.Member, all []peer.Member, out *api.Removed) {
+func (k *Clerk) recertify(ctx context.Context, a *identity.Authority, signer peer.Member, all []peer.Member, out *api.Removed) {
 	ctx, cancel := context.WithTimeout(ctx, recertifyTime)
 	defer cancel()
 	signed := slices.DeleteFunc(slices.Clone(all), func(m peer.Member) bool {
@@ -114,7 +114,7 @@ func (k *clerk) recertify(ctx context.Context, a *identity.Authority, signer pee
 }
 
 // certify signs the next certificate of m, and sends it there.
-func (k *clerk) certify(ctx context.Context, a *identity.Authority, m peer.Member) error {
+func (k *Clerk) certify(ctx context.Context, a *identity.Authority, m peer.Member) error {
 	if m.State != peer.Alive && m.State != peer.Suspect {
 		return fmt.Errorf("its state is %s", m.State)
 	}
@@ -126,7 +126,7 @@ func (k *clerk) certify(ctx context.Context, a *identity.Authority, m peer.Membe
 		return k.adopt(next.Encode())
 	}
 	var got papersAnswer
-	switch err := k.ask(ctx, m.Name, request{Op: opCertify, Certificate: next.Encode()}, &got); {
+	switch err := k.agent.Ask(ctx, m.Name, Request{Op: opCertify, Certificate: next.Encode()}, &got); {
 	case err != nil:
 		return err
 	case got.Op != opCertify:
@@ -151,52 +151,49 @@ func mayHaveAuthority(node id.Node, members []peer.Member) string {
 	return "it may have the key of the cluster's authority, because no other node reports that it has it"
 }
 
-// onRemoved is called when this node learns that a node was removed, which may be this node. It
-// moves the affected processes home.
-func (n *Node) onRemoved(r identity.Removal) {
-	if err := n.book.Revoke(time.Unix(0, int64(r.Serial))); err != nil {
-		n.log.Error("cannot revoke the tokens that a removed node may know", "node", r.Name, "err", err)
+// OnRemoved is called when this node learns that a node was removed, which may be this node. It
+// moves the affected processes home, and may block for removalGrace.
+func (k *Clerk) OnRemoved(r identity.Removal) {
+	if err := k.book.Revoke(time.Unix(0, int64(r.Serial))); err != nil {
+		k.log.Error("cannot revoke the tokens that a removed node may know", "node", r.Name, "err", err)
 	}
 	select {
-	case <-n.joined:
-	case <-n.ctx.Done():
+	case <-k.joined:
+	case <-k.ctx.Done():
 		return
 	}
-	if n.removedAt(r.Name).IsZero() {
+	if k.removedAt(r.Name).IsZero() {
 		return // the node was admitted again
 	}
 	text, node := fmt.Sprintf("%s was removed from the cluster", r.Name), r.Name
-	if r.Name == n.name {
-		if n.isClosing() {
+	if r.Name == k.name {
+		if k.agent.Closing() {
 			return // no process is left, or shutdown moves them
 		}
-		text = n.removedWarning()
+		text = k.removedWarning()
 		node = "" // all processes go home
-		n.log.Error(text)
+		k.log.Error(text)
 	}
-	n.event(api.Event{Kind: api.EventHost, To: r.Name, Text: text})
-	ctx, cancel := context.WithTimeout(n.ctx, removalGrace)
+	k.agent.Event(api.Event{Kind: api.EventHost, To: r.Name, Text: text})
+	ctx, cancel := context.WithTimeout(k.ctx, removalGrace)
 	defer cancel()
-	var wg sync.WaitGroup
-	wg.Go(func() { n.expel(ctx, api.CauseShutdown, node) })
-	wg.Go(func() { n.bring(ctx, api.CauseShutdown, node) })
-	wg.Wait()
-	if r.Name != n.name {
+	k.agent.Separate(ctx, node)
+	if r.Name != k.name {
 		<-ctx.Done() // during removalGrace the removed node may still ask for results
-		if !n.removedAt(r.Name).IsZero() {
-			n.net.Drop(r.Name)
+		if !k.removedAt(r.Name).IsZero() {
+			k.agent.Drop(r.Name)
 		}
 	}
 }
 
 // removedWarning returns a warning if this node was removed from its cluster, otherwise "".
-func (n *Node) removedWarning() string {
+func (k *Clerk) removedWarning() string {
 	const again = "To add it again, run here: sudo mosixctl cluster join --replace TOKEN"
-	c := n.ident.Current()
-	if at := n.ident.RemovedAt(n.name, c.Serial); !at.IsZero() {
+	c := k.ident.Current()
+	if at := k.ident.RemovedAt(k.name, c.Serial); !at.IsZero() {
 		return fmt.Sprintf("This node was removed from the cluster on %s. %s", at.Format(time.DateTime), again)
 	}
-	if n.ident.Removed(c) != nil {
+	if k.ident.Removed(c) != nil {
 		return "This node is no longer in the cluster, because the node that signed its certificate was removed. " + again
 	}
 	return ""
@@ -204,28 +201,26 @@ func (n *Node) removedWarning() string {
 
 // removedAt returns when node x was removed. It returns the zero time if x was never removed or was
 // admitted again.
-func (n *Node) removedAt(x id.Node) time.Time {
+func (k *Clerk) removedAt(x id.Node) time.Time {
 	var serial uint64
-	select {
-	case <-n.joined:
-		for _, m := range n.peer.Members() {
+	if k.hasJoined() {
+		for _, m := range k.peer.Members() {
 			if m.Name == x {
 				serial = m.Cert.Serial
 			}
 		}
-	default:
 	}
-	return n.ident.RemovedAt(x, serial)
+	return k.ident.RemovedAt(x, serial)
 }
 
 // inGrace reports whether node x is a member, or was removed less than removalGrace ago.
-func (n *Node) inGrace(x id.Node) bool {
-	at := n.removedAt(x)
+func (k *Clerk) inGrace(x id.Node) bool {
+	at := k.removedAt(x)
 	return at.IsZero() || time.Since(at) < removalGrace
 }
 
 // cannotAdmit explains an error of identity.Deputy.
-func (k *clerk) cannotAdmit(err error) error {
+func (k *Clerk) cannotAdmit(err error) error {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

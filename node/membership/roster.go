@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"cmp"
@@ -10,7 +10,6 @@ import (
 	"mosix/gossip/peer"
 	"mosix/internal/admission"
 	"mosix/node/api"
-	"mosix/node/control"
 )
 
 // This file remembers the admitted machines, also while they are off. See admission.Roster.
@@ -24,43 +23,27 @@ const (
 	off peer.State = api.NodeOff
 )
 
-var _ control.Membership = (*Node)(nil)
-
-// openRoster reads the machines that earlier agents have saved. Earlier releases have no such file.
-func (n *Node) openRoster() {
-	n.roster = admission.NewRoster(n.conf.StateDir, n.ident, loadPast[admission.List](n, admission.RosterFile))
-}
-
 // keepRoster records the members in the roster, until the agent ends.
-func (n *Node) keepRoster() {
-	for n.ctx.Err() == nil {
-		select {
-		case <-n.ctx.Done():
-		case <-n.tick.After(certificateEvery):
-			n.saveRoster(false)
-		}
+func (k *Clerk) keepRoster() {
+	for k.pause(certificateEvery) {
+		k.saveRoster(false)
 	}
 }
 
 // saveRoster records the members, and writes the roster if that is due. final is as in Roster.Save.
-func (n *Node) saveRoster(final bool) {
-	n.clerk.noteMembers()
-	if err := n.roster.Save(final); err != nil {
-		n.log.Warn("after a restart, this node may not list the machines that are off", "err", err)
+func (k *Clerk) saveRoster(final bool) {
+	k.noteMembers()
+	if err := k.roster.Save(final); err != nil {
+		k.log.Warn("after a restart, this node may not list the machines that are off", "err", err)
 	}
 }
 
 // shareRoster learns from other nodes of machines that this node has never seen, until the agent ends.
-func (n *Node) shareRoster() {
-	for pause := certificateEvery; ; {
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-n.tick.After(pause):
-		}
-		if n.clerk.learnMachines(n.ctx) {
+func (k *Clerk) shareRoster() {
+	for pause := certificateEvery; k.pause(pause); {
+		if k.learnMachines(k.ctx) {
 			pause = shareEvery
-		} else if len(n.peer.Members()) > 1 {
+		} else if len(k.peer.Members()) > 1 {
 			pause = min(2*pause, shareEvery)
 		}
 	}
@@ -68,10 +51,10 @@ func (n *Node) shareRoster() {
 
 // learnMachines merges the roster of another live member, and reports whether one has answered. It
 // prefers members that can admit machines: only they know a machine whose agent has never run.
-func (k *clerk) learnMachines(ctx context.Context) bool {
+func (k *Clerk) learnMachines(ctx context.Context) bool {
 	others := k.admitters()
 	if len(others) == 0 {
-		others = slices.DeleteFunc(k.members(), func(m peer.Member) bool { return m.Self || m.State != peer.Alive })
+		others = slices.DeleteFunc(k.peer.Members(), func(m peer.Member) bool { return m.Self || m.State != peer.Alive })
 	}
 	if len(others) == 0 {
 		return false
@@ -79,7 +62,7 @@ func (k *clerk) learnMachines(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	var l admission.List // the answer of an older agent leaves it empty
-	if err := k.ask(ctx, others[rand.IntN(len(others))].Name, request{Op: opRoster}, &l); err != nil {
+	if err := k.agent.Ask(ctx, others[rand.IntN(len(others))].Name, Request{Op: opRoster}, &l); err != nil {
 		k.log.Debug("cannot ask another node for the admitted machines; trying again later", "err", err)
 		return false
 	}
@@ -88,7 +71,7 @@ func (k *clerk) learnMachines(ctx context.Context) bool {
 }
 
 // absent returns the machines that another node cannot learn from the list of live members.
-func (k *clerk) absent() admission.List {
+func (k *Clerk) absent() admission.List {
 	alive := map[string]bool{}
 	for _, m := range k.noteMembers() {
 		alive[string(m.Cert.Key)] = m.State == peer.Alive
@@ -97,8 +80,8 @@ func (k *clerk) absent() admission.List {
 }
 
 // noteMembers records the members in the roster, and returns them.
-func (k *clerk) noteMembers() []peer.Member {
-	members, now := k.members(), time.Now()
+func (k *Clerk) noteMembers() []peer.Member {
+	members, now := k.peer.Members(), time.Now()
 	seen := make([]admission.Machine, len(members))
 	for i, m := range members {
 		seen[i] = admission.Machine{Cert: m.Cert, Address: m.Addr.String(), LastSeen: m.Since,
@@ -112,7 +95,7 @@ func (k *clerk) noteMembers() []peer.Member {
 }
 
 // machines returns the members, and then the other admitted machines with the state off.
-func (k *clerk) machines() []peer.Member {
+func (k *Clerk) machines() []peer.Member {
 	all, member := k.noteMembers(), map[string]bool{}
 	for _, m := range all {
 		member[string(m.Cert.Key)] = true
@@ -127,8 +110,8 @@ func (k *clerk) machines() []peer.Member {
 }
 
 // Admitted implements control.Membership.
-func (n *Node) Admitted(ctx context.Context) (api.Status, error) {
-	st, err := n.Status(ctx)
+func (k *Clerk) Admitted(ctx context.Context) (api.Status, error) {
+	st, err := k.agent.Status(ctx)
 	if err != nil {
 		return st, err
 	}
@@ -136,8 +119,8 @@ func (n *Node) Admitted(ctx context.Context) (api.Status, error) {
 	for _, x := range st.Nodes {
 		rows[x.ID] = x
 	}
-	all, kept := n.clerk.machines(), map[string]admission.Machine{}
-	for _, m := range n.roster.Machines() {
+	all, kept := k.machines(), map[string]admission.Machine{}
+	for _, m := range k.roster.Machines() {
 		kept[string(m.Cert.Key)] = m
 	}
 	st.Nodes = nil

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"os"
@@ -40,13 +41,13 @@ func sure[T any](v T, err error) T {
 type office struct {
 	t       *testing.T
 	dirs    map[id.Node]string
-	running map[id.Node]*clerk
+	running map[id.Node]*Clerk
 }
 
 // newOffice makes a cluster whose first machine is "first", and admits the other nodes there.
 func newOffice(t *testing.T, others ...id.Node) *office {
 	dir := t.TempDir()
-	o := &office{t: t, dirs: map[id.Node]string{"first": dir}, running: map[id.Node]*clerk{}}
+	o := &office{t: t, dirs: map[id.Node]string{"first": dir}, running: map[id.Node]*Clerk{}}
 	o.check(sure(identity.NewAuthority(dir)).Admit(dir, "first", admission.Validity))
 	o.check(identity.NewClusterKey(filepath.Join(dir, identity.ClusterKeyFile)))
 	o.start("first")
@@ -63,31 +64,43 @@ func (o *office) check(err error) {
 	}
 }
 
-func (o *office) start(name id.Node) *clerk {
+func (o *office) start(name id.Node) *Clerk {
 	dir := o.dirs[name]
 	ident, err := identity.Load(dir)
 	if !errors.Is(err, identity.ErrExpired) {
 		o.check(err)
 	}
-	n := &Node{ident: ident, log: slog.New(slog.DiscardHandler)}
-	n.conf.StateDir = dir
-	n.openRoster()
-	k := &clerk{dir: dir, ident: ident, roster: n.roster, log: n.log, announce: func() {}}
-	k.members = func() []peer.Member { return o.members(k) }
-	k.ask = func(ctx context.Context, to id.Node, q request, answer any) error {
+	var saved admission.List
+	if b, err := os.ReadFile(filepath.Join(dir, admission.RosterFile)); !errors.Is(err, fs.ErrNotExist) {
+		o.check(errors.Join(err, json.Unmarshal(b, &saved)))
+	}
+	k := New(o.t.Context(), Options{StateDir: dir, Identity: ident, Roster: saved, Log: slog.New(slog.DiscardHandler)})
+	k.agent.Ask = func(ctx context.Context, to id.Node, q Request, answer any) error {
 		if other := o.running[to]; other != nil && accepts(k, other) && accepts(other, k) {
-			return json.Unmarshal(sure(json.Marshal(other.answer(ctx, name, q))), answer)
+			return json.Unmarshal(sure(json.Marshal(other.Answer(ctx, name, q))), answer)
 		}
 		return fmt.Errorf("no connection to %s", to)
 	}
-	k.publish = func(raw []byte) error {
-		_, _, err := k.ident.Remove(raw)
-		o.exchangeRemovals()
-		return err
-	}
+	k.Join(line{office: o, at: k})
 	o.running[name] = k
 	o.exchangeRemovals()
 	return k
+}
+
+// line is the Peer of a clerk in an office.
+type line struct {
+	Peer   // nil: the tests need no other methods
+	office *office
+	at     *Clerk
+}
+
+func (l line) Members() []peer.Member      { return l.office.members(l.at) }
+func (l line) Renewed(time.Duration) error { return nil }
+
+func (l line) Remove(raw []byte) error {
+	_, _, err := l.at.ident.Remove(raw)
+	l.office.exchangeRemovals()
+	return err
 }
 
 func (o *office) stop(name id.Node) {
@@ -97,7 +110,7 @@ func (o *office) stop(name id.Node) {
 }
 
 // join admits a new machine as admission.Desk does.
-func (o *office) join(name, by id.Node) *clerk {
+func (o *office) join(name, by id.Node) *Clerk {
 	time.Sleep(time.Second) // the time is the serial number
 	dir, k := o.t.TempDir(), o.running[by]
 	key := sure(identity.NodeKey(dir)).Public().(ed25519.PublicKey)
@@ -121,12 +134,12 @@ func (o *office) exchangeRemovals() {
 	}
 }
 
-func accepts(k, other *clerk) bool {
+func accepts(k, other *Clerk) bool {
 	c := other.ident.Current()
 	return time.Now().Before(c.Expires) && k.ident.Removed(c) == nil
 }
 
-func (o *office) members(at *clerk) (out []peer.Member) {
+func (o *office) members(at *Clerk) (out []peer.Member) {
 	for _, name := range o.names() {
 		k := o.running[name]
 		if k != at && !accepts(at, k) {
@@ -308,14 +321,14 @@ func TestWhoMayLeave(t *testing.T) {
 	})
 }
 
-// recorded returns an office with copies of the state directories in testdata/state. The released
+// recorded returns an office with copies of the state directories in ../testdata/state. The released
 // programs have written them; their keys belong to no real cluster. It sets the clock to their time.
 func recorded(t *testing.T, dirs map[id.Node]string) *office {
 	time.Sleep(time.Until(time.Date(2026, 12, 28, 9, 0, 0, 0, time.UTC)))
-	o := &office{t: t, dirs: map[id.Node]string{}, running: map[id.Node]*clerk{}}
+	o := &office{t: t, dirs: map[id.Node]string{}, running: map[id.Node]*Clerk{}}
 	for name, from := range dirs {
 		o.dirs[name] = t.TempDir()
-		for _, file := range sure(filepath.Glob(filepath.Join("testdata/state", from, "*"))) {
+		for _, file := range sure(filepath.Glob(filepath.Join("../testdata/state", from, "*"))) {
 			o.check(os.WriteFile(filepath.Join(o.dirs[name], filepath.Base(file)), sure(os.ReadFile(file)), 0o600))
 		}
 	}

@@ -1,11 +1,9 @@
-package node
+package membership
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"mosix/gossip/peer"
@@ -31,46 +29,25 @@ type leaveAnswer struct {
 }
 
 // Leave implements control.Membership.
-func (n *Node) Leave(ctx context.Context, _ control.Asker, req api.LeaveRequest) (out api.Departure, err error) {
-	if err := n.clerk.needed(); err != nil && !req.Force {
+func (k *Clerk) Leave(ctx context.Context, _ control.Asker, req api.LeaveRequest) (out api.Departure, err error) {
+	if err := k.needed(); err != nil && !req.Force {
 		return out, err
 	}
-	n.addLeaving(1)
-	moved, left := n.empty(ctx)
-	if err = cmp.Or(notEmpty(left, len(n.host.Guests())+n.home.Away("")), ctx.Err()); err == nil {
-		out, err = n.clerk.leave(n.ctx, req.Force)
-	}
+	moved, err := k.agent.Vacate(ctx, func() (err error) {
+		out, err = k.leave(k.ctx, req.Force)
+		return err
+	})
 	if err != nil {
-		n.addLeaving(-1)
-		return out, fmt.Errorf("%s stays in the cluster: %w", n.name, err)
+		return out, fmt.Errorf("%s stays in the cluster: %w", k.name, err)
 	}
 	out.Moved = moved
-	n.log.Info("this node leaves the cluster", "moved", moved, "others_told", out.Told)
+	k.log.Info("this node leaves the cluster", "moved", moved, "others_told", out.Told)
 	return out, nil
-}
-
-func (n *Node) addLeaving(requests int) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.leaving += requests
-}
-
-// notEmpty returns an error if count processes are still guests or away. left has the reasons.
-func notEmpty(left []api.Left, count int) error {
-	if count == 0 {
-		return nil
-	}
-	const most = 5
-	var why strings.Builder
-	for _, x := range left[:min(most, len(left))] {
-		fmt.Fprintf(&why, "\n  %d@%s: %s", x.PID, x.Home, x.Why)
-	}
-	return fmt.Errorf("not all processes could go home. mosixctl ps lists them; try again when they are at home or have ended%s", &why)
 }
 
 // needed returns an error if the cluster cannot admit machines and renew certificates without this
 // node. A node that is off does not count, because it may never return.
-func (k *clerk) needed() error {
+func (k *Clerk) needed() error {
 	_, err := identity.LoadAuthority(k.dir)
 	_, promoted := k.ident.Warrant()
 	first := err == nil
@@ -94,7 +71,7 @@ func (k *clerk) needed() error {
 
 // leave has this node removed from the cluster, if a node can be found that signs the removal. Unless
 // force is set, it fails if other machines would lose their certificates.
-func (k *clerk) leave(ctx context.Context, force bool) (api.Departure, error) {
+func (k *Clerk) leave(ctx context.Context, force bool) (api.Departure, error) {
 	d := api.Departure{Removed: api.Removed{Node: k.ident.Name()}}
 	if _, promoted := k.ident.Warrant(); !promoted && k.ident.Removed(k.ident.Current()) != nil {
 		d.Told = true
@@ -103,7 +80,7 @@ func (k *clerk) leave(ctx context.Context, force bool) (api.Departure, error) {
 	for _, m := range k.admitters() {
 		var got leaveAnswer
 		limited, cancel := context.WithTimeout(ctx, releaseTime)
-		err := k.ask(limited, m.Name, request{Op: opLeave, Force: force}, &got)
+		err := k.agent.Ask(limited, m.Name, Request{Op: opLeave, Force: force}, &got)
 		cancel()
 		switch {
 		case err == nil && got.Op == opLeave && got.Error == "":
@@ -116,14 +93,14 @@ func (k *clerk) leave(ctx context.Context, force bool) (api.Departure, error) {
 	}
 	// A promoted node does not remove itself: that would revoke the certificates that it has signed.
 	a, err := identity.LoadAuthority(k.dir)
-	if err == nil && slices.ContainsFunc(k.members(), func(m peer.Member) bool { return !m.Self && m.State == peer.Alive }) {
-		d.Told = k.publish(a.Remove(d.Node, k.ident.Cert.Key, time.Now().Add(removalTime)).Encode()) == nil
+	if err == nil && slices.ContainsFunc(k.peer.Members(), func(m peer.Member) bool { return !m.Self && m.State == peer.Alive }) {
+		d.Told = k.peer.Remove(a.Remove(d.Node, k.ident.Cert.Key, time.Now().Add(removalTime)).Encode()) == nil
 	}
 	return d, nil
 }
 
 // release removes a node at its own request.
-func (k *clerk) release(ctx context.Context, node id.Node, force bool) leaveAnswer {
+func (k *Clerk) release(ctx context.Context, node id.Node, force bool) leaveAnswer {
 	// A machine that leaves takes the authority's key out of use.
 	r, err := k.remove(ctx, api.RemoveRequest{Node: node, KeyDestroyed: true}, force)
 	out := leaveAnswer{Op: opLeave, Removed: r}

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -25,6 +25,7 @@ const (
 	opCertify = "certify" // carries a certificate that replaces one with a warrant; answered with a papersAnswer
 
 	renewBefore = admission.Validity / 3 // renewal begins this long before the expiry
+	askTime     = 2 * time.Second        // how long a node waits for a renewed certificate
 	renewAgain  = time.Minute            // interval between two attempts
 	warrantWarn = admission.Validity / 2 // warnings begin this long before a warrant ends
 )
@@ -36,21 +37,21 @@ type papersAnswer struct {
 	Error       string `json:"error,omitempty"`
 }
 
-// canAdmit reports whether this node can admit others.
-func (n *Node) canAdmit() bool {
-	_, err := identity.Deputy(n.conf.StateDir)
+// CanAdmit reports whether this node can admit others.
+func (k *Clerk) CanAdmit() bool {
+	_, err := identity.Deputy(k.dir)
 	return err == nil
 }
 
-// hasAuthority reports whether the authority's key is in the state directory of this node.
-func (n *Node) hasAuthority() bool {
-	_, err := identity.LoadAuthority(n.conf.StateDir)
+// HasAuthority reports whether the authority's key is in the state directory of this node.
+func (k *Clerk) HasAuthority() bool {
+	_, err := identity.LoadAuthority(k.dir)
 	return err == nil
 }
 
 // renew gets a new certificate and warrant for this node when renewal is due. It turns to the
 // authority first, then to its own warrant, and then to the warrants of other nodes.
-func (k *clerk) renew(ctx context.Context) {
+func (k *Clerk) renew(ctx context.Context) {
 	c := k.ident.Current()
 	if !renewable(c) || time.Since(k.tried) < renewAgain {
 		return
@@ -97,7 +98,7 @@ func (k *clerk) renew(ctx context.Context) {
 }
 
 // renewOwn signs the next certificate of this node with a.
-func (k *clerk) renewOwn(a *identity.Authority) error {
+func (k *Clerk) renewOwn(a *identity.Authority) error {
 	old := k.ident.Current()
 	next, err := a.Renew(old, admission.Validity)
 	if err != nil {
@@ -124,15 +125,15 @@ func replaces(next, old identity.Certificate) bool {
 
 var errNotBetter = errors.New("that node can sign only with a warrant, so the current certificate is kept")
 
-func (k *clerk) renewBy(ctx context.Context, by id.Node) error {
-	ctx, cancel := context.WithTimeout(ctx, targetTime)
+func (k *Clerk) renewBy(ctx context.Context, by id.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
 	var a papersAnswer
-	q := request{Op: opRenew}
+	q := Request{Op: opRenew}
 	if own, err := identity.Deputy(k.dir); err == nil {
 		q.Warrant = own.Warrant()
 	}
-	if err := k.ask(ctx, by, q, &a); err != nil {
+	if err := k.agent.Ask(ctx, by, q, &a); err != nil {
 		return err
 	}
 	switch {
@@ -156,14 +157,14 @@ func (k *clerk) renewBy(ctx context.Context, by id.Node) error {
 
 // renewFor signs a new certificate for another member. If the member has sent a valid warrant,
 // renewFor renews the warrant too.
-func (k *clerk) renewFor(node id.Node, warrant []byte) papersAnswer {
+func (k *Clerk) renewFor(node id.Node, warrant []byte) papersAnswer {
 	out := papersAnswer{Op: opRenew}
 	a, err := identity.Deputy(k.dir)
 	if err != nil {
 		out.Error = k.cannotAdmit(err).Error()
 		return out
 	}
-	for _, m := range k.members() {
+	for _, m := range k.peer.Members() {
 		if m.Name != node || m.State == peer.Removed {
 			continue
 		}
@@ -188,7 +189,7 @@ func (k *clerk) renewFor(node id.Node, warrant []byte) papersAnswer {
 
 // warrantWarning returns advice if the warrant of this node has ended or ends within warrantWarn,
 // otherwise "".
-func (k *clerk) warrantWarning() string {
+func (k *Clerk) warrantWarning() string {
 	w, ok := k.ident.Warrant()
 	if !ok || time.Until(w.Expires) > warrantWarn {
 		return ""
@@ -206,18 +207,18 @@ func (k *clerk) warrantWarning() string {
 		k.ident.Name(), verb, w.Expires.Local().Format(time.DateOnly), identity.AuthorityKeyFile, k.dir)
 }
 
-// Empower implements control.Backend.
-func (n *Node) Empower(ctx context.Context, _ control.Asker, req api.EmpowerRequest) (api.Empowered, error) {
-	return api.Empowered(req), n.clerk.promote(ctx, req.Node)
+// Empower implements control.Membership.
+func (k *Clerk) Empower(ctx context.Context, _ control.Asker, req api.EmpowerRequest) (api.Empowered, error) {
+	return api.Empowered(req), k.promote(ctx, req.Node)
 }
 
 // promote gives a member a warrant.
-func (k *clerk) promote(ctx context.Context, node id.Node) error {
+func (k *Clerk) promote(ctx context.Context, node id.Node) error {
 	a, err := identity.LoadAuthority(k.dir)
 	if err != nil {
 		return fmt.Errorf("only the node where the cluster was made can do this: %w", err)
 	}
-	members := k.members()
+	members := k.peer.Members()
 	i := slices.IndexFunc(members, func(m peer.Member) bool { return m.Name == node && m.State != peer.Removed })
 	if i < 0 {
 		return fmt.Errorf("%q: %w; mosixctl status lists the nodes that are on", node, control.ErrNoNode)
@@ -227,7 +228,7 @@ func (k *clerk) promote(ctx context.Context, node id.Node) error {
 		return err
 	}
 	var got papersAnswer
-	switch err := k.ask(ctx, node, request{Op: opEmpower, Warrant: w.Encode()}, &got); {
+	switch err := k.agent.Ask(ctx, node, Request{Op: opEmpower, Warrant: w.Encode()}, &got); {
 	case err != nil:
 		return err
 	case got.Error != "":
@@ -240,7 +241,7 @@ func (k *clerk) promote(ctx context.Context, node id.Node) error {
 
 // adopt uses and announces the encoded certificate raw, which must be the successor of a certificate
 // with a warrant.
-func (k *clerk) adopt(raw []byte) error {
+func (k *Clerk) adopt(raw []byte) error {
 	next, err := identity.DecodeCertificate(raw)
 	if err != nil {
 		return err
@@ -259,7 +260,7 @@ func (k *clerk) adopt(raw []byte) error {
 }
 
 // takeWarrant stores and announces a warrant for this node.
-func (k *clerk) takeWarrant(raw []byte) error {
+func (k *Clerk) takeWarrant(raw []byte) error {
 	w, err := identity.DecodeWarrant(raw)
 	if err == nil {
 		err = k.ident.StoreWarrant(w)
