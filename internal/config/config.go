@@ -1,12 +1,10 @@
-// Package config reads the configuration file of mosixd. Its one invariant: a file with an unknown
-// key or an invalid value is refused as a whole, and the error names the key.
+// Package config reads the configuration files of mosixd. Its one invariant: a configuration with an
+// unknown key or an invalid value is refused as a whole, and the error names the file and the key.
 package config
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"io/fs"
 	"math/big"
 	"net"
 	"os"
@@ -44,6 +42,9 @@ const (
 	MoveAll     = "all"     // the balancer moves all programs that no rule or user keeps at home
 	MoveOffered = "offered" // it moves only programs that their users offer
 )
+
+// Policies lists the values of Config.Policy, as balancer.Names does.
+var Policies = []string{"none", "random", "mosix", "hbd", "opportunity", "default"}
 
 // Protect says whether a process survives the loss of its host.
 type Protect string
@@ -185,41 +186,10 @@ func Default() Config {
 	}
 }
 
-// Load returns the defaults with the settings of the file at path. A missing file is an error only
-// if the argument given is true, which means that the user named the file.
-func Load(path string, given bool) (Config, error) {
-	c := Default()
-	b, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) && !given {
-		return c, nil
-	}
-	if err == nil {
-		err = Decode(b, &c)
-	}
-	if err != nil {
-		return c, fmt.Errorf("read configuration %s: %w", path, err)
-	}
-	for i, s := range c.Seeds { // copied addresses often have a space at the end
-		c.Seeds[i] = strings.TrimSpace(s)
-	}
-	c.Bind = strings.TrimSpace(c.Bind)
-	// For these keys, an empty string means the default. The packaged file has such values in
-	// comments, and an administrator may uncomment a line without filling it in.
-	d := Default()
-	c.Name = cmp.Or(c.Name, d.Name)
-	c.StateDir = cmp.Or(c.StateDir, d.StateDir)
-	c.RunDir = cmp.Or(c.RunDir, d.RunDir)
-	c.Policy = cmp.Or(c.Policy, d.Policy)
-	c.LogLevel = cmp.Or(c.LogLevel, d.LogLevel)
-	if err := c.Check(); err != nil {
-		return c, fmt.Errorf("read configuration %s: %w", path, err)
-	}
-	return c, nil
-}
+// isTooSmall reports whether a limit is so small that its unit was probably forgotten.
+func (n Bytes) isTooSmall() bool { return n > 0 && n < 1<<20 }
 
-// leastMemory is the smallest memory limit that is accepted. A smaller value usually means that the
-// unit was forgotten.
-const leastMemory = 1 << 20
+const wantMemory = "want at least 1 MiB. A number without a unit is in bytes: write 8GiB, for example"
 
 func isHostPort(s string) bool {
 	_, port, err := net.SplitHostPort(s)
@@ -234,7 +204,7 @@ func isLoopback(s string) bool {
 	return isHostPort(s) && (host == "localhost" || net.ParseIP(host).IsLoopback())
 }
 
-// Check returns an error that names the first key with an invalid value, or nil.
+// Check returns an error that begins with the first key with an invalid value, or nil.
 func (c Config) Check() error {
 	switch {
 	case c.Name == "" || len(c.Name) > 64 || strings.ContainsAny(c.Name, " \t\n/@"):
@@ -265,10 +235,10 @@ func (c Config) Check() error {
 		return fmt.Errorf("copy_every = %s: want at least 10ms, or 0s to let mosix decide", time.Duration(c.CopyEvery))
 	case !(c.CPUs >= 0): // written this way to refuse NaN too
 		return fmt.Errorf("cpus = %g: want a number of processors, or 0 for all", c.CPUs)
-	case slices.ContainsFunc([]Bytes{c.Memory, c.Guests.Memory, c.Guests.Home.Memory, c.Guests.User.Memory}, func(b Bytes) bool { return b > 0 && b < leastMemory }):
-		return fmt.Errorf("memory: want at least 1 MiB. A number without a unit is in bytes: write 8GiB, for example")
-	case slices.ContainsFunc([]Limits{c.Guests.Limits, c.Guests.Home, c.Guests.User}, func(l Limits) bool { return l.Most < 0 || !(l.CPUs >= 0) }):
-		return fmt.Errorf("guests: most and cpus cannot be below 0")
+	case c.Memory.isTooSmall():
+		return fmt.Errorf("memory = %d: %s", c.Memory, wantMemory)
+	case !slices.Contains(Policies, c.Policy):
+		return fmt.Errorf("policy %q is not known: want one of %s", c.Policy, strings.Join(Policies, ", "))
 	case slices.ContainsFunc(c.Tags, func(t string) bool { return t == "" || len(t) > 64 || strings.ContainsAny(t, "\"'\n") }) || len(c.Tags) > 32:
 		return fmt.Errorf("tags = %q: want at most 32 words of 1 to 64 characters, without quotes", c.Tags)
 	case time.Duration(c.IndexEvery) < time.Second:
@@ -281,6 +251,18 @@ func (c Config) Check() error {
 		return fmt.Errorf("owner_idle = %s: want at least 1s", time.Duration(c.OwnerIdle))
 	case !slices.Contains([]string{"debug", "info", "warn", "error"}, c.LogLevel):
 		return fmt.Errorf("log_level = %q: want debug, info, warn or error", c.LogLevel)
+	}
+	return cmp.Or(c.Guests.check("guests"), c.Guests.Home.check("guests.home"), c.Guests.User.check("guests.user"))
+}
+
+func (l Limits) check(table string) error {
+	switch {
+	case l.Memory.isTooSmall():
+		return fmt.Errorf("%s.memory = %d: %s", table, l.Memory, wantMemory)
+	case l.Most < 0:
+		return fmt.Errorf("%s.most = %d: want a number of guests, or 0 for no limit", table, l.Most)
+	case !(l.CPUs >= 0):
+		return fmt.Errorf("%s.cpus = %g: want a number of processors, or 0 for no limit", table, l.CPUs)
 	}
 	return nil
 }

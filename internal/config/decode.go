@@ -22,13 +22,19 @@ func Text(b []byte) string {
 	return string(out)
 }
 
+// tomlText is like Text, and also accepts lines that end in CR alone.
+func tomlText(b []byte) string {
+	text := Text(b)
+	if !strings.Contains(text, "\n") {
+		return strings.ReplaceAll(text, "\r", "\n")
+	}
+	return text
+}
+
 // Decode parses TOML into v, and refuses keys that v does not have. Errors name the line, the key
 // and the expected type.
 func Decode(b []byte, v any) error {
-	text := Text(b)
-	if !strings.Contains(text, "\n") { // lines end in CR alone
-		text = strings.ReplaceAll(text, "\r", "\n")
-	}
+	text := tomlText(b)
 	md, err := toml.Decode(text, v)
 	if err != nil {
 		return plain(err)

@@ -119,6 +119,13 @@ func checkFiles(w io.Writer, path string, conf config.Config) error {
 	} else {
 		fmt.Fprintf(w, "%s: valid\n", path)
 	}
+	dropIns, err := config.DropIns(path)
+	if err != nil {
+		return err
+	}
+	for _, file := range dropIns {
+		fmt.Fprintf(w, "%s: valid\n", file)
+	}
 	for _, text := range conf.Warnings() {
 		fmt.Fprintf(w, "%s: warning: %s\n", path, text)
 	}

@@ -4,8 +4,12 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"mosix/balancer"
+	"mosix/internal/config"
 )
 
 // TestCheck: mosixd --check needs no privilege, starts nothing, and finds what would stop or mislead the agent.
@@ -40,5 +44,12 @@ func TestCheck(t *testing.T) {
 		if c.fails == "" && (err != nil || !strings.HasSuffix(strings.ReplaceAll(out.String(), dir+"/", ""), c.out)) || c.fails != "" && (err == nil || !strings.Contains(err.Error(), c.fails)) {
 			t.Errorf("%s: %q, %v", name, out.String(), err)
 		}
+	}
+}
+
+// Package config cannot import balancer, so it has its own list.
+func TestConfigKnowsThePolicies(t *testing.T) {
+	if !slices.Equal(config.Policies, balancer.Names()) {
+		t.Errorf("config.Policies is %q, want %q", config.Policies, balancer.Names())
 	}
 }
