@@ -73,6 +73,7 @@ var floors = map[string]floor{
 
 	"migrator/checkpoint": {5, world},
 	"node/membership":     {5, world},
+	"node/records":        {5, world},
 	"node/page":           {5, world},
 	"migrator/freeze":     {5, world},
 	"migrator/store":      {5, world},

@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 	"sort"
-	"strconv"
 	"strings"
 	"time"
 
@@ -123,7 +122,7 @@ func (n *Node) row(s home.State) (control.Process, bool) {
 	}
 	cmd, _ := procfs.Default.Cmdline(pid)
 	user := procfs.Default.User(&status)
-	p := control.Process{UID: user, Process: api.Process{PID: s.Process.PID, Home: n.name, Where: n.name, User: userName(user),
+	p := control.Process{UID: user, Process: api.Process{PID: s.Process.PID, Home: n.name, Where: n.name, User: control.UserName(user),
 		Command: commandText(cmd, st.Comm), Name: st.Comm, State: api.ProcessHome, CPUSeconds: (st.CPU() + s.Used).Seconds(), RSSBytes: status.VMRSSBytes, Threads: st.Threads,
 		WrittenPerSecond: s.Writes.Rate, Moves: s.Moves, Epoch: s.Epoch, Locked: time.Now().Before(s.LockedUntil), Pinned: n.isLocked(s.Process)}}
 	p.Container, p.Unit = placeOf(pid)
@@ -180,7 +179,7 @@ func (n *Node) describe(pid int, asker control.Asker) (control.Process, bool) {
 }
 
 func (n *Node) fromFacts(f eligible.Facts, asker control.Asker) control.Process {
-	return control.Process{UID: f.User(), Process: api.Process{PID: id.HomePID(f.PID), Home: n.name, Where: n.name, User: userName(f.User()),
+	return control.Process{UID: f.User(), Process: api.Process{PID: id.HomePID(f.PID), Home: n.name, Where: n.name, User: control.UserName(f.User()),
 		Command: commandText(f.Command, f.Stat.Comm), Name: f.Stat.Comm, Container: containerOf(procfs.Default, f.Status), Unit: unitOf(f.Cgroups), State: api.ProcessHome, CPUSeconds: f.Stat.CPU().Seconds(), RSSBytes: f.Status.VMRSSBytes,
 		Pinned: n.isLocked(id.Process{Home: n.name, PID: id.HomePID(f.PID), Start: f.Stat.Start}), Threads: f.Stat.Threads, Refusals: eligible.Judge(f, n.rights(asker, false), nil)}}
 }
@@ -320,7 +319,7 @@ func (n *Node) unfit(pid int) image.Refusals {
 
 // Moves implements control.Backend.
 func (n *Node) Moves(context.Context, control.Asker) ([]control.Move, error) {
-	return n.earnings.withSavings(n.home.Moves()), nil
+	return n.past.WithSavings(n.home.Moves()), nil
 }
 
 // Where implements control.Backend.
@@ -351,19 +350,11 @@ func (n *Node) locate(pid id.HomePID) (id.Process, error) {
 	return id.Process{Home: n.name, PID: pid, Start: start}, nil
 }
 
-// userName returns the name of the user with this UID, or else the UID in decimal.
-func userName(uid uint32) string {
-	if a, ok := control.AccountOf(uid); ok {
-		return a.Name
-	}
-	return strconv.Itoa(int(uid))
-}
-
 // warnings lists the current problems of this node: silent hosts, certificates, rules, and nodes
 // that cannot be reached or may not join.
 func (n *Node) warnings() []api.Warning {
 	ws := append(n.clerk.Warnings(), n.home.Warnings()...)
-	ws = append(ws, n.histories.losses()...)
+	ws = append(ws, n.past.Losses()...)
 	n.rulesFor(nil) // reloads the rules file, which an idle node would not do
 	ws = append(ws, n.rules.warnings(n.conf.Rules)...)
 	ws = append(ws, n.reach.warnings(n.peer.Members())...)

@@ -42,7 +42,7 @@ var usualRefusals = []string{
 func (n *Node) snapshot() metrics.Snapshot {
 	s := metrics.Snapshot{Members: map[string]int{}, CertificateEnd: n.ident.Current().Expires}
 	n.balance.describe(&s)
-	gain := n.earnings.sinceStart()
+	gain := n.past.SinceStart()
 	s.Borrowed, s.Lent, s.Saved = gain.BorrowedCPUSeconds, gain.LentCPUSeconds, n.Gains().All.SavedSeconds
 	s.Silent = n.home.Silent()
 	s.Guests = len(n.host.Guests())

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -14,13 +15,14 @@ import (
 	"mosix/node/control"
 	"mosix/node/host"
 	"mosix/node/membership"
+	"mosix/node/records"
 )
 
 // This file gives package membership its access to processes and to other nodes.
 
 func (n *Node) newClerk() *membership.Clerk {
 	return membership.New(n.ctx, membership.Options{StateDir: n.conf.StateDir, Identity: n.ident, Tick: n.tick, Log: n.log,
-		Roster: loadPast[admission.List](n, admission.RosterFile),
+		Roster: records.Load[admission.List](filepath.Join(n.conf.StateDir, admission.RosterFile), n.log),
 		Agent: membership.Agent{Event: n.event, Status: n.Status, Closing: n.isClosing, Bound: n.bound, Separate: n.separate, Vacate: n.vacate,
 			// n.net does not exist yet: it needs the hooks of the clerk.
 			Drop:     func(x id.Node) { n.net.Drop(x) },

@@ -18,7 +18,7 @@
 //	choices.mu        guards the choices of users
 //	userFiles.mu      guards the rules of users
 //
-// Locks of other packages are taken after these. The last ones are histories.mu, earnings.mu, and
+// Locks of other packages are taken after these. The last ones are those of package records, and
 // Node.crew, which guards Node.stopped.
 package node
 
@@ -63,6 +63,7 @@ import (
 	"mosix/node/locks"
 	"mosix/node/membership"
 	"mosix/node/metrics"
+	"mosix/node/records"
 )
 
 // Node is a running agent.
@@ -106,9 +107,9 @@ type Node struct {
 	choices   choices
 	userFiles userFiles
 
-	earnings  earnings
-	trend     trend
-	histories histories
+	past      *records.Past
+	events    records.Events
+	trend     records.Trend
 	userNames userdb.Names
 
 	reloaded atomic.Pointer[config.Config] // nil before the first reload
@@ -119,7 +120,6 @@ type Node struct {
 	stopped bool // spawn starts no more goroutines
 
 	mu      sync.Mutex
-	events  events
 	own     ownership
 	supply  supply
 	closing bool
@@ -147,7 +147,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	}
 	n.openOwner()
 	n.openUsers()
-	n.openPast()
+	n.past = records.Open(conf.StateDir, log)
 	n.lookAtBattery()
 	n.locks = locks.Open(filepath.Join(conf.RunDir, "locks.json"), log)
 	if !n.awaitAddress(ctx) {
@@ -200,7 +200,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	n.stopped = true
 	n.crew.Unlock()
 	n.wg.Wait()
-	n.savePast()
+	n.past.Save()
 	return nil
 }
 
@@ -253,9 +253,9 @@ func (n *Node) open() error {
 	n.home = home.New(home.Options{Env: &n.env, Groups: n.groups, Tick: n.tick, Names: n.names, Context: n.ctx, Metrics: n.met, Spawn: n.spawn, Event: n.event, Closing: n.isClosing, Capacity: n.balance.capacity,
 		Member: n.hostState, Target: n.targetOf, Admits: n.askAdmission, HasGuest: n.askForGuest, Exited: n.balance.births.exited,
 		Price:  func(host id.Node, call time.Duration) { n.links.called(host, balancer.LinkOfCall(call).RoundTrip) },
-		Memory: n.balance.memory, CopyDir: filepath.Join(n.conf.StateDir, "copies"), Kept: n.isKept, Protect: n.protectOf, LeaveParents: n.conf.LeaveParents, Watcher: watcher{n}})
+		Memory: n.balance.memory, CopyDir: filepath.Join(n.conf.StateDir, "copies"), Kept: n.isKept, Protect: n.protectOf, LeaveParents: n.conf.LeaveParents, Watcher: n.past})
 	n.host = host.New(host.Options{Env: &n.env, Tick: n.tick, Answers: answers, Context: n.ctx, Cgroup: n.conf.Cgroup, Limits: n.conf.Guests, Nice: n.conf.GuestNice, Metrics: n.met, Spawn: n.spawn, Event: n.event,
-		RoundTrip: n.links.called, Talk: n.balance.talk, Lent: n.earnings.lent, CopyEvery: time.Duration(n.conf.CopyEvery)})
+		RoundTrip: n.links.called, Talk: n.balance.talk, Lent: n.past.Lent, CopyEvery: time.Duration(n.conf.CopyEvery)})
 	n.target.LimitsCPU, n.target.LimitsMemory = cgroup.Controls(n.host.Cgroup)
 	n.net, err = transport.New(n.ctx, transport.Options{Identity: n.ident, Bind: n.conf.Bind, Port: n.conf.Port, Logger: n.log, Tolerate: n.clerk.Tolerates, Join: n.clerk.Admit})
 	if err != nil {

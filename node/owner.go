@@ -363,29 +363,6 @@ func (n *Node) lookForOwner() {
 	}
 }
 
-// Events implements control.Backend.
-func (n *Node) Events(_ context.Context, asker control.Asker, since uint64) (api.Events, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if since > n.events.last { // the sequence number is from an earlier agent
-		since = 0
-	}
-	var out api.Events
-	for _, e := range n.events.list {
-		if e.Seq <= since {
-			continue
-		}
-		if !asker.Root() {
-			e.Inputs = nil // the inputs show the processes of all users
-		}
-		if asker.Root() || asker.UID == e.UID {
-			e.Text += e.Private
-		}
-		out.Events = append(out.Events, e)
-	}
-	return out, nil
-}
-
 // WhyNot implements control.Backend.
 func (n *Node) WhyNot(ctx context.Context, asker control.Asker, pid id.HomePID) (control.WhyNot, error) {
 	e, err := n.Explain(ctx, asker, pid, "")

@@ -11,6 +11,7 @@ import (
 	"mosix/balancer"
 	"mosix/internal/config"
 	"mosix/internal/id"
+	"mosix/node/control"
 	"mosix/node/home"
 )
 
@@ -99,8 +100,8 @@ func TestBrokenRules(t *testing.T) {
 			}
 		}
 	}
-	if len(n.events.list) != 2 {
-		t.Errorf("%d events, want one for each file that is wrong", len(n.events.list))
+	if events := n.events.Since(control.Asker{}, 0).Events; len(events) != 2 {
+		t.Errorf("%d events, want one for each file that is wrong", len(events))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/node/api"
+	"mosix/node/records"
 	"mosix/node/sampler"
 )
 
@@ -45,7 +46,7 @@ func TestStateOfEarlierReleases(t *testing.T) {
 				}
 				n := &Node{conf: config.Config{StateDir: state, Owner: "none"}, log: slog.New(slog.DiscardHandler)}
 				n.openOwner()
-				n.openPast()
+				n.past = records.Open(state, n.log)
 				n.balance.births.open(want.name, state)
 				if n.own.wishes != want.wishes {
 					t.Errorf("wishes %+v", n.own.wishes)
@@ -56,7 +57,7 @@ func TestStateOfEarlierReleases(t *testing.T) {
 				if cpu := n.balance.births.known.Whole("/usr/bin/sha256sum sha256sum"); want.cpu != 0 && cpu.Truncate(time.Millisecond) != want.cpu {
 					t.Errorf("sha256sum computes for %v", cpu)
 				}
-				n.savePast()
+				n.past.Save()
 				for _, file := range sure(os.ReadDir(filepath.Join("testdata/state", dir))) {
 					if old := sure(os.ReadFile(filepath.Join("testdata/state", dir, file.Name()))); string(old) != string(sure(os.ReadFile(filepath.Join(state, file.Name())))) {
 						t.Errorf("%s was changed", file.Name())

@@ -189,7 +189,7 @@ func (n *Node) bringOfUser(ctx context.Context, uid uint32, selected func(id.Pro
 
 // UserRules implements control.Users.
 func (n *Node) UserRules(ctx context.Context, asker control.Asker, req api.RulesRequest) (api.UserRules, error) {
-	out := api.UserRules{Node: n.name, User: userName(asker.UID), OnlyOffered: n.conf.Move == config.MoveOffered,
+	out := api.UserRules{Node: n.name, User: control.UserName(asker.UID), OnlyOffered: n.conf.Move == config.MoveOffered,
 		Warnings: []string{}, Rules: []api.Rule{}, Left: []api.Left{}}
 	if req.PID != 0 {
 		p, err := n.locate(req.PID)

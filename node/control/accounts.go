@@ -84,3 +84,11 @@ func getent(key string) string {
 	}
 	return c.byKey[key]
 }
+
+// UserName returns the name of the user with this UID, or else the UID in decimal.
+func UserName(uid uint32) string {
+	if a, ok := AccountOf(uid); ok {
+		return a.Name
+	}
+	return strconv.Itoa(int(uid))
+}

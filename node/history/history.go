@@ -89,6 +89,19 @@ func (j *Job) Moved(now time.Time, m api.Move) {
 	}
 }
 
+// Stay names a process that is away, and its host.
+type Stay struct {
+	Process id.Process
+	UID     uint32
+	Host    id.Node
+}
+
+// Work is what a guest has done since the previous report of its host.
+type Work struct {
+	Span, CPU time.Duration
+	Talk      float64 // seconds of waiting for home per CPU second
+}
+
 // Ending is what the agent knows about the end of a process.
 type Ending struct {
 	Known  bool

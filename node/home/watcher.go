@@ -14,27 +14,14 @@ import (
 	"mosix/node/history"
 )
 
-// Stay names a process that is away, and its host.
-type Stay struct {
-	Process id.Process
-	UID     uint32
-	Host    id.Node
-}
-
-// Work is what a guest has done since the previous report of its host.
-type Work struct {
-	Span, CPU time.Duration
-	Talk      float64 // seconds of waiting for home per CPU second
-}
-
-func (a *away) stay() Stay { return Stay{Process: a.r.id, UID: a.uid, Host: a.where} }
+func (a *away) stay() history.Stay { return history.Stay{Process: a.r.id, UID: a.uid, Host: a.where} }
 
 // workMeter turns the totals that a host reports into differences.
 type workMeter struct {
 	mu    sync.Mutex
 	at    time.Time // of the last report; zero: the first report only sets total
 	total uint64    // CPU time on other nodes, ns
-	talk  float64   // see Work
+	talk  float64   // see history.Work
 }
 
 func (m *workMeter) noteTalk(talk float64) {
@@ -53,7 +40,7 @@ func (a *away) worked(used image.Usage) {
 	m.at, m.total = time.Now(), max(m.total, used.Run)
 	m.mu.Unlock()
 	if span := time.Since(since); !since.IsZero() {
-		a.h.Watcher.Worked(a.stay(), Work{Span: span, CPU: time.Duration(min(cpu, mostCPUs*uint64(span))), Talk: talk})
+		a.h.Watcher.Worked(a.stay(), history.Work{Span: span, CPU: time.Duration(min(cpu, mostCPUs*uint64(span))), Talk: talk})
 	}
 }
 
@@ -90,22 +77,22 @@ func (a *away) callOf(o ferry.Offer) string {
 // Watcher learns what the processes of a Home do. Its methods must not call the Home.
 type Watcher interface {
 	// Left and Returned enclose each stay on a host.
-	Left(s Stay, command string)
-	Returned(Stay)
-	Worked(Stay, Work)
+	Left(s history.Stay, command string)
+	Returned(history.Stay)
+	Worked(history.Stay, history.Work)
 	// Moved reports each entry of Home.Moves.
 	Moved(p id.Process, uid uint32, m api.Move)
 	// Noted reports a change of place that is no move, as a sentence.
 	Noted(p id.Process, text string)
 	// Ended comes before Returned if the process has ended while it was away. cpu is its total CPU time.
-	Ended(s Stay, e history.Ending, cpu time.Duration)
+	Ended(s history.Stay, e history.Ending, cpu time.Duration)
 }
 
 type unwatched struct{}
 
-func (unwatched) Left(Stay, string)                         {}
-func (unwatched) Returned(Stay)                             {}
-func (unwatched) Noted(id.Process, string)                  {}
-func (unwatched) Ended(Stay, history.Ending, time.Duration) {}
-func (unwatched) Worked(Stay, Work)                         {}
-func (unwatched) Moved(id.Process, uint32, api.Move)        {}
+func (unwatched) Left(history.Stay, string)                         {}
+func (unwatched) Returned(history.Stay)                             {}
+func (unwatched) Noted(id.Process, string)                          {}
+func (unwatched) Ended(history.Stay, history.Ending, time.Duration) {}
+func (unwatched) Worked(history.Stay, history.Work)                 {}
+func (unwatched) Moved(id.Process, uint32, api.Move)                {}

@@ -1,4 +1,4 @@
-package node
+package records
 
 import (
 	"testing"
@@ -7,7 +7,7 @@ import (
 	"mosix/node/api"
 	"mosix/node/control"
 	"mosix/node/gains"
-	"mosix/node/home"
+	"mosix/node/history"
 )
 
 // A move to a host gets the saving of its own stay, also after the process has moved on.
@@ -22,7 +22,7 @@ func TestSavingsOfMoves(t *testing.T) {
 		ms = append(ms, control.Move{Move: m})
 	}
 	for _, lost := range []float64{2, 7} {
-		e.left(home.Stay{Process: p, Host: "n2"})
+		e.left(history.Stay{Process: p, Host: "n2"})
 		move("n2", api.ResultMoved)
 		move("n2", api.ResultFailed)
 		e.wasted(p, lost)
@@ -30,12 +30,12 @@ func TestSavingsOfMoves(t *testing.T) {
 		e.returned(p)
 	}
 	want := map[int]float64{0: -2, 3: -7}
-	for i, m := range e.withSavings(ms) {
+	for i, m := range e.WithSavings(ms) {
 		if seconds, has := want[i]; has != (m.SavedSeconds != nil) || has && *m.SavedSeconds != seconds {
 			t.Errorf("move %d has the saving %v, want %v", i, m.SavedSeconds, want)
 		}
 	}
-	e.left(home.Stay{Process: p, Host: "n2"})
+	e.left(history.Stay{Process: p, Host: "n2"})
 	for range mostStays {
 		move("n2", api.ResultMoved)
 	}

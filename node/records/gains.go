@@ -1,4 +1,4 @@
-package node
+package records
 
 import (
 	"fmt"
@@ -11,8 +11,9 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/node/api"
+	"mosix/node/control"
 	"mosix/node/gains"
-	"mosix/node/home"
+	"mosix/node/history"
 )
 
 // earnings counts the CPU time that this node borrows and lends, and the waiting time that it saves.
@@ -22,7 +23,7 @@ type earnings struct {
 	changed bool     // book has changed since it was saved
 	started api.Gain // the sum since this agent started
 	home    gains.Home
-	hosts   map[id.Node]hostPace
+	hosts   map[id.Node]Pace
 	away    map[id.Process]*borrower
 	stays   []stay                // the latest ones, oldest first
 	agent   time.Duration         // CPU time of this agent at the last sample
@@ -31,8 +32,8 @@ type earnings struct {
 	moved   bool                  // a move has ended since the last sample
 }
 
-// hostPace has the fields Speed and Crowd of a gains.Stretch.
-type hostPace struct{ speed, crowd float64 }
+// Pace has the fields Speed and Crowd of a gains.Stretch, for one host.
+type Pace struct{ Speed, Crowd float64 }
 
 // borrower is a process of this home that is away.
 type borrower struct {
@@ -66,16 +67,16 @@ func (e *earnings) homeLocked() gains.Home {
 	return h
 }
 
-// lent counts CPU time of a guest. This node does not know the names of other nodes' users.
-func (e *earnings) lent(home id.Node, uid uint32, cpu time.Duration) {
+// Lent counts CPU time of a guest. This node does not know the names of other nodes' users.
+func (e *earnings) Lent(home id.Node, uid uint32, cpu time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.addLocked(fmt.Sprintf("%d@%s", uid, home), home, api.Gain{LentCPUSeconds: cpu.Seconds()})
 }
 
 // left begins to count for a process that is away.
-func (e *earnings) left(s home.Stay) {
-	b := &borrower{user: userName(s.UID), host: s.Host, heard: time.Now()}
+func (e *earnings) left(s history.Stay) {
+	b := &borrower{user: control.UserName(s.UID), host: s.Host, heard: time.Now()}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.away[s.Process] = b
@@ -99,7 +100,7 @@ func (e *earnings) isAway(p id.Process) bool {
 }
 
 // worked counts the work of a process on its host.
-func (e *earnings) worked(s home.Stay, w home.Work) {
+func (e *earnings) worked(s history.Stay, w history.Work) {
 	st, _ := procfs.Default.Stat(int(s.Process.PID)) // the shadow has as many threads as the guest
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -109,17 +110,17 @@ func (e *earnings) worked(s home.Stay, w home.Work) {
 	}
 	pace, known := e.hosts[s.Host]
 	if !known {
-		pace = hostPace{speed: 1, crowd: 1}
+		pace = Pace{Speed: 1, Crowd: 1}
 	}
 	b.threads = max(b.threads, st.Threads)
-	x := gains.Stretch{Seconds: w.Span.Seconds(), CPU: w.CPU.Seconds(), Threads: b.threads, Speed: pace.speed, Crowd: pace.crowd, Talk: w.Talk}
+	x := gains.Stretch{Seconds: w.Span.Seconds(), CPU: w.CPU.Seconds(), Threads: b.threads, Speed: pace.Speed, Crowd: pace.Crowd, Talk: w.Talk}
 	b.ready, b.heard = x.Ready(), time.Now()
 	e.creditLocked(b, e.homeLocked().Work(x))
 }
 
 // paid counts the cost of a move, also of one that has failed.
 func (e *earnings) paid(p id.Process, uid uint32, m api.Move) {
-	user, host := userName(uid), m.To
+	user, host := control.UserName(uid), m.To
 	if host == m.Home {
 		host = m.From
 	}
@@ -142,10 +143,10 @@ func (e *earnings) wasted(p id.Process, cpu float64) {
 	}
 }
 
-// sample notes the state of the nodes. own lists the busy processes that are no guests. If these got
+// Sample notes the state of the nodes. own lists the busy processes that are no guests. If these got
 // less than their share of CPU time, the agent has taken it, as far as the agent has used any. The
 // processes that are away share that cost.
-func (e *earnings) sample(h gains.Home, hosts map[id.Node]hostPace, own []load.Process) {
+func (e *earnings) Sample(h gains.Home, hosts map[id.Node]Pace, own []load.Process) {
 	agent, _ := kern.UsedTime(os.Getpid()) // cannot fail for the own process
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -170,45 +171,17 @@ func (e *earnings) sample(h gains.Home, hosts map[id.Node]hostPace, own []load.P
 // mostSurplus limits earnings.surplus, in seconds for each processor. It is the period of a CPU quota.
 const mostSurplus = 0.1
 
-// sampleGains passes the latest loads of this node and of its hosts to n.earnings.
-func (n *Node) sampleGains() {
-	b := &n.balance
-	b.mu.Lock()
-	h, speed := gains.Home{CPUs: b.snap.CPUs, Ready: b.snap.Ready}, b.snap.Speed
-	var own []load.Process
-	for _, p := range b.snap.Processes {
-		if _, guest := b.guests[p.PID]; guest {
-			h.Ready = max(h.Ready-p.ReadyTasks, 0)
-		} else {
-			own = append(own, p)
-		}
-	}
-	b.mu.Unlock()
-	if h.CPUs <= 0 || speed <= 0 { // no sample has succeeded yet
-		return
-	}
-	hosts := map[id.Node]hostPace{}
-	if n.home.Away("") > 0 {
-		for _, x := range n.peer.View() {
-			if c := (load.Capacity{CPUs: float64(x.CPUMilli) / 1000, Speed: float64(x.SpeedMilli) / 1000}); c.Speed > 0 {
-				hosts[x.Node] = hostPace{speed: c.Speed / speed, crowd: c.Slowdown(float64(x.UpperMilli)/1000) * c.Speed}
-			}
-		}
-	}
-	n.earnings.sample(h, hosts, own)
-}
-
-// Gains implements control.Past.
-func (n *Node) Gains() api.Gains {
-	n.earnings.mu.Lock()
-	defer n.earnings.mu.Unlock()
-	g := n.earnings.book.Report(time.Now())
-	g.Node = n.name
+// Gains returns what mosix was worth to this node, which has the given name.
+func (e *earnings) Gains(node id.Node) api.Gains {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	g := e.book.Report(time.Now())
+	g.Node = node
 	return g
 }
 
-// sinceStart returns the gain since this agent started.
-func (e *earnings) sinceStart() api.Gain {
+// SinceStart returns the gain since this agent started.
+func (e *earnings) SinceStart() api.Gain {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.started

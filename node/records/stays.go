@@ -1,4 +1,4 @@
-package node
+package records
 
 import (
 	"mosix/internal/id"
@@ -35,8 +35,8 @@ func (e *earnings) departed(p id.Process, m api.Move) {
 	}
 }
 
-// withSavings sets SavedSeconds in each move that began a known stay, and returns ms.
-func (e *earnings) withSavings(ms []control.Move) []control.Move {
+// WithSavings sets SavedSeconds in each move that began a known stay, and returns ms.
+func (e *earnings) WithSavings(ms []control.Move) []control.Move {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	saved := make(map[moveKey]float64, len(e.stays))

@@ -1,4 +1,4 @@
-package node
+package records
 
 import (
 	"math"
@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"mosix/internal/id"
 	"mosix/node/api"
-	"mosix/node/control"
 )
 
 // A trend covers five minutes.
@@ -16,11 +16,9 @@ const (
 	trendSteps = 101
 )
 
-var _ control.Trending = (*Node)(nil)
-
-// trend keeps the recent load of this node for the live page. Each node keeps only its own, because
+// Trend keeps the recent load of this node for the live page. Each node keeps only its own, because
 // gossip brings a node the loads of at most 63 others.
-type trend struct {
+type Trend struct {
 	mu      sync.Mutex
 	percent []int // the mean of each step, oldest first
 	step    int64 // number of the last step on the monotonic clock
@@ -28,8 +26,8 @@ type trend struct {
 	samples int // in the last step
 }
 
-// add enters the load since the previous call, in ready threads per processor.
-func (t *trend) add(now time.Duration, busy float64) {
+// Add enters the load since the previous call, in ready threads per processor.
+func (t *Trend) Add(now time.Duration, busy float64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	step := int64(now / trendStep)
@@ -46,25 +44,9 @@ func (t *trend) add(now time.Duration, busy float64) {
 	t.percent[len(t.percent)-1] = int(math.Round(100 * t.sum / float64(t.samples)))
 }
 
-func (t *trend) values() []int {
+// Report returns the curve of a node with this many processors.
+func (t *Trend) Report(node id.Node, cpus float64) api.Trend {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return append([]int{}, t.percent...)
-}
-
-// sampleTrend passes the latest load of this node to n.trend.
-func (n *Node) sampleTrend() {
-	b := &n.balance
-	b.mu.Lock()
-	ready, cpus := b.snap.Ready, b.snap.CPUs
-	b.mu.Unlock()
-	if cpus > 0 { // a sample has succeeded
-		n.trend.add(now(), ready/cpus)
-	}
-}
-
-// Trend implements control.Trending.
-func (n *Node) Trend() api.Trend {
-	cpus, _ := n.balance.capacity()
-	return api.Trend{Node: n.name, CPUs: cpus, StepSeconds: trendStep.Seconds(), BusyPercent: n.trend.values()}
+	return api.Trend{Node: node, CPUs: cpus, StepSeconds: trendStep.Seconds(), BusyPercent: append([]int{}, t.percent...)}
 }

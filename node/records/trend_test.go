@@ -1,4 +1,4 @@
-package node
+package records
 
 import (
 	"slices"
@@ -8,7 +8,7 @@ import (
 
 func TestTrend(t *testing.T) {
 	t.Parallel()
-	var tr trend
+	var tr Trend
 	for _, c := range []struct {
 		at   time.Duration
 		busy float64
@@ -21,8 +21,9 @@ func TestTrend(t *testing.T) {
 		{1000 * time.Hour, 0.5, slices.Repeat([]int{50}, trendSteps)},
 		{1000*time.Hour + trendStep, 0, append(slices.Repeat([]int{50}, trendSteps-1), 0)},
 	} {
-		if tr.add(time.Hour+c.at, c.busy); !slices.Equal(tr.values(), c.want) {
-			t.Fatalf("at %v: got %v, want %v", c.at, tr.values(), c.want)
+		tr.Add(time.Hour+c.at, c.busy)
+		if got := tr.Report("n1", 1).BusyPercent; !slices.Equal(got, c.want) {
+			t.Fatalf("at %v: got %v, want %v", c.at, got, c.want)
 		}
 	}
 }

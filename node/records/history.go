@@ -1,4 +1,4 @@
-package node
+package records
 
 import (
 	"fmt"
@@ -13,7 +13,6 @@ import (
 	"mosix/node/api"
 	"mosix/node/control"
 	"mosix/node/history"
-	"mosix/node/home"
 )
 
 // histories keeps the history of each process of this home that has been away.
@@ -48,8 +47,8 @@ func pidfdOf(p id.Process) *os.File {
 }
 
 // left notes that a process is away.
-func (h *histories) left(s home.Stay, command string) {
-	user := userName(s.UID)
+func (h *histories) left(s history.Stay, command string) {
+	user := control.UserName(s.UID)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.log.Begin(s.Process, s.UID, user, command).Where, h.changed = s.Host, true
@@ -92,29 +91,30 @@ func (h *histories) endLocked(p id.Process, e history.Ending) {
 	h.changed = true
 }
 
-// noticeEnds records the end of processes that have ended at home, or while no agent ran.
-func (n *Node) noticeEnds() {
-	h := &n.histories
+// NoticeEnds records the end of processes that have ended at home, or while no agent ran.
+func (r *Past) NoticeEnds() {
+	h := &r.histories
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for p, f := range h.running {
 		var ended bool
 		if f == nil {
-			ended = !home.IsAlive(p)
+			st, err := procfs.Default.Stat(int(p.PID))
+			ended = err != nil || st.Start != p.Start || st.State == 'Z' || st.State == 'X'
 		} else {
 			ended, _ = kern.PidfdWait(f, 0) // after an error the next call tries again
 		}
-		if ended && !n.earnings.isAway(p) { // otherwise watcher.Ended will know more
+		if ended && !r.earnings.isAway(p) { // otherwise Past.Ended will know more
 			h.endLocked(p, history.Ending{})
 		}
 	}
 }
 
-// History implements control.Past.
-func (n *Node) History(pid id.HomePID) (control.History, error) {
-	n.noticeEnds()
-	present, err := n.locate(pid)
-	h := &n.histories
+// History returns the history of the process with this PID, or of the last one that had it.
+func (r *Past) History(pid id.HomePID) (control.History, error) {
+	r.NoticeEnds()
+	present, err := procfs.Default.Stat(int(pid))
+	h := &r.histories
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	j := h.log.Latest(pid)
@@ -126,8 +126,8 @@ func (n *Node) History(pid id.HomePID) (control.History, error) {
 	return out, nil
 }
 
-// losses returns the warnings about lost processes.
-func (h *histories) losses() []api.Warning {
+// Losses returns the warnings about lost processes.
+func (h *histories) Losses() []api.Warning {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.log.Warnings(time.Now())
