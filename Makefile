@@ -25,7 +25,7 @@ export RAPID_SEED ?= 1
 KERNEL_DIRS  := internal/feature internal/kern internal/boost internal/stub internal/region internal/tracer internal/keeper \
                 migrator/pages migrator/snapshot migrator/freeze migrator/thaw lab
 # The longest comes first, so that the others run beside it.
-CLUSTER_DIRS := test/workloads test/accept test/conformance test/judge test/chaos test/usage test/outage test/survive test/contain test/cluster test/vm
+CLUSTER_DIRS := test/workloads test/accept test/conformance test/judge test/chaos test/usage test/outage test/survive test/contain test/released test/cluster test/vm
 
 # These packages start no goroutines (floors_test.go checks it), so the race detector would only
 # slow them down.
