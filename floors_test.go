@@ -127,6 +127,7 @@ var floors = map[string]floor{
 	"internal/stub":    {1, world},
 
 	"internal/require": {0, pure},
+	"internal/hours":   {0, pure},
 
 	"dashboards":       {0, world},
 	"docs":             {0, pure},

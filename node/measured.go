@@ -35,7 +35,7 @@ func version() string {
 var usualRefusals = []string{
 	eligible.NotTraceable, eligible.Privileged, eligible.SetID, eligible.Traced, eligible.Undumpable, eligible.Seccomp, eligible.Realtime, eligible.IOUring,
 	eligible.DeviceMapping, eligible.SharedMemory, eligible.SharedSpace, eligible.PIDNamespace, eligible.UserNamespace, eligible.CPUFeature, eligible.PIDMax,
-	eligible.CgroupLimit, "already-there", "blocked", "guest-limit", "locked", "moving", "owner", "still-here", "target-refuses",
+	eligible.CgroupLimit, "already-there", "blocked", "guest-limit", "locked", "moving", "off-hours", "owner", "paused", "still-here", "target-refuses",
 }
 
 // snapshot returns the current state of this node for /metrics.

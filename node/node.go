@@ -104,6 +104,8 @@ type Node struct {
 	link    link
 	links   links
 
+	zoneFile owner.Zone
+
 	choices   choices
 	userFiles userFiles
 

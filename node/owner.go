@@ -51,8 +51,10 @@ func (w *wishes) apply(op string) {
 // ownership holds the settings of the node's owner, and whether the owner is at the machine.
 type ownership struct {
 	wishes
-	present bool
-	why     string
+	present   bool
+	why       string
+	zone      *time.Location // of the machine
+	announced recess         // as the last event has described it
 }
 
 const (
@@ -69,7 +71,8 @@ const (
 // openOwner reads the saved settings of the owner. If the file exists but cannot be read, the node
 // takes no guests and keeps its processes, because the owner may have ordered that.
 func (n *Node) openOwner() {
-	n.own.Owner = api.OpAuto
+	n.own.Owner, n.zoneFile.Path = api.OpAuto, owner.ZoneFile
+	n.lookAtZone()
 	if n.conf.Owner == "auto" {
 		notice := func() { poke(n.owner) }
 		n.machine = &owner.Machine{Idle: time.Duration(n.conf.OwnerIdle), Sessions: &owner.Logind{Log: n.log, Notice: notice},
@@ -115,7 +118,7 @@ func (n *Node) order(change func(*wishes)) error {
 func (n *Node) closed() (what, why string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	switch {
+	switch r := n.recessLocked(); {
 	case n.closing || n.supply.halt == power.Shutdown:
 		return "shutting-down", "it is shutting down"
 	case n.leaving > 0:
@@ -124,6 +127,8 @@ func (n *Node) closed() (what, why string) {
 		return "asleep", "it is going to sleep"
 	case n.own.Blocked:
 		return "blocked", "it is blocked (mosixctl block)"
+	case r.what != "":
+		return r.what, r.why
 	case n.own.present:
 		return "owner", "its owner is at the machine"
 	case n.supply.battery:
@@ -189,7 +194,9 @@ func (n *Node) ownerState() api.OwnerState {
 	guests, away := len(n.host.Guests()), n.home.Away("")
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return api.OwnerState{Node: n.name, Blocked: n.own.Blocked, Stay: n.own.Stay, Speed: speed, Owner: n.own.Owner, Present: n.own.present, Why: n.own.why, OnBattery: n.supply.battery, Guests: guests, Away: away}
+	r := n.recessLocked()
+	return api.OwnerState{Node: n.name, Blocked: n.own.Blocked, Stay: n.own.Stay, Speed: speed, Owner: n.own.Owner, Present: n.own.present, Why: n.own.why, OnBattery: n.supply.battery, Guests: guests, Away: away,
+		GuestHours: n.current().GuestHours.String(), Recess: r.why, OpensUnixMS: r.until}
 }
 
 func (n *Node) setSpeed(v float64) error {
@@ -268,37 +275,60 @@ func (n *Node) watchLocks() {
 	}
 }
 
-// watchOwner sends guests home when the owner comes back to the machine.
+// eviction returns why guests must stop and leave now, as the cause of their moves and as text. Both
+// are "" if they may stay.
+func (n *Node) eviction() (cause, why string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	switch r := n.recessLocked(); {
+	case n.own.present:
+		return api.CauseOwner, "the owner is back"
+	case r.what == api.OffHours:
+		return api.CauseHours, "the guest_hours are over"
+	}
+	return "", ""
+}
+
+// watchOwner sends guests home when the owner comes back to the machine, and during a recess.
 func (n *Node) watchOwner() {
 	if n.machine != nil {
 		n.spawn(func() { n.machine.Sessions.Watch(n.ctx) })
 	}
 	var back comeback
-	for {
+	for idle := false; ; {
 		select {
 		case <-n.ctx.Done():
 			return
 		case <-n.owner:
 		case <-n.tick.After(ownerLooks):
 		}
+		n.lookAtZone()
 		n.lookForOwner()
+		cause, why := n.eviction()
+		if cause == "" && idle {
+			idle = false
+			n.host.Idle(false) // restore the CPU share of guests that could not leave
+		}
 		n.mu.Lock()
-		clear := !n.own.present || n.closing
+		closing := n.closing
 		n.mu.Unlock()
-		if clear || len(n.host.Guests()) == 0 {
+		if cause == "" || closing || len(n.host.Guests()) == 0 {
 			back.end(n.met.OwnerReturned)
 			continue
 		}
 		t0 := time.Now()
+		idle = true
 		n.host.Idle(true)
 		ctx, cancel := context.WithTimeout(n.ctx, yieldTime)
-		moved, left := n.yield(ctx, api.CauseOwner)
+		moved, left := n.yield(ctx, cause)
 		cancel()
 		runtime.GC() // the buffers of moves leave their pools only in the second collection
 		debug.FreeOSMemory()
-		back.add(t0, time.Now(), moved, len(left), n.met.OwnerReturned)
-		n.event(api.Event{Kind: api.EventOwner, Text: fmt.Sprintf("the owner is back: %d guests went in %.2f s, %d are left", moved, time.Since(t0).Seconds(), len(left))})
-		n.log.Info("the owner is back: guests were sent home", "went", moved, "left", len(left), "took", time.Since(t0))
+		if cause == api.CauseOwner {
+			back.add(t0, time.Now(), moved, len(left), n.met.OwnerReturned)
+		}
+		n.event(api.Event{Kind: api.EventOwner, Text: fmt.Sprintf("%s: %d guests went in %.2f s, %d are left", why, moved, time.Since(t0).Seconds(), len(left))})
+		n.log.Info(why+": guests were sent home", "went", moved, "left", len(left), "took", time.Since(t0))
 		if len(left) > 0 { // their homes may be out of reach: wait before the next try
 			select {
 			case <-n.ctx.Done():
@@ -335,7 +365,7 @@ func (c *comeback) end(report func(went, left int, took time.Duration)) {
 	*c = comeback{}
 }
 
-// lookForOwner checks whether the owner is at the machine, and records a change.
+// lookForOwner checks whether the owner is at the machine and whether there is a recess, and records changes.
 func (n *Node) lookForOwner() {
 	yes, why := false, ""
 	if n.machine != nil {
@@ -350,8 +380,11 @@ func (n *Node) lookForOwner() {
 	}
 	was := n.own.present
 	n.own.present, n.own.why = yes, why
+	before, r := n.own.announced, n.recessLocked()
+	n.own.announced = r
 	n.mu.Unlock()
-	if yes != was {
+	n.announce(before, r)
+	if yes != was || r != before {
 		poke(n.owner) // watchOwner sends the guests home
 	}
 	switch {
@@ -359,7 +392,6 @@ func (n *Node) lookForOwner() {
 		n.event(api.Event{Kind: api.EventOwner, Text: "somebody is at the machine: " + why})
 	case was && !yes:
 		n.event(api.Event{Kind: api.EventOwner, Text: "nobody is at the machine any more"})
-		n.host.Idle(false) // restore the CPU share of guests that could not leave
 	}
 }
 
@@ -380,7 +412,7 @@ func (n *Node) WhyNot(ctx context.Context, asker control.Asker, pid id.HomePID) 
 		w.Inputs = nil
 	}
 	w.Would, w.To, w.Why = would, m.To, why
-	w.Protection = protectionPrice(v, p)
+	w.Protection, w.Closed = protectionPrice(v, p), n.recesses()
 	n.balance.births.with(func(k *agent.Births) { w.Began = k.PlacementOf(p) })
 	return w, nil
 }

@@ -45,9 +45,10 @@ func (n *Node) watchPower() {
 		}
 		guests := len(n.host.Guests()) > 0
 		n.mu.Lock()
-		battery, present := n.supply.battery, n.own.present
+		battery := n.supply.battery
 		n.mu.Unlock()
-		if keep := n.conf.KeepAwake && guests && !battery && !present; keep != kept {
+		evicts, _ := n.eviction()
+		if keep := n.conf.KeepAwake && guests && !battery && evicts == ""; keep != kept {
 			select {
 			case <-n.ctx.Done():
 			case awake <- keep:

@@ -86,6 +86,7 @@ type Config struct {
 	Move       string   `toml:"move"`        // programs that the balancer may move: MoveAll or MoveOffered
 	Owner      string   `toml:"owner"`       // auto: guests leave when the owner uses the machine; none: only after mosixctl owner here
 	OwnerIdle  Duration `toml:"owner_idle"`  // time after the last input until the owner counts as absent
+	GuestHours Hours    `toml:"guest_hours"` // when the node takes guests, in local time; default: always
 	KeepAwake  bool     `toml:"keep_awake"`  // guests keep a machine on mains power from sleeping
 	GuestNice  int      `toml:"guest_nice"`  // nice value of all guests together, 0 to 19
 	ClockSkew  Duration `toml:"clock_skew"`  // added to every reading of the realtime clock, for tests

@@ -65,6 +65,7 @@ index_every = "5s"
 rules = "/rules.toml"
 owner = "none"
 owner_idle = "90s"
+guest_hours = ["Mon-Fri 19:00-07:00", "Sat,Sun"]
 cache = false
 leave_parents = true
 clock_skew = "-3s"
@@ -95,12 +96,15 @@ cpus = 1
 		Guests: Guests{Limits: Limits{8, 4 << 30, 2.5}, Home: Limits{Most: 4}, User: Limits{CPUs: 1}},
 		Owner:  "none", OwnerIdle: Duration(90 * time.Second), ClockSkew: Duration(-3 * time.Second), ClockDrift: 200, Lease: Duration(time.Hour), MoveLease: Duration(5 * time.Second), MaxFreeze: Duration(2 * time.Second), LogLevel: "debug", FaultsFile: "/run/faults", LeaveParents: true,
 		KeepAwake: true, MoveContainerRoot: true, Move: MoveOffered, Protect: ProtectStrict, CopyEvery: Duration(50 * time.Millisecond)}
+	if err := want.GuestHours.UnmarshalTOML("Mon-Fri 19:00-07:00; Sat,Sun"); err != nil {
+		t.Fatal(err)
+	}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v, %v\nwant %+v", got, err, want)
 	}
 	// Fails when somebody adds a key: it must be added to this test too.
-	if v := reflect.ValueOf(want); v.NumField() != 39 {
-		t.Errorf("the configuration has %d keys, the test reads 39", v.NumField())
+	if v := reflect.ValueOf(want); v.NumField() != 40 {
+		t.Errorf("the configuration has %d keys, the test reads 40", v.NumField())
 	}
 	if got.ControlSocket() != "/run/n1/control.sock" {
 		t.Errorf("the control socket is %s", got.ControlSocket())
@@ -143,6 +147,8 @@ func TestRefused(t *testing.T) {
 		{`period = "10ms"`, `period = 10ms`},
 		{`period = "-1s"`, `period = -1s`},
 		{`period = "soon"`, `line 2: period: "soon" is not a time`},
+		{`guest_hours = ["Sat", "7pm"]`, `line 2: guest_hours: "7pm": "7pm" is a single time`},
+		{`guest_hours = [19, 7]`, `line 2: guest_hours: want a text in quotes`},
 		{`max_freeze = "1ms"`, `max_freeze = 1ms`},
 		{`protect = "yes"`, `protect = "yes": want on, strict or off`},
 		{`copy_every = "-1s"`, `copy_every = -1s`},

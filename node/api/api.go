@@ -216,13 +216,17 @@ type NodeWishes struct {
 	OwnerPresent  bool `json:"owner_present"`        // a person uses the machine, so it takes no guests
 	OnBattery     bool `json:"on_battery,omitempty"` // the machine runs on battery, so it takes no guests
 	Asleep        bool `json:"asleep,omitempty"`     // the machine sleeps, or is about to
+	OffHours      bool `json:"off_hours,omitempty"`  // it is outside its guest_hours
+	Paused        bool `json:"paused,omitempty"`     // mosixctl block --for is in effect
+	// OpensUnixMS is set with OffHours and Paused: the first minute in which both allow guests again.
+	OpensUnixMS int64 `json:"opens_unix_ms,omitempty"`
 }
 
 // WhyClosed returns a word for each known reason why the node takes no guests.
 func (w NodeWishes) WhyClosed() (words []string) {
-	for i, set := range []bool{w.Blocked, w.OwnerPresent, w.OnBattery, w.Asleep} {
+	for i, set := range []bool{w.Blocked, w.OwnerPresent, w.OnBattery, w.Asleep, w.OffHours, w.Paused} {
 		if set {
-			words = append(words, []string{"blocked", "owner", "battery", "asleep"}[i])
+			words = append(words, []string{"blocked", "owner", "battery", "asleep", OffHours, Paused}[i])
 		}
 	}
 	return words

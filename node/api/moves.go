@@ -19,6 +19,7 @@ const (
 	CauseShutdown = "shutdown" // an agent stops or a node is removed, so processes go home
 	CauseSleep    = "sleep"    // the host or the home is about to sleep
 	CauseBattery  = "battery"  // the host runs on battery
+	CauseHours    = "hours"    // the guest_hours of the host have ended
 	CauseUser     = "user"     // the user has chosen to keep the process at home
 	// CauseTakeover says that the host was lost, and the process continued at home from its copy.
 	CauseTakeover = "takeover"

@@ -1,6 +1,10 @@
 package api
 
-import "mosix/internal/id"
+import (
+	"time"
+
+	"mosix/internal/id"
+)
 
 // Values of OwnerRequest.Op.
 const (
@@ -20,6 +24,15 @@ const (
 	OpShow     = "show"     // only report the state
 )
 
+// Words for a node that takes no guests for a time, in refusals and in mosixctl status.
+const (
+	OffHours = "off-hours" // it is outside its guest_hours
+	Paused   = "paused"    // mosixctl block --for is in effect
+)
+
+// Minute formats the time at which a node takes guests again, rounded up to a minute.
+func Minute(t time.Time) string { return t.Add(time.Minute - 1).Format("Mon 2 Jan 15:04 MST") }
+
 // OwnerRequest is the body of POST /v1/owner.
 type OwnerRequest struct {
 	Op    string     `json:"op"`
@@ -30,19 +43,23 @@ type OwnerRequest struct {
 
 // OwnerState answers an OwnerRequest, and GET /v1/owner.
 type OwnerState struct {
-	Node      id.Node `json:"node"`
-	Blocked   bool    `json:"blocked"`              // mosixctl block is in effect: the node takes no guests
-	Stay      bool    `json:"stay"`                 // the balancer sends none of the node's processes away
-	Speed     float64 `json:"speed"`                // processor speed in effect
-	Owner     string  `json:"owner"`                // presence mode: OpHere, OpGone or OpAuto
-	Present   bool    `json:"present"`              // the owner is at the machine, as detected or declared
-	Why       string  `json:"why"`                  // why the owner counts as present or absent
-	OnBattery bool    `json:"on_battery,omitempty"` // the machine runs on battery, so it takes no guests
-	Guests    int     `json:"guests"`               // number of guests on this node
-	Away      int     `json:"away"`                 // processes of this node on other nodes
-	Moved     int     `json:"moved"`                // processes moved by this OpExpel, OpBring or OpEvacuate
-	Left      []Left  `json:"left"`                 // processes that the command could not move
-	TookMS    float64 `json:"took_ms"`
+	Node       id.Node `json:"node"`
+	Blocked    bool    `json:"blocked"`              // mosixctl block is in effect: the node takes no guests
+	Stay       bool    `json:"stay"`                 // the balancer sends none of the node's processes away
+	Speed      float64 `json:"speed"`                // processor speed in effect
+	Owner      string  `json:"owner"`                // presence mode: OpHere, OpGone or OpAuto
+	Present    bool    `json:"present"`              // the owner is at the machine, as detected or declared
+	Why        string  `json:"why"`                  // why the owner counts as present or absent
+	OnBattery  bool    `json:"on_battery,omitempty"` // the machine runs on battery, so it takes no guests
+	Guests     int     `json:"guests"`               // number of guests on this node
+	Away       int     `json:"away"`                 // processes of this node on other nodes
+	Moved      int     `json:"moved"`                // processes moved by this OpExpel, OpBring or OpEvacuate
+	Left       []Left  `json:"left"`                 // processes that the command could not move
+	TookMS     float64 `json:"took_ms"`
+	GuestHours string  `json:"guest_hours,omitempty"` // the key guest_hours
+	// Recess says why the node takes no guests until OpensUnixMS: guest_hours, or mosixctl block --for.
+	Recess      string `json:"recess,omitempty"`
+	OpensUnixMS int64  `json:"opens_unix_ms,omitempty"`
 	// Jobs answers OpEvacuate. It lists what a reboot would end: the processes of this node that have
 	// moved or have computed for a while.
 	Jobs []Process `json:"jobs,omitzero"`
@@ -133,6 +150,8 @@ type WhyNot struct {
 	Why    string  `json:"why"` // the reason, with the relevant figures
 	// Protection says what copies of the process would cost on the node where they cost least.
 	Protection string `json:"protection,omitempty"`
+	// Closed has the other nodes that take no guests until a known time.
+	Closed map[id.Node]NodeWishes `json:"closed,omitempty"`
 	// Began says where the balancer placed the process just after its start, and why. It is empty
 	// if the process was not considered for placement.
 	Began  string          `json:"began,omitempty"`

@@ -124,6 +124,7 @@ type WhyNot struct {
 	Inputs *api.DecisionInputs
 
 	Protection string // see api.WhyNot
+	Closed     map[id.Node]api.NodeWishes
 }
 
 // Errors that a Backend wraps to choose the status of the answer. Any other error is an Internal

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -126,5 +127,20 @@ func printOwner(w io.Writer, op string, st api.OwnerState) {
 			fmt.Fprintf(w, " (%s)", console.Printable(st.Why))
 		}
 		fmt.Fprintf(w, "\nblocked    %s\nstay       %s\nspeed      %g\nguests     %d\naway       %d\n", says[st.Blocked], says[st.Stay], st.Speed, st.Guests, st.Away)
+		if st.GuestHours != "" {
+			fmt.Fprintf(w, "hours      %s\n", console.Printable(st.GuestHours))
+		}
+		if st.Recess != "" {
+			fmt.Fprintf(w, "closed     %s\n", console.Printable(st.Recess))
+		}
 	}
+}
+
+// sayRecess says why and until when a node takes no guests, in the user's time zone. w.OpensUnixMS is set.
+func sayRecess(node id.Node, w api.NodeWishes) string {
+	why := "it is outside its guest_hours"
+	if w.Paused {
+		why = "it is paused (mosixctl block --for)"
+	}
+	return fmt.Sprintf("%s takes no guests before %s: %s.", console.Printable(string(node)), api.Minute(time.UnixMilli(w.OpensUnixMS)), why)
 }

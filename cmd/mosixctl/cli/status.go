@@ -24,9 +24,10 @@ LOAD is the number of processes that run or wait for a processor, per unit of ca
 age of this information; for a node that left or died, the time since then.
 
 STATE also shows why a node takes no guests: "blocked" (mosixctl block), "owner" (its owner is at
-the machine), "battery" (it runs on battery), "asleep", or "closed" (it is shutting down). "stays"
-means that the balancer sends none of its processes away (mosixctl stay). "unreachable" means
-that this node cannot connect to its TCP ports, usually because of a firewall.
+the machine), "off-hours" (the key guest_hours), "paused" (mosixctl block --for), "battery" (it runs
+on battery), "asleep", or "closed" (it is shutting down). "stays" means that the balancer sends none
+of its processes away (mosixctl stay). "unreachable" means that this node cannot connect to its TCP
+ports, usually because of a firewall.
 
 Below the table are the links from this node, as far as it has measured them: bandwidth and round
 trip. Then come nodes that cannot protect their guests, or have another processor or kernel, and
@@ -57,6 +58,11 @@ func (a *app) printStatus(st api.Status) error {
 	}
 	if err := t.Print(a.Out, a.Width); err != nil {
 		return err
+	}
+	for _, n := range st.Nodes {
+		if n.OpensUnixMS != 0 && n.State == api.NodeAlive {
+			fmt.Fprintln(a.Out, ansi.Wrap(sayRecess(n.Name, n.NodeWishes), a.Width, ""))
+		}
 	}
 	for _, line := range linkLines(st.Nodes) {
 		fmt.Fprintln(a.Out, ansi.Wrap(console.Printable("Link to "+line), a.Width, ""))

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -52,6 +53,9 @@ func (a *app) printWhyNot(w api.WhyNot) error {
 			head = "would move it to " + string(w.To)
 		}
 		fmt.Fprintf(&b, "policy     %s %s: %s\n", w.Policy, head, console.Printable(strings.TrimSpace(w.Why)))
+	}
+	for _, name := range slices.Sorted(maps.Keys(w.Closed)) {
+		fmt.Fprintf(&b, "closed     %s\n", sayRecess(name, w.Closed[name]))
 	}
 	if w.Protection != "" {
 		fmt.Fprintf(&b, "protection %s\n", console.Printable(w.Protection))

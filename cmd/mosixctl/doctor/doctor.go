@@ -219,6 +219,9 @@ func (fs *findings) arrivals(f Facts) {
 	case f.Owner.Present:
 		fs.remark(Arrivals, "owner", "sudo mosixctl owner gone   # takes guests even then", "This node takes no guests while its owner is at the machine: %s.", f.Owner.Why)
 	}
+	if f.Owner.Recess != "" {
+		fs.remark(Arrivals, "hours", "mosixctl owner", "This node takes no guests now: %s.", f.Owner.Recess)
+	}
 	if f.Owner.OnBattery {
 		fs.remark(Arrivals, "battery", "grep . /sys/class/power_supply/*/status", "This node takes no guests while it runs on battery.")
 	}

@@ -18,6 +18,7 @@ const CAUSES = {
   shutdown: ["agent stopped", "An agent was stopped."],
   sleep: ["sleep", "A machine went to sleep."],
   battery: ["on battery", "Its host runs on battery."],
+  hours: ["off hours", "Its host takes no guests at this hour."],
   takeover: ["takeover", "Its host was lost, so it continued at home from its copy."],
 };
 
@@ -72,7 +73,7 @@ function nodeOf(n, trend, gains, problems, jobs) {
   const cpus = trend?.cpus || n.cpus;
   // Gossip knows the loads of only some nodes of a large cluster. It serves for agents that send no trend.
   const busy = trend?.busy_percent.at(-1) ?? (alive && n.mem_total_bytes ? Math.round(100 * n.load * n.speed) : null);
-  const wishes = [n.self && "this node", n.blocked && "blocked", n.owner_present && "owner present", n.on_battery && "on battery", n.asleep && "asleep", n.stay && "keeps its jobs", n.cannot_protect && "cannot protect"];
+  const wishes = [n.self && "this node", n.blocked && "blocked", n.owner_present && "owner present", n.paused && "paused", n.off_hours && "off hours", n.on_battery && "on battery", n.asleep && "asleep", n.stay && "keeps its jobs", n.cannot_protect && "cannot protect"];
   const word = !alive ? n.state : n.unreachable ? "unreachable" : problems.length ? "warning" : "healthy";
   const down = !alive && !n.mem_total_bytes && `${n.state} for ${duration(n.age_seconds)}`; // otherwise the age is that of its load
   const today = gains && [gains.today.borrowed_cpu_seconds && saving(gains.today.saved_seconds), gains.today.lent_cpu_seconds && `lent ${duration(gains.today.lent_cpu_seconds)} of CPU`].filter(Boolean).join(", ");
