@@ -124,6 +124,7 @@ var floors = map[string]floor{
 	"balancer/load":    {1, pure},
 	"lab/link":         {1, pure},
 	"internal/kern":    {1, world},
+	"internal/logind":  {1, world},
 	"internal/stub":    {1, world},
 
 	"internal/require": {0, pure},

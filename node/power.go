@@ -30,10 +30,10 @@ const (
 
 // watchPower holds logind's inhibitor locks, and sends guests home while the machine runs on battery.
 func (n *Node) watchPower() {
-	awake := make(chan bool)
-	login := &power.Logind{Log: n.log, Why: "Guests leave, and processes of this machine come home", Prepare: n.prepareHalt, Resume: n.resume, Awake: awake}
+	changed := make(chan struct{}, 1)
+	login := &power.Logind{Log: n.log, Why: "Guests leave, and processes of this machine come home", Prepare: n.prepareHalt, Resume: n.resume, Changed: changed}
 	n.spawn(func() { login.Watch(n.ctx) })
-	for looks, kept := 1, false; ; looks++ {
+	for looks := 1; ; looks++ {
 		select {
 		case <-n.ctx.Done():
 			return
@@ -48,12 +48,8 @@ func (n *Node) watchPower() {
 		battery := n.supply.battery
 		n.mu.Unlock()
 		evicts, _ := n.eviction()
-		if keep := n.conf.KeepAwake && guests && !battery && evicts == ""; keep != kept {
-			select {
-			case <-n.ctx.Done():
-			case awake <- keep:
-				kept = keep
-			}
+		if keep := n.conf.KeepAwake && guests && !battery && evicts == ""; login.Awake.Swap(keep) != keep {
+			poke(changed)
 		}
 		if reads && battery && guests {
 			moved, left := trips(n.ctx, tripsAtOnce, n.allGuests, guestName, departure(api.CauseBattery))

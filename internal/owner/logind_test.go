@@ -17,7 +17,10 @@ import (
 	"github.com/godbus/dbus/v5/prop"
 
 	"mosix/internal/feature"
+	"mosix/internal/logind"
 )
+
+const login1 = logind.Name
 
 // systemBus starts a message bus for one test, and makes it the system bus of this process.
 func systemBus(t *testing.T) {
@@ -165,26 +168,34 @@ func TestLogind(t *testing.T) {
 	until(true, "anna has an active session on seat0")
 }
 
-// TestLogindComesLater: an agent that starts before D-Bus, or outlives it, asks again.
+// TestLogindComesLater: an agent that starts before D-Bus or logind, or outlives logind, asks again.
 func TestLogindComesLater(t *testing.T) {
 	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+filepath.Join(t.TempDir(), "none"))
+	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
+	var server *login
 	client := &Logind{Log: slog.New(slog.DiscardHandler)}
-	if err := client.follow(t.Context(), func() {}); err == nil || !strings.Contains(err.Error(), "system bus") {
-		t.Errorf("without a bus: %v", err)
-	}
-	systemBus(t)
-	if err := client.follow(t.Context(), func() {}); err == nil || !strings.Contains(err.Error(), "sessions of logind") {
-		t.Errorf("without logind: %v", err)
-	}
-	server := startLogin(t)
-	server.add("1", nil)
-	err := client.follow(t.Context(), func() {
-		if s := client.Sessions(); len(s) != 1 || s[0].User != "anna" || !s[0].inFront() {
-			t.Errorf("%+v", s)
+	client.Notice = func() {
+		if s := client.Sessions(); len(s) == 1 && s[0].User == "anna" && s[0].inFront() {
+			server.conn.Close() // logind ends, and the bus says so
 		}
-		server.conn.Close() // logind ends, and the bus says so
+	}
+	steps := []struct {
+		failure string
+		then    func()
+	}{
+		{"system bus", func() { systemBus(t) }},
+		{"find logind", func() { server = startLogin(t); server.add("1", nil) }},
+		{"logind has ended", stop},
+	}
+	logind.Watch(ctx, client.follow, func(err error) {
+		if !strings.Contains(err.Error(), steps[0].failure) || client.Sessions() != nil {
+			t.Fatalf("%v, with the sessions %v; want %s", err, client.Sessions(), steps[0].failure)
+		}
+		steps[0].then()
+		steps = steps[1:]
 	})
-	if err == nil || !strings.Contains(err.Error(), "sessions of logind") {
-		t.Errorf("when logind has ended: %v", err)
+	if len(steps) > 0 {
+		t.Errorf("no failure %q", steps[0].failure)
 	}
 }

@@ -2,13 +2,15 @@ package power
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/godbus/dbus/v5"
+
+	"mosix/internal/logind"
 )
 
 // Halt is what the machine is about to do. Its values are also the names of logind's inhibitor locks.
@@ -21,20 +23,10 @@ const (
 	Shutdown Halt = "shutdown"
 )
 
-const (
-	login1     = "org.freedesktop.login1"
-	loginPath  = "/org/freedesktop/login1"
-	manager    = login1 + ".Manager"
-	bus        = "org.freedesktop.DBus"
-	answerTime = 5 * time.Second
-	// usualDelay is logind's default of InhibitDelayMaxSec.
-	usualDelay = 5 * time.Second
-	// The pause before another connection doubles from firstPause to longestPause.
-	firstPause   = 250 * time.Millisecond
-	longestPause = 16 * time.Second
-)
+// usualDelay is logind's default of InhibitDelayMaxSec.
+const usualDelay = 5 * time.Second
 
-// Logind holds inhibitor locks of systemd-logind or elogind. See org.freedesktop.login1(5).
+// Logind holds inhibitor locks of systemd-logind or elogind.
 type Logind struct {
 	Log *slog.Logger
 	Why string // what the delay is for, as systemd-inhibit shows it
@@ -48,45 +40,20 @@ type Logind struct {
 	Resume func()
 	// Refused is called when logind runs, but grants no delay. It may be nil.
 	Refused func(error)
-	// Awake receives whether the machine must not sleep. It may be nil.
-	Awake <-chan bool
-
-	awake bool // the last value from Awake
+	// Awake says whether the machine must not sleep. It is read again after each value from Changed.
+	Awake   atomic.Bool
+	Changed <-chan struct{}
 }
 
-// Watch holds the locks until ctx ends. It connects again after a failure: logind and the bus may be
-// missing, start later or restart.
+// Watch holds the locks until ctx ends.
 func (l *Logind) Watch(ctx context.Context) {
-	failed, pause := "", firstPause
-	for {
-		err := l.follow(ctx, func() {
-			l.Log.Info("logind delays sleep and shutdown until guests have left")
-			failed, pause = "", firstPause
-		})
-		if ctx.Err() != nil {
-			return
-		}
-		if err.Error() != failed {
-			failed = err.Error()
-			l.Log.Info("this agent gets no notice before the machine sleeps", "err", err)
-		}
-		for again := time.After(pause); again != nil; {
-			select {
-			case <-ctx.Done():
-				return
-			case l.awake = <-l.Awake:
-			case <-again:
-				again = nil
-			}
-		}
-		pause = min(2*pause, longestPause)
-	}
+	logind.Watch(ctx, l.follow, func(err error) { l.Log.Info("this agent gets no notice before the machine sleeps", "err", err) })
 }
 
 // session is the connection with one instance of logind.
 type session struct {
 	*Logind
-	login dbus.BusObject
+	login *logind.Conn
 	limit time.Duration // InhibitDelayMaxUSec
 
 	delay, block *os.File // the locks, or nil; closing releases them
@@ -94,20 +61,9 @@ type session struct {
 	cancel func()
 }
 
-// follow holds the locks over one connection. It calls ready when it has the delay lock.
-func (l *Logind) follow(ctx context.Context, ready func()) error {
-	conn, err := dbus.ConnectSystemBus(dbus.WithContext(ctx), dbus.WithSignalHandler(dbus.NewSequentialSignalHandler()))
-	if err != nil {
-		return fmt.Errorf("connect to the system bus: %w", err)
-	}
-	defer conn.Close()
-	signals := make(chan *dbus.Signal, 8)
-	conn.Signal(signals)
-	name, err := subscribe(ctx, conn)
-	if err != nil {
-		return err
-	}
-	s := &session{Logind: l, login: conn.Object(name, loginPath)}
+// follow holds the locks over one connection.
+func (l *Logind) follow(ctx context.Context, c *logind.Conn, ready func()) error {
+	s := &session{Logind: l, login: c}
 	defer func() {
 		s.resume() // no signal of this connection will say that the halt is over
 		release(&s.delay)
@@ -116,17 +72,15 @@ func (l *Logind) follow(ctx context.Context, ready func()) error {
 	if err := s.begin(ctx); err != nil {
 		return err
 	}
+	l.Log.Info("logind delays sleep and shutdown until guests have left")
 	ready()
-	for {
-		s.keepAwake(ctx)
+	for s.keepAwake(ctx); ; {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case l.awake = <-l.Awake:
-		case x, ok := <-signals:
-			if !ok {
-				return errors.New("the system bus has closed the connection")
-			}
+		case <-l.Changed:
+			s.keepAwake(ctx)
+		case x := <-c.Signals:
 			if err := s.handle(ctx, x); err != nil {
 				return err
 			}
@@ -134,36 +88,11 @@ func (l *Logind) follow(ctx context.Context, ready func()) error {
 	}
 }
 
-// subscribe asks for the signals of logind, and returns its unique name on the bus.
-func subscribe(ctx context.Context, conn *dbus.Conn) (name string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
-	defer cancel()
-	for _, match := range [][]dbus.MatchOption{
-		{dbus.WithMatchSender(login1), dbus.WithMatchInterface(manager), dbus.WithMatchMember("PrepareForSleep")},
-		{dbus.WithMatchSender(login1), dbus.WithMatchInterface(manager), dbus.WithMatchMember("PrepareForShutdown")},
-		{dbus.WithMatchSender(bus), dbus.WithMatchMember("NameOwnerChanged"), dbus.WithMatchArg(0, login1)},
-	} {
-		if err := conn.AddMatchSignalContext(ctx, match...); err != nil {
-			return "", fmt.Errorf("subscribe to signals of logind: %w", err)
-		}
-	}
-	if err := conn.BusObject().CallWithContext(ctx, bus+".GetNameOwner", 0, login1).Store(&name); err != nil {
-		return "", fmt.Errorf("find logind: %w", err)
-	}
-	return name, nil
-}
-
-func (s *session) call(ctx context.Context, result any, method string, args ...any) error {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
-	defer cancel()
-	return s.login.CallWithContext(ctx, method, 0, args...).Store(result)
-}
-
 // begin takes the delay lock. If the machine already halts, logind would refuse it, and begin calls
 // Prepare instead.
-func (s *session) begin(ctx context.Context) (err error) {
-	var p map[string]dbus.Variant
-	if err := s.call(ctx, &p, bus+".Properties.GetAll", manager); err != nil {
+func (s *session) begin(ctx context.Context) error {
+	p, err := s.login.Properties(ctx, logind.Path, logind.Manager)
+	if err != nil {
 		return fmt.Errorf("read the properties of logind: %w", err)
 	}
 	s.limit = usualDelay
@@ -189,7 +118,7 @@ func (s *session) begin(ctx context.Context) (err error) {
 
 func (s *session) inhibit(ctx context.Context, what Halt, why, mode string) (*os.File, error) {
 	var fd dbus.UnixFD
-	if err := s.call(ctx, &fd, manager+".Inhibit", string(what), "mosix", why, mode); err != nil {
+	if err := s.login.Call(ctx, "Inhibit", string(what), "mosix", why, mode).Store(&fd); err != nil {
 		return nil, fmt.Errorf("take logind's %s lock for %s: %w", mode, what, err)
 	}
 	return os.NewFile(uintptr(fd), "inhibitor lock"), nil
@@ -202,21 +131,21 @@ func release(lock **os.File) {
 	}
 }
 
-// handle acts on a signal. It checks the sender, because a match rule does not filter signals that are
-// addressed to this connection.
+// handle acts on the signals for the beginning and the end of a halt.
 func (s *session) handle(ctx context.Context, x *dbus.Signal) error {
-	if x.Sender == bus && x.Name == bus+".NameOwnerChanged" && len(x.Body) > 1 && x.Body[1] == s.login.Destination() {
-		return errors.New("logind has ended")
-	}
-	halt := map[string]Halt{manager + ".PrepareForSleep": Sleep, manager + ".PrepareForShutdown": Shutdown}[x.Name]
+	halt := map[string]Halt{logind.Manager + ".PrepareForSleep": Sleep, logind.Manager + ".PrepareForShutdown": Shutdown}[x.Name]
 	switch {
-	case x.Sender != s.login.Destination() || halt == None || len(x.Body) != 1:
+	case halt == None || len(x.Body) != 1:
+		return nil
 	case x.Body[0] == true:
 		s.prepare(ctx, halt)
 	case s.cancel != nil:
 		s.resume()
-		return s.begin(ctx)
+		if err := s.begin(ctx); err != nil {
+			return err
+		}
 	}
+	s.keepAwake(ctx)
 	return nil
 }
 
@@ -250,7 +179,7 @@ func (s *session) resume() {
 // keepAwake takes or releases the block lock. It does not lock "idle", because some desktops would then
 // leave the screen unlocked.
 func (s *session) keepAwake(ctx context.Context) {
-	if !s.awake || s.cancel != nil {
+	if !s.Awake.Load() || s.cancel != nil {
 		release(&s.block)
 	} else if s.block == nil {
 		var err error

@@ -23,8 +23,8 @@ import (
 func TestInhibitorLocks(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "bus")
 	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+socket)
-	calls, ready, awake := make(chan string, 10), make(chan struct{}), make(chan bool)
-	client := &power.Logind{Log: slog.New(slog.DiscardHandler), Awake: awake, Resume: func() { calls <- "resume" },
+	calls, ready, changed := make(chan string, 10), make(chan struct{}), make(chan struct{})
+	client := &power.Logind{Log: slog.New(slog.DiscardHandler), Changed: changed, Resume: func() { calls <- "resume" },
 		Prepare: func(ctx context.Context, h power.Halt) {
 			calls <- string(h)
 			select {
@@ -51,7 +51,7 @@ func TestInhibitorLocks(t *testing.T) {
 	defer wg.Wait()
 	defer stop()
 	wg.Go(func() { client.Watch(ctx) })
-	awake <- true // there is no bus yet
+	client.Awake.Store(true) // there is no bus yet
 
 	stopBus := startBus(t, socket)
 	login := startLogind(t, socket, time.Hour, "")
@@ -64,7 +64,8 @@ func TestInhibitorLocks(t *testing.T) {
 	login.prepare("Sleep", false)
 	expect("resume")
 	login.await(blockLock, delayLock)
-	awake <- false
+	client.Awake.Store(false)
+	changed <- struct{}{}
 	login.await(delayLock)
 
 	login.prepare("Shutdown", true)
