@@ -74,6 +74,7 @@ var floors = map[string]floor{
 	"migrator/checkpoint": {5, world},
 	"node/membership":     {5, world},
 	"node/records":        {5, world},
+	"node/rules":          {5, world},
 	"node/page":           {5, world},
 	"migrator/freeze":     {5, world},
 	"migrator/store":      {5, world},
@@ -104,6 +105,7 @@ var floors = map[string]floor{
 	"internal/unit":       {3, world},
 	"internal/userdb":     {3, world},
 
+	"balancer/leave":      {2, pure},
 	"homeproxy/burst":     {2, pure},
 	"homeproxy/namecache": {2, pure},
 	"internal/wire":       {2, pure},

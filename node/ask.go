@@ -10,6 +10,7 @@ import (
 
 	"mosix/balancer"
 	"mosix/balancer/agent"
+	"mosix/balancer/leave"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/transport"
@@ -75,7 +76,7 @@ func (n *Node) onControl(c transport.Conn) {
 		return
 	case opLocked:
 		s, _ := n.home.State(q.Process)
-		_ = json.NewEncoder(c).Encode(lockedAnswer{Locked: s.Where != c.Peer() || n.isLocked(q.Process)}) // home may not know yet that it has arrived
+		_ = json.NewEncoder(c).Encode(lockedAnswer{Locked: s.Where != c.Peer() || !leave.MayLeave(n.orders(q.Process, leave.Back)).Yes()}) // home may not know yet that it has arrived
 		return
 	case opOffer:
 		if q.Offer != nil {
@@ -123,15 +124,14 @@ func (n *Node) onControl(c transport.Conn) {
 			res = n.moveByCommand(n.ctx, q.Process, o)
 		}
 	default:
-		n.awaitUser(n.ctx, q.Process, rulesPatience)
-		pass := agent.Pass{To: q.To, Relief: q.Relief, Barred: n.barredFrom(q.Process, q.To), EndsSoon: n.balance.births.endsSoon(q.Process, agent.ShortLife),
+		pass := agent.Pass{To: q.To, Relief: q.Relief, Barred: n.barredFrom(n.ctx, q.Process, leave.Onward, q.To), EndsSoon: n.balance.births.endsSoon(q.Process, agent.ShortLife),
 			Unprotected: n.lacksProtection(q.Process, q.To)}
 		if what, why := n.balance.standing(q.Process, s).Refuses(pass); what != "" {
 			res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: what, Why: why}}}
 			break
 		}
 		o := home.Order{To: q.To, Cause: api.CauseBalancer, Reason: q.Reason, Auto: true, Relief: q.Relief, Load: q.Load, Ready: q.Ready, CPUs: q.CPUs, Speed: q.Speed, Asker: eligible.Asker{Root: true}}
-		o.Veto = n.vetoBut(whyAllStay) // that does not limit a process that is away
+		o.Veto = n.veto(leave.Onward, nil)
 		res = n.home.Move(n.ctx, q.Process, o)
 	}
 	_ = json.NewEncoder(c).Encode(res)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"mosix/balancer/leave"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/procfs"
@@ -18,6 +19,7 @@ import (
 	"mosix/node/api"
 	"mosix/node/control"
 	"mosix/node/home"
+	"mosix/node/rules"
 )
 
 // Status implements control.Backend.
@@ -125,7 +127,7 @@ func (n *Node) row(s home.State) (control.Process, bool) {
 	p := control.Process{UID: user, Process: api.Process{PID: s.Process.PID, Home: n.name, Where: n.name, User: control.UserName(user),
 		Command: commandText(cmd, st.Comm), Name: st.Comm, State: api.ProcessHome, CPUSeconds: (st.CPU() + s.Used).Seconds(), RSSBytes: status.VMRSSBytes, Threads: st.Threads,
 		WrittenPerSecond: s.Writes.Rate, Moves: s.Moves, Epoch: s.Epoch, Locked: time.Now().Before(s.LockedUntil), Pinned: n.isLocked(s.Process)}}
-	p.Container, p.Unit = placeOf(pid)
+	p.Container, p.Unit = rules.PlaceOf(pid)
 	if s.Where != "" {
 		s.MarkSilence(&p.Process)
 		p.Where, p.State, p.Copy = s.Where, api.ProcessAway, describeCopy(s.Copy)
@@ -180,7 +182,7 @@ func (n *Node) describe(pid int, asker control.Asker) (control.Process, bool) {
 
 func (n *Node) fromFacts(f eligible.Facts, asker control.Asker) control.Process {
 	return control.Process{UID: f.User(), Process: api.Process{PID: id.HomePID(f.PID), Home: n.name, Where: n.name, User: control.UserName(f.User()),
-		Command: commandText(f.Command, f.Stat.Comm), Name: f.Stat.Comm, Container: containerOf(procfs.Default, f.Status), Unit: unitOf(f.Cgroups), State: api.ProcessHome, CPUSeconds: f.Stat.CPU().Seconds(), RSSBytes: f.Status.VMRSSBytes,
+		Command: commandText(f.Command, f.Stat.Comm), Name: f.Stat.Comm, Container: rules.ContainerOf(procfs.Default, f.Status), Unit: rules.UnitOf(f.Cgroups), State: api.ProcessHome, CPUSeconds: f.Stat.CPU().Seconds(), RSSBytes: f.Status.VMRSSBytes,
 		Pinned: n.isLocked(id.Process{Home: n.name, PID: id.HomePID(f.PID), Start: f.Stat.Start}), Threads: f.Stat.Threads, Refusals: eligible.Judge(f, n.rights(asker, false), nil)}}
 }
 
@@ -239,13 +241,31 @@ func (n *Node) Migrate(ctx context.Context, asker control.Asker, req api.Migrate
 		}
 	}
 	if req.Placed { // the placement knew only the first program, which may be a launcher such as nice
-		n.awaitUser(ctx, p, rulesPatience)
-		if why := n.barredFrom(p, o.To); why != "" {
+		if why := n.barredFrom(ctx, p, leave.Start, o.To); why != "" {
 			return api.MigrateResult{PID: p.PID, Home: n.name, From: n.name, To: o.To, Result: api.ResultRefused, Refusals: keptBecause(why)}, nil
 		}
-		o.Veto = n.vetoBut("")
+		o.Veto = n.veto(leave.Start, nil)
 	}
 	return n.moveByCommand(context.WithoutCancel(ctx), p, o), nil
+}
+
+// Explain implements control.Backend.
+func (n *Node) Explain(ctx context.Context, asker control.Asker, pid id.HomePID, home id.Node) (control.Explanation, error) {
+	if strings.EqualFold(string(home), string(n.name)) {
+		home = ""
+	}
+	e, err := n.explain(ctx, asker, pid, home)
+	if err != nil {
+		return e, err
+	}
+	if p, err := n.locate(pid); err == nil {
+		n.rules.Await(ctx, p, rules.Patience)
+		held := n.held(p)
+		e.Unfit = slices.Concat(held, e.Unfit) // why-not shows only the first reasons
+		e.Candidate = e.Candidate && len(held) == 0
+		n.explainSaving(ctx, asker, &e)
+	}
+	return e, nil
 }
 
 // explain does the work of Explain, but omits the reasons from Node.held.
@@ -355,8 +375,7 @@ func (n *Node) locate(pid id.HomePID) (id.Process, error) {
 func (n *Node) warnings() []api.Warning {
 	ws := append(n.clerk.Warnings(), n.home.Warnings()...)
 	ws = append(ws, n.past.Losses()...)
-	n.rulesFor(nil) // reloads the rules file, which an idle node would not do
-	ws = append(ws, n.rules.warnings(n.conf.Rules)...)
+	ws = append(ws, n.rules.Warnings()...)
 	ws = append(ws, n.reach.warnings(n.peer.Members())...)
 	return append(ws, n.peer.Problems()...)
 }

@@ -8,6 +8,7 @@ import (
 
 	"mosix/balancer"
 	"mosix/balancer/agent"
+	"mosix/balancer/leave"
 	"mosix/balancer/load"
 	"mosix/gossip"
 	"mosix/internal/config"
@@ -266,7 +267,8 @@ func (b *balance) guestCandidate(t *host.Tenant, p sampler.Process) balancer.Can
 
 // standing returns what this home knows about its process p, whose state is s.
 func (b *balance) standing(p id.Process, s home.State) agent.Standing {
-	k := agent.Standing{Moving: s.Moving, Away: s.Where != "", Locked: b.n.isLocked(p), Called: time.Now().Before(s.LockedUntil), Stay: b.allStay()}
+	f := b.n.orders(p, leave.Out)
+	k := agent.Standing{Moving: s.Moving, Away: s.Where != "", Locked: f.Locked, Called: f.Called, Stay: f.Stay || f.Halting}
 	for node, at := range s.Left {
 		k.Left = append(k.Left, balancer.Departure{Node: node, Ago: time.Since(at)})
 	}
@@ -310,7 +312,10 @@ func (c checks) EndsSoon() string {
 	return c.b.births.endsSoon(c.who, agent.CPUDuringMove(c.p, c.b.costs()))
 }
 
-func (c checks) Rules() (map[id.Node]string, string) { return c.b.n.barred(c.v, c.who) }
+func (c checks) Rules() (map[id.Node]string, string) {
+	barred, verdict := c.b.n.judge(c.who, leave.Out, c.v)
+	return barred, verdict.Why()
+}
 
 // eligible judges whether the balancer may move a process at home. It caches the answer.
 func (b *balance) eligible(p id.Process, s sampler.Process) verdict {
@@ -385,12 +390,12 @@ func (b *balance) act(ctx context.Context, m balancer.Move, x balancer.Attempt) 
 	n.log.Info("the balancer starts a move", "process", m.Process, "to", m.To, "reason", m.Reason)
 	t0 := time.Now()
 	var bytes uint64
-	if m.Process.Home == n.name && n.keptByUser(ctx, m.Process).What != "" { // the decision may rest on older rules
+	if m.Process.Home == n.name && !n.stillMayLeave(ctx, m.Process) {
 		result = api.ResultRefused
 	} else if m.Process.Home == n.name {
 		f, err := n.gather(int(m.Process.PID))
 		if err == nil {
-			res := n.home.Move(ctx, m.Process, home.Order{To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Asker: n.balancerFor(f), Auto: true, Relief: m.Offer.Relief, Load: m.Offer.Load, Ready: m.Offer.Ready, Veto: n.vetoBut("")})
+			res := n.home.Move(ctx, m.Process, home.Order{To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Asker: n.balancerFor(f), Auto: true, Relief: m.Offer.Relief, Load: m.Offer.Load, Ready: m.Offer.Ready, Veto: n.veto(leave.Out, nil)})
 			result, bytes = res.Result, res.Bytes
 			if result != api.ResultMoved {
 				n.log.Info("a move of the balancer failed or was refused", "process", m.Process, "to", m.To, "result", result, "refusals", res.Refusals.String(), "err", res.Error)

@@ -14,6 +14,7 @@ import (
 
 	"mosix/balancer"
 	"mosix/balancer/agent"
+	"mosix/balancer/leave"
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/power"
@@ -21,6 +22,7 @@ import (
 	"mosix/internal/replace"
 	"mosix/migrator/eligible"
 	"mosix/node/home"
+	"mosix/node/rules"
 	"mosix/node/sampler"
 )
 
@@ -237,11 +239,12 @@ func (b *balance) allStay() bool {
 // stays returns the reason why a young process stays at home, or "". It fills in y.Birth.
 func (b *balance) stays(y *agent.Young, v *balancer.View) string {
 	n := b.n
-	var why string
-	n.awaitUser(n.ctx, y.ID, birthPatience)
-	if y.Birth.Barred, why = n.barred(v, y.ID); why != "" {
-		return why
+	n.rules.Await(n.ctx, y.ID, rules.BirthPatience)
+	barred, verdict := n.judge(y.ID, leave.Out, v)
+	if y.Birth.Barred = barred; !verdict.Yes() {
+		return verdict.Why()
 	}
+	var why string
 	costs := b.costs()
 	if b.births.with(func(k *agent.Births) { why = k.TooShort(*y, costs) }); why != "" {
 		return why

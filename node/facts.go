@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"mosix/balancer"
@@ -27,6 +28,16 @@ const (
 	newsAge      = time.Second            // how long incomplete facts are cached
 	joinTime     = 10 * time.Second       // how long facts may take to arrive after a start or a join
 )
+
+// wanted keeps the facts about nodes that conditions need.
+type wanted struct {
+	asking atomic.Bool // a refresh of facts is under way
+
+	mu      sync.Mutex
+	facts   map[id.Node]require.Node // a cache, see cachedFacts
+	due     bool                     // facts is incomplete: an answer had not arrived
+	askedAt time.Time
+}
 
 // facts returns the facts about all live nodes, this node first. Cached answers of other nodes may
 // be as old as age. due names a missing answer; it is "" if the facts are complete.

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"mosix/balancer/leave"
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/migrator/checkpoint"
@@ -37,10 +38,10 @@ func (n *Node) newVisit(ctx context.Context, asker control.Asker) *visit {
 }
 
 func (v *visit) keep(p id.Process) (func(), error) {
-	overruled := v.n.veto(p)
+	overruled := v.n.recheck(p, leave.Out)
 	host, release, err := v.n.home.Keep(v.ctx, p)
 	if host != "" {
-		v.back[p] = home.Order{To: host, Cause: api.CauseCommand, Alone: true, Asker: v.n.rights(v.asker, false), Veto: v.n.vetoBut(overruled)}
+		v.back[p] = home.Order{To: host, Cause: api.CauseCommand, Alone: true, Asker: v.n.rights(v.asker, false), Veto: v.n.veto(leave.Out, overruled)}
 	}
 	return release, err
 }

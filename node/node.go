@@ -6,7 +6,6 @@
 // Locks, in the order in which they are taken:
 //
 //	balance.sampling  held while the load is measured
-//	rules.mu          guards the rules for commands
 //	Node.mu           guards the fields of Node below it
 //	births.mu         guards the CPU time of programs, and the processes that have just started
 //	wanted.mu         guards the facts about nodes
@@ -15,8 +14,6 @@
 //	indices.mu        guards the external indices of this node
 //	links.mu          guards the measurements of links
 //	reach.mu          guards the nodes that cannot be reached
-//	choices.mu        guards the choices of users
-//	userFiles.mu      guards the rules of users
 //
 // Locks of other packages are taken after these. The last ones are those of package records, and
 // Node.crew, which guards Node.stopped.
@@ -64,6 +61,7 @@ import (
 	"mosix/node/membership"
 	"mosix/node/metrics"
 	"mosix/node/records"
+	"mosix/node/rules"
 )
 
 // Node is a running agent.
@@ -96,7 +94,6 @@ type Node struct {
 
 	targets targets
 	indices indices
-	rules   rules
 	wanted  wanted
 	reach   reach
 	flow    flow
@@ -106,9 +103,7 @@ type Node struct {
 
 	zoneFile owner.Zone
 
-	choices   choices
-	userFiles userFiles
-
+	rules     *rules.Book
 	past      *records.Past
 	events    records.Events
 	trend     records.Trend
@@ -148,10 +143,10 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 		return err
 	}
 	n.openOwner()
-	n.openUsers()
 	n.past = records.Open(conf.StateDir, log)
 	n.lookAtBattery()
 	n.locks = locks.Open(filepath.Join(conf.RunDir, "locks.json"), log)
+	n.openRules()
 	if !n.awaitAddress(ctx) {
 		return nil
 	}
@@ -177,7 +172,7 @@ func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	n.rulesFor(nil) // logs errors in the rules file now
+	n.rules.Warnings() // logs errors in the rules file now
 	n.sampleGains()
 	n.spawn(n.run)
 	n.spawn(n.keepPast)

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -18,20 +17,11 @@ import (
 	"mosix/node/api"
 	"mosix/node/home"
 	"mosix/node/host"
+	"mosix/node/rules"
 )
 
-// protectOf returns how a process of this home is protected: as the administrator's rule says, or else
-// its user's rule, or else the configuration.
-func (n *Node) protectOf(p id.Process) config.Protect {
-	return n.protectFor(p, namesOf(p))
-}
-
-// protectFor is like protectOf, for a command with the given names.
-func (n *Node) protectFor(p id.Process, names func() command) config.Protect {
-	found, _ := n.rulesFor(names)
-	found = append(found, n.willOf(userOf(p)).rulesFor(names)...)
-	return cmp.Or(setting(found, func(r rule) bool { return r.Protect != "" }).Protect, n.conf.Protect)
-}
+// protectOf returns how a process of this home is protected.
+func (n *Node) protectOf(p id.Process) config.Protect { return n.rules.For(p).Protect() }
 
 // describeCopy converts c for the row of a process that is away.
 func describeCopy(c home.Copy) *api.Copy {
@@ -51,10 +41,10 @@ func guestCopy(t *host.Tenant) *api.Copy {
 
 // moveByCommand moves a process, and adds a warning to the result if the process is now unprotected.
 func (n *Node) moveByCommand(ctx context.Context, p id.Process, o home.Order) api.MigrateResult {
-	n.awaitUser(ctx, p, rulesPatience) // a rule may set protect
+	n.rules.Await(ctx, p, rules.Patience) // a rule may set protect
 	res := n.home.Move(ctx, p, o)
 	if res.Result == api.ResultMoved && o.To != n.name {
-		n.offer(p)
+		n.rules.Offer(p)
 	}
 	if s, _ := n.home.State(p); res.Result == api.ResultMoved && s.Where != "" && s.Copy.At.IsZero() && n.protectOf(p) != config.ProtectOff {
 		res.Unprotected = s.Copy.Why

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"mosix/balancer"
+	"mosix/balancer/leave"
 	"mosix/internal/id"
 )
 
@@ -29,14 +30,8 @@ func (s Standing) Held() string {
 		return "it is being moved now"
 	case s.Away:
 		return "it is away; the balancer of its host decides about it"
-	case s.Locked:
-		return "it is locked (mosixctl lock)"
-	case s.Called:
-		return "it came home for a system call, and the balancer leaves it here for a while"
-	case s.Stay:
-		return "the processes of this node stay at home (mosixctl stay)"
 	}
-	return ""
+	return leave.MayLeave(leave.Facts{Locked: s.Locked, Called: s.Called, Stay: s.Stay}).Why()
 }
 
 // Checks are the checks of a process at home that take time. Describe makes one only if nothing else

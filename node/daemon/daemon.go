@@ -22,6 +22,7 @@ import (
 	"mosix/internal/identity"
 	"mosix/internal/kern"
 	"mosix/node"
+	"mosix/node/rules"
 )
 
 // Main is the main function of mosixd; it returns the exit code.
@@ -129,7 +130,7 @@ func checkFiles(w io.Writer, path string, conf config.Config) error {
 	for _, text := range conf.Warnings() {
 		fmt.Fprintf(w, "%s: warning: %s\n", path, text)
 	}
-	n, warnings, err := node.CheckRules(conf.Rules)
+	n, warnings, err := rules.Check(conf.Rules)
 	for _, text := range warnings {
 		fmt.Fprintf(w, "%s: warning: %s\n", conf.Rules, text)
 	}

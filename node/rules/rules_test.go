@@ -1,4 +1,4 @@
-package node
+package rules
 
 import (
 	"log/slog"
@@ -8,12 +8,17 @@ import (
 	"testing"
 	"time"
 
-	"mosix/balancer"
 	"mosix/internal/config"
-	"mosix/internal/id"
-	"mosix/node/control"
-	"mosix/node/home"
+	"mosix/node/api"
+	"mosix/node/locks"
 )
+
+// bookOf opens a book that reads no files of users.
+func bookOf(t *testing.T, conf config.Config) *Book {
+	conf.StateDir = t.TempDir()
+	log := slog.New(slog.DiscardHandler)
+	return Open(Options{Config: func() *config.Config { return &conf }, Log: log, Locks: locks.Open(filepath.Join(conf.StateDir, "locks"), log)})
+}
 
 func TestParseRules(t *testing.T) {
 	rs, err := parseRules([]byte(`
@@ -70,7 +75,8 @@ func TestRulesForContainersAndUnits(t *testing.T) {
 // TestBrokenRules: if the rules cannot be read, no process leaves that they may keep here.
 func TestBrokenRules(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "rules.toml")
-	n := &Node{conf: config.Config{Rules: file}, log: slog.New(slog.DiscardHandler)}
+	b, events := bookOf(t, config.Config{Rules: file}), 0
+	b.o.Event = func(api.Event) { events++ }
 	stamp := time.Now().Add(-time.Hour)
 	for _, step := range []struct{ text, never, why string }{
 		{"[[rule]]\ncommand = backup", "", "line 2: rule.command: want"},
@@ -86,48 +92,21 @@ func TestBrokenRules(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 2 { // also if the file has not changed
-			n.rules.read = time.Time{}
+			b.admin.read = time.Time{}
 			never := ""
-			rs, why := n.rulesFor(func() command { return command{comm: "backup"} })
+			rs, why := b.adminRules(func() command { return command{comm: "backup"} })
 			if len(rs) > 0 {
 				never = rs[0].Move
 			}
 			if never != step.never || !strings.Contains(why, step.why) || step.why == "" && why != "" {
 				t.Errorf("%q: %q, %q; want %q, %q", step.text, never, why, step.never, step.why)
 			}
-			if ws := n.rules.warnings(file); (len(ws) == 1) != strings.HasSuffix(step.text, "= backup") {
+			if ws := b.Warnings(); (len(ws) == 1) != strings.HasSuffix(step.text, "= backup") {
 				t.Errorf("%q: warnings %v", step.text, ws)
 			}
 		}
 	}
-	if events := n.events.Since(control.Asker{}, 0).Events; len(events) != 2 {
-		t.Errorf("%d events, want one for each file that is wrong", len(events))
-	}
-}
-
-func TestParseIndices(t *testing.T) {
-	got, err := parseIndices([]byte("# comment\ntemperature 71.5\n\ngpus 2\n"))
-	if err != nil || len(got) != 2 || got["temperature"] != 71.5 {
-		t.Errorf("%v, %v", got, err)
-	}
-	for _, text := range []string{"temperature", "a b c", "1x 2", "load 3", "x NaN", "x hot", strings.Repeat("x", 40) + " 1"} {
-		if got, err := parseIndices([]byte(text)); err == nil {
-			t.Errorf("%q gives %v", text, got)
-		}
-	}
-}
-
-// TestRuleCountsLeavers: a process that is still on its way counts for the limit of a rule.
-func TestRuleCountsLeavers(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "rules.toml")
-	if err := os.WriteFile(file, []byte("[[rule]]\ncommand = 'node*'\nmost = 1"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	n := &Node{name: "n1", conf: config.Config{Rules: file}, log: slog.New(slog.DiscardHandler), home: &home.Home{}}
-	for outcome, want := range map[balancer.Outcome]bool{balancer.Pending: true, balancer.Refused: false} {
-		v := balancer.View{Attempts: []balancer.Attempt{{Process: id.Process{Home: "n1", PID: id.HomePID(os.Getpid())}, Outcome: outcome}}}
-		if _, stays := n.barredBy(nil, &v, id.Process{Home: "n1", PID: 1}, "", func() command { return command{comm: "node.test"} }); (stays != "") != want {
-			t.Errorf("outcome %v: %q", outcome, stays)
-		}
+	if events != 2 {
+		t.Errorf("%d events, want one for each file that is wrong", events)
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package rules
 
 import (
 	"context"
@@ -12,7 +12,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"mosix/balancer/leave"
+	"mosix/internal/config"
 	"mosix/internal/feature"
+	"mosix/internal/id"
 	"mosix/node/control"
 )
 
@@ -125,7 +128,7 @@ func TestRulesLastWhileSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const never = "[[rule]]\ncommand = 'backup'\nmove = 'never'"
 		file := filepath.Join(t.TempDir(), "rules.toml")
-		var system rules
+		var system adminFile
 		u := &userFiles{valid: 5 * time.Second, byUID: map[uint32]*cachedFile{}, changed: func(uint32, userFile, userFile) {},
 			read: func(uint32, userFile) (f userFile) {
 				f.text, f.err = os.ReadFile(file)
@@ -152,7 +155,8 @@ func TestCostlyPatternsKeepAProcess(t *testing.T) {
 	names := func() command { return command{comm: "x", paths: []string{"/" + strings.Repeat("a", 255)}} }
 	for size, kept := range map[int]bool{10: false, 120: true} {
 		list, err := parseUserRules([]byte(strings.Repeat("[[rule]]\ncommand = '*"+strings.Repeat("a", size)+"b'\n", mostUserRules)))
-		if found := (userWill{file: userFile{list: list}}).rulesFor(names); err != nil || (len(found) > 0) != kept {
+		_, user := bookOf(t, config.Config{}).ruling(id.Process{}, 1, userWill{file: userFile{list: list}}, names).Facts(nil)
+		if found := leave.MayLeave(leave.Facts{User: user}); err != nil || found.Yes() == kept {
 			t.Errorf("patterns of %d bytes: %v, %v", size, found, err)
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package rules
 
 import (
 	"cmp"
@@ -18,8 +18,8 @@ import (
 	"mosix/node/api"
 )
 
-// rules are the administrator's rules for processes, by command name.
-type rules struct {
+// adminFile has the administrator's rules for processes, by command name.
+type adminFile struct {
 	mu     sync.Mutex
 	list   []rule
 	read   time.Time // when the file was last checked
@@ -131,45 +131,44 @@ func parseSomeRules(b []byte, most int) ([]rule, error) {
 	return f.Rule, nil
 }
 
-// CheckRules reads a file of rules as the agent does, and returns how many there are. It warns of
+// Check reads a file of rules as the agent does, and returns how many there are. It warns of
 // each rule that can never match, and of probable mistakes.
-func CheckRules(file string) (count int, warnings []string, err error) {
-	var r rules // not shared: no lock is necessary
+func Check(file string) (count int, warnings []string, err error) {
+	var r adminFile // not shared: no lock is necessary
 	if err := r.loadLocked(file); err != nil {
 		return 0, nil, fmt.Errorf("read rules %s: %w", file, err)
 	}
 	return len(r.list), warningsOf(r.list), nil
 }
 
-// rulesFor returns the rules for a command, as choose does. It reloads the rules file if that has
-// changed. If the file cannot be read, the previous rules stay in force. If no read has ever
-// succeeded, it returns the error as text, and the balancer must not move this node's processes.
-// names is called only if there are rules, and may be nil.
-func (n *Node) rulesFor(names func() command) (found []rule, why string) {
-	r := &n.rules
+// adminRules returns the administrator's rules for a command, as choose does. It reloads their file
+// if that has changed. If the file cannot be read, the previous rules stay in force. If no read has
+// ever succeeded, why names the file and the error. names is called only if there are rules, and may be nil.
+func (b *Book) adminRules(names func() command) (found []rule, why string) {
+	r, file := &b.admin, b.o.Config().Rules
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Since(r.read) > rulesAge {
 		r.read = time.Now()
 		before := r.text
-		err := r.loadLocked(n.conf.Rules)
+		err := r.loadLocked(file)
 		switch {
 		case err == nil:
 			r.failed, r.usable = "", true
 			for _, w := range warningsOf(r.list) {
 				if r.text != before {
-					n.log.Warn("a rule for commands is doubtful", "file", n.conf.Rules, "why", w)
+					b.o.Log.Warn("a rule for commands is doubtful", "file", file, "why", w)
 				}
 			}
 		case err.Error() != r.failed:
 			r.failed = err.Error()
 			then := r.thenLocked()
-			n.log.Error("cannot read the rules for commands: "+then, "file", n.conf.Rules, "err", err)
-			n.event(api.Event{Kind: api.EventDecision, Text: fmt.Sprintf("%s cannot be read: %v; %s", n.conf.Rules, err, then)})
+			b.o.Log.Error("cannot read the rules for commands: "+then, "file", file, "err", err)
+			b.o.Event(api.Event{Kind: api.EventDecision, Text: fmt.Sprintf("%s cannot be read: %v; %s", file, err, then)})
 		}
 	}
 	if !r.usable {
-		return nil, fmt.Sprintf("the rules for commands cannot be read: %s: %s", n.conf.Rules, r.failed)
+		return nil, file + ": " + r.failed
 	}
 	if len(r.list) > 0 && names != nil {
 		found = choose(r.list, names())
@@ -178,25 +177,27 @@ func (n *Node) rulesFor(names func() command) (found []rule, why string) {
 }
 
 // thenLocked says which rules apply while the file cannot be read.
-func (r *rules) thenLocked() string {
+func (r *adminFile) thenLocked() string {
 	if r.usable {
 		return "the previous rules stay in force"
 	}
 	return "the balancer leaves all processes of this node where they are"
 }
 
-// warnings returns a warning if the file cannot be read.
-func (r *rules) warnings(file string) []api.Warning {
+// Warnings reloads the administrator's file, and returns a warning if it cannot be read.
+func (b *Book) Warnings() []api.Warning {
+	b.adminRules(nil)
+	r := &b.admin
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.failed == "" {
 		return nil
 	}
-	return []api.Warning{{What: api.WarnRules, Text: fmt.Sprintf("%s cannot be read: %s; %s.", file, r.failed, r.thenLocked())}}
+	return []api.Warning{{What: api.WarnRules, Text: fmt.Sprintf("%s cannot be read: %s; %s.", b.o.Config().Rules, r.failed, r.thenLocked())}}
 }
 
 // loadLocked reads the file. It compares the content, because cp -p and rsync keep an old mtime.
-func (r *rules) loadLocked(file string) error {
+func (r *adminFile) loadLocked(file string) error {
 	b, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -269,7 +270,7 @@ func choose(list []rule, c command) (found []rule) {
 	short := slices.IndexFunc(list, func(r rule) bool { return r.matchesComm(c) })
 	if short >= 0 {
 		found = append(found, list[short])
-		c.paths = slices.DeleteFunc(slices.Clone(c.paths), func(p string) bool { return commOf(p) != c.comm && path.Base(p) != path.Base(c.script) })
+		c.paths = slices.DeleteFunc(slices.Clone(c.paths), func(p string) bool { return CommOf(p) != c.comm && path.Base(p) != path.Base(c.script) })
 	}
 	if i := slices.IndexFunc(list, func(r rule) bool { return r.matches(c) }); i != short {
 		found = append(found, list[i])

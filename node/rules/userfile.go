@@ -1,7 +1,8 @@
-package node
+package rules
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -41,6 +42,11 @@ type userFile struct {
 
 // isEmpty reports whether the file is empty or missing.
 func (f userFile) isEmpty() bool { return len(f.text) == 0 && f.err == nil }
+
+// problem says why the file cannot be read.
+func (f userFile) problem() string {
+	return fmt.Sprintf("%s: %v", cmp.Or(f.path, "~/"+userRulesPath), f.err)
+}
 
 // readUserFile reads the rules of an account. last is the previous result. The call blocks for as
 // long as the file system does.

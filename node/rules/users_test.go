@@ -1,8 +1,7 @@
-package node
+package rules
 
 import (
 	"context"
-	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -12,12 +11,11 @@ import (
 	"time"
 
 	"mosix/balancer"
+	"mosix/balancer/leave"
 	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/require"
 	"mosix/node/api"
-	"mosix/node/home"
-	"mosix/node/locks"
 )
 
 // TestUsersAndAdministrator checks which rule wins, and that no reason quotes the user's file.
@@ -38,6 +36,7 @@ func TestUsersAndAdministrator(t *testing.T) {
 		{all, never, offer, "offer", `the rule for "sim"`, ""},
 		{all, `require = "name == 'n2'"`, `require = "name == 'n3'"`, "", "", "n2 n3"},
 		{all, `require = "name == 'n2'"`, `prefer = "name == 'n3'"`, "", "", "n3"},
+		{all, never + "\n" + `require = "name == 'n2'"`, "", "", `the rule for "sim"`, "n3"}, // for run --select
 		{offered, "", "", "", "only programs that their users offer", ""},
 		{offered, "", offer, "", "", ""},
 		{offered, offer, "", "", "", ""},
@@ -46,27 +45,29 @@ func TestUsersAndAdministrator(t *testing.T) {
 		{offered, "", "", "offer nooffer", "only programs that their users offer", ""},
 		{offered, never, offer, "offer", `the rule for "sim"`, ""},
 	} {
-		dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
-		n := &Node{name: "n1", conf: config.Config{Move: c.move, Rules: filepath.Join(dir, "rules.toml")}, log: log, home: &home.Home{}, locks: locks.Open(filepath.Join(dir, "locks"), log)}
-		if err := os.WriteFile(n.conf.Rules, []byte("[[rule]]\ncommand = 'sim'\n"+c.system), 0o600); err != nil {
+		file := filepath.Join(t.TempDir(), "rules.toml")
+		b := bookOf(t, config.Config{Move: c.move, Rules: file})
+		if err := os.WriteFile(file, []byte("[[rule]]\ncommand = 'sim'\n"+c.system), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		n.userFiles = userFiles{valid: time.Hour, byUID: map[uint32]*cachedFile{}, changed: func(uint32, userFile, userFile) {}, read: func(uint32, userFile) (f userFile) {
+		b.userFiles = userFiles{valid: time.Hour, byUID: map[uint32]*cachedFile{}, changed: func(uint32, userFile, userFile) {}, read: func(uint32, userFile) (f userFile) {
 			f.list, f.err = parseUserRules([]byte("[[rule]]\ncommand = 's?m'\n" + c.user))
 			return f
 		}}
-		n.awaitUser(context.Background(), p, time.Hour)
-		n.choices.open(dir)
+		b.Await(context.Background(), p, time.Hour)
 		for op := range strings.FieldsSeq(c.commands) {
-			if err := n.choices.apply(me, op); err != nil {
+			if err := b.choices.apply(me, op); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := n.choices.apply(me+1, api.OpStay); err != nil {
+		if err := b.choices.apply(me+1, api.OpStay); err != nil {
 			t.Fatal(err)
 		}
-		n.choices.open(dir) // as after a restart
-		out, stays := n.barredBy(facts, &v, p, "", func() command { return command{comm: "sim"} })
+		b.choices.open(b.o.Config().StateDir) // as after a restart
+		r := b.ForPlanned(p, "/bin/sim", nil)
+		admin, user := r.Facts(nil)
+		stays := leave.MayLeave(leave.Facts{Admin: admin, User: user}).Why()
+		out := r.Barred(v.Nodes, "", func() map[id.Node]require.Node { return facts })
 		if !strings.Contains(stays, c.stays) || c.stays == "" && stays != "" || !slices.Equal(slices.Sorted(maps.Keys(out)), nodesOf(c.barred)) {
 			t.Errorf("%+v: stays %q, barred from %v", c, stays, out)
 		}

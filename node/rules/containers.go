@@ -1,4 +1,4 @@
-package node
+package rules
 
 import (
 	"cmp"
@@ -14,9 +14,9 @@ import (
 
 // This file finds the names of the container and the systemd service of a process. It asks no engine.
 
-// unitOf returns the service in which a process runs, or "". The agent's own one does not count: all
+// UnitOf returns the service in which a process runs, or "". The agent's own one does not count: all
 // processes of a lab may be in it.
-func unitOf(groups []procfs.Cgroup) string {
+func UnitOf(groups []procfs.Cgroup) string {
 	if unit := serviceOf(groups); unit != ownService() {
 		return unit
 	}
@@ -39,9 +39,9 @@ func serviceOf(groups []procfs.Cgroup) (unit string) {
 	return unit
 }
 
-// containerOf returns the name of the container of a process, or "". The first ancestor outside of the
+// ContainerOf returns the name of the container of a process, or "". The first ancestor outside of the
 // container is the monitor that its engine has started.
-func containerOf(fs procfs.FS, st procfs.Status) string {
+func ContainerOf(fs procfs.FS, st procfs.Status) string {
 	if !st.Nested() {
 		return ""
 	}
@@ -91,9 +91,9 @@ func dockerName(bundle string) string {
 	return ""
 }
 
-// placeOf returns the container and the unit of process pid.
-func placeOf(pid int) (container, unit string) {
+// PlaceOf returns the container and the unit of process pid.
+func PlaceOf(pid int) (container, unit string) {
 	st, _ := procfs.Default.Status(pid) // these fail only if the process has ended
 	groups, _ := procfs.Default.Cgroups(pid)
-	return containerOf(procfs.Default, st), unitOf(groups)
+	return ContainerOf(procfs.Default, st), UnitOf(groups)
 }

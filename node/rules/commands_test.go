@@ -1,4 +1,4 @@
-package node
+package rules
 
 import (
 	"bufio"
@@ -137,16 +137,18 @@ func TestRulesThatNeverMatch(t *testing.T) {
 // The agent logs such a rule once, and notices a new file that has the old mtime.
 func TestRulesAreReadAgain(t *testing.T) {
 	var log bytes.Buffer
-	n := &Node{conf: config.Config{Rules: filepath.Join(t.TempDir(), "rules.toml")}, log: slog.New(slog.NewTextHandler(&log, nil))}
+	file := filepath.Join(t.TempDir(), "rules.toml")
+	b := bookOf(t, config.Config{Rules: file})
+	b.o.Log = slog.New(slog.NewTextHandler(&log, nil))
 	for _, name := range []string{"ab", "a ", "a "} {
-		if err := os.WriteFile(n.conf.Rules, []byte("[[rule]]\ncommand = '"+name+"'"), 0o600); err != nil {
+		if err := os.WriteFile(file, []byte("[[rule]]\ncommand = '"+name+"'"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.Chtimes(n.conf.Rules, time.Unix(1, 0), time.Unix(1, 0)); err != nil {
+		if err := os.Chtimes(file, time.Unix(1, 0), time.Unix(1, 0)); err != nil {
 			t.Fatal(err)
 		}
-		n.rules.read = time.Time{}
-		n.rulesFor(nil)
+		b.admin.read = time.Time{}
+		b.adminRules(nil)
 	}
 	if strings.Count(log.String(), "can never match") != 1 {
 		t.Errorf("want one warning:\n%s", &log)
@@ -158,7 +160,7 @@ func FuzzRulesAndCommands(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text, line string) {
 		list, _ := parseRules([]byte(text))
 		args := strings.Split(line, "\x00")
-		c := newCommand(commOf(args[0]), args[0], args, []string{"/home"})
+		c := newCommand(CommOf(args[0]), args[0], args, []string{"/home"})
 		found := choose(list, c)
 		if i := slices.IndexFunc(list, func(r rule) bool { return r.matchesComm(c) }); i >= 0 && found[0].Command != list[i].Command {
 			t.Errorf("%q has lost its precedence to %q", list[i].Command, found[0].Command)

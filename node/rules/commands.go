@@ -1,4 +1,4 @@
-package node
+package rules
 
 import (
 	"cmp"
@@ -31,7 +31,7 @@ func commandOf(pid int) command {
 	args, _ := procfs.Default.Cmdline(pid)
 	exe, _ := procfs.Default.Link(pid, "exe")
 	c := newCommand(comm, strings.TrimSuffix(exe, " (deleted)"), args, directoriesOf(pid))
-	c.container, c.unit = placeOf(pid)
+	c.container, c.unit = PlaceOf(pid)
 	return c
 }
 
@@ -44,8 +44,8 @@ func directoriesOf(pid int) []string {
 	return []string{cwd, cmp.Or(first, cwd)}
 }
 
-// commOf returns the name that the kernel gives to a process that executes file.
-func commOf(file string) string {
+// CommOf returns the name that the kernel gives to a process that executes file.
+func CommOf(file string) string {
 	name := path.Base(file)
 	return name[:min(len(name), 15)]
 }
@@ -60,7 +60,7 @@ func newCommand(comm, exe string, args, dirs []string) command {
 		case i == 0:
 			c.paths = append(c.paths, path.Clean(word))
 		// After a #! line, the kernel names the process after the script, which is argument 1 or 2.
-		case word == script && word != "", i <= 2 && commOf(word) == comm && comm != commOf(args[0]):
+		case word == script && word != "", i <= 2 && CommOf(word) == comm && comm != CommOf(args[0]):
 			for _, dir := range dirs {
 				if path.IsAbs(word) {
 					dir = ""
