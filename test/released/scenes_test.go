@@ -31,10 +31,7 @@ var long = flag.Bool("long", false, "also run the benchmarks and the demo, which
 // testdata/scenes.sh has the functions that the commands use.
 var step = regexp.MustCompile(`^(n\d)?([$#]) (.*?)(?: # (lines|values (.*)))?$`)
 
-const (
-	stepLimit = 10 * time.Minute // more than the longest benchmark
-	nobody    = 65534
-)
+const nobody = 65534
 
 func TestWithoutRoot(t *testing.T) {
 	t.Parallel()
@@ -51,7 +48,7 @@ func TestWithoutRoot(t *testing.T) {
 func TestInLabs(t *testing.T) {
 	t.Parallel()
 	feature.Need(t, feature.Root)
-	names := []string{"processes", "membership"}
+	names := []string{"processes", "membership", "state"}
 	if *long {
 		names = append(names, "long")
 	}
@@ -121,7 +118,11 @@ func (s *scene) observe(subject string) (facts []string, output string) {
 }
 
 func (s *scene) run(args []string) (status int, stdout, stderr string) {
-	ctx, cancel := context.WithTimeout(s.t.Context(), stepLimit)
+	limit := time.Minute
+	if *long {
+		limit *= 10
+	}
+	ctx, cancel := context.WithTimeout(s.t.Context(), limit)
 	defer cancel()
 	var out, complaints strings.Builder
 	c := exec.CommandContext(ctx, args[0], args[1:]...)

@@ -2,6 +2,7 @@
 set -o pipefail
 config=/run/mosix-lab/state/mosixd.toml # of a lab's node
 state=/run/mosix-lab/state/id
+files=/run/mosix-lab/bin/files
 [ -d /run/mosix-lab/bin -a -f /tmp/job ] && job=$(</tmp/job)
 
 # alone runs mosixctl as on a machine without an agent.
@@ -31,3 +32,11 @@ soon() {
 	done
 }
 prints() { "${@:2}" | grep -E -- "$1"; }
+
+# restore gives this node a state directory of the release, and takes its seeds away.
+restore() {
+	rm -r $state && cp -r $files/$1 $state && chmod -R go= $state && sed -i /^seeds/d $config
+}
+
+# place asks where a program would start. Further arguments are members of the request.
+place() { http POST /v1/place "{\"pid\":$$,\"program\":\"/usr/bin/$1\"${2:+,$2}}"; }
