@@ -32,15 +32,20 @@ type wishes struct {
 	Owner   string `json:"owner"` // api.OpHere, api.OpGone or api.OpAuto
 	// Evacuated says that only mosixctl evacuate has set Stay, so mosixctl unblock ends it.
 	Evacuated bool `json:"evacuated,omitempty"`
+	// RootPause and UserPause come from mosixctl block --for. They are separate, so that the person at
+	// the machine cannot shorten or end the administrator's.
+	RootPause timeOff `json:"root_pause,omitzero"`
+	UserPause timeOff `json:"user_pause,omitzero"`
 }
 
-// apply changes Blocked and Stay as the command op demands.
+// apply changes w as root's command op demands.
 func (w *wishes) apply(op string) {
 	switch op {
 	case api.OpBlock:
 		w.Blocked = true
 	case api.OpUnblock:
 		w.Blocked, w.Stay, w.Evacuated = false, w.Stay && !w.Evacuated, false
+		w.RootPause, w.UserPause = timeOff{}, timeOff{}
 	case api.OpStay, api.OpNoStay:
 		w.Stay, w.Evacuated = op == api.OpStay, false
 	case api.OpEvacuate:
@@ -96,7 +101,7 @@ func (n *Node) openOwner() {
 	}
 }
 
-// order applies change to the owner's settings and saves them.
+// order applies change to the owner's settings and saves them. change runs with Node.mu held.
 func (n *Node) order(change func(*wishes)) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -145,14 +150,16 @@ func (n *Node) Owner(ctx context.Context, asker control.Asker, req api.OwnerRequ
 	var err error
 	switch req.Op {
 	case api.OpShow:
-	case api.OpBlock, api.OpUnblock, api.OpStay, api.OpNoStay:
+	case api.OpPause:
+		err = n.pauseGuests(ctx, asker, time.Duration(req.ForMS)*time.Millisecond)
+	case api.OpUnblock:
+		err = n.unblock(ctx, asker)
+	case api.OpBlock, api.OpStay, api.OpNoStay:
 		err = n.order(func(w *wishes) { w.apply(req.Op) })
 	case api.OpEvacuate:
 		moved, left, err = n.evacuate(ctx)
 	case api.OpHere, api.OpGone, api.OpAuto:
-		if err = n.order(func(w *wishes) { w.Owner = req.Op }); err == nil {
-			n.lookForOwner()
-		}
+		err = n.order(func(w *wishes) { w.Owner = req.Op })
 	case api.OpSetSpeed:
 		err = n.setSpeed(req.Speed)
 	case api.OpLock, api.OpUnlock:
@@ -174,12 +181,17 @@ func (n *Node) Owner(ctx context.Context, asker control.Asker, req api.OwnerRequ
 		switch {
 		case req.PID != 0:
 			text += fmt.Sprintf(" %d", req.PID)
+		case req.Op == api.OpPause:
+			text = fmt.Sprintf("by command: block --for %v", time.Duration(req.ForMS)*time.Millisecond)
 		case req.Op == api.OpSetSpeed:
 			text += fmt.Sprintf(" %g", req.Speed)
 		case moved+len(left) > 0:
 			text += fmt.Sprintf(", %d moved, %d left, in %.1f s", moved, len(left), time.Since(t0).Seconds())
 		}
 		n.event(api.Event{Kind: api.EventOwner, PID: req.PID, Text: text})
+		if req.PID == 0 {
+			n.lookForOwner()
+		}
 	}
 	st := n.ownerState()
 	st.Moved, st.Left, st.TookMS = moved, left, api.Milliseconds(time.Since(t0))
@@ -283,6 +295,8 @@ func (n *Node) eviction() (cause, why string) {
 	switch r := n.recessLocked(); {
 	case n.own.present:
 		return api.CauseOwner, "the owner is back"
+	case r.what == api.Paused:
+		return api.CauseOwner, "the node is paused"
 	case r.what == api.OffHours:
 		return api.CauseHours, "the guest_hours are over"
 	}
@@ -380,6 +394,9 @@ func (n *Node) lookForOwner() {
 	}
 	was := n.own.present
 	n.own.present, n.own.why = yes, why
+	now := n.wallClockLocked()
+	n.own.RootPause.settle(now)
+	n.own.UserPause.settle(now)
 	before, r := n.own.announced, n.recessLocked()
 	n.own.announced = r
 	n.mu.Unlock()

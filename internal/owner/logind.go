@@ -72,6 +72,21 @@ func (l *Logind) follow(ctx context.Context, c *logind.Conn, ready func()) error
 	}
 }
 
+// AtSeat asks logind whether a user has the active local session of a seat, as polkit's allow_active
+// demands. It returns the user's name if so, and otherwise "".
+func AtSeat(ctx context.Context, uid uint32) (name string, err error) {
+	err = logind.With(ctx, func(ctx context.Context, c *logind.Conn) error {
+		all, err := list(ctx, c)
+		for _, s := range all {
+			if s.UID == uid && s.inFront() {
+				name = s.User
+			}
+		}
+		return err
+	})
+	return name, err
+}
+
 // list asks logind for all sessions.
 func list(ctx context.Context, c *logind.Conn) ([]Session, error) {
 	var rows []struct {
@@ -92,7 +107,7 @@ func list(ctx context.Context, c *logind.Conn) ([]Session, error) {
 		} else if err != nil {
 			return nil, fmt.Errorf("read session %s of logind: %w", r.ID, err)
 		}
-		s := Session{User: r.User, Seat: r.Seat, Class: value[string](p, "Class"), Type: value[string](p, "Type"),
+		s := Session{UID: r.UID, User: r.User, Seat: r.Seat, Class: value[string](p, "Class"), Type: value[string](p, "Type"),
 			Active: value[bool](p, "Active") && value[string](p, "State") != "closing", // closing: logged out, but processes remain
 			Remote: value[bool](p, "Remote"), Locked: value[bool](p, "LockedHint"), Idle: value[bool](p, "IdleHint")}
 		if us := value[uint64](p, "IdleSinceHint"); us > 0 {

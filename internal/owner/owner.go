@@ -25,6 +25,7 @@ func (m *Machine) Present(now time.Time) (yes bool, why string) {
 // Session is a login session, as logind shows it on D-Bus. The files in /run/systemd/sessions lack
 // Idle and Locked.
 type Session struct {
+	UID                     uint32
 	User, Seat, Class, Type string
 
 	Active, Remote, Locked bool

@@ -9,6 +9,7 @@ import (
 // Values of OwnerRequest.Op.
 const (
 	OpBlock    = "block"    // take no guests
+	OpPause    = "pause"    // send all guests home, and take none for a time
 	OpUnblock  = "unblock"  // take guests again
 	OpStay     = "stay"     // the balancer sends none of this node's processes away
 	OpNoStay   = "nostay"   // the balancer may send this node's processes away again
@@ -30,15 +31,19 @@ const (
 	Paused   = "paused"    // mosixctl block --for is in effect
 )
 
+// LongestPause is the upper bound of OwnerRequest.ForMS.
+const LongestPause = 24 * time.Hour
+
 // Minute formats the time at which a node takes guests again, rounded up to a minute.
 func Minute(t time.Time) string { return t.Add(time.Minute - 1).Format("Mon 2 Jan 15:04 MST") }
 
 // OwnerRequest is the body of POST /v1/owner.
 type OwnerRequest struct {
 	Op    string     `json:"op"`
-	PID   id.HomePID `json:"pid,omitempty"`   // the process for OpLock and OpUnlock
-	Speed float64    `json:"speed,omitempty"` // the new speed for OpSetSpeed
-	Run   bool       `json:"run,omitempty"`   // the OpLock comes from mosixctl run --stay
+	PID   id.HomePID `json:"pid,omitempty"`    // the process for OpLock and OpUnlock
+	Speed float64    `json:"speed,omitempty"`  // the new speed for OpSetSpeed
+	Run   bool       `json:"run,omitempty"`    // the OpLock comes from mosixctl run --stay
+	ForMS int64      `json:"for_ms,omitempty"` // how long an OpPause lasts
 }
 
 // OwnerState answers an OwnerRequest, and GET /v1/owner.

@@ -607,7 +607,7 @@ func TestOwnersCommandsAreRoots(t *testing.T) {
 		t.Errorf("%d requests have come through", n)
 	}
 	root := client(t, socket)
-	for _, req := range []api.OwnerRequest{{Op: "explode"}, {Op: api.OpLock}, {Op: api.OpSetSpeed, Speed: -1}, {}} {
+	for _, req := range []api.OwnerRequest{{Op: "explode"}, {Op: api.OpLock}, {Op: api.OpSetSpeed, Speed: -1}, {Op: api.OpPause}, {Op: api.OpPause, ForMS: api.LongestPause.Milliseconds() + 1}, {}} {
 		if _, err := root.Owner(t.Context(), req); err == nil {
 			t.Errorf("%+v is taken", req)
 		}

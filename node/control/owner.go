@@ -48,9 +48,14 @@ func (s *Server) owner(w http.ResponseWriter, r *http.Request) (int, any) {
 	}
 	switch req.Op {
 	case api.OpShow, api.OpLock, api.OpUnlock: // the backend checks that the process belongs to the asker
-	case api.OpBlock, api.OpUnblock, api.OpStay, api.OpNoStay, api.OpExpel, api.OpBring, api.OpEvacuate, api.OpSetSpeed, api.OpHere, api.OpGone, api.OpAuto:
+	case api.OpPause, api.OpUnblock: // the backend checks that the asker is root, or sits at the machine
+	case api.OpBlock, api.OpStay, api.OpNoStay, api.OpExpel, api.OpBring, api.OpEvacuate, api.OpSetSpeed, api.OpHere, api.OpGone, api.OpAuto:
 		if !AskerOf(r).Root() {
-			return fail(http.StatusForbidden, fmt.Errorf("%s: %w: only root may change the owner's settings of this node", req.Op, ErrForbidden))
+			hint := ""
+			if req.Op == api.OpBlock || req.Op == api.OpExpel || req.Op == api.OpHere {
+				hint = "; the person at the machine can send guests away with mosixctl block --for 3h"
+			}
+			return fail(http.StatusForbidden, fmt.Errorf("%s: %w: only root may change the owner's settings of this node%s", req.Op, ErrForbidden, hint))
 		}
 	default:
 		return fail(http.StatusBadRequest, fmt.Errorf("op = %q is not known; is mosixctl newer than mosixd?", req.Op))
@@ -58,6 +63,8 @@ func (s *Server) owner(w http.ResponseWriter, r *http.Request) (int, any) {
 	switch {
 	case (req.Op == api.OpLock || req.Op == api.OpUnlock) && req.PID <= 0:
 		return fail(http.StatusBadRequest, fmt.Errorf("pid = %d: want the number of a process", req.PID))
+	case req.Op == api.OpPause && (req.ForMS <= 0 || req.ForMS > api.LongestPause.Milliseconds()):
+		return fail(http.StatusBadRequest, fmt.Errorf("for_ms = %d: want 1 to %d", req.ForMS, api.LongestPause.Milliseconds()))
 	case req.Op == api.OpSetSpeed && !(req.Speed >= 0 && req.Speed <= 1000):
 		return fail(http.StatusBadRequest, errors.New("speed: want a number above 0, 1 for a standard processor, or 0 for the measured speed"))
 	}

@@ -2,6 +2,7 @@ package outage
 
 import (
 	"bufio"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -57,7 +58,7 @@ const (
 	blockLock = "block sleep"
 )
 
-// logind imitates the inhibitor locks of systemd-logind on a private bus.
+// logind imitates the inhibitor locks and the sessions of systemd-logind on a private bus.
 type logind struct {
 	t     *testing.T
 	conn  *dbus.Conn
@@ -65,8 +66,16 @@ type logind struct {
 	// denies makes it answer as it answers an ordinary user on a machine without polkit.
 	denies atomic.Bool
 
-	mu    sync.Mutex
-	locks []string // mode and subject of each lock that is held
+	mu       sync.Mutex
+	locks    []string // mode and subject of each lock that is held
+	sessions []sessionRow
+}
+
+type sessionRow struct {
+	ID         string
+	UID        uint32
+	User, Seat string
+	Path       dbus.ObjectPath
 }
 
 // startLogind starts a logind with this InhibitDelayMaxSec. preparing is "Sleep", "Shutdown" or "".
@@ -141,6 +150,28 @@ func (l *logind) Inhibit(what, _, _, mode string) (dbus.UnixFD, *dbus.Error) {
 		l.locks = slices.Delete(l.locks, i, i+1)
 	}()
 	return dbus.UnixFD(pipe[1]), nil
+}
+
+// ListSessions is the method of logind's Manager.
+func (l *logind) ListSessions() ([]sessionRow, *dbus.Error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.sessions, nil
+}
+
+// logIn gives a user an active session. Without a seat it is one of ssh.
+func (l *logind) logIn(user string, uid uint32, seat string) *prop.Properties {
+	l.t.Helper()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	name := fmt.Sprint("c", len(l.sessions))
+	row := sessionRow{name, uid, user, seat, dbus.ObjectPath(loginPath + "/session/" + name)}
+	p, err := prop.Export(l.conn, row.Path, prop.Map{login1 + ".Session": {"Class": {Value: "user"}, "Active": {Value: true}, "Remote": {Value: seat == ""}}})
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	l.sessions = append(l.sessions, row)
+	return p
 }
 
 // prepare announces the beginning or the end of "Sleep" or "Shutdown".

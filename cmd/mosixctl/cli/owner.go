@@ -29,8 +29,9 @@ func (a *app) ownerCommands() []*cobra.Command {
 		}})
 	}
 	all := []*cobra.Command{
-		simple("block", api.OpBlock, "Take no guests", "Take no new guests, also after a restart. Guests that are here stay; mosixctl expel sends them home. Root only."),
-		simple("unblock", api.OpUnblock, "Take guests again", "Undo mosixctl block or mosixctl evacuate: take guests again. Root only."),
+		a.blockCommand(),
+		simple("unblock", api.OpUnblock, "Take guests again", `Undo mosixctl block or mosixctl evacuate: take guests again, within guest_hours. Without sudo, the
+person at the machine can end a user's mosixctl block --for, unless root has blocked the node too.`),
 		simple("expel", api.OpExpel, "Send all guests home", `Send all guests to their homes, eight at a time, and wait until they are gone. Their homes may move
 them again, also back to this node; mosixctl block prevents that. After Ctrl-C, guests that have
 not started to move stay here. Root only.`),
@@ -83,6 +84,31 @@ gone set the state by hand, until you change it again. Only root can set it.`,
 	return all
 }
 
+func (a *app) blockCommand() *cobra.Command {
+	var d time.Duration
+	c := a.JSONFlag(&cobra.Command{
+		Use: "block [--for TIME]", Short: "Take no guests, or send them away for some hours", Args: cobra.NoArgs,
+		Long: `Take no new guests, also after a restart. Guests that are here stay; mosixctl expel sends them home.
+Root only.
+
+With --for, guests stop at once and leave, and the node takes none for that time, also after a
+reboot. The person at the machine needs no sudo for this; a session over ssh does not count.
+mosixctl unblock ends it early.`,
+		Example: "  mosixctl block --for 3h",
+		RunE: func(c *cobra.Command, _ []string) error {
+			if !c.Flags().Changed("for") {
+				return a.owner(c, api.OwnerRequest{Op: api.OpBlock})
+			}
+			if d < time.Second || d > api.LongestPause {
+				return console.Usagef("--for %v: want 1s to %.0fh; for longer, root can use mosixctl block without --for", d, api.LongestPause.Hours())
+			}
+			return a.owner(c, api.OwnerRequest{Op: api.OpPause, ForMS: d.Milliseconds()})
+		},
+	})
+	c.Flags().DurationVar(&d, "for", 0, "send guests away for `TIME`, such as 3h or 1h30m; at most 24h")
+	return c
+}
+
 // lock sends api.OpLock or api.OpUnlock to the home of a process.
 func (a *app) lock(ctx context.Context, op string, p id.Process) error {
 	agent, err := a.homeClient(ctx, p.Home)
@@ -120,6 +146,10 @@ func printOwner(w io.Writer, op string, st api.OwnerState) {
 	switch op {
 	case api.OpExpel, api.OpBring, api.OpEvacuate:
 		fmt.Fprintf(w, "%s moved in %.1f s\n", console.Count(st.Moved, "process"), st.TookMS/1000)
+	case api.OpPause, api.OpUnblock:
+		if st.Recess != "" {
+			fmt.Fprintf(w, "%s takes no guests: %s.\n", st.Node, console.Printable(st.Recess))
+		}
 	case api.OpShow:
 		says := map[bool]string{true: "yes", false: "no"}
 		fmt.Fprintf(w, "node       %s\nowner      %s", st.Node, map[bool]string{true: "at the machine", false: "not at the machine"}[st.Present])
