@@ -31,5 +31,6 @@ func (a *app) root() *cobra.Command {
 		a.eventsCommand(), a.gainsCommand(), a.whyNotCommand(), a.topCommand(), a.doctorCommand(), a.agentCommand(),
 	}, a.ownerCommands(), a.userCommands(), a.jobs().Commands(), bench.Commands(a.App), demo.Commands(a.App), lab.Commands(a.App), sim.Commands(a.App))...)
 	root.Version = version().Version
+	group(root)
 	return root
 }
