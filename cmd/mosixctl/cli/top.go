@@ -28,7 +28,7 @@ const topKeys = `Keys:
   ?         show these keys
   q         quit
 
-The red part of a bar is processes that wait for a processor. WHERE shows an
+The yellow part of a bar is processes that wait for a processor. WHERE shows an
 arrow while a process moves. FREEZE is how long its last move stopped it. COPY is the age of the
 copy from which it continues at home if its host is lost.`
 
