@@ -180,7 +180,7 @@ func (n *Node) jobs(asker control.Asker) []api.Process {
 		if seen[c.PID] {
 			continue
 		}
-		if p, ok := n.describe(c.PID, asker); ok {
+		if p, ok := n.describe(c.PID, asker); ok && !isDaemon(p.Process, c.Age) {
 			out = append(out, p.Process)
 		}
 	}
@@ -191,4 +191,11 @@ func (n *Node) jobs(asker control.Asker) []api.Process {
 		return cmp.Or(cmp.Compare(b.CPUSeconds, a.CPUSeconds), cmp.Compare(a.PID, b.PID))
 	})
 	return out
+}
+
+// isDaemon reports whether p is init or a service, and has mostly waited. Such a process starts again
+// at the next boot, and has no work to lose.
+func isDaemon(p api.Process, age time.Duration) bool {
+	const busyShare = 0.1
+	return (p.PID == 1 || p.Name == "systemd" || p.Unit != "") && p.CPUSeconds < busyShare*age.Seconds()
 }
