@@ -3,6 +3,7 @@
 import { count, printable } from "./words.js";
 
 const MOST_FLIGHTS = 20; // animations for one update
+const MOST_SHARED = 300; // percent
 const FEED = window.trustedTypes?.createPolicy("feed", { createScriptURL: () => "feed.js" }).createScriptURL("") ?? "feed.js";
 
 const $ = (selector, root = document) => root.querySelector(selector);
@@ -73,17 +74,26 @@ function showDetails({ title, facts, curve }) {
   $("dialog").showModal();
 }
 
-// scaleOf returns one scale for curves: whole minutes that the longest one fills, and steps of 50 %.
-function scaleOf(curves) {
-  const minutes = Math.max(1, ...curves.map((c) => Math.floor(((c.percent.length - 1) * c.step) / 60)));
-  const highest = Math.max(0, ...curves.map((c) => Math.max(...c.percent.slice(-1 - Math.ceil((60 * minutes) / c.step)))));
-  return { minutes, top: 50 * Math.max(Math.ceil(highest / 50), 2) };
+// heightOf returns the percentage that a curve needs, in steps of 50. Earlier peaks that last less than a tenth
+// of its time are cut off.
+function heightOf({ step, percent }, minutes) {
+  const shown = percent.slice(-1 - Math.ceil((60 * minutes) / step)).sort((a, b) => a - b);
+  const usual = shown[Math.floor(0.9 * (shown.length - 1))] ?? 0;
+  return 50 * Math.max(Math.ceil(Math.max(usual, percent.at(-1) ?? 0) / 50), 2);
 }
 
-function plot(parent, { step, percent }, { minutes, top }) {
+// scaleOf returns one scale for curves: whole minutes that the longest one fills, and a height. A curve above
+// MOST_SHARED would flatten the others, so plot gives it a height of its own.
+function scaleOf(curves) {
+  const minutes = Math.max(1, ...curves.map((c) => Math.floor(((c.percent.length - 1) * c.step) / 60)));
+  return { minutes, shared: Math.max(100, ...curves.map((c) => heightOf(c, minutes)).filter((h) => h <= MOST_SHARED)) };
+}
+
+function plot(parent, { step, percent }, { minutes, shared }) {
+  const top = Math.max(shared, heightOf({ step, percent }, minutes));
   if (!parent.firstChild) parent.append(clone("#plot"));
   const xOf = (i) => (100 - (100 * (percent.length - 1 - i) * step) / (60 * minutes)).toFixed(1);
-  const yOf = (value) => (100 - (99 * value) / top).toFixed(1);
+  const yOf = (value) => (100 - (99 * Math.min(value, top)) / top).toFixed(1);
   const points = percent.map((value, i) => `${xOf(i)},${yOf(value)}`).join(" ");
   $("polyline", parent).setAttribute("points", points);
   $("polygon", parent).setAttribute("points", `${xOf(0)},100 ${points} 100,100`);
@@ -212,6 +222,7 @@ function draw(a) {
   setText($("#load"), a.curve ? `All CPUs: ${a.curve.percent.at(-1)} % busy.` : "");
   if (a.curve) plot($("#cluster"), a.curve, scaleOf([a.curve]));
   $("#bars").hidden = size !== "small";
+  setData($("#nodes"), "empty", "No node matches the search.");
   drawNodes(a.nodes, size);
   drawChips(withChips);
   drawRows($("#jobs"), jobRows, a.jobs, (j) => [j.label, j.id, j.where, j.safe]);
