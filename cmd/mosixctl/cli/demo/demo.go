@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"mosix/cmd/mosixctl/cli/console"
+	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/node/api"
@@ -90,6 +91,9 @@ func (a *app) demo(ctx context.Context, feed time.Duration) (err error) {
 	if feed < time.Second || feed > 5*time.Minute {
 		return console.Usagef("--feed %v: want 1s to 5m", feed)
 	}
+	if err := demoPossible(); err != nil {
+		return err
+	}
 	src, err := goTree()
 	if err != nil {
 		return err
@@ -151,6 +155,26 @@ func (a *app) demo(ctx context.Context, feed time.Duration) (err error) {
 		err = console.ExitWith(console.ExitFailed, errors.New("the demonstration failed: "+strings.Join(report.Missing, "; ")))
 	}
 	return err
+}
+
+// demoPossible returns an error that lists all that this machine lacks for the demonstration.
+func demoPossible() error {
+	if err := feature.Root.Err(); err != nil {
+		return fmt.Errorf("the demonstration needs root, with CAP_SYS_ADMIN, CAP_NET_ADMIN and CAP_SYS_PTRACE: %w", err)
+	}
+	var lacks string
+	for _, p := range feature.All() {
+		if !p.Required() && p != feature.CPUQuota {
+			continue
+		}
+		if err := p.Err(); err != nil {
+			lacks += fmt.Sprintf("\n  %v\n    needed so that %s", err, p.Why)
+		}
+	}
+	if lacks != "" {
+		return errors.New("this machine lacks what the demonstration needs:" + lacks)
+	}
+	return nil
 }
 
 // demoLock takes a lock that prevents a second demonstration. It also removes the lab that a killed
