@@ -172,10 +172,17 @@ type TB interface {
 	Fatalf(format string, a ...any)
 }
 
+// namespaces are what root may lack in a chroot, in a container, or by a sysctl.
+var namespaces = []*Probe{UserNamespace, PIDNamespace, MountNamespace, NetNamespace, IPCNamespace, UTSNamespace, TimeNamespace}
+
 // Need skips the test t if a feature is missing. If skipping is forbidden (see NoSkip), the test
-// fails, unless the kernel is too old for the feature or this process may not try it.
+// fails, unless the kernel is too old for the feature or this process may not try it. Root includes
+// the right to make namespaces.
 func Need(t TB, probes ...*Probe) {
 	t.Helper()
+	if slices.Contains(probes, Root) {
+		probes = slices.Concat(probes, namespaces)
+	}
 	need(t, noSkip(), probes)
 }
 
