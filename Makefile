@@ -1,12 +1,13 @@
-# Everything here needs Go and make. A target that needs more says so.
+# Everything here needs Go and make, which tools/test installs. A target that needs more says so.
 SHELL := /bin/bash
 # Below sshd, bash would read ~/.bashrc, which fails with -u.
 .SHELLFLAGS := --norc -eu -o pipefail -c
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
-# The PATH of sudo lacks /usr/local/go/bin, where go.dev's instructions put Go.
-GO       ?= $(or $(shell command -v go),$(wildcard /usr/local/go/bin/go),go)
+# tools/demo and tools/test link bin/go to a Go that fits. The PATH of sudo lacks /usr/local/go/bin,
+# where go.dev's instructions put Go.
+GO       ?= $(or $(realpath bin/go),$(shell command -v go),$(wildcard /usr/local/go/bin/go),go)
 BIN      := $(CURDIR)/bin
 RESULTS  := $(BIN)/test
 TOOL     := $(GO) tool -modfile=tools/go.mod
@@ -22,7 +23,7 @@ export RAPID_SEED ?= 1
 # Packages by what their tests need. Packages that are in neither list need nothing. Tests of the
 # two lists always run (-count=1), because Go's test cache does not notice a change of the kernel or
 # of the agents.
-KERNEL_DIRS  := internal/feature internal/kern internal/boost internal/stub internal/region internal/tracer internal/keeper \
+KERNEL_DIRS  := internal/feature internal/replace internal/kern internal/boost internal/stub internal/region internal/tracer internal/keeper \
                 migrator/pages migrator/snapshot migrator/freeze migrator/thaw lab
 # The longest comes first, so that the others run beside it.
 CLUSTER_DIRS := test/workloads test/accept test/conformance test/judge test/chaos test/usage test/outage test/survive test/contain test/released test/cluster test/vm
@@ -49,14 +50,17 @@ RACE = $(shell command -v $${CC:-cc} >/dev/null 2>&1 && echo -race)
 export GIT_CONFIG_COUNT   := 1
 export GIT_CONFIG_KEY_0   := safe.directory
 export GIT_CONFIG_VALUE_0 := $(CURDIR)
-TESTSUM = $(BIN)/testsum
+TESTSUM = $(BIN)/gotestsum
 
-# $(call gotest,NAME,FLAGS,PACKAGES) runs tests and keeps their summary.
+# The command that gives root to the tests that need it, such as sudo.
+AS_ROOT ?=
+
+# $(call gotest,NAME,FLAGS,PACKAGES) runs tests and keeps their events. No test gets a second try.
 define gotest
 @mkdir -p $(RESULTS)
 @echo "--- $(1) tests $(2)"
-@if [ -z "$(strip $(3))" ]; then echo "no packages"; exit 0; fi; \
-	CGO_ENABLED=$(if $(findstring -race,$(2)),1,0) $(GO) test -json $(2) $(3) | $(TESTSUM) -name $(1) -save $(RESULTS)/$(1).json
+@CGO_ENABLED=$(if $(findstring -race,$(2)),1,0) $(TESTSUM) --format-hide-empty-pkg --format-icons text --jsonfile $(RESULTS)/$(1).json $(SUMMARY) \
+	--raw-command -- $(GO) test -json $(2) $(3)
 endef
 
 .PHONY: help build demo check test test-unit test-pure test-race test-kernel test-cluster test-agents test-protected lint fuzz bench bench-harm bench-usage bench-parallel bench-protect bench-checkpoint programs chaos accept balance-report install uninstall package screenshots dashboard clean go
@@ -88,8 +92,7 @@ install: ## install the programs, systemd unit, manual pages, completions and bi
 	test -e $(CONF) || install -D -m 644 packaging/mosixd.toml $(CONF)
 	install -D -m 644 packaging/profile.sh $(PROFILE)
 	install -D -m 644 -t $(DESTDIR)$(PREFIX)/include bindings/mosix.h
-	install -D -m 644 -t $(SHARE)/mosix bindings/mosix.py LICENSE README.md
-	find dashboards docs -type f ! -name '*.go' -exec install -D -m 644 {} $(SHARE)/mosix/{} ';'
+	packaging/install-manual $(SHARE)/mosix
 	$(UNINSTALLER) | install -m 755 /dev/stdin $(SHARE)/mosix/uninstall
 	sed -i 's|/usr/share/|$(PREFIX)/share/|' $(SHARE)/mosix/dashboards/provisioning/dashboards/mosix.yml
 	umask 022; $(BIN)/mosixctl docs man $(SHARE)/man/man1
@@ -151,8 +154,8 @@ chaos: go ## run 50 programs on five nodes that keep failing (needs root and a C
 	$(BIN)/chaos $(ARGS)
 
 demo: build ## three nodes on this machine, nine programs that spread by themselves (needs root)
-	@if [ "$$(id -u)" != 0 ]; then echo "The demo makes namespaces and cgroups and needs root. It is built; now run: sudo $(BIN)/mosixctl demo"; exit 1; fi
-	$(BIN)/mosixctl demo $(ARGS)
+	@if [ "$$(id -u)" != 0 ]; then echo "The demo makes namespaces and cgroups and needs root. Run tools/demo, which asks sudo."; exit 1; fi
+	GOROOT=$$($(GO) env GOROOT) $(BIN)/mosixctl demo $(ARGS)
 
 # Many tests wait for processes or sockets, so more packages run at once than there are processors.
 # Go's test cache leaves out the packages that an edit has not touched.
@@ -161,16 +164,16 @@ check: $(TESTSUM) ## the quick tests, after each edit: no root, no race detector
 	$(call gotest,check,-short -vet=off -p 6 -timeout 5m,$(UNIT) $(filter-out mosix/lab,$(KERNEL)))
 
 # The linters and the pure tests depend on no clock, so they use the time in which the cluster tests wait.
-test: go ## everything that must hold: lint, unit, kernel and cluster tests; ends with the totals
-	@rm -rf $(RESULTS)
-	@status=0; \
-	for t in test-race test-kernel; do $(MAKE) $$t || status=1; done; \
-	nice -n 19 $(MAKE) -k lint test-pure >$(RESULTS)/pure.log 2>&1 & \
-	for t in test-cluster $(if $(RACE),test-agents); do $(MAKE) $$t || status=1; done; \
+test: $(TESTSUM) ## everything that must hold: lint, unit, kernel and cluster tests; ends with the totals
+	@rm -rf $(RESULTS); mkdir -p $(RESULTS) $(BIN)/race
+	@status=0; brief=SUMMARY=--hide-summary=skipped; \
+	$(AS_ROOT) $(MAKE) -k $$brief test-race test-kernel || status=1; \
+	nice -n 19 $(MAKE) -k $$brief lint test-pure >$(RESULTS)/pure.log 2>&1 & \
+	$(AS_ROOT) $(MAKE) -k $$brief test-cluster $(if $(RACE),test-agents) || status=1; \
 	wait $$! || status=1; \
 	cat $(RESULTS)/pure.log; \
 	echo "--- all tests"; \
-	$(TESTSUM) -total $(RESULTS)/*.json || status=1; \
+	$(TESTSUM) --format none --raw-command -- cat $(RESULTS)/*.json || status=1; \
 	exit $$status
 
 test-unit: $(TESTSUM) ## tests that need nothing but Go, in their full size and with the race detector
@@ -199,12 +202,13 @@ test-protected: go ## conformance and the judge with protected guests: a copy ev
 	  MOSIX_TEST_COPY_EVERY=$$every $(GO) test -count=1 -timeout 20m -run 'TestConformance$$|TestJudge' ./test/conformance ./test/judge || exit 1; \
 	done
 
-lint: go ## gofmt, go vet, staticcheck
-	@echo "--- gofmt, vet, staticcheck"
+lint: go ## gofmt, go vet, staticcheck, errcheck
+	@echo "--- gofmt, vet, staticcheck, errcheck"
 	@files=$$($$($(GO) env GOROOT)/bin/gofmt -l $$($(GO) list -f '{{.Dir}}' ./...)); \
 	if [ -n "$$files" ]; then echo "gofmt would change these; run gofmt -w on them:"; echo "$$files"; exit 1; fi
 	$(GO) vet ./...
 	$(TOOL) staticcheck ./...
+	GO=$(GO) tools/errcheck
 
 fuzz: go ## run every fuzz test for FUZZTIME (20s)
 	@for p in $(UNIT) $(KERNEL); do \
@@ -226,9 +230,10 @@ balance-report: ## simulate the policies and write docs/balancing.md (takes an h
 clean: ## remove what was built
 	rm -rf $(BIN)
 
-$(TESTSUM): go $(wildcard test/testsum/*.go)
+$(TESTSUM): tools/go.mod | go
 	@mkdir -p $(BIN)
-	@$(GO) build -o $@ ./test/testsum
+	@$(GO) build -modfile=tools/go.mod -o $@ gotest.tools/gotestsum
+	@touch $@
 
 go:
-	@command -v $(GO) >/dev/null || { echo "Go was not found. Install it from https://go.dev/dl/ (any version from 1.21 fetches the one that go.mod names)."; exit 1; }
+	@command -v $(GO) >/dev/null || { echo "Go was not found. Run tools/test build, which fetches it."; exit 1; }

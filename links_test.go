@@ -3,6 +3,7 @@ package mosix_test
 import (
 	"io/fs"
 	"os"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -22,8 +23,26 @@ var (
 // manual that a source file, a message or a packaged file names.
 func TestLinksOfDocuments(t *testing.T) {
 	t.Parallel()
-	tree := os.DirFS(".")
-	err := fs.WalkDir(tree, ".", func(p string, d fs.DirEntry, err error) error {
+	checkLinks(t, ".")
+}
+
+// The installed manual has no sources beside it, and no dead link either.
+func TestLinksOfInstalledManual(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	readFile(t, "packaging/install-manual") // so that Go's test cache notices a change
+	if out, err := exec.Command("packaging/install-manual", dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	checkLinks(t, dir)
+	page := readFile(t, dir+"/docs/architecture.md")
+	if !strings.Contains(page, "[security](security.md)") || !strings.Contains(page, "| balancer, migrator/eligible |") {
+		t.Errorf("links to pages must stay, and links to sources must become text:\n%s", page)
+	}
+}
+
+func checkLinks(t *testing.T, root string) {
+	err := fs.WalkDir(os.DirFS(root), ".", func(p string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
@@ -32,12 +51,13 @@ func TestLinksOfDocuments(t *testing.T) {
 		case !d.Type().IsRegular():
 			return nil
 		}
+		p = path.Join(root, p)
 		text := readFile(t, p)
 		if path.Ext(p) != ".md" {
 			if strings.Contains(text, ".md") {
 				for _, link := range namedPage.FindAllString(text, -1) {
 					file, anchor, _ := strings.Cut(link, "#")
-					checkLink(t, p, file, anchor)
+					checkLink(t, p, path.Join(root, file), anchor)
 				}
 			}
 			return nil
