@@ -11,13 +11,16 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
 	"mosix/internal/kern"
+	"mosix/internal/procfs"
 	"mosix/internal/transport"
 	"mosix/node/api"
 	"mosix/node/control"
+	"mosix/node/save"
 )
 
 // This file connects the mosixctl of a user with one of the same user on another node, for mosixctl rehome.
@@ -43,6 +46,10 @@ func (n *Node) Rehome(ctx context.Context, asker control.Asker, req api.RehomeRe
 	case asker.Root():
 		return nil, fmt.Errorf("%w: no job gets root's rights on another node; give the command as the user of the job", control.ErrForbidden)
 	}
+	groups, err := groupsToRehome(int(asker.PID), account)
+	if err != nil {
+		return nil, err
+	}
 	c, err := n.net.Dial(ctx, to, transport.ProtoControl)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", to, err)
@@ -50,7 +57,7 @@ func (n *Node) Rehome(ctx context.Context, asker control.Asker, req api.RehomeRe
 	var answer rehomeAnswer
 	in := bufio.NewReader(c)
 	_ = c.SetDeadline(time.Now().Add(20 * time.Second))
-	q, err := json.Marshal(request{Op: opRehome, Warrant: n.ident.Credential(), Relayed: &relayed{User: account.Name}}) // without a newline, which would remain unread
+	q, err := json.Marshal(request{Op: opRehome, Warrant: n.ident.Credential(), Relayed: &relayed{User: account.Name, Groups: groups}}) // without a newline, which would remain unread
 	if err == nil {
 		_, err = c.Write(q)
 	}
@@ -64,6 +71,25 @@ func (n *Node) Rehome(ctx context.Context, asker control.Asker, req api.RehomeRe
 	}{in, c}, c.SetDeadline(time.Time{})
 }
 
+// groupsToRehome returns the names of the groups of account that process pid has. It refuses a process in a
+// sandbox, which the receiver would not be in.
+func groupsToRehome(pid int, account control.Account) ([]string, error) {
+	sandboxed, err := save.Sandboxed(pid)
+	status, err2 := procfs.Default.Status(pid)
+	if err := cmp.Or(err, err2); err != nil {
+		return nil, err
+	} else if sandboxed {
+		return nil, fmt.Errorf("%w: this mosixctl runs in a container or a sandbox, which a job would leave on another node", control.ErrForbidden)
+	}
+	names := []string{}
+	for name, gid := range account.NamedGroups() {
+		if gid == status.GID.Effective || slices.Contains(status.Groups, gid) {
+			names = append(names, name)
+		}
+	}
+	return names, nil
+}
+
 // answerRehome starts mosixctl for a user of the node at the other end of c, and connects the two.
 func (n *Node) answerRehome(c transport.Conn, q relayed, warrant []byte) {
 	var conn *os.File
@@ -74,7 +100,7 @@ func (n *Node) answerRehome(c transport.Conn, q relayed, warrant []byte) {
 	case closed != "":
 		err = errors.New(closed)
 	default:
-		conn, err = startReceiver(q.User, n.conf.ControlSocket())
+		conn, err = startReceiver(q.User, q.Groups, n.conf.ControlSocket())
 	}
 	n.log.Info("a user of another node moves a job here for good", "node", c.Peer(), "user", q.User, "err", err)
 	if err != nil {
@@ -87,10 +113,17 @@ func (n *Node) answerRehome(c transport.Conn, q relayed, warrant []byte) {
 }
 
 // startReceiver starts mosixctl rehome-receiver as an ordinary user, and returns the other end of its standard input.
-func startReceiver(user, socket string) (*os.File, error) {
+// Unless groups is nil, it gets only the groups of the user with these names.
+func startReceiver(user string, groups []string, socket string) (*os.File, error) {
 	a, ok := control.AccountNamed(user)
 	if !ok || a.UID == 0 {
 		return nil, fmt.Errorf("it has no ordinary user with the name %q", user)
+	}
+	var gids []uint32
+	for name, gid := range a.NamedGroups() {
+		if groups == nil || slices.Contains(groups, name) {
+			gids = append(gids, gid)
+		}
 	}
 	self, err := os.Executable()
 	ends, err2 := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
@@ -101,7 +134,7 @@ func startReceiver(user, socket string) (*os.File, error) {
 	defer its.Close()
 	cmd := exec.Command(filepath.Join(filepath.Dir(self), "mosixctl"), "--socket", socket, "rehome-receiver")
 	cmd.Stdin, cmd.Dir, cmd.Env = its, "/", []string{"HOME=" + a.Home}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: &syscall.Credential{Uid: a.UID, Gid: a.GID, Groups: a.Groups()}}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: &syscall.Credential{Uid: a.UID, Gid: a.GID, Groups: gids}}
 	kern.OnDyingThread(func() { // the job must not inherit the agent's priority
 		if err = syscall.Setpriority(syscall.PRIO_PROCESS, syscall.Gettid(), 0); err == nil {
 			err = cmd.Start()

@@ -28,6 +28,8 @@ type relayed struct {
 	control.Request
 	User string `json:"user,omitempty"` // empty: the user has no name
 	Root bool   `json:"root,omitempty"`
+	// Groups has the names of the groups of the user's process, for opRehome. An older agent sends nil.
+	Groups []string `json:"groups,omitzero"`
 }
 
 // Relay implements control.Backend.

@@ -47,7 +47,7 @@ func program(code []byte, entry mem.Addr) []byte {
 
 // executable returns a file with the program prog.
 func executable(prog []byte) (*os.File, error) {
-	f, err := kern.Memfd("mosix-keeper", uint64(len(prog)))
+	f, err := kern.Memfd(programName, uint64(len(prog)))
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,12 @@ import (
 	"mosix/internal/stub"
 )
 
+// Exe is the target of /proc/PID/exe for a keeper, and for the parent of a restarted job.
+const (
+	Exe         = "/memfd:" + programName + " (deleted)"
+	programName = "mosix-keeper"
+)
+
 // reaper is code that waits for children, and ends when there are none. It writes the wait status of the
 // child with the PID in R12 to the descriptor in R13.
 var reaper = []byte{

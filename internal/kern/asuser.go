@@ -54,3 +54,16 @@ func OpenUntrusted(path string) (*os.File, error) {
 		}
 	}
 }
+
+// OpenDirectly is open(2) for a path without symbolic links. It fails with ELOOP if the path has one.
+func OpenDirectly(path string, flags int) (int, error) {
+	if flags&unix.O_PATH != 0 { // openat2 refuses the flags that open ignores
+		flags &= unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC
+	}
+	for {
+		fd, err := unix.Openat2(unix.AT_FDCWD, path, &unix.OpenHow{Flags: uint64(flags), Resolve: unix.RESOLVE_NO_SYMLINKS})
+		if err != unix.EINTR {
+			return fd, err
+		}
+	}
+}

@@ -13,7 +13,7 @@ import (
 type FileFacts struct {
 	Mode                 uint32 // type and permissions
 	Nlink                uint32
-	UID                  uint32
+	UID, GID             uint32
 	DevMajor, DevMinor   uint32 // device number of the file system
 	Inode                uint64
 	Size                 uint64
@@ -49,7 +49,7 @@ func cached(dir int, path string, flags int) (FileFacts, error) {
 		return FileFacts{}, fmt.Errorf("statx %s: %w", path, err)
 	}
 	return FileFacts{
-		Mode: uint32(st.Mode), Nlink: st.Nlink, UID: st.Uid, DevMajor: st.Dev_major, DevMinor: st.Dev_minor, Inode: st.Ino,
+		Mode: uint32(st.Mode), Nlink: st.Nlink, UID: st.Uid, GID: st.Gid, DevMajor: st.Dev_major, DevMinor: st.Dev_minor, Inode: st.Ino,
 		Size: st.Size, RdevMajor: st.Rdev_major, RdevMinor: st.Rdev_minor, Mount: st.Mnt_id, Born: st.Btime.Sec*1e9 + int64(st.Btime.Nsec),
 		Mtime: st.Mtime.Sec*1e9 + int64(st.Mtime.Nsec), Ctime: st.Ctime.Sec*1e9 + int64(st.Ctime.Nsec),
 	}, nil

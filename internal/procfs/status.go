@@ -30,6 +30,7 @@ type Status struct {
 	TGID, PID int
 	TracerPID int
 	UID, GID  IDs
+	Groups    []uint32
 	NSPID     []int // the task's ID in each PID namespace, from the reader's to the innermost
 	NSPGID    []int // likewise for its process group; 0 where the group has no ID
 	Kthread   bool  // always false before Linux 6.8: see FlagKthread
@@ -87,6 +88,10 @@ func ParseStatus(b []byte) (Status, error) {
 			st.UID = s.ids()
 		case "Gid":
 			st.GID = s.ids()
+		case "Groups":
+			for _, g := range s.ints() {
+				st.Groups = append(st.Groups, uint32(g))
+			}
 		case "NSpid":
 			st.NSPID = s.ints()
 		case "NSpgid":

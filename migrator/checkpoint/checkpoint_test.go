@@ -129,6 +129,9 @@ func TestAbsurdManifests(t *testing.T) {
 		"processes":  func(m *Manifest) { m.Processes = make([]Process, MaxProcesses+1) },
 		"entries":    func(m *Manifest) { m.Pipes = make([]Pipe, maxValues) },
 		"parent":     func(m *Manifest) { m.Processes[0].Parent = 0 },
+		"no rights":  func(m *Manifest) { m.Rights = []Rights{{}} },
+		"rights":     func(m *Manifest) { m.Processes[0].Rights = []int{0} },
+		"uid":        func(m *Manifest) { m.Processes[0].Rights, m.Rights = []int{0}, []Rights{{UID: IDs{Saved: ^uint32(0)}}} },
 	} {
 		m := golden()
 		change(m)
@@ -185,4 +188,25 @@ func FuzzStream(f *testing.F) {
 			must(d.Read(0)).Close()
 		}
 	})
+}
+
+func TestSurplus(t *testing.T) {
+	user := func(uid uint32, label string, filters int, groups ...uint32) *Rights {
+		return &Rights{UID: IDs{Effective: uid}, GID: IDs{Effective: 100}, Groups: groups, Label: confinement(label), Filters: filters}
+	}
+	for _, c := range []struct {
+		job, own *Rights
+		want     string
+	}{
+		{user(5, "unconfined\n", 0, 4, 6), user(5, "code (unconfined)\n", 1, 100, 6), ""},
+		{user(5, "unconfined_u:unconfined_r:unconfined_t:s0\x00", 0), user(5, "", 0, 6, 6), "group 6"},
+		{user(5, "", 0), user(0, "", 0, 6), ""},
+		{user(5, "", 1), user(0, "", 0), "a seccomp filter less"},
+		{user(5, "sim (enforce)\n", 0), user(0, "unconfined\n", 0), `another security label than "sim (enforce)"`},
+		{user(5, "sim (enforce)\n", 0), user(5, "sim (enforce)\n", 0), ""},
+	} {
+		if got := strings.Join(c.job.Surplus(c.own), ", "); got != c.want {
+			t.Errorf("%+v by %+v: %q, want %q", c.job, c.own, got, c.want)
+		}
+	}
 }

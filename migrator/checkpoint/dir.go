@@ -223,10 +223,10 @@ func (d *Dir) Prune(keep int) error {
 	return err
 }
 
-// KeepTail copies the bytes of f from the offset from on into a new file, and returns its path when it
-// is on the disk.
-func (d *Dir) KeepTail(f *os.File, from int64) (path string, err error) {
-	base := filepath.Base(f.Name())
+// KeepTail copies the bytes of f, the file at original, from the offset from on into a new file. It returns
+// the path of that when it is on the disk.
+func (d *Dir) KeepTail(f *os.File, original string, from int64) (path string, err error) {
+	base := filepath.Base(original)
 	name := fmt.Sprintf("%s%s-%s", tailPrefix, time.Now().Format("20060102-150405.000000"), base[:min(len(base), 200)])
 	tail, err := d.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {

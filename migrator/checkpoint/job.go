@@ -27,6 +27,7 @@ type Job struct {
 	SavedUnixMS int64   `json:"saved_unix_ms"`
 	FrozenMS    float64 `json:"frozen_ms"`
 	Node        id.Node `json:"node"`
+	ByRoot      bool    `json:"by_root,omitempty"` // root has asked for the checkpoint
 
 	CPU       eligible.CPU `json:"cpu"`
 	Kernel    string       `json:"kernel"`       // build ID of the vDSO
@@ -38,6 +39,7 @@ type Job struct {
 	Pipes     []Pipe    `json:"pipes,omitempty"`
 	Sockets   []Socket  `json:"sockets,omitempty"`
 	Objects   []Object  `json:"objects"`
+	Rights    []Rights  `json:"rights,omitempty"` // empty in format 1, and from an agent of that time
 }
 
 // Process is one process of a job. All PIDs are those that the job itself sees.
@@ -52,10 +54,14 @@ type Process struct {
 	Image       Image       `json:"image,omitzero"`
 	VDSO        VDSO        `json:"vdso,omitzero"`
 	Directory   Text        `json:"directory,omitempty"`
+	DirInode    uint64      `json:"directory_inode,omitempty"`
+	Rights      []int       `json:"rights,omitempty"` // for each thread, an index in Job.Rights
+	Undumpable  bool        `json:"undumpable,omitempty"`
+	MDWE        uint32      `json:"mdwe,omitempty"` // the flags of PR_SET_MDWE
 	Umask       uint32      `json:"umask"`
 	Nice        int         `json:"nice"`
 	Personality uint32      `json:"personality,omitempty"`
-	NoNewPrivs  bool        `json:"no_new_privs,omitempty"`
+	NoNewPrivs  bool        `json:"no_new_privs,omitempty"` // of the first thread; Rights replace it
 	Subreaper   bool        `json:"subreaper,omitempty"`
 	Alarm       [4]uint64   `json:"alarm"` // ITIMER_REAL, as struct itimerval
 	Timers      []Timer     `json:"timers,omitempty"`
@@ -135,6 +141,7 @@ type File struct {
 	Pos   int64  `json:"pos,omitempty"`
 	Ref   int    `json:"ref,omitempty"`
 	Value uint64 `json:"value,omitempty"` // the count of an eventfd, or the signals of a signalfd
+	Owner *Owner `json:"owner,omitempty"` // of a PipeEnd or an Unnamed file
 
 	Path  Text   `json:"path,omitempty"`
 	Inode uint64 `json:"inode,omitempty"`

@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
@@ -18,7 +19,8 @@ import (
 // Format is the version of the format. History:
 //
 //	1  2026-12  first; images have image.CodecVersion 7
-const Format = 1
+//	2  2026-12  the rights of each thread, which a reader of format 1 would ignore
+const Format = 2
 
 // Limits of a checkpoint.
 const (
@@ -198,7 +200,7 @@ func (m *Manifest) check() error {
 			return fmt.Errorf("process %d: %w", m.Processes[i].PID, err)
 		}
 	}
-	return m.checkFiles()
+	return cmp.Or(m.checkRights(), m.checkFiles())
 }
 
 // fits reports whether the runs ascend, lie within the ranges room, and refer to pages that exist.

@@ -28,6 +28,9 @@ const (
 
 var errStream = errors.New("the checkpoint arrives in an unknown form; are mosixctl and mosixd of the same version?")
 
+// MoreRights is the image.Refusal.What for a job that a restart would give more rights than it has.
+const MoreRights = "more-rights"
+
 // Failure is the reason why a job was not saved or started.
 type Failure struct {
 	Text     string         `json:"error"`

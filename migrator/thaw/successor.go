@@ -25,7 +25,8 @@ type Successor struct {
 	// Threads has the threads in the order of the image.
 	Threads []*tracer.Thread
 	// Files has the process's descriptor of each object that the image maps, until LayOut has returned.
-	Files map[image.Object]int
+	// ReadOnly has those for the shared areas that mprotect must not make writable.
+	Files, ReadOnly map[image.Object]int
 }
 
 // LayOut replaces the memory of the process by the areas of the image, without their private pages. v is
@@ -40,6 +41,9 @@ func (s *Successor) LayOut(v VDSO, foreign bool) error {
 		c := mapCall(a, a.Prot)
 		if a.File {
 			c.Args[3], c.Args[4], c.Args[5] = c.Args[3]&^abi.MapAnonymous, uint64(s.Files[a.Object]), a.Offset
+		}
+		if a.Fixed() {
+			c.Args[4] = uint64(s.ReadOnly[a.Object])
 		}
 		if a.Shared {
 			c.Args[3] ^= abi.MapPrivate | abi.MapShared

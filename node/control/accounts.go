@@ -20,15 +20,31 @@ type Account struct {
 
 // Groups returns the groups of the user. It asks id, because package user does not see LDAP or SSSD.
 func (a Account) Groups() (gids []uint32) {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	out, _ := exec.CommandContext(ctx, "id", "-G", "--", a.Name).Output() // without an answer it has only its own
-	for word := range strings.FieldsSeq(string(out)) {
+	for word := range strings.FieldsSeq(a.askID("-G")) {
 		if gid, err := strconv.ParseUint(word, 10, 32); err == nil {
 			gids = append(gids, uint32(gid))
 		}
 	}
 	return gids
+}
+
+// NamedGroups is like Groups, with the name of each group.
+func (a Account) NamedGroups() map[string]uint32 {
+	gids, names := a.Groups(), strings.Split(strings.TrimSuffix(a.askID("-Gnz"), "\x00"), "\x00")
+	out := map[string]uint32{}
+	if len(gids) == len(names) { // otherwise the groups have just changed
+		for i, name := range names {
+			out[name] = gids[i]
+		}
+	}
+	return out
+}
+
+func (a Account) askID(flags string) string {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	out, _ := exec.CommandContext(ctx, "id", flags, "--", a.Name).Output() // without an answer it has only its own group
+	return string(out)
 }
 
 // AccountOf returns the user with a UID.

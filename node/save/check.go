@@ -7,9 +7,7 @@ import (
 	"strings"
 
 	"mosix/internal/image"
-	"mosix/internal/kern"
 	"mosix/internal/procfs"
-	"mosix/internal/unit"
 	"mosix/migrator/checkpoint"
 	"mosix/migrator/eligible"
 )
@@ -45,6 +43,10 @@ func check(o Options, root int) (rs image.Refusals, outside map[string]int, err 
 	if len(tree) > checkpoint.MaxProcesses {
 		return image.Refusals{tooMany}, nil, nil
 	}
+	site, err := newSite(o, root)
+	if err != nil {
+		return nil, nil, err
+	}
 	var readable []int
 	for _, pid := range tree {
 		if pid == o.Client {
@@ -61,7 +63,8 @@ func check(o Options, root int) (rs image.Refusals, outside map[string]int, err 
 			rs = append(rs, rights...)
 			continue
 		}
-		readable, rs = append(readable, pid), append(rs, judge(o, root, f)...)
+		confined, _ := site.judge(pid) // a thread can end at any time; describe judges the frozen job again
+		readable, rs = append(readable, pid), slices.Concat(rs, confined, judge(o, root, f))
 	}
 	if len(readable) == 0 || readable[0] != root {
 		return merged(rs), nil, nil
@@ -76,8 +79,7 @@ func check(o Options, root int) (rs image.Refusals, outside map[string]int, err 
 }
 
 // judge returns the refusals for one process, except for those about its descriptors.
-func judge(o Options, root int, f eligible.Facts) image.Refusals {
-	rs := judgePlace(o, root, f.PID)
+func judge(o Options, root int, f eligible.Facts) (rs image.Refusals) {
 	if p, _, _ := o.identify(f.PID); o.IsAway(p) { // it was able to move; its memory is judged when it is home
 		return rs
 	}
@@ -111,35 +113,6 @@ func judgeAreas(pid int, as []image.Area) (rs image.Refusals) {
 		case a.File && (device || !strings.HasPrefix(a.Name, "/") || strings.HasPrefix(a.Name, "/[")):
 			rs = append(rs, image.Refusal{What: eligible.DeviceMapping, Why: "It maps memory of a device or of the kernel.", Evidence: fmt.Sprintf("process %d maps %s", pid, a.Name)})
 		}
-	}
-	return rs
-}
-
-// judgePlace refuses a process whose confinement a restart would drop, or whose paths mean other files.
-func judgePlace(o Options, root, pid int) (rs image.Refusals) {
-	client := o.Client
-	if client == 0 {
-		client = os.Getpid()
-	}
-	first, _ := procfs.Default.Namespaces(root)
-	ns, err := procfs.Default.Namespaces(pid)
-	status, err2 := procfs.Default.Status(pid)
-	its, err3 := kern.Cached(procfs.Default.Path(pid, "root"))
-	if err != nil || err2 != nil || err3 != nil {
-		return nil // it has ended
-	}
-	own, _ := procfs.Default.Namespaces(client)
-	ownStatus, _ := procfs.Default.Status(client)
-	ours, _ := kern.Cached(procfs.Default.Path(client, "root"))
-	switch evidence := fmt.Sprint("process ", pid); {
-	case its.Inode != ours.Inode || its.DevMajor != ours.DevMajor || its.DevMinor != ours.DevMinor, ns != first, ns.Net != own.Net,
-		ns.PIDChildren != ns.PID, ns.TimeChildren != ns.Time, ns.User != own.User && status.Caps.Permitted != 0:
-		rs = append(rs, image.Refusal{What: Container, Why: "It runs in a container or a sandbox, which a restart cannot make again.", Evidence: evidence})
-	case status.Seccomp != 0 && status.Filters != ownStatus.Filters:
-		if pid == root { // its descendants have the same unit
-			evidence = unit.Blame(evidence, pid, "")
-		}
-		rs = append(rs, image.Refusal{What: eligible.Seccomp, Why: "It has a seccomp filter, which a restart would drop.", Evidence: evidence})
 	}
 	return rs
 }

@@ -26,9 +26,12 @@ import (
 )
 
 // describe returns the frozen job without its images. order has its PIDs.
-func (s *saver) describe(order []int) (*checkpoint.Job, error) {
+func (s *saver) describe(order []int) (_ *checkpoint.Job, err error) {
+	if s.site, err = newSite(s.Options, s.root); err != nil {
+		return nil, err
+	}
 	clocks := s.memberOf(s.root).Clocks
-	job := &checkpoint.Job{SavedUnixMS: time.Now().UnixMilli(), Node: s.Node, CPU: eligible.LocalCPU(),
+	job := &checkpoint.Job{SavedUnixMS: time.Now().UnixMilli(), Node: s.Node, ByRoot: s.Asker.Root, CPU: eligible.LocalCPU(),
 		Monotonic: kern.Now(kern.ClockMonotonic) + int64(clocks.Monotonic), Boottime: kern.Now(kern.ClockBoottime) + int64(clocks.Boottime)}
 	job.Kernel, _ = eligible.LocalVDSO() // without it, a restart takes the kernel for another one
 	files := newFiles(s.Options, job, order, s.outside, true)
@@ -50,7 +53,12 @@ func (s *saver) describe(order []int) (*checkpoint.Job, error) {
 			if p.Group == checkpoint.None && st.Group != first.Group {
 				files.refuse(Group, "One of its processes is in a process group whose leader has ended or is not saved; try again later.", "process %d", pid)
 			}
-			files.refusals = append(files.refusals, judgePlace(s.Options, s.root, pid)...)
+			confined, err := s.site.judge(pid)
+			cwd, err2 := kern.Cached(procfs.Default.Path(pid, "cwd"))
+			if err := cmp.Or(err, err2); err != nil {
+				return nil, err
+			}
+			files.refusals, p.DirInode = append(files.refusals, confined...), cwd.Inode
 			p.Space, p.Directory, p.FDs = m.space, files.directory(pid), files.of(pid)
 			p.Personality, _ = procfs.Default.Personality(pid) // the process cannot end while it is frozen
 		}
@@ -75,9 +83,14 @@ func (s *saver) complete(job *checkpoint.Job, order []int, images []image.Proces
 			return err
 		}
 	}
+	w := &witnesses{saver: s, pids: map[[2]uint32]int{}}
+	defer w.close()
 	for i, m := range s.members {
 		p, img := &job.Processes[slices.Index(order, m.P.PID)], &images[i]
 		if err := m.ask(p, img); err != nil {
+			return err
+		}
+		if err := w.addRights(job, p, m); err != nil {
 			return err
 		}
 		v, err := thaw.OwnVDSO(m.P, img.VDSO)

@@ -154,11 +154,12 @@ func (f *files) stream(h holder, facts kern.FileFacts, info procfs.FDInfo) (n in
 // classify fills in the kind of a file, or refuses it.
 func (f *files) classify(h holder, file *checkpoint.File, facts kern.FileFacts, state procfs.FDState) {
 	kind := facts.Mode & syscall.S_IFMT
-	named := func(k checkpoint.Kind) { file.Kind, file.Path = k, checkpoint.Text(h.Link) }
+	named := func(k checkpoint.Kind) { file.Kind, file.Path, file.Inode = k, checkpoint.Text(h.Link), facts.Inode }
+	owner := &checkpoint.Owner{UID: facts.UID, GID: facts.GID, Mode: facts.Mode &^ syscall.S_IFMT}
 	ofProcess := strings.HasPrefix(h.Link, "/proc/") && strings.ContainsAny(h.Link[6:7], "0123456789")
 	switch {
 	case strings.HasPrefix(h.Link, "pipe:"):
-		file.Kind, file.Ref = checkpoint.PipeEnd, f.addPipe(h, file)
+		file.Kind, file.Ref, file.Owner = checkpoint.PipeEnd, f.addPipe(h, file), owner
 	case strings.HasPrefix(h.Link, "socket:"):
 		file.Kind, file.Ref = checkpoint.SocketEnd, f.addSocket(h, facts.Inode)
 	case h.Link == "anon_inode:[eventfd]":
@@ -177,10 +178,10 @@ func (f *files) classify(h holder, file *checkpoint.File, facts kern.FileFacts, 
 	case kind == syscall.S_IFDIR && facts.Nlink > 0:
 		named(checkpoint.Directory)
 	case kind == syscall.S_IFREG && isUnnamed(h.Link):
-		file.Kind, file.Ref = checkpoint.Unnamed, f.addUnnamed(h, facts)
+		file.Kind, file.Ref, file.Owner = checkpoint.Unnamed, f.addUnnamed(h, facts), owner
 	case kind == syscall.S_IFREG:
 		named(checkpoint.Regular)
-		if file.Inode, file.Size, file.Mtime = facts.Inode, int64(facts.Size), facts.Mtime; file.Writes() && !file.Appends() {
+		if file.Size, file.Mtime = int64(facts.Size), facts.Mtime; file.Writes() && !file.Appends() {
 			f.changed = max(f.changed, facts.Mtime)
 		}
 	default:

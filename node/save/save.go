@@ -63,6 +63,7 @@ type saver struct {
 	members  []*member // after the freeze: each comes after its parent
 	spaces   int       // how many members there have been
 	outside  map[string]int
+	site     *site // set by describe
 	releases map[id.Process]func()
 }
 

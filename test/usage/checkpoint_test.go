@@ -22,15 +22,18 @@ import (
 	"mosix/test/cluster"
 )
 
-// savingLab starts a lab whose nodes have the program state, and returns a function for its subtests.
-func savingLab(t *testing.T, o lab.Options) (scene func(name string, play func(u login))) {
+// savingLab starts a lab whose nodes have these programs of testdata, and returns a function for its subtests.
+func savingLab(t *testing.T, o lab.Options, programs ...string) (scene func(name string, play func(u login))) {
 	need(t, "cc")
 	t.Parallel()
-	state := filepath.Join(t.TempDir(), "state")
-	if out, err := exec.Command("cc", "-O1", "-Wall", "-Werror", "-pthread", "-o", state, "testdata/state.c").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	for _, name := range programs {
+		path := filepath.Join(t.TempDir(), name)
+		if out, err := exec.Command("cc", "-O1", "-Wall", "-Werror", "-pthread", "-o", path, "testdata/"+name+".c").CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		o.Bind = append(o.Bind, path)
 	}
-	o.Bind, o.Policy = []string{state}, "none"
+	o.Policy = "none"
 	c := cluster.Start(t, o)
 	return func(name string, play func(login)) {
 		t.Run(name, func(t *testing.T) {
@@ -106,7 +109,7 @@ const notices = `^(?:mosixctl: .*\n)+`
 const twenty = `seq 20 | cmp - out`
 
 func TestRestart(t *testing.T) {
-	scene := savingLab(t, lab.Options{Name: "restart", Nodes: 2})
+	scene := savingLab(t, lab.Options{Name: "restart", Nodes: 2}, "state")
 	stopped := func(u login) string {
 		pid := u.begin("state")
 		u.expect("mosixctl explain "+pid, 0, `checkpoint yes`)
@@ -222,16 +225,18 @@ func TestRestart(t *testing.T) {
 		next.press("\x03", `(?s)\^C.*\$ *(\n|$)`)
 		next.press("echo status $?\r", "status 130")
 	})
-	scene("golden", func(u login) {
-		check(u.t, os.CopyFS(u.path("saved"), os.DirFS(source(u.t, "migrator/checkpoint/testdata/golden"))))
-		u.forge(func(m *checkpoint.Manifest) { m.CPU = eligible.LocalCPU() }) // its program uses no special instruction
-		u.root().run("chown -R user1 saved")
-		u.expect("printf 'before\\n' >out; touch go; mosixctl restart saved || echo $?; cat out", 0, notices+`42\nbefore\nafter$`)
-	})
+	for _, golden := range []string{"golden", "golden2"} {
+		scene(golden, func(u login) {
+			check(u.t, os.CopyFS(u.path("saved"), os.DirFS(source(u.t, "migrator/checkpoint/testdata/"+golden))))
+			u.forge(func(m *checkpoint.Manifest) { m.CPU = eligible.LocalCPU() }) // its program uses no special instruction
+			u.root().run("chown -R user1 saved")
+			u.expect("printf 'before\\n' >out; touch go; mosixctl restart --map /home/user1/golden=. saved || echo $?; cat out", 0, notices+`42\nbefore\nafter$`)
+		})
+	}
 }
 
 func TestCheckpointFails(t *testing.T) {
-	scene := savingLab(t, lab.Options{Name: "unsaved", Nodes: 1})
+	scene := savingLab(t, lab.Options{Name: "unsaved", Nodes: 1}, "state")
 	scene("refused", func(u login) {
 		pid := u.run(`mkfifo fifo; sleep 600 2>&- | bash -c 'exec 3<>/dev/udp/127.0.0.1/9 4<>fifo 5</proc/self/stat; : >ready; sleep 600; :' >out 2>&1 &
 			until [ -e ready ]; do sleep 0.02; done; echo $!`)
@@ -264,7 +269,7 @@ func TestCheckpointFails(t *testing.T) {
 			"truncate -s 5000 saved/1.manifest":             `cut short`,
 			"rm saved/1.pages":                              `1.pages is missing`,
 			"cp /bin/sh saved/1.manifest":                   `not a manifest of mosix`,
-			"sed -i '1s/point 1/point 2/' saved/1.manifest": `format 2: a newer mosix`,
+			"sed -i '1s/point 2/point 3/' saved/1.manifest": `format 3: a newer mosix`,
 			"truncate -s 100G saved/1.manifest":             `the limit is`,
 			"rm saved/1.manifest; mkfifo saved/1.manifest":  `not a regular file`,
 			"ln -sf /etc/passwd saved/1.pages":              `escapes`,
@@ -283,6 +288,11 @@ func TestCheckpointFails(t *testing.T) {
 		u.run("mosixctl checkpoint --stop " + pid + " saved; touch go")
 		u.forge(func(m *checkpoint.Manifest) {
 			m.Monotonic += int64(time.Hour) // it gets a user namespace, and capabilities while it is built
+			for i := range m.Rights {
+				const all = ^uint64(0)
+				m.Rights[i] = checkpoint.Rights{Caps: checkpoint.Caps{Inheritable: all, Permitted: all, Effective: all, Bounding: all, Ambient: all}}
+			}
+			m.ByRoot = true
 			for _, p := range m.Processes {
 				if p.Zombie == nil {
 					p.Image.UID, p.Image.GID, p.Image.Exe, p.Image.Limits[8] = 0, 0, "/bin/su", [2]uint64{1 << 60, 1 << 60}
@@ -322,7 +332,7 @@ func TestCheckpointFails(t *testing.T) {
 }
 
 func TestRunWithCheckpoints(t *testing.T) {
-	scene := savingLab(t, lab.Options{Name: "saving", Nodes: 1})
+	scene := savingLab(t, lab.Options{Name: "saving", Nodes: 1}, "state")
 	// twoMore waits until a checkpoint is complete that began after now.
 	twoMore := func(u login, dir string) {
 		u.t.Helper()
@@ -397,7 +407,7 @@ func TestRunWithCheckpoints(t *testing.T) {
 func TestRehome(t *testing.T) {
 	scene := savingLab(t, lab.Options{Name: "rehome", Nodes: 2, Configure: func(node id.Node, c *config.Config) {
 		c.Trust = map[id.Node]string{"n1": config.TrustNone, "n2": config.TrustAll}[node]
-	}})
+	}}, "state")
 	scene("refused", func(u login) {
 		pid := u.begin("touch stop5; " + counter)
 		u.expect("mosixctl rehome "+pid+" n2", 3, `(?s)runs on here.*Cannot open /home/user1/refused/out.*copy it to that node`)

@@ -26,16 +26,26 @@ const (
 // files opens the files of a job in this process. The new processes inherit them.
 type files struct {
 	Options
+	opener
+	grant    *grant
 	r        *checkpoint.Reader
 	running  int // the PID of an earlier instance of the job that still runs, or 0
 	refusals image.Refusals
 
-	opened  []int // a descriptor for each of Job.Files
-	objects []int // a descriptor for each of Job.Objects
-	pipes   [][2]int
-	sockets []int
-	all     []int
-	longer  []*checkpoint.File // files that have grown
+	opened   []int         // a descriptor for each of Job.Files
+	objects  []int         // a descriptor for each of Job.Objects
+	readOnly []int         // likewise, for mappings that mprotect must not make writable
+	dirs     []os.FileInfo // the working directory of each of Job.Processes
+	pipes    [][2]int
+	sockets  []int
+	all      []int
+	longer   []grown
+}
+
+// grown is a file that is longer than at the checkpoint.
+type grown struct {
+	*checkpoint.File
+	fd int
 }
 
 // own makes close close fd, and passes its arguments on.
@@ -82,9 +92,11 @@ func pathOf(fd int) string { return fmt.Sprintf("/proc/self/fd/%d", fd) }
 
 // open opens all files. It lists those that are missing or have changed in f.refusals.
 func (f *files) open() error {
-	for _, p := range f.r.Processes {
+	f.dirs = make([]os.FileInfo, len(f.r.Processes))
+	for i, p := range f.r.Processes {
 		if dir := f.path(p.Directory); p.Zombie == nil {
-			if _, err := os.Stat(dir + "/."); err != nil {
+			var err error
+			if f.dirs[i], err = f.statPath(dir+"/.", syscall.O_DIRECTORY, p.DirInode); err != nil {
 				f.refuseMissing(dir, err)
 			}
 		}
@@ -98,7 +110,7 @@ func (f *files) open() error {
 	if err := f.openObjects(); err != nil || len(f.refusals) > 0 {
 		return err
 	}
-	if err := cmp.Or(f.makePipes(), f.makeSockets()); err != nil {
+	if err := f.asMaker(func() error { return cmp.Or(f.makePipes(), f.makeSockets()) }); err != nil {
 		return err
 	}
 	for i := range f.r.Files {
@@ -112,6 +124,13 @@ func (f *files) open() error {
 		}
 		if err != nil {
 			return fmt.Errorf("open the job's %s %s again: %w", x.Kind, x.Path, err)
+		}
+	}
+	for i := range f.r.Files { // last, because a mode may forbid to open the file again
+		if x := &f.r.Files[i]; x.Path == "" && (x.Kind == checkpoint.Unnamed || x.Kind == checkpoint.PipeEnd) {
+			if err := f.setOwner(f.opened[i], x); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -137,7 +156,7 @@ func setState(fd int, x *checkpoint.File) error {
 // make returns a descriptor for a file without a path.
 func (f *files) make(x *checkpoint.File) (int, error) {
 	again := func(fd int) (int, error) {
-		return f.own(syscall.Open(pathOf(fd), x.Flags&syscall.O_ACCMODE|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0))
+		return f.own(syscall.Open(pathOf(fd), x.Flags&(syscall.O_ACCMODE|oPath)|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0))
 	}
 	switch x.Kind {
 	case checkpoint.Standard:
@@ -161,7 +180,7 @@ func (f *files) make(x *checkpoint.File) (int, error) {
 // openNamed opens a file by its path, and compares it with the saved one.
 func (f *files) openNamed(x *checkpoint.File) int {
 	path := f.path(x.Path)
-	fd, err := f.own(syscall.Open(path, x.Flags&openFlags|syscall.O_NONBLOCK|syscall.O_NOCTTY|syscall.O_CLOEXEC, 0))
+	fd, err := f.own(f.openPath(path, x.Flags&openFlags, x.Inode))
 	var st syscall.Stat_t
 	if err == nil {
 		err = syscall.Fstat(fd, &st)
@@ -205,7 +224,7 @@ func (f *files) compare(x *checkpoint.File, fd int, st *syscall.Stat_t) {
 		if pid := otherWriter(fd); pid != 0 && f.running == 0 && !f.Force {
 			f.refuse(fileInUse, "%s must be cut back, but process %d writes it too; end that process, or add --force.", path, pid)
 		}
-		f.longer = append(f.longer, x)
+		f.longer = append(f.longer, grown{x, fd})
 	}
 }
 
@@ -236,15 +255,15 @@ func (f *files) cutBack(dir *checkpoint.Dir) (cuts []Cut, err error) {
 		if slices.ContainsFunc(cuts, func(c Cut) bool { return c.Path == path }) {
 			continue
 		}
-		file, st, err := checkpoint.OpenExisting(path)
+		file, st, err := checkpoint.OpenExisting(pathOf(x.fd)) // path may lead to another file by now
 		if err != nil {
 			return nil, err
 		}
-		tail, err := dir.KeepTail(file, x.Size)
+		tail, err := dir.KeepTail(file, path, x.Size)
 		if file.Close(); err != nil {
 			return nil, fmt.Errorf("keep the end of %s: %w", path, err)
 		}
-		cuts, todo = append(cuts, Cut{path, st.Size - x.Size, tail}), append(todo, func() error { return os.Truncate(path, x.Size) })
+		cuts, todo = append(cuts, Cut{path, st.Size - x.Size, tail}), append(todo, func() error { return syscall.Ftruncate(x.fd, x.Size) })
 	}
 	for _, cut := range todo {
 		err = cmp.Or(err, cut())

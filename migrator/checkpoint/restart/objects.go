@@ -61,7 +61,19 @@ func (f *files) openObjects() error {
 	if len(f.refusals) > 0 {
 		return nil
 	}
-	return f.makeObjects(copies)
+	if err := f.makeObjects(copies); err != nil {
+		return err
+	}
+	f.readOnly = slices.Clone(f.objects)
+	for i := range all {
+		if all[i].Use != checkpoint.Library {
+			var err error
+			if f.readOnly[i], err = f.own(syscall.Open(pathOf(f.objects[i]), syscall.O_RDONLY|syscall.O_CLOEXEC, 0)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // mapped returns the parts of each object that the job maps.
@@ -89,7 +101,11 @@ func (f *files) openObject(o *checkpoint.Object) (*os.File, error) {
 	if st, err := os.Stat(path); err != nil || !st.Mode().IsRegular() {
 		return nil, cmp.Or(err, error(syscall.EINVAL))
 	}
-	return os.OpenFile(path, access|syscall.O_NONBLOCK, 0)
+	fd, err := f.openPath(path, access, o.Inode)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), path), nil
 }
 
 // has reports whether file has the bytes want at an offset.

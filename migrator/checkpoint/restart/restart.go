@@ -1,4 +1,4 @@
-// Package restart continues a saved job. It runs in mosixctl, so the job gets the rights of that
+// Package restart continues a saved job. It runs in mosixctl, so the job gets at most the rights of that
 // process, whatever the checkpoint claims. Its one invariant: until every process is complete and every
 // page is checked, no file has changed and no instruction of the job has run.
 package restart
@@ -27,8 +27,12 @@ type Options struct {
 	Maps    []PathMap
 	// Remedy says what the user can do about a missing file. The default names --map.
 	Remedy string
-	// Force accepts files that have changed, and lets root run the job of another user.
+	// Force accepts files that have changed, and lets root use a checkpoint that a user has saved.
 	Force bool
+	// MyRights accepts that the job gets rights of this process that it did not have, or may not have had.
+	MyRights bool
+	// Rehomed says that the job comes from another machine, whose groups have other numbers.
+	Rehomed bool
 	// Detach puts the job into a session of its own.
 	Detach bool
 	// NextPID asks the agent to make pid the number of the next process. It returns the number that would
@@ -47,6 +51,7 @@ type Job struct {
 	InnerPID  id.HomePID // as the job sees it
 	OwnGroup  bool       // it is not in the process group of this process
 	OwnClocks bool       // it has a time namespace
+	Withheld  bool       // its processes of root have got no capabilities, because its checkpoint has format 1
 	Cuts      []Cut
 
 	status *os.File
@@ -75,9 +80,15 @@ func Start(dir *checkpoint.Dir, r *checkpoint.Reader, o Options) (job *Job, err 
 	if err != nil {
 		return nil, err
 	}
-	f := &files{Options: o, r: r, running: running(&r.Job, record)}
+	g, err := newGrant(&r.Job, o)
+	if err != nil {
+		return nil, err
+	}
+	// In root's session, the job of a user could type into root's terminal with TIOCSTI.
+	o.Detach = o.Detach || g.isRoot() && g.firstUID() != 0
+	f := &files{Options: o, opener: newOpener(g), grant: g, r: r, running: running(&r.Job, record)}
 	defer f.close()
-	f.refusals = judge(r.Manifest, o)
+	f.refusals = append(judge(r.Manifest), g.judge(o)...)
 	if err = f.open(); err == nil && len(f.refusals) == 0 {
 		job, err = start(dir, f, record, hasPIDs(&r.Job))
 		if errors.Is(err, errTaken) {
@@ -122,7 +133,7 @@ func start(dir *checkpoint.Dir, f *files, record checkpoint.Record, here bool) (
 			}
 		}
 		first := t.members[0].P.PID
-		job = &Job{PID: first, InnerPID: t.job.Processes[0].PID, OwnGroup: f.Detach || t.leads(0), OwnClocks: t.ownClocks, status: t.status}
+		job = &Job{PID: first, InnerPID: t.job.Processes[0].PID, OwnGroup: f.Detach || t.leads(0), OwnClocks: t.ownClocks, Withheld: f.grant.withholds(), status: t.status}
 		record.Last, record.Others, record.Status = checkpoint.InstanceOf(first), nil, nil
 		for _, m := range t.members[1:] {
 			record.Others = append(record.Others, checkpoint.InstanceOf(m.P.PID))
@@ -138,8 +149,8 @@ func start(dir *checkpoint.Dir, f *files, record checkpoint.Record, here bool) (
 	return job, err
 }
 
-// judge returns the reasons why the job does not fit this machine or this user.
-func judge(m *checkpoint.Manifest, o Options) (rs image.Refusals) {
+// judge returns the reasons why the job does not fit this machine.
+func judge(m *checkpoint.Manifest) (rs image.Refusals) {
 	cpu := eligible.LocalCPU()
 	if missing := append(eligible.Missing(m.CPU, cpu), eligible.Faulting(m.CPU, cpu)...); len(missing) > 0 {
 		rs = append(rs, image.Refusal{What: eligible.CPUFeature, Why: "This processor lacks features that the job may use; choose another machine.", Evidence: "missing: " + strings.Join(missing, ", ")})
@@ -150,9 +161,6 @@ func judge(m *checkpoint.Manifest, o Options) (rs image.Refusals) {
 	var info syscall.Sysinfo_t
 	if syscall.Sysinfo(&info) == nil && m.Bytes() > (info.Totalram+info.Totalswap)*uint64(info.Unit) {
 		rs = append(rs, image.Refusal{What: "memory", Why: "The job has more memory than this machine.", Evidence: fmt.Sprintf("%d MiB", m.Bytes()>>20)})
-	}
-	if uid := m.Processes[0].Image.UID; uid != 0 && os.Geteuid() == 0 && !o.Force {
-		rs = append(rs, image.Refusal{What: eligible.Privileged, Why: "The job of a user would run as root; give the directory to that user, or add --force.", Evidence: fmt.Sprint("UID ", uid)})
 	}
 	return rs
 }

@@ -3,6 +3,7 @@ package restart
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"syscall"
 
 	"mosix/internal/abi"
@@ -18,35 +19,41 @@ import (
 
 // restore gives the new processes their memory, descriptors and all else.
 func (t *tree) restore() error {
-	inherited, ours := map[image.Object]int{}, map[image.Object]int{}
+	inherited, readOnly, ours := map[image.Object]int{}, map[image.Object]int{}, map[image.Object]int{}
 	for i, o := range t.job.Objects {
 		inherited[o.ID()], ours[o.ID()] = t.base+firstFD+len(t.opened)+i, t.objects[i]
+		readOnly[o.ID()] = inherited[o.ID()] + len(t.objects)
 	}
 	kernel, err := eligible.LocalVDSO()
 	foreign := err != nil || kernel != t.job.Kernel
 	var targets []checkpoint.Target
 	err = t.eachLiving(func(m *thaw.Successor, p *checkpoint.Process) error {
-		m.Files = inherited
+		m.Files, m.ReadOnly = inherited, readOnly
 		targets = append(targets, checkpoint.Target{Runs: p.Memory, Put: m.Write})
 		return cmp.Or(m.LayOut(thaw.VDSO(p.VDSO), foreign), t.placeFiles(m.P, p))
 	})
 	if err != nil {
 		return err
 	}
+	for i, dir := range t.dirs {
+		if now, err := os.Stat(procfs.Default.Path(t.members[i].P.PID, "cwd")); dir != nil && (err != nil || len(t.lesser) > 0 && !os.SameFile(now, dir)) {
+			return fmt.Errorf("%s was replaced during the restart", t.path(t.job.Processes[i].Directory))
+		}
+	}
 	if err := t.r.Load(targets...); err != nil {
 		return err
 	}
 	return t.eachLiving(func(m *thaw.Successor, p *checkpoint.Process) error {
-		if err := cmp.Or(t.takeLocks(m.P, p), t.setAttributes(m, p)); err != nil {
+		if err := cmp.Or(t.takeLocks(m.P, p), setAttributes(m, p)); err != nil {
 			return err
 		}
 		if err := m.Restore(t.job.Monotonic, t.childrenOf(p), func(o image.Object) string { return pathOf(ours[o]) }); err != nil {
 			return err
 		}
-		if err := cmp.Or(setTimers(m.P, p), m.Finish()); err != nil {
+		if err := cmp.Or(setTimers(m.P, p), setLimits(m.P.PID, m.Image.Limits), t.grant.giveAll(m.Threads, p)); err != nil {
 			return err
 		}
-		return setLimits(m.P.PID, m.Image.Limits)
+		return m.Finish()
 	})
 }
 
@@ -119,14 +126,11 @@ func (t *tree) takeLocks(p *tracer.Process, saved *checkpoint.Process) error {
 	return nil
 }
 
-// setAttributes restores what a move leaves in the shadow, and drops the capabilities.
-func (t *tree) setAttributes(m *thaw.Successor, p *checkpoint.Process) error {
+// setAttributes restores what a move leaves in the shadow.
+func setAttributes(m *thaw.Successor, p *checkpoint.Process) error {
 	const setSubreaper = 36
 	for i, th := range m.Threads {
-		calls := append(t.lastCalls(m.P), tracer.NewCall(syscall.SYS_PERSONALITY, uint64(p.Personality)))
-		if p.NoNewPrivs {
-			calls = append(calls, tracer.NewCall(abi.SysPrctl, abi.PrSetNoNewPrivs, 1))
-		}
+		calls := []stub.Call{tracer.NewCall(syscall.SYS_PERSONALITY, uint64(p.Personality))}
 		if i == 0 {
 			calls = append(calls, tracer.NewCall(syscall.SYS_UMASK, uint64(p.Umask)))
 		}

@@ -40,7 +40,7 @@ type tree struct {
 	base    int               // the first descriptor that a new process inherits
 }
 
-// The new processes inherit these descriptors, counted from tree.base. The files and then the objects follow.
+// The new processes inherit these descriptors, counted from tree.base. files.opened, objects and readOnly follow.
 const (
 	programFD = iota
 	statusFD
@@ -85,6 +85,9 @@ func (t *tree) create() error {
 	}
 	for i, p := range t.job.Processes {
 		if p.Zombie != nil {
+			if err := t.grant.give(t.members[i].P.Leader(), t.grant.of(&p, 0)); err != nil {
+				return err
+			}
 			if err := end(t.members[i].P, syscall.WaitStatus(*p.Zombie)); err != nil {
 				return err
 			}
@@ -95,7 +98,6 @@ func (t *tree) create() error {
 
 // startParent starts the parent, in the namespaces that the job needs.
 func (t *tree) startParent() error {
-	const capSysAdmin, capSysTime = 21, 25
 	t.code = stub.Load()
 	program, reap, err := keeper.Parent(t.code)
 	if err != nil {
@@ -114,7 +116,7 @@ func (t *tree) startParent() error {
 		}
 	}
 	fds := append(slices.Repeat([]uintptr{^uintptr(0)}, t.base), program.Fd(), report.Fd())
-	for _, fd := range slices.Concat(t.opened, t.objects) {
+	for _, fd := range slices.Concat(t.opened, t.objects, t.readOnly) {
 		fds = append(fds, uintptr(fd))
 	}
 	monotonic, boottime := t.behind()
@@ -124,7 +126,7 @@ func (t *tree) startParent() error {
 		sys.Cloneflags = syscall.CLONE_NEWPID | syscall.CLONE_NEWNS
 	}
 	if t.ownUsers = os.Geteuid() != 0 && (t.ownPIDs || t.ownClocks); t.ownUsers {
-		sys.Cloneflags, sys.AmbientCaps = sys.Cloneflags|syscall.CLONE_NEWUSER, []uintptr{capSysAdmin, capSysTime}
+		sys.Cloneflags, sys.AmbientCaps = sys.Cloneflags|syscall.CLONE_NEWUSER, []uintptr{capSysAdmin, capSysTime, capSetPCap}
 		sys.UidMappings = []syscall.SysProcIDMap{{ContainerID: os.Geteuid(), HostID: os.Geteuid(), Size: 1}}
 		sys.GidMappings = []syscall.SysProcIDMap{{ContainerID: os.Getegid(), HostID: os.Getegid(), Size: 1}}
 	}
@@ -153,6 +155,12 @@ func (t *tree) holdParent(pid int, monotonic, boottime int64) (err error) {
 	files := limits[syscall.RLIMIT_NOFILE].Hard
 	if err := cmp.Or(err, l.SetMask(^uint64(0)), kern.SetLimit(pid, syscall.RLIMIT_NOFILE, files, files), t.parent.Plant(l, keeper.Base, 0)); err != nil {
 		return err
+	}
+	if t.grant.isRoot() && t.grant.firstUID() != 0 { // the job of a user must not possess root's keys
+		const joinSessionKeyring = 1
+		if _, err := l.Call(syscall.SYS_KEYCTL, joinSessionKeyring, 0); err != nil { // the call fails where there are no keyrings
+			return err
+		}
 	}
 	at := put(t.parent, []byte("mosix-restart\x00\x00\x00/\x00/proc\x00proc\x00"))
 	calls := []stub.Call{tracer.NewCall(abi.SysPrctl, abi.PrSetName, at)}
@@ -258,7 +266,7 @@ func (t *tree) exec(l *tracer.Thread, saved *checkpoint.Process) (err error) {
 	paths := []string{pathOf(t.base + programFD)}
 	if saved.Zombie == nil {
 		path := t.path(checkpoint.Text(strings.TrimSuffix(saved.Image.Exe, " (deleted)")))
-		if st, err := os.Stat(path); err == nil && st.Mode()&(os.ModeSetuid|os.ModeSetgid) == 0 {
+		if st, err := t.statPath(path, 0, programOf(t.job, saved)); err == nil && st.Mode()&(os.ModeSetuid|os.ModeSetgid) == 0 {
 			paths = slices.Insert(paths, 0, path)
 		}
 	}
@@ -276,6 +284,14 @@ func (t *tree) exec(l *tracer.Thread, saved *checkpoint.Process) (err error) {
 		}
 	}
 	return fmt.Errorf("execve: %w", kern.Errno(-ret))
+}
+
+// programOf returns the inode of the program of p, or 0.
+func programOf(j *checkpoint.Job, p *checkpoint.Process) uint64 {
+	if i := slices.IndexFunc(j.Objects, func(o checkpoint.Object) bool { return string(o.Path) == p.Image.Exe }); i >= 0 {
+		return j.Objects[i].Inode
+	}
+	return 0
 }
 
 // end makes a new process a zombie with this status.
@@ -301,7 +317,11 @@ func end(p *tracer.Process, status syscall.WaitStatus) error {
 func (t *tree) run() error {
 	l := t.parent.Leader()
 	report := uint64(t.base + statusFD)
-	calls := append(t.lastCalls(t.parent), tracer.NewCall(abi.SysCloseRange, 0, report-1, 0), tracer.NewCall(abi.SysCloseRange, report+1, 1<<31, 0))
+	calls := []stub.Call{tracer.NewCall(abi.SysCloseRange, 0, report-1, 0), tracer.NewCall(abi.SysCloseRange, report+1, 1<<31, 0)}
+	if t.ownUsers { // drop the capabilities that the new user namespace has given it
+		at := put(t.parent, capsetArgs(checkpoint.Caps{}))
+		calls = append(calls, tracer.NewCall(syscall.SYS_CAPSET, at, at+8))
+	}
 	if _, err := l.MustBatch("the parent's last calls", calls); err != nil {
 		return err
 	}
@@ -322,16 +342,6 @@ func (t *tree) run() error {
 		}
 	}
 	return err
-}
-
-// lastCalls returns the calls by which a thread of p drops the capabilities that its new user namespace has given it.
-func (t *tree) lastCalls(p *tracer.Process) []stub.Call {
-	const version3 = 0x20080522
-	if !t.ownUsers {
-		return nil
-	}
-	at := put(p, [8]uint32{version3})
-	return []stub.Call{tracer.NewCall(syscall.SYS_CAPSET, at, at+8)}
 }
 
 // close ends the tracing. If failed is true, it first kills all processes.

@@ -159,7 +159,7 @@ func (a App) receive(ctx context.Context, sender *checkpoint.Stream) (r Restarte
 	if _, err := store(sender, w, 1, func(*checkpoint.Job) error { return nil }); err != nil {
 		return r, err
 	}
-	r, _, err = a.restart(ctx, dir, 0, restart.Options{Detach: true, Remedy: "copy it to that node first", Ready: func() error {
+	r, _, err = a.restart(ctx, dir, 0, restart.Options{Detach: true, Rehomed: true, Remedy: "copy it to that node first", Ready: func() error {
 		promised = true
 		_ = os.Stdin.SetReadDeadline(time.Now().Add(2 * answerTime))
 		return cmp.Or(sender.Done(path), sender.AwaitDone(new(bool)))

@@ -36,7 +36,10 @@ func (a App) restartCommand() *cobra.Command {
 		Use:        "restart DIR",
 		SuggestFor: []string{"restore", "resume"},
 		Short:      "Continue a saved job",
-		Long: `Continue the job that mosixctl checkpoint has saved in DIR, with your rights and on this terminal.
+		Long: `Continue the job that mosixctl checkpoint has saved in DIR, on this terminal.
+
+No process gets more rights than it had, or than you have. If you have rights that the job lacked and
+that only root can give up, such as a new group, the job is refused.
 
 Files are opened again by path and position. A file that the job only appended to is cut back to its
 saved length, and the removed tail is kept in DIR. If any other open file has changed, the job is
@@ -77,7 +80,8 @@ Exit status: the job's own, or 128 plus the signal that killed it; 125 if it was
 	c.Flags().BoolVarP(&o.Detach, "detach", "d", false, "return at once; what the job writes to its terminal goes to DIR/"+checkpoint.OutputName)
 	c.Flags().IntVar(&version, "version", 0, "continue checkpoint `K` (default: the latest)")
 	c.Flags().StringArrayVar(&maps, "map", nil, "`OLD=NEW`: look for the file or directory OLD at NEW")
-	c.Flags().BoolVar(&o.Force, "force", false, "accept files that have changed or that other programs write, a job that has finished, and as root the job of a user")
+	c.Flags().BoolVar(&o.Force, "force", false, "accept files that have changed or that other programs write, a job that has finished, and as root a checkpoint that a user has saved")
+	c.Flags().BoolVar(&o.MyRights, "my-rights", false, "accept that the job gets rights of yours that it did not have")
 	return c
 }
 
@@ -152,6 +156,9 @@ func (a App) restart(ctx context.Context, dir *checkpoint.Dir, version int, o re
 	}
 	if job, err = restart.Start(dir, r, o); err != nil {
 		return out, nil, err
+	}
+	if job.Withheld {
+		a.notice("This checkpoint does not list the job's rights, so its processes of root have no capabilities; mosixctl restart --my-rights gives them yours.")
 	}
 	out.Version, out.PID, out.InnerPID, out.Cuts = r.Version, job.PID, job.InnerPID, append([]restart.Cut{}, job.Cuts...)
 	return out, job, nil
