@@ -89,7 +89,8 @@ install: ## install the programs, systemd unit, manual pages, completions and bi
 	install -D -m 755 -t $(DESTDIR)$(PREFIX)/bin $(BIN)/mosixd $(BIN)/mosixctl
 	install -d $(dir $(SERVICE) $(COMPLETIONS)) $(SHARE)/man/man{1,5,8}
 	umask 022; sed 's|/usr/local/bin/|$(PREFIX)/bin/|' packaging/mosixd.service >$(SERVICE)
-	test -e $(CONF) || install -D -m 644 packaging/mosixd.toml $(CONF)
+	test -e $(CONF) || install -D -m 644 packaging/etc.toml $(CONF)
+	test -d $(dir $(CONF))conf.d || install -d $(dir $(CONF))conf.d
 	install -D -m 644 packaging/profile.sh $(PROFILE)
 	install -D -m 644 -t $(DESTDIR)$(PREFIX)/include bindings/mosix.h
 	packaging/install-manual $(SHARE)/mosix

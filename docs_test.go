@@ -1,6 +1,7 @@
 package mosix_test
 
 import (
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -28,6 +29,13 @@ func TestManualListsEveryKey(t *testing.T) {
 		if regexp.MustCompile(`(?m)^#.*\b`+k[1]+` = `).MatchString(packaged) == forTests {
 			t.Errorf("packaging/mosixd.toml must show the key %s unless only tests use it (it is for tests: %t)", k[1], forTests)
 		}
+	}
+}
+
+// rpm leaves a .rpmnew file beside an edited mosixd.toml whenever the packaged one changes.
+func TestInstalledConfigurationNeverChanges(t *testing.T) {
+	if sum := crc32.ChecksumIEEE([]byte(readFile(t, "packaging/etc.toml"))); sum != 0x6666e376 {
+		t.Errorf("packaging/etc.toml has changed (CRC %#x): show new keys in packaging/mosixd.toml", sum)
 	}
 }
 

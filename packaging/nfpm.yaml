@@ -14,8 +14,13 @@ description: |
 contents:
   - {src: root/usr/, dst: /usr}
   - {dst: /etc/mosix, type: dir}
-  - {src: root/etc/mosix/mosixd.toml, dst: /etc/mosix/mosixd.toml, type: config|noreplace}
-  - {src: root/etc/profile.d/mosix.sh, dst: /etc/profile.d/mosix.sh, type: config|noreplace}
+  - {dst: /etc/mosix/conf.d, type: dir}
+  - {src: root/etc/mosix/mosixd.toml, dst: /etc/mosix/mosixd.toml, type: config|noreplace, packager: rpm}
+  - {src: root/etc/profile.d/mosix.sh, dst: /etc/profile.d/mosix.sh, type: config|noreplace, packager: rpm}
+  # dpkg asks a question if a conffile has changed both here and on the machine. So the .deb has no
+  # conffile, and postinstall puts these two files into /etc.
+  - {src: root/etc/mosix/mosixd.toml, dst: /usr/share/mosix/etc/mosixd.toml, packager: deb}
+  - {src: root/etc/profile.d/mosix.sh, dst: /usr/share/mosix/etc/mosix.sh, packager: deb}
   - {src: /usr/share/mosix/mosix.py, dst: /usr/lib/python3/dist-packages/mosix.py, type: symlink, packager: deb}
 scripts:
   postinstall: scripts/postinstall

@@ -228,11 +228,12 @@ func TestValuesReadBack(t *testing.T) {
 
 // TestPackagedFile: the file of a new installation is valid, and names the port that nodes of other installations try.
 func TestPackagedFile(t *testing.T) {
-	c, err := Load("../../packaging/mosixd.toml", true)
 	want := Default()
 	want.Port = NewPort
-	if err != nil || !reflect.DeepEqual(c, want) {
-		t.Errorf("%+v, %v", c, err)
+	for _, file := range []string{"etc.toml", "mosixd.toml"} {
+		if c, err := Load("../../packaging/"+file, true); err != nil || !reflect.DeepEqual(c, want) {
+			t.Errorf("%s: %+v, %v", file, c, err)
+		}
 	}
 }
 
