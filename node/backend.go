@@ -165,7 +165,7 @@ func (n *Node) gather(pid int) (eligible.Facts, error) {
 
 // balancerFor returns the rights with which the balancer moves the process of f.
 func (n *Node) balancerFor(f eligible.Facts) eligible.Asker {
-	if n.conf.MoveContainerRoot && f.IsContainedRoot() {
+	if n.current().MoveContainerRoot && f.IsContainedRoot() {
 		return eligible.Asker{Root: true, AllowPrivileged: true}
 	}
 	return eligible.OwnerOf(f)

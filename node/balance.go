@@ -68,6 +68,13 @@ func (v verdict) holds(cpu time.Duration) bool {
 	return age < verdictKept || age < idleVerdictKept && cpu-v.cpu < idleVerdictCPU
 }
 
+// forgetVerdicts has each process judged again, because the configuration has changed.
+func (b *balance) forgetVerdicts() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	clear(b.verdicts)
+}
+
 func now() time.Duration { return time.Duration(kern.Now(kern.ClockBoottime)) }
 
 func (b *balance) open(n *Node) error {

@@ -14,7 +14,8 @@ import (
 // Health implements control.Backend.
 func (n *Node) Health(ctx context.Context, probe id.Node) (api.Health, error) {
 	h := api.Health{Node: n.name, Version: version(), Port: n.conf.Port, Seeds: n.conf.Seeds, MDNS: n.conf.MDNS, Policy: n.conf.Policy,
-		Full: n.crowded(host.Newcomers{Count: 1}), LimitsGuests: n.conf.Guests.CPUs > 0 || n.conf.Guests.Memory > 0}
+		Full: n.crowded(host.Newcomers{Count: 1}), LimitsGuests: n.current().Guests.CPUs > 0 || n.current().Guests.Memory > 0}
+	h.Config = n.configState()
 	if err := n.host.GroupError; err != nil {
 		h.CgroupError = err.Error()
 	}

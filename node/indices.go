@@ -21,6 +21,8 @@ import (
 // indices are numbers that the administrator's command reports about this node. Expressions of
 // --select and of rules may use them by name.
 type indices struct {
+	reloaded chan struct{} // gets a value when the command may have changed
+
 	mu  sync.Mutex
 	now map[string]float64
 	due bool // the first run of the command has not finished
@@ -41,17 +43,21 @@ func (x *indices) values() (now map[string]float64, due bool) {
 // watchIndices runs the administrator's command periodically. If the command fails, the old indices
 // are discarded.
 func (n *Node) watchIndices() {
-	if n.conf.Indices == "" {
-		return
-	}
 	failed := ""
 	for {
-		now, err := readIndices(n.ctx, n.conf.Indices)
+		conf := n.current()
+		var now map[string]float64
+		var err error
+		var again <-chan time.Time
+		if conf.Indices != "" {
+			now, err = readIndices(n.ctx, conf.Indices)
+			again = n.tick.After(time.Duration(conf.IndexEvery))
+		}
 		n.indices.mu.Lock()
 		n.indices.now, n.indices.due = now, false
 		n.indices.mu.Unlock()
 		if err != nil && n.ctx.Err() == nil && err.Error() != failed {
-			n.log.Warn("cannot read the external indices; see indices in the configuration", "command", n.conf.Indices, "err", err)
+			n.log.Warn("cannot read the external indices; see indices in the configuration", "command", conf.Indices, "err", err)
 		}
 		if failed = ""; err != nil {
 			failed = err.Error()
@@ -59,7 +65,8 @@ func (n *Node) watchIndices() {
 		select {
 		case <-n.ctx.Done():
 			return
-		case <-n.tick.After(time.Duration(n.conf.IndexEvery)):
+		case <-n.indices.reloaded:
+		case <-again:
 		}
 	}
 }

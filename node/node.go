@@ -5,6 +5,7 @@
 //
 // Locks, in the order in which they are taken:
 //
+//	reloads.mu        held during a reload
 //	balance.sampling  held while the load is measured
 //	Node.mu           guards the fields of Node below it
 //	births.mu         guards the CPU time of programs, and the processes that have just started
@@ -28,7 +29,6 @@ import (
 	"net"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -82,7 +82,8 @@ type Node struct {
 	home    *home.Home        // the processes of this node that have moved
 	host    *host.Host        // the guests
 	locks   *locks.Table      // what users have said about processes
-	machine *owner.Machine    // nil: only commands say whether the owner is present
+	machine owner.Machine     // watched from the first time that owner is "auto"
+	watched sync.Once         // starts the watch of machine.Sessions
 	ctx     context.Context   // ends when the agent does
 	adopted chan struct{}     // closed when adopt has ended; incoming moves and Attach frames wait for it
 	joined  chan struct{}     // closed when peer is set; requests of other nodes wait for it
@@ -92,6 +93,7 @@ type Node struct {
 	clerk   *membership.Clerk // admits and removes nodes, and renews certificates
 	wg      sync.WaitGroup    // goroutines started by spawn
 
+	reloads reloads
 	targets targets
 	indices indices
 	wanted  wanted
@@ -109,8 +111,6 @@ type Node struct {
 	trend     records.Trend
 	userNames userdb.Names
 
-	reloaded atomic.Pointer[config.Config] // nil before the first reload
-
 	arriving sync.Map // the *ferry.Stream of each incoming guest, and whether it was accepted
 
 	crew    sync.Mutex
@@ -125,11 +125,12 @@ type Node struct {
 
 // Run runs the agent until ctx ends. It then sends guests home and brings the processes of this
 // home back, as far as that is possible, and returns.
-func Run(ctx context.Context, conf config.Config, log *slog.Logger) error {
+func Run(ctx context.Context, conf config.Config, source Source, log *slog.Logger) error {
 	n := &Node{conf: conf, log: log, code: stub.Load(), adopted: make(chan struct{}), joined: make(chan struct{}),
 		tick: tick.New(min(time.Duration(conf.Period), time.Second)), sampled: make(chan struct{}, 1), owner: make(chan struct{}, 1),
-		indices: indices{due: conf.Indices != ""}, links: links{known: agent.Links{}},
+		indices: indices{due: conf.Indices != "", reloaded: make(chan struct{}, 1)}, links: links{known: agent.Links{}},
 		reach: reach{doubted: make(chan struct{}, 1)}, userNames: userdb.Names{Dir: userdb.Dir}}
+	n.reloads.Source = source
 	life, end := context.WithCancel(context.Background())
 	defer end()
 	n.ctx, n.control = life, control.NewServer(n, log)
@@ -251,7 +252,7 @@ func (n *Node) open() error {
 		Member: n.hostState, Target: n.targetOf, Admits: n.askAdmission, HasGuest: n.askForGuest, Exited: n.balance.births.exited,
 		Price:  func(host id.Node, call time.Duration) { n.links.called(host, balancer.LinkOfCall(call).RoundTrip) },
 		Memory: n.balance.memory, CopyDir: filepath.Join(n.conf.StateDir, "copies"), Kept: n.isKept, Protect: n.protectOf, LeaveParents: n.conf.LeaveParents, Watcher: n.past})
-	n.host = host.New(host.Options{Env: &n.env, Tick: n.tick, Answers: answers, Context: n.ctx, Cgroup: n.conf.Cgroup, Limits: n.conf.Guests, Nice: n.conf.GuestNice, Metrics: n.met, Spawn: n.spawn, Event: n.event,
+	n.host = host.New(host.Options{Env: &n.env, Tick: n.tick, Answers: answers, Context: n.ctx, Cgroup: n.conf.Cgroup, Limits: func() config.Guests { return n.current().Guests }, Nice: n.conf.GuestNice, Metrics: n.met, Spawn: n.spawn, Event: n.event,
 		RoundTrip: n.links.called, Talk: n.balance.talk, Lent: n.past.Lent, CopyEvery: time.Duration(n.conf.CopyEvery)})
 	n.target.LimitsCPU, n.target.LimitsMemory = cgroup.Controls(n.host.Cgroup)
 	n.net, err = transport.New(n.ctx, transport.Options{Identity: n.ident, Bind: n.conf.Bind, Port: n.conf.Port, Logger: n.log, Tolerate: n.clerk.Tolerates, Join: n.clerk.Admit})

@@ -78,11 +78,9 @@ const (
 func (n *Node) openOwner() {
 	n.own.Owner, n.zoneFile.Path = api.OpAuto, owner.ZoneFile
 	n.lookAtZone()
-	if n.conf.Owner == "auto" {
-		notice := func() { poke(n.owner) }
-		n.machine = &owner.Machine{Idle: time.Duration(n.conf.OwnerIdle), Sessions: &owner.Logind{Log: n.log, Notice: notice},
-			Devices: &owner.Devices{Dir: "/dev/input", Sys: "/sys/class/input", Notice: notice}}
-	}
+	notice := func() { poke(n.owner) }
+	n.machine = owner.Machine{Sessions: &owner.Logind{Log: n.log, Notice: notice},
+		Devices: &owner.Devices{Dir: "/dev/input", Sys: "/sys/class/input", Notice: notice}}
 	path := filepath.Join(n.conf.StateDir, wishesFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -305,9 +303,7 @@ func (n *Node) eviction() (cause, why string) {
 
 // watchOwner sends guests home when the owner comes back to the machine, and during a recess.
 func (n *Node) watchOwner() {
-	if n.machine != nil {
-		n.spawn(func() { n.machine.Sessions.Watch(n.ctx) })
-	}
+	poke(n.owner) // the first look starts the watch of the sessions
 	var back comeback
 	for idle := false; ; {
 		select {
@@ -382,8 +378,9 @@ func (c *comeback) end(report func(went, left int, took time.Duration)) {
 // lookForOwner checks whether the owner is at the machine and whether there is a recess, and records changes.
 func (n *Node) lookForOwner() {
 	yes, why := false, ""
-	if n.machine != nil {
-		yes, why = n.machine.Present(time.Now())
+	if conf := n.current(); conf.Owner == "auto" {
+		n.watched.Do(func() { n.spawn(func() { n.machine.Sessions.Watch(n.ctx) }) })
+		yes, why = n.machine.Present(time.Now(), time.Duration(conf.OwnerIdle))
 	}
 	n.mu.Lock()
 	switch n.own.Owner {

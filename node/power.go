@@ -48,7 +48,7 @@ func (n *Node) watchPower() {
 		battery := n.supply.battery
 		n.mu.Unlock()
 		evicts, _ := n.eviction()
-		if keep := n.conf.KeepAwake && guests && !battery && evicts == ""; login.Awake.Swap(keep) != keep {
+		if keep := n.current().KeepAwake && guests && !battery && evicts == ""; login.Awake.Swap(keep) != keep {
 			poke(changed)
 		}
 		if reads && battery && guests {

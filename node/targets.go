@@ -44,7 +44,7 @@ func (n *Node) describeTarget() eligible.Target {
 	if withoutRDRAND.Hit() != nil {
 		t.CPU = t.CPU.Lacking("rdrand")
 	}
-	t.Tags, t.Protects = n.conf.Tags, unprotecting.Hit() == nil
+	t.Tags, t.Protects = n.current().Tags, unprotecting.Hit() == nil
 	t.Indices, t.IndicesDue = n.indices.values()
 	return t
 }

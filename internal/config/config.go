@@ -5,6 +5,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"log/slog"
 	"math/big"
 	"net"
 	"os"
@@ -267,6 +268,11 @@ func (l Limits) check(table string) error {
 	}
 	return nil
 }
+
+// Level returns the level that LogLevel names.
+func (c Config) Level() slog.Level { return logLevels[c.LogLevel] }
+
+var logLevels = map[string]slog.Level{"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError}
 
 // ControlSocket is where the agent listens for mosixctl.
 func (c Config) ControlSocket() string { return filepath.Join(c.RunDir, "control.sock") }

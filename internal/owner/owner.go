@@ -14,12 +14,12 @@ import (
 type Machine struct {
 	Sessions *Logind
 	Devices  *Devices
-	Idle     time.Duration // time after the last input until the owner counts as absent
 }
 
-// Present reports whether a person uses the machine, and the evidence for either answer.
-func (m *Machine) Present(now time.Time) (yes bool, why string) {
-	return judge(now, m.Idle, m.Sessions.Sessions(), m.Devices.Input())
+// Present reports whether a person uses the machine, and the evidence for either answer. idle is
+// the time after the last input until the owner counts as absent.
+func (m *Machine) Present(now time.Time, idle time.Duration) (yes bool, why string) {
+	return judge(now, idle, m.Sessions.Sessions(), m.Devices.Input())
 }
 
 // Session is a login session, as logind shows it on D-Bus. The files in /run/systemd/sessions lack

@@ -62,4 +62,6 @@ type Health struct {
 	LimitsGuests bool `json:"limits_guests,omitempty"`
 	// ProbeError says why the agent cannot connect to the ports of the node named by probe.
 	ProbeError string `json:"probe_error,omitempty"`
+	// Config is nil if the agent is of an earlier release.
+	Config *ConfigState `json:"config,omitempty"`
 }

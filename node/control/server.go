@@ -66,6 +66,9 @@ func NewServer(b Backend, log *slog.Logger) *Server {
 	handle("POST /v1/remove", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Membership().Remove) })
 	handle("POST /v1/empower", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Membership().Empower) })
 	handle("POST /v1/leave", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Membership().Leave) })
+	if _, ok := b.(Reloader); ok {
+		handle("POST /v1/reload", s.reload)
+	}
 	if past, ok := b.(Past); ok {
 		s.handlePast(handle, past)
 	}

@@ -3,6 +3,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,11 +12,12 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
-	"mosix/balancer"
 	"mosix/internal/boost"
 	"mosix/internal/config"
 	"mosix/internal/feature"
@@ -50,19 +52,23 @@ func Command() *cobra.Command {
 		Use: "mosixd", Short: "The agent of a mosix node", Args: cobra.NoArgs, SilenceUsage: true, SilenceErrors: true,
 		Long: `mosixd moves long-running processes of this machine to less busy nodes, and runs processes of
 other nodes here. It runs as root, in the foreground. On SIGTERM or SIGINT it sends the guests
-home, brings this machine's own processes back, and exits.`,
+home, brings this machine's own processes back, and exits. mosixctl agent reload makes it read
+its configuration again.`,
 		RunE: func(c *cobra.Command, _ []string) error {
-			conf, err := config.Load(path, c.Flags().Changed("config"))
+			file, err := filepath.Abs(path)
 			if err != nil {
 				return err
 			}
-			if level != "" {
-				conf.LogLevel = level
-			}
-			if policy != "" {
-				conf.Policy = policy
-			}
-			if _, err := balancer.ByName(conf.Policy); err != nil {
+			source := node.Source{File: file, Level: &slog.LevelVar{}, Load: func() (config.Config, error) {
+				conf, err := config.Load(path, c.Flags().Changed("config"))
+				if err != nil {
+					return conf, err
+				}
+				conf.LogLevel, conf.Policy = cmp.Or(strings.ToLower(level), conf.LogLevel), cmp.Or(policy, conf.Policy)
+				return conf, conf.Check()
+			}}
+			conf, err := source.Load()
+			if err != nil {
 				return err
 			}
 			if check {
@@ -71,11 +77,8 @@ home, brings this machine's own processes back, and exits.`,
 			if os.Geteuid() != 0 {
 				return fmt.Errorf("mosixd must run as root, because it stops and moves processes of all users; use systemctl start mosixd, or sudo")
 			}
-			var lv slog.Level
-			if err := lv.UnmarshalText([]byte(conf.LogLevel)); err != nil {
-				return fmt.Errorf("log_level = %q: want debug, info, warn or error", conf.LogLevel)
-			}
-			log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: lv}))
+			source.Level.Set(conf.Level())
+			log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: source.Level}))
 			slog.SetDefault(log) // for package tracer
 			for _, text := range conf.Warnings() {
 				log.Warn("the configuration has a doubtful value", "file", path, "why", text)
@@ -97,10 +100,10 @@ home, brings this machine's own processes back, and exits.`,
 			})
 			defer told() // do not log "stopping" if node.Run fails
 			go warnOfMissingFeatures(log)
-			return node.Run(ctx, conf, log)
+			return node.Run(ctx, conf, source, log)
 		},
 	}
-	c.Flags().StringVarP(&path, "config", "c", path, "configuration file")
+	c.Flags().StringVarP(&path, "config", "c", path, "configuration file; the files conf.d/*.toml beside it override it")
 	c.Flags().BoolVar(&check, "check", false, "check the configuration and the rules for commands, and exit")
 	c.Flags().Bool("service", false, "exit with status 78 instead of 1 if this machine is not in a cluster, so that systemd does not try again")
 	c.Flags().StringVar(&level, "log-level", "", "debug, info, warn or error; overrides log_level in the configuration file")

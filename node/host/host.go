@@ -41,11 +41,11 @@ import (
 // Options are the settings and callbacks that a Host needs from the rest of the agent.
 type Options struct {
 	*ferry.Env
-	Context context.Context // ends when the agent does
-	Tick    *tick.Ticker    // schedules the periodic work; may be nil
-	Cgroup  []string        // control groups for guests; if empty, the Host creates one
-	Limits  config.Guests
-	Nice    int // nice value of all guests together (guest_nice)
+	Context context.Context      // ends when the agent does
+	Tick    *tick.Ticker         // schedules the periodic work; may be nil
+	Cgroup  []string             // control groups for guests; if empty, the Host creates one
+	Limits  func() config.Guests // returns the limits in force
+	Nice    int                  // nice value of all guests together (guest_nice)
 	Metrics *metrics.Metrics
 	Answers *guest.Answers // cache of answers from homes; nil: no caching
 	Spawn   func(func())   // starts a goroutine, which must return soon after Context ends
@@ -104,7 +104,7 @@ func (h *Host) makeGroup() {
 		g, err = own.MakeGuests(string(h.Node))
 	}
 	if err == nil {
-		l := h.Limits
+		l := h.Limits()
 		// An earlier agent may have left cpu.idle set on the group.
 		if err = g.Limit(l.CPUs, uint64(l.Memory)); err == nil {
 			err = g.Idle(false)

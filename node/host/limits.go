@@ -54,7 +54,7 @@ type Newcomers struct {
 // Crowded returns the limit that this node's guests would exceed together with the newcomers c, or
 // "". busy lists the processes that compute on this node.
 func (h *Host) Crowded(c Newcomers, busy []sampler.Process) string {
-	l := h.Limits
+	l := h.Limits()
 	if l == (config.Guests{}) {
 		return ""
 	}
@@ -96,21 +96,29 @@ func (h *Host) Crowded(c Newcomers, busy []sampler.Process) string {
 	return user.over(l.User, fmt.Sprintf("guests of user %d of %s", c.UID, c.Home))
 }
 
+// LimitGroup gives the kernel new limits for all guests together, if the Host has made their group.
+func (h *Host) LimitGroup(l config.Limits) error {
+	if h.group == nil {
+		return nil
+	}
+	return h.group.Limit(l.CPUs, uint64(l.Memory))
+}
+
 const limitLooks = time.Second
 
 // KeepLimits sends guests home that exceed a memory limit. The kernel knows only the limit for all
 // guests together (memory.high), and throttles them above it.
 func (h *Host) KeepLimits() {
-	l := h.Limits
-	if l.Memory == 0 && l.Home.Memory == 0 && l.User.Memory == 0 {
-		return
-	}
 	reported := ""
 	for {
 		select {
 		case <-h.Context.Done():
 			return
 		case <-h.Tick.After(limitLooks):
+		}
+		l := h.Limits()
+		if l.Memory == 0 && l.Home.Memory == 0 && l.User.Memory == 0 {
+			continue
 		}
 		var all []resident
 		for _, t := range h.Guests() {

@@ -1,9 +1,12 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
+	"strings"
 	"syscall"
 	"time"
 
@@ -12,11 +15,12 @@ import (
 	"mosix/cmd/mosixctl/cli/console"
 	"mosix/cmd/mosixctl/doctor"
 	"mosix/internal/config"
+	"mosix/node/api"
 	"mosix/node/control"
 )
 
 func (a *app) agentCommand() *cobra.Command {
-	agent := &cobra.Command{Use: "agent", Short: "Start or stop mosixd, with or without systemd"}
+	agent := &cobra.Command{Use: "agent", Short: "Start, stop or reload mosixd, with or without systemd"}
 	for verb, short := range map[string]string{
 		"start":       "Start mosixd",
 		"stop":        "Stop mosixd, and wait until all processes have gone home",
@@ -30,7 +34,52 @@ func (a *app) agentCommand() *cobra.Command {
 		configFlag(c, &file)
 		agent.AddCommand(c)
 	}
+	agent.AddCommand(a.reloadCommand())
 	return agent
+}
+
+func (a *app) reloadCommand() *cobra.Command {
+	file := config.Path
+	c := a.JSONFlag(&cobra.Command{
+		Use: "reload", Short: "Apply changes of the configuration, and name those that need a restart", Args: cobra.NoArgs,
+		Long: `Make mosixd read its configuration again, as systemctl reload mosixd does. Guests stay. mosixd.toml(5)
+lists the keys that a reload applies.
+
+Exit status: 0 also if some keys need a restart, 1 if the configuration is invalid. Then nothing changes.`,
+		RunE: func(c *cobra.Command, _ []string) error {
+			// If the default file is invalid, or has a new run_dir, the agent at the default socket says so.
+			switch conf, err := config.Load(file, file != config.Path); {
+			case c.Flags().Changed("socket"):
+			case file != config.Path && err != nil:
+				return err
+			case file != config.Path, err == nil && answers(conf.ControlSocket()):
+				a.Socket = conf.ControlSocket()
+			}
+			r, err := a.Client().Reload(c.Context())
+			if answer, ok := errors.AsType[*control.AnswerError](err); ok && answer.Code == http.StatusNotFound {
+				return errors.New("the running agent is of an earlier release, and cannot reload: run sudo mosixctl agent restart")
+			} else if ok && answer.Code == http.StatusInternalServerError {
+				return fmt.Errorf("%w; the agent keeps its old configuration", err)
+			}
+			return console.Show(a.App, r, err, a.printReload)
+		},
+	})
+	configFlag(c, &file)
+	return c
+}
+
+func answers(socket string) bool {
+	_, err := control.AgentPID(socket)
+	return err == nil
+}
+
+func (a *app) printReload(r api.Reload) error {
+	text := "Applied: " + cmp.Or(strings.Join(r.Applied, ", "), "no change") + ".\n"
+	if len(r.Restart) > 0 {
+		text += "Not applied: " + strings.Join(r.Restart, ", ") + ". To apply: sudo mosixctl agent restart\n"
+	}
+	_, err := fmt.Fprint(a.Out, text)
+	return err
 }
 
 // controlAgent does the same as systemctl VERB, also for an agent that runs in the background.
