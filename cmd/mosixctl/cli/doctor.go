@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -22,42 +23,59 @@ import (
 // doctorReport is the output of doctor --json.
 type doctorReport struct {
 	Node     id.Node          `json:"node,omitempty"` // empty: the agent does not answer
-	OK       bool             `json:"ok"`             // no finding is a problem
+	Version  string           `json:"version,omitempty"`
+	OK       bool             `json:"ok"` // no finding is a problem
 	Findings []doctor.Finding `json:"findings"`
 	Links    []string         `json:"links,omitempty"` // for people; status --json has the figures
 }
 
 func (a *app) doctorCommand() *cobra.Command {
-	file := config.Path
-	c := a.nodeFlag(a.JSONFlag(&cobra.Command{
+	file, all := config.Path, false
+	c := a.JSONFlag(&cobra.Command{
 		Use: "doctor", Short: "Find out why this node is alone, gets no guests, or sends nothing away", Args: cobra.NoArgs,
 		Long: `Check configuration, certificate, names, seeds, ports, clocks, versions, kernel and owner. This node
 and the others try to connect to each other, which shows a firewall. Each finding says what to type.
 This command changes nothing.
 
-Exit status: 0 if there are only remarks, 1 if there is a problem.`,
+-A checks all nodes, and shows their versions and problems. A machine that is off is no problem.
+--node shows the other remarks about a node, and tries its connections to all others.
+
+Exit status: 0 if there are only remarks, 1 if there is a problem. With -A, 4 if mosixd does not answer.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			var r doctorReport
-			switch facts, err := a.doctorFacts(c.Context()); {
-			case errors.Is(err, control.ErrUnreachable) && a.Node == "":
+			switch facts, err := a.doctorFacts(c.Context(), file); {
+			case errors.Is(err, control.ErrUnreachable) && a.Node == "" && !all:
 				r.Findings = doctor.ExamineStopped(file)
 			case err != nil:
 				return err
+			case all:
+				r, err := a.examineCluster(c.Context(), facts)
+				return failUnless(r.OK, console.Show(a.App, r, err, a.printCluster))
 			default:
-				r.Node, r.Findings, r.Links = facts.Self.Node, doctor.Examine(facts), linkLines(facts.Status.Nodes)
+				r.Node, r.Version, r.Findings, r.Links = facts.Self.Node, facts.Self.Version, doctor.Examine(facts), linkLines(facts.Status.Nodes)
 			}
-			r.OK = !slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool { return f.Problem })
-			if err := console.Show(a.App, r, nil, a.printDoctor); err != nil || r.OK {
-				return err
-			}
-			return console.ExitWith(console.ExitFailed, nil)
+			r.OK = !hasProblem(r.Findings)
+			return failUnless(r.OK, console.Show(a.App, r, nil, a.printDoctor))
 		},
-	}))
+	})
+	a.allNodesFlag(c, &all)
 	configFlag(c, &file)
 	return c
 }
 
-func (a *app) doctorFacts(ctx context.Context) (f doctor.Facts, err error) {
+func hasProblem(findings []doctor.Finding) bool {
+	return slices.ContainsFunc(findings, func(f doctor.Finding) bool { return f.Problem })
+}
+
+// failUnless returns err, or else the exit status 1 without a message if ok is false.
+func failUnless(ok bool, err error) error {
+	if err != nil || ok {
+		return err
+	}
+	return console.ExitWith(console.ExitFailed, nil)
+}
+
+func (a *app) doctorFacts(ctx context.Context, file string) (f doctor.Facts, err error) {
 	report := func(c *control.Client, probe id.Node) doctor.Report {
 		ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 		defer cancel()
@@ -67,6 +85,11 @@ func (a *app) doctorFacts(ctx context.Context) (f doctor.Facts, err error) {
 	}
 	if f.Self = report(a.Client(), ""); f.Self.Err != nil {
 		return f, f.Self.Err
+	}
+	if f.Self.Config == nil && a.Node == "" { // an agent of an earlier release does not check its files
+		if _, err := config.Load(file, file != config.Path); err != nil && !errors.Is(err, fs.ErrPermission) {
+			f.Self.Config = &api.ConfigState{File: file, Error: err.Error()}
+		}
 	}
 	if f.Status, err = a.Client().Status(ctx); err != nil {
 		return f, err
@@ -90,6 +113,12 @@ func (a *app) doctorFacts(ctx context.Context) (f doctor.Facts, err error) {
 	return f, nil
 }
 
+func (a *app) formatFinding(f doctor.Finding) string {
+	const indent = "           "
+	text := strings.ReplaceAll(ansi.Wrap(console.Printable(f.Text), a.Width-len(indent), ""), "\n", "\n"+indent)
+	return fmt.Sprintf("  %-9s%s\n%s$ %s\n", map[bool]string{true: "PROBLEM", false: "remark"}[f.Problem], text, indent, console.Printable(f.Type))
+}
+
 func (a *app) printDoctor(r doctorReport) error {
 	topics := [][2]string{{doctor.Agent, "Agent and kernel"}, {doctor.Cluster, "Contact with other nodes"},
 		{doctor.Arrivals, "Guests that come here"}, {doctor.Departures, "Processes that leave"}}
@@ -99,14 +128,12 @@ func (a *app) printDoctor(r doctorReport) error {
 	} else if a.Node != "" {
 		fmt.Fprintf(&b, "These findings are about %s. Type the commands there.\n", console.Printable(string(r.Node)))
 	}
-	const indent = "           "
 	for _, topic := range topics {
 		fmt.Fprintln(&b, topic[1])
 		before := b.Len()
 		for _, f := range r.Findings {
 			if f.Topic == topic[0] {
-				text := strings.ReplaceAll(ansi.Wrap(console.Printable(f.Text), a.Width-len(indent), ""), "\n", "\n"+indent)
-				fmt.Fprintf(&b, "  %-9s%s\n%s$ %s\n", map[bool]string{true: "PROBLEM", false: "remark"}[f.Problem], text, indent, console.Printable(f.Type))
+				b.WriteString(a.formatFinding(f))
 			}
 		}
 		if b.Len() == before {

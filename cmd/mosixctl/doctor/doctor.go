@@ -57,6 +57,7 @@ func (r Report) offset() (least, most time.Duration) {
 
 const (
 	editConfig = "sudoedit /etc/mosix/mosixd.toml && sudo mosixctl agent restart"
+	reload     = "sudo mosixctl agent reload"
 	joinAgain  = "sudo mosixctl cluster join --replace TOKEN"
 	mostSkew   = 2 * time.Second
 	mostHeld   = 5
@@ -86,6 +87,7 @@ func Examine(f Facts) []Finding {
 		add(Agent, "cgroup", "findmnt -t cgroup,cgroup2   # cpu and memory must be writable; then restart the agent",
 			"The agent cannot set up the control group for guests, so the kernel does not limit them: %s.", f.Self.CgroupError)
 	}
+	fs.configuration(f.Self.Config)
 	fs.warnings(f)
 	fs.unreachable(f)
 	fs.cluster(f)
@@ -226,7 +228,7 @@ func (fs *findings) arrivals(f Facts) {
 		fs.remark(Arrivals, "battery", "grep . /sys/class/power_supply/*/status", "This node takes no guests while it runs on battery.")
 	}
 	if f.Self.Full != "" {
-		fs.remark(Arrivals, "guest-limit", editConfig, "This node takes no more guests: %s.", f.Self.Full)
+		fs.remark(Arrivals, "guest-limit", "sudoedit /etc/mosix/mosixd.toml && "+reload, "This node takes no more guests: %s.", f.Self.Full)
 	}
 	if names := f.peers(func(n api.Node) bool { return len(n.CPUAlsoHas) > 0 }); len(names) > 0 {
 		fs.remark(Arrivals, "processor", "mosixctl status", "The processor of this node cannot run the processes of %s.", list(names))

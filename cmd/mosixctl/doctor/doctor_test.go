@@ -23,21 +23,25 @@ func TestExamine(t *testing.T) {
 			f.Status.Nodes[1].Address, f.Status.Warnings = "10.0.0.2:7950", []api.Warning{{What: api.WarnUnreachable, Node: "b"}}
 			p.Closed, p.Err = "timeout", errors.New("no answer")
 		},
-		`other-cluster false .*join --replace.*`: func(f *Facts, _ *Report) { f.Status.Warnings = []api.Warning{{What: api.WarnCluster}} },
-		`cgroup false .*read-only.*`:             func(f *Facts, _ *Report) { f.Self.CgroupError = "read-only" },
-		`version false .*b \(v2\).*`:             func(_ *Facts, p *Report) { p.Version = "v2" },
-		`no-answer false .*# on b`:               func(_ *Facts, p *Report) { p.Err = errors.New("old") },
-		`closed true .*--node b`:                 func(_ *Facts, p *Report) { p.Full = "limit" },
-		`others-stay false .*`:                   func(_ *Facts, p *Report) { p.Policy = "none" },
-		`kernel true .*pidfd.*mosixctl check`:    func(f *Facts, _ *Report) { f.Self.Lacks = []string{"pidfd"} },
-		`policy true .*`:                         func(f *Facts, _ *Report) { f.Self.Policy = "none" },
-		`held false .*explain 7@a`:               func(f *Facts, _ *Report) { f.Self.Held = []api.Left{{PID: 7, Home: "a"}} },
-		`address true .*`:                        func(f *Facts, _ *Report) { f.Status.Nodes[0].Address = "127.0.0.1:7950" },
-		`owner false .*`:                         func(f *Facts, _ *Report) { f.Owner.Present = true },
-		`name-taken true .*--name NEWNAME`:       func(f *Facts, _ *Report) { f.Status.Warnings = []api.Warning{{What: api.WarnName}} },
+		`other-cluster false .*join --replace.*`:              func(f *Facts, _ *Report) { f.Status.Warnings = []api.Warning{{What: api.WarnCluster}} },
+		`cgroup false .*read-only.*`:                          func(f *Facts, _ *Report) { f.Self.CgroupError = "read-only" },
+		`version false .*b \(v2\).*`:                          func(_ *Facts, p *Report) { p.Version = "v2" },
+		`no-answer false .*# on b`:                            func(_ *Facts, p *Report) { p.Err = errors.New("old") },
+		`closed true .*--node b`:                              func(_ *Facts, p *Report) { p.Full = "limit" },
+		`others-stay false .*`:                                func(_ *Facts, p *Report) { p.Policy = "none" },
+		`kernel true .*pidfd.*mosixctl check`:                 func(f *Facts, _ *Report) { f.Self.Lacks = []string{"pidfd"} },
+		`configuration true .*line 3.*--check.*`:              func(f *Facts, _ *Report) { f.Self.Config.Error = "line 3" },
+		`configuration-unknown false .*`:                      func(f *Facts, _ *Report) { f.Self.Config = nil },
+		`reload false .*move, tags.*agent reload`:             func(f *Facts, _ *Report) { f.Self.Config.Reload = []string{"move", "tags"} },
+		`name true .*\nrestart false .*: name.*agent restart`: func(f *Facts, _ *Report) { f.Self.Config.Restart = []string{"name"} },
+		`policy true .*`:                                      func(f *Facts, _ *Report) { f.Self.Policy = "none" },
+		`held false .*explain 7@a`:                            func(f *Facts, _ *Report) { f.Self.Held = []api.Left{{PID: 7, Home: "a"}} },
+		`address true .*`:                                     func(f *Facts, _ *Report) { f.Status.Nodes[0].Address = "127.0.0.1:7950" },
+		`owner false .*`:                                      func(f *Facts, _ *Report) { f.Owner.Present = true },
+		`name-taken true .*--name NEWNAME`:                    func(f *Facts, _ *Report) { f.Status.Warnings = []api.Warning{{What: api.WarnName}} },
 	} {
 		now := time.Unix(1e9, 0)
-		peer := Report{Health: api.Health{Port: 7950, UnixMS: now.UnixMilli()}, Asked: now, Answered: now}
+		peer := Report{Health: api.Health{Port: 7950, UnixMS: now.UnixMilli(), Config: &api.ConfigState{}}, Asked: now, Answered: now}
 		f := Facts{Self: peer, Firewall: "ufw", Owner: api.OwnerState{Guests: 1},
 			Status: api.Status{Nodes: []api.Node{{Name: "a", Self: true, Away: 1}, {Name: "b", State: api.NodeAlive}}}}
 		change(&f, &peer)

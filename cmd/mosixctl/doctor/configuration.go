@@ -1,0 +1,29 @@
+package doctor
+
+import (
+	"slices"
+	"strings"
+
+	"mosix/node/api"
+)
+
+// configuration adds findings if the files are invalid, or differ from what the agent runs with.
+func (fs *findings) configuration(c *api.ConfigState) {
+	switch {
+	case c == nil:
+		fs.remark(Agent, "configuration-unknown", "sudo mosixd --check", "The agent is of an earlier release, and does not compare its configuration with the files.")
+	case c.Error != "":
+		fs.problem(Agent, "configuration", "sudo mosixd --check   # correct the file, then: "+reload,
+			"The agent runs with its old configuration, and its next start would fail: %s.", c.Error)
+	default:
+		if len(c.Reload) > 0 {
+			fs.remark(Agent, "reload", reload, "These keys have changed in the files, and the agent has the old values: %s.", strings.Join(c.Reload, ", "))
+		}
+		if slices.Contains(c.Restart, "name") {
+			fs.problem(Agent, "name", editConfig, "The key name or the host name has changed. The next start fails unless name is that of the certificate.")
+		}
+		if len(c.Restart) > 0 {
+			fs.remark(Agent, "restart", "sudo mosixctl agent restart", "These keys have changed in the files, and need a restart: %s.", strings.Join(c.Restart, ", "))
+		}
+	}
+}
