@@ -21,7 +21,7 @@ func TestOneAgent(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if err := Run(t.Context(), conf, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "another agent answers") {
+	if err := Run(t.Context(), conf, Source{}, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "another agent answers") {
 		t.Error(err)
 	}
 	if _, err := os.Stat(conf.StateDir); err == nil {

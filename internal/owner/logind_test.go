@@ -137,11 +137,11 @@ func TestLogind(t *testing.T) {
 	go func() { client.Watch(ctx); close(ended) }()
 	defer func() { stop(); <-ended }()
 
-	m := &Machine{Sessions: client, Devices: &Devices{Dir: t.TempDir()}, Idle: 5 * time.Minute}
+	m := &Machine{Sessions: client, Devices: &Devices{Dir: t.TempDir()}}
 	until := func(want bool, text string) {
 		t.Helper()
-		yes, why := m.Present(time.Now())
-		for end := time.Now().Add(refreshEvery / 2); yes != want || why != text; yes, why = m.Present(time.Now()) {
+		yes, why := m.Present(time.Now(), 5*time.Minute)
+		for end := time.Now().Add(refreshEvery / 2); yes != want || why != text; yes, why = m.Present(time.Now(), 5*time.Minute) {
 			if time.Now().After(end) {
 				t.Fatalf("present: %v, %q; want %v, %q", yes, why, want, text)
 			}
