@@ -126,11 +126,13 @@ var floors = map[string]floor{
 	"balancer/load":    {1, pure},
 	"lab/link":         {1, pure},
 	"internal/kern":    {1, world},
+	"internal/cgroup":  {1, world},
 	"internal/logind":  {1, world},
 	"internal/stub":    {1, world},
 
-	"internal/require": {0, pure},
-	"internal/hours":   {0, pure},
+	"internal/require":  {0, pure},
+	"internal/proctext": {0, pure},
+	"internal/hours":    {0, pure},
 
 	"dashboards":       {0, world},
 	"docs":             {0, pure},
@@ -142,7 +144,6 @@ var floors = map[string]floor{
 	"internal/replace": {0, world},
 	"internal/squeeze": {0, world},
 	"internal/tick":    {0, world},
-	"internal/cgroup":  {0, world},
 }
 
 // testTop is the directory of test programs and their tools. They may import every package, and

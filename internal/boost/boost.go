@@ -9,7 +9,6 @@
 package boost
 
 import (
-	"bytes"
 	"os"
 	"runtime"
 	"strconv"
@@ -18,6 +17,7 @@ import (
 	"syscall"
 
 	"mosix/internal/kern"
+	"mosix/internal/proctext"
 )
 
 // Boost is the raised priority of one thread.
@@ -54,9 +54,10 @@ func Start(tid int) *Boost {
 // Harmless reports whether thread tid has no RLIMIT_RTTIME. The kernel counts a boost against that
 // limit, and then sends SIGXCPU or SIGKILL. A hard limit is never below the soft one.
 func Harmless(tid int) bool {
-	limits, _ := os.ReadFile("/proc/" + strconv.Itoa(tid) + "/limits") // empty if the thread has ended
-	_, soft, _ := bytes.Cut(limits, []byte("Max realtime timeout"))
-	return bytes.HasPrefix(bytes.TrimSpace(soft), []byte("unlimited"))
+	const rlimitRTTime = 15
+	text, _ := os.ReadFile("/proc/" + strconv.Itoa(tid) + "/limits") // empty if the thread has ended
+	limits, err := proctext.ParseLimits(text)
+	return err == nil && limits[rlimitRTTime].Soft == proctext.Unlimited
 }
 
 // End ends the boost; x may be nil. When End returns, the thread has its own priority again.

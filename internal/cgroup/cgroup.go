@@ -10,10 +10,11 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"mosix/internal/proctext"
 )
 
 // Dir is a directory of one hierarchy.
@@ -91,22 +92,17 @@ func Find() (Hierarchies, error) {
 	if err != nil {
 		return nil, err
 	}
-	return parse(string(b), func(dir string) string {
+	return hierarchies(b, func(dir string) string {
 		c, _ := os.ReadFile(filepath.Join(dir, "cgroup.controllers")) // an unreadable hierarchy counts as one without controllers
 		return string(c)
-	}), nil
+	})
 }
 
-func parse(mountinfo string, v2Controllers func(dir string) string) Hierarchies {
+func hierarchies(mountinfo []byte, v2Controllers func(dir string) string) (Hierarchies, error) {
 	h := Hierarchies{}
-	for line := range strings.Lines(mountinfo) {
-		left, right, ok := strings.Cut(line, " - ")
-		l, r := strings.Fields(left), strings.Fields(right)
-		if !ok || len(l) < 5 || len(r) < 3 {
-			continue
-		}
-		dir := unescape(l[4])
-		switch r[0] {
+	mounts, err := proctext.ParseMounts(mountinfo)
+	for _, m := range mounts {
+		switch dir := m.Point; m.FSType {
 		case "cgroup2":
 			for _, c := range append(strings.Fields(v2Controllers(dir)), unified) {
 				if !h[c].V2 {
@@ -114,30 +110,14 @@ func parse(mountinfo string, v2Controllers func(dir string) string) Hierarchies 
 				}
 			}
 		case "cgroup":
-			for _, c := range strings.Split(r[2], ",") {
+			for _, c := range strings.Split(m.Options, ",") {
 				if _, have := h[c]; !have {
 					h[c] = Dir{Path: dir}
 				}
 			}
 		}
 	}
-	return h
-}
-
-// unescape undoes the octal escapes of mountinfo, such as \040 for a blank.
-func unescape(s string) string {
-	var b strings.Builder
-	for i := 0; i < len(s); i++ {
-		if s[i] == '\\' && i+3 < len(s) {
-			if n, err := strconv.ParseUint(s[i+1:i+4], 8, 8); err == nil {
-				b.WriteByte(byte(n))
-				i += 3
-				continue
-			}
-		}
-		b.WriteByte(s[i])
-	}
-	return b.String()
+	return h, err
 }
 
 // Guests is the group of all guests of a node, in the hierarchies of the cpu and memory

@@ -9,14 +9,17 @@ func TestParseHierarchies(t *testing.T) {
 34 30 0:31 / /sys/fs/cgroup/mem\040ory rw shared:9 - cgroup cgroup rw,memory
 35 30 0:31 / /elsewhere rw - cgroup cgroup rw,memory
 `
-	hybrid := parse(mounts, func(string) string { return "hugetlb\n" })
+	hybrid, err1 := hierarchies([]byte(mounts), func(string) string { return "hugetlb\n" })
 	if got := hybrid["cpu"]; got != (Dir{Path: "/sys/fs/cgroup/cpu,cpuacct"}) {
 		t.Errorf("cpu in %+v", got)
 	}
 	if got := hybrid["memory"]; got != (Dir{Path: "/sys/fs/cgroup/mem ory"}) {
 		t.Errorf("memory in %+v", got)
 	}
-	unified := parse(mounts, func(string) string { return "cpu memory\n" })
+	unified, err2 := hierarchies([]byte(mounts), func(string) string { return "cpu memory\n" })
+	if err1 != nil || err2 != nil {
+		t.Fatal(err1, err2)
+	}
 	for _, c := range []string{"cpu", "memory"} {
 		if got := unified[c]; got != (Dir{Path: "/sys/fs/cgroup/unified", V2: true}) {
 			t.Errorf("%s in %+v, want v2 to win", c, got)

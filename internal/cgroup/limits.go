@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"mosix/internal/proctext"
 )
 
 // Limit is what a process may use by its control groups. 0 means no limit.
@@ -41,8 +43,8 @@ func NewScope(guests []string) (*Scope, error) {
 		return nil, err
 	}
 	s := &Scope{roots: roots}
-	own, err := os.ReadFile("/proc/self/cgroup")
-	for _, d := range s.groups(string(own)) {
+	own, err := s.groups("self")
+	for _, d := range own {
 		s.node = append(s.node, d.Path)
 	}
 	for _, dir := range guests {
@@ -51,19 +53,22 @@ func NewScope(guests []string) (*Scope, error) {
 	return s, err
 }
 
-// groups returns the directories that the text of /proc/PID/cgroup names.
-func (s *Scope) groups(text string) (dirs []Dir) {
-	for line := range strings.Lines(text) {
-		if f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3); len(f) == 3 && !strings.HasPrefix(f[2], "/..") {
-			for _, c := range []string{unified, "cpu", "cpuset", "memory", "freezer"} {
-				if root, ok := s.roots[c]; ok && slices.Contains(strings.Split(f[1], ","), c) {
-					dirs = append(dirs, root.Join(f[2]))
-					break
-				}
+// groups returns the directories that /proc/PID/cgroup names.
+func (s *Scope) groups(pid string) (dirs []Dir, err error) {
+	text, err := os.ReadFile("/proc/" + pid + "/cgroup")
+	if err != nil {
+		return nil, err
+	}
+	all, err := proctext.ParseCgroups(text)
+	for _, g := range all {
+		for _, c := range []string{unified, "cpu", "cpuset", "memory", "freezer"} {
+			if root, ok := s.roots[c]; ok && slices.Contains(strings.Split(g.Controllers, ","), c) && !strings.HasPrefix(g.Path, "/..") {
+				dirs = append(dirs, root.Join(g.Path))
+				break
 			}
 		}
 	}
-	return dirs
+	return dirs, err
 }
 
 // Of returns the bounds of process pid. It returns none if the process has ended.
@@ -71,8 +76,8 @@ func (s *Scope) Of(pid int) (b Bounds) {
 	if s == nil {
 		return b
 	}
-	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
-	for _, d := range s.groups(string(text)) {
+	dirs, _ := s.groups(strconv.Itoa(pid)) // none if the process has ended
+	for _, d := range dirs {
 		for ; !s.isNodes(d); d = d.Join("..") {
 			b.Freezer = b.Freezer.with(d)
 			l, what := d.limit()
@@ -106,6 +111,44 @@ func (d Dir) read(name string) string {
 	return strings.TrimSpace(string(b))
 }
 
+// Files returns the content of a group's file without its line break, or "" if there is no such file.
+type Files func(name string) string
+
+// CPUQuota returns how many processors the group may keep busy, or 0 for all, after the name and the text
+// of the file that says so.
+func (read Files) CPUQuota() (name, text string, cpus float64) {
+	name, text = "cpu.max", read("cpu.max") // "50000 100000", or "max 100000"
+	if text == "" {
+		if name, text = "cpu.cfs_quota_us", read("cpu.cfs_quota_us"); text != "" && text != "-1" {
+			text += " " + read("cpu.cfs_period_us")
+		}
+	}
+	var quota, period uint64
+	if _, err := fmt.Sscan(text, &quota, &period); err != nil || period == 0 {
+		return name, text, 0
+	}
+	return name, text, float64(quota) / float64(period)
+}
+
+// MemoryMax returns the file with the group's hard limit of memory, and the limit: math.MaxUint64 for
+// none. name is "" if the group lacks the memory controller.
+func (read Files) MemoryMax() (name string, bytes uint64) {
+	for _, name := range []string{"memory.max", "memory.limit_in_bytes"} {
+		if text := read(name); text != "" {
+			return name, parseBytes(text)
+		}
+	}
+	return "", math.MaxUint64
+}
+
+// parseBytes parses a limit of memory. "max" in v2, and a huge number in v1, give math.MaxUint64.
+func parseBytes(text string) uint64 {
+	if n, err := strconv.ParseUint(text, 10, 64); err == nil && n < 1<<60 {
+		return n
+	}
+	return math.MaxUint64
+}
+
 // limit returns the limits of d itself that are below the size of the machine. what names one of them.
 func (d Dir) limit() (l Limit, what string) {
 	var machine syscall.Sysinfo_t
@@ -116,34 +159,26 @@ func (d Dir) limit() (l Limit, what string) {
 			l.CPUs, what = least(l.CPUs, n), name+" is "+text
 		}
 	}
-	bytes := func(name string) uint64 {
-		n, err := strconv.ParseUint(d.read(name), 10, 64)
-		if err != nil || n >= memory {
+	bytes := func(name string, n uint64) uint64 {
+		if n >= memory {
 			return 0
 		}
 		n = max(n, 1)
 		l.Memory, what = least(l.Memory, n), fmt.Sprintf("%s is %d MiB", name, n>>20)
 		return n
 	}
-	quotaFile, maxFile, swapFile := "cpu.cfs_quota_us", "memory.limit_in_bytes", "memory.memsw.limit_in_bytes"
+	files, swapFile := Files(d.read), "memory.memsw.limit_in_bytes"
 	if d.V2 {
-		quotaFile, maxFile, swapFile = "cpu.max", "memory.max", "memory.swap.max"
-		bytes("memory.high")
+		swapFile = "memory.swap.max"
+		bytes("memory.high", parseBytes(d.read("memory.high")))
 	}
-	var quota, period float64
-	text := d.read(quotaFile)
-	if !d.V2 && text != "" && text != "-1" {
-		text += " " + d.read("cpu.cfs_period_us")
-	}
-	if _, err := fmt.Sscan(text, &quota, &period); err == nil {
-		cpus(quotaFile, text, quota/period)
-	}
+	cpus(files.CPUQuota())
 	set := d.read("cpuset.cpus")
 	cpus("cpuset.cpus", set, float64(countCPUs(set)))
-	if most := bytes(maxFile); most > 0 {
-		if n, err := strconv.ParseUint(d.read(swapFile), 10, 64); err == nil && d.V2 {
+	if most := bytes(files.MemoryMax()); most > 0 {
+		if n := parseBytes(d.read(swapFile)); d.V2 {
 			swap = min(swap, n)
-		} else if err == nil {
+		} else {
 			swap = min(swap, n-min(n, most)) // memory and swap together
 		}
 		l.Ceiling = most + swap

@@ -1,6 +1,7 @@
 package kern
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"mosix/internal/proctext"
 )
 
 // ErrNoticeable means that a process or its file server could notice a copy of a descriptor.
@@ -132,9 +135,14 @@ func fileSystem(pid int, path string, st *unix.Statx_t) string {
 		return ""
 	}
 	mounts, _ := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", pid)) // empty if the process has ended
-	_, line, _ := strings.Cut("\n"+string(mounts), fmt.Sprintf("\n%d ", f.Mount))
-	_, line, _ = strings.Cut(line, " - ")
-	kind, _, _ := strings.Cut(line, " ")
+	kind, id := "", fmt.Appendf(nil, "%d ", f.Mount)
+	for line := range bytes.Lines(mounts) {
+		if bytes.HasPrefix(line, id) { // parse no other line: before Linux 6.8 this runs for each call
+			if m, err := proctext.ParseMounts(line); err == nil {
+				kind = m[0].FSType
+			}
+		}
+	}
 	if len(mountTypes.m) >= 1024 || mountTypes.m == nil {
 		mountTypes.m = map[uint64]string{}
 	}

@@ -9,11 +9,6 @@ import (
 	"mosix/internal/mem"
 )
 
-// Dev is the number of a device, or of a file system that has no device (major 0).
-type Dev struct{ Major, Minor uint32 }
-
-func (d Dev) String() string { return fmt.Sprintf("%d:%d", d.Major, d.Minor) }
-
 // Area is one line of /proc/PID/maps.
 type Area struct {
 	mem.Range

@@ -5,13 +5,9 @@
 // recorded /proc: a plain directory with the same file names. In a recording, a link is a file that
 // contains the link's target. The extra file PID/owner names the owner of the process's files.
 //
-// Some packages parse such files themselves. Pure packages and those in lower layers cannot import
-// this package. Others read a file so often that the general parser is too slow:
-//   - internal/image: maps and smaps, for the image of a process (see FS.Areas)
-//   - homeproxy: stat, status and statm, whose text it changes for a guest
-//   - internal/cgroup: mountinfo
-//   - homeproxy/guest: status, for nearly every forwarded call (signalState)
-//   - homeproxy/shadow: stat, up to ten times a second for every shadow (isStopped)
+// Each file has one parser, here or in internal/proctext. There are two exceptions:
+//   - homeproxy changes the text of stat, status and statm for a guest.
+//   - homeproxy/guest reads five masks of status for nearly every forwarded call (signalState).
 package procfs
 
 import (
@@ -28,6 +24,7 @@ import (
 
 	"mosix/internal/image"
 	"mosix/internal/mem"
+	"mosix/internal/proctext"
 )
 
 // FS is a mounted, or recorded, /proc.
@@ -288,16 +285,20 @@ func (fs FS) Cmdline(pid int) ([]string, error) { return read(fs, pid, ParseCmdl
 func (fs FS) Comm(pid int) (string, error) { return read(fs, pid, ParseComm, "comm") }
 
 // Cgroups reads /proc/PID/cgroup.
-func (fs FS) Cgroups(pid int) ([]Cgroup, error) { return read(fs, pid, ParseCgroups, "cgroup") }
+func (fs FS) Cgroups(pid int) ([]Cgroup, error) {
+	return read(fs, pid, proctext.ParseCgroups, "cgroup")
+}
 
 // Limits reads /proc/PID/limits.
-func (fs FS) Limits(pid int) (Limits, error) { return read(fs, pid, ParseLimits, "limits") }
+func (fs FS) Limits(pid int) (Limits, error) { return read(fs, pid, proctext.ParseLimits, "limits") }
 
 // Timers reads the POSIX timers of process pid.
 func (fs FS) Timers(pid int) ([]Timer, error) { return read(fs, pid, ParseTimers, "timers") }
 
 // Mounts reads the mounts that process pid sees.
-func (fs FS) Mounts(pid int) ([]Mount, error) { return read(fs, pid, ParseMounts, "mountinfo") }
+func (fs FS) Mounts(pid int) ([]Mount, error) {
+	return read(fs, pid, proctext.ParseMounts, "mountinfo")
+}
 
 // UIDMap reads /proc/PID/uid_map.
 func (fs FS) UIDMap(pid int) ([]IDRange, error) { return read(fs, pid, ParseIDMap, "uid_map") }

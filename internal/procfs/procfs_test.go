@@ -14,6 +14,7 @@ import (
 
 	"mosix/internal/abi"
 	"mosix/internal/mem"
+	"mosix/internal/proctext"
 )
 
 func TestParseStat(t *testing.T) {
@@ -93,8 +94,8 @@ func TestParseMaps(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []Area{
-		{Range: mem.Range{Start: 0x55966bb99000, End: 0x55966bbc8000}, Prot: abi.ProtRead | abi.ProtExec, Offset: 0x2f000, Dev: Dev{0xfe, 0}, Inode: 246999, Name: "/usr/bin/my prog"},
-		{Range: mem.Range{Start: 0x7f30092c0000, End: 0x7f3009313000}, Prot: abi.ProtRead | abi.ProtWrite, Shared: true, Dev: Dev{0, 1}, Inode: 1032, Name: "/memfd:a b (deleted)"},
+		{Range: mem.Range{Start: 0x55966bb99000, End: 0x55966bbc8000}, Prot: abi.ProtRead | abi.ProtExec, Offset: 0x2f000, Dev: Dev{Major: 0xfe, Minor: 0}, Inode: 246999, Name: "/usr/bin/my prog"},
+		{Range: mem.Range{Start: 0x7f30092c0000, End: 0x7f3009313000}, Prot: abi.ProtRead | abi.ProtWrite, Shared: true, Dev: Dev{Major: 0, Minor: 1}, Inode: 1032, Name: "/memfd:a b (deleted)"},
 		{Range: mem.Range{Start: 0x7f3009319000, End: 0x7f3009326000}},
 		{Range: mem.Range{Start: 0xffffffffff600000, End: 0xffffffffff601000}, Prot: abi.ProtExec, Name: "[vsyscall]"},
 	}
@@ -191,8 +192,8 @@ func TestParseSmallFiles(t *testing.T) {
 			t.Errorf("%s: %+v, %v; want %+v", what, got, err, want)
 		}
 	}
-	cg, err := ParseCgroups([]byte("4:cpu,cpuacct:/a:b\n0::/user.slice\n"))
-	check("cgroup", cg, []Cgroup{{"/a:b"}, {"/user.slice"}}, err)
+	cg, err := proctext.ParseCgroups([]byte("4:cpu,cpuacct:/a:b\n0::/user.slice\n"))
+	check("cgroup", cg, []Cgroup{{Controllers: "cpu,cpuacct", Path: "/a:b"}, {Path: "/user.slice"}}, err)
 	tm, err := ParseTimers([]byte("ID: 0\nsignal: 60/00007fff86e452a8\nnotify: signal/pid.2634\nClockID: 0\nID: 3\nsignal: 14/0000000000000000\nnotify: none/pid.2634\nClockID: -2\n"))
 	check("timers", tm, []Timer{{0, "signal/pid.2634", 0, 60, 0x7fff86e452a8}, {3, "none/pid.2634", -2, 14, 0}}, err)
 	state, err := ParseFDState([]byte(fdStateText))
@@ -202,8 +203,8 @@ func TestParseSmallFiles(t *testing.T) {
 	if !fi.Writable() {
 		t.Error("O_RDWR cannot write")
 	}
-	ms, err := ParseMounts([]byte("22 1 0:21 / /proc rw,nosuid shared:12 master:1 - proc proc rw\n36 22 98:0 /mnt1 /mnt\\0402 rw - fuse.sshfs  rw\n"))
-	check("mountinfo", ms, []Mount{{22, Dev{0, 21}, "/proc", "proc"}, {36, Dev{98, 0}, "/mnt\\0402", "fuse.sshfs"}}, err)
+	ms, err := proctext.ParseMounts([]byte("22 1 0:21 / /proc rw,nosuid shared:12 master:1 - proc proc rw\n36 22 98:0 /mnt1 /mnt\\0402 rw - fuse.sshfs  rw\n"))
+	check("mountinfo", ms, []Mount{{ID: 22, Dev: Dev{Minor: 21}, Point: "/proc", FSType: "proc", Options: "rw"}, {ID: 36, Dev: Dev{Major: 98}, Point: "/mnt 2", FSType: "fuse.sshfs", Options: "rw"}}, err)
 	im, err := ParseIDMap([]byte("         0     100000      65536\n     65536       1000          1\n"))
 	check("uid_map", im, []IDRange{{0, 100000, 65536}, {65536, 1000, 1}}, err)
 	if !Mapped(im, 1000) || Mapped(im, 1001) || !Mapped(im, 165535) || Mapped(im, 165536) || Mapped([]IDRange{{0, 1<<32 - 1, 1}}, 1<<32-1) {
@@ -421,9 +422,9 @@ func FuzzStat(f *testing.F)     { fuzz(f, ParseStat, "stat", "1 (a) b) R 1 2") }
 func FuzzStatus(f *testing.F)   { fuzz(f, ParseStatus, "status", statusText) }
 func FuzzSmaps(f *testing.F)    { fuzz(f, ParseSmaps, "smaps") }
 func FuzzAuxv(f *testing.F)     { fuzz(f, ParseAuxv, "auxv") }
-func FuzzCgroups(f *testing.F)  { fuzz(f, ParseCgroups, "cgroup") }
-func FuzzLimits(f *testing.F)   { fuzz(f, ParseLimits, "limits") }
-func FuzzMounts(f *testing.F)   { fuzz(f, ParseMounts, "mountinfo") }
+func FuzzCgroups(f *testing.F)  { fuzz(f, proctext.ParseCgroups, "cgroup") }
+func FuzzLimits(f *testing.F)   { fuzz(f, proctext.ParseLimits, "limits") }
+func FuzzMounts(f *testing.F)   { fuzz(f, proctext.ParseMounts, "mountinfo") }
 func FuzzIDMap(f *testing.F)    { fuzz(f, ParseIDMap, "uid_map") }
 func FuzzFDInfo(f *testing.F)   { fuzz(f, ParseFDInfo, "fdinfo/*") }
 func FuzzFDState(f *testing.F)  { fuzz(f, ParseFDState, "fdinfo/*", fdStateText) }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"mosix/internal/proctext"
 )
 
 // Types of entries in the auxiliary vector.
@@ -231,71 +233,16 @@ func ParseNSLink(link string) (kind string, inode uint64, err error) {
 	return link[:i], inode, s.end()
 }
 
-// Cgroup is a line of /proc/PID/cgroup: the path of the process's group in one hierarchy.
-type Cgroup struct{ Path string }
-
-// ParseCgroups parses /proc/PID/cgroup.
-func ParseCgroups(b []byte) ([]Cgroup, error) {
-	var out []Cgroup
-	for len(b) > 0 {
-		var line []byte
-		line, b = cutLine(b)
-		parts := strings.SplitN(string(line), ":", 3)
-		if len(parts) != 3 {
-			return out, fmt.Errorf("%q is not ID:controllers:path", line)
-		}
-		out = append(out, Cgroup{Path: parts[2]})
-	}
-	return out, nil
-}
+// The types of the files that internal/proctext parses.
+type (
+	Dev    = proctext.Dev
+	Mount  = proctext.Mount
+	Cgroup = proctext.Cgroup
+	Limits = proctext.Limits
+)
 
 // Unlimited is the value of a limit that is "unlimited".
-const Unlimited = ^uint64(0)
-
-// Limits are the resource limits of a process, indexed by RLIMIT_* (RLIMIT_CPU is 0).
-type Limits [16]struct{ Soft, Hard uint64 }
-
-// limitNames are the row names in /proc/PID/limits, indexed by RLIMIT_*.
-var limitNames = [16]string{
-	"Max cpu time", "Max file size", "Max data size", "Max stack size", "Max core file size", "Max resident set",
-	"Max processes", "Max open files", "Max locked memory", "Max address space", "Max file locks", "Max pending signals",
-	"Max msgqueue size", "Max nice priority", "Max realtime priority", "Max realtime timeout",
-}
-
-// ParseLimits parses /proc/PID/limits.
-func ParseLimits(b []byte) (Limits, error) {
-	var l Limits
-	seen := 0
-	for len(b) > 0 {
-		var line []byte
-		line, b = cutLine(b)
-		for i, name := range limitNames {
-			after, ok := bytes.CutPrefix(line, []byte(name))
-			if !ok || len(after) == 0 || after[0] != ' ' {
-				continue
-			}
-			s := scanner{b: after}
-			l[i].Soft, l[i].Hard = s.limit(), s.limit()
-			if s.err != nil {
-				return l, fmt.Errorf("%s: %w", name, s.err)
-			}
-			seen++
-		}
-	}
-	if seen < len(limitNames) {
-		return l, fmt.Errorf("%d of %d limits: %w", seen, len(limitNames), errShort)
-	}
-	return l, nil
-}
-
-func (s *scanner) limit() uint64 {
-	s.spaces()
-	if after, ok := bytes.CutPrefix(s.b, []byte("unlimited")); ok {
-		s.b = after
-		return Unlimited
-	}
-	return s.uint()
-}
+const Unlimited = proctext.Unlimited
 
 // Timer is a POSIX timer of a process.
 type Timer struct {
@@ -329,39 +276,6 @@ func ParseTimers(b []byte) (out []Timer, err error) {
 		}
 	})
 	return out, err
-}
-
-// Mount is a line of /proc/PID/mountinfo.
-type Mount struct {
-	ID     uint64 // mount ID, as statx returns it; a later mount may reuse it
-	Dev    Dev
-	Point  string // path from the root of the process, with octal escapes
-	FSType string // "ext4", "fuse.sshfs"
-}
-
-// ParseMounts parses /proc/PID/mountinfo.
-func ParseMounts(b []byte) ([]Mount, error) {
-	out := make([]Mount, 0, bytes.Count(b, []byte{'\n'})+1)
-	for n := 1; len(b) > 0; n++ {
-		var line []byte
-		line, b = cutLine(b)
-		s := scanner{b: line}
-		m := Mount{ID: s.uint()}
-		s.skip(1) // ID of the parent mount
-		m.Dev.Major = uint32(s.uint())
-		s.want(':')
-		m.Dev.Minor = uint32(s.uint())
-		s.skip(1) // the part of the file system that is mounted
-		m.Point = string(s.token())
-		for s.err == nil && string(s.token()) != "-" {
-		}
-		m.FSType = string(s.token())
-		if s.err != nil {
-			return out, fmt.Errorf("line %d: %w", n, s.err)
-		}
-		out = append(out, m)
-	}
-	return out, nil
 }
 
 // IDRange is a line of uid_map or gid_map. It maps Count IDs of a user namespace, starting at

@@ -2,6 +2,7 @@ package sampler
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +12,7 @@ import (
 	"runtime"
 	"strconv"
 
+	"mosix/internal/cgroup"
 	"mosix/internal/procfs"
 )
 
@@ -42,39 +44,23 @@ func (s *Sampler) cpus() float64 {
 	}
 	n := float64(runtime.NumCPU())
 	for _, dir := range s.limits.dirs {
-		if q := s.quota(dir); q > 0 {
+		if _, _, q := s.cgroup(dir, new(error)).CPUQuota(); q > 0 { // an unreadable quota counts as none
 			n = math.Min(n, q)
 		}
 	}
 	return n
 }
 
-// quota returns the number of processors that a control group may use; 0: no limit.
-func (s *Sampler) quota(dir string) float64 {
-	if b, err := s.files.regular(filepath.Join(dir, "cpu.max")); err == nil { // v2: "50000 100000", or "max 100000"
-		if f := bytes.Fields(b); len(f) == 2 {
-			return ratio(f[0], f[1])
+// cgroup returns the files of a control group, which stay open between samples. failed gets the error of
+// a file that exists and cannot be read.
+func (s *Sampler) cgroup(dir string, failed *error) cgroup.Files {
+	return func(name string) string {
+		b, err := s.files.regular(filepath.Join(dir, name))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			*failed = err
 		}
-		return 0
+		return string(bytes.TrimSpace(b))
 	}
-	b, err := s.files.regular(filepath.Join(dir, "cpu.cfs_quota_us"))
-	if err != nil {
-		return 0
-	}
-	quota := bytes.Clone(bytes.TrimSpace(b)) // -1: no limit
-	if b, err = s.files.regular(filepath.Join(dir, "cpu.cfs_period_us")); err != nil {
-		return 0
-	}
-	return ratio(quota, bytes.TrimSpace(b))
-}
-
-func ratio(quota, period []byte) float64 {
-	q, err1 := strconv.ParseFloat(string(quota), 64)
-	p, err2 := strconv.ParseFloat(string(period), 64)
-	if err1 != nil || err2 != nil || q <= 0 || p <= 0 {
-		return 0
-	}
-	return q / p
 }
 
 // memory returns the total memory and the memory available without paging, in bytes. Each is the
@@ -117,30 +103,24 @@ func (s *Sampler) memory(followed uint64) (total, free uint64, err error) {
 // group returns the memory limit and the memory usage of a control group, in bytes. The usage
 // excludes inactive file pages, which the kernel can drop immediately.
 func (s *Sampler) group(dir string) (limit, usage uint64, err error) {
-	names := [3]string{"memory.max", "memory.current", "inactive_file "}
-	b, err := s.files.regular(filepath.Join(dir, names[0]))
-	if errors.Is(err, fs.ErrNotExist) {
-		names = [3]string{"memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file "}
-		b, err = s.files.regular(filepath.Join(dir, names[0]))
+	names := [2]string{"memory.current", "inactive_file "}
+	file, limit := s.cgroup(dir, &err).MemoryMax()
+	if file == "" {
+		return 0, 0, cmp.Or(err, fs.ErrNotExist)
+	} else if file != "memory.max" {
+		names = [2]string{"memory.usage_in_bytes", "total_inactive_file "}
 	}
+	b, err := s.files.regular(filepath.Join(dir, names[0]))
 	if err != nil {
 		return 0, 0, err
 	}
-	limit = math.MaxUint64
-	// "max" in cgroup v2, or a huge number in v1, means no limit.
-	if v, err := strconv.ParseUint(string(bytes.TrimSpace(b)), 10, 64); err == nil && v < 1<<60 {
-		limit = v
-	}
-	if b, err = s.files.regular(filepath.Join(dir, names[1])); err != nil {
-		return 0, 0, err
-	}
 	if usage, err = strconv.ParseUint(string(bytes.TrimSpace(b)), 10, 64); err != nil {
-		return 0, 0, fmt.Errorf("%s in %s: %w", names[1], dir, err)
+		return 0, 0, fmt.Errorf("%s in %s: %w", names[0], dir, err)
 	}
 	if b, err = s.files.regular(filepath.Join(dir, "memory.stat")); err != nil {
 		return 0, 0, err
 	}
-	cache := valueOf(b, names[2])
+	cache := valueOf(b, names[1])
 	return limit, usage - min(usage, cache), nil
 }
 
