@@ -9,6 +9,7 @@ import (
 	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/base64"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"net"
@@ -22,6 +23,7 @@ const (
 	tokenSum     = 4 // length of the checksum, a prefix of the SHA-256 hash of the preceding bytes
 	maxToken     = 1024
 	maxAddresses = 8
+	idBytes      = 6
 )
 
 // ErrToken means that a text is not a token.
@@ -43,6 +45,32 @@ type Fingerprint [16]byte
 
 // Secret proves that a machine may join.
 type Secret [16]byte
+
+// ID returns the public name of a token: the beginning of the SHA-256 hash of its secret, in
+// hexadecimal. It does not help to find the secret.
+func (s Secret) ID() string {
+	h := sha256.Sum256(s[:])
+	return idOf(h[:])
+}
+
+func idOf(hash []byte) string { return hex.EncodeToString(hash[:min(len(hash), idBytes)]) }
+
+// ParseID returns the ID of a token, from that ID or from the text of the token. Its errors do not
+// repeat s, which may be a secret.
+func ParseID(s string) (string, error) {
+	if s = strings.TrimSpace(s); strings.HasPrefix(s, tokenPrefix) {
+		t, err := ParseToken(s)
+		if err != nil {
+			return "", err
+		}
+		return t.Secret.ID(), nil
+	}
+	b, err := hex.DecodeString(s)
+	if err != nil || len(b) != idBytes {
+		return "", fmt.Errorf("%w or the ID of one: want %s…, or the %d hexadecimal digits that mosixctl cluster token list shows", ErrToken, tokenPrefix, 2*idBytes)
+	}
+	return idOf(b), nil
+}
 
 // FingerprintOf returns the fingerprint of an authority's public key.
 func FingerprintOf(authority ed25519.PublicKey) Fingerprint {

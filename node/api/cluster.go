@@ -25,6 +25,27 @@ type TokenRequest struct {
 type Token struct {
 	Token         string `json:"token"`
 	ExpiresUnixMS int64  `json:"expires_unix_ms"`
+	ID            string `json:"id,omitempty"` // as in ListedToken; an older agent does not send it
+}
+
+// Tokens answers GET /v1/tokens: the valid tokens that this node has made, the oldest first. Only root
+// may ask.
+type Tokens struct {
+	Tokens []ListedToken `json:"tokens"`
+}
+
+// ListedToken describes a token without its secret.
+type ListedToken struct {
+	ID            string `json:"id"`
+	MadeUnixMS    int64  `json:"made_unix_ms"`
+	ExpiresUnixMS int64  `json:"expires_unix_ms"`
+	Machines      int    `json:"machines"` // number of machines that may still use it; 0: no limit
+}
+
+// RevokeRequest is the body of POST /v1/revoke. It revokes a token that this node has made, and is
+// answered with that ListedToken. Only root may send it.
+type RevokeRequest struct {
+	ID string `json:"id"`
 }
 
 // RemoveRequest is the body of POST /v1/remove. It removes a node from the cluster. Only root may

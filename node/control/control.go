@@ -132,6 +132,7 @@ type WhyNot struct {
 var (
 	ErrNoProcess   = errors.New("no such process")                    // 404
 	ErrNoNode      = errors.New("no such node")                       // 404
+	ErrNoToken     = errors.New("no such token")                      // 404
 	ErrForbidden   = errors.New("not permitted")                      // 403
 	ErrInvalid     = errors.New("invalid request")                    // 400
 	ErrUnavailable = errors.New("agent is starting or shutting down") // 503

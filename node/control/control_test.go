@@ -117,6 +117,12 @@ func (f *fake) Leave(_ context.Context, a Asker, _ api.LeaveRequest) (api.Depart
 	return api.Departure{}, f.err
 }
 
+func (f *fake) Tokens(context.Context, Asker) (api.Tokens, error) { return api.Tokens{}, f.err }
+
+func (f *fake) Revoke(_ context.Context, _ Asker, req api.RevokeRequest) (api.ListedToken, error) {
+	return api.ListedToken{ID: req.ID}, f.err
+}
+
 func (f *fake) Remove(_ context.Context, a Asker, req api.RemoveRequest) (api.Removed, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -63,6 +63,8 @@ func NewServer(b Backend, log *slog.Logger) *Server {
 	handle("POST /v1/place", s.place)
 	handle("POST /v1/link", s.link)
 	handle("POST /v1/token", s.token)
+	handle("GET /v1/tokens", s.tokens)
+	handle("POST /v1/revoke", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Membership().Revoke) })
 	handle("POST /v1/remove", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Membership().Remove) })
 	handle("POST /v1/empower", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Membership().Empower) })
 	handle("POST /v1/leave", func(w http.ResponseWriter, r *http.Request) (int, any) { return forRoot(w, r, b.Membership().Leave) })
@@ -254,6 +256,13 @@ func (s *Server) token(w http.ResponseWriter, r *http.Request) (int, any) {
 	return result(s.backend.Membership().Token(r.Context(), AskerOf(r), req))
 }
 
+func (s *Server) tokens(_ http.ResponseWriter, r *http.Request) (int, any) {
+	if !AskerOf(r).Root() {
+		return fail(http.StatusForbidden, errors.New("only root may list the tokens: use sudo"))
+	}
+	return result(s.backend.Membership().Tokens(r.Context(), AskerOf(r)))
+}
+
 func onlyRoot() (int, any) {
 	return fail(http.StatusForbidden, errors.New("only root may change which machines belong to the cluster"))
 }
@@ -298,7 +307,7 @@ func result(answer any, err error) (int, any) {
 	switch {
 	case err == nil:
 		return http.StatusOK, answer
-	case errors.Is(err, ErrNoProcess), errors.Is(err, ErrNoNode):
+	case errors.Is(err, ErrNoProcess), errors.Is(err, ErrNoNode), errors.Is(err, ErrNoToken):
 		return fail(http.StatusNotFound, err)
 	case errors.Is(err, ErrForbidden):
 		return fail(http.StatusForbidden, err)

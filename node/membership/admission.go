@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"crypto/ed25519"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -80,7 +81,39 @@ func (k *Clerk) Token(_ context.Context, _ control.Asker, req api.TokenRequest) 
 		return api.Token{}, err
 	}
 	t := admission.Token{Authority: admission.FingerprintOf(k.ident.Authority), Secret: secret, Addresses: []string{req.Address}}
-	return api.Token{Token: t.String(), ExpiresUnixMS: time.Now().Add(valid).UnixMilli()}, nil
+	return api.Token{Token: t.String(), ID: secret.ID(), ExpiresUnixMS: time.Now().Add(valid).UnixMilli()}, nil
+}
+
+// Tokens implements control.Membership.
+func (k *Clerk) Tokens(context.Context, control.Asker) (api.Tokens, error) {
+	all, err := k.book.List()
+	out := api.Tokens{Tokens: make([]api.ListedToken, len(all))}
+	for i, e := range all {
+		out.Tokens[i] = listed(e)
+	}
+	return out, err
+}
+
+// Revoke implements control.Membership.
+func (k *Clerk) Revoke(_ context.Context, _ control.Asker, req api.RevokeRequest) (api.ListedToken, error) {
+	tokenID, err := admission.ParseID(req.ID)
+	if err != nil {
+		return api.ListedToken{}, fmt.Errorf("%w: %w", control.ErrInvalid, err)
+	}
+	e, err := k.book.Revoke(tokenID)
+	if errors.Is(err, admission.ErrNotValid) {
+		return api.ListedToken{}, fmt.Errorf("%s: %w on %s. It has expired, or was used up or revoked. "+
+			"Or another node has made it, and it is still valid: then revoke it there", tokenID, control.ErrNoToken, k.name)
+	}
+	if err != nil {
+		return api.ListedToken{}, fmt.Errorf("token %s may still be valid: %w", tokenID, err)
+	}
+	k.log.Info("revoked a token", "id", tokenID)
+	return listed(e), nil
+}
+
+func listed(e admission.Entry) api.ListedToken {
+	return api.ListedToken{ID: e.ID(), MadeUnixMS: e.Made.UnixMilli(), ExpiresUnixMS: e.Expires.UnixMilli(), Machines: e.Left}
 }
 
 // rememberMembers periodically saves the addresses of live members in the state directory. After a

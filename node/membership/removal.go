@@ -154,7 +154,7 @@ func mayHaveAuthority(node id.Node, members []peer.Member) string {
 // OnRemoved is called when this node learns that a node was removed, which may be this node. It
 // moves the affected processes home, and may block for removalGrace.
 func (k *Clerk) OnRemoved(r identity.Removal) {
-	if err := k.book.Revoke(time.Unix(0, int64(r.Serial))); err != nil {
+	if err := k.book.RevokeBefore(time.Unix(0, int64(r.Serial))); err != nil {
 		k.log.Error("cannot revoke the tokens that a removed node may know", "node", r.Name, "err", err)
 	}
 	select {

@@ -161,6 +161,12 @@ func (a *Agent) Leave(context.Context, control.Asker, api.LeaveRequest) (api.Dep
 	return api.Departure{}, nil
 }
 
+func (a *Agent) Tokens(context.Context, control.Asker) (api.Tokens, error) { return api.Tokens{}, nil }
+
+func (a *Agent) Revoke(_ context.Context, _ control.Asker, req api.RevokeRequest) (api.ListedToken, error) {
+	return api.ListedToken{ID: req.ID}, nil
+}
+
 func (a *Agent) Remove(_ context.Context, _ control.Asker, req api.RemoveRequest) (api.Removed, error) {
 	return api.Removed{Node: req.Node}, nil
 }
