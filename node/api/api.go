@@ -63,6 +63,8 @@ type Node struct {
 	Admission
 	// Unreachable means that the node is alive, but accepts no TCP connection from the answering node.
 	Unreachable bool `json:"unreachable,omitempty"`
+	// Version is Health.Version. Only mosixctl cluster nodes sets it, for the nodes that answer.
+	Version string `json:"version,omitempty"`
 }
 
 // Processes answers GET /v1/processes[?all=1].

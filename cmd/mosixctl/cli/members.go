@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -21,17 +23,50 @@ marks nodes that can admit and remove others. A machine is listed until it leave
 that was admitted by "cluster admit" is listed after its agent has run once.
 
 CERTIFICATE is the date until which the node's certificate is valid. If a node that admits others is
-online, certificates are renewed before that.`,
+online, certificates are renewed before that. VERSION is that of the node's agent, if it answers.
+
+No STATE means that a machine has left the cluster: "left" says that its agent was stopped, as for a
+reboot, and "dead" that it has stopped answering. Later both become "off".`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			st, err := a.Client().Admitted(c.Context())
+			a.addVersions(c.Context(), st)
 			return console.Show(a.App, st, err, a.printAdmitted)
 		},
 	})
 }
 
+// addVersions asks the live nodes of st for their versions, and writes them into st.Nodes.
+func (a *app) addVersions(ctx context.Context, st api.Status) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	versions := askNodes(liveNodes(st), func(n id.Node) string {
+		h, _ := a.Client().At(n).Health(ctx, "") // a node that does not answer is listed without a version
+		return h.Version
+	})
+	for i, n := range st.Nodes {
+		if n.Self || n.State == api.NodeAlive { // a machine that is off may have the same name
+			st.Nodes[i].Version = versions[n.Name]
+		}
+	}
+}
+
+// explainLeft says on standard error what the state "left" means, if a node has it. The word itself
+// stays, because scripts match it.
+func (a *app) explainLeft(nodes []api.Node) {
+	var stopped []id.Node
+	for _, n := range nodes {
+		if n.State == api.NodeLeft {
+			stopped = append(stopped, n.Name)
+		}
+	}
+	if len(stopped) > 0 {
+		fmt.Fprintf(a.Err, "mosixctl: still in the cluster: %s. \"left\" only says that the agent was stopped, as for a reboot\n", nodeNames(stopped))
+	}
+}
+
 func (a *app) printAdmitted(st api.Status) error {
-	t := console.Table{Columns: []console.Column{{Title: " "}, {Title: "NODE"}, {Title: "STATE"}, {Title: "ADMITS"}, {Title: "CERTIFICATE"}, {Title: "ADDRESS"}, {Title: "LAST SEEN"}}}
+	t := console.Table{Columns: []console.Column{{Title: " "}, {Title: "NODE"}, {Title: "STATE"}, {Title: "ADMITS"}, {Title: "CERTIFICATE"}, {Title: "ADDRESS"}, {Title: "LAST SEEN"}, {Title: "VERSION"}}}
 	var short []id.Node
 	for _, n := range st.Nodes {
 		self, admits, end, seen := " ", "-", "-", "-"
@@ -52,12 +87,13 @@ func (a *app) printAdmitted(st api.Status) error {
 		if n.Admits && n.LastSeenUnixMS != 0 && (n.AdmitsWith == api.WithShortWarrant || n.AdmitsWith == "") {
 			short = append(short, n.Name)
 		}
-		t.Add(self, string(n.Name), n.State, admits, end, n.Address, seen)
+		t.Add(self, string(n.Name), n.State, admits, end, n.Address, seen, cmp.Or(n.Version, "-"))
 	}
 	if len(short) > 0 {
 		defer fmt.Fprintf(a.Err, "mosixctl: a promotion by an earlier release ends within a year. It lasts once the promoted node and the first machine "+
 			"have both run this release at the same time. This may concern: %s\n", nodeNames(short))
 	}
+	defer a.explainLeft(st.Nodes)
 	return t.Print(a.Out, a.Width)
 }
 
