@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"mosix/internal/id"
@@ -85,7 +87,7 @@ func TestJoin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if j.By != "n1" || !slices.Equal(j.Members, []string{"10.0.0.1:7946"}) || <-c.came != "n2" {
+	if j.By != "n1" || fmt.Sprint(FormerMembers(dir)) != "[10.0.0.1:7946]" || <-c.came != "n2" {
 		t.Errorf("joined as %+v", j)
 	}
 	is, err := identity.Load(dir)
@@ -192,6 +194,69 @@ func FuzzParseToken(f *testing.F) {
 		}
 		if again, err := ParseToken(k.String()); err != nil || again.String() != k.String() {
 			t.Errorf("%q: %+v, %v", s, again, err)
+		}
+	})
+}
+
+// The agent of 0235e809 has written this file, for these tokens. They belong to no real cluster.
+const (
+	releasedBook = `[{"hash":"NUNrubplReOPFLmrder79/8KE8nXXC7cLmLWrJWsk78=","made":"2026-12-29T15:37:22.687939167Z","expires":"2026-12-30T15:37:22Z","left":0},` +
+		`{"hash":"bT8S5h8hS5etCl4sxoMypO01X8JWlhWce/x3hki+czE=","made":"2026-12-29T15:37:22.732689749Z","expires":"2026-12-30T15:37:22Z","left":2}]`
+	releasedForAny = "mosix-Aflmbv0rLWhItoK89TyrCQQyQJBHruHN-CanEaQaTKcVMTAuNzcuMC4xOjc5NDiNxq9e"
+	releasedForTwo = "mosix-Aflmbv0rLWhItoK89TyrCQSx5heNpuy_WsyBNIQR022TMTAuNzcuMC4xOjc5NDi__jxQ"
+)
+
+func TestRevokingAReleasedToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(time.Date(2026, 12, 30, 0, 0, 0, 0, time.UTC)))
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, File), []byte(releasedBook), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		expect := func(want string) {
+			t.Helper()
+			all, err := OpenBook(dir).List()
+			var got []string
+			for _, e := range all {
+				got = append(got, e.ID(), fmt.Sprint(e.Left))
+			}
+			if err != nil || strings.Join(got, " ") != want {
+				t.Fatalf("%q, %v, want %q", got, err, want)
+			}
+		}
+		expect("35436bb9ba65 0 6d3f12e61f21 2")
+		for _, text := range []string{releasedForTwo, " 6D3F12E61F21\n"} {
+			if got, err := ParseID(text); err != nil || got != "6d3f12e61f21" {
+				t.Errorf("%q has the ID %q, %v", text, got, err)
+			}
+		}
+		tokenID, err := ParseID(releasedForAny)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []error{nil, ErrNotValid} {
+			if _, err := OpenBook(dir).Revoke(tokenID); !errors.Is(err, want) {
+				t.Fatalf("%v, want %v", err, want)
+			}
+			expect("6d3f12e61f21 2")
+		}
+		time.Sleep(24 * time.Hour)
+		expect("")
+	})
+}
+
+func FuzzParseID(f *testing.F) {
+	for _, s := range []string{"", "6d3f12e61f21", "6d3f12e61f2", "6d3f12e61f2100", releasedForAny, releasedForAny[1:], releasedForAny[:60]} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		got, err := ParseID(s)
+		if err != nil {
+			if !errors.Is(err, ErrToken) || strings.Contains(err.Error(), releasedForAny[30:50]) {
+				t.Errorf("%q: %v", s, err)
+			}
+		} else if again, err := ParseID(got); err != nil || again != got || len(got) != 2*idBytes {
+			t.Errorf("%q has the ID %q, and that has %q, %v", s, got, again, err)
 		}
 	})
 }

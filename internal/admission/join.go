@@ -16,18 +16,19 @@ import (
 // ErrRefused means that a node of the cluster has answered, and does not admit this machine.
 var ErrRefused = errors.New("the cluster does not admit this machine")
 
+var errNotSaved = errors.New("its keys are not saved")
+
 // Joined is the result of Join.
 type Joined struct {
-	By      id.Node       // the node that admitted this machine
-	Members []string      // addresses at which nodes can be joined
-	Clock   time.Duration // how far the clock of node By is ahead of the local clock
+	By    id.Node       // the node that admitted this machine
+	Clock time.Duration // how far the clock of node By is ahead of the local clock
 }
 
 const perAddress = 10 * time.Second
 
 // Join makes this machine a member of the token's cluster, with the given name. It writes the
-// certificate, the authority's public key and the cluster key into stateDir. It asks the nodes in
-// the token one after the other.
+// certificate, the authority's public key, the cluster key and MembersFile into stateDir. It asks
+// the nodes in the token one after the other.
 func Join(ctx context.Context, t Token, stateDir string, name id.Node) (Joined, error) {
 	key, err := identity.NodeKey(stateDir)
 	if err != nil {
@@ -36,7 +37,7 @@ func Join(ctx context.Context, t Token, stateDir string, name id.Node) (Joined, 
 	var failures []error
 	for _, addr := range t.Addresses {
 		j, err := ask(ctx, t, addr, stateDir, key, name)
-		if err == nil || errors.Is(err, ErrRefused) {
+		if err == nil || errors.Is(err, ErrRefused) || errors.Is(err, errNotSaved) {
 			return j, err
 		}
 		failures = append(failures, fmt.Errorf("%s: %w", addr, err))
@@ -66,12 +67,36 @@ func ask(ctx context.Context, t Token, addr, stateDir string, key ed25519.Privat
 	if a.Refusal != "" {
 		return Joined{}, fmt.Errorf("%w: %s", ErrRefused, a.Refusal)
 	}
-	j := Joined{By: by, Members: a.Members, Clock: time.Until(a.Now)}
+	j := Joined{By: by, Clock: time.Until(a.Now)}
 	p := identity.Papers{Certificate: a.Certificate, Authority: authority, ClusterKey: a.ClusterKey}
-	if err := p.Store(stateDir, key.Public().(ed25519.PublicKey)); err != nil {
+	public := key.Public().(ed25519.PublicKey)
+	if err := p.Verify(public); err != nil {
 		return j, fmt.Errorf("%w: %s sent a certificate or key that this machine cannot use: %w (its clock is %v ahead)", ErrRefused, by, err, j.Clock.Round(time.Second))
 	}
+	// The members come first: a machine that has a certificate must be able to find the cluster.
+	if err = SaveMembers(stateDir, a.Members); err == nil {
+		err = p.Store(stateDir, public)
+	}
+	if err != nil {
+		return j, fmt.Errorf("%s has admitted this machine, but %w: %w", by, errNotSaved, err)
+	}
 	return j, nil
+}
+
+// Member returns the identity in stateDir, or why an agent with this name would not be a member with it.
+// The directory must have a certificate.
+func Member(stateDir string, name id.Node) (*identity.Identity, error) {
+	ident, err := identity.Load(stateDir)
+	if _, cannotSign := identity.Deputy(stateDir); errors.Is(err, identity.ErrExpired) && cannotSign == nil {
+		err = nil // its agent renews the certificate
+	}
+	if err != nil {
+		return nil, err
+	}
+	if ident.Name() != name {
+		return nil, fmt.Errorf("it is for the name %q, not %q", ident.Name(), name)
+	}
+	return ident, ident.Removed(ident.Cert)
 }
 
 // certified reads and verifies the certificate of the node at the other end. key is the public key

@@ -130,9 +130,8 @@ type Papers struct {
 	ClusterKey  []byte
 }
 
-// Store writes p into the state directory of the node with this key. It writes the certificate
-// last, so the node counts as admitted only if all files are there.
-func (p Papers) Store(stateDir string, key ed25519.PublicKey) error {
+// Verify returns an error if the node with this key cannot use p.
+func (p Papers) Verify(key ed25519.PublicKey) error {
 	c, err := DecodeCertificate(p.Certificate)
 	switch {
 	case err != nil:
@@ -142,7 +141,13 @@ func (p Papers) Store(stateDir string, key ed25519.PublicKey) error {
 	case len(p.ClusterKey) != clusterKeyBytes:
 		return fmt.Errorf("the cluster key has %d bytes, want %d", len(p.ClusterKey), clusterKeyBytes)
 	}
-	if err := c.Verify(p.Authority, time.Now()); err != nil {
+	return c.Verify(p.Authority, time.Now())
+}
+
+// Store writes p into the state directory of the node with this key. It writes the certificate
+// last, so the node counts as admitted only if all files are there.
+func (p Papers) Store(stateDir string, key ed25519.PublicKey) error {
+	if err := p.Verify(key); err != nil {
 		return err
 	}
 	if err := retire(stateDir, p.Authority); err != nil {

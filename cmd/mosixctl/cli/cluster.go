@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/identity"
 	"mosix/internal/replace"
+	"mosix/node/api"
 )
 
 // clusterCommand returns the command "cluster", which makes clusters and adds nodes to them.
@@ -25,7 +27,7 @@ func (a *app) clusterCommand() *cobra.Command {
 }
 
 func (a *app) clusterInit() *cobra.Command {
-	file := config.Path
+	file, ifNeeded := config.Path, false
 	c := a.JSONFlag(&cobra.Command{
 		Use:   "init [DIR]",
 		Short: "Make a cluster, with this machine as its first node",
@@ -39,33 +41,122 @@ the authority can stay on a machine that is not a node. DIR gets three files:
   authority.pub  lets nodes verify these certificates
   cluster.key    encrypts the membership messages between nodes
 
-Everyone who has authority.key can admit nodes.`,
+Everyone who has authority.key can admit nodes.
+
+With --if-needed, a machine that is in a cluster is no error. The command completes an interrupted
+run, starts a stopped agent, or says "unchanged". It prints a new token each time, if this node can
+admit machines.`,
 		Example: "  sudo mosixctl cluster init\n  mosixctl cluster init /root/mosix-authority",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return a.makeCluster(c, file)
+				return a.makeCluster(c, file, ifNeeded)
 			}
-			dir := args[0]
-			if err := newAuthority(dir); err != nil {
-				return err
-			}
-			fmt.Fprintf(c.OutOrStdout(), `The authority is in %[1]s. To admit a node, for example n2:
-  mosixctl cluster admit --authority %[1]s --state-dir ./for-n2 n2
-Then copy the files in ./for-n2 to /var/lib/mosix on that node.
-`, dir)
-			return nil
+			return a.makeAuthority(args[0], ifNeeded)
 		},
 	})
 	configFlag(c, &file)
+	ifNeededFlag(c, &ifNeeded)
 	return c
 }
 
-func newAuthority(dir string) error {
-	if _, err := identity.NewAuthority(dir); err != nil {
+// ifNeededFlag adds --if-needed. Without it, a repetition keeps its released exit status 1.
+func ifNeededFlag(c *cobra.Command, ifNeeded *bool) {
+	c.Flags().BoolVar(ifNeeded, "if-needed", false, `for scripts: do only what is missing, and succeed with "unchanged" if nothing is`)
+}
+
+// initResult is the output of cluster init --json. Its token is empty if this node cannot admit machines.
+type initResult struct {
+	api.Token
+	Unchanged bool `json:"unchanged"`
+}
+
+// makeCluster makes a cluster with this machine as its first node.
+func (a *app) makeCluster(c *cobra.Command, file string, ifNeeded bool) error {
+	conf, err := ownConfig(file)
+	if err != nil {
 		return err
 	}
-	return identity.NewClusterKey(filepath.Join(dir, identity.ClusterKeyFile))
+	old, err := identity.Admitted(conf.StateDir)
+	fresh := errors.Is(err, fs.ErrNotExist)
+	switch {
+	case fresh:
+		if _, err = newAuthority(conf.StateDir, ifNeeded); err == nil {
+			err = admit(conf.StateDir, conf.StateDir, id.Node(conf.Name), admission.Validity)
+		}
+	case err != nil:
+	case !ifNeeded:
+		err = fmt.Errorf("this machine is already in a cluster, as node %s. To add other machines to it, run: sudo mosixctl cluster token", old.Name)
+	default:
+		if _, err = admission.Member(conf.StateDir, id.Node(conf.Name)); err != nil {
+			err = fmt.Errorf("this machine has a certificate, but cannot use it: %w. To begin again, first run: sudo mosixctl cluster leave --force", err)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	started, err := a.runAgent(c, conf, file, ifNeeded, fresh)
+	if err != nil {
+		return fmt.Errorf("the cluster is made, but its agent does not run: %w", err)
+	}
+	r := initResult{Unchanged: !started}
+	if _, err := identity.Deputy(conf.StateDir); errors.Is(err, fs.ErrNotExist) {
+		fmt.Fprintf(a.Err, "mosixctl: no token, because %s cannot admit machines. mosixctl cluster nodes shows the nodes that can\n", conf.Name)
+	} else if r.Token, err = a.Client().Token(c.Context(), api.TokenRequest{ValidSeconds: tokenValid.Seconds()}); err != nil {
+		return err
+	}
+	return console.Show(a.App, r, nil, func(r initResult) error {
+		if fresh {
+			fmt.Fprintf(a.Out, "The cluster has one node, %s. ", conf.Name)
+		} else {
+			a.printAlreadyMember(conf.Name, r.Unchanged)
+		}
+		if r.Token.Token != "" {
+			fmt.Fprint(a.Out, "To add a machine, install mosix there and run:\n\n")
+			a.printToken(r.Token, 0)
+		}
+		return nil
+	})
+}
+
+// authorityResult is the output of cluster init DIR --if-needed --json.
+type authorityResult struct {
+	Dir       string `json:"authority_dir"`
+	Unchanged bool   `json:"unchanged"`
+}
+
+// makeAuthority makes an authority without a node.
+func (a *app) makeAuthority(dir string, ifNeeded bool) error {
+	changed, err := newAuthority(dir, ifNeeded)
+	switch {
+	case err != nil:
+		return err
+	case ifNeeded && a.JSON: // the released form prints text also with --json
+		return a.PrintJSON(authorityResult{dir, !changed})
+	case !changed:
+		_, err = fmt.Fprintf(a.Out, "unchanged: the authority is in %s.\n", dir)
+		return err
+	}
+	_, err = fmt.Fprintf(a.Out, `The authority is in %[1]s. To admit a node, for example n2:
+  mosixctl cluster admit --authority %[1]s --state-dir ./for-n2 n2
+Then copy the files in ./for-n2 to /var/lib/mosix on that node.
+`, dir)
+	return err
+}
+
+// newAuthority makes an authority and a cluster key in dir. If keep is set, an authority there is no
+// error, and only a missing cluster key is made.
+func newAuthority(dir string, keep bool) (changed bool, err error) {
+	clusterKey := filepath.Join(dir, identity.ClusterKeyFile)
+	if _, err = identity.LoadAuthority(dir); !keep || errors.Is(err, fs.ErrNotExist) {
+		_, err = identity.NewAuthority(dir)
+	} else if isFile(clusterKey) {
+		return false, err
+	}
+	if err != nil {
+		return false, err
+	}
+	return true, identity.NewClusterKey(clusterKey)
 }
 
 func clusterAdmit() *cobra.Command {

@@ -88,6 +88,46 @@ func TestClusterOfTwo(t *testing.T) {
 	}
 }
 
+func TestInitOfADirectoryIfNeeded(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "authority")
+	read := func(name string) string {
+		b, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(b)
+	}
+	expect := func(want string, flags ...string) {
+		t.Helper()
+		if out, err := runCluster(append([]string{"init", dir, "--if-needed"}, flags...)...); err != nil || !strings.Contains(out, want) {
+			t.Fatalf("%q, %v, want %q", out, err, want)
+		}
+	}
+	expect(`"unchanged":false`, "--json")
+	authority, clusterKey := read(identity.AuthorityKeyFile), read(identity.ClusterKeyFile)
+	expect("unchanged: ")
+	expect(`"unchanged":true`, "--json")
+	if read(identity.ClusterKeyFile) != clusterKey {
+		t.Error("the cluster key was replaced")
+	}
+
+	// The first run has ended between the two keys.
+	if err := os.Remove(filepath.Join(dir, identity.ClusterKeyFile)); err != nil {
+		t.Fatal(err)
+	}
+	expect(`"unchanged":false`, "--json")
+	if read(identity.AuthorityKeyFile) != authority || len(read(identity.ClusterKeyFile)) != len(clusterKey) {
+		t.Error("the authority was replaced, or has no cluster key")
+	}
+
+	if err := os.WriteFile(filepath.Join(dir, identity.AuthorityKeyFile), []byte("damaged"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := runCluster("init", dir, "--if-needed"); err == nil || read(identity.AuthorityKeyFile) != "damaged" {
+		t.Errorf("with a damaged key: %q, %v", out, err)
+	}
+}
+
 func TestClusterRefuses(t *testing.T) {
 	dir := t.TempDir()
 	for _, args := range [][]string{

@@ -1,12 +1,13 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,41 +22,6 @@ import (
 	"mosix/node/api"
 )
 
-// tokenValid is how long a token is valid, unless the administrator says otherwise.
-const tokenValid = 24 * time.Hour
-
-// makeCluster makes a cluster with this machine as its first node.
-func (a *app) makeCluster(c *cobra.Command, file string) error {
-	conf, err := ownConfig(file)
-	if err != nil {
-		return err
-	}
-	old, err := identity.Admitted(conf.StateDir)
-	if err == nil {
-		return fmt.Errorf("this machine is already in a cluster, as node %s. To add other machines to it, run: sudo mosixctl cluster token", old.Name)
-	} else if !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := newAuthority(conf.StateDir); err != nil {
-		return err
-	}
-	if err := admit(conf.StateDir, conf.StateDir, id.Node(conf.Name), admission.Validity); err != nil {
-		return err
-	}
-	if err := a.startAgent(c, conf, file); err != nil {
-		return fmt.Errorf("the cluster is made, but its agent does not run: %w", err)
-	}
-	t, err := a.Client().Token(c.Context(), api.TokenRequest{ValidSeconds: tokenValid.Seconds()})
-	if err != nil {
-		return err
-	}
-	return console.Show(a.App, t, nil, func(t api.Token) error {
-		fmt.Fprintf(a.Out, "The cluster has one node, %s. To add a machine, install mosix there and run:\n\n", conf.Name)
-		a.printToken(t, 0)
-		return nil
-	})
-}
-
 // ownConfig returns the configuration of this machine's agent. It fails unless the caller is root,
 // because only root may make the machine a node.
 func ownConfig(file string) (config.Config, error) {
@@ -65,45 +31,18 @@ func ownConfig(file string) (config.Config, error) {
 	return config.Load(file, file != config.Path)
 }
 
-func (a *app) printToken(t api.Token, machines int) {
-	fmt.Fprintf(a.Out, "  sudo mosixctl cluster join %s\n\n", t.Token)
-	who := "Any number of machines"
-	if machines > 0 {
-		who = "At most " + console.Count(machines, "machine")
-	}
-	fmt.Fprintf(a.Out, "%s can join with it until %s. Keep it secret until then: it admits machines.\n", who, time.UnixMilli(t.ExpiresUnixMS).Format(time.DateTime))
+// joinOptions are the flags of cluster join.
+type joinOptions struct {
+	file, name        string
+	replace, ifNeeded bool
+	wait              console.Span
 }
 
-func (a *app) clusterToken() *cobra.Command {
-	valid := console.Span(tokenValid)
-	var req api.TokenRequest
-	c := a.JSONFlag(&cobra.Command{
-		Use:   "token",
-		Short: "Print a line with which other machines join the cluster",
-		Long: `Print a line with which other machines join the cluster. It works until the token expires. Run this as
-root on the node where the cluster was made.`,
-		Example: "  sudo mosixctl cluster token --valid 1h --machines 1",
-		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if valid <= 0 || req.Machines < 0 {
-				return console.Usagef("--valid %s --machines %d: want a time from now on, and 0 or more machines", &valid, req.Machines)
-			}
-			req.ValidSeconds = time.Duration(valid).Seconds()
-			t, err := a.Client().Token(c.Context(), req)
-			return console.Show(a.App, t, err, func(t api.Token) error {
-				a.printToken(t, req.Machines)
-				return nil
-			})
-		},
-	})
-	c.Flags().Var(&valid, "valid", "how long machines can join with it")
-	c.Flags().IntVar(&req.Machines, "machines", 0, "how many machines can join with it (0: any number)")
-	c.Flags().StringVar(&req.Address, "address", "", "HOST:PORT at which they reach this node, if not by its own address")
-	return c
-}
+// peerWait is how long a command waits until a started agent has found another node.
+const peerWait = 15 * time.Second
 
 func (a *app) clusterJoin() *cobra.Command {
-	file, name, replace := config.Path, "", false
+	o := joinOptions{file: config.Path, wait: console.Span(peerWait)}
 	c := a.JSONFlag(&cobra.Command{
 		Use:   "join TOKEN",
 		Short: "Make this machine a node of a cluster",
@@ -111,27 +50,35 @@ func (a *app) clusterJoin() *cobra.Command {
 init" and "mosixctl cluster token" print the token. With - as TOKEN, it is read from standard input, so
 other users of this machine cannot see it in the list of processes.
 
-The machine makes its own private key, which never leaves it.`,
+The machine makes its own private key, which never leaves it.
+
+The command waits until the agent has found another node. If it finds none, the command says why. Its
+exit status is still 0, because the machine is admitted.
+
+With --if-needed, a machine that is in the token's cluster is no error, also if the token is no longer
+valid. The command completes an interrupted run, starts a stopped agent, or says "unchanged". A machine
+that is in another cluster, has another name or was removed also needs --replace.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			text := args[0]
-			if text == "-" {
-				b, err := io.ReadAll(io.LimitReader(a.In, 4096))
-				if err != nil {
-					return err
-				}
-				text = string(b)
+			text, err := a.tokenText(args[0])
+			if err != nil {
+				return err
 			}
 			t, err := admission.ParseToken(text)
 			if err != nil {
 				return console.Usagef("%w", err)
 			}
-			return a.join(c, t, file, name, replace)
+			if o.wait < 0 {
+				return console.Usagef("--wait %s: want a time such as 30s, or 0", &o.wait)
+			}
+			return a.join(c, t, o)
 		},
 	})
-	configFlag(c, &file)
-	c.Flags().StringVar(&name, "name", "", "name of this node (default: the host name, or name in the configuration)")
-	c.Flags().BoolVar(&replace, "replace", false, "leave the present cluster")
+	configFlag(c, &o.file)
+	ifNeededFlag(c, &o.ifNeeded)
+	c.Flags().StringVar(&o.name, "name", "", "name of this node (default: the host name, or name in the configuration)")
+	c.Flags().BoolVar(&o.replace, "replace", false, "leave the present cluster")
+	c.Flags().Var(&o.wait, "wait", "how long to wait for another node")
 	return c
 }
 
@@ -142,54 +89,142 @@ func configFlag(c *cobra.Command, file *string) {
 
 // joinResult is the output of cluster join --json.
 type joinResult struct {
-	Node    id.Node  `json:"node"`
-	By      id.Node  `json:"by"`      // the node that admitted this machine
-	Members []string `json:"members"` // addresses of the cluster's members
+	Node      id.Node  `json:"node"`
+	By        id.Node  `json:"by"`      // the node that admitted this machine; "" if an earlier run did that
+	Members   []string `json:"members"` // addresses of the cluster's members
+	Peers     int      `json:"peers"`   // number of other nodes that are alive
+	Unchanged bool     `json:"unchanged"`
 }
 
-func (a *app) join(c *cobra.Command, t admission.Token, file, name string, replace bool) error {
-	conf, err := ownConfig(file)
+func (a *app) join(c *cobra.Command, t admission.Token, o joinOptions) error {
+	conf, err := ownConfig(o.file)
 	if err != nil {
 		return err
 	}
-	rename := name != "" && name != conf.Name
+	rename := o.name != "" && o.name != conf.Name
 	if rename {
-		if err := identity.CheckName(id.Node(name)); err != nil {
+		if err := identity.CheckName(id.Node(o.name)); err != nil {
 			return console.Usagef("--name: %w", err)
 		}
-		conf.Name = name
-	}
-	if old, err := identity.Admitted(conf.StateDir); err == nil && !replace {
-		return fmt.Errorf("this machine is already in a cluster, as node %s. To leave that one, add --replace", old.Name)
+		conf.Name = o.name
 	}
 	ctx, stop := console.Interruptible(c.Context())
 	defer stop()
-	j, err := admission.Join(ctx, t, conf.StateDir, id.Node(conf.Name))
-	if err != nil {
+	r := joinResult{Node: id.Node(conf.Name), Members: []string{}}
+	if r.By, err = a.getAdmitted(ctx, t, conf, o); err != nil {
 		return err
 	}
 	if rename {
-		if err := setName(file, name); err != nil {
-			return fmt.Errorf("this machine is admitted, but its name is not saved: %w; set name = %q in %s", err, name, file)
+		if err := setName(o.file, o.name); err != nil {
+			return fmt.Errorf("this machine is admitted, but its name is not saved: %w; set name = %q in %s", err, o.name, o.file)
 		}
 	}
-	if err := admission.SaveMembers(conf.StateDir, j.Members); err != nil {
-		return err
-	}
-	if j.Clock.Abs() > time.Minute {
-		fmt.Fprintf(a.Err, "mosixctl: the clock of this machine differs by %v from that of %s: set it with NTP, or certificates end too early\n", j.Clock.Abs().Round(time.Second), j.By)
-	}
-	if err := a.startAgent(c, conf, file); err != nil {
+	started, err := a.runAgent(c, conf, o.file, o.ifNeeded, r.By != "")
+	if err != nil {
 		return fmt.Errorf("this machine is admitted as %s, but its agent does not run: %w", conf.Name, err)
 	}
-	return console.Show(a.App, joinResult{id.Node(conf.Name), j.By, j.Members}, nil, func(joinResult) error {
-		fmt.Fprintf(a.Out, "%s is a node of the cluster now. mosixctl status shows all nodes.\n", conf.Name)
+	wait := time.Duration(o.wait)
+	if r.Unchanged = !rename && !started; r.Unchanged {
+		wait = 0
+	}
+	for _, m := range admission.FormerMembers(conf.StateDir) {
+		r.Members = append(r.Members, m.String())
+	}
+	st, err := a.awaitPeer(ctx, wait)
+	if i := slices.IndexFunc(st.Warnings, isRemoval); i >= 0 && r.By == "" { // the agent has only now heard of it
+		if !o.replace {
+			return errors.New(st.Warnings[i].Text)
+		}
+		if err := a.controlAgent(c, "stop", o.file); err != nil {
+			return err
+		}
+		o.ifNeeded = false
+		return a.join(c, t, o)
+	}
+	if r.Peers = peers(st); err != nil {
+		fmt.Fprintf(a.Err, "mosixctl: cannot tell whether the agent has found another node: %v\n", err)
+	} else if r.Peers == 0 {
+		a.sayWhyAlone(st, r.Members)
+	}
+	return console.Show(a.App, r, nil, func(r joinResult) error {
+		if r.By == "" {
+			a.printAlreadyMember(conf.Name, r.Unchanged)
+		} else {
+			fmt.Fprintf(a.Out, "%s is a node of the cluster now. mosixctl status shows all nodes.\n", conf.Name)
+		}
 		return nil
 	})
 }
 
-// setName sets name in the configuration file of the agent. It keeps all other lines.
+// getAdmitted gets a certificate with the token, and returns the node that has signed it. It returns
+// "" if o.ifNeeded is set and the present certificate serves.
+func (a *app) getAdmitted(ctx context.Context, t admission.Token, conf config.Config, o joinOptions) (by id.Node, err error) {
+	if old, err := identity.Admitted(conf.StateDir); err == nil && o.ifNeeded {
+		ident, err := admission.Member(conf.StateDir, id.Node(conf.Name))
+		switch {
+		case err == nil && admission.FingerprintOf(ident.Authority) == t.Authority:
+			return "", nil
+		case o.replace:
+		case err == nil:
+			return "", fmt.Errorf("this machine is in another cluster than the token, as node %s. To leave that one, add --replace", old.Name)
+		default:
+			return "", fmt.Errorf("this machine has a certificate, but cannot use it: %w. To get a new one, add --replace", err)
+		}
+	} else if err == nil && !o.replace {
+		return "", fmt.Errorf("this machine is already in a cluster, as node %s. To leave that one, add --replace", old.Name)
+	}
+	j, err := admission.Join(ctx, t, conf.StateDir, id.Node(conf.Name))
+	if err == nil && j.Clock.Abs() > time.Minute {
+		fmt.Fprintf(a.Err, "mosixctl: the clock of this machine differs by %v from that of %s: set it with NTP, or certificates end too early\n", j.Clock.Abs().Round(time.Second), j.By)
+	}
+	return j.By, err
+}
+
+func (a *app) printAlreadyMember(name string, unchanged bool) {
+	if unchanged {
+		fmt.Fprintf(a.Out, "unchanged: %s is a node of the cluster, and its agent runs.\n", name)
+	} else {
+		fmt.Fprintf(a.Out, "%s was admitted before. Its set-up is complete now, and its agent runs.\n", name)
+	}
+}
+
+// awaitPeer returns the status when another node is alive, when this one knows of its own removal,
+// or after limit.
+func (a *app) awaitPeer(ctx context.Context, limit time.Duration) (api.Status, error) {
+	for end := time.Now().Add(limit); ; time.Sleep(50 * time.Millisecond) {
+		asking, cancel := context.WithTimeout(ctx, agentStart)
+		st, err := a.Client().Status(asking)
+		cancel()
+		if err != nil || peers(st) > 0 || slices.ContainsFunc(st.Warnings, isRemoval) || !time.Now().Before(end) {
+			return st, err
+		}
+	}
+}
+
+func isRemoval(w api.Warning) bool { return w.What == api.WarnRemoved }
+
+// peers returns the number of other nodes that are alive.
+func peers(st api.Status) int { return max(0, len(liveNodes(st))-1) }
+
+// sayWhyAlone explains why the agent has found no other node. members are the addresses that it tries.
+func (a *app) sayWhyAlone(st api.Status, members []string) {
+	fmt.Fprintln(a.Err, "mosixctl: the agent has found no other node yet, and keeps trying.")
+	if len(members) > 0 {
+		fmt.Fprintf(a.Err, "  It has no contact with %s. Does an agent run there, and do both firewalls let that port through, for UDP and TCP?\n", strings.Join(members[:min(3, len(members))], ", "))
+	}
+	for _, w := range st.Warnings {
+		fmt.Fprintln(a.Err, " ", console.Printable(w.Text))
+	}
+	fmt.Fprintln(a.Err, "  sudo mosixctl doctor checks more, here and on another node.")
+}
+
+// setName sets name in the configuration file of the agent, or in the drop-in that overrides it. It keeps
+// all other lines.
 func setName(file, name string) error {
+	file, err := config.FileOf(file, "name")
+	if err != nil {
+		return err
+	}
 	b, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

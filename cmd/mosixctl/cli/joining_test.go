@@ -3,6 +3,7 @@ package cli
 import (
 	"os"
 	"testing"
+	"testing/fstest"
 
 	"mosix/internal/config"
 )
@@ -20,5 +21,18 @@ func TestSetName(t *testing.T) {
 		if c, err := config.Load("mosixd.toml", true); err != nil || c.Name != "new" {
 			t.Errorf("%q: the name is %q, %v", text, c.Name, err)
 		}
+	}
+}
+
+func TestSetNameInADropIn(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.CopyFS(".", fstest.MapFS{"mosixd.toml": {}, "conf.d/name.toml": {Data: []byte("name = 'old'\n")}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := setName("mosixd.toml", "new"); err != nil {
+		t.Fatal(err)
+	}
+	if c, err := config.Load("mosixd.toml", true); err != nil || c.Name != "new" {
+		t.Errorf("the name is %q, %v", c.Name, err)
 	}
 }

@@ -22,7 +22,7 @@ import (
 )
 
 func (a *app) clusterLeave() *cobra.Command {
-	file := config.Path
+	file, ifNeeded := config.Path, false
 	var req api.LeaveRequest
 	c := a.JSONFlag(&cobra.Command{
 		Use:   "leave",
@@ -37,16 +37,26 @@ the history of jobs stay. "mosixctl cluster join" and "mosixctl cluster init" wo
 Without --force, the command refuses in these cases:
   - This is the last running node that can admit machines and renew certificates.
   - This promoted node has signed the certificate of a machine that cannot get a new one now.
-  - The agent does not run.`,
+  - The agent does not run.
+
+With --if-needed, a machine that is in no cluster is no error: the command says "unchanged". It also
+completes an interrupted run, and starts a stopped agent in order to leave.`,
 		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return a.leave(c, file, req) },
+		RunE: func(c *cobra.Command, _ []string) error { return a.leave(c, file, req, ifNeeded) },
 	})
 	configFlag(c, &file)
+	ifNeededFlag(c, &ifNeeded)
 	c.Flags().BoolVar(&req.Force, "force", false, "also if other machines depend on this one, or if no agent runs")
 	return c
 }
 
-func (a *app) leave(c *cobra.Command, file string, req api.LeaveRequest) error {
+// leaveResult is the output of cluster leave --json.
+type leaveResult struct {
+	api.Departure
+	Unchanged bool `json:"unchanged"`
+}
+
+func (a *app) leave(c *cobra.Command, file string, req api.LeaveRequest, ifNeeded bool) error {
 	if c.Flags().Changed("socket") {
 		return console.Usagef("--socket does not apply: name the agent by --config")
 	}
@@ -58,18 +68,32 @@ func (a *app) leave(c *cobra.Command, file string, req api.LeaveRequest) error {
 		return err
 	}
 	cert, err := identity.Admitted(conf.StateDir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return errors.New("this machine is not in a cluster")
-	}
+	outside := errors.Is(err, fs.ErrNotExist)
 	d := api.Departure{Removed: api.Removed{Node: cmp.Or(cert.Name, id.Node(conf.Name))}} // the certificate may be damaged
 	a.Socket = conf.ControlSocket()
-	if _, err := control.AgentPID(a.Socket); err == nil {
-		if d, err = a.emptyAndTell(c, req); err != nil {
+	_, err = control.AgentPID(a.Socket)
+	switch runs := err == nil; {
+	case outside && !ifNeeded:
+		return errors.New("this machine is not in a cluster")
+	case runs:
+		d, err = a.emptyAndTell(c, req)
+	case outside:
+		return console.Show(a.App, leaveResult{d, true}, nil, func(leaveResult) error {
+			_, err := fmt.Fprintln(a.Out, "unchanged: this machine is not in a cluster.")
 			return err
+		})
+	case req.Force, ifNeeded && admission.PartlyForgotten(conf.StateDir):
+		err = nil
+	case ifNeeded:
+		if err = a.startToLeave(c, file); err == nil {
+			d, err = a.emptyAndTell(c, req)
 		}
-	} else if !req.Force {
+	default:
 		return errors.New("no agent answers, and only an agent can bring processes home and tell the other nodes. " +
 			"Start it: sudo mosixctl agent start. To leave without it, add --force: processes that are still away are then lost")
+	}
+	if err != nil {
+		return err
 	}
 	err = a.controlAgent(c, "stop", file)
 	if ctx := c.Context(); err == nil && file == config.Path && hasUnit(ctx) {
@@ -81,7 +105,20 @@ func (a *app) leave(c *cobra.Command, file string, req api.LeaveRequest) error {
 	if err != nil {
 		return fmt.Errorf("%s has not left completely: %w. Repeat the command with --force", d.Node, err)
 	}
-	return console.Show(a.App, d, nil, a.printDeparture)
+	return console.Show(a.App, leaveResult{d, false}, nil, func(leaveResult) error { return a.printDeparture(d) })
+}
+
+// startToLeave starts the agent, and waits for another node that it can tell.
+func (a *app) startToLeave(c *cobra.Command, file string) error {
+	err := a.controlAgent(c, "start", file)
+	if err == nil {
+		_, err = a.awaitPeer(c.Context(), peerWait)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot start the agent, which brings processes home and tells the other nodes: %w. "+
+			"To leave without it, add --force: processes that are still away are then lost", err)
+	}
+	return nil
 }
 
 // emptyAndTell has the agent send all processes home, and tell the other nodes.

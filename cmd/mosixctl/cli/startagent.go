@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -15,6 +16,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"mosix/internal/config"
+	"mosix/internal/identity"
+	"mosix/node/api"
+	"mosix/node/control"
 )
 
 const (
@@ -22,12 +26,50 @@ const (
 	agentStart = 30 * time.Second // the longest time that an agent needs to start
 )
 
-// startAgent starts or restarts mosixd as a service if systemd has its unit. Otherwise it starts
-// mosixd in the background, and fails if an agent is running. It returns when the agent answers.
-func (a *app) startAgent(c *cobra.Command, conf config.Config, file string) error {
+// useSocketOf lets a.Client talk to the agent with this configuration, unless --socket names another.
+func (a *app) useSocketOf(c *cobra.Command, conf config.Config) {
 	if !c.Flags().Changed("socket") {
 		a.Socket = conf.ControlSocket()
 	}
+}
+
+// runAgent is startAgent if ifNeeded is false. Otherwise it keeps an agent that uses the certificate in
+// the state directory, unless this command has just stored that (fresh). It replaces any other agent.
+// changed is false if it had nothing to do.
+func (a *app) runAgent(c *cobra.Command, conf config.Config, file string, ifNeeded, fresh bool) (changed bool, err error) {
+	if !ifNeeded {
+		return true, a.startAgent(c, conf, file)
+	}
+	cert, err := identity.Admitted(conf.StateDir)
+	if err != nil {
+		return false, err
+	}
+	a.useSocketOf(c, conf)
+	ctx, cancel := context.WithTimeout(c.Context(), agentStart)
+	defer cancel()
+	st, err := a.Client().Status(ctx)
+	switch {
+	case errors.Is(err, control.ErrUnreachable):
+		return true, a.startAgent(c, conf, file)
+	case err != nil:
+		return false, err
+	case fresh || !slices.ContainsFunc(st.Nodes, func(n api.Node) bool {
+		return n.Self && n.Name == cert.Name && n.ID == cert.PeerID() && n.CertificateEndUnixMS == cert.Expires.UnixMilli()
+	}):
+		if err := a.controlAgent(c, "stop", file); err != nil {
+			return false, err
+		}
+		return true, a.startAgent(c, conf, file)
+	case file == config.Path && hasUnit(ctx) && systemctl(ctx, "is-enabled", agentUnit) != nil:
+		return true, systemctl(ctx, "enable", "--quiet", agentUnit)
+	}
+	return false, nil
+}
+
+// startAgent starts or restarts mosixd as a service if systemd has its unit. Otherwise it starts
+// mosixd in the background, and fails if an agent is running. It returns when the agent answers.
+func (a *app) startAgent(c *cobra.Command, conf config.Config, file string) error {
+	a.useSocketOf(c, conf)
 	ctx := c.Context()
 	var ended <-chan error // gets a value when an agent in the background has ended
 	log := "journalctl -u mosixd"
