@@ -161,8 +161,9 @@ func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []agen
 	var history []byte
 	b.births.with(func(k *agent.Births) { due, history = k.Note(machine{}, look, time.Now()), k.Save(time.Now()) })
 	if history != nil {
-		// The placing of due must not wait for the disk. After a failure the history is learned again.
-		b.n.spawn(func() { _ = replace.File(b.births.path, history, 0o600) })
+		b.n.spawn(func() { // the placing of due must not wait for the disk
+			_ = replace.File(b.births.path, history, 0o600) // after a failure the history is learned again
+		})
 	}
 	return due
 }
