@@ -32,15 +32,15 @@ func tomlText(b []byte) string {
 }
 
 // Decode parses TOML into v, and refuses keys that v does not have. Errors name the line, the key
-// and the expected type.
-func Decode(b []byte, v any) error {
+// and the expected type. manual names the place that lists the keys.
+func Decode(b []byte, v any, manual string) error {
 	text := tomlText(b)
 	md, err := toml.Decode(text, v)
 	if err != nil {
 		return plain(err)
 	}
 	if u := md.Undecoded(); len(u) > 0 {
-		return fmt.Errorf("%skey %q is not known; docs/configuration.md lists the keys", Line(text, u[0].String(), 0), u[0])
+		return fmt.Errorf("%skey %q is not known; %s lists the keys", Line(text, u[0].String(), 0), u[0], manual)
 	}
 	return nil
 }

@@ -81,7 +81,7 @@ func Load(path string, given bool) (Config, error) {
 		return c, err
 	}
 	for _, s := range sources {
-		if err := Decode(s.content, &c); err != nil {
+		if err := Decode(s.content, &c, "docs/configuration.md"); err != nil {
 			return c, &FileError{s.file, err}
 		}
 	}

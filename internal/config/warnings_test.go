@@ -23,7 +23,7 @@ func TestRuleInSingleBrackets(t *testing.T) {
 	var f struct {
 		Rule []struct{ Command string } `toml:"rule"`
 	}
-	if err := Decode([]byte("[rule]\ncommand = \"x\"\n"), &f); err == nil || !strings.Contains(err.Error(), "[[rule]]") {
+	if err := Decode([]byte("[rule]\ncommand = \"x\"\n"), &f, "docs/configuration.md"); err == nil || !strings.Contains(err.Error(), "[[rule]]") {
 		t.Errorf("got %v, want the advice to write [[rule]]", err)
 	}
 }
@@ -31,7 +31,7 @@ func TestRuleInSingleBrackets(t *testing.T) {
 func TestLinesThatEndInCR(t *testing.T) {
 	t.Parallel()
 	var c Config
-	if err := Decode([]byte("# first\rname = \"a\"\rport = 7\r"), &c); err != nil || c.Name != "a" || c.Port != 7 {
+	if err := Decode([]byte("# first\rname = \"a\"\rport = 7\r"), &c, "docs/configuration.md"); err != nil || c.Name != "a" || c.Port != 7 {
 		t.Errorf("got name %q, port %d, error %v", c.Name, c.Port, err)
 	}
 }

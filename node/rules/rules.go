@@ -72,7 +72,7 @@ func parseSomeRules(b []byte, most int) ([]rule, error) {
 	var f struct {
 		Rule []rule `toml:"rule"`
 	}
-	if err := config.Decode(b, &f); err != nil {
+	if err := config.Decode(b, &f, `"Rules for commands" in docs/usage.md`); err != nil {
 		return nil, err
 	}
 	if len(f.Rule) > most {

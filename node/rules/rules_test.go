@@ -41,7 +41,7 @@ move = "never"
 		"[[rule]]\ncommand = \"[\"":                                               `rule 1 ("["): command`,
 		"[[rule]]\nmove = \"never\"":                                              `line 1: rule 1 (""): command`,
 		"[[rule]]\ncommand = \"a\"\nmost = -1":                                    `rule 1 ("a"): most`,
-		"[[rule]]\ncommand = \"a\"\nrequires = \"load<1\"":                        `line 3: key "rule.requires" is not known`,
+		"[[rule]]\ncommand = \"a\"\nrequires = \"load<1\"":                        `line 3: key "rule.requires" is not known; "Rules for commands" in docs/usage.md lists`,
 		"[[rule]]\ncommand = 'a'\n\n[[ rule ]]\ncommand = 'b'\nprefer = 'load <'": `line 4: rule 2 ("b"): prefer: column 7`,
 		"[[rule]":               "line 1: ",
 		"[[rule]]\ncommand = 7": "line 2: rule.command: want a text in quotes",
