@@ -50,8 +50,15 @@ func (s *Server) relay(w http.ResponseWriter, r *http.Request) (int, any) {
 	if err != nil {
 		return result(nil, err)
 	}
+	// An agent refuses a request that it does not know like one that is not for other nodes.
+	if reply.Code == http.StatusForbidden && slices.Contains(relayed, req.Name) && bytes.Contains(reply.Body, []byte(onlyLocal)) {
+		return fail(reply.Code, fmt.Errorf("%s has an earlier release of mosix, which does not know the request %q; upgrade it", r.PathValue("node"), req.Name))
+	}
 	return reply.Code, reply.Body
 }
+
+// onlyLocal ends the refusal of a request that is not in relayed. Released agents send these words.
+const onlyLocal = "works only on the node itself"
 
 // Answer answers a relayed request as if the asker a had sent it to the control socket.
 func (s *Server) Answer(ctx context.Context, a Asker, req Request) Reply {
@@ -65,7 +72,7 @@ func (s *Server) Answer(ctx context.Context, a Asker, req Request) Reply {
 	case err != nil:
 		err = fmt.Errorf("%w: %w", ErrInvalid, err)
 	case !slices.Contains(relayed, req.Name):
-		err = fmt.Errorf("%w: the request %q works only on the node itself", ErrForbidden, req.Name)
+		err = fmt.Errorf("%w: the request %q %s", ErrForbidden, req.Name, onlyLocal)
 	case a == Visitor && req.Body != nil:
 		err = fmt.Errorf("%w: the other node does not trust the node where you typed this, or has no user with your name. Run the command there, or see the key trust in mosixd.toml(5)", ErrForbidden)
 	}
