@@ -49,6 +49,8 @@ type Move struct {
 	Refusals    image.Refusals `json:"refusals"`
 	Error       string         `json:"error,omitempty"`
 	EndedUnixMS int64          `json:"ended_unix_ms"`
+	// Name is the name of the program. Only its user and root get it, and an older agent sends none.
+	Name string `json:"name,omitempty"`
 	// Call is the system call that caused a move with CauseComeHome, or a phrase for another event.
 	Call string `json:"call,omitempty"`
 	// RepeatedSeconds is the work since the last copy, which the process does again after a takeover.

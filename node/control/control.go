@@ -170,7 +170,7 @@ func (a Asker) moves(in []Move) api.Moves {
 	for _, m := range in {
 		m.Refusals = a.refusals(m.UID, m.Refusals)
 		if !a.mayRead(m.UID) {
-			m.Error = ""
+			m.Error, m.Name = "", ""
 		}
 		out.Moves = append(out.Moves, m.Move)
 	}

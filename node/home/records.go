@@ -244,6 +244,9 @@ func (h *Home) moved(r *record, m api.Move, direction string, st ferry.Stats) {
 // remember enters a move into the history.
 func (h *Home) remember(r *record, m api.Move) {
 	m.EndedUnixMS = time.Now().UnixMilli()
+	if st, err := procfs.Default.Stat(int(r.id.PID)); err == nil && st.Start == r.id.Start {
+		m.Name = st.Comm
+	}
 	if m.Refusals == nil {
 		m.Refusals = image.Refusals{}
 	}

@@ -149,6 +149,7 @@ func checkSafetyAndLosses(b *browser, s *scene) {
 	o.Moves = []api.Move{
 		{PID: 1, Home: "a", To: "b", Result: api.ResultMoved, SavedSeconds: new(75.0)},
 		{PID: 2, Home: "a", To: "b", Result: api.ResultMoved, SavedSeconds: new(-4.0)},
+		{PID: 8, Home: "a", To: "b", Result: api.ResultMoved, Name: "render"}, // it has ended
 		{PID: 8, Home: "a", To: "a", Result: api.ResultFailed, Cause: api.CauseLost},
 	}
 	o.Gains = []api.Gains{{Node: "a", Today: api.GainPeriod{Gain: api.Gain{SavedSeconds: -100}}}, {Node: "b", Today: api.GainPeriod{Gain: api.Gain{SavedSeconds: 10}}}}
@@ -158,7 +159,8 @@ func checkSafetyAndLosses(b *browser, s *scene) {
 	b.await(verdicts, `^warn:c is suspect\|bad:5 of your 7 jobs are at risk\|warn:Lost 1 min 30 s today$`)
 	b.await(`$$("#jobs .row")`+lastCell, "^"+regexp.QuoteMeta(
 		"bad:host silent, no copy|bad:host gone, no copy|bad:home is suspect|warn:no copy|warn:host suspect, has copy|good:at home|good:copy 12 s old")+"$")
-	b.await(`$$("#moves .row")`+lastCell, `^bad:job lost\|warn:lost 4.0 s\|:saved 1 min 15 s$`)
+	b.await(`$$("#moves .row")`+lastCell, `^bad:job lost\|:moved\|warn:lost 4.0 s\|:saved 1 min 15 s$`)
+	b.await(`$$("#moves .row").filter(e => e.textContent.includes("render 8")).length`, `^2$`)
 }
 
 func checkNamesStayText(b *browser, s *scene) {

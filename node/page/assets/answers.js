@@ -192,9 +192,10 @@ export function answers(o, search) {
   const shown = nodes.filter((n) => matches(n.name) || foundOn(n.name).length).sort((a, b) => byName(a.name, b.name));
   for (const n of shown) n.chips = shown.length > MOST_CARDS ? [] : foundOn(n.name).slice(0, MOST_CHIPS).map(describeJob);
 
-  const names = new Map(jobs.map((j) => [j.id, j.name]));
+  // The moves keep the name of a job that has ended. A move that failed for that reason has none.
+  const names = new Map([...o.moves.filter((m) => m.name).map((m) => [idOf(m), m.name]), ...jobs.map((j) => [j.id, j.name])]);
   const foundIDs = new Set(found.map((j) => j.id));
-  const moves = o.moves.toReversed().map((m) => moveOf(m, names.get(idOf(m))));
+  const moves = o.moves.toReversed().map((m) => moveOf(m, m.name ?? names.get(idOf(m))));
   return {
     health: healthAnswer(nodes, problems),
     safety: jobsAnswer(jobs, o),
@@ -204,6 +205,6 @@ export function answers(o, search) {
     nodes: shown,
     jobs: found.slice(0, MOST_ROWS).map(describeJob),
     moreJobs: Math.max(found.length - MOST_ROWS, 0),
-    moves: moves.filter((m) => foundIDs.has(m.job) || matches(m.job, m.way, m.cause, m.result)),
+    moves: moves.filter((m) => foundIDs.has(m.job) || matches(m.job, m.label, m.way, m.cause, m.result)),
   };
 }
