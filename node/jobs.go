@@ -75,7 +75,9 @@ func (n *Node) Checkpoint(asker control.Asker, req api.CheckpointRequest, conn n
 	v := n.newVisit(n.ctx, asker)
 	defer v.end()
 	began := time.Now()
-	err = save.Save(v.saveOptions(), p, req.Stop, patientConn{conn})
+	o := v.saveOptions()
+	o.Killing = func(job []id.Process) { n.past.Saved(p, job, req.Saved) }
+	err = save.Save(o, p, req.Stop, patientConn{conn})
 	n.log.Info("checkpoint", "process", p, "stop", req.Stop, "took", time.Since(began), "err", err)
 }
 

@@ -90,6 +90,9 @@ func (n *Node) Gains() api.Gains { return n.past.Gains(n.name) }
 // History implements control.Past.
 func (n *Node) History(pid id.HomePID) (control.History, error) { return n.past.History(pid) }
 
+// EndedJobs implements control.Past.
+func (n *Node) EndedJobs(pid id.HomePID) []control.History { return n.past.EndedJobs(pid) }
+
 // Trend implements control.Trending.
 func (n *Node) Trend() api.Trend {
 	cpus, _ := n.balance.capacity()

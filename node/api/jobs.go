@@ -4,8 +4,9 @@ import "mosix/internal/id"
 
 // CheckpointRequest is the body of POST /v1/checkpoint. The connection then carries a checkpoint.Stream.
 type CheckpointRequest struct {
-	PID  id.HomePID `json:"pid"`
-	Stop bool       `json:"stop,omitempty"`
+	PID   id.HomePID `json:"pid"`
+	Stop  bool       `json:"stop,omitempty"`
+	Saved Saved      `json:"saved,omitzero"` // with Stop: for the history of the job
 }
 
 // RehomeRequest is the body of POST /v1/rehome. The connection then leads to a mosixctl of the asker on the node To.

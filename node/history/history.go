@@ -1,6 +1,6 @@
 // Package history remembers what mosix has done with each process, and puts moves and decisions into
-// sentences. Its one invariant: only History.Command holds text of a user, so every user may read
-// the rest.
+// sentences. Its one invariant: text of a user goes only into the fields that api.History.Hide
+// removes, so every user may read the rest.
 package history
 
 import (
@@ -18,6 +18,7 @@ const (
 	mostEnded = 1000
 	mostSteps = 30
 	mostText  = 400 // bytes of a command or a sentence
+	mostPath  = 4096
 )
 
 // lossShown is for how long a lost process is a warning of mosixctl status.
@@ -85,7 +86,8 @@ func (j *Job) Moved(now time.Time, m api.Move) {
 		j.Moves++
 		j.Note(now, "It "+Move(m), strings.TrimSuffix(fmt.Sprintf("frozen for %.1f ms, %.1f ms in all, %d bytes; %s", m.FreezeMS, m.TotalMS, m.Bytes, m.Reason), "; "))
 	case m.Result == api.ResultFailed && m.Cause != api.CauseLost: // End reports a loss
-		j.Note(now, "It "+Move(m), "")
+		j.Note(now, fmt.Sprintf("It did not get from %s to %s.", m.From, m.To), "")
+		j.Steps[len(j.Steps)-1].Error = cut(m.Error)
 	}
 }
 
@@ -105,9 +107,10 @@ type Work struct {
 // Ending is what the agent knows about the end of a process.
 type Ending struct {
 	Known  bool
-	Status int    // as wait4 gives it
-	Signal string // name of the signal in Status
-	Lost   string // why it has ended, if it would have survived at home
+	Status int        // as wait4 gives it
+	Signal string     // name of the signal in Status
+	Lost   string     // why it has ended, if it would have survived at home
+	Saved  *api.Saved // the agent kills it after this checkpoint
 }
 
 // End records the end of p, unless it is already recorded.
@@ -126,12 +129,16 @@ func (l *Log) End(now time.Time, p id.Process, e Ending) {
 	if e.Lost != "" {
 		end.Lost, end.Summary = true, cut(fmt.Sprintf("It was lost, because it had no copy at home: %s.", e.Lost))
 	}
+	if s := e.Saved; s != nil {
+		end.Saved = &api.Saved{Dir: s.Dir[:min(len(s.Dir), mostPath)], Node: cut(s.Node)}
+		end.Summary = fmt.Sprintf("It was saved in a checkpoint, and then ended on %s.", j.Where)
+	}
 	j.End = end
 	l.forget()
 }
 
 // forget removes one ended job if there are too many. The short children of guests must not displace
-// the other jobs, so the oldest job that neither moved nor was lost goes first.
+// the other jobs, so the oldest job that never moved, and was neither lost nor saved, goes first.
 func (l *Log) forget() {
 	ended, plain, oldest, oldestPlain := 0, 0, -1, -1
 	older := func(i, than int) bool { return than < 0 || l.Jobs[i].End.UnixMS < l.Jobs[than].End.UnixMS }
@@ -143,7 +150,7 @@ func (l *Log) forget() {
 		if ended++; older(i, oldest) {
 			oldest = i
 		}
-		if j.Moves == 0 && !j.End.Lost {
+		if j.Moves == 0 && !j.End.Lost && j.End.Saved == nil {
 			if plain++; older(i, oldestPlain) {
 				oldestPlain = i
 			}

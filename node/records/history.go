@@ -1,10 +1,13 @@
 package records
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"mosix/internal/id"
@@ -27,8 +30,12 @@ type histories struct {
 func (h *histories) resume(log history.Log) {
 	h.log, h.running = log, map[id.Process]*os.File{}
 	for i := range log.Jobs {
-		if j := &log.Jobs[i]; j.End == nil {
+		j := &log.Jobs[i]
+		if j.End == nil {
 			h.running[j.Process()] = pidfdOf(j.Process())
+		}
+		for k := range j.Steps { // an older agent wrote this advice, but its moves are gone
+			j.Steps[k].Summary = strings.Replace(j.Steps[k].Summary, "; mosixctl moves says why", "", 1)
 		}
 	}
 }
@@ -49,11 +56,32 @@ func pidfdOf(p id.Process) *os.File {
 // left notes that a process is away.
 func (h *histories) left(s history.Stay, command string) {
 	user := control.UserName(s.UID)
+	name, _ := procfs.Default.Comm(int(s.Process.PID)) // fails only if the process has ended
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.log.Begin(s.Process, s.UID, user, command).Where, h.changed = s.Host, true
+	j := h.log.Begin(s.Process, s.UID, user, command)
+	j.Name, j.Where, h.changed = name, s.Host, true
 	if h.running[s.Process] == nil {
 		h.running[s.Process] = pidfdOf(s.Process)
+	}
+}
+
+// Saved records the end of a job that the agent is about to kill after a checkpoint. Its root
+// gets a history even if it has never moved.
+func (h *histories) Saved(root id.Process, job []id.Process, where api.Saved) {
+	pid := int(root.PID)
+	st, err := procfs.Default.Status(pid)
+	words, _ := procfs.Default.Cmdline(pid) // these fail only if the process has ended
+	name, _ := procfs.Default.Comm(pid)
+	uid := procfs.Default.User(&st)
+	user := control.UserName(uid)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if err == nil {
+		h.log.Begin(root, uid, user, strings.Join(words, " ")).Name = name
+	}
+	for _, p := range job {
+		h.endLocked(p, history.Ending{Known: true, Status: int(syscall.SIGKILL), Saved: &where})
 	}
 }
 
@@ -124,6 +152,25 @@ func (r *Past) History(pid id.HomePID) (control.History, error) {
 	out := control.History{UID: j.UID, History: j.History}
 	out.Steps = slices.Clone(j.Steps)
 	return out, nil
+}
+
+// EndedJobs returns the jobs that have ended, as in api.Ended. A pid of 0 selects all.
+func (r *Past) EndedJobs(pid id.HomePID) (all []control.History) {
+	r.NoticeEnds()
+	h := &r.histories
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, j := range h.log.Jobs {
+		if pid == 0 {
+			j.Steps, j.Omitted = []api.Step{}, j.Omitted+len(j.Steps)
+		}
+		if j.End != nil && (pid == 0 || j.PID == pid) {
+			j.Steps = slices.Clone(j.Steps)
+			all = append(all, control.History{UID: j.UID, History: j.History})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b control.History) int { return cmp.Compare(a.End.UnixMS, b.End.UnixMS) })
+	return all
 }
 
 // Losses returns the warnings about lost processes.

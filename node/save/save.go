@@ -46,6 +46,8 @@ type Options struct {
 	// Keep brings a process home, and keeps the balancer from it until release is called.
 	Keep func(id.Process) (release func(), err error)
 	Used func(id.Process, *image.Process) // adds to the image the CPU time used on other nodes
+	// Killing is called before Save kills the job, with its processes.
+	Killing func([]id.Process)
 }
 
 // Precopy ends after mostRounds, or after a round that is small, or more than half of the one before.
@@ -308,6 +310,11 @@ func (s *saver) release() (err error) {
 
 // kill ends the frozen job.
 func (s *saver) kill() {
+	var job []id.Process
+	for _, m := range s.members {
+		job = append(job, m.id)
+	}
+	s.Killing(job)
 	for _, m := range s.members {
 		_ = kern.Kill(m.P.PID, int(syscall.SIGKILL)) // the PID of a traced process is not reused
 	}

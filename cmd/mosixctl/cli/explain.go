@@ -23,14 +23,14 @@ func (a *app) explainCommand() *cobra.Command {
 		SuggestFor: []string{"why", "describe"},
 		Short:      "Show whether a process may move, and what mosix has done with it",
 		Long: "Show whether you or the balancer may move a process, whether you can save it, and every reason why not. The process is not touched.\n\n" +
-			"If it has run on another node, also show where and why. That history stays after the process has ended: name it by its PID.\n\n" + processHelp,
+			"If it has run on another node, also show where and why. That history stays after the process has ended: name it by its PID, or give --ended.\n\n" + processHelp,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.eachProcess(c.Context(), args, func(p id.Process) error { return a.explain(c.Context(), p, verbose) })
 		},
 	}))
 	c.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the figures behind each move")
-	return c
+	return a.endedFlag(c, &verbose)
 }
 
 func (a *app) explain(ctx context.Context, p id.Process, verbose bool) error {
@@ -41,15 +41,7 @@ func (a *app) explain(ctx context.Context, p id.Process, verbose bool) error {
 	if answer, ok := errors.AsType[*control.AnswerError](err); ok && strings.HasSuffix(answer.Message, control.ErrNoProcess.Error()) {
 		err = fmt.Errorf("%w; mosix remembers only the latest processes that have run on another node", err)
 	}
-	return console.Show(a.App, e, err, func(e api.Explanation) error {
-		var b strings.Builder
-		printHistory(&b, e.History, verbose)
-		if err := a.printExplanation(e); err != nil {
-			return err
-		}
-		_, err := fmt.Fprint(a.Out, b.String())
-		return err
-	})
+	return a.showWithHistory(e, err, verbose)
 }
 
 func (a *app) explanation(ctx context.Context, p id.Process) (api.Explanation, error) {

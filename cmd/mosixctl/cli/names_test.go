@@ -45,6 +45,12 @@ func (*oddAgent) History(pid id.HomePID) (control.History, error) {
 	return control.History{UID: oddOwner, History: log.Latest(pid).History}, nil
 }
 
+func (a *oddAgent) EndedJobs(id.HomePID) []control.History {
+	h, _ := a.History(2) // it never fails
+	h.End.Saved, h.Steps[0].Error = &api.Saved{Dir: "dir" + oddName}, "error"+oddName
+	return []control.History{h}
+}
+
 func (*oddAgent) Explain(context.Context, control.Asker, id.HomePID, id.Node) (control.Explanation, error) {
 	return control.Explanation{UID: oddOwner, Explanation: api.Explanation{Process: oddProcess}}, nil
 }
@@ -65,12 +71,14 @@ func TestNamesStayText(t *testing.T) {
 	t.Parallel()
 	socket := clitest.Serve(t, &oddAgent{})
 	for command, names := range map[string]string{
-		"explain -v 1": "program home host",
-		"explain -v 2": "program container home host",
-		"events":       "home host",
-		"events -v":    "program container",
-		"moves":        "home host",
-		"ps --wide":    "program container host",
+		"explain -v 1":           "program home host",
+		"explain -v 2":           "program container home host",
+		"explain --ended":        "program host",
+		"explain --ended podman": "program home dir error",
+		"events":                 "home host",
+		"events -v":              "program container",
+		"moves":                  "home host",
+		"ps --wide":              "program container host",
 	} {
 		code, out, errs := mosixctl(socket, 0, strings.Fields(command)...)
 		if code != 0 || strings.ContainsAny(out, "\x1b\r\t\u009b\u202e") {

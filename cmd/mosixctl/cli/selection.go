@@ -33,7 +33,9 @@ func (f *processFilter) flags(c *cobra.Command) {
 
 func (f processFilter) check() error {
 	for _, s := range f.states {
-		if !slices.Contains(processStates, s) {
+		if s == api.ProcessEnded {
+			return console.Usagef("--state %s: mosixctl explain --ended lists those", s)
+		} else if !slices.Contains(processStates, s) {
 			return console.Usagef("--state %s: want one of %s", s, strings.Join(processStates, ", "))
 		}
 	}

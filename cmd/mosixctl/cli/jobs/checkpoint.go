@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strconv"
 	"time"
 
@@ -115,7 +116,8 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 			return v, fmt.Errorf("%s has the checkpoint of another job, process %d; remove it, or name another directory", path, old.Processes[0].PID)
 		}
 	}
-	conn, err := a.Client().Checkpoint(ctx, api.CheckpointRequest{PID: pid, Stop: s.stop})
+	abs, _ := filepath.Abs(path) // without a working directory, the history lacks the path
+	conn, err := a.Client().Checkpoint(ctx, api.CheckpointRequest{PID: pid, Stop: s.stop, Saved: api.Saved{Dir: abs}})
 	if err != nil {
 		return v, err
 	}

@@ -63,7 +63,7 @@ func (a App) rehome(ctx context.Context, pid id.HomePID, node string) (r Restart
 	if err != nil {
 		return r, refusedIfForbidden(err)
 	}
-	near, err := a.Client().Checkpoint(lasting, api.CheckpointRequest{PID: pid, Stop: true})
+	near, err := a.Client().Checkpoint(lasting, api.CheckpointRequest{PID: pid, Stop: true, Saved: api.Saved{Node: node}})
 	if err != nil {
 		return r, err
 	}
