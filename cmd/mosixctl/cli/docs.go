@@ -68,10 +68,10 @@ var markdownLink = regexp.MustCompile(`\[([^]]+)\]\([^)]+\)`)
 // configPage returns the manual's page "Configuration", and its sections on rules and requirements, as
 // a manual page. The tables are too wide for a terminal, so each row becomes a paragraph.
 func configPage(date time.Time) []byte {
-	const rules = "\n## Rules for commands\n" // this section and the later ones describe files
+	const rules = "## Rules for commands\n" // this section and the later ones describe files
 	_, keys, _ := strings.Cut(docs.Configuration, "\n")
-	_, files, _ := strings.Cut(docs.Usage, rules)
-	text := keys + rules + files
+	_, files, _ := strings.Cut(docs.Usage, "\n#"+rules)
+	text := keys + "\n" + rules + files
 	page := fmt.Appendf(nil, "%% MOSIXD.TOML 5 %q mosix mosix\n# NAME\nmosixd.toml - configuration of the mosix agent\n\n# DESCRIPTION\n", date.Format("Jan 2006"))
 	var titles []string
 	for line := range strings.Lines(markdownLink.ReplaceAllString(text, "$1")) {
