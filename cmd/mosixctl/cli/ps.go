@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/charmbracelet/x/ansi"
 	"github.com/spf13/cobra"
 
 	"mosix/cmd/mosixctl/cli/console"
@@ -19,8 +20,9 @@ import (
 
 // psOptions has the flags of ps.
 type psOptions struct {
-	all, wide, allNodes, quiet bool
-	filter                     processFilter
+	all, wide, allNodes, quiet, noHeaders bool
+	format                                psFormat // nil: the usual columns
+	filter                                processFilter
 }
 
 func (a *app) psCommand() *cobra.Command {
@@ -42,13 +44,21 @@ has "?" unless you give -A.
 
 --wide adds columns. For a process that is away, CALLS is the number of system calls made at its
 home since it reached its current host. WAITS is the time that it waits for home per second of CPU
-time.`,
+time.
+
+-o selects columns as in ps(1), and may be repeated. NAME=TITLE changes a title, and NAME:WIDTH a
+width. If all titles are empty, there is no line of titles. The names are:
+` + ansi.Wrap(psColumnNames(), 100, "") + ".",
 		Args:    cobra.NoArgs,
-		Example: "  mosixctl ps -A --user ann --state away\n  mosixctl migrate $(mosixctl ps -q --on n2) home",
+		Example: "  mosixctl ps -A --user ann --state away\n  mosixctl ps -o pid=,where=,args=\n  mosixctl migrate $(mosixctl ps -q --on n2) home",
 	})
 	c.Flags().BoolVarP(&o.wide, "wide", "w", false, "more columns, and lines of any length")
 	c.Flags().BoolVarP(&o.all, "all", "a", false, "also show processes that the balancer does not move, with the reasons")
 	c.Flags().BoolVarP(&o.quiet, "quiet", "q", false, "print only PID@HOME, as arguments for other commands")
+	c.Flags().VarP(&o.format, "format", "o", "print these `COLUMNS`, such as pid,where,args")
+	c.Flags().BoolVar(&o.noHeaders, "no-headers", false, "print no line of titles")
+	c.MarkFlagsMutuallyExclusive("format", "json")
+	c.MarkFlagsMutuallyExclusive("format", "quiet")
 	a.allNodesFlag(c, &o.allNodes)
 	o.filter.flags(c)
 	return a.watchable(c, func(ctx context.Context) error { return a.ps(ctx, o) })
@@ -77,47 +87,38 @@ func (a *app) printProcesses(ps api.Processes, o psOptions) error {
 		}
 		return nil
 	}
-	all, wide := o.all, o.wide
-	t := console.Table{Columns: []console.Column{{Title: "PID", Right: true}, {Title: "WHERE"}, {Title: "STATE"}, {Title: "CPU", Right: true}, {Title: "MEMORY", Right: true}, {Title: "USER"}}}
-	if wide {
-		t.Columns = append(t.Columns, console.Column{Title: "HOME"}, console.Column{Title: "THR", Right: true}, console.Column{Title: "MOVES", Right: true}, console.Column{Title: "CALLS", Right: true}, console.Column{Title: "WAITS", Right: true})
+	remarks := a.Out
+	if o.format != nil || o.noHeaders { // a script takes each line for a process
+		remarks = a.Err
 	}
-	t.Columns = append(t.Columns, console.Column{Title: "COPY", Right: true}, console.Column{Title: "IN"}, console.Column{Title: "COMMAND"})
-	if all {
-		t.Columns = append(t.Columns, console.Column{Title: "STAYS"})
-	}
-	for _, p := range ps.Processes {
-		name := strconv.Itoa(int(p.PID))
-		if p.Guest || o.allNodes || a.Node != "" { // a PID without @node is a process of this node
-			name = processID(p).String()
-		}
-		row := []string{name, string(p.Where), processState(p), console.HumanCPU(p.CPUSeconds), console.HumanBytes(p.RSSBytes), p.User}
-		if wide {
-			calls, waits := "-", "-"
-			if p.State == api.ProcessAway {
-				calls, waits = strconv.FormatUint(p.ForwardedCalls, 10), fmt.Sprintf("%.2fs", p.Talk)
-			}
-			row = append(row, string(p.Home), strconv.Itoa(p.Threads), strconv.Itoa(p.Moves), calls, waits)
-		}
-		text := command(p)
-		if a.Width > 0 && !wide {
-			text = withoutFolder(text)
-		}
-		row = append(row, copyAge(p), enclosure(p), text)
-		if all {
-			row = append(row, kinds(p.Refusals))
-		}
-		t.Add(row...)
-	}
-	dropEnclosures(&t, ps.Processes)
-	if err := a.fitProcesses(&t, all, wide); err != nil {
+	if err := a.printRows(ps.Processes, o); err != nil {
 		return err
 	}
-	if len(ps.Processes) == 0 && !all && a.Width > 0 {
-		fmt.Fprintln(a.Out, "No process is listed. Add -a for those that are idle or cannot move.")
+	if len(ps.Processes) == 0 && !o.all && a.Width > 0 {
+		fmt.Fprintln(remarks, "No process is listed. Add -a for those that are idle or cannot move.")
 	}
-	sayOutages(a.Out, ps.Processes)
+	sayOutages(remarks, ps.Processes)
 	return nil
+}
+
+func (a *app) printRows(ps []api.Process, o psOptions) error {
+	format := o.format
+	if format == nil {
+		format = usualColumns(o.wide, o.all)
+	}
+	t := format.table(ps, o.allNodes || a.Node != "")
+	t.NoTitles = t.NoTitles || o.noHeaders
+	width := a.Width
+	if o.wide {
+		width = 0
+	}
+	if o.format != nil {
+		return t.Print(a.Out, width)
+	}
+	if dropEnclosures(&t, ps); width <= 0 {
+		return t.Print(a.Out, 0)
+	}
+	return a.fitProcesses(&t, o.all)
 }
 
 // enclosure returns the container or the unit of a process, for the column IN.
@@ -130,11 +131,11 @@ func dropEnclosures(t *console.Table, ps []api.Process) {
 	}
 }
 
-// fitProcesses prints the table. On a narrow terminal, it drops columns to show more of the
+// fitProcesses prints the table on a terminal. On a narrow one, it drops columns to show more of the
 // commands.
-func (a *app) fitProcesses(t *console.Table, all, wide bool) error {
-	if a.Width <= 0 || wide {
-		return t.Print(a.Out, 0)
+func (a *app) fitProcesses(t *console.Table, all bool) error {
+	for _, r := range t.Rows {
+		r[t.Find("COMMAND")] = withoutFolder(r[t.Find("COMMAND")])
 	}
 	for _, title := range []string{"USER", "MEMORY"} {
 		if t.Room(t.Find("COMMAND"), a.Width) < readable {

@@ -17,8 +17,9 @@ type Column struct {
 // Table prints rows in columns. Each column is as wide as its widest cell; two spaces separate
 // them.
 type Table struct {
-	Columns []Column
-	Rows    [][]string
+	Columns  []Column
+	Rows     [][]string
+	NoTitles bool // print only the rows
 }
 
 func (t *Table) Add(cells ...string) { t.Rows = append(t.Rows, cells) }
@@ -36,8 +37,12 @@ func (t *Table) Print(w io.Writer, width int) error {
 // Lines returns the titles and the rows.
 func (t *Table) Lines() (out []string) {
 	titles, widths := make([]string, len(t.Columns)), make([]int, len(t.Columns))
-	for i, c := range t.Columns {
-		titles[i], widths[i] = c.Title, utf8.RuneCountInString(c.Title)
+	lines := t.Rows
+	if !t.NoTitles {
+		lines = append([][]string{titles}, t.Rows...)
+		for i, c := range t.Columns {
+			titles[i], widths[i] = c.Title, utf8.RuneCountInString(c.Title)
+		}
 	}
 	for _, r := range t.Rows {
 		for i, cell := range r {
@@ -45,7 +50,7 @@ func (t *Table) Lines() (out []string) {
 			widths[i] = max(widths[i], utf8.RuneCountInString(r[i]))
 		}
 	}
-	for _, r := range append([][]string{titles}, t.Rows...) {
+	for _, r := range lines {
 		var line strings.Builder
 		for i, cell := range r {
 			pad := strings.Repeat(" ", widths[i]-utf8.RuneCountInString(cell))
