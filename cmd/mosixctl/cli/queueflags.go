@@ -77,6 +77,8 @@ func (q queueOptions) check(w wish, s savingOptions, args []string) error {
 	switch {
 	case slices.Contains(q.files, ""), q.flags.Changed("file") && q.list == "", q.flags.Changed("joblog") && q.joblog == "":
 		return errors.New("the name of a file is empty")
+	case q.joblog == "-", strings.HasPrefix(q.joblog, "+"):
+		return fmt.Errorf("the queue lacks --joblog %s of GNU parallel: name a plain file, and continue it with --resume; for a file of this name, write ./%[1]s", q.joblog)
 	case w != wish{portable: w.portable}:
 		return errors.New("the balancer places the jobs of a queue, so --on, --select, --order and --allow-privileged do not apply; rules for commands do")
 	case (q.resume || q.resumeFailed) && q.joblog == "":

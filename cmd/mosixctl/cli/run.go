@@ -85,7 +85,7 @@ command cannot be executed, 127 if it was not found.
 	c.Flags().SetInterspersed(false)
 	q.addFlags(c)
 	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		if q.isQueueLine(c, a.Line) {
+		if err = adviseOnFlag(err); q.isQueueLine(c, a.Line) {
 			return queueUsage(err)
 		}
 		return err

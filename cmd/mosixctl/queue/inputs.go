@@ -38,7 +38,7 @@ func Split(args []string) (command []string, sources []Source, err error) {
 	for _, word := range args {
 		switch {
 		case word == ":::+" || word == "::::+":
-			return nil, nil, fmt.Errorf("%s is not supported: write the commands to a file, and use --file", word)
+			return nil, nil, fmt.Errorf("the queue lacks %s of GNU parallel: join the lists with paste, and use --colsep", word)
 		case word == ":::":
 			mark, sources = word, append(sources, Source{})
 		case word == "::::":

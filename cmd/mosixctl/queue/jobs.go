@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -70,7 +71,8 @@ var (
 	plainWord    = regexp.MustCompile(`^(?:[\w@%+=:,./-]|\{[0-9]*[./#]*\})+$`)
 	wantsCommand = regexp.MustCompile(`(^|[;&|>(\n])\s*(\w+=\S*\s*)*$`) // matches if an appended word would be a command or the target of ">"
 	hereDocument = regexp.MustCompile(`^[^<]<<[^<].*\n`)
-	unsupported  = regexp.MustCompile(`\{(%|-[0-9]+[./]*|-?[0-9]*=.*=)\}`) // placeholders of GNU parallel
+	unsupported  = regexp.MustCompile(`(?s)\{(%|-[0-9]+[./]*|-?[0-9]*=.*=)\}`)                                     // placeholders of GNU parallel
+	jobVariable  = regexp.MustCompile(`\$(?:(PARALLEL_(?:SEQ|JOBSLOT|TMP))\b|\{(PARALLEL_(?:SEQ|JOBSLOT|TMP))\})`) // GNU parallel sets these
 	operators    = []string{"|", "||", "&&", ";", "<", ">", ">>", "2>", "2>>", "2>&1"}
 )
 
@@ -98,7 +100,10 @@ func NewJobs(command []string, lists [][]string, form Form) (*Jobs, error) {
 	}
 	line := strings.TrimSpace(strings.Join(words, " "))
 	if p := unsupported.FindString(line); p != "" {
-		return nil, fmt.Errorf("%s is not supported; mosixctl run --help lists the placeholders", p)
+		return nil, fmt.Errorf("the queue lacks %s of GNU parallel; mosixctl run --help lists the placeholders", p)
+	}
+	if m := jobVariable.FindStringSubmatch(line); m != nil && os.Getenv(m[1]+m[2]) == "" {
+		return nil, fmt.Errorf("the queue lacks $%s of GNU parallel: use {#} for a number of each job, and mktemp for a file", m[1]+m[2])
 	}
 	var err error
 	if j.parts, err = j.parse(line); len(j.parts) == 1 {
