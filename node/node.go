@@ -146,7 +146,7 @@ func Run(ctx context.Context, conf config.Config, source Source, log *slog.Logge
 	n.openOwner()
 	n.past = records.Open(conf.StateDir, log)
 	n.lookAtBattery()
-	n.locks = locks.Open(filepath.Join(conf.RunDir, "locks.json"), log)
+	n.locks = locks.Open(filepath.Join(conf.RunDir, locks.File), log)
 	n.openRules()
 	if !n.awaitAddress(ctx) {
 		return nil

@@ -34,7 +34,7 @@ func (a *app) agentCommand() *cobra.Command {
 		configFlag(c, &file)
 		agent.AddCommand(c)
 	}
-	agent.AddCommand(a.reloadCommand())
+	agent.AddCommand(a.reloadCommand(), a.saveLocksCommand())
 	return agent
 }
 
@@ -99,6 +99,11 @@ func (a *app) controlAgent(c *cobra.Command, verb, file string) error {
 	runs := err == nil
 	if !runs && (verb == "start" || verb == "restart") && doctor.LacksCertificate(conf) {
 		return fmt.Errorf("the agent cannot start, because this machine is not in a cluster. This starts it:\n  %s", doctor.InitOrJoin)
+	}
+	if verb != "start" {
+		if err := saveLocks(c.Context(), conf); err != nil {
+			a.Complain(err) // an agent that does not answer must still be stopped
+		}
 	}
 	// An agent that was started before its unit was installed does not belong to systemd.
 	if ctx := c.Context(); file == config.Path && hasUnit(ctx) && (!runs || systemctl(ctx, "is-active", agentUnit) == nil) {
