@@ -1,13 +1,11 @@
 package shadow
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 
@@ -61,7 +59,7 @@ func (ds *descriptors) typeOfStat(b []byte) ledger.Type {
 		ds.locks = map[uint64]bool{}
 		fds, _ := procfs.Default.FDNumbers(ds.s.PID) // empty if the process has ended
 		for _, fd := range fds {
-			if info, _ := procfs.Default.Read(ds.s.PID, "fdinfo", strconv.Itoa(fd)); bytes.Contains(info, []byte(" POSIX ")) {
+			if info, _ := procfs.Default.FDInfo(ds.s.PID, fd); slices.ContainsFunc(info.Locks, func(l procfs.FileLock) bool { return l.Kind == "POSIX" }) {
 				ds.locks[fileAt(ds.path(int32(fd))).inode] = true
 			}
 		}

@@ -1,12 +1,10 @@
 package shadow
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -379,32 +377,18 @@ type rights struct {
 }
 
 func rightsOf(pid, tid int) (r rights, err error) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/status", pid, tid))
-	if err != nil {
-		return r, err
-	}
-	st, err := procfs.ParseStatus(status)
+	st, err := procfs.Default.TaskStatus(pid, tid)
 	if err != nil {
 		return r, err
 	}
 	r.plain = st.UID.Same(st.UID.Real) && st.GID.Same(st.GID.Real) && st.Caps.Permitted == st.Caps.Effective && (st.UID.Real == 0 || st.Caps.Permitted == 0)
-	var out strings.Builder
-	for line := range bytes.Lines(status) {
-		key, _, _ := bytes.Cut(line, []byte(":"))
-		switch string(key) {
-		case "Uid", "Gid", "Groups", "CapInh", "CapPrm", "CapEff", "CapBnd", "CapAmb", "NoNewPrivs":
-			out.Write(line)
-		}
-	}
 	user, err := os.Readlink(fmt.Sprintf("/proc/%d/task/%d/ns/user", pid, tid))
 	if err != nil {
 		return r, err
 	}
-	out.WriteString(user)
 	// Add the thread's security label. The read fails if no security module is active.
 	label, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/attr/current", pid, tid))
-	out.Write(label)
-	r.text = out.String()
+	r.text = fmt.Sprintf("%v %v %v %v %v %s %s", st.UID, st.GID, st.Groups, st.Caps, st.NoNewPrivs, user, label)
 	return r, nil
 }
 

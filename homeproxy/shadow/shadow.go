@@ -35,6 +35,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/region"
 	"mosix/internal/stub"
 	"mosix/migrator/freeze"
@@ -702,7 +703,7 @@ func (s *Shadow) watch() {
 	defer s.enlist()()
 	ended := make(chan struct{})
 	go func() { s.awaitEnd(); close(ended) }()
-	buf := make([]byte, 512)
+	buf := make([]byte, statSize)
 	for {
 		select {
 		case <-s.done:
@@ -740,25 +741,20 @@ func (s *Shadow) HasEnded() bool {
 }
 
 // IsStopped reports whether a signal has stopped the process, or its control group has frozen it.
-func (s *Shadow) IsStopped() bool { return s.isStopped(make([]byte, 512)) }
+func (s *Shadow) IsStopped() bool { return s.isStopped(make([]byte, statSize)) }
 
-// isStopped parses only the state field of /proc/PID/stat, because it runs up to ten times a second
-// for every shadow.
+// isStopped reads /proc/PID/stat into buf, which has statSize bytes.
 func (s *Shadow) isStopped(buf []byte) bool {
 	if s.IsFrozen() {
 		return true
 	}
-	n, err := s.stat.ReadAt(buf, 0)
-	if n == 0 && err != nil {
-		return false
-	}
-	for i := n - 1; i > 1; i-- {
-		if buf[i] == ')' {
-			return i+2 < n && buf[i+2] == 'T'
-		}
-	}
-	return false
+	n, _ := s.stat.ReadAt(buf, 0) // nothing if the process has ended
+	st, _ := procfs.ParseStat(buf[:n])
+	return st.State == 'T'
 }
+
+// statSize is more than the 52 fields of /proc/PID/stat need.
+const statSize = 1200
 
 // ErrBusy says that every thread of the shadow is in a call, or that the shadow is stopped.
 var ErrBusy = errors.New("the shadow is in a call or stopped")

@@ -1,7 +1,6 @@
 package image
 
 import (
-	"slices"
 	"strconv"
 	"strings"
 
@@ -11,7 +10,7 @@ import (
 
 // If a host's kernel lacks MADV_GUARD_INSTALL, an empty memfd with PROT_NONE is mapped in place of
 // guard pages. The name of this guard memfd encodes the protection of the surrounding area.
-// ParseMaps joins the pieces into one area again.
+// JoinGuards joins the pieces into one area again.
 const guardFile = "mosix-guard:"
 
 // GuardName returns the name of the memfd for guard pages in an area with protection prot.
@@ -23,22 +22,6 @@ func guardProt(name string) (prot uint8, ok bool) {
 	name, ok = strings.CutPrefix(name, "/memfd:"+guardFile)
 	n, err := strconv.ParseUint(strings.TrimSuffix(name, " (deleted)"), 10, 8)
 	return uint8(n), ok && err == nil && n <= abi.ProtRead|abi.ProtWrite|abi.ProtExec
-}
-
-// StandInGuards returns the ranges in /proc/PID/maps where a guard memfd is mapped.
-func StandInGuards(maps []byte) (out []mem.Range) {
-	if !strings.Contains(string(maps), guardFile) {
-		return nil
-	}
-	for line := range strings.Lines(string(maps)) {
-		r, rest, ok := cutRange(strings.TrimSuffix(line, "\n"))
-		if i := strings.IndexByte(rest, '/'); i >= 0 && ok {
-			if _, ok := guardProt(rest[i:]); ok {
-				out = append(out, r)
-			}
-		}
-	}
-	return out
 }
 
 // unguarded changes a into private memory if it maps a guard memfd, and reports whether it did.
@@ -54,15 +37,18 @@ func (a *Area) unguarded() bool {
 	return true
 }
 
-// joinGuards joins guard pages with the memory next to them. guarded has the start addresses of the
-// areas that unguarded has changed.
-func joinGuards(as []Area, guarded []mem.Addr) []Area {
-	out := as[:0]
+// JoinGuards turns the areas that map a guard memfd into private memory, and joins them with the memory
+// next to them. It also returns their ranges. It reuses the array of as.
+func JoinGuards(as []Area) (out []Area, guards []mem.Range) {
+	out = as[:0]
 	// ends is true if the last area of out ends with guard pages. only is true if that area has
 	// nothing but guard pages.
 	ends, only := false, false
 	for _, a := range as {
-		_, guard := slices.BinarySearch(guarded, a.Start)
+		guard := a.unguarded()
+		if guard {
+			guards = append(guards, a.Range)
+		}
 		n := len(out)
 		switch {
 		case n == 0 || !guard && !ends || out[n-1].End != a.Start || !out[n-1].joins(a) || !guard && !only && out[n-1].Advice != a.Advice:
@@ -77,7 +63,7 @@ func joinGuards(as []Area, guarded []mem.Addr) []Area {
 		}
 		ends = guard
 	}
-	return out
+	return out, guards
 }
 
 // joins reports whether a and b are private memory with the same protection.

@@ -169,7 +169,7 @@ type Smap struct {
 	ProtectionKey int // 0 if the processor has no protection keys
 }
 
-// ParseSmaps parses /proc/PID/smaps.
+// ParseSmaps parses /proc/PID/smaps, or maps.
 func ParseSmaps(b []byte) ([]Smap, error) {
 	var out []Smap
 	var last string

@@ -22,7 +22,6 @@ import (
 	"sync"
 	"syscall"
 
-	"mosix/internal/image"
 	"mosix/internal/mem"
 	"mosix/internal/proctext"
 )
@@ -268,18 +267,23 @@ func (fs FS) Maps(pid int) ([]Area, error) { return read(fs, pid, ParseMaps, "ma
 // in small pages.
 func (fs FS) Smaps(pid int) ([]Smap, error) { return read(fs, pid, ParseSmaps, "smaps") }
 
-// Areas reads the areas of process pid in the form that an image uses: see image.ParseMaps. file is
-// "maps" or "smaps". smaps is slower, but also has the madvise flags.
-func (fs FS) Areas(pid int, file string, exclude mem.Range) (as []image.Area, vvar mem.Addr, err error) {
-	err = fs.with(pid, func(b []byte) error { as, vvar = image.ParseMaps(b, exclude); return nil }, file)
-	return as, vvar, err
-}
-
 // Auxv reads /proc/PID/auxv.
 func (fs FS) Auxv(pid int) (Auxv, error) { return read(fs, pid, ParseAuxv, "auxv") }
 
 // Cmdline reads /proc/PID/cmdline; it is empty for kernel threads and zombies.
 func (fs FS) Cmdline(pid int) ([]string, error) { return read(fs, pid, ParseCmdline, "cmdline") }
+
+// Getenv returns a variable of the environment with which a process has started, or "". It returns "" too
+// if /proc/PID/environ cannot be read.
+func (fs FS) Getenv(pid int, name string) string {
+	all, _ := read(fs, pid, ParseCmdline, "environ")
+	for _, entry := range all {
+		if value, ok := strings.CutPrefix(entry, name+"="); ok {
+			return value
+		}
+	}
+	return ""
+}
 
 // Comm reads the name of process pid: at most 15 bytes.
 func (fs FS) Comm(pid int) (string, error) { return read(fs, pid, ParseComm, "comm") }

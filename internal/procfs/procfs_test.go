@@ -196,8 +196,8 @@ func TestParseSmallFiles(t *testing.T) {
 	check("cgroup", cg, []Cgroup{{Controllers: "cpu,cpuacct", Path: "/a:b"}, {Path: "/user.slice"}}, err)
 	tm, err := ParseTimers([]byte("ID: 0\nsignal: 60/00007fff86e452a8\nnotify: signal/pid.2634\nClockID: 0\nID: 3\nsignal: 14/0000000000000000\nnotify: none/pid.2634\nClockID: -2\n"))
 	check("timers", tm, []Timer{{0, "signal/pid.2634", 0, 60, 0x7fff86e452a8}, {3, "none/pid.2634", -2, 14, 0}}, err)
-	state, err := ParseFDState([]byte(fdStateText))
-	check("fdinfo", state, FDState{Count: 31, Watches: []EpollWatch{{5, 0x19, 0xabc, 0x61af}}, Locks: []FileLock{{"POSIX", true, 1, 3}, {"FLOCK", false, 0, 0}}}, err)
+	state, err := ParseFDInfo([]byte(fdStateText))
+	check("fdinfo", state.FDState, FDState{Marks: []Mark{{0x61af, 0x8}, {0xab, 0x20}, {WholeMount, 0x3b}}, Count: 31, Watches: []EpollWatch{{5, 0x19, 0xabc, 0x61af}}, Locks: []FileLock{{"POSIX", true, 1, 3}, {"FLOCK", false, 0, 0}}}, err)
 	fi, err := ParseFDInfo([]byte("pos:\t12\nflags:\t02100002\nmnt_id:\t24\nino:\t3\nsigmask:\t0000000000004000\n"))
 	check("fdinfo", fi, FDInfo{Pos: 12, Flags: 0o2100002, SigMask: 0x4000}, err)
 	if !fi.Writable() {
@@ -415,7 +415,9 @@ func fuzz[T any](f *testing.F, parse func([]byte) (T, error), file string, seeds
 	})
 }
 
-const fdStateText = "eventfd-count:               1f\ntfd:        5 events:       19 data:              abc  pos:0 ino:61af sdev:7\n" +
+const fdStateText = "flags:\t02\ninotify wd:1 ino:61af sdev:7 mask:8 ignored_mask:0 fhandle-bytes:8\nfanotify flags:0 event-flags:0\n" +
+	"fanotify ino:ab sdev:7 mflags:0 mask:20 ignored_mask:1\nfanotify mnt_id:1c mflags:0 mask:3b ignored_mask:0\n" +
+	"eventfd-count:               1f\ntfd:        5 events:       19 data:              abc  pos:0 ino:61af sdev:7\n" +
 	"lock:\t1: POSIX  ADVISORY  WRITE 359 00:13:11691 1 3\nlock:\t2: FLOCK  ADVISORY  READ 359 00:13:11691 0 EOF\n"
 
 func FuzzStat(f *testing.F)     { fuzz(f, ParseStat, "stat", "1 (a) b) R 1 2") }
@@ -426,8 +428,7 @@ func FuzzCgroups(f *testing.F)  { fuzz(f, proctext.ParseCgroups, "cgroup") }
 func FuzzLimits(f *testing.F)   { fuzz(f, proctext.ParseLimits, "limits") }
 func FuzzMounts(f *testing.F)   { fuzz(f, proctext.ParseMounts, "mountinfo") }
 func FuzzIDMap(f *testing.F)    { fuzz(f, ParseIDMap, "uid_map") }
-func FuzzFDInfo(f *testing.F)   { fuzz(f, ParseFDInfo, "fdinfo/*") }
-func FuzzFDState(f *testing.F)  { fuzz(f, ParseFDState, "fdinfo/*", fdStateText) }
+func FuzzFDInfo(f *testing.F)   { fuzz(f, ParseFDInfo, "fdinfo/*", fdStateText) }
 func FuzzInts(f *testing.F)     { fuzz(f, ParseInts, "task/*/children", "1 2 3", "1-2") }
 func FuzzSysVShm(f *testing.F)  { fuzz(f, ParseSysVShm, "", "head\n1 2 600 4096 1 1 1\n") }
 func FuzzCmdline(f *testing.F)  { fuzz(f, ParseCmdline, "cmdline") }

@@ -86,6 +86,13 @@ func (s *scanner) hex() uint64 {
 	return v
 }
 
+// hexAfter reads the hexadecimal number that follows label and blanks.
+func (s *scanner) hexAfter(label string) uint64 {
+	_, s.b, _ = bytes.Cut(s.b, []byte(label)) // without the label, hex fails
+	s.spaces()
+	return s.hex()
+}
+
 func hexDigit(c byte) (byte, bool) {
 	switch {
 	case c >= '0' && c <= '9':

@@ -92,42 +92,6 @@ type FD struct {
 	Link string
 }
 
-// FDInfo is /proc/PID/fdinfo/N.
-type FDInfo struct {
-	Pos     uint64
-	Flags   uint64 // flags of open(2), including O_CLOEXEC
-	SigMask uint64 // the signals of a signalfd
-	PID     int    // the task of a pidfd; -1 if it has ended
-}
-
-// Readable reports whether the descriptor was opened for reading.
-func (f FDInfo) Readable() bool { return f.Flags&3 == 0 || f.Flags&3 == 2 }
-
-// Writable reports whether the descriptor can write.
-func (f FDInfo) Writable() bool { return f.Flags&3 == 1 || f.Flags&3 == 2 }
-
-// ParseFDInfo parses /proc/PID/fdinfo/N.
-func ParseFDInfo(b []byte) (FDInfo, error) {
-	var f FDInfo
-	seen := false
-	err := eachKey(b, func(key []byte, s *scanner) {
-		switch string(key) {
-		case "pos":
-			f.Pos = uint64(s.int())
-		case "flags":
-			f.Flags, seen = s.octal(), true
-		case "Pid":
-			f.PID = int(s.int())
-		case "sigmask":
-			f.SigMask = s.mask()
-		}
-	})
-	if err == nil && !seen {
-		err = fmt.Errorf("no flags: %w", errShort)
-	}
-	return f, err
-}
-
 // IO is /proc/PID/io: the I/O counters of all threads of a process, including threads that have
 // exited.
 type IO struct {

@@ -1,8 +1,6 @@
 package procfs
 
 import (
-	"bytes"
-	"fmt"
 	"os"
 	"slices"
 	"strconv"
@@ -35,15 +33,10 @@ func (fs FS) Watchers(events uint64) map[uint64]int {
 			if link, _ := os.Readlink(fs.Path(pid, "fd", strconv.Itoa(fd))); !strings.HasPrefix(link, "anon_inode:") || !strings.Contains(link, "notify") {
 				continue
 			}
-			info, _ := os.ReadFile(fs.Path(pid, "fdinfo", strconv.Itoa(fd)))
-			for line := range bytes.Lines(info) {
-				field := func(key string) (n uint64) {
-					_, value, _ := bytes.Cut(line, []byte(key))
-					_, _ = fmt.Sscanf(string(value), "%x", &n) // 0 if the line lacks the key
-					return n
-				}
-				if field(" mask:")&events != 0 {
-					all[field(" ino:")] = pid
+			info, _ := fs.FDInfo(pid, fd) // no marks if it has been closed
+			for _, m := range info.Marks {
+				if m.Events&events != 0 {
+					all[m.Inode] = pid
 				}
 			}
 		}

@@ -45,15 +45,10 @@ func (s *Shared) ofRanks() bool {
 // inSession reports whether a file is in the session directory of the process's MPI job. mpirun makes
 // that directory for one job, and removes it at the end.
 func (g *gatherer) inSession(file string) bool {
-	env, _ := g.fs.Read(g.pid, "environ") // empty if it cannot be read
-	for entry := range strings.SplitSeq(string(env), "\x00") {
-		if dir, ok := strings.CutPrefix(entry, "OMPI_MCA_orte_jobfam_session_dir="); ok {
-			// Only the last two names are compared, because $TMPDIR may contain symbolic links.
-			top, job := path.Split(path.Clean(dir))
-			return strings.Contains(file, "/"+path.Base(top)+"/"+job+"/")
-		}
-	}
-	return false
+	dir := g.fs.Getenv(g.pid, "OMPI_MCA_orte_jobfam_session_dir")
+	// Only the last two names are compared, because $TMPDIR may contain symbolic links.
+	top, job := path.Split(path.Clean(dir))
+	return dir != "" && strings.Contains(file, "/"+path.Base(top)+"/"+job+"/")
 }
 
 // isRank reports whether the process exchanges MPI messages through shared memory.
@@ -66,8 +61,10 @@ func (f *Facts) isRank() bool {
 // member only if it shares files with its ranks.
 func isWholeJob(fs []Facts) bool {
 	ranks := slices.DeleteFunc(slices.Clone(fs), func(f Facts) bool { return !f.isRank() })
-	size := "OMPI_COMM_WORLD_LOCAL_SIZE=" + strconv.Itoa(len(ranks))
-	return len(ranks) > 0 && !slices.ContainsFunc(ranks, func(f Facts) bool { return !startedWith(procfs.Default, f.PID, size) }) &&
+	otherSize := func(f Facts) bool {
+		return procfs.Default.Getenv(f.PID, "OMPI_COMM_WORLD_LOCAL_SIZE") != strconv.Itoa(len(ranks))
+	}
+	return len(ranks) > 0 && !slices.ContainsFunc(ranks, otherSize) &&
 		!slices.ContainsFunc(fs, func(f Facts) bool { return !f.isRank() && f.children() > len(ranks) }) // as in MPI_Comm_spawn
 }
 

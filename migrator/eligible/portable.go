@@ -1,8 +1,6 @@
 package eligible
 
 import (
-	"bytes"
-	"slices"
 	"strings"
 
 	"mosix/internal/procfs"
@@ -21,18 +19,7 @@ const (
 
 // isPortable reports whether a process was started with PortableEnv.
 func isPortable(fs procfs.FS, pid int) bool {
-	return startedWith(fs, pid, PortableEnv+"="+PortableLevel)
-}
-
-// startedWith reports whether the initial environment of a process has the entry NAME=VALUE. It
-// returns false if the environment cannot be read.
-func startedWith(fs procfs.FS, pid int, entry string) (yes bool) {
-	want := []byte(entry)
-	_ = procfs.WithFile(fs.Path(pid, "environ"), func(b []byte) error {
-		yes = slices.ContainsFunc(bytes.Split(b, []byte{0}), func(v []byte) bool { return bytes.Equal(v, want) })
-		return nil
-	})
-	return yes
+	return fs.Getenv(pid, PortableEnv) == PortableLevel
 }
 
 // beyondLevel reports whether a feature is beyond PortableLevel: AVX-512, and the instructions with

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
 	"mosix/internal/abi"
 	"mosix/internal/id"
@@ -72,11 +71,10 @@ func Capture(p *tracer.Process, tidOf func(int) id.HomePID, restarted func(tid i
 	if p.Leader() == nil && !p.Spared[p.PID] {
 		return m, fmt.Errorf("the first thread of process %d has ended: it cannot move", p.PID)
 	}
-	maps, err := procfs.Default.Read(p.PID, "maps")
-	if m.Areas, m.VDSO = image.ParseMaps(maps, p.Region.Range()); len(m.Areas) == 0 {
+	l, err := procfs.Default.Layout(p.PID, "maps", p.Region.Range())
+	if m.Areas, m.Guards, m.VDSO = l.Areas, l.Guards, l.VVar; len(m.Areas) == 0 {
 		return m, fmt.Errorf("%w (its memory is gone: %v)", tracer.ErrGone, err)
 	}
-	m.Guards = image.StandInGuards(maps)
 	m.PID = tidOf(p.PID)
 	if err := describe(p.PID, &m); err != nil {
 		return m, err
@@ -172,12 +170,6 @@ func StartTime(pid int) (uint64, error) {
 		return 0, fmt.Errorf("%w (%v)", tracer.ErrGone, err)
 	}
 	return st.Start, nil
-}
-
-// CPUTime returns the user and system time in the content of /proc/PID/stat.
-func CPUTime(stat []byte) time.Duration {
-	st, _ := procfs.ParseStat(stat) // the kernel's output is always well-formed
-	return st.CPU()
 }
 
 // captureProcess fills in the state that only the process itself can query, such as signal actions

@@ -18,6 +18,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 )
@@ -79,8 +80,7 @@ func (v *victim) tell(lines string) error {
 }
 
 func (v *victim) areas() ([]image.Area, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", v.cmd.Process.Pid))
-	as, _ := image.ParseMaps(b, mem.Range{})
+	as, _, err := procfs.Default.Areas(v.cmd.Process.Pid, "maps", mem.Range{})
 	return as, err
 }
 

@@ -1,14 +1,12 @@
 package snapshot
 
 import (
-	"fmt"
-	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"mosix/internal/image"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 )
 
 // Adviser caches the flags that a process has set on its areas with madvise and mlock.
@@ -25,7 +23,7 @@ type Adviser struct {
 // Reading smaps takes about 10 ms per GiB in small pages. It also takes a few ms per MiB of page
 // tables, even if the tables are almost empty.
 const (
-	quickPages  = 64 << 20 / mem.PageSize
+	quickBytes  = 64 << 20
 	quickTables = 1 << 20
 )
 
@@ -37,9 +35,8 @@ const (
 func (v *Adviser) Advise(as []image.Area, pid int, exclude mem.Range, held, home bool) []image.Area {
 	if !held || v.known == nil || v.isStale(as, pid) {
 		t0 := time.Now()
-		if b, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", pid)); err == nil {
-			v.known, _ = image.ParseMaps(b, exclude)
-			v.at, v.took = t0, time.Since(t0)
+		if known, _, err := procfs.Default.Areas(pid, "smaps", exclude); err == nil {
+			v.known, v.at, v.took = known, t0, time.Since(t0)
 			if !home {
 				image.AtHome(v.known)
 			}
@@ -65,12 +62,6 @@ func (v *Adviser) isStale(as []image.Area, pid int) bool {
 
 // quickSmaps reports whether /proc/PID/smaps of a process can be read fast.
 func quickSmaps(pid int) bool {
-	pages, tables := 0, 0
-	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
-	_, _ = fmt.Sscanf(string(b), "%d %d", new(int), &pages)
-	b, _ = os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if _, rest, ok := strings.Cut(string(b), "VmPTE:"); ok {
-		_, _ = fmt.Sscan(rest, &tables)
-	}
-	return pages <= quickPages && tables<<10 <= quickTables
+	st, _ := procfs.Default.Status(pid) // zero if the process has ended
+	return st.VMRSSBytes <= quickBytes && st.VMPTEBytes <= quickTables
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
+	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
@@ -189,11 +189,10 @@ func (t *backMember) coarse(code *stub.Code) bool {
 
 // Areas implements snapshot.Subject.
 func (t *backMember) Areas() ([]image.Area, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", t.g.PID))
+	as, _, err := procfs.Default.Areas(t.g.PID, "maps", t.g.Region.Range())
 	if err != nil {
 		return nil, fmt.Errorf("%w (%v)", tracer.ErrGone, err)
 	}
-	as, _ := image.ParseMaps(b, t.g.Region.Range())
 	image.AtHome(as)
 	return t.view.Advise(as, t.g.PID, t.g.Region.Range(), false, false), nil
 }

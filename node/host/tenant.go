@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,9 +16,9 @@ import (
 	"mosix/internal/cgroup"
 	"mosix/internal/id"
 	"mosix/internal/kern"
+	"mosix/internal/procfs"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
-	"mosix/migrator/freeze"
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/node/metrics"
@@ -605,9 +604,6 @@ func (t *Tenant) followClock(b wire.GrantBody) {
 
 // CPU returns the total CPU time of the process, including its time at home.
 func (t *Tenant) CPU() time.Duration {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", t.Guest.PID))
-	if err != nil {
-		return t.Before
-	}
-	return t.Before + freeze.CPUTime(b)
+	st, _ := procfs.Default.Stat(t.Guest.PID) // zero if the guest has ended
+	return t.Before + st.CPU()
 }

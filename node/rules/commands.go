@@ -38,10 +38,7 @@ func commandOf(pid int) command {
 // directoriesOf returns the working directory of a process, and the one that its shell had.
 func directoriesOf(pid int) []string {
 	cwd, _ := procfs.Default.Link(pid, "cwd")
-	env, _ := procfs.Default.Read(pid, "environ")
-	_, first, _ := strings.Cut("\x00"+string(env), "\x00PWD=")
-	first, _, _ = strings.Cut(first, "\x00")
-	return []string{cwd, cmp.Or(first, cwd)}
+	return []string{cwd, cmp.Or(procfs.Default.Getenv(pid, "PWD"), cwd)}
 }
 
 // CommOf returns the name that the kernel gives to a process that executes file.

@@ -100,9 +100,8 @@ func (f *files) of(pid int) (out []checkpoint.FD) {
 	for _, fd := range fds {
 		h := holder{pid: pid, FD: fd}
 		info, err := procfs.Default.FDInfo(pid, fd.N)
-		state, err2 := procfs.Default.FDState(pid, fd.N)
-		facts, err3 := kern.Cached(h.path())
-		if err := cmp.Or(err, err2, err3); err != nil {
+		facts, err2 := kern.Cached(h.path())
+		if err := cmp.Or(err, err2); err != nil {
 			f.failed(h, err)
 			continue
 		}
@@ -114,12 +113,12 @@ func (f *files) of(pid int) (out []checkpoint.FD) {
 		} else if same >= 0 {
 			x.File = f.seen[fd.Link][same].file
 		} else {
-			h.file, file.Value = x.File, cmp.Or(info.SigMask, state.Count)
+			h.file, file.Value = x.File, cmp.Or(info.SigMask, info.Count)
 			f.seen[fd.Link] = append(f.seen[fd.Link], h)
-			f.classify(h, &file, facts, state)
-			f.job.Files, x.Watches = append(f.job.Files, file), f.watches(h, state)
+			f.classify(h, &file, facts, info.FDState)
+			f.job.Files, x.Watches = append(f.job.Files, file), f.watches(h, info.FDState)
 		}
-		for _, l := range state.Locks {
+		for _, l := range info.Locks {
 			if x.Locks = append(x.Locks, checkpoint.Lock(l)); l.Kind == "LEASE" {
 				f.refuse(Descriptor, "It has a lease on a file, which a restart cannot take again.", "%v", h)
 			}

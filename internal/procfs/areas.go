@@ -1,0 +1,70 @@
+package procfs
+
+import (
+	"strings"
+
+	"mosix/internal/image"
+	"mosix/internal/mem"
+)
+
+// Layout is the memory of a process in the form that an image uses.
+type Layout struct {
+	Areas  []image.Area
+	Guards []mem.Range // where a memfd stands in for guard pages
+	VVar   mem.Addr    // the lowest address of [vvar] and [vdso]; 0 if the process has neither
+}
+
+// Layout reads the areas of process pid. It leaves out the kernel's own areas ([vdso], [vvar],
+// [vsyscall]), and those that overlap exclude, the memory of mosix in the process. file is "maps" or
+// "smaps". smaps is slower, but also has the madvise flags.
+func (fs FS) Layout(pid int, file string, exclude mem.Range) (Layout, error) {
+	lines, err := read(fs, pid, ParseSmaps, file)
+	if err != nil {
+		return Layout{}, err
+	}
+	return layoutOf(lines, exclude), nil
+}
+
+// Areas returns two fields of Layout.
+func (fs FS) Areas(pid int, file string, exclude mem.Range) (as []image.Area, vvar mem.Addr, err error) {
+	l, err := fs.Layout(pid, file, exclude)
+	return l.Areas, l.VVar, err
+}
+
+func layoutOf(lines []Smap, exclude mem.Range) (l Layout) {
+	for _, m := range lines {
+		name := ""
+		if i := strings.IndexAny(m.Name, "/["); i >= 0 {
+			name = m.Name[i:]
+		}
+		if m.Inode == 0 && strings.HasPrefix(name, "[v") || name == image.VDSOName { // a device may be called [vfio-device]
+			if l.VVar == 0 && name != "[vsyscall]" {
+				l.VVar = m.Start
+			}
+			continue
+		}
+		if m.Overlaps(exclude) {
+			continue
+		}
+		segment := m.Shared && strings.HasPrefix(name, "/SYSV") // System V: the inode field has the shmid, which may be 0
+		a := image.Area{Range: m.Range, Prot: m.Prot, Name: name, Shared: m.Shared, GrowsDown: name == "[stack]", File: m.Inode != 0 || segment}
+		if a.File {
+			a.Object, a.Offset = image.ObjectOf(m.Dev.Major, m.Dev.Minor, m.Inode, segment), m.Offset
+		}
+		if m.Flags != "" {
+			a.Advice, a.GrowsDown = image.AdviceKnown, m.Flags.Has("gd")
+			for code := range strings.FieldsSeq(string(m.Flags)) {
+				a.Advice |= adviceOf[code]
+			}
+		}
+		l.Areas = append(l.Areas, a)
+	}
+	l.Areas, l.Guards = image.JoinGuards(l.Areas)
+	return l
+}
+
+// adviceOf maps the codes of VMFlags to the bits of image.Advice.
+var adviceOf = map[string]image.Advice{
+	"nr": image.NoReserve, "dc": image.DontFork, "wf": image.WipeOnFork, "dd": image.DontDump, "hg": image.HugePage, "nh": image.NoHugePage,
+	"sr": image.Sequential, "rr": image.Random, "mw": image.MayWrite, "lo": image.Locked, "um": image.Anchored,
+}
