@@ -11,14 +11,14 @@ import (
 const columnMark = " | "
 
 var (
-	titles     = regexp.MustCompile(`^[A-Z][^a-z]*  [^a-z]+$`)
+	titles     = regexp.MustCompile(`^[A-Z]([^a-z]|n1)*  [^a-z]+$`)
 	gap        = regexp.MustCompile(`  +`)
 	metricType = regexp.MustCompile(`^# TYPE (mosix_\w+) (\w+)$`)
 	sample     = regexp.MustCompile(`^(mosix_\w+)(\{.*\})? `)
 	label      = regexp.MustCompile(`(\w+)="`)
 
 	// byChance matches the keys that an answer has only at times. types.txt has those of package api.
-	byChance = regexp.MustCompile(`\.(link_\w+|links(\[\])?|warnings\[\].*|inputs\b.*|(today|week)\.(users|nodes).*|progress\b.*|detail|` +
+	byChance = regexp.MustCompile(`\.(link_\w+|links(\[\])?|(warnings|remarks)\[\].*|inputs\b.*|(today|week)\.(users|nodes).*|progress\b.*|detail|` +
 		`(jobs\[\]\.refusals|unfit)\[\].*|probes\[\]\.error|moves\[\]\.saved_seconds)$`)
 )
 
