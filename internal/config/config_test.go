@@ -148,6 +148,7 @@ func TestRefused(t *testing.T) {
 		{`period = "-1s"`, `period = -1s`},
 		{`period = "soon"`, `line 2: period: "soon" is not a time`},
 		{`guest_hours = ["Sat", "7pm"]`, `line 2: guest_hours: "7pm": "7pm" is a single time`},
+		{`guest_hours = 19:00-07:00`, `line 2: guest_hours: a text needs quotes: "19:00-07:00"`},
 		{`guest_hours = [19, 7]`, `line 2: guest_hours: want a text in quotes`},
 		{`max_freeze = "1ms"`, `max_freeze = 1ms`},
 		{`protect = "yes"`, `protect = "yes": want on, strict or off`},

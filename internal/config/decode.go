@@ -124,6 +124,9 @@ func plain(err error) error {
 	if m := badNumber.FindStringSubmatch(rest); m != nil {
 		return fmt.Errorf(`%s%s is not a number, and a text needs quotes: "…"`, where, m[1])
 	}
+	if text, ok := strings.CutPrefix(rest, "invalid datetime: "); ok { // as in guest_hours = 19:00-07:00
+		return fmt.Errorf("%sa text needs quotes: %s", where, text)
+	}
 	if number, ok := strings.CutSuffix(rest, " is out of range for int64"); ok {
 		return fmt.Errorf("%s%s is too large", where, number)
 	}
