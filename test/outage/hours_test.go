@@ -140,6 +140,7 @@ func TestPause(t *testing.T) {
 	for _, roots := range []string{"mosixctl block", "mosixctl block --for 1h"} {
 		asRoot(t, c, "n2", roots)
 		says(t, c, "n2", user1, block, 0)
+		until(t, c, time.Minute, "the guest has left", func() bool { return place(c, "n1", guest) == "n1" })
 		says(t, c, "n2", user1, unblock, 1, "root has blocked")
 		says(t, c, "n2", user1, "mosixctl block --for 1s", 0)
 		if roots != "mosixctl block" {
@@ -148,9 +149,7 @@ func TestPause(t *testing.T) {
 		asRoot(t, c, "n2", unblock)
 	}
 
-	const over = "mosixctl events | grep -c 'the pause for guests is over'"
-	before := asRoot(t, c, "n2", over)
 	says(t, c, "n2", user1, "mosixctl block --for 2s", 0)
-	until(t, c, time.Minute, "the pause has ended by itself", func() bool { return asRoot(t, c, "n2", over) != before && place(c, "n1", guest) == "n1" })
+	shows(t, c, "n2", "mosixctl events | grep ' owner ' | tail -n 1", "the pause for guests is over")
 	send(t, c, "n1", guest, "n2")
 }
