@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"mosix/internal/config"
 )
 
 var tomlKey = regexp.MustCompile("`toml:\"([a-z_]+)\"`")
@@ -28,6 +30,16 @@ func TestManualListsEveryKey(t *testing.T) {
 		forTests := k[1] == "clock_skew" || k[1] == "clock_drift" || k[1] == "faults_file"
 		if regexp.MustCompile(`(?m)^#.*\b`+k[1]+` = `).MatchString(packaged) == forTests {
 			t.Errorf("packaging/mosixd.toml must show the key %s unless only tests use it (it is for tests: %t)", k[1], forTests)
+		}
+	}
+}
+
+func TestManualListsWhatAReloadApplies(t *testing.T) {
+	_, list, _ := strings.Cut(readFile(t, "docs/configuration.md"), "A reload applies these keys")
+	list, _, _ = strings.Cut(list, ".")
+	for _, k := range tomlKey.FindAllStringSubmatch(readFile(t, "internal/config/config.go"), -1) {
+		if listed := strings.Contains(list, "`"+k[1]+"`"); listed != config.Reloadable(k[1]) {
+			t.Errorf("docs/configuration.md says that a reload applies %s: %t; the code differs", k[1], listed)
 		}
 	}
 }
