@@ -51,7 +51,9 @@ func TestPackages(t *testing.T) {
 		r.run(ownRoot)
 		r.expect("findmnt -no SOURCE --target /usr", 0, `^own$`)
 	}
+	upgradeConffiles(deb)
 	deb.expect("dpkg -i "+downloads+"mosix_1_amd64.deb", 0, `sudo mosixctl cluster init`)
+	deb.expect("grep ^port /etc/mosix/mosixd.toml; grep -c mosixctl /etc/profile.d/mosix.sh", 0, `^port = 7950\n[1-9]`)
 	rpm.run("rpm -U --nodeps " + downloads + "mosix-1-1.x86_64.rpm") // Debian's rpm does not know that /bin/sh is installed
 	made.run("cp -a " + downloads + "checkout .; make -C checkout install; rm -r checkout")
 	for _, n := range c.Nodes() { // the nodes share the control groups and the keyboard of this machine
@@ -92,6 +94,19 @@ func TestPackages(t *testing.T) {
 	const leftOver = "cd /machine/tmp/own/upper; find etc usr var/lib -path '*mosix*' ! -type c ! -type d -o -name mosix -type d -prune | sort | xargs; pgrep -x mosixd || true"
 	deb.expect("dpkg --purge mosix >/dev/null; "+leftOver, 0, `^$`)
 	made.expect("/usr/local/share/mosix/uninstall 2>/dev/null; "+leftOver, 0, `^etc/mosix var/lib/mosix$`)
+}
+
+// upgradeConffiles upgrades a package that has conffiles, as earlier releases had. Both are edited or
+// deleted. dpkg has no standard input here, so it fails if it asks a question.
+func upgradeConffiles(root login) {
+	const files = "/etc/mosix/mosixd.toml /etc/profile.d/mosix.sh"
+	root.run(`mkdir -p old/DEBIAN old/etc/{mosix,profile.d}; for f in ` + files + `; do echo '# old' >old$f; echo $f; done >old/DEBIAN/conffiles
+		printf '%s\n' 'Package: mosix' 'Version: 0' 'Architecture: amd64' 'Maintainer: none' 'Description: old' >old/DEBIAN/control
+		dpkg-deb --build old old.deb`)
+	for change, want := range map[string]string{"sed -i s/old/edited/": `^# edited\n# edited$`, "rm": `^$`} {
+		root.run("dpkg -i old.deb; " + change + " " + files + "; dpkg -i " + downloads + "mosix_1_amd64.deb")
+		root.expect("cat "+files+" 2>/dev/null || true; dpkg --purge mosix >/dev/null; ! ls -d /etc/mosix /etc/profile.d/mosix* 2>/dev/null | grep .", 0, want)
+	}
 }
 
 var (
