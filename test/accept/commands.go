@@ -51,6 +51,15 @@ func tests(b *bench) (string, error) {
 	return fmt.Sprintf("%.0f s; %s", took.Seconds(), tail(out, 1)), nil
 }
 
+// unattended is check 31.
+func unattended(b *bench) (string, error) {
+	out, took, err := b.command(nil, "go", "test", "-count=1", "-timeout", "30m", "-v", "-run", "^TestUnattended$", "./test/usage", "-upgrade-from", "0235e809")
+	if err == nil && !strings.Contains(out, "--- PASS: TestUnattended") {
+		err = fmt.Errorf("the test did not run:\n%s", tail(out, 5))
+	}
+	return fmt.Sprintf("%.0f s", took.Seconds()), err
+}
+
 // everyWorkload is check 3.
 func everyWorkload(b *bench) (string, error) {
 	level := "quick"

@@ -67,6 +67,7 @@ func checks() []check {
 		{28, "Debian with systemd: unit, limits, sleep and a power cut", realSystem},
 		{29, "an agent dies before each ptrace request of a move, a copy or a takeover", ptraceCrashes},
 		{30, "real software is saved, killed, and restarted on another node", softwareRestarts},
+		{31, "the manual's script installs and upgrades three machines with systemd", unattended},
 	}
 }
 
