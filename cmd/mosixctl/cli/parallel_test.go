@@ -83,7 +83,7 @@ func TestQueueMessages(t *testing.T) {
 	}{
 		{`$P -j2 --nonsense echo`, console.ExitNotStarted, "unknown flag"},
 		{`$P --nonsense --on n2 --file jobs`, console.ExitNotStarted, "unknown flag"},
-		{`$P --sshlogin n2 echo ::: a`, console.ExitNotStarted, "unknown flag"},
+		{`$P --sshlogin n2 echo ::: a`, console.ExitNotStarted, "the queue lacks --sshlogin"},
 		{`$P --nonsense make -j2`, console.ExitUsage, "unknown flag"},
 		{`$P --queue --on n2 --select true echo`, console.ExitNotStarted, "select"},
 		{`$P --halt sometimes echo`, console.ExitNotStarted, "such as now,fail=1"},
