@@ -135,7 +135,8 @@ const (
 	Random
 	MayWrite // mprotect can make the area writable
 	Locked
-	Anchored // see Area.IsAnchored; on a host, a userfaultfd reports its missing pages
+	Anchored  // see Area.IsAnchored; on a host, a userfaultfd reports its missing pages
+	Droppable // MAP_DROPPABLE; only a restart maps such an area with this flag
 )
 
 // Has reports whether a has all bits of b.

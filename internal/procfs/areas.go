@@ -66,5 +66,5 @@ func layoutOf(lines []Smap, exclude mem.Range) (l Layout) {
 // adviceOf maps the codes of VMFlags to the bits of image.Advice.
 var adviceOf = map[string]image.Advice{
 	"nr": image.NoReserve, "dc": image.DontFork, "wf": image.WipeOnFork, "dd": image.DontDump, "hg": image.HugePage, "nh": image.NoHugePage,
-	"sr": image.Sequential, "rr": image.Random, "mw": image.MayWrite, "lo": image.Locked, "um": image.Anchored,
+	"sr": image.Sequential, "rr": image.Random, "mw": image.MayWrite, "lo": image.Locked, "um": image.Anchored, "dp": image.Droppable,
 }

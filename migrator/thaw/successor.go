@@ -48,6 +48,11 @@ func (s *Successor) LayOut(v VDSO, foreign bool) error {
 		if a.Shared {
 			c.Args[3] ^= abi.MapPrivate | abi.MapShared
 		}
+		if a.Advice.Has(image.Droppable) && !a.File {
+			again := c
+			again.Args[3] ^= abi.MapPrivate | abi.MapDroppable
+			advice = append(advice, again)
+		}
 		calls, advice = append(calls, c), append(advice, adviceCalls(a.Range, image.AdviceKnown, a.Advice)...)
 	}
 	if s.Image.NoHuge {

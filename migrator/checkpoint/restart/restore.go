@@ -29,7 +29,7 @@ func (t *tree) restore() error {
 	var targets []checkpoint.Target
 	err = t.eachLiving(func(m *thaw.Successor, p *checkpoint.Process) error {
 		m.Files, m.ReadOnly = inherited, readOnly
-		targets = append(targets, checkpoint.Target{Runs: p.Memory, Put: m.Write})
+		targets = append(targets, checkpoint.Target{Runs: p.Memory, Put: withoutDroppable(p.Areas(), m.Write)})
 		return cmp.Or(m.LayOut(thaw.VDSO(p.VDSO), foreign), t.placeFiles(m.P, p))
 	})
 	if err != nil {
