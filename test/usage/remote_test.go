@@ -63,6 +63,20 @@ func TestJobsOfTheShell(t *testing.T) {
 	shell.press("sleep 1002 | sleep 1003 & mosixctl lock %1\r", `only your shell knows`)
 	shell.press(". profile.sh; mosixctl migrate %2 n2; mosixctl ps --on n2\r", `COMMAND *\n.*sleep 1002 *\n.*sleep 1003`)
 	shell.press("mosixctl lock %7; echo status $?\r", `(?s)no such job.*status 2`)
+	shell.press("mosixctl checkpoint %2 saved\r", `2 processes without a common parent`)
+	for name, line := range map[string]string{"bash": "bash --norc", "zsh": "zsh -f"} {
+		t.Run(name, func(t *testing.T) {
+			need(t, name)
+			shell := userOn(t, c, "n1").terminal(line)
+			shell.press(". profile.sh; mkdir "+name+"; cd "+name+"; sleep 1004 & (sleep 1005 | sleep 1006; :) & echo $((6*7))\r", `42`)
+			shell.press("until [ $(pgrep -cP $! -x sleep) = 2 ]; do sleep 0.02; done; mosixctl --json=false checkpoint %2 saved\r", `Saved 3 processes`)
+			shell.press("mosixctl migrate %sleep n2 >/dev/null; mosixctl events --pid=%1 | wc -l | sed 's/^[1-9].*/some&/'\r", `some\d`)
+			shell.press("clear; mosixctl run --on home -- sh -c 'echo \"<$0 $1 $MOSIX_JOBS>\"' %1 %9\r", `<%1 %9 >`)
+			shell.press(". ../profile.sh; alias env='env '\r", ``)
+			shell.press("clear; env mosixctl version; mosixctl why-not %1 | wc -l | sed 's/^[1-9].*/more&/'\r", `(?s)mosixctl \S+.*more\d`)
+			shell.press("mosixctl attach %9; echo status $?\r", `(?s)no such job.*status 2`)
+		})
+	}
 }
 
 // TestDoctor causes problems. It types the doctor's advice where a lab can follow it.

@@ -19,8 +19,8 @@ type app struct{ *console.App }
 
 // Main runs mosixctl with the arguments after its name and returns the exit status.
 func Main(args []string) int {
-	a := &app{&console.App{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Width: console.TerminalWidth(os.Stdout)}}
-	return a.Run(a.root(), args)
+	a := &app{&console.App{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Width: console.TerminalWidth(os.Stdout), ShellJobs: takeShellJobs()}}
+	return a.Run(a.root(), withoutJobList(args))
 }
 
 // root makes the tree of commands.

@@ -79,7 +79,13 @@ minutes only. mosixctl why-not shows the current reason.
 		RunE: func(c *cobra.Command, _ []string) error {
 			f := eventFilter{last: last}
 			var err error
-			if pid != "" {
+			if strings.HasPrefix(pid, "%") {
+				ps, err := a.shellJob(pid)
+				if err != nil {
+					return err
+				}
+				f.pid = withoutDescendants(ps)[0].PID
+			} else if pid != "" {
 				if f.pid, f.home, err = id.ParsePID(pid); err != nil {
 					return console.ExitWith(console.ExitUsage, fmt.Errorf("--pid: %w", err))
 				}
@@ -103,7 +109,7 @@ minutes only. mosixctl why-not shows the current reason.
 	c.Flags().BoolVarP(&follow, "follow", "f", false, fmt.Sprintf("show the last %d events, and new ones as they happen", followLines))
 	c.Flags().IntVarP(&last, "lines", "n", last, "number of events to show, the latest ones (default: all that mosixd remembers)")
 	c.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the figures behind decisions and moves")
-	c.Flags().StringVar(&pid, "pid", "", "only events of this process")
+	c.Flags().StringVar(&pid, "pid", "", "only events of this process; for a job such as %1, of its first process")
 	c.Flags().StringVar(&since, "since", "", "only events after this time, or in this duration before now")
 	c.Flags().Lookup("lines").DefValue = "0" // hide the default -1; the help text describes it
 	a.allNodesFlag(c, &allNodes)

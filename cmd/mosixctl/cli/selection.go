@@ -3,18 +3,15 @@ package cli
 import (
 	"cmp"
 	"context"
-	"os"
 	"path"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"mosix/cmd/mosixctl/cli/console"
 	"mosix/internal/id"
-	"mosix/internal/procfs"
 	"mosix/node/api"
 	"mosix/node/control"
 )
@@ -117,8 +114,8 @@ func (a *app) findProcesses(ctx context.Context, word string) (out []id.Process,
 		return []id.Process{{PID: pid, Home: home}}, nil
 	case strings.Trim(name, "-0123456789") == "":
 		return nil, console.ExitWith(console.ExitUsage, err)
-	case word[0] == '%' && a.Node == "":
-		return onlyJob(word)
+	case word[0] == '%' && (a.Node == "" || len(a.ShellJobs) > 0):
+		return a.shellJob(word)
 	}
 	ps, err := a.Client().At(cmp.Or(id.Node(node), a.Node)).Processes(ctx, true)
 	if err != nil {
@@ -135,31 +132,11 @@ func (a *app) findProcesses(ctx context.Context, word string) (out []id.Process,
 	return out, nil
 }
 
-// onlyJob returns the processes of the calling shell's job, if the shell has exactly one job. Only
-// the shell knows the numbers of its jobs: packaging/profile.sh has a function that replaces job
-// numbers by PIDs.
-func onlyJob(word string) (out []id.Process, err error) {
-	pids, err := procfs.Default.PIDs()
-	if err != nil {
-		return nil, err
+// findAncestors is like findProcesses, but leaves out the descendants in a job of the shell.
+func (a *app) findAncestors(ctx context.Context, word string) ([]id.Process, error) {
+	ps, err := a.findProcesses(ctx, word)
+	if strings.HasPrefix(word, "%") {
+		ps = withoutDescendants(ps)
 	}
-	jobs, groups := map[int]bool{}, map[int][]id.Process{}
-	for _, pid := range pids {
-		st, err := procfs.Default.Stat(pid)
-		group, groupErr := syscall.Getpgid(pid)
-		if err != nil || groupErr != nil || group == syscall.Getpgrp() {
-			continue
-		}
-		groups[group] = append(groups[group], id.Process{PID: id.HomePID(pid)})
-		if st.PPID == os.Getppid() {
-			jobs[group] = true
-		}
-	}
-	if len(jobs) != 1 || !slices.Contains([]string{"%1", "%", "%%", "%+"}, word) {
-		return nil, console.Usagef("only your shell knows which job %s is: put \"jobs -x\" before mosixctl, or load /etc/profile.d/mosix.sh", word)
-	}
-	for group := range jobs {
-		out = groups[group]
-	}
-	return out, nil
+	return ps, err
 }

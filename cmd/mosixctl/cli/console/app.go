@@ -26,6 +26,9 @@ import (
 
 // App holds the common state of the commands.
 type App struct {
+	// ShellJobs has the first process of each job of the shell that the command line names; 0: no such job.
+	ShellJobs map[string]int
+
 	Socket string  // --socket
 	Node   id.Node // --node
 	JSON   bool    // --json
