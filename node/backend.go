@@ -353,7 +353,11 @@ func (n *Node) Where(ctx context.Context, pid id.HomePID, from id.Node) (api.Loc
 		// A process passes through home on its way to another host. That stop does not end the
 		// wait.
 		if where := cmp.Or(s.Where, n.name); from == "" || where != from && s.Target == "" {
-			return api.Location{Where: where, Home: n.name}, nil
+			at := api.Location{Where: where, Home: n.name}
+			if home.IsAlive(p) {
+				at.Start = p.Start
+			}
+			return at, nil
 		}
 		if !pause(ctx, newsPause) {
 			return api.Location{}, context.Cause(ctx)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"mosix/internal/abi"
+	"mosix/internal/id"
 	"mosix/internal/replace"
 )
 
@@ -25,6 +26,7 @@ const (
 	pagesSuffix    = ".pages"
 	tailPrefix     = "tail-"
 	lockName       = "checkpoint.lock"
+	claimName      = "running.lock"
 	recordName     = "job.json"
 	// OutputName is the file for the output of a detached job.
 	OutputName = "output"
@@ -245,9 +247,11 @@ type Record struct {
 	Inputs    string        `json:"inputs,omitempty"`  // for a job of a queue: a digest of its inputs; earlier releases have none
 	Directory Text          `json:"directory,omitempty"`
 	Period    time.Duration `json:"period_ns,omitempty"`
-	Last      Instance      `json:"last,omitzero"`    // the process that was last started from the directory
-	Others    []Instance    `json:"others,omitempty"` // the descendants with which it was started
-	Status    *int          `json:"status,omitempty"` // the exit status, once Command has finished
+	Last      Instance      `json:"last,omitzero"`        // the process that was last started from the directory
+	Others    []Instance    `json:"others,omitempty"`     // the descendants with which it was started
+	Status    *int          `json:"status,omitempty"`     // the exit status, once Command has finished
+	Node      id.Node       `json:"node,omitempty"`       // where the job has last run; earlier releases have none
+	Claimed   int64         `json:"claimed_ns,omitempty"` // the ctime of the file of its Claim
 }
 
 // IsFinal reports whether an exit status means that a job has reached its end. With the other ones, a shell
@@ -302,13 +306,14 @@ func HasOtherInputs(path, inputs string) bool {
 }
 
 // Remove removes the checkpoints and the record at path, and the directory if it has no tails of files.
+// It leaves the directory of a running job alone.
 func Remove(path string) {
 	d, err := Open(path)
 	if err != nil {
 		return
 	}
 	defer d.Close()
-	if d.Prune(0) == nil {
-		_, _, _ = d.root.Remove(recordName), d.root.Remove(lockName), os.Remove(path)
+	if d.checkIdle() == nil && d.Prune(0) == nil {
+		_, _, _, _ = d.root.Remove(recordName), d.root.Remove(claimName), d.root.Remove(lockName), os.Remove(path)
 	}
 }

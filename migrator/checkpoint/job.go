@@ -39,7 +39,9 @@ type Job struct {
 	Pipes     []Pipe    `json:"pipes,omitempty"`
 	Sockets   []Socket  `json:"sockets,omitempty"`
 	Objects   []Object  `json:"objects"`
-	Rights    []Rights  `json:"rights,omitempty"` // empty in format 1, and from an agent of that time
+	// Watched is set by mosixctl rehome. It has the directories of checkpoints that may be those of the job.
+	Watched []Text   `json:"watched,omitempty"`
+	Rights  []Rights `json:"rights,omitempty"` // empty in format 1, and from an agent of that time
 }
 
 // Process is one process of a job. All PIDs are those that the job itself sees.

@@ -41,6 +41,8 @@ type Missing struct {
 type Location struct {
 	Where id.Node `json:"where"`
 	Home  id.Node `json:"home"`
+	// Start is the field starttime of /proc/PID/stat. It is 0 for a zombie, and from an older agent.
+	Start uint64 `json:"start,omitempty"`
 }
 
 // Health answers GET /v1/health[?probe=NODE]. It holds the data about an agent that mosixctl doctor

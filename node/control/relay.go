@@ -32,7 +32,7 @@ type Reply struct {
 var Visitor = Asker{UID: NoOwner, GID: NoOwner, Remote: true}
 
 // relayed lists the requests that other nodes may send.
-var relayed = []string{"status", "processes", "activity", "explain", "why-not", "moves", "events", "health", "owner", "migrate", "gains", "history", "ended", "rules"}
+var relayed = []string{"status", "processes", "activity", "explain", "why-not", "moves", "events", "health", "owner", "migrate", "gains", "history", "ended", "rules", "where"}
 
 // readTimeout limits a GET request to another node. A POST request may wait for moves.
 const readTimeout = 20 * time.Second

@@ -51,7 +51,7 @@ func (s savingOptions) check(c *cobra.Command) error {
 	return nil
 }
 
-func (a *app) jobs() jobs.App { return jobs.App{App: a.App, Find: a.findAncestors} }
+func (a *app) jobs() jobs.App { return jobs.App{App: a.App, Find: a.findAncestors, Home: a.homeName} }
 
 // again returns the command line of mosixctl run with these flags.
 func (a *app) again(flags ...string) []string {

@@ -103,6 +103,13 @@ type attempts struct{ failed, lost int }
 // Run runs the jobs, prints their output in order, and returns the jobs that have failed. If ctx
 // ends or an error occurs, it ends the running jobs first. If o.Halt holds, the error is a *Halted.
 func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error) {
+	if o.Checkpoints != "" {
+		release, err := claim(o.Checkpoints, o.Hosts.Home)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+	}
 	s, earlier, err := openStore(o.Log, jobs, o.resumes())
 	if err != nil {
 		return nil, err

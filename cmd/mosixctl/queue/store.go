@@ -80,6 +80,11 @@ func (s store) isSaved(seq int) bool {
 
 // create makes the output files of a job. A saved job keeps its files. inputs is as in Options.Saved.
 func (s store) create(seq int, inputs string, resume bool) (files [2]*os.File, err error) {
+	if s.checkpoints != "" {
+		if err := checkpoint.CheckIdle(s.checkpointsOf(seq)); err != nil { // a job can outlive a killed queue
+			return files, err
+		}
+	}
 	flags := os.O_WRONLY | os.O_APPEND | os.O_CREATE
 	switch {
 	case !s.isSaved(seq):

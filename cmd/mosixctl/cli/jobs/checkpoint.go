@@ -47,8 +47,9 @@ func describe(version int, m *checkpoint.Manifest) Version {
 
 // saving says how a job is saved.
 type saving struct {
-	stop bool
-	keep int // 0: as many as before
+	stop    bool
+	keep    int  // 0: as many as before
+	claimed bool // the caller has the claim of the directory
 }
 
 func (a App) checkpointCommand() *cobra.Command {
@@ -106,6 +107,18 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 		return v, err
 	}
 	defer dir.Close()
+	if !s.claimed {
+		c, unclaimed := a.claim(ctx, dir)
+		if unclaimed != nil {
+			return v, unclaimed
+		}
+		defer c.Close()
+		defer func() {
+			if err == nil && !s.stop && !c.Shared {
+				a.startWatcher(dir, c)
+			}
+		}()
+	}
 	w, err := dir.NewVersion()
 	if err != nil {
 		return v, err
@@ -164,16 +177,23 @@ type Versions struct {
 }
 
 func (a App) checkpointsCommand() *cobra.Command {
-	return a.JSONFlag(&cobra.Command{
+	var watcher bool
+	c := a.JSONFlag(&cobra.Command{
 		Use:   "checkpoints DIR",
 		Short: "List the checkpoints in a directory",
 		Long:  "List the checkpoints in DIR, the oldest first. WRITTEN is what each has added to the directory.",
 		Args:  cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
+			if watcher {
+				return watch(args[0])
+			}
 			all, err := list(args[0])
 			return console.Show(a.App, all, err, a.printVersions)
 		},
 	})
+	c.Flags().BoolVar(&watcher, watchFlag, false, "keep the lock of descriptor 3 until the job has ended (used by mosixctl)")
+	c.Flags().Lookup(watchFlag).Hidden = true
+	return c
 }
 
 func list(path string) (all Versions, err error) {

@@ -19,8 +19,10 @@ import (
 // App has the commands.
 type App struct {
 	*console.App
-	// Find returns the processes that a word of the command line names.
+	// Find returns the processes that a word of the command line names. For a job of the shell, it leaves out descendants.
 	Find func(ctx context.Context, word string) ([]id.Process, error)
+	// Home returns the name of this node.
+	Home func(context.Context) id.Node
 }
 
 // Commands returns the commands of this package.
@@ -37,6 +39,8 @@ func (a App) one(ctx context.Context, word string) (id.HomePID, error) {
 	switch {
 	case err != nil:
 		return 0, err
+	case len(ps) > 1 && word[0] == '%':
+		return 0, console.Usagef("%s has %d processes without a common parent in the job, as a pipeline does; next time start it as ( a | b ) &", word, len(ps))
 	case len(ps) != 1:
 		return 0, console.Usagef("%s means %d processes; name the PID of the first one, which mosixctl ps -a shows", word, len(ps))
 	case ps[0].Home != "":
@@ -47,6 +51,9 @@ func (a App) one(ctx context.Context, word string) (id.HomePID, error) {
 
 // withStatus gives a refusal its exit status.
 func withStatus(err error) error {
+	if _, ok := errors.AsType[*checkpoint.RunningError](err); ok {
+		return console.ExitWith(console.ExitRefused, err)
+	}
 	if f, ok := errors.AsType[*checkpoint.Failure](err); ok && len(f.Refusals) > 0 {
 		return console.ExitWith(console.ExitRefused, err)
 	}

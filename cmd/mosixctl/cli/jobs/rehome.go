@@ -105,6 +105,9 @@ func offer(agent, receiver *checkpoint.Stream, giveUp func()) (dir string, err e
 		err = job.Seal()
 	}
 	if err == nil {
+		job.Watched, err = watchedDirectories()
+	}
+	if err == nil {
 		err = send(func() error { return receiver.Job(job) })
 	}
 	if err != nil && unsent == nil {
@@ -156,7 +159,8 @@ func (a App) receive(ctx context.Context, sender *checkpoint.Stream) (r Restarte
 		return r, err
 	}
 	defer w.Abort()
-	if _, err := store(sender, w, 1, func(*checkpoint.Job) error { return nil }); err != nil {
+	m, err := store(sender, w, 1, func(*checkpoint.Job) error { return nil })
+	if err != nil {
 		return r, err
 	}
 	r, _, err = a.restart(ctx, dir, 0, restart.Options{Detach: true, Rehomed: true, Remedy: "copy it to that node first", Ready: func() error {
@@ -164,8 +168,12 @@ func (a App) receive(ctx context.Context, sender *checkpoint.Stream) (r Restarte
 		_ = os.Stdin.SetReadDeadline(time.Now().Add(2 * answerTime))
 		return cmp.Or(sender.Done(path), sender.AwaitDone(new(bool)))
 	}})
-	if err == nil {
-		_ = dir.Prune(0) // it only takes room
+	if err != nil {
+		return r, err
 	}
-	return r, err
+	if now, err := dir.Record(); err == nil { // the restart has just written it
+		a.inherit(ctx, m.Watched, m.Processes[0].Origin, now)
+	}
+	_ = dir.Prune(0) // it only takes room
+	return r, nil
 }

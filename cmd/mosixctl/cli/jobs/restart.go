@@ -44,7 +44,7 @@ that only root can give up, such as a new group, the job is refused.
 Files are opened again by path and position. A file that the job only appended to is cut back to its
 saved length, and the removed tail is kept in DIR. If any other open file has changed, the job is
 refused. Files that were closed at the checkpoint stay as they are. If a library has changed, the job
-uses the saved one.
+uses the saved one. A job that still runs on another node that shares DIR is refused.
 
 The job keeps its PIDs, and its clocks never go back. It gets namespaces of its own if the PIDs are
 taken, or if this machine has been up for a shorter time than the job has seen. Unless you are root,
@@ -70,7 +70,7 @@ Exit status: the job's own, or 128 plus the signal that killed it; 125 if it was
 				return err
 			}
 			defer dir.Close()
-			r, _, err := a.restart(c.Context(), dir, version, o)
+			r, err := a.restartDetached(c.Context(), dir, version, o)
 			return console.Show(a.App, r, withStatus(err), func(r Restarted) error {
 				r.tell(fmt.Sprint("Checkpoint ", r.Version), func(format string, args ...any) { say(a.Out, format, args...) })
 				return nil
@@ -118,6 +118,19 @@ func (a App) restartHere(ctx context.Context, path string, version int, o restar
 	return a.supervise(ctx, path, 0, func(dir *checkpoint.Dir, _ checkpoint.Record) (*running, error) {
 		return a.resume(ctx, dir, version, o)
 	})
+}
+
+// restartDetached restarts a job in the background.
+func (a App) restartDetached(ctx context.Context, dir *checkpoint.Dir, version int, o restart.Options) (r Restarted, err error) {
+	c, err := a.claim(ctx, dir)
+	if err != nil {
+		return r, err
+	}
+	defer c.Close()
+	if r, _, err = a.restart(ctx, dir, version, o); err == nil {
+		a.startWatcher(dir, c)
+	}
+	return r, err
 }
 
 // resume restarts a job with the streams of this process.

@@ -103,7 +103,8 @@ func begin(dir *checkpoint.Dir, record checkpoint.Record, args []string) (*runni
 // of mosixctl run, it saves the job periodically and before a shutdown.
 func (a App) supervise(ctx context.Context, path string, keep int, start func(*checkpoint.Dir, checkpoint.Record) (*running, error)) error {
 	s := &supervisor{App: a, path: path, keep: keep, signals: make(chan os.Signal, 8), halts: make(chan halt), resumed: make(chan struct{}, 1)}
-	if err := s.start(start); err != nil {
+	defer s.unclaim()
+	if err := s.start(ctx, start); err != nil {
 		if status, ok := errors.AsType[finished](err); ok {
 			return console.ExitWith(int(status), nil)
 		}
@@ -132,8 +133,9 @@ type supervisor struct {
 	resumed chan struct{}
 	warning sync.Once
 
-	job   *running
-	ended chan ending
+	claimed *checkpoint.Claim // it lasts until the status of the job is recorded
+	job     *running
+	ended   chan ending
 	// A signal or a shutdown may be the cause of the job's end, unless the job was saved afterwards.
 	interrupted, savedAt time.Time
 
@@ -149,12 +151,22 @@ type ending struct {
 	err    error
 }
 
-func (s *supervisor) start(start func(*checkpoint.Dir, checkpoint.Record) (*running, error)) error {
+func (s *supervisor) unclaim() {
+	if s.claimed != nil {
+		s.claimed.Close()
+		s.claimed = nil
+	}
+}
+
+func (s *supervisor) start(ctx context.Context, start func(*checkpoint.Dir, checkpoint.Record) (*running, error)) error {
 	dir, err := checkpoint.Open(s.path)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
+	if s.claimed, err = s.claim(ctx, dir); err != nil {
+		return err
+	}
 	record, err := dir.Record()
 	if err != nil {
 		return err
@@ -162,6 +174,7 @@ func (s *supervisor) start(start func(*checkpoint.Dir, checkpoint.Record) (*runn
 	if s.job, err = start(dir, record); err != nil {
 		return err
 	}
+	s.startWatcher(dir, s.claimed)
 	if now, err := dir.Record(); err == nil {
 		s.period = now.Period
 	}
@@ -267,7 +280,7 @@ func (s *supervisor) failed(err error) time.Duration {
 }
 
 func (s *supervisor) saveJob(ctx context.Context, stop bool) error {
-	_, err := s.save(ctx, id.HomePID(s.job.pid), s.path, saving{stop: stop, keep: s.keep})
+	_, err := s.save(ctx, id.HomePID(s.job.pid), s.path, saving{stop: stop, keep: s.keep, claimed: true})
 	return err
 }
 
@@ -304,6 +317,7 @@ func (s *supervisor) shutDown(ctx context.Context, h halt) error {
 		return nil
 	}
 	<-s.ended
+	s.unclaim()
 	s.notice("The job is saved in %s, because the machine shuts down. The same command continues it.", s.path)
 	select {
 	case sig := <-s.signals:
@@ -315,7 +329,7 @@ func (s *supervisor) shutDown(ctx context.Context, h halt) error {
 		return console.ExitWith(128+int(sig.(syscall.Signal)), nil)
 	case <-time.After(retryTime):
 	}
-	err = s.start(func(dir *checkpoint.Dir, _ checkpoint.Record) (*running, error) {
+	err = s.start(ctx, func(dir *checkpoint.Dir, _ checkpoint.Record) (*running, error) {
 		return s.App.resume(ctx, dir, 0, restart.Options{})
 	})
 	if err != nil {
