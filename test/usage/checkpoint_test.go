@@ -115,6 +115,7 @@ func TestRestart(t *testing.T) {
 		u.expect("mosixctl explain "+pid, 0, `checkpoint yes`)
 		u.expect("mosixctl checkpoint --stop "+pid+" saved", 0, `^Saved 4 processes .* as checkpoint 1 in saved`)
 		u.awaitEnd(pid)
+		u.expect("mosixctl explain "+pid, 1, `it was saved, as mosixctl explain --ended`)
 		u.expect("mosixctl explain --ended "+pid, 0, `It was saved in a checkpoint.*\nsaved in   /.*/saved;`)
 		return pid
 	}

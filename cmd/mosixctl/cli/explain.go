@@ -36,6 +36,9 @@ func (a *app) explainCommand() *cobra.Command {
 func (a *app) explain(ctx context.Context, p id.Process, verbose bool) error {
 	e, err := a.explanation(ctx, p)
 	if e.History = a.history(ctx, p); e.History != nil && e.History.End != nil {
+		if len(e.History.Steps) == 0 && e.History.End.Saved != nil && err != nil { // scripts expect an error if it has never moved
+			return fmt.Errorf("%w; it was saved, as mosixctl explain --ended %d shows", err, p.PID)
+		}
 		e, err = endedExplanation(e.History), nil
 	}
 	if answer, ok := errors.AsType[*control.AnswerError](err); ok && strings.HasSuffix(answer.Message, control.ErrNoProcess.Error()) {
