@@ -21,7 +21,7 @@ import (
 type world struct {
 	fds    map[int32]opened
 	files  map[uint64]string
-	shared bool // other processes share the positions
+	shared bool // other processes share the positions, and watch the files
 }
 
 type opened struct {
@@ -67,6 +67,7 @@ func (w *world) undo(u Undo) {
 	}
 }
 
+func (w *world) Watched(int32) bool { return w.shared }
 func (w *world) Alone(int32) bool         { return !w.shared }
 func (*world) Room(int32, Descriptor) int { return 20 }
 func (*world) Idle(int32, bool) bool      { return false }
@@ -236,6 +237,7 @@ func TestWhatNeedsACopy(t *testing.T) {
 	sleep := func(seconds byte) homeproxy.Request {
 		return homeproxy.Request{Nr: abi.SysNanosleep, Args: [6]uint64{8}, In: []homeproxy.Blob{{Addr: 8, Data: append([]byte{seconds}, make([]byte, 15)...)}}}
 	}
+	futex := func(op uint64) homeproxy.Request { return homeproxy.Request{Nr: abi.SysFutex, Args: [6]uint64{8, op}} }
 	const fstat = 5
 	held, poll := request(abi.SysWrite, pipe, "x"), homeproxy.Request{Nr: abi.SysPoll, Args: [6]uint64{2: 100}}
 	for _, c := range []struct {
@@ -251,6 +253,9 @@ func TestWhatNeedsACopy(t *testing.T) {
 		{"a wait behind output", false, false, []homeproxy.Request{poll, held, poll}},
 		{"a file that lacks held bytes", true, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), request(fstat, input, ""), request(fstat, log, "")}},
 		{"an open behind a held close", false, false, []homeproxy.Request{request(abi.SysClose, input, ""), request(abi.SysOpenat, 0, "")}},
+		{"a futex wake", false, false, []homeproxy.Request{futex(0), futex(1)}},
+		{"a futex wake with a bitset", false, false, []homeproxy.Request{futex(9), futex(10)}},
+		{"a futex wait behind output", false, false, []homeproxy.Request{futex(0), held, futex(0)}},
 		{"fsync", false, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), request(abi.SysFsync, log, "")}},
 	} {
 		h := &home{Ledger: New(c.strict), w: newWorld()}
@@ -273,6 +278,23 @@ func TestNoWriteOvertakesHeldOutput(t *testing.T) {
 	}
 	if h.commit(h.takeCut()); h.w.files[4] != "xx" || h.w.files[2] != "xx" || h.w.files[3] != "x" {
 		t.Errorf("after the copy the files are %v", h.w.files)
+	}
+}
+
+func TestNoWatchedCloseOvertakesHeldOutput(t *testing.T) {
+	const fd = 5
+	for _, watched := range []bool{false, true} {
+		h := &home{Ledger: New(false), w: newWorld()}
+		h.w.shared = watched
+		for _, r := range []homeproxy.Request{request(abi.SysOpenat, 1, ""), request(abi.SysWrite, pipe, "x"), request(abi.SysClose, fd, "")} {
+			h.call(r)
+		}
+		if _, open := h.w.fds[fd]; open != watched {
+			t.Errorf("watched: %v; still open before the copy: %v", watched, open)
+		}
+		if h.commit(h.takeCut()); h.w.fds[fd] != (opened{}) {
+			t.Errorf("watched: %v; the file is open after the copy", watched)
+		}
 	}
 }
 

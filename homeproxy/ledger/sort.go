@@ -34,9 +34,10 @@ type Descriptor struct {
 // Process answers questions about the shadow.
 type Process interface {
 	Describe(fd int32) Descriptor
-	// Path returns a path by which the process reaches the file of fd. It is nil if there is none, or if a
-	// watcher would learn of its close.
+	// Path returns a path by which the process reaches the file of fd, or nil.
 	Path(fd int32) []byte
+	// Watched reports whether another process may get IN_CLOSE_WRITE when fd is closed.
+	Watched(fd int32) bool
 	// Find returns File and Size of the file at a path.
 	Find(path []byte) Descriptor
 	// Alone reports whether no other process shares the position of fd.
@@ -170,11 +171,13 @@ func (l *Ledger) moves(c Call, d Descriptor) []Entry {
 func (l *Ledger) sortClose(c Call, d Descriptor, p Process) Verdict {
 	fd, e := c.fd(), c.entry(Closes)
 	young := l.since.opened[fd] && l.files[d.File] == 0
-	if young && l.since.wrote[fd] && d.Type == Disk && l.owesOnly(d.File) {
+	if young && l.since.wrote[fd] && d.Type == Disk && l.owesOnly(d.File) && !p.Watched(fd) {
 		e.File, e.Data = d.File, p.Path(fd)
 	}
+	// Even the close of an unwritten file can tell a watcher that the output is complete.
+	silent := young && !l.since.wrote[fd] && (!d.Writes || d.Type == Empty || !l.owes() || !p.Watched(fd))
 	switch {
-	case young && !l.since.wrote[fd], e.lingers():
+	case silent, e.lingers():
 		return makes(true, e)
 	case d.Type == Disk, d.Type == Seekable && !d.Writes:
 		return l.hold(c, d, nil, 0)

@@ -100,13 +100,21 @@ func (ds *descriptors) Path(fd int32) []byte {
 	if err != nil || err2 != nil || ds.Find([]byte(path)).File != fileIn(f) {
 		return nil
 	}
+	return []byte(path)
+}
+
+// Watched implements ledger.Process.
+func (ds *descriptors) Watched(fd int32) bool {
+	path, err := os.Readlink(ds.path(fd))
+	f, err2 := kern.Cached(ds.path(fd))
+	if err != nil || err2 != nil {
+		return true
+	}
 	if ds.watched == nil {
 		ds.watched = procfs.Default.Watchers(syscall.IN_CLOSE_WRITE)
 	}
-	if dir := ds.Find([]byte(filepath.Dir(path))); ds.watched[f.Inode]+ds.watched[dir.File.Inode]+ds.watched[procfs.WholeMount] != 0 {
-		return nil
-	}
-	return []byte(path)
+	dir := ds.Find([]byte(filepath.Dir(path)))
+	return ds.watched[f.Inode]+ds.watched[dir.File.Inode]+ds.watched[procfs.WholeMount] != 0
 }
 
 // Find implements ledger.Process.
