@@ -3,6 +3,7 @@ package homeproxy
 import (
 	"slices"
 
+	"mosix/internal/abi"
 	"mosix/internal/mem"
 )
 
@@ -87,6 +88,19 @@ func PlainFutex(args [6]uint64) (timed, ok bool) {
 func WaitsAtFutex(nr uint32, args [6]uint64) bool {
 	const futex, waitv, wait = 202, 449, 455
 	return nr == waitv || nr == wait || nr == futex && (futexOp(args) == futexWait || futexOp(args) == futexWaitBitset)
+}
+
+// FutexResult converts the result of the shadow's futex call. A signal ends a wait as it would in
+// the kernel, even if home has not begun the wait.
+func FutexResult(args [6]uint64, ret int64) int64 {
+	timed, _ := PlainFutex(args)
+	switch {
+	case !WaitsAtFutex(abi.SysFutex, args), ret != -eintr && !abi.IsRestart(ret):
+		return ret
+	case timed:
+		return -abi.ERestartNoHnd
+	}
+	return -abi.ERestartSys
 }
 
 const futexWait, futexWake, futexWakeBitset, futexPrivate = 0, 1, 10, 128

@@ -85,7 +85,7 @@ func (g *Guest) anchoredLocked(c *call, row *homeproxy.Row, args [6]uint64) (s s
 	}
 	if req, ok := g.anchoredFutexLocked(c, args); ok {
 		if c.hasSignal(g.signalState(c.host)) || g.interruptedLocked(c.host) || g.signals.ends() {
-			return answer(futexResult(args, -abi.ERestartNoInt)), true
+			return answer(homeproxy.FutexResult(args, -abi.ERestartNoInt)), true
 		}
 		return forward(req), true
 	}
@@ -113,19 +113,6 @@ func (g *Guest) anchoredFutexLocked(c *call, args [6]uint64) (req homeproxy.Requ
 		req.In = []homeproxy.Blob{{Addr: mem.Addr(args[3]), Data: timeout}}
 	}
 	return req, true
-}
-
-// futexResult converts the result of the shadow's futex call. A signal ends a wait as it would in
-// the kernel, even if home has not begun the wait.
-func futexResult(args [6]uint64, ret int64) int64 {
-	timed, _ := homeproxy.PlainFutex(args)
-	switch {
-	case !homeproxy.WaitsAtFutex(abi.SysFutex, args), ret != -int64(kern.EINTR) && !abi.IsRestart(ret):
-		return ret
-	case timed:
-		return -abi.ERestartNoHnd
-	}
-	return -abi.ERestartSys
 }
 
 // meetsAnchor reports whether a part of r is anchored memory.

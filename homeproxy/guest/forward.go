@@ -61,7 +61,7 @@ func (g *Guest) resultLocked(c *call, res homeproxy.Result) step {
 	}
 	switch {
 	case c.nr == abi.SysFutex:
-		return answer(futexResult(c.req.Args, res.Ret))
+		return answer(homeproxy.FutexResult(c.req.Args, res.Ret))
 	case c.c != nil:
 		return g.scatterLocked(c, res)
 	case res.Ret < 0:

@@ -67,7 +67,7 @@ func (w *world) undo(u Undo) {
 	}
 }
 
-func (w *world) Watched(int32) bool { return w.shared }
+func (w *world) Watched(int32) bool       { return w.shared }
 func (w *world) Alone(int32) bool         { return !w.shared }
 func (*world) Room(int32, Descriptor) int { return 20 }
 func (*world) Idle(int32, bool) bool      { return false }
@@ -371,7 +371,7 @@ func TestResumeGivesResultsAndSignals(t *testing.T) {
 	if err := take.Resume(&p, m); err != nil {
 		t.Fatal(err)
 	}
-	if done, repeats := p.Threads[0].Regs.RAX, int64(p.Threads[1].Regs.RAX); done != 2 || repeats != -abi.ERestartNoInt || !bytes.HasPrefix(m[at:], []byte("hi\x00")) {
+	if done, repeats := p.Threads[0].Regs.RAX, int64(p.Threads[1].Regs.RAX); done != 2 || repeats != -abi.ERestartSys || !bytes.HasPrefix(m[at:], []byte("hi\x00")) {
 		t.Errorf("the calls return %d and %d, and the buffer has %q", done, repeats, m[at:][:4])
 	}
 	if len(p.Pending) != 2 || p.Pending[0].Signo() != usr1 || p.Pending[1].Signo() != usr1+2 {

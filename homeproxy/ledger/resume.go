@@ -3,6 +3,7 @@ package ledger
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/burst"
@@ -50,7 +51,49 @@ func (t *Takeover) Resume(p *image.Process, m homeproxy.Memory) (err error) {
 		}
 		*to = append(*to, si)
 	}
+	for i := range p.Threads {
+		interrupt(p, &p.Threads[i])
+	}
 	return err
+}
+
+// interrupt makes sure that th leaves its wait if a pending signal ends it. A takeover makes all signals
+// pending at once, and the kernel alone would not do that. It looks only at the SA_RESTART of the lowest
+// signal, and gives the signals of the process to the thread that happens to run first.
+func interrupt(p *image.Process, th *image.Thread) {
+	code := -int64(th.Regs.RAX)
+	if th.Regs.OrigRAX == abi.NoCall || !abi.IsRestart(-code) || code == abi.ERestartNoInt {
+		return
+	}
+	ends := func(si abi.Siginfo) bool {
+		sig := si.Signo()
+		if sig < 1 || sig > abi.NSig || th.Mask&abi.SigBit(sig) != 0 {
+			return false
+		}
+		act := p.Actions[sig]
+		return act.Handler > abi.SigIgn && (code != abi.ERestartSys || act.Flags&abi.SARestart == 0)
+	}
+	if !slices.ContainsFunc(th.Pending, ends) {
+		i := slices.IndexFunc(p.Pending, func(si abi.Siginfo) bool { return ends(si) && takerOf(p, si.Signo()) == th })
+		if i < 0 {
+			return
+		}
+		th.Pending = append(th.Pending, p.Pending[i])
+		p.Pending = slices.Delete(p.Pending, i, i+1)
+	}
+	if code == abi.ERestartSys {
+		th.Regs.RAX = ^uint64(abi.ERestartNoHnd - 1)
+	}
+}
+
+// takerOf returns the thread that gets a signal for the process, or nil. Like the kernel it prefers the leader.
+func takerOf(p *image.Process, sig int) *image.Thread {
+	for i := range p.Threads {
+		if p.Threads[i].Mask&abi.SigBit(sig) == 0 {
+			return &p.Threads[i]
+		}
+	}
+	return nil
 }
 
 func threadOf(p *image.Process, tid id.HomePID) *image.Thread {
@@ -102,10 +145,17 @@ func replay(th *image.Thread, all []Outcome, m homeproxy.Memory) error {
 		} else if len(res.Out) > 0 {
 			return fmt.Errorf("the copy lacks the arguments of %s of thread %d", call.Row.Name, th.TID)
 		}
-		if ret == -abi.ERestartBlock && req.Nr != abi.SysFutex {
-			r.RAX = uint64(ret)
-		} else if !abi.IsRestart(ret) && ret != -eintr {
+		switch {
+		case req.Nr == abi.SysFutex:
+			ret = homeproxy.FutexResult(req.Args, ret)
+		case ret == -eintr && abi.TimeoutOf(r.OrigRAX) != abi.TimeoutNone: // a mere stop ends these calls with EINTR too
+			ret = -abi.ERestartNoHnd
+		}
+		switch {
+		case !abi.IsRestart(ret):
 			r.RAX, th.Until = uint64(ret), 0
+		case ret != -abi.ERestartNoInt: // the thread has begun to wait, so a signal can end the call
+			r.RAX = uint64(ret)
 		}
 	}
 	return nil
