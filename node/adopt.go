@@ -13,7 +13,6 @@ import (
 	"mosix/internal/region"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
-	"mosix/migrator/thaw"
 	"mosix/node/home"
 )
 
@@ -27,7 +26,7 @@ func (n *Node) adopt() error {
 	if err != nil {
 		return err
 	}
-	var all []region.Found
+	found := map[procfs.Role][]region.Found{}
 	for _, pid := range pids {
 		if pid == os.Getpid() {
 			continue
@@ -44,52 +43,31 @@ func (n *Node) adopt() error {
 		if g == nil {
 			continue
 		}
+		// The state in a region does not tell the role: a user can write anything into the region of
+		// their own process, but harms only that process.
+		role := procfs.Default.Role(pid)
 		st, err := procfs.Default.Status(pid)
 		if err != nil {
 			g.Close() // the process has ended
 			continue
 		}
-		all = append(all, region.Found{PID: pid, UID: st.UID.Real, Region: g})
+		found[role] = append(found[role], region.Found{PID: pid, UID: st.UID.Real, Region: g})
 	}
-	home.Agree(all)
-	var guests []region.Found
-	for _, f := range all {
-		if thaw.IsGuest(f.UID) {
-			guests = append(guests, f)
+	for _, k := range found[procfs.Keeper] {
+		if err := n.host.Adopt(k, found[procfs.Guest]); err != nil {
+			n.host.AddStray(k.PID)
+			n.log.Error("cannot adopt a keeper of an earlier agent", "pid", k.PID, "err", err)
 		}
 	}
-	newborns := home.Newborns(all)
-	for _, f := range all {
+	home.Agree(found[procfs.Native])
+	newborns := home.Newborns(found[procfs.Native])
+	for _, f := range found[procfs.Native] {
 		if b, ok := newborns[f.PID]; ok && !b.Settled {
 			f.Close()
 			continue
 		}
-		var err error
 		state := f.Header().State
-		// The uid tells whether a process is a keeper or a guest. The state in a region does not: a
-		// user can write anything into the region of their own process, but harms only that
-		// process.
-		switch {
-		case thaw.IsKeeper(f.UID):
-			if err = n.host.Adopt(f, guests); err != nil {
-				n.host.AddStray(f.PID)
-			}
-		case thaw.IsGuest(f.UID):
-			continue // Host.Adopt adopts a guest together with its keeper
-		case state == stub.StateKeeper || state == stub.StateGuest:
-			err = errors.New("its region says that it is a guest or a keeper, but it runs under the uid of an ordinary user")
-		}
-		if err == nil && !thaw.IsKeeper(f.UID) {
-			done := make(chan error, 1)
-			go func() { done <- n.home.Adopt(f) }()
-			select {
-			case err = <-done:
-			// A user can create a process that does not stop. It must not delay the others.
-			case <-time.After(adoptTime):
-				err = fmt.Errorf("it could not be stopped within %v; it will be adopted when it stops", adoptTime)
-			}
-		}
-		if err != nil && !errors.Is(err, tracer.ErrGone) {
+		if err := n.adoptNative(f); err != nil && !errors.Is(err, tracer.ErrGone) {
 			n.log.Error("cannot adopt a process of an earlier agent", "pid", f.PID, "state", state, "err", err)
 		}
 	}
@@ -99,6 +77,21 @@ func (n *Node) adopt() error {
 	n.host.SweepCgroups()
 	n.home.SweepCopies()
 	return nil
+}
+
+// adoptNative takes charge of a process whose home is this node.
+func (n *Node) adoptNative(f region.Found) error {
+	if state := f.Header().State; state == stub.StateKeeper || state == stub.StateGuest {
+		return errors.New("its region says that it is a guest or a keeper, but it is not in the user namespace of a den")
+	}
+	done := make(chan error, 1)
+	go func() { done <- n.home.Adopt(f) }()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(adoptTime): // a user can create a process that does not stop
+		return fmt.Errorf("it could not be stopped within %v; it will be adopted when it stops", adoptTime)
+	}
 }
 
 // isOwnChild reports whether process pid is a child of this agent, or has ended. Until a new child

@@ -10,7 +10,6 @@ import (
 	"mosix/balancer/agent"
 	"mosix/internal/id"
 	"mosix/internal/procfs"
-	"mosix/migrator/thaw"
 	"mosix/node/api"
 	"mosix/node/home"
 	"mosix/node/sampler"
@@ -36,8 +35,7 @@ func computes(pid int) bool {
 
 // isNative reports whether p lives, and is neither a guest nor a keeper. The host lists those only after their arrival.
 func isNative(p id.Process) bool {
-	st, err := procfs.Default.Status(int(p.PID))
-	return err == nil && !thaw.IsGuest(st.UID.Real) && !thaw.IsKeeper(st.UID.Real) && home.IsAlive(p)
+	return procfs.Default.Role(int(p.PID)) == procfs.Native && home.IsAlive(p)
 }
 
 // recount corrects the last sample for the processes that started, ended, arrived or left after it.

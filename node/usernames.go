@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"mosix/internal/id"
+	"mosix/internal/procfs"
 )
 
 // This file gives the user IDs of guests and keepers names, which the host's ps and top show.
@@ -22,13 +23,14 @@ func (n *Node) nameDen(home id.Node, keeper, guests uint32) {
 
 // sweepUserNames removes the names of dens that have ended, until the agent ends.
 func (n *Node) sweepUserNames() {
+	inDen := func(pid int) bool { return procfs.Default.Role(pid) != procfs.Native }
 	for last := false; !last; {
 		select {
 		case <-n.ctx.Done():
 			last = true
 		case <-n.tick.After(sweepNamesEvery):
 		}
-		if err := n.userNames.Sweep(last); err != nil {
+		if err := n.userNames.Sweep(last, inDen); err != nil {
 			n.log.Debug("cannot remove the user names of former guests", "err", err)
 		}
 	}

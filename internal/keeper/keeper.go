@@ -61,8 +61,8 @@ func executable(prog []byte) (*os.File, error) {
 func pathOf(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }
 
 // Start starts a keeper in new namespaces. In its user namespace the keeper has UID and GID 0, and
-// its guests have UID and GID 1. On the host these IDs are base and base+1, which no other process
-// may have. The keeper waits in pause(2) until the agent changes its registers.
+// its guests have UID and GID 1. On the host these IDs are base and base+1. procfs.FS.Role knows a
+// den by this map. The keeper waits in pause(2) until the agent changes its registers.
 func Start(c *stub.Code, base uint32) (*os.Process, error) {
 	ro, err := executable(program(c.Bytes, c.At.Entry))
 	if err != nil {

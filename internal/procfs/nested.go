@@ -57,10 +57,14 @@ func (fs FS) Maker(pid int) (uid uint32, ok bool) {
 	return uid, ok && uid != 0
 }
 
-// User returns the UID of the owner of the process with this status.
+// User returns the UID of the owner of the process with this status. Guests and keepers belong to
+// root, also if a user has their UID.
 func (fs FS) User(st *Status) uint32 {
 	if uid, ok := fs.Maker(st.PID); ok {
 		return uid
+	}
+	if st.Nested() && fs.Role(st.PID) != Native {
+		return 0
 	}
 	return st.UID.Real
 }

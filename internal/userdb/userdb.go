@@ -72,9 +72,9 @@ func (n *Names) Add(uid uint32, label string) error {
 	return errors.Join(os.WriteFile(file, text, 0o644), os.Chmod(file, 0o644))
 }
 
-// Sweep removes the names of IDs that no process has, also those from earlier agents. It spares a name
-// that was added since the last Sweep, unless all is true.
-func (n *Names) Sweep(all bool) error {
+// Sweep removes the names of IDs that no process in a den has, also those from earlier agents. It spares
+// a name that was added since the last Sweep, unless all is true.
+func (n *Names) Sweep(all bool, inDen func(pid int) bool) error {
 	n.mu.Lock()
 	own := n.listLocked()
 	for uid := range n.fresh {
@@ -92,7 +92,7 @@ func (n *Names) Sweep(all bool) error {
 		return err
 	}
 	for _, pid := range pids {
-		if st, err := procfs.Default.Status(pid); err == nil {
+		if st, err := procfs.Default.Status(pid); err == nil && own[st.UID.Real] != "" && inDen(pid) {
 			delete(own, st.UID.Real)
 		}
 	}

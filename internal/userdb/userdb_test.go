@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestSweep: a name stays while it is new or a process has its ID. Records of other programs stay for ever.
+// TestSweep: a name stays while it is new or a den has its ID. Records of other programs stay for ever.
 func TestSweep(t *testing.T) {
 	t.Parallel()
 	n := Names{Dir: filepath.Join(t.TempDir(), "userdb")}
@@ -21,9 +21,10 @@ func TestSweep(t *testing.T) {
 	if n.Add(foreign, "n1") == nil {
 		t.Error("Add has replaced the record of another program")
 	}
+	inDen := true
 	sweep := func(all bool, want string) {
 		t.Helper()
-		err := n.Sweep(all)
+		err := n.Sweep(all, func(int) bool { return inDen })
 		files, _ := filepath.Glob(filepath.Join(n.Dir, "*"))
 		if got := strings.ReplaceAll(strings.Join(files, " "), n.Dir+"/", ""); err != nil || len(files) != len(strings.Fields(want)) {
 			t.Fatalf("got %s, %v; want %s", got, err, want)
@@ -41,4 +42,6 @@ func TestSweep(t *testing.T) {
 		t.Fatal(err)
 	}
 	sweep(true, stay)
+	inDen = false // a user has the ID of a former den
+	sweep(true, fmt.Sprint(foreign, ".user"))
 }

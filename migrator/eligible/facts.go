@@ -21,6 +21,7 @@ type Facts struct {
 	// Rootless says that the ordinary user Maker has made the user namespace of the process.
 	Rootless bool
 	Maker    uint32
+	InDen    bool // it is a guest or a keeper, which no user owns
 
 	Bounds cgroup.Bounds // set only with Options.Groups
 	Frozen bool
@@ -55,8 +56,11 @@ type Facts struct {
 
 // User returns the UID of the process's owner.
 func (f *Facts) User() uint32 {
-	if f.Rootless {
+	switch {
+	case f.Rootless:
 		return f.Maker
+	case f.InDen:
+		return 0
 	}
 	return f.Status.UID.Real
 }

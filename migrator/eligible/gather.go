@@ -231,6 +231,7 @@ func (g *gatherer) places() {
 	g.note("own ns", err)
 	if f.NS.User != f.OwnNS.User {
 		f.Maker, f.Rootless = g.fs.Maker(g.pid)
+		f.InDen = g.fs.Role(g.pid) != procfs.Native
 		f.UIDMap, err = g.fs.UIDMap(g.pid)
 		g.note("uid_map", err)
 		f.GIDMap, err = g.fs.GIDMap(g.pid)

@@ -141,6 +141,10 @@ func judgeTraceable(r *refusals, f *Facts, a Asker) bool {
 	if a.Root || f.Rootless && a.UID == f.Maker {
 		return true
 	}
+	if f.InDen {
+		r.add(NotTraceable, "It is a guest from another node, or the keeper of one: ask on its home node.", "/proc/%d/ns/user belongs to the agent", f.PID)
+		return false
+	}
 	for _, th := range f.threads() {
 		at, u, g := f.statusFile(th.TID), th.UID, th.GID
 		switch {
@@ -229,6 +233,7 @@ func Rights(fs procfs.FS, pid int, asker Asker) (image.Refusals, error) {
 		return nil, err
 	}
 	f.Maker, f.Rootless = fs.Maker(pid)
+	f.InDen = fs.Role(pid) != procfs.Native
 	g.threads()
 	r := &refusals{}
 	judgeTraceable(r, f, asker)

@@ -19,6 +19,7 @@ import (
 )
 
 // Agree gives all members of a family the same state, in case the previous agent died halfway.
+// all must have neither guests nor keepers.
 func Agree(all []region.Found) {
 	type key struct {
 		uid, pid     uint32
@@ -27,7 +28,7 @@ func Agree(all []region.Found) {
 	states := map[key]map[uint32]bool{}
 	of := func(f region.Found) (key, bool) {
 		h := f.Header()
-		return key{f.UID, h.FamilyPID, h.FamilyStart, h.Epoch}, h.FamilyPID != 0 && !thaw.IsGuest(f.UID) && !thaw.IsKeeper(f.UID)
+		return key{f.UID, h.FamilyPID, h.FamilyStart, h.Epoch}, h.FamilyPID != 0
 	}
 	for _, f := range all {
 		if k, ok := of(f); ok {

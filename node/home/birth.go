@@ -203,7 +203,7 @@ type Newborn struct {
 	shares bool // it still has its parent's region, and the parent may have ended
 }
 
-// Newborns finds such children among all processes that have a region. The keys are their PIDs.
+// Newborns finds such children among the native processes that have a region. The keys are their PIDs.
 func Newborns(all []region.Found) map[int]Newborn {
 	found, out := map[int]region.Found{}, map[int]Newborn{}
 	for _, f := range all {
@@ -211,7 +211,7 @@ func Newborns(all []region.Found) map[int]Newborn {
 	}
 	for _, f := range all {
 		h := f.Header()
-		if h.State != stub.StateAway || thaw.IsGuest(f.UID) || thaw.IsKeeper(f.UID) {
+		if h.State != stub.StateAway {
 			continue
 		}
 		for i := 1; i < f.Slots; i++ {
