@@ -546,7 +546,10 @@ func (s *Shadow) start(sl *slot, j *job) {
 	}
 	for _, ip := range j.plan.InPlace {
 		if _, err := s.mem.WriteAt(ip.Data, int64(ip.Addr)); err != nil {
-			s.log.Warn("cannot write the input of a system call into the shadow", "process", s.Process, "at", ip.Addr, "err", err)
+			s.log.Warn("cannot write the input of a system call into the shadow: the process comes home", "process", s.Process, "at", ip.Addr, "err", err)
+			sl.job = nil
+			s.decline(sl, j, homeproxy.Result{AtHome: true})
+			return
 		}
 	}
 	s.issue(sl, j.seq, uint64(j.plan.Nr), late.In(s.Region).Before(j.lateCall(sl)), j.masked, j.mask)

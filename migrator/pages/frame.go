@@ -17,8 +17,9 @@ const chunkBytes = 1 << 20
 const maxRuns = 1000
 
 // Send reads the ranges rs and passes them to emit in frames of at most about chunkBytes. Without
-// Source.Space, emit must not keep the frame after it returns. Send returns the number of bytes of memory in the frames. It
-// skips unreadable pages (past the end of a file), and pages of zeros where the target has zeros.
+// Source.Space, emit must not keep the frame after it returns. Send returns the number of bytes of
+// memory in the frames. It skips pages of zeros where the target has zeros. It also skips unreadable
+// pages: the next Round has them again, and CheckSent must follow the last one.
 func (s *Source) Send(rs []mem.Range, emit func(frame []byte) error) (uint64, error) {
 	var total uint64
 	var cur []mem.Range
@@ -109,6 +110,8 @@ func (s *Source) readEach(rs []mem.Range, b []byte) (ok []mem.Range, data []byte
 			if k, err := s.mem.ReadAt(b[n:n+mem.PageSize], int64(a)); err == nil && k == mem.PageSize {
 				ok = add(ok, mem.Range{Start: a, End: a + mem.PageSize})
 				n += mem.PageSize
+			} else {
+				s.unread = add(s.unread, mem.Range{Start: a, End: a + mem.PageSize})
 			}
 		}
 	}

@@ -51,6 +51,7 @@ type Source struct {
 	emptied []mem.Range         // if Stale, ranges whose old memory the target has discarded; ascending
 	unsure  []mem.Range         // ranges that the rounds since Confirm have changed at the target
 	written []mem.Range         // Dirty.Send of the last round
+	unread  []mem.Range         // pages that Send has skipped since the last round, because it could not read them
 	hot     map[mem.Addr]uint32 // the checksum of a sample of each block that Spare has left unprotected
 	common  []mem.Range         // pages shared copy-on-write with other processes; ascending
 	looked  bool                // true once common has been read
@@ -153,6 +154,7 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 	if s.Stale {
 		kept = mem.Subtract(kept, mem.Subtract(kept, s.emptied))
 	}
+	kept, s.unread = mem.Subtract(kept, mem.Normalize(s.unread)), nil
 	if more := mem.Subtract(mem.Subtract(have, kept), d.Send); len(more) > 0 {
 		d.Send = mem.Normalize(append(d.Send, more...))
 	}

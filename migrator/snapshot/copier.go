@@ -255,9 +255,16 @@ func (b *Batch) Send(sink Sink) error {
 		if _, err := m.Pages.Send(p.dirty.Send, sink.Pages); err != nil {
 			return err
 		}
+		if running {
+			continue
+		}
+		err := m.Pages.CheckSent()
 		// The memory of a dying process reads as missing or as zeros, without an error.
-		if !running && tracer.IsKilled(m.Pages.PID) {
-			return fmt.Errorf("process %d was killed while its memory was read: %w", m.Pages.PID, tracer.ErrGone)
+		if tracer.IsKilled(m.Pages.PID) {
+			err = fmt.Errorf("process %d was killed while its memory was read: %w", m.Pages.PID, tracer.ErrGone)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -49,10 +50,10 @@ type stamp struct {
 	at time.Time
 }
 
-func stampOf(f *os.File) stamp {
+func stampOf(f *os.File) (stamp, error) {
 	now := time.Now()
-	s, _ := samefile.StampOf(f) // s is zero after an error
-	return stamp{s, now}
+	s, err := samefile.StampOf(f)
+	return stamp{s, now}, err
 }
 
 // changed reports whether the file may have changed since s was taken.
@@ -68,9 +69,9 @@ func (o *objects) markChanged(sink Sink, as []image.Area) error {
 		if !a.File || x == nil || x.f == nil || a.Shared && !a.Fixed() {
 			continue
 		}
-		now, err := inTime(func() stamp { return stampOf(x.f) })
+		now, err := inTime(func() (stamp, error) { return stampOf(x.f) })
 		if err != nil {
-			return err
+			return fmt.Errorf("%s: %w", a.Name, err)
 		}
 		if !x.stamp.changed(now) {
 			continue
@@ -94,7 +95,7 @@ func (s objectSet) changed() bool {
 		if x.f == nil || len(x.sent) == 0 {
 			continue
 		}
-		if now, err := inTime(func() stamp { return stampOf(x.f) }); err != nil || now.Stamp != x.stamp.Stamp {
+		if now, err := inTime(func() (stamp, error) { return stampOf(x.f) }); err != nil || now.Stamp != x.stamp.Stamp {
 			return true
 		}
 	}
@@ -120,7 +121,7 @@ func (o *objects) sendSizes(sink Sink, n int, as []image.Area) error {
 		x := o.seen[a.Object]
 		if x == nil {
 			var err error
-			if x, err = inTime(func() *object { return o.open(a) }); err != nil {
+			if x, err = inTime(func() (*object, error) { return o.open(a) }); err != nil {
 				return fmt.Errorf("%s: %w", a.Name, err)
 			}
 			if x == nil {
@@ -140,24 +141,32 @@ func (o *objects) sendSizes(sink Sink, n int, as []image.Area) error {
 	return nil
 }
 
-func (o *objects) open(a image.Area) *object {
+// open returns the object that area a maps, or nil if the area is gone.
+func (o *objects) open(a image.Area) (*object, error) {
 	path := procfs.Default.MapFile(o.pid, a.Range)
 	f, err := kern.Handle(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		return nil, nil
+	case errors.Is(err, os.ErrPermission):
+		return &object{}, nil
+	case err != nil:
+		return nil, err
 	}
 	var st syscall.Stat_t
 	var fs syscall.Statfs_t
-	// Opening a device can have side effects.
-	if err != nil || syscall.Fstat(int(f.Fd()), &st) != nil || st.Mode&syscall.S_IFMT != syscall.S_IFREG {
-		f.Close()
-		return &object{}
+	x := &object{f: f}
+	if x.stamp, err = stampOf(f); err == nil {
+		err = os.NewSyscallError("fstat", syscall.Fstat(int(f.Fd()), &st))
+	}
+	if err != nil || st.Mode&syscall.S_IFMT != syscall.S_IFREG { // opening a device can have side effects
+		return &object{}, errors.Join(err, f.Close())
 	}
 	const tmpfs = 0x01021994
-	x := &object{f: f, stamp: stampOf(f), holes: st.Blocks*512 < st.Size && syscall.Fstatfs(int(f.Fd()), &fs) == nil && fs.Type == tmpfs}
+	x.holes = st.Blocks*512 < st.Size && syscall.Fstatfs(int(f.Fd()), &fs) == nil && fs.Type == tmpfs
 	x.size = uint64(x.stamp.Size)
-	x.path, _ = os.Readlink(path)
-	return x
+	x.path, _ = os.Readlink(path) // empty if the area has just gone
+	return x, nil
 }
 
 // mapped returns the object that area a maps, and the mapped part of it. x is nil if a maps none, or
@@ -191,7 +200,7 @@ func (o *objects) send(sink Sink, as []image.Area, stopped bool, room uint64) er
 		}
 		for _, r := range mem.Subtract([]mem.Range{in}, x.sent) {
 			at := a.Start + (r.Start - in.Start)
-			parts, read := []mem.Range{r}, func(b []byte, off mem.Addr) int { return o.readPages(b, at+(off-r.Start)) }
+			parts, read := []mem.Range{r}, func(b []byte, off mem.Addr) error { return o.readPages(b, at+(off-r.Start), stopped) }
 			var quiet []byte
 			// The loader has written to the data of a program or library, so its file must be opened.
 			if x.f != nil && !x.open && !x.holes && a.Prot&abi.ProtExec == 0 && r.Len() <= room {
@@ -199,13 +208,15 @@ func (o *objects) send(sink Sink, as []image.Area, stopped bool, room uint64) er
 					continue
 				}
 				var err error
-				if quiet, err = inTime(func() []byte { return o.src.FileBytes(a, mem.Range{Start: at, End: at + mem.Addr(r.Len())}) }); err != nil {
+				if quiet, err = inTime(func() ([]byte, error) {
+					return o.src.FileBytes(a, mem.Range{Start: at, End: at + mem.Addr(r.Len())}), nil
+				}); err != nil {
 					return fmt.Errorf("%s: %w", a.Name, err)
 				}
 			}
 			switch {
 			case quiet != nil:
-				read = func(b []byte, off mem.Addr) int { return copy(b, quiet[off-r.Start:]) }
+				read = func(b []byte, off mem.Addr) error { copy(b, quiet[off-r.Start:]); return nil }
 			case x.f != nil:
 				if _, ok := data[x]; !ok {
 					var err error
@@ -215,14 +226,14 @@ func (o *objects) send(sink Sink, as []image.Area, stopped bool, room uint64) er
 				}
 				// Holes are not read, except where the target has older data.
 				parts = mem.Normalize(append(mem.Within(data[x], r), mem.Within(x.data, r)...))
-				// A short read means that the file was truncated. The guest faults beyond the new
-				// end, as the process would at home.
-				read = func(b []byte, off mem.Addr) int { n, _ := x.f.ReadAt(b, int64(off)); return n }
+				read = x.readFile
 			}
-			if err := x.sendParts(sink, a.Object, parts, read); err != nil {
+			switch err := x.sendParts(sink, a, parts, read); {
+			case err == nil:
+				x.sent = mem.Add(x.sent, r)
+			case stopped || !errors.Is(err, errShrunk): // otherwise the cut finds the new size, and sends r again
 				return err
 			}
-			x.sent = mem.Add(x.sent, r)
 		}
 	}
 	return nil
@@ -234,25 +245,25 @@ func (x *object) openData(as []image.Area, o image.Object) ([]mem.Range, error) 
 		if err := x.refuseWatched(as, o); err != nil {
 			return nil, err
 		}
-		var f *os.File
 		handle := x.f
-		failed, err := inTime(func() (err error) { f, err = kern.Reopen(handle); return err })
-		if err := errors.Join(err, failed); err != nil {
+		f, err := inTime(func() (*os.File, error) { return kern.Reopen(handle) })
+		if err != nil {
 			return nil, fmt.Errorf("%s: %w", x.path, err)
 		}
 		x.f.Close()
 		x.f, x.open = f, true
 	}
-	return inTime(func() []mem.Range { return dataIn(x.f) })
+	return inTime(func() ([]mem.Range, error) { return dataIn(x.f), nil })
 }
 
 // inTime returns the result of f, which uses a mapped file, unless the file's server hangs.
-func inTime[T any](f func() T) (none T, err error) {
+func inTime[T any](f func() (T, error)) (none T, err error) {
 	var result T
-	if err := kern.InTime(kern.ServerTime, func() { result = f() }); err != nil {
+	var failure error
+	if err := kern.InTime(kern.ServerTime, func() { result, failure = f() }); err != nil {
 		return none, err
 	}
-	return result, nil
+	return result, failure
 }
 
 // refuseWatched returns a WatchedError if a process would notice that this agent opens the file of object
@@ -276,24 +287,23 @@ func watcherOf(path string, o image.Object) int {
 	return procfs.Default.Watcher(inodes...)
 }
 
-// sendParts sends ranges of the object, which read provides. It skips zeros, except where the
-// target has older data.
-func (x *object) sendParts(sink Sink, o image.Object, parts []mem.Range, read func([]byte, mem.Addr) int) error {
+// sendParts sends ranges of the object of area a. read fills a buffer from an offset. sendParts skips
+// zeros, except where the target has older data.
+func (x *object) sendParts(sink Sink, a image.Area, parts []mem.Range, read func([]byte, mem.Addr) error) error {
 	buf := make([]byte, min(objectFrame, mem.Bytes(parts)))
 	for _, p := range parts {
 		for at := p.Start; at < p.End; at += mem.Addr(len(buf)) {
 			b, from := buf[:min(uint64(len(buf)), uint64(p.End-at))], at
-			n, err := inTime(func() int { return read(b, from) })
-			if err != nil {
-				return err
+			if _, err := inTime(func() ([]byte, error) { return b, read(b, from) }); err != nil {
+				return fmt.Errorf("read %s at offset %d: %w", a.Name, uint64(from), err)
 			}
-			for i := 0; i < n; i += objectPiece {
-				piece := buf[i:min(i+objectPiece, n)]
+			for i := 0; i < len(b); i += objectPiece {
+				piece := b[i:min(i+objectPiece, len(b))]
 				in := mem.Range{Start: at + mem.Addr(i), End: at + mem.Addr(i+len(piece))}
 				if allZero(piece) && len(mem.Within(x.data, in)) == 0 {
 					continue
 				}
-				if err := sink.File(wire.FileBody{Object: o, Size: x.size, Offset: uint64(in.Start), Data: piece}); err != nil {
+				if err := sink.File(wire.FileBody{Object: a.Object, Size: x.size, Offset: uint64(in.Start), Data: piece}); err != nil {
 					return err
 				}
 				x.data = mem.Add(x.data, in)
@@ -303,15 +313,36 @@ func (x *object) sendParts(sink Sink, o image.Object, parts []mem.Range, read fu
 	return nil
 }
 
-// readPages fills b with memory of the process, and returns its length. Unreadable pages become zeros.
-func (o *objects) readPages(b []byte, at mem.Addr) int {
-	for i := 0; i < len(b); i += mem.PageSize {
-		p := b[i:min(i+mem.PageSize, len(b))]
-		if n, err := o.mem.ReadAt(p, int64(at)+int64(i)); err != nil || n != len(p) {
-			clear(p)
-		}
+// errShrunk says that a file or a mapping ends before the part that must be sent.
+var errShrunk = errors.New("it has become shorter; try again")
+
+// readFile fills b from an offset of the file.
+func (x *object) readFile(b []byte, off mem.Addr) error {
+	var failure *os.PathError // it names the file by the agent's descriptor
+	switch _, err := x.f.ReadAt(b, int64(off)); {
+	case errors.Is(err, io.EOF):
+		return errShrunk
+	case errors.As(err, &failure):
+		return fmt.Errorf("%w; try again when its disk or file server works", failure.Err)
+	default:
+		return err
 	}
-	return len(b)
+}
+
+// readPages fills b with memory of the process. Pages without content become zeros if it is stopped.
+func (o *objects) readPages(b []byte, at mem.Addr, stopped bool) error {
+	var unread []mem.Range
+	for p := range slices.Chunk(b, mem.PageSize) {
+		if _, err := o.mem.ReadAt(p, int64(at)); err != nil {
+			clear(p)
+			unread = append(unread, mem.Range{Start: at, End: at + mem.PageSize})
+		}
+		at += mem.PageSize
+	}
+	if len(unread) > 0 && !stopped {
+		return errShrunk
+	}
+	return pages.CheckSkipped(o.pid, unread)
 }
 
 func (s objectSet) close() {

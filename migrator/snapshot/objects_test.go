@@ -16,28 +16,35 @@ func TestStamp(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	fresh := stampOf(f)
-	if !fresh.changed(stampOf(f)) {
+	look := func() stamp {
+		s, err := stampOf(f)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	fresh := look()
+	if !fresh.changed(look()) {
 		t.Error("a file that was made just now counts as left alone: its times are too coarse to tell")
 	}
-	later := stampOf(f)
+	later := look()
 	later.at = time.Now().Add(2 * samefile.Settled) // as if it had been read later
-	if later.changed(stampOf(f)) {
+	if later.changed(look()) {
 		t.Error("a file that was left alone counts as changed")
 	}
 	if err := f.Truncate(5); err != nil {
 		t.Fatal(err)
 	}
-	if !later.changed(stampOf(f)) {
+	if !later.changed(look()) {
 		t.Error("another size is no change")
 	}
-	same := stampOf(f)
+	same := look()
 	same.at = time.Now().Add(2 * samefile.Settled)
 	old := time.Now().Add(-time.Hour)
 	if err := os.Chtimes(f.Name(), old, old); err != nil {
 		t.Fatal(err)
 	}
-	if !same.changed(stampOf(f)) {
+	if !same.changed(look()) {
 		t.Error("other times are no change")
 	}
 }

@@ -44,11 +44,11 @@ func (c *Copier) Sums(sink Sink, n int, as []image.Area, book *samefile.Book) (b
 				pieces = append(pieces, p)
 			}
 		}
-		sums, err := inTime(func() []samefile.Sum {
+		sums, err := inTime(func() ([]samefile.Sum, error) {
 			if sums, stamp, ok := book.Sums(x.f, pieces); ok && stamp == x.stamp.Stamp {
-				return sums
+				return sums, nil
 			}
-			return nil
+			return nil, nil // the pieces are sent
 		})
 		if err != nil {
 			return body, fmt.Errorf("%s: %w", x.path, err)

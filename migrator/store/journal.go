@@ -2,8 +2,10 @@ package store
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"os"
 
 	"mosix/internal/kern"
@@ -39,8 +41,11 @@ func openJournal(f *os.File, base int64, each func(record []byte) error) (*Journ
 	j := &Journal{f: f, base: base, start: max(int64(binary.LittleEndian.Uint64(head[:])%(journalSize/2)), mem.PageSize)}
 	j.end, j.freed = j.start, j.start
 	for {
-		b, ok := j.read(j.end)
-		if !ok { // a later record may be shorter than one that was not completed
+		b, err := j.read(j.end)
+		if err != nil && !errors.Is(err, io.EOF) {
+			return nil, fmt.Errorf("read the store: %w", err)
+		}
+		if b == nil { // a later record may be shorter than one that was not completed
 			return j, kern.Punch(f, base+j.end, journalSize-j.end)
 		}
 		if err := each(b); err != nil {
@@ -50,16 +55,19 @@ func openJournal(f *os.File, base int64, each func(record []byte) error) (*Journ
 	}
 }
 
-func (j *Journal) read(at int64) (b []byte, ok bool) {
+// read returns the record at a position, or nil if no complete one is there.
+func (j *Journal) read(at int64) ([]byte, error) {
 	var head [recordHead]byte
 	_, err := j.f.ReadAt(head[:], j.base+at)
 	n := binary.LittleEndian.Uint32(head[:])
 	if err != nil || n == 0 || n > mostRecord {
-		return nil, false
+		return nil, err
 	}
-	b = make([]byte, n)
-	_, err = j.f.ReadAt(b, j.base+at+recordHead)
-	return b, err == nil && crc32.Checksum(b, checksums) == binary.LittleEndian.Uint32(head[4:])
+	b := make([]byte, n)
+	if _, err := j.f.ReadAt(b, j.base+at+recordHead); err != nil || crc32.Checksum(b, checksums) != binary.LittleEndian.Uint32(head[4:]) {
+		return nil, err
+	}
+	return b, nil
 }
 
 // End returns the position of the next record.

@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 
+	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/wire"
@@ -50,7 +51,7 @@ func (s *Store) Save(rs []mem.Range, pin bool) error {
 		if lacking := m.inShadow(r); len(lacking) > 0 {
 			saved, err := s.copyShadow(lacking, make([]byte, r.Len()), s.f, s.overlayAt(m.Bank, 0))
 			if err != nil {
-				return fmt.Errorf("write to the store: %w", err)
+				return fmt.Errorf("save pages of the copy: %w", err)
 			}
 			more.Overlay = union(more.Overlay, saved)
 		}
@@ -66,11 +67,28 @@ func (s *Store) Save(rs []mem.Range, pin bool) error {
 }
 
 // copyShadow writes the shadow's pages in rs to w, each at base plus its address, and returns their ranges.
-// Each of rs must fit into buffer.
+// Each of rs must fit into buffer. The copy has nothing in a page that has no content in the shadow.
 func (s *Store) copyShadow(rs []mem.Range, buffer []byte, w io.WriterAt, base int64) (copied []mem.Range, err error) {
+	if copied, err = s.copyReadable(rs, buffer, w, base); err != nil {
+		return nil, err
+	}
+	// The shadow runs, and may have mapped a page since its read. So only a second failure is an error.
+	missed, err := pages.WithContent(s.pid, mem.Subtract(rs, copied))
+	if err != nil {
+		return nil, err
+	}
+	more, err := s.copyReadable(image.Ranges(missed), buffer, w, base)
+	if err != nil {
+		return nil, err
+	}
+	return union(copied, more), pages.CheckSkipped(s.pid, mem.Subtract(image.Ranges(missed), more))
+}
+
+// copyReadable is like copyShadow, but skips all pages that it cannot read.
+func (s *Store) copyReadable(rs []mem.Range, buffer []byte, w io.WriterAt, base int64) (copied []mem.Range, err error) {
 	for _, r := range rs {
 		for r.Start < r.End {
-			n, _ := s.shadow.ReadAt(buffer[:r.Len()], int64(r.Start)) // the copy has nothing in a page that the shadow lacks
+			n, _ := s.shadow.ReadAt(buffer[:r.Len()], int64(r.Start)) // the caller sees the gap in copied
 			if _, err := w.WriteAt(buffer[:n], base+int64(r.Start)); err != nil {
 				return nil, err
 			}

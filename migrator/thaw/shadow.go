@@ -122,12 +122,18 @@ func Fill(p *tracer.Process, m *image.Process, shelf *pages.Shelf, known Memory)
 	}
 	shelf.Within(mem.Normalize(image.Ranges(slices.DeleteFunc(slices.Clone(m.Areas), image.Area.StaysHome))))
 	lost, err := shelf.Write(p.PID, p.Mem)
-	lost = slices.DeleteFunc(lost, func(at mem.Addr) bool {
-		a := image.Find(m.Areas, at) // truncating a file also discards private pages past its end
-		return a != nil && a.File && !a.Shared
-	})
-	if err != nil || len(lost) > 0 {
-		return errors.Join(err, fmt.Errorf("cannot write %d pages of process %d into its shadow: %#x", len(lost), m.PID, lost[:min(len(lost), 8)]))
+	if err != nil {
+		return fmt.Errorf("write the pages of process %d into its shadow: %w", m.PID, err)
+	}
+	var inFiles []mem.Range // truncating a file also discards private pages past its end
+	for _, at := range lost {
+		if a := image.Find(m.Areas, at); a == nil || !a.File || a.Shared {
+			return fmt.Errorf("cannot write %d pages of process %d into its shadow, such as %#x", len(lost), m.PID, uint64(at))
+		}
+		inFiles = append(inFiles, mem.Range{Start: at, End: at + mem.PageSize})
+	}
+	if err := pages.CheckSkipped(p.PID, inFiles); err != nil {
+		return err
 	}
 	if err := h.finish(); err != nil {
 		return err
