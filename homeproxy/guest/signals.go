@@ -116,6 +116,9 @@ func (g *Guest) queue(t *tracer.Thread, sigs []signal, all bool) (later []signal
 		g.inheritLocked(&s)
 		g.threads.interrupt(target{s.tid, s.process}, s.info.Signo())
 		way := g.wayLocked(t.TID, t.Mask, s)
+		if way == wayProcess && g.threads.count() > 1 && g.signalState(t.TID).keeps(t, s.info.Signo()) {
+			way = wayThread
+		}
 		if way == wayThread || way == wayProcess {
 			g.timers.entered(&s)
 		}
@@ -174,7 +177,11 @@ func (g *Guest) wayLocked(host int, mask uint64, s signal) way {
 		return wayThread
 	case !s.process:
 		return wayOther
-	case self == g.Leader || code < 0 && code != abi.SITkill:
+	case self == g.Leader:
+		return wayProcess
+	case g.calls[g.Leader] != nil && !g.calls[g.Leader].retired && g.leaderTakesLocked(s.info.Signo()):
+		return wayOther // the signal must interrupt the leader's call
+	case code < 0 && code != abi.SITkill:
 		return wayProcess
 	case mask&abi.SigBit(s.info.Signo()) == 0 && !g.leaderTakesLocked(s.info.Signo()):
 		return wayThread // the kernel could have chosen this thread as well
@@ -350,6 +357,13 @@ func (g *Guest) pokeWaiters(sigs []signal) {
 
 // signalState holds the signal masks from /proc/PID/task/TID/status.
 type signalState struct{ pending, blocked, ignored, caught uint64 }
+
+// keeps reports whether the held thread t must queue a signal of the process for itself, because the
+// handler may end its system call. t blocks all signals while it queues, so the kernel would choose
+// another thread. That is right only if t has another signal to handle.
+func (st signalState) keeps(t *tracer.Thread, sig int) bool {
+	return t.Regs.OrigRAX != abi.NoCall && st.caught&^t.Mask&abi.SigBit(sig) != 0 && st.pending&^t.Mask == 0 && len(t.Stash) == 0
+}
 
 func (g *Guest) signalState(host int) (st signalState) {
 	var buf [4096]byte
