@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"regexp"
 	"strings"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"mosix/internal/feature"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 )
@@ -136,6 +138,22 @@ func TestTwoKeepersAreApart(t *testing.T) {
 		if x == y {
 			t.Errorf("both are in %s", x)
 		}
+	}
+}
+
+// TestRole: the namespace tells a den, also one with the IDs of earlier releases. The UID does not.
+func TestRole(t *testing.T) {
+	if role := procfs.Default.Role(start(t, testBase).Pid); role != procfs.Keeper {
+		t.Errorf("a keeper has the role %d", role)
+	}
+	twin := exec.Command("sleep", "60")
+	twin.Dir, twin.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: testBase, Gid: testBase}}
+	if err := twin.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _, _ = twin.Process.Kill(), twin.Wait() }() // it ends by the signal
+	if role := procfs.Default.Role(twin.Process.Pid); role != procfs.Native {
+		t.Errorf("a user with the keeper's UID has the role %d", role)
 	}
 }
 
