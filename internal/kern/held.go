@@ -15,7 +15,7 @@ func StartHeld(program *os.File, beside int, uid, gid uint32) (pid int, end func
 	const noRoot = 1 // SECBIT_NOROOT: execve gives UID 0 no capabilities
 	started, ended, done := make(chan int), make(chan struct{}), make(chan error, 1)
 	go func() {
-		done <- InPIDNamespace(beside, func() error {
+		done <- beNear(beside, func() error {
 			if err := unix.Prctl(unix.PR_SET_SECUREBITS, noRoot, 0, 0, 0); err != nil {
 				return os.NewSyscallError("PR_SET_SECUREBITS", err)
 			}
@@ -43,6 +43,19 @@ func StartHeld(program *os.File, beside int, uid, gid uint32) (pid int, end func
 	case err = <-done:
 		return 0, nil, err
 	}
+}
+
+// beNear is like InPIDNamespace, but needs no CAP_SYS_ADMIN for the namespace of this program.
+func beNear(pid int, f func() error) (err error) {
+	own, err := os.Readlink("/proc/self/ns/pid")
+	its, err2 := os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", pid))
+	if err := cmp.Or(err, err2); err != nil {
+		return err
+	} else if own != its {
+		return InPIDNamespace(pid, f)
+	}
+	OnDyingThread(func() { err = f() })
+	return err
 }
 
 func awaitChild(pid int) (status unix.WaitStatus, err error) {

@@ -158,9 +158,12 @@ func BeginWriteback(f *os.File, off, n int64) {
 // Fcntl calls fcntl with a number as its argument.
 func Fcntl(fd, command, arg int) (int, error) { return unix.FcntlInt(uintptr(fd), command, arg) }
 
-// GrowingMemfd is like Memfd, but the size can change.
+// Commands of Fcntl for the seals of a memfd, and the seal that forbids further ones.
+const GetSeals, AddSeals, SealSeal = unix.F_GET_SEALS, unix.F_ADD_SEALS, unix.F_SEAL_SEAL
+
+// GrowingMemfd is like Memfd, but has no seals yet.
 func GrowingMemfd(name string, size uint64) (*os.File, error) {
-	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)
+	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
 		return nil, fmt.Errorf("memfd_create %s: %w", name, err)
 	}

@@ -214,6 +214,7 @@ type Object struct {
 	Path  Text   `json:"path"`
 	Size  int64  `json:"size"`
 	Pages Runs   `json:"pages,omitempty"` // by offset; the other pages are zeros, or not mapped
+	Seals *int   `json:"seals,omitempty"` // of an open memfd
 }
 
 // ID returns the name of o in the areas of an image.

@@ -201,8 +201,24 @@ func (f *files) addUnnamed(h holder, facts kern.FileFacts) int {
 	if i := slices.IndexFunc(f.job.Objects, func(o checkpoint.Object) bool { return o.ID() == object }); i >= 0 {
 		return i
 	}
-	f.job.Objects = append(f.job.Objects, checkpoint.Object{Dev: object.Dev, Inode: object.Inode, Use: checkpoint.Memory, Path: checkpoint.Text(h.Link), Size: int64(facts.Size)})
+	o := checkpoint.Object{Dev: object.Dev, Inode: object.Inode, Use: checkpoint.Memory, Path: checkpoint.Text(h.Link), Size: int64(facts.Size)}
+	if f.frozen && strings.HasPrefix(h.Link, "/memfd:") {
+		f.failed(h, h.seals(&o))
+	}
+	f.job.Objects = append(f.job.Objects, o)
 	return len(f.job.Objects) - 1
+}
+
+// seals sets o.Seals. It opens the memfd again, because h may have O_PATH.
+func (h holder) seals(o *checkpoint.Object) error {
+	file, err := os.Open(h.path())
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	seals, err := kern.Fcntl(int(file.Fd()), kern.GetSeals, 0)
+	o.Seals = &seals
+	return err
 }
 
 // watches returns the entries of an epoll instance. The process must still have each descriptor.

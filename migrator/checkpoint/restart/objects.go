@@ -3,6 +3,7 @@ package restart
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"io"
 	"os"
 	"slices"
@@ -140,6 +141,18 @@ func isZero(file *os.File, rs []mem.Range) bool {
 		}
 	}
 	return true
+}
+
+// seal gives the memfds their seals, after the job has mapped them.
+func (f *files) seal() error {
+	for i, o := range f.r.Objects {
+		if o.Use == checkpoint.Memory {
+			if _, err := kern.Fcntl(f.objects[i], kern.AddSeals, *cmp.Or(o.Seals, new(kern.SealSeal))); err != nil {
+				return fmt.Errorf("seal %s again: %w", o.Path, err)
+			}
+		}
+	}
+	return nil
 }
 
 // makeObjects makes the objects with these indices from their saved pages.

@@ -40,7 +40,7 @@ func (t *tree) restore() error {
 			return fmt.Errorf("%s was replaced during the restart", t.path(t.job.Processes[i].Directory))
 		}
 	}
-	if err := t.r.Load(targets...); err != nil {
+	if err := cmp.Or(t.r.Load(targets...), t.seal()); err != nil {
 		return err
 	}
 	return t.eachLiving(func(m *thaw.Successor, p *checkpoint.Process) error {

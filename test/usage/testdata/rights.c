@@ -29,6 +29,7 @@ static const char *how;
 static pthread_barrier_t both;
 static void *view;    // a read-only mapping of memory that the parent writes
 static int unnamed;   // a read-only descriptor of a removed file
+static int sealed;    // a memfd
 static int changed;
 
 static void describe(char *out) {
@@ -42,8 +43,8 @@ static void describe(char *out) {
 	struct rlimit files;
 	MUST(getrlimit(RLIMIT_NOFILE, &files) == 0);
 	sprintf(line, "/proc/self/fd/%d", unnamed);
-	sprintf(out + strlen(out), "securebits %#x dumpable %d mdwe %d files %lu mprotect %d reopen %d\n", prctl(PR_GET_SECUREBITS), prctl(PR_GET_DUMPABLE),
-		prctl(GET_MDWE, 0, 0, 0, 0), files.rlim_max, mprotect(view, 4096, PROT_READ | PROT_WRITE), faccessat(AT_FDCWD, line, W_OK, AT_EACCESS));
+	sprintf(out + strlen(out), "securebits %#x dumpable %d mdwe %d files %lu mprotect %d reopen %d seals %#x\n", prctl(PR_GET_SECUREBITS), prctl(PR_GET_DUMPABLE),
+		prctl(GET_MDWE, 0, 0, 0, 0), files.rlim_max, mprotect(view, 4096, PROT_READ | PROT_WRITE), faccessat(AT_FDCWD, line, W_OK, AT_EACCESS), fcntl(sealed, F_GET_SEALS));
 }
 
 static void compare(int announces) {
@@ -97,6 +98,7 @@ int main(int argc, char **argv) {
 	MUST(fd >= 0 && ftruncate(fd, 4096) == 0 && (unnamed = open("removed", O_RDONLY)) >= 0 && unlink("removed") == 0);
 	void *writable = mmap(NULL, 4096, PROT_WRITE, MAP_SHARED, fd, 0);
 	MUST(writable != MAP_FAILED && (view = mmap(NULL, 4096, PROT_READ, MAP_SHARED, unnamed, 0)) != MAP_FAILED && close(fd) == 0);
+	MUST((sealed = memfd_create("sealed", MFD_ALLOW_SEALING)) >= 0 && write(sealed, "x", 1) == 1 && fcntl(sealed, F_ADD_SEALS, F_SEAL_WRITE) == 0);
 	if (fork()) {
 		MUST(wait(&status) > 0);
 		return status != 0;
