@@ -60,8 +60,8 @@ func (n *Node) onControl(c transport.Conn) {
 		return
 	}
 	if membership.Answers(q.Op) {
-		// The asker notices a lost answer.
-		_ = json.NewEncoder(c).Encode(n.clerk.Answer(n.ctx, c.Peer(), membership.Request{Op: q.Op, Warrant: q.Warrant, Certificate: q.Certificate, Force: q.Force}))
+		answer := n.clerk.Answer(n.ctx, c.Peer(), membership.Request{Op: q.Op, Warrant: q.Warrant, Certificate: q.Certificate, Force: q.Force})
+		_ = json.NewEncoder(c).Encode(answer) // the asker notices a lost answer
 		return
 	}
 	switch q.Op {

@@ -59,7 +59,8 @@ func (ds *descriptors) typeOfStat(b []byte) ledger.Type {
 		ds.locks = map[uint64]bool{}
 		fds, _ := procfs.Default.FDNumbers(ds.s.PID) // empty if the process has ended
 		for _, fd := range fds {
-			if info, _ := procfs.Default.FDInfo(ds.s.PID, fd); slices.ContainsFunc(info.Locks, func(l procfs.FileLock) bool { return l.Kind == "POSIX" }) {
+			info, err := procfs.Default.FDInfo(ds.s.PID, fd) // in doubt, the file counts as locked
+			if err != nil || slices.ContainsFunc(info.Locks, func(l procfs.FileLock) bool { return l.Kind == "POSIX" }) {
 				ds.locks[fileAt(ds.path(int32(fd))).inode] = true
 			}
 		}

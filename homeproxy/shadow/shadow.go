@@ -752,8 +752,8 @@ func (s *Shadow) isStopped(buf []byte) bool {
 		return true
 	}
 	n, _ := s.stat.ReadAt(buf, 0) // nothing if the process has ended
-	st, _ := procfs.ParseStat(buf[:n])
-	return st.State == 'T'
+	st, err := procfs.ParseStat(buf[:n])
+	return err == nil && st.State == 'T'
 }
 
 // statSize is more than the 52 fields of /proc/PID/stat need.

@@ -39,7 +39,7 @@ func StartHeld(program *os.File, beside int, uid, gid uint32) (pid int, end func
 	}()
 	select {
 	case pid = <-started:
-		return pid, func() { close(ended); <-done }, nil
+		return pid, func() { close(ended); <-done }, nil // no error follows a start
 	case err = <-done:
 		return 0, nil, err
 	}

@@ -276,7 +276,7 @@ func (fs FS) Cmdline(pid int) ([]string, error) { return read(fs, pid, ParseCmdl
 // Getenv returns a variable of the environment with which a process has started, or "". It returns "" too
 // if /proc/PID/environ cannot be read.
 func (fs FS) Getenv(pid int, name string) string {
-	all, _ := read(fs, pid, ParseCmdline, "environ")
+	all, _ := read(fs, pid, ParseCmdline, "environ") // empty after an error
 	for _, entry := range all {
 		if value, ok := strings.CutPrefix(entry, name+"="); ok {
 			return value

@@ -153,8 +153,8 @@ func (d *Dir) checkIdle() error {
 		return err
 	}
 	defer c.Close()
-	r, _ := d.Record() // the command that uses the directory reports errors
-	all, node, _ := d.Instances()
+	r, _ := d.Record()            // the command that uses the directory reports errors
+	all, node, _ := d.Instances() // likewise
 	if r.Status != nil || !r.Last.Runs() && slices.ContainsFunc(all, Instance.Runs) {
 		return nil
 	}

@@ -314,6 +314,6 @@ func Remove(path string) {
 	}
 	defer d.Close()
 	if d.checkIdle() == nil && d.Prune(0) == nil {
-		_, _, _, _ = d.root.Remove(recordName), d.root.Remove(claimName), d.root.Remove(lockName), os.Remove(path)
+		_, _, _, _ = d.root.Remove(recordName), d.root.Remove(claimName), d.root.Remove(lockName), os.Remove(path) // what stays only takes room
 	}
 }

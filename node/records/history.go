@@ -72,7 +72,7 @@ func (h *histories) Saved(root id.Process, job []id.Process, where api.Saved) {
 	pid := int(root.PID)
 	st, err := procfs.Default.Status(pid)
 	words, _ := procfs.Default.Cmdline(pid) // these fail only if the process has ended
-	name, _ := procfs.Default.Comm(pid)
+	name, _ := procfs.Default.Comm(pid)     // likewise
 	uid := procfs.Default.User(&st)
 	user := control.UserName(uid)
 	h.mu.Lock()
