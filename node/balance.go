@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"mosix/balancer"
@@ -27,8 +28,8 @@ import (
 // balance measures the load of this node and runs the balancing policy.
 type balance struct {
 	n        *Node
-	policy   balancer.Policy
-	rng      *rand.Rand // only decide uses it
+	chosen   atomic.Pointer[balancer.Policy] // see policy
+	rng      *rand.Rand                      // only decide uses it
 	births   births
 	measured chan struct{} // tells watchBirths of a new sample
 
@@ -68,11 +69,18 @@ func (v verdict) holds(cpu time.Duration) bool {
 	return age < verdictKept || age < idleVerdictKept && cpu-v.cpu < idleVerdictCPU
 }
 
-// forgetVerdicts has each process judged again, because the configuration has changed.
-func (b *balance) forgetVerdicts() {
+// policy returns the policy in force, which a reload may replace.
+func (b *balance) policy() balancer.Policy { return *b.chosen.Load() }
+
+// reload has each process judged again, and changes the policy if p is another one.
+func (b *balance) reload(p balancer.Policy) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	clear(b.verdicts)
+	if p.Name() != b.policy().Name() {
+		b.chosen.Store(&p)
+		b.agent.SetPolicy(p)
+	}
 }
 
 func now() time.Duration { return time.Duration(kern.Now(kern.ClockBoottime)) }
@@ -82,11 +90,12 @@ func (b *balance) open(n *Node) error {
 	b.talks = agent.Talks{}
 	b.begun, b.measured = map[id.Process]time.Time{}, make(chan struct{}, 1)
 	b.rng = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
-	var err error
-	if b.policy, err = balancer.ByName(n.conf.Policy); err != nil {
+	policy, err := balancer.ByName(n.conf.Policy)
+	if err != nil {
 		return err
 	}
-	b.agent = agent.New(n.name, b.policy)
+	b.chosen.Store(&policy)
+	b.agent = agent.New(n.name, policy)
 	b.agent.GuestNice = n.conf.GuestNice
 	b.agent.Caps = protectionCaps()
 	if b.sampler, err = sampler.New(sampler.Options{Config: n.conf, Exclude: n.host.IsKeeper, Log: n.log}); err != nil {
@@ -357,7 +366,7 @@ func (n *Node) decide() {
 	b.talks.Forget()
 	b.mu.Unlock()
 	v := b.view()
-	d := b.policy.Decide(v, now(), b.rng)
+	d := b.policy().Decide(v, now(), b.rng)
 	n.met.Decided(len(d.Moves) > 0)
 	n.log.Debug("the policy has decided", "moves", len(d.Moves), "why", d.Why)
 	n.logDecisions(v, d)

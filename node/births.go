@@ -99,7 +99,6 @@ func (machine) Lives(p id.Process, last *time.Duration) bool {
 func (b *balance) watchBirths() {
 	nursery := sampler.NewNursery()
 	defer nursery.Close()
-	_, places := b.policy.(balancer.Placer)
 	var alerted time.Time
 	for {
 		var quick <-chan time.Time
@@ -118,6 +117,7 @@ func (b *balance) watchBirths() {
 		b.mu.Lock()
 		snap := b.snap
 		b.mu.Unlock()
+		_, places := b.policy().(balancer.Placer)
 		full := places && snap.Ready > math.Ceil(snap.CPUs)-0.5
 		if full || quick != nil {
 			for _, p := range b.n.home.UnlockSharers() {
@@ -274,7 +274,7 @@ func (b *balance) place(ctx context.Context, v balancer.View, p id.Process, birt
 	v.Nodes = slices.DeleteFunc(slices.Clone(v.Nodes), func(n balancer.Node) bool { return silent[n.Name] })
 	var told []balancer.Told
 	for {
-		d, o := agent.Place(b.policy, v, p, birth, told, now(), b.random())
+		d, o := agent.Place(b.policy(), v, p, birth, told, now(), b.random())
 		if d.Done || ctx.Err() != nil {
 			if !d.Done {
 				d.To = ""

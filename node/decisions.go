@@ -34,7 +34,7 @@ func (n *Node) logDecision(m balancer.Move, in *api.DecisionInputs) {
 
 // inputs returns the inputs of the policy, for mosixctl events and why-not.
 func (n *Node) inputs(v balancer.View) *api.DecisionInputs {
-	in := &api.DecisionInputs{Policy: n.balance.policy.Name(), Mean: v.Self.Mean, Load: v.Self.True, MemFree: v.Self.MemFree, Processes: []api.ProcessInput{}, Nodes: []api.NodeInput{}}
+	in := &api.DecisionInputs{Policy: n.balance.policy().Name(), Mean: v.Self.Mean, Load: v.Self.True, MemFree: v.Self.MemFree, Processes: []api.ProcessInput{}, Nodes: []api.NodeInput{}}
 	for _, c := range v.Processes {
 		in.Processes = append(in.Processes, api.ProcessInput{PID: c.Process.PID, Home: c.Process.Home, CPUSeconds: c.CPU.Seconds(), Ready: c.ReadyLast, Bytes: c.Bytes, Talk: c.Talk, Unmovable: c.Unmovable})
 	}

@@ -13,7 +13,7 @@ import (
 
 // Health implements control.Backend.
 func (n *Node) Health(ctx context.Context, probe id.Node) (api.Health, error) {
-	h := api.Health{Node: n.name, Version: version(), Port: n.conf.Port, Seeds: n.conf.Seeds, MDNS: n.conf.MDNS, Policy: n.conf.Policy,
+	h := api.Health{Node: n.name, Version: version(), Port: n.conf.Port, Seeds: n.conf.Seeds, MDNS: n.conf.MDNS, Policy: n.current().Policy,
 		Full: n.crowded(host.Newcomers{Count: 1}), LimitsGuests: n.current().Guests.CPUs > 0 || n.current().Guests.Memory > 0}
 	h.Config = n.configState()
 	if err := n.host.GroupError; err != nil {

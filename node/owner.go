@@ -420,8 +420,8 @@ func (n *Node) WhyNot(ctx context.Context, asker control.Asker, pid id.HomePID) 
 		return control.WhyNot{}, err
 	}
 	v := n.balance.view()
-	w := control.WhyNot{Explanation: e, Policy: n.balance.policy.Name(), Inputs: n.inputs(v)}
-	m, would, why := balancer.WhyNot(n.balance.policy, v, p, now(), n.balance.random())
+	w := control.WhyNot{Explanation: e, Policy: n.balance.policy().Name(), Inputs: n.inputs(v)}
+	m, would, why := balancer.WhyNot(n.balance.policy(), v, p, now(), n.balance.random())
 	if !asker.Root() {
 		w.Inputs = nil
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"mosix/balancer"
 	"mosix/internal/config"
 	"mosix/node/api"
 	"mosix/node/control"
@@ -69,6 +70,10 @@ func (n *Node) reloadLocked() (applied, waiting []string, err error) {
 	}
 	old := n.current()
 	conf, applied, waiting := old.Reload(next)
+	policy, err := balancer.ByName(conf.Policy)
+	if err != nil {
+		return nil, nil, err
+	}
 	if conf.Guests != old.Guests {
 		if err := n.host.LimitGroup(conf.Guests.Limits); err != nil {
 			return nil, nil, errors.Join(err, n.host.LimitGroup(old.Guests.Limits))
@@ -76,7 +81,7 @@ func (n *Node) reloadLocked() (applied, waiting []string, err error) {
 	}
 	n.reloads.Level.Set(conf.Level())
 	n.reloads.last.Store(&conf)
-	n.balance.forgetVerdicts()
+	n.balance.reload(policy)
 	poke(n.owner)
 	poke(n.indices.reloaded)
 	return applied, waiting, nil

@@ -56,6 +56,9 @@ func New(name id.Node, policy balancer.Policy) *Agent {
 	return &Agent{name: name, policy: policy, costs: balancer.DefaultCosts(), offered: map[id.Node]offered{}}
 }
 
+// SetPolicy replaces the policy. The measurements stay.
+func (a *Agent) SetPolicy(p balancer.Policy) { a.policy = p }
+
 // Measure adds the measurement of the period that ends at now.
 func (a *Agent) Measure(m Measured, now time.Duration) {
 	a.falls.add(m.MemFree, m.Period, a.meter.PromisedBytes(now) > 0)

@@ -45,6 +45,10 @@ func TestReload(t *testing.T) {
 	n2.root().expect(reload+" --json", 0, `^{"applied":\["trust","guests","move","protect","log_level"\],"restart":\[\]}$`)
 	n1.await(`mosixctl run --select 'tag("gpu") && licences == 3' -- true && echo found`, `found$`)
 
+	set("policy = 'none'")
+	n2.root().run(reload)
+	n2.expect("mosixctl why-not --json "+own, 0, `"policy":"none"`)
+
 	set("guest_hours = 'Feb'")
 	n2.root().expect(reload, 1, `site.toml: line 1: guest_hours`)
 	set(`guest_hours = '` + n2.run("LC_ALL=C date -d '3 days' +%a") + `'`)

@@ -56,11 +56,12 @@ func (r Report) offset() (least, most time.Duration) {
 }
 
 const (
-	editConfig = "sudoedit /etc/mosix/mosixd.toml && sudo mosixctl agent restart"
-	reload     = "sudo mosixctl agent reload"
-	joinAgain  = "sudo mosixctl cluster join --replace TOKEN"
-	mostSkew   = 2 * time.Second
-	mostHeld   = 5
+	editConfig    = "sudoedit /etc/mosix/mosixd.toml && sudo mosixctl agent restart"
+	reload        = "sudo mosixctl agent reload"
+	editAndReload = "sudoedit /etc/mosix/mosixd.toml && " + reload
+	joinAgain     = "sudo mosixctl cluster join --replace TOKEN"
+	mostSkew      = 2 * time.Second
+	mostHeld      = 5
 )
 
 type findings []Finding
@@ -228,7 +229,7 @@ func (fs *findings) arrivals(f Facts) {
 		fs.remark(Arrivals, "battery", "grep . /sys/class/power_supply/*/status", "This node takes no guests while it runs on battery.")
 	}
 	if f.Self.Full != "" {
-		fs.remark(Arrivals, "guest-limit", "sudoedit /etc/mosix/mosixd.toml && "+reload, "This node takes no more guests: %s.", f.Self.Full)
+		fs.remark(Arrivals, "guest-limit", editAndReload, "This node takes no more guests: %s.", f.Self.Full)
 	}
 	if names := f.peers(func(n api.Node) bool { return len(n.CPUAlsoHas) > 0 }); len(names) > 0 {
 		fs.remark(Arrivals, "processor", "mosixctl status", "The processor of this node cannot run the processes of %s.", list(names))
@@ -243,7 +244,7 @@ func (fs *findings) arrivals(f Facts) {
 
 func (fs *findings) departures(f Facts) {
 	if f.Self.Policy == "none" {
-		fs.problem(Departures, "policy", editConfig, "With policy = \"none\", only commands move processes. Remove that line.")
+		fs.problem(Departures, "policy", editAndReload, "With policy = \"none\", only commands move processes. Remove that line.")
 	}
 	if f.Owner.Stay {
 		fs.problem(Departures, "stay", "sudo mosixctl nostay", "A command keeps the processes of this node at home.")
