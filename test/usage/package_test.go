@@ -61,6 +61,8 @@ func TestPackages(t *testing.T) {
 		check(t, err)
 		deb.on(n.Name).run(`printf '%s\n' 'owner = "none"' 'cgroup = ` + string(groups) + `' >>/etc/mosix/mosixd.toml`)
 	}
+	// The upgrade must replace a profile that an earlier version has installed.
+	deb.run("echo '# version 1' >>/etc/profile.d/mosix.sh; md5sum /etc/profile.d/mosix.sh >/etc/mosix/.profile.md5")
 	join := regexp.MustCompile(`mosixctl cluster join \S+`).FindString(deb.run("mosixctl cluster init"))
 	rpm.run(join)
 	made.run(join)
@@ -91,6 +93,7 @@ func TestPackages(t *testing.T) {
 		step.host.await("for p in $(pgrep -x mosixd); do readlink /proc/$p/exe; done", `^`+step.agents+`$`)
 		step.host.run("grep ^owner /etc/mosix/mosixd.toml*; ls /var/lib/mosix/node.key")
 	}
+	deb.expect("cat /etc/profile.d/mosix.sh", 0, `^`+regexp.QuoteMeta(strings.TrimSpace(readSource(t, "packaging/profile.sh")))+`$`)
 	const leftOver = "cd /machine/tmp/own/upper; find etc usr var/lib -path '*mosix*' ! -type c ! -type d -o -name mosix -type d -prune | sort | xargs; pgrep -x mosixd || true"
 	deb.expect("dpkg --purge mosix >/dev/null; "+leftOver, 0, `^$`)
 	made.expect("/usr/local/share/mosix/uninstall 2>/dev/null; "+leftOver, 0, `^etc/mosix var/lib/mosix$`)
