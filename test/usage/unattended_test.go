@@ -116,7 +116,7 @@ func TestUnattended(t *testing.T) {
 		admin.expect(on(h, `dpkg-query -W mosix; readlink /proc/$(systemctl show -P MainPID mosixd)/exe; cmp /etc/profile.d/mosix.sh /usr/share/mosix/etc/mosix.sh; ls /etc/mosix; grep tags /etc/mosix/mosixd.toml`),
 			0, `^mosix\s+1\n/usr/bin/mosixd\nconf.d\nmosixd.toml\ntags = .*edited`)
 	}
-	t.Log(admin.await(on("n2", "mosixctl doctor -A && echo healthy"), `(?s)(\nn\d +alive +v\S+ +ok[^\n]*){3}.*healthy$`))
+	t.Log(admin.await(on("n2", "mosixctl doctor -A && echo healthy"), `(?s)(\nn\d +alive +\S+ +ok[^\n]*){3}.*healthy$`))
 
 	admin.run(`echo "owner_idle = '1m'" >>site.toml`)
 	repeat("1")
