@@ -78,7 +78,7 @@ func TestUnattended(t *testing.T) {
 	}
 	admin.write("deploy", script[1])
 	admin.write("chain.pl", chain)
-	admin.write("site.toml", "port = 7950\nowner = 'none'\ntags = ['edited']\n")
+	admin.write("site.toml", "port = 7950\nowner = 'none'\ntags = ['edited']\npolicy = 'none'\n") // the balancer would bring these idle jobs home
 	deploy := func(version string) string {
 		return "./deploy " + downloads + "mosix_" + version + "_amd64.deb site.toml n1 n2 n3 </dev/null"
 	}
@@ -109,17 +109,17 @@ func TestUnattended(t *testing.T) {
 			$run -u mover sh -c "while sleep 1; do mosixctl migrate $(systemctl show -P MainPID job) `+hosts[(i+1)%3]+`; done"`) + " <chain.pl")
 	}
 	away()
-	t.Log(admin.run(deploy("1")))
+	admin.run(deploy("1"))
 	away()
 	repeat("1")
 	for _, h := range hosts {
 		admin.expect(on(h, `dpkg-query -W mosix; readlink /proc/$(systemctl show -P MainPID mosixd)/exe; cmp /etc/profile.d/mosix.sh /usr/share/mosix/etc/mosix.sh; ls /etc/mosix; grep tags /etc/mosix/mosixd.toml`),
 			0, `^mosix\s+1\n/usr/bin/mosixd\nconf.d\nmosixd.toml\ntags = .*edited`)
 	}
-	t.Log(admin.await(on("n2", "mosixctl doctor -A && echo healthy"), `(?s)(\nn\d +alive +\S+ +ok[^\n]*){3}.*healthy$`))
 
-	admin.run(`echo "owner_idle = '1m'" >>site.toml`)
+	admin.run("sed -i /policy/d site.toml") // a reload is enough, and doctor complains without it
 	repeat("1")
+	t.Log(admin.await(on("n2", "mosixctl doctor -A && echo healthy"), `(?s)(\nn\d +alive +\S+ +ok[^\n]*){3}.*healthy$`))
 	admin.expect("echo 'owner_idle = 5' >bad.toml; "+strings.Replace(deploy("1"), "site.toml", "bad.toml", 1), 1, `(?s)line 1: owner_idle.*FAILED: n3$`)
 	before := agents()
 	const dropIn = " >/etc/mosix/conf.d/a.toml; systemctl reload mosixd"
