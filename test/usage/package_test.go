@@ -116,7 +116,7 @@ var (
 	// A command of the manual is an indented line, or stands in a table.
 	printedCommand = regexp.MustCompile("(?m)^    ((?:sudo |find .*\\| )?(?:bin/)?mosixctl .*?)(?: +#.*)?$|(?:\\| |, )`((?:sudo )?mosixctl [^`]*)`")
 	// These take minutes, need other hardware, or change the members. Other tests run such commands.
-	onlyParsed = regexp.MustCompile(`mosixctl (demo|bench|sim|lab|cluster (init$|join|leave|remove|admit --authority /mnt)|run --select)`)
+	onlyParsed = regexp.MustCompile(`mosixctl (agent stop|demo|bench|sim|lab|cluster (init$|join|leave|remove|admit --authority /mnt)|run --select)`)
 	endless    = regexp.MustCompile(` (top|--watch|-f)$`)
 )
 
