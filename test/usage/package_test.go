@@ -115,8 +115,9 @@ func upgradeConffiles(root login) {
 var (
 	// A command of the manual is an indented line, or stands in a table.
 	printedCommand = regexp.MustCompile("(?m)^    ((?:sudo |find .*\\| )?(?:bin/)?mosixctl .*?)(?: +#.*)?$|(?:\\| |, )`((?:sudo )?mosixctl [^`]*)`")
-	// These take minutes, need other hardware, or change the members. Other tests run such commands.
-	onlyParsed = regexp.MustCompile(`mosixctl (agent stop|demo|bench|sim|lab|cluster (init$|join|leave|remove|admit --authority /mnt)|run --select)`)
+	// These take minutes, need other hardware or a person at the machine, stop the agent, or change the
+	// members. Other tests run such commands.
+	onlyParsed = regexp.MustCompile(`mosixctl (agent stop|block --for|unblock$|demo|bench|sim|lab|cluster (init$|join|leave|remove|token revoke|admit --authority /(mnt|var))|run --select)`)
 	endless    = regexp.MustCompile(` (top|--watch|-f)$`)
 )
 
