@@ -201,7 +201,7 @@ func (a *Agent) Relay(ctx context.Context, asker control.Asker, _ string, req co
 }
 
 func (a *Agent) Health(context.Context, id.Node) (api.Health, error) {
-	return api.Health{Node: "n1", UnixMS: time.Now().UnixMilli()}, a.Err
+	return api.Health{Node: "n1", UnixMS: time.Now().UnixMilli(), Config: &api.ConfigState{}}, a.Err
 }
 
 func (a *Agent) Where(context.Context, id.HomePID, id.Node) (api.Location, error) {
