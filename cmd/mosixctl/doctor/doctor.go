@@ -255,7 +255,8 @@ func (fs *findings) departures(f Facts) {
 	})
 	if len(closed) > 0 {
 		add := fs.remark
-		if len(closed) == len(f.Peers) {
+		opening := f.peers(func(n api.Node) bool { return n.OpensUnixMS != 0 && !n.Blocked }) // by guest_hours, or after a pause
+		if len(closed) == len(f.Peers) && len(opening) == 0 {
 			add = fs.problem
 		}
 		add(Departures, "closed", "mosixctl doctor --node "+closed[0], "Processes of this node cannot go to %s.", list(closed))

@@ -23,11 +23,14 @@ func TestExamine(t *testing.T) {
 			f.Status.Nodes[1].Address, f.Status.Warnings = "10.0.0.2:7950", []api.Warning{{What: api.WarnUnreachable, Node: "b"}}
 			p.Closed, p.Err = "timeout", errors.New("no answer")
 		},
-		`other-cluster false .*join --replace.*`:              func(f *Facts, _ *Report) { f.Status.Warnings = []api.Warning{{What: api.WarnCluster}} },
-		`cgroup false .*read-only.*`:                          func(f *Facts, _ *Report) { f.Self.CgroupError = "read-only" },
-		`version false .*b \(v2\).*`:                          func(_ *Facts, p *Report) { p.Version = "v2" },
-		`no-answer false .*# on b`:                            func(_ *Facts, p *Report) { p.Err = errors.New("old") },
-		`closed true .*--node b`:                              func(_ *Facts, p *Report) { p.Full = "limit" },
+		`other-cluster false .*join --replace.*`: func(f *Facts, _ *Report) { f.Status.Warnings = []api.Warning{{What: api.WarnCluster}} },
+		`cgroup false .*read-only.*`:             func(f *Facts, _ *Report) { f.Self.CgroupError = "read-only" },
+		`version false .*b \(v2\).*`:             func(_ *Facts, p *Report) { p.Version = "v2" },
+		`no-answer false .*# on b`:               func(_ *Facts, p *Report) { p.Err = errors.New("old") },
+		`closed true .*--node b`:                 func(_ *Facts, p *Report) { p.Full = "limit" },
+		`closed false .*--node b`: func(f *Facts, _ *Report) { // the only peer is outside its guest_hours
+			f.Status.Nodes[1].TakesNoGuests, f.Status.Nodes[1].OpensUnixMS = true, 1
+		},
 		`others-stay false .*`:                                func(_ *Facts, p *Report) { p.Policy = "none" },
 		`kernel true .*pidfd.*mosixctl check`:                 func(f *Facts, _ *Report) { f.Self.Lacks = []string{"pidfd"} },
 		`configuration true .*line 3.*--check.*`:              func(f *Facts, _ *Report) { f.Self.Config.Error = "line 3" },
