@@ -73,6 +73,8 @@ func (a *app) shellJob(word string) ([]id.Process, error) {
 		return groups[leader], nil
 	case len(jobs) == 1 && slices.Contains([]string{"%1", "%", "%%", "%+"}, word):
 		return groups[jobs[0]], nil
+	case strings.Contains(os.Getenv("SUDO_COMMAND"), "mosixctl"):
+		return nil, console.Usagef("sudo hides which job %s is: write \"jobs -x sudo mosixctl …\" in bash, or name the PID", word)
 	}
 	return nil, console.Usagef("only your shell knows which job %s is: put \"jobs -x\" before mosixctl, or load /etc/profile.d/mosix.sh", word)
 }
