@@ -169,7 +169,9 @@ func printOwner(w io.Writer, op string, st api.OwnerState) {
 // sayRecess says why and until when a node takes no guests, in the user's time zone. w.OpensUnixMS is set.
 func sayRecess(node id.Node, w api.NodeWishes) string {
 	why := "it is outside its guest_hours"
-	if w.Paused {
+	if w.Paused && w.OffHours {
+		why += ", and paused (mosixctl block --for)"
+	} else if w.Paused {
 		why = "it is paused (mosixctl block --for)"
 	}
 	return fmt.Sprintf("%s takes no guests before %s: %s.", console.Printable(string(node)), api.Minute(time.UnixMilli(w.OpensUnixMS)), why)

@@ -60,7 +60,7 @@ func (a *app) printStatus(st api.Status) error {
 		return err
 	}
 	for _, n := range st.Nodes {
-		if n.OpensUnixMS != 0 && n.State == api.NodeAlive {
+		if n.OpensUnixMS != 0 && !n.Blocked && n.State == api.NodeAlive {
 			fmt.Fprintln(a.Out, ansi.Wrap(sayRecess(n.Name, n.NodeWishes), a.Width, ""))
 		}
 	}
