@@ -5,6 +5,11 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
+# make splits paths at spaces, and rm would get the parts.
+ifneq ($(words $(CURDIR)),1)
+$(error The path "$(CURDIR)" has a space, which make cannot handle. Move the checkout)
+endif
+
 # tools/demo and tools/test link bin/go to a Go that fits. The PATH of sudo lacks /usr/local/go/bin,
 # where go.dev's instructions put Go.
 GO       ?= $(or $(realpath bin/go),$(shell command -v go),$(wildcard /usr/local/go/bin/go),go)
