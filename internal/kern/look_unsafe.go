@@ -62,6 +62,9 @@ func SameMemory(a, b int) (bool, error) { return same(a, b, 1) }
 // SameDescriptors reports whether processes a and b share their table of descriptors.
 func SameDescriptors(a, b int) (bool, error) { return same(a, b, 2) }
 
+// SameDirectories reports whether threads a and b share their working directory, root directory and umask.
+func SameDirectories(a, b int) (bool, error) { return same(a, b, 3) }
+
 func same(a, b int, what uintptr) (bool, error) { return sameOf(a, b, what, 0, 0) }
 
 func sameOf(a, b int, what uintptr, x, y int) (bool, error) {

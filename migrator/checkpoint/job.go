@@ -57,7 +57,8 @@ type Process struct {
 	VDSO        VDSO        `json:"vdso,omitzero"`
 	Directory   Text        `json:"directory,omitempty"`
 	DirInode    uint64      `json:"directory_inode,omitempty"`
-	Rights      []int       `json:"rights,omitempty"` // for each thread, an index in Job.Rights
+	Rights      []int       `json:"rights,omitempty"`  // for each thread, an index in Job.Rights
+	Threads     []Thread    `json:"threads,omitempty"` // empty in format 1
 	Undumpable  bool        `json:"undumpable,omitempty"`
 	MDWE        uint32      `json:"mdwe,omitempty"` // the flags of PR_SET_MDWE
 	Umask       uint32      `json:"umask"`
@@ -72,6 +73,15 @@ type Process struct {
 
 	Space  int  `json:"space"` // the number under which the stream has sent its memory
 	Memory Runs `json:"memory,omitempty"`
+}
+
+// Thread has the restraints that a thread has put on itself, apart from its Rights.
+type Thread struct {
+	Nice        int32     `json:"nice,omitempty"` // these three are a kern.Priority
+	Policy      uint32    `json:"policy,omitempty"`
+	IO          uint32    `json:"io,omitempty"`
+	DeathSignal uint32    `json:"death_signal,omitempty"` // of PR_SET_PDEATHSIG
+	Speculation [2]uint32 `json:"speculation,omitzero"`   // PR_SPEC_DISABLE or PR_SPEC_FORCE_DISABLE, for store bypass and indirect branches
 }
 
 // Image is the state of a process, encoded like that of a move. Its Away fields have all CPU time so far.

@@ -90,7 +90,7 @@ func (s *saver) complete(job *checkpoint.Job, order []int, images []image.Proces
 		if err := m.ask(p, img); err != nil {
 			return err
 		}
-		if err := w.addRights(job, p, m); err != nil {
+		if err := cmp.Or(w.addRights(job, p, m), m.addThreads(p)); err != nil {
 			return err
 		}
 		v, err := thaw.OwnVDSO(m.P, img.VDSO)

@@ -17,7 +17,7 @@ import (
 func asFormat1(m *checkpoint.Manifest) {
 	m.Rights, m.ByRoot = nil, false
 	for i := range m.Processes {
-		m.Processes[i].Rights, m.Processes[i].DirInode = nil, 0
+		m.Processes[i].Rights, m.Processes[i].Threads, m.Processes[i].DirInode = nil, nil, 0
 	}
 }
 
@@ -104,7 +104,8 @@ func TestRestartGivesNoRights(t *testing.T) {
 		u.root().expect(user1+"--groups 6 mosixctl restart saved", 125, `more rights.*--my-rights.*group 6`)
 		u.root().expect(user1+"--groups 6 mosixctl restart --my-rights saved; cat out", 0, `Groups: 6 `)
 	})
-	for how, want := range map[string]string{"seccomp": "seccomp filter", "chroot": "sandbox", "namespace": "sandbox", "landlock": "Landlock"} {
+	for how, want := range map[string]string{"seccomp": "seccomp filter", "chroot": "sandbox", "namespace": "sandbox", "landlock": "Landlock",
+		"directory": "of its own", "descriptors": "of its own"} {
 		scene("thread-with-"+how, func(u login) {
 			u = u.root()
 			pid := u.begin("rights " + how)

@@ -50,7 +50,7 @@ func (t *tree) restore() error {
 		if err := m.Restore(t.job.Monotonic, t.childrenOf(p), func(o image.Object) string { return pathOf(ours[o]) }); err != nil {
 			return err
 		}
-		if err := cmp.Or(setTimers(m.P, p), setLimits(m.P.PID, m.Image.Limits), t.grant.giveAll(m.Threads, p)); err != nil {
+		if err := cmp.Or(setTimers(m.P, p), setLimits(m.P.PID, m.Image.Limits), t.grant.giveAll(m.Threads, p), restrain(m.Threads, p)); err != nil {
 			return err
 		}
 		return m.Finish()
@@ -141,6 +141,31 @@ func setAttributes(m *thaw.Successor, p *checkpoint.Process) error {
 			return err
 		}
 		_ = syscall.Setpriority(syscall.PRIO_PROCESS, th.TID, p.Nice) // only root can lower the value
+	}
+	return nil
+}
+
+// restrain restores p.Threads. It follows the change of IDs, which clears the signal for the parent's death.
+func restrain(threads []*tracer.Thread, p *checkpoint.Process) error {
+	const setSpeculation = 53
+	for i, saved := range p.Threads {
+		var calls []stub.Call
+		if saved.DeathSignal != 0 {
+			calls = append(calls, tracer.NewCall(abi.SysPrctl, syscall.PR_SET_PDEATHSIG, uint64(saved.DeathSignal)))
+		}
+		for which, how := range saved.Speculation {
+			if how != 0 { // the call fails where the processor does not need it, or the kernel decides for all threads
+				calls = append(calls, tracer.NewCall(abi.SysPrctl, setSpeculation, uint64(which), uint64(how)))
+			}
+		}
+		if len(calls) > 0 {
+			if _, err := threads[i].Batch(calls); err != nil {
+				return err
+			}
+		}
+		if priority := (kern.Priority{Nice: saved.Nice, Policy: saved.Policy, IO: saved.IO}); priority != (kern.Priority{}) {
+			_ = kern.SetPriority(threads[i].TID, priority) // it fails if the thread has a lower one already
+		}
 	}
 	return nil
 }

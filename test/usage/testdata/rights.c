@@ -9,6 +9,7 @@
 #include <linux/securebits.h>
 #include <pthread.h>
 #include <sched.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -45,6 +46,10 @@ static void describe(char *out) {
 	sprintf(line, "/proc/self/fd/%d", unnamed);
 	sprintf(out + strlen(out), "securebits %#x dumpable %d mdwe %d files %lu mprotect %d reopen %d seals %#x\n", prctl(PR_GET_SECUREBITS), prctl(PR_GET_DUMPABLE),
 		prctl(GET_MDWE, 0, 0, 0, 0), files.rlim_max, mprotect(view, 4096, PROT_READ | PROT_WRITE), faccessat(AT_FDCWD, line, W_OK, AT_EACCESS), fcntl(sealed, F_GET_SEALS));
+	int death;
+	MUST(prctl(PR_GET_PDEATHSIG, &death) == 0);
+	sprintf(out + strlen(out), "nice %d policy %d io %ld death %d speculation %d\n", getpriority(PRIO_PROCESS, 0), sched_getscheduler(0),
+		syscall(SYS_ioprio_get, 1, 0), death, prctl(PR_GET_SPECULATION_CTRL, PR_SPEC_STORE_BYPASS, 0, 0, 0));
 }
 
 static void compare(int announces) {
@@ -73,6 +78,9 @@ static void *second(void *unused) {
 		syscall(SYS_setfsuid, 72), syscall(SYS_setfsgid, 73);
 		set_caps(kill, kill | raw, raw);
 		MUST(prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_RAISE, CAP_NET_RAW, 0, 0) == 0);
+		MUST(sched_setscheduler(0, SCHED_BATCH, &(struct sched_param){0}) == 0 && nice(1) != -1 && syscall(SYS_ioprio_set, 1, 0, 2 << 13 | 7) == 0);
+		MUST(prctl(PR_SET_PDEATHSIG, SIGKILL) == 0);
+		prctl(PR_SET_SPECULATION_CTRL, PR_SPEC_STORE_BYPASS, PR_SPEC_FORCE_DISABLE, 0, 0); // not on every processor
 		pthread_barrier_wait(&both);
 	}
 	MUST(prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0);
@@ -83,6 +91,8 @@ static void *second(void *unused) {
 	}
 	if (IS("seccomp")) MUST(prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &(struct sock_fprog){1, &(struct sock_filter)BPF_STMT(BPF_RET, SECCOMP_RET_ALLOW)}) == 0);
 	if (IS("chroot")) MUST(unshare(CLONE_FS) == 0 && chroot(".") == 0);
+	if (IS("directory")) MUST(unshare(CLONE_FS) == 0);
+	if (IS("descriptors")) MUST(unshare(CLONE_FILES) == 0);
 	if (IS("namespace")) MUST(unshare(CLONE_NEWUTS) == 0);
 	if (IS("chroot")) { // there is no /proc to read
 		pthread_barrier_wait(&both), pthread_barrier_wait(&both);
