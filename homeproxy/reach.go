@@ -122,6 +122,12 @@ func (r Request) Input(at uint64) []byte {
 // Tells reports whether r is an lseek that only asks for the position.
 func Tells(r Request) bool { return r.Nr == nrLseek && r.Args[1] == 0 && uint32(r.Args[2]) == seekCur }
 
+// Accesses reports whether r reads from the file of its first argument.
+func Accesses(r Request) bool {
+	const pread, preadv = 17, 295
+	return r.Nr == pread || r.Nr == preadv || r.Nr != nrLseek && ReachOf(r) == ReachesPosition
+}
+
 // Creates reports whether the open r has O_CREAT.
 func Creates(r Request) bool { return openFlags(r.Nr, r.Args)&openCreate != 0 }
 

@@ -19,9 +19,10 @@ import (
 
 // world is a model of the descriptors and files of a shadow.
 type world struct {
-	fds    map[int32]opened
-	files  map[uint64]string
-	shared bool // other processes share the positions, and watch the files
+	fds     map[int32]opened
+	files   map[uint64]string
+	shared  bool  // other processes share the positions
+	watched Event // other processes watch all files for these events
 }
 
 type opened struct {
@@ -41,7 +42,9 @@ func newWorld() *world {
 		fds: map[int32]opened{input: {Disk, 1, 0}, log: {Disk, 2, 0}, pipe: {Pipe, 3, 0}, terminal: {Terminal, 4, 0}, socket: {Other, 5, 0}}}
 }
 
-func (w *world) clone() *world { return &world{maps.Clone(w.fds), maps.Clone(w.files), w.shared} }
+func (w *world) clone() *world {
+	return &world{maps.Clone(w.fds), maps.Clone(w.files), w.shared, w.watched}
+}
 
 func (w *world) Describe(fd int32) Descriptor {
 	o, ok := w.fds[fd]
@@ -67,11 +70,12 @@ func (w *world) undo(u Undo) {
 	}
 }
 
-func (w *world) Watched(int32) bool       { return w.shared }
-func (w *world) Alone(int32) bool         { return !w.shared }
-func (*world) Room(int32, Descriptor) int { return 20 }
-func (*world) Idle(int32, bool) bool      { return false }
-func (*world) Now(int) int64              { return 0 }
+func (w *world) Watched(_ int32, e Event) bool { return w.AnyWatched(e) }
+func (w *world) AnyWatched(e Event) bool       { return w.watched&e != 0 }
+func (w *world) Alone(int32) bool              { return !w.shared }
+func (*world) Room(int32, Descriptor) int      { return 20 }
+func (*world) Idle(int32, bool) bool           { return false }
+func (*world) Now(int) int64                   { return 0 }
 
 // do makes a call.
 func (w *world) do(nr uint64, fd int32, n int64, data []byte) int64 {
@@ -285,7 +289,9 @@ func TestNoWatchedCloseOvertakesHeldOutput(t *testing.T) {
 	const fd = 5
 	for _, watched := range []bool{false, true} {
 		h := &home{Ledger: New(false), w: newWorld()}
-		h.w.shared = watched
+		if watched {
+			h.w.watched = InCloseWrite
+		}
 		for _, r := range []homeproxy.Request{request(abi.SysOpenat, 1, ""), request(abi.SysWrite, pipe, "x"), request(abi.SysClose, fd, "")} {
 			h.call(r)
 		}
@@ -294,6 +300,23 @@ func TestNoWatchedCloseOvertakesHeldOutput(t *testing.T) {
 		}
 		if h.commit(h.takeCut()); h.w.fds[fd] != (opened{}) {
 			t.Errorf("watched: %v; the file is open after the copy", watched)
+		}
+	}
+}
+
+// An open or a read can wake a watcher. So it needs a copy first, but only if output is held.
+func TestNoWatchedReadOvertakesHeldOutput(t *testing.T) {
+	for e, r := range map[Event]homeproxy.Request{InOpen: request(abi.SysOpenat, 1, ""), InAccess: request(abi.SysRead, input, "")} {
+		for _, watched := range []Event{e, ^e} {
+			for _, held := range []bool{false, true} {
+				h := &home{Ledger: New(false), w: newWorld()}
+				if h.w.watched = watched; held {
+					h.call(request(abi.SysWrite, pipe, "x"))
+				}
+				if waits := h.Sort(Call{TID: 1, Seq: 99, Request: r}, h.w).Action == Effect; waits != (held && watched == e) {
+					t.Errorf("event %#x, watched %#x, held %t: it waits for a copy: %t", e, watched, held, waits)
+				}
+			}
 		}
 	}
 }

@@ -31,13 +31,26 @@ type Descriptor struct {
 	Nonblocking       bool
 }
 
+// Event is an event of inotify, with its value there.
+type Event uint64
+
+// The events that a call without another effect can cause.
+const (
+	InAccess       Event = 0x1
+	InCloseWrite   Event = 0x8
+	InCloseNoWrite Event = 0x10
+	InOpen         Event = 0x20
+)
+
 // Process answers questions about the shadow.
 type Process interface {
 	Describe(fd int32) Descriptor
 	// Path returns a path by which the process reaches the file of fd, or nil.
 	Path(fd int32) []byte
-	// Watched reports whether another process may get IN_CLOSE_WRITE when fd is closed.
-	Watched(fd int32) bool
+	// Watched reports whether another process may get the event e of the file of fd.
+	Watched(fd int32, e Event) bool
+	// AnyWatched reports whether another process watches any file for e.
+	AnyWatched(e Event) bool
 	// Find returns File and Size of the file at a path.
 	Find(path []byte) Descriptor
 	// Alone reports whether no other process shares the position of fd.
@@ -99,7 +112,7 @@ func (l *Ledger) Sort(c Call, p Process) Verdict {
 	case homeproxy.ReachesPath:
 		return makes(l.visible == 0)
 	case homeproxy.ReachesOpen:
-		if l.visible == 0 {
+		if l.visible == 0 && !(l.owes() && p.AnyWatched(InOpen)) { // a watcher would act before it has the output
 			return Verdict{Action: Probe}
 		}
 	case homeproxy.ReachesWait:
@@ -141,6 +154,7 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 		return l.sortClose(c, d, p)
 	case reach == homeproxy.ReachesFlags:
 		return makes(l.since.opened[c.fd()])
+	case homeproxy.Accesses(c.Request) && !c.Owed && l.owes() && p.Watched(c.fd(), InAccess): // as for an open
 	case reach == homeproxy.ReachesFile:
 		return makes(!behind || d.Type == Terminal)
 	case reach == homeproxy.ReachesEvents:
@@ -171,11 +185,15 @@ func (l *Ledger) moves(c Call, d Descriptor) []Entry {
 func (l *Ledger) sortClose(c Call, d Descriptor, p Process) Verdict {
 	fd, e := c.fd(), c.entry(Closes)
 	young := l.since.opened[fd] && l.files[d.File] == 0
-	if young && l.since.wrote[fd] && d.Type == Disk && l.owesOnly(d.File) && !p.Watched(fd) {
+	if young && l.since.wrote[fd] && d.Type == Disk && l.owesOnly(d.File) && !p.Watched(fd, InCloseWrite) {
 		e.File, e.Data = d.File, p.Path(fd)
 	}
 	// Even the close of an unwritten file can tell a watcher that the output is complete.
-	silent := young && !l.since.wrote[fd] && (!d.Writes || d.Type == Empty || !l.owes() || !p.Watched(fd))
+	event := InCloseNoWrite
+	if d.Writes {
+		event = InCloseWrite
+	}
+	silent := young && !l.since.wrote[fd] && (d.Type == Empty || !l.owes() || !p.Watched(fd, event))
 	switch {
 	case silent, e.lingers():
 		return makes(true, e)

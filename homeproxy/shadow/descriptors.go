@@ -20,10 +20,11 @@ import (
 // descriptors implements ledger.Process. It asks no file server. Shadow.mu is held during its methods.
 type descriptors struct {
 	s       *Shadow
-	alone   map[int32]bool       // the answers of Alone
-	reads   map[ledger.File]bool // whether the process has the reading end of a pipe
-	locks   map[uint64]bool      // the inodes on which the process has POSIX locks; nil: not known
-	watched map[uint64]int       // the inodes whose closes another process watches; nil: not read since the last copy
+	alone   map[int32]bool          // the answers of Alone
+	reads   map[ledger.File]bool    // whether the process has the reading end of a pipe
+	locks   map[uint64]bool         // the inodes on which the process has POSIX locks; nil: not known
+	watched map[uint64]procfs.Watch // what other processes watch, by inode; nil: not read since the last copy
+	events  ledger.Event            // all events in watched
 }
 
 func (ds *descriptors) path(fd int32) string { return fmt.Sprintf("/proc/%d/fd/%d", ds.s.PID, fd) }
@@ -105,17 +106,28 @@ func (ds *descriptors) Path(fd int32) []byte {
 }
 
 // Watched implements ledger.Process.
-func (ds *descriptors) Watched(fd int32) bool {
+func (ds *descriptors) Watched(fd int32, e ledger.Event) bool {
+	if !ds.AnyWatched(e) {
+		return false
+	}
 	path, err := os.Readlink(ds.path(fd))
 	f, err2 := kern.Cached(ds.path(fd))
 	if err != nil || err2 != nil {
 		return true
 	}
-	if ds.watched == nil {
-		ds.watched = procfs.Default.Watchers(syscall.IN_CLOSE_WRITE)
-	}
 	dir := ds.Find([]byte(filepath.Dir(path)))
-	return ds.watched[f.Inode]+ds.watched[dir.File.Inode]+ds.watched[procfs.WholeMount] != 0
+	return (ds.watched[f.Inode].Events|ds.watched[dir.File.Inode].Events|ds.watched[procfs.WholeMount].Events)&uint64(e) != 0
+}
+
+// AnyWatched implements ledger.Process.
+func (ds *descriptors) AnyWatched(e ledger.Event) bool {
+	if ds.watched == nil {
+		ds.watched, ds.events = procfs.Default.Watchers(uint64(ledger.InAccess|ledger.InCloseWrite|ledger.InCloseNoWrite|ledger.InOpen)), 0
+		for _, w := range ds.watched {
+			ds.events |= ledger.Event(w.Events)
+		}
+	}
+	return ds.events&e != 0
 }
 
 // Find implements ledger.Process.

@@ -13,7 +13,7 @@ func (fs FS) Watcher(inodes ...uint64) int {
 	const access, closeNoWrite, open = 0x1, 0x10, 0x20
 	all := fs.Watchers(access | closeNoWrite | open)
 	for _, inode := range inodes {
-		if pid := all[inode]; pid != 0 {
+		if pid := all[inode].PID; pid != 0 {
 			return pid
 		}
 	}
@@ -23,9 +23,15 @@ func (fs FS) Watcher(inodes ...uint64) int {
 // WholeMount is the key of Watchers for a fanotify mark on a mount or a file system.
 const WholeMount = 0
 
-// Watchers returns the inodes that other processes watch for one of the events, each with such a process.
-func (fs FS) Watchers(events uint64) map[uint64]int {
-	all := map[uint64]int{}
+// Watch says that processes watch an inode.
+type Watch struct {
+	PID    int // one of them
+	Events uint64
+}
+
+// Watchers returns the inodes that other processes watch for one of the events.
+func (fs FS) Watchers(events uint64) map[uint64]Watch {
+	all := map[uint64]Watch{}
 	pids, _ := fs.PIDs()
 	for _, pid := range slices.DeleteFunc(pids, func(pid int) bool { return pid == os.Getpid() }) {
 		fds, _ := fs.Descriptors(pid)
@@ -36,7 +42,7 @@ func (fs FS) Watchers(events uint64) map[uint64]int {
 			info, _ := fs.FDInfo(pid, fd) // no marks if it has been closed
 			for _, m := range info.Marks {
 				if m.Events&events != 0 {
-					all[m.Inode] = pid
+					all[m.Inode] = Watch{pid, all[m.Inode].Events | m.Events&events}
 				}
 			}
 		}
