@@ -50,13 +50,13 @@ func TestMachineReplacesEtc(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		replace(t, path, string(b), st.Mode().Perm())
+		replaceFile(t, path, string(b), st.Mode().Perm())
 	}
-	replace(t, "/etc/mosix-replaced", "one", 0o644)
+	replaceFile(t, "/etc/mosix-replaced", "one", 0o644)
 	if got := run(t, l, "n1", As{}, "id -un; id -gn; cat /etc/hostname /etc/mosix-replaced; getent passwd user2 | cut -d: -f3"); got != "user1\nuser1\nn1\none61002" {
 		t.Errorf("after the machine has replaced every file of /etc the node says %q", got)
 	}
-	replace(t, "/etc/mosix-replaced", "two", 0o644)
+	replaceFile(t, "/etc/mosix-replaced", "two", 0o644)
 	for _, name := range []string{"first", "second"} { // a folder that is removed and made again
 		if err := os.RemoveAll("/etc/mosix-folder"); err != nil {
 			t.Fatal(err)
@@ -64,7 +64,7 @@ func TestMachineReplacesEtc(t *testing.T) {
 		if err := os.Mkdir("/etc/mosix-folder", 0o755); err != nil {
 			t.Fatal(err)
 		}
-		replace(t, "/etc/mosix-folder/file", name, 0o644)
+		replaceFile(t, "/etc/mosix-folder/file", name, 0o644)
 		if got := run(t, l, "n1", As{}, "cat /etc/mosix-replaced /etc/mosix-folder/file"); got != "two"+name {
 			t.Errorf("of a file and a folder that were replaced the node sees %q", got)
 		}
@@ -76,8 +76,8 @@ func TestMachineReplacesEtc(t *testing.T) {
 	}
 }
 
-// replace writes a new file and renames it over the old one.
-func replace(t *testing.T, path, content string, mode fs.FileMode) {
+// replaceFile writes a new file and renames it over the old one.
+func replaceFile(t *testing.T, path, content string, mode fs.FileMode) {
 	t.Helper()
 	if err := os.WriteFile(path+".new", []byte(content), mode); err != nil {
 		t.Fatal(err)

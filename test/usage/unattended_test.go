@@ -1,7 +1,6 @@
 package usage
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"os/exec"
@@ -39,7 +38,7 @@ for my $i (1 .. $most || 1e9) {
 // sshd. It installs an earlier release, and upgrades it while each machine has a guest.
 func TestUnattended(t *testing.T) {
 	if *upgradeFrom == "" {
-		feature.Unless(t, errors.New("it takes minutes: make accept runs it with -upgrade-from"))
+		t.Skip("it takes minutes: make accept runs it with -upgrade-from")
 	}
 	feature.Need(t, feature.Root)
 	need(t, "git", "make", "mmdebstrap", "systemd-nspawn", "ssh")
