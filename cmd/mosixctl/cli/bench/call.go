@@ -138,7 +138,9 @@ func (a *app) benchExecCommand() *cobra.Command {
 	return a.pairCommand(&cobra.Command{
 		Use:   "exec",
 		Short: "Measure how long a program that is away needs to start others",
-		Long:  `Measure how long a program needs to create a process, and to start the program "true" in it.`,
+		Long: `Measure how long a program needs to create a process, and to start the program "true" in it.
+A protected process comes home to do that. So this needs protect = "off", which its own lab has.`,
+		Annotations: map[string]string{labProtect: "off"},
 	}, 10, func() error { return nil }, planExec)
 }
 

@@ -102,6 +102,9 @@ type benchPair struct {
 	after  func() error // hook that runs after the last round
 }
 
+// labProtect is the annotation of a command whose lab needs another value of protect than the default.
+const labProtect = "protect"
+
 // pairCommand adds the flags, help text and action of a pair benchmark to c. plan adds files, data
 // and calls to the pair, and returns the items to measure.
 func (a *app) pairCommand(c *cobra.Command, repeat int, check func() error, plan func(*benchPair) ([]*benchItem, error)) *cobra.Command {
@@ -124,7 +127,7 @@ lab of two nodes for this (needs root).`
 		}
 		st, err := b.benchStatus(ctx)
 		if errors.Is(err, control.ErrUnreachable) && b.to == "" {
-			return a.benchInLab(ctx, err, lab.Options{Nodes: 2, Policy: "none"}, sameCommand(c, "--to=n2"), nil)
+			return a.benchInLab(ctx, err, lab.Options{Nodes: 2, Policy: "none", Protect: c.Annotations[labProtect]}, sameCommand(c, "--to=n2"), nil)
 		}
 		if err != nil {
 			return err
