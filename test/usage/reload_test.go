@@ -43,7 +43,7 @@ func TestReload(t *testing.T) {
 
 	set("tags = ['gpu']\nindices = 'echo licences 3'")
 	n2.root().expect(reload+" --json", 0, `^{"applied":\["trust","guests","move","protect","log_level"\],"restart":\[\]}$`)
-	n1.await(`mosixctl run --select 'tag("gpu") && licences == 3' -- true && echo found`, `found$`)
+	n1.await(`mosixctl run --select 'tag("gpu") && licences == 3' -- true && echo found`, `(?m)^found$`)
 
 	set("policy = 'none'")
 	n2.root().run(reload)
