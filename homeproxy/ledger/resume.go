@@ -62,7 +62,8 @@ func (t *Takeover) Resume(p *image.Process, m homeproxy.Memory) (err error) {
 // signal, and gives the signals of the process to the thread that happens to run first.
 func interrupt(p *image.Process, th *image.Thread) {
 	code := -int64(th.Regs.RAX)
-	if th.Regs.OrigRAX == abi.NoCall || !abi.IsRestart(-code) || code == abi.ERestartNoInt {
+	transfers := code < 0 // a call with a count waits for its rest in a detour, which every handler ends
+	if th.Regs.OrigRAX == abi.NoCall || !transfers && (!abi.IsRestart(-code) || code == abi.ERestartNoInt) {
 		return
 	}
 	ends := func(si abi.Siginfo) bool {

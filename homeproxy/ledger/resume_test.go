@@ -80,3 +80,12 @@ func TestSignalEndsOneWait(t *testing.T) {
 		}
 	}
 }
+
+// TestSignalEndsTransfer: a thread whose write has moved a part gets the signal, even one with SA_RESTART.
+func TestSignalEndsTransfer(t *testing.T) {
+	p, take := waiting(abi.SysWrite, 2, nil, restarts)
+	p.Threads[0].Regs.RAX = 100
+	if err := take.Resume(p, make(buffer, 2*mem.PageSize)); err != nil || len(p.Threads[0].Pending) != 1 || p.Threads[0].Regs.RAX != 100 {
+		t.Errorf("the writer has %d signals and the result %d; %v", len(p.Threads[0].Pending), int64(p.Threads[0].Regs.RAX), err)
+	}
+}

@@ -28,7 +28,7 @@ print(flush=True)
 signal.sigwait([signal.SIGHUP])
 ret = eval("libc." + sys.argv[1])
 why = errno.errorcode[ctypes.get_errno()] if ret < 0 else ret
-while not os.access("end", os.F_OK): time.sleep(0.1)
+while not os.access("end", os.F_OK) or len(handled) < 2: time.sleep(0.1)  # the other thread may run a handler
 print(why, *sorted(handled))
 `
 
@@ -74,7 +74,7 @@ func TestInterruptedCalls(t *testing.T) {
 				awaitCall(t, s, cmd.PID(), c.nr)
 				must(t, cmd.Signal(syscall.SIGUSR2))
 				awaitCall(t, s, cmd.PID(), syscall.SYS_CLOCK_NANOSLEEP)
-				must(t, cmd.Signal(syscall.SIGUSR1))
+				must(t, syscall.Kill(cmd.HostPID(), syscall.SIGUSR1)) // cmd.Signal would return before the signal is sent
 				if !s.killGuest("n2", cmd.PID()) {
 					t.Fatalf("%s: the process has left n2\n%s", c.text, s.says("n1", cmd.PID()))
 				}
