@@ -229,7 +229,7 @@ bench: build ## measure moves: freeze and total time, beside stop-and-copy (need
 accept: build ## run all acceptance tests and print the table (needs root, and some minutes)
 	$(GO) run ./test/accept $(ARGS)
 
-balance-report: ## simulate the policies and write docs/balancing.md (takes an hour; continues after an interruption)
+balance-report: ## simulate the policies and write docs/balancing.md (takes 15 minutes; continues after an interruption)
 	@mkdir -p $(BIN)
 	$(GO) run ./test/balance $(ARGS)
 

@@ -27,7 +27,7 @@ import (
 // The cells of the report: every combination of nodes, rho, policy and seed. The constants of the
 // policies were tuned with seeds from 100 on.
 var (
-	sizes    = []int{16, 64, 256}
+	sizes    = []int{16, 64}
 	loads    = []float64{0.5, 0.7, 0.8, 0.9}
 	seeds    = []uint64{1, 2, 3}
 	policies = []string{"none", "mosix", "hbd", "default", "jsq", "oracle"}
