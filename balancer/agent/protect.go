@@ -48,7 +48,7 @@ func (e Exposure) protection(all balancer.Rates, out output, opens bool) balance
 	if !e.On {
 		return balancer.Protection{}
 	}
-	p := balancer.Protection{On: true, Bytes: e.Private, Forks: all.Forks, Held: e.Strict && out.calls > 0}
+	p := balancer.Protection{On: true, Bytes: e.Private, Forks: all.Forks, Held: (e.Strict || e.writesFile) && out.calls > 0}
 	if (e.readsPipe || e.socket) && !e.readsFile && !opens {
 		p.Forced = max(all.Calls-out.calls, 0)
 	}

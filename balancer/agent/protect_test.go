@@ -16,12 +16,12 @@ func TestDescriptorsDecideWhatForcesCopies(t *testing.T) {
 		forced, piped float64
 		held          bool
 	}{
-		"files":               {fds: "</in >/out"},
-		"files, strict":       {fds: "</in >/out", strict: true, held: true},
+		"files":               {fds: "</in >/out", held: true},
+		"terminal, strict":    {fds: ">/dev/pts/0", strict: true, held: true},
 		"terminal":            {fds: "</dev/pts/0 >/dev/pts/0"},
 		"filter":              {fds: "<pipe:[1] >pipe:[2] >/dev/null", forced: 100, piped: 10000, held: true},
 		"file into a pipe":    {fds: "<pipe:[1] </in >pipe:[2]", piped: 10000, held: true},
-		"compiler under make": {fds: "<pipe:[1] >pipe:[2] >/tmp/a.s", brief: true},
+		"compiler under make": {fds: "<pipe:[1] >pipe:[2] >/tmp/a.s", brief: true, held: true},
 		"server":              {fds: ">socket:[1]", forced: 110},
 		"client":              {fds: ">socket:[1] >/dev/tty1", forced: 110},
 		"idle socket":         {fds: ">socket:[1] </in >/dev/tty1"},

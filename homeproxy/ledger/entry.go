@@ -13,12 +13,12 @@ type Kind uint32
 const (
 	Cut      Kind = 1  // the guest stands still for a copy
 	Opens    Kind = 2  // TID, Seq: the call may open a descriptor
-	Appends  Kind = 3  // TID, Seq: the call adds at most N bytes to File, which has Size bytes, through FD
+	Appends  Kind = 3  // see tails.go; TID, Seq: the call adds at most N bytes to File, which has Size bytes, through FD
 	Acts     Kind = 4  // TID, Seq: the thread stands at the request Data in the copy
 	Ended    Kind = 5  // TID, Seq: the call has returned N; after Acts, Data is its result
 	Moves    Kind = 6  // the position of FD in File is N, and is about to change
-	Closes   Kind = 7  // FD, which was opened after the cut, is closed; if it was written, Data is the path of its File
-	Foreign  Kind = 8  // another process has written to File
+	Closes   Kind = 7  // FD, which was opened after the cut, is closed; after Appends, Data is the path of its File
+	Foreign  Kind = 8  // see tails.go; another process has written to File
 	Shows    Kind = 9  // the terminal FD gets output
 	Held     Kind = 10 // TID, Seq: call Nr on FD, a File of Type, waits with Data and the offset N
 	Issued   Kind = 11 // thread TID makes the held call at Size; Seq is the count of its slot
@@ -46,9 +46,6 @@ type Entry struct {
 	Data    []byte
 	Result  []byte `wire:"optional"` // of an Acts entry that Carried repeats after the end of its call
 }
-
-// lingers reports whether e closes a file whose tail a takeover would cut off.
-func (e Entry) lingers() bool { return e.Kind == Closes && len(e.Data) > 0 }
 
 // Encode returns the form of e in the journal.
 func (e Entry) Encode() []byte { return wire.Encode(e) }

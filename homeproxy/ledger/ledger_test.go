@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
-	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -22,6 +21,7 @@ type world struct {
 	fds     map[int32]opened
 	files   map[uint64]string
 	shared  bool  // other processes share the positions
+	locked  bool  // the process has locks on all files
 	watched Event // other processes watch all files for these events
 }
 
@@ -43,7 +43,7 @@ func newWorld() *world {
 }
 
 func (w *world) clone() *world {
-	return &world{maps.Clone(w.fds), maps.Clone(w.files), w.shared, w.watched}
+	return &world{maps.Clone(w.fds), maps.Clone(w.files), w.shared, w.locked, w.watched}
 }
 
 func (w *world) Describe(fd int32) Descriptor {
@@ -55,7 +55,6 @@ func (w *world) Describe(fd int32) Descriptor {
 }
 
 // A file's path is its inode.
-func (w *world) Path(fd int32) []byte { return []byte{byte(w.fds[fd].inode)} }
 func (w *world) Find(path []byte) Descriptor {
 	return Descriptor{File: File{Inode: uint64(path[0])}, Size: int64(len(w.files[uint64(path[0])]))}
 }
@@ -70,12 +69,14 @@ func (w *world) undo(u Undo) {
 	}
 }
 
-func (w *world) Watched(_ int32, e Event) bool { return w.AnyWatched(e) }
-func (w *world) AnyWatched(e Event) bool       { return w.watched&e != 0 }
-func (w *world) Alone(int32) bool              { return !w.shared }
-func (*world) Room(int32, Descriptor) int      { return 20 }
-func (*world) Idle(int32, bool) bool           { return false }
-func (*world) Now(int) int64                   { return 0 }
+func (w *world) Watched(_ int32, e Event) bool  { return w.AnyWatched(e) }
+func (w *world) AnyWatched(e Event) bool        { return w.watched&e != 0 }
+func (w *world) Alone(int32) bool               { return !w.shared }
+func (*world) Room(int32, Descriptor) int       { return 20 }
+func (*world) RoomAtEnd(int32, Descriptor) int  { return 20 }
+func (w *world) Unlocks(int32, Descriptor) bool { return w.locked }
+func (*world) Idle(int32, bool) bool            { return false }
+func (*world) Now(int) int64                    { return 0 }
 
 // do makes a call.
 func (w *world) do(nr uint64, fd int32, n int64, data []byte) int64 {
@@ -184,7 +185,7 @@ func (h *home) restart(t *rapid.T) {
 }
 
 // Whatever the order of calls, cuts, commits and restarts, a takeover leaves the files and descriptors
-// as an undisturbed process had them at the cut of the last complete copy.
+// as an undisturbed process had them at the cut of the last complete copy. It changes no file for that.
 func TestTakeoverReturnsToTheCopy(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := &home{Ledger: New(rapid.Bool().Draw(t, "strict")), w: newWorld()}
@@ -223,7 +224,10 @@ func TestTakeoverReturnsToTheCopy(t *testing.T) {
 				do(atCopy) // its result is kept
 			}
 		}
-		h.w.undo(h.Undo(h.w))
+		seen := maps.Clone(h.w.files)
+		if h.w.undo(h.Undo(h.w)); !maps.Equal(h.w.files, seen) {
+			t.Fatalf("others could read %v, and the takeover leaves %v", seen, h.w.files)
+		}
 		if !h.strict { // lines on a terminal stay
 			for _, w := range []*world{h.w, atCopy} {
 				delete(w.files, 4)
@@ -255,7 +259,7 @@ func TestWhatNeedsACopy(t *testing.T) {
 		{"a full pipe", false, false, []homeproxy.Request{held, held, request(abi.SysWrite, pipe, "123456789012345678")}},
 		{"a long sleep behind output", false, false, []homeproxy.Request{sleep(9), held, sleep(0), sleep(9)}},
 		{"a wait behind output", false, false, []homeproxy.Request{poll, held, poll}},
-		{"a file that lacks held bytes", true, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), request(fstat, input, ""), request(fstat, log, "")}},
+		{"a file that lacks held bytes", false, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), request(fstat, input, ""), request(fstat, log, "")}},
 		{"an open behind a held close", false, false, []homeproxy.Request{request(abi.SysClose, input, ""), request(abi.SysOpenat, 0, "")}},
 		{"a futex wake", false, false, []homeproxy.Request{futex(0), futex(1)}},
 		{"a futex wake with a bitset", false, false, []homeproxy.Request{futex(9), futex(10)}},
@@ -277,7 +281,7 @@ func TestNoWriteOvertakesHeldOutput(t *testing.T) {
 	for _, fd := range []int32{terminal, log, pipe, terminal, log} {
 		h.call(request(abi.SysWrite, fd, "x"))
 	}
-	if f := h.w.files; f[4] != "x" || f[2] != "x" || f[3] != "" {
+	if f := h.w.files; f[4] != "x" || f[2] != "" || f[3] != "" {
 		t.Errorf("before the copy the files are %v", f)
 	}
 	if h.commit(h.takeCut()); h.w.files[4] != "xx" || h.w.files[2] != "xx" || h.w.files[3] != "x" {
@@ -321,44 +325,36 @@ func TestNoWatchedReadOvertakesHeldOutput(t *testing.T) {
 	}
 }
 
-func TestReopenedFileNeedsNoCopy(t *testing.T) {
-	const fd = 5
-	h := &home{Ledger: New(false), w: newWorld()}
-	for round := range 3 {
-		if !h.call(request(abi.SysOpenat, 1, "")) || !h.call(request(abi.SysWrite, fd, "x")) || !h.call(request(abi.SysClose, fd, "")) {
-			t.Fatalf("round %d needs a copy", round)
+func TestWhichWritesAreHeld(t *testing.T) {
+	for name, c := range map[string]struct {
+		file opened
+		text string
+		held bool
+	}{
+		"an append to a disk":         {opened{Disk, 2, 0}, "", true},
+		"an overwrite on a disk":      {opened{Disk, 2, 0}, "old", true},
+		"an append to a server":       {opened{Served, 2, 3}, "old", true},
+		"O_APPEND on a server":        {opened{Served, result, 0}, "old", true},
+		"an overwrite on a server":    {opened{Served, 2, 0}, "old", false},
+		"an empty file of a server":   {opened{Served, 2, 0}, "", false},
+		"a file that may be of sysfs": {opened{Seekable, 2, 3}, "old", false},
+	} {
+		h := &home{Ledger: New(false), w: newWorld()}
+		h.w.fds[log], h.w.files[c.file.inode] = c.file, c.text
+		if held := h.call(request(abi.SysWrite, log, "x")); held != c.held || h.w.files[c.file.inode] != c.text {
+			t.Errorf("%s: held: %t; the file has %q", name, held, h.w.files[c.file.inode])
+		}
+		if held := h.call(request(abi.SysClose, log, "")); held != (c.file.kind == Disk) {
+			t.Errorf("%s: the close is held: %t", name, held)
 		}
 	}
-	if h.call(request(abi.SysWrite, terminal, "saved")); h.w.files[result] != "xxx" || h.w.files[4] != "" || !h.WantsCopy() {
-		t.Errorf("before the copy the files are %v", h.w.files)
-	}
-	if h.w.undo(h.Undo(h.w)); h.w.files[result] != "" {
-		t.Errorf("after the takeover the file has %q", h.w.files[result])
-	}
 }
 
-func TestTailOfAnotherWriterStays(t *testing.T) {
-	h := &home{Ledger: New(false), w: newWorld()}
-	h.call(request(abi.SysWrite, log, "mine"))
-	h.w.do(abi.SysWrite, log, 0, []byte("theirs"))
-	if u := h.Undo(h.w); len(u.Steps) > 0 || !slices.Equal(u.Tails, []int32{log}) {
-		t.Errorf("the takeover would be %+v", u)
-	}
-	if h.call(request(abi.SysWrite, log, "later")); h.w.files[2] != "minetheirs" {
-		t.Errorf("a later append was not held: %q", h.w.files[2])
-	}
-}
-
-// TestOtherWriterAcrossCopies: a worker of a pool gets a copy between any two of its appends.
-func TestOtherWriterAcrossCopies(t *testing.T) {
-	for theirs, due := range map[string]string{"": "minelater", "theirs": "minetheirs"} {
+func TestCloseThatUnlocksIsNotHeld(t *testing.T) {
+	for _, fd := range []int32{input, log} {
 		h := &home{Ledger: New(false), w: newWorld()}
-		h.call(request(abi.SysWrite, log, "mine"))
-		h.commit(h.takeCut())
-		h.commit(h.takeCut())
-		h.w.do(abi.SysWrite, log, 0, []byte(theirs))
-		if h.call(request(abi.SysWrite, log, "later")); h.w.files[2] != due {
-			t.Errorf("the file has %q; want %q", h.w.files[2], due)
+		if h.w.locked = true; h.call(request(abi.SysClose, fd, "")) {
+			t.Errorf("the close of descriptor %d forces no copy", fd)
 		}
 	}
 }

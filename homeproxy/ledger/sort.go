@@ -20,7 +20,11 @@ const (
 	Pipe     Type = 4
 	Terminal Type = 5
 	Empty    Type = 6 // a device without a state, such as /dev/null
+	Served   Type = 7 // like Disk, but on a file system such as NFS, which the agent must not touch
 )
+
+// seeks reports whether files of the type have a position.
+func (t Type) seeks() bool { return t == Disk || t == Served || t == Seekable }
 
 // Descriptor describes a descriptor of the shadow.
 type Descriptor struct {
@@ -45,8 +49,6 @@ const (
 // Process answers questions about the shadow.
 type Process interface {
 	Describe(fd int32) Descriptor
-	// Path returns a path by which the process reaches the file of fd, or nil.
-	Path(fd int32) []byte
 	// Watched reports whether another process may get the event e of the file of fd.
 	Watched(fd int32, e Event) bool
 	// AnyWatched reports whether another process watches any file for e.
@@ -58,6 +60,10 @@ type Process interface {
 	// Room returns how many bytes can be written to fd without an error or a wait. It is 0 if the
 	// process could read them itself from a pipe, or see them in a mapping.
 	Room(fd int32, d Descriptor) int
+	// RoomAtEnd is like Room for an append to a file, but is 0 only if an error is likely.
+	RoomAtEnd(fd int32, d Descriptor) int
+	// Unlocks reports whether a close of fd may release a lock or a lease.
+	Unlocks(fd int32, d Descriptor) bool
 	// Idle reports whether a read of fd, or an epoll_wait if epoll is true, would surely find nothing.
 	Idle(fd int32, epoll bool) bool
 	// Now reads a clock, in ns.
@@ -112,12 +118,12 @@ func (l *Ledger) Sort(c Call, p Process) Verdict {
 	case homeproxy.ReachesPath:
 		return makes(l.visible == 0)
 	case homeproxy.ReachesOpen:
-		if l.visible == 0 && !(l.owes() && p.AnyWatched(InOpen)) { // a watcher would act before it has the output
+		if l.visible == 0 && !(l.Holds() && p.AnyWatched(InOpen)) { // a watcher would act before it has the output
 			return Verdict{Action: Probe}
 		}
 	case homeproxy.ReachesWait:
 		// A peer may answer only after it has got the output.
-		if !l.owes() || homeproxy.WaitsBriefly(c.Request, p.Now) {
+		if !l.Holds() || homeproxy.WaitsBriefly(c.Request, p.Now) {
 			return Verdict{Action: Sleep}
 		}
 	case homeproxy.ReachesExit:
@@ -154,21 +160,21 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 		return l.sortClose(c, d, p)
 	case reach == homeproxy.ReachesFlags:
 		return makes(l.since.opened[c.fd()])
-	case homeproxy.Accesses(c.Request) && !c.Owed && l.owes() && p.Watched(c.fd(), InAccess): // as for an open
+	case homeproxy.Accesses(c.Request) && !c.Owed && l.Holds() && p.Watched(c.fd(), InAccess): // as for an open
 	case reach == homeproxy.ReachesFile:
 		return makes(!behind || d.Type == Terminal)
 	case reach == homeproxy.ReachesEvents:
 		if p.Idle(c.fd(), true) {
 			return Verdict{Action: Answer}
 		}
-	case d.Type == Disk || d.Type == Seekable:
+	case d.Type.seeks():
 		if behind && c.Owed {
 			return l.hold(c, d, nil, int64(c.Args[1]))
 		}
 		return makes(!behind && (c.Owed || homeproxy.Tells(c.Request) || l.since.opened[c.fd()] || p.Alone(c.fd())), l.moves(c, d)...)
 	case d.Type == Empty, c.Nr == abi.SysLseek && (d.Type == Pipe || d.Type == Terminal):
 		return makes(true)
-	case c.Nr == abi.SysRead && c.Args[2] >= 8 && d.Nonblocking && (d.Type != Pipe || !d.Writes) && !l.owes() && p.Idle(c.fd(), false):
+	case c.Nr == abi.SysRead && c.Args[2] >= 8 && d.Nonblocking && (d.Type != Pipe || !d.Writes) && !l.Holds() && p.Idle(c.fd(), false):
 		return Verdict{Action: Answer, Ret: -eagain}
 	}
 	return Verdict{}
@@ -176,92 +182,69 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 
 // moves returns the entry that saves the position of the call's descriptor, if that is needed.
 func (l *Ledger) moves(c Call, d Descriptor) []Entry {
-	if _, saved := l.since.moved[c.fd()]; saved || l.since.opened[c.fd()] || homeproxy.Tells(c.Request) {
+	if l.since.moved[c.fd()] || l.since.opened[c.fd()] || homeproxy.Tells(c.Request) {
 		return nil
 	}
 	return []Entry{{Kind: Moves, FD: c.fd(), File: d.File, N: d.Position}}
 }
 
 func (l *Ledger) sortClose(c Call, d Descriptor, p Process) Verdict {
-	fd, e := c.fd(), c.entry(Closes)
-	young := l.since.opened[fd] && l.files[d.File] == 0
-	if young && l.since.wrote[fd] && d.Type == Disk && l.owesOnly(d.File) && !p.Watched(fd, InCloseWrite) {
-		e.File, e.Data = d.File, p.Path(fd)
-	}
 	// Even the close of an unwritten file can tell a watcher that the output is complete.
-	event := InCloseNoWrite
+	fd, event := c.fd(), InCloseNoWrite
 	if d.Writes {
 		event = InCloseWrite
 	}
-	silent := young && !l.since.wrote[fd] && (d.Type == Empty || !l.owes() || !p.Watched(fd, event))
 	switch {
-	case silent, e.lingers():
-		return makes(true, e)
-	case d.Type == Disk, d.Type == Seekable && !d.Writes:
+	case l.since.opened[fd] && !l.HoldsFor(d.File) && (d.Type == Empty || !l.Holds() || !p.Watched(fd, event)):
+		return makes(true, c.entry(Closes))
+	case !d.Type.seeks():
+	case d.Writes && d.Type != Disk: // a file server reports the errors of writes at the close
+	case c.Owed || !p.Unlocks(fd, d): // other processes may wait for the lock
 		return l.hold(c, d, nil, 0)
 	}
 	return Verdict{}
 }
 
 func (l *Ledger) sortWrite(c Call, d Descriptor, p Process) Verdict {
-	const largestOffset = 1 << 34 // every file system with Room takes files of this size
 	data, offset, ok := homeproxy.Payload(c.Request)
-	at := d.Position
-	if offset >= 0 {
-		at = offset
-	}
-	// No write overtakes held output, or tells of a close that is not final.
-	direct := !l.strict && l.owesOnly(d.File)
-	var found []Entry
 	switch {
 	case d.Type == Empty:
 		return makes(true)
 	case c.Owed:
-	case !ok, !d.Writes, offset >= 0 && d.Type != Disk:
-		l.loseEnd(d.File)
+	case !ok, !d.Writes, offset >= 0 && !d.Type.seeks():
 		return Verdict{}
-	case d.Type == Terminal && direct:
+	case d.Type == Terminal && l.showsAtOnce():
 		if l.since.shown {
 			return makes(true)
 		}
 		return makes(true, c.entry(Shows))
+	case len(data) == 0, l.Full(), len(data) > l.room(c.fd(), d, offset, p):
+		return Verdict{}
 	}
-	if d.Type == Disk && direct && !l.foreign[d.File] && (d.Appending || at == d.Size) {
-		if !l.hasGrown(d) {
-			e := c.entry(Appends)
-			e.File, e.Size, e.N = d.File, d.Size, int64(len(data))
-			return makes(true, append(l.moves(c, d), e)...)
-		}
-		found = []Entry{{Kind: Foreign, File: d.File}}
-	}
-	l.loseEnd(d.File)
-	var v Verdict
-	pending := 0
-	if d.Type == Pipe {
-		pending = l.files[d.File]
-	}
-	holdable := d.Type == Disk && at <= largestOffset || d.Type == Pipe || d.Type == Terminal && !d.Nonblocking
-	if c.Owed || holdable && len(data) > 0 && !l.Full() && pending+len(data) <= p.Room(c.fd(), d) {
-		v = l.hold(c, d, data, offset)
-		v.Ret = int64(len(data))
-	}
-	v.Entries = append(found, v.Entries...)
+	v := l.hold(c, d, data, offset)
+	v.Ret = int64(len(data))
 	return v
 }
 
-// hasGrown reports whether another process has appended to the file of d since the guest's last append.
-func (l *Ledger) hasGrown(d Descriptor) bool {
-	end, known := l.since.ends[d.File]
-	if !known {
-		end, known = l.earlier[d.File]
-	}
-	return known && d.Size > end
-}
+// showsAtOnce reports whether a write to a terminal need not wait for a copy.
+func (l *Ledger) showsAtOnce() bool { return !l.strict && !l.Holds() }
 
-// loseEnd notes that the guest writes to f otherwise than by an Appends entry.
-func (l *Ledger) loseEnd(f File) {
-	delete(l.earlier, f)
-	delete(l.since.ends, f)
+// room returns the size of the largest write to fd that may be held. offset is as for homeproxy.Payload.
+func (l *Ledger) room(fd int32, d Descriptor, offset int64, p Process) int {
+	const largestOffset = 1 << 34 // every file system with Room takes files of this size
+	if offset < 0 {
+		offset = d.Position
+	}
+	switch appends := d.Appending || offset == d.Size; {
+	// A file that takes commands, as some of FUSE do, stays empty. The results of its writes matter.
+	case appends && (d.Type == Disk || d.Type == Served && d.Size > 0):
+		return p.RoomAtEnd(fd, d)
+	case d.Type == Disk && offset <= largestOffset, d.Type == Terminal && !d.Nonblocking:
+		return p.Room(fd, d)
+	case d.Type == Pipe:
+		return p.Room(fd, d) - l.files[d.File]
+	}
+	return 0
 }
 
 // hold answers a call with 0, or lseek with its offset, and puts it into the outbox.
@@ -283,20 +266,16 @@ func (l *Ledger) hold(c Call, d Descriptor, data []byte, offset int64) Verdict {
 
 // SortOpen decides an open after Probe. t is the type of its file, or Closed if there is none.
 func (l *Ledger) SortOpen(c Call, t Type) Verdict {
-	plain := t == Disk || t == Seekable || t == Empty || t == Closed && !homeproxy.Creates(c.Request)
+	plain := t.seeks() || t == Empty || t == Closed && !homeproxy.Creates(c.Request)
 	return makes(plain && l.visible == 0, c.entry(Opens))
 }
 
 // Disturbs reports whether the effect c may use a descriptor that has changed since the last cut. Another
 // thread has made that change, and a takeover could not undo it afterwards. It also reports any effect
 // behind a held munmap. The host notices an munmap late, so that may be older than c. It releases locks,
-// and removes all mappings of its file.
+// and removes all mappings of its file. Nor may an effect follow an append that a takeover would cut off.
 func (l *Ledger) Disturbs(c Call) bool {
-	if slices.ContainsFunc(l.held, func(e Entry) bool { return e.Nr == abi.SysMunmap }) {
-		return true
-	}
-	const rename, renameat, renameat2 = 82, 264, 316 // a takeover finds a lingering file by its path
-	if l.since.lingers && slices.Contains([]uint32{rename, renameat, renameat2}, c.Nr) {
+	if l.appends > 0 || slices.ContainsFunc(l.held, func(e Entry) bool { return e.Nr == abi.SysMunmap }) {
 		return true
 	}
 	if slices.Contains([]uint32{abi.SysFsync, abi.SysFdatasync}, c.Nr) {

@@ -23,66 +23,28 @@ type Undo struct {
 	Terminals []int32 // descriptors of terminals that have shown output
 }
 
-// tail is the end of a file that the guest has appended since the copy.
-type tail struct {
-	fd         int32
-	from, most int64
-	path       []byte // if fd is closed
-}
-
-// locate returns the file's present state, and the call that cuts the tail off.
-func (t *tail) locate(p Process) (Descriptor, Step) {
-	const truncate, ftruncate = 76, 77
-	args := [3]uint64{uint64(t.fd), uint64(t.from)}
-	if t.path != nil {
-		return p.Find(t.path), Step{truncate, args, t.path}
-	}
-	return p.Describe(t.fd), Step{Nr: ftruncate, Args: args}
-}
-
-// Undo returns the calls that take the descriptors and files back to the copy. No call may be in
+// Undo returns the calls that take the descriptors back to the copy. No call may be in
 // flight. Steps that were made already are left out, or change nothing.
 func (l *Ledger) Undo(p Process) (u Undo) {
-	opened, open, tails := map[int32]bool{}, map[id.HomePID]Entry{}, map[File]*tail{}
+	opened, opens := map[int32]bool{}, map[id.HomePID]bool{}
 	var moves []Entry
-	var files []File
 	for _, e := range l.entries {
-		switch began := open[e.TID]; {
-		case e.Kind == Opens, e.Kind == Acts:
-			open[e.TID] = e
-		case e.Kind == Appends:
-			if open[e.TID] = e; tails[e.File] == nil {
-				tails[e.File], files = &tail{fd: e.FD, from: e.Size, most: e.Size}, append(files, e.File)
-			}
-			tails[e.File].most += e.N
-		case e.Kind == Ended && began.Kind == Opens && e.N >= 0:
+		switch {
+		case e.Kind == Opens, e.Kind == Acts, e.Kind == Appends:
+			opens[e.TID] = e.Kind == Opens
+		case e.Kind == Ended && opens[e.TID] && e.N >= 0:
 			opened[int32(e.N)] = true
-		case e.Kind == Ended && began.Kind == Appends:
-			tails[began.File].most -= began.N - max(e.N, 0)
 		case e.Kind == Closes:
 			delete(opened, e.FD)
-			if t := tails[e.File]; e.lingers() && t != nil && t.fd == e.FD {
-				t.path = e.Data
-			}
 		case e.Kind == Moves:
 			moves = append(moves, e)
 		case e.Kind == Shows && len(u.Terminals) == 0:
 			u.Terminals = append(u.Terminals, e.FD)
 		}
 	}
-	kept := map[File]bool{}
-	for _, f := range files {
-		t := tails[f]
-		switch d, cut := t.locate(p); {
-		case d.File != f && t.path == nil, d.File == f && d.Size <= t.from:
-		case d.File != f, d.Size > t.most, l.foreign[f]:
-			kept[f], u.Tails = true, append(u.Tails, t.fd)
-		default:
-			u.Steps = append(u.Steps, cut)
-		}
-	}
+	kept := u.cutTails(l.entries, p)
 	for _, e := range slices.Backward(moves) { // descriptors may share a position: the oldest counts
-		if !kept[e.File] {
+		if !kept[e.File] || !p.Describe(e.FD).Writes {
 			u.Steps = append(u.Steps, Step{Nr: abi.SysLseek, Args: [3]uint64{uint64(e.FD), uint64(e.N)}})
 		}
 	}

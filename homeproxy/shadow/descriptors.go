@@ -33,7 +33,7 @@ func fileIn(f kern.FileFacts) ledger.File {
 	return ledger.File{Dev: uint64(f.DevMajor)<<32 | uint64(f.DevMinor), Inode: f.Inode}
 }
 
-// typeOf returns the type of a file with this mode and device number. It is never ledger.Disk.
+// typeOf returns the type of a file with this mode and device number. A regular file is ledger.Seekable.
 func typeOf(mode, major, minor uint32) ledger.Type {
 	const memory, console, control, firstPty, lastPty = 1, 4, 5, 136, 143
 	switch mode & syscall.S_IFMT {
@@ -56,6 +56,16 @@ func typeOf(mode, major, minor uint32) ledger.Type {
 // undo the open of a file would release the process's POSIX locks on it.
 func (ds *descriptors) typeOfStat(b []byte) ledger.Type {
 	const inodeOff, modeOff, deviceOff = 8, 24, 40
+	le := binary.LittleEndian
+	if ds.hasPOSIXLock(le.Uint64(b[inodeOff:])) {
+		return ledger.Other
+	}
+	d := le.Uint32(b[deviceOff:])
+	return typeOf(le.Uint32(b[modeOff:]), d>>8&0xfff, d&0xff|d>>12&0xfff00)
+}
+
+// hasPOSIXLock reports whether the process may have a POSIX lock on a file with this inode number.
+func (ds *descriptors) hasPOSIXLock(inode uint64) bool {
 	if ds.locks == nil {
 		ds.locks = map[uint64]bool{}
 		fds, _ := procfs.Default.FDNumbers(ds.s.PID) // empty if the process has ended
@@ -66,12 +76,27 @@ func (ds *descriptors) typeOfStat(b []byte) ledger.Type {
 			}
 		}
 	}
-	le := binary.LittleEndian
-	if ds.locks[le.Uint64(b[inodeOff:])] {
-		return ledger.Other
+	return ds.locks[inode]
+}
+
+// Unlocks implements ledger.Process. A close releases the POSIX locks of all descriptors of its file.
+func (ds *descriptors) Unlocks(fd int32, d ledger.Descriptor) bool {
+	info, err := procfs.Default.FDInfo(ds.s.PID, int(fd))
+	return err != nil || len(info.Locks) > 0 || ds.hasPOSIXLock(d.File.Inode)
+}
+
+// servedTypes lists the file systems of ledger.Served. All of them store what is written, unlike sysfs.
+var servedTypes = []string{"nfs", "nfs4", "cifs", "smb3", "ceph", "lustre", "gpfs", "beegfs", "9p", "virtiofs", "fuse", "fuseblk", "zfs", "f2fs", "ecryptfs"}
+
+// typeOn returns the type of a buffered regular file on a file system, such as ext4 or fuse.sshfs.
+func typeOn(fileSystem string) ledger.Type {
+	switch name, _, _ := strings.Cut(fileSystem, "."); {
+	case slices.Contains(watchableTypes, name):
+		return ledger.Disk
+	case slices.Contains(servedTypes, name):
+		return ledger.Served
 	}
-	d := le.Uint32(b[deviceOff:])
-	return typeOf(le.Uint32(b[modeOff:]), d>>8&0xfff, d&0xff|d>>12&0xfff00)
+	return ledger.Seekable
 }
 
 // Describe implements ledger.Process.
@@ -89,20 +114,10 @@ func (ds *descriptors) Describe(fd int32) (d ledger.Descriptor) {
 	switch is := fileOf(f); {
 	case !s.ownsDescriptorsLocked(), late.In(s.Region).Pending(), d.Type == ledger.Pipe && info.Flags&(syscall.O_DIRECT|openPath) != 0:
 		d.Type = ledger.Other
-	case f.IsRegular() && info.Flags&unbuffered == 0 && !s.mapped[is] && !s.common[is] && isOnDisk(s.PID, ds.path(fd)):
-		d.Type = ledger.Disk
+	case f.IsRegular() && info.Flags&unbuffered == 0 && !s.mapped[is] && !s.common[is]:
+		d.Type = typeOn(kern.FileSystemOf(s.PID, ds.path(fd)))
 	}
 	return d
-}
-
-// Path implements ledger.Process.
-func (ds *descriptors) Path(fd int32) []byte {
-	path, err := os.Readlink(ds.path(fd))
-	f, err2 := kern.Cached(ds.path(fd))
-	if err != nil || err2 != nil || ds.Find([]byte(path)).File != fileIn(f) {
-		return nil
-	}
-	return []byte(path)
 }
 
 // Watched implements ledger.Process.
@@ -175,6 +190,22 @@ func (ds *descriptors) forget(r homeproxy.Request) {
 		clear(ds.reads)
 		ds.locks = nil
 	}
+}
+
+// RoomAtEnd implements ledger.Process.
+func (ds *descriptors) RoomAtEnd(fd int32, d ledger.Descriptor) int {
+	switch {
+	case ds.s.limitsFiles():
+		return 0
+	case d.Type == ledger.Served: // even the close of a copy of fd would wait for the server
+		return homeproxy.MaxData
+	}
+	f, err := kern.PidfdGetfd(ds.s.pidfd, int(fd), "descriptor of a shadow")
+	if err != nil {
+		return 0
+	}
+	defer f.Close()
+	return kern.AppendRoom(f)
 }
 
 // Room implements ledger.Process.

@@ -52,7 +52,7 @@ type Protect string
 
 // Values of Protect.
 const (
-	ProtectOn     Protect = "on"     // home keeps a copy; terminals and appended files get output at once
+	ProtectOn     Protect = "on"     // home keeps a copy; terminals get output at once
 	ProtectStrict Protect = "strict" // home keeps a copy, and all output waits for one
 	ProtectOff    Protect = "off"    // no copies: the process is lost with its host
 )

@@ -90,7 +90,7 @@ func TestWriteRoomOfFileSystems(t *testing.T) {
 		{"ext4", "mkfs.ext4 -q disk; mount -o loop disk mnt", true},
 		{"reserved blocks", "mkfs.ext4 -q -m 50 disk; mount -o loop disk mnt", false},
 		{"sync", "mkfs.ext4 -q disk; mount -o loop,sync disk mnt", false},
-		{"btrfs", "mkfs.btrfs -q disk; mount -o loop disk mnt", false},
+		{"btrfs", "truncate -s 512M disk; mkfs.btrfs -q disk; mount -o loop disk mnt", false},
 		{"overlay", "mkdir low up work; mount -t overlay -o lowerdir=low,upperdir=up,workdir=work disk mnt", false},
 		{"ext4 quota", "mkfs.ext4 -q -O quota disk; mount -o loop,usrquota disk mnt", false},
 		{"tmpfs quota", "mount -t tmpfs -o size=80m,usrquota disk mnt", false},
@@ -106,7 +106,11 @@ func TestWriteRoomOfFileSystems(t *testing.T) {
 			} else if err != nil {
 				feature.Unless(t, fmt.Errorf("%s: %w: %s", x.mount, err, out))
 			}
-			wantRoom(t, "a new file", create(t, filepath.Join(dir, "mnt", "file"), os.O_WRONLY), x.want)
+			f := create(t, filepath.Join(dir, "mnt", "file"), os.O_WRONLY)
+			wantRoom(t, "a new file", f, x.want)
+			if got := kern.AppendRoom(f); got > 0 != (x.want || x.name == "btrfs" || x.name == "overlay") {
+				t.Errorf("%d bytes can be appended", got)
+			}
 		})
 	}
 }

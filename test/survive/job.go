@@ -71,7 +71,7 @@ func (m Mix) args() (args []string) {
 // Watch says how a job is observed.
 type Watch struct {
 	Terminal bool // it prints to a terminal, not to a pipe
-	Strict   bool // nothing that it has shown may be taken back, on the terminal or in a file
+	Strict   bool // the terminal may repeat no line
 }
 
 // Job is a run of job.c.
@@ -116,7 +116,7 @@ func (s *Site) Start(home id.Node, m Mix, w Watch) (*Job, error) {
 	j.PID = j.cmd.PID()
 	j.ctx, j.end = context.WithCancelCause(context.Background())
 	go j.feed(in)
-	go j.watch(out, echo, w.Strict)
+	go j.watch(out, echo)
 	return j, nil
 }
 
@@ -155,7 +155,7 @@ func (j *Job) feed(in io.WriteCloser) {
 }
 
 // watch checks everything that the job shows, until it has ended.
-func (j *Job) watch(out io.ReadCloser, echo net.Listener, strict bool) {
+func (j *Job) watch(out io.ReadCloser, echo net.Listener) {
 	defer close(j.gone)
 	defer out.Close()
 	var (
@@ -171,7 +171,7 @@ func (j *Job) watch(out io.ReadCloser, echo net.Listener, strict bool) {
 		}
 	})
 	for _, name := range growing {
-		if seen := new(bytes.Buffer); strict && j.mix[name] > 0 {
+		if seen := new(bytes.Buffer); j.mix[name] > 0 {
 			tails[name] = seen
 			observers.Go(func() { follow(running, j.dir.file(name), seen) })
 		}

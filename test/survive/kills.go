@@ -52,7 +52,7 @@ func (k Kills) Run(ctx context.Context) (count map[Blow]int, err error) {
 			mixes = append(mixes, Draw(r))
 		}
 		before := total
-		err = s.withJobs(Watch{Strict: k.Protect == config.ProtectStrict}, mixes, func(jobs []*Job) error {
+		err = s.withJobs(Watch{}, mixes, func(jobs []*Job) error {
 			for _, blow := range k.Blows {
 				if err := errors.Join(ctx.Err(), s.strike(jobs, host, blow, r)); err != nil {
 					return err

@@ -58,7 +58,7 @@ func RunCrashes(ctx context.Context, protect config.Protect, list []Crash, repor
 			}
 		}
 		mixes := []Mix{Full(), Quiet().With(Mix{"threads": 1, "append": 1, "input": 1, "areas": 1, "signals": 20})}
-		failed := s.withJobs(Watch{Strict: protect == config.ProtectStrict}, mixes, func(jobs []*Job) error { return s.crash(c, jobs) })
+		failed := s.withJobs(Watch{}, mixes, func(jobs []*Job) error { return s.crash(c, jobs) })
 		report(c, failed)
 		if failed != nil || i == len(list)-1 || ctx.Err() != nil { // after a failure the state of the lab is unknown
 			if err, s = errors.Join(s.Down(), ctx.Err()), nil; err != nil {

@@ -63,26 +63,13 @@ func Pool(ctx context.Context, blows ...Blow) (err error) {
 	return nil
 }
 
-// turnsIn counts for each PID the runs of its lines in a part of the log.
-func turnsIn(log string) map[string]int {
-	turns, last := map[string]int{}, ""
-	for line := range strings.Lines(log) {
-		if f := strings.Fields(line); len(f) == 3 && f[2] != last {
-			last = f[2]
-			turns[last]++
-		}
-	}
-	return turns
-}
-
 func (s *Site) strikeWorkers(ctx context.Context, workers []int, blow Blow, dir workDir) error {
 	moreTasks := func() error {
-		// Home knows after two turns of a worker that others write to the log too. Before that, a takeover may repeat a line.
 		was := dir.size("tasks")
-		return Await("three turns of each worker", func() bool {
+		return Await("a task of each worker", func() bool {
 			log, _ := os.ReadFile(dir.file("tasks")) // empty before the first task
-			turns := turnsIn(string(log[min(was, int64(len(log))):]))
-			return !slices.ContainsFunc(workers, func(pid int) bool { return turns[strconv.Itoa(pid)] < 3 })
+			added := string(log[min(was, int64(len(log))):])
+			return !slices.ContainsFunc(workers, func(pid int) bool { return !strings.Contains(added, fmt.Sprintf(" %d\n", pid)) })
 		})
 	}
 	before, err := s.takeovers()

@@ -8,8 +8,7 @@ import (
 	"mosix/lab"
 )
 
-// reopens appends to a file that it opens again for each line. The first line forces a copy, because it
-// creates the file. Then it waits for a file in a way that forces none.
+// reopens appends to a file that it opens again for each line. Then it waits for a file.
 const reopens = `
 import os, signal, time
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
@@ -22,7 +21,7 @@ while not os.access("end", os.F_OK): time.sleep(0.01)
 print(open("lines").read() == "".join("%02d," % n for n in range(30)))
 `
 
-// TestReopenedFile: a takeover cuts the tail of a closed file off, also after the death of home's agent.
+// TestReopenedFile: a closed file has each line once after a takeover that follows the death of home's agent.
 func TestReopenedFile(t *testing.T) {
 	need(t, Python)
 	s, err := Up(lab.Options{Name: "reopen"})

@@ -102,7 +102,7 @@ func TestUnprotected(t *testing.T) {
 	must(t, err)
 	defer func() { must(t, s.Down()) }()
 	mixes := []Mix{Full().With(Mix{"child": 20})}
-	must(t, s.withJobs(Watch{Strict: true}, mixes, func(js []*Job) error {
+	must(t, s.withJobs(Watch{}, mixes, func(js []*Job) error {
 		return errors.Join(js[0].advance(50), js[0].send("n2"), js[0].advance(50))
 	}))
 	if err := s.withJobs(Watch{}, []Mix{Quiet()}, func(js []*Job) error { return s.killPrinting(js[0]) }); !errors.Is(err, ErrLost) {
