@@ -81,8 +81,6 @@ func ReachOf(r Request) Reach {
 		return ReachesMapping
 	case abi.SysPrlimit:
 		return when(a[2] == 0, ReachesNothing)
-	case abi.SysFutex: // on anchored memory: a repeated wait checks the value again, but a wake lets others act
-		return when(WaitsAtFutex(r.Nr, a), ReachesWait)
 	case abi.SysEpollWait, abi.SysEpollPwait:
 		return when(int32(a[3]) == 0 && int32(a[2]) > 0, ReachesEvents)
 	case nrFcntl:

@@ -13,9 +13,11 @@ type Ledger struct {
 	entries []Entry // all since that cut, except those of the outbox
 	signals int     // number of Signal entries among them
 	appends int     // number of Appends entries among them
-	since   interval
-	open    map[id.HomePID]Entry // the calls for which Ended is due
-	exit    *Entry
+	// unanswered says that no write to a terminal was held since the last signal.
+	unanswered bool
+	since      interval
+	open       map[id.HomePID]Entry // the calls for which Ended is due
+	exit       *Entry
 	Outbox
 }
 
@@ -41,6 +43,7 @@ func (l *Ledger) Add(e Entry) {
 	switch e.Kind {
 	case Held, Issued, Made:
 		l.Outbox.add(e)
+		l.unanswered = l.unanswered && e.Type != Terminal
 		return
 	case Exits:
 		l.exit, l.released = &e, true
@@ -65,7 +68,7 @@ func (l *Ledger) Add(e Entry) {
 	case Shows:
 		l.since.shown = true
 	case Signal:
-		l.signals++
+		l.signals, l.unanswered = l.signals+1, true
 	}
 	l.entries = append(l.entries, e)
 }
@@ -108,9 +111,10 @@ func (l *Ledger) Commit(cut int64) int64 {
 }
 
 // WantsCopy reports whether something waits for a further copy, or a copy should shorten the account.
+// A signal waits too: a takeover delivers it at the copy, which may be before the wait that it has ended.
 func (l *Ledger) WantsCopy() bool {
-	const entries, signals = 100_000, 1000 // RLIMIT_SIGPENDING must hold the signals at a takeover
-	return l.Waits() || l.appends > 0 && !l.released || len(l.entries) > entries || l.signals > signals
+	const entries = 100_000
+	return l.Waits() || l.signals+l.appends > 0 && !l.released || len(l.entries) > entries
 }
 
 // Exit returns the wait status with which the process must end once the outbox is empty.

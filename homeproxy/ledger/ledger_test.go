@@ -261,9 +261,8 @@ func TestWhatNeedsACopy(t *testing.T) {
 		{"a wait behind output", false, false, []homeproxy.Request{poll, held, poll}},
 		{"a file that lacks held bytes", false, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), request(fstat, input, ""), request(fstat, log, "")}},
 		{"an open behind a held close", false, false, []homeproxy.Request{request(abi.SysClose, input, ""), request(abi.SysOpenat, 0, "")}},
-		{"a futex wake", false, false, []homeproxy.Request{futex(0), futex(1)}},
-		{"a futex wake with a bitset", false, false, []homeproxy.Request{futex(9), futex(10)}},
-		{"a futex wait behind output", false, false, []homeproxy.Request{futex(0), held, futex(0)}},
+		{"a futex wake", false, false, []homeproxy.Request{futex(1)}},
+		{"a futex wait, which consumes a wake", false, false, []homeproxy.Request{futex(0)}},
 		{"fsync", false, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), request(abi.SysFsync, log, "")}},
 	} {
 		h := &home{Ledger: New(c.strict), w: newWorld()}
@@ -355,6 +354,26 @@ func TestCloseThatUnlocksIsNotHeld(t *testing.T) {
 		h := &home{Ledger: New(false), w: newWorld()}
 		if h.w.locked = true; h.call(request(abi.SysClose, fd, "")) {
 			t.Errorf("the close of descriptor %d forces no copy", fd)
+		}
+	}
+}
+
+// TestAnswerToASignalIsHeld: the sender may wait for that line, and a takeover would merge its next signal.
+func TestAnswerToASignalIsHeld(t *testing.T) {
+	for copies := range 2 { // after a copy the signal may still be pending
+		h := &home{Ledger: New(false), w: newWorld()}
+		if h.add(Entry{Kind: Signal, Seq: 1}); !h.WantsCopy() {
+			t.Error("a signal asks for no copy")
+		}
+		for range copies {
+			h.commit(h.takeCut())
+		}
+		if h.call(request(abi.SysWrite, terminal, "a")); h.w.files[4] != "" {
+			t.Errorf("after %d copies the answer appears at once", copies)
+		}
+		h.commit(h.takeCut())
+		if h.call(request(abi.SysWrite, terminal, "b")); h.w.files[4] != "ab" || h.WantsCopy() {
+			t.Errorf("later the terminal has %q; a copy is wanted: %t", h.w.files[4], h.WantsCopy())
 		}
 	}
 }

@@ -226,8 +226,9 @@ func (l *Ledger) sortWrite(c Call, d Descriptor, p Process) Verdict {
 	return v
 }
 
-// showsAtOnce reports whether a write to a terminal need not wait for a copy.
-func (l *Ledger) showsAtOnce() bool { return !l.strict && !l.Holds() }
+// showsAtOnce reports whether a write to a terminal need not wait for a copy. The first one after a signal
+// waits: its reader may send the signal again, and a takeover would merge the two.
+func (l *Ledger) showsAtOnce() bool { return !l.strict && !l.Holds() && !l.unanswered }
 
 // room returns the size of the largest write to fd that may be held. offset is as for homeproxy.Payload.
 func (l *Ledger) room(fd int32, d Descriptor, offset int64, p Process) int {
