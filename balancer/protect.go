@@ -31,6 +31,7 @@ const (
 const (
 	timeBudget, linkBudget                 = 0.02, 0.5
 	heldPeriod, usualPeriod, longestPeriod = 5.0, 60.0, 300.0
+	crowdedPeriod                          = 30.0 // replaces heldPeriod as far as linkBudget demands
 )
 
 // mostPrice limits Price.Total. A dearer guest would mainly keep the agents and the link busy.
@@ -91,13 +92,12 @@ func (p Protection) PriceOn(host Node, life time.Duration) (price Price) {
 
 // periodic returns the size of a copy that no call forces, and the seconds between two of them.
 func (p Protection) periodic(host Node) (bytes, period float64) {
-	least, most := usualPeriod, longestPeriod
+	least, most, mostOnLink := usualPeriod, longestPeriod, longestPeriod
 	if p.Held {
-		least, most = 0, heldPeriod
+		least, most, mostOnLink = 0, heldPeriod, crowdedPeriod
 	}
 	bytes = p.changed(host, max(least, heldPeriod))
-	period = max((copyFixed+bytes*copyByte)/timeBudget, host.Link.carry(bytes)/linkBudget)
-	return bytes, min(max(period, least), most)
+	return bytes, max(least, min((copyFixed+bytes*copyByte)/timeBudget, most), min(host.Link.carry(bytes)/linkBudget, mostOnLink))
 }
 
 // changed returns the size of a copy that follows the previous one after so many seconds. Until its

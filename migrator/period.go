@@ -11,6 +11,11 @@ const (
 	longestHold = 4 * time.Second
 	// shortestHold keeps a guest computing whose copies take longer than longestHold.
 	shortestHold = 500 * time.Millisecond
+	// crowdedHold is how long output waits for its copy to begin if copies have used up their share of the link.
+	crowdedHold = 30 * time.Second
+	// idleRest is how long a guest must have been idle to get a copy for which nothing waits. A takeover then
+	// finds it in its wait, so that a signal can end that wait.
+	idleRest = 500 * time.Millisecond
 	// idleHold is how long a guest must have been idle before a copy counts as free.
 	idleHold = 100 * time.Millisecond
 
@@ -30,35 +35,56 @@ type Period struct {
 	Cost  time.Duration // time that it has taken from the guest
 	Took  time.Duration // time from its cut until home had it
 	Bytes uint64
+
+	rests int // number of copies in a row that have found the guest idle, and hardly changed
 }
 
 // Moment describes a guest at one moment.
 type Moment struct {
 	Since time.Duration // time since its last copy
 	Idle  time.Duration // time since it last computed
-	Holds bool          // home holds output for it
+	Holds bool          // output or a signal waits at home for a copy
 	Held  time.Duration // for how long
 }
 
 // Budget returns the shortest period at which copies stay within their shares of time and link.
 func (p Period) Budget() time.Duration {
-	link := float64(p.Bytes) * float64(max(p.Guests, 1)) / (linkShare * max(p.Bandwidth, 1))
-	return time.Duration(min(max(p.Cost.Seconds()/timeShare, link), longestPeriod.Seconds()) * float64(time.Second))
+	return max(atMostLongest(p.Cost.Seconds()/timeShare), p.linkBudget())
+}
+
+// linkBudget returns the shortest period at which copies stay within their share of the link.
+func (p Period) linkBudget() time.Duration {
+	return atMostLongest(float64(p.Bytes) * float64(max(p.Guests, 1)) / (linkShare * max(p.Bandwidth, 1)))
+}
+
+func atMostLongest(seconds float64) time.Duration {
+	return time.Duration(min(seconds, longestPeriod.Seconds()) * float64(time.Second))
 }
 
 // Due reports whether a copy must be taken now.
 func (p Period) Due(m Moment) bool {
 	switch {
-	case m.Holds && (m.Held >= max(longestHold-p.Took, shortestHold) || m.Idle >= idleHold):
+	case m.Holds && (m.Idle >= idleHold || m.Held >= crowdedHold):
+		return true
+	case m.Holds && m.Held >= max(longestHold-p.Took, shortestHold) && m.Since >= p.linkBudget():
 		return true
 	case p.Every > 0:
 		return m.Since >= p.Every
 	case m.Holds:
 		return m.Since >= p.Budget()
-	case p.Eager:
+	case p.Eager, m.Idle >= idleRest<<p.rests:
 		return m.Since >= p.Budget() && m.Idle < m.Since
 	}
 	return m.Since >= max(time.Duration(float64(usualPeriod)*(1-p.Phase/2)), p.Budget()) && m.Idle < m.Since
+}
+
+// Taken notes a copy at the moment m. The guest has used the CPU time work since the previous one. A thread
+// uses a little to begin its wait again after a copy, so such copies must become rarer.
+func (p *Period) Taken(m Moment, work time.Duration) {
+	const mostRests = 8 // idleRest<<8 exceeds usualPeriod
+	if p.rests = min(p.rests+1, mostRests); m.Idle < idleRest || work > time.Millisecond {
+		p.rests = 0
+	}
 }
 
 // Strain notices a guest that does little else than wait for the copies that its calls force.

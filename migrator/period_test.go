@@ -26,7 +26,11 @@ func TestPeriod(t *testing.T) {
 		{"an idle guest loses nothing by a copy", large, true, s, 10 * ms},
 		{"guests share half of the link", crowded, false, 0, 83890 * ms},
 		{"the longest period", huge, false, 0, 5 * time.Minute},
-		{"a guest with slow copies still computes", huge, true, 0, 500 * ms},
+		{"a guest with slow copies still computes", Period{Bandwidth: gigabit, Cost: 20 * s, Took: time.Minute}, true, 0, 500 * ms},
+		{"output waits for the guest's share of the link", Period{Bandwidth: gigabit, Cost: s, Bytes: gigabit, Guests: 4}, true, 0, 8 * s},
+		{"output waits 30 s at most", crowded, true, 0, 30 * s},
+		{"a guest has begun to wait", small, false, s, 1010 * ms},
+		{"a guest that waits keeps its budget", crowded, false, s, 83890 * ms},
 		{"huge pages are joined again early", Period{Bandwidth: gigabit, Cost: 100 * ms, Eager: true}, false, 0, 5 * s},
 		{"copy_every", fixed, false, time.Hour, 50 * ms},
 	} {
@@ -38,6 +42,19 @@ func TestPeriod(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("%s: the copy is due after %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestIdleCopiesBecomeRarer(t *testing.T) {
+	var p Period
+	waits := Moment{Since: 3 * time.Second, Idle: time.Second}
+	for i, c := range []struct {
+		work time.Duration
+		due  bool
+	}{{time.Microsecond, true}, {time.Microsecond, false}, {time.Second, true}} {
+		if p.Taken(waits, c.work); p.Due(waits) != c.due {
+			t.Errorf("after copy %d, another one is due: %t", i, !c.due)
 		}
 	}
 }

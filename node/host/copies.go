@@ -142,7 +142,7 @@ func (k *copier) run(eager bool) {
 	size := rss(t.Guest.PID)
 	period := migrator.Period{Every: t.h.CopyEvery, Eager: eager, Phase: rand.Float64(), Bytes: size, Cost: time.Duration(size/mem.PageSize) * (faultCost + pageCost)}
 	last, active := time.Now(), time.Now()
-	var cpu time.Duration
+	var cpu, copied time.Duration // CPU time of the guest now, and after the last copy
 	var strain migrator.Strain
 	ended := last
 	for k.on.Load() {
@@ -185,7 +185,9 @@ func (k *copier) run(eager bool) {
 			k.ring()
 			continue
 		}
+		period.Taken(now, cpu-copied)
 		cpu, _ = kern.UsedTime(t.Guest.PID) // the calls that a copy injects are not work
+		copied = cpu
 		if forced && strain.Add(began.Sub(ended), time.Since(began)) {
 			t.Guest.GoHome("calls that need a copy too often")
 		}
