@@ -100,6 +100,12 @@ func refuse(rs ...image.Refusal) error {
 
 // gather checks the job, and brings it home. A process that was away is checked again.
 func (s *saver) gather(root id.Process) error {
+	// Wait for another checkpoint of the job. check would refuse its userfaultfd and its tracer.
+	if denied, err := eligible.Rights(procfs.Default, s.root, s.Asker); err == nil && len(denied) == 0 && !s.IsAway(root) {
+		if err := s.keep(root); err != nil {
+			return err
+		}
+	}
 	for again := true; again; {
 		rs, outside, err := check(s.Options, s.root)
 		if s.outside, again = outside, false; err != nil || len(rs) > 0 {

@@ -173,6 +173,16 @@ func TestRestart(t *testing.T) {
 		u.run("mosixctl migrate " + u.detach(pid) + " n2; touch go")
 		u.await("cat out", `^done$`)
 	})
+	scene("two-at-once", func(u login) {
+		const point = "checkpoint-after-round"
+		pid := u.begin("touch stop5; " + counter)
+		check(u.t, u.c.Arm("n1", point+" delay 1s once"))
+		u.background("mosixctl checkpoint " + pid + " first")
+		await(u.t, `true`, func() string { return fmt.Sprint(u.c.Hit("n1", point)) })
+		u.run("mosixctl checkpoint " + pid + " second; touch go5")
+		u.await("ls first", `manifest`)
+		u.await(twenty+" && echo same", `^same$`)
+	})
 	scene("versions", func(u login) {
 		pid := u.begin("touch stop5 stop9 stop12; " + counter)
 		u.run("mosixctl checkpoint --keep 2 " + pid + " saved; mosixctl checkpoint " + pid + " saved; touch go5")
