@@ -87,12 +87,16 @@ func ModuleRoot() (string, error) {
 }
 
 // Cluster is a lab for a test.
-type Cluster struct{ *lab.Lab }
+type Cluster struct {
+	*lab.Lab
+	unprotected bool
+}
 
 // faults is the path of the faults file inside every node.
 const faults = lab.Root + "/state/faults"
 
-// Up creates a lab whose agents read a faults file (see Arm).
+// Up creates a lab whose agents read a faults file (see Arm). They protect their guests, as mosixd does by
+// default. A test that sets o.Protect to "off" says why.
 func Up(o lab.Options) (*Cluster, error) {
 	bin, err := Programs()
 	if err != nil {
@@ -102,7 +106,7 @@ func Up(o lab.Options) (*Cluster, error) {
 		o.Name = fmt.Sprintf("test-%d", os.Getpid())
 	}
 	o.Mosixctl, o.Mosixd = filepath.Join(bin, "mosixctl"), filepath.Join(bin, "mosixd")
-	o.Protect = cmp.Or(o.Protect, os.Getenv("MOSIX_TEST_PROTECT"), string(config.ProtectOff))
+	o.Protect = cmp.Or(o.Protect, os.Getenv("MOSIX_TEST_PROTECT"))
 	every, err := time.ParseDuration(cmp.Or(os.Getenv("MOSIX_TEST_COPY_EVERY"), "0"))
 	if err != nil {
 		return nil, fmt.Errorf("MOSIX_TEST_COPY_EVERY: %w", err)
@@ -119,8 +123,15 @@ func Up(o lab.Options) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Cluster{l}, nil
+	return &Cluster{Lab: l, unprotected: o.Protect == string(config.ProtectOff)}, nil
 }
+
+// BenchProtect returns lab.Options.Protect for benchmarks whose figures in docs/performance.md are
+// without copies. MOSIX_TEST_PROTECT=on measures with copies.
+func BenchProtect() string { return cmp.Or(os.Getenv("MOSIX_TEST_PROTECT"), string(config.ProtectOff)) }
+
+// Protects reports whether lab.Options.Protect and MOSIX_TEST_PROTECT have left protection on.
+func (c *Cluster) Protects() bool { return !c.unprotected }
 
 // User1 is the ordinary user for test processes.
 var User1 = lab.As{User: lab.DefaultUser}
