@@ -90,6 +90,9 @@ func ModuleRoot() (string, error) {
 type Cluster struct {
 	*lab.Lab
 	unprotected bool
+
+	mu       sync.Mutex
+	expected []string // see ExpectErrors
 }
 
 // faults is the path of the faults file inside every node.

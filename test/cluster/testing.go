@@ -11,7 +11,8 @@ import (
 )
 
 // Start creates a lab for a test and removes it when the test ends. Without root the test is
-// skipped. The agents move nothing by themselves, unless o.Policy is set.
+// skipped. The agents move nothing by themselves, unless o.Policy is set. An error in an agent's log
+// fails the test, unless the test has called ExpectErrors.
 func Start(t testing.TB, o lab.Options) *Cluster {
 	t.Helper()
 	feature.Need(t, feature.Root)
@@ -24,6 +25,7 @@ func Start(t testing.TB, o lab.Options) *Cluster {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
+		c.checkLogs(t)
 		if err := c.Down(); err != nil {
 			t.Error(err)
 		}

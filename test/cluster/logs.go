@@ -1,0 +1,41 @@
+package cluster
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// ExpectErrors allows the agents to log errors that contain one of the texts. A test calls it where
+// it causes such an error.
+func (c *Cluster) ExpectErrors(texts ...string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.expected = append(c.expected, texts...)
+}
+
+// checkLogs fails the test if an agent has logged an unexpected error.
+func (c *Cluster) checkLogs(t testing.TB) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, n := range c.Nodes() {
+		log, err := c.AgentLog(n.Name)
+		if err != nil {
+			t.Error(err)
+		}
+		if lines := unexpectedErrors(log, c.expected); len(lines) > 0 {
+			t.Errorf("the agent of %s has logged errors; call ExpectErrors if the test causes them:\n%s", n.Name, strings.Join(lines, ""))
+		}
+	}
+}
+
+// unexpectedErrors returns the lines of level ERROR that contain none of the expected texts.
+func unexpectedErrors(log string, expected []string) (lines []string) {
+	for line := range strings.Lines(log) {
+		has := func(text string) bool { return strings.Contains(line, text) }
+		if has("level=ERROR ") && !slices.ContainsFunc(expected, has) {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
