@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"regexp"
@@ -30,6 +31,9 @@ const onlyEnv = "CONFORMANCE_ONLY"
 
 // atOnce is the number of cases that run at the same time. They spend most of their time waiting.
 const atOnce = 8
+
+// mostByTiming limits the cases that come home for a reason of byTiming. Usually there is none.
+const mostByTiming = 20
 
 var (
 	built    *Suite
@@ -142,36 +146,61 @@ func TestNative(t *testing.T) {
 // TestConformance runs every case at home, away, and while it is moved all the time, in one lab.
 func TestConformance(t *testing.T) {
 	feature.Need(t, feature.Root)
-	s := suite(t)
-	c, err := cluster.Up(lab.Options{Name: fmt.Sprintf("conformance-%d", os.Getpid()), Nodes: 3, Policy: "none", Bind: s.Files})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := c.Down(); err != nil {
-			t.Error(err)
-		}
-	})
-	runner = &Runner{Suite: s, Cluster: c, Home: "n1", Others: []id.Node{"n2", "n3"}, Seconds: 1}
-	modes := []Mode{AtHome, Forwarded, Moving}
+	runner = startRunner(t, suite(t), lab.Options{Name: "conformance"})
+	conform(t, runner, AtHome, Forwarded, Moving)
+}
+
+// TestConformanceUnprotected runs the cases that fork with protect = "off". Only then does a guest fork
+// on its host.
+func TestConformanceUnprotected(t *testing.T) {
+	feature.Need(t, feature.Root)
+	some := *suite(t)
+	some.Cases = slices.DeleteFunc(slices.Clone(some.Cases), func(c Case) bool { return !slices.Contains(forks, c.String()) })
+	conform(t, startRunner(t, &some, lab.Options{Name: "conformance-off", Protect: "off"}), Forwarded, Moving)
+}
+
+// startRunner returns a runner for s in a new lab of three nodes.
+func startRunner(t *testing.T, s *Suite, o lab.Options) *Runner {
+	o.Nodes, o.Bind = 3, s.Files
+	r := &Runner{Suite: s, Cluster: cluster.Start(t, o), Home: "n1", Others: []id.Node{"n2", "n3"}, Seconds: 1}
 	if os.Getenv(levelEnv) == "full" || os.Getenv(onlyEnv) != "" {
-		runner.Seconds = 5
+		r.Seconds = 5
 	}
-	all := runAll(t.Context(), runner, modes)
+	return r
+}
+
+// conform runs the cases of r, and checks their results and whether they have stayed away.
+func conform(t *testing.T, r *Runner, modes ...Mode) {
+	all := runAll(t.Context(), r, modes)
 	if os.Getenv(levelEnv) == "full" {
-		provoke(t, runner, all)
+		provoke(t, r, all)
 	}
-	for _, c := range s.Cases {
+	stayed, timed := 0, 0
+	for _, c := range r.Suite.Cases {
 		t.Run(c.String(), func(t *testing.T) {
 			for _, mode := range modes {
-				t.Run(string(mode), func(t *testing.T) { check(t, runner, c, mode, all[c][mode]) })
+				t.Run(string(mode), func(t *testing.T) { check(t, r, c, mode, all[c][mode]) })
+			}
+			o := all[c][Forwarded].o
+			if o.WhyHome == "" {
+				stayed++
+			} else if byTiming.MatchString(o.WhyHome) {
+				timed++
+			}
+			if err := checkPlace(c.String(), r.Cluster.Protects(), o.WhyHome); err != nil && o.Wrong == "" {
+				t.Errorf("%v\n%s", err, r.Cluster.Says(o.PID))
 			}
 		})
+	}
+	t.Logf("%d of %d cases stayed away; %d came home because of their copies", stayed, len(all), timed)
+	if timed > mostByTiming {
+		t.Errorf("more than %d cases came home because of their copies", mostByTiming)
 	}
 }
 
 // TestInContainers runs cases as PID 1 and as PID 2, under the seccomp profile of Podman. A case counts if
-// it passes there at home. The level quick takes every eighth case.
+// it passes there at home. The level quick takes every eighth case. The tables of homeward.go do not
+// apply: the profile refuses some calls, and PID 1 comes home for more.
 func TestInContainers(t *testing.T) {
 	feature.Need(t, feature.Root)
 	feature.Unless(t, cluster.HasEngines())
@@ -287,11 +316,16 @@ func TestMutations(t *testing.T) {
 }
 
 // TestKnownFaultsAreCases checks that each line of the table of known faults has a reason and names
-// an existing case.
+// an existing case. The tables of homeward.go must name existing cases too.
 func TestKnownFaultsAreCases(t *testing.T) {
 	s := suite(t)
 	if os.Getenv(onlyEnv) != "" {
 		t.Skipf("%s excludes cases", onlyEnv)
+	}
+	for _, name := range slices.Concat(forks, slices.Collect(maps.Keys(comesHome)), slices.Collect(maps.Keys(mayComeHome))) {
+		if !slices.ContainsFunc(s.Cases, func(c Case) bool { return c.String() == name }) {
+			t.Errorf("homeward.go names %s, but there is no such case", name)
+		}
 	}
 	for name, f := range known {
 		if !slices.ContainsFunc(s.Cases, func(c Case) bool { return c.String() == name }) {

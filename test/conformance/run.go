@@ -45,6 +45,8 @@ type Outcome struct {
 	Rounds int
 	Moved  int
 	PID    int
+	// WhyHome is the reason for which the case came home in mode Forwarded. It is "" if the case stayed away.
+	WhyHome string
 }
 
 // Runner runs cases and counts the moves.
@@ -97,6 +99,23 @@ type process struct {
 // Run runs a case in one mode. The outcome says what is wrong with the case. An error means that
 // the test setup has failed.
 func (r *Runner) Run(ctx context.Context, c Case, mode Mode) (Outcome, error) {
+	if mode != Forwarded {
+		return r.run(ctx, c, mode)
+	}
+	readLogs, err := r.followLogs()
+	if err != nil {
+		return Outcome{}, err
+	}
+	o, err := r.run(ctx, c, mode)
+	if err != nil {
+		return o, err
+	}
+	log, err := readLogs()
+	o.WhyHome = whyHome(log, id.Process{Home: r.Home, PID: id.HomePID(o.PID)})
+	return o, err
+}
+
+func (r *Runner) run(ctx context.Context, c Case, mode Mode) (Outcome, error) {
 	seconds := 0.0
 	args := []string{"run", c.Name}
 	switch mode {

@@ -31,6 +31,7 @@
 #include <sys/file.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -482,6 +483,10 @@ static void run_case(const struct one_case *c, double seconds, int wait)
 	me = getpid();
 	away = wait;
 	moving = seconds > 0 && wait;
+	struct rlimit core; /* with core files a guest comes home more often, and machines differ in this limit */
+	OK(getrlimit(RLIMIT_CORE, &core));
+	core.rlim_cur = 0;
+	OK(setrlimit(RLIMIT_CORE, &core));
 	friend_start();
 	int files = open_files();
 	if (wait) {
