@@ -37,8 +37,9 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// start returns a lab whose caches are on, and the disks that this machine can mount.
-func start(t *testing.T) (*cluster.Cluster, map[string]*disk) {
+// start returns a lab whose caches are on, and the disks that this machine can mount. protect is
+// lab.Options.Protect.
+func start(t *testing.T, protect string) (*cluster.Cluster, map[string]*disk) {
 	feature.Need(t, feature.Root)
 	_, err := exec.LookPath("cc")
 	feature.Unless(t, err)
@@ -46,7 +47,7 @@ func start(t *testing.T) (*cluster.Cluster, map[string]*disk) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := cluster.Start(t, lab.Options{Name: "judge", Nodes: 3, Bind: []string{path}, Configure: func(_ id.Node, c *config.Config) { c.Cache = true }})
+	c := cluster.Start(t, lab.Options{Name: "judge", Nodes: 3, Protect: protect, Bind: []string{path}, Configure: func(_ id.Node, c *config.Config) { c.Cache = true }})
 	if out, err := c.Shell(home, cluster.Root, "mkdir "+top+" && mount -t tmpfs -o mode=755 judge "+top+" 2>&1"); err != nil {
 		t.Fatalf("mount %s: %v: %s", top, err, out)
 	}
@@ -63,7 +64,7 @@ func start(t *testing.T) (*cluster.Cluster, map[string]*disk) {
 }
 
 func TestJudge(t *testing.T) {
-	c, disks := start(t)
+	c, disks := start(t, "")
 	feature.Unless(t, cluster.HasEngines())
 	sandbox, err := c.Sandbox(home, "--setenv JUDGE_SANDBOX 1")
 	if err != nil {
@@ -127,7 +128,13 @@ func TestJudge(t *testing.T) {
 
 // TestFound runs the scripts with which TestJudge has once found a fault.
 func TestFound(t *testing.T) {
-	c, disks := start(t)
+	t.Run("default", func(t *testing.T) { replayFound(t, "") })
+	// Most were found without protection, where guests fork on their hosts and home holds no write.
+	t.Run("unprotected", func(t *testing.T) { replayFound(t, "off") })
+}
+
+func replayFound(t *testing.T, protect string) {
+	c, disks := start(t, protect)
 	paths, _ := filepath.Glob("testdata/found/*")
 	if len(paths) == 0 {
 		t.Fatal("there are no scripts")
