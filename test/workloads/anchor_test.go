@@ -23,11 +23,11 @@ type sharer struct {
 }
 
 // startSharer returns a process that is on n2, while its children and their shared memory are on n1.
-func startSharer(t *testing.T) sharer {
+func startSharer(t *testing.T, protect string) sharer {
 	w := Workload{Name: "anchor", Uses: []string{"anchor"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
-	c := cluster.Start(t, lab.Options{Name: "anchor", Nodes: 2, Bind: files})
+	c := cluster.Start(t, lab.Options{Name: "anchor", Nodes: 2, Protect: protect, Bind: files})
 	n, err := startAnswering(c, "anchor")
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +56,8 @@ func (s sharer) is(state, after string) {
 
 // TestAnchored: counters, locks and semaphores work at a distance. For other uses the process comes home.
 func TestAnchored(t *testing.T) {
-	s := startSharer(t)
+	// Each access would force a copy, and the guest could go home for that.
+	s := startSharer(t, unprotected)
 	for _, request := range []string{"count 10000", "threads 100000", "waits"} {
 		s.do(request)
 		s.is(api.ProcessAway, request)
@@ -86,7 +87,7 @@ func TestAnchored(t *testing.T) {
 // TestAnchoredCounter: three processes increment a counter 10 million times each, while one of them moves,
 // agents die and the link breaks.
 func TestAnchoredCounter(t *testing.T) {
-	s := startSharer(t)
+	s := startSharer(t, byDefault)
 	const step = 50000
 	for rounds := 0; rounds < 10e6; {
 		whileDisturbed(t, s.c, s.pid, 4, func(bool) { s.do(fmt.Sprint("count ", step)); rounds += step })
@@ -95,7 +96,8 @@ func TestAnchoredCounter(t *testing.T) {
 
 // TestCrashDuringTouch: an instruction is executed once, at whichever step an agent dies.
 func TestCrashDuringTouch(t *testing.T) {
-	s := startSharer(t)
+	// The next agent must serve the guest. A protected one may continue from its copy instead.
+	s := startSharer(t, unprotected)
 	for point, node := range map[*fault.Point]id.Node{guest.TouchAside: "n2", guest.TouchAnswered: "n2", guest.TouchApplied: "n2", shadow.BeforeBurstResult: "n1"} {
 		crashAt(t, s.c, node, point.Name(), func() { s.do("increment") })
 		s.do("count 10")
@@ -105,7 +107,7 @@ func TestCrashDuringTouch(t *testing.T) {
 
 // TestStoppedWhileTouching: a process that is stopped in the middle of its accesses can move home.
 func TestStoppedWhileTouching(t *testing.T) {
-	s := startSharer(t)
+	s := startSharer(t, byDefault)
 	for range 6 {
 		// A stopped shadow gets the request, or SIGSTOP finds it in a burst.
 		moved := make(chan error, 1)
@@ -129,7 +131,7 @@ func TestStoppedWhileTouching(t *testing.T) {
 
 // TestAnchorIsUnmapped: a worker unmaps a semaphore without coming home. The address is then invalid.
 func TestAnchorIsUnmapped(t *testing.T) {
-	s := startSharer(t)
+	s := startSharer(t, byDefault)
 	s.do("unmap")
 	s.do("count 10")
 	s.is(api.ProcessAway, "unmap")
@@ -141,7 +143,8 @@ func TestAnchorIsUnmapped(t *testing.T) {
 // TestForkAfterUnmap: a process that has unmapped all its anchored memory comes home to fork. The shadow
 // of a child would still have that memory, and the child's own pages could overwrite it.
 func TestForkAfterUnmap(t *testing.T) {
-	s := startSharer(t)
+	// A protected guest comes home for every fork.
+	s := startSharer(t, unprotected)
 	s.do("unmap")
 	s.do("fork")
 	s.is(api.ProcessHome, "fork")
@@ -150,7 +153,7 @@ func TestForkAfterUnmap(t *testing.T) {
 // TestRankStartsDuringMove: a process maps the messages of an MPI job while it is copied. It must not
 // leave, because the other ranks would read the private memory of its shadow.
 func TestRankStartsDuringMove(t *testing.T) {
-	s := startSharer(t)
+	s := startSharer(t, byDefault)
 	s.move("home")
 	if r := askDuringMove(t, s.c, s.namer, "segment", "--alone"); !strings.Contains(r.Refusals.String(), "MPI") {
 		t.Errorf("%+v", r)
@@ -160,7 +163,7 @@ func TestRankStartsDuringMove(t *testing.T) {
 // TestFamilyCopies: the members of a family read and write each other's private memory on their host.
 // Signals do not change that. For a copy that ends early they come home.
 func TestFamilyCopies(t *testing.T) {
-	s := startSharer(t)
+	s := startSharer(t, byDefault)
 	s.move("home")
 	moveToN2(t, s.c, s.pid)
 	for _, request := range []string{"copy 1", "copy 4096", "interrupted 30000"} {

@@ -110,6 +110,7 @@ func nodeOf(st api.Status, name id.Node) *api.Node {
 // TestPoorerProcessor starts an agent that reports a processor without AVX. No process that may use
 // AVX may move there, and status must show the difference.
 func TestPoorerProcessor(t *testing.T) {
+	t.Parallel()
 	w := Workload{Name: "drift", Uses: []string{"drift"}, Line: "work-drift SECONDS STOP"}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

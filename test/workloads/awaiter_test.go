@@ -13,7 +13,7 @@ import (
 // restart_syscall, so the test needs many.
 func TestTimedWaitGoesHome(t *testing.T) {
 	const processes, trips = 4, 60
-	c := startCaching(t, "awaiter")
+	c := startCaching(t, byDefault, "awaiter")
 	var ns []*namer
 	var script strings.Builder
 	for range processes {
@@ -37,7 +37,8 @@ func TestTimedWaitGoesHome(t *testing.T) {
 // TestTimedWaitOutlivesTheAgent: a process moves while it waits with a timeout, and then its host's agent
 // is killed. The wait must still return its data, on the host and at home.
 func TestTimedWaitOutlivesTheAgent(t *testing.T) {
-	c := startCaching(t, "patient")
+	// The next agent must serve the guest. A protected one may continue from its copy instead.
+	c := startCaching(t, unprotected, "patient")
 	for _, endsAtHome := range []bool{false, true} {
 		n, err := startAnswering(c, "patient")
 		if err != nil {

@@ -15,7 +15,8 @@ func TestAware(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := cluster.Start(t, lab.Options{Name: "aware", Nodes: 3, Policy: "none", Bind: []string{file}})
+	// On a busy machine, a protected Go program can go home for "a call that no copy reaches".
+	c := cluster.Start(t, lab.Options{Name: "aware", Nodes: 3, Protect: unprotected, Policy: "none", Bind: []string{file}})
 	out, err := c.Shell("n1", cluster.User1, Program("aware")+" n2 n2 n3 moon home")
 	const want = `n1 n1 <nil>
 to n2 true false false

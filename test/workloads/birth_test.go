@@ -9,7 +9,8 @@ import (
 // TestSettledLate: a child runs on its host before home has made a shadow of it. It gets the signal of its
 // parent if home is slow, and also if home's agent dies at that time.
 func TestSettledLate(t *testing.T) {
-	c, ns := startNamers(t)
+	// Only an unprotected guest forks on its host.
+	c, ns := startNamers(t, unprotected)
 	if err := c.Arm("n1", home.BeforeSettle.Name()+" delay 300ms"); err != nil {
 		t.Fatal(err)
 	}

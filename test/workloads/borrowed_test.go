@@ -20,7 +20,8 @@ func TestBorrowedMemory(t *testing.T) {
 	w := Workload{Name: "vforks", Uses: []string{"vforks"}, Line: Program("vforks") + " SECONDS STOP", Stops: true}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
-	c := cluster.Start(t, lab.Options{Name: "borrowed", Nodes: 2, Bind: files})
+	// Only an unprotected guest forks on its host.
+	c := cluster.Start(t, lab.Options{Name: "borrowed", Nodes: 2, Protect: unprotected, Bind: files})
 	m := Mover{Cluster: c, Home: "n1", Others: []id.Node{"n2"}}
 	asked := 0
 	r, err := Do(Node{Cluster: c, Name: "n1"}, w, "vforks", func(pid int) error {

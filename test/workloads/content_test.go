@@ -43,7 +43,8 @@ func settle(t *testing.T, c *cluster.Cluster, dir string) {
 func TestContentTravelsOnce(t *testing.T) {
 	const size = 16 << 20 // a little more than names.c writes
 	dir := diskDirectory(t)
-	c, ns := startNamers(t, dir)
+	// ForwardedBytes would count the copies of a protected guest too.
+	c, ns := startNamers(t, unprotected, dir)
 	data := onNodes(dir) + "/data"
 	ns[0].must(t, c, "edit "+data+" 1")
 	shell(t, c, "chmod 600 "+data) // so the host cannot read it itself
@@ -60,7 +61,7 @@ func TestContentTravelsOnce(t *testing.T) {
 // TestContentIsNew: guests read the latest edition of a file, although its size and time of
 // modification stay the same. Agents die and the link breaks while they read.
 func TestContentIsNew(t *testing.T) {
-	c, ns := startNamers(t)
+	c, ns := startNamers(t, byDefault)
 	edition := 0
 	whileDisturbed(t, c, ns[1].pid, 4, func(bool) {
 		edition++

@@ -45,7 +45,8 @@ func TestCPULimitAtHome(t *testing.T) {
 // TestCPULimitAway checks that a guest that its own hard limit kills does not count as lost.
 func TestCPULimitAway(t *testing.T) {
 	t.Parallel()
-	c := cluster.Start(t, lab.Options{Name: "hard", Nodes: 2, Policy: "none"})
+	// Only a process without a copy can count as lost.
+	c := cluster.Start(t, lab.Options{Name: "hard", Nodes: 2, Protect: unprotected, Policy: "none"})
 	pid := startAway(t, c, "bash -c 'ulimit -t 2; mkfifo go; read <go; while :; do :; done'")
 	out, err := c.Shell("n1", cluster.User1, fmt.Sprintf("until [ -p go ]; do sleep 0.1; done; echo >go; timeout 120 tail -s 0.1 --pid %[1]d -f /dev/null && mosixctl explain %[1]d", pid))
 	if err != nil || !strings.Contains(out, "n2") || strings.Contains(out, "It was lost") {
@@ -59,7 +60,8 @@ func TestCPUTimeOfKilledAgents(t *testing.T) {
 	w := Table()[slices.IndexFunc(Table(), func(w Workload) bool { return w.Name == "cputime" })]
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
-	c := cluster.Start(t, lab.Options{Name: "killedcpu", Nodes: 2, Bind: files, Policy: "none"})
+	// The next agent must serve the guest. A protected one may continue from its copy instead.
+	c := cluster.Start(t, lab.Options{Name: "killedcpu", Nodes: 2, Protect: unprotected, Bind: files, Policy: "none"})
 	r, err := Do(Node{Cluster: c, Name: "n1"}, w, w.Name, func(pid int) error {
 		for _, node := range []id.Node{"n2", "n1"} {
 			for _, to := range []string{"n2", api.ToHome} {

@@ -15,7 +15,8 @@ import (
 // TestHomesick checks that a guest goes home by itself when it begins to make many forwarded calls.
 // It must not leave again, although home is busy.
 func TestHomesick(t *testing.T) {
-	c := cluster.Start(t, lab.Options{Name: "homesick", Nodes: 2, CPUs: []float64{0.5}, Policy: "default"})
+	// The balancer must send the guest home. A protected one could go first, for the copies that it forces.
+	c := cluster.Start(t, lab.Options{Name: "homesick", Nodes: 2, Protect: unprotected, CPUs: []float64{0.5}, Policy: "default"})
 	start := func(command string) int {
 		t.Helper()
 		out, err := c.Shell("n1", cluster.User1, "sh -c '"+command+"' > /dev/null 2>&1 & echo $!")

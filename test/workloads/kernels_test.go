@@ -23,13 +23,20 @@ import (
 // TestAnotherKernel moves to a node that treats every vDSO as that of another kernel. Programs then
 // use the vDSO of their home, and must see no difference.
 func TestAnotherKernel(t *testing.T) {
-	names := []string{"clocks", "timers", "sleep", "waits", "world", "cputime", "signals", "threads", "children", "areas", "maps", "family", "goruntime", "python"}
+	t.Run("default", func(t *testing.T) {
+		moveToAnotherKernel(t, byDefault, "clocks", "timers", "sleep", "waits", "world", "cputime", "signals", "threads", "children", "areas", "maps", "family", "goruntime", "python")
+	})
+	// Only an unprotected guest forks on its host.
+	t.Run("unprotected", func(t *testing.T) { moveToAnotherKernel(t, unprotected, "children", "cputime") })
+}
+
+func moveToAnotherKernel(t *testing.T, protect string, names ...string) {
 	list := slices.DeleteFunc(Table(), func(w Workload) bool { return !slices.Contains(names, w.Name) })
 	if len(list) != len(names) {
 		t.Fatalf("only %d of %d workloads are in the table", len(list), len(names))
 	}
 	files, _ := programs.BuildAll(list)
-	c := cluster.Start(t, lab.Options{Name: "kernels", Nodes: 2, Bind: files})
+	c := cluster.Start(t, lab.Options{Name: "kernels", Nodes: 2, Protect: protect, Bind: files})
 	point := thaw.VDSODiffers.Name()
 	if err := c.Arm("n2", point+" error"); err != nil {
 		t.Fatal(err)
@@ -124,7 +131,8 @@ func TestKernels(t *testing.T) {
 	}
 	files, _ := programs.BuildAll(list)
 	files = append(files, compileTests(t, "internal/feature", "migrator/pages", "internal/kern")...)
-	c, err := cluster.Up(lab.Options{Name: fmt.Sprintf("kernels-%d", os.Getpid()), Nodes: 1 + len(kernels), Policy: "none"})
+	// An emulated machine can stand still for so long that its processes would continue from their copies.
+	c, err := cluster.Up(lab.Options{Name: fmt.Sprintf("kernels-%d", os.Getpid()), Nodes: 1 + len(kernels), Policy: "none", Protect: unprotected})
 	if err != nil {
 		t.Fatal(err)
 	}

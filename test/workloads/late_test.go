@@ -19,7 +19,9 @@ func TestLateErrors(t *testing.T) {
 	w := Workload{Name: "late", Uses: []string{"late"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
-	c := lateLab{Cluster: cluster.Start(t, lab.Options{Name: "late", Nodes: 2, Bind: files}), t: t}
+	// The host answers these writes. For a protected guest, home holds them and also their close.
+	c := lateLab{Cluster: cluster.Start(t, lab.Options{Name: "late", Nodes: 2, Protect: unprotected, Bind: files}), t: t}
+	c.ExpectErrors("before it was told that a write had failed")
 	_, err := c.Shell("n1", cluster.Root, "cd /tmp && mkdir disk && truncate -s 128M image && "+
 		"mkfs.ext4 -q -b 4096 -O ^has_journal image && mount -o loop image disk && chmod 777 disk")
 	feature.Unless(t, err)

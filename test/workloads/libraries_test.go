@@ -12,7 +12,8 @@ import (
 // cross the link that the host has neither in a public file nor in its cache.
 func TestLibraries(t *testing.T) {
 	const all = 16 // pieces of a library; the last one is short
-	c := startCaching(t, "viewer")
+	// ForwardedBytes would count the copies of a protected guest too.
+	c := startCaching(t, unprotected, "viewer")
 	root := func(t *testing.T, node id.Node, line string) {
 		t.Helper()
 		if said, err := c.Shell(node, cluster.Root, line); err != nil {

@@ -16,7 +16,8 @@ import (
 // TestUserLimitAfterRestart: a new agent on the host counts adopted guests for their user, also
 // those that were forked there.
 func TestUserLimitAfterRestart(t *testing.T) {
-	c := cluster.Start(t, lab.Options{Name: "userlimit", Nodes: 2, Policy: "none",
+	// Only an unprotected guest forks on its host.
+	c := cluster.Start(t, lab.Options{Name: "userlimit", Nodes: 2, Protect: unprotected, Policy: "none",
 		Configure: func(_ id.Node, c *config.Config) { c.Guests.User.Most = 2 }})
 	start := func(as lab.As, line string) int {
 		out, err := c.Shell("n1", as, line+" > /dev/null 2>&1 & echo $!")

@@ -17,7 +17,8 @@ import (
 // TestWhatTheUserSaidHolds: locks, --select and rules hold for later children, at home and away, and
 // after a crash and a restart of the agent.
 func TestWhatTheUserSaidHolds(t *testing.T) {
-	c := cluster.Start(t, lab.Options{Name: "holds", Nodes: 2, Policy: "none", Configure: func(_ id.Node, conf *config.Config) {
+	// Only an unprotected guest forks on its host.
+	c := cluster.Start(t, lab.Options{Name: "holds", Nodes: 2, Protect: unprotected, Policy: "none", Configure: func(_ id.Node, conf *config.Config) {
 		conf.Rules = "/tmp/rules.toml" // path inside the node
 	}})
 	prints := func(line string) (out string) {

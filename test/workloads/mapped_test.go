@@ -26,7 +26,7 @@ func askDuringMove(t *testing.T, c *cluster.Cluster, n *namer, request string, f
 func TestMappedDuringMove(t *testing.T) {
 	for _, viewed := range []bool{false, true} {
 		t.Run(fmt.Sprint("viewed=", viewed), func(t *testing.T) {
-			c, ns := startNamers(t)
+			c, ns := startNamers(t, byDefault)
 			other, mover := ns[0], ns[3]
 			other.must(t, c, "create shared") // with the letter x
 			if viewed {
@@ -51,7 +51,7 @@ func TestMappedDuringMove(t *testing.T) {
 // TestViewedDuringMove: while it is copied, a process maps a file for reading that another process writes
 // through a mapping. It must see these writes.
 func TestViewedDuringMove(t *testing.T) {
-	c, ns := startNamers(t)
+	c, ns := startNamers(t, byDefault)
 	other, mover := ns[0], ns[3]
 	other.must(t, c, "create shared")
 	other.must(t, c, "map shared")
@@ -65,7 +65,11 @@ func TestViewedDuringMove(t *testing.T) {
 // TestCopyIsNeverOld: a process reads a file through a mapping, and another one writes it through a
 // mapping. A step is a request to the reader (r) or the writer (w), or an action of the test.
 func TestCopyIsNeverOld(t *testing.T) {
-	c := startCaching(t, "viewer")
+	bothWays(t, testCopyIsNeverOld) // a protected guest comes home to fork
+}
+
+func testCopyIsNeverOld(t *testing.T, protect string) {
+	c := startCaching(t, protect, "viewer")
 	for name, steps := range map[string]string{
 		"shared":           "r:shared move w:shared w:look r:look=a away w:open w:writable w:add r:look=b",
 		"private":          "r:private move w:open w:writable w:add r:look=b",

@@ -108,11 +108,11 @@ func (n *namer) request(r *rand.Rand, paths []string) string {
 }
 
 // startCaching starts two nodes that have program and use the cache.
-func startCaching(t *testing.T, program string, shared ...string) *cluster.Cluster {
+func startCaching(t *testing.T, protect, program string, shared ...string) *cluster.Cluster {
 	w := Workload{Name: program, Uses: []string{program}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
-	return cluster.Start(t, lab.Options{Name: program, Nodes: 2, Bind: append(files, shared...), Configure: func(_ id.Node, c *config.Config) {
+	return cluster.Start(t, lab.Options{Name: program, Nodes: 2, Protect: protect, Bind: append(files, shared...), Configure: func(_ id.Node, c *config.Config) {
 		c.Cache = true
 		for _, dir := range shared {
 			c.Shared = append(c.Shared, onNodes(dir))
@@ -120,8 +120,8 @@ func startCaching(t *testing.T, program string, shared ...string) *cluster.Clust
 	}})
 }
 
-func startNamers(t *testing.T, shared ...string) (*cluster.Cluster, []*namer) {
-	c := startCaching(t, "names", shared...)
+func startNamers(t *testing.T, protect string, shared ...string) (*cluster.Cluster, []*namer) {
+	c := startCaching(t, protect, "names", shared...)
 	return c, startFour(t, c, "names")
 }
 
@@ -151,12 +151,16 @@ func moveToN2(t *testing.T, c *cluster.Cluster, pid int) {
 // TestNames lets processes at home and away change names and ask about them, in a random order. Each
 // answer must be the one that home gives, also if the host has answered.
 func TestNames(t *testing.T) {
+	bothWays(t, testNames) // a protected guest comes home to fork
+}
+
+func testNames(t *testing.T, protect string) {
 	seed := *namesSeed
 	if seed == 0 {
 		seed = uint64(time.Now().UnixNano())
 	}
 	r := rand.New(rand.NewPCG(seed, 0))
-	c, ns := startNamers(t)
+	c, ns := startNamers(t, protect)
 	var log []string
 	top, err := c.Shell("n1", cluster.User1, "pwd")
 	if err != nil {
@@ -199,7 +203,7 @@ func TestNames(t *testing.T) {
 
 // TestNamesAreKept: a host answers questions itself that were asked before.
 func TestNamesAreKept(t *testing.T) {
-	c, ns := startNamers(t)
+	c, ns := startNamers(t, byDefault)
 	before := guestOnN2(t, c, ns[1].pid).ForwardedCalls
 	const times = 1000
 	if said, err := ns[1].ask(fmt.Sprintf("again %d", times)); err != nil || said != "" {
@@ -213,7 +217,11 @@ func TestNamesAreKept(t *testing.T) {
 // TestPositions lets processes away read a file here and there, while others write to it, agents die and
 // the processes move.
 func TestPositions(t *testing.T) {
-	c, ns := startNamers(t)
+	bothWays(t, testPositions) // a protected guest comes home to fork
+}
+
+func testPositions(t *testing.T, protect string) {
+	c, ns := startNamers(t, protect)
 	for _, q := range []string{"keep /bin/sh", "wander 300"} {
 		for _, n := range ns[1:] {
 			if said, err := n.ask(q); err != nil || said != "" {
@@ -231,7 +239,7 @@ func TestPositions(t *testing.T) {
 // TestCrashAsCallBegins: home's agent dies while it hands a call to the shadow. The call is made once, and
 // does not get the result of the call before it.
 func TestCrashAsCallBegins(t *testing.T) {
-	c, ns := startNamers(t)
+	c, ns := startNamers(t, byDefault)
 	for _, point := range []string{shadow.BeforeCall.Name(), shadow.BeforeWake.Name()} {
 		crashAt(t, c, "n1", point, func() { ns[1].must(t, c, "mkdir "+point) })
 		if out, err := c.Shell("n1", cluster.User1, fmt.Sprintf("rmdir /proc/%d/cwd/%s", ns[1].pid, point)); err != nil {
@@ -271,7 +279,7 @@ func blockAt(t *testing.T, c *cluster.Cluster, node id.Node, point string, step 
 
 // TestPositionOfStoppedProcess: a stopped process goes home with the position that its host has moved.
 func TestPositionOfStoppedProcess(t *testing.T) {
-	c, ns := startNamers(t)
+	c, ns := startNamers(t, byDefault)
 	n := ns[1]
 	ns[0].must(t, c, "edit data 1")
 	for range 2 { // the second open gives the position to the host
@@ -329,7 +337,8 @@ func whileDisturbed(t *testing.T, c *cluster.Cluster, pid, times int, step func(
 // TestNamesWithSharedDirectory: a child changes the working directory of its parent (CLONE_FS). The
 // parent must not get answers from the old one.
 func TestNamesWithSharedDirectory(t *testing.T) {
-	_, ns := startNamers(t)
+	// Only an unprotected guest forks on its host.
+	_, ns := startNamers(t, unprotected)
 	asks := []string{"mkdir one", "mkdir two", "create one/file", "cd one"}
 	for range 50 { // until the host knows the answer
 		asks = append(asks, "exists file")
@@ -345,7 +354,7 @@ func TestNamesWithSharedDirectory(t *testing.T) {
 // each change by a file. These must see at least this change at every name, also when agents die and
 // the connection breaks.
 func TestNamesInOrder(t *testing.T) {
-	c, ns := startNamers(t)
+	c, ns := startNamers(t, byDefault)
 	for _, x := range []struct {
 		name    string
 		disturb func() error

@@ -31,7 +31,8 @@ func writesOutliveTheAgent(t *testing.T, start string) {
 	w := Workload{Name: "pieces", Uses: []string{"pieces"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
-	c := cluster.Start(t, lab.Options{Name: "pieces", Nodes: 2, Bind: files})
+	// The next agent must serve the guest. A protected one may continue from its copy instead.
+	c := cluster.Start(t, lab.Options{Name: "pieces", Nodes: 2, Protect: unprotected, Bind: files})
 	do := func(line string) string {
 		t.Helper()
 		out, err := c.Shell("n1", cluster.User1, line)

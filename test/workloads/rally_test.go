@@ -28,7 +28,8 @@ func startRally(t *testing.T, c *cluster.Cluster, kind string) *namer {
 // TestRally: two guests of one host exchange data. It overtakes no signal and no data of a writer at
 // home. Signals interrupt a read, and a dead reader gets nothing.
 func TestRally(t *testing.T) {
-	c := startCaching(t, "rally")
+	// With protection, each of these thousands of messages would wait for copies.
+	c := startCaching(t, unprotected, "rally")
 	for _, kind := range []string{"pipe", "unix", "tcp"} {
 		t.Run(kind, func(t *testing.T) {
 			n := startRally(t, c, kind)
@@ -42,7 +43,11 @@ func TestRally(t *testing.T) {
 // TestRallyIsDisturbed: no message is lost or repeated when an agent dies, the link breaks, or an end
 // moves.
 func TestRallyIsDisturbed(t *testing.T) {
-	c := startCaching(t, "rally")
+	bothWays(t, testRallyIsDisturbed) // after a crash, a protected guest may continue at home
+}
+
+func testRallyIsDisturbed(t *testing.T, protect string) {
+	c := startCaching(t, protect, "rally")
 	n := startRally(t, c, "pipe")
 	whileDisturbed(t, c, n.pid, 8, func(bool) { n.must(t, c, "plain 100") })
 }

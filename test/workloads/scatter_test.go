@@ -52,7 +52,8 @@ func TestScatteredWrites(t *testing.T) {
 	w := Workload{Name: "scatter", Uses: []string{"scatter"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
-	c := cluster.Start(t, lab.Options{Name: "scatter", Nodes: 2, Bind: files})
+	// The next agent must serve the guest. A protected one may continue from its copy instead.
+	c := cluster.Start(t, lab.Options{Name: "scatter", Nodes: 2, Protect: unprotected, Bind: files})
 	pid := startScatter(t, c, ". stop")
 	for i := range 8 {
 		time.Sleep(300 * time.Millisecond) // until the program writes

@@ -27,7 +27,8 @@ func TestSharedMounts(t *testing.T) {
 				}
 				t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
 			}
-			c, ns := startNamers(t, dir)
+			// ForwardedBytes would count the copies of a protected guest too.
+			c, ns := startNamers(t, unprotected, dir)
 			home, guest := ns[0], ns[1]
 			data := onNodes(dir)
 			for _, name := range []string{"public", "private", "differs"} {

@@ -11,8 +11,8 @@ import (
 )
 
 // startSlurpers starts testdata/c/slurp.c: a writer at home, two readers on n2 and one at home.
-func startSlurpers(t *testing.T) (*cluster.Cluster, []*namer) {
-	c := startCaching(t, "slurp")
+func startSlurpers(t *testing.T, protect string) (*cluster.Cluster, []*namer) {
+	c := startCaching(t, protect, "slurp")
 	ns := startFour(t, c, "slurp")
 	ns[0].must(t, c, "publish 1 rename")
 	ns[0].must(t, c, "age")
@@ -28,7 +28,7 @@ func shell(t *testing.T, c *cluster.Cluster, script string) {
 
 // TestSmallFiles: guests that open, read and close a small file see each change of it at home.
 func TestSmallFiles(t *testing.T) {
-	c, ns := startSlurpers(t)
+	c, ns := startSlurpers(t, byDefault)
 	writer, reader := ns[0], ns[1]
 	before := guestOnN2(t, c, reader.pid).ForwardedCalls
 	reader.must(t, c, "slurp 1")
@@ -59,7 +59,7 @@ func TestSmallFiles(t *testing.T) {
 
 // TestSmallFileAndLandlock: the rules of a process hold, although another guest of its user may read the file.
 func TestSmallFileAndLandlock(t *testing.T) {
-	c, ns := startSlurpers(t)
+	c, ns := startSlurpers(t, byDefault)
 	for _, n := range ns[1:3] {
 		n.must(t, c, "humble") // now /proc shows the same rights for both
 		n.must(t, c, "slurp 1")
@@ -77,7 +77,8 @@ func TestSmallFileAndLandlock(t *testing.T) {
 // TestCrashBeforeEarlyAnswer: the host's agent dies when its journal has a read or a write whose thread
 // has no answer yet. The call must have its effect once.
 func TestCrashBeforeEarlyAnswer(t *testing.T) {
-	c, ns := startSlurpers(t)
+	// The next agent must serve the guest. A protected one may continue from its copy instead.
+	c, ns := startSlurpers(t, unprotected)
 	for _, request := range []string{"steps", "lines"} {
 		crashAt(t, c, "n2", guest.BeforeEarlyAnswer.Name(), func() {
 			for !c.Hit("n2", guest.BeforeEarlyAnswer.Name()) && !t.Failed() {
@@ -90,7 +91,11 @@ func TestCrashBeforeEarlyAnswer(t *testing.T) {
 // TestSmallFilesInOrder lets a process at home replace a file again and again. Readers away get whole
 // editions, and never an older one than they know of. Agents die, the link breaks, and a reader moves.
 func TestSmallFilesInOrder(t *testing.T) {
-	c, ns := startSlurpers(t)
+	bothWays(t, testSmallFilesInOrder) // a protected guest comes home to fork
+}
+
+func testSmallFilesInOrder(t *testing.T, protect string) {
+	c, ns := startSlurpers(t, protect)
 	ns[0].must(t, c, "churn")
 	whileDisturbed(t, c, ns[1].pid, 8, func(kills bool) {
 		births := 1

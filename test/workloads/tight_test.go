@@ -13,7 +13,11 @@ import (
 // TestTightLimits: a process uses up a resource limit, before or after it leaves. Its calls must give
 // the results of a twin that stays at home. A move may be refused, but the process must get home.
 func TestTightLimits(t *testing.T) {
-	c := startCaching(t, "tight")
+	bothWays(t, testTightLimits) // a protected guest comes home to fork
+}
+
+func testTightLimits(t *testing.T, protect string) {
+	c := startCaching(t, protect, "tight")
 	for _, limit := range []string{"files", "nofiles", "size", "space", "nospace", "data", "nodata", "rttime"} {
 		for _, kind := range []string{"soft", "hard"} {
 			for _, away := range []bool{false, true} {

@@ -14,7 +14,7 @@ import (
 // that have learnt of its death get its last bytes. The file has every write that the writer has
 // reported, and no gap. A writer that runs away is killed through its shadow.
 func TestWriterIsKilled(t *testing.T) {
-	c := startCaching(t, "witness")
+	c := startCaching(t, byDefault, "witness")
 	ns := startFour(t, c, "witness")
 	atHome, away := ns[0], ns[1:3]
 	away[0].must(t, c, "keep") // the other one opens the file for each read

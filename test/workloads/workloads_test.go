@@ -21,6 +21,9 @@ import (
 // full runs each mode by itself, with ten moves and more.
 const levelEnv = "WORKLOADS"
 
+// Values for lab.Options.Protect. A test that passes unprotected says why.
+const byDefault, unprotected = "", "off"
+
 var (
 	programs *Programs
 	runs     atomic.Int64
@@ -47,6 +50,12 @@ func TestMain(m *testing.M) {
 	cluster.RemovePrograms()
 	os.RemoveAll(dir)
 	os.Exit(code)
+}
+
+// bothWays runs test with the default protection, and without any.
+func bothWays(t *testing.T, test func(t *testing.T, protect string)) {
+	t.Run("default", func(t *testing.T) { test(t, byDefault) })
+	t.Run("unprotected", func(t *testing.T) { test(t, unprotected) })
 }
 
 // build builds w's programs. It skips the test if this machine cannot.
@@ -108,24 +117,26 @@ func same(t *testing.T, how string, native, r Result) {
 
 // TestMoved runs every workload natively on a node, and moved in all modes. Two workloads run at a
 // time, in one lab.
-func TestMoved(t *testing.T) {
+func TestMoved(t *testing.T) { mover = moveAll(t, byDefault, Table()) }
+
+// TestMovedUnprotected repeats the workloads that fork. Only an unprotected guest forks on its host.
+func TestMovedUnprotected(t *testing.T) {
+	names := []string{"children", "comehome", "cputime"}
+	moveAll(t, unprotected, slices.DeleteFunc(Table(), func(w Workload) bool { return !slices.Contains(names, w.Name) }))
+}
+
+// moveAll starts a parallel subtest for each workload of list, and returns their mover.
+func moveAll(t *testing.T, protect string, list []Workload) *Mover {
 	feature.Need(t, feature.Root)
 	full := os.Getenv(levelEnv) == "full"
-	list := Table()
 	files, _ := programs.BuildAll(list)
-	c, err := cluster.Up(lab.Options{Name: fmt.Sprintf("workloads-%d", os.Getpid()), Nodes: 3, Policy: "none", Bind: files})
-	if err != nil {
-		t.Fatal(err)
-	}
-	mover = &Mover{Cluster: c, Home: "n1", Others: []id.Node{"n2", "n3"}}
-	// Remove the lab when the last subtest has ended. A parallel subtest only starts when this
+	c := cluster.Start(t, lab.Options{Name: "workloads", Nodes: 3, Protect: protect, Bind: files})
+	mover := &Mover{Cluster: c, Home: "n1", Others: []id.Node{"n2", "n3"}}
+	// Count the moves when the last subtest has ended. A parallel subtest only starts when this
 	// function has returned.
 	t.Cleanup(func() {
 		if n := mover.Counted(); len(n.Failed) > mostFailures+n.Moved/20 {
 			t.Errorf("%d moves failed beside %d that succeeded:\n%s", len(n.Failed), n.Moved, strings.Join(n.Failed, "\n"))
-		}
-		if err := c.Down(); err != nil {
-			t.Error(err)
 		}
 	})
 	for _, n := range mover.Others {
@@ -156,7 +167,9 @@ func TestMoved(t *testing.T) {
 			two <- struct{}{}
 			defer func() { <-two }()
 			run := func(mode string, steps func(int) error) (Result, bool) {
-				runs.Add(1)
+				if protect == byDefault { // TestMain prints the totals of TestMoved
+					runs.Add(1)
+				}
 				r, err := Do(at, w, w.Name+"."+mode, steps)
 				if err == nil {
 					err = w.Check(r)
@@ -180,6 +193,7 @@ func TestMoved(t *testing.T) {
 			}
 		})
 	}
+	return mover
 }
 
 func last(s string) string {
