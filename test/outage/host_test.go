@@ -16,7 +16,9 @@ import (
 func TestHostSwitchedOff(t *testing.T) {
 	t.Parallel()
 	const lease = 20 * time.Second
-	c := start(t, "off", 2, lease)
+	// Only a process without a copy is lost with its host.
+	c := start(t, unprotected, "off", 2, lease)
+	c.ExpectErrors("its host was lost")
 	var pids []int
 	for range 3 {
 		pids = append(pids, spin(t, c, "n2"))

@@ -103,7 +103,8 @@ func (s scribbler) end(on id.Node) {
 // sleeps. Shared memory can only be sent in the freeze, and the guest survives that too.
 func TestLongerThanTheLease(t *testing.T) {
 	feature.Need(t, feature.Root, feature.PagemapScan)
-	c := linked(t, lab.Options{Name: "slow", Configure: func(_ id.Node, c *config.Config) {
+	// All memory must travel home. A protected guest sends only what its copy lacks.
+	c := linked(t, lab.Options{Name: "slow", Protect: unprotected, Configure: func(_ id.Node, c *config.Config) {
 		c.Lease, c.MoveLease = config.Duration(4*time.Second), config.Duration(3*time.Second)
 	}})
 	private, shared := scribble(t, c, "20 0 random"), scribble(t, c, "20 0 shared")
@@ -122,7 +123,8 @@ func TestLongerThanTheLease(t *testing.T) {
 // Its memory stays whole. How well that works depends on the machine's load: package migrator tests it.
 func TestWriters(t *testing.T) {
 	feature.Need(t, feature.Root, feature.PagemapScan)
-	c := linked(t, lab.Options{Name: "writers", Link: "fast", CPUs: []float64{0.3}})
+	// All memory must travel home. A protected guest sends only what its copy lacks.
+	c := linked(t, lab.Options{Name: "writers", Protect: unprotected, Link: "fast", CPUs: []float64{0.3}})
 	for _, threads := range []string{"1", "3"} {
 		s := scribble(t, c, "16 "+threads+" random")
 		for _, to := range []string{"n2", api.ToHome} {
@@ -152,7 +154,8 @@ func TestBalancerGivesUp(t *testing.T) {
 // TestBadLinks: stalls, loss and a broken connection abort no move, and nothing is sent twice.
 func TestBadLinks(t *testing.T) {
 	feature.Need(t, feature.Root, feature.PagemapScan)
-	c := linked(t, lab.Options{Name: "bad", Link: "fast"})
+	// All memory must travel home. A protected guest sends only what its copy lacks.
+	c := linked(t, lab.Options{Name: "bad", Protect: unprotected, Link: "fast"})
 	const size = 40 << 20
 	s := scribble(t, c, "40 0 random")
 	healed := make(chan error, 1)
@@ -175,7 +178,8 @@ func TestBadLinks(t *testing.T) {
 
 // TestCompression: a slow link gets compressed memory. A damaged frame fails the move, and nothing else.
 func TestCompression(t *testing.T) {
-	c := linked(t, lab.Options{Name: "packed", Link: "vpn"})
+	// All memory must travel home. A protected guest sends only what its copy lacks.
+	c := linked(t, lab.Options{Name: "packed", Protect: unprotected, Link: "vpn"})
 	s := scribble(t, c, "16 0 text")
 	for from, to := range [][2]string{{"n1", "n2"}, {"n2", "n1"}} {
 		node := id.Node(to[0])
@@ -197,7 +201,8 @@ func TestCompression(t *testing.T) {
 // TestCtrlC cancels a move in each direction.
 func TestCtrlC(t *testing.T) {
 	feature.Need(t, feature.Root, feature.PagemapScan)
-	c := linked(t, lab.Options{Name: "ctrlc"})
+	// All memory must travel home. A protected guest sends only what its copy lacks.
+	c := linked(t, lab.Options{Name: "ctrlc", Protect: unprotected})
 	here, there := scribble(t, c, "64 0 random"), scribble(t, c, "64 1 random")
 	there.move("n2")
 	shape(t, c, "vpn", nil)

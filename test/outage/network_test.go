@@ -12,7 +12,8 @@ import (
 // TestNetworkHeals cuts a host off for less than the lease. Its guest must continue there and be
 // able to come home.
 func TestNetworkHeals(t *testing.T) {
-	c := start(t, "heals", 2, 30*time.Second)
+	// Home waits for a silent host only if it has no copy.
+	c := start(t, unprotected, "heals", 2, 30*time.Second)
 	pid := spin(t, c, "n2")
 	if err := c.Link("n1", "n2", true); err != nil {
 		t.Fatal(err)
@@ -45,7 +46,9 @@ func TestNetworkHeals(t *testing.T) {
 // TestHostRestarted kills the guests of a host that is cut off. When the host answers again, home
 // must notice at once, and not only at the end of the lease.
 func TestHostRestarted(t *testing.T) {
-	c := start(t, "again", 2, 10*time.Minute)
+	// Only a process without a copy is lost with its host.
+	c := start(t, unprotected, "again", 2, 10*time.Minute)
+	c.ExpectErrors("its host was lost")
 	pid := spin(t, c, "n2")
 	if _, err := c.AgentKill("n2"); err != nil {
 		t.Fatal(err)

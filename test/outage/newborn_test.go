@@ -15,7 +15,9 @@ import (
 // TestKilledWhileForking kills a guest when home has created its child and the host has not. The
 // child has the short lease of a move. After that, no list may show it.
 func TestKilledWhileForking(t *testing.T) {
-	c := start(t, "forking", 2, 10*time.Minute)
+	// Only an unprotected guest forks on its host.
+	c := start(t, unprotected, "forking", 2, 10*time.Minute)
+	c.ExpectErrors("its host was lost")
 	// The process forks when it gets SIGUSR1, because a bash cannot move in the middle of a fork.
 	out, err := c.Shell("n1", cluster.User1, "bash -c 'trap \"(:)\" USR1; while :; do let i++; done' > /dev/null 2>&1 & echo $!")
 	if err != nil {

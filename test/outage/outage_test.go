@@ -22,10 +22,13 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
+// Values for lab.Options.Protect. A test that passes unprotected says why.
+const byDefault, unprotected = "", "off"
+
 // start creates a lab with the given lease.
-func start(t *testing.T, name string, nodes int, lease time.Duration) *cluster.Cluster {
+func start(t *testing.T, protect, name string, nodes int, lease time.Duration) *cluster.Cluster {
 	t.Helper()
-	return cluster.Start(t, lab.Options{Name: name, Nodes: nodes, Configure: func(_ id.Node, c *config.Config) {
+	return cluster.Start(t, lab.Options{Name: name, Nodes: nodes, Protect: protect, Configure: func(_ id.Node, c *config.Config) {
 		c.Lease, c.MoveLease = config.Duration(lease), config.Duration(3*time.Second)
 	}})
 }

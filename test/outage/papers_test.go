@@ -61,7 +61,9 @@ func stateOf(t *testing.T, c *cluster.Cluster, at, node id.Node) string {
 // able to come home, whichever node's certificate it was, even after a restart of the agent.
 func TestCertificateEnds(t *testing.T) {
 	t.Parallel()
-	c := start(t, "papers", 2, 2*time.Minute)
+	// The process must come home by a move, even if an agent is slow to restart, and not from its copy.
+	c := start(t, unprotected, "papers", 2, 2*time.Minute)
+	c.ExpectErrors("The certificate of n1 ended", "The certificate of n2 ended")
 	if ws := status(t, c, "n1").Warnings; len(ws) != 0 {
 		t.Errorf("warnings with a certificate for a year: %v", ws)
 	}

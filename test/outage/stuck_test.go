@@ -30,7 +30,7 @@ os._exit(1)`
 func TestThreadDoesNotStop(t *testing.T) {
 	_, err := exec.LookPath("python3")
 	feature.Unless(t, err)
-	c := start(t, "stuck", 2, 10*time.Minute)
+	c := start(t, byDefault, "stuck", 2, 10*time.Minute)
 	out, err := c.Shell("n1", cluster.User1, "python3 -c '"+stuckInVfork+"' > /dev/null 2>&1 & echo $!")
 	pid, err2 := strconv.Atoi(out)
 	if err != nil || err2 != nil {
@@ -74,7 +74,9 @@ func startAway(t *testing.T, c *cluster.Cluster, command string) int {
 // an error in the log, and the move home returns with the reason.
 func TestLostCall(t *testing.T) {
 	t.Parallel()
-	c := start(t, "lostcall", 2, 10*time.Minute)
+	// Each kill would force a copy, and the guest would soon go home by itself.
+	c := start(t, unprotected, "lostcall", 2, 10*time.Minute)
+	c.ExpectErrors("its signals wait", "a traced thread does not stop")
 	pid := startAway(t, c, "bash -c 'while :; do kill -0 1; done'")
 	if err := c.Arm("n2", guest.LosesCall.Name()+" error once"); err != nil {
 		t.Fatal(err)
@@ -94,7 +96,8 @@ func TestLostCall(t *testing.T) {
 // TestLostCancel: home drops the Cancel for a call that blocks. The host notices, and the move succeeds.
 func TestLostCancel(t *testing.T) {
 	t.Parallel()
-	c := start(t, "lostcancel", 2, 10*time.Minute)
+	c := start(t, byDefault, "lostcancel", 2, 10*time.Minute)
+	c.ExpectErrors("home does not answer a request")
 	pid := startAway(t, c, "sleep 3600")
 	until(t, c, time.Minute, "the shadow sleeps for its guest", func() bool {
 		call, _ := c.Shell("n1", cluster.Root, fmt.Sprintf("cat /proc/%d/syscall", pid))
