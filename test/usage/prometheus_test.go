@@ -63,12 +63,14 @@ func startPrometheus(u login) func(query, want string) {
 
 func TestPrometheus(t *testing.T) {
 	need(t, "prometheus", "perl")
+	// MosixGuestsLost needs a process without a copy, and MosixTakeover one with a copy.
 	c := cluster.Start(t, lab.Options{Name: "prometheus", Nodes: 3, Configure: func(node id.Node, c *config.Config) {
 		c.Metrics, c.Lease, c.Protect = ":9464", config.Duration(25*time.Second), config.ProtectOff
 		if node == "n3" {
 			c.Protect = config.ProtectOn
 		}
 	}})
+	c.ExpectErrors("its host was lost")
 	u := userOn(t, c, "n1")
 	expect := startPrometheus(u.on("n3"))
 	expect(`sum(mosix_moves_total) and count(mosix_node_info) == 3`, `=0`)

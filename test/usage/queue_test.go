@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"mosix/internal/config"
+	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
@@ -14,7 +16,11 @@ import (
 // TestQueue runs jobs that compute until the test lets them end.
 func TestQueue(t *testing.T) {
 	need(t, "perl")
-	u := userOn(t, cluster.Start(t, lab.Options{Name: "queue", Nodes: 3, CPUs: []float64{0.3}, Policy: "default"}), "n1")
+	u := userOn(t, cluster.Start(t, lab.Options{Name: "queue", Nodes: 3, CPUs: []float64{0.3}, Policy: "default",
+		Configure: func(_ id.Node, c *config.Config) { c.Rules = "/tmp/rules.toml" }}), "n1")
+	// The last scene loses a sleep with its host, which needs a process without a copy.
+	u.root().write("/tmp/rules.toml", "[[rule]]\ncommand = \"sleep\"\nprotect = \"off\"\n")
+	u.c.ExpectErrors("its host was lost")
 	u.write("job", `my $n = shift; open(F, ">>started"); print F "$n\n"; close F;
 		until (-e "end$n") { for (1..1e6) {} } print "result $n\n"; exit($n == 5)`)
 	const line = "mosixctl run --joblog log --resume perl job ::: 1 2 3 4 5 6"

@@ -12,6 +12,7 @@ import (
 func TestReload(t *testing.T) {
 	t.Parallel()
 	c := cluster.Start(t, lab.Options{Name: "reload", Nodes: 3, Policy: "default", Protect: "on"})
+	c.ExpectErrors("cannot reload")
 	n1, n2 := userOn(t, c, "n1"), userOn(t, c, "n2")
 	const dir, reload = lab.Root + "/state/conf.d", "mosixctl agent reload --config " + lab.Root + "/state/mosixd.toml"
 	n2.root().run("chmod a+r " + lab.Root + "/state/mosixd.toml; mkdir " + dir)
