@@ -2,7 +2,6 @@ package contain
 
 import (
 	"bufio"
-	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -69,7 +68,6 @@ func up(t *testing.T, o lab.Options, programs ...string) *cluster.Cluster {
 	t.Parallel()
 	must(t, build())
 	o.Name, o.Bind = strings.ToLower(strings.NewReplacer("Test", "", "/", "-").Replace(t.Name())), []string{filepath.Join(folder, "box")}
-	o.Protect = cmp.Or(o.Protect, "on")
 	return cluster.Start(t, o)
 }
 

@@ -69,6 +69,7 @@ func TestFilters(t *testing.T) {
 
 // TestFilterOfAChild: a child that is created on the host has the filter of its parent.
 func TestFilterOfAChild(t *testing.T) {
+	// Only an unprotected guest forks on its host.
 	b := start(t, up(t, lab.Options{Protect: "off"}))
 	b.forbid(syscall.SYS_GETPPID, fails)
 	b.move("n2")

@@ -73,6 +73,7 @@ func TestQuota(t *testing.T) {
 
 // TestChildUnderQuota: a child would share the limit, so the process comes home for it.
 func TestChildUnderQuota(t *testing.T) {
+	// A protected guest comes home for every fork.
 	b := start(t, up(t, lab.Options{Protect: "off"}))
 	must(t, b.enter("cpu").LimitCPUs(0.5))
 	b.move("n2")
@@ -151,6 +152,7 @@ func TestLongFreeze(t *testing.T) {
 	b.want("waiting", "waiting 0")
 }
 
+// TestMemoryLimit also runs without protection, where home has freed the memory of the process.
 func TestMemoryLimit(t *testing.T) {
 	for _, protect := range []string{"on", "off"} {
 		t.Run(protect, func(t *testing.T) {

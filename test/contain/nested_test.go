@@ -108,6 +108,7 @@ func TestOwnRequest(t *testing.T) {
 }
 
 // TestTwoInits: each is PID 1 on the same host, ignores what an init ignores, and outlives both agents.
+// It also runs without protection, where no copy can make up for a guest that the next agent loses.
 func TestTwoInits(t *testing.T) {
 	for _, protect := range []string{"on", "off"} {
 		t.Run(protect, func(t *testing.T) {
