@@ -104,7 +104,7 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 				t.parent = parent
 			}
 		}
-		t.register(t.Guest)
+		t.register()
 		t.Guest.Begin()
 		h.Log.Info("adopted a guest", "process", t.Guest.Process, "epoch", t.Guest.Epoch, "pid", t.Guest.PID)
 	}

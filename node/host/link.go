@@ -146,7 +146,8 @@ func (t *Tenant) Born(b guest.Newborn) error {
 	// Home waits at most MoveLease for the new guest to attach. So the guest must not live longer
 	// than that unless it attaches.
 	g.SetDeadline(uint64(kern.Now(kern.ClockBoottime) + int64(t.h.MoveLease)))
-	c.register(g)
+	c.Guest = g
+	c.register()
 	g.Begin()
 	return nil
 }

@@ -131,14 +131,14 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 			t.protect(k, as[i].Image)
 		}
 		t.followLimit(as[i].Offer.Limit)
-		t.register(t.Guest)
+		t.register()
 	}
 	return ts
 }
 
 // register registers a guest and begins to serve its system calls.
-func (t *Tenant) register(g *guest.Guest) {
-	t.Guest = g
+func (t *Tenant) register() {
+	g := t.Guest
 	g.OnComeHome, g.OnCall = t.h.Metrics.ComeHome, t.called
 	t.h.mu.Lock()
 	t.h.guests[g.Process] = t
