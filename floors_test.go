@@ -184,7 +184,7 @@ var maySkip = []string{
 	"balancer/sim/laws_test.go",            // -short
 	"internal/kern/priority_test.go",       // the kernel is too old
 	"test/conformance/conformance_test.go", // known faults, and CONFORMANCE_ONLY
-	"test/usage/unattended_test.go",        // make accept runs it
+	"test/soak/soak.go",                    // make soak runs the test
 }
 
 func TestFloors(t *testing.T) {

@@ -8,14 +8,17 @@ import (
 	"mosix/internal/feature"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 )
 
 func TestChaos(t *testing.T) {
+	soak.Only(t, "chaos")
 	feature.Need(t, feature.Root)
 	_, err := exec.LookPath("cc")
 	feature.Unless(t, err)
 	defer cluster.RemovePrograms()
-	r, err := run(t.Context(), options{duration: 3 * time.Minute, seed: 1, log: t.Logf})
+	const everyKind = 3 * time.Minute // a shorter run lacks some kinds of faults
+	r, err := run(t.Context(), options{duration: max(everyKind, soak.Duration(t)), seed: soak.Seed(t), log: t.Logf})
 	t.Log(r)
 	if err != nil || !r.clean() {
 		t.Fatal("see the report: ", err)

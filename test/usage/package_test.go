@@ -12,6 +12,7 @@ import (
 	"mosix/internal/feature"
 	"mosix/lab"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 )
 
 // ownRoot gives a node a root file system of its own: an overlay that keeps all changes in memory.
@@ -41,6 +42,7 @@ func buildDownloads(t *testing.T) string {
 
 // TestPackages installs mosix in three ways, makes a cluster as README says, upgrades it and removes it.
 func TestPackages(t *testing.T) {
+	soak.Only(t, "packages")
 	feature.Need(t, feature.Root)
 	need(t, "dpkg", "rpm", "make", "/usr/bin/python3")
 	c := cluster.Start(t, lab.Options{Name: "packages", Nodes: 3, NoAgents: true, Bind: []string{buildDownloads(t)}})

@@ -11,9 +11,10 @@ import (
 	"mosix/internal/feature"
 	"mosix/lab"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 )
 
-var upgradeFrom = flag.String("upgrade-from", "", "commit whose package TestUnattended installs first, such as 0235e809")
+var upgradeFrom = flag.String("upgrade-from", "0235e809", "commit whose package TestUnattended installs first")
 
 // boot starts Debian with systemd as a container in the network of a node. $1 is the public key for
 // root, and $2 a control group. The container gets no seccomp filter, as on a real machine.
@@ -37,9 +38,7 @@ for my $i (1 .. $most || 1e9) {
 // TestUnattended runs the script of docs/install.md against three Debian machines with systemd and
 // sshd. It installs an earlier release, and upgrades it while each machine has a guest.
 func TestUnattended(t *testing.T) {
-	if *upgradeFrom == "" {
-		t.Skip("it takes minutes: make accept runs it with -upgrade-from")
-	}
+	soak.Only(t, "packages")
 	feature.Need(t, feature.Root)
 	need(t, "git", "make", "mmdebstrap", "systemd-nspawn", "ssh")
 	dir := buildDownloads(t)

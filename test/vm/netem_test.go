@@ -10,10 +10,12 @@ import (
 
 	"mosix/internal/feature"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 )
 
 // TestLabWithNetem runs the lab's tests of links on a kernel that has netem, and only cgroup v2.
 func TestLabWithNetem(t *testing.T) {
+	soak.Only(t, "qemu")
 	kernels, err := Kernels()
 	feature.Unless(t, err)
 	k, err := kernels[0].With("bridge", "veth", "sch_netem")
