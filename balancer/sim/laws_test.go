@@ -3,10 +3,11 @@ package sim
 import (
 	"math"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"testing"
 	"time"
+
+	"mosix/test/soak"
 )
 
 // run runs a simulation, and fails the test if it returns an error.
@@ -38,7 +39,7 @@ func within(t *testing.T, what string, got, want, share float64) {
 // Without balancing, each node is an M/PS queue. Its mean slowdown is 1/(1-rho) for any
 // distribution of lifetimes.
 func TestUnbalanced(t *testing.T) {
-	long(t)
+	soak.Only(t, "sim")
 	for _, rho := range []float64{0.3, 0.5, 0.7, 0.8} {
 		for _, life := range []Dist{Exp(8), Pareto{1.5, 1, 100}} {
 			r := run(t, Config{Nodes: 16, Rho: rho, Jobs: 400000, Lifetime: life, Policy: "none", Warmup: 0.15, Seed: 1, Period: time.Hour, AtHome: true})
@@ -90,21 +91,13 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// sizesEnv is an environment variable. With the value "full", the tests also use clusters that take
-// minutes.
-const sizesEnv = "LAWS"
-
 // The ages of gossip entries follow the formulas in docs/balancing.md if each vector has room for
 // all nodes. The formulas are asymptotic: from a thousand nodes on, entries are newer. So larger
 // clusters are also compared with direct, which simulates the rule without the code of package
 // gossip.
 func TestAges(t *testing.T) {
-	long(t)
-	sizes := []int{16, 64, 256}
-	if os.Getenv(sizesEnv) == "full" {
-		sizes = append(sizes, 1024, 4096)
-	}
-	for _, n := range sizes {
+	soak.Only(t, "sim")
+	for _, n := range []int{16, 64, 256, 1024, 4096} {
 		// The load does not matter here. One tiny job per period only makes the time pass.
 		r := run(t, Config{Nodes: n, Vector: n, Rho: 0.01, Lifetime: Fixed(0.01 * float64(n)), Jobs: 100 + 16*8000/n, Warmup: 0.5, Policy: "none", Seed: 3})
 		within(t, "mean age", r.GossipAgeMean, 0.5*math.Log(float64(n))+0.05, 0.06)

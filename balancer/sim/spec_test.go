@@ -2,12 +2,14 @@ package sim
 
 import (
 	"testing"
+
+	"mosix/test/soak"
 )
 
 // One case of docs/balancing.md: the default policy is nearly as good as the better of jsq and
 // oracle, moves few processes, and is much better than the classic rule.
 func TestDefaultIsNearTheYardsticks(t *testing.T) {
-	long(t)
+	soak.Only(t, "sim")
 	c := Config{Nodes: 64, Rho: 0.8, Jobs: 20000, Warmup: 0.15, Seed: 11}
 	play := func(policy string) Result {
 		c.Policy = policy
