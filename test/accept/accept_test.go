@@ -1,22 +1,34 @@
-package main
+package accept
 
 import (
+	"context"
 	"fmt"
 	"os"
+	"os/exec"
+	"os/signal"
 	"slices"
-	"strconv"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/internal/image"
+	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 	"mosix/test/workloads"
 )
 
-var programs *workloads.Programs
+var (
+	programs *workloads.Programs
+	full     = soak.Full()
+
+	// uninterrupted ends at the first Ctrl-C. The running test then fails, and removes its lab.
+	uninterrupted context.Context
+)
 
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "mosix-accept-")
@@ -25,36 +37,93 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	programs = workloads.NewPrograms(dir)
+	var stop func()
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // Ctrl-C also ends the reader of the output
+	uninterrupted, stop = signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	code := m.Run()
+	stop()
 	cluster.RemovePrograms()
 	os.RemoveAll(dir)
 	os.Exit(code)
 }
 
-// small runs an acceptance check in its small size.
-func small(t *testing.T, line func(*bench) (string, error)) {
+func must(t *testing.T, err error) {
 	t.Helper()
-	feature.Need(t, feature.Root)
-	b := &bench{ctx: t.Context(), programs: programs, progress: t.Logf}
-	figures, err := line(b)
 	if err != nil {
-		t.Fatalf("%s: %v", figures, err)
+		t.Fatal(err)
 	}
-	t.Log(figures)
 }
 
-func TestJobs(t *testing.T)    { small(t, jobs) }
-func TestCrashes(t *testing.T) { small(t, crashes) }
-func TestWorlds(t *testing.T)  { small(t, worlds) }
-func TestSpread(t *testing.T)  { small(t, spread) }
-func TestAsking(t *testing.T) {
-	small(t, func(b *bench) (string, error) { b.policy = "default"; return spread(b) })
+// bothSizes begins a test that make test runs in a small size.
+func bothSizes(t *testing.T) {
+	t.Helper()
+	feature.Need(t, feature.Root)
+	must(t, uninterrupted.Err())
 }
-func TestSoak(t *testing.T)         { small(t, soak) }
-func TestUnequal(t *testing.T)      { small(t, unequal) }
-func TestLargeCluster(t *testing.T) { small(t, largeCluster) }
-func TestExplain(t *testing.T)      { small(t, explain) }
-func TestBenches(t *testing.T)      { small(t, benches) }
+
+// onlyFull begins a test that has no small size.
+func onlyFull(t *testing.T) {
+	t.Helper()
+	soak.Only(t, "accept")
+	bothSizes(t)
+}
+
+// subtest is like t.Run, but ends t after Ctrl-C.
+func subtest(t *testing.T, name string, f func(*testing.T)) bool {
+	t.Helper()
+	must(t, uninterrupted.Err())
+	return t.Run(name, f)
+}
+
+// within returns an error if got exceeds most. The small size has no time limits.
+func within(what string, got, most time.Duration) error {
+	if full && got > most {
+		return fmt.Errorf("%s took %.2f s, the limit is %.2f s", what, got.Seconds(), most.Seconds())
+	}
+	return nil
+}
+
+// up creates a lab, and removes it when the test ends.
+func up(t *testing.T, o lab.Options) *cluster.Cluster {
+	t.Helper()
+	o.Name = fmt.Sprintf("%s-%d", o.Name, os.Getpid())
+	c, err := cluster.Up(o)
+	must(t, err)
+	t.Cleanup(func() { must(t, c.Down()) })
+	return c
+}
+
+// build builds programs of test/workloads, and returns their paths.
+func build(t *testing.T, names ...string) (files []string) {
+	t.Helper()
+	for _, n := range names {
+		f, err := programs.Build(n)
+		must(t, err)
+		files = append(files, f)
+	}
+	return files
+}
+
+// command runs a program in the root directory of the sources. It must succeed.
+func command(t *testing.T, name string, args ...string) (output string, took time.Duration) {
+	t.Helper()
+	root, err := cluster.ModuleRoot()
+	must(t, err)
+	c := exec.CommandContext(uninterrupted, name, args...)
+	c.Cancel = func() error { return c.Process.Signal(syscall.SIGINT) }
+	c.Dir, c.Env, c.WaitDelay = root, append(os.Environ(), "CGO_ENABLED=0"), 20*time.Second
+	began := time.Now()
+	out, err := c.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %v\n%s", c, err, out)
+	}
+	return string(out), time.Since(began)
+}
+
+func tail(s string, lines int) string {
+	l := strings.Split(strings.TrimRight(s, "\n"), "\n")
+	return strings.Join(l[max(0, len(l)-lines):], "\n")
+}
 
 // TestRecorded checks recordings of /proc, without a lab.
 func TestRecorded(t *testing.T) {
@@ -121,17 +190,6 @@ func TestHasReason(t *testing.T) {
 	for want, ok := range map[string]bool{"seccomp": true, "traced": false, "kvm": false} {
 		if _, err := hasReason(rs, want); (err == nil) != ok {
 			t.Errorf("%s: %v", want, err)
-		}
-	}
-}
-
-func TestNumbers(t *testing.T) {
-	if got, err := numbers("4, 6"); err != nil || !slices.Equal(got, []int{4, 6}) {
-		t.Error(got, err)
-	}
-	for _, bad := range []string{"0", strconv.Itoa(len(checks()) + 1), "x"} {
-		if got, err := numbers(bad); err == nil {
-			t.Errorf("%q gave %v", bad, got)
 		}
 	}
 }

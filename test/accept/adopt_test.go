@@ -1,4 +1,4 @@
-package main
+package accept
 
 import (
 	"bytes"
@@ -17,7 +17,7 @@ type safeBuffer struct{ bytes.Buffer }
 
 // adopted kills both agents again and again while a guest makes system calls all the time. Each new
 // agent must continue the work of the old one, and each call must be made exactly once.
-func adopted(b *bench, c *cluster.Cluster, entries, deaths int) (err error) {
+func adopted(c *cluster.Cluster, entries, deaths int) (err error) {
 	var out, said safeBuffer
 	p, err := workloads.Node{Cluster: c, Name: "n1"}.Start([]string{workloads.Program("ledger"), fmt.Sprint(entries)}, false, &out, &said)
 	if err != nil {

@@ -1,4 +1,4 @@
-package main
+package accept
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+	"testing"
 	"time"
 
 	"mosix/lab"
@@ -18,80 +19,66 @@ import (
 	"mosix/test/software"
 )
 
-// x11 is check 13. It moves clients of an X server while they draw. Screenshots stay in bin.
-func x11(b *bench) (figures string, err error) {
+// TestX11 moves clients of an X server while they draw. Screenshots stay in bin.
+func TestX11(t *testing.T) {
+	onlyFull(t)
 	for _, need := range []string{"Xvfb", "xclock", "xeyes", "xwd", "xwdtopnm", "pnmtopng"} {
 		if _, err := exec.LookPath(need); err != nil {
-			return "", fmt.Errorf("%s is missing: install xvfb x11-apps netpbm", need)
+			t.Fatalf("%s is missing: install xvfb x11-apps netpbm", need)
 		}
 	}
 	root, err := cluster.ModuleRoot()
-	if err != nil {
-		return "", err
-	}
-	c, err := cluster.Up(lab.Options{Name: fmt.Sprintf("x11-%d", os.Getpid()), Nodes: 2, Policy: "none"})
-	if err != nil {
-		return "", err
-	}
-	defer func() { err = errors.Join(err, c.Down()) }()
+	must(t, err)
+	// With protection, each request to the X server would wait for a copy.
+	c := up(t, lab.Options{Name: "x11", Nodes: 2, Protect: "off", Policy: "none"})
 	x := &display{c: c, dir: filepath.Join(root, "bin")}
 	defer x.end()
-	if err := x.start("Xvfb", ":7", "-screen", "0", "400x200x24", "-nolisten", "tcp"); err != nil {
-		return "", err
-	}
+	must(t, x.start("Xvfb", ":7", "-screen", "0", "400x200x24", "-nolisten", "tcp"))
 	if _, ok := cluster.Until(20*time.Second, func() bool { _, err := x.shoot(""); return err == nil }); !ok {
-		return "", errors.New("the X server does not show anything within 20 s")
+		t.Fatal("the X server does not show anything within 20 s")
 	}
 	empty, err := x.shoot("")
-	if err != nil {
-		return "", err
-	}
+	must(t, err)
 	clients := [][]string{{"xclock", "-update", "1", "-geometry", "180x180+0+0"}, {"xeyes", "-geometry", "180x180+200+0"}}
 	for _, args := range clients {
-		if err := x.start(args[0], args[1:]...); err != nil {
-			return "", err
-		}
+		must(t, x.start(args[0], args[1:]...))
 	}
 	if _, ok := cluster.Until(20*time.Second, func() bool { p, err := x.shoot(""); return err == nil && !bytes.Equal(p, empty) }); !ok {
-		return "", errors.New("the clients draw nothing within 20 s")
+		t.Fatal("the clients draw nothing within 20 s")
 	}
 	time.Sleep(2 * time.Second)
 	if _, err := x.shoot("x11-home.png"); err != nil {
-		return "", err
+		t.Fatal(err)
 	}
 	moves := 0
 	for _, to := range []string{"n2", api.ToHome, "n2"} {
 		for _, client := range x.all[1:] {
 			r, err := c.Migrate("n1", cluster.User1, client.PID(), to)
 			if err != nil || r.Result != api.ResultMoved {
-				return "", fmt.Errorf("move %s to %s: %v %s %s %v", client.Args[0], to, err, r.Result, r.Error, r.Refusals)
+				t.Fatalf("move %s to %s: %v %s %s %v", client.Args[0], to, err, r.Result, r.Error, r.Refusals)
 			}
 			moves++
 		}
 		// The clock's hand moves, and the eyes follow the pointer.
 		was, err := x.shoot("")
-		if err != nil {
-			return "", err
-		}
+		must(t, err)
 		if _, ok := cluster.Until(20*time.Second, func() bool { p, err := x.shoot(""); return err == nil && !bytes.Equal(p, was) }); !ok {
-			return "", fmt.Errorf("the display no longer changes at %s", to)
+			t.Fatalf("the display no longer changes at %s", to)
 		}
 		if p, err := c.Process("n1", x.all[1].PID()); err != nil || to != api.ToHome && string(p.Where) != to {
-			return "", fmt.Errorf("xclock drew at %s, where it should be at %s: %v", p.Where, to, err)
+			t.Fatalf("xclock drew at %s, where it should be at %s: %v", p.Where, to, err)
 		}
 	}
 	time.Sleep(2 * time.Second)
 	if _, err := x.shoot("x11-away.png"); err != nil {
-		return "", err
+		t.Fatal(err)
 	}
 	homes, err := software.ComeHomes(c)
-	if err != nil {
-		return "", err
-	}
+	must(t, err)
 	if x := software.Unlisted(homes); len(x) > 0 {
-		return "", fmt.Errorf("a client came home %s", strings.Join(x, "; "))
+		t.Fatalf("a client came home %s", strings.Join(x, "; "))
 	}
-	return fmt.Sprintf("xclock and xeyes draw on over %d moves, came home for: %s; see bin/x11-home.png and bin/x11-away.png", moves, cmp.Or(software.Most(homes), "nothing")), nil
+	t.Logf("xclock and xeyes draw on over %d moves, came home for: %s; see bin/x11-home.png and bin/x11-away.png", moves, cmp.Or(software.Most(homes), "nothing"))
 }
 
 // display is an X server on n1 and its clients.

@@ -1,15 +1,15 @@
-package main
+package accept
 
 import (
 	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"strconv"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	"mosix/internal/id"
@@ -18,40 +18,34 @@ import (
 	"mosix/test/cluster"
 )
 
-// spread is check 7: equal processes that only compute start on one of three equal nodes.
-func spread(b *bench) (figures string, err error) {
+// TestSpread: equal processes that only compute start on one of three equal nodes.
+func TestSpread(t *testing.T) {
+	bothSizes(t)
 	const nodes, quota = 3, 0.5
 	count, cpuSeconds, mostMoves := 9, 10, 12
-	if !b.full {
+	if !full {
 		count, cpuSeconds = 3, 4
 	}
-	files, err := b.build("spin")
-	if err != nil {
-		return "", err
-	}
+	files := build(t, "spin")
 	out, err := exec.Command(files[0], "calibrate").Output()
 	if err != nil {
-		return "", fmt.Errorf("calibrate: %w", err)
+		t.Fatalf("calibrate: %v", err)
 	}
 	perSecond, err := strconv.Atoi(strings.TrimSpace(string(out)))
 	if err != nil {
-		return "", fmt.Errorf("calibrate: %w", err)
+		t.Fatalf("calibrate: %v", err)
 	}
 	work := strconv.Itoa(perSecond * cpuSeconds)
 	began := time.Now()
 	want, err := exec.Command(files[0], work).Output()
 	if err != nil {
-		return "", fmt.Errorf("an undisturbed run: %w", err)
+		t.Fatalf("an undisturbed run: %v", err)
 	}
 	alone := time.Since(began)
 	even := time.Duration(float64(count*cpuSeconds)/(nodes*quota)) * time.Second
-	b.progress("%d processes of %.1f CPU seconds; evenly split they take %.0f s", count, alone.Seconds(), even.Seconds())
+	t.Logf("%d processes of %.1f CPU seconds; evenly split they take %.0f s", count, alone.Seconds(), even.Seconds())
 
-	c, err := cluster.Up(lab.Options{Name: fmt.Sprintf("spread-%d", os.Getpid()), Nodes: nodes, CPUs: []float64{quota}, Policy: b.policy, Bind: files})
-	if err != nil {
-		return "", err
-	}
-	defer func() { err = errors.Join(err, c.Down()) }()
+	c := up(t, lab.Options{Name: "spread", Nodes: nodes, CPUs: []float64{quota}, Bind: files})
 	var (
 		wg    sync.WaitGroup
 		mu    sync.Mutex
@@ -59,10 +53,10 @@ func spread(b *bench) (figures string, err error) {
 		errs  []error
 	)
 	most := 3*even + 30*time.Second
-	if !b.full { // in the small size it runs beside other tests, and must only end
+	if !full { // in the small size it runs beside other tests, and must only end
 		most += 4 * time.Minute
 	}
-	ctx, stop := context.WithTimeoutCause(b.ctx, most, fmt.Errorf("it did not end within %v", most))
+	ctx, stop := context.WithTimeoutCause(uninterrupted, most, fmt.Errorf("it did not end within %v", most))
 	defer stop()
 	began = time.Now()
 	for i := range count {
@@ -81,20 +75,13 @@ func spread(b *bench) (figures string, err error) {
 		})
 	}
 	wg.Wait()
-	if len(errs) > 0 {
-		return "", errors.Join(errs...)
-	}
+	must(t, errors.Join(errs...))
 	mean := total / time.Duration(count)
 	var moves api.Moves
-	if err := c.Get("n1", "/v1/moves", &moves); err != nil {
-		return "", err
-	}
-	figures, err = judgeMoves("n1", moves.Moves, mostMoves, b.full)
-	figures = fmt.Sprintf("mean completion %.1f s, %.2f of an even split; %s", mean.Seconds(), mean.Seconds()/even.Seconds(), figures)
-	if err != nil {
-		return figures, err
-	}
-	return figures, b.limit("mean completion", mean, even*13/10)
+	must(t, c.Get("n1", "/v1/moves", &moves))
+	figures, err := judgeMoves("n1", moves.Moves, mostMoves, full)
+	t.Logf("mean completion %.1f s, %.2f of an even split; %s", mean.Seconds(), mean.Seconds()/even.Seconds(), figures)
+	must(t, errors.Join(err, within("mean completion", mean, even*13/10)))
 }
 
 // judgeMoves checks the moves of the balancer: at least one, at most most, and none back to an

@@ -1,4 +1,4 @@
-package main
+package accept
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"testing"
 	"time"
 
 	"mosix/lab"
@@ -37,23 +38,23 @@ func tamperings(full bool) []tampering {
 	return list
 }
 
-// tamper runs guests on n2 that attack its agent. The agent must not die or hang, and must do
+// TestTamper runs guests on n2 that attack its agent. The agent must not die or hang, and must do
 // nothing for them that they may not do.
-func tamper(b *bench, c *cluster.Cluster) (string, error) {
-	for _, t := range tamperings(b.full) {
-		if err := t.run(c); err != nil {
-			return "", fmt.Errorf("a guest that tampers (%s): %w", t.mode, err)
+func TestTamper(t *testing.T) {
+	bothSizes(t)
+	// The guest reports after it has done its damage. With protection, that output would wait for a copy.
+	c := up(t, lab.Options{Name: "tamper", Nodes: 2, Policy: "none", Protect: "off", Bind: build(t, "tamper")})
+	for _, way := range tamperings(full) {
+		if err := way.run(c); err != nil {
+			t.Fatalf("a guest that tampers (%s): %v", way.mode, err)
 		}
 		log, err := os.ReadFile(filepath.Join(c.Dir(), "n2", "agent.log"))
-		if err != nil {
-			return "", err
-		}
+		must(t, err)
 		if i := strings.Index(string(log), "panic: "); i >= 0 {
-			return "", fmt.Errorf("a guest that tampers (%s) has ended the agent:\n%s", t.mode, tail(string(log[i:min(len(log), i+3000)]), 30))
+			t.Fatalf("a guest that tampers (%s) has ended the agent:\n%s", way.mode, tail(string(log[i:min(len(log), i+3000)]), 30))
 		}
-		b.progress("a guest that tampers (%s)", t.mode)
+		t.Logf("a guest that tampers (%s)", way.mode)
 	}
-	return fmt.Sprintf("%d ways to turn on the agent in vain", len(tamperings(b.full))), nil
 }
 
 func (t tampering) run(c *cluster.Cluster) error {

@@ -1,27 +1,25 @@
-package main
+package accept
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"testing"
 
+	"mosix/internal/feature"
 	"mosix/lab"
 	"mosix/test/cluster"
 )
 
-// benches is check 20. Each bench of a process that is away must print a figure in every line. The
+// TestBenches: each bench of a process that is away must print a figure in every line. The
 // benches themselves fail if a program gets other data, or a compiler writes another object, than at
 // home. The figures have no limits.
-func benches(b *bench) (figures string, err error) {
-	c, err := cluster.Up(lab.Options{Name: fmt.Sprintf("benches-%d", os.Getpid()), Nodes: 2})
-	if err != nil {
-		return "", err
-	}
-	defer func() { err = errors.Join(err, c.Down()) }()
+func TestBenches(t *testing.T) {
+	bothSizes(t)
+	// A protected guest goes home to fork, which ends bench exec.
+	c := up(t, lab.Options{Name: "benches", Nodes: 2, Protect: "off"})
 	type times struct {
 		MedianUS float64 `json:"median_us"`
 	}
@@ -34,7 +32,7 @@ func benches(b *bench) (figures string, err error) {
 		{4, []string{"--repeat=1", "--size=4MiB", "--files=32"}, []string{"file"}},
 	}
 	for _, run := range runs {
-		if !b.full {
+		if !full {
 			run.args = append(run.args, run.quick...)
 		}
 		var r struct {
@@ -44,64 +42,49 @@ func benches(b *bench) (figures string, err error) {
 				Away, Home, TLS times
 			}
 		}
-		if err := c.Mosixctl("n1", cluster.User1, &r, append([]string{"bench"}, run.args...)...); err != nil {
-			return "", err
-		}
+		must(t, c.Mosixctl("n1", cluster.User1, &r, append([]string{"bench"}, run.args...)...))
 		if r.Error != "" || len(r.Results) != run.lines {
-			return "", fmt.Errorf("bench %s printed %d lines, want %d; error %q", run.args[0], len(r.Results), run.lines, r.Error)
+			t.Fatalf("bench %s printed %d lines, want %d; error %q", run.args[0], len(r.Results), run.lines, r.Error)
 		}
 		for _, x := range r.Results {
 			line := fmt.Sprintf("%s: away %.1f us, home %.1f us, TLS %.1f us", x.What, x.Away.MedianUS, x.Home.MedianUS, x.TLS.MedianUS)
-			b.progress("%s", line)
+			t.Log(line)
 			if !(x.Away.MedianUS > 0 && x.Home.MedianUS > 0 && x.TLS.MedianUS > 0) {
-				return "", fmt.Errorf("bench %s has a line without a figure: %s", run.args[0], line)
-			}
-			if x.What == "getppid" || strings.HasPrefix(x.What, "fork + exec") {
-				figures += fmt.Sprintf("%s %.0f us, ", x.What, x.Away.MedianUS)
+				t.Fatalf("bench %s has a line without a figure: %s", run.args[0], line)
 			}
 		}
 	}
-	built, err := benchBuilds(b, c)
-	if err != nil {
-		return figures, err
-	}
-	idle, err := benchIdle(b)
-	return figures + built + idle, err
+	subtest(t, "make", func(t *testing.T) { benchBuilds(t, c) })
+	subtest(t, "idle", benchIdle)
 }
 
 // benchIdle runs bench idle, which makes a lab of its own.
-func benchIdle(b *bench) (string, error) {
+func benchIdle(t *testing.T) {
 	dir, err := cluster.Programs()
-	if err != nil {
-		return "", err
-	}
+	must(t, err)
 	args := []string{"bench", "idle", "--json"}
-	if !b.full {
+	if !full {
 		args = append(args, "--processes=10", "--time=1s", "--pairs=1")
 	}
-	out, _, err := b.command(nil, filepath.Join(dir, "mosixctl"), args...)
-	if err != nil {
-		return "", err
-	}
+	out, _ := command(t, filepath.Join(dir, "mosixctl"), args...)
 	var r struct {
 		Agent     float64 `json:"agent_cpu_percent"`
 		BesideMS  float64 `json:"beside_ms"`
 		StoppedMS float64 `json:"stopped_ms"`
 	}
 	if i := strings.Index(out, "{"); i < 0 || json.Unmarshal([]byte(out[i:]), &r) != nil || !(r.Agent > 0 && r.BesideMS > 0 && r.StoppedMS > 0) {
-		return "", fmt.Errorf("bench idle has no figures:\n%s", tail(out, 10))
+		t.Fatalf("bench idle has no figures:\n%s", tail(out, 10))
 	}
-	return fmt.Sprintf(", idle agent %.2f%%", r.Agent), nil
+	t.Logf("idle agent %.2f%%", r.Agent)
 }
 
 // benchBuilds runs bench make.
-func benchBuilds(b *bench, c *cluster.Cluster) (string, error) {
+func benchBuilds(t *testing.T, c *cluster.Cluster) {
 	args := []string{"bench", "make"}
-	if !b.full {
+	if !full {
 		for _, program := range []string{"make", "cc"} {
-			if _, err := exec.LookPath(program); err != nil {
-				return "no build without " + program, nil
-			}
+			_, err := exec.LookPath(program)
+			feature.Unless(t, err)
 		}
 		args = append(args, "--files=2", "--repeat=1")
 	}
@@ -112,18 +95,16 @@ func benchBuilds(b *bench, c *cluster.Cluster) (string, error) {
 			Seconds float64 `json:"median_seconds"`
 		}
 	}
-	if err := c.Mosixctl("n1", cluster.User1, &r, args...); err != nil {
-		return "", err
-	}
+	must(t, c.Mosixctl("n1", cluster.User1, &r, args...))
 	if r.Error != "" || len(r.Results) < 2 {
-		return "", fmt.Errorf("bench make printed %d lines, want one for home and one for mosix; error %q", len(r.Results), r.Error)
+		t.Fatalf("bench make printed %d lines, want one for home and one for mosix; error %q", len(r.Results), r.Error)
 	}
 	var out []string
 	for _, x := range r.Results {
 		if !(x.Seconds > 0) {
-			return "", fmt.Errorf("bench make has no time for %s", x.What)
+			t.Fatalf("bench make has no time for %s", x.What)
 		}
 		out = append(out, fmt.Sprintf("%s %.0f s", x.What, x.Seconds))
 	}
-	return "build: " + strings.Join(out, ", "), nil
+	t.Log("build: " + strings.Join(out, ", "))
 }

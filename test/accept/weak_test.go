@@ -1,4 +1,4 @@
-package main
+package accept
 
 import (
 	"encoding/json"
@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"testing"
 
 	"mosix/lab"
 	"mosix/test/cluster"
@@ -20,47 +21,31 @@ var weakening = [][2]string{
 }
 
 // weakAgent builds an agent whose filter allows one call too many. The source files do not change.
-func weakAgent(b *bench, dir string) (string, error) {
+func weakAgent(t *testing.T, dir string) string {
 	root, err := cluster.ModuleRoot()
-	if err != nil {
-		return "", err
-	}
+	must(t, err)
 	source := filepath.Join(root, "homeproxy", "filter.go")
 	text, err := os.ReadFile(source)
-	if err != nil {
-		return "", err
-	}
+	must(t, err)
 	changed := string(text)
 	for _, w := range weakening {
 		if strings.Count(changed, w[0]) != 1 {
-			return "", fmt.Errorf("%s does not contain %q exactly once: adapt the variable weakening", source, w[0])
+			t.Fatalf("%s does not contain %q exactly once: adapt the variable weakening", source, w[0])
 		}
 		changed = strings.Replace(changed, w[0], w[1], 1)
 	}
 	weak, overlay := filepath.Join(dir, "filter.go.weak"), filepath.Join(dir, "overlay.json")
 	plan, err := json.Marshal(map[string]map[string]string{"Replace": {source: weak}})
-	if err != nil {
-		return "", err
-	}
-	if err := errors.Join(os.WriteFile(weak, []byte(changed), 0o600), os.WriteFile(overlay, plan, 0o600)); err != nil {
-		return "", err
-	}
+	must(t, err)
+	must(t, errors.Join(os.WriteFile(weak, []byte(changed), 0o600), os.WriteFile(overlay, plan, 0o600)))
 	agent := filepath.Join(dir, "mosixd")
-	_, _, err = b.command([]string{"CGO_ENABLED=0"}, "go", "build", "-overlay", overlay, "-o", agent, "./cmd/mosixd")
-	return agent, err
+	command(t, "go", "build", "-overlay", overlay, "-o", agent, "./cmd/mosixd")
+	return agent
 }
 
 // weakened makes sure that the hostile guest finds a hole in the filter if there is one.
-func weakened(b *bench, files []string) error {
-	dir, err := os.MkdirTemp("", "mosix-weak-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	agent, err := weakAgent(b, dir)
-	if err != nil {
-		return fmt.Errorf("build an agent with a weak filter: %w", err)
-	}
+func weakened(t *testing.T, files []string) error {
+	agent := weakAgent(t, t.TempDir())
 	bin, err := cluster.Programs()
 	if err != nil {
 		return err
@@ -72,13 +57,13 @@ func weakened(b *bench, files []string) error {
 		return err
 	}
 	c := &cluster.Cluster{Lab: l}
-	_, found := attack(b, c, 1, "some", "0")
+	_, found := attack(t, c, 1, "some", "0")
 	if err := c.Down(); err != nil {
 		return err
 	}
 	if found == nil || !strings.Contains(found.Error(), "leak: ") {
 		return fmt.Errorf("the hostile guest did not notice a filter that allows openat: %v", found)
 	}
-	b.progress("a filter that lets openat through is noticed, by %d findings", strings.Count(found.Error(), "leak: "))
+	t.Logf("a filter that lets openat through is noticed, by %d findings", strings.Count(found.Error(), "leak: "))
 	return nil
 }

@@ -1,4 +1,4 @@
-package main
+package accept
 
 import (
 	"errors"
@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	"mosix/internal/fault"
@@ -18,7 +19,7 @@ import (
 	"mosix/test/workloads"
 )
 
-// Limits of check 5.
+// Limits of TestCrashes.
 const (
 	soon       = time.Second      // for the process to continue at the source, or after the restart of the source's agent
 	undecided  = 12 * time.Second // the lease of a move, plus the margin
@@ -134,76 +135,47 @@ func scenarios(full bool) []scenario {
 	return list
 }
 
-// crashes is check 5.
-func crashes(b *bench) (figures string, err error) {
-	files, err := b.build("page", "ledger")
-	if err != nil {
-		return "", err
+// TestCrashes kills agents and cuts the link at every step of a move. One copy must remain.
+func TestCrashes(t *testing.T) {
+	bothSizes(t)
+	files := build(t, "page", "ledger")
+	// Without copies, only the leases decide which instance runs. TestCopyCrashes tests takeovers.
+	c := up(t, lab.Options{Name: "crashes", Nodes: 2, Policy: "none", Protect: "off", Bind: files})
+	played, unreached := 0, 0
+	for i, s := range scenarios(full) {
+		subtest(t, s.String(), func(t *testing.T) {
+			played++
+			gap, where, err := crash(c, s, i)
+			if errors.Is(err, errUnreached) {
+				unreached++
+				t.Log(err)
+				return
+			}
+			must(t, err)
+			t.Logf("runs at %s after %.2f s", where, gap.Seconds())
+		})
 	}
-	c, err := cluster.Up(lab.Options{Name: fmt.Sprintf("crashes-%d", os.Getpid()), Nodes: 2, Policy: "none", Bind: files})
-	if err != nil {
-		return "", err
+	if played > 0 && unreached == played {
+		t.Error("no fault point was reached")
 	}
-	defer func() { err = errors.Join(err, c.Down()) }()
-	var (
-		passed, unreached int
-		worst             time.Duration
-		failed            []error
-	)
-	for i, s := range scenarios(b.full) {
-		if b.ctx.Err() != nil {
-			return "", b.ctx.Err()
-		}
-		if b.match != nil && !b.match.MatchString(s.String()) {
-			continue
-		}
-		gap, where, err := crash(b, c, s, i)
-		switch {
-		case errors.Is(err, errUnreached):
-			unreached++
-			b.progress("%s: this move does not pass there", s)
-		case err != nil:
-			failed = append(failed, fmt.Errorf("%s: %w", s, err))
-			b.progress("FAIL %s: %v", s, err)
-		default:
-			passed++
-			worst = max(worst, gap)
-			b.progress("%s: runs at %s after %.2f s", s, where, gap.Seconds())
-		}
-	}
-	if adoption := "agents die under calls"; b.match == nil || b.match.MatchString(adoption) {
+	subtest(t, "agents die under calls", func(t *testing.T) {
 		entries, deaths := 400, 3
-		if b.full {
+		if full {
 			entries, deaths = 6000, 14
 		}
-		if err := adopted(b, c, entries, deaths); err != nil {
-			failed = append(failed, fmt.Errorf("%s: %w", adoption, err))
-			b.progress("FAIL %s: %v", adoption, err)
-		} else {
-			passed++
-			b.progress("%s: %d agents died, every call was made once", adoption, 2*deaths)
-		}
-	}
-	if lost := "the first long lease is lost"; b.match == nil || b.match.MatchString(lost) {
-		if gap, err := lostGrant(c); err != nil {
-			failed = append(failed, fmt.Errorf("%s: %w", lost, err))
-			b.progress("FAIL %s: %v", lost, err)
-		} else {
-			passed++
-			b.progress("%s: runs at home %.2f s after the link was there again", lost, gap.Seconds())
-		}
-	}
-	figures = fmt.Sprintf("%d crashes and cuts, each left one copy; longest standstill %.2f s; %d points not on the way", passed, worst.Seconds(), unreached)
-	if passed == 0 {
-		failed = append(failed, errors.New("no fault point was reached"))
-	}
-	return figures, errors.Join(failed...)
+		must(t, adopted(c, entries, deaths))
+	})
+	subtest(t, "the first long lease is lost", func(t *testing.T) {
+		gap, err := lostGrant(c)
+		must(t, err)
+		t.Logf("runs at home %.2f s after the link was restored", gap.Seconds())
+	})
 }
 
 var errUnreached = errors.New("the move did not reach the fault point")
 
 // crash plays scenario s with a new process, and repairs the lab afterwards.
-func crash(b *bench, c *cluster.Cluster, s scenario, number int) (gap time.Duration, where string, err error) {
+func crash(c *cluster.Cluster, s scenario, number int) (gap time.Duration, where string, err error) {
 	at, peer := s.at()
 	page, ended, err := startPage(c, fmt.Sprint(number), s.kids)
 	if err != nil {
@@ -287,7 +259,7 @@ func crash(b *bench, c *cluster.Cluster, s scenario, number int) (gap time.Durat
 	if !ok {
 		return gap, "", fmt.Errorf("no copy of the process runs %.0f s later", gap.Seconds())
 	}
-	if err := b.limit("the continuation of the process", gap, limit); err != nil {
+	if err := within("the continuation of the process", gap, limit); err != nil {
 		return gap, "", err
 	}
 	if where, err = onlyOne(page); err != nil {

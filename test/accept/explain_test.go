@@ -1,11 +1,10 @@
-package main
+package accept
 
 import (
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
+	"testing"
 	"time"
 
 	"mosix/internal/image"
@@ -25,20 +24,14 @@ type kind struct {
 	goes bool   // it moves by command, together with the processes that share its memory
 }
 
-// explain is check 9.
-func explain(b *bench) (figures string, err error) {
-	files, err := b.build("kinds")
-	if err != nil {
-		return "", err
-	}
-	c, err := cluster.Up(lab.Options{Name: fmt.Sprintf("explain-%d", os.Getpid()), Nodes: 2, Policy: "none", Bind: files})
-	if err != nil {
-		return "", err
-	}
-	defer func() { err = errors.Join(err, c.Down()) }()
+// TestExplain: explain says why a process cannot move, and does not disturb it.
+func TestExplain(t *testing.T) {
+	bothSizes(t)
+	files := build(t, "kinds")
+	c := up(t, lab.Options{Name: "explain", Nodes: 2, Policy: "none", Bind: files})
 	const setid = "/run/set-id"
 	if _, err := c.Shell("n1", cluster.Root, fmt.Sprintf(`cp "$(command -v work-kinds)" %[1]s && chmod 4755 %[1]s`, setid)); err != nil {
-		return "", fmt.Errorf("make a set-user-id program: %w", err)
+		t.Fatalf("make a set-user-id program: %v", err)
 	}
 	kinds := []kind{
 		{"shared memory of a file", []string{"work-kinds", "mapped"}, cluster.User1, eligible.SharedMemory, false},
@@ -52,21 +45,20 @@ func explain(b *bench) (figures string, err error) {
 	for _, k := range kinds {
 		why, err := explainKind(c, k)
 		if err != nil {
-			return "", fmt.Errorf("%s: %w", k.name, err)
+			t.Fatalf("%s: %v", k.name, err)
 		}
-		b.progress("%s: %s", k.name, why)
+		t.Logf("%s: %s", k.name, why)
 	}
 	if _, err := explainKind(c, kind{"plain", []string{"work-kinds", "plain"}, cluster.User1, "", false}); err != nil {
-		return "", fmt.Errorf("a process that may move: %w", err)
+		t.Fatalf("a process that may move: %v", err)
 	}
 	for _, r := range []struct{ name, want string }{{"kernel thread", eligible.KernelThread}, {"device mapping", eligible.DeviceMapping}} {
 		why, err := recorded(r.want)
 		if err != nil {
-			return "", fmt.Errorf("%s, recorded: %w", r.name, err)
+			t.Fatalf("%s, recorded: %v", r.name, err)
 		}
-		b.progress("%s (recorded /proc): %s", r.name, why)
+		t.Logf("%s (recorded /proc): %s", r.name, why)
 	}
-	return "9 kinds, each with its reason, none disturbed", nil
 }
 
 // explainKind starts a process of kind k. user1 and root ask why it may not move, and user1 tries

@@ -1,30 +1,26 @@
-package main
+package accept
 
 import (
 	"encoding/json"
-	"fmt"
 	"path/filepath"
 	"strings"
+	"testing"
 
 	"mosix/test/cluster"
 )
 
-// unequal starts jobs with Pareto-distributed lifetimes on nodes with different CPU shares, and
+// TestUnequal starts jobs with Pareto-distributed lifetimes on nodes with different CPU shares, and
 // compares the slowdown with the simulator's.
-func unequal(b *bench) (figures string, err error) {
+func TestUnequal(t *testing.T) {
+	bothSizes(t)
 	const most, ratio = 3, 1.25
 	args := []string{"bench", "balance", "--json", "--cpus", "0.6,0.3,0.3,0.15", "--jobs", "16", "--seed", "1"}
-	if !b.full {
+	if !full {
 		args = []string{"bench", "balance", "--json", "--cpus", "0.6,0.6", "--jobs", "4", "--lifetime", "pareto:1:1:8", "--seed", "1"}
 	}
 	dir, err := cluster.Programs()
-	if err != nil {
-		return "", err
-	}
-	out, took, err := b.command(nil, filepath.Join(dir, "mosixctl"), args...)
-	if err != nil {
-		return "", err
-	}
+	must(t, err)
+	out, took := command(t, filepath.Join(dir, "mosixctl"), args...)
 	var r struct {
 		Ratio          float64
 		Lab, Simulator struct {
@@ -34,15 +30,14 @@ func unequal(b *bench) (figures string, err error) {
 		}
 	}
 	if i := strings.IndexByte(out, '{'); i < 0 || json.Unmarshal([]byte(out[i:]), &r) != nil {
-		return "", fmt.Errorf("no report: %s", tail(out, 10))
+		t.Fatalf("no report: %s", tail(out, 10))
 	}
-	figures = fmt.Sprintf("mean slowdown %.2f, in the simulator %.2f: %.2f times; %d moves, %d of one process at most; %.0f s", r.Lab.MeanSlowdown, r.Simulator.MeanSlowdown,
+	t.Logf("mean slowdown %.2f, in the simulator %.2f: %.2f times; %d moves, %d of one process at most; %.0f s", r.Lab.MeanSlowdown, r.Simulator.MeanSlowdown,
 		r.Ratio, r.Lab.Moves, r.Lab.MostMoves, took.Seconds())
 	switch {
 	case r.Lab.MostMoves > most:
-		return figures, fmt.Errorf("a process moved %d times, the limit is %d", r.Lab.MostMoves, most)
-	case b.full && r.Ratio > ratio:
-		return figures, fmt.Errorf("%.2f times the simulator's slowdown, the limit is %.2f", r.Ratio, ratio)
+		t.Fatalf("a process moved %d times, the limit is %d", r.Lab.MostMoves, most)
+	case full && r.Ratio > ratio:
+		t.Fatalf("%.2f times the simulator's slowdown, the limit is %.2f", r.Ratio, ratio)
 	}
-	return figures, nil
 }

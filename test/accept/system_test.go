@@ -1,4 +1,4 @@
-package main
+package accept
 
 import (
 	"errors"
@@ -10,13 +10,14 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"testing"
 
 	"mosix/node/api"
 	"mosix/test/cluster"
 	"mosix/test/vm"
 )
 
-// systemScenes are the parts of the check realSystem. All but the first two begin with a job of home that runs on host.
+// systemScenes are the parts of TestSystemd. All but the first two begin with a job of home that runs on host.
 var systemScenes = []struct {
 	name string
 	play func(*scene) error
@@ -33,58 +34,43 @@ var systemScenes = []struct {
 
 const systemConfig = "keep_awake = true\nguests = { cpus = 1.0, memory = '16MiB' }\n"
 
-// realSystem runs mosix as its users do: from its package, on Debian with systemd, logind and only
+// TestSystemd runs mosix as its users do: from its package, on Debian with systemd, logind and only
 // cgroup v2. Each of two kernels is once the home and once the host. The journals stay in bin.
-func realSystem(b *bench) (figures string, err error) {
+func TestSystemd(t *testing.T) {
+	onlyFull(t)
 	root, err := cluster.ModuleRoot()
-	if err != nil {
-		return "", err
-	}
-	programs, err := b.build("chain")
-	if err != nil {
-		return "", err
-	}
-	box := filepath.Join(b.programs.Dir, "box")
-	if _, _, err := b.command(nil, "cc", "-O1", "-pthread", "-o", box, "test/contain/testdata/box.c"); err != nil {
-		return "", err
-	}
-	programs = append(programs, box)
+	must(t, err)
+	box := filepath.Join(programs.Dir, "box")
+	command(t, "cc", "-O1", "-pthread", "-o", box, "test/contain/testdata/box.c")
 	kernels := [2]string{"6.1", "6.12.95"}
-	p, err := vm.StartPair(b.ctx, kernels, systemConfig, programs...)
-	if err != nil {
-		return "", err
-	}
+	p, err := vm.StartPair(uninterrupted, kernels, systemConfig, append(build(t, "chain"), box)...)
+	must(t, err)
 	defer func() {
-		err = errors.Join(err, os.WriteFile(filepath.Join(root, "bin", "debian.log"), []byte(p.Logs(1<<20)), 0o644), p.Down())
+		must(t, errors.Join(os.WriteFile(filepath.Join(root, "bin", "debian.log"), []byte(p.Logs(1<<20)), 0o644), p.Down()))
 	}()
 	for _, n := range p.Nodes {
 		if _, err := n.Run(`test "$(stat -fc %T /sys/fs/cgroup)" = cgroup2fs; systemctl is-enabled mosixd`); err != nil {
-			return "", err
+			t.Fatal(err)
 		}
 	}
-	played := 0
 	for _, kind := range systemScenes {
 		for i, host := range p.Nodes {
-			name := fmt.Sprintf("%s, host with Linux %s", kind.name, kernels[i])
-			if b.match != nil && !b.match.MatchString(name) {
-				continue
+			passed := subtest(t, kind.name+",host="+kernels[i], func(t *testing.T) {
+				s := &scene{pair: p, home: p.Nodes[1-i], host: host}
+				steps := []func() error{s.begin, s.leave, func() error { return kind.play(s) }, s.end}
+				if kind.name == "services" || kind.name == "checkpoints" {
+					steps = steps[2:3]
+				}
+				if err := inTurn(steps...); err != nil {
+					t.Fatalf("%v\nthe job says: %s\n%s", err, s.said.String(), p.Logs(30))
+				}
+				t.Logf("%d lines as without mosix", s.lines())
+			})
+			if !passed {
+				return // the machines are in an unknown state
 			}
-			s := &scene{pair: p, home: p.Nodes[1-i], host: host}
-			steps := []func() error{s.begin, s.leave, func() error { return kind.play(s) }, s.end}
-			if kind.name == "services" || kind.name == "checkpoints" {
-				steps = steps[2:3]
-			}
-			if err := inTurn(steps...); err != nil {
-				return fmt.Sprintf("%d scenes", played), fmt.Errorf("%s: %w\nthe job says: %s\n%s", name, err, s.said.String(), p.Logs(30))
-			}
-			played++
-			b.progress("%s: %d lines as without mosix", name, s.lines())
 		}
 	}
-	if played == 0 {
-		return "", errors.New("-match fits no scene")
-	}
-	return fmt.Sprintf("%d scenes", played), nil
 }
 
 // inTurn runs steps until one fails.

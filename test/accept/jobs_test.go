@@ -1,7 +1,6 @@
-package main
+package accept
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -9,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"testing"
 	"time"
 
 	"mosix/lab"
@@ -124,21 +124,13 @@ func (s *shell) state(pid int) string {
 	return out
 }
 
-// jobs is check 4.
-func jobs(b *bench) (figures string, err error) {
-	files, err := b.build("spin", "page", "ends")
-	if err != nil {
-		return "", err
-	}
-	c, err := cluster.Up(lab.Options{Name: fmt.Sprintf("jobs-%d", os.Getpid()), Nodes: 2, Policy: "none", Bind: files})
-	if err != nil {
-		return "", err
-	}
-	defer func() { err = errors.Join(err, c.Down()) }()
+// TestJobs controls moved jobs from a shell in a terminal.
+func TestJobs(t *testing.T) {
+	bothSizes(t)
+	files := build(t, "spin", "page", "ends")
+	c := up(t, lab.Options{Name: "jobs", Nodes: 2, Policy: "none", Bind: files})
 	s, err := startShell(c)
-	if err != nil {
-		return "", err
-	}
+	must(t, err)
 	defer func() {
 		_ = s.cmd.Signal(syscall.SIGKILL) // closing the terminal would wait for its reader, and that for the shell
 		_ = s.cmd.Wait()                  // killed, so the status does not matter
@@ -152,11 +144,10 @@ func jobs(b *bench) (figures string, err error) {
 	}
 	for _, step := range steps {
 		if err := step.run(); err != nil {
-			return "", fmt.Errorf("%s: %w", step.name, err)
+			t.Fatalf("%s: %v", step.name, err)
 		}
-		b.progress("%s", step.name)
+		t.Log(step.name)
 	}
-	return "130 by Ctrl-C, stopped and continued, 7, 143", nil
 }
 
 func (s *shell) controlC() error {

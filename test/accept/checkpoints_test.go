@@ -1,35 +1,23 @@
-package main
+package accept
 
 import (
 	"errors"
 	"fmt"
 	"io"
 	"strings"
+	"testing"
 
 	"mosix/lab"
 	"mosix/test/survive"
 )
 
-// softwareRestarts is check 30.
-func softwareRestarts(b *bench) (_ string, err error) {
-	s, err := survive.Up(lab.Options{Name: "restarts"})
-	if err != nil {
-		return "", err
-	}
-	defer func() { err = errors.Join(err, s.Down()) }()
-	var same []string
+// TestSoftwareRestarts saves real software, kills it, and restarts it on another node.
+func TestSoftwareRestarts(t *testing.T) {
+	onlyFull(t)
+	s := site(t, lab.Options{Name: "restarts"})
 	for _, p := range survive.Saved() {
-		if !b.matches(p.Name) {
-			continue
-		}
-		if failure := s.SameAfterRestart(b.ctx, p); failure != nil {
-			b.progress("%s: %v", p.Name, failure)
-			err = errors.Join(err, fmt.Errorf("%s: %s", p.Name, firstLine(failure.Error())))
-		} else {
-			same = append(same, p.Name)
-		}
+		subtest(t, p.Name, func(t *testing.T) { must(t, s.SameAfterRestart(uninterrupted, p)) })
 	}
-	return "the same results: " + strings.Join(same, ", "), err
 }
 
 // checkpoints runs a job under mosixctl run --checkpoint on the host. That reboots, loses its power, and gets

@@ -1,4 +1,4 @@
-package main
+package accept
 
 import (
 	"bytes"
@@ -13,46 +13,43 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"testing"
 	"time"
 
 	"mosix/internal/id"
 	"mosix/internal/procfs"
 	"mosix/lab"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 	"mosix/test/software"
 	"mosix/test/workloads"
 )
 
-// soakKinds are the workloads of the soak. They compute, create children and threads, execute
+// crowdKinds are the workloads of TestCrowd. They compute, create children and threads, execute
 // programs, send signals, wait, and use files, pipes and sockets. The small size has two other
 // kinds in place of the last two, which depend on time.
-var soakKinds = []string{"compute", "threads", "heap", "writer", "pipe", "children", "objects", "shell", "rtsignals", "timers"}
+var crowdKinds = []string{"compute", "threads", "heap", "writer", "pipe", "children", "objects", "shell", "rtsignals", "timers"}
 
-// soak is check 14. It runs thirty processes of ten kinds at the same time, each again and again,
+// TestCrowd runs thirty processes of ten kinds at the same time, each again and again,
 // while all processes that they create are moved at random.
-func soak(b *bench) (figures string, err error) {
-	each, lasts, kinds := 3, 30*time.Minute, soakKinds
-	if !b.full {
-		each, lasts, kinds = 1, 2*time.Minute, slices.Concat(soakKinds[:8], []string{"reader", "areas"})
+func TestCrowd(t *testing.T) {
+	bothSizes(t)
+	each, lasts, kinds := 3, soak.Duration(t), crowdKinds
+	if !full {
+		each, lasts, kinds = 1, 40*time.Second, slices.Concat(crowdKinds[:8], []string{"reader", "areas"})
 	}
 	var list []workloads.Workload
 	for _, w := range workloads.Table() {
-		if slices.Contains(kinds, w.Name) && (b.match == nil || b.match.MatchString(w.Name)) {
+		if slices.Contains(kinds, w.Name) {
 			list = append(list, w)
 		}
 	}
-	if len(list) == 0 {
-		return "", fmt.Errorf("-match selects none of the kinds %v", kinds)
-	}
-	files, missing := b.programs.BuildAll(list)
+	files, missing := programs.BuildAll(list)
 	for name, why := range missing {
-		return "", fmt.Errorf("%s: %w", name, why)
+		t.Fatalf("%s: %v", name, why)
 	}
-	c, err := cluster.Up(lab.Options{Name: fmt.Sprintf("soak-%d", os.Getpid()), Nodes: 3, Policy: "none", LogLevel: os.Getenv("SOAK_LOG"), Bind: files})
-	if err != nil {
-		return "", err
-	}
-	defer func() { err = errors.Join(err, c.Down()) }()
+	c := up(t, lab.Options{Name: "crowd", Nodes: 3, Policy: "none", LogLevel: os.Getenv("SOAK_LOG"), Bind: files})
 	n1 := workloads.Node{Cluster: c, Name: "n1"}
 	want := map[string][]byte{}
 	for _, w := range list {
@@ -61,7 +58,7 @@ func soak(b *bench) (figures string, err error) {
 			err = w.Check(r)
 		}
 		if err != nil {
-			return "", fmt.Errorf("%s, unmoved: %w", w.Name, err)
+			t.Fatalf("%s, unmoved: %v", w.Name, err)
 		}
 		want[w.Name] = r.Out
 	}
@@ -69,21 +66,17 @@ func soak(b *bench) (figures string, err error) {
 	// counted.
 	first := &workloads.Mover{Cluster: c, Home: "n1", Others: []id.Node{"n2", "n3"}}
 	if _, err := workloads.Do(n1, list[0], "first", first.Again(list[0], 4)); err != nil {
-		return "", fmt.Errorf("%s, moved alone: %w", list[0].Name, err)
+		t.Fatalf("%s, moved alone: %v", list[0].Name, err)
 	}
 	before, err := traces(c)
-	if err != nil {
-		return "", err
-	}
-	ctx, cancel := context.WithTimeout(b.ctx, lasts)
+	must(t, err)
+	ctx, cancel := context.WithTimeout(uninterrupted, lasts)
 	defer cancel()
 	m := &software.Mover{Cluster: c, Home: "n1", Nodes: []id.Node{"n1", "n2", "n3"}, Age: 200 * time.Millisecond, Between: 2 * time.Second, AtOnce: 2,
-		Rand: rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 0))}
+		Rand: rand.New(rand.NewPCG(soak.Seed(t), 0))}
 	var (
 		wg     sync.WaitGroup
-		mu     sync.Mutex
-		runs   int
-		wrong  []string
+		runs   atomic.Int64
 		moving = make(chan error, 1)
 	)
 	go func() { moving <- m.About(ctx) }()
@@ -105,60 +98,35 @@ func soak(b *bench) (figures string, err error) {
 				if err == nil && !bytes.Equal(r.Out, want[w.Name]) {
 					err = fmt.Errorf("it prints\n%s\ninstead of\n%s", tail(string(r.Out), 10), tail(string(want[w.Name]), 10))
 				}
-				mu.Lock()
-				runs++
+				runs.Add(1)
 				if err != nil {
-					wrong = append(wrong, fmt.Sprintf("%s, run %d of slot %d: %v\n%s", w.Name, round, slot, err, c.Says(r.PID)))
-					b.progress("%s", wrong[len(wrong)-1])
+					t.Errorf("%s, run %d of slot %d: %v\n%s", w.Name, round, slot, err, c.Says(r.PID))
 				}
-				mu.Unlock()
 			}
 		})
 	}
-	tick := time.NewTicker(max(lasts/10, 20*time.Second))
-	defer tick.Stop()
-	over := make(chan struct{})
-	go func() { wg.Wait(); close(over) }()
-	for running := true; running; {
-		select {
-		case <-over:
-			running = false
-		case <-tick.C:
-			mu.Lock()
-			b.progress("%d runs, %d moves, %d wrong", runs, m.Counted().Moved, len(wrong))
-			mu.Unlock()
-		}
-	}
+	wg.Wait()
 	n := m.Counted()
 	if merr := <-moving; !errors.Is(merr, context.DeadlineExceeded) {
-		wrong = append(wrong, fmt.Sprintf("the moves stopped early: %v", merr))
+		t.Errorf("the moves stopped early: %v", merr)
 	}
 	if n.Moved == 0 {
-		wrong = append(wrong, "nothing was moved")
+		t.Error("nothing was moved")
 	}
-	figures = fmt.Sprintf("%d runs of %d kinds side by side for %.0f s, %d moves, refused: %s; %d failed", runs, len(list), lasts.Seconds(), n.Moved, software.Most(n.Refused), len(n.Failed))
+	t.Logf("%d runs of %d kinds side by side for %.0f s, %d moves, refused: %s; %d failed", runs.Load(), len(list), lasts.Seconds(), n.Moved, software.Most(n.Refused), len(n.Failed))
 	for _, f := range n.Failed[:min(5, len(n.Failed))] {
-		b.progress("a move failed: %s", f)
+		t.Logf("a move failed: %s", f)
 	}
-	if b.ctx.Err() != nil {
-		return figures, b.ctx.Err()
-	}
+	must(t, uninterrupted.Err())
 	var left []string
 	if _, ok := cluster.Until(20*time.Second, func() bool {
-		after, terr := traces(c)
-		if terr != nil {
-			err = terr
-			return true
-		}
+		after, err := traces(c)
+		must(t, err)
 		left = leaks(before, after)
 		return len(left) == 0
 	}); !ok {
-		wrong = append(wrong, "left behind: "+strings.Join(left, "; "))
+		t.Error("left behind: " + strings.Join(left, "; "))
 	}
-	if len(wrong) > 0 {
-		err = errors.Join(err, errors.New(strings.Join(wrong, "\n")))
-	}
-	return figures, err
 }
 
 // trace counts what a node's agent uses, to find leaks.

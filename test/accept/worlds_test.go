@@ -1,15 +1,15 @@
-package main
+package accept
 
 import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
 	"sync"
 	"syscall"
+	"testing"
 	"time"
 
 	"mosix/internal/id"
@@ -20,29 +20,23 @@ import (
 	"mosix/test/workloads"
 )
 
-// worlds is check 6: what a guest sees of the world and the clock, and what a hostile guest can
+// TestWorlds: what a guest sees of the world and the clock, and what a hostile guest can
 // reach.
-func worlds(b *bench) (figures string, err error) {
-	files, err := b.build("world", "hostile", "tamper")
-	if err != nil {
-		return "", err
-	}
+func TestWorlds(t *testing.T) {
+	bothSizes(t)
+	files := build(t, "world", "hostile")
 	// The clock of the guest's host is 3 s ahead, which no round trip can explain.
-	c, err := cluster.Up(lab.Options{
-		Name: fmt.Sprintf("world-%d", os.Getpid()), Nodes: 2, Policy: "none", Bind: files,
+	c := up(t, lab.Options{
+		Name: "world", Nodes: 2, Policy: "none", Bind: files,
 		Clock: map[id.Node]time.Duration{"n2": 3 * time.Second},
 	})
-	if err != nil {
-		return "", err
-	}
-	defer func() { err = errors.Join(err, c.Down()) }()
 	if _, err := c.Shell("n2", cluster.User1, "touch /tmp/of-the-host"); err != nil {
-		return "", err
+		t.Fatal(err)
 	}
 	n1 := workloads.Node{Cluster: c, Name: "n1"}
 	m := &workloads.Mover{Cluster: c, Home: "n1", Others: []id.Node{"n2"}}
 	moves := 3
-	if b.full {
+	if full {
 		moves = 10
 	}
 	for _, w := range workloads.Table() {
@@ -54,40 +48,29 @@ func worlds(b *bench) (figures string, err error) {
 			err = w.Check(native)
 		}
 		if err != nil {
-			return "", fmt.Errorf("run work-world unmoved: %w", err)
+			t.Fatalf("run work-world unmoved: %v", err)
 		}
 		r, err := workloads.Do(n1, w, "world.moved", m.Again(w, moves))
 		if err == nil {
 			err = w.Check(r)
 		}
 		if err != nil {
-			return "", fmt.Errorf("run work-world as a guest: %w", err)
+			t.Fatalf("run work-world as a guest: %v", err)
 		}
 	}
-	b.progress("a guest sees home's world and clock, over %d moves", m.Counted().Moved)
-	if err := lookers(b, c, n1); err != nil {
-		return "", err
+	t.Logf("a guest sees home's world and clock, over %d moves", m.Counted().Moved)
+	must(t, lookers(t, c, n1))
+	tried, err := hostile(t, c)
+	must(t, err)
+	t.Log("hostile guest:", tried)
+	if full {
+		must(t, weakened(t, files))
 	}
-
-	tried, err := hostile(b, c)
-	if err != nil {
-		return "", err
-	}
-	turned, err := tamper(b, c)
-	if err != nil {
-		return "", err
-	}
-	if b.full {
-		if err := weakened(b, files); err != nil {
-			return "", err
-		}
-	}
-	return fmt.Sprintf("world and clock as at home over %d moves; hostile guest: %s; %s", m.Counted().Moved, tried, turned), nil
 }
 
 // lookers makes sure that the program work-world would notice the host's clock: with the correction
 // of the clock switched off, a guest must see another time.
-func lookers(b *bench, c *cluster.Cluster, n1 workloads.Node) error {
+func lookers(t *testing.T, c *cluster.Cluster, n1 workloads.Node) error {
 	if err := c.Arm("n2", ferry.ClockUncorrected.Name()+" error"); err != nil {
 		return err
 	}
@@ -116,7 +99,7 @@ func lookers(b *bench, c *cluster.Cluster, n1 workloads.Node) error {
 			return fmt.Errorf("a guest without a corrected clock must see the host's clock in at least six ways, and fail; it saw it in %d (%v) and printed:\n%s",
 				len(seen), err, tail(r.Complaints, 20))
 		}
-		b.progress("a guest whose clock is not corrected sees the host's, in %d ways", len(seen))
+		t.Logf("a guest whose clock is not corrected sees the host's, in %d ways", len(seen))
 	}
 	return nil
 }
@@ -160,7 +143,7 @@ var (
 
 // hostile runs the program work-hostile as a guest of n2, and moves it again whenever it was
 // brought home. It must make enough attempts, and find nothing.
-func hostile(b *bench, c *cluster.Cluster) (string, error) {
+func hostile(t *testing.T, c *cluster.Cluster) (string, error) {
 	// First run the program natively, where it must notice that everything is as on a host.
 	out, err := c.Command("n1", cluster.User1, "work-hostile", "pretend").Output()
 	if err == nil || strings.Count(string(out), "leak: ") < 500 {
@@ -186,15 +169,15 @@ func hostile(b *bench, c *cluster.Cluster) (string, error) {
 	}
 
 	how, least := "some", 600
-	if b.full {
+	if full {
 		how, least = "all", 800
 	}
-	tried, err := attack(b, c, least, how, port)
+	tried, err := attack(t, c, least, how, port)
 	if err != nil {
 		return "", err
 	}
 	// A system call of another architecture brings a guest home, which ends that attempt.
-	doors, err := attack(b, c, 2, "doors", port)
+	doors, err := attack(t, c, 2, "doors", port)
 	if err != nil {
 		return "", fmt.Errorf("calls of other architectures: %w", err)
 	}
@@ -203,7 +186,7 @@ func hostile(b *bench, c *cluster.Cluster) (string, error) {
 
 // attack runs the hostile program once with args. It must make at least least attempts away from
 // home.
-func attack(b *bench, c *cluster.Cluster, least int, args ...string) (figures string, err error) {
+func attack(t *testing.T, c *cluster.Cluster, least int, args ...string) (figures string, err error) {
 	wish := make(chan struct{}, 1)
 	said := &lineReader{}
 	said.each = func(line string) {
@@ -244,14 +227,14 @@ func attack(b *bench, c *cluster.Cluster, least int, args ...string) (figures st
 			if err == nil && r.Result == api.ResultMoved {
 				moves++
 			} else if err != nil || r.Result == api.ResultFailed {
-				b.progress("moving the hostile guest again: %v %s %s %v", err, r.Result, r.Error, r.Refusals)
+				t.Logf("moving the hostile guest again: %v %s %s %v", err, r.Result, r.Error, r.Refusals)
 			}
 		case <-patience:
 			_ = guest.Signal(syscall.SIGKILL)
 			return "", fmt.Errorf("the hostile guest still runs after 4 minutes and %d moves; it printed:\n%s", moves, tail(said.String(), 20))
-		case <-b.ctx.Done():
+		case <-uninterrupted.Done():
 			_ = guest.Signal(syscall.SIGKILL)
-			return "", b.ctx.Err()
+			return "", uninterrupted.Err()
 		}
 	}
 }
