@@ -19,6 +19,14 @@ TOOL     := $(GO) tool -modfile=tools/go.mod
 FUZZTIME ?= 20s
 ARGS     ?=
 
+# The parts of make soak, and the benchmarks of make bench. Each is a target soak-NAME or bench-NAME.
+PARTS := seeds sim judge conformance workloads protect chaos qemu packages accept
+NAMES := move
+
+# make soak draws a new seed, unless the command line has one. DURATION is for tests without a natural end.
+SEED     := $(shell echo $$((RANDOM * 32768 + RANDOM + 1)))
+DURATION := 30m
+
 # With one setting for the linters and the tests, they share compiled packages. Only the race detector needs 1.
 export CGO_ENABLED := 0
 
@@ -30,8 +38,8 @@ export RAPID_SEED ?= 1
 # of the agents.
 KERNEL_DIRS  := internal/feature internal/replace internal/kern internal/boost internal/stub internal/region internal/tracer internal/keeper \
                 migrator/pages migrator/snapshot migrator/freeze migrator/thaw lab
-# The longest comes first, so that the others run beside it.
-CLUSTER_DIRS := test/workloads test/accept test/conformance test/judge test/chaos test/usage test/outage test/survive test/contain test/released test/cluster test/vm
+# The long ones come first, so that the short ones fill the end.
+CLUSTER_DIRS := test/workloads test/accept test/conformance test/usage test/outage test/judge test/contain test/survive test/released test/cluster test/chaos test/vm
 
 # These packages start no goroutines (floors_test.go checks it), so the race detector would only
 # slow them down.
@@ -61,17 +69,18 @@ TESTSUM = $(BIN)/gotestsum
 AS_ROOT ?=
 
 # $(call gotest,NAME,FLAGS,PACKAGES) runs tests and keeps their events. No test gets a second try.
+# The target lint runs go vet, so the tests do not.
 define gotest
 @mkdir -p $(RESULTS)
 @echo "--- $(1) tests $(2)"
 @CGO_ENABLED=$(if $(findstring -race,$(2)),1,0) $(TESTSUM) --format-hide-empty-pkg --format-icons text --jsonfile $(RESULTS)/$(1).json $(SUMMARY) \
-	--raw-command -- $(GO) test -json $(2) $(3)
+	--raw-command -- $(GO) test -json -vet=off $(2) $(3)
 endef
 
-.PHONY: help build demo check test test-unit test-pure test-race test-kernel test-cluster test-agents test-protected lint fuzz bench bench-harm bench-usage bench-parallel bench-protect bench-checkpoint programs chaos accept balance-report install uninstall package screenshots dashboard clean go
+.PHONY: help build lab-programs demo check test test-unit test-pure test-race test-kernel test-cluster test-agents test-protected lint fuzz soak bench bench-move bench-harm bench-usage bench-parallel bench-protect bench-checkpoint programs chaos accept balance-report install uninstall package screenshots dashboard clean go
 
 help: ## show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' Makefile
 
 build: go ## build bin/mosixd and bin/mosixctl, static, without a C compiler
 	@mkdir -p $(BIN)
@@ -135,6 +144,12 @@ dashboard: go ## write dashboards/mosix.json from dashboards/panels.go
 programs: go ## check docs/programs.md with the real programs (needs root, and those programs on PATH)
 	$(GO) run ./test/programs $(ARGS)
 
+bench: ## run the benchmarks NAMES, each a target bench-NAME below; the default is move
+	@$(MAKE) -j1 $(NAMES:%=bench-%)
+
+bench-move: build ## measure moves: freeze and total time, beside stop-and-copy (needs root)
+	$(BIN)/mosixctl bench move $(ARGS)
+
 bench-harm: go ## measure six jobs with and without mosix on four kinds of links (needs root, a C compiler, xz and numpy; takes 10 minutes)
 	@mkdir -p $(BIN)
 	$(GO) build -o $(BIN)/harm ./test/harm
@@ -167,22 +182,22 @@ demo: build ## three nodes on this machine, nine programs that spread by themsel
 # Go's test cache leaves out the packages that an edit has not touched.
 check: export MOSIX_TEST_ROOT = off
 check: $(TESTSUM) ## the quick tests, after each edit: no root, no race detector, no long simulations
-	$(call gotest,check,-short -vet=off -p 6 -timeout 5m,$(UNIT) $(filter-out mosix/lab,$(KERNEL)))
+	$(call gotest,check,-short -p 6 -timeout 5m,$(UNIT) $(filter-out mosix/lab,$(KERNEL)))
 
 # The linters and the pure tests depend on no clock, so they use the time in which the cluster tests wait.
 test: $(TESTSUM) ## everything that must hold: lint, unit, kernel and cluster tests; ends with the totals
-	@rm -rf $(RESULTS); mkdir -p $(RESULTS) $(BIN)/race
+	@rm -rf $(RESULTS); mkdir -p $(RESULTS) $(BIN)/race $(BIN)/lab
 	@status=0; brief=SUMMARY=--hide-summary=skipped; \
 	$(AS_ROOT) $(MAKE) -k $$brief test-race test-kernel || status=1; \
 	nice -n 19 $(MAKE) -k $$brief lint test-pure >$(RESULTS)/pure.log 2>&1 & \
 	$(AS_ROOT) $(MAKE) -k $$brief test-cluster $(if $(RACE),test-agents) || status=1; \
 	wait $$! || status=1; \
 	cat $(RESULTS)/pure.log; \
-	echo "--- all tests"; \
+	echo "--- all tests, except TestKernels: make soak PARTS=qemu runs it"; \
 	$(TESTSUM) --format none --raw-command -- cat $(RESULTS)/*.json || status=1; \
 	exit $$status
 
-test-unit: $(TESTSUM) ## tests that need nothing but Go, in their full size and with the race detector
+test-unit: $(TESTSUM) ## tests that need nothing but Go, with the longer simulations and the race detector
 	@status=0; for t in test-pure test-race; do $(MAKE) $$t || status=1; done; exit $$status
 
 test-pure: $(TESTSUM)
@@ -194,8 +209,14 @@ test-race: $(TESTSUM)
 test-kernel: $(TESTSUM) ## tests that trace their own processes on this kernel (skips what needs root)
 	$(call gotest,kernel,$(RACE) -count=1 -timeout 20m -p 1,$(KERNEL))
 
-test-cluster: $(TESTSUM) ## tests with real agents in network namespaces, two packages at a time (skips what needs root)
-	$(call gotest,cluster,-count=1 -timeout 40m -p 2,$(CLUSTER))
+# Without MOSIX_BIN, each package of tests would link the two programs again.
+lab-programs: go
+	@mkdir -p $(BIN)/lab
+	@$(GO) build -o $(BIN)/lab/ ./cmd/mosixd ./cmd/mosixctl
+
+test-cluster: export MOSIX_BIN ?= $(BIN)/lab
+test-cluster: $(TESTSUM) lab-programs ## tests with real agents in network namespaces, two packages at a time (skips what needs root)
+	$(call gotest,cluster,-count=1 -timeout 40m -p 2 -skip '^TestKernels$$',$(CLUSTER))
 
 test-agents: export MOSIX_BIN = $(BIN)/race
 test-agents: $(TESTSUM) ## some cluster tests again, with agents that report data races (needs root and a C compiler)
@@ -203,10 +224,77 @@ test-agents: $(TESTSUM) ## some cluster tests again, with agents that report dat
 	CGO_ENABLED=1 $(GO) build -race -o $(MOSIX_BIN)/ ./cmd/mosixd ./cmd/mosixctl
 	$(call gotest,agents,-count=1 -timeout 20m -run '$(AGENT_TESTS)',./test/workloads)
 
-test-protected: go ## conformance and the judge with protected guests: a copy every 50 ms, then at the default period (needs root)
-	export MOSIX_TEST_PROTECT=on; for every in 50ms 0; do \
-	  MOSIX_TEST_COPY_EVERY=$$every $(GO) test -count=1 -timeout 20m -run 'TestConformance$$|TestJudge' ./test/conformance ./test/judge || exit 1; \
-	done
+soak: $(TESTSUM) ## the long tests, with a new seed (needs root; takes hours, or PARTS="judge chaos" DURATION=5m SEED=7)
+	@$(MAKE) -n $(PARTS:%=soak-%) >/dev/null # finds a wrong name now
+	@if [ "$$($(AS_ROOT) id -u)" != 0 ]; then echo "The soak needs root. Run tools/test soak, which asks sudo."; exit 1; fi
+	@rm -rf $(BIN)/soak; mkdir -p $(BIN)/soak; echo "--- soak with SEED=$(SEED)"
+	@failed=; for part in $(PARTS); do \
+		$(AS_ROOT) $(MAKE) -j1 -k soak-$$part SEED=$(SEED) DURATION=$(DURATION) ARGS='$(subst ','\'',$(value ARGS))' || failed+=" $$part"; \
+	done; \
+	echo "--- all parts, with SEED=$(SEED)"; \
+	$(TESTSUM) --format none --raw-command -- cat $(BIN)/soak/*.json || [ -n "$$failed" ]; \
+	if [ -n "$$failed" ]; then echo "To repeat the failed parts: make soak PARTS='$${failed# }' SEED=$(SEED) DURATION=$(DURATION)"; exit 1; fi
+
+# Package test/soak reads the first three variables. A test that lacks a program fails.
+soak-%: export MOSIX_SOAK = 1
+soak-%: export MOSIX_SOAK_DURATION = $(DURATION)
+soak-%: export MOSIX_TEST_SEED = $(SEED)
+soak-%: export MOSIX_NO_SKIP ?= 1
+soak-%: export RAPID_SEED = $(SEED)
+soak-%: export GOTESTSUM_FORMAT ?= standard-verbose
+soak-%: RESULTS = $(BIN)/soak
+
+# $(call part,PACKAGES AND FLAGS) runs one package at a time, because many tests have time limits.
+part = $(call gotest,$(@:soak-%=%),-count=1 -timeout 24h -p 1,$(1) $(value ARGS))
+
+# The packages with property tests, except the judge.
+RAPID = $(filter-out $(CLUSTER),$(shell $(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/pgregory.net.rapid/ {print $$1}'))
+
+soak-seeds: soak-rapid soak-races
+soak-rapid:
+	$(call part,$(RAPID))
+soak-races:
+	$(call part,./test/workloads -run '^TestEndsOnTheMove$$|^TestNames$$' -names-seed $(SEED))
+
+soak-sim:
+	$(call part,./balancer/sim)
+
+soak-judge:
+	$(call part,./test/judge -run '^TestJudge$$' -all -seed $(SEED) -duration $(DURATION))
+
+soak-conformance: export CONFORMANCE = full
+soak-conformance:
+	$(call part,./test/conformance)
+
+soak-workloads: export WORKLOADS = full
+soak-workloads:
+	$(call part,./test/workloads -run TestMoved)
+
+# The names have a value of protect, and may have one of copy_every.
+soak-protect: soak-protect-off soak-protect-on soak-protect-strict soak-protect-on-50ms
+soak-protect-%: export MOSIX_TEST_PROTECT = $(word 3,$(subst -, ,$@))
+soak-protect-%: export MOSIX_TEST_COPY_EVERY = $(word 4,$(subst -, ,$@))
+soak-protect-%:
+	$(call part,./test/conformance ./test/judge ./test/workloads -run '^TestConformance$$|^TestJudge$$|^TestMoved$$')
+
+soak-chaos:
+	$(call part,./test/chaos)
+
+soak-qemu: export MOSIX_TEST_ALL_KERNELS = 1
+soak-qemu:
+	$(call part,./test/vm ./test/workloads -run '^TestLabWithNetem$$|^TestKernels$$')
+
+soak-packages:
+	$(call part,./test/usage -run '^TestPackages$$|^TestUnattended$$')
+
+soak-accept:
+	$(call part,./test/accept)
+
+accept: ## the same as make soak PARTS=accept
+	@$(MAKE) soak PARTS=accept
+
+test-protected: ## the same as make soak PARTS=protect
+	@$(MAKE) soak PARTS=protect
 
 lint: go ## gofmt, go vet, staticcheck, errcheck
 	@echo "--- gofmt, vet, staticcheck, errcheck"
@@ -222,12 +310,6 @@ fuzz: go ## run every fuzz test for FUZZTIME (20s)
 			echo "--- $$p $$f"; $(GO) test -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZTIME) $$p; \
 		done; \
 	done
-
-bench: build ## measure moves: freeze and total time, beside stop-and-copy (needs root)
-	$(BIN)/mosixctl bench move $(ARGS)
-
-accept: build ## run all acceptance tests and print the table (needs root, and some minutes)
-	$(GO) run ./test/accept $(ARGS)
 
 balance-report: ## simulate the policies and write docs/balancing.md (takes 15 minutes; continues after an interruption)
 	@mkdir -p $(BIN)
