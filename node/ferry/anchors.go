@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strings"
 
-	"mosix/internal/abi"
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/tracer"
 	"mosix/migrator/eligible"
+	"mosix/migrator/freeze"
 )
 
 // anchor marks the areas that stay at home as anchored memory. It returns a refusal if they cannot
@@ -55,17 +55,10 @@ func checkLimits(img *image.Process) error {
 	return nil
 }
 
-// checkTimers refuses a stopped process that blocks a pending signal of a POSIX timer. The kernel
-// shows the signal's overruns only to the call that takes it, so the image cannot have them.
-func checkTimers(img *image.Process) error {
-	waits := func(pending []abi.Siginfo, mask uint64) bool {
-		return slices.ContainsFunc(pending, func(si abi.Siginfo) bool { return si.Code() == abi.SITimer && mask&abi.SigBit(si.Signo()) != 0 })
-	}
-	all, own := ^uint64(0), false
-	for i := range img.Threads {
-		all, own = all&img.Threads[i].Mask, own || waits(img.Threads[i].Pending, img.Threads[i].Mask)
-	}
-	if own || waits(img.Pending, all) {
+// checkTimers leaves the blocked signals of POSIX timers to the shadow. It refuses the stopped process
+// if its program could notice that.
+func (t *outMember) checkTimers(img *image.Process) error {
+	if !freeze.LeaveTimerSignals(t.P, img, t.overdue) {
 		return refused(eligible.TimerSignal, "It blocks a pending signal of a timer, whose overruns only this kernel can count; try again later.", "timer_create")
 	}
 	return nil

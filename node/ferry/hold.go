@@ -2,9 +2,11 @@ package ferry
 
 import (
 	"errors"
+	"time"
 
 	"mosix/internal/abi"
 	"mosix/internal/image"
+	"mosix/internal/kern"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/migrator/eligible"
@@ -96,10 +98,24 @@ func (m *outward) resume() (err error) {
 	return err
 }
 
+// freezeBetweenTicks is Freeze, but gives the process about 0.2 s to take an overdue signal of a timer.
+func (t *outMember) freezeBetweenTicks() error {
+	const longest = 200 * time.Millisecond
+	for pause := 200 * time.Microsecond; ; pause *= 2 {
+		if err := t.Freeze(t.foreign); err != nil || t.overdue == 0 || pause > longest {
+			return err
+		}
+		if err := t.Resume(); err != nil {
+			return err
+		}
+		kern.Nap(pause)
+	}
+}
+
 // hold stops every thread of a process.
 func (m *outward) hold(t *outMember) error {
 	p := t.P
-	if err := t.Freeze(t.foreign); err != nil {
+	if err := t.freezeBetweenTicks(); err != nil {
 		return err
 	}
 	m.took.mark("interrupt")

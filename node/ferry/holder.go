@@ -26,6 +26,7 @@ type Holder struct {
 	log       *slog.Logger
 	restarted map[int]uint64   // for each thread in restart_syscall: the system call that it continues
 	cutShort  map[int]abi.Regs // for each thread: the last sleep that this Holder has interrupted
+	overdue   uint64           // result of freeze.Overdue at the last Stop
 }
 
 // NewHolder opens process pid. It does not stop the process. The caller closes P.
@@ -121,6 +122,7 @@ func (h *Holder) Stop() error {
 	waits := freeze.Waiting(h.P, tids)
 	h.restarted = freeze.Sleeping(h.P.PID, tids)
 	err = h.P.SeizeAll()
+	h.overdue = freeze.Overdue(h.P)
 	h.mend(waits)
 	return err
 }

@@ -277,6 +277,9 @@ func (t *outMember) Capture() (img image.Process, err error) {
 	if err := freeze.Pending(p, &img); err != nil {
 		return img, err
 	}
+	if err := t.checkTimers(&img); err != nil {
+		return img, err
+	}
 	if len(img.Threads) >= p.Region.Slots { // the last slot is for held writes
 		return img, fmt.Errorf("process %d started threads while it was copied: it has %d now, and its region has room for %d; try again", p.PID, len(img.Threads), p.Region.Slots)
 	}
@@ -295,7 +298,7 @@ func (t *outMember) Capture() (img image.Process, err error) {
 	m.hooks.Used(t.id, &img)
 	img.Areas = t.view.Advise(img.Areas, p.PID, p.Region.Range(), true, true)
 	m.took.mark("capture")
-	return img, errors.Join(m.anchor(img.Areas), checkAnchors(p, &img), checkLimits(&img), checkTimers(&img), m.checkMappings(img.Areas))
+	return img, errors.Join(m.anchor(img.Areas), checkAnchors(p, &img), checkLimits(&img), m.checkMappings(img.Areas))
 }
 
 func (m *outward) final(images []image.Process) image.Family {
