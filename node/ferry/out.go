@@ -82,7 +82,7 @@ func (m *outward) begin() error {
 	}
 	for _, t := range m.all {
 		if err := m.plant(t); err != nil {
-			return err
+			return t.blame(err)
 		}
 	}
 	if err := AtPlant.Hit(); err != nil {
@@ -100,6 +100,17 @@ var ErrWritten = errors.New("a file that the process has mapped was written duri
 // ErrNewborn means that a process created another one while it was copied. The caller must check
 // again which processes share memory and move together.
 var ErrNewborn = errors.New("the new process may share memory with its parent: try again")
+
+// ErrRelative comes with the refusal of a member other than the first, which may be able to leave alone.
+var ErrRelative = errors.New("a process with which it shares memory cannot move")
+
+// blame adds ErrRelative to a refusal, unless t is the first member.
+func (t *outMember) blame(err error) error {
+	if _, ok := errors.AsType[*RefusedError](err); ok && t.n > 0 {
+		return errors.Join(ErrRelative, err)
+	}
+	return err
+}
 
 // open opens a process for tracing and for reading its memory. It does not stop the process.
 func (m *outward) open(n int, who id.Process) error {
@@ -266,6 +277,7 @@ func (m *outward) checkNewborns() error {
 
 // Capture implements snapshot.Subject.
 func (t *outMember) Capture() (img image.Process, err error) {
+	defer func() { err = t.blame(err) }()
 	m, p := t.m, t.P
 	if err := m.captureSandbox(t); err != nil {
 		return img, err

@@ -61,7 +61,7 @@ func (m *outward) captureSandbox(t *outMember) error {
 		return err
 	}
 	if t.n > 0 && !filters.Equal(m.filters) {
-		return refused(eligible.Seccomp, "It shares memory with a process that has other seccomp filters; move it with --alone.", fmt.Sprint("process ", t.id.PID))
+		return refused(eligible.Seccomp, "It shares memory with a process that has other seccomp filters, and that memory cannot stay at home.", fmt.Sprint("process ", t.id.PID))
 	}
 	m.filters = filters
 	if err := m.checkTarget(len(filters) > 0); err != nil {

@@ -168,7 +168,10 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 		// member was created or has ended.
 		changed := errors.Is(err, ferry.ErrNewborn) || errors.Is(err, ferry.ErrMapped) || errors.Is(err, ferry.ErrWritten) ||
 			IsAlive(p) && slices.ContainsFunc(others, func(x *record) bool { return !IsAlive(x.id) })
-		if out.State != migrator.Stayed || !changed || try == newbornTries || ctx.Err() != nil {
+		// Members has seen only /proc, which lacks some reasons why a relative cannot come along.
+		alone := !changed && errors.Is(err, ferry.ErrRelative) && len(fs[0].Alone()[0].Anchors(h.Target(ctx, o.To))) > 0
+		o.Alone = o.Alone || alone
+		if again := alone || changed && try < newbornTries; out.State != migrator.Stayed || !again || ctx.Err() != nil {
 			defer release()
 			break
 		}
