@@ -248,6 +248,7 @@ func (k *Copies) Done(number uint64, cost time.Duration, bytes uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.traffic.Waited, g.traffic.Bytes = g.traffic.Waited+cost, g.traffic.Bytes+bytes
+	g.touches.lost += cost
 	if k.complete = max(k.complete, number); number == 0 {
 		k.threads = 0
 		g.threads.leaveStands()

@@ -73,10 +73,12 @@ type touches struct {
 	call  *agentCall    // the request that home has not answered, or nil
 	count int           // number of touches since the last sample
 	cpu   time.Duration // CPU time of the guest at the last sample
+	lost  time.Duration // time that copies have taken from the guest since the last sample
 }
 
 // A guest goes home if it computes for less than touchWork between two touches, averaged over
-// touchSample touches. One touch takes about as long as touchWork.
+// touchSample touches. One touch takes about as long as touchWork. Each touch of a protected guest
+// also forces a copy, so the time for copies is added. It includes the CPU time of their injected calls.
 const (
 	touchSample = 1000
 	touchWork   = 250 * time.Microsecond
@@ -255,10 +257,10 @@ func (g *Guest) countTouchLocked() {
 		return
 	}
 	cpu, _ := kern.UsedTime(g.PID)
-	if cpu-s.cpu < touchSample*touchWork {
+	if cpu-s.cpu < touchSample*touchWork+s.lost {
 		g.goHomeLocked("frequent accesses to shared memory")
 	}
-	s.count, s.cpu = 0, cpu
+	s.count, s.cpu, s.lost = 0, cpu, 0
 }
 
 // finishTouch waits for the result of e, and gives it to the held thread t, which is set aside. If

@@ -18,3 +18,11 @@ func TestLeavesRefusedRelative(t *testing.T) {
 		s.do("stripe")
 	}
 }
+
+// TestStoresThatForceCopies: a guest comes home if its stores to anchored memory cost more than it computes.
+func TestStoresThatForceCopies(t *testing.T) {
+	s := startAfter(t, labWith(t, "sibling", "on"), "sibling", "plain")
+	s.move("n2")
+	s.do("store")
+	s.is(api.ProcessHome, "1,100 stores")
+}
