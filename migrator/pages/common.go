@@ -14,9 +14,15 @@ import (
 // sharing. So the shadow of a process that is away keeps such pages, which the other process uses
 // anyway. When the process comes home, only pages that differ are written.
 
-// leastCommon is the size in bytes of the shortest run of shared pages that a shadow keeps. Each
-// run costs a system call when the memory around it is freed.
-const leastCommon = 16 * mem.PageSize
+// WorthKeeping returns the runs of common that a shadow keeps. Each run costs a system call when the
+// memory around it is freed. So if there are very many, it drops the shortest. It changes common.
+func WorthKeeping(common []mem.Range) []mem.Range {
+	const many, alwaysKept = 1 << 14, 16 * mem.PageSize
+	for least := uint64(2 * mem.PageSize); len(common) > many && least <= alwaysKept; least *= 2 {
+		common = slices.DeleteFunc(common, func(r mem.Range) bool { return r.Len() < least })
+	}
+	return common
+}
 
 // Common lists the runs of private pages that process pid shares copy-on-write with other
 // processes. The result is empty if no other process runs the same program. Processes in except do
@@ -48,11 +54,7 @@ func Common(pid int, except map[int]bool) ([]mem.Range, error) {
 			if err != nil {
 				return nil, err
 			}
-			for _, x := range several {
-				if x.Len() >= leastCommon {
-					out = append(out, x)
-				}
-			}
+			out = append(out, several...)
 		}
 	}
 	return out, nil

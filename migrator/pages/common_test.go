@@ -66,3 +66,17 @@ func TestCommon(t *testing.T) {
 		t.Errorf("when the child is gone it shares %v", got)
 	}
 }
+
+// TestWorthKeeping: short runs are dropped only if there are very many, and long ones never.
+func TestWorthKeeping(t *testing.T) {
+	for each, want := range map[int]int{100: 300, 6000: 12000, 20000: 20000} {
+		var runs []mem.Range
+		for i := range 3 * each {
+			at := mem.Addr(i) << 20
+			runs = append(runs, mem.Range{Start: at, End: at + []mem.Addr{1, 5, 16}[i%3]*mem.PageSize})
+		}
+		if got := len(WorthKeeping(runs)); got != want {
+			t.Errorf("%d of %d runs are kept, want %d", got, 3*each, want)
+		}
+	}
+}

@@ -68,7 +68,7 @@ func commonPages(pid int) []mem.Range {
 		return nil
 	}
 	common, _ := pages.Common(pid, nil) // an error means that the process has ended
-	return common
+	return pages.WorthKeeping(common)
 }
 
 // tendEvery is how often tend checks whether other processes still use the common pages.
@@ -89,7 +89,7 @@ func (a *away) tend(common []mem.Range) {
 		if err != nil {
 			return
 		}
-		alone := mem.Subtract(common, shared)
+		alone := mem.Subtract(common, pages.WorthKeeping(shared))
 		if len(alone) > 0 && a.drop(func() []mem.Range { return alone }) {
 			common = mem.Subtract(common, alone)
 		}

@@ -26,3 +26,17 @@ func TestStoresThatForceCopies(t *testing.T) {
 	s.do("store")
 	s.is(api.ProcessHome, "1,100 stores")
 }
+
+// TestShortRunsStayShared: runs of two pages that a process shares since fork are not copied by its moves.
+func TestShortRunsStayShared(t *testing.T) {
+	for _, protect := range []string{"on", "off"} { // only the shadow of an unprotected process frees memory
+		t.Run(protect, func(t *testing.T) {
+			s := startAfter(t, labWith(t, "sibling", protect), "sibling", "plain")
+			s.do("stripe")
+			s.move("n2")
+			s.do("stripe")
+			s.move("home")
+			s.do("striped")
+		})
+	}
+}
