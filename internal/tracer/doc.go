@@ -141,13 +141,14 @@ func (t *Thread) waitBy(next func(tid, flags int) (Stop, error), quit func() boo
 
 // waitPassing is waitFor after PTRACE_INTERRUPT. If the thread has stopped for a signal first, it gets that
 // signal, and is interrupted again. After wait4 only this agent would have the signal, and it may die.
+// After a stop signal the result is a GroupStop, as if the signal had come before PTRACE_SEIZE.
 func waitPassing(tid, flags int) (Stop, error) {
 	for {
 		changed, sig, err := kern.PeekStop(tid, flags)
 		if err != nil || !changed {
 			return Stop{}, gone(err)
 		}
-		if sig == 0 || sig > abi.NSig || abi.DefaultStops(sig) || slices.Contains(ownSignals, sig) {
+		if sig == 0 || sig > abi.NSig || slices.Contains(ownSignals, sig) {
 			return waitFor(tid, flags)
 		}
 		if err := cmp.Or(kern.Interrupt(tid), kern.Cont(tid, sig)); err != nil && !kern.IsGone(err) {
@@ -157,7 +158,7 @@ func waitPassing(tid, flags int) (Stop, error) {
 }
 
 // ownSignals may come from the tracer or from a fault, so the tracer must look at them.
-var ownSignals = []int{abi.SIGSTOP, abi.SIGTRAP, abi.SIGSEGV, abi.SIGBUS, abi.SIGILL, abi.SIGFPE}
+var ownSignals = []int{abi.SIGTRAP, abi.SIGSEGV, abi.SIGBUS, abi.SIGILL, abi.SIGFPE}
 
 // waitFor calls wait4 for tid. With WNoHang it returns a Stop without a TID if nothing has changed.
 func waitFor(tid, flags int) (Stop, error) {

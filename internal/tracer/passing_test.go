@@ -3,7 +3,9 @@ package tracer
 import (
 	"errors"
 	"io"
+	"os"
 	"os/exec"
+	"os/signal"
 	"syscall"
 	"testing"
 	"time"
@@ -16,7 +18,18 @@ import (
 // TestSignalOutlivesTracer: a signal arrives between PTRACE_SEIZE and PTRACE_INTERRUPT, and the tracer ends
 // without a release.
 func TestSignalOutlivesTracer(t *testing.T) {
-	cmd := exec.Command("sh", "-c", `trap "echo got" USR1; echo ready; read x; read x; echo end`)
+	for sig, stops := range map[syscall.Signal]bool{syscall.SIGUSR1: false, syscall.SIGTTOU: false, syscall.SIGSTOP: true, syscall.SIGTSTP: true} {
+		t.Run(sig.String(), func(t *testing.T) { outlivesTracer(t, sig, stops) })
+	}
+}
+
+func outlivesTracer(t *testing.T, sig syscall.Signal, stops bool) {
+	// A child inherits ignored signals, but gets the default action for caught ones.
+	caught := make(chan os.Signal, 1)
+	signal.Notify(caught, sig)
+	defer signal.Stop(caught)
+	cmd := exec.Command("sh", "-c", `trap "echo got" USR1 TTOU CONT; echo ready; read x; read x; echo end`)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // SIGTSTP does not stop an orphaned group
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +42,7 @@ func TestSignalOutlivesTracer(t *testing.T) {
 	defer p.Mem.Close()
 	defer p.Pidfd.Close()
 	err = Run(func() error {
-		if err := errors.Join(p.seize(pid), kern.Kill(pid, int(syscall.SIGUSR1))); err != nil {
+		if err := errors.Join(p.seize(pid), kern.Kill(pid, int(sig))); err != nil {
 			return err
 		}
 		for st := (procfs.Stat{}); st.State != 't' && !ended(pid); st, _ = procfs.Default.Stat(pid) {
@@ -40,6 +53,15 @@ func TestSignalOutlivesTracer(t *testing.T) {
 		return err
 	})
 	in.Close()
+	if stops {
+		for st := (procfs.Stat{}); st.State != 'T'; st, _ = procfs.Default.Stat(pid) {
+			if ended(pid) {
+				t.Fatalf("the shell has not stopped: %v", err)
+			}
+			time.Sleep(time.Millisecond)
+		}
+		err = errors.Join(err, cmd.Process.Signal(syscall.SIGCONT))
+	}
 	if got, _ := io.ReadAll(out); err != nil || string(got) != "got\nend\n" {
 		t.Errorf("the shell has printed %q: %v", got, err)
 	}
