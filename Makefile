@@ -282,7 +282,7 @@ soak-chaos:
 
 soak-qemu: export MOSIX_TEST_ALL_KERNELS = 1
 soak-qemu:
-	$(call part,./test/vm ./test/workloads -run '^TestLabWithNetem$$|^TestKernels$$')
+	$(call part,./test/vm ./test/workloads -run '^TestLabOnOldKernel$$|^TestKernels$$')
 
 soak-packages:
 	$(call part,./test/usage -run '^TestPackages$$|^TestUnattended$$')

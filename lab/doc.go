@@ -19,6 +19,6 @@
 // processes, and serves requests on init.sock: start or stop the agent, start a program for a user,
 // cut a link. It keeps running after "lab up" or the agent has ended.
 //
-// The kernel's netem shapes the links of Options.Link. Without netem, and after Lab.Shape,
-// "mosixctl lab-switch" replaces the bridge. It ends with the last init.
+// With Options.Link, and after Lab.Shape, "mosixctl lab-switch" replaces the bridge and shapes the
+// links. It ends with the last init.
 package lab

@@ -23,7 +23,7 @@ type Links struct {
 	Profile string     `json:"profile,omitempty"` // Options.Link
 	Shape   link.Shape `json:"shape,omitzero"`    // of that profile
 	Pairs   []Pair     `json:"pairs,omitempty"`   // links with another shape
-	Netem   bool       `json:"netem,omitempty"`   // the kernel shapes the links, and no switch runs
+	Netem   bool       `json:"netem,omitempty"`   // an earlier release has made the lab, with netem in place of the switch
 }
 
 // Pair is the link between two nodes.
@@ -61,13 +61,8 @@ func (l *Lab) shapeAll(profile string) error {
 	if err != nil || s == (link.Shape{}) {
 		return err
 	}
-	ls := Links{Profile: profile, Shape: s, Netem: true}
-	if err := l.addNetem(ls); errors.Is(err, errNoNetem) {
-		ls.Netem = false
-	} else if err != nil {
-		return err
-	}
-	if err := writeJSON(l.linksFile(), ls); err != nil || ls.Netem {
+	ls := Links{Profile: profile, Shape: s}
+	if err := writeJSON(l.linksFile(), ls); err != nil {
 		return err
 	}
 	return l.needSwitch(ls)
@@ -97,10 +92,12 @@ func (l *Lab) Shape(a, b id.Node, s link.Shape) error {
 	if err != nil {
 		return err
 	}
-	if err := l.needSwitch(ls); err != nil { // netem cannot repeat a stall, or give one pair its own shape
+	if ls.Netem {
+		return fmt.Errorf("cannot change a link of lab %s: an earlier release has shaped it with netem; run mosixctl lab down, then lab up", l.rec.Name)
+	}
+	if err := l.needSwitch(ls); err != nil {
 		return err
 	}
-	ls.Netem = false
 	ls.Pairs = slices.DeleteFunc(ls.Pairs, func(p Pair) bool { return p.joins(a, b) })
 	if s.Lasting() != ls.Shape {
 		ls.Pairs = append(ls.Pairs, Pair{a, b, s.Lasting()})
@@ -128,9 +125,6 @@ func (l *Lab) tune(n Node, ls Links) error {
 			if err := routeTo(h, eth, peer, min(s.MTU, mtu)); err != nil {
 				return err
 			}
-		}
-		if ls.Netem {
-			segments = netemSegments
 		}
 		if err := h.LinkSetGSOMaxSegs(eth, segments); err != nil {
 			return fmt.Errorf("set gso_max_segs: %w", err)

@@ -3,7 +3,6 @@ package lab
 import (
 	"bufio"
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -75,30 +74,21 @@ func TestProfile(t *testing.T) {
 	if err != nil || s.Links.Profile != "vpn" {
 		t.Errorf("status: %+v, %v", s.Links, err)
 	}
-	t.Log("netem:", s.Links.Netem)
-	devices := func(wantNetem bool) {
+	devices := func() {
 		t.Helper()
-		check := func(h *netlink.Handle, device netlink.Link) error {
-			qdiscs, err := h.QdiscList(device)
-			if got := len(qdiscs) > 0 && qdiscs[0].Type() == "netem"; got != wantNetem {
-				t.Errorf("%s has the qdiscs %v; want netem: %t", device.Attrs().Name, qdiscs, wantNetem)
-			}
-			if a := device.Attrs(); a.Name == nodeLink && a.MTU != 1280 {
-				t.Errorf("the MTU is %d, want 1280", a.MTU)
-			}
-			return err
-		}
 		for _, n := range l.Nodes() {
-			if err := errors.Join(l.onNode(n, check), l.onPort(n, check)); err != nil {
-				t.Error(err)
+			mtu := 0
+			err := l.onNode(n, func(_ *netlink.Handle, eth netlink.Link) error { mtu = eth.Attrs().MTU; return nil })
+			if err != nil || mtu != 1280 {
+				t.Errorf("the MTU of %s is %d, want 1280: %v", n.Name, mtu, err)
 			}
 		}
 	}
-	devices(s.Links.Netem)
+	devices()
 	if err := l.Shape("n1", "n2", link.Shape{}); err != nil {
 		t.Fatal(err)
 	}
-	devices(false)
+	devices()
 	c.say("1000 60000")
 	c.expect("equal true")
 }

@@ -28,14 +28,12 @@ func readSwitch(lab string) (r initRecord, ok bool, err error) {
 	return r, err == nil, err
 }
 
-// needSwitch replaces the bridge and netem by the switch, unless the switch runs. ls is the content of
+// needSwitch replaces the bridge by the switch, unless the switch runs. ls is the content of
 // links.json.
 func (l *Lab) needSwitch(ls Links) error {
 	if r, ok, err := readSwitch(l.rec.Name); err != nil || ok && r.alive() {
 		return err
 	}
-	hadNetem := ls.Netem
-	ls.Netem = false
 	for _, n := range l.rec.Nodes {
 		if err := l.tune(n, ls); err != nil {
 			return err
@@ -49,12 +47,6 @@ func (l *Lab) needSwitch(ls Links) error {
 	}
 	for _, n := range l.rec.Nodes {
 		if err := l.onPort(n, (*netlink.Handle).LinkSetNoMaster); err != nil {
-			return err
-		}
-		if !hadNetem {
-			continue
-		}
-		if err := errors.Join(l.onNode(n, withoutNetem), l.onPort(n, withoutNetem)); err != nil {
 			return err
 		}
 	}

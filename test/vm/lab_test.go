@@ -13,12 +13,12 @@ import (
 	"mosix/test/soak"
 )
 
-// TestLabWithNetem runs the lab's tests of links on a kernel that has netem, and only cgroup v2.
-func TestLabWithNetem(t *testing.T) {
+// TestLabOnOldKernel runs the lab's test of a link profile on the oldest kernel, with only cgroup v2.
+func TestLabOnOldKernel(t *testing.T) {
 	soak.Only(t, "qemu")
 	kernels, err := Kernels()
 	feature.Unless(t, err)
-	k, err := kernels[0].With("bridge", "veth", "sch_netem")
+	k, err := kernels[0].With("bridge", "veth", "af_packet")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func TestLabWithNetem(t *testing.T) {
 		t.Fatalf("compile the tests of lab: %v\n%s", err, out)
 	}
 	v, err := Boot(Options{
-		Kernel: k, Hostname: "netem", CPU: "max", MiB: 768,
+		Kernel: k, Hostname: "lab", CPU: "max", MiB: 768,
 		Programs: map[string]string{"/bin/lab.test": tests, "/bin/sh": "/bin/sh"},
 		Files:    map[string][]byte{"/etc/passwd": []byte("root:x:0:0::/root:/bin/sh\n"), "/etc/group": []byte("root:x:0:\n")},
 	}, 5*time.Minute)
@@ -46,8 +46,8 @@ func TestLabWithNetem(t *testing.T) {
 		}
 	}()
 	out, err := v.Output(Request{Args: []string{"/bin/lab.test", "-test.v", "-test.run=TestProfile"}, Env: []string{"PATH=/bin", "MOSIX_NO_SKIP=1"}, Dir: "/tmp"})
-	if err != nil || !bytes.Contains(out, []byte("netem: true")) {
-		t.Errorf("want tests that pass with netem: %v", err)
+	if err != nil || !bytes.Contains(out, []byte("--- PASS: TestProfile")) {
+		t.Errorf("want a test that passes: %v", err)
 	}
 	t.Logf("Linux %s:\n%s", k.Name, out)
 }
