@@ -53,7 +53,7 @@ PURE     = $(filter $(PURE_DIRS:%=mosix/%),$(UNIT))
 
 # The cluster tests that move threads, signals and families. test-agents runs them with agents that
 # are built with the race detector.
-AGENT_TESTS := ^TestEndsOnTheMove$$|^TestAnchored$$|^TestMoved$$/^(threads|signals|children|family|disorder)$$
+AGENT_TESTS := ^TestEndsOnTheMove$$|^TestAnchored$$|^TestMoved(Unprotected)?$$/^(threads|signals|children|family|disorder)$$
 
 # Only the race detector needs a C compiler. Unit and kernel tests use it. Cluster tests run without
 # it, and so do their agents, as in a release; test-agents runs some of them again with it.
@@ -193,7 +193,7 @@ test: $(TESTSUM) ## everything that must hold: lint, unit, kernel and cluster te
 	$(AS_ROOT) $(MAKE) -k $$brief test-cluster $(if $(RACE),test-agents) || status=1; \
 	wait $$! || status=1; \
 	cat $(RESULTS)/pure.log; \
-	echo "--- all tests, except TestKernels: make soak PARTS=qemu runs it"; \
+	echo "--- all tests"; \
 	$(TESTSUM) --format none --raw-command -- cat $(RESULTS)/*.json || status=1; \
 	exit $$status
 
@@ -216,7 +216,7 @@ lab-programs: go
 
 test-cluster: export MOSIX_BIN ?= $(BIN)/lab
 test-cluster: $(TESTSUM) lab-programs ## tests with real agents in network namespaces, two packages at a time (skips what needs root)
-	$(call gotest,cluster,-count=1 -timeout 40m -p 2 -skip '^TestKernels$$',$(CLUSTER))
+	$(call gotest,cluster,-count=1 -timeout 40m -p 2,$(CLUSTER))
 
 test-agents: export MOSIX_BIN = $(BIN)/race
 test-agents: $(TESTSUM) ## some cluster tests again, with agents that report data races (needs root and a C compiler)
@@ -280,7 +280,6 @@ soak-protect-%:
 soak-chaos:
 	$(call part,./test/chaos)
 
-soak-qemu: export MOSIX_TEST_ALL_KERNELS = 1
 soak-qemu:
 	$(call part,./test/vm ./test/workloads -run '^TestLabOnOldKernel$$|^TestKernels$$')
 

@@ -22,7 +22,7 @@ import (
 )
 
 // levelEnv chooses how much is tested. quick (the default) runs each case at home, away, and for a
-// second while it is moved all the time. full, which make accept sets, moves the cases for longer,
+// second while it is moved all the time. full, which make soak sets, moves the cases for longer,
 // provokes each known fault, and tries every mutation. No case gets a second try.
 const levelEnv = "CONFORMANCE"
 

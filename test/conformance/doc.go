@@ -5,6 +5,6 @@
 //
 // The programs are in testdata/c, one for each group of subjects. case.h says how to write a case.
 // A case that fails once fails the run, unless it is in the table known. If a case of that table
-// passes in make accept, its line must be removed. To prove that the cases find errors, mutations
+// passes in make soak, its line must be removed. To prove that the cases find errors, mutations
 // break rows of the system-call table. A case must stay on its host, unless homeward.go lists it.
 package conformance

@@ -2,5 +2,5 @@
 // invariant: a check passes only if home has reported a takeover, or the guest was killed while it
 // was away, and the program has then ended with the right output.
 //
-// The tests of this package run the checks in a small size. make accept runs them in full.
+// The tests of this package run the checks in a small size. make soak runs them in full.
 package survive

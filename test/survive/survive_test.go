@@ -146,7 +146,7 @@ func TestLedger(t *testing.T) {
 	}
 }
 
-// TestSteps takes a sample of the steps. make accept tries them all.
+// TestSteps takes a sample of the steps. make soak tries them all.
 func TestSteps(t *testing.T) {
 	for _, k := range []Steps{{Out, 1, 9, false}, {Out, 2, 29, true}, {Home, 3, 9, false}, {Takeover, 4, 13, true}} {
 		t.Run(fmt.Sprint(k.Journey, ",", k.Catches), func(t *testing.T) {

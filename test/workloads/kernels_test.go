@@ -17,6 +17,7 @@ import (
 	"mosix/lab"
 	"mosix/migrator/thaw"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 	"mosix/test/vm"
 )
 
@@ -110,15 +111,13 @@ func TestOlderKernel(t *testing.T) {
 // TestKernels boots Debian's kernels one after the other, each as a node of a lab. There it runs
 // the tests of packages that depend on the kernel, and moves programs to this machine's kernel and
 // home again. Only one emulated machine runs at a time. With two, each would sometimes consider the
-// other one dead. Each takes minutes, so only the two oldest run, unless MOSIX_TEST_ALL_KERNELS is set.
+// other one dead. Each takes minutes.
 // They lack everything that the others lack.
 func TestKernels(t *testing.T) {
+	soak.Only(t, "qemu")
 	feature.Need(t, feature.Root)
 	kernels, err := vm.Kernels()
 	feature.Unless(t, err)
-	if os.Getenv("MOSIX_TEST_ALL_KERNELS")+os.Getenv(vm.KernelEnv) == "" {
-		kernels = kernels[:2]
-	}
 	// Leave out workloads that measure delays, because an emulated machine takes seconds for a
 	// move.
 	names := []string{"holes", "guards", "records", "threads", "mapped"}
