@@ -349,6 +349,19 @@ func TestWhichWritesAreHeld(t *testing.T) {
 	}
 }
 
+// uncertain is a world whose free space is not known.
+type uncertain struct{ *world }
+
+func (uncertain) Room(int32, Descriptor) int { return 0 }
+
+func TestCloseWaitsForWritesThatMayFail(t *testing.T) {
+	h := &home{Ledger: New(false), w: newWorld()}
+	h.call(request(abi.SysWrite, log, "x"))
+	if v := h.Sort(Call{Seq: 9, Request: request(abi.SysClose, log, "")}, uncertain{h.w}); v.Action != Effect {
+		t.Errorf("the close gets %+v", v)
+	}
+}
+
 func TestCloseThatUnlocksIsNotHeld(t *testing.T) {
 	for _, fd := range []int32{input, log} {
 		h := &home{Ledger: New(false), w: newWorld()}

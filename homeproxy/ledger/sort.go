@@ -23,8 +23,8 @@ const (
 	Served   Type = 7 // like Disk, but on a file system such as NFS, which the agent must not touch
 )
 
-// seeks reports whether files of the type have a position.
-func (t Type) seeks() bool { return t == Disk || t == Served || t == Seekable }
+// Seeks reports whether files of the type have a position.
+func (t Type) Seeks() bool { return t == Disk || t == Served || t == Seekable }
 
 // Descriptor describes a descriptor of the shadow.
 type Descriptor struct {
@@ -167,7 +167,7 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 		if p.Idle(c.fd(), true) {
 			return Verdict{Action: Answer}
 		}
-	case d.Type.seeks():
+	case d.Type.Seeks():
 		if behind && c.Owed {
 			return l.hold(c, d, nil, int64(c.Args[1]))
 		}
@@ -197,8 +197,9 @@ func (l *Ledger) sortClose(c Call, d Descriptor, p Process) Verdict {
 	switch {
 	case l.since.opened[fd] && !l.HoldsFor(d.File) && (d.Type == Empty || !l.Holds() || !p.Watched(fd, event)):
 		return makes(true, c.entry(Closes))
-	case !d.Type.seeks():
+	case !d.Type.Seeks():
 	case d.Writes && d.Type != Disk: // a file server reports the errors of writes at the close
+	case !c.Owed && d.Writes && l.HoldsFor(d.File) && p.Room(fd, d) == 0: // it must report the error of a held write
 	case c.Owed || !p.Unlocks(fd, d): // other processes may wait for the lock
 		return l.hold(c, d, nil, 0)
 	}
@@ -211,7 +212,7 @@ func (l *Ledger) sortWrite(c Call, d Descriptor, p Process) Verdict {
 	case d.Type == Empty:
 		return makes(true)
 	case c.Owed:
-	case !ok, !d.Writes, offset >= 0 && !d.Type.seeks():
+	case !ok, !d.Writes, offset >= 0 && !d.Type.Seeks():
 		return Verdict{}
 	case d.Type == Terminal && l.showsAtOnce():
 		if l.since.shown {
@@ -267,7 +268,7 @@ func (l *Ledger) hold(c Call, d Descriptor, data []byte, offset int64) Verdict {
 
 // SortOpen decides an open after Probe. t is the type of its file, or Closed if there is none.
 func (l *Ledger) SortOpen(c Call, t Type) Verdict {
-	plain := t.seeks() || t == Empty || t == Closed && !homeproxy.Creates(c.Request)
+	plain := t.Seeks() || t == Empty || t == Closed && !homeproxy.Creates(c.Request)
 	return makes(plain && l.visible == 0, c.entry(Opens))
 }
 
