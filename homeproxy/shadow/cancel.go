@@ -107,7 +107,8 @@ func (s *Shadow) withdrawLocked(sl *slot, seq id.Seq) *job {
 	return nil
 }
 
-// interrupt stops the thread of sl, and ends its call seq, which is a part of the request first.
+// interrupt stops the thread of sl, and ends its call seq, which is a part of the request first. If both
+// are 0, it ends a held call on a file.
 func (s *Shadow) interrupt(sl *slot, first, seq id.Seq) error {
 	s.traceMu.Lock()
 	defer s.traceMu.Unlock()
@@ -187,7 +188,7 @@ func (s *Shadow) endsBySelf(j *job) bool {
 func (s *Shadow) cut(sl *slot, t *tracer.Thread, seq id.Seq) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if sl.job == nil || sl.job.seq != seq {
+	if sl.job == nil || sl.job.seq != seq || seq == 0 && !sl.job.heldOnFile {
 		return true
 	}
 	s.leaveBurstLocked(sl, t)
@@ -241,12 +242,12 @@ func (s *Shadow) cut(sl *slot, t *tracer.Thread, seq id.Seq) bool {
 }
 
 // callHalted executes the call in sl through ptrace, if the process is stopped and the call
-// writes or seeks in a regular file. The host may have already reported success to the
+// writes or seeks in a regular file, or was held. The host may have already reported success to the
 // program. So the call must be made before the process can come home. callHalted returns the call's
 // result, or -ERESTARTNOINTR if it has not made the call. The caller holds mu and traceMu.
 func (s *Shadow) callHalted(sl *slot, t *tracer.Thread) int64 {
 	moves := sl.Nr == abi.SysWrite || sl.Nr == abi.SysPwrite64 || sl.Nr == abi.SysLseek
-	if !t.Halted || !moves || !s.isRegular(sl.Args[0]) {
+	if !t.Halted || !sl.job.heldOnFile && (!moves || !s.isRegular(sl.Args[0])) {
 		return -abi.ERestartNoInt
 	}
 	nr, args := sl.Nr, sl.Args

@@ -131,6 +131,7 @@ func (s *Shadow) startHeldLocked(sl *slot, e ledger.Entry) {
 // heldJob returns the job that makes the held call e in sl.
 func (s *Shadow) heldJob(sl *slot, e ledger.Entry) *job {
 	j := &job{own: true, owed: !isChannel(e), plan: homeproxy.Plan{Nr: e.Nr, Args: [6]uint64{uint64(e.FD), uint64(e.N)}}}
+	j.heldOnFile = e.Type.Seeks()
 	writes := e.Nr == abi.SysWrite || e.Nr == abi.SysPwrite64
 	if writes {
 		j.plan.Args = [6]uint64{uint64(e.FD), uint64(s.Region.SlotAddr(heldSlot(s.Region)) + stub.SlotDataOff), uint64(len(e.Data)), uint64(e.N)}
@@ -238,15 +239,36 @@ func (s *Shadow) Exit() (status int, ok bool) {
 // ErrEnded says that the process has ended, or that its Shadow is closed.
 var ErrEnded = errors.New("the process has ended")
 
-// AwaitOutbox waits until the held calls that are due are made. A stopped process makes none.
+// AwaitOutbox waits until the held calls that are due are made. For a stopped process it makes those on
+// files through ptrace. The others could block, so they wait for SIGCONT.
 func (s *Shadow) AwaitOutbox(ctx context.Context) error {
-	return s.await(ctx, func() bool {
-		if s.guard == nil {
-			return true
+	for {
+		var halted *slot
+		err := s.await(ctx, func() bool {
+			if s.guard == nil {
+				return true
+			}
+			_, due := s.guard.Due()
+			halted = s.haltedSenderLocked()
+			return !due || halted != nil
+		})
+		if err != nil || halted == nil {
+			return err
 		}
-		_, due := s.guard.Due()
-		return !due
-	})
+		if err := errors.Join(s.interrupt(halted, 0, 0), context.Cause(ctx)); err != nil {
+			return err
+		}
+	}
+}
+
+// haltedSenderLocked returns the slot whose held call on a file waits because a signal has stopped the process.
+func (s *Shadow) haltedSenderLocked() *slot {
+	for _, sl := range s.slots {
+		if sl.job != nil && sl.job.heldOnFile && s.IsStopped() && !s.IsFrozen() {
+			return sl
+		}
+	}
+	return nil
 }
 
 // await waits until done, which is called with Shadow.mu held, returns true.

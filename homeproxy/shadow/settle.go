@@ -34,6 +34,9 @@ func (s *Shadow) Settle(ctx context.Context) (*ledger.Takeover, error) {
 			return nil, err
 		}
 	}
+	if err := s.AwaitOutbox(ctx); err != nil {
+		return nil, err
+	}
 	err := s.await(ctx, func() bool {
 		_, due := g.Due()
 		for tid, sl := range s.slots {

@@ -186,6 +186,8 @@ type job struct {
 	decided bool        // the job must begin ahead of the queue
 	answer  *int64      // the result of a call that is not made now
 	timer   *time.Timer // see pipeWait
+
+	heldOnFile bool // the job makes a held write, lseek or close of a file
 }
 
 // Open starts to serve the parked process pid, whose region is g. f is the image.Family that is

@@ -1,0 +1,141 @@
+package survive
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"mosix/lab"
+	"mosix/node/api"
+	"mosix/test/cluster"
+)
+
+// gated begins a script. gate waits for a file.
+const gated = `
+import ctypes, mmap, os, signal, time
+def gate(name):
+    while not os.access(name, os.F_OK): time.sleep(0.02)
+`
+
+// trial is a Python script that runs on n2, in a directory of its own.
+type trial struct {
+	*Site
+	workDir
+	t    *testing.T
+	cmd  *lab.Cmd
+	rest func() string // waits for the end, and returns the output
+}
+
+// startTrial moves the script after its first line of output, and then creates the file "go".
+func startTrial(t *testing.T, script string) trial {
+	need(t, Python)
+	s, err := Up(lab.Options{Name: "trial"})
+	must(t, err)
+	t.Cleanup(func() { must(t, s.Down()) })
+	dir, err := s.newDir("n1")
+	must(t, err)
+	cmd, out := startAway(t, s, Python, "-uc", gated+"os.chdir('"+dir.as.Dir+"')"+script)
+	must(t, dir.touch("go"))
+	return trial{s, dir, t, cmd, func() string { return finish(t, cmd, out) }}
+}
+
+// lose kills the guest, creates the file "end", and returns the output.
+func (s trial) lose() string {
+	s.t.Helper()
+	if !s.killGuest("n2", s.cmd.PID()) {
+		s.t.Fatalf("the process has left n2\n%s", s.says("n1", s.cmd.PID()))
+	}
+	must(s.t, s.touch("end"))
+	return s.rest()
+}
+
+func (s trial) read(name string) string {
+	s.t.Helper()
+	b, err := os.ReadFile(s.file(name))
+	must(s.t, err)
+	return string(b)
+}
+
+// TestAppendsAreFinal: a neighbour reads a log, rotates it and adds a line. A takeover changes nothing of that.
+func TestAppendsAreFinal(t *testing.T) {
+	s := startTrial(t, `
+log = open("log", "ab", 0); print(); gate("go")
+for _ in range(10): log.write(b"job\n")
+gate("end"); log.write(b"end\n")`)
+	must(t, Await("ten lines", func() bool { return s.size("log") == 40 }))
+	must(t, os.WriteFile(s.file("log"), []byte("neighbour\n"), 0o644))
+	if s.lose(); s.read("log") != "neighbour\nend\n" {
+		t.Errorf("the log has %q", s.read("log"))
+	}
+}
+
+// TestWokenStaysAwake: a takeover does not repeat a futex wait whose wake another process has counted.
+func TestWokenStaysAwake(t *testing.T) {
+	s := startTrial(t, `
+shared, syscall = mmap.mmap(-1, 4096), ctypes.CDLL(None).syscall
+futex = lambda op: syscall(202, ctypes.byref(ctypes.c_int.from_buffer(shared)), op, op, None)
+if os.fork() == 0:
+    while futex(1) < 1: time.sleep(0.01)
+    open("woken", "wb", 0).write(b"x"); os._exit(0)
+print(); gate("go")
+ret = futex(0); gate("end"); print(ret)`)
+	must(t, Await("the wake", func() bool { return s.size("woken") > 0 }))
+	if got := s.lose(); got != "0\n" {
+		t.Errorf("the wait has returned %q", got)
+	}
+}
+
+// TestSignalEndsSleepForGood: after the copy that follows a signal, a takeover does not repeat the sleep.
+func TestSignalEndsSleepForGood(t *testing.T) {
+	s := startTrial(t, `
+signal.signal(signal.SIGUSR1, lambda *_: None); poll = ctypes.CDLL(None).poll
+print(); gate("go")
+ret = poll(None, 0, -1); gate("end"); print(ret)`)
+	awaitCall(t, s.Site, s.cmd.PID(), syscall.SYS_POLL)
+	sent := time.Now()
+	must(t, s.cmd.Signal(syscall.SIGUSR1))
+	if _, ok := cluster.Until(25*time.Second, func() bool { // the first periodic copy comes after 30 s
+		since := time.Since(sent)
+		p, err := s.Process("n1", s.cmd.PID())
+		return err == nil && p.Protected() && p.Copy.AgeSeconds < since.Seconds()
+	}); !ok {
+		t.Fatal("no copy follows the signal")
+	}
+	if got := s.lose(); got != "-1\n" {
+		t.Errorf("poll has returned %q", got)
+	}
+}
+
+// TestStoppedWithHeldOutput: a stopped process comes home, although its writes and a close are held.
+func TestStoppedWithHeldOutput(t *testing.T) {
+	s := startTrial(t, `
+log, other, turns = open("log", "ab", 0), open("other", "wb", 0), open(os.__file__, "rb", 0)
+stop, n = [], 0
+signal.signal(signal.SIGUSR1, lambda *_: stop.append(1))
+print(); gate("go")
+other.write(b"x"); other.close()
+while not stop: log.write(b"x"); n += 1; turns.seek(1); time.sleep(0.005)
+print(n)`)
+	pid := s.cmd.PID()
+	shows := func(file, text string) func() bool {
+		return func() bool {
+			b, err := os.ReadFile(s.Path("n1", fmt.Sprintf("/proc/%d/%s", pid, file)))
+			return err == nil && strings.Contains(string(b), text)
+		}
+	}
+	must(t, Await("the first turn", shows("fdinfo/5", "pos:\t1\n")))
+	must(t, syscall.Kill(s.cmd.HostPID(), syscall.SIGSTOP))
+	must(t, Await("the stop", shows("stat", ") T ")))
+	if r, err := s.Migrate("n1", cluster.User1, pid, api.ToHome); err != nil || r.Result != api.ResultMoved {
+		t.Fatalf("the move home: %v %s %s", err, r.Result, r.Error)
+	}
+	must(t, Await("the stop at home", shows("stat", ") T ")))
+	must(t, s.cmd.Signal(syscall.SIGUSR1))
+	must(t, s.cmd.Signal(syscall.SIGCONT))
+	if got := s.rest(); got != fmt.Sprintln(s.size("log")) || s.read("other") != "x" {
+		t.Errorf("after %q writes the files have %d and %d bytes", got, s.size("log"), s.size("other"))
+	}
+}
