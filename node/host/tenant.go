@@ -329,7 +329,10 @@ func (t *Tenant) ask(s *ferry.Stream, d time.Duration) (f wire.Frame, at uint64,
 // start and the length of the long lease, in ns.
 func (t *Tenant) firstLease(s *ferry.Stream, end uint64) (at, lease uint64, err error) {
 	t.mu.Lock()
-	err = t.extendLocked(max(end, t.Guest.Deadline()))
+	if t.staysLocked() { // otherwise its region may be unmapped
+		end = max(end, t.Guest.Deadline())
+	}
+	err = t.extendLocked(end)
 	t.mu.Unlock()
 	if err != nil {
 		return 0, 0, err
@@ -358,22 +361,29 @@ func (t *Tenant) extendFamily(pids []id.HomePID, end uint64) {
 	}
 	for _, x := range t.family.all {
 		x.mu.Lock()
-		select {
-		case <-x.done:
-		default:
-			if slices.Contains(pids, x.Guest.Process.PID) {
-				_ = x.extendLocked(max(end, x.Guest.Deadline())) // a guest that is going home keeps its lease
-			}
+		if slices.Contains(pids, x.Guest.Process.PID) && x.staysLocked() {
+			_ = x.extendLocked(max(end, x.Guest.Deadline())) // an expired lease stays so
 		}
 		x.mu.Unlock()
+	}
+}
+
+// staysLocked reports whether the guest has neither ended nor begun to move home. forget cannot close a
+// connection that is still attaching. If that one got a lease, home would wait for the guest for ever.
+func (t *Tenant) staysLocked() bool {
+	select {
+	case <-t.done:
+		return false
+	default:
+		return !t.doomed && !t.frozen
 	}
 }
 
 // extendLocked sets the end of the guest's lease, unless the guest is moving home or its lease is
 // about to expire.
 func (t *Tenant) extendLocked(end uint64) error {
-	if t.doomed || t.frozen || t.Guest.Expires() < lastMoment/4 {
-		return errors.New("cannot extend the lease: the guest is moving home or its lease has expired")
+	if !t.staysLocked() || t.Guest.Expires() < lastMoment/4 {
+		return errors.New("cannot extend the lease: it has expired, or the guest has ended or is moving home")
 	}
 	t.Guest.SetDeadline(end)
 	return nil
@@ -384,7 +394,7 @@ func (t *Tenant) extendLocked(end uint64) error {
 func (t *Tenant) mayAttach() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return !t.doomed && !t.frozen && t.Guest.Expires() > lastMoment
+	return t.staysLocked() && t.Guest.Expires() > lastMoment
 }
 
 // lastMoment is the remaining lease that a guest needs in order to attach. Each attach makes home
@@ -396,8 +406,8 @@ const lastMoment = time.Second
 func (t *Tenant) sendAttach(s *ferry.Stream) (at uint64, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock() // held during Send, so that no guest attaches after its last image was sent
-	if t.doomed || t.frozen {
-		return 0, errors.New("the guest is moving home")
+	if !t.staysLocked() {
+		return 0, errors.New("the guest has ended, or is moving home")
 	}
 	at = uint64(kern.Now(kern.ClockBoottime))
 	return at, s.Send(wire.Attach, t.Guest.Epoch, wire.Encode(wire.AttachBody{PID: t.Guest.Process.PID, Start: t.Guest.Process.Start, At: at, Heard: t.heard.Load(), Keeps: t.h.Answers.Keeps(t.Guest.Process.Home), Again: true}))
