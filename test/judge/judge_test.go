@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -28,6 +29,7 @@ var (
 	onlyDisks = flag.String("disks", "", "use only the disks whose name matches this regular expression")
 	onlyKinds = flag.String("kinds", "", "shrink only the kinds of findings that match this regular expression")
 	confined  = flag.Int("confined", 4, "seeds that this number divides run in a container, with random seccomp filters")
+	takeovers = flag.Duration("takeovers", 0, "kill a protected guest on its host about this often; no script runs in a container then")
 	replay    = flag.String("script", "", "run the script in this file instead of drawn ones")
 )
 
@@ -78,6 +80,10 @@ func TestJudge(t *testing.T) {
 		}
 		draw = func(...int) script { return parseScript(string(text)) }
 	}
+	if *takeovers > 0 {
+		sandbox = nil // killGuests finds a guest by its PID at home
+		defer killGuests(t, c, *takeovers, rand.New(rand.NewPCG(uint64(*seed), 0)))()
+	}
 	var sum totals
 	var spent time.Duration
 	kinds := map[string]int{}
@@ -118,7 +124,7 @@ func TestJudge(t *testing.T) {
 	if sum.scripts == 0 {
 		t.Error("no script has run")
 	}
-	if sum.scripts >= 50 && 2*sum.away < sum.calls {
+	if sum.scripts >= 50 && *takeovers == 0 && 2*sum.away < sum.calls {
 		t.Error("less than half of the compared calls ran away from home")
 	}
 	if sum.scripts >= 50 && 20*sum.unsteady > sum.scripts {
