@@ -73,6 +73,10 @@ func (g *Guest) resultLocked(c *call, res homeproxy.Result) step {
 // scatterLocked writes the outputs of a forwarded call into the guest's memory. A transfer may
 // continue with a further request.
 func (g *Guest) scatterLocked(c *call, res homeproxy.Result) step {
+	// The results of two threads can pass each other. All threads use this one, so it must not lack a reaped child.
+	if c.nr == sysTimes && res.Ret >= 0 && c.started.Before(g.used.reaped) {
+		return forward(c.req)
+	}
 	g.timers.amendLocked(g, c, &res)
 	g.amendLocked(c, &res)
 	if c.until == 0 && res.Left > 0 {

@@ -41,8 +41,9 @@ type account struct {
 
 	// host is the page from which the guest's own code reads these times, to add them to the host's
 	// count. If it is nil, the guest asks this agent each time.
-	host  *thaw.HostCounts
-	aging bool // a check by ageCounts is scheduled
+	host   *thaw.HostCounts
+	aging  bool      // a check by ageCounts is scheduled
+	reaped time.Time // when the result of the last wait that has reaped a child arrived
 	// exact holds user and system time on this host, by TID (0: the process), as getrusage in the
 	// guest reports them. leaveHost sets it.
 	exact map[id.HomePID]image.Usage
@@ -212,6 +213,9 @@ func (g *Guest) clockOwnerLocked(clock uint32, self id.HomePID) (tid id.HomePID,
 func (g *Guest) amendLocked(c *call, res *homeproxy.Result) {
 	if g.used.host != nil && (c.nr == sysWait4 || c.nr == sysWaitid) {
 		g.used.host.StaleTimes()
+		if homeproxy.Reaped(c.nr, c.c.Args, res.Ret, res.Out, func(int) bool { return true }) != 0 {
+			g.used.reaped = time.Now()
+		}
 	}
 	if res.Ret < 0 || res.Ret == 0 && len(res.Out) == 0 && c.nr != abi.SysPrlimit && c.nr != sysSetrlimit && c.nr != sysSetaffinity {
 		return

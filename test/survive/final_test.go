@@ -139,3 +139,29 @@ print(n)`)
 		t.Errorf("after %q writes the files have %d and %d bytes", got, s.size("log"), s.size("other"))
 	}
 }
+
+// TestTimesFollowsWait: times counts a reaped child, although other threads have asked for it a moment earlier.
+func TestTimesFollowsWait(t *testing.T) {
+	s := startTrial(t, `
+import threading
+libc, children, missed = ctypes.CDLL(None), [], 0
+def ticks():
+    tms = (ctypes.c_long * 4)(); libc.times(tms); return tms[2] + tms[3]
+def ask():
+    gate("go")
+    while children: ticks(); libc.getppid()
+for _ in range(60):
+    children.append(os.fork())
+    if not children[-1]:
+        while time.process_time() < 0.025: pass
+        os._exit(0)
+    os.waitid(os.P_PID, children[-1], os.WEXITED | os.WNOWAIT)
+for _ in range(4): threading.Thread(target=ask).start()
+print(); gate("go")
+while children:
+    before = ticks(); os.waitpid(children.pop(), 0); missed += ticks() == before
+print(missed)`)
+	if got := s.rest(); got != "0\n" {
+		t.Errorf("times has missed %q children", got)
+	}
+}
