@@ -471,9 +471,9 @@ CASE(clock_nanosleep_of_boot_time)
 CASE(sleep_tells_what_remains)
 {
 	caught(SIGUSR1, 0);
-	ask_friend(WISH_KILL, wait_ms(), SIGUSR1, 0, -1);
+	ask_friend(WISH_KILL, interrupt_ms(), SIGUSR1, 0, -1);
 	unsigned left = sleep(30);
-	IS(left == 30 || left == 29, "%u s are left of 30", left);
+	IS(left == 29 || left == 28, "%u s are left of 30", left);
 	signal(SIGUSR1, SIG_DFL);
 }
 

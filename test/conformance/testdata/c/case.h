@@ -184,6 +184,15 @@ MAYBE static int wait_ms(void)
 }
 
 /*
+ * interrupt_ms is wait_ms for a signal that must come after its wait has begun. Two copies and a
+ * move can delay that beginning.
+ */
+MAYBE static int interrupt_ms(void)
+{
+	return 1200;
+}
+
+/*
  * took checks the time since began. It must not be less than asked, nor so much more that the wait
  * was restarted.
  */

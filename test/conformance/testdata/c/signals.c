@@ -209,7 +209,7 @@ CASE(pause_ends_with_a_handler)
 	caught(SIGUSR1, SA_RESTART); /* pause is never restarted, even with SA_RESTART */
 	caught(SIGWINCH, 0);
 	deflt(SIGWINCH, 0);
-	ask_friend(WISH_KILL, wait_ms(), SIGUSR1, 0, -1);
+	ask_friend(WISH_KILL, interrupt_ms(), SIGUSR1, 0, -1);
 	ERR(pause(), EINTR);
 	EQ(seen, SIGUSR1);
 	deflt(SIGUSR1, 0);
@@ -261,7 +261,7 @@ CASE(sigtimedwait_is_interrupted_by_a_handler)
 	sigset_t s = set_of(SIGUSR2, 0);
 	block(SIGUSR2, 0);
 	caught(SIGUSR1, 0);
-	ask_friend(WISH_KILL, wait_ms(), SIGUSR1, 0, -1);
+	ask_friend(WISH_KILL, interrupt_ms(), SIGUSR1, 0, -1);
 	ERR(sigwaitinfo(&s, NULL), EINTR);
 	EQ(seen, SIGUSR1);
 	unblock(SIGUSR2, 0);
@@ -328,7 +328,7 @@ CASE(read_is_interrupted_without_sa_restart)
 	char c = 0;
 	make_pipe();
 	caught(SIGUSR1, 0);
-	ask_friend(WISH_KILL, wait_ms(), SIGUSR1, 0, -1);
+	ask_friend(WISH_KILL, interrupt_ms(), SIGUSR1, 0, -1);
 	ERR(read(piped[0], &c, 1), EINTR);
 	EQ(seen, SIGUSR1);
 	end_pipe();
@@ -340,7 +340,7 @@ CASE(poll_is_never_restarted)
 	make_pipe();
 	caught(SIGUSR1, SA_RESTART);
 	struct pollfd f = {piped[0], POLLIN, 0};
-	ask_friend(WISH_KILL, wait_ms(), SIGUSR1, 0, -1);
+	ask_friend(WISH_KILL, interrupt_ms(), SIGUSR1, 0, -1);
 	ERR(poll(&f, 1, 10000), EINTR);
 	EQ(seen, SIGUSR1);
 	end_pipe();
@@ -351,7 +351,7 @@ CASE(nanosleep_tells_what_remains)
 {
 	struct timespec t = {20, 0}, rest = {0, 0};
 	caught(SIGUSR1, SA_RESTART);
-	ask_friend(WISH_KILL, wait_ms(), SIGUSR1, 0, -1);
+	ask_friend(WISH_KILL, interrupt_ms(), SIGUSR1, 0, -1);
 	int64_t began = MONO;
 	ERR(nanosleep(&t, &rest), EINTR);
 	EQ(seen, SIGUSR1);
