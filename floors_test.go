@@ -59,9 +59,11 @@ var floors = map[string]floor{
 	"node/save":                {8, world},
 	"node/redirect":            {8, world},
 
-	"balancer/agent":   {4, pure},
-	"homeproxy/files":  {4, pure},
-	"homeproxy/ledger": {4, pure},
+	"balancer/agent":    {4, pure},
+	"homeproxy/files":   {4, pure},
+	"homeproxy/ledger":  {4, pure},
+	"homeproxy/hostend": {4, pure},
+	"homeproxy/homeend": {5, pure},
 
 	"node/ferry":   {7, world},
 	"balancer/sim": {7, pure},

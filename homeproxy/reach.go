@@ -228,3 +228,31 @@ func ActsAtHome(nr uint32) bool {
 	}
 	return false
 }
+
+// OwnMask returns the signal mask that a call such as ppoll has in its inputs, or nil. args are the thread's.
+func OwnMask(r Request, args [6]uint64) *uint64 {
+	le := binary.LittleEndian
+	input := func(at uint64, size int) []byte {
+		for _, b := range r.In {
+			if uint64(b.Addr) == at && len(b.Data) == size {
+				return b.Data
+			}
+		}
+		return nil
+	}
+	var b []byte
+	switch r.Nr {
+	case nrPpoll:
+		b = input(args[3], 8)
+	case abi.SysEpollPwait, abi.SysEpollPwait2:
+		b = input(args[4], 8)
+	case nrPselect:
+		if pair := input(args[5], 16); pair != nil {
+			b = input(le.Uint64(pair), 8)
+		}
+	}
+	if b == nil {
+		return nil
+	}
+	return new(le.Uint64(b) &^ (abi.SigBit(abi.SIGKILL) | abi.SigBit(abi.SIGSTOP)))
+}

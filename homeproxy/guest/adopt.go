@@ -51,9 +51,9 @@ func (g *Guest) adoptCallLocked(tid id.HomePID, host int) (n kern.Notif, again b
 		return n, false, nil
 	}
 	t, detail, state := g.threads.of(tid), le.Uint32(b[4:]), le.Uint32(b[24:])
-	t.seq = id.Seq(le.Uint64(b[8:]))
+	g.machine.Serial(tid, id.Seq(le.Uint64(b[8:])))
 	if nr := le.Uint32(b[28:]); nr != 0 {
-		t.restartBlock, t.readsOn = nr&^notedRead, nr == notedRead
+		g.machine.AdoptBlock(tid, nr&^notedRead)
 	}
 	if !g.waitsStill(le.Uint64(b[16:])) {
 		return n, false, nil
@@ -66,39 +66,38 @@ func (g *Guest) adoptCallLocked(tid id.HomePID, host int) (n kern.Notif, again b
 	if err != nil || state&undecided != 0 {
 		return n, true, err
 	}
-	c := &call{tid: tid, host: host, notif: n, nr: nr, seq: t.seq, started: time.Now()}
-	if nr == abi.SysRestartSyscall && t.hasBlock() {
-		c.nr, c.continued = t.restartBlock, true
-	}
+	c := &call{Call: g.machine.Left(noticeOf(tid, n)), host: host, notif: n, started: time.Now()}
 	var done int64
 	if state&begun != 0 {
 		done = int64(state>>begunShift)<<32 | int64(detail)
 	} else if detail != 0 {
-		c.nr, c.restart = detail, true
+		c.Nr, c.Restart = detail, true
 	}
-	row := homeproxy.Lookup(c.nr)
-	if wish, ok := g.wishOf(c.nr, args); ok {
-		c.wish, c.req = &wish, wish.Request(g.signalState(host).blocked)
-		g.children.unfinished++
-	} else if c.req, ok = g.anchoredFutexLocked(c, args); !ok {
-		if row.Classify(args) != homeproxy.Home && !homeproxy.ActsAtHome(c.nr) {
+	row := homeproxy.Lookup(c.Nr)
+	if wish, ok := g.wishOf(c.Nr, args); ok {
+		c.wish, c.Request = &wish, wish.Request(g.signalsLocked(host).Blocked)
+		g.machine.BeginBirth(c.Call)
+	} else if c.Request, ok = g.anchoredFutexLocked(c, args); !ok {
+		if row.Classify(args) != homeproxy.Home && !homeproxy.ActsAtHome(c.Nr) {
 			return n, true, nil
 		}
-		c.c = homeproxy.NewCall(c.nr, args)
-		c.c.PID = int(g.Leader)
-		c.c.GoOn(done)
+		c.Data = homeproxy.NewCall(c.Nr, args)
+		c.Data.PID = int(g.Leader)
+		c.Data.GoOn(done)
+		var mask uint64
 		if row.NeedsMask(args) {
-			c.mask = g.signalState(host).blocked
+			mask = g.signalsLocked(host).Blocked
 		}
-		req, errno, class := c.c.Gather(g)
+		req, errno, class := c.Data.Gather(g)
 		if errno != 0 || class != row.Classify(args) {
 			return n, false, fmt.Errorf("cannot read the arguments of %s of thread %d again", row.Name, tid)
 		}
-		req.Mask = c.mask
-		g.applyTimeoutLocked(c, &req)
-		c.req = req
+		req.Mask = mask
+		g.machine.SetTimeout(c.Call, &req)
+		c.Request = req
 	}
-	g.calls[tid] = c
+	t.call = c
+	g.machine.Adopt(c.Call)
 	return n, false, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
 	"mosix/internal/image"
 	"mosix/internal/kern"
@@ -75,36 +76,36 @@ func (g *Guest) anchoredLocked(c *call, row *homeproxy.Row, args [6]uint64) (s s
 	}
 	// Workers close their semaphores just before they end. The shadow keeps a semaphore or anonymous
 	// memory until the process ends or comes home. Others would notice any other file that stays open.
-	if a := image.Find(g.anchors.areas, mem.Addr(args[0])); c.nr == abi.SysMunmap && a != nil &&
+	if a := image.Find(g.anchors.areas, mem.Addr(args[0])); c.Nr == abi.SysMunmap && a != nil &&
 		(strings.HasPrefix(a.Name, "/dev/shm/sem.") || a.Name == "/dev/zero (deleted)") &&
 		a.Range == (mem.Range{Start: mem.Addr(args[0]), End: mem.Addr(args[0] + args[1]).PageUp()}) {
 		if !slices.Contains(g.unmapped, a.Range) {
 			g.unmapped = append(g.unmapped, a.Range)
 		}
-		return proceed, true
+		return hostend.Proceed, true
 	}
 	if req, ok := g.anchoredFutexLocked(c, args); ok {
-		if c.hasSignal(g.signalState(c.host)) || g.interruptedLocked(c.host) || g.signals.ends() {
-			return answer(homeproxy.FutexResult(args, -abi.ERestartNoInt)), true
+		if c.HasSignal(g.signalsLocked(c.host)) || g.machine.IsInterrupted(c.Call) || g.machine.Dumps() {
+			return hostend.Answer(homeproxy.FutexResult(args, -abi.ERestartNoInt)), true
 		}
-		return forward(req), true
+		return hostend.Forward(req), true
 	}
-	if timed, plain := homeproxy.PlainFutex(args); c.nr == abi.SysFutex && plain { // unused registers can hold any address
+	if timed, plain := homeproxy.PlainFutex(args); c.Nr == abi.SysFutex && plain { // unused registers can hold any address
 		if args[4] = 0; !timed {
 			args[3] = 0
 		}
 	}
-	return comeHome(row.Name), c.nr == abi.SysFutexWaitv || c.nr == abi.SysFutexRequeue || row.Names(args, g.isAnchored)
+	return hostend.ComeHome(row.Name), c.Nr == abi.SysFutexWaitv || c.Nr == abi.SysFutexRequeue || row.Names(args, g.isAnchored)
 }
 
 // anchoredFutexLocked returns the request for c, if c is a futex call that the shadow must make.
 func (g *Guest) anchoredFutexLocked(c *call, args [6]uint64) (req homeproxy.Request, ok bool) {
 	timed, plain := homeproxy.PlainFutex(args)
 	at := mem.Addr(args[0])
-	if c.nr != abi.SysFutex || !plain || !g.isAnchored(at) || slices.ContainsFunc(g.unmapped, func(r mem.Range) bool { return r.Contains(at) }) {
+	if c.Nr != abi.SysFutex || !plain || !g.isAnchored(at) || slices.ContainsFunc(g.unmapped, func(r mem.Range) bool { return r.Contains(at) }) {
 		return req, false
 	}
-	req = homeproxy.Request{Nr: c.nr, Args: args, Mask: g.signalState(c.host).blocked}
+	req = homeproxy.Request{Nr: c.Nr, Args: args, Mask: g.signalsLocked(c.host).Blocked}
 	if timed {
 		timeout := make([]byte, 16)
 		if n, _ := g.ReadMemory(mem.Addr(args[3]), timeout); n < len(timeout) {

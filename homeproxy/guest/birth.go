@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -30,32 +31,31 @@ type Newborn struct {
 // cloneLocked creates a thread or process: first at home, which assigns its TID, and then on this
 // host.
 func (g *Guest) cloneLocked(c *call, name string, args [6]uint64) step {
-	if w := g.children.vforks[c.tid]; w != nil { // the thread repeats a vfork after a stop
+	if w := g.children.vforks[c.TID]; w != nil { // the thread repeats a vfork after a stop
 		if w.call = c; !w.over {
-			return hold(nil) // until Parted is called
+			return hostend.Hold(nil) // until Parted is called
 		}
-		delete(g.children.vforks, c.tid)
-		return answer(int64(w.child))
+		delete(g.children.vforks, c.TID)
+		return hostend.Answer(int64(w.child))
 	}
-	wish, ok := g.wishOf(c.nr, args)
+	wish, ok := g.wishOf(c.Nr, args)
 	c.wish = &wish
-	if b := g.children.atHome[c.tid]; b != nil { // the call is repeated after a stop; home has the child
-		return hold(func() { g.makeClone(c, b) })
+	if b := g.children.atHome[c.TID]; b != nil { // the call is repeated after a stop; home has the child
+		return hostend.Hold(func() { g.makeClone(c, b) })
 	}
 	// The shadow still has the anchored areas that the guest has unmapped, and a child would get them.
 	shares := func() bool { return g.anchors.faults != nil || g.sharesMemory() }
 	if !ok || int32(g.Den.Keeper.Keeper().LastPID) < 0 || !wish.Thread && shares() ||
 		thaw.IsUnblocked(g.Region, c.host) { // the child would inherit a mask that lacks SIGILL
-		return comeHome(name)
+		return hostend.ComeHome(name)
 	}
-	if g.children.closing || g.interruptedLocked(c.host) {
-		return park // the thread repeats the call after the stop, perhaps at home
+	if !g.machine.BeginBirth(c.Call) {
+		return hostend.Park // the thread repeats the call after the stop, perhaps at home
 	}
-	g.children.unfinished++
-	if g.Den.unborn(c.tid) { // an earlier agent has sent the clone; home repeats its answer
-		c.seq = g.threads.of(c.tid).seq
+	if g.Den.unborn(c.TID) { // an earlier agent has sent the clone; home repeats its answer
+		c.Seq = g.machine.Serial(c.TID, 0)
 	}
-	return forward(wish.Request(g.signalState(c.host).blocked))
+	return hostend.Forward(wish.Request(g.signalsLocked(c.host).Blocked))
 }
 
 // wishOf reads the arguments of a clone. ok is false if nr is another call, or if the clone cannot
@@ -96,23 +96,25 @@ func (g *Guest) cloneResultLocked(c *call, res homeproxy.Result) step {
 	if res.Ret > 0 {
 		g.traffic.Births++
 		b := &homeBirth{id.HomePID(res.Ret), res}
-		g.children.atHome[c.tid] = b
-		return hold(func() { g.makeClone(c, b) })
+		g.children.atHome[c.TID] = b
+		return hostend.Hold(func() { g.makeClone(c, b) })
 	}
-	g.children.unfinished--
-	g.Den.clearUnborn(c.tid)
+	g.machine.EndBirth()
+	g.Den.clearUnborn(c.TID)
 	if res.Ret == homeproxy.Unserved {
-		return comeHome(homeproxy.Lookup(c.nr).Name)
+		return hostend.ComeHome(homeproxy.Lookup(c.Nr).Name)
 	}
-	return answer(res.Ret)
+	return hostend.Answer(res.Ret)
 }
 
 // makeClone creates the thread or process b on this host, after home has created it.
 func (g *Guest) makeClone(c *call, b *homeBirth) {
-	g.traceMu.Lock()
-	defer g.traceMu.Unlock()
+	if !g.borrow() {
+		return
+	}
+	defer g.giveBack(true)
 	g.mu.Lock()
-	there := g.calls[c.tid] == c && g.children.atHome[c.tid] == b
+	there := c.Waits() && g.children.atHome[c.TID] == b
 	g.mu.Unlock()
 	if !there {
 		return // the thread was stopped, and repeats the call
@@ -123,19 +125,17 @@ func (g *Guest) makeClone(c *call, b *homeBirth) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.children.finish(c.tid, b)
-	g.kickAllLocked() // signals may have arrived during the clone
+	g.children.finish(c.TID, b)
+	g.machine.EndBirth()
 	if err != nil && !over(err) {
 		g.log.Error("cannot create a guest's new thread or process on this host", "process", g.Process, "number", b.pid, "err", err)
-		if g.calls[c.tid] == c {
-			g.takeLocked(c, answer(-int64(kern.EAGAIN)))
-		}
+		g.machine.Take(c.Call, hostend.Answer(-int64(kern.EAGAIN)))
 	}
 }
 
 var errAskAgain = errors.New("the thread stopped outside of its clone call")
 
-// cloneStopped stops the thread of c and makes it create b. The caller holds traceMu.
+// cloneStopped stops the thread of c and makes it create b. The caller has the right to trace.
 func (g *Guest) cloneStopped(c *call, b *homeBirth) error {
 	g.Den.birthMu.Lock()
 	defer g.Den.birthMu.Unlock()
@@ -143,27 +143,23 @@ func (g *Guest) cloneStopped(c *call, b *homeBirth) error {
 		return err
 	}
 	return tracer.Run(func() error {
-		p, err := tracer.OpenGuest(g.PID, g.code)
+		p, err := g.open()
 		if err != nil {
 			return err
 		}
 		defer p.Close()
-		p.Region, p.Quit = g.Region, g.stopped
 		p.Options = kern.OptTraceClone | kern.OptTraceFork | kern.OptTraceVfork
-		t, err := p.SeizeWith(c.host, func() error { return g.unblock(c.host) })
-		g.mu.Lock()
-		g.threads.onHost(c.host).stopping = false
-		g.mu.Unlock()
+		t, err := g.seize(p, c.host)
 		if err != nil {
 			return err
 		}
-		if t.Regs.OrigRAX == uint64(c.nr) && int64(t.Regs.RAX) == -abi.ERestartNoInt && len(t.Stash) == 0 {
+		if t.Regs.OrigRAX == uint64(c.Nr) && int64(t.Regs.RAX) == -abi.ERestartNoInt && len(t.Stash) == 0 {
 			if err = g.injectClone(c, p, t, b); err != nil {
 				no := -int64(kern.EAGAIN)
 				t.Regs.RAX, t.Regs.OrigRAX = uint64(no), abi.NoCall
 			}
 			g.mu.Lock()
-			delete(g.children.atHome, c.tid) // before the thread runs and can begin another clone
+			delete(g.children.atHome, c.TID) // before the thread runs and can begin another clone
 			g.mu.Unlock()
 		} else {
 			err = errAskAgain
@@ -220,6 +216,7 @@ func (g *Guest) injectClone(c *call, p *tracer.Process, t *tracer.Thread, b *hom
 	if w.Thread {
 		g.mu.Lock()
 		g.threads.add(pid, host)
+		g.machine.Add(pid)
 		g.mu.Unlock()
 		g.Den.addTask(host, g)
 	} else if err := g.addChild(c, p, q, n, b); err != nil {
@@ -229,7 +226,7 @@ func (g *Guest) injectClone(c *call, p *tracer.Process, t *tracer.Thread, b *hom
 	t.Regs.RAX, t.Regs.OrigRAX = uint64(pid), abi.NoCall
 	if w.Waiting {
 		// The thread repeats the vfork, and waits in it until the child no longer uses its memory.
-		t.Regs.RAX, t.Regs.OrigRAX = uint64(c.nr), abi.NoCall
+		t.Regs.RAX, t.Regs.OrigRAX = uint64(c.Nr), abi.NoCall
 		t.Regs.RIP -= 2
 	}
 	if err := kern.SetOptions(n.TID, 0); err != nil {
@@ -238,7 +235,7 @@ func (g *Guest) injectClone(c *call, p *tracer.Process, t *tracer.Thread, b *hom
 	if err := t.PutBack(); err != nil {
 		return err
 	}
-	g.Den.clearUnborn(c.tid)
+	g.Den.clearUnborn(c.TID)
 	return n.Release()
 }
 
@@ -265,7 +262,7 @@ func (g *Guest) addChild(c *call, p, q *tracer.Process, n *tracer.Thread, b *hom
 		if o.Region, err = g.Region.Share(); err != nil {
 			return err
 		}
-		shares = uint32(c.tid)
+		shares = uint32(c.TID)
 	} else {
 		// The child's memory is a copy of its parent's, and may contain any code. The filter is off
 		// during Replant. Replant executes one instruction at a time, so only this agent's calls
@@ -294,7 +291,7 @@ func (g *Guest) addChild(c *call, p, q *tracer.Process, n *tracer.Thread, b *hom
 	}
 	if c.wish.Waiting {
 		g.mu.Lock()
-		g.children.vforks[c.tid] = &vforkWait{child: pid}
+		g.children.vforks[c.TID] = &vforkWait{child: pid}
 		g.mu.Unlock()
 	}
 	return nil
@@ -303,45 +300,22 @@ func (g *Guest) addChild(c *call, p, q *tracer.Process, n *tracer.Thread, b *hom
 // Parted tells the guest that child no longer uses its memory.
 func (g *Guest) Parted(child id.HomePID) {
 	g.mu.Lock()
-	defer g.mu.Unlock()
+	defer g.unlock()
 	for tid, w := range g.children.vforks {
 		if w.child != child || w.over {
 			continue
 		}
 		w.over = true
 		g.Den.parted(tid)
-		if c := w.call; c != nil && g.calls[tid] == c {
+		if c := w.call; c != nil && c.Waits() {
 			delete(g.children.vforks, tid)
-			g.takeLocked(c, answer(int64(child)))
+			g.machine.Take(c.Call, hostend.Answer(int64(child)))
 		}
 	}
 }
 
 // Borrows reports whether the guest uses its parent's memory, as after vfork.
 func (g *Guest) Borrows() bool { return atomic.LoadUint32(&g.member().Shares) != 0 }
-
-// awaitBirths holds back new clones, and waits for the unfinished ones, whose children may exist at
-// home. It also waits for vfork children to release the guest's memory. It fails after 10 s, or
-// when quit returns true.
-func (g *Guest) awaitBirths(quit func() bool) error {
-	g.mu.Lock()
-	g.children.closing = true
-	g.mu.Unlock()
-	for late := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
-		g.mu.Lock()
-		births, lends := g.children.unfinished, g.children.useMemory()
-		g.mu.Unlock()
-		switch {
-		case births == 0 && !lends:
-			return nil
-		case quit != nil && quit() || time.Now().After(late):
-			if lends {
-				return errors.New("a child uses the memory of this process (vfork) until it executes a program: try again later")
-			}
-			return errors.New("the process is creating a thread or a process: try again later")
-		}
-	}
-}
 
 // parted records in the keeper's table that no child uses the memory of thread tid any more.
 func (d *Den) parted(tid id.HomePID) {

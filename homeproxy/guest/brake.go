@@ -3,6 +3,7 @@ package guest
 import (
 	"errors"
 
+	"mosix/homeproxy/hostend"
 	"mosix/internal/tracer"
 )
 
@@ -15,12 +16,14 @@ type Brake struct {
 
 // OpenBrake returns a Brake that holds no thread yet. No signal reaches g until Release is called.
 func OpenBrake(g *Guest) (*Brake, error) {
-	p, err := tracer.OpenGuest(g.PID, g.code)
+	p, err := g.open()
 	if err != nil {
 		return nil, err
 	}
-	p.Region, p.Quit, p.Impatient = g.Region, g.stopped, true
-	g.traceMu.Lock()
+	if p.Impatient = true; !g.borrow() {
+		p.Close()
+		return nil, tracer.ErrGone
+	}
 	return &Brake{g, p}, nil
 }
 
@@ -28,56 +31,22 @@ func OpenBrake(g *Guest) (*Brake, error) {
 func (b *Brake) Holds() bool { return len(b.p.Held()) > 0 }
 
 // Stop stops the thread with this host TID, unless it is in a call.
-func (b *Brake) Stop(host int) error {
-	g := b.g
-	g.mu.Lock()
-	tid := g.threads.onHost(host).tid
-	computes := tid != 0 && g.calls[tid] == nil
-	g.mu.Unlock()
-	if !computes {
-		return nil
-	}
-	t, err := b.p.SeizeWith(host, func() error { return g.unblock(host) })
-	g.mu.Lock()
-	g.threads.onHost(host).stopping = false
-	g.mu.Unlock()
-	if err == nil {
-		g.restartUnnotified(t)
+func (b *Brake) Stop(host int) (err error) {
+	if b.g.Is(func(m *hostend.Machine) bool { return m.State(b.g.threads.onHost(host).tid) == hostend.Computing }) {
+		_, err = b.g.seize(b.p, host)
 	}
 	return err
 }
 
 // Release lets the threads continue, and ends b.
-func (b *Brake) Release() error {
+func (b *Brake) Release() (err error) {
+	defer b.g.giveBack(true)
 	defer b.p.Close()
-	defer b.g.traceMu.Unlock()
-	return release(b.g, b.p)
-}
-
-// release makes the held threads of p queue the waiting signals, and then lets them go. So no thread
-// sees the result of a call before a signal that is older. The caller holds traceMu.
-func release(g *Guest, p *tracer.Process) (err error) {
-	sigs, later := queueWaiting(g, p)
-	if len(later) == 0 {
-		g.Unsettle(p.Held()...)
-	}
-	for _, t := range p.Held() {
-		if failed := g.letGo(t); !over(failed) {
+	b.g.queue(nil, b.p.Held()...)
+	for _, t := range b.p.Held() {
+		if failed := b.g.letGo(t); !over(failed) {
 			err = errors.Join(err, failed)
 		}
 	}
-	g.requeue(later)
-	g.pokeWaiters(sigs)
 	return err
-}
-
-// queueWaiting makes the held threads of p queue the waiting signals sigs. The caller holds traceMu, and
-// must pass later to requeue.
-func queueWaiting(g *Guest, p *tracer.Process) (sigs, later []signal) {
-	sigs = takeSignals(g)
-	later = sigs
-	for _, t := range p.Held() {
-		later = g.queue(t, later, false)
-	}
-	return sigs, later
 }

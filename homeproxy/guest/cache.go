@@ -17,7 +17,7 @@ type Answers struct {
 	brief  fileCache // for content that is not stable, which would only evict other blocks
 	shared samefile.Mounts
 
-	mu  sync.Mutex
+	mu  sync.RWMutex
 	all *namecache.Answers
 }
 
@@ -26,8 +26,9 @@ const answersSize, briefSize = 32 << 20, 8 << 20
 
 // NewAnswers returns an empty cache. It holds up to fileBytes bytes of file content.
 func NewAnswers(fileBytes int, shared samefile.Mounts) *Answers {
-	return &Answers{shared: shared, stable: fileCache{size: max(fileBytes, namecache.BlockSize)}, brief: fileCache{size: briefSize},
-		all: namecache.NewAnswers(answersSize)}
+	a := &Answers{shared: shared, all: namecache.NewAnswers(answersSize)}
+	a.stable, a.brief = fileCache{of: a, size: max(fileBytes, namecache.BlockSize)}, fileCache{of: a, size: briefSize}
+	return a
 }
 
 // Keeps returns the host's position in home's log of changes, for the Attach frame. A nil Answers
@@ -86,7 +87,7 @@ func (g *Guest) HomeAnswered(at int64) {
 // without it, so the guest stops using the cache.
 func (g *Guest) Disconnected() {
 	g.mu.Lock()
-	defer g.mu.Unlock()
+	defer g.unlock()
 	g.cache.session = 0
 	g.table.Connect(false)
 	g.wakeLocked() // reads that wait for the dropped fetches are forwarded

@@ -8,10 +8,8 @@ import (
 // children tracks the threads and processes that a guest is creating. The key of its maps is the
 // home TID of the creating thread. Guest.mu guards it.
 type children struct {
-	unfinished int // clones that are not finished on both sides
-	atHome     map[id.HomePID]*homeBirth
-	vforks     map[id.HomePID]*vforkWait
-	closing    bool // awaitBirths has begun: no new clone begins
+	atHome map[id.HomePID]*homeBirth
+	vforks map[id.HomePID]*vforkWait
 }
 
 // homeBirth is a thread or process that exists at home but does not yet exist on this host.
@@ -37,7 +35,6 @@ func (cs *children) finish(tid id.HomePID, b *homeBirth) {
 	if cs.atHome[tid] == b {
 		delete(cs.atHome, tid)
 	}
-	cs.unfinished--
 }
 
 // useMemory reports whether a child of vfork still uses the guest's memory.

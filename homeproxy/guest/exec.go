@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
 	"mosix/internal/kern"
 	"mosix/internal/stub"
@@ -12,24 +13,24 @@ import (
 // execLocked sends an execve home. If the call succeeds, the process runs at home and this guest
 // ends. If it fails, the thread continues here.
 func (g *Guest) execLocked(c *call, name string, args [6]uint64) step {
-	st := g.signalState(c.host)
-	if g.threads.count() > 1 || st.pending != 0 || len(g.signals.waiting) > 0 {
-		return comeHome(name) // home's kernel must deal with the other threads and the pending signals
+	st := g.signalsLocked(c.host)
+	if g.threads.count() > 1 || st.Pending != 0 || g.machine.Coming(c.TID) != 0 {
+		return hostend.ComeHome(name) // home's kernel must deal with the other threads and the pending signals
 	}
-	if g.interruptedLocked(c.host) {
-		return park
+	if g.machine.IsInterrupted(c.Call) {
+		return hostend.Park
 	}
 	inputs := anchorCheck{Guest: g}
-	e, errno, ok := homeproxy.GatherExec(c.nr, args, &inputs, stub.SlotDataSize/2)
+	e, errno, ok := homeproxy.GatherExec(c.Nr, args, &inputs, stub.SlotDataSize/2)
 	switch {
 	case errno != 0 && !inputs.met:
-		return answer(-int64(errno))
+		return hostend.Answer(-int64(errno))
 	case !ok, inputs.met:
-		return comeHome(name)
+		return hostend.ComeHome(name)
 	}
-	e.Heard, e.Mask = g.link.Heard(), st.blocked
+	e.Heard, e.Mask = g.machine.Heard(), st.Blocked
 	c.exec = true
-	return forward(e.Request())
+	return hostend.Forward(e.Request())
 }
 
 // execTries limits how often home is asked again to execute a program for a guest that uses its
@@ -41,18 +42,18 @@ const execTries = 400
 func (g *Guest) execResultLocked(c *call, res homeproxy.Result) step {
 	switch c.tries++; {
 	case res.Ret == homeproxy.Unserved && c.tries < execTries && g.Borrows():
-		return hold(func() {
+		return hostend.Hold(func() {
 			time.Sleep(5 * time.Millisecond)
 			g.mu.Lock()
 			defer g.mu.Unlock()
-			if g.calls[c.tid] == c && !g.interruptedLocked(c.host) {
-				g.takeLocked(c, forward(c.req))
+			if !g.machine.IsInterrupted(c.Call) {
+				g.machine.Take(c.Call, hostend.Forward(c.Request))
 			}
 		})
 	case res.Ret == homeproxy.Unserved:
-		return comeHome(homeproxy.Lookup(c.nr).Name)
+		return hostend.ComeHome(homeproxy.Lookup(c.Nr).Name)
 	case res.Ret >= 0, abi.IsRestart(res.Ret):
-		return answer(-int64(kern.EINVAL)) // a correct home never sends such a result
+		return hostend.Answer(-int64(kern.EINVAL)) // a correct home never sends such a result
 	}
-	return answer(res.Ret)
+	return hostend.Answer(res.Ret)
 }

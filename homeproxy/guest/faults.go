@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
@@ -34,7 +35,7 @@ func (g *Guest) ownActionLocked(c *call, args [6]uint64) (s step, ok bool) {
 	// A child of vfork must not go home: it would get a copy of its parent's memory there.
 	if act := [8]byte{}; args[1] != 0 && g.cores && !g.Borrows() {
 		if n, err := g.ReadMemory(mem.Addr(args[1]), act[:]); err == nil && n == len(act) && binary.LittleEndian.Uint64(act[:]) == abi.SigDfl {
-			return comeHome("rt_sigaction"), true
+			return hostend.ComeHome("rt_sigaction"), true
 		}
 	}
 	switch {
@@ -43,14 +44,14 @@ func (g *Guest) ownActionLocked(c *call, args [6]uint64) (s step, ok bool) {
 	case args[1] == 0:
 		var b [abi.SigActionSize]byte
 		if g.Region.Header().FaultActions[i].Put(b[:]); args[2] != 0 && !g.copiesOut(args[2], b[:]) {
-			return answer(-int64(kern.EFAULT)), true
+			return hostend.Answer(-int64(kern.EFAULT)), true
 		}
-		return answer(0), true
+		return hostend.Answer(0), true
 	case sig == abi.SIGILL && !g.Borrows(): // the agent needs this handler, see blocksSIGILL
-		return comeHome("rt_sigaction"), true
+		return hostend.ComeHome("rt_sigaction"), true
 	}
 	// The repeated call finds the program's own action.
-	return hold(func() { g.atStop(c, func(t *tracer.Thread) error { return g.removeFaultHandler(t, i) }) }), true
+	return c.stop(func(t *tracer.Thread) error { return g.removeFaultHandler(t, i) }), true
 }
 
 // handlerBlocksSIGILL reports whether a call of rt_sigaction concerns a handler that blocks SIGILL,

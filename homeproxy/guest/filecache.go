@@ -1,7 +1,6 @@
 package guest
 
 import (
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,15 +19,15 @@ type fileCache struct {
 
 	used atomic.Bool // a guest has read since freeUnused last ran
 
-	mu     sync.RWMutex
+	of     *Answers          // its lock guards the fields below
 	memory []byte            // the mapping that holds the blocks
 	blocks *namecache.Blocks // nil while the cache has no memory
 }
 
 // open gives the cache its memory, if it has none.
 func (c *fileCache) open() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.of.mu.Lock()
+	defer c.of.mu.Unlock()
 	if c.blocks != nil {
 		return
 	}
@@ -40,8 +39,8 @@ func (c *fileCache) open() {
 
 // freeUnused gives the memory back to the kernel if no guest has read for cacheIdle.
 func (c *fileCache) freeUnused() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.of.mu.Lock()
+	defer c.of.mu.Unlock()
 	if c.used.Swap(false) {
 		time.AfterFunc(cacheIdle, c.freeUnused)
 		return
@@ -52,8 +51,8 @@ func (c *fileCache) freeUnused() {
 
 // put is namecache.Blocks.Put. Data may arrive after its file was closed.
 func (c *fileCache) put(of namecache.Content, off int64, data []byte) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.of.mu.Lock()
+	defer c.of.mu.Unlock()
 	if c.blocks != nil {
 		c.blocks.Put(of, off, data)
 	}
@@ -65,8 +64,8 @@ func (c *fileCache) view(f func(*namecache.Blocks)) {
 	if !c.used.Swap(true) {
 		c.open()
 	}
-	c.mu.RLock()
-	defer c.mu.RUnlock()
+	c.of.mu.RLock()
+	defer c.of.mu.RUnlock()
 	if c.blocks != nil {
 		f(c.blocks)
 	} else {

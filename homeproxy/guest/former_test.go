@@ -9,7 +9,6 @@ import (
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/mem"
-	"mosix/internal/stub"
 )
 
 // confirmer is a home that describes the owed calls.
@@ -38,9 +37,8 @@ func putWords(b []byte, off int, words ...uint64) {
 }
 
 func formerGuest() (*Guest, *confirmer) {
-	g, home := threadsOf(owingThread, owingThread), &confirmer{}
-	g.link, g.Den.Keeper.B = home, make([]byte, stub.SlotsOff)
-	return g, home
+	home := &confirmer{}
+	return lonelyGuest(home), home
 }
 
 // TestFormerLogs: the calls that an agent of layout 6 has left are made in their order, and those in

@@ -2,143 +2,134 @@ package guest
 
 import (
 	"errors"
-	"slices"
+	"sync/atomic"
 	"time"
 
+	"mosix/homeproxy/hostend"
+	"mosix/internal/abi"
+	"mosix/internal/kern"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
 )
 
-// Freeze stops every thread of the guest. Each call in flight either gets its result before the
-// stop, or is repeated after it. Freeze gives up when quit returns true, for example if home is out
-// of reach. It returns the signals that were not queued into the guest: those of the inbox, oldest
-// first, and then the timer signals that were held back.
-func (g *Guest) Freeze(p *tracer.Process, quit func() bool) ([]wire.Returned, error) {
-	if err := g.stopAll(p, quit, g.seizeAll, g.link.Hold); err != nil { // home keeps later signals until the process is back
-		return nil, err
+// Freeze stops the threads of the guest for a copy or a homecoming. Each call in flight gets its result before
+// the stop, is repeated after it, or lasts. Freeze gives up when quit returns true, which may be called with
+// Guest.mu held. It returns the results of hostend.Machine.Cut. Resume undoes it, also after an error.
+func (g *Guest) Freeze(p *tracer.Process, copying bool, quit func() bool) (signals []wire.Returned, cut wire.CutBody, err error) {
+	g.mu.Lock()
+	defer g.unlock()
+	m := g.machine
+	if err := g.closeLocked(quit); err != nil {
+		return nil, cut, err
 	}
+	if m.Hold(copying); !g.awaitLocked(quit, func() bool { return !m.IsAsking() }) {
+		return nil, cut, errors.New("home does not say which calls last")
+	}
+	for err = m.Spare(); err == nil && m.Unspare(); {
+		p.Spared, p.Quit = map[int]bool{}, quit
+		for tid, host := range g.threads.numbers {
+			if m.State(tid) == hostend.Spared {
+				p.Spared[host] = true
+			}
+		}
+		g.unlock()
+		err = p.SeizeAllWith(func() error {
+			g.Step((*hostend.Machine).Freeze)
+			return nil
+		})
+		if g.mu.Lock(); g.stopped() {
+			err = tracer.ErrQuit
+		}
+	}
+	p.Quit = nil
+	for _, t := range p.Held() {
+		m.Stopped(g.heldLocked(t)[0])
+		t.ShowRestart()
+	}
+	m.Frozen(g.heldLocked(p.Held()...))
+	switch g.unsuspend(p.Held()...); {
+	case err != nil:
+		return nil, cut, err
+	case !g.drainLocked(quit):
+		return nil, cut, errors.New("home does not confirm the writes and file positions of the process")
+	}
+	if m.HoldSignals(); !g.awaitLocked(orAfter(quit, 3*time.Second), func() bool { return !m.IsAsking() }) {
+		return nil, cut, errors.New("home does not answer on the connection for the guest's system calls")
+	}
+	signals, cut = m.Cut()
+	return signals, cut, g.leaveHostLocked(p)
+}
+
+// orAfter returns a function like quit that also returns true after the time d.
+func orAfter(quit func() bool, d time.Duration) func() bool {
+	late := time.Now().Add(d)
+	return func() bool { return quit() || time.Now().After(late) }
+}
+
+// closeLocked waits for the unfinished clones, whose children may exist at home, and for children of vfork to
+// release the guest's memory. Then it takes the right to trace.
+func (g *Guest) closeLocked(quit func() bool) error {
+	g.machine.Close()
+	born := g.awaitLocked(orAfter(quit, 10*time.Second), func() bool { return !g.machine.Bears() && !g.children.useMemory() })
+	switch aside := g.aside; {
+	case !born && g.children.useMemory():
+		return errors.New("a child uses the memory of this process (vfork) until it executes a program: try again later")
+	case !born:
+		return errors.New("the process is creating a thread or a process: try again later")
+	case !g.awaitLocked(quit, func() bool { return aside == nil || g.aside != aside }):
+		return errors.New("home does not answer an access to shared memory")
+	case g.borrowLocked(quit):
+		return nil
+	case g.ended:
+		return tracer.ErrGone
+	}
+	return errors.New("an earlier stop of one of its threads does not end")
+}
+
+// Settle gives the held threads of p the counts and deadlines of their interrupted calls, for the next node.
+func (g *Guest) Settle(p *tracer.Process) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	waiting := returnedOf(&g.signals, &g.timers)
-	g.signals.waiting, g.timers.waiting = nil, nil
-	g.threads.leaveStands()
-	return waiting, nil
-}
-
-// returnedOf returns the signals of the inbox, and then those of timers that were held back.
-func returnedOf(in *inbox, timers *timerSignals) (all []wire.Returned) {
-	for _, s := range slices.Concat(in.waiting, timers.waiting) {
-		all = append(all, s.returned())
-	}
-	return all
-}
-
-// seizeAll stops the threads of p, and ends their calls.
-func (g *Guest) seizeAll(p *tracer.Process) error {
-	return p.SeizeAllWith(func() error {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.holding = false
-		for _, c := range g.calls {
-			g.releaseLocked(c)
+	g.machine.Settle(g.heldLocked(p.Held()...))
+	for _, t := range p.Held() {
+		if int64(t.Regs.RAX) == -abi.ERestartBlock {
+			_, t.Until = g.machine.Restarted(g.threads.onHost(t.TID).tid)
 		}
-		return nil
+	}
+}
+
+// Resume lets the threads of p continue on this host. number and sent are for hostend.Machine.Resume.
+func (g *Guest) Resume(p *tracer.Process, number uint64, sent bool) error {
+	if !g.Is((*hostend.Machine).IsFreezing) {
+		g.Step((*hostend.Machine).Open)
+		return p.ReleaseAll()
+	}
+	if g.Is(func(m *hostend.Machine) bool { return m.Thaw(g.heldLocked(p.Held()...)) }) {
+		g.queue(nil, p.Held()...)
+	}
+	g.Step(func(m *hostend.Machine) { m.Resume(g.heldLocked(p.Held()...), number, sent) })
+	defer g.Step((*hostend.Machine).Resumed)
+	var err error
+	for _, t := range p.Held() {
+		if len(t.Stash) > 0 {
+			err = errors.Join(err, g.letGo(t))
+		}
+	}
+	return errors.Join(err, p.ReleaseAll())
+}
+
+// Copied is hostend.Machine.Copied. The guest has lost the time cost by that copy.
+func (g *Guest) Copied(number uint64, cost time.Duration, bytes uint64) {
+	g.Step(func(m *hostend.Machine) {
+		g.traffic.Waited, g.traffic.Bytes, g.touches.lost = g.traffic.Waited+cost, g.traffic.Bytes+bytes, g.touches.lost+cost
+		m.Copied(number)
+		g.anchors.wake()
 	})
 }
 
-// stopAll stops the threads by seize, and waits until home has made the owed calls. Then it calls stopped.
-func (g *Guest) stopAll(p *tracer.Process, quit func() bool, seize func(*tracer.Process) error, stopped func() error) error {
-	g.mu.Lock()
-	g.frozeHalted, g.Copies.naps = false, nil
-	g.mu.Unlock()
-	if err := g.awaitBirths(quit); err != nil {
-		return err
+// Abandon kills the guest, and lets home know that. Home then continues the process from its copy.
+func (g *Guest) Abandon() {
+	if atomic.LoadUint32(&g.member().Ended) == 0 {
+		_ = kern.Kill(g.PID, abi.SIGKILL) // fails only if it has just ended
 	}
-	for waiting := g.aside.Load(); waiting != nil && g.aside.Load() == waiting; time.Sleep(50 * time.Microsecond) {
-		if quit != nil && quit() || g.stopped() {
-			return errors.New("home does not answer an access to shared memory")
-		}
-	}
-	g.traceMu.Lock()
-	defer g.traceMu.Unlock()
-	g.mu.Lock()
-	g.leaving, g.holding, g.frozeHalted = true, true, g.halted
-	g.mu.Unlock()
-	p.Quit = quit
-	err := seize(p)
-	p.Quit = nil
-	g.restartUnnotified(p.Held()...)
-	for _, t := range p.Held() {
-		t.ShowRestart()
-	}
-	g.Copies.naps = g.restartShortSleeps(p.Held()...)
-	g.unsuspend(p.Held()...)
-	if err == nil && !g.drain(quit) {
-		err = errors.New("home does not confirm the writes and file positions of the process")
-	}
-	if err == nil {
-		err = stopped()
-	}
-	if err != nil {
-		return err
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.leaveHostLocked(p)
-}
-
-// Stay lets the guest ask for another move home, after one has failed.
-func (g *Guest) Stay() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.homeward = false
-}
-
-// Resume undoes Freeze, also one that has failed: it lets the threads of p continue on this host. again
-// has the signals that Freeze has returned.
-func (g *Guest) Resume(p *tracer.Process, again []wire.Returned) error {
-	defer g.link.Unhold()
-	g.Copies.queueOvertaken(p)
-	return g.resumeAll(p, again)
-}
-
-func (g *Guest) resumeAll(p *tracer.Process, again []wire.Returned) (err error) {
-	g.traceMu.Lock()
-	defer g.traceMu.Unlock()
-	g.mu.Lock()
-	g.leaving, g.holding, g.knowsTooMuch, g.children.closing = false, false, false, false
-	g.Copies.endSparingLocked()
-	g.wakeLocked()
-	g.mu.Unlock()
-	for _, s := range again {
-		g.Signal(s.TID, s.Info, !s.Process)
-	}
-	if len(again) > 0 { // then Freeze has stopped all threads
-		err = release(g, p)
-	}
-	g.Unsettle(p.Held()...)
-	err = errors.Join(err, p.ReleaseAll())
-	g.mu.Lock()
-	halted, was := g.halted, g.frozeHalted
-	g.kickAllLocked()
-	g.mu.Unlock()
-	if halted || was { // the shadow may have been stopped or continued during the freeze
-		g.halt(halted)
-	}
-	return err
-}
-
-// WantsHome reports whether g has asked for a move home.
-func WantsHome(g *Guest) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.homeward
-}
-
-// KnowsTooMuch reports whether Freeze has given g a result with which it should only continue at
-// home. For example, g may have learned that a file has changed of which it maps an old copy.
-func KnowsTooMuch(g *Guest) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.knowsTooMuch
 }

@@ -1,24 +1,16 @@
-// Package guest serves a guest on its host. It answers some system calls itself, forwards the
-// others to the shadow, and queues signals into the guest. Its one invariant: the agent returns a
-// kernel restart code (-512 to -516) to a thread only after PTRACE_INTERRUPT and before the stop.
-// So the guest's own kernel decides whether the call restarts or the program sees EINTR.
-//
-// gate.go is the only entry and exit of calls.
+// Package guest serves a guest on its host. It answers some system calls itself, forwards the others to the
+// shadow, and queues signals into the guest. Its one invariant: it decides no order. It passes events to a
+// hostend.Machine, and does that machine's actions.
 //
 // Locks, in the order in which they are taken:
 //
-//	Guest.traceMu  held while this package traces a thread; guards the scratch area of the region
 //	Den.birthMu    held while a thread or process is created: the keeper sets one PID at a time
-//	Guest.mu       guards the fields of Guest below it that have no lock of their own
-//	Answers.mu     guards the answers about names; no other lock is taken while it is held
-//	fileCache.mu   guards the content of files
+//	Guest.mu       guards the machine, and the fields of Guest below it
+//	Answers.mu     guards the answers about names, and the content of files
 //	Den.mu         guards the fields of Den below it, and the deadline of the keeper
 //	memory.writes  see Guest.Writers
-//	memory.mapsMu  guards memory.maps
-//	statusFiles.mu guards the open status files
 //
-// No two of the last four locks are held together. After Freeze, the caller of Freeze traces all
-// threads without traceMu. Guest.leaving keeps the goroutines of this package from tracing them.
+// The machine's tracer owns the scratch area of the region.
 package guest
 
 import (
@@ -32,45 +24,31 @@ import (
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/files"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
-	"mosix/internal/procfs"
 	"mosix/internal/region"
 	"mosix/internal/stub"
-	"mosix/internal/tracer"
 	"mosix/internal/wire"
 	"mosix/migrator/thaw"
 )
 
-// Link sends frames to home. While home is out of reach, the frames are dropped; Resend repeats the
-// calls. Call, Cancel, Fetch, WantHome, Heard and Masks are called with Guest.mu held: they must
-// not block for long, nor call methods of Guest that take that lock.
+// Link is the connection to home. All methods but Died, Expired and Born are called with Guest.mu
+// held: they must not block for long, nor call methods of Guest that take that lock.
 type Link interface {
-	Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart bool)
-	// Ahead transmits the bytes of an owed request before its Call, which is then short. It is called
-	// like Call, and has no other effect.
+	hostend.Home
+	// Ahead transmits the bytes of an owed request before its Call, which is then short.
 	Ahead(req homeproxy.Request)
-	Cancel(tid id.HomePID, seq id.Seq)
-	AskLasts(tid id.HomePID, seq id.Seq) // is called like Cancel; Copies.Lasts gets the answer
 	Fetch(wire.FetchBody)
 	Version() uint32 // version of the protocol on the connection; 0: home is out of reach
 	Died(status int)
 	// Expired reports that the keeper has killed the guest at the end of its lease. Home decides
 	// what happens to the process.
 	Expired()
-	// Hold makes home stop forwarding signals. When it returns, all signals that home has forwarded
-	// have arrived.
-	Hold() error
-	Unhold()
-	WantHome(why string) // starts the move home; why is for the log
-	Heard() uint64       // serial number of the last signal received from home
-	Born(Newborn) error  // starts to serve a new child process, before it runs
-	// Masks tells home which signals each thread blocks, and returns signals to home. It reports
-	// false if home is out of reach.
-	Masks(masks map[id.HomePID]uint64, back []wire.Returned) bool
+	Born(Newborn) error // starts to serve a new child process, before it runs
 }
 
 // Guest is a running guest.
@@ -82,7 +60,6 @@ type Guest struct {
 	Den     *Den
 	Region  *region.Region // the memory that the guest shares with this agent
 	Clocks  thaw.Clocks
-	Copies  Copies
 	Sandbox Sandbox
 
 	entry    int      // index in the keeper's table of members
@@ -93,18 +70,11 @@ type Guest struct {
 	code *stub.Code
 
 	mu           sync.Mutex
+	changed      sync.Cond // after each event
+	machine      *hostend.Machine
 	threads      threads
-	calls        map[id.HomePID]*call // unanswered calls, by home TID
-	signals      inbox
-	timers       timerSignals
 	children     children
-	running      bool          // Begin was called: threads can be stopped
-	leaving      bool          // Freeze has begun to stop the threads
-	holding      bool          // Freeze has begun, but has interrupted no thread: see call.answer
-	homeward     bool          // WantHome was called
-	frozeHalted  bool          // halted was set when Freeze began
 	knowsTooMuch bool          // see KnowsTooMuch
-	halted       bool          // the shadow is stopped, so the guest gets SIGSTOP too
 	cores        bool          // RLIMIT_CORE allows a core file, or it is an init: it must crash at home
 	faulting     atomic.Uint64 // mask of the signals with this agent's handler (see faults.go)
 	ended        bool
@@ -112,7 +82,6 @@ type Guest struct {
 	last         bool // it was the last guest of its den; Stop sets this for Close
 	standIns     standIns
 	mapped       mappedFiles
-	traceMu      sync.Mutex // see the package comment
 	done         chan struct{}
 	wg           sync.WaitGroup
 
@@ -127,7 +96,7 @@ type Guest struct {
 	permits  map[id.HomePID]time.Time // when home last permitted access to the memory of each relative
 
 	anchors anchors
-	aside   atomic.Pointer[asideThread]
+	aside   *asideThread
 	status  statusFiles
 	memory
 
@@ -173,12 +142,13 @@ type Options struct {
 	Restarts map[id.HomePID]uint32
 	// Image describes the process that has arrived. It is nil if an earlier agent created the
 	// guest.
-	Image *image.Process
-	Until map[id.HomePID]int64
-	Begun map[id.HomePID]uint64
-	Link  Link
-	Log   *slog.Logger
-	Code  *stub.Code
+	Image  *image.Process
+	Until  map[id.HomePID]int64
+	Begun  map[id.HomePID]uint64
+	Link   Link
+	Events homeproxy.Recorder
+	Log    *slog.Logger
+	Code   *stub.Code
 
 	mapped mappedFiles // those of the parent of a new process
 }
@@ -192,8 +162,12 @@ func New(o Options) (*Guest, error) {
 	}
 	g := &Guest{Process: o.Process, Epoch: o.Epoch, PID: o.PID, Den: o.Den, entry: o.Entry, listener: o.Listener, Region: o.Region,
 		Clocks: o.Clocks, memory: memory{pid: o.PID}, link: o.Link, log: o.Log, code: o.Code,
-		threads: newThreads(tids), calls: map[id.HomePID]*call{}, children: newChildren(), done: make(chan struct{})}
-	g.Copies.g, g.Sandbox.g, g.Leader = g, g, g.threads.onHost(o.PID).tid
+		threads: newThreads(tids), children: newChildren(), done: make(chan struct{})}
+	g.changed.L, g.Sandbox.g, g.Leader = &g.mu, g, g.threads.onHost(o.PID).tid
+	g.machine = hostend.New(kernel{g}, o.Link, g.Leader, o.Events)
+	for _, tid := range g.threads.tids() {
+		g.machine.Add(tid)
+	}
 	if g.mapped = o.mapped; g.mapped == nil {
 		if g.mapped = (mappedFiles{}); o.Image != nil {
 			g.mapped.add(o.Image.Areas)
@@ -202,33 +176,11 @@ func New(o Options) (*Guest, error) {
 		}
 	}
 	g.table = files.New(tableGuest{g}, g.journal())
-	for tid, n := range o.Begun {
-		if th := threadOf(o.Image, tid); th != nil {
-			g.threads.of(tid).partial = partial{uint32(th.Regs.OrigRAX), th.Regs.Args(), n}
-		}
-	}
-	for tid, t := range g.threads.all {
-		t.restartBlock, t.until = o.Restarts[tid], o.Until[tid]
-		if t.hasBlock() {
-			g.Den.noteBlock(tid, t.restartBlock)
-		}
-	}
 	g.cores = true // the default if there is no image
 	g.faulting.Store(g.Region.Header().Faulting)
 	if o.Image != nil {
 		g.cores = o.Image.Limits[kern.LimitCore][0] > 0 || g.Sandbox.isInit()
-		g.halted = o.Image.Stopped
-		g.timers.arrived(o.Image)
-		for i := range o.Image.Threads {
-			th := &o.Image.Threads[i]
-			nr, ret := uint32(th.Regs.OrigRAX), int64(th.Regs.RAX)
-			if block := o.Restarts[th.TID]; nr == abi.SysRestartSyscall && block != 0 {
-				nr = block
-			}
-			if th.Regs.OrigRAX != abi.NoCall && isWaitCode(ret) && nr != abi.SysFutex { // reply explains why futex is excluded
-				g.threads.of(th.TID).waited = waitedCall{nr, ret}
-			}
-		}
+		g.machine.Arrive(o.Image, o.Restarts, o.Until, o.Begun)
 	}
 	if err := g.openAnchors(o.Image); err != nil {
 		return nil, err
@@ -263,7 +215,8 @@ func (g *Guest) Stop() {
 		}
 	}
 	told := g.told
-	g.mu.Unlock()
+	g.machine.End()
+	g.unlock()
 	g.Den.ring()
 	g.wg.Wait()
 	if g.Den.remove(g, told) {
@@ -303,11 +256,10 @@ func (g *Guest) await() {
 			g.link.Expired()
 			return
 		case ended:
-			g.drain(func() bool {
-				g.mu.Lock()
-				defer g.mu.Unlock()
-				return g.told || g.Expires() <= 0
-			})
+			g.mu.Lock()
+			g.machine.End()
+			g.drainLocked(func() bool { return g.told || g.Expires() <= 0 })
+			g.unlock()
 			g.end(status)
 			return
 		}
@@ -337,61 +289,12 @@ func (g *Guest) end(status int) {
 	g.link.Died(status)
 }
 
-// With stops the thread with host TID host and calls f. The calls that f injects pass the guest's
-// seccomp filter.
-func (g *Guest) With(host int, f func(p *tracer.Process, t *tracer.Thread) error) error {
-	g.traceMu.Lock()
-	defer g.traceMu.Unlock()
-	return g.whileStopped(host, nil, func() error { return g.unblock(host) }, func(p *tracer.Process, t *tracer.Thread) error {
-		g.injecting(host, true)
-		defer g.limitInjection(host)()
-		return f(p, t) // letGo clears the injecting flag
-	})
-}
-
-// StopGuest stops the whole guest if yes is true, and otherwise continues it. It is called when the
-// shadow has stopped or continued.
-func (g *Guest) StopGuest(yes bool) {
-	g.mu.Lock()
-	was := g.halted
-	g.halted = yes
-	leaving := g.leaving
-	g.mu.Unlock()
-	if was == yes && !yes {
-		// An earlier agent may have stopped the guest.
-		if st, err := procfs.Default.Stat(g.PID); err != nil || st.State != 'T' {
-			// The guest is not stopped, so send no SIGCONT. The program's handler would run for a
-			// signal that no process has sent.
-			return
-		}
-	}
-	if !leaving {
-		g.halt(yes)
-	}
-}
-
-// halt sends the guest SIGSTOP or SIGCONT.
-func (g *Guest) halt(yes bool) {
-	sig := abi.SIGCONT
-	if yes {
-		sig = abi.SIGSTOP
-		defer g.startAfter(stopTakes, g.Sandbox.stopEach)
-	} else if st := g.signalState(g.PID); (st.caught|st.blocked)&abi.SigBit(abi.SIGCONT) != 0 {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.startLocked(g.Sandbox.continueQuietly) // home forwards the shadow's SIGCONT, but a thawed shadow gets none
-		return
-	}
-	if err := kern.Kill(g.PID, sig); err != nil && !kern.IsGone(err) {
-		g.log.Warn("cannot stop or continue a guest", "process", g.Process, "err", err)
-	}
-}
-
 // Kill ends the guest at once. If the keeper has no other guest, the keeper ends too.
 func (g *Guest) Kill() {
 	g.mu.Lock()
 	g.ended, g.told = true, true
-	g.mu.Unlock()
+	g.machine.End()
+	g.unlock()
 	who := g.PID
 	if g.Den.alone(g) {
 		who = g.Den.KeeperID
@@ -406,8 +309,10 @@ func (g *Guest) Kill() {
 // Close frees the files and memory that this agent has for the guest. Call Kill and Stop first.
 func (g *Guest) Close() {
 	g.standIns.close()
+	g.mu.Lock()
 	g.forgetMaps()
 	g.status.close()
+	g.mu.Unlock()
 	if g.anchors.faults != nil {
 		g.anchors.faults.Close()
 		g.anchors.quit.Close()
@@ -426,12 +331,8 @@ var le = binary.LittleEndian
 func (g *Guest) Computing() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.computingLocked()
-}
-
-func (g *Guest) computingLocked() int {
 	for h, n := range g.threads.numbers {
-		if g.calls[h] == nil {
+		if g.machine.State(h) == hostend.Computing {
 			return n
 		}
 	}
@@ -443,10 +344,8 @@ func (g *Guest) computingLocked() int {
 func (g *Guest) Restarted(host int) uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if t := g.threads.onHost(host); t.hasBlock() {
-		return uint64(t.restartBlock)
-	}
-	return abi.SysFutex
+	nr, _ := g.machine.Restarted(g.threads.onHost(host).tid)
+	return uint64(nr)
 }
 
 // Threads returns a map from TIDs at home to TIDs on this host.

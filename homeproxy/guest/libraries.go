@@ -117,7 +117,7 @@ func searchLibrary(g *Guest, c *call) {
 	defer g.mu.Unlock()
 	g.standIns.bytes += mem.Bytes(mem.Subtract(found, f.in.have))
 	f.in.have, f.need = mem.Normalize(append(f.in.have, found...)), mem.Subtract(f.need, found)
-	if g.calls[c.tid] == c {
-		g.takeLocked(c, g.fillLocked(c))
+	if c.Waits() {
+		g.machine.Take(c.Call, g.fillLocked(c))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
@@ -40,37 +41,37 @@ type filling struct {
 
 // mapResultLocked handles home's answer to an mmap: the identity of the file, or a piece of its content.
 func (g *Guest) mapResultLocked(c *call, res homeproxy.Result) step {
-	if homeproxy.AsksForHugePages(c.notif.Args) && res.Ret != -int64(kern.ENOMEM) { // an older home takes it for a file
-		return comeHome("mmap")
+	if homeproxy.AsksForHugePages(c.Args) && res.Ret != -int64(kern.ENOMEM) { // an older home takes it for a file
+		return hostend.ComeHome("mmap")
 	}
 	if res.Ret < 0 {
-		return answer(res.Ret)
+		return hostend.Answer(res.Ret)
 	}
 	if c.filling == nil {
 		m, at, sums, ok := homeproxy.ParseMapped(res.Out)
 		if !ok || !g.mapped.maps(image.Object{Dev: m.Dev, Inode: m.Inode}, c) {
-			return comeHome("mmap")
+			return hostend.ComeHome("mmap")
 		}
 		in, err := g.standIns.of(m)
 		if err != nil {
 			g.log.Warn("cannot create a copy of a file that a guest maps", "process", g.Process, "err", err)
-			return comeHome("mmap")
+			return hostend.ComeHome("mmap")
 		}
-		start := c.notif.Args[5]
-		end := min(start+(c.notif.Args[1]+mem.PageSize-1)&^(mem.PageSize-1), m.Size)
+		start := c.Args[5]
+		end := min(start+(c.Args[1]+mem.PageSize-1)&^(mem.PageSize-1), m.Size)
 		f := &filling{in: in, at: at}
 		if start < end {
 			part := mem.Range{Start: mem.Addr(start), End: mem.Addr(end)}
 			f.need, f.library = mem.Subtract([]mem.Range{part}, in.have), g.cache.libraryOf(m, part, sums)
 		}
 		if g.standIns.bytes+mem.Bytes(f.need) > homeproxy.MaxMapped {
-			return comeHome("mmap")
+			return hostend.ComeHome("mmap")
 		}
 		if c.filling = f; f.library != nil && len(f.need) > 0 {
-			return busy(func() { searchLibrary(g, c) })
+			return hostend.Busy(func() { searchLibrary(g, c) })
 		}
 	} else if !g.addPieceLocked(c, res) {
-		return comeHome("mmap")
+		return hostend.ComeHome("mmap")
 	}
 	return g.fillLocked(c)
 }
@@ -79,13 +80,13 @@ func (g *Guest) mapResultLocked(c *call, res homeproxy.Result) step {
 func (g *Guest) fillLocked(c *call) step {
 	f := c.filling
 	if len(f.need) == 0 {
-		return busy(func() { g.installStandIn(c) })
+		return hostend.Busy(func() { g.installStandIn(c) })
 	}
-	if g.interruptedLocked(c.host) {
-		return repeat
+	if g.machine.IsInterrupted(c.Call) {
+		return hostend.Repeat
 	}
 	r := f.need[0]
-	return forward(homeproxy.PieceRequest(f.at, uint64(r.Start), min(r.Len(), homeproxy.MaxPiece)))
+	return hostend.Forward(homeproxy.PieceRequest(f.at, uint64(r.Start), min(r.Len(), homeproxy.MaxPiece)))
 }
 
 // of finds or creates the stand-in of a file.
@@ -138,7 +139,7 @@ func (g *Guest) addPieceLocked(c *call, res homeproxy.Result) bool {
 // agent. So the descriptor may stay open.
 func (g *Guest) installStandIn(c *call) {
 	c.filling.library.keep(c.filling.in)
-	err := kern.NotifAddFD(g.listener, c.notif.ID, c.filling.in.ro, int(int32(c.notif.Args[4])))
+	err := kern.NotifAddFD(g.listener, c.ID, c.filling.in.ro, int(int32(c.Args[4])))
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.standIns.viewed = false
@@ -146,15 +147,15 @@ func (g *Guest) installStandIn(c *call) {
 		c.filling.in.close()
 		c.filling.in = nil
 	}
-	if g.calls[c.tid] != c {
+	if !c.Waits() {
 		return
 	}
 	if err != nil {
 		g.log.Info("cannot give a guest the file that it maps", "process", g.Process, "err", err)
-		g.takeLocked(c, comeHome("mmap"))
+		g.machine.Take(c.Call, hostend.ComeHome("mmap"))
 		return
 	}
-	g.takeLocked(c, proceed)
+	g.machine.Take(c.Call, hostend.Proceed)
 }
 
 func (in *standIn) close() {

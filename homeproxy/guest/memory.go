@@ -15,8 +15,7 @@ type memory struct {
 	pid    int
 	writes sync.RWMutex // see Writers
 
-	mapsMu sync.Mutex
-	maps   *os.File // /proc/PID/maps, open for Writable
+	maps *os.File // /proc/PID/maps, open for Writable; Guest.mu guards it
 }
 
 // ReadMemory copies guest memory into b, with the rights of the guest: it fails where the guest
@@ -56,8 +55,6 @@ func some(n int, err error) (int, error) {
 // Writable implements homeproxy.Prober. If this kernel cannot tell, it returns n. The write itself
 // then shows how many bytes are writable.
 func (m *memory) Writable(a mem.Addr, n int) int {
-	m.mapsMu.Lock()
-	defer m.mapsMu.Unlock()
 	for fresh := false; ; fresh = true {
 		if m.maps == nil {
 			f, err := os.Open(fmt.Sprintf("/proc/%d/maps", m.pid))
@@ -80,8 +77,6 @@ func (m *memory) Writable(a mem.Addr, n int) int {
 }
 
 func (m *memory) forgetMaps() {
-	m.mapsMu.Lock()
-	defer m.mapsMu.Unlock()
 	if m.maps != nil {
 		m.maps.Close()
 		m.maps = nil

@@ -15,14 +15,14 @@ import (
 // stub.RecordOff, where a shadow's region has its record. A TID of 0 ends the list.
 const (
 	// A note holds, in this order: TID, number of the restarted call (or a byte count, see begun),
-	// serial number, notification ID, flags, and thread.restartBlock.
+	// serial number, notification ID, flags, and the call of NoteBlock.
 	noteSize = 32
 	maxNotes = (stub.SandboxOff - stub.RecordOff) / noteSize
 )
 
 // noteLocked records a call in flight.
 func (g *Guest) noteLocked(c *call) {
-	b := g.Den.noteOf(c.tid)
+	b := g.Den.noteOf(c.TID)
 	if b == nil {
 		return
 	}
@@ -30,10 +30,10 @@ func (g *Guest) noteLocked(c *call) {
 	switch {
 	case c.wish != nil:
 		state = unborn
-	case c.restart:
-		detail = c.nr
-	case c.c != nil && c.c.Total() > 0:
-		total := c.c.Total()
+	case c.Restart:
+		detail = c.Nr
+	case c.Data != nil && c.Data.Total() > 0:
+		total := c.Data.Total()
 		detail, state = uint32(total), begun|uint32(total>>32)<<begunShift
 	}
 	// The agent may die after any store. The next agent must not repeat this call under the serial
@@ -41,9 +41,9 @@ func (g *Guest) noteLocked(c *call) {
 	// both the serial number and detail.
 	flags := kern.Word(b, 24)
 	atomic.StoreUint32(flags, state|*flags&undecided)
-	le.PutUint64(b[4:], uint64(detail)|uint64(c.seq)<<32)
-	le.PutUint32(b[12:], uint32(c.seq>>32))
-	le.PutUint64(b[16:], c.notif.ID)
+	le.PutUint64(b[4:], uint64(detail)|uint64(c.Seq)<<32)
+	le.PutUint32(b[12:], uint32(c.Seq>>32))
+	le.PutUint64(b[16:], c.ID)
 	atomic.StoreUint32(flags, state)
 }
 
@@ -54,7 +54,7 @@ func (g *Guest) noteTakenLocked(tid id.HomePID, n *kern.Notif) {
 	if b == nil {
 		return
 	}
-	le.PutUint64(b[8:], uint64(g.threads.of(tid).seq))
+	le.PutUint64(b[8:], uint64(g.machine.Serial(tid, 0)))
 	state := le.Uint32(b[24:])&^foreign | undecided
 	if n.Arch != homeproxy.ArchAMD64 {
 		state |= foreign
@@ -63,10 +63,13 @@ func (g *Guest) noteTakenLocked(tid id.HomePID, n *kern.Notif) {
 	le.PutUint64(b[16:], n.ID)
 }
 
-// noteBlock records that restart_syscall continues the call nr for a thread.
-func (d *Den) noteBlock(tid id.HomePID, nr uint32) {
-	if b := d.noteOf(tid); b != nil {
-		le.PutUint32(b[28:], cmp.Or(nr, notedRead))
+// NoteBlock implements hostend.Process.
+func (g kernel) NoteBlock(tid id.HomePID, nr uint32, yes bool) {
+	if yes {
+		nr = cmp.Or(nr, notedRead)
+	}
+	if b := g.Den.noteOf(tid); b != nil {
+		le.PutUint32(b[28:], nr)
 	}
 }
 
@@ -87,15 +90,6 @@ func (d *Den) noteSent(tid id.HomePID) uint64 {
 
 // notedRead stands for the call read in a note, where 0 means no call.
 const notedRead = 1 << 16
-
-// endBlockLocked records that restart_syscall continues no forwarded call for a thread.
-func (g *Guest) endBlockLocked(tid id.HomePID) {
-	t := g.threads.of(tid)
-	t.restartBlock, t.readsOn, t.until = 0, false, 0
-	if b := g.Den.noteOf(tid); b != nil {
-		le.PutUint32(b[28:], 0)
-	}
-}
 
 const (
 	undecided = 1 // the notification was received, and nothing was sent home for it

@@ -2,6 +2,7 @@ package guest
 
 import (
 	"encoding/binary"
+	"syscall"
 	"testing"
 
 	"mosix/internal/abi"
@@ -16,7 +17,7 @@ import (
 func TestUnsuspend(t *testing.T) {
 	g := &Guest{Region: &region.Region{B: make([]byte, stub.TableOff), Base: 0x7000_0000_0000}}
 	const at = stub.SuspendedOff + 3*stub.SuspendedSize
-	for i, x := range []uint64{0xff, sysPpoll, 0x1111, 0x2222} {
+	for i, x := range []uint64{0xff, syscall.SYS_PPOLL, 0x1111, 0x2222} {
 		binary.LittleEndian.PutUint64(g.Region.B[at+8*i:], x)
 	}
 	ours := uint64(g.Region.Addr(at))
@@ -26,9 +27,9 @@ func TestUnsuspend(t *testing.T) {
 		was, want abi.Regs
 	}{
 		{"begun", abi.Regs{OrigRAX: sysRtSigsuspend, RAX: restart, RDI: ours, RSI: 8},
-			abi.Regs{OrigRAX: sysPpoll, RAX: restart, RDI: 0x1111, RSI: 0x2222}},
+			abi.Regs{OrigRAX: syscall.SYS_PPOLL, RAX: restart, RDI: 0x1111, RSI: 0x2222}},
 		{"about to", abi.Regs{OrigRAX: abi.NoCall, RAX: sysRtSigsuspend, RDI: ours, RSI: 8},
-			abi.Regs{OrigRAX: abi.NoCall, RAX: sysPpoll, RDI: 0x1111, RSI: 0x2222}},
+			abi.Regs{OrigRAX: abi.NoCall, RAX: syscall.SYS_PPOLL, RDI: 0x1111, RSI: 0x2222}},
 		{"its own", abi.Regs{OrigRAX: sysRtSigsuspend, RAX: restart, RDI: 0x5555, RSI: 8},
 			abi.Regs{OrigRAX: sysRtSigsuspend, RAX: restart, RDI: 0x5555, RSI: 8}},
 		{"another call", abi.Regs{OrigRAX: 1, RDI: ours, RSI: 8}, abi.Regs{OrigRAX: 1, RDI: ours, RSI: 8}},

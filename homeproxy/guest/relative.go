@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/kern"
@@ -27,14 +28,14 @@ var relativeBuffers = sync.Pool{New: func() any { return new([relativePart]byte)
 // copyRelativeLocked serves c if it copies one range to or from another member of the family. For
 // any other call of class ComeHome the process goes home.
 func (g *Guest) copyRelativeLocked(c *call, row *homeproxy.Row) step {
-	args := c.notif.Args
+	args := c.Args
 	switch pid := id.HomePID(int32(args[0])); {
-	case !homeproxy.CopiesMemory(c.nr) || args[2] != 1 || args[4] != 1 || args[5] != 0 || g.Den.relative(g, pid) == nil:
-		return comeHome(row.Name)
-	case g.interruptedLocked(c.host):
-		return repeat
+	case !homeproxy.CopiesMemory(c.Nr) || args[2] != 1 || args[4] != 1 || args[5] != 0 || g.Den.relative(g, pid) == nil:
+		return hostend.ComeHome(row.Name)
+	case g.machine.IsInterrupted(c.Call):
+		return hostend.Repeat
 	case time.Since(g.permits[pid]) > permitLife:
-		return forward(homeproxy.Request{Nr: c.nr, Args: [6]uint64{args[0]}})
+		return hostend.Forward(homeproxy.Request{Nr: c.Nr, Args: [6]uint64{args[0]}})
 	}
 	return g.copyPermitted(c)
 }
@@ -44,35 +45,35 @@ func (g *Guest) copyRelativeLocked(c *call, row *homeproxy.Row) step {
 func (g *Guest) permitResultLocked(c *call, ret int64) step {
 	switch {
 	case abi.IsRestart(ret):
-		return repeat
+		return hostend.Repeat
 	case ret != -int64(kern.EFAULT): // also from an older agent
-		return comeHome(homeproxy.Lookup(c.nr).Name)
+		return hostend.ComeHome(homeproxy.Lookup(c.Nr).Name)
 	case g.permits == nil:
 		g.permits = map[id.HomePID]time.Time{}
 	}
-	g.permits[id.HomePID(int32(c.notif.Args[0]))] = c.started
+	g.permits[id.HomePID(int32(c.Args[0]))] = c.started
 	return g.copyPermitted(c)
 }
 
 // copyPermitted makes the copy. If any byte is inaccessible, the call is repeated at home, where the
 // kernel decides its result.
 func (g *Guest) copyPermitted(c *call) step {
-	other := g.Den.relative(g, id.HomePID(int32(c.notif.Args[0])))
-	own, ownOK := g.rangeAt(c.notif.Args[1])
-	far, farOK := g.rangeAt(c.notif.Args[3])
+	other := g.Den.relative(g, id.HomePID(int32(c.Args[0])))
+	own, ownOK := g.rangeAt(c.Args[1])
+	far, farOK := g.rangeAt(c.Args[3])
 	size := min(own.Len(), far.Len())
 	done := other != nil && ownOK && farOK && size > 0
 	switch {
 	case !done:
-	case c.nr == abi.SysProcessVMReadv:
+	case c.Nr == abi.SysProcessVMReadv:
 		done = copyBetween(g, own.Start, other, far.Start, size)
 	default:
 		done = copyBetween(other, far.Start, g, own.Start, size)
 	}
 	if !done {
-		return comeHome(homeproxy.Lookup(c.nr).Name)
+		return hostend.ComeHome(homeproxy.Lookup(c.Nr).Name)
 	}
-	return answer(int64(size))
+	return hostend.Answer(int64(size))
 }
 
 // rangeAt reads the struct iovec at an address. ok is false if it is invalid or above relativeMost.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/keeper"
@@ -20,16 +21,16 @@ func (b Sandbox) IsAlone() bool { return b.g.Den.alone(b.g) }
 
 // forbidden returns the step for a call that the process's own filter does not allow. ok is false
 // if it allows the call. Home's kernel kills, traps, logs and notifies.
-func (b Sandbox) forbidden(c *call) (s step, ok bool) {
-	v := b.g.Den.Filter.Judge(c.nr, c.notif.Args)
+func (b Sandbox) forbidden(call *kern.Notif) (s step, ok bool) {
+	v := b.g.Den.Filter.Judge(uint32(call.Nr), call.Args)
 	if v.Allows() {
 		return s, false
 	}
 	// This agent would take EINTR and restart codes for an interruption.
 	if n, fails := v.Errno(); fails && n != int(kern.EINTR) && !abi.IsRestart(-int64(n)) {
-		return answer(-int64(n)), true
+		return hostend.Answer(-int64(n)), true
 	}
-	return comeHome(homeproxy.Lookup(c.nr).Name), true
+	return hostend.ComeHome(homeproxy.Lookup(uint32(call.Nr)).Name), true
 }
 
 // isInit reports whether the guest is PID 1 of its namespace.
@@ -46,13 +47,11 @@ func (b Sandbox) chooseNumber(pid id.HomePID) error {
 // stopTakes is how long a SIGSTOP may need to stop all threads.
 const stopTakes = 30 * time.Millisecond
 
-// stopEach sends SIGSTOP to each thread that has not stopped. The kernel may have left that signal to a
+// stopEachLocked sends SIGSTOP to each thread that has not stopped. The kernel may have left that signal to a
 // thread whose call waits in a frozen shadow.
-func (b Sandbox) stopEach() {
+func (b Sandbox) stopEachLocked() {
 	g := b.g
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if !g.halted || g.leaving {
+	if !g.machine.IsHalted() || g.machine.IsFreezing() {
 		return
 	}
 	tids, _ := procfs.Default.Tasks(g.PID) // none if the guest has ended
@@ -67,7 +66,7 @@ func (b Sandbox) stopEach() {
 // thread, which is held, and takes it again.
 func (b Sandbox) continueQuietly() {
 	g := b.g
-	err := g.With(g.PID, func(_ *tracer.Process, t *tracer.Thread) error {
+	err := g.With(g.PID, func(t *tracer.Thread) error {
 		if err := kern.Tgkill(g.PID, t.TID, abi.SIGCONT); err != nil {
 			return err
 		}
@@ -77,9 +76,9 @@ func (b Sandbox) continueQuietly() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
-	case over(err) || kern.IsGone(err) || g.leaving:
-	case g.halted: // the shadow was stopped again
-		g.halt(true)
+	case over(err) || kern.IsGone(err) || g.machine.IsFreezing():
+	case g.machine.IsHalted(): // the shadow was stopped again
+		kernel{g}.Halt(true)
 	case err != nil:
 		g.log.Warn("cannot continue a guest; trying again", "process", g.Process, "err", err)
 		g.startAfter(time.Second, b.continueQuietly)

@@ -1,11 +1,14 @@
 package guest
 
 import (
+	"bytes"
 	"fmt"
 	"os"
-	"sync"
 
+	"mosix/homeproxy/hostend"
+	"mosix/internal/abi"
 	"mosix/internal/kern"
+	"mosix/migrator/thaw"
 )
 
 // mostStatusFiles limits the number of status files that stay open for one guest.
@@ -13,8 +16,8 @@ const mostStatusFiles = 16
 
 // statusFiles keeps /proc/PID/task/TID/status of some threads open. Many forwarded calls need the
 // signal masks in that file. The path lookup would be a large part of the cost of reading it.
+// Guest.mu guards it.
 type statusFiles struct {
-	mu     sync.Mutex
 	open   map[int]*os.File // by host TID
 	closed bool
 }
@@ -22,13 +25,11 @@ type statusFiles struct {
 // read returns the current content of a thread's status file, in buf if it fits. The result is
 // empty if the thread has ended.
 func (s *statusFiles) read(pid, host int, buf []byte) []byte {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	if f := s.open[host]; f != nil {
 		if text := fromStart(f, buf); len(text) > 0 {
 			return text
 		}
-		s.dropLocked(host) // the thread has ended; a new thread may have its TID
+		s.drop(host) // the thread has ended; a new thread may have its TID
 	}
 	f, err := os.Open(fmt.Sprintf("/proc/%d/task/%d/status", pid, host))
 	if err != nil {
@@ -39,11 +40,11 @@ func (s *statusFiles) read(pid, host int, buf []byte) []byte {
 	}
 	for other := range s.open {
 		if len(s.open) >= mostStatusFiles {
-			s.dropLocked(other)
+			s.drop(other)
 		}
 	}
 	if s.open[host] = f; s.closed {
-		defer s.dropLocked(host)
+		defer s.drop(host)
 	}
 	return fromStart(f, buf)
 }
@@ -57,16 +58,53 @@ func fromStart(f *os.File, buf []byte) []byte {
 	}
 }
 
-func (s *statusFiles) dropLocked(host int) {
+func (s *statusFiles) drop(host int) {
 	s.open[host].Close()
 	delete(s.open, host)
 }
 
 func (s *statusFiles) close() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.closed = true
 	for host := range s.open {
-		s.dropLocked(host)
+		s.drop(host)
 	}
+}
+
+// signalsLocked returns the signal masks of the thread with this host TID.
+func (g *Guest) signalsLocked(host int) (st hostend.SignalState) {
+	var buf [4096]byte
+	aside := g.aside
+	text := g.status.read(g.PID, host, buf[:])
+	if len(text) == 0 {
+		return st // the thread has ended
+	}
+	mask := func(key string) uint64 {
+		i := bytes.Index(text, []byte(key))
+		if i < 0 || i+len(key)+16 > len(text) {
+			return 0
+		}
+		text = text[i+len(key):] // the keys are looked up in the order in which the file has them
+		var x uint64
+		for _, c := range text[:16] {
+			x = x<<4 | uint64(c&0xf+c>>6*9)
+		}
+		return x
+	}
+	st.Private = mask("\nSigPnd:\t")
+	st.Pending = st.Private | mask("\nShdPnd:\t")
+	st.Blocked = mask("\nSigBlk:\t")
+	if aside != nil && aside.host == host {
+		st.Blocked = aside.mask
+	}
+	if thaw.IsUnblocked(g.Region, host) {
+		st.Blocked |= abi.SigBit(abi.SIGILL)
+	}
+	st.Ignored = mask("\nSigIgn:\t")
+	st.Caught = mask("\nSigCgt:\t") &^ g.faulting.Load()
+	for s := 1; s <= abi.NSig; s++ {
+		if abi.DefaultIgnored(s) && st.Caught&abi.SigBit(s) == 0 {
+			st.Ignored |= abi.SigBit(s)
+		}
+	}
+	return st
 }

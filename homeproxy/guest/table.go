@@ -25,19 +25,19 @@ func (g *Guest) journal() []byte { return g.Region.B[stub.JournalOff:][:files.Jo
 func (tableGuest) Random(b []byte) { _, _ = rand.Read(b) } // never fails
 
 func (g tableGuest) Shares() (here, atHome bool) {
-	return g.children.unfinished > 0 || g.Together() || g.Den.borrowed(g.Guest), g.anchors.faults != nil
+	return g.machine.Bears() || g.Together() || g.Den.borrowed(g.Guest), g.anchors.faults != nil
 }
 
 func (g tableGuest) InFlight(f func(homeproxy.Request) bool) bool {
-	for _, c := range g.calls {
-		if c.atHome() && f(c.req) {
+	for c := range g.machine.InFlight {
+		if f(c.Request) {
 			return true
 		}
 	}
 	return false
 }
 
-func (g tableGuest) Serial(tid id.HomePID) id.Seq { return g.threads.of(tid).seq }
+func (g tableGuest) Serial(tid id.HomePID) id.Seq { return g.machine.Serial(tid, 0) }
 
 func (g tableGuest) Send(tid id.HomePID, seq id.Seq, req homeproxy.Request) {
 	g.sendOwnLocked(tid, seq, g.withMask(tid, req))
@@ -47,7 +47,7 @@ func (g tableGuest) Ahead(tid id.HomePID, req homeproxy.Request) { g.link.Ahead(
 
 // withMask adds the signal mask of thread tid to the calls of req.
 func (g tableGuest) withMask(tid id.HomePID, req homeproxy.Request) homeproxy.Request {
-	req.Mask = g.signalState(g.threads.of(tid).host).blocked
+	req.Mask = g.signalsLocked(g.threads.of(tid).host).Blocked
 	for i := range req.Then {
 		req.Then[i].Mask = req.Mask
 	}
@@ -71,28 +71,18 @@ func (g *Guest) Fetched(data []byte) error {
 	return nil
 }
 
-// drainLook is the time after which drain first sends Cancel. A stopped shadow makes owed calls
+// drainLook is the time after which drainLocked first sends Cancel. A stopped shadow makes owed calls
 // only then.
 const drainLook = 50 * time.Millisecond
 
-// drain waits until home has made all owed calls. The guest must have ended, or be leaving. drain
-// returns false if quit returns true first.
-func (g *Guest) drain(quit func() bool) bool {
-	ask, pause := time.Now().Add(drainLook), drainLook
-	for ; ; time.Sleep(100 * time.Microsecond) {
-		g.mu.Lock()
-		done := g.table.Drain(0)
-		if tid, seq := g.table.InFlight(); !done && time.Now().After(ask) {
-			g.link.Cancel(tid, seq)
-			pause *= 2 // home needs time to write between two Cancels
-			ask = time.Now().Add(pause)
-		}
-		g.mu.Unlock()
-		if done {
-			return true
-		}
-		if g.stopped() || quit != nil && quit() {
+// drainLocked waits until home has made all owed calls. The guest must have ended, or be frozen. It returns false
+// if quit returns true first.
+func (g *Guest) drainLocked(quit func() bool) bool {
+	for pause := drainLook; !g.awaitLocked(orAfter(quit, pause), func() bool { return g.table.Drain(0) }); pause *= 2 { // home needs time to write
+		if g.stopped() || quit() {
 			return false
 		}
+		g.link.Cancel(g.table.InFlight())
 	}
+	return true
 }

@@ -10,6 +10,7 @@ import (
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/burst"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
 	"mosix/internal/fault"
 	"mosix/internal/id"
@@ -21,7 +22,7 @@ import (
 
 // A thread that touches anchored memory waits in a page fault. This agent stops it, sends its
 // registers and its instruction home, and lets it continue with the registers that come back. The
-// agent holds traceMu throughout, so no signal and no move can intervene.
+// agent has the right to trace throughout, so no signal and no move can intervene.
 //
 // The agent may die after home has executed the instruction. So it first sets the thread aside: it
 // saves the registers in the region, and points the thread at a pause(2) loop. If the agent dies,
@@ -63,7 +64,7 @@ type asideThread struct {
 // endTouch notes that no thread is set aside.
 func (g *Guest) endTouch() {
 	atomic.StoreUint32(g.touchState(), noTouch)
-	g.aside.Store(nil)
+	g.Step(func(*hostend.Machine) { g.aside = nil })
 }
 
 // touches holds the state of serveTouches. Guest.mu guards it.
@@ -98,38 +99,27 @@ func (g *Guest) serveTouches() {
 			return
 		}
 		tid := id.HomePID(kern.NextMissing(g.anchors.faults))
-		if g.Copies.delaysTouch(tid) {
+		if !g.anchors.areRings() && g.Is(func(m *hostend.Machine) bool { return m.DelaysTouch(tid) }) {
 			continue
 		}
 		if err := g.withTouching(tid, func(t *tracer.Thread) error { return g.serveTouch(tid, t) }); err != nil && !over(err) {
-			if !errors.Is(err, errNotNow) {
-				g.log.Warn("cannot serve an access to shared memory; trying again", "process", g.Process, "thread", tid, "err", err)
-				time.Sleep(answerAgain)
-			}
-			time.Sleep(time.Millisecond)
+			g.log.Warn("cannot serve an access to shared memory; trying again", "process", g.Process, "thread", tid, "err", err)
+			time.Sleep(touchLooks)
 			g.anchors.wake()
 		}
 	}
 }
 
-var errNotNow = errors.New("the guest is arriving or leaving")
-
 // withTouching stops thread tid and calls f. It does nothing if there is no such thread, or if the
 // thread waits for the move home.
 func (g *Guest) withTouching(tid id.HomePID, f func(*tracer.Thread) error) error {
-	g.traceMu.Lock()
-	defer g.traceMu.Unlock()
 	g.mu.Lock()
 	th := g.threads.of(tid)
-	host, waits, refused := th.host, !g.running || g.leaving, g.homeward && th.refusedAt != 0
-	g.mu.Unlock()
-	switch {
-	case host == 0, refused:
+	may := th.host != 0 && (!g.machine.WantsHome() || th.refusedAt == 0) && g.borrowLocked(nil)
+	if g.unlock(); !may {
 		return nil
-	case waits:
-		return errNotNow
 	}
-	err := g.whileStopped(host, nil, func() error { return g.unblock(host) }, func(_ *tracer.Process, t *tracer.Thread) error { return f(t) })
+	err := g.whileStopped(th.host, nil, f)
 	if errors.Is(err, tracer.ErrGone) {
 		g.endTouch()
 	}
@@ -192,7 +182,7 @@ func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*agentCall, e
 		// A signal may have moved the thread to other code after its page fault. So go home only
 		// after a second fault at the same instruction.
 		if th.refusedAt == t.Regs.RIP {
-			g.goHomeLocked(why)
+			g.machine.GoHome(why)
 		}
 		th.refusedAt = t.Regs.RIP
 		return nil, nil
@@ -200,25 +190,25 @@ func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*agentCall, e
 	if th.refusedAt = 0; g.table.Sending() || g.touches.call != nil { // the thread's slot at home may be in use
 		return nil, nil
 	}
-	if g.Copies.want != nil && !g.anchors.areRings() && !th.stand.isTouch(t.Regs) {
-		th.stand = stand{}
+	number, stands := g.machine.Touch(g.heldLocked(t)[0])
+	if !stands && !g.anchors.areRings() {
 		return nil, nil
 	}
 	g.countTouchLocked()
-	x.Seq = th.seq + 1
+	x.Seq = g.machine.Serial(x.TID, 0) + 1
 	_, _ = binary.Encode(g.touchBytes(), le, x) // the region has room
 	atomic.StoreUint32(g.touchState(), touchKept)
 	aside := t.Regs
 	aside.SetCall(0)
 	aside.RIP = uint64(g.Region.At(g.code.At.Entry))
-	g.aside.Store(&asideThread{t.TID, x.Mask})
+	g.aside = &asideThread{t.TID, x.Mask}
 	if err := errors.Join(t.SetMask(^uint64(0)), t.SetRegs(aside)); err != nil { // block all signals while the thread is set aside
 		return nil, err
 	}
 	_ = TouchAside.Hit() // tests use this point only to crash the agent
 	atomic.StoreUint32(g.touchState(), touchSent)
 	e := x.agentCall()
-	e.req.Copy, th.stand = th.stand.copy, stand{}
+	e.req.Copy = number
 	g.touches.call = e
 	g.sendOwnLocked(e.tid, e.seq, e.req)
 	return e, nil
@@ -258,7 +248,7 @@ func (g *Guest) countTouchLocked() {
 	}
 	cpu, _ := kern.UsedTime(g.PID)
 	if cpu-s.cpu < touchSample*touchWork+s.lost {
-		g.goHomeLocked("frequent accesses to shared memory")
+		g.machine.GoHome("frequent accesses to shared memory")
 	}
 	s.count, s.cpu, s.lost = 0, cpu, 0
 }
@@ -286,11 +276,11 @@ func (g *Guest) finishTouch(t *tracer.Thread, x *touch, e *agentCall) (err error
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if done {
-		g.threads.of(x.TID).moveOn()
+		g.machine.Touched(x.TID)
 	}
 	if res.Homeward || !done && !abi.IsRestart(res.Ret) {
 		g.threads.of(x.TID).refusedAt = x.Regs.RIP
-		g.goHomeLocked("an access to shared memory that the shadow cannot make")
+		g.machine.GoHome("an access to shared memory that the shadow cannot make")
 	}
 	return err
 }
@@ -308,7 +298,7 @@ func (g *Guest) awaitTouch(t *tracer.Thread, e *agentCall) (homeproxy.Result, er
 			return homeproxy.Result{}, tracer.ErrGone
 		}
 		g.mu.Lock()
-		if g.halted { // a stopped shadow answers only to Cancel
+		if g.machine.IsHalted() { // a stopped shadow answers only to Cancel
 			g.link.Cancel(e.tid, e.seq)
 		}
 		g.mu.Unlock()
@@ -322,7 +312,7 @@ func (g *Guest) adoptTouchLocked() {
 	if _, err := binary.Decode(g.touchBytes(), le, x); err != nil || state == noTouch || g.anchors.faults == nil || !g.threads.has(x.TID) {
 		return
 	}
-	g.aside.Store(&asideThread{g.threads.of(x.TID).host, x.Mask})
+	g.aside = &asideThread{g.threads.of(x.TID).host, x.Mask}
 	if g.touches.left = x; state == touchSent {
 		g.touches.again = x.agentCall()
 		g.touches.call = g.touches.again
@@ -347,7 +337,7 @@ func (g *Guest) finishLeftTouch() {
 		return nil
 	}
 	for err := g.withTouching(x.TID, finish); err != nil && !over(err) && !g.stopped(); err = g.withTouching(x.TID, finish) {
-		time.Sleep(time.Millisecond)
+		time.Sleep(touchLooks)
 	}
 	if !g.stopped() {
 		g.endTouch()

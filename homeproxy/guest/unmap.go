@@ -4,6 +4,7 @@ import (
 	"os"
 	"slices"
 
+	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -42,11 +43,11 @@ func (fs mappedFiles) add(as []image.Area) {
 // The loader replaces parts of its first mapping, with MAP_FIXED.
 func (fs mappedFiles) maps(o image.Object, c *call) bool {
 	f, again := fs[o]
-	fs[o] = mappedFile{nil, append(slices.Clip(f.mappers), c.tid), f.lasting || c.notif.Args[2]&abi.ProtExec != 0}
+	fs[o] = mappedFile{nil, append(slices.Clip(f.mappers), c.TID), f.lasting || c.Args[2]&abi.ProtExec != 0}
 	return !again || f.lasting || c.mapsFixed()
 }
 
-func (c *call) mapsFixed() bool { return c.nr == abi.SysMmap && c.notif.Args[3]&abi.MapFixed != 0 }
+func (c *call) mapsFixed() bool { return c.Nr == abi.SysMmap && c.Args[3]&abi.MapFixed != 0 }
 
 // mostChecked is how many areas of one file are checked before each call.
 const mostChecked = 16
@@ -94,17 +95,17 @@ func areasOf(pid int) []image.Area {
 // step s. The shadow may share one mapping between two calls of mmap, so nothing is unmapped while
 // one is in progress.
 func (g *Guest) unmapLocked(c *call) (s step, ok bool) {
-	for _, x := range g.calls {
-		if x.nr == abi.SysMmap && !x.parked {
+	for tid, t := range g.threads.all {
+		if t.call != nil && t.call.notif.Nr == abi.SysMmap && !slices.Contains([]hostend.State{hostend.Computing, hostend.Parked, hostend.Uncopied}, g.machine.State(tid)) {
 			return s, false
 		}
 	}
 	if c.mapsFixed() || g.Borrows() || g.Together() {
 		return s, false
 	}
-	all, partly := g.mapped.gone(g.PID, c.tid)
+	all, partly := g.mapped.gone(g.PID, c.TID)
 	if partly {
-		return comeHome("munmap"), true
+		return hostend.ComeHome("munmap"), true
 	}
-	return park, g.table.Unmap(c.tid, all)
+	return hostend.Park, g.table.Unmap(c.TID, all)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -211,22 +212,22 @@ func (g *Guest) clockOwnerLocked(clock uint32, self id.HomePID) (tid id.HomePID,
 // amendLocked completes home's answer to a call that reads CPU time: it adds the time used away from
 // home. If the call has set a resource limit or an affinity mask at home, amend also sets it on the guest.
 func (g *Guest) amendLocked(c *call, res *homeproxy.Result) {
-	if g.used.host != nil && (c.nr == sysWait4 || c.nr == sysWaitid) {
+	if g.used.host != nil && (c.Nr == sysWait4 || c.Nr == sysWaitid) {
 		g.used.host.StaleTimes()
-		if homeproxy.Reaped(c.nr, c.c.Args, res.Ret, res.Out, func(int) bool { return true }) != 0 {
+		if homeproxy.Reaped(c.Nr, c.Args, res.Ret, res.Out, func(int) bool { return true }) != 0 {
 			g.used.reaped = time.Now()
 		}
 	}
-	if res.Ret < 0 || res.Ret == 0 && len(res.Out) == 0 && c.nr != abi.SysPrlimit && c.nr != sysSetrlimit && c.nr != sysSetaffinity {
+	if res.Ret < 0 || res.Ret == 0 && len(res.Out) == 0 && c.Nr != abi.SysPrlimit && c.Nr != sysSetrlimit && c.Nr != sysSetaffinity {
 		return
 	}
-	a := c.c.Args
-	switch c.nr {
+	a := c.Args
+	switch c.Nr {
 	case sysGetrusage:
 		if who := int32(a[0]); who == 0 || who == 1 {
 			tid := id.HomePID(0)
 			if who == 1 {
-				tid = c.tid
+				tid = c.TID
 			}
 			if b := written(res, a[1], 144); b != nil {
 				g.learnUsageLocked(tid, b)
@@ -240,7 +241,7 @@ func (g *Guest) amendLocked(c *call, res *homeproxy.Result) {
 		}
 	case abi.SysClockGettime:
 		clock := uint32(a[0])
-		tid, own := g.clockOwnerLocked(clock, c.tid)
+		tid, own := g.clockOwnerLocked(clock, c.TID)
 		if b := written(res, a[1], 16); b != nil && own && countsCPU(clock) {
 			if clock&3 >= 2 {
 				h := homeCount{le.Uint64(b)*1e9 + le.Uint64(b[8:]), g.used.calls, time.Now()}
@@ -254,9 +255,9 @@ func (g *Guest) amendLocked(c *call, res *homeproxy.Result) {
 			g.setLimitLocked(c, uint32(a[1]), a[2])
 		}
 	case sysSetaffinity:
-		tid := cmp.Or(id.HomePID(int32(a[0])), c.tid)
-		if g.threads.has(tid) && len(c.req.In) == 1 && kern.Confine(g.threads.of(tid).host, c.req.In[0].Data) != nil {
-			c.homeward = "this node offers none of the processors that it has chosen"
+		tid := cmp.Or(id.HomePID(int32(a[0])), c.TID)
+		if g.threads.has(tid) && len(c.Request.In) == 1 && kern.Confine(g.threads.of(tid).host, c.Request.In[0].Data) != nil {
+			c.Homeward = "this node offers none of the processors that it has chosen"
 		}
 	case sysSetrlimit:
 		g.setLimitLocked(c, uint32(a[0]), a[1])
@@ -267,10 +268,10 @@ func (g *Guest) amendLocked(c *call, res *homeproxy.Result) {
 // its count is unknown or stale.
 func (g *Guest) cpuClockLocked(c *call, row *homeproxy.Row, args [6]uint64) step {
 	clock := uint32(args[0])
-	tid, own := g.clockOwnerLocked(clock, c.tid)
+	tid, own := g.clockOwnerLocked(clock, c.TID)
 	h, known := g.used.home[tid]
 	if !own || clock&3 < 2 || !known || h.calls != g.used.calls && time.Since(h.at) > countFresh {
-		return g.forwardLocked(c, row, args)
+		return g.forwardLocked(c)
 	}
 	g.learnClockLocked(tid, h)
 	ns := h.ns + g.usageLocked(tid).Run
@@ -278,9 +279,9 @@ func (g *Guest) cpuClockLocked(c *call, row *homeproxy.Row, args [6]uint64) step
 	le.PutUint64(b[:], ns/1e9)
 	le.PutUint64(b[8:], ns%1e9)
 	if !g.copiesOut(args[1], b[:]) {
-		return answer(-int64(kern.EFAULT))
+		return hostend.Answer(-int64(kern.EFAULT))
 	}
-	return answer(0)
+	return hostend.Answer(0)
 }
 
 // clockPart returns the part of u that a clock counts.
@@ -294,7 +295,7 @@ func clockPart(clock uint32, u image.Usage) uint64 {
 // setLimitLocked applies a resource limit to the guest, after home has set it for the process. It uses
 // the value that was sent home, because the guest's memory may have changed.
 func (g *Guest) setLimitLocked(c *call, what uint32, at uint64) {
-	for _, b := range c.req.In {
+	for _, b := range c.Request.In {
 		if uint64(b.Addr) != at || len(b.Data) != 16 {
 			continue
 		}
@@ -306,7 +307,7 @@ func (g *Guest) setLimitLocked(c *call, what uint32, at uint64) {
 			if soft > 0 && !g.cores {
 				// A core file needs the agent's fault handler (see thaw.Refault). Only a move from
 				// home installs that handler.
-				c.homeward = "it may leave a core file from now on"
+				c.Homeward = "it may leave a core file from now on"
 			}
 			g.cores = soft > 0 || g.Sandbox.isInit()
 		case kern.LimitData, kern.LimitStack, kern.LimitMemlock, kern.LimitAS, kern.LimitSigpending:

@@ -20,16 +20,16 @@ func (g *Guest) showMemoryLocked(c *call, res *homeproxy.Result) {
 		text, at = res.Out[1].Data, uint64(res.Out[1].Addr)
 		res.Out = res.Out[:1]
 	}
-	if res.Ret != int64(len(res.Out[0].Data)) || c.c.Total() > 0 {
+	if res.Ret != int64(len(res.Out[0].Data)) || c.Data.Total() > 0 {
 		return
 	}
-	last := at+uint64(res.Ret) >= uint64(len(text)) || uint64(res.Ret) < c.c.Args[2]
+	last := at+uint64(res.Ret) >= uint64(len(text)) || uint64(res.Ret) < c.Args[2]
 	b := g.shownLocked(res.View, text)
 	b = b[min(at, uint64(len(b))):]
 	if !last {
 		b = b[:min(len(b), int(res.Ret))]
 	}
-	b = b[:min(uint64(len(b)), c.c.Args[2])] // the program's buffer has room for no more
+	b = b[:min(uint64(len(b)), c.Args[2])] // the program's buffer has room for no more
 	res.Out[0].Data, res.Ret = b, int64(len(b))
 }
 

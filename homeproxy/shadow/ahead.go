@@ -1,6 +1,11 @@
 package shadow
 
 import (
+	"context"
+	"time"
+
+	"mosix/homeproxy/homeend"
+	"mosix/internal/id"
 	"mosix/internal/mem"
 	"mosix/internal/stub"
 )
@@ -10,8 +15,25 @@ import (
 // stopped or closed.
 func (s *Shadow) Do(calls []stub.Call, done func()) error {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.doLocked(calls, done)
+	defer s.unlock()
+	return s.doLocked(calls, false, done)
+}
+
+// doLocked is Do. frees is for Machine.DoNow.
+func (s *Shadow) doLocked(calls []stub.Call, frees bool, done func()) error {
+	if len(calls) == 0 {
+		done()
+	} else if !s.machine.DoNow(func(tid id.HomePID) homeend.Work { return s.slots[tid].own(calls...) }, frees, done) {
+		return ErrBusy
+	}
+	return nil
+}
+
+// AwaitFreeing waits for up to 5 s while the shadow frees memory.
+func (s *Shadow) AwaitFreeing() {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	_ = s.await(ctx, func() bool { return !s.machine.Frees() }) // the caller looks at the memory again
 }
 
 // OwnLimits returns how many setrlimit and prlimit calls the process has made, including failed

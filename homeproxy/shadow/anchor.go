@@ -3,7 +3,6 @@ package shadow
 import (
 	"bytes"
 	"slices"
-	"sync/atomic"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/burst"
@@ -74,7 +73,7 @@ func (s *Shadow) planFutex(sl *slot, j *job, req homeproxy.Request) {
 	const timespec = 16
 	timed, ok := homeproxy.PlainFutex(req.Args)
 	if !ok || timed && (len(req.In) != 1 || len(req.In[0].Data) != timespec) || s.touchLocked(mem.Addr(req.Args[0])) == nil {
-		s.fail(sl, j, int(kern.EFAULT))
+		j.answers(homeproxy.Result{Ret: -int64(kern.EFAULT)})
 		return
 	}
 	j.masked, j.plan = true, homeproxy.Plan{Nr: abi.SysFutex, Args: req.Args}
@@ -91,15 +90,13 @@ func (s *Shadow) planBurst(sl *slot, j *job, req homeproxy.Request) {
 	if t := new(burst.Touch); len(req.In) == 1 && burst.Decode(req.In[0].Data, t) {
 		j.touch = t
 	}
-	j.then = func(ret int64) {
+	j.then = func(ret int64) (homeproxy.Result, bool) {
 		_ = BeforeBurstResult.Hit() // tests inject only crashes here, no errors
 		res := homeproxy.Result{Ret: ret, Homeward: s.outdated()}
 		if ret == 0 {
 			res.Out = []homeproxy.Blob{{Data: bytes.Clone(s.Region.SlotData(sl.i)[:burst.DataSize])}}
 		}
-		if s.endLocked(sl, j.seq, res); s.out != nil {
-			s.out.Result(sl.tid, j.seq, res)
-		}
+		return res, true
 	}
 }
 
@@ -136,7 +133,7 @@ func (s *Shadow) layBurstLocked(sl *slot, j *job) {
 // only one burst, and hosts send one at a time.
 func (s *Shadow) runsBurstLocked() bool {
 	for _, sl := range s.slots {
-		if sl.Nr == abi.SysRtSigreturn && atomic.LoadUint32(&sl.Done) != atomic.LoadUint32(&sl.Req) {
+		if sl.Nr == abi.SysRtSigreturn && sl.isBusy() {
 			return true
 		}
 	}

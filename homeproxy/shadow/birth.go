@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/homeend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/kern"
@@ -20,50 +20,25 @@ import (
 // epoch of the process, as soon as the host may create it. After an error the process has ended.
 type Born func(pid, slot int, tell func(homeproxy.Blob)) error
 
-// Bear executes the clone request seq of thread tid, at most once. A new thread belongs to this
-// shadow; OnBorn makes a new process a shadow of its own. The host gets the result of clone. The
-// caller must call Output.Flush.
-func (s *Shadow) Bear(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	sl := s.slots[tid]
-	if sl == nil {
-		return fmt.Errorf("thread %d of %v is not in its shadow", tid, s.Process)
+// planBirth plans a clone. A new thread belongs to this shadow; OnBorn makes a new process a shadow of its own.
+func (s *Shadow) planBirth(sl *slot, j *job) {
+	if b, ok := homeproxy.ParseBirth(j.Request); ok {
+		j.birth, j.then = &b, func(ret int64) (homeproxy.Result, bool) { return s.endBirth(sl, j, ret) }
+	} else {
+		j.answers(homeproxy.Result{Ret: -int64(kern.ENOSYS)})
 	}
-	b, ok := homeproxy.ParseBirth(req)
-	if !ok {
-		return fmt.Errorf("thread %d of %v asks for a clone with invalid flags %#x", tid, s.Process, req.Args[0])
-	}
-	j := &job{first: seq, seq: seq, nr: abi.SysClone, started: time.Now(), birth: &b}
-	if !s.needsJob(sl, j) {
-		return nil
-	}
-	j.then = func(ret int64) { s.endBirth(sl, j, ret) }
-	if sl.Epoch == uint64(s.Epoch) && sl.Seq == uint64(seq) {
-		if sl.hasResult() {
-			s.endBirth(sl, j, s.resultOf(sl))
-		} else {
-			sl.job = j
-			s.ring()
-		}
-		return nil
-	}
-	s.push(sl, j)
-	return nil
 }
 
 // startBirth hands a clone to the stub. All signals are blocked until the new thread or process
 // uses its own slot.
-func (s *Shadow) startBirth(sl *slot, j *job) {
+func (s *Shadow) startBirth(sl *slot, j *job) homeend.State {
 	i := s.freeSlot()
 	flags := j.birth.Flags | abi.CloneParentSetTID
-	if i < 0 || !s.allows(abi.SysClone, [6]uint64{flags}) || !j.birth.Thread() && (!s.mayFork() || s.guard != nil && (s.protectsLocked() || s.guard.Holds()) || s.Copies.lends.Load() || !s.childHasRoomLocked(sl.tid)) {
-		sl.job = nil
-		s.decline(sl, j, homeproxy.Result{Ret: homeproxy.Unserved})
-		return
+	if i < 0 || !s.allows(abi.SysClone, [6]uint64{flags}) || !j.birth.Thread() && (!s.mayFork() || s.machine.Protects() || s.machine.Holds() || s.Copies.lends.Load() || !s.childHasRoomLocked(sl.tid)) {
+		return homeend.Idle
 	}
 	if !j.birth.Thread() {
-		s.sharesPositionLocked(j.nr, j.args)
+		s.sharesPositionLocked(j.Nr, j.Args)
 	}
 	if j.birth.SharesDescriptors() {
 		s.fdTable = isShared
@@ -75,24 +50,24 @@ func (s *Shadow) startBirth(sl *slot, j *job) {
 	n := s.Region.Slot(i)
 	*n = stub.Slot{Header: uint64(s.Region.Addr(stub.HeaderOff)), Mask: j.birth.Mask, Idle: freeze.IdleMask(&s.actions, j.birth.Mask, s.fds)}
 	at := uint64(s.Region.SlotAddr(i))
-	j.slot = i
+	j.child = i
 	sl.Nr, sl.Cut, sl.Child = abi.SysClone, 0, at
 	sl.Args = [6]uint64{flags, at + stub.SlotSP, uint64(s.Region.SlotTID(i, s.Numbers != nil))}
 	sl.Flags, sl.Mask = stub.SlotMask|stub.SlotClone, ^uint64(0)
-	s.send(sl, j.seq)
+	sl.send(j.Seq)
+	return homeend.Calling
 }
 
-// endBirth reports the result of a clone.
-func (s *Shadow) endBirth(sl *slot, j *job, ret int64) {
+// endBirth is job.then for a clone.
+func (s *Shadow) endBirth(sl *slot, j *job, ret int64) (homeproxy.Result, bool) {
 	if !j.birth.Thread() {
-		s.sharesPositionLocked(j.nr, j.args)
+		s.sharesPositionLocked(j.Nr, j.Args)
 	}
 	if ret <= 0 {
-		s.answer(sl, j, ret)
-		return
+		return homeproxy.Result{Ret: ret}, true
 	}
 	s.numberNewThreads()
-	at, tid := j.slot, s.Numbers.Outer(id.HomePID(ret))
+	at, tid := j.child, s.Numbers.Outer(id.HomePID(ret))
 	if at == 0 { // an earlier agent started the clone: find the slot by its TID
 		for i := 1; i < s.Region.Slots; i++ {
 			if id.HomePID(s.Region.Slot(i).TID) == tid {
@@ -101,31 +76,24 @@ func (s *Shadow) endBirth(sl *slot, j *job, ret int64) {
 		}
 	}
 	if j.birth.Thread() {
-		if s.forgetView(tid); s.guard != nil {
-			s.guard.Born(tid)
+		if s.forgetView(tid); at > 0 && (!j.Repeated || s.slots[tid] == nil) {
+			s.addLocked(at, tid, true)
 		}
-		if at > 0 {
-			s.slots[tid] = &slot{Slot: s.Region.Slot(at), i: at, tid: tid}
-		}
-		s.answer(sl, j, ret)
-		return
+		return homeproxy.Result{Ret: ret}, true
 	}
-	if sl.fork.seq == j.seq { // a repeated request
-		s.tellForkLocked(sl)
-		return
+	if sl.fork.seq == j.Seq { // a repeated request
+		return sl.fork.result, sl.fork.result.Ret != 0
 	}
-	sl.fork = fork{seq: j.seq}
+	sl.fork = fork{seq: j.Seq}
 	s.wg.Add(1)
 	go func() { // OnBorn is slow, and must not delay results and signals
 		defer s.wg.Done()
 		told := false
 		tell := func(res homeproxy.Result) {
 			s.mu.Lock()
-			defer s.mu.Unlock()
-			told, sl.fork = true, fork{j.seq, &res}
-			if s.tellForkLocked(sl); s.out != nil {
-				s.wg.Go(s.out.Flush) // the birth must not wait for a host that does not read
-			}
+			defer s.unlock()
+			told, sl.fork = true, fork{j.Seq, res}
+			s.machine.Tell(sl.tid, j.Seq, res)
 		}
 		err := s.OnBorn(int(ret), at, func(about homeproxy.Blob) { tell(homeproxy.Result{Ret: ret, Out: []homeproxy.Blob{about}}) })
 		s.FreeSlot(at, int(ret))
@@ -136,6 +104,7 @@ func (s *Shadow) endBirth(sl *slot, j *job, ret int64) {
 			tell(homeproxy.Result{Ret: -int64(kern.EAGAIN)})
 		}
 	}()
+	return homeproxy.Result{}, false
 }
 
 // FreeSlot frees slot i, in which the child pid has waited.
@@ -150,14 +119,7 @@ func (s *Shadow) FreeSlot(i, pid int) {
 // fork is the last call by which a thread has created a process.
 type fork struct {
 	seq    id.Seq
-	result *homeproxy.Result // nil until OnBorn has told it
-}
-
-// tellForkLocked sends the result of sl.fork, if it is ready and a host is connected.
-func (s *Shadow) tellForkLocked(sl *slot) {
-	if s.out != nil && sl.fork.result != nil {
-		s.out.Result(sl.tid, sl.fork.seq, *sl.fork.result)
-	}
+	result homeproxy.Result // zero until OnBorn has told it
 }
 
 // freeSlot returns a slot that no thread or child of this process uses, or -1. The first slot
@@ -174,6 +136,7 @@ func (s *Shadow) freeSlot() int {
 		for t, sl := range s.slots {
 			if sl.i == i {
 				delete(s.slots, t)
+				s.machine.Remove(t)
 			}
 		}
 		return i
@@ -185,7 +148,7 @@ func (s *Shadow) freeSlot() int {
 // the clone is made.
 func (s *Shadow) isPromised(i int) bool {
 	for _, sl := range s.slots {
-		if sl.job != nil && sl.job.slot == i {
+		if sl.job.child == i && !s.machine.IsIdle(sl.tid) {
 			return true
 		}
 	}

@@ -2,7 +2,6 @@ package shadow
 
 import (
 	"runtime"
-	"sync"
 	"time"
 
 	"mosix/homeproxy"
@@ -40,19 +39,13 @@ func (a *allowance) spend(used time.Duration, now time.Time, share float64) bool
 	return a.left > 0
 }
 
-// allShadows is the allowance of all shadows together.
-var allShadows struct {
-	mu sync.Mutex
-	allowance
-}
-
 // boostLocked boosts the thread of a slot, which is about to make a call.
 func (s *Shadow) boostLocked(sl *slot) {
 	// A boost would change the result of sched_rr_get_interval. The others may compute for seconds.
 	const sendfile, schedRRGetInterval, splice, fallocate, copyFileRange = 40, 148, 275, 285, 326
 	sl.called = sl.job.started
-	switch nr := sl.job.nr; {
-	case sl.job.seq == 0, // the agent's own calls may take long too
+	switch nr := sl.job.Nr; {
+	case sl.job.Seq == 0, // the agent's own calls may take long too
 		nr == schedRRGetInterval, nr == sendfile, nr == splice, nr == fallocate, nr == copyFileRange:
 		sl.unboost()
 	case s.limitsRealTimeLocked():
@@ -112,15 +105,15 @@ func (s *Shadow) checkBoostsLocked(now time.Time) (again bool) {
 	}
 	s.cpu = total
 	own := s.allowance.spend(used, now, shadowShare)
-	allShadows.mu.Lock()
-	s.overspent = !allShadows.spend(used, now, nodeShare*float64(runtime.NumCPU())) || !own
-	allShadows.mu.Unlock()
+	patrol.mu.Lock()
+	s.overspent = !patrol.spend(used, now, nodeShare*float64(runtime.NumCPU())) || !own
+	patrol.mu.Unlock()
 	for _, sl := range s.slots {
-		if s.overspent || sl.job == nil && now.Sub(sl.called) > boostIdle {
+		if s.overspent || s.machine.IsIdle(sl.tid) && now.Sub(sl.called) > boostIdle {
 			sl.unboost()
 		}
 		// A thread in a call needs no polling: its return uses CPU time, which triggers a check.
-		again = again || sl.boost != nil && sl.job == nil
+		again = again || sl.boost != nil && s.machine.IsIdle(sl.tid)
 	}
 	return again || s.overspent
 }

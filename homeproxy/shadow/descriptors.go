@@ -176,11 +176,11 @@ func (ds *descriptors) set(fd int32, alone bool) {
 	ds.alone[fd] = alone
 }
 
-// opened notes that the process has just opened fd.
-func (ds *descriptors) opened(fd int32) { ds.set(fd, true) }
+// Opened notes that the process has just opened fd.
+func (ds *descriptors) Opened(fd int32) { ds.set(fd, true) }
 
-// forget drops the answers that the call r may change.
-func (ds *descriptors) forget(r homeproxy.Request) {
+// Forget drops the answers that the call r may change.
+func (ds *descriptors) Forget(r homeproxy.Request) {
 	if _, all := homeproxy.Shares(r.Nr, r.Args); all {
 		clear(ds.alone)
 	} else if fd, one := homeproxy.Replaced(r.Nr, r.Args); one {

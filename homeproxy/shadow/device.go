@@ -13,10 +13,10 @@ import (
 // ret is the call's result. It returns NoDevice if other processes use the same descriptor table:
 // the host would not notice if they closed the descriptor.
 func (s *Shadow) deviceOfLocked(j *job, ret int64) homeproxy.Device {
-	if !j.device || ret < 0 {
+	if !j.Device || ret < 0 {
 		return homeproxy.NoDevice
 	}
-	f, err := kern.Cached(fmt.Sprintf("/proc/%d/fd/%d", s.PID, int32(j.args[0])))
+	f, err := kern.Cached(fmt.Sprintf("/proc/%d/fd/%d", s.PID, int32(j.Args[0])))
 	if err != nil || f.Mode&modeType != modeChar {
 		return homeproxy.NoDevice
 	}

@@ -1,50 +1,37 @@
 package shadow
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/homeend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/kern"
-	"mosix/internal/region"
 	"mosix/internal/tracer"
 )
 
 // Exec executes a program in the shadow, whose only thread is tid. If done is true, the process
 // runs the new program and is no longer a shadow. Exec then queues the signals that the guest has
-// not received: those in the region's signal ring, and those in unheard. If done is false, ret is
+// not received: those in the region's signal ring, and those on their way. If done is false, ret is
 // the result for the guest. follower returns what must follow the new program, or nil.
-func (s *Shadow) Exec(tid id.HomePID, e homeproxy.Exec, unheard []region.Signal, follower func() tracer.Follower) (ret int64, done bool, err error) {
-	s.traceMu.Lock()
-	defer s.traceMu.Unlock()
-	sl, err := s.idle(tid)
-	if err != nil {
-		return homeproxy.Unserved, false, err
+func (s *Shadow) Exec(tid id.HomePID, e homeproxy.Exec, follower func() tracer.Follower) (ret int64, done bool, err error) {
+	s.mu.Lock()
+	sl := s.slots[tid]
+	if s.mu.Unlock(); sl == nil || tid != id.HomePID(s.PID) {
+		return homeproxy.Unserved, false, fmt.Errorf("thread %d of %v is not its leader", tid, s.Process)
 	}
-	defer func() {
-		s.mu.Lock()
-		defer s.unlock()
-		sl.job = nil
-		if !done {
-			s.advance(sl)
-		}
-	}()
 	b, args, ok := e.Lay(s.dataAddr(sl), len(s.Region.SlotData(sl.i)))
-	if !ok || !s.allows(abi.SysExecveat, args) {
-		return homeproxy.Unserved, false, nil
+	if ret = homeproxy.Unserved; !ok || !s.allows(abi.SysExecveat, args) {
+		return ret, false, nil
 	}
-	copy(s.Region.SlotData(sl.i), b)
-	err = tracer.Run(func() error {
-		p, err := tracer.Open(s.PID, s.Region.Code)
-		if err != nil {
-			return err
-		}
-		defer p.Close()
-		p.Region = s.Region
+	ctx, cancel := context.WithTimeoutCause(context.Background(), 5*time.Second, errors.New("its thread does not finish its call"))
+	defer cancel()
+	err = s.Trace(ctx, true, func(p *tracer.Process) error {
+		copy(s.Region.SlotData(sl.i), b)
 		f := follower()
 		if f != nil {
 			p.Options = kern.OptExitKill // execve unmaps the late errors, so only this agent knows them
@@ -62,6 +49,8 @@ func (s *Shadow) Exec(tid id.HomePID, e homeproxy.Exec, unheard []region.Signal,
 			}
 			return errors.Join(err, t.Release())
 		}
+		s.Step((*homeend.Machine).Close)
+		unheard := s.Signals(func(m *homeend.Machine) []homeend.Signal { return m.Heard(e.Heard) })
 		if err = errors.Join(err, p.Follow(f)); err == nil && t.Regs.CS == abi.UserCS64 {
 			for _, sig := range append(unheard, s.Region.TakeSignals()...) {
 				err = errors.Join(err, t.QueueSignal(sig.Info, sig.Info.Code() != abi.SITkill))
@@ -70,28 +59,4 @@ func (s *Shadow) Exec(tid id.HomePID, e homeproxy.Exec, unheard []region.Signal,
 		return errors.Join(err, t.Release())
 	})
 	return ret, done, err
-}
-
-// idle waits until the main thread tid has no call in flight, and reserves its slot.
-func (s *Shadow) idle(tid id.HomePID) (*slot, error) {
-	for late := time.Now().Add(5 * time.Second); ; time.Sleep(200 * time.Microsecond) {
-		s.mu.Lock()
-		sl := s.slots[tid]
-		switch {
-		case s.closed || sl == nil:
-			s.mu.Unlock()
-			return nil, fmt.Errorf("thread %d is not in the shadow of %v", tid, s.Process)
-		case tid != id.HomePID(s.PID):
-			s.mu.Unlock()
-			return nil, fmt.Errorf("thread %d of %v is not its leader", tid, s.Process)
-		case sl.job == nil && atomic.LoadUint32(&sl.Done) == atomic.LoadUint32(&sl.Req):
-			sl.job = &job{pinned: true}
-			s.mu.Unlock()
-			return sl, nil
-		}
-		s.mu.Unlock()
-		if time.Now().After(late) {
-			return nil, fmt.Errorf("thread %d of %v does not finish its call", tid, s.Process)
-		}
-	}
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"mosix/homeproxy/namecache"
@@ -396,9 +395,8 @@ func rightsOf(pid, tid int) (r rights, err error) {
 func (s *Shadow) movesView() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	moves := func(j *job) bool { return j != nil && namecache.MovesView(j.nr) }
 	for _, sl := range s.slots {
-		if moves(sl.job) || slices.ContainsFunc(sl.queue, moves) || atomic.LoadUint32(&sl.Done) != atomic.LoadUint32(&sl.Req) && namecache.MovesView(uint32(sl.Nr)) {
+		if s.machine.Has(sl.tid, namecache.MovesView) || sl.isBusy() && namecache.MovesView(uint32(sl.Nr)) {
 			return true
 		}
 	}

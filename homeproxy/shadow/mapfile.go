@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/homeend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -30,47 +31,40 @@ import (
 func (s *Shadow) mapFile(sl *slot, j *job, req homeproxy.Request) {
 	if at, off, n, ok := homeproxy.PieceOf(req); ok {
 		j.plan = homeproxy.Plan{Nr: abi.SysGetpid}
-		j.then = func(int64) { go s.piece(sl.tid, j.seq, at, off, n) }
+		j.then = func(int64) (homeproxy.Result, bool) {
+			go s.piece(sl.tid, j.Seq, at, off, n)
+			return homeproxy.Result{}, false
+		}
 		return
 	}
 	a, prot := req.Args, req.Args[2]|abi.ProtRead
 	if homeproxy.AsksForHugePages(a) {
-		j.plan = homeproxy.Plan{Nr: abi.SysGetpid}
-		j.then = func(int64) {
-			s.resultLocked(sl, j.seq, homeproxy.Result{Ret: -int64(kern.ENOMEM), AtHome: a[1] == 0 || !procfs.Default.LacksHugePages()})
-		}
+		j.answers(homeproxy.Result{Ret: -int64(kern.ENOMEM), AtHome: a[1] == 0 || !procfs.Default.LacksHugePages()})
 		return
 	}
 	// A guest cannot map such a file, and the munmap after a trial would write its dirty pages back.
 	if strings.HasPrefix(kern.FileSystemOf(s.PID, fmt.Sprintf("/proc/%d/fd/%d", s.PID, int32(a[4]))), "fuse") {
-		j.plan = homeproxy.Plan{Nr: abi.SysGetpid}
-		j.then = func(int64) { s.resultLocked(sl, j.seq, homeproxy.Result{AtHome: true}) }
+		j.answers(homeproxy.Result{AtHome: true})
 		return
 	}
 	if a[3]&abi.MapPrivate != 0 {
 		prot &^= abi.ProtWrite
 	}
 	j.plan = homeproxy.Plan{Nr: abi.SysMmap, Args: [6]uint64{uint64(s.roomFor(a[1])), a[1], prot, a[3] & (abi.MapShared | abi.MapPrivate | abi.MapNoReserve), a[4], a[5]}}
-	j.then = func(ret int64) {
-		if ret == -int64(kern.ENOMEM) { // the shadow has other areas than the guest
-			s.resultLocked(sl, j.seq, homeproxy.Result{AtHome: true})
-			return
-		} else if abi.IsErr(ret) {
-			s.answer(sl, j, ret)
-			return
+	j.then = func(ret int64) (homeproxy.Result, bool) {
+		if !abi.IsErr(ret) {
+			go s.describe(sl.tid, j.Seq, int(int32(a[4])), mem.Range{Start: mem.Addr(ret), End: (mem.Addr(ret) + mem.Addr(a[1])).PageUp()})
 		}
-		fd := int(int32(a[4]))
-		go s.describe(sl.tid, j.seq, fd, mem.Range{Start: mem.Addr(ret), End: (mem.Addr(ret) + mem.Addr(a[1])).PageUp()})
+		return homeproxy.Result{Ret: ret, AtHome: ret == -int64(kern.ENOMEM)}, abi.IsErr(ret) // the shadow has other areas than the guest
 	}
 }
 
-// planUnmap plans the munmap of files that the guest no longer maps. The request lists their devices
+// planUnmap plans the munmap of files that the guest no longer maps. files lists their devices
 // and inodes. The shadow then no longer keeps them open, nor their locks.
-func (s *Shadow) planUnmap(sl *slot, j *job, req homeproxy.Request) {
-	j.plan = homeproxy.Plan{Nr: abi.SysGetpid}
-	j.then = func(int64) { s.answer(sl, j, 0) }
+func (s *Shadow) planUnmap(j *job, files []homeproxy.Blob) {
+	j.answers(homeproxy.Result{})
 	as, _, _ := procfs.Default.Areas(s.PID, "maps", s.Region.Range()) // fails only if the process has ended
-	for _, in := range req.In {
+	for _, in := range files {
 		for b := in.Data; len(b) >= 16; b = b[16:] {
 			o := image.Object{Dev: binary.LittleEndian.Uint64(b), Inode: binary.LittleEndian.Uint64(b[8:])}
 			s.Copies.drop(o)
@@ -155,11 +149,7 @@ func (s *Shadow) sumsOf(a image.Area, size uint64) (sums homeproxy.Sums) {
 }
 
 func (s *Shadow) result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
-	s.mu.Lock()
-	defer s.unlock()
-	if s.out != nil && !s.closed {
-		s.out.Result(tid, seq, res)
-	}
+	s.Step(func(m *homeend.Machine) { m.Tell(tid, seq, res) })
 }
 
 // settledFor is how long a file must be unchanged before equal timestamps prove equal content.

@@ -329,7 +329,7 @@ func (v *view) fits(q namecache.Question) bool {
 // vouchLocked returns the Vouch with which the host may cache the answer of j, or nil.
 func (s *Shadow) vouchLocked(j *job, ret int64, out []homeproxy.Blob) *namecache.Vouch {
 	l := &s.looks
-	if namecache.MovesView(j.nr) {
+	if namecache.MovesView(j.Nr) {
 		l.age.Add(1)
 	}
 	if j.ask == nil || j.ask.age != l.age.Load() {

@@ -18,11 +18,11 @@ import (
 // the file is neither on a local file system nor on a shared mount. It also returns nil if another
 // process can replace the descriptor.
 func (s *Shadow) fileOfLocked(tid id.HomePID, j *job, ret int64) (*homeproxy.File, uint64) {
-	if !j.file || ret < 0 || s.looks.names == nil {
+	if !j.File || ret < 0 || s.looks.names == nil {
 		return nil, 0
 	}
-	fd := int32(j.args[0])
-	if homeproxy.Opens(j.nr) {
+	fd := int32(j.Args[0])
+	if homeproxy.Opens(j.Nr) {
 		fd = int32(ret)
 	}
 	f := s.ownDescriptorLocked(tid, fd)
@@ -32,12 +32,12 @@ func (s *Shadow) fileOfLocked(tid id.HomePID, j *job, ret int64) (*homeproxy.Fil
 	defer f.Close()
 	// Do not query the file system: a user's FUSE server could block this agent.
 	o, err := kern.ObjectOf(f)
-	writes := homeproxy.OpensToWrite(j.nr, j.args)
+	writes := homeproxy.OpensToWrite(j.Nr, j.Args)
 	if err != nil || o.Mode&modeType != modeRegular || !writes && !kern.ReadsOnly(f) {
 		return nil, 0
 	}
 	is := &homeproxy.File{Volatile: !isOnDisk(s.PID, ownPath(f))}
-	if j.shared && !writes {
+	if j.Shared && !writes {
 		is.Path = s.looks.names.sharedPath(f, o)
 	}
 	if is.Volatile && is.Path == "" {
@@ -46,7 +46,7 @@ func (s *Shadow) fileOfLocked(tid id.HomePID, j *job, ret int64) (*homeproxy.Fil
 	if is.Stat, err = kern.StatBytes(f); err != nil {
 		return nil, 0
 	}
-	if homeproxy.Reads(j.nr) && ret > 0 && ret < is.Size() { // a program seldom reads a file twice
+	if homeproxy.Reads(j.Nr) && ret > 0 && ret < is.Size() { // a program seldom reads a file twice
 		s.looks.names.versions.assign(f, is)
 	}
 	return is, s.positionLocked(j, fd, f)

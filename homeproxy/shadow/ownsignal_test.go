@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/homeend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 )
 
-// TestSignalComesLate takes the test process for a shadow with two threads.
-func TestSignalComesLate(t *testing.T) {
+// TestNatureOfSignal takes the test process for a shadow with two threads.
+func TestNatureOfSignal(t *testing.T) {
 	self, group := os.Getpid(), syscall.Getpgrp()
 	first, second := &slot{tid: id.HomePID(self)}, &slot{tid: 1 << 30}
 	s := &Shadow{slots: map[id.HomePID]*slot{first.tid: first, second.tid: second}, fds: abi.SigBit(int(syscall.SIGUSR2))}
@@ -24,33 +25,34 @@ func TestSignalComesLate(t *testing.T) {
 		t.Cleanup(func() { _ = syscall.Close(int(fd)) })
 		return int(fd)
 	}
+	ownGroup := homeend.SignalsSelf
+	if group == 1 { // -1 spares the caller
+		ownGroup = homeend.Plain
+	}
 	const all, term = ^uint64(0), syscall.SIGTERM
 	for _, c := range []struct {
 		name string
-		from *slot
 		nr   uint32
 		to   int
 		sig  syscall.Signal
 		mask uint64
-		late bool
+		want homeend.Nature
 	}{
-		{"own PID", second, abi.SysKill, self, term, 0, false},
-		{"own PID, blocked", first, abi.SysKill, self, term, all, true},
-		{"own PID, for a signalfd", second, abi.SysKill, self, syscall.SIGUSR2, all, false},
-		{"other PID", second, abi.SysKill, 1, term, all, false},
-		{"group 0, first thread", first, abi.SysKill, 0, term, 0, false},
-		{"group 0", second, abi.SysKill, 0, term, 0, true},
-		{"group 0, no signal", second, abi.SysKill, 0, 0, 0, false},
-		{"group 0, SIGKILL", second, abi.SysKill, 0, syscall.SIGKILL, 0, false},
-		{"own group", second, abi.SysKill, -group, term, 0, group != 1},
-		{"other group", second, abi.SysKill, -group - 2, term, 0, false},
-		{"all others", second, abi.SysKill, -1, term, 0, false},
-		{"own pidfd", second, abi.SysPidfdSendSignal, pidfd(self), term, 0, true},
-		{"other pidfd", second, abi.SysPidfdSendSignal, pidfd(1), term, 0, false},
+		{"own PID", abi.SysKill, self, term, 0, homeend.Aimable},
+		{"own PID, for a signalfd", abi.SysKill, self, syscall.SIGUSR2, all, homeend.Plain},
+		{"other PID", abi.SysKill, 1, term, all, homeend.Plain},
+		{"group 0", abi.SysKill, 0, term, 0, homeend.SignalsSelf},
+		{"group 0, no signal", abi.SysKill, 0, 0, 0, homeend.Plain},
+		{"group 0, SIGKILL", abi.SysKill, 0, syscall.SIGKILL, 0, homeend.Plain},
+		{"own group", abi.SysKill, -group, term, 0, ownGroup},
+		{"other group", abi.SysKill, -group - 2, term, 0, homeend.Plain},
+		{"all others", abi.SysKill, -1, term, 0, homeend.Plain},
+		{"own pidfd", abi.SysPidfdSendSignal, pidfd(self), term, 0, homeend.SignalsSelf},
+		{"other pidfd", abi.SysPidfdSendSignal, pidfd(1), term, 0, homeend.Plain},
 	} {
 		req := homeproxy.Request{Nr: c.nr, Args: [6]uint64{uint64(c.to), uint64(c.sig)}, Mask: c.mask}
-		if got := s.signalComesLate(c.from, req); got != c.late {
-			t.Errorf("%s: got %v, want %v", c.name, got, c.late)
+		if got := s.natureOfSignal(second.tid, req); got != c.want {
+			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 		}
 	}
 }

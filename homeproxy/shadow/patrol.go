@@ -17,8 +17,9 @@ import (
 const patrolEvery = 90 * time.Millisecond
 
 var patrol struct {
-	mu      sync.Mutex
-	shadows map[*Shadow]time.Duration // CPU time at the last comparison
+	mu        sync.Mutex
+	shadows   map[*Shadow]time.Duration // CPU time at the last comparison
+	allowance                           // of all boosted shadows together
 }
 
 // stir has the channels that report that a shadow's process has run.

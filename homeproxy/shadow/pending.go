@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 
 	"mosix/homeproxy"
-	"mosix/homeproxy/ledger"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/procfs"
@@ -52,59 +51,30 @@ func (s *Shadow) updateIdleMasksLocked() {
 	for _, sl := range s.slots {
 		if idle := freeze.IdleMask(&s.actions, sl.Mask, s.fds); idle != sl.Idle {
 			sl.Idle = idle
-			if sl.job == nil {
-				s.ownCallLocked(sl, sl.Mask, stub.Call{Nr: abi.SysGetpid})
+			if s.machine.IsIdle(sl.tid) {
+				s.machine.Do(sl.tid, sl.Block(sl.Mask, 0))
 			}
 		}
 	}
-}
-
-// ownCallLocked queues the agent's own call c in sl, behind the guest's calls. mask is the thread's
-// signal mask during c.
-func (s *Shadow) ownCallLocked(sl *slot, mask uint64, c stub.Call) {
-	s.push(sl, &job{masked: true, mask: mask, own: true, plan: homeproxy.Plan{Nr: uint32(c.Nr), Args: c.Args}, then: func(int64) { sl.restoreResult() }})
-}
-
-// startSigtimedwaitLocked begins rt_sigtimedwait. First it blocks the signals for which the call
-// waits. Such a signal may have been recorded earlier, and still be on its way to the guest. The
-// call must not overtake that signal, so the guest is then told to repeat the call.
-func (s *Shadow) startSigtimedwaitLocked(sl *slot, j *job, req homeproxy.Request) {
-	var set uint64
-	if len(req.In) > 0 && len(req.In[0].Data) == 8 {
-		set = binary.LittleEndian.Uint64(req.In[0].Data)
-	}
-	s.push(sl, &job{masked: true, mask: j.mask, hold: set, next: j, own: true, plan: homeproxy.Plan{Nr: abi.SysGetpid}, then: func(int64) {
-		sl.restoreResult()
-		if j.dropped || s.out == nil || s.out.Ahead(req.Heard, set) {
-			s.ownCallLocked(sl, j.mask, stub.Call{Nr: abi.SysGetpid})
-			if !j.dropped { // Cancel has answered
-				s.decline(sl, j, homeproxy.Result{Ret: -abi.ERestartNoInt})
-			}
-			return
-		}
-		s.start(sl, j)
-	}})
 }
 
 // Masks stores the current signal masks of the guest's threads. It also queues the signals in back,
 // which the guest returns because a signalfd reads them.
 func (s *Shadow) Masks(masks map[id.HomePID]uint64, back []wire.Returned) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
+	defer s.unlock()
 	if s.closed {
 		return
 	}
 	for tid, m := range masks {
 		// A call that is in flight keeps the mask with which it was made.
-		if sl := s.slots[tid]; sl != nil && (sl.job == nil || !sl.job.masked) {
+		if sl := s.slots[tid]; sl != nil && (s.machine.IsIdle(tid) || !sl.job.masked) {
 			sl.Mask = m
 		}
 	}
 	s.updateIdleMasksLocked()
 	for _, r := range back {
-		if s.protectsLocked() {
-			s.recordLocked(ledger.Entry{Kind: ledger.Returned, Data: r.Info[:]})
-		}
+		s.machine.Returned(r.Info)
 		s.requeue(r)
 	}
 }
@@ -129,7 +99,9 @@ func (s *Shadow) requeue(r wire.Returned) {
 	if code := r.Info.Code(); r.Process && (sl.tid == id.HomePID(s.Process.PID) || code < 0 && code != abi.SITkill) {
 		c = stub.Call{Nr: abi.SysRtSigqueueinfo, Args: [6]uint64{s.inner(s.Process.PID), uint64(r.Info.Signo()), at}}
 	}
-	s.ownCallLocked(sl, sl.Mask|abi.SigBit(r.Info.Signo()), c)
+	j := sl.own(c)
+	j.masked, j.Mask = true, sl.Mask|abi.SigBit(r.Info.Signo())
+	s.machine.Do(sl.tid, j)
 }
 
 // returnedRoom is how many returned signals can wait to be queued.

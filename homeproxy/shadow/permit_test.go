@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/homeend"
 	"mosix/internal/abi"
 	"mosix/internal/feature"
 	"mosix/internal/kern"
@@ -28,7 +29,7 @@ func TestForgedPermits(t *testing.T) {
 	}
 	s := &Shadow{}
 	s.Region = &region.Region{B: page, Base: mem.Addr(reflect.ValueOf(page).Pointer()), Slots: 1}
-	sl, data, self := &slot{Slot: &stub.Slot{}}, s.Region.SlotData(0)[:mem.PageSize], uint64(os.Getpid())
+	sl, data, self := &slot{sharedSlot: &stub.Slot{}}, s.Region.SlotData(0)[:mem.PageSize], uint64(os.Getpid())
 
 	// Two valid iovecs lie behind the part of the slot that a plan uses.
 	const iovecs, size = 512, 64
@@ -47,7 +48,7 @@ func TestForgedPermits(t *testing.T) {
 		if r.IntN(2) == 0 {
 			req.In = []homeproxy.Blob{{Addr: mem.Addr(req.Args[1+2*r.IntN(2)]), Data: bytes.Clone(data[iovecs:][:32])}}
 		}
-		j := jobOf(1, 1, req)
+		j := &job{Call: homeend.Call{Seq: 1, Request: req}}
 		if s.plan(sl, j, req, false); len(j.plan.Outs)+len(j.plan.InPlace)+len(j.pre) > 0 {
 			t.Fatalf("round %d: the plan is %+v", round, j.plan)
 		}

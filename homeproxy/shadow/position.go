@@ -41,10 +41,10 @@ func (s *Shadow) sharesPositionLocked(nr uint32, args [6]uint64) {
 // the host may not track the position. f is the agent's copy of fd.
 func (s *Shadow) positionLocked(j *job, fd int32, f *os.File) uint64 {
 	d := &s.descriptions
-	if !j.position {
+	if !j.Position {
 		return 0
 	}
-	if homeproxy.Opens(j.nr) && j.shares == d.age {
+	if homeproxy.Opens(j.Nr) && j.shares == d.age {
 		if d.alone == nil {
 			d.alone = map[int32]bool{}
 		}

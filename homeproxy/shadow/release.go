@@ -14,7 +14,7 @@ import (
 // is freed.
 func (s *Shadow) GiveBack(m *image.Process, kept func(image.Area) bool, common []mem.Range, done func()) error {
 	s.mu.Lock()
-	defer s.mu.Unlock()
+	defer s.unlock()
 	var calls []stub.Call
 	keep := mem.Normalize(append(s.busyLocked(), m.Layout.Arguments()))
 	for _, a := range m.Areas {
@@ -30,39 +30,21 @@ func (s *Shadow) GiveBack(m *image.Process, kept func(image.Area) bool, common [
 			}
 		}
 	}
-	return s.releaseLocked(calls, done)
+	return s.doLocked(calls, true, done)
 }
 
 // Drop frees the ranges rs, which GiveBack has kept because its argument common listed them.
 func (s *Shadow) Drop(rs []mem.Range, done func()) error {
 	s.mu.Lock()
-	defer s.mu.Unlock()
+	defer s.unlock()
 	var calls []stub.Call
 	for _, r := range mem.Subtract(rs, s.busyLocked()) {
 		calls = append(calls, emptyCall(r))
 	}
-	return s.releaseLocked(calls, done)
+	return s.doLocked(calls, true, done)
 }
 
 // emptyCall returns the madvise call that frees the memory in r, even if it is locked.
 func emptyCall(r mem.Range) stub.Call {
 	return stub.Call{Nr: abi.SysMadvise, Args: [6]uint64{uint64(r.Start), r.Len(), abi.MadvDontNeedLocked}}
-}
-
-// releaseLocked executes calls that free memory. Guest calls with InPlace areas are delayed until
-// these calls have finished.
-func (s *Shadow) releaseLocked(calls []stub.Call, done func()) error {
-	if s.releasing {
-		return ErrBusy
-	}
-	s.releasing = true
-	err := s.doLocked(calls, func() {
-		s.releasing = false
-		for _, sl := range s.slots {
-			s.advance(sl)
-		}
-		done()
-	})
-	s.releasing = s.releasing && err == nil
-	return err
 }

@@ -16,14 +16,14 @@ import (
 // later write is delayed. That is the case if the process shares its descriptor table, has mapped
 // the file, has RLIMIT_FSIZE set, or has a late error pending.
 func (s *Shadow) roomOfLocked(tid id.HomePID, j *job, ret int64) uint32 {
-	counts := j.nr != abi.SysWritev && j.nr != abi.SysPwritev // true if args[2] is a byte count
-	if !j.room || ret <= 0 || counts && uint64(ret) != j.args[2] || late.In(s.Region).Pending() || !s.isRegular(j.args[0]) {
+	counts := j.Nr != abi.SysWritev && j.Nr != abi.SysPwritev // true if args[2] is a byte count
+	if !j.Room || ret <= 0 || counts && uint64(ret) != j.Args[2] || late.In(s.Region).Pending() || !s.isRegular(j.Args[0]) {
 		return 0
 	}
-	if at := fileAt(s.fdPath(tid, j.args[0])); s.mapped[at] || s.common[at] {
+	if at := fileAt(s.fdPath(tid, j.Args[0])); s.mapped[at] || s.common[at] {
 		return 0
 	}
-	f := s.ownDescriptorLocked(tid, int32(j.args[0]))
+	f := s.ownDescriptorLocked(tid, int32(j.Args[0]))
 	if f == nil {
 		return 0
 	}

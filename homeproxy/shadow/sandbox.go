@@ -86,12 +86,3 @@ func (s *Shadow) numberNewThreads() {
 		}
 	}
 }
-
-// tellStopLocked reports a change of isStopped to the host.
-func (s *Shadow) tellStopLocked(buf []byte) {
-	if now := s.isStopped(buf); now != s.stopped {
-		if s.stopped = now; s.out != nil {
-			s.out.Stopped(now)
-		}
-	}
-}

@@ -3,7 +3,7 @@ package shadow
 import (
 	"hash/maphash"
 	"os"
-	"sync"
+	"sync/atomic"
 
 	"mosix/homeproxy"
 	"mosix/internal/kern"
@@ -17,11 +17,9 @@ import (
 // version of a stable file is a hash of its identity, size and times. Any other file gets a new
 // version each time, which has half of that hash.
 type versions struct {
-	seed maphash.Seed
-
-	mu    sync.Mutex
-	clean map[uint64]bool // the versions of stable files
-	last  uint32          // counts the other versions
+	seed  maphash.Seed
+	clean [mostClean]atomic.Uint64 // the versions of stable files; a collision evicts one
+	last  atomic.Uint32            // counts the other versions
 }
 
 const (
@@ -37,23 +35,18 @@ func (v *versions) hash(f *homeproxy.File) uint64 {
 
 // assign sets Version and Stable in the description is of the open file f.
 func (v *versions) assign(f *os.File, is *homeproxy.File) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
 	is.Version = v.hash(is)
 	settled := kern.Now(kern.ClockRealtime)-is.Changed() >= int64(samefile.Settled) // a further change gets another ctime
-	if is.Stable = v.clean[is.Version]; is.Stable {
+	known := &v.clean[is.Version>>2%mostClean]
+	if is.Stable = known.Load() == is.Version; is.Stable {
 		return
 	}
 	// A store since is.Stat was read has left a dirty page or another ctime. Fetch finds the latter.
 	if is.Stable = settled && (is.Volatile || is.Size() <= largestStable && kern.IsClean(f)); !is.Stable {
-		v.last++
-		is.Version = uint64(v.last)<<32 | uint64(uint32(is.Version)) | unstable
+		is.Version = uint64(v.last.Add(1))<<32 | uint64(uint32(is.Version)) | unstable
 		return
 	}
-	if v.clean == nil || len(v.clean) >= mostClean {
-		v.clean = map[uint64]bool{}
-	}
-	v.clean[is.Version] = true
+	known.Store(is.Version)
 }
 
 // has reports whether a file still has the size and times with which it got a version.

@@ -188,7 +188,7 @@ func (s *Shadow) viewOf(tid id.HomePID, row *homeproxy.Row, j *job, ret int64, o
 	if ret <= 0 || !s.hasSizeFD.Load() || !readsPlainly(row) || len(out) != 1 {
 		return homeproxy.NoView, out
 	}
-	path := s.fdPath(tid, j.args[0])
+	path := s.fdPath(tid, j.Args[0])
 	link, err := os.Readlink(path)
 	if err != nil {
 		return homeproxy.NoView, out
@@ -198,16 +198,16 @@ func (s *Shadow) viewOf(tid id.HomePID, row *homeproxy.Row, j *job, ret int64, o
 	if v == homeproxy.NoView {
 		return v, out
 	}
-	at := int64(j.args[3])
+	at := int64(j.Args[3])
 	if row.Name == "read" {
-		info, err := procfs.Default.FDInfo(int(tid), int(int32(j.args[0])))
+		info, err := procfs.Default.FDInfo(int(tid), int(int32(j.Args[0])))
 		if err != nil {
 			return v, out
 		}
 		at = int64(info.Pos) - ret
 	}
 	whole := out[0].Data
-	if at != 0 || ret == int64(j.args[2]) {
+	if at != 0 || ret == int64(j.Args[2]) {
 		if whole, err = os.ReadFile(path); err != nil {
 			return v, out
 		}

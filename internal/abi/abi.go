@@ -45,6 +45,9 @@ const (
 	ERestartBlock = 516 // continued by restart_syscall, EINTR after a handler
 )
 
+// Error numbers that pure packages need.
+const EINTR, EAGAIN = 4, 11
+
 // IsRestart reports whether ret is a negated restart code, which a program must never see.
 func IsRestart(ret int64) bool { return ret <= -ERestartSys && ret >= -ERestartBlock }
 

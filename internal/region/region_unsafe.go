@@ -240,16 +240,27 @@ func (r *Region) TakeSignals() (all []Signal) {
 // OfferSignals passes each signal and its ticket to take, and only then removes it from the ring. If take
 // returns false, that signal and all later ones stay.
 func (r *Region) OfferSignals(take func(s Signal, ticket uint32) bool) {
-	h := r.Header()
 	for range stub.RingEntries {
-		tail := atomic.LoadUint32(&h.RingTail)
-		e := r.entry(tail)
-		if atomic.LoadUint32(&e.Seq) != tail+1 || !take(Signal{int(e.TID), e.Info}, tail) {
+		if s, ticket, ok := r.OldestSignal(); !ok || !take(s, ticket) {
 			return
 		}
-		atomic.StoreUint32(&h.RingTail, tail+1)
-		kern.FutexWake(&h.RingTail, 1<<30)
+		r.PopSignal()
 	}
+}
+
+// OldestSignal returns the oldest signal in the ring, if there is one. ticket counts the signals before it.
+func (r *Region) OldestSignal() (s Signal, ticket uint32, ok bool) {
+	ticket = atomic.LoadUint32(&r.Header().RingTail)
+	if e := r.entry(ticket); atomic.LoadUint32(&e.Seq) == ticket+1 {
+		return Signal{int(e.TID), e.Info}, ticket, true
+	}
+	return s, ticket, false
+}
+
+// PopSignal removes that signal.
+func (r *Region) PopSignal() {
+	atomic.AddUint32(&r.Header().RingTail, 1)
+	kern.FutexWake(&r.Header().RingTail, 1<<30)
 }
 
 // PeekSignals returns the signals in the ring, and leaves them there.

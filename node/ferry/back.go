@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"mosix/homeproxy/guest"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -117,7 +118,7 @@ const shortFreeze = 20 * time.Millisecond
 // that is not possible, or not worthwhile, the whole family is copied after the freeze.
 func (m *homeward) watch(t *backMember) error {
 	short := shortFreeze
-	if guest.WantsHome(t.g) { // it waits anyway, but only precopy survives a broken connection
+	if t.g.Is((*hostend.Machine).WantsHome) { // it waits anyway, but only precopy survives a broken connection
 		short = m.plan.Budget
 	}
 	var err error
@@ -127,7 +128,7 @@ func (m *homeward) watch(t *backMember) error {
 			m.plan.Limit = 0
 		}
 	} else if host := t.computing(); host != 0 {
-		err = t.g.With(host, func(_ *tracer.Process, l *tracer.Thread) error { return t.copy.Track(l) })
+		err = t.g.With(host, t.copy.Track)
 	} else if quick {
 		m.plan.Limit = 0
 	} else if err = m.hold(t); err != nil {
@@ -135,7 +136,7 @@ func (m *homeward) watch(t *backMember) error {
 	} else {
 		err = t.copy.Track(t.p.Held()[0])
 		// It may have a signal, or a result, with which it must not continue here.
-		if guest.KnowsTooMuch(t.g) || len(t.pending) > 0 {
+		if t.g.Is((*hostend.Machine).KnowsTooMuch) || len(t.pending) > 0 {
 			t.service.Freeze()
 		} else if err := t.release(); err != nil {
 			return err
@@ -178,7 +179,7 @@ func (t *backMember) Interrupt(f func() error) error {
 	if host == 0 || t.brake != nil {
 		return nil
 	}
-	return t.g.With(host, func(*tracer.Process, *tracer.Thread) error { return f() })
+	return t.g.With(host, func(*tracer.Thread) error { return f() })
 }
 
 // coarse reports whether the guest's CLOCK_REALTIME_COARSE lags behind its CLOCK_REALTIME. It does
@@ -210,7 +211,7 @@ func (m *homeward) fail(cause error) error {
 	m.end.State = migrator.Stayed
 	cause = errors.Join(cause, err, m.resume())
 	for _, t := range m.all {
-		t.g.Stay()
+		t.g.Step((*hostend.Machine).Stay)
 		cause = errors.Join(cause, t.release())
 	}
 	return cause
@@ -242,14 +243,14 @@ func (m *homeward) resume() (err error) {
 
 // release lets a guest continue here, if hold has stopped it.
 func (t *backMember) release() error {
-	p, pending := t.p, t.pending
+	p := t.p
 	if p == nil {
 		return nil
 	}
 	defer p.Close()
 	t.plainTracer()
 	t.p, t.pending = nil, nil
-	return t.g.Resume(p, pending)
+	return t.g.Resume(p, 0, false)
 }
 
 // plainTracer undoes trust, so that the seccomp filter judges all calls again.
@@ -290,11 +291,7 @@ func (m *homeward) hold(t *backMember) (err error) {
 	most := 2 * tracer.StopTime // for the writes that home must confirm first, and for the stop
 	t.waits = freeze.Waiting(t.p, slices.Collect(maps.Values(t.g.Threads())))
 	late := time.Now().Add(most)
-	if quit := func() bool { return t.service.Lost() || time.Now().After(late) }; t.copying {
-		t.pending, t.cut, err = t.g.Copies.Stop(t.p, quit)
-	} else {
-		t.pending, err = t.g.Freeze(t.p, quit)
-	}
+	t.pending, t.cut, err = t.g.Freeze(t.p, t.copying, func() bool { return t.service.Lost() || time.Now().After(late) })
 	t.waits.Confirm(t.p)
 	freeze.Mend(t.p, nil)
 	if err != nil && time.Now().After(late) {
@@ -303,11 +300,6 @@ func (m *homeward) hold(t *backMember) (err error) {
 		return err
 	}
 	t.g.Settle(t.p)
-	for _, x := range t.p.Held() {
-		if int64(x.Regs.RAX) == -abi.ERestartBlock {
-			x.Until = t.g.Until(x.TID)
-		}
-	}
 	if err := t.trust(); err != nil { // before any call is injected
 		return err
 	}
@@ -351,7 +343,7 @@ func (t *backMember) Capture() (img image.Process, err error) {
 		}
 	}
 	if t.copying {
-		t.g.Copies.Complete(&img)
+		t.g.Step(func(m *hostend.Machine) { m.Complete(&img) })
 	}
 	shared, err := kern.PeekSiginfo(p.Held()[0].TID, true)
 	if err != nil {

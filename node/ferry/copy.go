@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"mosix/homeproxy/guest"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/fault"
 	"mosix/internal/image"
 	"mosix/internal/kern"
@@ -150,11 +151,11 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest,
 			return err
 		}
 		defer t.p.Close()
-		if c.Outdated = guest.KnowsTooMuch(g); c.Outdated {
+		if c.Outdated = g.Is((*hostend.Machine).KnowsTooMuch); c.Outdated {
 			if err == nil {
 				err = out.flush()
 			}
-			g.Copies.Abandon()
+			g.Abandon()
 			t.p.AwaitEnd()
 			return err
 		}
@@ -167,7 +168,7 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest,
 		if t.plainTracer(); err != nil {
 			number = 0
 		}
-		return errors.Join(err, g.Copies.Resume(t.p, number, sent))
+		return errors.Join(err, g.Resume(t.p, number, sent))
 	})
 	if c.Stop = time.Since(c.Cut); err == nil {
 		err = errors.Join(atCopyResume.Hit(), out.flush(), atCopySent.Hit())

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -36,22 +37,16 @@ type away struct {
 	privileged      bool
 	ended           chan struct{}  // closed when the process is no longer away
 	users           sync.WaitGroup // goroutines that use region
-	signals         unconfirmed
 	copies          copies
 	work            workMeter
-	doomed          atomic.Pointer[string] // why home takes over, or nil
-	urgent          chan struct{}          // wakes keepLease
-	lacksRoom       bool                   // only keepLease uses it
-	failedTakeovers int                    // only keepLease uses it
-	memory          atomic.Int32           // state of the shadow's memory, such as memoryHeld
+	urgent          chan struct{} // wakes keepLease
+	lacksRoom       bool          // only keepLease uses it
+	failedTakeovers int           // only keepLease uses it
+	memory          atomic.Int32  // state of the shadow's memory, such as memoryHeld
 	looking         atomic.Bool
 	called          atomic.Bool // observe is recalling the process
 	changes         atomic.Uint32
 	births          atomic.Int32 // number of its children in Home.births
-
-	// handling is held while a frame of the host is handled. So no frame of an old connection comes
-	// after one of the new connection. It is taken before mu.
-	handling sync.Mutex
 
 	exit      atomic.Pointer[history.Ending] // how the guest has ended, or nil
 	calledFor atomic.Pointer[string]         // image.Refusal.What of the last callHome
@@ -61,17 +56,15 @@ type away struct {
 	numbers *procfs.Numbers
 
 	mu        sync.Mutex
+	claim     homeend.Stay
 	sh        *shadow.Shadow // the shadow; replaced when a homecoming fails
 	family    *image.Family  // last image; replaced with sh, while r.trip is held
 	conn      *toHost        // connection to the host; nil: not connected
-	seen      int            // counts calls of attach since the last image arrived
 	heard     time.Time      // when the last frame about the guest came
 	asked     time.Time      // when a signal that may end the process was sent, if that was after heard
 	unknown   bool           // the host says that it does not have the guest
 	within    time.Time      // end of the short lease; renewed at each attach
-	homing    chan struct{}  // non-nil from the last image to the end of a homecoming
-	claimed   bool           // home has decided that the guest may no longer run
-	fallen    bool           // claimed was set for the whole family: its leases had expired
+	homing    chan struct{}  // closed at the end of the phase Returning
 	cpu       time.Duration  // total CPU time, as the host reports it
 	pace      pace
 	traffic   wire.TrafficBody // the guest's traffic with home, as the host reports it
@@ -84,7 +77,7 @@ type away struct {
 // depart registers a parked process as away on the given host, and opens its shadow. Home may not
 // know yet whether the guest runs.
 func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Node, p protection) (*away, error) {
-	sh, err := shadow.Open(int(f.Process.PID), g, f, h.Log)
+	sh, err := shadow.Open(int(f.Process.PID), g, f, h.Log, ferry.Recorder("home", f.Process, f.Epoch))
 	if err != nil {
 		return nil, fmt.Errorf("open the shadow of %v: %w", f.Process, err)
 	}
@@ -110,7 +103,6 @@ func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Nod
 	}
 	if a.copies.valid() {
 		a.copies.why.Store(new(string))
-		sh.Signals(a.signals.restore)
 	}
 	h.Watcher.Left(a.stay(), f.Members[0].Command)
 	h.mu.Lock()
@@ -188,7 +180,7 @@ func (a *away) keepLease() {
 func (a *away) nextLook(seen *observed) <-chan time.Time {
 	const soon, often = 5 * time.Second, 100 * time.Millisecond
 	a.mu.Lock()
-	connected := a.conn != nil && a.asked.IsZero() && a.doomed.Load() == nil
+	connected := a.conn != nil && a.asked.IsZero() && a.claim.Doom("") == ""
 	a.mu.Unlock()
 	if !connected || a.leaseLeft() < soon || seen.seen != 0 || seen.why != "" {
 		return time.After(often)
@@ -258,7 +250,7 @@ func (a *away) noteTraffic(p wire.TrafficBody) {
 		p.Talk = 0
 	}
 	p.Talk = min(p.Talk, most)
-	a.work.noteTalk(p.Talk)
+	a.noteTalk(p.Talk)
 	a.mu.Lock()
 	if p.Resident == 0 {
 		p.Resident = a.traffic.Resident

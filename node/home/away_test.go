@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -31,7 +32,7 @@ func testHome() *Home {
 func TestUnconfirmedSignals(t *testing.T) {
 	g := page(t, there, 0, time.Minute)
 	p := id.Process{Home: "n1", PID: id.HomePID(os.Getpid())}
-	sh, err := shadow.Open(os.Getpid(), g, &image.Family{Process: p, Members: []image.Process{{PID: p.PID}}}, slog.New(slog.DiscardHandler))
+	sh, err := shadow.Open(os.Getpid(), g, &image.Family{Process: p, Members: []image.Process{{PID: p.PID}}}, slog.New(slog.DiscardHandler), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +40,7 @@ func TestUnconfirmedSignals(t *testing.T) {
 	a := &away{h: h, r: h.record(p), region: g, sh: sh, ended: make(chan struct{})}
 	a.r.away = a
 	for range 3 {
-		a.signals.add(region.Signal{TID: 7})
+		sh.KeepSignal(region.Signal{TID: 7}, 0)
 	}
 	here, host := net.Pipe() // a write waits until the other end reads
 	out := &toHost{a: a, s: ferry.NewStream(here)}
@@ -85,7 +86,7 @@ func TestHostThatOnlyWrites(t *testing.T) {
 	go func() {
 		for range 3 {
 			err := a.handle(out, wire.Frame{Type: wire.Lease, Payload: wire.Encode(wire.LeaseBody{})})
-			out.flushLater()
+			out.FlushLater()
 			taken <- err
 		}
 	}()
@@ -114,7 +115,7 @@ func TestEndDuringBirth(t *testing.T) {
 	sl := g.Slot(0)
 	sl.TID, sl.Epoch, sl.Seq, sl.Ret = uint32(pid), 3, 1, 1<<30 // its clone has returned this PID
 	f := &image.Family{Process: id.Process{Home: "n1", PID: pid}, Epoch: 3, Members: []image.Process{{PID: pid}}}
-	sh, err := shadow.Open(int(pid), g, f, slog.New(slog.DiscardHandler))
+	sh, err := shadow.Open(int(pid), g, f, slog.New(slog.DiscardHandler), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,9 +127,11 @@ func TestEndDuringBirth(t *testing.T) {
 		}
 		return errors.New("it is no longer away")
 	}
-	if err := sh.Bear(pid, 1, homeproxy.Clone{}.Request(0)); err != nil {
-		t.Fatal(err)
-	}
+	sh.Step(func(m *homeend.Machine) {
+		if !m.Call(nil, pid, 1, homeproxy.Clone{}.Request(0), false) {
+			t.Error("the shadow lacks its thread")
+		}
+	})
 	ended := make(chan struct{})
 	go func() { a.end(); close(ended) }()
 	select {

@@ -9,7 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"mosix/homeproxy/guest"
+	"mosix/homeproxy/homeend"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -74,7 +75,7 @@ func (k *copies) open(f *image.Family, g *region.Region, p protection, dir strin
 	if k.store, err = store.Open(int(f.Process.PID), g, dir); err != nil || !p.on {
 		return err
 	}
-	return k.store.Begin(store.Copy{Number: guest.FirstCopy, At: kern.Now(kern.ClockBoottime), Image: f.Encode()}, p.strict)
+	return k.store.Begin(store.Copy{Number: hostend.FirstCopy, At: kern.Now(kern.ClockBoottime), Image: f.Encode()}, p.strict)
 }
 
 func (k *copies) remove() error {
@@ -152,9 +153,11 @@ func (a *away) receiveCopy(out *toHost, f wire.Frame) error {
 		out.queue(wire.Copied, wire.Encode(wire.CopiedBody{Number: k.number}))
 	case k.from != out, f.Type == wire.Copy:
 	case f.Type == wire.Cut:
-		var c store.Copy
-		c, err = a.shadow().Cut(cut.Number, cut.Heard, cut.Lasting)
-		k.cut = &c
+		var c homeend.Copy
+		a.shadow().Step(func(m *homeend.Machine) { c, err = m.Cut(out, cut.Number, cut.Heard, cut.Lasting) })
+		if k.cut = new(storedCopy(c)); errors.Is(err, homeend.ErrStale) {
+			k.from, err = nil, nil
+		}
 	case f.Type == wire.Final:
 		if err = a.commitLocked(f.Payload); err != nil {
 			out.queue(wire.Copied, wire.Encode(wire.CopiedBody{Number: k.number}))
@@ -183,22 +186,9 @@ func (a *away) receiveCopy(out *toHost, f wire.Frame) error {
 	return nil
 }
 
-// answerLasts handles an AskLasts frame.
-func (a *away) answerLasts(out *toHost, payload []byte) error {
-	var b wire.LastsBody
-	if err := wire.Decode(payload, &b); err != nil {
-		return err
-	}
-	sh := a.shadow()
-	if done, ok := a.use(); ok {
-		a.h.Spawn(func() {
-			defer done()
-			b.Yes = sh.Lasts(a.numbers.Outer(b.TID), b.Seq)
-			out.queue(wire.Lasts, wire.Encode(b))
-			out.Flush()
-		})
-	}
-	return nil
+// storedCopy describes a copy whose cut is now.
+func storedCopy(c homeend.Copy) store.Copy {
+	return store.Copy{Number: c.Number, Cut: c.Cut, Serial: c.Serial, At: kern.Now(kern.ClockBoottime)}
 }
 
 // commitLocked makes the copy on the stage, whose image is b, the complete one.
@@ -228,7 +218,7 @@ func (a *away) applyLocked(out *toHost) {
 	k := &a.copies
 	err := k.store.Apply()
 	if err != nil && IsAlive(a.r.id) {
-		a.shadow().Release()
+		a.shadow().Step(func(m *homeend.Machine) { m.Release(nil) })
 		a.h.Spawn(func() { a.unprotect(fmt.Sprintf("Its copy could not be stored: %v.", err)) })
 	}
 	out.queue(wire.Copied, wire.Encode(wire.CopiedBody{Number: k.number, Taken: err == nil, Guests: uint32(max(a.h.protected.Load(), 1))}))
@@ -239,17 +229,13 @@ const outboxTime = 5 * time.Second
 
 // complete makes the last image f of a homecoming the copy, and waits until the held calls are made.
 // shelf has the memory that the shadow still lacks. partial says that the host has sent only what the copy lacked.
-func (a *away) complete(f *image.Family, shelf *pages.Shelf, partial bool) error {
-	sh, valid := a.shadow(), a.copies.valid()
-	if partial && !valid {
-		return errors.New("it has lost its copy on the way")
+func (a *away) complete(f *image.Family, shelf *pages.Shelf, partial bool) (err error) {
+	sh, cut, valid := a.shadow(), homeend.Copy{}, false
+	if sh.Step(func(m *homeend.Machine) { cut, valid, err = m.LastCut(partial) }); err != nil {
+		return err
 	}
 	if valid {
-		_, sent := a.signals.withheld()
-		c, err := sh.Cut(0, sent, nil)
-		if err != nil {
-			return err
-		}
+		c := storedCopy(cut)
 		c.Image = f.Encode()
 		if err := a.copies.store.Replace(c, shelf); err != nil {
 			return err
@@ -260,7 +246,8 @@ func (a *away) complete(f *image.Family, shelf *pages.Shelf, partial bool) error
 	}
 	ctx, cancel := context.WithTimeoutCause(a.h.Context, outboxTime, errors.New("its output cannot be written: the process or its terminal is stopped"))
 	defer cancel()
-	return sh.AwaitOutbox(ctx)
+	_, err = sh.AwaitOutbox(ctx)
+	return err
 }
 
 // unprotect ends the protection, and frees the memory of the copy. why is a sentence.
@@ -272,13 +259,13 @@ func (a *away) unprotect(why string) {
 	defer done()
 	a.r.trip.Lock() // a homecoming may rely on the copy
 	a.mu.Lock()
-	first := !a.claimed && *a.copies.why.Load() == ""
+	first := !a.claim.IsClaimed() && *a.copies.why.Load() == ""
 	conn := a.conn
 	a.mu.Unlock()
 	if first {
 		a.copies.why.Store(&why)
 		a.copies.bar()
-		a.shadow().Release()
+		a.shadow().Step(func(m *homeend.Machine) { m.Release(nil) })
 		a.memory.CompareAndSwap(memoryGone, memoryHeld)
 	}
 	a.r.trip.Unlock()

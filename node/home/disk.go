@@ -121,7 +121,7 @@ func (a *away) spill() (freed uint64, err error) {
 			a.giveBack(a.shadow(), memoryHeld)
 			a.r.trip.Unlock()
 		}
-		a.awaitFreeing()
+		a.shadow().AwaitFreeing()
 		if !a.drop(func() []mem.Range { return st.Spare(step) }) {
 			break
 		}

@@ -6,29 +6,28 @@ import (
 	"mosix/homeproxy"
 	"mosix/internal/abi"
 	"mosix/internal/id"
-	"mosix/internal/region"
 	"mosix/internal/wire"
 )
 
 // exec calls execve in the shadow while the guest waits in its own execve. On success the process
 // is at home, and the guest is killed. If the process is already moving home, it calls execve after
-// it has arrived.
-func (a *away) exec(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
+// it has arrived. exec returns false if the request is malformed.
+func (a *away) exec(tid id.HomePID, seq id.Seq, req homeproxy.Request) bool {
 	e, ok := homeproxy.ParseExec(req)
 	if !ok {
-		return fmt.Errorf("thread %d of %v: the host sent a malformed execve request", tid, a.r.id)
+		return false
 	}
 	a.mu.Lock()
 	again := a.executing == seq
 	a.executing = seq
 	a.mu.Unlock()
 	if again {
-		return nil // a repeated request: the goroutine of the first request will answer
+		return true // a repeated request: the goroutine of the first request will answer
 	}
 	a.h.Spawn(func() {
 		var gone bool
 		res := homeproxy.Result{Ret: -abi.ERestartNoInt, NeedsCopy: true} // a failure leaves the guest running
-		if sh := a.shadow(); sh.AwaitOutbox(a.h.Context) == nil && !sh.Holds() {
+		if holds, err := a.shadow().AwaitOutbox(a.h.Context); err == nil && !holds {
 			res = homeproxy.Result{}
 			res.Ret, gone = a.tryExec(tid, e)
 		}
@@ -44,7 +43,7 @@ func (a *away) exec(tid id.HomePID, seq id.Seq, req homeproxy.Request) error {
 			s.Flush()
 		}
 	})
-	return nil
+	return true
 }
 
 // tryExec returns the result of execve; gone is true if the process now runs at home. It releases
@@ -59,11 +58,7 @@ func (a *away) tryExec(tid id.HomePID, e homeproxy.Exec) (ret int64, gone bool) 
 		return homeproxy.Unserved, false
 	}
 	defer done()
-	var unheard []region.Signal
-	for _, u := range a.signals.after(e.Heard) {
-		unheard = append(unheard, u.Signal)
-	}
-	ret, gone, err := a.shadow().Exec(tid, e, unheard, a.follower)
+	ret, gone, err := a.shadow().Exec(tid, e, a.follower)
 	if err != nil {
 		a.h.Log.Warn("the shadow had errors during the execve of its guest", "process", a.r.id, "done", gone, "err", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"mosix/homeproxy/homeend"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
@@ -47,15 +48,11 @@ func lockAll(all []*away) (unlock func()) {
 // guests has attached since its last image arrived.
 func claimAll(all []*away) bool {
 	defer lockAll(all)()
+	var stays []*homeend.Stay
 	for _, a := range all {
-		if a.seen > 0 {
-			return false
-		}
+		stays = append(stays, &a.claim)
 	}
-	for _, a := range all {
-		a.claimed = true
-	}
-	return true
+	return homeend.Claim(stays...)
 }
 
 // extendFamily records the long lease for the other members of a's family, and returns their PIDs.
@@ -68,7 +65,7 @@ func (a *away) extendFamily() (pids []id.HomePID) {
 		select {
 		case <-b.ended: // its region is unmapped
 		default:
-			if b != a && !b.claimed && b.homing == nil {
+			if b != a && b.claim.Phase() == homeend.Away {
 				end := &b.region.Header().LeaseEnd
 				atomic.StoreUint64(end, max(atomic.LoadUint64(end), b.leaseEnd(a.h.Lease)))
 				pids = append(pids, b.r.id.PID)
@@ -78,7 +75,7 @@ func (a *away) extendFamily() (pids []id.HomePID) {
 	return pids
 }
 
-// expire reports whether the lease of a's guest has expired. If so, it sets a.claimed, and the
+// expire reports whether the lease of a's guest has expired. If so, the
 // guest may no longer run. The state in the region's header says whether the process continues
 // here.
 //
@@ -104,9 +101,9 @@ func (a *away) expire() bool {
 		return kern.Now(kern.ClockBoottime) >= int64(atomic.LoadUint64(&b.region.Header().LeaseEnd))
 	}
 	switch {
-	case a.fallen:
+	case a.claim.Phase() == homeend.Expired:
 		return true
-	case a.claimed || !over(a):
+	case a.claim.IsClaimed() || !over(a):
 		return false
 	}
 	there := func(b *away) bool { return atomic.LoadUint32(&b.region.Header().State) == stub.StateAway }
@@ -115,17 +112,17 @@ func (a *away) expire() bool {
 			switch {
 			case there(b):
 				atomic.StoreUint32(&a.region.Header().State, stub.StateAway)
-				a.claimed = true
+				a.claim.Expire()
 				return true
-			case b.claimed && !b.fallen || !over(b):
+			case b.claim.IsClaimed() || !over(b):
 				return false
 			}
 		}
 		for _, b := range all {
-			b.claimed, b.fallen = true, true
+			b.claim.Expire()
 		}
 	}
-	a.claimed = true
+	a.claim.Expire()
 	return true
 }
 

@@ -126,12 +126,13 @@ func TestExpire(t *testing.T) {
 
 // TestClaimAll: home cannot claim a family of which one guest has attached again.
 func TestClaimAll(t *testing.T) {
-	a, b := &away{}, &away{seen: 1}
-	if claimAll([]*away{a, b}) || a.claimed || b.claimed {
+	a, b := &away{}, &away{}
+	b.claim.Attach()
+	if claimAll([]*away{a, b}) || a.claim.IsClaimed() || b.claim.IsClaimed() {
 		t.Error("a guest that goes on there was claimed")
 	}
-	b.seen = 0
-	if !claimAll([]*away{a, b}) || !a.claimed || !b.claimed {
+	b.claim.Final()
+	if !claimAll([]*away{a, b}) || !a.claim.IsClaimed() || !b.claim.IsClaimed() {
 		t.Error("guests that nobody has heard of were not claimed")
 	}
 }

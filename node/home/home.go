@@ -9,19 +9,16 @@
 // Locks, in the order in which they are taken:
 //
 //	record.trip      held while a process moves
-//	Shadow.traceMu   see package shadow; Close holds it while it waits for adoptChild
+//	copies.mu        held while the stage of a copy is in use
 //	Home.mu          guards the records of processes and the history
 //	away.mu          guards a process that is away; a family is locked in the order of its PIDs
 //	Shadow.mu        see package shadow; held while it calls methods of toHost
 //	Stream.mu        see package ferry; held while it calls the callback of tellNews
 //	Names.mu         see package shadow
 //	kin.mu           guards the CPU time that processes have used on other nodes
-//	unconfirmed.mu   guards the signals that a host has not confirmed
-//	workMeter.mu     guards the last report of a host
 //	toHost.mu        guards the frames that wait to be sent to a host
 //
-// toHost.sending is held while frames are sent. When it is taken, no lock of this list may be held
-// except record.trip.
+// During toHost.Flush, no lock of this list may be held except record.trip.
 //
 // Options.Spawn may be called with any of these locks held, and Options.Member with away.mu. The
 // other functions in Options are called with at most record.trip held.

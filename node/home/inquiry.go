@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"mosix/gossip/peer"
+	"mosix/homeproxy/homeend"
 	"mosix/internal/fault"
 	"mosix/internal/kern"
 	"mosix/internal/stub"
@@ -90,9 +91,9 @@ func (q *inquiry) begin(a *away) {
 func (a *away) overdue() (seen int, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.conn != nil || a.homing != nil || a.claimed || time.Now().Before(a.within) {
-		return a.seen, false
+	if a.conn != nil || a.claim.Phase() != homeend.Away || time.Now().Before(a.within) {
+		return a.claim.Attaches(), false
 	}
 	st := atomic.LoadUint32(&a.region.Header().State)
-	return a.seen, st == stub.StateCommitted || st == stub.StateAway && a.h.Member(a.where) == peer.Alive
+	return a.claim.Attaches(), st == stub.StateCommitted || st == stub.StateAway && a.h.Member(a.where) == peer.Alive
 }

@@ -154,7 +154,7 @@ func (a *away) areasToClear() []mem.Range {
 		return a.memory.CompareAndSwap(memoryHeld, memoryKept) || a.memory.CompareAndSwap(memoryLater, memoryKept)
 	}
 	if !kept() {
-		a.awaitFreeing()
+		a.shadow().AwaitFreeing()
 		kept()
 	}
 	if a.memory.Load() == memoryGone {
@@ -170,13 +170,6 @@ func (a *away) areasToClear() []mem.Range {
 		}
 	}
 	return out
-}
-
-// awaitFreeing waits for up to 5 s while the shadow frees memory.
-func (a *away) awaitFreeing() {
-	for try := 0; a.memory.Load() == memoryGoing && try < 1000; try++ {
-		time.Sleep(5 * time.Millisecond)
-	}
 }
 
 // fixed lists the areas whose content stays at home.

@@ -66,7 +66,7 @@ func sleeper(t *testing.T, h *Home) (id.Process, *exec.Cmd) {
 	}
 	p := id.Process{Home: "n1", PID: id.HomePID(c.Process.Pid), Start: start}
 	g := page(t, there, 0, time.Minute)
-	sh, err := shadow.Open(c.Process.Pid, g, &image.Family{Process: p, Epoch: 3, Members: []image.Process{{PID: p.PID}}}, slog.New(slog.DiscardHandler))
+	sh, err := shadow.Open(c.Process.Pid, g, &image.Family{Process: p, Epoch: 3, Members: []image.Process{{PID: p.PID}}}, slog.New(slog.DiscardHandler), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

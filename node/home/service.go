@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/late"
+	"mosix/homeproxy/shadow"
 	"mosix/internal/abi"
 	"mosix/internal/fault"
 	"mosix/internal/id"
@@ -124,7 +126,7 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) (again bool) {
 		a.mu.Lock()
 		if a.conn == out {
 			a.conn = nil
-			a.sh.Connect(nil)
+			a.sh.Connect(nil, 0)
 		}
 		a.mu.Unlock()
 	}()
@@ -138,18 +140,15 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) (again bool) {
 		if f.Epoch != a.epoch {
 			continue
 		}
-		a.handling.Lock()
 		a.mu.Lock()
 		a.heard, a.asked = time.Now(), time.Time{}
 		current := a.conn == out
 		a.mu.Unlock()
 		if !current {
-			a.handling.Unlock()
 			return false
 		}
 		err := a.handle(out, f)
-		a.handling.Unlock()
-		out.flushLater()
+		out.FlushLater()
 		if err != nil {
 			a.h.Log.Warn("cannot handle a frame from the host of a process", "process", a.r.id, "host", a.where, "err", err)
 			return false
@@ -186,11 +185,10 @@ func (a *away) tellNews(s *ferry.Stream, keeps wire.KeepsBody) (done func()) {
 // attach extends the lease of the guest. It returns false if the guest may not run any more.
 func (a *away) attach(lease time.Duration) bool {
 	a.mu.Lock()
-	if a.claimed || a.copies.phase() == store.Taking {
+	if a.copies.phase() == store.Taking || !a.claim.Attach() {
 		a.mu.Unlock()
 		return false
 	}
-	a.seen++
 	a.heard, a.asked, a.unknown = time.Now(), time.Time{}, false
 	a.within = time.Now().Add(a.h.MoveLease + migrator.Margin)
 	h := a.region.Header()
@@ -201,12 +199,12 @@ func (a *away) attach(lease time.Duration) bool {
 		select {
 		case <-homing: // the homecoming has ended; if it failed, the guest continues
 		case <-time.After(ferry.ServiceSilence):
-			return true // connect checks a.claimed and a.homing again
+			return true // connect checks the phase again
 		}
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return !a.claimed
+	return !a.claim.IsClaimed()
 }
 
 // leaseEnd returns the time at which home treats a lease granted now as expired, on CLOCK_BOOTTIME
@@ -249,21 +247,18 @@ func (a *away) connectLocked(out *toHost, heard uint64) bool {
 		return false
 	default:
 	}
-	if a.claimed || a.homing != nil {
+	if a.claim.Phase() != homeend.Away {
 		return false
 	}
-	if heard == 0 && a.signals.any() && a.copies.valid() {
-		// A new agent of the host cannot tell which signals the guest has got. The copy can.
-		a.takeOverSoon(fmt.Sprintf("the agent of %s has lost count of its signals", a.where))
+	doubts := false
+	if a.sh.Step(func(m *homeend.Machine) { doubts = m.Doubts(heard) }); doubts {
+		a.claim.Doom(fmt.Sprintf("the agent of %s has lost count of its signals", a.where))
+		a.wake()
 		return false
 	}
 	a.conn = out
 	a.arrivedLocked()
-	a.sh.Connect(nil) // stop signals to the old connection; the loop resends unconfirmed ones
-	for _, u := range a.signals.resend(heard) {
-		out.signal(u)
-	}
-	a.sh.Connect(out)
+	a.sh.Connect(out, heard)
 	return true
 }
 
@@ -288,22 +283,24 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		}
 		a.awaitChildren()
 		c.TID = a.numbers.Outer(c.TID)
-		sh := a.shadow()
-		serve := func() error { return sh.Call(c.TID, c.Seq, req, c.Restart) }
-		switch req.Nr {
-		case abi.SysClone:
-			serve = func() error { return sh.Bear(c.TID, c.Seq, req) }
-		case abi.SysExecveat:
-			serve = func() error { return a.exec(c.TID, c.Seq, req) }
+		var ok bool
+		if req.Nr == abi.SysExecveat {
+			ok = a.exec(c.TID, c.Seq, req)
+		} else {
+			a.shadow().Step(func(m *homeend.Machine) { ok = m.Call(out, c.TID, c.Seq, req, c.Restart) })
 		}
-		if err := serve(); err != nil {
-			a.h.Log.Warn("the shadow cannot make a system call of its guest", "process", a.r.id, "err", err)
+		if !ok {
+			a.h.Log.Warn("the shadow cannot make a system call of its guest: unknown thread or malformed request", "process", a.r.id, "thread", c.TID, "call", req.Nr)
 			out.Result(c.TID, c.Seq, homeproxy.Result{Ret: -int64(kern.ENOSYS)})
 		}
 	case wire.Copy, wire.Layout, wire.Pages, wire.Packed, wire.Cut, wire.Final:
 		return a.receiveCopy(out, f)
 	case wire.AskLasts:
-		return a.answerLasts(out, f.Payload)
+		var b wire.LastsBody
+		if err := wire.Decode(f.Payload, &b); err != nil {
+			return err
+		}
+		a.shadow().Step(func(m *homeend.Machine) { m.AskLasts(a.numbers.Outer(b.TID), b.Seq) })
 	case wire.Fetch:
 		var b wire.FetchBody
 		if err := wire.Decode(f.Payload, &b); err != nil {
@@ -318,17 +315,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		if err := wire.Decode(f.Payload, &b); err != nil {
 			return err
 		}
-		sh := a.shadow()
-		done, ok := a.use()
-		if !ok {
-			return nil
-		}
-		a.h.Spawn(func() {
-			defer done()
-			if err := sh.Cancel(a.numbers.Outer(b.TID), b.Seq); err != nil {
-				a.h.Log.Warn("cannot cancel a system call in the shadow", "process", a.r.id, "thread", b.TID, "err", err)
-			}
-		})
+		a.shadow().Step(func(m *homeend.Machine) { m.Cancel(a.numbers.Outer(b.TID), b.Seq) })
 	case wire.Lease:
 		var b wire.LeaseBody
 		if err := wire.Decode(f.Payload, &b); err != nil {
@@ -341,7 +328,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		if err := wire.Decode(f.Payload, &b); err != nil {
 			return err
 		}
-		a.shadow().HoldSignals(b.Hold)
+		a.shadow().Step(func(m *homeend.Machine) { m.Hold(out, b.Hold) })
 		out.queue(wire.Held, nil) // Held follows all signals that are already queued
 	case wire.Masks:
 		var b wire.MasksBody
@@ -365,7 +352,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		a.pace.note(time.Duration(b.CPU))
 		a.cpu = time.Duration(b.CPU)
 		a.mu.Unlock()
-		a.signals.after(b.Heard)
+		a.shadow().Step(func(m *homeend.Machine) { m.Heard(b.Heard) })
 		a.h.kin.note(a.r.id, b.Used)
 		a.noteTraffic(b.Traffic)
 		a.worked(b.Used)
@@ -375,15 +362,12 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 			return err
 		}
 		a.worked(b.Used)
-		// SIGTRAP can end a guest whose agent has died in an injected call. A program's own trap comes again.
-		killed := b.Status == abi.SIGKILL || b.Status == abi.SIGTRAP
-		if _, exits := a.shadow().Exit(); killed && a.copies.valid() && !exits {
+		if !a.shadow().Died(int(b.Status)) {
 			a.takeOverSoon(fmt.Sprintf("its guest was killed on %s", a.where))
 			return nil
 		}
 		a.noteDeath(int(b.Status))
 		a.h.kin.ended(a.r.id, b.Used)
-		a.shadow().Ends(int(b.Status))
 		a.h.Spawn(func() { a.die(int(b.Status)) })
 	}
 	return nil
@@ -397,65 +381,54 @@ func (a *away) die(status int) {
 	}
 	defer done()
 	a.h.Log.Info("a guest has ended", "process", a.r.id, "status", fmt.Sprintf("%#x", status))
-	if a.shadow().AwaitOutbox(a.h.Context) != nil {
+	sh := a.shadow()
+	if _, err := sh.AwaitOutbox(a.h.Context); err != nil {
 		return
 	}
-	err := a.endAs(status)
-	// EPERM: a thread is still traced because its call is being cancelled.
-	for try := 0; errors.Is(err, kern.EPERM) && try < 400; try++ {
-		time.Sleep(5 * time.Millisecond)
-		err = a.endAs(status)
-	}
-	if err != nil && !errors.Is(err, tracer.ErrGone) {
+	err := sh.Trace(a.h.Context, false, func(p *tracer.Process) error { return a.endAs(p, status) })
+	if err != nil && !errors.Is(err, tracer.ErrGone) && !errors.Is(err, shadow.ErrEnded) && a.h.Context.Err() == nil {
 		a.h.Log.Error("cannot end a process with the wait status of its guest: killing it with SIGKILL", "process", a.r.id, "err", err)
 		_ = kern.Kill(int(a.r.id.PID), abi.SIGKILL)
 	}
 }
 
 // endAs makes the shadow end with a wait status.
-func (a *away) endAs(status int) error {
+func (a *away) endAs(p *tracer.Process, status int) (err error) {
 	pid, sig := int(a.r.id.PID), status&0x7f
-	return tracer.Run(func() error {
-		p, err := tracer.Open(pid, a.h.Code)
-		if err != nil {
+	if _, err := thaw.Hold(p, a.region, nil); err != nil {
+		return err
+	}
+	l := p.Leader()
+	isInit := a.shadow().IsInit() && sig != abi.SIGKILL
+	if isInit && sig != 0 && sig != abi.SIGSEGV { // an init ignores the signal; engines show both ends alike
+		sig, status = 0, (128+sig)<<8
+	}
+	if sig == 0 || l == nil {
+		if l != nil {
+			_, err = l.Call(abi.SysExitGroup, late.In(a.region).Status(uint64(status>>8&0xff)))
+		}
+		return err
+	}
+	// Disable core dumps: the shadow does not have the program's memory.
+	clear(a.region.Scratch()[:16])
+	if _, err := l.MustCall("prlimit", abi.SysPrlimit, 0, kern.LimitCore, uint64(a.region.Addr(stub.ScratchOff)), 0); err != nil {
+		return err
+	}
+	if sig != abi.SIGKILL {
+		off := stub.ScratchOff
+		abi.SigAction{}.Put(a.region.B[off:])
+		if _, err := l.MustBatch("rt_sigaction", []stub.Call{tracer.NewCall(abi.SysRtSigaction, uint64(sig), uint64(a.region.Addr(off)), 0, 8)}); err != nil {
 			return err
 		}
-		defer p.Close()
-		if _, err := thaw.Hold(p, a.region, nil); err != nil {
-			return err
-		}
-		l := p.Leader()
-		isInit := a.shadow().IsInit() && sig != abi.SIGKILL
-		if isInit && sig != 0 && sig != abi.SIGSEGV { // an init ignores the signal; engines show both ends alike
-			sig, status = 0, (128+sig)<<8
-		}
-		if sig == 0 || l == nil {
-			if l != nil {
-				_, err = l.Call(abi.SysExitGroup, late.In(a.region).Status(uint64(status>>8&0xff)))
-			}
-			return err
-		}
-		// Disable core dumps: the shadow does not have the program's memory.
-		clear(a.region.Scratch()[:16])
-		if _, err := l.MustCall("prlimit", abi.SysPrlimit, 0, kern.LimitCore, uint64(a.region.Addr(stub.ScratchOff)), 0); err != nil {
-			return err
-		}
-		if sig != abi.SIGKILL {
-			off := stub.ScratchOff
-			abi.SigAction{}.Put(a.region.B[off:])
-			if _, err := l.MustBatch("rt_sigaction", []stub.Call{tracer.NewCall(abi.SysRtSigaction, uint64(sig), uint64(a.region.Addr(off)), 0, 8)}); err != nil {
-				return err
-			}
-		}
-		for _, t := range p.Held() {
-			t.Mask = 0
-		}
-		if isInit { // only a real fault ends it
-			l.Regs.RIP, l.Regs.OrigRAX = 0, abi.NoCall
-		}
-		if err := p.ReleaseAll(); err != nil || isInit {
-			return err
-		}
-		return kern.Kill(pid, sig)
-	})
+	}
+	for _, t := range p.Held() {
+		t.Mask = 0
+	}
+	if isInit { // only a real fault ends it
+		l.Regs.RIP, l.Regs.OrigRAX = 0, abi.NoCall
+	}
+	if err := p.ReleaseAll(); err != nil || isInit {
+		return err
+	}
+	return kern.Kill(pid, sig)
 }

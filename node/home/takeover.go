@@ -6,14 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"mosix/homeproxy"
+	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/ledger"
-	"mosix/homeproxy/shadow"
-	"mosix/internal/abi"
 	"mosix/internal/fault"
-	"mosix/internal/id"
 	"mosix/internal/image"
-	"mosix/internal/region"
 	"mosix/internal/wire"
 	"mosix/migrator/store"
 	"mosix/node/api"
@@ -31,8 +27,15 @@ var (
 
 // takeOverSoon makes keepLease take over. why completes the sentence "It continues at home, because".
 func (a *away) takeOverSoon(why string) {
-	a.doomed.CompareAndSwap(nil, &why)
+	a.doom(why)
 	a.wake()
+}
+
+// doom is homeend.Stay.Doom.
+func (a *away) doom(why string) string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.claim.Doom(why)
 }
 
 // takeoverDue returns why home must take over now, or "".
@@ -40,8 +43,8 @@ func (a *away) takeoverDue() string {
 	if !a.copies.valid() || a.shadow().IsFrozen() {
 		return ""
 	}
-	if why := a.doomed.Load(); why != nil {
-		return *why
+	if why := a.doom(""); why != "" {
+		return why
 	}
 	if a.copies.phase() == store.Taking {
 		return "an earlier agent has begun to take it over"
@@ -69,13 +72,12 @@ func (a *away) tryTakeOver(why string) bool {
 	}
 	defer done()
 	a.mu.Lock()
-	if a.claimed && a.doomed.Load() == nil || !a.copies.valid() { // it has come home, or has lost its copy
+	if !a.copies.valid() || !a.claim.Take(why) { // it has come home, or has lost its copy
 		a.mu.Unlock()
 		return false
 	}
-	a.doomed.CompareAndSwap(nil, &why)
 	conn, repeated := a.conn, a.pace.work(a.heard.Sub(a.copies.describe().At))
-	a.claimed, a.conn = true, nil
+	a.conn = nil
 	a.mu.Unlock()
 	if conn != nil {
 		conn.queue(wire.Kill, nil)
@@ -105,29 +107,32 @@ func (a *away) tryTakeOver(why string) bool {
 var errExits = errors.New("the process is about to end")
 
 // takeOver returns the image from which the process runs, or nil.
-func (a *away) takeOver() (*image.Family, *ledger.Takeover, error) {
-	a.handling.Lock() // the frame that is being handled
+func (a *away) takeOver() (f *image.Family, t *ledger.Takeover, err error) {
 	a.copies.bar()
-	a.handling.Unlock()
-	sh := a.shadow()
-	sh.Connect(recorder{a})
-	if status, exits := sh.Exit(); exits {
+	sh, status, exits := a.shadow(), 0, false
+	sh.Connect(nil, 0)
+	sh.Step(func(m *homeend.Machine) {
+		if status, exits = m.Exit(); !exits {
+			err = m.Take()
+		}
+	})
+	if exits {
 		a.die(status)
 		return nil, nil, errExits
 	}
-	if err := errors.Join(a.copies.store.Take(), atClaim.Hit()); err != nil {
+	if err := errors.Join(err, atClaim.Hit()); err != nil {
 		return nil, nil, err
 	}
 	r := a.returning()
-	t, err := sh.Settle(a.h.Context)
-	if err = errors.Join(err, atSettled.Hit()); err != nil {
+	if t, err = sh.Settle(a.h.Context); err != nil {
 		return nil, nil, err
 	}
+	_ = atSettled.Hit() // tests inject only crashes here
 	for _, fd := range t.Terminals {
 		sh.Tell(fd, fmt.Sprintf("mosix: process %d has lost %s and continues from its last copy: some lines may appear again", a.r.id.PID, a.where))
 	}
 	sh.Close()
-	f, err := ferry.TakeOver(a.h.Env, r, t)
+	f, err = ferry.TakeOver(a.h.Env, r, t)
 	if f == nil {
 		a.reopen(nil)
 	}
@@ -172,23 +177,3 @@ func (p *pace) note(cpu time.Duration) {
 func (p *pace) work(d time.Duration) time.Duration {
 	return time.Duration(float64(max(d, 0)) * (1 - p.idle))
 }
-
-// recorder is the shadow.Output during a takeover. The shadow records the signals to which it gives
-// numbers.
-type recorder struct{ a *away }
-
-var _ shadow.Output = recorder{}
-
-func (r recorder) Signal(tid id.HomePID, si abi.Siginfo) uint64 {
-	return r.a.signals.add(region.Signal{TID: int(tid), Info: si}).number
-}
-
-func (r recorder) Withhold(tid id.HomePID, si abi.Siginfo) uint64 { return r.Signal(tid, si) }
-
-func (recorder) Flush()                                      {}
-func (recorder) Result(id.HomePID, id.Seq, homeproxy.Result) {}
-func (recorder) Stopped(bool)                                {}
-func (recorder) Ahead(_, _ uint64) bool                      { return true }
-func (recorder) Pends()                                      {}
-func (recorder) WantsCopy()                                  {}
-func (recorder) Ended()                                      {}

@@ -7,13 +7,11 @@ import (
 	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/namecache"
-	"mosix/internal/abi"
 	"mosix/internal/id"
-	"mosix/internal/region"
 	"mosix/internal/stub"
 	"mosix/internal/wire"
-	"mosix/migrator/thaw"
 	"mosix/node/ferry"
 )
 
@@ -25,14 +23,14 @@ type toHost struct {
 	s     *ferry.Stream
 	again bool // after Kill, the connection can serve another guest
 
-	ahead []byte // the request of the last Ahead frame; away.handling guards it
+	ahead []byte // the request of the last Ahead frame; only the reader of s uses it
 
 	fetches atomic.Int32 // Fetched frames that Flush has not begun to send
 
-	sending sync.Mutex // held while frames are sent, so that they stay in their order
-
 	mu      sync.Mutex
 	waiting []message
+	sent    chan struct{} // closed at the end of the latest Flush; the next one waits for that
+	soon    bool          // a goroutine is about to call Flush
 }
 
 // message is a frame that was not sent yet.
@@ -51,12 +49,14 @@ func (o *toHost) queue(t wire.Type, payload []byte) {
 // Flush implements shadow.Output. When it returns, all frames queued before the call have been
 // sent, or the connection is closed.
 func (o *toHost) Flush() {
-	o.sending.Lock()
-	defer o.sending.Unlock()
+	sent := make(chan struct{})
+	defer close(sent)
 	o.mu.Lock()
-	all := o.waiting
-	o.waiting = nil
-	o.mu.Unlock()
+	all, earlier := o.waiting, o.sent
+	o.waiting, o.sent, o.soon = nil, sent, false
+	if o.mu.Unlock(); earlier != nil {
+		<-earlier
+	}
 	for _, m := range all {
 		send := o.s.Send
 		if m.t == wire.Kill && o.again {
@@ -73,12 +73,13 @@ func (o *toHost) Flush() {
 	}
 }
 
-// flushLater calls Flush in a new goroutine if frames are queued. The goroutine that reads from the
+// FlushLater calls Flush in a new goroutine if frames are queued. The goroutine that reads from the
 // host must not wait for Flush: the host may not read until home has read the host's frames.
-func (o *toHost) flushLater() {
+func (o *toHost) FlushLater() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.waiting) > 0 {
+	if len(o.waiting) > 0 && !o.soon {
+		o.soon = true
 		o.a.h.Spawn(o.Flush)
 	}
 }
@@ -107,28 +108,21 @@ func (o *toHost) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 }
 
 // Signal implements shadow.Output.
-func (o *toHost) Signal(tid id.HomePID, si abi.Siginfo) uint64 {
-	u := o.a.signals.add(region.Signal{TID: int(tid), Info: si})
-	if o.signal(u); isUrgent(&si) {
+func (o *toHost) Signal(s homeend.Signal) {
+	b := wire.SignalBody{TID: o.a.numbers.Inner(s.TID), Info: s.Info, Number: s.Number, Directed: s.Directed, Urgent: isUrgent(&s.Info)}
+	if o.queue(wire.Signal, wire.Encode(b)); b.Urgent {
 		sent := time.Now()
 		o.a.h.Spawn(func() { o.a.awaitAnswer(sent) }) // in a goroutine, because Shadow.mu is held here
 	}
-	return u.number
 }
 
-// Withhold implements shadow.Output.
-func (o *toHost) Withhold(tid id.HomePID, si abi.Siginfo) uint64 {
-	return o.a.signals.withhold(region.Signal{TID: int(tid), Info: si})
+// Lasts implements shadow.Output.
+func (o *toHost) Lasts(tid id.HomePID, seq id.Seq, yes bool) {
+	o.queue(wire.Lasts, wire.Encode(wire.LastsBody{TID: o.a.numbers.Inner(tid), Seq: seq, Yes: yes}))
 }
 
 // WantsCopy implements shadow.Output.
 func (o *toHost) WantsCopy() { o.queue(wire.WantCopy, nil) }
-
-func (o *toHost) signal(u numbered) {
-	// A signal that a thread of the shadow received may be directed at that thread alone.
-	directed := thaw.Directed(int(o.a.r.id.PID), u.TID, o.a.region, &u.Info)
-	o.queue(wire.Signal, wire.Encode(wire.SignalBody{TID: o.a.numbers.Inner(id.HomePID(u.TID)), Info: u.Info, Number: u.number, Directed: directed, Urgent: isUrgent(&u.Info)}))
-}
 
 // Stopped implements shadow.Output.
 func (o *toHost) Stopped(yes bool) {
@@ -137,9 +131,6 @@ func (o *toHost) Stopped(yes bool) {
 		o.a.h.Spawn(o.a.continued) // in a goroutine, because Shadow.mu is held here
 	}
 }
-
-// Ahead implements shadow.Output.
-func (o *toHost) Ahead(heard, set uint64) bool { return o.a.signals.ahead(heard, set) }
 
 // Pends implements shadow.Output.
 func (o *toHost) Pends() { o.queue(wire.Pends, nil) }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"mosix/homeproxy/homeend"
 	"mosix/internal/abi"
 	"mosix/internal/region"
 )
@@ -36,9 +37,7 @@ func (a *away) wake() {
 
 // urgentSignals returns the urgent signals that the host has not confirmed, or that wait for a connection.
 func (a *away) urgentSignals() (all []region.Signal) {
-	for _, u := range a.signals.after(0) {
-		all = append(all, u.Signal)
-	}
+	all = a.shadow().Signals(func(m *homeend.Machine) []homeend.Signal { return m.Heard(0) })
 	return slices.DeleteFunc(append(all, a.region.PeekSignals()...), func(s region.Signal) bool { return !isUrgent(&s.Info) })
 }
 

@@ -3,7 +3,6 @@ package home
 import (
 	"cmp"
 	"fmt"
-	"sync"
 	"time"
 
 	"mosix/internal/abi"
@@ -16,29 +15,28 @@ import (
 
 func (a *away) stay() history.Stay { return history.Stay{Process: a.r.id, UID: a.uid, Host: a.where} }
 
-// workMeter turns the totals that a host reports into differences.
+// workMeter turns the totals that a host reports into differences. kin.mu guards it.
 type workMeter struct {
-	mu    sync.Mutex
 	at    time.Time // of the last report; zero: the first report only sets total
 	total uint64    // CPU time on other nodes, ns
 	talk  float64   // see history.Work
 }
 
-func (m *workMeter) noteTalk(talk float64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.talk = talk
+func (a *away) noteTalk(talk float64) {
+	a.h.kin.mu.Lock()
+	defer a.h.kin.mu.Unlock()
+	a.work.talk = talk
 }
 
 // worked passes on the work since the last report. used is the process's total usage on other nodes.
-// Any lock of the Home may be held.
+// Any lock but kin.mu may be held.
 func (a *away) worked(used image.Usage) {
 	const mostCPUs = 4096 // a host may report any value
 	m := &a.work
-	m.mu.Lock()
+	a.h.kin.mu.Lock()
 	since, cpu, talk := m.at, used.Run-min(m.total, used.Run), m.talk
 	m.at, m.total = time.Now(), max(m.total, used.Run)
-	m.mu.Unlock()
+	a.h.kin.mu.Unlock()
 	if span := time.Since(since); !since.IsZero() {
 		a.h.Watcher.Worked(a.stay(), history.Work{Span: span, CPU: time.Duration(min(cpu, mostCPUs*uint64(span))), Talk: talk})
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -77,12 +78,9 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 
 // returning describes the shadow for a homecoming or a takeover.
 func (a *away) returning() ferry.Returning {
-	r := ferry.Returning{Process: a.r.id, Region: a.region, Numbers: a.numbers, Filters: a.filters, Clear: a.areasToClear(), Fixed: a.fixed(), Beside: a.beside, Room: a.room, Keep: a.keepSignal,
+	r := ferry.Returning{Process: a.r.id, Region: a.region, Numbers: a.numbers, Filters: a.filters, Clear: a.areasToClear(), Fixed: a.fixed(), Beside: a.beside, Room: a.room, Keep: a.shadow().KeepSignal,
 		Quiet: a.quiet, Resume: a.reopen, Follower: a.follower, Kin: kinOf{a}}
-	r.Withheld = func() []region.Signal {
-		all, _ := a.signals.withheld()
-		return all
-	}
+	r.Withheld = func() []region.Signal { return a.shadow().Signals((*homeend.Machine).Withheld) }
 	if a.copies.valid() {
 		r.Clear, r.Store = nil, a.copies.store
 	}
@@ -133,7 +131,7 @@ func (h *Home) lockReturning(from id.Node, offer ferry.Offer) (all []*away, rele
 			return nil, nil, fmt.Errorf("%v is no longer away", p)
 		}
 		undo = append(undo, done)
-		if a.doomed.Load() != nil || offer.Protected && !a.copies.valid() {
+		if a.doom("") != "" || offer.Protected && !a.copies.valid() {
 			return nil, nil, fmt.Errorf("%v continues from its copy, or has just lost it", p)
 		}
 		if a.shadow().IsFrozen() {
@@ -168,15 +166,11 @@ func (a *away) room(as []image.Area) {
 // still runs. The guest's calls use the pages in busy, so f must not write them.
 func (a *away) beside(f func(busy []mem.Range)) { a.shadow().Beside(f) }
 
-func (a *away) keepSignal(sig region.Signal, ticket uint32) {
-	a.shadow().KeepSignal(sig, ticket, a.signals.add(sig).number)
-}
-
 // quiet closes the connection and the shadow after the guest's final image has arrived.
 func (a *away) quiet() {
 	a.mu.Lock()
 	a.homing = make(chan struct{})
-	a.seen = 0
+	a.claim.Final()
 	conn, sh := a.conn, a.sh
 	a.conn = nil
 	a.mu.Unlock()
@@ -194,7 +188,7 @@ func (a *away) settled(err error) {
 			a.memory.CompareAndSwap(memoryKept, memoryHeld)
 		}
 	}
-	if a.homing != nil {
+	if a.claim.Settled(); a.homing != nil {
 		close(a.homing)
 		a.homing = nil
 	}
@@ -210,7 +204,7 @@ func (a *away) reopen(last *image.Family) {
 		a.family = &f
 		a.mu.Unlock()
 	}
-	sh, err := shadow.Open(int(a.r.id.PID), a.region, a.family, a.h.Log)
+	sh, err := shadow.Open(int(a.r.id.PID), a.region, a.family, a.h.Log, ferry.Recorder("home", a.r.id, a.epoch))
 	// The process ended while its shadow was closed. The host learns this when it attaches.
 	if err != nil && !IsAlive(a.r.id) {
 		a.h.Log.Info("a process has ended on the way home", "process", a.r.id, "err", err)
@@ -225,6 +219,7 @@ func (a *away) reopen(last *image.Family) {
 		a.h.Log.Error("cannot read the copy of a process again", "process", a.r.id, "err", err)
 		a.h.Spawn(func() { a.unprotect("Its copy is damaged.") })
 	}
+	a.shadow().Step(func(old *homeend.Machine) { sh.Step(func(m *homeend.Machine) { m.Inherit(old) }) })
 	sh.Inherit(&a.shadow().Copies)
 	sh.WasUnwatched()
 	a.mu.Lock()

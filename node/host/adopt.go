@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"mosix/homeproxy/guest"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
@@ -19,6 +20,7 @@ import (
 	"mosix/internal/transport"
 	"mosix/internal/wire"
 	"mosix/migrator/thaw"
+	"mosix/node/ferry"
 )
 
 // Adopt takes charge of the guests of the keeper k. The list guests has all guests that were found
@@ -105,7 +107,7 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 			}
 		}
 		t.register()
-		t.Guest.Begin()
+		t.Guest.Step((*hostend.Machine).Begin)
 		h.Log.Info("adopted a guest", "process", t.Guest.Process, "epoch", t.Guest.Epoch, "pid", t.Guest.PID)
 	}
 	return nil
@@ -223,10 +225,10 @@ func (h *Host) adoptMember(den *guest.Den, entry int, home id.Node, body region.
 	m := den.Keeper.Member(entry)
 	p := processOf(den, m, home)
 	cmd, _ := procfs.Default.Cmdline(body.PID)
-	t := &Tenant{h: h, uid: m.UID, Command: strings.Join(cmd, " "), Came: time.Now(), done: make(chan struct{}), held: make(chan struct{}, 1)}
+	t := &Tenant{h: h, uid: m.UID, Command: strings.Join(cmd, " "), Came: time.Now(), done: make(chan struct{})}
 	ahead, _ := procfs.Default.ClockOffsets(body.PID) // an error means that the guest has ended
 	g, err := guest.New(guest.Options{Process: p, Epoch: id.Epoch(m.Epoch), PID: body.PID, Den: den, Entry: entry, Region: body.Region, Listener: listener,
-		Clocks: thaw.Clocks{Mono: int64(ahead.Monotonic), Boot: int64(ahead.Boottime), Real: body.Header().RealOffset}, Link: t, Log: h.Log, Code: h.Code})
+		Clocks: thaw.Clocks{Mono: int64(ahead.Monotonic), Boot: int64(ahead.Boottime), Real: body.Header().RealOffset}, Link: t, Events: ferry.Recorder("host", p, id.Epoch(m.Epoch)), Log: h.Log, Code: h.Code})
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"mosix/homeproxy/guest"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
@@ -29,10 +29,6 @@ type copier struct {
 
 	busy    sync.Mutex // held during a copy or a homecoming
 	tracker *ferry.Tracker
-
-	mu     sync.Mutex
-	cancel context.CancelCauseFunc // gives the copy under way up, or is nil
-	barred int                     // number of homecomings that wait for busy
 }
 
 const (
@@ -54,7 +50,7 @@ func (t *Tenant) protect(tracker *ferry.Tracker, first *image.Process) {
 	k := &t.copier
 	k.t, k.tracker, k.wake, k.answers = t, tracker, make(chan struct{}, 1), make(chan wire.CopiedBody, 1)
 	k.on.Store(true)
-	t.Guest.Copies.Protect(first, k.ring)
+	t.Guest.Step(func(m *hostend.Machine) { m.Protect(first) })
 	eager := tracker != nil && tracker.HasHugePages()
 	t.h.Spawn(func() { k.run(eager) })
 }
@@ -65,8 +61,9 @@ func (t *Tenant) followHome(protected bool) {
 	case protected && k.t == nil:
 		t.protect(nil, nil)
 	case !protected && k.on.Swap(false):
-		t.Guest.Copies.End()
-		k.giveUp(errors.New("home no longer keeps a copy"))
+		t.Guest.Step((*hostend.Machine).Unprotect)
+		t.Guest.Copied(0, 0, 0)
+		t.giveUpCopy(errors.New("home no longer keeps a copy"))
 		k.ring()
 	}
 }
@@ -97,30 +94,31 @@ func (k *copier) answered(b wire.CopiedBody) {
 	}
 }
 
-func (k *copier) giveUp(why error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.cancel != nil {
-		k.cancel(why)
+func (t *Tenant) giveUpCopy(why error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.cancel != nil {
+		t.cancel(why)
 	}
 }
 
-// bar ends the copy under way, and prevents further ones until done is called. It returns the tracker
+// barCopies ends the copy under way, and prevents further ones until done is called. It returns the tracker
 // for a homecoming, or nil.
-func (k *copier) bar() (tracker *ferry.Tracker, done func()) {
-	k.mu.Lock()
-	k.barred++
-	k.mu.Unlock()
-	k.giveUp(errors.New("the guest goes home"))
+func (t *Tenant) barCopies() (tracker *ferry.Tracker, done func()) {
+	k := &t.copier
+	t.mu.Lock()
+	t.barred++
+	t.mu.Unlock()
+	t.giveUpCopy(errors.New("the guest goes home"))
 	k.busy.Lock()
 	if !k.on.Load() {
 		k.closeLocked()
 	}
 	return k.tracker, func() {
 		k.busy.Unlock()
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		k.barred--
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.barred--
 	}
 }
 
@@ -169,11 +167,11 @@ func (k *copier) run(eager bool) {
 		if period.Took == 0 {
 			period.Took = time.Duration(float64(size) / period.Bandwidth * float64(time.Second))
 		}
-		forced := t.Guest.Copies.Wanted()
+		forced := t.Guest.Is((*hostend.Machine).WantsCopy)
 		if !forced && !period.Due(now) {
 			continue
 		}
-		done, ok := t.h.turns.take(t.Guest.Process.Home, forced || now.Holds || period.Every > 0)
+		done, ok := t.h.takeTurn(t.Guest.Process.Home, forced || now.Holds || period.Every > 0)
 		if !ok {
 			continue
 		}
@@ -202,12 +200,12 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 	defer k.busy.Unlock()
 	ctx, cancel := context.WithCancelCause(t.h.Context)
 	defer cancel(nil)
-	k.mu.Lock()
-	k.cancel = cancel
-	barred := k.barred > 0
-	k.mu.Unlock()
+	t.mu.Lock()
+	t.cancel = cancel
+	barred := t.barred > 0
+	t.mu.Unlock()
 	s := t.connection()
-	if barred || s == nil || !t.mayAttach() || guest.WantsHome(g) || !g.Copies.Runs() {
+	if barred || s == nil || !t.mayAttach() || !g.Is((*hostend.Machine).MayCopy) {
 		return errors.New("the guest is arriving or leaving, or home is out of reach")
 	}
 	if k.tracker == nil {
@@ -220,7 +218,7 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 	k.began.Store(&began)
 	defer k.began.Store(nil)
 	c, err := k.tracker.Copy(ctx, t.h.Env, s, g, forced)
-	if errors.Is(err, guest.ErrUnchanged) {
+	if errors.Is(err, hostend.ErrUnchanged) {
 		k.tracker.Settle(false)
 		k.held.CompareAndSwap(nil, held)
 		return nil
@@ -238,14 +236,14 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 	}
 	if k.tracker.Settle(err == nil); err != nil {
 		k.held.Store(cmp.Or(held, &began)) // home asks no more after a cut
-		g.Copies.Done(0, c.Stop, c.Bytes)
+		g.Copied(0, c.Stop, c.Bytes)
 		return err
 	}
 	p.Cost, p.Took, p.Bytes, p.Guests = c.Stop+time.Duration(c.Memory/mem.PageSize)*faultCost, time.Since(c.Cut), c.Bytes, int(b.Guests)
 	if !forced {
 		p.Eager, p.Phase = false, 0
 	}
-	g.Copies.Done(c.Number, p.Cost, c.Bytes)
+	g.Copied(c.Number, p.Cost, c.Bytes)
 	t.h.Metrics.Copy(c.Bytes, c.Stop, forced)
 	return nil
 }
@@ -256,7 +254,7 @@ func (t *Tenant) Yield(ctx context.Context, cause string) error {
 	if !t.Protected() {
 		return t.yieldWhole(cause)
 	}
-	defer context.AfterFunc(ctx, t.Guest.Copies.Abandon)()
+	defer context.AfterFunc(ctx, t.Guest.Abandon)()
 	for ctx.Err() == nil && t.Protected() {
 		err := t.goHome(ctx, cause, ferry.Manner{Must: true, AtOnce: true})
 		if err == nil {
@@ -271,7 +269,7 @@ func (t *Tenant) Yield(ctx context.Context, cause string) error {
 	if ctx.Err() == nil {
 		return t.yieldWhole(cause)
 	}
-	t.Guest.Copies.Abandon()
+	t.Guest.Abandon()
 	// On a busy machine, a guest with SCHED_IDLE would need seconds to free its own memory.
 	if err := kern.ReleaseMemory(t.Guest.PID); err != nil {
 		t.h.Log.Debug("cannot free the memory of a killed guest early", "process", t.Guest.Process, "err", err)

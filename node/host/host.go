@@ -7,15 +7,15 @@
 //
 // Locks, in the order in which they are taken:
 //
-//	Tenant.trip    held while a guest moves home
-//	Guest.traceMu  see package guest; held with Den.birthMu during Tenant.Born
-//	Host.mu        guards Host.guests, Host.leaving and Host.strays
+//	copier.busy    held during a copy or a homecoming
+//	Den.birthMu    see package guest; held during Tenant.Born
+//	Host.mu        guards the tables of guests, and Tenant.trip
 //	Guest.mu       see package guest; held while it calls most methods of Tenant
 //	Tenant.mu      guards the connection of a guest with its home
 //	lines.mu       guards the connections that wait for a guest
 //
 // Options.Spawn may be called with any of these locks held. The other functions in Options are
-// called with at most Tenant.trip held.
+// called with at most copier.busy held.
 package host
 
 import (
@@ -69,18 +69,18 @@ type Host struct {
 
 	group *cgroup.Guests // cgroup of all guests; nil if its setup failed or Options.Cgroup was given
 	lines lines
-	turns turns
 	idle  atomic.Bool // see Idle
 
 	mu      sync.Mutex
 	guests  map[id.Process]*Tenant
 	leaving map[id.Process]int // number of guests of each process that are ending
+	turns   map[id.Node]bool   // see takeTurn
 	strays  []stray            // processes that may be guests, and that this agent could not adopt
 }
 
 // New returns a Host without guests.
 func New(o Options) *Host {
-	h := &Host{Options: o, guests: map[id.Process]*Tenant{}, leaving: map[id.Process]int{}}
+	h := &Host{Options: o, guests: map[id.Process]*Tenant{}, turns: map[id.Node]bool{}, leaving: map[id.Process]int{}}
 	h.makeGroup()
 	h.weighAll()
 	return h
@@ -127,14 +127,17 @@ func (h *Host) Guest(p id.Process) *Tenant {
 // StillHere reports whether one of ps is still a guest here. It waits up to two seconds for the
 // guest to leave: home may learn that a homecoming has succeeded before this node does.
 func (h *Host) StillHere(ps []id.Process) bool {
-	for late := time.Now().Add(2 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-		h.mu.Lock()
-		here := slices.ContainsFunc(ps, func(p id.Process) bool { return h.guests[p] != nil })
-		h.mu.Unlock()
-		if !here || time.Now().After(late) {
-			return here
+	late := time.After(2 * time.Second)
+	for _, p := range ps {
+		if t := h.Guest(p); t != nil {
+			select {
+			case <-t.done:
+			case <-late:
+				return true
+			}
 		}
 	}
+	return false
 }
 
 // HasGuest reports to home whether this node has the guest of p. If the answer is no, home may

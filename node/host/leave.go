@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,51 +23,58 @@ import (
 // is served.
 type family struct{ all []*Tenant }
 
-// lockFamily returns the living guests of t's family, or t alone if it has none. It holds their
-// trip locks until unlock is called. It returns nil if t has ended or one of them is already moving
-// home.
-func (t *Tenant) lockFamily() (ts []*Tenant, unlock func()) {
-	all := []*Tenant{t}
-	if t.family != nil {
-		all = t.family.all
-	}
-	unlock = func() {
-		for _, x := range ts {
-			x.trip.Unlock()
-		}
-	}
-	there := false
-	for _, x := range all {
-		if !x.trip.TryLock() {
-			unlock()
-			return nil, nil
-		}
-		select {
-		case <-x.done:
-			x.trip.Unlock()
-		default:
-			there = there || x == t
-			ts = append(ts, x)
-		}
-	}
-	if !there {
-		unlock()
+// beginTrip returns the living guests of t's family, or t alone if it has none. No other move home begins for them
+// until end is called. It returns nil if t has ended or is already moving home.
+func (t *Tenant) beginTrip() (ts []*Tenant, end func()) {
+	t.h.mu.Lock()
+	defer t.h.mu.Unlock()
+	if ts = []*Tenant{t}; isClosed(t.done) || t.trip != nil && !isClosed(t.trip) {
 		return nil, nil
+	} else if t.family != nil {
+		ts = slices.DeleteFunc(slices.Clone(t.family.all), func(x *Tenant) bool { return isClosed(x.done) })
 	}
-	return ts, unlock
+	trip := make(chan struct{})
+	for _, x := range ts {
+		x.trip = trip
+	}
+	return ts, func() { close(trip) }
+}
+
+func isClosed(c chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// goHomeNext is like goHome, but waits for the end of a move that is under way, unless ctx ends first.
+func (t *Tenant) goHomeNext(ctx context.Context, cause string, how ferry.Manner) error {
+	for {
+		err := t.goHome(context.Background(), cause, how)
+		if !errors.Is(err, errOnItsWay) {
+			return err
+		}
+		t.h.mu.Lock()
+		trip := t.trip
+		t.h.mu.Unlock()
+		select {
+		case <-trip:
+		case <-ctx.Done():
+			return err
+		}
+	}
 }
 
 // awaitOwnMemory waits until a guest stops sharing the memory of its parent. A guest shares it
 // between vfork (or posix_spawn) and execve. At home the child would have a copy, and the parent
 // would not see its writes.
 func (t *Tenant) awaitOwnMemory() error {
-	for late := time.Now().Add(2 * time.Second); t.Guest.Borrows(); time.Sleep(time.Millisecond) {
+	if t.Guest.Borrows() {
 		select {
 		case <-t.done:
-			return nil
-		default:
-		}
-		if time.Now().After(late) {
+		case <-time.After(2 * time.Second):
 			return errors.New("it uses the memory of its parent (vfork) until it executes a program: try again later")
 		}
 	}
@@ -91,18 +99,15 @@ func (t *Tenant) goHome(ctx context.Context, cause string, how ferry.Manner) err
 			return err
 		}
 	}
-	ts, unlock := t.lockFamily()
-	if ts == nil {
-		select {
-		case <-t.done:
-			return nil
-		default:
-			return errOnItsWay
-		}
+	ts, end := t.beginTrip()
+	if ts == nil && isClosed(t.done) {
+		return nil
+	} else if ts == nil {
+		return errOnItsWay
 	}
-	defer unlock()
+	defer end()
 	h := t.h
-	tracker, done := t.copier.bar()
+	tracker, done := t.barCopies()
 	done = sync.OnceFunc(done)
 	defer done()
 	s, err := h.Dial(ctx, t.Guest.Process.Home, transport.ProtoMove)
@@ -126,14 +131,7 @@ func (t *Tenant) goHome(ctx context.Context, cause string, how ferry.Manner) err
 		if offer.Bytes += rss(x.Guest.PID); x != first {
 			offer.Others = append(offer.Others, x.Guest.Process)
 		}
-		lost := func() bool {
-			x.mu.Lock()
-			defer x.mu.Unlock()
-			return x.conn == nil || s.Err() != nil
-		}
-		x.mu.Lock()
-		x.lost = lost
-		x.mu.Unlock()
+		lost := func() bool { return x.connection() == nil || s.Err() != nil }
 		x.send(wire.Usage, wire.Encode(x.usage())) // home keeps the guest's final traffic for the balancer
 		services = append(services, ferry.Service{Guest: x.Guest, Tracker: tracker, Lost: lost, Freeze: x.freeze, Pause: x.pause})
 	}
@@ -168,11 +166,9 @@ func (t *Tenant) goHome(ctx context.Context, cause string, how ferry.Manner) err
 // RetrySendHome is like SendHome, for a guest that another command may already be moving home. It
 // tries again for up to 20 s, in case that move fails.
 func (t *Tenant) RetrySendHome(ctx context.Context, cause string) error {
-	err := t.SendHome(cause)
-	for late := time.Now().Add(20 * time.Second); errors.Is(err, errOnItsWay) && time.Now().Before(late) && ctx.Err() == nil; err = t.SendHome(cause) {
-		time.Sleep(50 * time.Millisecond)
-	}
-	return err
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	return t.goHomeNext(ctx, cause, ferry.Manner{Must: true})
 }
 
 // doom stops renewing the guest's lease, so the guest is killed when the lease expires. It is

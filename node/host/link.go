@@ -7,10 +7,9 @@ import (
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/guest"
-	"mosix/internal/abi"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/id"
 	"mosix/internal/kern"
-	"mosix/internal/tracer"
 	"mosix/internal/wire"
 	"mosix/node/api"
 	"mosix/node/ferry"
@@ -38,9 +37,6 @@ func (t *Tenant) sendOn(s *ferry.Stream, typ wire.Type, payload []byte) {
 
 // Call implements guest.Link.
 func (t *Tenant) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart bool) {
-	if req.Nr == abi.SysRtSigtimedwait {
-		req.Heard = t.heard.Load()
-	}
 	s, head := t.connection(), wire.CallBody{TID: tid, Seq: seq, Restart: restart}.Append(make([]byte, 0, 256))
 	payload := homeproxy.AppendRequest(head, req)
 	if req.Owed {
@@ -89,35 +85,17 @@ func (t *Tenant) AskLasts(tid id.HomePID, seq id.Seq) {
 	t.send(wire.AskLasts, wire.Encode(wire.LastsBody{TID: tid, Seq: seq}))
 }
 
-// Heard implements guest.Link.
-func (t *Tenant) Heard() uint64 { return t.heard.Load() }
-
-// Hold implements guest.Link.
-func (t *Tenant) Hold() error {
-	select {
-	case <-t.held:
-	default:
-	}
-	t.send(wire.Hold, wire.Encode(wire.HoldBody{Hold: true}))
-	t.mu.Lock()
-	lost := t.lost
-	t.mu.Unlock()
-	for late := time.Now().Add(3 * time.Second); ; {
-		select {
-		case <-t.held:
-			return nil
-		case <-t.done:
-			return tracer.ErrGone
-		case <-time.After(50 * time.Millisecond):
-		}
-		if time.Now().After(late) || lost != nil && lost() {
-			return errors.New("home does not answer on the connection for the guest's system calls")
-		}
-	}
+// heard returns the number of the last signal from home.
+func (t *Tenant) heard() (n uint64) {
+	t.Guest.Step(func(m *hostend.Machine) { n = m.Heard() })
+	return n
 }
 
-// Unhold implements guest.Link.
-func (t *Tenant) Unhold() { t.send(wire.Hold, wire.Encode(wire.HoldBody{})) }
+// Hold implements guest.Link.
+func (t *Tenant) Hold(yes bool) { t.send(wire.Hold, wire.Encode(wire.HoldBody{Hold: yes})) }
+
+// WantCopy implements guest.Link.
+func (t *Tenant) WantCopy() { t.copier.ring() }
 
 // Masks implements guest.Link.
 func (t *Tenant) Masks(masks map[id.HomePID]uint64, back []wire.Returned) bool {
@@ -136,9 +114,9 @@ func (t *Tenant) Masks(masks map[id.HomePID]uint64, back []wire.Returned) bool {
 
 // Born implements guest.Link. It registers a process that a guest has created here as a new guest.
 func (t *Tenant) Born(b guest.Newborn) error {
-	c := &Tenant{h: t.h, uid: t.uid, Command: t.Command, Came: t.Came, done: make(chan struct{}), held: make(chan struct{}, 1), parent: t}
+	c := &Tenant{h: t.h, uid: t.uid, Command: t.Command, Came: t.Came, done: make(chan struct{}), parent: t}
 	o := b.Options
-	o.Link = c
+	o.Link, o.Events = c, ferry.Recorder("host", o.Process, o.Epoch)
 	g, err := guest.New(o)
 	if err != nil {
 		return err
@@ -148,7 +126,7 @@ func (t *Tenant) Born(b guest.Newborn) error {
 	g.SetDeadline(uint64(kern.Now(kern.ClockBoottime) + int64(t.h.MoveLease)))
 	c.Guest = g
 	c.register()
-	g.Begin()
+	g.Step((*hostend.Machine).Begin)
 	return nil
 }
 

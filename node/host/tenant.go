@@ -13,6 +13,7 @@ import (
 	"mosix/balancer/agent"
 	"mosix/homeproxy"
 	"mosix/homeproxy/guest"
+	"mosix/homeproxy/hostend"
 	"mosix/internal/cgroup"
 	"mosix/internal/id"
 	"mosix/internal/kern"
@@ -41,22 +42,21 @@ type Tenant struct {
 	lowered bool         // a thread has less than the ordinary priority
 	limit   cgroup.Limit // that its control groups have
 	copier  copier
-	heard   atomic.Uint64                // serial number of the last signal queued for the guest
 	lent    atomic.Int64                 // CPU time here that is already counted, ns
 	wants   atomic.Pointer[string]       // the call for which it must go home
 	written atomic.Pointer[agent.Writes] // as measured by the last attempt to go home
 	overdue atomic.Uint32                // how often in a row isOverdue has reported true
-	held    chan struct{}                // receives a value when home has answered Hold
 	done    chan struct{}                // closed by forget
+	trip    chan struct{}                // closed at the end of its move home, or nil; guarded by Host.mu
 	once    sync.Once                    // makes forget run only once
-	trip    sync.Mutex                   // held while the guest moves home
 
 	mu     sync.Mutex
 	conn   *ferry.Stream
-	doomed bool        // the process may run at home: the lease is not renewed
-	frozen bool        // the last of its memory is being sent home: the guest must not attach
-	paused bool        // its last image is being sent home: the lease is not renewed either
-	lost   func() bool // set during a move home; reports whether home is unreachable
+	cancel context.CancelCauseFunc // gives the copy under way up, or is nil
+	barred int                     // number of homecomings that wait for copier.busy
+	doomed bool                    // the process may run at home: the lease is not renewed
+	frozen bool                    // the last of its memory is being sent home: the guest must not attach
+	paused bool                    // its last image is being sent home: the lease is not renewed either
 }
 
 // Receive handles an incoming move from another node. admit decides whether to accept it.
@@ -90,7 +90,7 @@ func (h *Host) Receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit f
 	}
 	if err == nil {
 		for _, t := range ts {
-			t.Guest.Begin()
+			t.Guest.Step((*hostend.Machine).Begin)
 		}
 	}
 	h.Metrics.MoveDone(v)
@@ -107,9 +107,10 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 	var ts []*Tenant
 	for entry, a := range as {
 		t := &Tenant{h: h, uid: a.Image.UID, Command: a.Image.Command, Before: time.Duration(a.Image.CPUTime + a.Image.Away.Run), Came: time.Now(),
-			done: make(chan struct{}), held: make(chan struct{}, 1), family: together, Relief: a.Offer.Relief}
+			done: make(chan struct{}), family: together, Relief: a.Offer.Relief}
 		g, err := guest.New(guest.Options{Process: a.Process, Epoch: a.Offer.Epoch, PID: a.PID, Den: den, Entry: entry, Region: a.Guest.P.Region,
-			Listener: a.Guest.Listener, Clocks: a.Guest.Plan.Clocks, Restarts: a.Restarts, Until: a.Until, Begun: a.Begun, Image: a.Image, Link: t, Log: h.Log, Code: h.Code})
+			Listener: a.Guest.Listener, Clocks: a.Guest.Plan.Clocks, Restarts: a.Restarts, Until: a.Until, Begun: a.Begun, Image: a.Image, Link: t,
+			Events: ferry.Recorder("host", a.Process, a.Offer.Epoch), Log: h.Log, Code: h.Code})
 		if err != nil {
 			h.Log.Error("a guest cannot be served", "process", a.Process, "err", err)
 			if first.Discard(); a.Tracker != nil {
@@ -163,8 +164,8 @@ func (t *Tenant) called(name string, took time.Duration) {
 // forget kills a guest, if it still runs, and releases everything that belongs to it.
 func (t *Tenant) forget() {
 	t.once.Do(func() {
-		close(t.done)
 		t.h.mu.Lock()
+		close(t.done)
 		if t.h.guests[t.Guest.Process] == t {
 			delete(t.h.guests, t.Guest.Process)
 		}
@@ -175,7 +176,7 @@ func (t *Tenant) forget() {
 			t.conn.Close()
 		}
 		t.mu.Unlock()
-		t.copier.giveUp(errors.New("the guest has ended"))
+		t.giveUpCopy(errors.New("the guest has ended"))
 		t.lend()
 		t.Guest.Kill()
 		t.Guest.AwaitEnd(time.Second)
@@ -183,7 +184,7 @@ func (t *Tenant) forget() {
 			t.parent.Guest.Parted(t.Guest.Process.PID)
 		}
 		t.Guest.Stop()
-		_, done := t.copier.bar() // a copy may still use the guest's files
+		_, done := t.barCopies() // a copy may still use the guest's files
 		t.Guest.Close()
 		done()
 		t.h.mu.Lock()
@@ -248,7 +249,7 @@ func (t *Tenant) attach() error {
 	if err := wire.Decode(f.Payload, &b); err != nil {
 		return err
 	}
-	t.Guest.SetSignalFDs(b.SignalFDs)
+	t.Guest.Step(func(m *hostend.Machine) { m.SignalFDs(b.SignalFDs) })
 	t.followHome(b.Protected)
 	lease := b.Lease
 	if b.Short {
@@ -270,7 +271,7 @@ func (t *Tenant) attach() error {
 			t.conn = nil
 		}
 		t.mu.Unlock()
-		t.copier.giveUp(errors.New("the connection to home has ended"))
+		t.giveUpCopy(errors.New("the connection to home has ended"))
 		t.Guest.Disconnected()
 	}()
 	if err != nil {
@@ -370,14 +371,7 @@ func (t *Tenant) extendFamily(pids []id.HomePID, end uint64) {
 
 // staysLocked reports whether the guest has neither ended nor begun to move home. forget cannot close a
 // connection that is still attaching. If that one got a lease, home would wait for the guest for ever.
-func (t *Tenant) staysLocked() bool {
-	select {
-	case <-t.done:
-		return false
-	default:
-		return !t.doomed && !t.frozen
-	}
-}
+func (t *Tenant) staysLocked() bool { return !isClosed(t.done) && !t.doomed && !t.frozen }
 
 // extendLocked sets the end of the guest's lease, unless the guest is moving home or its lease is
 // about to expire.
@@ -404,22 +398,14 @@ const lastMoment = time.Second
 // sendAttach sends the Attach frame, which names the guest and the last signal that it received. It
 // returns the start time of the lease.
 func (t *Tenant) sendAttach(s *ferry.Stream) (at uint64, err error) {
+	heard := t.heard()
 	t.mu.Lock()
 	defer t.mu.Unlock() // held during Send, so that no guest attaches after its last image was sent
 	if !t.staysLocked() {
 		return 0, errors.New("the guest has ended, or is moving home")
 	}
 	at = uint64(kern.Now(kern.ClockBoottime))
-	return at, s.Send(wire.Attach, t.Guest.Epoch, wire.Encode(wire.AttachBody{PID: t.Guest.Process.PID, Start: t.Guest.Process.Start, At: at, Heard: t.heard.Load(), Keeps: t.h.Answers.Keeps(t.Guest.Process.Home), Again: true}))
-}
-
-// signal queues a signal for the guest. It ignores a repeated signal, which has an old serial
-// number. Only the goroutine of serve calls it.
-func (t *Tenant) signal(b wire.SignalBody) {
-	if b.Number > t.heard.Load() {
-		t.Guest.Copies.Hear(b)
-		t.heard.Store(b.Number)
-	}
+	return at, s.Send(wire.Attach, t.Guest.Epoch, wire.Encode(wire.AttachBody{PID: t.Guest.Process.PID, Start: t.Guest.Process.Start, At: at, Heard: heard, Keeps: t.h.Answers.Keeps(t.Guest.Process.Home), Again: true}))
 }
 
 // freeze prevents a new attach, after which home would send signals again. The present connection
@@ -445,7 +431,7 @@ func (t *Tenant) pause() {
 func (t *Tenant) resume() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.frozen, t.paused, t.lost = false, false, nil
+	t.frozen, t.paused = false, false
 }
 
 // renew asks home to renew the lease and reports usage, at once and then periodically, until stop
@@ -471,7 +457,7 @@ func (t *Tenant) renew(s *ferry.Stream, stop chan struct{}) {
 // since has the time at which each request was first seen. The limit doubles after each report,
 // because the call may wait for a file server.
 func (t *Tenant) isOverdue(since map[wire.CancelBody]time.Time) bool {
-	due := guest.Due(t.Guest)
+	due := t.Guest.Due()
 	maps.DeleteFunc(since, func(r wire.CancelBody, _ time.Time) bool { return !slices.Contains(due, r) })
 	if len(due) == 0 {
 		t.overdue.Store(0)
@@ -492,7 +478,7 @@ func (t *Tenant) isOverdue(since map[wire.CancelBody]time.Time) bool {
 // usage returns the guest's resource usage, for home.
 func (t *Tenant) usage() wire.UsageBody {
 	t.lend()
-	return wire.UsageBody{CPU: uint64(t.CPU()), Heard: t.Heard(), Used: t.Guest.Used(), Traffic: t.Traffic()}
+	return wire.UsageBody{CPU: uint64(t.CPU()), Heard: t.heard(), Used: t.Guest.Used(), Traffic: t.Traffic()}
 }
 
 // Traffic returns the traffic between the guest and its home.
@@ -533,7 +519,7 @@ func (t *Tenant) handle(f wire.Frame) error {
 		if err := wire.Decode(f.Payload, &b); err != nil {
 			return err
 		}
-		if t.signal(b); b.Urgent {
+		if t.Guest.Signal(b); b.Urgent {
 			t.h.Spawn(func() { t.send(wire.Usage, wire.Encode(t.usage())) })
 		}
 	case wire.Copied:
@@ -547,22 +533,19 @@ func (t *Tenant) handle(f wire.Frame) error {
 		if err := wire.Decode(f.Payload, &b); err != nil {
 			return err
 		}
-		t.Guest.Copies.Lasts(b)
+		t.Guest.Step(func(m *hostend.Machine) { m.Lasts(b) })
 	case wire.WantCopy:
 		t.copier.holds()
 	case wire.Unprotect:
 		t.followHome(false)
 	case wire.Held:
-		select {
-		case t.held <- struct{}{}:
-		default:
-		}
+		t.Guest.Step((*hostend.Machine).Held)
 	case wire.Stop:
 		var b wire.StopBody
 		if err := wire.Decode(f.Payload, &b); err != nil {
 			return err
 		}
-		t.Guest.StopGuest(b.Stopped)
+		t.Guest.Step(func(m *hostend.Machine) { m.Halt(b.Stopped) })
 	case wire.Grant:
 		var b wire.GrantBody
 		if err := wire.Decode(f.Payload, &b); err != nil {
@@ -593,7 +576,7 @@ func (t *Tenant) handle(f wire.Frame) error {
 			}
 		})
 	case wire.Pends:
-		t.Guest.Pends()
+		t.Guest.Step((*hostend.Machine).Pends)
 	case wire.Kill:
 		t.h.Spawn(t.forget)
 	}

@@ -1,0 +1,137 @@
+package homeend
+
+import (
+	"slices"
+	"time"
+
+	"mosix/homeproxy/ledger"
+	"mosix/internal/abi"
+	"mosix/internal/id"
+)
+
+// pipeWait is how long a held write may wait for room in its pipe. Other writers may have taken that
+// room. The calls that wait behind the write may be those that would empty the pipe, so it is enlarged.
+const pipeWait = 100 * time.Millisecond
+
+// Holds reports whether the outbox has calls.
+func (m *Machine) Holds() bool { return m.guard != nil && m.guard.Holds() }
+
+// HasDue reports whether the outbox has calls that need no further copy.
+func (m *Machine) HasDue() (due bool) {
+	if m.guard != nil {
+		_, due = m.guard.Due()
+	}
+	return due
+}
+
+// Hurry adds n to the number of those who wait for the due calls. For them a stopped process makes its calls
+// on files through ptrace. The others could block, so they wait for SIGCONT.
+func (m *Machine) Hurry(n int) {
+	if m.guard != nil {
+		m.guard.hurried += n
+		m.attend()
+	}
+}
+
+// resumeOutbox takes over the outbox of an earlier agent.
+func (m *Machine) resumeOutbox() {
+	g := m.guard
+	for _, e := range g.All() {
+		m.process.Holds(e)
+	}
+	if issued := g.Issued(); issued != nil {
+		if t := m.byTID[issued.TID]; t != nil && t.Slot().Count == uint32(issued.Seq) {
+			g.writer = t
+			m.enter(t, Writing, &job{work: t.Output(g.All()[0])})
+			m.watchPipe(t.job, g.All()[0])
+		}
+	}
+}
+
+// sendOutbox makes the held calls that are due, one at a time.
+func (m *Machine) sendOutbox() {
+	for g := m.guard; m.HasDue(); {
+		e, _ := g.Due()
+		if t := g.writer; t != nil {
+			t.job.cancelled = m.stopped && (g.hurried > 0 || m.taking) && e.Type.Seeks() && !m.traced
+			return
+		}
+		t := m.byTID[e.TID]
+		if e.Nr == abi.SysExit && (t == nil || !t.Exists()) || m.process.IsBroken(e.File) {
+			m.made(e, -1) // the next write of the program gets EPIPE
+			continue
+		}
+		if t == nil || t.state != Idle {
+			i := slices.IndexFunc(m.threads, func(t *thread) bool { return t.state == Idle })
+			if i < 0 || e.Nr == abi.SysExit {
+				return
+			}
+			t = m.threads[i]
+		}
+		m.write(t, e)
+	}
+}
+
+// write lets the idle thread t begin the held call e.
+func (m *Machine) write(t *thread, e ledger.Entry) {
+	m.events.Note("output", t.tid, e.Seq, e.At)
+	j := &job{work: t.Output(e)}
+	if e.Nr == abi.SysExit { // the job never ends
+		m.help(t, Helping, j, j.work)
+		m.made(e, -1)
+		return
+	}
+	if e.Nr != abi.SysMunmap { // which may be repeated
+		m.record(ledger.Entry{Kind: ledger.Issued, TID: t.tid, Seq: id.Seq(t.Slot().Count + 1), Size: e.At})
+	}
+	m.guard.writer = t
+	m.help(t, Writing, j, j.work)
+	m.watchPipe(j, e)
+}
+
+func (m *Machine) watchPipe(j *job, e ledger.Entry) {
+	if e.Type == ledger.Pipe {
+		m.process.After(pipeWait, func() {
+			if t := m.guard.writer; t != nil && t.job == j && !m.closed && (m.stopped || m.process.Enlarge(e)) {
+				m.watchPipe(j, e)
+			}
+		})
+	}
+}
+
+// wrote handles the result of the oldest held call.
+func (m *Machine) wrote(t *thread, j *job) {
+	e, ret := m.guard.All()[0], t.Slot().Ret
+	switch m.guard.writer = nil; {
+	case abi.IsRestart(ret), ret == -abi.EINTR && e.Nr != abi.SysClose: // it is made again
+	case ret == -abi.EAGAIN && e.Type == ledger.Pipe && m.process.Enlarge(e):
+	case isWrite(e.Nr) && ret > 0:
+		m.made(e, ret)
+	default:
+		j.work.Result() // keeps an error for the next call on that file
+		m.made(e, -1)
+	}
+}
+
+// made records that n bytes of the held call e are written, or all of it if n is negative.
+func (m *Machine) made(e ledger.Entry, n int64) {
+	m.record(ledger.Entry{Kind: ledger.Made, Size: e.At, N: n})
+	m.process.Made(e, !m.guard.HoldsFor(e.File))
+}
+
+// isOfHeldWrite reports whether s is the SIGPIPE of a held write whose reader has just gone. That write has
+// succeeded for the program, whose next write causes the signal again.
+func (m *Machine) isOfHeldWrite(s Signal) bool {
+	g := m.guard
+	return s.Info.Signo() == abi.SIGPIPE && s.Own && g != nil && g.writer != nil && g.writer.tid == s.TID && m.process.IsBroken(g.All()[0].File)
+}
+
+// Ended says that the process has ended. It closes m, and returns the held calls that the agent may still
+// make for it. There are none if it is not known how much of the oldest one is done.
+func (m *Machine) Ended() (left []ledger.Entry) {
+	if g := m.guard; g != nil && g.writer == nil && !m.taking {
+		left = g.All()
+	}
+	m.Close()
+	return left
+}

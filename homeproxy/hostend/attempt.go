@@ -1,0 +1,217 @@
+package hostend
+
+import (
+	"time"
+
+	"mosix/homeproxy"
+	"mosix/internal/abi"
+	"mosix/internal/id"
+	"mosix/internal/mem"
+)
+
+// attempt describes the call that a thread repeats or continues after a stop.
+type attempt struct {
+	blocked bool   // restart_syscall continues a forwarded call
+	block   uint32 // that call
+	until   int64  // its deadline
+	waited  waited
+	partial partial   // the transfer that the thread repeats
+	cut     partial   // the transfer that the latest result has ended early
+	nap     [6]uint64 // the arguments of its short sleep
+}
+
+// waited is a call that got a restart code after the thread had begun to wait in it. A signal that comes
+// before the thread repeats the call must have the same effect as a signal during the wait.
+type waited struct {
+	nr  uint32
+	ret int64
+}
+
+// partial is a read or write that has transferred n bytes.
+type partial struct {
+	nr   uint32
+	args [6]uint64
+	n    uint64
+}
+
+// noteWait leaves out futex: the next futex call may be a FUTEX_WAKE, which never returns EINTR.
+func (t *thread) noteWait(nr uint32, ret int64) {
+	if abi.IsRestart(ret) && ret != -abi.ERestartNoInt && nr != abi.SysFutex {
+		t.waited = waited{nr, ret}
+	}
+}
+
+// AdoptBlock says that an earlier agent has noted the call that restart_syscall continues.
+func (m *Machine) AdoptBlock(tid id.HomePID, nr uint32) { m.setBlock(m.of(tid), nr) }
+
+func (m *Machine) setBlock(t *thread, nr uint32) {
+	t.blocked, t.block = true, nr
+	m.process.NoteBlock(t.tid, nr, true)
+}
+
+// EndBlock says that restart_syscall continues no forwarded call for a thread.
+func (m *Machine) EndBlock(tid id.HomePID) {
+	if t := m.of(tid); t.blocked {
+		t.blocked, t.until = false, 0
+		m.process.NoteBlock(tid, 0, false)
+	}
+}
+
+// Restarted returns the call that restart_syscall continues in a thread, and its deadline or 0.
+func (m *Machine) Restarted(tid id.HomePID) (nr uint32, until int64) {
+	if t := m.of(tid); t.blocked {
+		return t.block, t.until
+	}
+	return abi.SysFutex, 0
+}
+
+// Gather returns the step that sends c home, with its inputs from memory. If stays is true afterwards, the
+// process must come home for the call.
+func (m *Machine) Gather(c *Call, memory homeproxy.Memory, stays func() bool) Step {
+	var st SignalState
+	t, row := c.thread, homeproxy.Lookup(c.Nr)
+	if row.NeedsMask(c.Args) {
+		st = m.process.Signals(c.TID)
+	}
+	if m.IsInterrupted(c) || st.admits(st.Blocked) {
+		return Repeat // the handler must run first: its signal would not interrupt a forwarded call
+	}
+	c.Data = homeproxy.NewCall(c.Nr, c.Args)
+	c.Data.PID = int(m.leader)
+	if p := t.partial; p.n != 0 && p.nr == c.Nr && p.args == c.Args {
+		t.partial = partial{}
+		c.Data.GoOn(int64(p.n))
+	}
+	req, errno, class := c.Data.Gather(memory)
+	switch c.OwnMask, req.Mask = homeproxy.OwnMask(req, c.Args), st.Blocked; {
+	case class == homeproxy.ComeHome, stays():
+		return ComeHome(row.Name)
+	case errno != 0:
+		return Answer(-int64(errno))
+	case c.OwnMask != nil && c.AdmitsItself(m.process.Signals(c.TID)):
+		return Answer(-abi.ERestartNoHnd)
+	}
+	m.SetTimeout(c, &req)
+	return Forward(req)
+}
+
+// Scatter writes the outputs of c into the guest's memory. A transfer may go on with a further request: for
+// its next piece, or for the rest after a Cancel that has lost its reason.
+func (m *Machine) Scatter(c *Call, res homeproxy.Result) Step {
+	if c.until == 0 && res.Left > 0 {
+		c.until = m.process.Now() + int64(res.Left)
+	}
+	if c.whole = res.Regular; abi.IsRestart(res.Ret) && c.Data.Total() > 0 && (c.whole || m.isUndisturbed(c)) {
+		c.Restart = false
+		return Forward(c.Request)
+	}
+	ret, again := c.Data.Scatter(res, m.process)
+	cut := !again && !c.expired && ret > 0 && (abi.IsRestart(res.Ret) || c.cancelled && c.Data.Short(res))
+	if c.thread.cut = (partial{}); cut {
+		c.thread.cut = partial{c.Nr, c.Args, uint64(ret)}
+	}
+	if again || cut && m.isUndisturbed(c) {
+		if req, errno, class := c.Data.Gather(m.process); errno == 0 && (class == homeproxy.Home || class == homeproxy.Both) {
+			req.Mask, c.Restart = c.Request.Mask, false
+			return Forward(req)
+		}
+	}
+	return Answer(ret)
+}
+
+// isUndisturbed reports whether neither a signal, a stop nor a timeout ends the transfer c.
+func (m *Machine) isUndisturbed(c *Call) bool {
+	return !c.expired && m.isCalm(c) && !c.HasSignal(m.process.Signals(c.TID))
+}
+
+// Settle ends the partial transfers that held threads would repeat: each call returns the number of bytes
+// transferred. The next node does not know that count.
+func (m *Machine) Settle(held []Held) {
+	for _, h := range held {
+		t, r := m.of(h.TID), h.Regs
+		if x := t.partial; x.n != 0 && int64(r.RAX) == -abi.ERestartNoInt && uint32(r.OrigRAX) == x.nr && r.Args() == x.args {
+			r.RAX, t.partial, t.cut = x.n, partial{}, x
+		}
+	}
+}
+
+// unsettle lets h continue the transfer that was cut short to stop it. A thread that has a signal to handle
+// gets the partial count, as in the kernel.
+func (m *Machine) unsettle(h Held) {
+	t, r := m.of(h.TID), h.Regs
+	x := t.cut
+	if t.cut = (partial{}); x.n != 0 && r.RAX == x.n && r.Args() == x.args && (r.OrigRAX == uint64(x.nr) || r.OrigRAX == abi.SysRestartSyscall) && !m.handles(h) {
+		t.partial, r.OrigRAX, r.RAX = x, uint64(x.nr), code(abi.ERestartNoInt)
+	}
+}
+
+// code returns the content of RAX for a restart code.
+func code(n int64) uint64 { return uint64(-n) }
+
+// SetTimeout records the deadline of a timed call that has no restart block, or gives req the remaining time.
+// Such a call ends with EINTR after a mere stop. It is answered with ERESTART_RESTARTBLOCK instead. If no
+// handler runs, the guest's kernel then makes restart_syscall, which tells a continued call from a new one.
+func (m *Machine) SetTimeout(c *Call, req *homeproxy.Request) {
+	switch d, timed := req.Timeout(); {
+	case abi.TimeoutOf(uint64(c.Nr)) == abi.TimeoutNone || c.Restart:
+	case c.until == 0 && timed:
+		c.until = m.process.Now() + int64(d)
+	case c.until == 0:
+	case timed:
+		req.SetTimeout(time.Duration(c.until - m.process.Now()))
+	default: // the timeout is a socket option, which home's kernel would start again
+		m.process.After(time.Duration(c.until-m.process.Now()), func() {
+			if c.Seq != 0 {
+				c.expired = true
+				m.cancel(c)
+			}
+		})
+	}
+}
+
+// outcome turns a result into the return value for the guest's kernel. A stop, an ignored signal and a signal
+// for another thread must not show as EINTR. If a handler runs, that kernel returns EINTR.
+func (m *Machine) outcome(c *Call, ret int64) int64 {
+	const connect, inProgress = 42, 115
+	switch {
+	case abi.TimeoutOf(uint64(c.Nr)) == abi.TimeoutNone || c.Restart || ret != -abi.EINTR && !abi.IsRestart(ret):
+	case c.expired && c.Nr == connect && !m.isLocal(mem.Addr(c.Args[1])):
+		return -inProgress
+	case c.expired:
+		return -abi.EAGAIN
+	case c.until != 0, c.continued:
+		c.thread.until = c.until
+		return -abi.ERestartBlock
+	case ret == -abi.EINTR:
+		return -abi.ERestartNoHnd
+	}
+	if ret == -abi.ERestartNoInt && c.waitCode != 0 {
+		return c.waitCode
+	}
+	return ret
+}
+
+// isLocal reports whether at is the address of a Unix socket. A connect to it waits for room in the
+// listener's queue. At its timeout it fails with EAGAIN, not EINPROGRESS.
+func (m *Machine) isLocal(at mem.Addr) bool {
+	var family [2]byte
+	_, _ = m.process.ReadMemory(at, family[:]) // stays 0 after an error
+	return family == [2]byte{1}
+}
+
+// Nap returns the step of a short sleep, which runs on this host.
+func (m *Machine) Nap(c *Call) Step {
+	c.thread.nap = c.Args
+	return Proceed
+}
+
+// restartNap makes h repeat its short sleep from the beginning, unless a handler runs. Only this host's kernel
+// knows the remaining time. restart_syscall also continues futex waits, which the machine does not see. And an
+// earlier agent may have let the sleep begin.
+func (m *Machine) restartNap(h Held) {
+	t, r := m.of(h.TID), h.Regs
+	sleeps := r.Args() == t.nap || !homeproxy.WaitsAtFutex(abi.SysFutex, r.Args())
+	if int64(r.RAX) == -abi.ERestartBlock && !t.blocked && (r.OrigRAX == abi.SysNanosleep || r.OrigRAX == abi.SysRestartSyscall && sleeps) {
+		m.naps[h.TID], r.OrigRAX, r.RAX = r.OrigRAX, abi.SysNanosleep, code(abi.ERestartNoHnd)
+	}
+}

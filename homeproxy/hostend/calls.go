@@ -1,0 +1,329 @@
+package hostend
+
+import (
+	"mosix/homeproxy"
+	"mosix/internal/abi"
+	"mosix/internal/id"
+	"mosix/internal/wire"
+)
+
+// Notice is a seccomp notification.
+type Notice struct {
+	TID    id.HomePID
+	ID, IP uint64
+	Nr     uint32
+	Args   [6]uint64
+}
+
+// Call is a system call of a guest, from its notification to its answer.
+type Call struct {
+	Notice           // in restart_syscall, Nr is the call that it continues
+	Seq       id.Seq // of its request, until home has answered
+	Request   homeproxy.Request
+	Data      *homeproxy.Call // its inputs and outputs, after Gather
+	Restart   bool            // home continues it by restart_syscall
+	Awaits    uint64          // the signals for which rt_sigtimedwait waits
+	OwnMask   *uint64         // the signal mask that a call such as ppoll has as an argument
+	Homeward  string          // why the process goes home before the thread gets its answer
+	continued bool            // the thread is in restart_syscall
+
+	thread    *thread
+	answer    int64  // what the thread gets when it leaves the call
+	stops     bool   // it needs a stop for that
+	cancelled bool   // Cancel was sent for the request
+	whole     bool   // it is a transfer of a regular file, which the kernel never cuts short
+	watched   bool   // see watch
+	copy      uint64 // see homeproxy.Request.Copy
+	lasts
+
+	// until is its deadline. It is 0 if there is none, or if home's kernel keeps track of it.
+	until   int64
+	expired bool // it was cancelled at that deadline
+	// waitCode is the restart code of the previous attempt, if the thread had begun to wait then.
+	waitCode int64
+}
+
+// Waits reports whether the thread still waits for the answer to c.
+func (c *Call) Waits() bool { return c.thread.call == c }
+
+// Step is what happens next to a call.
+type Step struct {
+	state State
+	ret   int64
+	stops bool
+	req   homeproxy.Request
+	work  func()
+	Why   string // of ComeHome
+}
+
+// Steps without arguments. After all but Proceed, a thread that is stopped repeats its call.
+var (
+	Proceed = Step{state: Computing}             // the guest's own kernel makes the call
+	Repeat  = Answer(-abi.ERestartNoInt)         // stops the thread
+	Stop    = Step{state: Answered, stops: true} // the same, but Process.Stop may end the call
+	Park    = Step{state: Parked}                // the call is decided again at Wake
+	Retire  = Step{state: Retired}               // the call never returns, but the thread can queue signals
+)
+
+// Answer ends the call with the result ret.
+func Answer(ret int64) Step { return Step{state: Answered, ret: ret} }
+
+// Forward sends req home.
+func Forward(req homeproxy.Request) Step { return Step{state: AtHome, req: req} }
+
+// ComeHome moves the process home, where the thread repeats the call. why is for the log.
+func ComeHome(why string) Step { return Step{state: Kept, stops: true, Why: why} }
+
+// Hold lets the call wait, and starts work, which may be nil. A stop can end the call before work calls Take.
+func Hold(work func()) Step { return Step{state: Kept, work: work} }
+
+// Busy starts work, which must soon call Take. The thread cannot stop until then.
+func Busy(work func()) Step { return Step{state: Working, work: work} }
+
+// Enter handles a notification. If refusal is not nil, it is the only step of the call.
+func (m *Machine) Enter(n Notice, refusal *Step) {
+	m.begin(n, refusal)
+	m.attend()
+}
+
+func (m *Machine) begin(n Notice, refusal *Step) {
+	t := m.of(n.TID)
+	if m.events.Note("call", n.TID, 0, int64(n.Nr)); !t.stand.isCall(n) {
+		t.stand = stand{}
+	}
+	c, was := &Call{Notice: n, thread: t, copy: t.stand.copy}, t.waited
+	if t.waited = (waited{}); n.Nr != abi.SysRestartSyscall {
+		t.nap = [6]uint64{}
+	}
+	if refusal != nil {
+		m.take(c, *refusal)
+	} else {
+		m.take(c, m.decide(c, was))
+	}
+	if t.needs && !t.begins() {
+		t.needs = false
+		m.wake() // a tgkill may have waited for this
+	}
+}
+
+// decide returns the first step of c. was is the thread's previous attempt.
+func (m *Machine) decide(c *Call, was waited) Step {
+	t := c.thread
+	switch {
+	case c.Nr == abi.SysRestartSyscall && !t.blocked:
+		return Proceed // it continues a futex wait or a short sleep, which run on this host
+	case c.Nr == abi.SysRestartSyscall:
+		// Home's kernel has no restart block for the calls of abi.TimeoutOf. After a restart of this agent
+		// their deadline is unknown, and their timeout starts again.
+		c.Nr, c.until, c.continued = t.block, t.until, true
+		c.Restart = c.until == 0 && abi.TimeoutOf(uint64(c.Nr)) == abi.TimeoutNone
+	default: // a handler may have ended the call that restart_syscall would have continued
+		m.EndBlock(t.tid)
+	}
+	if t.until = 0; was.nr == c.Nr {
+		c.waitCode = was.ret
+	}
+	if t.needs && c.copy > m.complete {
+		return Step{state: Uncopied}
+	}
+	return m.process.Decide(c, !t.blocked && t.partial.n == 0 && m.isCalm(c))
+}
+
+// IsInterrupted reports whether the thread of c is being stopped. It must not begin a call at home then.
+func (m *Machine) IsInterrupted(c *Call) bool { return m.phase >= holding || c.thread.stopping }
+
+func (m *Machine) isCalm(c *Call) bool { return !m.IsInterrupted(c) && !m.halted && m.isEmpty() }
+
+// Take takes the next step of c, unless a stop has ended that call.
+func (m *Machine) Take(c *Call, s Step) {
+	if c.Waits() {
+		m.take(c, s)
+		m.attend()
+	}
+}
+
+func (m *Machine) take(c *Call, s Step) {
+	t := c.thread
+	switch t.call = c; {
+	case s.state == Computing:
+		m.enter(t, Computing)
+		t.moveOn()
+		m.process.Respond(c, 0, true)
+		return
+	case s.state == AtHome:
+		m.send(c, s.req)
+	case s.state == Kept && s.stops:
+		c.answer = m.outcome(c, -abi.ERestartNoInt)
+		m.GoHome(s.Why)
+	case s.state == Answered && !s.stops:
+		if c.answer = m.outcome(c, s.ret); c.Homeward != "" && !t.stopping && m.phase != frozen {
+			s.state = Kept
+			m.GoHome(c.Homeward)
+		}
+	default: // the call continues its earlier attempt when it begins again
+		if c.answer, c.stops, t.until = -abi.ERestartNoInt, s.stops, c.until; s.state == Parked || s.state == Uncopied {
+			t.waited = waited{c.Nr, c.waitCode}
+		}
+	}
+	m.enter(t, s.state)
+	if m.runOn(t); c.Waits() && s.work != nil {
+		m.process.Start(s.work)
+	}
+}
+
+// send sends a request of c home, with the next serial number of its thread unless it has one.
+func (m *Machine) send(c *Call, req homeproxy.Request) {
+	if c.Seq == 0 {
+		c.thread.seq++
+		c.Seq = c.thread.seq
+	}
+	if req.Copy = c.copy; req.Nr == abi.SysRtSigtimedwait {
+		req.Heard = m.heard
+	}
+	c.Request, c.cancelled, c.lasts = req, false, lasts{}
+	m.process.Sending(c)
+	m.events.Note("send", c.TID, c.Seq, int64(c.copy))
+	m.home.Call(c.TID, c.Seq, c.Request, c.Restart)
+	m.watch(c)
+}
+
+// Serial returns the last serial number of a thread, after raising it to at least used. The calls for which
+// no thread waits use these numbers too.
+func (m *Machine) Serial(tid id.HomePID, used id.Seq) id.Seq {
+	t := m.of(tid)
+	t.seq = max(t.seq, used)
+	return t.seq
+}
+
+// Left returns the call that an earlier agent has sent home for n.
+func (m *Machine) Left(n Notice) *Call {
+	t := m.of(n.TID)
+	c := &Call{Notice: n, thread: t, Seq: t.seq}
+	if n.Nr == abi.SysRestartSyscall && t.blocked {
+		c.Nr, c.continued = t.block, true
+	}
+	return c
+}
+
+// Adopt takes over such a call, whose Request the caller has rebuilt. Resend gets its result.
+func (m *Machine) Adopt(c *Call) {
+	c.thread.call = c
+	m.enter(c.thread, AtHome)
+}
+
+// InFlight yields the calls whose results the machine has not taken.
+func (m *Machine) InFlight(yield func(*Call) bool) {
+	for _, t := range m.threads {
+		if t.call != nil && t.call.Seq != 0 && !yield(t.call) {
+			return
+		}
+	}
+}
+
+// Resend repeats the requests on a new connection. Home answers those that it has made from their slots.
+func (m *Machine) Resend() {
+	for c := range m.InFlight {
+		if m.home.Call(c.TID, c.Seq, c.Request, c.Restart); c.cancelled {
+			m.home.Cancel(c.TID, c.Seq)
+		}
+	}
+	for _, e := range m.exits {
+		m.sendExit(e)
+	}
+	holds := m.holds // a new connection forwards signals again
+	m.holds, m.heldDue = false, 0
+	m.holdSignals(holds)
+}
+
+// cancel makes home end c now. The result shows how much of the call was done.
+func (m *Machine) cancel(c *Call) {
+	if !c.cancelled {
+		c.cancelled = true
+		m.events.Note("cancel", c.TID, c.Seq, 0)
+		m.home.Cancel(c.TID, c.Seq)
+	}
+}
+
+// Due lists the requests that home must answer soon. Any other call may block for as long as the program wants.
+func (m *Machine) Due() (due []wire.CancelBody) {
+	for c := range m.InFlight {
+		if c.cancelled {
+			due = append(due, wire.CancelBody{TID: c.TID, Seq: c.Seq})
+		}
+	}
+	return due
+}
+
+// FileWritten is the reason for a move home after a result with Homeward.
+const FileWritten = "another process has written a file that it has mapped"
+
+// Result handles home's result for request seq of thread tid, and reports whether a call waits for it.
+func (m *Machine) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) bool {
+	switch t := m.of(tid); {
+	case t.call == nil || t.call.Seq != seq || seq == 0:
+		return false
+	case t.state == Spared:
+		t.call.result = &res
+	default:
+		m.receive(t.call, res)
+		m.attend()
+	}
+	return true
+}
+
+func (m *Machine) receive(c *Call, res homeproxy.Result) {
+	name := homeproxy.Lookup(c.Nr).Name
+	m.events.Note("result", c.TID, c.Seq, res.Ret)
+	c.Seq = 0
+	if m.process.Received(c, res); !res.Kept && !res.NeedsCopy && !abi.IsRestart(res.Ret) {
+		c.copy = 0 // a further piece does not begin at the copy
+	}
+	if res.Homeward {
+		if c.Homeward = FileWritten; c.cancelled && res.Ret > 0 {
+			c.Homeward = "a stop has interrupted its " + name
+		}
+	}
+	switch {
+	case res.NeedsCopy:
+		m.take(c, m.needCopy(c))
+	case res.AtHome:
+		m.take(c, ComeHome(name))
+	default:
+		m.take(c, m.process.Continue(c, res))
+	}
+}
+
+// Wake decides the Parked calls again.
+func (m *Machine) Wake() {
+	m.wake()
+	m.attend()
+}
+
+func (m *Machine) wake() {
+	for _, t := range m.threads {
+		if c := t.call; t.state == Parked && !m.IsInterrupted(c) {
+			if c.continued {
+				c.Nr = abi.SysRestartSyscall
+			}
+			m.begin(c.Notice, nil)
+		}
+	}
+}
+
+// release gives the thread of c its answer.
+func (m *Machine) release(c *Call) {
+	t := c.thread
+	if c.answer == -abi.ERestartBlock {
+		m.setBlock(t, c.Nr)
+	}
+	if m.knowsTooMuch = m.knowsTooMuch || c.Homeward != ""; !abi.IsRestart(c.answer) {
+		t.moveOn()
+		m.overtaken = m.overtaken || m.phase == frozen && !m.isEmpty()
+	}
+	t.noteWait(c.Nr, c.answer)
+	m.events.Note("answer", t.tid, id.Seq(len(m.waiting)+len(m.entering)), c.answer)
+	m.enter(t, Computing)
+	if m.process.Respond(c, c.answer, false); !abi.IsRestart(c.answer) {
+		m.EndBlock(t.tid) // a later restart_syscall may continue a futex call
+	}
+}

@@ -1,0 +1,310 @@
+package hostend
+
+import (
+	"slices"
+	"time"
+
+	"mosix/internal/abi"
+	"mosix/internal/id"
+	"mosix/internal/wire"
+)
+
+// SignalState has the signal masks of a thread in the host's kernel.
+type SignalState struct {
+	Pending, Blocked, Ignored, Caught uint64
+	Private                           uint64 // pending for this thread alone
+}
+
+// admits reports whether a thread with this mask would take a pending signal.
+func (st SignalState) admits(mask uint64) bool { return st.Pending&^mask&^st.Ignored != 0 }
+
+// AdmitsItself reports whether a signal is pending that the call's own mask does not block.
+func (c *Call) AdmitsItself(st SignalState) bool { return c.OwnMask != nil && st.admits(*c.OwnMask) }
+
+// HasSignal reports whether the thread of c has a signal to take here, which would not end the call at home.
+func (c *Call) HasSignal(st SignalState) bool {
+	return c.AdmitsItself(st) || st.admits(st.Blocked) || st.Pending&c.Awaits != 0
+}
+
+// Target is the receiver of a signal: one thread, or the whole process.
+type Target struct {
+	TID     id.HomePID
+	Process bool
+}
+
+func (to Target) has(t *thread) bool { return to.Process || to.TID == t.tid }
+
+// signal is a signal from home. For the process, TID is the thread that has got it there.
+type signal struct {
+	Target
+	info   abi.Siginfo
+	passed bool // another thread could not queue it
+	dumps  bool // it causes a core dump, so it is queued only after the move home
+}
+
+func (s *signal) bit() uint64 { return abi.SigBit(s.info.Signo()) }
+
+func (s *signal) isLike(x *signal) bool {
+	return s.Target == x.Target && s.bit() == x.bit() && s.passed == x.passed
+}
+
+// sharesQueue reports whether the kernel keeps the order of s and x.
+func (s *signal) sharesQueue(x signal) bool {
+	return s.bit() == x.bit() && s.Process == x.Process && (s.Process || s.TID == x.TID)
+}
+
+func (s *signal) returned() wire.Returned {
+	return wire.Returned{TID: s.TID, Process: s.Process, Info: s.info}
+}
+
+// merges adds s to a signal in list, if the kernel would do so, and reports that.
+func merges(list []signal, s *signal) bool {
+	for i := range list {
+		if s.sharesQueue(list[i]) && list[i].info.Merges(&s.info) {
+			return true
+		}
+	}
+	return false
+}
+
+// inbox has the signals from home until they are pending in the guest, oldest first.
+type inbox struct {
+	heard    uint64   // number of the last one
+	entering []signal // the tracer is queueing these
+	passed   int      // so many at their beginning are left to other threads
+	queued   bool     // the tracer has queued one
+	waiting  []signal
+	fds      uint64 // the signals that a signalfd can read
+}
+
+func (in *inbox) isEmpty() bool { return len(in.waiting)+len(in.entering) == 0 }
+
+// Heard returns the number of the last signal from home.
+func (m *Machine) Heard() uint64 { return m.heard }
+
+// Dumps reports whether the guest is going home to end there with a core file. It makes no more calls.
+func (m *Machine) Dumps() bool {
+	return slices.ContainsFunc(m.waiting, func(s signal) bool { return s.dumps })
+}
+
+// SignalFDs adds set to the signals that the process can read from a signalfd, and returns all of them. While
+// the guest blocks such a signal, it is pending at home, where the descriptor is.
+func (m *Machine) SignalFDs(set uint64) uint64 {
+	m.fds |= set
+	return m.fds
+}
+
+// Coming returns the signals in the inbox that thread tid may get.
+func (m *Machine) Coming(tid id.HomePID) (set uint64) {
+	m.releaseTimers()
+	for _, s := range slices.Concat(m.entering, m.waiting) {
+		if s.has(m.of(tid)) {
+			set |= s.bit()
+		}
+	}
+	return set
+}
+
+// Signal takes a signal from home, unless the guest has it already. cores says that its action is a core dump.
+func (m *Machine) Signal(b wire.SignalBody, cores bool) {
+	if b.Number <= m.heard {
+		return
+	}
+	m.heard = b.Number
+	m.events.Note("signal", b.TID, id.Seq(b.Number), int64(b.Info.Signo()))
+	s := signal{Target: Target{b.TID, b.Info.Code() != abi.SITkill && !b.Directed}, info: b.Info}
+	m.halted = m.halted && b.Info.Signo() != abi.SIGCONT // a SIGSTOP to the guest now would discard this signal
+	if m.isOrphan(&s) || s.info.Code() == abi.SITimer && m.holdsTimer(&s) || merges(m.waiting, &s) {
+		return
+	}
+	if s.dumps = cores && !m.IsBlocked(s.Target, b.Info.Signo()); s.dumps {
+		m.GoHome("a core dump")
+	}
+	m.waiting = append(m.waiting, s)
+	m.attend()
+}
+
+// isOrphan reports whether s must be dropped, because its thread has ended. A signal of sigqueue may have been
+// meant for the process (see thaw.Directed), so the process inherits it.
+func (m *Machine) isOrphan(s *signal) bool {
+	if m.byTID[s.TID] != nil || !s.Process && m.Bears() { // the thread may only exist at home
+		return false
+	}
+	s.Target = Target{m.leader, s.Process || s.info.Code() == abi.SIQueue}
+	return !s.Process
+}
+
+func (m *Machine) dropOrphans() {
+	kept := m.waiting[:0]
+	for _, s := range m.waiting {
+		if !m.isOrphan(&s) {
+			kept = append(kept, s)
+		}
+	}
+	m.waiting = kept
+}
+
+// IsBlocked reports whether all receivers block sig.
+func (m *Machine) IsBlocked(to Target, sig int) bool {
+	return !slices.ContainsFunc(m.threads, func(t *thread) bool { return to.has(t) && m.process.Signals(t.tid).Blocked&abi.SigBit(sig) == 0 })
+}
+
+// carrier returns a thread that can be stopped to queue s. If there is none, it cancels the receiver's call.
+func (m *Machine) carrier(s *signal) *thread {
+	t := m.of(s.TID)
+	if s.dumps || m.delays(s.Target, s.bit()) {
+		return nil
+	} else if t.state == Computing || t.state == Retired || t.state == Uncopied {
+		return t
+	}
+	if i := slices.IndexFunc(m.threads, func(t *thread) bool { return t.state == Computing }); i >= 0 && s.Process && !s.passed {
+		return m.threads[i]
+	}
+	if t.state == AtHome && !t.call.whole {
+		m.cancel(t.call)
+	}
+	return nil
+}
+
+// TakeSignals hands the waiting signals to the tracer. Those that a signalfd must read go back home. c is
+// the call of Process.Stop, or nil. A signal that has ended c at home under the call's own mask is for its thread.
+func (m *Machine) TakeSignals(c *Call) {
+	var back []wire.Returned
+	m.waiting = slices.DeleteFunc(m.waiting, func(s signal) bool {
+		switch {
+		case s.dumps:
+		case m.fds&s.bit() != 0 && m.IsBlocked(s.Target, s.info.Signo()):
+			back = append(back, s.returned())
+		default:
+			s.Process = s.Process && (c == nil || c.OwnMask == nil || s.TID != c.TID || *c.OwnMask&s.bit() != 0)
+			m.entering = append(m.entering, s)
+		}
+		return !s.dumps
+	})
+	m.GiveBack(back)
+}
+
+// NextSignal returns the next signal that h must queue, for itself or for the process. Queued must follow. The
+// tracer calls it until ok is false. With more false, the remaining signals wait for the next stop.
+func (m *Machine) NextSignal(h Held, more bool) (si abi.Siginfo, process, ok bool) {
+	for ; more && m.passed < len(m.entering); m.passed++ {
+		s := &m.entering[m.passed]
+		if process, ok = m.wayOf(h, s); ok && !slices.ContainsFunc(m.entering[:m.passed], s.sharesQueue) {
+			m.disturb(s.Target, s.bit())
+			m.timers.entered(s)
+			return s.info, process, true
+		}
+		if s.passed = true; s.Process {
+			s.TID = m.leader
+		}
+	}
+	m.passed = 0
+	return si, false, false
+}
+
+// Queued says whether the signal of NextSignal is pending in the guest now. Otherwise a later stop tries again.
+func (m *Machine) Queued(ok bool) {
+	if !ok {
+		m.holder, m.passed = failing, m.passed+1
+		return
+	}
+	m.events.Note("queued", 0, 0, int64(m.entering[m.passed].info.Signo()))
+	copy(m.entering[1:], m.entering[:m.passed])
+	m.entering, m.queued = m.entering[1:], true
+}
+
+// wayOf reports whether h can queue s, and whether it does so for the process. If si_code names the kernel, kill
+// or tkill as the sender, a thread may queue the signal only for itself, and the leader also for the process.
+func (m *Machine) wayOf(h Held, s *signal) (process, ok bool) {
+	if !s.Process {
+		return false, s.TID == h.TID
+	}
+	if leader, code := m.of(m.leader), s.info.Code(); h.TID != m.leader {
+		takes := m.process.Signals(m.leader).Blocked&s.bit() == 0 // the kernel then chooses the leader
+		if takes && leader.call != nil && leader.state != Retired {
+			return false, false // the signal must interrupt that call
+		} else if code >= 0 || code == abi.SITkill {
+			return false, h.Mask&s.bit() == 0 && !takes
+		}
+	}
+	if len(m.threads) == 1 {
+		return true, true
+	}
+	// h blocks all signals while it queues, so the kernel would choose another thread. If the handler may end
+	// the call of h, that is right only if h has another signal to handle.
+	st := m.process.Signals(h.TID)
+	return h.Regs.OrigRAX == abi.NoCall || st.Caught&^h.Mask&s.bit() == 0 || st.Pending&^h.Mask != 0 || h.Stashed, true
+}
+
+// GiveBack is called by the tracer, and sends signals home. Only a thread that is in no call can queue one there.
+func (m *Machine) GiveBack(back []wire.Returned) {
+	sent := len(back) > 0 && m.sendMasks(back)
+	for _, r := range back {
+		t := m.of(r.TID)
+		if r.Process {
+			t = m.of(m.leader)
+		}
+		if !sent {
+			m.holder, m.waiting = failing, append(m.waiting, signal{Target: Target{r.TID, r.Process}, info: r.Info})
+		} else if t.state == AtHome {
+			m.cancel(t.call)
+		}
+	}
+}
+
+// Pends says that signals are pending at home, because the last reported masks block them.
+func (m *Machine) Pends() {
+	if m.phase < holding && m.running {
+		m.sendMasks(nil)
+	}
+}
+
+func (m *Machine) sendMasks(back []wire.Returned) bool {
+	masks := map[id.HomePID]uint64{}
+	for _, t := range m.threads {
+		masks[t.tid] = m.process.Signals(t.tid).Blocked
+	}
+	return m.home.Masks(masks, back)
+}
+
+// Kill returns the step of the call c, by which the guest's kernel sends sig within the process.
+func (m *Machine) Kill(c *Call, to Target, sig int) Step {
+	if to.TID != c.TID && m.delays(to, abi.SigBit(sig)) && !c.thread.needs {
+		return Park
+	}
+	m.disturb(to, abi.SigBit(sig))
+	for _, t := range m.threads {
+		if to.has(t) { // the kernel chooses a thread of the process, and does not say which
+			if t.sent, t.sentAt = t.sent|abi.SigBit(sig), m.process.Now(); t.call != nil {
+				m.watch(t.call)
+			}
+		}
+	}
+	return Proceed
+}
+
+// recentSignal is how long new calls of a thread are watched after a signal was sent to it. The sender may
+// wait that long for a processor, for example under a CPU quota.
+const recentSignal = 10 * time.Second
+
+// watch cancels c when a signal of Kill has become pending, which would not interrupt a forwarded call. No event
+// tells that. Each pause is a quarter of the time since the signal was sent, up to a second.
+func (m *Machine) watch(c *Call) {
+	t := c.thread
+	if t.sent == 0 || c.watched || time.Duration(m.process.Now()-t.sentAt) > recentSignal {
+		return
+	}
+	var look func()
+	look = func() {
+		if c.watched = false; c.Seq == 0 {
+			return
+		}
+		if st := m.process.Signals(c.TID); c.HasSignal(st) {
+			t.sent = 0
+			m.cancel(c)
+		} else if c.watched = t.sent&(^st.Blocked|c.Awaits) != 0; c.watched {
+			m.process.After(min(max(time.Duration(m.process.Now()-t.sentAt)/4, 50*time.Microsecond), time.Second), look)
+		}
+	}
+	look()
+}
