@@ -85,7 +85,7 @@ func (g *Guest) anchoredLocked(c *call, row *homeproxy.Row, args [6]uint64) (s s
 		return hostend.Proceed, true
 	}
 	if req, ok := g.anchoredFutexLocked(c, args); ok {
-		if c.HasSignal(g.signalsLocked(c.host)) || g.machine.IsInterrupted(c.Call) || g.machine.Dumps() {
+		if c.HasSignal(g.signalsLocked(c.host)) || g.machine.IsInterrupted(c.Call) || g.machine.GoesForSignal() {
 			return hostend.Answer(homeproxy.FutexResult(args, -abi.ERestartNoInt)), true
 		}
 		return hostend.Forward(req), true

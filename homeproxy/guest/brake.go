@@ -32,7 +32,7 @@ func (b *Brake) Holds() bool { return len(b.p.Held()) > 0 }
 
 // Stop stops the thread with this host TID, unless it is in a call.
 func (b *Brake) Stop(host int) (err error) {
-	if b.g.Is(func(m *hostend.Machine) bool { return m.State(b.g.threads.onHost(host).tid) == hostend.Computing }) {
+	if b.g.Is(func(m *hostend.Machine) bool { return m.Choose(b.g.threads.onHost(host).tid) }) {
 		_, err = b.g.seize(b.p, host)
 	}
 	return err

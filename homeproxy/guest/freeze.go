@@ -39,6 +39,8 @@ func (g *Guest) Freeze(p *tracer.Process, copying bool, quit func() bool) (signa
 		})
 		if g.mu.Lock(); g.stopped() {
 			err = tracer.ErrQuit
+		} else if err == nil {
+			m.Freeze() // in case the last threads have just been killed
 		}
 	}
 	p.Quit = nil
@@ -86,11 +88,10 @@ func (g *Guest) closeLocked(quit func() bool) error {
 	return errors.New("an earlier stop of one of its threads does not end")
 }
 
-// Settle gives the held threads of p the counts and deadlines of their interrupted calls, for the next node.
-func (g *Guest) Settle(p *tracer.Process) {
+// Deadlines gives the held threads of p the deadlines of their interrupted calls, for the next node.
+func (g *Guest) Deadlines(p *tracer.Process) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.machine.Settle(g.heldLocked(p.Held()...))
 	for _, t := range p.Held() {
 		if int64(t.Regs.RAX) == -abi.ERestartBlock {
 			_, t.Until = g.machine.Restarted(g.threads.onHost(t.TID).tid)

@@ -103,7 +103,7 @@ func (g *Guest) classifyLocked(c *call, row *homeproxy.Row, args [6]uint64) step
 		return hostend.ComeHome(row.Name)
 	case class == homeproxy.Guest:
 		return hostend.Proceed
-	case g.machine.Dumps():
+	case g.machine.GoesForSignal():
 		return hostend.ComeHome(row.Name)
 	case class == homeproxy.Refuse:
 		return hostend.Answer(-int64(row.Errno))
@@ -187,6 +187,9 @@ func (g *Guest) Due() []wire.CancelBody {
 // recoverLocked takes over the owed calls of an earlier agent. If that agent has died between its
 // journal and its answer, the thread gets the answer now.
 func (g *Guest) recoverLocked() error {
+	if g.Region.Header().Fragile != 0 {
+		return errors.New("the earlier agent has ended while it had interrupted a transfer")
+	}
 	notif, ret, ok := g.table.Recover(g.threads.has)
 	if !ok {
 		return errors.New("the journal of its writes is damaged")

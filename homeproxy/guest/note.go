@@ -172,3 +172,10 @@ func (d *Den) readNotes() {
 		}
 	}
 }
+
+// NoteFragile implements hostend.Process.
+func (g kernel) NoteFragile(yes bool) {
+	if g.Region.Header().Fragile = 0; yes {
+		g.Region.Header().Fragile = 1
+	}
+}

@@ -10,7 +10,6 @@ import (
 	"mosix/internal/mem"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
-	"mosix/internal/wire"
 )
 
 // A signal that the guest blocks is pending in the guest. The exception is a signal that the
@@ -44,50 +43,30 @@ func (g *Guest) pendingSignalsLocked(c *call, args [6]uint64) step {
 	}
 	if (st.Pending|g.machine.Coming(c.TID))&set == 0 {
 		return g.forwardLocked(c)
+	} else if c.Awaits == 0 { // the new descriptor must read them
+		return hostend.ComeHome("signalfd")
 	}
-	return c.stop(func(t *tracer.Thread) error { return g.takeSignals(c, t, set) })
+	return c.stop(func(t *tracer.Thread) error { return g.takeSignal(c, t) })
 }
 
-// takeSignals makes the held thread of c take pending signals that are in set. rt_sigtimedwait gets
-// one signal as its result. For a new signalfd, all these signals go home, where the descriptor can
-// read them. Without a result the thread repeats the call.
-func (g *Guest) takeSignals(c *call, t *tracer.Thread, set uint64) error {
+// takeSignal ends the rt_sigtimedwait c of the held thread t with a pending signal. Without one the thread repeats
+// the call.
+func (g *Guest) takeSignal(c *call, t *tracer.Thread) error {
 	if t.Regs.OrigRAX != uint64(c.Nr) && t.Regs.OrigRAX != abi.SysRestartSyscall {
 		return nil
 	}
-	private, err := kern.PeekSiginfo(t.TID, false)
-	if err != nil {
+	ret, si, err := g.dequeue(t, c.Awaits)
+	if err != nil || ret < 0 {
 		return err
 	}
-	own := 0
-	for i := range private {
-		if abi.SigBit(private[i].Signo())&set != 0 {
-			own++
-		}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.machine.Taken(&si); c.Args[1] != 0 && !g.copiesOut(c.Args[1], si[:]) {
+		ret = -int64(kern.EFAULT)
 	}
-	var back []wire.Returned
-	for {
-		ret, si, err := g.dequeue(t, set)
-		if err != nil || ret < 0 {
-			g.Step(func(m *hostend.Machine) { m.GiveBack(back) })
-			return err
-		}
-		if c.Nr != abi.SysRtSigtimedwait {
-			back = append(back, wire.Returned{TID: c.TID, Process: own <= 0, Info: si})
-			own--
-			continue
-		}
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		if g.machine.Taken(&si); c.Args[1] != 0 {
-			if n, err := g.WriteMemory(mem.Addr(c.Args[1]), si[:]); err != nil || n != len(si) {
-				ret = -int64(kern.EFAULT)
-			}
-		}
-		t.Regs.RAX, t.Regs.OrigRAX = uint64(ret), abi.NoCall
-		g.machine.EndBlock(c.TID)
-		return nil
-	}
+	t.Regs.RAX, t.Regs.OrigRAX = uint64(ret), abi.NoCall
+	g.machine.EndBlock(c.TID)
+	return nil
 }
 
 // dequeue makes the held thread t take one pending signal of set. ret is the signal's number, or a

@@ -44,7 +44,7 @@ func (g *Guest) tellOfEnd(t *tracer.Thread) error {
 	t.Mask, told = freeze.Ended, true
 	// With this mask, home's kernel does not choose this thread for a signal to the process. Such a
 	// signal would reach the other threads late. That can still happen if home is out of reach.
-	g.link.Masks(map[id.HomePID]uint64{g.Leader: freeze.Ended}, nil)
+	g.link.Masks(map[id.HomePID]uint64{g.Leader: freeze.Ended})
 	return nil
 }
 

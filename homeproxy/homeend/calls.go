@@ -205,6 +205,7 @@ func isWrite(nr uint32) bool { return nr == abi.SysWrite || nr == abi.SysPwrite6
 // decline answers j with res, and makes sure that a repeated request does not make it.
 func (m *Machine) decline(t *thread, j *job, res homeproxy.Result) {
 	t.unmade.first, t.unmade.seq, t.unmade.result = j.first, j.Seq, res
+	m.keep(t, j.Seq, notMade)
 	m.events.Note("decline", t.tid, j.Seq, 0)
 	m.Tell(t.tid, j.Seq, res)
 }

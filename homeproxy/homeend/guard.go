@@ -60,12 +60,13 @@ func (m *Machine) Protect(st Store, c Copy, strict bool, journal []ledger.Entry)
 // Protects reports whether m keeps a copy valid.
 func (m *Machine) Protects() bool { return m.guard != nil && !m.guard.IsReleased() }
 
-// record adds entries to the journal and to the ledger. If the journal does not take them, the protection ends.
+// record adds entries to the journal and to the ledger. If the journal does not take them, the protection ends,
+// unless a takeover needs the copy now.
 func (m *Machine) record(entries ...ledger.Entry) {
 	g, protected := m.guard, m.Protects()
 	for _, e := range entries {
 		e.At = g.store.End()
-		if err := g.store.Append(e); err != nil && !g.IsReleased() {
+		if err := g.store.Append(e); err != nil && !g.IsReleased() && !m.taking {
 			g.store.GiveUp(err)
 			g.Add(ledger.Entry{Kind: ledger.Released})
 		}

@@ -38,6 +38,9 @@ func (m *Machine) resumeOutbox() {
 	g := m.guard
 	for _, e := range g.All() {
 		m.process.Holds(e)
+		if t := m.byTID[e.TID]; t != nil && t.Slot().Seq < e.Seq && e.Nr != abi.SysExit { // that agent has died before its answer
+			t.Answer(e.Seq, e.Answer())
+		}
 	}
 	if issued := g.Issued(); issued != nil {
 		if t := m.byTID[issued.TID]; t != nil && t.Slot().Count == uint32(issued.Seq) {

@@ -15,7 +15,7 @@ type Process interface {
 	IsStopped() bool
 	IsOutdated() bool // a file has changed of which the guest maps an old copy
 
-	Oldest() (s Signal, full, ok bool) // looks at the ring of signals
+	Oldest() (s Signal, full, ok bool) // looks at the ring of signals; s.Ticket is always valid
 	Pop()                              // removes that signal
 
 	Opened(fd int32)               // the guest has a new descriptor that a takeover would close

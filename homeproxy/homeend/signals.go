@@ -27,6 +27,7 @@ type signalLog struct {
 	last   uint64
 	list   []Signal
 	unsent int  // so many at the end of list were withheld
+	known  bool // a host has told its count, so new numbers are free
 	held   bool // the guest is about to come home, so signals stay in the ring
 }
 
@@ -44,8 +45,14 @@ func (l *signalLog) sent() uint64 {
 }
 
 // takeSignals empties the ring. The threads make no calls while they wait for room there, and a homecoming
-// or a takeover needs them. So an outdated guest, which may get no signals, must not keep the ring full.
+// or a takeover needs them. So a guest that may get no signals must not keep the ring full.
 func (m *Machine) takeSignals() {
+	if m.signals.unsent > 0 && m.Forwards() && !m.process.IsOutdated() {
+		for _, s := range m.Withheld() {
+			m.host.Signal(s)
+		}
+		m.signals.unsent = 0
+	}
 	for range LargestRing {
 		s, full, ok := m.process.Oldest()
 		_, exits := m.Exit()
@@ -55,14 +62,14 @@ func (m *Machine) takeSignals() {
 		case exits, m.isOfHeldWrite(s):
 		case m.taking:
 			m.Keep(s)
-		case m.host == nil, m.signals.held, m.isPinned():
+		case m.isPinned():
 			return
-		case !m.process.IsOutdated():
+		case m.Forwards() && !m.process.IsOutdated():
 			if abi.DefaultStops(s.Info.Signo()) && m.stopped { // a later end of the guest's stop would discard it
 				m.lookForStop()
 			}
 			m.host.Signal(m.Keep(s))
-		case !full:
+		case !full, m.host == nil && (!m.HasDue() || !m.signals.known):
 			return
 		default:
 			m.Keep(s)
@@ -129,7 +136,7 @@ func (m *Machine) Hold(from Host, yes bool) {
 // Forwards reports whether signals go to a host.
 func (m *Machine) Forwards() bool { return m.host != nil && !m.signals.held }
 
-// Returned says that the guest has given a signal back, because a signalfd reads it.
+// Returned says that a host of release 0235e809 has given a signal back, because a signalfd reads it.
 func (m *Machine) Returned(si abi.Siginfo) {
 	if m.Protects() {
 		m.record(ledger.Entry{Kind: ledger.Returned, Data: si[:]})
@@ -139,7 +146,8 @@ func (m *Machine) Returned(si abi.Siginfo) {
 // Doubts reports whether home must take over instead of serving a host that has heard this many signals. A
 // new agent there cannot tell which signals the guest has got. The copy can.
 func (m *Machine) Doubts(heard uint64) bool {
-	return heard == 0 && m.signals.last > 0 && m.guard != nil && m.guard.store.IsValid()
+	next, _, _ := m.process.Oldest() // a new agent at home knows of the signals before the copy only by their tickets
+	return heard == 0 && m.guard != nil && m.guard.store.IsValid() && (m.signals.last > 0 || m.guard.copy.Cut > 0 && next.Ticket > 0)
 }
 
 // Connect replaces the connection; h may be nil. The host has the signals up to number heard.
@@ -148,8 +156,9 @@ func (m *Machine) Connect(h Host, heard uint64) {
 		return
 	}
 	m.events.Note("connect", 0, id.Seq(heard), 0)
-	m.host, m.signals.held, m.signals.unsent = h, false, 0
-	for _, s := range m.Heard(heard) {
+	m.host, m.signals.held, m.signals.known = h, false, true
+	unheard := m.Heard(heard)
+	for _, s := range unheard[:len(unheard)-m.signals.unsent] {
 		h.Signal(s)
 	}
 	m.stopped = m.process.IsStopped()

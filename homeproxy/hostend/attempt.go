@@ -1,6 +1,7 @@
 package hostend
 
 import (
+	"slices"
 	"time"
 
 	"mosix/homeproxy"
@@ -29,9 +30,17 @@ type waited struct {
 
 // partial is a read or write that has transferred n bytes.
 type partial struct {
-	nr   uint32
-	args [6]uint64
-	n    uint64
+	Notice
+	n uint64
+}
+
+// codeFor returns the restart code for a thread that makes the call nr now, or 0. After ERESTART_RESTARTBLOCK, any call
+// but restart_syscall is a new one.
+func (w waited) codeFor(nr uint32) int64 {
+	if nr == abi.SysRestartSyscall || nr == w.nr && w.ret != -abi.ERestartBlock {
+		return w.ret
+	}
+	return 0
 }
 
 // noteWait leaves out futex: the next futex call may be a FUTEX_WAKE, which never returns EINTR.
@@ -78,7 +87,7 @@ func (m *Machine) Gather(c *Call, memory homeproxy.Memory, stays func() bool) St
 	}
 	c.Data = homeproxy.NewCall(c.Nr, c.Args)
 	c.Data.PID = int(m.leader)
-	if p := t.partial; p.n != 0 && p.nr == c.Nr && p.args == c.Args {
+	if p := t.partial; p.n != 0 && p.Nr == c.Nr && p.Args == c.Args {
 		t.partial = partial{}
 		c.Data.GoOn(int64(p.n))
 	}
@@ -106,9 +115,9 @@ func (m *Machine) Scatter(c *Call, res homeproxy.Result) Step {
 		return Forward(c.Request)
 	}
 	ret, again := c.Data.Scatter(res, m.process)
-	cut := !again && !c.expired && ret > 0 && (abi.IsRestart(res.Ret) || c.cancelled && c.Data.Short(res))
+	cut := !again && !c.expired && ret > 0 && (abi.IsRestart(res.Ret) || (c.cancelled || c.adopted) && c.Data.Short(res))
 	if c.thread.cut = (partial{}); cut {
-		c.thread.cut = partial{c.Nr, c.Args, uint64(ret)}
+		c.thread.cut = partial{c.Notice, uint64(ret)}
 	}
 	if again || cut && m.isUndisturbed(c) {
 		if req, errno, class := c.Data.Gather(m.process); errno == 0 && (class == homeproxy.Home || class == homeproxy.Both) {
@@ -124,14 +133,48 @@ func (m *Machine) isUndisturbed(c *Call) bool {
 	return !c.expired && m.isCalm(c) && !c.HasSignal(m.process.Signals(c.TID))
 }
 
-// Settle ends the partial transfers that held threads would repeat: each call returns the number of bytes
-// transferred. The next node does not know that count.
-func (m *Machine) Settle(held []Held) {
-	for _, h := range held {
-		t, r := m.of(h.TID), h.Regs
-		if x := t.partial; x.n != 0 && int64(r.RAX) == -abi.ERestartNoInt && uint32(r.OrigRAX) == x.nr && r.Args() == x.args {
-			r.RAX, t.partial, t.cut = x.n, partial{}, x
+// keepPartial lets the thread of c transfer only the rest when it repeats the call.
+func (c *Call) keepPartial() {
+	if c.Data != nil && c.Data.Total() > 0 {
+		c.thread.partial = partial{c.Notice, uint64(c.Data.Total())}
+	}
+}
+
+// settle ends the partial transfer that h would repeat: the call returns the number of bytes transferred. A
+// handler or the next node would not know that count.
+func (m *Machine) settle(h Held) {
+	const syscallSize = 2
+	t, r := m.of(h.TID), h.Regs
+	x := t.partial
+	in := uint32(r.OrigRAX) == x.Nr && abi.IsRestart(int64(r.RAX)) || r.OrigRAX == abi.SysRestartSyscall
+	if before := r.RAX == uint64(x.Nr) && r.RIP+syscallSize == x.IP; x.n != 0 && r.Args() == x.Args && (in || before) {
+		if r.OrigRAX, r.RAX, t.partial, t.cut = uint64(x.Nr), x.n, (partial{}), x; before {
+			r.RIP = x.IP
 		}
+	}
+}
+
+// noteFragile records whether the guest would get a wrong result if this agent died now.
+func (m *Machine) noteFragile() {
+	now := m.knowsTooMuch || slices.ContainsFunc(m.threads, func(t *thread) bool { return t.partial.n != 0 || t.cut.n != 0 })
+	if now != m.fragile {
+		m.fragile = now
+		m.process.NoteFragile(now)
+	}
+}
+
+// checkTrack is called when a stop ends. A thread may have got a result with which it must not continue here, or
+// one that needed a stop, which has failed. Home then takes over from the copy, if there is one.
+func (m *Machine) checkTrack() {
+	wrong := m.knowsTooMuch
+	for _, t := range m.threads {
+		if t.stop == needed {
+			wrong, t.stop, t.cut = true, unstopped, partial{}
+		}
+	}
+	if m.knowsTooMuch = false; wrong && m.protected {
+		m.running = false
+		m.process.Abandon()
 	}
 }
 
@@ -140,9 +183,18 @@ func (m *Machine) Settle(held []Held) {
 func (m *Machine) unsettle(h Held) {
 	t, r := m.of(h.TID), h.Regs
 	x := t.cut
-	if t.cut = (partial{}); x.n != 0 && r.RAX == x.n && r.Args() == x.args && (r.OrigRAX == uint64(x.nr) || r.OrigRAX == abi.SysRestartSyscall) && !m.handles(h) {
-		t.partial, r.OrigRAX, r.RAX = x, uint64(x.nr), code(abi.ERestartNoInt)
+	if t.cut = (partial{}); x.n != 0 && r.RAX == x.n && r.Args() == x.Args && (r.OrigRAX == uint64(x.Nr) || r.OrigRAX == abi.SysRestartSyscall) && !m.isChosen(h) {
+		x.IP = r.RIP // an earlier agent may have got the notification
+		t.partial, r.OrigRAX, r.RAX = x, uint64(x.Nr), code(abi.ERestartNoInt)
 	}
+}
+
+// isChosen is like handles, but leaves out the signals for the process that the leader takes.
+func (m *Machine) isChosen(h Held) bool {
+	if h.TID != m.leader {
+		h.Mask |= ^m.process.Signals(m.leader).Blocked &^ m.process.Signals(h.TID).Private
+	}
+	return m.handles(h)
 }
 
 // code returns the content of RAX for a restart code.

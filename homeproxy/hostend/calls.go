@@ -31,6 +31,7 @@ type Call struct {
 	answer    int64  // what the thread gets when it leaves the call
 	stops     bool   // it needs a stop for that
 	cancelled bool   // Cancel was sent for the request
+	adopted   bool   // an earlier agent may have sent that
 	whole     bool   // it is a transfer of a regular file, which the kernel never cuts short
 	watched   bool   // see watch
 	copy      uint64 // see homeproxy.Request.Copy
@@ -91,14 +92,14 @@ func (m *Machine) begin(n Notice, refusal *Step) {
 	if m.events.Note("call", n.TID, 0, int64(n.Nr)); !t.stand.isCall(n) {
 		t.stand = stand{}
 	}
-	c, was := &Call{Notice: n, thread: t, copy: t.stand.copy}, t.waited
+	c := &Call{Notice: n, thread: t, copy: t.stand.copy, waitCode: t.waited.codeFor(n.Nr)}
 	if t.waited = (waited{}); n.Nr != abi.SysRestartSyscall {
 		t.nap = [6]uint64{}
 	}
 	if refusal != nil {
 		m.take(c, *refusal)
 	} else {
-		m.take(c, m.decide(c, was))
+		m.take(c, m.decide(c))
 	}
 	if t.needs && !t.begins() {
 		t.needs = false
@@ -106,8 +107,8 @@ func (m *Machine) begin(n Notice, refusal *Step) {
 	}
 }
 
-// decide returns the first step of c. was is the thread's previous attempt.
-func (m *Machine) decide(c *Call, was waited) Step {
+// decide returns the first step of c.
+func (m *Machine) decide(c *Call) Step {
 	t := c.thread
 	switch {
 	case c.Nr == abi.SysRestartSyscall && !t.blocked:
@@ -120,17 +121,16 @@ func (m *Machine) decide(c *Call, was waited) Step {
 	default: // a handler may have ended the call that restart_syscall would have continued
 		m.EndBlock(t.tid)
 	}
-	if t.until = 0; was.nr == c.Nr {
-		c.waitCode = was.ret
-	}
-	if t.needs && c.copy > m.complete {
+	if t.until = 0; t.needs && c.copy > m.complete {
 		return Step{state: Uncopied}
 	}
 	return m.process.Decide(c, !t.blocked && t.partial.n == 0 && m.isCalm(c))
 }
 
 // IsInterrupted reports whether the thread of c is being stopped. It must not begin a call at home then.
-func (m *Machine) IsInterrupted(c *Call) bool { return m.phase >= holding || c.thread.stopping }
+func (m *Machine) IsInterrupted(c *Call) bool {
+	return m.phase == holding || c.thread.stop != unstopped
+}
 
 func (m *Machine) isCalm(c *Call) bool { return !m.IsInterrupted(c) && !m.halted && m.isEmpty() }
 
@@ -153,10 +153,11 @@ func (m *Machine) take(c *Call, s Step) {
 	case s.state == AtHome:
 		m.send(c, s.req)
 	case s.state == Kept && s.stops:
+		c.keepPartial()
 		c.answer = m.outcome(c, -abi.ERestartNoInt)
 		m.GoHome(s.Why)
 	case s.state == Answered && !s.stops:
-		if c.answer = m.outcome(c, s.ret); c.Homeward != "" && !t.stopping && m.phase != frozen {
+		if c.answer = m.outcome(c, s.ret); c.Homeward != "" {
 			s.state = Kept
 			m.GoHome(c.Homeward)
 		}
@@ -198,7 +199,7 @@ func (m *Machine) Serial(tid id.HomePID, used id.Seq) id.Seq {
 // Left returns the call that an earlier agent has sent home for n.
 func (m *Machine) Left(n Notice) *Call {
 	t := m.of(n.TID)
-	c := &Call{Notice: n, thread: t, Seq: t.seq}
+	c := &Call{Notice: n, thread: t, Seq: t.seq, adopted: true}
 	if n.Nr == abi.SysRestartSyscall && t.blocked {
 		c.Nr, c.continued = t.block, true
 	}
@@ -318,9 +319,13 @@ func (m *Machine) release(c *Call) {
 	}
 	if m.knowsTooMuch = m.knowsTooMuch || c.Homeward != ""; !abi.IsRestart(c.answer) {
 		t.moveOn()
-		m.overtaken = m.overtaken || m.phase == frozen && !m.isEmpty()
+		m.overtaken = m.overtaken || m.phase == holding && !m.isEmpty()
+		if t.cut.n != 0 || !m.isEmpty() {
+			t.stop = needed
+		}
 	}
 	t.noteWait(c.Nr, c.answer)
+	m.noteFragile()
 	m.events.Note("answer", t.tid, id.Seq(len(m.waiting)+len(m.entering)), c.answer)
 	m.enter(t, Computing)
 	if m.process.Respond(c, c.answer, false); !abi.IsRestart(c.answer) {

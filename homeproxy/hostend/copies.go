@@ -91,9 +91,7 @@ func (m *Machine) WantsCopy() bool { return m.wanted }
 // needCopy returns the step of c, which home makes only after a copy.
 func (m *Machine) needCopy(c *Call) Step {
 	t := c.thread
-	if c.Data != nil && c.Data.Total() > 0 {
-		t.partial = partial{c.Nr, c.Args, uint64(c.Data.Total())}
-	}
+	c.keepPartial()
 	if !m.protected {
 		return Repeat
 	} else if c.copy <= m.complete && !m.askForCopy(t) {

@@ -1,6 +1,7 @@
 package hostend
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -17,7 +18,7 @@ import (
 //	Hold, IsAsking, Spare   no call begins; a copy finds the calls that last
 //	Unspare, Freeze         it stops the threads that are not Spared, while Unspare returns true
 //	Frozen, HoldSignals     then it waits for IsAsking again
-//	Cut, Settle, Complete   it takes the image
+//	Cut, Complete           it takes the image
 //	Thaw, Resume, Resumed   the guest stays; Thaw says whether its threads queue signals first
 
 type phase uint8
@@ -26,7 +27,6 @@ const (
 	running phase = iota
 	closing       // no clone begins
 	holding       // no call begins, and answers wait
-	frozen        // the threads were sent PTRACE_INTERRUPT
 )
 
 // freeze is the state of such a stop.
@@ -74,7 +74,7 @@ func (m *Machine) Hold(copying bool) {
 }
 
 // IsFreezing reports whether Hold was called, and Resume was not.
-func (m *Machine) IsFreezing() bool { return m.phase >= holding }
+func (m *Machine) IsFreezing() bool { return m.phase == holding }
 
 func (m *Machine) mayLast(t *thread) bool {
 	const semop, msgsnd, msgrcv, semtimedop = 65, 69, 70, 220
@@ -112,23 +112,27 @@ func (m *Machine) Spare() error {
 	return nil
 }
 
-// Freeze says that all other threads were sent PTRACE_INTERRUPT.
+// Freeze says that the threads that are neither Spared nor held were sent PTRACE_INTERRUPT.
 func (m *Machine) Freeze() {
-	m.events.Note("freeze", 0, 0, 0)
-	m.phase = frozen
+	for _, t := range m.threads {
+		if t.state != Spared && t.stop < interrupted {
+			m.events.Note("interrupt", t.tid, 0, 0)
+			t.stop = interrupted
+		}
+	}
 	m.attend()
 }
 
 // Unspare gives up sparing the threads for which the host's kernel has signals: only a stop shows these. It
 // reports whether threads must be stopped.
-func (m *Machine) Unspare() bool {
+func (m *Machine) Unspare() (some bool) {
 	for _, t := range m.threads {
 		if t.state == Spared && m.process.Signals(t.tid).Private != 0 {
-			m.phase = holding
 			m.unspare(t)
 		}
+		some = some || t.state != Spared && t.stop < interrupted
 	}
-	return m.phase == holding
+	return some
 }
 
 func (m *Machine) unspare(t *thread) {
@@ -137,8 +141,13 @@ func (m *Machine) unspare(t *thread) {
 	}
 }
 
-// Frozen follows Stopped for the threads of a copy or a homecoming.
+// Frozen follows Stopped for the threads of a copy or a homecoming. The tracer has given up the others.
 func (m *Machine) Frozen(held []Held) {
+	for _, t := range m.threads {
+		if t.stop == interrupted {
+			t.stop = unstopped
+		}
+	}
 	for _, h := range held {
 		m.restartNap(h)
 	}
@@ -177,6 +186,7 @@ func (m *Machine) Complete(p *image.Process) {
 	for _, th := range p.Threads {
 		t := m.of(th.TID)
 		if t.image, th.Pending = nil, nil; th.Regs.OrigRAX != abi.NoCall {
+			th.Regs.RAX = cmp.Or(t.partial.n, th.Regs.RAX)
 			t.image = &th
 		}
 	}
@@ -216,10 +226,11 @@ func (m *Machine) Resume(held []Held, number uint64, sent bool) {
 		}
 		t.needs = t.needs && t.stand.copy != 0
 	}
+	m.checkTrack()
 	if m.events.Note("resume", 0, id.Seq(number), 0); number != 0 {
 		m.copied = len(m.threads)
 	}
-	if m.phase, m.overtaken, m.knowsTooMuch = running, false, false; sent {
+	if m.phase, m.overtaken = running, false; sent {
 		m.complete = number
 	}
 	for _, t := range m.threads {

@@ -15,7 +15,6 @@ import (
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/image"
-	"mosix/internal/wire"
 )
 
 // Process is the guest.
@@ -36,6 +35,8 @@ type Process interface {
 	Respond(c *Call, ret int64, here bool) // here: the host's kernel makes the call
 	// NoteBlock records for the next agent whether restart_syscall continues the call nr.
 	NoteBlock(tid id.HomePID, nr uint32, yes bool)
+	NoteFragile(yes bool) // records that the next agent must kill the guest
+	Abandon()             // kills the guest
 	// Stop begins to stop a thread: see stops.go. c is the call that needs the stop, or nil.
 	Stop(tid id.HomePID, c *Call)
 }
@@ -45,9 +46,8 @@ type Home interface {
 	Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart bool)
 	Cancel(tid id.HomePID, seq id.Seq)
 	AskLasts(tid id.HomePID, seq id.Seq)
-	// Masks tells which signals each thread blocks, and returns signals. It reports whether home is in reach.
-	Masks(masks map[id.HomePID]uint64, back []wire.Returned) bool
-	WantHome(why string) // starts the move home; why is for the log
+	Masks(map[id.HomePID]uint64) // tells which signals each thread blocks
+	WantHome(why string)         // starts the move home; why is for the log
 	WantCopy()
 	Hold(yes bool) // stops or resumes the forwarding of signals; Machine.Held follows either
 }
@@ -72,6 +72,7 @@ type Machine struct {
 
 	running  bool // from Begin to End
 	halted   bool // the shadow is stopped, so the guest gets SIGSTOP too
+	fragile  bool // see NoteFragile
 	homeward bool // WantHome was called
 }
 
@@ -99,10 +100,10 @@ type thread struct {
 	attempt
 	place
 
-	stopping bool   // it was sent PTRACE_INTERRUPT, and has not stopped yet
-	turn     uint64 // of its last stop
-	sent     uint64 // signals that other threads have just sent to it
-	sentAt   int64
+	stop   stage
+	turn   uint64 // of its last stop
+	sent   uint64 // signals that other threads have just sent to it
+	sentAt int64
 }
 
 // exit is the last call of a thread that has ended here.
@@ -139,7 +140,7 @@ func (m *Machine) Arrive(p *image.Process, blocks map[id.HomePID]uint32, until m
 		for _, si := range th.Pending {
 			m.timers.entered(&signal{Target: Target{TID: th.TID}, info: si})
 		}
-		if t.until, t.partial = until[t.tid], (partial{nr, th.Regs.Args(), begun[t.tid]}); blocks[t.tid] != 0 || t.until != 0 {
+		if t.until, t.partial = until[t.tid], (partial{Notice{IP: th.Regs.RIP, Nr: nr, Args: th.Regs.Args()}, begun[t.tid]}); blocks[t.tid] != 0 || t.until != 0 {
 			m.setBlock(t, blocks[t.tid])
 		}
 		if nr == abi.SysRestartSyscall && t.blocked {
@@ -149,6 +150,7 @@ func (m *Machine) Arrive(p *image.Process, blocks map[id.HomePID]uint32, until m
 			t.noteWait(nr, ret)
 		}
 	}
+	m.noteFragile()
 }
 
 // of returns a thread. One can end at any time, so an unknown TID gives a blank thread whose changes are lost.
@@ -193,7 +195,7 @@ func (m *Machine) attend() {
 			choose(t)
 		}
 	}
-	if m.phase >= holding || !m.running {
+	if m.noteFragile(); m.phase == holding || !m.running {
 		return
 	}
 	for i := range m.waiting {
@@ -207,22 +209,23 @@ func (m *Machine) attend() {
 }
 
 // runOn lets t leave its call if it may or must. It reports whether t must be stopped first: for a restart
-// code, or because the waiting signals may be older than its answer.
+// code, for a transfer that may go on, or because the waiting signals may be older than its answer.
 func (m *Machine) runOn(t *thread) (stops bool) {
 	c := t.call
-	switch interrupted := t.stopping || m.phase == frozen; {
+	switch {
 	case t.state == Spared, t.state == Working:
 	case t.state == AtHome:
-		if interrupted && (!c.whole || m.halted) {
+		if t.stop >= interrupted && (!c.whole || m.halted) {
 			m.cancel(c)
 		}
-	case interrupted:
+	case t.stop >= interrupted:
 		m.release(c)
-	case t.state != Answered, m.phase == holding, m.Dumps():
-	case c.stops, abi.IsRestart(c.answer), !m.isEmpty():
+	case t.state != Answered, m.phase == holding, m.GoesForSignal():
+	case c.stops, abi.IsRestart(c.answer), !m.isEmpty(), t.cut.n != 0 && !m.halted:
 		c.stops = true
 		return true
 	default:
+		t.cut = partial{} // SIGSTOP ends a transfer at home too
 		m.release(c)
 	}
 	return false
@@ -265,7 +268,7 @@ func (m *Machine) sendExit(e exit) {
 // for a signal that no process has sent. But an earlier agent may have stopped it.
 func (m *Machine) Halt(yes bool) {
 	was := m.halted
-	if m.halted = yes; m.phase < holding && (yes || was || m.process.IsStopped()) {
+	if m.halted = yes; m.phase != holding && (yes || was || m.process.IsStopped()) {
 		m.process.Halt(yes)
 	}
 	m.attend()

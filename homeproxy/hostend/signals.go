@@ -39,7 +39,7 @@ type signal struct {
 	Target
 	info   abi.Siginfo
 	passed bool // another thread could not queue it
-	dumps  bool // it causes a core dump, so it is queued only after the move home
+	atHome bool // it is queued only after the move home
 }
 
 func (s *signal) bit() uint64 { return abi.SigBit(s.info.Signo()) }
@@ -82,9 +82,10 @@ func (in *inbox) isEmpty() bool { return len(in.waiting)+len(in.entering) == 0 }
 // Heard returns the number of the last signal from home.
 func (m *Machine) Heard() uint64 { return m.heard }
 
-// Dumps reports whether the guest is going home to end there with a core file. It makes no more calls.
-func (m *Machine) Dumps() bool {
-	return slices.ContainsFunc(m.waiting, func(s signal) bool { return s.dumps })
+// GoesForSignal reports whether the guest goes home to get a signal there. It makes no more calls, once its
+// clones are finished.
+func (m *Machine) GoesForSignal() bool {
+	return !m.Bears() && slices.ContainsFunc(m.waiting, func(s signal) bool { return s.atHome })
 }
 
 // SignalFDs adds set to the signals that the process can read from a signalfd, and returns all of them. While
@@ -117,7 +118,7 @@ func (m *Machine) Signal(b wire.SignalBody, cores bool) {
 	if m.isOrphan(&s) || s.info.Code() == abi.SITimer && m.holdsTimer(&s) || merges(m.waiting, &s) {
 		return
 	}
-	if s.dumps = cores && !m.IsBlocked(s.Target, b.Info.Signo()); s.dumps {
+	if s.atHome = cores && !m.IsBlocked(s.Target, b.Info.Signo()); s.atHome {
 		m.GoHome("a core dump")
 	}
 	m.waiting = append(m.waiting, s)
@@ -152,7 +153,7 @@ func (m *Machine) IsBlocked(to Target, sig int) bool {
 // carrier returns a thread that can be stopped to queue s. If there is none, it cancels the receiver's call.
 func (m *Machine) carrier(s *signal) *thread {
 	t := m.of(s.TID)
-	if s.dumps || m.delays(s.Target, s.bit()) {
+	if s.atHome || m.delays(s.Target, s.bit()) {
 		return nil
 	} else if t.state == Computing || t.state == Retired || t.state == Uncopied {
 		return t
@@ -166,22 +167,23 @@ func (m *Machine) carrier(s *signal) *thread {
 	return nil
 }
 
-// TakeSignals hands the waiting signals to the tracer. Those that a signalfd must read go back home. c is
-// the call of Process.Stop, or nil. A signal that has ended c at home under the call's own mask is for its thread.
+// TakeSignals hands the waiting signals to the tracer. For one that a signalfd must read, the process goes home. c
+// is the call of Process.Stop, or nil. A signal that has ended c at home under the call's own mask is for its thread.
 func (m *Machine) TakeSignals(c *Call) {
-	var back []wire.Returned
-	m.waiting = slices.DeleteFunc(m.waiting, func(s signal) bool {
-		switch {
-		case s.dumps:
-		case m.fds&s.bit() != 0 && m.IsBlocked(s.Target, s.info.Signo()):
-			back = append(back, s.returned())
-		default:
-			s.Process = s.Process && (c == nil || c.OwnMask == nil || s.TID != c.TID || *c.OwnMask&s.bit() != 0)
-			m.entering = append(m.entering, s)
+	all := m.waiting
+	m.waiting = nil
+	for _, s := range all {
+		if m.fds&s.bit() != 0 && m.IsBlocked(s.Target, s.info.Signo()) {
+			s.atHome = true
+			m.GoHome("a signal for its signalfd")
 		}
-		return !s.dumps
-	})
-	m.GiveBack(back)
+		if s.atHome {
+			m.waiting = append(m.waiting, s)
+			continue
+		}
+		s.Process = s.Process && (c == nil || c.OwnMask == nil || s.TID != c.TID || *c.OwnMask&s.bit() != 0)
+		m.entering = append(m.entering, s)
+	}
 }
 
 // NextSignal returns the next signal that h must queue, for itself or for the process. Queued must follow. The
@@ -236,35 +238,15 @@ func (m *Machine) wayOf(h Held, s *signal) (process, ok bool) {
 	return h.Regs.OrigRAX == abi.NoCall || st.Caught&^h.Mask&s.bit() == 0 || st.Pending&^h.Mask != 0 || h.Stashed, true
 }
 
-// GiveBack is called by the tracer, and sends signals home. Only a thread that is in no call can queue one there.
-func (m *Machine) GiveBack(back []wire.Returned) {
-	sent := len(back) > 0 && m.sendMasks(back)
-	for _, r := range back {
-		t := m.of(r.TID)
-		if r.Process {
-			t = m.of(m.leader)
-		}
-		if !sent {
-			m.holder, m.waiting = failing, append(m.waiting, signal{Target: Target{r.TID, r.Process}, info: r.Info})
-		} else if t.state == AtHome {
-			m.cancel(t.call)
-		}
-	}
-}
-
 // Pends says that signals are pending at home, because the last reported masks block them.
 func (m *Machine) Pends() {
-	if m.phase < holding && m.running {
-		m.sendMasks(nil)
+	if m.phase != holding && m.running {
+		masks := map[id.HomePID]uint64{}
+		for _, t := range m.threads {
+			masks[t.tid] = m.process.Signals(t.tid).Blocked
+		}
+		m.home.Masks(masks)
 	}
-}
-
-func (m *Machine) sendMasks(back []wire.Returned) bool {
-	masks := map[id.HomePID]uint64{}
-	for _, t := range m.threads {
-		masks[t.tid] = m.process.Signals(t.tid).Blocked
-	}
-	return m.home.Masks(masks, back)
 }
 
 // Kill returns the step of the call c, by which the guest's kernel sends sig within the process.

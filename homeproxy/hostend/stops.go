@@ -1,6 +1,7 @@
 package hostend
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -32,6 +33,16 @@ const (
 	failing // the holder could not do all its work
 )
 
+// stage says how far the stop of a thread has come.
+type stage uint8
+
+const (
+	unstopped   stage = iota
+	chosen            // it begins no call at home, which the stop could cut short
+	interrupted       // it was sent PTRACE_INTERRUPT
+	needed            // and has got a result that is right only after the stop
+)
+
 // Held is a thread in a ptrace stop.
 type Held struct {
 	TID     id.HomePID
@@ -50,7 +61,7 @@ func (m *Machine) stop(t *thread) {
 	if m.turns++; t.state == Answered {
 		c, t.stand = t.call, stand{} // the stop may end the call
 	}
-	m.holder, t.turn = taken, m.turns
+	m.holder, t.turn, t.stop = taken, m.turns, chosen
 	m.process.Stop(t.tid, c)
 }
 
@@ -69,10 +80,19 @@ func (m *Machine) Borrow() bool {
 	return true
 }
 
+// Choose reports whether a thread is Computing. It then begins no call at home until it has stopped.
+func (m *Machine) Choose(tid id.HomePID) bool {
+	t := m.of(tid)
+	if t.state == Computing {
+		t.stop = chosen
+	}
+	return t.state == Computing
+}
+
 // Interrupted says that a thread was sent PTRACE_INTERRUPT.
 func (m *Machine) Interrupted(tid id.HomePID) {
 	m.events.Note("interrupt", tid, 0, 0)
-	m.of(tid).stopping = true
+	m.of(tid).stop = interrupted
 	m.attend()
 }
 
@@ -82,21 +102,20 @@ func (m *Machine) Interrupted(tid id.HomePID) {
 func (m *Machine) Stopped(h Held) {
 	t, r := m.of(h.TID), h.Regs
 	m.events.Note("stopped", h.TID, 0, 0)
-	if t.stopping = false; r.OrigRAX == abi.NoCall || int64(r.RAX) != -abi.ERestartSys || h.Local {
+	m.settle(h)
+	if t.stop = unstopped; r.OrigRAX == abi.NoCall || int64(r.RAX) != -abi.ERestartSys || h.Local {
 		return
 	}
-	r.RAX = code(abi.ERestartNoInt)
-	if was := t.waited; was.ret != 0 && (uint64(was.nr) == r.OrigRAX || r.OrigRAX == abi.SysRestartSyscall) {
-		r.RAX = uint64(was.ret)
-	}
+	r.RAX = uint64(cmp.Or(t.waited.codeFor(uint32(r.OrigRAX)), -abi.ERestartNoInt))
 }
 
 // Continue says that the held threads have queued the signals that they can, and are about to run.
 func (m *Machine) Continue(held []Held) {
 	for _, h := range held {
-		if len(m.entering) == 0 {
-			m.unsettle(h)
-		}
+		m.unsettle(h)
+	}
+	if m.phase != holding {
+		m.checkTrack()
 	}
 }
 
@@ -104,7 +123,7 @@ func (m *Machine) Continue(held []Held) {
 func (m *Machine) Return(ok bool) {
 	if ok && m.holder != failing {
 		m.rest = 0
-	} else if !m.resting { // a debugger may have the thread, or home may be out of reach
+	} else if !m.resting { // a debugger may have the thread
 		m.resting, m.rest = true, min(2*m.rest+time.Millisecond, 100*time.Millisecond)
 		m.process.After(m.rest, func() {
 			m.resting = false
@@ -112,11 +131,12 @@ func (m *Machine) Return(ok bool) {
 		})
 	}
 	for _, t := range m.threads {
-		if t.stopping = false; m.queued && t.state == AtHome && t.call.HasSignal(m.process.Signals(t.tid)) {
+		if t.stop = unstopped; m.queued && t.state == AtHome && t.call.HasSignal(m.process.Signals(t.tid)) {
 			m.cancel(t.call)
 		}
 	}
+	m.checkTrack()
 	m.holder, m.queued, m.waiting, m.entering = free, false, slices.Concat(m.entering, m.waiting), nil
 	m.dropOrphans()
-	m.attend()
+	m.Wake()
 }

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/wire"
 )
@@ -17,7 +18,7 @@ const (
 	Acts     Kind = 4  // TID, Seq: the thread stands at the request Data in the copy
 	Ended    Kind = 5  // TID, Seq: the call has returned N; after Acts, Data is its result
 	Moves    Kind = 6  // the position of FD in File is N, and is about to change
-	Closes   Kind = 7  // FD, which was opened after the cut, is closed; after Appends, Data is the path of its File
+	Closes   Kind = 7  // FD, which was opened after the cut, is closed; N = 1: Ended follows; after Appends, Data is the path of its File
 	Foreign  Kind = 8  // see tails.go; another process has written to File
 	Shows    Kind = 9  // the terminal FD gets output
 	Held     Kind = 10 // TID, Seq: call Nr on FD, a File of Type, waits with Data and the offset N
@@ -54,4 +55,12 @@ func (e Entry) Encode() []byte { return wire.Encode(e) }
 func Decode(b []byte) (e Entry, err error) {
 	err = wire.Decode(b, &e)
 	return e, err
+}
+
+// Answer returns the result that the guest gets for a held call.
+func (e Entry) Answer() int64 {
+	if e.Nr == abi.SysWrite || e.Nr == abi.SysPwrite64 {
+		return int64(len(e.Data))
+	}
+	return e.N
 }

@@ -3,6 +3,7 @@ package ledger
 import (
 	"slices"
 
+	"mosix/internal/abi"
 	"mosix/internal/id"
 )
 
@@ -64,7 +65,9 @@ func (l *Ledger) Add(e Entry) {
 	case Moves:
 		l.since.moved[e.FD] = true
 	case Closes:
-		delete(l.since.opened, e.FD)
+		if delete(l.since.opened, e.FD); e.N == 1 {
+			l.open[e.TID] = e
+		}
 	case Shows:
 		l.since.shown = true
 	case Signal:
@@ -79,6 +82,8 @@ func (l *Ledger) end(e Entry) {
 		return
 	case began.Kind == Opens && e.N >= 0:
 		l.since.opened[int32(e.N)] = true
+	case began.Kind == Closes && abi.IsRestart(e.N):
+		l.since.opened[began.FD] = true
 	}
 	delete(l.open, e.TID)
 }

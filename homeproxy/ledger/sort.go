@@ -195,8 +195,12 @@ func (l *Ledger) sortClose(c Call, d Descriptor, p Process) Verdict {
 		event = InCloseWrite
 	}
 	switch {
+	case l.open[c.TID].Kind == Closes && l.open[c.TID].Seq == c.Seq: // an agent has died before the call
+		return makes(true)
 	case l.since.opened[fd] && !l.HoldsFor(d.File) && (d.Type == Empty || !l.Holds() || !p.Watched(fd, event)):
-		return makes(true, c.entry(Closes))
+		e := c.entry(Closes)
+		e.N = 1
+		return makes(true, e)
 	case !d.Type.Seeks():
 	case d.Writes && d.Type != Disk: // a file server reports the errors of writes at the close
 	case !c.Owed && d.Writes && l.HoldsFor(d.File) && p.Room(fd, d) == 0: // it must report the error of a held write

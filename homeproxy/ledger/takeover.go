@@ -26,15 +26,18 @@ type Undo struct {
 // Undo returns the calls that take the descriptors back to the copy. No call may be in
 // flight. Steps that were made already are left out, or change nothing.
 func (l *Ledger) Undo(p Process) (u Undo) {
-	opened, opens := map[int32]bool{}, map[id.HomePID]bool{}
+	opened, began := map[int32]bool{}, map[id.HomePID]Entry{}
 	var moves []Entry
 	for _, e := range l.entries {
 		switch {
 		case e.Kind == Opens, e.Kind == Acts, e.Kind == Appends:
-			opens[e.TID] = e.Kind == Opens
-		case e.Kind == Ended && opens[e.TID] && e.N >= 0:
+			began[e.TID] = e
+		case e.Kind == Ended && began[e.TID].Kind == Opens && e.N >= 0:
 			opened[int32(e.N)] = true
+		case e.Kind == Ended && began[e.TID].Kind == Closes && abi.IsRestart(e.N):
+			opened[began[e.TID].FD] = true
 		case e.Kind == Closes:
+			began[e.TID] = e
 			delete(opened, e.FD)
 		case e.Kind == Moves:
 			moves = append(moves, e)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/homeend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/kern"
@@ -17,8 +18,13 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// cancelled, in a slot's OutLen, marks an EINTR that Interrupt has caused.
-const cancelled = 1
+// Values of a slot's OutLen.
+const (
+	cancelled = 1 // Interrupt has caused its EINTR
+	// inexact says that only a process at home may get the result: Interrupt has ended a read below its minimum, or the
+	// stopped shadow has not recorded the signal that the call has raised.
+	inexact = 2
+)
 
 // errUncut says that the thread of a call has never stopped at a place where cut can end the call.
 var errUncut = errors.New("the thread does not reach its system call")
@@ -123,12 +129,14 @@ func (s *Shadow) cut(sl *slot, t *tracer.Thread) bool {
 	case rip <= end+markSize && rip >= end: // the result is still in its register
 		sl.Ret = rax
 		s.clearSocketError(sl, rax)
-		if x := homeproxy.Lookup(sl.job.Nr).Transfer; rax > 0 && (x == homeproxy.TransferRead || x == homeproxy.TransferRecv) {
-			sl.job.short = t.Proc.BelowMinimum(int(int32(sl.job.Args[0])), uint64(rax))
-		}
 	case rip > end && ours: // the stub has stored the result, but not published it
 	default:
 		return false
+	}
+	j, x := sl.job, homeproxy.Lookup(sl.job.Nr).Transfer
+	if sl.Ret > 0 && j.Seq != 0 && (x == homeproxy.TransferRead || x == homeproxy.TransferRecv) && t.Proc.BelowMinimum(int(int32(j.Args[0])), uint64(sl.Ret)) ||
+		sl.Ret == 0 && t.Halted && s.natureOfSignal(sl.tid, j.Request) != homeend.Plain {
+		atomic.StoreUint32(&sl.OutLen, inexact)
 	}
 	s.machine.EndCall(stopped{sl, t})
 	s.ring()

@@ -29,7 +29,6 @@ type job struct {
 	touch   *burst.Touch
 	birth   *homeproxy.Birth
 	child   int  // slot index of the thread or process that a clone creates
-	short   bool // Interrupt has ended a read below its minimum, which only a process at home can complete
 	onFile  bool // it is a held write, lseek or close of a file
 	ask     *ticket
 	shares  uint64 // descriptions.age at the start; MaxUint64 if repeated
@@ -100,7 +99,6 @@ func (j *job) Result() (res homeproxy.Result, ok bool) {
 			ret = -abi.ERestartNoHnd // Interrupt has ended the call, not a signal
 		}
 	}
-	sl.OutLen = 0
 	kept := &sl.Saved // a repeated request gets the same answer
 	if atomic.LoadUint32(&sl.IsSaved) == 0 {
 		kept, sl.Ret, sl.Cut = &sl.Ret, ret, 0
@@ -148,7 +146,7 @@ func (j *job) Complete(res *homeproxy.Result, used bool) {
 	}
 	res.View, res.Out = s.viewOf(tid, row, j, res.Ret, res.Out)
 	res.File, res.Position = s.fileOfLocked(tid, j, res.Ret)
-	res.Took, res.Homeward = time.Since(j.started), s.outdated() || j.short
+	res.Took, res.Homeward = time.Since(j.started), s.outdated() || j.sl.OutLen == inexact
 	res.Device, res.Room = s.deviceOfLocked(j, res.Ret), s.roomOfLocked(tid, j, res.Ret)
 }
 

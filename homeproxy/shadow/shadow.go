@@ -314,9 +314,10 @@ func (s *Shadow) watch() {
 			return
 		case <-ended:
 			s.mu.Lock()
-			s.ended = true
-			s.kernel.writeLeft(s.machine.Ended())
-			if s.out != nil && !s.closed {
+			if s.ended = !s.closed; s.ended { // Close ends awaitEnd too
+				s.kernel.writeLeft(s.machine.Ended())
+			}
+			if s.out != nil {
 				s.out.Ended()
 			}
 			s.unlock()

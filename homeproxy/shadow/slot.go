@@ -83,7 +83,7 @@ func (sl *slot) Restore() {
 }
 
 func (sl *slot) Answer(seq id.Seq, ret int64) {
-	sl.Ret, sl.Cut = ret, 0
+	sl.Ret, sl.Cut, sl.OutLen = ret, 0, 0
 	atomic.StoreUint32(&sl.IsSaved, 0)
 	sl.Epoch, sl.Seq = uint64(sl.s.Epoch), uint64(seq)
 }
@@ -110,7 +110,9 @@ func (sl *slot) issue(seq id.Seq, c stub.Call, masked bool) {
 
 // send publishes the call in sl, and wakes the slot's thread.
 func (sl *slot) send(seq id.Seq) {
-	sl.s.boostLocked(sl)
+	if sl.s.boostLocked(sl); seq != 0 {
+		sl.OutLen = 0
+	}
 	// Mark the slot idle until the stub takes the call. The thread may still be returning from the
 	// previous call.
 	atomic.StoreUint32(&sl.State, stub.SlotIdle)

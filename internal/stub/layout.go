@@ -124,7 +124,7 @@ type Header struct {
 	// Clock[ClockCount%2] is the valid line. The agent writes the other element of Clock, and then
 	// increments ClockCount.
 	ClockCount uint32
-	_          uint32
+	Fragile    uint32 // in a guest's region, 1: only its agent knows how a call goes on
 	Clock      [2]ClockLine
 
 	// In the region of a shadow that moved in a family: PID and start time of the first member.

@@ -299,7 +299,7 @@ func (m *homeward) hold(t *backMember) (err error) {
 	} else if err != nil {
 		return err
 	}
-	t.g.Settle(t.p)
+	t.g.Deadlines(t.p)
 	if err := t.trust(); err != nil { // before any call is injected
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"math"
+	"os"
 	"time"
 
 	"mosix/balancer"
@@ -29,6 +30,7 @@ type Env struct {
 	MaxFreeze time.Duration  // the budget of a freeze
 	Links     Links          // nil: every link is fast
 	Incoming  *Incoming
+	Events    func() (*os.File, error) // for tests; may be nil
 	// NameDen is called with the user IDs of each new den; it may be nil.
 	NameDen func(home id.Node, keeper, guests uint32)
 	// Dial opens a stream to another node.

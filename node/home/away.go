@@ -77,7 +77,7 @@ type away struct {
 // depart registers a parked process as away on the given host, and opens its shadow. Home may not
 // know yet whether the guest runs.
 func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Node, p protection) (*away, error) {
-	sh, err := shadow.Open(int(f.Process.PID), g, f, h.Log, ferry.Recorder("home", f.Process, f.Epoch))
+	sh, err := shadow.Open(int(f.Process.PID), g, f, h.Log, h.Recorder("home", f.Process, f.Epoch))
 	if err != nil {
 		return nil, fmt.Errorf("open the shadow of %v: %w", f.Process, err)
 	}

@@ -204,7 +204,7 @@ func (a *away) reopen(last *image.Family) {
 		a.family = &f
 		a.mu.Unlock()
 	}
-	sh, err := shadow.Open(int(a.r.id.PID), a.region, a.family, a.h.Log, ferry.Recorder("home", a.r.id, a.epoch))
+	sh, err := shadow.Open(int(a.r.id.PID), a.region, a.family, a.h.Log, a.h.Recorder("home", a.r.id, a.epoch))
 	// The process ended while its shadow was closed. The host learns this when it attaches.
 	if err != nil && !IsAlive(a.r.id) {
 		a.h.Log.Info("a process has ended on the way home", "process", a.r.id, "err", err)

@@ -98,25 +98,15 @@ func (t *Tenant) Hold(yes bool) { t.send(wire.Hold, wire.Encode(wire.HoldBody{Ho
 func (t *Tenant) WantCopy() { t.copier.ring() }
 
 // Masks implements guest.Link.
-func (t *Tenant) Masks(masks map[id.HomePID]uint64, back []wire.Returned) bool {
-	t.mu.Lock()
-	s := t.conn
-	t.mu.Unlock()
-	if s == nil {
-		return false
-	}
-	if err := s.Send(wire.Masks, t.Guest.Epoch, wire.Encode(wire.MasksBody{Masks: masks, Back: back})); err != nil {
-		s.Close()
-		return false
-	}
-	return true
+func (t *Tenant) Masks(masks map[id.HomePID]uint64) {
+	t.send(wire.Masks, wire.Encode(wire.MasksBody{Masks: masks}))
 }
 
 // Born implements guest.Link. It registers a process that a guest has created here as a new guest.
 func (t *Tenant) Born(b guest.Newborn) error {
 	c := &Tenant{h: t.h, uid: t.uid, Command: t.Command, Came: t.Came, done: make(chan struct{}), parent: t}
 	o := b.Options
-	o.Link, o.Events = c, ferry.Recorder("host", o.Process, o.Epoch)
+	o.Link, o.Events = c, t.h.Recorder("host", o.Process, o.Epoch)
 	g, err := guest.New(o)
 	if err != nil {
 		return err
