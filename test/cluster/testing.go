@@ -26,10 +26,14 @@ func Start(t testing.TB, o lab.Options) *Cluster {
 	}
 	t.Cleanup(func() {
 		c.checkLogs(t)
+		c.checkEvents(t)
 		if err := c.Down(); err != nil {
 			t.Error(err)
 		}
 	})
+	if err := c.Record(); err != nil {
+		t.Fatal(err)
+	}
 	return c
 }
 
@@ -57,5 +61,5 @@ func (c *Cluster) Says(pid int) string {
 		last := func(lines []string, n int) string { return strings.Join(lines[max(0, len(lines)-n):], "") }
 		fmt.Fprintf(&b, "--- log of %s about the process:\n%s--- its other warnings and errors:\n%s", n.Name, last(own, 60), last(others, 10))
 	}
-	return b.String()
+	return b.String() + "--- the last events of its machines:\n" + c.Recording().Last(fmt.Sprintf("n1/%d/", pid))
 }

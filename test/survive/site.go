@@ -74,6 +74,9 @@ func Up(o lab.Options) (s *Site, err error) {
 			return nil, errors.Join(err, s.Down())
 		}
 	}
+	if err := s.Record(); err != nil {
+		return nil, errors.Join(err, s.Down())
+	}
 	return s, nil
 }
 
@@ -95,8 +98,13 @@ func build(folder string) error {
 	return nil
 }
 
-// Down removes the site.
-func (s *Site) Down() error { return errors.Join(s.Cluster.Down(), os.RemoveAll(s.scratch)) }
+// Down removes the site. It also reports a law that the events of its agents have broken.
+func (s *Site) Down() (err error) {
+	if broken := s.Recording().Broken; len(broken) > 0 {
+		err = errors.New(broken[0])
+	}
+	return errors.Join(err, s.Cluster.Down(), os.RemoveAll(s.scratch))
+}
 
 // CopyDir returns the directory of this machine in which the agent of a node keeps copies on disk.
 func (s *Site) CopyDir(node id.Node) string {

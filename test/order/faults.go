@@ -1,0 +1,131 @@
+package order
+
+import (
+	"mosix/homeproxy/homeend"
+	"mosix/homeproxy/hostend"
+	"mosix/internal/abi"
+	"mosix/internal/id"
+)
+
+// The faults that a law names.
+const (
+	signalsProcess = "signal"
+	stops          = "SIGSTOP"
+	copies         = "periodic copy"
+	hostDies       = "host's agent dies in"
+	homeDies       = "home's agent dies in"
+	journalFull    = "journal is full"
+	signalsAwaited = "awaited signal"
+	cancelLost     = "cancel is lost"
+	skipsSerial    = "serial numbers jump"
+)
+
+// fault is a step that need not ever happen. do gets a number from 1 to most.
+type fault struct {
+	name string
+	most int
+	can  func(w *world) bool
+	do   func(w *world, n int)
+}
+
+func ever(*world) bool      { return true }
+func isAway(w *world) bool  { return w.stay != nil }
+func hasHome(w *world) bool { return isAway(w) && w.stay.home != nil }
+func hasHost(w *world) bool { return isAway(w) && w.stay.host != nil && w.stay.guest != nil }
+func hasCopy(w *world) bool { return isAway(w) && w.stay.store.IsValid() }
+
+func signalling(name string, sig, code int) fault {
+	return fault{name, 1, ever, func(w *world, _ int) { w.signal(sig, code) }}
+}
+
+var faults = []fault{
+	signalling(signalsProcess, sigProcess, 0),
+	signalling("sigqueue", sigProcess, abi.SIQueue),
+	signalling("tgkill", sigDirected, abi.SITkill),
+	signalling("timer signal", sigTimer, abi.SITimer),
+	signalling(signalsAwaited, sigAwaited, abi.SIQueue),
+	signalling("signal for the signalfd", sigRead, abi.SIQueue),
+	{stops, 1, ever, func(w *world, _ int) { w.stop(!w.stopped) }},
+	{"reader leaves", 1, ever, func(w *world, _ int) { w.things.broken = true }},
+	{"pipe fills", 1, ever, func(w *world, _ int) { w.things.full = true }},
+	{"mapped file changes", 1, isAway, func(w *world, _ int) { w.stay.outdated = true }},
+
+	{copies, 1, func(w *world) bool { return hasHost(w) && w.stay.host.mayCopy() }, func(w *world, _ int) { w.stay.host.startCopy() }},
+	{"recall", 1, func(w *world) bool { return hasHost(w) && w.stay.host.mayGoHome() }, func(w *world, _ int) { w.stay.host.startHomecoming() }},
+	{"brake", 1, hasHost, func(w *world, _ int) { w.stay.host.spawn("braking", w.stay.host.brake) }},
+	{"move fails", 1, hasHost, func(w *world, _ int) { w.stay.host.gaveUp = true }},
+	{"stop fails", 1, hasHost, func(w *world, _ int) { w.stay.host.stuck = true }},
+	{"host confirms", 1, hasHost, func(w *world, _ int) {
+		h := w.stay.host
+		heard := h.m.Heard()
+		h.m.Pends()
+		h.send(func(_ *link, m *homeend.Machine) { m.Heard(heard) })
+	}},
+	{"host repeats", 1, hasHost, func(w *world, _ int) {
+		w.stay.host.table.Resend()
+		w.stay.host.m.Resend()
+	}},
+
+	{"link is cut", 3, hasHost, func(w *world, n int) { w.stay.host.link.close(n - 1) }},
+	{homeDies, 8, func(w *world) bool { return hasHome(w) && w.had[journalFull] == 0 }, func(w *world, n int) { w.stay.home.doom(n) }},
+	{hostDies, 8, hasHost, func(w *world, n int) { w.stay.host.doom(n) }},
+	{"guest is killed", 1, hasCopy, func(w *world, _ int) { w.stay.endGuest(killed) }},
+	{"host is silent", 1, func(w *world) bool { return hasCopy(w) && hasHome(w) }, func(w *world, _ int) { w.stay.home.claim.Doom("silent") }},
+	{"host loses power", 1, func(w *world) bool { return hasCopy(w) && hasHost(w) }, func(w *world, _ int) {
+		w.stay.endGuest(killed)
+		w.stay.hostOff = true
+		w.stay.host.doom(1)
+	}},
+
+	{"interrupt fails", 1, hasHome, func(w *world, _ int) { w.stay.home.stuck = true }},
+	{cancelLost, 1, hasHome, func(w *world, _ int) { w.stay.home.deaf = true }},
+	{"shadow refuses", 1, hasHome, func(w *world, _ int) { w.stay.home.refuses = true }},
+	{journalFull, 1, func(w *world) bool { return hasCopy(w) && w.had[homeDies] == 0 }, func(w *world, _ int) { w.stay.store.full = true }},
+	{"copy is given up", 1, func(w *world) bool { return hasHome(w) && !w.stay.store.taking }, func(w *world, _ int) { w.stay.home.m.Release(nil) }},
+	{"shadow frees memory", 1, hasHome, func(w *world, _ int) {
+		w.stay.home.m.DoNow(func(tid id.HomePID) homeend.Work {
+			k := w.stay.stub(tid).help(abi.SysMadvise)
+			k.prepares = true
+			return k
+		}, true, func() {})
+	}},
+	{"execve fails", 1, func(w *world) bool {
+		return hasHome(w) && len(w.script.Threads[1]) == 0 && !w.stay.home.trip && !w.stay.store.taking
+	}, func(w *world, _ int) {
+		if h := w.stay.home; h.m.Borrow(true) {
+			h.spawn("execve", func(waiter) { h.m.Return() })
+		}
+	}},
+	{skipsSerial, 1, func(w *world) bool {
+		return hasHost(w) && len(w.had) == 0 && w.stay.host.m.State(leader) == hostend.Computing && !w.stay.host.table.Sending() && len(w.stay.stubs) == 1
+	}, func(w *world, _ int) { w.stay.stub(leader).slot.Seq += 1000 }},
+}
+
+// doom lets the agent die now if n is 1, and otherwise after n-2 further actions.
+func (a *agent) doom(n int) {
+	a.fuse = n
+	a.act()
+}
+
+func (w *world) signal(sig, code int) {
+	si, directed := w.things.signal(sig, code), code == abi.SITkill
+	switch {
+	case w.native != nil && directed:
+		w.native.queue(leader, si)
+	case w.native != nil:
+		w.native.queue(0, si)
+	case directed:
+		w.stay.stubs[0].pending = append(w.stay.stubs[0].pending, si)
+	default:
+		w.stay.pending = append(w.stay.pending, si)
+	}
+}
+
+func (w *world) stop(yes bool) {
+	if w.stopped = yes; w.stay != nil {
+		w.stay.stirred = true
+	}
+}
+
+// keepsSignals reports whether the laws about signals apply.
+func (w *world) keepsSignals() bool { return !w.unprotectedDeath }

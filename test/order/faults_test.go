@@ -1,0 +1,95 @@
+package order
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"mosix/internal/feature"
+	"mosix/test/soak"
+)
+
+// oldFault is a paragraph of testdata/faults.txt, by the first words of its lines.
+type oldFault map[string]string
+
+// eachFault runs a subtest for each fault that has the key.
+func eachFault(t *testing.T, key string, test func(*testing.T, oldFault)) {
+	for _, text := range strings.Split(read(t, "testdata/faults.txt"), "\n\n")[1:] {
+		f := oldFault{}
+		for line := range strings.Lines(text) {
+			key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+			f[key] = strings.NewReplacer(`\n`, "\n", `\t`, "\t").Replace(value)
+		}
+		if f[key] != "" {
+			t.Run(strings.Fields(text)[0], func(t *testing.T) { test(t, f) })
+		}
+	}
+}
+
+// overlay returns the flag with which go builds the product with the fault.
+func (f oldFault) overlay(t *testing.T) string {
+	path, _ := filepath.Abs("../../" + f["file:"])
+	text, dir := read(t, path), t.TempDir()
+	if n := strings.Count(text, f["-"]); n != 1 {
+		t.Fatalf("%s has %q %d times: adapt testdata/faults.txt", path, f["-"], n)
+	}
+	for name, content := range map[string]string{
+		"/patched.go":   strings.Replace(text, f["-"], f["+"], 1),
+		"/overlay.json": fmt.Sprintf(`{"Replace": {%q: %q}}`, path, dir+"/patched.go"),
+	} {
+		if err := os.WriteFile(dir+name, []byte(content), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return "-overlay=" + dir + "/overlay.json"
+}
+
+func goOutput(env string, args ...string) string {
+	c := exec.Command("go", args...)
+	c.Dir, c.Env = "../..", append(os.Environ(), "CGO_ENABLED=0", env)
+	out, _ := c.CombinedOutput() // the callers judge the text
+	return string(out)
+}
+
+func TestPatchesApply(t *testing.T) {
+	eachFault(t, "file:", func(t *testing.T, f oldFault) { f.overlay(t) })
+}
+
+// TestFaults: fresh seeds find each fault within a minute.
+func TestFaults(t *testing.T) {
+	soak.Only(t, "faults")
+	eachFault(t, "file:", func(t *testing.T, f oldFault) {
+		out := goOutput("MOSIX_SOAK_DURATION=1m", "test", f.overlay(t), "-vet=off", "-count=1", "-v", "-run=TestFreshSeeds", "./test/order")
+		found := regexp.MustCompile(`seed \d+: broken.*|\d+ seeds in .*`).FindAllString(out, -1)
+		if t.Log(found); len(found) != 2 {
+			t.Fatalf("not found:\n%s", out)
+		}
+		if name := filepath.Base(t.Name()); *rewrite {
+			lines := regexp.MustCompile(`(protect|thread\d|steps): .*\n`).FindAllString(out, -1)
+			if err := os.WriteFile("testdata/"+name+".script", []byte("# "+f[name]+"\n"+strings.Join(lines, "")), 0o644); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}
+
+// TestFaultsInClusters: the models do not invent these faults.
+func TestFaultsInClusters(t *testing.T) {
+	soak.Only(t, "faults")
+	feature.Need(t, feature.Root)
+	eachFault(t, "cluster:", func(t *testing.T, f oldFault) {
+		bin := t.TempDir()
+		pkg, test, _ := strings.Cut(f["cluster:"], " ")
+		if out := goOutput("", "build", f.overlay(t), "-trimpath", "-o", bin+"/", "./cmd/mosixd", "./cmd/mosixctl"); out != "" {
+			t.Fatal(out)
+		}
+		out := goOutput("MOSIX_BIN="+bin, "test", "-count=1", "-run=^"+test+"$", pkg)
+		if t.Logf("%.600s", out); !strings.Contains(out, "--- FAIL: "+test) {
+			t.Error("the test passes with the fault")
+		}
+	})
+}

@@ -1,0 +1,267 @@
+package order
+
+import (
+	"errors"
+	"slices"
+
+	"mosix/homeproxy"
+	"mosix/homeproxy/homeend"
+	"mosix/homeproxy/ledger"
+	"mosix/internal/wire"
+)
+
+// store has the copy.
+type store struct {
+	homeend.Copy
+	snapshot *snapshot // nil: there is none
+	journal  []ledger.Entry
+	end      int64
+
+	begun, taking, exits, full bool
+}
+
+func (s *store) IsValid() bool { return s.snapshot != nil }
+func (s *store) End() int64    { return s.end }
+
+// home is home's agent. It implements homeend.Process and homeend.Store.
+type home struct {
+	agent
+	*things
+	*store
+	y     *stay
+	m     *homeend.Machine
+	claim homeend.Stay
+	link  *link
+	has   [mostThreads + 1]bool
+	cut   *homeend.Copy // of the copy that is arriving
+	trip  bool          // a homecoming is under way
+
+	stuck, deaf, refuses bool // faults of the next Interrupt, Cancel and call
+}
+
+func (y *stay) startHome() {
+	h := &home{things: &y.w.things, store: &y.store, y: y}
+	h.agent = agent{w: y.w, died: func() {
+		h.link.close(0)
+		y.home = nil
+		y.w.unprotectedDeath = y.w.unprotectedDeath || !y.store.IsValid()
+	}}
+	y.home = h
+	h.open()
+}
+
+func (h *home) open() {
+	h.m, h.has, h.timers = homeend.New(h, leader, h.w.recorder("home")), [mostThreads + 1]bool{}, nil
+	for _, s := range h.y.stubs {
+		if s.passed && !s.slot.Busy { // it has only returned to its loop
+			s.call = nil
+		}
+		if !s.exited {
+			h.add(s, false)
+		}
+	}
+	if h.begun {
+		h.m.Protect(h, h.Copy, false, h.journal)
+	}
+}
+
+func (h *home) add(s *stub, born bool) {
+	h.has[s.tid] = true
+	h.m.Add(s.tid, s, born)
+}
+
+func (h *home) list() {
+	w, y := h.w, h.y
+	w.can(y.rung, "home looks", 0, func() {
+		y.rung = false
+		h.m.Rung()
+	})
+	w.can(y.stirred, "home sees the stop", 0, func() {
+		y.stirred = false
+		h.m.Stirred()
+	})
+	w.can(h.link != nil && h.link.cut, "home sees the cut", 0, h.disconnect)
+	due := y.hostOff || h.taking || h.claim.Doom("") != ""
+	w.can(due && !h.trip && !h.runs("takeover"), "home takes over", 0, func() { h.spawn("takeover", h.takeOver) })
+	h.listRoutines()
+}
+
+func (h *home) disconnect() {
+	h.link.close(1)
+	h.link = nil
+	h.m.Connect(nil, 0)
+}
+
+func (h *home) takeOver(wait waiter) {
+	y := h.y
+	if !h.IsValid() {
+		h.w.ended = true // the process has lost its copy and its host
+		return
+	}
+	h.claim.Take("due")
+	h.disconnect()
+	if _, exits := h.m.Exit(); exits {
+		h.die(wait)
+		return
+	}
+	if err := h.m.Take(); err != nil {
+		broken(LawEnds, err.Error())
+	}
+	wait(h.m.IsSettled)
+	t := h.m.Settle()
+	if wait(always); !h.IsValid() {
+		h.w.ended = true
+		return
+	}
+	var taken []homeend.Signal
+	for _, s := range y.stubs { // as thaw.Hold does for a thread that waits for room in the ring
+		for list := s.records(); list != nil; list = s.records() {
+			for len(y.ring) > 0 {
+				taken = append(taken, h.m.Keep(y.ring[0]))
+				h.Pop()
+			}
+			s.record(list)
+		}
+	}
+	for _, s := range t.Steps {
+		h.act()
+		h.make(&sysCall{Request: homeproxy.Request{Nr: uint32(s.Nr), Args: [6]uint64{s.Args[0], s.Args[1]}}}, nil)
+	}
+	s := h.snapshot.clone()
+	if err := t.Resume(&s.Process, &s.memory); err != nil {
+		broken(LawFinal, err.Error())
+	}
+	h.act()
+	y.arrive(s, taken)
+}
+
+// guestDied handles the frame that reports the end of the guest.
+func (h *home) guestDied(status int) {
+	_, exits := h.m.Exit()
+	if !h.m.Died(status) {
+		h.claim.Doom("killed")
+	} else if status == killed && !exits {
+		h.w.ended = true // it had no copy
+	} else {
+		h.spawn("end", h.die)
+	}
+}
+
+func (h *home) die(wait waiter) {
+	h.m.Hurry(1)
+	wait(func() bool { return !h.m.HasDue() && !h.m.IsTraced() })
+	if left := h.m.Ended(); len(left) > 0 {
+		broken(LawOnce, "the process ends with held calls")
+	}
+	h.y.exit()
+}
+
+// receiveCut handles the Cut frame of a copy.
+func (h *home) receiveCut(l *link, b wire.CutBody) {
+	if h.cut = nil; h.trip || h.claim.IsClaimed() || !h.m.Protects() {
+		return
+	}
+	if c, err := h.m.Cut(l, b.Number, b.Heard, b.Lasting); err == nil {
+		h.cut = &c
+	} else if !errors.Is(err, homeend.ErrStale) {
+		h.claim.Doom(err.Error())
+	}
+}
+
+// receiveFinal handles the last frame of a copy, and reports whether home takes the copy.
+func (h *home) receiveFinal(number uint64, s *snapshot) bool {
+	return h.cut != nil && h.cut.Number == number && !h.trip && !h.claim.IsClaimed() && h.commit(*h.cut, s)
+}
+
+func (h *home) commit(c homeend.Copy, s *snapshot) bool {
+	if h.act(); !h.IsValid() {
+		return false
+	}
+	s.becomesFinal()
+	h.Copy, h.snapshot, h.cut = c, s, nil
+	return h.m.Commit(c) == nil
+}
+
+// welcome is home's part of a homecoming, from the last image s on.
+func (h *home) welcome(wait waiter, s *snapshot, partial bool, quit func() bool) {
+	whole := !partial || h.IsValid()
+	c, replaces, err := h.m.LastCut(partial)
+	if err != nil || replaces && !h.commit(c, s) {
+		return
+	}
+	h.m.Hurry(1)
+	wait(func() bool { return !h.m.HasDue() || quit() })
+	if h.m.Hurry(-1); quit() {
+		return
+	}
+	h.claim.Final()
+	h.disconnect()
+	h.m.Close()
+	if wait(func() bool { return !h.m.IsTraced() }); !quit() && homeend.Claim(&h.claim) {
+		if !whole {
+			broken(LawFinal, "the process comes home without the pages of its lost copy")
+		}
+		h.y.arrive(s, h.m.Withheld())
+		return
+	}
+	old := h.m
+	h.open()
+	h.m.Inherit(old)
+	h.claim.Settled()
+}
+
+func (h *home) IsStopped() bool  { return h.w.stopped }
+func (h *home) IsOutdated() bool { return h.y.outdated }
+
+func (h *home) Oldest() (s homeend.Signal, full, ok bool) {
+	if len(h.y.ring) == 0 {
+		return homeend.Signal{Ticket: h.y.popped}, false, false
+	}
+	return h.y.ring[0], len(h.y.ring) >= ringSize, true
+}
+
+func (h *home) Pop() {
+	h.act()
+	h.y.ring, h.y.popped = h.y.ring[1:], h.y.popped+1
+}
+
+func (*home) Opened(int32)             {}
+func (*home) Forget(homeproxy.Request) {}
+func (*home) Holds(ledger.Entry)       {}
+func (*home) Made(ledger.Entry, bool)  {}
+
+func (h *home) IsBroken(f ledger.File) bool { return kindOf(f.Inode) == fdPipe && h.broken }
+
+func (h *home) Enlarge(ledger.Entry) bool {
+	h.things.full = false
+	return true
+}
+
+func (h *home) Append(e ledger.Entry) error {
+	if h.act(); h.store.full {
+		h.store.full = false
+		return errors.New("no space left")
+	}
+	h.journal, h.store.end, h.exits = append(h.journal, e), h.store.end+1, h.exits || e.Kind == ledger.Exits
+	return nil
+}
+
+func (h *home) Trim(before int64) error {
+	h.act()
+	h.journal = slices.DeleteFunc(slices.Clone(h.journal), func(e ledger.Entry) bool { return e.At < before })
+	return nil
+}
+
+func (h *home) GiveUp(error) {
+	h.act()
+	if h.snapshot = nil; h.link != nil {
+		host := h.link.host
+		h.link.send(func() { host.follow(false) })
+	}
+}
+
+func (h *home) Take() error {
+	h.act()
+	h.taking = true
+	return nil
+}

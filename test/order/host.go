@@ -1,0 +1,336 @@
+package order
+
+import (
+	"fmt"
+	"sync"
+	"syscall"
+
+	"mosix/homeproxy"
+	"mosix/homeproxy/files"
+	"mosix/homeproxy/homeend"
+	"mosix/homeproxy/hostend"
+	"mosix/homeproxy/namecache"
+	"mosix/internal/abi"
+	"mosix/internal/id"
+	"mosix/internal/image"
+	"mosix/internal/wire"
+)
+
+const killed = abi.SIGKILL
+
+// note is what the host's agent records about a thread for its successor.
+type note struct {
+	seq     id.Seq
+	sent    uint64 // the notification for which request seq was sent
+	done    int64  // bytes of its transfer before that request
+	unborn  bool
+	blocked bool
+	block   uint32
+}
+
+var journals = sync.Pool{New: func() any { return new(make([]byte, files.JournalSize)) }}
+
+func newJournal() []byte {
+	b := *journals.Get().(*[]byte)
+	clear(b[:1<<10])
+	return b
+}
+
+// host is the host's agent. It implements hostend.Process, hostend.Home and files.Process.
+type host struct {
+	agent
+	*memory
+	y       *stay
+	p       *process
+	m       *hostend.Machine
+	table   *files.Table
+	tickets [mostThreads + 1]files.Ticket
+	born    [mostThreads + 1]bool // home has the thread's child
+	link    *link
+
+	protected bool
+	holds     bool // home has asked for a copy
+	wantsHome bool
+	copying   bool // a copy holds the threads, so the guest dies with this agent
+	frozen    bool // the guest must not attach
+	gaveUp    bool // the copy or homecoming under way fails
+	stuck     bool // so does the next stop
+	traced    bool
+	told      bool   // of the guest's end
+	tried     uint64 // world.nonce at the last copy that was not needed
+	asks      int    // for copies, since a call last got another result
+	signalled int    // see checkBegun
+}
+
+func (y *stay) newHost() *host {
+	h := &host{memory: &y.final.memory, y: y, p: y.final}
+	h.agent = agent{w: y.w, died: func() {
+		if h.link.close(1); h.copying {
+			y.endGuest(killed)
+		}
+		for _, t := range h.p.tasks {
+			t.held, t.interrupt = false, false
+		}
+		y.host = nil
+		y.w.unprotectedDeath = y.w.unprotectedDeath || !y.store.IsValid()
+	}}
+	y.host, h.m, h.table = h, hostend.New(h, h, leader, y.w.recorder("host")), files.New(h, y.journal)
+	for _, t := range h.p.tasks {
+		if t.at != inKernel || t.call.Nr != abi.SysExit {
+			h.m.Add(t.tid)
+		}
+	}
+	return h
+}
+
+// adopt starts the next agent.
+func (y *stay) adopt() {
+	h := y.newHost()
+	if y.fragile {
+		y.endGuest(killed)
+	}
+	if y.guest == nil {
+		return
+	}
+	answered, ret, _ := h.table.Recover(func(id.HomePID) bool { return true })
+	var undecided []*task
+	for _, t := range h.p.tasks {
+		n := y.notes[t.tid]
+		if h.m.Serial(t.tid, n.seq); n.blocked {
+			h.m.AdoptBlock(t.tid, n.block)
+		}
+		switch c := h.m.Left(noticeOf(t)); {
+		case t.at != notified:
+		case t.notice == answered:
+			t.finish(ret)
+		case t.notice != n.sent || homeproxy.Lookup(c.Nr).Classify(c.Args) != homeproxy.Home:
+			undecided = append(undecided, t)
+		default:
+			c.Data = homeproxy.NewCall(c.Nr, c.Args)
+			c.Data.GoOn(n.done)
+			c.Request, _, _ = c.Data.Gather(h)
+			c.Request.Mask = maskOf(t.tid)
+			h.m.SetTimeout(c, &c.Request)
+			h.m.Adopt(c)
+		}
+	}
+	h.table.Resume()
+	for _, t := range undecided {
+		h.m.Enter(noticeOf(t), nil)
+	}
+	h.m.Begin()
+}
+
+func noticeOf(t *task) hostend.Notice {
+	return hostend.Notice{TID: t.tid, ID: t.notice, IP: t.regs.RIP, Nr: uint32(t.regs.OrigRAX), Args: t.regs.Args()}
+}
+
+func (h *host) list() {
+	w, y := h.w, h.y
+	w.can(h.link != nil && h.link.cut, "host sees the cut", 0, h.disconnect)
+	w.can(h.link == nil && (!h.frozen || y.guest == nil) && !y.hostOff && y.home != nil && !y.store.taking && y.home.claim.Doom("") == "", "host connects", 0, y.connect)
+	if y.guest == nil {
+		h.m.End()
+		w.can(!h.told && h.link != nil && !h.table.Sending(), "host reports the end", 0, func() {
+			h.told = true
+			h.send(func(l *link, _ *homeend.Machine) { l.home.guestDied(y.status) })
+		})
+		return
+	}
+	for _, t := range h.p.tasks {
+		w.can(t.at == entering, "host receives", t.tid, func() {
+			t.at = notified
+			h.m.Enter(noticeOf(t), nil)
+		})
+	}
+	goes := h.wantsHome || y.outdated
+	w.can(goes && h.mayGoHome(), "host sends home", 0, h.startHomecoming)
+	w.can(!goes && h.mayCopy() && (h.m.WantsCopy() || h.holds && h.tried != w.nonce), "host copies", 0, h.startCopy)
+	h.listRoutines()
+}
+
+func (h *host) disconnect() {
+	h.link.close(1)
+	h.link = nil
+	h.table.Connect(false)
+	h.m.Wake()
+}
+
+// follow starts or ends the copies, as home says.
+func (h *host) follow(protected bool) {
+	if protected && !h.protected {
+		h.m.Protect(nil)
+	} else if !protected && h.protected {
+		h.m.Unprotect()
+		h.m.Copied(0)
+	}
+	h.protected = protected
+}
+
+func (h *host) result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
+	if !h.m.Result(tid, seq, res) && h.table.Confirm(tid, seq, res, h.Now()) {
+		h.wantsHome = h.wantsHome || res.Homeward
+		h.m.Wake()
+	}
+}
+
+func (h *host) signal(b wire.SignalBody) {
+	if h.table.Forget(); h.m.State(leader) == hostend.Uncopied && b.Number == 1 {
+		h.signalled = h.p.task(leader).index() + 1
+	}
+	h.m.Signal(b, false)
+}
+
+// checkLasts is called for each Cancel. A copy must not cancel a call that can last, if nothing has disturbed it.
+func (h *host) checkLasts(tid id.HomePID) {
+	s := h.y.stub(tid)
+	if h.w.hadOnly(copies) && h.runs("copy") && h.m.IsFreezing() && len(h.y.stubs) == len(h.p.tasks) && h.y.popped == 0 && setOf(h.p.task(leader).pending) == 0 &&
+		s.Sleeps() && (s.call.Nr == abi.SysRead || s.call.Nr == syscall.SYS_SEMOP) {
+		broken(LawLasts, fmt.Sprintf("a copy cancels the call of thread %d", tid))
+	}
+}
+
+func (h *host) Now() int64        { return int64(h.w.now) + 1 }
+func (h *host) Start(work func()) { work() }
+func (h *host) IsStopped() bool   { return h.p.halted }
+
+func (h *host) Signals(tid id.HomePID) (st hostend.SignalState) {
+	if t := h.p.task(tid); t != nil {
+		st = hostend.SignalState{Pending: setOf(t.pending, h.p.pending), Private: setOf(t.pending), Blocked: maskOf(tid), Caught: ^uint64(0)}
+	}
+	return st
+}
+
+func (h *host) Halt(yes bool) {
+	if h.act(); h.w.had[stops] == 0 {
+		broken(LawSignals, "the guest gets a SIGSTOP or SIGCONT that no process has sent")
+	}
+	h.p.halted = yes
+}
+
+func (h *host) Decide(c *hostend.Call, plain bool) hostend.Step {
+	t, n, bare := h.p.task(c.TID), &h.y.notes[c.TID], homeproxy.Request{Nr: c.Nr, Args: c.Args}
+	n.sent = 0
+	switch do, ret := h.table.Call(files.Call{TID: c.TID, ID: c.ID, Nr: c.Nr, Args: c.Args, Plain: plain, Now: h.Now()}); {
+	case do == files.Answer:
+		return hostend.Answer(ret)
+	case do == files.Wait:
+		return hostend.Park
+	case t.unmapped:
+		if t.unmapped = false; h.table.Unmap(c.TID, []image.Object{{Dev: fdMapped + uint64(c.TID)}}) {
+			return hostend.Park
+		}
+	}
+	if h.m.GoesForSignal() {
+		return hostend.ComeHome("signal")
+	}
+	switch c.Nr {
+	case abi.SysNanosleep:
+		if !c.Restart {
+			return h.m.Nap(c)
+		}
+	case abi.SysTkill:
+		return hostend.Proceed
+	case abi.SysTgkill:
+		return h.m.Kill(c, hostend.Target{TID: leader}, sigPoke)
+	case abi.SysExit:
+		h.table.EndThread(c.TID)
+		return h.m.EndThread(c)
+	case abi.SysClone:
+		if h.born[c.TID] {
+			return h.bear(c)
+		} else if !h.m.BeginBirth(c) {
+			return hostend.Park
+		} else if n.unborn {
+			c.Seq = n.seq
+		}
+		return hostend.Forward(bare)
+	case abi.SysMmap, abi.SysFork, abi.SysExitGroup:
+		return hostend.Forward(bare)
+	case abi.SysRtSigtimedwait:
+		if c.Awaits = abi.SigBit(sigAwaited); (h.Signals(c.TID).Pending|h.m.Coming(c.TID))&c.Awaits != 0 {
+			return hostend.Stop
+		}
+	}
+	return h.m.Gather(c, h, func() bool { return false })
+}
+
+func (h *host) Sending(c *hostend.Call) {
+	h.tickets[c.TID] = h.table.Sent(c.TID, &c.Request, h.Now())
+	h.act()
+	n := &h.y.notes[c.TID]
+	if n.seq, n.sent, n.done, n.unborn = c.Seq, c.ID, 0, c.Nr == abi.SysClone; c.Data != nil {
+		n.done = c.Data.Total()
+	}
+}
+
+func (h *host) Received(c *hostend.Call, res homeproxy.Result) {
+	if !res.NeedsCopy {
+		h.asks = 0
+	}
+	h.table.Result(h.tickets[c.TID], c.Request, res, h.Now())
+}
+
+func (h *host) Continue(c *hostend.Call, res homeproxy.Result) hostend.Step {
+	switch {
+	case c.Nr == abi.SysClone && res.Ret > 0:
+		h.born[c.TID] = true
+		return h.bear(c)
+	case c.Nr == abi.SysClone:
+		h.y.notes[c.TID].unborn = false
+		if h.m.EndBirth(); res.Ret == homeproxy.Unserved {
+			return hostend.ComeHome("clone")
+		}
+	case c.Nr == syscall.SYS_TIMER_GETOVERRUN && res.Ret >= 0:
+		res.Ret = h.m.Overruns(0, res.Ret)
+	case c.Data != nil:
+		return h.m.Scatter(c, res)
+	}
+	return hostend.Answer(res.Ret)
+}
+
+func (h *host) Respond(c *hostend.Call, ret int64, here bool) {
+	h.act()
+	switch t := h.p.task(c.TID); {
+	case t.at != notified || t.notice != c.ID:
+		broken(LawOnce, "a call is answered twice")
+	case here:
+		h.p.begin(t, 0)
+	case abi.IsRestart(ret) && !t.interrupt:
+		broken(LawInterrupts, "the program sees a restart code")
+	default:
+		if t.finish(ret); c.Awaits != 0 {
+			h.asks = 0
+		}
+	}
+	h.table.Push()
+}
+
+func (h *host) NoteBlock(tid id.HomePID, nr uint32, yes bool) {
+	h.act()
+	h.y.notes[tid].block, h.y.notes[tid].blocked = nr, yes
+}
+
+func (h *host) NoteFragile(yes bool) {
+	h.act()
+	h.y.fragile = yes
+}
+
+func (h *host) Abandon() {
+	h.act()
+	h.y.endGuest(killed)
+}
+
+func (h *host) Send(tid id.HomePID, seq id.Seq, req homeproxy.Request) {
+	h.act()
+	h.y.notes[tid].seq = h.m.Serial(tid, seq+id.Seq(len(req.Then)))
+	h.Call(tid, seq, req, false)
+}
+
+func (h *host) Serial(tid id.HomePID) id.Seq             { return h.m.Serial(tid, 0) }
+func (h *host) Shares() (here, atHome bool)              { return h.m.Bears(), false }
+func (*host) InFlight(func(homeproxy.Request) bool) bool { return false }
+func (*host) Random([]byte)                              {}
+func (*host) Ahead(id.HomePID, homeproxy.Request)        {}
+func (*host) Fetch(int32, namecache.Fetch)               {}
+func (*host) ReadShared(files.Shared, namecache.Fetch)   {}

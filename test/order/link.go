@@ -1,0 +1,141 @@
+package order
+
+import (
+	"slices"
+	"syscall"
+
+	"mosix/homeproxy"
+	"mosix/homeproxy/homeend"
+	"mosix/internal/id"
+	"mosix/internal/wire"
+)
+
+// link is a connection between two agents. A frame is the function that handles it. link implements homeend.Host.
+type link struct {
+	home     *home
+	host     *host
+	up, down []func()
+	cut      bool // further frames are lost
+}
+
+func (y *stay) listLinks() {
+	y.links = slices.DeleteFunc(y.links, func(l *link) bool { return l.cut && len(l.up) == 0 || l.home != y.home })
+	for _, l := range y.links {
+		name := "home reads"
+		if l.cut {
+			name = "home reads late"
+		}
+		y.w.can(len(l.up) > 0, name, 0, func() { deliver(&l.up) })
+		y.w.can(len(l.down) > 0, "host reads", 0, func() { deliver(&l.down) })
+	}
+}
+
+func deliver(frames *[]func()) {
+	f := (*frames)[0]
+	*frames = (*frames)[1:]
+	f()
+}
+
+// close ends the connection, which may be nil. Home still reads so many frames.
+func (l *link) close(late int) {
+	if l != nil && !l.cut {
+		l.cut, l.up, l.down = true, l.up[:min(late, len(l.up))], nil
+	}
+}
+
+// connect is the Attach frame and its answer.
+func (y *stay) connect() {
+	home, host := y.home, y.host
+	switch {
+	case !home.claim.Attach():
+		y.endGuest(killed)
+		y.hostOff = true
+	case home.claim.Phase() != homeend.Away:
+	case home.m.Doubts(host.m.Heard()):
+		home.claim.Doom("in doubt")
+	default:
+		l := &link{home: home, host: host}
+		y.links, home.link, host.link, host.told = append(y.links, l), l, l, false
+		home.m.Connect(l, host.m.Heard())
+		host.follow(y.store.IsValid())
+		host.m.SignalFDs(1 << (sigRead - 1))
+		host.table.Connect(true)
+		host.table.Resend()
+		host.m.Resend()
+	}
+}
+
+func (l *link) send(frame func()) {
+	if l.home.act(); !l.cut {
+		l.down = append(l.down, frame)
+	}
+}
+
+func (l *link) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
+	l.send(func() { l.host.result(tid, seq, res) })
+}
+
+func (l *link) Signal(s homeend.Signal) {
+	l.send(func() {
+		l.host.signal(wire.SignalBody{TID: s.TID, Info: s.Info, Number: s.Number, Directed: s.Directed})
+	})
+}
+
+func (l *link) Stopped(yes bool) { l.send(func() { l.host.m.Halt(yes) }) }
+func (l *link) WantsCopy()       { l.send(func() { l.host.holds = true }) }
+
+func (l *link) Lasts(tid id.HomePID, seq id.Seq, yes bool) {
+	l.send(func() { l.host.m.Lasts(wire.LastsBody{TID: tid, Seq: seq, Yes: yes}) })
+}
+
+// send sends a frame home. The methods below implement hostend.Home.
+func (h *host) send(frame func(*link, *homeend.Machine)) {
+	if h.act(); h.link != nil && !h.link.cut {
+		l := h.link
+		l.up = append(l.up, func() { frame(l, l.home.m) })
+	}
+}
+
+func (h *host) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart bool) {
+	h.send(func(l *link, m *homeend.Machine) {
+		if !m.Call(l, tid, seq, req, restart) {
+			broken(LawOnce, "the shadow lacks a thread")
+		}
+	})
+}
+
+func (h *host) Cancel(tid id.HomePID, seq id.Seq) {
+	h.checkLasts(tid)
+	h.send(func(l *link, m *homeend.Machine) {
+		if !l.home.deaf {
+			m.Cancel(tid, seq)
+		}
+		l.home.deaf = false
+	})
+}
+
+func (h *host) AskLasts(tid id.HomePID, seq id.Seq) {
+	h.send(func(_ *link, m *homeend.Machine) { m.AskLasts(tid, seq) })
+}
+
+func (h *host) Hold(yes bool) {
+	h.send(func(l *link, m *homeend.Machine) {
+		m.Hold(l, yes)
+		l.send(h.m.Held)
+	})
+}
+
+func (*host) Masks(map[id.HomePID]uint64) {}
+
+// WantCopy checks that a call needs no second copy if only a blocked signal has come.
+func (h *host) WantCopy() {
+	if h.asks++; h.asks > 1 && len(h.y.stubs) == 1 && h.w.hadOnly(signalsAwaited) && h.w.opOf(h.p.tasks[0]).nr == syscall.SYS_SEMOP {
+		broken(LawBegins, "a blocked signal keeps it from beginning")
+	}
+}
+
+func (h *host) WantHome(why string) {
+	if h.wantsHome = true; h.w.trace != nil {
+		*h.w.trace = append(*h.w.trace, "    host wants home: "+why)
+	}
+}

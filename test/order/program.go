@@ -1,0 +1,283 @@
+package order
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+
+	"mosix/internal/abi"
+	"mosix/internal/id"
+	"mosix/internal/mem"
+)
+
+const leader, mostThreads = id.HomePID(1), 3
+
+// The signals. All have handlers, and only sigDirected has SA_RESTART.
+const (
+	sigProcess  = 34
+	sigDirected = 35
+	sigPoke     = 36 // from thread to thread
+	sigTimer    = 37
+	sigAwaited  = 38 // blocked, for rt_sigtimedwait
+	sigRead     = 39 // blocked, for a signalfd
+	sigOwn      = 40 // plus the TID of the only thread that does not block it
+	signals     = sigOwn + mostThreads + 1
+)
+
+func maskOf(tid id.HomePID) uint64 {
+	return (abi.SigBit(signals) - abi.SigBit(sigAwaited)) &^ abi.SigBit(sigOwn+int(tid))
+}
+
+var le = binary.LittleEndian
+
+// infoOf returns the nth signal sig.
+func infoOf(sig, code, n int) (si abi.Siginfo) {
+	si[0], si[24] = byte(sig), byte(n)
+	le.PutUint32(si[8:], uint32(code))
+	return si
+}
+
+// Each thread has its own descriptors: one of these numbers, plus its TID.
+const (
+	fdSocket = (iota + 1) * (mostThreads + 1)
+	fdTimed  // a socket with SO_RCVTIMEO
+	fdLog
+	fdOther // a second log
+	fdPipe
+	fdInput
+	fdWatched // another process gets its IN_CLOSE_WRITE
+	fdMapped
+	descriptors
+)
+
+func kindOf(fd uint64) uint64 { return fd - fd%(mostThreads+1) }
+
+// memory is the memory of the program. It has what the program believes that it has done.
+type memory struct {
+	pages   [mostThreads + 1][pageUsed]byte
+	streams [descriptors]string // written, or read
+	open    [descriptors]bool   // or mapped
+	handled [signals]int
+	got     [signals][256]bool
+	latest  [mostThreads + 1][signals]byte
+	kills   [mostThreads + 1]int
+	epipes  int
+	wrong   *Violation // see process.sees
+}
+
+// Offsets in the page of a thread.
+const (
+	atData, dataSize = 0, 3
+	atTime           = 16
+	atSet            = 32
+	atMask           = 40
+	atPath           = 48
+	pageUsed         = 64
+)
+
+func pageOf(tid id.HomePID) uint64 { return uint64(tid) << 20 }
+
+func (m *memory) at(a mem.Addr) []byte { return m.pages[a>>20][a&0xfff:] }
+
+func (m *memory) ReadMemory(a mem.Addr, b []byte) (int, error) {
+	clear(b[copy(b, m.at(a)):])
+	return len(b), nil
+}
+
+func (m *memory) WriteMemory(a mem.Addr, b []byte) (int, error) { return copy(m.at(a), b), nil }
+
+// op is a system call of the program. In args, own stands for the TID, and page for the thread's page.
+type op struct {
+	nr     uint64
+	args   [6]uint64
+	blocks bool // until a peer acts
+}
+
+const own, page = 1 << 32, 1 << 33
+
+var ops = map[string]op{
+	"ask":       {nr: syscall.SYS_GETPPID},
+	"send":      {abi.SysSendto, [6]uint64{fdSocket + own, page, dataSize}, true},
+	"receive":   {abi.SysRead, [6]uint64{fdSocket + own, page, dataSize}, true}, // SO_RCVLOWAT is dataSize
+	"timed":     {abi.SysRead, [6]uint64{fdTimed + own, page, 1}, true},
+	"semop":     {syscall.SYS_SEMOP, [6]uint64{fdSocket + own, page, 1}, true},
+	"sleep":     {abi.SysClockNanosleep, [6]uint64{1, 0, page + atTime}, true},
+	"ppoll":     {abi.SysPpoll, [6]uint64{3: page + atMask, 4: 8}, true},
+	"nap":       {abi.SysNanosleep, [6]uint64{page + atTime, 3: page}, true}, // its registers fit a futex wait
+	"sigwait":   {abi.SysRtSigtimedwait, [6]uint64{page + atSet, 3: 8}, true},
+	"sigtimed":  {abi.SysRtSigtimedwait, [6]uint64{page + atSet, 0, page + atTime, 8}, true},
+	"log":       {nr: abi.SysWrite, args: [6]uint64{fdLog + own, page, dataSize}},
+	"other":     {nr: abi.SysWrite, args: [6]uint64{fdOther + own, page, dataSize}},
+	"pipe":      {nr: abi.SysWrite, args: [6]uint64{fdPipe + own, page, dataSize}},
+	"input":     {nr: abi.SysRead, args: [6]uint64{fdInput + own, page, dataSize}},
+	"open":      {nr: syscall.SYS_OPEN, args: [6]uint64{page + atPath, syscall.O_WRONLY}},
+	"close":     {nr: abi.SysClose, args: [6]uint64{fdWatched + own}},
+	"remap":     {nr: abi.SysMmap, args: [6]uint64{0, mem.PageSize, abi.ProtRead, abi.MapPrivate, fdMapped + own}}, // after munmap
+	"kill":      {nr: abi.SysKill, args: [6]uint64{uint64(leader), sigOwn + own}},
+	"killgroup": {nr: abi.SysKill, args: [6]uint64{0, sigOwn + own}},
+	"poke":      {nr: abi.SysTgkill, args: [6]uint64{uint64(leader), uint64(leader), sigPoke}},
+	"overruns":  {nr: syscall.SYS_TIMER_GETOVERRUN},
+	"fork":      {nr: abi.SysFork},
+	"thread2":   {nr: abi.SysClone, args: [6]uint64{syscall.CLONE_THREAD, 2}},
+	"thread3":   {nr: abi.SysClone, args: [6]uint64{syscall.CLONE_THREAD, 3}},
+	"exit":      {nr: abi.SysExit},
+	"quit":      {nr: abi.SysExitGroup},
+	"abort":     {nr: abi.SysTkill},
+}
+
+// opOf returns the call at which t stands. Behind its last one a thread exits.
+func (w *world) opOf(t *task) op {
+	if all := w.script.Threads[t.tid-1]; t.index() < len(all) {
+		return ops[all[t.index()]]
+	} else if t.tid == leader {
+		return ops["quit"]
+	}
+	return ops["exit"]
+}
+
+// prepare computes up to the next call of t.
+func (p *process) prepare(t *task) {
+	o := p.w.opOf(t)
+	for i, a := range o.args {
+		o.args[i] = a%own + a/own%2*uint64(t.tid) + a/page*pageOf(t.tid)
+	}
+	if t.regs.SetCall(o.nr, o.args[:]...); o.nr == syscall.SYS_OPEN && p.open[fdWatched+t.tid] {
+		t.regs.RAX = syscall.SYS_GETPPID
+	} else if o.nr == abi.SysMmap {
+		t.unmapped, p.open[o.args[4]] = t.unmapped || p.open[o.args[4]], false
+	}
+	b := p.pages[t.tid][:]
+	t.regs.RBX, b[atTime+1], b[atPath] = prepared, 1, 'f'
+	le.PutUint64(b[atSet:], abi.SigBit(sigAwaited))
+	le.PutUint64(b[atMask:], maskOf(t.tid))
+	p.compute(t)
+}
+
+// sees notes that the program sees what Linux could not have given it. That breaks a law unless the guest is killed
+// before it has any effect.
+func (p *process) sees(law Law, detail string) {
+	if p.w.unprotectedFailure {
+		return
+	}
+	if p.wrong = (&Violation{law, detail}); !p.isGuest {
+		p.becomesFinal()
+	}
+}
+
+func (m *memory) becomesFinal() {
+	if m.wrong != nil {
+		panic(m.wrong)
+	}
+}
+
+// compute gives t data that no other execution has.
+func (p *process) compute(t *task) {
+	for i := range dataSize {
+		p.w.nonce++
+		p.pages[t.tid][atData+i] = 'a' + byte(p.w.nonce%26)
+	}
+}
+
+// handle is the handler of all signals.
+func (p *process) handle(t *task, si abi.Siginfo) {
+	sig, n := si.Signo(), si[24]
+	if p.handled[sig] += 1 + int(si.Overruns()); n != 0 && p.w.keepsSignals() {
+		if p.got[sig][n] || n < p.latest[t.tid][sig] {
+			broken(LawSignals, fmt.Sprintf("thread %d gets signal %d number %d twice, or after a later one", t.tid, sig, n))
+		}
+		p.got[sig][n], p.latest[t.tid][sig] = true, n
+	}
+	if sig != sigPoke { // which can come between two pieces of a transfer
+		p.compute(t)
+	}
+}
+
+// complete ends the call of t with the result ret. handlers are the signals that t handles on its way back.
+func (p *process) complete(t *task, ret int64, handlers []abi.Siginfo) {
+	w, o, fd := p.w, p.w.opOf(t), t.regs.RDI
+	what := fmt.Sprintf("call %d of thread %d returns %d", t.index()+1, t.tid, ret)
+	switch t.regs.RBX = 0; {
+	case ret == -abi.EINTR && (len(handlers) == 0 || !o.blocks && !t.unnotified):
+		p.sees(LawInterrupts, what)
+	case ret == -abi.EINTR:
+		t.regs.RIP -= callSize
+		return // the program tries again
+	case ret == -int64(syscall.EPIPE):
+		p.epipes++
+	case ret == -abi.EAGAIN && kindOf(fd) == fdTimed, ret == -int64(syscall.EBADF) && !p.open[fd], ret == -int64(syscall.EIO) && w.had[skipsSerial] > 0:
+	case ret < 0:
+		broken(LawOnce, what)
+	case o.nr == abi.SysSendto, o.nr == abi.SysRead, o.nr == abi.SysWrite, o.nr == syscall.SYS_SEMOP:
+		if uint64(ret) < t.regs.RDX && len(handlers) == 0 && w.had[stops] == 0 && (w.keepsSignals() || w.things.sent == [signals]int{}) {
+			p.sees(LawTransfers, what)
+		}
+		p.streams[fd] += string(p.pages[t.tid][:ret])
+		p.checkStream(fd, kindOf(fd) <= fdTimed)
+	case t.regs.OrigRAX == syscall.SYS_OPEN:
+		p.open[ret] = true
+	case o.nr == abi.SysClose:
+		p.open[fd] = false
+	case o.nr == abi.SysMmap:
+		p.open[t.regs.R8] = true
+	case o.nr == abi.SysRtSigtimedwait:
+		p.handled[sigAwaited]++
+	case o.nr == abi.SysKill:
+		sig := sigOwn + int(t.tid)
+		p.kills[t.tid]++
+		if p.handled[sig] < p.kills[t.tid] && !slices.ContainsFunc(handlers, func(si abi.Siginfo) bool { return si.Signo() == sig }) && w.keepsSignals() {
+			p.sees(LawSignalFirst, what+" before its handler has run")
+		}
+	}
+	t.regs.RIP += callSize
+}
+
+// checkStream compares what the program has done to fd with what the world has seen. Unless all is set, the
+// world may be behind.
+func (p *process) checkStream(fd uint64, all bool) {
+	x, mine := &p.w.things, p.streams[fd]
+	if kindOf(fd) == fdPipe && x.broken || x.failed[fd] || p.w.native == nil && p.w.stay.store.taking {
+		return
+	}
+	if theirs := x.streams[fd]; !strings.HasPrefix(mine, theirs) || all && mine != theirs {
+		broken(LawOnce, fmt.Sprintf("descriptor %d has transferred %q, but the program knows of %q", fd, theirs, mine))
+	}
+}
+
+// checkEnd checks a process that has nothing left to do.
+func (p *process) checkEnd() {
+	p.becomesFinal()
+	x := &p.w.things
+	for fd := range uint64(descriptors) {
+		if p.checkStream(fd, true); p.open[fd] != x.open[fd] && (p.open[fd] || kindOf(fd) != fdMapped) && p.w.had[skipsSerial] == 0 {
+			broken(LawOnce, fmt.Sprintf("descriptor %d is open or mapped for only one of program and kernel", fd))
+		}
+	}
+	if p.handled[abi.SIGPIPE] > p.epipes && p.w.keepsSignals() {
+		broken(LawSignals, "there is a SIGPIPE without a failed write")
+	}
+}
+
+// checkSignals checks a process that rests: it must have got each signal once.
+func (p *process) checkSignals() {
+	got, pending := p.handled, p.pending
+	if p.isGuest {
+		pending = slices.Concat(pending, p.w.stay.pending)
+	}
+	for _, si := range pending {
+		if sig := si.Signo(); sig == sigAwaited || sig == sigRead {
+			got[sig]++
+		}
+	}
+	for sig := sigProcess; sig < signals && p.w.keepsSignals(); sig++ {
+		if sent := p.w.things.sent[sig]; sig != sigPoke && got[sig] != sent {
+			broken(LawSignals, fmt.Sprintf("signal %d was sent %d times, and has arrived %d times", sig, sent, got[sig]))
+		}
+	}
+	for _, t := range p.tasks {
+		if p.hasSignal(t) && p.w.keepsSignals() {
+			broken(LawEnds, fmt.Sprintf("thread %d waits although it has a signal", t.tid))
+		}
+	}
+}

@@ -1,0 +1,251 @@
+package order
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"mosix/internal/abi"
+)
+
+// Script is a program and the first steps of its run. Steps that cannot happen are left out. After the last one,
+// the run goes on without faults.
+type Script struct {
+	Protect bool
+	Threads [mostThreads][]string // the names of their calls
+	Steps   []string
+}
+
+func (s *Script) String() string {
+	text := fmt.Sprintln("protect:", s.Protect)
+	for i, calls := range s.Threads {
+		if len(calls) > 0 {
+			text += fmt.Sprintf("thread%d: %s\n", i+1, strings.Join(calls, " "))
+		}
+	}
+	for steps := range slices.Chunk(s.Steps, 8) {
+		text += "steps: " + strings.Join(steps, ", ") + "\n"
+	}
+	return text
+}
+
+// Parse reads the output of Script.String. Lines that begin with # are comments.
+func Parse(text string) (*Script, error) {
+	s := &Script{}
+	for line := range strings.Lines(text) {
+		switch key, value, _ := strings.Cut(strings.TrimSpace(line), ": "); {
+		case key == "" || key[0] == '#':
+		case key == "protect":
+			s.Protect = value == "true"
+		case key == "steps":
+			s.Steps = append(s.Steps, strings.Split(value, ", ")...)
+		case slices.Contains([]string{"thread1", "thread2", "thread3"}, key) && !slices.ContainsFunc(strings.Fields(value), func(name string) bool { return ops[name] == op{} }):
+			s.Threads[key[6]-'1'] = strings.Fields(value)
+		default:
+			return nil, fmt.Errorf("unknown key or call in the line %q", line)
+		}
+	}
+	return s, nil
+}
+
+// Observer gets more of a run than its verdict. Its fields may be nil.
+type Observer struct {
+	Trace *[]string
+	Seen  map[Change]bool
+}
+
+// run runs s, whose first steps are taken by begin.
+func (s *Script) run(o Observer, begin func(*world)) (v *Violation) {
+	w := &world{script: s, had: map[string]int{}, trace: o.Trace, seen: o.Seen}
+	w.native = &process{w: w, tasks: []*task{{tid: leader, regs: abi.Regs{OrigRAX: abi.NoCall}}}}
+	defer func() {
+		if w.stay != nil {
+			w.stay.end()
+		}
+		switch x := recover().(type) {
+		case nil:
+		case *Violation:
+			v = x
+		default:
+			if v = (&Violation{LawEnds, fmt.Sprint("panic: ", x)}); o.Trace != nil {
+				panic(x)
+			}
+		}
+	}()
+	begin(w)
+	w.finish()
+	return nil
+}
+
+// listAll lists the fair steps, and those of time, the peers and the balancer.
+func (w *world) listAll() (fair int) {
+	w.listFair()
+	w.can(w.native != nil && !w.stopped && w.native.mayLeave(), "leave", 0, w.leave)
+	fair = len(w.steps)
+	fire := w.nextTimer()
+	w.can(fire != nil, "time", 0, fire)
+	for tid := leader; tid <= mostThreads; tid++ {
+		w.can(!w.things.ready[tid] && len(w.script.Threads[tid-1]) > 0, "peer", tid, func() { w.things.ready[tid] = true })
+	}
+	return fair
+}
+
+func (f *fault) step(w *world, n int) step {
+	s := step{name: f.name, do: func() {
+		w.had[f.name]++
+		f.do(w, n)
+	}}
+	if f.most > 1 {
+		s.n = n
+	}
+	return s
+}
+
+// Run runs s, and returns the first broken law, or nil.
+func (s *Script) Run(o Observer) *Violation {
+	return s.run(o, func(w *world) {
+		for _, name := range s.Steps {
+			if w.ended {
+				return
+			}
+			w.listAll()
+			for _, f := range faults {
+				for n := 1; n <= f.most && strings.HasPrefix(name, f.name) && f.can(w); n++ {
+					w.steps = append(w.steps, f.step(w, n))
+				}
+			}
+			if i := slices.IndexFunc(w.steps, func(x step) bool { return strings.HasPrefix(name, x.name) && x.String() == name }); i >= 0 {
+				w.take(w.steps[i])
+			}
+		}
+	})
+}
+
+var ordinaryOps = slices.DeleteFunc(slices.Sorted(maps.Keys(ops)), func(name string) bool {
+	return slices.Contains([]uint64{abi.SysClone, abi.SysExit, abi.SysExitGroup, abi.SysTkill}, ops[name].nr)
+})
+
+// drawProgram draws a program from a few kinds of calls.
+func drawProgram(r *rand.Rand) *Script {
+	s, kinds := &Script{Protect: r.IntN(4) > 0}, []string{}
+	for range 1 + r.IntN(4) {
+		name := ordinaryOps[r.IntN(len(ordinaryOps))]
+		if kinds = append(kinds, name); name == "close" || name == "other" {
+			kinds = append(kinds, "log", map[string]string{"close": "open", "other": "other"}[name])
+		}
+	}
+	for i := range 1 + r.IntN(mostThreads) {
+		for range 1 + r.IntN(9) {
+			s.Threads[i] = append(s.Threads[i], kinds[r.IntN(len(kinds))])
+		}
+		if i > 0 {
+			s.Threads[0] = slices.Insert(s.Threads[0], r.IntN(2), fmt.Sprint("thread", i+1))
+		}
+	}
+	if r.IntN(4) == 0 {
+		s.Threads[0] = append(s.Threads[0], []string{"quit", "abort"}[r.IntN(2)])
+	}
+	return s
+}
+
+// Draw draws a script while it runs it. Each run has a few kinds of faults, and at any time one kind of step that
+// is delayed.
+func Draw(seed uint64, o Observer) (*Script, *Violation) {
+	r := rand.New(rand.NewPCG(seed, 0))
+	s, some, taken := drawProgram(r), []*fault{}, []step{}
+	for range 1 + r.IntN(6) {
+		some = append(some, &faults[r.IntN(len(faults))])
+	}
+	v := s.run(o, func(w *world) {
+		var slow step
+		for left, rare := 40+r.IntN(400), 4<<r.IntN(4); left > 0 && !w.ended; left-- {
+			fair := w.listAll()
+			if f := some[r.IntN(len(some))]; r.IntN(rare) == 0 && f.can(w) && w.had[f.name] < 12 {
+				w.steps, fair = append(w.steps[:0], f.step(w, 1+r.IntN(f.most))), 1
+			} else if fair == 0 || r.IntN(8) == 0 {
+				fair = len(w.steps)
+			}
+			if fair == 0 {
+				continue
+			}
+			x := w.steps[r.IntN(fair)]
+			if r.IntN(16) == 0 {
+				slow = x
+			}
+			if x.name != slow.name || x.n != slow.n || r.IntN(8) == 0 {
+				x = w.steps[slices.IndexFunc(w.steps, func(y step) bool { return y.name == x.name && y.n == x.n })] // as Run finds it
+				taken = append(taken, x)
+				w.take(x)
+			}
+		}
+	})
+	for _, x := range taken {
+		s.Steps = append(s.Steps, x.String())
+	}
+	return s, v
+}
+
+// finish runs the program to its end without further faults.
+func (w *world) finish() {
+	const mostSteps = 20000
+	r := rand.New(rand.NewPCG(0, 0))
+	w.stop(false)
+	for n := 0; !w.ended; n++ {
+		if w.listFair(); n > mostSteps {
+			broken(LawEnds, "the steps go on for ever")
+		} else if len(w.steps) == 0 || n%100 == 99 && w.nextTimer() != nil {
+			w.take(w.lastResort())
+		} else {
+			w.take(w.steps[r.IntN(len(w.steps))])
+		}
+	}
+}
+
+// lastResort returns the next step of a world that rests. The peers come last, so no law can rely on them.
+func (w *world) lastResort() step {
+	p := w.current()
+	if fire := w.nextTimer(); fire != nil && (w.now < w.busyAt+5*time.Second || len(w.steps) > 0) {
+		return step{name: "time", do: fire}
+	} else if p == nil {
+		broken(LawEnds, "the process runs nowhere")
+	} else if hasHost(w) && len(w.stay.host.m.Due()) > 0 && w.had[cancelLost] > 0 {
+		return step{name: "answer is overdue", do: w.stay.host.disconnect}
+	}
+	p.checkSignals()
+	for _, t := range p.tasks {
+		if w.opOf(t).nr == abi.SysRtSigtimedwait && setOf(p.pending)&abi.SigBit(sigAwaited) == 0 {
+			return step{name: signalsAwaited, do: func() { w.signal(sigAwaited, abi.SIQueue) }}
+		} else if w.opOf(t).blocks && !w.things.ready[t.tid] {
+			return step{"peer", int(t.tid), func() { w.things.ready[t.tid] = true }}
+		}
+	}
+	if w.mayEnd || len(p.tasks) > 1 || p.tasks[0].at != inUser {
+		broken(LawEnds, "a call hangs")
+	}
+	p.checkEnd()
+	return step{name: "all is done", do: func() { w.mayEnd = true }}
+}
+
+// Shrink returns a short script that breaks the same law as s.
+func (s Script) Shrink(law Law) *Script {
+	for again := true; again; {
+		again = false
+		for _, list := range []*[]string{&s.Steps, &s.Threads[2], &s.Threads[1], &s.Threads[0]} {
+			for n := len(*list); n > 0; n = n * 2 / 3 {
+				for at := len(*list) - n; at >= 0; at = min(at-max(n/2, 1), len(*list)-n) {
+					was := *list
+					*list = slices.Concat(was[:at], was[at+n:])
+					if v := s.Run(Observer{}); v != nil && v.Law == law {
+						again = true
+					} else {
+						*list = was
+					}
+				}
+			}
+		}
+	}
+	return &s
+}

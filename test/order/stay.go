@@ -1,0 +1,173 @@
+package order
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"mosix/homeproxy/homeend"
+	"mosix/homeproxy/hostend"
+	"mosix/internal/abi"
+	"mosix/internal/id"
+)
+
+// stay has all that outlives the agents while the process is away.
+type stay struct {
+	w    *world
+	home *home // nil while that agent is dead
+	host *host
+
+	stubs    []*stub
+	pending  []abi.Siginfo // for the shadow
+	ring     []homeend.Signal
+	popped   uint32
+	rung     bool
+	stirred  bool
+	outdated bool
+	store    store
+
+	guest   *process // nil when it has ended
+	final   *process // the guest, also then
+	status  int      // of its end
+	notes   [mostThreads + 1]note
+	journal []byte
+	hostOff bool
+	fragile bool
+	links   []*link // those with frames on their way
+}
+
+// leave moves the process to a host.
+func (w *world) leave() {
+	p, blocks, begun := w.native, map[id.HomePID]uint32{}, map[id.HomePID]uint64{}
+	y := &stay{w: w, journal: newJournal()}
+	for _, t := range p.tasks {
+		if y.stubs = append(y.stubs, &stub{y: y, tid: t.tid}); t.at == inKernel && !w.opOf(t).blocks {
+			t.finish(-abi.ERestartNoInt)
+		} else if t.at == inKernel {
+			p.scatter(t, t.call.interrupted())
+		}
+		if t.showRestart(); t.at != returning {
+			continue
+		}
+		switch nr, ret := w.opOf(t).nr, int64(t.regs.RAX); {
+		case abi.TimeoutOf(nr) != abi.TimeoutNone && (ret == -abi.EINTR || ret == -abi.ERestartBlock):
+			t.regs.OrigRAX = nr
+			t.finish(-abi.ERestartNoHnd)
+		case ret == -abi.ERestartBlock:
+			blocks[t.tid] = uint32(nr)
+		}
+	}
+	first := p.capture(p.tasks)
+	if w.script.Protect {
+		y.store = store{begun: true, snapshot: first.clone(), Copy: homeend.Copy{Number: hostend.FirstCopy}}
+	}
+	for i, t := range p.tasks {
+		if r := &first.Threads[i].Regs; isPartial(*r) {
+			begun[t.tid], r.RAX = r.RAX, ^uint64(abi.ERestartNoInt-1)
+		}
+	}
+	y.guest = w.restore(first, true)
+	w.native, w.stay, y.final = nil, y, y.guest
+	y.startHome()
+	h := y.newHost()
+	if h.m.Arrive(&first.Process, blocks, nil, begun); w.script.Protect {
+		h.protected = true
+		h.m.Protect(&first.Process)
+	}
+	h.m.Begin()
+}
+
+// mayLeave is false while a thread has a partial result that only home could complete.
+func (p *process) mayLeave() bool {
+	return !slices.ContainsFunc(p.tasks, func(t *task) bool {
+		partial := t.at == inKernel && len(t.call.moved)+int(t.data.Total()) > 0 || t.at == returning && isPartial(t.regs)
+		return partial && (t.regs.OrigRAX == abi.SysRead || p.hasSignal(t))
+	})
+}
+
+func (y *stay) stub(tid id.HomePID) *stub {
+	return y.stubs[slices.IndexFunc(y.stubs, func(s *stub) bool { return s.tid == tid })]
+}
+
+func (y *stay) agents() (all []*agent) {
+	if y.home != nil {
+		all = append(all, &y.home.agent)
+	}
+	if y.host != nil {
+		all = append(all, &y.host.agent)
+	}
+	return all
+}
+
+func (y *stay) end() {
+	for _, a := range y.agents() {
+		a.end()
+	}
+	journals.Put(&y.journal)
+	y.w.stay = nil
+}
+
+func (y *stay) list() {
+	w := y.w
+	for _, s := range y.stubs {
+		w.can(!w.stopped && !s.exited && s.canRun(), "stub", s.tid, s.run)
+	}
+	if y.guest != nil {
+		y.guest.list()
+	}
+	if w.can(y.home == nil, "home starts", 0, y.startHome); y.home != nil {
+		y.home.list()
+	}
+	if w.can(y.host == nil && !y.hostOff, "host starts", 0, y.adopt); y.host != nil {
+		y.host.list()
+	}
+	y.listLinks()
+}
+
+// endGuest ends the guest with a wait status.
+func (y *stay) endGuest(status int) {
+	if y.guest != nil {
+		y.guest, y.status = nil, status
+	}
+}
+
+// exit ends the process as its guest has asked.
+func (y *stay) exit() {
+	y.final.checkEnd()
+	y.w.ended = true
+}
+
+// arrive lets the process continue at home from s, with the signals that wait there.
+func (y *stay) arrive(s *snapshot, taken []homeend.Signal) {
+	p := y.w.restore(s, false)
+	for _, sig := range slices.Concat(taken, y.ring) {
+		if !sig.Directed {
+			sig.TID = 0
+		}
+		p.queue(sig.TID, sig.Info)
+	}
+	for _, t := range p.tasks {
+		if y.stub(t.tid).exited {
+			broken(LawFinal, fmt.Sprintf("thread %d has ended at home, but is in the image", t.tid))
+		}
+		t.pending = append(t.pending, y.stub(t.tid).pending...)
+	}
+	p.pending, y.w.native = append(p.pending, y.pending...), p
+}
+
+// checkCopy checks that no file has what a takeover would take back.
+func (y *stay) checkCopy() {
+	for fd := fdLog; fd < fdPipe && y.store.snapshot != nil && !y.store.exits && y.w.had[skipsSerial] == 0; fd++ {
+		if !strings.HasPrefix(y.store.snapshot.streams[fd], y.w.things.streams[fd][:max(len(y.w.things.streams[fd])-dataSize, 0)]) {
+			broken(LawFinal, fmt.Sprintf("descriptor %d has output that the copy lacks", fd))
+		}
+	}
+}
+
+// checkBegun is called when a handler runs before t repeats its call. That must not happen to a call that was
+// waiting for its copy when the signal came, if nothing else has disturbed it.
+func (y *stay) checkBegun(t *task) {
+	if w := y.w; w.hadOnly(signalsProcess) && w.had[signalsProcess] == 1 && len(y.stubs) == 1 && w.opOf(t).blocks && y.host.signalled == t.index()+1 {
+		broken(LawBegins, "its handler runs first, and the call then blocks")
+	}
+}

@@ -1,0 +1,152 @@
+package order
+
+import (
+	"syscall"
+	"time"
+
+	"mosix/homeproxy"
+	"mosix/homeproxy/ledger"
+	"mosix/internal/abi"
+	"mosix/internal/id"
+	"mosix/internal/mem"
+)
+
+// things is the world at home, on which calls have their effects. It implements ledger.Process.
+type things struct {
+	streams [descriptors]string
+	open    [descriptors]bool
+	failed  [descriptors]bool     // the process gets a late error
+	ready   [mostThreads + 1]bool // a peer lets the thread's blocking call make one step
+	broken  bool                  // the pipes have no reader
+	full    bool                  // another writer has filled them
+	sent    [signals]int
+}
+
+// sysCall is a system call in home's kernel.
+type sysCall struct {
+	tid id.HomePID
+	homeproxy.Request
+	moved []byte
+}
+
+func (c *sysCall) blocks() bool {
+	switch c.Nr {
+	case abi.SysSendto, syscall.SYS_SEMOP, abi.SysClockNanosleep, abi.SysNanosleep, abi.SysPpoll:
+		return true
+	}
+	return c.Nr == abi.SysRead && kindOf(c.Args[0]) != fdInput
+}
+
+func (x *things) isReady(c *sysCall, pending []abi.Siginfo) bool {
+	if c.Nr == abi.SysRtSigtimedwait {
+		return setOf(pending)&abi.SigBit(sigAwaited) != 0
+	}
+	return !c.blocks() || x.ready[c.tid]
+}
+
+// interrupted returns the result of c after a signal or a stop.
+func (c *sysCall) interrupted() int64 {
+	switch {
+	case len(c.moved) > 0:
+		return int64(len(c.moved))
+	case c.Nr == abi.SysClockNanosleep, c.Nr == abi.SysNanosleep:
+		return -abi.ERestartBlock
+	case c.Nr == abi.SysPpoll:
+		return -abi.ERestartNoHnd
+	case c.Nr == abi.SysRtSigtimedwait, c.Nr == syscall.SYS_SEMOP, kindOf(c.Args[0]) == fdTimed:
+		return -abi.EINTR
+	}
+	return -abi.ERestartSys
+}
+
+func (c *sysCall) result(ret int64) homeproxy.Result {
+	res := homeproxy.Result{Ret: ret}
+	if c.Nr == abi.SysRead && ret > 0 {
+		res.Out = []homeproxy.Blob{{Addr: mem.Addr(c.Args[1]), Data: c.moved}}
+	} else if c.Nr == abi.SysRead && ret == -abi.EINTR {
+		res.Left = time.Second
+	}
+	return res
+}
+
+// make makes one step of c, which is ready. pending has the signals of the caller.
+func (x *things) make(c *sysCall, pending *[]abi.Siginfo) (ret int64, done bool) {
+	fd, piece := c.Args[0], int(c.Args[2])
+	if c.blocks() {
+		x.ready[c.tid], piece = false, 1
+	}
+	switch c.Nr {
+	case abi.SysWrite, abi.SysSendto, abi.SysRead, syscall.SYS_SEMOP:
+		if kindOf(fd) == fdPipe && x.broken {
+			*pending = append(*pending, infoOf(abi.SIGPIPE, 0, 0))
+			return -int64(syscall.EPIPE), true
+		}
+		for range piece {
+			b := 'A' + byte(len(x.streams[fd])%26)
+			if c.Nr != abi.SysRead {
+				b = c.In[0].Data[len(c.moved)]
+			}
+			c.moved, x.streams[fd] = append(c.moved, b), x.streams[fd]+string(b)
+		}
+		return int64(len(c.moved)), len(c.moved) == int(c.Args[2])
+	case abi.SysLseek:
+		x.streams[fd] = x.streams[fd][:min(c.Args[1], uint64(len(x.streams[fd])))]
+	case syscall.SYS_OPEN:
+		if ret = fdWatched + int64(c.tid); x.open[ret] {
+			broken(LawOnce, "a file is opened twice")
+		}
+		x.open[ret] = true
+	case abi.SysClose:
+		if !x.open[fd] {
+			ret = -int64(syscall.EBADF)
+		}
+		x.open[fd] = false
+	case abi.SysMmap:
+		x.open[c.Args[4]] = true
+	case abi.SysMunmap:
+		x.open[c.In[0].Data[0]] = false
+	case abi.SysRtSigtimedwait:
+		dequeue(pending, abi.SigBit(sigAwaited), 1)
+		ret = sigAwaited
+	case abi.SysKill:
+		*pending = append(*pending, x.signal(int(c.Args[1]), 0))
+	}
+	return ret, true
+}
+
+// signal counts and returns a new signal.
+func (x *things) signal(sig, code int) abi.Siginfo {
+	if x.sent[sig]++; sig == sigTimer {
+		return infoOf(sig, code, 0)
+	}
+	return infoOf(sig, code, x.sent[sig])
+}
+
+func (x *things) Describe(fd int32) ledger.Descriptor {
+	d := ledger.Descriptor{File: ledger.File{Inode: uint64(fd)}, Position: int64(len(x.streams[fd])), Writes: true, Appending: true}
+	switch kind := kindOf(uint64(fd)); {
+	case kind == fdPipe:
+		d.Type = ledger.Pipe
+	case kind == fdWatched && !x.open[fd]:
+		d.Type = ledger.Closed
+	case kind >= fdLog:
+		d.Type = ledger.Disk
+	}
+	return d
+}
+
+func (x *things) Room(fd int32, d ledger.Descriptor) int {
+	if d.Type == ledger.Pipe && x.broken {
+		return 0
+	}
+	return 3 * dataSize
+}
+
+func (*things) Watched(fd int32, _ ledger.Event) bool  { return kindOf(uint64(fd)) == fdWatched }
+func (*things) AnyWatched(ledger.Event) bool           { return false }
+func (*things) Find([]byte) ledger.Descriptor          { return ledger.Descriptor{} }
+func (*things) Alone(int32) bool                       { return true }
+func (*things) RoomAtEnd(int32, ledger.Descriptor) int { return 1 << 20 }
+func (*things) Unlocks(int32, ledger.Descriptor) bool  { return false }
+func (*things) Idle(int32, bool) bool                  { return false }
+func (*things) Now(int) int64                          { return 0 }

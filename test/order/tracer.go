@@ -1,0 +1,277 @@
+package order
+
+import (
+	"errors"
+	"slices"
+
+	"mosix/homeproxy/homeend"
+	"mosix/homeproxy/hostend"
+	"mosix/internal/abi"
+	"mosix/internal/id"
+	"mosix/internal/wire"
+)
+
+// This file has the goroutines of the host's agent that trace the guest, like stops.go and freeze.go of package guest.
+
+func heldOf(ts ...*task) (all []hostend.Held) {
+	for _, t := range ts {
+		all = append(all, hostend.Held{TID: t.tid, Regs: &t.regs, Mask: maskOf(t.tid)})
+	}
+	return all
+}
+
+func (h *host) held() []*task {
+	return slices.DeleteFunc(slices.Clone(h.p.tasks), func(t *task) bool { return !t.held })
+}
+
+func (h *host) trace() {
+	if h.traced {
+		broken(LawInterrupts, "the guest has two tracers")
+	}
+	h.traced = true
+}
+
+func (h *host) borrow(wait waiter) {
+	h.m.Queue(1)
+	for !h.m.Borrow() {
+		wait(func() bool { return !h.traced })
+	}
+	h.trace()
+	h.m.Queue(-1)
+}
+
+// release lets the held threads go, and then gives the right to trace back by done.
+func (h *host) release(wait waiter, done func()) {
+	h.act()
+	for _, t := range h.p.tasks {
+		t.held, t.interrupt = false, false
+	}
+	h.copying = false
+	wait(always)
+	h.traced = false
+	done()
+}
+
+// seize stops thread tid. It returns nil if that fails.
+func (h *host) seize(wait waiter, tid id.HomePID) *task {
+	t := h.p.task(tid)
+	if t == nil || h.stuck {
+		h.stuck = false
+		return nil
+	}
+	t.interrupt = true
+	wait(always)
+	h.m.Interrupted(tid)
+	if wait(func() bool { return t.held || h.p.task(tid) == nil }); !t.held {
+		return nil
+	}
+	h.m.Stopped(heldOf(t)[0])
+	return t
+}
+
+func (h *host) queue(wait waiter, c *hostend.Call, ts ...*task) {
+	h.m.TakeSignals(c)
+	for _, x := range heldOf(ts...) {
+		for si, process, ok := h.m.NextSignal(x, true); ok; si, process, ok = h.m.NextSignal(x, true) {
+			wait(always)
+			if h.act(); !process {
+				h.p.queue(x.TID, si)
+			} else if h.p.queue(0, si); x.TID != leader && si.Code() >= 0 {
+				broken(LawSignals, "only the leader may queue this signal for the process")
+			}
+			h.m.Queued(true)
+		}
+	}
+	h.m.Continue(heldOf(ts...))
+}
+
+func (h *host) Stop(tid id.HomePID, c *hostend.Call) {
+	h.trace()
+	h.spawn("stop", func(wait waiter) { h.stop(wait, tid, c) })
+}
+
+func (h *host) stop(wait waiter, tid id.HomePID, c *hostend.Call) {
+	t := h.seize(wait, tid)
+	if t != nil {
+		h.queue(wait, c, t)
+	}
+	if t != nil && c != nil && c.Awaits != 0 && c.Request.Nr == 0 {
+		for _, si := range dequeue(&h.p.pending, c.Awaits, 1) {
+			h.m.Taken(&si)
+			t.finish(sigAwaited)
+			h.m.EndBlock(tid)
+		}
+	}
+	h.release(wait, func() { h.m.Return(t != nil) })
+}
+
+// brake stops a thread that computes, as the precopy of a homecoming does.
+func (h *host) brake(wait waiter) {
+	if h.borrow(wait); h.m.Choose(leader) {
+		h.stop(wait, leader, nil)
+	} else {
+		h.release(wait, func() { h.m.Return(true) })
+	}
+}
+
+// bear returns the step of a clone whose thread exists at home.
+func (h *host) bear(c *hostend.Call) hostend.Step {
+	return hostend.Hold(func() {
+		h.spawn("birth", func(wait waiter) {
+			if h.borrow(wait); c.Waits() {
+				h.stuck = false
+				h.p.bear(h.seize(wait, c.TID))
+				h.born[c.TID], h.y.notes[c.TID].unborn = false, false
+				h.m.Add(id.HomePID(c.Args[1]))
+				h.m.EndBirth()
+			}
+			h.release(wait, func() { h.m.Return(true) })
+		})
+	})
+}
+
+var errGaveUp = errors.New("home is out of reach")
+
+// freeze stops the guest, and takes its image.
+func (h *host) freeze(wait waiter, copying bool, quit func() bool) (s *snapshot, cut wire.CutBody, err error) {
+	m := h.m
+	await := func(done func() bool) bool {
+		if err == nil {
+			if wait(func() bool { return done() || quit() }); quit() {
+				err = errGaveUp
+			}
+		}
+		return err == nil
+	}
+	answered := func() bool { return !m.IsAsking() }
+	if m.Close(); !await(func() bool { return !m.Bears() }) {
+		return nil, cut, err
+	}
+	h.borrow(wait)
+	if m.Hold(copying); await(answered) {
+		err = m.Spare()
+	}
+	for err == nil && m.Unspare() {
+		for _, t := range h.p.tasks {
+			t.interrupt = !t.held && m.State(t.tid) != hostend.Spared
+		}
+		wait(always)
+		m.Freeze()
+		await(func() bool { return !slices.ContainsFunc(h.p.tasks, func(t *task) bool { return t.interrupt }) })
+	}
+	wait(func() bool {
+		return !slices.ContainsFunc(h.p.tasks, func(t *task) bool { return t.interrupt && t.at != notified })
+	})
+	held := heldOf(h.held()...)
+	for _, x := range held {
+		m.Stopped(x)
+		h.p.task(x.TID).showRestart()
+	}
+	if m.Frozen(held); await(func() bool { return !h.table.Sending() }) {
+		m.HoldSignals()
+	}
+	if !await(answered) {
+		return nil, cut, err
+	}
+	signals, cut := m.Cut()
+	s, h.copying = h.p.capture(h.held()), copying
+	for i := range s.Threads {
+		if r := &s.Threads[i].Regs; r.OrigRAX == abi.SysRestartSyscall && int64(r.RAX) == -abi.ERestartBlock {
+			nr, _ := m.Restarted(s.Threads[i].TID)
+			r.OrigRAX = uint64(nr)
+		}
+	}
+	if copying {
+		m.Complete(&s.Process)
+	}
+	for _, sig := range signals {
+		if sig.Process {
+			s.Pending = append(s.Pending, sig.Info)
+		} else { // only the leader gets such signals
+			s.Threads[0].Pending = append(s.Threads[0].Pending, sig.Info)
+		}
+	}
+	return s, cut, nil
+}
+
+func (h *host) resume(wait waiter, number uint64, sent bool) {
+	if !h.m.IsFreezing() {
+		h.m.Open()
+		return
+	}
+	h.w.unprotectedFailure = h.w.unprotectedFailure || h.m.KnowsTooMuch() && !h.protected
+	if h.m.Thaw(heldOf(h.held()...)) {
+		h.queue(wait, nil, h.held()...)
+	}
+	h.m.Resume(heldOf(h.held()...), number, sent)
+	h.release(wait, h.m.Resumed)
+}
+
+func (h *host) mayMove() bool { return h.link != nil && !h.runs("copy") && !h.runs("homecoming") }
+func (h *host) mayCopy() bool { return h.mayMove() && h.m.MayCopy() }
+func (h *host) startCopy()    { h.spawn("copy", h.copy) }
+
+func (h *host) copy(wait waiter) {
+	l, held := h.link, h.holds
+	quit := func() bool { return l == nil || h.link != l || h.gaveUp }
+	h.holds, h.gaveUp = false, false
+	s, cut, err := h.freeze(wait, true, quit)
+	answered, taken := err != nil, false
+	final := func(l *link, _ *homeend.Machine) {
+		ok := l.home.receiveFinal(cut.Number, s)
+		l.send(func() { answered, taken = true, ok })
+	}
+	small := err == nil && (h.w.nonce%2 == 0 || h.m.KnowsTooMuch())
+	if err == nil {
+		h.w.nonce++
+		cut.Number = hostend.FirstCopy + h.w.nonce
+		if h.send(func(l *link, _ *homeend.Machine) { l.home.receiveCut(l, cut) }); small {
+			h.send(final)
+		}
+	}
+	if wait(always); h.m.KnowsTooMuch() {
+		h.y.endGuest(killed)
+		return
+	}
+	if h.resume(wait, cut.Number, small); errors.Is(err, hostend.ErrUnchanged) {
+		h.holds, h.tried = h.holds || held, h.w.nonce
+		return
+	} else if err == nil && !small && !quit() {
+		h.send(final)
+	}
+	if wait(func() bool { return answered || quit() }); !taken {
+		h.holds, cut.Number = true, 0
+	}
+	h.m.Copied(cut.Number)
+}
+
+func (h *host) mayGoHome() bool {
+	home := h.y.home
+	return h.mayMove() && home != nil && !home.trip && home.claim.Doom("") == "" && !home.taking && !home.runs("takeover")
+}
+
+func (h *host) startHomecoming() {
+	y, home, l, partial := h.y, h.y.home, h.link, h.protected
+	lost := func() bool { return h.gaveUp || y.home != home || y.host != h || y.guest == nil }
+	var last *snapshot
+	h.gaveUp, home.trip, home.cut = false, true, nil
+	home.spawn("welcome", func(wait waiter) {
+		if wait(func() bool { return last != nil || lost() }); !lost() {
+			home.welcome(wait, last, partial, lost)
+		}
+		home.trip = false
+	})
+	h.spawn("homecoming", func(wait waiter) {
+		s, _, err := h.freeze(wait, false, func() bool { return lost() || h.link != l })
+		if err == nil {
+			h.frozen, last = true, s
+			h.disconnect()
+		} else {
+			h.gaveUp = true
+		}
+		wait(func() bool { return y.home != home || !home.trip })
+		h.m.Stay()
+		h.resume(wait, 0, false)
+		h.frozen = false
+	})
+}
