@@ -106,8 +106,8 @@ func (m *Machine) watchPipe(j *job, e ledger.Entry) {
 func (m *Machine) wrote(t *thread, j *job) {
 	e, ret := m.guard.All()[0], t.Slot().Ret
 	switch m.guard.writer = nil; {
-	case abi.IsRestart(ret), ret == -abi.EINTR && e.Nr != abi.SysClose: // it is made again
-	case ret == -abi.EAGAIN && e.Type == ledger.Pipe && m.process.Enlarge(e):
+	case abi.IsRestart(ret), ret == -abi.EINTR && e.Nr != abi.SysClose, ret == -abi.EAGAIN && e.Type == ledger.Pipe && m.process.Enlarge(e):
+		m.record(ledger.Entry{Kind: ledger.Issued, Size: e.At}) // it is made again, and no slot has its result
 	case isWrite(e.Nr) && ret > 0:
 		m.made(e, ret)
 	default:

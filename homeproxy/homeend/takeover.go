@@ -31,7 +31,7 @@ func (m *Machine) Take() error {
 // adopt makes a job of the call that an earlier agent has begun in t, as a host would by repeating its request.
 func (m *Machine) adopt(t *thread) {
 	s := t.Slot()
-	if s.Seq == 0 || t.state != Idle && t.state != Inherited {
+	if s.Seq == 0 || t.job != nil && t.job.Seq != 0 {
 		return
 	}
 	if began, open := m.guard.Awaits(t.tid); open && began.Seq == s.Seq && began.Kind == ledger.Acts {

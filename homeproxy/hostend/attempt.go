@@ -140,16 +140,25 @@ func (c *Call) keepPartial() {
 	}
 }
 
+// showCall puts h back into the call n, if the kernel has just prepared to repeat it. That changes nothing for h.
+func (h Held) showCall(n Notice) {
+	const syscallSize = 2
+	if r := h.Regs; r.RAX == uint64(n.Nr) && r.RIP+syscallSize == n.IP && r.Args() == n.Args {
+		r.RIP, r.OrigRAX, r.RAX = n.IP, r.RAX, code(abi.ERestartNoInt)
+	}
+}
+
 // settle ends the partial transfer that h would repeat: the call returns the number of bytes transferred. A
 // handler or the next node would not know that count.
 func (m *Machine) settle(h Held) {
-	const syscallSize = 2
 	t, r := m.of(h.TID), h.Regs
-	x := t.partial
-	in := uint32(r.OrigRAX) == x.Nr && abi.IsRestart(int64(r.RAX)) || r.OrigRAX == abi.SysRestartSyscall
-	if before := r.RAX == uint64(x.Nr) && r.RIP+syscallSize == x.IP; x.n != 0 && r.Args() == x.Args && (in || before) {
-		if r.OrigRAX, r.RAX, t.partial, t.cut = uint64(x.Nr), x.n, (partial{}), x; before {
-			r.RIP = x.IP
+	if s := &t.stand.regs; t.needs && t.stand.copy != 0 { // so that it stands in the next copy too
+		h.showCall(Notice{IP: s.RIP, Nr: uint32(s.OrigRAX), Args: s.Args()})
+	}
+	if x := t.partial; x.n != 0 {
+		h.showCall(x.Notice)
+		if r.Args() == x.Args && abi.IsRestart(int64(r.RAX)) && (uint32(r.OrigRAX) == x.Nr || r.OrigRAX == abi.SysRestartSyscall) {
+			r.OrigRAX, r.RAX, t.partial, t.cut = uint64(x.Nr), x.n, partial{}, x
 		}
 	}
 }

@@ -123,6 +123,8 @@ func (m *Machine) decide(c *Call) Step {
 	}
 	if t.until = 0; t.needs && c.copy > m.complete {
 		return Step{state: Uncopied}
+	} else if t.needs && m.phase == holding { // signals go on waiting for it
+		return Park
 	}
 	return m.process.Decide(c, !t.blocked && t.partial.n == 0 && m.isCalm(c))
 }
@@ -276,6 +278,7 @@ func (m *Machine) receive(c *Call, res homeproxy.Result) {
 	name := homeproxy.Lookup(c.Nr).Name
 	m.events.Note("result", c.TID, c.Seq, res.Ret)
 	c.Seq = 0
+	m.releaseTimers() // their signals are older
 	if m.process.Received(c, res); !res.Kept && !res.NeedsCopy && !abi.IsRestart(res.Ret) {
 		c.copy = 0 // a further piece does not begin at the copy
 	}

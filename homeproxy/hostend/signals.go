@@ -221,13 +221,12 @@ func (m *Machine) wayOf(h Held, s *signal) (process, ok bool) {
 	if !s.Process {
 		return false, s.TID == h.TID
 	}
-	if leader, code := m.of(m.leader), s.info.Code(); h.TID != m.leader {
-		takes := m.process.Signals(m.leader).Blocked&s.bit() == 0 // the kernel then chooses the leader
-		if takes && leader.call != nil && leader.state != Retired {
-			return false, false // the signal must interrupt that call
-		} else if code >= 0 || code == abi.SITkill {
-			return false, h.Mask&s.bit() == 0 && !takes
-		}
+	switch code := s.info.Code(); {
+	case h.TID == m.leader:
+	case m.process.Signals(m.leader).Blocked&s.bit() == 0:
+		return false, false // the kernel chooses the leader, whose call only a stop ends rightly
+	case code >= 0 || code == abi.SITkill:
+		return false, h.Mask&s.bit() == 0
 	}
 	if len(m.threads) == 1 {
 		return true, true

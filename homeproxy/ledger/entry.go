@@ -22,7 +22,7 @@ const (
 	Foreign  Kind = 8  // see tails.go; another process has written to File
 	Shows    Kind = 9  // the terminal FD gets output
 	Held     Kind = 10 // TID, Seq: call Nr on FD, a File of Type, waits with Data and the offset N
-	Issued   Kind = 11 // thread TID makes the held call at Size; Seq is the count of its slot
+	Issued   Kind = 11 // thread TID, unless 0, makes the held call at Size; Seq is the count of its slot
 	Made     Kind = 12 // N bytes of the held call at Size are written; a negative N ends the call
 	Signal   Kind = 13 // the signal Data with the number Seq and the ticket N was sent to the host; TID 0: for the process
 	Returned Kind = 14 // the guest has given the signal Data back

@@ -143,6 +143,7 @@ func replay(th *image.Thread, all []Outcome, m homeproxy.Memory) error {
 		ret := res.Ret
 		if _, errno, class := call.Gather(m); errno == 0 && class != homeproxy.ComeHome && req.Nr != abi.SysFutex {
 			ret, _ = call.Scatter(res, m)
+			call.Short(res) // a further outcome has the rest
 		} else if len(res.Out) > 0 {
 			return fmt.Errorf("the copy lacks the arguments of %s of thread %d", call.Row.Name, th.TID)
 		}

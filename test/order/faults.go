@@ -128,4 +128,4 @@ func (w *world) stop(yes bool) {
 }
 
 // keepsSignals reports whether the laws about signals apply.
-func (w *world) keepsSignals() bool { return !w.unprotectedDeath }
+func (w *world) keepsSignals() bool { return !w.unprotectedDeath && !w.unprotectedFailure }

@@ -2,6 +2,7 @@ package order
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -183,8 +184,8 @@ func (h *host) signal(b wire.SignalBody) {
 
 // checkLasts is called for each Cancel. A copy must not cancel a call that can last, if nothing has disturbed it.
 func (h *host) checkLasts(tid id.HomePID) {
-	s := h.y.stub(tid)
-	if h.w.hadOnly(copies) && h.runs("copy") && h.m.IsFreezing() && len(h.y.stubs) == len(h.p.tasks) && h.y.popped == 0 && setOf(h.p.task(leader).pending) == 0 &&
+	s, ended := h.y.stub(tid), slices.ContainsFunc(h.y.stubs, func(x *stub) bool { return h.m.State(x.tid) == "" })
+	if h.w.hadOnly(copies) && h.runs("copy") && h.m.IsFreezing() && !ended && h.y.popped == 0 && setOf(h.p.task(leader).pending) == 0 &&
 		s.Sleeps() && (s.call.Nr == abi.SysRead || s.call.Nr == syscall.SYS_SEMOP) {
 		broken(LawLasts, fmt.Sprintf("a copy cancels the call of thread %d", tid))
 	}

@@ -51,7 +51,8 @@ type Checker struct {
 
 type checked struct {
 	state       string
-	seq         id.Seq // of the last call that was sent, made or declined
+	seq         id.Seq // of the last call that was sent or made
+	declined    id.Seq
 	interrupted bool
 }
 
@@ -94,10 +95,12 @@ func unless(ok bool, law Law) Law {
 
 func (c *Checker) checkHome(e homeproxy.Event, t *checked) (broken Law) {
 	switch e.What {
-	case "thread", "decline":
-		t.seq = max(t.seq, e.Seq)
+	case "thread":
+		t.seq = e.Seq
+	case "decline":
+		t.declined = e.Seq
 	case "make":
-		if broken, t.seq = unless(e.Seq > t.seq, LawOnce), e.Seq; c.taking {
+		if broken, t.seq = unless(e.Seq > t.seq && e.Seq != t.declined, LawOnce), e.Seq; c.taking {
 			return LawOneInstance
 		}
 	case "effect":

@@ -27,14 +27,13 @@ type task struct {
 	pending []abi.Siginfo
 	at      place
 
-	interrupt  bool // PTRACE_INTERRUPT
-	held       bool
-	notice     uint64 // ID of its last notification
-	unnotified bool   // a signal has ended its call before the notification
-	unmapped   bool   // it has called munmap
-	napping    bool   // restart_syscall continues its short sleep
-	call       *sysCall
-	data       *homeproxy.Call
+	interrupt bool // PTRACE_INTERRUPT
+	held      bool
+	notice    uint64 // ID of its last notification
+	unmapped  bool   // it has called munmap
+	napping   bool   // restart_syscall continues its short sleep
+	call      *sysCall
+	data      *homeproxy.Call
 }
 
 const callSize = 2
@@ -131,7 +130,6 @@ func (p *process) run(t *task) {
 	r := &t.regs
 	switch p.w.busyAt = p.w.now; {
 	case t.at == entering:
-		t.unnotified = !t.interrupt
 		t.finish(-abi.ERestartSys)
 	case t.at == inKernel && (t.interrupt || p.hasSignal(t)) && p.w.opOf(t).blocks:
 		t.napping = true
@@ -146,7 +144,7 @@ func (p *process) run(t *task) {
 		p.prepare(t)
 	case p.isGuest:
 		p.w.nonce, r.RIP = p.w.nonce+1, r.RIP+callSize
-		r.OrigRAX, t.at, t.notice, t.unnotified = r.RAX, entering, p.w.nonce, false
+		r.OrigRAX, t.at, t.notice = r.RAX, entering, p.w.nonce
 	default:
 		r.OrigRAX, r.RIP = r.RAX, r.RIP+callSize
 		p.begin(t, 0)
@@ -174,7 +172,7 @@ func (p *process) leave(t *task) {
 	case r.OrigRAX == abi.NoCall:
 	case !abi.IsRestart(ret):
 		p.complete(t, ret, handlers)
-	case len(handlers) > 0 && ret != -abi.ERestartNoInt && (ret != -abi.ERestartSys || handlers[0].Signo() != sigDirected):
+	case len(handlers) > 0 && ret != -abi.ERestartNoInt && (ret != -abi.ERestartSys || handlers[0].Code() != abi.SITkill):
 		p.complete(t, -abi.EINTR, handlers)
 	case ret == -abi.ERestartBlock:
 		r.RAX, r.RIP = abi.SysRestartSyscall, r.RIP-callSize
@@ -251,7 +249,7 @@ func (p *process) capture(ts []*task) *snapshot {
 	for sig := range s.Actions {
 		s.Actions[sig].Handler = abi.SigIgn + 1
 	}
-	s.Actions[sigDirected].Flags = abi.SARestart
+	s.Actions[sigDirected].Flags, s.Actions[sigPoke].Flags = abi.SARestart, abi.SARestart
 	for _, t := range ts {
 		s.Threads = append(s.Threads, image.Thread{TID: t.tid, Regs: t.regs, Mask: maskOf(t.tid), Pending: slices.Clone(t.pending)})
 	}

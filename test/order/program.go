@@ -14,7 +14,7 @@ import (
 
 const leader, mostThreads = id.HomePID(1), 3
 
-// The signals. All have handlers, and only sigDirected has SA_RESTART.
+// The signals. All have handlers, and only sigDirected and sigPoke have SA_RESTART.
 const (
 	sigProcess  = 34
 	sigDirected = 35
@@ -199,7 +199,7 @@ func (p *process) complete(t *task, ret int64, handlers []abi.Siginfo) {
 	w, o, fd := p.w, p.w.opOf(t), t.regs.RDI
 	what := fmt.Sprintf("call %d of thread %d returns %d", t.index()+1, t.tid, ret)
 	switch t.regs.RBX = 0; {
-	case ret == -abi.EINTR && (len(handlers) == 0 || !o.blocks && !t.unnotified):
+	case ret == -abi.EINTR && !w.unprotectedDeath && (len(handlers) == 0 || !o.blocks):
 		p.sees(LawInterrupts, what)
 	case ret == -abi.EINTR:
 		t.regs.RIP -= callSize

@@ -193,6 +193,7 @@ func (w *world) finish() {
 	const mostSteps = 20000
 	r := rand.New(rand.NewPCG(0, 0))
 	w.stop(false)
+	w.busyAt = w.now
 	for n := 0; !w.ended; n++ {
 		if w.listFair(); n > mostSteps {
 			broken(LawEnds, "the steps go on for ever")
