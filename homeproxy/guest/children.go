@@ -36,13 +36,3 @@ func (cs *children) finish(tid id.HomePID, b *homeBirth) {
 		delete(cs.atHome, tid)
 	}
 }
-
-// useMemory reports whether a child of vfork still uses the guest's memory.
-func (cs *children) useMemory() bool {
-	for _, w := range cs.vforks {
-		if !w.over {
-			return true
-		}
-	}
-	return false
-}

@@ -72,9 +72,9 @@ func orAfter(quit func() bool, d time.Duration) func() bool {
 // release the guest's memory. Then it takes the right to trace.
 func (g *Guest) closeLocked(quit func() bool) error {
 	g.machine.Close()
-	born := g.awaitLocked(orAfter(quit, 10*time.Second), func() bool { return !g.machine.Bears() && !g.children.useMemory() })
+	born := g.awaitLocked(orAfter(quit, 10*time.Second), func() bool { return !g.machine.Bears() && len(g.children.vforks) == 0 })
 	switch aside := g.aside; {
-	case !born && g.children.useMemory():
+	case !born && len(g.children.vforks) > 0:
 		return errors.New("a child uses the memory of this process (vfork) until it executes a program: try again later")
 	case !born:
 		return errors.New("the process is creating a thread or a process: try again later")

@@ -103,7 +103,7 @@ func (g *Guest) classifyLocked(c *call, row *homeproxy.Row, args [6]uint64) step
 		return hostend.ComeHome(row.Name)
 	case class == homeproxy.Guest:
 		return hostend.Proceed
-	case g.machine.GoesForSignal():
+	case g.machine.GoesForSignal() && g.children.vforks[c.TID] == nil: // a repeated vfork has its child
 		return hostend.ComeHome(row.Name)
 	case class == homeproxy.Refuse:
 		return hostend.Answer(-int64(row.Errno))

@@ -78,6 +78,7 @@ type Guest struct {
 	cores        bool          // RLIMIT_CORE allows a core file, or it is an init: it must crash at home
 	faulting     atomic.Uint64 // mask of the signals with this agent's handler (see faults.go)
 	ended        bool
+	closed       bool
 	told         bool // home knows that the guest has ended
 	last         bool // it was the last guest of its den; Stop sets this for Close
 	standIns     standIns
@@ -285,7 +286,7 @@ func (g *Guest) end(status int) {
 		return
 	}
 	g.ended = true
-	g.mu.Unlock()
+	g.unlock()
 	g.link.Died(status)
 }
 
@@ -310,6 +311,7 @@ func (g *Guest) Kill() {
 func (g *Guest) Close() {
 	g.standIns.close()
 	g.mu.Lock()
+	g.closed = true
 	g.forgetMaps()
 	g.status.close()
 	g.mu.Unlock()

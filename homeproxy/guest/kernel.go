@@ -20,7 +20,7 @@ func (g kernel) Now() int64        { return g.monotonic() }
 func (g kernel) Start(work func()) { g.startLocked(work) }
 
 func (g kernel) After(d time.Duration, event func()) {
-	time.AfterFunc(d, func() { g.Step(func(*hostend.Machine) { event() }) })
+	g.startAfter(d, func() { g.Step(func(*hostend.Machine) { event() }) })
 }
 
 func (g kernel) Signals(tid id.HomePID) hostend.SignalState {

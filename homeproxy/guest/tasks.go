@@ -27,17 +27,17 @@ func (g *Guest) startAfter(d time.Duration, f func()) {
 	})
 }
 
-// Step calls event with the machine, which must not be used afterwards. After Stop it does nothing, because the
-// region may be unmapped.
+// Step calls event with the machine, which must not be used afterwards. After Close it does nothing, because the
+// region is unmapped.
 func (g *Guest) Step(event func(*hostend.Machine)) {
 	g.mu.Lock()
 	defer g.unlock()
-	if !g.stopped() {
+	if !g.closed {
 		event(g.machine)
 	}
 }
 
-// Is returns the machine's answer to a question, or false after Stop.
+// Is returns the machine's answer to a question, or false after Close.
 func (g *Guest) Is(question func(*hostend.Machine) bool) (yes bool) {
 	g.Step(func(m *hostend.Machine) { yes = question(m) })
 	return yes

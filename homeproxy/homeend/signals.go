@@ -24,11 +24,12 @@ const LargestRing = 128
 
 // signalLog has the signals that have left the ring, until the host confirms them.
 type signalLog struct {
-	last   uint64
-	list   []Signal
-	unsent int  // so many at the end of list were withheld
-	known  bool // a host has told its count, so new numbers are free
-	held   bool // the guest is about to come home, so signals stay in the ring
+	last     uint64
+	list     []Signal
+	unsent   int  // so many at the end of list were withheld
+	known    bool // a host has told its count, so new numbers are free
+	executes bool // see Executes
+	held     bool // the guest is about to come home, so signals stay in the ring
 }
 
 // isAhead reports whether a signal in set was sent after signal number heard.
@@ -115,12 +116,18 @@ func (m *Machine) Inherit(from *Machine) { m.signals = from.signals }
 // Heard says that the host has all signals up to this number, and returns the others. After a restart of
 // this agent, the host may know higher numbers than the log.
 func (m *Machine) Heard(number uint64) []Signal {
-	l := &m.signals
-	for l.last = max(l.last, number); len(l.list) > l.unsent && l.list[0].Number <= number; {
-		l.list = l.list[1:]
+	l, rest := &m.signals, m.signals.list
+	for l.last = max(l.last, number); len(rest) > l.unsent && rest[0].Number <= number; {
+		rest = rest[1:]
 	}
-	return l.list
+	if !l.executes {
+		l.list = rest
+	}
+	return rest
 }
+
+// Executes says whether the guest is in execve. The new program must get the signals that the host hears from now on.
+func (m *Machine) Executes(yes bool) { m.signals.executes = yes }
 
 // Withheld returns the signals that the process gets only at home.
 func (m *Machine) Withheld() []Signal { return m.signals.list[len(m.signals.list)-m.signals.unsent:] }

@@ -183,7 +183,7 @@ func (m *Machine) send(c *Call, req homeproxy.Request) {
 	if req.Copy = c.copy; req.Nr == abi.SysRtSigtimedwait {
 		req.Heard = m.heard
 	}
-	c.Request, c.cancelled, c.lasts = req, false, lasts{}
+	c.Request, c.cancelled, c.lasts, c.thread.cut = req, false, lasts{}, partial{}
 	m.process.Sending(c)
 	m.events.Note("send", c.TID, c.Seq, int64(c.copy))
 	m.home.Call(c.TID, c.Seq, c.Request, c.Restart)

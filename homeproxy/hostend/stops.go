@@ -121,7 +121,7 @@ func (m *Machine) Continue(held []Held) {
 
 // Return gives the right to trace back. ok is false if a thread could not be stopped.
 func (m *Machine) Return(ok bool) {
-	if ok && m.holder != failing {
+	if m.checkTrack(); ok && m.holder != failing {
 		m.rest = 0
 	} else if !m.resting { // a debugger may have the thread
 		m.resting, m.rest = true, min(2*m.rest+time.Millisecond, 100*time.Millisecond)
@@ -135,7 +135,6 @@ func (m *Machine) Return(ok bool) {
 			m.cancel(t.call)
 		}
 	}
-	m.checkTrack()
 	m.holder, m.queued, m.waiting, m.entering = free, false, slices.Concat(m.entering, m.waiting), nil
 	m.dropOrphans()
 	m.Wake()

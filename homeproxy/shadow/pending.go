@@ -46,12 +46,12 @@ func (s *Shadow) noteSignalFDLocked(req homeproxy.Request) {
 }
 
 // updateIdleMasksLocked recomputes Slot.Idle, each thread's signal mask between calls. An idle
-// thread gets the new mask at once, the others after their current call.
+// thread gets the new mask at once, the others after their call.
 func (s *Shadow) updateIdleMasksLocked() {
 	for _, sl := range s.slots {
 		if idle := freeze.IdleMask(&s.actions, sl.Mask, s.fds); idle != sl.Idle {
 			sl.Idle = idle
-			if s.machine.IsIdle(sl.tid) {
+			if s.machine.IsIdle(sl.tid) && !s.machine.Has(sl.tid, func(uint32) bool { return true }) {
 				s.machine.Do(sl.tid, sl.Block(sl.Mask, 0))
 			}
 		}

@@ -162,8 +162,10 @@ func (j *job) answers(res homeproxy.Result) {
 // to the guest.
 func (s *Shadow) mirror(sl *slot, j *job, req homeproxy.Request) {
 	j.plan = homeproxy.Plan{Nr: abi.SysGetpid}
-	j.then = func(int64) (homeproxy.Result, bool) {
-		s.updateIdleMasksLocked()
+	j.then = func(ret int64) (homeproxy.Result, bool) {
+		if s.updateIdleMasksLocked(); abi.IsRestart(ret) {
+			return homeproxy.Result{Ret: ret}, true
+		}
 		return homeproxy.Result{}, true
 	}
 	sig := int(req.Args[0])

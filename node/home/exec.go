@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/homeend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/wire"
@@ -24,6 +25,7 @@ func (a *away) exec(tid id.HomePID, seq id.Seq, req homeproxy.Request) bool {
 	if again {
 		return true // a repeated request: the goroutine of the first request will answer
 	}
+	a.shadow().Step(func(m *homeend.Machine) { m.Executes(true) })
 	a.h.Spawn(func() {
 		var gone bool
 		res := homeproxy.Result{Ret: -abi.ERestartNoInt, NeedsCopy: true} // a failure leaves the guest running
@@ -31,6 +33,7 @@ func (a *away) exec(tid id.HomePID, seq id.Seq, req homeproxy.Request) bool {
 			res = homeproxy.Result{}
 			res.Ret, gone = a.tryExec(tid, e)
 		}
+		a.shadow().Step(func(m *homeend.Machine) { m.Executes(false) })
 		a.mu.Lock()
 		a.executing = 0
 		s := a.conn

@@ -134,7 +134,11 @@ func (h *Home) shadows() map[int]bool {
 // continued frees the memory of a shadow after SIGCONT, if a stop signal had prevented that. After
 // a restart of the agent it does nothing, because the shadow may still hold a result for the host.
 func (a *away) continued() {
-	a.giveBack(a.shadow(), memoryLater)
+	if a.memory.Load() == memoryLater {
+		a.r.trip.Lock() // a homecoming must not write the pages now
+		defer a.r.trip.Unlock()
+		a.giveBack(a.shadow(), memoryLater)
+	}
 }
 
 // States of a shadow's memory.
@@ -154,7 +158,7 @@ func (a *away) areasToClear() []mem.Range {
 		return a.memory.CompareAndSwap(memoryHeld, memoryKept) || a.memory.CompareAndSwap(memoryLater, memoryKept)
 	}
 	if !kept() {
-		a.shadow().AwaitFreeing()
+		a.shadow().AwaitFreeing() // giveBack holds a.mu or r.trip until the shadow has begun
 		kept()
 	}
 	if a.memory.Load() == memoryGone {

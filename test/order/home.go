@@ -72,17 +72,25 @@ func (h *home) add(s *stub, born bool) {
 
 func (h *home) list() {
 	w, y := h.w, h.y
-	w.can(y.rung, "home looks", 0, func() {
-		y.rung = false
-		h.m.Rung()
-	})
-	w.can(y.stirred, "home sees the stop", 0, func() {
-		y.stirred = false
-		h.m.Stirred()
-	})
-	w.can(h.link != nil && h.link.cut, "home sees the cut", 0, h.disconnect)
+	if y.rung {
+		w.can("home looks", 0, func() {
+			y.rung = false
+			h.m.Rung()
+		})
+	}
+	if y.stirred {
+		w.can("home sees the stop", 0, func() {
+			y.stirred = false
+			h.m.Stirred()
+		})
+	}
+	if h.link != nil && h.link.cut {
+		w.can("home sees the cut", 0, h.disconnect)
+	}
 	due := y.hostOff || h.taking || h.claim.Doom("") != ""
-	w.can(due && !h.trip && !h.runs("takeover"), "home takes over", 0, func() { h.spawn("takeover", h.takeOver) })
+	if due && !h.trip && !h.runs("takeover") {
+		w.can("home takes over", 0, func() { h.spawn("takeover", h.takeOver) })
+	}
 	h.listRoutines()
 }
 

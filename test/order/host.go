@@ -128,25 +128,37 @@ func noticeOf(t *task) hostend.Notice {
 
 func (h *host) list() {
 	w, y := h.w, h.y
-	w.can(h.link != nil && h.link.cut, "host sees the cut", 0, h.disconnect)
-	w.can(h.link == nil && (!h.frozen || y.guest == nil) && !y.hostOff && y.home != nil && !y.store.taking && y.home.claim.Doom("") == "", "host connects", 0, y.connect)
+	if h.link != nil && h.link.cut {
+		w.can("host sees the cut", 0, h.disconnect)
+	}
+	if h.link == nil && (!h.frozen || y.guest == nil) && !y.hostOff && y.home != nil && !y.store.taking && y.home.claim.Doom("") == "" {
+		w.can("host connects", 0, y.connect)
+	}
 	if y.guest == nil {
 		h.m.End()
-		w.can(!h.told && h.link != nil && !h.table.Sending(), "host reports the end", 0, func() {
-			h.told = true
-			h.send(func(l *link, _ *homeend.Machine) { l.home.guestDied(y.status) })
-		})
+		if !h.told && h.link != nil && !h.table.Sending() {
+			w.can("host reports the end", 0, func() {
+				h.told = true
+				h.send(func(l *link, _ *homeend.Machine) { l.home.guestDied(y.status) })
+			})
+		}
 		return
 	}
 	for _, t := range h.p.tasks {
-		w.can(t.at == entering, "host receives", t.tid, func() {
-			t.at = notified
-			h.m.Enter(noticeOf(t), nil)
-		})
+		if t.at == entering {
+			w.can("host receives", t.tid, func() {
+				t.at = notified
+				h.m.Enter(noticeOf(t), nil)
+			})
+		}
 	}
 	goes := h.wantsHome || y.outdated
-	w.can(goes && h.mayGoHome(), "host sends home", 0, h.startHomecoming)
-	w.can(!goes && h.mayCopy() && (h.m.WantsCopy() || h.holds && h.tried != w.nonce), "host copies", 0, h.startCopy)
+	if goes && h.mayGoHome() {
+		w.can("host sends home", 0, h.startHomecoming)
+	}
+	if !goes && h.mayCopy() && (h.m.WantsCopy() || h.holds && h.tried != w.nonce) {
+		w.can("host copies", 0, h.startCopy)
+	}
 	h.listRoutines()
 }
 

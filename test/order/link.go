@@ -25,8 +25,12 @@ func (y *stay) listLinks() {
 		if l.cut {
 			name = "home reads late"
 		}
-		y.w.can(len(l.up) > 0, name, 0, func() { deliver(&l.up) })
-		y.w.can(len(l.down) > 0, "host reads", 0, func() { deliver(&l.down) })
+		if len(l.up) > 0 {
+			y.w.can(name, 0, func() { deliver(&l.up) })
+		}
+		if len(l.down) > 0 {
+			y.w.can("host reads", 0, func() { deliver(&l.down) })
+		}
 	}
 }
 

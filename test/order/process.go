@@ -108,7 +108,9 @@ func (p *process) queue(tid id.HomePID, si abi.Siginfo) {
 
 func (p *process) list() {
 	for _, t := range p.tasks {
-		p.w.can(p.canRun(t), "thread", t.tid, func() { p.run(t) })
+		if p.canRun(t) {
+			p.w.can("thread", t.tid, func() { p.run(t) })
+		}
 	}
 }
 

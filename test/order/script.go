@@ -83,12 +83,18 @@ func (s *Script) run(o Observer, begin func(*world)) (v *Violation) {
 // listAll lists the fair steps, and those of time, the peers and the balancer.
 func (w *world) listAll() (fair int) {
 	w.listFair()
-	w.can(w.native != nil && !w.stopped && w.native.mayLeave(), "leave", 0, w.leave)
+	if w.native != nil && !w.stopped && w.native.mayLeave() {
+		w.can("leave", 0, w.leave)
+	}
 	fair = len(w.steps)
 	fire := w.nextTimer()
-	w.can(fire != nil, "time", 0, fire)
+	if fire != nil {
+		w.can("time", 0, fire)
+	}
 	for tid := leader; tid <= mostThreads; tid++ {
-		w.can(!w.things.ready[tid] && len(w.script.Threads[tid-1]) > 0, "peer", tid, func() { w.things.ready[tid] = true })
+		if !w.things.ready[tid] && len(w.script.Threads[tid-1]) > 0 {
+			w.can("peer", tid, func() { w.things.ready[tid] = true })
+		}
 	}
 	return fair
 }
@@ -137,7 +143,7 @@ func drawProgram(r *rand.Rand) *Script {
 			kinds = append(kinds, "log", map[string]string{"close": "open", "other": "other"}[name])
 		}
 	}
-	for i := range 1 + r.IntN(mostThreads) {
+	for i := range max(1, r.IntN(mostThreads+1)) {
 		for range 1 + r.IntN(9) {
 			s.Threads[i] = append(s.Threads[i], kinds[r.IntN(len(kinds))])
 		}
@@ -151,19 +157,32 @@ func drawProgram(r *rand.Rand) *Script {
 	return s
 }
 
+// drawFaults draws a few kinds of faults. It prefers signals, deaths, and those that concern the leader's calls.
+func drawFaults(r *rand.Rand, s *Script) (some []*fault) {
+	concerns := map[string]string{"pipe": "reader leaves", "sigwait": signalsAwaited, "sigtimed": signalsAwaited, "semop": signalsAwaited, "log": skipsSerial,
+		"overruns": "timer signal", "nap": copies, "remap": copies, "close": "host is silent", "send": "recall", "receive": "recall"}
+	for more := true; more; more = r.IntN(4) > 0 {
+		name := []string{signalsProcess, homeDies, hostDies, concerns[s.Threads[0][r.IntN(len(s.Threads[0]))]], ""}[min(r.IntN(8), 4)]
+		i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })
+		if i < 0 {
+			i = r.IntN(len(faults))
+		}
+		some = append(some, &faults[i])
+	}
+	return some
+}
+
 // Draw draws a script while it runs it. Each run has a few kinds of faults, and at any time one kind of step that
 // is delayed.
 func Draw(seed uint64, o Observer) (*Script, *Violation) {
 	r := rand.New(rand.NewPCG(seed, 0))
-	s, some, taken := drawProgram(r), []*fault{}, []step{}
-	for range 1 + r.IntN(6) {
-		some = append(some, &faults[r.IntN(len(faults))])
-	}
+	s, taken := drawProgram(r), []step{}
+	some, most := drawFaults(r, s), []int{1, 2, 12}[r.IntN(3)]
 	v := s.run(o, func(w *world) {
 		var slow step
-		for left, rare := 40+r.IntN(400), 4<<r.IntN(4); left > 0 && !w.ended; left-- {
+		for left, rare := 40+r.IntN(400), 4<<r.IntN(5); left > 0 && !w.ended; left-- {
 			fair := w.listAll()
-			if f := some[r.IntN(len(some))]; r.IntN(rare) == 0 && f.can(w) && w.had[f.name] < 12 {
+			if f := some[r.IntN(len(some))]; r.IntN(rare) == 0 && f.can(w) && w.had[f.name] < most {
 				w.steps, fair = append(w.steps[:0], f.step(w, 1+r.IntN(f.most))), 1
 			} else if fair == 0 || r.IntN(8) == 0 {
 				fair = len(w.steps)

@@ -110,16 +110,22 @@ func (y *stay) end() {
 func (y *stay) list() {
 	w := y.w
 	for _, s := range y.stubs {
-		w.can(!w.stopped && !s.exited && s.canRun(), "stub", s.tid, s.run)
+		if !w.stopped && !s.exited && s.canRun() {
+			w.can("stub", s.tid, s.run)
+		}
 	}
 	if y.guest != nil {
 		y.guest.list()
 	}
-	if w.can(y.home == nil, "home starts", 0, y.startHome); y.home != nil {
+	if y.home != nil {
 		y.home.list()
+	} else {
+		w.can("home starts", 0, y.startHome)
 	}
-	if w.can(y.host == nil && !y.hostOff, "host starts", 0, y.adopt); y.host != nil {
+	if y.host != nil {
 		y.host.list()
+	} else if !y.hostOff {
+		w.can("host starts", 0, y.adopt)
 	}
 	y.listLinks()
 }

@@ -51,10 +51,8 @@ func (s step) String() string {
 	return fmt.Sprint(s.name, " ", s.n)
 }
 
-func (w *world) can(yes bool, name string, n id.HomePID, do func()) {
-	if yes {
-		w.steps = append(w.steps, step{name, int(n), do})
-	}
+func (w *world) can(name string, n id.HomePID, do func()) {
+	w.steps = append(w.steps, step{name, int(n), do})
 }
 
 // Violation is a broken law. The models panic with it.
@@ -151,11 +149,13 @@ func (a *agent) runs(name string) bool {
 
 func (a *agent) listRoutines() {
 	for _, r := range a.routines {
-		a.w.can(r.ready(), r.name, 0, func() {
-			if r.ready, _ = r.next(); r.ready == nil {
-				a.routines = slices.DeleteFunc(a.routines, func(x *routine) bool { return x == r })
-			}
-		})
+		if r.ready() {
+			a.w.can(r.name, 0, func() {
+				if r.ready, _ = r.next(); r.ready == nil {
+					a.routines = slices.DeleteFunc(a.routines, func(x *routine) bool { return x == r })
+				}
+			})
+		}
 	}
 }
 

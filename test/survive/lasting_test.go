@@ -2,6 +2,7 @@ package survive
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"syscall"
@@ -11,6 +12,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/tracer"
 	"mosix/lab"
+	"mosix/node/ferry"
 	"mosix/test/cluster"
 )
 
@@ -62,25 +64,66 @@ func TestLastingCalls(t *testing.T) {
 	}
 }
 
-// TestReadBelowMinimum: the stop that begins the precopy of a homecoming does not end a read early.
+// TestReadBelowMinimum: nothing that makes mosix interrupt a read ends it below SO_RCVLOWAT.
 func TestReadBelowMinimum(t *testing.T) {
+	need(t, Python)
+	on, off := string(config.ProtectOn), string(config.ProtectOff)
+	home := func(s *Site, pid int) error {
+		_, err := s.Migrate("n1", cluster.User1, pid, "home")
+		return err
+	}
+	signal := func(s *Site, pid int) error {
+		_, err := s.Shell("n1", cluster.User1, fmt.Sprint("kill -USR2 ", pid))
+		return err
+	}
+	for _, c := range []struct {
+		name, protect string
+		disturb       func(s *Site, pid int) error
+	}{
+		{"precopy", off, home}, // only an unprotected guest is stopped for that
+		{"last other thread ends", on, signal},
+		{"blocked signal", on, signal},
+		{"takeover", on, func(s *Site, pid int) error {
+			s.killGuest("n2", pid)
+			return nil
+		}},
+		{"failed move", on, func(s *Site, pid int) error {
+			return errors.Join(s.Arm("n1", ferry.AtComplete.Name()+" error"), home(s, pid))
+		}},
+		{"new agent", on, func(s *Site, pid int) error {
+			_, err := s.AgentKill("n2")
+			return errors.Join(err, s.StartAgent("n2"), signal(s, pid))
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) { readBelowMinimum(t, c.name, c.protect, c.disturb) })
+	}
+}
+
+func readBelowMinimum(t *testing.T, name, protect string, disturb func(s *Site, pid int) error) {
 	const script = `
-import signal, socket
-signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+import os, signal, socket, sys, threading
+def other():
+    signal.sigwait([signal.SIGUSR2])
+    if sys.argv[1] == "blocked signal":
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+    if sys.argv[1] != "last other thread ends":
+        os.umask(0)  # forces a copy
+        signal.pause()
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1, signal.SIGUSR2])
+threading.Thread(target=other, daemon=True).start()
 a, b = socket.socketpair()
 a.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 8)
 print(flush=True)
 signal.sigwait([signal.SIGUSR1])
-ballast = b"x" * (200 << 20)
+ballast = b"x" * (200 << 20 if sys.argv[1] == "precopy" else 0)
 b.send(b"low")
 print(b.fileno(), flush=True)
 print(a.recv(20).decode())
 `
-	need(t, Python)
-	s, err := Up(lab.Options{Name: "minimum", Protect: string(config.ProtectOff)})
+	s, err := Up(lab.Options{Name: "minimum", Protect: protect})
 	must(t, err)
 	defer func() { must(t, s.Down()) }()
-	cmd, out := startAway(t, s, Python, "-c", script)
+	cmd, out := startAway(t, s, Python, "-c", script, name)
 	must(t, cmd.Signal(syscall.SIGUSR1))
 	var fd int
 	_, err = fmt.Fscanln(out, &fd)
@@ -99,7 +142,10 @@ print(a.recv(20).decode())
 	}); !ok {
 		t.Fatal("the shadow does not read")
 	}
-	_, err = s.Migrate("n1", cluster.User1, cmd.PID(), "home")
+	err = disturb(s, cmd.PID())
+	if _, ok := cluster.Until(Patience, func() bool { return s.where(cmd.PID()) != "n2" }); !ok {
+		t.Error("its read was not interrupted")
+	}
 	_, _ = peer.WriteString("water") // fails if the read has ended early
 	if got, _ := io.ReadAll(out); cmp.Or(err, cmd.Wait()) != nil || string(got) != "lowwater\n" {
 		t.Errorf("it has read %q; the move: %v", got, err)
