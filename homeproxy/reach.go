@@ -256,3 +256,11 @@ func OwnMask(r Request, args [6]uint64) *uint64 {
 	}
 	return new(le.Uint64(b) &^ (abi.SigBit(abi.SIGKILL) | abi.SigBit(abi.SIGSTOP)))
 }
+
+// Awaited returns the signals for which r waits, if it is an rt_sigtimedwait.
+func (r Request) Awaited() (set uint64) {
+	if r.Nr == abi.SysRtSigtimedwait && len(r.In) > 0 && len(r.In[0].Data) == 8 {
+		set = binary.LittleEndian.Uint64(r.In[0].Data)
+	}
+	return set
+}

@@ -1,7 +1,6 @@
 package homeend
 
 import (
-	"encoding/binary"
 	"slices"
 
 	"mosix/homeproxy"
@@ -134,7 +133,7 @@ func (m *Machine) advance(t *thread) {
 			m.enter(t, Calling, j)
 			m.again = true
 		case j.Nr == abi.SysRtSigtimedwait:
-			m.help(t, Blocking, j, t.Block(j.Mask, j.awaited()))
+			m.help(t, Blocking, j, t.Block(j.Mask, j.Awaited()))
 		default:
 			m.start(t, j)
 		}
@@ -158,18 +157,10 @@ func (m *Machine) start(t *thread, j *job) {
 	}
 }
 
-// awaited returns the signals for which the rt_sigtimedwait j waits.
-func (j *job) awaited() (set uint64) {
-	if len(j.In) > 0 && len(j.In[0].Data) == 8 {
-		set = binary.LittleEndian.Uint64(j.In[0].Data)
-	}
-	return set
-}
-
 // waitForSignals begins rt_sigtimedwait, whose signals are blocked now. One of them may be on its way to
 // the guest. The call must not overtake it, so the guest then repeats the call.
 func (m *Machine) waitForSignals(t *thread, j *job) {
-	if !j.dropped && m.host != nil && !m.signals.isAhead(j.Heard, j.awaited()) {
+	if !j.dropped && m.host != nil && !m.signals.isAhead(j.Heard, j.Awaited()) {
 		m.start(t, j)
 		return
 	}

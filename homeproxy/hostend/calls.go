@@ -210,7 +210,8 @@ func (m *Machine) Left(n Notice) *Call {
 
 // Adopt takes over such a call, whose Request the caller has rebuilt. Resend gets its result.
 func (m *Machine) Adopt(c *Call) {
-	c.thread.call = c
+	c.thread.call, c.Awaits, c.OwnMask = c, c.Request.Awaited(), homeproxy.OwnMask(c.Request, c.Args)
+	c.cancelled = c.HasSignal(m.process.Signals(c.TID))
 	m.enter(c.thread, AtHome)
 }
 
