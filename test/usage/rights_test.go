@@ -1,11 +1,13 @@
 package usage
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"testing"
 	"time"
 
+	"mosix/cmd/mosixctl/cli/jobs"
 	"mosix/internal/config"
 	"mosix/internal/feature"
 	"mosix/internal/id"
@@ -102,7 +104,12 @@ func TestRestartGivesNoRights(t *testing.T) {
 	scene("groups", func(u login) {
 		stop(u, report)
 		u.root().expect(user1+"--groups 6 mosixctl restart saved", 125, `more rights.*--my-rights.*group 6`)
-		u.root().expect(user1+"--groups 6 mosixctl restart --my-rights saved; cat out", 0, `Groups: 6 `)
+		// Any new task of the node can take a PID of the job. In its user namespace the job then sees group 6
+		// as 65534. So the test looks from outside.
+		var r jobs.Restarted
+		check(u.t, json.Unmarshal([]byte(u.root().run("rm go; "+user1+"--groups 6 mosixctl restart --my-rights --detach --json saved")), &r))
+		u.root().expect(fmt.Sprintf("grep ^Groups /proc/%d/status; touch go", r.PID), 0, `^Groups:\t6$`)
+		u.await("cat out", `CapEff: 0+ `)
 	})
 	for how, want := range map[string]string{"seccomp": "seccomp filter", "chroot": "sandbox", "namespace": "sandbox", "landlock": "Landlock",
 		"directory": "of its own", "descriptors": "of its own"} {
