@@ -46,6 +46,9 @@ func TestInhibitorLocks(t *testing.T) {
 			}
 		}
 	}
+	// logind lists a lock before the client has its descriptor. If the connection ends in between, godbus
+	// leaves that descriptor open. The client reads changed only between its calls.
+	awaitReply := func() { changed <- struct{}{} }
 	var wg sync.WaitGroup
 	ctx, stop := context.WithCancel(t.Context())
 	defer wg.Wait()
@@ -73,6 +76,7 @@ func TestInhibitorLocks(t *testing.T) {
 	expect("shutdown", "context canceled", "resume")
 	login.await(delayLock)
 
+	awaitReply()
 	login.conn.Close()
 	login.await()
 	login = startLogind(t, socket, 100*time.Millisecond, "")
@@ -89,6 +93,7 @@ func TestInhibitorLocks(t *testing.T) {
 	login.prepare("Sleep", false)
 	expect("context canceled", "resume")
 	login.await(delayLock)
+	awaitReply()
 	stop()
 	login.await()
 }
