@@ -29,7 +29,7 @@ CASE(read_of_a_pipe)
 {
 	char c = 0;
 	make_pipe();
-	ask_friend(WISH_WRITE, wait_ms(), 1, 'r', piped[1]);
+	ask_friend_in(SYS_read, WISH_WRITE, 1, 'r', piped[1]);
 	EQ(read(piped[0], &c, 1), 1);
 	EQ(c, 'r');
 	end_pipe();
@@ -39,7 +39,7 @@ CASE(read_of_a_pipe_ends_with_its_writers)
 {
 	char c = 0;
 	make_pipe();
-	ask_friend(WISH_CLOSE, wait_ms(), 0, 0, piped[1]);
+	ask_friend_in(SYS_read, WISH_CLOSE, 0, 0, piped[1]);
 	close(piped[1]);
 	EQ(read(piped[0], &c, 1), 0);
 	close(piped[0]);
@@ -117,7 +117,7 @@ CASE(transfers_come_whole)
 	ask_friend(WISH_READ, wait_ms(), sizeof b, 0, s[0]);
 	EQ(send(s[1], b, sizeof b, MSG_NOSIGNAL), sizeof b);
 	OK(write(s[0], "half", 4));
-	ask_friend(WISH_WRITE, wait_ms(), 4, 'h', s[0]);
+	ask_friend_in(SYS_recvfrom, WISH_WRITE, 4, 'h', s[0]);
 	EQ(recv(s[1], b, 8, MSG_WAITALL), 8);
 	EQ(memcmp(b, "halfhhhh", 8), 0);
 	make_pipe();
@@ -306,7 +306,7 @@ CASE(poll_waits_for_data)
 {
 	make_pipe();
 	struct pollfd f[2] = {{piped[0], POLLIN, 77}, {-1, POLLIN, 77}};
-	ask_friend(WISH_WRITE, wait_ms(), 1, 'p', piped[1]);
+	ask_friend_in(SYS_poll, WISH_WRITE, 1, 'p', piped[1]);
 	EQ(poll(f, 2, -1), 1);
 	EQ(f[0].revents, POLLIN);
 	EQ(f[1].revents, 0);
@@ -343,7 +343,7 @@ CASE(ppoll_with_a_mask)
 	struct timespec t = {20, 0};
 	block(SIGUSR1, 0);
 	caught(SIGUSR1, 0);
-	ask_friend(WISH_KILL, wait_ms(), SIGUSR1, 0, -1);
+	ask_friend_in(SYS_ppoll, WISH_KILL, SIGUSR1, 0, -1);
 	ERR(ppoll(&f, 1, &t, &none), EINTR);
 	EQ(seen, SIGUSR1);
 	unblock(SIGUSR1, 0);
@@ -383,7 +383,7 @@ CASE(pselect_with_a_mask)
 	struct timespec t = {20, 0};
 	block(SIGUSR1, 0);
 	caught(SIGUSR1, 0);
-	ask_friend(WISH_KILL, wait_ms(), SIGUSR1, 0, -1);
+	ask_friend_in(SYS_pselect6, WISH_KILL, SIGUSR1, 0, -1);
 	ERR(pselect(0, NULL, NULL, NULL, &t, &none), EINTR);
 	EQ(seen, SIGUSR1);
 	unblock(SIGUSR1, 0);
@@ -397,7 +397,7 @@ CASE(epoll_wait_for_data)
 	int e = (int)OK(epoll_create1(EPOLL_CLOEXEC));
 	struct epoll_event ev = {EPOLLIN, {.u64 = 0x1122334455667788}}, got[3];
 	OK(epoll_ctl(e, EPOLL_CTL_ADD, piped[0], &ev));
-	ask_friend(WISH_WRITE, wait_ms(), 1, 'e', piped[1]);
+	ask_friend_in(SYS_epoll_wait, WISH_WRITE, 1, 'e', piped[1]);
 	EQ(epoll_wait(e, got, 3, -1), 1);
 	EQ(got[0].events, EPOLLIN);
 	EQ(got[0].data.u64, 0x1122334455667788);
@@ -428,8 +428,7 @@ CASE(epoll_wait_is_not_ended_by_ignored_signals)
 	int e = (int)OK(epoll_create1(EPOLL_CLOEXEC));
 	struct epoll_event ev = {.events = EPOLLIN};
 	OK(epoll_ctl(e, EPOLL_CTL_ADD, piped[0], &ev));
-	ask_friend(WISH_KILL, wait_ms() / 2, SIGWINCH, 0, -1);
-	ask_friend(WISH_WRITE, wait_ms() / 2, 1, 'e', piped[1]);
+	ask_friend_in(SYS_epoll_wait, WISH_KILL_AND_WRITE, SIGWINCH, 'e', piped[1]);
 	EQ(epoll_wait(e, &ev, 1, 20000), 1);
 	close(e);
 	end_pipe();
@@ -471,7 +470,7 @@ CASE(clock_nanosleep_of_boot_time)
 CASE(sleep_tells_what_remains)
 {
 	caught(SIGUSR1, 0);
-	ask_friend(WISH_KILL, interrupt_ms(), SIGUSR1, 0, -1);
+	ask_friend_in(SYS_clock_nanosleep, WISH_KILL, SIGUSR1, 0, -1);
 	unsigned left = sleep(30);
 	IS(left == 29 || left == 28, "%u s are left of 30", left);
 	signal(SIGUSR1, SIG_DFL);
@@ -565,7 +564,7 @@ __attribute__((constructor)) static void calls(void) { friend_calls[0] = connect
  */
 static void ask_later(int call, int after, long value)
 {
-	struct wish w = {WISH_CALL, after, call, value};
+	struct wish w = {WISH_CALL, after, call, value, NO_CALL};
 	EQ(send(friend_fd, &w, sizeof w, 0), sizeof w);
 }
 
@@ -621,7 +620,7 @@ CASE(recv_with_a_time)
 	took(__LINE__, began, wait_ms());
 	tv.tv_sec = 20;
 	OK(setsockopt(s[0], SOL_SOCKET, SO_RCVTIMEO, &tv, sizeof tv));
-	ask_friend(WISH_WRITE, wait_ms(), 1, 't', s[1]);
+	ask_friend_in(SYS_recvfrom, WISH_WRITE, 1, 't', s[1]);
 	EQ(recv(s[0], &c, 1, 0), 1);
 	EQ(c, 't');
 	close(s[0]);
@@ -634,7 +633,7 @@ CASE(recv_of_everything)
 	static char b[150000];
 	OK(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, s));
 	memset(b, 0, sizeof b);
-	ask_friend(WISH_WRITE, wait_ms(), sizeof b, 'a', s[1]);
+	ask_friend_in(SYS_recvfrom, WISH_WRITE, sizeof b, 'a', s[1]);
 	EQ(recv(s[0], b, sizeof b, MSG_WAITALL), sizeof b);
 	EQ(b[0] + b[75000] + b[149999], 3 * 'a');
 	close(s[0]);
@@ -747,7 +746,7 @@ CASE(recvmsg_of_a_datagram)
 	struct iovec v[2] = {{b, 2}, {b + 4, 6}};
 	struct msghdr m = {.msg_iov = v, .msg_iovlen = 2};
 	OK(socketpair(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0, s));
-	ask_friend(WISH_WRITE, wait_ms(), 5, 'd', s[1]);
+	ask_friend_in(SYS_recvmsg, WISH_WRITE, 5, 'd', s[1]);
 	EQ(recvmsg(s[0], &m, 0), 5);
 	EQ(b[1] + b[6], 2 * 'd');
 	EQ(b[2], 0);
@@ -913,7 +912,7 @@ CASE(read_of_an_eventfd)
 {
 	uint64_t v = 0;
 	int fd = (int)OK(eventfd(0, EFD_CLOEXEC));
-	ask_friend(WISH_WRITE, wait_ms(), 8, 1, fd);
+	ask_friend_in(SYS_read, WISH_WRITE, 8, 1, fd);
 	EQ(read(fd, &v, 8), 8);
 	EQ(v, 0x0101010101010101);
 	close(fd);
@@ -943,7 +942,7 @@ CASE(read_of_inotify)
 	int fd = (int)OK(inotify_init1(IN_CLOEXEC));
 	snprintf(path, sizeof path, "/proc/self/fd/%d", file);
 	int wd = (int)OK(inotify_add_watch(fd, path, IN_MODIFY));
-	ask_friend(WISH_WRITE, wait_ms(), 1, 'i', file);
+	ask_friend_in(SYS_read, WISH_WRITE, 1, 'i', file);
 	EQ(read(fd, &b, sizeof b), sizeof b.e);
 	EQ(b.e.wd, wd);
 	EQ(b.e.mask, IN_MODIFY);
@@ -955,7 +954,7 @@ CASE(splice_waits_for_data)
 {
 	int out = temp("", 0);
 	make_pipe();
-	ask_friend(WISH_WRITE, wait_ms(), 3, 's', piped[1]);
+	ask_friend_in(SYS_splice, WISH_WRITE, 3, 's', piped[1]);
 	EQ(splice(piped[0], NULL, out, NULL, 100, 0), 3);
 	EQ(lseek(out, 0, SEEK_END), 3);
 	close(out);

@@ -175,8 +175,8 @@ MAYBE static int64_t now_ms(clockid_t c)
 #define MONO now_ms(CLOCK_MONOTONIC)
 
 /*
- * wait_ms returns a time in which some moves can happen, if there are any. It is also long enough
- * for a case to begin its wait before the awaited event happens.
+ * wait_ms returns a time in which some moves can happen, if there are any. If an event must come
+ * after a wait has begun, use ask_friend_in.
  */
 MAYBE static int wait_ms(void)
 {
@@ -184,8 +184,8 @@ MAYBE static int wait_ms(void)
 }
 
 /*
- * interrupt_ms is wait_ms for a signal that must come after its wait has begun. Two copies and a
- * move can delay that beginning.
+ * interrupt_ms is the delay of a signal that must come after pause has begun. A guest makes that call on
+ * its host, where the friend cannot see it. Two copies and a move can delay the call.
  */
 MAYBE static int interrupt_ms(void)
 {
@@ -314,13 +314,36 @@ struct wish {
 	int after; /* milliseconds */
 	int arg;
 	int64_t value;
+	long call; /* after begins when the case waits in this system call; NO_CALL: at once */
 };
-enum { WISH_WRITE = 1, WISH_KILL, WISH_QUEUE, WISH_READ, WISH_CLOSE, WISH_FLOCK, WISH_LOCK, WISH_CALL, WISH_QUEUE_TO };
+enum { NO_CALL = -1 };
+enum { WISH_WRITE = 1, WISH_KILL, WISH_QUEUE, WISH_READ, WISH_CLOSE, WISH_FLOCK, WISH_LOCK, WISH_CALL, WISH_QUEUE_TO, WISH_KILL_AND_WRITE };
 
 static int friend_fd = -1;
 static pid_t friend_pid;
 #define CALLS 8
 MAYBE static long (*friend_calls[CALLS])(long, int fd); /* set before main, by constructors */
+
+/*
+ * await_call returns when the first thread of process p waits in a system call. For a guest, /proc
+ * shows its shadow, which makes the calls that go home. The read of the friend's answer does not count.
+ */
+MAYBE static void await_call(pid_t p, long call)
+{
+	char path[40], text[200] = "";
+	snprintf(path, sizeof path, "/proc/%d/syscall", p);
+	for (int64_t began = MONO; getppid() == p; nap(2)) {
+		long nr, first;
+		if (slurp(path, text, sizeof text) > 0 && sscanf(text, "%ld %li", &nr, &first) == 2 &&
+		    (nr == call || nr == SYS_restart_syscall) && !(nr == SYS_read && first == friend_fd))
+			return;
+		if (MONO - began > 60000) {
+			dprintf(1, "not ok %s: it does not wait in call %ld; %s has %s\n", case_name, call, path, text);
+			return;
+		}
+	}
+	_exit(0);
+}
 
 MAYBE static void friend_main(int s, pid_t parent)
 {
@@ -345,6 +368,8 @@ MAYBE static void friend_main(int s, pid_t parent)
 		}
 		if (w.op != WISH_CALL && write(s, &answer, sizeof answer) != sizeof answer)
 			_exit(0);
+		if (w.call != NO_CALL)
+			await_call(parent, w.call);
 		nap(w.after);
 		switch (w.op) {
 		case WISH_WRITE:
@@ -371,6 +396,11 @@ MAYBE static void friend_main(int s, pid_t parent)
 				kill(parent, SIGCONT);
 			}
 			break;
+		case WISH_KILL_AND_WRITE: /* of two wishes, the case would still be sending the second when the signal comes */
+			kill(parent, w.arg);
+			nap(wait_ms());
+			write_all(fd, &(char){(char)w.value}, 1);
+			break;
 		case WISH_QUEUE:
 			sigqueue(parent, w.arg, (union sigval){.sival_ptr = (void *)w.value});
 			break;
@@ -395,6 +425,7 @@ MAYBE static void friend_start(void)
 	int s[2];
 	pid_t parent = getpid();
 	OK(socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, s));
+	friend_fd = s[0];
 	friend_pid = fork();
 	if (friend_pid == 0) {
 		close(s[0]);
@@ -402,16 +433,12 @@ MAYBE static void friend_start(void)
 		friend_main(s[1], parent);
 	}
 	close(s[1]);
-	friend_fd = s[0];
+	prctl(PR_SET_PTRACER, friend_pid); /* Yama guards /proc/PID/syscall; without Yama the call fails */
 }
 
-/*
- * ask_friend tells the friend to do op after a while. It returns when the friend has begun to wait.
- * fd < 0 means no descriptor.
- */
-MAYBE static int64_t ask_friend(int op, int after, int arg, int64_t value, int fd)
+/* send_wish returns when the friend has begun to wait. fd < 0 means no descriptor. */
+MAYBE static int64_t send_wish(struct wish w, int fd)
 {
-	struct wish w = {op, after, arg, value};
 	union {
 		char b[CMSG_SPACE(sizeof fd)];
 		struct cmsghdr align;
@@ -435,6 +462,21 @@ MAYBE static int64_t ask_friend(int op, int after, int arg, int64_t value, int f
 	while (k < 0 && errno == EINTR);
 	EQ(k, sizeof answer);
 	return answer;
+}
+
+/* ask_friend tells the friend to do op after so many milliseconds. */
+MAYBE static int64_t ask_friend(int op, int after, int arg, int64_t value, int fd)
+{
+	return send_wish((struct wish){op, after, arg, value, NO_CALL}, fd);
+}
+
+/*
+ * ask_friend_in tells the friend to do op when the case waits in a system call that goes home. A guest
+ * then waits some more, so that copies and moves find it in that call.
+ */
+MAYBE static int64_t ask_friend_in(long call, int op, int arg, int64_t value, int fd)
+{
+	return send_wish((struct wish){op, away ? wait_ms() : 1, arg, value, call}, fd);
 }
 
 /* seen is set by the handler note. */

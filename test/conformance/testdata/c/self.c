@@ -390,7 +390,7 @@ CASE(others_see_the_process)
 	OK(prctl(PR_GET_NAME, was));
 	OK(prctl(PR_SET_NAME, "watched"));
 	for (int what = 0; what < 4; what++) {
-		struct wish w = {WISH_CALL, 0, 0, what};
+		struct wish w = {WISH_CALL, 0, 0, what, NO_CALL};
 		int64_t answer = -1;
 		EQ(send(friend_fd, &w, sizeof w, 0), sizeof w);
 		EQ(read(friend_fd, &answer, sizeof answer), sizeof answer);

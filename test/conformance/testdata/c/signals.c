@@ -250,7 +250,7 @@ CASE(sigwait_for_another)
 	sigset_t s = set_of(SIGUSR2, 0);
 	int sig = 0;
 	block(SIGUSR2, 0);
-	ask_friend(WISH_KILL, wait_ms(), SIGUSR2, 0, -1);
+	ask_friend_in(SYS_rt_sigtimedwait, WISH_KILL, SIGUSR2, 0, -1);
 	EQ(sigwait(&s, &sig), 0);
 	EQ(sig, SIGUSR2);
 	unblock(SIGUSR2, 0);
@@ -261,7 +261,7 @@ CASE(sigtimedwait_is_interrupted_by_a_handler)
 	sigset_t s = set_of(SIGUSR2, 0);
 	block(SIGUSR2, 0);
 	caught(SIGUSR1, 0);
-	ask_friend(WISH_KILL, interrupt_ms(), SIGUSR1, 0, -1);
+	ask_friend_in(SYS_rt_sigtimedwait, WISH_KILL, SIGUSR1, 0, -1);
 	ERR(sigwaitinfo(&s, NULL), EINTR);
 	EQ(seen, SIGUSR1);
 	unblock(SIGUSR2, 0);
@@ -297,7 +297,7 @@ CASE(signalfd_wakes_a_reader)
 	struct signalfd_siginfo si;
 	block(SIGUSR1, 0);
 	int fd = (int)OK(signalfd(-1, &s, SFD_CLOEXEC));
-	ask_friend(WISH_KILL, wait_ms(), SIGUSR1, 0, -1);
+	ask_friend_in(SYS_read, WISH_KILL, SIGUSR1, 0, -1);
 	EQ(read(fd, &si, sizeof si), sizeof si);
 	EQ(si.ssi_signo, SIGUSR1);
 	EQ(si.ssi_pid, friend_pid);
@@ -314,8 +314,7 @@ CASE(read_is_restarted_with_sa_restart)
 	char c = 0;
 	make_pipe();
 	caught(SIGUSR1, SA_RESTART);
-	ask_friend(WISH_KILL, wait_ms() / 2, SIGUSR1, 0, -1);
-	ask_friend(WISH_WRITE, wait_ms(), 1, 'q', piped[1]);
+	ask_friend_in(SYS_read, WISH_KILL_AND_WRITE, SIGUSR1, 'q', piped[1]);
 	EQ(read(piped[0], &c, 1), 1);
 	EQ(c, 'q');
 	EQ(seen, SIGUSR1);
@@ -328,7 +327,7 @@ CASE(read_is_interrupted_without_sa_restart)
 	char c = 0;
 	make_pipe();
 	caught(SIGUSR1, 0);
-	ask_friend(WISH_KILL, interrupt_ms(), SIGUSR1, 0, -1);
+	ask_friend_in(SYS_read, WISH_KILL, SIGUSR1, 0, -1);
 	ERR(read(piped[0], &c, 1), EINTR);
 	EQ(seen, SIGUSR1);
 	end_pipe();
@@ -340,7 +339,7 @@ CASE(poll_is_never_restarted)
 	make_pipe();
 	caught(SIGUSR1, SA_RESTART);
 	struct pollfd f = {piped[0], POLLIN, 0};
-	ask_friend(WISH_KILL, interrupt_ms(), SIGUSR1, 0, -1);
+	ask_friend_in(SYS_poll, WISH_KILL, SIGUSR1, 0, -1);
 	ERR(poll(&f, 1, 10000), EINTR);
 	EQ(seen, SIGUSR1);
 	end_pipe();
@@ -351,7 +350,7 @@ CASE(nanosleep_tells_what_remains)
 {
 	struct timespec t = {20, 0}, rest = {0, 0};
 	caught(SIGUSR1, SA_RESTART);
-	ask_friend(WISH_KILL, interrupt_ms(), SIGUSR1, 0, -1);
+	ask_friend_in(SYS_clock_nanosleep, WISH_KILL, SIGUSR1, 0, -1);
 	int64_t began = MONO;
 	ERR(nanosleep(&t, &rest), EINTR);
 	EQ(seen, SIGUSR1);

@@ -127,7 +127,7 @@ CASE(terminal_read_waits)
 {
 	char b[16];
 	make_pty();
-	ask_friend(WISH_WRITE, wait_ms(), 3, '\n', master);
+	ask_friend_in(SYS_read, WISH_WRITE, 3, '\n', master);
 	EQ(read(slave, b, 16), 1);
 	EQ(read(slave, b, 16), 1);
 	end_pty();
