@@ -21,6 +21,14 @@ func Only(t testing.TB, part string) {
 	}
 }
 
+// Size returns small in make test, and full in make soak.
+func Size[T any](small, full T) T {
+	if Full() {
+		return full
+	}
+	return small
+}
+
 // Seed logs and returns the SEED of make soak. In make test it is 1.
 func Seed(t testing.TB) uint64 {
 	t.Helper()

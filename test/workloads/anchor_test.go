@@ -13,6 +13,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 )
 
 // sharer is a process that runs testdata/c/anchor.c.
@@ -84,12 +85,12 @@ func TestAnchored(t *testing.T) {
 	s.do("count 10")
 }
 
-// TestAnchoredCounter: three processes increment a counter 10 million times each, while one of them moves,
+// TestAnchoredCounter: three processes increment a counter millions of times, while one of them moves,
 // agents die and the link breaks.
 func TestAnchoredCounter(t *testing.T) {
 	s := startSharer(t, byDefault)
 	const step = 50000
-	for rounds := 0; rounds < 10e6; {
+	for rounds := 0; rounds < soak.Size(1_000_000, 10_000_000); {
 		whileDisturbed(t, s.c, s.pid, 4, func(bool) { s.do(fmt.Sprint("count ", step)); rounds += step })
 	}
 }
@@ -167,7 +168,7 @@ func TestFamilyCopies(t *testing.T) {
 	s := startSharer(t, byDefault)
 	s.move("home")
 	moveToN2(t, s.c, s.pid)
-	for _, request := range []string{"copy 1", "copy 4096", "interrupted 30000"} {
+	for _, request := range []string{"copy 1", "copy 4096", soak.Size("interrupted 6000", "interrupted 30000")} {
 		s.do(request)
 		s.is(api.ProcessAway, request)
 	}

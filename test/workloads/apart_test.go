@@ -17,6 +17,7 @@ import (
 // TestApart tests nodes that differ: the host's clock is ahead and drifts, and its processor lacks
 // a feature.
 func TestApart(t *testing.T) {
+	t.Parallel()
 	w := Workload{Name: "drift", Uses: []string{"drift"}, Line: "work-drift SECONDS STOP"}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

@@ -6,13 +6,14 @@ import (
 	"testing"
 
 	"mosix/internal/abi"
+	"mosix/test/soak"
 )
 
 // TestTimedWaitGoesHome moves processes to and fro while their timed waits are interrupted and
 // continued. None may fail with EINTR. About one move in a hundred finds a thread on its way into
 // restart_syscall, so the test needs many.
 func TestTimedWaitGoesHome(t *testing.T) {
-	const processes, trips = 4, 60
+	processes, trips := 4, soak.Size(15, 60)
 	c := startCaching(t, byDefault, "awaiter")
 	var ns []*namer
 	var script strings.Builder

@@ -118,6 +118,7 @@ func number(s string) int {
 // TestCommandsTellTheTruth checks explain, status and ps: what holds a process, what the owner of a
 // node has set, how much memory a guest has. An interrupted migrate must say where the process is.
 func TestCommandsTellTheTruth(t *testing.T) {
+	t.Parallel()
 	c := cluster.Start(t, lab.Options{Name: "truth", Nodes: 2, Policy: "default", Configure: func(_ id.Node, conf *config.Config) {
 		conf.Rules = "/tmp/rules.toml" // path inside the node
 	}})

@@ -16,12 +16,14 @@ import (
 
 // TestCPULimitAtHome checks that CPU time used on another node counts towards RLIMIT_CPU at home.
 func TestCPULimitAtHome(t *testing.T) {
+	t.Parallel()
 	const limit, away = 5, 3 // seconds
 	c := cluster.Start(t, lab.Options{Name: "limit", Nodes: 2, Policy: "none"})
 	pid := startAway(t, c, "bash -c 'ulimit -S -t 5; while :; do :; done'")
 	used := 0.0
 	until := func(ok func() bool) {
 		if _, done := cluster.Until(patience, func() bool {
+			time.Sleep(100 * time.Millisecond) // each look starts mosixctl, which competes for the processor
 			p, err := c.Process("n1", pid)
 			if err == nil {
 				used = p.CPUSeconds

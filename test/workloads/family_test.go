@@ -16,6 +16,7 @@ import (
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 )
 
 // TestFamilyAsked asks all members of a family to move at the same time, again and again. One
@@ -35,7 +36,7 @@ func TestFamilyAsked(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for run := range 3 {
+	for run := range soak.Size(1, 3) {
 		var moved atomic.Int64
 		r, err := Do(n1, w, fmt.Sprint("asked", run), func(pid int) error {
 			for round := range 6 {

@@ -55,7 +55,7 @@ func moveToAnotherKernel(t *testing.T, protect string, names ...string) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r, err := Do(at, w, w.Name+".another-kernel", m.Again(w, 4))
+			r, err := Do(at, w, w.Name+".another-kernel", m.Again(w, soak.Size(2, 4)))
 			if err == nil {
 				err = w.Check(r)
 			}
@@ -93,7 +93,7 @@ func TestOlderKernel(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r, err := Do(at, w, w.Name+".older", m.Again(w, 6))
+			r, err := Do(at, w, w.Name+".older", m.Again(w, soak.Size(3, 6)))
 			if err == nil {
 				err = w.Check(r)
 			}

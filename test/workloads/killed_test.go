@@ -14,6 +14,7 @@ import (
 // TestKilledOnTheWayHome kills a process at home while it is coming home. The process must end, and
 // so must its guest.
 func TestKilledOnTheWayHome(t *testing.T) {
+	t.Parallel()
 	c := cluster.Start(t, lab.Options{Name: "killed", Nodes: 2})
 	pid := startAway(t, c, "bash -c 'while :; do :; done'")
 	point := ferry.AtComplete.Name()
@@ -38,6 +39,7 @@ func TestKilledOnTheWayHome(t *testing.T) {
 		t.Errorf("%d guests are on n2 while the process is coming home", n)
 	}
 	gone := func() bool {
+		time.Sleep(200 * time.Millisecond) // each look starts mosixctl twice
 		_, err := c.Process("n1", pid)
 		return guests() == 0 && err != nil
 	}

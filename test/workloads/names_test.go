@@ -17,6 +17,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 )
 
 var (
@@ -229,7 +230,7 @@ func testPositions(t *testing.T, protect string) {
 			}
 		}
 	}
-	whileDisturbed(t, c, ns[1].pid, 8, func(kills bool) {
+	whileDisturbed(t, c, ns[1].pid, soak.Size(4, 8), func(kills bool) {
 		for _, n := range ns[1:] {
 			n.must(t, c, fmt.Sprint("wander 20 ", !kills)) // a fork can fail if an agent is killed: docs/limits.md
 		}

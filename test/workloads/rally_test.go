@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"mosix/test/cluster"
+	"mosix/test/soak"
 )
 
 // startRally starts testdata/c/rally.c with a kind of channel, and moves both ends to n2.
@@ -28,12 +29,13 @@ func startRally(t *testing.T, c *cluster.Cluster, kind string) *namer {
 // TestRally: two guests of one host exchange data. It overtakes no signal and no data of a writer at
 // home. Signals interrupt a read, and a dead reader gets nothing.
 func TestRally(t *testing.T) {
+	t.Parallel()
 	// With protection, each of these thousands of messages would wait for copies.
 	c := startCaching(t, unprotected, "rally")
 	for _, kind := range []string{"pipe", "unix", "tcp"} {
 		t.Run(kind, func(t *testing.T) {
 			n := startRally(t, c, kind)
-			for _, request := range []string{"mixed 2000", "interrupt 1", "finish " + kind} {
+			for _, request := range []string{soak.Size("mixed 500", "mixed 2000"), "interrupt 1", "finish " + kind} {
 				n.must(t, c, request)
 			}
 		})
@@ -49,5 +51,5 @@ func TestRallyIsDisturbed(t *testing.T) {
 func testRallyIsDisturbed(t *testing.T, protect string) {
 	c := startCaching(t, protect, "rally")
 	n := startRally(t, c, "pipe")
-	whileDisturbed(t, c, n.pid, 8, func(bool) { n.must(t, c, "plain 100") })
+	whileDisturbed(t, c, n.pid, soak.Size(4, 8), func(bool) { n.must(t, c, "plain 100") })
 }

@@ -8,6 +8,7 @@ import (
 	"mosix/homeproxy/guest"
 	"mosix/internal/feature"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 )
 
 // startSlurpers starts testdata/c/slurp.c: a writer at home, two readers on n2 and one at home.
@@ -97,7 +98,7 @@ func TestSmallFilesInOrder(t *testing.T) {
 func testSmallFilesInOrder(t *testing.T, protect string) {
 	c, ns := startSlurpers(t, protect)
 	ns[0].must(t, c, "churn")
-	whileDisturbed(t, c, ns[1].pid, 8, func(kills bool) {
+	whileDisturbed(t, c, ns[1].pid, soak.Size(4, 8), func(kills bool) {
 		births := 1
 		if kills { // a birth can fail if an agent is killed: docs/limits.md
 			births = 0

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"mosix/test/cluster"
+	"mosix/test/soak"
 )
 
 // TestWriterIsKilled kills a process at home while it writes a file that a host has cached. Readers
@@ -22,7 +23,7 @@ func TestWriterIsKilled(t *testing.T) {
 		how  string
 		away bool
 	}{{"write", false}, {"map", false}, {"write", true}} {
-		for _, reports := range []int{1, 3, 40} {
+		for _, reports := range soak.Size([]int{1, 40}, []int{1, 3, 40}) {
 			writer, err := startAnswering(c, "witness")
 			if err != nil {
 				t.Fatal(err)

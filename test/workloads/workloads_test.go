@@ -15,9 +15,10 @@ import (
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 )
 
-// levelEnv chooses how much is tested. quick (the default) makes a round trip and three more moves.
+// levelEnv chooses how much is tested. quick (the default) makes three moves: out, on and home.
 // full runs each mode by itself, with ten moves and more.
 const levelEnv = "WORKLOADS"
 
@@ -72,6 +73,7 @@ func build(t *testing.T, w Workload) {
 // TestNative checks the programs themselves, without a cluster. One round, and many rounds with
 // many SIGSTOPs and SIGCONTs, must print the same.
 func TestNative(t *testing.T) {
+	soak.Only(t, "workloads")
 	for _, w := range Table() {
 		if w.InNode {
 			continue // it looks at a whole node; TestMoved also runs it natively
@@ -144,19 +146,13 @@ func moveAll(t *testing.T, protect string, list []Workload) *Mover {
 			t.Fatal(err)
 		}
 	}
-	modes := []struct {
+	type mode struct {
 		name  string
 		steps func(Workload) func(int) error
-	}{
-		{"round-trip", mover.RoundTrip},
-		{"again", func(w Workload) func(int) error { return mover.Again(w, 3) }},
 	}
+	modes := []mode{{"again", func(w Workload) func(int) error { return mover.Again(w, 3) }}}
 	if full {
-		modes[1].steps = func(w Workload) func(int) error { return mover.Again(w, 10) }
-		modes = slices.Insert(modes, 0, struct {
-			name  string
-			steps func(Workload) func(int) error
-		}{"once", mover.Once})
+		modes = []mode{{"once", mover.Once}, {"round-trip", mover.RoundTrip}, {"again", func(w Workload) func(int) error { return mover.Again(w, 10) }}}
 	}
 	at := Node{Cluster: c, Name: mover.Home}
 	two := make(chan struct{}, 2)
