@@ -86,6 +86,7 @@ func alive(c *cluster.Cluster, at id.Node) (n int) {
 
 // TestJoining makes a cluster of three machines, each by one command.
 func TestJoining(t *testing.T) {
+	t.Parallel()
 	c := bare(t, "joining", 3)
 	line := joinLine(t, onNode(t, c, "n1", "mosixctl cluster init --config "+own+"/mosixd.toml"))
 	onNode(t, c, "n2", line)
@@ -196,6 +197,7 @@ func TestRemoving(t *testing.T) {
 
 // A machine with the authority's key could admit itself again. It is removed only without that key.
 func TestRemovingTheFirstMachine(t *testing.T) {
+	t.Parallel()
 	c := bare(t, "first", 2)
 	onNode(t, c, "n2", joinLine(t, onNode(t, c, "n1", "mosixctl cluster init --config "+own+"/mosixd.toml")))
 	until(t, c, 20*time.Second, "each node knows both", func() bool { return alive(c, "n1") == 2 && alive(c, "n2") == 2 })
@@ -228,6 +230,7 @@ func TestRemovingTheFirstMachine(t *testing.T) {
 
 // TestRenewal lets the certificate of a node nearly end. It gets a new one by itself.
 func TestRenewal(t *testing.T) {
+	t.Parallel()
 	c := bare(t, "renewal", 2)
 	onNode(t, c, "n2", joinLine(t, onNode(t, c, "n1", "mosixctl cluster init --config "+own+"/mosixd.toml")))
 	stopAgent(t, c, "n2")

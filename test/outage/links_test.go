@@ -102,6 +102,7 @@ func (s scribbler) end(on id.Node) {
 // TestLongerThanTheLease: the way home takes longer than the lease. A sleeping guest is copied while it
 // sleeps. Shared memory can only be sent in the freeze, and the guest survives that too.
 func TestLongerThanTheLease(t *testing.T) {
+	t.Parallel()
 	feature.Need(t, feature.Root, feature.PagemapScan)
 	// All memory must travel home. A protected guest sends only what its copy lacks.
 	c := linked(t, lab.Options{Name: "slow", Protect: unprotected, Configure: func(_ id.Node, c *config.Config) {
@@ -153,6 +154,7 @@ func TestBalancerGivesUp(t *testing.T) {
 
 // TestBadLinks: stalls, loss and a broken connection abort no move, and nothing is sent twice.
 func TestBadLinks(t *testing.T) {
+	t.Parallel()
 	feature.Need(t, feature.Root, feature.PagemapScan)
 	// All memory must travel home. A protected guest sends only what its copy lacks.
 	c := linked(t, lab.Options{Name: "bad", Protect: unprotected, Link: "fast"})
@@ -178,6 +180,7 @@ func TestBadLinks(t *testing.T) {
 
 // TestCompression: a slow link gets compressed memory. A damaged frame fails the move, and nothing else.
 func TestCompression(t *testing.T) {
+	t.Parallel()
 	// All memory must travel home. A protected guest sends only what its copy lacks.
 	c := linked(t, lab.Options{Name: "packed", Protect: unprotected, Link: "vpn"})
 	s := scribble(t, c, "16 0 text")
@@ -200,6 +203,7 @@ func TestCompression(t *testing.T) {
 
 // TestCtrlC cancels a move in each direction.
 func TestCtrlC(t *testing.T) {
+	t.Parallel()
 	feature.Need(t, feature.Root, feature.PagemapScan)
 	// All memory must travel home. A protected guest sends only what its copy lacks.
 	c := linked(t, lab.Options{Name: "ctrlc", Protect: unprotected})

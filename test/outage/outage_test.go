@@ -25,10 +25,10 @@ func TestMain(m *testing.M) {
 // Values for lab.Options.Protect. A test that passes unprotected says why.
 const byDefault, unprotected = "", "off"
 
-// start creates a lab with the given lease.
+// start creates a lab with the given lease. Its CPU quota keeps the loops of spin from slowing other tests.
 func start(t *testing.T, protect, name string, nodes int, lease time.Duration) *cluster.Cluster {
 	t.Helper()
-	return cluster.Start(t, lab.Options{Name: name, Nodes: nodes, Protect: protect, Configure: func(_ id.Node, c *config.Config) {
+	return cluster.Start(t, lab.Options{Name: name, Nodes: nodes, CPUs: []float64{0.1}, Protect: protect, Configure: func(_ id.Node, c *config.Config) {
 		c.Lease, c.MoveLease = config.Duration(lease), config.Duration(3*time.Second)
 	}})
 }
@@ -116,7 +116,12 @@ func metric(t *testing.T, c *cluster.Cluster, node id.Node, name string) float64
 
 func until(t *testing.T, c *cluster.Cluster, d time.Duration, what string, ok func() bool) time.Duration {
 	t.Helper()
-	took, yes := cluster.Until(d, ok)
+	// Most looks start mosixctl. Without a growing pause, a long wait would use a whole processor.
+	began := time.Now()
+	took, yes := cluster.Until(d, func() bool {
+		time.Sleep(min(time.Since(began)/10, 250*time.Millisecond))
+		return ok()
+	})
 	if !yes {
 		log, _ := c.AgentLog("n1")
 		t.Fatalf("not within %v: %s\n%s", took, what, log)

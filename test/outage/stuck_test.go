@@ -28,6 +28,7 @@ os._exit(1)`
 
 // TestThreadDoesNotStop: a move fails with the thread's name, and the other thread notices nothing.
 func TestThreadDoesNotStop(t *testing.T) {
+	t.Parallel()
 	_, err := exec.LookPath("python3")
 	feature.Unless(t, err)
 	c := start(t, byDefault, "stuck", 2, 10*time.Minute)
