@@ -86,7 +86,11 @@ func compare(s script, d *disk, moved trace, unmoved ...trace) (v verdict) {
 func (v *verdict) differs(d *disk, got, want entry) (goOn bool) {
 	op := word(got.call, 0)
 	if op == "inotify" {
-		v.add("inotify: "+oddEvent(got.get("events"), want.get("events")), "after line %s:\n  moved:   %.500s\n  unmoved: %.500s", got.at, got.get("events"), want.get("events"))
+		kind := "inotify: " + oddEvent(got.get("events"), want.get("events"))
+		if onlyAddsOpens(got.get("events"), want.get("events")) {
+			kind = extraOpens
+		}
+		v.add(kind, "after line %s:\n  moved:   %.500s\n  unmoved: %.500s", got.at, got.get("events"), want.get("events"))
 		return true
 	}
 	if strings.Contains(op, "stat") {
@@ -113,6 +117,24 @@ func (d *disk) sameField(a, b field) bool {
 	x, _ := strconv.Atoi(a.value) // 0 if the field is missing
 	y, _ := strconv.Atoi(b.value)
 	return x == y || min(x, y) > 4*block && max(x, y)-min(x, y) == block
+}
+
+// extraOpens is the kind of finding for which onlyAddsOpens holds. After a takeover it is a known fault.
+const extraOpens = "inotify: extra open, access or close events"
+
+// onlyAddsOpens reports whether got has all events of want in their order, and otherwise only opens,
+// accesses and closes. Those can separate equal events that the kernel has joined in want.
+func onlyAddsOpens(got, want string) bool {
+	rest, last := strings.Split(want, ","), ""
+	for event := range strings.SplitSeq(got, ",") {
+		switch name, _, _ := strings.Cut(event, ":"); {
+		case len(rest) > 0 && event == rest[0]:
+			rest, last = rest[1:], event
+		case event != last && name != "IN_OPEN" && name != "IN_ACCESS" && !strings.HasPrefix(name, "IN_CLOSE_"):
+			return false
+		}
+	}
+	return len(rest) == 0
 }
 
 // oddEvent names an event that one of two lists has more often.

@@ -27,7 +27,7 @@ func TestCompare(t *testing.T) {
 		{"explicit times", statAt + "1000000001000000001\n", []string{statAt + "1000000001000000000\n"}, "stat: mtime"},
 		{"a second unmoved run agrees", "1|p0|read|data=2\n", []string{"1|p0|read|data=1\n", "1|p0|read|data=2\n"}, ""},
 		{"unmoved runs only disagree", "1|p0|read|data=3\n", []string{"1|p0|read|data=1\n", "1|p0|read|data=2\n"}, "read: data"},
-		{"an event too many", "1|-|inotify|events=IN_OPEN:a,\n", []string{"1|-|inotify|events=\n"}, "inotify: extra IN_OPEN"},
+		{"an event too many", "1|-|inotify|events=IN_OPEN:a,\n", []string{"1|-|inotify|events=\n"}, extraOpens},
 		{"a process has ended", exits, []string{early + exits}, "a process or file is missing"},
 		{"a lost error", early + exits, []string{full + exits}, "a write error is lost"},
 		{"a late error", early + "3.1|p0|close f0|result=ENOSPC\n" + exits, []string{full}, ""},
@@ -72,4 +72,19 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("this script changes when it is read again:\n%s", once)
 		}
 	})
+}
+
+func TestOnlyAddsOpens(t *testing.T) {
+	const unmoved = "IN_OPEN:a,IN_MODIFY:a,"
+	for moved, want := range map[string]bool{
+		"IN_OPEN:a,IN_CLOSE_WRITE:a,IN_OPEN:a,IN_MODIFY:a,": true,
+		"IN_OPEN:a,IN_MODIFY:a,IN_ACCESS:a,":                true,
+		"IN_OPEN:a,IN_ACCESS:a,":                            false,
+		"IN_MODIFY:a,IN_OPEN:a,":                            false,
+		"IN_OPEN:a,IN_ACCESS:a,IN_MODIFY:a,IN_DELETE:a,":    false,
+	} {
+		if got := onlyAddsOpens(moved, unmoved); got != want {
+			t.Errorf("%s: %v, want %v", moved, got, want)
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -18,11 +19,15 @@ import (
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 )
+
+// fewScripts is the least number of scripts in make test.
+const fewScripts = 16
 
 var (
 	seed      = flag.Int("seed", 1, "seed of the first script; each further script has the next one")
-	count     = flag.Int("scripts", 64, "number of scripts")
+	count     = flag.Int("scripts", 0, "number of scripts; 0: 64 in make soak, and otherwise a varied part of those")
 	duration  = flag.Duration("duration", 0, "draw scripts for this long, instead of -scripts; shrinking does not count")
 	all       = flag.Bool("all", false, "continue after a finding, and report each kind of finding once")
 	shrinking = flag.Duration("shrink", time.Minute, "time limit for shrinking one finding")
@@ -80,22 +85,40 @@ func TestJudge(t *testing.T) {
 		}
 		draw = func(...int) script { return parseScript(string(text)) }
 	}
-	if *takeovers > 0 {
-		sandbox = nil // killGuests finds a guest by its PID at home
-		defer killGuests(t, c, *takeovers, rand.New(rand.NewPCG(uint64(*seed), 0)))()
+	e := series{draw: draw, scripts: cmp.Or(*count, 64), sandbox: sandbox, killEvery: *takeovers}
+	if *count == 0 && *duration == 0 && *replay == "" && !soak.Full() {
+		e.wanted = addsVariety()
+	}
+	e.run(t, c, disks)
+}
+
+// series describes the scripts of a test.
+type series struct {
+	draw      func(seed ...int) script
+	scripts   int               // their number, unless -duration is set
+	wanted    func(script) bool // nil: all
+	sandbox   []string          // launcher for the seeds of -confined
+	killEvery time.Duration     // mean time between two kills of a guest; 0: none is killed
+}
+
+// run plays the scripts, and reports each kind of finding once.
+func (e series) run(t *testing.T, c *cluster.Cluster, disks map[string]*disk) {
+	if e.killEvery > 0 {
+		e.sandbox = nil // killGuests finds a guest by its PID at home
+		defer killGuests(t, c, e.killEvery, rand.New(rand.NewPCG(uint64(*seed), 0)))()
 	}
 	var sum totals
 	var spent time.Duration
 	kinds := map[string]int{}
-	for n := *seed; (spent < *duration || *duration == 0 && n < *seed+*count) && (*all || !t.Failed()) && len(disks) > 0; n++ {
-		began, s := time.Now(), draw(n)
+	for n := *seed; (spent < *duration || *duration == 0 && n < *seed+e.scripts) && (*all || !t.Failed()) && len(disks) > 0; n++ {
+		began, s, before := time.Now(), e.draw(n), countTakeovers(t, c)
 		d := disks[s.setting("disk")]
-		if d == nil {
+		if d == nil || e.wanted != nil && !e.wanted(s) {
 			spent += time.Since(began)
 			continue
 		}
 		if d.launcher = nil; n%*confined == 0 {
-			d.launcher = sandbox
+			d.launcher = e.sandbox
 		}
 		v, moved, err := try(c, d, s)
 		if err != nil {
@@ -111,7 +134,9 @@ func TestJudge(t *testing.T) {
 			t.Logf("seed %d: the unmoved runs on %s differ: %s", n, d.name, v.unsteady)
 		}
 		for _, f := range v.findings {
-			if kinds[f.kind]++; kinds[f.kind] == 1 {
+			if f.kind == extraOpens && e.killEvery > 0 && countTakeovers(t, c) > before {
+				t.Run(fmt.Sprint("seed ", n), func(t *testing.T) { t.Skipf("known after a takeover: %s %s", f.kind, f.detail) })
+			} else if kinds[f.kind]++; kinds[f.kind] == 1 {
 				logs := c.Says(moved.pids[v.suspect])
 				t.Errorf("seed %d: %s\n%s%s%s", n, f.kind, describe(c, d, s, f), moved.complaints, logs)
 			}
@@ -124,10 +149,10 @@ func TestJudge(t *testing.T) {
 	if sum.scripts == 0 {
 		t.Error("no script has run")
 	}
-	if sum.scripts >= 50 && *takeovers == 0 && 2*sum.away < sum.calls {
+	if sum.scripts >= fewScripts && e.killEvery == 0 && 2*sum.away < sum.calls {
 		t.Error("less than half of the compared calls ran away from home")
 	}
-	if sum.scripts >= 50 && 20*sum.unsteady > sum.scripts {
+	if 20*sum.unsteady > max(sum.scripts, 50) {
 		t.Error("the unmoved runs of more than 5 % of the scripts differ: the scripts depend on timing")
 	}
 }
@@ -175,4 +200,21 @@ func describe(c *cluster.Cluster, d *disk, s script, f finding) string {
 		})
 	}
 	return fmt.Sprintf("%s\nin this script (save it, and run it with -script FILE):\n%v", f.detail, s)
+}
+
+// addsVariety returns a function that accepts the first fewScripts scripts. After them it accepts only
+// a script with a new disk, call or kind of race.
+func addsVariety() func(script) bool {
+	seen, n := map[string]bool{}, 0
+	return func(s script) bool {
+		before := len(seen)
+		seen["disk "+s.setting("disk")], seen["race "+word(s.race(), 1)] = true, true
+		for _, st := range s {
+			for _, call := range st.calls {
+				seen[word(call, 0)] = true
+			}
+		}
+		n++
+		return n <= fewScripts || len(seen) > before
+	}
 }

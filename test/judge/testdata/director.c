@@ -90,9 +90,10 @@ static void fork_actor(int parent, int child, int at) {
 static void race(int at, int *took_part) {
 	for (int a = 0; a < ACTORS; a++)
 		if ((took_part[a] = alive[a])) finish_move(a), send_away_again(a);
+	if (is(&script[at], 1, "rotate")) start_rotation(&script[at]);
 	for (int a = 0; a < ACTORS; a++)
 		if (took_part[a]) begin(a, at);
-	if (script[at].n[5]) start_shuffle(took_part);
+	if (script[at].n[5]) start_shuffle(took_part, script[at].n[5] == 2);
 	for (int a = 0; a < ACTORS; a++)
 		if (took_part[a]) await(a, at), flush();
 	stop_shuffle();

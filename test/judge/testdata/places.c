@@ -88,9 +88,16 @@ static void *shuffle(void *arg) {
 	return NULL;
 }
 
-// start_shuffle moves the marked actors from node to node until stop_shuffle.
-void start_shuffle(const int *actors) {
-	if ((shuffling = moves_allowed) && (errno = pthread_create(&shuffler, NULL, shuffle, (void *)actors))) die("start the moves of a race");
+static void *keep_away(void *arg) {
+	const int *actors = arg;
+	for (int a = 0; shuffling; a = (a + 1) % ACTORS, usleep(10000))
+		if (actors[a] && place[a].wanted && !ask_away(a)) ask_move(a, place[a].wanted);
+	return NULL;
+}
+
+// start_shuffle moves the marked actors until stop_shuffle: from node to node, or only away from home.
+void start_shuffle(const int *actors, int only_away) {
+	if ((shuffling = moves_allowed) && (errno = pthread_create(&shuffler, NULL, only_away ? keep_away : shuffle, (void *)actors))) die("start the moves of a race");
 }
 
 void stop_shuffle(void) {

@@ -72,11 +72,17 @@ void confine(int actor);
 pid_t outer_pid(int pidfd);
 
 // races.c
+long must(long ret, const char *what);
 void prepare_race(const struct line *race);
 void run_race(const struct line *race, int actor);
 int race_descriptor(const struct line *race);
 void collect_race(const struct line *race);
 void check_race(const struct line *race, const int *took_part, const int *status);
+
+// rotation.c
+void start_rotation(const struct line *race);
+void append_lines(const struct line *race, int actor);
+const char *end_rotation(const struct line *race, const int *took_part);
 
 // places.c
 extern int moves_allowed;
@@ -86,5 +92,5 @@ void move(int actor, const char *node, int in_background);
 void send_away_again(int actor);
 int stayed_away(int actor);
 void finish_move(int actor);
-void start_shuffle(const int *actors);
+void start_shuffle(const int *actors, int only_away);
 void stop_shuffle(void);

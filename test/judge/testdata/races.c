@@ -6,6 +6,8 @@
 //   race log exit|close|fsync  rounds= think= moving= size= late=      no write error is lost
 //
 // In a log race with late=N, p0 fills the disk before the others write their last N records.
+// rotation.c has one more race. With moving=1 the actors move all the time. With moving=2 they only
+// leave again after they have come home.
 #include "player.h"
 
 enum { KIND = 1, HOW, ROUNDS, THINK, MOVING, LOOKS, REPLACE, SIZE = LOOKS, PAUSE = REPLACE, LATE = REPLACE };
@@ -19,7 +21,7 @@ static size_t got_size;
 static void broken(const char *law) { say("#broken %s\n", law); }
 
 // must ends an actor whose call has failed in a race that expects no errors.
-static long must(long ret, const char *what) {
+long must(long ret, const char *what) {
 	if (ret < 0) die(what);
 	return ret;
 }
@@ -152,6 +154,7 @@ void prepare_race(const struct line *r) {
 
 void run_race(const struct line *r, int actor) {
 	if (is(r, KIND, "lock")) count(r, actor);
+	else if (is(r, KIND, "rotate")) append_lines(r, actor);
 	else if (is(r, KIND, "records")) write_records(r, actor);
 	else if (is(r, KIND, "log") && (actor || !r->n[LATE])) write_log(r, actor);
 	else if (is(r, KIND, "log")) fill_late(r);
@@ -208,6 +211,8 @@ void check_race(const struct line *r, const int *took_part, const int *status) {
 		actors += took_part[a];
 		if (is(r, KIND, "log") && took_part[a] && status[a] == 0) check_log(r, a);
 	}
+	const char *law = is(r, KIND, "rotate") ? end_rotation(r, took_part) : NULL;
+	if (law) broken(law);
 	if (is(r, KIND, "records")) check_records(r, took_part);
 	if (is(r, KIND, "lock") && read_number(open_counter(O_RDONLY)) != actors * r->n[ROUNDS]) broken("two processes held one lock");
 	say("#raced %ld\n", actors * r->n[ROUNDS]);
