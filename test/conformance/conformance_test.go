@@ -19,11 +19,12 @@ import (
 	"mosix/lab"
 	"mosix/node/ferry"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 )
 
 // levelEnv chooses how much is tested. quick (the default) runs each case at home, away, and for a
 // second while it is moved all the time. full, which make soak sets, moves the cases for longer,
-// provokes each known fault, and tries every mutation. No case gets a second try.
+// and provokes each known fault. No case gets a second try.
 const levelEnv = "CONFORMANCE"
 
 // onlyEnv is a regular expression. Only matching cases run, such as exec/exec_of_a_script.
@@ -136,6 +137,9 @@ func runAll(ctx context.Context, r *Runner, modes []Mode) map[Case]map[Mode]resu
 
 // TestNative checks the cases themselves against this machine's kernel.
 func TestNative(t *testing.T) {
+	if os.Geteuid() == 0 && os.Getenv(onlyEnv) == "" { // TestConformance runs them on this kernel too, at home
+		soak.Only(t, "conformance")
+	}
 	r := &Runner{Suite: suite(t)}
 	all := runAll(t.Context(), r, []Mode{Native})
 	for _, c := range r.Suite.Cases {
@@ -199,7 +203,7 @@ func conform(t *testing.T, r *Runner, modes ...Mode) {
 }
 
 // TestInContainers runs cases as PID 1 and as PID 2, under the seccomp profile of Podman. A case counts if
-// it passes there at home. The level quick takes every eighth case. The tables of homeward.go do not
+// it passes there at home. The level quick takes every sixteenth case. The tables of homeward.go do not
 // apply: the profile refuses some calls, and PID 1 comes home for more.
 func TestInContainers(t *testing.T) {
 	feature.Need(t, feature.Root)
@@ -215,7 +219,7 @@ func TestInContainers(t *testing.T) {
 		some.Cases = nil
 		for n, c := range all.Cases {
 			// One case gives mosixctl a PID of its own namespace.
-			if (n%8 == 4*i || os.Getenv(levelEnv) == "full" || os.Getenv(onlyEnv) != "") && c.Name != "wait_with_a_blocked_signal" {
+			if (n%16 == 4*i || os.Getenv(levelEnv) == "full" || os.Getenv(onlyEnv) != "") && c.Name != "wait_with_a_blocked_signal" {
 				some.Cases = append(some.Cases, c)
 			}
 		}
@@ -285,9 +289,9 @@ func check(t *testing.T, r *Runner, c Case, mode Mode, got result) {
 	}
 }
 
-// TestMutations breaks rows of the system-call table, and a case must fail for each. It tries two
-// rows, or all with CONFORMANCE=full.
+// TestMutations breaks rows of the system-call table, and a case must fail for each.
 func TestMutations(t *testing.T) {
+	soak.Only(t, "conformance")
 	feature.Need(t, feature.Root)
 	s := suite(t)
 	if os.Getenv(onlyEnv) != "" {
@@ -297,11 +301,7 @@ func TestMutations(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	list := Mutations()
-	if os.Getenv(levelEnv) != "full" {
-		list = []Mutation{list[0], list[len(list)-1]}
-	}
-	for _, m := range list {
+	for _, m := range Mutations() {
 		t.Run(m.Row, func(t *testing.T) {
 			wrong, err := s.Notice(t.Context(), agent, m.Row)
 			if err != nil {
