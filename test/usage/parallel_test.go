@@ -94,6 +94,7 @@ func startLoop(t testing.TB, c *cluster.Cluster, node id.Node, prefix string) in
 // TestPriorities: a guest has the priorities that it has at home. It leaves a host whose own work needs
 // the processor.
 func TestPriorities(t *testing.T) {
+	t.Parallel()
 	c := cluster.Start(t, lab.Options{Name: "priorities", Nodes: 2, CPUs: []float64{0.1}, Policy: "default"})
 	runScript(t, c, cluster.Root, "mosixctl stay") // or the balancer may move the loop before the command does
 	pid := startLoop(t, c, "n1", "nice -n 7 chrt -b 0 ionice -c 3")
@@ -118,6 +119,7 @@ func TestPriorities(t *testing.T) {
 // TestReturnEndsReservation: when guests have come back to their home and ended, home is idle again. So a
 // new command starts there.
 func TestReturnEndsReservation(t *testing.T) {
+	t.Parallel()
 	c := cluster.Start(t, lab.Options{Name: "returned", Nodes: 2, CPUs: []float64{0.1}, Policy: "default"})
 	runScript(t, c, cluster.Root, "mosixctl stay")
 	loops := ""

@@ -62,9 +62,11 @@ func startPrometheus(u login) func(query, want string) {
 }
 
 func TestPrometheus(t *testing.T) {
+	t.Parallel()
 	need(t, "prometheus", "perl")
 	// MosixGuestsLost needs a process without a copy, and MosixTakeover one with a copy.
-	c := cluster.Start(t, lab.Options{Name: "prometheus", Nodes: 3, Configure: func(node id.Node, c *config.Config) {
+	// The CPU quota keeps two endless loops from slowing other tests.
+	c := cluster.Start(t, lab.Options{Name: "prometheus", Nodes: 3, CPUs: []float64{0.1, 0.1, 0}, Configure: func(node id.Node, c *config.Config) {
 		c.Metrics, c.Lease, c.Protect = ":9464", config.Duration(25*time.Second), config.ProtectOff
 		if node == "n3" {
 			c.Protect = config.ProtectOn

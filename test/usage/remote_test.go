@@ -15,6 +15,7 @@ import (
 
 // TestOtherNodes gives commands on n1, which has the authority, and on n2. n3 trusts no node.
 func TestOtherNodes(t *testing.T) {
+	t.Parallel()
 	c := cluster.Start(t, lab.Options{Name: "remote", Nodes: 3, Configure: func(n id.Node, c *config.Config) {
 		if c.Trust = config.Default().Trust; n == "n3" {
 			c.Trust = config.TrustNone
@@ -81,6 +82,7 @@ func TestJobsOfTheShell(t *testing.T) {
 
 // TestDoctor causes problems. It types the doctor's advice where a lab can follow it.
 func TestDoctor(t *testing.T) {
+	t.Parallel()
 	c := cluster.Start(t, lab.Options{Name: "doctor", Policy: "default", Clock: map[id.Node]time.Duration{"n2": time.Hour}})
 	u := userOn(t, c, "n1")
 	const problems = "mosixctl doctor | grep -A1 PROBLEM"

@@ -12,6 +12,7 @@ import (
 const pageURL = "http://localhost:7953/"
 
 func TestTop(t *testing.T) {
+	t.Parallel()
 	c := cluster.Start(t, lab.Options{Name: "top", Nodes: 3})
 	u := userOn(t, c, "n1")
 	first, second := u.sleeper("zebra"), u.sleeper("ant\x1b[2J")
