@@ -61,6 +61,13 @@ func bothSizes(t *testing.T) {
 	must(t, uninterrupted.Err())
 }
 
+// mostlyWaits lets the small size of a test run beside others. The full size has time limits, and runs alone.
+func mostlyWaits(t *testing.T) {
+	if !full {
+		t.Parallel()
+	}
+}
+
 // onlyFull begins a test that has no small size.
 func onlyFull(t *testing.T) {
 	t.Helper()

@@ -12,6 +12,7 @@ import (
 // TestUnequal starts jobs with Pareto-distributed lifetimes on nodes with different CPU shares, and
 // compares the slowdown with the simulator's.
 func TestUnequal(t *testing.T) {
+	mostlyWaits(t)
 	bothSizes(t)
 	const most, ratio = 3, 1.25
 	args := []string{"bench", "balance", "--json", "--cpus", "0.6,0.3,0.3,0.15", "--jobs", "16", "--seed", "1"}

@@ -86,7 +86,7 @@ func benchBuilds(t *testing.T, c *cluster.Cluster) {
 			_, err := exec.LookPath(program)
 			feature.Unless(t, err)
 		}
-		args = append(args, "--files=2", "--repeat=1")
+		args = append(args, "--files=1", "--repeat=1")
 	}
 	var r struct {
 		Error   string

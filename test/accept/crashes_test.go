@@ -137,6 +137,7 @@ func scenarios(full bool) []scenario {
 
 // TestCrashes kills agents and cuts the link at every step of a move. One copy must remain.
 func TestCrashes(t *testing.T) {
+	mostlyWaits(t)
 	bothSizes(t)
 	files := build(t, "page", "ledger")
 	// Without copies, only the leases decide which instance runs. TestCopyCrashes tests takeovers.

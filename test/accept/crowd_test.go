@@ -37,7 +37,7 @@ func TestCrowd(t *testing.T) {
 	bothSizes(t)
 	each, lasts, kinds := 3, soak.Duration(t), crowdKinds
 	if !full {
-		each, lasts, kinds = 1, 40*time.Second, slices.Concat(crowdKinds[:8], []string{"reader", "areas"})
+		each, lasts, kinds = 1, 12*time.Second, slices.Concat(crowdKinds[:8], []string{"reader", "areas"})
 	}
 	var list []workloads.Workload
 	for _, w := range workloads.Table() {

@@ -20,6 +20,7 @@ import (
 
 // TestSpread: equal processes that only compute start on one of three equal nodes.
 func TestSpread(t *testing.T) {
+	mostlyWaits(t)
 	bothSizes(t)
 	const nodes, quota = 3, 0.5
 	count, cpuSeconds, mostMoves := 9, 10, 12

@@ -41,6 +41,7 @@ func tamperings(full bool) []tampering {
 // TestTamper runs guests on n2 that attack its agent. The agent must not die or hang, and must do
 // nothing for them that they may not do.
 func TestTamper(t *testing.T) {
+	mostlyWaits(t)
 	bothSizes(t)
 	// The guest reports after it has done its damage. With protection, that output would wait for a copy.
 	c := up(t, lab.Options{Name: "tamper", Nodes: 2, Policy: "none", Protect: "off", Bind: build(t, "tamper")})

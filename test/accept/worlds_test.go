@@ -23,6 +23,7 @@ import (
 // TestWorlds: what a guest sees of the world and the clock, and what a hostile guest can
 // reach.
 func TestWorlds(t *testing.T) {
+	mostlyWaits(t)
 	bothSizes(t)
 	files := build(t, "world", "hostile")
 	// The clock of the guest's host is 3 s ahead, which no round trip can explain.
