@@ -20,7 +20,7 @@ FUZZTIME ?= 20s
 ARGS     ?=
 
 # The parts of make soak, and the benchmarks of make bench. Each is a target soak-NAME or bench-NAME.
-PARTS := seeds sim judge conformance workloads protect chaos qemu packages accept
+PARTS := seeds sim judge takeovers conformance workloads protect chaos qemu packages accept
 NAMES := move
 
 # make soak draws a new seed, unless the command line has one. DURATION is for tests without a natural end.
@@ -33,13 +33,16 @@ export CGO_ENABLED := 0
 # Property tests draw the same inputs in each run. With RAPID_SEED=0 they draw new ones.
 export RAPID_SEED ?= 1
 
+# By default, a program with the race detector sleeps for a second before it exits.
+test-race test-kernel: export GORACE ?= atexit_sleep_ms=0
+
 # Packages by what their tests need. Packages that are in neither list need nothing. Tests of the
 # two lists always run (-count=1), because Go's test cache does not notice a change of the kernel or
 # of the agents.
 KERNEL_DIRS  := internal/feature internal/replace internal/kern internal/boost internal/stub internal/region internal/tracer internal/keeper \
                 migrator/pages migrator/snapshot migrator/freeze migrator/thaw lab
 # The long ones come first, so that the short ones fill the end.
-CLUSTER_DIRS := test/workloads test/accept test/conformance test/usage test/outage test/judge test/contain test/survive test/released test/cluster test/chaos test/vm
+CLUSTER_DIRS := test/workloads test/conformance test/usage test/accept test/outage test/judge test/survive test/released test/contain test/cluster test/chaos test/vm
 
 # These packages start no goroutines (floors_test.go checks it), so the race detector would only
 # slow them down.
@@ -184,13 +187,12 @@ check: export MOSIX_TEST_ROOT = off
 check: $(TESTSUM) ## the quick tests, after each edit: no root, no race detector, no long simulations
 	$(call gotest,check,-short -p 6 -timeout 5m,$(UNIT) $(filter-out mosix/lab,$(KERNEL)))
 
-# The linters and the pure tests depend on no clock, so they use the time in which the cluster tests wait.
+# The linters and the pure tests depend on no clock, so they use the time in which the other tests wait.
 test: $(TESTSUM) ## everything that must hold: lint, unit, kernel and cluster tests; ends with the totals
 	@rm -rf $(RESULTS); mkdir -p $(RESULTS) $(BIN)/race $(BIN)/lab
 	@status=0; brief=SUMMARY=--hide-summary=skipped; \
-	$(AS_ROOT) $(MAKE) -k $$brief test-race test-kernel || status=1; \
 	nice -n 19 $(MAKE) -k $$brief lint test-pure >$(RESULTS)/pure.log 2>&1 & \
-	$(AS_ROOT) $(MAKE) -k $$brief test-cluster $(if $(RACE),test-agents) || status=1; \
+	$(AS_ROOT) $(MAKE) -k $$brief test-race test-kernel test-cluster $(if $(RACE),test-agents) || status=1; \
 	wait $$! || status=1; \
 	cat $(RESULTS)/pure.log; \
 	echo "--- all tests"; \
@@ -204,7 +206,7 @@ test-pure: $(TESTSUM)
 	$(call gotest,pure,-timeout 30m,$(PURE))
 
 test-race: $(TESTSUM)
-	$(call gotest,unit,$(RACE) -timeout 10m,$(filter-out $(PURE),$(UNIT)))
+	$(call gotest,unit,$(RACE) -p 4 -timeout 10m,$(filter-out $(PURE),$(UNIT)))
 
 test-kernel: $(TESTSUM) ## tests that trace their own processes on this kernel (skips what needs root)
 	$(call gotest,kernel,$(RACE) -count=1 -timeout 20m -p 1,$(KERNEL))
@@ -214,14 +216,16 @@ lab-programs: go
 	@mkdir -p $(BIN)/lab
 	@$(GO) build -o $(BIN)/lab/ ./cmd/mosixd ./cmd/mosixctl
 
+# Only tests that mostly wait call t.Parallel. More load than this makes moves fail at random.
 test-cluster: export MOSIX_BIN ?= $(BIN)/lab
 test-cluster: $(TESTSUM) lab-programs ## tests with real agents in network namespaces, two packages at a time (skips what needs root)
-	$(call gotest,cluster,-count=1 -timeout 40m -p 2,$(CLUSTER))
+	$(call gotest,cluster,-count=1 -timeout 40m -p 2 -parallel 4,$(CLUSTER))
 
 test-agents: export MOSIX_BIN = $(BIN)/race
-test-agents: $(TESTSUM) ## some cluster tests again, with agents that report data races (needs root and a C compiler)
+test-agents: $(TESTSUM) lab-programs ## some cluster tests again, with agents that report data races (needs root and a C compiler)
 	@mkdir -p $(MOSIX_BIN)
-	CGO_ENABLED=1 $(GO) build -race -o $(MOSIX_BIN)/ ./cmd/mosixd ./cmd/mosixctl
+	CGO_ENABLED=1 $(GO) build -race -o $(MOSIX_BIN)/ ./cmd/mosixd
+	@cp -f $(BIN)/lab/mosixctl $(MOSIX_BIN) # with the race detector, each command would take a second
 	$(call gotest,agents,-count=1 -timeout 20m -run '$(AGENT_TESTS)',./test/workloads)
 
 soak: $(TESTSUM) ## the long tests, with a new seed (needs root; takes hours, or PARTS="judge chaos" DURATION=5m SEED=7)
@@ -262,13 +266,16 @@ soak-sim:
 soak-judge:
 	$(call part,./test/judge -run '^TestJudge$$' -all -seed $(SEED) -duration $(DURATION))
 
+soak-takeovers:
+	$(call part,./test/judge -run '^TestTakeovers$$' -all -seed $(SEED) -duration $(DURATION))
+
 soak-conformance: export CONFORMANCE = full
 soak-conformance:
 	$(call part,./test/conformance)
 
 soak-workloads: export WORKLOADS = full
 soak-workloads:
-	$(call part,./test/workloads -run TestMoved)
+	$(call part,./test/workloads -skip '^TestKernels$$')
 
 # The names have a value of protect, and may have one of copy_every.
 soak-protect: soak-protect-off soak-protect-on soak-protect-strict soak-protect-on-50ms
