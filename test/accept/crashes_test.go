@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -111,12 +112,18 @@ func points() []string {
 
 func scenarios(full bool) []scenario {
 	if !full {
-		return []scenario{
+		few := []scenario{
 			{"source-after-freeze", crashIt, false, false, 0}, {"source-after-park", crashIt, false, false, 0}, {"source-after-commit", crashIt, false, false, 0},
 			{"target-after-ready", crashIt, false, false, 0}, {"target-after-commit", killPeer, false, false, 0}, {"source-after-freeze", cutLink, false, false, 0},
 			{"source-after-freeze", crashIt, true, false, 0},
 			{"source-after-park", crashIt, false, false, 2}, {"target-after-commit", crashIt, true, false, 2},
 		}
+		for _, p := range points() {
+			if !slices.ContainsFunc(few, func(s scenario) bool { return s.point == p }) {
+				few = append(few, scenario{point: p, how: crashIt})
+			}
+		}
+		return few
 	}
 	var list []scenario
 	for _, home := range []bool{false, true} {
