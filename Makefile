@@ -20,7 +20,7 @@ FUZZTIME ?= 20s
 ARGS     ?=
 
 # The parts of make soak, and the benchmarks of make bench. Each is a target soak-NAME or bench-NAME.
-PARTS := seeds sim judge takeovers conformance workloads protect chaos qemu packages accept
+PARTS := seeds order faults sim judge takeovers conformance workloads protect chaos qemu packages accept
 NAMES := move
 
 # make soak draws a new seed, unless the command line has one. DURATION is for tests without a natural end.
@@ -46,7 +46,7 @@ CLUSTER_DIRS := test/workloads test/conformance test/usage test/accept test/outa
 
 # These packages start no goroutines (floors_test.go checks it), so the race detector would only
 # slow them down.
-PURE_DIRS    := gossip balancer migrator homeproxy balancer/sim
+PURE_DIRS    := gossip balancer migrator homeproxy balancer/sim test/order
 
 PACKAGES = $(shell $(GO) list ./...)
 KERNEL   = $(filter $(KERNEL_DIRS:%=mosix/%),$(PACKAGES))
@@ -259,6 +259,12 @@ soak-rapid:
 	$(call part,$(RAPID))
 soak-races:
 	$(call part,./test/workloads -run '^TestEndsOnTheMove$$|^TestNames$$' -names-seed $(SEED))
+
+soak-order:
+	$(call part,./test/order -run '^TestFreshSeeds$$')
+
+soak-faults:
+	$(call part,./test/order -run '^TestFaults')
 
 soak-sim:
 	$(call part,./balancer/sim)

@@ -22,9 +22,6 @@ func (g *Guest) bothLocked(c *call, row *homeproxy.Row, args [6]uint64) step {
 		return g.sigactionLocked(c, args)
 	case abi.SysMmap:
 		// The shadow maps the file first, and home sends the missing content: see mapResultLocked.
-		if g.machine.IsInterrupted(c.Call) {
-			return hostend.Repeat
-		}
 		return hostend.Forward(homeproxy.Request{Nr: c.Nr, Args: args})
 	case abi.SysMremap, abi.SysMincore:
 		// For a mapping of a file the process goes home, where the file and its cached pages are.

@@ -17,9 +17,6 @@ func (g *Guest) execLocked(c *call, name string, args [6]uint64) step {
 	if g.threads.count() > 1 || st.Pending != 0 || g.machine.Coming(c.TID) != 0 {
 		return hostend.ComeHome(name) // home's kernel must deal with the other threads and the pending signals
 	}
-	if g.machine.IsInterrupted(c.Call) {
-		return hostend.Park
-	}
 	inputs := anchorCheck{Guest: g}
 	e, errno, ok := homeproxy.GatherExec(c.Nr, args, &inputs, stub.SlotDataSize/2)
 	switch {

@@ -69,22 +69,21 @@ type Guest struct {
 	log  *slog.Logger
 	code *stub.Code
 
-	mu           sync.Mutex
-	changed      sync.Cond // after each event
-	machine      *hostend.Machine
-	threads      threads
-	children     children
-	knowsTooMuch bool          // see KnowsTooMuch
-	cores        bool          // RLIMIT_CORE allows a core file, or it is an init: it must crash at home
-	faulting     atomic.Uint64 // mask of the signals with this agent's handler (see faults.go)
-	ended        bool
-	closed       bool
-	told         bool // home knows that the guest has ended
-	last         bool // it was the last guest of its den; Stop sets this for Close
-	standIns     standIns
-	mapped       mappedFiles
-	done         chan struct{}
-	wg           sync.WaitGroup
+	mu       sync.Mutex
+	changed  sync.Cond // after each event
+	machine  *hostend.Machine
+	threads  threads
+	children children
+	cores    bool          // RLIMIT_CORE allows a core file, or it is an init: it must crash at home
+	faulting atomic.Uint64 // mask of the signals with this agent's handler (see faults.go)
+	ended    bool
+	closed   bool
+	told     bool // home knows that the guest has ended
+	last     bool // it was the last guest of its den; Stop sets this for Close
+	standIns standIns
+	mapped   mappedFiles
+	done     chan struct{}
+	wg       sync.WaitGroup
 
 	used    account      // CPU time
 	traffic Traffic      // requests sent to home

@@ -79,9 +79,9 @@ func (m *Machine) sendOutbox() {
 func (m *Machine) write(t *thread, e ledger.Entry) {
 	m.events.Note("output", t.tid, e.Seq, e.At)
 	j := &job{work: t.Output(e)}
-	if e.Nr == abi.SysExit { // the job never ends
-		m.help(t, Helping, j, j.work)
+	if e.Nr == abi.SysExit { // the job never ends, so the next agent must not wait for it; a host repeats exits
 		m.made(e, -1)
+		m.help(t, Helping, j, j.work)
 		return
 	}
 	if e.Nr != abi.SysMunmap { // which may be repeated

@@ -1,6 +1,7 @@
 package hostend
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -24,7 +25,7 @@ type attempt struct {
 // waited is a call that got a restart code after the thread had begun to wait in it. A signal that comes
 // before the thread repeats the call must have the same effect as a signal during the wait.
 type waited struct {
-	nr  uint32
+	Notice
 	ret int64
 }
 
@@ -37,16 +38,16 @@ type partial struct {
 // codeFor returns the restart code for a thread that makes the call nr now, or 0. After ERESTART_RESTARTBLOCK, any call
 // but restart_syscall is a new one.
 func (w waited) codeFor(nr uint32) int64 {
-	if nr == abi.SysRestartSyscall || nr == w.nr && w.ret != -abi.ERestartBlock {
+	if nr == abi.SysRestartSyscall || nr == w.Nr && w.ret != -abi.ERestartBlock {
 		return w.ret
 	}
 	return 0
 }
 
 // noteWait leaves out futex: the next futex call may be a FUTEX_WAKE, which never returns EINTR.
-func (t *thread) noteWait(nr uint32, ret int64) {
-	if abi.IsRestart(ret) && ret != -abi.ERestartNoInt && nr != abi.SysFutex {
-		t.waited = waited{nr, ret}
+func (t *thread) noteWait(n Notice, ret int64) {
+	if abi.IsRestart(ret) && ret != -abi.ERestartNoInt && n.Nr != abi.SysFutex {
+		t.waited = waited{n, ret}
 	}
 }
 
@@ -140,11 +141,11 @@ func (c *Call) keepPartial() {
 	}
 }
 
-// showCall puts h back into the call n, if the kernel has just prepared to repeat it. That changes nothing for h.
-func (h Held) showCall(n Notice) {
+// showCall puts h back into the call n, if the kernel has just prepared to repeat it. ret is a restart code.
+func (h Held) showCall(n Notice, ret int64) {
 	const syscallSize = 2
 	if r := h.Regs; r.RAX == uint64(n.Nr) && r.RIP+syscallSize == n.IP && r.Args() == n.Args {
-		r.RIP, r.OrigRAX, r.RAX = n.IP, r.RAX, code(abi.ERestartNoInt)
+		r.RIP, r.OrigRAX, r.RAX = n.IP, r.RAX, uint64(ret)
 	}
 }
 
@@ -153,10 +154,16 @@ func (h Held) showCall(n Notice) {
 func (m *Machine) settle(h Held) {
 	t, r := m.of(h.TID), h.Regs
 	if s := &t.stand.regs; t.needs && t.stand.copy != 0 { // so that it stands in the next copy too
-		h.showCall(Notice{IP: s.RIP, Nr: uint32(s.OrigRAX), Args: s.Args()})
+		h.showCall(Notice{IP: s.RIP, Nr: uint32(s.OrigRAX), Args: s.Args()}, cmp.Or(t.waited.ret, -abi.ERestartNoInt))
+	}
+	if w := t.waited; w.ret != 0 { // so that a signal ends the wait
+		if w.ret == -abi.ERestartBlock {
+			w.Nr = abi.SysRestartSyscall
+		}
+		h.showCall(w.Notice, w.ret)
 	}
 	if x := t.partial; x.n != 0 {
-		h.showCall(x.Notice)
+		h.showCall(x.Notice, -abi.ERestartNoInt)
 		if r.Args() == x.Args && abi.IsRestart(int64(r.RAX)) && (uint32(r.OrigRAX) == x.Nr || r.OrigRAX == abi.SysRestartSyscall) {
 			r.OrigRAX, r.RAX, t.partial, t.cut = uint64(x.Nr), x.n, partial{}, x
 		}

@@ -1,6 +1,8 @@
 package hostend
 
 import (
+	"cmp"
+
 	"mosix/homeproxy"
 	"mosix/internal/abi"
 	"mosix/internal/id"
@@ -126,7 +128,11 @@ func (m *Machine) decide(c *Call) Step {
 	} else if t.needs && m.phase == holding { // signals go on waiting for it
 		return Park
 	}
-	return m.process.Decide(c, !t.blocked && t.partial.n == 0 && m.isCalm(c))
+	s := m.process.Decide(c, !t.blocked && t.partial.n == 0 && m.isCalm(c))
+	if s.state == AtHome && m.IsInterrupted(c) {
+		return Repeat
+	}
+	return s
 }
 
 // IsInterrupted reports whether the thread of c is being stopped. It must not begin a call at home then.
@@ -165,7 +171,7 @@ func (m *Machine) take(c *Call, s Step) {
 		}
 	default: // the call continues its earlier attempt when it begins again
 		if c.answer, c.stops, t.until = -abi.ERestartNoInt, s.stops, c.until; s.state == Parked || s.state == Uncopied {
-			t.waited = waited{c.Nr, c.waitCode}
+			t.waited, c.answer = waited{c.Notice, c.waitCode}, cmp.Or(c.waitCode, c.answer)
 		}
 	}
 	m.enter(t, s.state)
@@ -328,7 +334,7 @@ func (m *Machine) release(c *Call) {
 			t.stop = needed
 		}
 	}
-	t.noteWait(c.Nr, c.answer)
+	t.noteWait(c.Notice, c.answer)
 	m.noteFragile()
 	m.events.Note("answer", t.tid, id.Seq(len(m.waiting)+len(m.entering)), c.answer)
 	m.enter(t, Computing)

@@ -147,7 +147,7 @@ func (m *Machine) Arrive(p *image.Process, blocks map[id.HomePID]uint32, until m
 			nr = t.block
 		}
 		if th.Regs.OrigRAX != abi.NoCall {
-			t.noteWait(nr, ret)
+			t.noteWait(Notice{IP: th.Regs.RIP, Nr: nr, Args: th.Regs.Args()}, ret)
 		}
 	}
 	m.noteFragile()

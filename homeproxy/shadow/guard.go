@@ -39,7 +39,7 @@ func (j journal) Append(e ledger.Entry) error {
 	if e.Kind == ledger.Made {
 		_ = afterHeld.Hit() // tests inject only crashes here
 	} else if e.Kind == ledger.Ended && len(e.Data) > 0 {
-		_ = beforeResult.Hit()
+		_ = beforeResult.Hit() // here too
 		defer func() { _ = afterResult.Hit() }()
 	}
 	return j.Journal.Append(e.Encode())

@@ -219,7 +219,7 @@ func (c *Cluster) Hit(node id.Node, point string) bool {
 	return err == nil && strings.Contains("\n"+string(b), "\n"+point+" ")
 }
 
-// Until polls ok every 10 ms for at most d. It returns the elapsed time and the last result.
+// Until polls ok for at most d, every 10 to 100 ms. It returns the elapsed time and the last result.
 func Until(d time.Duration, ok func() bool) (time.Duration, bool) {
 	began := time.Now()
 	for {
@@ -229,6 +229,6 @@ func Until(d time.Duration, ok func() bool) (time.Duration, bool) {
 		if time.Since(began) > d {
 			return time.Since(began), false
 		}
-		time.Sleep(10 * time.Millisecond)
+		time.Sleep(min(10*time.Millisecond+time.Since(began)/20, 100*time.Millisecond)) // ok may start a program
 	}
 }

@@ -6,6 +6,7 @@ package conformance
 // comesHome lists the cases that come home even without protection, with the reason that the agent logs.
 // That is mostly a system call that only home can serve with these arguments.
 var comesHome = map[string]string{
+	"signals/signalfd_reads_an_earlier_signal":        "signalfd",
 	"channels/memfd_by_a_socket_is_what_is_mapped":    "mmap",
 	"channels/splice_tee_and_vmsplice":                "vmsplice",
 	"clone/clone3_pidfd":                              forFork,
@@ -66,6 +67,9 @@ var comesHome = map[string]string{
 
 // mayComeHome lists the cases that come home only on some machines or in some runs, with the condition.
 var mayComeHome = map[string]string{
+	"blocked/condition_and_semaphore_wait_their_time":       "a busy host must misjudge home's clock by over 1 ms",
+	"blocked/futex_wait_its_time":                           "a busy host must misjudge home's clock by over 1 ms",
+	"threadsignals/timer_runs_a_function_in_a_thread":       "the host must see the timer overrun while its signal is blocked",
 	"identity/limits_are_kept":                              "the hard RLIMIT_CORE must be above 0",
 	"identity/posix_timer_counts_overruns":                  "the host must see the timer overrun while its signal is blocked",
 	"identity/scheduling":                                   "RLIMIT_RTPRIO must be 0",

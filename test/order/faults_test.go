@@ -68,6 +68,11 @@ func TestFaults(t *testing.T) {
 		if t.Log(found); len(found) != 2 {
 			t.Fatalf("not found:\n%s", out)
 		}
+		var seed uint64
+		if _, err := fmt.Sscanf(found[0], "seed %d:", &seed); err != nil {
+			t.Fatal(err)
+		}
+		try(t, seed, Observer{}) // it passes without the fault
 		if name := filepath.Base(t.Name()); *rewrite {
 			lines := regexp.MustCompile(`(protect|thread\d|steps): .*\n`).FindAllString(out, -1)
 			if err := os.WriteFile("testdata/"+name+".script", []byte("# "+f[name]+"\n"+strings.Join(lines, "")), 0o644); err != nil {

@@ -140,6 +140,7 @@ func (h *home) takeOver(wait waiter) {
 		broken(LawFinal, err.Error())
 	}
 	h.act()
+	h.w.asleep = false
 	y.arrive(s, taken)
 }
 

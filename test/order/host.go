@@ -312,7 +312,7 @@ func (h *host) Respond(c *hostend.Call, ret int64, here bool) {
 	case abi.IsRestart(ret) && !t.interrupt:
 		broken(LawInterrupts, "the program sees a restart code")
 	default:
-		if t.finish(ret); c.Awaits != 0 {
+		if t.finish(ret); c.Awaits != 0 || !abi.IsRestart(ret) {
 			h.asks = 0
 		}
 	}

@@ -20,7 +20,7 @@ const (
 	LawOneInstance Law = "After a takeover has begun, no call of the guest begins."
 	LawSignals     Law = "No signal is lost, doubled, invented or overtaken."
 	LawSignalFirst Law = "A signal that a call raises arrives before the result of that call."
-	LawBegins      Law = "A call that waits for its copy begins before a later signal is handled."
+	LawBegins      Law = "A signal interrupts a call that has begun to wait, at home or for its copy."
 	LawInterrupts  Law = "Only a handler interrupts a call. The program never sees a restart code."
 	LawTransfers   Law = "A stop by mosix shortens no transfer."
 	LawLasts       Law = "A copy does not disturb a thread that waits in a transfer or for a System V object."

@@ -186,6 +186,7 @@ func (p *process) leave(t *task) {
 	for _, si := range handlers {
 		p.handle(t, si)
 	}
+	p.w.asleep = p.w.asleep && (p.isGuest || t.tid != leader) // at home the thread repeats its call at once
 	t.at, r.OrigRAX = inUser, abi.NoCall
 }
 

@@ -189,6 +189,11 @@ func (p *process) handle(t *task, si abi.Siginfo) {
 		}
 		p.got[sig][n], p.latest[t.tid][sig] = true, n
 	}
+	if t.tid == leader && p.w.asleep {
+		if p.w.asleep = false; sig == sigProcess && p.w.had[hostDies] == 0 && p.w.keepsSignals() {
+			p.sees(LawBegins, "a handler runs, and the call that was waiting goes on")
+		}
+	}
 	if sig != sigPoke { // which can come between two pieces of a transfer
 		p.compute(t)
 	}
@@ -198,6 +203,7 @@ func (p *process) handle(t *task, si abi.Siginfo) {
 func (p *process) complete(t *task, ret int64, handlers []abi.Siginfo) {
 	w, o, fd := p.w, p.w.opOf(t), t.regs.RDI
 	what := fmt.Sprintf("call %d of thread %d returns %d", t.index()+1, t.tid, ret)
+	w.asleep = w.asleep && t.tid != leader
 	switch t.regs.RBX = 0; {
 	case ret == -abi.EINTR && !w.unprotectedDeath && (len(handlers) == 0 || !o.blocks):
 		p.sees(LawInterrupts, what)

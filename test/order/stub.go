@@ -75,6 +75,7 @@ func (s *stub) run() {
 	case s.isReady():
 		s.execute()
 	default:
+		s.y.w.asleep = s.y.w.asleep || s.tid == leader && !s.own
 		s.begun = true
 	}
 }

@@ -30,6 +30,7 @@ type world struct {
 	stopped            bool            // by SIGSTOP
 	unprotectedDeath   bool            // an agent has died while the process had no copy
 	unprotectedFailure bool            // a guest without a copy had a result for home, and its move has failed
+	asleep             bool            // home's kernel has shown the leader in its present call
 	had                map[string]int  // the faults so far
 	busyAt             time.Duration   // when a thread last ran
 	steps              []step          // that can happen next

@@ -291,6 +291,19 @@ CASE(signalfd_reads_signals)
 	unblock(SIGUSR1, SIGRTMIN + 4);
 }
 
+CASE(signalfd_reads_an_earlier_signal)
+{
+	sigset_t s = set_of(SIGUSR1, SIGRTMIN + 4);
+	struct signalfd_siginfo si[2];
+	block(SIGUSR1, SIGRTMIN + 4);
+	OK(sigqueue(me, SIGRTMIN + 4, (union sigval){.sival_int = 78}));
+	int fd = (int)OK(signalfd(-1, &s, SFD_NONBLOCK | SFD_CLOEXEC));
+	EQ(read(fd, si, sizeof si), sizeof si[0]);
+	EQ(si[0].ssi_int, 78);
+	close(fd);
+	unblock(SIGUSR1, SIGRTMIN + 4);
+}
+
 CASE(signalfd_wakes_a_reader)
 {
 	sigset_t s = set_of(SIGUSR1, 0);
