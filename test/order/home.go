@@ -263,7 +263,9 @@ func (h *home) Trim(before int64) error {
 
 func (h *home) GiveUp(error) {
 	h.act()
-	h.w.unprotectedDeath = h.w.had[hostDies]+h.w.had[homeDies] > 0
+	if h.w.had[hostDies]+h.w.had[homeDies] > 0 { // the takeover after that death may not come now
+		h.w.unprotectedDeath, h.y.final.wrong = true, nil
+	}
 	if h.snapshot = nil; h.link != nil {
 		host := h.link.host
 		h.link.send(func() { host.follow(false) })

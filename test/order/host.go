@@ -49,18 +49,18 @@ type host struct {
 	born    [mostThreads + 1]bool // home has the thread's child
 	link    *link
 
-	protected bool
-	holds     bool // home has asked for a copy
-	wantsHome bool
-	copying   bool // a copy holds the threads, so the guest dies with this agent
-	frozen    bool // the guest must not attach
-	gaveUp    bool // the copy or homecoming under way fails
-	stuck     bool // so does the next stop
-	traced    bool
-	told      bool   // of the guest's end
-	tried     uint64 // world.nonce at the last copy that was not needed
-	asks      int    // for copies, since a call last got another result
-	signalled int    // see checkBegun
+	protected     bool
+	holds         bool // home has asked for a copy
+	wantsHome     bool
+	copying       bool // a copy holds the threads, so the guest dies with this agent
+	frozen        bool // the guest must not attach
+	gaveUp        bool // the copy or homecoming under way fails
+	stuck         bool // so does the next stop
+	traced        bool
+	told          bool   // of the guest's end
+	tried         uint64 // world.nonce at the last copy that was not needed
+	asked, stands bool   // the leader's call has asked for a copy, and stands in one
+	signalled     int    // see checkBegun
 }
 
 func (y *stay) newHost() *host {
@@ -209,7 +209,7 @@ func (h *host) IsStopped() bool   { return h.p.halted }
 
 func (h *host) Signals(tid id.HomePID) (st hostend.SignalState) {
 	if t := h.p.task(tid); t != nil {
-		st = hostend.SignalState{Pending: setOf(t.pending, h.p.pending), Private: setOf(t.pending), Blocked: maskOf(tid), Caught: ^uint64(0)}
+		st = hostend.SignalState{Pending: setOf(t.pending, h.p.pending), Private: setOf(t.pending), Blocked: maskOf(tid), Caught: ^abi.SigBit(sigAwaited)}
 	}
 	return st
 }
@@ -279,7 +279,7 @@ func (h *host) Sending(c *hostend.Call) {
 
 func (h *host) Received(c *hostend.Call, res homeproxy.Result) {
 	if !res.NeedsCopy {
-		h.asks = 0
+		h.asked, h.stands = false, false
 	}
 	h.table.Result(h.tickets[c.TID], c.Request, res, h.Now())
 }
@@ -313,7 +313,7 @@ func (h *host) Respond(c *hostend.Call, ret int64, here bool) {
 		broken(LawInterrupts, "the program sees a restart code")
 	default:
 		if t.finish(ret); c.Awaits != 0 || !abi.IsRestart(ret) {
-			h.asks = 0
+			h.asked, h.stands = false, false
 		}
 	}
 	h.table.Push()

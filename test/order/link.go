@@ -133,7 +133,7 @@ func (*host) Masks(map[id.HomePID]uint64) {}
 
 // WantCopy checks that a call needs no second copy if only a blocked signal has come.
 func (h *host) WantCopy() {
-	if h.asks++; h.asks > 1 && len(h.y.stubs) == 1 && h.w.hadOnly(signalsAwaited) && h.w.opOf(h.p.tasks[0]).nr != abi.SysRtSigtimedwait && h.w.opOf(h.p.tasks[0]).nr != abi.SysMmap {
+	if h.asked = true; h.stands && len(h.y.stubs) == 1 && h.w.hadOnly(signalsAwaited) && h.w.opOf(h.p.tasks[0]).nr != abi.SysRtSigtimedwait && h.w.opOf(h.p.tasks[0]).nr != abi.SysMmap {
 		broken(LawBegins, "a blocked signal keeps it from beginning")
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 const leader, mostThreads = id.HomePID(1), 3
 
-// The signals. All have handlers, and only sigDirected and sigPoke have SA_RESTART.
+// The signals. All but sigAwaited have handlers, and only sigDirected and sigPoke have SA_RESTART.
 const (
 	sigProcess  = 34
 	sigDirected = 35
@@ -190,7 +190,8 @@ func (p *process) handle(t *task, si abi.Siginfo) {
 		p.got[sig][n], p.latest[t.tid][sig] = true, n
 	}
 	if t.tid == leader && p.w.asleep {
-		if p.w.asleep = false; sig == sigProcess && p.w.had[hostDies] == 0 && p.w.keepsSignals() {
+		ends := p.w.opOf(t).nr == abi.SysRtSigtimedwait && p.w.things.sent[sigAwaited] > p.handled[sigAwaited]
+		if p.w.asleep = false; sig == sigProcess && !ends && p.w.had[hostDies] == 0 && p.w.keepsSignals() {
 			p.sees(LawBegins, "a handler runs, and the call that was waiting goes on")
 		}
 	}

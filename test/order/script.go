@@ -232,6 +232,7 @@ func (w *world) lastResort() step {
 	} else if p == nil {
 		broken(LawEnds, "the process runs nowhere")
 	} else if hasHost(w) && len(w.stay.host.m.Due()) > 0 && w.had[cancelLost] > 0 {
+		w.busyAt = w.now
 		return step{name: "answer is overdue", do: w.stay.host.disconnect}
 	}
 	p.checkSignals()

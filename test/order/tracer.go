@@ -203,6 +203,7 @@ func (h *host) resume(wait waiter, number uint64, sent bool) {
 	if h.m.Thaw(heldOf(h.held()...)) {
 		h.queue(wait, nil, h.held()...)
 	}
+	h.stands = h.asked && number != 0 && abi.IsRestart(int64(h.p.tasks[0].regs.RAX))
 	h.m.Resume(heldOf(h.held()...), number, sent)
 	h.release(wait, h.m.Resumed)
 }
@@ -212,7 +213,7 @@ func (h *host) mayCopy() bool { return h.mayMove() && h.m.MayCopy() }
 func (h *host) startCopy()    { h.spawn("copy", h.copy) }
 
 func (h *host) copy(wait waiter) {
-	l, held := h.link, h.holds
+	l, held, began := h.link, h.holds, h.w.nonce
 	quit := func() bool { return l == nil || h.link != l || h.gaveUp }
 	h.holds, h.gaveUp = false, false
 	s, cut, err := h.freeze(wait, true, quit)
@@ -234,7 +235,7 @@ func (h *host) copy(wait waiter) {
 		return
 	}
 	if h.resume(wait, cut.Number, small); errors.Is(err, hostend.ErrUnchanged) {
-		h.holds, h.tried = h.holds || held, h.w.nonce
+		h.holds, h.tried = h.holds || held, began
 		return
 	} else if err == nil && !small && !quit() {
 		h.send(final)
