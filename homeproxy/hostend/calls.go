@@ -169,10 +169,8 @@ func (m *Machine) take(c *Call, s Step) {
 			s.state = Kept
 			m.GoHome(c.Homeward)
 		}
-	default: // the call continues its earlier attempt when it begins again
-		if c.answer, c.stops, t.until = -abi.ERestartNoInt, s.stops, c.until; s.state == Parked || s.state == Uncopied {
-			t.waited, c.answer = waited{c.Notice, c.waitCode}, cmp.Or(c.waitCode, c.answer)
-		}
+	case s.state != Working: // the call continues its earlier attempt when it begins again
+		c.answer, c.stops, t.until, t.waited = cmp.Or(c.waitCode, -abi.ERestartNoInt), s.stops, c.until, waited{c.Notice, c.waitCode}
 	}
 	m.enter(t, s.state)
 	if m.runOn(t); c.Waits() && s.work != nil {

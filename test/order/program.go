@@ -190,8 +190,7 @@ func (p *process) handle(t *task, si abi.Siginfo) {
 		p.got[sig][n], p.latest[t.tid][sig] = true, n
 	}
 	if t.tid == leader && p.w.asleep {
-		ends := p.w.opOf(t).nr == abi.SysRtSigtimedwait && p.w.things.sent[sigAwaited] > p.handled[sigAwaited]
-		if p.w.asleep = false; sig == sigProcess && !ends && p.w.had[hostDies] == 0 && p.w.keepsSignals() {
+		if p.w.asleep = false; sig == sigProcess && p.w.had[hostDies] == 0 && p.w.keepsSignals() {
 			p.sees(LawBegins, "a handler runs, and the call that was waiting goes on")
 		}
 	}
