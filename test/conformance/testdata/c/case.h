@@ -327,6 +327,7 @@ MAYBE static long (*friend_calls[CALLS])(long, int fd); /* set before main, by c
 /*
  * await_call returns when the first thread of process p waits in a system call. For a guest, /proc
  * shows its shadow, which makes the calls that go home. The read of the friend's answer does not count.
+ * After a move home, a partial recv waits for its rest in ppoll.
  */
 MAYBE static void await_call(pid_t p, long call)
 {
@@ -335,7 +336,7 @@ MAYBE static void await_call(pid_t p, long call)
 	for (int64_t began = MONO; getppid() == p; nap(2)) {
 		long nr, first;
 		if (slurp(path, text, sizeof text) > 0 && sscanf(text, "%ld %li", &nr, &first) == 2 &&
-		    (nr == call || nr == SYS_restart_syscall) && !(nr == SYS_read && first == friend_fd))
+		    (nr == call || nr == SYS_restart_syscall || (call == SYS_recvfrom && nr == SYS_ppoll)) && !(nr == SYS_read && first == friend_fd))
 			return;
 		if (MONO - began > 60000) {
 			dprintf(1, "not ok %s: it does not wait in call %ld; %s has %s\n", case_name, call, path, text);
