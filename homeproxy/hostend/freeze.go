@@ -64,7 +64,8 @@ func (m *Machine) Open() {
 
 // Hold begins a copy or a homecoming. The caller has the right to trace.
 func (m *Machine) Hold(copying bool) {
-	m.phase, m.copying, m.wasHalted, m.naps = holding, copying, m.halted, map[id.HomePID]uint64{}
+	m.phase, m.copying, m.naps = holding, copying, map[id.HomePID]uint64{}
+	m.wasHalted = m.halted || !m.haltKnown && m.process.IsStopped() // by an earlier agent
 	for _, t := range m.threads {
 		if m.mayLast(t) && !t.call.known {
 			t.call.asked = true

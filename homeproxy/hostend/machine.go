@@ -70,10 +70,11 @@ type Machine struct {
 	freeze
 	copies
 
-	running  bool // from Begin to End
-	halted   bool // the shadow is stopped, so the guest gets SIGSTOP too
-	fragile  bool // see NoteFragile
-	homeward bool // WantHome was called
+	running   bool // from Begin to End
+	halted    bool // the shadow is stopped, so the guest gets SIGSTOP too
+	haltKnown bool // home has told this agent whether it is
+	fragile   bool // see NoteFragile
+	homeward  bool // WantHome was called
 }
 
 // State says what a thread of the guest does. docs/architecture.md has the table.
@@ -268,7 +269,7 @@ func (m *Machine) sendExit(e exit) {
 // for a signal that no process has sent. But an earlier agent may have stopped it.
 func (m *Machine) Halt(yes bool) {
 	was := m.halted
-	if m.halted = yes; m.phase != holding && (yes || was || m.process.IsStopped()) {
+	if m.halted, m.haltKnown = yes, true; m.phase != holding && (yes || was || m.process.IsStopped()) {
 		m.process.Halt(yes)
 	}
 	m.attend()
