@@ -90,6 +90,7 @@ func (g *Guest) Disconnected() {
 	defer g.unlock()
 	g.cache.session = 0
 	g.table.Connect(false)
+	g.machine.Disconnected()
 	g.wakeLocked() // reads that wait for the dropped fetches are forwarded
 }
 

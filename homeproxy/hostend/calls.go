@@ -238,10 +238,13 @@ func (m *Machine) Resend() {
 	for _, e := range m.exits {
 		m.sendExit(e)
 	}
-	holds := m.holds // a new connection forwards signals again
-	m.holds, m.heldDue = false, 0
-	m.holdSignals(holds)
+	if m.connected = true; m.holds { // a new connection forwards signals again
+		m.sendHold()
+	}
 }
+
+// Disconnected says that the frames on their way are lost.
+func (m *Machine) Disconnected() { m.connected, m.heldDue = false, 0 }
 
 // cancel makes home end c now. The result shows how much of the call was done.
 func (m *Machine) cancel(c *Call) {

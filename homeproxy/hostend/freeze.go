@@ -95,7 +95,7 @@ func (m *Machine) Lasts(b wire.LastsBody) {
 
 // IsAsking reports whether such an answer is due, or Held.
 func (m *Machine) IsAsking() bool {
-	return m.holds && m.heldDue > 0 || slices.ContainsFunc(m.threads, func(t *thread) bool { return m.mayLast(t) && t.call.asked && !t.call.known })
+	return m.holds && (m.heldDue > 0 || !m.connected) || slices.ContainsFunc(m.threads, func(t *thread) bool { return m.mayLast(t) && t.call.asked && !t.call.known })
 }
 
 // Spare chooses the threads that are not stopped.
@@ -155,12 +155,16 @@ func (m *Machine) Frozen(held []Held) {
 }
 
 // HoldSignals makes home keep later signals until the process is back, unless this is a copy.
-func (m *Machine) HoldSignals() { m.holdSignals(!m.copying) }
+func (m *Machine) HoldSignals() {
+	if m.holds = !m.copying; m.holds {
+		m.sendHold()
+	}
+}
 
-func (m *Machine) holdSignals(yes bool) {
-	if m.holds != yes {
-		m.holds, m.heldDue = yes, m.heldDue+1
-		m.home.Hold(yes)
+func (m *Machine) sendHold() {
+	if m.connected {
+		m.heldDue++
+		m.home.Hold(m.holds)
 	}
 }
 
@@ -253,6 +257,9 @@ func (m *Machine) Resumed() {
 	if m.halted || m.wasHalted {
 		m.process.Halt(m.halted)
 	}
-	m.holdSignals(false)
+	if m.holds {
+		m.holds = false
+		m.sendHold()
+	}
 	m.Return(true)
 }

@@ -61,7 +61,7 @@ var faults = []fault{
 		h.m.Pends()
 		h.send(func(_ *link, m *homeend.Machine) { m.Heard(heard) })
 	}},
-	{"host repeats", 1, hasHost, func(w *world, _ int) {
+	{"host repeats", 1, func(w *world) bool { return hasHost(w) && w.stay.host.link != nil }, func(w *world, _ int) {
 		w.stay.host.table.Resend()
 		w.stay.host.m.Resend()
 	}},

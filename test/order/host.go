@@ -166,6 +166,7 @@ func (h *host) disconnect() {
 	h.link.close(1)
 	h.link = nil
 	h.table.Connect(false)
+	h.m.Disconnected()
 	h.m.Wake()
 }
 
