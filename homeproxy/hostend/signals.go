@@ -281,7 +281,6 @@ func (m *Machine) watch(c *Call) {
 			return
 		}
 		if st := m.process.Signals(c.TID); c.HasSignal(st) {
-			t.sent = 0
 			m.cancel(c)
 		} else if c.watched = t.sent&(^st.Blocked|c.Awaits) != 0; c.watched {
 			m.process.After(min(max(time.Duration(m.process.Now()-t.sentAt)/4, 50*time.Microsecond), time.Second), look)
