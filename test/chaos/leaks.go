@@ -15,6 +15,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/procfs"
 	"mosix/lab"
+	"mosix/node/ferry"
 	"mosix/test/survive"
 )
 
@@ -68,8 +69,8 @@ func (w *world) census() (map[item]int, error) {
 			for _, l := range links {
 				if to, err := os.Readlink(l); namespace.MatchString(to) {
 					have[item{"namespaces", n.Name, to}] = 1
-				} else if _, gone := os.Stat(w.Path(n.Name, to)); gone == nil && strings.HasPrefix(to, "/proc/") && !sampled[to] {
-					sampled[to] = true // the agent keeps the files open from which it reads loads
+				} else if _, gone := os.Stat(w.Path(n.Name, to)); gone == nil && (strings.HasPrefix(to, "/proc/") || strings.HasSuffix(to, ferry.EventsSuffix)) && !sampled[to] {
+					sampled[to] = true // the agent keeps the files open from which it reads loads, and that of its events
 				} else if err == nil && strings.Contains(l, "/fd/") {
 					have[item{"descriptors", n.Name, inode.ReplaceAllString(to, "")}]++
 				}
