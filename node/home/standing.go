@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"mosix/homeproxy"
+	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -57,7 +58,7 @@ func (a *away) attend(sh *shadow.Shadow) error {
 	sh.OnDoubt = func(err error) { a.unprotect(fmt.Sprintf("Its copy could not be kept: %v.", err)) }
 	sh.OnBorn, sh.OnChange, sh.OnWritten, sh.OnOpened = a.adoptChild, a.rightsChanged, a.fileWritten, a.countersOpened
 	sh.KeepNames(a.h.Names)
-	sh.Numbers = a.numbers
+	sh.Step(func(*homeend.Machine) { sh.Numbers = a.numbers }) // it already looks at its signals
 	sh.Bound(a.h.Groups.Of(sh.PID))
 	sh.OnExit = func(u image.Usage, status uint8) {
 		a.exit.Store(&history.Ending{Known: true, Status: int(status) << 8})
