@@ -236,6 +236,7 @@ func (w *world) lastResort() step {
 		return step{name: "answer is overdue", do: w.stay.host.disconnect}
 	}
 	p.checkSignals()
+	w.busyAt = w.now // the step below may start timers
 	for _, t := range p.tasks {
 		if w.opOf(t).nr == abi.SysRtSigtimedwait && setOf(p.pending)&abi.SigBit(sigAwaited) == 0 {
 			return step{name: signalsAwaited, do: func() { w.signal(sigAwaited, abi.SIQueue) }}
