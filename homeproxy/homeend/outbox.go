@@ -24,7 +24,7 @@ func (m *Machine) HasDue() (due bool) {
 	return due
 }
 
-// Hurry adds n to the number of those who wait for the due calls. For them a stopped process makes its calls
+// Hurry adds n to the number of goroutines that wait for the due calls. For them a stopped process makes its calls
 // on files through ptrace. The others could block, so they wait for SIGCONT.
 func (m *Machine) Hurry(n int) {
 	if m.guard != nil {

@@ -16,7 +16,7 @@ import (
 //	TakeSignals, NextSignal, Queued, Continue   it queues the waiting signals
 //	Return                all threads run again
 
-// tracer says who may trace the guest.
+// tracer is the state of the right to trace the guest.
 type tracer struct {
 	holder    holder
 	borrowers int // they wait for Borrow, and go before the machine's own stops
@@ -65,7 +65,7 @@ func (m *Machine) stop(t *thread) {
 	m.process.Stop(t.tid, c)
 }
 
-// Queue adds n to the number of those who wait for Borrow.
+// Queue adds n to the number of goroutines that wait for Borrow.
 func (m *Machine) Queue(n int) {
 	m.borrowers += n
 	m.attend()
