@@ -231,7 +231,10 @@ func (m *Machine) Resume(held []Held, number uint64, sent bool) {
 		}
 		t.needs = t.needs && t.stand.copy != 0
 	}
-	m.checkTrack()
+	if m.checkTrack(); m.holds { // ahead of the next call, which may raise a signal
+		m.holds = false
+		m.sendHold()
+	}
 	if m.events.Note("resume", 0, id.Seq(number), 0); number != 0 {
 		m.copied = len(m.threads)
 	}
@@ -256,10 +259,6 @@ func (m *Machine) Resume(held []Held, number uint64, sent bool) {
 func (m *Machine) Resumed() {
 	if m.halted || m.wasHalted {
 		m.process.Halt(m.halted)
-	}
-	if m.holds {
-		m.holds = false
-		m.sendHold()
 	}
 	m.Return(true)
 }
