@@ -21,7 +21,7 @@ ARGS     ?=
 
 # The parts of make soak, and the benchmarks of make bench. Each is a target soak-NAME or bench-NAME.
 PARTS := seeds order faults sim judge takeovers conformance workloads protect chaos qemu packages accept
-NAMES := move
+NAMES := everyday
 
 # make soak draws a new seed, unless the command line has one. DURATION is for tests without a natural end.
 SEED     := $(shell echo $$((RANDOM * 32768 + RANDOM + 1)))
@@ -80,7 +80,7 @@ define gotest
 	--raw-command -- $(GO) test -json -vet=off $(2) $(3)
 endef
 
-.PHONY: help build lab-programs demo check test test-unit test-pure test-race test-kernel test-cluster test-agents test-protected lint fuzz soak bench bench-move bench-harm bench-usage bench-parallel bench-protect bench-checkpoint programs chaos accept balance-report install uninstall package screenshots dashboard clean go
+.PHONY: help build lab-programs demo check test test-unit test-pure test-race test-kernel test-cluster test-agents test-protected lint fuzz soak bench bench-everyday bench-move bench-harm bench-usage bench-parallel bench-protect bench-checkpoint programs chaos accept balance-report install uninstall package screenshots dashboard clean go
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' Makefile
@@ -147,11 +147,16 @@ dashboard: go ## write dashboards/mosix.json from dashboards/panels.go
 programs: go ## check docs/programs.md with the real programs (needs root, and those programs on PATH)
 	$(GO) run ./test/programs $(ARGS)
 
-bench: ## run the benchmarks NAMES, each a target bench-NAME below; the default is move
+bench: ## run the benchmarks NAMES, each a target bench-NAME below; the default is everyday
 	@$(MAKE) -j1 $(NAMES:%=bench-%)
 
 bench-move: build ## measure moves: freeze and total time, beside stop-and-copy (needs root)
 	$(BIN)/mosixctl bench move $(ARGS)
+
+bench-everyday: go ## measure 22 everyday jobs on one node and on three (needs root and their programs; takes two hours, or ARGS="-runs 1 tar-xz")
+	@mkdir -p $(BIN)
+	$(GO) build -o $(BIN)/everyday ./test/everyday
+	$(BIN)/everyday $(ARGS)
 
 bench-harm: go ## measure six jobs with and without mosix on four kinds of links (needs root, a C compiler, xz and numpy; takes 10 minutes)
 	@mkdir -p $(BIN)

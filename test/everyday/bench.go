@@ -1,0 +1,137 @@
+package main
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"mosix/lab"
+)
+
+const (
+	nodes = 3
+	quota = 0.4 // processors of each node
+	// charged ends the name of a setup in which the agents use the quotas of their nodes.
+	charged = "+agents"
+	// settle is the time in which new agents measure their links.
+	settle = 3 * time.Second
+)
+
+// bench has the settings that all runs share.
+type bench struct {
+	setups         []string
+	runs           int
+	scale          float64
+	reuse, kill    bool
+	keep, logLevel string
+	random         *rand.Rand
+}
+
+// outcome is the result of one run. Times are in seconds.
+type outcome struct {
+	Wall, CPU float64
+	Sum       string // of the result; "" if the job has failed
+
+	agents                   []float64 // CPU time of each
+	moves, forced, takeovers float64
+}
+
+// measure alternates between a run without mosix, and one in each setup.
+func (b *bench) measure(ctx context.Context, j job) (r row, err error) {
+	dir := filepath.Join(b.keep, fmt.Sprintf("%s-x%g-%.3x", j.name, b.scale, sha256.Sum256([]byte(j.text))))
+	if err := b.prepare(ctx, j, dir); err != nil {
+		return r, err
+	}
+	r = row{job: j.name, cells: make([]cell, len(b.setups))}
+	for range b.runs {
+		alone, err := b.alone(ctx, j, dir)
+		if err != nil {
+			return r, err
+		}
+		for i, setup := range b.setups {
+			with, err := b.spread(ctx, j, dir, setup, alone.Wall)
+			if err != nil {
+				return r, err
+			}
+			p := pair{alone, with}
+			r.cells[i] = cell{setup, append(r.cells[i].pairs, p)}
+			fmt.Fprintf(os.Stderr, "%-10s %s: %s\n", j.name, setup, p)
+		}
+	}
+	return r, nil
+}
+
+// prepare makes the input of j, unless dir has it.
+func (b *bench) prepare(ctx context.Context, j job, dir string) error {
+	if _, err := os.Stat(filepath.Join(dir, inputFile)); err == nil {
+		return nil
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	return b.inLab(ctx, j, lab.Options{Nodes: 1, NoAgents: true}, func(s site) error {
+		input, err := s.shell("prepare >&2; tar c .").Output()
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(filepath.Join(dir, inputFile), input, 0o644)
+	})
+}
+
+// alone runs j on one node without an agent.
+func (b *bench) alone(ctx context.Context, j job, dir string) (o outcome, err error) {
+	saved := filepath.Join(dir, "alone.json")
+	if text, err := os.ReadFile(saved); err == nil && b.reuse {
+		err = json.Unmarshal(text, &o)
+		return o, err
+	}
+	err = b.inLab(ctx, j, lab.Options{Nodes: 1, CPUs: []float64{quota}, NoAgents: true}, func(s site) (err error) {
+		if err := s.unpack(dir); err != nil {
+			return err
+		}
+		var screen []byte
+		if o, screen, err = s.work(time.Hour); err == nil && o.Sum == "" {
+			err = fmt.Errorf("it fails without mosix: %q", screen[max(0, len(screen)-300):])
+		}
+		return err
+	})
+	if err != nil {
+		return o, err
+	}
+	text, err := json.Marshal(o)
+	return o, errors.Join(err, os.WriteFile(saved, text, 0o644))
+}
+
+// spread runs j on the first of three nodes. It takes so many seconds alone.
+func (b *bench) spread(ctx context.Context, j job, dir, setup string, alone float64) (o outcome, err error) {
+	link, inside := strings.CutSuffix(setup, charged)
+	usual := time.Duration(alone * float64(time.Second))
+	err = b.inLab(ctx, j, lab.Options{Nodes: nodes, CPUs: []float64{quota}, Link: link, LogLevel: b.logLevel}, func(s site) (err error) {
+		if err = s.unpack(dir); err == nil && inside {
+			err = s.chargeAgents()
+		}
+		if err != nil {
+			return err
+		}
+		time.Sleep(settle)
+		before := s.agentTimes()
+		killed := func() error { return nil }
+		if b.kill {
+			killed = s.killHost(time.Duration(b.random.Float64() * float64(usual) / nodes))
+		}
+		var screen []byte
+		o, screen, err = s.work(time.Minute + 3*usual)
+		for i, used := range s.agentTimes() {
+			o.agents = append(o.agents, max(0, used-before[i]))
+		}
+		return errors.Join(err, killed(), s.collect(&o, screen, filepath.Join(dir, time.Now().Format("150405-")+setup)))
+	})
+	return o, err
+}

@@ -1,0 +1,88 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strings"
+)
+
+// pair is a run with mosix, and the run without it that came before.
+type pair struct{ alone, with outcome }
+
+func (p pair) speedup() float64 { return p.alone.Wall / p.with.Wall }
+
+func (p pair) wrong() bool { return p.with.Sum != p.alone.Sum }
+
+// agents returns the CPU time of all agents, in percent of the job's.
+func (p pair) agents() (percent float64) {
+	for _, seconds := range p.with.agents {
+		percent += 100 * seconds / p.alone.CPU
+	}
+	return percent
+}
+
+func (p pair) String() string {
+	text := fmt.Sprintf("%.2fx, %.1f s of %.1f s, %.2f nodes busy; agents %.0f %% %.1f s; %.0f moves, %.0f forced copies, %.0f takeovers",
+		p.speedup(), p.with.Wall, p.alone.Wall, p.with.CPU/quota/p.with.Wall, p.agents(), p.with.agents, p.with.moves, p.with.forced, p.with.takeovers)
+	if p.wrong() {
+		text += "; WRONG"
+	}
+	return text
+}
+
+// cell has the runs of a job in one setup.
+type cell struct {
+	setup string
+	pairs []pair
+}
+
+func (c cell) wrong() bool { return slices.ContainsFunc(c.pairs, pair.wrong) }
+
+func (c cell) median(of func(pair) float64) float64 {
+	var values []float64
+	for _, p := range c.pairs {
+		values = append(values, of(p))
+	}
+	return median(values)
+}
+
+func median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
+}
+
+type row struct {
+	job   string
+	cells []cell
+}
+
+func (r row) wrong() bool { return slices.ContainsFunc(r.cells, cell.wrong) }
+
+// printTable prints two columns for each setup: the speed-up, and the CPU time of the agents.
+func printTable(w io.Writer, rows []row) {
+	if len(rows) == 0 {
+		return
+	}
+	head, foot, lines := "| job |", "| geometric mean; median for agents |", make([]string, len(rows))
+	for column, first := range rows[0].cells {
+		var shares []float64
+		product := 1.0
+		for i, r := range rows {
+			c, mark := r.cells[column], ""
+			if c.wrong() {
+				mark = " WRONG"
+			}
+			shares, product = append(shares, c.median(pair.agents)), product*c.median(pair.speedup)
+			lines[i] += fmt.Sprintf(" %.2f%s | %.0f %% |", c.median(pair.speedup), mark, shares[i])
+		}
+		head += " " + first.setup + " | agents |"
+		foot += fmt.Sprintf(" %.2f | %.0f %% |", math.Pow(product, 1/float64(len(rows))), median(shares))
+	}
+	fmt.Fprintf(w, "%s\n|---|%s\n", head, strings.Repeat("---|---|", len(rows[0].cells)))
+	for i, r := range rows {
+		fmt.Fprintf(w, "| %s |%s\n", r.job, lines[i])
+	}
+	fmt.Fprintln(w, foot)
+}
