@@ -30,7 +30,7 @@ as_root() { :; }
 
 // site is a new lab for one run of a job, whose home is n1.
 type site struct {
-	cluster.Cluster
+	*cluster.Cluster
 	ctx    context.Context
 	script string
 	nodes  []lab.NodeStatus
@@ -52,7 +52,7 @@ func (b *bench) inLab(ctx context.Context, j job, o lab.Options, use func(site) 
 	if err != nil {
 		return err
 	}
-	s := site{cluster.Cluster{Lab: l}, ctx, fmt.Sprintf(prelude, b.scale) + j.text + "\n", status.Nodes}
+	s := site{&cluster.Cluster{Lab: l}, ctx, fmt.Sprintf(prelude, b.scale) + j.text + "\n", status.Nodes}
 	setup := s.shell("as_root")
 	setup.As = cluster.Root
 	if _, err := setup.Output(); err != nil {
