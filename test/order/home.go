@@ -146,10 +146,10 @@ func (h *home) takeOver(wait waiter) {
 
 // guestDied handles the frame that reports the end of the guest.
 func (h *home) guestDied(status int) {
-	_, exits := h.m.Exit()
+	earlier, exits := h.m.Exit()
 	if !h.m.Died(status) {
 		h.claim.Doom("killed")
-	} else if status == killed && !exits {
+	} else if status == killed && (!exits || earlier == killed) {
 		h.w.ended = true // it had no copy
 	} else {
 		h.spawn("end", h.die)
