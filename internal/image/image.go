@@ -137,6 +137,7 @@ const (
 	Locked
 	Anchored  // see Area.IsAnchored; on a host, a userfaultfd reports its missing pages
 	Droppable // MAP_DROPPABLE; only a restart maps such an area with this flag
+	LocalNode // MPOL_LOCAL, from numa_maps; read only for a guest that may have set it
 )
 
 // Has reports whether a has all bits of b.

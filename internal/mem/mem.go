@@ -4,6 +4,7 @@
 package mem
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sort"
@@ -105,7 +106,7 @@ func Remove(rs []Range, r Range) []Range {
 
 // Normalize sorts rs, joins those that touch or overlap, and drops empty ones.
 func Normalize(rs []Range) []Range {
-	sort.Slice(rs, func(i, j int) bool { return rs[i].Start < rs[j].Start })
+	slices.SortFunc(rs, func(a, b Range) int { return cmp.Compare(a.Start, b.Start) })
 	out := rs[:0]
 	for _, r := range rs {
 		if r.Len() == 0 {

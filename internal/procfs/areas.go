@@ -1,6 +1,8 @@
 package procfs
 
 import (
+	"slices"
+	"strconv"
 	"strings"
 
 	"mosix/internal/image"
@@ -31,6 +33,15 @@ func (fs FS) Areas(pid int, file string, exclude mem.Range) (as []image.Area, vv
 	return l.Areas, l.VVar, err
 }
 
+// LayoutOf is Layout for the lines of maps.
+func LayoutOf(maps []Area, exclude mem.Range) Layout {
+	lines := make([]Smap, len(maps))
+	for i, a := range maps {
+		lines[i].Area = a
+	}
+	return layoutOf(lines, exclude)
+}
+
 func layoutOf(lines []Smap, exclude mem.Range) (l Layout) {
 	for _, m := range lines {
 		name := ""
@@ -57,7 +68,7 @@ func layoutOf(lines []Smap, exclude mem.Range) (l Layout) {
 				a.Advice |= adviceOf[code]
 			}
 		}
-		l.Areas = append(l.Areas, a)
+		l.Areas = append(slices.Grow(l.Areas, len(lines)-len(l.Areas)), a)
 	}
 	l.Areas, l.Guards = image.JoinGuards(l.Areas)
 	return l
@@ -67,4 +78,17 @@ func layoutOf(lines []Smap, exclude mem.Range) (l Layout) {
 var adviceOf = map[string]image.Advice{
 	"nr": image.NoReserve, "dc": image.DontFork, "wf": image.WipeOnFork, "dd": image.DontDump, "hg": image.HugePage, "nh": image.NoHugePage,
 	"sr": image.Sequential, "rr": image.Random, "mw": image.MayWrite, "lo": image.Locked, "um": image.Anchored, "dp": image.Droppable,
+}
+
+// MarkLocal adds image.LocalNode to the areas of process pid that have that policy.
+func (fs FS) MarkLocal(pid int, as []image.Area) {
+	text, _ := fs.Read(pid, "numa_maps") // missing in a kernel without NUMA
+	for line := range strings.Lines(string(text)) {
+		start, rest, _ := strings.Cut(line, " ")
+		if at, err := strconv.ParseUint(start, 16, 64); err == nil && strings.HasPrefix(rest, "local") {
+			if a := image.Find(as, mem.Addr(at)); a != nil {
+				a.Advice |= image.LocalNode
+			}
+		}
+	}
 }

@@ -360,13 +360,17 @@ func (s *Source) watched(a image.Area, mark bool) (f found) {
 func (s *Source) protect(a image.Area, more uint64) (f found) {
 	const most, huge = 16 << 20, 2 << 20
 	fresh := mem.Subtract([]mem.Range{a.Range}, s.clean)
+	if len(fresh) == 0 && a.Len() <= most { // most areas of most rounds
+		return s.watchedPart(a, a.Range, true, more, s.scan)
+	}
 	var pieces []mem.Range
-	for at := a.Start; ; {
-		if at, f.err = kern.FirstPage(s.pagemap, mem.Range{Start: at, End: a.End}); f.err != nil {
-			return f
-		}
-		if at == a.End {
-			break
+	for at := a.Start; at < a.End; {
+		if a.Len() > most {
+			if at, f.err = kern.FirstPage(s.pagemap, mem.Range{Start: at, End: a.End}); f.err != nil {
+				return f
+			} else if at == a.End {
+				break
+			}
 		}
 		// The kernel would split a huge page in which a piece begins or ends.
 		p := mem.Range{Start: at, End: min(at&^(huge-1)+most, a.End)}

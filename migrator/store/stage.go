@@ -36,7 +36,7 @@ type zapPart struct{ Ranges []mem.Range }
 
 // Discard empties the stage, for a new copy.
 func (s *Store) Discard() error {
-	const kept = 256 << 10 // small copies reuse these pages
+	const kept = 2 << 20 // small copies reuse these pages
 	end := s.stage.end
 	if s.stage.end = 0; end <= kept {
 		return nil

@@ -121,7 +121,7 @@ func Rewind(p *tracer.Process) error {
 		if rewind(entries, &r.RIP, &r.RDI, &r.RSI, r.R8, r.R10) {
 			r.OrigRAX = abi.NoCall
 		}
-		if err := rewindFrames(p, entries, mem.Addr(r.RSP)); err != nil {
+		if err := rewindFrames(p, entries, r); err != nil {
 			return err
 		}
 	}
@@ -147,34 +147,22 @@ func rewind(entries []clockEntry, rip, rdi, rsi *uint64, r8, r10 uint64) bool {
 	return false
 }
 
-// rewindFrames corrects the signal frames above sp whose signal interrupted a clock function. These
+// rewindFrames corrects the signal frames of a thread whose signal interrupted a clock function. These
 // functions call no other function, so their addresses appear on a stack only as the RIP of a
 // signal frame. Such an address may remain from an old, partly overwritten frame. isFrame detects
 // that case, and the stack is not changed.
-func rewindFrames(p *tracer.Process, entries []clockEntry, sp mem.Addr) error {
-	b := stackAbove(p, sp)
-	n := len(b)
-	le := binary.LittleEndian
+func rewindFrames(p *tracer.Process, entries []clockEntry, r *abi.Regs) error {
 	const toR8, toR10, toRDI, toRSI = 128, 112, 64, 56 // offsets below RIP in struct sigcontext
-	for i := toR8; i+8 <= n; i += 8 {
-		rip := le.Uint64(b[i:])
-		if rip < uint64(p.Region.Base) {
-			continue
+	return eachFrame(p, r, func(b []byte, i int, at mem.Addr) error {
+		rip, rdi, rsi := le.Uint64(b[i:]), le.Uint64(b[i-toRDI:]), le.Uint64(b[i-toRSI:])
+		if rip < uint64(p.Region.Base) || !rewind(entries, &rip, &rdi, &rsi, le.Uint64(b[i-toR8:]), le.Uint64(b[i-toR10:])) {
+			return nil
 		}
-		if !isFrame(b, i, uint64(sp&^7)) {
-			continue
-		}
-		rdi, rsi := le.Uint64(b[i-toRDI:]), le.Uint64(b[i-toRSI:])
-		if !rewind(entries, &rip, &rdi, &rsi, le.Uint64(b[i-toR8:]), le.Uint64(b[i-toR10:])) {
-			continue
-		}
-		for off, v := range map[int]uint64{0: rip, toRDI: rdi, toRSI: rsi} {
-			var w [8]byte
-			le.PutUint64(w[:], v)
-			if _, err := p.WriteMemory(sp&^7+mem.Addr(i-off), w[:]); err != nil {
-				return fmt.Errorf("correct a signal frame: %w", err)
+		for off, v := range map[mem.Addr]uint64{0: rip, toRDI: rdi, toRSI: rsi} {
+			if _, err := p.WriteMemory(at-off, le.AppendUint64(nil, v)); err != nil {
+				return err
 			}
 		}
-	}
-	return nil
+		return nil
+	})
 }

@@ -3,6 +3,7 @@ package thaw
 import (
 	"encoding/binary"
 	"fmt"
+	"sync"
 
 	"mosix/internal/abi"
 	"mosix/internal/image"
@@ -13,39 +14,62 @@ import (
 
 // This file finds and corrects the signal frames on the stacks of a process that moves.
 
-// stackAbove reads up to 256 KiB of a stack, starting at sp rounded down to a multiple of 8.
-func stackAbove(p *tracer.Process, sp mem.Addr) []byte {
-	const depth = 256 << 10
-	b := make([]byte, depth)
-	n, _ := kern.ReadVM(p.PID, b, mem.Range{Start: sp &^ 7, End: sp&^7 + depth})
-	if n <= 0 { // the stack ends within these 256 KiB: read it page by page
-		for n = 0; n < depth; {
-			step := mem.PageSize - int(sp&^7+mem.Addr(n))%mem.PageSize
-			k, err := kern.ReadVM(p.PID, b[n:min(n+step, depth)], mem.Range{Start: sp&^7 + mem.Addr(n), End: sp&^7 + mem.Addr(min(n+step, depth))})
-			n += max(k, 0)
-			if err != nil {
+// stackDepth is how many bytes of a stack are searched for signal frames.
+const stackDepth = 256 << 10
+
+// stacks has buffers for stackAbove. Each copy of a guest reads all its stacks.
+var stacks = sync.Pool{New: func() any { return new([stackDepth]byte) }}
+
+// stackAbove reads a stack into b, starting at sp, and returns the part that exists.
+func stackAbove(p *tracer.Process, sp mem.Addr, b []byte) []byte {
+	n, _ := kern.ReadVM(p.PID, b, mem.Range{Start: sp, End: sp + mem.Addr(len(b))})
+	if n <= 0 { // the stack ends within b: read it page by page
+		for n = 0; n < len(b); {
+			end := min(n+mem.PageSize-int(sp+mem.Addr(n))%mem.PageSize, len(b))
+			k, err := kern.ReadVM(p.PID, b[n:end], mem.Range{Start: sp + mem.Addr(n), End: sp + mem.Addr(end)})
+			if n += max(k, 0); err != nil {
 				break
 			}
 		}
 	}
-	return b[:max(n, 0)]
+	return b[:n]
 }
+
+// eachFrame calls f for each signal frame on the stack of a thread with the registers r. The frame's RIP is at
+// offset i of b, and at the address at.
+func eachFrame(p *tracer.Process, r *abi.Regs, f func(b []byte, i int, at mem.Addr) error) error {
+	buffer := stacks.Get().(*[stackDepth]byte)
+	defer stacks.Put(buffer)
+	sp := mem.Addr(r.RSP) &^ 7
+	b := stackAbove(p, sp, buffer[:min(r.FSBase-uint64(sp), stackDepth)]) // C libraries put a thread's data above its stack
+	for i := 0; i+frameSegments < len(b); i += 8 {
+		if b[i+frameSegments] == userCode && isFrame(b, i, uint64(sp)) {
+			if err := f(b, i, sp+mem.Addr(i)); err != nil {
+				return fmt.Errorf("correct a signal frame: %w", err)
+			}
+		}
+	}
+	return nil
+}
+
+// The offset of the code segment above the RIP of a frame, and its value.
+const frameSegments, userCode = 16, 0x33
 
 // isFrame reports whether the word at offset i of stack b is the RIP of a complete signal frame. b
 // begins at address base. isFrame checks the fields that the kernel writes around RIP. In struct
 // ucontext these are uc_flags and a zero uc_link. In struct sigcontext they are EFLAGS, the code
 // segment, and the pointer to the FPU state, which lies above the frame.
 func isFrame(b []byte, i int, base uint64) bool {
-	const toFlags, toLink, flags, segments, fpstate = 168, 160, 8, 16, 56
+	const toFlags, toLink, flags, fpstate = 168, 160, 8, 56
 	if i < toFlags || i+fpstate+8 > len(b) {
 		return false
 	}
 	word := binary.LittleEndian.Uint64
-	const userCode, always, most = 0x33, 2, 1<<22 - 1
+	const always, most = 2, 1<<22 - 1
 	fp := word(b[i+fpstate:])
 	return word(b[i-toFlags:]) <= 7 && word(b[i-toLink:]) == 0 &&
 		word(b[i+flags:])&always != 0 && word(b[i+flags:]) <= most &&
-		word(b[i+segments:])&0xffff == userCode &&
+		word(b[i+frameSegments:])&0xffff == userCode &&
 		fp > base+uint64(i) && fp < base+uint64(i)+64<<10
 }
 
@@ -56,16 +80,13 @@ func startAgain(p *tracer.Process, again func(rip uint64) (uint64, bool)) error 
 		if to, in := again(t.Regs.RIP); in {
 			t.Regs.RIP, t.Regs.OrigRAX = to, abi.NoCall
 		}
-		sp := mem.Addr(t.Regs.RSP) &^ 7
-		b := stackAbove(p, sp)
-		for i := 0; i+8 <= len(b); i += 8 {
-			to, in := again(binary.LittleEndian.Uint64(b[i:]))
-			if !in || !isFrame(b, i, uint64(sp)) {
-				continue
+		if err := eachFrame(p, &t.Regs, func(b []byte, i int, at mem.Addr) (err error) {
+			if to, in := again(le.Uint64(b[i:])); in {
+				_, err = p.WriteMemory(at, le.AppendUint64(nil, to))
 			}
-			if _, err := p.WriteMemory(sp+mem.Addr(i), binary.LittleEndian.AppendUint64(nil, to)); err != nil {
-				return fmt.Errorf("correct a signal frame: %w", err)
-			}
+			return err
+		}); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -106,7 +127,7 @@ func fitFrames(p *tracer.Process, th *image.Thread, own []byte) error {
 		if known {
 			continue
 		}
-		b := stackAbove(p, sp)
+		b := stackAbove(p, sp, make([]byte, stackDepth))
 		seen = append(seen, span{sp, sp + mem.Addr(len(b)) + 1})
 		for i := 0; i+8 <= len(b); i += 8 {
 			if !isFrame(b, i, uint64(sp)) {

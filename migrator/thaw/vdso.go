@@ -91,7 +91,11 @@ type foundVDSO struct {
 
 // vdsoOf returns the vDSO of a process on this node. A guest may have a copy of home's vDSO.
 func vdsoOf(p *tracer.Process) (v foundVDSO, err error) {
-	v.at, _, err = findVDSO(p.PID, "[vdso]")
+	maps, err := p.Maps()
+	if err != nil {
+		return v, err
+	}
+	v.at, _, err = vdsoIn(maps, p.PID, "[vdso]")
 	if err == nil {
 		v.code, err = ownVDSO()
 		return v, err
@@ -99,7 +103,7 @@ func vdsoOf(p *tracer.Process) (v foundVDSO, err error) {
 	if !errors.Is(err, errNoVDSO) || p.Region == nil || p.Region.Header().State != stub.StateGuest {
 		return v, err
 	}
-	at, off, err := findVDSO(p.PID, image.VDSOName)
+	at, off, err := vdsoIn(maps, p.PID, image.VDSOName)
 	if err != nil {
 		return v, err
 	}
@@ -124,6 +128,10 @@ func findVDSO(pid int, name string) (r mem.Range, off uint64, err error) {
 	if err != nil {
 		return r, 0, fmt.Errorf("%w (%v)", tracer.ErrGone, err)
 	}
+	return vdsoIn(maps, pid, name)
+}
+
+func vdsoIn(maps []procfs.Area, pid int, name string) (r mem.Range, off uint64, err error) {
 	for _, a := range maps {
 		if a.Name == name && a.Executable() {
 			return a.Range, a.Offset, nil

@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 
@@ -100,6 +101,7 @@ its configuration again.`,
 			})
 			defer told() // do not log "stopping" if node.Run fails
 			go warnOfMissingFeatures(log)
+			defer runtime.KeepAlive(make([]byte, ballast))
 			return node.Run(ctx, conf, source, log)
 		},
 	}
@@ -110,6 +112,10 @@ its configuration again.`,
 	c.Flags().StringVar(&policy, "policy", "", "balancing policy; overrides policy in the configuration file")
 	return c
 }
+
+// ballast is added to the heap, and never touched. The live heap is so small that the garbage collector would
+// otherwise run after every few copies. A larger GOGC would also multiply large heaps.
+const ballast = 16 << 20
 
 // checkFiles validates the rules file, and prints whether it and the configuration file exist. The
 // caller has loaded conf from path.

@@ -41,9 +41,9 @@ func (t *backMember) trust() error {
 
 // checkRegion returns an error if the region differs from the one that was mapped into the process.
 func checkRegion(p *tracer.Process) error {
-	maps, err := procfs.Default.Maps(p.PID)
+	maps, err := p.FixMaps()
 	if err != nil {
-		return fmt.Errorf("%w (%v)", tracer.ErrGone, err)
+		return err
 	}
 	if err := wholeRegion(maps, p.Region); err != nil {
 		return err
