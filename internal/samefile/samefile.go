@@ -61,7 +61,8 @@ type Book struct {
 
 	mu    sync.Mutex
 	files map[key]*known
-	count int // number of checksums in files
+	busy  map[key]chan struct{} // closed when the file is no longer being hashed
+	count int                   // number of checksums in files
 }
 
 type known struct {
@@ -77,6 +78,7 @@ func (b *Book) Sums(f *os.File, pieces []uint64) (sums []Sum, stamp Stamp, ok bo
 	if err != nil || time.Since(time.Unix(0, max(stamp.Mtime, stamp.Ctime))) < settled {
 		return nil, stamp, false
 	}
+	defer b.takeTurn(k)()
 	sums = make([]Sum, len(pieces))
 	var missing []int
 	b.mu.Lock()
@@ -132,6 +134,27 @@ func (b *Book) Sums(f *os.File, pieces []uint64) (sums []Sum, stamp Stamp, ok bo
 		}
 	}
 	return sums, stamp, true
+}
+
+// takeTurn waits until earlier callers have hashed the file k. The workers of a job leave at the same
+// moment, with the same files.
+func (b *Book) takeTurn(k key) (done func()) {
+	b.mu.Lock()
+	earlier, own := b.busy[k], make(chan struct{})
+	if b.busy == nil {
+		b.busy = map[key]chan struct{}{}
+	}
+	b.busy[k] = own
+	if b.mu.Unlock(); earlier != nil {
+		<-earlier
+	}
+	return func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if close(own); b.busy[k] == own {
+			delete(b.busy, k)
+		}
+	}
 }
 
 // readPiece reads piece number p of f into b. A piece at the end of the file is shorter.
