@@ -19,8 +19,8 @@ var hopes = [codecs]measure{None: {0, 1}, S2: {1e-9, 0.25}, Zstd: {3e-9, 0.12}}
 const (
 	linkWindow = 8 << 20 // about so many of the last bytes measure the link
 	drift      = 0.005
-	// cpuPrice weighs processor time that does not delay the move. Other programs could use it.
-	cpuPrice = 0.25
+	// cpuPrice weighs processor time that does not delay the move. Its node is busy, or nothing would move.
+	cpuPrice = 1
 )
 
 // NewChooser returns a Chooser for a link that is expected to carry so many bytes per second.
