@@ -18,6 +18,7 @@ type Precopy struct {
 	run     time.Duration // how long the process has run since the last look
 	wrote   uint64        // Round.Written at the last look
 	speed   float64       // the most bytes per second that it has written between two looks
+	braked  bool          // it is slowed down although the move could be given up
 	slows   bool          // it was stopped in the last round
 	stopped bool          // it was stopped in any round
 }
@@ -42,7 +43,9 @@ const (
 )
 
 const (
-	freezeTrips = 4 // round trips in a freeze: for Ready, two probes and Commit
+	freezeTrips   = 4                     // round trips in a freeze: for Ready, two probes and Commit
+	brakedFreezes = 4                     // see brakes
+	unnoticed     = 10 * time.Millisecond // by so much a freeze may be longer, to save a round
 	// slowedLimit multiplies Limit for a move that must happen. Each round halves what is left.
 	slowedLimit       = 4
 	leastRun, mostRun = 200 * time.Microsecond, 20 * time.Millisecond
@@ -101,9 +104,11 @@ func (p *Precopy) Next() (Step, string) {
 		return Freeze, why
 	case fits && (n >= p.Limit || !shrinks || again == Stand && freeze <= p.Budget/2): // a fast writer adds to the prediction
 		return Freeze, why
+	case fits && !p.Must && !p.braked && (last.Written > last.Bytes/2 || freeze-p.Predict(0) <= unnoticed): // a busy node has better uses for a round
+		return Freeze, why
 	case shrinks && n < p.Limit:
 		return again, why
-	case !p.Must:
+	case !p.Must && !p.brakes(last):
 		return GiveUp, why
 	case n < slowedLimit*p.Limit && (again == Copy && n <= p.Limit || last.Written < last.Bytes):
 		return Stand, why
@@ -116,13 +121,14 @@ func (p *Precopy) Next() (Step, string) {
 func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
 	rate := p.rate(now)
 	fits := float64(p.fits(rate))
-	if !p.Must {
+	if !p.Must && !p.braked {
 		// The write rate only falls with the length of a round, because pages are written again.
 		// So if the link does not keep up in this time, it does not in any round within the budget.
-		if now.Took >= p.Budget && float64(now.Written) > max(fits, rate*now.Took.Seconds()) {
+		if now.Took < p.Budget || float64(now.Written) <= max(fits, rate*now.Took.Seconds()) {
+			return Copy, max(p.Budget-now.Took, now.Took/2, p.Budget/10)
+		} else if !p.brakes(now) {
 			return GiveUp, 0
 		}
-		return Copy, max(p.Budget-now.Took, now.Took/2, p.Budget/10)
 	}
 	if p.run > 0 && now.Written > p.wrote {
 		p.speed = max(p.speed, float64(now.Written-p.wrote)/p.run.Seconds())
@@ -144,6 +150,13 @@ func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
 		p.run = min(p.run, mostRun)
 	}
 	return Copy, p.run
+}
+
+// brakes reports whether a process that writes too fast is slowed down, although its move could be given up.
+// That takes a few budgets at most, in which others use its processor. A new process fills its heap like this.
+func (p *Precopy) brakes(r Round) bool {
+	p.braked = p.braked || max(r.Size, r.Written) <= brakedFreezes*p.fits(p.Bandwidth)
+	return p.braked
 }
 
 // Slowed reports whether Look has stopped the process in any round.

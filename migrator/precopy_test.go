@@ -20,10 +20,10 @@ type writer struct {
 
 // copied is how the precopy of a writer has ended.
 type copied struct {
-	step          Step
-	took, longest time.Duration // longest: the longest standstill before the freeze
-	freeze        time.Duration
-	sent          float64
+	step           Step
+	took, longest  time.Duration // longest: the longest standstill before the freeze
+	freeze, slowed time.Duration // slowed: the sum of those standstills
+	sent           float64
 }
 
 func (w writer) copy(must bool) (c copied) {
@@ -50,6 +50,8 @@ func (w writer) copy(must bool) (c copied) {
 			wait = min(wait, end-now.Took)
 			if stood += wait; step == Copy {
 				stood, now.Written = 0, uint64(min(w.hot, float64(now.Written)+w.writes*wait.Seconds()))
+			} else {
+				c.slowed += wait
 			}
 			now.Took, c.took, c.longest = now.Took+wait, c.took+wait, max(c.longest, stood)
 			now.Bytes = uint64(min(left, w.link*max(now.Took-w.scan, 0).Seconds()))
@@ -67,6 +69,10 @@ func TestPrecopy(t *testing.T) {
 	}
 	if c := rewrites.copy(true); c.step != Freeze || c.freeze > 500*time.Millisecond || c.longest > 300*time.Millisecond || c.sent > 2.5*rewrites.size {
 		t.Errorf("a writer that must move: %+v", c)
+	}
+	young := writer{size: 60 * mib, hot: 150 * mib, writes: 200 * mib, link: 110 * mib, known: 110 * mib}
+	if c := young.copy(false); c.step != Freeze || c.freeze > 500*time.Millisecond || c.longest > 300*time.Millisecond || c.took > 4*time.Second {
+		t.Errorf("the balancer's move of a process that fills its heap: %+v", c)
 	}
 	sleeps := writer{size: 150 * mib, link: vpn, known: 100 * mib, trip: 20 * time.Millisecond}
 	for _, must := range []bool{false, true} {
@@ -87,7 +93,7 @@ func TestPrecopy(t *testing.T) {
 	}
 }
 
-// TestFreezeFits: the freeze fits into the budget, and only a move that must happen slows a process.
+// TestFreezeFits: the freeze fits into the budget, and only a move that must happen slows a process for long.
 func TestFreezeFits(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := writer{size: rapid.Float64Range(4*mib, 1024*mib).Draw(t, "size"), writes: rapid.Float64Range(0, 2e9).Draw(t, "writes"),
@@ -95,7 +101,7 @@ func TestFreezeFits(t *testing.T) {
 		w.hot, w.known = w.size*rapid.Float64Range(0, 1).Draw(t, "hot"), w.link
 		must := rapid.Bool().Draw(t, "must")
 		c := w.copy(must)
-		if c.step == Freeze && c.freeze > 510*time.Millisecond || c.longest > 500*time.Millisecond || must && c.step != Freeze || !must && c.longest > 0 {
+		if c.step == Freeze && c.freeze > 510*time.Millisecond || c.longest > 500*time.Millisecond || must && c.step != Freeze || !must && c.slowed > 5*time.Second {
 			t.Fatalf("%+v", c)
 		}
 	})
