@@ -18,6 +18,8 @@ const (
 	ReachesWorld    Reach = iota // anything
 	ReachesNothing               // it reads the state of the process or the machine
 	ReachesPath                  // it reads the state of files that it names
+	ReachesName                  // the same, but no write changes that state
+	ReachesStat                  // it reads the attributes of the file that Named returns
 	ReachesOpen                  // it opens a file, and leaves its content alone
 	ReachesWait                  // it waits, and consumes nothing
 	ReachesExit                  // it ends one thread
@@ -28,6 +30,8 @@ const (
 	ReachesPosition              // it reads or seeks
 	ReachesWrite
 	ReachesClose
+	ReachesDup // it replaces the descriptor in its second argument
+	ReachesSize
 )
 
 // reaches has the calls whose name decides their reach.
@@ -37,13 +41,17 @@ var reaches = func() (of [len(index)]Reach) {
 			getpgid getsid getpriority ioprio_get capget sched_getparam sched_getscheduler sched_getattr sched_getaffinity
 			sched_get_priority_max sched_get_priority_min sched_rr_get_interval clock_gettime clock_getres gettimeofday time getitimer
 			timer_gettime timer_getoverrun rt_sigpending getcwd`,
-		ReachesPath: `stat lstat access faccessat faccessat2 readlink readlinkat statfs getxattr lgetxattr listxattr llistxattr`,
+		ReachesName: `access faccessat faccessat2 readlink readlinkat`,
+		ReachesStat: `stat lstat`,
+		ReachesPath: `statfs getxattr lgetxattr listxattr llistxattr`,
 		ReachesWait: `nanosleep clock_nanosleep poll ppoll select pselect6`,
 		ReachesFile: `fstat fstatfs pread64 preadv fadvise64 readahead fgetxattr flistxattr getsockname getpeername timerfd_gettime`,
 
 		ReachesPosition: `read readv lseek getdents getdents64`,
 		ReachesWrite:    `write writev pwrite64 pwritev`,
 		ReachesClose:    `close`,
+		ReachesDup:      `dup2 dup3`,
+		ReachesSize:     `ftruncate`,
 		ReachesExit:     `exit`,
 	} {
 		for _, name := range strings.Fields(names) {
@@ -56,7 +64,7 @@ var reaches = func() (of [len(index)]Reach) {
 const (
 	openCreate, openExclusive, openTruncate, openTemporary = 0x40, 0x80, 0x200, 0x400000
 
-	nrSelect, nrPselect, nrPpoll, nrStatx = 23, 270, 271, 332
+	nrStat, nrSelect, nrPselect, nrPpoll, nrStatx = 4, 23, 270, 271, 332
 )
 
 // ReachOf returns the reach of a request.
@@ -71,7 +79,7 @@ func ReachOf(r Request) Reach {
 		if path := r.Input(a[1]); int32(a[0]) >= 0 && (len(path) == 0 || path[0] == 0) {
 			return ReachesFile
 		}
-		return ReachesPath
+		return ReachesStat
 	case abi.SysMmap:
 		if _, _, _, piece := PieceOf(r); piece {
 			return ReachesNothing
@@ -129,13 +137,19 @@ func Accesses(r Request) bool {
 // Creates reports whether the open r has O_CREAT.
 func Creates(r Request) bool { return openFlags(r.Nr, r.Args)&openCreate != 0 }
 
-// Opened returns the directory, the path and the flags of the open r.
-func Opened(r Request) (dir uint64, path []byte, flags uint64) {
-	const atWorkingDirectory = ^uint64(99)
-	if r.Nr == nrOpen {
-		return atWorkingDirectory, r.Input(r.Args[0]), r.Args[1]
+// Named returns the directory and the path of the open or stat r, and whether r follows a link at its end.
+func Named(r Request) (dir uint64, path []byte, follows bool) {
+	const atWorkingDirectory, noFollow, atNoFollow = ^uint64(99), 0x20000, 0x100
+	switch a := r.Args; r.Nr {
+	case nrOpenat:
+		return a[0], r.Input(a[1]), a[2]&noFollow == 0
+	case nrNewfstatat:
+		return a[0], r.Input(a[1]), a[3]&atNoFollow == 0
+	case nrStatx:
+		return a[0], r.Input(a[1]), a[2]&atNoFollow == 0
+	default:
+		return atWorkingDirectory, r.Input(a[0]), r.Nr == nrStat || r.Nr == nrOpen && a[1]&noFollow == 0
 	}
-	return r.Args[0], r.Input(r.Args[1]), r.Args[2]
 }
 
 // Uses reports whether r has the descriptor fd as an argument, or closes a range of descriptors.

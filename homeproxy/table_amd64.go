@@ -1,6 +1,7 @@
 package homeproxy
 
 import (
+	"math"
 	"slices"
 	"sort"
 
@@ -73,11 +74,12 @@ func callsFrom0() []Row {
 			rule(Guest, bits(3, ^uint64(mmapHarmless), mapPrivate|mapAnonymous)).
 			rule(Both, bits(3, ^uint64(mmapOfFile), mapPrivate)).
 			rule(Both, bits(3, ^uint64(mmapOfFile), mapShared)).
+			rule(Both, bits(3, ^uint64(0), abi.MapDroppable|mapAnonymous)).
 			rule(Both, isNull(0), bits(3, ^uint64(0), hugePrivate)).
 			note("Guest: private anonymous memory, without MAP_HUGETLB and MAP_LOCKED. " +
-				"Both: a regular file whose descriptor is open only for reading; for a shared mapping only root may be able to change the file. Home maps it, too, " +
+				"Both: a regular file whose descriptor is open only for reading. Home maps it, too, " +
 				"and the mapped content travels once. If another process writes to the file, the process comes home before it gets any later result. " +
-				"A request for private huge pages fails if home has none. ComeHome: devices, huge pages, locked memory, files whose descriptor is open for writing, memory that is shared for " +
+				"The guest's kernel maps MAP_DROPPABLE memory. A request for private huge pages fails if home has none. ComeHome: devices, huge pages, locked memory, files whose descriptor is open for writing, memory that is shared for " +
 				"writing, and more than 64 MiB of files in all"),
 		guest(10, "mprotect", ptr("addr"), val("len"), num("prot")).note(noteLocal),
 		guest(11, "munmap", ptr("addr"), val("length")).note(noteLocal),
@@ -414,7 +416,9 @@ func callsFrom156() []Row {
 			note("to a thread of the same process: sent on the host, then that thread's forwarded call is cancelled; stop signals, and signals to other processes: sent at home"),
 		home(235, "utimes", str("filename"), rd("times", 32)),
 		gone(236, "vserver"),
-		come(237, "mbind", noteMemory),
+		come(237, "mbind", "Both: local allocation for anonymous memory. The guest's kernel makes the call, and the area keeps its policy at home. ComeHome: all else").
+			args(ptr("addr"), val("len"), val("mode"), ptr("nodemask"), val("maxnode"), num("flags")).byHand().
+			rule(Both, Cond{2, ^uint64(0), []uint64{abi.MpolPreferred, abi.MpolLocal}}, isNull(3), bits(5, math.MaxUint32, 0)),
 		home(238, "set_mempolicy", num("mode"), rdN("nodemask", 2, 8).nodes(), val("maxnode")).
 			note("the policy of the shadow's thread: it places memory once the process is at home"),
 		come(239, "get_mempolicy", "Home: the thread's policy, or its allowed nodes. ComeHome: the policy of an address").

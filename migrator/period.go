@@ -45,6 +45,8 @@ type Moment struct {
 	Idle  time.Duration // time since it last computed
 	Holds bool          // output or a signal waits at home for a copy
 	Held  time.Duration // for how long
+	// Presses says that the guest will soon have to wait for a copy.
+	Presses bool
 }
 
 // Budget returns the shortest period at which copies stay within their shares of time and link.
@@ -64,7 +66,7 @@ func atMostLongest(seconds float64) time.Duration {
 // Due reports whether a copy must be taken now.
 func (p Period) Due(m Moment) bool {
 	switch {
-	case m.Holds && (m.Idle >= idleHold || m.Held >= crowdedHold):
+	case m.Presses, m.Holds && (m.Idle >= idleHold || m.Held >= crowdedHold):
 		return true
 	case m.Holds && m.Held >= max(longestHold-p.Took, shortestHold) && m.Since >= p.linkBudget():
 		return true

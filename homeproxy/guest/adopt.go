@@ -17,6 +17,7 @@ import (
 func (g *Guest) Adopt() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.advised.Add(1) // the earlier agent may have seen such calls
 	g.findVforksLocked()
 	g.adoptTouchLocked()
 	if !g.Borrows() { // the journal in the region of a vfork child is its parent's

@@ -21,11 +21,18 @@ func (g *Guest) bothLocked(c *call, row *homeproxy.Row, args [6]uint64) step {
 	case abi.SysRtSigaction:
 		return g.sigactionLocked(c, args)
 	case abi.SysMmap:
+		if args[3]&abi.MapDroppable != 0 {
+			g.advised.Add(1)
+			return hostend.Proceed
+		}
 		// The shadow maps the file first, and home sends the missing content: see mapResultLocked.
 		return hostend.Forward(homeproxy.Request{Nr: c.Nr, Args: args})
-	case abi.SysMremap, abi.SysMincore:
+	case abi.SysMremap, abi.SysMincore, abi.SysMbind:
 		// For a mapping of a file the process goes home, where the file and its cached pages are.
 		if r := (mem.Range{Start: mem.Addr(args[0]), End: mem.Addr(args[0] + max(args[1], 1))}); !g.mapsFileLocked(r) && !g.meetsAnchor(r) {
+			if c.Nr == abi.SysMbind {
+				g.advised.Add(1)
+			}
 			return hostend.Proceed
 		}
 	case abi.SysExitGroup:
@@ -65,6 +72,9 @@ func (g *Guest) bothLocked(c *call, row *homeproxy.Row, args [6]uint64) step {
 	}
 	return hostend.ComeHome(row.Name)
 }
+
+// Advised counts the calls that may have given an area image.Droppable or image.LocalNode.
+func (g *Guest) Advised() uint64 { return g.advised.Load() }
 
 // clocksAgree is the largest difference, in ns, at which two real-time clocks count as equal. A
 // node cannot measure another node's clock more precisely.

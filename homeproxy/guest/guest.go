@@ -95,6 +95,7 @@ type Guest struct {
 	unmapped []mem.Range
 	permits  map[id.HomePID]time.Time // when home last permitted access to the memory of each relative
 
+	advised atomic.Uint64 // see Advised
 	anchors anchors
 	aside   *asideThread
 	status  statusFiles

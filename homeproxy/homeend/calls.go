@@ -20,6 +20,7 @@ type Call struct {
 
 	nature Nature
 	answer int64
+	input  []byte // of an answered read
 }
 
 // notMade is the result of a call that the guest must repeat.
@@ -129,7 +130,7 @@ func (m *Machine) advance(t *thread) {
 		case j.Seq == 0:
 			m.help(t, Helping, j, j.work)
 		case j.Answered:
-			t.Answer(j.Seq, j.answer)
+			t.Answer(j.Seq, j.answer, j.input)
 			m.enter(t, Calling, j)
 			m.again = true
 		case j.Nr == abi.SysRtSigtimedwait:

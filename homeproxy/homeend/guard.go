@@ -17,6 +17,7 @@ type guard struct {
 	store   Store
 	copy    Copy // the complete one; its Number is 0 while a newer one is on its way
 	asked   bool // the host was told that the next copy is needed soon
+	pressed bool // it was told that the copy is needed now
 	writer  *thread
 	hurried int // see Hurry
 }
@@ -81,7 +82,7 @@ func (m *Machine) record(entries ...ledger.Entry) {
 func (m *Machine) askForCopy() {
 	if g := m.guard; g != nil && m.host != nil && !g.asked && g.WantsCopy() {
 		g.asked = true
-		m.host.WantsCopy()
+		m.host.WantsCopy(false)
 	}
 }
 
@@ -113,7 +114,7 @@ func (m *Machine) admit(t *thread, j *job) verdict {
 	j.Room = j.Room && !g.Full()
 	c := ledger.Call{TID: t.tid, Seq: j.Seq, Request: j.Request}
 	if j.probed != nil {
-		return m.obey(t, j, c, g.SortOpen(c, *j.probed))
+		return m.obey(t, j, c, g.SortProbed(c, *j.probed))
 	}
 	return m.obey(t, j, c, g.Sort(c, m.process))
 }
@@ -126,7 +127,7 @@ func (m *Machine) obey(t *thread, j *job, c ledger.Call, v ledger.Verdict) verdi
 	for _, e := range v.Entries {
 		if e.Kind == ledger.Held {
 			m.process.Holds(e)
-		} else if e.Kind == ledger.Closes {
+		} else if e.Kind == ledger.Closes || e.Kind == ledger.Dups {
 			m.process.Forget(c.Request)
 		}
 	}
@@ -137,7 +138,10 @@ func (m *Machine) obey(t *thread, j *job, c ledger.Call, v ledger.Verdict) verdi
 	case v.Action == ledger.Answer && c.Nr == abi.SysExit:
 		return handled
 	case v.Action == ledger.Answer:
-		j.Answered, j.answer = true, v.Ret
+		if j.Answered, j.answer, j.input = true, v.Ret, v.Data; v.Presses && !g.pressed && m.host != nil {
+			g.pressed = true
+			m.host.WantsCopy(true)
+		}
 	case v.Action == ledger.Make, v.Action == ledger.Sleep && !stands, j.Owed:
 	case m.HasDue() && v.Action != ledger.Sleep:
 		return waits
@@ -191,7 +195,7 @@ func (m *Machine) Cut(from Host, number, heard uint64, lasting []id.HomePID) (c 
 		c.Serial[t.tid] = t.Slot().Seq
 	}
 	m.events.Note("cut", 0, id.Seq(number), c.Cut)
-	g.copy.Number, g.asked = 0, true // only output after this cut needs a further copy
+	g.copy.Number, g.asked, g.pressed = 0, true, true // only output after this cut needs a further copy
 	m.record(slices.Concat([]ledger.Entry{{Kind: ledger.Cut}}, g.Unheard(heard), carried)...)
 	m.attend()
 	return c, nil
@@ -214,7 +218,7 @@ func (m *Machine) LastCut(partial bool) (c Copy, ok bool, err error) {
 func (m *Machine) Commit(c Copy) error {
 	g := m.guard
 	m.events.Note("commit", 0, id.Seq(c.Number), c.Cut)
-	g.copy, g.asked = c, false
+	g.copy, g.asked, g.pressed = c, false, false
 	err := g.store.Trim(g.Ledger.Commit(c.Cut))
 	m.attend()
 	return err

@@ -72,9 +72,9 @@ type job struct {
 	first   id.Seq // serial number of the request that contained the call
 	work    Work   // nil until the call is admitted
 	inPlace bool
-	more    bool         // work has a further call
-	probed  *ledger.Type // of the file that the call opens
-	done    func()       // follows work of the agent; may be nil
+	more    bool               // work has a further call
+	probed  *ledger.Descriptor // the file that the call names
+	done    func()             // follows work of the agent; may be nil
 
 	dropped     bool          // Cancel has answered it while it was Probing, Blocking or Preparing
 	cancelled   bool          // it must be withdrawn or interrupted

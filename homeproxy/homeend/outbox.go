@@ -25,7 +25,7 @@ func (m *Machine) HasDue() (due bool) {
 }
 
 // Hurry adds n to the number of goroutines that wait for the due calls. For them a stopped process makes its calls
-// on files through ptrace. The others could block, so they wait for SIGCONT.
+// on files and its reads through ptrace. The others could block, so they wait for SIGCONT.
 func (m *Machine) Hurry(n int) {
 	if m.guard != nil {
 		m.guard.hurried += n
@@ -39,7 +39,7 @@ func (m *Machine) resumeOutbox() {
 	for _, e := range g.All() {
 		m.process.Holds(e)
 		if t := m.byTID[e.TID]; t != nil && t.Slot().Seq < e.Seq && e.Nr != abi.SysExit { // that agent has died before its answer
-			t.Answer(e.Seq, e.Answer())
+			t.Answer(e.Seq, e.Answer(), e.Data)
 		}
 	}
 	if issued := g.Issued(); issued != nil {
@@ -56,7 +56,7 @@ func (m *Machine) sendOutbox() {
 	for g := m.guard; m.HasDue(); {
 		e, _ := g.Due()
 		if t := g.writer; t != nil {
-			t.job.cancelled = m.stopped && (g.hurried > 0 || m.taking) && e.Type.Seeks() && !m.traced
+			t.job.cancelled = m.stopped && (g.hurried > 0 || m.taking) && e.NeverWaits() && !m.traced
 			return
 		}
 		t := m.byTID[e.TID]
@@ -93,7 +93,7 @@ func (m *Machine) write(t *thread, e ledger.Entry) {
 }
 
 func (m *Machine) watchPipe(j *job, e ledger.Entry) {
-	if e.Type == ledger.Pipe {
+	if e.Type == ledger.Pipe && !e.IsInput() {
 		m.process.After(pipeWait, func() {
 			if t := m.guard.writer; t != nil && t.job == j && !m.closed && (m.stopped || m.process.Enlarge(e)) {
 				m.watchPipe(j, e)
@@ -108,7 +108,7 @@ func (m *Machine) wrote(t *thread, j *job) {
 	switch m.guard.writer = nil; {
 	case abi.IsRestart(ret), ret == -abi.EINTR && e.Nr != abi.SysClose, ret == -abi.EAGAIN && e.Type == ledger.Pipe && m.process.Enlarge(e):
 		m.record(ledger.Entry{Kind: ledger.Issued, Size: e.At}) // it is made again, and no slot has its result
-	case isWrite(e.Nr) && ret > 0:
+	case (isWrite(e.Nr) || e.IsInput()) && ret > 0:
 		m.made(e, ret)
 	default:
 		j.work.Result() // keeps an error for the next call on that file
@@ -133,7 +133,7 @@ func (m *Machine) isOfHeldWrite(s Signal) bool {
 // make for it. There are none if it is not known how much of the oldest one is done.
 func (m *Machine) Ended() (left []ledger.Entry) {
 	if g := m.guard; g != nil && g.writer == nil && !m.taking {
-		left = g.All()
+		left = slices.DeleteFunc(slices.Clone(g.All()), ledger.Entry.IsInput)
 	}
 	m.Close()
 	return left

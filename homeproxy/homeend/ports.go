@@ -33,15 +33,16 @@ type Thread interface {
 	Sleeps() bool // it has begun the call in its slot, and does not run
 	Save()        // keeps the result of the guest's last call during a call of the agent
 	Restore()
-	Answer(seq id.Seq, ret int64) // fills the slot as if the stub had made a call
+	// Answer fills the slot as if the stub had made a call. input has the bytes of a read.
+	Answer(seq id.Seq, ret int64, input []byte)
 	// Interrupt begins to stop the thread. Machine.EndCall may follow, and Machine.Interrupted must.
 	Interrupt()
 
 	Examine(*Call) Nature
 	// Plan does not touch the slot of a repeated call. inPlace says that the call needs the program's memory.
 	Plan(*Call) (w Work, inPlace bool)
-	Probe(*Call) Work // looks at the file that the call opens
-	Probed() ledger.Type
+	Probe(*Call) Work // looks at the file that the call names
+	Probed() ledger.Descriptor
 	Block(mask, set uint64) Work // leaves the signals in set blocked until the next call
 	Output(ledger.Entry) Work
 	Lose(*Call) (ret int64) // fails a call whose serial number has passed; the error of an owed one is kept
@@ -91,7 +92,7 @@ type Host interface {
 	Result(tid id.HomePID, seq id.Seq, res homeproxy.Result)
 	Signal(Signal)
 	Stopped(yes bool)
-	WantsCopy()
+	WantsCopy(now bool)
 	Lasts(tid id.HomePID, seq id.Seq, yes bool)
 }
 

@@ -6,7 +6,8 @@
 //
 //   - It has no effect. Home makes it.
 //   - It can be undone. Home makes it, and Undo lists the calls that take it back.
-//   - It is output. Home answers it, and the outbox holds it until a later copy is complete.
+//   - It is output, or input from a pipe. Home answers it, and the outbox holds it until a later copy
+//     is complete.
 //   - It is an effect. Home makes it only for a thread that stands at this call in the copy. Kept has
 //     its result.
 //

@@ -28,6 +28,7 @@ const (
 	Returned Kind = 14 // the guest has given the signal Data back
 	Released Kind = 15 // the copy is given up, so all held calls are due
 	Exits    Kind = 16 // like Released; the process then ends with the wait status N
+	Dups     Kind = 17 // TID, Seq: the descriptor Size replaces FD, which has the twin N and the flags Nr
 )
 
 // File identifies a file.
@@ -59,8 +60,11 @@ func Decode(b []byte) (e Entry, err error) {
 
 // Answer returns the result that the guest gets for a held call.
 func (e Entry) Answer() int64 {
-	if e.Nr == abi.SysWrite || e.Nr == abi.SysPwrite64 {
+	if e.Nr == abi.SysWrite || e.Nr == abi.SysPwrite64 || e.IsInput() {
 		return int64(len(e.Data))
 	}
 	return e.N
 }
+
+// NeverWaits reports whether the held call e ends without the help of another process.
+func (e Entry) NeverWaits() bool { return e.Type.Seeks() || e.IsInput() }

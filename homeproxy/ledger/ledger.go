@@ -18,6 +18,7 @@ type Ledger struct {
 	unanswered bool
 	since      interval
 	open       map[id.HomePID]Entry // the calls for which Ended is due
+	roles      map[int32]role
 	exit       *Entry
 	Outbox
 }
@@ -36,7 +37,7 @@ func newInterval() interval {
 
 // New returns an empty Ledger. With strict, all writes to terminals are held too.
 func New(strict bool) *Ledger {
-	return &Ledger{strict: strict, since: newInterval(), open: map[id.HomePID]Entry{}}
+	return &Ledger{strict: strict, since: newInterval(), open: map[id.HomePID]Entry{}, roles: map[int32]role{}}
 }
 
 // Add records e. Entries must come in the order of their positions.
@@ -60,6 +61,10 @@ func (l *Ledger) Add(e Entry) {
 		l.open[e.TID] = e
 		l.appends++
 		delete(l.since.opened, e.FD) // a takeover needs the descriptor, so its close must be held
+	case Dups:
+		l.open[e.TID] = e
+		l.addRoles(e)
+		delete(l.since.moved, e.FD)
 	case Ended:
 		l.end(e)
 	case Moves:
@@ -102,11 +107,15 @@ func (l *Ledger) Awaits(tid id.HomePID) (began Entry, ok bool) {
 func (l *Ledger) Commit(cut int64) int64 {
 	l.cut, l.due, l.signals, l.appends = cut, cut, 0, 0
 	l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool { return e.At < cut })
+	clear(l.roles)
 	for _, e := range l.entries {
-		if e.Kind == Signal {
+		switch e.Kind {
+		case Signal:
 			l.signals++
-		} else if e.Kind == Appends {
+		case Appends:
 			l.appends++
+		case Dups:
+			l.addRoles(e)
 		}
 	}
 	if len(l.held) > 0 {

@@ -146,7 +146,7 @@ func (h *home) call(r homeproxy.Request) bool {
 	c := Call{TID: 7, Seq: h.seq, Request: r}
 	v := h.Sort(c, h.w)
 	if v.Action == Probe {
-		v = h.SortOpen(c, Disk)
+		v = h.SortProbed(c, Descriptor{Type: Disk, File: File{Inode: []uint64{1, result}[c.fd()%2]}})
 	}
 	if h.add(v.Entries...); v.Action == Make {
 		ret := h.w.do(uint64(r.Nr), c.fd(), int64(r.Args[1]), r.Input(mem.PageSize))
@@ -498,3 +498,6 @@ func TestCarried(t *testing.T) {
 		}
 	}
 }
+
+func (*world) Peek(int32, int, int) Peeked { return Peeked{} }
+func (*world) Twins(int32) []int32         { return nil }

@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"slices"
+
 	"mosix/internal/abi"
 	"mosix/internal/id"
 )
@@ -18,7 +20,9 @@ type Outbox struct {
 	bytes    int
 	files    map[File]int // bytes for each file, plus 1 for each call
 	closing  map[int32]bool
-	visible  int // calls whose effect a path can show
+	reading  map[int32]int // bytes of the held reads of each descriptor
+	visible  int           // calls whose effect a path can show
+	closes   int           // those among them that end a descriptor, a mapping or a thread
 	last     map[id.HomePID]id.Seq
 }
 
@@ -27,6 +31,7 @@ func (o *Outbox) add(e Entry) {
 	case e.Kind == Held:
 		if o.files == nil {
 			o.files, o.closing, o.last = map[File]int{}, map[int32]bool{}, map[id.HomePID]id.Seq{}
+			o.reading = map[int32]int{}
 		}
 		o.held, o.last[e.TID] = append(o.held, e), e.Seq
 		o.count(e, 1)
@@ -56,14 +61,38 @@ func (o *Outbox) count(e Entry, sign int) {
 	if o.files[e.File] += sign * (len(e.Data) + 1); o.files[e.File] == 0 {
 		delete(o.files, e.File)
 	}
+	if e.IsInput() {
+		if o.reading[e.FD] += sign * len(e.Data); o.reading[e.FD] == 0 {
+			delete(o.reading, e.FD)
+		}
+	}
 	if e.Type != Pipe && e.Type != Terminal {
-		o.visible += sign
+		if o.visible += sign; e.Nr != abi.SysWrite && e.Nr != abi.SysPwrite64 && e.Nr != abi.SysLseek {
+			o.closes += sign
+		}
 	}
 	if e.Nr == abi.SysClose && sign > 0 {
 		o.closing[e.FD] = true
 	} else if e.Nr == abi.SysClose {
 		delete(o.closing, e.FD)
 	}
+}
+
+// position returns the position that fd will have after the held calls. d describes it now.
+func (o *Outbox) position(fd int32, d Descriptor) (at int64, known bool) {
+	for _, e := range slices.Backward(o.held) {
+		switch {
+		case e.File != d.File:
+		case e.FD != fd: // it may share the position
+			return 0, false
+		case e.Nr == abi.SysLseek:
+			return e.N + at, true
+		case e.Nr == abi.SysWrite:
+			at += int64(len(e.Data))
+		}
+	}
+	_, due := o.Due() // such a call may be under way
+	return d.Position + at, !due
 }
 
 // Holds reports whether any call is in the outbox.

@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"bytes"
+	"maps"
 	"slices"
 
 	"mosix/homeproxy"
@@ -28,11 +30,12 @@ func (t Type) Seeks() bool { return t == Disk || t == Served || t == Seekable }
 
 // Descriptor describes a descriptor of the shadow.
 type Descriptor struct {
-	Type              Type
-	File              File
-	Position, Size    int64
-	Writes, Appending bool // it is open for writing; it has O_APPEND
-	Nonblocking       bool
+	Type                 Type
+	File                 File
+	Position, Size       int64
+	Writes, Appending    bool // it is open for writing; it has O_APPEND
+	Nonblocking, Cloexec bool
+	Unlinked             bool // the file has no name
 }
 
 // Event is an event of inotify, with its value there.
@@ -66,6 +69,10 @@ type Process interface {
 	Unlocks(fd int32, d Descriptor) bool
 	// Idle reports whether a read of fd, or an epoll_wait if epoll is true, would surely find nothing.
 	Idle(fd int32, epoll bool) bool
+	// Peek returns at most n bytes of the pipe fd, behind the first skip ones, if only fd can read them.
+	Peek(fd int32, skip, n int) Peeked
+	// Twins returns the other descriptors of the process that have the same open file as fd.
+	Twins(fd int32) []int32
 	// Now reads a clock, in ns.
 	Now(clock int) int64
 }
@@ -78,7 +85,7 @@ const (
 	Effect Action = iota // make it only if the thread stands at it in the copy, and keep its result
 	Make                 // make it
 	Sleep                // make it; keep its result if the thread stands at it in the copy
-	Probe                // an open: look at the file first, and ask SortOpen
+	Probe                // an open or a stat: look at the file first, and ask SortProbed
 	Answer               // return Verdict.Ret without making the call now
 )
 
@@ -86,6 +93,8 @@ const (
 type Verdict struct {
 	Action  Action
 	Ret     int64
+	Data    []byte // what an answered read returns
+	Presses bool   // see Peeked
 	Entries []Entry
 }
 
@@ -117,13 +126,20 @@ func (l *Ledger) Sort(c Call, p Process) Verdict {
 		return makes(true)
 	case homeproxy.ReachesPath:
 		return makes(l.visible == 0)
+	case homeproxy.ReachesName:
+		return makes(l.closes == 0)
+	case homeproxy.ReachesStat:
+		if l.visible == 0 || l.closes > 0 {
+			return makes(l.visible == 0)
+		}
+		return Verdict{Action: Probe}
 	case homeproxy.ReachesOpen:
-		if l.visible == 0 && !(l.Holds() && p.AnyWatched(InOpen)) { // a watcher would act before it has the output
+		if l.closes == 0 && !(l.Holds() && p.AnyWatched(InOpen)) { // a watcher would act before it has the output
 			return Verdict{Action: Probe}
 		}
 	case homeproxy.ReachesWait:
-		// A peer may answer only after it has got the output.
-		if !l.Holds() || homeproxy.WaitsBriefly(c.Request, p.Now) {
+		// A peer may answer only after it has got the output. Held input would make its pipe seem readable.
+		if !l.Holds() || homeproxy.WaitsBriefly(c.Request, p.Now) && (len(l.reading) == 0 || c.Nr == abi.SysNanosleep || c.Nr == abi.SysClockNanosleep) {
 			return Verdict{Action: Sleep}
 		}
 	case homeproxy.ReachesExit:
@@ -139,7 +155,7 @@ func (l *Ledger) Sort(c Call, p Process) Verdict {
 		return l.hold(c, Descriptor{}, objects, 0)
 	case homeproxy.ReachesWorld:
 	default:
-		if !l.closing[c.fd()] {
+		if !l.closing[c.fd()] && (c.Owed || !l.isBeingReplaced(c.fd())) {
 			return l.sortUse(c, reach, p)
 		}
 	}
@@ -158,6 +174,10 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 		return l.sortWrite(c, d, p)
 	case reach == homeproxy.ReachesClose:
 		return l.sortClose(c, d, p)
+	case reach == homeproxy.ReachesDup:
+		return l.sortDup(c, d, p)
+	case reach == homeproxy.ReachesSize: // nothing changes but the times of a file that only the process can see
+		return makes(d.Type == Disk && d.Unlinked && !behind && int64(c.Args[1]) == d.Size && p.Alone(c.fd()))
 	case reach == homeproxy.ReachesFlags:
 		return makes(l.since.opened[c.fd()])
 	case homeproxy.Accesses(c.Request) && !c.Owed && l.Holds() && p.Watched(c.fd(), InAccess): // as for an open
@@ -170,14 +190,36 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 	case d.Type.Seeks():
 		if behind && c.Owed {
 			return l.hold(c, d, nil, int64(c.Args[1]))
+		} else if behind && c.Nr == abi.SysLseek {
+			return l.sortSeek(c, d, p)
 		}
 		return makes(!behind && (c.Owed || homeproxy.Tells(c.Request) || l.since.opened[c.fd()] || p.Alone(c.fd())), l.moves(c, d)...)
 	case d.Type == Empty, c.Nr == abi.SysLseek && (d.Type == Pipe || d.Type == Terminal):
 		return makes(true)
 	case c.Nr == abi.SysRead && c.Args[2] >= 8 && d.Nonblocking && (d.Type != Pipe || !d.Writes) && !l.Holds() && p.Idle(c.fd(), false):
 		return Verdict{Action: Answer, Ret: -eagain}
+	case c.Nr == abi.SysRead && d.Type == Pipe && !d.Writes:
+		return l.sortInput(c, d, p)
 	}
 	return Verdict{}
+}
+
+// largestOffset is a size of files that every file system with Room takes.
+const largestOffset = 1 << 34
+
+// sortSeek decides an lseek behind held calls for its file. It is held too, if its result is certain.
+func (l *Ledger) sortSeek(c Call, d Descriptor, p Process) Verdict {
+	const seekSet, seekCur = 0, 1
+	to, known := int64(c.Args[1]), uint32(c.Args[2]) == seekSet
+	if uint32(c.Args[2]) == seekCur {
+		var at int64
+		at, known = l.position(c.fd(), d)
+		to += at
+	}
+	if !known || to < 0 || to > largestOffset || d.Type != Disk || !d.Writes || d.Appending || l.Full() || !p.Alone(c.fd()) {
+		return Verdict{}
+	}
+	return l.hold(c, d, nil, to)
 }
 
 // moves returns the entry that saves the position of the call's descriptor, if that is needed.
@@ -237,7 +279,6 @@ func (l *Ledger) showsAtOnce() bool { return !l.strict && !l.Holds() && !l.unans
 
 // room returns the size of the largest write to fd that may be held. offset is as for homeproxy.Payload.
 func (l *Ledger) room(fd int32, d Descriptor, offset int64, p Process) int {
-	const largestOffset = 1 << 34 // every file system with Room takes files of this size
 	if offset < 0 {
 		offset = d.Position
 	}
@@ -270,10 +311,29 @@ func (l *Ledger) hold(c Call, d Descriptor, data []byte, offset int64) Verdict {
 	return v
 }
 
-// SortOpen decides an open after Probe. t is the type of its file, or Closed if there is none.
-func (l *Ledger) SortOpen(c Call, t Type) Verdict {
-	plain := t.Seeks() || t == Empty || t == Closed && !homeproxy.Creates(c.Request)
-	return makes(plain && l.visible == 0, c.entry(Opens))
+// SortProbed decides a call after Probe. d has the type and the inode of its file. The type is Closed if there
+// is no file, and d is zero if the probe was interrupted.
+func (l *Ledger) SortProbed(c Call, d Descriptor) Verdict {
+	if l.closes > 0 || l.visible > 0 && l.showsHeld(c, d) {
+		return Verdict{}
+	} else if homeproxy.ReachOf(c.Request) == homeproxy.ReachesStat {
+		return makes(true)
+	}
+	return makes(d.Type.Seeks() || d.Type == Empty || d.Type == Closed && !homeproxy.Creates(c.Request), c.entry(Opens))
+}
+
+// showsHeld reports whether the probed file may lack held writes. /proc counts them in io and fdinfo.
+func (l *Ledger) showsHeld(c Call, d Descriptor) bool {
+	_, path, _ := homeproxy.Named(c.Request)
+	if d == (Descriptor{}) || bytes.Contains(path, []byte("fdinfo")) || bytes.HasSuffix(bytes.TrimRight(path, "\x00"), []byte("io")) {
+		return true
+	}
+	for f := range l.files {
+		if f.Inode == d.File.Inode {
+			return true
+		}
+	}
+	return false
 }
 
 // Disturbs reports whether the effect c may use a descriptor that has changed since the last cut. Another
@@ -287,16 +347,8 @@ func (l *Ledger) Disturbs(c Call) bool {
 	if slices.Contains([]uint32{abi.SysFsync, abi.SysFdatasync}, c.Nr) {
 		return false
 	}
-	uses := func(fd int32) bool { return homeproxy.Uses(c.Request, fd) }
-	for fd := range l.since.opened {
-		if uses(fd) {
-			return true
-		}
-	}
-	for fd := range l.since.moved {
-		if uses(fd) {
-			return true
-		}
-	}
-	return false
+	changed := slices.AppendSeq(slices.Collect(maps.Keys(l.since.opened)), maps.Keys(l.since.moved))
+	private := slices.AppendSeq(slices.Collect(maps.Keys(l.reading)), maps.Keys(l.roles))
+	return slices.ContainsFunc(changed, func(fd int32) bool { return homeproxy.Uses(c.Request, fd) }) ||
+		slices.ContainsFunc(private, func(fd int32) bool { return mayReach(c.Request, fd) })
 }

@@ -27,10 +27,11 @@ type Undo struct {
 // flight. Steps that were made already are left out, or change nothing.
 func (l *Ledger) Undo(p Process) (u Undo) {
 	opened, began := map[int32]bool{}, map[id.HomePID]Entry{}
-	var moves []Entry
-	for _, e := range l.entries {
+	var moves, entries []Entry
+	u.Steps, entries = undoDups(l.entries)
+	for _, e := range entries {
 		switch {
-		case e.Kind == Opens, e.Kind == Acts, e.Kind == Appends:
+		case e.Kind == Opens, e.Kind == Acts, e.Kind == Appends, e.Kind == Dups:
 			began[e.TID] = e
 		case e.Kind == Ended && began[e.TID].Kind == Opens && e.N >= 0:
 			opened[int32(e.N)] = true

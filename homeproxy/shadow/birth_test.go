@@ -65,7 +65,7 @@ func TestRepeatedClone(t *testing.T) {
 		tell(homeproxy.Blob{})
 		return nil
 	}
-	s.slots[onlyThread].Answer(1, child)
+	s.slots[onlyThread].Answer(1, child, nil)
 	request := func(m *homeend.Machine) { m.Call(out, onlyThread, 1, homeproxy.Clone{}.Request(0), false) }
 	s.Step(request)
 	s.Step(request)

@@ -45,7 +45,7 @@ func (s *Shadow) boostLocked(sl *slot) {
 	const sendfile, schedRRGetInterval, splice, fallocate, copyFileRange = 40, 148, 275, 285, 326
 	sl.called = sl.job.started
 	switch nr := sl.job.Nr; {
-	case sl.job.Seq == 0, // the agent's own calls may take long too
+	case sl.job.started.IsZero(), // the agent frees memory
 		nr == schedRRGetInterval, nr == sendfile, nr == splice, nr == fallocate, nr == copyFileRange:
 		sl.unboost()
 	case s.limitsRealTimeLocked():

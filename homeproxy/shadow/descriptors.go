@@ -12,6 +12,7 @@ import (
 	"mosix/homeproxy"
 	"mosix/homeproxy/late"
 	"mosix/homeproxy/ledger"
+	"mosix/internal/abi"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
@@ -25,6 +26,9 @@ type descriptors struct {
 	locks   map[uint64]bool         // the inodes on which the process has POSIX locks; nil: not known
 	watched map[uint64]procfs.Watch // what other processes watch, by inode; nil: not read since the last copy
 	events  ledger.Event            // all events in watched
+
+	onlyReader map[int32]bool // the answers of isOnlyReader
+	passes     bool           // the process may have sent descriptors through a socket, where no search finds them
 }
 
 func (ds *descriptors) path(fd int32) string { return fmt.Sprintf("/proc/%d/fd/%d", ds.s.PID, fd) }
@@ -52,16 +56,16 @@ func typeOf(mode, major, minor uint32) ledger.Type {
 	return ledger.Other
 }
 
-// typeOfStat returns the type of a file that the process is about to open, from its struct stat. To
-// undo the open of a file would release the process's POSIX locks on it.
-func (ds *descriptors) typeOfStat(b []byte) ledger.Type {
+// describeStat returns the type and the inode in the struct stat of a file that the process is about to open.
+// To undo the open of a file would release the process's POSIX locks on it.
+func (ds *descriptors) describeStat(b []byte) (d ledger.Descriptor) {
 	const inodeOff, modeOff, deviceOff = 8, 24, 40
 	le := binary.LittleEndian
-	if ds.hasPOSIXLock(le.Uint64(b[inodeOff:])) {
-		return ledger.Other
+	if d.File.Inode = le.Uint64(b[inodeOff:]); !ds.hasPOSIXLock(d.File.Inode) {
+		n := le.Uint32(b[deviceOff:])
+		d.Type = typeOf(le.Uint32(b[modeOff:]), n>>8&0xfff, n&0xff|n>>12&0xfff00)
 	}
-	d := le.Uint32(b[deviceOff:])
-	return typeOf(le.Uint32(b[modeOff:]), d>>8&0xfff, d&0xff|d>>12&0xfff00)
+	return d
 }
 
 // hasPOSIXLock reports whether the process may have a POSIX lock on a file with this inode number.
@@ -107,7 +111,8 @@ func (ds *descriptors) Describe(fd int32) (d ledger.Descriptor) {
 	info, err2 := procfs.Default.FDInfo(s.PID, int(fd))
 	if err == nil && err2 == nil {
 		d = ledger.Descriptor{Type: typeOf(f.Mode, f.RdevMajor, f.RdevMinor), File: fileIn(f), Position: int64(info.Pos), Size: int64(f.Size),
-			Writes: info.Writable(), Appending: info.Flags&syscall.O_APPEND != 0, Nonblocking: info.Flags&syscall.O_NONBLOCK != 0}
+			Writes: info.Writable(), Appending: info.Flags&syscall.O_APPEND != 0, Nonblocking: info.Flags&syscall.O_NONBLOCK != 0,
+			Cloexec: info.Flags&syscall.O_CLOEXEC != 0, Unlinked: f.Nlink == 0}
 	} else if os.IsNotExist(err) {
 		d.Type = ledger.Closed
 	}
@@ -181,14 +186,21 @@ func (ds *descriptors) Opened(fd int32) { ds.set(fd, true) }
 
 // Forget drops the answers that the call r may change.
 func (ds *descriptors) Forget(r homeproxy.Request) {
-	if _, all := homeproxy.Shares(r.Nr, r.Args); all {
+	shared, all := homeproxy.Shares(r.Nr, r.Args)
+	if delete(ds.onlyReader, shared); all || homeproxy.Opens(r.Nr) { // as of /dev/stdin
+		clear(ds.onlyReader)
+	}
+	if all {
 		clear(ds.alone)
+		ds.passes = ds.passes || r.Nr == abi.SysSendmsg || r.Nr == abi.SysSendmmsg
 	} else if fd, one := homeproxy.Replaced(r.Nr, r.Args); one {
 		delete(ds.alone, fd)
+		delete(ds.onlyReader, fd)
 	}
 	if !homeproxy.Lookup(r.Nr).MovesData() && homeproxy.ReachOf(r) != homeproxy.ReachesWait {
-		clear(ds.reads)
-		ds.locks = nil
+		if clear(ds.reads); homeproxy.ReachOf(r) != homeproxy.ReachesDup { // which takes no lock
+			ds.locks = nil
+		}
 	}
 }
 
@@ -274,4 +286,15 @@ func pageRanges(pages []mem.Addr) (rs []mem.Range) {
 		rs = append(rs, mem.Range{Start: a, End: a + mem.PageSize})
 	}
 	return rs
+}
+
+// Twins implements ledger.Process. There are none if the filter of the process forbids the dup3 of a takeover.
+func (ds *descriptors) Twins(fd int32) (twins []int32) {
+	fds, _ := procfs.Default.FDNumbers(ds.s.PID) // empty if the process has ended
+	for _, n := range fds {
+		if n != int(fd) && kern.SameOpenFile(ds.s.PID, int(fd), ds.s.PID, n) && ds.s.allows(abi.SysDup3, [6]uint64{uint64(n), uint64(fd)}) {
+			twins = append(twins, int32(n))
+		}
+	}
+	return twins
 }

@@ -3,6 +3,7 @@ package shadow
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/homeend"
@@ -19,7 +20,7 @@ import (
 // that still passes does not test them.
 var NoOutbox = fault.Register("outbox-off")
 
-// heldSlot returns the slot whose data area takes the bytes of held writes. No thread uses it.
+// heldSlot returns the slot whose data area takes the bytes of held calls. No thread uses it.
 func heldSlot(g *region.Region) int { return g.Slots - 1 }
 
 // Fault points before and after the result of an effect is recorded, and before a held call is recorded as made.
@@ -98,11 +99,11 @@ func (sl *slot) Output(e ledger.Entry) homeend.Work {
 	switch e.Nr {
 	case abi.SysMunmap:
 		sl.s.planUnmap(j, []homeproxy.Blob{{Data: e.Data}})
-	case abi.SysWrite, abi.SysPwrite64:
+	case abi.SysWrite, abi.SysPwrite64, abi.SysRead:
 		copy(g.SlotData(heldSlot(g)), e.Data)
 		j.plan.Args = [6]uint64{uint64(e.FD), uint64(g.SlotAddr(heldSlot(g)) + stub.SlotDataOff), uint64(len(e.Data)), uint64(e.N)}
 	}
-	j.Owed, j.onFile, sl.job = !isChannel(e), e.Type.Seeks(), j
+	j.Owed, j.onFile, j.started, sl.job = !isChannel(e), e.NeverWaits(), time.Now(), j
 	j.then = func(int64) (res homeproxy.Result, ok bool) {
 		res.Ret = sl.Ret
 		j.keepError(&res.Ret)

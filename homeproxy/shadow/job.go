@@ -25,11 +25,11 @@ type job struct {
 	then    func(ret int64) (homeproxy.Result, bool) // if set, it replaces Result and Complete
 	masked  bool                                     // Mask is the thread's signal mask during the call
 	hold    uint64                                   // signals that stay blocked after the call
-	started time.Time
+	started time.Time                                // zero for work of the agent for which the guest does not wait
 	touch   *burst.Touch
 	birth   *homeproxy.Birth
 	child   int  // slot index of the thread or process that a clone creates
-	onFile  bool // it is a held write, lseek or close of a file
+	onFile  bool // it is a held call that never waits
 	ask     *ticket
 	shares  uint64 // descriptions.age at the start; MaxUint64 if repeated
 }

@@ -22,7 +22,8 @@ const _ = uint(homeend.LargestRing - stub.RingEntries) // compiles only if one e
 type kernel struct {
 	descriptors
 	// ends has this agent's descriptors of the pipes and terminals for which writes are held.
-	ends map[ledger.File]*os.File
+	ends    map[ledger.File]*os.File
+	streams streams
 }
 
 func (k *kernel) After(d time.Duration, event func()) {
@@ -65,7 +66,7 @@ func isChannel(e ledger.Entry) bool { return e.Type == ledger.Pipe || e.Type == 
 
 // Holds takes a copy of the descriptor of a held write, for the case of SIGKILL.
 func (k *kernel) Holds(e ledger.Entry) {
-	if isChannel(e) && k.ends[e.File] == nil {
+	if isChannel(e) && !e.IsInput() && k.ends[e.File] == nil {
 		if f, err := kern.PidfdGetfd(k.s.pidfd, int(e.FD), "descriptor of a shadow"); err == nil {
 			k.ends[e.File] = f
 		}
@@ -73,6 +74,9 @@ func (k *kernel) Holds(e ledger.Entry) {
 }
 
 func (k *kernel) Made(e ledger.Entry, all bool) {
+	if e.Type == ledger.Pipe {
+		k.noteStream(e)
+	}
 	if e.Nr == abi.SysClose {
 		k.s.sharesPositionLocked(e.Nr, [6]uint64{uint64(e.FD)})
 		k.Forget(homeproxy.Request{Nr: e.Nr, Args: [6]uint64{uint64(e.FD)}})

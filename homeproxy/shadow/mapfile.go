@@ -167,14 +167,11 @@ func (s *Shadow) mappedAt(fd int, r mem.Range) (m homeproxy.Mapped, part image.A
 	if a == nil || !a.File || a.End < r.End {
 		return m, part, 0, errors.New("it is not a file")
 	}
-	fi, err := s.statArea(*a)
-	if err != nil {
+	if _, err := s.statArea(*a); err != nil {
 		return m, part, 0, err
 	}
-	st := fi.Sys().(*syscall.Stat_t)
 	part = a.At(r)
 	end := mem.Addr(part.Offset + r.Len())
-	system := st.Uid == 0 && st.Mode&0o022 == 0
 	info, err := procfs.Default.FDInfo(s.PID, fd)
 	switch {
 	case err != nil:
@@ -183,18 +180,17 @@ func (s *Shadow) mappedAt(fd int, r mem.Range) (m homeproxy.Mapped, part image.A
 		return m, part, 0, errors.New("its descriptor is open for writing")
 	case slices.ContainsFunc(s.Anchors(), func(x Anchor) bool { return x.Object == a.Object }):
 		return m, part, 0, errors.New("it is anchored memory")
-	case a.Shared && !system:
-		return m, part, 0, errors.New("it is mapped shared, and users other than root can write it")
 	}
 	// The watch must begin before the times of the file are sent, and before any part of it is read.
 	s.Copies.add(*a, false)
 	if err := s.Copies.Err(); err != nil {
 		return m, part, 0, err
 	}
-	if fi, err = s.statArea(*a); err != nil {
+	fi, err := s.statArea(*a)
+	if err != nil {
 		return m, part, 0, err
 	}
-	st = fi.Sys().(*syscall.Stat_t)
+	st := fi.Sys().(*syscall.Stat_t)
 	changed := [2]uint64{uint64(st.Mtim.Nano()), uint64(st.Ctim.Nano())}
 	now := uint64(kern.Now(kern.ClockRealtime))
 	m = homeproxy.Mapped{Dev: a.Object.Dev, Inode: a.Object.Inode, Size: uint64(fi.Size()), Changed: changed,

@@ -22,7 +22,7 @@ func (sl *slot) Examine(c *homeend.Call) homeend.Nature {
 	switch s := sl.s; {
 	case !c.Owed && s.viewsMemory(sl.tid, c.Request), limitsMemory(c.Request):
 		return homeend.OnlyAtHome
-	case s.readsRingLocked(c.Request), NoOutbox.Hit() != nil:
+	case s.readsRingLocked(c.Request), s.swapsHandlerLocked(c.Request), NoOutbox.Hit() != nil:
 		return homeend.Harmless
 	}
 	return sl.s.natureOfSignal(sl.tid, c.Request)
@@ -33,7 +33,9 @@ func (sl *slot) Plan(c *homeend.Call) (homeend.Work, bool) {
 	const closeRange, unshares = 436, 2
 	s, j := sl.s, &job{sl: sl, Call: *c, masked: homeproxy.Lookup(c.Nr).NeedsMask(c.Args), shares: ^uint64(0), started: time.Now()}
 	if c.Answered {
-		j.plan.Nr, sl.job = abi.SysGetpid, j
+		if j.plan.Nr, sl.job = abi.SysGetpid, j; c.Nr == abi.SysRead {
+			s.plan(sl, j, c.Request, false)
+		}
 		return j, false
 	}
 	if !c.Repeated {
@@ -53,31 +55,32 @@ func (sl *slot) Plan(c *homeend.Call) (homeend.Work, bool) {
 
 // Probe implements homeend.Thread.
 func (sl *slot) Probe(c *homeend.Call) homeend.Work {
-	const newfstatat, noFollow, atNoFollow, pathOff = 262, 0x20000, 0x100, 256
-	dir, path, flags := homeproxy.Opened(c.Request)
+	const newfstatat, atNoFollow, pathOff = 262, 0x100, 256
+	dir, path, follows := homeproxy.Named(c.Request)
 	at := uint64(sl.s.dataAddr(sl))
 	j := sl.own(tracer.NewCall(newfstatat, dir, at+pathOff, at))
-	if j.plan.Writes = []homeproxy.Write{{Off: pathOff, Data: append(slices.Clip(path), 0)}}; flags&noFollow != 0 {
+	j.started = time.Now()
+	if j.plan.Writes = []homeproxy.Write{{Off: pathOff, Data: append(slices.Clip(path), 0)}}; !follows {
 		j.plan.Args[3] = atNoFollow
 	}
 	return j
 }
 
 // Probed implements homeend.Thread.
-func (sl *slot) Probed() ledger.Type {
+func (sl *slot) Probed() ledger.Descriptor {
 	switch {
 	case sl.Ret == 0:
-		return sl.s.kernel.typeOfStat(sl.s.Region.SlotData(sl.i))
+		return sl.s.kernel.describeStat(sl.s.Region.SlotData(sl.i))
 	case sl.Ret == -abi.EINTR, abi.IsRestart(sl.Ret):
-		return ledger.Other
+		return ledger.Descriptor{}
 	}
-	return ledger.Closed
+	return ledger.Descriptor{Type: ledger.Closed}
 }
 
 // Block implements homeend.Thread.
 func (sl *slot) Block(mask, set uint64) homeend.Work {
 	j := sl.own(stub.Call{Nr: abi.SysGetpid})
-	j.masked, j.Mask, j.hold = true, mask, set
+	j.masked, j.Mask, j.hold, j.started = true, mask, set, time.Now()
 	return j
 }
 
@@ -168,12 +171,29 @@ func (s *Shadow) mirror(sl *slot, j *job, req homeproxy.Request) {
 		}
 		return homeproxy.Result{}, true
 	}
-	sig := int(req.Args[0])
-	if len(req.In) != 1 || len(req.In[0].Data) < abi.SigActionSize || sig < 1 || sig > abi.NSig || sig == abi.SIGKILL || sig == abi.SIGSTOP {
+	sig, act, ok := actionIn(req)
+	if !ok {
 		return
 	}
-	s.actions[sig] = abi.GetSigAction(req.In[0].Data)
+	s.actions[sig] = act
 	data := s.Region.SlotData(sl.i)
 	freeze.ShadowAction(s.Region, sig, s.actions[sig]).Put(data)
 	j.plan = homeproxy.Plan{Nr: abi.SysRtSigaction, Args: [6]uint64{uint64(sig), uint64(s.dataAddr(sl)), 0, 8}}
+}
+
+// actionIn returns the signal and its new action, if req is an rt_sigaction that can set one.
+func actionIn(req homeproxy.Request) (sig int, act abi.SigAction, ok bool) {
+	sig = int(req.Args[0])
+	if req.Nr != abi.SysRtSigaction || len(req.In) != 1 || len(req.In[0].Data) < abi.SigActionSize || sig < 1 || sig > abi.NSig {
+		return 0, act, false
+	}
+	return sig, abi.GetSigAction(req.In[0].Data), sig != abi.SIGKILL && sig != abi.SIGSTOP
+}
+
+// swapsHandlerLocked reports whether req only replaces one handler by another. Nothing changes in the shadow
+// then, and the copy has the old handler.
+func (s *Shadow) swapsHandlerLocked(req homeproxy.Request) bool {
+	sig, act, ok := actionIn(req)
+	old := s.actions[sig]
+	return ok && sig != abi.SIGCHLD && min(act.Handler, old.Handler) > abi.SigIgn && (act.Flags|old.Flags)&abi.SAResetHand == 0
 }

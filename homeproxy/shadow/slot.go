@@ -82,7 +82,8 @@ func (sl *slot) Restore() {
 	atomic.StoreUint32(&sl.IsSaved, 0)
 }
 
-func (sl *slot) Answer(seq id.Seq, ret int64) {
+func (sl *slot) Answer(seq id.Seq, ret int64, input []byte) {
+	copy(sl.s.Region.SlotData(sl.i), input) // where homeproxy.Lay puts the buffer of a read
 	sl.Ret, sl.Cut, sl.OutLen = ret, 0, 0
 	atomic.StoreUint32(&sl.IsSaved, 0)
 	sl.Epoch, sl.Seq = uint64(sl.s.Epoch), uint64(seq)

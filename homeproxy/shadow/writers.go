@@ -19,27 +19,47 @@ type writers struct {
 	holders []int // processes that have it open with O_RDWR; only for the kind searched
 }
 
-// findWriters searches all processes for the writers of each file. It lists the processes twice,
-// because a writer may fork and then close its file.
+// findWriters searches all processes for the writers of each file.
 func findWriters(files []*original) ([]writers, error) {
-	found, seen := make([]writers, len(files)), map[int]bool{}
+	found := make([]writers, len(files))
+	return found, eachProcess(func(pid int) error { return unlessGone(pid, searchProcess(pid, files, found)) })
+}
+
+// eachProcess calls search for all processes, until it fails. It lists them twice, because a process may
+// fork and then close its file.
+func eachProcess(search func(pid int) error) error {
+	seen := map[int]bool{}
 	for range 2 {
 		pids, err := procfs.Default.PIDs()
-		if err != nil {
-			return nil, err
-		}
 		for _, pid := range pids {
-			if seen[pid] {
-				continue
+			if !seen[pid] && err == nil {
+				seen[pid], err = true, search(pid)
 			}
-			seen[pid] = true
-			// If not even root may read PID 1, it is the supervisor of a container.
-			if err := searchProcess(pid, files, found); errors.Is(err, os.ErrPermission) && pid != 1 {
-				return nil, err
-			}
+		}
+		if err != nil {
+			return err
 		}
 	}
-	return found, nil
+	return nil
+}
+
+// unlessGone returns the error of a search in process pid, if that process may hide something. If not even
+// root may read PID 1, it is the supervisor of a container.
+func unlessGone(pid int, err error) error {
+	if errors.Is(err, os.ErrPermission) && pid != 1 {
+		return err
+	}
+	return nil
+}
+
+// runningThread returns a thread of process pid that has not ended. /proc shows the files only for such a one.
+func runningThread(pid int) int {
+	if st, _ := procfs.Default.Stat(pid); st.State == 'Z' {
+		if tids, _ := procfs.Default.Tasks(pid); len(tids) > 1 {
+			return slices.DeleteFunc(tids, func(t int) bool { return t == pid })[0]
+		}
+	}
+	return pid
 }
 
 // searchProcess adds process pid to the writers in found. It reads the descriptors first, because a
@@ -50,10 +70,8 @@ func searchProcess(pid int, files []*original, found []writers) error {
 	if err != nil || st.Flags&procfs.FlagKthread != 0 {
 		return err
 	}
-	if st.State == 'Z' { // /proc shows the files only for a thread that still runs
-		if tids, _ := fs.Tasks(pid); len(tids) > 1 {
-			tid = slices.DeleteFunc(tids, func(t int) bool { return t == pid })[0]
-		}
+	if st.State == 'Z' {
+		tid = runningThread(pid)
 	}
 	if slices.ContainsFunc(files, func(o *original) bool { return o.kind == searched }) {
 		fds, err := fs.FDNumbers(tid)

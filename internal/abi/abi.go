@@ -81,6 +81,7 @@ const (
 	SASiginfo   = 0x4
 	SARestorer  = 0x04000000
 	SARestart   = 0x10000000
+	SAResetHand = 0x80000000
 	SAOnStack   = 0x08000000
 	SANoDefer   = 0x40000000
 	SSDisable   = 2
@@ -238,6 +239,8 @@ const (
 	MapAnonymous      = 0x20
 	MapGrowsDown      = 0x100
 	MapDroppable      = 0x8
+	MpolPreferred     = 1
+	MpolLocal         = 4
 	MapNoReserve      = 0x4000
 	MapFixedNoReplace = 0x100000
 
@@ -285,6 +288,7 @@ const (
 	SysWritev          = 20
 	SysAccess          = 21
 	SysMremap          = 25
+	SysMbind           = 237
 	SysMincore         = 27
 	SysMadvise         = 28
 	SysPause           = 34
@@ -300,6 +304,7 @@ const (
 	SysWait4           = 61
 	SysKill            = 62
 	SysDup2            = 33
+	SysDup3            = 292
 	SysFsync           = 74
 	SysFdatasync       = 75
 	SysChdir           = 80
@@ -330,6 +335,8 @@ const (
 	SysClockGetres     = 229
 	SysPpoll           = 271
 	SysSendto          = 44
+	SysSendmsg         = 46
+	SysSendmmsg        = 307
 	SysRecvfrom        = 45
 	SysClockNanosleep  = 230
 	SysExitGroup       = 231

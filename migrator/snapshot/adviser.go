@@ -13,7 +13,10 @@ import (
 type Adviser struct {
 	// Often says that the process is stopped again and again, for copies.
 	Often bool
+	// Calls counts the calls whose advice must not be missed. It is set while the process is stopped.
+	Calls uint64
 
+	seen  uint64 // Calls when known was read
 	known []image.Area
 	at    time.Time     // when known was read
 	took  time.Duration // how long that has taken
@@ -33,10 +36,15 @@ const (
 // the areas from smaps instead of as. Otherwise an area that is missing in smaps would have no
 // advice, and the target would map it with MAP_NORESERVE.
 func (v *Adviser) Advise(as []image.Area, pid int, exclude mem.Range, held, home bool) []image.Area {
-	if !held || v.known == nil || v.isStale(as, pid) {
+	if !held || v.known == nil || v.Calls != v.seen || v.isStale(as, pid) {
 		t0 := time.Now()
 		if known, _, err := procfs.Default.Areas(pid, "smaps", exclude); err == nil {
-			v.known, v.at, v.took = known, t0, time.Since(t0)
+			if v.Calls > 0 {
+				procfs.Default.MarkLocal(pid, known)
+			}
+			if v.known, v.at, v.took = known, t0, time.Since(t0); held {
+				v.seen = v.Calls
+			}
 			if !home {
 				image.AtHome(v.known)
 			}

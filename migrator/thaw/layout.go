@@ -146,6 +146,9 @@ func adviceCalls(r mem.Range, have, want image.Advice) []stub.Call {
 	case (have &^ want).Has(image.Locked):
 		calls = append(calls, tracer.NewCall(abi.SysMunlock, uint64(r.Start), r.Len()))
 	}
+	if want.Has(image.LocalNode) {
+		calls = append(calls, tracer.NewCall(abi.SysMbind, uint64(r.Start), r.Len(), abi.MpolLocal))
+	}
 	if (have^want)&(image.Sequential|image.Random) != 0 {
 		switch {
 		case want.Has(image.Sequential):

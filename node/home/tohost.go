@@ -121,8 +121,14 @@ func (o *toHost) Lasts(tid id.HomePID, seq id.Seq, yes bool) {
 	o.queue(wire.Lasts, wire.Encode(wire.LastsBody{TID: o.a.numbers.Inner(tid), Seq: seq, Yes: yes}))
 }
 
-// WantsCopy implements shadow.Output.
-func (o *toHost) WantsCopy() { o.queue(wire.WantCopy, nil) }
+// WantsCopy implements homeend.Host.
+func (o *toHost) WantsCopy(now bool) {
+	var payload []byte
+	if now {
+		payload = []byte{1}
+	}
+	o.queue(wire.WantCopy, payload)
+}
 
 // Stopped implements shadow.Output.
 func (o *toHost) Stopped(yes bool) {

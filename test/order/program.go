@@ -49,6 +49,7 @@ const (
 	fdInput
 	fdWatched // another process gets its IN_CLOSE_WRITE
 	fdMapped
+	fdFeed // a pipe with one reader
 	descriptors
 )
 
@@ -112,6 +113,7 @@ var ops = map[string]op{
 	"other":     {nr: abi.SysWrite, args: [6]uint64{fdOther + own, page, dataSize}},
 	"pipe":      {nr: abi.SysWrite, args: [6]uint64{fdPipe + own, page, dataSize}},
 	"input":     {nr: abi.SysRead, args: [6]uint64{fdInput + own, page, dataSize}},
+	"feed":      {nr: abi.SysRead, args: [6]uint64{fdFeed + own, page, dataSize}},
 	"open":      {nr: syscall.SYS_OPEN, args: [6]uint64{page + atPath, syscall.O_WRONLY}},
 	"close":     {nr: abi.SysClose, args: [6]uint64{fdWatched + own}},
 	"remap":     {nr: abi.SysMmap, args: [6]uint64{0, mem.PageSize, abi.ProtRead, abi.MapPrivate, fdMapped + own}}, // after munmap

@@ -119,9 +119,9 @@ func (s *stub) Slot() homeend.Slot {
 	return at
 }
 
-func (s *stub) Exists() bool        { return !s.exited }
-func (s *stub) Sleeps() bool        { return s.call != nil && s.begun && !s.canRun() }
-func (s *stub) Probed() ledger.Type { return ledger.Seekable }
+func (s *stub) Exists() bool              { return !s.exited }
+func (s *stub) Sleeps() bool              { return s.call != nil && s.begun && !s.canRun() }
+func (s *stub) Probed() ledger.Descriptor { return ledger.Descriptor{Type: ledger.Seekable} }
 
 func (s *stub) Save() {
 	s.act()
@@ -133,9 +133,9 @@ func (s *stub) Restore() {
 	s.slot.Ret, s.slot.Saved = s.slot.Result, false
 }
 
-func (s *stub) Answer(seq id.Seq, ret int64) {
+func (s *stub) Answer(seq id.Seq, ret int64, input []byte) {
 	s.act()
-	s.slot.Seq, s.slot.Ret, s.slot.Saved, s.last, s.short = seq, ret, false, &sysCall{}, false
+	s.slot.Seq, s.slot.Ret, s.slot.Saved, s.last, s.short = seq, ret, false, &sysCall{moved: input}, false
 }
 
 func (s *stub) Lose(c *homeend.Call) int64 {
@@ -257,7 +257,7 @@ func (k *work) Result() (homeproxy.Result, bool) {
 	if s.blocked = 0; k.Nr == abi.SysClone && ret > 0 && !s.y.home.has[ret] {
 		s.y.home.add(s.y.stub(id.HomePID(ret)), true)
 	}
-	return s.last.result(ret), true
+	return (&sysCall{Request: k.Request, moved: s.last.moved}).result(ret), true
 }
 
 func (k *work) Complete(res *homeproxy.Result, _ bool) {

@@ -34,7 +34,7 @@ func (c *sysCall) blocks() bool {
 	case abi.SysSendto, syscall.SYS_SEMOP, abi.SysClockNanosleep, abi.SysNanosleep, abi.SysPpoll:
 		return true
 	}
-	return c.Nr == abi.SysRead && kindOf(c.Args[0]) != fdInput
+	return c.Nr == abi.SysRead && kindOf(c.Args[0]) <= fdTimed
 }
 
 func (x *things) isReady(c *sysCall, pending []abi.Siginfo) bool {
@@ -82,7 +82,7 @@ func (x *things) make(c *sysCall, pending *[]abi.Siginfo) (ret int64, done bool)
 			return -int64(syscall.EPIPE), true
 		}
 		for range piece {
-			b := 'A' + byte(len(x.streams[fd])%26)
+			b := inputAt(len(x.streams[fd]))
 			if c.Nr != abi.SysRead {
 				b = c.In[0].Data[len(c.moved)]
 			}
@@ -125,8 +125,8 @@ func (x *things) signal(sig, code int) abi.Siginfo {
 func (x *things) Describe(fd int32) ledger.Descriptor {
 	d := ledger.Descriptor{File: ledger.File{Inode: uint64(fd)}, Position: int64(len(x.streams[fd])), Writes: true, Appending: true}
 	switch kind := kindOf(uint64(fd)); {
-	case kind == fdPipe:
-		d.Type = ledger.Pipe
+	case kind == fdPipe, kind == fdFeed:
+		d.Type, d.Writes = ledger.Pipe, kind == fdPipe
 	case kind == fdWatched && !x.open[fd]:
 		d.Type = ledger.Closed
 	case kind >= fdLog:
@@ -150,3 +150,16 @@ func (*things) RoomAtEnd(int32, ledger.Descriptor) int { return 1 << 20 }
 func (*things) Unlocks(int32, ledger.Descriptor) bool  { return false }
 func (*things) Idle(int32, bool) bool                  { return false }
 func (*things) Now(int) int64                          { return 0 }
+
+func (*things) Twins(int32) []int32 { return nil }
+
+// inputAt returns the nth byte of each input.
+func inputAt(n int) byte { return 'A' + byte(n%26) }
+
+// Peek looks into a full pipe that has room for two reads.
+func (x *things) Peek(fd int32, skip, n int) (got ledger.Peeked) {
+	for i := skip; i < min(skip+n, 2*dataSize); i++ {
+		got.Data, got.Presses = append(got.Data, inputAt(len(x.streams[fd])+i)), skip > 0
+	}
+	return got
+}

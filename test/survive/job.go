@@ -34,7 +34,7 @@ func Quiet() Mix { return Mix{"mib": 1, "threads": 2, "touches": 2, "pause": 10_
 // Full returns a mix with all chores but child, for which a protected guest comes home.
 func Full() Mix {
 	return Quiet().With(Mix{
-		"input": 1, "areas": 1, "append": 2, "log": 3, "reader": 5, "rewrite": 7, "thread": 11, "stdin": 23,
+		"input": 1, "areas": 1, "stream": 1, "redirect": 1, "append": 2, "log": 3, "reader": 5, "rewrite": 7, "thread": 11, "stdin": 23,
 		"socket": 29, "reopen": 31, "relay": 37, "state": 41, "replace": 43, "signals": 40, "timer": 70,
 	})
 }

@@ -57,7 +57,7 @@ func RunCrashes(ctx context.Context, protect config.Protect, list []Crash, repor
 				return err
 			}
 		}
-		mixes := []Mix{Full(), Quiet().With(Mix{"threads": 1, "append": 1, "input": 1, "areas": 1, "signals": 20})}
+		mixes := []Mix{Full(), Quiet().With(Mix{"threads": 1, "append": 1, "input": 1, "stream": 1, "redirect": 1, "areas": 1, "signals": 20})}
 		failed := s.withJobs(Watch{}, mixes, func(jobs []*Job) error { return s.crash(c, jobs) })
 		report(c, failed)
 		if failed != nil || i == len(list)-1 || ctx.Err() != nil { // after a failure the state of the lab is unknown

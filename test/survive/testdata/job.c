@@ -175,6 +175,37 @@ static void read_input(void) {
 	if (slots[s][0] != slot_words[s]) wrong("word %" PRIu64 " of the input file differs", n - 1);
 }
 
+// A child keeps a pipe full. The sizes of the reads differ after a takeover.
+static int stream[2];
+static pid_t streamer;
+
+static void start_streamer(void) {
+	MUST(!pipe(stream) && (streamer = fork()) >= 0 && !close(stream[streamer > 0]));
+	for (u64 n = 0, block[WORDS]; !streamer; put(stream[1], block, sizeof block, -1))
+		for (int i = 0; i < WORDS; i++) block[i] = word(n++);
+}
+
+static void read_stream(void) {
+	static u64 n, block[2 * WORDS];
+	u64 count = 1 + chain % (2 * WORDS);
+	get(stream[0], block, 8 * count);
+	for (u64 i = 0; i < count; i++)
+		if (block[i] != word(n++)) wrong("word %" PRIu64 " of the stream differs", n - 1);
+}
+
+// One descriptor takes turns at two open files, as when a test runner captures output.
+static int sources[2], redirected;
+
+static void redirect(void) {
+	static u64 source, n[2];
+	u64 x;
+	get(redirected, &x, 8);
+	if (x != word(n[source]++ % INPUT_WORDS) || (u64)fcntl(redirected, F_GETFD) != source) wrong("a descriptor has the wrong file, position or flags");
+	if (n[source] % INPUT_WORDS == 0) MUST(lseek(redirected, 0, SEEK_SET) == 0);
+	source = chain % 2;
+	MUST(dup3(sources[source], redirected, source ? O_CLOEXEC : 0) == redirected);
+}
+
 static void read_stdin(void) {
 	static u64 n;
 	u64 x;
@@ -356,7 +387,8 @@ static struct chore {
 	{"input", read_input, 0}, {"stdin", read_stdin, 0},  {"socket", use_socket, 0}, {"relay", use_relay, 0},
 	{"append", append, 0},    {"log", write_log, 0},     {"reopen", reopen, 0},     {"rewrite", rewrite, 0},
 	{"replace", replace, 0},  {"reader", reader, 0},     {"thread", new_thread, 0}, {"child", child, 0},
-	{"state", state, 0},      {"areas", change_area, 0}, {NULL, NULL, 0},
+	{"state", state, 0},      {"areas", change_area, 0}, {"stream", read_stream, 0}, {"redirect", redirect, 0},
+	{NULL, NULL, 0},
 };
 
 static void check_memory(void) {
@@ -385,6 +417,7 @@ static void begin(void) {
 	if (option("catches")) MUST(signal(SIGURG, nothing) != SIG_ERR && signal(SIGWINCH, nothing) != SIG_ERR && signal(SIGCHLD, nothing) != SIG_ERR);
 	single = option("threads") == 1 && !option("relay") && !option("thread");
 	if (option("signals")) start_sender(option("signals"));
+	if (option("stream")) start_streamer();
 	struct timeval every = {0, option("timer") * 1000};
 	MUST(!setitimer(ITIMER_REAL, &(struct itimerval){every, every}, NULL));
 
@@ -394,6 +427,8 @@ static void begin(void) {
 	put(input, words, sizeof words, -1);
 	MUST(!close(input) && !close(must_open("reopen", O_WRONLY | O_CREAT)) && !close(must_open("replace", O_WRONLY | O_CREAT)));
 	input = must_open("input", O_RDONLY);
+	for (int i = 0; i < 2; i++) sources[i] = must_open("input", O_RDONLY);
+	redirected = dup(sources[0]);
 	appended = must_open("append", O_WRONLY | O_CREAT | O_APPEND);
 	logged = must_open("log", O_WRONLY | O_CREAT);
 	rewritten = must_open("rewrite", O_RDWR | O_CREAT);
@@ -422,6 +457,7 @@ static void end(void) {
 	if (count_threads() != want) wrong("the process has %d threads for %d", count_threads(), want);
 	AWAIT(!option("timer") || ticks != seen);
 	if (option("timer") && ticks == seen) wrong("the timer has stopped");
+	if (streamer) MUST(!kill(streamer, SIGKILL) && waitpid(streamer, NULL, 0) == streamer);
 	if (sender) {
 		int sent, status;
 		sigset_t none;

@@ -1,0 +1,114 @@
+package survive
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+
+	"mosix/internal/id"
+	"mosix/test/cluster"
+	"mosix/test/soak"
+)
+
+// TestWithoutCopies: each script repeats calls that need no copy. Then its guest is killed, and it checks what a
+// takeover must have undone. The random sizes and choices differ after the takeover.
+func TestWithoutCopies(t *testing.T) {
+	for name, x := range map[string]struct{ before, step, after string }{
+		"a pipe with one reader": {`
+r, w = os.pipe(); text = os.urandom(60000); os.write(w, text); os.close(w); got = b""`,
+			`got += os.read(r, 1 + os.urandom(1)[0])`,
+			`got + os.read(r, 1 << 20) == text and os.read(r, 1) == b""`},
+		"dup2": {`
+open("text", "wb").write(bytes(range(200))); fds = [os.open("text", os.O_RDONLY) for _ in "ab"]; own = os.dup(fds[0]); now, counts = 0, [0, 0]`,
+			`assert os.read(own, 1)[0] == counts[now] and os.get_inheritable(own) == now; counts[now] += 1; now = os.urandom(1)[0] % 2; os.dup2(fds[now], own, now)`,
+			`[os.lseek(fd, 0, 1) for fd in fds] == counts`},
+		"an unlinked file": {`
+fd = os.open("gone", os.O_RDWR | os.O_CREAT); os.unlink("gone")`, `os.ftruncate(fd, 0)`, `os.fstat(fd).st_size == 0`},
+		"seeks behind writes": {`
+fd = os.open("object", os.O_RDWR | os.O_CREAT)`, `os.write(fd, b"xyz"); assert os.lseek(fd, 0, 1) == n + 3 and os.lseek(fd, -2, 1) == n + 1`,
+			`os.pread(fd, 999, 0) == b"x" * 100 + b"yz"`},
+		"handlers": {`
+got = []; signal.signal(signal.SIGUSR1, print)`, `signal.signal(signal.SIGUSR1, lambda *_, n=n: got.append(n))`,
+			`os.kill(os.getpid(), signal.SIGUSR1) or time.sleep(0.1) or got == [99]`},
+		"paths behind a write": {`
+log = open("log", "ab", 0)`, `log.write(b"x"); os.stat("go"); open("go").close()`, `log.write(b"x") and os.stat("log").st_size == 101`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startTrial(t, fmt.Sprintf("%s\nprint(); gate('go')\nfor n in range(100): %s\nos.getppid(); gate('end'); print(%s)", x.before, x.step, x.after))
+			must(t, Await("the last step", func() bool { return s.metric("n2", `_count{call="getppid"}`) > 0 }))
+			if n := s.metric("n2", `mosix_copy_stop_seconds_count{kind="forced"}`); n > 2 {
+				t.Errorf("100 steps have forced %g copies", n)
+			}
+			if out := s.lose(); out != "True\n" {
+				t.Errorf("after the takeover: %q", out)
+			}
+		})
+	}
+}
+
+// metric returns the first sample of a node whose name and labels end with name.
+func (s trial) metric(node id.Node, name string) float64 {
+	text, err := s.Shell(node, cluster.Root, "curl -sS 127.0.0.1:9464/metrics")
+	must(s.t, err)
+	_, rest, _ := strings.Cut(text, name+" ")
+	line, _, _ := strings.Cut(rest, "\n")
+	value, _ := strconv.ParseFloat(line, 64) // a missing sample is 0
+	return value
+}
+
+// TestHeldInputIsGone: no call and no other reader finds bytes in a pipe that the guest has read.
+func TestHeldInputIsGone(t *testing.T) {
+	s := startTrial(t, `
+import fcntl, select, termios
+pipes, (shared, w), (back, tell) = [os.pipe() for _ in range(5)], os.pipe(), os.pipe()
+os.write(w, b"12")
+for r, w in pipes: os.write(w, b"ab")
+if os.fork() == 0:
+    for r, _ in pipes: os.close(r)
+    os.write(tell, b"."); gate("end"); os.write(tell, os.read(shared, 1)); os._exit(0)
+for _, w in pipes: os.close(w)
+os.read(back, 1); events = select.epoll(); events.register(pipes[1][0]); print(); gate("go")
+for (r, _), left in zip(pipes, [
+        lambda r: select.select([r], [], [], 0)[0], lambda r: events.poll(0), lambda r: any(fcntl.ioctl(r, termios.FIONREAD, bytes(4))),
+        lambda r: select.select([os.dup(r)], [], [], 0)[0], lambda r: select.select([r], [], [], 0.01)[0]]):
+    assert os.read(r, 9) == b"ab" and not left(r), r
+first = os.read(shared, 1); os.getppid(); gate("end"); time.sleep(0.1); print(first + os.read(back, 1))`)
+	must(t, Await("the last read", func() bool { return s.metric("n2", `_count{call="getppid"}`) > 0 }))
+	must(t, s.touch("end"))
+	if out := s.rest(); out != "b'12'\n" {
+		t.Errorf("got %q", out)
+	}
+}
+
+// TestLongStream: home's memory does not grow with a stream through a guest, nor while its reader stalls.
+func TestLongStream(t *testing.T) {
+	const most = 200 << 20
+	size := soak.Size(32, 10240) << 20
+	s := startTrial(t, fmt.Sprintf(`
+import subprocess
+source = subprocess.Popen("head -c %d /dev/zero", shell=True, stdout=-1)
+sink = subprocess.Popen("head -c 4194304 >/dev/null; sleep 2; wc -c; touch done", shell=True, stdin=-1)
+print(); gate("go")
+while block := os.read(source.stdout.fileno(), 65536):
+    sink.stdin.write(block); sink.stdin.flush(); sum(range(50000))
+sink.stdin.close(); gate("end")`, size+4<<20))
+	agent, err := s.Agent("n1")
+	must(t, err)
+	for !s.exists("done") {
+		stores, _ := s.Shell("n1", cluster.Root, fmt.Sprintf("stat -Lc %%b /proc/%d/fd/* 2>/dev/null | sort -n | tail -1; sleep 0.5", agent.PID))
+		blocks, err := strconv.ParseUint(strings.TrimSpace(stores), 10, 64)
+		if used := cluster.Measure(agent.HostPID).Bytes + blocks*512; err != nil || used > most || s.where(s.cmd.PID()) != "n2" {
+			t.Fatalf("agent and store use %d MiB: %v\n%s", used>>20, err, s.says("n1", s.cmd.PID()))
+		}
+	}
+	if out := s.lose(); out != fmt.Sprintln(size) {
+		t.Errorf("of %d bytes, %q have arrived", size, out)
+	}
+}
+
+func (s trial) exists(name string) bool {
+	_, err := os.Stat(s.file(name))
+	return err == nil
+}
