@@ -198,6 +198,7 @@ type (
 		Talk                 float64 // seconds that the guest waits for home per second of CPU time
 		Price                int64   // duration of one forwarded call, ns
 		Resident             uint64  `wire:"optional"` // the guest's resident memory, bytes; 0: unknown
+		Waited               int64   `wire:"optional"` // how long it has waited for home in all, ns; 0: unknown
 	}
 	CutBody struct {
 		Number  uint64       // of the copy
@@ -267,3 +268,6 @@ func ParseResult(payload []byte) (c CancelBody, result []byte, err error) {
 	c = CancelBody{TID: id.HomePID(r.U32()), Seq: id.Seq(r.U64())}
 	return c, r.Rest(), r.Err()
 }
+
+// SameBody is the body of a Same frame.
+type SameBody struct{ Ranges []mem.Range }

@@ -50,9 +50,10 @@ import (
 //	   Protected; a Call names a copy, and its result can ask for one
 //	18  2026-12  an image can have seccomp filters, and the numbers of a PID namespace; Offer and Grant have Limit
 //	19  2026-12  Offer has Call
+//	20  2026-12  Same; Accept lists kept pages; Usage has Waited; WantCopy can press
 const (
 	MinVersion = 6
-	MaxVersion = 19
+	MaxVersion = 20
 )
 
 // SinceOwed is the first version in which hosts may use caches and answer writes early.
@@ -77,7 +78,7 @@ type Type uint8
 const (
 	Hello    Type = 1  // both, first frame: range of versions
 	Offer    Type = 2  // description of the process
-	Accept   Type = 3  // target: a place is reserved
+	Accept   Type = 3  // target: a place is reserved; may have the checksums of pages from the last stay
 	Refuse   Type = 4  // target: refused, with reasons
 	Ping     Type = 5  // asks for Pong
 	Pong     Type = 6  // target: answers Ping with its clocks
@@ -99,6 +100,7 @@ const (
 	Member   Type = 20 // selects the member for the next Prepare, Layout, Pages and File; default 0
 	Resume   Type = 23 // both, after Hello on a new connection: continues a move whose connection broke
 	Packed   Type = 24 // the type of another frame, and its payload as a block of package squeeze
+	Same     Type = 25 // like Pages, for pages that equal those of Accept; it has only their ranges
 )
 
 // Frames between a guest's host and its home. The host opens the connection.
@@ -130,7 +132,7 @@ const (
 	Copy      Type = 63 // host: a copy begins
 	Cut       Type = 64 // host: the guest stands still, and all calls but those that last have their results
 	Copied    Type = 65 // home: answers the Final of a copy
-	WantCopy  Type = 66 // home: output waits for the next copy
+	WantCopy  Type = 66 // home: output waits for the next copy; with a payload, that should begin now
 	Unprotect Type = 67 // home: the guest is no longer protected
 	AskLasts  Type = 68 // host: may this call go on during copies?
 	Lasts     Type = 69 // home: answers AskLasts

@@ -146,7 +146,7 @@ var bodies = map[Type]func([]byte) (body any, again []byte, err error){
 	Offer: as[OfferBody], Refuse: as[RefuseBody], Pong: as[PongBody], Prepare: as[PrepareBody], Prepared: as[PreparedBody], Layout: as[LayoutBody], Commit: as[CommitBody],
 	File: as[FileBody], Member: as[MemberBody], Sums: as[SumsBody], Has: as[HasBody], Attach: as[AttachBody], Attached: as[AttachedBody], Cancel: as[CancelBody], Signal: as[SignalBody], Lease: as[LeaseBody],
 	Grant: as[GrantBody], Died: as[DiedBody], Stop: as[StopBody], Usage: as[UsageBody], Hold: as[HoldBody], Masks: as[MasksBody], Forget: as[ForgetBody],
-	Fetch: as[FetchBody], Fetched: text, Ahead: text, Packed: text, // package squeeze reads Packed
+	Same: as[SameBody], Fetch: as[FetchBody], Fetched: text, Ahead: text, Packed: text, // package squeeze reads Packed
 }
 
 func as[Body any](payload []byte) (any, []byte, error) {
@@ -171,7 +171,7 @@ func TestEnds(t *testing.T) {
 	b := Encode(whole)
 	noTraffic, noMemory := whole, whole
 	noTraffic.Traffic, noMemory.Traffic.Resident = TrafficBody{}, 0
-	for n, want := range map[int]*UsageBody{len(b): &whole, len(b) - 8: &noMemory, len(b) - 48: &noTraffic, len(b) - 1: nil, len(b) - 9: nil, len(b) - 49: nil, 0: nil} {
+	for n, want := range map[int]*UsageBody{len(b): &whole, len(b) - 8: &whole, len(b) - 16: &noMemory, len(b) - 56: &noTraffic, len(b) - 1: nil, len(b) - 9: nil, len(b) - 49: nil, 0: nil} {
 		var got UsageBody
 		if err := Decode(b[:n], &got); (err == nil) != (want != nil) || want != nil && got != *want {
 			t.Errorf("%d of %d bytes: %+v, %v", n, len(b), got, err)

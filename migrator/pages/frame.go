@@ -72,13 +72,18 @@ func (s *Source) read(rs []mem.Range, size uint64) ([]byte, uint64) {
 		head = headBytes(len(rs))
 		copy(b[head:], data)
 	}
-	w := pack.Writer{B: b[:0]}
+	appendHead(b[:0], rs)
+	return b[:head+len(data)], uint64(len(data))
+}
+
+func appendHead(b []byte, rs []mem.Range) []byte {
+	w := pack.Writer{B: b}
 	w.U32(uint32(len(rs)))
 	for _, r := range rs {
 		w.U64(uint64(r.Start))
 		w.U64(uint64(r.End))
 	}
-	return b[:head+len(data)], uint64(len(data))
+	return w.B
 }
 
 // headBytes is the length of the header of a frame with n ranges.
