@@ -64,6 +64,7 @@ type Candidate struct {
 	Ready     time.Duration      // total time spent running or waiting for a processor
 	ReadyLast float64            // average ready tasks in the last period; 1 per busy thread
 	Bytes     uint64             // size of the memory to move
+	Files     uint64             // see Birth.Files
 	Residency time.Duration      // time since it arrived or started here
 	Left      []Departure        // nodes that it has left
 	Talk      float64            // seconds waited for home per CPU second when away; 0: unknown
@@ -104,6 +105,7 @@ type Attempt struct {
 	Ready   float64 // ready tasks that the process adds to the target
 	At      time.Duration
 	Outcome Outcome
+	Took    time.Duration // until its Outcome
 }
 
 // View holds all inputs of a policy's decision.
@@ -160,6 +162,15 @@ type Answer struct {
 	Load    float64
 	There   float64 // slowdown that the process would have on the target
 	MemFree uint64  // free bytes, excluding memory reserved for other processes
+	Keeps   bool    `json:",omitempty"` // the target still has the memory of the process from its last stay
+}
+
+// rank returns There, less a tenth if the move would be cheap. Loads that differ by less are alike.
+func (a Answer) rank() float64 {
+	if a.Keeps {
+		return 0.9 * a.There
+	}
+	return a.There
 }
 
 // Policy decides which processes move.
@@ -216,7 +227,7 @@ type Puller interface {
 func Choose(told []Told) int {
 	best := -1
 	for i, x := range told {
-		if x.Answer.OK && (best < 0 || x.Answer.There < told[best].Answer.There) {
+		if x.Answer.OK && (best < 0 || x.Answer.rank() < told[best].Answer.rank()) {
 			best = i
 		}
 	}

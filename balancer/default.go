@@ -22,7 +22,7 @@ import (
 // Gossip data is stale, and nodes that relied on it alone would all choose the same target. So
 // Default asks the two nodes that look best, and a random one (Mitzenmacher 2000, Dahlin 2000).
 type Default struct {
-	Mosix         // limits and checks of the classic rule, with Margin 1
+	Mosix         // limits and checks of the classic rule, with Margin 1, and prices in place of its long holds
 	Known int     // number of best-ranked nodes to ask
 	Blind int     // number of random nodes to ask
 	Asks  int     // maximum number of rounds of offers for a new process
@@ -38,7 +38,7 @@ var (
 // NewDefault returns the policy with its usual parameters.
 func NewDefault() Default {
 	m := NewMosix()
-	m.Margin = 1
+	m.Margin, m.ReturnHold, m.ReturnNever, m.PairHold, m.FailHold, m.priced = 1, 0, 0, m.RefusalHold, time.Second, true
 	return Default{Mosix: m, Known: 2, Blind: 1, Asks: 8, Left: 0.1}
 }
 
@@ -74,7 +74,7 @@ func (p Default) processors(v View, now time.Duration, rng *rand.Rand) Decision 
 		d.Why = why
 		return d
 	}
-	n := v.Self.Mean
+	n := v.Self.settled()
 	pool, why := p.pool(v, now)
 	if len(pool) == 0 {
 		d.Why = why
@@ -188,18 +188,17 @@ func (p Default) pool(v View, now time.Duration) ([]Candidate, string) {
 
 // held returns the reason why a process may not move now, or "".
 func (p Default) held(v View, c Candidate, now time.Duration) string {
-	held := c.Unmovable
-	for _, a := range v.Attempts {
-		switch {
-		case a.Process != c.Process:
-		case a.Outcome == Pending:
-			held = "it is already moving"
-		case a.Outcome == Failed && now-a.At < p.FailHold:
-			held = fmt.Sprintf("its move to %s failed %.1f s ago", a.To, (now - a.At).Seconds())
-		}
+	if slices.ContainsFunc(v.Attempts, func(a Attempt) bool { return a.Process == c.Process && a.Outcome == Pending }) {
+		return "it is already moving"
 	}
-	return held
+	if a, ok := p.holding(v, p.FailHold, now, func(a Attempt) bool { return a.Process == c.Process && a.Outcome == Failed }); ok {
+		return fmt.Sprintf("its move to %s failed %.1f s ago", a.To, (now - a.At - a.Took).Seconds())
+	}
+	return c.Unmovable
 }
+
+// settled returns the mean load of this node, without the processes that have just left or ended.
+func (n Node) settled() float64 { return min(n.Mean, cmp.Or(n.Now, n.Mean)) }
 
 // briefFactor is how many times as fast a Brief process must run on its target. Smaller differences
 // end without a move of grown processes, because the next new ones start on the emptier node.
@@ -263,7 +262,7 @@ func (p Default) Place(v View, b Birth, told []Told, now time.Duration, rng *ran
 		return max(b.Talk, waits) + p.CostFactor*v.surcharge(n.Link, b.Bytes-min(b.Files, b.Bytes)).Seconds()/max(b.Life, time.Millisecond).Seconds()
 	}
 	for _, x := range told {
-		if there := x.Answer.There + toll(v.node(x.Node)); x.Answer.OK && there < best {
+		if there := x.Answer.rank() + toll(v.node(x.Node)); x.Answer.OK && there < best {
 			best, at = there, x.Node
 		}
 	}
@@ -336,6 +335,6 @@ func (p Default) Give(v View, asker Node, now time.Duration, rng *rand.Rand) (Mo
 	}
 	asker.Link = v.node(asker.Name).Link
 	t := target{Node: asker, load: asker.Load}
-	_, m, no := p.best(v, pool, t, math.Min(v.Self.Mean, v.Self.Now), now)
+	_, m, no := p.best(v, pool, t, v.Self.settled(), now)
 	return m, no
 }

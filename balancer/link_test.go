@@ -37,7 +37,7 @@ func TestLinksDecide(t *testing.T) {
 		"is large":          {func(c *balancer.Candidate) { c.Bytes = 200 << 20 }, "for moving 200 MiB"},
 		"makes calls":       {func(c *balancer.Candidate) { c.Sends.Calls = 300 }, "for its calls to home"},
 		"reads":             {func(c *balancer.Candidate) { c.Sends.Bytes = 16 << 20 }, "for its calls to home"},
-		"writes its memory": {func(c *balancer.Candidate) { c.Bytes, c.Written = 4<<20, 50<<20 }, "max_freeze"},
+		"writes its memory": {func(c *balancer.Candidate) { c.Bytes, c.Written = 8<<20, 50<<20 }, "max_freeze"},
 	} {
 		c := old(101, 10*time.Second)
 		x.change(&c)
@@ -60,7 +60,7 @@ func TestNewProcessAndLinks(t *testing.T) {
 	}
 }
 
-// A guest goes home when it has waited for its link as long as the move takes. It need not be busy or
+// A guest goes home when it has waited for its link as long as two moves take. It need not be busy or
 // old, and its home may take no guests.
 func TestStranded(t *testing.T) {
 	for name, x := range map[string]struct {
@@ -69,10 +69,10 @@ func TestStranded(t *testing.T) {
 		talk, home float64
 		goes       bool
 	}{
-		"small":                   {time.Second, 1 << 20, 500, 2, true},
+		"small":                   {2 * time.Second, 1 << 20, 500, 2, true},
 		"has only begun to wait":  {200 * time.Millisecond, 1 << 20, 500, 2, false},
 		"large":                   {5 * time.Second, 100 << 20, 500, 2, false},
-		"large, and waits longer": {40 * time.Second, 100 << 20, 500, 2, true},
+		"large, and waits longer": {70 * time.Second, 100 << 20, 500, 2, true},
 		"its home is even slower": {5 * time.Second, 1 << 20, 2, 8, false},
 	} {
 		c := balancer.Candidate{Process: id.Process{Home: "n1", PID: 7}, CPU: time.Second, Bytes: x.bytes, Residency: time.Second, Talk: x.talk, Waited: x.waited}

@@ -29,6 +29,9 @@ type Mosix struct {
 	RefusalHold  time.Duration // how long a target gets no offers after it refused one
 	PairHold     time.Duration // how long a target is not offered a process that it refused
 	FailHold     time.Duration // how long a process stays after a failed move
+
+	// priced lets PairHold and FailHold grow with the time that attempts have wasted, and weighs each return.
+	priced bool
 }
 
 var _ Policy = Mosix{}
@@ -287,10 +290,12 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 	if why := noRoom(t.Node, c.needs(t.Node)); why != "" {
 		return no("%s", why)
 	}
-	for _, a := range v.Attempts {
-		if a.Process == c.Process && a.To == t.Name && a.Outcome == Refused && now-a.At < m.PairHold {
-			return no("%s refused it %.1f s ago", t.Name, (now - a.At).Seconds())
-		}
+	// Loads that have reversed within some time are expected to reverse again within that time.
+	if ago, left := leftAgo(c, t.Name); left && m.priced && ago.Seconds()*g.value/(g.here+c.wait(v.Self)) <= m.CostFactor*cost.Seconds() {
+		return no("it left %s %.1f s ago, and in that time a return would not gain %.0f x %.2f s for its move", t.Name, ago.Seconds(), m.CostFactor, cost.Seconds())
+	}
+	if a, ok := m.holding(v, m.PairHold, now, func(a Attempt) bool { return a.Process == c.Process && a.To == t.Name && a.Outcome == Refused }); ok {
+		return no("%s refused it %.1f s ago", t.Name, (now - a.At).Seconds())
 	}
 	why := fmt.Sprintf("the load of %s will be %.2f + %.1f processes (%.2f) = %.2f, which is below the mean load here, %.2f", t.Name, t.load, margin, added, t.load+added, n)
 	if homesick {
@@ -304,6 +309,22 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 			Process: c.Process, From: v.Self.Name, Load: n, CPUs: v.Self.CPUs, Speed: v.Self.Speed, Ready: c.ReadyLast, Bytes: c.Bytes,
 		},
 	}, ""
+}
+
+// holding returns the last of the attempts that vain selects, and whether it still forbids a further one. It
+// does so for the time least. A priced hold adds CostFactor times the attempt's duration, and twice the previous hold.
+func (m Mosix) holding(v View, least, now time.Duration, vain func(Attempt) bool) (last Attempt, holds bool) {
+	var hold time.Duration
+	for _, a := range v.Attempts {
+		if !vain(a) {
+			continue
+		}
+		if last, holds = a, holds || now-a.At < least; m.priced {
+			hold = min(2*hold+least+time.Duration(m.CostFactor*float64(a.Took)), time.Hour)
+			holds = now-a.At < a.Took+hold
+		}
+	}
+	return last, holds
 }
 
 // leftAgo returns how long ago the process left node, and whether it ever did. If c.Left has no

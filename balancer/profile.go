@@ -23,11 +23,12 @@ const rewritten = 3
 // travels returns the bytes that a move of the process sends: its memory, and the pages that it
 // writes during the copy.
 func (c Candidate) travels(costs Costs) uint64 {
+	bytes := c.Bytes - min(c.Files, c.Bytes)
 	if costs.Bandwidth <= 0 {
-		return c.Bytes
+		return bytes
 	}
-	again := c.Written * float64(c.Bytes) / costs.Bandwidth
-	return c.Bytes + uint64(min(again, rewritten*float64(c.Bytes)))
+	again := c.Written * float64(bytes) / costs.Bandwidth
+	return bytes + uint64(min(again, rewritten*float64(bytes)))
 }
 
 // homesickShare is the fraction of its time that a guest must spend waiting for home before

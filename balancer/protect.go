@@ -14,7 +14,7 @@ type Protection struct {
 	Bytes   uint64  // private memory
 	Written float64 // bytes of it that the process writes; 0: unknown, so all of it
 	Forced  float64 // system calls that must wait for a copy
-	Piped   float64 // bytes written to pipes
+	Piped   float64 // bytes that it streams through pipes
 	Held    bool    // it has output that waits for the next copy
 	Forks   float64 // a protected guest comes home for each
 }
@@ -23,7 +23,7 @@ type Protection struct {
 const (
 	copyFixed    = 3e-3        // seconds for a small copy, without the round trip
 	copyByte     = 3e-6 / 4096 // seconds to track and read a written byte
-	pipeRoom     = 64 << 10    // bytes that a guest can write to a pipe between two copies
+	pipeRoom     = 1 << 20     // bytes that a guest can stream through a pipe between two copies
 	hostLossRate = 1.0 / 86400 // per second: a desktop is switched off about once a day
 )
 

@@ -5,21 +5,18 @@ import (
 	"time"
 )
 
-const (
-	// leastWaited is how long a guest must have waited for its link. Most programs do so briefly when
-	// they start.
-	leastWaited = 500 * time.Millisecond
-	// strandedHold is the pause after a failed attempt to bring such a guest home.
-	strandedHold = 5 * time.Second
-)
+// leastWaited is how long a guest must have waited for its link. Most programs do so briefly when they start.
+const leastWaited = 500 * time.Millisecond
+
+// stillComputes is the Candidate.ReadyLast of a guest in which only helper threads wait.
+const stillComputes = 0.8
 
 // stranded returns the moves of guests that mainly wait for the link to their homes. Nobody knows how
-// long such a phase will last. So a guest goes home when it has waited as long as the move takes. It
-// then loses at most twice as much as with the best choice (Karlin and others 1988).
+// long such a phase will last. So a guest goes home when it has waited as long as the moves home and
+// away again take. It then loses at most twice as much as with the best choice (Karlin and others 1988).
 func (p Default) stranded(v View, now time.Duration) (moves []Move) {
-	p.FailHold = strandedHold
 	for _, c := range v.Processes {
-		if c.Process.Home == v.Self.Name || c.Waited < leastWaited || p.held(v, c, now) != "" {
+		if c.Process.Home == v.Self.Name || c.Waited < leastWaited || c.ReadyLast > stillComputes || p.held(v, c, now) != "" {
 			continue
 		}
 		for _, home := range v.Nodes {
@@ -27,7 +24,7 @@ func (p Default) stranded(v View, now time.Duration) (moves []Move) {
 				continue
 			}
 			cost, g := v.cost(c, home), gain(v.Self, v.Self.Mean, home, home.Load, c.ReadyLast)
-			if c.Waited < cost || g.value+c.Talk <= g.needed || noRoom(home, c.needs(home)) != "" {
+			if c.Waited < 2*cost || g.value+c.Talk <= g.needed || noRoom(home, c.needs(home)) != "" {
 				continue
 			}
 			moves = append(moves, Move{Process: c.Process, To: home.Name, Gain: g.value + c.Talk, Cost: cost, Must: true,

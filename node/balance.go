@@ -147,6 +147,7 @@ func (b *balance) noticeEndsLocked() {
 // run measures the load, passes it on to gossip and decides about moves, once per period (±10 %).
 func (n *Node) run() {
 	defer n.balance.sampler.Close()
+	next := followers{}
 	for {
 		select {
 		case <-n.ctx.Done():
@@ -155,9 +156,13 @@ func (n *Node) run() {
 		}
 		n.balance.sample()
 		poke(n.sampled)
+		if n.roomForVisits() == 0 {
+			n.env.Visits.Clear()
+		}
 		n.sampleGains()
 		n.watchAwayUsers()
 		n.sampleTrend()
+		n.sendFollowers(next)
 		n.decide()
 	}
 }
@@ -265,7 +270,7 @@ func (b *balance) view() balancer.View {
 		}
 	}
 	for pid, t := range guests { // a guest that waits for its link is not busy
-		if cpu, err := kern.UsedTime(pid); err == nil && b.guestTalk(t, cpu).Waited > 0 {
+		if cpu, err := kern.UsedTime(pid); err == nil && b.guestTalk(t).Waited > 0 {
 			v.Processes = append(v.Processes, b.guestCandidate(t, sampler.Process{PID: pid, CPU: cpu, RSS: t.Traffic().Resident}))
 		}
 	}
@@ -274,7 +279,7 @@ func (b *balance) view() balancer.View {
 
 // guestCandidate describes a guest for the policy.
 func (b *balance) guestCandidate(t *host.Tenant, p sampler.Process) balancer.Candidate {
-	who, here, talk := t.Guest.Process, time.Since(t.Came), b.guestTalk(t, p.CPU)
+	who, here, talk := t.Guest.Process, time.Since(t.Came), b.guestTalk(t)
 	return balancer.Candidate{Process: who, CPU: t.Before + p.CPU, Ready: p.Ready, ReadyLast: p.ReadyTasks, Bytes: p.RSS, Residency: here,
 		Left: []balancer.Departure{{Node: who.Home, Ago: here}}, Written: t.Writes().Recent(time.Now()),
 		Talk: talk.Share(b.n.links.To(who.Home)), Sends: talk.Sends, Waited: talk.Waited,
@@ -284,12 +289,9 @@ func (b *balance) guestCandidate(t *host.Tenant, p sampler.Process) balancer.Can
 // standing returns what this home knows about its process p, whose state is s.
 func (b *balance) standing(p id.Process, s home.State) agent.Standing {
 	f := b.n.orders(p, leave.Out)
-	k := agent.Standing{Moving: s.Moving, Away: s.Where != "", Locked: f.Locked, Called: f.Called, Stay: f.Stay || f.Halting}
+	k := agent.Standing{Moving: s.Moving, Away: s.Where != "", Moves: s.Moves, Account: s.Account, Locked: f.Locked, Called: f.Called, Stay: f.Stay || f.Halting}
 	for node, at := range s.Left {
 		k.Left = append(k.Left, balancer.Departure{Node: node, Ago: time.Since(at)})
-	}
-	if !s.LastHome.IsZero() {
-		k.Talk = s.Talk
 	}
 	return k
 }
@@ -298,7 +300,7 @@ func (b *balance) standing(p id.Process, s home.State) agent.Standing {
 func (b *balance) candidate(v *balancer.View, p sampler.Process) balancer.Candidate {
 	who := b.n.processOf(p)
 	s, _ := b.n.home.State(who)
-	c := balancer.Candidate{Process: who, CPU: p.CPU, Ready: p.Ready, ReadyLast: p.ReadyTasks, Bytes: p.RSS, Residency: p.Age,
+	c := balancer.Candidate{Process: who, CPU: p.CPU + s.Used, Ready: p.Ready, ReadyLast: p.ReadyTasks, Bytes: p.RSS, Residency: p.Age,
 		Written: s.Writes.Recent(time.Now())}
 	if !s.LastHome.IsZero() {
 		c.Residency = time.Since(s.LastHome)

@@ -120,13 +120,15 @@ func (b *balance) watchBirths() {
 		_, places := b.policy().(balancer.Placer)
 		full := places && snap.Ready > math.Ceil(snap.CPUs)-0.5
 		if full || quick != nil {
-			for _, p := range b.n.home.UnlockSharers() {
-				nursery.Add(int(p.PID))
+			for _, s := range b.n.home.All() {
+				if visits(s) {
+					nursery.Add(int(s.Process.PID))
+				}
 			}
 			fresh = b.natives(nursery.Look())
 		}
-		if sampled && full && len(fresh) > 0 && !b.allStay() && len(b.n.peer.Members()) > 1 {
-			alerted = time.Now()
+		if sampled && full && len(fresh) > 0 {
+			alerted = b.alert(alerted)
 		}
 		b.mu.Lock()
 		b.fresh = fresh
@@ -138,8 +140,41 @@ func (b *balance) watchBirths() {
 		}
 		if due := b.note(found, fresh, sampled); places {
 			b.placeAll(due)
+			for _, y := range due {
+				if y.Loads() && full {
+					nursery.Add(y.PID)
+					alerted = b.alert(alerted)
+				}
+			}
 		}
 	}
+}
+
+// alert returns the present time if new processes could leave, and otherwise before.
+func (b *balance) alert(before time.Time) time.Time {
+	if b.allStay() || len(b.n.peer.Members()) < 2 {
+		return before
+	}
+	return time.Now()
+}
+
+// readyTasks returns how much x counts in the present load. The nursery does not measure its threads.
+func (b *balance) readyTasks(x sampler.Process) float64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, measured := range slices.Concat(b.snap.Processes, b.snap.Young) {
+		if measured.PID == x.PID {
+			return max(x.ReadyTasks, measured.ReadyTasks)
+		}
+	}
+	return x.ReadyTasks
+}
+
+// visits returns agent.Moved.Visits.
+func visits(s home.State) bool {
+	const moment = 2 * time.Second
+	free := time.Since(s.LockedUntil)
+	return s.Where == "" && free >= 0 && free < moment
 }
 
 // natives removes the guests and keepers from ps.
@@ -155,7 +190,8 @@ func (b *balance) natives(ps []sampler.Process) []sampler.Process {
 func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []agent.Young) {
 	look := agent.Look{Found: found, Fresh: fresh, Sampled: sampled, Costs: b.costs(), Moved: map[id.Process]agent.Moved{}}
 	for _, s := range b.n.home.All() {
-		look.Moved[s.Process] = agent.Moved{Away: s.Where != "", Moves: int(s.Moves), LockedUntil: s.LockedUntil, CPU: s.CPU, Used: s.Used, Talk: s.Talk,
+		_, held := s.Account.Recall(time.Since(s.LastHome))
+		look.Moved[s.Process] = agent.Moved{Away: s.Where != "", Moves: s.Moves, Visits: visits(s), Held: held != "", CPU: s.CPU, Used: s.Used,
 			Traffic: agent.Traffic{Calls: s.Traffic.Calls, Bytes: s.Traffic.Bytes, Forks: s.Traffic.Births}, Reported: s.Traffic.Price > 0, Link: b.n.links.To(s.Where)}
 	}
 	var history []byte
@@ -184,7 +220,7 @@ func (b *balance) placeAll(due []agent.Young) {
 			continue
 		}
 		v := b.nodes()
-		v.Self.Now = max(0, v.Self.Now-v.Self.Capacity().Of(y.ReadyTasks))
+		v.Self.Now = max(0, v.Self.Now-v.Self.Capacity().Of(b.readyTasks(y.Process)))
 		var m balancer.Move
 		why := b.stays(&y, &v)
 		if why == "" {

@@ -128,7 +128,9 @@ func (b *balance) onOffer(from id.Node, o balancer.Offer) balancer.Answer {
 		return balancer.Answer{Why: why}
 	}
 	b.noticeEndsLocked()
-	return b.agent.Book(o, "", now())
+	a := b.agent.Book(o, "", now())
+	a.Keeps = b.n.env.Visits.Has(o.Process)
+	return a
 }
 
 // cancel frees the reservation for a process.

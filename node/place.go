@@ -37,8 +37,14 @@ func (n *Node) Place(ctx context.Context, asker control.Asker, req api.PlaceRequ
 	}
 	n.rules.Offer(p)
 	n.rules.Await(ctx, p, rules.Patience)
-	if req.Select != "" || req.Order != "" {
-		return n.choose(ctx, p, req)
+	if req.On != "" {
+		out.To, _ = n.member(ctx, req.On)
+		return out, n.locks.Lead(p, out.To)
+	} else if req.Select != "" || req.Order != "" {
+		if out, err = n.choose(ctx, p, req); err != nil {
+			return out, err
+		}
+		return out, n.locks.Lead(p, out.To)
 	}
 	n.probeLinks(ctx, n.balance.nodes())
 	v := n.balance.view()

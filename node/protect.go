@@ -81,7 +81,7 @@ const mostExposed = 256
 
 // exposureOf collects the facts that decide the price of protecting a process at home.
 func exposureOf(f eligible.Facts, protect config.Protect) (e agent.Exposure) {
-	if protect == config.ProtectOff {
+	if e.Files = f.Status.RSSFileBytes; protect == config.ProtectOff {
 		return e
 	}
 	e.On, e.Strict, e.Private = true, protect == config.ProtectStrict, f.Status.VMRSSBytes-min(f.Status.RSSFileBytes, f.Status.VMRSSBytes)
@@ -112,4 +112,14 @@ func (b *balance) memory() (free uint64, short bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.snap.MemFree, balancer.IsShort(balancer.Node{MemTotal: b.snap.MemTotal, MemFree: b.snap.MemFree})
+}
+
+// roomForVisits returns how much memory the pages of guests that have gone home may take.
+func (n *Node) roomForVisits() uint64 {
+	const share = 4
+	free, short := n.balance.memory()
+	if what, _ := n.closed(); what != "" || short {
+		return 0
+	}
+	return free / share
 }

@@ -5,6 +5,7 @@ import (
 
 	"mosix/balancer/agent"
 	"mosix/internal/id"
+	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/node/host"
 	"mosix/node/sampler"
@@ -31,12 +32,17 @@ func (b *balance) homeTalk(p id.Process, s sampler.Process) *agent.Talk {
 
 // trafficOf returns the totals of a process at home.
 func trafficOf(io procfs.IO, forks int) agent.Traffic {
-	return agent.Traffic{Calls: io.Calls, Bytes: io.Bytes, Writes: io.Writes, Written: io.Written, Forks: uint64(forks)}
+	return agent.Traffic{Calls: io.Calls, Bytes: io.Bytes, Writes: io.Writes, Written: io.Written, Forks: uint64(forks), Guessed: true}
 }
 
-// guestTalk measures the traffic of a guest that has used so much CPU time here.
-func (b *balance) guestTalk(t *host.Tenant, cpu time.Duration) agent.Talk {
+// guestTalk measures the traffic of a guest. Its CPU time must be of the same moment, so it is not that of
+// the last sample.
+func (b *balance) guestTalk(t *host.Tenant) agent.Talk {
 	did := t.Guest.Traffic()
+	cpu, err := kern.UsedTime(t.Guest.PID)
+	if err != nil { // it has ended
+		return agent.Talk{}
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	x := b.talks.Of(t.Guest.Process)

@@ -152,7 +152,7 @@ func (a *Agent) Start(m balancer.Move, now time.Duration) balancer.Attempt {
 // End records how an attempt has ended. x.To is the node to which the process has moved. bytes and
 // took are the size and duration of the move, for the cost estimate; bytes is 0 if unknown. See Teaches.
 func (a *Agent) End(x balancer.Attempt, now time.Duration, bytes uint64, took time.Duration) {
-	if x.Outcome != balancer.Moved {
+	if x.Took = now - x.At; x.Outcome != balancer.Moved {
 		a.meter.Stays(x.Process)
 	} else {
 		a.meter.Left(x.Process, now)

@@ -24,13 +24,15 @@ const (
 	// lastBriefLook replaces lastLook for workers that end within seconds. A compiler would have
 	// some 50 MiB at its next look. It is cheaper to move the next new one, which has 5 MiB.
 	lastBriefLook = 50 * time.Millisecond
+	// longestStart is the CPU time up to which a process that reads much may only be loading its modules.
+	longestStart = 5 * time.Second
 	// firstGuess is the CPU time after which an unknown program is expected to use leastLife more.
 	firstGuess = 21 * time.Millisecond
 )
 
 const (
 	groupSize = 3 // number of busy processes of one kind that form a group
-	// startFactor multiplies talkMost for new processes: programs read more while they start
+	// startFactor multiplies talkMost for brief processes: programs read more while they start
 	startFactor = 2
 	leastLife   = 250 * time.Millisecond // CPU time that home needs to move and serve a compiler, with a margin
 	// birthFactor multiplies the cost of moving a new process. The gain must be that much larger,
@@ -48,6 +50,7 @@ type Young struct {
 	usualTalk float64
 	life      *life
 	worker    bool // it is one of a group, or of a stream of short processes
+	brief     bool // see Births.IsBrief
 	out       output
 }
 
@@ -62,21 +65,15 @@ type Look struct {
 
 // Moved describes a process that is away, or has been.
 type Moved struct {
-	Away        bool
-	Moves       int
-	LockedUntil time.Time     // it came home for a system call, and stays until then
-	CPU         time.Duration // total CPU time, while it is away
-	Used        time.Duration // CPU time on other nodes, while it is at home
-	Traffic     Traffic       // since it left home
-	Talk        float64       // see Standing.Talk
-	Reported    bool          // its host has reported Traffic
-	Link        balancer.Link // to its host
-}
-
-// isBack reports whether the process came home once for a system call, and may leave again. Many
-// workers do that while they start, to open their semaphores.
-func (m Moved) isBack(now time.Time) bool {
-	return !m.Away && m.Moves == 2 && !m.LockedUntil.IsZero() && now.After(m.LockedUntil)
+	Away     bool
+	Moves    int
+	Visits   bool          // it came home for a system call a moment ago, or its hold after that has just ended
+	Held     bool          // by its Account
+	CPU      time.Duration // total CPU time, while it is away
+	Used     time.Duration // CPU time on other nodes, while it is at home
+	Traffic  Traffic       // since it left home
+	Reported bool          // its host has reported Traffic
+	Link     balancer.Link // to its host
 }
 
 func (s *Births) processOf(x load.Process) id.Process {
@@ -106,23 +103,23 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 	}
 	for i, x := range all {
 		p := s.processOf(x)
-		l, back := s.running[p], look.Moved[p].isBack(now)
-		if back && !l.back {
-			l.back, l.next = true, 0
+		l, back := s.running[p], look.Moved[p].Visits
+		if back && l.moves != look.Moved[p].Moves {
+			l.moves, l.next = look.Moved[p].Moves, 0
 		}
 		if !look.Moved[p].Away && x.ReadyTasks == 0 { // a pool may get more work later
 			l.next = 0
 		}
-		if look.Moved[p].Away || look.Moved[p].Talk > talkMost || l.cpu < l.next {
+		if look.Moved[p].Away || look.Moved[p].Held || l.cpu < l.next {
 			continue
 		}
-		name, group := l.kind, computing[p] && kinds[l.kind] >= groupSize && (look.Moved[p].Used == 0 || back)
+		name, group := l.kind, computing[p] && (back || kinds[l.kind] >= groupSize && look.Moved[p].Used == 0)
 		if !s.knows(name) && !group {
 			name = l.program
 		}
 		// Skip a single process from the nursery if its program is unknown: too little of it was
 		// observed.
-		if !group && (!x.Young || i >= len(look.Found) && !s.knows(name)) || !m.Computes(x) {
+		if !group && !l.loads && (!x.Young || i >= len(look.Found) && !s.knows(name)) || !m.Computes(x) {
 			continue
 		}
 		l.next = l.before + lookFactor*(l.cpu-l.before) + 1
@@ -134,8 +131,9 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 			l.next = l.before + firstGuess
 		}
 		x.CPU = l.cpu
-		y := Young{ID: p, Process: x, usualTalk: math.Inf(1), life: l, worker: group || s.isBrief(l, now),
+		y := Young{ID: p, Process: x, usualTalk: math.Inf(1), life: l, brief: s.isBrief(l, now), worker: group || s.isBrief(l, now),
 			Birth: balancer.Birth{Life: s.remains(name, cpu), Bytes: x.RSS, Cost: birthFactor * look.Costs.Of(x.RSS)}}
+		l.loads = false
 		if group && cpu <= lastLook {
 			y.usualTalk = s.talk(l.kind)
 		}
@@ -170,7 +168,10 @@ func (y *Young) Talks(did Traffic, v *balancer.View) string {
 	if y.CPU <= 0 {
 		return ""
 	}
-	cpu, l := y.CPU, y.life
+	cpu, l, most := y.CPU, y.life, talkMost
+	if y.brief { // it cannot wait for the end of its start, and hosts know its files from the others of its kind
+		did.Guessed, most = false, startFactor*talkMost
+	}
 	if was, then := l.did, l.didCPU; cpu >= min(2*then, then+lastBriefLook) && did.Calls >= was.Calls && did.Bytes >= was.Bytes {
 		l.did, l.didCPU = did, cpu
 		did, cpu = did.since(was), cpu-then
@@ -179,11 +180,15 @@ func (y *Young) Talks(did Traffic, v *balancer.View) string {
 		cpu = time.Duration(float64(cpu) * min(wait/y.usualTalk, 1e6))
 	}
 	y.Birth.Sends, y.out = did.per(cpu), did.outputPer(cpu)
-	if why := bar(&y.Birth.Barred, v, y.Birth.Sends, startFactor*talkMost); why != "" {
-		if l.next != math.MaxInt64 { // look again soon: its start may be over
-			l.next = min(l.next, y.CPU+lastBriefLook)
+	if why := bar(&y.Birth.Barred, v, y.Birth.Sends, most); why != "" {
+		if l.loads = y.CPU-l.before < longestStart; l.loads { // look again soon: its start may be over
+			l.next = min(l.next, y.CPU+max(lastBriefLook, (y.CPU-l.before)/8))
 		}
 		return "judged by its start, " + why
 	}
 	return ""
 }
+
+// Loads reports whether Talks keeps y at home only until it has loaded its modules. The driver should go on
+// reporting it as Look.Fresh.
+func (y *Young) Loads() bool { return y.life.loads }

@@ -41,13 +41,13 @@ func TestWhichProcessesAreDue(t *testing.T) {
 			{Look{Fresh: workers(3, ms, true)}, 3}, {Look{Fresh: workers(3, 20*ms, true)}, 0}, {Look{Fresh: workers(3, 21*ms, true)}, 3}},
 		"old processes only as a group":                  {{Look{Found: workers(2, time.Second, false)}, 0}, {Look{Found: workers(3, time.Second, false)}, 3}},
 		"not a process that sleeps now":                  {{Look{Found: []load.Process{{PID: 1, State: 'S', CPU: ms, ReadyTasks: 1, Young: true}}}, 0}},
-		"not a process that came home because it waited": {{Look{Found: workers(1, 100*ms, true), Moved: first(Moved{Moves: 2, Talk: 17})}, 0}},
-		"a worker that came home once, when its lock has ended": {
+		"not a process that came home because it waited": {{Look{Found: workers(1, 100*ms, true), Moved: first(Moved{Moves: 2, Held: true})}, 0}},
+		"a worker that came home for a call, when its hold has ended": {
 			{Look{Found: workers(3, time.Second, false)}, 3},
 			{Look{Found: workers(3, time.Second, false), Moved: first(Moved{Away: true, Moves: 1})}, 0},
-			{Look{Found: workers(3, time.Second, false), Moved: first(Moved{Moves: 2, Used: ms, LockedUntil: noon.Add(ms)})}, 0},
-			{Look{Found: workers(3, time.Second, false), Moved: first(Moved{Moves: 2, Used: ms, LockedUntil: noon.Add(-ms)})}, 1},
-			{Look{Found: workers(3, time.Second, false), Moved: first(Moved{Moves: 2, Used: ms, LockedUntil: noon.Add(-ms)})}, 0}},
+			{Look{Found: workers(3, time.Second, false), Moved: first(Moved{Moves: 2, Used: ms, Held: true})}, 0},
+			{Look{Found: workers(3, time.Second, false), Moved: first(Moved{Moves: 2, Used: ms, Visits: true})}, 1},
+			{Look{Found: workers(3, time.Second, false), Moved: first(Moved{Moves: 2, Used: ms, Visits: true})}, 0}},
 	} {
 		s := NewBirths("n1", nil, noon)
 		for i, x := range steps {

@@ -58,7 +58,8 @@ type life struct {
 	cpu     time.Duration // total CPU time, at home and away
 	left    time.Duration // value of cpu when it was last seen at home
 	clock   time.Duration // for Machine.Lives
-	back    bool          // it came home for a system call and was considered again
+	moves   int           // Moved.Moves when it was last considered again, after a homecoming
+	loads   bool          // see Young.Loads
 	seen    bool          // record saw it in this period
 	did     Traffic       // its totals at the last look of Young.Talks
 	didCPU  time.Duration // cpu at that look

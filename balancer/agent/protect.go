@@ -21,6 +21,7 @@ const (
 type Exposure struct {
 	On, Strict bool   // its value of protect is not off; it is strict
 	Private    uint64 // bytes of private memory
+	Files      uint64 // see balancer.Birth.Files
 
 	readsFile, writesFile, readsPipe, writesPipe, socket, terminal bool
 }
@@ -39,8 +40,12 @@ func (e *Exposure) Holds(link string, reads, writes bool) {
 	}
 }
 
-// output is the part of a process's traffic that it writes, per second of its CPU time.
-type output struct{ calls, bytes float64 }
+// output divides the traffic of a process, per second of its CPU time.
+type output struct {
+	calls, bytes float64 // its writes
+	messages     float64 // its reads, unless they belong to a stream
+	streamed     float64 // the bytes of those that do
+}
 
 // protection divides the traffic among the descriptors. An open file gets all reads or writes that it
 // allows. opens says that the process probably reads files that it closes at once, like a compiler.
@@ -50,7 +55,7 @@ func (e Exposure) protection(all balancer.Rates, out output, opens bool) balance
 	}
 	p := balancer.Protection{On: true, Bytes: e.Private, Forks: all.Forks, Held: (e.Strict || e.writesFile) && out.calls > 0}
 	if (e.readsPipe || e.socket) && !e.readsFile && !opens {
-		p.Forced = max(all.Calls-out.calls, 0)
+		p.Forced, p.Piped = out.messages, out.streamed
 	}
 	switch {
 	case e.writesFile:
@@ -59,14 +64,14 @@ func (e Exposure) protection(all balancer.Rates, out output, opens bool) balance
 	case e.socket:
 		p.Forced += out.calls
 	case e.writesPipe:
-		p.Piped, p.Held = out.bytes, out.calls > 0
+		p.Piped, p.Held = max(p.Piped, out.bytes), out.calls > 0
 	}
 	return p
 }
 
 // protect sets c.Protection for a process at home. c.Brief must be set.
 func (t *Talk) protect(c *balancer.Candidate, e Exposure) {
-	c.Protection = e.protection(t.Sends, t.out, c.Brief)
+	c.Files, c.Protection = e.Files, e.protection(t.Sends, t.out, c.Brief)
 }
 
 // Protect sets y.Birth.Protection. It follows Talks, which measures the traffic.

@@ -14,13 +14,14 @@ import (
 // Standing is what the home of a process knows about it. It decides whether the balancer of that home
 // may move the process, and whether the balancer of a host may pass it on.
 type Standing struct {
-	Moving bool
-	Away   bool
-	Locked bool                 // by mosixctl lock
-	Called bool                 // it came home for a system call a moment ago
-	Stay   bool                 // mosixctl stay is in force on its home
-	Left   []balancer.Departure // the nodes that it has left
-	Talk   float64              // how long it waited for home before it came back; see Recall
+	Moving  bool
+	Away    bool
+	Moves   int
+	Locked  bool                 // by mosixctl lock
+	Called  bool                 // it came home for a system call a moment ago
+	Stay    bool                 // mosixctl stay is in force on its home
+	Left    []balancer.Departure // the nodes that it has left
+	Account Account
 }
 
 // Held returns why the balancer of its home may not move the process, or "".
@@ -48,7 +49,7 @@ type Checks interface {
 func (s Standing) Describe(c *balancer.Candidate, v *balancer.View, talk *Talk, check Checks) {
 	var waited string
 	c.Left, c.Unmovable = s.Left, s.Held()
-	if c.Talk, waited = Recall(s.Talk, c.Residency); talk != nil {
+	if c.Talk, waited = s.Account.Recall(c.Residency); talk != nil {
 		talk.Describe(c, v)
 	}
 	if c.Unmovable = cmp.Or(c.Unmovable, waited); c.Unmovable != "" {
@@ -64,9 +65,6 @@ func (s Standing) Describe(c *balancer.Candidate, v *balancer.View, talk *Talk, 
 		c.Barred = barred
 	}
 }
-
-// backHold is how long the balancer waits before it sends a process back to a previous host.
-const backHold = 2 * time.Minute
 
 // Pass is the wish of a host's balancer to move a guest to another host.
 type Pass struct {
@@ -92,7 +90,8 @@ func (s Standing) Refuses(p Pass) (what, why string) {
 	case p.EndsSoon != "":
 		return "nearly-done", "The process does not move again: " + p.EndsSoon + "."
 	}
-	for _, d := range s.Left { // only home knows the earlier hosts of the process
+	backHold := payFactor * s.Account.Price * time.Duration(s.Moves) // about the price of all its moves
+	for _, d := range s.Left {                                       // only home knows the earlier hosts of the process
 		if d.Node == p.To && d.Ago < backHold {
 			return "came-from-there", fmt.Sprintf("The process left %s %.0f s ago; the balancer does not send it back within %.0f s.", p.To, d.Ago.Seconds(), backHold.Seconds())
 		}

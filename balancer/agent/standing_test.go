@@ -40,15 +40,15 @@ func TestWhatHoldsACandidate(t *testing.T) {
 		{s: Standing{Called: true}, want: "system call", cheap: true},
 		{s: Standing{Stay: true}, want: "mosixctl stay", cheap: true},
 		{talk: &Talk{}, want: "not been measured", cheap: true},
-		{s: Standing{Talk: 2}, want: "waited for home 2.0 s", cheap: true},
-		{s: Standing{Talk: 0.5}},
+		{s: Standing{Account: Account{talk: 2, valid: time.Hour}}, want: "waited for home 2.0 s", cheap: true},
+		{s: Standing{Account: Account{talk: 0.5, valid: time.Hour}}},
 		{check: answers{unable: "device", soon: "nearly done"}, want: "device"},
 		{check: answers{soon: "nearly done", stays: "rule"}, want: "nearly done"},
 		{check: answers{stays: "rule"}, want: "rule"},
 	} {
 		c := balancer.Candidate{Residency: time.Minute}
 		tc.s.Describe(&c, &balancer.View{}, tc.talk, &tc.check)
-		if !strings.Contains(c.Unmovable, tc.want) || tc.want == "" && c.Unmovable != "" || tc.cheap != (tc.check.asked == 0) || c.Talk != tc.s.Talk {
+		if !strings.Contains(c.Unmovable, tc.want) || tc.want == "" && c.Unmovable != "" || tc.cheap != (tc.check.asked == 0) || c.Talk != tc.s.Account.talk {
 			t.Errorf("%+v: held by %q after %d checks, talk %v", tc, c.Unmovable, tc.check.asked, c.Talk)
 		}
 	}
@@ -64,7 +64,7 @@ func TestRulesAndLinksBarNodes(t *testing.T) {
 }
 
 func TestHomeRefusesToPassOn(t *testing.T) {
-	left := Standing{Away: true, Stay: true, Left: []balancer.Departure{{Node: "old", Ago: backHold}, {Node: "last", Ago: time.Minute}}}
+	left := Standing{Away: true, Stay: true, Moves: 3, Account: Account{Price: time.Second}, Left: []balancer.Departure{{Node: "old", Ago: 9 * time.Second}, {Node: "last", Ago: 8 * time.Second}}}
 	for _, tc := range []struct {
 		s    Standing
 		p    Pass

@@ -14,25 +14,45 @@ import (
 type Traffic struct {
 	Calls, Bytes, Forks uint64
 	Writes, Written     uint64        // the part of Calls and Bytes that a process at home has written
+	Guessed             bool          // Calls has only reads and writes, as /proc counts them
 	Waited              time.Duration // how long the calls of a guest were in transit, by the clock
 }
 
 // per returns the traffic per second of the CPU time cpu.
 func (t Traffic) per(cpu time.Duration) balancer.Rates {
 	s := cpu.Seconds()
-	return balancer.Rates{Calls: float64(t.Calls) / s, Bytes: float64(t.Bytes) / s, Forks: float64(t.Forks) / s}
+	return balancer.Rates{Calls: float64(t.Calls+hiddenCalls*t.pieces()) / s, Bytes: float64(t.Bytes) / s, Forks: float64(t.Forks) / s}
 }
 
 // since returns what was added after was, without Waited.
 func (t Traffic) since(was Traffic) Traffic {
 	added := func(now, then uint64) uint64 { return now - min(now, then) }
 	return Traffic{Calls: added(t.Calls, was.Calls), Bytes: added(t.Bytes, was.Bytes), Forks: added(t.Forks, was.Forks),
-		Writes: added(t.Writes, was.Writes), Written: added(t.Written, was.Written)}
+		Writes: added(t.Writes, was.Writes), Written: added(t.Written, was.Written), Guessed: t.Guessed}
 }
 
-// outputPer returns the writes per second of the CPU time cpu.
+// hiddenCalls is how many calls come with each read of a program that loads its modules: stat, open, lseek and close.
+const hiddenCalls = 4
+
+// pieces returns the number of reads of small files or of messages. A stream is read in whole blocks, or in
+// large pieces.
+func (t Traffic) pieces() uint64 {
+	const block, large = 512, 32 << 10
+	reads, bytes := t.Calls-min(t.Writes, t.Calls), t.Bytes-min(t.Written, t.Bytes)
+	if streams := bytes >= reads*block && bytes%block == 0 || bytes >= reads*large; streams || !t.Guessed {
+		return 0
+	}
+	return reads
+}
+
+// outputPer divides the reads and writes by the CPU time cpu.
 func (t Traffic) outputPer(cpu time.Duration) output {
-	return output{float64(t.Writes) / cpu.Seconds(), float64(t.Written) / cpu.Seconds()}
+	s := cpu.Seconds()
+	out := output{calls: float64(t.Writes) / s, bytes: float64(t.Written) / s, messages: float64(t.Calls-min(t.Writes, t.Calls)) / s}
+	if t.Guessed && t.pieces() == 0 {
+		out.messages, out.streamed = 0, float64(t.Bytes-min(t.Written, t.Bytes))/s
+	}
+	return out
 }
 
 // talkMost is how long a process may wait for home, in seconds per second of CPU time. Above this
@@ -40,22 +60,18 @@ func (t Traffic) outputPer(cpu time.Duration) output {
 // busy. Below the limit, the policy weighs the waiting against the gain.
 const talkMost = 1.0
 
-// talkKept is how long home remembers the traffic of a process that has come home. That measurement
-// is better than a new estimate, because many calls are not counted at home.
-const talkKept = 10 * time.Minute
-
 // Talk measures how long a process waits for its home. Before the first move of the process, only
 // its reads, writes and forks are counted.
 type Talk struct {
 	Sends  balancer.Rates // a moving average
 	Waited time.Duration  // see balancer.Candidate.Waited
 
-	out     output  // a moving average
-	waits   float64 // measured seconds in transit per second of CPU time; a moving average
-	known   bool    // Sends was measured
-	seen    bool    // updated in this period
-	did     Traffic
-	cpu, at time.Duration
+	out         output  // a moving average
+	waits, used float64 // seconds in transit, and seconds of CPU time; sums in which old periods fade
+	known       bool    // Sends was measured
+	seen        bool    // updated in this period
+	did         Traffic
+	cpu, at     time.Duration
 }
 
 const (
@@ -63,6 +79,8 @@ const (
 	talkEnough, waitEnough = 5 * time.Millisecond, 50 * time.Millisecond
 	// mainly is the fraction of its time that a guest must wait for Talk.Waited to grow.
 	mainly = 0.25
+	// halfLife is the time in which a measurement loses half of its weight.
+	halfLife = 700 * time.Millisecond
 )
 
 // Holds reports whether a process with this CPU time has hardly run since the last Look. At home it
@@ -75,15 +93,14 @@ func (t *Talk) Holds(cpu time.Duration) bool {
 // Look updates t from the totals of the process.
 func (t *Talk) Look(did Traffic, cpu, now time.Duration) {
 	was := t.did
-	waited := did.Waited - was.Waited
+	waited := min(did.Waited-was.Waited, now-t.at) // threads can wait at the same time
 	if t.Holds(cpu) && waited < waitEnough {
 		return
 	}
 	if t.cpu > 0 && did.Calls >= was.Calls && did.Bytes >= was.Bytes {
-		used, weight := max(cpu-t.cpu, time.Millisecond), 1.0
-		if t.known {
-			weight = 0.5
-		}
+		used, kept := max(cpu-t.cpu, time.Millisecond), math.Exp2(-(now-t.at).Seconds()/halfLife.Seconds())
+		t.waits, t.used = kept*t.waits+waited.Seconds(), kept*t.used+used.Seconds()
+		weight := used.Seconds() / t.used // a rate over little CPU time says little
 		mix := func(mean *float64, x float64) { *mean += weight * (x - *mean) }
 		r, out := did.since(was).per(used), did.since(was).outputPer(used)
 		mix(&t.out.calls, out.calls)
@@ -91,7 +108,8 @@ func (t *Talk) Look(did Traffic, cpu, now time.Duration) {
 		mix(&t.Sends.Calls, r.Calls)
 		mix(&t.Sends.Bytes, r.Bytes)
 		mix(&t.Sends.Forks, r.Forks)
-		mix(&t.waits, waited.Seconds()/used.Seconds())
+		mix(&t.out.messages, out.messages)
+		mix(&t.out.streamed, out.streamed)
 		if t.Waited += waited; waited.Seconds() <= max(talkMost*used.Seconds(), mainly*(now-t.at).Seconds()) {
 			t.Waited = 0
 		}
@@ -102,7 +120,7 @@ func (t *Talk) Look(did Traffic, cpu, now time.Duration) {
 
 // Share returns how long a guest waits for home over l, in seconds per second of CPU time. An older
 // home does not say how long it works on a call, so the price of the traffic is the lower limit.
-func (t *Talk) Share(l balancer.Link) float64 { return max(t.waits, l.Wait(t.Sends)) }
+func (t *Talk) Share(l balancer.Link) float64 { return max(t.waits/max(t.used, 1e-3), l.Wait(t.Sends)) }
 
 // Describe adds the traffic of a process at home to c: it bars the nodes of v behind links that are
 // too slow for it, and keeps it at home if all are.
@@ -146,18 +164,6 @@ func leastWait(v *balancer.View, sends balancer.Rates) float64 {
 		least = min(least, v.Nodes[i].Link.Wait(sends))
 	}
 	return least
-}
-
-// Recall returns how long a process that came home ago has waited as a guest: share, or 0 if that
-// is too old. It also returns a reason if the process must therefore stay, or "".
-func Recall(share float64, ago time.Duration) (float64, string) {
-	switch {
-	case ago >= talkKept:
-		return 0, ""
-	case share > talkMost:
-		return share, fmt.Sprintf("while away it waited for home %.1f s per second of CPU time; it came home %.0f s ago", share, ago.Seconds())
-	}
-	return share, ""
 }
 
 // Writes is the rate at which a process wrote its memory during a move, in bytes per second.

@@ -20,8 +20,7 @@ func TestTalk(t *testing.T) {
 	}{
 		{"computes", []look{{100, 1 << 20, 0, time.Second, true}, {102, 1 << 20, 0, 2 * time.Second, false}}},
 		{"hashes a file in blocks of 32 KiB", []look{{1000, 32 << 20, 0, time.Second, true}, {2200, 70 << 20, 0, 1100 * time.Millisecond, true}}},
-		{"reads at its start alone", []look{{0, 0, 0, time.Millisecond, true}, {1000, 1 << 20, 0, 50 * time.Millisecond, true}, {1001, 1 << 20, 0, time.Second, true},
-			{1001, 1 << 20, 0, 2 * time.Second, false}}},
+		{"reads at its start alone", []look{{0, 0, 0, time.Millisecond, true}, {1000, 1 << 20, 0, 50 * time.Millisecond, true}, {1001, 1 << 20, 0, time.Second, false}}},
 		{"has hardly run since", []look{{0, 0, 0, time.Second, true}, {500, 0, 0, 1001 * time.Millisecond, true}, {501, 0, 0, 2 * time.Second, false}}},
 		{"forks all the time", []look{{0, 0, 0, time.Second, true}, {0, 0, 300, 2 * time.Second, true}}},
 		{"forks now and then", []look{{0, 0, 0, time.Second, true}, {0, 0, 3, 2 * time.Second, false}}},
@@ -67,7 +66,7 @@ func TestWaited(t *testing.T) {
 		{3100 * time.Millisecond, 2704 * time.Millisecond, 0}, // it mainly computes
 	} {
 		x.Look(Traffic{Waited: look.waited}, look.cpu, time.Duration(i)*time.Second)
-		if x.Waited != look.want || look.want > 0 && x.Share(balancer.Link{}) < 100 {
+		if x.Waited != look.want || look.want > 0 && x.Share(balancer.Link{}) <= talkMost {
 			t.Errorf("after %d s: waited %v, want %v; share %.1f", i, x.Waited, look.want, x.Share(balancer.Link{}))
 		}
 	}

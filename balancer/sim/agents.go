@@ -284,6 +284,7 @@ func (c *cluster) view(n *node, period time.Duration) balancer.View {
 		if period > 0 {
 			k.ReadyLast = math.Min(1, float64(here)/float64(period))
 		}
+		k.ReadyLast /= 1 + j.waits*n.rate() // a guest that waits for home is not ready
 		c.describe(&k, &v, j)
 		v.Processes = append(v.Processes, k)
 	}
@@ -293,9 +294,9 @@ func (c *cluster) view(n *node, period time.Duration) balancer.View {
 // describe measures the calls of j as its agent would, and completes its candidate k.
 func (c *cluster) describe(k *balancer.Candidate, v *balancer.View, j *job) {
 	var talk *agent.Talk
-	if work := k.CPU.Seconds(); c.conf.Calls > 0 {
+	if work := k.CPU.Seconds(); c.conf.Calls > 0 || len(j.phases) > 0 {
 		talk = &j.talk
-		talk.Look(agent.Traffic{Calls: uint64(c.conf.Calls * work), Waited: time.Duration(j.waits * work * 1e9)}, k.CPU, c.now)
+		talk.Look(c.traffic(j, work), k.CPU, c.now)
 	}
 	if j.at != j.home { // a host knows only that its guest has left home
 		k.Left = []balancer.Departure{{Node: j.home.name, Ago: k.Residency}}
@@ -338,6 +339,7 @@ func (c *cluster) offer(n *node, m balancer.Move) {
 		ask = []id.Node{m.To}
 	}
 	x := n.agent.Start(m, n.clock())
+	m.Offer.Explicit = m.Must && m.To == m.Process.Home // a home does not refuse its stranded process
 	c.ask(n, ask, m.Offer, func(told []balancer.Told) {
 		best, j, keep := balancer.Choose(told), n.job(m.Process), id.Node("")
 		if best >= 0 && j != nil {

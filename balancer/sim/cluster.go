@@ -136,7 +136,11 @@ func play(conf Config, d driver) (*cluster, error) {
 	case len(conf.Trace) > 0:
 		for k, w := range conf.Trace {
 			c.at(w.At, func() {
-				c.start(&job{n: k, homeIndex: w.Home, work: w.Work, left: w.Work, bytes: w.Bytes})
+				j := &job{n: k, homeIndex: w.Home, work: w.Work, left: w.Work, bytes: w.Bytes}
+				if k < len(conf.Phases) && len(conf.Phases[k]) > 0 {
+					j.phases, j.work, j.left = conf.Phases[k], conf.Phases[k][0].Work, conf.Phases[k][0].Work
+				}
+				c.start(j)
 			})
 		}
 	case conf.Workers > 0:
@@ -159,7 +163,7 @@ func (c *cluster) addNode(capacity load.Capacity) {
 	n := &node{i: i, name: id.Node(fmt.Sprintf("n%d", i+1))}
 	// Yardsticks keep this placeholder; agents.begin replaces it.
 	n.agent = agent.New(n.name, balancer.None{})
-	n.station = station{loop: &c.loop, capacity: capacity, lags: c.conf.Calls > 0 || c.conf.Protect}
+	n.station = station{loop: &c.loop, capacity: capacity, lags: c.conf.Calls > 0 || len(c.conf.Phases) > 0 || c.conf.Protect}
 	n.ended = func(j *job) { c.ended(n, j) }
 	c.nodes = append(c.nodes, n)
 	c.byName[n.name] = n
@@ -191,10 +195,7 @@ func (c *cluster) start(j *job) {
 
 // run starts or continues a job on n.
 func (c *cluster) run(j *job, n *node) {
-	j.at, j.arrived, j.waits, j.talk = n, c.now, 0, agent.Talk{}
-	if n != j.home {
-		j.waits = c.link(n, j.home).Wait(balancer.Rates{Calls: c.conf.Calls}) + c.copying(j, n)
-	}
+	j.at, j.arrived, j.waits, j.talk = n, c.now, c.waitsOn(n, j), agent.Talk{}
 	n.memory += j.bytes
 	n.add(j)
 }
@@ -210,7 +211,7 @@ func (c *cluster) halt(j *job) *node {
 }
 
 func (c *cluster) ended(n *node, j *job) {
-	if c.nextTask(n, j) {
+	if c.nextTask(n, j) || c.nextPhase(n, j) {
 		return
 	}
 	n.memory -= j.bytes
@@ -255,6 +256,7 @@ func (c *cluster) move(j *job, to *node, done func(arrived bool)) {
 			done(false)
 		case c.reach(from, to):
 			j.moves++
+			c.account(j, from, to, cost)
 			j.gone = append(j.gone, departure{from, c.now - cost})
 			if from.site != to.site {
 				c.tally.abroad++

@@ -21,6 +21,8 @@ type Config struct {
 	Batch bool
 	// Trace lists the jobs to run. If it is set, no random jobs are generated.
 	Trace []Work
+	// Phases divides the Work of the first jobs of Trace. It needs a balancing policy.
+	Phases [][]Phase
 	// Workers, if positive, starts all Jobs on the first node, with Workers of them running at a
 	// time, like make -j. With Pool, the jobs are tasks in one queue, served by Workers long-lived
 	// processes.

@@ -63,20 +63,26 @@ func (s *nursery) lookSoon() {
 func (s *nursery) look(sampled bool) {
 	c, n := s.c, s.n
 	n.advance()
-	look := agent.Look{Sampled: sampled, Costs: n.agent.Costs()}
+	look := agent.Look{Sampled: sampled, Costs: n.agent.Costs(), Moved: map[id.Process]agent.Moved{}}
 	for _, j := range n.jobs {
-		if age := c.now - j.born; j.home == n && j.moves == 0 && age < youngFor {
+		age, free := c.now-j.born, c.now-j.arrived-j.account.Hold
+		if j.home == n && (j.moves == 0 && (age < youngFor || j.loads) || j.called && free < youngFor) {
+			look.Moved[j.id] = agent.Moved{Moves: j.moves, Visits: j.called && free >= 0, Held: free < 0}
 			look.Fresh = append(look.Fresh, load.Process{PID: int(j.id.PID), Start: j.id.Start, CPU: time.Duration((j.work - n.remains(j)) * 1e9),
 				Ready: age, ReadyTasks: 1, RSS: j.bytes, Young: true})
 			s.lookSoon()
 		}
 	}
 	for _, y := range s.births.Note(s, look, s.now()) {
-		v := n.agent.View(n.unfit(), c.others(n), n.clock())
-		if s.births.TooShort(y, look.Costs) == "" && y.Talks(agent.Traffic{Calls: uint64(c.conf.Calls * y.CPU.Seconds())}, &v) == "" {
+		v, j := n.agent.View(n.unfit(), c.others(n), n.clock()), s.jobs[y.ID]
+		if j == nil { // it is older than this agent
+			continue
+		}
+		if s.births.TooShort(y, look.Costs) == "" && y.Talks(c.traffic(j, y.CPU.Seconds()), &v) == "" {
 			y.Protect(c.exposure(y.RSS))
 			s.place(y, nil)
 		}
+		j.loads = y.Loads()
 	}
 }
 

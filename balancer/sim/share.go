@@ -32,7 +32,8 @@ type job struct {
 	boots   int     // value of home.boots when the job started
 	waits   float64 // seconds that it waits for home on its present node, per second of work
 	talk    agent.Talk
-	lost    bool // a crash or an expired lease has killed it
+	habits
+	lost bool // a crash or an expired lease has killed it
 }
 
 type departure struct {

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"time"
+
 	"mosix/balancer"
 	"mosix/balancer/agent"
 	"mosix/balancer/load"
@@ -9,7 +11,7 @@ import (
 
 // standing returns what its home knows about j.
 func (c *cluster) standing(j *job) agent.Standing {
-	s := agent.Standing{Away: j.at != j.home}
+	s := agent.Standing{Away: j.at != j.home, Moves: j.moves, Account: j.account}
 	for _, d := range j.gone {
 		s.Left = append(s.Left, balancer.Departure{Node: d.from.name, Ago: c.now - d.at})
 	}
@@ -41,6 +43,8 @@ func (c *cluster) refuses(j *job, to *node, o balancer.Offer) bool {
 	}
 	pass := agent.Pass{To: to.name, Relief: o.Relief, Unprotected: c.conf.Protect && !c.protects(to)}
 	if s := j.home.nursery; s != nil {
+		reported := agent.Moved{Away: true, CPU: time.Duration((j.work - j.at.remains(j)) * 1e9)}
+		s.births.Note(s, agent.Look{Moved: map[id.Process]agent.Moved{j.id: reported}}, s.now())
 		pass.EndsSoon = s.births.EndsSoon(j.id, agent.ShortLife)
 	}
 	what, _ := c.standing(j).Refuses(pass)

@@ -176,6 +176,8 @@ type PlaceRequest struct {
 	Order string `json:"order,omitempty"`
 	// ForChildren means that the process needs no node: the agent only keeps Select.
 	ForChildren bool `json:"for_children,omitempty"`
+	// On is another node that the user has chosen. The children of the process follow it there.
+	On string `json:"on,omitempty"`
 }
 
 // Placement answers a PlaceRequest.

@@ -20,6 +20,7 @@ import (
 	"mosix/internal/wire"
 	"mosix/migrator"
 	"mosix/migrator/freeze"
+	"mosix/migrator/pages"
 	"mosix/migrator/snapshot"
 	"mosix/migrator/thaw"
 )
@@ -28,7 +29,8 @@ import (
 type homeward struct {
 	source
 	all   []*backMember
-	stops bool // each thread has a SIGSTOP from park
+	keep  func(*pages.Source) // see Manner
+	stops bool                // each thread has a SIGSTOP from park
 }
 
 // backMember is one guest of the family that a homeward sends.
@@ -63,7 +65,7 @@ type Service struct {
 // Committed, the guests are still stopped. The caller must then kill them or ask home; otherwise
 // they are killed when their shortened lease ends.
 func SendHome(env *Env, s *Stream, offer Offer, how Manner, family []Service) (Outcome, error) {
-	m := &homeward{}
+	m := &homeward{keep: how.Keep}
 	for n, who := range offer.Family() {
 		m.all = append(m.all, &backMember{m: m, id: who, n: n, g: family[n].Guest, service: family[n], view: &snapshot.Adviser{}})
 	}
@@ -99,6 +101,9 @@ func (m *homeward) begin() (err error) {
 }
 
 func (m *homeward) close(gone bool) {
+	if gone && m.keep != nil {
+		m.keep(m.all[0].copy.Pages)
+	}
 	for _, t := range m.all {
 		if gone {
 			t.g.Kill()
@@ -367,6 +372,7 @@ func (t *backMember) Capture() (img image.Process, err error) {
 		}
 	}
 	image.AtHome(img.Areas)
+	t.view.Calls = t.g.Advised()
 	img.Areas = t.view.Advise(img.Areas, t.g.PID, t.g.Region.Range(), true, false)
 	return img, nil
 }
@@ -414,3 +420,5 @@ func (m *homeward) park() error {
 }
 
 func (*homeward) committing() {}
+
+func (*homeward) nameFiles() error { return nil }

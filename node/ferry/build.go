@@ -16,6 +16,7 @@ import (
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
 	"mosix/migrator"
+	"mosix/migrator/pages"
 	"mosix/migrator/thaw"
 )
 
@@ -41,6 +42,7 @@ type target struct {
 	den     *thaw.Den
 	filter  *seccomp.Filter // the family's own
 	tracker *Tracker        // nil: the guest is not protected, or runs
+	kept    *pages.Kept     // from its last stay, or nil
 }
 
 // Admit decides about an offer. If it returns no refusals, it has reserved memory and processors
@@ -51,6 +53,11 @@ type Admit func(Offer) (refusals image.Refusals, done func(arrived bool))
 // calls run just before they start: run must begin to serve their system calls.
 func Receive(env *Env, s *Stream, offer Offer, cgroup []string, admit Admit, run func([]*Arrived)) error {
 	t := &target{receiver: newReceiver(env, s, offer, nil), cgroup: cgroup}
+	var sums []byte
+	if t.kept = env.Visits.take(offer.Process, nil); t.kept != nil {
+		defer t.kept.Close()
+		sums = wire.Encode(t.kept.Sums)
+	}
 	refusals, done := admit(offer)
 	if len(refusals) > 0 {
 		_, _ = t.on(migrator.Refused)
@@ -61,7 +68,7 @@ func Receive(env *Env, s *Stream, offer Offer, cgroup []string, admit Admit, run
 	if _, err := t.on(migrator.Accepted); err != nil {
 		return err
 	}
-	if err := s.Send(wire.Accept, offer.Epoch, nil); err != nil {
+	if err := s.Send(wire.Accept, offer.Epoch, sums); err != nil {
 		return err
 	}
 	err := tracer.Run(func() error {
@@ -111,6 +118,8 @@ func (t *target) other(f wire.Frame) error {
 			return err
 		}
 		return t.withGuest(func(g *thaw.Guest) error { return g.File(b.Object, b.Size, b.Offset, b.Data) })
+	case wire.Same:
+		return t.same(f.Payload)
 	case wire.Sums:
 		return t.withGuest(func(g *thaw.Guest) error { return t.copyFiles(g, f.Payload) })
 	}

@@ -30,6 +30,7 @@ type Env struct {
 	MaxFreeze time.Duration  // the budget of a freeze
 	Links     Links          // nil: every link is fast
 	Incoming  *Incoming
+	Visits    *Visits
 	Events    func() (*os.File, error) // for tests; may be nil
 	// NameDen is called with the user IDs of each new den; it may be nil.
 	NameDen func(home id.Node, keeper, guests uint32)

@@ -88,10 +88,7 @@ func (m *outward) begin() error {
 	if err := AtPlant.Hit(); err != nil {
 		return err
 	}
-	if err := m.prepare(); err != nil {
-		return err
-	}
-	return m.nameFiles()
+	return m.prepare()
 }
 
 // ErrWritten means that a file which the process has mapped was written during the move.

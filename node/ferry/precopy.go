@@ -27,6 +27,9 @@ func (m *source) precopy() (err error) {
 		m.insist(false)
 	}()
 	for {
+		if err := m.way.nameFiles(); err != nil { // a young process keeps loading libraries
+			return err
+		}
 		step, why := m.plan.Next()
 		if step == migrator.GiveUp {
 			return m.tooSlow(m.plan.Rounds[len(m.plan.Rounds)-1], why)

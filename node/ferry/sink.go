@@ -8,6 +8,7 @@ import (
 	"mosix/internal/fault"
 	"mosix/internal/squeeze"
 	"mosix/internal/wire"
+	"mosix/migrator/pages"
 )
 
 // sink is the snapshot.Sink that sends to the target of a move. It compresses a frame while the frame
@@ -17,6 +18,7 @@ type sink struct {
 	offer   *Offer
 	meter   *Meter
 	codecs  *squeeze.Chooser
+	kept    *pages.Index // the pages that the target has from a visit, or nil
 	running bool         // wire.LayoutBody.Running of the current round
 	writing chan written // gets the result of the frame that is being written; nil: there is none
 	total   written      // the sums for all large frames
@@ -58,7 +60,12 @@ func (k *sink) File(b wire.FileBody) error { return k.take(wire.File, wire.Encod
 func (*sink) Space(n int) []byte { return Buffer(n) }
 
 // Pages implements snapshot.Sink.
-func (k *sink) Pages(frame []byte) error { return k.take(wire.Pages, frame) }
+func (k *sink) Pages(frame []byte) error {
+	if k.kept != nil {
+		return k.sendChanged(frame)
+	}
+	return k.take(wire.Pages, frame)
+}
 
 // endRound returns when the target has handled all frames.
 func (k *sink) endRound() error {

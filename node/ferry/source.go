@@ -14,6 +14,7 @@ import (
 	"mosix/internal/wire"
 	"mosix/migrator"
 	"mosix/migrator/eligible"
+	"mosix/migrator/pages"
 	"mosix/migrator/snapshot"
 	"mosix/migrator/thaw"
 )
@@ -57,6 +58,8 @@ type Manner struct {
 	Must   bool
 	AtOnce bool   // the process is frozen first, however long its memory then takes
 	Meter  *Meter // follows the progress; may be nil
+	// Keep gets the memory of a guest that has arrived at home, before the guest is killed. It may be nil.
+	Keep func(*pages.Source)
 }
 
 // source is the sending end of a move, in either direction. A move is a snapshot, and then Commit.
@@ -83,6 +86,8 @@ type source struct {
 type way interface {
 	// begin adds the members to the copier, and starts to track their written pages.
 	begin() error
+	// nameFiles lets the target use its own copies of the mapped files that it still lacks.
+	nameFiles() error
 	// pause stops the threads that compute during precopy, and resume lets them continue.
 	pause() error
 	resume() error
@@ -151,7 +156,8 @@ func (m *source) negotiate() error {
 	if err := m.sendOffer(); err != nil {
 		return err
 	}
-	if _, err := m.s.Expect(wire.Accept, stepTime); err != nil {
+	f, err := m.s.Expect(wire.Accept, stepTime)
+	if err != nil {
 		var r *RefusedError
 		if errors.As(err, &r) {
 			_, _ = m.on(migrator.Refused)
@@ -161,7 +167,7 @@ func (m *source) negotiate() error {
 	if _, err := m.on(migrator.Accepted); err != nil {
 		return err
 	}
-	if err := AtOffer.Hit(); err != nil {
+	if err := errors.Join(m.sink.noteKept(f.Payload), AtOffer.Hit()); err != nil {
 		return err
 	}
 	return m.clocks()

@@ -29,6 +29,7 @@ type away struct {
 	r      *record
 	epoch  id.Epoch
 	where  id.Node
+	began  time.Time
 	region *region.Region
 	uid    uint32
 	first  id.Process // first member of the family that it moved with; zero: it moved alone
@@ -84,7 +85,7 @@ func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Nod
 	hd := g.Header()
 	freeze.PutName(&hd.Peer, string(where))
 	st, err := procfs.Default.Status(int(f.Process.PID))
-	a := &away{h: h, r: r, privileged: err == nil && st.Privileged(), epoch: f.Epoch, where: where, family: f, filters: f.Filters, numbers: sh.Numbers, region: g, sh: sh, uid: f.Members[0].UID, ended: make(chan struct{}), urgent: make(chan struct{}, 1), heard: time.Now(),
+	a := &away{h: h, r: r, privileged: err == nil && st.Privileged(), epoch: f.Epoch, where: where, began: time.Now(), family: f, filters: f.Filters, numbers: sh.Numbers, region: g, sh: sh, uid: f.Members[0].UID, ended: make(chan struct{}), urgent: make(chan struct{}, 1), heard: time.Now(),
 		within: time.Now().Add(h.MoveLease + migrator.Margin)}
 	if hd.FamilyPID != 0 {
 		a.first = id.Process{Home: h.Node, PID: id.HomePID(hd.FamilyPID), Start: hd.FamilyStart}
@@ -163,7 +164,7 @@ func (a *away) keepLease() {
 			a.r.Epoch = a.epoch + 1 // a failed homecoming may have used that epoch
 			a.h.mu.Unlock()
 			a.h.Watcher.Noted(a.r.id, fmt.Sprintf("It continued at home, because %s did not confirm that it runs there.", a.where))
-			a.h.markHome(a, "")
+			a.h.markHome(a)
 			a.h.Event(api.Event{Kind: api.EventMove, PID: a.r.id.PID, Home: a.h.Node, To: a.h.Node,
 				Text: fmt.Sprintf("%s continues on %s: %s did not confirm that it runs there", a.r.id, a.h.Node, a.where)})
 		} else {

@@ -74,7 +74,7 @@ func (a *away) tryExec(tid id.HomePID, e homeproxy.Exec) (ret int64, gone bool) 
 			s.Flush()
 		}
 		a.h.Watcher.Noted(a.r.id, fmt.Sprintf("It came home from %s, because it started another program (execve).", a.where))
-		a.h.markHome(a, "")
+		a.h.markHome(a)
 	}
 	return ret, gone
 }

@@ -3,70 +3,37 @@ package home
 import (
 	"time"
 
-	"mosix/internal/id"
+	"mosix/balancer/agent"
 	"mosix/internal/image"
-	"mosix/internal/mem"
-	"mosix/internal/procfs"
+	"mosix/node/api"
 )
 
-// After a process has come home for a system call, the balancer leaves it at home for lockFirst.
-// The time doubles with each repetition, up to lockLongest. It is lockFirst again if the last lock
-// ended more than four times its duration ago.
-const (
-	lockFirst   = 2 * time.Second
-	lockLongest = 5 * time.Minute
-)
+// refusalPrice stands for the moves of a process that was refused only after a search of all processes.
+const refusalPrice = 700 * time.Millisecond
 
-// lockLocked starts the lock of a process that has come home for a system call. shared says that it
-// had writable shared memory when it left. The caller holds Home.mu.
-func (r *record) lockLocked(shared bool) {
-	first := r.lockFor == 0
-	r.mayMap = first && !shared
-	if first {
-		r.Talk = 0 // its first stay may have covered only the program's start, which reads many files
+// settleLocked enters a stay into the account of the process. With lock, the hold also shows as a lock.
+// The caller holds Home.mu.
+func (r *record) settleLocked(s agent.Stay, lock bool) {
+	r.Account.Add(s, time.Since(r.settled)-s.Length)
+	if r.settled = time.Now(); lock {
+		r.LockedUntil = r.settled.Add(r.Account.Hold)
 	}
-	if first || time.Since(r.LockedUntil) > r.lockFor*4 {
-		r.lockFor = lockFirst
-	} else {
-		r.lockFor = min(2*r.lockFor, lockLongest)
-	}
-	r.LockedUntil = time.Now().Add(r.lockFor)
 }
 
-// UnlockSharers ends the first lock of the processes that have mapped shared memory since they came
-// home, and returns them. That is how many workers start: they import their modules, and then open
-// the semaphores of their pool. A process must have the same number of areas in two calls, because
-// a move fails if it maps another one.
-func (h *Home) UnlockSharers() (out []id.Process) {
-	var locked []*record
-	h.mu.Lock()
-	for _, r := range h.records {
-		if r.mayMap && r.away == nil && time.Now().Before(r.LockedUntil) {
-			locked = append(locked, r)
-		}
+// account enters the stay that has ended with a move home, which took the time back. p is the image of that move.
+// A homecoming that users or failures cause says nothing about the process.
+func (a *away) account(cause string, p *image.Process, back time.Duration) {
+	did, r := a.lastTraffic(), a.r
+	a.h.mu.Lock()
+	defer a.h.mu.Unlock()
+	if r.Recalled = cause != api.CauseComeHome; r.passing || cause != api.CauseComeHome && cause != api.CauseBalancer {
+		r.Account = agent.Account{Price: r.wayOut + back}
+		return
 	}
-	h.mu.Unlock()
-	for _, r := range locked {
-		n := sharedAreas(int(r.id.PID))
-		h.mu.Lock()
-		if r.mayMap && n > 0 && n == r.shared {
-			r.mayMap, r.LockedUntil, out = false, time.Now(), append(out, r.id)
-		}
-		r.shared = n
-		h.mu.Unlock()
+	s := agent.Stay{Moves: r.wayOut + back, Length: max(time.Since(a.began)-back, 0), CPU: time.Duration(p.Away.Run - min(p.Away.Run, r.used.Run))}
+	if s.Waited = time.Duration(did.Waited); s.Waited <= 0 { // an older host reports only its last rate
+		s.Waited = time.Duration(min(did.Talk*float64(s.CPU), float64(s.Length)))
 	}
-	return out
+	s.Waited = min(s.Waited, s.Length)
+	r.settleLocked(s, cause == api.CauseComeHome)
 }
-
-// sharedAreas counts the writable shared areas of a process.
-func sharedAreas(pid int) (n int) {
-	as, _, _ := procfs.Default.Areas(pid, "maps", mem.Range{}) // fails only if the process has ended
-	for _, a := range as {
-		if isSharedMemory(a) {
-			n++
-		}
-	}
-	return n
-}
-
-func isSharedMemory(a image.Area) bool { return a.Shared && a.Writable() }

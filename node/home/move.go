@@ -185,6 +185,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 	}
 	h.mu.Lock()
 	epoch := r.Epoch
+	r.wayOut = out.Stats.Total
 	h.mu.Unlock()
 	m := api.Move{PID: p.PID, Home: h.Node, From: res.From, To: o.To, Cause: o.Cause, Reason: o.Reason, Strategy: res.Strategy, Epoch: epoch, FreezeMS: res.FreezeMS,
 		TotalMS: res.TotalMS, Bytes: res.Bytes, Rounds: res.Rounds}
@@ -202,7 +203,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 			return slices.Contains([]string{eligible.FileWritten, eligible.FileWatched, eligible.Seccomp}, x.What)
 		}) {
 			h.mu.Lock()
-			r.lockLocked(true) // every other target would be refused too
+			r.settleLocked(agent.Stay{Moves: refusalPrice}, true) // every other target would be refused too
 			h.mu.Unlock()
 		}
 		m.Refusals = ref.Refusals
@@ -379,7 +380,7 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 		},
 		Unparked: func() {
 			for _, a := range gone {
-				h.markHome(a, "")
+				h.markHome(a)
 			}
 		},
 	})

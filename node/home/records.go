@@ -31,9 +31,8 @@ type record struct {
 	State
 	passing bool          // the process comes home only to move on to another node
 	leg     *api.Move     // its last homecoming
-	lockFor time.Duration // duration of the last lock, see lockFirst
-	mayMap  bool          // it may have come home to map shared memory, see UnlockSharers
-	shared  int           // its writable shared areas at the last call of UnlockSharers
+	wayOut  time.Duration // duration of its last move from home
+	settled time.Time     // when Account got its last stay
 	used    image.Usage   // CPU time on other nodes up to the last homecoming
 	usedBy  map[id.HomePID]image.Usage
 }
@@ -43,13 +42,14 @@ type State struct {
 	Moving      bool
 	Target      id.Node // target of the Order in progress, or ""
 	Moves       int
+	Recalled    bool // it last came home for another reason than a call of its own
 	Epoch       id.Epoch
 	LockedUntil time.Time // end of the lock that follows a homecoming for a system call
 	LastHome    time.Time
 	Left        map[id.Node]time.Time // when the process last left each host
 	UID         uint32
 	Command     string
-	Talk        float64      // seconds of waiting for home per second of CPU time, when it was last away
+	Account     agent.Account
 	Writes      agent.Writes // as measured by the last attempt to leave
 	Meter       *ferry.Meter // follows the move under way, or is nil
 
@@ -171,18 +171,12 @@ func (h *Home) claimLocked(r *record) bool {
 }
 
 // markHome notes that a process runs at home again.
-func (h *Home) markHome(a *away, cause string) {
-	talk, shared := a.lastTraffic().Talk, a.hadArea(isSharedMemory)
+func (h *Home) markHome(a *away) {
 	h.mu.Lock()
 	if a.r.away == a {
 		a.r.away = nil
-		a.r.LastHome, a.r.Talk = time.Now(), talk
+		a.r.LastHome = time.Now()
 		a.r.Left[a.where] = time.Now()
-		if cause == api.CauseComeHome {
-			a.r.lockLocked(shared)
-		} else if cause == "" { // it has not left, or runs another program now
-			a.r.Talk = 0
-		}
 	}
 	h.mu.Unlock()
 	a.end()

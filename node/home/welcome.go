@@ -90,6 +90,7 @@ func (a *away) returning() ferry.Returning {
 // arrived records the move m, after which the process runs at home from the image p.
 func (a *away) arrived(m api.Move, p *image.Process, stats ferry.Stats) {
 	h, r := a.h, a.r
+	a.account(m.Cause, p, stats.Total)
 	h.mu.Lock()
 	r.Epoch = m.Epoch
 	r.takeUsageLocked(p)
@@ -98,7 +99,7 @@ func (a *away) arrived(m api.Move, p *image.Process, stats ferry.Stats) {
 		a.worked(p.Away)
 	}
 	h.moved(r, m, metrics.Home, stats)
-	h.markHome(a, m.Cause)
+	h.markHome(a)
 	h.Spawn(func() { h.keepCPULimit(r) })
 }
 

@@ -22,6 +22,7 @@ import (
 type copier struct {
 	t       *Tenant
 	on      atomic.Bool
+	presses atomic.Bool
 	wake    chan struct{}
 	answers chan wire.CopiedBody
 	held    atomic.Pointer[time.Time] // since when output waits at home, or nil
@@ -75,8 +76,9 @@ func (k *copier) ring() {
 	}
 }
 
-// holds notes that output waits at home.
-func (k *copier) holds() {
+// holds notes that output waits at home. presses is for migrator.Moment.
+func (k *copier) holds(presses bool) {
+	k.presses.CompareAndSwap(false, presses)
 	now := time.Now()
 	k.held.CompareAndSwap(nil, cmp.Or(k.began.Load(), &now)) // during a copy, home says so only at its end
 	k.ring()
@@ -159,9 +161,10 @@ func (k *copier) run(eager bool) {
 		if used, _ := kern.UsedTime(t.Guest.PID); used != cpu {
 			cpu, active = used, time.Now()
 		}
-		now := migrator.Moment{Since: time.Since(last), Idle: time.Since(active)}
+		now := migrator.Moment{Since: time.Since(last), Idle: time.Since(active), Presses: k.presses.Load()}
 		if held := k.held.Load(); held != nil {
 			now.Holds, now.Held = true, time.Since(*held)
+			now.Idle = min(now.Idle, time.Since(ended)) // it may have computed while the last copy was on its way
 		}
 		period.Bandwidth = t.h.LinkTo(t.Guest.Process.Home).Bandwidth
 		if period.Took == 0 {
@@ -215,6 +218,7 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 	}
 	began := time.Now()
 	held := k.held.Swap(nil)
+	defer k.presses.Store(false)
 	k.began.Store(&began)
 	defer k.began.Store(nil)
 	c, err := k.tracker.Copy(ctx, t.h.Env, s, g, forced)
@@ -240,10 +244,12 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 		return err
 	}
 	p.Cost, p.Took, p.Bytes, p.Guests = c.Stop+time.Duration(c.Memory/mem.PageSize)*faultCost, time.Since(c.Cut), c.Bytes, int(b.Guests)
-	if !forced {
+	if forced {
+		g.Copied(c.Number, p.Cost, c.Bytes)
+	} else { // Period limits its cost, and no call has waited for it
 		p.Eager, p.Phase = false, 0
+		g.Copied(c.Number, 0, 0)
 	}
-	g.Copied(c.Number, p.Cost, c.Bytes)
 	t.h.Metrics.Copy(c.Bytes, c.Stop, forced)
 	return nil
 }

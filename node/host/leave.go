@@ -135,6 +135,11 @@ func (t *Tenant) goHome(ctx context.Context, cause string, how ferry.Manner) err
 		x.send(wire.Usage, wire.Encode(x.usage())) // home keeps the guest's final traffic for the balancer
 		services = append(services, ferry.Service{Guest: x.Guest, Tracker: tracker, Lost: lost, Freeze: x.freeze, Pause: x.pause})
 	}
+	if cause == api.CauseComeHome && len(ts) == 1 {
+		var gone func()
+		how.Keep, gone = h.Env.Visits.Begin(offer.Process, offer.Bytes)
+		defer gone()
+	}
 	out, err := ferry.SendHome(h.Env, s, offer, how, services)
 	done()
 	if w := out.Stats.Written; len(ts) == 1 && out.Stats.Written > 0 {

@@ -485,7 +485,7 @@ func (t *Tenant) usage() wire.UsageBody {
 func (t *Tenant) Traffic() wire.TrafficBody {
 	did := t.Guest.Traffic()
 	call, share := t.h.Talk(t.Guest.Process)
-	return wire.TrafficBody{Calls: did.Calls, Bytes: did.Bytes, Births: did.Births, Talk: share, Price: int64(call), Resident: rss(t.Guest.PID)}
+	return wire.TrafficBody{Calls: did.Calls, Bytes: did.Bytes, Births: did.Births, Talk: share, Price: int64(call), Resident: rss(t.Guest.PID), Waited: int64(did.Waited)}
 }
 
 // askLease asks home to renew the lease, and tells it when the present one ends.
@@ -535,7 +535,7 @@ func (t *Tenant) handle(f wire.Frame) error {
 		}
 		t.Guest.Step(func(m *hostend.Machine) { m.Lasts(b) })
 	case wire.WantCopy:
-		t.copier.holds()
+		t.copier.holds(len(f.Payload) > 0)
 	case wire.Unprotect:
 		t.followHome(false)
 	case wire.Held:

@@ -29,6 +29,7 @@ type Order struct {
 	Select   string     `json:"select,omitempty"`   // condition that a target node must meet
 	Run      bool       `json:"run,omitempty"`      // mosixctl run --stay has set the lock
 	Offered  bool       `json:"offered,omitempty"`  // its user has offered it to the balancer
+	Follows  id.Node    `json:"follows,omitempty"`  // the node that mosixctl run has chosen for it, or for an ancestor
 }
 
 // Locked reports whether the balancer must leave the process where it is.
@@ -152,6 +153,27 @@ func (t *Table) Unlock(p id.Process) error {
 // Select sets the condition for a process, and for the children that it starts from now on.
 func (t *Table) Select(p id.Process, condition string) error {
 	return t.change(p, func(e *entry) { e.Select = condition })
+}
+
+// Lead sets Order.Follows for a process, and for the children that it starts from now on.
+func (t *Table) Lead(p id.Process, to id.Node) error {
+	if t.Of(p).Follows == to {
+		return nil
+	}
+	return t.change(p, func(e *entry) { e.Follows = to })
+}
+
+// Followers returns Order.Follows of the processes that have one. home is this node.
+func (t *Table) Followers(home id.Node) map[id.Process]id.Node {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all := map[id.Process]id.Node{}
+	for pid, e := range t.entries {
+		if e.Follows != "" {
+			all[id.Process{Home: home, PID: id.HomePID(pid), Start: e.Start}] = e.Follows
+		}
+	}
+	return all
 }
 
 // Offer marks a process and its descendants as offered.

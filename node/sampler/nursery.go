@@ -21,7 +21,8 @@ type Nursery struct {
 // tracked is a process that Look checks.
 type tracked struct {
 	since time.Time
-	old   bool // it comes from Nursery.Add, and may have any age
+	old   bool          // it comes from Nursery.Add, and may have any age
+	cpu   time.Duration // at the last Look
 }
 
 const (
@@ -38,7 +39,7 @@ func NewNursery() *Nursery {
 // Close closes the descriptors.
 func (n *Nursery) Close() { n.files.close() }
 
-// Add makes Look report an older process as if it had just started, but without Process.Young.
+// Add makes Look report an older process for as long as a new one.
 func (n *Nursery) Add(pid int) { n.found[pid] = tracked{since: time.Now(), old: true} }
 
 // Look returns the new processes that compute now. Each counts as one ready task.
@@ -61,10 +62,12 @@ func (n *Nursery) Look() (out []Process) {
 		if cpu < nurseryCPU {
 			continue
 		}
+		ran := cpu > t.cpu+time.Millisecond // the state is that of its first thread only
+		n.found[pid] = tracked{t.since, t.old, cpu}
 		st, err := n.files.info(pid, nil)
-		if age := up - time.Duration(st.Start)*procfs.Tick; err == nil && st.State == 'R' && (age < nurseryTime || t.old) {
+		if age := up - time.Duration(st.Start)*procfs.Tick; err == nil && (st.State == 'R' || t.old && st.Threads > 1 && ran) && (age < nurseryTime || t.old) {
 			out = append(out, Process{PID: pid, Start: st.Start, Command: st.Comm, PPID: st.PPID, CPU: cpu, ReadyTasks: 1, Age: age,
-				RSS: uint64(st.RSSPages) * mem.PageSize, Young: !t.old})
+				RSS: uint64(st.RSSPages) * mem.PageSize, Young: age < nurseryTime})
 		}
 	}
 	return out

@@ -37,6 +37,9 @@ Without --on, the balancing policy chooses the first node. It considers how much
 processes of the same program used. Later the balancer may move the command again. With --on home
 the command starts here, and only the balancer moves it.
 
+Children start here. With --on NODE, --select or --order, a child follows to the command's node within
+a second after it has used 50 ms of CPU time.
+
 --select is a condition that a node must meet, now and for later moves, also of the command's
 children. --order chooses the first node among those: the one with the smallest value. Both can use:
   ` + strings.Join(require.Names(), ", ") + ` (mem is free memory)
@@ -137,7 +140,10 @@ func (a *app) become(ctx context.Context, w wish, args []string) error {
 			return console.ExitWith(console.ExitNotStarted, fmt.Errorf("run: %w", err))
 		}
 	} else if on != api.ToHome {
-		if on, err = a.checkTarget(ctx, on); err != nil {
+		if on, err = a.checkTarget(ctx, on); err == nil && on != api.ToHome && on != api.ToBest {
+			_, err = a.Client().Place(ctx, api.PlaceRequest{PID: id.HomePID(os.Getpid()), On: on})
+		}
+		if err != nil {
 			return console.ExitWith(console.ExitNotStarted, fmt.Errorf("run --on %s: %w", w.on, err))
 		}
 	}

@@ -1,0 +1,77 @@
+package survive
+
+import (
+	"errors"
+	"fmt"
+	"syscall"
+	"testing"
+
+	"mosix/internal/id"
+	"mosix/lab"
+	"mosix/node/api"
+	"mosix/test/cluster"
+)
+
+// TestVisit: a guest that has come home to fork returns with its written pages only. It also returns whole if an
+// agent has died in between.
+func TestVisit(t *testing.T) {
+	s := startTrial(t, `
+import subprocess, zlib
+memory = bytearray(os.urandom(100 << 20)); print()
+for step in "go", "n1", "n2":
+    gate(step); memory[5 << 20] ^= 1; subprocess.run("true"); memory[9 << 20] ^= 1; memory[40960:49152] = bytes(8192)
+    sum = zlib.crc32(memory); open("forked-" + step, "w"); gate("back-" + step); print(sum == zlib.crc32(memory))
+gate("end"); print(sum == zlib.crc32(memory))`)
+	for _, step := range []string{"go", "n1", "n2"} {
+		must(t, s.touch(step))
+		must(t, Await("the fork", func() bool { return s.exists("forked-" + step) }))
+		if step != "go" {
+			_, err := s.AgentKill(id.Node(step))
+			must(t, errors.Join(err, s.StartAgent(id.Node(step)), s.send(t.Context(), s.cmd.PID(), "n2")))
+		} else if r, err := s.Migrate("n1", cluster.User1, s.cmd.PID(), "n2"); err != nil || r.Result != api.ResultMoved || r.Bytes > 2<<20 {
+			t.Errorf("the return: %+v, %v", r, err)
+		} else {
+			t.Logf("the return has sent %d KiB in %.0f ms", r.Bytes>>10, r.TotalMS)
+		}
+		must(t, s.touch("back-"+step))
+	}
+	if out := s.lose(); out != "True\nTrue\nTrue\nTrue\n" {
+		t.Errorf("got %q", out)
+	}
+}
+
+// TestAreasKeepTheirFlags: a guest stays away for mbind, MAP_DROPPABLE and a shared mapping of a user's file. At home
+// the areas behave as without a move.
+func TestAreasKeepTheirFlags(t *testing.T) {
+	s := startTrial(t, `
+libc, L = ctypes.CDLL(None), ctypes.c_long; libc.syscall.restype = L
+def call(*args): return libc.syscall(*map(L, args))
+open("data", "w").write("data"); large = b"x" * (80 << 20); print(); gate("go"); os.umask(0)
+data = mmap.mmap(os.open("data", os.O_RDONLY), 0, mmap.MAP_SHARED, mmap.PROT_READ)
+bound, droppable, mode = call(9, 0, 4096, 3, 0x22, -1, 0), call(9, 0, 4096, 3, 0x28, -1, 0), ctypes.c_int()
+numa = call(237, bound, 4096, 1, 0, 0, 0) == 0
+if droppable > 0: ctypes.memset(droppable, 1, 1)
+open("mapped", "w"); gate("end"); call(239, ctypes.addressof(mode), 0, 0, bound, 2)
+if os.fork() == 0: print(data[:], not numa or mode.value == 4, droppable < 0 or ctypes.string_at(droppable) == b"")`)
+	must(t, Await("the areas", func() bool { return s.exists("mapped") }))
+	if out := s.lose(); out != "b'data' True True\n" {
+		t.Errorf("got %q", out)
+	}
+}
+
+func TestChildrenFollow(t *testing.T) {
+	need(t, Python)
+	s, err := Up(lab.Options{Name: "follow", CPUs: []float64{0.3}})
+	must(t, err)
+	defer func() { must(t, s.Down()) }()
+	for _, wish := range [][]string{{"--on", "n2"}, {"--select", `name == "n2"`}} {
+		cmd := s.Command("n1", cluster.User1, "mosixctl", "run", wish[0], wish[1], "--", "sh", "-c", "while :; do :; done & echo $!; wait")
+		out, err := cmd.StdoutPipe()
+		must(t, errors.Join(err, cmd.Start()))
+		var child int
+		_, err = fmt.Fscan(out, &child)
+		must(t, err)
+		must(t, Await("the child on n2", func() bool { return s.where(child) == "n2" }))
+		must(t, cmd.Signal(syscall.SIGKILL))
+	}
+}
