@@ -129,10 +129,6 @@ func Up(o lab.Options) (*Cluster, error) {
 	return &Cluster{Lab: l, unprotected: o.Protect == string(config.ProtectOff)}, nil
 }
 
-// BenchProtect returns lab.Options.Protect for benchmarks whose figures in docs/performance.md are
-// without copies. MOSIX_TEST_PROTECT=on measures with copies.
-func BenchProtect() string { return cmp.Or(os.Getenv("MOSIX_TEST_PROTECT"), string(config.ProtectOff)) }
-
 // Protects reports whether lab.Options.Protect and MOSIX_TEST_PROTECT have left protection on.
 func (c *Cluster) Protects() bool { return !c.unprotected }
 

@@ -37,7 +37,6 @@ type bench struct {
 func (b *bench) run(ctx context.Context, j job, policy, link string, limit time.Duration) (o outcome, err error) {
 	c, err := cluster.Up(lab.Options{
 		Name: fmt.Sprintf("harm-%d", os.Getpid()), Nodes: 3, CPUs: []float64{b.cpus}, Policy: policy, Link: link, Bind: b.files, Cancel: ctx.Done(),
-		Protect: cluster.BenchProtect(),
 	})
 	if err != nil {
 		return o, err

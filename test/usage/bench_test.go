@@ -71,7 +71,7 @@ var (
 func BenchmarkQueue(b *testing.B) {
 	need(b, "cc", "parallel", "ssh", "/usr/sbin/sshd")
 	start := func(name, policy string) login {
-		return userOn(b, cluster.Start(b, lab.Options{Name: name, Nodes: 4, CPUs: []float64{*queueCPUs}, Policy: policy, Protect: cluster.BenchProtect(), NoAgents: policy == ""}), "n1")
+		return userOn(b, cluster.Start(b, lab.Options{Name: name, Nodes: 4, CPUs: []float64{*queueCPUs}, Policy: policy, NoAgents: policy == ""}), "n1")
 	}
 	mosix, ssh := start("by-queue", "default"), start("by-ssh", "")
 	var inputs strings.Builder

@@ -40,9 +40,9 @@ func runScript(t testing.TB, c *cluster.Cluster, as lab.As, format string, args 
 }
 
 // startFour returns four equal nodes that balance. protect is lab.Options.Protect.
-func startFour(t testing.TB, cpus float64, protect string) *cluster.Cluster {
+func startFour(t testing.TB, cpus float64) *cluster.Cluster {
 	pool, _ := filepath.Abs("testdata/pool.py")
-	c := cluster.Start(t, lab.Options{Name: "parallel", Nodes: 4, CPUs: []float64{cpus}, Policy: "default", Protect: protect, Bind: []string{pool}})
+	c := cluster.Start(t, lab.Options{Name: "parallel", Nodes: 4, CPUs: []float64{cpus}, Policy: "default", Bind: []string{pool}})
 	if _, ok := cluster.Until(time.Minute, func() bool {
 		var st api.Status
 		return c.Mosixctl("n1", cluster.Root, &st, "status") == nil && !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.CPUs == 0 })
@@ -74,7 +74,7 @@ func TestPoolSpreads(t *testing.T) {
 	if _, err := exec.LookPath("/usr/bin/python3"); err != nil {
 		feature.Unless(t, err)
 	}
-	c := startFour(t, 0.1, "")
+	c := startFour(t, 0.1)
 	runScript(t, c, cluster.User1, runPool, "executor", 48.0, 0.1)
 	if to := departures(t, c); len(to) < 2 {
 		t.Errorf("workers have moved to %v", to)
@@ -160,7 +160,7 @@ func BenchmarkPool(b *testing.B) {
 	for _, kind := range []string{"pool", "executor", "joblib", "queue"} {
 		for _, seconds := range []float64{0.01, 0.1, 1} {
 			b.Run(fmt.Sprintf("%s/%gs", kind, seconds), func(b *testing.B) {
-				c, tasks := startFour(b, *nodeCPUs, cluster.BenchProtect()), *poolWork/seconds
+				c, tasks := startFour(b, *nodeCPUs), *poolWork/seconds
 				_, four := runScript(b, c, cluster.User1, runPool, kind, tasks, seconds)
 				runScript(b, c, cluster.Root, "mosixctl stay")
 				_, start := runScript(b, c, cluster.User1, runPool, kind, 8.0, 0.0)
@@ -200,7 +200,7 @@ func BenchmarkBuild(b *testing.B) {
 	if *project == "" {
 		b.Skip("name a directory with -source")
 	}
-	c := startFour(b, *nodeCPUs, cluster.BenchProtect())
+	c := startFour(b, *nodeCPUs)
 	hosts := "localhost/2"
 	for _, n := range c.Nodes()[1:] {
 		if out, err := c.Shell(n.Name, cluster.User1, "distccd --daemon --enable-tcp-insecure --jobs 2 --allow "+c.Nodes()[0].Address); err != nil {
