@@ -1,6 +1,7 @@
 package homeproxy
 
 import (
+	"bytes"
 	"encoding/binary"
 	"slices"
 	"strings"
@@ -18,7 +19,6 @@ const (
 	ReachesWorld    Reach = iota // anything
 	ReachesNothing               // it reads the state of the process or the machine
 	ReachesPath                  // it reads the state of files that it names
-	ReachesName                  // the same, but no write changes that state
 	ReachesStat                  // it reads the attributes of the file that Named returns
 	ReachesOpen                  // it opens a file, and leaves its content alone
 	ReachesWait                  // it waits, and consumes nothing
@@ -41,9 +41,8 @@ var reaches = func() (of [len(index)]Reach) {
 			getpgid getsid getpriority ioprio_get capget sched_getparam sched_getscheduler sched_getattr sched_getaffinity
 			sched_get_priority_max sched_get_priority_min sched_rr_get_interval clock_gettime clock_getres gettimeofday time getitimer
 			timer_gettime timer_getoverrun rt_sigpending getcwd`,
-		ReachesName: `access faccessat faccessat2 readlink readlinkat`,
 		ReachesStat: `stat lstat`,
-		ReachesPath: `statfs getxattr lgetxattr listxattr llistxattr`,
+		ReachesPath: `access faccessat faccessat2 readlink readlinkat statfs getxattr lgetxattr listxattr llistxattr`,
 		ReachesWait: `nanosleep clock_nanosleep poll ppoll select pselect6`,
 		ReachesFile: `fstat fstatfs pread64 preadv fadvise64 readahead fgetxattr flistxattr getsockname getpeername timerfd_gettime`,
 
@@ -132,6 +131,16 @@ func Tells(r Request) bool { return r.Nr == nrLseek && r.Args[1] == 0 && uint32(
 func Accesses(r Request) bool {
 	const pread, preadv = 17, 295
 	return r.Nr == pread || r.Nr == preadv || r.Nr != nrLseek && ReachOf(r) == ReachesPosition
+}
+
+// MayReopen reports whether r is an open that may reach a descriptor of the process, as /dev/stdin does.
+func MayReopen(r Request) bool {
+	const access, writeOnly = 3, 1
+	if r.Nr != nrOpen && r.Nr != nrOpenat {
+		return Opens(r.Nr)
+	}
+	_, path, _ := Named(r)
+	return openFlags(r.Nr, r.Args)&access != writeOnly || bytes.HasPrefix(path, []byte("/dev/")) || bytes.HasPrefix(path, []byte("/proc/"))
 }
 
 // Creates reports whether the open r has O_CREAT.

@@ -115,6 +115,8 @@ func (m *Machine) admit(t *thread, j *job) verdict {
 	c := ledger.Call{TID: t.tid, Seq: j.Seq, Request: j.Request}
 	if j.probed != nil {
 		return m.obey(t, j, c, g.SortProbed(c, *j.probed))
+	} else if j.nature == Swaps {
+		return m.obey(t, j, c, g.SortSwap())
 	}
 	return m.obey(t, j, c, g.Sort(c, m.process))
 }

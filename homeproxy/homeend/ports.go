@@ -68,6 +68,7 @@ const (
 	OnlyAtHome         // the shadow cannot make it exactly
 	SignalsSelf        // it sends the process a signal that a thread of the shadow records
 	Aimable            // the same, and Call.Aimed can choose the thread
+	Swaps              // it replaces a signal handler by another one
 )
 
 // Work is a system call, and the calls that prepare it.

@@ -29,6 +29,7 @@ const (
 	Released Kind = 15 // the copy is given up, so all held calls are due
 	Exits    Kind = 16 // like Released; the process then ends with the wait status N
 	Dups     Kind = 17 // TID, Seq: the descriptor Size replaces FD, which has the twin N and the flags Nr
+	Swaps    Kind = 18 // a signal handler replaces another one
 )
 
 // File identifies a file.

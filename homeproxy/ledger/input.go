@@ -47,7 +47,7 @@ func (l *Ledger) isInUse(fd int32) bool {
 	return false
 }
 
-// mayReach is like homeproxy.Uses. It also counts the calls that pass descriptors on, and an open, as of /dev/stdin.
+// mayReach is like homeproxy.Uses. It also counts the calls that pass descriptors on or open them again.
 func mayReach(r homeproxy.Request, fd int32) bool {
-	return homeproxy.Uses(r, fd) || homeproxy.Concerns(r.Nr, r.Args, fd) || homeproxy.Opens(r.Nr)
+	return homeproxy.Uses(r, fd) || homeproxy.Concerns(r.Nr, r.Args, fd) || homeproxy.MayReopen(r)
 }

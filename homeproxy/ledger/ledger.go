@@ -16,6 +16,7 @@ type Ledger struct {
 	appends int     // number of Appends entries among them
 	// unanswered says that no write to a terminal was held since the last signal.
 	unanswered bool
+	swapped    bool // entries has one of the kind Swaps
 	since      interval
 	open       map[id.HomePID]Entry // the calls for which Ended is due
 	roles      map[int32]role
@@ -25,10 +26,10 @@ type Ledger struct {
 
 // interval has what the guest has done since the last cut, whose copy may still be on its way.
 type interval struct {
-	opened map[int32]bool
-	moved  map[int32]bool
-	born   map[id.HomePID]bool
-	shown  bool
+	opened         map[int32]bool
+	moved          map[int32]bool
+	born           map[id.HomePID]bool
+	shown, swapped bool
 }
 
 func newInterval() interval {
@@ -73,6 +74,8 @@ func (l *Ledger) Add(e Entry) {
 		if delete(l.since.opened, e.FD); e.N == 1 {
 			l.open[e.TID] = e
 		}
+	case Swaps:
+		l.swapped, l.since.swapped = true, true
 	case Shows:
 		l.since.shown = true
 	case Signal:
@@ -105,7 +108,7 @@ func (l *Ledger) Awaits(tid id.HomePID) (began Entry, ok bool) {
 // Commit says that the copy whose Cut entry is at the position cut is complete. It returns the
 // position before which the journal is no longer needed.
 func (l *Ledger) Commit(cut int64) int64 {
-	l.cut, l.due, l.signals, l.appends = cut, cut, 0, 0
+	l.cut, l.due, l.signals, l.appends, l.swapped = cut, cut, 0, 0, false
 	l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool { return e.At < cut })
 	clear(l.roles)
 	for _, e := range l.entries {
@@ -114,6 +117,8 @@ func (l *Ledger) Commit(cut int64) int64 {
 			l.signals++
 		case Appends:
 			l.appends++
+		case Swaps:
+			l.swapped = true
 		case Dups:
 			l.addRoles(e)
 		}

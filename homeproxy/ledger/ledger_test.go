@@ -246,6 +246,9 @@ func TestWhatNeedsACopy(t *testing.T) {
 		return homeproxy.Request{Nr: abi.SysNanosleep, Args: [6]uint64{8}, In: []homeproxy.Blob{{Addr: 8, Data: append([]byte{seconds}, make([]byte, 15)...)}}}
 	}
 	futex := func(op uint64) homeproxy.Request { return homeproxy.Request{Nr: abi.SysFutex, Args: [6]uint64{8, op}} }
+	stat := func(path string) homeproxy.Request {
+		return homeproxy.Request{Nr: abi.SysNewfstatat, Args: [6]uint64{1: 8}, In: []homeproxy.Blob{{Addr: 8, Data: []byte(path + "\x00")}}}
+	}
 	const fstat = 5
 	held, poll := request(abi.SysWrite, pipe, "x"), homeproxy.Request{Nr: abi.SysPoll, Args: [6]uint64{2: 100}}
 	for _, c := range []struct {
@@ -261,6 +264,8 @@ func TestWhatNeedsACopy(t *testing.T) {
 		{"a wait behind output", false, false, []homeproxy.Request{poll, held, poll}},
 		{"a file that lacks held bytes", false, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), request(fstat, input, ""), request(fstat, log, "")}},
 		{"an open behind a held close", false, false, []homeproxy.Request{request(abi.SysClose, input, ""), request(abi.SysOpenat, 0, "")}},
+		{"a flag behind a held write", false, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), stat("/proc/self/statm"), stat("/tmp/flag")}},
+		{"a position behind a held write", false, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), stat("/proc/self/fdinfo/1")}},
 		{"a futex wake", false, false, []homeproxy.Request{futex(1)}},
 		{"a futex wait, which consumes a wake", false, false, []homeproxy.Request{futex(0)}},
 		{"fsync", false, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), request(abi.SysFsync, log, "")}},
@@ -501,3 +506,16 @@ func TestCarried(t *testing.T) {
 
 func (*world) Peek(int32, int, int) Peeked { return Peeked{} }
 func (*world) Twins(int32) []int32         { return nil }
+
+// A line that announces a new handler must not appear before a copy has that handler.
+func TestLineAfterNewHandler(t *testing.T) {
+	h := &home{Ledger: New(false), w: newWorld()}
+	h.add(h.SortSwap().Entries...)
+	if h.call(request(abi.SysWrite, terminal, "x")); h.w.files[4] != "" {
+		t.Error("the line appears before the copy")
+	}
+	h.commit(h.takeCut())
+	if h.call(request(abi.SysWrite, terminal, "y")); h.w.files[4] != "xy" {
+		t.Errorf("after the copy the terminal has %q", h.w.files[4])
+	}
+}

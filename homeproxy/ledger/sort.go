@@ -1,8 +1,8 @@
 package ledger
 
 import (
-	"bytes"
 	"maps"
+	"regexp"
 	"slices"
 
 	"mosix/homeproxy"
@@ -126,15 +126,13 @@ func (l *Ledger) Sort(c Call, p Process) Verdict {
 		return makes(true)
 	case homeproxy.ReachesPath:
 		return makes(l.visible == 0)
-	case homeproxy.ReachesName:
-		return makes(l.closes == 0)
 	case homeproxy.ReachesStat:
-		if l.visible == 0 || l.closes > 0 {
+		if l.visible == 0 || !l.mayLookUp(c) {
 			return makes(l.visible == 0)
 		}
 		return Verdict{Action: Probe}
 	case homeproxy.ReachesOpen:
-		if l.closes == 0 && !(l.Holds() && p.AnyWatched(InOpen)) { // a watcher would act before it has the output
+		if l.mayLookUp(c) && !(l.Holds() && p.AnyWatched(InOpen)) { // a watcher would act before it has the output
 			return Verdict{Action: Probe}
 		}
 	case homeproxy.ReachesWait:
@@ -160,6 +158,14 @@ func (l *Ledger) Sort(c Call, p Process) Verdict {
 		}
 	}
 	return Verdict{}
+}
+
+// SortSwap decides an rt_sigaction that replaces one handler by another. The copy has the old one.
+func (l *Ledger) SortSwap() Verdict {
+	if l.since.swapped {
+		return makes(true)
+	}
+	return makes(true, Entry{Kind: Swaps})
 }
 
 // sortUse decides a call on the descriptor in its first argument.
@@ -274,8 +280,9 @@ func (l *Ledger) sortWrite(c Call, d Descriptor, p Process) Verdict {
 }
 
 // showsAtOnce reports whether a write to a terminal need not wait for a copy. The first one after a signal
-// waits: its reader may send the signal again, and a takeover would merge the two.
-func (l *Ledger) showsAtOnce() bool { return !l.strict && !l.Holds() && !l.unanswered }
+// waits: its reader may send the signal again, and a takeover would merge the two. So does one
+// after a new handler: a takeover would give the signal to the old one.
+func (l *Ledger) showsAtOnce() bool { return !l.strict && !l.Holds() && !l.unanswered && !l.swapped }
 
 // room returns the size of the largest write to fd that may be held. offset is as for homeproxy.Payload.
 func (l *Ledger) room(fd int32, d Descriptor, offset int64, p Process) int {
@@ -314,7 +321,7 @@ func (l *Ledger) hold(c Call, d Descriptor, data []byte, offset int64) Verdict {
 // SortProbed decides a call after Probe. d has the type and the inode of its file. The type is Closed if there
 // is no file, and d is zero if the probe was interrupted.
 func (l *Ledger) SortProbed(c Call, d Descriptor) Verdict {
-	if l.closes > 0 || l.visible > 0 && l.showsHeld(c, d) {
+	if !l.mayLookUp(c) || l.visible > 0 && l.lacksWrites(d) {
 		return Verdict{}
 	} else if homeproxy.ReachOf(c.Request) == homeproxy.ReachesStat {
 		return makes(true)
@@ -322,18 +329,28 @@ func (l *Ledger) SortProbed(c Call, d Descriptor) Verdict {
 	return makes(d.Type.Seeks() || d.Type == Empty || d.Type == Closed && !homeproxy.Creates(c.Request), c.entry(Opens))
 }
 
-// showsHeld reports whether the probed file may lack held writes. /proc counts them in io and fdinfo.
-func (l *Ledger) showsHeld(c Call, d Descriptor) bool {
+// Files of the system, which programs read between their lines of output, and those among them that show
+// descriptors or lead elsewhere.
+var (
+	systemPaths = regexp.MustCompile(`^/(proc|sys|usr|lib|lib64|etc)/`)
+	ownPaths    = regexp.MustCompile(`/(\.\.|cwd|root|fd|fdinfo|io)([/\x00]|$)`)
+)
+
+// mayLookUp reports whether the open or stat c may overtake the held calls. Other files than those of the system
+// may be flags: of two processes that write and then look, one must see the other.
+func (l *Ledger) mayLookUp(c Call) bool {
 	_, path, _ := homeproxy.Named(c.Request)
-	if d == (Descriptor{}) || bytes.Contains(path, []byte("fdinfo")) || bytes.HasSuffix(bytes.TrimRight(path, "\x00"), []byte("io")) {
-		return true
-	}
+	return l.visible == 0 || l.closes == 0 && systemPaths.Match(path) && !ownPaths.Match(path)
+}
+
+// lacksWrites reports whether the outbox may have calls for a probed file.
+func (l *Ledger) lacksWrites(d Descriptor) bool {
 	for f := range l.files {
 		if f.Inode == d.File.Inode {
 			return true
 		}
 	}
-	return false
+	return d == Descriptor{}
 }
 
 // Disturbs reports whether the effect c may use a descriptor that has changed since the last cut. Another

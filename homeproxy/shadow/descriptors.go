@@ -187,7 +187,7 @@ func (ds *descriptors) Opened(fd int32) { ds.set(fd, true) }
 // Forget drops the answers that the call r may change.
 func (ds *descriptors) Forget(r homeproxy.Request) {
 	shared, all := homeproxy.Shares(r.Nr, r.Args)
-	if delete(ds.onlyReader, shared); all || homeproxy.Opens(r.Nr) { // as of /dev/stdin
+	if delete(ds.onlyReader, shared); all || homeproxy.MayReopen(r) {
 		clear(ds.onlyReader)
 	}
 	if all {

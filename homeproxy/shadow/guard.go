@@ -103,6 +103,9 @@ func (sl *slot) Output(e ledger.Entry) homeend.Work {
 		copy(g.SlotData(heldSlot(g)), e.Data)
 		j.plan.Args = [6]uint64{uint64(e.FD), uint64(g.SlotAddr(heldSlot(g)) + stub.SlotDataOff), uint64(len(e.Data)), uint64(e.N)}
 	}
+	if e.IsInput() {
+		j.plan.Args[2] = uint64(sl.s.kernel.unreadOf(e))
+	}
 	j.Owed, j.onFile, j.started, sl.job = !isChannel(e), e.NeverWaits(), time.Now(), j
 	j.then = func(int64) (res homeproxy.Result, ok bool) {
 		res.Ret = sl.Ret

@@ -23,7 +23,8 @@ type kernel struct {
 	descriptors
 	// ends has this agent's descriptors of the pipes and terminals for which writes are held.
 	ends    map[ledger.File]*os.File
-	streams streams
+	streams map[ledger.File]stream
+	peeker  kern.Peeker
 }
 
 func (k *kernel) After(d time.Duration, event func()) {

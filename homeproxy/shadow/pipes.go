@@ -1,11 +1,11 @@
 package shadow
 
 import (
-	"errors"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
+	"sync"
 
 	"mosix/homeproxy/ledger"
 	"mosix/internal/kern"
@@ -25,47 +25,90 @@ const (
 // streamSizes are tried in this order. The first one needs CAP_SYS_RESOURCE.
 var streamSizes = []int{4 << 20, 1 << 20}
 
-// enlargedBytes is the sum of all streams.enlarged.
-var enlargedBytes atomic.Int64
+// enlarged has the pipes that this agent has enlarged, as keys. They stay large when their process comes home.
+var enlarged sync.Map
 
-// streams has the pipes for which calls of a guest were held.
-type streams struct {
-	passed   map[ledger.File]int // bytes of these calls
-	enlarged int
-	peeker   kern.Peeker
+type largePipe struct {
+	path string // of a descriptor, in /proc
+	file ledger.File
+	size int
 }
 
-func (st *streams) close() {
-	enlargedBytes.Add(int64(-st.enlarged))
-	st.peeker.Close()
-}
-
-// noteStream counts the held call e, which was made. It enlarges a pipe that has been filled and emptied once.
-// A size that a program has chosen stays.
-func (k *kernel) noteStream(e ledger.Entry) {
-	st := &k.streams
-	if st.passed == nil || len(st.passed) > mostStreams {
-		st.passed = map[ledger.File]int{}
+// enlargedBytes returns the size of the enlarged pipes that are still open.
+func enlargedBytes() (sum int) {
+	for key := range enlarged.Range {
+		p := key.(largePipe)
+		if f, err := kern.Cached(p.path); err == nil && fileIn(f) == p.file {
+			sum += p.size
+		} else {
+			enlarged.Delete(p)
+		}
 	}
-	before := st.passed[e.File]
-	if st.passed[e.File] += len(e.Data); before > usualPipe || before+len(e.Data) <= usualPipe {
+	return sum
+}
+
+// stream counts the held calls of one pipe.
+type stream struct {
+	passed, looked int // their bytes now, and at the last look
+	written        int // bytesWritten at that look
+}
+
+// noteStream counts the held call e, which was made. It looks at the pipe whenever the count has doubled, and
+// enlarges it if its writers use write(2). vmsplice lends pages to a pipe, and a program reuses them when it
+// has filled the pipe once more. A size that a program has chosen stays too.
+func (k *kernel) noteStream(e ledger.Entry) {
+	if k.streams == nil || len(k.streams) > mostStreams {
+		k.streams = map[ledger.File]stream{}
+	}
+	was := k.streams[e.File]
+	st := stream{was.passed + len(e.Data), was.looked, was.written}
+	defer func() { k.streams[e.File] = st }()
+	if st.passed < usualPipe/2+2*st.looked {
 		return
 	}
 	f, err := kern.PidfdGetfd(k.s.pidfd, int(e.FD), "descriptor of a shadow")
-	if err != nil {
+	if st.looked = st.passed; err != nil {
 		return
 	}
 	defer f.Close()
 	if size, _ := kern.PipeFill(f); size != usualPipe {
 		return
 	}
+	if st.written = k.bytesWritten(e.FD); was.looked == 0 || st.written-was.written < (st.passed-was.looked)/2 {
+		return
+	}
 	for _, size := range streamSizes {
-		if sum := enlargedBytes.Add(int64(size)); sum+int64(3*size) <= mostEnlarged && kern.SetPipeSize(f, size) == nil { // leaves room for smaller ones
-			st.enlarged += size
+		if enlargedBytes()+4*size <= mostEnlarged && kern.SetPipeSize(f, size) == nil { // leaves room for smaller ones
+			enlarged.Store(largePipe{k.path(e.FD), e.File, size}, true)
 			return
 		}
-		enlargedBytes.Add(int64(-size))
 	}
+}
+
+// bytesWritten adds up what the processes have passed to write(2) that can write to the pipe fd.
+func (ds *descriptors) bytesWritten(fd int32) (sum int) {
+	ends, _ := ds.endsOf(fd) // without them the pipe is not enlarged
+	ends = slices.DeleteFunc(ends, func(e pipeEnd) bool { return e.reads })
+	for _, e := range slices.CompactFunc(ends, func(a, b pipeEnd) bool { return a.pid == b.pid }) {
+		io, _ := procfs.Default.IO(e.pid) // zero if it has ended
+		sum += int(io.Written)
+	}
+	return sum
+}
+
+// unreadOf returns how many bytes the held read e can take. They are too few only if isOnlyReader has missed a
+// reader. The read must not block then.
+func (k *kernel) unreadOf(e ledger.Entry) int {
+	f, err := kern.PidfdGetfd(k.s.pidfd, int(e.FD), "descriptor of a shadow")
+	if err != nil {
+		return len(e.Data)
+	}
+	defer f.Close()
+	if size, unread := kern.PipeFill(f); size > 0 && unread < len(e.Data) {
+		k.onlyReader[e.FD] = false
+		return unread
+	}
+	return len(e.Data)
 }
 
 // Peek implements ledger.Process.
@@ -82,7 +125,7 @@ func (k *kernel) Peek(fd int32, skip, n int) (got ledger.Peeked) {
 	case unread <= skip:
 		got.Ended = true
 	default:
-		got.Data, got.Presses = k.streams.peeker.Peek(f, skip, min(n, unread-skip)), size > usualPipe && skip > size*2/3
+		got.Data, got.Presses = k.peeker.Peek(f, skip, min(n, unread-skip)), size > usualPipe && skip > size*2/3
 	}
 	return got
 }
@@ -92,27 +135,52 @@ func (k *kernel) Peek(fd int32, skip, n int) (got ledger.Peeked) {
 func (ds *descriptors) isOnlyReader(fd int32) bool {
 	only, known := ds.onlyReader[fd]
 	if !known {
-		pipe, _ := os.Readlink(ds.path(fd)) // empty if the process has ended
-		only = !ds.passes && strings.HasPrefix(pipe, "pipe:") && eachProcess(func(pid int) error { return ds.findReader(pid, pipe, fd) }) == nil
+		ends, err := ds.endsOf(fd)
+		ends = slices.DeleteFunc(ends, func(e pipeEnd) bool { return !e.reads && e.pid != ds.s.PID })
+		only = !ds.passes && err == nil && len(ends) == 1
 		ds.onlyReader[fd] = only
 	}
 	return only
 }
 
-var errShared = errors.New("the pipe has another reader")
+// pipeEnd is a descriptor of a pipe.
+type pipeEnd struct {
+	pid   int
+	reads bool
+}
 
-// findReader returns an error if process pid may have a descriptor that rules isOnlyReader out.
-func (ds *descriptors) findReader(pid int, pipe string, own int32) error {
+// endsOf searches all other programs than this agent for descriptors of the pipe fd. It finds none for a FIFO.
+func (ds *descriptors) endsOf(fd int32) (all []pipeEnd, err error) {
+	const tries = 3
+	pipe, err := os.Readlink(ds.path(fd))
+	if !strings.HasPrefix(pipe, "pipe:") {
+		return nil, err
+	}
+	err = eachProcess(func(pid int) error {
+		for try := 1; pid != os.Getpid(); try++ {
+			if ends, steady, err := endsIn(pid, pipe); steady || len(ends) > 0 || try == tries {
+				all = append(all, ends...)
+				return unlessGone(pid, err)
+			}
+		}
+		return nil
+	})
+	return all, err
+}
+
+// endsIn returns the descriptors of process pid for a pipe. steady is false if the process has closed a
+// descriptor during the search: it may have given that a new number.
+func endsIn(pid int, pipe string) (ends []pipeEnd, steady bool, err error) {
 	tid := runningThread(pid)
 	fds, err := procfs.Default.FDNumbers(tid)
+	steady = true
 	for _, fd := range fds {
 		path := procfs.Default.Path(tid, "fd", strconv.Itoa(fd))
-		if link, _ := os.Readlink(path); link != pipe || pid == os.Getpid() || pid == ds.s.PID && fd == int(own) {
-			continue
-		}
-		if mode, err := os.Lstat(path); pid == ds.s.PID || err != nil || mode.Mode()&0o400 != 0 {
-			return errShared
+		link, err := os.Readlink(path)
+		if steady = steady && !os.IsNotExist(err); link == pipe {
+			mode, err := os.Lstat(path)
+			ends = append(ends, pipeEnd{pid, err != nil || mode.Mode()&0o400 != 0})
 		}
 	}
-	return unlessGone(pid, err)
+	return ends, steady, err
 }

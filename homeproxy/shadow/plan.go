@@ -22,8 +22,10 @@ func (sl *slot) Examine(c *homeend.Call) homeend.Nature {
 	switch s := sl.s; {
 	case !c.Owed && s.viewsMemory(sl.tid, c.Request), limitsMemory(c.Request):
 		return homeend.OnlyAtHome
-	case s.readsRingLocked(c.Request), s.swapsHandlerLocked(c.Request), NoOutbox.Hit() != nil:
+	case s.readsRingLocked(c.Request), NoOutbox.Hit() != nil:
 		return homeend.Harmless
+	case s.swapsHandlerLocked(c.Request):
+		return homeend.Swaps
 	}
 	return sl.s.natureOfSignal(sl.tid, c.Request)
 }
@@ -190,8 +192,7 @@ func actionIn(req homeproxy.Request) (sig int, act abi.SigAction, ok bool) {
 	return sig, abi.GetSigAction(req.In[0].Data), sig != abi.SIGKILL && sig != abi.SIGSTOP
 }
 
-// swapsHandlerLocked reports whether req only replaces one handler by another. Nothing changes in the shadow
-// then, and the copy has the old handler.
+// swapsHandlerLocked reports whether req only replaces one handler by another. Nothing changes in the shadow then.
 func (s *Shadow) swapsHandlerLocked(req homeproxy.Request) bool {
 	sig, act, ok := actionIn(req)
 	old := s.actions[sig]

@@ -261,7 +261,7 @@ func (s *Shadow) Close() {
 		sl.unboost()
 	}
 	closeEnds(s.kernel.ends)
-	s.kernel.streams.close()
+	s.kernel.peeker.Close()
 	close(s.done)
 	s.end.Close()
 	s.ring()

@@ -1,38 +1,59 @@
-package kern
+package kern_test
 
 import (
-	"io"
+	"bufio"
 	"os"
+	"os/exec"
+	"runtime"
+	"sync/atomic"
+	"syscall"
 	"testing"
+	"time"
 
-	"golang.org/x/sys/unix"
+	"mosix/internal/kern"
 )
 
-func TestPeek(t *testing.T) {
-	var p Peeker
-	defer p.Close()
-	for _, x := range []struct {
-		flags, skip, n int
-		want           string
-	}{
-		{0, 0, 2, "ab"}, {0, 2, 3, "cde"}, {0, 4, 2, "ef"}, {0, 4, 3, ""},
-		{unix.O_DIRECT, 0, 2, ""}, {unix.O_DIRECT, 0, 6, ""}, {unix.O_DIRECT, 3, 3, "def"},
-	} {
-		ends := make([]int, 2)
-		if err := unix.Pipe2(ends, x.flags|unix.O_CLOEXEC); err != nil {
+// TestPeekSiginfoWhileSignalled: the list of pending signals is complete, although signals to the
+// tracer cut its calls of PTRACE_PEEKSIGINFO short.
+func TestPeekSiginfoWhileSignalled(t *testing.T) {
+	const sig, want = 40, 1000
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	c := exec.Command("env", "--block-signal=40", "sh", "-c", "echo; while :; do :; done")
+	out, err := c.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = c.Process.Kill(); _ = c.Wait() }()
+	if _, err := bufio.NewReader(out).ReadByte(); err != nil {
+		t.Fatal(err)
+	}
+	pid := c.Process.Pid
+	if err := syscall.PtraceAttach(pid); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := syscall.Wait4(pid, nil, syscall.WALL, nil); err != nil {
+		t.Fatal(err)
+	}
+	for range want {
+		if err := syscall.Kill(pid, sig); err != nil {
 			t.Fatal(err)
 		}
-		r, w := os.NewFile(uintptr(ends[0]), "r"), os.NewFile(uintptr(ends[1]), "w")
-		for _, text := range []string{"abc", "def"} {
-			if _, err := w.WriteString(text); err != nil {
-				t.Fatal(err)
-			}
+	}
+	var done atomic.Bool
+	defer done.Store(true)
+	go func(tracer int) {
+		for !done.Load() {
+			_ = syscall.Tgkill(os.Getpid(), tracer, syscall.SIGURG) // the Go runtime tolerates it
+			kern.Nap(100 * time.Microsecond)
 		}
-		got := p.Peek(r, x.skip, x.n)
-		w.Close()
-		if left, _ := io.ReadAll(r); string(got) != x.want || string(left) != "abcdef" {
-			t.Errorf("%+v: got %q, and the pipe keeps %q", x, got, left)
+	}(syscall.Gettid())
+	for range 30 {
+		if got, err := kern.PeekSiginfo(pid, true); err != nil || len(got) != want {
+			t.Fatalf("%d of %d signals, %v", len(got), want, err)
 		}
-		r.Close()
 	}
 }

@@ -32,8 +32,8 @@ fd = os.open("object", os.O_RDWR | os.O_CREAT)`, `os.write(fd, b"xyz"); assert o
 		"handlers": {`
 got = []; signal.signal(signal.SIGUSR1, print)`, `signal.signal(signal.SIGUSR1, lambda *_, n=n: got.append(n))`,
 			`os.kill(os.getpid(), signal.SIGUSR1) or time.sleep(0.1) or got == [99]`},
-		"paths behind a write": {`
-log = open("log", "ab", 0)`, `log.write(b"x"); os.stat("go"); open("go").close()`, `log.write(b"x") and os.stat("log").st_size == 101`},
+		"files of the system behind a write": {`
+log = open("log", "ab", 0)`, `log.write(b"x"); os.stat("/usr/bin"); open("/proc/meminfo").close()`, `log.write(b"x") and os.stat("log").st_size == 101`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := startTrial(t, fmt.Sprintf("%s\nprint(); gate('go')\nfor n in range(100): %s\nos.getppid(); gate('end'); print(%s)", x.before, x.step, x.after))
@@ -78,6 +78,23 @@ first = os.read(shared, 1); os.getppid(); gate("end"); time.sleep(0.1); print(fi
 	must(t, Await("the last read", func() bool { return s.metric("n2", `_count{call="getppid"}`) > 0 }))
 	must(t, s.touch("end"))
 	if out := s.rest(); out != "b'12'\n" {
+		t.Errorf("got %q", out)
+	}
+}
+
+// TestLentPages: a writer reuses the pages that it has lent to a pipe, because it knows the pipe's size.
+func TestLentPages(t *testing.T) {
+	s := startTrial(t, `
+r, w = os.pipe()
+if os.fork() == 0:
+    os.close(r); buffers = mmap.mmap(-1, 2 << 16); base = ctypes.addressof(ctypes.c_char.from_buffer(buffers))
+    for n in range(20):
+        at = base + (n % 2 << 16); end = at + 65536; ctypes.memset(at, n, 65536)
+        while at < end: at += ctypes.CDLL(None).vmsplice(w, (ctypes.c_size_t * 2)(at, end - at), 1, 0)
+    os._exit(0)
+os.close(w); print(); gate("go")
+print(b"".join(iter(lambda: time.sleep(0.002) or os.read(r, 16384), b"")) == b"".join(bytes([n]) * 65536 for n in range(20)))`)
+	if out := s.rest(); out != "True\n" {
 		t.Errorf("got %q", out)
 	}
 }
