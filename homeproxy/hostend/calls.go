@@ -131,8 +131,6 @@ func (m *Machine) decide(c *Call) Step {
 	s := m.process.Decide(c, !t.blocked && t.partial.n == 0 && m.isCalm(c))
 	if s.state == AtHome && m.IsInterrupted(c) {
 		return Repeat
-	} else if s.state == AtHome && m.protected && c.copy == 0 && c.Data != nil && homeproxy.ReachOf(s.req) == homeproxy.ReachesWorld {
-		return m.needCopy(c) // home would only say so
 	}
 	return s
 }

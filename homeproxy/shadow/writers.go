@@ -54,8 +54,8 @@ func unlessGone(pid int, err error) error {
 
 // runningThread returns a thread of process pid that has not ended. /proc shows the files only for such a one.
 func runningThread(pid int) int {
-	if st, _ := procfs.Default.Stat(pid); st.State == 'Z' {
-		if tids, _ := procfs.Default.Tasks(pid); len(tids) > 1 {
+	if st, err := procfs.Default.Stat(pid); err == nil && st.State == 'Z' {
+		if tids, err := procfs.Default.Tasks(pid); err == nil && len(tids) > 1 {
 			return slices.DeleteFunc(tids, func(t int) bool { return t == pid })[0]
 		}
 	}

@@ -56,7 +56,7 @@ func (p *Peeker) peek(fd, skip, n int) []byte {
 		return nil
 	}
 	data := make([]byte, n)
-	if got, _ := unix.Read(out, data); got != n || !drop(int(all)-skip-n) {
+	if got, err := unix.Read(out, data); err != nil || got != n || !drop(int(all)-skip-n) {
 		return nil
 	}
 	return data

@@ -52,7 +52,6 @@ type Process struct {
 	filter       *seccomp.Filter // that of the last thread that was asked
 	followed     bool            // released threads stay traced: see Follow
 	hurry        hurry
-	maps         []procfs.Area // see FixMaps
 }
 
 // Thread is a thread that is held.

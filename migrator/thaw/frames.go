@@ -22,8 +22,8 @@ var stacks = sync.Pool{New: func() any { return new([stackDepth]byte) }}
 
 // stackAbove reads a stack into b, starting at sp, and returns the part that exists.
 func stackAbove(p *tracer.Process, sp mem.Addr, b []byte) []byte {
-	n, _ := kern.ReadVM(p.PID, b, mem.Range{Start: sp, End: sp + mem.Addr(len(b))})
-	if n <= 0 { // the stack ends within b: read it page by page
+	n, err := kern.ReadVM(p.PID, b, mem.Range{Start: sp, End: sp + mem.Addr(len(b))})
+	if err != nil || n <= 0 { // the stack ends within b: read it page by page
 		for n = 0; n < len(b); {
 			end := min(n+mem.PageSize-int(sp+mem.Addr(n))%mem.PageSize, len(b))
 			k, err := kern.ReadVM(p.PID, b[n:end], mem.Range{Start: sp + mem.Addr(n), End: sp + mem.Addr(end)})

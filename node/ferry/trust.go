@@ -41,7 +41,7 @@ func (t *backMember) trust() error {
 
 // checkRegion returns an error if the region differs from the one that was mapped into the process.
 func checkRegion(p *tracer.Process) error {
-	maps, err := p.FixMaps()
+	maps, err := p.Maps()
 	if err != nil {
 		return err
 	}

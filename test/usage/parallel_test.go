@@ -39,7 +39,7 @@ func runScript(t testing.TB, c *cluster.Cluster, as lab.As, format string, args 
 	return strings.TrimSpace(string(out)), time.Since(began).Seconds()
 }
 
-// startFour returns four equal nodes that balance. protect is lab.Options.Protect.
+// startFour returns four equal nodes that balance.
 func startFour(t testing.TB, cpus float64) *cluster.Cluster {
 	pool, _ := filepath.Abs("testdata/pool.py")
 	c := cluster.Start(t, lab.Options{Name: "parallel", Nodes: 4, CPUs: []float64{cpus}, Policy: "default", Bind: []string{pool}})
