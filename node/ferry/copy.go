@@ -220,9 +220,12 @@ func (k *Tracker) cut(m *homeward, out *copySink, number uint64) (sent bool, err
 	t.cut.Number = number
 	out.add(wire.Cut, wire.Encode(t.cut))
 	if out.direct = b.Bytes > mostBuffered; b.Bytes > smallCopy {
-		if err := errors.Join(out.flush(), atCopyCut.Hit()); err != nil {
+		if err := out.flush(); err != nil {
 			return false, err
 		}
+	}
+	if err := atCopyCut.Hit(); err != nil {
+		return false, err
 	}
 	if !out.direct {
 		out.reserve(b.Bytes)
