@@ -38,7 +38,7 @@ log = open("log", "ab", 0)`, `log.write(b"x"); os.stat("/usr/bin"); open("/proc/
 		t.Run(name, func(t *testing.T) {
 			s := startTrial(t, fmt.Sprintf("%s\nprint(); gate('go')\nfor n in range(100): %s\nos.getppid(); gate('end'); print(%s)", x.before, x.step, x.after))
 			must(t, Await("the last step", func() bool { return s.metric("n2", `_count{call="getppid"}`) > 0 }))
-			if n := s.metric("n2", `mosix_copy_stop_seconds_count{kind="forced"}`); n > 5 { // without undo, each step forces one
+			if n := s.metric("n2", `mosix_copy_stop_seconds_count{kind="forced"}`); n > 2 {
 				t.Errorf("100 steps have forced %g copies", n)
 			}
 			if out := s.lose(); out != "True\n" {
