@@ -43,11 +43,11 @@ func (sl *slot) Interrupt() {
 		failed := err != nil && !errors.Is(err, tracer.ErrGone) && s.machine.Interrupts(sl.tid)
 		stuck := errors.Is(err, errUncut) || errors.Is(err, tracer.ErrNoStop)
 		if failed && !stuck { // a debugger may have the thread
-			s.log.Warn("cannot cancel a system call in the shadow", "process", s.Process, "thread", sl.tid, "err", err)
+			s.log.Debug("cannot cancel a system call in the shadow; trying again", "process", s.Process, "thread", sl.tid, "err", err)
 		} else if failed && atomic.SwapUint32(&sl.OutLen, cancelled) == 0 { // PTRACE_INTERRUPT may still end the call
 			s.log.Error("cannot interrupt a system call in a shadow; trying again", "process", s.Process, "call", homeproxy.Lookup(j.Nr).Name, "err", err)
 		}
-		s.machine.Interrupted(sl.tid, !frozen && !(failed && stuck))
+		s.machine.Interrupted(sl.tid, !frozen && !failed)
 	}()
 }
 
