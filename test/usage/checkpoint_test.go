@@ -221,7 +221,8 @@ func TestRestart(t *testing.T) {
 	})
 	scene("changed-library", func(u login) {
 		u.run(`mkdir lib; cp $(ldd /bin/sh | awk '/libc\./ {print $3}') lib; cp /bin/sh .; touch stop5`)
-		pid := u.begin("LD_LIBRARY_PATH=$PWD/lib ./" + counter)
+		// The loader of a child could have that library open, and a restart needs all open files.
+		pid := u.begin("LD_LIBRARY_PATH=$PWD/lib ./" + strings.Replace(counter, "'", "'unset LD_LIBRARY_PATH; ", 1))
 		u.run("mosixctl checkpoint --stop " + pid + " saved; rm sh lib/*; touch go5")
 		u.expect("mosixctl restart saved || echo $?; "+twenty, 0, notices+`5$`)
 	})
