@@ -26,7 +26,7 @@ const (
 	ReachesMapping               // it unmaps files in the shadow
 	ReachesFile                  // it reads the state of its file
 	ReachesFlags                 // it sets FD_CLOEXEC
-	ReachesEvents                // it takes the events of an epoll descriptor, and does not wait
+	ReachesEvents                // it takes the events of an epoll descriptor
 	ReachesPosition              // it reads or seeks
 	ReachesWrite
 	ReachesClose
@@ -89,7 +89,7 @@ func ReachOf(r Request) Reach {
 	case abi.SysPrlimit:
 		return when(a[2] == 0, ReachesNothing)
 	case abi.SysEpollWait, abi.SysEpollPwait:
-		return when(int32(a[3]) == 0 && int32(a[2]) > 0, ReachesEvents)
+		return when(int32(a[2]) > 0, ReachesEvents)
 	case nrFcntl:
 		if cmd == setFD {
 			return ReachesFlags
@@ -286,4 +286,13 @@ func (r Request) Awaited() (set uint64) {
 		set = binary.LittleEndian.Uint64(r.In[0].Data)
 	}
 	return set
+}
+
+// Edges has EPOLLET and EPOLLONESHOT. A wait consumes the events of an entry with one of them.
+const Edges = 3 << 30
+
+// MayAddEdges reports whether r is an epoll_ctl with such a flag.
+func MayAddEdges(r Request) bool {
+	event := r.Input(r.Args[3])
+	return r.Nr == abi.SysEpollCtl && len(event) >= 4 && binary.LittleEndian.Uint32(event)&Edges != 0
 }

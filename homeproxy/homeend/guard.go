@@ -125,7 +125,9 @@ func (m *Machine) admit(t *thread, j *job) verdict {
 func (m *Machine) obey(t *thread, j *job, c ledger.Call, v ledger.Verdict) verdict {
 	g := m.guard
 	stands := c.Copy != 0 && c.Copy == g.copy.Number
-	m.record(v.Entries...)
+	if v.Action != ledger.Sleep || !stands {
+		m.record(v.Entries...)
+	}
 	for _, e := range v.Entries {
 		if e.Kind == ledger.Held {
 			m.process.Holds(e)
@@ -169,13 +171,16 @@ func (m *Machine) keep(t *thread, seq id.Seq, res homeproxy.Result) bool {
 		return false
 	}
 	e := ledger.Entry{Kind: ledger.Ended, TID: t.tid, Seq: seq, N: res.Ret}
-	if began.Kind == ledger.Acts {
+	kept := began.Kind == ledger.Acts && !m.guard.Repeats(t.tid, res.Ret)
+	if kept {
 		e.Data = homeproxy.AppendResult(nil, res)
+	} else if began.Kind == ledger.Acts {
+		e.Data = homeproxy.AppendResult(nil, notMade)
 	} else if began.Kind == ledger.Opens && res.Ret >= 0 {
 		m.process.Opened(int32(res.Ret))
 	}
 	m.record(e)
-	return began.Kind == ledger.Acts
+	return kept
 }
 
 // Cut says that the guest stands still for a copy, and has all signals up to number heard. The calls of the

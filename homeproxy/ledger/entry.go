@@ -30,6 +30,8 @@ const (
 	Exits    Kind = 16 // like Released; the process then ends with the wait status N
 	Dups     Kind = 17 // TID, Seq: the descriptor Size replaces FD, which has the twin N and the flags Nr
 	Swaps    Kind = 18 // a signal handler replaces another one
+	Counts   Kind = 19 // the count of the eventfd FD is N, and is about to change
+	Polls    Kind = 20 // a thread waits for the epoll descriptor FD, and its result is not kept
 )
 
 // File identifies a file.

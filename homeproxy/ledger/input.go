@@ -37,9 +37,14 @@ func (l *Ledger) sortInput(c Call, d Descriptor, p Process) Verdict {
 
 // isInUse reports whether an effect is in progress that may read, replace or duplicate fd.
 func (l *Ledger) isInUse(fd int32) bool {
+	return l.isActing(func(r homeproxy.Request) bool { return mayReach(r, fd) })
+}
+
+// isActing reports whether an effect is in progress whose request satisfies is.
+func (l *Ledger) isActing(is func(homeproxy.Request) bool) bool {
 	for _, e := range l.open {
 		if e.Kind == Acts {
-			if r, err := homeproxy.ParseRequest(e.Data); err != nil || mayReach(r, fd) {
+			if r, err := homeproxy.ParseRequest(e.Data); err != nil || is(r) {
 				return true
 			}
 		}

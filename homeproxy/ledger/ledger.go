@@ -16,7 +16,9 @@ type Ledger struct {
 	appends int     // number of Appends entries among them
 	// unanswered says that no write to a terminal was held since the last signal.
 	unanswered bool
-	swapped    bool // entries has one of the kind Swaps
+	swapped    bool           // entries has one of the kind Swaps
+	counted    bool           // it has one of the kind Counts
+	wakes      map[int32]bool // the eventfds to which the process has written
 	since      interval
 	open       map[id.HomePID]Entry // the calls for which Ended is due
 	roles      map[int32]role
@@ -29,6 +31,7 @@ type interval struct {
 	opened         map[int32]bool
 	moved          map[int32]bool
 	born           map[id.HomePID]bool
+	events         []int32 // of the kinds Counts and Polls
 	shown, swapped bool
 }
 
@@ -38,7 +41,7 @@ func newInterval() interval {
 
 // New returns an empty Ledger. With strict, all writes to terminals are held too.
 func New(strict bool) *Ledger {
-	return &Ledger{strict: strict, since: newInterval(), open: map[id.HomePID]Entry{}, roles: map[int32]role{}}
+	return &Ledger{strict: strict, since: newInterval(), open: map[id.HomePID]Entry{}, roles: map[int32]role{}, wakes: map[int32]bool{}}
 }
 
 // Add records e. Entries must come in the order of their positions.
@@ -76,6 +79,8 @@ func (l *Ledger) Add(e Entry) {
 		}
 	case Swaps:
 		l.swapped, l.since.swapped = true, true
+	case Counts, Polls:
+		l.since.events, l.counted = append(l.since.events, e.FD), l.counted || e.Kind == Counts
 	case Shows:
 		l.since.shown = true
 	case Signal:
@@ -108,7 +113,7 @@ func (l *Ledger) Awaits(tid id.HomePID) (began Entry, ok bool) {
 // Commit says that the copy whose Cut entry is at the position cut is complete. It returns the
 // position before which the journal is no longer needed.
 func (l *Ledger) Commit(cut int64) int64 {
-	l.cut, l.due, l.signals, l.appends, l.swapped = cut, cut, 0, 0, false
+	l.cut, l.due, l.signals, l.appends, l.swapped, l.counted = cut, cut, 0, 0, false, false
 	l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool { return e.At < cut })
 	clear(l.roles)
 	for _, e := range l.entries {
@@ -119,6 +124,8 @@ func (l *Ledger) Commit(cut int64) int64 {
 			l.appends++
 		case Swaps:
 			l.swapped = true
+		case Counts:
+			l.counted = true
 		case Dups:
 			l.addRoles(e)
 		}

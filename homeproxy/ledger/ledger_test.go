@@ -61,8 +61,8 @@ func (w *world) Find(path []byte) Descriptor {
 
 func (w *world) undo(u Undo) {
 	for _, s := range u.Steps {
-		if s.Path != nil {
-			w.files[uint64(s.Path[0])] = w.files[uint64(s.Path[0])][:s.Args[1]]
+		if s.Data != nil {
+			w.files[uint64(s.Data[0])] = w.files[uint64(s.Path[0])][:s.Args[1]]
 		} else {
 			w.do(s.Nr, int32(s.Args[0]), int64(s.Args[1]), nil)
 		}
@@ -505,6 +505,7 @@ func TestCarried(t *testing.T) {
 }
 
 func (*world) Peek(int32, int, int) Peeked { return Peeked{} }
+func (*world) Private(int32) bool          { return false }
 func (*world) Twins(int32) []int32         { return nil }
 
 // A line that announces a new handler must not appear before a copy has that handler.

@@ -23,6 +23,7 @@ const (
 	Terminal Type = 5
 	Empty    Type = 6 // a device without a state, such as /dev/null
 	Served   Type = 7 // like Disk, but on a file system such as NFS, which the agent must not touch
+	Counter  Type = 8 // an eventfd without EFD_SEMAPHORE; its Size is its count
 )
 
 // Seeks reports whether files of the type have a position.
@@ -73,6 +74,9 @@ type Process interface {
 	Peek(fd int32, skip, n int) Peeked
 	// Twins returns the other descriptors of the process that have the same open file as fd.
 	Twins(fd int32) []int32
+	// Private reports whether fd is the only descriptor of an eventfd or an epoll instance. Besides, no other
+	// process may have any epoll instance of this one, and none of these may have homeproxy.Edges.
+	Private(fd int32) bool
 	// Now reads a clock, in ns.
 	Now(clock int) int64
 }
@@ -84,7 +88,7 @@ type Action uint8
 const (
 	Effect Action = iota // make it only if the thread stands at it in the copy, and keep its result
 	Make                 // make it
-	Sleep                // make it; keep its result if the thread stands at it in the copy
+	Sleep                // make it; if the thread stands at it in the copy, keep its result in place of Verdict.Entries
 	Probe                // an open or a stat: look at the file first, and ask SortProbed
 	Answer               // return Verdict.Ret without making the call now
 )
@@ -176,6 +180,8 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 	switch {
 	case d.Type == Closed:
 		return makes(true)
+	case d.Type == Counter && (c.Nr == abi.SysWrite || c.Nr == abi.SysRead && d.Size != 0):
+		return l.sortCount(c, d, p)
 	case reach == homeproxy.ReachesWrite:
 		return l.sortWrite(c, d, p)
 	case reach == homeproxy.ReachesClose:
@@ -190,9 +196,7 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 	case reach == homeproxy.ReachesFile:
 		return makes(!behind || d.Type == Terminal)
 	case reach == homeproxy.ReachesEvents:
-		if p.Idle(c.fd(), true) {
-			return Verdict{Action: Answer}
-		}
+		return l.sortEvents(c, p)
 	case d.Type.Seeks():
 		if behind && c.Owed {
 			return l.hold(c, d, nil, int64(c.Args[1]))
@@ -367,5 +371,6 @@ func (l *Ledger) Disturbs(c Call) bool {
 	changed := slices.AppendSeq(slices.Collect(maps.Keys(l.since.opened)), maps.Keys(l.since.moved))
 	private := slices.AppendSeq(slices.Collect(maps.Keys(l.reading)), maps.Keys(l.roles))
 	return slices.ContainsFunc(changed, func(fd int32) bool { return homeproxy.Uses(c.Request, fd) }) ||
+		slices.ContainsFunc(l.since.events, func(fd int32) bool { return changesEvents(c.Request, fd) }) ||
 		slices.ContainsFunc(private, func(fd int32) bool { return mayReach(c.Request, fd) })
 }

@@ -42,7 +42,7 @@ func (t *tail) locate(p Process) (Descriptor, Step) {
 	const truncate, ftruncate = 76, 77
 	args := [3]uint64{uint64(t.fd), uint64(t.from)}
 	if t.path != nil {
-		return p.Find(t.path), Step{truncate, args, t.path}
+		return p.Find(t.path), Step{truncate, args, t.path, 0}
 	}
 	return p.Describe(t.fd), Step{Nr: ftruncate, Args: args}
 }

@@ -13,7 +13,8 @@ import (
 type Step struct {
 	Nr   uint64
 	Args [3]uint64
-	Path []byte // if not nil, its address is the first argument
+	Data []byte // if not nil, its address replaces Args[At]; a zero byte follows it
+	At   int
 }
 
 // Undo says how home takes back the calls since the copy.
@@ -29,6 +30,7 @@ func (l *Ledger) Undo(p Process) (u Undo) {
 	opened, began := map[int32]bool{}, map[id.HomePID]Entry{}
 	var moves, entries []Entry
 	u.Steps, entries = undoDups(l.entries)
+	u.Steps = append(u.Steps, undoCounts(entries)...)
 	for _, e := range entries {
 		switch {
 		case e.Kind == Opens, e.Kind == Acts, e.Kind == Appends, e.Kind == Dups:

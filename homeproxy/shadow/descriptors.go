@@ -28,6 +28,7 @@ type descriptors struct {
 	events  ledger.Event            // all events in watched
 
 	onlyReader map[int32]bool // the answers of isOnlyReader
+	private    map[int32]bool // the searches of Private
 	passes     bool           // the process may have sent descriptors through a socket, where no search finds them
 }
 
@@ -119,6 +120,8 @@ func (ds *descriptors) Describe(fd int32) (d ledger.Descriptor) {
 	switch is := fileOf(f); {
 	case !s.ownsDescriptorsLocked(), late.In(s.Region).Pending(), d.Type == ledger.Pipe && info.Flags&(syscall.O_DIRECT|openPath) != 0:
 		d.Type = ledger.Other
+	case info.Counter:
+		d.Type, d.Size = ledger.Counter, int64(info.Count)
 	case f.IsRegular() && info.Flags&unbuffered == 0 && !s.mapped[is] && !s.common[is]:
 		d.Type = typeOn(kern.FileSystemOf(s.PID, ds.path(fd)))
 	}
@@ -190,12 +193,16 @@ func (ds *descriptors) Forget(r homeproxy.Request) {
 	if delete(ds.onlyReader, shared); all || homeproxy.MayReopen(r) {
 		clear(ds.onlyReader)
 	}
+	if delete(ds.private, shared); all || homeproxy.MayAddEdges(r) {
+		clear(ds.private)
+	}
 	if all {
 		clear(ds.alone)
 		ds.passes = ds.passes || r.Nr == abi.SysSendmsg || r.Nr == abi.SysSendmmsg
 	} else if fd, one := homeproxy.Replaced(r.Nr, r.Args); one {
 		delete(ds.alone, fd)
 		delete(ds.onlyReader, fd)
+		delete(ds.private, fd)
 	}
 	if !homeproxy.Lookup(r.Nr).MovesData() && homeproxy.ReachOf(r) != homeproxy.ReachesWait {
 		if clear(ds.reads); homeproxy.ReachOf(r) != homeproxy.ReachesDup { // which takes no lock
@@ -260,22 +267,6 @@ func (ds *descriptors) readsPipe(pipe ledger.File) bool {
 	}
 	ds.reads[pipe] = reads
 	return reads
-}
-
-// Idle implements ledger.Process.
-func (ds *descriptors) Idle(fd int32, epoll bool) bool {
-	link, _ := os.Readlink(ds.path(fd))
-	// A signalfd, also one in an epoll set, would be asked about the signals of this agent.
-	if ds.s.fds != 0 || epoll != (link == "anon_inode:[eventpoll]") || !epoll && link != "anon_inode:[eventfd]" && !strings.HasPrefix(link, "pipe:") {
-		return false
-	}
-	f, err := kern.PidfdGetfd(ds.s.pidfd, int(fd), "descriptor of a shadow")
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	readable, broken := kern.Events(f)
-	return !readable && !broken
 }
 
 // Now implements ledger.Process.

@@ -344,6 +344,7 @@ const (
 	SysSignalfd4       = 289
 	SysRtSigpending    = 127
 	SysEpollWait       = 232
+	SysEpollCtl        = 233
 	SysUnshare         = 272
 	SysSetRobustList   = 273
 	SysOpenat          = 257

@@ -24,6 +24,7 @@ func (f FDInfo) Writable() bool { return f.Flags&3 == 1 || f.Flags&3 == 2 }
 type FDState struct {
 	Count     uint64 // of an eventfd
 	Semaphore bool   // EFD_SEMAPHORE; shown since Linux 6.5
+	Counter   bool   // it is known to be an eventfd without EFD_SEMAPHORE
 	Watches   []EpollWatch
 	Locks     []FileLock
 	Marks     []Mark
@@ -63,6 +64,7 @@ func ParseFDInfo(b []byte) (f FDInfo, err error) {
 			f.Count = s.hexAfter("")
 		case "eventfd-semaphore":
 			f.Semaphore = s.uint() == 1
+			f.Counter = !f.Semaphore
 		case "tfd":
 			f.Watches = append(f.Watches, EpollWatch{int(s.int()), uint32(s.hexAfter("events:")), s.hexAfter("data:"), s.hexAfter("ino:")})
 		case "inotify wd":

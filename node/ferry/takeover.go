@@ -104,12 +104,13 @@ func (h *homeMember) rewind(m *image.Process, t *ledger.Takeover) error {
 	}
 	var calls []stub.Call
 	for _, s := range t.Steps {
-		if s.Path == nil {
+		if s.Data == nil {
 			calls = append(calls, tracer.NewCall(s.Nr, s.Args[:]...))
 			continue
 		}
-		copy(h.Region.Scratch(), append(slices.Clip(s.Path), 0))
-		if _, err := l.Call(s.Nr, uint64(h.Region.Addr(stub.ScratchOff)), s.Args[1], s.Args[2]); err != nil {
+		copy(h.Region.Scratch(), append(slices.Clip(s.Data), 0))
+		s.Args[s.At] = uint64(h.Region.Addr(stub.ScratchOff))
+		if _, err := l.Call(s.Nr, s.Args[:]...); err != nil {
 			return fmt.Errorf("undo the calls since the copy: %w", err)
 		}
 	}

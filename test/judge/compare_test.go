@@ -55,7 +55,7 @@ func TestCompare(t *testing.T) {
 }
 
 func TestShrink(t *testing.T) {
-	s := scripts(allDisks()).Example(1)
+	s := scripts(allDisks(), themes...).Example(1)
 	s = slices.Insert(s, len(s)/2, step{"turn p0 repeat=12", []string{"list d", "faulty", "list d"}})
 	short := shrink(s, func(s script) bool { return strings.Contains(s.String(), "faulty") })
 	if got, want := short[1:].String(), "turn p0 repeat=1\n  faulty\n"; got != want {
@@ -64,7 +64,7 @@ func TestShrink(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	f.Add(scripts(allDisks()).Example(1).String())
+	f.Add(scripts(allDisks(), themes...).Example(1).String())
 	f.Add("#tick 5 line1\n1.1\tp0\tstat a\tresult=0 ino=3 mtime=1600000000000000000\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		parseTrace(text, &disk{}, true)

@@ -15,14 +15,14 @@ const (
 	mostSends  = 60 // in one script; the channels take so many without blocking
 )
 
-// scripts generates scripts for one of the disks.
-func scripts(disks []*disk) *rapid.Generator[script] {
+// scripts generates scripts for one of the disks, with some of the themes.
+func scripts(disks []*disk, themes ...theme) *rapid.Generator[script] {
 	return rapid.Custom(func(t *rapid.T) script {
 		d := &drawer{t: t}
 		// Hosts cache most on the disks with places, so these are drawn twice as often.
 		cached := slices.DeleteFunc(slices.Clone(disks), func(d *disk) bool { return d.places == 0 })
 		d.disk = pick(d, slices.Concat(disks, cached)...)
-		return d.script()
+		return d.script(themes)
 	})
 }
 
@@ -49,7 +49,20 @@ var (
 		{[]func(*drawer){(*drawer).descriptor, (*drawer).write, (*drawer).read}, fileNames},
 		{[]func(*drawer){(*drawer).channel}, fileNames},
 	}
+	// A takeover undoes the calls of these themes.
+	privateThemes = []theme{
+		privateTheme("wake", "wake", "drain", "wait"), privateTheme("wake", "wake", "drain", "wait", "wait", "trigger"),
+		privateTheme("feed", "feed", "feed", "unread"), privateTheme("redirect", "read", "read", "cut"), privateTheme("handler", "handler", "raise"),
+	}
 )
+
+// privateTheme returns a theme with these calls of testdata/private.c. A kill is likely to come between them.
+func privateTheme(calls ...string) theme {
+	return theme{[]func(*drawer){func(d *drawer) {
+		d.call("own", pick(d, calls...), pick(d, 0, 0, 1, 2, 3))
+		d.call("compute", 10000/d.repeat)
+	}}, fileNames}
+}
 
 // drawer draws one script. Each script uses only a few themes and names, so that its processes
 // meet. The drawer guesses what each actor has open, so that most calls succeed.
@@ -98,7 +111,7 @@ func some[T any](d *drawer, most int, from ...T) (picks []T) {
 	return picks
 }
 
-func (d *drawer) script() script {
+func (d *drawer) script(themes []theme) script {
 	d.locks = some(d, 2, "flock", "posix", "ofd")
 	for _, th := range some(d, pick(d, 1, 1, 2, 4), themes...) {
 		d.subjects = append(d.subjects, th.subjects...)

@@ -77,7 +77,7 @@ func TestJudge(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	draw := scripts(allDisks()).Example // a seed gives the same script on every machine
+	draw := scripts(allDisks(), themes...).Example // a seed gives the same script on every machine
 	if *replay != "" {
 		text, err := os.ReadFile(*replay)
 		if err != nil || len(parseScript(string(text))) == 0 {

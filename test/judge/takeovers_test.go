@@ -26,7 +26,10 @@ func TestTakeovers(t *testing.T) {
 	c, disks := start(t, protect)
 	every := cmp.Or(*takeovers, 200*time.Millisecond)
 	t.Run("scripts", func(t *testing.T) {
-		series{draw: scripts(allDisks()).Example, scripts: cmp.Or(*count, 6), killEvery: every}.run(t, c, disks)
+		series{draw: scripts(allDisks(), themes...).Example, scripts: cmp.Or(*count, 6), killEvery: every}.run(t, c, disks)
+	})
+	t.Run("private", func(t *testing.T) {
+		series{draw: scripts(allDisks(), privateThemes...).Example, scripts: cmp.Or(*count, 5), killEvery: every / 2}.run(t, c, disks)
 	})
 	t.Run("rotation", func(t *testing.T) {
 		series{draw: drawRotation, scripts: cmp.Or(*count, 5), killEvery: every}.run(t, c, disks)

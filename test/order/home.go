@@ -133,7 +133,7 @@ func (h *home) takeOver(wait waiter) {
 	}
 	for _, s := range t.Steps {
 		h.act()
-		h.make(&sysCall{Request: homeproxy.Request{Nr: uint32(s.Nr), Args: [6]uint64{s.Args[0], s.Args[1]}}}, nil)
+		h.make(&sysCall{Request: homeproxy.Request{Nr: uint32(s.Nr), Args: [6]uint64{s.Args[0], s.Args[1]}, In: []homeproxy.Blob{{Data: s.Data}}}}, nil)
 	}
 	s := h.snapshot.clone()
 	if err := t.Resume(&s.Process, &s.memory); err != nil {

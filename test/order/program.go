@@ -49,23 +49,42 @@ const (
 	fdInput
 	fdWatched // another process gets its IN_CLOSE_WRITE
 	fdMapped
-	fdFeed // a pipe with one reader
+	fdFeed  // a pipe with one reader
+	fdAlias // a duplicate of fdInput or fdSecond
+	fdSecond
+	fdCounter // an eventfd; all threads use the one without a TID
+	fdEpoll   // watches it
 	descriptors
 )
 
 func kindOf(fd uint64) uint64 { return fd - fd%(mostThreads+1) }
 
+// resolve returns the descriptor whose open file fd has.
+func resolve(fd uint64, second [mostThreads + 1]bool) uint64 {
+	if tid := fd - fdAlias; kindOf(fd) == fdAlias && second[tid] {
+		return fdSecond + tid
+	} else if kindOf(fd) == fdAlias {
+		return fdInput + tid
+	}
+	return fd
+}
+
+// counts reports whether t is in a call on the eventfd.
+func (t *task) counts() bool { return t.regs.RDI == fdCounter && t.at == returning }
+
 // memory is the memory of the program. It has what the program believes that it has done.
 type memory struct {
-	pages   [mostThreads + 1][pageUsed]byte
-	streams [descriptors]string // written, or read
-	open    [descriptors]bool   // or mapped
-	handled [signals]int
-	got     [signals][256]bool
-	latest  [mostThreads + 1][signals]byte
-	kills   [mostThreads + 1]int
-	epipes  int
-	wrong   *Violation // see process.sees
+	pages        [mostThreads + 1][pageUsed]byte
+	streams      [descriptors]string // written, or read
+	open         [descriptors]bool   // or mapped
+	handled      [signals]int
+	got          [signals][256]bool
+	latest       [mostThreads + 1][signals]byte
+	kills        [mostThreads + 1]int
+	epipes       int
+	second       [mostThreads + 1]bool // where fdAlias leads
+	added, taken uint64                // sums for fdCounter
+	wrong        *Violation            // see process.sees
 }
 
 // Offsets in the page of a thread.
@@ -75,6 +94,7 @@ const (
 	atSet            = 32
 	atMask           = 40
 	atPath           = 48
+	atCount          = 56
 	pageUsed         = 64
 )
 
@@ -114,6 +134,12 @@ var ops = map[string]op{
 	"pipe":      {nr: abi.SysWrite, args: [6]uint64{fdPipe + own, page, dataSize}},
 	"input":     {nr: abi.SysRead, args: [6]uint64{fdInput + own, page, dataSize}},
 	"feed":      {nr: abi.SysRead, args: [6]uint64{fdFeed + own, page, dataSize}},
+	"alias":     {nr: abi.SysRead, args: [6]uint64{fdAlias + own, page, dataSize}},
+	"redirect":  {nr: abi.SysDup3, args: [6]uint64{fdSecond + own, fdAlias + own}},
+	"restore":   {nr: abi.SysDup3, args: [6]uint64{fdInput + own, fdAlias + own}},
+	"wake":      {nr: abi.SysWrite, args: [6]uint64{fdCounter, page + atCount, 8}},
+	"drain":     {nr: abi.SysRead, args: [6]uint64{fdCounter, page + atCount, 8}},
+	"events":    {abi.SysEpollWait, [6]uint64{fdEpoll, page, 1, own - 1}, true},
 	"open":      {nr: syscall.SYS_OPEN, args: [6]uint64{page + atPath, syscall.O_WRONLY}},
 	"close":     {nr: abi.SysClose, args: [6]uint64{fdWatched + own}},
 	"remap":     {nr: abi.SysMmap, args: [6]uint64{0, mem.PageSize, abi.ProtRead, abi.MapPrivate, fdMapped + own}}, // after munmap
@@ -153,6 +179,7 @@ func (p *process) prepare(t *task) {
 	b := p.pages[t.tid][:]
 	t.regs.RBX, b[atTime+1], b[atPath] = prepared, 1, 'f'
 	le.PutUint64(b[atSet:], abi.SigBit(sigAwaited))
+	le.PutUint64(b[atCount:], 1+p.w.nonce%9)
 	le.PutUint64(b[atMask:], maskOf(t.tid))
 	p.compute(t)
 }
@@ -203,7 +230,7 @@ func (p *process) handle(t *task, si abi.Siginfo) {
 
 // complete ends the call of t with the result ret. handlers are the signals that t handles on its way back.
 func (p *process) complete(t *task, ret int64, handlers []abi.Siginfo) {
-	w, o, fd := p.w, p.w.opOf(t), t.regs.RDI
+	w, o, fd := p.w, p.w.opOf(t), resolve(t.regs.RDI, p.second)
 	what := fmt.Sprintf("call %d of thread %d returns %d", t.index()+1, t.tid, ret)
 	w.asleep = w.asleep && t.tid != leader
 	switch t.regs.RBX = 0; {
@@ -214,9 +241,17 @@ func (p *process) complete(t *task, ret int64, handlers []abi.Siginfo) {
 		return // the program tries again
 	case ret == -int64(syscall.EPIPE):
 		p.epipes++
-	case ret == -abi.EAGAIN && kindOf(fd) == fdTimed, ret == -int64(syscall.EBADF) && !p.open[fd], ret == -int64(syscall.EIO) && w.had[skipsSerial] > 0:
+	case ret == -abi.EAGAIN && (kindOf(fd) == fdTimed || fd == fdCounter), ret == -int64(syscall.EBADF) && !p.open[fd], ret == -int64(syscall.EIO) && w.had[skipsSerial] > 0:
 	case ret < 0:
 		broken(LawOnce, what)
+	case fd == fdCounter && o.nr == abi.SysWrite:
+		p.added += le.Uint64(p.pages[t.tid][atCount:])
+	case fd == fdCounter:
+		p.taken += le.Uint64(p.pages[t.tid][atCount:])
+	case fd == fdEpoll && ret > 0 && p.added == 0 && w.things.count == 0 && !p.isGuest && !slices.ContainsFunc(p.tasks, (*task).counts) && w.had[skipsSerial] == 0:
+		p.sees(LawFinal, what+", but no thread has caused an event")
+	case o.nr == abi.SysDup3:
+		p.second[t.tid] = kindOf(fd) == fdSecond
 	case o.nr == abi.SysSendto, o.nr == abi.SysRead, o.nr == abi.SysWrite, o.nr == syscall.SYS_SEMOP:
 		if uint64(ret) < t.regs.RDX && len(handlers) == 0 && w.had[stops] == 0 && (w.keepsSignals() || w.things.sent == [signals]int{}) {
 			p.sees(LawTransfers, what)
@@ -261,6 +296,9 @@ func (p *process) checkEnd() {
 		if p.checkStream(fd, true); p.open[fd] != x.open[fd] && (p.open[fd] || kindOf(fd) != fdMapped) && p.w.had[skipsSerial] == 0 {
 			broken(LawOnce, fmt.Sprintf("descriptor %d is open or mapped for only one of program and kernel", fd))
 		}
+	}
+	if p.added-p.taken != x.count || p.second != x.second {
+		broken(LawOnce, "program and kernel disagree on the eventfd, or on a dup3")
 	}
 	if p.handled[abi.SIGPIPE] > p.epipes && p.w.keepsSignals() {
 		broken(LawSignals, "there is a SIGPIPE without a failed write")

@@ -134,14 +134,15 @@ var ordinaryOps = slices.DeleteFunc(slices.Sorted(maps.Keys(ops)), func(name str
 	return slices.Contains([]uint64{abi.SysClone, abi.SysExit, abi.SysExitGroup, abi.SysTkill}, ops[name].nr)
 })
 
+// companions has the calls without which another one shows little.
+var companions = map[string][]string{"close": {"log", "open"}, "other": {"log", "other"}, "redirect": {"alias", "restore"}, "drain": {"wake"}, "events": {"wake"}}
+
 // drawProgram draws a program from a few kinds of calls.
 func drawProgram(r *rand.Rand) *Script {
 	s, kinds := &Script{Protect: r.IntN(4) > 0}, []string{}
 	for range 1 + r.IntN(4) {
 		name := ordinaryOps[r.IntN(len(ordinaryOps))]
-		if kinds = append(kinds, name); name == "close" || name == "other" {
-			kinds = append(kinds, "log", map[string]string{"close": "open", "other": "other"}[name])
-		}
+		kinds = append(append(kinds, name), companions[name]...)
 	}
 	for i := range max(1, r.IntN(mostThreads+1)) {
 		for range 1 + r.IntN(9) {

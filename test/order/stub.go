@@ -261,7 +261,7 @@ func (k *work) Result() (homeproxy.Result, bool) {
 }
 
 func (k *work) Complete(res *homeproxy.Result, _ bool) {
-	if res.Homeward = k.Nr != abi.SysClone && k.s.y.outdated || k.s.short; k.Room && res.Ret > 0 && kindOf(k.Args[0]) != fdPipe {
+	if res.Homeward = k.Nr != abi.SysClone && k.s.y.outdated || k.s.short; k.Room && res.Ret > 0 && kindOf(k.Args[0]) < fdPipe {
 		res.Room = 1 << 20
 	}
 }

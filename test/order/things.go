@@ -20,6 +20,8 @@ type things struct {
 	broken  bool                  // the pipes have no reader
 	full    bool                  // another writer has filled them
 	sent    [signals]int
+	second  [mostThreads + 1]bool // as in memory
+	count   uint64
 }
 
 // sysCall is a system call in home's kernel.
@@ -31,7 +33,7 @@ type sysCall struct {
 
 func (c *sysCall) blocks() bool {
 	switch c.Nr {
-	case abi.SysSendto, syscall.SYS_SEMOP, abi.SysClockNanosleep, abi.SysNanosleep, abi.SysPpoll:
+	case abi.SysSendto, syscall.SYS_SEMOP, abi.SysClockNanosleep, abi.SysNanosleep, abi.SysPpoll, abi.SysEpollWait:
 		return true
 	}
 	return c.Nr == abi.SysRead && kindOf(c.Args[0]) <= fdTimed
@@ -41,7 +43,7 @@ func (x *things) isReady(c *sysCall, pending []abi.Siginfo) bool {
 	if c.Nr == abi.SysRtSigtimedwait {
 		return setOf(pending)&abi.SigBit(sigAwaited) != 0
 	}
-	return !c.blocks() || x.ready[c.tid]
+	return !c.blocks() || x.ready[c.tid] || c.Nr == abi.SysEpollWait && x.count > 0
 }
 
 // interrupted returns the result of c after a signal or a stop.
@@ -53,7 +55,7 @@ func (c *sysCall) interrupted() int64 {
 		return -abi.ERestartBlock
 	case c.Nr == abi.SysPpoll:
 		return -abi.ERestartNoHnd
-	case c.Nr == abi.SysRtSigtimedwait, c.Nr == syscall.SYS_SEMOP, kindOf(c.Args[0]) == fdTimed:
+	case c.Nr == abi.SysRtSigtimedwait, c.Nr == syscall.SYS_SEMOP, c.Nr == abi.SysEpollWait, kindOf(c.Args[0]) == fdTimed:
 		return -abi.EINTR
 	}
 	return -abi.ERestartSys
@@ -71,8 +73,10 @@ func (c *sysCall) result(ret int64) homeproxy.Result {
 
 // make makes one step of c, which is ready. pending has the signals of the caller.
 func (x *things) make(c *sysCall, pending *[]abi.Siginfo) (ret int64, done bool) {
-	fd, piece := c.Args[0], int(c.Args[2])
-	if c.blocks() {
+	fd, piece := resolve(c.Args[0], x.second), int(c.Args[2])
+	if fd == fdCounter {
+		return x.useCounter(c), true
+	} else if c.blocks() {
 		x.ready[c.tid], piece = false, 1
 	}
 	switch c.Nr {
@@ -89,6 +93,10 @@ func (x *things) make(c *sysCall, pending *[]abi.Siginfo) (ret int64, done bool)
 			c.moved, x.streams[fd] = append(c.moved, b), x.streams[fd]+string(b)
 		}
 		return int64(len(c.moved)), len(c.moved) == int(c.Args[2])
+	case abi.SysDup3:
+		x.second[c.Args[1]-fdAlias] = kindOf(fd) == fdSecond
+	case abi.SysEpollWait:
+		ret = int64(min(x.count, 1))
 	case abi.SysLseek:
 		x.streams[fd] = x.streams[fd][:min(c.Args[1], uint64(len(x.streams[fd])))]
 	case syscall.SYS_OPEN:
@@ -114,6 +122,18 @@ func (x *things) make(c *sysCall, pending *[]abi.Siginfo) (ret int64, done bool)
 	return ret, true
 }
 
+func (x *things) useCounter(c *sysCall) int64 {
+	switch {
+	case c.Nr == abi.SysWrite:
+		x.count += le.Uint64(c.In[0].Data)
+	case x.count == 0:
+		return -abi.EAGAIN
+	default:
+		c.moved, x.count = le.AppendUint64(nil, x.count), 0
+	}
+	return 8
+}
+
 // signal counts and returns a new signal.
 func (x *things) signal(sig, code int) abi.Siginfo {
 	if x.sent[sig]++; sig == sigTimer {
@@ -123,12 +143,15 @@ func (x *things) signal(sig, code int) abi.Siginfo {
 }
 
 func (x *things) Describe(fd int32) ledger.Descriptor {
+	fd = int32(resolve(uint64(fd), x.second))
 	d := ledger.Descriptor{File: ledger.File{Inode: uint64(fd)}, Position: int64(len(x.streams[fd])), Writes: true, Appending: true}
 	switch kind := kindOf(uint64(fd)); {
 	case kind == fdPipe, kind == fdFeed:
 		d.Type, d.Writes = ledger.Pipe, kind == fdPipe
 	case kind == fdWatched && !x.open[fd]:
 		d.Type = ledger.Closed
+	case kind == fdCounter:
+		d.Type, d.Size, d.Nonblocking = ledger.Counter, int64(x.count), true
 	case kind >= fdLog:
 		d.Type = ledger.Disk
 	}
@@ -150,8 +173,9 @@ func (*things) RoomAtEnd(int32, ledger.Descriptor) int { return 1 << 20 }
 func (*things) Unlocks(int32, ledger.Descriptor) bool  { return false }
 func (*things) Idle(int32, bool) bool                  { return false }
 func (*things) Now(int) int64                          { return 0 }
+func (*things) Private(int32) bool                     { return true }
 
-func (*things) Twins(int32) []int32 { return nil }
+func (x *things) Twins(fd int32) []int32 { return []int32{int32(resolve(uint64(fd), x.second))} }
 
 // inputAt returns the nth byte of each input.
 func inputAt(n int) byte { return 'A' + byte(n%26) }

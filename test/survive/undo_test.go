@@ -29,6 +29,10 @@ fd = os.open("gone", os.O_RDWR | os.O_CREAT); os.unlink("gone")`, `os.ftruncate(
 		"seeks behind writes": {`
 fd = os.open("object", os.O_RDWR | os.O_CREAT)`, `os.write(fd, b"xyz"); assert os.lseek(fd, 0, 1) == n + 3 and os.lseek(fd, -2, 1) == n + 1`,
 			`os.pread(fd, 999, 0) == b"x" * 100 + b"yz"`},
+		"an eventfd in an epoll set": {`
+import select; fd = os.eventfd(5, os.EFD_NONBLOCK); events = select.epoll(); events.register(fd, select.EPOLLIN); count = 5`,
+			`os.eventfd_write(fd, 1); assert events.poll(9) and os.eventfd_read(fd) == count + 1; count = os.urandom(1)[0]; os.eventfd_write(fd, count)`,
+			`os.eventfd_write(fd, 1) or os.eventfd_read(fd) == count + 1`},
 		"handlers": {`
 got = []; signal.signal(signal.SIGUSR1, print)`, `signal.signal(signal.SIGUSR1, lambda *_, n=n: got.append(n))`,
 			`os.kill(os.getpid(), signal.SIGUSR1) or time.sleep(0.1) or got == [99]`},

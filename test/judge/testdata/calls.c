@@ -238,7 +238,7 @@ static void play(int at) {
 			uint32_t seed = i * 1000 + round;
 			separate_times(c, &changed);
 			say("%d.%d\tp%d\t%s\t", i + 1, round + 1, me, c->text);
-			if (!name_call(c, seed) && !descriptor_call(c, seed) && !mapping_call(c, seed)) die(c->text);
+			if (!name_call(c, seed) && !descriptor_call(c, seed) && !mapping_call(c, seed) && !private_call(c)) die(c->text);
 			say("\n");
 		}
 	}

@@ -67,6 +67,9 @@ void say_statx(int fd, const char *name, int flags);
 int fill_disk(long room);
 int take_lock(int fd, const char *kind, int type, long start, long size, int wait);
 
+// private.c
+int private_call(const struct line *call);
+
 // sandbox.c
 void confine(int actor);
 pid_t outer_pid(int pidfd);
