@@ -62,7 +62,7 @@ func (w *world) Find(path []byte) Descriptor {
 func (w *world) undo(u Undo) {
 	for _, s := range u.Steps {
 		if s.Data != nil {
-			w.files[uint64(s.Data[0])] = w.files[uint64(s.Path[0])][:s.Args[1]]
+			w.files[uint64(s.Data[0])] = w.files[uint64(s.Data[0])][:s.Args[1]]
 		} else {
 			w.do(s.Nr, int32(s.Args[0]), int64(s.Args[1]), nil)
 		}

@@ -42,8 +42,10 @@ log = open("log", "ab", 0)`, `log.write(b"x"); os.stat("/usr/bin"); open("/proc/
 		t.Run(name, func(t *testing.T) {
 			s := startTrial(t, fmt.Sprintf("%s\nprint(); gate('go')\nfor n in range(100): %s\nos.getppid(); gate('end'); print(%s)", x.before, x.step, x.after))
 			must(t, Await("the last step", func() bool { return s.metric("n2", `_count{call="getppid"}`) > 0 }))
-			if n := s.metric("n2", `mosix_copy_stop_seconds_count{kind="forced"}`); n > 2 {
-				t.Errorf("100 steps have forced %g copies", n)
+			// A periodic copy can come between an open and its close. That close is held, and the next step waits for it.
+			forced := s.metric("n2", `mosix_copy_stop_seconds_count{kind="forced"}`)
+			if periodic := s.metric("n2", `mosix_copy_stop_seconds_count{kind="periodic"}`); forced > 2+periodic {
+				t.Errorf("100 steps have forced %g copies, beside %g periodic ones", forced, periodic)
 			}
 			if out := s.lose(); out != "True\n" {
 				t.Errorf("after the takeover: %q", out)
