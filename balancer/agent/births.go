@@ -34,7 +34,9 @@ const (
 	groupSize = 3 // number of busy processes of one kind that form a group
 	// startFactor multiplies talkMost for brief processes: programs read more while they start
 	startFactor = 2
-	leastLife   = 250 * time.Millisecond // CPU time that home needs to move and serve a compiler, with a margin
+	// talkCalm replaces talkMost after a process was seen loading its modules. A large module slows that down only.
+	talkCalm  = talkMost / 4
+	leastLife = 250 * time.Millisecond // CPU time that home needs to move and serve a compiler, with a margin
 	// birthFactor multiplies the cost of moving a new process. The gain must be that much larger,
 	// because the CPU time of a new process is only a guess.
 	birthFactor = 3
@@ -50,6 +52,7 @@ type Young struct {
 	usualTalk float64
 	life      *life
 	worker    bool // it is one of a group, or of a stream of short processes
+	loaded    bool // at the last look it was loading its modules
 	brief     bool // see Births.IsBrief
 	out       output
 }
@@ -131,7 +134,7 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 			l.next = l.before + firstGuess
 		}
 		x.CPU = l.cpu
-		y := Young{ID: p, Process: x, usualTalk: math.Inf(1), life: l, brief: s.isBrief(l, now), worker: group || s.isBrief(l, now),
+		y := Young{ID: p, Process: x, usualTalk: math.Inf(1), life: l, loaded: l.loads, brief: s.isBrief(l, now), worker: group || s.isBrief(l, now),
 			Birth: balancer.Birth{Life: s.remains(name, cpu), Bytes: x.RSS, Cost: birthFactor * look.Costs.Of(x.RSS)}}
 		l.loads = false
 		if group && cpu <= lastLook {
@@ -171,6 +174,8 @@ func (y *Young) Talks(did Traffic, v *balancer.View) string {
 	cpu, l, most := y.CPU, y.life, talkMost
 	if y.brief { // it cannot wait for the end of its start, and hosts know its files from the others of its kind
 		did.Guessed, most = false, startFactor*talkMost
+	} else if y.loaded {
+		most = talkCalm
 	}
 	if was, then := l.did, l.didCPU; cpu >= min(2*then, then+lastBriefLook) && did.Calls >= was.Calls && did.Bytes >= was.Bytes {
 		l.did, l.didCPU = did, cpu
