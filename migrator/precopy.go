@@ -104,7 +104,7 @@ func (p *Precopy) Next() (Step, string) {
 		return Freeze, why
 	case fits && (n >= p.Limit || !shrinks || again == Stand && freeze <= p.Budget/2): // a fast writer adds to the prediction
 		return Freeze, why
-	case fits && !p.Must && !p.braked && (last.Written > last.Bytes/2 || freeze-p.Predict(0) <= unnoticed): // a busy node has better uses for a round
+	case freeze <= p.Budget/2 && !p.Must && !p.braked && (last.Written > last.Bytes/2 || freeze-p.Predict(0) <= unnoticed): // a busy node has better uses for a round
 		return Freeze, why
 	case shrinks && n < p.Limit:
 		return again, why
