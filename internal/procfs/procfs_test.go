@@ -219,7 +219,7 @@ func TestParseSmallFiles(t *testing.T) {
 		t.Error("a removed segment is not doomed")
 	}
 	io, err := ParseIO([]byte(ioText))
-	check("io", io, IO{Calls: 9, Bytes: 3040, Writes: 2, Written: 40, DiskReads: 99}, err)
+	check("io", io, IO{Calls: 9, Bytes: 3040, Writes: 2, Written: 40}, err)
 	co, err := ParseClockOffsets([]byte(offsetsText))
 	check("timens_offsets", co, ClockOffsets{-3*time.Second + 5, 86400 * time.Second}, err)
 	mi, err := ParseMemory([]byte(memoryText))

@@ -95,11 +95,10 @@ type FD struct {
 // IO is /proc/PID/io: the I/O counters of all threads of a process, including threads that have
 // exited.
 type IO struct {
-	Calls     uint64 // number of read and write calls
-	Bytes     uint64 // bytes transferred by read and write calls
-	Writes    uint64 // the write calls among Calls
-	Written   uint64 // their bytes
-	DiskReads uint64 // bytes that were read from disks
+	Calls   uint64 // number of read and write calls
+	Bytes   uint64 // bytes transferred by read and write calls
+	Writes  uint64 // the write calls among Calls
+	Written uint64 // their bytes
 }
 
 // ParseIO parses /proc/PID/io.
@@ -114,8 +113,6 @@ func ParseIO(b []byte) (io IO, err error) {
 			io.Calls += n
 		case "syscw":
 			io.Calls, io.Writes = io.Calls+n, n
-		case "read_bytes":
-			io.DiskReads = n
 		}
 	})
 	return io, err

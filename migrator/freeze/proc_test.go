@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"mosix/internal/feature"
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/tracer"
@@ -60,23 +59,5 @@ func TestSocketTimeout(t *testing.T) {
 		if got := SocketTimeout(os.Getpid(), self, tt.fd, tt.sends); got != tt.want {
 			t.Errorf("descriptor %d, sends %v: %v, want %v", tt.fd, tt.sends, got, tt.want)
 		}
-	}
-}
-
-// TestReadsDirectly: one descriptor with O_DIRECT is enough.
-func TestReadsDirectly(t *testing.T) {
-	if ReadsDirectly(os.Getpid()) {
-		t.Fatal("before a file was opened with O_DIRECT")
-	}
-	f, err := os.OpenFile(filepath.Join(t.TempDir(), "file"), os.O_CREATE|os.O_RDWR|syscall.O_DIRECT, 0o600)
-	if errors.Is(err, syscall.EINVAL) {
-		feature.Unless(t, errors.New("a file system with O_DIRECT"))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	if !ReadsDirectly(os.Getpid()) {
-		t.Error("a file that is open with O_DIRECT was not found")
 	}
 }

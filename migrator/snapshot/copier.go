@@ -61,9 +61,10 @@ type Member struct {
 	// StopsAll means that all threads are stopped during Track and Interrupt, not only the first.
 	StopsAll bool
 
-	p    *tracer.Process
-	objs *objects // nil: the sink has the mapped files itself
-	lent bool     // Pages outlives the Copier
+	p     *tracer.Process
+	objs  *objects // nil: the sink has the mapped files itself
+	blind bool     // a read with O_DIRECT may have been in progress during a scan
+	lent  bool     // Pages outlives the Copier
 }
 
 // Add adds the process p, which must stay open until Close. files says whether the sink needs the
@@ -214,10 +215,15 @@ func (c *Copier) Cut(sink Sink) (*Batch, error) {
 func (b *Batch) scan(sink Sink, n int, as []image.Area) error {
 	m, stopped := b.c.Members[n], b.c.common.sent != nil
 	m.Pages.Held = m.Pages.Held && !stopped
+	if stopped && m.blind {
+		m.Pages.Untrack()
+	}
 	d, err := m.Pages.Round(as, stopped && !b.c.Again, isCommon)
 	if err != nil {
 		return err
 	}
+	// A read that has ended by now has filled its pages before they are sent. A guest makes no reads.
+	m.blind = !stopped && !m.Pages.Stale && (m.blind || pages.ReadsDirectly(m.Pages.PID))
 	d.Send = append(d.Send, b.c.common.unsent(as, m.Pages.PID)...)
 	p := part{areas: as, dirty: d, bytes: mem.Bytes(d.Send)}
 	if m.objs != nil {

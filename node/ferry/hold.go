@@ -11,6 +11,7 @@ import (
 	"mosix/internal/tracer"
 	"mosix/migrator/eligible"
 	"mosix/migrator/freeze"
+	"mosix/migrator/pages"
 	"mosix/migrator/thaw"
 )
 
@@ -59,11 +60,10 @@ func (m *outward) plant(t *outMember) error {
 	if err := t.Plant(len(tids) + spare); err != nil {
 		return err
 	}
-	if m.plan.Limit > 0 && freeze.ReadsDirectly(p.PID) {
+	if m.plan.Limit > 0 && pages.ReadsDirectly(p.PID) {
 		m.env.Log.Info("cannot track pages that are filled by O_DIRECT reads; moving by stop-and-copy", "process", t.id)
 		m.plan.Limit = 0
 	}
-	t.diskReads = freeze.DiskReads(p.PID)
 	if m.plan.Limit > 0 && !l.Allows(abi.SysUserfaultfd) { // no thread of the program may get at that descriptor
 		if err := t.Stop(); err != nil {
 			return err
@@ -121,12 +121,6 @@ func (m *outward) hold(t *outMember) error {
 	m.took.mark("interrupt")
 	if l := p.Leader(); l != nil { // Halted comes from the ptrace stop itself, so it is up to date
 		t.stopped = l.Halted
-	}
-	// The process may have read a file with O_DIRECT and closed it again. Its count of bytes read
-	// from disks reveals that.
-	if t.copy.Pages.Uffd != nil && (freeze.ReadsDirectly(p.PID) || freeze.DiskReads(p.PID) != t.diskReads) {
-		m.env.Log.Debug("the process has read from a disk since precopy began; sending all of its memory again", "process", t.id)
-		t.copy.Pages.Untrack()
 	}
 	if err := thaw.PlantCounts(p, len(m.all) > 1); err != nil {
 		m.env.Log.Debug("cannot add the page of counts; getrusage and times will be forwarded home", "process", t.id, "err", err)

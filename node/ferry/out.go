@@ -34,15 +34,14 @@ type outward struct {
 // outMember is one process of the family that moves.
 type outMember struct {
 	*Holder
-	m         *outward
-	id        id.Process
-	n         int // index in the family
-	copy      *snapshot.Member
-	view      snapshot.Adviser
-	diskReads uint64 // read_bytes of /proc/PID/io when the tracking of written pages began
-	foreign   bool   // the target's kernel has a different vDSO
-	stopped   bool
-	record    *image.Family // image of this process alone, for the record in its region
+	m       *outward
+	id      id.Process
+	n       int // index in the family
+	copy    *snapshot.Member
+	view    snapshot.Adviser
+	foreign bool // the target's kernel has a different vDSO
+	stopped bool
+	record  *image.Family // image of this process alone, for the record in its region
 }
 
 // Hooks has the callbacks and parameters that the node provides for a move.

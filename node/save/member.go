@@ -17,6 +17,7 @@ import (
 	"mosix/internal/tracer"
 	"mosix/migrator/eligible"
 	"mosix/migrator/freeze"
+	"mosix/migrator/pages"
 	"mosix/migrator/snapshot"
 	"mosix/migrator/thaw"
 	"mosix/node/ferry"
@@ -25,14 +26,13 @@ import (
 // member is a living process of the job, for as long as it runs one program.
 type member struct {
 	*ferry.Holder
-	s         *saver
-	id        id.Process
-	space     int
-	copy      *snapshot.Member
-	view      snapshot.Adviser
-	owner     uint32 // of its files in /proc, when its rights were checked
-	diskReads uint64
-	frozen    bool
+	s      *saver
+	id     id.Process
+	space  int
+	copy   *snapshot.Member
+	view   snapshot.Adviser
+	owner  uint32 // of its files in /proc, when its rights were checked
+	frozen bool
 }
 
 var errReplaced = errors.New("it has executed another program, or changed its rights; try again")
@@ -96,7 +96,7 @@ func (m *member) track() error {
 	if err == nil {
 		err = cmp.Or(m.Stop(), m.stillReadable(), m.checkRights())
 	}
-	if m.diskReads = freeze.DiskReads(m.P.PID); err == nil && !freeze.ReadsDirectly(m.P.PID) && l.Allows(abi.SysUserfaultfd) {
+	if err == nil && !pages.ReadsDirectly(m.P.PID) && l.Allows(abi.SysUserfaultfd) {
 		_ = m.copy.Track(l)
 	}
 	return errors.Join(err, m.Resume())
@@ -134,9 +134,6 @@ func (m *member) freeze() error {
 	}
 	if err := m.Plant(0); err != nil {
 		return err
-	}
-	if freeze.ReadsDirectly(pid) || m.copy.Pages.Uffd != nil && freeze.DiskReads(pid) != m.diskReads { // see freeze.ReadsDirectly
-		m.copy.Pages.Untrack()
 	}
 	m.frozen = true
 	return thaw.PlantCounts(m.P, true)

@@ -1,4 +1,4 @@
-package freeze
+package pages
 
 import (
 	"slices"
@@ -20,11 +20,4 @@ func ReadsDirectly(pid int) bool {
 		i, err := procfs.Default.FDInfo(pid, fd.N)
 		return err == nil && i.Flags&syscall.O_DIRECT != 0
 	})
-}
-
-// DiskReads returns how many bytes were read from disks for process pid, or 0 if the kernel does
-// not count them.
-func DiskReads(pid int) uint64 {
-	io, _ := procfs.Default.IO(pid)
-	return io.DiskReads
 }
