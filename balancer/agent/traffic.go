@@ -79,6 +79,8 @@ const (
 	talkEnough, waitEnough = 5 * time.Millisecond, 50 * time.Millisecond
 	// mainly is the fraction of its time that a guest must wait for Talk.Waited to grow.
 	mainly = 0.25
+	// busyCalls per second suffice too. On a busy home, most of the time of a call is not in transit.
+	busyCalls = 200
 	// halfLife is the time in which a measurement loses half of its weight.
 	halfLife = 700 * time.Millisecond
 )
@@ -110,7 +112,8 @@ func (t *Talk) Look(did Traffic, cpu, now time.Duration) {
 		mix(&t.Sends.Forks, r.Forks)
 		mix(&t.out.messages, out.messages)
 		mix(&t.out.streamed, out.streamed)
-		if t.Waited += waited; waited.Seconds() <= max(talkMost*used.Seconds(), mainly*(now-t.at).Seconds()) {
+		idles := max(waited.Seconds()/mainly, float64(did.Calls-was.Calls)/busyCalls) <= (now - t.at).Seconds()
+		if t.Waited += waited; idles || waited.Seconds() <= talkMost*used.Seconds() {
 			t.Waited = 0
 		}
 		t.known = true

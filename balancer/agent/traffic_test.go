@@ -71,3 +71,16 @@ func TestWaited(t *testing.T) {
 		}
 	}
 }
+
+// TestWaitingAtABusyHome: a guest whose calls mostly wait for a processor at home is not taken for idle.
+func TestWaitingAtABusyHome(t *testing.T) {
+	for calls, want := range map[uint64]time.Duration{1000: 900 * time.Millisecond, 20: 0} {
+		var talk Talk
+		for n := time.Duration(1); n <= 10; n++ {
+			talk.Look(Traffic{Calls: uint64(n) * calls, Waited: n * 100 * time.Millisecond}, n*10*time.Millisecond, n*time.Second)
+		}
+		if talk.Waited != want {
+			t.Errorf("with %d calls per second it has waited %v; want %v", calls, talk.Waited, want)
+		}
+	}
+}
