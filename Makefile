@@ -20,7 +20,7 @@ FUZZTIME ?= 20s
 ARGS     ?=
 
 # The parts of make soak, and the benchmarks of make bench. Each is a target soak-NAME or bench-NAME.
-PARTS := seeds order faults sim judge takeovers conformance workloads protect chaos qemu packages accept
+PARTS := seeds order faults sim judge takeovers conformance workloads protect stream chaos qemu packages accept
 NAMES := everyday
 
 # make soak draws a new seed, unless the command line has one. DURATION is for tests without a natural end.
@@ -303,6 +303,9 @@ soak-qemu:
 
 soak-packages:
 	$(call part,./test/usage -run '^TestPackages$$|^TestUnattended$$')
+
+soak-stream:
+	$(call part,./test/survive -run '^TestLongStream$$')
 
 soak-accept:
 	$(call part,./test/accept)
