@@ -36,9 +36,9 @@ type Sums struct {
 
 const sumSize = 16
 
-// MaxMapped limits the total bytes of mapped files that a host loads for one guest. The loaded
-// content uses the memory of the host's agent.
-const MaxMapped = 64 << 20
+// A host loads MaxMapped bytes of mapped files for one guest, and up to MaxMappedSpare if it has memory to
+// spare. The loaded content uses the memory of its agent.
+const MaxMapped, MaxMappedSpare = 64 << 20, 1 << 30
 
 // Blob encodes m and sums for the host. at is the address of the mapping in the shadow.
 func (m Mapped) Blob(at mem.Addr, sums Sums) Blob {

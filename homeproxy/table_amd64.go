@@ -80,7 +80,7 @@ func callsFrom0() []Row {
 				"Both: a regular file whose descriptor is open only for reading. Home maps it, too, " +
 				"and the mapped content travels once. If another process writes to the file, the process comes home before it gets any later result. " +
 				"The guest's kernel maps MAP_DROPPABLE memory. A request for private huge pages fails if home has none. ComeHome: devices, huge pages, locked memory, files whose descriptor is open for writing, memory that is shared for " +
-				"writing, and more than 64 MiB of files in all"),
+				"writing, and more files than the host has room for"),
 		guest(10, "mprotect", ptr("addr"), val("len"), num("prot")).note(noteLocal),
 		guest(11, "munmap", ptr("addr"), val("length")).note(noteLocal),
 		guest(12, "brk", ptr("addr")).note(noteLocal),

@@ -149,6 +149,10 @@ func (n *Node) run() {
 	defer n.balance.sampler.Close()
 	next := followers{}
 	for {
+		spare := n.spareMemory()
+		if n.host.Spare.Store(spare); spare == 0 {
+			n.env.Visits.Clear()
+		}
 		select {
 		case <-n.ctx.Done():
 			return
@@ -156,9 +160,6 @@ func (n *Node) run() {
 		}
 		n.balance.sample()
 		poke(n.sampled)
-		if n.roomForVisits() == 0 {
-			n.env.Visits.Clear()
-		}
 		n.sampleGains()
 		n.watchAwayUsers()
 		n.sampleTrend()

@@ -114,8 +114,8 @@ func (b *balance) memory() (free uint64, short bool) {
 	return b.snap.MemFree, balancer.IsShort(balancer.Node{MemTotal: b.snap.MemTotal, MemFree: b.snap.MemFree})
 }
 
-// roomForVisits returns how much memory the pages of guests that have gone home may take.
-func (n *Node) roomForVisits() uint64 {
+// spareMemory returns how much memory the agent may use for the pages of visits, or for mapped files.
+func (n *Node) spareMemory() uint64 {
 	const share = 4
 	free, short := n.balance.memory()
 	if what, _ := n.closed(); what != "" || short {

@@ -247,7 +247,7 @@ func (g *Guest) addChild(c *call, p, q *tracer.Process, n *tracer.Thread, b *hom
 	pid, about := b.pid, b.res.Out[0].Data
 	o := Options{
 		Process: id.Process{Home: g.Process.Home, PID: pid, Start: binary.LittleEndian.Uint64(about)}, Epoch: id.Epoch(binary.LittleEndian.Uint64(about[8:])),
-		PID: q.PID, Den: g.Den, Listener: g.listener, Clocks: g.Clocks, Image: &image.Process{}, Log: g.log, Code: g.code,
+		PID: q.PID, Den: g.Den, Listener: g.listener, Clocks: g.Clocks, Image: &image.Process{}, Log: g.log, Code: g.code, Spare: g.standIns.spare,
 	}
 	g.mu.Lock()
 	cores := g.cores

@@ -147,6 +147,7 @@ type Options struct {
 	Until  map[id.HomePID]int64
 	Begun  map[id.HomePID]uint64
 	Link   Link
+	Spare  func() uint64 // returns the memory that the host can spare, and takes no lock
 	Events homeproxy.Recorder
 	Log    *slog.Logger
 	Code   *stub.Code
@@ -163,7 +164,7 @@ func New(o Options) (*Guest, error) {
 	}
 	g := &Guest{Process: o.Process, Epoch: o.Epoch, PID: o.PID, Den: o.Den, entry: o.Entry, listener: o.Listener, Region: o.Region,
 		Clocks: o.Clocks, memory: memory{pid: o.PID}, link: o.Link, log: o.Log, code: o.Code,
-		threads: newThreads(tids), children: newChildren(), done: make(chan struct{})}
+		threads: newThreads(tids), children: newChildren(), standIns: standIns{spare: o.Spare}, done: make(chan struct{})}
 	g.changed.L, g.Sandbox.g, g.Leader = &g.mu, g, g.threads.onHost(o.PID).tid
 	g.machine = hostend.New(kernel{g}, o.Link, g.Leader, o.Events)
 	for _, tid := range g.threads.tids() {

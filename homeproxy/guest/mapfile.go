@@ -20,8 +20,9 @@ type standIns struct {
 	stable map[homeproxy.Mapped]*standIn
 	// bytes is the size of all file content that this agent has loaded for the guest.
 	bytes  uint64
-	views  []mem.Range // ranges with mapped files; parts may have been unmapped
-	viewed bool        // views is up to date
+	spare  func() uint64 // see Options
+	views  []mem.Range   // ranges with mapped files; parts may have been unmapped
+	viewed bool          // views is up to date
 }
 
 // standIn is a memfd that replaces a file of home.
@@ -64,7 +65,7 @@ func (g *Guest) mapResultLocked(c *call, res homeproxy.Result) step {
 			part := mem.Range{Start: mem.Addr(start), End: mem.Addr(end)}
 			f.need, f.library = mem.Subtract([]mem.Range{part}, in.have), g.cache.libraryOf(m, part, sums)
 		}
-		if g.standIns.bytes+mem.Bytes(f.need) > homeproxy.MaxMapped {
+		if all := g.standIns.bytes + mem.Bytes(f.need); all > homeproxy.MaxMapped && all > min(g.standIns.spare(), homeproxy.MaxMappedSpare) {
 			return hostend.ComeHome("mmap")
 		}
 		if c.filling = f; f.library != nil && len(f.need) > 0 {

@@ -40,19 +40,19 @@ gate("end"); print(sum == zlib.crc32(memory))`)
 	}
 }
 
-// TestAreasKeepTheirFlags: a guest stays away for mbind, MAP_DROPPABLE and a shared mapping of a user's file. At home
+// TestAreasKeepTheirFlags: a guest stays away for mbind, MAP_DROPPABLE and a shared mapping of a user's large file. At home
 // the areas behave as without a move.
 func TestAreasKeepTheirFlags(t *testing.T) {
 	s := startTrial(t, `
 libc, L = ctypes.CDLL(None), ctypes.c_long; libc.syscall.restype = L
 def call(*args): return libc.syscall(*map(L, args))
-open("data", "w").write("data"); large = b"x" * (80 << 20); print(); gate("go"); os.umask(0)
+large = b"x" * (80 << 20); open("data", "wb").write(large + b"data"); print(); gate("go"); os.umask(0)
 data = mmap.mmap(os.open("data", os.O_RDONLY), 0, mmap.MAP_SHARED, mmap.PROT_READ)
 bound, droppable, mode = call(9, 0, 4096, 3, 0x22, -1, 0), call(9, 0, 4096, 3, 0x28, -1, 0), ctypes.c_int()
 numa = call(237, bound, 4096, 1, 0, 0, 0) == 0
 if droppable > 0: ctypes.memset(droppable, 1, 1)
 open("mapped", "w"); gate("end"); call(239, ctypes.addressof(mode), 0, 0, bound, 2)
-if os.fork() == 0: print(data[:], not numa or mode.value == 4, droppable < 0 or ctypes.string_at(droppable) == b"")`)
+if os.fork() == 0: print(data[-4:], not numa or mode.value == 4, droppable < 0 or ctypes.string_at(droppable) == b"")`)
 	must(t, Await("the areas", func() bool { return s.exists("mapped") }))
 	if out := s.lose(); out != "b'data' True True\n" {
 		t.Errorf("got %q", out)
