@@ -90,7 +90,9 @@ var faults = []fault{
 		}, true, func() {})
 	}},
 	{"execve fails", 1, func(w *world) bool {
-		return hasHome(w) && len(w.script.Threads[1]) == 0 && !w.stay.home.trip && !w.stay.store.taking
+		// The only thread makes that call, so it awaits no other result.
+		return hasHome(w) && len(w.script.Threads[1]) == 0 && !w.stay.home.trip && !w.stay.store.taking &&
+			hasHost(w) && w.stay.host.m.State(leader) == hostend.Computing
 	}, func(w *world, _ int) {
 		if h := w.stay.home; h.m.Borrow(true) {
 			h.spawn("execve", func(waiter) { h.m.Return() })
