@@ -9,12 +9,14 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"mosix/internal/cgroup"
 	"mosix/lab"
+	"mosix/node/api"
 	"mosix/test/cluster"
 )
 
@@ -154,21 +156,26 @@ func (s site) chargeAgents() error {
 	return nil
 }
 
-// killHost waits for the time after, and then kills the first host that has a guest. The host starts again,
+// killHost waits for the time after, and then kills a host on which a guest runs. The host starts again,
 // as after a reboot. The result ends the waiting, and returns an error of the kill.
 func (s site) killHost(after time.Duration) (end func() error) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	done := make(chan error, 1)
 	go func() {
 		defer close(done)
-		for turn := int(after); ; turn, after = turn+1, 20*time.Millisecond {
+		for turn := int(after); ; turn, after = turn+1, 200*time.Millisecond {
 			select {
 			case <-ctx.Done():
 				return
 			case <-time.After(after):
 			}
-			host := s.nodes[1+turn%(nodes-1)].Name
-			if guests, _ := s.Guests(host); len(guests) > 0 { // it fails if a guest just ends
+			var ps api.Processes
+			if err := s.Get("n1", "/v1/processes", &ps); err != nil {
+				done <- err
+				return
+			}
+			if away := slices.DeleteFunc(ps.Processes, func(p api.Process) bool { return p.State != api.ProcessAway }); len(away) > 0 {
+				host := away[turn%len(away)].Where
 				_, agent := s.AgentKill(host)
 				guests := s.KillGuests(host)
 				_, start := s.AgentStart(host)
