@@ -150,7 +150,7 @@ func (n *Node) run() {
 	next := followers{}
 	for {
 		spare := n.spareMemory()
-		if n.host.Spare.Store(spare); spare == 0 {
+		if n.host.Spare.Bytes.Store(spare); spare == 0 {
 			n.env.Visits.Clear()
 		}
 		select {

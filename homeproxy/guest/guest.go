@@ -147,7 +147,7 @@ type Options struct {
 	Until  map[id.HomePID]int64
 	Begun  map[id.HomePID]uint64
 	Link   Link
-	Spare  func() uint64 // returns the memory that the host can spare, and takes no lock
+	Spare  *Spare
 	Events homeproxy.Recorder
 	Log    *slog.Logger
 	Code   *stub.Code

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"sync/atomic"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/hostend"
@@ -20,9 +21,10 @@ type standIns struct {
 	stable map[homeproxy.Mapped]*standIn
 	// bytes is the size of all file content that this agent has loaded for the guest.
 	bytes  uint64
-	spare  func() uint64 // see Options
-	views  []mem.Range   // ranges with mapped files; parts may have been unmapped
-	viewed bool          // views is up to date
+	spare  *Spare
+	lent   uint64      // by spare
+	views  []mem.Range // ranges with mapped files; parts may have been unmapped
+	viewed bool        // views is up to date
 }
 
 // standIn is a memfd that replaces a file of home.
@@ -65,7 +67,7 @@ func (g *Guest) mapResultLocked(c *call, res homeproxy.Result) step {
 			part := mem.Range{Start: mem.Addr(start), End: mem.Addr(end)}
 			f.need, f.library = mem.Subtract([]mem.Range{part}, in.have), g.cache.libraryOf(m, part, sums)
 		}
-		if all := g.standIns.bytes + mem.Bytes(f.need); all > homeproxy.MaxMapped && all > min(g.standIns.spare(), homeproxy.MaxMappedSpare) {
+		if !g.standIns.admits(mem.Bytes(f.need), m.Stable) {
 			return hostend.ComeHome("mmap")
 		}
 		if c.filling = f; f.library != nil && len(f.need) > 0 {
@@ -88,6 +90,28 @@ func (g *Guest) fillLocked(c *call) step {
 	}
 	r := f.need[0]
 	return hostend.Forward(homeproxy.PieceRequest(f.at, uint64(r.Start), min(r.Len(), homeproxy.MaxPiece)))
+}
+
+// Spare is the memory for the files that the guests of a host map beyond homeproxy.MaxMapped.
+type Spare struct {
+	Bytes atomic.Uint64
+	lent  atomic.Uint64
+}
+
+// admits reports whether more bytes may be loaded. Only a stable file keeps them if a signal repeats the call.
+func (f *standIns) admits(more uint64, stable bool) bool {
+	all, has := f.bytes+more, homeproxy.MaxMapped+f.lent
+	if all <= has {
+		return true
+	} else if !stable || all > homeproxy.MaxMappedSpare {
+		return false
+	}
+	if f.spare.lent.Add(all-has) > f.spare.Bytes.Load() {
+		f.spare.lent.Add(has - all)
+		return false
+	}
+	f.lent += all - has
+	return true
 }
 
 // of finds or creates the stand-in of a file.
@@ -168,7 +192,8 @@ func (f *standIns) close() {
 	for _, in := range f.stable {
 		in.close()
 	}
-	f.stable = nil
+	f.spare.lent.Add(-f.lent)
+	f.stable, f.lent = nil, 0
 }
 
 // mapsFileLocked reports whether the guest has mapped a file, or memory that may be shared, in r.

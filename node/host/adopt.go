@@ -227,7 +227,7 @@ func (h *Host) adoptMember(den *guest.Den, entry int, home id.Node, body region.
 	t := &Tenant{h: h, uid: m.UID, Command: strings.Join(cmd, " "), Came: time.Now(), done: make(chan struct{})}
 	ahead, _ := procfs.Default.ClockOffsets(body.PID) // an error means that the guest has ended
 	g, err := guest.New(guest.Options{Process: p, Epoch: id.Epoch(m.Epoch), PID: body.PID, Den: den, Entry: entry, Region: body.Region, Listener: listener,
-		Clocks: thaw.Clocks{Mono: int64(ahead.Monotonic), Boot: int64(ahead.Boottime), Real: body.Header().RealOffset}, Link: t, Events: h.Recorder("host", p, id.Epoch(m.Epoch)), Log: h.Log, Code: h.Code, Spare: h.Spare.Load})
+		Clocks: thaw.Clocks{Mono: int64(ahead.Monotonic), Boot: int64(ahead.Boottime), Real: body.Header().RealOffset}, Link: t, Events: h.Recorder("host", p, id.Epoch(m.Epoch)), Log: h.Log, Code: h.Code, Spare: &h.Spare})
 	if err != nil {
 		return nil, err
 	}

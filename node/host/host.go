@@ -64,7 +64,7 @@ type Options struct {
 // Host manages the guests of this node.
 type Host struct {
 	Options
-	Spare atomic.Uint64 // bytes of memory that the agent may use for the mapped files of a guest
+	Spare guest.Spare
 	// GroupError says why New could not set up the control group for guests.
 	GroupError error
 

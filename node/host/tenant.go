@@ -110,7 +110,7 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 			done: make(chan struct{}), family: together, Relief: a.Offer.Relief}
 		g, err := guest.New(guest.Options{Process: a.Process, Epoch: a.Offer.Epoch, PID: a.PID, Den: den, Entry: entry, Region: a.Guest.P.Region,
 			Listener: a.Guest.Listener, Clocks: a.Guest.Plan.Clocks, Restarts: a.Restarts, Until: a.Until, Begun: a.Begun, Image: a.Image, Link: t,
-			Events: h.Recorder("host", a.Process, a.Offer.Epoch), Log: h.Log, Code: h.Code, Spare: h.Spare.Load})
+			Events: h.Recorder("host", a.Process, a.Offer.Epoch), Log: h.Log, Code: h.Code, Spare: &h.Spare})
 		if err != nil {
 			h.Log.Error("a guest cannot be served", "process", a.Process, "err", err)
 			if first.Discard(); a.Tracker != nil {

@@ -46,7 +46,7 @@ func TestAreasKeepTheirFlags(t *testing.T) {
 	s := startTrial(t, `
 libc, L = ctypes.CDLL(None), ctypes.c_long; libc.syscall.restype = L
 def call(*args): return libc.syscall(*map(L, args))
-large = b"x" * (80 << 20); open("data", "wb").write(large + b"data"); print(); gate("go"); os.umask(0)
+large = b"x" * (80 << 20); open("data", "wb").write(large + b"data"); time.sleep(2); print(); gate("go"); os.umask(0)
 data = mmap.mmap(os.open("data", os.O_RDONLY), 0, mmap.MAP_SHARED, mmap.PROT_READ)
 bound, droppable, mode = call(9, 0, 4096, 3, 0x22, -1, 0), call(9, 0, 4096, 3, 0x28, -1, 0), ctypes.c_int()
 numa = call(237, bound, 4096, 1, 0, 0, 0) == 0
