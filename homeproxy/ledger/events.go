@@ -47,7 +47,7 @@ func changesEvents(r homeproxy.Request, fd int32) bool {
 	if r.Nr == abi.SysEpollCtl {
 		return homeproxy.MayAddEdges(r)
 	}
-	return homeproxy.Uses(r, fd) || homeproxy.Concerns(r.Nr, r.Args, fd)
+	return mayUse(r, fd)
 }
 
 // Repeats reports whether a takeover must repeat the call of thread tid, although it has returned ret. That is

@@ -52,7 +52,11 @@ func (l *Ledger) isActing(is func(homeproxy.Request) bool) bool {
 	return false
 }
 
-// mayReach is like homeproxy.Uses. It also counts the calls that pass descriptors on or open them again.
-func mayReach(r homeproxy.Request, fd int32) bool {
-	return homeproxy.Uses(r, fd) || homeproxy.Concerns(r.Nr, r.Args, fd) || homeproxy.MayReopen(r)
+// mayUse is like homeproxy.Uses. It also counts the calls that pass descriptors on.
+func mayUse(r homeproxy.Request, fd int32) bool {
+	_, all := homeproxy.Shares(r.Nr, r.Args)
+	return all || homeproxy.Uses(r, fd)
 }
+
+// mayReach also counts the calls that can open a descriptor again.
+func mayReach(r homeproxy.Request, fd int32) bool { return mayUse(r, fd) || homeproxy.MayReopen(r) }

@@ -63,11 +63,9 @@ func (l *Ledger) Add(e Entry) {
 		}
 	case Appends:
 		l.open[e.TID] = e
-		l.appends++
 		delete(l.since.opened, e.FD) // a takeover needs the descriptor, so its close must be held
 	case Dups:
 		l.open[e.TID] = e
-		l.addRoles(e)
 		delete(l.since.moved, e.FD)
 	case Ended:
 		l.end(e)
@@ -78,15 +76,32 @@ func (l *Ledger) Add(e Entry) {
 			l.open[e.TID] = e
 		}
 	case Swaps:
-		l.swapped, l.since.swapped = true, true
+		l.since.swapped = true
 	case Counts, Polls:
-		l.since.events, l.counted = append(l.since.events, e.FD), l.counted || e.Kind == Counts
+		l.since.events = append(l.since.events, e.FD)
 	case Shows:
 		l.since.shown = true
 	case Signal:
-		l.signals, l.unanswered = l.signals+1, true
+		l.unanswered = true
 	}
 	l.entries = append(l.entries, e)
+	l.tally(e)
+}
+
+// tally adds e to the fields that summarize l.entries.
+func (l *Ledger) tally(e Entry) {
+	switch e.Kind {
+	case Signal:
+		l.signals++
+	case Appends:
+		l.appends++
+	case Swaps:
+		l.swapped = true
+	case Counts:
+		l.counted = true
+	case Dups:
+		l.addRoles(e)
+	}
 }
 
 func (l *Ledger) end(e Entry) {
@@ -117,18 +132,7 @@ func (l *Ledger) Commit(cut int64) int64 {
 	l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool { return e.At < cut })
 	clear(l.roles)
 	for _, e := range l.entries {
-		switch e.Kind {
-		case Signal:
-			l.signals++
-		case Appends:
-			l.appends++
-		case Swaps:
-			l.swapped = true
-		case Counts:
-			l.counted = true
-		case Dups:
-			l.addRoles(e)
-		}
+		l.tally(e)
 	}
 	if len(l.held) > 0 {
 		return min(cut, l.held[0].At)

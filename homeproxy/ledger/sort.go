@@ -124,6 +124,9 @@ func makes(yes bool, entries ...Entry) Verdict {
 
 // Sort decides a call. An owed call, which the host has answered already, is never an Effect.
 func (l *Ledger) Sort(c Call, p Process) Verdict {
+	if fd, one := homeproxy.Replaced(c.Nr, c.Args); one {
+		delete(l.wakes, fd)
+	}
 	reach := homeproxy.ReachOf(c.Request)
 	switch reach {
 	case homeproxy.ReachesNothing:
@@ -226,10 +229,16 @@ func (l *Ledger) sortSeek(c Call, d Descriptor, p Process) Verdict {
 		at, known = l.position(c.fd(), d)
 		to += at
 	}
-	if !known || to < 0 || to > largestOffset || d.Type != Disk || !d.Writes || d.Appending || l.Full() || !p.Alone(c.fd()) {
+	if !known || to < 0 || to > largestOffset || d.Type != Disk || !d.Writes || d.Appending || l.Full() || !p.Alone(c.fd()) ||
+		l.isActing(func(r homeproxy.Request) bool { return mayMove(r, c.fd(), p) }) {
 		return Verdict{}
 	}
 	return l.hold(c, d, nil, to)
+}
+
+// mayMove reports whether r may change the position of fd.
+func mayMove(r homeproxy.Request, fd int32, p Process) bool {
+	return slices.ContainsFunc(append(p.Twins(fd), fd), func(x int32) bool { return homeproxy.Concerns(r.Nr, r.Args, x) })
 }
 
 // moves returns the entry that saves the position of the call's descriptor, if that is needed.
@@ -371,6 +380,7 @@ func (l *Ledger) Disturbs(c Call) bool {
 	changed := slices.AppendSeq(slices.Collect(maps.Keys(l.since.opened)), maps.Keys(l.since.moved))
 	private := slices.AppendSeq(slices.Collect(maps.Keys(l.reading)), maps.Keys(l.roles))
 	return slices.ContainsFunc(changed, func(fd int32) bool { return homeproxy.Uses(c.Request, fd) }) ||
+		slices.ContainsFunc(l.held, func(e Entry) bool { return e.Nr == abi.SysLseek && homeproxy.Uses(c.Request, e.FD) }) ||
 		slices.ContainsFunc(l.since.events, func(fd int32) bool { return changesEvents(c.Request, fd) }) ||
 		slices.ContainsFunc(private, func(fd int32) bool { return mayReach(c.Request, fd) })
 }
