@@ -61,7 +61,7 @@ func (*sink) Space(n int) []byte { return Buffer(n) }
 
 // Pages implements snapshot.Sink.
 func (k *sink) Pages(frame []byte) error {
-	if k.kept != nil {
+	if k.kept != nil && !k.stopped.Load() {
 		return k.sendChanged(frame)
 	}
 	return k.take(wire.Pages, frame)
