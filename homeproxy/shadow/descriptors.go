@@ -168,11 +168,7 @@ func (ds *descriptors) Alone(fd int32) bool {
 	if known {
 		return alone
 	}
-	pids, err := procfs.Default.PIDs()
-	alone = err == nil && !slices.ContainsFunc(pids, func(pid int) bool {
-		fds, _ := procfs.Default.FDNumbers(pid) // empty if that process has ended
-		return pid != ds.s.PID && pid != os.Getpid() && slices.ContainsFunc(fds, func(n int) bool { return kern.SameOpenFile(ds.s.PID, int(fd), pid, n) })
-	})
+	alone = !anyDescriptor(ds.s.PID, func(tid, n int) bool { return kern.SameOpenFile(ds.s.PID, int(fd), tid, n) })
 	ds.set(fd, alone)
 	return alone
 }
@@ -193,7 +189,7 @@ func (ds *descriptors) Forget(r homeproxy.Request) {
 	if delete(ds.onlyReader, shared); all || homeproxy.MayReopen(r) {
 		clear(ds.onlyReader)
 	}
-	if delete(ds.private, shared); all || homeproxy.MayAddEdges(r) {
+	if delete(ds.private, shared); all || homeproxy.MayAddEdges(r) || r.Nr == abi.SysRecvmsg || r.Nr == abi.SysRecvmmsg {
 		clear(ds.private)
 	}
 	if all {

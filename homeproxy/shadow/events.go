@@ -32,7 +32,7 @@ func (ds *descriptors) Idle(fd int32, epoll bool) bool {
 func (ds *descriptors) Private(fd int32) bool {
 	private, known := ds.private[fd]
 	if !known {
-		if link, _ := os.Readlink(ds.path(fd)); link != epollLink && link != eventfdLink {
+		if link, _ := os.Readlink(ds.path(fd)); link != epollLink && link != eventfdLink || anyInFlight() {
 			return false
 		}
 		fds, err := procfs.Default.FDNumbers(ds.s.PID)

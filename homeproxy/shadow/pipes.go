@@ -134,10 +134,10 @@ func (k *kernel) Peek(fd int32, skip, n int) (got ledger.Peeked) {
 // process for that pipe. A FIFO never is: any process could open it.
 func (ds *descriptors) isOnlyReader(fd int32) bool {
 	only, known := ds.onlyReader[fd]
-	if !known {
+	if !known && !ds.passes && !anyInFlight() {
 		ends, err := ds.endsOf(fd)
 		ends = slices.DeleteFunc(ends, func(e pipeEnd) bool { return !e.reads && e.pid != ds.s.PID })
-		only = !ds.passes && err == nil && len(ends) == 1
+		only = err == nil && len(ends) == 1
 		ds.onlyReader[fd] = only
 	}
 	return only

@@ -1,7 +1,6 @@
 package shadow
 
 import (
-	"errors"
 	"os"
 	"slices"
 	"strconv"
@@ -23,43 +22,6 @@ type writers struct {
 func findWriters(files []*original) ([]writers, error) {
 	found := make([]writers, len(files))
 	return found, eachProcess(func(pid int) error { return unlessGone(pid, searchProcess(pid, files, found)) })
-}
-
-// eachProcess calls search for all processes, until it fails. It lists them twice, because a process may
-// fork and then close its file.
-func eachProcess(search func(pid int) error) error {
-	seen := map[int]bool{}
-	for range 2 {
-		pids, err := procfs.Default.PIDs()
-		for _, pid := range pids {
-			if !seen[pid] && err == nil {
-				seen[pid], err = true, search(pid)
-			}
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// unlessGone returns the error of a search in process pid, if that process may hide something. If not even
-// root may read PID 1, it is the supervisor of a container.
-func unlessGone(pid int, err error) error {
-	if errors.Is(err, os.ErrPermission) && pid != 1 {
-		return err
-	}
-	return nil
-}
-
-// runningThread returns a thread of process pid that has not ended. /proc shows the files only for such a one.
-func runningThread(pid int) int {
-	if st, err := procfs.Default.Stat(pid); err == nil && st.State == 'Z' {
-		if tids, err := procfs.Default.Tasks(pid); err == nil && len(tids) > 1 {
-			return slices.DeleteFunc(tids, func(t int) bool { return t == pid })[0]
-		}
-	}
-	return pid
 }
 
 // searchProcess adds process pid to the writers in found. It reads the descriptors first, because a

@@ -318,6 +318,7 @@ const (
 	SysPivotRoot       = 155
 	SysModifyLdt       = 154
 	SysPrctl           = 157
+	SysRecvmsg         = 47
 	SysRecvmmsg        = 299
 	SysArchPrctl       = 158
 	SysMount           = 165

@@ -7,10 +7,11 @@ import (
 
 // FDInfo is /proc/PID/fdinfo/N.
 type FDInfo struct {
-	Pos     uint64
-	Flags   uint64 // flags of open(2), including O_CLOEXEC
-	SigMask uint64 // the signals of a signalfd
-	PID     int    // the task of a pidfd; -1 if it has ended
+	Pos      uint64
+	Flags    uint64 // flags of open(2), including O_CLOEXEC
+	SigMask  uint64 // the signals of a signalfd
+	PID      int    // the task of a pidfd; -1 if it has ended
+	InFlight uint64 // descriptors that wait in a Unix socket
 	FDState
 }
 
@@ -58,6 +59,8 @@ func ParseFDInfo(b []byte) (f FDInfo, err error) {
 			f.Flags, seen = s.octal(), true
 		case "Pid":
 			f.PID = int(s.int())
+		case "scm_fds":
+			f.InFlight = s.uint()
 		case "sigmask":
 			f.SigMask = s.mask()
 		case "eventfd-count":

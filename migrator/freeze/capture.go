@@ -71,7 +71,7 @@ func Capture(p *tracer.Process, tidOf func(int) id.HomePID, restarted func(tid i
 	if p.Leader() == nil && !p.Spared[p.PID] {
 		return m, fmt.Errorf("the first thread of process %d has ended: it cannot move", p.PID)
 	}
-	maps, err := p.Maps()
+	maps, err := procfs.Default.Maps(p.PID)
 	l := procfs.LayoutOf(maps, p.Region.Range())
 	if m.Areas, m.Guards, m.VDSO = l.Areas, l.Guards, l.VVar; len(m.Areas) == 0 {
 		return m, fmt.Errorf("%w (its memory is gone: %v)", tracer.ErrGone, err)

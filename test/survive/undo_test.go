@@ -135,3 +135,44 @@ func (s trial) exists(name string) bool {
 	_, err := os.Stat(s.file(name))
 	return err == nil
 }
+
+// TestTellBesideTransfer: a thread that asks for a position does not undo the transfer of another one.
+func TestTellBesideTransfer(t *testing.T) {
+	s := startTrial(t, `
+import threading
+open("f", "wb").write(bytes(200)); fd = os.open("f", os.O_RDWR); r, w = os.pipe(); os.write(w, bytes(65536))
+if os.fork() == 0: os.close(fd); gate("end"); os.read(r, 65536); os.read(r, 100); os._exit(0)
+def b():
+    gate("go"); time.sleep(0.5); os.pwrite(fd, b"x", 300); os.lseek(fd, 0, 1); os.getppid()
+    while not done: os.pwrite(fd, b"x", 300); os.lseek(fd, 0, 1); os.getppid()
+done = False; th = threading.Thread(target=b); th.start(); time.sleep(0.2); print(); gate("go")
+n = os.sendfile(w, fd, None, 100); done = True; th.join(); os.fsync(fd); print(n, os.lseek(fd, 0, 1))`)
+	must(t, Await("tell", func() bool { return s.metric("n2", `_count{call="getppid"}`) > 0 }))
+	must(t, s.touch("end"))
+	if out := s.rest(); out != "100 100\n" {
+		t.Errorf("got %q", out)
+	}
+}
+
+// TestHiddenEventfd: a takeover keeps what a child has added, although /proc/PID/fd did not show its descriptor.
+func TestHiddenEventfd(t *testing.T) {
+	for name, child := range map[string]string{
+		"in a socket":            `socket.send_fds(x, [b"x"], [fd]); os.close(fd); add(lambda: socket.recv_fds(y, 1, 1)[1][0])`,
+		"behind an ended leader": `threading.Thread(target=add, args=[lambda: fd]).start(); ctypes.CDLL(None).syscall(60, 0)`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startTrial(t, `
+import socket, threading
+fd = os.eventfd(0, os.EFD_NONBLOCK); x, y = socket.socketpair()
+def add(get): gate("add"); os.eventfd_write(get(), 100); open("added", "w"); gate("end"); os._exit(0)
+if os.fork() == 0: `+child+`
+time.sleep(0.3); print(); gate("go"); os.eventfd_write(fd, 1); os.getppid(); gate("end"); print(os.eventfd_read(fd))`)
+			must(t, Await("write", func() bool { return s.metric("n2", `_count{call="getppid"}`) > 0 }))
+			must(t, s.touch("add"))
+			must(t, Await("added", func() bool { return s.exists("added") }))
+			if out := s.lose(); out != "101\n" {
+				t.Errorf("got %q", out)
+			}
+		})
+	}
+}
