@@ -32,7 +32,7 @@ func (ds *descriptors) Idle(fd int32, epoll bool) bool {
 func (ds *descriptors) Private(fd int32) bool {
 	private, known := ds.private[fd]
 	if !known {
-		if link, _ := os.Readlink(ds.path(fd)); link != epollLink && link != eventfdLink || anyInFlight() {
+		if link, _ := os.Readlink(ds.path(fd)); link != epollLink && link != eventfdLink || anyInFlight() { // empty if fd is closed
 			return false
 		}
 		fds, err := procfs.Default.FDNumbers(ds.s.PID)
@@ -46,7 +46,7 @@ func (ds *descriptors) Private(fd int32) bool {
 
 // showsEvents reports whether fd is an epoll descriptor in which an event leaves a trace, or which another process has.
 func (ds *descriptors) showsEvents(fd int32) bool {
-	if link, _ := os.Readlink(ds.path(fd)); link != epollLink {
+	if link, _ := os.Readlink(ds.path(fd)); link != epollLink { // empty if fd is closed
 		return false
 	}
 	info, err := procfs.Default.FDInfo(ds.s.PID, int(fd))

@@ -66,7 +66,7 @@ func anyDescriptor(except int, is func(tid, fd int) bool) (found bool) {
 // before the search for their receiver.
 func anyInFlight() bool {
 	return anyDescriptor(0, func(tid, fd int) bool {
-		if link, _ := procfs.Default.Link(tid, "fd", strconv.Itoa(fd)); !strings.HasPrefix(link, "socket:") {
+		if link, _ := procfs.Default.Link(tid, "fd", strconv.Itoa(fd)); !strings.HasPrefix(link, "socket:") { // empty if fd is closed
 			return false
 		}
 		info, _ := procfs.Default.FDInfo(tid, fd) // zero if it was closed
