@@ -162,6 +162,9 @@ func (m *Machine) collect(t *thread) {
 		m.start(t, j)
 		return
 	}
+	if _, _, signalled := m.process.Oldest(); signalled && was == Writing && m.writesToNobody() { // see takeSignals
+		return
+	}
 	switch m.enter(t, Idle, nil); was {
 	case Calling:
 		m.finish(t, j)

@@ -125,8 +125,13 @@ func (m *Machine) made(e ledger.Entry, n int64) {
 // isOfHeldWrite reports whether s is the SIGPIPE of a held write whose reader has just gone. That write has
 // succeeded for the program, whose next write causes the signal again.
 func (m *Machine) isOfHeldWrite(s Signal) bool {
+	return s.Info.Signo() == abi.SIGPIPE && s.Own && m.writesToNobody() && m.guard.writer.tid == s.TID
+}
+
+// writesToNobody reports whether the held write in progress has lost its reader.
+func (m *Machine) writesToNobody() bool {
 	g := m.guard
-	return s.Info.Signo() == abi.SIGPIPE && s.Own && g != nil && g.writer != nil && g.writer.tid == s.TID && m.process.IsBroken(g.All()[0].File)
+	return g != nil && g.writer != nil && m.process.IsBroken(g.All()[0].File)
 }
 
 // Ended says that the process has ended. It closes m, and returns the held calls that the agent may still

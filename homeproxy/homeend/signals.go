@@ -57,6 +57,7 @@ func (m *Machine) takeSignals() {
 	for range LargestRing {
 		s, full, ok := m.process.Oldest()
 		_, exits := m.Exit()
+		full = full || ok && m.writesToNobody() // its SIGPIPE must leave the ring before that write ends
 		switch {
 		case !ok:
 			return
