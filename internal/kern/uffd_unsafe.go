@@ -244,25 +244,3 @@ func scan(pagemap *os.File, r mem.Range, a scanArg, buf []PageRegion) (n int, ne
 	}
 	return n, a.walkEnd, nil
 }
-
-// PROCMAP_QUERY (Linux 6.11), and a flag of its answer.
-const (
-	procmapQuery    = 0xc0686611
-	procmapWritable = 1 << 1
-)
-
-// ErrNoArea is the error of AreaAt if nothing is mapped at the address.
-const ErrNoArea = Errno(unix.ENOENT)
-
-// AreaAt returns the end of the area that contains a, and whether it is writable. maps is the open
-// /proc/PID/maps of the process. The error is ENOTTY before Linux 6.11, and ESRCH if the process
-// has exited.
-func AreaAt(maps *os.File, a mem.Addr) (end mem.Addr, writable bool, err error) {
-	// q is struct procmap_query: size, flags, addr, start, end, vma_flags, page_size, offset,
-	// inode, dev (2 halves), name_size, id_size, name, id.
-	q := [13]uint64{104, 0, uint64(a)}
-	if _, e := ioctl(maps, procmapQuery, unsafe.Pointer(&q)); e != 0 {
-		return 0, false, e
-	}
-	return mem.Addr(q[4]), q[5]&procmapWritable != 0, nil
-}

@@ -1,11 +1,13 @@
 package procfs
 
 import (
+	"os"
 	"slices"
 	"strconv"
 	"strings"
 
 	"mosix/internal/image"
+	"mosix/internal/kern"
 	"mosix/internal/mem"
 )
 
@@ -91,4 +93,30 @@ func (fs FS) MarkLocal(pid int, as []image.Area) {
 			}
 		}
 	}
+}
+
+// MapsIn returns the lines of /proc/PID/maps that overlap r. Since Linux 6.11 it does not read the others.
+func (fs FS) MapsIn(pid int, r mem.Range) ([]Area, error) {
+	if as, err := fs.queryMaps(pid, r); err == nil {
+		return as, nil
+	}
+	all, err := fs.Maps(pid)
+	return slices.DeleteFunc(all, func(a Area) bool { return !a.Overlaps(r) }), err
+}
+
+func (fs FS) queryMaps(pid int, r mem.Range) (as []Area, err error) {
+	f, err := os.Open(fs.Path(pid, "maps"))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	for r.Start < r.End {
+		a, name, err := kern.AreaFrom(f, r.Start)
+		if err != nil || a.Start >= r.End {
+			return as, err
+		}
+		as = append(as, Area{Range: a.Range, Prot: a.Prot(), Shared: a.IsShared(), Offset: a.Offset, Dev: Dev{Major: a.Major, Minor: a.Minor}, Inode: a.Inode, Name: name})
+		r.Start = a.End
+	}
+	return as, nil
 }

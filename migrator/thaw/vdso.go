@@ -91,7 +91,7 @@ type foundVDSO struct {
 
 // vdsoOf returns the vDSO of a process on this node. A guest may have a copy of home's vDSO.
 func vdsoOf(p *tracer.Process) (v foundVDSO, err error) {
-	maps, err := p.Maps()
+	maps, err := vdsoMaps(p.PID)
 	if err != nil {
 		return v, err
 	}
@@ -124,11 +124,26 @@ var errNoVDSO = errors.New("it has no vDSO")
 // findVDSO returns the address range of the vDSO's code in a process, and its offset in the mapped
 // file. name is its name in /proc/PID/maps.
 func findVDSO(pid int, name string) (r mem.Range, off uint64, err error) {
-	maps, err := procfs.Default.Maps(pid)
+	maps, err := vdsoMaps(pid)
 	if err != nil {
-		return r, 0, fmt.Errorf("%w (%v)", tracer.ErrGone, err)
+		return r, 0, err
 	}
 	return vdsoIn(maps, pid, name)
+}
+
+// vdsoMaps returns areas of a process that include its vDSO. It reads all only if the vDSO is not where
+// the auxiliary vector has it.
+func vdsoMaps(pid int) ([]procfs.Area, error) {
+	vector, _ := procfs.Default.Auxv(pid) // it is only a hint
+	at, _ := vector.Get(procfs.AtSysinfoEhdr)
+	maps, err := procfs.Default.MapsIn(pid, mem.Range{Start: mem.Addr(at), End: mem.Addr(at) + 1})
+	if len(maps) == 0 || maps[0].Name != "[vdso]" {
+		maps, err = procfs.Default.Maps(pid)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w (%v)", tracer.ErrGone, err)
+	}
+	return maps, nil
 }
 
 func vdsoIn(maps []procfs.Area, pid int, name string) (r mem.Range, off uint64, err error) {

@@ -41,9 +41,9 @@ func (t *backMember) trust() error {
 
 // checkRegion returns an error if the region differs from the one that was mapped into the process.
 func checkRegion(p *tracer.Process) error {
-	maps, err := p.Maps()
+	maps, err := procfs.Default.MapsIn(p.PID, p.Region.Range())
 	if err != nil {
-		return err
+		return fmt.Errorf("%w (%v)", tracer.ErrGone, err)
 	}
 	if err := wholeRegion(maps, p.Region); err != nil {
 		return err
