@@ -41,7 +41,6 @@ type Source struct {
 	// Space, if it is not nil, returns the buffer of n bytes for the next frame of Send.
 	Space func(n int) []byte
 
-	missed  uint64      // bytes in areas that the last round could not track because of Held
 	clean   []mem.Range // ranges whose stale write protection was cleared; ascending
 	pagemap *os.File
 	mem     *os.File
@@ -129,7 +128,7 @@ type Dirty struct {
 func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool) (Dirty, error) {
 	var d Dirty
 	var looked, have []mem.Range
-	s.missed, s.guards, s.known, s.unseen = 0, nil, s.guards, nil
+	s.guards, s.known, s.unseen = nil, s.guards, nil
 	if !s.looked && !s.Stale {
 		s.looked = true
 		s.common, _ = Common(s.PID, nil) // an error means that the process has ended
@@ -137,7 +136,7 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 	if !last { // an agent's first probe takes some 30 ms, which must not be part of a freeze
 		_ = feature.PagemapHoles.Err()
 	}
-	for _, a := range areas {
+	for _, a := range joined(areas, skip, func(r mem.Range) bool { return s.Uffd == nil || kern.Watched(s.pagemap, r) }) {
 		if skip != nil && skip(a) || a.Fixed() {
 			s.unseen = append(s.unseen, a)
 			continue
@@ -224,8 +223,12 @@ func (d *Dirty) coarsen(most int, looked, have []mem.Range) {
 // Register starts tracking written pages in the areas of the process, which is stopped. The next
 // Round does the slow part: it write-protects the pages.
 func (s *Source) Register(areas []image.Area, skip func(image.Area) bool) {
-	for _, a := range areas {
-		if s.Uffd != nil && !a.Shared && (skip == nil || !skip(a)) && !kern.Watched(s.pagemap, a.Range) {
+	if s.Uffd == nil {
+		return
+	}
+	whole := func(r mem.Range) bool { return kern.Watched(s.pagemap, r) || s.areas == nil && s.register(r) == nil }
+	for _, a := range joined(areas, skip, whole) {
+		if !a.Shared && (skip == nil || !skip(a)) && !kern.Watched(s.pagemap, a.Range) {
 			_ = s.register(a.Range) // an area that cannot be tracked is sent whole in each round
 		}
 	}
@@ -239,11 +242,19 @@ func (s *Source) register(r mem.Range) error {
 // Size returns how many bytes of private memory the last round has found.
 func (s *Source) Size() uint64 { return mem.Bytes(s.sent) }
 
-// Missed returns how many bytes the last round found in areas that are not registered for tracking.
-// The next round sends these bytes again.
-func (s *Source) Missed() uint64 { return s.missed }
+// Untracked returns the bytes of private memory in those of the areas that are not registered for tracking.
+// Each round would send them again.
+func (s *Source) Untracked(areas []image.Area) (bytes uint64) {
+	for _, a := range areas {
+		if s.Uffd != nil && a.Writable() && !a.Shared && !kern.Watched(s.pagemap, a.Range) {
+			own, _ := Own(s.pagemap, a, a.Range) // the round notices that the process has ended
+			bytes += mem.Bytes(own)
+		}
+	}
+	return bytes
+}
 
-// Written returns how many bytes of private memory the next Round would send, if the process still
+// Written estimates how many bytes of private memory the next Round would send, if the process still
 // has these areas. It changes nothing, and may be called during Send.
 func (s *Source) Written(areas []image.Area) (bytes uint64) {
 	const piece = 64 << 20 // during a scan the process cannot change its areas
@@ -252,6 +263,9 @@ func (s *Source) Written(areas []image.Area) (bytes uint64) {
 		var more uint64
 		if a.File {
 			more = kern.PageFile
+		}
+		if a.File && !a.Writable() { // most areas of libraries
+			continue
 		}
 		for at := a.Start; !a.Shared && at < a.End; {
 			first, err := kern.FirstPage(s.pagemap, mem.Range{Start: at, End: a.End})
@@ -313,7 +327,6 @@ func (s *Source) look(a image.Area, last bool) (own, written []mem.Range, err er
 	}
 	s.unseen = append(s.unseen, a)
 	own, err = Own(s.pagemap, a, a.Range)
-	s.missed += mem.Bytes(own)
 	return own, own, err
 }
 

@@ -172,12 +172,10 @@ func (c *Copier) Round(sink Sink) (*Batch, error) {
 	b := &Batch{c: c}
 	c.common = commons{}
 	for n, m := range c.Members {
-		if m.Pages.Held && m.Pages.Missed() > missedMuch {
-			if err := m.Interrupt(m.register); err != nil {
-				return nil, err
-			}
-		}
 		as, err := m.Areas()
+		if err == nil && m.Pages.Held && m.Pages.Untracked(as) > missedMuch {
+			err = m.Interrupt(m.register)
+		}
 		if err == nil {
 			err = b.scan(sink, n, as)
 		}
@@ -282,6 +280,16 @@ func (c *Copier) Written() (bytes uint64) {
 	for _, m := range c.Members {
 		as, _ := m.maps() // the next round notices that the process has ended
 		bytes += m.Pages.Written(as)
+	}
+	return bytes
+}
+
+// Left returns how many bytes of mapped files the last round has left for the cut, because of Quiet.
+func (c *Copier) Left() (bytes uint64) {
+	for _, m := range c.Members {
+		if m.objs != nil {
+			bytes += m.objs.left
+		}
 	}
 	return bytes
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,6 +29,7 @@ type objects struct {
 	mem  *os.File
 	src  *pages.Source
 	seen objectSet
+	left uint64 // bytes that the last call of send has left for the cut
 }
 
 // objectSet holds the objects that the processes of a family map.
@@ -64,15 +66,18 @@ func (s stamp) changed(now stamp) bool {
 // markChanged runs when all processes are stopped. It marks the files that may have changed since
 // parts of them were sent, so that send sends these parts again.
 func (o *objects) markChanged(sink Sink, as []image.Area) error {
+	mapped := objectSet{}
 	for _, a := range as {
-		x := o.seen[a.Object]
-		if !a.File || x == nil || x.f == nil || a.Shared && !a.Fixed() {
-			continue
+		if x := o.seen[a.Object]; a.File && x != nil && (!a.Shared || a.Fixed()) {
+			mapped[a.Object] = x
 		}
-		now, err := inTime(func() (stamp, error) { return stampOf(x.f) })
-		if err != nil {
-			return fmt.Errorf("%s: %w", a.Name, err)
-		}
+	}
+	stamps, err := mapped.stamps()
+	if err != nil {
+		return err
+	}
+	for object, now := range stamps {
+		x := mapped[object]
 		if !x.stamp.changed(now) {
 			continue
 		}
@@ -81,7 +86,7 @@ func (o *objects) markChanged(sink Sink, as []image.Area) error {
 		x.stamp.at = now.at.Add(samefile.Settled)
 		if size := uint64(now.Size); size != x.size {
 			x.size = size
-			if err := sink.File(wire.FileBody{Object: a.Object, Size: x.size}); err != nil {
+			if err := sink.File(wire.FileBody{Object: object, Size: x.size}); err != nil {
 				return err
 			}
 		}
@@ -91,15 +96,30 @@ func (o *objects) markChanged(sink Sink, as []image.Area) error {
 
 // changed reports whether a file has changed since parts of it were sent.
 func (s objectSet) changed() bool {
-	for _, x := range s {
-		if x.f == nil || len(x.sent) == 0 {
-			continue
-		}
-		if now, err := inTime(func() (stamp, error) { return stampOf(x.f) }); err != nil || now.Stamp != x.stamp.Stamp {
+	sent := maps.Clone(s)
+	maps.DeleteFunc(sent, func(_ image.Object, x *object) bool { return len(x.sent) == 0 })
+	stamps, err := sent.stamps()
+	for object, now := range stamps {
+		if now.Stamp != s[object].stamp.Stamp {
 			return true
 		}
 	}
-	return false
+	return err != nil
+}
+
+// stamps returns the present stamp of each file in s.
+func (s objectSet) stamps() (map[image.Object]stamp, error) {
+	stamps := map[image.Object]stamp{}
+	err := eachInTime(slices.Collect(maps.Keys(s)), func(o image.Object) string { return s[o].path }, func(o image.Object) (err error) {
+		if f := s[o].f; f != nil {
+			stamps[o], err = stampOf(f)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return stamps, nil
 }
 
 // objectFrame is the size of one read from an object. objectPiece is the most data in one File
@@ -114,20 +134,22 @@ func (o *objects) sendSizes(sink Sink, n int, as []image.Area) error {
 	if err := sink.Member(n); err != nil {
 		return err
 	}
+	opened, err := o.openNew(as)
+	if err != nil {
+		return err
+	}
+	defer opened.close()
 	for _, a := range as {
 		if !a.File {
 			continue
 		}
 		x := o.seen[a.Object]
 		if x == nil {
-			var err error
-			if x, err = inTime(func() (*object, error) { return o.open(a) }); err != nil {
-				return fmt.Errorf("%s: %w", a.Name, err)
-			}
-			if x == nil {
+			if x = opened[a.Object]; x == nil {
 				continue // the area is gone; the next round sees what replaced it
 			}
 			o.seen[a.Object] = x
+			delete(opened, a.Object)
 		} else if x.f != nil || x.size >= a.Offset+a.Len() {
 			continue
 		}
@@ -139,6 +161,26 @@ func (o *objects) sendSizes(sink Sink, n int, as []image.Area) error {
 		}
 	}
 	return nil
+}
+
+// openNew opens the objects of the areas as that o has not seen.
+func (o *objects) openNew(as []image.Area) (objectSet, error) {
+	opened := objectSet{}
+	unseen := slices.DeleteFunc(slices.Clone(as), func(a image.Area) bool { return !a.File || o.seen[a.Object] != nil })
+	err := eachInTime(unseen, func(a image.Area) string { return a.Name }, func(a image.Area) error {
+		if opened[a.Object] != nil {
+			return nil
+		}
+		x, err := o.open(a)
+		if x != nil {
+			opened[a.Object] = x
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err // the garbage collector closes the files
+	}
+	return opened, nil
 }
 
 // open returns the object that area a maps, or nil if the area is gone.
@@ -193,6 +235,7 @@ func (o *objects) lacking(as []image.Area) (bytes uint64) {
 // their files. Each range counts as at least objectPiece.
 func (o *objects) send(sink Sink, as []image.Area, stopped bool, room uint64) error {
 	data := map[*object][]mem.Range{}
+	o.left = 0
 	for _, a := range as {
 		x, in := o.mapped(a)
 		if x == nil {
@@ -205,6 +248,7 @@ func (o *objects) send(sink Sink, as []image.Area, stopped bool, room uint64) er
 			// The loader has written to the data of a program or library, so its file must be opened.
 			if x.f != nil && !x.open && !x.holes && a.Prot&abi.ProtExec == 0 && r.Len() <= room {
 				if room -= min(room, max(r.Len(), objectPiece)); !stopped {
+					o.left += r.Len()
 					continue
 				}
 				var err error
@@ -254,16 +298,6 @@ func (x *object) openData(as []image.Area, o image.Object) ([]mem.Range, error) 
 		x.f, x.open = f, true
 	}
 	return inTime(func() ([]mem.Range, error) { return dataIn(x.f), nil })
-}
-
-// inTime returns the result of f, which uses a mapped file, unless the file's server hangs.
-func inTime[T any](f func() (T, error)) (none T, err error) {
-	var result T
-	var failure error
-	if err := kern.InTime(kern.ServerTime, func() { result, failure = f() }); err != nil {
-		return none, err
-	}
-	return result, failure
 }
 
 // refuseWatched returns a WatchedError if a process would notice that this agent opens the file of object
@@ -346,6 +380,9 @@ func (o *objects) readPages(b []byte, at mem.Addr, stopped bool) error {
 }
 
 func (s objectSet) close() {
+	if len(s) == 0 {
+		return
+	}
 	_ = kern.InTime(100*time.Millisecond, func() { // a server that hangs delays only this goroutine
 		for _, x := range s {
 			x.f.Close() // f may be nil

@@ -1,7 +1,6 @@
 package snapshot
 
 import (
-	"fmt"
 	"slices"
 
 	"mosix/internal/image"
@@ -34,6 +33,7 @@ func (c *Copier) Sums(sink Sink, n int, as []image.Area, book *samefile.Book) (b
 			}
 		}
 	}
+	var files []*wire.FileSums
 	for object, pieces := range parts {
 		x := o.seen[object]
 		slices.Sort(pieces)
@@ -44,17 +44,21 @@ func (c *Copier) Sums(sink Sink, n int, as []image.Area, book *samefile.Book) (b
 				pieces = append(pieces, p)
 			}
 		}
-		sums, err := inTime(func() ([]samefile.Sum, error) {
-			if sums, stamp, ok := book.Sums(x.f, pieces); ok && stamp == x.stamp.Stamp {
-				return sums, nil
-			}
-			return nil, nil // the pieces are sent
-		})
-		if err != nil {
-			return body, fmt.Errorf("%s: %w", x.path, err)
+		files = append(files, &wire.FileSums{Object: object, Size: x.size, Path: x.path, Pieces: pieces})
+	}
+	err = eachInTime(files, func(f *wire.FileSums) string { return f.Path }, func(f *wire.FileSums) error {
+		x := o.seen[f.Object]
+		if sums, stamp, ok := book.Sums(x.f, f.Pieces); ok && stamp == x.stamp.Stamp {
+			f.Sums = sums
 		}
-		if sums != nil {
-			body.Files = append(body.Files, wire.FileSums{Object: object, Size: x.size, Path: x.path, Pieces: pieces, Sums: sums})
+		return nil
+	})
+	if err != nil {
+		return body, err
+	}
+	for _, f := range files {
+		if f.Sums != nil { // otherwise the pieces are sent
+			body.Files = append(body.Files, *f)
 		}
 	}
 	return body, nil
