@@ -54,9 +54,10 @@ func (p Period) Budget() time.Duration {
 	return max(atMostLongest(p.Cost.Seconds()/timeShare), p.linkBudget())
 }
 
-// linkBudget returns the shortest period at which copies stay within their share of the link.
+// linkBudget returns the shortest period at which copies stay within their share of the link. A copy can
+// take longer than its bytes explain, if the link or one of the agents is busy.
 func (p Period) linkBudget() time.Duration {
-	return atMostLongest(float64(p.Bytes) * float64(max(p.Guests, 1)) / (linkShare * max(p.Bandwidth, 1)))
+	return atMostLongest(max(float64(p.Bytes)*float64(max(p.Guests, 1))/max(p.Bandwidth, 1), p.Took.Seconds()) / linkShare)
 }
 
 func atMostLongest(seconds float64) time.Duration {

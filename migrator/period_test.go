@@ -26,7 +26,7 @@ func TestPeriod(t *testing.T) {
 		{"an idle guest loses nothing by a copy", large, true, s, 10 * ms},
 		{"guests share half of the link", crowded, false, 0, 83890 * ms},
 		{"the longest period", huge, false, 0, 5 * time.Minute},
-		{"a guest with slow copies still computes", Period{Bandwidth: gigabit, Cost: 20 * s, Took: time.Minute}, true, 0, 500 * ms},
+		{"slow copies leave the agents idle for half of the time", Period{Bandwidth: gigabit, Cost: s, Took: 5 * s}, true, 0, 10 * s},
 		{"output waits for the guest's share of the link", Period{Bandwidth: gigabit, Cost: s, Bytes: gigabit, Guests: 4}, true, 0, 8 * s},
 		{"output waits 30 s at most", crowded, true, 0, 30 * s},
 		{"a guest has begun to wait", small, false, s, 1010 * ms},
