@@ -57,7 +57,7 @@ func (b *bench) measure(ctx context.Context, j job) (r row, err error) {
 		}
 		for i, setup := range b.setups {
 			with, err := b.spread(ctx, j, dir, setup, alone.Wall)
-			if err != nil {
+			if err = errors.Join(err, ctx.Err()); err != nil {
 				return r, err
 			}
 			p := pair{alone, with}

@@ -149,11 +149,21 @@ func (s site) agentTimes() (seconds []float64) {
 func (s site) chargeAgents() error {
 	for _, n := range s.nodes {
 		group := cgroup.Dir{Path: filepath.Join(filepath.Dir(n.Users[0].Path), "agent")}
-		if err := errors.Join(os.Mkdir(group.Path, 0o755), group.Write("cgroup.procs", strconv.Itoa(n.Agent.HostPID))); err != nil {
+		if err := errors.Join(os.Mkdir(group.Path, 0o755), allowRealTime(group), group.Write("cgroup.procs", strconv.Itoa(n.Agent.HostPID))); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// allowRealTime lets the agent in group boost threads, as it can in the other setups and with cgroup v2.
+// With v1, a new group has no real-time budget. It takes one from its node, and that from its lab.
+func allowRealTime(group cgroup.Dir) error {
+	const file, micros = "cpu.rt_runtime_us", 100_000
+	if _, err := os.Stat(group.Join(file).Path); err != nil {
+		return nil
+	}
+	return errors.Join(group.Join("../..").Write(file, strconv.Itoa(nodes*micros)), group.Join("..").Write(file, strconv.Itoa(micros)), group.Write(file, strconv.Itoa(micros)))
 }
 
 // killHost waits for the time after, and then kills a host on which a guest runs. The host starts again,
