@@ -16,6 +16,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
+	"mosix/internal/procfs"
 	"mosix/migrator/eligible"
 	"mosix/node/api"
 	"mosix/node/ferry"
@@ -412,7 +413,7 @@ func (b *balance) act(ctx context.Context, m balancer.Move, x balancer.Attempt) 
 	if m.Process.Home == n.name && !n.stillMayLeave(ctx, m.Process) {
 		result = api.ResultRefused
 	} else if m.Process.Home == n.name {
-		f, err := n.gather(int(m.Process.PID))
+		f, err := eligible.Gather(procfs.Default, int(m.Process.PID), eligible.Options{OwnerOnly: true})
 		if err == nil {
 			res := n.home.Move(ctx, m.Process, home.Order{To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Asker: n.balancerFor(f), Auto: true, Relief: m.Offer.Relief, Load: m.Offer.Load, Ready: m.Offer.Ready, Veto: n.veto(leave.Out, nil)})
 			result, bytes = res.Result, res.Bytes

@@ -22,6 +22,8 @@ type Options struct {
 	// process. It is set for commands that a user gives. The balancer sets it only for a process
 	// that it is about to move.
 	Thorough bool
+	// OwnerOnly leaves out its memory. The facts then tell whose process it is, but not whether it can move.
+	OwnerOnly bool
 	// Agent is the agent's own PID; 0 means the calling process. Its mappings of shadows' regions
 	// do not count as shared memory.
 	Agent  int
@@ -61,9 +63,10 @@ func Gather(fs procfs.FS, pid int, o Options) (Facts, error) {
 		f.Bounds = o.Groups.Of(pid)
 		f.Frozen = f.Bounds.Freezer.Frozen()
 		g.threads()
-		g.space(o.Thorough)
-		g.places()
-		g.sharers()
+		if g.places(); !o.OwnerOnly {
+			g.space(o.Thorough)
+			g.sharers()
+		}
 	}
 
 	// The PID may have been reused for another process.
