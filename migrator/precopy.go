@@ -28,6 +28,7 @@ type Round struct {
 	Size    uint64        // memory that it has found to send
 	Bytes   uint64        // memory that it has sent, before compression
 	Took    time.Duration // time since its scan for written pages
+	Scan    time.Duration // the part of Took before it began to send
 	Written uint64        // memory that the process has written in that time
 }
 
@@ -43,9 +44,12 @@ const (
 )
 
 const (
-	freezeTrips   = 4                     // round trips in a freeze: for Ready, two probes and Commit
-	brakedFreezes = 4                     // see brakes
-	unnoticed     = 10 * time.Millisecond // by so much a freeze may be longer, to save a round
+	// FreezeTrips counts the round trips in a freeze: for Ready, two probes and Commit.
+	FreezeTrips = 4
+	// BrakedFreezes is how many freezes the memory of a process may fill that is slowed down for the balancer.
+	BrakedFreezes = 6
+
+	unnoticed = 10 * time.Millisecond // by so much a freeze may be longer, to save a round
 	// slowedLimit multiplies Limit for a move that must happen. Each round halves what is left.
 	slowedLimit       = 4
 	leastRun, mostRun = 200 * time.Microsecond, 20 * time.Millisecond
@@ -61,7 +65,7 @@ func (p *Precopy) rate(now Round) float64 {
 	if now.Bytes < leastMeasured {
 		return p.Bandwidth
 	}
-	measured := float64(now.Bytes) / max(now.Took-p.RoundTrip, time.Microsecond).Seconds()
+	measured := float64(now.Bytes) / max(now.Took-now.Scan-p.RoundTrip, time.Microsecond).Seconds()
 	if now.Took < p.Budget { // a short round may only have waited for a processor
 		return max(measured, p.Bandwidth)
 	}
@@ -70,14 +74,19 @@ func (p *Precopy) rate(now Round) float64 {
 
 // Predict returns the length of a freeze in which so many bytes must be sent.
 func (p *Precopy) Predict(bytes uint64) time.Duration {
-	return freezeTrips*p.RoundTrip + seconds(float64(bytes)/p.rate(Round{}))
+	return FreezeTrips*p.RoundTrip + seconds(float64(bytes)/p.rate(Round{}))
+}
+
+// Patience returns how long the link and the target may take for the rest of a freeze that has lasted so long.
+func (p *Precopy) Patience(lasted time.Duration) time.Duration {
+	return max(p.Budget*3/2-lasted, p.Budget)
 }
 
 // Fits returns how many bytes a freeze can send within the budget.
 func (p *Precopy) Fits() uint64 { return p.fits(p.rate(Round{})) }
 
 func (p *Precopy) fits(rate float64) uint64 {
-	return uint64(rate * max(p.Budget-freezeTrips*p.RoundTrip, 0).Seconds())
+	return uint64(rate * max(p.Budget-FreezeTrips*p.RoundTrip, 0).Seconds())
 }
 
 func seconds(s float64) time.Duration { return time.Duration(min(s, 1e6) * 1e9) }
@@ -130,6 +139,12 @@ func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
 			return GiveUp, 0
 		}
 	}
+	if p.braked { // others use its processor meanwhile, and what it writes would be sent again
+		if p.slows, p.stopped = true, true; stood < p.Budget/2 {
+			return Stand, min(p.Budget/2-stood, p.Budget/8)
+		}
+		return Copy, leastRun
+	}
 	if p.run > 0 && now.Written > p.wrote {
 		p.speed = max(p.speed, float64(now.Written-p.wrote)/p.run.Seconds())
 	}
@@ -155,9 +170,12 @@ func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
 // brakes reports whether a process that writes too fast is slowed down, although its move could be given up.
 // That takes a few budgets at most, in which others use its processor. A new process fills its heap like this.
 func (p *Precopy) brakes(r Round) bool {
-	p.braked = p.braked || max(r.Size, r.Written) <= brakedFreezes*p.fits(p.Bandwidth)
+	p.braked = p.braked || max(r.Size, r.Written) <= BrakedFreezes*p.fits(p.Bandwidth)
 	return p.braked
 }
+
+// Braked reports whether the process only runs for moments, however little it writes.
+func (p *Precopy) Braked() bool { return p.braked }
 
 // Slowed reports whether Look has stopped the process in any round.
 func (p *Precopy) Slowed() bool { return p.stopped }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"mosix/internal/kern"
+	"mosix/internal/procfs"
 	"mosix/migrator"
 )
 
@@ -15,13 +16,33 @@ func (m *source) tooSlow(r migrator.Round, why string) error {
 	return fmt.Errorf("it would stand still for longer than max_freeze, %v: %s", m.plan.Budget, why)
 }
 
-// mostQuiet limits snapshot.Copier.Quiet on a fast link, in bytes.
-const mostQuiet = 16 << 20
+// mostQuiet limits snapshot.Copier.Quiet on a fast link. Up to leastQuiet, a slow round does not lower it.
+const leastQuiet, mostQuiet = 256 << 10, 16 << 20
+
+// takeTurn lets the large moves of the balancer use the link and this agent one after the other. The last one
+// then ends no later, and each process has less time to write its memory again. A move waits at most a few
+// times its own length.
+func (m *source) takeTurn() {
+	const patience = 4
+	var bytes uint64
+	for _, r := range m.runners {
+		st, _ := procfs.Default.Status(r.pid) // zero if the process has ended
+		bytes += st.OwnBytes()
+	}
+	if m.plan.Must || m.env.Turn == nil || bytes <= m.plan.Fits()/4 {
+		return
+	}
+	select {
+	case m.env.Turn <- struct{}{}:
+		m.hasTurn = true
+	case <-time.After(min(patience*m.plan.Predict(bytes), stepTime/2)):
+	}
+}
 
 // precopy sends memory while the processes run, until the plan ends the rounds. When it returns, the
 // processes run.
 func (m *source) precopy() (err error) {
-	m.copier.Quiet = min(mostQuiet, m.plan.Fits()/4)
+	m.copier.Quiet = mostQuiet
 	defer func() {
 		err = errors.Join(err, m.stand(false))
 		m.insist(false)
@@ -30,7 +51,15 @@ func (m *source) precopy() (err error) {
 		if err := m.way.nameFiles(); err != nil { // a young process keeps loading libraries
 			return err
 		}
+		if len(m.plan.Rounds) == 0 {
+			m.takeTurn()
+		}
 		step, why := m.plan.Next()
+		if fits := m.plan.Fits(); len(m.plan.Rounds) == 0 || m.copier.Left() > max(fits/2, leastQuiet) { // slower than expected
+			if m.copier.Quiet = min(m.copier.Quiet, fits/4); step == migrator.Freeze && m.plan.Limit > 0 {
+				step = migrator.Copy
+			}
+		}
 		if step == migrator.GiveUp {
 			return m.tooSlow(m.plan.Rounds[len(m.plan.Rounds)-1], why)
 		}
@@ -57,7 +86,7 @@ func (m *source) round() (r migrator.Round, err error) {
 	if err != nil {
 		return r, err
 	}
-	r.Size = b.Bytes
+	r.Size, r.Scan = b.Bytes, time.Since(t0)
 	done := make(chan error, 1)
 	go func() {
 		defer kern.OrdinaryPriority()()
@@ -81,7 +110,7 @@ func (m *source) round() (r migrator.Round, err error) {
 				return r, m.endEarly(err, done, ended)
 			}
 		}
-		if ran || ended {
+		if ran && !m.plan.Braked() || ended {
 			r.Written = m.copier.Written()
 		}
 		r.Bytes, r.Took = m.sink.memory.Load()-before, time.Since(t0)

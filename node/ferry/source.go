@@ -79,6 +79,7 @@ type source struct {
 	stood   time.Time  // when precopy stopped the processes; zero: they run
 	runners []*runners // one for each member
 	insists bool       // see insist
+	hasTurn bool       // see takeTurn
 }
 
 // way has the steps in which a move from home differs from a move to home. All run on the tracer's
@@ -211,6 +212,9 @@ func (m *source) clocks() error {
 // run does all steps that touch the processes. It runs on the tracer's thread.
 func (m *source) run() error {
 	defer func() {
+		if m.hasTurn {
+			<-m.env.Turn
+		}
 		m.copier.Close()
 		m.way.close(m.end.State == migrator.Gone)
 	}()
@@ -220,7 +224,7 @@ func (m *source) run() error {
 	}
 	f0 := time.Now()
 	if err == nil {
-		err = m.handOver()
+		err = m.handOver(f0)
 	}
 	var watched *snapshot.WatchedError
 	if errors.As(err, &watched) {
@@ -233,15 +237,10 @@ func (m *source) run() error {
 }
 
 // handOver freezes the processes, sends the cut, and parks them. If it succeeds, only Commit is missing.
-func (m *source) handOver() error {
+func (m *source) handOver(began time.Time) error {
 	m.s.hurry(m.offer.Homeward && m.plan.Must)
 	if err := m.s.Err(); err != nil {
 		return err
-	}
-	intime := func() bool { return true }
-	if most := m.plan.Budget * 3 / 2; !m.plan.Must { // the link or the target may be slower than predicted
-		intime = time.AfterFunc(most, func() { m.s.cut(fmt.Errorf("the freeze has lasted %v, and max_freeze is %v", most, m.plan.Budget)) }).Stop
-		defer intime()
 	}
 	m.took.mark("")
 	if err := m.way.freeze(); err != nil {
@@ -251,10 +250,11 @@ func (m *source) handOver() error {
 	if err := m.step(migrator.Froze, AtFreeze); err != nil {
 		return err
 	}
-	if err := m.sendCut(); err != nil {
+	b, err := m.cut()
+	if err != nil {
 		return err
 	}
-	if _, err := m.s.Expect(wire.Ready, m.env.MoveLease); err != nil {
+	if err := m.withinBudget(began, func() error { return m.sendCut(b) }); err != nil {
 		return err
 	}
 	m.took.mark("ready")
@@ -265,7 +265,6 @@ func (m *source) handOver() error {
 		return err
 	}
 	m.took.mark("park")
-	intime()
 	return errors.Join(AtProbe.Hit(), m.s.Err()) // do not send Commit over a broken connection
 }
 
@@ -277,17 +276,38 @@ func (m *source) step(ev migrator.Event, at *fault.Point) error {
 	return at.Hit()
 }
 
-// sendCut sends the rest of the memory, and the images.
-func (m *source) sendCut() error {
+// cut finds what the frozen processes must still send.
+func (m *source) cut() (*snapshot.Batch, error) {
 	b, err := m.copier.Cut(m.sink)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	m.took.mark("scan")
 	// The cut also has what no round can send, such as shared memory.
 	if freeze := m.plan.Predict(b.Bytes); freeze > m.plan.Budget && !m.plan.Must {
-		return m.tooSlow(migrator.Round{Written: b.Bytes}, fmt.Sprintf("%d KiB are left, for a freeze of %v", b.Bytes>>10, freeze.Round(time.Millisecond)))
+		return nil, m.tooSlow(migrator.Round{Written: b.Bytes}, fmt.Sprintf("%d KiB are left, for a freeze of %v", b.Bytes>>10, freeze.Round(time.Millisecond)))
 	}
+	return b, nil
+}
+
+// withinBudget calls send, and cuts the connection if the link or the target is slower than predicted. The
+// other steps of a freeze have no such limit: to undo them takes as long as to finish them.
+func (m *source) withinBudget(frozen time.Time, send func() error) error {
+	if m.plan.Must {
+		return send()
+	}
+	late := func() error {
+		return fmt.Errorf("the freeze has lasted %v, and max_freeze is %v", time.Since(frozen).Round(time.Millisecond), m.plan.Budget)
+	}
+	timer := time.AfterFunc(m.plan.Patience(time.Since(frozen)), func() { m.s.cut(late()) })
+	if err := send(); timer.Stop() {
+		return err
+	}
+	return late()
+}
+
+// sendCut sends the rest of the memory and the images, and waits until the target is ready.
+func (m *source) sendCut(b *snapshot.Batch) error {
 	if err := errors.Join(b.Send(m.sink), m.sink.wait()); err != nil {
 		return err
 	}
@@ -296,7 +316,11 @@ func (m *source) sendCut() error {
 		return err
 	}
 	m.took.mark("send")
-	return m.step(migrator.SentAll, AtFinal)
+	if err := m.step(migrator.SentAll, AtFinal); err != nil {
+		return err
+	}
+	_, err := m.s.Expect(wire.Ready, m.env.MoveLease)
+	return err
 }
 
 // commit sends Commit and waits for Running. The freeze began at f0.
