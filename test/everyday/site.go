@@ -159,7 +159,7 @@ func (s site) chargeAgents() error {
 // allowRealTime lets the agent in group boost threads, as it can in the other setups and with cgroup v2.
 // With v1, a new group has no real-time budget. It takes one from its node, and that from its lab.
 func allowRealTime(group cgroup.Dir) error {
-	const file, micros = "cpu.rt_runtime_us", 100_000
+	const file, micros = "cpu.rt_runtime_us", 250_000
 	if _, err := os.Stat(group.Join(file).Path); err != nil {
 		return nil
 	}
