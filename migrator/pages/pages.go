@@ -574,9 +574,13 @@ func (s *Source) FileBytes(a image.Area, r mem.Range) []byte {
 
 // Guards returns the guard pages of the process. The process must have been stopped before the last
 // Round, and must still be stopped.
-func (s *Source) Guards() ([]mem.Range, error) {
+func (s *Source) Guards() (guards []mem.Range, err error) {
 	rest, err := Guards(s.pagemap, s.unseen)
-	return append(rest, s.guards...), err
+	all := mem.Normalize(append(rest, s.guards...))
+	for _, a := range s.areas { // in an image, each range lies within one area
+		guards = append(guards, mem.Within(all, a.Range)...)
+	}
+	return guards, err
 }
 
 // Guards returns the guard pages in the areas as: pages that fault although the area can be
