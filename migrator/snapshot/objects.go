@@ -135,10 +135,10 @@ func (o *objects) sendSizes(sink Sink, n int, as []image.Area) error {
 		return err
 	}
 	opened, err := o.openNew(as)
+	defer opened.close()
 	if err != nil {
 		return err
 	}
-	defer opened.close()
 	for _, a := range as {
 		if !a.File {
 			continue
@@ -163,7 +163,7 @@ func (o *objects) sendSizes(sink Sink, n int, as []image.Area) error {
 	return nil
 }
 
-// openNew opens the objects of the areas as that o has not seen.
+// openNew opens the objects of the areas as that o has not seen. The caller closes them, also after an error.
 func (o *objects) openNew(as []image.Area) (objectSet, error) {
 	opened := objectSet{}
 	unseen := slices.DeleteFunc(slices.Clone(as), func(a image.Area) bool { return !a.File || o.seen[a.Object] != nil })
@@ -177,10 +177,10 @@ func (o *objects) openNew(as []image.Area) (objectSet, error) {
 		}
 		return err
 	})
-	if err != nil {
-		return nil, err // the garbage collector closes the files
+	if errors.Is(err, kern.ErrNoAnswer) {
+		return nil, err // opened is still in use, so the garbage collector must close its files
 	}
-	return opened, nil
+	return opened, err
 }
 
 // open returns the object that area a maps, or nil if the area is gone.
