@@ -85,3 +85,16 @@ func TestQuickCallsCount(t *testing.T) {
 		}
 	}
 }
+
+// A probe beside a move would measure only a part of the link.
+func TestNoProbeDuringAMove(t *testing.T) {
+	ls, v := Links{}, viewOf(3, 2)
+	ls.Probed("n1", gige, 0)
+	v.Attempts = []balancer.Attempt{{To: "n1", Outcome: balancer.Pending}}
+	if probeAll(ls, v, vpn, time.Hour); ls.To("n1") != gige || ls.To("n2") != vpn {
+		t.Errorf("the known link is %v, and the new one %v", ls.To("n1"), ls.To("n2"))
+	}
+	if v.Attempts[0].Outcome = balancer.Moved; ls.Due(v, time.Hour) != "n1" {
+		t.Error("no probe is due after the move")
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"os/exec"
 	"testing"
@@ -167,9 +168,11 @@ func copyOnce(t *testing.T, c *Copier, p *tracer.Process, sink *mirror, cut bool
 	}
 	page, zeros := make([]byte, mem.PageSize), make([]byte, mem.PageSize)
 	for _, a := range b.Images[0].Areas {
-		for at := a.Start; at < a.End && !a.File && a.Writable(); at += mem.PageSize {
+		for at := a.Start; at < a.End && a.Writable(); at += mem.PageSize {
 			got := sink.pages[at]
-			if got == nil {
+			if got == nil && a.File {
+				continue
+			} else if got == nil {
 				got = zeros
 			}
 			if _, err := p.Mem.ReadAt(page, int64(at)); err != nil || !bytes.Equal(page, got) {
@@ -235,5 +238,53 @@ func letRun(pid int, d time.Duration) {
 	cpu, err := kern.UsedTime(pid)
 	for now := cpu; now < cpu+d && err == nil; now, err = kern.UsedTime(pid) {
 		time.Sleep(time.Millisecond)
+	}
+}
+
+// idleChild is a child that changes no area while it is copied.
+type idleChild struct{ child }
+
+func (idleChild) Interrupt(f func() error) error { return f() }
+
+// TestNewAreasAreSentOnce: a young process maps most of its memory between Track and the first round.
+func TestNewAreasAreSentOnce(t *testing.T) {
+	feature.Need(t, feature.PagemapScan)
+	_, err := exec.LookPath("perl")
+	feature.Unless(t, err)
+	cmd := exec.Command("perl", "-e", `$| = 1; print "\n"; $heap = "a" x <STDIN>; close STDIN; sleep`)
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	startReady(t, cmd)
+	const heap = 16 << 20
+	err = tracer.Run(func() error {
+		p, err := tracer.Open(cmd.Process.Pid, stub.Load())
+		if err != nil {
+			return err
+		}
+		defer p.Close()
+		var c Copier
+		defer c.Close()
+		m, err := c.Add(idleChild{child{p.PID}}, p, true)
+		if err := errors.Join(err, p.SeizeAll()); err != nil {
+			return err
+		}
+		if err := errors.Join(m.Track(p.Leader()), p.ReleaseAll()); err != nil {
+			return err
+		}
+		for err == nil { // until it has closed its input
+			_, err = fmt.Fprintln(in, heap)
+		}
+		sink := &mirror{pages: map[mem.Addr][]byte{}}
+		err = copyOnce(t, &c, p, sink, false)
+		first := sink.bytes
+		if err = errors.Join(err, copyOnce(t, &c, p, sink, true)); first < heap || sink.bytes-first > heap/8 {
+			t.Errorf("the round has sent %d bytes, and the cut %d", first, sink.bytes-first)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
