@@ -48,6 +48,8 @@ const (
 	FreezeTrips = 4
 	// BrakedFreezes is how many freezes the memory of a process may fill that is slowed down for the balancer.
 	BrakedFreezes = 6
+	// brakedDelay is how many times as long as that its round may take, because the link or an agent is busy.
+	brakedDelay = 4
 
 	unnoticed = 10 * time.Millisecond // by so much a freeze may be longer, to save a round
 	// slowedLimit multiplies Limit for a move that must happen. Each round halves what is left.
@@ -80,6 +82,16 @@ func (p *Precopy) Predict(bytes uint64) time.Duration {
 // Patience returns how long the link and the target may take for the rest of a freeze that has lasted so long.
 func (p *Precopy) Patience(lasted time.Duration) time.Duration {
 	return max(p.Budget*3/2-lasted, p.Budget)
+}
+
+// Quiet returns how many bytes of mapped files a process may leave for the freeze. With the limit was, the
+// last round has left so many. The limit falls if rounds are much slower than expected, and a further one is then due.
+func (p *Precopy) Quiet(was, left uint64) uint64 {
+	const few = 256 << 10
+	if fits := p.Fits(); left > max(fits/2, few) && fits/4 < was/2 {
+		return fits / 4
+	}
+	return was
 }
 
 // Fits returns how many bytes a freeze can send within the budget.
@@ -140,6 +152,9 @@ func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
 		}
 	}
 	if p.braked { // others use its processor meanwhile, and what it writes would be sent again
+		if expected := BrakedFreezes * p.Budget; now.Took > expected && max(now.Took, seconds(float64(now.Size)/rate)) > brakedDelay*expected {
+			return GiveUp, 0
+		}
 		if p.slows, p.stopped = true, true; stood < p.Budget/2 {
 			return Stand, min(p.Budget/2-stood, p.Budget/8)
 		}

@@ -40,7 +40,7 @@ func (w writer) copy(must bool) (c copied) {
 		} else {
 			stood = max(stood, 1)
 		}
-		now := Round{Size: uint64(left)}
+		now := Round{Size: uint64(left), Scan: w.scan}
 		for end := w.scan + seconds(left/w.link) + w.trip; now.Took < end; {
 			step, wait := p.Look(now, stood)
 			if step == GiveUp {
@@ -74,6 +74,14 @@ func TestPrecopy(t *testing.T) {
 	if c := young.copy(false); c.step != Freeze || c.freeze > 500*time.Millisecond || c.longest > 300*time.Millisecond || c.took > 4*time.Second {
 		t.Errorf("the balancer's move of a process that fills its heap: %+v", c)
 	}
+	throttled := writer{size: 200 * mib, hot: 200 * mib, writes: 40 * mib, link: 20 * mib, known: 110 * mib}
+	if c := throttled.copy(false); c.step != Freeze || c.longest > 300*time.Millisecond || c.sent > 1.2*throttled.size {
+		t.Errorf("a busy agent sends a process that it slows down more than once: %+v", c)
+	}
+	throttled.link = 4 * mib
+	if c := throttled.copy(false); c.step != GiveUp || c.slowed > 3*time.Second {
+		t.Errorf("a process is slowed down for long on a link that is far slower than expected: %+v", c)
+	}
 	sleeps := writer{size: 150 * mib, link: vpn, known: 100 * mib, trip: 20 * time.Millisecond}
 	for _, must := range []bool{false, true} {
 		if c := sleeps.copy(must); c.step != Freeze || c.sent != sleeps.size || c.longest > 0 {
@@ -105,4 +113,14 @@ func TestFreezeFits(t *testing.T) {
 			t.Fatalf("%+v", c)
 		}
 	})
+}
+
+// TestQuiet: a slow round lowers the limit once, however much the members of a family leave together.
+func TestQuiet(t *testing.T) {
+	p := Precopy{Budget: time.Second, Bandwidth: 64 * mib, Rounds: []Round{{Bytes: 8 * mib, Took: 2 * time.Second}}}
+	for _, c := range []struct{ was, left, want uint64 }{{16 * mib, mib, 16 * mib}, {16 * mib, 7 * mib, mib}, {mib, 7 * mib, mib}} {
+		if got := p.Quiet(c.was, c.left); got != c.want {
+			t.Errorf("%+v: %d", c, got)
+		}
+	}
 }

@@ -381,7 +381,7 @@ func (t *backMember) Capture() (img image.Process, err error) {
 // If the connection then fails, home can let the processes run after MoveLease, because the keeper
 // has killed the guests.
 func (m *homeward) probe() error {
-	if err := m.s.Probe(m.offer.Epoch, false); err != nil {
+	if err := m.ping(false); err != nil {
 		return err
 	}
 	for _, t := range m.all {
@@ -389,7 +389,7 @@ func (m *homeward) probe() error {
 			t.g.SetDeadline(soon)
 		}
 	}
-	return m.s.Probe(m.offer.Epoch, true)
+	return m.ping(true)
 }
 
 // withoutStops removes SIGSTOP from a list of signals. Every SIGSTOP that is pending in a guest

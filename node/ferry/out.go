@@ -335,7 +335,7 @@ func (m *outward) park() error {
 		return err
 	}
 	// Ready may have been sent some time ago. The target must answer once more right before Commit.
-	if err := m.s.Probe(m.offer.Epoch, false); err != nil {
+	if err := m.ping(false); err != nil {
 		return err
 	}
 	for _, g := range m.regions {

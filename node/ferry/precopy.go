@@ -16,33 +16,34 @@ func (m *source) tooSlow(r migrator.Round, why string) error {
 	return fmt.Errorf("it would stand still for longer than max_freeze, %v: %s", m.plan.Budget, why)
 }
 
-// mostQuiet limits snapshot.Copier.Quiet on a fast link. Up to leastQuiet, a slow round does not lower it.
-const leastQuiet, mostQuiet = 256 << 10, 16 << 20
+// mostQuiet limits snapshot.Copier.Quiet on a fast link, in bytes.
+const mostQuiet = 16 << 20
 
-// takeTurn lets the large moves of the balancer use the link and this agent one after the other. The last one
+// takeTurn lets the balancer's large moves from home use the link and this agent one after the other. The last one
 // then ends no later, and each process has less time to write its memory again. A move waits at most a few
 // times its own length.
-func (m *source) takeTurn() {
+func (m *source) takeTurn() (large bool) {
 	const patience = 4
 	var bytes uint64
 	for _, r := range m.runners {
 		st, _ := procfs.Default.Status(r.pid) // zero if the process has ended
 		bytes += st.OwnBytes()
 	}
-	if m.plan.Must || m.env.Turn == nil || bytes <= m.plan.Fits()/4 {
-		return
+	if m.plan.Must || m.offer.Homeward || m.env.Turn == nil || bytes <= m.plan.Fits()/4 {
+		return false
 	}
 	select {
 	case m.env.Turn <- struct{}{}:
 		m.hasTurn = true
 	case <-time.After(min(patience*m.plan.Predict(bytes), stepTime/2)):
 	}
+	return true
 }
 
 // precopy sends memory while the processes run, until the plan ends the rounds. When it returns, the
 // processes run.
 func (m *source) precopy() (err error) {
-	m.copier.Quiet = mostQuiet
+	m.copier.Quiet = min(mostQuiet, m.plan.Fits()/4)
 	defer func() {
 		err = errors.Join(err, m.stand(false))
 		m.insist(false)
@@ -51,12 +52,14 @@ func (m *source) precopy() (err error) {
 		if err := m.way.nameFiles(); err != nil { // a young process keeps loading libraries
 			return err
 		}
-		if len(m.plan.Rounds) == 0 {
-			m.takeTurn()
+		if len(m.plan.Rounds) == 0 && m.takeTurn() {
+			if err := m.way.nameFiles(); err != nil {
+				return err
+			}
 		}
 		step, why := m.plan.Next()
-		if fits := m.plan.Fits(); len(m.plan.Rounds) == 0 || m.copier.Left() > max(fits/2, leastQuiet) { // slower than expected
-			if m.copier.Quiet = min(m.copier.Quiet, fits/4); step == migrator.Freeze && m.plan.Limit > 0 {
+		if quiet := m.plan.Quiet(m.copier.Quiet, m.copier.Left()); quiet < m.copier.Quiet {
+			if m.copier.Quiet = quiet; step == migrator.Freeze {
 				step = migrator.Copy
 			}
 		}

@@ -76,6 +76,7 @@ type source struct {
 	clk     thaw.Clocks
 	took    phases     // durations of the parts of the freeze
 	late    [3]int64   // see wire.CommitBody.Late
+	frozen  time.Time  // when the freeze began
 	stood   time.Time  // when precopy stopped the processes; zero: they run
 	runners []*runners // one for each member
 	insists bool       // see insist
@@ -212,9 +213,6 @@ func (m *source) clocks() error {
 // run does all steps that touch the processes. It runs on the tracer's thread.
 func (m *source) run() error {
 	defer func() {
-		if m.hasTurn {
-			<-m.env.Turn
-		}
 		m.copier.Close()
 		m.way.close(m.end.State == migrator.Gone)
 	}()
@@ -222,9 +220,12 @@ func (m *source) run() error {
 	if err == nil {
 		err = m.precopy()
 	}
-	f0 := time.Now()
+	m.frozen = time.Now()
 	if err == nil {
-		err = m.handOver(f0)
+		err = m.handOver()
+	}
+	if m.hasTurn {
+		<-m.env.Turn
 	}
 	var watched *snapshot.WatchedError
 	if errors.As(err, &watched) {
@@ -233,11 +234,11 @@ func (m *source) run() error {
 	if err != nil {
 		return m.way.fail(err)
 	}
-	return m.commit(f0)
+	return m.commit()
 }
 
 // handOver freezes the processes, sends the cut, and parks them. If it succeeds, only Commit is missing.
-func (m *source) handOver(began time.Time) error {
+func (m *source) handOver() error {
 	m.s.hurry(m.offer.Homeward && m.plan.Must)
 	if err := m.s.Err(); err != nil {
 		return err
@@ -254,7 +255,7 @@ func (m *source) handOver(began time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := m.withinBudget(began, func() error { return m.sendCut(b) }); err != nil {
+	if err := m.withinBudget(func() error { return m.sendCut(b) }); err != nil {
 		return err
 	}
 	m.took.mark("ready")
@@ -292,18 +293,23 @@ func (m *source) cut() (*snapshot.Batch, error) {
 
 // withinBudget calls send, and cuts the connection if the link or the target is slower than predicted. The
 // other steps of a freeze have no such limit: to undo them takes as long as to finish them.
-func (m *source) withinBudget(frozen time.Time, send func() error) error {
+func (m *source) withinBudget(send func() error) error {
 	if m.plan.Must {
 		return send()
 	}
 	late := func() error {
-		return fmt.Errorf("the freeze has lasted %v, and max_freeze is %v", time.Since(frozen).Round(time.Millisecond), m.plan.Budget)
+		return fmt.Errorf("the freeze has lasted %v, and max_freeze is %v", time.Since(m.frozen).Round(time.Millisecond), m.plan.Budget)
 	}
-	timer := time.AfterFunc(m.plan.Patience(time.Since(frozen)), func() { m.s.cut(late()) })
+	timer := time.AfterFunc(m.plan.Patience(time.Since(m.frozen)), func() { m.s.cut(late()) })
 	if err := send(); timer.Stop() {
 		return err
 	}
 	return late()
+}
+
+// ping is Stream.Probe within the budget of the freeze.
+func (m *source) ping(short bool) error {
+	return m.withinBudget(func() error { return m.s.Probe(m.offer.Epoch, short) })
 }
 
 // sendCut sends the rest of the memory and the images, and waits until the target is ready.
@@ -323,13 +329,13 @@ func (m *source) sendCut(b *snapshot.Batch) error {
 	return err
 }
 
-// commit sends Commit and waits for Running. The freeze began at f0.
-func (m *source) commit(f0 time.Time) error {
+// commit sends Commit and waits for Running.
+func (m *source) commit() error {
 	m.way.committing()
 	if _, err := m.on(migrator.EvCommit); err != nil {
 		return err
 	}
-	err := m.s.Send(wire.Commit, m.offer.Epoch, wire.Encode(wire.CommitBody{Frozen: uint64(time.Since(f0)), Late: m.late}))
+	err := m.s.Send(wire.Commit, m.offer.Epoch, wire.Encode(wire.CommitBody{Frozen: uint64(time.Since(m.frozen)), Late: m.late}))
 	if err == nil {
 		err = AtCommit.Hit()
 	}
@@ -338,7 +344,7 @@ func (m *source) commit(f0 time.Time) error {
 	}
 	switch {
 	case err == nil:
-		m.out.Stats.Freeze = time.Since(f0)
+		m.out.Stats.Freeze = time.Since(m.frozen)
 		m.took.mark("commit")
 		m.env.Log.Debug("move completed; time of each phase of the freeze", append([]any{"process", m.offer.Process, "homeward", m.offer.Homeward, "for", m.out.Stats.Freeze}, m.took.took...)...)
 		if m.offer.Homeward { // the guests are killed after this, whatever happens

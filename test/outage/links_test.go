@@ -143,13 +143,27 @@ func TestBalancerGivesUp(t *testing.T) {
 	c := linked(t, lab.Options{Name: "givesup", Link: "fast", CPUs: []float64{0.2}, Policy: "default"})
 	onNode(t, c, "n2", "mosixctl block")
 	onNode(t, c, "n1", "timeout 100 sh -c 'while :; do :; done' >/dev/null 2>&1 &") // root's process stays
-	s := scribble(t, c, "32 1 random")                                              // a smaller one would be slowed down and moved
+	s := scribble(t, c, "48 1 random")                                              // a smaller one would be slowed down and moved
 	onNode(t, c, "n2", "mosixctl unblock")
 	until(t, c, 90*time.Second, "a move is given up", func() bool { return strings.Contains(onNode(t, c, "n1", "mosixctl moves --json"), "max_freeze") })
 	if p, err := c.Process("n1", s.pid); err != nil || p.WrittenPerSecond < 12e6 || p.Moves > 0 {
 		t.Errorf("%+v, %v", p, err)
 	}
 	s.end("n1")
+}
+
+// TestLongFreeze: the balancer gives a freeze up for a slow target, but not for steps that are already done.
+func TestLongFreeze(t *testing.T) {
+	t.Parallel()
+	c := linked(t, lab.Options{Name: "longfreeze", CPUs: []float64{0.1}, Policy: "default"})
+	if err := errors.Join(c.Arm("n1", ferry.AtPark.Name()+" delay 800ms"), c.Arm("n2", ferry.AtComplete.Name()+" delay 2s once")); err != nil {
+		t.Fatal(err)
+	}
+	onNode(t, c, "n1", "timeout 100 sh -c 'while :; do :; done' >/dev/null 2>&1 &") // root's process stays
+	scribble(t, c, "1 1 random").end("n2")
+	if moves := onNode(t, c, "n1", "mosixctl moves --json"); !strings.Contains(moves, "the freeze has lasted") {
+		t.Errorf("no move was given up: %s", moves)
+	}
 }
 
 // TestBadLinks: stalls, loss and a broken connection abort no move, and nothing is sent twice.
