@@ -3,12 +3,15 @@ package survive
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"syscall"
 	"testing"
 
+	"mosix/internal/fault"
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/node/api"
+	"mosix/node/ferry"
 	"mosix/test/cluster"
 )
 
@@ -36,6 +39,32 @@ gate("end"); print(sum == zlib.crc32(memory))`)
 		must(t, s.touch("back-"+step))
 	}
 	if out := s.lose(); out != "True\nTrue\nTrue\nTrue\n" {
+		t.Errorf("got %q", out)
+	}
+}
+
+// TestCrashDuringAReturn: an agent dies while a guest returns to the pages that its host has kept.
+func TestCrashDuringAReturn(t *testing.T) {
+	crashes := []struct {
+		node  id.Node
+		point *fault.Point
+	}{{"n1", ferry.AtRound}, {"n2", ferry.AtPages}, {"n2", ferry.AtComplete}, {"n1", ferry.AtPark}}
+	s := startTrial(t, fmt.Sprintf(`
+import subprocess, zlib
+memory = bytearray(os.urandom(8 << 20)); print(); gate("go")
+for step in range(%d):
+    subprocess.run("true"); memory[step << 20] ^= 1
+    sum = zlib.crc32(memory); open(f"forked-{step}", "w"); gate(f"back-{step}"); print(sum == zlib.crc32(memory))
+gate("end")`, len(crashes)))
+	for step, c := range crashes {
+		must(t, Await("the fork", func() bool { return s.exists(fmt.Sprint("forked-", step)) }))
+		must(t, s.Arm(c.node, c.point.Name()+" crash once"))
+		if r, err := s.Migrate("n1", cluster.User1, s.cmd.PID(), "n2"); r.Result == api.ResultMoved || !s.Hit(c.node, c.point.Name()) {
+			t.Fatalf("no crash at %v: %+v, %v", c.point, r, err)
+		}
+		must(t, errors.Join(s.StartAgent(c.node), s.send(t.Context(), s.cmd.PID(), "n2"), s.touch(fmt.Sprint("back-", step))))
+	}
+	if out := s.lose(); out != strings.Repeat("True\n", len(crashes)) {
 		t.Errorf("got %q", out)
 	}
 }
