@@ -3,8 +3,6 @@ package balancer
 import (
 	"fmt"
 	"time"
-
-	"mosix/migrator"
 )
 
 // Link is the network between two nodes. The zero Link stands for one that costs nothing.
@@ -25,8 +23,9 @@ const (
 
 // Numbers of round trips.
 const (
-	forkTrips = 5
-	moveTrips = 20 // with the connection, the offer, the clocks and the checksums of files
+	forkTrips   = 5
+	freezeTrips = 4
+	moveTrips   = 20 // with the connection, the offer, the clocks and the checksums of files
 )
 
 // Call returns the duration of a forwarded call.
@@ -82,11 +81,14 @@ func (v View) cost(c Candidate, t Node) time.Duration {
 	return d
 }
 
+// A process whose memory fits into so many freezes is slowed down for its move (see migrator.Precopy).
+const brakedFreezes = 6
+
 // freezesLong returns a reason if a move of c over l would stop it for longer than v.MaxFreeze. The
 // freeze sends what the process writes in that time.
 func (v View) freezesLong(c Candidate, l Link) string {
-	freeze := (migrator.FreezeTrips * l.RoundTrip).Seconds() + l.carry(min(float64(c.Bytes), c.Written*v.MaxFreeze.Seconds()))
-	if v.MaxFreeze == 0 || l.carry(float64(c.Bytes)) <= migrator.BrakedFreezes*(v.MaxFreeze-migrator.FreezeTrips*l.RoundTrip).Seconds() || freeze <= v.MaxFreeze.Seconds() {
+	freeze := (freezeTrips * l.RoundTrip).Seconds() + l.carry(min(float64(c.Bytes), c.Written*v.MaxFreeze.Seconds()))
+	if v.MaxFreeze == 0 || l.carry(float64(c.Bytes)) <= brakedFreezes*(v.MaxFreeze-freezeTrips*l.RoundTrip).Seconds() || freeze <= v.MaxFreeze.Seconds() {
 		return ""
 	}
 	return fmt.Sprintf("it writes %s of its memory per second, and on a link of %s it would stand still for longer than max_freeze, %v", bytesText(uint64(c.Written)), l, v.MaxFreeze)

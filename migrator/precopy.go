@@ -44,10 +44,10 @@ const (
 )
 
 const (
-	// FreezeTrips counts the round trips in a freeze: for Ready, two probes and Commit.
-	FreezeTrips = 4
-	// BrakedFreezes is how many freezes the memory of a process may fill that is slowed down for the balancer.
-	BrakedFreezes = 6
+	// freezeTrips counts the round trips in a freeze: for Ready, two probes and Commit.
+	freezeTrips = 4
+	// brakedFreezes is how many freezes the memory of a process may fill that is slowed down for the balancer.
+	brakedFreezes = 6
 	// brakedDelay is how many times as long as that its round may take, because the link or an agent is busy.
 	brakedDelay = 4
 
@@ -76,7 +76,7 @@ func (p *Precopy) rate(now Round) float64 {
 
 // Predict returns the length of a freeze in which so many bytes must be sent.
 func (p *Precopy) Predict(bytes uint64) time.Duration {
-	return FreezeTrips*p.RoundTrip + seconds(float64(bytes)/p.rate(Round{}))
+	return freezeTrips*p.RoundTrip + seconds(float64(bytes)/p.rate(Round{}))
 }
 
 // Patience returns how long the link and the target may take for the rest of a freeze that has lasted so long.
@@ -98,7 +98,7 @@ func (p *Precopy) Quiet(was, left uint64) uint64 {
 func (p *Precopy) Fits() uint64 { return p.fits(p.rate(Round{})) }
 
 func (p *Precopy) fits(rate float64) uint64 {
-	return uint64(rate * max(p.Budget-FreezeTrips*p.RoundTrip, 0).Seconds())
+	return uint64(rate * max(p.Budget-freezeTrips*p.RoundTrip, 0).Seconds())
 }
 
 func seconds(s float64) time.Duration { return time.Duration(min(s, 1e6) * 1e9) }
@@ -152,7 +152,7 @@ func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
 		}
 	}
 	if p.braked { // others use its processor meanwhile, and what it writes would be sent again
-		if expected := BrakedFreezes * p.Budget; now.Took > expected && max(now.Took, seconds(float64(now.Size)/rate)) > brakedDelay*expected {
+		if expected := brakedFreezes * p.Budget; now.Took > expected && max(now.Took, seconds(float64(now.Size)/rate)) > brakedDelay*expected {
 			return GiveUp, 0
 		}
 		if p.slows, p.stopped = true, true; stood < p.Budget/2 {
@@ -185,7 +185,7 @@ func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
 // brakes reports whether a process that writes too fast is slowed down, although its move could be given up.
 // That takes a few budgets at most, in which others use its processor. A new process fills its heap like this.
 func (p *Precopy) brakes(r Round) bool {
-	p.braked = p.braked || max(r.Size, r.Written) <= BrakedFreezes*p.fits(p.Bandwidth)
+	p.braked = p.braked || max(r.Size, r.Written) <= brakedFreezes*p.fits(p.Bandwidth)
 	return p.braked
 }
 

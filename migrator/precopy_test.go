@@ -32,7 +32,7 @@ func (w writer) copy(must bool) (c copied) {
 	var stood time.Duration
 	for {
 		if c.step, _ = p.Next(); c.step == Freeze || c.step == GiveUp {
-			c.freeze = FreezeTrips*w.trip + seconds(left/w.link)
+			c.freeze = freezeTrips*w.trip + seconds(left/w.link)
 			return c
 		}
 		if c.step == Copy {
