@@ -14,6 +14,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
+	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/migrator"
 	"mosix/node/api"
@@ -99,7 +100,21 @@ func (a *away) silentSince() (heard time.Time, silent bool) {
 	if !asked.IsZero() && !homing && (quiet > silentWhenDead || time.Since(asked) > silentWhenAsked+4*a.h.LinkTo(a.where).RoundTrip) && a.copies.valid() {
 		return heard, true
 	}
-	return heard, !homing && quiet >= silentWhenDead && (quiet >= silentAnyway || a.h.Member(a.where) != peer.Alive)
+	return heard, !homing && quiet >= silentWhenDead && (quiet >= silentAnyway || a.h.Member(a.where) != peer.Alive || a.blocksOthers(heard))
+}
+
+// blocksOthers reports whether a protected process has a file lock, and has done little between its copy and
+// the time heard. Its takeover must not wait for silentAnyway: users of SQLite commonly give up on a lock after 5 s.
+func (a *away) blocksOthers(heard time.Time) bool {
+	if !a.copies.valid() || heard.Sub(a.copies.describe().At) > silentWhenDead {
+		return false
+	}
+	pid := int(a.r.id.PID)
+	fds, _ := procfs.Default.FDNumbers(pid) // empty if the process has ended
+	return slices.ContainsFunc(fds, func(fd int) bool {
+		info, err := procfs.Default.FDInfo(pid, fd)
+		return err == nil && len(info.Locks) > 0
+	})
 }
 
 // endedUnheard reports whether the process has ended at home while its host was not connected. The

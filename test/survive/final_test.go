@@ -1,6 +1,7 @@
 package survive
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -163,5 +164,24 @@ while children:
 print(missed)`)
 	if got := s.rest(); got != "0\n" {
 		t.Errorf("times has missed %q children", got)
+	}
+}
+
+// TestLostInATransaction: a host loses a guest that has locked a database, and stays a member. A neighbour
+// gets the lock within Python's default timeout.
+func TestLostInATransaction(t *testing.T) {
+	s := startTrial(t, `
+import sqlite3
+if os.fork() == 0: gate("end"); sqlite3.connect("db").execute("begin exclusive"); os._exit(0)
+db = sqlite3.connect("db"); print(); gate("go")
+db.execute("begin exclusive"); open("locked", "w"); gate("end"); db.rollback(); print(os.wait()[1])`)
+	must(t, Await("the lock", func() bool { return s.exists("locked") }))
+	if where := s.where(s.cmd.PID()); where != "n2" {
+		t.Fatalf("it runs on %q", where)
+	}
+	_, err := s.AgentKill("n2")
+	must(t, errors.Join(err, s.KillGuests("n2"), s.touch("end"), s.StartAgent("n2")))
+	if out := s.rest(); out != "0\n" {
+		t.Errorf("the neighbour has ended with status %q", out)
 	}
 }
