@@ -82,7 +82,7 @@ func (v View) cost(c Candidate, t Node) time.Duration {
 }
 
 // A process whose memory fits into so many freezes is slowed down for its move (see migrator.Precopy).
-const brakedFreezes = 6
+const brakedFreezes = 4
 
 // freezesLong returns a reason if a move of c over l would stop it for longer than v.MaxFreeze. The
 // freeze sends what the process writes in that time.

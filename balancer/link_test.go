@@ -37,7 +37,7 @@ func TestLinksDecide(t *testing.T) {
 		"is large":          {func(c *balancer.Candidate) { c.Bytes = 200 << 20 }, "for moving 200 MiB"},
 		"makes calls":       {func(c *balancer.Candidate) { c.Sends.Calls = 300 }, "for its calls to home"},
 		"reads":             {func(c *balancer.Candidate) { c.Sends.Bytes = 16 << 20 }, "for its calls to home"},
-		"writes its memory": {func(c *balancer.Candidate) { c.Bytes, c.Written = 12<<20, 50<<20 }, "max_freeze"},
+		"writes its memory": {func(c *balancer.Candidate) { c.Bytes, c.Written = 8<<20, 50<<20 }, "max_freeze"},
 	} {
 		c := old(101, 10*time.Second)
 		x.change(&c)

@@ -47,7 +47,7 @@ const (
 	// freezeTrips counts the round trips in a freeze: for Ready, two probes and Commit.
 	freezeTrips = 4
 	// brakedFreezes is how many freezes the memory of a process may fill that is slowed down for the balancer.
-	brakedFreezes = 6
+	brakedFreezes = 4
 	// brakedDelay is how many times as long as that its round may take, because the link or an agent is busy.
 	brakedDelay = 4
 
@@ -151,14 +151,8 @@ func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
 			return GiveUp, 0
 		}
 	}
-	if p.braked { // others use its processor meanwhile, and what it writes would be sent again
-		if expected := brakedFreezes * p.Budget; now.Took > expected && max(now.Took, seconds(float64(now.Size)/rate)) > brakedDelay*expected {
-			return GiveUp, 0
-		}
-		if p.slows, p.stopped = true, true; stood < p.Budget/2 {
-			return Stand, min(p.Budget/2-stood, p.Budget/8)
-		}
-		return Copy, leastRun
+	if expected := brakedFreezes * p.Budget; p.braked && now.Took > expected && max(now.Took, seconds(float64(now.Size)/rate)) > brakedDelay*expected {
+		return GiveUp, 0
 	}
 	if p.run > 0 && now.Written > p.wrote {
 		p.speed = max(p.speed, float64(now.Written-p.wrote)/p.run.Seconds())
@@ -188,9 +182,6 @@ func (p *Precopy) brakes(r Round) bool {
 	p.braked = p.braked || max(r.Size, r.Written) <= brakedFreezes*p.fits(p.Bandwidth)
 	return p.braked
 }
-
-// Braked reports whether the process only runs for moments, however little it writes.
-func (p *Precopy) Braked() bool { return p.braked }
 
 // Slowed reports whether Look has stopped the process in any round.
 func (p *Precopy) Slowed() bool { return p.stopped }

@@ -74,11 +74,7 @@ func TestPrecopy(t *testing.T) {
 	if c := young.copy(false); c.step != Freeze || c.freeze > 500*time.Millisecond || c.longest > 300*time.Millisecond || c.took > 4*time.Second {
 		t.Errorf("the balancer's move of a process that fills its heap: %+v", c)
 	}
-	throttled := writer{size: 200 * mib, hot: 200 * mib, writes: 40 * mib, link: 20 * mib, known: 110 * mib}
-	if c := throttled.copy(false); c.step != Freeze || c.longest > 300*time.Millisecond || c.sent > 1.2*throttled.size {
-		t.Errorf("a busy agent sends a process that it slows down more than once: %+v", c)
-	}
-	throttled.link = 4 * mib
+	throttled := writer{size: 200 * mib, hot: 200 * mib, writes: 40 * mib, link: 4 * mib, known: 110 * mib}
 	if c := throttled.copy(false); c.step != GiveUp || c.slowed > 3*time.Second {
 		t.Errorf("a process is slowed down for long on a link that is far slower than expected: %+v", c)
 	}

@@ -113,7 +113,7 @@ func (m *source) round() (r migrator.Round, err error) {
 				return r, m.endEarly(err, done, ended)
 			}
 		}
-		if ran && !m.plan.Braked() || ended {
+		if ran || ended {
 			r.Written = m.copier.Written()
 		}
 		r.Bytes, r.Took = m.sink.memory.Load()-before, time.Since(t0)

@@ -143,7 +143,7 @@ func TestBalancerGivesUp(t *testing.T) {
 	c := linked(t, lab.Options{Name: "givesup", Link: "fast", CPUs: []float64{0.2}, Policy: "default"})
 	onNode(t, c, "n2", "mosixctl block")
 	onNode(t, c, "n1", "timeout 100 sh -c 'while :; do :; done' >/dev/null 2>&1 &") // root's process stays
-	s := scribble(t, c, "48 1 random")                                              // a smaller one would be slowed down and moved
+	s := scribble(t, c, "32 1 random")                                              // a smaller one would be slowed down and moved
 	onNode(t, c, "n2", "mosixctl unblock")
 	until(t, c, 90*time.Second, "a move is given up", func() bool { return strings.Contains(onNode(t, c, "n1", "mosixctl moves --json"), "max_freeze") })
 	if p, err := c.Process("n1", s.pid); err != nil || p.WrittenPerSecond < 12e6 || p.Moves > 0 {
