@@ -296,11 +296,10 @@ func (b *balance) stays(y *agent.Young, v *balancer.View) string {
 		return err.Error()
 	}
 	y.Birth.Files = f.Status.RSSFileBytes
-	y.Protect(exposureOf(f, n.protectOf(y.ID)))
 	if rs := append(eligible.Judge(f, n.balancerFor(f), nil), b.unfit(f, true)...); len(rs) > 0 {
 		return rs[0].Why
 	}
-	return ""
+	return y.Protect(exposureOf(f, n.protectOf(y.ID)), v)
 }
 
 // place lets the policy choose the node for a new process; "" means home. The chosen node has

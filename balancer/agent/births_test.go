@@ -84,3 +84,19 @@ func TestYoungProcessStays(t *testing.T) {
 		t.Errorf("it leaves with %v to live", y.Birth.Life)
 	}
 }
+
+// A worker with large tasks must not cross a slow link in the calm after one. A program that has read a file may.
+func TestCalmBetweenTasks(t *testing.T) {
+	for input, stays := range map[string]bool{"pipe:[1]": true, "/data": false} {
+		x := load.Process{PID: 1, CPU: 100 * time.Millisecond, ReadyTasks: 1, Young: true}
+		y := NewBirths("n1", nil, noon).Note(machine{}, Look{Found: []load.Process{x}}, noon)[0]
+		v, task := &balancer.View{Nodes: []balancer.Node{{Name: "far", Link: vpn}}}, Traffic{Calls: 130, Bytes: 8e6, Guessed: true}
+		var e Exposure
+		e.Holds(input, true, false)
+		first := y.Talks(task, v)
+		y.CPU *= 2
+		if later := y.Talks(task, v) + y.Protect(e, v); first == "" || (later != "") != stays {
+			t.Errorf("input from %s: first %q, later %q", input, first, later)
+		}
+	}
+}

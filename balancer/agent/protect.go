@@ -40,6 +40,9 @@ func (e *Exposure) Holds(link string, reads, writes bool) {
 	}
 }
 
+// isFed reports whether the process can only read what others send to it.
+func (e Exposure) isFed() bool { return (e.readsPipe || e.socket) && !e.readsFile }
+
 // output divides the traffic of a process, per second of its CPU time.
 type output struct {
 	calls, bytes float64 // its writes
@@ -54,7 +57,7 @@ func (e Exposure) protection(all balancer.Rates, out output, opens bool) balance
 		return balancer.Protection{}
 	}
 	p := balancer.Protection{On: true, Bytes: e.Private, Forks: all.Forks, Held: (e.Strict || e.writesFile) && out.calls > 0}
-	if (e.readsPipe || e.socket) && !e.readsFile && !opens {
+	if e.isFed() && !opens {
 		p.Forced, p.Piped = out.messages, out.streamed
 	}
 	switch {
@@ -74,7 +77,13 @@ func (t *Talk) protect(c *balancer.Candidate, e Exposure) {
 	c.Files, c.Protection = e.Files, e.protection(t.Sends, t.out, c.Brief)
 }
 
-// Protect sets y.Birth.Protection. It follows Talks, which measures the traffic.
-func (y *Young) Protect(e Exposure) {
+// Protect sets y.Birth.Protection. It follows Talks, which measures the traffic, and has the same result.
+// A worker that is fed by a pipe or a socket is calm between two tasks, so its whole life counts.
+func (y *Young) Protect(e Exposure, v *balancer.View) string {
 	y.Birth.Protection = e.protection(y.Birth.Sends, y.out, y.worker)
+	if !e.isFed() || y.brief || y.bulk <= y.Birth.Sends.Bytes {
+		return ""
+	}
+	y.Birth.Sends.Bytes = y.bulk
+	return bar(&y.Birth.Barred, v, y.Birth.Sends, talkMost)
 }

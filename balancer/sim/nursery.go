@@ -78,8 +78,7 @@ func (s *nursery) look(sampled bool) {
 		if j == nil { // it is older than this agent
 			continue
 		}
-		if s.births.TooShort(y, look.Costs) == "" && y.Talks(c.traffic(j, y.CPU.Seconds()), &v) == "" {
-			y.Protect(c.exposure(y.RSS))
+		if s.births.TooShort(y, look.Costs) == "" && y.Talks(c.traffic(j, y.CPU.Seconds()), &v) == "" && y.Protect(c.exposure(y.RSS), &v) == "" {
 			s.place(y, nil)
 		}
 		j.loads = y.Loads()
