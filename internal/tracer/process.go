@@ -97,7 +97,9 @@ func Open(pid int, code *stub.Code) (*Process, error) {
 	}
 	m, err := kern.OpenMem(pid)
 	if err != nil {
-		pidfd.Close()
+		if pidfd.Close(); errors.Is(err, os.ErrNotExist) { // it was reaped after PidfdOpen
+			return nil, fmt.Errorf("%w (%v)", ErrGone, err)
+		}
 		return nil, gone(err)
 	}
 	return &Process{PID: pid, Mem: m, Pidfd: pidfd, Code: code, threads: map[int]*Thread{}, unstopped: map[int]bool{}}, nil
