@@ -91,12 +91,11 @@ func startLoop(t testing.TB, c *cluster.Cluster, node id.Node, prefix string) in
 	return pid
 }
 
-// TestPriorities: a guest has the priorities that it has at home. It leaves a host whose own work needs
-// the processor.
+// TestPriorities: a guest has the priorities that it has at home.
 func TestPriorities(t *testing.T) {
 	t.Parallel()
-	c := cluster.Start(t, lab.Options{Name: "priorities", Nodes: 2, CPUs: []float64{0.1}, Policy: "default"})
-	runScript(t, c, cluster.Root, "mosixctl stay") // or the balancer may move the loop before the command does
+	// The commands that look at the guest load its host, so a balancer would rightly send it home.
+	c := cluster.Start(t, lab.Options{Name: "priorities", Nodes: 2, CPUs: []float64{0.1}, Policy: "none"})
 	pid := startLoop(t, c, "n1", "nice -n 7 chrt -b 0 ionice -c 3")
 	runScript(t, c, cluster.User1, "mosixctl migrate %d n2", pid)
 	for _, nice := range []int{7, 12} {
@@ -109,6 +108,15 @@ func TestPriorities(t *testing.T) {
 			t.Fatalf("the guest has %q, want %q", got, want)
 		}
 	}
+}
+
+// TestStarvingGuest: a guest leaves a host whose own work needs the processor.
+func TestStarvingGuest(t *testing.T) {
+	t.Parallel()
+	c := cluster.Start(t, lab.Options{Name: "starving", Nodes: 2, CPUs: []float64{0.1}, Policy: "default"})
+	runScript(t, c, cluster.Root, "mosixctl stay") // or the balancer may move the loop before the command does
+	pid := startLoop(t, c, "n1", "nice -n 12")
+	runScript(t, c, cluster.User1, "mosixctl migrate %d n2", pid)
 	runScript(t, c, cluster.Root, "mosixctl block") // so the loop of n2 stays there
 	startLoop(t, c, "n2", "")
 	if _, ok := cluster.Until(time.Minute, func() bool { p, _ := c.Process("n1", pid); return p.State == api.ProcessHome }); !ok {
