@@ -76,7 +76,13 @@ func measureAll() (rows []row, err error) {
 		if b.keep, err = os.MkdirTemp("", "mosix-everyday-"); err != nil {
 			return nil, err
 		}
-		defer os.RemoveAll(b.keep)
+		defer func() {
+			if slices.ContainsFunc(rows, row.wrong) {
+				fmt.Fprintln(os.Stderr, "everyday: the logs stay in", b.keep)
+			} else {
+				err = errors.Join(err, os.RemoveAll(b.keep))
+			}
+		}()
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
