@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -90,8 +91,9 @@ func (d *Devices) watch(name string, f *os.File) {
 	for {
 		n, err := f.Read(b)
 		d.mu.Lock()
-		back := n > 0 && time.Since(d.input.Last) > longPause
-		if n > 0 {
+		used := byPerson(b[:n])
+		back := used && time.Since(d.input.Last) > longPause
+		if used {
 			d.input.Last, d.input.Device = time.Now(), filepath.Join(d.Dir, name)
 		}
 		if err != nil || n == 0 {
@@ -106,4 +108,15 @@ func (d *Devices) watch(name string, f *os.File) {
 		}
 		time.Sleep(pause)
 	}
+}
+
+// byPerson reports whether the events b have more than switches, such as that of a jack, and lamps.
+func byPerson(b []byte) bool {
+	const size, kind, syn, sw, led = 24, 16, 0, 5, 0x11 // struct input_event
+	for e := range slices.Chunk(b, size) {
+		if len(e) < size || e[kind] != syn && e[kind] != sw && e[kind] != led {
+			return true
+		}
+	}
+	return false
 }

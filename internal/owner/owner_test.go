@@ -82,7 +82,7 @@ func TestDevices(t *testing.T) {
 			return err
 		}
 		defer f.Close()
-		_, err = f.Write(make([]byte, 24))
+		_, err = f.Write([]byte{16: 1, 23: 0}) // a key
 		return err
 	}
 	if err := press(filepath.Join(dir, "event1")); err == nil {
@@ -103,5 +103,12 @@ func TestDevices(t *testing.T) {
 	<-noticed
 	if len(noticed) > 0 {
 		t.Error("the second of two keys was reported as the end of a pause")
+	}
+}
+
+func TestJackIsNoPerson(t *testing.T) {
+	jack, key := []byte{16: 5, 47: 0}, []byte{16: 1, 47: 0} // each with its EV_SYN
+	if byPerson(jack) || !byPerson(append(jack, key...)) {
+		t.Error("only the key shows a person")
 	}
 }
