@@ -40,7 +40,7 @@ type Node struct {
 	MemFree  uint64        // bytes
 	MemTotal uint64        // bytes
 	Link     Link          `json:"-"` // from the node that decides to this one
-	// Protects says that the node can send copies of its guests home. With WholeCopies each copy has all
+	// Protects says that the node can send copies of its guests home. With WholeCopies each copy reads all
 	// private memory, because the kernel does not report written pages.
 	Protects, WholeCopies bool
 	CopiesOnDisk          bool // a process of this home has its copy on disk, and needs memory to return
@@ -52,10 +52,14 @@ type Node struct {
 	Now         float64
 	MemPromised uint64 // self: bytes reserved for accepted processes that have not arrived
 	MemFalls    uint64 // self: bytes/s by which MemFree fell; minimum of the last two periods
+
+	Cores load.Cores `json:",omitzero"` // which of its CPUs are slower than Speed
 }
 
 // Capacity returns the capacity of the node.
-func (n Node) Capacity() load.Capacity { return load.Capacity{CPUs: n.CPUs, Speed: n.Speed} }
+func (n Node) Capacity() load.Capacity {
+	return load.Capacity{CPUs: n.CPUs, Speed: n.Speed, Cores: n.Cores}
+}
 
 // Candidate is a process that runs on this node, either at its home or as a guest.
 type Candidate struct {
@@ -140,7 +144,7 @@ type Decision struct {
 type Offer struct {
 	Process  id.Process
 	From     id.Node
-	Load     float64 // load of the source, including the process
+	Load     float64 // load of the source, including the process; see load.Capacity.Even
 	CPUs     float64 // number of processors of the source
 	Speed    float64 // processor speed of the source
 	Ready    float64 // ready tasks that the process adds

@@ -307,12 +307,12 @@ func (p Default) Pull(v View, now time.Duration, rng *rand.Rand) []id.Node {
 	// A node that has just become idle keeps its capacity for new processes. It pulls running
 	// processes only after it was idle for a whole period.
 	c := v.Self.Capacity()
-	if math.Max(v.Self.Now, v.Self.True)+c.Of(1) > c.Alone()*(1+p.Left) || v.Self.Unfit != "" {
+	if c.Even(math.Max(v.Self.Now, v.Self.True)+c.Of(1)) > c.Alone()*(1+p.Left) || v.Self.Unfit != "" {
 		return nil
 	}
 	var busy []Node
 	for _, n := range v.Nodes {
-		if n.Age <= p.MaxAge && n.Load > n.Capacity().Alone()+n.Capacity().Of(0.5) {
+		if n.Age <= p.MaxAge && n.Capacity().Even(n.Load) > n.Capacity().Alone()+n.Capacity().Of(0.5) {
 			busy = append(busy, n)
 		}
 	}

@@ -236,6 +236,9 @@ func aged(l float64, age time.Duration) float64 {
 	return 1 - (1-l)/(1+4*age.Seconds())
 }
 
+// clearlyFaster exceeds the error with which nodes measure their speed.
+const clearlyFaster = 1.1
+
 // judge returns the move of c to t, or the reason why c should stay. n is the load of this node.
 func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration) (Move, string) {
 	no := func(format string, args ...any) (Move, string) {
@@ -269,7 +272,8 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 	// A guest that goes home stops waiting for forwarded calls. If that gain alone is enough, the
 	// loads need not meet the classic rule.
 	homesick := c.wait(t.Node) == 0 && c.wait(v.Self) > g.needed
-	if t.load+added >= n && !homesick {
+	faster := m.priced && g.here > clearlyFaster*g.there // loads say little about nodes with other cores
+	if t.load+added >= n && !homesick && !faster {
 		return no("the load of %s would be %.2f + %.1f processes (%.2f) = %.2f, which is not below the mean load here, %.2f", t.Name, t.load, margin, added, t.load+added, n)
 	}
 	waits := c.wait(t.Node) - c.wait(v.Self)
@@ -300,13 +304,15 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 	why := fmt.Sprintf("the load of %s will be %.2f + %.1f processes (%.2f) = %.2f, which is below the mean load here, %.2f", t.Name, t.load, margin, added, t.load+added, n)
 	if homesick {
 		why = fmt.Sprintf("its system calls wait %.2f s for its home per second of CPU time", c.Talk)
+	} else if t.load+added >= n {
+		why = fmt.Sprintf("it gets faster cores on %s", t.Name)
 	}
 	return Move{
 		Process: c.Process, To: t.Name, Gain: g.value, Cost: cost,
 		Reason: fmt.Sprintf("%s; slowdown %.2f here, %.2f there; %.2f s of CPU time x %.2f gained > %.0f x %.2f s for moving %s",
 			why, g.here, g.there, c.CPU.Seconds(), g.value, m.CostFactor, cost.Seconds(), bytesText(c.Bytes)),
 		Offer: Offer{
-			Process: c.Process, From: v.Self.Name, Load: n, CPUs: v.Self.CPUs, Speed: v.Self.Speed, Ready: c.ReadyLast, Bytes: c.Bytes,
+			Process: c.Process, From: v.Self.Name, Load: v.Self.Capacity().Even(n), CPUs: v.Self.CPUs, Speed: v.Self.Speed, Ready: c.ReadyLast, Bytes: c.Bytes,
 		},
 	}, ""
 }

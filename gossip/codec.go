@@ -28,9 +28,9 @@ var ErrMalformed = errors.New("malformed gossip message")
 //
 //	version 1 | kind 1 | number of entries | entries
 //	entry: length of the rest | name 1+n | parts 1 | load | total memory, free memory (MiB) | age (10 ms)
-//	       | upper | cpus | speed | guests | away | capability bits | reserve
+//	       | upper | cpus | speed | guests | away | capability bits | reserve | slow cores, their pace, siblings
 //
-// The fields of the last line are optional: bits 0 to 6 of the parts byte say which are present. By
+// The fields of the last line are optional: the bits of the parts byte say which are present. By
 // default, upper equals load, cpus and speed are 1, and the others are 0. Loads, processors and
 // speeds are in thousandths. These numbers and the memory sizes are encoded by function short.
 //
@@ -45,6 +45,7 @@ const (
 	hasAway
 	hasCaps
 	hasReserve
+	hasCores
 )
 
 // short encodes v in fewer bytes if v is a multiple of unit. It returns (v/unit)<<1 for a multiple,
@@ -66,7 +67,7 @@ const (
 
 // appendEntry appends the encoded e to b.
 func appendEntry(b []byte, e *Entry) []byte {
-	var body [maxNameBytes + 2 + 11*binary.MaxVarintLen64]byte
+	var body [maxNameBytes + 2 + 12*binary.MaxVarintLen64]byte
 	n := e.Node[:min(len(e.Node), maxNameBytes)]
 	p := append(body[:0], byte(len(n)))
 	p = append(p, n...)
@@ -90,6 +91,12 @@ func appendEntry(b []byte, e *Entry) []byte {
 		if x.v != x.usual {
 			p[at] |= 1 << i
 			p = binary.AppendUvarint(p, x.sent)
+		}
+	}
+	if e.Cores != (Cores{}) {
+		p[at] |= hasCores
+		for _, v := range [...]uint16{e.Cores.Slow, e.Cores.PaceMilli, e.Cores.Siblings} {
+			p = binary.AppendUvarint(p, uint64(v))
 		}
 	}
 	b = binary.AppendUvarint(b, uint64(len(p)))
@@ -212,6 +219,9 @@ func (r *reader) entry() (Entry, bool) {
 	}
 	if parts&hasReserve != 0 {
 		e.ReserveMilli = f.shortMilli(unitLoad)
+	}
+	if parts&hasCores != 0 {
+		e.Cores = Cores{Slow: uint16(f.upTo(math.MaxUint16)), PaceMilli: uint16(f.upTo(math.MaxUint16)), Siblings: uint16(f.upTo(math.MaxUint16))}
 	}
 	if r.Bad || f.Bad || e.Node == "" {
 		r.Bad = true

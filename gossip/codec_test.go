@@ -31,7 +31,8 @@ func TestCodecRoundTrip(t *testing.T) {
 				Node:      id.Node(rapid.StringMatching(`[a-z0-9.-]{1,64}`).Draw(t, "node")),
 				LoadMilli: u("load"), UpperMilli: u("upper"), CPUMilli: u("cpus"), SpeedMilli: u("speed"),
 				MemTotal: uint64(u("total")) << 20, MemFree: uint64(u("free")) << 20, Guests: u("guests"), Away: u("away"),
-				Caps: rapid.Uint64().Draw(t, "caps"), ReserveMilli: u("reserve"), Age: time.Duration(u("age")) * 10 * time.Millisecond,
+				Cores: gossip.Cores{Slow: uint16(u("slow")), PaceMilli: uint16(u("pace")), Siblings: uint16(u("siblings"))},
+				Caps:  rapid.Uint64().Draw(t, "caps"), ReserveMilli: u("reserve"), Age: time.Duration(u("age")) * 10 * time.Millisecond,
 			})
 		}
 		got, err := gossip.Decode(m.Encode())

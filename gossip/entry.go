@@ -26,6 +26,14 @@ type Entry struct {
 	ReserveMilli uint32 // load reserved for incoming processes, a part of UpperMilli
 
 	Age time.Duration // time since the node measured its load; rounded up to 10 ms in messages
+
+	Cores Cores // zero if the node's processors are equal, or if an older agent has passed the entry on
+}
+
+// Cores counts the processors of a node that are not fast cores.
+type Cores struct {
+	Slow, PaceMilli uint16 // slow cores, and their speed in thousandths of a fast one
+	Siblings        uint16 // further hardware threads of cores
 }
 
 // Kind is the type of a message. Its values are part of the wire format.

@@ -122,7 +122,7 @@ func (b *balance) sample() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.snap, b.ended, b.guests = s, map[int]bool{}, guests
-	b.agent.Measure(agent.Measured{Load: s.Load, Capacity: load.Capacity{CPUs: s.CPUs, Speed: s.Speed}, Period: s.Period, MemFree: s.MemFree, MemTotal: s.MemTotal}, now())
+	b.agent.Measure(agent.Measured{Load: s.Load, Capacity: load.Capacity{CPUs: s.CPUs, Speed: s.Speed, Cores: s.Cores}, Period: s.Period, MemFree: s.MemFree, MemTotal: s.MemTotal}, now())
 }
 
 // noticeEndsLocked tells b.agent which busy processes have ended since the last sample. It is

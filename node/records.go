@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"mosix/balancer/agent"
 	"mosix/balancer/load"
 	"mosix/internal/id"
 	"mosix/node/api"
@@ -60,7 +61,7 @@ func (n *Node) sampleGains() {
 	hosts := map[id.Node]records.Pace{}
 	if n.home.Away("") > 0 {
 		for _, x := range n.peer.View() {
-			if c := (load.Capacity{CPUs: float64(x.CPUMilli) / 1000, Speed: float64(x.SpeedMilli) / 1000}); c.Speed > 0 {
+			if c := agent.Known(&x, "").Capacity(); c.Speed > 0 {
 				hosts[x.Node] = records.Pace{Speed: c.Speed / speed, Crowd: c.Slowdown(float64(x.UpperMilli)/1000) * c.Speed}
 			}
 		}

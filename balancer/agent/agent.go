@@ -94,12 +94,13 @@ const Closed = "it takes no guests"
 func (a *Agent) Entry(now time.Duration) gossip.Entry {
 	// Loads are rounded to hundredths, and memory to 1 or 16 MiB, to shorten the messages.
 	milli := func(v float64) uint32 { return uint32(max(v, 0)*100+0.5) * 10 }
-	unit := uint64(16 << 20)
+	unit, cores := uint64(16<<20), a.last.Capacity.Cores
 	if a.last.MemTotal < 4<<30 {
 		unit = 1 << 20
 	}
 	return gossip.Entry{Node: a.name, LoadMilli: milli(a.meter.Mean(now)), UpperMilli: milli(a.meter.Exported(now)), ReserveMilli: milli(a.meter.Promised(now)),
 		CPUMilli: milli(a.last.Capacity.CPUs), SpeedMilli: milli(a.last.Capacity.Speed),
+		Cores:    gossip.Cores{Slow: uint16(cores.Slow), PaceMilli: uint16(milli(cores.Pace)), Siblings: uint16(cores.Siblings)},
 		MemTotal: (a.last.MemTotal + unit - 1) / unit * unit, MemFree: a.last.MemFree / unit * unit, Caps: a.Caps}
 }
 
@@ -111,6 +112,7 @@ func Known(e *gossip.Entry, unfit string) balancer.Node {
 	}
 	return balancer.Node{Name: e.Node, Unfit: unfit, Exported: float64(e.UpperMilli) / 1000, Load: float64(e.LoadMilli) / 1000, Age: e.Age,
 		CPUs: float64(e.CPUMilli) / 1000, Speed: float64(e.SpeedMilli) / 1000, MemFree: e.MemFree, MemTotal: e.MemTotal,
+		Cores:    load.Cores{Slow: float64(e.Cores.Slow), Pace: float64(e.Cores.PaceMilli) / 1000, Siblings: float64(e.Cores.Siblings)},
 		Protects: e.Caps&Protects != 0, WholeCopies: e.Caps&WholeCopies != 0, CopiesOnDisk: e.Caps&CopiesOnDisk != 0}
 }
 
@@ -122,7 +124,7 @@ func (a *Agent) Self(unfit string, now time.Duration) balancer.Node {
 		moment = a.last.Capacity.Of(*a.counted + float64(a.meter.Pending()))
 	}
 	return balancer.Node{Name: a.name, Unfit: unfit, Exported: a.meter.Exported(now), Load: present, CPUs: a.last.Capacity.CPUs, Speed: a.last.Capacity.Speed,
-		MemFree: a.last.MemFree, MemTotal: a.last.MemTotal, Mean: a.meter.Mean(now), True: present, Now: moment,
+		MemFree: a.last.MemFree, MemTotal: a.last.MemTotal, Mean: a.meter.Mean(now), True: present, Now: moment, Cores: a.last.Capacity.Cores,
 		MemPromised: a.meter.PromisedBytes(now), MemFalls: a.falls.rate(), Protects: a.Caps&Protects != 0, WholeCopies: a.Caps&WholeCopies != 0}
 }
 
@@ -216,7 +218,7 @@ func (a *Agent) Costs() balancer.Costs { return a.costs }
 // Until the result is Done, the driver must send the offer to the nodes in Ask, and call Place
 // again.
 func Place(policy balancer.Policy, v balancer.View, p id.Process, b balancer.Birth, told []balancer.Told, now time.Duration, rng *rand.Rand) (balancer.Placement, balancer.Offer) {
-	o := balancer.Offer{Process: p, From: v.Self.Name, Load: v.Self.Now + v.Self.Capacity().Of(1), CPUs: v.Self.CPUs, Speed: v.Self.Speed, Ready: 1, Bytes: b.Bytes, Birth: true}
+	o := balancer.Offer{Process: p, From: v.Self.Name, Load: v.Self.Capacity().Even(v.Self.Now + v.Self.Capacity().Of(1)), CPUs: v.Self.CPUs, Speed: v.Self.Speed, Ready: 1, Bytes: b.Bytes, Birth: true}
 	placer, ok := policy.(balancer.Placer)
 	if !ok {
 		return balancer.Placement{Done: true, Why: fmt.Sprintf("policy %s starts every process at home", policy.Name())}, o

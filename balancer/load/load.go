@@ -15,7 +15,34 @@ import (
 // Capacity is the computing power of a node.
 type Capacity struct {
 	CPUs  float64 // number of processors, or the cgroup's CPU quota; 0 counts as 1
-	Speed float64 // speed of one processor, 1 = standard; 0 counts as 1
+	Speed float64 // speed of a fast core, 1 = standard; 0 counts as 1
+	Cores Cores
+}
+
+// Cores says how many of a node's processors are not fast cores. Loads count them like fast ones, as older agents do.
+type Cores struct {
+	Slow, Pace float64 // slow cores, and their speed relative to a fast one
+	Siblings   float64 // further hardware threads of cores
+}
+
+// siblingPace is what a second hardware thread adds to its core.
+const siblingPace = 0.25
+
+// Power returns the work that so many ready tasks do in a second. Linux fills fast cores, then slow ones, then siblings.
+func (c Capacity) Power(tasks float64) float64 {
+	tasks = min(tasks, c.cpus())
+	fast := min(tasks, max(1, c.cpus()-c.Cores.Slow-c.Cores.Siblings))
+	slow := min(tasks-fast, c.Cores.Slow)
+	return c.speed() * (fast + slow*c.Cores.Pace + (tasks-fast-slow)*siblingPace)
+}
+
+// Even returns the load that would slow a process down as l does, if all processors were fast cores.
+func (c Capacity) Even(l float64) float64 {
+	tasks := l * c.Value()
+	if c.Cores == (Cores{}) || tasks <= max(1, c.cpus()-c.Cores.Slow-c.Cores.Siblings) {
+		return l
+	}
+	return tasks / c.Power(tasks)
 }
 
 // Value returns the capacity in standard processors.
@@ -26,7 +53,7 @@ func (c Capacity) Alone() float64 { return 1 / (c.speed() * math.Min(1, c.cpus()
 
 // Slowdown returns the seconds that a process needs for one CPU second of a standard processor. l
 // is the node's load including that process.
-func (c Capacity) Slowdown(l float64) float64 { return math.Max(l, c.Alone()) }
+func (c Capacity) Slowdown(l float64) float64 { return math.Max(c.Even(l), c.Alone()) }
 
 // Of converts a number of ready tasks to load.
 func (c Capacity) Of(ready float64) float64 { return ready / c.Value() }

@@ -56,9 +56,10 @@ type Config struct {
 	Latency time.Duration // mean message delay, varied at random by ±50 %; default 0.5 ms
 	Loss    float64       // fraction of the gossip messages that are lost, 0 to 1
 
-	Speeds []float64 // speeds of the nodes, repeated if there are more nodes; default 1
-	CPUs   []float64 // processor counts, repeated like Speeds; default 1
-	RAM    []uint64  // memory sizes in bytes, repeated like Speeds; default 8 GiB
+	Speeds []float64    // speeds of the nodes, repeated if there are more nodes; default 1
+	CPUs   []float64    // processor counts, repeated like Speeds; default 1
+	Cores  []load.Cores // repeated like Speeds; default: all processors are fast cores
+	RAM    []uint64     // memory sizes in bytes, repeated like Speeds; default 8 GiB
 
 	// Links are the links of the nodes to their switch, repeated like Speeds. The worse link of a pair
 	// limits it. If Links is set, the agents must measure the links, and decide by them.
@@ -195,7 +196,11 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 func (c *Config) capacity(i int) load.Capacity {
-	return load.Capacity{CPUs: c.CPUs[i%len(c.CPUs)], Speed: c.Speeds[i%len(c.Speeds)]}
+	x := load.Capacity{CPUs: c.CPUs[i%len(c.CPUs)], Speed: c.Speeds[i%len(c.Speeds)]}
+	if len(c.Cores) > 0 {
+		x.Cores = c.Cores[i%len(c.Cores)]
+	}
+	return x
 }
 
 func (c *Config) ram(i int) uint64 { return c.RAM[i%len(c.RAM)] }
@@ -204,7 +209,7 @@ func (c *Config) ram(i int) uint64 { return c.RAM[i%len(c.RAM)] }
 func (c *Config) power() float64 {
 	sum := 0.0
 	for i := range c.Nodes {
-		sum += c.capacity(i).Value()
+		sum += c.capacity(i).Power(math.Inf(1))
 	}
 	return sum
 }

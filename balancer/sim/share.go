@@ -85,12 +85,7 @@ func (s *station) rate() float64 {
 	if len(s.jobs) == 0 {
 		return 0
 	}
-	cpus := s.capacity.CPUs
-	if cpus <= 0 {
-		cpus = 1
-	}
-	speed := s.capacity.Value() / cpus
-	return speed * math.Min(1, cpus/float64(len(s.jobs)))
+	return s.capacity.Power(float64(len(s.jobs))) / float64(len(s.jobs))
 }
 
 // own returns the number of jobs that are at home here.
@@ -114,7 +109,7 @@ func (s *station) rateOf(j *job) float64 {
 		if j.at == j.home {
 			share, among = 1-share, own
 		}
-		rate = s.capacity.Value() / cpus * min(1, share*cpus/among)
+		rate = s.capacity.Power(all) / min(all, cpus) * min(1, share*cpus/among)
 	}
 	return 1 / (1/rate + j.waits) // the other jobs do not get the time in which it waits
 }

@@ -3,6 +3,7 @@ package sim
 import (
 	"testing"
 
+	"mosix/balancer/load"
 	"mosix/test/soak"
 )
 
@@ -27,5 +28,26 @@ func TestDefaultIsNearTheYardsticks(t *testing.T) {
 	}
 	if def.MovesPerProcess > 0.35 {
 		t.Errorf("%.3f moves of each process, want 0.35 at most", def.MovesPerProcess)
+	}
+}
+
+// An office of ten machines with siblings, slow cores and several speeds. All pairs are open.
+func TestOffice(t *testing.T) {
+	soak.Only(t, "sim")
+	hybrid := func(fast, slow float64) load.Cores { return load.Cores{Slow: slow, Pace: 0.56, Siblings: fast} }
+	c := Config{Nodes: 10, Jobs: 20000, Warmup: 0.15, Seed: 11,
+		CPUs:   []float64{24, 20, 12, 16, 12, 12, 32, 16, 48, 48},
+		Speeds: []float64{1.8, 1.7, 1.7, 1.2, 1.15, 1.35, 1.8, 1.7, 1, 1},
+		Cores: []load.Cores{hybrid(8, 8), hybrid(6, 8), hybrid(2, 8), {Siblings: 8}, {Siblings: 6}, {Siblings: 6}, {Siblings: 16}, {Siblings: 8},
+			{Siblings: 24}, {Siblings: 24}}}
+	for _, c.Rho = range []float64{0.5, 0.8} {
+		play := func(policy string) float64 {
+			c.Policy = policy
+			return run(t, c).MeanSlowdown
+		}
+		got, best := play("default"), min(play("jsq"), play("oracle"))
+		if t.Logf("load %.1f: mean slowdown %.3f, the best yardstick %.3f", c.Rho, got, best); got > 1.15*best {
+			t.Error("want at most 1.15 times that")
+		}
 	}
 }

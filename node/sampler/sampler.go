@@ -51,8 +51,9 @@ type Snapshot struct {
 	Ready     float64 // ready tasks, averaged over the period
 	CPUs      float64 // number of processors, or the CPU quota if that is lower
 	Speed     float64 // speed of one processor
-	MemTotal  uint64  // bytes
-	MemFree   uint64  // bytes available without paging
+	Cores     load.Cores
+	MemTotal  uint64 // bytes
+	MemFree   uint64 // bytes available without paging
 	Period    time.Duration
 	Tasks     int       // number of tasks whose counters were read
 	Processes []Process // followed processes (see Options.Follow), sorted by PID
@@ -155,6 +156,9 @@ func (s *Sampler) Sample(now time.Duration) (Snapshot, error) {
 		s.speed = math.Float64frombits(v)
 	}
 	snap := Snapshot{Speed: s.speed, CPUs: s.cpus()}
+	if cores, online := machineCores(); snap.CPUs == float64(online) { // a quota or a cpuset may have any of them
+		snap.Cores = cores
+	}
 	up, err := s.files.uptime()
 	if err != nil {
 		return snap, fmt.Errorf("measure load: %w", err)
