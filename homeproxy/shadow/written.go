@@ -30,7 +30,7 @@ const (
 	// timed: data on ext4, xfs or btrfs. The first store to a clean page changes the ctime. So /proc
 	// is searched only once, for a process that has dirty pages mapped.
 	timed kind = iota
-	// searched: data on other local file systems, such as tmpfs. A store may leave no trace. So /proc
+	// searched: data on other file systems, such as tmpfs. A store may leave no trace. So /proc
 	// is searched for writers after each open, and IN_CLOSE_WRITE reports writers that have gone.
 	searched
 	// installed: a program, a library or a file of the system, which all processes open. Its mtime is
@@ -51,11 +51,12 @@ const (
 	stampStep = 20 * time.Millisecond
 )
 
-// Types of local file systems. On others, such as NFS, a file can change without an event.
+// Types of file systems. On others a file can change unnoticed. NFS shows a process the writes of another
+// machine only when its cached mtime changes.
 var (
 	timedTypes    = []int64{0xef53 /* ext */, 0x58465342 /* xfs */, 0x9123683e /* btrfs */}
 	searchedTypes = []int64{0x01021994 /* tmpfs */, 0x858458f6 /* ramfs */, 0x794c7630 /* overlay */, 0x2fc12fc1, /* zfs */
-		0xf2f52010 /* f2fs */, 0xca451a4e /* bcachefs */, 0x73717368 /* squashfs */, 0xe0f5e1e2 /* erofs */}
+		0xf2f52010 /* f2fs */, 0xca451a4e /* bcachefs */, 0x73717368 /* squashfs */, 0xe0f5e1e2 /* erofs */, 0x6969 /* nfs */}
 )
 
 // original is a file of which guests have copies.
@@ -67,6 +68,7 @@ type original struct {
 	wd    int32          // 0 if inotify cannot watch the file
 	// served: it is on FUSE. To begin a watch would wait for the server.
 	served bool
+	remote bool // it is on NFS
 
 	// watcher.mu guards the following fields.
 	users   map[*Copies]bool
@@ -129,7 +131,7 @@ func (c *Copies) add(a image.Area, writes bool) {
 	if i >= 0 && watcher.files[i].compareLocked() {
 		o.f.Close()
 		o = watcher.files[i]
-	} else if err := o.watchLocked(); err != nil {
+	} else if err := o.watchLocked(c.pid); err != nil {
 		o.f.Close()
 		c.spoil(err)
 		return
@@ -153,7 +155,12 @@ func openOriginal(pid int, a image.Area, writes bool) (*original, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("cannot watch %s: %w", a.Name, err)
 	}
-	o := &original{area: a, f: f, served: strings.HasPrefix(system, "fuse"), users: map[*Copies]bool{}}
+	o := &original{area: a, f: f, served: strings.HasPrefix(system, "fuse"), remote: kern.IsNFS(system), users: map[*Copies]bool{}}
+	if o.remote {
+		if _, err := o.askType(); err != nil {
+			return nil, err
+		}
+	}
 	o.stamp, err = kern.CachedOf(f)
 	switch st := o.stamp; {
 	case err != nil || !st.IsRegular():
@@ -165,12 +172,9 @@ func openOriginal(pid int, a image.Area, writes bool) (*original, error) {
 		!a.Shared && (isLibrary(a.Name) || fileOf(st) == fileAt(procfs.Default.Path(pid, "exe"))):
 		o.kind = installed
 	default:
-		var fs int64
-		if err := kern.InTime(kern.ServerTime, func() { fs, _, _ = kern.FSOf(f) }); err != nil {
-			f.Close()
-			return nil, fmt.Errorf("%s: %w", a.Name, err)
-		}
-		switch {
+		switch fs, err := o.askType(); {
+		case err != nil:
+			return nil, err
 		case slices.Contains(timedTypes, fs) && st.Ctime%1e9 != 0 && time.Since(time.Unix(0, st.Ctime)) > stampStep:
 			o.kind = timed
 		case slices.Contains(timedTypes, fs), slices.Contains(searchedTypes, fs):
@@ -183,13 +187,23 @@ func openOriginal(pid int, a image.Area, writes bool) (*original, error) {
 	return o, nil
 }
 
+// askType asks the file system for its type. If it does not answer, the file is closed.
+func (o *original) askType() (int64, error) {
+	var fs int64
+	if err := kern.InTime(kern.ServerTime, func() { fs, _, _ = kern.FSOf(o.f) }); err != nil {
+		o.f.Close()
+		return 0, fmt.Errorf("%s: %w", o.area.Name, err)
+	}
+	return fs, nil
+}
+
 // isLibrary reports whether the name of an area is that of a shared library.
 func isLibrary(name string) bool {
 	return strings.Contains(strings.TrimSuffix(path.Base(name), " (deleted)")+".", ".so.")
 }
 
 // watchLocked adds o to the watcher. Timed and installed files can do without inotify.
-func (o *original) watchLocked() (err error) {
+func (o *original) watchLocked(pid int) (err error) {
 	if watcher.n == nil {
 		if watcher.n, err = kern.InotifyOpen(); err == nil {
 			go watcher.n.Wait(func() bool {
@@ -202,6 +216,8 @@ func (o *original) watchLocked() (err error) {
 	}
 	if err == nil && o.served {
 		err = errors.New("a program serves it")
+	} else if err == nil && o.remote {
+		o.wd, err = o.watchRemote(watcher.n, pid)
 	} else if err == nil {
 		o.wd, err = watcher.n.Watch(o.f, o.events())
 	}
@@ -213,6 +229,23 @@ func (o *original) watchLocked() (err error) {
 	}
 	watcher.files = append(watcher.files, o)
 	return nil
+}
+
+// watchRemote begins the watch of a file on NFS, which process pid maps. The kernel may ask the server for
+// permission, and all shadows wait meanwhile. So openOriginal has seen that it answers.
+func (o *original) watchRemote(n *kern.Inotify, pid int) (int32, error) {
+	var wd int32
+	var failure error
+	err := kern.InTime(time.Second, func() {
+		failure = procfs.Default.OrAsOwner(pid, func() (err error) {
+			wd, err = n.Watch(o.f, o.events())
+			return err
+		})
+	})
+	if err != nil {
+		return 0, err
+	}
+	return wd, failure
 }
 
 // events returns the inotify events that matter for o.

@@ -35,3 +35,6 @@ func InTime(most time.Duration, f func()) error {
 func IsPacked(kind string) bool {
 	return strings.HasPrefix(kind, "fuse.squashfuse") || strings.HasPrefix(kind, "fuse.") && strings.HasSuffix(kind, ".AppImage")
 }
+
+// IsNFS reports whether a type of file system from mountinfo is NFS.
+func IsNFS(kind string) bool { return kind == "nfs" || kind == "nfs4" }

@@ -314,6 +314,7 @@ func Remove(path string) {
 	}
 	defer d.Close()
 	if d.checkIdle() == nil && d.Prune(0) == nil {
-		_, _, _, _ = d.root.Remove(recordName), d.root.Remove(claimName), d.root.Remove(lockName), os.Remove(path) // what stays only takes room
+		// NFS keeps a name for the lock until it is closed.
+		_, _, _, _, _ = d.root.Remove(recordName), d.root.Remove(claimName), d.root.Remove(lockName), d.lock.Close(), os.Remove(path) // what stays only takes room
 	}
 }

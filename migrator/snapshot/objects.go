@@ -264,7 +264,7 @@ func (o *objects) send(sink Sink, as []image.Area, stopped bool, room uint64) er
 			case x.f != nil:
 				if _, ok := data[x]; !ok {
 					var err error
-					if data[x], err = x.openData(as, a.Object); err != nil {
+					if data[x], err = x.openData(o.pid, as, a.Object); err != nil {
 						return err
 					}
 				}
@@ -283,14 +283,14 @@ func (o *objects) send(sink Sink, as []image.Area, stopped bool, room uint64) er
 	return nil
 }
 
-// openData makes x.f readable, and returns the ranges of the file that are no holes. x is the object o.
-func (x *object) openData(as []image.Area, o image.Object) ([]mem.Range, error) {
+// openData makes x.f readable, and returns the ranges of the file that are no holes. x is the object o of process pid.
+func (x *object) openData(pid int, as []image.Area, o image.Object) ([]mem.Range, error) {
 	if !x.open {
 		if err := x.refuseWatched(as, o); err != nil {
 			return nil, err
 		}
 		handle := x.f
-		f, err := inTime(func() (*os.File, error) { return kern.Reopen(handle) })
+		f, err := inTime(func() (*os.File, error) { return procfs.Default.ReopenFor(pid, handle) })
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", x.path, err)
 		}

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -112,12 +112,12 @@ func (s *saver) complete(job *checkpoint.Job, order []int, images []image.Proces
 
 // sendUnmapped sends the parts of shared memory that no area maps. mremap can make them visible again.
 func (s *saver) sendUnmapped(o checkpoint.Object, images []image.Process) error {
-	rest, path := []mem.Range{{End: mem.Addr(o.Size)}}, ""
+	rest, path, pid := []mem.Range{{End: mem.Addr(o.Size)}}, "", 0
 	for i, m := range s.members {
 		for _, a := range images[i].Areas {
 			if o.Use == checkpoint.Memory && a.Object == o.ID() && a.Shared && !a.Fixed() {
 				rest = mem.Subtract(rest, []mem.Range{{Start: mem.Addr(a.Offset), End: mem.Addr(a.Offset + a.Len())}})
-				path = procfs.Default.MapFile(m.P.PID, a.Range)
+				path, pid = procfs.Default.MapFile(m.P.PID, a.Range), m.P.PID
 			}
 		}
 	}
@@ -127,12 +127,12 @@ func (s *saver) sendUnmapped(o checkpoint.Object, images []image.Process) error 
 	case mem.Bytes(rest) > mostUnnamed:
 		return refuse(image.Refusal{What: Size, Why: "It has more than 1 GiB of shared memory that it does not map.", Evidence: string(o.Path)})
 	}
-	return s.sendFile(path, o, rest...)
+	return s.sendFile(pid, path, o, rest...)
 }
 
-// sendFile sends parts of the object o from the file at path.
-func (s *saver) sendFile(path string, o checkpoint.Object, parts ...mem.Range) error {
-	file, err := os.Open(path)
+// sendFile sends parts of the object o from the file at path, which process pid uses.
+func (s *saver) sendFile(pid int, path string, o checkpoint.Object, parts ...mem.Range) error {
+	file, err := procfs.Default.OpenFor(pid, path)
 	if err != nil {
 		return err
 	}
@@ -175,15 +175,18 @@ func (s *saver) addObjects(job *checkpoint.Job, pid int, as []image.Area) {
 
 // isUnnamed reports whether a restart makes a file again, instead of opening it by its name.
 func isUnnamed(name string) bool {
-	return strings.HasSuffix(name, " (deleted)") || eligible.IsScratch(name)
+	return strings.HasSuffix(name, " (deleted)") || eligible.IsScratch(name) || removedOnNFS.MatchString(name)
 }
+
+// removedOnNFS matches the name that NFS gives to a removed file until its last close.
+var removedOnNFS = regexp.MustCompile(`/\.nfs[0-9a-f]{24}$`)
 
 // sendUnnamed sends the content of an open file without a name.
 func (s *saver) sendUnnamed(job *checkpoint.Job, order []int, o checkpoint.Object) error {
 	for i, p := range job.Processes {
 		for _, fd := range p.FDs {
 			if f := job.Files[fd.File]; f.Kind == checkpoint.Unnamed && job.Objects[f.Ref].ID() == o.ID() {
-				return s.sendFile(procfs.Default.Path(order[i], "fd", strconv.Itoa(fd.N)), o, mem.Range{End: mem.Addr(o.Size)})
+				return s.sendFile(order[i], procfs.Default.Path(order[i], "fd", strconv.Itoa(fd.N)), o, mem.Range{End: mem.Addr(o.Size)})
 			}
 		}
 	}

@@ -44,6 +44,20 @@ type holder struct {
 func (h holder) String() string { return fmt.Sprintf("fd %d of process %d is %s", h.N, h.pid, h.Link) }
 func (h holder) path() string   { return procfs.Default.Path(h.pid, "fd", strconv.Itoa(h.N)) }
 
+// facts returns the attributes of the file. final makes NFS send its dirty pages first, because the server sets
+// the mtime when they arrive.
+func (h holder) facts(final bool) (kern.FileFacts, error) {
+	if final && strings.HasPrefix(h.Link, "/") && kern.IsNFS(kern.FileSystemOf(h.pid, h.path())) {
+		var err error
+		if late := kern.InTime(time.Minute, func() { _, err = os.Stat(h.path()) }); late != nil {
+			return kern.FileFacts{}, late
+		} else if err != nil {
+			return kern.FileFacts{}, err
+		}
+	}
+	return kern.Cached(h.path())
+}
+
 // with calls do with a copy of the descriptor.
 func (h holder) with(do func(*os.File) error) error {
 	pidfd, err := kern.PidfdOpen(h.pid)
@@ -100,7 +114,7 @@ func (f *files) of(pid int) (out []checkpoint.FD) {
 	for _, fd := range fds {
 		h := holder{pid: pid, FD: fd}
 		info, err := procfs.Default.FDInfo(pid, fd.N)
-		facts, err2 := kern.Cached(h.path())
+		facts, err2 := h.facts(f.frozen && info.Writable())
 		if err := cmp.Or(err, err2); err != nil {
 			f.failed(h, err)
 			continue

@@ -14,6 +14,7 @@ import (
 
 	"mosix/cmd/mosixctl/cli/console"
 	"mosix/internal/id"
+	"mosix/internal/kern"
 	"mosix/internal/power"
 	"mosix/internal/procfs"
 	"mosix/migrator/checkpoint"
@@ -372,7 +373,21 @@ func mark(path string, status int) error {
 	if err != nil {
 		return err
 	}
-	syscall.Sync()
+	syncDisks()
 	record.Status = &status
 	return dir.SetRecord(record)
+}
+
+// syncDisks is sync(2) without the file systems of servers. These get a file when it is closed, and a dead one
+// would block the call.
+func syncDisks() {
+	mounts, _ := procfs.Default.Mounts(os.Getpid()) // a job does not run without /proc
+	for _, m := range mounts {
+		if m.Dev.Major == 0 && !slices.Contains([]string{"btrfs", "zfs", "overlay", "ecryptfs"}, m.FSType) {
+			continue
+		}
+		if f, _, err := checkpoint.OpenExisting(m.Point); err == nil {
+			_, _ = kern.SyncFileSystem(f), f.Close() // sync reports no errors either
+		}
+	}
 }
