@@ -25,10 +25,11 @@ import (
 
 // victim is a child process that executes commands.
 type victim struct {
-	t   testing.TB
-	cmd *exec.Cmd
-	in  io.Writer
-	out *bufio.Reader
+	sums bool // written pages are found by checksums
+	t    testing.TB
+	cmd  *exec.Cmd
+	in   io.Writer
+	out  *bufio.Reader
 
 	lenient bool // commands that fail are ignored
 
@@ -240,7 +241,9 @@ func move(v *victim, track, honourZap bool, between ...string) (sent []uint64, e
 		}
 		defer s.Close()
 		s.Writers, s.Stale, s.zaps = v.writers, v.stale, cmp.Or(v.zaps, s.zaps)
-		if track {
+		if v.sums {
+			s.sums = newSentSums()
+		} else if track {
 			l, err := p.Seize(p.PID)
 			if err != nil {
 				return err

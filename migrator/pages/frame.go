@@ -68,6 +68,7 @@ func (s *Source) read(rs []mem.Range, size uint64) ([]byte, uint64) {
 	if !s.readAll(data, rs) {
 		rs, data = s.readEach(rs, data)
 	}
+	s.sums.note(rs, data)
 	if rs, data = s.withoutZeros(rs, data); headBytes(len(rs)) != head {
 		head = headBytes(len(rs))
 		copy(b[head:], data)

@@ -23,7 +23,7 @@ import (
 // Source is the memory of a process that is about to move.
 type Source struct {
 	PID  int
-	Uffd *os.File // if nil, writes are not tracked, and every Round sends all pages
+	Uffd *os.File // if nil, the kernel does not track writes
 	// Writers, if it is not nil, is locked while pages are scanned and protected again. Code that
 	// writes to the process through the kernel (process_vm_writev, /proc/PID/mem) must lock it too.
 	// The kernel marks a page as written before it copies the data, so a scan between these two
@@ -60,6 +60,7 @@ type Source struct {
 	unseen  []image.Area        // areas that the last Round did not search for guard pages
 	scan    []kern.PageRegion
 	buf     []byte
+	sums    *sentSums // if not nil, written pages are found by checksums
 }
 
 // Open prepares to read the memory of p.
@@ -74,6 +75,10 @@ func Open(p *tracer.Process) (*Source, error) {
 // Track starts tracking written pages. It makes the stopped thread t open a userfaultfd, copies the
 // descriptor to the agent, and closes the original.
 func (s *Source) Track(t *tracer.Thread) error {
+	if needsSums() {
+		s.sums = newSentSums()
+		return nil
+	}
 	const cloexecNonblock, userModeOnly = 0x80000 | 0x800, 1
 	defer t.Return()
 	fd, err := t.Borrow("userfaultfd", abi.SysUserfaultfd, cloexecNonblock)
@@ -100,7 +105,7 @@ func (s *Source) Track(t *tracer.Thread) error {
 // Untrack ends the tracking: the kernel drops the registrations, and the next Round sends all
 // pages.
 func (s *Source) Untrack() {
-	if s.Uffd != nil {
+	if s.sums = nil; s.Uffd != nil {
 		s.Uffd.Close()
 		s.Uffd = nil
 	}
@@ -149,6 +154,9 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 		have = append(have, own...)
 		d.Send = append(d.Send, written...)
 	}
+	if s.sums != nil {
+		d.Send = s.unsent(d.Send)
+	}
 	kept := s.kept(areas)
 	if s.Stale {
 		kept = mem.Subtract(kept, mem.Subtract(kept, s.emptied))
@@ -177,6 +185,7 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 	s.full = mem.Normalize(s.full)
 	s.written = d.Send
 	s.areas, s.sent = areas, mem.Normalize(append(elsewhere, have...))
+	s.sums.endRound(s)
 	return d, nil
 }
 
@@ -190,6 +199,9 @@ func (s *Source) Rewind() { s.emptied, s.unsure = mem.Subtract(s.emptied, s.unsu
 // from now on. The process must be stopped, and the Source must be Stale.
 func (s *Source) Seed(areas []image.Area, skip func(image.Area) bool) error {
 	_, err := s.Round(areas, false, skip)
+	if s.sums != nil {
+		s.seedSums()
+	}
 	s.emptied, s.unsure = slices.Clone(s.sent), nil
 	return err
 }
@@ -257,6 +269,9 @@ func (s *Source) Untracked(areas []image.Area) (bytes uint64) {
 // Written estimates how many bytes of private memory the next Round would send, if the process still
 // has these areas. It changes nothing, and may be called during Send.
 func (s *Source) Written(areas []image.Area) (bytes uint64) {
+	if s.sums != nil {
+		return s.sample()
+	}
 	const piece = 64 << 20 // during a scan the process cannot change its areas
 	buf := make([]kern.PageRegion, 1024)
 	for _, a := range areas {

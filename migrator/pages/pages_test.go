@@ -139,6 +139,14 @@ func TestRounds(t *testing.T) {
 			if err := v.tell("nothing"); err != nil {
 				t.Errorf("afterwards: %v", err)
 			}
+			v = start(t)
+			v.sums = true
+			if err := v.tell(c.first); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := move(v, true, true, c.then...); err != nil {
+				t.Errorf("by checksums: %v", err)
+			}
 			if !c.zap {
 				return
 			}
@@ -314,12 +322,12 @@ func TestStopAndCopy(t *testing.T) {
 // does not report freed pages, so the source must find them itself. Every other copy goes to a
 // shadow, and every third may empty only a few ranges.
 func TestAnyRounds(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range uint64(24) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			v := start(t)
 			v.lenient = true // much of it is not possible, such as to write where nothing is
-			v.stale = seed%2 == 1
+			v.stale, v.sums = seed%2 == 1, seed >= 12
 			if seed%3 == 0 {
 				v.zaps = 3
 			}
@@ -681,5 +689,32 @@ func TestWriteToTheDead(t *testing.T) {
 	lost, err := Write(v.cmd.Process.Pid, m, frame([]mem.Range{{Start: 0x1000, End: 0x2000}}, make([]byte, mem.PageSize)))
 	if !kern.IsGone(err) || len(lost) != 0 {
 		t.Errorf("%d pages lost, %v", lost, err)
+	}
+}
+
+// TestChangeBack: a page changes between its search and its sending, and then gets its old content again.
+func TestChangeBack(t *testing.T) {
+	v, page := start(t), mem.Range{Start: 0x500000001000, End: 0x500000002000}
+	if err := v.tell("anon 0x500000000000 0x8000 3\nfill 0x500000000000 0x8000 1"); err != nil {
+		t.Fatal(err)
+	}
+	if err := v.held(func(p *tracer.Process, s *Source) error {
+		as, err := v.areas()
+		s.sums = newSentSums()
+		for i, c := range []struct {
+			searched, sent string
+			found          bool
+		}{{"a", "b", true}, {"a", "a", true}, {"a", "b", false}, {"a", "a", false}, {"c", "a", true}, {"c", "c", true}} {
+			_, err1 := p.WriteMemory(page.Start, []byte(c.searched))
+			d, err2 := s.Round(as, false, nil)
+			_, err3 := p.WriteMemory(page.Start, []byte(c.sent))
+			_, err4 := s.Send(d.Send, func([]byte) error { return nil })
+			if err = errors.Join(err, err1, err2, err3, err4); overlaps(d.Send, []mem.Range{page}) != c.found || i > 0 && mem.Bytes(d.Send) > page.Len() {
+				t.Errorf("round %d sends %v", i, d.Send)
+			}
+		}
+		return err
+	}); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -187,7 +187,7 @@ func (s *saver) precopy() error {
 	for round, before := 0, uint64(1<<62); round < mostRounds; round++ {
 		var bytes uint64
 		for _, m := range slices.Clone(s.members) {
-			if m.copy.Pages.Uffd == nil && round > 0 {
+			if !m.copy.Pages.Tracks() && round > 0 {
 				continue
 			}
 			s.sink.members = []*member{m}
