@@ -12,7 +12,8 @@ type Precopy struct {
 	Must      bool          // the move cannot be given up
 	Limit     int           // the most rounds of a process that runs at full speed; 0: stop-and-copy
 	RoundTrip time.Duration
-	Bandwidth float64 // bytes per second that the link is expected to carry
+	Bandwidth float64       // bytes per second that the link is expected to carry
+	Search    time.Duration // how long the freeze reads memory to find the written pages
 	Rounds    []Round
 
 	run     time.Duration // how long the process has run since the last look
@@ -76,7 +77,16 @@ func (p *Precopy) rate(now Round) float64 {
 
 // Predict returns the length of a freeze in which so many bytes must be sent.
 func (p *Precopy) Predict(bytes uint64) time.Duration {
-	return freezeTrips*p.RoundTrip + seconds(float64(bytes)/p.rate(Round{}))
+	return p.fixed() + seconds(float64(bytes)/p.rate(Round{}))
+}
+
+// fixed returns the part of the budget that no round saves. If the move must happen, a long search exceeds the
+// budget anyway, and is no reason to slow the process down.
+func (p *Precopy) fixed() time.Duration {
+	if p.Must {
+		return freezeTrips*p.RoundTrip + min(p.Search, p.Budget/2)
+	}
+	return freezeTrips*p.RoundTrip + p.Search
 }
 
 // Patience returns how long the link and the target may take for the rest of a freeze that has lasted so long.
@@ -98,7 +108,7 @@ func (p *Precopy) Quiet(was, left uint64) uint64 {
 func (p *Precopy) Fits() uint64 { return p.fits(p.rate(Round{})) }
 
 func (p *Precopy) fits(rate float64) uint64 {
-	return uint64(rate * max(p.Budget-freezeTrips*p.RoundTrip, 0).Seconds())
+	return uint64(rate * max(p.Budget-p.fixed(), 0).Seconds())
 }
 
 func seconds(s float64) time.Duration { return time.Duration(min(s, 1e6) * 1e9) }
@@ -113,6 +123,8 @@ func (p *Precopy) Next() (Step, string) {
 	switch {
 	case p.Limit == 0:
 		return Freeze, "stop-and-copy"
+	case p.Search > p.Budget && !p.Must:
+		return GiveUp, fmt.Sprintf("before Linux 6.7, the search for its written pages takes %v", p.Search.Round(time.Millisecond))
 	case n == 0:
 		return Copy, "the first round"
 	}
@@ -168,6 +180,9 @@ func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
 	if room < 0 && stood < p.Budget/2 {
 		p.slows, p.stopped = true, true
 		return Stand, min(p.Budget/2-stood, mostRun)
+	}
+	if stood >= p.Budget/2 { // it must make progress, however much it has written before
+		room = max(room, rate*stood.Seconds()/4)
 	}
 	p.run = min(max(seconds(room/max(p.speed, usualSpeed)), leastRun), p.Budget)
 	if p.stopped {

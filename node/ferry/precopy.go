@@ -43,6 +43,9 @@ func (m *source) takeTurn() (large bool) {
 // precopy sends memory while the processes run, until the plan ends the rounds. When it returns, the
 // processes run.
 func (m *source) precopy() (err error) {
+	for _, x := range m.copier.Members {
+		m.plan.Search += x.Pages.SearchTime()
+	}
 	m.copier.Quiet = min(mostQuiet, m.plan.Fits()/4)
 	defer func() {
 		err = errors.Join(err, m.stand(false))
@@ -63,7 +66,9 @@ func (m *source) precopy() (err error) {
 				step = migrator.Copy
 			}
 		}
-		if step == migrator.GiveUp {
+		if step == migrator.GiveUp && len(m.plan.Rounds) == 0 {
+			return m.tooSlow(migrator.Round{}, why)
+		} else if step == migrator.GiveUp {
 			return m.tooSlow(m.plan.Rounds[len(m.plan.Rounds)-1], why)
 		}
 		if err := m.stand(step == migrator.Stand); err != nil || step == migrator.Freeze {
