@@ -65,6 +65,7 @@ type logind struct {
 	props *prop.Properties
 	// denies makes it answer as it answers an ordinary user on a machine without polkit.
 	denies atomic.Bool
+	listed atomic.Int32 // calls of ListInhibitors
 
 	mu       sync.Mutex
 	locks    []string // mode and subject of each lock that is held
@@ -150,6 +151,23 @@ func (l *logind) Inhibit(what, _, _, mode string) (dbus.UnixFD, *dbus.Error) {
 		l.locks = slices.Delete(l.locks, i, i+1)
 	}()
 	return dbus.UnixFD(pipe[1]), nil
+}
+
+type inhibitorRow struct {
+	What, Who, Why, Mode string
+	UID, PID             uint32
+}
+
+// ListInhibitors is the method of logind's Manager.
+func (l *logind) ListInhibitors() (rows []inhibitorRow, _ *dbus.Error) {
+	l.listed.Add(1)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, lock := range l.locks {
+		mode, what, _ := strings.Cut(lock, " ")
+		rows = append(rows, inhibitorRow{What: what, Who: "mosix", Mode: mode})
+	}
+	return rows, nil
 }
 
 // ListSessions is the method of logind's Manager.

@@ -2,8 +2,10 @@ package outage
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -172,5 +174,28 @@ func TestPower(t *testing.T) {
 	})
 	if moves := events(t, c, api.EventMove); !strings.Contains(moves, "(sleep)") || !strings.Contains(moves, "(battery)") {
 		t.Errorf("the moves lack their causes:\n%s", moves)
+	}
+}
+
+// TestPreDown: the script for NetworkManager waits only before a sleep, and until the guests have left.
+func TestPreDown(t *testing.T) {
+	_, err := exec.LookPath("busctl")
+	feature.Unless(t, err)
+	socket, left := filepath.Join(t.TempDir(), "bus"), make(chan struct{})
+	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+socket)
+	startBus(t, socket)
+	login := startLogind(t, socket, time.Hour, "")
+	go (&power.Logind{Log: slog.New(slog.DiscardHandler), Resume: func() {}, Prepare: func(context.Context, power.Halt) { <-left }}).Watch(t.Context())
+	login.await(delayLock)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	awake, sleepy := exec.CommandContext(ctx, "../../packaging/pre-down"), exec.CommandContext(ctx, "../../packaging/pre-down")
+	err = awake.Run()
+	login.prepare("Sleep", true)
+	err = errors.Join(err, sleepy.Start())
+	_, waits := cluster.Until(time.Minute, func() bool { return login.listed.Load() > 2 })
+	close(left)
+	if err := errors.Join(err, sleepy.Wait()); err != nil || !waits {
+		t.Errorf("it has waited: %v; %v", waits, err)
 	}
 }
