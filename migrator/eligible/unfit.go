@@ -92,7 +92,13 @@ func judgePerson(r *refusals, f *Facts) {
 	}
 	for _, c := range f.Cgroups {
 		for part := range strings.SplitSeq(c.Path, "/") {
-			if rules[rule{"cgroup", part}] {
+			if rules[rule{"batch", part[:min(len(part), commMax)]}] {
+				r.add(CgroupLimit, "A batch system has given it its processors; mosixctl migrate moves it nevertheless.", "control group %s in /proc/%d/cgroup", c.Path, f.PID)
+				return
+			}
+			// Some terminal programs belong to the desktop's slice, and put their shells there too.
+			typed := f.Stat.TTY != 0 && f.Stat.TTYMajor() != consoleMajor || strings.Contains(c.Path, "/vte-spawn-")
+			if rules[rule{"cgroup", part}] && !typed {
 				r.add(Desktop, desktopWhy, "control group %s in /proc/%d/cgroup", c.Path, f.PID)
 				return
 			}
