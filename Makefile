@@ -40,7 +40,7 @@ test-race test-kernel: export GORACE ?= atexit_sleep_ms=0
 # two lists always run (-count=1), because Go's test cache does not notice a change of the kernel or
 # of the agents.
 KERNEL_DIRS  := internal/feature internal/replace internal/kern internal/boost internal/stub internal/region internal/tracer internal/keeper \
-                migrator/pages migrator/snapshot migrator/freeze migrator/thaw lab
+                migrator/libc migrator/pages migrator/snapshot migrator/freeze migrator/thaw lab
 # The long ones come first, so that the short ones fill the end.
 CLUSTER_DIRS := test/workloads test/conformance test/usage test/accept test/outage test/judge test/survive test/released test/contain test/cluster test/chaos test/vm
 
@@ -95,6 +95,7 @@ SHARE   := $(DESTDIR)$(PREFIX)/share
 SERVICE := $(DESTDIR)$(PREFIX)/lib/systemd/system/mosixd.service
 CONF    := $(DESTDIR)/etc/mosix/mosixd.toml
 PROFILE := $(DESTDIR)/etc/profile.d/mosix.sh
+PRE_DOWN := $(DESTDIR)$(if $(filter /usr,$(PREFIX)),/usr/lib,/etc)/NetworkManager/dispatcher.d/pre-down.d/mosix
 COMPLETIONS := $(SHARE)/bash-completion/completions/mosixctl $(SHARE)/zsh/site-functions/_mosixctl $(SHARE)/fish/vendor_completions.d/mosixctl.fish
 
 # Prints the recipe of uninstall as a script, which works without the checkout.
@@ -109,6 +110,7 @@ install: ## install the programs, systemd unit, manual pages, completions and bi
 	test -e $(CONF) || install -D -m 644 packaging/etc.toml $(CONF)
 	test -d $(dir $(CONF))conf.d || install -d $(dir $(CONF))conf.d
 	install -D -m 644 packaging/profile.sh $(PROFILE)
+	install -D -m 755 packaging/pre-down $(PRE_DOWN)
 	install -D -m 644 -t $(DESTDIR)$(PREFIX)/include bindings/mosix.h
 	packaging/install-manual $(SHARE)/mosix
 	$(UNINSTALLER) | install -m 755 /dev/stdin $(SHARE)/mosix/uninstall
@@ -122,7 +124,7 @@ install: ## install the programs, systemd unit, manual pages, completions and bi
 uninstall: ## stop the agent and remove the installed files; configuration and keys stay
 	@if [ -z "$(DESTDIR)" -a -x $(PREFIX)/bin/mosixctl ]; then $(PREFIX)/bin/mosixctl agent stop || true; fi
 	@if [ -z "$(DESTDIR)" -a -d /run/systemd/system ]; then systemctl disable --now mosixd || true; fi
-	rm -f $(DESTDIR)$(PREFIX)/{bin/mosixd,bin/mosixctl,include/mosix.h} $(SERVICE) $(PROFILE) $(COMPLETIONS)
+	rm -f $(DESTDIR)$(PREFIX)/{bin/mosixd,bin/mosixctl,include/mosix.h} $(SERVICE) $(PROFILE) $(PRE_DOWN) $(COMPLETIONS)
 	rm -rf $(SHARE)/mosix $(SHARE)/man/{man1/mosixctl*.1,man5/mosixd.toml.5,man8/mosixd.8}
 	@if [ -z "$(DESTDIR)" -a -d /run/systemd/system ]; then systemctl daemon-reload; fi
 
@@ -286,7 +288,7 @@ soak-conformance:
 
 soak-workloads: export WORKLOADS = full
 soak-workloads:
-	$(call part,./test/workloads -skip '^TestKernels$$')
+	$(call part,./test/workloads -skip '^TestKernels$$|^TestEmulatedHomes$$')
 
 # The names have a value of protect, and may have one of copy_every.
 soak-protect: soak-protect-off soak-protect-on soak-protect-strict soak-protect-on-50ms
@@ -299,7 +301,7 @@ soak-chaos:
 	$(call part,./test/chaos)
 
 soak-qemu:
-	$(call part,./test/vm ./test/workloads -run '^TestLabOnOldKernel$$|^TestKernels$$')
+	$(call part,./test/vm ./test/workloads -run '^TestLabOnOldKernel$$|^TestKernels$$|^TestEmulatedHomes$$|^TestHomeOnNFS$$')
 
 soak-packages:
 	$(call part,./test/usage -run '^TestPackages$$|^TestUnattended$$')

@@ -85,6 +85,7 @@ var floors = map[string]floor{
 
 	"internal/keeper":    {4, world},
 	"homeproxy/late":     {4, world},
+	"migrator/libc":      {4, world},
 	"migrator/pages":     {4, world},
 	"migrator/eligible":  {4, world},
 	"gossip/peer":        {4, world},
@@ -101,7 +102,7 @@ var floors = map[string]floor{
 	"homeproxy":           {3, pure},
 	"internal/feature":    {3, world},
 	"internal/transport":  {3, world},
-	"cmd/mosixctl/doctor": {3, world},
+	"cmd/mosixctl/doctor": {5, world},
 	"internal/probe":      {3, world},
 	"internal/tracer":     {3, world},
 	"internal/unit":       {3, world},
@@ -134,6 +135,7 @@ var floors = map[string]floor{
 
 	"internal/require":  {0, pure},
 	"internal/proctext": {0, pure},
+	"internal/xsave":    {0, pure},
 	"internal/hours":    {0, pure},
 
 	"dashboards":       {0, world},

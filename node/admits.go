@@ -2,11 +2,15 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"mosix/gossip/peer"
+	"mosix/internal/fault"
+	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/internal/image"
+	"mosix/migrator/eligible"
 	"mosix/node/ferry"
 	"mosix/node/host"
 )
@@ -76,6 +80,9 @@ func (n *Node) admit(from id.Node, late bool) ferry.Admit {
 		if why := n.crowded(host.Newcomers{Home: from, UID: o.UID, Known: true, Count: len(o.Family()), Bytes: o.Bytes, Ready: o.Ready}); why != "" && !here {
 			rs = append(rs, image.Refusal{What: "guest-limit", Why: fmt.Sprintf("%s takes no more guests like it: %s.", n.name, why)})
 		}
+		if kind := o.Processor.Kind; kind != "" && kind != n.processor().Kind() {
+			rs = append(rs, image.Refusal{What: eligible.CPUFeature, Why: fmt.Sprintf("%s does not know the processor of %s yet; try again in a moment.", from, n.name)})
+		}
 		if highest >= n.target.PIDMax {
 			rs = append(rs, image.Refusal{What: "pid-max", Why: fmt.Sprintf("The PID is above the highest one that %s allows.", n.name), Evidence: fmt.Sprintf("kernel.pid_max = %d", n.target.PIDMax)})
 		}
@@ -92,3 +99,11 @@ func (n *Node) admit(from id.Node, late bool) ferry.Admit {
 
 // crowded returns the guest limit that the newcomers c would exceed, or "".
 func (n *Node) crowded(c host.Newcomers) string { return n.host.Crowded(c, n.balance.processes()) }
+
+// withoutKillable is a fault point. Armed with an error, it makes a node work as on Linux before 5.19.
+var withoutKillable = fault.Register("kernel-without-wait-killable")
+
+// isHomeOnly reports whether a signal would make a guest of this node repeat calls that its home has made.
+func isHomeOnly() bool {
+	return withoutKillable.Hit() != nil || errors.Is(feature.SeccompWaitKillable.Err(), feature.ErrNotSupported)
+}

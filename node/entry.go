@@ -20,12 +20,13 @@ const (
 	capAsleep              // the machine sleeps, or is about to
 )
 
-// Bits of gossip.Entry.Caps above agent.CopiesOnDisk, for a recess.
+// Bits of gossip.Entry.Caps above agent.CopiesOnDisk, mostly for a recess.
 const (
-	capOffHours = 1 << 9
-	capPaused   = 1 << 10
-	capOpens    = 32 // the bits from this one on hold the end of the recess, in Unix minutes
-	minuteMS    = 60_000
+	capOffHours  = 1 << 9
+	capPaused    = 1 << 10
+	capOldKernel = 1 << 11
+	capOpens     = 32 // the bits from this one on hold the end of the recess, in Unix minutes
+	minuteMS     = 60_000
 )
 
 // entry returns the load entry of this node for gossip.
@@ -36,7 +37,8 @@ func (n *Node) entry() gossip.Entry {
 	r := n.recessLocked()
 	e.Caps |= uint64((r.until+minuteMS-1)/minuteMS) << capOpens
 	for bit, set := range map[uint64]bool{capBlocked: n.own.Blocked, capStays: n.own.Stay, capOwner: n.own.present,
-		capBattery: n.supply.battery, capAsleep: n.supply.halt == power.Sleep, capOffHours: r.what == api.OffHours, capPaused: r.what == api.Paused} {
+		capBattery: n.supply.battery, capAsleep: n.supply.halt == power.Sleep, capOffHours: r.what == api.OffHours, capPaused: r.what == api.Paused,
+		capOldKernel: isHomeOnly()} {
 		if set {
 			e.Caps |= bit
 		}
@@ -48,7 +50,7 @@ func (n *Node) entry() gossip.Entry {
 func wishesOf(caps uint64) api.NodeWishes {
 	return api.NodeWishes{TakesNoGuests: caps&agent.NoGuests != 0, Blocked: caps&capBlocked != 0, Stay: caps&capStays != 0, OwnerPresent: caps&capOwner != 0,
 		OnBattery: caps&capBattery != 0, Asleep: caps&capAsleep != 0, OffHours: caps&capOffHours != 0, Paused: caps&capPaused != 0,
-		OpensUnixMS: int64(caps>>capOpens) * minuteMS}
+		OldKernel: caps&capOldKernel != 0, OpensUnixMS: int64(caps>>capOpens) * minuteMS}
 }
 
 // known converts the gossip entry of another node for the policy, and adds why it takes no guests.

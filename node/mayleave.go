@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -58,15 +59,18 @@ func (n *Node) awayOrLeaving(v *balancer.View) (all []id.Process) {
 	return all
 }
 
-// barred returns the nodes of v that the rules r exclude, and why. It uses the cached facts about nodes.
-func (n *Node) barred(r rules.Ruling, v *balancer.View) map[id.Node]string {
-	return r.Barred(v.Nodes, "", func() map[id.Node]require.Node { return n.cachedFacts(v.Nodes) })
+// barred returns the nodes of v that the rules r or their processors exclude for process p, and why. It uses the
+// cached facts about nodes.
+func (n *Node) barred(p id.Process, r rules.Ruling, v *balancer.View) map[id.Node]string {
+	barred := n.unsuited(p, v.Nodes)
+	maps.Copy(barred, r.Barred(v.Nodes, "", func() map[id.Node]require.Node { return n.cachedFacts(v.Nodes) }))
+	return barred
 }
 
 // judge returns the nodes of v to which a process of this home may not move, and what keeps it from all.
 func (n *Node) judge(p id.Process, way leave.Way, v *balancer.View) (map[id.Node]string, leave.Verdict) {
 	r := n.rules.For(p)
-	return n.barred(r, v), n.mayLeave(p, way, r, v)
+	return n.barred(p, r, v), n.mayLeave(p, way, r, v)
 }
 
 // barredFrom returns why a process of this home may not move to a node, or "". It waits for the

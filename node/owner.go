@@ -14,6 +14,7 @@ import (
 
 	"mosix/balancer"
 	"mosix/balancer/agent"
+	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/internal/owner"
 	"mosix/internal/power"
@@ -122,6 +123,8 @@ func (n *Node) closed() (what, why string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch r := n.recessLocked(); {
+	case isHomeOnly():
+		return "old-kernel", "its kernel lacks " + feature.SeccompWaitKillable.Name + ", which came with Linux 5.19"
 	case n.closing || n.supply.halt == power.Shutdown:
 		return "shutting-down", "it is shutting down"
 	case n.leaving > 0:

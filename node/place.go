@@ -62,7 +62,7 @@ func (n *Node) Place(ctx context.Context, asker control.Asker, req api.PlaceRequ
 	ctx, cancel := context.WithTimeout(ctx, birthTime)
 	defer cancel()
 	cost := n.balance.costs().Of(unknownBytes)
-	birth := balancer.Birth{Life: life, Bytes: unknownBytes, Cost: cost, Barred: n.barred(r, &v),
+	birth := balancer.Birth{Life: life, Bytes: unknownBytes, Cost: cost, Barred: n.barred(p, r, &v),
 		Protection: balancer.Protection{On: r.Protect() != config.ProtectOff, Bytes: unknownBytes}}
 	out.To, _, out.Why = n.balance.place(ctx, v, p, birth, map[id.Node]bool{})
 	if out.To == "" {

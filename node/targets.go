@@ -6,8 +6,11 @@ import (
 	"sync"
 	"time"
 
+	"mosix/balancer"
 	"mosix/internal/fault"
 	"mosix/internal/id"
+	"mosix/internal/procfs"
+	"mosix/internal/xsave"
 	"mosix/migrator/eligible"
 	"mosix/node/api"
 )
@@ -33,18 +36,16 @@ type targets struct {
 type told struct {
 	t  *eligible.Target // nil: no answer
 	at time.Time
+	// What eligible says of moves to t: its Kind differs, it is Closed, PortableMoves.
+	other, closed, portable bool
 }
 
 // describeTarget returns this node's description as a target.
 func (n *Node) describeTarget() eligible.Target {
 	t := *n.target
-	if withoutAVX.Hit() != nil {
-		t.CPU = t.CPU.Without("avx")
-	}
-	if withoutRDRAND.Hit() != nil {
-		t.CPU = t.CPU.Lacking("rdrand")
-	}
+	t.CPU = n.processor()
 	t.Tags, t.Protects = n.current().Tags, unprotecting.Hit() == nil
+	t.SameProcessor = n.current().SameProcessor
 	t.Indices, t.IndicesDue = n.indices.values()
 	return t
 }
@@ -52,7 +53,17 @@ func (n *Node) describeTarget() eligible.Target {
 // targetOf asks a node for its processor and kernel. If the node has an older agent or cannot be
 // reached, it returns the last cached answer, or nil.
 func (n *Node) targetOf(ctx context.Context, node id.Node) *eligible.Target {
-	return n.targetWithin(ctx, node, targetAge)
+	return n.seenFromHere(n.targetWithin(ctx, node, targetAge))
+}
+
+// seenFromHere returns a copy of t with the field Unwanted, or nil for nil.
+func (n *Node) seenFromHere(t *eligible.Target) *eligible.Target {
+	if t == nil {
+		return nil
+	}
+	t = new(*t)
+	t.Unwanted = n.current().SameProcessor && t.CPU.Kind() != n.target.CPU.Kind()
+	return t
 }
 
 // targetWithin is like targetOf, but accepts a cached answer up to the given age. It asks again if
@@ -69,13 +80,31 @@ func (n *Node) targetWithin(ctx context.Context, node id.Node, age time.Duration
 		n.log.Debug("cannot ask a node for its processor and kernel", "node", node, "err", err)
 		return old.t
 	}
+	own := n.target.CPU
 	n.targets.mu.Lock()
 	defer n.targets.mu.Unlock()
 	if n.targets.told == nil {
 		n.targets.told = map[id.Node]told{}
 	}
-	n.targets.told[node] = told{t, time.Now()}
+	n.targets.told[node] = told{t, time.Now(), t.CPU.Kind() != own.Kind(), len(eligible.Closed(own, t.CPU)) > 0, eligible.PortableMoves(own, t.CPU)}
 	return t
+}
+
+// unsuited returns the nodes whose processor cannot run process p of this home, as far as they have lately told.
+// Otherwise the balancer would choose such a node again and again, because it stays idle.
+func (n *Node) unsuited(p id.Process, nodes []balancer.Node) map[id.Node]string {
+	const trusted = 5 * time.Minute
+	out, same := map[id.Node]string{}, n.current().SameProcessor
+	portable := sync.OnceValue(func() bool { return eligible.IsPortable(procfs.Default, int(p.PID)) })
+	for _, x := range nodes {
+		n.targets.mu.Lock()
+		t := n.targets.told[x.Name]
+		n.targets.mu.Unlock()
+		if time.Since(t.at) < trusted && (same && t.other || t.closed && !(t.portable && portable())) {
+			out[x.Name] = "its processor differs (mosixctl doctor -A)"
+		}
+	}
+	return out
 }
 
 func (n *Node) askTarget(ctx context.Context, node id.Node) (*eligible.Target, error) {
@@ -112,6 +141,13 @@ func (n *Node) differences(ctx context.Context, nodes []api.Node) {
 				x.CPUAlsoHas = append(x.CPUAlsoHas, eligible.Closed(t.CPU, n.target.CPU)...)
 				x.CPUPortable = len(x.CPULacks)+len(x.CPUAlsoHas) > 0 &&
 					eligible.PortableMoves(n.target.CPU, t.CPU) && eligible.PortableMoves(t.CPU, n.target.CPU)
+				if t.Unwanted {
+					x.CPULacks, x.CPUPortable = []string{eligible.OtherKind}, false
+				}
+				if t.SameProcessor && t.CPU.Kind() != n.target.CPU.Kind() {
+					x.CPUAlsoHas, x.CPUPortable = []string{eligible.OtherKind}, false
+				}
+				x.CPUNeedsFaulting = len(x.CPULacks) > 0 && eligible.FaultingOpens(n.target.CPU, t.CPU)
 				x.OtherKernel = t.VDSOBuildID != n.target.VDSOBuildID
 				x.CannotProtect = !t.Protects
 			}
@@ -123,3 +159,22 @@ func (n *Node) differences(ctx context.Context, nodes []api.Node) {
 // withoutRDRAND is a fault point for tests on one machine. Armed with an error, it makes a node report
 // a processor without RDRAND, which all test machines have. Processes that use it must come home.
 var withoutRDRAND = fault.Register("processor-without-rdrand")
+
+// withAVX512 is a fault point for tests on one machine. Armed with an error, it makes a node report
+// the registers of Intel's AVX-512 and MPX, and CPUID faulting.
+var withAVX512 = fault.Register("processor-with-avx512")
+
+// processor returns what this node says of its processor.
+func (n *Node) processor() eligible.CPU {
+	c := n.target.CPU
+	if withoutAVX.Hit() != nil {
+		c = c.Without("avx")
+	}
+	if withoutRDRAND.Hit() != nil {
+		c = c.Lacking("rdrand")
+	}
+	if withAVX512.Hit() != nil {
+		c.Model, c.XCR0, c.TrapsCPUID = "pretended", c.XCR0|xsave.AVX512|xsave.MPX, true
+	}
+	return c
+}

@@ -7,6 +7,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/stub"
 	"mosix/migrator/thaw"
 )
 
@@ -24,6 +25,9 @@ func (g *Guest) bothLocked(c *call, row *homeproxy.Row, args [6]uint64) step {
 		if args[3]&abi.MapDroppable != 0 {
 			g.advised.Add(1)
 			return hostend.Proceed
+		}
+		if args[2]&abi.ProtExec != 0 && g.Region.Lacking().Host&stub.ShowsCPUID != 0 { // a new library may ask the processor
+			return hostend.ComeHome(row.Name)
 		}
 		// The shadow maps the file first, and home sends the missing content: see mapResultLocked.
 		return hostend.Forward(homeproxy.Request{Nr: c.Nr, Args: args})
@@ -83,7 +87,7 @@ const clocksAgree = 1_000_000
 // sigactionLocked sets the action at home first, so that the shadow does not record signals under
 // the old action. Then the guest's own kernel makes the call.
 func (g *Guest) sigactionLocked(c *call, args [6]uint64) step {
-	if g.handlerBlocksSIGILL(args) {
+	if g.handlerBlocksCaught(args) {
 		return hostend.ComeHome("rt_sigaction")
 	}
 	if s, ok := g.ownActionLocked(c, args); ok {

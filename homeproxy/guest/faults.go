@@ -47,22 +47,22 @@ func (g *Guest) ownActionLocked(c *call, args [6]uint64) (s step, ok bool) {
 			return hostend.Answer(-int64(kern.EFAULT)), true
 		}
 		return hostend.Answer(0), true
-	case sig == abi.SIGILL && !g.Borrows(): // the agent needs this handler, see blocksSIGILL
+	case abi.SigBit(sig)&(abi.SigBit(abi.SIGILL)|g.Region.Lacking().Caught()) != 0 && !g.Borrows(): // the agent needs this handler
 		return hostend.ComeHome("rt_sigaction"), true
 	}
 	// The repeated call finds the program's own action.
 	return c.stop(func(t *tracer.Thread) error { return g.removeFaultHandler(t, i) }), true
 }
 
-// handlerBlocksSIGILL reports whether a call of rt_sigaction concerns a handler that blocks SIGILL,
-// on a host whose processor lacks instructions. On such a host the handler does not block SIGILL,
+// handlerBlocksCaught reports whether a call of rt_sigaction concerns a handler that blocks a signal of
+// stub.Lacking.Caught. On this host the handler does not block it,
 // and the program must not see this difference. A child of vfork is exempt: it is about to call
 // execve, and does not check the mask.
-func (g *Guest) handlerBlocksSIGILL(args [6]uint64) bool {
+func (g *Guest) handlerBlocksCaught(args [6]uint64) bool {
 	l := g.Region.Lacking()
-	if sig := int(int32(args[0])); l.Host == 0 || g.Borrows() || sig < 1 || sig > abi.NSig {
+	if sig := int(int32(args[0])); l.Caught() == 0 || g.Borrows() || sig < 1 || sig > abi.NSig {
 		return false
-	} else if l.Handled&abi.SigBit(sig) != 0 {
+	} else if (l.Handled|l.HandledSEGV)&abi.SigBit(sig) != 0 {
 		return true
 	}
 	var act [abi.SigActionSize]byte
@@ -70,13 +70,12 @@ func (g *Guest) handlerBlocksSIGILL(args [6]uint64) bool {
 		return false
 	}
 	n, err := g.ReadMemory(mem.Addr(args[1]), act[:])
-	return err == nil && n == len(act) && thaw.BlocksIllegalIn(g.Region, abi.GetSigAction(act[:]))
+	return err == nil && n == len(act) && thaw.HandlerBlocksCaught(g.Region, abi.GetSigAction(act[:]))
 }
 
-// blocksSIGILL reports whether a notification is a call that would block SIGILL. SIGILL sends the
-// guest home when it uses an instruction that this processor lacks. The filter notifies
-// rt_sigprocmask only on hosts whose processor lacks instructions.
-func (g *Guest) blocksSIGILL(n *kern.Notif) bool {
+// blocksCaught reports whether a notification is a call that would block a signal of
+// stub.Lacking.Caught. The filter notifies rt_sigprocmask only if there are such signals.
+func (g *Guest) blocksCaught(n *kern.Notif) bool {
 	const unblock = 1
 	switch {
 	case n.Nr != abi.SysRtSigprocmask:
@@ -91,8 +90,18 @@ func (g *Guest) blocksSIGILL(n *kern.Notif) bool {
 	if k, err := g.ReadMemory(mem.Addr(n.Args[1]), b[:]); err != nil || k < len(b) {
 		return false
 	}
-	set := binary.LittleEndian.Uint64(b[:])
-	return set&abi.SigBit(abi.SIGILL) != 0 && !thaw.OfRuntime(set)
+	return thaw.BlocksCaught(g.Region, binary.LittleEndian.Uint64(b[:]))
+}
+
+// setsSmallStack reports whether a notification is a call of sigaltstack that may leave too little room for
+// the registers of this processor.
+func (g *Guest) setsSmallStack(n *kern.Notif) bool {
+	if n.Nr != abi.SysSigaltstack || n.Args[0] == 0 || g.Region.Lacking().Host == 0 {
+		return false
+	}
+	var b [24]byte
+	k, _ := g.ReadMemory(mem.Addr(n.Args[0]), b[:]) // the kernel returns EFAULT
+	return k == len(b) && le.Uint32(b[8:])&abi.SSDisable == 0 && le.Uint64(b[16:]) < thaw.SignalStack
 }
 
 // unknownRseq reports whether a notification is an rseq call with an area size other than

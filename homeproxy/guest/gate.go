@@ -56,6 +56,8 @@ func (g *Guest) refusalOf(n *kern.Notif) *step {
 	switch {
 	case n.Arch != homeproxy.ArchAMD64: // a 32-bit call: its number belongs to another table
 		return new(g.counted(hostend.ComeHome("int 0x80")))
+	case g.isFaultCall(n) && g.Region.Lacking().Caught() != 0:
+		return new(g.counted(hostend.ComeHome("an instruction that needs its own processor")))
 	case g.isFaultCall(n):
 		return new(g.counted(hostend.ComeHome("a fault that may leave a core file")))
 	}
@@ -99,7 +101,7 @@ func (g *Guest) decideLocked(c *call, plain bool) step {
 // classifyLocked returns the step that the class of a call in the table of homeproxy demands.
 func (g *Guest) classifyLocked(c *call, row *homeproxy.Row, args [6]uint64) step {
 	switch class := row.Classify(args); {
-	case class == homeproxy.Guest && (g.blocksSIGILL(&c.notif) || unknownRseq(&c.notif)):
+	case class == homeproxy.Guest && (g.blocksCaught(&c.notif) || g.setsSmallStack(&c.notif) || unknownRseq(&c.notif)):
 		return hostend.ComeHome(row.Name)
 	case class == homeproxy.Guest:
 		return hostend.Proceed

@@ -97,7 +97,7 @@ func (g *Guest) signalsLocked(host int) (st hostend.SignalState) {
 		st.Blocked = aside.mask
 	}
 	if thaw.IsUnblocked(g.Region, host) {
-		st.Blocked |= abi.SigBit(abi.SIGILL)
+		st.Blocked |= g.Region.Lacking().Caught()
 	}
 	st.Ignored = mask("\nSigIgn:\t")
 	st.Caught = mask("\nSigCgt:\t") &^ g.faulting.Load()

@@ -58,9 +58,9 @@ func (g *Guest) open() (*tracer.Process, error) {
 func (g *Guest) heldLocked(ts ...*tracer.Thread) (all []hostend.Held) {
 	for _, t := range ts {
 		nr, anchored := uint32(t.Regs.OrigRAX), g.anchors.faults != nil
-		// The filter may notify two calls of class Guest: see blocksSIGILL and unknownRseq. With anchored memory it
+		// The filter may notify three calls of class Guest: see classifyLocked. With anchored memory it
 		// may notify any. Only a futex wait can also get ERESTARTSYS from the call itself.
-		local := homeproxy.Lookup(nr).Class == homeproxy.Guest && g.Den.Filter.Always(nr) && nr != abi.SysRtSigprocmask && nr != abi.SysRseq &&
+		local := homeproxy.Lookup(nr).Class == homeproxy.Guest && g.Den.Filter.Always(nr) && nr != abi.SysRtSigprocmask && nr != abi.SysRseq && nr != abi.SysSigaltstack &&
 			(!anchored || homeproxy.WaitsAtFutex(nr, t.Regs.Args()))
 		all = append(all, hostend.Held{TID: g.threads.onHost(t.TID).tid, Regs: &t.Regs, Mask: t.Mask, Stashed: len(t.Stash) > 0,
 			Local: local, Unseen: nr == abi.SysFutex && !anchored})

@@ -379,6 +379,7 @@ const (
 	PrSetMMMap         = 14
 	PrGetTidAddress    = 40
 	ArchMapVDSO64      = 0x2003
+	ArchSetCPUID       = 0x1012
 	SeccompSetFilter   = 1
 	SeccompTSync       = 1
 	SeccompNewListener = 8

@@ -66,41 +66,42 @@ type Config struct {
 	StateDir string `toml:"state_dir"` // identity and certificate: node.key, node.cert, authority.pub, cluster.key
 	RunDir   string `toml:"run_dir"`   // directory of the control socket and the locks; a reboot empties it
 
-	Bind       string   `toml:"bind"`        // address of the network that the cluster uses; default: all
-	Port       int      `toml:"port"`        // port for membership (UDP and TCP); streams use port+1 (libp2p) and port+2 (direct TLS)
-	Seeds      []string `toml:"seeds"`       // host or host:port of nodes to join
-	MDNS       bool     `toml:"mdns"`        // look for nodes on the local network
-	Metrics    string   `toml:"metrics"`     // address of /metrics; loopback by default; "" for none
-	Page       string   `toml:"page"`        // loopback address of the live page; "" for none
-	Trust      string   `toml:"trust"`       // nodes whose users may give commands here: TrustAdmitters, …
-	Policy     string   `toml:"policy"`      // balancing policy: none, random, mosix, hbd, opportunity, default
-	Period     Duration `toml:"period"`      // interval of gossip and balancing
-	CPUs       float64  `toml:"cpus"`        // capacity in processors; default: all processors of the machine, or the quota of the cgroup
-	Memory     Bytes    `toml:"memory"`      // total memory to report; default: all memory of the machine, or the limit of the cgroup
-	Cgroup     []string `toml:"cgroup"`      // cgroup directories for guests (v2, or one for each v1 controller); default: mosixd makes one
-	Guests     Guests   `toml:"guests"`      // limits for guests
-	Tags       []string `toml:"tags"`        // words for tag("…") in conditions about nodes
-	Indices    string   `toml:"indices"`     // command that prints external indices, one "NAME VALUE" per line
-	IndexEvery Duration `toml:"index_every"` // how often to run the Indices command
-	Rules      string   `toml:"rules"`       // file with rules for commands; it may be missing
-	UserRules  bool     `toml:"user_rules"`  // also read the rules in the home directories of users
-	Move       string   `toml:"move"`        // programs that the balancer may move: MoveAll or MoveOffered
-	Owner      string   `toml:"owner"`       // auto: guests leave when the owner uses the machine; none: only after mosixctl owner here
-	OwnerIdle  Duration `toml:"owner_idle"`  // time after the last input until the owner counts as absent
-	GuestHours Hours    `toml:"guest_hours"` // when the node takes guests, in local time; default: always
-	KeepAwake  bool     `toml:"keep_awake"`  // guests keep a machine on mains power from sleeping
-	GuestNice  int      `toml:"guest_nice"`  // nice value of all guests together, 0 to 19
-	ClockSkew  Duration `toml:"clock_skew"`  // added to every reading of the realtime clock, for tests
-	ClockDrift int      `toml:"clock_drift"` // how fast this clock runs, in ppm above normal, for tests
-	Cache      bool     `toml:"cache"`       // cache answers about files for guests here, and let hosts cache this node's answers
-	Shared     []string `toml:"shared"`      // directories that all nodes have; a host reads public files in them directly
-	Lease      Duration `toml:"lease"`       // how long a running guest may go without contact with its home
-	MoveLease  Duration `toml:"move_lease"`  // lease of a guest during its move, until it has connected to its home
-	MaxFreeze  Duration `toml:"max_freeze"`  // how long a move may stop a process
-	Protect    Protect  `toml:"protect"`     // whether this node keeps copies of its processes that are away
-	CopyEvery  Duration `toml:"copy_every"`  // time between two copies of a guest here; 0: the budgets decide
-	LogLevel   string   `toml:"log_level"`   // debug, info, warn or error
-	FaultsFile string   `toml:"faults_file"` // file that arms fault points, for tests
+	Bind          string   `toml:"bind"`           // address of the network that the cluster uses; default: all
+	Port          int      `toml:"port"`           // port for membership (UDP and TCP); streams use port+1 (libp2p) and port+2 (direct TLS)
+	Seeds         []string `toml:"seeds"`          // host or host:port of nodes to join
+	MDNS          bool     `toml:"mdns"`           // look for nodes on the local network
+	Metrics       string   `toml:"metrics"`        // address of /metrics; loopback by default; "" for none
+	Page          string   `toml:"page"`           // loopback address of the live page; "" for none
+	Trust         string   `toml:"trust"`          // nodes whose users may give commands here: TrustAdmitters, …
+	Policy        string   `toml:"policy"`         // balancing policy: none, random, mosix, hbd, opportunity, default
+	Period        Duration `toml:"period"`         // interval of gossip and balancing
+	CPUs          float64  `toml:"cpus"`           // capacity in processors; default: all processors of the machine, or the quota of the cgroup
+	Memory        Bytes    `toml:"memory"`         // total memory to report; default: all memory of the machine, or the limit of the cgroup
+	Cgroup        []string `toml:"cgroup"`         // cgroup directories for guests (v2, or one for each v1 controller); default: mosixd makes one
+	Guests        Guests   `toml:"guests"`         // limits for guests
+	Tags          []string `toml:"tags"`           // words for tag("…") in conditions about nodes
+	Indices       string   `toml:"indices"`        // command that prints external indices, one "NAME VALUE" per line
+	IndexEvery    Duration `toml:"index_every"`    // how often to run the Indices command
+	Rules         string   `toml:"rules"`          // file with rules for commands; it may be missing
+	UserRules     bool     `toml:"user_rules"`     // also read the rules in the home directories of users
+	Move          string   `toml:"move"`           // programs that the balancer may move: MoveAll or MoveOffered
+	Owner         string   `toml:"owner"`          // auto: guests leave when the owner uses the machine; none: only after mosixctl owner here
+	OwnerIdle     Duration `toml:"owner_idle"`     // time after the last input until the owner counts as absent
+	GuestHours    Hours    `toml:"guest_hours"`    // when the node takes guests, in local time; default: always
+	SameProcessor bool     `toml:"same_processor"` // processes of this node move only to processors of its kind
+	KeepAwake     bool     `toml:"keep_awake"`     // guests keep a machine on mains power from sleeping
+	GuestNice     int      `toml:"guest_nice"`     // nice value of all guests together, 0 to 19
+	ClockSkew     Duration `toml:"clock_skew"`     // added to every reading of the realtime clock, for tests
+	ClockDrift    int      `toml:"clock_drift"`    // how fast this clock runs, in ppm above normal, for tests
+	Cache         bool     `toml:"cache"`          // cache answers about files for guests here, and let hosts cache this node's answers
+	Shared        []string `toml:"shared"`         // directories that all nodes have; a host reads public files in them directly
+	Lease         Duration `toml:"lease"`          // how long a running guest may go without contact with its home
+	MoveLease     Duration `toml:"move_lease"`     // lease of a guest during its move, until it has connected to its home
+	MaxFreeze     Duration `toml:"max_freeze"`     // how long a move may stop a process
+	Protect       Protect  `toml:"protect"`        // whether this node keeps copies of its processes that are away
+	CopyEvery     Duration `toml:"copy_every"`     // time between two copies of a guest here; 0: the budgets decide
+	LogLevel      string   `toml:"log_level"`      // debug, info, warn or error
+	FaultsFile    string   `toml:"faults_file"`    // file that arms fault points, for tests
 
 	// LeaveParents says that the parents of a process that leaves get no page of counts.
 	LeaveParents bool `toml:"leave_parents"`

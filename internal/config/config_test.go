@@ -75,6 +75,7 @@ move_lease = "5s"
 max_freeze = "2s"
 protect = "strict"
 keep_awake = true
+same_processor = true
 move_container_root = true
 user_rules = false
 move = "offered"
@@ -95,7 +96,7 @@ cpus = 1
 		Tags: []string{"lab", "fast"}, Indices: "/usr/local/bin/indices", IndexEvery: Duration(5 * time.Second), Rules: "/rules.toml",
 		Guests: Guests{Limits: Limits{8, 4 << 30, 2.5}, Home: Limits{Most: 4}, User: Limits{CPUs: 1}},
 		Owner:  "none", OwnerIdle: Duration(90 * time.Second), ClockSkew: Duration(-3 * time.Second), ClockDrift: 200, Lease: Duration(time.Hour), MoveLease: Duration(5 * time.Second), MaxFreeze: Duration(2 * time.Second), LogLevel: "debug", FaultsFile: "/run/faults", LeaveParents: true,
-		KeepAwake: true, MoveContainerRoot: true, Move: MoveOffered, Protect: ProtectStrict, CopyEvery: Duration(50 * time.Millisecond)}
+		KeepAwake: true, SameProcessor: true, MoveContainerRoot: true, Move: MoveOffered, Protect: ProtectStrict, CopyEvery: Duration(50 * time.Millisecond)}
 	if err := want.GuestHours.UnmarshalTOML("Mon-Fri 19:00-07:00; Sat,Sun"); err != nil {
 		t.Fatal(err)
 	}
@@ -103,8 +104,8 @@ cpus = 1
 		t.Errorf("got  %+v, %v\nwant %+v", got, err, want)
 	}
 	// Fails when somebody adds a key: it must be added to this test too.
-	if v := reflect.ValueOf(want); v.NumField() != 40 {
-		t.Errorf("the configuration has %d keys, the test reads 40", v.NumField())
+	if v := reflect.ValueOf(want); v.NumField() != 41 {
+		t.Errorf("the configuration has %d keys, the test reads 41", v.NumField())
 	}
 	if got.ControlSocket() != "/run/n1/control.sock" {
 		t.Errorf("the control socket is %s", got.ControlSocket())

@@ -23,16 +23,16 @@ var (
 	SeccompNotify = &Probe{Name: "seccomp-notify", Since: "5.0", Bit: 8, fn: seccompNotify, Config: "CONFIG_SECCOMP_FILTER",
 		Why: "system calls of a guest are forwarded to its home"}
 	SeccompWaitKillable = &Probe{Name: "seccomp-wait-killable", Since: "5.19", Bit: 9, fn: seccompWaitKillable,
-		Why: "a signal does not interrupt a call that was forwarded already"}
+		Why: "a signal does not interrupt a call that was forwarded already", Without: "the node takes no guests; its own processes can leave"}
 	SeccompTSyncESRCH = &Probe{Name: "seccomp-tsync-esrch", Since: "5.7", Bit: 10, fn: seccompTSyncESRCH,
 		Why: "one filter with one listener covers all threads of a guest"}
 	SeccompSyncWakeUp = &Probe{Name: "seccomp-sync-wake-up", Since: "6.6", Bit: 11, fn: seccompSyncWakeUp,
 		Why: "a forwarded call wakes the agent on the same processor", Without: "forwarded calls take longer on an idle machine"}
 
 	UffdWPAsync = &Probe{Name: "userfaultfd-wp-async", Since: "6.7", Bit: 12, fn: uffdWPAsync, Config: "CONFIG_PTE_MARKER_UFFD_WP",
-		Why: "the kernel records which pages are written while a process is copied", Without: "a process is stopped while all its memory is copied"}
+		Why: "the kernel records which pages are written while a process is copied", Without: "written pages are found by checksums, which takes longer"}
 	PagemapScan = &Probe{Name: "pagemap-scan", Since: "6.7", Bit: 13, fn: pagemapScan, Config: "CONFIG_PROC_PAGE_MONITOR",
-		Why: "written pages are found, and protected again, in one step", Without: "a process is stopped while all its memory is copied"}
+		Why: "written pages are found, and protected again, in one step", Without: "written pages are found by checksums, which takes longer"}
 
 	SetTID = &Probe{Name: "clone3-set-tid", Since: "5.5", Bit: 14, fn: setTID,
 		Why: "a guest and its threads have the same PID and TIDs as at home"}

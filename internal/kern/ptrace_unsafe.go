@@ -9,6 +9,7 @@ import (
 
 	"mosix/internal/abi"
 	"mosix/internal/fault"
+	"mosix/internal/xsave"
 )
 
 // Options of PTRACE_SEIZE, and events of a stop.
@@ -126,28 +127,25 @@ func SetRegs(tid int, r *abi.Regs) error {
 
 // GetXState reads the whole extended state (x87, SSE, AVX, AVX-512, PKRU, …) in the processor's
 // XSAVE layout.
-func GetXState(tid int) ([]byte, error) {
+func GetXState(tid int) (xsave.Area, error) {
 	b := make([]byte, 16384)
 	iov := unix.Iovec{Base: &b[0], Len: uint64(len(b))}
 	err := ptrace("ptrace getregset", unix.PTRACE_GETREGSET, tid, ntX86XState, unsafe.Pointer(&iov))
 	return b[:iov.Len:iov.Len], err
 }
 
-// SetXState writes the extended state. b may come from another processor: fitXState converts it to
-// the layout that this kernel expects. The error is ErrRegisterSets if b uses registers that this
-// processor lacks.
-func SetXState(tid int, b []byte) error {
-	own, err := GetXState(tid)
-	if err != nil {
-		return err
-	}
-	if b, err = fitXState(b, own); err != nil {
-		return err
-	}
+// SetXState writes the extended state, which has the layout of GetXState.
+func SetXState(tid int, b xsave.Area) error {
 	iov := unix.Iovec{Base: &b[0], Len: uint64(len(b))}
-	err = ptrace("ptrace setregset", unix.PTRACE_SETREGSET, tid, ntX86XState, unsafe.Pointer(&iov))
+	err := ptrace("ptrace setregset", unix.PTRACE_SETREGSET, tid, ntX86XState, unsafe.Pointer(&iov))
 	runtime.KeepAlive(b)
 	return err
+}
+
+// TrapsCPUID reports whether this machine can let CPUID raise SIGSEGV.
+func TrapsCPUID() bool {
+	_, _, e := unix.RawSyscall(unix.SYS_ARCH_PRCTL, abi.ArchSetCPUID, 1, 0) // 1 changes nothing
+	return e == 0
 }
 
 // GetSigMask reads the mask of blocked signals.

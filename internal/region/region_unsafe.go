@@ -139,7 +139,11 @@ func (r *Region) Keeper() *stub.Keeper {
 
 // Unblocked returns the list at stub.UnblockedOff in the shared memory of a guest, not a copy.
 func (r *Region) Unblocked() *[stub.Unblocked]atomic.Uint32 {
-	return (*[stub.Unblocked]atomic.Uint32)(unsafe.Pointer(&r.B[stub.UnblockedOff : stub.UnblockedOff+4*stub.Unblocked][0]))
+	at := stub.UnblockedOff
+	if r.Header().Version < 8 {
+		at = stub.KeeperOff
+	}
+	return (*[stub.Unblocked]atomic.Uint32)(unsafe.Pointer(&r.B[at : at+4*stub.Unblocked][0]))
 }
 
 // Lacking returns the stub.Lacking in the shared memory of a guest, not a copy.

@@ -1,7 +1,7 @@
 // Package stub is the code that mosix runs inside processes. It has the loop of a parked shadow,
 // the handler that records the shadow's signals, the code for injected calls, and the keeper.
-// Its one invariant: the code can be copied into any process. It is position-independent, does not
-// use the program's stack, and finds all its data through registers: R15, or RAX for the clocks.
+// Its one invariant: the code can be copied into any process. It is position-independent, uses the program's
+// stack only as a signal handler, and finds all its data through registers.
 //
 // The region is one sealed memfd, mapped shared by the process and by the agent:
 //
@@ -35,9 +35,10 @@ import (
 //	6  2026-11  handlers for faults that would dump core: Header.Faulting and FaultActions
 //	7  2026-12  a guest's region has one journal at JournalOff, in place of several logs;
 //	   a shadow's memfd ends with a store
+//	8  2026-12  the handler Front, and the fields of Lacking for it; the list at UnblockedOff begins later
 //
 // A new field needs no new version if it is 0 in older regions and the stub's code does not use it.
-const Version = 7
+const Version = 8
 
 // OldestVersion is the oldest layout that this agent can take over.
 const OldestVersion = 6
@@ -281,23 +282,45 @@ const (
 	SuspendedCalls = (TableOff - RingOff) / SuspendedSize
 )
 
-// UnblockedOff is the offset of a list of host TIDs in a guest's region. These threads block SIGILL
-// at home, but not on the host. 0 ends the list, which is empty in regions of older agents. A
-// keeper's region has Keeper at this offset.
+// UnblockedOff is the offset of a list of host TIDs in a guest's region. These threads block the signals of
+// Lacking.Caught at home, but not on the host. 0 ends the list. Before layout 8 it began at KeeperOff, where a
+// guest's CPU time overwrites it.
 const (
-	UnblockedOff = KeeperOff
+	UnblockedOff = KeeperOff + 128
 	Unblocked    = (LackingOff - UnblockedOff) / 4
 )
 
-// Lacking is at LackingOff of a guest's region. It records how SIGILL is treated on a host whose
-// processor lacks instructions that the guest may use.
+// Lacking is at LackingOff of a guest's region. It records how the guest is kept from noticing that the host's
+// processor differs from home's. New fields go first.
 type Lacking struct {
-	Host    uint64 // 1: the host's processor lacks instructions that the guest may use
-	Handled uint64 // mask of the signals whose handlers block SIGILL at home, but not on the host
+	Leaf0       [4]uint32 // home's answer to leaf 0 of CPUID: EAX, EBX, ECX, EDX
+	HandledSEGV uint64    // like Handled, for SIGSEGV
+	Host        uint64    // the bits below
+	Handled     uint64    // mask of the signals whose handlers block SIGILL at home, but not on the host
+}
+
+// Bits of Lacking.Host.
+const (
+	LacksInstructions = 1 << iota // SIGILL brings the guest home
+	// OtherFaults: so does a general protection fault, as from CPUID, or from XRSTOR with a foreign register set.
+	// Home keeps the registers xsave.Apart.
+	OtherFaults
+	ShowsCPUID // CPUID cannot fault, so the guest goes home to map a library
+)
+
+// Caught returns the mask of the signals that must reach the stub's handlers.
+func (l Lacking) Caught() (mask uint64) {
+	if l.Host&LacksInstructions != 0 {
+		mask |= abi.SigBit(abi.SIGILL)
+	}
+	if l.Host&OtherFaults != 0 {
+		mask |= abi.SigBit(abi.SIGSEGV)
+	}
+	return mask
 }
 
 // LackingOff is the offset of Lacking.
-const LackingOff = UnblockedOff + 0x1000 - 16
+const LackingOff = KeeperOff + 0x1000 - 40
 
 // NoticesOff is the offset of a table in a keeper's region. The table has the last notification
 // that was read from each seccomp listener, as the kernel wrote it. In a shadow's region these

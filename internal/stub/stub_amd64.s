@@ -20,6 +20,29 @@
 #define FUTEX_WAIT 0
 #define FUTEX_WAKE 1
 #define SIG_SETMASK 2
+#define SIGILL 4
+#define SIGSEGV 11
+
+// Offsets in struct ucontext.
+#define UC_STACK 16
+#define UC_STACK_FLAGS 24
+#define UC_RDI 104
+#define UC_RSI 112
+#define UC_RBX 128
+#define UC_RDX 136
+#define UC_RAX 144
+#define UC_RCX 152
+#define UC_RSP 160
+#define UC_RIP 168
+#define UC_FLAGS 176
+#define UC_FPSTATE 224
+#define UC_MASK 296
+#define UC_SIZE 304
+
+// ANSWER puts a word of Lacking.Leaf0 of the region at R9 into the context at R10.
+#define ANSWER(word, register) \
+	MOVL (const_LackingOff+Lacking_Leaf0+word)(R9), AX; \
+	MOVQ AX, register(R10)
 
 // REALTIME converts the monotonic time in AX to home's realtime, as ClockLine.At does. R9 is the
 // address of the region. CX, DX, DI and R11 are overwritten. The macro starts again if the agent
@@ -476,6 +499,69 @@ fault:
 	MOVL $const_FaultCall, AX
 	SYSCALL
 	JMP  fault
+
+	// The handler of SIGSEGV on another kind of processor: SI = siginfo, DX = ucontext. It blocks all signals, and
+	// leaves by rt_sigreturn with a changed copy of the context. So no frame ever points into it. For
+	// thaw.Refault, its own frame stays unchanged, and BX has its address.
+	MARK(19)
+	MOVQ SP, BX
+	BYTE $0x4C; BYTE $0x8D; BYTE $0x0D; LONG $0 // LEAQ 0(RIP), R9
+	ANDQ $~0xFFFFF, R9
+	MOVQ SI, R8
+	LEAQ -UC_SIZE(BX), R10
+	MOVQ UC_STACK(DX), AX
+	CMPQ BX, AX
+	JCS  context
+	CMPQ R10, AX
+	JCS  fault // the alternate stack is full
+context:
+	MOVQ R10, DI
+	MOVQ DX, SI
+	MOVL $(UC_SIZE/8), CX
+	REP; MOVSQ
+	CMPL 8(R8), $SI_KERNEL
+	JNE  own
+	CMPL UC_RAX(DX), $0 // Java uses leaf 0 of CPUID as a fence
+	JNE  fault
+	MOVQ UC_RIP(DX), AX
+	MOVQ AX, CX
+	SHRQ $47, CX
+	JNE  fault
+	CMPB 0(AX), $0x0F
+	JNE  fault
+	CMPB 1(AX), $0xA2
+	JNE  fault
+	ADDQ $2, UC_RIP(R10)
+	ANSWER(0, UC_RAX)
+	ANSWER(4, UC_RBX)
+	ANSWER(8, UC_RCX)
+	ANSWER(12, UC_RDX)
+	JMP  leave
+own: // enter the program's handler as the kernel would
+	LEAQ (const_HeaderOff+Header_FaultActions+3*32)(R9), R9
+	MOVQ 0(R9), AX
+	CMPQ AX, $1 // SIG_DFL or SIG_IGN
+	JLS  fault
+	CMPL 8(R9), $0 // SA_RESETHAND
+	JLT  fault
+	MOVQ AX, UC_RIP(R10)
+	MOVQ BX, UC_RSP(R10)
+	MOVQ $SIGSEGV, UC_RDI(R10)
+	MOVQ R8, UC_RSI(R10)
+	MOVQ DX, UC_RDX(R10)
+	MOVQ $0, UC_RAX(R10)
+	ANDQ $~0x10500, UC_FLAGS(R10) // RF, DF and TF
+	MOVQ $0, UC_FPSTATE(R10)
+	MOVL $3, UC_STACK_FLAGS(R10) // invalid, so the alternate stack stays as it is
+	MOVQ 24(R9), AX
+	ANDQ $~((1<<(SIGILL-1))|(1<<(SIGSEGV-1))), AX
+	ORQ  AX, UC_MASK(R10)
+leave:
+	MFENCE
+	BYTE $0x4C; BYTE $0x89; BYTE $0xD4 // MOVQ R10, SP
+	MOVL $SYS_rt_sigreturn, AX
+	SYSCALL
+	BYTE $0xCC
 
 	MARK(13)
 	RET

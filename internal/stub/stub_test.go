@@ -21,7 +21,7 @@ func TestCodeIsPositionIndependent(t *testing.T) {
 		for _, a := range in.Args {
 			switch a := a.(type) {
 			case x86asm.Mem:
-				if a.Base == x86asm.RIP {
+				if a.Base == x86asm.RIP && (in.Op != x86asm.LEA || a.Disp != 0) { // code may ask where it is
 					t.Errorf("offset %#x: %v uses an address relative to RIP", pc, in)
 				}
 			case x86asm.Rel:

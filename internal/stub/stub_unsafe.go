@@ -35,7 +35,8 @@ const (
 	markClone    = 16
 	markCloneEnd = 17
 	markFault    = 18
-	marks        = 18
+	markFront    = 19
+	marks        = 19
 )
 
 // Offsets of labels in the code.
@@ -45,6 +46,8 @@ type Offsets struct {
 	Clone, CloneEnd mem.Addr
 	// Fault and FaultEnd enclose the fault handler.
 	Fault, FaultEnd mem.Addr
+	// Front and FrontEnd enclose the handler of SIGSEGV for OtherFaults.
+	Front, FrontEnd mem.Addr
 }
 
 // Code is the stub's machine code, with the offsets of its labels.
@@ -82,7 +85,8 @@ func Load() *Code {
 			Entry: a(markEntry), Single: a(markSingle), Batch: a(markBatch), BatchEnd: a(markBatchEnd) - 8, Loop: a(markLoop),
 			Taken: a(markTaken), CallSys: a(markCallSys), CallEnd: a(markCallEnd) - 8, Recorder: a(markRecorder),
 			Restorer: a(markRestorer), Keeper: a(markKeeper), Clock: a(markClock),
-			Day: a(markDay), Time: a(markTime), Clone: a(markClone) - 8, CloneEnd: a(markCloneEnd), Fault: a(markFault), FaultEnd: a(markEnd) - 8,
+			Day: a(markDay), Time: a(markTime), Clone: a(markClone) - 8, CloneEnd: a(markCloneEnd), Fault: a(markFault), FaultEnd: a(markFront) - 8,
+			Front: a(markFront), FrontEnd: a(markEnd) - 8,
 		},
 	}
 }

@@ -40,9 +40,17 @@ type (
 		Others     []Relative
 		Token      uint64 `wire:"optional"` // names the move in ResumeBody; 0: it cannot be resumed
 		// Protected says that home keeps a copy. A homecoming then sends only what that copy lacks.
-		Protected bool   `wire:"optional"`
-		Limit     Limit  `wire:"optional"`
-		Call      string `wire:"optional"` // the system call for which a guest comes home
+		Protected bool      `wire:"optional"`
+		Limit     Limit     `wire:"optional"`
+		Call      string    `wire:"optional"` // the system call for which a guest comes home
+		Processor Processor `wire:"optional"`
+	}
+	// Processor says how a guest is kept from noticing the target's processor.
+	Processor struct {
+		Kind string // eligible.CPU.Kind that home expects of the target; empty: any
+		// Host and Leaf0 are for stub.Lacking.
+		Host  uint64
+		Leaf0 [4]uint32
 	}
 	// Limit has the fields of cgroup.Limit.
 	Limit struct {

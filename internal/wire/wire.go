@@ -51,9 +51,10 @@ import (
 //	18  2026-12  an image can have seccomp filters, and the numbers of a PID namespace; Offer and Grant have Limit
 //	19  2026-12  Offer has Call
 //	20  2026-12  Same; Accept lists kept pages; Usage has Waited; WantCopy can press
+//	21  2026-12  Offer has Processor
 const (
 	MinVersion = 6
-	MaxVersion = 20
+	MaxVersion = 21
 )
 
 // SinceOwed is the first version in which hosts may use caches and answer writes early.

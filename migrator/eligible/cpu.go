@@ -7,7 +7,9 @@ import (
 	"strings"
 	"sync"
 
+	"mosix/internal/kern"
 	"mosix/internal/procfs"
+	"mosix/internal/xsave"
 )
 
 func cpuid(leaf, sub uint32) (eax, ebx, ecx, edx uint32)
@@ -21,19 +23,17 @@ type CPU struct {
 	XCR0  uint64   `json:"xcr0"`  // register sets that the kernel saves
 	// XSave has the position of each register set of XCR0 in an XSAVE area, indexed by its bit
 	// number. The first two sets (x87 and SSE) have fixed positions.
-	XSave  []XSaveSet `json:"xsave"`
-	HWCap2 uint64     `json:"hwcap2"`
-	AVX10  uint8      `json:"avx10"` // AVX10 version; 0 if the processor lacks AVX10
+	XSave  []xsave.Place `json:"xsave"`
+	HWCap2 uint64        `json:"hwcap2"`
+	AVX10  uint8         `json:"avx10"` // AVX10 version; 0 if the processor lacks AVX10
 	// Recalls means that the node's agent has two abilities that older agents, such as those of
 	// commit 61fddbf, lack. It sends a process home for an instruction that the host lacks. It also
 	// moves registers between processors that store PKRU at different XSAVE offsets.
 	Recalls bool `json:"recalls,omitempty"`
-}
-
-// XSaveSet is the place of one register set in the XSAVE area, in bytes.
-type XSaveSet struct {
-	Offset uint32 `json:"offset"`
-	Size   uint32 `json:"size"`
+	// Adapts means that the agent follows decision 0047, which those of commit 0235e809 do not.
+	Adapts     bool      `json:"adapts,omitempty"`
+	TrapsCPUID bool      `json:"traps_cpuid,omitempty"`
+	Leaf0      [4]uint32 `json:"-"`
 }
 
 // LocalCPU describes the processor of this machine.
@@ -42,6 +42,7 @@ var LocalCPU = sync.OnceValue(func() CPU {
 		lo, hi := xgetbv()
 		return uint64(hi)<<32 | uint64(lo)
 	})
+	c.TrapsCPUID = kern.TrapsCPUID()
 	if av, err := procfs.Default.Auxv(os.Getpid()); err == nil {
 		c.HWCap2, _ = av.Get(procfs.AtHWCap2)
 	}
@@ -51,8 +52,9 @@ var LocalCPU = sync.OnceValue(func() CPU {
 // describe builds the description of a processor. ask executes CPUID, and xcr0 returns the register
 // sets that the kernel saves.
 func describe(ask func(leaf, sub uint32) (eax, ebx, ecx, edx uint32), xcr0 func() uint64) CPU {
-	c := CPU{Recalls: true}
-	maxBasic, _, _, _ := ask(0, 0)
+	c := CPU{Recalls: true, Adapts: true}
+	c.Leaf0[0], c.Leaf0[1], c.Leaf0[2], c.Leaf0[3] = ask(0, 0)
+	maxBasic := c.Leaf0[0]
 	maxExt, _, _, _ := ask(0x80000000, 0)
 	max7, _, _, _ := ask(7, 0)
 	has := func(leaf, sub uint32) bool {
@@ -73,12 +75,15 @@ func describe(ask func(leaf, sub uint32) (eax, ebx, ecx, edx uint32), xcr0 func(
 	if has(0xd, 0) && c.has("osxsave") {
 		c.XCR0 = xcr0()
 		for i := uint32(0); i < 63 && c.XCR0>>i != 0; i++ {
-			var s XSaveSet
+			var s xsave.Place
 			if i >= 2 && c.XCR0&(1<<i) != 0 {
 				s.Size, s.Offset, _, _ = ask(0xd, i)
 			}
 			c.XSave = append(c.XSave, s)
 		}
+	}
+	if c.XCR0&xsave.AVX512 == 0 { // clearcpuid=avx512f leaves CPUID as it is
+		c = c.drop(func(name string) bool { return strings.HasPrefix(name, "avx512") || name == "avx10" })
 	}
 	if has(0x24, 0) && c.has("avx10") {
 		_, b, _, _ := ask(0x24, 0)
@@ -145,15 +150,11 @@ func (c CPU) drop(unwanted func(name string) bool) CPU {
 	return c
 }
 
-// setPKRU is the register set of the memory protection keys. A process can move even if the other
-// processor lacks this set, or stores it at another XSAVE offset. The C library does not save it
-// during lazy binding, and processes that use protection keys do not move.
-const setPKRU = 1 << 9
-
-// compared returns the register sets that must match between two processors.
+// compared returns the register sets that must match between two processors. The C library does not
+// save PKRU during lazy binding, and processes that use protection keys do not move.
 func compared(need, have CPU) uint64 {
 	if need.Recalls && have.Recalls {
-		return ^uint64(setPKRU)
+		return ^uint64(xsave.PKRU)
 	}
 	return ^uint64(0)
 }
@@ -237,9 +238,8 @@ func lacking(need, have CPU, f func(w *cpuWord, i, bit int)) {
 // alternate stack. AMX tiles do not count: they are saved only for processes that have requested
 // them.
 func Wider(need, have CPU) (sets []string) {
-	const tiles = 1<<17 | 1<<18
 	for i := range 64 {
-		if have.XCR0&compared(need, have)&^(need.XCR0|tiles)&(1<<i) != 0 {
+		if have.XCR0&compared(need, have)&^(need.XCR0|xsave.Tiles)&(1<<i) != 0 {
 			sets = append(sets, nameOf(xsaveNames, i, "register set"))
 		}
 	}

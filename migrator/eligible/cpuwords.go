@@ -47,7 +47,7 @@ var cpuWords = []cpuWord{
 		"30:avx512bw", "31:avx512vl"},
 		unused: map[int]string{
 			4:  "XACQUIRE and XRELEASE are prefixes that other processors ignore",
-			14: "Linux has not saved the registers of MPX since 5.6, and without them its instructions do nothing",
+			14: "Linux has not supported MPX since 5.6, and its instructions do nothing while its registers are zero",
 		},
 		faults: []int{18, 19, 23, 24, 29}},
 	{leaf: 7, reg: ecx, ignore: []int{2, 3, 7, 13, 15, 16, 17, 18, 19, 20, 21, 24, 25, 26, 30, 31}, names: []string{

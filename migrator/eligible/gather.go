@@ -56,7 +56,7 @@ func Gather(fs procfs.FS, pid int, o Options) (Facts, error) {
 		uid, _, err := fs.Owner(pid)
 		f.Owner, f.OwnerKnown = uid, err == nil
 		g.note("owner", err)
-		f.Portable = isPortable(fs, pid)
+		f.Portable = IsPortable(fs, pid)
 		if limits, err := fs.Limits(pid); err == nil {
 			f.Confined = Confined(limits[kern.LimitAS].Hard, limits[kern.LimitData].Hard)
 		}

@@ -9,6 +9,7 @@ import (
 	"mosix/internal/abi"
 	"mosix/internal/image"
 	"mosix/internal/procfs"
+	"mosix/internal/stub"
 )
 
 // Asker is the user who wants the move.
@@ -391,6 +392,21 @@ func judgeTarget(r *refusals, f *Facts, t *Target) {
 	if local, _ := LocalVDSO(); f.HasVDSO && f.VDSOBuildID != local {
 		r.add(VDSO, "It has changed its vDSO, and would get an unchanged one on another node.", "vDSO build id %s, of this kernel's %s", cmp.Or(f.VDSOBuildID, "unknown"), local)
 	}
+	judgeProcessor(r, f, t)
+}
+
+// JudgeProcessor returns the reasons why the process of f cannot run on the processor of t.
+func JudgeProcessor(f *Facts, t *Target) image.Refusals {
+	r := &refusals{}
+	judgeProcessor(r, f, t)
+	return r.done()
+}
+
+func judgeProcessor(r *refusals, f *Facts, t *Target) {
+	if t.Unwanted {
+		r.add(CPUFeature, fmt.Sprintf("The processor of %s is of another kind, and this node has same_processor = true.", t.name()), "%s", t.CPU.Model)
+		return
+	}
 	missing, wider := f.closed(t.CPU)
 	mend := ""
 	if !f.Portable && PortableMoves(f.CPU, t.CPU) {
@@ -404,20 +420,13 @@ func judgeTarget(r *refusals, f *Facts, t *Target) {
 		r.add(CPUFeature, fmt.Sprintf("The processor of %s has more registers than this one, and the program has no room to save them in; choose a node with the same%s.", t.name(), mend),
 			"also has: %s", strings.Join(wider, ", "))
 	}
-	if m := f.Lacks(t.CPU); len(m) > 0 {
-		for _, th := range f.threads() {
-			if th.Blocked&sigILL != 0 && th.Blocked&ofRuntime != ofRuntime && !abi.BlocksAll(th.Blocked) {
-				r.add(CPUFeature, fmt.Sprintf("The processor of %s lacks instructions that the program may have found here, and the program blocks SIGILL, by which it would come home for them; choose a node that has them.", t.name()),
-					"missing: %s; SigBlk: %016x in /proc/%d/task/%d/status", strings.Join(m, ", "), th.Blocked, f.PID, th.TID)
-				break
-			}
+	const ofRuntime = 1<<31 | 1<<32 // only the C library blocks the signals 32 and 33, and only for a moment
+	caught := stub.Lacking{Host: f.PassageTo(t.CPU).Host}.Caught()
+	for _, th := range f.threads() {
+		if th.Blocked&caught != 0 && th.Blocked&ofRuntime != ofRuntime && !abi.BlocksAll(th.Blocked) {
+			r.add(CPUFeature, fmt.Sprintf("The processor of %s differs, and the program blocks SIGILL or SIGSEGV, by which it would come home for an instruction; choose a node with the same.", t.name()),
+				"SigBlk: %016x in /proc/%d/task/%d/status", th.Blocked, f.PID, th.TID)
+			break
 		}
 	}
 }
-
-// sigILL is the mask of SIGILL, and ofRuntime is the mask of the C library's internal signals 32
-// and 33. Only the C library blocks these two signals, and only for a moment.
-const (
-	sigILL    = 1 << 3
-	ofRuntime = 1<<31 | 1<<32
-)

@@ -12,6 +12,7 @@ import (
 	"mosix/internal/feature"
 	"mosix/internal/image"
 	"mosix/internal/procfs"
+	"mosix/internal/xsave"
 )
 
 var recordings = procfs.FS{Root: "testdata/proc"}
@@ -331,8 +332,8 @@ func TestMissing(t *testing.T) {
 	if m := Missing(c, CPU{}); !slices.Contains(m, "sse2") || !slices.Contains(m, "cmov") {
 		t.Errorf("a processor without features has all but %q", m)
 	}
-	need := CPU{Words: slices.Clone(c.Words), XCR0: 0xe7, XSave: make([]XSaveSet, 8), HWCap2: 2}
-	need.XSave[5] = XSaveSet{1088, 64}
+	need := CPU{Words: slices.Clone(c.Words), XCR0: 0xe7, XSave: make([]xsave.Place, 8), HWCap2: 2}
+	need.XSave[5] = xsave.Place{Offset: 1088, Size: 64}
 	have := need
 	have.XCR0, have.HWCap2 = 7, 0
 	if m := Missing(need, have); !reflect.DeepEqual(m, []string{"avx512 opmask registers", "avx512 zmm_hi256 registers", "avx512 hi16_zmm registers", "fsgsbase instructions"}) {
@@ -433,7 +434,10 @@ func TestUnfit(t *testing.T) {
 		"the desktop's own services": {func(f *Facts) {
 			f.Cgroups = []procfs.Cgroup{{Path: "/user.slice/user@1000.service/session.slice/x.service"}}
 		}, busy, []string{Desktop}},
-		"an app": {func(f *Facts) { f.Cgroups = []procfs.Cgroup{{Path: "/user.slice/app.slice/my-session.slice.scope"}} }, busy, nil},
+		"a job from Tilix":            {func(f *Facts) { f.Cgroups = []procfs.Cgroup{{Path: "/session.slice/vte-spawn-1.scope"}} }, busy, nil},
+		"a job from another terminal": {func(f *Facts) { f.Stat.TTY, f.Cgroups = 136<<8, []procfs.Cgroup{{Path: "/session.slice/dbus.service"}} }, busy, nil},
+		"a job of Slurm":              {func(f *Facts) { f.Cgroups = []procfs.Cgroup{{Path: "/system.slice/slurmstepd.scope/job_7"}} }, busy, []string{CgroupLimit}},
+		"an app":                      {func(f *Facts) { f.Cgroups = []procfs.Cgroup{{Path: "/user.slice/app.slice/my-session.slice.scope"}} }, busy, nil},
 	} {
 		t.Run(what, func(t *testing.T) {
 			f := recorded(t, 4711, false)

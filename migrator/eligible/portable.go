@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"mosix/internal/procfs"
+	"mosix/internal/xsave"
 )
 
 // A program that was started by mosixctl run --portable uses only the processor features of
@@ -17,8 +18,8 @@ const (
 	PortableLevel = "x86-64-v3"
 )
 
-// isPortable reports whether a process was started with PortableEnv.
-func isPortable(fs procfs.FS, pid int) bool {
+// IsPortable reports whether a process was started with PortableEnv.
+func IsPortable(fs procfs.FS, pid int) bool {
 	return fs.Getenv(pid, PortableEnv) == PortableLevel
 }
 
@@ -29,23 +30,17 @@ func beyondLevel(name string) bool {
 	return strings.HasPrefix(name, "avx512") || name == "xsavec" || name == "xgetbv1" || name == "xsaveopt"
 }
 
-// setsBeyond are the register sets of AVX-512.
-const setsBeyond = 7 << 5
-
 // portable returns the features of c that a portable program uses.
 func (c CPU) portable() CPU {
 	c = c.drop(beyondLevel)
-	c.XCR0 &^= setsBeyond
+	c.XCR0 &^= xsave.AVX512
 	return c
 }
 
 // closed returns the reasons why the process of f cannot move to another processor: the results of
 // Missing and Wider.
 func (f *Facts) closed(to CPU) (missing, wider []string) {
-	from := f.CPU
-	if f.Portable && from.Recalls && to.Recalls {
-		from, to = from.portable(), to.portable()
-	}
+	from, to := f.counted(to)
 	return Missing(from, to), Wider(from, to)
 }
 
@@ -53,8 +48,8 @@ func (f *Facts) closed(to CPU) (missing, wider []string) {
 // that only the source processor has, and register sets for which its programs have no room. The
 // result is empty if processes can move.
 func Closed(from, to CPU) []string {
-	out := Missing(from, to)
-	for _, set := range Wider(from, to) {
+	out, wider := (&Facts{CPU: from}).closed(to)
+	for _, set := range wider {
 		out = append(out, NoRoom+set)
 	}
 	return out
@@ -63,20 +58,13 @@ func Closed(from, to CPU) []string {
 // NoRoom is the prefix that Closed puts before a register set that only the target processor saves.
 const NoRoom = "room for "
 
+// OtherKind stands in place of the result of Closed if the key same_processor closes a pair.
+const OtherKind = "same_processor"
+
 // PortableMoves reports whether programs that were started by mosixctl run --portable can move from
 // one processor to another.
 func PortableMoves(from, to CPU) bool {
 	f := Facts{CPU: from, Portable: true}
 	missing, wider := f.closed(to)
 	return len(missing)+len(wider) == 0
-}
-
-// Lacks returns the instructions that the process of f may execute and that the target processor
-// lacks. The process comes home to execute them.
-func (f *Facts) Lacks(to CPU) []string {
-	if !f.Portable || !f.CPU.Recalls || !to.Recalls {
-		return Faulting(f.CPU, to)
-	}
-	// A portable program may still execute instructions beyond PortableLevel.
-	return append(Faulting(f.CPU, to), Missing(f.CPU, to)...)
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"mosix/internal/xsave"
 )
 
 var update = flag.Bool("update", false, "write the golden file")
@@ -18,15 +20,15 @@ type processor struct {
 	leaf7  [3]uint32 // ebx, ecx, edx
 	leaf71 [2]uint32 // eax, edx
 	save   uint32    // leaf 0xd.1, eax
-	sets   map[int]XSaveSet
+	sets   map[int]xsave.Place
 	ext1   [2]uint32 // leaf 0x80000001, ecx, edx
 	ext8   uint32    // leaf 0x80000008, ebx
 }
 
 var (
-	avxSet   = XSaveSet{Offset: 576, Size: 256}
-	intelSet = map[int]XSaveSet{2: avxSet, 3: {960, 64}, 4: {1024, 64}, 5: {1088, 64}, 6: {1152, 512}, 7: {1664, 1024}, 9: {2688, 8}}
-	amdSet   = map[int]XSaveSet{2: avxSet, 5: {832, 64}, 6: {896, 512}, 7: {1408, 1024}, 9: {2432, 8}}
+	avxSet   = xsave.Place{Offset: 576, Size: 256}
+	intelSet = map[int]xsave.Place{2: avxSet, 3: {Offset: 960, Size: 64}, 4: {Offset: 1024, Size: 64}, 5: {Offset: 1088, Size: 64}, 6: {Offset: 1152, Size: 512}, 7: {Offset: 1664, Size: 1024}, 9: {Offset: 2688, Size: 8}}
+	amdSet   = map[int]xsave.Place{2: avxSet, 5: {Offset: 832, Size: 64}, 6: {Offset: 896, Size: 512}, 7: {Offset: 1408, Size: 1024}, 9: {Offset: 2432, Size: 8}}
 )
 
 // processors are register values of real processors. Sources: libvirt, tests/cputestdata
@@ -53,14 +55,18 @@ var processors = []processor{
 func (p *processor) cpu() CPU {
 	const (
 		hle, rtm, avx512f = 1 << 4, 1 << 11, 1 << 16 // leaf 7, ebx
-		pku, ospke        = 1 << 3, 1 << 4           // leaf 7, ecx
-		syscall           = 1 << 11                  // 0x80000001, edx: Intel shows it to 64-bit code only, and some of these dumps are of 32-bit code
+		mpx               = 1 << 14
+		pku, ospke        = 1 << 3, 1 << 4 // leaf 7, ecx
+		syscall           = 1 << 11        // 0x80000001, edx: Intel shows it to 64-bit code only, and some of these dumps are of 32-bit code
 	)
 	xcr0 := uint64(7)
 	leaf7 := p.leaf7
 	leaf7[0] &^= hle | rtm // microcode and kernel have switched them off since 2021
 	if leaf7[0]&avx512f != 0 {
 		xcr0 |= 7 << 5
+	}
+	if leaf7[0]&mpx != 0 {
+		xcr0 |= xsave.MPX
 	}
 	if leaf7[1]&pku != 0 {
 		leaf7[1] |= ospke
@@ -102,7 +108,8 @@ func inShort(from, to CPU) string {
 			out = append(out, s)
 		}
 	}
-	for _, m := range Missing(from, to) {
+	missing, wider := (&Facts{CPU: from}).closed(to)
+	for _, m := range missing {
 		switch {
 		case strings.Contains(m, "at the same place"):
 			say("AVX-512 registers lie elsewhere")
@@ -112,14 +119,14 @@ func inShort(from, to CPU) string {
 			say(m)
 		}
 	}
-	for _, s := range Wider(from, to) {
+	for _, s := range wider {
 		say("the host saves more registers (" + strings.ToUpper(s[:3]) + "-" + s[3:6] + ")")
 	}
 	return strings.Join(out, ", ")
 }
 
-// TestProcessors compares the result for every pair of seven real processors, in both directions,
-// with a golden file.
+// TestProcessors compares the result for every pair of seven real processors, in both directions and
+// without CPUID faulting, with a golden file.
 func TestProcessors(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("| from | to | open | what closes it, or for which instructions a process comes home |\n|---|---|---|---|\n")
@@ -177,14 +184,14 @@ func TestPortable(t *testing.T) {
 			if closed := Closed(plain.CPU, processors[j].cpu()); (len(closed) == 0) != (len(r.done()) == 0) || !PortableMoves(plain.CPU, processors[j].cpu()) {
 				t.Errorf("%s to %s: status says %q, explain %v", processors[i].name, processors[j].name, closed, r.done())
 			}
-			lacks, missing := f.Lacks(processors[j].cpu()), Missing(f.CPU, processors[j].cpu())
-			if len(lacks) < len(missing) || len(plain.Lacks(processors[j].cpu())) > len(lacks) {
+			lacks, missing := f.PassageTo(processors[j].cpu()).Lacks, Missing(f.CPU, processors[j].cpu())
+			if len(lacks) < len(missing) || len(plain.PassageTo(processors[j].cpu()).Lacks) > len(lacks) {
 				t.Errorf("%s to %s: it is watched for %q, and may use %q", processors[i].name, processors[j].name, lacks, missing)
 			}
 		}
 	}
 	old := processors[3].cpu()
-	old.Recalls = false
+	old.Recalls, old.Adapts = false, false
 	r := &refusals{}
 	judgeTarget(r, &Facts{PID: 7, CPU: processors[0].cpu(), Portable: true}, &Target{Name: "n2", CPU: old})
 	if len(r.done()) == 0 {
@@ -196,7 +203,7 @@ func TestPortable(t *testing.T) {
 // the same with such a node.
 func TestOlderAgents(t *testing.T) {
 	intel, amd := processors[1].cpu(), processors[4].cpu()
-	if m := append(Missing(intel, amd), Wider(intel, amd)...); len(m) > 0 {
+	if m := Closed(intel, amd); len(m) > 0 {
 		t.Fatalf("closed: %q", m)
 	}
 	if intel.Words[2]&(1<<14) == 0 || amd.Words[9]&(1<<22) == 0 {

@@ -24,6 +24,9 @@ type Target struct {
 	Contains     bool `json:"contains,omitempty"`
 	LimitsCPU    bool `json:"limits_cpu,omitempty"`
 	LimitsMemory bool `json:"limits_memory,omitempty"`
+	// SameProcessor is the node's key same_processor. Unwanted says that this key of the asking node excludes it.
+	SameProcessor bool `json:"same_processor,omitempty"`
+	Unwanted      bool `json:"-"`
 
 	Tags    []string           `json:"tags,omitempty"`
 	Indices map[string]float64 `json:"indices,omitempty"` // output of the indices command

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"syscall"
 
 	"mosix/internal/abi"
 	"mosix/internal/image"
@@ -15,6 +16,7 @@ import (
 	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
+	"mosix/migrator/libc"
 )
 
 // Home's kernel does not know the CPU time that a process has used on other nodes. getrusage and
@@ -101,7 +103,7 @@ type Counts struct {
 	Children *Children // if nil, the page of counts keeps its table of children
 	Threads  map[int]image.Usage
 
-	files mappedFiles
+	files libc.Files
 }
 
 func entryOf(id int, u image.Usage) countEntry {
@@ -173,8 +175,8 @@ func showCounts(p *tracer.Process, c Counts) error {
 		return fmt.Errorf("write the counts of process %d: %w", p.PID, err)
 	}
 	for i, s := range sites {
-		jump := s.jump(at + countJumpsOff + mem.Addr(i)*countJumpSize)
-		if _, err := p.WriteMemory(s.at, jump); err != nil {
+		jump := s.Jump(at + countJumpsOff + mem.Addr(i)*countJumpSize)
+		if _, err := p.WriteMemory(s.At, jump); err != nil {
 			return fmt.Errorf("patch a system call of process %d to use its page of counts: %w", p.PID, err)
 		}
 	}
@@ -265,7 +267,7 @@ func CountsOf(pid int, as []image.Area) (c Counts, ok bool) {
 const mostCounts = 4 << 20
 
 // countsOf returns the content of a page of counts that will be mapped at address at.
-func countsOf(at mem.Addr, pid int, clock mem.Addr, size uint64, sites []countSite, c Counts) ([]byte, error) {
+func countsOf(at mem.Addr, pid int, clock mem.Addr, size uint64, sites []libc.Site, c Counts) ([]byte, error) {
 	code := countsCode()
 	b, err := binary.Append(nil, le, countPage{Magic: countMagic, Version: countVersion, PID: uint32(pid), Clock: uint64(clock), Size: size,
 		Again: code.again, Process: entryOf(1, c.Process)})
@@ -281,16 +283,8 @@ func countsOf(at mem.Addr, pid int, clock mem.Addr, size uint64, sites []countSi
 	b = append(b, make([]byte, countJumpsOff-len(b))...)
 	for i, s := range sites {
 		b = append(b, make([]byte, countJumpsOff+i*countJumpSize-len(b))...)
-		entry := map[uint32]uint32{sysGetrusage: code.getrusage, sysTimes: code.times, abi.SysWait4: code.waited}[s.nr]
-		// here returns the offset after the next four-byte operand, to which a jump is relative.
-		here := func() int64 { return int64(len(b)) + 4 }
-		b = append(b, 0x48, 0x8d, 0x64, 0x24, 0x80) // lea -128(%rsp), %rsp: skip the red zone
-		b = append(b, 0xe8)                         // call rel32
-		b = le.AppendUint32(b, uint32(int64(countCodeOff)+int64(entry)-here()))
-		b = append(b, 0x48, 0x8d, 0xa4, 0x24, 0x80, 0, 0, 0) // lea 128(%rsp), %rsp
-		b = append(b, s.then...)
-		b = append(b, 0xe9) // jmp rel32
-		b = le.AppendUint32(b, uint32(int64(s.next)-int64(at)-here()))
+		entry := map[uint32]uint32{abi.SysGetrusage: code.getrusage, syscall.SYS_TIMES: code.times, abi.SysWait4: code.waited}[s.Nr]
+		b = append(b, s.Detour(at+mem.Addr(len(b)), at+countCodeOff+mem.Addr(entry))...)
 	}
 	b = append(b, make([]byte, countChildrenOff-len(b))...)
 	b = append(b, children...)
@@ -367,11 +361,11 @@ func (h *countPage) again(a mem.Addr, rip uint64) (again uint64, in bool) {
 }
 
 // mapNear maps size bytes for code in the process, within reach of 32-bit jumps from the sites.
-func mapNear(p *tracer.Process, as []image.Area, sites []countSite, size uint64) (mem.Addr, error) {
+func mapNear(p *tracer.Process, as []image.Area, sites []libc.Site, size uint64) (mem.Addr, error) {
 	const reach = 1<<31 - 1<<20
-	lo, hi := sites[0].at, sites[0].at
+	lo, hi := sites[0].At, sites[0].At
 	for _, s := range sites {
-		lo, hi = min(lo, s.at), max(hi, s.at)
+		lo, hi = min(lo, s.At), max(hi, s.At)
 	}
 	for i := len(as) - 1; i >= 0; i-- { // take the nearest gap below the sites, as the kernel would
 		var below mem.Addr = 1 << 16
@@ -401,4 +395,28 @@ func mapNear(p *tracer.Process, as []image.Area, sites []countSite, size uint64)
 		}
 	}
 	return 0, fmt.Errorf("process %d has no free addresses for its page of counts below %v", p.PID, lo)
+}
+
+// countSites returns the sites of a process, except those that the program itself has modified.
+func countSites(p *tracer.Process, as []image.Area, files libc.Files) (out []libc.Site, err error) {
+	all, err := libc.Sites(p.PID, as, files)
+	for _, s := range all {
+		now := make([]byte, len(s.Code))
+		if n, err := p.ReadMemory(s.At, now); err != nil || n != len(now) {
+			return nil, fmt.Errorf("read the code of process %d at %v: %w", p.PID, s.At, err)
+		}
+		if string(now) == s.Code || isDetour(p.PID, s.LeadsTo(now)) {
+			out = append(out, s)
+		}
+	}
+	if len(out) > countMostSites {
+		return nil, fmt.Errorf("process %d calls getrusage and times in %d places, there is room for %d", p.PID, len(out), countMostSites)
+	}
+	return out, err
+}
+
+// isDetour reports whether a is the target of a site in a page of counts.
+func isDetour(pid int, a mem.Addr) bool {
+	_, ok := countsAt(pid, a.Page())
+	return ok && a-a.Page() >= countJumpsOff
 }

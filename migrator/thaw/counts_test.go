@@ -15,6 +15,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/mem"
 	"mosix/internal/stub"
+	"mosix/migrator/libc"
 )
 
 // TestCountsAreCode disassembles a page of counts. All of its code is valid, its jumps stay within
@@ -27,13 +28,14 @@ func TestCountsAreCode(t *testing.T) {
 		t.Fatalf("the head has %d bytes, its code begins at %d", n, countCodeOff)
 	}
 	const at = mem.Addr(0x7f0000000000)
-	libc := append(append(siteCode(sysGetrusage), siteCode(sysTimes)...), append(siteCode(abi.SysWait4), 0x48, 0x3d, 0, 0xf0, 0xff, 0xff)...)
-	sites := sitesIn(libc)
-	if len(sites) != 3 {
+	const compare = "\x48\x3d\x00\xf0\xff\xff"
+	sites := libc.SitesIn([]byte("\xb8\x62\x00\x00\x00\x0f\x05\xb8\x64\x00\x00\x00\x0f\x05\xb8\x3d\x00\x00\x00\x0f\x05" + compare +
+		"\x48\x83\xec\x10\xff\x74\x24\x18\xe8....\x5a\x59" + compare))
+	if len(sites) != 4 {
 		t.Fatalf("the sites are %v", sites)
 	}
 	for i := range sites {
-		sites[i].at, sites[i].next = sites[i].at+at-1<<30, sites[i].next+at-1<<30
+		sites[i].At, sites[i].Next = sites[i].At+at-1<<30, sites[i].Next+at-1<<30
 	}
 	const size = countThreadsOff + mem.PageSize
 	c := Counts{Children: &Children{}, Threads: map[int]image.Usage{7: {Run: 3e9, User: 2e9, Sys: 1e9}}}
@@ -72,11 +74,11 @@ func TestCountsAreCode(t *testing.T) {
 			pc += in.Len
 			rel, _ := in.Args[0].(x86asm.Rel)
 			if in.Op == x86asm.CALL {
-				led = entry[i] == pc+int(rel)
+				led = entry[min(i, 2)] == pc+int(rel)
 			}
 			if in.Op == x86asm.JMP {
 				to := at + mem.Addr(pc) + mem.Addr(int64(rel))
-				if to != s.next || !led {
+				if to != s.Next || !led {
 					t.Errorf("site %d leads to %v, and to its code: %v", i, to, led)
 				}
 				break
@@ -100,13 +102,13 @@ func TestSitesOfLibc(t *testing.T) {
 		feature.Unless(t, errors.New("a known C library"))
 	}
 	has := map[uint32]int{}
-	for _, s := range sitesIn(b) {
-		has[s.nr]++
+	for _, s := range libc.SitesIn(b) {
+		has[s.Nr]++
 	}
-	if has[sysGetrusage] == 0 || has[sysTimes] == 0 || has[sysGetrusage]+has[sysTimes]+has[abi.SysWait4] > countMostSites {
+	if has[abi.SysGetrusage] == 0 || has[syscall.SYS_TIMES] == 0 || has[abi.SysGetrusage]+has[syscall.SYS_TIMES]+has[abi.SysWait4] > countMostSites {
 		t.Errorf("sites by call: %v", has)
 	}
-	if len(sitesIn(siteCode(sysTimes)[1:])) != 0 {
+	if len(libc.SitesIn([]byte("\x64\x00\x00\x00\x0f\x05"))) != 0 {
 		t.Error("a part of a site is taken for one")
 	}
 }

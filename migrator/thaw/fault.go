@@ -23,54 +23,59 @@ import (
 // A guest that blocks the fault signal dies on its host without a core file. So does a guest whose
 // stack has no room for the handler.
 //
-// If home's processor has instructions that this host lacks, the guest always gets that handler for
-// SIGILL, even if the program has its own handler. The instruction is then executed at home
-// (decision 0026).
+// On another kind of processor the guest always gets that handler for SIGILL, even if the program has its own.
+// The instruction is then executed at home (decision 0026). SIGSEGV may be caught too (decision 0047).
 
-// catchIllegal marks SIGILL as a signal for which the guest of region g gets our handler, whatever
-// its own action is.
-func catchIllegal(g *region.Region) {
-	g.Header().Faulting |= abi.SigBit(abi.SIGILL)
-	g.Lacking().Host = 1
+// catch gives the guest our handlers for the signals that l names, and unblocks them in the threads of m.
+func (g *Guest) catch(l stub.Lacking, m *image.Process) error {
+	r := g.P.Region
+	*r.Lacking() = l
+	r.Header().Faulting |= l.Caught()
+	for i := range m.Threads {
+		if th := &m.Threads[i]; BlocksCaught(r, th.Mask) {
+			if err := unblock(r, th, g.tids[th.TID]); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
-// blocksIllegal reports whether a missing instruction would kill a thread with this mask here,
-// because it blocks SIGILL. A mask that also blocks signals 32 and 33 does not count, because a C
-// library or Go's runtime sets it only for a moment (see OfRuntime).
-func blocksIllegal(mask uint64) bool {
-	return mask&abi.SigBit(abi.SIGILL) != 0 && !OfRuntime(mask)
+// BlocksCaught reports whether an instruction that belongs at home would kill a thread with this mask here.
+func BlocksCaught(g *region.Region, mask uint64) bool {
+	return mask&g.Lacking().Caught() != 0 && !ofRuntime(mask)
 }
 
-// OfRuntime reports whether mask blocks signals 32 and 33. Only a C library or a language runtime
+// ofRuntime reports whether mask blocks signals 32 and 33. Only a C library or a language runtime
 // sets such a mask, and only for a moment.
-func OfRuntime(mask uint64) bool {
+func ofRuntime(mask uint64) bool {
 	const cancel, setXID = 32, 33 // SIGCANCEL and SIGSETXID; libc's sigprocmask never blocks them
 	both := abi.SigBit(cancel) | abi.SigBit(setXID)
 	return mask&both == both
 }
 
-// Many libraries start threads that block all signals. On a host that lacks instructions SIGILL is
+// Many libraries start threads that block all signals. On a host the caught signals are
 // unblocked in such a thread, and blocked again at home. Region.Unblocked lists these threads. No
 // handler can run in them, so no signal frame contains a mask that must be corrected. The guest
 // goes home before such a thread reads or changes its mask, or creates a thread that inherits the
 // mask.
 
-// unblockIllegal unblocks SIGILL in thread th, whose TID on this host is tid.
-func unblockIllegal(g *region.Region, th *image.Thread, tid int) error {
+// unblock unblocks the caught signals in thread th, whose TID on this host is tid.
+func unblock(g *region.Region, th *image.Thread, tid int) error {
 	if !abi.BlocksAll(th.Mask) {
-		return fmt.Errorf("thread %d blocks SIGILL; the agent needs that signal to notice instructions that this processor lacks", th.TID)
+		return fmt.Errorf("thread %d blocks SIGILL or SIGSEGV; the agent needs them on this processor", th.TID)
 	}
 	for i := range g.Unblocked() {
 		if e := &g.Unblocked()[i]; e.Load() == 0 {
 			e.Store(uint32(tid))
-			th.Mask &^= abi.SigBit(abi.SIGILL)
+			th.Mask &^= g.Lacking().Caught()
 			return nil
 		}
 	}
-	return fmt.Errorf("more than %d threads block SIGILL; the agent needs that signal to notice instructions that this processor lacks", stub.Unblocked)
+	return fmt.Errorf("more than %d threads block SIGILL or SIGSEGV; the agent needs them on this processor", stub.Unblocked)
 }
 
-// IsUnblocked reports whether a thread, whose TID on this host is tid, blocks SIGILL at home but
+// IsUnblocked reports whether a thread, whose TID on this host is tid, blocks the caught signals at home but
 // not here.
 func IsUnblocked(g *region.Region, tid int) bool {
 	for i := range g.Unblocked() {
@@ -102,7 +107,7 @@ func faultAction(g *region.Region) abi.SigAction {
 }
 
 // action returns the action that process p gets for signal s. This is the program's own action, or
-// our fault handler if the guest may dump core or the host lacks instructions (see catchIllegal). An
+// our fault handler if the guest may dump core or the host lacks instructions (see catch). An
 // init must crash at home too, because it ignores the signal that would end its shadow.
 func action(p *tracer.Process, m *image.Process, s int, home bool) abi.SigAction {
 	a := m.Actions[s]
@@ -110,37 +115,52 @@ func action(p *tracer.Process, m *image.Process, s int, home bool) abi.SigAction
 		return a
 	}
 	i := slices.Index(abi.Faults[:], s)
-	h := p.Region.Header()
+	h, l := p.Region.Header(), p.Region.Lacking()
 	caught := i >= 0 && h.Faulting&abi.SigBit(s) != 0
 	if i >= 0 && (caught || a.Handler == abi.SigDfl && (m.Limits[kern.LimitCore][0] != 0 || m.PID == 1)) {
 		h.Faulting |= abi.SigBit(s)
 		h.FaultActions[i] = a
-		return faultAction(p.Region)
+		ours := faultAction(p.Region)
+		if s == abi.SIGSEGV && l.Host&stub.OtherFaults != 0 {
+			ours.Handler = uint64(p.Region.At(p.Region.Code.At.Front))
+			if a.Handler > abi.SigIgn { // the program's handler gets our frame
+				ours.Flags, ours.Restorer = a.Flags&^abi.SAResetHand|abi.SASiginfo, a.Restorer
+			}
+		}
+		return ours
 	}
-	// With SIGILL blocked, an instruction that the host lacks would kill the guest in this handler.
-	if BlocksIllegalIn(p.Region, a) {
-		p.Region.Lacking().Handled |= abi.SigBit(s)
-		a.Mask &^= abi.SigBit(abi.SIGILL)
+	if HandlerBlocksCaught(p.Region, a) {
+		for sig, handled := range handledBy(l) {
+			if a.Mask&l.Caught()&abi.SigBit(sig) != 0 {
+				*handled |= abi.SigBit(s)
+			}
+		}
+		a.Mask &^= l.Caught()
 	}
 	return a
 }
 
-// BlocksIllegalIn reports whether a is a handler that blocks SIGILL, and the host lacks
-// instructions that the guest may use.
-func BlocksIllegalIn(g *region.Region, a abi.SigAction) bool {
-	return g.Lacking().Host != 0 && a.Handler != abi.SigDfl && a.Handler != abi.SigIgn && a.Mask&abi.SigBit(abi.SIGILL) != 0
+func handledBy(l *stub.Lacking) map[int]*uint64 {
+	return map[int]*uint64{abi.SIGILL: &l.Handled, abi.SIGSEGV: &l.HandledSEGV}
+}
+
+// HandlerBlocksCaught is like BlocksCaught for the time in which the action a runs.
+func HandlerBlocksCaught(g *region.Region, a abi.SigAction) bool {
+	return a.Handler > abi.SigIgn && a.Mask&g.Lacking().Caught() != 0
 }
 
 // OwnActions puts the guest's own signal actions into its image. It replaces our fault handlers,
-// and adds SIGILL to the masks from which it was removed.
+// and adds the caught signals to the masks from which they were removed.
 func OwnActions(g *region.Region, m *image.Process) {
-	for s := range m.Actions {
-		if s > 0 && g.Lacking().Handled&abi.SigBit(s) != 0 {
-			m.Actions[s].Mask |= abi.SigBit(abi.SIGILL)
+	for sig, handled := range handledBy(g.Lacking()) {
+		for s := 1; s < len(m.Actions); s++ {
+			if *handled&abi.SigBit(s) != 0 {
+				m.Actions[s].Mask |= abi.SigBit(sig)
+			}
 		}
 	}
 	for i, s := range abi.Faults {
-		if m.Actions[s].Handler == faultAction(g).Handler {
+		if at := mem.Addr(m.Actions[s].Handler); at == g.At(g.Code.At.Fault) || at == g.At(g.Code.At.Front) {
 			m.Actions[s] = g.Header().FaultActions[i]
 		}
 	}
@@ -162,7 +182,7 @@ const (
 // again. A thread that has jumped to the handler without a signal frame is not changed. It goes
 // home like any other thread, and faults at home.
 func Refault(p *tracer.Process) error {
-	code := mem.Range{Start: p.Region.At(p.Region.Code.At.Fault), End: p.Region.At(p.Region.Code.At.FaultEnd)}
+	code := mem.Range{Start: p.Region.At(p.Region.Code.At.Fault), End: p.Region.At(p.Region.Code.At.FrontEnd)}
 	for _, t := range p.Held() {
 		if at := mem.Addr(t.Regs.RIP); at < code.Start || at > code.End {
 			continue
@@ -171,12 +191,16 @@ func Refault(p *tracer.Process) error {
 		if err != nil {
 			return err
 		}
+		frame := t.Regs.RSP
+		if mem.Addr(t.Regs.RIP) > p.Region.At(p.Region.Code.At.Front) {
+			frame = t.Regs.RBX
+		}
 		var b [frameSize]byte
-		if n, err := p.ReadMemory(mem.Addr(t.Regs.RSP), b[:]); err != nil || n < len(b) {
+		if n, err := p.ReadMemory(mem.Addr(frame), b[:]); err != nil || n < len(b) {
 			continue
 		}
 		word := func(off int) uint64 { return binary.LittleEndian.Uint64(b[off:]) }
-		if n, err := p.ReadMemory(mem.Addr(word(frameFP)), own); err != nil || n < len(own) || kern.SetXState(t.TID, own) != nil {
+		if saved, err := savedAt(p, mem.Addr(word(frameFP))).Like(own); err != nil || kern.SetXState(t.TID, saved) != nil {
 			continue
 		}
 		r := &t.Regs

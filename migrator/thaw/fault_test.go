@@ -12,15 +12,16 @@ import (
 // TestUnblocked: SIGILL is unblocked in threads that block all signals, and only those are listed.
 func TestUnblocked(t *testing.T) {
 	g := &region.Region{B: make([]byte, stub.HeaderOff+0x4000)}
+	g.Lacking().Host = stub.LacksInstructions
 	const all = 0xfffffffe7ffbfeff
 	for tid := 10; tid < 13; tid++ {
 		th := image.Thread{Mask: all}
-		if err := unblockIllegal(g, &th, tid); err != nil || th.Mask != all&^abi.SigBit(abi.SIGILL) {
+		if err := unblock(g, &th, tid); err != nil || th.Mask != all&^abi.SigBit(abi.SIGILL) {
 			t.Fatalf("thread %d has the mask %#x: %v", tid, th.Mask, err)
 		}
 	}
 	some := image.Thread{Mask: abi.SigBit(abi.SIGILL) | abi.SigBit(abi.SIGTERM)}
-	if unblockIllegal(g, &some, 13) == nil {
+	if unblock(g, &some, 13) == nil {
 		t.Error("a thread in which handlers run has another mask in their frames")
 	}
 	ForgetUnblocked(g, 11)
@@ -31,11 +32,11 @@ func TestUnblocked(t *testing.T) {
 		}
 	}
 	for range stub.Unblocked - 3 {
-		if err := unblockIllegal(g, &image.Thread{Mask: all}, 20); err != nil {
+		if err := unblock(g, &image.Thread{Mask: all}, 20); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if unblockIllegal(g, &image.Thread{Mask: all}, 20) == nil || !IsUnblocked(g, 12) {
+	if unblock(g, &image.Thread{Mask: all}, 20) == nil || !IsUnblocked(g, 12) {
 		t.Error("there is room for more threads than the list has entries")
 	}
 }

@@ -38,7 +38,7 @@ type Plan struct {
 	Cgroup  []string // directories in which to create the guest's cgroup
 	Limits  [16][2]uint64
 	Filter  []byte // the seccomp filter in the kernel's format; Final installs it
-	Lacks   bool   // the host lacks instructions that the process may use; see catchIllegal
+	Lacking stub.Lacking
 	// Name, if not nil, is called with the user IDs of a new den before a process has them.
 	Name func(home id.Node, keeper, guests uint32)
 }
@@ -493,15 +493,8 @@ func (g *Guest) final(m *image.Process) error {
 	if err := g.leaveObjects(l); err != nil {
 		return err
 	}
-	if g.Plan.Lacks {
-		for i := range m.Threads {
-			if th := &m.Threads[i]; blocksIllegal(th.Mask) {
-				if err := unblockIllegal(g.P.Region, th, g.tids[th.TID]); err != nil {
-					return err
-				}
-			}
-		}
-		catchIllegal(g.P.Region)
+	if err := g.catch(g.Plan.Lacking, m); err != nil {
+		return err
 	}
 	if err := restoreProcess(l, m, asGuest); err != nil {
 		return err

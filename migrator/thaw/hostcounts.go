@@ -144,7 +144,7 @@ func HostUsage(t *tracer.Thread, thread bool) (u image.Usage, err error) {
 	if thread {
 		who = 1
 	}
-	if _, err := t.MustCall("getrusage", sysGetrusage, who, at, abi.HostCount); err != nil {
+	if _, err := t.MustCall("getrusage", abi.SysGetrusage, who, at, abi.HostCount); err != nil {
 		return u, err
 	}
 	ns := func(off int) uint64 { return le.Uint64(b[off:])*1e9 + le.Uint64(b[off+8:])*1e3 }

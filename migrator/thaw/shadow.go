@@ -112,6 +112,13 @@ func Fill(p *tracer.Process, m *image.Process, shelf *pages.Shelf, known Memory)
 	if l == nil {
 		return fmt.Errorf("the shadow of %d has lost its leading thread: %w", m.PID, tracer.ErrGone)
 	}
+	own, err := kern.GetXState(l.TID)
+	if err == nil {
+		err = rejoin(p.Region, m, own)
+	}
+	if err != nil {
+		return err
+	}
 	defer l.Roomy()()
 	h := &homeLayout{p: p, l: l, shelf: shelf}
 	if err := h.layOut(m.Areas, known); err != nil {

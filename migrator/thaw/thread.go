@@ -150,6 +150,9 @@ func restoreThread(t *tracer.Thread, th *image.Thread, as role) error {
 		copy(b[64:], append([]byte(th.Comm), 0))
 		calls = append(calls, tracer.NewCall(abi.SysPrctl, abi.PrSetName, at+64))
 	}
+	if as == asGuest && t.Proc.Region.Lacking().Host&stub.OtherFaults != 0 && kern.TrapsCPUID() {
+		calls = append(calls, tracer.NewCall(abi.SysArchPrctl, abi.ArchSetCPUID, 0))
+	}
 	if as == asGuest {
 		calls = append(calls, tracer.NewCall(abi.SysSetgroups, 0, 0),
 			tracer.NewCall(abi.SysSetresgid, guestID, guestID, guestID),
@@ -166,32 +169,12 @@ func restoreThread(t *tracer.Thread, th *image.Thread, as role) error {
 			return fmt.Errorf("restore the kernel state of thread %d: system call %d: %w", th.TID, calls[i].Nr, kern.Errno(-ret))
 		}
 	}
-	if err := restoreRegisters(t, th, fresh); err != nil {
+	if err := restoreRegisters(t, th, as); err != nil {
 		return fmt.Errorf("restore the XSAVE registers: %w", err)
 	}
 	t.Regs, t.Mask = th.Regs, th.Mask
 	t.Stash = append([]abi.Siginfo(nil), th.Pending...)
 	return nil
-}
-
-// restoreRegisters sets the registers of the stopped thread t that are in the XSAVE area of th.
-// fresh means that t is a new thread.
-func restoreRegisters(t *tracer.Thread, th *image.Thread, fresh bool) error {
-	own, err := kern.GetXState(t.TID)
-	if err != nil {
-		return err
-	}
-	if fresh {
-		if err := checkSignalStack(th, own); err != nil {
-			return err
-		}
-	}
-	if len(own) != len(th.XState) {
-		if err := fitFrames(t.Proc, th, own); err != nil {
-			return err
-		}
-	}
-	return kern.SetXState(t.TID, th.XState)
 }
 
 // guestID is the uid and gid of a guest inside its user namespace; the keeper has 0.

@@ -55,6 +55,8 @@ type Node struct {
 	// CPUPortable means that programs started by mosixctl run --portable can move both ways,
 	// despite CPULacks and CPUAlsoHas.
 	CPUPortable bool `json:"cpu_portable,omitempty"`
+	// CPUNeedsFaulting says that CPULacks would be empty if the node had CPUID faulting.
+	CPUNeedsFaulting bool `json:"cpu_needs_faulting,omitempty"`
 	// OtherKernel means that the node's vDSO differs from the local one. A guest then keeps the
 	// vDSO of its home.
 	OtherKernel bool `json:"other_kernel"`
@@ -220,12 +222,16 @@ type NodeWishes struct {
 	Asleep        bool `json:"asleep,omitempty"`     // the machine sleeps, or is about to
 	OffHours      bool `json:"off_hours,omitempty"`  // it is outside its guest_hours
 	Paused        bool `json:"paused,omitempty"`     // mosixctl block --for is in effect
+	OldKernel     bool `json:"old_kernel,omitempty"` // its kernel is good only for a home
 	// OpensUnixMS is set with OffHours and Paused: the first minute in which both allow guests again.
 	OpensUnixMS int64 `json:"opens_unix_ms,omitempty"`
 }
 
 // WhyClosed returns a word for each known reason why the node takes no guests.
 func (w NodeWishes) WhyClosed() (words []string) {
+	if w.OldKernel {
+		words = append(words, "home-only")
+	}
 	for i, set := range []bool{w.Blocked, w.OwnerPresent, w.OnBattery, w.Asleep, w.OffHours, w.Paused} {
 		if set {
 			words = append(words, []string{"blocked", "owner", "battery", "asleep", OffHours, Paused}[i])

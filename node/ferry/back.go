@@ -128,7 +128,7 @@ func (m *homeward) watch(t *backMember) error {
 	}
 	var err error
 	quick := m.plan.Predict(m.offer.Bytes)-m.plan.Predict(0) <= short
-	if t.copy.Pages.Uffd != nil {
+	if t.copy.Pages.Tracks() {
 		if quick {
 			m.plan.Limit = 0
 		}
@@ -190,7 +190,7 @@ func (t *backMember) Interrupt(f func() error) error {
 // coarse reports whether the guest's CLOCK_REALTIME_COARSE lags behind its CLOCK_REALTIME. It does
 // with the current stub code, but not with the code of older agents.
 func (t *backMember) coarse(code *stub.Code) bool {
-	return bytes.Equal(t.g.Region.B[stub.CodeOff:][:len(code.Bytes)], code.Bytes)
+	return bytes.Equal(t.g.Region.B[stub.CodeOff:][:code.At.Fault], code.Bytes[:code.At.Fault])
 }
 
 // Areas implements snapshot.Subject.
@@ -344,7 +344,7 @@ func (t *backMember) Capture() (img image.Process, err error) {
 		}
 		img.Threads[i].Pending = withoutStops(append(img.Threads[i].Pending, own...))
 		if thaw.IsUnblocked(p.Region, x.TID) {
-			img.Threads[i].Mask |= abi.SigBit(abi.SIGILL)
+			img.Threads[i].Mask |= p.Region.Lacking().Caught()
 		}
 	}
 	if t.copying {

@@ -13,6 +13,7 @@ import (
 	"mosix/internal/mem"
 	"mosix/internal/pack"
 	"mosix/internal/seccomp"
+	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
 	"mosix/migrator"
@@ -140,11 +141,11 @@ func (t *target) settle(*thaw.Guest) error {
 			return err
 		}
 	}
-	return t.seed()
+	return t.seed(false)
 }
 
 // seed tracks the writes to a protected guest from now on. The pages that it has are in its shadow too.
-func (t *target) seed() (err error) {
+func (t *target) seed(last bool) (err error) {
 	if !t.offer.Protected || len(t.offer.Others) > 0 {
 		return nil
 	}
@@ -154,7 +155,7 @@ func (t *target) seed() (err error) {
 			return err
 		}
 	}
-	return t.tracker.seed(g.P.Leader(), g.Areas())
+	return t.tracker.seed(g.P.Leader(), g.Areas(), last)
 }
 
 // prepare creates the empty process for the next member of the family.
@@ -166,7 +167,11 @@ func (t *target) prepare(payload []byte) error {
 	if t.member != n {
 		return fmt.Errorf("received Prepare for member %d of the family; expected member %d", t.member, n)
 	}
-	plan := thaw.Plan{Process: t.offer.Family()[n], Cgroup: t.cgroup, Lacks: len(t.offer.Lacks) > 0, Name: t.env.NameDen}
+	plan := thaw.Plan{Process: t.offer.Family()[n], Cgroup: t.cgroup, Name: t.env.NameDen,
+		Lacking: stub.Lacking{Host: t.offer.Processor.Host, Leaf0: t.offer.Processor.Leaf0}}
+	if len(t.offer.Lacks) > 0 { // an older home says no more
+		plan.Lacking.Host |= stub.LacksInstructions
+	}
 	err := decodePlan(payload, &plan)
 	if err != nil {
 		return fmt.Errorf("read the plan of the guest: %w", err)
@@ -179,11 +184,9 @@ func (t *target) prepare(payload []byte) error {
 	return err
 }
 
-// filterBytes returns the seccomp program as an array of struct sock_filter. lacks says that this
-// processor lacks instructions that the guest may use. Then the filter also notifies this agent of
-// rt_sigprocmask, because the guest must not block SIGILL. It also notifies each call that the
-// process's own filter may forbid.
-func filterBytes(lacks bool, anchors []image.Area, own *seccomp.Filter) []byte {
+// filterBytes returns the seccomp program as an array of struct sock_filter. It also notifies this agent
+// of the calls that matter on another kind of processor, and of each call that the process's own filter may forbid.
+func filterBytes(l stub.Lacking, anchors []image.Area, own *seccomp.Filter) []byte {
 	w := &pack.Writer{}
 	opts := homeproxy.FilterOptions{Anchored: mem.Normalize(image.Ranges(anchors))}
 	if own != nil {
@@ -192,7 +195,10 @@ func filterBytes(lacks bool, anchors []image.Area, own *seccomp.Filter) []byte {
 	if len(anchors) > 0 {
 		opts.Notify = append(opts.Notify, abi.SysFutexWaitv, abi.SysFutexRequeue) // BPF cannot see their futexes
 	}
-	if lacks {
+	if l.Host != 0 {
+		opts.Notify = append(opts.Notify, abi.SysSigaltstack)
+	}
+	if l.Caught() != 0 {
 		opts.Notify = append(opts.Notify, abi.SysRtSigprocmask)
 	}
 	if thaw.OneRseqSize() {
@@ -246,12 +252,10 @@ func (t *target) complete() error {
 		if len(anchors) > image.MaxAnchors || mem.Bytes(image.Ranges(anchors)) > image.MaxAnchorBytes {
 			return fmt.Errorf("%v has more than %d areas or %d MiB of shared memory that stay at home", f.Process, image.MaxAnchors, image.MaxAnchorBytes>>20)
 		}
-		g.Plan.Filter = filterBytes(g.Plan.Lacks, anchors, t.filter)
+		g.Plan.Filter = filterBytes(g.Plan.Lacking, anchors, t.filter)
 	}
-	if t.tracker == nil { // after precopy, the first copy repeats the pages of the freeze
-		if err := t.seed(); err != nil {
-			return err
-		}
+	if err := t.seed(true); err != nil {
+		return err
 	}
 	if err := t.den.Final(f); err != nil {
 		return err

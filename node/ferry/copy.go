@@ -74,14 +74,17 @@ func (k *Tracker) track(t *tracer.Thread) {
 	}
 }
 
-// seed notes that home has the memory of the guest that is being built, whose held thread is t.
-func (k *Tracker) seed(t *tracer.Thread, as []image.Area) error {
-	if k.track(t); k.pages.Uffd == nil {
+// seed notes that home has the memory of the guest that is being built, whose held thread is t. last says that no
+// more pages arrive. Checksums must be taken then, or they would miss a page that changes back. With the kernel's
+// tracking an earlier seed spares the freeze, and the first copy repeats the last pages.
+func (k *Tracker) seed(t *tracer.Thread, as []image.Area, last bool) error {
+	seeded := k.tried
+	if k.track(t); !k.pages.Tracks() || k.pages.Uffd == nil && !last || k.pages.Uffd != nil && last && seeded {
 		return nil
 	}
 	err := snapshot.Seed(k.pages, as)
 	k.last = k.pages.Size()
-	k.huge = slices.ContainsFunc(as, func(a image.Area) bool { return pages.IsHuge(a) && min(a.Len(), k.last) >= largeArea })
+	k.huge = k.pages.Uffd != nil && slices.ContainsFunc(as, func(a image.Area) bool { return pages.IsHuge(a) && min(a.Len(), k.last) >= largeArea })
 	return err
 }
 

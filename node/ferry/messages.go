@@ -38,6 +38,7 @@ type Offer struct {
 	// Protected: see wire.OfferBody. Send clears it if the target cannot protect.
 	Protected bool
 	Limit     wire.Limit // of the process's own control groups
+	Processor wire.Processor
 
 	token uint64 // see wire.OfferBody.Token
 }
@@ -46,7 +47,7 @@ type Offer struct {
 func (o Offer) Encode() []byte {
 	b := wire.OfferBody{Process: o.Process, Epoch: o.Epoch, Homeward: o.Homeward, UID: o.UID, Command: o.Command, Threads: o.Threads, Bytes: o.Bytes,
 		ReadyMilli: uint64(o.Ready * 1000), CPUTime: o.CPUTime, VDSO: o.VDSO, Lacks: o.Lacks, Auto: o.Auto, Cause: o.Cause, Call: o.Call,
-		Load: o.Load, CPUs: o.CPUs, Speed: o.Speed, Relief: o.Relief, Token: o.token, Protected: o.Protected, Limit: o.Limit}
+		Load: o.Load, CPUs: o.CPUs, Speed: o.Speed, Relief: o.Relief, Token: o.token, Protected: o.Protected, Limit: o.Limit, Processor: o.Processor}
 	for _, p := range o.Others {
 		b.Others = append(b.Others, wire.Relative{PID: p.PID, Start: p.Start})
 	}
@@ -64,7 +65,7 @@ func DecodeOffer(payload []byte) (Offer, error) {
 	}
 	o := Offer{Process: b.Process, Epoch: b.Epoch, Homeward: b.Homeward, UID: b.UID, Command: b.Command, Threads: b.Threads, Bytes: b.Bytes,
 		Ready: float64(b.ReadyMilli) / 1000, CPUTime: b.CPUTime, VDSO: b.VDSO, Lacks: b.Lacks, Auto: b.Auto, Explicit: !b.Auto, Cause: b.Cause, Call: b.Call,
-		Load: b.Load, CPUs: b.CPUs, Speed: b.Speed, Relief: b.Relief, token: b.Token, Protected: b.Protected, Limit: b.Limit}
+		Load: b.Load, CPUs: b.CPUs, Speed: b.Speed, Relief: b.Relief, token: b.Token, Protected: b.Protected, Limit: b.Limit, Processor: b.Processor}
 	if len(b.Others) >= image.MaxMembers {
 		return o, fmt.Errorf("a family of %d processes, the limit is %d", len(b.Others)+1, image.MaxMembers)
 	}

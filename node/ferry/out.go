@@ -18,6 +18,7 @@ import (
 	"mosix/internal/wire"
 	"mosix/migrator"
 	"mosix/migrator/freeze"
+	"mosix/migrator/libc"
 	"mosix/migrator/snapshot"
 	"mosix/migrator/thaw"
 )
@@ -60,6 +61,7 @@ type Hooks struct {
 	// Checked has the objects of all shared mappings that were checked for other users. The value
 	// says whether the process could write the object then.
 	Checked map[image.Object]bool
+	Libc    map[id.Process]libc.Need
 }
 
 // Send moves the processes of the offer from this node, their home, to the node at the other end of
@@ -81,6 +83,9 @@ func (m *outward) begin() error {
 	}
 	for _, t := range m.all {
 		if err := m.plant(t); err != nil {
+			return t.blame(err)
+		}
+		if err := t.adapt(); err != nil {
 			return t.blame(err)
 		}
 	}

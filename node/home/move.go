@@ -306,7 +306,10 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 	meter, unfollow := h.follow(rs...)
 	defer unfollow()
 	offer := h.offer(rs, fs, o)
-	offer.Lacks = h.lacks(ctx, o.To, fs)
+	needs, err := prepareFor(h.Target(ctx, o.To), fs, &offer)
+	if err != nil {
+		return ferry.Outcome{State: migrator.Stayed}, err
+	}
 	guard := h.protectionFor(rs[0].id, fs)
 	offer.Protected = guard.on
 	env := *h.Env
@@ -339,7 +342,7 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 		}
 	}()
 	out, err := ferry.Send(&env, s, offer, ferry.Manner{Must: o.must(), Meter: meter}, ferry.Hooks{
-		Since: since, Anchored: anchored, Checked: eligible.SharedObjects(fs),
+		Libc: needs, Since: since, Anchored: anchored, Checked: eligible.SharedObjects(fs),
 		Used: func(p id.Process, m *image.Process) {
 			for _, r := range rs {
 				if r.id == p {
@@ -427,18 +430,4 @@ func (h *Home) offer(rs []*record, fs []eligible.Facts, o Order) ferry.Offer {
 		offer.Command = offer.Command[:4096]
 	}
 	return offer
-}
-
-// lacks returns the instructions that the processes fs may use and that raise SIGILL on node. If
-// the node does not answer, the result is "unknown".
-func (h *Home) lacks(ctx context.Context, node id.Node, fs []eligible.Facts) (names []string) {
-	t := h.Target(ctx, node)
-	if t == nil {
-		return []string{"unknown"}
-	}
-	for i := range fs {
-		names = append(names, fs[i].Lacks(t.CPU)...)
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
 }
