@@ -3,20 +3,21 @@ package cli
 import (
 	"fmt"
 	"io"
-	"slices"
-	"strings"
 
 	"mosix/cmd/mosixctl/cli/console"
-	"mosix/migrator/eligible"
+	"mosix/cmd/mosixctl/doctor"
 	"mosix/node/api"
 )
 
 // sayDifferences prints which nodes have another kernel build or processor, and what this means for
 // processes that move between them and this node.
 func sayDifferences(w io.Writer, nodes []api.Node) {
-	var kernels, portable []string
+	var kernels, portable, old []string
 	var closed directions
 	for _, n := range nodes {
+		if n.OldKernel {
+			old = append(old, string(n.Name))
+		}
 		if n.OtherKernel {
 			kernels = append(kernels, string(n.Name))
 		}
@@ -25,6 +26,9 @@ func sayDifferences(w io.Writer, nodes []api.Node) {
 		if n.CPUPortable {
 			portable = append(portable, string(n.Name))
 		}
+	}
+	if len(old) > 0 {
+		fmt.Fprintf(w, "Only homes: %s. Their processes can leave, but guests need Linux 5.19.\n", some(old))
 	}
 	if len(kernels) > 0 {
 		fmt.Fprintf(w, "Other kernel builds: %s. After a move between them and this node, a process needs a system call to read a clock.\n",
@@ -55,7 +59,7 @@ func (ds *directions) add(way, place string, n api.Node, features []string) {
 	if len(features) == 0 {
 		return
 	}
-	why := whyClosed(features, place)
+	why := doctor.WhyClosed(features, place)
 	for i := range *ds {
 		if d := &(*ds)[i]; d.way == way && d.model == n.CPUModel && d.why == why {
 			d.nodes = append(d.nodes, string(n.Name))
@@ -65,45 +69,5 @@ func (ds *directions) add(way, place string, n api.Node, features []string) {
 	*ds = append(*ds, direction{way, n.CPUModel, why, []string{string(n.Name)}})
 }
 
-// whyClosed turns the list of features from eligible.Closed into a short text. It merges all
-// AVX-512 features into one name. place ("here" or "there") is where the features are missing.
-func whyClosed(features []string, place string) string {
-	var lacks, room []string
-	add := func(list []string, name string) []string {
-		if strings.HasPrefix(name, "avx512") {
-			if _, place, ok := strings.Cut(name, " registers at "); ok {
-				name = "AVX-512 registers at " + place
-			} else {
-				name = "AVX-512"
-			}
-		}
-		if slices.Contains(list, name) {
-			return list
-		}
-		return append(list, name)
-	}
-	for _, f := range features {
-		if set, ok := strings.CutPrefix(f, eligible.NoRoom); ok {
-			room = add(room, set)
-		} else {
-			lacks = add(lacks, f)
-		}
-	}
-	var out []string
-	if len(lacks) > 0 {
-		out = append(out, "no "+some(lacks)+" "+place)
-	}
-	if len(room) > 0 {
-		out = append(out, "programs have no room for the registers of "+some(room))
-	}
-	return strings.Join(out, "; ")
-}
-
 // some joins names with commas. It lists at most 12, and says how many more there are.
-func some(names []string) string {
-	const most = 12
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
-}
+func some(names []string) string { return doctor.Some(names, 12) }

@@ -38,6 +38,7 @@ and the others try to connect to each other, which shows a firewall. Each findin
 This command changes nothing.
 
 -A checks all nodes, and shows their versions and problems. A machine that is off is no problem.
+It also shows which nodes can send processes to which, and what would open a closed pair.
 --node shows the other remarks about a node, and tries its connections to all others.
 
 Exit status: 0 if there are only remarks, 1 if there is a problem. With -A, 4 if mosixd does not answer.`,

@@ -28,6 +28,7 @@ type nodeReport struct {
 	OK       bool             `json:"ok"`              // the node was checked, and no finding is a problem
 	Error    string           `json:"error,omitempty"` // why the node was not checked
 	Findings []doctor.Finding `json:"findings"`
+	Routes   []doctor.Route   `json:"routes,omitempty"`
 }
 
 // examineCluster checks each admitted machine. local has the facts of this node.
@@ -41,9 +42,9 @@ func (a *app) examineCluster(ctx context.Context, local doctor.Facts) (clusterRe
 		if err != nil {
 			return nodeReport{Version: f.Self.Version, Error: err.Error()}
 		}
-		return nodeReport{Version: f.Self.Version, Findings: doctor.Examine(f)}
+		return nodeReport{Version: f.Self.Version, Findings: doctor.Examine(f), Routes: doctor.Routes(f)}
 	})
-	checked[local.Self.Node] = nodeReport{Version: local.Self.Version, Findings: doctor.Examine(local)}
+	checked[local.Self.Node] = nodeReport{Version: local.Self.Version, Findings: doctor.Examine(local), Routes: doctor.Routes(local)}
 	out := clusterReport{OK: true}
 	for _, n := range st.Nodes {
 		r, alive := checked[n.Name]
@@ -116,6 +117,6 @@ func (a *app) printCluster(c clusterReport) error {
 	if err := t.Print(a.Out, a.Width); err != nil {
 		return err
 	}
-	_, err := fmt.Fprint(a.Out, b.String())
+	_, err := fmt.Fprint(a.Out, b.String(), a.formatRoutes(c.Nodes))
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -213,6 +214,9 @@ func (f Facts) peers(ok func(api.Node) bool) (names []string) {
 func overloaded(n api.Node) bool { return n.Load*n.Speed*n.CPUs > max(n.CPUs, 1)+0.5 }
 
 func (fs *findings) arrivals(f Facts) {
+	if slices.ContainsFunc(f.Status.Nodes, func(n api.Node) bool { return n.Self && n.OldKernel }) {
+		fs.remark(Arrivals, "old-kernel", "sudo mosixctl check", "This node takes no guests: they need Linux 5.19.")
+	}
 	if f.Owner.Blocked {
 		fs.problem(Arrivals, "blocked", "sudo mosixctl unblock", "This node is blocked.")
 	}
@@ -276,8 +280,10 @@ func (fs *findings) departures(f Facts) {
 }
 
 // list joins up to six names, and says how many more there are.
-func list(names []string) string {
-	const most = 6
+func list(names []string) string { return Some(names, 6) }
+
+// Some is like list for another limit.
+func Some(names []string, most int) string {
 	if len(names) > most {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 	}
