@@ -47,8 +47,8 @@ const Emulated = "SandyBridge,-rdtscp,-avx,-cx16"
 // commandLine is that of the kernel. An emulated processor does not speculate, and page-table isolation
 // would make qemu empty its TLB at each system call. Without tsc=reliable, the kernel of a slow
 // machine changes to a clock that is slower to read. Emulated processors wait long for each other on a busy
-// machine, so only the first one is online.
-const commandLine = "console=ttyS0 quiet panic=-1 net.ifnames=0 mitigations=off tsc=reliable maxcpus=1"
+// machine, so only the first one is online. For cx16 see Emulated.
+const commandLine = "console=ttyS0 quiet panic=-1 net.ifnames=0 mitigations=off tsc=reliable maxcpus=1 clearcpuid=cx16"
 
 // forSystemd is added for a machine with a disk. qemu translates a library again for each address
 // that it gets, so addresses are not random during the boot.

@@ -164,7 +164,7 @@ type other struct {
 // test runs the package tests and the workloads on one machine.
 func (o *other) test(t *testing.T, list []Workload, files []string) {
 	began := time.Now()
-	v, err := boot(o.c, o.node, o.kernel, files, []id.Node{"n1"})
+	v, err := boot(o.c, o.node, o.kernel, vm.Emulated, files, []id.Node{"n1"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -77,7 +77,7 @@ func moveOf(m machine, pid int, to, home id.Node) error {
 
 // boot replaces a node of c, whose agent was stopped, by a machine with another kernel. It waits
 // until the machine has seen the nodes near.
-func boot(c *cluster.Cluster, node id.Node, kernel vm.Kernel, files []string, near []id.Node) (*vm.VM, error) {
+func boot(c *cluster.Cluster, node id.Node, kernel vm.Kernel, cpu string, files []string, near []id.Node) (*vm.VM, error) {
 	n, err := c.Node(node)
 	if err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func boot(c *cluster.Cluster, node id.Node, kernel vm.Kernel, files []string, ne
 	}
 	o := vm.Options{
 		Kernel: kernel, Hostname: string(node), Address: n.Address + "/24", Tap: "tap0", NetNS: fmt.Sprintf("/proc/%d/ns/net", init),
-		CPU: vm.Emulated, MiB: 1536,
+		CPU: cpu, MiB: 1536,
 		Programs: map[string]string{"/bin/mosixd": filepath.Join(bin, "mosixd"), "/bin/mosixctl": filepath.Join(bin, "mosixctl")},
 		Files: map[string][]byte{
 			"/etc/passwd":        fmt.Appendf(nil, "root:x:0:0:root:/:/bin/sh\nuser1:x:%d:%[1]d::/home/user1:/bin/sh\n", user1),

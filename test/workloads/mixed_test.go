@@ -1,0 +1,220 @@
+package workloads
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"mosix/internal/config"
+	"mosix/internal/feature"
+	"mosix/internal/id"
+	"mosix/internal/kern"
+	"mosix/lab"
+	"mosix/migrator/libc"
+	"mosix/migrator/pages"
+	"mosix/node/api"
+	"mosix/test/cluster"
+	"mosix/test/soak"
+	"mosix/test/vm"
+)
+
+var (
+	otherGlibc = flag.String("glibc", "", "directory below /opt with another glibc for TestOtherProcessor")
+	largeMiB   = flag.Int("mib", 0, "size of the job of TestChecksums")
+)
+
+// staged is a command that waits at two stages, as work-staged does.
+type staged struct {
+	name, line string
+	comesHome  bool // between the stages
+}
+
+func stagedCase(name string) staged {
+	return staged{name: name, line: "$LOADER $(command -v work-staged) " + name}
+}
+
+func (s staged) homeward() staged { return staged{s.name, s.line, true} }
+
+var (
+	perlJob = staged{name: "perl", line: `$LOADER $(command -v perl) -e 'for $n (1, 2) { open F, ">at$n"; print F $$; close F;
+		select undef, undef, undef, 0.05 until -e "go$n"; print unpack("%32C*", join "", sort map { sqrt($_) x ($_ % 9) } 1..9999), "\n" }'`}
+	xzJob = staged{name: "xz", line: `for n in 1 2; do perl -e 'print 1..99999'; cat pid >at$n; await go$n; done |
+		sh -c 'echo $$ >pid; exec $LOADER $(command -v xz) -0' | perl -0777 -ne 'print unpack "%32N*"'`}
+	numpyJob = staged{name: "numpy", line: `$LOADER /usr/bin/python3 -c 'import os, time
+for n in "12":
+    with open("at" + n, "w") as f: print(os.getpid(), file=f)
+    while not os.path.exists("go" + n): time.sleep(0.05)
+    import numpy, zlib
+    a = numpy.random.RandomState(1).rand(200, 200)
+    print([zlib.crc32(x) for x in (a @ a, numpy.exp(a), numpy.linalg.eigvalsh(a))])'`}
+	javaJob = staged{name: "java", line: `echo 'import java.nio.file.*; class J { public static void main(String[] a) throws Exception {
+		for (int n = 1; n <= 2; n++) { Files.writeString(Path.of("at" + n), "" + ProcessHandle.current().pid());
+			while (!Files.exists(Path.of("go" + n))) Thread.sleep(50);
+			long sum = 0;
+			for (int i = 0; i < 3000000; i++) try { sum += (i % 99991 == 0 ? null : "" + i).hashCode(); } catch (NullPointerException e) { sum *= 3; }
+			System.out.println(sum); } } }' >J.java; java J.java`}
+)
+
+// route is a home, and the lab whose node n2 is its host.
+type route struct {
+	home Place
+	c    *cluster.Cluster
+}
+
+// startRoute starts a lab, and arms fault points of n1 and n2 before the nodes know each other's processors.
+func startRoute(t *testing.T, o lab.Options, atHome, onHost []string) (route, []string) {
+	w := Workload{Name: "staged", Uses: []string{"staged"}}
+	build(t, w)
+	o.Bind, _ = programs.BuildAll([]Workload{w})
+	o.Nodes, o.Policy = max(o.Nodes, 2), "none"
+	c := cluster.Start(t, o)
+	for node, points := range map[id.Node][]string{"n1": atHome, "n2": onHost} {
+		if len(points) == 0 {
+			continue
+		}
+		if err := c.Arm(node, strings.Join(points, " error\n")+" error"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if slices.ContainsFunc(onHost, func(p string) bool { return strings.HasPrefix(p, "processor") }) {
+		time.Sleep(11 * time.Second) // nodes keep an answer for 10 s
+	}
+	return route{Node{Cluster: c, Name: "n1"}, c}, o.Bind
+}
+
+// sh runs a script at home, in the directory of test t.
+func (r route) sh(t *testing.T, script string) string {
+	t.Helper()
+	if *otherGlibc != "" {
+		script = fmt.Sprintf("export LOADER='%s/ld-linux-x86-64.so.2 --library-path %[1]s'; %s", *otherGlibc, script)
+	}
+	out, err := r.home.Output("sh", "-c", `unset LD_BIND_NOW; mkdir -p "$0"; cd "$0"; exec 2>&1
+		await() { until [ -s $1 -o -s status ]; do sleep 0.1; done; }; `+script, t.Name())
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return string(out)
+}
+
+// travel moves each job to n2 at its first stage. At the second it comes home, or loses its host.
+func (r route) travel(t *testing.T, jobs ...staged) {
+	for _, job := range jobs {
+		for _, end := range []string{"homecoming", "takeover"} {
+			if end == "homecoming" || !job.comesHome && r.c.Protects() {
+				t.Run(job.name+"/"+end, func(t *testing.T) { r.trip(t, job, end == "takeover") })
+			}
+		}
+	}
+}
+
+func (r route) trip(t *testing.T, job staged, lose bool) {
+	want := r.sh(t, "echo >go1; echo >go2; "+job.line+" && rm go? at?") + "0\n"
+	t.Log(r.sh(t, "("+job.line+"; echo $? >status) >got 2>&1 </dev/null & await at1; mosixctl migrate $(cat at1) n2 && echo >go1 && await at2"))
+	state := func() string {
+		var e api.Explanation
+		if out := r.sh(t, "mosixctl explain --json $(cat at1) || cat got status"); json.NewDecoder(strings.NewReader(out)).Decode(&e) != nil {
+			t.Fatal(out)
+		}
+		return string(e.Process.State)
+	}
+	if now := state(); (now == api.ProcessAway) == job.comesHome {
+		t.Errorf("at its second stage it is %s\n%s", now, r.sh(t, "mosixctl moves"))
+	} else if lose {
+		if err := r.c.KillGuests("n2"); err != nil {
+			t.Fatal(err)
+		}
+	} else if !job.comesHome {
+		t.Log(r.sh(t, "mosixctl migrate $(cat at1) home"))
+	}
+	if got := r.sh(t, "echo >go2; await status; cat got status"); got != want {
+		t.Errorf("output and status are %q, at home %q", got, want)
+	}
+}
+
+// TestOtherProcessor: the host claims other registers and CPUID faulting, and glibc does without AVX2.
+func TestOtherProcessor(t *testing.T) {
+	t.Parallel()
+	r, _ := startRoute(t, lab.Options{Name: "other"}, []string{libc.WithoutAVX2.Name()}, []string{"processor-with-avx512"})
+	r.travel(t, stagedCase("lazy"), stagedCase("strings"), stagedCase("handlers"), stagedCase("fence"), stagedCase("blocker"),
+		stagedCase("question").homeward(), stagedCase("small_stack").homeward(), perlJob, xzJob)
+	if soak.Size(0, 1) > 0 {
+		numpyJob.comesHome = kern.TrapsCPUID()
+		r.travel(t, numpyJob, javaJob)
+	}
+}
+
+// TestChecksums: neither kernel reports written pages.
+func TestChecksums(t *testing.T) {
+	point := []string{pages.ByChecksum.Name()}
+	r, _ := startRoute(t, lab.Options{Name: "sums", Link: "gige"}, point, point)
+	r.travel(t, staged{name: "large", line: fmt.Sprintf("MIB=%d work-staged large", max(*largeMiB, soak.Size(100, 500)))})
+	if moves := r.sh(t, "mosixctl moves --json"); !strings.Contains(moves, api.Precopy) || !r.c.Hit("n1", point[0]) || !r.c.Hit("n2", point[0]) {
+		t.Errorf("want precopy by checksums:\n%s", moves)
+	}
+}
+
+// TestClosedPairs: n1 is only a home, and keeps its jobs on its own kind of processor. That of n2 differs.
+func TestClosedPairs(t *testing.T) {
+	t.Parallel()
+	r, _ := startRoute(t, lab.Options{Name: "closed", Nodes: 3, Configure: func(n id.Node, c *config.Config) { c.SameProcessor = n == "n1" }},
+		[]string{"kernel-without-wait-killable"}, []string{"processor-without-rdrand"})
+	out := r.sh(t, "mosixctl status; mosixctl doctor -A; sleep 99 >&- 2>&- & mosixctl migrate $! n2; mosixctl migrate $! n3 && kill $!")
+	t.Log(out)
+	for _, want := range []string{"alive,home-only", "3 of 6 pairs", "guests.\n  n2 -> n1\n  n3 -> n1\n  Install", "true.\n  n1 -> n2\n", "of another kind"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the output lacks %q", want)
+		}
+	}
+	r.home = Node{Cluster: r.c, Name: "n3"}
+	if out := r.sh(t, "sleep 99 >&- 2>&- & ! mosixctl migrate $! n1 && kill $!"); !strings.Contains(out, "5.19") {
+		t.Errorf("a move to n1: %s", out)
+	}
+	r.travel(t, staged{"library", "work-staged library", !kern.TrapsCPUID()})
+}
+
+// TestEmulatedHomes moves protected jobs from processors and kernels in qemu to this machine.
+func TestEmulatedHomes(t *testing.T) {
+	soak.Only(t, "qemu")
+	kernels, err := vm.Kernels()
+	feature.Unless(t, err)
+	const avx2 = "Haswell-noTSX,-cx16,-aes,-pclmulqdq" // qemu is faster without the last two
+	usual := []staged{stagedCase("lazy"), stagedCase("handlers"), stagedCase("strings"), perlJob, xzJob}
+	for _, x := range []struct {
+		name, kernel, cpu string
+		onHost            []string
+		jobs              []staged
+	}{
+		{"mpx", "6.17", avx2 + ",+mpx,+pku", nil, append(usual, stagedCase("fence"))},
+		{"no keys", "6.1", avx2, nil, append(usual[:2:2], staged{name: "large", line: "MIB=500 work-staged large"})},
+		// The host's AVX stands for AVX-512: the loader has no room for it.
+		{"narrow", "6.17", vm.Emulated, []string{"processor-without-avx", "processor-with-avx512"}, []staged{usual[0], stagedCase("question").homeward(), perlJob}},
+	} {
+		t.Run(x.name, func(t *testing.T) {
+			r, files := startRoute(t, lab.Options{Name: "emulated"}, nil, x.onHost)
+			for _, name := range []string{"sleep", "perl", "xz"} {
+				path, err := exec.LookPath(name)
+				feature.Unless(t, err)
+				files = append(files, path)
+			}
+			if _, err := r.c.AgentStop("n1"); err != nil {
+				t.Fatal(err)
+			}
+			v, err := boot(r.c, "n1", kernels[slices.IndexFunc(kernels, func(k vm.Kernel) bool { return k.Name == x.kernel })], x.cpu, files, []id.Node{"n2"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.home = machine{v}
+			if r.travel(t, x.jobs...); t.Failed() {
+				t.Log(v.Console())
+			}
+			if err := v.Down(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
