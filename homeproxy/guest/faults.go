@@ -76,7 +76,7 @@ func (g *Guest) handlerBlocksCaught(args [6]uint64) bool {
 // blocksCaught reports whether a notification is a call that would block a signal of
 // stub.Lacking.Caught. The filter notifies rt_sigprocmask only if there are such signals.
 func (g *Guest) blocksCaught(n *kern.Notif) bool {
-	const unblock = 1
+	const block, unblock, setXID = 0, 1, 33
 	switch {
 	case n.Nr != abi.SysRtSigprocmask:
 		return false
@@ -90,7 +90,9 @@ func (g *Guest) blocksCaught(n *kern.Notif) bool {
 	if k, err := g.ReadMemory(mem.Addr(n.Args[1]), b[:]); err != nil || k < len(b) {
 		return false
 	}
-	return thaw.BlocksCaught(g.Region, binary.LittleEndian.Uint64(b[:]))
+	set := le.Uint64(b[:])
+	ends := n.Args[0] == block && n.Args[2] == 0 && set == ^abi.SigBit(setXID) // glibc's last step in a thread
+	return !ends && thaw.BlocksCaught(g.Region, set)
 }
 
 // setsSmallStack reports whether a notification is a call of sigaltstack that may leave too little room for

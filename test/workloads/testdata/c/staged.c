@@ -126,10 +126,11 @@ static void *helper(void *none) { return pthread_barrier_wait(&end), add(mask())
 // A thread that blocks all signals does so again at home, also after the process has asked for its CPU time.
 static void blocker(void) {
 	sigset_t all, old;
-	pthread_t t;
+	pthread_t t, brief;
 	sigfillset(&all), pthread_barrier_init(&end, 0, 2);
 	pthread_sigmask(SIG_SETMASK, &all, &old), pthread_create(&t, 0, helper, 0), pthread_sigmask(SIG_SETMASK, &old, 0);
 	usleep(100000), stage(1);
+	pthread_create(&brief, 0, (void *(*)(void *))strdup, "a thread may end on the host"), pthread_join(brief, 0);
 	getrusage(RUSAGE_SELF, &(struct rusage){0});
 	stage(2), pthread_barrier_wait(&end), pthread_join(t, 0);
 }
