@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -182,6 +183,10 @@ func TestEmulatedHomes(t *testing.T) {
 	soak.Only(t, "qemu")
 	kernels, err := vm.Kernels()
 	feature.Unless(t, err)
+	eigen := filepath.Join(t.TempDir(), "eigen")
+	if out, err := exec.Command("c++", "-static", "-o", eigen, "testdata/eigen.cc").CombinedOutput(); err != nil {
+		feature.Unless(t, fmt.Errorf("a C++ compiler with Eigen: %w\n%s", err, out))
+	}
 	const avx2 = "Haswell-noTSX,-cx16,-aes,-pclmulqdq" // qemu is faster without the last two
 	usual := []staged{stagedCase("lazy"), stagedCase("handlers"), stagedCase("strings"), perlJob, xzJob}
 	for _, x := range []struct {
@@ -189,14 +194,14 @@ func TestEmulatedHomes(t *testing.T) {
 		onHost            []string
 		jobs              []staged
 	}{
-		{"mpx", "6.17", avx2 + ",+mpx,+pku", nil, append(usual, stagedCase("fence"))},
+		{"mpx", "6.17", avx2 + ",+mpx,+pku", nil, append(usual, stagedCase("fence"), staged{"eigen", "eigen", true})},
 		{"no keys", "6.1", avx2, nil, append(usual[:2:2], staged{name: "large", line: "MIB=500 work-staged large"})},
 		// The host's AVX stands for AVX-512: the loader has no room for it.
 		{"narrow", "6.17", vm.Emulated, []string{"processor-without-avx", "processor-with-avx512"}, []staged{usual[0], stagedCase("question").homeward(), perlJob}},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			r, files := startRoute(t, lab.Options{Name: "emulated"}, nil, x.onHost)
-			for _, name := range []string{"sleep", "perl", "xz"} {
+			for _, name := range []string{"sleep", "perl", "xz", eigen} {
 				path, err := exec.LookPath(name)
 				feature.Unless(t, err)
 				files = append(files, path)
