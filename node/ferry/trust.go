@@ -48,7 +48,7 @@ func checkRegion(p *tracer.Process) error {
 	if err := wholeRegion(maps, p.Region); err != nil {
 		return err
 	}
-	want := p.Code.Bytes
+	want := p.Code.Bytes[:p.Code.At.FaultEnd] // regions before layout 8 end there, and no injected call runs the rest
 	have := make([]byte, len(want))
 	r := mem.Range{Start: p.Region.Base, End: p.Region.Base + mem.Addr(len(have))}
 	if n, err := kern.ReadVM(p.PID, have, r); err != nil || n != len(have) || !bytes.Equal(have, want) {
