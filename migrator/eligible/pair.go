@@ -81,7 +81,7 @@ func (f *Facts) PassageTo(to CPU) Passage {
 	if !to.TrapsCPUID {
 		p.Host |= stub.ShowsCPUID
 	}
-	if others && !f.Portable {
+	if others {
 		p.Sets = from.XCR0 &^ xsave.MPX
 	}
 	p.Narrow = !f.Portable && (from.has("avx512vl") && !to.has("avx512vl") || from.has("rtm") && !to.has("rtm"))

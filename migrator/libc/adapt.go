@@ -18,6 +18,8 @@ type Need struct {
 	Sets uint64
 	// Narrow lets the string functions do without AVX-512 and RTM.
 	Narrow bool
+	// Optional leaves unknown code as it is. A portable program saves registers only for TLSDESC.
+	Optional bool
 }
 
 // ErrUnknown says that the code of a process cannot be adapted.
@@ -42,7 +44,9 @@ func (x Patch) Apply(p *tracer.Process) error {
 // Patches returns the changes that process p with the areas as still lacks. It may run meanwhile.
 func (n Need) Patches(p *tracer.Process, as []image.Area) (due []Patch, err error) {
 	all, err := n.patches(p.PID, as)
-	if err != nil {
+	if n.Optional && errors.Is(err, ErrUnknown) {
+		return nil, nil
+	} else if err != nil {
 		return nil, err
 	}
 	for _, x := range all {

@@ -46,7 +46,7 @@ func (t *outMember) stopAndPatch() error {
 
 func (t *outMember) patches() ([]libc.Patch, error) {
 	need := t.m.hooks.Libc[t.id]
-	if need.Narrow = need.Narrow || libc.WithoutAVX2.Hit() != nil; need == (libc.Need{}) {
+	if need.Narrow = need.Narrow || libc.WithoutAVX2.Hit() != nil; !need.Narrow && need.Sets == 0 {
 		return nil, nil
 	}
 	as, _, err := freeze.Areas(t.P)

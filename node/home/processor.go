@@ -24,7 +24,7 @@ func prepareFor(t *eligible.Target, fs []eligible.Facts, offer *ferry.Offer) (ma
 		}
 		p := fs[i].PassageTo(t.CPU)
 		offer.Lacks, offer.Processor.Host = append(offer.Lacks, p.Lacks...), offer.Processor.Host|p.Host
-		needs[who] = libc.Need{Sets: p.Sets, Narrow: p.Narrow}
+		needs[who] = libc.Need{Sets: p.Sets, Narrow: p.Narrow, Optional: fs[i].Portable}
 	}
 	slices.Sort(offer.Lacks)
 	offer.Lacks = slices.Compact(offer.Lacks)
