@@ -75,7 +75,7 @@ func Open(p *tracer.Process) (*Source, error) {
 // Track starts tracking written pages. It makes the stopped thread t open a userfaultfd, copies the
 // descriptor to the agent, and closes the original.
 func (s *Source) Track(t *tracer.Thread) error {
-	if needsSums() {
+	if NeedsSums() {
 		s.sums = newSentSums()
 		return nil
 	}
@@ -132,7 +132,7 @@ type Dirty struct {
 // file mappings are left out, and so are areas for which skip returns true.
 func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool) (Dirty, error) {
 	var d Dirty
-	var looked, have []mem.Range
+	var looked, have, ofFiles []mem.Range
 	s.guards, s.known, s.unseen = nil, s.guards, nil
 	if !s.looked && !s.Stale {
 		s.looked = true
@@ -153,9 +153,12 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 		looked = append(looked, a.Range)
 		have = append(have, own...)
 		d.Send = append(d.Send, written...)
+		if s.sums != nil && s.Stale && a.File { // a shadow loses these pages if its guest maps the file again
+			ofFiles = append(ofFiles, own...)
+		}
 	}
 	if s.sums != nil {
-		d.Send = s.unsent(d.Send)
+		d.Send = mem.Normalize(append(s.unsent(d.Send), ofFiles...))
 	}
 	kept := s.kept(areas)
 	if s.Stale {

@@ -24,7 +24,8 @@ import (
 // ByChecksum is a fault point. Armed with an error, it makes a node work as on such a kernel.
 var ByChecksum = fault.Register("pages-by-checksum")
 
-func needsSums() bool {
+// NeedsSums reports whether this node finds written pages by checksums.
+func NeedsSums() bool {
 	return ByChecksum.Hit() != nil || errors.Is(feature.UffdWPAsync.Err(), feature.ErrNotSupported) || errors.Is(feature.PagemapScan.Err(), feature.ErrNotSupported)
 }
 

@@ -166,10 +166,20 @@ func OwnActions(g *region.Region, m *image.Process) {
 	}
 }
 
+// OwnSignals returns the pending signals of a guest's thread without a general protection fault that this
+// processor may have caused. If it is the program's own, the instruction faults again.
+func OwnSignals(g *region.Region, pending []abi.Siginfo) []abi.Siginfo {
+	const siKernel = 0x80
+	return slices.DeleteFunc(pending, func(si abi.Siginfo) bool {
+		return g.Lacking().Host&stub.OtherFaults != 0 && si.Signo() == abi.SIGSEGV && si.Code() == siKernel
+	})
+}
+
 // Offsets in a signal frame. The frame consists of a return address, a struct ucontext that
 // contains a struct sigcontext, and a struct siginfo.
 const (
 	frameContext = 8
+	frameStack   = frameContext + 16
 	frameMachine = frameContext + 40 // struct sigcontext, which begins with R8
 	frameFP      = frameMachine + 184
 	frameMask    = frameMachine + 256
@@ -212,6 +222,11 @@ func Refault(p *tracer.Process) error {
 		copy(si[:], b[frameInfo:])
 		if si.Code() <= 0 && slices.Contains(abi.Faults[:], si.Signo()) {
 			t.Stash = append(t.Stash, si)
+		}
+		if word(frameStack+8)&abi.SSAutoDisrm != 0 { // our signal has disarmed the alternate stack
+			if _, err := t.MustBatch("sigaltstack", []stub.Call{tracer.NewCall(abi.SysSigaltstack, frame+frameStack, 0)}); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -128,7 +128,9 @@ func (m *homeward) watch(t *backMember) error {
 	}
 	var err error
 	quick := m.plan.Predict(m.offer.Bytes)-m.plan.Predict(0) <= short
-	if t.copy.Pages.Tracks() {
+	if pages.NeedsSums() { // the guest's calls change pages in the shadow, and checksums would not send these again
+		m.plan.Limit = 0
+	} else if t.copy.Pages.Uffd != nil {
 		if quick {
 			m.plan.Limit = 0
 		}
@@ -342,7 +344,7 @@ func (t *backMember) Capture() (img image.Process, err error) {
 		if err != nil {
 			return img, err
 		}
-		img.Threads[i].Pending = withoutStops(append(img.Threads[i].Pending, own...))
+		img.Threads[i].Pending = thaw.OwnSignals(p.Region, withoutStops(append(img.Threads[i].Pending, own...)))
 		if thaw.IsUnblocked(p.Region, x.TID) {
 			img.Threads[i].Mask |= p.Region.Lacking().Caught()
 		}

@@ -3,6 +3,7 @@
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdint.h>
@@ -93,7 +94,7 @@ static void handlers(void) {
 static char *page;
 
 static void segv(int sig, siginfo_t *si, void *context) {
-	if (si->si_code == SI_KERNEL)
+	if (si->si_code == SI_KERNEL && ((ucontext_t *)context)->uc_mcontext.gregs[REG_TRAPNO] == 4)
 		return;
 	add(sig), add((char *)si->si_addr - page), add(mask() >> (SIGINT - 1) & 3), add(sigismember(&((ucontext_t *)context)->uc_sigmask, SIGINT));
 	mprotect(page, 4096, PROT_READ | PROT_WRITE);
@@ -116,7 +117,34 @@ static void fence(void) {
 	stage(2);
 }
 
-static void question(void) { handle(SIGSEGV, segv, 0, SIGINT), stage(1), ask(7), stage(2); }
+static void question(void) {
+	const int autodisarm = 1 << 31;
+	stack_t stack = {.ss_sp = malloc(1 << 16), .ss_size = 1 << 16, .ss_flags = autodisarm};
+	sigaltstack(&stack, 0), handle(SIGSEGV, segv, SA_ONSTACK, SIGINT), stage(1), ask(7), stage(2);
+	sigaltstack(0, &stack), add(stack.ss_size);
+}
+
+static volatile int racing;
+
+static void *racer(void *none) {
+	while (!racing)
+		usleep(10000);
+	for (unsigned a = 0; racing == 1; a = 0)
+		__asm__ volatile("int $4; cpuid" : "+a"(a) : : "ebx", "ecx", "edx");
+	return none;
+}
+
+// The process leaves its host while threads keep faulting there. None of these signals may arrive at home.
+static void race(void) {
+	pthread_t t[8];
+	handle(SIGSEGV, segv, 0, SIGINT);
+	for (int i = 0; i < 8; i++)
+		pthread_create(t + i, 0, racer, 0);
+	stage(1), racing = 1, usleep(100000), stage(2), racing = 2;
+	for (int i = 0; i < 8; i++)
+		pthread_join(t[i], 0);
+}
+
 static void small_stack(void) { stage(1), use_stack(4096), stage(2); }
 static void library(void) { stage(1), add(!dlopen("libm.so.6", RTLD_NOW)), stage(2); }
 
@@ -138,8 +166,10 @@ static void blocker(void) {
 static size_t pages;
 static uint64_t (*memory)[512], *expected;
 
-// Some pages keep changing back, and others are discarded.
+// Some pages keep changing back, and others are discarded. poll also changes one in the shadow.
 static void stir(void) {
+	volatile uint64_t *polled = memory[random() % pages], was = *polled;
+	*polled = UINT32_MAX, poll((struct pollfd *)polled, 1, 1), *polled = was;
 	for (int k = 0; k < 40; k++) {
 		size_t i = random() % (k % 2 ? 64 : pages);
 		if (k == 0)
@@ -161,6 +191,6 @@ static void large(void) {
 
 int main(int argc, char **argv) {
 #define CASE(f) if (argc > 1 && !strcmp(argv[1], #f)) return f(), printf("%lu\n", sum) < 0;
-	CASE(lazy) CASE(strings) CASE(handlers) CASE(fence) CASE(question) CASE(small_stack) CASE(library) CASE(blocker) CASE(large)
+	CASE(lazy) CASE(strings) CASE(handlers) CASE(fence) CASE(question) CASE(small_stack) CASE(library) CASE(blocker) CASE(race) CASE(large)
 	return 2;
 }
