@@ -157,7 +157,7 @@ func openOriginal(pid int, a image.Area, writes bool) (*original, error) {
 	}
 	o := &original{area: a, f: f, served: strings.HasPrefix(system, "fuse"), remote: kern.IsNFS(system), users: map[*Copies]bool{}}
 	if o.remote {
-		if _, err := o.askType(); err != nil {
+		if _, err := o.askType(pid); err != nil {
 			return nil, err
 		}
 	}
@@ -172,7 +172,7 @@ func openOriginal(pid int, a image.Area, writes bool) (*original, error) {
 		!a.Shared && (isLibrary(a.Name) || fileOf(st) == fileAt(procfs.Default.Path(pid, "exe"))):
 		o.kind = installed
 	default:
-		switch fs, err := o.askType(); {
+		switch fs, err := o.askType(pid); {
 		case err != nil:
 			return nil, err
 		case slices.Contains(timedTypes, fs) && st.Ctime%1e9 != 0 && time.Since(time.Unix(0, st.Ctime)) > stampStep:
@@ -188,9 +188,13 @@ func openOriginal(pid int, a image.Area, writes bool) (*original, error) {
 }
 
 // askType asks the file system for its type. If it does not answer, the file is closed.
-func (o *original) askType() (int64, error) {
+func (o *original) askType(pid int) (int64, error) {
 	var fs int64
-	if err := kern.InTime(kern.ServerTime, func() { fs, _, _ = kern.FSOf(o.f) }); err != nil {
+	if err := kern.InTime(kern.ServerTime, func() {
+		if fs, _, _ = kern.FSOf(o.f); o.remote {
+			_ = procfs.Default.OrAsOwner(pid, func() error { return kern.MayRead(o.f) }) // only for the cache: see watchRemote
+		}
+	}); err != nil {
 		o.f.Close()
 		return 0, fmt.Errorf("%s: %w", o.area.Name, err)
 	}
@@ -232,7 +236,7 @@ func (o *original) watchLocked(pid int) (err error) {
 }
 
 // watchRemote begins the watch of a file on NFS, which process pid maps. The kernel may ask the server for
-// permission, and all shadows wait meanwhile. So openOriginal has seen that it answers.
+// permission, and all shadows wait meanwhile. So askType has put the answer into its cache.
 func (o *original) watchRemote(n *kern.Inotify, pid int) (int32, error) {
 	var wd int32
 	var failure error

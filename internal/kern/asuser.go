@@ -67,3 +67,8 @@ func OpenDirectly(path string, flags int) (int, error) {
 		}
 	}
 }
+
+// MayRead returns nil if the calling thread may read the file behind f.
+func MayRead(f *os.File) error {
+	return unix.Faccessat2(int(f.Fd()), "", unix.R_OK, unix.AT_EACCESS|unix.AT_EMPTY_PATH)
+}
