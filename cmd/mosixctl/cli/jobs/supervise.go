@@ -373,20 +373,21 @@ func mark(path string, status int) error {
 	if err != nil {
 		return err
 	}
-	syncDisks()
+	syncDisks(".", path)
 	record.Status = &status
 	return dir.SetRecord(record)
 }
 
-// syncDisks is sync(2) without the file systems of servers. These get a file when it is closed, and a dead one
-// would block the call.
-func syncDisks() {
+// syncDisks is sync(2) for the local file systems and those of the paths. A dead file server would block that call.
+func syncDisks(paths ...string) {
 	mounts, _ := procfs.Default.Mounts(os.Getpid()) // a job does not run without /proc
 	for _, m := range mounts {
-		if m.Dev.Major == 0 && !slices.Contains([]string{"btrfs", "zfs", "overlay", "ecryptfs"}, m.FSType) {
-			continue
+		if m.Dev.Major != 0 || slices.Contains([]string{"btrfs", "zfs", "overlay", "ecryptfs"}, m.FSType) {
+			paths = append(paths, m.Point)
 		}
-		if f, _, err := checkpoint.OpenExisting(m.Point); err == nil {
+	}
+	for _, path := range paths {
+		if f, _, err := checkpoint.OpenExisting(path); err == nil {
 			_, _ = kern.SyncFileSystem(f), f.Close() // sync reports no errors either
 		}
 	}
