@@ -103,6 +103,9 @@ func (n *Node) crowded(c host.Newcomers) string { return n.host.Crowded(c, n.bal
 // withoutKillable is a fault point. Armed with an error, it makes a node work as on Linux before 5.19.
 var withoutKillable = fault.Register("kernel-without-wait-killable")
 
+// oldKernel is the last reason of Node.closed, and the only one that leaves the node open to its own processes.
+const oldKernel = "old-kernel"
+
 // isHomeOnly reports whether a signal would make a guest of this node repeat calls that its home has made.
 func isHomeOnly() bool {
 	return withoutKillable.Hit() != nil || errors.Is(feature.SeccompWaitKillable.Err(), feature.ErrNotSupported)

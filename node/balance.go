@@ -240,10 +240,11 @@ func (b *balance) nodes() balancer.View {
 		state[m.Name] = string(m.State)
 	}
 	var nodes []balancer.Node
+	upgrading := false
 	for _, e := range n.peer.View() {
 		unfit := state[e.Node]
 		if unfit == api.NodeAlive {
-			unfit = ""
+			unfit, upgrading = "", upgrading || e.Caps&capCores == 0
 		}
 		nodes = append(nodes, known(&e, unfit))
 	}
@@ -254,6 +255,9 @@ func (b *balance) nodes() balancer.View {
 	b.noticeEndsLocked()
 	v := b.agent.View(closed, nodes, now())
 	v.MaxFreeze = n.env.MaxFreeze
+	for i := 0; upgrading && i < len(v.Nodes); i++ { // or the node of an older agent would seem to have only fast cores
+		v.Self.Cores, v.Nodes[i].Cores = load.Cores{}, load.Cores{}
+	}
 	return v
 }
 
@@ -369,7 +373,7 @@ func (n *Node) decide() {
 	b.mu.Lock()
 	b.talks.Forget()
 	b.mu.Unlock()
-	v := b.view()
+	v := reopenHomes(b.view())
 	d := b.policy().Decide(v, now(), b.rng)
 	n.met.Decided(len(d.Moves) > 0)
 	n.log.Debug("the policy has decided", "moves", len(d.Moves), "why", d.Why)

@@ -115,7 +115,7 @@ func (b *balance) cancelReservations(p id.Process, told []balancer.Told, to id.N
 // onOffer answers whether this node accepts a process from another node. If so, it reserves room.
 func (b *balance) onOffer(from id.Node, o balancer.Offer) balancer.Answer {
 	o.From, o.Explicit = from, false
-	if _, why := b.n.closed(); why != "" {
+	if what, why := b.n.closed(); why != "" && (what != oldKernel || o.Process.Home != b.n.name) {
 		return balancer.Answer{Why: fmt.Sprintf("%s takes no guests: %s", b.n.name, why)}
 	}
 	if why := b.n.crowded(host.Newcomers{Home: o.Process.Home, Count: 1, Bytes: o.Bytes, Ready: o.Ready}); why != "" {

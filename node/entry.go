@@ -1,11 +1,13 @@
 package node
 
 import (
+	"maps"
 	"strings"
 
 	"mosix/balancer"
 	"mosix/balancer/agent"
 	"mosix/gossip"
+	"mosix/internal/id"
 	"mosix/internal/power"
 	"mosix/node/api"
 )
@@ -25,7 +27,8 @@ const (
 	capOffHours  = 1 << 9
 	capPaused    = 1 << 10
 	capOldKernel = 1 << 11
-	capOpens     = 32 // the bits from this one on hold the end of the recess, in Unix minutes
+	capCores     = 1 << 12 // the agent tells its gossip.Cores, and passes those of others on
+	capOpens     = 32      // the bits from this one on hold the end of the recess, in Unix minutes
 	minuteMS     = 60_000
 )
 
@@ -38,7 +41,7 @@ func (n *Node) entry() gossip.Entry {
 	e.Caps |= uint64((r.until+minuteMS-1)/minuteMS) << capOpens
 	for bit, set := range map[uint64]bool{capBlocked: n.own.Blocked, capStays: n.own.Stay, capOwner: n.own.present,
 		capBattery: n.supply.battery, capAsleep: n.supply.halt == power.Sleep, capOffHours: r.what == api.OffHours, capPaused: r.what == api.Paused,
-		capOldKernel: isHomeOnly()} {
+		capOldKernel: isHomeOnly(), capCores: true} {
 		if set {
 			e.Caps |= bit
 		}
@@ -60,4 +63,24 @@ func known(e *gossip.Entry, unfit string) balancer.Node {
 		x.Unfit += " (" + strings.Join(why, ", ") + ")"
 	}
 	return x
+}
+
+// reopenHomes returns v with the nodes that are only homes open to the processes that come from there.
+func reopenHomes(v balancer.View) balancer.View {
+	onlyHome := known(&gossip.Entry{Caps: agent.NoGuests | capOldKernel}, "").Unfit
+	for i, x := range v.Nodes {
+		if x.Unfit != onlyHome {
+			continue
+		}
+		for k := range v.Processes {
+			if c := &v.Processes[k]; c.Process.Home == x.Name {
+				v.Nodes[i].Unfit = ""
+			} else {
+				barred := map[id.Node]string{x.Name: onlyHome}
+				maps.Copy(barred, c.Barred)
+				c.Barred = barred
+			}
+		}
+	}
+	return v
 }

@@ -123,8 +123,6 @@ func (n *Node) closed() (what, why string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch r := n.recessLocked(); {
-	case isHomeOnly():
-		return "old-kernel", "its kernel lacks " + feature.SeccompWaitKillable.Name + ", which came with Linux 5.19"
 	case n.closing || n.supply.halt == power.Shutdown:
 		return "shutting-down", "it is shutting down"
 	case n.leaving > 0:
@@ -139,6 +137,8 @@ func (n *Node) closed() (what, why string) {
 		return "owner", "its owner is at the machine"
 	case n.supply.battery:
 		return "battery", "it runs on battery"
+	case isHomeOnly():
+		return oldKernel, "its kernel lacks " + feature.SeccompWaitKillable.Name + ", which came with Linux 5.19"
 	}
 	return "", ""
 }

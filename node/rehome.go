@@ -94,10 +94,10 @@ func groupsToRehome(pid int, account control.Account) ([]string, error) {
 func (n *Node) answerRehome(c transport.Conn, q relayed, warrant []byte) {
 	var conn *os.File
 	var err error
-	switch _, closed := n.closed(); {
+	switch what, closed := n.closed(); {
 	case !n.trusts(c.Peer(), warrant):
 		err = fmt.Errorf("it does not trust the users of %s; see the key trust in mosixd.toml(5)", c.Peer())
-	case closed != "":
+	case closed != "" && what != oldKernel:
 		err = errors.New(closed)
 	default:
 		conn, err = startReceiver(q.User, q.Groups, n.conf.ControlSocket())

@@ -1,11 +1,13 @@
 package workloads
 
 import (
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -72,7 +74,7 @@ func startRoute(t *testing.T, o lab.Options, atHome, onHost []string) (route, []
 	w := Workload{Name: "staged", Uses: []string{"staged"}}
 	build(t, w)
 	o.Bind, _ = programs.BuildAll([]Workload{w})
-	o.Nodes, o.Policy = max(o.Nodes, 2), "none"
+	o.Nodes, o.Policy = max(o.Nodes, 2), cmp.Or(o.Policy, "none")
 	c := cluster.Start(t, o)
 	for node, points := range map[id.Node][]string{"n1": atHome, "n2": onHost} {
 		if len(points) == 0 {
@@ -141,7 +143,7 @@ func (r route) trip(t *testing.T, job staged, lose bool) {
 func TestOtherProcessor(t *testing.T) {
 	t.Parallel()
 	r, _ := startRoute(t, lab.Options{Name: "other"}, []string{libc.WithoutAVX2.Name()}, []string{"processor-with-avx512"})
-	r.travel(t, stagedCase("lazy"), stagedCase("strings"), stagedCase("handlers"), stagedCase("fence"), stagedCase("blocker"),
+	r.travel(t, stagedCase("lazy"), stagedCase("strings"), stagedCase("handlers"), stagedCase("fence"), stagedCase("blocker"), stagedCase("race"),
 		stagedCase("question").homeward(), stagedCase("small_stack").homeward(), perlJob, xzJob)
 	if soak.Size(0, 1) > 0 {
 		numpyJob.comesHome = kern.TrapsCPUID()
@@ -151,8 +153,14 @@ func TestOtherProcessor(t *testing.T) {
 
 // TestChecksums: neither kernel reports written pages.
 func TestChecksums(t *testing.T) {
+	t.Run("default", func(t *testing.T) { moveByChecksums(t, byDefault) })
+	// Only an unprotected guest sends all its memory home.
+	t.Run("unprotected", func(t *testing.T) { moveByChecksums(t, unprotected) })
+}
+
+func moveByChecksums(t *testing.T, protect string) {
 	point := []string{pages.ByChecksum.Name()}
-	r, _ := startRoute(t, lab.Options{Name: "sums", Link: "gige"}, point, point)
+	r, _ := startRoute(t, lab.Options{Name: "sums", Protect: protect, Link: "gige"}, point, point)
 	r.travel(t, staged{name: "large", line: fmt.Sprintf("MIB=%d work-staged large", max(*largeMiB, soak.Size(100, 500)))})
 	if moves := r.sh(t, "mosixctl moves --json"); !strings.Contains(moves, api.Precopy) || !r.c.Hit("n1", point[0]) || !r.c.Hit("n2", point[0]) {
 		t.Errorf("want precopy by checksums:\n%s", moves)
@@ -176,6 +184,21 @@ func TestClosedPairs(t *testing.T) {
 		t.Errorf("a move to n1: %s", out)
 	}
 	r.travel(t, staged{"library", "work-staged library", !kern.TrapsCPUID()})
+}
+
+// TestOnlyHomeTakesWorkBack: a node that takes no guests because of its kernel still takes its own processes.
+func TestOnlyHomeTakesWorkBack(t *testing.T) {
+	t.Parallel()
+	r, _ := startRoute(t, lab.Options{Name: "onlyhome", Policy: "default", CPUs: []float64{0.1}}, []string{"kernel-without-wait-killable"}, nil)
+	if out, err := r.c.Shell("n1", cluster.Root, "mosixctl stay"); err != nil {
+		t.Fatal(out, err)
+	}
+	r.sh(t, "for i in 1 2 3 4 5; do (while :; do :; done) >&- 2>&- & all=\"$all $!\"; done; mosixctl migrate $all n2")
+	if _, ok := cluster.Until(2*time.Minute, func() bool {
+		return regexp.MustCompile(`n2 +n1 +balancer +moved`).MatchString(r.sh(t, "sleep 2; mosixctl moves"))
+	}); !ok {
+		t.Error("no guest returns to its idle home")
+	}
 }
 
 // TestEmulatedHomes moves protected jobs from processors and kernels in qemu to this machine.

@@ -33,7 +33,7 @@ func (a *app) formatRoutes(nodes []nodeReport) string {
 	case 0:
 		return ""
 	case open:
-		return "\nEach checked node can send processes to all other live ones.\n"
+		return "\nNo pair of the checked nodes is known to be closed to processes.\n"
 	}
 	var b strings.Builder
 	say := func(indent string, lines ...string) {
