@@ -191,7 +191,7 @@ func openOriginal(pid int, a image.Area, writes bool) (*original, error) {
 func (o *original) askType(pid int) (int64, error) {
 	var fs int64
 	if err := kern.InTime(kern.ServerTime, func() {
-		if fs, _, _ = kern.FSOf(o.f); o.remote {
+		if fs, _, _ = kern.FSOf(o.f); o.remote { // 0 is no known type
 			_ = procfs.Default.OrAsOwner(pid, func() error { return kern.MayRead(o.f) }) // only for the cache: see watchRemote
 		}
 	}); err != nil {
