@@ -19,7 +19,7 @@ func TestReload(t *testing.T) {
 	set := func(text string) { t.Helper(); n2.root().write(dir+"/site.toml", text) }
 	guest, second, own := n1.sleeper("guest"), n1.sleeper("guest"), n2.sleeper("own")
 	n1.await("mosixctl migrate "+guest+" n2", `moved from`)
-	n1.await("mosixctl doctor -A", `^NODE +STATE +VERSION +RESULT(\nn\d +alive +\S+ +ok){3}$`)
+	n1.await("mosixctl doctor -A", `^NODE +STATE +VERSION +RESULT(\nn\d +alive +\S+ +ok){3}\n\nNo pair .* closed to processes\.$`)
 
 	set("move = 'offered'\nowner_idle = 5\n")
 	const invalid = `conf.d/site.toml:\s+line\s+2:\s+owner_idle`
