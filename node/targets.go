@@ -90,7 +90,7 @@ func (n *Node) targetWithin(ctx context.Context, node id.Node, age time.Duration
 	return t
 }
 
-// unsuited returns the nodes whose processor cannot run process p of this home, as far as they have lately told.
+// unsuited returns the nodes whose processor cannot run process p of this home. It uses cached answers.
 // Otherwise the balancer would choose such a node again and again, because it stays idle.
 func (n *Node) unsuited(p id.Process, nodes []balancer.Node) map[id.Node]string {
 	const trusted = 5 * time.Minute

@@ -236,7 +236,7 @@ func (o *original) watchLocked(pid int) (err error) {
 }
 
 // watchRemote begins the watch of a file on NFS, which process pid maps. The kernel may ask the server for
-// permission, and all shadows wait meanwhile. So askType has put the answer into its cache.
+// permission, which blocks all shadows. To avoid that, askType fills the kernel's access cache first.
 func (o *original) watchRemote(n *kern.Inotify, pid int) (int32, error) {
 	var wd int32
 	var failure error

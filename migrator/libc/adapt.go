@@ -41,7 +41,7 @@ func (x Patch) Apply(p *tracer.Process) error {
 	return err
 }
 
-// Patches returns the changes that process p with the areas as still lacks. It may run meanwhile.
+// Patches returns the changes that process p still needs. as lists its areas. The process need not be stopped.
 func (n Need) Patches(p *tracer.Process, as []image.Area) (due []Patch, err error) {
 	all, err := n.patches(p.PID, as)
 	if n.Optional && errors.Is(err, ErrUnknown) {

@@ -1,5 +1,5 @@
 // Package libc knows the code of a process's C library and loader, and the places at which mosix changes it.
-// Its one invariant: no change alters a result at home, so each stays for good.
+// Its one invariant: no change alters a result that C defines, so none is ever undone.
 package libc
 
 import (
