@@ -1,8 +1,8 @@
 package conformance
 
 import (
+	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -61,15 +61,8 @@ type Suite struct {
 // Build compiles all programs into dir, which every user must be able to read. Without a C compiler
 // the error is exec.ErrNotFound.
 func Build(dir string) (*Suite, error) {
-	cc := ""
-	for _, name := range []string{"cc", "gcc", "clang"} {
-		if path, err := exec.LookPath(name); err == nil {
-			cc = path
-			break
-		}
-	}
-	if cc == "" {
-		return nil, fmt.Errorf("the cases are written in C: cc: %w", exec.ErrNotFound)
+	if _, err := exec.LookPath("cc"); err != nil {
+		return nil, fmt.Errorf("the cases are written in C: %w", err)
 	}
 	root, err := cluster.ModuleRoot()
 	if err != nil {
@@ -88,7 +81,7 @@ func Build(dir string) (*Suite, error) {
 			defer wg.Done()
 			two <- struct{}{}
 			defer func() { <-two }()
-			cases[i], errs[i] = p.build(cc, filepath.Join(root, "test", "conformance", "testdata", "c", p.Name+".c"), out)
+			cases[i], errs[i] = p.build(filepath.Join(root, "test", "conformance", "testdata", "c", p.Name+".c"), out)
 		}()
 	}
 	wg.Wait()
@@ -103,15 +96,12 @@ func Build(dir string) (*Suite, error) {
 
 // build compiles one program and asks it for its cases. It links statically if this machine has the
 // libraries for it.
-func (p Program) build(cc, source, out string) ([]Case, error) {
-	args := []string{"-O2", "-pthread", "-o", out, source, "-lm"}
-	if text, err := exec.Command(cc, append([]string{"-static"}, args...)...).CombinedOutput(); err != nil {
-		if dynamic, derr := exec.Command(cc, args...).CombinedOutput(); derr != nil {
-			return nil, fmt.Errorf("build %s: %w\n%s%s", p.Name, err, text, dynamic)
+func (p Program) build(source, out string) ([]Case, error) {
+	args := []string{"-O2", "-pthread", source, "-lm"}
+	if static := cluster.Compile(out, append([]string{"-static"}, args...)...); static != nil {
+		if err := cluster.Compile(out, args...); err != nil {
+			return nil, errors.Join(static, err)
 		}
-	}
-	if err := os.Chmod(out, 0o755); err != nil {
-		return nil, err
 	}
 	names, err := exec.Command(out, "list").Output()
 	if err != nil {

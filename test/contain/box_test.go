@@ -30,10 +30,7 @@ var build = sync.OnceValue(func() error {
 	if folder, err = os.MkdirTemp("", "mosix-contain-"); err != nil {
 		return err
 	}
-	if out, err := exec.Command("cc", "-O1", "-static", "-pthread", "-o", filepath.Join(folder, "box"), "testdata/box.c").CombinedOutput(); err != nil {
-		return fmt.Errorf("build box: %w: %s", err, out)
-	}
-	return nil
+	return cluster.Compile(filepath.Join(folder, "box"), "-O1", "-static", "-pthread", "testdata/box.c")
 })
 
 func TestMain(m *testing.M) {

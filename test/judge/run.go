@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -33,11 +32,8 @@ func buildPlayer(dir string) (string, error) {
 		return "", err
 	}
 	path := filepath.Join(dir, player)
-	args := append([]string{"-O1", "-Wall", "-Wextra", "-Werror", "-pthread", "-I", filepath.Join(root, "bindings"), "-o", path}, sources...)
-	if out, err := exec.Command("cc", args...).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build the player: %w\n%s", err, out)
-	}
-	return path, nil
+	args := append([]string{"-O1", "-Wall", "-Wextra", "-Werror", "-pthread", "-I", filepath.Join(root, "bindings")}, sources...)
+	return path, cluster.Compile(path, args...)
 }
 
 // play runs a script on fresh files. mode is home, slow or moved.

@@ -34,8 +34,8 @@ func linked(t *testing.T, o lab.Options) *cluster.Cluster {
 	_, err := exec.LookPath("cc")
 	feature.Unless(t, err)
 	program := filepath.Join(t.TempDir(), "scribble")
-	if out, err := exec.Command("cc", "-O2", "-pthread", "-o", program, "testdata/scribble.c").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	if err := cluster.Compile(program, "-O2", "-pthread", "testdata/scribble.c"); err != nil {
+		t.Fatal(err)
 	}
 	o.Bind, o.Policy = []string{program}, cmp.Or(o.Policy, "none")
 	return cluster.Start(t, o)

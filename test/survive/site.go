@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -86,13 +85,13 @@ func build(folder string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.CopyFS(folder, os.DirFS(filepath.Join(root, "test", "survive", "testdata"))); err != nil {
+	data := filepath.Join(root, "test", "survive", "testdata")
+	if err := os.CopyFS(folder, os.DirFS(data)); err != nil {
 		return err
 	}
 	for _, name := range []string{"job", "rewriter"} {
-		file := filepath.Join(folder, name)
-		if out, err := exec.Command("cc", "-O1", "-Wall", "-Wextra", "-Werror", "-pthread", "-o", file, file+".c").CombinedOutput(); err != nil {
-			return fmt.Errorf("build %s: %w\n%s", name, err, out)
+		if err := cluster.Compile(filepath.Join(folder, name), "-O1", "-Wall", "-Wextra", "-Werror", "-pthread", filepath.Join(data, name+".c")); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -28,9 +28,7 @@ func savingLab(t *testing.T, o lab.Options, programs ...string) (scene func(name
 	t.Parallel()
 	for _, name := range programs {
 		path := filepath.Join(t.TempDir(), name)
-		if out, err := exec.Command("cc", "-O1", "-Wall", "-Werror", "-pthread", "-o", path, "testdata/"+name+".c").CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
+		check(t, cluster.Compile(path, "-O1", "-Wall", "-Werror", "-pthread", "testdata/"+name+".c"))
 		o.Bind = append(o.Bind, path)
 	}
 	o.Policy = "none"

@@ -15,7 +15,6 @@ import (
 // Programs builds the programs of a test.
 type Programs struct {
 	Dir string
-	cc  string // the C compiler; empty: none
 
 	mu    sync.Mutex
 	built map[string]error
@@ -26,14 +25,7 @@ var ErrMissing = errors.New("this machine cannot build it")
 
 // NewPrograms returns Programs that builds into dir.
 func NewPrograms(dir string) *Programs {
-	p := &Programs{Dir: dir, built: map[string]error{}}
-	for _, name := range []string{"cc", "gcc", "clang"} {
-		if path, err := exec.LookPath(name); err == nil {
-			p.cc = path
-			break
-		}
-	}
-	return p
+	return &Programs{Dir: dir, built: map[string]error{}}
 }
 
 // Build builds the program name and returns its path. The error is ErrMissing if this machine
@@ -86,23 +78,23 @@ func (p *Programs) build(name, out string) error {
 		}
 		return os.WriteFile(out, b, 0o755)
 	}
-	var c *exec.Cmd
-	if src := filepath.Join(data, "go", name); exists(src) {
-		c = exec.Command("go", "build", "-o", out, "./test/workloads/testdata/go/"+name)
+	if exists(filepath.Join(data, "go", name)) {
+		c := exec.Command("go", "build", "-o", out, "./test/workloads/testdata/go/"+name)
 		c.Dir = root
 		c.Env = append(os.Environ(), "CGO_ENABLED=0")
-	} else if src := filepath.Join(data, "c", name+".c"); exists(src) {
-		if p.cc == "" {
-			return fmt.Errorf("%s needs a C compiler: %w", name, ErrMissing)
+		if b, err := c.CombinedOutput(); err != nil {
+			return fmt.Errorf("build %s: %w\n%s", name, err, b)
 		}
-		c = exec.Command(p.cc, "-O2", "-Wall", "-Wextra", "-Werror", "-pthread", "-o", out, src, "-lm")
-	} else {
+		return nil
+	}
+	src := filepath.Join(data, "c", name+".c")
+	if !exists(src) {
 		return fmt.Errorf("there is no program %q in %s", name, data)
 	}
-	if b, err := c.CombinedOutput(); err != nil {
-		return fmt.Errorf("build %s: %w\n%s", name, err, b)
+	if _, err := exec.LookPath("cc"); err != nil {
+		return fmt.Errorf("%s needs a C compiler: %w", name, ErrMissing)
 	}
-	return nil
+	return cluster.Compile(out, "-O2", "-Wall", "-Wextra", "-Werror", "-pthread", src, "-lm")
 }
 
 func exists(path string) bool {
