@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -132,11 +133,11 @@ func TestCrowd(t *testing.T) {
 // trace counts what a node's agent uses, to find leaks.
 type trace struct {
 	descriptors, threads, processes, cgroups int
-	memory                                   uint64 // resident memory of the agent, in bytes
+	memory                                   uint64 // resident memory of the agent and its open memfds, in bytes
 }
 
-// traces counts for all nodes. The entry "memory without a name" has the shared memory of the
-// machine, which includes memfds.
+// traces counts for all nodes. In the full size, which runs alone, the entry "memory without a name" has
+// the shared memory of the machine.
 func traces(c *cluster.Cluster) (map[string]trace, error) {
 	out := map[string]trace{}
 	parents := map[int][]int{}
@@ -170,6 +171,9 @@ func traces(c *cluster.Cluster) (map[string]trace, error) {
 			return nil, err
 		}
 		t.descriptors, t.threads, t.memory = len(fds), st.Threads, status.VMRSSBytes
+		for _, fd := range fds {
+			t.memory += memfdBytes(fmt.Sprintf("/proc/%d/fd/%s", a.HostPID, fd.Name()))
+		}
 		init, err := c.HostPID(n.Name, 1)
 		if err != nil {
 			return nil, err
@@ -187,6 +191,9 @@ func traces(c *cluster.Cluster) (map[string]trace, error) {
 		}
 		out[string(n.Name)] = t
 	}
+	if !full { // the files of other labs count as shared memory
+		return out, nil
+	}
 	b, err := os.ReadFile("/proc/meminfo")
 	if err != nil {
 		return nil, err
@@ -198,6 +205,15 @@ func traces(c *cluster.Cluster) (map[string]trace, error) {
 		}
 	}
 	return out, nil
+}
+
+// memfdBytes returns the memory of the memfd at path. It returns 0 for another file, or a closed one.
+func memfdBytes(path string) uint64 {
+	var st syscall.Stat_t
+	if name, err := os.Readlink(path); err != nil || !strings.HasPrefix(name, "/memfd:") || syscall.Stat(path, &st) != nil {
+		return 0
+	}
+	return uint64(st.Blocks) * 512
 }
 
 // leaks compares two results of traces. It allows for the few descriptors, threads and MiB that a
