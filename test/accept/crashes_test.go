@@ -17,6 +17,7 @@ import (
 	_ "mosix/node/ferry" // registers the fault points of a move
 	"mosix/node/home"
 	"mosix/test/cluster"
+	"mosix/test/soak"
 	"mosix/test/workloads"
 )
 
@@ -148,7 +149,8 @@ func TestCrashes(t *testing.T) {
 	bothSizes(t)
 	files := build(t, "page", "ledger")
 	// Without copies, only the leases decide which instance runs. TestCopyCrashes tests takeovers.
-	c := up(t, lab.Options{Name: "crashes", Nodes: 2, Policy: "none", Protect: "off", Bind: files})
+	// In the small size, a quota keeps the endless loops from slowing other tests.
+	c := up(t, lab.Options{Name: "crashes", Nodes: 2, CPUs: soak.Size([]float64{0.4}, nil), Policy: "none", Protect: "off", Bind: files})
 	played, unreached := 0, 0
 	for i, s := range scenarios(full) {
 		subtest(t, s.String(), func(t *testing.T) {

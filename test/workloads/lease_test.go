@@ -22,7 +22,8 @@ func TestFamilySharesFirstLease(t *testing.T) {
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
 	var short time.Duration
-	c := cluster.Start(t, lab.Options{Name: "lease", Nodes: 2, Bind: files, Configure: func(_ id.Node, c *config.Config) { short = time.Duration(c.MoveLease) }})
+	// The quota keeps three endless loops from slowing other tests.
+	c := cluster.Start(t, lab.Options{Name: "lease", Nodes: 2, CPUs: []float64{0.5}, Bind: files, Configure: func(_ id.Node, c *config.Config) { short = time.Duration(c.MoveLease) }})
 	page, err := StartPage(Node{Cluster: c, Name: "n1"}, fmt.Sprint("page-lease-", os.Getpid()), 2)
 	if err != nil {
 		t.Fatal(err)
