@@ -15,9 +15,10 @@ import (
 	"mosix/homeproxy/burst"
 	"mosix/internal/abi"
 	"mosix/internal/mem"
+	"mosix/test/soak"
 )
 
-var forgedBursts = flag.Int("forged-bursts", 10000, "bursts that TestForgedBursts executes")
+var forgedBursts = flag.Int("forged-bursts", soak.Size(2000, 10000), "bursts that TestForgedBursts executes")
 
 // The pages of testdata/c/burst.c.
 const (
