@@ -46,13 +46,15 @@ CLUSTER_DIRS := test/workloads test/conformance test/usage test/accept test/outa
 
 # These packages start no goroutines (floors_test.go checks it), so the race detector would only
 # slow them down.
-PURE_DIRS    := gossip balancer migrator homeproxy balancer/sim test/order
+PURE_DIRS    := gossip balancer migrator homeproxy balancer/sim test/order balancer/agent balancer/leave balancer/load \
+                homeproxy/burst homeproxy/files homeproxy/ledger homeproxy/namecache internal/image internal/wire
 
 PACKAGES = $(shell $(GO) list ./...)
 KERNEL   = $(filter $(KERNEL_DIRS:%=mosix/%),$(PACKAGES))
 CLUSTER  = $(CLUSTER_DIRS:%=mosix/%)
 UNIT     = $(filter-out $(KERNEL) $(CLUSTER),$(PACKAGES))
-PURE     = $(filter $(PURE_DIRS:%=mosix/%),$(UNIT))
+# The tests of the root only read the tree.
+PURE     = $(filter mosix $(PURE_DIRS:%=mosix/%),$(UNIT))
 
 # The cluster tests that move threads, signals and families. test-agents runs them with agents that
 # are built with the race detector.
@@ -80,7 +82,7 @@ define gotest
 	--raw-command -- $(GO) test -json -vet=off $(2) $(3)
 endef
 
-.PHONY: help build lab-programs demo check test test-unit test-pure test-race test-kernel test-cluster test-agents test-protected lint fuzz soak bench bench-everyday bench-move bench-harm bench-usage bench-parallel bench-protect bench-checkpoint programs chaos accept balance-report install uninstall package screenshots dashboard clean go
+.PHONY: help build lab-programs demo check test test-unit test-pure test-race test-kernel test-tracing test-rounds test-cluster test-agents test-protected lint fuzz soak bench bench-everyday bench-move bench-harm bench-usage bench-parallel bench-protect bench-checkpoint programs chaos accept balance-report install uninstall package screenshots dashboard clean go
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' Makefile
@@ -216,7 +218,15 @@ test-race: $(TESTSUM)
 	$(call gotest,unit,$(RACE) -p 4 -timeout 10m,$(filter-out $(PURE),$(UNIT)))
 
 test-kernel: $(TESTSUM) ## tests that trace their own processes on this kernel (skips what needs root)
-	$(call gotest,kernel,$(RACE) -count=1 -timeout 20m -p 1,$(KERNEL))
+	@status=0; for t in test-tracing test-rounds; do $(MAKE) $$t || status=1; done; exit $$status
+
+test-tracing: $(TESTSUM)
+	$(call gotest,kernel,$(RACE) -count=1 -timeout 20m -p 1 -skip '^TestRounds$$',$(KERNEL))
+
+# TestRounds copies the test program's own memory a hundred times, and would also copy that of the race
+# detector. The other tests of its package run the same rounds with the detector.
+test-rounds: $(TESTSUM)
+	$(call gotest,rounds,-count=1 -timeout 20m -run '^TestRounds$$',./migrator/pages)
 
 # Without MOSIX_BIN, each package of tests would link the two programs again.
 lab-programs: go
