@@ -42,7 +42,7 @@ test-race test-kernel: export GORACE ?= atexit_sleep_ms=0
 KERNEL_DIRS  := internal/feature internal/replace internal/kern internal/boost internal/stub internal/region internal/tracer internal/keeper \
                 migrator/libc migrator/pages migrator/snapshot migrator/freeze migrator/thaw lab
 # The long ones come first, so that the short ones fill the end.
-CLUSTER_DIRS := test/workloads test/conformance test/usage test/accept test/outage test/judge test/survive test/released test/contain test/cluster test/chaos test/vm
+CLUSTER_DIRS := test/workloads test/conformance test/outage test/accept test/usage test/survive test/judge test/contain test/released test/cluster test/chaos test/vm
 
 # These packages start no goroutines (floors_test.go checks it), so the race detector would only
 # slow them down.
@@ -233,10 +233,10 @@ lab-programs: go
 	@mkdir -p $(BIN)/lab
 	@$(GO) build -o $(BIN)/lab/ ./cmd/mosixd ./cmd/mosixctl
 
-# Only tests that mostly wait call t.Parallel. More load than this makes moves fail at random.
+# Overload makes moves fail. So cluster.Parallel starts further tests only while the processors have room.
 test-cluster: export MOSIX_BIN ?= $(BIN)/lab
-test-cluster: $(TESTSUM) lab-programs ## tests with real agents in network namespaces, two packages at a time (skips what needs root)
-	$(call gotest,cluster,-count=1 -timeout 40m -p 2 -parallel 4,$(CLUSTER))
+test-cluster: $(TESTSUM) lab-programs ## tests with real agents in network namespaces, three packages at a time (skips what needs root)
+	$(call gotest,cluster,-count=1 -timeout 90m -p 3 -parallel 8,$(CLUSTER))
 
 test-agents: export MOSIX_BIN = $(BIN)/race
 test-agents: $(TESTSUM) lab-programs ## some cluster tests again, with agents that report data races (needs root and a C compiler)

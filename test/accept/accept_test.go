@@ -64,7 +64,7 @@ func bothSizes(t *testing.T) {
 // mostlyWaits lets the small size of a test run beside others. The full size has time limits, and runs alone.
 func mostlyWaits(t *testing.T) {
 	if !full {
-		t.Parallel()
+		cluster.Parallel(t)
 	}
 }
 

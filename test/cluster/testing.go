@@ -4,11 +4,15 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"mosix/internal/feature"
 	"mosix/lab"
 )
+
+// labs counts the labs of Start, to give each a name of its own.
+var labs atomic.Int64
 
 // Start creates a lab for a test and removes it when the test ends. Without root the test is
 // skipped. The agents move nothing by themselves, unless o.Policy is set. An error in an agent's log
@@ -16,7 +20,7 @@ import (
 func Start(t testing.TB, o lab.Options) *Cluster {
 	t.Helper()
 	feature.Need(t, feature.Root)
-	o.Name = fmt.Sprintf("%s-%d", o.Name, os.Getpid())
+	o.Name = fmt.Sprintf("%.19s-%d-%d", o.Name, os.Getpid(), labs.Add(1)) // at most 32 letters
 	if o.Policy == "" {
 		o.Policy = "none"
 	}

@@ -62,7 +62,7 @@ func up(t *testing.T, o lab.Options, programs ...string) *cluster.Cluster {
 		_, err := exec.LookPath(p)
 		feature.Unless(t, err)
 	}
-	t.Parallel()
+	cluster.Parallel(t)
 	must(t, build())
 	o.Name, o.Bind = strings.ToLower(strings.NewReplacer("Test", "", "/", "-").Replace(t.Name())), []string{filepath.Join(folder, "box")}
 	return cluster.Start(t, o)

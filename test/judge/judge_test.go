@@ -48,6 +48,7 @@ func TestMain(m *testing.M) {
 // lab.Options.Protect.
 func start(t *testing.T, protect string) (*cluster.Cluster, map[string]*disk) {
 	feature.Need(t, feature.Root)
+	cluster.Parallel(t)
 	_, err := exec.LookPath("cc")
 	feature.Unless(t, err)
 	path, err := buildPlayer(t.TempDir())
@@ -159,6 +160,7 @@ func (e series) run(t *testing.T, c *cluster.Cluster, disks map[string]*disk) {
 
 // TestFound runs the scripts with which TestJudge has once found a fault.
 func TestFound(t *testing.T) {
+	t.Parallel()
 	t.Run("default", func(t *testing.T) { replayFound(t, "") })
 	// Most were found without protection, where guests fork on their hosts and home holds no write.
 	t.Run("unprotected", func(t *testing.T) { replayFound(t, "off") })

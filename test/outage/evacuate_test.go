@@ -41,7 +41,7 @@ func place(c *cluster.Cluster, home id.Node, pid int) id.Node {
 
 // TestEvacuate empties n2 from n1, while one more guest is arriving there.
 func TestEvacuate(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "evacuate", Nodes: 2})
 	guest, late, own := spin(t, c, "n2"), sleeper(t, c, "n1"), sleeper(t, c, "n2")
 	send(t, c, "n2", own, "n1")

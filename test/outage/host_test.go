@@ -14,7 +14,7 @@ import (
 // TestHostSwitchedOff switches a host off. Home must say at once that the host is silent and until
 // when its processes may return, and then report their end.
 func TestHostSwitchedOff(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	const lease = 20 * time.Second
 	// Only a process without a copy is lost with its host.
 	c := start(t, unprotected, "off", 2, lease)

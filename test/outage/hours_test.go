@@ -51,7 +51,7 @@ func setZone(t *testing.T, c *cluster.Cluster, node id.Node, hour int) *time.Loc
 
 // TestGuestHours: n2 is a host and a home. A new time zone makes its night into day, and back.
 func TestGuestHours(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "hours", Nodes: 2, Protect: "on", Configure: func(node id.Node, c *config.Config) {
 		if err := c.GuestHours.UnmarshalTOML(map[id.Node]string{"n2": "7pm–7am"}[node]); err != nil {
 			t.Error(err)
@@ -89,7 +89,7 @@ func TestGuestHours(t *testing.T) {
 
 // TestPause: user1 sits at n2, and user2 came by ssh.
 func TestPause(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "pause", Nodes: 2, Protect: "on"})
 	user1, user2 := cluster.User1, lab.As{User: "user2"}
 	uid := func(as lab.As) uint32 {

@@ -86,7 +86,7 @@ func alive(c *cluster.Cluster, at id.Node) (n int) {
 
 // TestJoining makes a cluster of three machines, each by one command.
 func TestJoining(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := bare(t, "joining", 3)
 	line := joinLine(t, onNode(t, c, "n1", "mosixctl cluster init --config "+own+"/mosixd.toml"))
 	onNode(t, c, "n2", line)
@@ -142,7 +142,7 @@ func stateAt(c *cluster.Cluster, at, node id.Node) string {
 
 // TestRemoving removes a node that is on, and one that is off. Another node than the first may do it.
 func TestRemoving(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := bare(t, "removing", 4)
 	line := joinLine(t, onNode(t, c, "n1", "mosixctl cluster init --config "+own+"/mosixd.toml"))
 	for _, n := range []id.Node{"n2", "n3"} {
@@ -197,7 +197,7 @@ func TestRemoving(t *testing.T) {
 
 // A machine with the authority's key could admit itself again. It is removed only without that key.
 func TestRemovingTheFirstMachine(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := bare(t, "first", 2)
 	onNode(t, c, "n2", joinLine(t, onNode(t, c, "n1", "mosixctl cluster init --config "+own+"/mosixd.toml")))
 	until(t, c, 20*time.Second, "each node knows both", func() bool { return alive(c, "n1") == 2 && alive(c, "n2") == 2 })
@@ -230,7 +230,7 @@ func TestRemovingTheFirstMachine(t *testing.T) {
 
 // TestRenewal lets the certificate of a node nearly end. It gets a new one by itself.
 func TestRenewal(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := bare(t, "renewal", 2)
 	onNode(t, c, "n2", joinLine(t, onNode(t, c, "n1", "mosixctl cluster init --config "+own+"/mosixd.toml")))
 	stopAgent(t, c, "n2")

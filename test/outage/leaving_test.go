@@ -28,7 +28,7 @@ func admitted(t *testing.T, c *cluster.Cluster, at id.Node) map[id.Node]api.Node
 
 // TestLeaving lets the first machine leave while processes are away, and join again.
 func TestLeaving(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	const conf = " --config " + own + "/mosixd.toml"
 	c := bare(t, "leaving", 2)
 	onNode(t, c, "n2", joinLine(t, onNode(t, c, "n1", "mosixctl cluster init"+conf)))

@@ -102,7 +102,7 @@ func (s scribbler) end(on id.Node) {
 // TestLongerThanTheLease: the way home takes longer than the lease. A sleeping guest is copied while it
 // sleeps. Shared memory can only be sent in the freeze, and the guest survives that too.
 func TestLongerThanTheLease(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	feature.Need(t, feature.Root, feature.PagemapScan)
 	// All memory must travel home. A protected guest sends only what its copy lacks.
 	c := linked(t, lab.Options{Name: "slow", Protect: unprotected, Configure: func(_ id.Node, c *config.Config) {
@@ -154,7 +154,7 @@ func TestBalancerGivesUp(t *testing.T) {
 
 // TestLongFreeze: the balancer gives a freeze up for a slow target, but not for steps that are already done.
 func TestLongFreeze(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := linked(t, lab.Options{Name: "longfreeze", CPUs: []float64{0.1}, Policy: "default"})
 	if err := errors.Join(c.Arm("n1", ferry.AtPark.Name()+" delay 800ms"), c.Arm("n2", ferry.AtComplete.Name()+" delay 2s once")); err != nil {
 		t.Fatal(err)
@@ -168,7 +168,7 @@ func TestLongFreeze(t *testing.T) {
 
 // TestBadLinks: stalls, loss and a broken connection abort no move, and nothing is sent twice.
 func TestBadLinks(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	feature.Need(t, feature.Root, feature.PagemapScan)
 	// All memory must travel home. A protected guest sends only what its copy lacks.
 	c := linked(t, lab.Options{Name: "bad", Protect: unprotected, Link: "fast"})
@@ -194,7 +194,7 @@ func TestBadLinks(t *testing.T) {
 
 // TestCompression: a slow link gets compressed memory. A damaged frame fails the move, and nothing else.
 func TestCompression(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	// All memory must travel home. A protected guest sends only what its copy lacks.
 	c := linked(t, lab.Options{Name: "packed", Protect: unprotected, Link: "vpn"})
 	s := scribble(t, c, "16 0 text")
@@ -217,7 +217,7 @@ func TestCompression(t *testing.T) {
 
 // TestCtrlC cancels a move in each direction.
 func TestCtrlC(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	feature.Need(t, feature.Root, feature.PagemapScan)
 	// All memory must travel home. A protected guest sends only what its copy lacks.
 	c := linked(t, lab.Options{Name: "ctrlc", Protect: unprotected})
@@ -244,6 +244,7 @@ func TestCtrlC(t *testing.T) {
 
 // TestStranded: a guest that begins to write a large file comes home by itself, and status shows the link.
 func TestStranded(t *testing.T) {
+	cluster.Parallel(t)
 	c := linked(t, lab.Options{Name: "stranded", Link: "vpn", Policy: "default"})
 	s := scribble(t, c, "1 0 text")
 	s.move("n2")

@@ -12,7 +12,7 @@ import (
 // TestNetworkHeals cuts a host off for less than the lease. Its guest must continue there and be
 // able to come home.
 func TestNetworkHeals(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	// Home waits for a silent host only if it has no copy.
 	c := start(t, unprotected, "heals", 2, 30*time.Second)
 	pid := spin(t, c, "n2")
@@ -47,7 +47,7 @@ func TestNetworkHeals(t *testing.T) {
 // TestHostRestarted kills the guests of a host that is cut off. When the host answers again, home
 // must notice at once, and not only at the end of the lease.
 func TestHostRestarted(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	// Only a process without a copy is lost with its host.
 	c := start(t, unprotected, "again", 2, 10*time.Minute)
 	c.ExpectErrors("its host was lost")

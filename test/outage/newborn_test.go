@@ -15,7 +15,7 @@ import (
 // TestKilledWhileForking kills a guest when home has created its child and the host has not. The
 // child has the short lease of a move. After that, no list may show it.
 func TestKilledWhileForking(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	// Only an unprotected guest forks on its host.
 	c := start(t, unprotected, "forking", 2, 10*time.Minute)
 	c.ExpectErrors("its host was lost")

@@ -20,7 +20,7 @@ import (
 // TestOwnerReturns: on a link that is too slow for their memory, all guests stop computing before any has
 // left. The protected ones continue from their copies, and the unprotected one arrives later.
 func TestOwnerReturns(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	feature.Need(t, feature.Root, feature.PagemapScan)
 	c := linked(t, lab.Options{Name: "returns", Protect: "on", CPUs: []float64{0.5}, NoAgents: true, Configure: func(_ id.Node, c *config.Config) { c.Rules = "/tmp/rules.toml" }})
 	asRoot(t, c, "n1", `cp $(command -v scribble) /tmp/bare && printf '[[rule]]\ncommand = "bare"\nprotect = "off"\n' > /tmp/rules.toml`)
@@ -68,7 +68,7 @@ func TestOwnerReturns(t *testing.T) {
 
 // TestOwnerReturnsWithoutHome: a protected guest whose home does not answer is gone after one attempt.
 func TestOwnerReturnsWithoutHome(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "homeless", Protect: "on"})
 	send(t, c, "n1", sleeper(t, c, "n1"), "n2")
 	if err := c.Link("n1", "n2", true); err != nil {
@@ -83,7 +83,7 @@ func TestOwnerReturnsWithoutHome(t *testing.T) {
 
 // TestStopWithoutHomecoming: an agent that stops leaves no protected guest behind, even if its moves fail.
 func TestStopWithoutHomecoming(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := linked(t, lab.Options{Name: "dismiss", Protect: "on"})
 	s := scribble(t, c, "4 0 random")
 	s.move("n2")

@@ -60,7 +60,7 @@ func stateOf(t *testing.T, c *cluster.Cluster, at, node id.Node) string {
 // without a restart, and both sides must warn. After the expiry, a process that is away must be
 // able to come home, whichever node's certificate it was, even after a restart of the agent.
 func TestCertificateEnds(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	// The process must come home by a move, even if an agent is slow to restart, and not from its copy.
 	c := start(t, unprotected, "papers", 2, 2*time.Minute)
 	c.ExpectErrors("The certificate of n1 ended", "The certificate of n2 ended")

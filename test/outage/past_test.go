@@ -17,7 +17,7 @@ import (
 
 // TestPast ends three jobs in different ways, restarts the agent, and asks what happened.
 func TestPast(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	// Only a process without a copy is lost with its host.
 	c := cluster.Start(t, lab.Options{Name: "gains-past", Nodes: 2, Configure: func(_ id.Node, c *config.Config) { c.Protect, c.Policy = config.ProtectOff, "none" }})
 	other := lab.As{User: "user2"}

@@ -135,7 +135,7 @@ func asRoot(t *testing.T, c *cluster.Cluster, node id.Node, line string) string 
 
 // TestPower: n2 is a host and a home. It sleeps, wakes up, and then runs on battery.
 func TestPower(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	_, err := os.Stat(power.Supplies)
 	feature.Unless(t, err)
 	c := cluster.Start(t, lab.Options{Name: "power", Nodes: 2, Protect: "on", Configure: func(_ id.Node, c *config.Config) { c.KeepAwake = true }})

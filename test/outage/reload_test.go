@@ -22,6 +22,7 @@ func reloadWith(t *testing.T, c *cluster.Cluster, keys string) {
 }
 
 func TestReloadOwnerAndRules(t *testing.T) {
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "reload-owner", Nodes: 1})
 	asRoot(t, c, "n1", "[ ! -d /dev/input ] || mount -t tmpfs none /dev/input") // hides the keyboard of this machine
 	login := nodeLogind(t, c, "n1", time.Minute)
@@ -44,6 +45,7 @@ func TestReloadOwnerAndRules(t *testing.T) {
 }
 
 func TestReloadLimitsOfKernel(t *testing.T) {
+	cluster.Parallel(t)
 	// The agent limits only a group that it has made, below the root of a hierarchy.
 	c := cluster.Start(t, lab.Options{Name: "reload-limits", Nodes: 1, CPUs: []float64{1}, Memory: 512 << 20, NoAgents: true,
 		Configure: func(_ id.Node, c *config.Config) { c.Cgroup = nil }})

@@ -28,7 +28,7 @@ os._exit(1)`
 
 // TestThreadDoesNotStop: a move fails with the thread's name, and the other thread notices nothing.
 func TestThreadDoesNotStop(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	_, err := exec.LookPath("python3")
 	feature.Unless(t, err)
 	c := start(t, byDefault, "stuck", 2, 10*time.Minute)
@@ -74,7 +74,7 @@ func startAway(t *testing.T, c *cluster.Cluster, command string) int {
 // TestLostCall: the host's agent drops a notification, so the thread can never stop. A signal leads to
 // an error in the log, and the move home returns with the reason.
 func TestLostCall(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	// Each kill would force a copy, and the guest would soon go home by itself.
 	c := start(t, unprotected, "lostcall", 2, 10*time.Minute)
 	c.ExpectErrors("its signals wait", "a traced thread does not stop")
@@ -96,7 +96,7 @@ func TestLostCall(t *testing.T) {
 
 // TestLostCancel: home drops the Cancel for a call that blocks. The host notices, and the move succeeds.
 func TestLostCancel(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := start(t, byDefault, "lostcancel", 2, 10*time.Minute)
 	c.ExpectErrors("home does not answer a request")
 	pid := startAway(t, c, "sleep 3600")

@@ -52,7 +52,7 @@ func joinWith(k api.Token) string { return "mosixctl cluster join " + k.Token + 
 
 // TestRepeating runs init, join and leave with --if-needed: twice, and after interruptions.
 func TestRepeating(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	const (
 		stop  = "mosixctl agent stop" + ownConfig
 		leave = "mosixctl cluster leave" + ownConfig
@@ -113,7 +113,7 @@ func TestRepeating(t *testing.T) {
 
 // TestJoinWaitsForAPeer closes the port for membership, but not the one that admits machines.
 func TestJoinWaitsForAPeer(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	_, err := exec.LookPath("ip")
 	feature.Unless(t, err)
 	const rule = " ipproto tcp dport 7946 prohibit"
@@ -140,7 +140,7 @@ func TestJoinWaitsForAPeer(t *testing.T) {
 
 // TestRevokingTokens also kills the agent right after a revocation.
 func TestRevokingTokens(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	const token = ctl + "cluster token "
 	s := script{t, bare(t, "tokens", 2)}
 	a, b, kept := s.token("n1", initIfNeeded, ""), s.token("n1", token, ""), s.token("n1", token+"--machines 3", "")
@@ -164,7 +164,7 @@ func TestRevokingTokens(t *testing.T) {
 
 // TestRestoringTheFirstMachine follows docs/cluster.md. The machine n3 takes the place of n1, which dies.
 func TestRestoringTheFirstMachine(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	s := script{t, bare(t, "restoring", 3)}
 	old := s.token("n1", initIfNeeded, "")
 	s.expect("n2", joinWith(old), 0, "")

@@ -27,7 +27,7 @@ func need(t *testing.T, programs ...string) {
 		_, err := exec.LookPath(p)
 		feature.Unless(t, err)
 	}
-	t.Parallel()
+	cluster.Parallel(t)
 }
 
 func must(t *testing.T, err error) {

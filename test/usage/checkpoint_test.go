@@ -25,7 +25,7 @@ import (
 // savingLab starts a lab whose nodes have these programs of testdata, and returns a function for its subtests.
 func savingLab(t *testing.T, o lab.Options, programs ...string) (scene func(name string, play func(u login))) {
 	need(t, "cc")
-	t.Parallel()
+	cluster.Parallel(t)
 	for _, name := range programs {
 		path := filepath.Join(t.TempDir(), name)
 		check(t, cluster.Compile(path, "-O1", "-Wall", "-Werror", "-pthread", "testdata/"+name+".c"))

@@ -15,7 +15,7 @@ import (
 
 // TestFirstDays follows two machines from before they join. n2 has no control groups, and later a closed port.
 func TestFirstDays(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "first", NoAgents: true, Configure: func(n id.Node, c *config.Config) {
 		if n == "n2" {
 			c.Cgroup, c.Guests.CPUs = nil, 1

@@ -96,6 +96,7 @@ func moveJob(t *testing.T, ring, prefix string, absent id.Node, names ...string)
 // TestMPIFiles: the files that Open MPI makes for MPI-IO move with the job. A file that the program
 // itself maps for writing keeps the job at home.
 func TestMPIFiles(t *testing.T) {
+	cluster.Parallel(t)
 	need(t, "mpicc", "mpirun")
 	program := filepath.Join(t.TempDir(), "sharedfp")
 	if out, err := exec.Command("mpicc", "-O2", "-o", program, "testdata/sharedfp.c").CombinedOutput(); err != nil {

@@ -101,7 +101,7 @@ func troubledCluster(nodes int) api.Overview {
 
 // TestPageWithMadeUpData shows the page what a small lab cannot: many nodes, and names that no agent admits.
 func TestPageWithMadeUpData(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	s := &scene{}
 	b := pageOf(t, "scenes", s)
 	for _, nodes := range []int{20, 200} {

@@ -71,6 +71,7 @@ func departures(t testing.TB, c *cluster.Cluster) map[id.Node]int {
 
 // TestPoolSpreads: the workers of a pool leave by themselves, although they share semaphores.
 func TestPoolSpreads(t *testing.T) {
+	cluster.Parallel(t)
 	if _, err := exec.LookPath("/usr/bin/python3"); err != nil {
 		feature.Unless(t, err)
 	}
@@ -93,7 +94,7 @@ func startLoop(t testing.TB, c *cluster.Cluster, node id.Node, prefix string) in
 
 // TestPriorities: a guest has the priorities that it has at home.
 func TestPriorities(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	// The commands that look at the guest load its host, so a balancer would rightly send it home.
 	c := cluster.Start(t, lab.Options{Name: "priorities", Nodes: 2, CPUs: []float64{0.1}, Policy: "none"})
 	pid := startLoop(t, c, "n1", "nice -n 7 chrt -b 0 ionice -c 3")
@@ -112,7 +113,7 @@ func TestPriorities(t *testing.T) {
 
 // TestStarvingGuest: a guest leaves a host whose own work needs the processor.
 func TestStarvingGuest(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "starving", Nodes: 2, CPUs: []float64{0.1}, Policy: "default"})
 	runScript(t, c, cluster.Root, "mosixctl stay") // or the balancer may move the loop before the command does
 	pid := startLoop(t, c, "n1", "nice -n 12")
@@ -127,7 +128,7 @@ func TestStarvingGuest(t *testing.T) {
 // TestReturnEndsReservation: when guests have come back to their home and ended, home is idle again. So a
 // new command starts there.
 func TestReturnEndsReservation(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "returned", Nodes: 2, CPUs: []float64{0.1}, Policy: "default"})
 	runScript(t, c, cluster.Root, "mosixctl stay")
 	loops := ""
@@ -154,6 +155,7 @@ func TestReturnEndsReservation(t *testing.T) {
 
 // TestWritesOfComputingGuest: what a guest writes to a file arrives, although it makes no further call.
 func TestWritesOfComputingGuest(t *testing.T) {
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "gathered", Nodes: 2})
 	runScript(t, c, cluster.User1, `perl -e 'select undef, undef, undef, 0.01 until -e "go"; syswrite STDOUT, "$_\n" for 1..1000; 1 while 1' >out 2>&- &
 		until mosixctl migrate $! n2; do sleep 0.1; done; touch go`)

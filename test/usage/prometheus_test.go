@@ -62,7 +62,7 @@ func startPrometheus(u login) func(query, want string) {
 }
 
 func TestPrometheus(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	need(t, "prometheus", "perl")
 	// MosixGuestsLost needs a process without a copy, and MosixTakeover one with a copy.
 	// The CPU quota keeps two endless loops from slowing other tests.

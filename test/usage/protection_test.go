@@ -13,7 +13,7 @@ import (
 // TestOlderHostGetsOnlyUnprotected: an idle node that cannot protect gets a process only after a rule
 // has switched its protection off.
 func TestOlderHostGetsOnlyUnprotected(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "olderhost", Nodes: 2, CPUs: []float64{0.1}, Policy: "default", Protect: "on",
 		Configure: func(_ id.Node, conf *config.Config) { conf.Rules = "/tmp/rules.toml" }})
 	u := userOn(t, c, "n1")
@@ -35,7 +35,7 @@ func TestOlderHostGetsOnlyUnprotected(t *testing.T) {
 
 // TestCopiesAndTakeoversAreShown follows a process through its move and its takeover.
 func TestCopiesAndTakeoversAreShown(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	need(t, "chromium")
 	c := cluster.Start(t, lab.Options{Name: "copies", Nodes: 2, Policy: "none", Protect: "on"})
 	u := userOn(t, c, "n1")

@@ -15,7 +15,7 @@ import (
 
 // TestQueue runs jobs that compute until the test lets them end.
 func TestQueue(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	need(t, "perl")
 	u := userOn(t, cluster.Start(t, lab.Options{Name: "queue", Nodes: 3, CPUs: []float64{0.3}, Policy: "default",
 		Configure: func(_ id.Node, c *config.Config) { c.Rules = "/tmp/rules.toml" }}), "n1")

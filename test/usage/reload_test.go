@@ -10,7 +10,7 @@ import (
 // TestReload changes the configuration of a host that has a guest, and watches it with doctor from
 // another node.
 func TestReload(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "reload", Nodes: 3, Policy: "default", Protect: "on"})
 	c.ExpectErrors("cannot reload")
 	n1, n2 := userOn(t, c, "n1"), userOn(t, c, "n2")

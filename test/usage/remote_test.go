@@ -15,7 +15,7 @@ import (
 
 // TestOtherNodes gives commands on n1, which has the authority, and on n2. n3 trusts no node.
 func TestOtherNodes(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "remote", Nodes: 3, Configure: func(n id.Node, c *config.Config) {
 		if c.Trust = config.Default().Trust; n == "n3" {
 			c.Trust = config.TrustNone
@@ -58,6 +58,7 @@ func TestOtherNodes(t *testing.T) {
 }
 
 func TestJobsOfTheShell(t *testing.T) {
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "jobs", Bind: []string{source(t, "packaging/profile.sh")}})
 	shell := userOn(t, c, "n1").terminal("bash --norc")
 	shell.press("sleep 1001 & mosixctl lock %1; mosixctl ps\r", `home,locked .*sleep 1001`)
@@ -82,7 +83,7 @@ func TestJobsOfTheShell(t *testing.T) {
 
 // TestDoctor causes problems. It types the doctor's advice where a lab can follow it.
 func TestDoctor(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "doctor", Policy: "default", Clock: map[id.Node]time.Duration{"n2": time.Hour}})
 	u := userOn(t, c, "n1")
 	const problems = "mosixctl doctor | grep -A1 PROBLEM"

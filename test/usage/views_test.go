@@ -12,7 +12,7 @@ import (
 const pageURL = "http://localhost:7953/"
 
 func TestTop(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "top", Nodes: 3})
 	u := userOn(t, c, "n1")
 	first, second := u.sleeper("zebra"), u.sleeper("ant\x1b[2J")
@@ -51,6 +51,7 @@ func TestTop(t *testing.T) {
 }
 
 func TestPage(t *testing.T) {
+	cluster.Parallel(t)
 	need(t, "chromium")
 	c := cluster.Start(t, lab.Options{Name: "page", Nodes: 3})
 	u := userOn(t, c, "n1")

@@ -57,6 +57,7 @@ func (s sharer) is(state, after string) {
 
 // TestAnchored: counters, locks and semaphores work at a distance. For other uses the process comes home.
 func TestAnchored(t *testing.T) {
+	cluster.Parallel(t)
 	// Each access would force a copy, and the guest could go home for that.
 	s := startSharer(t, unprotected)
 	for _, request := range []string{"count 10000", "threads 100000", "waits"} {
@@ -88,6 +89,7 @@ func TestAnchored(t *testing.T) {
 // TestAnchoredCounter: three processes increment a counter millions of times, while one of them moves,
 // agents die and the link breaks.
 func TestAnchoredCounter(t *testing.T) {
+	cluster.Parallel(t)
 	s := startSharer(t, byDefault)
 	const step = 50000
 	for rounds := 0; rounds < soak.Size(1_000_000, 10_000_000); {
@@ -97,6 +99,7 @@ func TestAnchoredCounter(t *testing.T) {
 
 // TestCrashDuringTouch: an instruction is executed once, at whichever step an agent dies.
 func TestCrashDuringTouch(t *testing.T) {
+	cluster.Parallel(t)
 	// The next agent must serve the guest. A protected one may continue from its copy instead.
 	s := startSharer(t, unprotected)
 	for point, node := range map[*fault.Point]id.Node{guest.TouchAside: "n2", guest.TouchAnswered: "n2", guest.TouchApplied: "n2", shadow.BeforeBurstResult: "n1"} {
@@ -108,6 +111,7 @@ func TestCrashDuringTouch(t *testing.T) {
 
 // TestStoppedWhileTouching: a process that is stopped in the middle of its accesses can move home.
 func TestStoppedWhileTouching(t *testing.T) {
+	cluster.Parallel(t)
 	// A protected guest cannot come home while it is stopped and home holds output for a pipe.
 	s := startSharer(t, unprotected)
 	for range 6 {
@@ -133,6 +137,7 @@ func TestStoppedWhileTouching(t *testing.T) {
 
 // TestAnchorIsUnmapped: a worker unmaps a semaphore without coming home. The address is then invalid.
 func TestAnchorIsUnmapped(t *testing.T) {
+	cluster.Parallel(t)
 	s := startSharer(t, byDefault)
 	s.do("unmap")
 	s.do("count 10")
@@ -155,6 +160,7 @@ func TestForkAfterUnmap(t *testing.T) {
 // TestRankStartsDuringMove: a process maps the messages of an MPI job while it is copied. It must not
 // leave, because the other ranks would read the private memory of its shadow.
 func TestRankStartsDuringMove(t *testing.T) {
+	cluster.Parallel(t)
 	s := startSharer(t, byDefault)
 	s.move("home")
 	if r := askDuringMove(t, s.c, s.namer, "segment", "--alone"); !strings.Contains(r.Refusals.String(), "MPI") {
@@ -165,6 +171,7 @@ func TestRankStartsDuringMove(t *testing.T) {
 // TestFamilyCopies: the members of a family read and write each other's private memory on their host.
 // Signals do not change that. For a copy that ends early they come home.
 func TestFamilyCopies(t *testing.T) {
+	cluster.Parallel(t)
 	s := startSharer(t, byDefault)
 	s.move("home")
 	moveToN2(t, s.c, s.pid)

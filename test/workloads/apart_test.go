@@ -17,7 +17,7 @@ import (
 // TestApart tests nodes that differ: the host's clock is ahead and drifts, and its processor lacks
 // a feature.
 func TestApart(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	w := Workload{Name: "drift", Uses: []string{"drift"}, Line: "work-drift SECONDS STOP"}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
@@ -111,7 +111,7 @@ func nodeOf(st api.Status, name id.Node) *api.Node {
 // TestPoorerProcessor starts an agent that reports a processor without AVX. No process that may use
 // AVX may move there, and status must show the difference.
 func TestPoorerProcessor(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	w := Workload{Name: "drift", Uses: []string{"drift"}, Line: "work-drift SECONDS STOP"}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"mosix/internal/abi"
+	"mosix/test/cluster"
 	"mosix/test/soak"
 )
 
@@ -38,6 +39,7 @@ func TestTimedWaitGoesHome(t *testing.T) {
 // TestTimedWaitOutlivesTheAgent: a process moves while it waits with a timeout, and then its host's agent
 // is killed. The wait must still return its data, on the host and at home.
 func TestTimedWaitOutlivesTheAgent(t *testing.T) {
+	cluster.Parallel(t)
 	// The next agent must serve the guest. A protected one may continue from its copy instead.
 	c := startCaching(t, unprotected, "patient")
 	for _, endsAtHome := range []bool{false, true} {

@@ -11,7 +11,7 @@ import (
 // TestAware runs a program that uses package self. It finds out where it is, moves itself to
 // another node, to a third one and home, and asks not to be moved.
 func TestAware(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	file, err := programs.Build("aware")
 	if err != nil {
 		t.Fatal(err)

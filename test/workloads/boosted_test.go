@@ -17,6 +17,7 @@ import (
 // TestBoosted checks that home boosts a process that is away, and that its scheduling is its own
 // again when it comes home, when it executes a program there, and when the agent of home is killed.
 func TestBoosted(t *testing.T) {
+	cluster.Parallel(t)
 	// Each kill would force a copy, and the guest could go home for that.
 	c := cluster.Start(t, lab.Options{Name: "boosted", Nodes: 2, Protect: unprotected})
 	pid := startAway(t, c, `bash -c 'trap "exec sleep 1000" USR1; while :; do kill -0 $$; done'`)

@@ -75,6 +75,7 @@ func forgeTouch(r *rand.Rand) (t burst.Touch) {
 // TestForgedBursts executes the requests of a hostile host that home accepts. None faults, none touches
 // other memory, and each has the effect of the instructions themselves.
 func TestForgedBursts(t *testing.T) {
+	t.Parallel()
 	build(t, Workload{Name: "burst", Uses: []string{"burst"}})
 	program, _ := programs.Build("burst")
 	cmd := exec.Command(program)

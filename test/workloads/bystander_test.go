@@ -18,6 +18,7 @@ const hasCounts = `grep -q 'r-xp 00000000 00:00 0 *$' /proc/%d/maps`
 // TestParentsAreLeftAlone moves the child of a parent that waits in various ways. Only a parent
 // that waits for a child, and that could move itself, may be woken or changed.
 func TestParentsAreLeftAlone(t *testing.T) {
+	cluster.Parallel(t)
 	w := Workload{Name: "bystander", Uses: []string{"bystander"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

@@ -25,6 +25,7 @@ const spin = "sh -c 'while :; do :; done'"
 // name. A refusal must be reported once, also in the events. If the command ends before it could
 // move, run must say so.
 func TestRunOn(t *testing.T) {
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "run-on", Nodes: 2})
 	// run starts a command in the background. It returns its PID, and the file with the error
 	// output of mosixctl run.
@@ -88,6 +89,7 @@ func TestRunOn(t *testing.T) {
 
 // TestLabExecOptions checks that lab exec also accepts options between the node and the command.
 func TestLabExecOptions(t *testing.T) {
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "options", Nodes: 1, NoAgents: true})
 	bin, err := cluster.Programs()
 	if err != nil {
@@ -118,7 +120,7 @@ func number(s string) int {
 // TestCommandsTellTheTruth checks explain, status and ps: what holds a process, what the owner of a
 // node has set, how much memory a guest has. An interrupted migrate must say where the process is.
 func TestCommandsTellTheTruth(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "truth", Nodes: 2, Policy: "default", Configure: func(_ id.Node, conf *config.Config) {
 		conf.Rules = "/tmp/rules.toml" // path inside the node
 	}})

@@ -41,6 +41,7 @@ func settle(t *testing.T, c *cluster.Cluster, dir string) {
 // TestContentTravelsOnce: a host keeps a file after it was closed, for all guests. Signals do not
 // cut a read short that waits for its data.
 func TestContentTravelsOnce(t *testing.T) {
+	cluster.Parallel(t)
 	const size = 16 << 20 // a little more than names.c writes
 	dir := diskDirectory(t)
 	// ForwardedBytes would count the copies of a protected guest too.
@@ -61,6 +62,7 @@ func TestContentTravelsOnce(t *testing.T) {
 // TestContentIsNew: guests read the latest edition of a file, although its size and time of
 // modification stay the same. Agents die and the link breaks while they read.
 func TestContentIsNew(t *testing.T) {
+	cluster.Parallel(t)
 	c, ns := startNamers(t, byDefault)
 	edition := 0
 	whileDisturbed(t, c, ns[1].pid, 4, func(bool) {

@@ -15,7 +15,7 @@ import (
 // the file only for a moment, the program stays away. If it keeps the file open, the program must
 // come home, and the reader must see it count.
 func TestCounters(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	w := Workload{Name: "counters", Uses: []string{"counters"}, Line: "work-counters SECONDS STOP"}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

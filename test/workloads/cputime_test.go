@@ -16,7 +16,7 @@ import (
 
 // TestCPULimitAtHome checks that CPU time used on another node counts towards RLIMIT_CPU at home.
 func TestCPULimitAtHome(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	const limit, away = 5, 3 // seconds
 	c := cluster.Start(t, lab.Options{Name: "limit", Nodes: 2, Policy: "none"})
 	pid := startAway(t, c, "bash -c 'ulimit -S -t 5; while :; do :; done'")
@@ -46,7 +46,7 @@ func TestCPULimitAtHome(t *testing.T) {
 
 // TestCPULimitAway checks that a guest that its own hard limit kills does not count as lost.
 func TestCPULimitAway(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	// Only a process without a copy can count as lost.
 	c := cluster.Start(t, lab.Options{Name: "hard", Nodes: 2, Protect: unprotected, Policy: "none"})
 	pid := startAway(t, c, "bash -c 'ulimit -t 2; mkfifo go; read <go; while :; do :; done'")
@@ -59,6 +59,7 @@ func TestCPULimitAway(t *testing.T) {
 // TestCPUTimeOfKilledAgents kills the host's agent, and then home's. No way to read CPU time may go
 // back when the next agent takes over.
 func TestCPUTimeOfKilledAgents(t *testing.T) {
+	cluster.Parallel(t)
 	w := Table()[slices.IndexFunc(Table(), func(w Workload) bool { return w.Name == "cputime" })]
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

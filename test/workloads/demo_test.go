@@ -16,6 +16,7 @@ import (
 // TestDemo checks that mosixctl demo succeeds if all outputs are equal, even on a busy machine, and
 // prints something regularly.
 func TestDemo(t *testing.T) {
+	cluster.Parallel(t)
 	feature.Need(t, feature.Root)
 	bin, err := cluster.Programs()
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 // TestElder checks that a parent at home sees the CPU time that its children have used on another
 // node. The child may end there or at home, or be a grandchild.
 func TestElder(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	w := Workload{Name: "elder", Uses: []string{"elder"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

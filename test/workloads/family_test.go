@@ -22,6 +22,7 @@ import (
 // TestFamilyAsked asks all members of a family to move at the same time, again and again. One
 // request moves all of them. The others are refused, or find their process moved.
 func TestFamilyAsked(t *testing.T) {
+	cluster.Parallel(t)
 	var w Workload
 	for _, x := range Table() {
 		if x.Name == "family" {
@@ -86,6 +87,7 @@ func TestFamilyAsked(t *testing.T) {
 
 // TestForkDuringMove: a child that is forked while its parent is copied can move by itself.
 func TestForkDuringMove(t *testing.T) {
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "forks", Nodes: 2})
 	out, err := c.Shell("n1", cluster.User1, "mkfifo go never; sh -c 'read x <go; read x <never & echo $! >child; wait' >/dev/null 2>&1 & echo $!; until grep -q never /proc/$!/cmdline && ! grep -q mkfifo /proc/$!/cmdline; do :; done")
 	parent, _ := strconv.Atoi(strings.TrimSpace(out))

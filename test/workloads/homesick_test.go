@@ -15,7 +15,7 @@ import (
 // TestHomesick checks that a guest goes home by itself when it begins to make many forwarded calls.
 // A busy home may try it again, but it comes back, and a process that computes leaves.
 func TestHomesick(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	// The balancer must send the guest home. A protected one could go first, for the copies that it forces.
 	c := cluster.Start(t, lab.Options{Name: "homesick", Nodes: 2, Protect: unprotected, CPUs: []float64{0.5}, Policy: "default"})
 	start := func(command string) int {

@@ -74,6 +74,7 @@ func moveToAnotherKernel(t *testing.T, protect string, names ...string) {
 // home again, its guard pages and its rseq area must be as before. System calls must be protected
 // from signals.
 func TestOlderKernel(t *testing.T) {
+	cluster.Parallel(t)
 	names := []string{"guards", "records", "disorder"}
 	list := slices.DeleteFunc(Table(), func(w Workload) bool { return !slices.Contains(names, w.Name) })
 	for _, w := range list {

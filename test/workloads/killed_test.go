@@ -14,7 +14,7 @@ import (
 // TestKilledOnTheWayHome kills a process at home while it is coming home. The process must end, and
 // so must its guest.
 func TestKilledOnTheWayHome(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "killed", Nodes: 2})
 	pid := startAway(t, c, "bash -c 'while :; do :; done'")
 	point := ferry.AtComplete.Name()

@@ -16,6 +16,7 @@ import (
 // TestLateErrors fills the disk after home has reported room, so that a write fails which the host
 // has answered. The error must reach the next call on that file once, or else the exit status.
 func TestLateErrors(t *testing.T) {
+	cluster.Parallel(t)
 	w := Workload{Name: "late", Uses: []string{"late"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

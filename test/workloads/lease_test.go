@@ -17,7 +17,7 @@ import (
 // TestFamilySharesFirstLease cuts the link while one member of a family waits for its long lease, and
 // the others have theirs. All must outlive the short lease.
 func TestFamilySharesFirstLease(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	w := Workload{Name: "page", Uses: []string{"page"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

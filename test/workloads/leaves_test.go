@@ -14,6 +14,7 @@ import (
 // TestEndsAtHomeAtOnce: a process ends while its home still releases its threads. The host must
 // hear that the process is home, and not keep the guest until its lease ends.
 func TestEndsAtHomeAtOnce(t *testing.T) {
+	cluster.Parallel(t)
 	w := Workload{Name: "leaves", Uses: []string{"leaves"}, Line: Program("leaves") + " SECONDS STOP", Status: 7}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

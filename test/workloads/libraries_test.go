@@ -11,6 +11,7 @@ import (
 // TestLibraries: a guest maps a library after its move. It sees home's content, and only the pieces
 // cross the link that the host has neither in a public file nor in its cache.
 func TestLibraries(t *testing.T) {
+	cluster.Parallel(t)
 	const all = 16 // pieces of a library; the last one is short
 	// ForwardedBytes would count the copies of a protected guest too.
 	c := startCaching(t, unprotected, "viewer")

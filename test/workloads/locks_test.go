@@ -17,7 +17,7 @@ import (
 // TestWhatTheUserSaidHolds: locks, --select and rules hold for later children, at home and away, and
 // after a crash and a restart of the agent.
 func TestWhatTheUserSaidHolds(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	// Only an unprotected guest forks on its host.
 	c := cluster.Start(t, lab.Options{Name: "holds", Nodes: 2, Protect: unprotected, Policy: "none", Configure: func(_ id.Node, conf *config.Config) {
 		conf.Rules = "/tmp/rules.toml" // path inside the node
@@ -86,7 +86,7 @@ cp job.py the_nightly_job.py; echo done`)
 
 // TestLockedGuestsStay: the balancer of a busy host does not send locked guests to their idle home.
 func TestLockedGuestsStay(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "lockedguests", Nodes: 2, CPUs: []float64{0.3}, Policy: "default"})
 	out, err := c.Shell("n1", cluster.User1, `mosixctl lock $$; for i in 1 2 3 4 5 6; do sh -c 'while :; do :; done' >/dev/null 2>&1 </dev/null & echo $!; done`)
 	pids := strings.Fields(out)

@@ -31,7 +31,7 @@ func startAway(t *testing.T, c *cluster.Cluster, command string) (pid int) {
 // TestLookedAt checks that a process that is away comes home when a debugger attaches to it, and
 // when another process sets a limit that the guest's kernel enforces.
 func TestLookedAt(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	w := Workload{Name: "looked-at", Uses: []string{"attacher"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

@@ -24,8 +24,10 @@ func askDuringMove(t *testing.T, c *cluster.Cluster, n *namer, request string, f
 // must not take a copy along, or one of the two writes would be lost. It may have had the file mapped for
 // reading before.
 func TestMappedDuringMove(t *testing.T) {
+	t.Parallel()
 	for _, viewed := range []bool{false, true} {
 		t.Run(fmt.Sprint("viewed=", viewed), func(t *testing.T) {
+			cluster.Parallel(t)
 			c, ns := startNamers(t, byDefault)
 			other, mover := ns[0], ns[3]
 			other.must(t, c, "create shared") // with the letter x
@@ -51,6 +53,7 @@ func TestMappedDuringMove(t *testing.T) {
 // TestViewedDuringMove: while it is copied, a process maps a file for reading that another process writes
 // through a mapping. It must see these writes.
 func TestViewedDuringMove(t *testing.T) {
+	cluster.Parallel(t)
 	c, ns := startNamers(t, byDefault)
 	other, mover := ns[0], ns[3]
 	other.must(t, c, "create shared")

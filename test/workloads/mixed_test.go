@@ -141,7 +141,7 @@ func (r route) trip(t *testing.T, job staged, lose bool) {
 
 // TestOtherProcessor: the host claims other registers and CPUID faulting, and glibc does without AVX2.
 func TestOtherProcessor(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	r, _ := startRoute(t, lab.Options{Name: "other"}, []string{libc.WithoutAVX2.Name()}, []string{"processor-with-avx512"})
 	r.travel(t, stagedCase("lazy"), stagedCase("strings"), stagedCase("handlers"), stagedCase("fence"), stagedCase("blocker"), stagedCase("race"),
 		stagedCase("question").homeward(), stagedCase("small_stack").homeward(), perlJob, xzJob)
@@ -153,12 +153,14 @@ func TestOtherProcessor(t *testing.T) {
 
 // TestChecksums: neither kernel reports written pages.
 func TestChecksums(t *testing.T) {
+	t.Parallel()
 	t.Run("default", func(t *testing.T) { moveByChecksums(t, byDefault) })
 	// Only an unprotected guest sends all its memory home.
 	t.Run("unprotected", func(t *testing.T) { moveByChecksums(t, unprotected) })
 }
 
 func moveByChecksums(t *testing.T, protect string) {
+	cluster.Parallel(t)
 	point := []string{pages.ByChecksum.Name()}
 	r, _ := startRoute(t, lab.Options{Name: "sums", Protect: protect, Link: "gige"}, point, point)
 	r.travel(t, staged{name: "large", line: fmt.Sprintf("MIB=%d work-staged large", max(*largeMiB, soak.Size(100, 500)))})
@@ -169,7 +171,7 @@ func moveByChecksums(t *testing.T, protect string) {
 
 // TestClosedPairs: n1 is only a home, and keeps its jobs on its own kind of processor. That of n2 differs.
 func TestClosedPairs(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	r, _ := startRoute(t, lab.Options{Name: "closed", Nodes: 3, Configure: func(n id.Node, c *config.Config) { c.SameProcessor = n == "n1" }},
 		[]string{"kernel-without-wait-killable"}, []string{"processor-without-rdrand"})
 	out := r.sh(t, "mosixctl status; mosixctl doctor -A; sleep 99 >&- 2>&- & mosixctl migrate $! n2; mosixctl migrate $! n3 && kill $!")
@@ -188,7 +190,7 @@ func TestClosedPairs(t *testing.T) {
 
 // TestOnlyHomeTakesWorkBack: a node that takes no guests because of its kernel still takes its own processes.
 func TestOnlyHomeTakesWorkBack(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	r, _ := startRoute(t, lab.Options{Name: "onlyhome", Policy: "default", CPUs: []float64{0.1}}, []string{"kernel-without-wait-killable"}, nil)
 	if out, err := r.c.Shell("n1", cluster.Root, "mosixctl stay"); err != nil {
 		t.Fatal(out, err)

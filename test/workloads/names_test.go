@@ -204,6 +204,7 @@ func testNames(t *testing.T, protect string) {
 
 // TestNamesAreKept: a host answers questions itself that were asked before.
 func TestNamesAreKept(t *testing.T) {
+	cluster.Parallel(t)
 	c, ns := startNamers(t, byDefault)
 	before := guestOnN2(t, c, ns[1].pid).ForwardedCalls
 	const times = 1000
@@ -240,6 +241,7 @@ func testPositions(t *testing.T, protect string) {
 // TestCrashAsCallBegins: home's agent dies while it hands a call to the shadow. The call is made once, and
 // does not get the result of the call before it.
 func TestCrashAsCallBegins(t *testing.T) {
+	cluster.Parallel(t)
 	c, ns := startNamers(t, byDefault)
 	for _, point := range []string{shadow.BeforeCall.Name(), shadow.BeforeWake.Name()} {
 		crashAt(t, c, "n1", point, func() { ns[1].must(t, c, "mkdir "+point) })
@@ -280,6 +282,7 @@ func blockAt(t *testing.T, c *cluster.Cluster, node id.Node, point string, step 
 
 // TestPositionOfStoppedProcess: a stopped process goes home with the position that its host has moved.
 func TestPositionOfStoppedProcess(t *testing.T) {
+	cluster.Parallel(t)
 	c, ns := startNamers(t, byDefault)
 	n := ns[1]
 	ns[0].must(t, c, "edit data 1")
@@ -355,6 +358,7 @@ func TestNamesWithSharedDirectory(t *testing.T) {
 // each change by a file. These must see at least this change at every name, also when agents die and
 // the connection breaks.
 func TestNamesInOrder(t *testing.T) {
+	cluster.Parallel(t)
 	c, ns := startNamers(t, byDefault)
 	for _, x := range []struct {
 		name    string

@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"testing"
 
+	"mosix/test/cluster"
 	"mosix/test/soak"
 )
 
 // TestLargeTransfers: a read or write of many pieces continues with the right one after an agent has died.
 func TestLargeTransfers(t *testing.T) {
+	cluster.Parallel(t)
 	c, ns := startNamers(t, byDefault)
 	ns[1].must(t, c, "bulk data")
 	whileDisturbed(t, c, ns[1].pid, soak.Size(4, 9), func(bool) { ns[1].must(t, c, "bulk data") })

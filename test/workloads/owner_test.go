@@ -18,6 +18,7 @@ import (
 // new ones arrive. Locked processes do not move, nor do those of a node whose owner keeps its
 // processes.
 func TestOwner(t *testing.T) {
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "owner", Nodes: 2})
 	ctl := func(node id.Node, as lab.As, line string) (api.OwnerState, error) {
 		out, err := c.Shell(node, as, "mosixctl "+line+" --json")

@@ -14,6 +14,7 @@ import (
 // TestPassedOn lets root of a host move a guest to a third node. The guest moves by way of its
 // home. If the third node refuses it, the command must say why.
 func TestPassedOn(t *testing.T) {
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "passed", Nodes: 3})
 	pid := startAway(t, c, "bash -c 'while :; do :; done'")
 	guest := fmt.Sprintf("%d@n1", pid)

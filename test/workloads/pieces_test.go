@@ -16,6 +16,7 @@ import (
 // before home has them. The agent is killed again and again. No write may be lost, repeated or out
 // of order.
 func TestWritesOutliveTheAgent(t *testing.T) {
+	t.Parallel()
 	const check = `awk '$0+0 != n++ { print "line", n, "is", $0; bad = 1; exit } END { if (!bad) print "right", n }'`
 	writer := Program("pieces") + " 1 stop > pieces 2> /dev/null & echo $!"
 	t.Run("pipe", func(t *testing.T) {
@@ -28,6 +29,7 @@ func TestWritesOutliveTheAgent(t *testing.T) {
 
 // writesOutliveTheAgent runs the command start, which prints the PID of the writer.
 func writesOutliveTheAgent(t *testing.T, start string) {
+	cluster.Parallel(t)
 	w := Workload{Name: "pieces", Uses: []string{"pieces"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

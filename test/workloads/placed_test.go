@@ -18,6 +18,7 @@ import (
 // Otherwise the policy chooses. A rule can keep a command at home, and a node has a maximum number
 // of guests.
 func TestPlaced(t *testing.T) {
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "placed", Nodes: 3, CPUs: []float64{0.5}, Policy: "default", Configure: func(node id.Node, conf *config.Config) {
 		conf.Tags, conf.Indices, conf.Rules = []string{"all", "is-" + string(node)}, "sleep 1; echo gpus $(hostname | tr -d n)", "/tmp/rules.toml" // path inside the node
 		if node == "n3" {

@@ -17,7 +17,7 @@ import (
 // SIGILL handler runs. It must also come home before it blocks SIGILL. But a thread that blocks all
 // signals must not keep the process at home.
 func TestSimplerProcessor(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	w := Workload{Name: "illegal", Uses: []string{"illegal"}, Line: "work-illegal SECONDS STOP"}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

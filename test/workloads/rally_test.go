@@ -29,7 +29,7 @@ func startRally(t *testing.T, c *cluster.Cluster, kind string) *namer {
 // TestRally: two guests of one host exchange data. It overtakes no signal and no data of a writer at
 // home. Signals interrupt a read, and a dead reader gets nothing.
 func TestRally(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	// With protection, each of these thousands of messages would wait for copies.
 	c := startCaching(t, unprotected, "rally")
 	for _, kind := range []string{"pipe", "unix", "tcp"} {

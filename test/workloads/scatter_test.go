@@ -49,6 +49,7 @@ func awaitResult(t *testing.T, c *cluster.Cluster, file string) (said string) {
 // both agents are killed and the connection breaks. In the end it goes home while it is stopped. The files
 // must have all that was written.
 func TestScatteredWrites(t *testing.T) {
+	cluster.Parallel(t)
 	w := Workload{Name: "scatter", Uses: []string{"scatter"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
@@ -87,6 +88,7 @@ func TestScatteredWrites(t *testing.T) {
 
 // TestScatteredWritesFillTheDisk: a guest must learn that its home has no room for its writes.
 func TestScatteredWritesFillTheDisk(t *testing.T) {
+	cluster.Parallel(t)
 	w := Workload{Name: "scatter", Uses: []string{"scatter"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

@@ -17,9 +17,11 @@ func onNodes(dir string) string { return lab.Root + "/bin/" + filepath.Base(dir)
 // TestSharedMounts: a host reads a file itself only if it is public, and the same as at home. Home
 // treats ramfs as it treats NFS: as a file system that can change without an event.
 func TestSharedMounts(t *testing.T) {
+	t.Parallel()
 	feature.Need(t, feature.Root)
 	for _, kind := range []string{"disk", "ramfs"} {
 		t.Run(kind, func(t *testing.T) {
+			cluster.Parallel(t)
 			dir := diskDirectory(t)
 			if kind == "ramfs" {
 				if err := syscall.Mount("data", dir, kind, 0, "mode=777"); err != nil {

@@ -9,6 +9,7 @@ import (
 
 // TestLeavesRefusedRelative: a process leaves alone if only the move shows that its child cannot come along.
 func TestLeavesRefusedRelative(t *testing.T) {
+	cluster.Parallel(t)
 	c := labWith(t, "sibling", "on")
 	for _, child := range []string{"no-acct", "no-futex", "no-rdtsc"} {
 		s := startAfter(t, c, "sibling", child)
@@ -21,6 +22,7 @@ func TestLeavesRefusedRelative(t *testing.T) {
 
 // TestStoresThatForceCopies: a guest comes home if its stores to anchored memory cost more than it computes.
 func TestStoresThatForceCopies(t *testing.T) {
+	cluster.Parallel(t)
 	s := startAfter(t, labWith(t, "sibling", "on"), "sibling", "plain")
 	s.move("n2")
 	s.do("store")
@@ -29,8 +31,10 @@ func TestStoresThatForceCopies(t *testing.T) {
 
 // TestShortRunsStayShared: runs of two pages that a process shares since fork are not copied by its moves.
 func TestShortRunsStayShared(t *testing.T) {
+	t.Parallel()
 	for _, protect := range []string{"on", "off"} { // only the shadow of an unprotected process frees memory
 		t.Run(protect, func(t *testing.T) {
+			cluster.Parallel(t)
 			s := startAfter(t, labWith(t, "sibling", protect), "sibling", "plain")
 			s.do("stripe")
 			s.move("n2")

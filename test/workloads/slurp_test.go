@@ -29,6 +29,7 @@ func shell(t *testing.T, c *cluster.Cluster, script string) {
 
 // TestSmallFiles: guests that open, read and close a small file see each change of it at home.
 func TestSmallFiles(t *testing.T) {
+	cluster.Parallel(t)
 	c, ns := startSlurpers(t, byDefault)
 	writer, reader := ns[0], ns[1]
 	before := guestOnN2(t, c, reader.pid).ForwardedCalls
@@ -60,6 +61,7 @@ func TestSmallFiles(t *testing.T) {
 
 // TestSmallFileAndLandlock: the rules of a process hold, although another guest of its user may read the file.
 func TestSmallFileAndLandlock(t *testing.T) {
+	cluster.Parallel(t)
 	c, ns := startSlurpers(t, byDefault)
 	for _, n := range ns[1:3] {
 		n.must(t, c, "humble") // now /proc shows the same rights for both
@@ -78,6 +80,7 @@ func TestSmallFileAndLandlock(t *testing.T) {
 // TestCrashBeforeEarlyAnswer: the host's agent dies when its journal has a read or a write whose thread
 // has no answer yet. The call must have its effect once.
 func TestCrashBeforeEarlyAnswer(t *testing.T) {
+	cluster.Parallel(t)
 	// The next agent must serve the guest. A protected one may continue from its copy instead.
 	c, ns := startSlurpers(t, unprotected)
 	for _, request := range []string{"steps", "lines"} {

@@ -14,7 +14,7 @@ import (
 // TestStanding checks calls by which a guest may lose the right to be away, such as a change of its
 // user. After such a call it must come home. If the call changes nothing, it must stay away.
 func TestStanding(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	w := Workload{Name: "drop", Uses: []string{"drop"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

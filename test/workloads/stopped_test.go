@@ -14,7 +14,7 @@ import (
 // TestStopped moves a stopped process. It must stay stopped on every node, and continue after a
 // SIGCONT at home.
 func TestStopped(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "stopped", Nodes: 2})
 	cmd := c.Command("n1", cluster.User1, "bash", "-c", `while :; do i=$((i+1)); [ $((i%100)) = 0 ] && echo $i > /tmp/count; done`)
 	if err := cmd.Start(); err != nil {

@@ -32,6 +32,7 @@ func startAfter(t *testing.T, c *cluster.Cluster, program, request string) share
 // TestTimerExpiresInFreeze: a process that takes the blocked signals of a fast timer can move. One that
 // leaves them pending cannot.
 func TestTimerExpiresInFreeze(t *testing.T) {
+	cluster.Parallel(t)
 	c := labWith(t, "ticker", "on")
 	for _, way := range []string{"process", "thread", "suspend"} {
 		t.Run(way, func(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 // TestUsersDecide follows two users. n1 moves all programs, and n2 only offered ones.
 func TestUsersDecide(t *testing.T) {
-	t.Parallel()
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "users", Nodes: 2, Configure: func(node id.Node, conf *config.Config) {
 		if node == "n2" {
 			conf.Move = config.MoveOffered

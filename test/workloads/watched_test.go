@@ -12,6 +12,7 @@ import (
 
 // TestMoveIsNoAccess checks that moves do not show as an open or a read of mapped data files.
 func TestMoveIsNoAccess(t *testing.T) {
+	cluster.Parallel(t)
 	w := Workload{Name: "watched", Uses: []string{"watched"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})

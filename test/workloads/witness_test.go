@@ -15,6 +15,7 @@ import (
 // that have learnt of its death get its last bytes. The file has every write that the writer has
 // reported, and no gap. A writer that runs away is killed through its shadow.
 func TestWriterIsKilled(t *testing.T) {
+	cluster.Parallel(t)
 	c := startCaching(t, byDefault, "witness")
 	ns := startFour(t, c, "witness")
 	atHome, away := ns[0], ns[1:3]

@@ -55,8 +55,9 @@ func TestMain(m *testing.M) {
 
 // bothWays runs test with the default protection, and without any.
 func bothWays(t *testing.T, test func(t *testing.T, protect string)) {
-	t.Run("default", func(t *testing.T) { test(t, byDefault) })
-	t.Run("unprotected", func(t *testing.T) { test(t, unprotected) })
+	t.Parallel()
+	t.Run("default", func(t *testing.T) { cluster.Parallel(t); test(t, byDefault) })
+	t.Run("unprotected", func(t *testing.T) { cluster.Parallel(t); test(t, unprotected) })
 }
 
 // build builds w's programs. It skips the test if this machine cannot.
