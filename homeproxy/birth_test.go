@@ -7,34 +7,32 @@ import (
 
 const pthread = cloneVM | cloneFS | cloneFiles | cloneSighand | cloneThread | cloneSysvsem | cloneSetTLS | cloneParentSetTID | cloneChildClrTID
 
+const cloneVfork, sigchld = 0x4000, 17
+
 func TestServedBirths(t *testing.T) {
 	for _, c := range []struct {
 		what  string
-		nr    uint32
 		flags uint64
 		want  bool
 	}{
-		{"pthread_create", 56, pthread, true},
-		{"Go's thread", 56, cloneVM | cloneFS | cloneFiles | cloneSighand | cloneSysvsem | cloneThread, true},
-		{"fork of glibc", 56, cloneChildClrTID | cloneChildSetTID | sigchld, true},
-		{"fork", 57, 0, true},
-		{"vfork", 58, 0, true},
-		{"posix_spawn", 56, cloneVM | cloneVfork | sigchld, true},
-		{"a child that asks for another signal", 56, 10, true},
-		{"a sibling", 56, cloneParent | sigchld, true},
-		{"a process in the same memory", 56, cloneVM | sigchld, false},
-		{"vfork with memory of its own", 56, cloneVfork | sigchld, false},
-		{"a thread with files of its own", 56, pthread &^ cloneFiles, false},
-		{"a thread that is waited for", 56, pthread | cloneVfork, false},
-		{"a user namespace", 56, 0x10000000 | sigchld, false},
-		{"a PID namespace", 56, 0x20000000 | sigchld, false},
-		{"a thread in a new mount namespace", 56, pthread | 0x20000, false},
-		{"with a descriptor for it", 56, 0x1000 | sigchld, false},
-		{"no such signal at its end", 56, 65, false},
-		{"traced", 56, 0x2000 | sigchld, false},
-		{"signal handlers shared between processes", 56, cloneVM | cloneVfork | cloneSighand | sigchld, false},
+		{"pthread_create", pthread, true},
+		{"Go's thread", cloneVM | cloneFS | cloneFiles | cloneSighand | cloneSysvsem | cloneThread, true},
+		{"fork of glibc", cloneChildClrTID | cloneChildSetTID | sigchld, false},
+		{"posix_spawn", cloneVM | cloneVfork | sigchld, false},
+		{"a sibling", pthread | cloneParent, false},
+		{"a process in the same memory", cloneVM | sigchld, false},
+		{"vfork with memory of its own", cloneVfork | sigchld, false},
+		{"a thread with files of its own", pthread &^ cloneFiles, false},
+		{"a thread that is waited for", pthread | cloneVfork, false},
+		{"a user namespace", 0x10000000 | sigchld, false},
+		{"a PID namespace", 0x20000000 | sigchld, false},
+		{"a thread in a new mount namespace", pthread | 0x20000, false},
+		{"with a descriptor for it", 0x1000 | sigchld, false},
+		{"no such signal at its end", pthread | 65, false},
+		{"traced", 0x2000 | sigchld, false},
+		{"signal handlers shared between processes", cloneVM | cloneVfork | cloneSighand | sigchld, false},
 	} {
-		w := WishOfClone(c.nr, [6]uint64{c.flags, 0x1000})
+		w := WishOfClone([6]uint64{c.flags, 0x1000})
 		if got := w.Served(); got != c.want {
 			t.Errorf("%s: served %t, want %t", c.what, got, c.want)
 		}
@@ -42,14 +40,11 @@ func TestServedBirths(t *testing.T) {
 			continue
 		}
 		b, ok := ParseBirth(w.Request(77))
-		if !ok || b.Mask != 77 || b.Thread() != w.Thread {
+		if !ok || b.Mask != 77 || !b.Thread() {
 			t.Errorf("%s: home reads %+v, %t", c.what, b, ok)
 		}
-		if b.Flags&(cloneVM|cloneVfork) != 0 && !w.Thread || b.Flags&(cloneSetTLS|cloneParentSetTID|cloneChildClrTID|cloneChildSetTID) != 0 {
+		if b.Flags&(cloneSetTLS|cloneParentSetTID|cloneChildClrTID|cloneChildSetTID) != 0 {
 			t.Errorf("%s: the shadow is to touch memory: flags %#x", c.what, b.Flags)
-		}
-		if g := w.GuestFlags(); !w.Thread && (g&cloneParent == 0 || g&cloneSignal != 0 || g&cloneSighand != 0) {
-			t.Errorf("%s: the guest's process has flags %#x", c.what, g)
 		}
 	}
 }
@@ -80,11 +75,11 @@ func clone3(flags, childTID, parentTID, signal, stack, size, tls uint64, more ..
 
 func TestClone3(t *testing.T) {
 	w, ok := WishOfClone3(clone3(pthread, 11, 22, 0, 0x7000, 0x800, 33, 0, 0, 0))
-	want := Clone{Flags: pthread, Stack: 0x7800, ParentTID: 22, ChildTID: 11, TLS: 33, SharesMemory: true, Thread: true}
+	want := Clone{Flags: pthread, Stack: 0x7800, ParentTID: 22, ChildTID: 11, TLS: 33}
 	if !ok || w != want {
 		t.Errorf("got %+v, %t, want %+v", w, ok, want)
 	}
-	if w, ok := WishOfClone3(clone3(0, 0, 0, sigchld, 0, 0, 0)); !ok || w.Flags != sigchld || !w.Served() {
+	if w, ok := WishOfClone3(clone3(0, 0, 0, sigchld, 0, 0, 0)); !ok || w.Flags != sigchld || w.Served() {
 		t.Errorf("a fork is %+v, %t", w, ok)
 	}
 	for what, b := range map[string][]byte{

@@ -44,7 +44,8 @@ const (
 
 // Notes that several rows share.
 const (
-	noteBirth     = "made at home first, then on the host with the same number; a process that shares memory with others, or asks for namespaces, comes home"
+	noteBirth     = "a thread is made at home first, then on the host with the same number; for anything else the process comes home"
+	noteFork      = "the child needs the memory of its parent at home"
 	noteExec      = "home executes the program, and the process is at home then: no memory needs to move; with other threads or pending signals it comes home first"
 	noteImage     = "changes the program itself, or inspects it"
 	noteIDs       = "changed at home, for this thread; then home checks that the process may still be away"
@@ -145,8 +146,8 @@ func callsFrom0() []Row {
 		home(55, "getsockopt", dsc("sockfd"), num("level"), num("optname"), of(OptOut, "optval", 4), of(LenPtr, "optlen", 0)).
 			note("for options of unknown levels, or with pointers, the process comes home"),
 		both(56, "clone", val("flags"), ptr("stack"), ptr("parent_tid"), ptr("child_tid"), ptr("tls")).byHand().note(noteBirth),
-		both(57, "fork").byHand().note(noteBirth),
-		both(58, "vfork").byHand().note(noteBirth + "; the caller waits on the host until its child executes a program or ends"),
+		come(57, "fork", noteFork),
+		come(58, "vfork", noteFork),
 		both(59, "execve", str("pathname"), ptr("argv"), ptr("envp")).byHand().note(noteExec),
 		both(60, "exit", num("status")).byHand().note("the thread ends on both sides, the shadow's first"),
 		home(61, "wait4", num("pid"), wr("wstatus", 4).min(1), num("options"), wr("rusage", sizeRusage).min(1)).block(512),

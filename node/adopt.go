@@ -60,19 +60,11 @@ func (n *Node) adopt() error {
 		}
 	}
 	home.Agree(found[procfs.Native])
-	newborns := home.Newborns(found[procfs.Native])
 	for _, f := range found[procfs.Native] {
-		if b, ok := newborns[f.PID]; ok && !b.Settled {
-			f.Close()
-			continue
-		}
 		state := f.Header().State
 		if err := n.adoptNative(f); err != nil && !errors.Is(err, tracer.ErrGone) {
 			n.log.Error("cannot adopt a process of an earlier agent", "pid", f.PID, "state", state, "err", err)
 		}
-	}
-	for _, b := range newborns {
-		n.home.AdoptNewborn(b)
 	}
 	n.host.SweepCgroups()
 	n.home.SweepCopies()

@@ -37,7 +37,7 @@ func takesDescriptor(r homeproxy.Request) bool {
 
 // sent forgets what the call r may change.
 func (n *names) sent(r homeproxy.Request) {
-	if namecache.MovesView(r.Nr) || r.Nr == abi.SysClone { // a child may share the working directory
+	if namecache.MovesView(r.Nr) {
 		clear(n.views)
 	}
 	if takesDescriptor(r) {

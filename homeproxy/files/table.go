@@ -236,7 +236,7 @@ func (t *Table) hearsOnlyHome() bool {
 	return !here
 }
 
-// replacesAny reports whether a call may replace any descriptor, or let another process do so.
+// replacesAny reports whether a call may replace any descriptor, or let another thread do so.
 func replacesAny(nr uint32) bool {
 	return nr == abi.SysCloseRange || nr == abi.SysClone || nr == abi.SysUnshare
 }

@@ -18,7 +18,7 @@ func (g *Guest) Adopt() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.advised.Add(1) // the earlier agent may have seen such calls
-	g.findVforksLocked()
+	g.findLoansLocked()
 	g.adoptTouchLocked()
 	if !g.Borrows() { // the journal in the region of a vfork child is its parent's
 		if err := errors.Join(g.inheritLogsLocked(), g.recoverLocked()); err != nil {

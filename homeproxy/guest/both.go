@@ -41,7 +41,7 @@ func (g *Guest) bothLocked(c *call, row *homeproxy.Row, args [6]uint64) step {
 		}
 	case abi.SysExitGroup:
 		return g.exitLocked(args)
-	case abi.SysClone, abi.SysFork, abi.SysVfork, abi.SysClone3:
+	case abi.SysClone, abi.SysClone3:
 		return g.cloneLocked(c, row.Name, args)
 	case abi.SysExecve, abi.SysExecveat:
 		return g.execLocked(c, row.Name, args)

@@ -24,7 +24,6 @@ type call struct {
 	filling *filling
 	wish    *homeproxy.Clone
 	exec    bool
-	tries   int // how often home could not execute the program
 }
 
 type step = hostend.Step

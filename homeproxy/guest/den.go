@@ -20,8 +20,8 @@ import (
 )
 
 // Den holds the state that the guests of one arrival share: the keeper with its namespaces, the
-// user and group IDs, and the cgroups. One process, or one family, has arrived by a move. The other
-// guests were forked from it on this host.
+// user and group IDs, and the cgroups. Its guests are one process, or one family. Under an agent of release
+// 0235e809 they may have forked further guests.
 type Den struct {
 	Keeper   *region.Region
 	KeeperID int
@@ -38,7 +38,7 @@ type Den struct {
 	notes  map[id.HomePID]int // by home TID: the index of the thread's note
 	free   []int              // indexes of free notes
 	// serves holds the seccomp listeners that this agent reads. Each process that has arrived has
-	// one listener, which its children share.
+	// one listener.
 	serves map[*os.File]bool
 	quit   *kern.Bell // rung after the last guest has left; nil before Serve
 	wg     sync.WaitGroup
@@ -141,6 +141,18 @@ func (d *Den) keeperGone() bool {
 	return d.keeperEnded.Load() || kern.IsGone(kern.Kill(d.KeeperID, 0))
 }
 
+// awaitEnd waits until the keeper has seen the end of the member m, or has ended itself. It gives up when quit
+// returns true.
+func (d *Den) awaitEnd(m *stub.Member, quit func() bool) {
+	for bell := &d.Keeper.Keeper().Doorbell; ; {
+		rung := atomic.LoadUint32(bell)
+		if atomic.LoadUint32(&m.Ended) != 0 || d.keeperGone() || quit() {
+			return
+		}
+		kern.FutexWait(bell, rung, quitLook)
+	}
+}
+
 // close ends the keeper and frees the files and memory of the den, after its last guest was closed.
 func (d *Den) close() {
 	if err := kern.Kill(d.KeeperID, abi.SIGKILL); err != nil && !kern.IsGone(err) {
@@ -221,19 +233,6 @@ func (d *Den) alone(g *Guest) bool {
 	return len(d.guests) == 0 || len(d.guests) == 1 && d.guests[g]
 }
 
-// borrowed reports whether another guest of the den uses the memory of g, or g uses the memory of
-// another guest (vfork). The caller holds g.mu.
-func (d *Den) borrowed(g *Guest) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for x := range d.guests {
-		if lender := id.HomePID(atomic.LoadUint32(&x.member().Shares)); lender != 0 && (x == g || g.threads.has(lender)) {
-			return true
-		}
-	}
-	return false
-}
-
 // lease sets the end of g's lease. The keeper's deadline becomes the end of the longest lease in
 // the den.
 func (d *Den) lease(g *Guest, end uint64) {
@@ -248,38 +247,7 @@ func (d *Den) lease(g *Guest, end uint64) {
 	atomic.StoreUint64(&d.Keeper.Keeper().Deadline, end)
 }
 
-// addMember adds a process to the keeper's table before the process runs. It returns the index of
-// the entry.
-func (d *Den) addMember(m stub.Member) (int, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	used := map[int]bool{}
-	for g := range d.guests {
-		used[g.entry] = true
-	}
-	k := d.Keeper.Keeper()
-	n := int(min(k.Count, stub.MaxMembers))
-	i := 0
-	for i < n && (used[i] || d.Keeper.Member(i).PID != 0 && atomic.LoadUint32(&d.Keeper.Member(i).Ended) == 0) {
-		i++
-	}
-	if i == stub.MaxMembers {
-		return 0, fmt.Errorf("the keeper's table is full: it has room for %d processes", stub.MaxMembers)
-	}
-	e := d.Keeper.Member(i)
-	// The keeper skips entries that have ended. Clearing Ended comes last, and makes this entry
-	// valid.
-	atomic.StoreUint32(&e.Ended, 1)
-	e.PID, e.Status, e.Deadline, e.Start, e.Epoch, e.Base, e.Shares, e.Listener, e.Together = m.PID, 0, m.Deadline, m.Start, m.Epoch, m.Base, m.Shares, m.Listener, 0
-	e.Touches, e.UID = 0, m.UID
-	atomic.StoreUint32(&e.Ended, 0)
-	if i == n {
-		atomic.StoreUint32(&k.Count, uint32(n+1))
-	}
-	return i, nil
-}
-
-// setNextPID makes the keeper's namespace assign the PID pid to the next process or thread. The
+// setNextPID makes the keeper's namespace assign the PID pid to the next thread. The
 // caller holds birthMu.
 func (d *Den) setNextPID(pid id.HomePID) error {
 	k := d.Keeper.Keeper()
@@ -294,7 +262,7 @@ func (d *Den) setNextPID(pid id.HomePID) error {
 		bell := atomic.LoadUint32(&k.Doorbell)
 		if atomic.LoadUint32(&k.Answer) == ask {
 			if k.Asked < 0 {
-				return fmt.Errorf("choose the PID %d for a new process: %w", pid, kern.Errno(-k.Asked))
+				return fmt.Errorf("choose the PID %d for a new thread: %w", pid, kern.Errno(-k.Asked))
 			}
 			return nil
 		}

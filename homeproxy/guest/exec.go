@@ -1,8 +1,6 @@
 package guest
 
 import (
-	"time"
-
 	"mosix/homeproxy"
 	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
@@ -30,23 +28,9 @@ func (g *Guest) execLocked(c *call, name string, args [6]uint64) step {
 	return hostend.Forward(e.Request())
 }
 
-// execTries limits how often home is asked again to execute a program for a guest that uses its
-// parent's memory. Such a guest must not go home. There its writes to memory, such as the error
-// code for posix_spawn, would not reach the parent.
-const execTries = 400
-
 // execResultLocked handles home's answer to a failed execve. A successful execve has no answer.
 func (g *Guest) execResultLocked(c *call, res homeproxy.Result) step {
-	switch c.tries++; {
-	case res.Ret == homeproxy.Unserved && c.tries < execTries && g.Borrows():
-		return hostend.Hold(func() {
-			time.Sleep(5 * time.Millisecond)
-			g.mu.Lock()
-			defer g.mu.Unlock()
-			if !g.machine.IsInterrupted(c.Call) {
-				g.machine.Take(c.Call, hostend.Forward(c.Request))
-			}
-		})
+	switch {
 	case res.Ret == homeproxy.Unserved:
 		return hostend.ComeHome(homeproxy.Lookup(c.Nr).Name)
 	case res.Ret >= 0, abi.IsRestart(res.Ret):

@@ -68,16 +68,16 @@ func orAfter(quit func() bool, d time.Duration) func() bool {
 	return func() bool { return quit() || time.Now().After(late) }
 }
 
-// closeLocked waits for the unfinished clones, whose children may exist at home, and for children of vfork to
+// closeLocked waits for the unfinished clones, whose threads may exist at home, and for children of vfork to
 // release the guest's memory. Then it takes the right to trace.
 func (g *Guest) closeLocked(quit func() bool) error {
 	g.machine.Close()
-	born := g.awaitLocked(orAfter(quit, 10*time.Second), func() bool { return !g.machine.Bears() && len(g.children.vforks) == 0 })
+	born := g.awaitLocked(orAfter(quit, 10*time.Second), func() bool { return !g.machine.Bears() && len(g.loans) == 0 })
 	switch aside := g.aside; {
-	case !born && len(g.children.vforks) > 0:
+	case !born && len(g.loans) > 0:
 		return errors.New("a child uses the memory of this process (vfork) until it executes a program: try again later")
 	case !born:
-		return errors.New("the process is creating a thread or a process: try again later")
+		return errors.New("the process is creating a thread: try again later")
 	case !g.awaitLocked(quit, func() bool { return aside == nil || g.aside != aside }):
 		return errors.New("home does not answer an access to shared memory")
 	case g.borrowLocked(quit):

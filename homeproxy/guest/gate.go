@@ -88,6 +88,9 @@ func (g *Guest) decideLocked(c *call, plain bool) step {
 	case files.Wait:
 		return hostend.Park
 	}
+	if s, ok := g.repeatedVforkLocked(c); ok {
+		return s
+	}
 	if s, ok := g.unmapLocked(c); ok {
 		return s
 	}
@@ -105,7 +108,7 @@ func (g *Guest) classifyLocked(c *call, row *homeproxy.Row, args [6]uint64) step
 		return hostend.ComeHome(row.Name)
 	case class == homeproxy.Guest:
 		return hostend.Proceed
-	case g.machine.GoesForSignal() && g.children.vforks[c.TID] == nil: // a repeated vfork has its child
+	case g.machine.GoesForSignal():
 		return hostend.ComeHome(row.Name)
 	case class == homeproxy.Refuse:
 		return hostend.Answer(-int64(row.Errno))

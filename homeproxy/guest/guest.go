@@ -4,7 +4,7 @@
 //
 // Locks, in the order in which they are taken:
 //
-//	Den.birthMu    held while a thread or process is created: the keeper sets one PID at a time
+//	Den.birthMu    held while a thread is created: the keeper sets one PID at a time
 //	Guest.mu       guards the machine, and the fields of Guest below it
 //	Answers.mu     guards the answers about names, and the content of files
 //	Den.mu         guards the fields of Den below it, and the deadline of the keeper
@@ -36,7 +36,7 @@ import (
 	"mosix/migrator/thaw"
 )
 
-// Link is the connection to home. All methods but Died, Expired and Born are called with Guest.mu
+// Link is the connection to home. All methods but Died and Expired are called with Guest.mu
 // held: they must not block for long, nor call methods of Guest that take that lock.
 type Link interface {
 	hostend.Home
@@ -48,7 +48,6 @@ type Link interface {
 	// Expired reports that the keeper has killed the guest at the end of its lease. Home decides
 	// what happens to the process.
 	Expired()
-	Born(Newborn) error // starts to serve a new child process, before it runs
 }
 
 // Guest is a running guest.
@@ -73,9 +72,9 @@ type Guest struct {
 	changed  sync.Cond // after each event
 	machine  *hostend.Machine
 	threads  threads
-	children children
-	cores    bool          // RLIMIT_CORE allows a core file, or it is an init: it must crash at home
-	faulting atomic.Uint64 // mask of the signals with this agent's handler (see faults.go)
+	loans    map[id.HomePID]loan // by the TID of the thread that waits in vfork
+	cores    bool                // RLIMIT_CORE allows a core file, or it is an init: it must crash at home
+	faulting atomic.Uint64       // mask of the signals with this agent's handler (see faults.go)
 	ended    bool
 	closed   bool
 	told     bool // home knows that the guest has ended
@@ -110,7 +109,7 @@ type Guest struct {
 type Traffic struct {
 	Calls  uint64 // forwarded calls
 	Bytes  uint64 // bytes of data in both directions
-	Births uint64 // threads and processes that the guest has created
+	Births uint64 // threads that the guest has created
 	// Waited is how long its calls were in transit, or waited for data in transit. It leaves out the
 	// time that a call took at home.
 	Waited time.Duration
@@ -151,8 +150,6 @@ type Options struct {
 	Events homeproxy.Recorder
 	Log    *slog.Logger
 	Code   *stub.Code
-
-	mapped mappedFiles // those of the parent of a new process
 }
 
 // New makes a Guest of a process that thaw has built or that an earlier agent has left. Serve
@@ -164,18 +161,16 @@ func New(o Options) (*Guest, error) {
 	}
 	g := &Guest{Process: o.Process, Epoch: o.Epoch, PID: o.PID, Den: o.Den, entry: o.Entry, listener: o.Listener, Region: o.Region,
 		Clocks: o.Clocks, memory: memory{pid: o.PID}, link: o.Link, log: o.Log, code: o.Code,
-		threads: newThreads(tids), children: newChildren(), standIns: standIns{spare: o.Spare}, done: make(chan struct{})}
+		threads: newThreads(tids), mapped: mappedFiles{}, standIns: standIns{spare: o.Spare}, done: make(chan struct{})}
 	g.changed.L, g.Sandbox.g, g.Leader = &g.mu, g, g.threads.onHost(o.PID).tid
 	g.machine = hostend.New(kernel{g}, o.Link, g.Leader, o.Events)
 	for _, tid := range g.threads.tids() {
 		g.machine.Add(tid)
 	}
-	if g.mapped = o.mapped; g.mapped == nil {
-		if g.mapped = (mappedFiles{}); o.Image != nil {
-			g.mapped.add(o.Image.Areas)
-		} else {
-			g.mapped.add(areasOf(o.PID))
-		}
+	if o.Image != nil {
+		g.mapped.add(o.Image.Areas)
+	} else {
+		g.mapped.add(areasOf(o.PID))
 	}
 	g.table = files.New(tableGuest{g}, g.journal())
 	g.cores = true // the default if there is no image
@@ -193,6 +188,9 @@ func New(o Options) (*Guest, error) {
 }
 
 func (g *Guest) member() *stub.Member { return g.Den.Keeper.Member(g.entry) }
+
+// Together reports whether the guest has arrived with others, as a family.
+func (g *Guest) Together() bool { return g.member().Together != 0 }
 
 // Serve starts to handle the guest's system calls. It continues in the background until the guest
 // ends or Stop is called.
@@ -306,6 +304,12 @@ func (g *Guest) Kill() {
 	if err := kern.Kill(who, abi.SIGKILL); err != nil && !kern.IsGone(err) {
 		g.log.Warn("cannot kill a guest", "process", g.Process, "err", err)
 	}
+}
+
+// AwaitEnd waits at most for the duration d until the keeper has seen the end of this guest.
+func (g *Guest) AwaitEnd(d time.Duration) {
+	late := time.Now().Add(d)
+	g.Den.awaitEnd(g.member(), func() bool { return time.Now().After(late) })
 }
 
 // Close frees the files and memory that this agent has for the guest. Call Kill and Stop first.

@@ -93,7 +93,7 @@ const notedRead = 1 << 16
 
 const (
 	undecided = 1 // the notification was received, and nothing was sent home for it
-	// unborn marks a clone whose child may exist at home but does not exist on this host.
+	// unborn marks a clone whose thread may exist at home but does not exist on this host.
 	unborn  = 2
 	foreign = 4 // a 32-bit call (int 0x80), whose number belongs to another table
 	// begun marks a later piece of a transfer. The field for the restarted call then holds the low
@@ -129,13 +129,13 @@ func (d *Den) noteOf(tid id.HomePID) []byte {
 	return d.entry(i)
 }
 
-// unborn reports whether tid has created a child at home that does not exist on this host yet.
+// unborn reports whether tid has created a thread at home that does not exist on this host yet.
 func (d *Den) unborn(tid id.HomePID) bool {
 	b := d.noteOf(tid)
 	return b != nil && le.Uint32(b[24:])&unborn != 0
 }
 
-// clearUnborn records that the child of thread tid now exists here as well.
+// clearUnborn records that the thread which tid has created now exists here as well.
 func (d *Den) clearUnborn(tid id.HomePID) {
 	if b := d.noteOf(tid); b != nil {
 		le.PutUint32(b[24:], le.Uint32(b[24:])&^unborn)

@@ -36,7 +36,7 @@ func (b Sandbox) forbidden(call *kern.Notif) (s step, ok bool) {
 // isInit reports whether the guest is PID 1 of its namespace.
 func (b Sandbox) isInit() bool { return b.g.Leader == 1 }
 
-// chooseNumber makes the kernel give the number pid to the next thread or child of the guest.
+// chooseNumber makes the kernel give the number pid to the next thread of the guest.
 func (b Sandbox) chooseNumber(pid id.HomePID) error {
 	if b.isInit() {
 		return keeper.SetNextPID(b.g.PID, pid)

@@ -14,6 +14,7 @@ type thread struct {
 	call      *call      // its latest call, or nil
 	refusedAt uint64     // RIP of its last touch, if the shadow cannot execute that instruction
 	injecting bool       // this agent is injecting calls into the thread
+	begun     id.HomePID // the thread that its clone has created at home, and not yet on this host; or 0
 	cloning   *[5]uint64 // the arguments of a clone that this agent injects
 }
 

@@ -62,9 +62,8 @@ const countFresh = 20 * time.Millisecond
 const accountRoom = stub.ScratchSize / stub.MaxMembers &^ 7
 
 // openAccount begins the account from the image m. If m is nil, it reads the account that an
-// earlier agent has stored in the keeper's scratch area, which no guest can reach. A process that
-// was forked here has no threads in m. The area has room for a limited number of threads. The CPU
-// clocks of any further threads go back when a new agent takes over.
+// earlier agent has stored in the keeper's scratch area, which no guest can reach. The area has room
+// for a limited number of threads. The CPU clocks of any further threads go back when a new agent takes over.
 func (g *Guest) openAccount(m *image.Process) {
 	g.used = account{threads: map[id.HomePID]image.Usage{}, lastReported: map[id.HomePID]image.Usage{}, home: map[id.HomePID]homeCount{}}
 	b := g.Den.Keeper.Scratch()[g.entry*accountRoom:][:accountRoom]

@@ -56,7 +56,7 @@ const (
 	floodBreath = 100 * time.Microsecond
 )
 
-// meter counts the calls that arrive on one seccomp listener, from a guest and its children.
+// meter counts the calls that arrive on one seccomp listener.
 type meter struct {
 	since time.Time
 	calls int

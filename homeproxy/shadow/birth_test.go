@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"log/slog"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -52,29 +51,14 @@ func TestSlotOfCloneInProgress(t *testing.T) {
 	}
 }
 
-// TestRepeatedClone: a host that has just connected can send a clone twice. The child becomes a shadow
-// once: a second attempt would fail, and kill it.
-func TestRepeatedClone(t *testing.T) {
-	const child = 8
-	var attempts atomic.Int32
+// TestForkOfAnOlderHost: a host of release 0235e809 asks for a process. Home declines, also a repeated request.
+func TestForkOfAnOlderHost(t *testing.T) {
 	s, out, _ := unparked()
-	settled := make(chan struct{})
-	s.OnBorn = func(_, _ int, tell func(homeproxy.Blob)) error {
-		attempts.Add(1)
-		<-settled
-		tell(homeproxy.Blob{})
-		return nil
+	for range 2 {
+		s.machine.Call(out, onlyThread, 1, homeproxy.Request{Nr: abi.SysClone, Args: [6]uint64{abi.SIGCHLD}}, false)
 	}
-	s.slots[onlyThread].Answer(1, child, nil)
-	request := func(m *homeend.Machine) { m.Call(out, onlyThread, 1, homeproxy.Clone{}.Request(0), false) }
-	s.Step(request)
-	s.Step(request)
-	close(settled)
-	s.wg.Wait()
-	s.Step(request) // the first result was lost
-	s.wg.Wait()
-	if attempts.Load() != 1 || len(out.told) != 2 || out.told[1].Ret != child {
-		t.Errorf("%d attempts, with the results %+v", attempts.Load(), out.told)
+	if len(out.told) != 2 || out.told[0].Ret != homeproxy.Unserved || out.told[1].Ret != homeproxy.Unserved || s.slots[onlyThread].Req != 0 {
+		t.Errorf("results %+v, %d calls made", out.told, s.slots[onlyThread].Req)
 	}
 }
 

@@ -33,8 +33,7 @@ const (
 )
 
 // Values of Shadow.fdTable and looks.shares. They say whether other processes share the descriptor
-// table or the working directory. startBirth sets isShared for a clone with CLONE_FILES or
-// CLONE_FS.
+// table or the working directory.
 const (
 	unknown = iota
 	isAlone

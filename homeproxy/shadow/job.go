@@ -28,7 +28,7 @@ type job struct {
 	started time.Time                                // zero for work of the agent for which the guest does not wait
 	touch   *burst.Touch
 	birth   *homeproxy.Birth
-	child   int  // slot index of the thread or process that a clone creates
+	child   int  // slot index of the thread that a clone creates
 	onFile  bool // it is a held call that never waits
 	ask     *ticket
 	shares  uint64 // descriptions.age at the start; MaxUint64 if repeated

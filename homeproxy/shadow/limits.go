@@ -5,7 +5,6 @@ import (
 
 	"mosix/homeproxy"
 	"mosix/internal/abi"
-	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 )
@@ -31,17 +30,4 @@ func newLimit(req homeproxy.Request) (what int, hard uint64) {
 func limitsMemory(req homeproxy.Request) bool {
 	what, hard := newLimit(req)
 	return (what == kern.LimitAS || what == kern.LimitData) && hard != procfs.Unlimited
-}
-
-// childHasRoomLocked reports whether a child of thread tid can open a descriptor, which it needs to
-// become a shadow.
-func (s *Shadow) childHasRoomLocked(tid id.HomePID) bool {
-	const scmMaxFD = 253 // most descriptors that one call opens
-	limits, err := procfs.Default.Limits(s.PID)
-	fds, err2 := procfs.Default.FDNumbers(int(tid))
-	used := len(fds)
-	if len(s.slots) > 1 { // other threads may open descriptors before the fork
-		used += scmMaxFD + 2*len(s.slots)
-	}
-	return err == nil && err2 == nil && uint64(used) < limits[kern.LimitFiles].Soft
 }

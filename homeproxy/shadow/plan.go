@@ -104,7 +104,7 @@ func (s *Shadow) plan(sl *slot, j *job, req homeproxy.Request, restart bool) {
 		s.mirror(sl, j, req)
 		return
 	case abi.SysClone:
-		s.planBirth(sl, j)
+		s.planBirth(j)
 		return
 	case abi.SysMmap:
 		s.mapFile(sl, j, req)

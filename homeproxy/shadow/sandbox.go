@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	"mosix/internal/abi"
 	"mosix/internal/cgroup"
 	"mosix/internal/id"
 	"mosix/internal/procfs"
@@ -68,13 +67,6 @@ func (b *sandbox) allows(nr uint64, args [6]uint64) bool {
 // allowsJob reports whether the filter lets the calls of j pass. They differ from the call of the guest.
 func (b *sandbox) allowsJob(j *job) bool {
 	return b.allows(uint64(j.plan.Nr), j.plan.Args) && !slices.ContainsFunc(j.pre, func(c stub.Call) bool { return !b.allows(c.Nr, c.Args) })
-}
-
-// mayFork reports whether a child of the process could become a shadow. A child would share a limit that
-// only one kernel can count, and Replant needs memory that is both writable and executable.
-func (b *sandbox) mayFork() bool {
-	return b.Numbers == nil && b.bound().Limit == (cgroup.Limit{}) &&
-		b.allows(abi.SysMmap, [6]uint64{2: abi.ProtRead | abi.ProtWrite | abi.ProtExec, 3: abi.MapShared | abi.MapFixed})
 }
 
 // numberNewThreads gives the slots of new threads their outer numbers. The kernel writes only the inner one.

@@ -9,7 +9,7 @@
 //	patrol.mu   guards the CPU times of all shadows
 //
 // Shadow.mu is held during calls of Output, OnExit, Amend, Children and OnChange. It is not held
-// during calls of Output.Flush, OnBorn, OnWritten and OnOpened.
+// during calls of Output.Flush, OnWritten and OnOpened.
 package shadow
 
 import (
@@ -88,7 +88,6 @@ type Shadow struct {
 	// OnChange is called after a call that may have made the process unfit to stay away. It may be
 	// nil.
 	OnChange func()
-	OnBorn   Born
 	// OnWritten is called when another process may have written a file that this process has
 	// mapped. The process must come home.
 	OnWritten func(why error)

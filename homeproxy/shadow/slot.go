@@ -32,11 +32,10 @@ type sharedSlot = stub.Slot
 // slot implements homeend.Thread.
 type slot struct {
 	*sharedSlot
-	s    *Shadow
-	i    int
-	tid  id.HomePID
-	job  *job // the last one that the stub has got
-	fork fork
+	s   *Shadow
+	i   int
+	tid id.HomePID
+	job *job // the last one that the stub has got
 
 	boost  *boost.Boost // nil while the thread has its normal priority
 	called time.Time    // start of the thread's last call

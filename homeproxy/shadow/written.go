@@ -452,8 +452,8 @@ func (s *Shadow) WasUnwatched() {
 	}
 }
 
-// Inherit makes the copies of s invalid if those of from are. from belongs to the parent of the
-// process, to its move, or to its previous Shadow.
+// Inherit makes the copies of s invalid if those of from are. from belongs to the move of the
+// process, or to its previous Shadow.
 func (s *Shadow) Inherit(from *Copies) {
 	if err := from.Err(); err != nil {
 		s.Copies.spoil(err)

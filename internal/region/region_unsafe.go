@@ -94,20 +94,6 @@ func Attach(f *os.File, code *stub.Code) (*Region, error) {
 	return r, nil
 }
 
-// Share returns a second mapping of r, which has its own Close.
-func (r *Region) Share() (*Region, error) {
-	f, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", r.File.Fd()), os.O_RDWR, 0)
-	if err != nil {
-		return nil, fmt.Errorf("share a region: %w", err)
-	}
-	b, err := kern.Map(f, uint64(len(r.B)))
-	if err != nil {
-		f.Close()
-		return nil, err
-	}
-	return &Region{File: f, B: b, Base: r.Base, Slots: r.Slots, Code: r.Code}, nil
-}
-
 // Close closes the file. The process keeps the region. The agent's mapping is removed only when r
 // is garbage collected, so other goroutines can still use r. Pointers that r has returned, such as
 // Header, are valid only while r is referenced.

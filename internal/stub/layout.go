@@ -236,7 +236,7 @@ type Member struct {
 	Start    uint64 // start time of the process, as in id.Process
 	Epoch    uint64
 	Base     uint64 // address of the guest's region
-	Shares   uint32 // TID of the vfork parent, until this guest calls exec or ends; 0: none
+	Shares   uint32 // TID of the vfork parent, if release 0235e809 has forked this guest; 0: none
 	Together uint32 // 1: member of the family that arrived together, and goes home together
 	Touches  uint32 // 1 + the keeper's descriptor of the userfaultfd for anchored memory; 0: none
 	UID      uint32 // UID of the process at home, for the limits of its user

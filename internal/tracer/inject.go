@@ -280,20 +280,6 @@ func (p *Process) Plant(t *Thread, base mem.Addr, slots int) error {
 	if p.Region != nil {
 		return nil
 	}
-	return p.plant(t, base, slots, abi.MapFixedNoReplace)
-}
-
-// Replant is Plant for a new process, which still shares the region of its parent. It maps a new
-// region at the same address. The old region is not trusted: each call is single-stepped, so the
-// process cannot run on if the instruction was changed.
-func (p *Process) Replant(t *Thread, old *region.Region) error {
-	// The mmap call returns into the new region, which has the same code at the same address.
-	p.SetSyscall(old.At(p.Code.At.Single))
-	p.newborn = true
-	return p.plant(t, old.Base, old.Slots, abi.MapFixed)
-}
-
-func (p *Process) plant(t *Thread, base mem.Addr, slots int, fixed uint64) error {
 	defer t.Roomy()()
 	defer t.Return()
 	var fd uint64
@@ -319,16 +305,9 @@ func (p *Process) plant(t *Thread, base mem.Addr, slots int, fixed uint64) error
 		f.Close()
 		return err
 	}
-	prot := uint64(abi.ProtRead | abi.ProtWrite)
-	if fixed == abi.MapFixed {
-		prot |= abi.ProtExec // the mmap call returns into this mapping
-	}
-	at, err := t.MustCall("mmap", abi.SysMmap, uint64(base), size, prot, abi.MapShared|fixed, fd, 0)
+	at, err := t.MustCall("mmap", abi.SysMmap, uint64(base), size, abi.ProtRead|abi.ProtWrite, abi.MapShared|abi.MapFixedNoReplace, fd, 0)
 	if err == nil && mem.Addr(at) != base {
 		err = fmt.Errorf("the kernel mapped the region of %d at %#x instead of %v: it is too old for MAP_FIXED_NOREPLACE", p.PID, at, base)
-	}
-	if err == nil && fixed == abi.MapFixed {
-		_, err = t.MustCall("mprotect", abi.SysMprotect, uint64(base)+stub.CodeSize, size-stub.CodeSize, abi.ProtRead|abi.ProtWrite)
 	}
 	if err == nil { // PR_SET_MDWE would forbid an mprotect
 		_, err = t.MustCall("mmap", abi.SysMmap, uint64(base), stub.CodeSize, abi.ProtRead|abi.ProtExec, abi.MapShared|abi.MapFixed, fd, 0)
@@ -499,9 +478,7 @@ func (t *Thread) withBytes(b []byte, f func(mem.Addr) error) error {
 		return f(g.Addr(stub.ScratchOff))
 	}
 	page, err := t.MustCall("mmap", abi.SysMmap, 0, mem.PageSize, abi.ProtRead|abi.ProtWrite, abi.MapPrivate|abi.MapAnonymous, ^uint64(0), 0)
-	if errors.Is(err, kern.ENOMEM) && t.Proc.newborn {
-		return t.onStack(b, f)
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	if _, err = t.Proc.WriteMemory(mem.Addr(page), b); err == nil {

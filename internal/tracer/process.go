@@ -36,7 +36,6 @@ type Process struct {
 	// Unattended says that the process runs its own program, at home. If this agent dies during an
 	// injected call, the program must continue: see epilogue.
 	Unattended bool
-	newborn    bool // Replant was called: the process has one thread, and has not run its program yet
 
 	threads      map[int]*Thread
 	unstopped    map[int]bool                   // threads that are attached, but for whose stop the wait was given up

@@ -2,7 +2,6 @@ package tracer
 
 import (
 	"encoding/binary"
-	"errors"
 
 	"mosix/internal/abi"
 	"mosix/internal/kern"
@@ -33,7 +32,7 @@ func (t *Thread) Roomy() (done func()) {
 	var undo []func()
 	for _, what := range []int{kern.LimitAS, kern.LimitData, kern.LimitMemlock, kern.LimitSigpending} {
 		l := limits[what]
-		if l.Hard != procfs.Unlimited && what != kern.LimitMemlock && kern.MayLiftLimits() && (t.Proc.newborn || t.Proc.Region != nil) {
+		if l.Hard != procfs.Unlimited && what != kern.LimitMemlock && kern.MayLiftLimits() && t.Proc.Region != nil {
 			undo = append(undo, kern.LiftLimit(t.Proc.PID, what))
 		} else if l.Soft < l.Hard && set(what, l.Hard, l.Hard) {
 			undo = append(undo, func() { set(what, l.Soft, l.Hard) })
@@ -44,19 +43,4 @@ func (t *Thread) Roomy() (done func()) {
 			f()
 		}
 	}
-}
-
-// onStack is withBytes for a new process whose limits allow no further page. It borrows bytes at the
-// top of the stack, and restores them.
-func (t *Thread) onStack(b []byte, f func(mem.Addr) error) error {
-	at, old := mem.Addr(t.Regs.RSP)-mem.Addr(len(b)), make([]byte, len(b))
-	if _, err := t.Proc.ReadMemory(at, old); err != nil {
-		return err
-	}
-	_, err := t.Proc.WriteMemory(at, b)
-	if err == nil {
-		err = f(at)
-	}
-	_, err2 := t.Proc.WriteMemory(at, old)
-	return errors.Join(err, err2)
 }

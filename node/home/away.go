@@ -47,7 +47,6 @@ type away struct {
 	looking         atomic.Bool
 	called          atomic.Bool // observe is recalling the process
 	changes         atomic.Uint32
-	births          atomic.Int32 // number of its children in Home.births
 
 	exit      atomic.Pointer[history.Ending] // how the guest has ended, or nil
 	calledFor atomic.Pointer[string]         // image.Refusal.What of the last callHome
@@ -108,7 +107,7 @@ func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Nod
 	h.Watcher.Left(a.stay(), f.Members[0].Command)
 	h.mu.Lock()
 	r.away, r.Epoch, r.UID, r.Command = a, f.Epoch, a.uid, f.Members[0].Command
-	h.records[r.id] = r // tidy may have removed the record of a child that a guest has forked
+	h.records[r.id] = r // tidy may have removed it
 	h.mu.Unlock()
 	a.users.Add(1)
 	h.Spawn(func() { defer a.users.Done(); a.keepLease() })
@@ -208,7 +207,7 @@ func (a *away) end() {
 	a.mu.Unlock()
 	a.h.Watcher.Returned(a.stay())
 	conn.close()
-	sh.Close() // without a.mu: Close waits for adoptChild, which locks a.mu
+	sh.Close()
 	a.h.kin.returned(a.r.id, a.region)
 
 	go func() { // not awaited: a system call in the shadow may take for ever

@@ -2,7 +2,6 @@ package home
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"math"
 	"net"
@@ -10,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"mosix/homeproxy"
-	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -105,39 +102,6 @@ func TestHostThatOnlyWrites(t *testing.T) {
 		if f, err := s.Recv(10 * time.Second); err != nil || f.Type != wire.Grant {
 			t.Fatalf("frame of type %d, %v; want Grant", f.Type, err)
 		}
-	}
-}
-
-// TestEndDuringBirth: a process can end while its shadow hands over a new child.
-func TestEndDuringBirth(t *testing.T) {
-	g := page(t, there, 0, time.Minute)
-	pid := id.HomePID(os.Getpid())
-	sl := g.Slot(0)
-	sl.TID, sl.Epoch, sl.Seq, sl.Ret = uint32(pid), 3, 1, 1<<30 // its clone has returned this PID
-	f := &image.Family{Process: id.Process{Home: "n1", PID: pid}, Epoch: 3, Members: []image.Process{{PID: pid}}}
-	sh, err := shadow.Open(int(pid), g, f, slog.New(slog.DiscardHandler), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	a := &away{h: testHome(), r: &record{}, region: g, sh: sh, ended: make(chan struct{})}
-	sh.OnBorn = func(int, int, func(homeproxy.Blob)) error {
-		<-a.ended
-		if _, ok := a.use(); ok {
-			t.Error("the process has ended, and its region can be used")
-		}
-		return errors.New("it is no longer away")
-	}
-	sh.Step(func(m *homeend.Machine) {
-		if !m.Call(nil, pid, 1, homeproxy.Clone{}.Request(0), false) {
-			t.Error("the shadow lacks its thread")
-		}
-	})
-	ended := make(chan struct{})
-	go func() { a.end(); close(ended) }()
-	select {
-	case <-ended:
-	case <-time.After(10 * time.Second):
-		t.Fatal("the two wait for each other")
 	}
 }
 

@@ -31,7 +31,6 @@ const (
 	whyOff     = `The key or a rule says protect = "off".`
 	whyFamily  = "It has moved together with other processes."
 	whyOldHost = "The agent of its host is of an earlier release."
-	whyParent  = "It was created on its host by a process without a copy."
 	whyEarlier = "It had none when this agent started."
 )
 

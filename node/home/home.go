@@ -88,7 +88,6 @@ type Home struct {
 
 	mu      sync.Mutex
 	records map[id.Process]*record // processes that have moved, or are moving
-	births  map[id.Process]*birth  // children that are being settled
 	history []control.Move
 }
 
@@ -97,7 +96,7 @@ func New(o Options) *Home {
 	if o.Watcher == nil {
 		o.Watcher = unwatched{}
 	}
-	return &Home{Options: o, records: map[id.Process]*record{}, births: map[id.Process]*birth{}}
+	return &Home{Options: o, records: map[id.Process]*record{}}
 }
 
 // State returns the state of a process. ok is false if the process has not moved.

@@ -55,10 +55,7 @@ func (h *Home) serveGuest(s *ferry.Stream, f wire.Frame, host id.Node) (again bo
 	var b wire.AttachBody
 	err := wire.Decode(f.Payload, &b)
 	p := id.Process{Home: h.Node, PID: b.PID, Start: b.Start}
-	a, late := h.findSettled(p)
-	if late {
-		return false // the host connects again
-	}
+	a := h.find(p)
 	if err != nil || a == nil || a.epoch != f.Epoch || a.where != host {
 		h.Log.Warn("attach refused: no such process is away on that host", "process", p, "epoch", f.Epoch, "host", host)
 		_ = s.Send(wire.Kill, f.Epoch, nil)
@@ -281,7 +278,6 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		if out.s.Version() < wire.SinceOwed { // such a host uses these answers for too long, and loses late errors
 			req.Room, req.File = false, false
 		}
-		a.awaitChildren()
 		c.TID = a.numbers.Outer(c.TID)
 		var ok bool
 		if req.Nr == abi.SysExecveat {

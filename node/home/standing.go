@@ -56,7 +56,7 @@ func (r *record) takeUsageLocked(m *image.Process) {
 // attend connects the callbacks of a's shadow, and its copy.
 func (a *away) attend(sh *shadow.Shadow) error {
 	sh.OnDoubt = func(err error) { a.unprotect(fmt.Sprintf("Its copy could not be kept: %v.", err)) }
-	sh.OnBorn, sh.OnChange, sh.OnWritten, sh.OnOpened = a.adoptChild, a.rightsChanged, a.fileWritten, a.countersOpened
+	sh.OnChange, sh.OnWritten, sh.OnOpened = a.rightsChanged, a.fileWritten, a.countersOpened
 	sh.KeepNames(a.h.Names)
 	sh.Step(func(*homeend.Machine) { sh.Numbers = a.numbers }) // it already looks at its signals
 	sh.Bound(a.h.Groups.Of(sh.PID))

@@ -118,7 +118,7 @@ func (h *Home) lockReturning(from id.Node, offer ferry.Offer) (all []*away, rele
 		}
 	}()
 	for _, p := range offer.Family() {
-		a, _ := h.findSettled(p)
+		a := h.find(p)
 		if a == nil || a.where != from || offer.Epoch <= a.epoch {
 			return nil, nil, fmt.Errorf("%v is not away on %s, or the offer has an old epoch", p, from)
 		}

@@ -75,7 +75,7 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 		for pid, host := range tids {
 			i, ok := members[thaw.InDen(pid)]
 			if !ok && host == body.PID {
-				// a fork was not complete when the agent died: the parent repeats it
+				// an agent of 0235e809 has died during a fork: the parent repeats it
 				_ = kern.Kill(body.PID, 9)
 			}
 			if ok && host == body.PID {
@@ -100,11 +100,6 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 		}
 	}
 	for _, t := range tenants {
-		for _, parent := range tenants {
-			if parent.Guest.Lends(t.Guest.Process.PID) {
-				t.parent = parent
-			}
-		}
 		t.register()
 		t.Guest.Step((*hostend.Machine).Begin)
 		h.Log.Info("adopted a guest", "process", t.Guest.Process, "epoch", t.Guest.Epoch, "pid", t.Guest.PID)

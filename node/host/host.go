@@ -8,7 +8,6 @@
 // Locks, in the order in which they are taken:
 //
 //	copier.busy    held during a copy or a homecoming
-//	Den.birthMu    see package guest; held during Tenant.Born
 //	Host.mu        guards the tables of guests, and Tenant.trip
 //	Guest.mu       see package guest; held while it calls most methods of Tenant
 //	Tenant.mu      guards the connection of a guest with its home

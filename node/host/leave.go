@@ -67,20 +67,6 @@ func (t *Tenant) goHomeNext(ctx context.Context, cause string, how ferry.Manner)
 	}
 }
 
-// awaitOwnMemory waits until a guest stops sharing the memory of its parent. A guest shares it
-// between vfork (or posix_spawn) and execve. At home the child would have a copy, and the parent
-// would not see its writes.
-func (t *Tenant) awaitOwnMemory() error {
-	if t.Guest.Borrows() {
-		select {
-		case <-t.done:
-		case <-time.After(2 * time.Second):
-			return errors.New("it uses the memory of its parent (vfork) until it executes a program: try again later")
-		}
-	}
-	return nil
-}
-
 var errOnItsWay = errors.New("it is already on its way home")
 
 // SendHome moves a guest home, together with its family. It also returns nil if the guest has
@@ -94,10 +80,8 @@ func (t *Tenant) GoHome(ctx context.Context, cause string, must bool) error {
 }
 
 func (t *Tenant) goHome(ctx context.Context, cause string, how ferry.Manner) error {
-	if cause != api.CauseComeHome {
-		if err := t.awaitOwnMemory(); err != nil {
-			return err
-		}
+	if cause != api.CauseComeHome && !isClosed(t.done) && t.Guest.Borrows() { // at home its parent would not see its writes
+		return errors.New("it uses the memory of its parent (vfork) until it executes a program: try again later")
 	}
 	ts, end := t.beginTrip()
 	if ts == nil && isClosed(t.done) {

@@ -11,12 +11,10 @@ import (
 
 // lines is a pool of idle connections to homes. A new connection costs both nodes milliseconds, and
 // many guests live for less time than that. So the connection of an ended guest is kept for the
-// next guest. While guests create processes, one spare connection is kept ready.
+// next guest.
 type lines struct {
-	mu    sync.Mutex
-	idle  map[id.Node][]*line
-	birth map[id.Node]time.Time // when the last guest of each home was created here
-	spare map[id.Node]bool      // a spare connection is being made
+	mu   sync.Mutex
+	idle map[id.Node][]*line
 }
 
 // line is a connection that waits for a guest.
@@ -90,29 +88,6 @@ func (l *lines) take(home id.Node) *ferry.Stream {
 	}
 }
 
-// wantsSpare records that a guest of home was created here. It returns true if guests are created
-// often and no connection is idle. The caller must then open a spare connection and call madeSpare.
-func (l *lines) wantsSpare(home id.Node, now time.Time) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.birth == nil {
-		l.birth, l.spare = map[id.Node]time.Time{}, map[id.Node]bool{}
-	}
-	often := now.Sub(l.birth[home]) < lineIdle
-	l.birth[home] = now
-	if !often || l.spare[home] || len(l.idle[home]) > 0 {
-		return false
-	}
-	l.spare[home] = true
-	return true
-}
-
-func (l *lines) madeSpare(home id.Node) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.spare, home)
-}
-
 // connect opens a new service connection to home. Several guests can use it, one after the other.
 func (h *Host) connect(home id.Node) (*ferry.Stream, error) {
 	s, err := h.Dial(h.Context, home, transport.ProtoService)
@@ -124,17 +99,4 @@ func (h *Host) connect(home id.Node) (*ferry.Stream, error) {
 		return nil, err
 	}
 	return s, nil
-}
-
-// prepareLine makes a spare connection, if further guests of home are likely to be created soon.
-func (h *Host) prepareLine(home id.Node) {
-	if !h.lines.wantsSpare(home, time.Now()) {
-		return
-	}
-	h.Spawn(func() {
-		defer h.lines.madeSpare(home)
-		if s, err := h.connect(home); err == nil {
-			h.lines.keep(home, s)
-		}
-	})
 }

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"mosix/internal/id"
 	"mosix/node/ferry"
 )
 
@@ -82,37 +81,5 @@ func TestLateLine(t *testing.T) {
 	l.drop("n1", x)
 	if c.closed.Load() != 1 || l.take("n1") != nil {
 		t.Errorf("it was closed %d times", c.closed.Load())
-	}
-}
-
-// TestSpareLine: a spare connection is made when guests are created one soon after the other, and none
-// waits.
-func TestSpareLine(t *testing.T) {
-	var l lines
-	now := time.Now()
-	for i, c := range []struct {
-		after time.Duration
-		home  id.Node
-		want  bool
-	}{
-		{0, "n1", false},
-		{lineIdle + time.Second, "n1", false}, // seldom
-		{time.Second, "n3", false},            // the first of another home
-		{time.Second, "n1", true},
-		{time.Second, "n1", false}, // it is being made
-	} {
-		now = now.Add(c.after)
-		if got := l.wantsSpare(c.home, now); got != c.want {
-			t.Errorf("birth %d: %v", i, got)
-		}
-	}
-	l.madeSpare("n1")
-	l.keep("n1", ferry.NewStream(&lineConn{}))
-	if l.wantsSpare("n1", now.Add(time.Second)) {
-		t.Error("one waits already")
-	}
-	l.take("n1")
-	if !l.wantsSpare("n1", now.Add(2*time.Second)) {
-		t.Error("none waits")
 	}
 }

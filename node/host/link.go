@@ -6,10 +6,8 @@ import (
 	"time"
 
 	"mosix/homeproxy"
-	"mosix/homeproxy/guest"
 	"mosix/homeproxy/hostend"
 	"mosix/internal/id"
-	"mosix/internal/kern"
 	"mosix/internal/wire"
 	"mosix/node/api"
 	"mosix/node/ferry"
@@ -100,24 +98,6 @@ func (t *Tenant) WantCopy() { t.copier.ring() }
 // Masks implements guest.Link.
 func (t *Tenant) Masks(masks map[id.HomePID]uint64) {
 	t.send(wire.Masks, wire.Encode(wire.MasksBody{Masks: masks}))
-}
-
-// Born implements guest.Link. It registers a process that a guest has created here as a new guest.
-func (t *Tenant) Born(b guest.Newborn) error {
-	c := &Tenant{h: t.h, uid: t.uid, Command: t.Command, Came: t.Came, done: make(chan struct{}), parent: t}
-	o := b.Options
-	o.Link, o.Events = c, t.h.Recorder("host", o.Process, o.Epoch)
-	g, err := guest.New(o)
-	if err != nil {
-		return err
-	}
-	// Home waits at most MoveLease for the new guest to attach. So the guest must not live longer
-	// than that unless it attaches.
-	g.SetDeadline(uint64(kern.Now(kern.ClockBoottime) + int64(t.h.MoveLease)))
-	c.Guest = g
-	c.register()
-	g.Step((*hostend.Machine).Begin)
-	return nil
 }
 
 // Died implements guest.Link. It sends the wait status to home every 300 ms until home answers with

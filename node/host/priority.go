@@ -46,7 +46,5 @@ func (t *Tenant) followPriorities(of map[id.HomePID]wire.Priority) {
 			h.Log.Debug("cannot set the priority of a guest", "process", t.Guest.Process, "err", err)
 		}
 	}
-	if t.parent == nil { // only the first guest sets the weight: its children share its control group
-		h.weigh(t.Guest.Den.Cgroups, int(of[t.Guest.Leader].Nice))
-	}
+	h.weigh(t.Guest.Den.Cgroups, int(of[t.Guest.Leader].Nice))
 }

@@ -35,8 +35,7 @@ type Tenant struct {
 
 	h       *Host
 	uid     uint32       // UID of the process at home
-	parent  *Tenant      // the guest that has created this one here; nil: it arrived from home
-	family  *family      // nil: it came alone, or was created here
+	family  *family      // nil: it came alone
 	calls   int          // number of forwarded close calls; guarded by Guest.mu
 	ahead   sentAhead    // guarded by Guest.mu
 	lowered bool         // a thread has less than the ordinary priority
@@ -180,9 +179,6 @@ func (t *Tenant) forget() {
 		t.lend()
 		t.Guest.Kill()
 		t.Guest.AwaitEnd(time.Second)
-		if t.parent != nil {
-			t.parent.Guest.Parted(t.Guest.Process.PID)
-		}
 		t.Guest.Stop()
 		_, done := t.barCopies() // a copy may still use the guest's files
 		t.Guest.Close()
@@ -234,9 +230,6 @@ func (t *Tenant) attach() error {
 		return err
 	}
 	defer s.Close()
-	if t.parent != nil {
-		t.h.prepareLine(t.Guest.Process.Home)
-	}
 	if f.Type == wire.Kill {
 		t.h.Log.Warn("home no longer accepts this guest: killing the guest", "process", t.Guest.Process, "epoch", t.Guest.Epoch)
 		t.h.Spawn(t.forget)

@@ -18,8 +18,7 @@ import (
 // home. The figures have no limits.
 func TestBenches(t *testing.T) {
 	bothSizes(t)
-	// A protected guest goes home to fork, which ends bench exec.
-	c := up(t, lab.Options{Name: "benches", Nodes: 2, Protect: "off"})
+	c := up(t, lab.Options{Name: "benches", Nodes: 2})
 	type times struct {
 		MedianUS float64 `json:"median_us"`
 	}

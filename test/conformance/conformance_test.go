@@ -157,15 +157,6 @@ func TestConformance(t *testing.T) {
 	conform(t, runner, AtHome, Forwarded, Moving)
 }
 
-// TestConformanceUnprotected runs the cases that fork with protect = "off". Only then does a guest fork
-// on its host.
-func TestConformanceUnprotected(t *testing.T) {
-	feature.Need(t, feature.Root)
-	some := *suite(t)
-	some.Cases = slices.DeleteFunc(slices.Clone(some.Cases), func(c Case) bool { return !slices.Contains(forks, c.String()) })
-	conform(t, startRunner(t, &some, lab.Options{Name: "conformance-off", Protect: "off"}), Forwarded, Moving)
-}
-
 // startRunner returns a runner for s in a new lab of three nodes.
 func startRunner(t *testing.T, s *Suite, o lab.Options) *Runner {
 	o.Nodes, o.Bind = 3, s.Files

@@ -3,15 +3,13 @@ package conformance
 // A case that comes home passes there, and proves nothing about a host from then on. So each case must
 // stay away in mode Forwarded, unless a table of this file lists it.
 
-// comesHome lists the cases that come home even without protection, with the reason that the agent logs.
+// comesHome lists the cases that come home for other calls, with the reason that the agent logs.
 // That is mostly a system call that only home can serve with these arguments.
 var comesHome = map[string]string{
 	"signals/signalfd_reads_an_earlier_signal":        "signalfd",
 	"channels/memfd_by_a_socket_is_what_is_mapped":    "mmap",
 	"channels/splice_tee_and_vmsplice":                "vmsplice",
-	"clone/clone3_pidfd":                              forFork,
 	"clone/clone_child_settid_and_cleartid":           "mmap",
-	"clone/clone_refuses_nonsense":                    forFork,
 	"files/fcntl_flags":                               "fcntl",
 	"files/readv_and_writev":                          "readv",
 	"identity/posix_timer_of_one_thread":              "timer_create",
@@ -30,7 +28,6 @@ var comesHome = map[string]string{
 	"memory/guard_pages_fault":                        "madvise",
 	"memory/madvise_dontneed_forgets":                 "madvise",
 	"memory/memfd_mapped_twice":                       "mmap",
-	"memory/memfd_of_a_child":                         "mmap",
 	"memory/mincore_and_advice_on_a_mapped_file":      "mincore",
 	"memory/mlock_is_counted":                         "mlock",
 	"memory/mmap_refuses":                             "mmap",
@@ -62,7 +59,6 @@ var comesHome = map[string]string{
 	"self/smaps_counts_pages":                         "openat",
 	"self/status_in_pieces":                           "readv",
 	"sockets/lengths_without_a_buffer":                "getsockname",
-	"writes/null_is_null_as_long_as_it_is_there":      "write",
 }
 
 // mayComeHome lists the cases that come home only on some machines or in some runs, with the condition.
@@ -79,17 +75,18 @@ var mayComeHome = map[string]string{
 	"threadsignals/a_timer_that_is_not_heard_signals_once":  "the host must see the timer overrun while its signal is blocked",
 }
 
-// forks lists the cases that protection brings home, because they create a process.
-// TestConformanceUnprotected runs them again.
+// forks lists the cases that come home because they create a process.
 var forks = []string{
 	"blocked/blocked_signal_cuts_no_transfer",
 	"blocked/transfers_keep_their_order",
 	"blocked/wait4_for_a_child",
 	"blocked/wait_with_a_blocked_signal",
+	"clone/clone3_pidfd",
 	"clone/clone_exit_signal_of_choice",
 	"clone/clone_files_shares_descriptors",
 	"clone/clone_fs_shares_cwd_and_umask",
 	"clone/clone_parent_makes_a_sibling",
+	"clone/clone_refuses_nonsense",
 	"clone/clone_without_exit_signal_needs_wclone",
 	"clone/exit_of_a_thread_ends_the_process",
 	"clone/fork_in_a_thread_copies_that_thread_alone",

@@ -59,7 +59,7 @@ func (r *Runner) followLogs() (read func() (string, error), err error) {
 // homeward.go. why is "" if the case stayed away.
 func checkPlace(name string, protected bool, why string) error {
 	want := comesHome[name]
-	if protected && slices.Contains(forks, name) {
+	if slices.Contains(forks, name) {
 		want = forFork
 	}
 	switch {

@@ -32,7 +32,7 @@ func TestCheckPlace(t *testing.T) {
 		{"unlisted", true, "", true}, {"unlisted", true, forFork, false},
 		{"unlisted", true, strain, true}, {"unlisted", false, strain, false},
 		{forking, true, forFork, true}, {forking, true, "", false},
-		{forking, false, "", true}, {forking, false, forFork, false},
+		{forking, false, "", false}, {forking, false, forFork, true},
 		{locking, true, "mlock", true}, {locking, true, "mmap", false}, {locking, false, "", false},
 	} {
 		if err := checkPlace(x.name, x.protected, x.why); (err == nil) != x.ok {

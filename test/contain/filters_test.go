@@ -67,16 +67,15 @@ func TestFilters(t *testing.T) {
 	b.dies(fmt.Sprint("call ", syscall.SYS_MPROTECT, 4096), 128+int(syscall.SIGSYS))
 }
 
-// TestFilterOfAChild: a child that is created on the host has the filter of its parent.
+// TestFilterOfAChild: a child of a process that was away has the filter of its parent.
 func TestFilterOfAChild(t *testing.T) {
-	// Only an unprotected guest forks on its host.
-	b := start(t, up(t, lab.Options{Protect: "off"}))
+	b := start(t, up(t, lab.Options{}))
 	b.forbid(syscall.SYS_GETPPID, fails)
 	b.move("n2")
 	if got := b.ask("child"); !strings.HasSuffix(got, " of 255") {
 		b.fail("the child's getppid has not failed: %q", got)
 	}
-	b.isOn("n2")
+	b.isOn("n1")
 }
 
 func TestFilterThatForbidsAMove(t *testing.T) {

@@ -71,16 +71,6 @@ func TestQuota(t *testing.T) {
 	b.refused(eligible.CgroupLimit, group.Path)
 }
 
-// TestChildUnderQuota: a child would share the limit, so the process comes home for it.
-func TestChildUnderQuota(t *testing.T) {
-	// A protected guest comes home for every fork.
-	b := start(t, up(t, lab.Options{Protect: "off"}))
-	must(t, b.enter("cpu").LimitCPUs(0.5))
-	b.move("n2")
-	b.ask("child")
-	b.isOn("n1")
-}
-
 // TestFreezer: the program cannot tell a frozen group from a slow machine.
 func TestFreezer(t *testing.T) {
 	for name, x := range map[string]struct{ controller, file, frozen, thawed string }{

@@ -162,7 +162,7 @@ func (e series) run(t *testing.T, c *cluster.Cluster, disks map[string]*disk) {
 func TestFound(t *testing.T) {
 	t.Parallel()
 	t.Run("default", func(t *testing.T) { replayFound(t, "") })
-	// Most were found without protection, where guests fork on their hosts and home holds no write.
+	// Most were found without protection, where home holds no write.
 	t.Run("unprotected", func(t *testing.T) { replayFound(t, "off") })
 }
 

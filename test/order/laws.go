@@ -165,7 +165,7 @@ var States = map[string][]State{
 		{"Uncopied", "Its call is an effect, and waits for a copy.", "Computing, Parked"},
 		{"Working", "The agent prepares the file of its `mmap`.", "Computing, AtHome, Answered, Kept"},
 		{"Answered", "It gets its answer now or, with a restart code or waiting signals, in a stop.", "Computing"},
-		{"Kept", "It waits for the move home, or for its new thread or child.", "Computing, AtHome, Answered"},
+		{"Kept", "It waits for the move home, or for its new thread.", "Computing, AtHome, Answered"},
 		{"Retired", "It is the leader, and has called `exit` before the other threads.", "Computing"},
 	},
 }

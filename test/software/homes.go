@@ -10,7 +10,7 @@ import (
 // server, may come home, with the reason. Any other call that brings them home is a fault, because
 // common programs must be able to stay away. docs/limits.md names each of them.
 var Reasons = map[string]string{
-	"clone":   "the guest shares memory with other processes, or has no room for another thread",
+	"clone":   "it creates a process, or has no room for another thread",
 	"clone3":  "as clone",
 	"fork":    "as clone",
 	"vfork":   "as clone",

@@ -175,10 +175,16 @@ func TestTimeOfEndedChild(t *testing.T) {
 	s, err := Up(lab.Options{Name: "childtime", Protect: string(config.ProtectOff)})
 	must(t, err)
 	defer func() { must(t, s.Down()) }()
-	cmd, out := startPerl(t, s, `$SIG{USR1} = sub { $go++ }; print "\n"; sleep 1 until $go;
-		pipe R, W; if (!fork) { do { $x++ for 1..1e6 } until (times)[0] > 0.5; exit } close W; <R>; print "ended\n";
-		sleep 1 until $go == 2; wait; print((times)[2] >= 0.4 ? "counted" : "lost")`)
-	must(t, cmd.Signal(syscall.SIGUSR1))
+	cmd, out := startPerl(t, s, `$SIG{USR1} = sub { $go++ }; pipe R, W;
+		if (!($child = fork)) { sleep 1 until $go; do { $x++ for 1..1e6 } until (times)[0] > 0.5; exit }
+		close W; print "\n$child\n"; <R>; print "ended\n";
+		sleep 1 until $go; wait; print((times)[2] >= 0.4 ? "counted" : "lost")`)
+	var child int
+	_, err = fmt.Fscanln(out, &child)
+	must(t, err)
+	must(t, s.send(t.Context(), child, "n2"))
+	_, err = s.Shell("n1", cluster.User1, fmt.Sprint("kill -USR1 ", child))
+	must(t, err)
 	_, err = out.ReadString('\n')
 	must(t, err)
 	_, err = s.AgentKill("n1")

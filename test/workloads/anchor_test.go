@@ -147,11 +147,9 @@ func TestAnchorIsUnmapped(t *testing.T) {
 	s.do("count 10")
 }
 
-// TestForkAfterUnmap: a process that has unmapped all its anchored memory comes home to fork. The shadow
-// of a child would still have that memory, and the child's own pages could overwrite it.
+// TestForkAfterUnmap: a process that has unmapped all its anchored memory can fork.
 func TestForkAfterUnmap(t *testing.T) {
-	// A protected guest comes home for every fork.
-	s := startSharer(t, unprotected)
+	s := startSharer(t, byDefault)
 	s.do("unmap")
 	s.do("fork")
 	s.is(api.ProcessHome, "fork")

@@ -24,20 +24,13 @@ import (
 // TestAnotherKernel moves to a node that treats every vDSO as that of another kernel. Programs then
 // use the vDSO of their home, and must see no difference.
 func TestAnotherKernel(t *testing.T) {
-	t.Run("default", func(t *testing.T) {
-		moveToAnotherKernel(t, byDefault, "clocks", "timers", "sleep", "waits", "world", "cputime", "signals", "threads", "children", "areas", "maps", "family", "goruntime", "python")
-	})
-	// Only an unprotected guest forks on its host.
-	t.Run("unprotected", func(t *testing.T) { moveToAnotherKernel(t, unprotected, "children", "cputime") })
-}
-
-func moveToAnotherKernel(t *testing.T, protect string, names ...string) {
+	names := []string{"clocks", "timers", "sleep", "waits", "world", "cputime", "signals", "threads", "children", "areas", "maps", "family", "goruntime", "python"}
 	list := slices.DeleteFunc(Table(), func(w Workload) bool { return !slices.Contains(names, w.Name) })
 	if len(list) != len(names) {
 		t.Fatalf("only %d of %d workloads are in the table", len(list), len(names))
 	}
 	files, _ := programs.BuildAll(list)
-	c := cluster.Start(t, lab.Options{Name: "kernels", Nodes: 2, Protect: protect, Bind: files})
+	c := cluster.Start(t, lab.Options{Name: "kernels", Nodes: 2, Bind: files})
 	point := thaw.VDSODiffers.Name()
 	if err := c.Arm("n2", point+" error"); err != nil {
 		t.Fatal(err)

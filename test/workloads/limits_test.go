@@ -13,10 +13,9 @@ import (
 	"mosix/test/cluster"
 )
 
-// TestUserLimitAfterRestart: a new agent on the host counts adopted guests for their user, also
-// those that were forked there.
+// TestUserLimitAfterRestart: a new agent on the host counts adopted guests for their user.
 func TestUserLimitAfterRestart(t *testing.T) {
-	// Only an unprotected guest forks on its host.
+	// The next agent must serve the guests. A protected one may continue from its copy instead.
 	c := cluster.Start(t, lab.Options{Name: "userlimit", Nodes: 2, Protect: unprotected, Policy: "none",
 		Configure: func(_ id.Node, c *config.Config) { c.Guests.User.Most = 2 }})
 	start := func(as lab.As, line string) int {
@@ -39,15 +38,10 @@ func TestUserLimitAfterRestart(t *testing.T) {
 		}
 		return r.Result == api.ResultMoved
 	}
-	// The shell waits for a line from the pipe. Then it forks a subshell, which waits for ever.
-	if out, err := c.Shell("n1", cluster.User1, "mkfifo go never"); err != nil {
-		t.Fatal(out, err)
-	}
-	if !move(cluster.User1, start(cluster.User1, "sh -c 'read x < go; (: > forked; read x < never); exit'")) {
-		t.Fatal("the first guest was refused")
-	}
-	if out, err := c.Shell("n1", cluster.User1, "timeout 60 sh -c 'echo > go; until [ -e forked ]; do sleep 0.05; done'"); err != nil {
-		t.Fatal(out, err)
+	for range 2 {
+		if !move(cluster.User1, start(cluster.User1, "sleep 600")) {
+			t.Fatal("one of the first two guests was refused")
+		}
 	}
 	if _, err := c.AgentKill("n2"); err != nil {
 		t.Fatal(err)

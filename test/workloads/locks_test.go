@@ -18,8 +18,7 @@ import (
 // after a crash and a restart of the agent.
 func TestWhatTheUserSaidHolds(t *testing.T) {
 	cluster.Parallel(t)
-	// Only an unprotected guest forks on its host.
-	c := cluster.Start(t, lab.Options{Name: "holds", Nodes: 2, Protect: unprotected, Policy: "none", Configure: func(_ id.Node, conf *config.Config) {
+	c := cluster.Start(t, lab.Options{Name: "holds", Nodes: 2, Policy: "none", Configure: func(_ id.Node, conf *config.Config) {
 		conf.Rules = "/tmp/rules.toml" // path inside the node
 	}})
 	prints := func(line string) (out string) {
@@ -41,7 +40,6 @@ func TestWhatTheUserSaidHolds(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// The script forks without execve, so that the children of a guest are guests too.
 	prints(`printf '[[rule]]\ncommand = "the_nightly_job.py"\nrequire = "cpus > 9999"\n' >/tmp/rules.toml; cat >job.py <<'E'
 import os, sys, time
 while not os.path.exists(sys.argv[1]): time.sleep(0.05)

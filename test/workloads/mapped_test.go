@@ -68,7 +68,7 @@ func TestViewedDuringMove(t *testing.T) {
 // TestCopyIsNeverOld: a process reads a file through a mapping, and another one writes it through a
 // mapping. A step is a request to the reader (r) or the writer (w), or an action of the test.
 func TestCopyIsNeverOld(t *testing.T) {
-	bothWays(t, testCopyIsNeverOld) // a protected guest comes home to fork
+	bothWays(t, testCopyIsNeverOld) // only the shadow of an unprotected process frees its memory
 }
 
 func testCopyIsNeverOld(t *testing.T, protect string) {

@@ -152,7 +152,7 @@ func moveToN2(t *testing.T, c *cluster.Cluster, pid int) {
 // TestNames lets processes at home and away change names and ask about them, in a random order. Each
 // answer must be the one that home gives, also if the host has answered.
 func TestNames(t *testing.T) {
-	bothWays(t, testNames) // a protected guest comes home to fork
+	bothWays(t, testNames) // after a crash, a protected guest may continue at home
 }
 
 func testNames(t *testing.T, protect string) {
@@ -219,7 +219,7 @@ func TestNamesAreKept(t *testing.T) {
 // TestPositions lets processes away read a file here and there, while others write to it, agents die and
 // the processes move.
 func TestPositions(t *testing.T) {
-	bothWays(t, testPositions) // a protected guest comes home to fork
+	bothWays(t, testPositions) // after a crash, a protected guest may continue at home
 }
 
 func testPositions(t *testing.T, protect string) {
@@ -231,9 +231,9 @@ func testPositions(t *testing.T, protect string) {
 			}
 		}
 	}
-	whileDisturbed(t, c, ns[1].pid, soak.Size(4, 8), func(kills bool) {
+	whileDisturbed(t, c, ns[1].pid, soak.Size(4, 8), func(bool) {
 		for _, n := range ns[1:] {
-			n.must(t, c, fmt.Sprint("wander 20 ", !kills)) // a fork can fail if an agent is killed: docs/limits.md
+			n.must(t, c, "wander 20")
 		}
 	})
 }
@@ -341,8 +341,7 @@ func whileDisturbed(t *testing.T, c *cluster.Cluster, pid, times int, step func(
 // TestNamesWithSharedDirectory: a child changes the working directory of its parent (CLONE_FS). The
 // parent must not get answers from the old one.
 func TestNamesWithSharedDirectory(t *testing.T) {
-	// Only an unprotected guest forks on its host.
-	_, ns := startNamers(t, unprotected)
+	_, ns := startNamers(t, byDefault)
 	asks := []string{"mkdir one", "mkdir two", "create one/file", "cd one"}
 	for range 50 { // until the host knows the answer
 		asks = append(asks, "exists file")

@@ -95,7 +95,7 @@ func TestCrashBeforeEarlyAnswer(t *testing.T) {
 // TestSmallFilesInOrder lets a process at home replace a file again and again. Readers away get whole
 // editions, and never an older one than they know of. Agents die, the link breaks, and a reader moves.
 func TestSmallFilesInOrder(t *testing.T) {
-	bothWays(t, testSmallFilesInOrder) // a protected guest comes home to fork
+	bothWays(t, testSmallFilesInOrder) // after a crash, a protected guest may continue at home
 }
 
 func testSmallFilesInOrder(t *testing.T, protect string) {
@@ -103,7 +103,7 @@ func testSmallFilesInOrder(t *testing.T, protect string) {
 	ns[0].must(t, c, "churn")
 	whileDisturbed(t, c, ns[1].pid, soak.Size(4, 8), func(kills bool) {
 		births := 1
-		if kills { // a birth can fail if an agent is killed: docs/limits.md
+		if kills { // a new thread can fail if an agent is killed: docs/limits.md
 			births = 0
 		}
 		for _, n := range ns[1:3] {

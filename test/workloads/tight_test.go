@@ -13,7 +13,7 @@ import (
 // TestTightLimits: a process uses up a resource limit, before or after it leaves. Its calls must give
 // the results of a twin that stays at home. A move may be refused, but the process must get home.
 func TestTightLimits(t *testing.T) {
-	bothWays(t, testTightLimits) // a protected guest comes home to fork
+	bothWays(t, testTightLimits) // only the shadow of an unprotected process frees its memory
 }
 
 func testTightLimits(t *testing.T, protect string) {

@@ -122,7 +122,7 @@ func same(t *testing.T, how string, native, r Result) {
 // time, in one lab.
 func TestMoved(t *testing.T) { mover = moveAll(t, byDefault, Table()) }
 
-// TestMovedUnprotected repeats the workloads that fork. Only an unprotected guest forks on its host.
+// TestMovedUnprotected repeats the workloads that fork. Without a copy, all memory goes home for that.
 func TestMovedUnprotected(t *testing.T) {
 	names := []string{"children", "comehome", "cputime"}
 	moveAll(t, unprotected, slices.DeleteFunc(Table(), func(w Workload) bool { return !slices.Contains(names, w.Name) }))

@@ -139,8 +139,7 @@ func (a *app) benchExecCommand() *cobra.Command {
 		Use:   "exec",
 		Short: "Measure how long a program that is away needs to start others",
 		Long: `Measure how long a program needs to create a process, and to start the program "true" in it.
-A protected process comes home to do that. So this needs protect = "off", which its own lab has.`,
-		Annotations: map[string]string{labProtect: "off"},
+A program that is away comes home to do that. The times include this move, but not the way back.`,
 	}, 10, func() error { return nil }, planExec)
 }
 
@@ -160,10 +159,10 @@ func planExec(b *benchPair) ([]*benchItem, error) {
 		return append(calls, probe.Call{Nr: syscall.SYS_EXIT_GROUP, Args: [6]uint64{0}, Low: low, High: high})
 	}
 	run := func(what string, does []probe.Call) *benchItem {
-		return repeated(what, p.Calls(
+		return comingHome(what, p.Calls(
 			probe.Call{Nr: syscall.SYS_FORK, Low: 1, High: math.MaxInt32, Child: does},
 			probe.Call{Nr: syscall.SYS_WAIT4, Args: [6]uint64{^uint64(0), status}, Low: 1, High: math.MaxInt32, Sum: probe.Sum{At: status, Size: 8}},
-		), execsOnce, 0)
+		), execsOnce)
 	}
 	failed := probe.Call{Nr: syscall.SYS_EXIT_GROUP, Args: [6]uint64{127}, Low: low, High: high}
 	return []*benchItem{

@@ -58,6 +58,9 @@ type benchItem struct {
 	// that p has read.
 	do func(p *probe.Process, round int) ([]time.Duration, uint64, error)
 
+	// trips is set if do brings the program home. A round then calls do so often, and moves the program back each time.
+	trips int
+
 	home, away, tls []time.Duration
 }
 
@@ -77,6 +80,13 @@ func repeated(what string, calls probe.Calls, n int, pause time.Duration) *bench
 		a, err := p.Do(calls, n, pause)
 		return a.Times, a.Sum, err
 	}}
+}
+
+// comingHome is like repeated, for calls that bring the program home.
+func comingHome(what string, calls probe.Calls, n int) *benchItem {
+	it := repeated(what, calls, 1, 0)
+	it.trips = n
+	return it
 }
 
 // benchPair measures a program that runs twice: at home and on another node.
@@ -102,9 +112,6 @@ type benchPair struct {
 	after  func() error // hook that runs after the last round
 }
 
-// labProtect is the annotation of a command whose lab needs another value of protect than the default.
-const labProtect = "protect"
-
 // pairCommand adds the flags, help text and action of a pair benchmark to c. plan adds files, data
 // and calls to the pair, and returns the items to measure.
 func (a *app) pairCommand(c *cobra.Command, repeat int, check func() error, plan func(*benchPair) ([]*benchItem, error)) *cobra.Command {
@@ -127,7 +134,7 @@ lab of two nodes for this (needs root).`
 		}
 		st, err := b.benchStatus(ctx)
 		if errors.Is(err, control.ErrUnreachable) && b.to == "" {
-			return a.benchInLab(ctx, err, lab.Options{Nodes: 2, Policy: "none", Protect: c.Annotations[labProtect]}, sameCommand(c, "--to=n2"), nil)
+			return a.benchInLab(ctx, err, lab.Options{Nodes: 2, Policy: "none"}, sameCommand(c, "--to=n2"), nil)
 		}
 		if err != nil {
 			return err
@@ -274,22 +281,35 @@ func (b *benchPair) round(ctx context.Context, round int, items []*benchItem) er
 		}
 	}
 	for _, it := range items {
-		times, want, err := it.do(b.home, round)
-		if err != nil {
-			return fmt.Errorf("%s at home: %w", it.what, err)
+		for i := range max(it.trips, 1) {
+			if err := b.compare(ctx, it, round, i == 0); err != nil {
+				return err
+			}
 		}
-		it.home = append(it.home, times...)
-		it.tls = append(it.tls, b.link.measure(ctx, it.bytes)...)
-		times, got, err := it.do(b.away, round)
-		if err != nil {
-			return fmt.Errorf("%s on %s: %w", it.what, b.target, err)
-		}
-		if got != want {
-			return fmt.Errorf("%s on %s: the program got other data than at home", it.what, b.target)
-		}
-		it.away = append(it.away, times...)
 	}
 	return b.stillThere(ctx)
+}
+
+// compare calls it.do at home and away.
+func (b *benchPair) compare(ctx context.Context, it *benchItem, round int, withTLS bool) error {
+	times, want, err := it.do(b.home, round)
+	if err != nil {
+		return fmt.Errorf("%s at home: %w", it.what, err)
+	}
+	if it.home = append(it.home, times...); withTLS {
+		it.tls = append(it.tls, b.link.measure(ctx, it.bytes)...)
+	}
+	times, got, err := it.do(b.away, round)
+	if err != nil {
+		return fmt.Errorf("%s on %s: %w", it.what, b.target, err)
+	}
+	if got != want {
+		return fmt.Errorf("%s on %s: the program got other data than at home", it.what, b.target)
+	}
+	if it.away = append(it.away, times...); it.trips > 0 {
+		_, err = b.send(ctx, b.away, string(b.target), api.Precopy)
+	}
+	return err
 }
 
 // stillThere fails if b.away has left the target, because its times are then invalid.

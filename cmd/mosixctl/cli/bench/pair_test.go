@@ -23,7 +23,7 @@ func TestBenchOfPairs(t *testing.T) {
 		moves       int
 	}{
 		{[]string{"call"}, 12, 2 * callOften, 2},
-		{[]string{"exec"}, 2, 2 * execsOnce, 1},
+		{[]string{"exec"}, 2, 2 * execsOnce, 1 + 2*2*execsOnce},
 		{[]string{"file", "--size", "300KiB", "--files", "4"}, 4, 2 * 4, 1},
 	} {
 		t.Run(tc.args[0], func(t *testing.T) {

@@ -121,11 +121,11 @@ static void took(const char *what, long got, const char *text, long n)
 }
 
 /* wander reads the open file here and there, in all ways that move its position. */
-static void wander(int times, int forks)
+static void wander(int times)
 {
 	static char text[1 << 17];
 	struct stat s;
-	int other, status;
+	int other;
 	if (kept < 0 || fstat(kept, &s) != 0 || !S_ISREG(s.st_mode))
 		return;
 	while (times-- > 0) {
@@ -139,16 +139,6 @@ static void wander(int times, int forks)
 			other = dup(kept);
 			took("read of a copy", read(other, text, n), text, n);
 			close(other);
-			break;
-		case 2:
-			if (!forks)
-				break;
-			other = fork();
-			if (other == 0)
-				_exit(read(kept, text, 7) < 0);
-			if (other < 0 || waitpid(other, &status, 0) != other || status != 0)
-				printf("bad: the child has failed: %d\n", errno);
-			where += where >= s.st_size ? 0 : s.st_size - where < 7 ? s.st_size - where : 7;
 			break;
 		case 3:
 		case 4:
@@ -454,24 +444,6 @@ static void collect(int n)
 		printf("bad: %d signals are missing\n", n);
 }
 
-/* bear creates a child and sends it a signal at once. The child must get it, and the parent not. */
-static void bear(void)
-{
-	sigset_t set, old;
-	int status = 0, child;
-	sigemptyset(&set);
-	sigaddset(&set, SIGUSR1);
-	sigprocmask(SIG_BLOCK, &set, &old);
-	signal(SIGUSR1, tick);
-	if ((child = fork()) == 0)
-		_exit(sigtimedwait(&set, 0, &(struct timespec){.tv_sec = 60}) == SIGUSR1 ? 7 : 1);
-	if (child < 0 || kill(child, SIGUSR1) != 0 || waitpid(child, &status, 0) != child || status != 7 << 8)
-		printf("bad: child %d has ended with status %#x: %d\n", child, status, errno);
-	if (sigtimedwait(&set, 0, &(struct timespec){0}) > 0)
-		printf("bad: the parent has the signal of its child\n");
-	sigprocmask(SIG_SETMASK, &old, 0);
-}
-
 int main(void)
 {
 	char s[1000], out[1000], truth[1000], way[1100];
@@ -492,8 +464,6 @@ int main(void)
 			scan(a, atol(b));
 		else if (!strcmp(op, "scanticks") && b)
 			ticks(50000), scan(a, atol(b)), ticks(0);
-		else if (!strcmp(op, "bear"))
-			bear();
 		else if (!strcmp(op, "bulk"))
 			bulk(a);
 		else if (!strcmp(op, "queue"))
@@ -504,7 +474,7 @@ int main(void)
 			for (int i = atoi(a); i > 0; i--)
 				took("read", read(kept, out, 100), out, 100);
 		else if (!strcmp(op, "wander"))
-			wander(atoi(a), !b || !strcmp(b, "true"));
+			wander(atoi(a));
 		else if (!strcmp(op, "follow"))
 			printf("%d questions\n", follow(atoi(a)));
 		else if (ask(op, AT_FDCWD, a, out)) {

@@ -79,11 +79,11 @@ static void age(void)
 }
 
 /* probe makes a call that only home can answer. f has been read up to the offset at. */
-static void probe(int f, long at, int flags, int forks)
+static void probe(int f, long at, int flags)
 {
-	int other, status;
+	int other;
 	long w;
-	switch (rand() % 5) {
+	switch (rand() % 4) {
 	case 0:
 		other = dup(f);
 		check(other != f && lseek(other, 0, SEEK_CUR) == at);
@@ -96,13 +96,6 @@ static void probe(int f, long at, int flags, int forks)
 	case 2:
 		check(preadv(f, &(struct iovec){&w, 8}, 1, 0) == 8 && (at == 0 || w == words[0]));
 		break;
-	case 3:
-		if (!forks)
-			break;
-		if ((other = fork()) == 0)
-			_exit(lseek(f, 0, SEEK_CUR) != at);
-		check(other > 0 && waitpid(other, &status, 0) == other && status == 0);
-		break;
 	default:
 		other = open("/dev/null", O_RDONLY);
 		check(other >= 0 && other != f);
@@ -111,7 +104,7 @@ static void probe(int f, long at, int flags, int forks)
 }
 
 /* slurp reads doc and returns its edition. One call in odds goes home; 0: none. */
-static long slurp(int odds, int forks)
+static long slurp(int odds)
 {
 	int flags = O_RDONLY | (rand() % 2 ? O_CLOEXEC : 0) | (rand() % 2 ? O_NONBLOCK : 0), f = open("doc", flags);
 	struct stat before, after;
@@ -122,7 +115,7 @@ static long slurp(int odds, int forks)
 	check(!isatty(f) && errno == ENOTTY);
 	do {
 		if (odds && rand() % odds == 0)
-			probe(f, at, flags, forks);
+			probe(f, at, flags);
 		if (rand() % 8 == 0)
 			check(lseek(f, -8, SEEK_END) == WORDS * 8 - 8 && lseek(f, at, SEEK_SET) == at);
 		long want = 8 * (1 + rand() % WORDS), left = sizeof words - at;
@@ -178,23 +171,23 @@ static void *pipes(void *unused)
 }
 
 /* follow reads the number of an edition in the file "board". Then doc must not be older. */
-static void follow(int forks)
+static void follow(int births)
 {
 	pthread_t second;
 	long seen = 0;
-	int board = open("board", O_RDONLY), threads = rand() % 3 == 0;
+	int board = open("board", O_RDONLY), threads = births && rand() % 3 == 0;
 	lowest = threads ? -1 : board + 1;
 	ends = 0;
-	check(!threads || !forks || pthread_create(&second, 0, pipes, 0) == 0);
+	check(!threads || pthread_create(&second, 0, pipes, 0) == 0);
 	check(pread(board, &seen, 8, 0) == 8);
 	for (int i = 0; i < 100; i++) {
-		long e = slurp(100, forks && !threads);
+		long e = slurp(100);
 		if (e < seen)
 			printf("bad: edition %ld after %ld\n", e, seen);
 		seen = e;
 	}
 	ends = 1;
-	if (threads && forks)
+	if (threads)
 		pthread_join(second, 0);
 	close(board);
 	lowest = 3;
@@ -256,7 +249,7 @@ int main(void)
 			age();
 		else if (!strcmp(op, "slurp"))
 			for (int i = 0; i < 100; i++)
-				check(slurp(0, 1) == n);
+				check(slurp(0) == n);
 		else if (!strcmp(op, "steps"))
 			steps();
 		else if (!strcmp(op, "lines"))
