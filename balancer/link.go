@@ -18,7 +18,7 @@ type Rates struct{ Calls, Bytes, Forks float64 }
 const (
 	callCost = 60 * time.Microsecond
 	byteCost = 2e-9                 // seconds
-	forkCost = 5 * time.Millisecond // home makes the fork first
+	forkCost = 5 * time.Millisecond // for a fork or a new thread; Protection adds the moves of a fork
 )
 
 // Numbers of round trips.

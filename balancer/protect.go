@@ -16,7 +16,7 @@ type Protection struct {
 	Forced  float64 // system calls that must wait for a copy
 	Piped   float64 // bytes that it streams through pipes
 	Held    bool    // it has output that waits for the next copy
-	Forks   float64 // a protected guest comes home for each
+	Forks   float64 // a guest comes home for each, also if On is false
 }
 
 // Costs of a copy.
@@ -69,10 +69,13 @@ func (p Price) String() string {
 // PriceOn returns the price on host for a process that has the CPU time life ahead. The first copy is
 // free, because home keeps the memory of a process that leaves.
 func (p Protection) PriceOn(host Node, life time.Duration) (price Price) {
+	l, ahead := host.Link, max(life, time.Millisecond).Seconds()
+	if p.Forks > 0 {
+		price.Forks = p.Forks * 2 * DefaultCosts().Over(l).Of(p.Bytes).Seconds()
+	}
 	if !p.On {
 		return price
 	}
-	l, ahead := host.Link, max(life, time.Millisecond).Seconds()
 	fixed := copyFixed + l.RoundTrip.Seconds()
 	bytes, period := p.periodic(host)
 	between := min(period, ahead)
@@ -82,9 +85,6 @@ func (p Protection) PriceOn(host Node, life time.Duration) (price Price) {
 	} else {
 		late := max(0, l.carry(bytes)-period)
 		price.Copies = math.Floor(ahead/period) * (fixed + bytes*copyByte + late) / ahead
-	}
-	if p.Forks > 0 {
-		price.Forks = p.Forks * 2 * DefaultCosts().Over(l).Of(p.Bytes).Seconds()
 	}
 	price.Repeated = hostLossRate * between / 2
 	return price

@@ -81,10 +81,11 @@ const mostExposed = 256
 
 // exposureOf collects the facts that decide the price of protecting a process at home.
 func exposureOf(f eligible.Facts, protect config.Protect) (e agent.Exposure) {
-	if e.Files = f.Status.RSSFileBytes; protect == config.ProtectOff {
+	e.Files, e.Private = f.Status.RSSFileBytes, f.Status.VMRSSBytes-min(f.Status.RSSFileBytes, f.Status.VMRSSBytes)
+	if protect == config.ProtectOff {
 		return e
 	}
-	e.On, e.Strict, e.Private = true, protect == config.ProtectStrict, f.Status.VMRSSBytes-min(f.Status.RSSFileBytes, f.Status.VMRSSBytes)
+	e.On, e.Strict = true, protect == config.ProtectStrict
 	for _, fd := range f.FDs[:min(len(f.FDs), mostExposed)] {
 		if info, err := procfs.Default.FDInfo(f.PID, fd.N); err == nil { // it may be closed by now
 			e.Holds(fd.Link, info.Readable(), info.Writable())

@@ -54,7 +54,7 @@ type output struct {
 // allows. opens says that the process probably reads files that it closes at once, like a compiler.
 func (e Exposure) protection(all balancer.Rates, out output, opens bool) balancer.Protection {
 	if !e.On {
-		return balancer.Protection{}
+		return balancer.Protection{Bytes: e.Private, Forks: all.Forks}
 	}
 	p := balancer.Protection{On: true, Bytes: e.Private, Forks: all.Forks, Held: (e.Strict || e.writesFile) && out.calls > 0}
 	if e.isFed() && !opens {

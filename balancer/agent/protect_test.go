@@ -40,3 +40,11 @@ func TestDescriptorsDecideWhatForcesCopies(t *testing.T) {
 		}
 	}
 }
+
+// TestForksWithoutProtection: an unprotected guest comes home to fork too, and pays only for that.
+func TestForksWithoutProtection(t *testing.T) {
+	p := Exposure{Private: 100 << 20}.protection(balancer.Rates{Forks: 0.1}, output{}, false)
+	if price := p.PriceOn(balancer.Node{}, time.Hour); p.On || price.Forks < 0.1 || price.Total() != price.Forks {
+		t.Errorf("%+v costs %v", p, price)
+	}
+}
