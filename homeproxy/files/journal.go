@@ -97,32 +97,3 @@ func (j journal) batch(batch, used int) (all []Owed, ok bool) {
 	}
 	return all, true
 }
-
-// Inherited lists the owed calls that an agent of an earlier release has left in logs of its own.
-type Inherited struct {
-	Caller id.HomePID // the thread that makes Sent
-	Seq    id.Seq     // serial number of the first call of Sent
-	Sent   []Owed
-	Writer id.HomePID // a thread that can make Next
-	Next   []Owed
-}
-
-// IsUnused reports whether no agent has written a journal.
-func IsUnused(b []byte) bool { return b[0] == 0 }
-
-// Inherit writes the journal b, so that Recover finds the calls of in. It returns false if they
-// do not fit.
-func Inherit(b []byte, in Inherited) bool {
-	j, used := journal(b), [2]int{}
-	for batch, all := range [2][]Owed{in.Next, in.Sent} {
-		for _, o := range all {
-			if used[batch]+entrySize(len(o.Data)) > batchSize {
-				return false
-			}
-			copy(j.put(batch, used[batch], o, len(o.Data)), o.Data)
-			used[batch] += entrySize(len(o.Data))
-		}
-	}
-	j.commit(state{next: used[0], sent: used[1], caller: in.Caller, seq: in.Seq, writer: in.Writer})
-	return true
-}

@@ -218,8 +218,11 @@ func TestDevices(t *testing.T) {
 // FuzzRecover: a guest can write anything into its journal.
 func FuzzRecover(f *testing.F) {
 	valid := make([]byte, JournalSize)
-	Inherit(valid, Inherited{Caller: thread, Seq: 1, Writer: thread,
-		Sent: []Owed{{Nr: abi.SysPwrite64, FD: 1, Data: []byte("ab")}, {Nr: abi.SysClose, FD: 1}}, Next: []Owed{{Nr: abi.SysLseek, FD: 2}}})
+	j := journal(valid)
+	j.put(0, 0, Owed{Nr: abi.SysLseek, FD: 2}, 0)
+	copy(j.put(1, 0, Owed{Nr: abi.SysPwrite64, FD: 1}, 2), "ab")
+	j.put(1, entrySize(2), Owed{Nr: abi.SysClose, FD: 1}, 0)
+	j.commit(state{next: entrySize(0), sent: entrySize(2) + entrySize(0), caller: thread, seq: 1, writer: thread})
 	f.Add(valid[:stateOff+2*stateSize], valid[batchOff:][:256], valid[batchOff+batchSize:][:256], int64(1))
 	f.Fuzz(func(t *testing.T, head, first, second []byte, ret int64) {
 		j, p := make([]byte, JournalSize), newProcess()

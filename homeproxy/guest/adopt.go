@@ -1,7 +1,6 @@
 package guest
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -21,7 +20,7 @@ func (g *Guest) Adopt() error {
 	g.findLoansLocked()
 	g.adoptTouchLocked()
 	if !g.Borrows() { // the journal in the region of a vfork child is its parent's
-		if err := errors.Join(g.inheritLogsLocked(), g.recoverLocked()); err != nil {
+		if err := g.recoverLocked(); err != nil {
 			g.log.Error("killing a guest that would get wrong results", "process", g.Process, "err", err)
 			return kern.Kill(g.PID, abi.SIGKILL) // await tells home
 		}

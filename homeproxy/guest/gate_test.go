@@ -34,7 +34,11 @@ const owingThread = 100
 func owing(t *testing.T) (*Guest, *recorder) {
 	home := &recorder{}
 	g := lonelyGuest(home)
-	files.Inherit(g.journal(), files.Inherited{Writer: owingThread, Next: []files.Owed{{Nr: abi.SysWrite, FD: 1, Data: []byte("x")}}})
+	// An earlier agent has left this journal: one entry in the first batch, and its writer.
+	const state, entry = 64, 4096
+	for at, word := range map[int]uint64{0: 2, state + 8: 64, state + 56: owingThread, entry: 1<<32 | abi.SysWrite, entry + 16: 1, entry + 24: 'x'} {
+		le.PutUint64(g.journal()[at:], word)
+	}
 	if err := g.Adopt(); err != nil || !slices.Equal(home.calls, []uint32{abi.SysWrite}) {
 		t.Fatalf("calls %v, %v", home.calls, err)
 	}

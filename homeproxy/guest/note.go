@@ -80,14 +80,6 @@ func (d *Den) noteSerial(tid id.HomePID, seq id.Seq) {
 	}
 }
 
-// noteSent returns the notification for which a thread's last call was sent home, or 0.
-func (d *Den) noteSent(tid id.HomePID) uint64 {
-	if b := d.noteOf(tid); b != nil && le.Uint32(b[24:])&undecided == 0 {
-		return le.Uint64(b[16:])
-	}
-	return 0
-}
-
 // notedRead stands for the call read in a note, where 0 means no call.
 const notedRead = 1 << 16
 

@@ -43,6 +43,9 @@ const Version = 8
 // OldestVersion is the oldest layout that this agent can take over.
 const OldestVersion = 6
 
+// OldestGuest is the same for a guest. Earlier layouts have its owed calls in logs that this agent cannot read.
+const OldestGuest = 7
+
 // Offsets and sizes of the region's parts, in bytes.
 const (
 	CodeOff     = 0

@@ -36,6 +36,9 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 	if home == "" {
 		return kern.Kill(k.PID, 9) // the keeper has never had a guest
 	}
+	if len(members) > 0 && hd.Version < stub.OldestGuest {
+		return fmt.Errorf("the guests of keeper %d have regions of layout %d: only an earlier release can serve them", k.PID, hd.Version)
+	}
 	box, err := thaw.SandboxOf(k.Region)
 	filter, err2 := seccomp.Parse(box.Filters)
 	if err := errors.Join(err, err2); err != nil {
