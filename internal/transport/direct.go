@@ -136,14 +136,13 @@ func (d *direct) secure(ctx context.Context, raw net.Conn, to target, proto stri
 	c := tls.Client(s, conf)
 	stop := interruptible(ctx, raw)
 	err := c.HandshakeContext(ctx)
-	var h hello
 	if err == nil {
-		h, err = greet(c, d.net.cred, to.key, to.name, proto, d.net.tolerate)
+		err = greet(c, d.net.cred, to.key, to.name, proto, d.net.tolerate)
 	}
 	if err = stop(err); err != nil {
 		return nil, err
 	}
-	dc := &directConn{Conn: c, socket: s, road: d, peer: to.name, proto: proto, hello: h, key: to.key}
+	dc := &directConn{Conn: c, socket: s, road: d, peer: to.name}
 	if !d.register(dc) {
 		return nil, net.ErrClosed
 	}
@@ -206,7 +205,7 @@ func (d *direct) admit(s *socket, dc *directConn) (func(Conn), error) {
 	}
 	var h func(Conn)
 	_, _, err = welcome(c, d.net.cred, key, d.net.tolerate, func(from id.Node, his hello, late bool) string {
-		dc.late, dc.proto, dc.hello, dc.key = late, his.Proto, his, key
+		dc.late = late
 		if h = d.net.handler(his.Proto); h == nil || !isDirect(his.Proto) {
 			return "unknown protocol " + his.Proto
 		}
@@ -292,9 +291,6 @@ type directConn struct {
 	peer     id.Node
 	accepted bool
 	late     bool
-	proto    string
-	hello    hello             // hello frame of the other end
-	key      ed25519.PublicKey // public key of the other end
 }
 
 // Pace prepares a connection for a guest's calls to carry large transfers too.
@@ -308,28 +304,6 @@ func (c *directConn) Pace() {
 func Late(c Conn) bool {
 	d, ok := c.(*directConn)
 	return ok && d.late
-}
-
-// Recheck repeats the checks of the handshake before a stream is reused. It returns an error if the
-// other end is no longer admitted, or its key has changed.
-func (c *directConn) Recheck() error {
-	n := c.road.net
-	name, _, err := judge(n.cred, c.hello, c.key, c.proto, n.tolerate)
-	if err == nil && name != c.peer {
-		err = fmt.Errorf("%w: its certificate no longer names %s", ErrNotMember, c.peer)
-	}
-	if err != nil || c.accepted {
-		return err
-	}
-	a, err := n.address(c.peer)
-	if err != nil {
-		return err
-	}
-	_, key, err := parsePeerID(a.PeerID)
-	if err == nil && !key.Equal(c.key) {
-		err = fmt.Errorf("%w: %s has another key now", ErrNotMember, c.peer)
-	}
-	return err
 }
 
 // Peer implements Conn.

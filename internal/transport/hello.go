@@ -150,33 +150,32 @@ type refusedError struct {
 func (e *refusedError) Error() string { return fmt.Sprintf("%s refuses: %q", e.by, e.reason) }
 
 // greet is the handshake of the node that opens the connection. The other end must be the node
-// named by to. If to is empty, any member that has the given key is accepted. greet returns the
-// hello of the other end.
-func greet(c net.Conn, cred Credentials, key ed25519.PublicKey, to id.Node, proto string, tolerate tolerance) (hello, error) {
+// named by to. If to is empty, any member that has the given key is accepted.
+func greet(c net.Conn, cred Credentials, key ed25519.PublicKey, to id.Node, proto string, tolerate tolerance) error {
 	if err := c.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
-		return hello{}, err
+		return err
 	}
 	mine := hello{Min: versionMin, Max: versionMax, Proto: proto, To: to, Cert: cred.Certificate()}
 	if _, err := c.Write(mine.encode()); err != nil {
-		return hello{}, err
+		return err
 	}
 	h, err := readHello(c)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return h, fmt.Errorf("the node closed the connection after our hello; it does not accept this node as a member, or is overloaded: %w", err)
+		return fmt.Errorf("the node closed the connection after our hello; it does not accept this node as a member, or is overloaded: %w", err)
 	} else if err != nil {
-		return h, fmt.Errorf("read its hello: %w", err)
+		return fmt.Errorf("read its hello: %w", err)
 	}
 	name, _, err := judge(cred, h, key, proto, tolerate)
 	if err != nil {
-		return h, err
+		return err
 	}
 	if to != "" && name != to {
-		return h, fmt.Errorf("%w: %s answers at the address of %s", ErrNotMember, name, to)
+		return fmt.Errorf("%w: %s answers at the address of %s", ErrNotMember, name, to)
 	}
 	if h.Refusal != "" {
-		return h, &refusedError{by: name, reason: h.Refusal}
+		return &refusedError{by: name, reason: h.Refusal}
 	}
-	return h, c.SetDeadline(time.Time{})
+	return c.SetDeadline(time.Time{})
 }
 
 // welcome is the handshake of the node that accepts the connection. accept returns the reason to

@@ -192,7 +192,7 @@ func (r *swarmRoad) open(ctx context.Context, to target, proto string) (Conn, er
 	stop := interruptible(ctx, c)
 	err = s.SetProtocol(protocol.ID(proto))
 	if err == nil {
-		_, err = greet(c, r.net.cred, to.key, to.name, proto, nil)
+		err = greet(c, r.net.cred, to.key, to.name, proto, nil)
 	}
 	if err = stop(err); err != nil {
 		_ = s.Reset()
@@ -322,7 +322,7 @@ func (t *certified) SecureOutbound(ctx context.Context, raw net.Conn, p peer.ID)
 		return nil, err
 	}
 	return t.finish(ctx, raw, c, func(key ed25519.PublicKey) error {
-		_, err := greet(c, t.links.cred, key, "", linkProto, nil)
+		err := greet(c, t.links.cred, key, "", linkProto, nil)
 		return err
 	})
 }

@@ -125,7 +125,7 @@ type (
 		At    uint64    // start of the lease: when the host sent Attach, by its CLOCK_BOOTTIME, ns
 		Heard uint64    // serial number of the last signal that the guest has received
 		Keeps KeepsBody `wire:"optional"`
-		// Again says that the host can attach another guest on this connection after Kill.
+		// Again is set by a host of release 0235e809, which can reuse the connection. Home ignores it.
 		Again bool `wire:"optional"`
 	}
 	// KeepsBody says whether the host caches home's answers about files. Session and At give the
@@ -151,8 +151,7 @@ type (
 		Lease     uint64 // length of the lease, ns
 		SignalFDs uint64 // signals that the process can read from a signalfd
 		Short     bool   // Lease is the short lease: the host must ask for the long one
-		// Again says that after Kill home sends nothing and waits for Free. It is set only if
-		// AttachBody.Again is set.
+		// Again is the consent of such a home to AttachBody.Again. This agent never sets it.
 		Again     bool `wire:"optional"`
 		Protected bool `wire:"optional"` // home keeps a copy
 	}

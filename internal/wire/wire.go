@@ -124,7 +124,7 @@ const (
 	Masks    Type = 56 // host: the signal masks of the guest's threads, and signals that return home
 	Pends    Type = 57 // home: signals that the last Masks blocks are pending in the shadow
 	Forget   Type = 58 // home: invalidates cached answers; sent only to a host that has a cache
-	Free     Type = 59 // host: answers Kill; the next frame is the Attach of another guest
+	Free     Type = 59 // only between agents that have agreed on Again
 	Fetch    Type = 60 // host: asks for a part of an open file whose version home has reported
 	Fetched  Type = 61 // home: answers the oldest Fetch, as far as the bytes are in its page cache
 	Ahead    Type = 62 // host: the request of the next Call frame that has none

@@ -152,7 +152,12 @@ func isReset(err error) bool {
 
 // isWanted reports whether a broken connection of s is still worth replacing.
 func (s *Stream) isWanted() bool {
-	return s.phase.Load() == copying && s.g.reason.Load() == nil && s.state.Load() == isOpen
+	select {
+	case <-s.closed:
+		return false
+	default:
+		return s.phase.Load() == copying && s.g.reason.Load() == nil
+	}
 }
 
 // dialAgain returns the redial of a source.

@@ -35,7 +35,6 @@ type Stream struct {
 	version uint32 // protocol version; set by Hello
 	g       *guard // nil: the stream carries no move
 
-	state  atomic.Int32 // isOpen, isClosed or isPassed
 	phase  atomic.Int32 // of a move: copying, ending or calledOff
 	closed chan struct{}
 	once   sync.Once
@@ -77,9 +76,6 @@ func (s *Stream) Precede(first func() (wire.Frame, bool)) {
 func (s *Stream) Flush() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.state.Load() == isPassed {
-		return errPassed
-	}
 	if b := s.newsLocked(); b != nil {
 		return s.writeLocked(b)
 	}
@@ -105,9 +101,6 @@ func (s *Stream) Send(t wire.Type, e id.Epoch, payload []byte) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.state.Load() == isPassed {
-		return errPassed
-	}
 	return s.sendLocked(wire.Frame{Type: t, Epoch: e, Payload: payload})
 }
 
@@ -115,9 +108,6 @@ func (s *Stream) Send(t wire.Type, e id.Epoch, payload []byte) error {
 func (s *Stream) SendAll(frames []wire.Frame) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.state.Load() == isPassed {
-		return errPassed
-	}
 	var b []byte
 	last := frames[len(frames)-1]
 	for _, f := range frames[:len(frames)-1] {
@@ -217,12 +207,9 @@ func (s *Stream) Hello() error {
 // Version returns the version of the protocol, after Hello.
 func (s *Stream) Version() uint32 { return s.version }
 
-// Close closes the connection, unless it was passed on.
+// Close closes the connection.
 func (s *Stream) Close() error {
 	s.once.Do(func() { close(s.closed) })
-	if s.state.CompareAndSwap(isOpen, isClosed); s.state.Load() == isPassed {
-		return nil
-	}
 	return s.conn().Close()
 }
 

@@ -29,48 +29,35 @@ import (
 // LosesCancel is the fault point at which an error drops a Cancel frame.
 var LosesCancel = fault.Register("home-loses-cancel")
 
-// Serve handles a service connection from a host. The connection serves one guest of this home at a
-// time, and can be reused for the next guest.
+// Serve handles a service connection from a host, for the guest that its Attach frame names.
 func (h *Home) Serve(c transport.Conn) {
 	defer c.Close()
-	s := ferry.NewStream(c)
+	s, host := ferry.NewStream(c), c.Peer()
 	if err := s.Hello(); err != nil {
 		return
 	}
 	f, err := s.Expect(wire.Attach, 10*time.Second)
-	for err == nil && h.serveGuest(s, f, c.Peer()) {
-		s = s.Next()
-		if f, err = s.Expect(wire.Attach, ferry.ServiceSilence); err != nil {
-			return
-		}
-		if err = s.Recheck(); err != nil {
-			h.Log.Warn("a connection cannot serve another guest", "host", c.Peer(), "err", err)
-		}
+	if err != nil {
+		return
 	}
-}
-
-// serveGuest serves the guest that the Attach frame f names. It returns true if the guest has
-// ended, and the connection can serve another one.
-func (h *Home) serveGuest(s *ferry.Stream, f wire.Frame, host id.Node) (again bool) {
 	var b wire.AttachBody
-	err := wire.Decode(f.Payload, &b)
+	err = wire.Decode(f.Payload, &b)
 	p := id.Process{Home: h.Node, PID: b.PID, Start: b.Start}
 	a := h.find(p)
 	if err != nil || a == nil || a.epoch != f.Epoch || a.where != host {
 		h.Log.Warn("attach refused: no such process is away on that host", "process", p, "epoch", f.Epoch, "host", host)
 		_ = s.Send(wire.Kill, f.Epoch, nil)
-		return false
+		return
 	}
-	return a.serve(s, b)
+	a.serve(s, b)
 }
 
-// serve handles the frames of one guest; b is the body of its Attach frame. It returns false when
-// the connection ends, and true when the connection is free for another guest.
-func (a *away) serve(s *ferry.Stream, b wire.AttachBody) (again bool) {
+// serve handles the frames of one guest until the connection ends. b is the body of its Attach frame.
+func (a *away) serve(s *ferry.Stream, b wire.AttachBody) {
 	done, ok := a.use()
 	if !ok {
 		_ = s.Send(wire.Kill, a.epoch, nil)
-		return false
+		return
 	}
 	defer done()
 	// Until the host has confirmed the long lease, the guest may end when the short lease expires.
@@ -83,40 +70,39 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) (again bool) {
 	}
 	if a.copies.valid() && s.Version() < wire.SinceCopies {
 		a.takeOverSoon(fmt.Sprintf("the agent of %s is now of an earlier release", a.where))
-		return false
+		return
 	}
 	if (len(a.filters) > 0 || a.numbers != nil) && s.Version() < wire.SinceContainers {
 		a.takeOverSoon(fmt.Sprintf("the agent of %s is now of an earlier release, and would ignore its sandbox", a.where))
-		return false
+		return
 	}
 	if !a.attach(lease) {
 		_ = s.Send(wire.Kill, a.epoch, nil)
-		return false
+		return
 	}
-	if err := s.Send(wire.Attached, a.epoch, wire.Encode(wire.AttachedBody{Lease: uint64(lease), SignalFDs: a.shadow().SignalFDs(), Short: short, Again: b.Again, Protected: a.copies.valid()})); err != nil {
-		return false
+	if err := s.Send(wire.Attached, a.epoch, wire.Encode(wire.AttachedBody{Lease: uint64(lease), SignalFDs: a.shadow().SignalFDs(), Short: short, Protected: a.copies.valid()})); err != nil {
+		return
 	}
 	f, err := s.Recv(ferry.ServiceSilence)
 	if short && err == nil {
 		var b wire.LeaseBody
 		if f.Type != wire.Lease || f.Epoch != a.epoch || wire.Decode(f.Payload, &b) != nil || !a.attach(a.h.Lease) {
-			return false
+			return
 		}
 		family := a.extendFamily()
 		if BeforeGrant.Hit() != nil || s.Send(wire.Grant, a.epoch, a.grantBody(s, b.At, family)) != nil {
-			return false
+			return
 		}
 		f, err = s.Recv(ferry.ServiceSilence)
 	}
 	if err != nil {
-		return false
+		return
 	}
 	defer a.tellNews(s, b.Keeps)()
-	out := &toHost{a: a, s: s, again: b.Again}
+	out := &toHost{a: a, s: s}
 	if !a.connect(out, b.Heard) {
-		if out.Flush(); !s.IsPassed() {
-			return false
-		}
+		out.Flush()
+		return
 	}
 	defer func() {
 		s.Close() // ends a blocked Send
@@ -128,12 +114,6 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) (again bool) {
 		a.mu.Unlock()
 	}()
 	for ; err == nil; f, err = s.Recv(ferry.ServiceSilence) {
-		if s.IsPassed() { // Kill was sent
-			if f.Type == wire.Free {
-				return true
-			}
-			continue
-		}
 		if f.Epoch != a.epoch {
 			continue
 		}
@@ -142,16 +122,15 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) (again bool) {
 		current := a.conn == out
 		a.mu.Unlock()
 		if !current {
-			return false
+			return
 		}
 		err := a.handle(out, f)
 		out.FlushLater()
 		if err != nil {
 			a.h.Log.Warn("cannot handle a frame from the host of a process", "process", a.r.id, "host", a.where, "err", err)
-			return false
+			return
 		}
 	}
-	return false
 }
 
 // tellNews makes s send a Forget frame ahead of any other frame when answers in the host's cache

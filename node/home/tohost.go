@@ -19,9 +19,8 @@ import (
 // Shadow.mu held, so toHost only queues them. Flush sends them without that lock, so a host that
 // does not read delays only its own guest.
 type toHost struct {
-	a     *away
-	s     *ferry.Stream
-	again bool // after Kill, the connection can serve another guest
+	a *away
+	s *ferry.Stream
 
 	ahead []byte // the request of the last Ahead frame; only the reader of s uses it
 
@@ -58,14 +57,10 @@ func (o *toHost) Flush() {
 		<-earlier
 	}
 	for _, m := range all {
-		send := o.s.Send
-		if m.t == wire.Kill && o.again {
-			send = o.s.SendLast
-		}
 		if m.t == wire.Fetched {
 			o.fetches.Add(-1)
 		}
-		if err := send(m.t, o.a.epoch, m.payload); err != nil {
+		if err := o.s.Send(m.t, o.a.epoch, m.payload); err != nil {
 			o.s.Close()
 			return // the host repeats its calls when it connects again
 		}

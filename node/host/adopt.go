@@ -17,7 +17,6 @@ import (
 	"mosix/internal/region"
 	"mosix/internal/seccomp"
 	"mosix/internal/stub"
-	"mosix/internal/transport"
 	"mosix/internal/wire"
 	"mosix/migrator/thaw"
 )
@@ -176,14 +175,11 @@ func (h *Host) reportEnds(den *guest.Den, home id.Node) *sync.WaitGroup {
 // reportEnd sends home the wait status of a guest that ended while no agent ran.
 func (h *Host) reportEnd(p id.Process, e id.Epoch, status int) {
 	tell := func() error {
-		s, err := h.Dial(h.Context, p.Home, transport.ProtoService)
+		s, err := h.connect(p.Home)
 		if err != nil {
 			return err
 		}
 		defer s.Close()
-		if err := s.Hello(); err != nil {
-			return err
-		}
 		at := uint64(kern.Now(kern.ClockBoottime))
 		if err := s.Send(wire.Attach, e, wire.Encode(wire.AttachBody{PID: p.PID, Start: p.Start, At: at})); err != nil {
 			return err

@@ -11,7 +11,6 @@
 //	Host.mu        guards the tables of guests, and Tenant.trip
 //	Guest.mu       see package guest; held while it calls most methods of Tenant
 //	Tenant.mu      guards the connection of a guest with its home
-//	lines.mu       guards the connections that wait for a guest
 //
 // Options.Spawn may be called with any of these locks held. The other functions in Options are
 // called with at most copier.busy held.
@@ -68,8 +67,7 @@ type Host struct {
 	GroupError error
 
 	group *cgroup.Guests // cgroup of all guests; nil if its setup failed or Options.Cgroup was given
-	lines lines
-	idle  atomic.Bool // see Idle
+	idle  atomic.Bool    // see Idle
 
 	mu      sync.Mutex
 	guests  map[id.Process]*Tenant

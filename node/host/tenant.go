@@ -19,6 +19,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/internal/tracer"
+	"mosix/internal/transport"
 	"mosix/internal/wire"
 	"mosix/node/api"
 	"mosix/node/ferry"
@@ -225,11 +226,19 @@ func (t *Tenant) attach() error {
 	if !t.mayAttach() {
 		return errors.New("the guest is moving home, or its lease is about to expire")
 	}
-	s, f, at, err := t.open()
+	s, err := t.h.connect(t.Guest.Process.Home)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
+	at, err := t.sendAttach(s)
+	if err != nil {
+		return err
+	}
+	f, err := s.Recv(10 * time.Second)
+	if err != nil {
+		return err
+	}
 	if f.Type == wire.Kill {
 		t.h.Log.Warn("home no longer accepts this guest: killing the guest", "process", t.Guest.Process, "epoch", t.Guest.Epoch)
 		t.h.Spawn(t.forget)
@@ -280,11 +289,6 @@ func (t *Tenant) attach() error {
 			return err
 		}
 		if f.Epoch == t.Guest.Epoch {
-			if f.Type == wire.Kill && b.Again && s.SendLast(wire.Free, f.Epoch, nil) == nil {
-				t.h.lines.keep(t.Guest.Process.Home, s.Next())
-				t.forget()
-				return nil
-			}
 			if err := t.handle(f); err != nil {
 				return err
 			}
@@ -292,31 +296,17 @@ func (t *Tenant) attach() error {
 	}
 }
 
-// open connects to home, and returns home's answer to the Attach frame. It also returns the start
-// time of the lease. open first tries an idle connection of an earlier guest.
-func (t *Tenant) open() (s *ferry.Stream, f wire.Frame, at uint64, err error) {
-	home := t.Guest.Process.Home
-	if s = t.h.lines.take(home); s != nil {
-		if f, at, err = t.ask(s, 2*time.Second); err == nil {
-			return s, f, at, nil
-		}
-		s.Close() // home has closed the connection, or the guest may not attach
+// connect opens a service connection to home.
+func (h *Host) connect(home id.Node) (*ferry.Stream, error) {
+	s, err := h.Dial(h.Context, home, transport.ProtoService)
+	if err != nil {
+		return nil, err
 	}
-	if s, err = t.h.connect(home); err != nil {
-		return nil, f, 0, err
-	}
-	if f, at, err = t.ask(s, 10*time.Second); err != nil {
+	if err := s.Hello(); err != nil {
 		s.Close()
+		return nil, err
 	}
-	return s, f, at, err
-}
-
-// ask sends the Attach frame and waits up to d for the answer.
-func (t *Tenant) ask(s *ferry.Stream, d time.Duration) (f wire.Frame, at uint64, err error) {
-	if at, err = t.sendAttach(s); err == nil {
-		f, err = s.Recv(d)
-	}
-	return f, at, err
+	return s, nil
 }
 
 // firstLease sets the end of the short lease, and asks home for the long lease. It returns the
@@ -398,7 +388,7 @@ func (t *Tenant) sendAttach(s *ferry.Stream) (at uint64, err error) {
 		return 0, errors.New("the guest has ended, or is moving home")
 	}
 	at = uint64(kern.Now(kern.ClockBoottime))
-	return at, s.Send(wire.Attach, t.Guest.Epoch, wire.Encode(wire.AttachBody{PID: t.Guest.Process.PID, Start: t.Guest.Process.Start, At: at, Heard: heard, Keeps: t.h.Answers.Keeps(t.Guest.Process.Home), Again: true}))
+	return at, s.Send(wire.Attach, t.Guest.Epoch, wire.Encode(wire.AttachBody{PID: t.Guest.Process.PID, Start: t.Guest.Process.Start, At: at, Heard: heard, Keeps: t.h.Answers.Keeps(t.Guest.Process.Home)}))
 }
 
 // freeze prevents a new attach, after which home would send signals again. The present connection
