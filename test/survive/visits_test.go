@@ -3,6 +3,7 @@ package survive
 import (
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"syscall"
 	"testing"
@@ -102,5 +103,27 @@ func TestChildrenFollow(t *testing.T) {
 		must(t, err)
 		must(t, Await("the child on n2", func() bool { return s.where(child) == "n2" }))
 		must(t, cmd.Signal(syscall.SIGKILL))
+	}
+}
+
+// TestVisitWithoutACopy: an unprotected guest comes home to fork too, and returns with its written pages only.
+func TestVisitWithoutACopy(t *testing.T) {
+	need(t, "perl")
+	s, err := Up(lab.Options{Name: "barevisit", Protect: "off"})
+	must(t, err)
+	defer func() { must(t, s.Down()) }()
+	cmd, out := startPerl(t, s, `$SIG{USR1} = sub { $go++ }; open R, "/dev/urandom"; sysread R, $memory, 16 << 20; print "\n";
+		sleep 1 until $go; $sum = unpack "%32N*", $memory; fork or exit($sum != unpack "%32N*", $memory); wait; print "$?\n";
+		sleep 1 until $go == 2; print $sum == unpack "%32N*", $memory`)
+	must(t, cmd.Signal(syscall.SIGUSR1))
+	if status, err := out.ReadString('\n'); status != "0\n" || s.where(cmd.PID()) == "n2" {
+		t.Fatalf("the child has ended with %q, %v; its parent is on %s", status, err, s.where(cmd.PID()))
+	}
+	if r, err := s.Migrate("n1", cluster.User1, cmd.PID(), "n2"); err != nil || r.Result != api.ResultMoved || r.Bytes > 2<<20 {
+		t.Errorf("the return: %+v, %v", r, err)
+	}
+	must(t, cmd.Signal(syscall.SIGUSR1))
+	if same, _ := io.ReadAll(out); cmd.Wait() != nil || string(same) != "1" {
+		t.Errorf("the memory is the same: %q", same)
 	}
 }
