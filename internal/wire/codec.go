@@ -30,6 +30,16 @@ func Decode(payload []byte, body any) error {
 	return r.Err()
 }
 
+// With decodes a payload, and calls handle with its body unless that fails.
+func With[Body any](payload []byte, handle func(Body)) error {
+	var b Body
+	err := Decode(payload, &b)
+	if err == nil {
+		handle(b)
+	}
+	return err
+}
+
 func put(w *pack.Writer, v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Bool:

@@ -271,11 +271,9 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 	case wire.Copy, wire.Layout, wire.Pages, wire.Packed, wire.Cut, wire.Final:
 		return a.receiveCopy(out, f)
 	case wire.AskLasts:
-		var b wire.LastsBody
-		if err := wire.Decode(f.Payload, &b); err != nil {
-			return err
-		}
-		a.shadow().Step(func(m *homeend.Machine) { m.AskLasts(a.numbers.Outer(b.TID), b.Seq) })
+		return wire.With(f.Payload, func(b wire.LastsBody) {
+			a.shadow().Step(func(m *homeend.Machine) { m.AskLasts(a.numbers.Outer(b.TID), b.Seq) })
+		})
 	case wire.Fetch:
 		var b wire.FetchBody
 		if err := wire.Decode(f.Payload, &b); err != nil {
@@ -286,51 +284,41 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		if LosesCancel.Hit() != nil {
 			return nil
 		}
-		var b wire.CancelBody
-		if err := wire.Decode(f.Payload, &b); err != nil {
-			return err
-		}
-		a.shadow().Step(func(m *homeend.Machine) { m.Cancel(a.numbers.Outer(b.TID), b.Seq) })
+		return wire.With(f.Payload, func(b wire.CancelBody) {
+			a.shadow().Step(func(m *homeend.Machine) { m.Cancel(a.numbers.Outer(b.TID), b.Seq) })
+		})
 	case wire.Lease:
-		var b wire.LeaseBody
-		if err := wire.Decode(f.Payload, &b); err != nil {
-			return err
-		}
-		atomic.StoreUint64(&a.region.Header().LeaseEnd, a.leaseEnd(a.h.Lease))
-		out.queue(wire.Grant, a.grantBody(out.s, b.At, nil))
+		return wire.With(f.Payload, func(b wire.LeaseBody) {
+			atomic.StoreUint64(&a.region.Header().LeaseEnd, a.leaseEnd(a.h.Lease))
+			out.queue(wire.Grant, a.grantBody(out.s, b.At, nil))
+		})
 	case wire.Hold:
-		var b wire.HoldBody
-		if err := wire.Decode(f.Payload, &b); err != nil {
-			return err
-		}
-		a.shadow().Step(func(m *homeend.Machine) { m.Hold(out, b.Hold) })
-		out.queue(wire.Held, nil) // Held follows all signals that are already queued
+		return wire.With(f.Payload, func(b wire.HoldBody) {
+			a.shadow().Step(func(m *homeend.Machine) { m.Hold(out, b.Hold) })
+			out.queue(wire.Held, nil) // Held follows all signals that are already queued
+		})
 	case wire.Masks:
-		var b wire.MasksBody
-		if err := wire.Decode(f.Payload, &b); err != nil {
-			return err
-		}
-		masks := map[id.HomePID]uint64{}
-		for tid, m := range b.Masks {
-			masks[a.numbers.Outer(tid)] = m
-		}
-		for i := range b.Back {
-			b.Back[i].TID = a.numbers.Outer(b.Back[i].TID)
-		}
-		a.shadow().Masks(masks, b.Back)
+		return wire.With(f.Payload, func(b wire.MasksBody) {
+			masks := map[id.HomePID]uint64{}
+			for tid, m := range b.Masks {
+				masks[a.numbers.Outer(tid)] = m
+			}
+			for i := range b.Back {
+				b.Back[i].TID = a.numbers.Outer(b.Back[i].TID)
+			}
+			a.shadow().Masks(masks, b.Back)
+		})
 	case wire.Usage:
-		var b wire.UsageBody
-		if err := wire.Decode(f.Payload, &b); err != nil {
-			return err
-		}
-		a.mu.Lock()
-		a.pace.note(time.Duration(b.CPU))
-		a.cpu = time.Duration(b.CPU)
-		a.mu.Unlock()
-		a.shadow().Step(func(m *homeend.Machine) { m.Heard(b.Heard) })
-		a.h.kin.note(a.r.id, b.Used)
-		a.noteTraffic(b.Traffic)
-		a.worked(b.Used)
+		return wire.With(f.Payload, func(b wire.UsageBody) {
+			a.mu.Lock()
+			a.pace.note(time.Duration(b.CPU))
+			a.cpu = time.Duration(b.CPU)
+			a.mu.Unlock()
+			a.shadow().Step(func(m *homeend.Machine) { m.Heard(b.Heard) })
+			a.h.kin.note(a.r.id, b.Used)
+			a.noteTraffic(b.Traffic)
+			a.worked(b.Used)
+		})
 	case wire.Died:
 		var b wire.DiedBody
 		if err := wire.Decode(f.Payload, &b); err != nil {

@@ -492,31 +492,19 @@ func (t *Tenant) handle(f wire.Frame) error {
 		defer ferry.Reuse(f.Payload)
 		return t.Guest.Fetched(f.Payload)
 	case wire.Forget:
-		var b wire.ForgetBody
-		if err := wire.Decode(f.Payload, &b); err != nil {
-			return err
-		}
-		t.Guest.Forget(b)
+		return wire.With(f.Payload, t.Guest.Forget)
 	case wire.Signal:
-		var b wire.SignalBody
-		if err := wire.Decode(f.Payload, &b); err != nil {
-			return err
-		}
-		if t.Guest.Signal(b); b.Urgent {
-			t.h.Spawn(func() { t.send(wire.Usage, wire.Encode(t.usage())) })
-		}
+		return wire.With(f.Payload, func(b wire.SignalBody) {
+			if t.Guest.Signal(b); b.Urgent {
+				t.h.Spawn(func() { t.send(wire.Usage, wire.Encode(t.usage())) })
+			}
+		})
 	case wire.Copied:
-		var b wire.CopiedBody
-		if err := wire.Decode(f.Payload, &b); err != nil {
-			return err
-		}
-		t.copier.answered(b)
+		return wire.With(f.Payload, t.copier.answered)
 	case wire.Lasts:
-		var b wire.LastsBody
-		if err := wire.Decode(f.Payload, &b); err != nil {
-			return err
-		}
-		t.Guest.Step(func(m *hostend.Machine) { m.Lasts(b) })
+		return wire.With(f.Payload, func(b wire.LastsBody) {
+			t.Guest.Step(func(m *hostend.Machine) { m.Lasts(b) })
+		})
 	case wire.WantCopy:
 		t.copier.holds(len(f.Payload) > 0)
 	case wire.Unprotect:
@@ -524,11 +512,9 @@ func (t *Tenant) handle(f wire.Frame) error {
 	case wire.Held:
 		t.Guest.Step((*hostend.Machine).Held)
 	case wire.Stop:
-		var b wire.StopBody
-		if err := wire.Decode(f.Payload, &b); err != nil {
-			return err
-		}
-		t.Guest.Step(func(m *hostend.Machine) { m.Halt(b.Stopped) })
+		return wire.With(f.Payload, func(b wire.StopBody) {
+			t.Guest.Step(func(m *hostend.Machine) { m.Halt(b.Stopped) })
+		})
 	case wire.Grant:
 		var b wire.GrantBody
 		if err := wire.Decode(f.Payload, &b); err != nil {
@@ -549,14 +535,12 @@ func (t *Tenant) handle(f wire.Frame) error {
 		}
 		t.mu.Unlock()
 	case wire.Recall:
-		var b wire.RecallBody
-		if err := wire.Decode(f.Payload, &b); err != nil {
-			return err
-		}
-		t.h.Spawn(func() {
-			if err := t.GoHome(context.Background(), b.Cause, !b.Optional); err != nil && !errors.Is(err, errOnItsWay) {
-				t.h.Log.Warn("cannot send a guest home although its home asked for it", "process", t.Guest.Process, "err", err)
-			}
+		return wire.With(f.Payload, func(b wire.RecallBody) {
+			t.h.Spawn(func() {
+				if err := t.GoHome(context.Background(), b.Cause, !b.Optional); err != nil && !errors.Is(err, errOnItsWay) {
+					t.h.Log.Warn("cannot send a guest home although its home asked for it", "process", t.Guest.Process, "err", err)
+				}
+			})
 		})
 	case wire.Pends:
 		t.Guest.Step((*hostend.Machine).Pends)
