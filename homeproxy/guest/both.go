@@ -149,42 +149,29 @@ func (g *Guest) signalLocked(c *call, row *homeproxy.Row, tgid id.HomePID, to ho
 // readClock serves a call that reads the real-time clock, with home's time. It returns the call's
 // result.
 func (g *Guest) readClock(nr uint32, args [6]uint64) int64 {
-	ns := g.realtime()
-	put := func(a uint64, lo, hi int64) int64 {
-		var b [16]byte
-		le.PutUint64(b[:], uint64(lo))
-		le.PutUint64(b[8:], uint64(hi))
-		if n, err := g.WriteMemory(mem.Addr(a), b[:]); err != nil || n != 16 {
-			return -int64(kern.EFAULT)
+	put := func(at uint64, words ...int64) bool {
+		var b []byte
+		for _, w := range words {
+			b = le.AppendUint64(b, uint64(w))
 		}
-		return 0
+		return g.copiesOut(at, b)
 	}
 	var ret int64
-	switch nr {
+	var ok bool
+	switch ns := g.realtime(); nr {
 	case abi.SysClockGettime:
 		if args[0] == 11 { // CLOCK_TAI is ahead of UTC by whole seconds
-			ns += int64(taiOffset()) * 1e9
+			ns += taiOffset() * 1e9
 		}
-		ret = put(args[1], ns/1e9, ns%1e9)
-	case sysGettimeofday:
-		if args[0] != 0 {
-			ret = put(args[0], ns/1e9, ns%1e9/1000)
-		}
-		if args[1] != 0 && ret == 0 {
-			var zone [8]byte
-			if n, err := g.WriteMemory(mem.Addr(args[1]), zone[:]); err != nil || n != len(zone) {
-				ret = -int64(kern.EFAULT)
-			}
-		}
+		ok = put(args[1], ns/1e9, ns%1e9)
+	case sysGettimeofday: // the second argument gets the time zone
+		ok = (args[0] == 0 || put(args[0], ns/1e9, ns%1e9/1000)) && (args[1] == 0 || put(args[1], 0))
 	default:
 		ret = ns / 1e9
-		if args[0] != 0 {
-			var b [8]byte
-			le.PutUint64(b[:], uint64(ret))
-			if n, err := g.WriteMemory(mem.Addr(args[0]), b[:]); err != nil || n != len(b) {
-				ret = -int64(kern.EFAULT)
-			}
-		}
+		ok = args[0] == 0 || put(args[0], ret)
+	}
+	if !ok {
+		return -int64(kern.EFAULT)
 	}
 	return ret
 }

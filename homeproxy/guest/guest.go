@@ -196,8 +196,7 @@ func (g *Guest) Together() bool { return g.member().Together != 0 }
 // ends or Stop is called.
 func (g *Guest) Serve() {
 	g.Den.serve(g.listener, g.member().Listener)
-	g.wg.Add(1)
-	go g.await()
+	g.wg.Go(g.await)
 	if g.anchors.faults != nil {
 		g.wg.Go(g.serveTouches)
 	}
@@ -206,9 +205,7 @@ func (g *Guest) Serve() {
 // Stop makes this agent stop serving the guest. The guest's calls then wait for the next agent.
 func (g *Guest) Stop() {
 	g.mu.Lock()
-	select {
-	case <-g.done:
-	default:
+	if !g.stopped() {
 		close(g.done)
 		if g.anchors.faults != nil {
 			g.anchors.quit.Ring()
@@ -239,7 +236,6 @@ const keeperLooks = 5 * time.Second
 
 // await waits until the keeper reports the end of the guest, and tells home.
 func (g *Guest) await() {
-	defer g.wg.Done()
 	k, m := g.Den.Keeper.Keeper(), g.member()
 	for !g.stopped() {
 		bell := atomic.LoadUint32(&k.Doorbell)

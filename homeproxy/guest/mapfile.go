@@ -198,21 +198,15 @@ func (f *standIns) close() {
 
 // mapsFileLocked reports whether the guest has mapped a file, or memory that may be shared, in r.
 func (g *Guest) mapsFileLocked(r mem.Range) bool {
-	for try := 0; ; try++ {
-		if try > 0 || !g.standIns.viewed {
-			g.standIns.views, g.standIns.viewed = nil, true
-			for _, a := range areasOf(g.PID) {
-				if a.File {
-					g.standIns.views = append(g.standIns.views, a.Range)
-				}
-			}
-		}
-		hit := false
-		for _, v := range g.standIns.views {
-			hit = hit || v.Overlaps(r)
-		}
-		if !hit || try > 0 {
-			return hit
+	f := &g.standIns
+	if f.viewed && !slices.ContainsFunc(f.views, r.Overlaps) {
+		return false
+	}
+	f.views, f.viewed = nil, true
+	for _, a := range areasOf(g.PID) {
+		if a.File {
+			f.views = append(f.views, a.Range)
 		}
 	}
+	return slices.ContainsFunc(f.views, r.Overlaps)
 }

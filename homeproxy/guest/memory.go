@@ -71,8 +71,7 @@ func (m *memory) Writable(a mem.Addr, n int) int {
 		if fresh || !errors.Is(err, kern.ESRCH) {
 			return n
 		}
-		m.maps.Close()
-		m.maps = nil
+		m.forgetMaps()
 	}
 }
 

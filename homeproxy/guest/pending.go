@@ -95,11 +95,9 @@ func (g *Guest) injecting(host int, yes bool) {
 func (g *Guest) addPendingLocked(c *call, res *homeproxy.Result) {
 	st := g.signalsLocked(c.host)
 	local := (st.Pending | g.machine.Coming(c.TID)) & st.Blocked
-	for i := range res.Out {
-		for k := range res.Out[i].Data {
-			if k < 8 {
-				res.Out[i].Data[k] |= byte(local >> (8 * k))
-			}
+	for _, b := range res.Out {
+		for k := range min(len(b.Data), 8) {
+			b.Data[k] |= byte(local >> (8 * k))
 		}
 	}
 }

@@ -11,11 +11,7 @@ func (g *Guest) startLocked(f func()) {
 	if g.stopped() {
 		return
 	}
-	g.wg.Add(1)
-	go func() {
-		defer g.wg.Done()
-		f()
-	}()
+	g.wg.Go(f)
 }
 
 // startAfter is startLocked after the time d. The caller need not hold mu.

@@ -149,7 +149,6 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 		fs, rs, jerr := h.judge(ctx, int(p.PID), o)
 		if jerr != nil {
 			res.Error = jerr.Error()
-			h.tidy(r)
 			return res
 		}
 		if len(rs) > 0 {
@@ -207,13 +206,11 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 			h.mu.Unlock()
 		}
 		m.Refusals = ref.Refusals
-		h.tidy(r)
 	default:
 		if errors.Is(err, tracer.ErrSpoiled) {
 			err = fmt.Errorf("it executed another program or changed its own code during the move; try again in a moment (%w)", err)
 		}
 		res.Error, m.Error = err.Error(), err.Error()
-		h.tidy(r)
 	}
 	m.Result = res.Result
 	h.moved(r, m, metrics.Out, out.Stats)
