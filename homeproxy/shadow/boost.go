@@ -2,6 +2,7 @@ package shadow
 
 import (
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"mosix/homeproxy"
@@ -22,21 +23,25 @@ const (
 	allowanceMost = 100 * time.Millisecond
 )
 
-// allowance is the CPU time that boosted threads may use.
+// allowance is the CPU time that boosted threads may use. It grows by a share of each second.
 type allowance struct {
-	left time.Duration // remaining CPU time; negative if the threads have used too much
-	at   time.Time     // when left was computed
+	empty atomic.Int64 // when it was or will be zero, in ns since started
 }
 
-// spend subtracts used from the allowance, and reports whether any CPU time is left. The allowance
-// grows by share seconds per second.
+var (
+	started       = time.Now().Add(-time.Minute) // a new allowance is full
+	nodeAllowance allowance                      // of all boosted shadows together
+)
+
+// spend subtracts used from the allowance, and reports whether any CPU time is left.
 func (a *allowance) spend(used time.Duration, now time.Time, share float64) bool {
-	if a.at.IsZero() {
-		a.left, a.at = allowanceMost, now
+	for at := int64(now.Sub(started)); ; {
+		was := a.empty.Load()
+		empty := max(was, at-int64(float64(allowanceMost)/share)) + int64(float64(used)/share)
+		if a.empty.CompareAndSwap(was, empty) {
+			return empty < at
+		}
 	}
-	a.left = min(allowanceMost, a.left+time.Duration(share*float64(now.Sub(a.at)))) - used
-	a.at = now
-	return a.left > 0
 }
 
 // boostLocked boosts the thread of a slot, which is about to make a call.
@@ -105,9 +110,7 @@ func (s *Shadow) checkBoostsLocked(now time.Time) (again bool) {
 	}
 	s.cpu = total
 	own := s.allowance.spend(used, now, shadowShare)
-	patrol.mu.Lock()
-	s.overspent = !patrol.spend(used, now, nodeShare*float64(runtime.NumCPU())) || !own
-	patrol.mu.Unlock()
+	s.overspent = !nodeAllowance.spend(used, now, nodeShare*float64(runtime.NumCPU())) || !own
 	for _, sl := range s.slots {
 		if s.overspent || s.machine.IsIdle(sl.tid) && now.Sub(sl.called) > boostIdle {
 			sl.unboost()

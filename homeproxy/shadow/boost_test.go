@@ -23,7 +23,7 @@ func TestAllowance(t *testing.T) {
 	} {
 		now = now.Add(step.after)
 		if got := a.spend(step.used, now, 0.25); got != step.left {
-			t.Errorf("step %d: %v, want %v; left %v", i, got, step.left, a.left)
+			t.Errorf("step %d: %v, want %v; empty in %v", i, got, step.left, started.Add(time.Duration(a.empty.Load())).Sub(now))
 		}
 	}
 }

@@ -16,11 +16,12 @@ import (
 // watch promises.
 const patrolEvery = 90 * time.Millisecond
 
-var patrol struct {
-	mu        sync.Mutex
-	shadows   map[*Shadow]time.Duration // CPU time at the last comparison
-	allowance                           // of all boosted shadows together
-}
+// patrol returns the channel on which walk receives new shadows.
+var patrol = sync.OnceValue(func() chan<- *Shadow {
+	recruits := make(chan *Shadow)
+	go walk(recruits)
+	return recruits
+})
 
 // stir has the channels that report that a shadow's process has run.
 type stir struct {
@@ -42,42 +43,36 @@ func poke(c chan struct{}) {
 // runs, for example, when a debugger attaches.
 func (s *Shadow) Stirred() <-chan struct{} { return s.stir.owner }
 
-// enlist adds s to the shadows whose CPU time is polled, until the caller calls leave.
-func (s *Shadow) enlist() (leave func()) {
-	patrol.mu.Lock()
-	defer patrol.mu.Unlock()
-	if len(patrol.shadows) == 0 {
-		patrol.shadows = map[*Shadow]time.Duration{}
-		go walk(patrol.shadows)
-	}
-	patrol.shadows[s] = -1
-	return func() {
-		patrol.mu.Lock()
-		defer patrol.mu.Unlock()
-		delete(patrol.shadows, s)
-	}
-}
-
-// walk polls the CPU times of shadows until the map is empty.
-func walk(shadows map[*Shadow]time.Duration) {
-	for tick := time.NewTicker(patrolEvery); ; <-tick.C {
-		patrol.mu.Lock()
-		for s, last := range shadows {
-			used, err := kern.UsedTime(s.PID)
-			if err == nil && used == last && !s.stir.restless.Load() {
+// walk polls the CPU time of each shadow from recruits until it is closed. It sleeps while there is none.
+func walk(recruits <-chan *Shadow) {
+	shadows := map[*Shadow]time.Duration{} // CPU time at the last comparison
+	for tick := time.NewTicker(patrolEvery); ; {
+		if len(shadows) == 0 {
+			shadows[<-recruits] = -1
+			tick.Reset(patrolEvery)
+		} else {
+			select {
+			case s := <-recruits:
+				shadows[s] = -1
 				continue
+			case <-tick.C:
 			}
-			poke(s.stir.watch)
+		}
+		for s, last := range shadows {
+			select {
+			case <-s.done:
+				delete(shadows, s)
+				continue
+			default:
+			}
+			used, err := kern.UsedTime(s.PID)
+			if err != nil || used != last || s.stir.restless.Load() {
+				poke(s.stir.watch)
+			}
 			if used != last {
 				poke(s.stir.owner)
 			}
 			shadows[s] = used
-		}
-		done := len(shadows) == 0
-		patrol.mu.Unlock()
-		if done {
-			tick.Stop()
-			return
 		}
 	}
 }

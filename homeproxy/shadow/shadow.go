@@ -6,7 +6,6 @@
 //	Shadow.mu   guards the machine, and the fields of Shadow below it
 //	watcher.mu  guards the inotify watches of all shadows
 //	Names.mu    guards the names that are watched for hosts
-//	patrol.mu   guards the CPU times of all shadows
 //
 // Shadow.mu is held during calls of Output, OnExit, Amend, Children and OnChange. It is not held
 // during calls of Output.Flush, OnWritten and OnOpened.
@@ -304,7 +303,7 @@ func (s *Shadow) listen() {
 func (s *Shadow) watch() {
 	defer s.pidfd.Close()
 	defer s.stat.Close()
-	defer s.enlist()()
+	patrol() <- s
 	ended := make(chan struct{})
 	go func() { s.awaitEnd(); close(ended) }()
 	for {
