@@ -104,6 +104,7 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 	for _, t := range tenants {
 		t.register()
 		t.Guest.Step((*hostend.Machine).Begin)
+		t.copier.retry()
 		h.Log.Info("adopted a guest", "process", t.Guest.Process, "epoch", t.Guest.Epoch, "pid", t.Guest.PID)
 	}
 	return nil
@@ -219,6 +220,7 @@ func (h *Host) adoptMember(den *guest.Den, entry int, home id.Node, body region.
 	p := processOf(den, m, home)
 	cmd, _ := procfs.Default.Cmdline(body.PID)
 	t := &Tenant{h: h, uid: m.UID, Command: strings.Join(cmd, " "), Came: time.Now(), done: make(chan struct{})}
+	t.copier.open(t)
 	ahead, _ := procfs.Default.ClockOffsets(body.PID) // an error means that the guest has ended
 	g, err := guest.New(guest.Options{Process: p, Epoch: id.Epoch(m.Epoch), PID: body.PID, Den: den, Entry: entry, Region: body.Region, Listener: listener,
 		Clocks: thaw.Clocks{Mono: int64(ahead.Monotonic), Boot: int64(ahead.Boottime), Real: body.Header().RealOffset}, Link: t, Events: h.Recorder("host", p, id.Epoch(m.Epoch)), Log: h.Log, Code: h.Code, Spare: &h.Spare})

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,18 +17,20 @@ import (
 	"mosix/node/ferry"
 )
 
-// copier sends the copies of a protected guest to its home.
+// copier sends the copies of a protected guest to its home. Its goroutine also runs the homecomings of each guest,
+// so the two never meet.
 type copier struct {
-	t       *Tenant
-	on      atomic.Bool
-	presses atomic.Bool
-	wake    chan struct{}
-	answers chan wire.CopiedBody
-	held    atomic.Pointer[time.Time] // since when output waits at home, or nil
-	began   atomic.Pointer[time.Time] // when the copy under way began, or nil
-
-	busy    sync.Mutex // held during a copy or a homecoming
-	tracker *ferry.Tracker
+	t           *Tenant
+	begun       bool // protect was called; after register, only Tenant.serve uses it
+	on          atomic.Bool
+	presses     atomic.Bool
+	wake        chan struct{}
+	answers     chan wire.CopiedBody
+	homecomings chan func()
+	ended       chan struct{}             // closed when run returns
+	held        atomic.Pointer[time.Time] // since when output waits at home, or nil
+	began       atomic.Pointer[time.Time] // when the copy under way began, or nil
+	tracker     *ferry.Tracker            // after register, only run uses it
 }
 
 const (
@@ -37,7 +38,7 @@ const (
 	faultCost = 2 * time.Microsecond
 	// pageCost is the time that a guest stands still for each page of a copy.
 	pageCost = time.Microsecond
-	// heldLook is how often the period is checked while output waits.
+	// heldLook is how often the CPU time of the guest is read while output waits.
 	heldLook = 25 * time.Millisecond
 	// copyAgain is the pause after a copy has failed.
 	copyAgain = 50 * time.Millisecond
@@ -46,21 +47,19 @@ const (
 // Protected reports whether the home of the guest keeps a copy of it.
 func (t *Tenant) Protected() bool { return t.copier.on.Load() }
 
-// protect begins to send copies. tracker and first are nil for the guest of an earlier agent.
-func (t *Tenant) protect(tracker *ferry.Tracker, first *image.Process) {
-	k := &t.copier
-	k.t, k.tracker, k.wake, k.answers = t, tracker, make(chan struct{}, 1), make(chan wire.CopiedBody, 1)
-	k.on.Store(true)
+// protect begins to send copies. first is nil for the guest of an earlier agent.
+func (t *Tenant) protect(first *image.Process) {
+	t.copier.begun = true
+	t.copier.on.Store(true)
 	t.Guest.Step(func(m *hostend.Machine) { m.Protect(first) })
-	eager := tracker != nil && tracker.HasHugePages()
-	t.h.Spawn(func() { k.run(eager) })
 }
 
 // followHome starts or ends the copies, as home says.
 func (t *Tenant) followHome(protected bool) {
 	switch k := &t.copier; {
-	case protected && k.t == nil:
-		t.protect(nil, nil)
+	case protected && !k.begun:
+		t.protect(nil)
+		k.ring()
 	case !protected && k.on.Swap(false):
 		t.Guest.Step((*hostend.Machine).Unprotect)
 		t.Guest.Copied(0, 0, 0)
@@ -73,6 +72,13 @@ func (k *copier) ring() {
 	select {
 	case k.wake <- struct{}{}:
 	default:
+	}
+}
+
+// retry wakes the copier if a call waits for a copy. It follows each event that can end errNotNow.
+func (k *copier) retry() {
+	if k.t.Guest.Is((*hostend.Machine).WantsCopy) {
+		k.ring()
 	}
 }
 
@@ -104,59 +110,76 @@ func (t *Tenant) giveUpCopy(why error) {
 	}
 }
 
-// barCopies ends the copy under way, and prevents further ones until done is called. It returns the tracker
-// for a homecoming, or nil.
-func (t *Tenant) barCopies() (tracker *ferry.Tracker, done func()) {
-	k := &t.copier
-	t.mu.Lock()
-	t.barred++
-	t.mu.Unlock()
-	t.giveUpCopy(errors.New("the guest goes home"))
-	k.busy.Lock()
-	if !k.on.Load() {
-		k.closeLocked()
+// instead ends the copy under way, and lets run call f. It returns after f, or returns false if the guest or the
+// agent ends first. The caller has begun a trip, so no further copy begins.
+func (k *copier) instead(f func()) bool {
+	k.t.giveUpCopy(errors.New("the guest goes home"))
+	over := make(chan struct{})
+	select {
+	case k.homecomings <- func() { defer close(over); f() }:
+		<-over
+		return true
+	case <-k.t.done:
+	case <-k.t.h.Context.Done():
 	}
-	return k.tracker, func() {
-		k.busy.Unlock()
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.barred--
-	}
+	return false
 }
 
-func (k *copier) closeLocked() {
+func (k *copier) closeTracker() {
 	if k.tracker != nil {
 		k.tracker.Close()
 		k.tracker = nil
 	}
 }
 
-// run takes copies until the guest or its protection ends. eager is migrator.Period.Eager.
-func (k *copier) run(eager bool) {
-	t := k.t
-	defer func() {
-		k.busy.Lock()
-		defer k.busy.Unlock()
-		k.closeLocked()
-	}()
+// open prepares the copier of t. It precedes guest.New, after which the guest can ask to go home.
+func (k *copier) open(t *Tenant) {
+	k.t, k.wake, k.answers = t, make(chan struct{}, 1), make(chan wire.CopiedBody, 1)
+	k.homecomings, k.ended = make(chan func()), make(chan struct{})
+}
+
+// run takes copies and runs homecomings until the guest or the agent ends.
+func (k *copier) run() {
+	defer close(k.ended)
+	defer k.closeTracker()
+	t, eager := k.t, k.tracker != nil && k.tracker.HasHugePages()
 	size := rss(t.Guest.PID)
 	period := migrator.Period{Every: t.h.CopyEvery, Eager: eager, Phase: rand.Float64(), Bytes: size, Cost: time.Duration(size/mem.PageSize) * (faultCost + pageCost)}
 	last, active := time.Now(), time.Now()
 	var cpu, copied time.Duration // CPU time of the guest now, and after the last copy
 	var strain migrator.Strain
-	ended := last
-	for k.on.Load() {
-		look := t.h.Tick.After(time.Second)
-		if k.held.Load() != nil || period.Every > 0 {
+	ended, failed := last, false
+	for {
+		var look <-chan time.Time
+		wake := k.wake
+		switch {
+		case !k.on.Load():
+		case failed:
+			look, wake, failed = time.After(copyAgain), nil, false
+		case k.held.Load() != nil || period.Every > 0:
 			look = time.After(heldLook)
+		default:
+			look = t.h.Tick.After(time.Second)
 		}
+		var homecoming func()
 		select {
 		case <-t.done:
 			return
 		case <-t.h.Context.Done():
 			return
-		case <-k.wake:
+		case homecoming = <-k.homecomings:
+		case <-wake:
 		case <-look:
+		}
+		on := k.on.Load()
+		if !on {
+			k.closeTracker()
+		}
+		if homecoming != nil {
+			homecoming()
+		}
+		if !on || homecoming != nil {
+			continue
 		}
 		if used, _ := kern.UsedTime(t.Guest.PID); used != cpu {
 			cpu, active = used, time.Now()
@@ -181,9 +204,9 @@ func (k *copier) run(eager bool) {
 		began := time.Now()
 		err := k.copy(&period, forced)
 		if done(); err != nil {
-			t.h.Log.Debug("a copy has failed", "process", t.Guest.Process, "err", err)
-			time.Sleep(copyAgain)
-			k.ring()
+			if failed = !errors.Is(err, errNotNow); failed {
+				t.h.Log.Debug("a copy has failed", "process", t.Guest.Process, "err", err)
+			}
 			continue
 		}
 		period.Taken(now, cpu-copied)
@@ -196,20 +219,19 @@ func (k *copier) run(eager bool) {
 	}
 }
 
+var errNotNow = errors.New("the guest is arriving or leaving, or home is out of reach")
+
 // copy sends one copy, waits until home has it, and enters its figures into p.
 func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 	t, g := k.t, k.t.Guest
-	k.busy.Lock()
-	defer k.busy.Unlock()
 	ctx, cancel := context.WithCancelCause(t.h.Context)
 	defer cancel(nil)
 	t.mu.Lock()
 	t.cancel = cancel
-	barred := t.barred > 0
 	t.mu.Unlock()
 	s := t.connection()
-	if barred || s == nil || !t.mayAttach() || !g.Is((*hostend.Machine).MayCopy) {
-		return errors.New("the guest is arriving or leaving, or home is out of reach")
+	if t.currentTrip() != nil || s == nil || !t.mayAttach() || !g.Is((*hostend.Machine).MayCopy) {
+		return errNotNow
 	}
 	if k.tracker == nil {
 		if k.tracker, err = ferry.NewTracker(t.h.Env, g.PID); err != nil {
@@ -265,6 +287,9 @@ func (t *Tenant) Yield(ctx context.Context, cause string) error {
 		err := t.goHome(ctx, cause, ferry.Manner{Must: true, AtOnce: true})
 		if err == nil {
 			return nil
+		} else if errors.Is(err, errOnItsWay) {
+			t.awaitTrip(ctx)
+			continue
 		}
 		t.h.Log.Debug("a guest cannot go home at once", "process", t.Guest.Process, "err", err)
 		select {

@@ -7,13 +7,12 @@
 //
 // Locks, in the order in which they are taken:
 //
-//	copier.busy    held during a copy or a homecoming
 //	Host.mu        guards the tables of guests, and Tenant.trip
 //	Guest.mu       see package guest; held while it calls most methods of Tenant
 //	Tenant.mu      guards the connection of a guest with its home
 //
 // Options.Spawn may be called with any of these locks held. The other functions in Options are
-// called with at most copier.busy held.
+// called without them.
 package host
 
 import (

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"mosix/balancer/agent"
@@ -28,7 +27,7 @@ type family struct{ all []*Tenant }
 func (t *Tenant) beginTrip() (ts []*Tenant, end func()) {
 	t.h.mu.Lock()
 	defer t.h.mu.Unlock()
-	if ts = []*Tenant{t}; isClosed(t.done) || t.trip != nil && !isClosed(t.trip) {
+	if ts = []*Tenant{t}; isClosed(t.done) || t.trip != nil {
 		return nil, nil
 	} else if t.family != nil {
 		ts = slices.DeleteFunc(slices.Clone(t.family.all), func(x *Tenant) bool { return isClosed(x.done) })
@@ -37,7 +36,31 @@ func (t *Tenant) beginTrip() (ts []*Tenant, end func()) {
 	for _, x := range ts {
 		x.trip = trip
 	}
-	return ts, func() { close(trip) }
+	return ts, func() {
+		t.h.mu.Lock()
+		defer t.h.mu.Unlock()
+		for _, x := range ts {
+			x.trip = nil
+		}
+		close(trip)
+	}
+}
+
+// currentTrip returns a channel that is closed at the end of the guest's move home, or nil if there is none.
+func (t *Tenant) currentTrip() <-chan struct{} {
+	t.h.mu.Lock()
+	defer t.h.mu.Unlock()
+	return t.trip
+}
+
+// awaitTrip waits for the end of the move home that is under way, or of ctx.
+func (t *Tenant) awaitTrip(ctx context.Context) {
+	if trip := t.currentTrip(); trip != nil {
+		select {
+		case <-trip:
+		case <-ctx.Done():
+		}
+	}
 }
 
 func isClosed(c chan struct{}) bool {
@@ -56,12 +79,7 @@ func (t *Tenant) goHomeNext(ctx context.Context, cause string, how ferry.Manner)
 		if !errors.Is(err, errOnItsWay) {
 			return err
 		}
-		t.h.mu.Lock()
-		trip := t.trip
-		t.h.mu.Unlock()
-		select {
-		case <-trip:
-		case <-ctx.Done():
+		if t.awaitTrip(ctx); ctx.Err() != nil {
 			return err
 		}
 	}
@@ -89,14 +107,33 @@ func (t *Tenant) goHome(ctx context.Context, cause string, how ferry.Manner) err
 	} else if ts == nil {
 		return errOnItsWay
 	}
+	defer t.copier.retry()
 	defer end()
+	if cause == api.CauseComeHome && len(ts) == 1 {
+		var gone func()
+		how.Keep, gone = t.h.Env.Visits.Begin(t.Guest.Process, rss(t.Guest.PID))
+		defer gone()
+	}
+	var gone bool
+	var err error
+	if !t.copier.instead(func() { gone, err = t.travel(ctx, ts, cause, how) }) && !isClosed(t.done) {
+		return errors.New("the agent of its host is shutting down")
+	}
+	if gone {
+		for _, x := range ts {
+			x.forget()
+		}
+	}
+	return err
+}
+
+// travel moves the guests ts home, and reports whether they run there. It runs in the goroutine of t's copier, for
+// whose end forget waits.
+func (t *Tenant) travel(ctx context.Context, ts []*Tenant, cause string, how ferry.Manner) (gone bool, err error) {
 	h := t.h
-	tracker, done := t.barCopies()
-	done = sync.OnceFunc(done)
-	defer done()
 	s, err := h.Dial(ctx, t.Guest.Process.Home, transport.ProtoMove)
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer s.Close()
 	defer context.AfterFunc(ctx, func() {
@@ -117,25 +154,16 @@ func (t *Tenant) goHome(ctx context.Context, cause string, how ferry.Manner) err
 		}
 		lost := func() bool { return x.connection() == nil || s.Err() != nil }
 		x.send(wire.Usage, wire.Encode(x.usage())) // home keeps the guest's final traffic for the balancer
-		services = append(services, ferry.Service{Guest: x.Guest, Tracker: tracker, Lost: lost, Freeze: x.freeze, Pause: x.pause})
-	}
-	if cause == api.CauseComeHome && len(ts) == 1 {
-		var gone func()
-		how.Keep, gone = h.Env.Visits.Begin(offer.Process, offer.Bytes)
-		defer gone()
+		services = append(services, ferry.Service{Guest: x.Guest, Tracker: t.copier.tracker, Lost: lost, Freeze: x.freeze, Pause: x.pause})
 	}
 	out, err := ferry.SendHome(h.Env, s, offer, how, services)
-	done()
 	if w := out.Stats.Written; len(ts) == 1 && out.Stats.Written > 0 {
 		first.written.Store(&agent.Writes{Rate: w, At: time.Now()})
 	}
 	v := metrics.Move{Direction: metrics.Back, Cause: cause, Result: api.ResultMoved, Freeze: out.Stats.Freeze, Total: out.Stats.Total, Bytes: out.Stats.Bytes, Rounds: out.Stats.Rounds}
 	switch out.State {
 	case migrator.Gone:
-		err = nil
-		for _, x := range ts {
-			x.forget()
-		}
+		gone, err = true, nil
 	case migrator.Committed:
 		h.Log.Warn("home did not confirm that it took a guest back: the guest ends with its lease", "process", first.Guest.Process, "err", err)
 		v.Result, err = api.ResultFailed, nil
@@ -149,7 +177,7 @@ func (t *Tenant) goHome(ctx context.Context, cause string, how ferry.Manner) err
 		v.Result = api.ResultFailed
 	}
 	h.Metrics.MoveDone(v)
-	return err
+	return gone, err
 }
 
 // RetrySendHome is like SendHome, for a guest that another command may already be moving home. It

@@ -2,7 +2,6 @@ package host
 
 import (
 	"bytes"
-	"errors"
 	"time"
 
 	"mosix/homeproxy"
@@ -135,14 +134,11 @@ func (t *Tenant) WantHome(call string) {
 	t.wants.Store(&call)
 	t.h.Spawn(func() {
 		for wait := 50 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
-			err := t.SendHome(api.CauseComeHome)
-			if err == nil {
+			err := t.goHomeNext(t.h.Context, api.CauseComeHome, ferry.Manner{Must: true})
+			if err == nil || t.h.Context.Err() != nil {
 				return
 			}
-			// Retry after errOnItsWay too, without a warning: the other move may fail.
-			if !errors.Is(err, errOnItsWay) {
-				t.h.Log.Warn("a guest cannot go home yet; its system call waits", "process", t.Guest.Process, "call", call, "err", err)
-			}
+			t.h.Log.Warn("a guest cannot go home yet; its system call waits", "process", t.Guest.Process, "call", call, "err", err)
 			select {
 			case <-t.done:
 				return

@@ -53,9 +53,8 @@ type Tenant struct {
 	mu     sync.Mutex
 	conn   *ferry.Stream
 	cancel context.CancelCauseFunc // gives the copy under way up, or is nil
-	barred int                     // number of homecomings that wait for copier.busy
 	doomed bool                    // the process may run at home: the lease is not renewed
-	frozen bool                    // the last of its memory is being sent home: the guest must not attach
+	frozen chan struct{}           // while the last of its memory is being sent home, and it must not attach; else nil
 	paused bool                    // its last image is being sent home: the lease is not renewed either
 }
 
@@ -91,6 +90,7 @@ func (h *Host) Receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit f
 	if err == nil {
 		for _, t := range ts {
 			t.Guest.Step((*hostend.Machine).Begin)
+			t.copier.retry()
 		}
 	}
 	h.Metrics.MoveDone(v)
@@ -108,6 +108,7 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 	for entry, a := range as {
 		t := &Tenant{h: h, uid: a.Image.UID, Command: a.Image.Command, Before: time.Duration(a.Image.CPUTime + a.Image.Away.Run), Came: time.Now(),
 			done: make(chan struct{}), family: together, Relief: a.Offer.Relief}
+		t.copier.open(t)
 		g, err := guest.New(guest.Options{Process: a.Process, Epoch: a.Offer.Epoch, PID: a.PID, Den: den, Entry: entry, Region: a.Guest.P.Region,
 			Listener: a.Guest.Listener, Clocks: a.Guest.Plan.Clocks, Restarts: a.Restarts, Until: a.Until, Begun: a.Begun, Image: a.Image, Link: t,
 			Events: h.Recorder("host", a.Process, a.Offer.Epoch), Log: h.Log, Code: h.Code, Spare: &h.Spare})
@@ -128,8 +129,8 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 		}
 	}
 	for i, t := range ts {
-		if k := as[i].Tracker; k != nil {
-			t.protect(k, as[i].Image)
+		if t.copier.tracker = as[i].Tracker; t.copier.tracker != nil {
+			t.protect(as[i].Image)
 		}
 		t.followLimit(as[i].Offer.Limit)
 		t.register()
@@ -141,6 +142,7 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 func (t *Tenant) register() {
 	g := t.Guest
 	g.OnComeHome, g.OnCall = t.h.Metrics.ComeHome, t.called
+	go t.copier.run() // forget waits for it, and Spawn does nothing at the end of the agent
 	t.h.mu.Lock()
 	t.h.guests[g.Process] = t
 	t.h.mu.Unlock()
@@ -181,9 +183,8 @@ func (t *Tenant) forget() {
 		t.Guest.Kill()
 		t.Guest.AwaitEnd(time.Second)
 		t.Guest.Stop()
-		_, done := t.barCopies() // a copy may still use the guest's files
+		<-t.copier.ended // a copy or a homecoming may still use the guest's files
 		t.Guest.Close()
-		done()
 		t.h.mu.Lock()
 		if t.h.leaving[t.Guest.Process]--; t.h.leaving[t.Guest.Process] == 0 {
 			delete(t.h.leaving, t.Guest.Process)
@@ -194,6 +195,7 @@ func (t *Tenant) forget() {
 
 // serve keeps a connection with home for as long as the guest lives.
 func (t *Tenant) serve() {
+	defer func() { <-t.copier.ended }() // the agent must not end during a copy
 	for wait := 20 * time.Millisecond; ; wait = min(2*wait, 300*time.Millisecond) {
 		select {
 		case <-t.done:
@@ -210,13 +212,19 @@ func (t *Tenant) serve() {
 		if time.Since(began) > time.Second {
 			wait = 20 * time.Millisecond
 		}
+		t.mu.Lock()
+		frozen, pause := t.frozen, time.After(wait)
+		if t.mu.Unlock(); frozen != nil {
+			pause = nil
+		}
 		select {
 		case <-t.done:
 			return
 		case <-t.h.Context.Done():
 			t.Guest.Stop()
 			return
-		case <-time.After(wait):
+		case <-frozen:
+		case <-pause:
 		}
 	}
 }
@@ -280,6 +288,7 @@ func (t *Tenant) attach() error {
 		return err
 	}
 	t.Guest.Resend()
+	t.copier.retry()
 	stop := make(chan struct{})
 	defer close(stop)
 	t.h.Spawn(func() { t.renew(s, stop) })
@@ -354,7 +363,7 @@ func (t *Tenant) extendFamily(pids []id.HomePID, end uint64) {
 
 // staysLocked reports whether the guest has neither ended nor begun to move home. forget cannot close a
 // connection that is still attaching. If that one got a lease, home would wait for the guest for ever.
-func (t *Tenant) staysLocked() bool { return !isClosed(t.done) && !t.doomed && !t.frozen }
+func (t *Tenant) staysLocked() bool { return !isClosed(t.done) && !t.doomed && t.frozen == nil }
 
 // extendLocked sets the end of the guest's lease, unless the guest is moving home or its lease is
 // about to expire.
@@ -396,7 +405,9 @@ func (t *Tenant) sendAttach(s *ferry.Stream) (at uint64, err error) {
 func (t *Tenant) freeze() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.frozen = true
+	if t.frozen == nil {
+		t.frozen = make(chan struct{})
+	}
 }
 
 // pause closes the service connection. It is called after freeze, before the guest's last image is sent.
@@ -414,7 +425,10 @@ func (t *Tenant) pause() {
 func (t *Tenant) resume() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.frozen, t.paused = false, false
+	if t.frozen != nil {
+		close(t.frozen)
+	}
+	t.frozen, t.paused = nil, false
 }
 
 // renew asks home to renew the lease and reports usage, at once and then periodically, until stop
