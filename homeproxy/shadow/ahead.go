@@ -2,6 +2,8 @@ package shadow
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"mosix/homeproxy/homeend"
@@ -34,6 +36,13 @@ func (s *Shadow) AwaitFreeing() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	_ = s.await(ctx, func() bool { return !s.machine.Frees() }) // the caller looks at the memory again
+}
+
+// AwaitIdle waits until a thread is idle, and none frees memory.
+func (s *Shadow) AwaitIdle(ctx context.Context) error {
+	return s.await(ctx, func() bool {
+		return !s.machine.Frees() && slices.ContainsFunc(slices.Collect(maps.Keys(s.slots)), s.machine.IsIdle)
+	})
 }
 
 // OwnLimits returns how many setrlimit and prlimit calls the process has made, including failed

@@ -2,6 +2,7 @@ package home
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,10 +41,9 @@ type away struct {
 	users           sync.WaitGroup // goroutines that use region
 	copies          copies
 	work            workMeter
-	urgent          chan struct{} // wakes keepLease
-	lacksRoom       bool          // only keepLease uses it
-	failedTakeovers int           // only keepLease uses it
-	memory          atomic.Int32  // state of the shadow's memory, such as memoryHeld
+	lacksRoom       bool         // only keepLease uses it
+	failedTakeovers int          // only keepLease uses it
+	memory          atomic.Int32 // state of the shadow's memory, such as memoryHeld
 	looking         atomic.Bool
 	called          atomic.Bool // observe is recalling the process
 	changes         atomic.Uint32
@@ -56,9 +56,10 @@ type away struct {
 	numbers *procfs.Numbers
 
 	mu        sync.Mutex
+	changed   chan struct{} // see news
 	claim     homeend.Stay
 	sh        *shadow.Shadow // the shadow; replaced when a homecoming fails
-	family    *image.Family  // last image; replaced with sh, while r.trip is held
+	family    *image.Family  // last image; replaced with sh, during a trip
 	conn      *toHost        // connection to the host; nil: not connected
 	heard     time.Time      // when the last frame about the guest came
 	asked     time.Time      // when a signal that may end the process was sent, if that was after heard
@@ -70,6 +71,7 @@ type away struct {
 	traffic   wire.TrafficBody // the guest's traffic with home, as the host reports it
 	failure   error            // why the last homecoming has failed
 	failures  int              // number of failed homecomings
+	failed    time.Time        // when the last one has failed
 	arriving  *ferry.Stream    // of the homecoming under way, or nil
 	executing id.Seq           // serial number of the execve in progress, or 0
 }
@@ -84,8 +86,9 @@ func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Nod
 	hd := g.Header()
 	freeze.PutName(&hd.Peer, string(where))
 	st, err := procfs.Default.Status(int(f.Process.PID))
-	a := &away{h: h, r: r, privileged: err == nil && st.Privileged(), epoch: f.Epoch, where: where, began: time.Now(), family: f, filters: f.Filters, numbers: sh.Numbers, region: g, sh: sh, uid: f.Members[0].UID, ended: make(chan struct{}), urgent: make(chan struct{}, 1), heard: time.Now(),
+	a := &away{h: h, r: r, privileged: err == nil && st.Privileged(), epoch: f.Epoch, where: where, began: time.Now(), family: f, filters: f.Filters, numbers: sh.Numbers, region: g, sh: sh, uid: f.Members[0].UID, ended: make(chan struct{}), heard: time.Now(),
 		within: time.Now().Add(h.MoveLease + migrator.Margin)}
+	changed := a.news()
 	if hd.FamilyPID != 0 {
 		a.first = id.Process{Home: h.Node, PID: id.HomePID(hd.FamilyPID), Start: hd.FamilyStart}
 	}
@@ -110,82 +113,123 @@ func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Nod
 	h.records[r.id] = r // tidy may have removed it
 	h.mu.Unlock()
 	a.users.Add(1)
-	h.Spawn(func() { defer a.users.Done(); a.keepLease() })
+	h.Spawn(func() { defer a.users.Done(); a.keepLease(changed) })
 	return a, nil
 }
 
-// keepLease waits for the end of the guest's lease. If the guest is not known to have run, the
-// process then continues here. Otherwise the process is lost, and keepLease kills the shadow.
-func (a *away) keepLease() {
+// news returns a channel that is closed at the next change of the connection, the homecoming, the protection, the
+// host's membership, or the reasons to end the guest. Call it before looking at those.
+func (a *away) news() <-chan struct{} {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.changed == nil {
+		a.changed = make(chan struct{})
+	}
+	return a.changed
+}
+
+// wake reports such a change.
+func (a *away) wake() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.wakeLocked()
+}
+
+func (a *away) wakeLocked() {
+	if a.changed != nil {
+		close(a.changed)
+		a.changed = nil
+	}
+}
+
+// keepLease watches the process until it is no longer away. It takes over when that is due, and waits for the end
+// of the guest's lease. changed is the first result of news.
+func (a *away) keepLease(changed <-chan struct{}) {
 	var ask inquiry
 	var seen observed
-	for {
+	var busy <-chan struct{}
+	for looked, over := time.Now(), false; !over; {
 		select {
 		case <-a.ended:
 			return
 		case <-a.h.Context.Done():
 			return
 		case <-a.shadow().Stirred():
-		case <-a.urgent:
-		case <-a.nextLook(&seen):
+		case <-changed:
+		case <-busy:
+		case <-a.nextDeadline(looked, ask.next):
+		case <-a.h.Tick.After(seen.every()):
 		}
-		if a.endedUnheard() {
+		if looked, changed, busy = time.Now(), a.news(), nil; a.isOver() {
+			return
+		} else if a.endedUnheard() {
 			a.h.markEnded(a)
 			return
 		}
 		if why := a.takeoverDue(); why != "" {
-			if a.tryTakeOver(why) {
-				return
+			if busy = a.h.beginTrip(a.r); busy != nil {
+				a.endHomecoming()
+				continue
 			}
-			continue
-		}
-		h := a.region.Header()
-		if a.leaseLeft() > 0 {
-			a.heedSignals()
+			over = a.tryTakeOver(why)
+			a.h.endTrip(a.r)
+		} else if a.leaseLeft() > 0 {
+			busy = a.heedSignals()
 			ask.begin(a)
 			a.observe(&seen)
-			continue
-		}
-		if a.copies.valid() || !a.r.trip.TryLock() {
-			continue // the takeover waits for a thaw, or the process is moving
-		}
-		if !a.expire() {
-			a.r.trip.Unlock()
-			continue
-		}
-		if st := atomic.LoadUint32(&h.State); st == stub.StateCommitted || st == stub.StateReturning {
-			a.h.Log.Warn("a host did not confirm a move before the lease expired: the process continues here", "process", a.r.id)
-			a.shadow().Close()
-			if err := ferry.Unpark(int(a.r.id.PID), a.region, a.h.Code, kinOf{a}, a.follower()); err != nil {
-				a.h.Log.Error("cannot resume a parked process", "process", a.r.id, "err", err)
+		} else if !a.copies.valid() { // otherwise the takeover waits for a thaw
+			if busy = a.h.beginTrip(a.r); busy != nil {
+				continue
 			}
-			a.h.mu.Lock()
-			a.r.Epoch = a.epoch + 1 // a failed homecoming may have used that epoch
-			a.h.mu.Unlock()
-			a.h.Watcher.Noted(a.r.id, fmt.Sprintf("It continued at home, because %s did not confirm that it runs there.", a.where))
-			a.h.markHome(a)
-			a.h.Event(api.Event{Kind: api.EventMove, PID: a.r.id.PID, Home: a.h.Node, To: a.h.Node,
-				Text: fmt.Sprintf("%s continues on %s: %s did not confirm that it runs there", a.r.id, a.h.Node, a.where)})
-		} else {
-			a.killLost()
+			if over = a.expire(); over {
+				a.outlive()
+			}
+			a.h.endTrip(a.r)
 		}
-		a.r.trip.Unlock()
-		return
 	}
 }
 
-// nextLook returns a channel that fires when keepLease must check the process again, even if the
-// shadow has not run. It fires sooner if the host is disconnected, the lease is about to end, or
-// the process is traced or must come home.
-func (a *away) nextLook(seen *observed) <-chan time.Time {
-	const soon, often = 5 * time.Second, 100 * time.Millisecond
-	a.mu.Lock()
-	connected := a.conn != nil && a.asked.IsZero() && a.claim.Doom("") == ""
-	a.mu.Unlock()
-	if !connected || a.leaseLeft() < soon || seen.seen != 0 || seen.why != "" {
-		return time.After(often)
+// outlive follows the end of the lease. If the guest is not known to have run, the process continues here.
+// Otherwise it is lost, and outlive kills the shadow.
+func (a *away) outlive() {
+	if st := atomic.LoadUint32(&a.region.Header().State); st != stub.StateCommitted && st != stub.StateReturning {
+		a.killLost()
+		return
 	}
-	return a.h.Tick.After(observeEvery)
+	a.h.Log.Warn("a host did not confirm a move before the lease expired: the process continues here", "process", a.r.id)
+	a.shadow().Close()
+	if err := ferry.Unpark(int(a.r.id.PID), a.region, a.h.Code, kinOf{a}, a.follower()); err != nil {
+		a.h.Log.Error("cannot resume a parked process", "process", a.r.id, "err", err)
+	}
+	a.h.mu.Lock()
+	a.r.Epoch = a.epoch + 1 // a failed homecoming may have used that epoch
+	a.h.mu.Unlock()
+	a.h.Watcher.Noted(a.r.id, fmt.Sprintf("It continued at home, because %s did not confirm that it runs there.", a.where))
+	a.h.markHome(a)
+	a.h.Event(api.Event{Kind: api.EventMove, PID: a.r.id.PID, Home: a.h.Node, To: a.h.Node,
+		Text: fmt.Sprintf("%s continues on %s: %s did not confirm that it runs there", a.r.id, a.h.Node, a.where)})
+}
+
+// nextDeadline returns a channel that fires at the first deadline since the time looked. inquire is the time of the
+// next inquiry. The silence of a connected host has no deadline, because that would wake an idle agent.
+func (a *away) nextDeadline(looked, inquire time.Time) <-chan time.Time {
+	a.mu.Lock()
+	heard, asked, connected := a.heard, a.asked, a.conn != nil
+	a.mu.Unlock()
+	left := a.leaseLeft()
+	leaseEnd := time.Now().Add(left) // not too early
+	if connected && asked.IsZero() {
+		return firstSince(looked, leaseEnd)
+	}
+	return firstSince(looked, leaseEnd, inquire, heard.Add(silentWhenDead), heard.Add(silentAnyway), asked.Add(a.answerTime()))
+}
+
+// firstSince returns a channel that fires at the first of times that is not before since, or nil.
+func firstSince(since time.Time, times ...time.Time) <-chan time.Time {
+	if times = slices.DeleteFunc(times, since.After); len(times) == 0 {
+		return nil
+	}
+	return time.After(time.Until(slices.MinFunc(times, time.Time.Compare)))
 }
 
 // leaseLeft returns the time until home regards the lease as ended.
@@ -196,13 +240,11 @@ func (a *away) leaseLeft() time.Duration {
 // end closes the connection, the shadow and, after its last user, the region.
 func (a *away) end() {
 	a.mu.Lock()
-	select {
-	case <-a.ended:
+	if a.isOver() {
 		a.mu.Unlock()
 		return
-	default:
-		close(a.ended)
 	}
+	close(a.ended)
 	conn, sh := a.conn, a.sh
 	a.mu.Unlock()
 	a.h.Watcher.Returned(a.stay())
@@ -224,12 +266,20 @@ func (a *away) end() {
 func (a *away) use() (done func(), ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if a.isOver() {
+		return nil, false
+	}
+	a.users.Add(1)
+	return a.users.Done, true
+}
+
+// isOver reports whether the process is no longer away. Its region may then be unmapped.
+func (a *away) isOver() bool {
 	select {
 	case <-a.ended:
-		return nil, false
+		return true
 	default:
-		a.users.Add(1)
-		return a.users.Done, true
+		return false
 	}
 }
 

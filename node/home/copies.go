@@ -16,6 +16,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/region"
+	"mosix/internal/stub"
 	"mosix/internal/wire"
 	"mosix/migrator/eligible"
 	"mosix/migrator/pages"
@@ -256,7 +257,7 @@ func (a *away) unprotect(why string) {
 		return
 	}
 	defer done()
-	a.r.trip.Lock() // a homecoming may rely on the copy
+	a.h.awaitTrip(a.r) // a homecoming may rely on the copy
 	a.mu.Lock()
 	first := !a.claim.IsClaimed() && *a.copies.why.Load() == ""
 	conn := a.conn
@@ -267,27 +268,29 @@ func (a *away) unprotect(why string) {
 		a.shadow().Step(func(m *homeend.Machine) { m.Release(nil) })
 		a.memory.CompareAndSwap(memoryGone, memoryHeld)
 	}
-	a.r.trip.Unlock()
-	if !first {
+	if a.h.endTrip(a.r); !first {
 		return
 	}
+	a.wake()
 	if conn != nil {
 		conn.queue(wire.Unprotect, nil)
 		conn.Flush()
 	}
 	a.h.Log.Warn("a process is no longer protected", "process", a.r.id, "why", why)
 	a.h.Event(api.Event{Kind: api.EventHost, PID: a.r.id.PID, Home: a.h.Node, To: a.where, Text: fmt.Sprintf("%s would now be lost with %s. %s", a.r.id, a.where, why)})
-	for state := a.memory.Load(); state != memoryGone && state != memoryKept; state = a.memory.Load() {
-		if a.r.trip.TryLock() {
-			a.giveBack(a.shadow(), memoryHeld)
-			a.r.trip.Unlock()
+	// Before the state Away the process may still continue here, and arrivedLocked frees the memory.
+	for atomic.LoadUint32(&a.region.Header().State) == stub.StateAway && a.shadow().AwaitIdle(a.h.Context) == nil {
+		a.h.awaitTrip(a.r)
+		a.giveBack(a.shadow(), memoryHeld)
+		if a.h.endTrip(a.r); a.memory.Load() != memoryHeld {
+			return
 		}
 		select {
 		case <-a.ended:
 			return
 		case <-a.h.Context.Done():
 			return
-		case <-a.h.Tick.After(time.Second):
+		case <-a.h.Tick.After(time.Second): // the shadow is stopped, or a call was faster
 		}
 	}
 }

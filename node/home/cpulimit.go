@@ -29,10 +29,10 @@ func (h *Home) keepCPULimit(r *record) {
 // checkCPULimit checks the limit once. It returns false when the process no longer needs the check.
 // epoch is the epoch of the homecoming.
 func (h *Home) checkCPULimit(r *record, epoch id.Epoch) bool {
-	if !r.trip.TryLock() { // the process is moving, or its homecoming is about to end
+	if h.beginTrip(r) != nil { // the process is moving, or its homecoming is about to end
 		return true
 	}
-	defer r.trip.Unlock()
+	defer h.endTrip(r)
 	h.mu.Lock()
 	here, away := r.away == nil && r.Epoch == epoch, r.used.Run
 	h.mu.Unlock()

@@ -117,9 +117,9 @@ func (a *away) spill() (freed uint64, err error) {
 		if err := st.Spill(step); err != nil {
 			return freed, err
 		}
-		if a.memory.Load() != memoryGone && a.r.trip.TryLock() {
+		if a.memory.Load() != memoryGone && a.h.beginTrip(a.r) == nil {
 			a.giveBack(a.shadow(), memoryHeld)
-			a.r.trip.Unlock()
+			a.h.endTrip(a.r)
 		}
 		a.shadow().AwaitFreeing()
 		if !a.drop(func() []mem.Range { return st.Spare(step) }) {

@@ -49,13 +49,13 @@ func (a *away) exec(tid id.HomePID, seq id.Seq, req homeproxy.Request) bool {
 	return true
 }
 
-// tryExec returns the result of execve; gone is true if the process now runs at home. It releases
-// its locks before the caller answers the guest.
+// tryExec returns the result of execve; gone is true if the process now runs at home. It ends
+// its trip before the caller answers the guest.
 func (a *away) tryExec(tid id.HomePID, e homeproxy.Exec) (ret int64, gone bool) {
-	if !a.r.trip.TryLock() {
+	if a.h.beginTrip(a.r) != nil {
 		return homeproxy.Unserved, false
 	}
-	defer a.r.trip.Unlock()
+	defer a.h.endTrip(a.r)
 	done, ok := a.use()
 	if !ok {
 		return homeproxy.Unserved, false

@@ -62,14 +62,10 @@ func (a *away) extendFamily() (pids []id.HomePID) {
 	all := a.h.family(a)
 	defer lockAll(all)()
 	for _, b := range all {
-		select {
-		case <-b.ended: // its region is unmapped
-		default:
-			if b != a && b.claim.Phase() == homeend.Away {
-				end := &b.region.Header().LeaseEnd
-				atomic.StoreUint64(end, max(atomic.LoadUint64(end), b.leaseEnd(a.h.Lease)))
-				pids = append(pids, b.r.id.PID)
-			}
+		if !b.isOver() && b != a && b.claim.Phase() == homeend.Away {
+			end := &b.region.Header().LeaseEnd
+			atomic.StoreUint64(end, max(atomic.LoadUint64(end), b.leaseEnd(a.h.Lease)))
+			pids = append(pids, b.r.id.PID)
 		}
 	}
 	return pids
@@ -85,15 +81,7 @@ func (a *away) extendFamily() (pids []id.HomePID) {
 func (a *away) expire() bool {
 	all := a.h.family(a)
 	defer lockAll(all)()
-	// Skip members that are no longer away: their regions are unmapped.
-	all = slices.DeleteFunc(slices.Clone(all), func(b *away) bool {
-		select {
-		case <-b.ended:
-			return true
-		default:
-			return false
-		}
-	})
+	all = slices.DeleteFunc(slices.Clone(all), (*away).isOver)
 	if !slices.Contains(all, a) {
 		return false
 	}
@@ -120,26 +108,26 @@ func (a *away) expire() bool {
 		}
 		for _, b := range all {
 			b.claim.Expire()
+			b.wakeLocked()
 		}
 	}
 	a.claim.Expire()
 	return true
 }
 
-// gather locks the other members of a family for a move; release unlocks them. It returns a refusal
+// gather begins a trip for the other members of a family; release ends them. It returns a refusal
 // if one of them is moving or away.
 func (h *Home) gather(ctx context.Context, others []eligible.Facts) (rs []*record, release func(), refusal *image.Refusal) {
 	release = func() {
 		for _, r := range rs {
-			h.setMoving(r, false)
-			r.trip.Unlock()
+			h.endTrip(r)
 			h.tidy(r)
 		}
 	}
 	for i := range others {
 		f := &others[i]
 		r := h.record(id.Process{Home: h.Node, PID: id.HomePID(f.PID), Start: f.Stat.Start})
-		if !r.trip.TryLock() {
+		if h.beginTrip(r) != nil {
 			release()
 			return nil, nil, &image.Refusal{What: "moving", Why: "A process with which it shares memory is being moved; try again in a moment.", Evidence: f.Relative()}
 		}
@@ -147,12 +135,12 @@ func (h *Home) gather(ctx context.Context, others []eligible.Facts) (rs []*recor
 		elsewhere := r.away != nil
 		h.mu.Unlock()
 		if elsewhere || ctx.Err() != nil {
-			r.trip.Unlock()
+			h.endTrip(r)
 			release()
 			return nil, nil, &image.Refusal{What: "moving", Why: "A process with which it shares memory runs on another node; move that one home first.", Evidence: f.Relative()}
 		}
-		if !h.claimLocked(r) {
-			r.trip.Unlock()
+		if !h.claim(r) {
+			h.endTrip(r)
 			release()
 			return nil, nil, &image.Refusal{What: "moving", Why: "A process with which it shares memory is being moved; try again in a moment.", Evidence: f.Relative()}
 		}

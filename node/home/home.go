@@ -6,9 +6,11 @@
 // Then Move moves a process, and Welcome and Serve handle the connections of hosts. WatchHosts runs
 // until the agent ends.
 //
+// A process has at most one trip at a time: a move, a homecoming, a takeover, an execve, or a change of its shadow's
+// memory. See Home.beginTrip, which is called without a lock.
+//
 // Locks, in the order in which they are taken:
 //
-//	record.trip      held while a process moves
 //	copies.mu        held while the stage of a copy is in use
 //	Home.mu          guards the records of processes and the history
 //	away.mu          guards a process that is away; a family is locked in the order of its PIDs
@@ -18,10 +20,10 @@
 //	kin.mu           guards the CPU time that processes have used on other nodes
 //	toHost.mu        guards the frames that wait to be sent to a host
 //
-// During toHost.Flush, no lock of this list may be held except record.trip.
+// During toHost.Flush, no lock of this list may be held.
 //
 // Options.Spawn may be called with any of these locks held, and Options.Member with away.mu. The
-// other functions in Options are called with at most record.trip held.
+// other functions in Options are called without them.
 package home
 
 import (
@@ -139,6 +141,15 @@ func (h *Home) Moves() []control.Move {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Clone(h.history)
+}
+
+// HostChanged says that Options.Member has a new answer for host.
+func (h *Home) HostChanged(host id.Node) {
+	for _, a := range h.aways() {
+		if a.where == host {
+			a.wake()
+		}
+	}
 }
 
 // find returns a process that is away, or nil.

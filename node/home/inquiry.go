@@ -18,7 +18,7 @@ import (
 // wait for the end of the lease. A guest can end unnoticed if it never got its lease, or if its
 // host was restarted.
 type inquiry struct {
-	last    time.Time
+	next    time.Time // the earliest time for the next question
 	busy    atomic.Bool
 	missing time.Time // when the host first denied having a guest that is known to have run
 }
@@ -44,10 +44,10 @@ func (q *inquiry) begin(a *away) {
 	if known {
 		every = inquiryOfKnown
 	}
-	if time.Since(q.last) < every || !q.busy.CompareAndSwap(false, true) {
+	if time.Now().Before(q.next) || !q.busy.CompareAndSwap(false, true) {
 		return
 	}
-	q.last = time.Now()
+	q.next = time.Now().Add(every)
 	seen, ok := a.overdue()
 	if !ok {
 		q.missing = time.Time{} // a denial counts only for the outage in which it was given
@@ -82,6 +82,7 @@ func (q *inquiry) begin(a *away) {
 			a.unknown = true
 			a.mu.Unlock()
 			atomic.StoreUint64(&a.region.Header().LeaseEnd, uint64(kern.Now(kern.ClockBoottime)))
+			a.wake()
 		}
 	})
 }

@@ -3,7 +3,6 @@ package home
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -20,20 +19,16 @@ func (h *Home) Keep(ctx context.Context, p id.Process) (host id.Node, release fu
 			if err := h.fetch(ctx, p, Order{Cause: api.CauseCommand, Asking: ctx}); err != nil && IsAlive(p) {
 				return host, nil, fmt.Errorf("bring process %d home: %w", p.PID, err)
 			}
-		} else if r.trip.TryLock() {
-			if h.find(p) == nil && h.claimLocked(r) {
-				return host, func() {
-					h.setMoving(r, false)
-					r.trip.Unlock()
-					h.tidy(r)
-				}, nil
+		} else if busy := h.beginTrip(r); busy != nil {
+			select {
+			case <-ctx.Done():
+				return host, nil, context.Cause(ctx)
+			case <-busy:
 			}
-			r.trip.Unlock()
-		}
-		select {
-		case <-ctx.Done():
-			return host, nil, context.Cause(ctx)
-		case <-time.After(5 * time.Millisecond):
+		} else if h.find(p) == nil && h.claim(r) {
+			return host, func() { h.endTrip(r); h.tidy(r) }, nil
+		} else {
+			h.endTrip(r)
 		}
 	}
 	return host, func() {}, nil

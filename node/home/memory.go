@@ -99,10 +99,10 @@ func (a *away) tend(common []mem.Range) {
 // drop frees the pages of the shadow that which returns. It returns false if the process is on its way
 // home, or may have to continue here.
 func (a *away) drop(which func() []mem.Range) bool {
-	if !a.r.trip.TryLock() {
+	if a.h.beginTrip(a.r) != nil {
 		return false
 	}
-	defer a.r.trip.Unlock()
+	defer a.h.endTrip(a.r)
 	done, ok := a.use()
 	if !ok {
 		return false
@@ -135,8 +135,8 @@ func (h *Home) shadows() map[int]bool {
 // a restart of the agent it does nothing, because the shadow may still hold a result for the host.
 func (a *away) continued() {
 	if a.memory.Load() == memoryLater {
-		a.r.trip.Lock() // a homecoming must not write the pages now
-		defer a.r.trip.Unlock()
+		a.h.awaitTrip(a.r) // a homecoming must not write the pages now
+		defer a.h.endTrip(a.r)
 		a.giveBack(a.shadow(), memoryLater)
 	}
 }
@@ -158,7 +158,7 @@ func (a *away) areasToClear() []mem.Range {
 		return a.memory.CompareAndSwap(memoryHeld, memoryKept) || a.memory.CompareAndSwap(memoryLater, memoryKept)
 	}
 	if !kept() {
-		a.shadow().AwaitFreeing() // giveBack holds a.mu or r.trip until the shadow has begun
+		a.shadow().AwaitFreeing() // giveBack holds a.mu or has a trip until the shadow has begun
 		kept()
 	}
 	if a.memory.Load() == memoryGone {

@@ -117,10 +117,8 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 			}()
 		}
 	}
-	// Recall returns before the homecoming has released r.trip. Until then, the next move would be
-	// refused.
-	r.trip.Lock()
-	defer r.trip.Unlock()
+	h.awaitTrip(r) // fetch returns before the trip of the homecoming ends
+	defer h.endTrip(r)
 	if o.To == h.Node {
 		res.Result, res.TotalMS = api.ResultMoved, api.Milliseconds(time.Since(t0))
 		return res
@@ -134,7 +132,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 	case locked && o.Auto:
 		return refuse(image.Refusal{What: "locked", Why: "It came home for a system call, and the balancer leaves it here for a while."})
 	}
-	if !h.claimLocked(r) {
+	if !h.claim(r) {
 		return refuse(image.Refusal{What: "moving", Why: "The process is being moved; try again in a moment."})
 	}
 	defer func() {

@@ -23,10 +23,19 @@ type observed struct {
 }
 
 const (
-	observeEvery = time.Second // interval of observe, even if the shadow has not run
+	observeEvery = time.Second            // interval of observe, even if the shadow has not run
+	tracedEvery  = 100 * time.Millisecond // while it has a tracer
 	limitsEvery  = 900 * time.Millisecond
 	askEvery     = time.Second
 )
+
+// every returns the time until the next call of observe.
+func (o *observed) every() time.Duration {
+	if o.seen != 0 {
+		return tracedEvery
+	}
+	return observeEvery
+}
 
 // observe calls the process home if a debugger has attached to its shadow, or if another process
 // has set a limit that the guest's kernel enforces. The process comes home when the debugger has

@@ -74,10 +74,10 @@ func (h *Home) countChildren(p id.Process, asker eligible.Asker) error {
 	}
 	r := h.record(p)
 	defer h.tidy(r)
-	if !r.trip.TryLock() {
+	if h.beginTrip(r) != nil {
 		return ferry.ErrBusy // the process is moving
 	}
-	defer r.trip.Unlock()
+	defer h.endTrip(r)
 	err := ferry.CountChildren(pid, h.Code, func() bool {
 		if h.find(p) != nil || h.Kept(p) {
 			return false

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"mosix/balancer/agent"
@@ -24,11 +23,11 @@ import (
 
 // record is a Home's state of one process.
 type record struct {
-	id   id.Process
-	trip sync.Mutex // held while the process moves
+	id id.Process
 
 	// Home.mu guards the fields below.
 	State
+	trip    chan struct{} // closed by endTrip; nil: there is no trip
 	passing bool          // the process comes home only to move on to another node
 	leg     *api.Move     // its last homecoming
 	wayOut  time.Duration // duration of its last move from home
@@ -157,10 +156,35 @@ func (h *Home) tidy(r *record) {
 	}
 }
 
-// claimLocked marks the process of r as moving. The caller holds r.trip. If a refused move has
-// removed r from h.records, claimLocked puts it back. It returns false if h.records has a different
+// beginTrip gives the caller the sole right to move the process, or to change its shadow's memory, until endTrip.
+// If another trip is under way, it returns a channel that is closed at the end of that one.
+func (h *Home) beginTrip(r *record) (busy <-chan struct{}) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if busy = r.trip; busy == nil {
+		r.trip = make(chan struct{})
+	}
+	return busy
+}
+
+// awaitTrip is beginTrip behind the trips under way.
+func (h *Home) awaitTrip(r *record) {
+	for busy := h.beginTrip(r); busy != nil; busy = h.beginTrip(r) {
+		<-busy
+	}
+}
+
+func (h *Home) endTrip(r *record) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	close(r.trip)
+	r.trip, r.Moving = nil, false
+}
+
+// claim marks the process of r as moving. The caller has begun a trip. If a refused move has
+// removed r from h.records, claim puts it back. It returns false if h.records has a different
 // record for the process.
-func (h *Home) claimLocked(r *record) bool {
+func (h *Home) claim(r *record) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if now := h.records[r.id]; now != nil && now != r {

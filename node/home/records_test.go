@@ -16,7 +16,7 @@ func TestTidyLeavesWhatMoves(t *testing.T) {
 	if h.records[p] != nil {
 		t.Fatal("the record of a process that has never moved is kept")
 	}
-	if !h.claimLocked(r) || h.records[p] != r {
+	if !h.claim(r) || h.records[p] != r {
 		t.Fatal("who had the record before it was tidied cannot move its process")
 	}
 	h.tidy(h.record(p)) // another move was refused
@@ -28,7 +28,7 @@ func TestTidyLeavesWhatMoves(t *testing.T) {
 	if h.records[p] != nil {
 		t.Error("it is kept after the move")
 	}
-	if other := h.record(p); h.claimLocked(r) || h.records[p] != other {
+	if other := h.record(p); h.claim(r) || h.records[p] != other {
 		t.Error("two records of one process")
 	}
 }

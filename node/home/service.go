@@ -109,6 +109,7 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) {
 		a.mu.Lock()
 		if a.conn == out {
 			a.conn = nil
+			a.wakeLocked()
 			a.sh.Connect(nil, 0)
 		}
 		a.mu.Unlock()
@@ -217,11 +218,9 @@ func (a *away) connect(out *toHost, heard uint64) bool {
 }
 
 func (a *away) connectLocked(out *toHost, heard uint64) bool {
-	select {
-	case <-a.ended:
+	if a.isOver() {
 		out.queue(wire.Kill, nil)
 		return false
-	default:
 	}
 	if a.claim.Phase() != homeend.Away {
 		return false
@@ -229,10 +228,11 @@ func (a *away) connectLocked(out *toHost, heard uint64) bool {
 	doubts := false
 	if a.sh.Step(func(m *homeend.Machine) { doubts = m.Doubts(heard) }); doubts {
 		a.claim.Doom(fmt.Sprintf("the agent of %s has lost count of its signals", a.where))
-		a.wake()
+		a.wakeLocked()
 		return false
 	}
 	a.conn = out
+	a.wakeLocked()
 	a.arrivedLocked()
 	a.sh.Connect(out, heard)
 	return true

@@ -97,11 +97,14 @@ func (a *away) silentSince() (heard time.Time, silent bool) {
 	heard, asked, homing := a.heard, a.asked, a.homing != nil
 	a.mu.Unlock()
 	quiet := time.Since(heard)
-	if !asked.IsZero() && !homing && (quiet > silentWhenDead || time.Since(asked) > silentWhenAsked+4*a.h.LinkTo(a.where).RoundTrip) && a.copies.valid() {
+	if !asked.IsZero() && !homing && (quiet > silentWhenDead || time.Since(asked) > a.answerTime()) && a.copies.valid() {
 		return heard, true
 	}
 	return heard, !homing && quiet >= silentWhenDead && (quiet >= silentAnyway || a.h.Member(a.where) != peer.Alive || a.blocksOthers(heard))
 }
+
+// answerTime returns how long the host may leave an urgent signal unanswered.
+func (a *away) answerTime() time.Duration { return silentWhenAsked + 4*a.h.LinkTo(a.where).RoundTrip }
 
 // blocksOthers reports whether a protected process has a file lock, and has done little between its copy and
 // the time heard. Its takeover must not wait for silentAnyway: users of SQLite commonly give up on a lock after 5 s.

@@ -55,24 +55,24 @@ func (a *away) takeoverDue() string {
 	return ""
 }
 
-// tryTakeOver takes over, and reports whether the process is no longer away.
-func (a *away) tryTakeOver(why string) bool {
-	if !a.r.trip.TryLock() {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		if s := a.arriving; s != nil && a.homing == nil {
-			a.h.Spawn(func() { s.Close() })
-		}
-		return false
+// endHomecoming ends a homecoming whose last image has not arrived, so that a takeover can begin.
+func (a *away) endHomecoming() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if s := a.arriving; s != nil && a.homing == nil {
+		a.h.Spawn(func() { s.Close() })
 	}
-	defer a.r.trip.Unlock()
+}
+
+// tryTakeOver takes over, and reports whether the process is no longer away. The caller has begun a trip.
+func (a *away) tryTakeOver(why string) bool {
 	done, ok := a.reserveMemory()
 	if !ok {
 		return false
 	}
 	defer done()
 	a.mu.Lock()
-	if !a.copies.valid() || !a.claim.Take(why) { // it has come home, or has lost its copy
+	if a.isOver() || !a.copies.valid() || !a.claim.Take(why) { // it has come home, or has lost its copy
 		a.mu.Unlock()
 		return false
 	}
@@ -97,6 +97,7 @@ func (a *away) tryTakeOver(why string) bool {
 				Text: fmt.Sprintf("%s cannot continue from its copy yet, and waits", a.r.id)})
 		}
 		time.Sleep(time.Second)
+		a.wake()
 		return false
 	default:
 		return false

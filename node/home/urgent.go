@@ -23,16 +23,8 @@ func (a *away) awaitAnswer(sent time.Time) {
 	if a.asked.IsZero() && !a.heard.After(sent) {
 		a.asked = sent
 	}
+	a.wakeLocked()
 	a.mu.Unlock()
-	a.wake()
-}
-
-// wake makes keepLease look at the process.
-func (a *away) wake() {
-	select {
-	case a.urgent <- struct{}{}:
-	default:
-	}
 }
 
 // urgentSignals returns the urgent signals that the host has not confirmed, or that wait for a connection.
@@ -42,13 +34,13 @@ func (a *away) urgentSignals() (all []region.Signal) {
 }
 
 // heedSignals treats urgent signals that wait for a connection as sent. It ends an unprotected process
-// whose host is silent, if the default action of such a signal would end it there.
-func (a *away) heedSignals() {
+// whose host is silent, if the default action of such a signal would end it there. busy is as for beginTrip.
+func (a *away) heedSignals() (busy <-chan struct{}) {
 	a.mu.Lock()
 	waits := a.homing == nil && (a.conn == nil || !a.asked.IsZero())
 	a.mu.Unlock()
 	if !waits {
-		return
+		return nil
 	}
 	for _, s := range a.urgentSignals() {
 		a.mu.Lock()
@@ -56,10 +48,13 @@ func (a *away) heedSignals() {
 			a.asked = time.Now()
 		}
 		a.mu.Unlock()
-		if o := a.outage(); o != nil && a.shadow().Kills(s.Info.Signo()) && a.r.trip.TryLock() {
-			a.die(s.Info.Signo())
-			a.r.trip.Unlock()
-			return
+		if o := a.outage(); o != nil && a.shadow().Kills(s.Info.Signo()) {
+			if busy = a.h.beginTrip(a.r); busy == nil {
+				a.die(s.Info.Signo())
+				a.h.endTrip(a.r)
+			}
+			break
 		}
 	}
+	return busy
 }

@@ -24,7 +24,7 @@ import (
 
 // Welcome handles the homecoming of a guest, or of a family.
 func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
-	all, release, err := h.lockReturning(from, offer)
+	all, release, err := h.beginReturn(from, offer)
 	if err != nil {
 		h.Log.Warn("homecoming refused: the process is not away on that host, or is already moving", "process", offer.Process, "from", from, "err", err)
 		_ = s.Send(wire.Refuse, offer.Epoch, nil)
@@ -103,9 +103,9 @@ func (a *away) arrived(m api.Move, p *image.Process, stats ferry.Stats) {
 	h.Spawn(func() { h.keepCPULimit(r) })
 }
 
-// lockReturning finds the processes named in a homecoming offer, and locks them against other moves
-// until release is called.
-func (h *Home) lockReturning(from id.Node, offer ferry.Offer) (all []*away, release func(), err error) {
+// beginReturn finds the processes named in a homecoming offer, and begins their trips.
+// release ends them.
+func (h *Home) beginReturn(from id.Node, offer ferry.Offer) (all []*away, release func(), err error) {
 	var undo []func()
 	free := func() {
 		for _, f := range slices.Backward(undo) {
@@ -123,10 +123,10 @@ func (h *Home) lockReturning(from id.Node, offer ferry.Offer) (all []*away, rele
 			return nil, nil, fmt.Errorf("%v is not away on %s, or the offer has an old epoch", p, from)
 		}
 		r := a.r
-		if !r.trip.TryLock() {
+		if h.beginTrip(r) != nil {
 			return nil, nil, fmt.Errorf("%v is already being moved", p)
 		}
-		undo = append(undo, r.trip.Unlock)
+		undo = append(undo, func() { h.endTrip(r) })
 		done, ok := a.use()
 		if !ok {
 			return nil, nil, fmt.Errorf("%v is no longer away", p)
@@ -139,7 +139,6 @@ func (h *Home) lockReturning(from id.Node, offer ferry.Offer) (all []*away, rele
 			return nil, nil, fmt.Errorf("the control group of %v is frozen", p)
 		}
 		h.setMoving(r, true)
-		undo = append(undo, func() { h.setMoving(r, false) })
 		all = append(all, a)
 	}
 	return all, free, nil
@@ -184,7 +183,8 @@ func (a *away) settled(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.failure = err; err != nil {
-		a.failures++
+		a.failures, a.failed = a.failures+1, time.Now()
+		a.wakeLocked()
 		if a.copies.valid() { // spill may free it again
 			a.memory.CompareAndSwap(memoryKept, memoryHeld)
 		}
