@@ -149,7 +149,7 @@ func (d *Den) awaitEnd(m *stub.Member, quit func() bool) {
 		if atomic.LoadUint32(&m.Ended) != 0 || d.keeperGone() || quit() {
 			return
 		}
-		kern.FutexWait(bell, rung, quitLook)
+		kern.FutexWait(bell, rung, 50*time.Millisecond) // a keeper without a pidfd ends silently
 	}
 }
 

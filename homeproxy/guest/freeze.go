@@ -14,7 +14,8 @@ import (
 
 // Freeze stops the threads of the guest for a copy or a homecoming. Each call in flight gets its result before
 // the stop, is repeated after it, or lasts. Freeze gives up when quit returns true, which may be called with
-// Guest.mu held. It returns the results of hostend.Machine.Cut. Resume undoes it, also after an error.
+// Guest.mu held. An event, such as a Step, must follow each change of quit. Freeze returns the results of
+// hostend.Machine.Cut. Resume undoes it, also after an error.
 func (g *Guest) Freeze(p *tracer.Process, copying bool, quit func() bool) (signals []wire.Returned, cut wire.CutBody, err error) {
 	g.mu.Lock()
 	defer g.unlock()
@@ -55,24 +56,18 @@ func (g *Guest) Freeze(p *tracer.Process, copying bool, quit func() bool) (signa
 	case !g.drainLocked(quit):
 		return nil, cut, errors.New("home does not confirm the writes and file positions of the process")
 	}
-	if m.HoldSignals(); !g.awaitLocked(orAfter(quit, 3*time.Second), func() bool { return !m.IsAsking() }) {
+	if m.HoldSignals(); !g.awaitWithinLocked(3*time.Second, quit, func() bool { return !m.IsAsking() }) {
 		return nil, cut, errors.New("home does not answer on the connection for the guest's system calls")
 	}
 	signals, cut = m.Cut()
 	return signals, cut, g.leaveHostLocked(p)
 }
 
-// orAfter returns a function like quit that also returns true after the time d.
-func orAfter(quit func() bool, d time.Duration) func() bool {
-	late := time.Now().Add(d)
-	return func() bool { return quit() || time.Now().After(late) }
-}
-
 // closeLocked waits for the unfinished clones, whose threads may exist at home, and for children of vfork to
 // release the guest's memory. Then it takes the right to trace.
 func (g *Guest) closeLocked(quit func() bool) error {
 	g.machine.Close()
-	born := g.awaitLocked(orAfter(quit, 10*time.Second), func() bool { return !g.machine.Bears() && len(g.loans) == 0 })
+	born := g.awaitWithinLocked(10*time.Second, quit, func() bool { return !g.machine.Bears() && len(g.loans) == 0 })
 	switch aside := g.aside; {
 	case !born && len(g.loans) > 0:
 		return errors.New("a child uses the memory of this process (vfork) until it executes a program: try again later")

@@ -254,7 +254,9 @@ func (g *Guest) await() {
 		case ended:
 			g.mu.Lock()
 			g.machine.End()
-			g.drainLocked(func() bool { return g.told || g.Expires() <= 0 })
+			expiry := time.AfterFunc(time.Hour, func() { g.Step(func(*hostend.Machine) {}) })
+			g.drainLocked(func() bool { expiry.Reset(g.Expires()); return g.told || g.Expires() <= 0 })
+			expiry.Stop()
 			g.unlock()
 			g.end(status)
 			return

@@ -114,7 +114,7 @@ func searchLibrary(g *Guest, c *call) {
 	f := c.filling
 	found := f.library.fill(f.in, f.need)
 	g.mu.Lock()
-	defer g.mu.Unlock()
+	defer g.unlock()
 	g.standIns.bytes += mem.Bytes(mem.Subtract(found, f.in.have))
 	f.in.have, f.need = mem.Normalize(append(f.in.have, found...)), mem.Subtract(f.need, found)
 	if c.Waits() {

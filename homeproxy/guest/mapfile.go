@@ -166,7 +166,7 @@ func (g *Guest) installStandIn(c *call) {
 	c.filling.library.keep(c.filling.in)
 	err := kern.NotifAddFD(g.listener, c.ID, c.filling.in.ro, int(int32(c.Args[4])))
 	g.mu.Lock()
-	defer g.mu.Unlock()
+	defer g.unlock()
 	g.standIns.viewed = false
 	if !slices.Contains(slices.Collect(maps.Values(g.standIns.stable)), c.filling.in) {
 		c.filling.in.close()

@@ -50,7 +50,7 @@ func (g *Guest) readShared(queue chan sharedRead) {
 			g.mu.Lock()
 			g.table.Fetched(true, data, now())
 			g.wakeLocked()
-			g.mu.Unlock()
+			g.unlock()
 		case <-time.After(sharedIdle):
 			g.mu.Lock()
 			if idle = len(queue) == 0; idle { // a fetch may just have been added

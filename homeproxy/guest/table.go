@@ -62,7 +62,7 @@ func (g tableGuest) Fetch(fd int32, f namecache.Fetch) {
 // Fetched handles home's answer to the oldest Fetch frame. It does not retain the slice data.
 func (g *Guest) Fetched(data []byte) error {
 	g.mu.Lock()
-	defer g.mu.Unlock()
+	defer g.unlock()
 	if !g.table.Fetched(false, data, now()) {
 		return fmt.Errorf("home sent %d bytes of a file without a request from this host", len(data))
 	}
@@ -78,7 +78,7 @@ const drainLook = 50 * time.Millisecond
 // drainLocked waits until home has made all owed calls. The guest must have ended, or be frozen. It returns false
 // if quit returns true first.
 func (g *Guest) drainLocked(quit func() bool) bool {
-	for pause := drainLook; !g.awaitLocked(orAfter(quit, pause), func() bool { return g.table.Drain(0) }); pause *= 2 { // home needs time to write
+	for pause := drainLook; !g.awaitWithinLocked(pause, quit, func() bool { return g.table.Drain(0) }); pause *= 2 { // home needs time to write
 		if g.stopped() || quit() {
 			return false
 		}

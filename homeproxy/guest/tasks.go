@@ -45,26 +45,24 @@ func (g *Guest) unlock() {
 	g.mu.Unlock()
 }
 
-// quitLook is how soon awaitLocked notices a deadline in its function quit.
-const quitLook = 50 * time.Millisecond
-
-// awaitLocked calls done after each event, until it returns true. It returns false if Stop is called first, or
-// if quit, which may be nil, returns true.
+// awaitLocked calls done and quit after each event, until done returns true. It returns false if Stop is called first,
+// or if quit, which may be nil, returns true.
 func (g *Guest) awaitLocked(quit, done func() bool) bool {
-	for !g.stopped() {
+	for ; !g.stopped(); g.changed.Wait() {
 		if done() {
 			return true
-		} else if quit == nil {
-			g.changed.Wait()
-			continue
-		} else if quit() {
+		} else if quit != nil && quit() {
 			break
 		}
-		look := time.AfterFunc(quitLook, func() { g.Step(func(*hostend.Machine) {}) })
-		g.changed.Wait()
-		look.Stop()
 	}
 	return false
+}
+
+// awaitWithinLocked is awaitLocked for at most the time d.
+func (g *Guest) awaitWithinLocked(d time.Duration, quit, done func() bool) bool {
+	late := false
+	defer time.AfterFunc(d, func() { g.Step(func(*hostend.Machine) { late = true }) }).Stop()
+	return g.awaitLocked(func() bool { return late || quit() }, done)
 }
 
 // wakeLocked decides the parked calls again. After Stop it does nothing.

@@ -30,7 +30,7 @@ func TestVforkOfAnOlderAgent(t *testing.T) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	never := func() bool { return false }
-	if !g.awaitLocked(orAfter(never, time.Minute), func() bool { return g.machine.State(owingThread) == hostend.Computing }) ||
+	if !g.awaitWithinLocked(time.Minute, never, func() bool { return g.machine.State(owingThread) == hostend.Computing }) ||
 		len(g.loans) > 0 || child.Shares != 0 || len(home.calls) > 0 {
 		t.Errorf("state %v, loans %v, calls %v", g.machine.State(owingThread), g.loans, home.calls)
 	}

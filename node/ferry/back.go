@@ -49,6 +49,8 @@ type backMember struct {
 	pending []wire.Returned // signals that were not delivered to the guest yet
 	copying bool            // the stop is for a copy
 	cut     wire.CutBody    // in a copy
+
+	cancelled <-chan struct{} // closed when the copy is given up
 }
 
 // Service is a guest and the node's functions for it.
@@ -297,8 +299,21 @@ func (m *homeward) hold(t *backMember) (err error) {
 	t.p.Region, t.p.Impatient = t.g.Region, true
 	most := 2 * tracer.StopTime // for the writes that home must confirm first, and for the stop
 	t.waits = freeze.Waiting(t.p, slices.Collect(maps.Values(t.g.Threads())))
-	late := time.Now().Add(most)
+	late, lost, over := time.Now().Add(most), t.cancelled, make(chan struct{})
+	if !t.copying {
+		lost = m.s.g.broken
+	}
+	go func() { // Freeze looks at quit only after an event; the end of the guest's connection is one
+		select {
+		case <-over:
+			return
+		case <-lost:
+		case <-time.After(most):
+		}
+		t.g.Step(func(*hostend.Machine) {})
+	}()
 	t.pending, t.cut, err = t.g.Freeze(t.p, t.copying, func() bool { return t.service.Lost() || time.Now().After(late) })
+	close(over)
 	t.waits.Confirm(t.p)
 	freeze.Mend(t.p, nil)
 	if err != nil && time.Now().After(late) {
