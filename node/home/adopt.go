@@ -64,13 +64,8 @@ func (h *Home) Adopt(f region.Found) error {
 	switch f.Header().State {
 	case stub.StatePlanted, stub.StateParking:
 		for {
-			if err := tracer.Run(func() error { return h.removeRegion(f) }); !errors.Is(err, errUnfinished) {
+			if err := tracer.Run(func() error { return h.removeRegion(f) }); !errors.Is(err, errUnfinished) || !h.sleep(time.Second, nil) {
 				return err
-			}
-			select {
-			case <-h.Context.Done():
-				return errUnfinished
-			case <-time.After(time.Second):
 			}
 		}
 	case stub.StateParked, stub.StateResting:

@@ -282,15 +282,9 @@ func (a *away) unprotect(why string) {
 	for atomic.LoadUint32(&a.region.Header().State) == stub.StateAway && a.shadow().AwaitIdle(a.h.Context) == nil {
 		a.h.awaitTrip(a.r)
 		a.giveBack(a.shadow(), memoryHeld)
-		if a.h.endTrip(a.r); a.memory.Load() != memoryHeld {
+		// The memory is still held if the shadow is stopped, or if a call has taken the idle thread.
+		if a.h.endTrip(a.r); a.memory.Load() != memoryHeld || !a.h.sleep(time.Second, a.ended) {
 			return
-		}
-		select {
-		case <-a.ended:
-			return
-		case <-a.h.Context.Done():
-			return
-		case <-a.h.Tick.After(time.Second): // the shadow is stopped, or a call was faster
 		}
 	}
 }

@@ -17,12 +17,7 @@ func (h *Home) keepCPULimit(r *record) {
 	h.mu.Lock()
 	epoch := r.Epoch
 	h.mu.Unlock()
-	for h.checkCPULimit(r, epoch) {
-		select {
-		case <-h.Context.Done():
-			return
-		case <-h.Tick.After(time.Second):
-		}
+	for h.checkCPULimit(r, epoch) && h.sleep(time.Second, nil) {
 	}
 }
 

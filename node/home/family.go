@@ -9,7 +9,6 @@ import (
 	"mosix/homeproxy/homeend"
 	"mosix/internal/id"
 	"mosix/internal/image"
-	"mosix/internal/kern"
 	"mosix/internal/stub"
 	"mosix/migrator/eligible"
 )
@@ -18,14 +17,9 @@ import (
 
 // family returns a and the processes that moved together with it and are still away, sorted by PID.
 func (h *Home) family(a *away) []*away {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	var all []*away
-	for _, r := range h.records {
-		if b := r.away; b != nil && b != a && a.first != (id.Process{}) && b.first == a.first && b.epoch == a.epoch {
-			all = append(all, b)
-		}
-	}
+	all := slices.DeleteFunc(h.aways(), func(b *away) bool {
+		return b == a || a.first == (id.Process{}) || b.first != a.first || b.epoch != a.epoch
+	})
 	all = append(all, a)
 	slices.SortFunc(all, func(x, y *away) int { return cmp.Compare(x.r.id.PID, y.r.id.PID) })
 	return all
@@ -85,9 +79,7 @@ func (a *away) expire() bool {
 	if !slices.Contains(all, a) {
 		return false
 	}
-	over := func(b *away) bool {
-		return kern.Now(kern.ClockBoottime) >= int64(atomic.LoadUint64(&b.region.Header().LeaseEnd))
-	}
+	over := func(b *away) bool { return b.leaseLeft() <= 0 }
 	switch {
 	case a.claim.Phase() == homeend.Expired:
 		return true
@@ -127,24 +119,18 @@ func (h *Home) gather(ctx context.Context, others []eligible.Facts) (rs []*recor
 	for i := range others {
 		f := &others[i]
 		r := h.record(id.Process{Home: h.Node, PID: id.HomePID(f.PID), Start: f.Stat.Start})
-		if h.beginTrip(r) != nil {
-			release()
-			return nil, nil, &image.Refusal{What: "moving", Why: "A process with which it shares memory is being moved; try again in a moment.", Evidence: f.Relative()}
-		}
-		h.mu.Lock()
-		elsewhere := r.away != nil
-		h.mu.Unlock()
-		if elsewhere || ctx.Err() != nil {
+		why := "A process with which it shares memory is being moved; try again in a moment."
+		if h.beginTrip(r) == nil {
+			if h.find(r.id) != nil || ctx.Err() != nil {
+				why = "A process with which it shares memory runs on another node; move that one home first."
+			} else if h.claim(r) {
+				rs = append(rs, r)
+				continue
+			}
 			h.endTrip(r)
-			release()
-			return nil, nil, &image.Refusal{What: "moving", Why: "A process with which it shares memory runs on another node; move that one home first.", Evidence: f.Relative()}
 		}
-		if !h.claim(r) {
-			h.endTrip(r)
-			release()
-			return nil, nil, &image.Refusal{What: "moving", Why: "A process with which it shares memory is being moved; try again in a moment.", Evidence: f.Relative()}
-		}
-		rs = append(rs, r)
+		release()
+		return nil, nil, &image.Refusal{What: "moving", Why: why, Evidence: f.Relative()}
 	}
 	return rs, release, nil
 }

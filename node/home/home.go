@@ -152,6 +152,17 @@ func (h *Home) HostChanged(host id.Node) {
 	}
 }
 
+// sleep waits for the time d. It returns false if the agent ends first, or if over, which may be nil, is closed.
+func (h *Home) sleep(d time.Duration, over <-chan struct{}) bool {
+	select {
+	case <-h.Tick.After(d):
+		return true
+	case <-over:
+	case <-h.Context.Done():
+	}
+	return false
+}
+
 // find returns a process that is away, or nil.
 func (h *Home) find(p id.Process) *away {
 	h.mu.Lock()

@@ -77,14 +77,7 @@ const tendEvery = 5 * time.Second
 // tend frees the common pages when no other process shares them, or when all processes that share
 // them are away.
 func (a *away) tend(common []mem.Range) {
-	for len(common) > 0 {
-		select {
-		case <-a.ended:
-			return
-		case <-a.h.Context.Done():
-			return
-		case <-a.h.Tick.After(tendEvery):
-		}
+	for len(common) > 0 && a.h.sleep(tendEvery, a.ended) {
 		shared, err := pages.Common(int(a.r.id.PID), a.h.shadows())
 		if err != nil {
 			return
@@ -120,13 +113,9 @@ func (a *away) drop(which func() []mem.Range) bool {
 
 // shadows lists the processes of this node that are away.
 func (h *Home) shadows() map[int]bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
 	out := map[int]bool{}
-	for p, r := range h.records {
-		if r.away != nil {
-			out[int(p.PID)] = true
-		}
+	for _, a := range h.aways() {
+		out[int(a.r.id.PID)] = true
 	}
 	return out
 }

@@ -62,6 +62,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 	closing := h.Closing()
 	o.Alone = o.Alone || len(h.Anchors(p)) > 0
 	h.mu.Lock()
+	moving := r.Moving
 	if r.away != nil {
 		res.From = r.away.where
 	}
@@ -79,7 +80,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 		return refuse(image.Refusal{What: "shutting-down", Why: "The agent of " + string(h.Node) + " is shutting down."})
 	case res.From == o.To:
 		return refuse(image.Refusal{What: "already-there", Why: fmt.Sprintf("The process already runs on %s.", o.To)})
-	case h.isMoving(r):
+	case moving:
 		return refuse(image.Refusal{What: "moving", Why: "The process is being moved; try again in a moment."})
 	}
 	defer h.setTarget(r, o.To)()

@@ -34,13 +34,8 @@ func (h *Home) tellParents(r *record, asker eligible.Asker) {
 			return true
 		})
 		// A process that has come home keeps the CPU time of its stay, so its parents still need the page.
-		if len(todo) == 0 || !IsAlive(r.id) || epoch() != left && h.find(r.id) != nil {
+		if len(todo) == 0 || !IsAlive(r.id) || epoch() != left && h.find(r.id) != nil || !h.sleep(pause, nil) {
 			return
-		}
-		select {
-		case <-h.Context.Done():
-			return
-		case <-time.After(pause):
 		}
 	}
 }

@@ -3,7 +3,6 @@ package home
 import (
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -103,12 +102,6 @@ func (h *Home) record(p id.Process) *record {
 		h.records[p] = r
 	}
 	return r
-}
-
-func (h *Home) isMoving(r *record) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return r.Moving
 }
 
 func (h *Home) setMoving(r *record, yes bool) {
@@ -225,18 +218,12 @@ func (h *Home) markEnded(a *away) {
 
 // sweep removes the records of processes that have ended at home.
 func (h *Home) sweep() {
-	h.mu.Lock()
-	all := slices.Collect(maps.Values(h.records))
-	h.mu.Unlock()
-	for _, r := range all {
-		h.mu.Lock()
-		idle := r.away == nil && !r.Moving
-		h.mu.Unlock()
-		if !idle || exists(r.id) {
+	for _, s := range h.All() {
+		if s.away != nil || s.Moving || exists(s.Process) {
 			continue
 		}
 		h.mu.Lock()
-		if r.away == nil && !r.Moving && h.records[r.id] == r {
+		if r := h.records[s.Process]; r != nil && r.away == nil && !r.Moving {
 			delete(h.records, r.id)
 		}
 		h.mu.Unlock()

@@ -164,12 +164,7 @@ func (h *Home) Silent() (count int) {
 // again. It also removes the records of processes that have ended.
 func (h *Home) WatchHosts() {
 	first, told := map[id.Node]time.Time{}, map[id.Node]bool{}
-	for looks := 1; ; looks++ {
-		select {
-		case <-h.Context.Done():
-			return
-		case <-h.Tick.After(hostsEvery):
-		}
+	for looks := 1; h.sleep(hostsEvery, nil); looks++ {
 		if looks%sweepEvery == 0 {
 			h.sweep()
 		}

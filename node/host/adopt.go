@@ -160,12 +160,7 @@ func (h *Host) reportEnds(den *guest.Den, home id.Node) *sync.WaitGroup {
 		h.mu.Unlock()
 		wg.Go(func() {
 			h.reportEnd(p, id.Epoch(m.Epoch), int(m.Status))
-			h.mu.Lock()
-			if h.leaving[p]--; h.leaving[p] == 0 {
-				delete(h.leaving, p)
-			}
-			h.mu.Unlock()
-			if h.Context.Err() == nil {
+			if h.left(p); h.Context.Err() == nil {
 				m.PID = 0
 			}
 		})

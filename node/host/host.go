@@ -147,6 +147,15 @@ func (h *Host) HasGuest(home id.Node, p id.Process) bool {
 	return len(h.strays) > 0 || p.Home != home || h.guests[p] != nil || h.leaving[p] > 0
 }
 
+// left undoes one count in h.leaving.
+func (h *Host) left(p id.Process) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.leaving[p]--; h.leaving[p] == 0 {
+		delete(h.leaving, p)
+	}
+}
+
 // stray is a process that may be a guest or a keeper, and that this agent could not adopt.
 type stray struct {
 	pid   int

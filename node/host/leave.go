@@ -198,9 +198,7 @@ func (t *Tenant) doom() {
 	}
 	t.mu.Unlock()
 	t.h.Spawn(func() {
-		select {
-		case <-t.h.Context.Done():
-		case <-time.After(t.h.MoveLease + migrator.Margin):
+		if t.sleep(t.h.MoveLease+migrator.Margin, nil) {
 			t.forget()
 		}
 	})

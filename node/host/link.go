@@ -64,12 +64,10 @@ func (t *Tenant) Fetch(b wire.FetchBody) { t.send(wire.Fetch, wire.Encode(b)) }
 
 // Version implements guest.Link.
 func (t *Tenant) Version() uint32 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.conn == nil {
-		return 0
+	if s := t.connection(); s != nil {
+		return s.Version()
 	}
-	return t.conn.Version()
+	return 0
 }
 
 // Cancel implements guest.Link.
@@ -111,12 +109,8 @@ func (t *Tenant) Died(status int) {
 				return
 			}
 			t.send(wire.Died, wire.Encode(wire.DiedBody{Status: uint32(status), Used: t.Guest.Used()}))
-			select {
-			case <-t.done:
+			if !t.sleep(300*time.Millisecond, nil) {
 				return
-			case <-t.h.Context.Done():
-				return
-			case <-time.After(300 * time.Millisecond):
 			}
 		}
 	})
@@ -139,12 +133,8 @@ func (t *Tenant) WantHome(call string) {
 				return
 			}
 			t.h.Log.Warn("a guest cannot go home yet; its system call waits", "process", t.Guest.Process, "call", call, "err", err)
-			select {
-			case <-t.done:
+			if !t.sleep(wait, nil) {
 				return
-			case <-t.h.Context.Done():
-				return
-			case <-time.After(wait):
 			}
 		}
 	})

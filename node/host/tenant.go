@@ -185,48 +185,45 @@ func (t *Tenant) forget() {
 		t.Guest.Stop()
 		<-t.copier.ended // a copy or a homecoming may still use the guest's files
 		t.Guest.Close()
-		t.h.mu.Lock()
-		if t.h.leaving[t.Guest.Process]--; t.h.leaving[t.Guest.Process] == 0 {
-			delete(t.h.leaving, t.Guest.Process)
-		}
-		t.h.mu.Unlock()
+		t.h.left(t.Guest.Process)
 	})
+}
+
+// sleep waits for the time d or, if over is not nil, until that is closed. It returns false if the guest or the
+// agent has ended.
+func (t *Tenant) sleep(d time.Duration, over <-chan struct{}) bool {
+	var late <-chan time.Time
+	if over == nil {
+		late = time.After(d)
+	}
+	select {
+	case <-t.done:
+	case <-t.h.Context.Done():
+	case <-over:
+	case <-late:
+	}
+	return !isClosed(t.done) && t.h.Context.Err() == nil
 }
 
 // serve keeps a connection with home for as long as the guest lives.
 func (t *Tenant) serve() {
-	defer func() { <-t.copier.ended }() // the agent must not end during a copy
-	for wait := 20 * time.Millisecond; ; wait = min(2*wait, 300*time.Millisecond) {
-		select {
-		case <-t.done:
-			return
-		case <-t.h.Context.Done():
-			t.Guest.Stop()
-			return
-		default:
-		}
+	var frozen <-chan struct{}
+	for wait := time.Duration(0); t.sleep(wait, frozen); {
 		began := time.Now()
 		if err := t.attach(); err != nil {
 			t.h.Log.Debug("home is out of reach", "process", t.Guest.Process, "err", err)
 		}
-		if time.Since(began) > time.Second {
+		if wait = min(2*wait, 300*time.Millisecond); wait == 0 || time.Since(began) > time.Second {
 			wait = 20 * time.Millisecond
 		}
 		t.mu.Lock()
-		frozen, pause := t.frozen, time.After(wait)
-		if t.mu.Unlock(); frozen != nil {
-			pause = nil
-		}
-		select {
-		case <-t.done:
-			return
-		case <-t.h.Context.Done():
-			t.Guest.Stop()
-			return
-		case <-frozen:
-		case <-pause:
-		}
+		frozen = t.frozen
+		t.mu.Unlock()
 	}
+	if !isClosed(t.done) {
+		t.Guest.Stop()
+	}
+	<-t.copier.ended // the agent must not end during a copy
 }
 
 // attach connects with home and handles its frames until the connection ends.
