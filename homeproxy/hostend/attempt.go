@@ -29,11 +29,17 @@ type waited struct {
 	ret int64
 }
 
-// partial is a read or write that has transferred n bytes.
+// partial is a call that has the result n, but does not end here: a read or write that has transferred n bytes, or
+// a call whose result the thread may only get at home.
 type partial struct {
 	Notice
-	n uint64
+	n        uint64
+	homeward string // see Call.Homeward
 }
+
+func (p partial) isSet() bool { return p.n != 0 || p.homeward != "" }
+
+func (p partial) isOf(c *Call) bool { return p.isSet() && p.Nr == c.Nr && p.Args == c.Args }
 
 // codeFor returns the restart code for a thread that makes the call nr now, or 0. After ERESTART_RESTARTBLOCK, any call
 // but restart_syscall is a new one.
@@ -88,7 +94,7 @@ func (m *Machine) Gather(c *Call, memory homeproxy.Memory, stays func() bool) St
 	}
 	c.Data = homeproxy.NewCall(c.Nr, c.Args)
 	c.Data.PID = int(m.leader)
-	if p := t.partial; p.n != 0 && p.Nr == c.Nr && p.Args == c.Args {
+	if p := t.partial; p.isOf(c) {
 		t.partial = partial{}
 		c.Data.GoOn(int64(p.n))
 	}
@@ -118,7 +124,7 @@ func (m *Machine) Scatter(c *Call, res homeproxy.Result) Step {
 	ret, again := c.Data.Scatter(res, m.process)
 	cut := !again && !c.expired && ret > 0 && (abi.IsRestart(res.Ret) || (c.cancelled || c.adopted) && c.Data.Short(res))
 	if c.thread.cut = (partial{}); cut {
-		c.thread.cut = partial{c.Notice, uint64(ret)}
+		c.thread.cut = partial{Notice: c.Notice, n: uint64(ret)}
 	}
 	if again || cut && m.isUndisturbed(c) {
 		if req, errno, class := c.Data.Gather(m.process); errno == 0 && (class == homeproxy.Home || class == homeproxy.Both) {
@@ -137,7 +143,7 @@ func (m *Machine) isUndisturbed(c *Call) bool {
 // keepPartial lets the thread of c transfer only the rest when it repeats the call.
 func (c *Call) keepPartial() {
 	if c.Data != nil && c.Data.Total() > 0 {
-		c.thread.partial = partial{c.Notice, uint64(c.Data.Total())}
+		c.thread.partial = partial{Notice: c.Notice, n: uint64(c.Data.Total())}
 	}
 }
 
@@ -162,17 +168,18 @@ func (m *Machine) settle(h Held) {
 		}
 		h.showCall(w.Notice, w.ret)
 	}
-	if x := t.partial; x.n != 0 {
+	if x := t.partial; x.isSet() {
 		h.showCall(x.Notice, -abi.ERestartNoInt)
 		if r.Args() == x.Args && abi.IsRestart(int64(r.RAX)) && (uint32(r.OrigRAX) == x.Nr || r.OrigRAX == abi.SysRestartSyscall) {
 			r.OrigRAX, r.RAX, t.partial, t.cut = uint64(x.Nr), x.n, partial{}, x
+			m.knowsTooMuch = m.knowsTooMuch || x.homeward != ""
 		}
 	}
 }
 
 // noteFragile records whether the guest would get a wrong result if this agent died now.
 func (m *Machine) noteFragile() {
-	now := m.knowsTooMuch || slices.ContainsFunc(m.threads, func(t *thread) bool { return t.partial.n != 0 || t.cut.n != 0 })
+	now := m.knowsTooMuch || slices.ContainsFunc(m.threads, func(t *thread) bool { return t.partial.isSet() || t.cut.isSet() })
 	if now != m.fragile {
 		m.fragile = now
 		m.process.NoteFragile(now)
@@ -194,12 +201,12 @@ func (m *Machine) checkTrack() {
 	}
 }
 
-// unsettle lets h continue the transfer that was cut short to stop it. A thread that has a signal to handle
-// gets the partial count, as in the kernel.
+// unsettle lets h continue the transfer that was cut short to stop it, or wait for the next move home. A thread
+// that has a signal to handle gets the partial count, as in the kernel.
 func (m *Machine) unsettle(h Held) {
 	t, r := m.of(h.TID), h.Regs
 	x := t.cut
-	if t.cut = (partial{}); x.n != 0 && r.RAX == x.n && r.Args() == x.Args && (r.OrigRAX == uint64(x.Nr) || r.OrigRAX == abi.SysRestartSyscall) && !m.isChosen(h) {
+	if t.cut = (partial{}); x.isSet() && r.RAX == x.n && r.Args() == x.Args && (r.OrigRAX == uint64(x.Nr) || r.OrigRAX == abi.SysRestartSyscall) && !m.isChosen(h) {
 		x.IP = r.RIP // an earlier agent may have got the notification
 		t.partial, r.OrigRAX, r.RAX = x, uint64(x.Nr), code(abi.ERestartNoInt)
 	}

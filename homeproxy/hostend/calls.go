@@ -123,12 +123,14 @@ func (m *Machine) decide(c *Call) Step {
 	default: // a handler may have ended the call that restart_syscall would have continued
 		m.EndBlock(t.tid)
 	}
-	if t.until = 0; t.needs && c.copy > m.complete {
+	if t.until = 0; t.partial.isOf(c) && t.partial.homeward != "" { // the last move has failed
+		return ComeHome(t.partial.homeward)
+	} else if t.needs && c.copy > m.complete {
 		return Step{state: Uncopied}
 	} else if t.needs && m.phase == holding { // signals go on waiting for it
 		return Park
 	}
-	s := m.process.Decide(c, !t.blocked && t.partial.n == 0 && m.isCalm(c))
+	s := m.process.Decide(c, !t.blocked && !t.partial.isSet() && m.isCalm(c))
 	if s.state == AtHome && m.IsInterrupted(c) {
 		return Repeat
 	}
@@ -329,9 +331,11 @@ func (m *Machine) release(c *Call) {
 		m.setBlock(t, c.Nr)
 	}
 	if m.knowsTooMuch = m.knowsTooMuch || c.Homeward != ""; !abi.IsRestart(c.answer) {
-		t.moveOn()
+		if t.moveOn(); c.Homeward != "" {
+			t.cut = partial{c.Notice, uint64(c.answer), c.Homeward}
+		}
 		m.overtaken = m.overtaken || m.phase == holding && !m.isEmpty()
-		if t.cut.n != 0 || !m.isEmpty() {
+		if t.cut.isSet() || !m.isEmpty() {
 			t.stop = needed
 		}
 	}

@@ -142,7 +142,7 @@ func (m *Machine) Arrive(p *image.Process, blocks map[id.HomePID]uint32, until m
 		for _, si := range th.Pending {
 			m.timers.entered(&signal{Target: Target{TID: th.TID}, info: si})
 		}
-		if t.until, t.partial = until[t.tid], (partial{Notice{IP: th.Regs.RIP, Nr: nr, Args: th.Regs.Args()}, begun[t.tid]}); blocks[t.tid] != 0 || t.until != 0 {
+		if t.until, t.partial = until[t.tid], (partial{Notice: Notice{IP: th.Regs.RIP, Nr: nr, Args: th.Regs.Args()}, n: begun[t.tid]}); blocks[t.tid] != 0 || t.until != 0 {
 			m.setBlock(t, blocks[t.tid])
 		}
 		if nr == abi.SysRestartSyscall && t.blocked {
@@ -223,7 +223,7 @@ func (m *Machine) runOn(t *thread) (stops bool) {
 	case t.stop >= interrupted:
 		m.release(c)
 	case t.state != Answered, m.phase == holding, m.GoesForSignal():
-	case c.stops, abi.IsRestart(c.answer), !m.isEmpty(), t.cut.n != 0 && !m.halted:
+	case c.stops, abi.IsRestart(c.answer), !m.isEmpty(), t.cut.isSet() && !m.halted:
 		c.stops = true
 		return true
 	default:

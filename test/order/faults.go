@@ -131,4 +131,4 @@ func (w *world) stop(yes bool) {
 
 // keepsSignals reports whether the laws about signals apply. The exceptions are open faults in docs/limits.md. So is
 // the death of an agent with a full journal, which the list of faults leaves out.
-func (w *world) keepsSignals() bool { return !w.unprotectedDeath && !w.unprotectedFailure }
+func (w *world) keepsSignals() bool { return !w.unprotectedDeath }

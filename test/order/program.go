@@ -187,9 +187,6 @@ func (p *process) prepare(t *task) {
 // sees notes that the program sees what Linux could not have given it. That breaks a law unless the guest is killed
 // before it has any effect.
 func (p *process) sees(law Law, detail string) {
-	if p.w.unprotectedFailure {
-		return
-	}
 	if p.wrong = (&Violation{law, detail}); !p.isGuest {
 		p.becomesFinal()
 	}

@@ -199,7 +199,6 @@ func (h *host) resume(wait waiter, number uint64, sent bool) {
 		h.m.Open()
 		return
 	}
-	h.w.unprotectedFailure = h.w.unprotectedFailure || h.m.KnowsTooMuch() && !h.protected
 	if h.m.Thaw(heldOf(h.held()...)) {
 		h.queue(wait, nil, h.held()...)
 	}

@@ -27,15 +27,14 @@ type world struct {
 	ended  bool
 	mayEnd bool // all is done, so the leader exits
 
-	stopped            bool            // by SIGSTOP
-	unprotectedDeath   bool            // an agent has died while the process had no copy
-	unprotectedFailure bool            // a guest without a copy had a result for home, and its move has failed
-	asleep             bool            // home's kernel has shown the leader in its present call
-	had                map[string]int  // the faults so far
-	busyAt             time.Duration   // when a thread last ran
-	steps              []step          // that can happen next
-	trace              *[]string       // nil: none is kept
-	seen               map[Change]bool // nil: not collected
+	stopped          bool            // by SIGSTOP
+	unprotectedDeath bool            // an agent has died while the process had no copy
+	asleep           bool            // home's kernel has shown the leader in its present call
+	had              map[string]int  // the faults so far
+	busyAt           time.Duration   // when a thread last ran
+	steps            []step          // that can happen next
+	trace            *[]string       // nil: none is kept
+	seen             map[Change]bool // nil: not collected
 }
 
 // step is something that can happen next.

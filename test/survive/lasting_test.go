@@ -90,6 +90,13 @@ func TestReadBelowMinimum(t *testing.T) {
 		{"failed move", on, func(s *Site, pid int) error {
 			return errors.Join(s.Arm("n1", ferry.AtComplete.Name()+" error"), home(s, pid))
 		}},
+		{"failed move without a copy", off, func(s *Site, pid int) error {
+			err := s.Arm("n1", ferry.AtComplete.Name()+" error once")
+			if err == nil && home(s, pid) == nil { // the guest begins the next move by itself
+				return errors.New("the first move has not failed")
+			}
+			return err
+		}},
 		{"new agent", on, func(s *Site, pid int) error {
 			_, err := s.AgentKill("n2")
 			return errors.Join(err, s.StartAgent("n2"), signal(s, pid))
