@@ -143,7 +143,23 @@ func (g *Guest) signalLocked(c *call, row *homeproxy.Row, tgid id.HomePID, to ho
 	case !valid:
 		return hostend.Proceed
 	}
-	return g.machine.Kill(c.Call, to, sig)
+	return g.machine.Kill(c.Call, to, sig, func() (abi.Siginfo, bool) { return g.infoLocked(c, sig) })
+}
+
+// infoLocked returns the siginfo that the call c sends. ok is false if the kernel may refuse it.
+func (g *Guest) infoLocked(c *call, sig int) (si abi.Siginfo, ok bool) {
+	const copied = 48 // the kernel's own siginfo is shorter than the program's
+	code := abi.SITkill
+	le.PutUint32(si[8:], uint32(code))
+	le.PutUint32(si[16:], uint32(g.Leader))
+	le.PutUint32(si[20:], g.member().UID)
+	if at, queues := map[uint32]uint64{abi.SysRtSigqueueinfo: c.Args[2], abi.SysRtTgsigqueue: c.Args[3]}[c.Nr]; queues {
+		if n, _ := g.ReadMemory(mem.Addr(at), si[:copied]); n < copied || si.Code() != abi.SIQueue {
+			return si, false
+		}
+	}
+	le.PutUint32(si[:], uint32(sig))
+	return si, g.status.hasRoom(g.PID, c.host)
 }
 
 // readClock serves a call that reads the real-time clock, with home's time. It returns the call's

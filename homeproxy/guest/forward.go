@@ -31,6 +31,8 @@ func (g *Guest) resultLocked(c *call, res homeproxy.Result) step {
 		return g.scatterLocked(c, res)
 	case res.Ret < 0:
 		return hostend.Answer(res.Ret)
+	case c.Nr == abi.SysRtSigaction:
+		g.machine.SetAction(int(int32(c.Args[0])), abi.GetSigAction(c.Request.In[0].Data).Flags)
 	}
 	return hostend.Proceed // class Both: home has made the call, now the guest's kernel makes it
 }

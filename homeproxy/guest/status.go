@@ -49,6 +49,14 @@ func (s *statusFiles) read(pid, host int, buf []byte) []byte {
 	return fromStart(f, buf)
 }
 
+// hasRoom reports whether RLIMIT_SIGPENDING allows one more signal.
+func (s *statusFiles) hasRoom(pid, host int) bool {
+	var queued, limit uint64
+	_, line, _ := bytes.Cut(s.read(pid, host, make([]byte, 4096)), []byte("\nSigQ:"))
+	_, err := fmt.Sscanf(string(line), "%d/%d", &queued, &limit)
+	return err == nil && queued < limit
+}
+
 func fromStart(f *os.File, buf []byte) []byte {
 	for {
 		if n := kern.ReadStart(f, buf); n < len(buf) {

@@ -179,7 +179,7 @@ func (m *Machine) settle(h Held) {
 
 // noteFragile records whether the guest would get a wrong result if this agent died now.
 func (m *Machine) noteFragile() {
-	now := m.knowsTooMuch || slices.ContainsFunc(m.threads, func(t *thread) bool { return t.partial.isSet() || t.cut.isSet() })
+	now := m.knowsTooMuch || m.isSending() || slices.ContainsFunc(m.threads, func(t *thread) bool { return t.partial.isSet() || t.cut.isSet() })
 	if now != m.fragile {
 		m.fragile = now
 		m.process.NoteFragile(now)

@@ -36,6 +36,7 @@ type Call struct {
 	adopted   bool   // an earlier agent may have sent that
 	whole     bool   // it is a transfer of a regular file, which the kernel never cuts short
 	watched   bool   // see watch
+	sends     bool   // see queueOwn
 	copy      uint64 // see homeproxy.Request.Copy
 	lasts
 

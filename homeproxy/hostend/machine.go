@@ -134,6 +134,9 @@ func (m *Machine) Add(tid id.HomePID) {
 // interrupted calls, the call that restart_syscall continues, the deadline, and the bytes transferred.
 func (m *Machine) Arrive(p *image.Process, blocks map[id.HomePID]uint32, until map[id.HomePID]int64, begun map[id.HomePID]uint64) {
 	m.halted = p.Stopped
+	for sig := 1; sig <= abi.NSig; sig++ {
+		m.SetAction(sig, p.Actions[sig].Flags)
+	}
 	for _, si := range p.Pending {
 		m.timers.entered(&signal{Target: Target{Process: true}, info: si})
 	}
@@ -222,7 +225,7 @@ func (m *Machine) runOn(t *thread) (stops bool) {
 		}
 	case t.stop >= interrupted:
 		m.release(c)
-	case t.state != Answered, m.phase == holding, m.GoesForSignal():
+	case t.state != Answered, m.phase == holding, m.GoesForSignal(), m.awaitsReceiver(c):
 	case c.stops, abi.IsRestart(c.answer), !m.isEmpty(), t.cut.isSet() && !m.halted:
 		c.stops = true
 		return true

@@ -2,7 +2,6 @@ package hostend
 
 import (
 	"slices"
-	"time"
 
 	"mosix/internal/abi"
 	"mosix/internal/id"
@@ -34,12 +33,13 @@ type Target struct {
 
 func (to Target) has(t *thread) bool { return to.Process || to.TID == t.tid }
 
-// signal is a signal from home. For the process, TID is the thread that has got it there.
+// signal is a signal on its way into the guest. For the process, TID is the thread that has got it at home.
 type signal struct {
 	Target
 	info   abi.Siginfo
 	passed bool // another thread could not queue it
 	atHome bool // it is queued only after the move home
+	own    bool // a thread of the guest has sent it: see kill.go
 }
 
 func (s *signal) bit() uint64 { return abi.SigBit(s.info.Signo()) }
@@ -75,6 +75,7 @@ type inbox struct {
 	queued   bool     // the tracer has queued one
 	waiting  []signal
 	fds      uint64 // the signals that a signalfd can read
+	restarts uint64 // the signals whose handlers are known to have SA_RESTART
 }
 
 func (in *inbox) isEmpty() bool { return len(in.waiting)+len(in.entering) == 0 }
@@ -131,7 +132,7 @@ func (m *Machine) isOrphan(s *signal) bool {
 	if m.byTID[s.TID] != nil || !s.Process && m.Bears() { // the thread may only exist at home
 		return false
 	}
-	s.Target = Target{m.leader, s.Process || s.info.Code() == abi.SIQueue}
+	s.Target = Target{m.leader, s.Process || s.info.Code() == abi.SIQueue && !s.own}
 	return !s.Process
 }
 
@@ -246,45 +247,4 @@ func (m *Machine) Pends() {
 		}
 		m.home.Masks(masks)
 	}
-}
-
-// Kill returns the step of the call c, by which the guest's kernel sends sig within the process.
-func (m *Machine) Kill(c *Call, to Target, sig int) Step {
-	if to.TID != c.TID && m.delays(to, abi.SigBit(sig)) && !c.thread.needs {
-		return Park
-	}
-	m.disturb(to, abi.SigBit(sig))
-	for _, t := range m.threads {
-		if to.has(t) { // the kernel chooses a thread of the process, and does not say which
-			if t.sent, t.sentAt = t.sent|abi.SigBit(sig), m.process.Now(); t.call != nil {
-				m.watch(t.call)
-			}
-		}
-	}
-	return Proceed
-}
-
-// recentSignal is how long new calls of a thread are watched after a signal was sent to it. The sender may
-// wait that long for a processor, for example under a CPU quota.
-const recentSignal = 10 * time.Second
-
-// watch cancels c when a signal of Kill has become pending, which would not interrupt a forwarded call. No event
-// tells that. Each pause is a quarter of the time since the signal was sent, up to a second.
-func (m *Machine) watch(c *Call) {
-	t := c.thread
-	if t.sent == 0 || c.watched || time.Duration(m.process.Now()-t.sentAt) > recentSignal {
-		return
-	}
-	var look func()
-	look = func() {
-		if c.watched = false; c.Seq == 0 {
-			return
-		}
-		if st := m.process.Signals(c.TID); c.HasSignal(st) {
-			m.cancel(c)
-		} else if c.watched = t.sent&(^st.Blocked|c.Awaits) != 0; c.watched {
-			m.process.After(min(max(time.Duration(m.process.Now()-t.sentAt)/4, 50*time.Microsecond), time.Second), look)
-		}
-	}
-	look()
 }

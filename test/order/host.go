@@ -246,7 +246,8 @@ func (h *host) Decide(c *hostend.Call, plain bool) hostend.Step {
 	case abi.SysTkill:
 		return hostend.Proceed
 	case abi.SysTgkill:
-		return h.m.Kill(c, hostend.Target{TID: leader}, sigPoke)
+		sig := int(c.Args[2])
+		return h.m.Kill(c, hostend.Target{TID: leader}, sig, func() (abi.Siginfo, bool) { return infoOf(sig, abi.SITkill, 0), true })
 	case abi.SysExit:
 		h.table.EndThread(c.TID)
 		return h.m.EndThread(c)

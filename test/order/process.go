@@ -174,7 +174,7 @@ func (p *process) leave(t *task) {
 	case r.OrigRAX == abi.NoCall:
 	case !abi.IsRestart(ret):
 		p.complete(t, ret, handlers)
-	case len(handlers) > 0 && ret != -abi.ERestartNoInt && (ret != -abi.ERestartSys || handlers[0].Code() != abi.SITkill):
+	case len(handlers) > 0 && ret != -abi.ERestartNoInt && (ret != -abi.ERestartSys || handlers[0].Signo() != sigDirected && handlers[0].Signo() != sigPoke):
 		p.complete(t, -abi.EINTR, handlers)
 	case ret == -abi.ERestartBlock:
 		r.RAX, r.RIP = abi.SysRestartSyscall, r.RIP-callSize
@@ -220,7 +220,7 @@ func (p *process) execute(t *task) {
 			p.w.ended = true
 		}
 	case abi.SysTgkill:
-		p.queue(leader, infoOf(sigPoke, abi.SITkill, 0))
+		p.queue(leader, infoOf(int(c.Args[2]), abi.SITkill, 0))
 		t.finish(0)
 	default:
 		if ret, done := p.w.things.make(c, &p.pending); done {

@@ -16,9 +16,10 @@ const leader, mostThreads = id.HomePID(1), 3
 
 // The signals. All but sigAwaited have handlers, and only sigDirected and sigPoke have SA_RESTART.
 const (
+	sigProd     = 33 // from thread to thread
 	sigProcess  = 34
 	sigDirected = 35
-	sigPoke     = 36 // from thread to thread
+	sigPoke     = 36 // like sigProd
 	sigTimer    = 37
 	sigAwaited  = 38 // blocked, for rt_sigtimedwait
 	sigRead     = 39 // blocked, for a signalfd
@@ -74,17 +75,17 @@ func (t *task) counts() bool { return t.regs.RDI == fdCounter && t.at == returni
 
 // memory is the memory of the program. It has what the program believes that it has done.
 type memory struct {
-	pages        [mostThreads + 1][pageUsed]byte
-	streams      [descriptors]string // written, or read
-	open         [descriptors]bool   // or mapped
-	handled      [signals]int
-	got          [signals][256]bool
-	latest       [mostThreads + 1][signals]byte
-	kills        [mostThreads + 1]int
-	epipes       int
-	second       [mostThreads + 1]bool // where fdAlias leads
-	added, taken uint64                // sums for fdCounter
-	wrong        *Violation            // see process.sees
+	pages         [mostThreads + 1][pageUsed]byte
+	streams       [descriptors]string // written, or read
+	open          [descriptors]bool   // or mapped
+	handled       [signals]int
+	got           [signals][256]bool
+	latest        [mostThreads + 1][signals]byte
+	kills         [mostThreads + 1]int
+	prods, epipes int
+	second        [mostThreads + 1]bool // where fdAlias leads
+	added, taken  uint64                // sums for fdCounter
+	wrong         *Violation            // see process.sees
 }
 
 // Offsets in the page of a thread.
@@ -146,6 +147,7 @@ var ops = map[string]op{
 	"kill":      {nr: abi.SysKill, args: [6]uint64{uint64(leader), sigOwn + own}},
 	"killgroup": {nr: abi.SysKill, args: [6]uint64{0, sigOwn + own}},
 	"poke":      {nr: abi.SysTgkill, args: [6]uint64{uint64(leader), uint64(leader), sigPoke}},
+	"prod":      {nr: abi.SysTgkill, args: [6]uint64{uint64(leader), uint64(leader), sigProd}},
 	"overruns":  {nr: syscall.SYS_TIMER_GETOVERRUN},
 	"fork":      {nr: abi.SysFork},
 	"thread2":   {nr: abi.SysClone, args: [6]uint64{syscall.CLONE_THREAD, 2}},
@@ -263,6 +265,8 @@ func (p *process) complete(t *task, ret int64, handlers []abi.Siginfo) {
 		p.open[t.regs.R8] = true
 	case o.nr == abi.SysRtSigtimedwait:
 		p.handled[sigAwaited]++
+	case o.nr == abi.SysTgkill && o.args[2] == sigProd:
+		p.prods++
 	case o.nr == abi.SysKill:
 		sig := sigOwn + int(t.tid)
 		p.kills[t.tid]++
@@ -317,6 +321,9 @@ func (p *process) checkSignals() {
 		if sent := p.w.things.sent[sig]; sig != sigPoke && got[sig] != sent {
 			broken(LawSignals, fmt.Sprintf("signal %d was sent %d times, and has arrived %d times", sig, sent, got[sig]))
 		}
+	}
+	if got[sigProd] != p.prods && !slices.ContainsFunc(p.tasks, func(t *task) bool { return p.w.opOf(t).nr == abi.SysTgkill }) {
+		broken(LawSignals, fmt.Sprintf("threads have sent %d signals, and %d have arrived", p.prods, got[sigProd]))
 	}
 	for _, t := range p.tasks {
 		if p.hasSignal(t) && p.w.keepsSignals() {

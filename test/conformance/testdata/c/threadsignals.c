@@ -3,6 +3,7 @@
  * pthread_kill(3), pthread_sigqueue(3).
  */
 #include "case.h"
+#include <sched.h>
 #include <sys/resource.h>
 
 static volatile int ticks;
@@ -360,4 +361,41 @@ CASE(own_signal_of_another_thread_is_prompt)
 {
 	for (enum way way = BY_PID; way <= BY_PIDFD; way++)
 		among_threads(way, 0);
+}
+
+static volatile int prods, prodded_wrongly;
+
+static void prodded(MAYBE int sig, siginfo_t *si, MAYBE void *uc)
+{
+	prodded_wrongly += si->si_pid != getpid() || (si->si_code != SI_TKILL && si->si_value.sival_int != prods);
+	prods++;
+}
+
+static void *asks(void *failures)
+{
+	while (!over)
+		*(int *)failures += syscall(SYS_getpgid, 0) < 0;
+	return NULL;
+}
+
+/* Only a call that waits can end with EINTR (signal(7)). */
+CASE(a_signal_of_a_thread_ends_no_quick_call)
+{
+	struct sigaction a = {.sa_sigaction = prodded, .sa_flags = SA_SIGINFO};
+	pthread_t t;
+	int failures = 0;
+	over = prods = prodded_wrongly = 0;
+	OK(sigaction(SIGUSR1, &a, NULL));
+	EQ(pthread_create(&t, NULL, asks, &failures), 0);
+	for (int i = 0; i < 200; i++) {
+		EQ(i % 2 ? pthread_kill(t, SIGUSR1) : pthread_sigqueue(t, SIGUSR1, (union sigval){.sival_int = i}), 0);
+		for (int64_t until = MONO + 15000; prods == i && MONO < until;)
+			sched_yield();
+	}
+	over = 1;
+	EQ(pthread_join(t, NULL), 0);
+	EQ(failures, 0);
+	EQ(prods, 200);
+	EQ(prodded_wrongly, 0);
+	signal(SIGUSR1, SIG_DFL);
 }
