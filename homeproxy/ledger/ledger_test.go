@@ -297,12 +297,11 @@ func TestNoWatchedCloseOvertakesHeldOutput(t *testing.T) {
 	const fd = 5
 	for _, watched := range []bool{false, true} {
 		h := &home{Ledger: New(false), w: newWorld()}
-		if watched {
+		if h.call(request(abi.SysOpenat, 1, "")); watched {
 			h.w.watched = InCloseWrite
 		}
-		for _, r := range []homeproxy.Request{request(abi.SysOpenat, 1, ""), request(abi.SysWrite, pipe, "x"), request(abi.SysClose, fd, "")} {
-			h.call(r)
-		}
+		h.call(request(abi.SysWrite, pipe, "x"))
+		h.call(request(abi.SysClose, fd, ""))
 		if _, open := h.w.fds[fd]; open != watched {
 			t.Errorf("watched: %v; still open before the copy: %v", watched, open)
 		}
@@ -312,18 +311,18 @@ func TestNoWatchedCloseOvertakesHeldOutput(t *testing.T) {
 	}
 }
 
-// An open or a read can wake a watcher. So it needs a copy first, but only if output is held.
-func TestNoWatchedReadOvertakesHeldOutput(t *testing.T) {
-	for e, r := range map[Event]homeproxy.Request{InOpen: request(abi.SysOpenat, 1, ""), InAccess: request(abi.SysRead, input, "")} {
-		for _, watched := range []Event{e, ^e} {
-			for _, held := range []bool{false, true} {
-				h := &home{Ledger: New(false), w: newWorld()}
-				if h.w.watched = watched; held {
-					h.call(request(abi.SysWrite, pipe, "x"))
-				}
-				if waits := h.Sort(Call{TID: 1, Seq: 99, Request: r}, h.w).Action == Effect; waits != (held && watched == e) {
-					t.Errorf("event %#x, watched %#x, held %t: it waits for a copy: %t", e, watched, held, waits)
-				}
+// A takeover cannot take an event back, and its undo of an open is a close. So such a call needs a copy first.
+func TestWatchedCallsAreEffects(t *testing.T) {
+	toWrite := request(abi.SysOpenat, 1, "")
+	toWrite.Args[2] = 1
+	for events, r := range map[Event]homeproxy.Request{
+		InOpen | InCloseNoWrite: request(abi.SysOpenat, 1, ""), InOpen | InCloseWrite: toWrite, InAccess: request(abi.SysRead, input, ""),
+	} {
+		for _, watched := range []Event{InAccess, InCloseWrite, InCloseNoWrite, InOpen} {
+			h := &home{Ledger: New(false), w: newWorld()}
+			h.w.watched = watched
+			if waits := h.Sort(Call{TID: 1, Seq: 99, Request: r}, h.w).Action == Effect; waits != (events&watched != 0) {
+				t.Errorf("events %#x, watched %#x: it waits for a copy: %t", events, watched, waits)
 			}
 		}
 	}

@@ -55,7 +55,7 @@ type Process interface {
 	Describe(fd int32) Descriptor
 	// Watched reports whether another process may get the event e of the file of fd.
 	Watched(fd int32, e Event) bool
-	// AnyWatched reports whether another process watches any file for e.
+	// AnyWatched reports whether another process watches any file for one of the events in e.
 	AnyWatched(e Event) bool
 	// Find returns File and Size of the file at a path.
 	Find(path []byte) Descriptor
@@ -139,7 +139,8 @@ func (l *Ledger) Sort(c Call, p Process) Verdict {
 		}
 		return Verdict{Action: Probe}
 	case homeproxy.ReachesOpen:
-		if l.mayLookUp(c) && !(l.Holds() && p.AnyWatched(InOpen)) { // a watcher would act before it has the output
+		// A watcher would get the events of an undone open twice, and before the held output.
+		if l.mayLookUp(c) && !p.AnyWatched(InOpen|closeEvent(homeproxy.OpensToWrite(c.Nr, c.Args))) {
 			return Verdict{Action: Probe}
 		}
 	case homeproxy.ReachesWait:
@@ -195,7 +196,7 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 		return makes(d.Type == Disk && d.Unlinked && !behind && int64(c.Args[1]) == d.Size && p.Alone(c.fd()))
 	case reach == homeproxy.ReachesFlags:
 		return makes(l.since.opened[c.fd()])
-	case homeproxy.Accesses(c.Request) && !c.Owed && l.Holds() && p.Watched(c.fd(), InAccess): // as for an open
+	case homeproxy.Accesses(c.Request) && !c.Owed && p.Watched(c.fd(), InAccess): // as for an open
 	case reach == homeproxy.ReachesFile:
 		return makes(!behind || d.Type == Terminal)
 	case reach == homeproxy.ReachesEvents:
@@ -249,16 +250,21 @@ func (l *Ledger) moves(c Call, d Descriptor) []Entry {
 	return []Entry{{Kind: Moves, FD: c.fd(), File: d.File, N: d.Position}}
 }
 
-func (l *Ledger) sortClose(c Call, d Descriptor, p Process) Verdict {
-	// Even the close of an unwritten file can tell a watcher that the output is complete.
-	fd, event := c.fd(), InCloseNoWrite
-	if d.Writes {
-		event = InCloseWrite
+// closeEvent returns the event of a close. writes says that the file is open for writing.
+func closeEvent(writes bool) Event {
+	if writes {
+		return InCloseWrite
 	}
+	return InCloseNoWrite
+}
+
+// sortClose decides a close. Even that of an unwritten file can tell a watcher that the output is complete.
+func (l *Ledger) sortClose(c Call, d Descriptor, p Process) Verdict {
+	fd := c.fd()
 	switch {
 	case l.open[c.TID].Kind == Closes && l.open[c.TID].Seq == c.Seq: // an agent has died before the call
 		return makes(true)
-	case l.since.opened[fd] && !l.HoldsFor(d.File) && (d.Type == Empty || !l.Holds() || !p.Watched(fd, event)):
+	case l.since.opened[fd] && !l.HoldsFor(d.File) && (d.Type == Empty || !p.Watched(fd, closeEvent(d.Writes))):
 		e := c.entry(Closes)
 		e.N = 1
 		return makes(true, e)

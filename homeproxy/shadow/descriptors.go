@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/late"
@@ -24,8 +25,10 @@ type descriptors struct {
 	alone   map[int32]bool          // the answers of Alone
 	reads   map[ledger.File]bool    // whether the process has the reading end of a pipe
 	locks   map[uint64]bool         // the inodes on which the process has POSIX locks; nil: not known
-	watched map[uint64]procfs.Watch // what other processes watch, by inode; nil: not read since the last copy
+	watched map[uint64]procfs.Watch // what other processes watch, by inode
 	events  ledger.Event            // all events in watched
+	until   time.Time               // when watched is read again
+	copied  bool                    // it is older than the last copy
 
 	onlyReader map[int32]bool // the answers of isOnlyReader
 	private    map[int32]bool // the searches of Private
@@ -142,13 +145,15 @@ func (ds *descriptors) Watched(fd int32, e ledger.Event) bool {
 	return (ds.watched[f.Inode].Events|ds.watched[dir.File.Inode].Events|ds.watched[procfs.WholeMount].Events)&uint64(e) != 0
 }
 
-// AnyWatched implements ledger.Process.
+// AnyWatched implements ledger.Process. Only a search of all processes finds the watchers, so it may take a
+// hundredth of the time. For the sake of held output, it is also repeated after each copy.
 func (ds *descriptors) AnyWatched(e ledger.Event) bool {
-	if ds.watched == nil {
+	if began := time.Now(); began.After(ds.until) || ds.copied && ds.s.machine.Holds() {
 		ds.watched, ds.events = procfs.Default.Watchers(uint64(ledger.InAccess|ledger.InCloseWrite|ledger.InCloseNoWrite|ledger.InOpen)), 0
 		for _, w := range ds.watched {
 			ds.events |= ledger.Event(w.Events)
 		}
+		ds.until, ds.copied = time.Now().Add(min(100*time.Since(began), time.Minute)), false
 	}
 	return ds.events&e != 0
 }

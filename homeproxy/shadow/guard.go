@@ -89,7 +89,7 @@ func (s *Shadow) Commit(c store.Copy) error {
 	if s.closed {
 		return ErrEnded
 	}
-	s.kernel.watched = nil
+	s.kernel.copied = true
 	return s.machine.Commit(homeend.Copy{Number: c.Number, Cut: c.Cut, Serial: c.Serial})
 }
 

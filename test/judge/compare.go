@@ -119,7 +119,7 @@ func (d *disk) sameField(a, b field) bool {
 	return x == y || min(x, y) > 4*block && max(x, y)-min(x, y) == block
 }
 
-// extraOpens is the kind of finding for which onlyAddsOpens holds. After a takeover it is a known fault.
+// extraOpens is the kind of finding for which onlyAddsOpens holds.
 const extraOpens = "inotify: extra open, access or close events"
 
 // onlyAddsOpens reports whether got has all events of want in their order, and otherwise only opens,

@@ -112,7 +112,7 @@ func (e series) run(t *testing.T, c *cluster.Cluster, disks map[string]*disk) {
 	var spent time.Duration
 	kinds := map[string]int{}
 	for n := *seed; (spent < *duration || *duration == 0 && n < *seed+e.scripts) && (*all || !t.Failed()) && len(disks) > 0; n++ {
-		began, s, before := time.Now(), e.draw(n), countTakeovers(t, c)
+		began, s := time.Now(), e.draw(n)
 		d := disks[s.setting("disk")]
 		if d == nil || e.wanted != nil && !e.wanted(s) {
 			spent += time.Since(began)
@@ -135,9 +135,7 @@ func (e series) run(t *testing.T, c *cluster.Cluster, disks map[string]*disk) {
 			t.Logf("seed %d: the unmoved runs on %s differ: %s", n, d.name, v.unsteady)
 		}
 		for _, f := range v.findings {
-			if f.kind == extraOpens && e.killEvery > 0 && countTakeovers(t, c) > before {
-				t.Run(fmt.Sprint("seed ", n), func(t *testing.T) { t.Skipf("known after a takeover: %s %s", f.kind, f.detail) })
-			} else if kinds[f.kind]++; kinds[f.kind] == 1 {
+			if kinds[f.kind]++; kinds[f.kind] == 1 {
 				logs := c.Says(moved.pids[v.suspect])
 				t.Errorf("seed %d: %s\n%s%s%s", n, f.kind, describe(c, d, s, f), moved.complaints, logs)
 			}

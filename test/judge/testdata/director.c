@@ -152,12 +152,13 @@ static void start(const struct line *l) {
 	    socketpair(AF_UNIX, SOCK_DGRAM, 0, channel[DGRAM])) die("create the channels");
 	for (int c = 0; c < CHANNELS; c++) fcntl(channel[c][0], F_SETFL, O_NONBLOCK);
 	if (is(&script[lines - 1], 0, "race")) prepare_race(&script[lines - 1]);
+	if (l->n[3]) { // before a process can leave: home finds a new watcher only after a while
+		inotify = inotify_init1(IN_NONBLOCK);
+		if (inotify_add_watch(inotify, ".", l->n[3]) < 0 || inotify_add_watch(inotify, "d", l->n[3]) < 0) die("watch the directories");
+	}
 	for (int a = 0; a < l->n[2]; a++)
-		if ((pid[a] = fork()) == 0) confine(a), act(a);
+		if ((pid[a] = fork()) == 0) close(inotify), confine(a), act(a);
 	for (int a = 0; a < l->n[2]; a++) born(a, pid[a]);
-	if (!l->n[3]) return;
-	inotify = inotify_init1(IN_NONBLOCK);
-	if (inotify_add_watch(inotify, ".", l->n[3]) < 0 || inotify_add_watch(inotify, "d", l->n[3]) < 0) die("watch the directories");
 }
 
 int main(int argc, char **argv) {
