@@ -16,6 +16,9 @@ type Layout struct {
 	Areas  []image.Area
 	Guards []mem.Range // where a memfd stands in for guard pages
 	VVar   mem.Addr    // the lowest address of [vvar] and [vdso]; 0 if the process has neither
+	// Special says that an area has what no image describes: a protection key, a seal, or the program's own
+	// handler of page faults. Only smaps shows these.
+	Special bool
 }
 
 // Layout reads the areas of process pid. It leaves out the kernel's own areas ([vdso], [vvar],
@@ -65,6 +68,7 @@ func layoutOf(lines []Smap, exclude mem.Range) (l Layout) {
 			a.Object, a.Offset = image.ObjectOf(m.Dev.Major, m.Dev.Minor, m.Inode, segment), m.Offset
 		}
 		if m.Flags != "" {
+			l.Special = l.Special || m.isSpecial()
 			a.Advice, a.GrowsDown = image.AdviceKnown, m.Flags.Has("gd")
 			for code := range strings.FieldsSeq(string(m.Flags)) {
 				a.Advice |= adviceOf[code]
@@ -74,6 +78,12 @@ func layoutOf(lines []Smap, exclude mem.Range) (l Layout) {
 	}
 	l.Areas, l.Guards = image.JoinGuards(l.Areas)
 	return l
+}
+
+// isSpecial leaves out the key that the kernel itself gives to an execute-only area.
+func (m *Smap) isSpecial() bool {
+	return m.ProtectionKey != 0 && (m.Readable() || !m.Executable()) ||
+		m.Flags.Has(FlagSealed) || m.Flags.Has(FlagUffdMissing) || m.Flags.Has(FlagUffdMinor)
 }
 
 // adviceOf maps the codes of VMFlags to the bits of image.Advice.

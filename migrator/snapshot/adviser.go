@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -20,6 +21,19 @@ type Adviser struct {
 	known []image.Area
 	at    time.Time     // when known was read
 	took  time.Duration // how long that has taken
+
+	special bool // see procfs.Layout
+}
+
+// ErrSpecial means that a process has done, after it was checked, what would have kept it at home.
+var ErrSpecial = errors.New("the process has begun to use a protection key, mseal or userfaultfd while it was copied")
+
+// Check returns ErrSpecial if the last Advise has seen such memory in a process at home.
+func (v *Adviser) Check() error {
+	if v.special {
+		return ErrSpecial
+	}
+	return nil
 }
 
 // Limits below which /proc/PID/smaps can be read quickly: resident pages, and bytes of page tables.
@@ -38,11 +52,11 @@ const (
 func (v *Adviser) Advise(as []image.Area, pid int, exclude mem.Range, held, home bool) []image.Area {
 	if !held || v.known == nil || v.Calls != v.seen || v.isStale(as, pid) {
 		t0 := time.Now()
-		if known, _, err := procfs.Default.Areas(pid, "smaps", exclude); err == nil {
-			if v.Calls > 0 {
-				procfs.Default.MarkLocal(pid, known)
+		if l, err := procfs.Default.Layout(pid, "smaps", exclude); err == nil {
+			if v.special = l.Special; v.Calls > 0 {
+				procfs.Default.MarkLocal(pid, l.Areas)
 			}
-			if v.known, v.at, v.took = known, t0, time.Since(t0); held {
+			if v.known, v.at, v.took = l.Areas, t0, time.Since(t0); held {
 				v.seen = v.Calls
 			}
 			if !home {

@@ -311,7 +311,7 @@ func (t *outMember) Capture() (img image.Process, err error) {
 	m.hooks.Used(t.id, &img)
 	img.Areas = t.view.Advise(img.Areas, p.PID, p.Region.Range(), true, true)
 	m.took.mark("capture")
-	return img, errors.Join(m.anchor(img.Areas), checkAnchors(p, &img), checkLimits(&img), m.checkMappings(img.Areas))
+	return img, errors.Join(m.anchor(img.Areas), checkAnchors(p, &img), checkLimits(&img), m.checkMappings(img.Areas), t.view.Check())
 }
 
 func (m *outward) final(images []image.Process) image.Family {

@@ -21,6 +21,7 @@ import (
 	"mosix/internal/wire"
 	"mosix/migrator"
 	"mosix/migrator/eligible"
+	"mosix/migrator/snapshot"
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/node/metrics"
@@ -164,7 +165,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 		out, err = h.leave(ctx, append([]*record{r}, others...), fs, since, o)
 		// Try again if the family or its memory has changed during the move, for example because a
 		// member was created or has ended.
-		changed := errors.Is(err, ferry.ErrNewborn) || errors.Is(err, ferry.ErrMapped) || errors.Is(err, ferry.ErrWritten) ||
+		changed := errors.Is(err, ferry.ErrNewborn) || errors.Is(err, ferry.ErrMapped) || errors.Is(err, ferry.ErrWritten) || errors.Is(err, snapshot.ErrSpecial) ||
 			IsAlive(p) && slices.ContainsFunc(others, func(x *record) bool { return !IsAlive(x.id) })
 		// Members has seen only /proc, which lacks some reasons why a relative cannot come along.
 		alone := !changed && errors.Is(err, ferry.ErrRelative) && len(fs[0].Alone()[0].Anchors(h.Target(ctx, o.To))) > 0

@@ -172,7 +172,7 @@ func (m *member) Capture() (image.Process, error) {
 	if err := freeze.AllPending(m.P, &img); err != nil {
 		return img, err
 	}
-	return img, cmp.Or(doomed(m.P.PID, &img), refuse(judgeAreas(m.P.PID, img.Areas)...))
+	return img, cmp.Or(doomed(m.P.PID, &img), refuse(judgeAreas(m.P.PID, img.Areas)...), m.view.Check())
 }
 
 // doomed returns an error if a signal waits that ends the process as soon as it runs. Such a
