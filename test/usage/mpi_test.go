@@ -16,6 +16,7 @@ import (
 // TestMPIJob: a job of Open MPI with its defaults moves as a whole, and its ranks exchange messages on
 // the host.
 func TestMPIJob(t *testing.T) {
+	t.Parallel()
 	need(t, "mpicc", "mpirun")
 	ring := filepath.Join(t.TempDir(), "ring")
 	if out, err := exec.Command("mpicc", "-O2", "-o", ring, "testdata/ring.c").CombinedOutput(); err != nil {
@@ -30,6 +31,7 @@ func TestMPIJob(t *testing.T) {
 // moveJob starts ring below the command prefix. The processes with the given names must move together.
 // At the end another process opens a file of the job. The node absent, if set, has no agent then.
 func moveJob(t *testing.T, ring, prefix string, absent id.Node, names ...string) {
+	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "mpi", Nodes: 3, Bind: []string{ring}})
 	do := func(format string, args ...any) string {
 		t.Helper()

@@ -107,6 +107,7 @@ func TestLiveViews(t *testing.T) {
 		takePictures(t)
 		return
 	}
+	cluster.Parallel(t)
 	// The browser needs a node without a quota.
 	c := cluster.Start(t, lab.Options{Name: "views", Nodes: 3, Policy: "default", CPUs: []float64{0.2, 0.2, 0}})
 	u := userOn(t, c, "n3")
