@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/BurntSushi/toml"
@@ -21,6 +22,10 @@ import (
 
 // validity is the lifetime of the nodes' certificates. No lab runs that long.
 const validity = 10 * 365 * 24 * time.Hour
+
+// speed measures the processor once for all nodes of this program's labs. If all agents measured it at
+// the same time, they would get different results.
+var speed = sync.OnceValue(sampler.Calibrate)
 
 // writeState writes the keys, certificates and configurations of all nodes.
 func (l *Lab) writeState(o Options) error {
@@ -36,14 +41,11 @@ func (l *Lab) writeState(o Options) error {
 	if err != nil {
 		return err
 	}
-	// Measure the speed once for all nodes. If all agents measured it at the same time, they would
-	// get different results.
-	speed := sampler.Calibrate()
 	for _, n := range l.rec.Nodes {
 		if err := os.MkdirAll(l.StateDir(n.Name), 0o700); err != nil {
 			return err
 		}
-		if err := sampler.SetSpeed(l.StateDir(n.Name), speed); err != nil {
+		if err := sampler.SetSpeed(l.StateDir(n.Name), speed()); err != nil {
 			return err
 		}
 		if err := authority.Admit(l.StateDir(n.Name), n.Name, validity); err != nil {
