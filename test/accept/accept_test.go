@@ -100,6 +100,14 @@ func up(t *testing.T, o lab.Options) *cluster.Cluster {
 	return c
 }
 
+// upQuiet is up for a test that breaks nothing. An error in an agent's log fails it.
+func upQuiet(t *testing.T, o lab.Options) *cluster.Cluster {
+	t.Helper()
+	c := up(t, o)
+	t.Cleanup(func() { c.CheckLogs(t) })
+	return c
+}
+
 // build builds programs of test/workloads, and returns their paths.
 func build(t *testing.T, names ...string) (files []string) {
 	t.Helper()

@@ -14,8 +14,8 @@ func (c *Cluster) ExpectErrors(texts ...string) {
 	c.expected = append(c.expected, texts...)
 }
 
-// checkLogs fails the test if an agent has logged an unexpected error.
-func (c *Cluster) checkLogs(t testing.TB) {
+// CheckLogs fails the test if an agent has logged an unexpected error. Call it before Down.
+func (c *Cluster) CheckLogs(t testing.TB) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, n := range c.Nodes() {

@@ -29,7 +29,7 @@ func Start(t testing.TB, o lab.Options) *Cluster {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		c.checkLogs(t)
+		c.CheckLogs(t)
 		c.checkEvents(t)
 		if err := c.Down(); err != nil {
 			t.Error(err)
