@@ -161,7 +161,15 @@ func waitPassing(tid, flags int) (Stop, error) {
 var ownSignals = []int{abi.SIGTRAP, abi.SIGSEGV, abi.SIGBUS, abi.SIGILL, abi.SIGFPE}
 
 // waitFor calls wait4 for tid. With WNoHang it returns a Stop without a TID if nothing has changed.
+// It only peeks at a stop for SIGSTOP, so the kernel still delivers that signal if this agent dies.
 func waitFor(tid, flags int) (Stop, error) {
+	changed, sig, err := kern.PeekStop(tid, flags)
+	if err != nil || !changed {
+		return Stop{}, gone(err)
+	}
+	if sig == abi.SIGSTOP {
+		return decode(tid, sig<<8|0x7f), nil
+	}
 	n, st, err := kern.Wait(tid, flags)
 	if err != nil {
 		return Stop{}, gone(err)

@@ -66,3 +66,46 @@ func outlivesTracer(t *testing.T, sig syscall.Signal, stops bool) {
 		t.Errorf("the shell has printed %q: %v", got, err)
 	}
 }
+
+// TestStopOutlivesTracer: the tracer ends when it has seen a thread stop for SIGSTOP, which no mask holds back.
+// That happens during an injected call, and at the first stop of a guest.
+func TestStopOutlivesTracer(t *testing.T) {
+	for name, open := range map[string]func(int, *stub.Code) (*Process, error){"home": Open, "guest": OpenGuest} {
+		t.Run(name, func(t *testing.T) {
+			cmd := exec.Command("sh", "-c", "echo ready; read x")
+			in, err := cmd.StdinPipe()
+			if err != nil {
+				t.Fatal(err)
+			}
+			ready(t, cmd)
+			pid := cmd.Process.Pid
+			p, err := open(pid, stub.Load())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer p.Mem.Close()
+			defer p.Pidfd.Close()
+			var s Stop
+			err = Run(func() error {
+				l, err := p.Seize(pid)
+				if err != nil {
+					return err
+				}
+				if err := errors.Join(kern.Kill(pid, int(syscall.SIGSTOP)), kern.Cont(pid, 0)); err != nil {
+					return err
+				}
+				s, err = l.wait(nil)
+				return err
+			})
+			if in.Close(); err != nil || s.Kind != SignalStop || s.Signal != int(syscall.SIGSTOP) {
+				t.Fatalf("the tracer has seen %v: %v", s, err)
+			}
+			for st := (procfs.Stat{}); st.State != 'T'; st, _ = procfs.Default.Stat(pid) {
+				if ended(pid) {
+					t.Fatal("the shell has not stopped")
+				}
+				time.Sleep(time.Millisecond)
+			}
+		})
+	}
+}
