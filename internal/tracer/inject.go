@@ -142,6 +142,9 @@ func (t *Thread) Call(nr uint64, args ...uint64) (int64, error) {
 	}
 	forbidden := t.forbids(stub.Call{Nr: nr, Args: r.Args()})
 	if ok && e.sig == 0 || !ok && (forbidden || t.mustAvoidTraps(NewCall(nr, args...))) {
+		if !ok && t.Proc.Region != nil {
+			r.RIP = uint64(t.Proc.callAt())
+		}
 		out, err := t.throughCall(r, forbidden)
 		if err == nil && ok && t.loan.opens() { // the next epilogue would not keep the descriptor
 			out.R12 = out.RAX
@@ -236,7 +239,7 @@ func (t *Thread) Batch(calls []stub.Call) ([]int64, error) {
 		r.RIP = uint64(g.At(t.Proc.Code.At.Batch))
 		e, ok := t.putEpilogue()
 		if ok && e.sig == 0 || !ok && t.mustAvoidTraps(calls...) {
-			more, err := t.batchByStops(calls, cmp.Or(e.code, g.At(t.Proc.Code.At.Single)))
+			more, err := t.batchByStops(calls, cmp.Or(e.code, t.Proc.callAt()))
 			return append(out, more...), err
 		}
 		if !ok {

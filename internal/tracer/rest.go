@@ -17,6 +17,17 @@ const restMask = ^uint64(0)
 // restAt returns the address of the stub's endless pause, behind the trap of a single call.
 func (p *Process) restAt() mem.Addr { return p.Region.At(p.Code.At.Single) + syscallSize + 1 }
 
+// callAt returns the address of the syscall instruction for a call that ends with a syscall-exit-stop.
+// A shadow uses that of the endless pause, so the thread rests if this agent dies. A trap would kill it,
+// because such a call blocks SIGTRAP. A guest needs the trap: its pause would never end.
+func (p *Process) callAt() mem.Addr {
+	const movSize = 5 // MOV $pause, EAX
+	if p.guest || p.Region.Header().State == stub.StatePlanted {
+		return p.Region.At(p.Code.At.Single)
+	}
+	return p.restAt() + movSize
+}
+
 // Rest gives the held thread the registers and the mask of a thread that rests.
 func (t *Thread) Rest() error {
 	r := t.Regs

@@ -8,12 +8,14 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"golang.org/x/arch/x86/x86asm"
 
 	"mosix/internal/abi"
+	"mosix/internal/procfs"
 	"mosix/internal/stub"
 )
 
@@ -45,6 +47,12 @@ func dieInjecting(how string) error {
 		le.PutUint64(g.Scratch(), 0) // 300 ms
 		le.PutUint64(g.Scratch()[8:], 3e8)
 		at := uint64(g.Addr(stub.ScratchOff))
+		if rest, ok := strings.CutPrefix(how, "resting "); ok {
+			how, p.Unattended, g.Header().State = rest, false, stub.StateResting
+			if err := l.Rest(); err != nil {
+				return err
+			}
+		}
 		fmt.Println("injecting")
 		const nanosleep = 35
 		switch how {
@@ -57,6 +65,32 @@ func dieInjecting(how string) error {
 		}
 		return fmt.Errorf("it outlived its call: %v", err)
 	})
+}
+
+// killInjecting runs dieInjecting for process pid, and kills that agent during its call.
+func killInjecting(t *testing.T, how string, pid int) {
+	t.Helper()
+	agent := exec.Command("/proc/self/exe")
+	agent.Env = append(os.Environ(), "TRACER_AGENT="+how, fmt.Sprintf("TRACER_PID=%d", pid))
+	said, err := agent.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := agent.Start(); err != nil {
+		t.Fatal(err)
+	}
+	if s, err := bufio.NewReader(said).ReadString('\n'); s != "injecting\n" {
+		_ = agent.Process.Kill()
+		t.Fatalf("the agent said %q, %v", s, err)
+	}
+	for !ended(agent.Process.Pid) { // until the process sleeps in the injected call
+		if call, _ := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", pid)); strings.HasPrefix(string(call), "35 ") {
+			break
+		}
+		time.Sleep(time.Millisecond)
+	}
+	_ = agent.Process.Kill()
+	_ = agent.Wait()
 }
 
 // TestAgentDiesInjecting: a process whose agent is killed during an injected call runs on and does
@@ -80,27 +114,7 @@ func TestAgentDiesInjecting(t *testing.T) {
 				if s, err := out.ReadString('\n'); s != "ready\n" {
 					t.Fatalf("the program said %q, %v", s, err)
 				}
-				agent := exec.Command("/proc/self/exe")
-				agent.Env = append(os.Environ(), "TRACER_AGENT="+how, fmt.Sprintf("TRACER_PID=%d", cmd.Process.Pid))
-				said, err := agent.StdoutPipe()
-				if err != nil {
-					t.Fatal(err)
-				}
-				if err := agent.Start(); err != nil {
-					t.Fatal(err)
-				}
-				if s, err := bufio.NewReader(said).ReadString('\n'); s != "injecting\n" {
-					_ = agent.Process.Kill()
-					t.Fatalf("the agent said %q, %v", s, err)
-				}
-				for !ended(agent.Process.Pid) { // until the process sleeps in the injected call
-					if call, _ := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", cmd.Process.Pid)); strings.HasPrefix(string(call), "35 ") {
-						break
-					}
-					time.Sleep(time.Millisecond)
-				}
-				_ = agent.Process.Kill()
-				_ = agent.Wait()
+				killInjecting(t, how, cmd.Process.Pid)
 				if err := os.WriteFile(enough, nil, 0o600); err != nil {
 					t.Fatal(err)
 				}
@@ -110,6 +124,26 @@ func TestAgentDiesInjecting(t *testing.T) {
 				if err := cmd.Wait(); err != nil {
 					t.Fatal(err)
 				}
+			}
+		})
+	}
+}
+
+// TestRestingWithoutTraps: a resting thread of a program that ignores SIGTRAP rests again if its agent is
+// killed during an injected call.
+func TestRestingWithoutTraps(t *testing.T) {
+	for _, how := range []string{"resting call", "resting batch"} {
+		t.Run(how, func(t *testing.T) {
+			t.Parallel()
+			cmd := exec.Command("/bin/sh", "-c", `trap "" TRAP; echo ready; while :; do :; done`)
+			ready(t, cmd)
+			pid := cmd.Process.Pid
+			killInjecting(t, how, pid)
+			for c := (procfs.Call{}); c.NR != syscall.SYS_PAUSE; c, _, _ = InCall(pid, pid) {
+				if ended(pid) {
+					t.Fatalf("the program has ended: %v", cmd.Wait())
+				}
+				time.Sleep(time.Millisecond)
 			}
 		})
 	}

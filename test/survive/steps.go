@@ -31,6 +31,7 @@ type Steps struct {
 	Journey      Journey
 	First, Every int  // the numbers of the requests
 	Catches      bool // the job catches all signals that are ignored by default, as a Go program does
+	IgnoresTraps bool // the job ignores SIGTRAP
 }
 
 // Run calls report with the result of each death. It returns when the journey has no further request.
@@ -46,6 +47,9 @@ func (k Steps) Run(ctx context.Context, report func(step int, err error)) (err e
 	}
 	if k.Catches {
 		mix["catches"] = 1
+	}
+	if k.IgnoresTraps {
+		mix["ignores_traps"] = 1
 	}
 	for step := k.First; ctx.Err() == nil; step += k.Every {
 		died := true

@@ -415,6 +415,7 @@ static void begin(void) {
 	struct sigaction action = {.sa_sigaction = on_signal, .sa_flags = SA_RESTART | SA_SIGINFO};
 	MUST(!sigaction(SIGRTMIN, &action, NULL) && !sigaction(SIGALRM, &action, NULL));
 	if (option("catches")) MUST(signal(SIGURG, nothing) != SIG_ERR && signal(SIGWINCH, nothing) != SIG_ERR && signal(SIGCHLD, nothing) != SIG_ERR);
+	if (option("ignores_traps")) MUST(signal(SIGTRAP, SIG_IGN) != SIG_ERR);
 	single = option("threads") == 1 && !option("relay") && !option("thread");
 	if (option("signals")) start_sender(option("signals"));
 	if (option("stream")) start_streamer();
