@@ -15,6 +15,7 @@ type Facts struct {
 	Command []string
 	Threads []Thread // sorted by TID; includes the first thread
 	Cgroups []procfs.Cgroup
+	Copied  bool // see Copying
 
 	Owner      uint32 // uid that owns the process's files in /proc
 	OwnerKnown bool

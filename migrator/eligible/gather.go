@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 
 	"mosix/internal/cgroup"
@@ -64,7 +65,9 @@ func Gather(fs procfs.FS, pid int, o Options) (Facts, error) {
 		f.Frozen = f.Bounds.Freezer.Frozen()
 		g.threads()
 		if g.places(); !o.OwnerOnly {
+			f.Copied = isCopied(pid)
 			g.space(o.Thorough)
+			f.Copied = f.Copied || isCopied(pid)
 			g.sharers()
 		}
 	}
@@ -78,6 +81,21 @@ func Gather(fs procfs.FS, pid int, o Options) (Facts, error) {
 		return *f, fmt.Errorf("look at process %d: %w", pid, err)
 	}
 	return *f, nil
+}
+
+// copied has the PIDs of the processes that this agent is moving.
+var copied sync.Map
+
+// Copying says that this agent tracks the writes of process pid with userfaultfd, until done is called.
+// /proc does not show whose tracking that is.
+func Copying(pid int) (done func()) {
+	copied.Store(pid, true)
+	return func() { copied.Delete(pid) }
+}
+
+func isCopied(pid int) bool {
+	_, ok := copied.Load(pid)
+	return ok
 }
 
 type gatherer struct {

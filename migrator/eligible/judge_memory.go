@@ -44,8 +44,8 @@ func judgeMemory(r *refusals, f *Facts) {
 	if f.Status.HugetlbBytes > 0 {
 		r.add(HugePages, hugeWhy, "HugetlbPages: %d kB in /proc/%d/status", f.Status.HugetlbBytes>>10, f.PID)
 	}
-	// During a move the agent itself tracks writes with userfaultfd, which is no reason to refuse.
-	watched := slices.ContainsFunc(f.Areas, func(a Area) bool { return strings.HasPrefix(a.Name, "/memfd:"+stub.Name) })
+	// During a move or a checkpoint the agent itself tracks writes with userfaultfd, which is no reason to refuse.
+	watched := f.Copied || slices.ContainsFunc(f.Areas, func(a Area) bool { return strings.HasPrefix(a.Name, "/memfd:"+stub.Name) })
 	for i := range f.Areas {
 		a := &f.Areas[i]
 		if special(a.Name) {

@@ -194,6 +194,10 @@ func TestJudge(t *testing.T) {
 		"sealed by the kernel":      {area("[vdso]", func(a *Area) { a.Flags = "rd ex sl" }), nil},
 		"watched by userfaultfd":    {area("", func(a *Area) { a.Flags = "rd wr um" }), []string{Userfaultfd}},
 		"protected by userfaultfd":  {area("", func(a *Area) { a.Flags = "rd wr uw" }), []string{Userfaultfd}},
+		"moved by this agent": {func(f *Facts) {
+			area("", func(a *Area) { a.Flags = "rd wr uw" })(f)
+			f.Copied = true
+		}, nil},
 		"copied by an agent": {func(f *Facts) {
 			area("", func(a *Area) { a.Flags = "rd wr uw" })(f)
 			area("/memfd:mosix-shadow (deleted)", nil)(f)

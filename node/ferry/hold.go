@@ -2,6 +2,7 @@ package ferry
 
 import (
 	"errors"
+	"fmt"
 	"time"
 
 	"mosix/internal/abi"
@@ -44,8 +45,8 @@ func checkModes(l *tracer.Thread) error {
 	return nil
 }
 
-// plant stops the first thread briefly, to map the region into the process and to start tracking
-// its written pages.
+// plant stops the first thread briefly, to find a place for the region and to start tracking the written
+// pages. It removes the region again: the program would see it in /proc, and RLIMIT_AS would count it.
 func (m *outward) plant(t *outMember) error {
 	p := t.P
 	l, err := t.StopLeader()
@@ -60,6 +61,7 @@ func (m *outward) plant(t *outMember) error {
 	if err := t.Plant(len(tids) + spare); err != nil {
 		return err
 	}
+	t.place, t.slots = p.Region.Range(), p.Region.Slots
 	if m.plan.Limit > 0 && pages.ReadsDirectly(p.PID) {
 		m.env.Log.Info("cannot track pages that are filled by O_DIRECT reads; moving by stop-and-copy", "process", t.id)
 		m.plan.Limit = 0
@@ -75,7 +77,7 @@ func (m *outward) plant(t *outMember) error {
 			m.plan.Limit = 0
 		}
 	}
-	return t.Resume()
+	return t.Release()
 }
 
 func (m *outward) pause() error {
@@ -112,16 +114,21 @@ func (t *outMember) freezeBetweenTicks() error {
 	}
 }
 
-// hold stops every thread of a process.
+// hold stops every thread of a process, and maps its region.
 func (m *outward) hold(t *outMember) error {
 	p := t.P
 	if err := t.freezeBetweenTicks(); err != nil {
 		return err
 	}
 	m.took.mark("interrupt")
-	if l := p.Leader(); l != nil { // Halted comes from the ptrace stop itself, so it is up to date
-		t.stopped = l.Halted
+	if p.Leader() == nil {
+		return fmt.Errorf("the first thread of process %d has ended: it cannot move", p.PID)
 	}
+	t.stopped = p.Leader().Halted // it comes from the ptrace stop itself, so it is up to date
+	if err := t.plantAt(t.place.Start, t.slots); err != nil {
+		return t.blame(err)
+	}
+	m.took.mark("region")
 	if err := thaw.PlantCounts(p, len(m.all) > 1); err != nil {
 		m.env.Log.Debug("cannot add the page of counts; getrusage and times will be forwarded home", "process", t.id, "err", err)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"mosix/internal/abi"
 	"mosix/internal/kern"
+	"mosix/internal/mem"
 	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
@@ -183,19 +184,23 @@ func (h *Holder) Freeze(foreign bool) error {
 
 // Plant maps a region with so many slots into the process, whose first thread is stopped.
 func (h *Holder) Plant(slots int) error {
-	p, l := h.P, h.P.Leader()
-	as, _, err := freeze.Areas(p)
+	as, _, err := freeze.Areas(h.P)
 	if err != nil {
 		return err
 	}
-	if err := p.Plant(l, freeze.FreeBase(as, slots), slots); errors.Is(err, kern.EACCES) {
+	return h.plantAt(freeze.FreeBase(as, slots), slots)
+}
+
+func (h *Holder) plantAt(base mem.Addr, slots int) error {
+	p, l := h.P, h.P.Leader()
+	if err := p.Plant(l, base, slots); errors.Is(err, kern.EACCES) {
 		return refused(eligible.WriteExec, "It may not map executable memory, which mosix needs for its own code in the process; see its SELinux policy, and vm.memfd_noexec.", err.Error())
 	} else if errors.Is(err, kern.EMFILE) || errors.Is(err, kern.ENOMEM) {
 		return refused(eligible.Limit, "It has used up its descriptors or its memory (ulimit -n, -v or -d), and a move needs a little of both; raise the limit.", err.Error())
 	} else if err != nil {
 		return err
 	}
-	// A child that is forked during precopy would share the region, and could never move.
+	// If the process runs with the region, a child that it forks would share it, and could never move.
 	if _, err := l.MustCall("madvise", abi.SysMadvise, uint64(p.Region.Base), p.Region.Range().Len(), abi.MadvDontFork); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
+	"mosix/internal/mem"
 	"mosix/internal/procfs"
 	"mosix/internal/region"
 	"mosix/internal/seccomp"
@@ -17,6 +18,7 @@ import (
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
 	"mosix/migrator"
+	"mosix/migrator/eligible"
 	"mosix/migrator/freeze"
 	"mosix/migrator/libc"
 	"mosix/migrator/snapshot"
@@ -40,7 +42,10 @@ type outMember struct {
 	n       int // index in the family
 	copy    *snapshot.Member
 	view    snapshot.Adviser
-	foreign bool // the target's kernel has a different vDSO
+	place   mem.Range // of its region, which it has only while it is stopped
+	slots   int
+	copied  func() // see eligible.Copying
+	foreign bool   // the target's kernel has a different vDSO
 	stopped bool
 	record  *image.Family // image of this process alone, for the record in its region
 }
@@ -119,7 +124,7 @@ func (m *outward) open(n int, who id.Process) error {
 	if err != nil {
 		return err
 	}
-	p, t := h.P, &outMember{Holder: h, m: m, id: who, n: n}
+	p, t := h.P, &outMember{Holder: h, m: m, id: who, n: n, copied: eligible.Copying(int(who.PID))}
 	m.all = append(m.all, t)
 	if st, err := freeze.StartTime(p.PID); err != nil || st != who.Start {
 		return fmt.Errorf("process %d has ended: %w", p.PID, tracer.ErrGone)
@@ -132,6 +137,7 @@ func (m *outward) open(n int, who id.Process) error {
 func (m *outward) close(bool) {
 	for _, t := range m.all {
 		t.P.Close()
+		t.copied()
 	}
 }
 
@@ -172,7 +178,7 @@ func (m *outward) undo(t *outMember) error {
 // prepare makes the target create the empty processes.
 func (m *outward) prepare() error {
 	for _, t := range m.all {
-		plan, err := m.planFor(t.P)
+		plan, err := m.planFor(t.P, t.place.Start)
 		if err != nil {
 			return err
 		}
@@ -196,7 +202,7 @@ func (m *outward) prepare() error {
 	return err
 }
 
-func (m *outward) planFor(p *tracer.Process) (plan thaw.Plan, err error) {
+func (m *outward) planFor(p *tracer.Process, base mem.Addr) (plan thaw.Plan, err error) {
 	_, vvar, err := freeze.Areas(p)
 	if err != nil {
 		return plan, err
@@ -205,7 +211,7 @@ func (m *outward) planFor(p *tracer.Process) (plan thaw.Plan, err error) {
 	if err != nil {
 		return plan, err
 	}
-	plan = thaw.Plan{Base: p.Region.Base, Clocks: m.clk}
+	plan = thaw.Plan{Base: base, Clocks: m.clk}
 	if plan.VDSO, err = thaw.VDSOOf(p.PID, vvar); err != nil {
 		return plan, err
 	}
@@ -231,7 +237,7 @@ func (t *outMember) Areas() ([]image.Area, error) {
 	if err != nil {
 		return nil, err
 	}
-	as = t.view.Advise(as, t.P.PID, t.P.Region.Range(), false, true)
+	as = t.view.Advise(as, t.P.PID, t.place, false, true)
 	return as, t.m.anchor(as)
 }
 
