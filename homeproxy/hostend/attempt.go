@@ -248,7 +248,10 @@ func (m *Machine) SetTimeout(c *Call, req *homeproxy.Request) {
 // for another thread must not show as EINTR. If a handler runs, that kernel returns EINTR.
 func (m *Machine) outcome(c *Call, ret int64) int64 {
 	const connect, inProgress = 42, 115
-	switch {
+	switch sysV, waited := abi.WaitsAtSysV(uint64(c.Nr)), c.waitCode != 0 || c.continued; {
+	case sysV && waited && ret == -abi.EINVAL: // its object was removed between two attempts
+		return -abi.EIDRM
+	case sysV && !waited && ret == -abi.ERestartNoInt: // any other code says that its object has existed
 	case abi.TimeoutOf(uint64(c.Nr)) == abi.TimeoutNone || c.Restart || ret != -abi.EINTR && !abi.IsRestart(ret):
 	case c.expired && c.Nr == connect && !m.isLocal(mem.Addr(c.Args[1])):
 		return -inProgress

@@ -95,6 +95,9 @@ func (m *Machine) begin(n Notice, refusal *Step) {
 	if m.events.Note("call", n.TID, 0, int64(n.Nr)); !t.stand.isCall(n) {
 		t.stand = stand{}
 	}
+	if abi.WaitsAtSysV(uint64(n.Nr)) && n.Args != t.waited.Args { // a handler has ended the wait, and this is another call
+		t.waited = waited{}
+	}
 	c := &Call{Notice: n, thread: t, copy: t.stand.copy, waitCode: t.waited.codeFor(n.Nr)}
 	if t.waited = (waited{}); n.Nr != abi.SysRestartSyscall {
 		t.nap = [6]uint64{}

@@ -46,7 +46,7 @@ const (
 )
 
 // Error numbers that pure packages need.
-const EINTR, EAGAIN = 4, 11
+const EINTR, EAGAIN, EINVAL, EIDRM = 4, 11, 22, 43
 
 // IsRestart reports whether ret is a negated restart code, which a program must never see.
 func IsRestart(ret int64) bool { return ret <= -ERestartSys && ret >= -ERestartBlock }

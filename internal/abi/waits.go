@@ -16,6 +16,13 @@ const (
 	TimeoutNever                  // the call has no timeout
 )
 
+// WaitsAtSysV reports whether call nr can wait for a System V semaphore or message queue. If the object is
+// removed, a call that waits fails with EIDRM, but a later call with EINVAL.
+func WaitsAtSysV(nr uint64) bool {
+	const semop, msgsnd, msgrcv, semtimedop = 65, 69, 70, 220
+	return nr == semop || nr == semtimedop || nr == msgsnd || nr == msgrcv
+}
+
 // TimeoutOf returns the Timeout of call nr. For read, write and similar calls the result applies
 // only to sockets that have a timeout.
 func TimeoutOf(nr uint64) Timeout {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"syscall"
 
 	"mosix/internal/abi"
 	"mosix/internal/kern"
@@ -16,8 +17,8 @@ import (
 // program. The code is in a page of the process, and the state is on the thread's stack. So a
 // detour needs no agent, and moves with the process.
 
-// detourPage is the address of the code. A process keeps the page, so other code needs another
-// address.
+// detourPage is the address of the code. A process keeps the page, so new code may only be
+// appended.
 const detourPage = stub.Base - 1<<20
 
 // redZone is how many bytes below RSP belong to the program.
@@ -49,8 +50,9 @@ const detourRIP, detourDone, detourPoll, detourEnds, detourTime, detourSteps, de
 
 // detourAt has the addresses that follow the syscall instructions of the code.
 type detourAt struct {
-	poll, single uint64
-	steps        [2]uint64
+	poll, single, sysV uint64
+	steps              [2]uint64
+	older              int // length of the code that agents without sysV write
 }
 
 var detourCode, afterCall = assembleDetour()
@@ -100,6 +102,12 @@ func assembleDetour() (b []byte, at detourAt) {
 		le.PutUint32(b[end-4:], uint32(len(b)-end))
 	}
 	stack(detourDone, 0x48, 0x8b, 0x84) // mov rax, [Done]
+	back()
+
+	at.older = len(b)
+	at.sysV = syscall()
+	put(0x48, 0x83, 0xf8, 256-abi.EINVAL) // cmp rax, -EINVAL
+	put(0x75, 2, 0xb0, 256-abi.EIDRM)     // jne +2; mov al, -EIDRM
 	back()
 	return b, at
 }
@@ -154,15 +162,18 @@ func (t *Thread) Unwind(r *abi.Regs) error {
 // mapDetours gives the process the page with the code of detours, unless it has one.
 func (t *Thread) mapDetours() error {
 	have := make([]byte, len(detourCode))
-	if _, err := t.Proc.ReadMemory(detourPage, have); err == nil && bytes.Equal(have, detourCode) {
+	_, err := t.Proc.ReadMemory(detourPage, have)
+	if err == nil && bytes.Equal(have, detourCode) {
 		return nil
 	}
-	defer t.Roomy()()
-	if _, err := t.MustCall("mmap", abi.SysMmap, uint64(detourPage), mem.PageSize, abi.ProtRead|abi.ProtExec,
-		abi.MapPrivate|abi.MapAnonymous|abi.MapFixedNoReplace, ^uint64(0), 0); err != nil {
-		return err
+	if err != nil || !bytes.HasPrefix(have, detourCode[:afterCall.older]) {
+		defer t.Roomy()()
+		if _, err := t.MustCall("mmap", abi.SysMmap, uint64(detourPage), mem.PageSize, abi.ProtRead|abi.ProtExec,
+			abi.MapPrivate|abi.MapAnonymous|abi.MapFixedNoReplace, ^uint64(0), 0); err != nil {
+			return err
+		}
 	}
-	_, err := t.Proc.WriteMemory(detourPage, detourCode)
+	_, err = t.Proc.WriteMemory(detourPage, detourCode)
 	return err
 }
 
@@ -176,4 +187,18 @@ func (t *Thread) WaitUntil(until int64) error {
 	r := &t.Regs
 	d := detour{Time: [2]int64{until / 1e9, until % 1e9}}
 	return t.divert(r, &d, afterCall.single, abi.SysFutex, r.RDI, r.RSI|waitBitset, r.RDX, detourFor(r)+detourTime, 0, matchAny)
+}
+
+// awaitSysV makes the thread repeat its wait for a System V object in a detour that turns EINVAL into EIDRM.
+// The kernel has accepted the arguments once, so EINVAL can only mean that the object was removed.
+// msgsnd and msgrcv are cancellation points, and pthread_cancel cannot unwind the stack from a detour.
+// So they take it only in a process with one thread.
+func (t *Thread) awaitSysV(r *abi.Regs) error {
+	waited := int64(r.RAX) == -abi.ERestartNoHnd || int64(r.RAX) == -abi.ERestartBlock
+	cancels := (r.OrigRAX == syscall.SYS_MSGSND || r.OrigRAX == syscall.SYS_MSGRCV) && kern.Threads(t.Proc.PID) != 1
+	if !waited || cancels || r.RIP == afterCall.sysV || !t.Allows(uint32(r.OrigRAX)) {
+		return nil
+	}
+	args := r.Args()
+	return t.divert(r, &detour{}, afterCall.sysV, r.OrigRAX, args[:]...)
 }

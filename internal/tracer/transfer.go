@@ -27,8 +27,11 @@ type transfer struct {
 
 // CarryOn makes the thread transfer the rest, if the registers r show a transfer that a stop has
 // cut short. It changes r. The process must be at home, where its descriptors are. After an error
-// the call returns what is done.
+// the call returns what is done. CarryOn also continues a wait for a System V object.
 func (t *Thread) CarryOn(r *abi.Regs) error {
+	if abi.WaitsAtSysV(r.OrigRAX) {
+		return t.awaitSysV(r)
+	}
 	if r.OrigRAX == abi.NoCall || int64(r.RAX) <= 0 {
 		return nil
 	}

@@ -11,19 +11,12 @@ var (
 	moved = []Mode{Moving}
 )
 
-const (
-	whyPage = "the page that mosix shares with a process counts as its memory while it is copied at home, and for a while after it has come back"
-)
-
 // known lists all known faults by the names of their cases. Each of them must show, if necessary
 // with slow moves (see provoke). When you fix one, remove its line.
 var known = map[string]fault{
-	"self/stat_counts_processor_time":        {modes: moved, why: "/proc at home does not count CPU time used on other nodes"},
-	"blocked/semop_waits_for_another":        {modes: moved, why: "if a semaphore set is removed while the process is frozen, the repeated call returns EINVAL instead of EIDRM"},
-	"self/others_see_the_process":            {modes: moved, why: "/proc shows a frozen process as stopped and traced, for some milliseconds"},
-	"memory/limit_of_address_space_is_exact": {modes: moved, why: whyPage},
-	"self/maps_shows_nothing_foreign":        {modes: moved, why: "after a move home, /proc/PID/maps shows mappings of mosix for a while"},
-	"self/arguments_that_are_written_show":   {modes: away, why: "/proc/PID/cmdline at home does not show arguments that the process has changed while away"},
+	"self/stat_counts_processor_time":      {modes: moved, why: "/proc at home does not count CPU time used on other nodes"},
+	"self/others_see_the_process":          {modes: moved, why: "/proc shows a frozen process as stopped and traced, for some milliseconds"},
+	"self/arguments_that_are_written_show": {modes: away, why: "/proc/PID/cmdline at home does not show arguments that the process has changed while away"},
 }
 
 // knownFault returns the line of case c, if it applies to mode.
