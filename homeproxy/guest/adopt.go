@@ -52,8 +52,10 @@ func (g *Guest) adoptCallLocked(tid id.HomePID, host int) (n kern.Notif, again b
 	}
 	t, detail, state := g.threads.of(tid), le.Uint32(b[4:]), le.Uint32(b[24:])
 	g.machine.Serial(tid, id.Seq(le.Uint64(b[8:])))
-	if nr := le.Uint32(b[28:]); nr != 0 {
-		g.machine.AdoptBlock(tid, nr&^notedRead)
+	if nr := le.Uint32(b[28:]); nr == notedRead {
+		g.machine.AdoptBlock(tid, 0)
+	} else if nr != 0 {
+		g.machine.AdoptBlock(tid, nr)
 	}
 	if !g.waitsStill(le.Uint64(b[16:])) {
 		return n, false, nil

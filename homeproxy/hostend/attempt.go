@@ -17,9 +17,9 @@ type attempt struct {
 	block   uint32 // that call
 	until   int64  // its deadline
 	waited  waited
-	partial partial   // the transfer that the thread repeats
-	cut     partial   // the transfer that the latest result has ended early
-	nap     [6]uint64 // the arguments of its short sleep
+	partial partial // the transfer that the thread repeats
+	cut     partial // the transfer that the latest result has ended early
+	nap     uint32  // napOf its short sleep, or 0
 }
 
 // waited is a call that got a restart code after the thread had begun to wait in it. A signal that comes
@@ -57,8 +57,14 @@ func (t *thread) noteWait(n Notice, ret int64) {
 	}
 }
 
-// AdoptBlock says that an earlier agent has noted the call that restart_syscall continues.
-func (m *Machine) AdoptBlock(tid id.HomePID, nr uint32) { m.setBlock(m.of(tid), nr) }
+// AdoptBlock says that an earlier agent has noted the call that restart_syscall continues, or a short sleep.
+func (m *Machine) AdoptBlock(tid id.HomePID, nr uint32) {
+	if nr&napped != 0 {
+		m.of(tid).nap = nr
+	} else {
+		m.setBlock(m.of(tid), nr)
+	}
+}
 
 func (m *Machine) setBlock(t *thread, nr uint32) {
 	t.blocked, t.block = true, nr
@@ -279,16 +285,35 @@ func (m *Machine) isLocal(at mem.Addr) bool {
 
 // Nap returns the step of a short sleep, which runs on this host.
 func (m *Machine) Nap(c *Call) Step {
-	c.thread.nap = c.Args
+	m.setNap(c.thread, napOf(c.Args))
 	return Proceed
+}
+
+// napped marks a short sleep for NoteBlock. No call has such a number.
+const napped = 1 << 31
+
+// napOf returns a checksum of the registers of a short sleep.
+func napOf(args [6]uint64) uint32 {
+	var sum uint64
+	for _, a := range args {
+		sum = (sum ^ a) * 0x9e3779b97f4a7c15
+	}
+	return napped | uint32(sum>>33)
+}
+
+func (m *Machine) setNap(t *thread, nap uint32) {
+	if t.nap != nap {
+		t.nap = nap
+		m.process.NoteBlock(t.tid, nap, nap != 0)
+	}
 }
 
 // restartNap makes h repeat its short sleep from the beginning, unless a handler runs. Only this host's kernel
 // knows the remaining time. restart_syscall also continues futex waits, which the machine does not see. And an
-// earlier agent may have let the sleep begin.
+// agent of an earlier release has not noted the sleep.
 func (m *Machine) restartNap(h Held) {
 	t, r := m.of(h.TID), h.Regs
-	sleeps := r.Args() == t.nap || !homeproxy.WaitsAtFutex(abi.SysFutex, r.Args())
+	sleeps := napOf(r.Args()) == t.nap || !homeproxy.WaitsAtFutex(abi.SysFutex, r.Args())
 	if int64(r.RAX) == -abi.ERestartBlock && !t.blocked && (r.OrigRAX == abi.SysNanosleep || r.OrigRAX == abi.SysRestartSyscall && sleeps) {
 		m.naps[h.TID], r.OrigRAX, r.RAX = r.OrigRAX, abi.SysNanosleep, code(abi.ERestartNoHnd)
 	}

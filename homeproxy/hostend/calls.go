@@ -100,7 +100,7 @@ func (m *Machine) begin(n Notice, refusal *Step) {
 	}
 	c := &Call{Notice: n, thread: t, copy: t.stand.copy, waitCode: t.waited.codeFor(n.Nr)}
 	if t.waited = (waited{}); n.Nr != abi.SysRestartSyscall {
-		t.nap = [6]uint64{}
+		m.setNap(t, 0)
 	}
 	if refusal != nil {
 		m.take(c, *refusal)

@@ -33,7 +33,7 @@ type Process interface {
 	Received(*Call, homeproxy.Result)
 	Continue(*Call, homeproxy.Result) Step // follows Received if home has made the call
 	Respond(c *Call, ret int64, here bool) // here: the host's kernel makes the call
-	// NoteBlock records for the next agent whether restart_syscall continues the call nr.
+	// NoteBlock records for the next agent whether restart_syscall continues the call nr: see also napped.
 	NoteBlock(tid id.HomePID, nr uint32, yes bool)
 	NoteFragile(yes bool) // records that the next agent must kill the guest
 	Abandon()             // kills the guest

@@ -36,9 +36,10 @@ import (
 //	7  2026-12  a guest's region has one journal at JournalOff, in place of several logs;
 //	   a shadow's memfd ends with a store
 //	8  2026-12  the handler Front, and the fields of Lacking for it; the list at UnblockedOff begins later
+//	9  2026-12  a thread's note in the keeper's region can name a short sleep
 //
 // A new field needs no new version if it is 0 in older regions and the stub's code does not use it.
-const Version = 8
+const Version = 9
 
 // OldestVersion is the oldest layout that this agent can take over.
 const OldestVersion = 6

@@ -278,10 +278,8 @@ func (w *world) restore(s *snapshot, isGuest bool) *process {
 		if p.tasks = append(p.tasks, t); r.OrigRAX == abi.NoCall {
 			continue
 		}
-		if t.at = returning; r.OrigRAX == abi.SysFutex && w.had[hostDies] == 0 {
+		if t.at = returning; r.OrigRAX == abi.SysFutex {
 			broken(LawInterrupts, fmt.Sprintf("thread %d continues another call than its own", t.tid))
-		} else if r.OrigRAX == abi.SysFutex { // an open fault: the next agent guesses by the registers
-			t.regs.OrigRAX = abi.SysNanosleep
 		} else if isPartial(r) {
 			p.begin(t, int64(r.RAX))
 		}
