@@ -404,7 +404,7 @@ func ShowsMemory(path []byte, pid int) bool {
 		p = p[2:]
 	}
 	switch p[0] {
-	case "maps", "smaps", "smaps_rollup", "numa_maps", "pagemap", "mem", "map_files", "clear_refs", "syscall":
+	case "maps", "smaps", "smaps_rollup", "numa_maps", "pagemap", "mem", "map_files", "clear_refs", "syscall", "cmdline", "environ":
 		return true
 	}
 	return false

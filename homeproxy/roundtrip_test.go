@@ -603,7 +603,7 @@ func TestGatherComesHome(t *testing.T) {
 	}{
 		{"/proc/self/maps", true}, {"/proc/77/smaps", true}, {"/proc/thread-self/mem", true}, {"/proc/self/task/77/pagemap", true}, {"//proc/./self/maps", true},
 		{"/proc/78/maps", false}, {"/proc/self/status", false}, {"/proc/self", false}, {"/etc/hostname", false}, {"proc/self/maps", false}, {"/proc/meminfo/maps", false},
-		{"", false},
+		{"", false}, {"/proc/self/cmdline", true}, {"/proc/77/environ", true}, {"/proc/78/cmdline", false}, {"/proc/cmdline", false},
 	} {
 		copy(b, append([]byte(c.path), 0))
 		call := NewCall(2, [6]uint64{g})

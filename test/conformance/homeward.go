@@ -51,6 +51,8 @@ var comesHome = map[string]string{
 	"pointers/timeout_of_select_may_be_read_only":     "select",
 	"processor/membarrier":                            "membarrier",
 	"processor/segment_bases_stay":                    "arch_prctl",
+	"self/arguments_that_are_written_show":            "openat",
+	"self/cmdline_environ_and_auxv":                   "openat",
 	"self/maps_shows_an_area":                         "openat",
 	"self/maps_shows_heap_stack_and_vdso":             "openat",
 	"self/maps_shows_nothing_foreign":                 "openat",

@@ -6,17 +6,13 @@ type fault struct {
 	why   string
 }
 
-var (
-	away  = []Mode{Forwarded, Moving}
-	moved = []Mode{Moving}
-)
+var moved = []Mode{Moving}
 
 // known lists all known faults by the names of their cases. Each of them must show, if necessary
 // with slow moves (see provoke). When you fix one, remove its line.
 var known = map[string]fault{
-	"self/stat_counts_processor_time":      {modes: moved, why: "/proc at home does not count CPU time used on other nodes"},
-	"self/others_see_the_process":          {modes: moved, why: "/proc shows a frozen process as stopped and traced, for some milliseconds"},
-	"self/arguments_that_are_written_show": {modes: away, why: "/proc/PID/cmdline at home does not show arguments that the process has changed while away"},
+	"self/stat_counts_processor_time": {modes: moved, why: "/proc at home does not count CPU time used on other nodes, and no call can add to that count"},
+	"self/others_see_the_process":     {modes: moved, why: "/proc shows a frozen process as stopped and traced, for some milliseconds: only ptrace gets its registers"},
 }
 
 // knownFault returns the line of case c, if it applies to mode.
