@@ -11,6 +11,7 @@ import (
 	"mosix/internal/abi"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/region"
 	"mosix/internal/stub"
 )
@@ -543,7 +544,23 @@ func (t *Thread) detach() error {
 		}
 		return errors.Join(err, gone(kern.ToCall(t.TID, t.takeStop())))
 	}
-	return errors.Join(err, gone(kern.Detach(t.TID, t.takeStop())))
+	return errors.Join(err, t.untrace())
+}
+
+// untrace detaches the thread. In a stopped process the thread is runnable until it has stopped again. For a
+// shadow untrace waits for that, or its agent would take the state R for a SIGCONT, and continue the guest.
+func (t *Thread) untrace() error {
+	p := t.Proc
+	shadow := !p.guest && !p.Unattended && p.Region != nil
+	if err := kern.Detach(t.TID, t.takeStop()); err != nil || !t.Halted || t.TID != p.PID || !shadow {
+		return gone(err)
+	}
+	for late := time.Now().Add(time.Second); time.Now().Before(late); kern.Nap(100 * time.Microsecond) {
+		if st, err := procfs.Default.TaskStat(t.TID, t.TID); err != nil || st.State != 'R' {
+			break
+		}
+	}
+	return nil
 }
 
 // Abandon lets the thread run with the registers that the caller has set. If calls were injected
@@ -556,7 +573,7 @@ func (t *Thread) Abandon() error {
 		}
 	}
 	t.Proc.hurry.unboost(t.TID)
-	return gone(kern.Detach(t.TID, t.takeStop()))
+	return t.untrace()
 }
 
 // Go lets the thread run after PutBack, as Release does.

@@ -2,6 +2,7 @@ package tracer
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -107,5 +108,42 @@ func TestStopOutlivesTracer(t *testing.T) {
 				time.Sleep(time.Millisecond)
 			}
 		})
+	}
+}
+
+// TestShadowStaysStopped: /proc shows a stopped shadow as stopped as soon as its tracer has let it go.
+func TestShadowStaysStopped(t *testing.T) {
+	cmd := exec.Command("sh", "-c", "echo ready; kill -STOP $$")
+	ready(t, cmd)
+	pid := cmd.Process.Pid
+	for st := (procfs.Stat{}); st.State != 'T' && !ended(pid); st, _ = procfs.Default.Stat(pid) {
+		time.Sleep(time.Millisecond)
+	}
+	p, err := Open(pid, stub.Load())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	err = Run(func() error {
+		for i := range 200 {
+			l, err := p.Seize(pid)
+			if err == nil {
+				err = p.Plant(l, stub.Base, 0)
+			}
+			if err != nil {
+				return err
+			}
+			if err := []func() error{l.Release, l.Abandon}[i%2](); err != nil {
+				return err
+			}
+			if st, err := procfs.Default.Stat(pid); err != nil || st.State != 'T' {
+				return fmt.Errorf("the state is %c after release %d: %v", st.State, i, err)
+			}
+		}
+		p.Region.Close()
+		return nil
+	})
+	if err != nil {
+		t.Error(err)
 	}
 }
