@@ -307,8 +307,21 @@ func (b *benchPair) compare(ctx context.Context, it *benchItem, round int, withT
 		return fmt.Errorf("%s on %s: the program got other data than at home", it.what, b.target)
 	}
 	if it.away = append(it.away, times...); it.trips > 0 {
-		_, err = b.send(ctx, b.away, string(b.target), api.Precopy)
+		err = b.sendAgain(ctx)
 	}
+	return err
+}
+
+// sendAgain moves b.away to the target by way of its home. The program runs at home a moment before the agent
+// has ended that move. An agent of release 0235e809 may have left it on the target.
+func (b *benchPair) sendAgain(ctx context.Context) error {
+	for late := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
+		res, _ := b.send(ctx, b.away, api.ToHome, api.Precopy) // after a failure the next move fails too
+		if len(res.Refusals) == 0 || res.Refusals[0].What != "moving" || time.Now().After(late) {
+			break
+		}
+	}
+	_, err := b.send(ctx, b.away, string(b.target), api.Precopy)
 	return err
 }
 

@@ -23,7 +23,7 @@ func TestBenchOfPairs(t *testing.T) {
 		moves       int
 	}{
 		{[]string{"call"}, 12, 2 * callOften, 2},
-		{[]string{"exec"}, 2, 2 * execsOnce, 1 + 2*2*execsOnce},
+		{[]string{"exec"}, 2, 2 * execsOnce, 1 + 2*2*2*execsOnce},
 		{[]string{"file", "--size", "300KiB", "--files", "4"}, 4, 2 * 4, 1},
 	} {
 		t.Run(tc.args[0], func(t *testing.T) {
@@ -56,8 +56,8 @@ func TestBenchOfPairs(t *testing.T) {
 			if len(ag.Asked()) != tc.moves {
 				t.Errorf("asked for %d moves, want %d", len(ag.Asked()), tc.moves)
 			}
-			for _, m := range ag.Asked() {
-				if m.To != "n2" {
+			for i, m := range ag.Asked() {
+				if byHome := tc.args[0] == "exec" && i%2 == 1; m.To != "n2" && !byHome {
 					t.Errorf("asked for a move to %s, want n2", m.To)
 				}
 				if _, err := os.Stat(fmt.Sprintf("/proc/%d", m.PID)); err == nil {
