@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/node/api"
 	"mosix/node/ferry"
@@ -94,4 +95,26 @@ func TestUnchangedDuringPrecopy(t *testing.T) {
 		}
 		return errors.Join(err, c.Disarm("n1"))
 	})
+}
+
+// TestSealedDuringPrecopy: what keeps a process at home does so too if it comes after the first check.
+func TestSealedDuringPrecopy(t *testing.T) {
+	c := startCaching(t, byDefault, "waiter")
+	n, err := startAnswering(c, "waiter")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.in.Close()
+	var r api.MigrateResult
+	var said string
+	blockAt(t, c, "n1", ferry.AtPlant.Name(), func() { r, err = c.Migrate("n1", cluster.User1, n.pid, "n2") }, func() (err error) {
+		said, err = n.ask("seal 0")
+		return errors.Join(err, c.Disarm("n1"))
+	})
+	if said != "0\n" {
+		feature.Unless(t, fmt.Errorf("no mseal, and no protection keys: %s", said))
+	}
+	if err != nil || r.Result != api.ResultRefused {
+		t.Errorf("%+v: %v", r, err)
+	}
 }

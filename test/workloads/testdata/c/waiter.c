@@ -1,11 +1,14 @@
-/* waiter waits for System V objects. It answers requests as names.c does. */
+/* waiter waits for System V objects, or seals a page. It answers requests as names.c does. */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/msg.h>
 #include <sys/sem.h>
 #include <unistd.h>
+
+static _Alignas(4096) char page[4096];
 
 static long call(const char *op, int id)
 {
@@ -35,6 +38,8 @@ static long call(const char *op, int id)
 		return msgsnd(id, &m, sizeof m.text, 0);
 	if (!strcmp(op, "msgrcv"))
 		return msgrcv(id, &m, sizeof m.text, 0, 0);
+	if (!strcmp(op, "seal")) /* mseal, or a protection key before Linux 6.10 */
+		return syscall(462, page, sizeof page, 0) && pkey_mprotect(page, sizeof page, PROT_READ, pkey_alloc(0, 0)) ? -1 : 0;
 	errno = ENOSYS;
 	return -1;
 }
