@@ -91,8 +91,8 @@ func TestReadBelowMinimum(t *testing.T) {
 			return errors.Join(s.Arm("n1", ferry.AtComplete.Name()+" error"), home(s, pid))
 		}},
 		{"failed move without a copy", off, func(s *Site, pid int) error {
-			err := s.Arm("n1", ferry.AtComplete.Name()+" error once")
-			if err == nil && home(s, pid) == nil { // the guest begins the next move by itself
+			err := errors.Join(s.Arm("n1", ferry.AtComplete.Name()+" error once"), home(s, pid))
+			if err == nil && !s.Hit("n1", ferry.AtComplete.Name()) {
 				return errors.New("the first move has not failed")
 			}
 			return err
