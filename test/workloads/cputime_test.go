@@ -61,6 +61,7 @@ func TestCPULimitAway(t *testing.T) {
 func TestCPUTimeOfKilledAgents(t *testing.T) {
 	cluster.Parallel(t)
 	w := Table()[slices.IndexFunc(Table(), func(w Workload) bool { return w.Name == "cputime" })]
+	w.Line += " stays" // a fork would bring it home
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
 	// The next agent must serve the guest. A protected one may continue from its copy instead.
@@ -95,7 +96,7 @@ func TestCPUTimeOfKilledAgents(t *testing.T) {
 }
 
 // restartBetweenCalls kills the agent of node, and starts the next one. A guest may end if the agent of its
-// host dies during a fork or a signal (docs/limits.md). So process pid of n1 is stopped for that.
+// host dies during a signal (docs/limits.md). So process pid of n1 is stopped for that.
 func restartBetweenCalls(c *cluster.Cluster, node id.Node, pid int) (err error) {
 	if node != "n1" {
 		if _, err := c.Shell("n1", cluster.User1, fmt.Sprint("kill -STOP ", pid)); err != nil {

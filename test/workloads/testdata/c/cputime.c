@@ -195,6 +195,9 @@ static void rings(const char *name, int which, volatile sig_atomic_t *count)
 
 int main(int argc, char **argv)
 {
+	int stays = argc > 3; /* it forks only once, before it can be moved */
+	if (stays)
+		child();
 	work_begin(argc, argv);
 	struct sigaction sa = {.sa_handler = on_virtual, .sa_flags = SA_RESTART};
 	sigaction(SIGVTALRM, &sa, NULL);
@@ -220,7 +223,8 @@ int main(int argc, char **argv)
 		steps("the thread's clock", CLOCK_THREAD_CPUTIME_ID);
 		rings("ITIMER_VIRTUAL", ITIMER_VIRTUAL, &virtuals);
 		rings("ITIMER_PROF", ITIMER_PROF, &profs);
-		child();
+		if (!stays)
+			child();
 		struct timespec res;
 		CHECK(clock_getres(CLOCK_PROCESS_CPUTIME_ID, &res) == 0 && res.tv_sec == 0);
 	}
