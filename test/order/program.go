@@ -48,7 +48,7 @@ const (
 	fdOther // a second log
 	fdPipe
 	fdInput
-	fdWatched // another process gets its IN_CLOSE_WRITE
+	fdWatched // for thread 2, another process gets its IN_CLOSE_WRITE
 	fdMapped
 	fdFeed  // a pipe with one reader
 	fdAlias // a duplicate of fdInput or fdSecond

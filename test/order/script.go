@@ -135,7 +135,7 @@ var ordinaryOps = slices.DeleteFunc(slices.Sorted(maps.Keys(ops)), func(name str
 })
 
 // companions has the calls without which another one shows little.
-var companions = map[string][]string{"close": {"log", "open"}, "other": {"log", "other"}, "redirect": {"alias", "restore"}, "drain": {"wake"}, "events": {"wake"}}
+var companions = map[string][]string{"open": {"close"}, "close": {"log", "open"}, "other": {"log", "other"}, "redirect": {"alias", "restore"}, "drain": {"wake"}, "events": {"wake"}}
 
 // drawProgram draws a program from a few kinds of calls.
 func drawProgram(r *rand.Rand) *Script {
@@ -161,7 +161,7 @@ func drawProgram(r *rand.Rand) *Script {
 // drawFaults draws a few kinds of faults. It prefers signals, deaths, and those that concern the leader's calls.
 func drawFaults(r *rand.Rand, s *Script) (some []*fault) {
 	concerns := map[string]string{"pipe": "reader leaves", "sigwait": signalsAwaited, "sigtimed": signalsAwaited, "semop": signalsAwaited, "log": skipsSerial,
-		"overruns": "timer signal", "nap": copies, "remap": copies, "close": "host is silent", "send": "recall", "receive": "recall"}
+		"overruns": "timer signal", "nap": copies, "remap": copies, "open": homeDies, "close": "host is silent", "send": "recall", "receive": "recall"}
 	for more := true; more; more = r.IntN(4) > 0 {
 		name := []string{signalsProcess, homeDies, hostDies, concerns[s.Threads[0][r.IntN(len(s.Threads[0]))]], ""}[min(r.IntN(8), 4)]
 		i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })

@@ -100,7 +100,7 @@ func (s *stub) execute() {
 	default:
 		if s.aimed || c.Nr == abi.SysWrite {
 			to = &s.pending
-		} else if c.Nr == abi.SysClose && !s.own && y.w.things.open[c.Args[0]] && y.guest != nil { // the watcher reads the log
+		} else if c.Nr == abi.SysClose && !s.own && c.Args[0] == fdWatched+2 && y.w.things.open[c.Args[0]] && y.guest != nil { // the watcher reads the log
 			y.guest.checkStream(fdLog+uint64(s.tid), true)
 		}
 		if s.slot.Ret, s.passed = y.w.things.make(c, to); s.passed && c.Nr == abi.SysRtSigtimedwait {

@@ -165,7 +165,7 @@ func (x *things) Room(fd int32, d ledger.Descriptor) int {
 	return 3 * dataSize
 }
 
-func (*things) Watched(fd int32, _ ledger.Event) bool  { return kindOf(uint64(fd)) == fdWatched }
+func (*things) Watched(fd int32, _ ledger.Event) bool  { return fd == fdWatched+2 }
 func (*things) AnyWatched(ledger.Event) bool           { return false }
 func (*things) Find([]byte) ledger.Descriptor          { return ledger.Descriptor{} }
 func (*things) Alone(int32) bool                       { return true }
