@@ -59,6 +59,14 @@ func TestHomesick(t *testing.T) {
 	}); !ok {
 		t.Fatalf("the guest makes many forwarded calls, but stays away: %+v\n%s", away, c.Says(talker))
 	}
+	// This reason holds only for some seconds after a stay.
+	var out string
+	if _, ok := cluster.Until(30*time.Second, func() bool {
+		out, _ = c.Shell("n1", cluster.User1, "mosixctl why-not "+strconv.Itoa(talker))
+		return strings.Contains(out, "away it waited for home")
+	}); !ok {
+		t.Errorf("mosixctl why-not gives another reason: %q\n%s", out, c.Says(talker))
+	}
 	for range 2 {
 		start("while :; do :; done")
 	}
@@ -78,14 +86,7 @@ func TestHomesick(t *testing.T) {
 	}); !ok {
 		t.Errorf("no process leaves a node with half a processor and three computing processes\n%s", c.Says(talker))
 	}
-	var out string
-	if _, ok := cluster.Until(30*time.Second, func() bool {
-		out, _ = c.Shell("n1", cluster.User1, "mosixctl why-not "+strconv.Itoa(talker))
-		return strings.Contains(out, "away it waited for home")
-	}); !ok {
-		t.Errorf("mosixctl why-not gives another reason: %q", out)
-	}
-	if _, ok := cluster.Until(30*time.Second, func() bool { return row(talker).State == api.ProcessHome }); !ok {
+	if _, ok := cluster.Until(90*time.Second, func() bool { return row(talker).State == api.ProcessHome }); !ok {
 		t.Errorf("the process stays away: %+v\n%s", row(talker), c.Says(talker))
 	}
 }
