@@ -1,6 +1,7 @@
 package homeend
 
 import (
+	"errors"
 	"slices"
 
 	"mosix/homeproxy"
@@ -149,6 +150,9 @@ func (m *Machine) start(t *thread, j *job) {
 	case s == Idle && j.Nr == abi.SysClone:
 		m.decline(t, j, homeproxy.Result{Ret: homeproxy.Unserved})
 	case s == Idle:
+		if _, exits := m.Exit(); exits { // the outbox is released, so no homecoming can build on the copy
+			m.Release(errors.New("its shadow cannot call exit_group"))
+		}
 		m.enter(t, Idle, nil)
 		m.decline(t, j, homeproxy.Result{AtHome: true})
 	default:
