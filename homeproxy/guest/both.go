@@ -135,15 +135,14 @@ func (g *Guest) exitThreadLocked(c *call, args [6]uint64) step {
 func (g *Guest) signalLocked(c *call, row *homeproxy.Row, tgid id.HomePID, to hostend.Target, sig int) step {
 	own, valid := to.Process || g.threads.has(to.TID), sig > 0 && sig <= abi.NSig
 	switch {
-	case tgid != g.Leader || !own || sig == abi.SIGSTOP || sig == abi.SIGCONT || abi.DefaultStops(sig),
-		valid && g.machine.SignalFDs(0)&abi.SigBit(sig) != 0 && g.machine.IsBlocked(to, sig):
+	case tgid != g.Leader || !own || sig == abi.SIGSTOP || sig == abi.SIGCONT || abi.DefaultStops(sig):
 		return g.forwardLocked(c)
 	case g.dumpsLocked(sig) && !g.machine.IsBlocked(to, sig):
 		return hostend.ComeHome(row.Name)
 	case !valid:
 		return hostend.Proceed
 	}
-	return g.machine.Kill(c.Call, to, sig, func() (abi.Siginfo, bool) { return g.infoLocked(c, sig) })
+	return g.machine.Kill(c.Call, to, sig, func() (abi.Siginfo, bool) { return g.infoLocked(c, sig) }, func() step { return g.forwardLocked(c) })
 }
 
 // infoLocked returns the siginfo that the call c sends. ok is false if the kernel may refuse it.

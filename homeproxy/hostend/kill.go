@@ -19,10 +19,12 @@ func (m *Machine) SetAction(sig int, flags uint64) {
 }
 
 // Kill returns the step of the call c, which sends sig within the process. info returns the siginfo of that
-// signal, or false if the call may fail.
-func (m *Machine) Kill(c *Call, to Target, sig int, info func() (abi.Siginfo, bool)) Step {
+// signal, or false if the call may fail. forward returns the step that lets home send it.
+func (m *Machine) Kill(c *Call, to Target, sig int, info func() (abi.Siginfo, bool), forward func() Step) Step {
 	bit := abi.SigBit(sig)
-	if to.TID != c.TID && m.delays(to, bit) && !c.thread.needs {
+	if m.fds&bit != 0 && m.IsBlocked(to, sig) {
+		return forward()
+	} else if !m.fdsKnown || to.TID != c.TID && m.delays(to, bit) && !c.thread.needs {
 		return Park
 	}
 	harms := func(t *thread) bool { return to.has(t) && t != c.thread && (m.restarts&bit == 0 || t.partial.isSet()) }

@@ -75,6 +75,7 @@ type inbox struct {
 	queued   bool     // the tracer has queued one
 	waiting  []signal
 	fds      uint64 // the signals that a signalfd can read
+	fdsKnown bool   // see Attached
 	restarts uint64 // the signals whose handlers are known to have SA_RESTART
 }
 
@@ -89,11 +90,14 @@ func (m *Machine) GoesForSignal() bool {
 	return !m.Bears() && slices.ContainsFunc(m.waiting, func(s signal) bool { return s.atHome })
 }
 
-// SignalFDs adds set to the signals that the process can read from a signalfd, and returns all of them. While
-// the guest blocks such a signal, it is pending at home, where the descriptor is.
-func (m *Machine) SignalFDs(set uint64) uint64 {
-	m.fds |= set
-	return m.fds
+// SignalFDs adds set to the signals that the process can read from a signalfd. While the guest blocks such a
+// signal, it is pending at home, where the descriptor is.
+func (m *Machine) SignalFDs(set uint64) { m.fds |= set }
+
+// Attached takes home's set of these signals. The guest has begun to run without it.
+func (m *Machine) Attached(fds uint64) {
+	m.fds, m.fdsKnown = m.fds|fds, true
+	m.Wake()
 }
 
 // Coming returns the signals in the inbox that thread tid may get.

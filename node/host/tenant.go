@@ -256,7 +256,7 @@ func (t *Tenant) attach() error {
 	if err := wire.Decode(f.Payload, &b); err != nil {
 		return err
 	}
-	t.Guest.Step(func(m *hostend.Machine) { m.SignalFDs(b.SignalFDs) })
+	t.Guest.Step(func(m *hostend.Machine) { m.Attached(b.SignalFDs) })
 	t.followHome(b.Protected)
 	lease := b.Lease
 	if b.Short {

@@ -104,7 +104,7 @@ func (y *stay) adopt() {
 		case t.at != notified:
 		case t.notice == answered:
 			t.finish(ret)
-		case t.notice != n.sent || homeproxy.Lookup(c.Nr).Classify(c.Args) != homeproxy.Home:
+		case t.notice != n.sent || homeproxy.Lookup(c.Nr).Classify(c.Args) != homeproxy.Home && !homeproxy.ActsAtHome(c.Nr):
 			undecided = append(undecided, t)
 		default:
 			c.Data = homeproxy.NewCall(c.Nr, c.Args)
@@ -247,7 +247,11 @@ func (h *host) Decide(c *hostend.Call, plain bool) hostend.Step {
 		return hostend.Proceed
 	case abi.SysTgkill:
 		sig := int(c.Args[2])
-		return h.m.Kill(c, hostend.Target{TID: leader}, sig, func() (abi.Siginfo, bool) { return infoOf(sig, abi.SITkill, 0), true })
+		return h.m.Kill(c, hostend.Target{TID: leader}, sig, func() (abi.Siginfo, bool) { return infoOf(sig, abi.SITkill, 0), true }, nil)
+	case abi.SysRtSigqueueinfo:
+		return h.m.Kill(c, hostend.Target{Process: true}, sigRead, func() (abi.Siginfo, bool) { return abi.Siginfo{}, false }, func() hostend.Step {
+			return h.m.Gather(c, h, func() bool { return false })
+		})
 	case abi.SysExit:
 		h.table.EndThread(c.TID)
 		return h.m.EndThread(c)

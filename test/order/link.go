@@ -58,11 +58,11 @@ func (y *stay) connect() {
 	case home.m.Doubts(host.m.Heard()):
 		home.claim.Doom("in doubt")
 	default:
+		host.m.Attached(abi.SigBit(sigRead))
 		l := &link{home: home, host: host}
 		y.links, home.link, host.link, host.told = append(y.links, l), l, l, false
 		home.m.Connect(l, host.m.Heard())
 		host.follow(y.store.IsValid())
-		host.m.SignalFDs(1 << (sigRead - 1))
 		host.table.Connect(true)
 		host.table.Resend()
 		host.m.Resend()

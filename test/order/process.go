@@ -207,6 +207,9 @@ func (p *process) begin(t *task, done int64) {
 }
 
 func (p *process) execute(t *task) {
+	if p.isGuest && t.call.Nr == abi.SysRtSigqueueinfo {
+		broken(LawSignals, "a signal is pending on the host, where the signalfd cannot read it")
+	}
 	switch c := t.call; c.Nr {
 	case abi.SysClone:
 		p.bear(t)

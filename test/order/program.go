@@ -148,6 +148,7 @@ var ops = map[string]op{
 	"killgroup": {nr: abi.SysKill, args: [6]uint64{0, sigOwn + own}},
 	"poke":      {nr: abi.SysTgkill, args: [6]uint64{uint64(leader), uint64(leader), sigPoke}},
 	"prod":      {nr: abi.SysTgkill, args: [6]uint64{uint64(leader), uint64(leader), sigProd}},
+	"tell":      {nr: abi.SysRtSigqueueinfo, args: [6]uint64{uint64(leader), sigRead, page}},
 	"overruns":  {nr: syscall.SYS_TIMER_GETOVERRUN},
 	"fork":      {nr: abi.SysFork},
 	"thread2":   {nr: abi.SysClone, args: [6]uint64{syscall.CLONE_THREAD, 2}},

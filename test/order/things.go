@@ -116,7 +116,7 @@ func (x *things) make(c *sysCall, pending *[]abi.Siginfo) (ret int64, done bool)
 	case abi.SysRtSigtimedwait:
 		dequeue(pending, abi.SigBit(sigAwaited), 1)
 		ret = sigAwaited
-	case abi.SysKill:
+	case abi.SysKill, abi.SysRtSigqueueinfo:
 		*pending = append(*pending, x.signal(int(c.Args[1]), 0))
 	}
 	return ret, true
