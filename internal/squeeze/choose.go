@@ -21,6 +21,9 @@ const (
 	drift      = 0.005
 	// cpuPrice weighs processor time that does not delay the move. Its node is busy, or nothing would move.
 	cpuPrice = 1
+	// mostSlower limits what one block says about its codec. The agent may have waited for a processor, and
+	// drift would need hundreds of blocks to correct that.
+	mostSlower = 4
 )
 
 // NewChooser returns a Chooser for a link that is expected to carry so many bytes per second.
@@ -52,7 +55,7 @@ func (m *measure) approach(to measure, share float64) {
 // Packed records that codec k has made so many packed bytes from size bytes.
 func (c *Chooser) Packed(k Codec, size, packed int, took time.Duration) {
 	share := min(0.5, float64(size)/Most)
-	c.of[k].approach(measure{took.Seconds() / float64(size), float64(packed) / float64(size)}, share)
+	c.of[k].approach(measure{min(took.Seconds()/float64(size), mostSlower*c.of[k].seconds), float64(packed) / float64(size)}, share)
 }
 
 // Sent records how long the link has taken for so many bytes.

@@ -94,3 +94,17 @@ func TestChooser(t *testing.T) {
 		}
 	}
 }
+
+// TestStall: one slow block does not cost a slow link its best codec, but a processor that stays slow does.
+func TestStall(t *testing.T) {
+	c := NewChooser(3e6)
+	if c.Packed(Zstd, 1<<20, 1<<17, time.Second); c.Choose() != Zstd {
+		t.Error("one stall has changed the codec")
+	}
+	for range 4 {
+		c.Packed(Zstd, 1<<20, 1<<17, time.Second)
+	}
+	if c.Choose() == Zstd {
+		t.Error("the codec stays although it is slower than the link")
+	}
+}
