@@ -61,15 +61,15 @@ func executable(prog []byte) (*os.File, error) {
 func pathOf(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }
 
 // Start starts a keeper in new namespaces. In its user namespace the keeper has UID and GID 0, and
-// its guests have UID and GID 1. On the host these IDs are base and base+1. procfs.FS.Role knows a
+// its guests have guests, which is not 0. On the host these IDs are base and base+1. procfs.FS.Role knows a
 // den by this map. The keeper waits in pause(2) until the agent changes its registers.
-func Start(c *stub.Code, base uint32) (*os.Process, error) {
+func Start(c *stub.Code, base, guests uint32) (*os.Process, error) {
 	ro, err := executable(program(c.Bytes, c.At.Entry))
 	if err != nil {
 		return nil, err
 	}
 	defer ro.Close()
-	ids := []syscall.SysProcIDMap{{ContainerID: 0, HostID: int(base), Size: 1}, {ContainerID: 1, HostID: int(base) + 1, Size: 1}}
+	ids := []syscall.SysProcIDMap{{ContainerID: 0, HostID: int(base), Size: 1}, {ContainerID: int(guests), HostID: int(base) + 1, Size: 1}}
 	p, err := os.StartProcess(pathOf(ro), []string{"mosix-keeper"}, &os.ProcAttr{
 		Env: []string{},
 		Sys: &syscall.SysProcAttr{

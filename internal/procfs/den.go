@@ -12,12 +12,12 @@ const (
 	Guest
 )
 
-// Role returns the role of process pid. The user namespace of a den belongs to root, and maps only the
-// UIDs 0 and 1, each in a line of its own. No user can create or enter such a namespace. The UID alone
+// Role returns the role of process pid. The user namespace of a den belongs to root, and maps only
+// UID 0 and one other, each in a line of its own. No user can create or enter such a namespace. The UID alone
 // proves nothing, because a directory service can give any UID to a user.
 func (fs FS) Role(pid int) Role {
 	m, err := fs.UIDMap(pid)
-	if err != nil || len(m) != 2 || m[0] != (IDRange{0, m[0].Outside, 1}) || m[1] != (IDRange{1, m[0].Outside + 1, 1}) {
+	if err != nil || len(m) != 2 || m[0] != (IDRange{0, m[0].Outside, 1}) || m[1] != (IDRange{m[1].Inside, m[0].Outside + 1, 1}) {
 		return Native
 	}
 	if maker, ok := kern.UserNSOwner(pid); !ok || maker != 0 {

@@ -31,6 +31,7 @@ type Clocks struct{ Mono, Boot, Real int64 }
 // Plan describes the process for which Prepare creates a guest.
 type Plan struct {
 	Process id.Process
+	UID     uint32       // of the family's user, at home
 	TIDs    []id.HomePID // all threads, with the leader first
 	VDSO    VDSO
 	Base    mem.Addr // address of the region at home
@@ -114,7 +115,7 @@ func (g *Guest) startKeeper(code *stub.Code) error {
 		g.Plan.Name(g.Plan.Process.Home, uid, uid+1)
 	}
 	var err error
-	if g.proc, err = keeper.Start(code, uid); err != nil {
+	if g.proc, err = keeper.Start(code, uid, g.Plan.innerID()); err != nil {
 		return err
 	}
 	if err := g.enterCgroups(); err != nil {
@@ -506,7 +507,7 @@ func (g *Guest) final(m *image.Process) error {
 		return err
 	}
 	for i := range m.Threads {
-		if err := restoreThread(g.P.Thread(g.tids[m.Threads[i].TID]), &m.Threads[i], asGuest); err != nil {
+		if err := restoreThread(g.P.Thread(g.tids[m.Threads[i].TID]), &m.Threads[i], asGuest, g.Plan.dropRights()...); err != nil {
 			return err
 		}
 	}

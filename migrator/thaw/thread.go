@@ -115,9 +115,9 @@ func stillRecorded(l *tracer.Thread, m *image.Process) (out [abi.NSig + 1]bool, 
 }
 
 // restoreThread restores the registers of a stopped thread, and its robust list, clear_child_tid,
-// rseq area and alternate signal stack. A new thread also gets its timer slack and its name. Last, that
-// of a guest gets the guest's uid and gid.
-func restoreThread(t *tracer.Thread, th *image.Thread, as role) error {
+// rseq area and alternate signal stack. A new thread also gets its timer slack and its name. It then
+// makes the calls last.
+func restoreThread(t *tracer.Thread, th *image.Thread, as role, last ...stub.Call) error {
 	fresh := as != asOriginal
 	at, b := scratchAt(t.Proc, 0)
 	var calls []stub.Call
@@ -153,11 +153,7 @@ func restoreThread(t *tracer.Thread, th *image.Thread, as role) error {
 	if as == asGuest && t.Proc.Region.Lacking().Host&stub.OtherFaults != 0 && kern.TrapsCPUID() {
 		calls = append(calls, tracer.NewCall(abi.SysArchPrctl, abi.ArchSetCPUID, 0))
 	}
-	if as == asGuest {
-		calls = append(calls, tracer.NewCall(abi.SysSetgroups, 0, 0),
-			tracer.NewCall(abi.SysSetresgid, guestID, guestID, guestID),
-			tracer.NewCall(abi.SysSetresuid, guestID, guestID, guestID))
-	}
+	calls = append(calls, last...)
 	out, err := t.Batch(calls)
 	if err != nil {
 		return fmt.Errorf("restore the kernel state of thread %d: %w", th.TID, err)
@@ -176,9 +172,6 @@ func restoreThread(t *tracer.Thread, th *image.Thread, as role) error {
 	t.Stash = append([]abi.Siginfo(nil), th.Pending...)
 	return nil
 }
-
-// guestID is the uid and gid of a guest inside its user namespace; the keeper has 0.
-const guestID = 1
 
 func putU64(b []byte, v uint64) {
 	for i := range 8 {

@@ -42,6 +42,7 @@ CASE(tgkill_of_oneself)
 	EQ(seen, SIGUSR2);
 	EQ(seen_info.si_code, SI_TKILL);
 	EQ(seen_info.si_pid, me);
+	EQ(seen_info.si_uid, getuid());
 	ERR(syscall(SYS_tgkill, me, 0, SIGUSR2), EINVAL);
 	ERR(syscall(SYS_tgkill, me, -1, SIGUSR2), EINVAL);
 	ERR(syscall(SYS_tgkill, friend_pid, me, 0), ESRCH);
