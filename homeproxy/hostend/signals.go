@@ -1,6 +1,7 @@
 package hostend
 
 import (
+	"cmp"
 	"slices"
 
 	"mosix/internal/abi"
@@ -202,7 +203,7 @@ func (m *Machine) NextSignal(h Held, more bool) (si abi.Siginfo, process, ok boo
 			return s.info, process, true
 		}
 		if s.passed = true; s.Process {
-			s.TID = m.leader
+			s.TID = cmp.Or(m.receiver(h, s), m.leader)
 		}
 	}
 	m.passed = 0
@@ -220,11 +221,27 @@ func (m *Machine) Queued(ok bool) {
 	m.entering, m.queued = m.entering[1:], true
 }
 
+// receiver chooses the thread for the process's signal s, if its handler lacks SA_RESTART. Otherwise it returns 0.
+// The kernel would choose a thread that runs, and could end any of its calls with EINTR: see kill.go.
+func (m *Machine) receiver(h Held, s *signal) id.HomePID {
+	if len(m.threads) == 1 || m.process.Signals(h.TID).Caught&^m.restarts&s.bit() == 0 {
+		return 0
+	}
+	for _, t := range slices.Concat([]*thread{m.of(m.leader), m.of(h.TID)}, m.threads) {
+		if t.tid == h.TID && h.Mask&s.bit() == 0 || m.process.Signals(t.tid).Blocked&s.bit() == 0 {
+			return t.tid
+		}
+	}
+	return 0
+}
+
 // wayOf reports whether h can queue s, and whether it does so for the process. If si_code names the kernel, kill
 // or tkill as the sender, a thread may queue the signal only for itself, and the leader also for the process.
 func (m *Machine) wayOf(h Held, s *signal) (process, ok bool) {
 	if !s.Process {
 		return false, s.TID == h.TID
+	} else if to := m.receiver(h, s); to != 0 {
+		return false, to == h.TID
 	}
 	switch code := s.info.Code(); {
 	case h.TID == m.leader:

@@ -85,6 +85,17 @@ func (p *process) hasSignal(t *task) bool {
 	return private|shared != 0
 }
 
+// wakes returns a thread that takes the process's signal si on its way to the agent, or 0. The held thread that
+// queues si blocks all signals, so the kernel may choose any other.
+func (p *process) wakes(si abi.Siginfo) id.HomePID {
+	for _, t := range p.tasks {
+		if t.at == entering && maskOf(t.tid)&abi.SigBit(si.Signo()) == 0 {
+			return t.tid
+		}
+	}
+	return 0
+}
+
 // dequeue removes and returns up to most signals in set.
 func dequeue(list *[]abi.Siginfo, set uint64, most int) (taken []abi.Siginfo) {
 	*list = slices.DeleteFunc(*list, func(si abi.Siginfo) bool {

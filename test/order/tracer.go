@@ -76,7 +76,7 @@ func (h *host) queue(wait waiter, c *hostend.Call, ts ...*task) {
 			wait(always)
 			if h.act(); !process {
 				h.p.queue(x.TID, si)
-			} else if h.p.queue(0, si); x.TID != leader && si.Code() >= 0 {
+			} else if h.p.queue(h.p.wakes(si), si); x.TID != leader && si.Code() >= 0 {
 				broken(LawSignals, "only the leader may queue this signal for the process")
 			}
 			h.m.Queued(true)

@@ -5,6 +5,7 @@
 #include "case.h"
 #include <sched.h>
 #include <sys/resource.h>
+#include <sys/time.h>
 
 static volatile int ticks;
 static void tick(union sigval v) { __sync_fetch_and_add(&ticks, v.sival_int); }
@@ -398,4 +399,32 @@ CASE(a_signal_of_a_thread_ends_no_quick_call)
 	EQ(prods, 200);
 	EQ(prodded_wrongly, 0);
 	signal(SIGUSR1, SIG_DFL);
+}
+
+static void counted(MAYBE int sig) { __sync_fetch_and_add(&prods, 1); }
+
+/* The same for signals to the whole process, which the first thread takes, and then blocks. */
+CASE(a_signal_for_the_process_ends_no_quick_call)
+{
+	struct sigaction a = {.sa_handler = counted};
+	struct itimerval often = {{0, 20000}, {0, 20000}}, never = {{0, 0}, {0, 0}};
+	pthread_t t[2];
+	int failures[2] = {0, 0};
+	over = prods = 0;
+	OK(sigaction(SIGALRM, &a, NULL));
+	for (int i = 0; i < 2; i++)
+		EQ(pthread_create(&t[i], NULL, asks, &failures[i]), 0);
+	OK(setitimer(ITIMER_REAL, &often, NULL));
+	for (int due = 30; due <= 60; due += 30) {
+		while (prods < due)
+			;
+		block(SIGALRM, 0);
+	}
+	over = 1;
+	for (int i = 0; i < 2; i++)
+		EQ(pthread_join(t[i], NULL), 0);
+	OK(setitimer(ITIMER_REAL, &never, NULL));
+	signal(SIGALRM, SIG_IGN); /* drops a pending one */
+	unblock(SIGALRM, 0);
+	EQ(failures[0] + failures[1], 0);
 }
