@@ -183,12 +183,12 @@ var directSkip = regexp.MustCompile(`\b(t|tb)\.Skip(f|Now)?\(`)
 
 // maySkip lists the files that skip tests for a reason that also holds on a build machine.
 var maySkip = []string{
+	"migrator/eligible/live_test.go", // a processor without protection keys
 	"internal/feature/feature.go", "internal/feature/feature_test.go",
 	"homeproxy/hostile_test.go", "homeproxy/roundtrip_test.go", // rapid draws another input
 	"balancer/sim/laws_test.go",            // -short
 	"internal/kern/priority_test.go",       // the kernel is too old
 	"test/conformance/conformance_test.go", // known faults, and CONFORMANCE_ONLY
-	"test/judge/judge_test.go",             // a known fault
 	"test/soak/soak.go",                    // make soak runs the test
 }
 

@@ -232,6 +232,9 @@ func TestLive(t *testing.T) {
 		{mode: "zombie", want: []string{Ended}},
 	} {
 		t.Run(c.mode+filepath.Base(c.arg), func(t *testing.T) {
+			if cpu, err := os.ReadFile("/proc/cpuinfo"); c.mode == "pkey" && err == nil && !strings.Contains(string(cpu), " ospke") {
+				t.Skip("this processor has no protection keys")
+			}
 			args := []string{c.mode}
 			if c.arg != "" {
 				args = append(args, c.arg)
