@@ -3,6 +3,7 @@ package guest
 import (
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"strconv"
 	"sync"
@@ -99,11 +100,7 @@ func (d *Den) remove(g *Guest, told bool) bool {
 	if there && told {
 		g.member().PID = 0 // a later agent must not report the guest's end again
 	}
-	for host, x := range d.tasks {
-		if x == g {
-			delete(d.tasks, host)
-		}
-	}
+	maps.DeleteFunc(d.tasks, func(_ int, x *Guest) bool { return x == g })
 	last := there && len(d.guests) == 0
 	if last && d.quit != nil {
 		d.quit.Ring()

@@ -278,13 +278,11 @@ func (g *Guest) Expires() time.Duration {
 
 func (g *Guest) end(status int) {
 	g.mu.Lock()
-	if g.ended {
-		g.mu.Unlock()
-		return
-	}
+	first := !g.ended
 	g.ended = true
-	g.unlock()
-	g.link.Died(status)
+	if g.unlock(); first {
+		g.link.Died(status)
+	}
 }
 
 // Kill ends the guest at once. If the keeper has no other guest, the keeper ends too.

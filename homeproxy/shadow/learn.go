@@ -161,23 +161,21 @@ func (n *Names) read(base string, p *namecache.Place) error {
 	if err != nil {
 		return err
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if !n.takeLocked() || !p.Alive() {
-		return errChanged
-	}
-	n.tree.LeadsTo(p, target)
-	return nil
+	return n.unlessChanged(p, func() { n.tree.LeadsTo(p, target) })
 }
 
-// saw stores the result of look, unless the name has changed during the lookup.
 func (n *Names) saw(p *namecache.Place, kind namecache.Kind) error {
+	return n.unlessChanged(p, func() { n.tree.Saw(p, kind) })
+}
+
+// unlessChanged calls store with n.mu held, unless the name p has changed during its lookup.
+func (n *Names) unlessChanged(p *namecache.Place, store func()) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.takeLocked() || !p.Alive() {
 		return errChanged
 	}
-	n.tree.Saw(p, kind)
+	store()
 	return nil
 }
 
@@ -297,12 +295,7 @@ func (n *Names) viewOf(s *Shadow, tid id.HomePID, base string, age uint64, absol
 	if err != nil {
 		return nil, err
 	}
-	f, err := kern.OpenPath(base + "/.")
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	o, err := kern.ObjectOf(f)
+	o, err := objectAt(base + "/.")
 	if err != nil {
 		return nil, err
 	}

@@ -114,7 +114,6 @@ type Shadow struct {
 	foundMemoryFD bool
 	noMemoryFD    atomic.Bool // no descriptor shows the process's own memory
 	hasSizeFD     atomic.Bool // a descriptor may show the process's memory usage
-
 }
 
 // Open starts to serve the parked process pid, whose region is g. f is the image.Family that is
@@ -131,16 +130,11 @@ func Open(pid int, g *region.Region, f *image.Family, log *slog.Logger, events h
 	}
 	m, err := kern.OpenMem(pid)
 	if err != nil {
-		pidfd.Close()
-		end.Close()
-		return nil, err
+		return nil, errors.Join(err, pidfd.Close(), end.Close())
 	}
 	st, err := os.Open(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
-		pidfd.Close()
-		end.Close()
-		m.Close()
-		return nil, err
+		return nil, errors.Join(err, pidfd.Close(), end.Close(), m.Close())
 	}
 	s := &Shadow{Process: f.Process, Epoch: f.Epoch, PID: pid, Region: g, mem: m, pidfd: pidfd, end: end, stat: st, log: log,
 		slots: map[id.HomePID]*slot{}, actions: f.Members[0].Actions, inPlace: map[mem.Addr]bool{}, done: make(chan struct{}), stir: newStir()}
@@ -232,12 +226,7 @@ func (s *Shadow) Trace(ctx context.Context, pin bool, f func(*tracer.Process) er
 }
 
 func (s *Shadow) trace(f func(*tracer.Process) error) error {
-	return tracer.Run(func() error {
-		p, err := tracer.Open(s.PID, s.Region.Code)
-		if err != nil {
-			return err
-		}
-		defer p.Close()
+	return tracer.With(s.PID, s.Region.Code, func(p *tracer.Process) error {
 		p.Region = s.Region
 		return f(p)
 	})

@@ -4,6 +4,7 @@
 package tick
 
 import (
+	"context"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -35,6 +36,16 @@ func (b *Ticker) After(d time.Duration) <-chan time.Time {
 	}
 	now := time.Since(b.began)
 	return time.After(b.nearest(now, d) - now)
+}
+
+// Sleep waits like After. It returns false if ctx ends first.
+func (b *Ticker) Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-b.After(d):
+		return true
+	}
 }
 
 // nearest returns the future tick that is nearest to now + d. Times count from b.began.

@@ -17,6 +17,7 @@ import (
 
 	"mosix/internal/abi"
 	"mosix/internal/kern"
+	"mosix/internal/stub"
 )
 
 // ErrGone says that the process, or a thread of it, has ended.
@@ -44,6 +45,18 @@ func Run(f func() error) error {
 		time.Sleep(time.Millisecond)
 	}
 	return err
+}
+
+// With is Run for an f that needs the process pid open.
+func With(pid int, code *stub.Code, f func(*Process) error) error {
+	return Run(func() error {
+		p, err := Open(pid, code)
+		if err != nil {
+			return err
+		}
+		defer p.Close()
+		return f(p)
+	})
 }
 
 // StopKind says why a thread stopped.

@@ -376,12 +376,7 @@ func Unpark(pid int, g *region.Region, code *stub.Code, kin thaw.Kin, follower t
 	if err != nil {
 		return fmt.Errorf("read the record in the region of process %d: %w", pid, err)
 	}
-	return tracer.Run(func() error {
-		p, err := tracer.Open(pid, code)
-		if err != nil {
-			return err
-		}
-		defer p.Close()
+	return tracer.With(pid, code, func(p *tracer.Process) error {
 		taken, err := thaw.Hold(p, g, nil)
 		if err == nil && g.Header().State == stub.StateResting {
 			err = freeze.DropQueued(p, &f.Members[0])

@@ -37,12 +37,7 @@ func isWait(nr uint64) bool { return nr == abi.SysWait4 || nr == sysWaitid }
 // nothing if the process has such a page or cannot use one, or if allowed returns false. It stops
 // the process briefly, and returns ErrBusy unless AwaitsChild is true.
 func CountChildren(pid int, code *stub.Code, allowed func() bool) error {
-	return tracer.Run(func() error {
-		p, err := tracer.Open(pid, code)
-		if err != nil {
-			return err
-		}
-		defer p.Close()
+	return tracer.With(pid, code, func(p *tracer.Process) error {
 		if thaw.HasCounts(pid) || !allowed() || !thaw.CanCount(p) {
 			return nil
 		}

@@ -64,7 +64,7 @@ func (h *Home) Adopt(f region.Found) error {
 	switch f.Header().State {
 	case stub.StatePlanted, stub.StateParking:
 		for {
-			if err := tracer.Run(func() error { return h.removeRegion(f) }); !errors.Is(err, errUnfinished) || !h.sleep(time.Second, nil) {
+			if err := tracer.With(f.PID, h.Code, func(p *tracer.Process) error { return h.removeRegion(p, f) }); !errors.Is(err, errUnfinished) || !h.sleep(time.Second, nil) {
 				return err
 			}
 		}
@@ -80,14 +80,9 @@ func (h *Home) Adopt(f region.Found) error {
 var errUnfinished = errors.New("the process has not left a call of the earlier agent")
 
 // removeRegion lets a process that is no shadow continue its program without the region.
-func (h *Home) removeRegion(f region.Found) error {
-	p, err := tracer.Open(f.PID, h.Code)
-	if err != nil {
-		return err
-	}
-	defer p.Close()
+func (h *Home) removeRegion(p *tracer.Process, f region.Found) error {
 	p.Region, p.Unattended = f.Region, true
-	err = p.SeizeAll()
+	err := p.SeizeAll()
 	if slices.ContainsFunc(p.Held(), (*tracer.Thread).Unfinished) {
 		freeze.Mend(p, nil) // Repair could overwrite the epilogue, and so could a release
 		p.Unattended = false
@@ -159,14 +154,7 @@ func (h *Home) adoptShadow(f region.Found) error {
 			m.Actions[s].Handler = 0
 		}
 	}
-	if err := tracer.Run(func() error {
-		p, err := tracer.Open(f.PID, h.Code)
-		if err != nil {
-			return err
-		}
-		defer p.Close()
-		return thaw.Rescue(p, f.Region)
-	}); err != nil {
+	if err := tracer.With(f.PID, h.Code, func(p *tracer.Process) error { return thaw.Rescue(p, f.Region) }); err != nil {
 		return err
 	}
 	r := h.record(fam.Process)

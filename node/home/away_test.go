@@ -16,11 +16,12 @@ import (
 	"mosix/internal/wire"
 	"mosix/node/api"
 	"mosix/node/ferry"
+	"mosix/node/history"
 )
 
 // testHome returns a Home on node n1 that knows of no other nodes.
 func testHome() *Home {
-	return New(Options{Env: &ferry.Env{Node: "n1", Log: slog.New(slog.DiscardHandler), Lease: time.Minute, MoveLease: time.Second}, Context: context.Background(),
+	return New(Options{Env: &ferry.Env{Node: "n1", Log: slog.New(slog.DiscardHandler), Lease: time.Minute, MoveLease: time.Second}, Context: context.Background(), Watcher: unwatched{},
 		Spawn: func(f func()) { go f() }, Event: func(api.Event) {}, Price: func(id.Node, time.Duration) {}})
 }
 
@@ -135,3 +136,12 @@ func TestReportedTraffic(t *testing.T) {
 		t.Errorf("after a report without memory the process has %d bytes", a.lastTraffic().Resident)
 	}
 }
+
+type unwatched struct{}
+
+func (unwatched) Left(history.Stay, string)                         {}
+func (unwatched) Returned(history.Stay)                             {}
+func (unwatched) Noted(id.Process, string)                          {}
+func (unwatched) Ended(history.Stay, history.Ending, time.Duration) {}
+func (unwatched) Worked(history.Stay, history.Work)                 {}
+func (unwatched) Moved(id.Process, uint32, api.Move)                {}

@@ -95,9 +95,6 @@ type Home struct {
 
 // New returns a Home without processes.
 func New(o Options) *Home {
-	if o.Watcher == nil {
-		o.Watcher = unwatched{}
-	}
 	return &Home{Options: o, records: map[id.Process]*record{}}
 }
 

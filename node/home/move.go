@@ -1,6 +1,7 @@
 package home
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,10 +57,7 @@ func (o Order) must() bool { return !o.Auto || o.Relief }
 // Move moves a process of this home to o.To: away, home, or through home to another node.
 func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.MigrateResult) {
 	r := h.record(p)
-	res = api.MigrateResult{PID: p.PID, Home: h.Node, From: h.Node, To: o.To, Strategy: o.Strategy, Result: api.ResultFailed, Refusals: image.Refusals{}}
-	if res.Strategy == "" {
-		res.Strategy = api.Precopy
-	}
+	res = api.MigrateResult{PID: p.PID, Home: h.Node, From: h.Node, To: o.To, Strategy: cmp.Or(o.Strategy, api.Precopy), Result: api.ResultFailed, Refusals: image.Refusals{}}
 	closing := h.Closing()
 	o.Alone = o.Alone || len(h.Anchors(p)) > 0
 	h.mu.Lock()
@@ -179,9 +177,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 	res.FreezeMS += api.Milliseconds(out.Stats.Freeze)
 	res.TotalMS, res.Rounds = api.Milliseconds(time.Since(t0)), out.Stats.Rounds
 	res.Bytes += out.Stats.Bytes
-	if out.Stats.Strategy != "" {
-		res.Strategy = out.Stats.Strategy
-	}
+	res.Strategy = cmp.Or(out.Stats.Strategy, res.Strategy)
 	h.mu.Lock()
 	epoch := r.Epoch
 	r.wayOut = out.Stats.Total

@@ -85,12 +85,3 @@ type Watcher interface {
 	// Ended comes before Returned if the process has ended while it was away. cpu is its total CPU time.
 	Ended(s history.Stay, e history.Ending, cpu time.Duration)
 }
-
-type unwatched struct{}
-
-func (unwatched) Left(history.Stay, string)                         {}
-func (unwatched) Returned(history.Stay)                             {}
-func (unwatched) Noted(id.Process, string)                          {}
-func (unwatched) Ended(history.Stay, history.Ending, time.Duration) {}
-func (unwatched) Worked(history.Stay, history.Work)                 {}
-func (unwatched) Moved(id.Process, uint32, api.Move)                {}

@@ -134,9 +134,7 @@ func listenersOf(k region.Found, members map[id.HomePID]int) (map[uint32]*os.Fil
 		}
 		if out[fd], err = kern.PidfdGetfd(pidfd, int(fd), "seccomp listener"); err != nil {
 			for _, f := range out {
-				if f != nil {
-					f.Close()
-				}
+				f.Close() // may be nil
 			}
 			return nil, err
 		}
@@ -200,10 +198,8 @@ func (h *Host) reportEnd(p id.Process, e id.Epoch, status int) {
 			return
 		}
 		h.Log.Debug("cannot tell home that a guest has ended; trying again", "process", p, "err", err)
-		select {
-		case <-h.Context.Done():
+		if !h.Tick.Sleep(h.Context, time.Second) {
 			return
-		case <-time.After(time.Second):
 		}
 	}
 	h.Log.Error("cannot tell home that a guest has ended: its exit status is lost", "process", p, "status", status)

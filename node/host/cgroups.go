@@ -22,15 +22,8 @@ func (h *Host) SweepCgroups() {
 		left = append(left, found...)
 	}
 	h.Spawn(func() {
-		for {
-			if left = slices.DeleteFunc(left, func(dir string) bool { return !errors.Is(os.Remove(dir), kern.EBUSY) }); len(left) == 0 {
-				return
-			}
-			select {
-			case <-h.Context.Done():
-				return
-			case <-h.Tick.After(cgroupLooks):
-			}
+		for again := true; again; again = len(left) > 0 && h.Tick.Sleep(h.Context, cgroupLooks) {
+			left = slices.DeleteFunc(left, func(dir string) bool { return !errors.Is(os.Remove(dir), kern.EBUSY) })
 		}
 	})
 }

@@ -203,15 +203,9 @@ func (h *Host) Idle(yes bool) {
 	if h.idle.Store(yes); !yes {
 		h.weighAll()
 	}
-	h.mu.Lock()
-	var pids []int
-	for _, t := range h.guests {
-		pids = append(pids, t.Guest.PID)
-	}
-	h.mu.Unlock()
-	for _, pid := range pids {
-		if err := kern.IdleProcess(pid, yes); err != nil && !kern.IsGone(err) {
-			h.Log.Debug("cannot change the scheduling policy of a guest", "pid", pid, "err", err)
+	for _, t := range h.Guests() {
+		if err := kern.IdleProcess(t.Guest.PID, yes); err != nil && !kern.IsGone(err) {
+			h.Log.Debug("cannot change the scheduling policy of a guest", "pid", t.Guest.PID, "err", err)
 		}
 	}
 }

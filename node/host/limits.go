@@ -110,12 +110,7 @@ const limitLooks = time.Second
 // guests together (memory.high), and throttles them above it.
 func (h *Host) KeepLimits() {
 	reported := ""
-	for {
-		select {
-		case <-h.Context.Done():
-			return
-		case <-h.Tick.After(limitLooks):
-		}
+	for h.Tick.Sleep(h.Context, limitLooks) {
 		l := h.Limits()
 		if l.Memory == 0 && l.Home.Memory == 0 && l.User.Memory == 0 {
 			continue

@@ -173,11 +173,9 @@ func (t *Tenant) forget() {
 		}
 		t.h.leaving[t.Guest.Process]++
 		t.h.mu.Unlock()
-		t.mu.Lock()
-		if t.conn != nil {
-			t.conn.Close()
+		if s := t.connection(); s != nil {
+			s.Close()
 		}
-		t.mu.Unlock()
 		t.giveUpCopy(errors.New("the guest has ended"))
 		t.lend()
 		t.Guest.Kill()

@@ -79,12 +79,7 @@ func (c *Cluster) containerFilter(node id.Node) (program []byte, err error) {
 	if pid, err = c.HostPID(node, pid); err != nil {
 		return nil, err
 	}
-	err = tracer.Run(func() error {
-		p, err := tracer.Open(pid, stub.Load())
-		if err != nil {
-			return err
-		}
-		defer p.Close()
+	err = tracer.With(pid, stub.Load(), func(p *tracer.Process) error {
 		t, err := p.Seize(pid)
 		if err != nil {
 			return err
