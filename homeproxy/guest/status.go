@@ -98,8 +98,8 @@ func (g *Guest) signalsLocked(host int) (st hostend.SignalState) {
 		}
 		return x
 	}
-	st.Private = mask("\nSigPnd:\t")
-	st.Pending = st.Private | mask("\nShdPnd:\t")
+	st.Private, st.Shared = mask("\nSigPnd:\t"), mask("\nShdPnd:\t")
+	st.Pending = st.Private | st.Shared
 	st.Blocked = mask("\nSigBlk:\t")
 	if aside != nil && aside.host == host {
 		st.Blocked = aside.mask

@@ -12,7 +12,7 @@ import (
 // SignalState has the signal masks of a thread in the host's kernel.
 type SignalState struct {
 	Pending, Blocked, Ignored, Caught uint64
-	Private                           uint64 // pending for this thread alone
+	Private, Shared                   uint64 // pending for this thread alone, and for the process
 }
 
 // admits reports whether a thread with this mask would take a pending signal.
@@ -241,7 +241,7 @@ func (m *Machine) wayOf(h Held, s *signal) (process, ok bool) {
 	if !s.Process {
 		return false, s.TID == h.TID
 	} else if to := m.receiver(h, s); to != 0 {
-		return false, to == h.TID
+		return false, to == h.TID && m.process.Signals(to).Shared&s.bit() == 0 // it would overtake that one
 	}
 	switch code := s.info.Code(); {
 	case h.TID == m.leader:
