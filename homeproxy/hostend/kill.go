@@ -22,9 +22,10 @@ func (m *Machine) SetAction(sig int, flags uint64) {
 // signal, or false if the call may fail. forward returns the step that lets home send it.
 func (m *Machine) Kill(c *Call, to Target, sig int, info func() (abi.Siginfo, bool), forward func() Step) Step {
 	bit := abi.SigBit(sig)
-	if m.fds&bit != 0 && m.IsBlocked(to, sig) {
+	readable := (m.fds&bit != 0 || !m.fdsKnown) && m.IsBlocked(to, sig) // by a signalfd
+	if readable && m.fdsKnown {
 		return forward()
-	} else if !m.fdsKnown || to.TID != c.TID && m.delays(to, bit) && !c.thread.needs {
+	} else if readable || to.TID != c.TID && m.delays(to, bit) && !c.thread.needs {
 		return Park
 	}
 	harms := func(t *thread) bool { return to.has(t) && t != c.thread && (m.restarts&bit == 0 || t.partial.isSet()) }
