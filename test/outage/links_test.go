@@ -208,7 +208,8 @@ func TestCompression(t *testing.T) {
 				t.Errorf("%+v, %v", r, err)
 			}
 		}
-		if r := s.move(to[1]); r.Bytes > 6<<20 || !c.Hit(node, ferry.DamagesFrame.Name()) {
+		// The clock chooses the codec, and the weaker one leaves less than half.
+		if r := s.move(to[1]); r.Bytes > 8<<20 || !c.Hit(node, ferry.DamagesFrame.Name()) {
 			t.Errorf("to %s: %+v", to[1], r)
 		}
 	}
