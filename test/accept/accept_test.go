@@ -2,6 +2,7 @@ package accept
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -90,21 +91,13 @@ func within(what string, got, most time.Duration) error {
 	return nil
 }
 
-// up creates a lab, and removes it when the test ends.
+// up creates a lab, and removes it when the test ends. An unexpected error in an agent's log fails the test.
 func up(t *testing.T, o lab.Options) *cluster.Cluster {
 	t.Helper()
 	o.Name = fmt.Sprintf("%s-%d", o.Name, os.Getpid())
 	c, err := cluster.Up(o)
 	must(t, err)
-	t.Cleanup(func() { must(t, c.Down()) })
-	return c
-}
-
-// upQuiet is up for a test that breaks nothing. An error in an agent's log fails it.
-func upQuiet(t *testing.T, o lab.Options) *cluster.Cluster {
-	t.Helper()
-	c := up(t, o)
-	t.Cleanup(func() { c.CheckLogs(t) })
+	t.Cleanup(func() { must(t, errors.Join(c.CheckLogs(), c.Down())) })
 	return c
 }
 

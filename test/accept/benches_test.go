@@ -18,7 +18,7 @@ import (
 // home. The figures have no limits.
 func TestBenches(t *testing.T) {
 	bothSizes(t)
-	c := upQuiet(t, lab.Options{Name: "benches", Nodes: 2})
+	c := up(t, lab.Options{Name: "benches", Nodes: 2})
 	type times struct {
 		MedianUS float64 `json:"median_us"`
 	}

@@ -50,7 +50,7 @@ func TestCrowd(t *testing.T) {
 	for name, why := range missing {
 		t.Fatalf("%s: %v", name, why)
 	}
-	c := upQuiet(t, lab.Options{Name: "crowd", Nodes: 3, Policy: "none", LogLevel: os.Getenv("SOAK_LOG"), Bind: files})
+	c := up(t, lab.Options{Name: "crowd", Nodes: 3, Policy: "none", LogLevel: os.Getenv("SOAK_LOG"), Bind: files})
 	n1 := workloads.Node{Cluster: c, Name: "n1"}
 	want := map[string][]byte{}
 	for _, w := range list {

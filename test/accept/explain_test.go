@@ -28,7 +28,7 @@ type kind struct {
 func TestExplain(t *testing.T) {
 	bothSizes(t)
 	files := build(t, "kinds")
-	c := upQuiet(t, lab.Options{Name: "explain", Nodes: 2, Policy: "none", Bind: files})
+	c := up(t, lab.Options{Name: "explain", Nodes: 2, Policy: "none", Bind: files})
 	const setid = "/run/set-id"
 	if _, err := c.Shell("n1", cluster.Root, fmt.Sprintf(`cp "$(command -v work-kinds)" %[1]s && chmod 4755 %[1]s`, setid)); err != nil {
 		t.Fatalf("make a set-user-id program: %v", err)

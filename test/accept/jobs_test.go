@@ -128,7 +128,7 @@ func (s *shell) state(pid int) string {
 func TestJobs(t *testing.T) {
 	bothSizes(t)
 	files := build(t, "spin", "page", "ends")
-	c := upQuiet(t, lab.Options{Name: "jobs", Nodes: 2, Policy: "none", Bind: files})
+	c := up(t, lab.Options{Name: "jobs", Nodes: 2, Policy: "none", Bind: files})
 	s, err := startShell(c)
 	must(t, err)
 	defer func() {

@@ -46,7 +46,7 @@ func TestSpread(t *testing.T) {
 	even := time.Duration(float64(count*cpuSeconds)/(nodes*quota)) * time.Second
 	t.Logf("%d processes of %.1f CPU seconds; evenly split they take %.0f s", count, alone.Seconds(), even.Seconds())
 
-	c := upQuiet(t, lab.Options{Name: "spread", Nodes: nodes, CPUs: []float64{quota}, Bind: files})
+	c := up(t, lab.Options{Name: "spread", Nodes: nodes, CPUs: []float64{quota}, Bind: files})
 	var (
 		wg    sync.WaitGroup
 		mu    sync.Mutex

@@ -69,6 +69,7 @@ func run(ctx context.Context, o options) (r report, err error) {
 	if err != nil {
 		return w.report, err
 	}
+	w.ExpectErrors("") // full disks and dead hosts cause all kinds
 	defer func() { err = errors.Join(err, w.keepLogs(), w.Down()) }()
 	if err := w.prepare(); err != nil {
 		return w.report, err

@@ -1,9 +1,10 @@
 package cluster
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
-	"testing"
 )
 
 // ExpectErrors allows the agents to log errors that contain one of the texts. A test calls it where
@@ -14,19 +15,18 @@ func (c *Cluster) ExpectErrors(texts ...string) {
 	c.expected = append(c.expected, texts...)
 }
 
-// CheckLogs fails the test if an agent has logged an unexpected error. Call it before Down.
-func (c *Cluster) CheckLogs(t testing.TB) {
+// CheckLogs returns the unexpected errors that the agents have logged. Call it before Down.
+func (c *Cluster) CheckLogs() (all error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, n := range c.Nodes() {
 		log, err := c.AgentLog(n.Name)
-		if err != nil {
-			t.Error(err)
-		}
 		if lines := unexpectedErrors(log, c.expected); len(lines) > 0 {
-			t.Errorf("the agent of %s has logged errors; call ExpectErrors if the test causes them:\n%s", n.Name, strings.Join(lines, ""))
+			err = fmt.Errorf("the agent of %s has logged errors; call ExpectErrors if the test causes them:\n%s", n.Name, strings.Join(lines, ""))
 		}
+		all = errors.Join(all, err)
 	}
+	return all
 }
 
 // unexpectedErrors returns the lines of level ERROR that contain none of the expected texts.

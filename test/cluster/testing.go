@@ -29,7 +29,9 @@ func Start(t testing.TB, o lab.Options) *Cluster {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		c.CheckLogs(t)
+		if err := c.CheckLogs(); err != nil {
+			t.Error(err)
+		}
 		c.checkEvents(t)
 		if err := c.Down(); err != nil {
 			t.Error(err)

@@ -35,7 +35,7 @@ func startTrial(t *testing.T, script string) trial {
 	need(t, Python)
 	s, err := Up(lab.Options{Name: "trial"})
 	must(t, err)
-	t.Cleanup(func() { s.CheckLogs(t); must(t, s.Down()) })
+	t.Cleanup(func() { must(t, s.Down()) })
 	dir, err := s.newDir("n1")
 	must(t, err)
 	cmd, out := startAway(t, s, Python, "-uc", gated+"os.chdir('"+dir.as.Dir+"')"+script)

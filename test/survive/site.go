@@ -97,12 +97,12 @@ func build(folder string) error {
 	return nil
 }
 
-// Down removes the site. It also reports a law that the events of its agents have broken.
+// Down removes the site. It also reports a law that the events of its agents have broken, and their unexpected errors.
 func (s *Site) Down() (err error) {
 	if broken := s.Recording().Broken; len(broken) > 0 {
 		err = errors.New(broken[0])
 	}
-	return errors.Join(err, s.Cluster.Down(), os.RemoveAll(s.scratch))
+	return errors.Join(err, s.CheckLogs(), s.Cluster.Down(), os.RemoveAll(s.scratch))
 }
 
 // CopyDir returns the directory of this machine in which the agent of a node keeps copies on disk.
