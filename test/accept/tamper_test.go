@@ -45,6 +45,7 @@ func TestTamper(t *testing.T) {
 	bothSizes(t)
 	// The guest reports after it has done its damage. With protection, that output would wait for a copy.
 	c := up(t, lab.Options{Name: "tamper", Nodes: 2, Policy: "none", Protect: "off", Bind: build(t, "tamper")})
+	c.ExpectErrors("guest") // the agent reports what the guest has damaged
 	for _, way := range tamperings(full) {
 		if err := way.run(c); err != nil {
 			t.Fatalf("a guest that tampers (%s): %v", way.mode, err)
