@@ -88,7 +88,7 @@ func TestWhatAKeeperIs(t *testing.T) {
 	}
 	for _, f := range []string{"uid_map", "gid_map"} {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.Pid, f))
-		if got, want := strings.Fields(string(b)), strings.Fields(fmt.Sprintf("0 %d 1 1 %d 1", testBase, testBase+1)); err != nil || strings.Join(got, " ") != strings.Join(want, " ") {
+		if got, want := strings.Fields(string(b)), strings.Fields(fmt.Sprintf("0 %d 1 1000 %d 1", testBase, testBase+1)); err != nil || strings.Join(got, " ") != strings.Join(want, " ") {
 			t.Errorf("%s: %v, %v, want %v", f, got, err, want)
 		}
 	}
