@@ -46,9 +46,9 @@ func timerKeyOf(s *signal) timerKey {
 // holdsTimer holds s back if the last signal of its timer may still be pending, and reports that.
 func (m *Machine) holdsTimer(s *signal) bool {
 	t := &m.timers
-	if merges(t.waiting, s) {
+	if merges(m.waiting, s) || merges(t.waiting, s) {
 		return true
-	} else if !m.timerPends(s) {
+	} else if !m.timerComes(s) {
 		return false
 	}
 	if t.waiting = append(t.waiting, *s); t.looks == 0 {
@@ -56,6 +56,12 @@ func (m *Machine) holdsTimer(s *signal) bool {
 		m.process.After(timerLook, m.lookAtTimers)
 	}
 	return true
+}
+
+// timerComes is like timerPends, but also counts a signal that is not queued yet.
+func (m *Machine) timerComes(s *signal) bool {
+	same := func(o signal) bool { return o.info.Code() == abi.SITimer && timerKeyOf(&o) == timerKeyOf(s) }
+	return slices.ContainsFunc(m.entering, same) || slices.ContainsFunc(m.waiting, same) || m.timerPends(s)
 }
 
 // timerPends reports whether an earlier signal of the timer of s may be pending. The kernel shows which
@@ -98,7 +104,7 @@ func (m *Machine) lookAtTimers() {
 // releaseTimers moves a timer's signal to the inbox once the guest has taken the previous one.
 func (m *Machine) releaseTimers() {
 	m.timers.waiting = slices.DeleteFunc(m.timers.waiting, func(s signal) bool {
-		pends := m.timerPends(&s)
+		pends := m.timerComes(&s)
 		if !pends && !m.isOrphan(&s) {
 			m.waiting, m.timers.looks = append(m.waiting, s), 1
 		}

@@ -74,6 +74,9 @@ func (h *host) queue(wait waiter, c *hostend.Call, ts ...*task) {
 	for _, x := range heldOf(ts...) {
 		for si, process, ok := h.m.NextSignal(x, true); ok; si, process, ok = h.m.NextSignal(x, true) {
 			wait(always)
+			if si.Signo() == sigTimer && h.w.keepsSignals() && h.Signals(x.TID).Pending&abi.SigBit(sigTimer) != 0 {
+				broken(LawSignals, "a timer has two pending signals")
+			}
 			if h.act(); !process {
 				h.p.queue(x.TID, si)
 			} else if h.p.queue(h.p.wakes(si), si); x.TID != leader && si.Code() >= 0 {
