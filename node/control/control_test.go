@@ -62,6 +62,8 @@ func (f *fake) Status(context.Context) (api.Status, error) { return f.status, f.
 
 func (f *fake) Processes(_ context.Context, a Asker, all bool) ([]Process, error) {
 	f.note(a)
+	f.mu.Lock() // an overview asks for several nodes at once
+	defer f.mu.Unlock()
 	f.all = all
 	return f.processes, f.err
 }
