@@ -207,8 +207,9 @@ func (g *Guest) recoverLocked() error {
 
 // refuseStranger answers the call of a thread that belongs to no guest.
 func refuseStranger(listener *os.File, log *slog.Logger, n kern.Notif) {
-	log.Error("refusing a system call of an unknown thread", "thread", n.PID, "call", n.Nr)
-	respond(listener, log, n.ID, -int64(kern.ENOSYS), false)
+	if !errors.Is(kern.NotifSend(listener, n.ID, -int64(kern.ENOSYS), false), kern.ENOENT) { // ENOENT: it was just killed
+		log.Error("refusing a system call of an unknown thread", "thread", n.PID, "call", n.Nr)
+	}
 }
 
 // respond answers a notification with ret or, if here is true, lets the host's kernel make the call.
