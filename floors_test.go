@@ -65,8 +65,9 @@ var floors = map[string]floor{
 	"homeproxy/hostend": {4, pure},
 	"homeproxy/homeend": {5, pure},
 
-	"node/ferry":   {7, world},
-	"balancer/sim": {7, pure},
+	"node/ferry":    {7, world},
+	"node/shelljob": {7, world},
+	"balancer/sim":  {7, pure},
 
 	"homeproxy/shadow":            {6, world},
 	"homeproxy/guest":             {6, world},

@@ -76,6 +76,7 @@ func (n *Node) Checkpoint(asker control.Asker, req api.CheckpointRequest, conn n
 	defer v.end()
 	began := time.Now()
 	o := v.saveOptions()
+	o.Copies = req.Copies
 	o.Killing = func(job []id.Process) { n.past.Saved(p, job, req.Saved) }
 	err = save.Save(o, p, req.Stop, patientConn{conn})
 	n.log.Info("checkpoint", "process", p, "stop", req.Stop, "took", time.Since(began), "err", err)

@@ -138,6 +138,7 @@ const (
 	Anchored  // see Area.IsAnchored; on a host, a userfaultfd reports its missing pages
 	Droppable // MAP_DROPPABLE; only a restart maps such an area with this flag
 	LocalNode // MPOL_LOCAL, from numa_maps; read only for a guest that may have set it
+	Mergeable // only a restart gives this advice
 )
 
 // Has reports whether a has all bits of b.

@@ -73,8 +73,27 @@ func (f FileFacts) IsTerminal() bool {
 	return f.Mode&unix.S_IFMT == unix.S_IFCHR && (f.RdevMajor == 4 || f.RdevMajor == 5 && f.RdevMinor < 2 || f.RdevMajor >= 136 && f.RdevMajor <= 143)
 }
 
-// TerminalModes returns a function that gives a terminal the modes that the terminal f has now.
-func TerminalModes(f *os.File) (apply func(to *os.File) error, err error) {
+// Modes are the settings of a terminal.
+type Modes unix.Termios
+
+// TerminalModes returns the modes of the terminal f.
+func TerminalModes(f *os.File) (*Modes, error) {
 	t, err := termios(f)
-	return func(to *os.File) error { return setTermios(to, t) }, err
+	if err != nil {
+		return nil, err
+	}
+	return (*Modes)(t), nil
+}
+
+// Set gives the terminal f these modes.
+func (m *Modes) Set(f *os.File) error { return setTermios(f, (*unix.Termios)(m)) }
+
+// SetForeground gives the controlling terminal f to a process group, also from the background.
+func SetForeground(f *os.File, group int) (err error) {
+	OnDyingThread(func() {
+		if err = unix.PthreadSigmask(unix.SIG_BLOCK, &unix.Sigset_t{Val: [16]uint64{1 << (unix.SIGTTOU - 1)}}, nil); err == nil {
+			err = WithNumber(f, func(fd int) error { return unix.IoctlSetPointerInt(fd, unix.TIOCSPGRP, group) })
+		}
+	})
+	return err
 }

@@ -90,6 +90,7 @@ func (m *Smap) isSpecial() bool {
 var adviceOf = map[string]image.Advice{
 	"nr": image.NoReserve, "dc": image.DontFork, "wf": image.WipeOnFork, "dd": image.DontDump, "hg": image.HugePage, "nh": image.NoHugePage,
 	"sr": image.Sequential, "rr": image.Random, "mw": image.MayWrite, "lo": image.Locked, "um": image.Anchored, "dp": image.Droppable,
+	"mg": image.Mergeable,
 }
 
 // MarkLocal adds image.LocalNode to the areas of process pid that have that policy.

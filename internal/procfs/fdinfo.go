@@ -23,12 +23,30 @@ func (f FDInfo) Writable() bool { return f.Flags&3 == 1 || f.Flags&3 == 2 }
 
 // FDState is the part of /proc/PID/fdinfo/N that only some kinds of files have.
 type FDState struct {
-	Count     uint64 // of an eventfd
-	Semaphore bool   // EFD_SEMAPHORE; shown since Linux 6.5
-	Counter   bool   // it is known to be an eventfd without EFD_SEMAPHORE
-	Watches   []EpollWatch
-	Locks     []FileLock
-	Marks     []Mark
+	Count      uint64 // of an eventfd
+	Semaphore  bool   // EFD_SEMAPHORE; shown since Linux 6.5
+	Counter    bool   // it is known to be an eventfd without EFD_SEMAPHORE
+	Watches    []EpollWatch
+	Locks      []FileLock
+	Marks      []Mark
+	Timer      TimerFD
+	Registered bool // an io_uring has registered files or personalities
+}
+
+// TimerFD is the state of a timerfd. Times are in ns.
+type TimerFD struct {
+	Clock, Flags   int
+	Left, Interval int64
+	Ticks          uint64
+}
+
+// timespec reads "(seconds, nanoseconds)".
+func (s *scanner) timespec() int64 {
+	var sec, nsec int64
+	if _, err := fmt.Sscanf(string(s.rest()), "(%d, %d)", &sec, &nsec); err != nil {
+		s.err = err
+	}
+	return sec*1e9 + nsec
 }
 
 // Mark is a watch of inotify or fanotify. Inode is WholeMount for a mark on a mount or a file system.
@@ -68,6 +86,18 @@ func ParseFDInfo(b []byte) (f FDInfo, err error) {
 		case "eventfd-semaphore":
 			f.Semaphore = s.uint() == 1
 			f.Counter = !f.Semaphore
+		case "clockid":
+			f.Timer.Clock = int(s.int())
+		case "ticks":
+			f.Timer.Ticks = s.uint()
+		case "settime flags":
+			f.Timer.Flags = int(s.octal())
+		case "it_value":
+			f.Timer.Left = s.timespec()
+		case "it_interval":
+			f.Timer.Interval = s.timespec()
+		case "UserFiles", "Personalities":
+			f.Registered = f.Registered || string(s.rest()) != "0"
 		case "tfd":
 			f.Watches = append(f.Watches, EpollWatch{int(s.int()), uint32(s.hexAfter("events:")), s.hexAfter("data:"), s.hexAfter("ino:")})
 		case "inotify wd":

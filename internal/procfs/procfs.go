@@ -260,6 +260,13 @@ func (fs FS) ClockOffsets(pid int) (ClockOffsets, error) {
 	return read(fs, pid, ParseClockOffsets, "timens_offsets")
 }
 
+// ClocksAhead returns the clocks of process pid minus those of this process.
+func (fs FS) ClocksAhead(pid int) ClockOffsets {
+	its, _ := fs.ClockOffsets(pid)         // zero without time namespaces
+	own, _ := fs.ClockOffsets(os.Getpid()) // likewise
+	return ClockOffsets{Monotonic: its.Monotonic - own.Monotonic, Boottime: its.Boottime - own.Boottime}
+}
+
 // Maps reads /proc/PID/maps.
 func (fs FS) Maps(pid int) ([]Area, error) { return read(fs, pid, ParseMaps, "maps") }
 

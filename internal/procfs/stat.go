@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 )
 
@@ -51,6 +52,7 @@ type Stat struct {
 	StartCode, EndCode, StartStack uint64
 	Processor                      int // the CPU on which the task last ran
 	Policy                         uint32
+	OddExit                        bool // its end does not raise SIGCHLD
 	StartData, EndData, StartBrk   uint64
 	ArgStart, ArgEnd               uint64
 	EnvStart, EnvEnd               uint64
@@ -110,7 +112,8 @@ func ParseStat(b []byte) (Stat, error) {
 	st.RSSPages = s.int()
 	s.skip(1) // rsslim
 	st.StartCode, st.EndCode, st.StartStack = s.uint(), s.uint(), s.uint()
-	s.skip(10) // kstkesp, kstkeip, four sets of signals, wchan, nswap, cnswap, exit_signal
+	s.skip(9) // kstkesp, kstkeip, four sets of signals, wchan, nswap, cnswap
+	st.OddExit = s.int() != int64(syscall.SIGCHLD)
 	st.Processor = int(s.int())
 	s.skip(1) // rt_priority
 	st.Policy = uint32(s.uint())

@@ -66,7 +66,8 @@ type Thread struct {
 	taken    int           // length of Stash at the last call of Taken
 	ownTraps []abi.Siginfo // the program's own SIGTRAPs that arrived during injected calls
 
-	Halted bool // the process is stopped by a signal (group-stop)
+	Halted   bool // the process is stopped by a signal (group-stop)
+	HaltedBy int  // that signal
 
 	filter      *seccomp.Filter // valid if filterRead is set
 	filterRead  bool
@@ -332,7 +333,7 @@ func (t *Thread) awaitStop(late time.Time) error {
 	if err != nil {
 		return err
 	}
-	t.stopped, t.Halted = true, s.Kind == GroupStop
+	t.stopped, t.Halted, t.HaltedBy = true, s.Kind == GroupStop, s.Signal
 	if t.TID == t.Proc.PID {
 		t.Proc.single = kern.Threads(t.TID) == 1
 	}

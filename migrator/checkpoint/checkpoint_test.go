@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"mosix/internal/image"
+	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/pack"
 	"mosix/internal/wire"
@@ -129,6 +130,14 @@ func TestAbsurdManifests(t *testing.T) {
 		"processes":  func(m *Manifest) { m.Processes = make([]Process, MaxProcesses+1) },
 		"entries":    func(m *Manifest) { m.Pipes = make([]Pipe, maxValues) },
 		"parent":     func(m *Manifest) { m.Processes[0].Parent = 0 },
+		"kind":       func(m *Manifest) { m.Files[0].Kind = "inotify" },
+		"timerfd":    func(m *Manifest) { m.Files[0].Kind = TimerFD },
+		"copy":       func(m *Manifest) { m.Copies = []Copy{{Size: MaxCopy}} },
+		"ring":       func(m *Manifest) { m.Rings = []kern.Ring{{Done: 1 << 31}} },
+		"ring area":  func(m *Manifest) { m.Processes[0].RingAreas = []RingArea{{File: 99}} },
+		"sender":     func(m *Manifest) { m.Sockets = []Socket{{Peer: None, Datagrams: []Datagram{{From: 1}}}} },
+		"fifo":       func(m *Manifest) { m.Pipes[0].Path = "/fifo" },
+		"terminal":   func(m *Manifest) { m.Terminal = &Terminal{Foreground: 1} },
 		"no rights":  func(m *Manifest) { m.Rights = []Rights{{}} },
 		"rights":     func(m *Manifest) { m.Processes[0].Rights = []int{0} },
 		"uid":        func(m *Manifest) { m.Processes[0].Rights, m.Rights = []int{0}, []Rights{{UID: IDs{Saved: ^uint32(0)}}} },
@@ -146,6 +155,8 @@ func FuzzReader(f *testing.F) {
 	_, body, _ := bytes.Cut(must(golden().Encode()), []byte("\n"))
 	f.Add(body, must(os.ReadFile("testdata/golden/1.pages")))
 	f.Add(body, []byte("cut"))
+	_, body, _ = bytes.Cut(must(os.ReadFile("testdata/golden3/1.manifest")), []byte("\n"))
+	f.Add(body, must(os.ReadFile("testdata/golden3/1.pages")))
 	f.Add([]byte(`{"keep":1,"processes":[{"pid":5,"parent":-1,"group":-1,"image":null}]}`), []byte{})
 	f.Fuzz(func(t *testing.T, body, pages []byte) {
 		d := must(Create(t.TempDir()))

@@ -95,7 +95,7 @@ func (d *Dir) Inherit(here id.Node, now Record) (*Claim, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Node, r.Last, r.Others = "", now.Last, now.Others
+	r.Node, r.Last, r.Others, r.StartedUnixMS = "", now.Last, now.Others, now.StartedUnixMS
 	c, err := d.openClaim(os.O_CREATE)
 	if err == nil {
 		if err = d.take(c, r, here); err != nil {
@@ -186,13 +186,28 @@ func AwaitEnd(path string) (err error) {
 	for {
 		all, _, err := d.Instances()
 		first := slices.IndexFunc(all, Instance.Runs)
-		if err != nil || first < 0 {
+		if err != nil {
 			return err
+		} else if first < 0 {
+			return cmp.Or(d.noteEnd(), d.pruneRehomed())
 		}
 		if err := d.await(all[first]); err != nil {
 			return err
 		}
 	}
+}
+
+// pruneRehomed removes the checkpoint of a rehomed job that has succeeded. Its parent reports just after its end.
+func (d *Dir) pruneRehomed() error {
+	r, err := d.Record()
+	for began := time.Now(); r.Rehomed && time.Since(began) < releaseTime; time.Sleep(10 * time.Millisecond) {
+		if status, ended := d.detachedStatus(); ended && status == 0 {
+			return d.Prune(0)
+		} else if ended {
+			break
+		}
+	}
+	return err
 }
 
 // await returns when process i has ended or the job has finished. It fails if the directory is removed.

@@ -2,7 +2,6 @@ package checkpoint
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,8 +14,6 @@ import (
 	"syscall"
 	"time"
 
-	"mosix/internal/abi"
-	"mosix/internal/id"
 	"mosix/internal/replace"
 )
 
@@ -28,6 +25,7 @@ const (
 	lockName       = "checkpoint.lock"
 	claimName      = "running.lock"
 	recordName     = "job.json"
+	statusName     = "status"
 	// OutputName is the file for the output of a detached job.
 	OutputName = "output"
 )
@@ -241,47 +239,6 @@ func (d *Dir) KeepTail(f *os.File, original string, from int64) (path string, er
 	return filepath.Join(d.Path, name), err
 }
 
-// Record is what a directory knows about the runs of its job.
-type Record struct {
-	Command   []Text        `json:"command,omitempty"` // set by mosixctl run --checkpoint, with Directory and Period
-	Inputs    string        `json:"inputs,omitempty"`  // for a job of a queue: a digest of its inputs; earlier releases have none
-	Directory Text          `json:"directory,omitempty"`
-	Period    time.Duration `json:"period_ns,omitempty"`
-	Last      Instance      `json:"last,omitzero"`        // the process that was last started from the directory
-	Others    []Instance    `json:"others,omitempty"`     // the descendants with which it was started
-	Status    *int          `json:"status,omitempty"`     // the exit status, once Command has finished
-	Node      id.Node       `json:"node,omitempty"`       // where the job has last run; earlier releases have none
-	Claimed   int64         `json:"claimed_ns,omitempty"` // the ctime of the file of its Claim
-}
-
-// IsFinal reports whether an exit status means that a job has reached its end. With the other ones, a shell
-// or mosixctl run says that a program was not started, or that a signal has killed it.
-func IsFinal(status int) bool { return status < 125 || status == 128 || status > 128+abi.NSig }
-
-// Record returns the record of the directory, which may be empty.
-func (d *Dir) Record() (r Record, err error) {
-	b, err := d.readFile(recordName)
-	if errors.Is(err, fs.ErrNotExist) {
-		return r, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(b, &r)
-	}
-	if err != nil {
-		return r, fmt.Errorf("%s is damaged: %w", filepath.Join(d.Path, recordName), err)
-	}
-	return r, nil
-}
-
-// SetRecord replaces the record.
-func (d *Dir) SetRecord(r Record) error {
-	b, err := json.Marshal(r)
-	if err != nil {
-		return err
-	}
-	return d.writeFile(recordName, append(b, '\n'))
-}
-
 // HasProgress reports whether the directory at path has a checkpoint, or the mark of a finished job.
 func HasProgress(path string) bool {
 	d, err := Open(path)
@@ -315,6 +272,6 @@ func Remove(path string) {
 	defer d.Close()
 	if d.checkIdle() == nil && d.Prune(0) == nil {
 		// NFS keeps a name for the lock until it is closed.
-		_, _, _, _, _ = d.root.Remove(recordName), d.root.Remove(claimName), d.root.Remove(lockName), d.lock.Close(), os.Remove(path) // what stays only takes room
+		_, _, _, _, _, _ = d.root.Remove(recordName), d.root.Remove(statusName), d.root.Remove(claimName), d.root.Remove(lockName), d.lock.Close(), os.Remove(path) // what stays only takes room
 	}
 }

@@ -6,7 +6,6 @@
 package checkpoint
 
 import (
-	"net/netip"
 	"os"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"mosix/internal/id"
 	"mosix/internal/image"
+	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
 	"mosix/migrator/eligible"
@@ -22,7 +22,7 @@ import (
 // None is an index that refers to nothing.
 const None = -1
 
-// Job is a process with its descendants, at one moment.
+// Job is the commands of a pipeline with their descendants, at one moment.
 type Job struct {
 	SavedUnixMS int64   `json:"saved_unix_ms"`
 	FrozenMS    float64 `json:"frozen_ms"`
@@ -42,12 +42,26 @@ type Job struct {
 	// Watched is set by mosixctl rehome. It has the directories of checkpoints that may be those of the job.
 	Watched []Text   `json:"watched,omitempty"`
 	Rights  []Rights `json:"rights,omitempty"` // empty in format 1, and from an agent of that time
+
+	// Format 3 adds these.
+	TimerFDs []Countdown `json:"timerfds,omitempty"`
+	Rings    []kern.Ring `json:"rings,omitempty"`
+	Terminal *Terminal   `json:"terminal,omitempty"` // nil unless the job was in the foreground
+	Copies   []Copy      `json:"copies,omitempty"`
+	Crowded  []Text      `json:"crowded,omitempty"` // files that another process had open for writing too
+	Held     bool        `json:"held,omitempty"`    // in a stream: the agent keeps the job frozen until it gets a Done
+}
+
+// Terminal is the state of the terminal of a job.
+type Terminal struct {
+	Modes      kern.Modes `json:"modes"`
+	Foreground int        `json:"foreground"` // the index of a process in the foreground group
 }
 
 // Process is one process of a job. All PIDs are those that the job itself sees.
 type Process struct {
 	PID     id.HomePID `json:"pid"`
-	Parent  int        `json:"parent"`            // index; None for the first process
+	Parent  int        `json:"parent"`            // index; None for a command of the pipeline, of which the last comes first
 	Group   int        `json:"group"`             // index of the leader of its process group; None: the group is not the job's
 	Session bool       `json:"session,omitempty"` // it leads a session
 	Origin  Instance   `json:"origin"`
@@ -70,6 +84,9 @@ type Process struct {
 	Timers      []Timer     `json:"timers,omitempty"`
 	Reaped      image.Usage `json:"reaped"` // the CPU time of the children for which it has waited
 	FDs         []FD        `json:"fds,omitempty"`
+	RingAreas   []RingArea  `json:"ring_areas,omitempty"` // the image lacks them
+	StopSignal  int         `json:"stop_signal,omitempty"`
+	OOMScore    int         `json:"oom_score_adj,omitempty"`
 
 	Space  int  `json:"space"` // the number under which the stream has sent its memory
 	Memory Runs `json:"memory,omitempty"`
@@ -77,11 +94,13 @@ type Process struct {
 
 // Thread has the restraints that a thread has put on itself, apart from its Rights.
 type Thread struct {
-	Nice        int32     `json:"nice,omitempty"` // these three are a kern.Priority
-	Policy      uint32    `json:"policy,omitempty"`
-	IO          uint32    `json:"io,omitempty"`
-	DeathSignal uint32    `json:"death_signal,omitempty"` // of PR_SET_PDEATHSIG
-	Speculation [2]uint32 `json:"speculation,omitzero"`   // PR_SPEC_DISABLE or PR_SPEC_FORCE_DISABLE, for store bypass and indirect branches
+	Nice         int32     `json:"nice,omitempty"` // these three are a kern.Priority
+	Policy       uint32    `json:"policy,omitempty"`
+	IO           uint32    `json:"io,omitempty"`
+	DeathSignal  uint32    `json:"death_signal,omitempty"`  // of PR_SET_PDEATHSIG
+	Speculation  [2]uint32 `json:"speculation,omitzero"`    // PR_SPEC_DISABLE or PR_SPEC_FORCE_DISABLE, for store bypass and indirect branches
+	MemoryPolicy uint32    `json:"memory_policy,omitempty"` // with Nodes, the arguments of set_mempolicy
+	Nodes        uint64    `json:"nodes,omitempty"`
 }
 
 // Image is the state of a process, encoded like that of a move. Its Away fields have all CPU time so far.
@@ -107,11 +126,40 @@ type Timer struct {
 
 // FD is a descriptor.
 type FD struct {
-	N           int     `json:"n"`
-	File        int     `json:"file"` // index
-	CloseOnExec bool    `json:"close_on_exec,omitempty"`
-	Locks       []Lock  `json:"locks,omitempty"`   // the locks that the process takes through it
-	Watches     []Watch `json:"watches,omitempty"` // for the first descriptor of an epoll instance
+	N           int          `json:"n"`
+	File        int          `json:"file"` // index
+	CloseOnExec bool         `json:"close_on_exec,omitempty"`
+	Locks       []Lock       `json:"locks,omitempty"`        // the locks that the process takes through it
+	Watches     []Watch      `json:"watches,omitempty"`      // for the first descriptor of an epoll instance
+	Owner       *SignalOwner `json:"signal_owner,omitempty"` // for the first descriptor of a pipe or a socket
+}
+
+// SignalOwner has the arguments of F_SETOWN_EX and F_SETSIG.
+type SignalOwner struct {
+	Type   int32      `json:"type"`
+	PID    id.HomePID `json:"pid"`
+	Signal int        `json:"signal"`
+}
+
+// RingArea is a mapping of an io_uring.
+type RingArea struct {
+	mem.Range
+	Offset uint64 `json:"offset"`
+	File   int    `json:"file"` // index
+}
+
+// Countdown is a timerfd.
+type Countdown struct {
+	Clock    int    `json:"clock"`
+	Flags    int    `json:"flags"`
+	Left     int64  `json:"left_ns"` // see IsDate
+	Interval int64  `json:"interval_ns"`
+	Ticks    uint64 `json:"ticks"`
+}
+
+// IsDate reports whether the timer waits for a time of day. Left then counts from 1970.
+func (c *Countdown) IsDate() bool {
+	return c.Clock == kern.ClockRealtime && c.Flags&1 != 0 && c.Left > 0
 }
 
 // Lock is a lock on a file. Its Kind is FLOCK, POSIX or OFDLCK, and a Length of 0 means all the rest.
@@ -129,23 +177,6 @@ type Watch struct {
 	Data   uint64 `json:"data"`
 }
 
-// Kind says how a File is opened again.
-type Kind string
-
-// Values of Kind. The comments say what File.Ref is.
-const (
-	Regular   Kind = "file"
-	Directory Kind = "directory"
-	Special   Kind = "special"  // /dev/null and its like, or a file of /proc or /sys
-	Standard  Kind = "standard" // 0, 1 or 2: the stream of mosixctl restart
-	Unnamed   Kind = "unnamed"  // index in Objects
-	PipeEnd   Kind = "pipe"     // index in Pipes
-	SocketEnd Kind = "socket"   // index in Sockets
-	EventFD   Kind = "eventfd"  // 1 with EFD_SEMAPHORE
-	SignalFD  Kind = "signalfd"
-	Epoll     Kind = "epoll"
-)
-
 // File is an open file description, which several descriptors may share.
 type File struct {
 	Kind  Kind   `json:"kind"`
@@ -153,10 +184,11 @@ type File struct {
 	Pos   int64  `json:"pos,omitempty"`
 	Ref   int    `json:"ref,omitempty"`
 	Value uint64 `json:"value,omitempty"` // the count of an eventfd, or the signals of a signalfd
-	Owner *Owner `json:"owner,omitempty"` // of a PipeEnd or an Unnamed file
+	Owner *Owner `json:"owner,omitempty"`
 
 	Path  Text   `json:"path,omitempty"`
 	Inode uint64 `json:"inode,omitempty"`
+	Born  int64  `json:"born_ns,omitempty"` // tells a new file with the same inode; 0: not known
 	Size  int64  `json:"size,omitempty"`
 	Mtime int64  `json:"mtime_ns,omitempty"`
 	Sum   string `json:"sum,omitempty"` // see Fingerprint; empty: not known
@@ -170,40 +202,12 @@ func (f *File) Appends() bool {
 	return f.Writes() && f.Flags&syscall.O_APPEND != 0 || f.Flags&syscall.O_ACCMODE == syscall.O_WRONLY && f.Pos == f.Size
 }
 
-// Pipe is a pipe within the job.
+// Pipe is a pipe or a FIFO within the job.
 type Pipe struct {
 	Size   int    `json:"size"`
 	Unread []byte `json:"unread,omitempty"`
-}
-
-// Socket is a listening TCP socket, or one end of a connection within the job.
-type Socket struct {
-	Domain  int      `json:"domain"`
-	Type    int      `json:"type"`
-	Address string   `json:"address,omitempty"` // its own IP address and port
-	Backlog int      `json:"backlog,omitempty"` // above 0 if it listens
-	Peer    int      `json:"peer"`              // index; None: it listens, or the other end is closed
-	Unread  []byte   `json:"unread,omitempty"`
-	Ended   bool     `json:"ended,omitempty"` // the peer will send no more
-	Options []Option `json:"options,omitempty"`
-}
-
-// AddressOf returns an IP address with its port, or "" for another kind of address.
-func AddressOf(a syscall.Sockaddr) string {
-	switch a := a.(type) {
-	case *syscall.SockaddrInet4:
-		return netip.AddrPortFrom(netip.AddrFrom4(a.Addr), uint16(a.Port)).String()
-	case *syscall.SockaddrInet6:
-		return netip.AddrPortFrom(netip.AddrFrom16(a.Addr), uint16(a.Port)).String()
-	}
-	return ""
-}
-
-// Option is a socket option, as setsockopt takes it.
-type Option struct {
-	Level int    `json:"level"`
-	Name  int    `json:"name"`
-	Value []byte `json:"value"`
+	Path   Text   `json:"path,omitempty"` // Path and Owner are those of a FIFO
+	Owner  *Owner `json:"owner,omitempty"`
 }
 
 // Use says how a job uses an Object.
@@ -223,9 +227,13 @@ type Object struct {
 	Use   Use    `json:"use"`
 	Path  Text   `json:"path"`
 	Size  int64  `json:"size"`
-	Pages Runs   `json:"pages,omitempty"` // by offset; the other pages are zeros, or not mapped
-	Seals *int   `json:"seals,omitempty"` // of an open memfd
+	Pages Runs   `json:"pages,omitempty"`   // by offset; the other pages are zeros, or not mapped
+	Seals *int   `json:"seals,omitempty"`   // of an open memfd
+	Born  int64  `json:"born_ns,omitempty"` // see File; known only if a mapping is shared
 }
+
+// IsMemfd reports whether memfd_create has made o.
+func (o *Object) IsMemfd() bool { return strings.HasPrefix(string(o.Path), "/memfd:") }
 
 // ID returns the name of o in the areas of an image.
 func (o *Object) ID() image.Object { return image.Object{Dev: o.Dev, Inode: o.Inode} }
@@ -256,7 +264,10 @@ type Instance struct {
 // InstanceOf returns the Instance of process pid, or the zero Instance if it has ended.
 func InstanceOf(pid int) Instance {
 	st, err := procfs.Default.Stat(pid)
-	if err != nil || st.State == 'Z' {
+	if err != nil { // execve by another thread may just have replaced the first one
+		st, err = procfs.Default.Stat(pid)
+	}
+	if err != nil || st.State == 'Z' && st.Threads <= 1 {
 		return Instance{}
 	}
 	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it, PID and start time must do

@@ -13,6 +13,7 @@ import (
 
 	"mosix/internal/id"
 	"mosix/internal/image"
+	"mosix/internal/kern"
 	"mosix/internal/mem"
 )
 
@@ -20,7 +21,8 @@ import (
 //
 //	1  2026-12  first; images have image.CodecVersion 7
 //	2  2026-12  the rights of each thread, which a reader of format 1 would ignore
-const Format = 2
+//	3  2026-12  pipelines, copies of files, terminal modes, and more kinds of descriptors
+const Format = 3
 
 // Limits of a checkpoint.
 const (
@@ -82,6 +84,31 @@ func (r Runs) Ranges() (out []mem.Range) {
 		out = append(out, x.Range())
 	}
 	return mem.Normalize(out)
+}
+
+// Without returns r without the pages in the ranges where that other has from the same place.
+func (r Runs) Without(other Runs, where []mem.Range) (out Runs) {
+	for _, x := range r {
+		for ; x.Pages > 0; x.At, x.First, x.Pages = x.At+mem.PageSize, x.First+1, x.Pages-1 {
+			for len(other) > 0 && other[0].Range().End <= x.At {
+				other = other[1:]
+			}
+			for len(where) > 0 && where[0].End <= x.At {
+				where = where[1:]
+			}
+			leadsTo := func(o Run) bool {
+				return o.At <= x.At && o.Block == x.Block && o.First+uint16((x.At-o.At)/mem.PageSize) == x.First
+			}
+			switch last := len(out) - 1; {
+			case len(where) > 0 && where[0].Start <= x.At && len(other) > 0 && leadsTo(other[0]):
+			case last >= 0 && out[last].Range().End == x.At && leadsTo(out[last]):
+				out[last].Pages++
+			default:
+				out = append(out, Run{x.At, x.Block, x.First, 1})
+			}
+		}
+	}
+	return out
 }
 
 func encodeList[T any](list []T) ([]byte, error) {
@@ -194,6 +221,14 @@ func (m *Manifest) check() error {
 		}
 		objects[o.ID()] = true
 	}
+	for _, c := range m.Copies {
+		if !within(c.Size, MaxCopy+1) || !m.fits(c.Pages, []mem.Range{{End: mem.Addr(c.Size).PageUp()}}) || mem.Bytes(c.Pages.Ranges()) < uint64(c.Size) {
+			return fmt.Errorf("the copy of %q has an impossible size", c.Path)
+		}
+	}
+	if m.Terminal != nil && !within(m.Terminal.Foreground, len(m.Processes)) {
+		return errors.New("its terminal belongs to none of its processes")
+	}
 	pids := map[id.HomePID]bool{}
 	for i := range m.Processes {
 		if err := m.checkProcess(i, pids, objects); err != nil {
@@ -219,7 +254,7 @@ func (m *Manifest) fits(runs Runs, room []mem.Range) bool {
 func (m *Manifest) checkProcess(i int, pids map[id.HomePID]bool, objects map[image.Object]bool) error {
 	p := &m.Processes[i]
 	switch {
-	case i == 0 && p.Parent != None, i > 0 && (!within(p.Parent, i) || m.Processes[p.Parent].Zombie != nil),
+	case p.Parent == None && p.Zombie != nil, p.Parent != None && (!within(p.Parent, i) || m.Processes[p.Parent].Zombie != nil),
 		p.Group != None && !within(p.Group, len(m.Processes)):
 		return errors.New("its parent or its group does not exist")
 	case (p.Zombie == nil) == (p.Image.Process == nil), p.Zombie == nil && p.Image.PID != p.PID:
@@ -247,6 +282,11 @@ func (m *Manifest) checkProcess(i int, pids map[id.HomePID]bool, objects map[ima
 			return fmt.Errorf("it cannot have descriptor %d", fd.N)
 		}
 	}
+	for _, a := range p.RingAreas {
+		if !within(a.File, len(m.Files)) || m.Files[a.File].Kind != IOUring || a.Start >= a.End || a.End > maxAddress {
+			return fmt.Errorf("its area %v maps no io_uring", a.Range)
+		}
+	}
 	for j, t := range p.Timers {
 		if !within(t.ID, MaxTimerID) || j > 0 && t.ID <= p.Timers[j-1].ID {
 			return fmt.Errorf("it cannot have timer %d", t.ID)
@@ -256,20 +296,28 @@ func (m *Manifest) checkProcess(i int, pids map[id.HomePID]bool, objects map[ima
 }
 
 func (m *Manifest) checkFiles() error {
-	refs := map[Kind]int{Regular: 1, Directory: 1, Special: 1, SignalFD: 1, Epoll: 1, EventFD: 2, Standard: 3,
-		Unnamed: len(m.Objects), PipeEnd: len(m.Pipes), SocketEnd: len(m.Sockets)}
+	refs := map[Kind]int{}
+	for _, row := range Kinds {
+		refs[row.Kind] = row.refs(&m.Job)
+	}
+	for i, r := range m.Rings {
+		if r.Done > kern.MostRingRequests {
+			return fmt.Errorf("io_uring %d has too many requests", i)
+		}
+	}
 	for i, f := range m.Files {
 		if !within(f.Ref, refs[f.Kind]) || f.Size < 0 || f.Kind == Unnamed && m.Objects[f.Ref].Use != Memory {
 			return fmt.Errorf("open file %d is of an unknown kind, or refers to nothing", i)
 		}
 	}
 	for i, p := range m.Pipes {
-		if p.Size > MaxUnread || len(p.Unread) > p.Size {
+		if p.Size > MaxUnread || len(p.Unread) > p.Size || p.Path != "" && p.Owner == nil {
 			return fmt.Errorf("pipe %d has an impossible size", i)
 		}
 	}
 	for i, s := range m.Sockets {
-		if len(s.Unread) > MaxUnread || s.Peer != None && (!within(s.Peer, len(m.Sockets)) || s.Peer == i || m.Sockets[s.Peer].Peer != i) {
+		stray := slices.ContainsFunc(s.Datagrams, func(d Datagram) bool { return d.From != None && !within(d.From, len(m.Sockets)) })
+		if stray || len(s.Unread) > MaxUnread || s.Peer != None && (s.Lone || s.Backlog > 0 || !within(s.Peer, len(m.Sockets)) || s.Peer == i || m.Sockets[s.Peer].Peer != i) {
 			return fmt.Errorf("socket %d has an impossible size or peer", i)
 		}
 	}

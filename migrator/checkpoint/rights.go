@@ -45,8 +45,8 @@ func (c Caps) Within(most Caps) Caps {
 	return Caps{c.Inheritable, c.Permitted, c.Effective & c.Permitted, c.Bounding & most.Bounding, c.Ambient & c.Permitted & c.Inheritable}
 }
 
-// Owner is the owner and the mode of a pipe, or of a file without a name. They decide which processes can
-// open it again through /proc/PID/fd.
+// Owner is the owner and the mode of a file. Those of a pipe decide which processes can open it again
+// through /proc/PID/fd.
 type Owner struct {
 	UID  uint32 `json:"uid"`
 	GID  uint32 `json:"gid"`

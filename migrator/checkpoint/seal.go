@@ -6,8 +6,12 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 
+	"mosix/internal/image"
 	"mosix/internal/kern"
 )
 
@@ -51,7 +55,8 @@ func (f *File) Fingerprint(file io.ReaderAt) string {
 
 // Seal completes a job that the agent has just described: it takes the fingerprints of its files. It also
 // writes the file systems of its output to the disk, because a restarted job does not write that again.
-func (j *Job) Seal() error {
+// rehomed says that an earlier release may restart the job, which ignores copies.
+func (j *Job) Seal(rehomed bool) error {
 	synced := map[uint64]bool{}
 	sync := func(path Text) error {
 		f, st, err := OpenExisting(string(path))
@@ -68,8 +73,10 @@ func (j *Job) Seal() error {
 	var outputs []Text
 	for i := range j.Files {
 		if f := &j.Files[i]; f.Kind == Regular {
-			if err := f.seal(); err != nil {
-				return err
+			if rehomed || !j.HasCopy(f.Path) {
+				if err := f.seal(); err != nil {
+					return err
+				}
 			}
 			if f.Writes() {
 				outputs = append(outputs, f.Path)
@@ -83,6 +90,42 @@ func (j *Job) Seal() error {
 		if err := sync(path); err != nil {
 			return fmt.Errorf("write the job's output near %s to the disk: %w", path, err)
 		}
+	}
+	return nil
+}
+
+// Deleted ends the path that /proc shows for a file that has lost the name by which it was opened.
+const Deleted = " (deleted)"
+
+// findNames gives such files another name in the same directory. link and unlink, as in sem_open, leave one there.
+func (j *Job) findNames() error {
+	var rs image.Refusals
+	find := func(path *Text, inode uint64, needed bool) {
+		if !strings.HasSuffix(string(*path), Deleted) {
+			return
+		}
+		dir := filepath.Dir(string(*path))
+		entries, _ := os.ReadDir(dir) // refused below
+		for _, e := range entries {
+			if st, err := e.Info(); err == nil && st.Mode().IsRegular() && st.Sys().(*syscall.Stat_t).Ino == inode {
+				*path = Text(filepath.Join(dir, e.Name()))
+				return
+			}
+		}
+		if needed {
+			rs = append(rs, image.Refusal{What: "descriptor", Why: "It uses a file that has lost its name, and has another one elsewhere.", Evidence: string(*path)})
+		}
+	}
+	for i := range j.Files {
+		find(&j.Files[i].Path, j.Files[i].Inode, true)
+	}
+	for i := range j.Objects {
+		if o := &j.Objects[i]; o.Use == Shared || o.Use == Library && o.Born != 0 {
+			find(&o.Path, o.Inode, o.Use == Shared)
+		}
+	}
+	if len(rs) > 0 {
+		return &Failure{Text: "the job cannot be saved", Refusals: slices.Compact(rs)}
 	}
 	return nil
 }
@@ -115,6 +158,7 @@ func OpenExisting(path string) (*os.File, *syscall.Stat_t, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	kern.SpareAtime(int(f.Fd()))
 	st, err := f.Stat()
 	if err != nil {
 		f.Close()

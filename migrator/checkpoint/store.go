@@ -150,13 +150,16 @@ func (s *store) close(keep bool) (err error) {
 	return cmp.Or(s.err, err, s.file.Close())
 }
 
-// allRuns returns the lists of pages of all processes and objects.
+// allRuns returns the lists of pages of all processes, objects and copies.
 func (j *Job) allRuns() (all []*Runs) {
 	for i := range j.Processes {
 		all = append(all, &j.Processes[i].Memory)
 	}
 	for i := range j.Objects {
 		all = append(all, &j.Objects[i].Pages)
+	}
+	for i := range j.Copies {
+		all = append(all, &j.Copies[i].Pages)
 	}
 	return all
 }

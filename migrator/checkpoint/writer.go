@@ -17,6 +17,10 @@ import (
 type Writer struct {
 	Version int
 	Earlier *Manifest // of the latest version; nil if there is none, or if it is damaged
+	// Try gets the complete version before its manifest is written. An error discards the version. It may be nil.
+	Try func(*Reader) error
+	// Spare is how many more versions than usual stay this time.
+	Spare int
 
 	dir     *Dir
 	store   *store // nil after Commit or Abort
@@ -133,6 +137,10 @@ func (w *Writer) Commit(job *Job, keep int) (*Manifest, error) {
 		o := &m.Objects[i]
 		o.Pages = spaceIn(w.objects, o.ID()).runs(mem.Addr(o.Size))
 	}
+	for i := range m.Copies {
+		m.Copies[i].Pages = spaceIn(w.objects, copyID(i)).runs(maxAddress)
+	}
+	m.Held = false
 	index := map[uint32]uint32{} // the manifest lists only the blocks that it uses
 	for _, runs := range m.allRuns() {
 		for i, r := range *runs {
@@ -144,7 +152,7 @@ func (w *Writer) Commit(job *Job, keep int) (*Manifest, error) {
 	}
 	b, err := m.Encode()
 	if err == nil {
-		_, err = Decode(b) // a version that cannot be read must not replace an earlier one
+		err = w.try(b)
 	}
 	if err == nil {
 		err = w.dir.writeFile(nameOf(w.Version, manifestSuffix), b)
@@ -152,5 +160,18 @@ func (w *Writer) Commit(job *Job, keep int) (*Manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	return m, w.dir.Prune(keep)
+	return m, w.dir.Prune(keep + w.Spare)
+}
+
+// try reads a manifest back. A version that cannot be used must not replace an earlier one.
+func (w *Writer) try(manifest []byte) (err error) {
+	r := &Reader{Version: w.Version, files: map[uint32]*os.File{}}
+	defer r.Close()
+	if r.Manifest, err = Decode(manifest); err != nil || w.Try == nil {
+		return err
+	}
+	if err := r.open(w.dir); err != nil {
+		return err
+	}
+	return w.Try(r)
 }

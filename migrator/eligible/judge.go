@@ -308,10 +308,6 @@ func judgePlace(r *refusals, f *Facts) {
 				"/proc/%d/ns/%s_for_children is %s:[%d], its own %s:[%d]", f.PID, kind, kind, ns[1], kind, ns[0])
 		}
 	}
-	if f.NS.Time != 0 && f.OwnNS.Time != 0 && f.NS.Time != f.OwnNS.Time {
-		r.add(TimeNamespace, "It runs in a time namespace of its own, but a guest has the clocks of its home node; start it outside of that namespace.",
-			"/proc/%d/ns/time is time:[%d], the agent's is time:[%d]", f.PID, f.NS.Time, f.OwnNS.Time)
-	}
 	if f.NS.User != f.OwnNS.User {
 		why := "It runs in a user namespace that does not map its own uid or gid; add them to the namespace's uid_map and gid_map."
 		missing := func(kind string, ids [4]uint32, mapped []procfs.IDRange) {

@@ -136,7 +136,7 @@ func TestJudge(t *testing.T) {
 		"high number":             {thread(func(th *Thread) { th.InnerTID = 32768 }), []string{PIDMax}},
 		"highest number":          {thread(func(th *Thread) { th.InnerTID = 32767 }), nil},
 		"high only outside":       {thread(func(th *Thread) { th.TID, th.InnerTID = 99999, 12 }), nil},
-		"time namespace":          {func(f *Facts) { f.NS.Time++ }, []string{TimeNamespace}},
+		"time namespace":          {func(f *Facts) { f.NS.Time, f.NS.TimeChildren = 77, 77 }, nil},
 		"time of its children":    {func(f *Facts) { f.NS.Time, f.NS.TimeChildren = 5, 6 }, []string{TimeNamespace}},
 		"PIDs of its children":    {func(f *Facts) { f.NS.PID, f.NS.PIDChildren = 5, procfs.NoNamespace }, []string{PIDNamespace}},
 		"a family in a container": {func(f *Facts) { f.Status.NSPID, f.Family = []int{f.PID, 7}, map[int]bool{f.PID: true, 5: true} }, []string{PIDNamespace}},
@@ -220,7 +220,7 @@ func TestJudge(t *testing.T) {
 			thread(func(th *Thread) { th.Seccomp, th.TracerPID, th.Policy = 1, 3, procfs.SchedRR })(f)
 			area("/dev/fb0", nil)(f)
 			ring("a request")(f)
-			f.NS.Time++
+			f.NS.Time, f.NS.TimeChildren = 5, 6
 		}, []string{Seccomp, Traced, Realtime, DeviceMapping, IOUring, TimeNamespace}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -224,7 +224,7 @@ func TestLive(t *testing.T) {
 		{mode: "exec-only"},
 		{mode: "realtime", asRoot: true, want: []string{Realtime}},
 		{mode: "personality", want: []string{Personality}},
-		{mode: "time-namespace", asRoot: true, want: []string{TimeNamespace}},
+		{mode: "time-namespace", asRoot: true},
 		{mode: "user-namespace", want: []string{UserNamespace}},
 		{mode: "pid-namespace", asRoot: true},
 		{mode: "vfork", want: []string{SharedSpace}},

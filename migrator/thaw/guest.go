@@ -248,7 +248,7 @@ func (g *Guest) empty(pid int, code *stub.Code) error {
 		return err
 	}
 	p.Region.Header().State = stub.StateGuest
-	if err := unmapAll(l, tracer.NewCall(abi.SysCloseRange, 0, uint64(^uint32(0)), 0)); err != nil {
+	if err := unmapAll(l, nil, tracer.NewCall(abi.SysCloseRange, 0, uint64(^uint32(0)), 0)); err != nil {
 		return err
 	}
 	if err := g.mapVDSO(l); err != nil {
@@ -264,13 +264,15 @@ func (g *Guest) empty(pid int, code *stub.Code) error {
 	return nil
 }
 
-// unmapAll unmaps all but the region from the process of the stopped thread l, and makes further calls.
-func unmapAll(l *tracer.Thread, more ...stub.Call) error {
-	const top = 0x7ffffffff000
-	r := l.Proc.Region.Range()
-	_, err := l.MustBatch("calls that empty a new process", append([]stub.Call{
-		tracer.NewCall(abi.SysMunmap, 0, uint64(r.Start)), tracer.NewCall(abi.SysMunmap, uint64(r.End), top-uint64(r.End)),
-	}, more...))
+const topOfMemory = 0x7ffffffff000
+
+// unmapAll unmaps all but the region and keep from the process of the stopped thread l, and makes further calls.
+func unmapAll(l *tracer.Thread, keep []mem.Range, more ...stub.Call) error {
+	var calls []stub.Call
+	for _, r := range mem.Subtract([]mem.Range{{End: topOfMemory}}, mem.Normalize(append(slices.Clone(keep), l.Proc.Region.Range()))) {
+		calls = append(calls, tracer.NewCall(abi.SysMunmap, uint64(r.Start), r.Len()))
+	}
+	_, err := l.MustBatch("calls that empty a new process", append(calls, more...))
 	l.Proc.SetSyscall(0)
 	return err
 }

@@ -277,8 +277,10 @@ func unwind(p *tracer.Process, f *image.Family) error {
 func continuation(t *tracer.Thread, th *image.Thread) abi.Regs {
 	rest, own := t.Regs, th.Regs
 	defer func() { t.Regs = rest }()
-	_ = t.CarryOn(&own) // on error, the call returns what is done
-	t.Regs, t.Until = own, th.Until
+	_ = t.CarryOn(&own)                                // on error, the call returns what is done
+	if t.Regs, t.Until = own, th.Until; t.Until != 0 { // the image has it by the clock of the process
+		t.Until -= int64(procfs.Default.ClocksAhead(t.Proc.PID).Monotonic)
+	}
 	_ = t.Again(kern.Now(kern.ClockMonotonic)) // on error, the full timeout applies
 	return t.Regs
 }

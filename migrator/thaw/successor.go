@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 
 	"mosix/internal/abi"
 	"mosix/internal/image"
@@ -27,17 +28,67 @@ type Successor struct {
 	// Files has the process's descriptor of each object that the image maps, until LayOut has returned.
 	// ReadOnly has those for the shared areas that mprotect must not make writable.
 	Files, ReadOnly map[image.Object]int
+	// Inherited has whole areas that the process has from its parent already. Stale has the pages that it must lack there.
+	Inherited, Stale []mem.Range
+	Rings            []RingArea
+}
+
+// RingArea is a mapping of the io_uring with the descriptor FD.
+type RingArea struct {
+	mem.Range
+	Offset uint64
+	FD     int
+}
+
+// mapRings maps the rings into the empty process. The kernel accepts no address for them, so each gets the only gap.
+func (s *Successor) mapRings() error {
+	const lowest = 64 << 10 // the usual vm.mmap_min_addr; calls below it may fail
+	l, keep := s.P.Leader(), []mem.Range{}
+	var fill []stub.Call
+	for at := mem.Addr(mem.PageSize); at < lowest; at += mem.PageSize {
+		fill = append(fill, mapCall(image.Area{Range: mem.Range{Start: at, End: at + mem.PageSize}}, 0))
+	}
+	for _, r := range mem.Subtract([]mem.Range{{Start: lowest, End: topOfMemory}}, []mem.Range{s.P.Region.Range()}) {
+		fill = append(fill, mapCall(image.Area{Range: r}, 0))
+	}
+	if _, err := l.Batch(fill); err != nil {
+		return err
+	}
+	for _, a := range s.Rings {
+		out, err := l.MustBatch("the memory of an io_uring", []stub.Call{tracer.NewCall(abi.SysMunmap, uint64(a.Start), a.Len()),
+			tracer.NewCall(abi.SysMmap, 0, a.Len(), abi.ProtRead|abi.ProtWrite, abi.MapShared, uint64(a.FD), a.Offset)})
+		if err != nil || mem.Addr(out[1]) != a.Start {
+			return cmp.Or(err, fmt.Errorf("cannot map an io_uring at %v again; see ulimit -v", a.Range))
+		}
+		keep = append(keep, a.Range)
+	}
+	return unmapAll(l, keep)
 }
 
 // LayOut replaces the memory of the process by the areas of the image, without their private pages. v is
 // the vDSO of the saved process. foreign says that it is that of another kernel.
 func (s *Successor) LayOut(v VDSO, foreign bool) error {
 	l := s.P.Leader()
-	if err := cmp.Or(v.Check(), unmapAll(l)); err != nil {
+	if err := cmp.Or(v.Check(), unmapAll(l, s.Inherited)); err != nil {
 		return err
 	}
+	if len(s.Rings) > 0 {
+		if err := s.mapRings(); err != nil {
+			return err
+		}
+	}
+	const mergeable = 12
 	var calls, advice []stub.Call
+	for _, r := range s.Stale {
+		calls = append(calls, tracer.NewCall(abi.SysMadvise, uint64(r.Start), r.Len(), syscall.MADV_DONTNEED))
+	}
 	for _, a := range s.Image.Areas {
+		if len(mem.Within(s.Inherited, a.Range)) > 0 {
+			continue
+		}
+		if a.Advice.Has(image.Mergeable) {
+			advice = append(advice, tracer.NewCall(abi.SysMadvise, uint64(a.Start), a.Len(), mergeable))
+		}
 		c := mapCall(a, a.Prot)
 		if a.File {
 			c.Args[3], c.Args[4], c.Args[5] = c.Args[3]&^abi.MapAnonymous, uint64(s.Files[a.Object]), a.Offset
@@ -55,8 +106,8 @@ func (s *Successor) LayOut(v VDSO, foreign bool) error {
 		}
 		calls, advice = append(calls, c), append(advice, adviceCalls(a.Range, image.AdviceKnown, a.Advice)...)
 	}
-	if s.Image.NoHuge {
-		calls = append(calls, tracer.NewCall(abi.SysPrctl, abi.PrSetTHPDisable, 1))
+	if calls = append(calls, tracer.NewCall(abi.SysPrctl, abi.PrSetTHPDisable)); s.Image.NoHuge {
+		calls[len(calls)-1].Args[1] = 1
 	}
 	if _, err := l.MustBatch("the areas of its memory", portions(calls)); err != nil {
 		return err

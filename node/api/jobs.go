@@ -4,9 +4,10 @@ import "mosix/internal/id"
 
 // CheckpointRequest is the body of POST /v1/checkpoint. The connection then carries a checkpoint.Stream.
 type CheckpointRequest struct {
-	PID   id.HomePID `json:"pid"`
-	Stop  bool       `json:"stop,omitempty"`
-	Saved Saved      `json:"saved,omitzero"` // with Stop: for the history of the job
+	PID    id.HomePID `json:"pid"`
+	Stop   bool       `json:"stop,omitempty"`
+	Saved  Saved      `json:"saved,omitzero"`   // with Stop: for the history of the job
+	Copies bool       `json:"copies,omitempty"` // the asker knows checkpoint.Job.Held
 }
 
 // RehomeRequest is the body of POST /v1/rehome. The connection then leads to a mosixctl of the asker on the node To.
@@ -24,7 +25,7 @@ type RedirectRequest struct {
 	PID id.HomePID `json:"pid"`
 	// Streams has the absolute paths for standard input, output and error. An empty one stays as it is.
 	Streams  [3][]byte `json:"streams"`
-	Terminal string    `json:"terminal,omitempty"` // replaces every terminal of the processes
+	Terminal string    `json:"terminal,omitempty"` // replaces the terminal of the job
 	NoHangup bool      `json:"no_hangup,omitempty"`
 }
 

@@ -327,7 +327,7 @@ func (h *homecomer) run() error {
 		return err
 	}
 	b0 := time.Now()
-	h.env.awaitClocks(h.family, thaw.Clocks{Real: h.env.realOffset()}, h.late)
+	h.env.awaitClocks(h.family, shifted(thaw.Clocks{Real: h.env.realOffset()}, procfs.Default.ClocksAhead(int(h.all[0].Process.PID))), h.late)
 	took.mark("clocks")
 	for _, x := range h.all {
 		if err := h.env.restore(x.p, x.last, x.Kin, x.Follower()); err != nil {

@@ -6,6 +6,7 @@ import (
 	"mosix/internal/fault"
 	"mosix/internal/image"
 	"mosix/internal/kern"
+	"mosix/internal/procfs"
 	"mosix/migrator/thaw"
 )
 
@@ -18,6 +19,11 @@ func (t *target) correct(plan *thaw.Plan) {
 	if ClockUncorrected.Hit() != nil {
 		plan.Clocks.Real = t.env.Realtime() - (kern.Now(kern.ClockMonotonic) + plan.Clocks.Mono)
 	}
+}
+
+// shifted returns c for a process whose time namespace is ahead of that of home's agent.
+func shifted(c thaw.Clocks, ahead procfs.ClockOffsets) thaw.Clocks {
+	return thaw.Clocks{Mono: c.Mono + int64(ahead.Monotonic), Boot: c.Boot + int64(ahead.Boottime), Real: c.Real - int64(ahead.Monotonic)}
 }
 
 // readings returns the current CLOCK_MONOTONIC, CLOCK_BOOTTIME and CLOCK_REALTIME of a process on

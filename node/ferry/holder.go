@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"mosix/internal/abi"
+	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
@@ -37,7 +38,19 @@ func NewHolder(pid int, code *stub.Code, log *slog.Logger) (*Holder, error) {
 		return nil, err
 	}
 	p.Unattended, p.Impatient = true, true
-	return &Holder{P: p, log: log, cutShort: map[int]abi.Regs{}}, nil
+	return &Holder{P: p, Clocks: procfs.Default.ClocksAhead(pid), log: log, cutShort: map[int]abi.Regs{}}, nil
+}
+
+// Overdue returns the result of freeze.Overdue at the last Stop.
+func (h *Holder) Overdue() uint64 { return h.overdue }
+
+// ShiftDeadlines changes the deadlines in a new image from the agent's clock to that of the process.
+func (h *Holder) ShiftDeadlines(img *image.Process) {
+	for i := range img.Threads {
+		if th := &img.Threads[i]; th.Until != 0 {
+			th.Until += int64(h.Clocks.Monotonic)
+		}
+	}
 }
 
 // mend lets the calls that the agent's stop has interrupted continue, here or elsewhere.

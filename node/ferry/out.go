@@ -211,7 +211,7 @@ func (m *outward) planFor(p *tracer.Process, base mem.Addr) (plan thaw.Plan, err
 	if err != nil {
 		return plan, err
 	}
-	plan = thaw.Plan{Base: base, Clocks: m.clk}
+	plan = thaw.Plan{Base: base, Clocks: shifted(m.clk, m.all[0].Clocks)}
 	if plan.VDSO, err = thaw.VDSOOf(p.PID, vvar); err != nil {
 		return plan, err
 	}
@@ -305,8 +305,12 @@ func (t *outMember) Capture() (img image.Process, err error) {
 	for i := range img.Threads {
 		img.Threads[i].CPUs = kern.Pinned(int(img.Threads[i].TID))
 	}
-	img.RealOffset = m.clk.Real
-	img.Clocks = m.env.readings(thaw.Clocks{Real: m.env.realOffset()})
+	if procfs.Default.ClocksAhead(p.PID) != m.all[0].Clocks {
+		return img, fmt.Errorf("process %d has changed its time namespace, or shares memory with a process in another one", p.PID)
+	}
+	t.ShiftDeadlines(&img)
+	img.RealOffset = shifted(m.clk, t.Clocks).Real
+	img.Clocks = m.env.readings(shifted(thaw.Clocks{Real: m.env.realOffset()}, t.Clocks))
 	if t.n == 0 { // all members are frozen, and this is the earliest reading of their clocks
 		late := coarseLate()
 		m.late = [3]int64{late, 0, late}

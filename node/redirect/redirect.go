@@ -5,12 +5,12 @@ package redirect
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"slices"
-	"strconv"
 	"syscall"
 
 	"mosix/internal/abi"
@@ -22,6 +22,7 @@ import (
 	"mosix/migrator/eligible"
 	"mosix/node/api"
 	"mosix/node/ferry"
+	"mosix/node/shelljob"
 )
 
 // ErrRefused means that no process was touched.
@@ -37,14 +38,7 @@ type Options struct {
 	Keep func(id.Process) (release func(), err error)
 }
 
-// change replaces the descriptors fds of a process by one file.
-type change struct {
-	path  []byte
-	flags uint64
-	fds   []int
-}
-
-// Do carries out req for process root and its descendants. It returns those that it has changed.
+// Do carries out req for the job of process root. It returns those that it has changed.
 func Do(o Options, root id.Process, req api.RedirectRequest) (pids []id.HomePID, err error) {
 	if slices.ContainsFunc(append(req.Streams[:], []byte(req.Terminal)), func(path []byte) bool { return len(path) >= syscall.PathMax }) {
 		return nil, syscall.ENAMETOOLONG
@@ -55,6 +49,7 @@ func Do(o Options, root id.Process, req api.RedirectRequest) (pids []id.HomePID,
 	if procfs.Default.Descends(o.Client, int(root.PID)) && req.Terminal != "" {
 		return nil, fmt.Errorf("%w: this mosixctl is one of its processes", ErrRefused)
 	}
+	roots := shelljob.Roots(int(root.PID), o.Client)
 	var held []*ferry.Holder
 	var releases []func()
 	defer func() {
@@ -69,7 +64,7 @@ func Do(o Options, root id.Process, req api.RedirectRequest) (pids []id.HomePID,
 				h.P.Close()
 			}
 		}()
-		for todo := []int{int(root.PID)}; len(todo) > 0; todo = todo[1:] { // each stops before its children are listed
+		for todo := slices.Clone(roots); len(todo) > 0; todo = todo[1:] { // each stops before its children are listed
 			st, _ := procfs.Default.Stat(todo[0])
 			if todo[0] == o.Client || len(held) > 0 && (st.State == 0 || st.State == 'Z') {
 				continue
@@ -86,7 +81,7 @@ func Do(o Options, root id.Process, req api.RedirectRequest) (pids []id.HomePID,
 				held, todo = append(held, h), append(todo, procfs.Default.AllChildren(todo[0])...)
 			}
 		}
-		pids, err = apply(held, req)
+		pids, err = apply(held, roots, int(root.PID), req)
 		return err
 	})
 	return pids, err
@@ -127,19 +122,22 @@ func (o Options) hold(pid int) (*ferry.Holder, error) {
 	return h, nil
 }
 
-// apply changes the stopped processes, of which the first is the root.
-func apply(held []*ferry.Holder, req api.RedirectRequest) (pids []id.HomePID, err error) {
-	root := held[0].P
-	plans := make([][]change, len(held))
-	for i, h := range held { // first, because the descriptors are compared with those of the root
-		plans[i] = plan(root.PID, h.P.PID, req)
+// apply changes the stopped processes of the job with these roots. The user has named the process named.
+func apply(held []*ferry.Holder, roots []int, named int, req api.RedirectRequest) (pids []id.HomePID, err error) {
+	plans, terminal := make([][]change, len(held)), shelljob.TerminalOf(roots)
+	for i, h := range held {
+		plans[i] = planTerminal(terminal, h.P.PID, req)
 	}
-	if req.Terminal != "" && len(plans[0]) == 0 {
+	first := slices.IndexFunc(plans, func(c []change) bool { return len(c) > 0 })
+	if req.Terminal != "" && first < 0 {
 		return nil, fmt.Errorf("%w: it has no terminal; mosixctl redirect can give it one", ErrRefused)
 	}
-	var modes func(*os.File) error
-	if st, _ := procfs.Default.Stat(root.PID); req.Terminal != "" && st.Foreground == st.Group { // otherwise the modes are those of a shell
-		_ = withCopy(root, plans[0][0].fds[0], func(f *os.File) (err error) { modes, err = kern.TerminalModes(f); return err })
+	for i := 0; i < len(held) && first < 0; i++ {
+		plans[i] = planStreams(named, held[i].P.PID, req)
+	}
+	var modes *kern.Modes
+	if st, _ := procfs.Default.Stat(named); req.Terminal != "" && st.Foreground == st.Group { // otherwise the modes are those of a shell
+		_ = withCopy(held[first].P, plans[first][0].fds[0], func(f *os.File) (err error) { modes, err = kern.TerminalModes(f); return err }) // it may have hung up
 	}
 	for i, h := range held {
 		if err := replace(h.P, plans[i], req.NoHangup); err != nil {
@@ -150,7 +148,7 @@ func apply(held []*ferry.Holder, req api.RedirectRequest) (pids []id.HomePID, er
 		}
 	}
 	if modes != nil {
-		_ = withCopy(root, plans[0][0].fds[0], modes) // the program then has the usual modes
+		_ = withCopy(held[first].P, plans[first][0].fds[0], modes.Set) // the program then has the usual modes
 	}
 	return pids, nil
 }
@@ -162,28 +160,6 @@ func withCopy(p *tracer.Process, fd int, do func(*os.File) error) error {
 	}
 	defer f.Close()
 	return do(f)
-}
-
-// plan returns the changes for process pid. A descendant keeps a stream that is not that of the root.
-func plan(root, pid int, req api.RedirectRequest) (out []change) {
-	for n, path := range req.Streams {
-		flags := uint64(syscall.O_WRONLY | syscall.O_APPEND | syscall.O_CREAT)
-		if n == 0 {
-			flags = syscall.O_RDONLY
-		}
-		if len(path) > 0 && (pid == root || kern.SameOpenFile(root, n, pid, n)) {
-			out = append(out, change{path, flags, []int{n}})
-		}
-	}
-	fds, _ := procfs.Default.FDNumbers(pid) // empty if it was killed
-	fds = slices.DeleteFunc(fds, func(fd int) bool {
-		f, _ := kern.Cached(procfs.Default.Path(pid, "fd", strconv.Itoa(fd)))
-		return req.Terminal == "" || !f.IsTerminal()
-	})
-	if len(fds) > 0 {
-		out = append(out, change{[]byte(req.Terminal), syscall.O_RDWR, fds})
-	}
-	return out
 }
 
 // replace makes the changes in a stopped process.
@@ -215,7 +191,7 @@ func replaceOne(l *tracer.Thread, c change) error {
 	} else if err != nil {
 		return err
 	}
-	calls := []stub.Call{tracer.NewCall(syscall.SYS_FCNTL, fd, syscall.F_SETFL, c.flags&syscall.O_APPEND)}
+	calls := []stub.Call{tracer.NewCall(syscall.SYS_FCNTL, fd, syscall.F_SETFL, c.flags&(syscall.O_APPEND|syscall.O_NONBLOCK))}
 	for _, n := range c.fds {
 		if uint64(n) == fd {
 			return fmt.Errorf("its descriptor %d is closed", n)
@@ -223,6 +199,32 @@ func replaceOne(l *tracer.Thread, c change) error {
 		info, _ := procfs.Default.FDInfo(l.Proc.PID, n) // zero if it is closed
 		calls = append(calls, tracer.NewCall(syscall.SYS_DUP3, fd, uint64(n), info.Flags&syscall.O_CLOEXEC))
 	}
-	_, err = l.MustBatch("dup3", calls)
+	return rewatch(l, c.fds, func() error { _, err := l.MustBatch("dup3", calls); return err })
+}
+
+// rewatch calls swap, and moves the epoll entries of fds to their new files. epoll refuses a file that never waits.
+func rewatch(l *tracer.Thread, fds []int, swap func() error) error {
+	g, removed := l.Proc.Region, map[int][]procfs.EpollWatch{}
+	all, err := procfs.Default.FDNumbers(l.Proc.PID)
+	for _, epoll := range all {
+		info, _ := procfs.Default.FDInfo(l.Proc.PID, epoll) // zero if it was killed
+		for _, w := range info.Watches {
+			if !slices.Contains(fds, w.FD) {
+				continue
+			}
+			if ret, err := l.Call(syscall.SYS_EPOLL_CTL, uint64(epoll), syscall.EPOLL_CTL_DEL, uint64(w.FD)); err == nil && ret == 0 {
+				removed[epoll] = append(removed[epoll], w)
+			}
+		}
+	}
+	err = cmp.Or(err, swap())
+	for epoll, watches := range removed {
+		for _, w := range watches {
+			binary.LittleEndian.PutUint32(g.Scratch(), w.Events)
+			binary.LittleEndian.PutUint64(g.Scratch()[4:], w.Data)
+			_, failed := l.Call(syscall.SYS_EPOLL_CTL, uint64(epoll), syscall.EPOLL_CTL_ADD, uint64(w.FD), uint64(g.Addr(stub.ScratchOff)))
+			err = cmp.Or(err, failed)
+		}
+	}
 	return err
 }

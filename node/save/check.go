@@ -2,14 +2,15 @@ package save
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
 	"mosix/internal/image"
+	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/migrator/checkpoint"
 	"mosix/migrator/eligible"
+	"mosix/node/shelljob"
 )
 
 // Values of image.Refusal.What for a job that cannot be saved, in addition to those of package eligible.
@@ -22,6 +23,9 @@ const (
 	Group      = "process-group"
 	Size       = "size"
 	Itself     = "itself" // mosixctl is a part of the job
+	SystemV    = "system-v"
+	Clone      = "clone"   // a process was made with flags that fork does not have
+	Mapping    = "mapping" // an area has a flag that is not in checkpoint.AreaFlags
 )
 
 var tooMany = image.Refusal{What: Size, Why: fmt.Sprintf("It has more than %d processes; save a part of it.", checkpoint.MaxProcesses)}
@@ -33,13 +37,14 @@ var onlyForMoves = []string{eligible.SharedMemory, eligible.AliasedMemory, eligi
 
 // Check returns all reasons why the job of process pid cannot be saved. It does not touch the job.
 func Check(o Options, pid int) (image.Refusals, error) {
-	rs, _, err := check(o, pid)
+	rs, _, err := check(o, shelljob.Roots(pid, o.Client))
 	return rs, err
 }
 
-// check also returns the pipes and sockets of the job that another process has too, with the PID of that.
-func check(o Options, root int) (rs image.Refusals, outside map[string]int, err error) {
-	tree := procfs.Default.Tree(root)
+// check also returns what the job shares with other processes.
+func check(o Options, roots []int) (rs image.Refusals, others *outside, err error) {
+	root, tree := roots[0], shelljob.Processes(roots)
+	others = &outside{roots: roots, files: map[image.Object]sharers{}}
 	if len(tree) > checkpoint.MaxProcesses {
 		return image.Refusals{tooMany}, nil, nil
 	}
@@ -57,29 +62,38 @@ func check(o Options, root int) (rs image.Refusals, outside map[string]int, err 
 		if err != nil && pid == root {
 			return nil, nil, err
 		}
-		if rights, gone := eligible.Rights(procfs.Default, pid, o.Asker); err != nil || gone != nil || !f.Status.HasVM && pid != root {
+		found, gone := eligible.Rights(procfs.Default, pid, o.Asker)
+		if err != nil || gone != nil {
 			continue
-		} else if len(rights) > 0 { // the asker learns nothing more about this process
-			rs = append(rs, rights...)
-			continue
+		} else if len(found) == 0 { // otherwise the asker learns nothing more about this process
+			confined, _ := site.judge(pid) // a thread can end at any time; describe judges the frozen job again
+			readable, found = append(readable, pid), append(confined, judge(o, others, f)...)
 		}
-		confined, _ := site.judge(pid) // a thread can end at any time; describe judges the frozen job again
-		readable, rs = append(readable, pid), slices.Concat(rs, confined, judge(o, root, f))
+		if pid == root || !isEnding(pid) {
+			rs = append(rs, found...)
+		}
 	}
 	if len(readable) == 0 || readable[0] != root {
 		return merged(rs), nil, nil
 	}
-	outside = outsiders(root, readable)
-	files := newFiles(o, &checkpoint.Job{}, readable, outside, false)
+	others.search(readable, o.Client)
+	files := newFiles(o, &checkpoint.Job{}, readable, others, false)
 	for _, pid := range readable {
 		files.directory(pid)
 		files.of(pid)
 	}
-	return merged(append(rs, files.finish()...)), outside, nil
+	return merged(slices.Concat(rs, files.finish(), judgeSystemV(readable))), others, nil
+}
+
+// isEnding reports whether a process has begun to exit. /proc then shows root as its owner, and no namespaces.
+func isEnding(pid int) bool {
+	st, err := procfs.Default.Stat(pid)
+	return err != nil || st.Exits()
 }
 
 // judge returns the refusals for one process, except for those about its descriptors.
-func judge(o Options, root int, f eligible.Facts) (rs image.Refusals) {
+func judge(o Options, others *outside, f eligible.Facts) (rs image.Refusals) {
+	root := others.roots[0]
 	if p, _, _ := o.identify(f.PID); o.IsAway(p) { // it was able to move; its memory is judged when it is home
 		return rs
 	}
@@ -87,13 +101,24 @@ func judge(o Options, root int, f eligible.Facts) (rs image.Refusals) {
 		return slices.Contains(onlyForMoves, r.What) && (r.What != eligible.Ended || f.PID != root) ||
 			f.PID != root && r.What == eligible.Unreadable // a child has ended, or executed another program
 	})...)
+	for _, a := range f.Areas {
+		for flag := range strings.FieldsSeq(string(a.Flags)) {
+			if len(rs) == 0 && !slices.Contains(checkpoint.AreaFlags, flag) && !strings.HasPrefix(a.Name, "[v") && a.Name != procfs.RingName {
+				rs = append(rs, image.Refusal{What: Mapping, Why: "It has memory with a flag that a restart cannot set again.",
+					Evidence: fmt.Sprintf("%s in the VmFlags of %v in /proc/%d/smaps", flag, a.Range, f.PID)})
+			}
+		}
+	}
 	for _, s := range f.Shared {
-		i := slices.IndexFunc(s.Others, func(h eligible.Holder) bool { return !procfs.Default.Descends(h.PID, root) && exists(h.PID) })
+		i := slices.IndexFunc(s.Others, func(h eligible.Holder) bool { return !others.isOwn(h.PID) })
+		file, _ := kern.Cached(procfs.Default.MapFile(f.PID, s.Area.Range)) // zero if the area has gone
 		if s.Kind == eligible.SharedSysV {
 			rs = append(rs, systemV(f.PID))
-		} else if i >= 0 && isUnnamed(s.Area.Name) && !s.Statistics {
+		} else if i >= 0 && isUnnamed(s.Area.Name, file) && !s.Statistics {
 			rs = append(rs, image.Refusal{What: eligible.SharedMemory, Why: "It shares memory with a process that is not its descendant; save their common ancestor.",
 				Evidence: fmt.Sprintf("processes %d and %d map %s", f.PID, s.Others[i].PID, s.Area.Name)})
+		} else if i >= 0 {
+			others.crowd(s.Area.Name)
 		}
 	}
 	return rs
@@ -115,36 +140,6 @@ func judgeAreas(pid int, as []image.Area) (rs image.Refusals) {
 		}
 	}
 	return rs
-}
-
-// outsiders returns the pipes and sockets of the processes pids that a process has which does not descend
-// from root. The keys are links such as pipe:[4711].
-func outsiders(root int, pids []int) map[string]int {
-	ours, out := map[string]bool{}, map[string]int{}
-	for _, pid := range pids {
-		fds, _ := procfs.Default.FDs(pid) // any process can end at any time
-		for _, fd := range fds {
-			if strings.HasPrefix(fd.Link, "pipe:") || strings.HasPrefix(fd.Link, "socket:") {
-				ours[fd.Link] = true
-			}
-		}
-	}
-	if len(ours) == 0 {
-		return out
-	}
-	all, _ := procfs.Default.PIDs()
-	for _, pid := range all {
-		if pid == os.Getpid() || slices.Contains(pids, pid) {
-			continue
-		}
-		fds, _ := procfs.Default.FDs(pid)
-		for _, fd := range fds {
-			if ours[fd.Link] && !procfs.Default.Descends(pid, root) && exists(pid) {
-				out[fd.Link] = pid
-			}
-		}
-	}
-	return out
 }
 
 // merged lists each reason once, with the evidence of its first cases.

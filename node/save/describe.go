@@ -3,7 +3,6 @@ package save
 import (
 	"cmp"
 	"encoding/binary"
-	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -27,16 +26,16 @@ import (
 
 // describe returns the frozen job without its images. order has its PIDs.
 func (s *saver) describe(order []int) (_ *checkpoint.Job, err error) {
-	if s.site, err = newSite(s.Options, s.root); err != nil {
+	if s.site, err = newSite(s.Options, s.roots[0]); err != nil {
 		return nil, err
 	}
-	clocks := s.memberOf(s.root).Clocks
-	job := &checkpoint.Job{SavedUnixMS: time.Now().UnixMilli(), Node: s.Node, ByRoot: s.Asker.Root, CPU: eligible.LocalCPU(),
+	clocks := s.memberOf(s.roots[0]).Clocks
+	job := &checkpoint.Job{SavedUnixMS: time.Now().UnixMilli(), Node: s.Node, ByRoot: s.Asker.Root, Crowded: s.outside.crowded, CPU: eligible.LocalCPU(),
 		Monotonic: kern.Now(kern.ClockMonotonic) + int64(clocks.Monotonic), Boottime: kern.Now(kern.ClockBoottime) + int64(clocks.Boottime)}
 	job.Kernel, _ = eligible.LocalVDSO() // without it, a restart takes the kernel for another one
 	files := newFiles(s.Options, job, order, s.outside, true)
-	var first procfs.Stat
-	for i, pid := range order {
+	shells := 0 // the process group that the job has from its caller
+	for _, pid := range order {
 		st, err := procfs.Default.Stat(pid)
 		status, err2 := procfs.Default.Status(pid)
 		if err := cmp.Or(err, err2); err != nil {
@@ -44,15 +43,18 @@ func (s *saver) describe(order []int) (_ *checkpoint.Job, err error) {
 		}
 		p := checkpoint.Process{PID: id.HomePID(status.InnerPID()), Parent: slices.Index(order, st.PPID), Group: slices.Index(order, st.Group),
 			Origin: checkpoint.InstanceOf(pid), Session: st.Session == pid, Umask: status.Umask, Nice: st.Nice, NoNewPrivs: status.NoNewPrivs}
-		if i == 0 {
-			first = st
+		if p.Parent == checkpoint.None && p.Group == checkpoint.None {
+			shells = st.Group
+		}
+		if p.Group == checkpoint.None && st.Group != shells {
+			files.refuse(Group, "One of its processes is in a process group whose leader has ended or is not saved; try again later.", "process %d", pid)
+		}
+		if p.Parent != checkpoint.None && st.OddExit || sharesTables(pid, st.PPID) {
+			files.refuse(Clone, "One of its processes has another exit signal than SIGCHLD, or shares its parent's descriptors or working directory.", "process %d", pid)
 		}
 		if m := s.memberOf(pid); m == nil {
 			p.Zombie = &st.ExitStatus
 		} else {
-			if p.Group == checkpoint.None && st.Group != first.Group {
-				files.refuse(Group, "One of its processes is in a process group whose leader has ended or is not saved; try again later.", "process %d", pid)
-			}
 			confined, err := s.site.judge(pid)
 			cwd, err2 := kern.Cached(procfs.Default.Path(pid, "cwd"))
 			if err := cmp.Or(err, err2); err != nil {
@@ -60,11 +62,22 @@ func (s *saver) describe(order []int) (_ *checkpoint.Job, err error) {
 			}
 			files.refusals, p.DirInode = append(files.refusals, confined...), cwd.Inode
 			p.Space, p.Directory, p.FDs = m.space, files.directory(pid), files.of(pid)
-			p.Personality, _ = procfs.Default.Personality(pid) // the process cannot end while it is frozen
+			p.Personality, _ = procfs.Default.Personality(pid)             // the process cannot end while it is frozen
+			score, _ := procfs.Default.Read(pid, "oom_score_adj")          // likewise
+			p.OOMScore, _ = strconv.Atoi(strings.TrimSpace(string(score))) // the kernel prints a number
+			if l := m.P.Leader(); l.Halted {
+				p.StopSignal = l.HaltedBy
+			}
 		}
 		job.Processes = append(job.Processes, p)
 	}
 	return job, refuse(files.finish()...)
+}
+
+func sharesTables(a, b int) bool {
+	descriptors, _ := kern.SameDescriptors(a, b) // false if b is in another PID namespace
+	directories, _ := kern.SameDirectories(a, b) // likewise
+	return descriptors || directories
 }
 
 func (s *saver) memberOf(pid int) *member {
@@ -87,7 +100,7 @@ func (s *saver) complete(job *checkpoint.Job, order []int, images []image.Proces
 	defer w.close()
 	for i, m := range s.members {
 		p, img := &job.Processes[slices.Index(order, m.P.PID)], &images[i]
-		if err := m.ask(p, img); err != nil {
+		if err := cmp.Or(m.addTimers(p, img), m.ask(p, img)); err != nil {
 			return err
 		}
 		if err := cmp.Or(w.addRights(job, p, m), m.addThreads(p)); err != nil {
@@ -98,6 +111,10 @@ func (s *saver) complete(job *checkpoint.Job, order []int, images []image.Proces
 			return err
 		}
 		s.addObjects(job, m.P.PID, img.Areas)
+		for _, a := range m.rings {
+			file := slices.IndexFunc(job.Files, func(f checkpoint.File) bool { return f.Kind == checkpoint.IOUring && f.Inode == a.Object.Inode })
+			p.RingAreas = append(p.RingAreas, checkpoint.RingArea{Range: a.Range, Offset: a.Offset, File: file})
+		}
 		inner := image.Family{Members: []image.Process{*img}}
 		inner.Renumber(procfs.NumbersOf(m.P.PID).Inner)
 		p.VDSO, p.Image = checkpoint.VDSO(v), checkpoint.Image{Process: &inner.Members[0]}
@@ -161,21 +178,26 @@ func (s *saver) addObjects(job *checkpoint.Job, pid int, as []image.Area) {
 				Use: checkpoint.Library, Path: checkpoint.Text(a.Name), Size: int64(s.sink.sizes[a.Object])})
 		}
 		o := &job.Objects[i]
-		if !a.Shared || a.Fixed() {
+		if !a.Shared {
 			continue
 		}
-		if o.Use = checkpoint.Shared; isUnnamed(a.Name) {
+		f, _ := kern.Cached(procfs.Default.MapFile(pid, a.Range)) // zero if the agent may not look
+		if o.Born = f.Born; a.Fixed() {
+			continue
+		}
+		if o.Use = checkpoint.Shared; isUnnamed(a.Name, f) {
 			o.Use = checkpoint.Memory
 		}
-		if f, err := kern.Cached(procfs.Default.MapFile(pid, a.Range)); err == nil && f.IsRegular() { // it may have grown since precopy
+		if f.IsRegular() { // it may have grown since precopy
 			o.Size = int64(f.Size)
 		}
 	}
 }
 
-// isUnnamed reports whether a restart makes a file again, instead of opening it by its name.
-func isUnnamed(name string) bool {
-	return strings.HasSuffix(name, " (deleted)") || eligible.IsScratch(name) || removedOnNFS.MatchString(name)
+// isUnnamed reports whether a restart makes a file again, instead of opening it by a name. A file that has lost
+// one name may have another.
+func isUnnamed(name string, f kern.FileFacts) bool {
+	return strings.HasSuffix(name, checkpoint.Deleted) && (f.Nlink == 0 || !f.IsRegular()) || (f.IsRegular() || f.Mode == 0) && (eligible.IsScratch(name) || removedOnNFS.MatchString(name))
 }
 
 // removedOnNFS matches the name that NFS gives to a removed file until its last close.
@@ -193,17 +215,19 @@ func (s *saver) sendUnnamed(job *checkpoint.Job, order []int, o checkpoint.Objec
 	return nil
 }
 
-// ask adds what only the process itself can query: its timers, and its CPU time on this node.
-func (m *member) ask(p *checkpoint.Process, img *image.Process) error {
-	const getSubreaper, self, children, thread = 37, 0, ^uint64(0), 1
-	g := m.P.Region
-	query := func(t *tracer.Thread, into any, nr uint64, arg uint64) error {
-		if _, err := t.MustBatch("a query", []stub.Call{tracer.NewCall(nr, arg, uint64(g.Addr(stub.ScratchOff)))}); err != nil {
-			return err
-		}
-		_, err := binary.Decode(g.Scratch(), binary.LittleEndian, into)
+// query makes t call nr with arg and the address of a result.
+func query[T [4]uint64 | int32 | syscall.Rusage](t *tracer.Thread, into *T, nr, arg uint64) error {
+	g := t.Proc.Region
+	if _, err := t.MustBatch("a query", []stub.Call{tracer.NewCall(nr, arg, uint64(g.Addr(stub.ScratchOff)))}); err != nil {
 		return err
 	}
+	_, err := binary.Decode(g.Scratch(), binary.LittleEndian, into)
+	return err
+}
+
+// ask adds what only the process itself can query, such as its CPU time on this node.
+func (m *member) ask(p *checkpoint.Process, img *image.Process) error {
+	const getSubreaper, self, children, thread = 37, 0, ^uint64(0), 1
 	used := func(t *tracer.Thread, who uint64, sum *image.Usage) error {
 		var r syscall.Rusage
 		err := query(t, &r, abi.SysGetrusage, who)
@@ -214,32 +238,10 @@ func (m *member) ask(p *checkpoint.Process, img *image.Process) error {
 	}
 	l := m.P.Leader()
 	var subreaper int32
-	err := cmp.Or(query(l, &p.Alarm, abi.SysGetitimer, 0), query(l, &subreaper, abi.SysPrctl, getSubreaper),
-		used(l, self, &img.Away), used(l, children, &p.Reaped))
+	err := cmp.Or(query(l, &subreaper, abi.SysPrctl, getSubreaper), used(l, self, &img.Away), used(l, children, &p.Reaped))
 	p.Subreaper = subreaper != 0
 	for i, t := range m.P.Held() {
 		err = cmp.Or(err, used(t, thread, &img.Threads[i].Away))
 	}
-	timers, _ := procfs.Default.Timers(m.P.PID) // a kernel without the file cannot restart anyway
-	slices.SortFunc(timers, func(a, b procfs.Timer) int { return a.ID - b.ID })
-	for _, t := range timers {
-		x := timerOf(t)
-		err = cmp.Or(err, query(l, &x.Left, syscall.SYS_TIMER_GETTIME, uint64(t.ID)))
-		p.Timers = append(p.Timers, x)
-	}
-	if err != nil {
-		return fmt.Errorf("read the timers of process %d: %w", m.P.PID, err)
-	}
-	return nil
-}
-
-func timerOf(t procfs.Timer) checkpoint.Timer {
-	const toThread = 4 // SIGEV_THREAD_ID
-	how, whom, _ := strings.Cut(t.Notify, "/")
-	x := checkpoint.Timer{ID: t.ID, Clock: t.Clock, Signal: t.Signal, Value: t.Value, Notify: max(0, slices.Index([]string{"signal", "none", "thread"}, how))}
-	if tid, ok := strings.CutPrefix(whom, "tid."); ok {
-		n, _ := strconv.Atoi(tid) // the kernel prints a number
-		x.Notify, x.Thread = x.Notify|toThread, id.HomePID(procfs.Default.Inner(n))
-	}
-	return x
+	return err
 }

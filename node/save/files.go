@@ -12,9 +12,9 @@ import (
 
 	"mosix/internal/image"
 	"mosix/internal/kern"
-	"mosix/internal/mem"
 	"mosix/internal/procfs"
 	"mosix/migrator/checkpoint"
+	"mosix/node/shelljob"
 )
 
 // mostUnnamed is the size of the largest open file without a name. The job stands still while it is read.
@@ -23,15 +23,19 @@ const mostUnnamed = 1 << 30
 // files describes the open files of a job. While the job runs, it only finds refusals.
 type files struct {
 	job      *checkpoint.Job
+	pids     []int
 	frozen   bool
-	outside  map[string]int   // see outsiders
-	streams  map[string][]int // for each pipe or socket that is a standard output: 1, 2 or both
+	outside  *outside
+	terminal shelljob.Terminal
+	streams  map[string][]int // for each link of a standard output: 1, 2 or both
+	repeated []string         // those that the user gives to mosixctl, and so again to a restart
 	refusals image.Refusals
 
-	seen    map[string][]holder // for each link: a descriptor of each of its open file descriptions
-	pipes   map[string]*pipe
-	sockets []socket
-	changed int64 // the latest mtime of a file that the job may rewrite
+	seen      map[string][]holder // for each link: a descriptor of each of its open file descriptions
+	pipes     []pipe
+	pipeIndex map[image.Object]int
+	sockets   []socket
+	changed   int64 // the latest mtime of a file that the job may rewrite
 }
 
 // holder is a descriptor of a process.
@@ -73,14 +77,23 @@ func (h holder) with(do func(*os.File) error) error {
 	return do(f)
 }
 
-// newFiles returns the files for the processes pids, of which the first is the root.
-func newFiles(o Options, job *checkpoint.Job, pids []int, outside map[string]int, frozen bool) *files {
-	f := &files{job: job, frozen: frozen, outside: outside, streams: map[string][]int{}, seen: map[string][]holder{}, pipes: map[string]*pipe{}}
+func (h holder) withNumber(do func(fd int) error) error {
+	return h.with(func(f *os.File) error { return kern.WithNumber(f, do) })
+}
+
+// newFiles returns the files for the processes pids, of which the first is a root.
+func newFiles(o Options, job *checkpoint.Job, pids []int, outside *outside, frozen bool) *files {
+	f := &files{job: job, pids: pids, frozen: frozen, outside: outside, terminal: shelljob.TerminalOf(outside.roots),
+		streams: map[string][]int{}, seen: map[string][]holder{}, pipeIndex: map[image.Object]int{}}
 	root, _ := procfs.Default.Stat(pids[0])
-	for _, pid := range []int{pids[0], root.PPID, o.Client} { // a shell may have redirected its own output for a while
+	parent, _ := procfs.Default.Stat(root.PPID) // zero in another namespace
+	supervised := parent.Comm == "mosixctl" || restartParent(pids[0]) != 0
+	for _, pid := range append(slices.Clone(outside.roots), root.PPID, o.Client) { // a shell may have redirected its own output for a while
 		for n := 1; n <= 2; n++ {
 			if link, err := procfs.Default.Link(pid, "fd", strconv.Itoa(n)); err == nil {
-				f.streams[link] = append(f.streams[link], n)
+				if f.streams[link] = append(f.streams[link], n); supervised || pid == o.Client {
+					f.repeated = append(f.repeated, link)
+				}
 			}
 		}
 	}
@@ -120,17 +133,18 @@ func (f *files) of(pid int) (out []checkpoint.FD) {
 			continue
 		}
 		x := checkpoint.FD{N: fd.N, File: len(f.job.Files), CloseOnExec: info.Flags&syscall.O_CLOEXEC != 0}
-		file := checkpoint.File{Flags: int(info.Flags) &^ syscall.O_CLOEXEC, Pos: int64(info.Pos)}
+		h.file = x.File
+		o := &opening{h, facts, info, checkpoint.File{Flags: int(info.Flags) &^ syscall.O_CLOEXEC, Pos: int64(info.Pos)}}
 		same := slices.IndexFunc(f.seen[fd.Link], func(o holder) bool { return kern.SameOpenFile(o.pid, o.N, pid, fd.N) })
-		if n, ok := f.stream(h, facts, info); ok {
-			f.job.Files = append(f.job.Files, checkpoint.File{Kind: checkpoint.Standard, Ref: n})
+		if n, ok := f.stream(o); ok {
+			f.checkFlags(o, ^syscall.O_ASYNC)
+			f.job.Files = append(f.job.Files, checkpoint.File{Kind: checkpoint.Standard, Ref: n, Flags: o.File.Flags & syscall.O_NONBLOCK})
 		} else if same >= 0 {
 			x.File = f.seen[fd.Link][same].file
 		} else {
-			h.file, file.Value = x.File, cmp.Or(info.SigMask, info.Count)
 			f.seen[fd.Link] = append(f.seen[fd.Link], h)
-			f.classify(h, &file, facts, info.FDState)
-			f.job.Files, x.Watches = append(f.job.Files, file), f.watches(h, info.FDState)
+			f.add(o)
+			f.job.Files, x.Watches, x.Owner = append(f.job.Files, o.File), f.watches(h, info.FDState), f.signalOwner(o)
 		}
 		for _, l := range info.Locks {
 			if x.Locks = append(x.Locks, checkpoint.Lock(l)); l.Kind == "LEASE" {
@@ -142,97 +156,42 @@ func (f *files) of(pid int) (out []checkpoint.FD) {
 	return out
 }
 
-// stream reports whether a restart gives the job one of its own standard streams for h, and which one. That
-// holds for terminals, and for output to a process outside of the job.
-func (f *files) stream(h holder, facts kern.FileFacts, info procfs.FDInfo) (n int, ok bool) {
-	outputs := f.streams[h.Link]
+// stream reports whether a restart gives the job one of its own standard streams for o, and which one. That
+// holds for its terminal, and for output to a process outside of the job.
+func (f *files) stream(o *opening) (n int, ok bool) {
+	outputs, other := f.streams[o.Link], f.outside.of(o.facts)
 	switch {
-	case facts.IsTerminal() && h.N <= 2:
-		return h.N, true
-	case facts.IsTerminal() && info.Readable():
-		return 0, true
-	case facts.IsTerminal():
-		return 2, true
-	case len(outputs) == 0 || h.N == 0 || !info.Writable():
+	case o.facts.IsTerminal():
+		if n, ok = f.terminal.Stream(o.pid, o.N); ok && f.frozen && f.job.Terminal == nil {
+			f.addTerminal(o.holder)
+		}
+		return n, ok
+	case len(outputs) == 0 || o.N == 0 || !o.info.Writable():
 		return 0, false
-	case !strings.HasPrefix(h.Link, "socket:") && f.outside[h.Link] == 0:
+	case strings.HasPrefix(o.Link, "socket:"):
+	case other.pid == 0 || !strings.HasPrefix(o.Link, "pipe:") && !isUnnamed(o.Link, o.facts):
 		return 0, false
+	case other.filter != 0 && !slices.Contains(f.repeated, o.Link):
+		f.refuse(OpenPipe, "Another program reads its output, and would miss the rest; save that one, or give the job a file with mosixctl redirect.",
+			"%v, which process %d reads", o.holder, other.filter)
 	}
-	if slices.Contains(outputs, h.N) {
-		return h.N, true
+	if slices.Contains(outputs, o.N) {
+		return o.N, true
 	}
 	return outputs[0], true
 }
 
-// classify fills in the kind of a file, or refuses it.
-func (f *files) classify(h holder, file *checkpoint.File, facts kern.FileFacts, state procfs.FDState) {
-	kind := facts.Mode & syscall.S_IFMT
-	named := func(k checkpoint.Kind) { file.Kind, file.Path, file.Inode = k, checkpoint.Text(h.Link), facts.Inode }
-	owner := &checkpoint.Owner{UID: facts.UID, GID: facts.GID, Mode: facts.Mode &^ syscall.S_IFMT}
-	ofProcess := strings.HasPrefix(h.Link, "/proc/") && strings.ContainsAny(h.Link[6:7], "0123456789")
-	switch {
-	case strings.HasPrefix(h.Link, "pipe:"):
-		file.Kind, file.Ref, file.Owner = checkpoint.PipeEnd, f.addPipe(h, file), owner
-	case strings.HasPrefix(h.Link, "socket:"):
-		file.Kind, file.Ref = checkpoint.SocketEnd, f.addSocket(h, facts.Inode)
-	case h.Link == "anon_inode:[eventfd]":
-		if file.Kind = checkpoint.EventFD; state.Semaphore {
-			file.Ref = 1
-		}
-	case h.Link == "anon_inode:[signalfd]":
-		file.Kind = checkpoint.SignalFD
-	case h.Link == "anon_inode:[eventpoll]":
-		file.Kind = checkpoint.Epoll
-	case ofProcess || !strings.HasPrefix(h.Link, "/"):
-		f.refuse(Descriptor, "It has a descriptor of a kind that a restart cannot open again.", "%v", h)
-	case kind == syscall.S_IFCHR && facts.RdevMajor == 1 && slices.Contains([]uint32{3, 5, 7, 8, 9}, facts.RdevMinor), // null, zero, full, random
-		kind == syscall.S_IFREG && (strings.HasPrefix(h.Link, "/proc/") || strings.HasPrefix(h.Link, "/sys/")):
-		named(checkpoint.Special)
-	case kind == syscall.S_IFDIR && facts.Nlink > 0:
-		named(checkpoint.Directory)
-	case kind == syscall.S_IFREG && isUnnamed(h.Link):
-		file.Kind, file.Ref, file.Owner = checkpoint.Unnamed, f.addUnnamed(h, facts), owner
-	case kind == syscall.S_IFREG:
-		named(checkpoint.Regular)
-		if file.Size, file.Mtime = int64(facts.Size), facts.Mtime; file.Writes() && !file.Appends() {
-			f.changed = max(f.changed, facts.Mtime)
-		}
-	default:
-		f.refuse(Descriptor, "It has a device, a FIFO or a removed directory open, which a restart cannot open again.", "%v", h)
+// addTerminal saves the modes of the terminal h if its process is in the foreground. Otherwise they are the shell's.
+func (f *files) addTerminal(h holder) {
+	if st, _ := procfs.Default.Stat(h.pid); st.Foreground == st.Group { // a frozen process exists
+		_ = h.with(func(terminal *os.File) error { // fails if it has hung up
+			modes, err := kern.TerminalModes(terminal)
+			if err == nil {
+				f.job.Terminal = &checkpoint.Terminal{Modes: *modes, Foreground: slices.Index(f.pids, h.pid)}
+			}
+			return err
+		})
 	}
-}
-
-// addUnnamed returns the index of the object of an open file without a name.
-func (f *files) addUnnamed(h holder, facts kern.FileFacts) int {
-	if facts.Size > mostUnnamed {
-		f.refuse(Size, "It has a removed file of more than 1 GiB open.", "%v", h)
-	}
-	object := image.ObjectOf(facts.DevMajor, facts.DevMinor, facts.Inode, false)
-	as, _, _ := procfs.Default.Areas(h.pid, "maps", mem.Range{})
-	if i := slices.IndexFunc(as, func(a image.Area) bool { return a.Object.Inode == facts.Inode && a.Name == h.Link }); i >= 0 {
-		object = as[i].Object // on btrfs and overlayfs, maps shows another device than stat
-	}
-	if i := slices.IndexFunc(f.job.Objects, func(o checkpoint.Object) bool { return o.ID() == object }); i >= 0 {
-		return i
-	}
-	o := checkpoint.Object{Dev: object.Dev, Inode: object.Inode, Use: checkpoint.Memory, Path: checkpoint.Text(h.Link), Size: int64(facts.Size)}
-	if f.frozen && strings.HasPrefix(h.Link, "/memfd:") {
-		f.failed(h, h.seals(&o))
-	}
-	f.job.Objects = append(f.job.Objects, o)
-	return len(f.job.Objects) - 1
-}
-
-// seals sets o.Seals. It opens the memfd again, because h may have O_PATH.
-func (h holder) seals(o *checkpoint.Object) error {
-	file, err := os.Open(h.path())
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	seals, err := kern.Fcntl(int(file.Fd()), kern.GetSeals, 0)
-	o.Seals = &seals
-	return err
 }
 
 // watches returns the entries of an epoll instance. The process must still have each descriptor.

@@ -33,6 +33,7 @@ type member struct {
 	view   snapshot.Adviser
 	owner  uint32 // of its files in /proc, when its rights were checked
 	frozen bool
+	rings  []image.Area // set by Capture; their content is in Job.Rings
 }
 
 var errReplaced = errors.New("it has executed another program, or changed its rights; try again")
@@ -45,9 +46,6 @@ func (s *saver) add(p id.Process) (*member, error) {
 	}
 	s.spaces++
 	m := &member{Holder: h, s: s, id: p, space: s.spaces}
-	own, _ := procfs.Default.ClockOffsets(os.Getpid()) // zero without time namespaces
-	its, _ := procfs.Default.ClockOffsets(h.P.PID)
-	h.Clocks = procfs.ClockOffsets{Monotonic: its.Monotonic - own.Monotonic, Boottime: its.Boottime - own.Boottime}
 	m.owner, _, err = procfs.Default.Owner(h.P.PID)
 	if err = cmp.Or(err, m.checkRights()); err == nil {
 		m.copy, err = s.copier.Add(m, h.P, true)
@@ -150,7 +148,7 @@ func (m *member) Areas() ([]image.Area, error) {
 	if err != nil {
 		return nil, err
 	}
-	as = m.view.Advise(as, m.P.PID, mem.Range{}, false, true)
+	as = slices.DeleteFunc(m.view.Advise(as, m.P.PID, mem.Range{}, false, true), image.Area.IsRing)
 	return as, refuse(judgeAreas(m.P.PID, as)...)
 }
 
@@ -162,17 +160,14 @@ func (m *member) Capture() (image.Process, error) {
 	}
 	img.Stopped = m.P.Leader().Halted
 	img.Areas = m.view.Advise(img.Areas, m.P.PID, m.P.Region.Range(), true, true)
+	m.rings = slices.DeleteFunc(slices.Clone(img.Areas), func(a image.Area) bool { return !a.IsRing() })
+	img.Areas = slices.DeleteFunc(img.Areas, image.Area.IsRing)
 	m.s.Used(m.id, &img)
 	for i := range img.Threads {
-		th := &img.Threads[i]
-		if th.CPUs = kern.Pinned(int(th.TID)); th.Until != 0 {
-			th.Until += int64(m.Clocks.Monotonic)
-		}
+		img.Threads[i].CPUs = kern.Pinned(int(img.Threads[i].TID))
 	}
-	if err := freeze.AllPending(m.P, &img); err != nil {
-		return img, err
-	}
-	return img, cmp.Or(doomed(m.P.PID, &img), refuse(judgeAreas(m.P.PID, img.Areas)...), m.view.Check())
+	m.ShiftDeadlines(&img)
+	return img, cmp.Or(refuse(judgeAreas(m.P.PID, img.Areas)...), m.view.Check())
 }
 
 // doomed returns an error if a signal waits that ends the process as soon as it runs. Such a

@@ -50,7 +50,7 @@ func (w *witnesses) find(uid, gid uint32) (int, error) {
 		return 0, err
 	}
 	defer program.Close()
-	pid, end, err := kern.StartHeld(program, w.root, uid, gid)
+	pid, end, err := kern.StartHeld(program, w.roots[0], uid, gid)
 	if err == nil {
 		w.ends = append(w.ends, end)
 	}

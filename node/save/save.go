@@ -1,4 +1,4 @@
-// Package save is the agent's part of a checkpoint: it copies a process and its descendants into a
+// Package save is the agent's part of a checkpoint: it copies a job of the shell into a
 // checkpoint.Stream. Its one invariant: the stream gets only memory that the asker could read with a debugger.
 package save
 
@@ -23,6 +23,7 @@ import (
 	"mosix/migrator/eligible"
 	"mosix/migrator/snapshot"
 	"mosix/node/ferry"
+	"mosix/node/shelljob"
 )
 
 // Fault points, in the order in which a checkpoint passes them.
@@ -41,6 +42,8 @@ type Options struct {
 	Groups *cgroup.Scope
 	Asker  eligible.Asker
 	Client int // the PID of the asker's mosixctl; 0: it is on another node
+	// Copies says that the asker copies the files that the job rewrites, if the agent keeps the job frozen for that.
+	Copies bool
 
 	IsAway func(id.Process) bool
 	// Keep brings a process home, and keeps the balancer from it until release is called.
@@ -59,12 +62,12 @@ const (
 // saver takes one checkpoint.
 type saver struct {
 	Options
-	root     int
+	roots    []int // see shelljob.Roots
 	sink     *sink
 	copier   snapshot.Copier
 	members  []*member // after the freeze: each comes after its parent
 	spaces   int       // how many members there have been
-	outside  map[string]int
+	outside  *outside
 	site     *site // set by describe
 	releases map[id.Process]func()
 }
@@ -72,7 +75,7 @@ type saver struct {
 // Save sends the job of process root. With stop, it kills the job when the other end has stored it. Otherwise,
 // and after an error, the job runs on.
 func Save(o Options, root id.Process, stop bool, conn io.ReadWriter) error {
-	s := &saver{Options: o, root: int(root.PID), sink: newSink(conn), releases: map[id.Process]func(){}}
+	s := &saver{Options: o, sink: newSink(conn), releases: map[id.Process]func(){}}
 	defer func() {
 		for _, release := range s.releases {
 			release()
@@ -101,20 +104,21 @@ func refuse(rs ...image.Refusal) error {
 // gather checks the job, and brings it home. A process that was away is checked again.
 func (s *saver) gather(root id.Process) error {
 	// Wait for another checkpoint of the job. check would refuse its userfaultfd and its tracer.
-	if denied, err := eligible.Rights(procfs.Default, s.root, s.Asker); err == nil && len(denied) == 0 && !s.IsAway(root) {
+	if denied, err := eligible.Rights(procfs.Default, int(root.PID), s.Asker); err == nil && len(denied) == 0 && !s.IsAway(root) {
 		if err := s.keep(root); err != nil {
 			return err
 		}
 	}
 	for again := true; again; {
-		rs, outside, err := check(s.Options, s.root)
+		s.roots = shelljob.Roots(int(root.PID), s.Client)
+		rs, outside, err := check(s.Options, s.roots)
 		if s.outside, again = outside, false; err != nil || len(rs) > 0 {
 			return errors.Join(err, refuse(rs...))
 		}
-		for _, pid := range procfs.Default.Tree(s.root) {
+		for _, pid := range shelljob.Processes(s.roots) {
 			if p, st, err := s.identify(pid); err == nil && st.State != 'Z' && s.releases[p] == nil {
 				again = again || s.IsAway(p)
-				if err := s.keep(p); err != nil {
+				if err := s.keep(p); err != nil && !isEnding(pid) {
 					return err
 				}
 			}
@@ -156,17 +160,19 @@ func (s *saver) run(stop bool) (err error) {
 	began := time.Now()
 	s.sink.hold()
 	job, err := s.cut()
-	if err == nil && !stop {
-		err = s.release()
-	}
 	if err != nil {
 		return err
 	}
+	if job.Held = stop || s.Copies && len(job.Rewritten(false)) > 0; !job.Held {
+		if err := s.release(); err != nil {
+			return err
+		}
+	}
 	job.FrozenMS = float64(time.Since(began).Microseconds()) / 1000
-	if err := errors.Join(s.sink.flush(), s.sink.Job(job), atSent.Hit()); err != nil || !stop {
+	if err := errors.Join(s.sink.flush(), s.sink.Job(job), atSent.Hit()); err != nil || !job.Held {
 		return err
 	}
-	if err := s.sink.AwaitDone(new(bool)); err != nil {
+	if err := s.sink.AwaitDone(new(bool)); err != nil || !stop {
 		return err
 	}
 	s.kill()
@@ -175,7 +181,7 @@ func (s *saver) run(stop bool) (err error) {
 
 // precopy sends memory while the job runs. It leaves a member that causes any trouble to the cut.
 func (s *saver) precopy() error {
-	for _, pid := range procfs.Default.Tree(s.root) {
+	for _, pid := range shelljob.Processes(s.roots) {
 		p, st, err := s.identify(pid)
 		if err != nil || sharesSpace(pid, st.PPID) || s.releases[p] == nil {
 			continue
@@ -240,7 +246,7 @@ func (s *saver) cut() (*checkpoint.Job, error) {
 
 // freeze stops each process before it looks for its children. It returns the PIDs, including zombies.
 func (s *saver) freeze() (order []int, err error) {
-	order = []int{s.root}
+	order = slices.Clone(s.roots)
 	for i := 0; i < len(order); i++ {
 		pid := order[i]
 		if len(order) > checkpoint.MaxProcesses {
@@ -252,7 +258,7 @@ func (s *saver) freeze() (order []int, err error) {
 			order = append(order, procfs.Default.AllChildren(pid)...)
 		case i == 0 || !hasEnded(pid):
 			return nil, err
-		case !exists(pid):
+		case !exists(pid) || slices.Contains(s.roots, pid): // its shell reaps an ended command
 			order, i = slices.Delete(order, i, i+1), i-1
 		}
 	}

@@ -17,6 +17,7 @@ import (
 // addThreads fills in p.Threads. It refuses a thread that has called unshare(2) for its directory or its descriptors.
 func (m *member) addThreads(p *checkpoint.Process) error {
 	const getSpeculation, perThread, disabled = 52, 1, 4 | 8
+	at := uint64(m.P.Region.Addr(stub.ScratchOff))
 	for _, t := range m.P.Held() {
 		directories, err := kern.SameDirectories(m.P.PID, t.TID)
 		descriptors, err2 := kern.SameDescriptors(m.P.PID, t.TID)
@@ -27,7 +28,7 @@ func (m *member) addThreads(p *checkpoint.Process) error {
 				Evidence: fmt.Sprintf("thread %d of process %d", t.TID, m.P.PID)})
 		}
 		out, err := t.Batch([]stub.Call{tracer.NewCall(abi.SysPrctl, getSpeculation, 0), tracer.NewCall(abi.SysPrctl, getSpeculation, 1),
-			tracer.NewCall(abi.SysPrctl, syscall.PR_GET_PDEATHSIG, uint64(m.P.Region.Addr(stub.ScratchOff)))})
+			tracer.NewCall(abi.SysPrctl, syscall.PR_GET_PDEATHSIG, at), tracer.NewCall(syscall.SYS_GET_MEMPOLICY, at+4, at+8, 65)})
 		if err != nil {
 			return err
 		} else if out[2] < 0 {
@@ -35,6 +36,9 @@ func (m *member) addThreads(p *checkpoint.Process) error {
 		}
 		priority := kern.PriorityOf(t.TID)
 		th := checkpoint.Thread{Nice: priority.Nice, Policy: priority.Policy, IO: priority.IO, DeathSignal: binary.LittleEndian.Uint32(m.P.Region.Scratch())}
+		if b := m.P.Region.Scratch(); out[3] == 0 { // it fails without NUMA
+			th.MemoryPolicy, th.Nodes = binary.LittleEndian.Uint32(b[4:]), binary.LittleEndian.Uint64(b[8:])
+		}
 		for i := range th.Speculation {
 			if out[i] > 0 && out[i]&perThread != 0 {
 				th.Speculation[i] = uint32(out[i] & disabled)

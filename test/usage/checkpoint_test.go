@@ -91,7 +91,7 @@ func (l login) kill(pid string) {
 func (l login) detach(pid string) string {
 	l.t.Helper()
 	var r jobs.Restarted
-	check(l.t, json.Unmarshal([]byte(l.run("mosixctl restart --detach --json saved")), &r))
+	check(l.t, json.Unmarshal([]byte(l.run("mosixctl restart --detach --json saved 2>said || cat said")), &r))
 	if fmt.Sprint(r.InnerPID) != pid {
 		l.t.Fatalf("process %s continues as %+v", pid, r)
 	}
@@ -236,12 +236,15 @@ func TestRestart(t *testing.T) {
 		next.press("\x03", `(?s)\^C.*\$ *(\n|$)`)
 		next.press("echo status $?\r", "status 130")
 	})
-	for _, golden := range []string{"golden", "golden2"} {
+	for _, golden := range []string{"golden", "golden2", "golden3"} {
 		scene(golden, func(u login) {
 			check(u.t, os.CopyFS(u.path("saved"), os.DirFS(source(u.t, "migrator/checkpoint/testdata/"+golden))))
 			u.forge(func(m *checkpoint.Manifest) { m.CPU = eligible.LocalCPU() }) // its program uses no special instruction
 			u.root().run("chown -R user1 saved")
 			u.expect("printf 'before\\n' >out; touch go; mosixctl restart --map /home/user1/golden=. saved || echo $?; cat out", 0, notices+`42\nbefore\nafter$`)
+			if golden == "golden3" {
+				u.expect("test -p fifo -a -S socket; tail -c 3 copy", 0, `^ELF$`)
+			}
 		})
 	}
 }
@@ -249,11 +252,11 @@ func TestRestart(t *testing.T) {
 func TestCheckpointFails(t *testing.T) {
 	scene := savingLab(t, lab.Options{Name: "unsaved", Nodes: 1}, "state")
 	scene("refused", func(u login) {
-		pid := u.run(`mkfifo fifo; sleep 600 2>&- | bash -c 'exec 3<>/dev/udp/127.0.0.1/9 4<>fifo 5</proc/self/stat; : >ready; sleep 600; :' >out 2>&1 &
-			until [ -e ready ]; do sleep 0.02; done; echo $!`)
-		const all = `(?s)a FIFO.*fd 4.*cannot open again.*fd 5.*a pipe to a process.*fd 0.*a socket.*fd 3`
+		pid := u.run(`exec 2>/dev/null; sleep 600 | { bash -c 'exec 4<>/dev/ptmx 5</proc/self/stat; echo $$ >ready; sleep 600; :'; :; } >out &
+			until [ -s ready ]; do sleep 0.02; done; cat ready`)
+		const all = `(?s)cannot open again.*fd 4.*ptmx.*fd 5.*a pipe to a process.*fd 0`
 		u.expect("mosixctl checkpoint --stop "+pid+" saved", 3, all)
-		u.expect("mosixctl explain "+pid, 0, `checkpoint no: 4 reasons(?s).*`+all)
+		u.expect("mosixctl explain "+pid, 0, `checkpoint no: 2 reasons(?s).*`+all)
 		u.expect("mosixctl restart saved", 125, `^mosixctl: there is no checkpoint in saved$`)
 		u.expect("mosixctl checkpoint "+pid+" .", 1, `has other files than checkpoints`)
 		u.expect("mosixctl checkpoint $$ saved; :", 3, `give the command from another shell`)
@@ -280,7 +283,7 @@ func TestCheckpointFails(t *testing.T) {
 			"truncate -s 5000 saved/1.manifest":             `cut short`,
 			"rm saved/1.pages":                              `1.pages is missing`,
 			"cp /bin/sh saved/1.manifest":                   `not a manifest of mosix`,
-			"sed -i '1s/point 2/point 3/' saved/1.manifest": `format 3: a newer mosix`,
+			"sed -i '1s/point 3/point 4/' saved/1.manifest": `format 4: a newer mosix`,
 			"truncate -s 100G saved/1.manifest":             `the limit is`,
 			"rm saved/1.manifest; mkfifo saved/1.manifest":  `not a regular file`,
 			"ln -sf /etc/passwd saved/1.pages":              `escapes`,
@@ -291,7 +294,7 @@ func TestCheckpointFails(t *testing.T) {
 		u.root().expect("mosixctl restart whole", 125, `belongs to the user with UID`)
 		u.root().expect("cp -r whole roots; mosixctl restart roots", 125, `would run as root`)
 		u.expect("mosixctl checkpoint "+u.sleeper("other")+" whole", 1, `checkpoint of another job`)
-		u.expect("mosixctl restart whole || echo $?; "+twenty, 0, notices+`5$`)
+		u.expect("mosixctl restart --force whole || echo $?; "+twenty, 0, notices+`5$`)
 	})
 	scene("crafted", func(u login) {
 		u.root().run("umask 077; echo secret >/tmp/secret")
@@ -389,18 +392,25 @@ func TestRunWithCheckpoints(t *testing.T) {
 		u.expect("mosixctl run --checkpoint 100ms --dir saved -- state remap </dev/null", 0, `^remapped$`)
 	})
 	scene("refused", func(u login) {
-		const run = `mosixctl run --checkpoint 100ms --dir saved -- sh -c ': >ready; until [ -e go ]; do sleep 0.05; done'`
+		const run = `mosixctl run --checkpoint 1h --dir saved -- sh -c ': >ready; until [ -e go ]; do sleep 0.05; done'`
 		u.begin("{ until [ -e go ]; do sleep 0.05; done | " + run + "; }")
 		u.await("cat out", `no checkpoint: `)
 		u.run("touch go")
 	})
 	scene("interrupted", func(u login) {
 		const run = `mosixctl run --checkpoint 200ms --dir saved -- sh -c 'trap "exit 1" TERM; : >ready; until [ -e go ]; do sleep 0.05; done; echo done'`
-		pid := u.begin(run)
+		pid := u.begin("setsid " + run)
 		twoMore(u, "saved")
-		u.run("kill " + pid)
+		u.run("kill -TERM -" + pid)
 		u.awaitEnd(pid)
 		u.expect("touch go; "+run+" </dev/null >>out; cat out", 0, notices+`done$`)
+	})
+	scene("terminated", func(u login) {
+		const run = "mosixctl run --checkpoint 1h --dir saved -- " + counter
+		pid := u.begin("touch stop5; " + run)
+		u.run("kill " + pid)
+		u.awaitEnd(pid)
+		u.expect("touch go5; "+run+" </dev/null >>out || echo $?; "+twenty, 0, notices+`5$`)
 	})
 	scene("queue", func(u login) {
 		const run = `mosixctl run -j 2 --joblog log --resume --checkpoint 200ms --dir saved 'echo {} >>begun; echo a{}; : >ready{}; until [ {} = 1 -o -e go ]; do sleep 0.05; done; echo b{}' ::: 1 2 3`
@@ -448,6 +458,12 @@ func TestRehome(t *testing.T) {
 			loser.expect("wc -l <out", 0, `^5$`)
 		})
 	}
+	scene("with-its-output", func(u login) {
+		there := u.copyTo(u.on("n2"))
+		said := u.run("mosixctl rehome " + u.begin("touch stop5; "+counter) + " n2")
+		there.await(regexp.MustCompile(`mosixctl checkpoints \S+$`).FindString(said), `\n +1 .*\nThe job has finished with status 5`)
+		there.run(twenty)
+	})
 	scene("for-good", func(u login) {
 		pid := u.begin("state")
 		there := u.copyTo(u.on("n2"))

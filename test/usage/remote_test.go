@@ -65,7 +65,7 @@ func TestJobsOfTheShell(t *testing.T) {
 	shell.press("sleep 1002 | sleep 1003 & mosixctl lock %1\r", `only your shell knows`)
 	shell.press(". profile.sh; mosixctl migrate %2 n2; mosixctl ps --on n2\r", `COMMAND *\n.*sleep 1002 *\n.*sleep 1003`)
 	shell.press("mosixctl lock %7; echo status $?\r", `(?s)no such job.*status 2`)
-	shell.press("mosixctl checkpoint %2 saved\r", `2 processes without a common parent`)
+	shell.press("mosixctl checkpoint %2 saved\r", `Saved 2 processes`)
 	for name, line := range map[string]string{"bash": "bash --norc", "zsh": "zsh -f"} {
 		t.Run(name, func(t *testing.T) {
 			need(t, name)

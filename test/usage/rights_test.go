@@ -49,7 +49,7 @@ func TestRestartGivesNoRights(t *testing.T) {
 		stop(u, "rights drop")
 		u.expect("mosixctl restart saved; cat out", 0, notices+`same$`)
 		u.run("chown -R user1 saved")
-		u.su("user1").expect("mosixctl restart saved", 125, `one user for the processes of several`)
+		u.su("user1").expect("mosixctl restart --version 1 saved", 125, `one user for the processes of several`)
 	})
 	scene("user-namespace", func(u login) {
 		u.root().run("touch out; chown user1 out")
@@ -86,7 +86,7 @@ func TestRestartGivesNoRights(t *testing.T) {
 		stop(u, `sh -c '"$@"; grep ^CapEff /proc/$$/status' - `+nobody+report)
 		u.forge(asFormat1)
 		u.expect("mosixctl restart saved; cat out", 0, `(?s)--my-rights.*Uid:( 65534){4} Groups: CapEff: 0+ NoNewPrivs: 1\nCapEff:\t0+$`)
-		u.expect("mosixctl restart --my-rights saved; cat out", 0, `Uid:( 65534){4} Groups: CapEff: 0+ NoNewPrivs: 1\nCapEff:\t0*[1-9a-f]`)
+		u.expect("mosixctl restart --version 1 --my-rights saved; cat out", 0, `Uid:( 65534){4} Groups: CapEff: 0+ NoNewPrivs: 1\nCapEff:\t0*[1-9a-f]`)
 	})
 	scene("replaced-paths", func(u login) {
 		u = asRoot(u)

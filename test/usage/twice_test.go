@@ -37,7 +37,7 @@ func TestRestartDrawsNewRandomBytes(t *testing.T) {
 					}
 				})
 			}
-			const restart = "mosixctl restart saved 2>&-; cat out"
+			const restart = "mosixctl restart --version 1 saved 2>&-; cat out"
 			if first := u.expect(restart, 0, want); first == u.expect(restart, 0, want) {
 				u.t.Errorf("two restarts print %s", first)
 			}

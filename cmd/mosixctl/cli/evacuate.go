@@ -101,7 +101,7 @@ func (a *app) printEvacuation(st api.OwnerState) error {
 		if err := a.printProcesses(api.Processes{Processes: st.Jobs}, psOptions{}); err != nil {
 			return err
 		}
-		fmt.Fprintf(a.Out, "On %s, their users can keep them with: mosixctl rehome PID NODE, or mosixctl checkpoint --stop PID DIR\n", st.Node)
+		fmt.Fprintf(a.Out, "On %s, their users can keep them with: mosixctl checkpoint --stop PID DIR\n", st.Node)
 	}
 	_, err := fmt.Fprintf(a.Out, "%s takes no guests and keeps its processes until: sudo %s\n", st.Node, a.unblockLine())
 	return err

@@ -16,10 +16,11 @@ import (
 )
 
 const savingHelp = `With --checkpoint TIME --dir DIR, mosixctl stays as the parent of the command, and saves it in DIR at
-that interval (see mosixctl checkpoint), and before a shutdown if logind grants it a delay. The same
-command line continues it from its last checkpoint; append to its output with >>, because > empties
-the file. Once the command has finished, that line only returns its status. In a queue, each job has a
-directory in DIR, and --resume continues the unfinished ones.`
+that interval (see mosixctl checkpoint). It saves and ends the command before a shutdown if logind
+grants it a delay, and if mosixctl alone gets SIGTERM. The same command line continues it from its last
+checkpoint; append to its output with >>, because > empties the file. Once the command has finished,
+that line only returns its status. In a queue, each job has a directory in DIR, and --resume continues
+the unfinished ones.`
 
 // savingOptions has the flags with which mosixctl run saves its command.
 type savingOptions struct {

@@ -7,12 +7,14 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
+	"time"
 
 	"mosix/internal/image"
 	"mosix/internal/kern"
-	"mosix/internal/procfs"
 	"mosix/migrator/checkpoint"
 )
 
@@ -27,25 +29,36 @@ const (
 type files struct {
 	Options
 	opener
-	grant    *grant
-	r        *checkpoint.Reader
-	running  int // the PID of an earlier instance of the job that still runs, or 0
-	refusals image.Refusals
+	grant     *grant
+	r         *checkpoint.Reader
+	running   int // the PID of an earlier instance of the job that still runs, or 0
+	record    checkpoint.Record
+	ended     time.Time // see checkpoint.Dir.Ended
+	rehearsal bool
+	refusals  image.Refusals
 
 	opened   []int         // a descriptor for each of Job.Files
 	objects  []int         // a descriptor for each of Job.Objects
 	readOnly []int         // likewise, for mappings that mprotect must not make writable
 	dirs     []os.FileInfo // the working directory of each of Job.Processes
-	pipes    [][2]int
+	pipes    []int         // open only during open
 	sockets  []int
 	all      []int
-	longer   []grown
+	unopened []*checkpoint.File // a rehearsal could not open them without a chmod
+
+	rewinds []rewind
+	crowded []checkpoint.Text // outputs that keep the bytes of other programs
+	undo    []func() error    // for a job that does not start
 }
 
-// grown is a file that is longer than at the checkpoint.
-type grown struct {
-	*checkpoint.File
-	fd int
+func newFiles(r *checkpoint.Reader, o Options) (*files, error) {
+	g, err := newGrant(&r.Job, o)
+	if err != nil {
+		return nil, err
+	}
+	// In root's session, the job of a user could type into root's terminal with TIOCSTI.
+	o.Detach = o.Detach || g.isRoot() && g.firstUID() != 0
+	return &files{Options: o, opener: newOpener(g), grant: g, r: r}, nil
 }
 
 // own makes close close fd, and passes its arguments on.
@@ -57,9 +70,17 @@ func (f *files) own(fd int, err error) (int, error) {
 }
 
 func (f *files) close() {
-	for _, fd := range f.all {
+	closeAll(&f.all)
+	for _, undo := range f.undo {
+		_ = undo() // the next restart accepts a file that stays
+	}
+}
+
+func closeAll(fds *[]int) {
+	for _, fd := range *fds {
 		syscall.Close(fd)
 	}
+	*fds = nil
 }
 
 func (f *files) refuse(what, why string, args ...any) {
@@ -77,8 +98,16 @@ func (f *files) refuseMissing(path string, err error) {
 
 func (f *files) refuseChanged(path, how string) {
 	if !f.Force {
-		f.refuse(fileChanged, "%s %s; --force continues with the file as it is.", path, how)
+		f.refuse(fileChanged, "%s %s; %s.", path, how, f.remedy("--force continues with the file as it is"))
 	}
+}
+
+// remedy returns what the user can do about a changed file. rehome has no --force.
+func (f *files) remedy(forced string) string {
+	if f.Rehomed {
+		return "remove an older output on that node, or try again when the job has closed the file"
+	}
+	return "mosixctl restart " + forced
 }
 
 // refuseInUse keeps two instances of the job from writing one file.
@@ -101,25 +130,31 @@ func (f *files) open() error {
 			}
 		}
 	}
+	for i := 0; i < len(f.r.Copies) && !f.rehearsal; i++ {
+		if err := f.openCopy(&f.r.Copies[i]); err != nil {
+			return err
+		}
+	}
 	f.opened = make([]int, len(f.r.Files))
 	for i := range f.r.Files {
-		if x := &f.r.Files[i]; x.Path != "" {
+		if x := &f.r.Files[i]; makers[x.Kind] == nil {
 			f.opened[i] = f.openNamed(x)
 		}
 	}
 	if err := f.openObjects(); err != nil || len(f.refusals) > 0 {
 		return err
 	}
-	if err := f.asMaker(func() error { return cmp.Or(f.makePipes(), f.makeSockets()) }); err != nil {
+	defer closeAll(&f.pipes)
+	if err := cmp.Or(f.asMaker(f.makePipes), f.makeSockets()); err != nil {
 		return err
 	}
 	for i := range f.r.Files {
 		x := &f.r.Files[i]
 		var err error
-		if x.Path == "" {
-			f.opened[i], err = f.make(x)
+		if maker := makers[x.Kind]; maker != nil {
+			f.opened[i], err = maker(f, x)
 		}
-		if err == nil && x.Kind != checkpoint.Standard && x.Flags&oPath == 0 {
+		if err == nil && x.Kind != checkpoint.Standard && x.Flags&oPath == 0 && !slices.Contains(f.unopened, x) {
 			err = setState(f.opened[i], x)
 		}
 		if err != nil {
@@ -127,7 +162,7 @@ func (f *files) open() error {
 		}
 	}
 	for i := range f.r.Files { // last, because a mode may forbid to open the file again
-		if x := &f.r.Files[i]; x.Path == "" && (x.Kind == checkpoint.Unnamed || x.Kind == checkpoint.PipeEnd) {
+		if x := &f.r.Files[i]; x.Kind == checkpoint.Unnamed || x.Kind == checkpoint.PipeEnd && f.r.Pipes[x.Ref].Path == "" {
 			if err := f.setOwner(f.opened[i], x); err != nil {
 				return err
 			}
@@ -137,9 +172,9 @@ func (f *files) open() error {
 }
 
 const (
-	oPath = 0x200000
+	oPath = checkpoint.OPath
 	// openFlags are the flags that only open can set. Those that create or truncate a file are not among them.
-	openFlags = syscall.O_ACCMODE | syscall.O_SYNC | syscall.O_DIRECTORY | oPath
+	openFlags = syscall.O_ACCMODE | syscall.O_SYNC | oPath
 )
 
 // setState gives a descriptor the flags and the position of x.
@@ -153,34 +188,49 @@ func setState(fd int, x *checkpoint.File) error {
 	return nil
 }
 
-// make returns a descriptor for a file without a path.
-func (f *files) make(x *checkpoint.File) (int, error) {
-	again := func(fd int) (int, error) {
-		return f.own(syscall.Open(pathOf(fd), x.Flags&(syscall.O_ACCMODE|oPath)|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0))
+// errReadOnly says that only a chmod would let a rehearsal open a file.
+var errReadOnly = errors.New("it is read-only")
+
+// openOutput is like openPath, but also opens a file that the job has created with a read-only mode, as tar does.
+func (f *files) openOutput(path string, flags int, inode uint64, saved *checkpoint.Owner) (int, error) {
+	fd, err := f.openPath(path, flags, inode)
+	var st syscall.Stat_t
+	switch {
+	case err != syscall.EACCES || saved == nil || f.grant.isRoot(), syscall.Lstat(path, &st) != nil,
+		st.Mode != syscall.S_IFREG|saved.Mode || int(st.Uid) != os.Geteuid():
+		return fd, err
+	case f.rehearsal:
+		return 0, errReadOnly
 	}
-	switch x.Kind {
-	case checkpoint.Standard:
-		return int(f.Streams[x.Ref].Fd()), nil
-	case checkpoint.Unnamed:
-		return again(f.objects[x.Ref])
-	case checkpoint.PipeEnd:
-		return again(f.pipes[x.Ref][0])
-	case checkpoint.SocketEnd:
-		return f.sockets[x.Ref], nil
-	case checkpoint.EventFD:
-		return f.own(kern.Eventfd(x.Value, x.Ref == 1))
-	case checkpoint.SignalFD:
-		return f.own(kern.Signalfd(x.Value))
-	case checkpoint.Epoll:
-		return f.own(syscall.EpollCreate1(syscall.EPOLL_CLOEXEC))
+	if err := syscall.Chmod(path, saved.Mode|0o600); err != nil {
+		return 0, err
 	}
-	return 0, errors.New("it has no path")
+	fd, err = f.openPath(path, flags, inode)
+	return fd, cmp.Or(err, syscall.Chmod(path, saved.Mode))
+}
+
+// inLivingGroup returns the file of that name in the nearest control group that has it. A Go program keeps the CPU
+// limit of its group open, and the group of a login ends with it.
+func inLivingGroup(path string) string {
+	for dir := filepath.Dir(path); strings.HasPrefix(dir, "/sys/fs/cgroup"); dir = filepath.Dir(dir) {
+		if file := filepath.Join(dir, filepath.Base(path)); syscall.Access(file, 0) == nil {
+			return file
+		}
+	}
+	return os.DevNull // the root group has no limits
 }
 
 // openNamed opens a file by its path, and compares it with the saved one.
 func (f *files) openNamed(x *checkpoint.File) int {
 	path := f.path(x.Path)
-	fd, err := f.own(f.openPath(path, x.Flags&openFlags, x.Inode))
+	if x.Kind == checkpoint.Special && !x.Writes() && strings.HasPrefix(path, "/sys/fs/cgroup/") {
+		path = inLivingGroup(path)
+	}
+	fd, err := f.own(f.openOutput(path, x.Flags&openFlags, x.Inode, x.Owner))
+	if err == errReadOnly {
+		f.unopened = append(f.unopened, x)
+		fd, err = f.own(f.openPath(path, oPath, x.Inode))
+	}
 	var st syscall.Stat_t
 	if err == nil {
 		err = syscall.Fstat(fd, &st)
@@ -190,6 +240,13 @@ func (f *files) openNamed(x *checkpoint.File) int {
 		f.refuseMissing(path, err)
 	case x.Kind == checkpoint.Regular && kind != syscall.S_IFREG, x.Kind == checkpoint.Directory && kind != syscall.S_IFDIR:
 		f.refuse(fileChanged, "%s is no longer a %s.", path, x.Kind)
+	case f.rehearsal:
+	case x.Kind == checkpoint.Directory && x.Pos != 0 && x.Inode != 0 && !isSame(fd, x.Inode, x.Born):
+		f.refuseChanged(path, "is a copy of the directory that the job reads, and has its entries in another order")
+	case x.Kind == checkpoint.Regular && f.r.HasCopy(x.Path):
+		if x.Appends() && st.Size > x.Size {
+			f.planCut(x, fd, &st)
+		}
 	case x.Kind == checkpoint.Regular:
 		f.compare(x, fd, &st)
 	}
@@ -206,7 +263,7 @@ func (f *files) compare(x *checkpoint.File, fd int, st *syscall.Stat_t) {
 		return
 	}
 	same := x.Untouched(st)
-	if file, err := os.Open(pathOf(fd)); err == nil && x.Sum != "" {
+	if file, _, err := checkpoint.OpenExisting(pathOf(fd)); err == nil && x.Sum != "" {
 		same = x.Fingerprint(file) == x.Sum
 		file.Close()
 	} else {
@@ -221,52 +278,6 @@ func (f *files) compare(x *checkpoint.File, fd int, st *syscall.Stat_t) {
 	case !same, st.Size > x.Size && x.Writes() && !x.Appends() && x.Pos != x.Size: // Fortran opens its output with O_RDWR
 		f.refuseChanged(path, "has changed since the checkpoint")
 	case st.Size > x.Size && x.Writes():
-		if pid := otherWriter(fd); pid != 0 && f.running == 0 && !f.Force {
-			f.refuse(fileInUse, "%s must be cut back, but process %d writes it too; end that process, or add --force.", path, pid)
-		}
-		f.longer = append(f.longer, grown{x, fd})
+		f.planCut(x, fd, st)
 	}
-}
-
-// otherWriter returns a process that has the file of fd open for writing, or 0. It ignores this process and
-// its ancestors, which have passed the file on.
-func otherWriter(fd int) int {
-	link, _ := os.Readlink(pathOf(fd))
-	pids, _ := procfs.Default.PIDs()
-	for _, pid := range pids {
-		fds, _ := procfs.Default.FDs(pid) // fails for the processes of other users
-		for _, x := range fds {
-			if x.Link != link || pid == os.Getpid() || procfs.Default.Descends(os.Getpid(), pid) {
-				continue
-			}
-			if info, err := procfs.Default.FDInfo(pid, x.N); err == nil && info.Writable() {
-				return pid
-			}
-		}
-	}
-	return 0
-}
-
-// cutBack cuts the files that have grown to their saved lengths, after all their tails are in dir.
-func (f *files) cutBack(dir *checkpoint.Dir) (cuts []Cut, err error) {
-	var todo []func() error
-	for _, x := range f.longer {
-		path := f.path(x.Path)
-		if slices.ContainsFunc(cuts, func(c Cut) bool { return c.Path == path }) {
-			continue
-		}
-		file, st, err := checkpoint.OpenExisting(pathOf(x.fd)) // path may lead to another file by now
-		if err != nil {
-			return nil, err
-		}
-		tail, err := dir.KeepTail(file, path, x.Size)
-		if file.Close(); err != nil {
-			return nil, fmt.Errorf("keep the end of %s: %w", path, err)
-		}
-		cuts, todo = append(cuts, Cut{path, st.Size - x.Size, tail}), append(todo, func() error { return syscall.Ftruncate(x.fd, x.Size) })
-	}
-	for _, cut := range todo {
-		err = cmp.Or(err, cut())
-	}
-	return cuts, err
 }

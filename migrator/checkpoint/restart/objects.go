@@ -3,9 +3,11 @@ package restart
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -38,6 +40,9 @@ func (f *files) openObjects() error {
 		if f.objects[i], err = f.own(kern.Fcntl(int(file.Fd()), syscall.F_DUPFD_CLOEXEC, 0)); err != nil {
 			return err
 		}
+		if f.isWritten(o) || f.rehearsal {
+			continue
+		}
 		size, _ := file.Seek(0, io.SeekEnd)
 		differs[i].Store(size != o.Size || !isZero(file, mem.Subtract(mem.Within(mapped[o.ID()], mem.Range{End: mem.Addr(size)}), o.Pages.Ranges())))
 		targets = append(targets, checkpoint.Target{Runs: o.Pages, Put: func(at mem.Addr, b []byte) error {
@@ -53,7 +58,7 @@ func (f *files) openObjects() error {
 	var copies []int
 	for i := range all {
 		switch o := &all[i]; {
-		case o.Use == checkpoint.Shared && differs[i].Load() && f.objects[i] != 0:
+		case differs[i].Load() && f.objects[i] != 0 && (o.Use == checkpoint.Shared || o.Born != 0 && isSame(f.objects[i], o.Inode, o.Born)):
 			f.refuseChanged(f.path(o.Path), "has changed since the checkpoint")
 		case o.Use != checkpoint.Shared && differs[i].Load():
 			copies = append(copies, i)
@@ -62,19 +67,29 @@ func (f *files) openObjects() error {
 	if len(f.refusals) > 0 {
 		return nil
 	}
-	if err := f.makeObjects(copies); err != nil {
+	err := f.makeObjects(copies, true)
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		err = f.makeObjects(copies, false)
+	}
+	if err != nil {
 		return err
 	}
 	f.readOnly = slices.Clone(f.objects)
 	for i := range all {
 		if all[i].Use != checkpoint.Library {
-			var err error
 			if f.readOnly[i], err = f.own(syscall.Open(pathOf(f.objects[i]), syscall.O_RDONLY|syscall.O_CLOEXEC, 0)); err != nil {
 				return err
 			}
+			kern.SpareAtime(f.readOnly[i])
 		}
 	}
 	return nil
+}
+
+// isWritten reports whether the job writes the file o, so that a restart gives it its saved content in another way.
+func (f *files) isWritten(o *checkpoint.Object) bool {
+	return f.r.HasCopy(o.Path) || o.Use == checkpoint.Library &&
+		slices.ContainsFunc(f.r.Files, func(x checkpoint.File) bool { return x.Path == o.Path && x.Appends() })
 }
 
 // mapped returns the parts of each object that the job maps.
@@ -106,6 +121,7 @@ func (f *files) openObject(o *checkpoint.Object) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	kern.SpareAtime(fd)
 	return os.NewFile(uintptr(fd), path), nil
 }
 
@@ -147,7 +163,7 @@ func isZero(file *os.File, rs []mem.Range) bool {
 func (f *files) seal() error {
 	for i, o := range f.r.Objects {
 		if o.Use == checkpoint.Memory {
-			if _, err := kern.Fcntl(f.objects[i], kern.AddSeals, *cmp.Or(o.Seals, new(kern.SealSeal))); err != nil {
+			if _, err := kern.Fcntl(f.objects[i], kern.AddSeals, *cmp.Or(o.Seals, new(kern.SealSeal))); err != nil && o.IsMemfd() {
 				return fmt.Errorf("seal %s again: %w", o.Path, err)
 			}
 		}
@@ -156,27 +172,46 @@ func (f *files) seal() error {
 }
 
 // makeObjects makes the objects with these indices from their saved pages.
-func (f *files) makeObjects(indices []int) error {
+func (f *files) makeObjects(indices []int, inPlace bool) error {
 	var targets []checkpoint.Target
 	for _, i := range indices {
 		o := &f.r.Objects[i]
-		name := strings.TrimPrefix(strings.TrimSuffix(string(o.Path), " (deleted)"), "/memfd:")
-		file, err := kern.GrowingMemfd(name[max(0, len(name)-200):], uint64(o.Size))
+		fd, err := f.own(f.newObject(i, inPlace))
+		if err == nil {
+			err = syscall.Ftruncate(fd, o.Size)
+		}
+		if f.objects[i] = fd; err == nil && o.Use == checkpoint.Library {
+			f.objects[i], err = f.again(fd, syscall.O_RDONLY)
+		}
 		if err != nil {
-			return err
+			return fmt.Errorf("make %s again: %w", o.Path, err)
 		}
-		defer file.Close()
-		access := os.O_RDWR
-		if o.Use == checkpoint.Library {
-			access = os.O_RDONLY
-		}
-		if f.objects[i], err = f.own(syscall.Open(pathOf(int(file.Fd())), access|syscall.O_CLOEXEC, 0)); err != nil {
-			return err
+		if f.rehearsal && o.Use == checkpoint.Memory {
+			continue
 		}
 		targets = append(targets, checkpoint.Target{Runs: o.Pages, Put: func(at mem.Addr, b []byte) error {
-			_, err := file.WriteAt(b[:min(int64(len(b)), o.Size-int64(at))], int64(at))
-			return err
+			if allZero(b) { // a hole
+				return nil
+			}
+			return writeAt(fd, b[:min(int64(len(b)), o.Size-int64(at))], int64(at))
 		}})
 	}
 	return f.r.Load(targets...)
+}
+
+// newObject returns an empty file for object i. With inPlace, an open file stays on its file system if that is possible.
+func (f *files) newObject(i int, inPlace bool) (fd int, err error) {
+	o := &f.r.Objects[i]
+	dir, name := filepath.Split(f.path(o.Path))
+	if n := slices.IndexFunc(f.r.Files, func(x checkpoint.File) bool { return x.Kind == checkpoint.Unnamed && x.Ref == i }); inPlace && n >= 0 && !o.IsMemfd() {
+		flags := checkpoint.OTmpfile | syscall.O_RDWR | syscall.O_CLOEXEC
+		if !strings.HasPrefix(name, "#") { // linkat can name only a file from O_TMPFILE
+			flags |= syscall.O_EXCL
+		}
+		if f.asOwner(f.r.Files[n].Owner, func() (err error) { fd, err = syscall.Open(dir, flags, 0o600); return err }) == nil {
+			return fd, nil
+		}
+	}
+	name = strings.TrimPrefix(strings.TrimSuffix(string(o.Path), checkpoint.Deleted), "/memfd:")
+	return kern.UnsealedMemfd(name[max(0, len(name)-200):])
 }

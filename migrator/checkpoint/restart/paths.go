@@ -6,7 +6,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
+	"time"
 
 	"mosix/internal/kern"
 	"mosix/migrator/checkpoint"
@@ -124,7 +126,27 @@ func (o *opener) asMaker(f func() error) error {
 	return o.lesser[0].does(f)
 }
 
-// setOwner gives a pipe or a file without a name its owner and its mode.
+// asOwner calls f, which makes or uses a name for the job. Root does so as the owner of that file, if the job has
+// processes with fewer rights. owner may be nil.
+func (o *opener) asOwner(owner *checkpoint.Owner, f func() error) error {
+	if len(o.lesser) == 0 {
+		return f()
+	}
+	i := slices.IndexFunc(o.lesser, func(u user) bool { return owner == nil && len(o.lesser) == 1 || owner != nil && u.uid == owner.UID })
+	if i < 0 {
+		return errors.New("root does not make it for processes with fewer rights than its owner")
+	}
+	return o.lesser[i].does(f)
+}
+
+// makeTemporary makes the directories above path, if a reboot removes them.
+func makeTemporary(path string) {
+	if slices.ContainsFunc([]string{"/tmp/", "/dev/shm/", "/run/"}, func(dir string) bool { return strings.HasPrefix(path, dir) }) {
+		_ = os.MkdirAll(filepath.Dir(path), 0o700) // the caller reports a missing directory
+	}
+}
+
+// setOwner gives a pipe or a file without a name its owner, its mode and its mtime.
 func (o *opener) setOwner(fd int, x *checkpoint.File) error {
 	owner := x.Owner
 	if owner == nil && len(o.lesser) > 1 && x.Kind == checkpoint.Unnamed { // format 1; a memfd is open to all
@@ -132,6 +154,11 @@ func (o *opener) setOwner(fd int, x *checkpoint.File) error {
 	}
 	if owner == nil {
 		return nil
+	}
+	if x.Mtime != 0 {
+		if err := os.Chtimes(pathOf(fd), time.Time{}, time.Unix(0, x.Mtime)); err != nil {
+			return err
+		}
 	}
 	if os.Geteuid() == 0 {
 		if err := os.Chown(pathOf(fd), int(owner.UID), int(owner.GID)); err != nil && len(o.lesser) > 0 {

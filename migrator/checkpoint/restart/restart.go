@@ -1,6 +1,6 @@
 // Package restart continues a saved job. It runs in mosixctl, so the job gets at most the rights of that
 // process, whatever the checkpoint claims. Its one invariant: until every process is complete and every
-// page is checked, no file has changed and no instruction of the job has run.
+// page is checked, no existing file has changed and no instruction of the job has run.
 package restart
 
 import (
@@ -8,14 +8,15 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"mosix/internal/id"
 	"mosix/internal/image"
+	"mosix/internal/kern"
 	"mosix/internal/tracer"
 	"mosix/migrator/checkpoint"
 	"mosix/migrator/eligible"
@@ -25,6 +26,7 @@ import (
 type Options struct {
 	Streams [3]*os.File // the job's new standard input, output and error
 	Maps    []PathMap
+	Node    id.Node // this one
 	// Remedy says what the user can do about a missing file. The default names --map.
 	Remedy string
 	// Force accepts files that have changed, and lets root use a checkpoint that a user has saved.
@@ -40,6 +42,10 @@ type Options struct {
 	NextPID func(pid id.HomePID) (id.HomePID, error)
 	// Ready is called when the job could run, before any file is changed. An error ends the restart. It may be nil.
 	Ready func() error
+	// Starting is called just before the job runs. It may be nil.
+	Starting func(*Job)
+	// Status gets the wait statuses of the first process, if the caller does not wait for them.
+	Status *os.File
 }
 
 // PathMap replaces a directory or file Old by New, in all paths of a job.
@@ -47,28 +53,49 @@ type PathMap struct{ Old, New string }
 
 // Job is a job that runs.
 type Job struct {
-	PID       int        // of its first process, as this process sees it
-	InnerPID  id.HomePID // as the job sees it
-	OwnGroup  bool       // it is not in the process group of this process
-	OwnClocks bool       // it has a time namespace
-	Withheld  bool       // its processes of root have got no capabilities, because its checkpoint has format 1
-	Cuts      []Cut
+	PID      int         // of its first process, as this process sees it
+	InnerPID id.HomePID  // as the job sees it
+	Roots    []int       // the commands of its pipeline; the first is PID
+	Group    int         // the process group that wants the terminal; 0: that of this process
+	Detached bool        // it is in another session
+	Modes    *kern.Modes // of its terminal, or nil
+	Leaped   bool        // its clocks have leaped forward, because it cannot have a time namespace
+	Withheld bool        // its processes of root have got no capabilities, because its checkpoint has format 1
+	Version  int
+	Cuts     []Cut
+	Outputs  []string          // the files that it writes
+	Grown    []checkpoint.Text // those in which it writes behind the bytes of others
 
 	status *os.File
+	others []*os.File // pidfds of the other roots
 }
 
-// Cut is a file that was cut back to its saved length.
+// Cut is a file that was put back to its saved state.
 type Cut struct {
-	Path  string `json:"path"`
-	Bytes int64  `json:"bytes"`
-	Tail  string `json:"tail"` // the file that has these bytes
+	Path     string `json:"path"`
+	Bytes    int64  `json:"bytes"`
+	Tail     string `json:"tail"`               // the file that has these bytes
+	Offset   int64  `json:"offset"`             // where they were
+	Replaced bool   `json:"replaced,omitempty"` // the file has saved bytes there now
 }
 
-// Wait waits for the end of the first process.
-func (j *Job) Wait() (status syscall.WaitStatus, err error) {
+// Wait waits for the end of the pipeline, and returns the status of its last command. It calls stopped whenever a
+// signal stops that one.
+func (j *Job) Wait(stopped func(syscall.Signal)) (status syscall.WaitStatus, err error) {
 	defer j.status.Close()
-	if err = binary.Read(j.status, binary.LittleEndian, &status); errors.Is(err, io.EOF) {
-		err = errors.New("the parent of the job was killed, so its status is lost")
+	for {
+		if err = binary.Read(j.status, binary.LittleEndian, &status); err != nil {
+			return 0, errors.New("the parent of the job was killed, so its status is lost")
+		} else if !status.Stopped() {
+			break
+		}
+		stopped(status.StopSignal())
+	}
+	for _, other := range j.others {
+		for ended := false; !ended && err == nil; {
+			ended, err = kern.PidfdWait(other, time.Hour)
+		}
+		other.Close()
 	}
 	return status, err
 }
@@ -80,20 +107,17 @@ func Start(dir *checkpoint.Dir, r *checkpoint.Reader, o Options) (job *Job, err 
 	if err != nil {
 		return nil, err
 	}
-	g, err := newGrant(&r.Job, o)
+	f, err := newFiles(r, o)
 	if err != nil {
 		return nil, err
 	}
-	// In root's session, the job of a user could type into root's terminal with TIOCSTI.
-	o.Detach = o.Detach || g.isRoot() && g.firstUID() != 0
-	f := &files{Options: o, opener: newOpener(g), grant: g, r: r, running: running(&r.Job, record)}
 	defer f.close()
-	f.refusals = append(judge(r.Manifest), g.judge(o)...)
-	if err = f.open(); err == nil && len(f.refusals) == 0 {
-		job, err = start(dir, f, record, hasPIDs(&r.Job))
-		if errors.Is(err, errTaken) {
-			job, err = start(dir, f, record, false)
-		}
+	f.record, f.running, f.ended = record, running(&r.Job, record), dir.Ended(r.Manifest, o.Node)
+	if f.refusals = append(judge(r.Manifest), f.grant.judge(o)...); len(f.refusals) == 0 { // open makes missing files
+		err = f.open()
+	}
+	if err == nil && len(f.refusals) == 0 {
+		job, err = start(dir, tree{files: f, job: &r.Job, ownPIDs: !hasPIDs(&r.Job)})
 	}
 	if err == nil && len(f.refusals) > 0 {
 		return nil, &checkpoint.Failure{Text: fmt.Sprintf("checkpoint %d in %s cannot be restarted", r.Version, dir.Path), Refusals: f.refusals}
@@ -116,37 +140,72 @@ func running(j *checkpoint.Job, record checkpoint.Record) int {
 	return 0
 }
 
-// start builds the processes, and lets them run. here says that they get their PIDs in this PID namespace.
-func start(dir *checkpoint.Dir, f *files, record checkpoint.Record, here bool) (job *Job, err error) {
+// start builds the processes as plan says, and lets them run. It tries again with other namespaces if that helps.
+func start(dir *checkpoint.Dir, plan tree) (job *Job, err error) {
+	t := plan
 	err = tracer.Run(func() (err error) {
-		t := &tree{files: f, job: &f.r.Job, ownPIDs: !here}
 		defer func() { t.close(err != nil) }()
-		if err := t.create(); err != nil {
-			return err
+		if err = t.build(); err == nil && t.Ready != nil {
+			err = t.Ready()
 		}
-		if err := t.restore(); err != nil {
-			return err
+		if err == nil {
+			job, err = t.launch(dir)
 		}
-		if f.Ready != nil {
-			if err := f.Ready(); err != nil {
-				return err
-			}
-		}
-		first := t.members[0].P.PID
-		job = &Job{PID: first, InnerPID: t.job.Processes[0].PID, OwnGroup: f.Detach || t.leads(0), OwnClocks: t.ownClocks, Withheld: f.grant.withholds(), status: t.status}
-		record.Last, record.Others, record.Status = checkpoint.InstanceOf(first), nil, nil
-		for _, m := range t.members[1:] {
-			record.Others = append(record.Others, checkpoint.InstanceOf(m.P.PID))
-		}
-		if err := dir.SetRecord(record); err != nil {
-			return err
-		}
-		if job.Cuts, err = f.cutBack(dir); err != nil {
-			return err
-		}
-		return t.run()
+		return err
 	})
-	return job, err
+	switch {
+	case errors.Is(err, errTaken):
+		plan.ownPIDs = true
+	case errors.Is(err, errNoNamespace) && !plan.mayLeap:
+		plan.mayLeap = true
+	default:
+		return job, err
+	}
+	return start(dir, plan)
+}
+
+// launch records the complete job, puts its files back, and lets it run.
+func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
+	if err := t.finish(); err != nil {
+		return nil, err
+	}
+	first, r := &t.job.Processes[0], t.record
+	job = &Job{Version: t.r.Version, Grown: t.crowded, PID: t.members[0].P.PID, InnerPID: first.PID, Detached: t.Detach, Leaped: t.mayLeap, Withheld: t.grant.withholds(), status: t.status}
+	if terminal := t.job.Terminal; terminal != nil {
+		job.Modes, first = &terminal.Modes, &t.job.Processes[terminal.Foreground]
+	}
+	if first.Group != checkpoint.None {
+		job.Group = t.members[first.Group].P.PID
+	}
+	r.Last, r.Others, r.Status, r.Stopped, r.Rehomed, job.Roots = checkpoint.InstanceOf(job.PID), nil, nil, 0, r.Rehomed || t.Rehomed, []int{job.PID}
+	for i, m := range t.members[1:] {
+		if r.Others = append(r.Others, checkpoint.InstanceOf(m.P.PID)); t.job.Processes[i+1].Parent == checkpoint.None {
+			pidfd, err := kern.PidfdOpen(m.P.PID)
+			if err != nil {
+				return nil, err
+			}
+			job.Roots, job.others = append(job.Roots, m.P.PID), append(job.others, pidfd)
+		}
+	}
+	for _, x := range t.job.Files {
+		if x.Kind == checkpoint.Regular && x.Writes() {
+			job.Outputs = append(job.Outputs, t.path(x.Path))
+		}
+	}
+	if len(t.crowded) > 0 {
+		r.Crowded, r.CrowdedAt = t.crowded, t.r.Version
+	}
+	if err := dir.Begin(r); err != nil {
+		return nil, err
+	}
+	if job.Cuts, err = t.rewindAll(dir); err != nil {
+		return nil, err
+	}
+	t.undo = nil
+	if closeAll(&t.all); t.Starting != nil { // the job may close a pipe at once, and expect its end
+		t.Starting(job)
+	}
+	return job, t.run()
 }
 
 // judge returns the reasons why the job does not fit this machine.

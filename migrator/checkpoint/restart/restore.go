@@ -7,31 +7,29 @@ import (
 	"syscall"
 
 	"mosix/internal/abi"
+	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/migrator/checkpoint"
-	"mosix/migrator/eligible"
 	"mosix/migrator/thaw"
 )
 
-// restore gives the new processes their memory, descriptors and all else.
-func (t *tree) restore() error {
-	inherited, readOnly, ours := map[image.Object]int{}, map[image.Object]int{}, map[image.Object]int{}
-	for i, o := range t.job.Objects {
-		inherited[o.ID()], ours[o.ID()] = t.base+firstFD+len(t.opened)+i, t.objects[i]
-		readOnly[o.ID()] = inherited[o.ID()] + len(t.objects)
+// build creates the processes, and gives them their memory, descriptors and all else. They stay stopped.
+func (t *tree) build() error {
+	if err := t.create(); err != nil {
+		return err
 	}
-	kernel, err := eligible.LocalVDSO()
-	foreign := err != nil || kernel != t.job.Kernel
-	var targets []checkpoint.Target
-	err = t.eachLiving(func(m *thaw.Successor, p *checkpoint.Process) error {
-		m.Files, m.ReadOnly = inherited, readOnly
-		targets = append(targets, checkpoint.Target{Runs: p.Memory, Put: withoutDroppable(p.Areas(), m.Write)})
-		return cmp.Or(m.LayOut(thaw.VDSO(p.VDSO), foreign), t.placeFiles(m.P, p))
-	})
+	if err := t.fill(); err != nil {
+		return err
+	}
+	ours := map[image.Object]int{}
+	for i, o := range t.job.Objects {
+		ours[o.ID()] = t.objects[i]
+	}
+	err := t.eachLiving(func(m *thaw.Successor, p *checkpoint.Process) error { return t.placeFiles(m.P, p) })
 	if err != nil {
 		return err
 	}
@@ -40,17 +38,30 @@ func (t *tree) restore() error {
 			return fmt.Errorf("%s was replaced during the restart", t.path(t.job.Processes[i].Directory))
 		}
 	}
-	if err := cmp.Or(t.r.Load(targets...), t.seal()); err != nil {
+	if err := cmp.Or(t.seal(), t.armTimerFDs()); err != nil {
 		return err
 	}
 	return t.eachLiving(func(m *thaw.Successor, p *checkpoint.Process) error {
-		if err := cmp.Or(t.takeLocks(m.P, p), setAttributes(m, p)); err != nil {
+		if err := setAttributes(m, p); err != nil {
 			return err
 		}
 		if err := m.Restore(t.job.Monotonic, t.childrenOf(p), func(o image.Object) string { return pathOf(ours[o]) }); err != nil {
 			return err
 		}
-		if err := cmp.Or(setTimers(m.P, p), setLimits(m.P.PID, m.Image.Limits), t.grant.giveAll(m.Threads, p), restrain(m.Threads, p)); err != nil {
+		if t.rehearsal { // first, because its own rights may hide the process
+			if err := cmp.Or(t.setSignalOwners(m.P, p), t.compare(m.P, p)); err != nil {
+				return err
+			}
+		}
+		return cmp.Or(t.setTimers(m.P, p), setLimits(m.P.PID, m.Image.Limits), t.grant.giveAll(m.Threads, p), restrain(m.Threads, p),
+			t.setSignalOwners(m.P, p), t.listenAgain(m.P.Leader(), p))
+	})
+}
+
+// finish takes the locks, which the original of a rehomed job has until its end. It then removes the regions.
+func (t *tree) finish() error {
+	return t.eachLiving(func(m *thaw.Successor, p *checkpoint.Process) error {
+		if err := t.takeLocks(m.P, p); err != nil {
 			return err
 		}
 		return m.Finish()
@@ -72,7 +83,7 @@ func (t *tree) eachLiving(do func(*thaw.Successor, *checkpoint.Process) error) e
 func (t *tree) childrenOf(p *checkpoint.Process) thaw.Children {
 	c := thaw.Children{Gone: p.Reaped, Each: map[int]image.Usage{}}
 	for _, x := range t.job.Processes[1:] {
-		if &t.job.Processes[x.Parent] == p && x.Zombie == nil {
+		if x.Parent != checkpoint.None && &t.job.Processes[x.Parent] == p && x.Zombie == nil {
 			c.Each[int(x.PID)] = x.Image.Away.Plus(x.Reaped)
 		}
 	}
@@ -83,22 +94,13 @@ func (t *tree) childrenOf(p *checkpoint.Process) thaw.Children {
 func (t *tree) placeFiles(p *tracer.Process, saved *checkpoint.Process) error {
 	calls := []stub.Call{tracer.NewCall(abi.SysCloseRange, 0, uint64(t.base-1), 0)}
 	for _, fd := range saved.FDs {
-		var flags uint64
-		if fd.CloseOnExec {
-			flags = syscall.O_CLOEXEC
-		}
-		calls = append(calls, tracer.NewCall(syscall.SYS_DUP3, uint64(t.base+firstFD+fd.File), uint64(fd.N), flags))
+		calls = append(calls, dup(uint64(t.base+firstFD+fd.File), fd))
 	}
 	calls = append(calls, tracer.NewCall(abi.SysCloseRange, uint64(t.base), 1<<31, 0), tracer.NewCall(abi.SysChdir, put(p, text(t.path(saved.Directory)))))
-	_, err := p.Leader().MustBatch("its descriptors and its directory", calls)
-	for _, fd := range saved.FDs {
-		for _, w := range fd.Watches {
-			if err == nil {
-				_, err = p.Leader().MustCall("epoll_ctl", syscall.SYS_EPOLL_CTL, uint64(fd.N), syscall.EPOLL_CTL_ADD, uint64(w.FD), put(p, w.Events, w.Data))
-			}
-		}
+	if _, err := p.Leader().MustBatch("its descriptors and its directory", calls); err != nil {
+		return err
 	}
-	return err
+	return cmp.Or(t.openPidFDs(p.Leader(), saved), t.watch(p, saved))
 }
 
 // takeLocks takes the locks of a process again. It must not close a descriptor afterwards.
@@ -142,6 +144,9 @@ func setAttributes(m *thaw.Successor, p *checkpoint.Process) error {
 		}
 		_ = syscall.Setpriority(syscall.PRIO_PROCESS, th.TID, p.Nice) // only root can lower the value
 	}
+	if p.OOMScore != 0 {
+		_ = os.WriteFile(procfs.Default.Path(m.P.PID, "oom_score_adj"), fmt.Append(nil, p.OOMScore), 0) // likewise
+	}
 	return nil
 }
 
@@ -158,6 +163,9 @@ func restrain(threads []*tracer.Thread, p *checkpoint.Process) error {
 				calls = append(calls, tracer.NewCall(abi.SysPrctl, setSpeculation, uint64(which), uint64(how)))
 			}
 		}
+		if saved.MemoryPolicy != 0 { // the call fails on a machine without these nodes
+			calls = append(calls, tracer.NewCall(syscall.SYS_SET_MEMPOLICY, uint64(saved.MemoryPolicy), put(threads[i].Proc, saved.Nodes), 65))
+		}
 		if len(calls) > 0 {
 			if _, err := threads[i].Batch(calls); err != nil {
 				return err
@@ -171,7 +179,7 @@ func restrain(threads []*tracer.Thread, p *checkpoint.Process) error {
 }
 
 // setTimers starts the timers of a process again. A new process numbers its POSIX timers from 0.
-func setTimers(p *tracer.Process, saved *checkpoint.Process) (err error) {
+func (t *tree) setTimers(p *tracer.Process, saved *checkpoint.Process) (err error) {
 	call := func(what string, nr uint64, args ...uint64) {
 		if err == nil {
 			_, err = p.Leader().MustCall(what, nr, args...)
@@ -180,8 +188,11 @@ func setTimers(p *tracer.Process, saved *checkpoint.Process) (err error) {
 	next := 0
 	for _, x := range saved.Timers {
 		const eventSize = 64 // struct sigevent
+		if x.Clock < 0 {     // the CPU time of a task
+			x.Clock = ^int(t.number(id.HomePID(^(x.Clock>>3))))<<3 | x.Clock&7
+		}
 		for ; next <= x.ID && err == nil; next++ {
-			at := put(p, x.Value, [eventSize/4 - 2]int32{int32(x.Signal), int32(x.Notify), int32(x.Thread)})
+			at := put(p, x.Value, [eventSize/4 - 2]int32{int32(x.Signal), int32(x.Notify), int32(t.number(x.Thread))})
 			if call("timer_create", syscall.SYS_TIMER_CREATE, uint64(x.Clock), at, at+eventSize); next < x.ID {
 				call("timer_delete", syscall.SYS_TIMER_DELETE, uint64(next))
 			}

@@ -17,6 +17,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
+	"mosix/internal/region"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/migrator/checkpoint"
@@ -31,14 +32,20 @@ type tree struct {
 	job                 *checkpoint.Job
 	ownPIDs             bool // the parent is PID 1 of a new namespace
 	ownClocks, ownUsers bool // the job has a time namespace, and a user namespace
+	mayLeap             bool // the clocks get no namespace only because they are ahead
 	code                *stub.Code
 
 	parent  *tracer.Process
 	reap    mem.Addr
-	status  *os.File          // gets the wait status of the first process
-	members []*thaw.Successor // by the index in Job.Processes
-	base    int               // the first descriptor that a new process inherits
+	status  *os.File                  // gets the wait status of the first process
+	members []*thaw.Successor         // by the index in Job.Processes
+	base    int                       // the first descriptor that a new process inherits
+	filled  int                       // how many members have their memory
+	numbers map[id.HomePID]id.HomePID // the PIDs of a rehearsal
 }
+
+// number returns the PID that a task of the job has now.
+func (t *tree) number(saved id.HomePID) id.HomePID { return cmp.Or(t.numbers[saved], saved) }
 
 // The new processes inherit these descriptors, counted from tree.base. files.opened, objects and readOnly follow.
 const (
@@ -47,20 +54,30 @@ const (
 	firstFD
 )
 
-var errTaken = errors.New("a PID of the job is taken")
+var (
+	errTaken       = errors.New("a PID of the job is taken")
+	errNoNamespace = errors.New("the job needs a user namespace, because its PIDs are taken or this machine's clock is behind its own; see mosixctl restart --help")
+)
 
 const traceOptions = kern.OptTraceClone | kern.OptTraceFork | kern.OptExitKill
 
-// behind returns how far the clocks of this machine are behind those of the job, as after a reboot.
-func (t *tree) behind() (monotonic, boottime int64) {
-	return max(0, t.job.Monotonic-kern.Now(kern.ClockMonotonic)), max(0, t.job.Boottime-kern.Now(kern.ClockBoottime))
+// shifts returns what the clocks of the job get added. They never go back, as those of a machine do at a reboot. Nor
+// do they advance by more than the time that has passed, as on a machine with a longer uptime.
+func (t *tree) shifts() (monotonic, boottime int64) {
+	passed := max(0, time.Since(time.UnixMilli(t.job.SavedUnixMS))) + time.Second
+	shift := func(saved, now int64) int64 {
+		if t.rehearsal || now >= saved && (t.mayLeap || now-saved <= int64(passed)) {
+			return 0
+		}
+		return saved - now
+	}
+	return shift(t.job.Monotonic, kern.Now(kern.ClockMonotonic)), shift(t.job.Boottime, kern.Now(kern.ClockBoottime))
 }
 
-// leads reports whether process i gets its own process group again. The first one stays in that of this
-// process if there is a terminal, so that job control works.
-func (t *tree) leads(i int) bool {
+// leadsSession reports whether p gets its own session again. A command stays in that of a terminal.
+func (t *tree) leadsSession(p *checkpoint.Process) bool {
 	self, _ := procfs.Default.Stat(os.Getpid())
-	return t.job.Processes[i].Group == i && (i > 0 || t.Detach || self.TTY == 0)
+	return p.Session && (p.Parent != checkpoint.None || t.Detach || self.TTY == 0)
 }
 
 // create creates all processes and threads, each with its number. They stay stopped.
@@ -75,10 +92,10 @@ func (t *tree) create() error {
 	}
 	for _, leaders := range []bool{true, false} {
 		for i, p := range t.job.Processes {
-			if p.Group == checkpoint.None || (p.Group == i) != leaders || !t.leads(p.Group) || p.Session {
+			if p.Group == checkpoint.None || (p.Group == i) != leaders || t.leadsSession(&p) {
 				continue
 			}
-			if _, err := t.members[i].P.Leader().MustCall("setpgid", syscall.SYS_SETPGID, 0, uint64(t.job.Processes[p.Group].PID)); err != nil {
+			if _, err := t.members[i].P.Leader().MustCall("setpgid", syscall.SYS_SETPGID, 0, uint64(t.number(t.job.Processes[p.Group].PID))); err != nil {
 				return err
 			}
 		}
@@ -104,11 +121,13 @@ func (t *tree) startParent() error {
 		return err
 	}
 	defer program.Close()
-	var report *os.File
-	if t.status, report, err = os.Pipe(); err != nil {
-		return err
+	report := t.Status
+	if report == nil {
+		if t.status, report, err = os.Pipe(); err != nil {
+			return err
+		}
+		defer report.Close()
 	}
-	defer report.Close()
 	t.reap, t.base = reap, 3
 	for _, p := range t.job.Processes {
 		for _, fd := range p.FDs {
@@ -119,8 +138,8 @@ func (t *tree) startParent() error {
 	for _, fd := range slices.Concat(t.opened, t.objects, t.readOnly) {
 		fds = append(fds, uintptr(fd))
 	}
-	monotonic, boottime := t.behind()
-	t.ownClocks = monotonic+boottime > 0
+	monotonic, boottime := t.shifts()
+	t.ownClocks = monotonic != 0 || boottime != 0
 	sys := &syscall.SysProcAttr{Setsid: t.Detach}
 	if t.ownPIDs {
 		sys.Cloneflags = syscall.CLONE_NEWPID | syscall.CLONE_NEWNS
@@ -135,7 +154,7 @@ func (t *tree) startParent() error {
 		err = t.holdParent(pid, monotonic, boottime)
 	}
 	if err != nil && t.ownUsers {
-		return fmt.Errorf("the job needs a user namespace, because its PIDs are taken or this machine's clock is behind its own; see mosixctl restart --help: %w", err)
+		return fmt.Errorf("%w: %w", errNoNamespace, err)
 	}
 	return err
 }
@@ -191,10 +210,15 @@ func text(s string) []byte { return append([]byte(s[:min(len(s), syscall.PathMax
 // fork creates process i with its threads.
 func (t *tree) fork(i int) error {
 	saved, parent := &t.job.Processes[i], t.parent
-	if i > 0 {
+	if saved.Parent != checkpoint.None {
 		parent = t.members[saved.Parent].P
 	}
-	m := &thaw.Successor{Image: saved.Image.Process}
+	m := &thaw.Successor{Image: saved.Image.Process, Inherited: t.heritage(i)}
+	if len(m.Inherited) > 0 && saved.Parent >= t.filled {
+		if err := t.fill(); err != nil {
+			return err
+		}
+	}
 	t.members = append(t.members, m)
 	err := t.clone(parent, saved.PID, 0, func(pid int) (err error) {
 		if m.P, err = tracer.Open(pid, t.code); err == nil {
@@ -207,13 +231,15 @@ func (t *tree) fork(i int) error {
 		return err
 	}
 	p, l := m.P, m.P.Leader()
-	if err := t.exec(l, saved); err != nil {
+	if len(m.Inherited) > 0 {
+		p.Region, err = t.attach(parent.Region)
+	} else if err = t.exec(l, saved); err == nil {
+		err = p.Plant(l, freeze.FreeBase(saved.Areas(), 0), 0)
+	}
+	if err != nil {
 		return err
 	}
-	if err := p.Plant(l, freeze.FreeBase(saved.Areas(), 0), 0); err != nil {
-		return err
-	}
-	if saved.Session && t.leads(i) {
+	if t.leadsSession(saved) {
 		if _, err := l.MustCall("setsid", syscall.SYS_SETSID); err != nil {
 			return err
 		}
@@ -230,6 +256,15 @@ func (t *tree) fork(i int) error {
 	return err
 }
 
+// attach maps a region once more, for a child that keeps it. Only one of its processes runs at a time.
+func (t *tree) attach(g *region.Region) (*region.Region, error) {
+	f, err := os.OpenFile(pathOf(int(g.File.Fd())), os.O_RDWR, 0)
+	if err != nil {
+		return nil, err
+	}
+	return region.Attach(f, t.code)
+}
+
 // clone makes p create a task with the number want, and passes the number that this process sees to adopt.
 func (t *tree) clone(p *tracer.Process, want id.HomePID, flags uint64, adopt func(int) error) error {
 	const size = 88
@@ -238,7 +273,9 @@ func (t *tree) clone(p *tracer.Process, want id.HomePID, flags uint64, adopt fun
 	if flags == 0 {
 		args[4] = abi.SIGCHLD
 	}
-	if !t.ownPIDs && os.Geteuid() != 0 {
+	if t.rehearsal {
+		args[8], args[9] = 0, 0
+	} else if !t.ownPIDs && os.Geteuid() != 0 {
 		kern.SpareThreads()
 		was, err := t.NextPID(want)
 		if err != nil {
@@ -255,7 +292,10 @@ func (t *tree) clone(p *tracer.Process, want id.HomePID, flags uint64, adopt fun
 	switch {
 	case err != nil || out[0] == int64(want):
 		return err
-	case !t.ownPIDs:
+	case t.rehearsal && out[0] > 0:
+		t.numbers[want] = id.HomePID(out[0])
+		return nil
+	case !t.ownPIDs && !t.rehearsal:
 		return errTaken
 	}
 	return fmt.Errorf("clone3 with PID %d: %w; see kernel.pid_max and ulimit -u", want, kern.Errno(-out[0]))
@@ -334,14 +374,25 @@ func (t *tree) run() error {
 	err := l.Release()
 	for i, m := range slices.Backward(t.members) {
 		// If the whole job was stopped, as by Ctrl-Z, the user wants it to run now.
-		if m.Image != nil && m.Image.Stopped && !t.job.Processes[0].Image.Stopped && i > 0 {
-			err = cmp.Or(err, syscall.Kill(m.P.PID, syscall.SIGSTOP))
+		if m.Image != nil && m.Image.Stopped && !t.job.Processes[0].Image.Stopped && t.job.Processes[i].Parent != checkpoint.None {
+			err = cmp.Or(err, syscall.Kill(m.P.PID, t.stopSignal(&t.job.Processes[i])))
 		}
 		if e := m.P.ReleaseAll(); !errors.Is(e, tracer.ErrGone) { // its first thread may end it at once
 			err = cmp.Or(err, e)
 		}
 	}
 	return err
+}
+
+// stopSignal returns the signal that has stopped p, if that does so again. The kernel drops SIGTSTP for a group
+// without a parent in another group of its session.
+func (t *tree) stopSignal(p *checkpoint.Process) syscall.Signal {
+	sig := syscall.Signal(p.StopSignal)
+	if sig < syscall.SIGTSTP || sig > syscall.SIGTTOU || p.Image.Actions[sig].Handler != abi.SigDfl || p.Image.Threads[0].Mask&abi.SigBit(int(sig)) != 0 ||
+		p.Session || p.Group == t.job.Processes[p.Parent].Group {
+		return syscall.SIGSTOP
+	}
+	return sig
 }
 
 // close ends the tracing. If failed is true, it first kills all processes.
@@ -357,6 +408,9 @@ func (t *tree) close(failed bool) {
 		if failed && len(p.Held()) > 0 {
 			_ = syscall.Kill(p.PID, syscall.SIGKILL) // the PID of a traced process is not reused
 			p.AwaitEnd()
+		}
+		if failed && p.Region != nil {
+			defer p.Region.Close()
 		}
 		p.Close()
 	}

@@ -1,8 +1,8 @@
-// The program of the checkpoints in the directories golden and golden2. It needs no library and no vDSO:
+// The program of the checkpoints in the directories golden, golden2 and golden3. It needs no library and no vDSO:
 //	cc -Os -static -nostdlib -fno-stack-protector -s -Wl,--build-id=none -o golden golden.c
 // It was saved while it waited for the file go. So that it runs on every machine, its vDSO was then replaced
 // by one without functions, and its registers were cut to those of SSE.
-// golden2 is golden with the keys that format 2 adds.
+// golden2 is golden with the keys that format 2 adds. golden3 adds a copy of a file, and descriptors of new kinds.
 #include <sys/syscall.h>
 
 static long call(long nr, long a, long b, long c) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/procfs"
 	"mosix/migrator/checkpoint"
+	"mosix/migrator/checkpoint/restart"
 	"mosix/node/api"
 )
 
@@ -50,6 +52,8 @@ type saving struct {
 	stop    bool
 	keep    int  // 0: as many as before
 	claimed bool // the caller has the claim of the directory
+	// sound returns an error if the frozen job may be ending. The version before then stays too. It may be nil.
+	sound func() error
 }
 
 func (a App) checkpointCommand() *cobra.Command {
@@ -58,12 +62,14 @@ func (a App) checkpointCommand() *cobra.Command {
 		Use:        "checkpoint PROCESS DIR",
 		SuggestFor: []string{"save", "dump"},
 		Short:      "Save a running job, so that it can continue after a reboot",
-		Long: `Save a process and its descendants in the directory DIR, and let them run on. mosixctl restart
-continues them from there. Memory is copied while the job runs. A further checkpoint into the same
-directory writes only what has changed. The earlier one stays whole until the new one is complete.
+		Long: `Save a process, the rest of its pipeline and their descendants in the directory DIR, and let them
+run on. mosixctl restart continues them from there. Memory is copied while the job runs. A further
+checkpoint into the same directory writes only what has changed. The earlier one stays whole until
+the new one is complete.
 
-The job's files are not saved: a restart opens them again. If the job has something that cannot be
-opened again, such as a connection, it is not touched, and the command lists all reasons.
+Open files that the job rewrites are saved with it, up to 1 GiB each. A restart opens the other ones
+again. If the job has something that cannot be opened again, such as a connection, it is not touched,
+and the command lists all reasons. --stop rehearses the restart before it ends the job.
 
 ` + processHelp + `
 
@@ -125,29 +131,57 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 	}
 	defer w.Abort()
 	if old := w.Earlier; old != nil {
-		if s.keep = cmp.Or(s.keep, old.Keep); int(old.Processes[0].PID) != procfs.Default.Inner(int(pid)) {
+		if s.keep = cmp.Or(s.keep, old.Keep); !slices.ContainsFunc(old.Processes, func(p checkpoint.Process) bool {
+			return p.Parent == checkpoint.None && int(p.PID) == procfs.Default.Inner(int(pid))
+		}) {
 			return v, fmt.Errorf("%s has the checkpoint of another job, process %d; remove it, or name another directory", path, old.Processes[0].PID)
 		}
 	}
 	abs, _ := filepath.Abs(path) // without a working directory, the history lacks the path
-	conn, err := a.Client().Checkpoint(ctx, api.CheckpointRequest{PID: pid, Stop: s.stop, Saved: api.Saved{Dir: abs}})
+	conn, err := a.Client().Checkpoint(ctx, api.CheckpointRequest{PID: pid, Stop: s.stop, Copies: true, Saved: api.Saved{Dir: abs}})
 	if err != nil {
 		return v, err
 	}
 	defer conn.Close()
 	stream := checkpoint.NewStream(conn)
-	m, err := store(stream, w, max(s.keep, 1), func(j *checkpoint.Job) error { return cmp.Or(j.Seal(), ctx.Err()) })
+	if s.stop {
+		w.Try = restart.Rehearse
+	}
+	m, err := store(stream, w, max(s.keep, 1), func(j *checkpoint.Job) error { return cmp.Or(s.complete(j, stream, w), ctx.Err()) })
 	if _, told := errors.AsType[*checkpoint.Failure](err); told {
 		return v, err
 	} else if err != nil {
 		return v, fmt.Errorf("process %d is not saved, and runs on: %w", pid, cmp.Or(context.Cause(ctx), err))
 	}
+	if w.Earlier == nil && !restart.MayShiftClocks() {
+		a.notice("After a reboot, this job needs user namespaces, which this machine forbids; see mosixctl restart --help.")
+	}
 	if s.stop {
 		if err := end(stream); err != nil {
 			return v, fmt.Errorf("process %d is saved in %s, but may still run: %w", pid, path, err)
 		}
+		_ = dir.Change(func(r *checkpoint.Record) { r.Stopped = w.Version }) // without this mark, a restart treats the job as crashed
+	} else if file := m.Uncopied(); file != "" && (w.Earlier == nil || w.Earlier.Uncopied() != file) {
+		a.Complain(fmt.Errorf("%s is too large or unreadable, and is not saved: a restart refuses the job once it has rewritten that file", file))
 	}
 	return describe(w.Version, m), nil
+}
+
+// complete adds the files to a job that the agent has sent, and lets it run on unless it is to end.
+func (s saving) complete(j *checkpoint.Job, agent *checkpoint.Stream, w *checkpoint.Writer) error {
+	began := time.Now()
+	err := j.AddCopies(false, w.Take)
+	if err == nil && j.Held && !s.stop {
+		err = agent.Done(true)
+		j.FrozenMS = max(j.FrozenMS+time.Since(began).Seconds()*1000, float64(time.Now().UnixMilli()-j.SavedUnixMS))
+	}
+	if err == nil {
+		err = j.Seal(false)
+	}
+	if err == nil && s.sound != nil {
+		w.Spare, err = 1, s.sound()
+	}
+	return err
 }
 
 // store receives a job, lets complete finish its description, and makes it a version.
@@ -173,7 +207,7 @@ func end(agent *checkpoint.Stream) error {
 // Versions is the output of mosixctl checkpoints --json.
 type Versions struct {
 	Versions []Version `json:"versions"`
-	Status   *int      `json:"status,omitempty"` // the exit status, if the command of run --checkpoint has finished
+	Status   *int      `json:"status,omitempty"` // the exit status, if the job has finished
 }
 
 func (a App) checkpointsCommand() *cobra.Command {

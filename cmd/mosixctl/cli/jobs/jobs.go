@@ -39,8 +39,7 @@ func (a App) one(ctx context.Context, word string) (id.HomePID, error) {
 	switch {
 	case err != nil:
 		return 0, err
-	case len(ps) > 1 && word[0] == '%':
-		return 0, console.Usagef("%s has %d processes without a common parent in the job, as a pipeline does; next time start it as ( a | b ) &", word, len(ps))
+	case len(ps) > 1 && word[0] == '%': // the agent finds the rest of a pipeline
 	case len(ps) != 1:
 		return 0, console.Usagef("%s means %d processes; name the PID of the first one, which mosixctl ps -a shows", word, len(ps))
 	case ps[0].Home != "":

@@ -15,9 +15,9 @@ import (
 
 	"mosix/cmd/mosixctl/cli/console"
 	"mosix/internal/kern"
-	"mosix/internal/procfs"
 	"mosix/node/api"
 	"mosix/node/control"
+	"mosix/node/shelljob"
 )
 
 // refusedIfForbidden gives an answer of the agent that is a refusal its exit status.
@@ -35,8 +35,9 @@ func (a App) redirectCommand() *cobra.Command {
 	c := a.JSONFlag(&cobra.Command{
 		Use:   "redirect PROCESS [--stdin FILE] [--stdout FILE] [--stderr FILE] [--nohup]",
 		Short: "Give a running program other files for its input and output",
-		Long: `Give a running process other files for its standard streams. Its descendants get them too, unless
-they have streams of their own. Output is appended to FILE, which is created if necessary. Each process
+		Long: `Give a running job other files in place of its terminal. Streams that lead elsewhere stay as they
+are. If none of the named streams leads to the terminal, those of PROCESS are replaced, also in the
+descendants that share them. Output is appended to FILE, which is created if necessary. Each process
 opens the file itself, and reads input from its beginning.
 
 ` + processHelp,
@@ -94,7 +95,7 @@ func (a App) attachCommand() *cobra.Command {
 		Use:        "attach PROCESS",
 		SuggestFor: []string{"reptyr"},
 		Short:      "Give a running program this terminal",
-		Long: `Give a process and its descendants this terminal in place of their own, and wait until it ends.
+		Long: `Give the processes of a job this terminal in place of their own, and wait until it ends.
 Ctrl-C, Ctrl-Z and changes of the window size reach them. They ignore SIGHUP from now on, so you can
 close their old terminal. The process keeps its parent, which gets its exit status, and /dev/tty
 still means the old terminal for it.
@@ -107,7 +108,7 @@ still means the old terminal for it.
 }
 
 func (a App) attach(ctx context.Context, word string) error {
-	restore, err := kern.TerminalModes(os.Stdin)
+	modes, err := kern.TerminalModes(os.Stdin)
 	path, err2 := os.Readlink("/proc/self/fd/0")
 	if err != nil || err2 != nil {
 		return fmt.Errorf("attach needs a terminal as its standard input; see mosixctl redirect")
@@ -119,7 +120,7 @@ func (a App) attach(ctx context.Context, word string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = restore(os.Stdin) }() // the terminal may have hung up
+	defer func() { _ = modes.Set(os.Stdin) }() // the terminal may have hung up
 	root := int(r.PIDs[0])
 	pidfd, err := kern.PidfdOpen(root)
 	if err != nil {
@@ -134,7 +135,11 @@ func (a App) attach(ctx context.Context, word string) error {
 		}
 	}()
 	send := func(sig syscall.Signal) {
-		for _, pid := range procfs.Default.Tree(root) {
+		whom := shelljob.Processes
+		if sig == syscall.SIGINT || sig == syscall.SIGQUIT {
+			whom = shelljob.Foreground
+		}
+		for _, pid := range whom(shelljob.Roots(root, os.Getpid())) {
 			_ = syscall.Kill(pid, sig) // it may have ended
 		}
 	}

@@ -26,12 +26,14 @@ func (a App) rehomeCommand() *cobra.Command {
 	return a.JSONFlag(&cobra.Command{
 		Use:   "rehome PROCESS NODE",
 		Short: "Move a job to another node for good, so that this one can be switched off",
-		Long: `Save a process and its descendants, end them here, and continue them on NODE in the background, as
-mosixctl restart --detach would. NODE must have an account with your name, and the job's files under
-the same paths. It must trust this node (the key trust in mosixd.toml(5)).
+		Long: `Save a job, end it here, and continue it on NODE in the background, as mosixctl restart --detach
+would. NODE must have an account with your name, and the job's directories and input files under the
+same paths. It must trust this node (the key trust in mosixd.toml(5)). Open files that the job writes
+go with it, up to 1 GiB each.
 
 If NODE cannot continue the job, it runs on here, and the command lists the reasons. The job's parent
-sees it killed. What it writes to its terminal goes to a file in ~/` + rehomedDir + ` on NODE.
+sees it killed. A directory in ~/` + rehomedDir + ` on NODE gets what the job writes to its terminal,
+and its exit status. The checkpoint stays there until the job has succeeded.
 
 ` + processHelp + `
 
@@ -100,9 +102,13 @@ func offer(agent, receiver *checkpoint.Stream, giveUp func()) (dir string, err e
 		unsent = do()
 		return unsent
 	}
-	job, err := agent.Receive(func(f checkpoint.Frame) error { return send(func() error { return receiver.Take(f) }) })
+	take := func(f checkpoint.Frame) error { return send(func() error { return receiver.Take(f) }) }
+	job, err := agent.Receive(take)
 	if err == nil {
-		err = job.Seal()
+		err = job.AddCopies(true, take)
+	}
+	if err == nil {
+		err = job.Seal(true)
 	}
 	if err == nil {
 		job.Watched, err = watchedDirectories()
@@ -133,7 +139,7 @@ func (a App) receiverCommand() *cobra.Command {
 	}
 }
 
-// receive stores and restarts a job. The checkpoint stays only if the original may have ended, and the job does not run.
+// receive stores and restarts a job. If the original may have ended, the checkpoint stays until the job has succeeded.
 func (a App) receive(ctx context.Context, sender *checkpoint.Stream) (r Restarted, err error) {
 	parent := filepath.Join(os.Getenv("HOME"), rehomedDir)
 	if err := os.MkdirAll(parent, 0o700); err != nil {
@@ -163,7 +169,7 @@ func (a App) receive(ctx context.Context, sender *checkpoint.Stream) (r Restarte
 	if err != nil {
 		return r, err
 	}
-	r, _, err = a.restart(ctx, dir, 0, restart.Options{Detach: true, Rehomed: true, Remedy: "copy it to that node first", Ready: func() error {
+	r, err = a.restartDetached(ctx, dir, 0, restart.Options{Detach: true, Rehomed: true, Remedy: "copy it to that node first", Ready: func() error {
 		promised = true
 		_ = os.Stdin.SetReadDeadline(time.Now().Add(2 * answerTime))
 		return cmp.Or(sender.Done(path), sender.AwaitDone(new(bool)))
@@ -174,6 +180,6 @@ func (a App) receive(ctx context.Context, sender *checkpoint.Stream) (r Restarte
 	if now, err := dir.Record(); err == nil { // the restart has just written it
 		a.inherit(ctx, m.Watched, m.Processes[0].Origin, now)
 	}
-	_ = dir.Prune(0) // it only takes room
+	r.Directory = path
 	return r, nil
 }

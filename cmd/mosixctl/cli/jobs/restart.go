@@ -21,11 +21,12 @@ import (
 
 // Restarted describes a job that was restarted in the background, for --json.
 type Restarted struct {
-	Version  int           `json:"version"`
-	PID      int           `json:"pid"`
-	InnerPID id.HomePID    `json:"inner_pid"`        // differs from PID in a PID namespace
-	Output   string        `json:"output,omitempty"` // the file that has what it writes to its terminal
-	Cuts     []restart.Cut `json:"cuts"`
+	Version   int           `json:"version"`
+	PID       int           `json:"pid"`
+	InnerPID  id.HomePID    `json:"inner_pid"`        // differs from PID in a PID namespace
+	Output    string        `json:"output,omitempty"` // the file that has what it writes to its terminal
+	Cuts      []restart.Cut `json:"cuts"`
+	Directory string        `json:"directory,omitempty"` // after rehome: has the checkpoint, and then the exit status
 }
 
 func (a App) restartCommand() *cobra.Command {
@@ -41,13 +42,13 @@ func (a App) restartCommand() *cobra.Command {
 No process gets more rights than it had, or than you have. If you have rights that the job lacked and
 that only root can give up, such as a new group, the job is refused.
 
-Files are opened again by path and position. A file that the job only appended to is cut back to its
-saved length, and the removed tail is kept in DIR. If any other open file has changed, the job is
-refused. Files that were closed at the checkpoint stay as they are. If a library has changed, the job
-uses the saved one. A job that still runs on another node that shares DIR is refused.
+Files are opened again by path and position. What the job has written to them since the checkpoint is
+taken back, and kept in DIR. If another program may have changed an open file, the job is refused.
+Files that were closed at the checkpoint stay as they are. If a library has changed, the job uses the
+saved one. A job that has finished, or that still runs on another node that shares DIR, is refused.
 
-The job keeps its PIDs, and its clocks never go back. It gets namespaces of its own if the PIDs are
-taken, or if this machine has been up for a shorter time than the job has seen. Unless you are root,
+The job keeps its PIDs, and its clocks neither go back nor leap. It gets namespaces of its own if the
+PIDs are taken, or if this machine has another uptime than the job has seen. Unless you are root,
 that needs user namespaces, which some systems forbid (kernel.apparmor_restrict_unprivileged_userns,
 user.max_user_namespaces).
 
@@ -99,9 +100,16 @@ func parseMaps(words []string) (maps []restart.PathMap, err error) {
 	return maps, nil
 }
 
+func tellCut(c restart.Cut) string {
+	if c.Replaced {
+		return fmt.Sprintf("Put the saved %s back; its later content from byte %d on is kept in %s.", c.Path, c.Offset, c.Tail)
+	}
+	return fmt.Sprintf("Cut %s from %s; they are kept in %s.", console.Count(int(c.Bytes), "byte"), c.Path, c.Tail)
+}
+
 func (r Restarted) tell(subject string, line func(format string, args ...any)) {
 	for _, c := range r.Cuts {
-		line("Cut %s from %s; they are kept in %s.", console.Count(int(c.Bytes), "byte"), c.Path, c.Tail)
+		line("%s", tellCut(c))
 	}
 	text := fmt.Sprintf("%s continues as process %d", subject, r.PID)
 	if r.PID != int(r.InnerPID) {
@@ -110,12 +118,14 @@ func (r Restarted) tell(subject string, line func(format string, args ...any)) {
 	if r.Output != "" {
 		text += "; its output goes to " + r.Output
 	}
-	line("%s.", text)
+	if line("%s.", text); r.Directory != "" {
+		line("To see there how it has ended: mosixctl checkpoints %s", r.Directory)
+	}
 }
 
 // restartHere restarts a job in the foreground.
 func (a App) restartHere(ctx context.Context, path string, version int, o restart.Options) error {
-	return a.supervise(ctx, path, 0, func(dir *checkpoint.Dir, _ checkpoint.Record) (*running, error) {
+	return a.supervise(ctx, Run{Dir: path}, func(dir *checkpoint.Dir, _ checkpoint.Record) (*running, error) {
 		return a.resume(ctx, dir, version, o)
 	})
 }
@@ -127,6 +137,10 @@ func (a App) restartDetached(ctx context.Context, dir *checkpoint.Dir, version i
 		return r, err
 	}
 	defer c.Close()
+	if o.Status, err = dir.OpenStatus(); err != nil {
+		return r, err
+	}
+	defer o.Status.Close()
 	if r, _, err = a.restart(ctx, dir, version, o); err == nil {
 		a.startWatcher(dir, c)
 	}
@@ -135,12 +149,44 @@ func (a App) restartDetached(ctx context.Context, dir *checkpoint.Dir, version i
 
 // resume restarts a job with the streams of this process.
 func (a App) resume(ctx context.Context, dir *checkpoint.Dir, version int, o restart.Options) (*running, error) {
-	r, job, err := a.restart(ctx, dir, version, o)
+	t := &terminal{}
+	o.Starting = func(job *restart.Job) { // afterwards, this process may be in the background
+		Restarted{PID: job.PID, InnerPID: job.InnerPID, Cuts: job.Cuts}.tell(fmt.Sprint("Checkpoint ", job.Version), a.notice)
+		a.logCuts(job)
+		t.begin(job)
+	}
+	_, job, err := a.restart(ctx, dir, version, o)
 	if err != nil {
+		t.end()
 		return nil, err
 	}
-	r.tell(fmt.Sprint("Checkpoint ", r.Version), a.notice)
-	return &running{pid: job.PID, ownGroup: job.OwnGroup, wait: job.Wait}, nil
+	return &running{pid: job.PID, ownGroup: job.Detached || job.Group != 0,
+		signal: func(sig syscall.Signal) {
+			if mayEnd(sig) && t.send(sig) {
+				return
+			}
+			for _, pid := range job.Roots {
+				_ = syscall.Kill(pid, sig) // it may have ended
+			}
+		},
+		wait: func() (syscall.WaitStatus, error) {
+			defer t.end()
+			return job.Wait(t.stopped)
+		}}, nil
+}
+
+// logCuts reports the cuts to a standard error for which notice is silent, unless the job writes that file too.
+func (a App) logCuts(job *restart.Job) {
+	log, err := os.Stderr.Stat()
+	if err != nil || !log.Mode().IsRegular() || slices.ContainsFunc(job.Outputs, func(path string) bool {
+		output, _ := os.Stat(path) // nil is not the same file
+		return os.SameFile(log, output)
+	}) {
+		return
+	}
+	for _, c := range job.Cuts {
+		say(a.Err, "mosixctl: %s", tellCut(c))
+	}
 }
 
 // restart starts a version of dir; 0 is the latest.
@@ -153,7 +199,7 @@ func (a App) restart(ctx context.Context, dir *checkpoint.Dir, version int, o re
 		return out, nil, err
 	}
 	defer r.Close()
-	o.Streams = [3]*os.File{os.Stdin, os.Stdout, os.Stderr}
+	o.Streams, o.Node = [3]*os.File{os.Stdin, os.Stdout, os.Stderr}, a.Home(ctx)
 	if o.Detach {
 		if out.Output, err = detached(&o.Streams, dir, r); err != nil {
 			return out, nil, err
@@ -172,6 +218,12 @@ func (a App) restart(ctx context.Context, dir *checkpoint.Dir, version int, o re
 	}
 	if job.Withheld {
 		a.notice("This checkpoint does not list the job's rights, so its processes of root have no capabilities; mosixctl restart --my-rights gives them yours.")
+	}
+	for _, path := range job.Grown {
+		a.notice("%s has grown while the job did not run; the job writes behind these bytes.", path)
+	}
+	if job.Leaped {
+		a.notice("The job's clocks have leaped to this machine's uptime, because user namespaces are forbidden here.")
 	}
 	out.Version, out.PID, out.InnerPID, out.Cuts = r.Version, job.PID, job.InnerPID, append([]restart.Cut{}, job.Cuts...)
 	return out, job, nil

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,7 @@ type Run struct {
 type running struct {
 	pid      int
 	ownGroup bool // signals of the terminal do not reach it
+	signal   func(syscall.Signal)
 	wait     func() (syscall.WaitStatus, error)
 }
 
@@ -50,7 +52,7 @@ func (a App) Run(ctx context.Context, r Run) error {
 	for _, word := range r.Args {
 		command = append(command, checkpoint.Text(word))
 	}
-	return a.supervise(ctx, r.Dir, r.Keep, func(dir *checkpoint.Dir, record checkpoint.Record) (*running, error) {
+	return a.supervise(ctx, r, func(dir *checkpoint.Dir, record checkpoint.Record) (*running, error) {
 		versions, err := dir.Versions()
 		switch used := len(versions) > 0 || record.Status != nil || record.Last.Runs(); {
 		case err != nil:
@@ -91,7 +93,8 @@ func begin(dir *checkpoint.Dir, record checkpoint.Record, args []string) (*runni
 	if err := dir.SetRecord(record); err != nil {
 		return nil, errors.Join(err, p.Kill())
 	}
-	return &running{pid: p.Pid, wait: func() (syscall.WaitStatus, error) {
+	signal := func(sig syscall.Signal) { _ = p.Signal(sig) } // it may have ended
+	return &running{pid: p.Pid, signal: signal, wait: func() (syscall.WaitStatus, error) {
 		st, err := p.Wait()
 		if err != nil {
 			return 0, err
@@ -100,19 +103,18 @@ func begin(dir *checkpoint.Dir, record checkpoint.Record, args []string) (*runni
 	}}, nil
 }
 
-// supervise lets start start a job, and returns its exit status as an error. If the directory at path is one
-// of mosixctl run, it saves the job periodically and before a shutdown.
-func (a App) supervise(ctx context.Context, path string, keep int, start func(*checkpoint.Dir, checkpoint.Record) (*running, error)) error {
-	s := &supervisor{App: a, path: path, keep: keep, signals: make(chan os.Signal, 8), halts: make(chan halt), resumed: make(chan struct{}, 1)}
+// supervise lets start start a job, and returns its exit status as an error. If r.Dir is a directory
+// of mosixctl run, it saves the job periodically, before a shutdown, and at SIGTERM.
+func (a App) supervise(ctx context.Context, r Run, start func(*checkpoint.Dir, checkpoint.Record) (*running, error)) error {
+	s := &supervisor{App: a, path: r.Dir, keep: r.Keep, period: r.Period, signals: make(chan os.Signal, 8), halts: make(chan halt), resumed: make(chan struct{}, 1)}
 	defer s.unclaim()
+	defer signal.Stop(s.signals)
 	if err := s.start(ctx, start); err != nil {
 		if status, ok := errors.AsType[finished](err); ok {
 			return console.ExitWith(int(status), nil)
 		}
 		return console.ExitWith(console.ExitNotStarted, err)
 	}
-	signal.Notify(s.signals, slices.DeleteFunc([]os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2}, signal.Ignored)...)
-	defer signal.Stop(s.signals)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if s.period > 0 {
@@ -133,6 +135,7 @@ type supervisor struct {
 	halts   chan halt
 	resumed chan struct{}
 	warning sync.Once
+	canary  canary
 
 	claimed *checkpoint.Claim // it lasts until the status of the job is recorded
 	job     *running
@@ -172,13 +175,17 @@ func (s *supervisor) start(ctx context.Context, start func(*checkpoint.Dir, chec
 	if err != nil {
 		return err
 	}
+	if s.period = cmp.Or(s.period, record.Period); s.period > 0 {
+		s.canary = newCanary()
+	}
+	signal.Notify(s.signals, slices.DeleteFunc([]os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2}, signal.Ignored)...)
 	if s.job, err = start(dir, record); err != nil {
 		return err
 	}
-	s.startWatcher(dir, s.claimed)
-	if now, err := dir.Record(); err == nil {
-		s.period = now.Period
+	if len(s.signals) > 0 {
+		s.job.ownGroup = true // it may have missed a Ctrl-C
 	}
+	s.startWatcher(dir, s.claimed)
 	job, ended := s.job, make(chan ending, 1)
 	s.ended = ended
 	go func() {
@@ -210,6 +217,9 @@ func (s *supervisor) refused(err error) {
 	})
 }
 
+// together is how long a signal for all processes may take to reach each of them.
+const together = 100 * time.Millisecond
+
 // retryTime is the longest pause after a checkpoint has failed.
 const retryTime = 30 * time.Second
 
@@ -219,8 +229,10 @@ const passingTime = 3 * time.Second
 
 func (s *supervisor) run(ctx context.Context) error {
 	var due <-chan time.Time
+	doubts := make(chan struct{}, 1)
 	if s.period > 0 {
 		due = time.After(s.period)
+		go s.lookEarly(ctx, s.job.pid, s.period, doubts)
 	}
 	var began time.Time  // of the last checkpoint
 	var saved chan error // not nil while a checkpoint is under way
@@ -233,13 +245,17 @@ func (s *supervisor) run(ctx context.Context) error {
 	}
 	for {
 		select {
+		case <-doubts:
+			if saved == nil {
+				due = time.After(0)
+			}
 		case <-due:
 			done := make(chan error, 1)
 			ctx, cancel := context.WithCancel(ctx)
 			saved, began, giveUp = done, time.Now(), cancel
 			go func() {
 				defer cancel()
-				done <- s.saveJob(ctx, false)
+				done <- s.saveJob(ctx, saving{})
 			}()
 		case err := <-saved:
 			if saved = nil; err != nil {
@@ -250,6 +266,12 @@ func (s *supervisor) run(ctx context.Context) error {
 		case sig := <-s.signals:
 			if mayEnd(sig) {
 				giveUp() // the checkpoint might contain the signal, and then each restart would get it
+			}
+			if sig == syscall.SIGTERM && s.period > 0 {
+				if await(); s.terminate(ctx) {
+					return console.ExitWith(128+int(syscall.SIGTERM), nil)
+				}
+				due = time.After(s.period)
 			}
 			s.passOn(sig.(syscall.Signal))
 		case h := <-s.halts:
@@ -280,8 +302,39 @@ func (s *supervisor) failed(err error) time.Duration {
 	return retryTime
 }
 
-func (s *supervisor) saveJob(ctx context.Context, stop bool) error {
-	_, err := s.save(ctx, id.HomePID(s.job.pid), s.path, saving{stop: stop, keep: s.keep, claimed: true})
+// lookEarly asks the agent a few times before the first checkpoint whether it could save the job. If not, it asks
+// for a checkpoint at once, whose failure is reported.
+func (s *supervisor) lookEarly(ctx context.Context, pid int, period time.Duration, doubts chan<- struct{}) {
+	for pause := time.Second; 2*pause < period; pause *= 8 {
+		if time.Sleep(pause); ctx.Err() != nil {
+			return
+		}
+		if e, err := s.Client().Explain(ctx, id.HomePID(pid), ""); err != nil || !e.Savable {
+			doubts <- struct{}{}
+			return
+		}
+	}
+}
+
+// terminate saves and ends the job at SIGTERM, so that it does not remove its unfinished results.
+func (s *supervisor) terminate(ctx context.Context) (saved bool) {
+	time.Sleep(together)
+	err := s.canary.check()
+	if err == nil {
+		err = s.saveJob(ctx, saving{stop: true, sound: s.canary.check})
+	}
+	if err == nil {
+		<-s.ended
+		s.notice("The job is saved in %s. The same command continues it.", s.path)
+	} else if !errors.Is(err, errSignalled) && checkpoint.InstanceOf(s.job.pid).Runs() {
+		s.Complain(fmt.Errorf("no checkpoint at SIGTERM: %w", err))
+	}
+	return err == nil
+}
+
+func (s *supervisor) saveJob(ctx context.Context, how saving) error {
+	how.keep, how.claimed = s.keep, true
+	_, err := s.save(ctx, id.HomePID(s.job.pid), s.path, how)
 	return err
 }
 
@@ -297,10 +350,10 @@ func (s *supervisor) note(sig os.Signal) {
 
 // passOn gives a signal to the job, unless the terminal has done that.
 func (s *supervisor) passOn(sig syscall.Signal) {
-	self, _ := procfs.Default.Stat(os.Getpid())
+	self := ownStat()
 	s.note(sig)
 	if typed := sig == syscall.SIGINT || sig == syscall.SIGQUIT; !typed || s.job.ownGroup || self.Foreground != self.Group {
-		_ = syscall.Kill(s.job.pid, sig) // it may have ended
+		s.job.signal(sig)
 	}
 }
 
@@ -311,7 +364,7 @@ func (s *supervisor) shutDown(ctx context.Context, h halt) error {
 	case <-s.resumed: // from an earlier shutdown that was cancelled
 	default:
 	}
-	err := s.saveJob(ctx, true)
+	err := s.saveJob(ctx, saving{stop: true})
 	if close(h.done); err != nil {
 		s.interrupted = time.Now()
 		s.Complain(fmt.Errorf("no checkpoint before the shutdown: %w", err))
@@ -341,7 +394,6 @@ func (s *supervisor) shutDown(ctx context.Context, h halt) error {
 
 // finish marks the directory if the job has ended by itself, and returns the job's status.
 func (s *supervisor) finish(e ending) error {
-	const together = 100 * time.Millisecond // a signal for all processes may reach the job first
 	switch {
 	case e.err != nil:
 		return console.ExitWith(console.ExitNotStarted, e.err)
@@ -356,26 +408,25 @@ func (s *supervisor) finish(e ending) error {
 		case <-time.After(together):
 		}
 	}
-	if s.period == 0 || s.interrupted.After(s.savedAt) || !checkpoint.IsFinal(status) {
+	if s.interrupted.After(s.savedAt) || !checkpoint.IsFinal(status) {
 		return console.ExitWith(status, nil)
 	}
+	if s.period == 0 {
+		_ = mark(s.path, status) // the user may have removed the directory
+		return console.ExitWith(status, nil)
+	}
+	syncDisks(".", s.path) // run does not repeat a finished job, so its results must be on the disk
 	return console.ExitWith(status, mark(s.path, status))
 }
 
-// mark records that the job has finished, after its results have reached the disk.
+// mark records that the job has finished.
 func mark(path string, status int) error {
 	dir, err := checkpoint.Open(path)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	record, err := dir.Record()
-	if err != nil {
-		return err
-	}
-	syncDisks(".", path)
-	record.Status = &status
-	return dir.SetRecord(record)
+	return dir.Change(func(r *checkpoint.Record) { r.Status = &status })
 }
 
 // syncDisks is sync(2) for the local file systems and those of the paths. A dead file server would block that call.

@@ -1,0 +1,17 @@
+package checkpoint
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestManualHasTheKinds(t *testing.T) {
+	table := "| saved | refused |\n|---|---|\n"
+	for _, r := range Kinds {
+		table += strings.ReplaceAll("| "+r.Saved+" | "+r.Refused+" |\n", "  ", " ")
+	}
+	if !strings.Contains(string(must(os.ReadFile("../../docs/checkpoints.md"))), table) {
+		t.Errorf("docs/checkpoints.md must have this table:\n%s", table)
+	}
+}

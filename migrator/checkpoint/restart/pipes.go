@@ -1,0 +1,77 @@
+package restart
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+
+	"mosix/internal/kern"
+	"mosix/migrator/checkpoint"
+)
+
+// makePipes makes the pipes and FIFOs, each with one descriptor for both ends.
+func (f *files) makePipes() error {
+	for i := range f.r.Pipes {
+		saved := &f.r.Pipes[i]
+		fd, err := f.openPipe(saved)
+		if err != nil {
+			return err
+		}
+		f.pipes = append(f.pipes, fd)
+		if _, err := kern.Fcntl(fd, syscall.F_SETPIPE_SZ, saved.Size); err != nil {
+			return fmt.Errorf("make a pipe of %d bytes: %w", saved.Size, err)
+		}
+		if err := fill(fd, saved.Unread); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *files) openPipe(saved *checkpoint.Pipe) (fd int, err error) {
+	if saved.Path == "" || f.rehearsal {
+		return silentPipe()
+	}
+	path := f.path(saved.Path)
+	err = f.asOwner(saved.Owner, func() (err error) {
+		if makeTemporary(path); syscall.Mkfifo(path, 0) == nil {
+			err = syscall.Chmod(path, saved.Owner.Mode)
+		}
+		if st, _ := os.Stat(path); err != nil || st == nil || st.Mode().Type() != os.ModeNamedPipe { // nil: it is missing
+			return errors.Join(err, errors.New("there is no FIFO, and none can be made"))
+		}
+		fd, err = syscall.Open(path, syscall.O_RDWR|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
+		return err
+	})
+	if err == nil && otherWriter(fd) != 0 {
+		err = errors.Join(errors.New("another process writes it"), syscall.Close(fd))
+	}
+	if err != nil {
+		return 0, fmt.Errorf("open %s again: %w", path, err)
+	}
+	return fd, nil
+}
+
+// silentPipe returns one descriptor for both ends of a new pipe.
+func silentPipe() (int, error) {
+	var p [2]int
+	if err := syscall.Pipe2(p[:], syscall.O_CLOEXEC); err != nil {
+		return 0, err
+	}
+	defer syscall.Close(p[0])
+	defer syscall.Close(p[1])
+	return syscall.Open(pathOf(p[0]), syscall.O_RDWR|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
+}
+
+// fill writes b to a pipe or socket that does not block.
+func fill(fd int, b []byte) error {
+	for left := b; len(left) > 0; {
+		n, err := syscall.Write(fd, left)
+		if err != nil {
+			return fmt.Errorf("put %d unread bytes back into a pipe or socket: %w", len(b), err)
+		}
+		left = left[n:]
+	}
+	return nil
+}

@@ -1,0 +1,108 @@
+package restart
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"mosix/internal/abi"
+	"mosix/internal/id"
+	"mosix/internal/image"
+	"mosix/internal/kern"
+	"mosix/internal/procfs"
+	"mosix/internal/tracer"
+	"mosix/migrator/checkpoint"
+)
+
+// Rehearse builds the job of r beside its frozen original, compares the two, and ends the new one. That one does not
+// run or change a file. It lacks what only one can have (PIDs, addresses, locks), and the content of large areas.
+func Rehearse(r *checkpoint.Reader) error {
+	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer null.Close()
+	f, err := newFiles(r, Options{Streams: [3]*os.File{null, null, null}, Detach: true, Remedy: "a restart needs it"})
+	if err != nil {
+		return err
+	}
+	defer f.close()
+	f.rehearsal = true
+	if err = f.open(); err == nil && len(f.refusals) == 0 {
+		err = tracer.Run(func() error {
+			t := &tree{files: f, job: &r.Job, numbers: map[id.HomePID]id.HomePID{}}
+			defer t.close(true)
+			return t.build()
+		})
+	}
+	if err != nil {
+		f.refusals = append(f.refusals, image.Refusal{What: "rehearsal", Why: "A trial of its restart has failed.", Evidence: err.Error()})
+	}
+	if len(f.refusals) > 0 {
+		return &checkpoint.Failure{Text: "the job could not be restarted, so it is not saved, and runs on", Refusals: f.refusals}
+	}
+	return nil
+}
+
+// MayShiftClocks reports whether this user can give a job the namespaces that it needs after a reboot.
+func MayShiftClocks() bool {
+	return os.Geteuid() == 0 || !errors.Is(tracer.Run(func() error {
+		t := &tree{files: &files{grant: &grant{own: checkpoint.Rights{UID: allOf(uint32(os.Geteuid()))}}},
+			job: &checkpoint.Job{Monotonic: kern.Now(kern.ClockMonotonic) + int64(time.Hour)}}
+		defer t.close(true)
+		return t.startParent()
+	}), errNoNamespace)
+}
+
+// compare returns an error if /proc shows a difference between a new process and the original of p.
+func (t *tree) compare(made *tracer.Process, p *checkpoint.Process) error {
+	areas, _, err := procfs.Default.Areas(made.PID, "smaps", made.Region.Range())
+	if err != nil {
+		return err
+	}
+	for _, a := range p.Areas() {
+		const visible = image.DontFork | image.WipeOnFork | image.Locked | image.MayWrite
+		b := cmp.Or(image.Find(areas, a.End-1), &image.Area{})
+		if b.End == 0 || b.Prot != a.Prot || b.Shared != a.Shared || a.Advice.Has(image.AdviceKnown) && (a.Advice^b.Advice)&visible != 0 {
+			return fmt.Errorf("its area %v (%s) would have other flags", a.Range, a.Name)
+		}
+	}
+	if !p.Origin.Runs() { // this process is in a container
+		return nil
+	}
+	was, err := t.portrait(p.Origin.PID, p)
+	now, err2 := t.portrait(made.PID, p)
+	if err := cmp.Or(err, err2); err != nil {
+		return err
+	}
+	for i := range was {
+		if was[i] != now[i] {
+			return fmt.Errorf("it has %s, and would have %s", was[i], now[i])
+		}
+	}
+	return nil
+}
+
+// portrait describes process pid, which is an instance of p. Its first line has the number of the others.
+func (t *tree) portrait(pid int, p *checkpoint.Process) (lines []string, err error) {
+	fds, err := procfs.Default.FDNumbers(pid)
+	s, err2 := procfs.Default.Status(pid)
+	slices.Sort(fds)
+	trap := abi.SigBit(abi.SIGTRAP) // it gets its action when the region is removed
+	lines = append(lines, fmt.Sprint("the descriptors ", fds), fmt.Sprintf("umask %o, ignored signals %#x, caught signals %#x", s.Umask, s.SigIgn&^trap, s.SigCgt&^trap))
+	for _, n := range fds {
+		x := t.fileOf(p, n)
+		info, unread := procfs.Default.FDInfo(pid, n)
+		if x.Kind == checkpoint.Special || x.Appends() || x.Kind == checkpoint.Regular && info.Pos > uint64(x.Pos) { // others may share the position
+			info.Pos = uint64(x.Pos)
+		}
+		if err = cmp.Or(err, unread); x.Kind != checkpoint.Standard && !slices.Contains(t.unopened, x) {
+			lines = append(lines, fmt.Sprintf("fd %d with flags %#o, position %d, count %d, signals %#x, interval %d",
+				n, info.Flags&^checkpoint.SpentFlags, info.Pos, info.Count, info.SigMask, info.Timer.Interval))
+		}
+	}
+	return lines, cmp.Or(err, err2)
+}

@@ -1,0 +1,245 @@
+package restart
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"mosix/internal/kern"
+	"mosix/internal/mem"
+	"mosix/internal/procfs"
+	"mosix/migrator/checkpoint"
+)
+
+// This file takes back what the job has written since the checkpoint, and nothing that another program has.
+
+// rewind is a change to a file, which is made just before the job runs.
+type rewind struct {
+	path string
+	fd   int
+	from int64            // the first byte that changes
+	size int64            // afterwards
+	copy *checkpoint.Copy // nil if the file is only cut
+}
+
+// isSame reports whether fd is the file that had this inode and time of birth.
+func isSame(fd int, inode uint64, born int64) bool {
+	now, err := kern.Cached(pathOf(fd))
+	return err == nil && now.Inode == inode && (now.Born == born || now.Born == 0 || born == 0)
+}
+
+// stranger says why another program may have changed a file since the checkpoint, or returns "".
+func (f *files) stranger(saved checkpoint.Text, fd int, st *syscall.Stat_t, same bool) string {
+	switch pid := otherWriter(fd); {
+	case pid != 0 && f.running == 0:
+		return fmt.Sprintf("process %d writes it too", pid)
+	case f.stopped(), same && !f.ended.IsZero() && st.Mtim.Nano() > f.ended.UnixNano():
+		return "the job did not run at that time"
+	case slices.Contains(f.r.Crowded, saved), slices.Contains(f.record.Crowded, saved) && f.r.Version <= f.record.CrowdedAt:
+		return "another process had it open too"
+	}
+	return ""
+}
+
+// stopped reports whether the job has not run since the checkpoint.
+func (f *files) stopped() bool { return f.record.Stopped == f.r.Version || f.Rehomed }
+
+// plan notes a change, and refuses it if that would take the bytes of another program.
+func (f *files) plan(r rewind, stranger string) {
+	if stranger != "" && !f.Force {
+		f.refuse(fileInUse, "%s has changed since the checkpoint, and %s; %s.", r.path, stranger, f.remedy("--force puts it back, and keeps what it replaces"))
+	}
+	if !slices.ContainsFunc(f.rewinds, func(o rewind) bool { return o.path == r.path }) {
+		f.rewinds = append(f.rewinds, r)
+	}
+}
+
+// planCut decides about a file that the job appends to, and that has grown.
+func (f *files) planCut(x *checkpoint.File, fd int, st *syscall.Stat_t) {
+	if f.stopped() && x.Flags&syscall.O_APPEND != 0 && !f.Force { // the job writes behind the bytes of the others
+		if !slices.Contains(f.crowded, x.Path) {
+			f.crowded = append(f.crowded, x.Path)
+		}
+		return
+	}
+	f.plan(rewind{path: f.path(x.Path), fd: fd, from: x.Size, size: x.Size}, f.stranger(x.Path, fd, st, isSame(fd, x.Inode, x.Born)))
+}
+
+// openCopy compares a file with its copy. It makes the file again if that is missing.
+func (f *files) openCopy(c *checkpoint.Copy) error {
+	path := f.path(c.Path)
+	f.refuseInUse(c.Path)
+	fd, err := f.own(f.openOutput(path, syscall.O_RDWR, c.Inode, &c.Owner))
+	missing := errors.Is(err, fs.ErrNotExist)
+	if missing {
+		fd, err = f.own(f.create(path, &c.Owner))
+	}
+	var st syscall.Stat_t
+	if err == nil && (syscall.Fstat(fd, &st) != nil || st.Mode&syscall.S_IFMT != syscall.S_IFREG) {
+		err = errors.New("it is no regular file")
+	}
+	if err != nil {
+		f.refuseMissing(path, err)
+		return nil
+	}
+	kern.SpareAtime(fd)
+	from, head, err := f.firstDifference(fd, c)
+	if err != nil {
+		return err
+	}
+	same, r := isSame(fd, c.Inode, c.Born), rewind{path, fd, from, c.Size, c}
+	replacedByJob := st.Mtim.Nano() >= f.r.SavedUnixMS*1e6 && time.Unix(st.Mtim.Unix()).Before(f.ended)
+	switch f.checkDatabase(c, head, same); {
+	case missing:
+		return f.apply(r)
+	case from == c.Size && st.Size == c.Size:
+	case from == st.Size: // it only lacks its end
+		f.plan(r, "")
+	case from == c.Size && !slices.Contains(f.r.Rewritten(false), c.Path): // see planCut
+	case same, replacedByJob, from == c.Size:
+		f.plan(r, f.stranger(c.Path, fd, &st, same))
+	default:
+		f.plan(r, "it is another file")
+	}
+	return nil
+}
+
+// create makes a file of the job that is missing. close removes it unless the job has started.
+func (f *files) create(path string, owner *checkpoint.Owner) (fd int, err error) {
+	err = f.asOwner(owner, func() (err error) {
+		makeTemporary(path)
+		if fd, err = syscall.Open(path, syscall.O_RDWR|syscall.O_CREAT|syscall.O_EXCL|syscall.O_CLOEXEC, 0); err != nil {
+			return err
+		}
+		f.undo = append(f.undo, func() error { return f.asOwner(owner, func() error { return syscall.Unlink(path) }) })
+		return syscall.Fchmod(fd, owner.Mode&0o777)
+	})
+	return fd, err
+}
+
+// firstDifference returns how many bytes at the beginning of fd are those of c. It also returns the first page of c.
+func (f *files) firstDifference(fd int, c *checkpoint.Copy) (first int64, head []byte, err error) {
+	var mu sync.Mutex // guards first and head
+	first = c.Size
+	err = f.eachPiece(fd, c, func(at int64, want, have []byte) error {
+		mu.Lock()
+		defer mu.Unlock()
+		if at == 0 {
+			head = slices.Clone(want[:min(len(want), mem.PageSize)])
+		}
+		if at < first && !bytes.Equal(want, have) {
+			for first = at; first-at < int64(len(have)) && have[first-at] == want[first-at]; {
+				first++
+			}
+		}
+		return nil
+	})
+	return first, head, err
+}
+
+// eachPiece calls do with the pieces of c, and with what fd has there. It does so from several goroutines.
+func (f *files) eachPiece(fd int, c *checkpoint.Copy, do func(at int64, want, have []byte) error) error {
+	return f.r.Load(checkpoint.Target{Runs: c.Pages, Put: func(at mem.Addr, b []byte) error {
+		have := make([]byte, min(int64(len(b)), c.Size-int64(at)))
+		n, err := syscall.Pread(fd, have, int64(at))
+		if err != nil {
+			return &fs.PathError{Op: "read", Path: f.path(c.Path), Err: err}
+		}
+		return do(int64(at), b[:len(have)], have[:n])
+	}})
+}
+
+// checkDatabase knows two rules of SQLite's files. A later journal would be applied to the earlier database. And
+// without a write-ahead log, an open database becomes read-only when its inode changes.
+func (f *files) checkDatabase(c *checkpoint.Copy, head []byte, same bool) {
+	const writeVersion, withLog = 18, 2
+	if !bytes.HasPrefix(head, []byte("SQLite format 3\x00")) || len(head) <= writeVersion {
+		return
+	}
+	if !same && head[writeVersion] != withLog {
+		f.refuseChanged(f.path(c.Path), "is a copy of the open database, which SQLite would not write")
+	}
+	for _, journal := range []checkpoint.Text{c.Path + "-journal", c.Path + "-wal"} {
+		var st syscall.Stat_t
+		if fd, err := f.own(f.openPath(f.path(journal), syscall.O_RDWR, 0)); err == nil && !f.r.HasCopy(journal) && syscall.Fstat(fd, &st) == nil &&
+			st.Size > 0 && st.Mtim.Nano() >= f.r.SavedUnixMS*1e6 {
+			f.plan(rewind{path: f.path(journal), fd: fd}, f.stranger(c.Path, fd, &st, true))
+		}
+	}
+}
+
+// rewindAll makes the planned changes, after all bytes that they replace are in dir.
+func (f *files) rewindAll(dir *checkpoint.Dir) (cuts []Cut, err error) {
+	for _, r := range f.rewinds {
+		file, st, err := checkpoint.OpenExisting(pathOf(r.fd)) // its path may lead to another file by now
+		if err != nil {
+			return nil, err
+		}
+		c := Cut{Path: r.path, Bytes: st.Size - r.from, Offset: r.from, Replaced: r.from < r.size}
+		if c.Bytes > 0 {
+			c.Tail, err = dir.KeepTail(file, r.path, r.from)
+			cuts = append(cuts, c)
+		}
+		if file.Close(); err != nil {
+			return nil, fmt.Errorf("keep the end of %s: %w", r.path, err)
+		}
+	}
+	for _, r := range f.rewinds {
+		err = cmp.Or(err, f.apply(r))
+	}
+	return cuts, err
+}
+
+func (f *files) apply(r rewind) error {
+	err := syscall.Ftruncate(r.fd, r.size)
+	if err == nil && r.copy != nil {
+		err = f.eachPiece(r.fd, r.copy, func(at int64, want, have []byte) error {
+			if bytes.Equal(want, have) {
+				return nil
+			}
+			return writeAt(r.fd, want, at)
+		})
+		_ = os.Chtimes(pathOf(r.fd), time.Time{}, time.Unix(0, r.copy.Mtime)) // only its owner may
+	}
+	if err != nil {
+		return fmt.Errorf("put %s back: %w", r.path, err)
+	}
+	return nil
+}
+
+func writeAt(fd int, b []byte, at int64) error {
+	for len(b) > 0 {
+		n, err := syscall.Pwrite(fd, b, at)
+		if err != nil {
+			return err
+		}
+		b, at = b[n:], at+int64(n)
+	}
+	return nil
+}
+
+// otherWriter returns a process that has the file of fd open for writing, or 0. It ignores this process and
+// its ancestors, which have passed the file on.
+func otherWriter(fd int) int {
+	link, _ := os.Readlink(pathOf(fd))
+	pids, _ := procfs.Default.PIDs()
+	for _, pid := range pids {
+		fds, _ := procfs.Default.FDs(pid) // fails for the processes of other users
+		for _, x := range fds {
+			if x.Link != link || pid == os.Getpid() || procfs.Default.Descends(os.Getpid(), pid) {
+				continue
+			}
+			if info, err := procfs.Default.FDInfo(pid, x.N); err == nil && info.Writable() {
+				return pid
+			}
+		}
+	}
+	return 0
+}

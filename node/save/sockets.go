@@ -1,0 +1,162 @@
+package save
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+
+	"mosix/internal/kern"
+	"mosix/internal/procfs"
+	"mosix/migrator/checkpoint"
+)
+
+// socket is an element of Job.Sockets, with what finds its peer.
+type socket struct {
+	*opening
+	kern.SocketState
+	closed bool
+}
+
+// options has, for each level, the socket options that a restart sets again.
+var options = map[int][]int{
+	syscall.SOL_SOCKET: {syscall.SO_REUSEADDR, checkpoint.ReusePort, syscall.SO_KEEPALIVE, syscall.SO_PASSCRED, syscall.SO_RCVTIMEO, syscall.SO_SNDTIMEO,
+		syscall.SO_BROADCAST, syscall.SO_LINGER, syscall.SO_OOBINLINE, syscall.SO_RCVLOWAT, syscall.SO_TIMESTAMP, syscall.SO_TIMESTAMPNS,
+		syscall.SO_BINDTODEVICE, syscall.SO_SNDBUF, syscall.SO_RCVBUF},
+	syscall.IPPROTO_TCP:  {syscall.TCP_NODELAY, syscall.TCP_CORK, syscall.TCP_KEEPIDLE, syscall.TCP_KEEPINTVL, syscall.TCP_KEEPCNT, syscall.TCP_DEFER_ACCEPT},
+	syscall.IPPROTO_IP:   {syscall.IP_TOS, syscall.IP_TTL, syscall.IP_PKTINFO, syscall.IP_RECVERR, syscall.IP_FREEBIND, syscall.IP_MULTICAST_TTL, syscall.IP_MULTICAST_LOOP},
+	syscall.IPPROTO_IPV6: {syscall.IPV6_V6ONLY, syscall.IPV6_RECVPKTINFO, syscall.IPV6_RECVERR},
+}
+
+// changedOptions returns the options in which the socket fd differs from a new one.
+func (s *socket) changedOptions(fd int) (out []checkpoint.Option, err error) {
+	fresh, err := syscall.Socket(s.Domain, s.Type|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer syscall.Close(fresh)
+	for level, names := range options {
+		for _, name := range names {
+			buffer := level == syscall.SOL_SOCKET && (name == syscall.SO_SNDBUF || name == syscall.SO_RCVBUF)
+			v := kern.SocketOption(fd, level, name)
+			if v == nil || bytes.Equal(v, kern.SocketOption(fresh, level, name)) || buffer && s.isTCP() { // TCP tunes its buffers
+				continue
+			} else if buffer { // setsockopt doubles the value
+				binary.LittleEndian.PutUint32(v, binary.LittleEndian.Uint32(v)/2)
+			}
+			out = append(out, checkpoint.Option{Level: level, Name: name, Value: v})
+		}
+	}
+	return out, nil
+}
+
+func (s *socket) isIP() bool { return s.Domain == syscall.AF_INET || s.Domain == syscall.AF_INET6 }
+
+func (s *socket) isTCP() bool {
+	const mptcp = 262
+	return s.isIP() && s.Type == syscall.SOCK_STREAM && (s.Protocol == syscall.IPPROTO_TCP || s.Protocol == mptcp)
+}
+
+// hadEmpty has the inodes of the sockets in which this agent has seen an empty datagram. The kernel skips one at the
+// next look, so these sockets are saved only without datagrams.
+var hadEmpty sync.Map
+
+func (f *files) addSocket(o *opening) {
+	s, saved := socket{opening: o}, checkpoint.Socket{Peer: checkpoint.None}
+	f.failed(o.holder, o.with(func(end *os.File) (err error) {
+		s.SocketState, err = kern.StateOf(end, f.frozen)
+		s.closed, saved.Ended = kern.HangsUp(end)
+		return err
+	}))
+	if known := s.Domain == syscall.AF_UNIX || s.isTCP() || s.isIP() && s.Type == syscall.SOCK_DGRAM && s.Protocol == syscall.IPPROTO_UDP; known && !s.Extras {
+		f.failed(o.holder, o.withNumber(func(fd int) (err error) { saved.Options, err = s.changedOptions(fd); return err }))
+	} else if s.Domain != 0 {
+		f.refuse(Connection, "It has a socket that is not for TCP, UDP or Unix, or that has a filter or a multicast group.", "%v, of family %d", o.holder, s.Domain)
+		s.Domain = 0
+	}
+	for _, d := range s.Datagrams {
+		if len(d.Data) == 0 {
+			hadEmpty.Store(o.facts.Inode, true)
+		}
+		_, had := hadEmpty.Load(o.facts.Inode)
+		s.Busy = s.Busy || had
+	}
+	saved.Domain, saved.Type, saved.Protocol, saved.Address, saved.Backlog, saved.Unread = s.Domain, s.Type, s.Protocol, checkpoint.AddressOf(s.Own), s.Backlog, s.Unread
+	o.File.Ref, f.sockets, f.job.Sockets = len(f.sockets), append(f.sockets, s), append(f.job.Sockets, saved)
+}
+
+// isPeerOf reports whether s and o are the ends of one connection, or of a socketpair.
+func (s *socket) isPeerOf(o socket) bool {
+	if s.Domain == syscall.AF_UNIX {
+		return uint64(s.PeerInode) == o.facts.Inode
+	}
+	return o.isTCP() && checkpoint.SameAddress(o.Own, s.Peer) && checkpoint.SameAddress(o.Peer, s.Own)
+}
+
+func (f *files) finishSockets() {
+	const why = "It has a socket that leads to a process that is not its descendant, or to another machine; try again when it has closed that."
+	for i, s := range f.sockets {
+		if s.Domain == 0 { // it could not be read, or is refused
+			continue
+		}
+		saved := &f.job.Sockets[i]
+		if saved.Lone = s.Peer == nil || s.Type == syscall.SOCK_DGRAM && checkpoint.AddressOf(s.Peer) != ""; saved.Lone {
+			saved.Remote = checkpoint.AddressOf(s.Peer)
+			f.locate(s, saved)
+		} else {
+			saved.Peer = slices.IndexFunc(f.sockets, s.isPeerOf)
+		}
+		switch other := f.outside.of(s.facts).pid; {
+		case other != 0:
+			f.refuse(Connection, why, "%v, which process %d has too", s.holder, other)
+		case saved.Lone && saved.Ended:
+			f.refuse(Connection, "It has a socket that was reset or shut down; try again when it has closed that.", "%v", s.holder)
+		case !saved.Lone && saved.Peer == checkpoint.None && (s.isIP() || !s.closed):
+			f.refuse(Connection, why, "%v, to %s", s.holder, cmp.Or(checkpoint.AddressOf(s.Peer), "a local process"))
+		case f.frozen && (s.Busy || !f.addDatagrams(s, saved)):
+			f.refuse(Connection, "A connection, a datagram or a descriptor waits in one of its sockets; try again.", "%v", s.holder)
+		}
+		if len(saved.Datagrams) > 0 || saved.Lone && (s.Backlog == 0 || !s.isTCP()) {
+			f.job.Files[s.file].Kind = checkpoint.Endpoint
+		}
+	}
+}
+
+// locate finds the file of a Unix socket that has a path.
+func (f *files) locate(s socket, saved *checkpoint.Socket) {
+	if s.Domain != syscall.AF_UNIX {
+		return
+	}
+	base := "root"
+	if saved.Directory = f.directory(s.pid); !strings.HasPrefix(string(saved.Address), "/") {
+		base = "cwd"
+	}
+	if s.FileInode == 0 {
+		return
+	}
+	file := opening{}
+	file.facts, _ = kern.Cached(procfs.Default.Path(s.pid, base) + "/" + string(saved.Address)) // zero if it is missing
+	if saved.Owner = file.owner(); uint32(file.facts.Inode) != s.FileInode {
+		f.refuse(Connection, "It has a Unix socket whose file was removed or renamed.", "%v, at %s", s.holder, saved.Address)
+	}
+}
+
+// addDatagrams reports whether a restart can send the waiting datagrams again from the same addresses.
+func (f *files) addDatagrams(s socket, saved *checkpoint.Socket) bool {
+	for _, d := range s.Datagrams {
+		from := checkpoint.None
+		if saved.Lone && checkpoint.AddressOf(d.From) != "" {
+			if from = slices.IndexFunc(f.sockets, func(o socket) bool {
+				return o.Domain == s.Domain && o.Type == s.Type && checkpoint.SameAddress(o.Own, d.From)
+			}); from < 0 {
+				return false
+			}
+		}
+		saved.Datagrams = append(saved.Datagrams, checkpoint.Datagram{From: from, Data: d.Data})
+	}
+	return true
+}

@@ -1,0 +1,131 @@
+package usage
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"mosix/internal/feature"
+	"mosix/lab"
+)
+
+// TestKindsContinue: what is saved continues exactly, and all else is refused while the job still runs.
+func TestKindsContinue(t *testing.T) {
+	scene := savingLab(t, lab.Options{Name: "kinds", Nodes: 2}, "kinds")
+	for _, kind := range strings.Fields("sockets fifo timers children ring names") {
+		scene(kind, func(u login) {
+			if kind == "ring" && u.run("cat /proc/sys/kernel/io_uring_disabled || :") != "0" {
+				feature.Unless(u.t, errors.New("io_uring of Linux 6.6"))
+			}
+			pid := u.begin("kinds " + kind)
+			u.run("mosixctl checkpoint " + pid + " saved; mosixctl checkpoint --stop " + pid + " saved")
+			u.awaitEnd(pid)
+			u.run("mosixctl checkpoint --stop " + u.detach(pid) + " saved; rm -f fifo; touch go")
+			u.expect("mosixctl restart saved || :; cat out", 0, notices+`whole$`)
+			u.expect("mosixctl restart saved", 125, `has finished with status 0`)
+		})
+	}
+	for kind, why := range map[string]string{"semaphore": "System V", "table": "parent's descriptors", "packets": "O_DIRECT", "locked": "could not be restarted.*locked: permission denied"} {
+		scene(kind, func(u login) {
+			u.expect("mosixctl checkpoint --stop "+u.begin("kinds "+kind)+" saved", 3, why)
+			u.expect("touch go; mosixctl restart saved", 125, `no checkpoint`)
+			u.await("cat out", `^whole$`)
+		})
+	}
+	// A time namespace plays a machine with another uptime.
+	const older = "unshare --time --fork --monotonic 900000 --boottime 950000 setpriv --reuid user1 --regid user1 --init-groups "
+	scene("longer-uptime", func(u login) {
+		u.run("mosixctl checkpoint --stop " + u.begin("kinds clocks") + " saved; touch go")
+		u.root().expect(older+"mosixctl restart saved || :; cat out", 0, notices+`whole$`)
+	})
+	scene("moves-after-a-reboot", func(u login) {
+		pid := u.run("pgrep -P " + u.root().run(older+`sh -c 'exec kinds clocks >>out 2>&1' </dev/null >/dev/null 2>&1 & until [ -e ready ]; do sleep 0.02; done; echo $!`))
+		u.run("mosixctl checkpoint --stop " + pid + " saved")
+		pid = u.detach(pid)
+		u.run("for to in n2 home n2; do mosixctl migrate " + pid + " $to; done; touch go")
+		u.await("cat out", `^whole$`)
+		u.await("mosixctl checkpoints saved", `finished with status 0`)
+	})
+}
+
+func TestFilesOfCheckpoints(t *testing.T) {
+	scene := savingLab(t, lab.Options{Name: "rewound", Nodes: 1}, "kinds")
+	crashed := func(u login) {
+		pid := u.begin("kinds rewrite")
+		u.run("mosixctl checkpoint " + pid + " saved; touch go")
+		u.await("ls", "counted")
+		u.kill(pid)
+		u.await("touch end; pgrep -f '^mosix-watcher' || echo gone", "gone")
+	}
+	scene("crash", func(u login) {
+		crashed(u)
+		u.expect("rm array; mosixctl restart saved 2>said; cat said out array saved/tail-*-file", 0, `^mosixctl: Put the saved .*/file back.* byte 2 .*\nmosixctl: Cut 1 byte from .*/log.*\nwhole\n11$`)
+	})
+	scene("edited-after-the-crash", func(u login) {
+		crashed(u)
+		u.expect("echo mine >file; touch -d '1 minute' file; rm array; mosixctl restart saved", 125, `/file has changed .* did not run at that time`)
+		u.expect("test ! -e array; cat file; mosixctl restart --force saved 2>&-; cat out saved/tail-*-file", 0, `^mine\nwhole\nmine$`)
+	})
+	scene("neighbour-after-stop", func(u login) {
+		pid := u.begin("touch stop5 stop6; " + counter)
+		u.run("mosixctl checkpoint --stop " + pid + " saved; echo neighbour >>out; touch go5")
+		pid = u.detach(pid)
+		u.await("tail -n 3 out", `^5\nneighbour\n6$`)
+		u.kill(pid)
+		u.expect("mosixctl restart saved", 125, `another process had it open too`)
+	})
+	scene("neighbour-before-the-crash", func(u login) {
+		other := u.run("sleep 600 >>out 2>&1 & echo $!")
+		pid := u.begin("touch stop5; " + counter)
+		u.run("mosixctl checkpoint " + pid + " saved; echo neighbour >>out; kill " + other)
+		u.kill(pid)
+		u.expect("mosixctl restart saved", 125, `another process had it open too`)
+	})
+	scene("hot-journal", func(u login) {
+		need(u.t, "python3")
+		pid := u.begin(`python3 -c 'import os, sqlite3, time
+def gate(mark, name):
+    open(mark, "w").close()
+    while not os.path.exists(name): time.sleep(0.02)
+db = sqlite3.connect("db"); db.executescript("pragma cache_size=1; create table t(i, b); insert into t values(0, zeroblob(99999))")
+gate("ready", "go"); db.execute("update t set i=i+1"); db.commit(); db.execute("update t set i=i+1, b=randomblob(999999)")
+gate("counted", "end"); db.commit(); print(*db.execute("select i from t").fetchone(), *db.execute("pragma integrity_check").fetchone())'`)
+		u.run("mosixctl checkpoint " + pid + " saved; touch go")
+		u.await("ls", "counted")
+		u.kill(pid)
+		u.expect("touch end; mosixctl restart saved; cat out", 0, notices+`2 ok$`)
+	})
+	scene("pipeline", func(u login) {
+		pid := u.run(`touch stop5; exec 2>/dev/null; sh -c 'echo $$ >pid; exec "$@"' - ` + counter + ` </dev/null | cat | sh -c 'gzip; exit 6' >out.gz &
+			until [ -e ready ]; do sleep 0.02; done; cat pid`)
+		u.expect("mosixctl checkpoint --stop "+pid+" saved; touch go5", 0, `^Saved [45] processes`)
+		u.expect("mosixctl restart saved || echo $?; gunzip out.gz; "+twenty, 0, notices+`6$`)
+	})
+	scene("part-of-a-command", func(u login) {
+		pid := u.run(`exec 2>/dev/null; { sleep 600 & echo $! >pid; wait; } </dev/null | { : >ready; exec gzip; } >out.gz & until [ -s pid -a -e ready ]; do sleep 0.02; done; cat pid`)
+		u.expect("mosixctl checkpoint --stop "+pid+" saved", 3, `Another program reads its output`)
+		u.run("kill " + pid)
+	})
+}
+
+func TestTerminalsOfJobs(t *testing.T) {
+	scene := savingLab(t, lab.Options{Name: "terminals", Nodes: 1})
+	const step = `sh -c 'echo $$ >pid; sh -c "echo waits >&2; until [ -e go ]; do sleep 0.05; done; echo rows" >result; echo last'`
+	scene("redirect-in-a-step", func(u login) {
+		u.terminal(step).press("", "waits")
+		u.run("mosixctl redirect $(cat pid) --stdout log --stderr errors --stdin /dev/null --nohup; touch go")
+		u.await("grep . result log errors || :", `^result:rows\nlog:last$`)
+	})
+	scene("restart-in-a-step", func(u login) {
+		u.terminal(step).press("", "waits")
+		u.run("mosixctl checkpoint --stop $(cat pid) saved; touch go; mosixctl restart --detach saved")
+		u.await("cat result saved/output", `^rows\nlast$`)
+	})
+	scene("modes-and-group", func(u login) {
+		u.terminal(`sh -c 'echo $$ >pid; stty -icanon; echo waits; echo "<$(head -c 1)>"; kill 0'`).press("", "waits")
+		u.run("mosixctl checkpoint --stop $(cat pid) saved")
+		next := u.terminal(`sh -c 'mosixctl restart saved; echo status $?; stty -a | grep -o " icanon"; read end'`)
+		next.press("", "continues")
+		next.press("q", `(?s)<q>.*status 143.* icanon`)
+	})
+}

@@ -1,0 +1,187 @@
+// kinds NAME: makes one kind of state, and creates the file "ready". When the file "go" exists, it checks that
+// state, and prints "whole".
+#define _GNU_SOURCE
+#include <arpa/inet.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/io_uring.h>
+#include <sched.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
+#include <sys/sem.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/time.h>
+#include <sys/timerfd.h>
+#include <sys/un.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#define MUST(x) ((x) ? (void)0 : (fprintf(stderr, "line %d: %s is false (%m)\n", __LINE__, #x), _exit(1)))
+
+static void await(const char *file) {
+	while (access(file, F_OK)) usleep(10000);
+}
+
+static void saved(void) { MUST(!close(creat("ready", 0644))), await("go"); }
+
+static void expect(int fd, const char *text) {
+	char b[64] = "";
+	MUST(read(fd, b, sizeof b - 1) == (ssize_t)strlen(text) && !strcmp(b, text));
+}
+
+static void sockets(void) {
+	struct sockaddr_un path = {AF_UNIX, "listener"}, box = {AF_UNIX, "box"};
+	struct sockaddr_in udp = {AF_INET, 0, {htonl(INADDR_LOOPBACK)}, {0}}, from, own;
+	socklen_t n = sizeof udp;
+	int listener = socket(AF_UNIX, SOCK_STREAM, 0), fresh = socket(AF_UNIX, SOCK_STREAM, 0), packets[2];
+	int in = socket(AF_INET, SOCK_DGRAM, 0), out = socket(AF_INET, SOCK_DGRAM, 0), inbox = socket(AF_UNIX, SOCK_DGRAM, 0), outbox = socket(AF_UNIX, SOCK_DGRAM, 0);
+	MUST(!bind(listener, &path, sizeof path) && !listen(listener, 3) && !chmod("listener", 0640));
+	MUST(!bind(in, &udp, n) && !getsockname(in, &udp, &n) && !connect(out, &udp, n) && !getsockname(out, &own, &n));
+	MUST(!bind(inbox, &box, sizeof box) && !connect(outbox, &box, sizeof box) && !socketpair(AF_UNIX, SOCK_SEQPACKET, 0, packets));
+	int senders[] = {out, outbox, packets[0]}, receivers[] = {in, inbox, packets[1]};
+	for (int i = 0; i < 3; i++) MUST(write(senders[i], "one", 3) == 3 && write(senders[i], "two", 3) == 3);
+	MUST(!setsockopt(in, SOL_SOCKET, SO_RCVBUF, &(int){20000}, 4));
+	saved();
+	struct stat st;
+	int size;
+	MUST(!connect(fresh, &path, sizeof path) && accept(listener, NULL, NULL) > 0 && !stat("listener", &st) && st.st_mode == (S_IFSOCK | 0640));
+	struct ucred peer;
+	MUST(!getsockopt(fresh, SOL_SOCKET, SO_PEERCRED, &peer, &(socklen_t){sizeof peer}) && peer.pid == getpid());
+	MUST(recvfrom(in, &size, 1, MSG_PEEK, &from, &n) == 1 && from.sin_port == own.sin_port);
+	MUST(!getsockopt(in, SOL_SOCKET, SO_RCVBUF, &size, &(socklen_t){4}) && size == 40000);
+	for (int i = 0; i < 3; i++) MUST(write(senders[i], "3", 1) == 1), expect(receivers[i], "one"), expect(receivers[i], "two"), expect(receivers[i], "3");
+}
+
+static sigset_t blocked(int sig) {
+	sigset_t set;
+	MUST(!sigemptyset(&set) && !sigaddset(&set, sig) && !sigprocmask(SIG_BLOCK, &set, NULL));
+	return set;
+}
+
+static void fifo(void) {
+	MUST(!mkfifo("fifo", 0600));
+	int in = open("fifo", O_RDONLY | O_NONBLOCK), out = open("fifo", O_WRONLY);
+	sigset_t set = blocked(SIGUSR1);
+	MUST(write(out, "one", 3) == 3 && !fcntl(in, F_SETOWN, getpid()) && !fcntl(in, F_SETSIG, SIGUSR1) && !fcntl(in, F_SETFL, O_ASYNC | O_NONBLOCK));
+	saved();
+	siginfo_t si;
+	int again = open("fifo", O_WRONLY);
+	MUST(sigtimedwait(&set, &si, &(struct timespec){0}) < 0 && write(again, "two", 3) == 3 && sigwaitinfo(&set, &si) > 0 && si.si_fd == in);
+	MUST(!close(out) && !close(again)), expect(in, "onetwo"), expect(in, "");
+}
+
+// The kernel arms an interval timer again only when its signal is taken.
+static void timers(void) {
+	int expired = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK), beat = timerfd_create(CLOCK_MONOTONIC, 0), date = timerfd_create(CLOCK_REALTIME, 0);
+	time_t due = time(NULL) + 5000;
+	sigset_t set = blocked(SIGALRM);
+	MUST(!timerfd_settime(expired, 0, &(struct itimerspec){{0}, {0, 1}}, NULL) && !timerfd_settime(beat, 0, &(struct itimerspec){{0, 1000000}, {0, 1}}, NULL));
+	MUST(!timerfd_settime(date, TFD_TIMER_ABSTIME, &(struct itimerspec){{0}, {due}}, NULL) && !setitimer(ITIMER_REAL, &(struct itimerval){{0, 1000}, {0, 1}}, NULL));
+	usleep(50000), saved();
+	long ticks;
+	struct itimerspec left;
+	MUST(read(expired, &ticks, 8) == 8 && ticks == 1 && read(beat, &ticks, 8) == 8 && ticks >= 50 && read(beat, &ticks, 8) == 8);
+	MUST(!timerfd_gettime(date, &left) && labs(time(NULL) + left.it_value.tv_sec - due) < 30);
+	for (int i = 0; i < 3; i++) MUST(sigtimedwait(&set, NULL, &(struct timespec){20}) == SIGALRM);
+}
+
+// Parent and child each change, drop and add a page after fork. They share the rest.
+static void children(void) {
+	enum { PAGE = 4096, PAGES = 2048 };
+	char (*m)[PAGE] = mmap(NULL, PAGES * PAGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0), line[99];
+	madvise(m, PAGES * PAGE, MADV_NOHUGEPAGE);
+	for (int i = 2; i < PAGES; i++) m[i][0] = i;
+	pid_t child = fork();
+	int me = !child, shared = 0;
+	m[me][0] = m[2 + me][0] = 100, MUST(!madvise(m[4 + me], PAGE, MADV_DONTNEED));
+	int pidfd = child ? syscall(SYS_pidfd_open, child, 0) : creat("forked", 0600);
+	child ? await("forked"), saved() : await("end");
+	for (int i = 0; i < PAGES; i++) MUST(m[i][0] == (i == me || i == 2 + me ? 100 : i == 4 + me || i < 2 ? 0 : (char)i));
+	if (!child) _exit(9);
+	for (FILE *f = fopen("/proc/self/smaps_rollup", "r"); fgets(line, sizeof line, f);) sscanf(line, "Shared_Dirty: %d", &shared);
+	siginfo_t si;
+	MUST(creat("end", 0600) > 0 && shared > 8000 && !waitid(P_PIDFD, pidfd, &si, WEXITED) && si.si_status == 9);
+}
+
+static void ring(void) {
+	struct io_uring_params p = {0};
+	int fd = syscall(SYS_io_uring_setup, 8, &p);
+	char *q = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+	struct io_uring_sqe *entries = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_SHARED, fd, IORING_OFF_SQES);
+	MUST(fd > 0);
+	for (unsigned i = 0; i < 50; i++) {
+		if (i == 21) saved();
+		entries[i % 8].user_data = i, ((unsigned *)(q + p.sq_off.array))[i % 8] = i % 8, ++*(unsigned *)(q + p.sq_off.tail);
+		MUST(syscall(SYS_io_uring_enter, fd, 1, 1, IORING_ENTER_GETEVENTS, NULL, 0) == 1 && ((struct io_uring_cqe *)(q + p.cq_off.cqes))[i % 16].user_data == i);
+		++*(unsigned *)(q + p.cq_off.head);
+	}
+}
+
+static void names(void) {
+	int linked = open("first", O_RDWR | O_CREAT, 0600), late = open(".", O_TMPFILE | O_RDWR, 0600), readOnly = creat("fixed", 0444);
+	MUST(!link("first", "second") && !unlink("first") && pwrite(late, "end", 3, 8 << 20) == 3 && !futimens(late, (struct timespec[]){{5}, {5}}));
+	saved();
+	struct stat st;
+	char path[32];
+	sprintf(path, "/proc/self/fd/%d", late);
+	MUST(write(linked, "a", 1) == 1 && write(readOnly, "b", 1) == 1 && !linkat(AT_FDCWD, path, AT_FDCWD, "late", AT_SYMLINK_FOLLOW));
+	MUST(!stat("late", &st) && st.st_mtime == 5 && st.st_blocks < 8192 && !stat("fixed", &st) && !(st.st_mode & 0222));
+	expect(open("second", O_RDONLY), "a"), expect(open("fixed", O_RDONLY), "b");
+}
+
+// rewrite counts in a file, in a mapping, and in a log that it reads through a mapping. It then waits for "end".
+static void rewrite(void) {
+	int file = open("file", O_RDWR | O_CREAT, 0600), array = open("array", O_RDWR | O_CREAT, 0600), log = open("log", O_WRONLY | O_CREAT | O_APPEND, 0600);
+	char *m = mmap(NULL, 1, PROT_READ | PROT_WRITE, MAP_SHARED, array, 0), *seen = mmap(NULL, 9, PROT_READ, MAP_SHARED, open("log", O_RDONLY), 0), c;
+	MUST(write(file, "n=0", 3) == 3 && write(array, "0", 1) == 1 && !close(array) && write(log, "a", 1) == 1);
+	saved();
+	MUST(pread(file, &c, 1, 2) == 1 && ++c == '1' && pwrite(file, &c, 1, 2) == 1 && ++*m == '1' && write(log, "b", 1) == 1 && !strcmp(seen, "ab"));
+	MUST(!close(creat("counted", 0600))), await("end");
+}
+
+static long ms(clockid_t clock) {
+	struct timespec t;
+	MUST(!clock_gettime(clock, &t));
+	return t.tv_sec * 1000 + t.tv_nsec / 1000000;
+}
+
+// clocks waits again and again. No wait ends early, and no clock goes back or leaps by minutes.
+static void clocks(void) {
+	int epoll = epoll_create1(0);
+	for (close(creat("ready", 0644)); access("go", F_OK);) {
+		long was[] = {ms(CLOCK_MONOTONIC), ms(CLOCK_BOOTTIME), ms(CLOCK_REALTIME)};
+		MUST(!epoll_wait(epoll, &(struct epoll_event){0}, 1, 1000));
+		long now[] = {ms(CLOCK_MONOTONIC), ms(CLOCK_BOOTTIME), ms(CLOCK_REALTIME)};
+		for (int i = 0; i < 3; i++) MUST(now[i] - was[i] > 800 && now[i] - was[i] < 300000);
+	}
+}
+
+static void semaphore(void) {
+	int id = semget(IPC_PRIVATE, 1, 0600);
+	MUST(!semop(id, &(struct sembuf){0, 1, 0}, 1)), saved(), MUST(!semctl(id, 0, IPC_RMID));
+}
+
+static void table(void) {
+	if (!syscall(SYS_clone, CLONE_FILES | SIGCHLD, 0, 0, 0, 0)) await("go"), _exit(0);
+	saved(), wait(NULL);
+}
+
+static void packets(void) { MUST(!pipe2((int[2]){0}, O_DIRECT)), saved(); }
+
+// Only the rehearsal notices that a restart could not enter this directory.
+static void locked(void) {
+	MUST(!mkdir("locked", 0700) && open("locked", O_RDONLY) > 0 && !chmod("locked", 0)), saved();
+}
+
+int main(int argc, char **argv) {
+#define KIND(name) if (!strcmp(argv[1], #name)) return name(), puts("whole") < 0;
+	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks) KIND(semaphore) KIND(table) KIND(packets) KIND(locked)
+	return 2;
+}
