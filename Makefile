@@ -20,7 +20,7 @@ FUZZTIME ?= 20s
 ARGS     ?=
 
 # The parts of make soak, and the benchmarks of make bench. Each is a target soak-NAME or bench-NAME.
-PARTS := seeds order faults sim judge takeovers conformance workloads protect stream chaos qemu packages accept
+PARTS := seeds order faults sim judge takeovers restarts conformance workloads protect stream chaos qemu packages accept
 NAMES := everyday
 
 # make soak draws a new seed, unless the command line has one. DURATION is for tests without a natural end.
@@ -292,9 +292,12 @@ soak-judge:
 soak-takeovers:
 	$(call part,./test/judge -run '^TestTakeovers$$' -all -seed $(SEED) -duration $(DURATION))
 
+soak-restarts:
+	$(call part,./test/conformance ./test/judge -run '^TestRestarts$$')
+
 soak-conformance: export CONFORMANCE = full
 soak-conformance:
-	$(call part,./test/conformance)
+	$(call part,./test/conformance -skip '^TestRestarts$$')
 
 soak-workloads: export WORKLOADS = full
 soak-workloads:

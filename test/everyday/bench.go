@@ -45,7 +45,7 @@ type outcome struct {
 
 // measure alternates between a run without mosix, and one in each setup.
 func (b *bench) measure(ctx context.Context, j job) (r row, err error) {
-	dir := filepath.Join(b.keep, fmt.Sprintf("%s-x%g-%.3x", j.name, b.scale, sha256.Sum256([]byte(j.text))))
+	dir := b.dirOf(j)
 	if err := b.prepare(ctx, j, dir); err != nil {
 		return r, err
 	}
@@ -66,6 +66,10 @@ func (b *bench) measure(ctx context.Context, j job) (r row, err error) {
 		}
 	}
 	return r, nil
+}
+
+func (b *bench) dirOf(j job) string {
+	return filepath.Join(b.keep, fmt.Sprintf("%s-x%g-%.3x", j.name, b.scale, sha256.Sum256([]byte(j.text))))
 }
 
 // prepare makes the input of j, unless dir has it.

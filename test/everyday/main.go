@@ -29,12 +29,14 @@ var builtIn embed.FS
 
 func main() {
 	rows, err := measureAll()
-	printTable(os.Stdout, rows)
+	if len(rows) > 0 {
+		printTable(os.Stdout, rows)
+	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "everyday:", err)
 	}
 	switch {
-	case slices.ContainsFunc(rows, row.wrong):
+	case slices.ContainsFunc(rows, row.wrong), errors.Is(err, errWrong):
 		os.Exit(1)
 	case err != nil:
 		os.Exit(2)
@@ -47,7 +49,8 @@ func measureAll() (rows []row, err error) {
 	dir := flag.String("jobs", "", "directory with other jobs")
 	setups := flag.String("setups", "gige,wifi,gige"+charged, "links to measure; with "+charged+", each agent is inside the quota of its node")
 	picture := flag.String("picture", "", "SVG file for a chart of the table")
-	seed := flag.Uint64("seed", 1, "seed for -kill")
+	seed := flag.Uint64("seed", 1, "seed for -kill and -restart")
+	restart := flag.Bool("restart", false, "measure nothing, but save each job at random moments, and restart it")
 	flag.IntVar(&b.runs, "runs", 3, "runs of each job in each setup")
 	flag.Float64Var(&b.scale, "scale", 1, "factor for the work of each job")
 	flag.BoolVar(&b.reuse, "reuse", false, "compare with the last run without mosix in the directory of -keep")
@@ -88,15 +91,19 @@ func measureAll() (rows []row, err error) {
 	defer stop()
 	defer cluster.RemovePrograms()
 	for _, j := range jobs {
-		r, failed := b.measure(ctx, j)
+		var r row
+		var failed error
+		if *restart {
+			failed = b.restart(ctx, j)
+		} else if r, failed = b.measure(ctx, j); failed == nil {
+			rows = append(rows, r)
+		}
 		if ctx.Err() != nil {
 			return rows, errors.New("interrupted")
 		}
 		if failed != nil {
 			err = errors.Join(err, fmt.Errorf("job %s, which needs %s: %w", j.name, j.needs(), failed))
-			continue
 		}
-		rows = append(rows, r)
 	}
 	if *picture != "" && len(rows) > 0 {
 		err = errors.Join(err, draw(*picture, rows))

@@ -51,7 +51,7 @@ func play(c *cluster.Cluster, d *disk, s script, mode string) (trace, error) {
 		return trace{}, fmt.Errorf("%s %s: %w: %s\n%v", player, mode, err, &complaints, s)
 	}
 	t := parseTrace(out.String(), d, s.setting("atime") == "1")
-	t.complaints = complaints.String()
+	t.complaints, t.restart = cluster.CutRestart(complaints.String())
 	if mode != "moved" && (len(t.broken) > 0 || t.hung != "" || t.complaints != "") {
 		return t, fmt.Errorf("the test is wrong, because an unmoved run fails: %s %s %s\n%v", t.broken, t.hung, t.complaints, s)
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"mosix/test/cluster"
 )
 
 // entry has the results of one call, or the events of one step, or a file at the end.
@@ -30,6 +32,7 @@ func (e entry) String() string { return fmt.Sprintf("%s %s %s", e.at, e.actor, e
 
 // trace is what the player has printed about a run.
 type trace struct {
+	restart               cluster.Restart
 	entries               []entry
 	broken                []string       // laws
 	hung                  string         // the actor that did not answer, and the line of the script
