@@ -12,6 +12,7 @@ import (
 
 	"mosix/internal/id"
 	"mosix/internal/kern"
+	"mosix/internal/procfs"
 )
 
 // Several machines may share a directory, and each sees only its own processes. So the file claimName has a
@@ -188,6 +189,8 @@ func AwaitEnd(path string) (err error) {
 		first := slices.IndexFunc(all, Instance.Runs)
 		if err != nil {
 			return err
+		} else if first < 0 && d.hasOrphans(all) {
+			return d.pruneRehomed()
 		} else if first < 0 {
 			return cmp.Or(d.noteEnd(), d.pruneRehomed())
 		}
@@ -195,6 +198,23 @@ func AwaitEnd(path string) (err error) {
 			return err
 		}
 	}
+}
+
+// hasOrphans reports whether a process that is younger than the ended job has one of its outputs open.
+func (d *Dir) hasOrphans(job []Instance) bool {
+	r, err := d.Read(0)
+	if err != nil {
+		return false
+	}
+	defer r.Close()
+	isOutput := func(fd procfs.FD) bool {
+		return slices.ContainsFunc(r.Files, func(f File) bool { return f.Kind == Regular && f.Writes() && string(f.Path) == fd.Link })
+	}
+	pids, _ := procfs.Default.PIDs() // a job does not run without /proc
+	return slices.ContainsFunc(pids, func(pid int) bool {
+		fds, _ := procfs.Default.FDs(pid) // fails for other users
+		return len(job) > 0 && slices.ContainsFunc(fds, isOutput) && InstanceOf(pid).Start > job[0].Start
+	})
 }
 
 // pruneRehomed removes the checkpoint of a rehomed job that has succeeded. Its parent reports just after its end.

@@ -66,6 +66,19 @@ func TestFilesOfCheckpoints(t *testing.T) {
 		u.expect("echo mine >file; touch -d '1 minute' file; rm array; mosixctl restart saved", 125, `/file has changed .* did not run at that time`)
 		u.expect("test ! -e array; cat file; mosixctl restart --force saved 2>&-; cat out saved/tail-*-file", 0, `^mine\nwhole\nmine$`)
 	})
+	scene("emptied-after-stop", func(u login) {
+		u.run("mosixctl checkpoint --stop " + u.begin("kinds rewrite") + " saved; : >file")
+		u.expect("mosixctl restart saved", 125, `/file has changed .* did not run at that time`)
+	})
+	scene("orphan", func(u login) {
+		pid := u.begin(`sh -c 'gate() { : >$1; until [ -e $2 ]; do sleep 0.05; done; }; gate ready go; (gate born end; echo step); echo done'`)
+		u.run("mosixctl checkpoint " + pid + " saved; touch go")
+		u.await("ls", "born")
+		u.run("kill -9 " + pid)
+		u.await("pgrep -f '^mosix-watcher' || echo gone", "gone")
+		u.await(`touch end; find /proc/[0-9]*/fd -lname "$PWD/out" 2>&- | wc -l`, `^0$`)
+		u.expect("touch -d '1 minute' out; mosixctl restart saved; cat out", 0, notices+`step\ndone$`)
+	})
 	scene("neighbour-after-stop", func(u login) {
 		pid := u.begin("touch stop5 stop6; " + counter)
 		u.run("mosixctl checkpoint --stop " + pid + " saved; echo neighbour >>out; touch go5")
@@ -120,6 +133,22 @@ func TestTerminalsOfJobs(t *testing.T) {
 		u.terminal(step).press("", "waits")
 		u.run("mosixctl checkpoint --stop $(cat pid) saved; touch go; mosixctl restart --detach saved")
 		u.await("cat result saved/output", `^rows\nlast$`)
+	})
+	scene("interrupted", func(u login) {
+		u.terminal(`sh -c 'trap "exit 1" INT; echo $$ >pid; echo waits; read a; echo "<$a>"; while [ $a ]; do :; done'`).press("", "waits")
+		u.run("mosixctl checkpoint --stop $(cat pid) saved")
+		next := u.terminal(`sh -c 'mosixctl restart saved; echo status $?; read end'`)
+		next.press("", "continues")
+		next.press("on\r", "<on>")
+		next.press("\x03", "status 1")
+		u.expect("echo | mosixctl restart saved", 0, `<>`)
+	})
+	scene("stopped-producer", func(u login) {
+		shell := u.terminal("bash --norc")
+		shell.press("sleep 600 | sh -c 'echo $$ >pid; echo $((6*7))s; until [ -e go ]; do sleep 0.05; done; echo $((7*7))s' &\r", "42s")
+		u.run("mosixctl checkpoint --stop $(cat pid) saved; touch go")
+		shell.press("mosixctl restart saved\r", "49s")
+		shell.press("\x1a", "Stopped")
 	})
 	scene("modes-and-group", func(u login) {
 		u.terminal(`sh -c 'echo $$ >pid; stty -icanon; echo waits; echo "<$(head -c 1)>"; kill 0'`).press("", "waits")

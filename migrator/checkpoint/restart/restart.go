@@ -17,6 +17,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
+	"mosix/internal/procfs"
 	"mosix/internal/tracer"
 	"mosix/migrator/checkpoint"
 	"mosix/migrator/eligible"
@@ -80,7 +81,7 @@ type Cut struct {
 }
 
 // Wait waits for the end of the pipeline, and returns the status of its last command. It calls stopped whenever a
-// signal stops that one.
+// signal stops the pipeline.
 func (j *Job) Wait(stopped func(syscall.Signal)) (status syscall.WaitStatus, err error) {
 	defer j.status.Close()
 	for {
@@ -91,9 +92,14 @@ func (j *Job) Wait(stopped func(syscall.Signal)) (status syscall.WaitStatus, err
 		}
 		stopped(status.StopSignal())
 	}
-	for _, other := range j.others {
-		for ended := false; !ended && err == nil; {
-			ended, err = kern.PidfdWait(other, time.Hour)
+	for i, other := range j.others { // the parent does not report their stops
+		for ended, looks := false, 0; !ended && err == nil; {
+			ended, err = kern.PidfdWait(other, 200*time.Millisecond)
+			if st, _ := procfs.Default.Stat(j.Roots[i+1]); st.State != 'T' { // zero if it has ended
+				looks = 0
+			} else if looks++; looks%3 == 0 { // after a SIGCONT, the first look may be too early
+				stopped(syscall.SIGTSTP)
+			}
 		}
 		other.Close()
 	}
@@ -177,7 +183,7 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 	if first.Group != checkpoint.None {
 		job.Group = t.members[first.Group].P.PID
 	}
-	r.Last, r.Others, r.Status, r.Stopped, r.Rehomed, job.Roots = checkpoint.InstanceOf(job.PID), nil, nil, 0, r.Rehomed || t.Rehomed, []int{job.PID}
+	r.Last, r.Others, r.Status, r.Stopped, job.Roots = checkpoint.InstanceOf(job.PID), nil, nil, 0, []int{job.PID}
 	for i, m := range t.members[1:] {
 		if r.Others = append(r.Others, checkpoint.InstanceOf(m.P.PID)); t.job.Processes[i+1].Parent == checkpoint.None {
 			pidfd, err := kern.PidfdOpen(m.P.PID)
@@ -192,6 +198,7 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 			job.Outputs = append(job.Outputs, t.path(x.Path))
 		}
 	}
+	r.Rehomed = r.Rehomed || t.Rehomed && len(job.Roots) == 1 // the status of a pipeline hides the failure of a producer
 	if len(t.crowded) > 0 {
 		r.Crowded, r.CrowdedAt = t.crowded, t.r.Version
 	}

@@ -100,10 +100,10 @@ func (f *files) openCopy(c *checkpoint.Copy) error {
 	case missing:
 		return f.apply(r)
 	case from == c.Size && st.Size == c.Size:
-	case from == st.Size: // it only lacks its end
+	case from == st.Size && f.Rehomed: // an earlier copy, which only lacks its end
 		f.plan(r, "")
 	case from == c.Size && !slices.Contains(f.r.Rewritten(false), c.Path): // see planCut
-	case same, replacedByJob, from == c.Size:
+	case same, replacedByJob, from == min(c.Size, st.Size):
 		f.plan(r, f.stranger(c.Path, fd, &st, same))
 	default:
 		f.plan(r, "it is another file")

@@ -134,7 +134,7 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 		if s.keep = cmp.Or(s.keep, old.Keep); !slices.ContainsFunc(old.Processes, func(p checkpoint.Process) bool {
 			return p.Parent == checkpoint.None && int(p.PID) == procfs.Default.Inner(int(pid))
 		}) {
-			return v, fmt.Errorf("%s has the checkpoint of another job, process %d; remove it, or name another directory", path, old.Processes[0].PID)
+			return v, fmt.Errorf("%s has the checkpoint of another job, process %d; name that process, or another directory", path, old.Processes[0].PID)
 		}
 	}
 	abs, _ := filepath.Abs(path) // without a working directory, the history lacks the path

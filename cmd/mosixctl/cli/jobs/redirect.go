@@ -15,6 +15,7 @@ import (
 
 	"mosix/cmd/mosixctl/cli/console"
 	"mosix/internal/kern"
+	"mosix/internal/procfs"
 	"mosix/node/api"
 	"mosix/node/control"
 	"mosix/node/shelljob"
@@ -86,6 +87,11 @@ func resolve(path string) ([]byte, error) {
 func (a App) redirect(ctx context.Context, word string, req api.RedirectRequest) (r api.Redirected, err error) {
 	if req.PID, err = a.one(ctx, word); err == nil {
 		r, err = a.Client().Redirect(ctx, req)
+	}
+	for n, path := range req.Streams {
+		if now, gone := procfs.Default.Link(int(req.PID), "fd", fmt.Sprint(n)); err == nil && gone == nil && len(path) > 0 && now != string(path) {
+			say(a.Err, "mosixctl: Descriptor %d of process %d is not its terminal, and stays %s.", n, req.PID, now)
+		}
 	}
 	return r, refusedIfForbidden(err)
 }

@@ -37,6 +37,7 @@ type running struct {
 	pid      int
 	ownGroup bool // signals of the terminal do not reach it
 	signal   func(syscall.Signal)
+	canary   *canary // nil unless the terminal signals only the job
 	wait     func() (syscall.WaitStatus, error)
 }
 
@@ -176,7 +177,7 @@ func (s *supervisor) start(ctx context.Context, start func(*checkpoint.Dir, chec
 		return err
 	}
 	if s.period = cmp.Or(s.period, record.Period); s.period > 0 {
-		s.canary = newCanary()
+		s.canary = newCanary(0)
 	}
 	signal.Notify(s.signals, slices.DeleteFunc([]os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2}, signal.Ignored)...)
 	if s.job, err = start(dir, record); err != nil {
@@ -408,7 +409,7 @@ func (s *supervisor) finish(e ending) error {
 		case <-time.After(together):
 		}
 	}
-	if s.interrupted.After(s.savedAt) || !checkpoint.IsFinal(status) {
+	if s.interrupted.After(s.savedAt) || !checkpoint.IsFinal(status) || s.job.canary != nil && s.job.canary.check() != nil {
 		return console.ExitWith(status, nil)
 	}
 	if s.period == 0 {

@@ -16,6 +16,7 @@ import (
 type terminal struct {
 	tty     *os.File // nil: there is nothing to lend
 	signals chan os.Signal
+	canary  *canary // in the group of the job, if it has its own
 
 	mu     sync.Mutex
 	group  int         // of the job; 0: that of this process
@@ -45,6 +46,7 @@ func (t *terminal) begin(job *restart.Job) {
 	if job.Group == 0 {
 		return
 	}
+	t.canary = new(newCanary(job.Group))
 	signal.Notify(t.signals, syscall.SIGTSTP, syscall.SIGCONT)
 	go func() {
 		for sig := range t.signals {
