@@ -119,7 +119,7 @@ type exit struct {
 func New(p Process, h Home, leader id.HomePID, events homeproxy.Recorder) *Machine {
 	events.Note("start", 0, 0, 0)
 	return &Machine{process: p, home: h, leader: leader, events: events, byTID: map[id.HomePID]*thread{},
-		timers: timers{queued: map[timerKey]bool{}, latest: map[int]timerCount{}}}
+		timers: timers{queued: map[timerKey]id.HomePID{}, latest: map[int]timerCount{}}}
 }
 
 // Add adds a thread. Home may have given it the TID of one that has ended.

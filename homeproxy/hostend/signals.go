@@ -199,7 +199,7 @@ func (m *Machine) NextSignal(h Held, more bool) (si abi.Siginfo, process, ok boo
 		s := &m.entering[m.passed]
 		if process, ok = m.wayOf(h, s); ok && !slices.ContainsFunc(m.entering[:m.passed], s.sharesQueue) {
 			m.disturb(s.Target, s.bit())
-			m.timers.entered(s)
+			m.timers.entered(&signal{Target: Target{h.TID, process}, info: s.info})
 			return s.info, process, true
 		}
 		if s.passed = true; s.Process {

@@ -1,6 +1,7 @@
 package hostend
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -14,10 +15,10 @@ import (
 // once. So the next signal can arrive while the previous one is pending in the guest, and then waits here.
 // Otherwise a program that is slower than its timer would do nothing but handle more and more signals.
 type timers struct {
-	queued  map[timerKey]bool  // the timers whose last signal may still be pending
-	waiting []signal           // at most one for each timer
-	looks   int                // calls of lookAtTimers since a signal was released, plus 1; 0: none is due
-	latest  map[int]timerCount // by timer ID
+	queued  map[timerKey]id.HomePID // for which thread the last signal of a timer may still be pending; 0: the process
+	waiting []signal                // at most one for each timer
+	looks   int                     // calls of lookAtTimers since a signal was released, plus 1; 0: none is due
+	latest  map[int]timerCount      // by timer ID
 }
 
 // timerCount is the latest signal of a timer that the guest has got, and the overrun count of the one before.
@@ -26,22 +27,13 @@ type timerCount struct {
 	before int32
 }
 
-type timerKey struct {
-	tid     id.HomePID // 0: the process
-	sig, id int
-}
+type timerKey struct{ sig, id int }
 
 // timerLook is how often the machine looks whether the last signal of a timer is still pending, while the next
 // one waits. After mostLooks the process goes home.
 const timerLook, mostLooks = 10 * time.Millisecond, 4
 
-func timerKeyOf(s *signal) timerKey {
-	k := timerKey{sig: s.info.Signo(), id: s.info.TimerID()}
-	if !s.Process {
-		k.tid = s.TID
-	}
-	return k
-}
+func timerKeyOf(s *signal) timerKey { return timerKey{s.info.Signo(), s.info.TimerID()} }
 
 // holdsTimer holds s back if the last signal of its timer may still be pending, and reports that.
 func (m *Machine) holdsTimer(s *signal) bool {
@@ -67,23 +59,24 @@ func (m *Machine) timerComes(s *signal) bool {
 // timerPends reports whether an earlier signal of the timer of s may be pending. The kernel shows which
 // signals are pending, but not from which timers.
 func (m *Machine) timerPends(s *signal) bool {
-	k, tid := timerKeyOf(s), s.TID
-	if s.Process {
-		tid = m.leader
-	}
-	if m.timers.queued[k] && m.process.Signals(tid).Pending&s.bit() == 0 {
-		maps.DeleteFunc(m.timers.queued, func(x timerKey, _ bool) bool {
-			return x.sig == k.sig && x.tid == k.tid || x.tid != 0 && m.byTID[x.tid] == nil
+	k := timerKeyOf(s)
+	tid, pends := m.timers.queued[k]
+	if pends && (tid != 0 && m.byTID[tid] == nil || m.process.Signals(cmp.Or(tid, m.leader)).Pending&s.bit() == 0) {
+		maps.DeleteFunc(m.timers.queued, func(x timerKey, in id.HomePID) bool {
+			return x.sig == k.sig && in == tid || in != 0 && m.byTID[in] == nil
 		})
+		return false
 	}
-	return m.timers.queued[k]
+	return pends
 }
 
 // entered notes that s was queued in the guest, if it is the signal of a timer.
 func (t *timers) entered(s *signal) {
 	if s.info.Code() == abi.SITimer {
 		was := t.latest[s.info.TimerID()]
-		t.queued[timerKeyOf(s)], t.latest[s.info.TimerID()] = true, timerCount{*s, was.info.Overruns()}
+		if t.queued[timerKeyOf(s)], t.latest[s.info.TimerID()] = 0, (timerCount{*s, was.info.Overruns()}); !s.Process {
+			t.queued[timerKeyOf(s)] = s.TID
+		}
 	}
 }
 
