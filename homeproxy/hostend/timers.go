@@ -63,7 +63,7 @@ func (m *Machine) timerPends(s *signal) bool {
 	tid, pends := m.timers.queued[k]
 	if pends && (tid != 0 && m.byTID[tid] == nil || m.process.Signals(cmp.Or(tid, m.leader)).Pending&s.bit() == 0) {
 		maps.DeleteFunc(m.timers.queued, func(x timerKey, in id.HomePID) bool {
-			return x.sig == k.sig && in == tid || in != 0 && m.byTID[in] == nil
+			return x.sig == k.sig && in == tid && len(m.entering) == 0 || in != 0 && m.byTID[in] == nil // the tracer may be queuing it
 		})
 		return false
 	}
