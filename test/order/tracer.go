@@ -74,7 +74,8 @@ func (h *host) queue(wait waiter, c *hostend.Call, ts ...*task) {
 	for _, x := range heldOf(ts...) {
 		for si, process, ok := h.m.NextSignal(x, true); ok; si, process, ok = h.m.NextSignal(x, true) {
 			wait(always)
-			if si.Signo() == sigTimer && h.w.keepsSignals() && h.Signals(x.TID).Pending&abi.SigBit(sigTimer) != 0 {
+			// A new agent does not know from which timer a pending signal is; see docs/limits.md.
+			if si.Signo() == sigTimer && h.w.keepsSignals() && h.w.had[hostDies] == 0 && h.Signals(x.TID).Pending&abi.SigBit(sigTimer) != 0 {
 				broken(LawSignals, "a timer has two pending signals")
 			}
 			if h.act(); !process {
