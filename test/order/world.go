@@ -81,7 +81,7 @@ func (w *world) recorder(end string) homeproxy.Recorder {
 		if w.trace != nil {
 			*w.trace = append(*w.trace, fmt.Sprint("    ", end, " ", e))
 		}
-		if v := laws.Check(e); v != nil {
+		if v := laws.Check(e); v != nil && (v.Law != LawSignals || w.keepsSignals()) {
 			panic(v)
 		}
 	}
