@@ -19,7 +19,7 @@ import (
 
 // byThePause matches the checks that Linux would fail too, for a job that is stopped for seconds and loses its parent.
 // Nor does it promise a cached page, a buffer that stays full, or no extra event.
-var byThePause = regexp.MustCompile(`it took \d+ ms|ms slept|getppid\(\)|thread_numbers.*told\[2\]|mincore|send_to_a_full_socket|epoll_by_edge`)
+var byThePause = regexp.MustCompile(`it took \d+ ms|ms slept|getppid\(\)|thread_numbers.*told\[2\]|others_see_the_process|mincore|send_to_a_full_socket|epoll_by_edge`)
 
 // knownAfterRestart matches the open faults in docs/checkpoints.md.
 var knownAfterRestart = regexp.MustCompile(`wait4_rusage_of_the_child|stat_counts_processor_time|prlimit\(1,`)

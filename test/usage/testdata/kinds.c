@@ -20,6 +20,7 @@
 #include <sys/timerfd.h>
 #include <sys/un.h>
 #include <sys/wait.h>
+#include <sys/xattr.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -173,6 +174,8 @@ static void table(void) {
 	saved(), wait(NULL);
 }
 
+static void attribute(void) { MUST(!fsetxattr(open("/tmp", O_TMPFILE | O_RDWR, 0600), "user.a", "b", 1, 0)), saved(); }
+
 static void packets(void) { MUST(!pipe2((int[2]){0}, O_DIRECT)), saved(); }
 
 // Only the rehearsal notices that a restart could not enter this directory.
@@ -182,6 +185,7 @@ static void locked(void) {
 
 int main(int argc, char **argv) {
 #define KIND(name) if (!strcmp(argv[1], #name)) return name(), puts("whole") < 0;
-	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks) KIND(semaphore) KIND(table) KIND(packets) KIND(locked)
+	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks)
+	KIND(attribute) KIND(semaphore) KIND(table) KIND(packets) KIND(locked)
 	return 2;
 }
