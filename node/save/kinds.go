@@ -138,7 +138,7 @@ func (f *files) addTimerFD(o *opening) {
 		info, err2 := procfs.Default.FDInfo(o.pid, o.N)
 		t := checkpoint.Countdown(info.Timer)
 		switch expired := before > 0 && t.Left == 0; { // between the two looks
-		case expired && t.Ticks > 0:
+		case t.Left == 0 && t.Ticks > 0: // also the first look gives 0 if the next period is just due
 			t.Left = t.Interval
 		case expired:
 			t.Left = 1
