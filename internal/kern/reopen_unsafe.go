@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"os"
+	"runtime"
+	"sync"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -138,4 +140,27 @@ func NewRing(r *Ring) (int, error) {
 		unix.Close(int(fd))
 	}
 	return int(fd), err
+}
+
+// AwaitTimers returns when the timers that are due have fired. A processor fires all its due timers in one
+// interrupt, so a short sleep on each is enough.
+func AwaitTimers() {
+	var all unix.CPUSet
+	var wg sync.WaitGroup
+	_ = unix.SchedGetaffinity(0, &all) // fails only with more than 1024 processors
+	for cpu := range len(all) * 64 {
+		if all.IsSet(cpu) {
+			wg.Go(func() {
+				runtime.LockOSThread()
+				defer runtime.UnlockOSThread()
+				var one unix.CPUSet
+				if one.Set(cpu); unix.SchedSetaffinity(0, &one) == nil {
+					for unix.Nanosleep(&unix.Timespec{Nsec: 1}, nil) == unix.EINTR {
+					}
+					_ = unix.SchedSetaffinity(0, &all) // it has just been valid
+				}
+			})
+		}
+	}
+	wg.Wait()
 }

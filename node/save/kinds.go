@@ -134,14 +134,15 @@ func (f *files) addEventFD(o *opening) {
 
 func (f *files) addTimerFD(o *opening) {
 	f.failed(o.holder, o.withNumber(func(fd int) error {
-		before, err := kern.TimerfdLeft(fd)
+		_, err := kern.TimerfdLeft(fd) // counts the periods that have passed
 		info, err2 := procfs.Default.FDInfo(o.pid, o.N)
+		if f.frozen && info.Timer.Left == 0 && info.Timer.Ticks == 0 { // disarmed, or due
+			kern.AwaitTimers()
+			info, err2 = procfs.Default.FDInfo(o.pid, o.N)
+		}
 		t := checkpoint.Countdown(info.Timer)
-		switch expired := before > 0 && t.Left == 0; { // between the two looks
-		case t.Left == 0 && t.Ticks > 0: // also the first look gives 0 if the next period is just due
+		if t.Left == 0 && t.Ticks > 0 { // a periodic one rests until it is read
 			t.Left = t.Interval
-		case expired:
-			t.Left = 1
 		}
 		if t.IsDate() {
 			t.Left += kern.Now(kern.ClockRealtime)
