@@ -62,7 +62,7 @@ func (g *Guest) heldLocked(ts ...*tracer.Thread) (all []hostend.Held) {
 		// may notify any. Only a futex wait can also get ERESTARTSYS from the call itself.
 		local := homeproxy.Lookup(nr).Class == homeproxy.Guest && g.Den.Filter.Always(nr) && nr != abi.SysRtSigprocmask && nr != abi.SysRseq && nr != abi.SysSigaltstack &&
 			(!anchored || homeproxy.WaitsAtFutex(nr, t.Regs.Args()))
-		all = append(all, hostend.Held{TID: g.threads.onHost(t.TID).tid, Regs: &t.Regs, Mask: t.Mask, Stashed: len(t.Stash) > 0,
+		all = append(all, hostend.Held{TID: g.threads.onHost(t.TID).tid, Regs: &t.Regs, Mask: &t.Mask, Stashed: len(t.Stash) > 0,
 			Local: local, Unseen: nr == abi.SysFutex && !anchored})
 	}
 	return all

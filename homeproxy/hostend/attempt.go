@@ -19,6 +19,7 @@ type attempt struct {
 	waited  waited
 	partial partial // the transfer that the thread repeats
 	cut     partial // the transfer that the latest result has ended early
+	sealed  uint64  // the signals that unsettle has added to its mask
 	nap     uint32  // napOf its short sleep, or 0
 }
 
@@ -165,6 +166,7 @@ func (h Held) showCall(n Notice, ret int64) {
 // handler or the next node would not know that count.
 func (m *Machine) settle(h Held) {
 	t, r := m.of(h.TID), h.Regs
+	*h.Mask, t.sealed = *h.Mask&^t.sealed, 0
 	if s := &t.stand.regs; t.needs && t.stand.copy != 0 { // so that it stands in the next copy too
 		h.showCall(Notice{IP: s.RIP, Nr: uint32(s.OrigRAX), Args: s.Args()}, cmp.Or(t.waited.ret, -abi.ERestartNoInt))
 	}
@@ -207,21 +209,23 @@ func (m *Machine) checkTrack() {
 	}
 }
 
-// unsettle lets h continue the transfer that was cut short to stop it, or wait for the next move home. A thread
-// that has a signal to handle gets the partial count, as in the kernel.
+// unsettle lets h continue the transfer that was cut short to stop it. A thread that has a signal to handle gets the
+// partial count, as in the kernel. One with a result for home waits for the next move, and blocks all signals.
 func (m *Machine) unsettle(h Held) {
 	t, r := m.of(h.TID), h.Regs
 	x := t.cut
-	if t.cut = (partial{}); x.isSet() && r.RAX == x.n && r.Args() == x.Args && (r.OrigRAX == uint64(x.Nr) || r.OrigRAX == abi.SysRestartSyscall) && !m.isChosen(h) {
+	if t.cut = (partial{}); x.isSet() && r.RAX == x.n && r.Args() == x.Args && (r.OrigRAX == uint64(x.Nr) || r.OrigRAX == abi.SysRestartSyscall) && (x.homeward != "" || !m.isChosen(h)) {
 		x.IP = r.RIP // an earlier agent may have got the notification
-		t.partial, r.OrigRAX, r.RAX = x, uint64(x.Nr), code(abi.ERestartNoInt)
+		if t.partial, r.OrigRAX, r.RAX = x, uint64(x.Nr), code(abi.ERestartNoInt); x.homeward != "" {
+			t.sealed, *h.Mask = ^*h.Mask, ^uint64(0)
+		}
 	}
 }
 
 // isChosen is like handles, but leaves out the signals for the process that the leader takes.
 func (m *Machine) isChosen(h Held) bool {
-	if h.TID != m.leader {
-		h.Mask |= ^m.process.Signals(m.leader).Blocked &^ m.process.Signals(h.TID).Private
+	if mask := *h.Mask | ^m.process.Signals(m.leader).Blocked&^m.process.Signals(h.TID).Private; h.TID != m.leader {
+		h.Mask = &mask
 	}
 	return m.handles(h)
 }

@@ -227,7 +227,7 @@ func (m *Machine) Resume(held []Held, number uint64, sent bool) {
 		t, r := m.of(h.TID), h.Regs
 		waits := r.OrigRAX != abi.NoCall && abi.IsRestart(int64(r.RAX)) && !h.Unseen
 		if t.stand = (stand{}); (waits || t.touching) && !m.handles(h) {
-			t.stand, t.touching = stand{number, *r, h.Mask}, false
+			t.stand, t.touching = stand{number, *r, *h.Mask}, false
 		}
 		t.needs = t.needs && t.stand.copy != 0
 	}

@@ -228,7 +228,7 @@ func (m *Machine) receiver(h Held, s *signal) id.HomePID {
 		return 0
 	}
 	for _, t := range slices.Concat([]*thread{m.of(m.leader), m.of(h.TID)}, m.threads) {
-		if t.tid == h.TID && h.Mask&s.bit() == 0 || m.process.Signals(t.tid).Blocked&s.bit() == 0 {
+		if t.tid == h.TID && *h.Mask&s.bit() == 0 || m.process.Signals(t.tid).Blocked&s.bit() == 0 {
 			return t.tid
 		}
 	}
@@ -248,7 +248,7 @@ func (m *Machine) wayOf(h Held, s *signal) (process, ok bool) {
 	case m.process.Signals(m.leader).Blocked&s.bit() == 0:
 		return false, false // the kernel chooses the leader, whose call only a stop ends rightly
 	case code >= 0 || code == abi.SITkill:
-		return false, h.Mask&s.bit() == 0
+		return false, *h.Mask&s.bit() == 0
 	}
 	if len(m.threads) == 1 {
 		return true, true
@@ -256,7 +256,7 @@ func (m *Machine) wayOf(h Held, s *signal) (process, ok bool) {
 	// h blocks all signals while it queues, so the kernel would choose another thread. If the handler may end
 	// the call of h, that is right only if h has another signal to handle.
 	st := m.process.Signals(h.TID)
-	return h.Regs.OrigRAX == abi.NoCall || st.Caught&^h.Mask&s.bit() == 0 || st.Pending&^h.Mask != 0 || h.Stashed, true
+	return h.Regs.OrigRAX == abi.NoCall || st.Caught&^*h.Mask&s.bit() == 0 || st.Pending&^*h.Mask != 0 || h.Stashed, true
 }
 
 // Pends says that signals are pending at home, because the last reported masks block them.

@@ -47,14 +47,14 @@ const (
 type Held struct {
 	TID     id.HomePID
 	Regs    *abi.Regs
-	Mask    uint64
+	Mask    *uint64
 	Stashed bool // the stop has dequeued a signal, which the thread gets when it runs
 	Local   bool // the host's kernel may have begun its call
 	Unseen  bool // the machine would not notice the end of that call
 }
 
 // handles reports whether h runs a handler before it repeats its call.
-func (m *Machine) handles(h Held) bool { return h.Stashed || m.process.Signals(h.TID).admits(h.Mask) }
+func (m *Machine) handles(h Held) bool { return h.Stashed || m.process.Signals(h.TID).admits(*h.Mask) }
 
 func (m *Machine) stop(t *thread) {
 	var c *Call

@@ -210,7 +210,7 @@ func (h *host) IsStopped() bool   { return h.p.halted }
 
 func (h *host) Signals(tid id.HomePID) (st hostend.SignalState) {
 	if t := h.p.task(tid); t != nil {
-		st = hostend.SignalState{Pending: setOf(t.pending, h.p.pending), Private: setOf(t.pending), Shared: setOf(h.p.pending), Blocked: maskOf(tid), Caught: ^abi.SigBit(sigAwaited)}
+		st = hostend.SignalState{Pending: setOf(t.pending, h.p.pending), Private: setOf(t.pending), Shared: setOf(h.p.pending), Blocked: t.mask(), Caught: ^abi.SigBit(sigAwaited)}
 	}
 	return st
 }

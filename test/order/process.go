@@ -26,6 +26,7 @@ type task struct {
 	regs    abi.Regs
 	pending []abi.Siginfo
 	at      place
+	setMask uint64 // by a tracer
 
 	interrupt bool // PTRACE_INTERRUPT
 	held      bool
@@ -35,6 +36,8 @@ type task struct {
 	call      *sysCall
 	data      *homeproxy.Call
 }
+
+func (t *task) mask() uint64 { return t.setMask | maskOf(t.tid) }
 
 const callSize = 2
 
@@ -74,7 +77,7 @@ func setOf(lists ...[]abi.Siginfo) (set uint64) {
 
 // takes returns the signals that t would dequeue. Those for the process wake the leader if it admits them.
 func (p *process) takes(t *task) (private, shared uint64) {
-	if private, shared = ^maskOf(t.tid), ^maskOf(t.tid); t.tid != leader {
+	if private, shared = ^t.mask(), ^t.mask(); t.tid != leader {
 		shared &= maskOf(leader)
 	}
 	return setOf(t.pending) & private, setOf(p.pending) & shared
@@ -89,7 +92,7 @@ func (p *process) hasSignal(t *task) bool {
 // queues si blocks all signals, so the kernel may choose any other.
 func (p *process) wakes(si abi.Siginfo) id.HomePID {
 	for _, t := range p.tasks {
-		if t.at == entering && maskOf(t.tid)&abi.SigBit(si.Signo()) == 0 {
+		if t.at == entering && t.mask()&abi.SigBit(si.Signo()) == 0 {
 			return t.tid
 		}
 	}
@@ -268,6 +271,9 @@ func (p *process) capture(ts []*task) *snapshot {
 	}
 	s.Actions[sigDirected].Flags, s.Actions[sigPoke].Flags = abi.SARestart, abi.SARestart
 	for _, t := range ts {
+		if t.mask() != maskOf(t.tid) {
+			broken(LawSignals, "an image has a mask that the program has not set")
+		}
 		s.Threads = append(s.Threads, image.Thread{TID: t.tid, Regs: t.regs, Mask: maskOf(t.tid), Pending: slices.Clone(t.pending)})
 	}
 	return s

@@ -15,7 +15,8 @@ import (
 
 func heldOf(ts ...*task) (all []hostend.Held) {
 	for _, t := range ts {
-		all = append(all, hostend.Held{TID: t.tid, Regs: &t.regs, Mask: maskOf(t.tid)})
+		t.setMask = t.mask()
+		all = append(all, hostend.Held{TID: t.tid, Regs: &t.regs, Mask: &t.setMask})
 	}
 	return all
 }
