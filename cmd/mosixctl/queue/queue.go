@@ -62,6 +62,9 @@ const maxLosses = 3
 // killAfter is how long a job may take to end after SIGTERM.
 const killAfter = 5 * time.Second
 
+// saveTime is how long its checkpoint may take before that. systemd waits 90 s for a unit.
+const saveTime = 80 * time.Second
+
 // outputAfter is how long the background processes of a job may still write after the job has
 // ended.
 const outputAfter = 10 * time.Second
@@ -128,8 +131,15 @@ func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go q.Hosts.follow(ctx)
+	terminated := make(chan os.Signal, 1)
+	if o.Checkpoints != "" && !signal.Ignored(syscall.SIGTERM) {
+		signal.Notify(terminated, syscall.SIGTERM)
+	}
 	err = q.run(ctx)
 	cancel()
+	if signal.Stop(terminated); len(terminated) > 0 {
+		q.save()
+	}
 	q.stop()
 	slices.SortFunc(q.failed, func(a, b Result) int { return cmp.Compare(a.Seq, b.Seq) })
 	return q.failed, err
@@ -359,6 +369,20 @@ func (q *queue) repeat(r Result) bool {
 func (q *queue) count(r Result) {
 	if q.done[r.Seq] = true; r.failed() {
 		q.failed = append(q.failed, r)
+	}
+}
+
+// save makes the supervisors of the running jobs save and end them.
+func (q *queue) save() {
+	for _, supervisor := range q.groups() {
+		_ = syscall.Kill(supervisor, syscall.SIGTERM) // it may have ended
+	}
+	q.passOn(syscall.SIGCONT)
+	began := time.Now()
+	for _, r := range q.running {
+		for !r.ended.Load() && time.Since(began) < saveTime {
+			time.Sleep(10 * time.Millisecond)
+		}
 	}
 }
 
