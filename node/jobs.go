@@ -5,14 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"strconv"
-	"strings"
 	"time"
 
 	"mosix/balancer/leave"
 	"mosix/internal/id"
-	"mosix/internal/kern"
 	"mosix/migrator/checkpoint"
 	"mosix/node/api"
 	"mosix/node/control"
@@ -21,7 +17,7 @@ import (
 	"mosix/node/save"
 )
 
-// This file serves the commands that take hold of a whole job: checkpoint, restart, redirect and attach.
+// This file serves the commands that take hold of a whole job: checkpoint, redirect and attach.
 
 var _ control.Jobs = (*Node)(nil)
 
@@ -77,7 +73,15 @@ func (n *Node) Checkpoint(asker control.Asker, req api.CheckpointRequest, conn n
 	began := time.Now()
 	o := v.saveOptions()
 	o.Copies = req.Copies
-	o.Killing = func(job []id.Process) { n.past.Saved(p, job, req.Saved) }
+	o.Killing = func(job []id.Process) {
+		n.past.Saved(p, job, req.Saved)
+		if req.Saved.Node == "" {
+			return
+		}
+		if to, ok := n.member(n.ctx, req.Saved.Node); ok {
+			n.event(api.Event{Kind: api.EventRehome, PID: p.PID, Home: n.name, To: to, Text: fmt.Sprintf("%s ends here, and moves to %s for good", p, to)})
+		}
+	}
 	err = save.Save(o, p, req.Stop, patientConn{conn})
 	n.log.Info("checkpoint", "process", p, "stop", req.Stop, "took", time.Since(began), "err", err)
 }
@@ -104,19 +108,6 @@ func (n *Node) explainSaving(ctx context.Context, asker control.Asker, e *contro
 	o.Client = 0 // the command that saves it may come from another shell
 	rs, err := save.Check(o, int(e.Process.PID))
 	e.Savable, e.Unsavable = err == nil && len(rs) == 0, rs
-}
-
-// NextPID implements control.Jobs. Every user can reach any free PID by creating enough processes, so this
-// gives no new right (decision 0042).
-func (n *Node) NextPID(_ context.Context, _ control.Asker, req api.NextPID) (api.NextPID, error) {
-	const path = "/proc/sys/kernel/ns_last_pid"
-	kern.SpareThreads()
-	b, err := os.ReadFile(path)
-	last, err2 := strconv.Atoi(strings.TrimSpace(string(b)))
-	if err = errors.Join(err, err2); err == nil && os.WriteFile(path, fmt.Append(nil, req.PID-1), 0) != nil {
-		err = fmt.Errorf("%w: pid = %d: want a number up to kernel.pid_max", control.ErrInvalid, req.PID)
-	}
-	return api.NextPID{PID: id.HomePID(last + 1)}, err
 }
 
 // Redirect implements control.Jobs.

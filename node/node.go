@@ -102,6 +102,7 @@ type Node struct {
 	balance balance
 	link    link
 	links   links
+	opener  opener
 
 	zoneFile owner.Zone
 
@@ -199,6 +200,7 @@ func Run(ctx context.Context, conf config.Config, source Source, log *slog.Logge
 	n.crew.Unlock()
 	n.wg.Wait()
 	n.past.Save()
+	n.removeOpener()
 	return nil
 }
 

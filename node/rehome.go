@@ -20,6 +20,7 @@ import (
 	"mosix/internal/transport"
 	"mosix/node/api"
 	"mosix/node/control"
+	"mosix/node/home"
 	"mosix/node/save"
 )
 
@@ -148,4 +149,34 @@ func startReceiver(user string, groups []string, socket string) (*os.File, error
 		ours.Close()
 	}
 	return ours, err
+}
+
+// Arrival implements control.Jobs.
+func (n *Node) Arrival(_ context.Context, asker control.Asker, req api.Arrival) (none struct{}, err error) {
+	dir, err := askersProcess(asker, req.PID)
+	if err != nil {
+		return none, err
+	}
+	defer dir.Close()
+	p, err := n.locate(req.PID)
+	if err != nil || !n.past.Arrived(p, req.Dir) {
+		return none, err
+	}
+	e := api.Event{Kind: api.EventRehome, PID: p.PID, Home: n.name, UID: asker.UID, Text: fmt.Sprintf("%s has moved here for good", p)}
+	n.event(e)
+	n.spawn(func() {
+		for home.IsAlive(p) {
+			select {
+			case <-n.ctx.Done():
+				return
+			case <-n.tick.After(time.Second):
+			}
+		}
+		if h, err := n.past.History(p.PID); err == nil && h.End != nil {
+			e.Private = ". " + h.End.Summary
+		}
+		e.Text = fmt.Sprintf("%s, which had moved here for good, has ended", p)
+		n.event(e)
+	})
+	return none, nil
 }

@@ -31,7 +31,7 @@ var ErrFilter = errors.New("cannot judge calls by its seccomp filter")
 // Filter returns the seccomp filters that the held thread has.
 func (t *Thread) Filter() (*seccomp.Filter, error) {
 	p := t.Proc
-	if t.filterRead || p.guest {
+	if t.filterRead || p.guest || p.SameFilter {
 		return t.filter, nil
 	}
 	programs, err := kern.SeccompFilters(t.TID)

@@ -47,6 +47,7 @@ type Process struct {
 	uncaught     uint64                         // signals without a handler; valid if signalsRead is set
 	avoidTraps   bool                           // the program uses SIGTRAP itself: see mustAvoidTraps
 	signalsRead  bool
+	SameFilter   bool            // it has only the filters of its tracer, which can neither read nor suspend them
 	guest        bool            // see OpenGuest
 	filter       *seccomp.Filter // that of the last thread that was asked
 	followed     bool            // released threads stay traced: see Follow

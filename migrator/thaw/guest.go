@@ -188,11 +188,16 @@ func SetChildrensClocks(t *tracer.Thread, monotonic, boottime int64) error {
 	if _, err := t.MustCall("unshare(CLONE_NEWTIME)", abi.SysUnshare, abi.CloneNewTime); err != nil {
 		return err
 	}
-	offs := fmt.Sprintf("monotonic %s\nboottime %s\n", secNsec(monotonic), secNsec(boottime))
-	if err := os.WriteFile(fmt.Sprintf("/proc/%d/timens_offsets", t.TID), []byte(offs), 0); err != nil {
+	offs := ClockOffsets(monotonic, boottime)
+	if err := os.WriteFile(fmt.Sprintf("/proc/%d/timens_offsets", t.TID), offs, 0); err != nil {
 		return fmt.Errorf("set the clocks of a time namespace (%q): %w", offs, err)
 	}
 	return nil
+}
+
+// ClockOffsets returns the text for /proc/PID/timens_offsets.
+func ClockOffsets(monotonic, boottime int64) []byte {
+	return fmt.Appendf(nil, "monotonic %s\nboottime %s\n", secNsec(monotonic), secNsec(boottime))
 }
 
 func secNsec(ns int64) string {

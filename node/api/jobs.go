@@ -18,6 +18,25 @@ type RehomeRequest struct {
 // NextPID is the body of POST /v1/next-pid, and its answer: the PID that would have been next.
 type NextPID struct {
 	PID id.HomePID `json:"pid"`
+	In  id.HomePID `json:"in,omitempty"` // a process of the asker in another PID namespace; the answer is 0 then
+}
+
+// Opener answers POST /v1/opener with the path of a keeper.Opener.
+type Opener struct {
+	Path string `json:"path"`
+}
+
+// ClockShift is the body of POST /v1/shift-clocks: the offsets for the new time namespace of a process of the asker.
+type ClockShift struct {
+	PID       id.HomePID `json:"pid"`
+	Monotonic int64      `json:"monotonic_ns"`
+	Boottime  int64      `json:"boottime_ns"`
+}
+
+// Arrival is the body of POST /v1/arrival: a job of the asker has moved here for good, and is about to run.
+type Arrival struct {
+	PID id.HomePID `json:"pid"`
+	Dir string     `json:"dir"` // gets its exit status
 }
 
 // RedirectRequest is the body of POST /v1/redirect.

@@ -85,6 +85,7 @@ const (
 	EventOwner    = "owner"    // commands such as block and expel, and the return of the owner
 	EventPower    = "power"    // the machine sleeps, wakes up, shuts down, or changes to or from its battery
 	EventWrite    = "write"    // a process has ended before it got the error of a write
+	EventRehome   = "rehome"   // a job leaves or arrives for good, or such a job ends
 	EventTakeover = "takeover" // a process has lost its host, and continues at home from its copy
 )
 

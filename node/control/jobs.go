@@ -19,6 +19,9 @@ type Jobs interface {
 	// Rehome returns a connection to the mosixctl that restarts a job of the asker on another node.
 	Rehome(ctx context.Context, asker Asker, req api.RehomeRequest) (io.ReadWriteCloser, error)
 	NextPID(ctx context.Context, asker Asker, req api.NextPID) (api.NextPID, error)
+	Opener(ctx context.Context, asker Asker, req struct{}) (api.Opener, error)
+	ShiftClocks(ctx context.Context, asker Asker, req api.ClockShift) (struct{}, error)
+	Arrival(ctx context.Context, asker Asker, req api.Arrival) (struct{}, error)
 	// Redirect gives a process other files. The backend checks that the asker could trace the process.
 	Redirect(ctx context.Context, asker Asker, req api.RedirectRequest) (api.Redirected, error)
 }
@@ -28,6 +31,9 @@ const protocol = "mosix-checkpoint"
 
 func (s *Server) handleJobs(mux *http.ServeMux, jobs Jobs) {
 	mux.HandleFunc("POST /v1/next-pid", simple(s, jobs.NextPID))
+	mux.HandleFunc("POST /v1/opener", simple(s, jobs.Opener))
+	mux.HandleFunc("POST /v1/shift-clocks", simple(s, jobs.ShiftClocks))
+	mux.HandleFunc("POST /v1/arrival", simple(s, jobs.Arrival))
 	mux.HandleFunc("POST /v1/redirect", simple(s, jobs.Redirect))
 	mux.HandleFunc("POST /v1/checkpoint", withBody(s, func(w http.ResponseWriter, r *http.Request, req api.CheckpointRequest) {
 		if c := upgrade(w); c != nil {
@@ -103,6 +109,21 @@ func (c *Client) Rehome(ctx context.Context, req api.RehomeRequest) (io.ReadWrit
 // NextPID asks the agent to choose the PID of this machine's next process.
 func (c *Client) NextPID(ctx context.Context, req api.NextPID) (api.NextPID, error) {
 	return ask[api.NextPID](ctx, c, "/v1/next-pid", nil, req)
+}
+
+// Opener asks for the program that makes the namespaces of a restart.
+func (c *Client) Opener(ctx context.Context, req struct{}) (api.Opener, error) {
+	return ask[api.Opener](ctx, c, "/v1/opener", nil, req)
+}
+
+// ShiftClocks asks the agent to set the clocks of such namespaces.
+func (c *Client) ShiftClocks(ctx context.Context, req api.ClockShift) (struct{}, error) {
+	return ask[struct{}](ctx, c, "/v1/shift-clocks", nil, req)
+}
+
+// Arrival asks the agent to record a rehomed job, and later its end.
+func (c *Client) Arrival(ctx context.Context, req api.Arrival) (struct{}, error) {
+	return ask[struct{}](ctx, c, "/v1/arrival", nil, req)
 }
 
 // Redirect asks the agent to give a process other files.

@@ -66,10 +66,9 @@ func (h *histories) left(s history.Stay, command string) {
 	}
 }
 
-// Saved records the end of a job that the agent is about to kill after a checkpoint. Its root
-// gets a history even if it has never moved.
-func (h *histories) Saved(root id.Process, job []id.Process, where api.Saved) {
-	pid := int(root.PID)
+// begin gives the running process p a history, even if it has never moved. It reports whether that is new.
+func (h *histories) begin(p id.Process) (isNew bool) {
+	pid := int(p.PID)
 	st, err := procfs.Default.Status(pid)
 	words, _ := procfs.Default.Cmdline(pid) // these fail only if the process has ended
 	name, _ := procfs.Default.Comm(pid)     // likewise
@@ -77,9 +76,28 @@ func (h *histories) Saved(root id.Process, job []id.Process, where api.Saved) {
 	user := control.UserName(uid)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err == nil {
-		h.log.Begin(root, uid, user, strings.Join(words, " ")).Name = name
+	if isNew = err == nil && h.log.Find(p) == nil; isNew {
+		h.running[p] = pidfdOf(p)
 	}
+	if err == nil {
+		h.log.Begin(p, uid, user, strings.Join(words, " ")).Name = name
+	}
+	return isNew
+}
+
+// Arrived records that p has moved here for good, unless it has a history. dir gets its exit status.
+func (h *histories) Arrived(p id.Process, dir string) (isNew bool) {
+	if isNew = h.begin(p); isNew {
+		h.update(p, func(j *history.Job) { j.Note(time.Now(), "It moved here for good.", "mosixctl checkpoints "+dir) })
+	}
+	return isNew
+}
+
+// Saved records the end of a job that the agent is about to kill after a checkpoint.
+func (h *histories) Saved(root id.Process, job []id.Process, where api.Saved) {
+	h.begin(root)
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	for _, p := range job {
 		h.endLocked(p, history.Ending{Known: true, Status: int(syscall.SIGKILL), Saved: &where})
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -61,4 +63,40 @@ func (s *scene) checkpoints() error {
 	out, err := n.Run(in + "work-chain $(wc -l <out) 2>/dev/null | cmp - out; cat out")
 	fmt.Fprintln(&s.out, out)
 	return err
+}
+
+// boot runs a queue by the manual's unit, where user namespaces are forbidden. After a power cut it must continue
+// by itself, and spread to the host.
+func (s *scene) boot() error {
+	const (
+		in = "cd /home/user1/work; "
+		// SIGUSR1 makes a job compute, and SIGTERM ends it with status 0.
+		prepare = `echo user.max_user_namespaces=0 >/etc/sysctl.d/forbid.conf; cp /proc/sys/user/max_user_namespaces /root; sysctl -qp /etc/sysctl.d/forbid.conf
+			mkdir -p /home/user1/work; ` + in + `printf 'exec work-chain >%s\n' a b >jobs.txt
+			install -D /root/jobs.service ../.config/systemd/user/jobs.service; chown -R user1 ..
+			systemctl unmask user@.service; loginctl enable-linger user1; systemctl start user@$(id -u user1)`
+		units  = "runuser -u user1 -- env XDG_RUNTIME_DIR=/run/user/$(id -u user1) systemctl --user "
+		policy = "sed -i /^policy/d /etc/mosix/mosixd.toml; sync"
+		undo   = "rm /etc/sysctl.d/forbid.conf; cp /root/max_user_namespaces /proc/sys/user; " + units + "disable jobs; loginctl disable-linger user1"
+	)
+	manual, err := os.ReadFile("../../docs/checkpoints.md")
+	if err != nil {
+		return err
+	}
+	unit := regexp.MustCompile(`(?s)\[Service].*?WantedBy=\S+`).FindString(string(manual))
+	n, savedTwice := s.home, in+"ls saved/*/*.manifest | grep -vc /1.manifest"
+	err = inTurn(
+		do(n, "cat >/root/jobs.service <<'END'\n"+strings.Replace(unit, "--checkpoint 10m", "-j 2 --checkpoint 10s", 1)+"\nEND\n"+prepare),
+		do(n, units+"enable --now jobs"), awaits(n, savedTwice, `^2$`),
+		do(n, in+"sed -i s/10s/1h/ ../.config/systemd/user/jobs.service; "+policy), n.PowerCut, n.PowerOn,
+		awaits(n, in+"was=$(cat a b | wc -l); sleep 3; echo $(pgrep -cx work-chain) $(($(cat a b | wc -l) - was))", `^2 \d\d+$`),
+		prints(n, "unshare -U true || grep -h ^NSpid $(pgrep -x work-chain | sed 's|.*|/proc/&/status|')", `^(NSpid:\s\d+\s\d+\n?){2}$`),
+		do(n, "pkill -USR1 -x work-chain"), awaits(s.host, guests, `\d`), awaits(n, "mosixctl moves", `moved`),
+		do(n, "pkill -x work-chain"), awaits(n, units+"is-active jobs || :", `^inactive$`),
+		prints(n, in+"grep -c ^pid errors; awk 'NR > 1 {print $7}' log", `^2\n0\n0$`),
+		do(n, undo), func() error { return n.Configure(systemConfig) },
+	)
+	out, unequal := n.Run(in + "tail errors log.output/*.err >&2 || :; for f in a b; do work-chain $(wc -l <$f) | cmp - $f; cat $f; done")
+	fmt.Fprintln(&s.out, out)
+	return errors.Join(err, unequal)
 }

@@ -17,13 +17,14 @@ import (
 	"mosix/test/vm"
 )
 
-// systemScenes are the parts of TestSystemd. All but the first two begin with a job of home that runs on host.
+// systemScenes are the parts of TestSystemd. All but the first three begin with a job of home that runs on host.
 var systemScenes = []struct {
 	name string
 	play func(*scene) error
 }{
 	{"services", (*scene).services},
 	{"checkpoints", (*scene).checkpoints},
+	{"boot", (*scene).boot},
 	{"unit", (*scene).unit},
 	{"limits", (*scene).limits},
 	{"sleep", (*scene).sleep},
@@ -53,12 +54,12 @@ func TestSystemd(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, kind := range systemScenes {
+	for k, kind := range systemScenes {
 		for i, host := range p.Nodes {
 			passed := subtest(t, kind.name+",host="+kernels[i], func(t *testing.T) {
 				s := &scene{pair: p, home: p.Nodes[1-i], host: host}
 				steps := []func() error{s.begin, s.leave, func() error { return kind.play(s) }, s.end}
-				if kind.name == "services" || kind.name == "checkpoints" {
+				if k < 3 {
 					steps = steps[2:3]
 				}
 				if err := inTurn(steps...); err != nil {

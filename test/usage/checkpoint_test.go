@@ -423,6 +423,13 @@ func TestRunWithCheckpoints(t *testing.T) {
 		u.expect("touch go; "+strings.Replace(run, "::: 1 2 3", "::: 1 4 5", 1), 125, `saved/2 has a checkpoint of a job with other inputs`)
 		u.expect("head -n 2 out; "+run+"; sort begun; ls saved; wc -l <log", 0, `^a1\nb1\na2\nb2\na3\nb3\n1\n2\n3\n4$`)
 	})
+	scene("terminated-queue", func(u login) {
+		const run = `mosixctl run --joblog log --resume --checkpoint 1h --dir saved 'echo {} >>begun; echo a; : >ready; until [ -e go ]; do sleep 0.05; done; echo b' ::: 1`
+		pid := u.begin(run)
+		u.run("kill " + pid)
+		u.awaitEnd(pid)
+		u.expect("touch go; "+run+"; cat begun", 0, `^a\nb\n1$`)
+	})
 }
 
 func TestRehome(t *testing.T) {
@@ -463,6 +470,9 @@ func TestRehome(t *testing.T) {
 		said := u.run("mosixctl rehome " + u.begin("touch stop5; "+counter) + " n2")
 		there.await(regexp.MustCompile(`mosixctl checkpoints \S+$`).FindString(said), `\n +1 .*\nThe job has finished with status 5`)
 		there.run(twenty)
+		u.expect("mosixctl events", 0, `ends here, and moves to n2 for good`)
+		there.await("mosixctl events", `(?s)has moved here for good.*has ended\. It ended on n2`)
+		there.expect("mosixctl explain "+regexp.MustCompile(`process (\d+)`).FindStringSubmatch(said)[1], 0, `(?s)moved here for good.*ended on n2`)
 	})
 	scene("for-good", func(u login) {
 		pid := u.begin("state")

@@ -7,6 +7,7 @@ import (
 
 	"mosix/internal/feature"
 	"mosix/lab"
+	"mosix/node/api"
 )
 
 // TestKindsContinue: what is saved continues exactly, and all else is refused while the job still runs.
@@ -38,13 +39,36 @@ func TestKindsContinue(t *testing.T) {
 		u.run("mosixctl checkpoint --stop " + u.begin("kinds clocks") + " saved; touch go")
 		u.root().expect(older+"mosixctl restart saved || :; cat out", 0, notices+`whole$`)
 	})
-	scene("moves-after-a-reboot", func(u login) {
+	// A filter plays a machine that forbids user namespaces.
+	const forbidden = "kinds forbid setpriv --reuid user1 --regid user1 --init-groups "
+	savedOlder := func(u login) string {
 		pid := u.run("pgrep -P " + u.root().run(older+`sh -c 'exec kinds clocks >>out 2>&1' </dev/null >/dev/null 2>&1 & until [ -e ready ]; do sleep 0.02; done; echo $!`))
 		u.run("mosixctl checkpoint --stop " + pid + " saved")
-		pid = u.detach(pid)
+		return pid
+	}
+	movesAndEnds := func(u login, pid string) {
 		u.run("for to in n2 home n2; do mosixctl migrate " + pid + " $to; done; touch go")
 		u.await("cat out", `^whole$`)
 		u.await("mosixctl checkpoints saved", `finished with status 0`)
+	}
+	scene("moves-after-a-reboot", func(u login) { movesAndEnds(u, u.detach(savedOlder(u))) })
+	scene("no-user-namespaces", func(u login) {
+		restart := forbidden + `mosixctl restart --detach saved | sed -n 's/.*process \([0-9]*\), which sees itself as ` + savedOlder(u) + `\b.*/\1/p'`
+		u.root().expect(forbidden+"--no-new-privs mosixctl restart saved", 125, `needs namespaces.*opener: operation not permitted`)
+		pid := u.root().run(restart)
+		u.expect("for p in "+pid+" $(ps -o ppid= "+pid+"); do egrep '^(CapPrm|NoNewPrivs|Seccomp):' /proc/$p/status; done", 0, `^(CapPrm:\s0+\nNoNewPrivs:\s1\nSeccomp:\s2\n?){2}$`)
+		u.root().run(forbidden + "mosixctl checkpoint --stop " + pid + " saved")
+		movesAndEnds(u, u.root().run(restart))
+	})
+	scene("children-without-user-namespaces", func(u login) {
+		u.run("mosixctl checkpoint --stop " + u.begin("kinds children") + " saved; touch go")
+		u.root().expect("kinds forbid "+older+"mosixctl restart saved; cat out", 0, `^mosixctl: .* sees itself as \d+\.\nwhole$`)
+	})
+	scene("namespaces-of-others", func(u login) {
+		need(u.t, "curl")
+		const post = "curl -s --unix-socket " + api.Socket + " agent/v1/"
+		u.expect(post+`shift-clocks -d '{"pid":1}'; `+post+`next-pid -d '{"pid":99,"in":1}'; `+post+`arrival -d '{"pid":1}'`, 0, `(?s)(1 is not yours.*){3}`)
+		u.expect(post+`shift-clocks -d "{\"pid\":$$}"; :`, 0, `permission denied`)
 	})
 }
 

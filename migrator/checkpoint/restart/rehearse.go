@@ -2,16 +2,13 @@ package restart
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
-	"time"
 
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/image"
-	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/internal/tracer"
 	"mosix/migrator/checkpoint"
@@ -45,16 +42,6 @@ func Rehearse(r *checkpoint.Reader) error {
 		return &checkpoint.Failure{Text: "the job could not be restarted, so it is not saved, and runs on", Refusals: f.refusals}
 	}
 	return nil
-}
-
-// MayShiftClocks reports whether this user can give a job the namespaces that it needs after a reboot.
-func MayShiftClocks() bool {
-	return os.Geteuid() == 0 || !errors.Is(tracer.Run(func() error {
-		t := &tree{files: &files{grant: &grant{own: checkpoint.Rights{UID: allOf(uint32(os.Geteuid()))}}},
-			job: &checkpoint.Job{Monotonic: kern.Now(kern.ClockMonotonic) + int64(time.Hour)}}
-		defer t.close(true)
-		return t.startParent()
-	}), errNoNamespace)
 }
 
 // compare returns an error if /proc shows a difference between a new process and the original of p.

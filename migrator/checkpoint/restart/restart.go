@@ -38,9 +38,7 @@ type Options struct {
 	Rehomed bool
 	// Detach puts the job into a session of its own.
 	Detach bool
-	// NextPID asks the agent to make pid the number of the next process. It returns the number that would
-	// have been next.
-	NextPID func(pid id.HomePID) (id.HomePID, error)
+	Agent  Agent
 	// Ready is called when the job could run, before any file is changed. An error ends the restart. It may be nil.
 	Ready func() error
 	// Starting is called just before the job runs. It may be nil.
@@ -162,8 +160,10 @@ func start(dir *checkpoint.Dir, plan tree) (job *Job, err error) {
 	switch {
 	case errors.Is(err, errTaken):
 		plan.ownPIDs = true
+	case errors.Is(err, errNoNamespace) && !plan.byOpener:
+		plan.byOpener = true
 	case errors.Is(err, errNoNamespace) && !plan.mayLeap:
-		plan.mayLeap = true
+		plan.byOpener, plan.mayLeap = false, true
 	default:
 		return job, err
 	}

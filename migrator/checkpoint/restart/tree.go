@@ -32,6 +32,7 @@ type tree struct {
 	job                 *checkpoint.Job
 	ownPIDs             bool // the parent is PID 1 of a new namespace
 	ownClocks, ownUsers bool // the job has a time namespace, and a user namespace
+	byOpener            bool // it gets all namespaces but the last from a keeper.Opener
 	mayLeap             bool // the clocks get no namespace only because they are ahead
 	code                *stub.Code
 
@@ -54,10 +55,9 @@ const (
 	firstFD
 )
 
-var (
-	errTaken       = errors.New("a PID of the job is taken")
-	errNoNamespace = errors.New("the job needs a user namespace, because its PIDs are taken or this machine's clock is behind its own; see mosixctl restart --help")
-)
+var errTaken = errors.New("a PID of the job is taken")
+
+const parentName = "mosix-restart"
 
 const traceOptions = kern.OptTraceClone | kern.OptTraceFork | kern.OptExitKill
 
@@ -140,6 +140,26 @@ func (t *tree) startParent() error {
 	}
 	monotonic, boottime := t.shifts()
 	t.ownClocks = monotonic != 0 || boottime != 0
+	own, _ := procfs.Default.ClockOffsets(os.Getpid()) // zero outside of a time namespace
+	monotonic, boottime = monotonic+int64(own.Monotonic), boottime+int64(own.Boottime)
+	var pid int
+	if t.byOpener {
+		t.ownPIDs = true
+		pid, err = t.startByOpener(fds, monotonic, boottime)
+	} else {
+		pid, err = t.startDirectly(fds)
+	}
+	if err == nil {
+		err = t.holdParent(pid, monotonic, boottime)
+	}
+	if err != nil && (t.ownUsers || t.byOpener) {
+		return fmt.Errorf("%w: %w", errNoNamespace, err)
+	}
+	return err
+}
+
+// startDirectly returns the PID of the new parent.
+func (t *tree) startDirectly(fds []uintptr) (int, error) {
 	sys := &syscall.SysProcAttr{Setsid: t.Detach}
 	if t.ownPIDs {
 		sys.Cloneflags = syscall.CLONE_NEWPID | syscall.CLONE_NEWNS
@@ -149,14 +169,7 @@ func (t *tree) startParent() error {
 		sys.UidMappings = []syscall.SysProcIDMap{{ContainerID: os.Geteuid(), HostID: os.Geteuid(), Size: 1}}
 		sys.GidMappings = []syscall.SysProcIDMap{{ContainerID: os.Getegid(), HostID: os.Getegid(), Size: 1}}
 	}
-	pid, err := syscall.ForkExec(pathOf(t.base+programFD), []string{"mosix-restart"}, &syscall.ProcAttr{Files: fds, Sys: sys})
-	if err == nil {
-		err = t.holdParent(pid, monotonic, boottime)
-	}
-	if err != nil && t.ownUsers {
-		return fmt.Errorf("%w: %w", errNoNamespace, err)
-	}
-	return err
+	return syscall.ForkExec(pathOf(t.base+programFD), []string{parentName}, &syscall.ProcAttr{Files: fds, Sys: sys})
 }
 
 // holdParent stops the parent, and prepares the namespaces of its children.
@@ -164,7 +177,7 @@ func (t *tree) holdParent(pid int, monotonic, boottime int64) (err error) {
 	if t.parent, err = tracer.Open(pid, t.code); err != nil {
 		return err
 	}
-	t.parent.Options = traceOptions
+	t.parent.Options, t.parent.SameFilter = traceOptions, true
 	t.parent.SetSyscall(keeper.SyscallAt(t.code))
 	l, err := t.parent.Seize(pid)
 	if err != nil {
@@ -181,17 +194,16 @@ func (t *tree) holdParent(pid int, monotonic, boottime int64) (err error) {
 			return err
 		}
 	}
-	at := put(t.parent, []byte("mosix-restart\x00\x00\x00/\x00/proc\x00proc\x00"))
+	at := put(t.parent, []byte(parentName+"\x00\x00\x00/\x00/proc\x00proc\x00"))
 	calls := []stub.Call{tracer.NewCall(abi.SysPrctl, abi.PrSetName, at)}
-	if t.ownPIDs {
+	if t.ownPIDs && !t.byOpener {
 		calls = append(calls, tracer.NewCall(abi.SysMount, 0, at+16, 0, syscall.MS_REC|syscall.MS_SLAVE, 0),
 			tracer.NewCall(abi.SysMount, at+24, at+18, at+24, syscall.MS_NOSUID|syscall.MS_NODEV|syscall.MS_NOEXEC, 0))
 	}
-	if _, err := l.MustBatch("the mounts of a namespace", calls); err != nil || !t.ownClocks {
+	if _, err := l.MustBatch("the mounts of a namespace", calls); err != nil || !t.ownClocks || t.byOpener {
 		return err
 	}
-	own, _ := procfs.Default.ClockOffsets(os.Getpid()) // zero outside of a time namespace
-	return thaw.SetChildrensClocks(l, monotonic+int64(own.Monotonic), boottime+int64(own.Boottime))
+	return thaw.SetChildrensClocks(l, monotonic, boottime)
 }
 
 // put copies fixed-size values into the scratch memory of p, and returns its address.
@@ -222,7 +234,7 @@ func (t *tree) fork(i int) error {
 	t.members = append(t.members, m)
 	err := t.clone(parent, saved.PID, 0, func(pid int) (err error) {
 		if m.P, err = tracer.Open(pid, t.code); err == nil {
-			m.P.Options, m.P.Region = traceOptions, parent.Region // it shares that until execve
+			m.P.Options, m.P.SameFilter, m.P.Region = traceOptions, true, parent.Region // it shares that until execve
 			_, err = m.P.Adopt(pid)
 		}
 		return err
@@ -275,13 +287,18 @@ func (t *tree) clone(p *tracer.Process, want id.HomePID, flags uint64, adopt fun
 	}
 	if t.rehearsal {
 		args[8], args[9] = 0, 0
+	} else if t.byOpener {
+		if _, err := t.Agent.NextPID(t.parent.PID, want); err != nil {
+			return err
+		}
+		args[8], args[9] = 0, 0
 	} else if !t.ownPIDs && os.Geteuid() != 0 {
 		kern.SpareThreads()
-		was, err := t.NextPID(want)
+		was, err := t.Agent.NextPID(0, want)
 		if err != nil {
 			return errTaken
 		}
-		defer func() { _, _ = t.NextPID(was) }() // or other programs would take the next numbers of the job
+		defer func() { _, _ = t.Agent.NextPID(0, was) }() // or other programs would take the next numbers of the job
 		args[8], args[9] = 0, 0
 	}
 	put(p, args, uint32(want))

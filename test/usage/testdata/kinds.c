@@ -1,10 +1,12 @@
 // kinds NAME: makes one kind of state, and creates the file "ready". When the file "go" exists, it checks that
-// state, and prints "whole".
+// state, and prints "whole". kinds forbid COMMAND runs a command whose clone cannot make a user namespace.
 #define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/filter.h>
 #include <linux/io_uring.h>
+#include <linux/seccomp.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -183,7 +185,17 @@ static void locked(void) {
 	MUST(!mkdir("locked", 0700) && open("locked", O_RDONLY) > 0 && !chmod("locked", 0)), saved();
 }
 
+static void forbid(char **command) {
+	struct sock_filter code[] = {
+		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, 0), BPF_JUMP(BPF_JMP | BPF_JEQ, SYS_clone, 0, 3),
+		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, 16), BPF_JUMP(BPF_JMP | BPF_JSET, CLONE_NEWUSER, 0, 1),
+		BPF_STMT(BPF_RET, SECCOMP_RET_ERRNO | EPERM), BPF_STMT(BPF_RET, SECCOMP_RET_ALLOW)};
+	struct sock_fprog filter = {6, code};
+	MUST(!syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, 0, &filter) && !execvp(*command, command));
+}
+
 int main(int argc, char **argv) {
+	if (!strcmp(argv[1], "forbid")) forbid(argv + 2);
 #define KIND(name) if (!strcmp(argv[1], #name)) return name(), puts("whole") < 0;
 	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks)
 	KIND(attribute) KIND(semaphore) KIND(table) KIND(packets) KIND(locked)

@@ -153,8 +153,8 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 	} else if err != nil {
 		return v, fmt.Errorf("process %d is not saved, and runs on: %w", pid, cmp.Or(context.Cause(ctx), err))
 	}
-	if w.Earlier == nil && !restart.MayShiftClocks() {
-		a.notice("After a reboot, this job needs user namespaces, which this machine forbids; see mosixctl restart --help.")
+	if w.Earlier == nil && !restart.MayShiftClocks(localAgent{ctx, a.Client()}) {
+		a.notice("After a reboot, this job needs namespaces, which this mosixctl cannot get; see mosixctl restart --help.")
 	}
 	if s.stop {
 		if err := end(stream); err != nil {

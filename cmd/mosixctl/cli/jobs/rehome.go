@@ -173,6 +173,8 @@ func (a App) receive(ctx context.Context, sender *checkpoint.Stream) (r Restarte
 		promised = true
 		_ = os.Stdin.SetReadDeadline(time.Now().Add(2 * answerTime))
 		return cmp.Or(sender.Done(path), sender.AwaitDone(new(bool)))
+	}, Starting: func(job *restart.Job) {
+		_, _ = briefly(ctx, a.Client().Arrival, api.Arrival{PID: id.HomePID(job.PID), Dir: path}) // the original has ended, so the job must run
 	}})
 	if err != nil {
 		return r, err

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,7 +15,6 @@ import (
 	"mosix/internal/id"
 	"mosix/migrator/checkpoint"
 	"mosix/migrator/checkpoint/restart"
-	"mosix/node/api"
 )
 
 // Restarted describes a job that was restarted in the background, for --json.
@@ -48,9 +46,8 @@ Files that were closed at the checkpoint stay as they are. If a library has chan
 saved one. A job that has finished, or that still runs on another node that shares DIR, is refused.
 
 The job keeps its PIDs, and its clocks neither go back nor leap. It gets namespaces of its own if the
-PIDs are taken, or if this machine has another uptime than the job has seen. Unless you are root,
-that needs user namespaces, which some systems forbid (kernel.apparmor_restrict_unprivileged_userns,
-user.max_user_namespaces).
+PIDs are taken, or if this machine has another uptime than the job has seen. Where user namespaces
+are forbidden, that needs a running agent, and a mosixctl without no_new_privs.
 
 Exit status: the job's own, or 128 plus the signal that killed it; 125 if it was not started. With
 --detach: 0 started, 1 failed, 3 refused.`,
@@ -207,12 +204,7 @@ func (a App) restart(ctx context.Context, dir *checkpoint.Dir, version int, o re
 		defer o.Streams[0].Close()
 		defer o.Streams[1].Close()
 	}
-	o.NextPID = func(pid id.HomePID) (id.HomePID, error) {
-		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-		defer cancel()
-		was, err := a.Client().NextPID(ctx, api.NextPID{PID: pid})
-		return was.PID, err
-	}
+	o.Agent = localAgent{ctx, a.Client()}
 	if job, err = restart.Start(dir, r, o); err != nil {
 		return out, nil, err
 	}
@@ -223,7 +215,7 @@ func (a App) restart(ctx context.Context, dir *checkpoint.Dir, version int, o re
 		a.notice("%s has grown while the job did not run; the job writes behind these bytes.", path)
 	}
 	if job.Leaped {
-		a.notice("The job's clocks have leaped to this machine's uptime, because user namespaces are forbidden here.")
+		a.notice("The job's clocks have leaped to this machine's uptime, because it cannot get namespaces; see mosixctl restart --help.")
 	}
 	out.Version, out.PID, out.InnerPID, out.Cuts = r.Version, job.PID, job.InnerPID, append([]restart.Cut{}, job.Cuts...)
 	return out, job, nil

@@ -1,0 +1,109 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+
+	"mosix/internal/id"
+	"mosix/internal/keeper"
+	"mosix/internal/kern"
+	"mosix/internal/procfs"
+	"mosix/migrator/thaw"
+	"mosix/node/api"
+	"mosix/node/control"
+)
+
+// This file does the steps of mosixctl restart that need root (decisions 0042 and 0049).
+
+// askersProcess opens /proc/PID, if that process is the asker's. The result never leads to a later one.
+func askersProcess(asker control.Asker, pid id.HomePID) (*os.Root, error) {
+	dir, err := os.OpenRoot(procfs.Default.Path(int(pid)))
+	if err != nil {
+		return nil, fmt.Errorf("process %d: %w", pid, control.ErrNoProcess)
+	}
+	if st, err := dir.Stat("."); err != nil || st.Sys().(*syscall.Stat_t).Uid != asker.UID {
+		dir.Close()
+		return nil, fmt.Errorf("%w: process %d is not yours", control.ErrForbidden, pid)
+	}
+	return dir, nil
+}
+
+// NextPID implements control.Jobs. Every user can reach any free PID by creating enough processes, so this
+// gives no new right.
+func (n *Node) NextPID(_ context.Context, asker control.Asker, req api.NextPID) (api.NextPID, error) {
+	const path = "/proc/sys/kernel/ns_last_pid"
+	if req.In != 0 {
+		dir, err := askersProcess(asker, req.In)
+		if err != nil {
+			return api.NextPID{}, err
+		}
+		defer dir.Close()
+		return api.NextPID{}, keeper.SetNextPID(int(req.In), req.PID)
+	}
+	kern.SpareThreads()
+	b, err := os.ReadFile(path)
+	last, err2 := strconv.Atoi(strings.TrimSpace(string(b)))
+	if err = errors.Join(err, err2); err == nil && os.WriteFile(path, fmt.Append(nil, req.PID-1), 0) != nil {
+		err = fmt.Errorf("%w: pid = %d: want a number up to kernel.pid_max", control.ErrInvalid, req.PID)
+	}
+	return api.NextPID{PID: id.HomePID(last + 1)}, err
+}
+
+// ShiftClocks implements control.Jobs. The kernel refuses a time namespace in which a process has run.
+func (n *Node) ShiftClocks(_ context.Context, asker control.Asker, req api.ClockShift) (none struct{}, err error) {
+	dir, err := askersProcess(asker, req.PID)
+	if err != nil {
+		return none, err
+	}
+	defer dir.Close()
+	if err := dir.WriteFile("timens_offsets", thaw.ClockOffsets(req.Monotonic, req.Boottime), 0); err != nil {
+		return none, fmt.Errorf("%w: process %d: %w", control.ErrInvalid, req.PID, err)
+	}
+	return none, nil
+}
+
+// opener is the file with keeper.Opener. It needs a mount of its own, because /run is usually nosuid.
+type opener struct {
+	mu   sync.Mutex
+	path string // empty until a restart needs it
+}
+
+// Opener implements control.Jobs.
+func (n *Node) Opener(context.Context, control.Asker, struct{}) (api.Opener, error) {
+	const sysAdmin = "\x01\x00\x00\x02" + "\x00\x00\x20\x00" + "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" // cap_sys_admin=ep
+	o, dir := &n.opener, n.openerDir()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if path := filepath.Join(dir, "opener"); o.path == "" {
+		err := cmp.Or(os.MkdirAll(dir, 0o755), syscall.Mount("mosix", dir, "tmpfs", syscall.MS_NODEV, "size=16k,mode=755"))
+		if err == nil {
+			syscall.ForkLock.RLock() // a child that has the file open would make it busy
+			err = cmp.Or(os.WriteFile(path, keeper.Opener(), 0o555), os.Chmod(path, 0o555), syscall.Setxattr(path, "security.capability", []byte(sysAdmin), 0))
+			syscall.ForkLock.RUnlock()
+		}
+		if err != nil {
+			n.removeOpener()
+			return api.Opener{}, fmt.Errorf("make %s: %w", path, err)
+		}
+		o.path = path
+	}
+	return api.Opener{Path: o.path}, nil
+}
+
+func (n *Node) openerDir() string { return n.conf.ControlSocket() + ".restart" }
+
+// removeOpener also removes those of agents that have crashed.
+func (n *Node) removeOpener() {
+	const noFollow = 8
+	for syscall.Unmount(n.openerDir(), syscall.MNT_DETACH|noFollow) == nil {
+	}
+	_ = syscall.Rmdir(n.openerDir()) // it is usually missing
+}
