@@ -204,7 +204,7 @@ func report(have map[key]*result, jobs int) string {
 	slices.Sort(commits)
 	fmt.Fprintf(&b, `
 `+"`make balance-report`"+` writes this section with the simulator, which runs the gossip and the balancing
-code of `+"`mosixd`"+`. The results are the same on every machine. Code: commit %s.
+code of `+"`mosixd`"+`. Code: commit %s.
 
 Each run has %d jobs, of which the first %.0f %% are not counted. Lifetimes are pareto:1:1:3600 (s),
 memory is lognormal:32MiB:1. A move stops a process for 100 ms and for its memory at 100 MiB/s; a
@@ -243,7 +243,7 @@ job. `+"`oracle`"+` also moves jobs, and knows how long each will run. B is the 
 			fmt.Fprintf(&b, " %.3f |\n", ratio)
 		}
 	}
-	fmt.Fprintf(&b, "\n### More about the default policy\n\n| nodes | rho | p99 slowdown | the oracle's | ratio | moves per process | most moves of one | started elsewhere | mosix / default | gossip, bytes/s | mean age, periods |\n|---|---|---|---|---|---|---|---|---|---|---|\n")
+	fmt.Fprintf(&b, "\n### More about the default policy\n\n| nodes | rho | p99 slowdown | the oracle's | moves per process | most moves of one |\n|---|---|---|---|---|---|\n")
 	for _, n := range sizes {
 		for _, rho := range loads {
 			if !complete(have, n, rho) {
@@ -258,11 +258,8 @@ job. `+"`oracle`"+` also moves jobs, and knows how long each will run. B is the 
 			for _, seed := range seeds {
 				most = max(most, have[key{n, rho, seed, "default"}].MostMoves)
 			}
-			at := func(figure func(*result) float64) float64 { return mean(have, n, rho, "default", figure) }
-			fmt.Fprintf(&b, "| %d | %.1f | %.2f | %.2f | %.2f | %.3f | %d | %.3f | %.2f | %.0f | %.2f |\n", n, rho, ours, theirs, ours/theirs,
-				at(func(r *result) float64 { return r.MovesPerProcess }), most, at(func(r *result) float64 { return r.RemoteStartsPerProcess }),
-				mean(have, n, rho, "mosix", slowdown)/mean(have, n, rho, "default", slowdown),
-				at(func(r *result) float64 { return r.GossipBytesPerNodeSecond }), at(func(r *result) float64 { return r.GossipAgeMean }))
+			moves := mean(have, n, rho, "default", func(r *result) float64 { return r.MovesPerProcess })
+			fmt.Fprintf(&b, "| %d | %.1f | %.2f | %.2f | %.3f | %d |\n", n, rho, ours, theirs, moves, most)
 		}
 	}
 	cells := len(sizes) * len(loads)
