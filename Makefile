@@ -301,7 +301,7 @@ soak-conformance:
 
 soak-workloads: export WORKLOADS = full
 soak-workloads:
-	$(call part,./test/workloads -skip '^TestKernels$$|^TestEmulatedHomes$$')
+	$(call part,./test/workloads -skip '^TestKernels$$|^TestEmulated')
 
 # The names have a value of protect, and may have one of copy_every.
 soak-protect: soak-protect-off soak-protect-on soak-protect-strict soak-protect-on-50ms
@@ -314,7 +314,7 @@ soak-chaos:
 	$(call part,./test/chaos)
 
 soak-qemu:
-	$(call part,./test/vm ./test/workloads -run '^TestLabOnOldKernel$$|^TestKernels$$|^TestEmulatedHomes$$|^TestHomeOnNFS$$')
+	$(call part,./test/vm ./test/workloads -run '^TestLabOnOldKernel$$|^TestKernels$$|^TestEmulated|^TestHomeOnNFS$$')
 
 soak-packages:
 	$(call part,./test/usage -run '^TestPackages$$|^TestUnattended$$')

@@ -106,7 +106,7 @@ var withoutKillable = fault.Register("kernel-without-wait-killable")
 // oldKernel is the last reason of Node.closed, and the only one that leaves the node open to its own processes.
 const oldKernel = "old-kernel"
 
-// isHomeOnly reports whether a signal would make a guest of this node repeat calls that its home has made.
+// isHomeOnly reports whether the kernel lacks a feature that only a host needs.
 func isHomeOnly() bool {
-	return withoutKillable.Hit() != nil || errors.Is(feature.SeccompWaitKillable.Err(), feature.ErrNotSupported)
+	return withoutKillable.Hit() != nil || errors.Is(errors.Join(feature.SeccompWaitKillable.Err(), feature.UserNamespace.Err()), feature.ErrNotSupported)
 }

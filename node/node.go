@@ -112,7 +112,8 @@ type Node struct {
 	trend     records.Trend
 	userNames userdb.Names
 
-	arriving sync.Map // the *ferry.Stream of each incoming guest, and whether it was accepted
+	receivers sync.Map // the PIDs from startReceiver, until their Arrival
+	arriving  sync.Map // the *ferry.Stream of each incoming guest, and whether it was accepted
 
 	crew    sync.Mutex
 	stopped bool // spawn starts no more goroutines
@@ -144,6 +145,7 @@ func Run(ctx context.Context, conf config.Config, source Source, log *slog.Logge
 	if err := control.Free(conf.ControlSocket()); err != nil {
 		return err
 	}
+	n.removeOpener()
 	n.openOwner()
 	n.past = records.Open(conf.StateDir, log)
 	n.lookAtBattery()

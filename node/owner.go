@@ -138,7 +138,7 @@ func (n *Node) closed() (what, why string) {
 	case n.supply.battery:
 		return "battery", "it runs on battery"
 	case isHomeOnly():
-		return oldKernel, "its kernel lacks " + feature.SeccompWaitKillable.Name + ", which came with Linux 5.19"
+		return oldKernel, "its kernel lacks " + feature.SeccompWaitKillable.Name + ", which came with Linux 5.19, or lets not even root make user namespaces"
 	}
 	return "", ""
 }

@@ -20,7 +20,6 @@ import (
 	"mosix/internal/transport"
 	"mosix/node/api"
 	"mosix/node/control"
-	"mosix/node/home"
 	"mosix/node/save"
 )
 
@@ -101,7 +100,7 @@ func (n *Node) answerRehome(c transport.Conn, q relayed, warrant []byte) {
 	case closed != "" && what != oldKernel:
 		err = errors.New(closed)
 	default:
-		conn, err = startReceiver(q.User, q.Groups, n.conf.ControlSocket())
+		conn, err = n.startReceiver(q.User, q.Groups)
 	}
 	n.log.Info("a user of another node moves a job here for good", "node", c.Peer(), "user", q.User, "err", err)
 	if err != nil {
@@ -115,7 +114,7 @@ func (n *Node) answerRehome(c transport.Conn, q relayed, warrant []byte) {
 
 // startReceiver starts mosixctl rehome-receiver as an ordinary user, and returns the other end of its standard input.
 // Unless groups is nil, it gets only the groups of the user with these names.
-func startReceiver(user string, groups []string, socket string) (*os.File, error) {
+func (n *Node) startReceiver(user string, groups []string) (*os.File, error) {
 	a, ok := control.AccountNamed(user)
 	if !ok || a.UID == 0 {
 		return nil, fmt.Errorf("it has no ordinary user with the name %q", user)
@@ -133,7 +132,7 @@ func startReceiver(user string, groups []string, socket string) (*os.File, error
 	}
 	ours, its := os.NewFile(uintptr(ends[0]), "rehome"), os.NewFile(uintptr(ends[1]), "rehome")
 	defer its.Close()
-	cmd := exec.Command(filepath.Join(filepath.Dir(self), "mosixctl"), "--socket", socket, "rehome-receiver")
+	cmd := exec.Command(filepath.Join(filepath.Dir(self), "mosixctl"), "--socket", n.conf.ControlSocket(), "rehome-receiver")
 	cmd.Stdin, cmd.Dir, cmd.Env = its, "/", []string{"HOME=" + a.Home}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: &syscall.Credential{Uid: a.UID, Gid: a.GID, Groups: gids}}
 	kern.OnDyingThread(func() { // the job must not inherit the agent's priority
@@ -142,7 +141,11 @@ func startReceiver(user string, groups []string, socket string) (*os.File, error
 		}
 	})
 	if err == nil {
-		go func() { _ = cmd.Wait() }() // it reports its errors on the connection
+		n.receivers.Store(cmd.Process.Pid, true)
+		go func() {
+			defer n.receivers.Delete(cmd.Process.Pid)
+			_ = cmd.Wait() // it reports its errors on the connection
+		}()
 		err = kern.Ordinary(cmd.Process.Pid)
 	}
 	if err != nil {
@@ -158,6 +161,9 @@ func (n *Node) Arrival(_ context.Context, asker control.Asker, req api.Arrival) 
 		return none, err
 	}
 	defer dir.Close()
+	if _, ok := n.receivers.LoadAndDelete(int(asker.PID)); !ok {
+		return none, fmt.Errorf("%w: only mosixctl rehome reports an arrival", control.ErrForbidden)
+	}
 	p, err := n.locate(req.PID)
 	if err != nil || !n.past.Arrived(p, req.Dir) {
 		return none, err
@@ -165,15 +171,16 @@ func (n *Node) Arrival(_ context.Context, asker control.Asker, req api.Arrival) 
 	e := api.Event{Kind: api.EventRehome, PID: p.PID, Home: n.name, UID: asker.UID, Text: fmt.Sprintf("%s has moved here for good", p)}
 	n.event(e)
 	n.spawn(func() {
-		for home.IsAlive(p) {
+		for ended := false; !ended; {
 			select {
 			case <-n.ctx.Done():
 				return
 			case <-n.tick.After(time.Second):
 			}
-		}
-		if h, err := n.past.History(p.PID); err == nil && h.End != nil {
-			e.Private = ". " + h.End.Summary
+			h, err := n.past.History(p.PID)
+			if ended = err != nil || h.End != nil; h.End != nil {
+				e.Private = ". " + h.End.Summary
+			}
 		}
 		e.Text = fmt.Sprintf("%s, which had moved here for good, has ended", p)
 		n.event(e)

@@ -46,7 +46,12 @@ func (n *Node) NextPID(_ context.Context, asker control.Asker, req api.NextPID) 
 			return api.NextPID{}, err
 		}
 		defer dir.Close()
-		return api.NextPID{}, keeper.SetNextPID(int(req.In), req.PID)
+		return api.NextPID{}, kern.InPIDNamespace(int(req.In), func() error {
+			if _, err := dir.Stat("stat"); err != nil { // the namespace may be that of a later process
+				return err
+			}
+			return keeper.SetNextPID(req.PID)
+		})
 	}
 	kern.SpareThreads()
 	b, err := os.ReadFile(path)

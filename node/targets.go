@@ -164,6 +164,9 @@ var withoutRDRAND = fault.Register("processor-without-rdrand")
 // the registers of Intel's AVX-512 and MPX, and CPUID faulting.
 var withAVX512 = fault.Register("processor-with-avx512")
 
+// likeSkylake is like withAVX512, for what qemu cannot emulate: CPUID faulting and XSAVEC.
+var likeSkylake = fault.Register("processor-like-skylake")
+
 // processor returns what this node says of its processor.
 func (n *Node) processor() eligible.CPU {
 	c := n.target.CPU
@@ -172,6 +175,10 @@ func (n *Node) processor() eligible.CPU {
 	}
 	if withoutRDRAND.Hit() != nil {
 		c = c.Lacking("rdrand")
+	}
+	if likeSkylake.Hit() != nil {
+		c = c.Claiming("xsavec", "xgetbv1")
+		c.TrapsCPUID = true
 	}
 	if withAVX512.Hit() != nil {
 		c.Model, c.XCR0, c.TrapsCPUID = "pretended", c.XCR0|xsave.AVX512|xsave.MPX, true

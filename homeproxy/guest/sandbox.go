@@ -39,7 +39,7 @@ func (b Sandbox) isInit() bool { return b.g.Leader == 1 }
 // chooseNumber makes the kernel give the number pid to the next thread of the guest.
 func (b Sandbox) chooseNumber(pid id.HomePID) error {
 	if b.isInit() {
-		return keeper.SetNextPID(b.g.PID, pid)
+		return kern.InPIDNamespace(b.g.PID, func() error { return keeper.SetNextPID(pid) })
 	}
 	return b.g.Den.setNextPID(pid)
 }

@@ -264,7 +264,7 @@ func (m *Machine) Pends() {
 	if m.phase != holding && m.running {
 		masks := map[id.HomePID]uint64{}
 		for _, t := range m.threads {
-			masks[t.tid] = m.process.Signals(t.tid).Blocked
+			masks[t.tid] = m.process.Signals(t.tid).Blocked &^ t.sealed
 		}
 		m.home.Masks(masks)
 	}

@@ -47,7 +47,7 @@ var (
 	UTSNamespace = &Probe{Name: "namespace-uts", Since: "3.8", Bit: 19, fn: namespace(newUTS), Config: "CONFIG_UTS_NS",
 		Why: "a guest has the host name of its home"}
 	UserNamespace = &Probe{Name: "namespace-user", Since: "3.8", Bit: 20, fn: namespace(newUser), Config: "CONFIG_USER_NS",
-		Why: "a guest has no rights over anything of its host"}
+		Why: "a guest has no rights over anything of its host", Without: "the node takes no guests; its own processes can leave"}
 	TimeNamespace = &Probe{Name: "namespace-time", Since: "5.6", Bit: 21, fn: namespace(newTime), Config: "CONFIG_TIME_NS",
 		Why: "a guest has clocks of its own"}
 	TimeOffsets = &Probe{Name: "time-offsets", Since: "5.6", Bit: 22, fn: timeOffsets, Config: "CONFIG_TIME_NS",

@@ -6,7 +6,6 @@ import (
 	"os"
 
 	"mosix/internal/id"
-	"mosix/internal/kern"
 )
 
 // writer is a program that writes the first ten bytes of its argument to standard output, and ends with
@@ -22,9 +21,9 @@ var writer = []byte{
 
 const numberLength = 10
 
-// SetNextPID makes the PID namespace of process in assign next to its next thread. It is for a namespace
-// below that of a keeper. Only a process inside can set this, and it must start no threads.
-func SetNextPID(in int, next id.HomePID) error {
+// SetNextPID makes a PID namespace assign next to its next thread. It is called within kern.InPIDNamespace.
+// Only a process inside can set this, and it must start no threads.
+func SetNextPID(next id.HomePID) error {
 	f, err := executable(program(writer, 0))
 	if err != nil {
 		return err
@@ -35,14 +34,12 @@ func SetNextPID(in int, next id.HomePID) error {
 		return err
 	}
 	defer last.Close()
-	return kern.InPIDNamespace(in, func() error {
-		p, err := os.StartProcess(pathOf(f), []string{"mosix-next-pid", fmt.Sprintf("%*d", numberLength, next-1)}, &os.ProcAttr{Env: []string{}, Files: []*os.File{nil, last}})
-		if err != nil {
-			return err
-		}
-		if st, err := p.Wait(); err != nil || st.ExitCode() != numberLength {
-			return errors.Join(fmt.Errorf("choose the TID %d for a new thread: %v", next, st), err)
-		}
-		return nil
-	})
+	p, err := os.StartProcess(pathOf(f), []string{"mosix-next-pid", fmt.Sprintf("%*d", numberLength, next-1)}, &os.ProcAttr{Env: []string{}, Files: []*os.File{nil, last}})
+	if err != nil {
+		return err
+	}
+	if st, err := p.Wait(); err != nil || st.ExitCode() != numberLength {
+		return errors.Join(fmt.Errorf("choose the TID %d for a new thread: %v", next, st), err)
+	}
+	return nil
 }

@@ -35,6 +35,7 @@ func Opener() []byte {
 		call(syscall.SYS_WRITE, 0, stack, 4),
 		inSibling(
 			call(syscall.SYS_READ, 0, stack, 1),
+			[]byte{0x75, 4, 0xb0, 60, 0x0f, 0x05}, // jnz over; exit, because mosixctl has ended
 			call(syscall.SYS_FCNTL, 0, syscall.F_SETFD, syscall.FD_CLOEXEC),
 			[]byte{0x58}, // pop rax; argv follows
 			call(abi.SysExecveat, 1, zeros, stack, 0, emptyPath)),
@@ -44,7 +45,7 @@ func Opener() []byte {
 // stack stands for the stack pointer among the arguments of call.
 const stack = ^uint64(0)
 
-// call returns the code for a system call with up to five arguments. The others are 0.
+// call returns the code for a system call with up to five arguments. The others are 0. The flags show its result.
 func call(nr uint64, args ...uint64) (code []byte) {
 	values := [6]uint64{nr}
 	copy(values[1:], args)

@@ -137,6 +137,16 @@ func (c CPU) Lacking(name string) CPU {
 	return c.drop(func(feature string) bool { return feature == name })
 }
 
+// Claiming returns c with the named features.
+func (c CPU) Claiming(names ...string) CPU {
+	claimed := CPU{Words: slices.Repeat([]uint32{^uint32(0)}, len(c.Words))}.drop(func(name string) bool { return !slices.Contains(names, name) })
+	for i, word := range c.Words {
+		claimed.Words[i] |= word
+	}
+	c.Words = claimed.Words
+	return c
+}
+
 // drop returns c without the features for which unwanted returns true.
 func (c CPU) drop(unwanted func(name string) bool) CPU {
 	c.Words = slices.Clone(c.Words)

@@ -76,7 +76,7 @@ func (s *scene) boot() error {
 			install -D /root/jobs.service ../.config/systemd/user/jobs.service; chown -R user1 ..
 			systemctl unmask user@.service; loginctl enable-linger user1; systemctl start user@$(id -u user1)`
 		units  = "runuser -u user1 -- env XDG_RUNTIME_DIR=/run/user/$(id -u user1) systemctl --user "
-		policy = "sed -i /^policy/d /etc/mosix/mosixd.toml; sync"
+		policy = `sed -i 's/^policy.*/max_freeze = "10s"/' /etc/mosix/mosixd.toml; sync` // the default policy, at the speed of an emulator
 		undo   = "rm /etc/sysctl.d/forbid.conf; cp /root/max_user_namespaces /proc/sys/user; " + units + "disable jobs; loginctl disable-linger user1"
 	)
 	manual, err := os.ReadFile("../../docs/checkpoints.md")
@@ -91,7 +91,7 @@ func (s *scene) boot() error {
 		do(n, in+"sed -i s/10s/1h/ ../.config/systemd/user/jobs.service; "+policy), n.PowerCut, n.PowerOn,
 		awaits(n, in+"was=$(cat a b | wc -l); sleep 3; echo $(pgrep -cx work-chain) $(($(cat a b | wc -l) - was))", `^2 \d\d+$`),
 		prints(n, "unshare -U true || grep -h ^NSpid $(pgrep -x work-chain | sed 's|.*|/proc/&/status|')", `^(NSpid:\s\d+\s\d+\n?){2}$`),
-		do(n, "pkill -USR1 -x work-chain"), awaits(s.host, guests, `\d`), awaits(n, "mosixctl moves", `moved`),
+		do(n, "pkill -USR1 -x work-chain"), awaits(n, "sleep 15; mosixctl why-not | logger; mosixctl moves", `balancer +moved`), awaits(s.host, guests, `\d`),
 		do(n, "pkill -x work-chain"), awaits(n, units+"is-active jobs || :", `^inactive$`),
 		prints(n, in+"grep -c ^pid errors; awk 'NR > 1 {print $7}' log", `^2\n0\n0$`),
 		do(n, undo), func() error { return n.Configure(systemConfig) },

@@ -288,7 +288,7 @@ func TestCheckpointFails(t *testing.T) {
 			"rm saved/1.manifest; mkfifo saved/1.manifest":  `not a regular file`,
 			"ln -sf /etc/passwd saved/1.pages":              `escapes`,
 		} {
-			u.expect("rm -rf saved; cp -a whole saved; "+damage+"; mosixctl restart saved", 125, `^mosixctl: [^\n]*`+want+`[^\n]*$`)
+			u.expect("rm -rf saved; cp -a whole saved; "+damage+"; prlimit --data=$((256<<20)) mosixctl restart saved", 125, `^mosixctl: [^\n]*`+want+`[^\n]*$`)
 		}
 		u.expect("tail -n 2 out; pgrep -xf 'mosix-restart' || :", 0, `^5\ntail$`)
 		u.root().expect("mosixctl restart whole", 125, `belongs to the user with UID`)

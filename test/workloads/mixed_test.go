@@ -67,6 +67,7 @@ for n in "12":
 type route struct {
 	home Place
 	c    *cluster.Cluster
+	lose func() error // kills the guests of n2
 }
 
 // startRoute starts a lab, and arms fault points of n1 and n2 before the nodes know each other's processors.
@@ -87,7 +88,7 @@ func startRoute(t *testing.T, o lab.Options, atHome, onHost []string) (route, []
 	if slices.ContainsFunc(onHost, func(p string) bool { return strings.HasPrefix(p, "processor") }) {
 		time.Sleep(11 * time.Second) // nodes keep an answer for 10 s
 	}
-	return route{Node{Cluster: c, Name: "n1"}, c}, o.Bind
+	return route{Node{Cluster: c, Name: "n1"}, c, func() error { return c.KillGuests("n2") }}, o.Bind
 }
 
 // sh runs a script at home, in the directory of test t.
@@ -128,7 +129,7 @@ func (r route) trip(t *testing.T, job staged, lose bool) {
 	if now := state(); (now == api.ProcessAway) == job.comesHome {
 		t.Errorf("at its second stage it is %s\n%s", now, r.sh(t, "mosixctl moves"))
 	} else if lose {
-		if err := r.c.KillGuests("n2"); err != nil {
+		if err := r.lose(); err != nil {
 			t.Fatal(err)
 		}
 	} else if !job.comesHome {
@@ -203,6 +204,40 @@ func TestOnlyHomeTakesWorkBack(t *testing.T) {
 	}
 }
 
+const avx2 = "Haswell-noTSX,-cx16,-aes,-pclmulqdq" // qemu is faster without the last two
+
+// TestEmulatedHost moves protected jobs from this machine, which may have AVX-512, to AVX2 in qemu.
+func TestEmulatedHost(t *testing.T) {
+	soak.Only(t, "qemu")
+	kernels, err := vm.Kernels()
+	feature.Unless(t, err)
+	// An emulated machine may be silent for seconds.
+	r, _ := startRoute(t, lab.Options{Name: "downward", Configure: func(_ id.Node, c *config.Config) { c.MoveLease = config.Duration(time.Minute) }}, nil, nil)
+	if _, err := r.c.AgentStop("n2"); err != nil {
+		t.Fatal(err)
+	}
+	v, err := boot(r.c, "n2", kernels[len(kernels)-1], "Haswell-noTSX", nil, []id.Node{"n1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer v.Down()
+	asRoot := func(script string) error {
+		_, err := v.Output(vm.Request{Args: []string{"/bin/sh", "-c", script}, Dir: "/"})
+		return err
+	}
+	if err := asRoot("echo processor-like-skylake error >" + lab.Root + "/state/faults"); err != nil {
+		t.Fatal(err)
+	}
+	r.lose = func() error {
+		return asRoot(`for p in /proc/[0-9]*; do [ $p/ns/pid -ef /proc/1/ns/pid ] || kill -9 ${p#/proc/}; done; :`)
+	}
+	time.Sleep(11 * time.Second) // see startRoute
+	for _, job := range []staged{stagedCase("lazy"), stagedCase("strings"), stagedCase("fence"), perlJob, xzJob} {
+		job.line = "export GLIBC_TUNABLES=glibc.cpu.hwcaps=-XSAVEC; " + job.line
+		r.travel(t, job)
+	}
+}
+
 // TestEmulatedHomes moves protected jobs from processors and kernels in qemu to this machine.
 func TestEmulatedHomes(t *testing.T) {
 	soak.Only(t, "qemu")
@@ -212,7 +247,6 @@ func TestEmulatedHomes(t *testing.T) {
 	if out, err := exec.Command("c++", "-static", "-o", eigen, "testdata/eigen.cc").CombinedOutput(); err != nil {
 		feature.Unless(t, fmt.Errorf("a C++ compiler with Eigen: %w\n%s", err, out))
 	}
-	const avx2 = "Haswell-noTSX,-cx16,-aes,-pclmulqdq" // qemu is faster without the last two
 	usual := []staged{stagedCase("lazy"), stagedCase("handlers"), stagedCase("strings"), perlJob, xzJob}
 	for _, x := range []struct {
 		name, kernel, cpu string

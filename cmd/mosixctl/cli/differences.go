@@ -28,7 +28,7 @@ func sayDifferences(w io.Writer, nodes []api.Node) {
 		}
 	}
 	if len(old) > 0 {
-		fmt.Fprintf(w, "Only homes: %s. Their processes can leave, but guests need Linux 5.19.\n", some(old))
+		fmt.Fprintf(w, "Only homes: %s. Their processes can leave, but guests need Linux 5.19 and user namespaces.\n", some(old))
 	}
 	if len(kernels) > 0 {
 		fmt.Fprintf(w, "Other kernel builds: %s. After a move between them and this node, a process needs a system call to read a clock.\n",

@@ -215,7 +215,7 @@ func overloaded(n api.Node) bool { return n.Load*n.Speed*n.CPUs > max(n.CPUs, 1)
 
 func (fs *findings) arrivals(f Facts) {
 	if slices.ContainsFunc(f.Status.Nodes, func(n api.Node) bool { return n.Self && n.OldKernel }) {
-		fs.remark(Arrivals, "old-kernel", "sudo mosixctl check", "This node takes no guests: they need Linux 5.19.")
+		fs.remark(Arrivals, "old-kernel", "sudo mosixctl check", "This node takes no guests: they need Linux 5.19, and user namespaces for root.")
 	}
 	if f.Owner.Blocked {
 		fs.problem(Arrivals, "blocked", "sudo mosixctl unblock", "This node is blocked.")

@@ -37,7 +37,7 @@ func (f Facts) obstacle(n api.Node, r Report) (why, remedy string) {
 	case len(f.Self.Lacks)+len(r.Lacks) > 0:
 		return fmt.Sprintf("A kernel lacks %s.", list(slices.Concat(f.Self.Lacks, r.Lacks))), "Run sudo mosixctl check on both."
 	case n.OldKernel:
-		return "The host's kernel is too old for guests.", "Install Linux 5.19 or later there."
+		return "The host's kernel cannot have guests.", "Install Linux 5.19 or later there, and keep user.max_user_namespaces above 0."
 	case slices.Contains(n.CPULacks, eligible.OtherKind):
 		return "The processors differ, and home has same_processor = true.", "Remove that line if the last bits of results may differ."
 	case len(n.CPULacks) > 0 && n.CPUNeedsFaulting:

@@ -372,15 +372,17 @@ func (q *queue) count(r Result) {
 	}
 }
 
-// save makes the supervisors of the running jobs save and end them.
+// save makes the supervisors of the running jobs save and end them. A further signal ends the wait.
 func (q *queue) save() {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
 	for _, supervisor := range q.groups() {
 		_ = syscall.Kill(supervisor, syscall.SIGTERM) // it may have ended
 	}
 	q.passOn(syscall.SIGCONT)
 	began := time.Now()
 	for _, r := range q.running {
-		for !r.ended.Load() && time.Since(began) < saveTime {
+		for !r.ended.Load() && r.overdue.IsZero() && ctx.Err() == nil && time.Since(began) < saveTime {
 			time.Sleep(10 * time.Millisecond)
 		}
 	}

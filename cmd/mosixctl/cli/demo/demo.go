@@ -164,7 +164,7 @@ func demoPossible() error {
 	}
 	var lacks string
 	for _, p := range feature.All() {
-		if !p.Required() && p != feature.CPUQuota && p != feature.SeccompWaitKillable {
+		if !p.Required() && p != feature.CPUQuota && p != feature.SeccompWaitKillable && p != feature.UserNamespace {
 			continue
 		}
 		if err := p.Err(); err != nil {

@@ -319,10 +319,15 @@ func (s *supervisor) lookEarly(ctx context.Context, pid int, period time.Duratio
 
 // terminate saves and ends the job at SIGTERM, so that it does not remove its unfinished results.
 func (s *supervisor) terminate(ctx context.Context) (saved bool) {
-	time.Sleep(together)
-	err := s.canary.check()
-	if err == nil {
-		err = s.saveJob(ctx, saving{stop: true, sound: s.canary.check})
+	var err error
+	for began := time.Now(); time.Since(began) < passingTime; {
+		time.Sleep(together)
+		if err = s.canary.check(); err == nil {
+			err = s.saveJob(ctx, saving{stop: true, sound: s.canary.check})
+		}
+		if err == nil || errors.Is(err, errSignalled) || len(s.ended) > 0 {
+			break
+		}
 	}
 	if err == nil {
 		<-s.ended
