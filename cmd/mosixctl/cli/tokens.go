@@ -35,7 +35,7 @@ func (a *app) clusterToken() *cobra.Command {
 		Use:   "token",
 		Short: "Print a line with which other machines join the cluster; list and revoke tokens",
 		Long: `Print a line with which other machines join the cluster. It works until the token expires. Run this as
-root on the node where the cluster was made.`,
+root on the node where the cluster was made, or on a promoted one.`,
 		Example: "  sudo mosixctl cluster token --valid 1h --machines 1",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
