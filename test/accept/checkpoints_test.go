@@ -86,15 +86,16 @@ func (s *scene) boot() error {
 	unit := regexp.MustCompile(`(?s)\[Service].*?WantedBy=\S+`).FindString(string(manual))
 	n, savedTwice := s.home, in+"ls saved/*/*.manifest | grep -vc /1.manifest"
 	err = inTurn(
+		func() error { return s.host.Configure("") }, // a job has more threads than systemConfig allows
 		do(n, "cat >/root/jobs.service <<'END'\n"+strings.Replace(unit, "--checkpoint 10m", "-j 2 --checkpoint 10s", 1)+"\nEND\n"+prepare),
 		do(n, units+"enable --now jobs"), awaits(n, savedTwice, `^2$`),
 		do(n, in+"sed -i s/10s/1h/ ../.config/systemd/user/jobs.service; "+policy), n.PowerCut, n.PowerOn,
 		awaits(n, in+"was=$(cat a b | wc -l); sleep 3; echo $(pgrep -cx work-chain) $(($(cat a b | wc -l) - was))", `^2 \d\d+$`),
 		prints(n, "unshare -U true || grep -h ^NSpid $(pgrep -x work-chain | sed 's|.*|/proc/&/status|')", `^(NSpid:\s\d+\s\d+\n?){2}$`),
-		do(n, "pkill -USR1 -x work-chain"), awaits(n, "sleep 15; mosixctl why-not | logger; mosixctl moves", `balancer +moved`), awaits(s.host, guests, `\d`),
+		do(n, "pkill -USR1 -x work-chain"), awaits(n, "sleep 5; mosixctl status; mosixctl why-not $(pgrep -nx work-chain) || :; mosixctl moves", `balancer +moved`), awaits(s.host, guests, `\d`),
 		do(n, "pkill -x work-chain"), awaits(n, units+"is-active jobs || :", `^inactive$`),
 		prints(n, in+"grep -c ^pid errors; awk 'NR > 1 {print $7}' log", `^2\n0\n0$`),
-		do(n, undo), func() error { return n.Configure(systemConfig) },
+		do(n, undo), func() error { return errors.Join(n.Configure(systemConfig), s.host.Configure(systemConfig)) },
 	)
 	out, unequal := n.Run(in + "tail errors log.output/*.err >&2 || :; for f in a b; do work-chain $(wc -l <$f) | cmp - $f; cat $f; done")
 	fmt.Fprintln(&s.out, out)
