@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"regexp"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -441,4 +442,21 @@ func TestNobodyInThereEndsTheKeeper(t *testing.T) {
 			t.Errorf("signal %d from the guest reached the keeper", sig)
 		}
 	}
+}
+
+// TestNextPIDsAtOnce: the jobs of a queue restart together, so the agent's descriptors get any numbers.
+func TestNextPIDsAtOnce(t *testing.T) {
+	var wg sync.WaitGroup
+	for range 4 {
+		p := start(t, testBase)
+		wg.Go(func() {
+			for range 200 {
+				if err := kern.InPIDNamespace(p.Pid, func() error { return SetNextPID(300) }); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
 }

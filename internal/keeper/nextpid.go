@@ -34,7 +34,8 @@ func SetNextPID(next id.HomePID) error {
 		return err
 	}
 	defer last.Close()
-	p, err := os.StartProcess(pathOf(f), []string{"mosix-next-pid", fmt.Sprintf("%*d", numberLength, next-1)}, &os.ProcAttr{Env: []string{}, Files: []*os.File{nil, last}})
+	// Before execve, Go may overwrite a descriptor that is not in Files.
+	p, err := os.StartProcess("/proc/self/fd/0", []string{"mosix-next-pid", fmt.Sprintf("%*d", numberLength, next-1)}, &os.ProcAttr{Env: []string{}, Files: []*os.File{f, last}})
 	if err != nil {
 		return err
 	}
