@@ -108,7 +108,7 @@ func (d *Dir) Ended(m *Manifest, here id.Node) time.Time {
 	}
 	boot := time.Now().Add(-time.Duration(kern.Now(kern.ClockBoottime)))
 	if m.Node == here && r.StartedUnixMS < m.SavedUnixMS && boot.After(alive) {
-		return boot
+		return boot.Add(2 * time.Second) // the clock of the hardware counts whole seconds
 	}
 	return time.Time{}
 }

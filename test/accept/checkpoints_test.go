@@ -90,7 +90,7 @@ func (s *scene) boot() error {
 		do(n, "cat >/root/jobs.service <<'END'\n"+strings.Replace(unit, "--checkpoint 10m", "-j 2 --checkpoint 10s", 1)+"\nEND\n"+prepare),
 		do(n, units+"enable --now jobs"), awaits(n, savedTwice, `^2$`),
 		do(n, in+"sed -i s/10s/1h/ ../.config/systemd/user/jobs.service; "+policy), n.PowerCut, n.PowerOn,
-		awaits(n, in+"was=$(cat a b | wc -l); sleep 3; echo $(pgrep -cx work-chain) $(($(cat a b | wc -l) - was))", `^2 \d\d+$`),
+		awaits(n, in+"grep -hs ^mosixctl errors log.output/*.err || :; was=$(cat a b | wc -l); sleep 3; echo $(pgrep -cx work-chain) $(($(cat a b | wc -l) - was))", `^2 \d\d+$`),
 		prints(n, "unshare -U true || grep -h ^NSpid $(pgrep -x work-chain | sed 's|.*|/proc/&/status|')", `^(NSpid:\s\d+\s\d+\n?){2}$`),
 		do(n, "pkill -USR1 -x work-chain"), awaits(n, "sleep 5; mosixctl status; mosixctl why-not $(pgrep -nx work-chain) || :; mosixctl moves", `balancer +moved`), awaits(s.host, guests, `\d`),
 		do(n, "pkill -x work-chain"), awaits(n, units+"is-active jobs || :", `^inactive$`),
