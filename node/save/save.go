@@ -283,6 +283,12 @@ func hasEnded(pid int) bool {
 		if !tracer.IsKilled(pid) {
 			break
 		}
+		tids, _ := procfs.Default.Tasks(pid) // empty if it has just gone
+		for _, tid := range tids {
+			if st, _ := procfs.Default.Stat(tid); tid != pid && st.State == 'Z' { // likewise
+				_, _, _ = kern.Wait(tid, kern.WNoHang) // a traced thread counts until its tracer has reaped it
+			}
+		}
 	}
 	return false
 }
