@@ -197,11 +197,13 @@ check: $(TESTSUM) ## the quick tests, after each edit: no root, no race detector
 	$(call gotest,check,-short -p 6 -timeout 5m,$(UNIT) $(filter-out mosix/lab,$(KERNEL)))
 
 # The linters and the pure tests depend on no clock, so they use the time in which the other tests wait.
+# On a busy machine there is none, so root gives them their usual priority at the end.
 test: $(TESTSUM) ## everything that must hold: lint, unit, kernel and cluster tests; ends with the totals
 	@rm -rf $(RESULTS); mkdir -p $(RESULTS) $(BIN)/race $(BIN)/lab
 	@status=0; brief=SUMMARY=--hide-summary=skipped; \
 	nice -n 19 $(MAKE) -k $$brief lint test-pure >$(RESULTS)/pure.log 2>&1 & \
 	$(AS_ROOT) $(MAKE) -k $$brief test-race test-kernel test-cluster $(if $(RACE),test-agents) || status=1; \
+	$(if $(AS_ROOT),sudo -n) renice --priority $$(nice) -g $$(ps -o pgid= $$!) >/dev/null 2>&1 || :; \
 	wait $$! || status=1; \
 	cat $(RESULTS)/pure.log; \
 	echo "--- all tests"; \
