@@ -32,7 +32,8 @@ func (b *bench) restart(ctx context.Context, j job) (wrong error) {
 			ctx, cancel := context.WithTimeout(ctx, time.Minute+3*usual)
 			defer cancel()
 			var said strings.Builder
-			words := append(cluster.WithRestart(after, crash), "bash", "-c", s.script+"work; exit")
+			// mosixctl shares the quota with the job, which must not end before its checkpoint does.
+			words := append(cluster.WithRestart(after, crash), "nice", "-n", "15", "bash", "-c", s.script+"work; exit")
 			cmd := s.CommandContext(ctx, "n1", cluster.User1, words[0], words[1:]...)
 			cmd.Stderr = &said
 			failed := cmd.Run()
