@@ -176,7 +176,7 @@ func (p *process) Send(_ id.HomePID, seq id.Seq, req homeproxy.Request) {
 }
 func (p *process) Ahead(_ id.HomePID, req homeproxy.Request) { p.ahead = append(p.ahead, req) }
 func (p *process) Fetch(_ int32, f namecache.Fetch)          { p.toHome = append(p.toHome, frame{fetch: &f}) }
-func (p *process) ReadShared(Shared, namecache.Fetch)        { panic("the model has no shared mounts") }
+func (p *process) ReadShared(Shared, namecache.Fetch)        {} // a script calls Fetched
 
 func (p *process) Name(_ namecache.Vouch, q namecache.Question) (int64, []byte, bool) {
 	ret, ok := p.names[q.Path]
@@ -192,7 +192,10 @@ func (p *process) Blocks(_ namecache.Content, f func(*namecache.Blocks)) { f(p.b
 func (p *process) PutBlocks(of namecache.Content, off int64, data []byte) {
 	p.blocks.Put(of, off, data)
 }
-func (p *process) Shared(string) bool { return false }
+
+const onSharedMount = "/shared"
+
+func (p *process) Shared(path string) bool { return path == onSharedMount }
 
 func connected(p *process, journal []byte) *Table {
 	t := New(p, journal)

@@ -77,8 +77,8 @@ func (t *Table) useFile(c Call) (Action, int64) {
 	}
 	switch to, stats := homeproxy.StatBuffer(c.Nr, c.Args); {
 	case c.Now > f.until:
-		// The next data from home renews until, and arrives before the result of a forwarded read.
-		if homeproxy.Reads(c.Nr) && t.fetches[fromHome].Serves(f.reader) {
+		// The next data renews until, and was asked for earlier than a forwarded read would be.
+		if homeproxy.Reads(c.Nr) && (t.fetches[fromHome].Serves(f.reader) || t.fetches[fromMount].Serves(f.reader)) {
 			return Wait, 0
 		}
 	case stats:

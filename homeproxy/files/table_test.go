@@ -163,15 +163,21 @@ func TestOpenForWriting(t *testing.T) {
 
 // TestLateReadWaits: after 5 ms a read waits for a fetch in flight. Without one it goes home.
 func TestLateReadWaits(t *testing.T) {
+	for _, path := range []string{"/local", onSharedMount} {
+		t.Run(path, func(t *testing.T) { lateRead(t, path) })
+	}
+}
+
+func lateRead(t *testing.T, path string) {
 	s := newScript()
-	file := &homeproxy.File{Stat: make([]byte, 144), Version: 1}
+	file := &homeproxy.File{Stat: make([]byte, 144), Version: 1, Stable: true, Path: path}
 	le.PutUint64(file.Stat[48:], namecache.BlockSize)
 	s.home(homeproxy.Result{Ret: 1, File: file, Position: 2}, abi.SysRead, reading, buffer, 1)
 	s.do(abi.SysRead, reading, buffer, 1) // starts the fetch
 	if s.now += 2 * moment; s.do(abi.SysRead, reading, buffer, 1) != Wait {
 		t.Error("the read does not wait for its data")
 	}
-	if s.Fetched(false, make([]byte, namecache.BlockSize), s.now); !s.answers(abi.SysPread64, reading, buffer, 1) {
+	if s.Fetched(path == onSharedMount, make([]byte, namecache.BlockSize), s.now); !s.answers(abi.SysPread64, reading, buffer, 1) {
 		t.Error("the data is not used")
 	}
 	if s.now += 2 * moment; s.do(abi.SysRead, reading, buffer, 1) != Forward {
