@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -138,8 +137,14 @@ func running(j *checkpoint.Job, record checkpoint.Record) int {
 	for i := range j.Processes {
 		all = append(all, j.Processes[i].Origin)
 	}
-	if i := slices.IndexFunc(all, checkpoint.Instance.Runs); i >= 0 {
-		return all[i].PID
+	began := time.Now()
+	for _, p := range all {
+		for p.Runs() && tracer.IsKilled(p.PID) && time.Since(began) < tracer.StopTime { // kill -9 returns before the end
+			time.Sleep(10 * time.Millisecond)
+		}
+		if p.Runs() {
+			return p.PID
+		}
 	}
 	return 0
 }
