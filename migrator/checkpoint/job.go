@@ -87,6 +87,7 @@ type Process struct {
 	RingAreas   []RingArea  `json:"ring_areas,omitempty"` // the image lacks them
 	StopSignal  int         `json:"stop_signal,omitempty"`
 	OOMScore    int         `json:"oom_score_adj,omitempty"`
+	CoreFilter  string      `json:"coredump_filter,omitempty"` // in hexadecimal
 
 	Space  int  `json:"space"` // the number under which the stream has sent its memory
 	Memory Runs `json:"memory,omitempty"`
@@ -101,6 +102,8 @@ type Thread struct {
 	Speculation  [2]uint32 `json:"speculation,omitzero"`    // PR_SPEC_DISABLE or PR_SPEC_FORCE_DISABLE, for store bypass and indirect branches
 	MemoryPolicy uint32    `json:"memory_policy,omitempty"` // with Nodes, the arguments of set_mempolicy
 	Nodes        uint64    `json:"nodes,omitempty"`
+	TSC          uint32    `json:"tsc,omitempty"` // for these two, see Attributes
+	MCEKill      uint32    `json:"mce_kill,omitempty"`
 }
 
 // Image is the state of a process, encoded like that of a move. Its Away fields have all CPU time so far.

@@ -11,6 +11,11 @@ func TestManualHasTheKinds(t *testing.T) {
 	for _, r := range Kinds {
 		table += strings.ReplaceAll("| "+r.Saved+" | "+r.Refused+" |\n", "  ", " ")
 	}
+	var names []string
+	for _, a := range Attributes {
+		names = append(names, a.Name)
+	}
+	table += "| areas with the VmFlags `" + strings.Join(AreaFlags, " ") + "` | other flags |\n| " + strings.Join(names, ", ") + " | |\n"
 	if !strings.Contains(string(must(os.ReadFile("../../docs/checkpoints.md"))), table) {
 		t.Errorf("docs/checkpoints.md must have this table:\n%s", table)
 	}

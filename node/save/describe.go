@@ -65,6 +65,8 @@ func (s *saver) describe(order []int) (_ *checkpoint.Job, err error) {
 			p.Personality, _ = procfs.Default.Personality(pid)             // the process cannot end while it is frozen
 			score, _ := procfs.Default.Read(pid, "oom_score_adj")          // likewise
 			p.OOMScore, _ = strconv.Atoi(strings.TrimSpace(string(score))) // the kernel prints a number
+			filter, _ := procfs.Default.Read(pid, "coredump_filter")       // a kernel without core files lacks it
+			p.CoreFilter = strings.TrimSpace(string(filter))
 			if l := m.P.Leader(); l.Halted {
 				p.StopSignal = l.HaltedBy
 			}

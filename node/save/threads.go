@@ -6,17 +6,14 @@ import (
 	"fmt"
 	"syscall"
 
-	"mosix/internal/abi"
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/stub"
-	"mosix/internal/tracer"
 	"mosix/migrator/checkpoint"
 )
 
 // addThreads fills in p.Threads. It refuses a thread that has called unshare(2) for its directory or its descriptors.
 func (m *member) addThreads(p *checkpoint.Process) error {
-	const getSpeculation, perThread, disabled = 52, 1, 4 | 8
 	at := uint64(m.P.Region.Addr(stub.ScratchOff))
 	for _, t := range m.P.Held() {
 		directories, err := kern.SameDirectories(m.P.PID, t.TID)
@@ -27,22 +24,14 @@ func (m *member) addThreads(p *checkpoint.Process) error {
 			return refuse(image.Refusal{What: Container, Why: "A thread has a working directory, a umask or descriptors of its own, which a restart cannot make again.",
 				Evidence: fmt.Sprintf("thread %d of process %d", t.TID, m.P.PID)})
 		}
-		out, err := t.Batch([]stub.Call{tracer.NewCall(abi.SysPrctl, getSpeculation, 0), tracer.NewCall(abi.SysPrctl, getSpeculation, 1),
-			tracer.NewCall(abi.SysPrctl, syscall.PR_GET_PDEATHSIG, at), tracer.NewCall(syscall.SYS_GET_MEMPOLICY, at+4, at+8, 65)})
-		if err != nil {
-			return err
-		} else if out[2] < 0 {
-			return fmt.Errorf("PR_GET_PDEATHSIG of thread %d: %w", t.TID, kern.Errno(-out[2]))
-		}
 		priority := kern.PriorityOf(t.TID)
-		th := checkpoint.Thread{Nice: priority.Nice, Policy: priority.Policy, IO: priority.IO, DeathSignal: binary.LittleEndian.Uint32(m.P.Region.Scratch())}
-		if b := m.P.Region.Scratch(); out[3] == 0 { // it fails without NUMA
-			th.MemoryPolicy, th.Nodes = binary.LittleEndian.Uint32(b[4:]), binary.LittleEndian.Uint64(b[8:])
+		th := checkpoint.Thread{Nice: priority.Nice, Policy: priority.Policy, IO: priority.IO}
+		ret, err := t.Call(syscall.SYS_GET_MEMPOLICY, at, at+8, 65)
+		if b := m.P.Region.Scratch(); ret == 0 { // it fails without NUMA
+			th.MemoryPolicy, th.Nodes = binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint64(b[8:])
 		}
-		for i := range th.Speculation {
-			if out[i] > 0 && out[i]&perThread != 0 {
-				th.Speculation[i] = uint32(out[i] & disabled)
-			}
+		if err := cmp.Or(err, th.Ask(t)); err != nil {
+			return err
 		}
 		p.Threads = append(p.Threads, th)
 	}

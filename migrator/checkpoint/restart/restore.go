@@ -53,7 +53,7 @@ func (t *tree) build() error {
 				return err
 			}
 		}
-		return cmp.Or(t.setTimers(m.P, p), setLimits(m.P.PID, m.Image.Limits), t.grant.giveAll(m.Threads, p), restrain(m.Threads, p),
+		return cmp.Or(t.setTimers(m.P, p), setLimits(m.P.PID, m.Image.Limits), t.grant.giveAll(m.Threads, p), t.restrain(m.Threads, p),
 			t.setSignalOwners(m.P, p), t.listenAgain(m.P.Leader(), p))
 	})
 }
@@ -147,29 +147,24 @@ func setAttributes(m *thaw.Successor, p *checkpoint.Process) error {
 	if p.OOMScore != 0 {
 		_ = os.WriteFile(procfs.Default.Path(m.P.PID, "oom_score_adj"), fmt.Append(nil, p.OOMScore), 0) // likewise
 	}
+	if p.CoreFilter != "" {
+		_ = os.WriteFile(procfs.Default.Path(m.P.PID, "coredump_filter"), []byte("0x"+p.CoreFilter), 0) // a kernel without core files lacks it
+	}
 	return nil
 }
 
 // restrain restores p.Threads. It follows the change of IDs, which clears the signal for the parent's death.
-func restrain(threads []*tracer.Thread, p *checkpoint.Process) error {
-	const setSpeculation = 53
+func (t *tree) restrain(threads []*tracer.Thread, p *checkpoint.Process) error {
 	for i, saved := range p.Threads {
-		var calls []stub.Call
-		if saved.DeathSignal != 0 {
-			calls = append(calls, tracer.NewCall(abi.SysPrctl, syscall.PR_SET_PDEATHSIG, uint64(saved.DeathSignal)))
+		err := saved.Give(threads[i])
+		if err == nil && t.rehearsal {
+			err = saved.Compare(threads[i])
 		}
-		for which, how := range saved.Speculation {
-			if how != 0 { // the call fails where the processor does not need it, or the kernel decides for all threads
-				calls = append(calls, tracer.NewCall(abi.SysPrctl, setSpeculation, uint64(which), uint64(how)))
-			}
+		if err == nil && saved.MemoryPolicy != 0 { // the call fails on a machine without these nodes
+			_, err = threads[i].Call(syscall.SYS_SET_MEMPOLICY, uint64(saved.MemoryPolicy), put(threads[i].Proc, saved.Nodes), 65)
 		}
-		if saved.MemoryPolicy != 0 { // the call fails on a machine without these nodes
-			calls = append(calls, tracer.NewCall(syscall.SYS_SET_MEMPOLICY, uint64(saved.MemoryPolicy), put(threads[i].Proc, saved.Nodes), 65))
-		}
-		if len(calls) > 0 {
-			if _, err := threads[i].Batch(calls); err != nil {
-				return err
-			}
+		if err != nil {
+			return err
 		}
 		if priority := (kern.Priority{Nice: saved.Nice, Policy: saved.Policy, IO: saved.IO}); priority != (kern.Priority{}) {
 			_ = kern.SetPriority(threads[i].TID, priority) // it fails if the thread has a lower one already

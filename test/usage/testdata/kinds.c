@@ -14,6 +14,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/sem.h>
 #include <sys/stat.h>
@@ -166,6 +167,14 @@ static void clocks(void) {
 	}
 }
 
+static void settings(void) {
+	int filter = open("/proc/self/coredump_filter", O_WRONLY), tsc;
+	MUST(write(filter, "0x11", 4) == 4 && !close(filter));
+	MUST(!prctl(PR_MCE_KILL, PR_MCE_KILL_SET, PR_MCE_KILL_LATE, 0, 0) && !prctl(PR_SET_TSC, PR_TSC_SIGSEGV)), saved();
+	MUST(prctl(PR_MCE_KILL_GET, 0, 0, 0, 0) == PR_MCE_KILL_LATE && !prctl(PR_GET_TSC, &tsc) && tsc == PR_TSC_SIGSEGV);
+	expect(open("/proc/self/coredump_filter", O_RDONLY), "00000011\n");
+}
+
 static void semaphore(void) {
 	int id = semget(IPC_PRIVATE, 1, 0600);
 	MUST(!semop(id, &(struct sembuf){0, 1, 0}, 1)), saved(), MUST(!semctl(id, 0, IPC_RMID));
@@ -197,7 +206,7 @@ static void forbid(char **command) {
 int main(int argc, char **argv) {
 	if (!strcmp(argv[1], "forbid")) forbid(argv + 2);
 #define KIND(name) if (!strcmp(argv[1], #name)) return name(), puts("whole") < 0;
-	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks)
+	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks) KIND(settings)
 	KIND(attribute) KIND(semaphore) KIND(table) KIND(packets) KIND(locked)
 	return 2;
 }
