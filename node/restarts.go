@@ -75,10 +75,10 @@ func (n *Node) ShiftClocks(_ context.Context, asker control.Asker, req api.Clock
 	return none, nil
 }
 
-// opener is the file with keeper.Opener. It needs a mount of its own, because /run is usually nosuid.
+// opener has the files with keeper.Opener. It needs a mount of its own, because /run is usually nosuid.
 type opener struct {
 	mu   sync.Mutex
-	path string // empty until a restart needs it
+	made bool // only when a restart needs them
 }
 
 // Opener implements control.Jobs.
@@ -87,20 +87,24 @@ func (n *Node) Opener(context.Context, control.Asker, struct{}) (api.Opener, err
 	o, dir := &n.opener, n.openerDir()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if path := filepath.Join(dir, "opener"); o.path == "" {
-		err := cmp.Or(os.MkdirAll(dir, 0o755), syscall.Mount("mosix", dir, "tmpfs", syscall.MS_NODEV, "size=16k,mode=755"))
+	paths := api.Opener{Path: filepath.Join(dir, "opener"), Clocks: filepath.Join(dir, "clock-opener")}
+	write := func(path string, ownPIDs bool) error {
+		syscall.ForkLock.RLock() // a child that has the file open would make it busy
+		defer syscall.ForkLock.RUnlock()
+		return cmp.Or(os.WriteFile(path, keeper.Opener(ownPIDs), 0o555), os.Chmod(path, 0o555), syscall.Setxattr(path, "security.capability", []byte(sysAdmin), 0))
+	}
+	if !o.made {
+		err := cmp.Or(os.MkdirAll(dir, 0o755), syscall.Mount("mosix", dir, "tmpfs", syscall.MS_NODEV, "size=32k,mode=755"))
 		if err == nil {
-			syscall.ForkLock.RLock() // a child that has the file open would make it busy
-			err = cmp.Or(os.WriteFile(path, keeper.Opener(), 0o555), os.Chmod(path, 0o555), syscall.Setxattr(path, "security.capability", []byte(sysAdmin), 0))
-			syscall.ForkLock.RUnlock()
+			err = cmp.Or(write(paths.Path, true), write(paths.Clocks, false))
 		}
 		if err != nil {
 			n.removeOpener()
-			return api.Opener{}, fmt.Errorf("make %s: %w", path, err)
+			return api.Opener{}, fmt.Errorf("make %s: %w", paths.Path, err)
 		}
-		o.path = path
+		o.made = true
 	}
-	return api.Opener{Path: o.path}, nil
+	return paths, nil
 }
 
 func (n *Node) openerDir() string { return n.conf.ControlSocket() + ".restart" }

@@ -9,13 +9,13 @@ import (
 	"mosix/internal/mem"
 )
 
-// Opener returns a program that gives a restarted job its namespaces where its user may not make them (decision
-// 0049). It starts with CAP_SYS_ADMIN, and takes no input until it has dropped that.
+// Opener returns a program that gives a restarted job its namespaces, without a user namespace (decision 0049). It
+// starts with CAP_SYS_ADMIN, and takes no input until it has dropped that.
 //
-// It creates a sibling with a PID namespace, a /proc for that, and a time namespace for its children. Both write the
-// result of clone to descriptor 0, in four bytes. The sibling then waits for a byte there, and executes descriptor 1.
-// Any error ends the process, with the errno as its status.
-func Opener() []byte {
+// It creates a sibling with a time namespace for its children. With ownPIDs, that also gets a PID namespace and its
+// /proc. Both write the result of clone to descriptor 0, in four bytes. The sibling then waits for a byte there, and
+// executes descriptor 1. Any error ends the process, with the errno as its status.
+func Opener(ownPIDs bool) []byte {
 	const (
 		data                  = uint64(LoadAddr + codeOff)
 		header, zeros         = data, data + 8 // for capset
@@ -23,14 +23,17 @@ func Opener() []byte {
 		emptyPath             = 0x1000
 	)
 	text := slices.Concat([]byte{0x22, 0x05, 0x08, 0x20}, make([]byte, 28), []byte("/\x00/proc\x00"))
+	flags, mounts := uint64(syscall.CLONE_PARENT|abi.SIGCHLD), []byte(nil)
+	if ownPIDs {
+		flags |= syscall.CLONE_NEWPID | syscall.CLONE_NEWNS
+		mounts = slices.Concat(call(abi.SysMount, 0, root, 0, syscall.MS_REC|syscall.MS_SLAVE),
+			call(abi.SysMount, proc, slashProc, proc, syscall.MS_NOSUID|syscall.MS_NODEV|syscall.MS_NOEXEC))
+	}
 	return program(slices.Concat(text,
 		call(abi.SysPrctl, abi.PrSetNoNewPrivs, 1),
-		call(abi.SysClone, syscall.CLONE_PARENT|syscall.CLONE_NEWPID|syscall.CLONE_NEWNS|abi.SIGCHLD),
+		call(abi.SysClone, flags),
 		[]byte{0x48, 0x89, 0x04, 0x24}, // mov [rsp], rax
-		inSibling(
-			call(abi.SysMount, 0, root, 0, syscall.MS_REC|syscall.MS_SLAVE),
-			call(abi.SysMount, proc, slashProc, proc, syscall.MS_NOSUID|syscall.MS_NODEV|syscall.MS_NOEXEC),
-			call(abi.SysUnshare, abi.CloneNewTime)),
+		inSibling(mounts, call(abi.SysUnshare, abi.CloneNewTime)),
 		call(syscall.SYS_CAPSET, header, zeros),
 		call(syscall.SYS_WRITE, 0, stack, 4),
 		inSibling(

@@ -21,9 +21,10 @@ type NextPID struct {
 	In  id.HomePID `json:"in,omitempty"` // a process of the asker in another PID namespace; the answer is 0 then
 }
 
-// Opener answers POST /v1/opener with the path of a keeper.Opener.
+// Opener answers POST /v1/opener with the paths of the two forms of keeper.Opener.
 type Opener struct {
-	Path string `json:"path"`
+	Path   string `json:"path"`
+	Clocks string `json:"clocks"` // makes no PID namespace
 }
 
 // ClockShift is the body of POST /v1/shift-clocks: the offsets for the new time namespace of a process of the asker.

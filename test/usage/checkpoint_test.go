@@ -301,7 +301,7 @@ func TestCheckpointFails(t *testing.T) {
 		pid := u.begin(`sh -c ': >ready; until [ -e go ]; do sleep 0.05; done; id -u; grep ^Cap[PEA] /proc/$$/status; ulimit -Hl; cat /tmp/secret'`)
 		u.run("mosixctl checkpoint --stop " + pid + " saved; touch go")
 		u.forge(func(m *checkpoint.Manifest) {
-			m.Monotonic += int64(time.Hour) // it gets a user namespace, and capabilities while it is built
+			m.Monotonic += int64(time.Hour) // with no_new_privs it gets a user namespace, and capabilities while it is built
 			for i := range m.Rights {
 				const all = ^uint64(0)
 				m.Rights[i] = checkpoint.Rights{Caps: checkpoint.Caps{Inheritable: all, Permitted: all, Effective: all, Bounding: all, Ambient: all}}
@@ -314,7 +314,9 @@ func TestCheckpointFails(t *testing.T) {
 			}
 		})
 		limit := u.run("ulimit -Hl")
-		u.expect("mosixctl restart saved || cat out", 0, fmt.Sprintf(notices+`%d\n(Cap...:\t0+\n){3}%s\n.*Permission denied$`, lab.User1ID, limit))
+		powerless := fmt.Sprintf(`%d\n(Cap...:\t0+\n){3}%s\n.*Permission denied$`, lab.User1ID, limit)
+		u.expect("mosixctl restart saved || cat out", 0, notices+powerless)
+		u.expect("setpriv --no-new-privs mosixctl restart --force saved || cat out", 0, notices+`.*as nobody.*\n`+powerless)
 		u.forge(func(m *checkpoint.Manifest) {
 			m.Files[0] = checkpoint.File{Kind: checkpoint.Regular, Path: "/tmp/secret"}
 		})

@@ -53,7 +53,8 @@ func TestKindsContinue(t *testing.T) {
 	}
 	scene("moves-after-a-reboot", func(u login) { movesAndEnds(u, u.detach(savedOlder(u))) })
 	scene("no-user-namespaces", func(u login) {
-		restart := forbidden + `mosixctl restart --detach saved | sed -n 's/.*process \([0-9]*\), which sees itself as ` + savedOlder(u) + `\b.*/\1/p'`
+		savedOlder(u)
+		const restart = forbidden + `mosixctl restart --detach saved | sed -n 's/.* as process \([0-9]*\).*/\1/p'`
 		u.root().expect(forbidden+"--no-new-privs mosixctl restart saved", 125, `needs namespaces.*opener: operation not permitted`)
 		pid := u.root().run(restart)
 		u.expect("for p in "+pid+" $(ps -o ppid= "+pid+"); do egrep '^(CapPrm|NoNewPrivs|Seccomp):' /proc/$p/status; done", 0, `^(CapPrm:\s0+\nNoNewPrivs:\s1\nSeccomp:\s2\n?){2}$`)
@@ -61,8 +62,10 @@ func TestKindsContinue(t *testing.T) {
 		movesAndEnds(u, u.root().run(restart))
 	})
 	scene("children-without-user-namespaces", func(u login) {
-		u.run("mosixctl checkpoint --stop " + u.begin("kinds children") + " saved; touch go")
-		u.root().expect("kinds forbid "+older+"mosixctl restart saved; cat out", 0, `^mosixctl: .* sees itself as \d+\.\nwhole$`)
+		pid := u.begin("kinds children") // the original keeps its PIDs taken
+		u.run("mosixctl checkpoint " + pid + " saved; kill -STOP " + pid + " $(pgrep -P " + pid + "); mkdir new; cp -p out forked new; touch new/go")
+		defer u.kill(pid)
+		u.root().expect("kinds forbid "+older+"mosixctl restart --map $PWD=new saved; cat new/out", 0, `^mosixctl: .* sees itself as \d+\.\nwhole$`)
 	})
 	scene("namespaces-of-others", func(u login) {
 		need(u.t, "curl")

@@ -104,8 +104,6 @@ func TestRestartGivesNoRights(t *testing.T) {
 	scene("groups", func(u login) {
 		stop(u, report)
 		u.root().expect(user1+"--groups 6 mosixctl restart saved", 125, `more rights.*--my-rights.*group 6`)
-		// Any new task of the node can take a PID of the job. In its user namespace the job then sees group 6
-		// as 65534. So the test looks from outside.
 		var r jobs.Restarted
 		check(u.t, json.Unmarshal([]byte(u.root().run("rm go; "+user1+"--groups 6 mosixctl restart --my-rights --detach --json saved")), &r))
 		u.root().expect(fmt.Sprintf("grep ^Groups /proc/%d/status; touch go", r.PID), 0, `^Groups:\t6$`)

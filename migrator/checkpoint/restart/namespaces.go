@@ -21,7 +21,7 @@ type Agent interface {
 	// the agent's, and the result is the number that would have been next.
 	NextPID(in int, pid id.HomePID) (id.HomePID, error)
 	// Opener returns the path of a keeper.Opener.
-	Opener() (string, error)
+	Opener(ownPIDs bool) (string, error)
 	// ShiftClocks sets the offsets of the new time namespace of process pid, in ns.
 	ShiftClocks(pid int, monotonic, boottime int64) error
 }
@@ -43,7 +43,7 @@ func MayShiftClocks(agent Agent) bool {
 
 // startByOpener starts the parent in the namespaces of a keeper.Opener, and returns its PID.
 func (t *tree) startByOpener(fds []uintptr, monotonic, boottime int64) (pid int, err error) {
-	path, err := t.Agent.Opener()
+	path, err := t.Agent.Opener(t.ownPIDs)
 	if err != nil {
 		return 0, err
 	}

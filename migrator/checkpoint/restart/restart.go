@@ -58,6 +58,7 @@ type Job struct {
 	Detached bool        // it is in another session
 	Modes    *kern.Modes // of its terminal, or nil
 	Leaped   bool        // its clocks have leaped forward, because it cannot have a time namespace
+	OwnUsers bool        // it is in a user namespace
 	Withheld bool        // its processes of root have got no capabilities, because its checkpoint has format 1
 	Version  int
 	Cuts     []Cut
@@ -120,7 +121,7 @@ func Start(dir *checkpoint.Dir, r *checkpoint.Reader, o Options) (job *Job, err 
 		err = f.open()
 	}
 	if err == nil && len(f.refusals) == 0 {
-		job, err = start(dir, tree{files: f, job: &r.Job, ownPIDs: !hasPIDs(&r.Job)})
+		job, err = start(dir, tree{files: f, job: &r.Job, ownPIDs: !hasPIDs(&r.Job), byOpener: true})
 	}
 	if err == nil && len(f.refusals) > 0 {
 		return nil, &checkpoint.Failure{Text: fmt.Sprintf("checkpoint %d in %s cannot be restarted", r.Version, dir.Path), Refusals: f.refusals}
@@ -165,10 +166,10 @@ func start(dir *checkpoint.Dir, plan tree) (job *Job, err error) {
 	switch {
 	case errors.Is(err, errTaken):
 		plan.ownPIDs = true
-	case errors.Is(err, errNoNamespace) && !plan.byOpener:
-		plan.byOpener = true
+	case errors.Is(err, errNoNamespace) && plan.byOpener: // a user namespace comes second, because it hides the other users
+		plan.byOpener, plan.noOpener = false, err
 	case errors.Is(err, errNoNamespace) && !plan.mayLeap:
-		plan.byOpener, plan.mayLeap = false, true
+		plan.mayLeap = true
 	default:
 		return job, err
 	}
@@ -181,7 +182,7 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 		return nil, err
 	}
 	first, r := &t.job.Processes[0], t.record
-	job = &Job{Version: t.r.Version, Grown: t.crowded, PID: t.members[0].P.PID, InnerPID: first.PID, Detached: t.Detach, Leaped: t.mayLeap, Withheld: t.grant.withholds(), status: t.status}
+	job = &Job{Version: t.r.Version, Grown: t.crowded, PID: t.members[0].P.PID, InnerPID: first.PID, Detached: t.Detach, Leaped: t.mayLeap, OwnUsers: t.ownUsers, Withheld: t.grant.withholds(), status: t.status}
 	if terminal := t.job.Terminal; terminal != nil {
 		job.Modes, first = &terminal.Modes, &t.job.Processes[terminal.Foreground]
 	}

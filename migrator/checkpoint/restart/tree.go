@@ -30,10 +30,11 @@ import (
 type tree struct {
 	*files
 	job                 *checkpoint.Job
-	ownPIDs             bool // the parent is PID 1 of a new namespace
-	ownClocks, ownUsers bool // the job has a time namespace, and a user namespace
-	byOpener            bool // it gets all namespaces but the last from a keeper.Opener
-	mayLeap             bool // the clocks get no namespace only because they are ahead
+	ownPIDs             bool  // the parent is PID 1 of a new namespace
+	ownClocks, ownUsers bool  // the job has a time namespace, and a user namespace
+	byOpener            bool  // it gets all namespaces but the last from a keeper.Opener
+	noOpener            error // why an earlier try with byOpener has failed
+	mayLeap             bool  // the clocks get no namespace only because they are ahead
 	code                *stub.Code
 
 	parent  *tracer.Process
@@ -143,8 +144,7 @@ func (t *tree) startParent() error {
 	own, _ := procfs.Default.ClockOffsets(os.Getpid()) // zero outside of a time namespace
 	monotonic, boottime = monotonic+int64(own.Monotonic), boottime+int64(own.Boottime)
 	var pid int
-	if t.byOpener {
-		t.ownPIDs = true
+	if t.byOpener = t.byOpener && os.Geteuid() != 0 && (t.ownPIDs || t.ownClocks); t.byOpener {
 		pid, err = t.startByOpener(fds, monotonic, boottime)
 	} else {
 		pid, err = t.startDirectly(fds)
@@ -153,7 +153,7 @@ func (t *tree) startParent() error {
 		err = t.holdParent(pid, monotonic, boottime)
 	}
 	if err != nil && (t.ownUsers || t.byOpener) {
-		return fmt.Errorf("%w: %w", errNoNamespace, err)
+		return fmt.Errorf("%w: %w", cmp.Or(t.noOpener, errNoNamespace), err)
 	}
 	return err
 }
@@ -287,7 +287,7 @@ func (t *tree) clone(p *tracer.Process, want id.HomePID, flags uint64, adopt fun
 	}
 	if t.rehearsal {
 		args[8], args[9] = 0, 0
-	} else if t.byOpener {
+	} else if t.byOpener && t.ownPIDs {
 		if _, err := t.Agent.NextPID(t.parent.PID, want); err != nil {
 			return err
 		}

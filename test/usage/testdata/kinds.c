@@ -156,7 +156,8 @@ static long ms(clockid_t clock) {
 	return t.tv_sec * 1000 + t.tv_nsec / 1000000;
 }
 
-// clocks waits again and again. No wait ends early, and no clock goes back or leaps by minutes.
+// clocks waits again and again. No wait ends early, and no clock goes back or leaps by minutes. Its
+// namespaces hide no user.
 static void clocks(void) {
 	int epoll = epoll_create1(0);
 	for (close(creat("ready", 0644)); access("go", F_OK);) {
@@ -165,6 +166,8 @@ static void clocks(void) {
 		long now[] = {ms(CLOCK_MONOTONIC), ms(CLOCK_BOOTTIME), ms(CLOCK_REALTIME)};
 		for (int i = 0; i < 3; i++) MUST(now[i] - was[i] > 800 && now[i] - was[i] < 300000);
 	}
+	struct stat root;
+	MUST(!stat("/", &root) && root.st_uid == 0);
 }
 
 static void settings(void) {

@@ -27,9 +27,12 @@ func (a localAgent) NextPID(in int, pid id.HomePID) (id.HomePID, error) {
 	return was.PID, err
 }
 
-func (a localAgent) Opener() (string, error) {
+func (a localAgent) Opener(ownPIDs bool) (string, error) {
 	opener, err := briefly(a.ctx, a.client.Opener, struct{}{})
-	return opener.Path, err
+	if ownPIDs {
+		return opener.Path, err
+	}
+	return opener.Clocks, err
 }
 
 func (a localAgent) ShiftClocks(pid int, monotonic, boottime int64) error {

@@ -46,8 +46,8 @@ Files that were closed at the checkpoint stay as they are. If a library has chan
 saved one. A job that has finished, or that still runs on another node that shares DIR, is refused.
 
 The job keeps its PIDs, and its clocks neither go back nor leap. It gets namespaces of its own if the
-PIDs are taken, or if this machine has another uptime than the job has seen. Where user namespaces
-are forbidden, that needs a running agent, and a mosixctl without no_new_privs.
+PIDs are taken, or if this machine has another uptime than the job has seen. That needs a running agent
+and a mosixctl without no_new_privs, or else a user namespace, in which other users show as nobody.
 
 Exit status: the job's own, or 128 plus the signal that killed it; 125 if it was not started. With
 --detach: 0 started, 1 failed, 3 refused.`,
@@ -213,6 +213,9 @@ func (a App) restart(ctx context.Context, dir *checkpoint.Dir, version int, o re
 	}
 	for _, path := range job.Grown {
 		a.notice("%s has grown while the job did not run; the job writes behind these bytes.", path)
+	}
+	if job.OwnUsers {
+		a.notice("The job sees other users as nobody, because it has got a user namespace; see mosixctl restart --help.")
 	}
 	if job.Leaped {
 		a.notice("The job's clocks have leaped to this machine's uptime, because it cannot get namespaces; see mosixctl restart --help.")
