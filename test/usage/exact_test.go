@@ -97,6 +97,13 @@ func TestFilesOfCheckpoints(t *testing.T) {
 		u.run("mosixctl checkpoint --stop " + u.begin("kinds rewrite") + " saved; : >file")
 		u.expect("mosixctl restart saved", 125, `/file has changed .* did not run at that time`)
 	})
+	scene("closed-log", func(u login) {
+		pid := u.begin(`sh -c 'echo >earlier; : >ready; until [ -e go ]; do sleep 0.05; done; sleep 0.05; echo step >>log; until [ -e end ]; do sleep 0.05; done'`)
+		u.run("mosixctl checkpoint " + pid + " saved; touch go")
+		u.await("cat log || :", "step")
+		u.kill(pid)
+		u.expect("touch end; mosixctl restart saved", 0, `not put back: \S*/log\. `)
+	})
 	scene("orphan", func(u login) {
 		pid := u.begin(`sh -c 'gate() { : >$1; until [ -e $2 ]; do sleep 0.05; done; }; gate ready go; (gate born end; echo step); echo done'`)
 		u.run("mosixctl checkpoint " + pid + " saved; touch go")

@@ -63,7 +63,8 @@ type Job struct {
 	Version  int
 	Cuts     []Cut
 	Outputs  []string          // the files that it writes
-	Grown    []checkpoint.Text // those in which it writes behind the bytes of others
+	Later    []string          // files that it may have written since the checkpoint, and that stay as they are
+	Grown    []checkpoint.Text // files in which it writes behind the bytes of others
 
 	status *os.File
 	others []*os.File // pidfds of the other roots
@@ -214,7 +215,7 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 	if job.Cuts, err = t.rewindAll(dir); err != nil {
 		return nil, err
 	}
-	t.undo = nil
+	job.Later, t.undo = t.closedOutputs(), nil
 	if closeAll(&t.all); t.Starting != nil { // the job may close a pipe at once, and expect its end
 		t.Starting(job)
 	}

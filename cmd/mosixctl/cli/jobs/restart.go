@@ -104,6 +104,17 @@ func tellCut(c restart.Cut) string {
 	return fmt.Sprintf("Cut %s from %s; they are kept in %s.", console.Count(int(c.Bytes), "byte"), c.Path, c.Tail)
 }
 
+func tellLater(job *restart.Job, line func(format string, args ...any)) {
+	const shown = 5
+	names := strings.Join(job.Later[:min(len(job.Later), shown)], ", ")
+	if len(job.Later) > shown {
+		names += fmt.Sprintf(" and %d more", len(job.Later)-shown)
+	}
+	if names != "" {
+		line("Written after the checkpoint, and not put back: %s. The job may repeat such writes, so check its result.", names)
+	}
+}
+
 func (r Restarted) tell(subject string, line func(format string, args ...any)) {
 	for _, c := range r.Cuts {
 		line("%s", tellCut(c))
@@ -138,6 +149,7 @@ func (a App) restartDetached(ctx context.Context, dir *checkpoint.Dir, version i
 		return r, err
 	}
 	defer o.Status.Close()
+	o.Starting = func(job *restart.Job) { tellLater(job, a.notice) }
 	if r, _, err = a.restart(ctx, dir, version, o); err == nil {
 		a.startWatcher(dir, c)
 	}
@@ -148,6 +160,7 @@ func (a App) restartDetached(ctx context.Context, dir *checkpoint.Dir, version i
 func (a App) resume(ctx context.Context, dir *checkpoint.Dir, version int, o restart.Options) (*running, error) {
 	t := &terminal{}
 	o.Starting = func(job *restart.Job) { // afterwards, this process may be in the background
+		tellLater(job, a.notice)
 		Restarted{PID: job.PID, InnerPID: job.InnerPID, Cuts: job.Cuts}.tell(fmt.Sprint("Checkpoint ", job.Version), a.notice)
 		a.logCuts(job)
 		t.begin(job)
@@ -184,6 +197,7 @@ func (a App) logCuts(job *restart.Job) {
 	for _, c := range job.Cuts {
 		say(a.Err, "mosixctl: %s", tellCut(c))
 	}
+	tellLater(job, func(format string, args ...any) { say(a.Err, "mosixctl: "+format, args...) })
 }
 
 // restart starts a version of dir; 0 is the latest.
