@@ -30,6 +30,24 @@ type Datagram struct {
 	Data []byte
 }
 
+// SocketSettings has, for each level, the options that a restart sets again.
+var SocketSettings = map[int][]int{
+	unix.SOL_SOCKET: {unix.SO_REUSEADDR, unix.SO_REUSEPORT, unix.SO_KEEPALIVE, unix.SO_PASSCRED, unix.SO_RCVTIMEO, unix.SO_SNDTIMEO,
+		unix.SO_BROADCAST, unix.SO_LINGER, unix.SO_OOBINLINE, unix.SO_RCVLOWAT, unix.SO_TIMESTAMP, unix.SO_TIMESTAMPNS,
+		unix.SO_BINDTODEVICE, unix.SO_SNDBUF, unix.SO_RCVBUF, unix.SO_DONTROUTE, unix.SO_NO_CHECK, unix.SO_PRIORITY,
+		unix.SO_PASSSEC, unix.SO_PASSPIDFD, unix.SO_RXQ_OVFL, unix.SO_PEEK_OFF, unix.SO_SELECT_ERR_QUEUE, unix.SO_MAX_PACING_RATE},
+	unix.IPPROTO_TCP: {unix.TCP_NODELAY, unix.TCP_CORK, unix.TCP_KEEPIDLE, unix.TCP_KEEPINTVL, unix.TCP_KEEPCNT, unix.TCP_DEFER_ACCEPT,
+		unix.TCP_SYNCNT, unix.TCP_LINGER2, unix.TCP_CONGESTION, unix.TCP_USER_TIMEOUT, unix.TCP_FASTOPEN, unix.TCP_NOTSENT_LOWAT,
+		unix.TCP_INQ},
+	unix.IPPROTO_UDP: {unix.UDP_SEGMENT, unix.UDP_GRO},
+	unix.IPPROTO_IP: {unix.IP_TOS, unix.IP_TTL, unix.IP_PKTINFO, unix.IP_RECVERR, unix.IP_FREEBIND, unix.IP_MULTICAST_TTL,
+		unix.IP_MULTICAST_LOOP, unix.IP_MULTICAST_IF, unix.IP_MULTICAST_ALL, unix.IP_MTU_DISCOVER, unix.IP_RECVTTL, unix.IP_RECVTOS,
+		unix.IP_RECVOPTS, unix.IP_RECVORIGDSTADDR, unix.IP_MINTTL},
+	unix.IPPROTO_IPV6: {unix.IPV6_V6ONLY, unix.IPV6_RECVPKTINFO, unix.IPV6_RECVERR, unix.IPV6_UNICAST_HOPS, unix.IPV6_MULTICAST_IF, unix.IPV6_MULTICAST_HOPS,
+		unix.IPV6_MULTICAST_LOOP, unix.IPV6_MTU_DISCOVER, unix.IPV6_RECVHOPLIMIT, unix.IPV6_RECVTCLASS, unix.IPV6_TCLASS, unix.IPV6_DONTFRAG,
+		unix.IPV6_RECVORIGDSTADDR},
+}
+
 // StateOf returns the state of the socket f. It reads the waiting data only if all its users are frozen.
 func StateOf(f *os.File, frozen bool) (s SocketState, err error) {
 	cerr := control(f, func(fd int) {
@@ -51,6 +69,8 @@ func StateOf(f *os.File, frozen bool) (s SocketState, err error) {
 		} else if e == nil {
 			out, _ := unix.IoctlGetInt(fd, unix.SIOCOUTQNSD) // on loopback, all that was sent has arrived
 			s.Busy = int32(out) > 0 || tcp.State == unix.BPF_TCP_SYN_SENT
+		} else if out, e := unix.IoctlGetInt(fd, unix.SIOCOUTQ); e == nil { // the beginning of a datagram, after MSG_MORE
+			s.Busy = int32(out) > 0
 		}
 		if frozen && s.Backlog == 0 && err == nil {
 			err = s.peek(fd)

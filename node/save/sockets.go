@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -22,16 +23,6 @@ type socket struct {
 	closed bool
 }
 
-// options has, for each level, the socket options that a restart sets again.
-var options = map[int][]int{
-	syscall.SOL_SOCKET: {syscall.SO_REUSEADDR, checkpoint.ReusePort, syscall.SO_KEEPALIVE, syscall.SO_PASSCRED, syscall.SO_RCVTIMEO, syscall.SO_SNDTIMEO,
-		syscall.SO_BROADCAST, syscall.SO_LINGER, syscall.SO_OOBINLINE, syscall.SO_RCVLOWAT, syscall.SO_TIMESTAMP, syscall.SO_TIMESTAMPNS,
-		syscall.SO_BINDTODEVICE, syscall.SO_SNDBUF, syscall.SO_RCVBUF},
-	syscall.IPPROTO_TCP:  {syscall.TCP_NODELAY, syscall.TCP_CORK, syscall.TCP_KEEPIDLE, syscall.TCP_KEEPINTVL, syscall.TCP_KEEPCNT, syscall.TCP_DEFER_ACCEPT},
-	syscall.IPPROTO_IP:   {syscall.IP_TOS, syscall.IP_TTL, syscall.IP_PKTINFO, syscall.IP_RECVERR, syscall.IP_FREEBIND, syscall.IP_MULTICAST_TTL, syscall.IP_MULTICAST_LOOP},
-	syscall.IPPROTO_IPV6: {syscall.IPV6_V6ONLY, syscall.IPV6_RECVPKTINFO, syscall.IPV6_RECVERR},
-}
-
 // changedOptions returns the options in which the socket fd differs from a new one.
 func (s *socket) changedOptions(fd int) (out []checkpoint.Option, err error) {
 	fresh, err := syscall.Socket(s.Domain, s.Type|syscall.SOCK_CLOEXEC, 0)
@@ -39,8 +30,8 @@ func (s *socket) changedOptions(fd int) (out []checkpoint.Option, err error) {
 		return nil, err
 	}
 	defer syscall.Close(fresh)
-	for level, names := range options {
-		for _, name := range names {
+	for _, level := range slices.Sorted(maps.Keys(kern.SocketSettings)) { // IP_TOS changes SO_PRIORITY
+		for _, name := range kern.SocketSettings[level] {
 			buffer := level == syscall.SOL_SOCKET && (name == syscall.SO_SNDBUF || name == syscall.SO_RCVBUF)
 			v := kern.SocketOption(fd, level, name)
 			if v == nil || bytes.Equal(v, kern.SocketOption(fresh, level, name)) || buffer && s.isTCP() { // TCP tunes its buffers

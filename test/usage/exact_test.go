@@ -26,7 +26,8 @@ func TestKindsContinue(t *testing.T) {
 			u.expect("mosixctl restart saved", 125, `has finished with status 0`)
 		})
 	}
-	for kind, why := range map[string]string{"attribute": "extended attributes", "semaphore": "System V", "table": "parent's descriptors", "packets": "O_DIRECT", "locked": "could not be restarted.*locked: permission denied"} {
+	for kind, why := range map[string]string{"attribute": "extended attributes", "semaphore": "System V", "table": "parent's descriptors", "packets": "O_DIRECT",
+		"corked": "a datagram", "locked": "could not be restarted.*locked: permission denied"} {
 		scene(kind, func(u login) {
 			u.expect("mosixctl checkpoint --stop "+u.begin("kinds "+kind)+" saved", 3, why)
 			u.expect("touch go; mosixctl restart saved", 125, `no checkpoint`)

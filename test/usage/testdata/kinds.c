@@ -51,10 +51,11 @@ static void sockets(void) {
 	MUST(!bind(inbox, &box, sizeof box) && !connect(outbox, &box, sizeof box) && !socketpair(AF_UNIX, SOCK_SEQPACKET, 0, packets));
 	int senders[] = {out, outbox, packets[0]}, receivers[] = {in, inbox, packets[1]};
 	for (int i = 0; i < 3; i++) MUST(write(senders[i], "one", 3) == 3 && write(senders[i], "two", 3) == 3);
-	MUST(!setsockopt(in, SOL_SOCKET, SO_RCVBUF, &(int){20000}, 4));
+	MUST(!setsockopt(in, SOL_SOCKET, SO_RCVBUF, &(int){20000}, 4) && !setsockopt(in, IPPROTO_IP, IP_MTU_DISCOVER, &(int){IP_PMTUDISC_DO}, 4));
 	saved();
 	struct stat st;
 	int size;
+	MUST(!getsockopt(in, IPPROTO_IP, IP_MTU_DISCOVER, &size, &(socklen_t){4}) && size == IP_PMTUDISC_DO);
 	MUST(!connect(fresh, &path, sizeof path) && accept(listener, NULL, NULL) > 0 && !stat("listener", &st) && st.st_mode == (S_IFSOCK | 0640));
 	struct ucred peer;
 	MUST(!getsockopt(fresh, SOL_SOCKET, SO_PEERCRED, &peer, &(socklen_t){sizeof peer}) && peer.pid == getpid());
@@ -190,6 +191,14 @@ static void table(void) {
 
 static void attribute(void) { MUST(!fsetxattr(open("/tmp", O_TMPFILE | O_RDWR, 0600), "user.a", "b", 1, 0)), saved(); }
 
+static void corked(void) {
+	struct sockaddr_in own = {AF_INET, 0, {htonl(INADDR_LOOPBACK)}, {0}};
+	socklen_t n = sizeof own;
+	int fd = socket(AF_INET, SOCK_DGRAM, 0);
+	MUST(!bind(fd, &own, n) && !getsockname(fd, &own, &n) && !connect(fd, &own, n) && send(fd, "one", 3, MSG_MORE) == 3), saved();
+	MUST(write(fd, "two", 3) == 3), expect(fd, "onetwo");
+}
+
 static void packets(void) { MUST(!pipe2((int[2]){0}, O_DIRECT)), saved(); }
 
 // Only the rehearsal notices that a restart could not enter this directory.
@@ -210,6 +219,6 @@ int main(int argc, char **argv) {
 	if (!strcmp(argv[1], "forbid")) forbid(argv + 2);
 #define KIND(name) if (!strcmp(argv[1], #name)) return name(), puts("whole") < 0;
 	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks) KIND(settings)
-	KIND(attribute) KIND(semaphore) KIND(table) KIND(packets) KIND(locked)
+	KIND(attribute) KIND(semaphore) KIND(table) KIND(corked) KIND(packets) KIND(locked)
 	return 2;
 }
