@@ -25,8 +25,6 @@ type Attribute struct {
 var Attributes = []Attribute{
 	{Name: "PR_SET_PDEATHSIG", field: func(t *Thread) *uint32 { return &t.DeathSignal }, pointer: true,
 		get: []uint64{syscall.PR_GET_PDEATHSIG}, set: []uint64{syscall.PR_SET_PDEATHSIG}},
-	{Name: "PR_SET_TSC", field: func(t *Thread) *uint32 { return &t.TSC }, pointer: true,
-		get: []uint64{syscall.PR_GET_TSC}, set: []uint64{syscall.PR_SET_TSC}, usual: syscall.PR_TSC_ENABLE},
 	{Name: "PR_MCE_KILL", field: func(t *Thread) *uint32 { return &t.MCEKill },
 		get: []uint64{syscall.PR_MCE_KILL_GET}, set: []uint64{syscall.PR_MCE_KILL, syscall.PR_MCE_KILL_SET}, usual: syscall.PR_MCE_KILL_DEFAULT},
 	speculation("PR_SPEC_STORE_BYPASS", 0),

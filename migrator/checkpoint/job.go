@@ -102,8 +102,7 @@ type Thread struct {
 	Speculation  [2]uint32 `json:"speculation,omitzero"`    // PR_SPEC_DISABLE or PR_SPEC_FORCE_DISABLE, for store bypass and indirect branches
 	MemoryPolicy uint32    `json:"memory_policy,omitempty"` // with Nodes, the arguments of set_mempolicy
 	Nodes        uint64    `json:"nodes,omitempty"`
-	TSC          uint32    `json:"tsc,omitempty"` // for these two, see Attributes
-	MCEKill      uint32    `json:"mce_kill,omitempty"`
+	MCEKill      uint32    `json:"mce_kill,omitempty"` // see Attributes
 }
 
 // Image is the state of a process, encoded like that of a move. Its Away fields have all CPU time so far.

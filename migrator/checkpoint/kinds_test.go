@@ -15,7 +15,7 @@ func TestManualHasTheKinds(t *testing.T) {
 	for _, a := range Attributes {
 		names = append(names, a.Name)
 	}
-	table += "| areas with the VmFlags `" + strings.Join(AreaFlags, " ") + "` | other flags |\n| " + strings.Join(names, ", ") + " | |\n"
+	table += "| areas with the VmFlags `" + strings.Join(AreaFlags, " ") + "` | other flags |\n| " + strings.Join(names, ", ") + " |"
 	if !strings.Contains(string(must(os.ReadFile("../../docs/checkpoints.md"))), table) {
 		t.Errorf("docs/checkpoints.md must have this table:\n%s", table)
 	}

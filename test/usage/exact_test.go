@@ -56,7 +56,7 @@ func TestKindsContinue(t *testing.T) {
 	scene("no-user-namespaces", func(u login) {
 		savedOlder(u)
 		const restart = forbidden + `mosixctl restart --detach saved | sed -n 's/.* as process \([0-9]*\).*/\1/p'`
-		u.root().expect(forbidden+"--no-new-privs mosixctl restart saved", 125, `needs namespaces.*opener: operation not permitted`)
+		u.root().expect(forbidden+"--no-new-privs mosixctl restart saved", 125, `needs namespaces.*opener.*: operation not permitted`)
 		pid := u.root().run(restart)
 		u.expect("for p in "+pid+" $(ps -o ppid= "+pid+"); do egrep '^(CapPrm|NoNewPrivs|Seccomp):' /proc/$p/status; done", 0, `^(CapPrm:\s0+\nNoNewPrivs:\s1\nSeccomp:\s2\n?){2}$`)
 		u.root().run(forbidden + "mosixctl checkpoint --stop " + pid + " saved")
@@ -64,9 +64,9 @@ func TestKindsContinue(t *testing.T) {
 	})
 	scene("children-without-user-namespaces", func(u login) {
 		pid := u.begin("kinds children") // the original keeps its PIDs taken
-		u.run("mosixctl checkpoint " + pid + " saved; kill -STOP " + pid + " $(pgrep -P " + pid + "); mkdir new; cp -p out forked new; touch new/go")
-		defer u.kill(pid)
-		u.root().expect("kinds forbid "+older+"mosixctl restart --map $PWD=new saved; cat new/out", 0, `^mosixctl: .* sees itself as \d+\.\nwhole$`)
+		u.run("mosixctl checkpoint " + pid + " saved; kill -STOP " + pid + " $(pgrep -P " + pid + "); mkdir new; cp -pr out forked saved new; touch new/go")
+		defer u.run("kill -9 $(pgrep -P " + pid + ") " + pid)
+		u.root().expect("kinds forbid "+older+"mosixctl restart --map $PWD=new new/saved; cat new/out", 0, `^mosixctl: .* sees itself as \d+\.\nwhole$`)
 	})
 	scene("namespaces-of-others", func(u login) {
 		need(u.t, "curl")

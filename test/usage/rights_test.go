@@ -60,7 +60,7 @@ func TestRestartGivesNoRights(t *testing.T) {
 		u.awaitEnd(pid)
 		u.forge(func(m *checkpoint.Manifest) { m.Monotonic += int64(time.Hour) })
 		u.expect("touch go; mosixctl restart saved", 125, `0x400000 in its bounding set`)
-		u.root().expect(bounded+"mosixctl restart saved; cat out", 0, notices+`same$`)
+		u.root().expect(bounded+"mosixctl --socket none restart saved; cat out", 0, notices+`.*as nobody.*\nsame$`)
 	})
 	scene("root-saves-a-user", func(u login) {
 		u = asRoot(u)

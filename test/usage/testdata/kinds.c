@@ -172,10 +172,10 @@ static void clocks(void) {
 }
 
 static void settings(void) {
-	int filter = open("/proc/self/coredump_filter", O_WRONLY), tsc;
+	int filter = open("/proc/self/coredump_filter", O_WRONLY);
 	MUST(write(filter, "0x11", 4) == 4 && !close(filter));
-	MUST(!prctl(PR_MCE_KILL, PR_MCE_KILL_SET, PR_MCE_KILL_LATE, 0, 0) && !prctl(PR_SET_TSC, PR_TSC_SIGSEGV)), saved();
-	MUST(prctl(PR_MCE_KILL_GET, 0, 0, 0, 0) == PR_MCE_KILL_LATE && !prctl(PR_GET_TSC, &tsc) && tsc == PR_TSC_SIGSEGV);
+	MUST(!prctl(PR_MCE_KILL, PR_MCE_KILL_SET, PR_MCE_KILL_LATE, 0, 0)), saved();
+	MUST(prctl(PR_MCE_KILL_GET, 0, 0, 0, 0) == PR_MCE_KILL_LATE);
 	expect(open("/proc/self/coredump_filter", O_RDONLY), "00000011\n");
 }
 

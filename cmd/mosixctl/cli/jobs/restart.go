@@ -68,6 +68,7 @@ Exit status: the job's own, or 128 plus the signal that killed it; 125 if it was
 				return err
 			}
 			defer dir.Close()
+			o.Starting = func(job *restart.Job) { tellLater(job, a.notice) }
 			r, err := a.restartDetached(c.Context(), dir, version, o)
 			return console.Show(a.App, r, withStatus(err), func(r Restarted) error {
 				r.tell(fmt.Sprint("Checkpoint ", r.Version), func(format string, args ...any) { say(a.Out, format, args...) })
@@ -149,7 +150,6 @@ func (a App) restartDetached(ctx context.Context, dir *checkpoint.Dir, version i
 		return r, err
 	}
 	defer o.Status.Close()
-	o.Starting = func(job *restart.Job) { tellLater(job, a.notice) }
 	if r, _, err = a.restart(ctx, dir, version, o); err == nil {
 		a.startWatcher(dir, c)
 	}
