@@ -74,6 +74,7 @@ var mayComeHome = map[string]string{
 	"processor/calls_by_int_0x80":                           "the kernel must have 32-bit system calls",
 	"signals/a_fatal_signal_writes_a_core_file":             "core_pattern and the hard RLIMIT_CORE must allow a core file",
 	"signals/process_signal_goes_to_a_thread_that_takes_it": "the kill must come before the other thread waits",
+	"threadsignals/calls_return_in_a_flood_of_signals":      "a busy host must leave a timer's signal pending for 40 ms, and then find its handler running",
 	"threadsignals/a_timer_that_is_not_heard_signals_once":  "the host must see the timer overrun while its signal is blocked",
 }
 
