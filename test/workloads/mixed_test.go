@@ -26,10 +26,7 @@ import (
 	"mosix/test/vm"
 )
 
-var (
-	otherGlibc = flag.String("glibc", "", "directory below /opt with another glibc for TestOtherProcessor")
-	largeMiB   = flag.Int("mib", 0, "size of the job of TestChecksums")
-)
+var largeMiB = flag.Int("mib", 0, "size of the job of TestChecksums")
 
 // staged is a command that waits at two stages, as work-staged does.
 type staged struct {
@@ -38,17 +35,17 @@ type staged struct {
 }
 
 func stagedCase(name string) staged {
-	return staged{name: name, line: "$LOADER $(command -v work-staged) " + name}
+	return staged{name: name, line: "work-staged " + name}
 }
 
 func (s staged) homeward() staged { return staged{s.name, s.line, true} }
 
 var (
-	perlJob = staged{name: "perl", line: `$LOADER $(command -v perl) -e 'for $n (1, 2) { open F, ">at$n"; print F $$; close F;
+	perlJob = staged{name: "perl", line: `perl -e 'for $n (1, 2) { open F, ">at$n"; print F $$; close F;
 		select undef, undef, undef, 0.05 until -e "go$n"; print unpack("%32C*", join "", sort map { sqrt($_) x ($_ % 9) } 1..9999), "\n" }'`}
 	xzJob = staged{name: "xz", line: `for n in 1 2; do perl -e 'print 1..99999'; cat pid >at$n; await go$n; done |
-		sh -c 'echo $$ >pid; exec $LOADER $(command -v xz) -0' | perl -0777 -ne 'print unpack "%32N*"'`}
-	numpyJob = staged{name: "numpy", line: `$LOADER /usr/bin/python3 -c 'import os, time
+		sh -c 'echo $$ >pid; exec xz -0' | perl -0777 -ne 'print unpack "%32N*"'`}
+	numpyJob = staged{name: "numpy", line: `/usr/bin/python3 -c 'import os, time
 for n in "12":
     with open("at" + n, "w") as f: print(os.getpid(), file=f)
     while not os.path.exists("go" + n): time.sleep(0.05)
@@ -94,9 +91,6 @@ func startRoute(t *testing.T, o lab.Options, atHome, onHost []string) (route, []
 // sh runs a script at home, in the directory of test t.
 func (r route) sh(t *testing.T, script string) string {
 	t.Helper()
-	if *otherGlibc != "" {
-		script = fmt.Sprintf("export LOADER='%s/ld-linux-x86-64.so.2 --library-path %[1]s'; %s", *otherGlibc, script)
-	}
 	out, err := r.home.Output("sh", "-c", `unset LD_BIND_NOW; mkdir -p "$0"; cd "$0"; exec 2>&1
 		await() { until [ -s $1 -o -s status ]; do sleep 0.1; done; }; `+script, t.Name())
 	if err != nil {
@@ -244,7 +238,7 @@ func TestEmulatedHomes(t *testing.T) {
 	kernels, err := vm.Kernels()
 	feature.Unless(t, err)
 	eigen := filepath.Join(t.TempDir(), "eigen")
-	if out, err := exec.Command("c++", "-static", "-o", eigen, "testdata/eigen.cc").CombinedOutput(); err != nil {
+	if out, err := exec.Command("c++", "-o", eigen, "testdata/eigen.cc").CombinedOutput(); err != nil {
 		feature.Unless(t, fmt.Errorf("a C++ compiler with Eigen: %w\n%s", err, out))
 	}
 	usual := []staged{stagedCase("lazy"), stagedCase("handlers"), stagedCase("strings"), perlJob, xzJob}
@@ -253,7 +247,7 @@ func TestEmulatedHomes(t *testing.T) {
 		onHost            []string
 		jobs              []staged
 	}{
-		{"mpx", "6.17", avx2 + ",+mpx,+pku", nil, append(usual, stagedCase("fence"), staged{"eigen", "eigen", true})},
+		{"mpx", "6.17", avx2 + ",+mpx,+pku", nil, append(usual, stagedCase("fence"), staged{"eigen", "eigen", true}, staged{"early eigen", "eigen early", false})},
 		{"no keys", "6.1", avx2, nil, append(usual[:2:2], staged{name: "large", line: "MIB=500 work-staged large"})},
 		// The host's AVX stands for AVX-512: the loader has no room for it.
 		{"narrow", "6.17", vm.Emulated, []string{"processor-without-avx", "processor-with-avx512"}, []staged{usual[0], stagedCase("question").homeward(), perlJob}},

@@ -14,9 +14,10 @@ static void stage(const char *at, const char *go) {
 		usleep(50000);
 }
 
-int main() {
+int main(int argc, char **) {
 	signal(SIGSEGV, [](int) {});
 	Eigen::MatrixXd wide = Eigen::MatrixXd::Random(40, 5000), square;
+	if (argc > 1) Eigen::l1CacheSize(); // it asks at home, and so can stay away
 	stage("at1", "go1");
 	square = wide * wide.transpose();
 	stage("at2", "go2");
