@@ -21,7 +21,8 @@ func TestApart(t *testing.T) {
 	w := Workload{Name: "drift", Uses: []string{"drift"}, Line: "work-drift SECONDS STOP"}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
-	const ppm = 4000
+	const ppm = 20000 // far more in 5 s than half a round trip, by which a guest's clock may be off
+	began := time.Now()
 	c := cluster.Start(t, lab.Options{Name: "apart", Nodes: 2, Bind: files,
 		Clock: map[id.Node]time.Duration{"n1": 3 * time.Second}, Drift: map[id.Node]int{"n1": ppm}})
 	at := Node{Cluster: c, Name: "n1"}
@@ -54,7 +55,7 @@ func TestApart(t *testing.T) {
 		if apart := last.apart - first.apart; apart != 0 {
 			t.Errorf("%s: vDSO and system calls disagreed %d times", run, apart)
 		}
-		if ahead := last.real - last.mono - (points[0].real - points[0].mono); math.Abs(ahead-3e9) > 0.3e9 {
+		if ahead := last.real - last.mono - (points[0].real - points[0].mono); ahead < 2.7e9 || ahead > 3.3e9+float64(time.Since(began))*ppm/1e6 {
 			t.Errorf("%s: away from home, its CLOCK_REALTIME is %.3f s ahead", run, ahead/1e9)
 		}
 		return (last.real - last.mono - first.real + first.mono) / (last.mono - first.mono) * 1e6
