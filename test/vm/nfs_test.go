@@ -22,7 +22,7 @@ var nfsInputs = flag.String("inputs", "", "directory with further scripts NAME/r
 
 const serveNFS = `install -d -o 61001 -g 61001 -m 700 /srv/home/user; mkdir -p /mnt/home
 echo '/srv/home 127.0.0.1(rw,async,root_squash,no_subtree_check,fsid=7)' >/etc/exports
-printf '[nfsd]\ngrace-time=10\n' >/etc/nfs.conf
+mkdir -p /etc/nfs.conf.d; printf '[nfsd]\ngrace-time=10\n' >/etc/nfs.conf.d/grace.conf
 systemctl restart nfs-server; mount -t nfs4 127.0.0.1:/srv/home /mnt/home
 if ls /mnt/home/user; then exit 1; fi
 mosixctl lab up --nodes 2 --policy none`
