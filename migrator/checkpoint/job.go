@@ -86,6 +86,7 @@ type Process struct {
 	FDs         []FD        `json:"fds,omitempty"`
 	RingAreas   []RingArea  `json:"ring_areas,omitempty"` // the image lacks them
 	StopSignal  int         `json:"stop_signal,omitempty"`
+	StopSeen    bool        `json:"stop_seen,omitempty"` // its parent has waited for that stop
 	OOMScore    int         `json:"oom_score_adj,omitempty"`
 	CoreFilter  string      `json:"coredump_filter,omitempty"` // in hexadecimal
 

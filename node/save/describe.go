@@ -108,6 +108,11 @@ func (s *saver) complete(job *checkpoint.Job, order []int, images []image.Proces
 		if err := cmp.Or(w.addRights(job, p, m), m.addThreads(p)); err != nil {
 			return err
 		}
+		if p.StopSignal != 0 && p.Parent != checkpoint.None {
+			if err := s.memberOf(order[p.Parent]).askAboutStop(p); err != nil {
+				return err
+			}
+		}
 		v, err := thaw.OwnVDSO(m.P, img.VDSO)
 		if err != nil {
 			return err
@@ -245,5 +250,14 @@ func (m *member) ask(p *checkpoint.Process, img *image.Process) error {
 	for i, t := range m.P.Held() {
 		err = cmp.Or(err, used(t, thread, &img.Threads[i].Away))
 	}
+	return err
+}
+
+// askAboutStop fills in StopSeen for a child of m.
+func (m *member) askAboutStop(child *checkpoint.Process) error {
+	const byPID = 1
+	g := m.P.Region
+	_, err := m.P.Leader().MustCall("waitid", syscall.SYS_WAITID, byPID, uint64(child.PID), uint64(g.Addr(stub.ScratchOff)), syscall.WSTOPPED|syscall.WNOHANG|syscall.WNOWAIT, 0)
+	child.StopSeen = binary.LittleEndian.Uint32(g.Scratch()) == 0 // si_signo
 	return err
 }

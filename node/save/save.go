@@ -261,6 +261,9 @@ func (s *saver) freeze() (order []int, err error) {
 		case !exists(pid) || slices.Contains(s.roots, pid): // its shell reaps an ended command
 			order, i = slices.Delete(order, i, i+1), i-1
 		}
+		if i == len(order)-1 {
+			order = append(order, lateChildren(order)...)
+		}
 	}
 	for _, m := range slices.Clone(s.members) {
 		if !m.frozen {
@@ -268,6 +271,14 @@ func (s *saver) freeze() (order []int, err error) {
 		}
 	}
 	return order, nil
+}
+
+// lateChildren returns the children that frozen processes have got since: as a subreaper, or by CLONE_PARENT.
+func lateChildren(frozen []int) (late []int) {
+	for _, pid := range frozen {
+		late = append(late, slices.DeleteFunc(procfs.Default.AllChildren(pid), func(child int) bool { return slices.Contains(frozen, child) })...)
+	}
+	return late
 }
 
 func exists(pid int) bool { return syscall.Kill(pid, 0) == nil }

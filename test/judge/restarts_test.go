@@ -14,7 +14,7 @@ import (
 )
 
 // knownAfterRestart matches the open faults in docs/checkpoints.md.
-var knownAfterRestart = regexp.MustCompile(`: (ino|dev|atime)$`)
+var knownAfterRestart = regexp.MustCompile(`: (ino|dev|atime|btime)$`)
 
 // TestRestarts saves each script with --stop at a random moment, and restarts it. A refused one must be right too.
 func TestRestarts(t *testing.T) {

@@ -391,13 +391,31 @@ func (t *tree) run() error {
 	err := l.Release()
 	for i, m := range slices.Backward(t.members) {
 		// If the whole job was stopped, as by Ctrl-Z, the user wants it to run now.
-		if m.Image != nil && m.Image.Stopped && !t.job.Processes[0].Image.Stopped && t.job.Processes[i].Parent != checkpoint.None {
-			err = cmp.Or(err, syscall.Kill(m.P.PID, t.stopSignal(&t.job.Processes[i])))
+		p := &t.job.Processes[i]
+		stops := m.Image != nil && m.Image.Stopped && !t.job.Processes[0].Image.Stopped && p.Parent != checkpoint.None
+		if stops {
+			err = cmp.Or(err, syscall.Kill(m.P.PID, t.stopSignal(p)))
 		}
 		if e := m.P.ReleaseAll(); !errors.Is(e, tracer.ErrGone) { // its first thread may end it at once
 			err = cmp.Or(err, e)
 		}
+		if stops && p.StopSeen {
+			err = cmp.Or(err, takeStop(t.members[p.Parent].P.Leader(), m.P.PID, p.PID))
+		}
 	}
+	return err
+}
+
+// takeStop makes a parent wait for the stop of a child, so that its program is not told again. It gives up after a
+// second, because another process of the job may have continued the child.
+func takeStop(parent *tracer.Thread, child int, inner id.HomePID) error {
+	const byPID = 1
+	tids, _ := procfs.Default.Tasks(child) // empty if it has ended
+	runs := func(tid int) bool { st, err := procfs.Default.Stat(tid); return err == nil && st.State != 'T' }
+	for began := time.Now(); slices.ContainsFunc(tids, runs) && time.Since(began) < time.Second; {
+		time.Sleep(time.Millisecond)
+	}
+	_, err := parent.Call(syscall.SYS_WAITID, byPID, uint64(inner), 0, syscall.WSTOPPED|syscall.WNOHANG, 0)
 	return err
 }
 

@@ -115,6 +115,37 @@ static void children(void) {
 	MUST(creat("end", 0600) > 0 && shared > 8000 && !waitid(P_PIDFD, pidfd, &si, WEXITED) && si.si_status == 9);
 }
 
+// The parent has waited for the stop of only one child.
+static void stops(void) {
+	pid_t child[2];
+	siginfo_t si;
+	for (int i = 0; i < 2; i++) {
+		if (!(child[i] = fork())) raise(SIGSTOP), _exit(0);
+		MUST(!waitid(P_PID, child[i], &si, WSTOPPED | (i ? WNOWAIT : 0)));
+	}
+	saved(), usleep(100000);
+	MUST(waitpid(child[1], NULL, WUNTRACED) == child[1] && !waitpid(child[0], NULL, WUNTRACED | WNOHANG));
+	for (int i = 0; i < 2; i++) MUST(!kill(child[i], SIGCONT) && wait(NULL) == child[i]);
+}
+
+// A child keeps making siblings, also when their parent is frozen already. None may be missing.
+static void siblings(void) {
+	int born[2];
+	MUST(!pipe(born));
+	for (int i = 0; i < 8; i++)
+		if (!fork()) close(born[1]), await("go"), _exit(0); // the freeze of these takes time
+	if (!fork()) {
+		for (close(creat("ready", 0644)); access("go", F_OK); usleep(5000)) {
+			pid_t sibling = syscall(SYS_clone, CLONE_PARENT | SIGCHLD, 0, 0, 0, 0);
+			sibling ? MUST(write(born[1], &sibling, 4) == 4) : _exit(0);
+		}
+		_exit(0);
+	}
+	close(born[1]);
+	for (pid_t child; read(born[0], &child, 4) == 4;) MUST(waitpid(child, NULL, 0) == child);
+	while (wait(NULL) > 0);
+}
+
 static void ring(void) {
 	struct io_uring_params p = {0};
 	int fd = syscall(SYS_io_uring_setup, 8, &p);
@@ -219,6 +250,6 @@ int main(int argc, char **argv) {
 	if (!strcmp(argv[1], "forbid")) forbid(argv + 2);
 #define KIND(name) if (!strcmp(argv[1], #name)) return name(), puts("whole") < 0;
 	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks) KIND(settings)
-	KIND(attribute) KIND(semaphore) KIND(table) KIND(corked) KIND(packets) KIND(locked)
+	KIND(stops) KIND(siblings) KIND(attribute) KIND(semaphore) KIND(table) KIND(corked) KIND(packets) KIND(locked)
 	return 2;
 }
