@@ -51,7 +51,9 @@ func TestHomeOnNFS(t *testing.T) {
 		on -ec 'mosixctl migrate $(cat /tmp/here) n2 && exit 1
 			sleep 999 >&- 2>&- & mosixctl migrate $! n2; mosixctl ps; mosixctl migrate $! home'`)
 	scene("conda", `setpriv --reuid 61001 --regid 61001 --clear-groups sh -c 'umask 077; tar -C /srv/home/user -xf /opt/conda.tar'
-		mosixctl lab down; mosixctl lab up --nodes 2 --cpus 0.3; on /opt/nfs.sh conda_leaves`)
+		mosixctl lab down; mosixctl lab up --nodes 2 --cpus 0.3
+		mosixctl lab agent n1 stop; echo 'max_freeze = "30s" # for an emulator' >>/run/mosix-lab/lab/n1/mosixd.toml; mosixctl lab agent n1 start
+		on /opt/nfs.sh conda_leaves`)
 	scene("conda without its host", `mosixctl lab exec -T --root n2 -- pkill -9 python; on /opt/nfs.sh conda_survives`)
 }
 
