@@ -379,8 +379,9 @@ func (n *Node) decide() {
 	n.log.Debug("the policy has decided", "moves", len(d.Moves), "why", d.Why)
 	n.logDecisions(v, d)
 	for _, m := range d.Moves {
-		x := b.start(m)
-		n.spawn(func() { b.act(n.ctx, m, x) })
+		if x, ok := b.start(m); ok {
+			n.spawn(func() { b.act(n.ctx, m, x) })
+		}
 	}
 	poke(b.measured)
 	n.spawn(func() { n.probeLinks(n.ctx, v) })
@@ -391,11 +392,15 @@ func (n *Node) decide() {
 // random returns a new random number generator for one decision.
 func (b *balance) random() *rand.Rand { return rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())) }
 
-// start records that a process is about to leave.
-func (b *balance) start(m balancer.Move) balancer.Attempt {
+// start records that a process is about to leave, unless another attempt has begun since m was decided. The failure
+// of a second one would cancel the reservation of the first.
+func (b *balance) start(m balancer.Move) (x balancer.Attempt, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.agent.Start(m, now())
+	if b.agent.IsLeaving(m.Process) {
+		return x, false
+	}
+	return b.agent.Start(m, now()), true
 }
 
 // act carries out the move m, and records its outcome in the attempt x. It returns api.ResultMoved

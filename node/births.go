@@ -243,8 +243,9 @@ func (b *balance) placeAll(due []agent.Young) {
 			m.Reason = "it is one of several workers: " + why
 		}
 		n.logDecision(m, n.inputs(v))
-		x := b.start(m)
-		n.spawn(func() { b.act(n.ctx, m, x) })
+		if x, ok := b.start(m); ok {
+			n.spawn(func() { b.act(n.ctx, m, x) })
+		}
 	}
 }
 

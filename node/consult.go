@@ -160,8 +160,12 @@ func (b *balance) onGive(ctx context.Context, to id.Node, p id.Process) api.Migr
 	if why != "" {
 		return api.MigrateResult{Result: api.ResultRefused, Error: why}
 	}
+	x, ok := b.start(m)
+	if !ok {
+		return api.MigrateResult{Result: api.ResultRefused, Error: "it is already being moved"}
+	}
 	b.n.logDecision(m, nil)
-	return api.MigrateResult{Result: b.act(ctx, m, b.start(m))}
+	return api.MigrateResult{Result: b.act(ctx, m, x)}
 }
 
 // isLeaving reports whether the balancer has started an attempt to move p to another node.
