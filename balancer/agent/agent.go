@@ -128,14 +128,14 @@ func (a *Agent) Self(unfit string, now time.Duration) balancer.Node {
 		MemPromised: a.meter.PromisedBytes(now), MemFalls: a.falls.rate(), Protects: a.Caps&Protects != 0, WholeCopies: a.Caps&WholeCopies != 0}
 }
 
-// attemptsKept is how long an attempt stays in View.Attempts, counted from its start.
+// attemptsKept is how long an attempt stays in View.Attempts after its end.
 const attemptsKept = 90 * time.Second
 
 // View returns the input of the policy. The driver must add View.Processes.
 func (a *Agent) View(unfit string, nodes []balancer.Node, now time.Duration) balancer.View {
 	keep := a.attempts[:0]
 	for _, x := range a.attempts {
-		if now-x.At < attemptsKept {
+		if x.Outcome == balancer.Pending || now-x.At < x.Took+attemptsKept {
 			keep = append(keep, x)
 		}
 	}

@@ -71,3 +71,19 @@ func TestGoneOnce(t *testing.T) {
 		t.Errorf("the load is %v after one of three processes has left, want 2", got)
 	}
 }
+
+// On a slow link a move takes minutes. The policy must see it all that time, and then its failure.
+func TestLongAttempt(t *testing.T) {
+	a := New("n1", balancer.NewDefault())
+	x := a.Start(balancer.Move{Process: id.Process{Home: "n1", PID: 7}, To: "n2"}, 0)
+	seen := func(now time.Duration, want int) {
+		if got := a.View("", nil, now).Attempts; len(got) != want {
+			t.Errorf("after %v the attempts are %v, want %d", now, got, want)
+		}
+	}
+	seen(5*time.Minute, 1)
+	x.Outcome = balancer.Failed
+	a.End(x, 5*time.Minute, 0, 0)
+	seen(6*time.Minute, 1)
+	seen(7*time.Minute, 0)
+}
