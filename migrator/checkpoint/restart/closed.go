@@ -9,8 +9,8 @@ import (
 )
 
 // closedOutputs returns files that the job may have written after its checkpoint, and that a restart does not put
-// back. Nothing shows who has written a file. So it lists those of the job's user in its working directories that
-// have got content while it ran on.
+// back. The kernel does not record a file's writer. So this lists the user's files in the job's working directories
+// that are not empty, and were modified between the checkpoint and the job's end.
 func (f *files) closedOutputs() (paths []string) {
 	const mostEntries = 10000
 	if f.stopped() {
