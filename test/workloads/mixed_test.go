@@ -247,7 +247,7 @@ func TestEmulatedHomes(t *testing.T) {
 		onHost            []string
 		jobs              []staged
 	}{
-		{"mpx", "6.17", avx2 + ",+mpx,+pku", nil, append(usual, stagedCase("fence"), staged{"eigen", "eigen", true}, staged{"early eigen", "eigen early", false})},
+		{"mpx", "6.17", avx2 + ",+mpx,+pku", nil, append(usual, stagedCase("far"), stagedCase("fence"), staged{"eigen", "eigen", true}, staged{"early eigen", "eigen early", false})},
 		{"no keys", "6.1", avx2, nil, append(usual[:2:2], staged{name: "large", line: "MIB=500 work-staged large"})},
 		// The host's AVX stands for AVX-512: the loader has no room for it.
 		{"narrow", "6.17", vm.Emulated, []string{"processor-without-avx", "processor-with-avx512"}, []staged{usual[0], stagedCase("question").homeward(), perlJob}},

@@ -91,6 +91,20 @@ static void handlers(void) {
 	add(sigismember(&a.sa_mask, SIGSEGV)), add(sigismember(&a.sa_mask, SIGILL));
 }
 
+static void far_inside(int sig, siginfo_t *si, void *context) {
+	volatile char room[1 << 20];
+	room[0] = 1, inside(sig, si, context), add(room[0]);
+}
+
+static void *far_thread(void *none) { return across(SIGUSR2), none; }
+
+// The frames lie far above the stack pointer, in the first thread and in another one.
+static void far(void) {
+	pthread_t t;
+	handle(SIGUSR1, far_inside, 0, SIGINT), handle(SIGUSR2, far_inside, 0, SIGINT);
+	across(SIGUSR1), pthread_create(&t, 0, far_thread, 0), pthread_join(t, 0);
+}
+
 static char *page;
 
 static void segv(int sig, siginfo_t *si, void *context) {
@@ -191,6 +205,6 @@ static void large(void) {
 
 int main(int argc, char **argv) {
 #define CASE(f) if (argc > 1 && !strcmp(argv[1], #f)) return f(), printf("%lu\n", sum) < 0;
-	CASE(lazy) CASE(strings) CASE(handlers) CASE(fence) CASE(question) CASE(small_stack) CASE(library) CASE(blocker) CASE(race) CASE(large)
+	CASE(lazy) CASE(strings) CASE(handlers) CASE(far) CASE(fence) CASE(question) CASE(small_stack) CASE(library) CASE(blocker) CASE(race) CASE(large)
 	return 2;
 }
