@@ -126,7 +126,11 @@ func (o Options) hold(pid int) (*ferry.Holder, error) {
 func apply(held []*ferry.Holder, roots []int, named int, req api.RedirectRequest) (pids []id.HomePID, err error) {
 	plans, terminal := make([][]change, len(held)), shelljob.TerminalOf(roots)
 	for i, h := range held {
-		plans[i] = planTerminal(terminal, h.P.PID, req)
+		if plans[i] = planTerminal(terminal, h.P.PID, req); len(plans[i]) > 0 {
+			if err := linger(h.P, plans[i][0].fds[0]); err != nil {
+				return nil, fmt.Errorf("keep the terminal of process %d open: %w", h.P.PID, err)
+			}
+		}
 	}
 	first := slices.IndexFunc(plans, func(c []change) bool { return len(c) > 0 })
 	if req.Terminal != "" && first < 0 {

@@ -501,6 +501,13 @@ func TestRedirect(t *testing.T) {
 		u.await("cat out", `^earlier\ntyped\nafter\nlast$`)
 		u.expect("mosixctl redirect "+u.sleeper("half")+" --stdout new --stderr missing/err", 1, `descriptor 1 already leads to \S*/new`)
 	})
+	scene("no shell has the terminal", func(u login) {
+		// Like xterm -e, pty.spawn hangs up when no process has its terminal open.
+		u.run(`/usr/bin/python3 -c 'import pty, sys; print(pty.spawn(sys.argv[1:]))' sh -c 'echo $$ >pid; until [ -e go ]; do sleep 0.05; done; echo last' </dev/null >status 2>&1 &`)
+		u.await("cat pid", `^\d+$`)
+		u.run("mosixctl redirect $(cat pid) --stdin /dev/null --stdout out --stderr out; touch go")
+		u.await("cat out status", `^last\n0$`)
+	})
 	scene("attach", func(u login) {
 		old := u.terminal("bash --norc")
 		old.press(`sh -c 'echo $$ >pid; trap "echo int; exit" INT; echo "<$((6*7))>"; while read a; do echo "<$a>"; done'`+"\r", "<42>")
