@@ -57,6 +57,7 @@ static void sockets(void) {
 	int size;
 	MUST(!getsockopt(in, IPPROTO_IP, IP_MTU_DISCOVER, &size, &(socklen_t){4}) && size == IP_PMTUDISC_DO);
 	MUST(!connect(fresh, &path, sizeof path) && accept(listener, NULL, NULL) > 0 && !stat("listener", &st) && st.st_mode == (S_IFSOCK | 0640));
+	MUST(!getsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &size, &(socklen_t){4}) && size == 0);
 	struct ucred peer;
 	MUST(!getsockopt(fresh, SOL_SOCKET, SO_PEERCRED, &peer, &(socklen_t){sizeof peer}) && peer.pid == getpid());
 	MUST(recvfrom(in, &size, 1, MSG_PEEK, &from, &n) == 1 && from.sin_port == own.sin_port);
