@@ -175,8 +175,10 @@ func (c *Cluster) Migrate(node id.Node, as lab.As, pid int, to string, more ...s
 // Process returns the row of "mosixctl ps -a" in node for the home PID pid.
 func (c *Cluster) Process(node id.Node, pid int) (api.Process, error) {
 	var ps api.Processes
-	if err := c.Mosixctl(node, Root, &ps, "ps", "-a"); err != nil {
-		return api.Process{}, err
+	if c.Get(node, "/v1/processes?all=1", &ps) != nil { // it starts no program, but takes only short and quick answers
+		if err := c.Mosixctl(node, Root, &ps, "ps", "-a"); err != nil {
+			return api.Process{}, err
+		}
 	}
 	for _, p := range ps.Processes {
 		if int(p.PID) == pid && p.Home == node {
