@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/homeend"
@@ -144,16 +143,13 @@ func (s *Shadow) sumsOf(a image.Area, size uint64) (sums homeproxy.Sums) {
 	if fi, err := s.statArea(a); err == nil && system && fi.Mode().Perm()&0o004 != 0 {
 		sums.Path = a.Name
 	}
-	sums.Pieces, _ = samefile.SumsAt(s.mem, int64(a.Start), n) // after an error the host asks for all pieces
+	sums.Pieces, _ = samefile.HashFor(s.HostVersion.Load()).SumsAt(s.mem, int64(a.Start), n) // after an error the host asks for all pieces
 	return sums
 }
 
 func (s *Shadow) result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 	s.Step(func(m *homeend.Machine) { m.Tell(tid, seq, res) })
 }
-
-// settledFor is how long a file must be unchanged before equal timestamps prove equal content.
-const settledFor = 2 * time.Second
 
 // mappedAt identifies the file that the shadow has mapped at r, and returns the area of r. If another
 // mapping already covers the same part of the file, at is the start of that mapping. Otherwise at is
@@ -194,7 +190,7 @@ func (s *Shadow) mappedAt(fd int, r mem.Range) (m homeproxy.Mapped, part image.A
 	changed := [2]uint64{uint64(st.Mtim.Nano()), uint64(st.Ctim.Nano())}
 	now := uint64(kern.Now(kern.ClockRealtime))
 	m = homeproxy.Mapped{Dev: a.Object.Dev, Inode: a.Object.Inode, Size: uint64(fi.Size()), Changed: changed,
-		Stable: max(changed[0], changed[1])+uint64(settledFor) < now}
+		Stable: max(changed[0], changed[1])+uint64(samefile.Settled) < now}
 	at = r.Start
 	for _, c := range as {
 		// A private mapping from before the move may have pages that the program has written.

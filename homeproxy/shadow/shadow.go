@@ -51,6 +51,8 @@ type Shadow struct {
 	Epoch   id.Epoch
 	PID     int
 	Region  *region.Region
+	// HostVersion is the version of package wire on the last connection to the host.
+	HostVersion atomic.Uint32
 
 	mem   *os.File
 	pidfd *os.File

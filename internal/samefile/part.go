@@ -1,7 +1,6 @@
 package samefile
 
 import (
-	"crypto/sha256"
 	"io"
 	"os"
 )
@@ -9,14 +8,8 @@ import (
 // A guest that maps a library after its move needs one part of one file. Both nodes compute the
 // checksums of that part from the bytes that they have just read, so neither trusts a timestamp.
 
-// SumOf returns the checksum of a piece.
-func SumOf(piece []byte) Sum {
-	whole := sha256.Sum256(piece)
-	return Sum(whole[:len(Sum{})])
-}
-
 // SumsAt returns the checksums of size bytes of r. The first piece begins at offset off.
-func SumsAt(r io.ReaderAt, off int64, size uint64) ([]Sum, error) {
+func (h Hash) SumsAt(r io.ReaderAt, off int64, size uint64) ([]Sum, error) {
 	sums, buf := make([]Sum, Pieces(size)), make([]byte, min(size, Piece))
 	for i := range sums {
 		done := uint64(i) * Piece
@@ -24,17 +17,20 @@ func SumsAt(r io.ReaderAt, off int64, size uint64) ([]Sum, error) {
 		if _, err := r.ReadAt(b, off+int64(done)); err != nil {
 			return nil, err
 		}
-		sums[i] = SumOf(b)
+		sums[i] = h.SumOf(b)
 	}
 	return sums, nil
 }
 
 // Twin is a local file that may be equal to a file of another node. A nil Twin has no content.
-type Twin struct{ f *os.File }
+type Twin struct {
+	f    *os.File
+	hash Hash
+}
 
 // OpenTwin opens the program or library at path, if every user can read it and it has the given
 // size. Otherwise it returns nil.
-func OpenTwin(path string, size uint64) *Twin {
+func OpenTwin(h Hash, path string, size uint64) *Twin {
 	f := open(path)
 	if f == nil {
 		return nil
@@ -43,7 +39,7 @@ func OpenTwin(path string, size uint64) *Twin {
 		f.Close()
 		return nil
 	}
-	return &Twin{f}
+	return &Twin{f, h}
 }
 
 // Read fills b from offset off, and reports whether these bytes have the checksum sum.
@@ -52,7 +48,7 @@ func (t *Twin) Read(b []byte, off uint64, sum Sum) bool {
 		return false
 	}
 	_, err := t.f.ReadAt(b, int64(off))
-	return err == nil && SumOf(b) == sum
+	return err == nil && t.hash.SumOf(b) == sum
 }
 
 // Close closes the file.

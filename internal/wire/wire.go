@@ -52,9 +52,10 @@ import (
 //	19  2026-12  Offer has Call
 //	20  2026-12  Same; Accept lists kept pages; Usage has Waited; WantCopy can press
 //	21  2026-12  Offer has Processor
+//	22  2026-12  the checksums of files are BLAKE3 (samefile.HashFor)
 const (
 	MinVersion = 6
-	MaxVersion = 21
+	MaxVersion = 22
 )
 
 // SinceOwed is the first version in which hosts may use caches and answer writes early.

@@ -33,7 +33,7 @@ func (m *outward) nameFiles() error {
 		if err := m.anchor(as); err != nil {
 			return err
 		}
-		body, err := m.copier.Sums(m.sink, t.n, as, m.env.Files)
+		body, err := m.copier.Sums(m.sink, t.n, as, m.env.Files, samefile.HashFor(m.s.version))
 		if err != nil {
 			return err
 		}
@@ -66,13 +66,13 @@ func (t *target) copyFiles(g *thaw.Guest, payload []byte) error {
 		return err
 	}
 	var has wire.HasBody
-	late := time.Now().Add(stepTime / 4)
+	hash, late := samefile.HashFor(t.s.version), time.Now().Add(stepTime/4)
 	for _, f := range named.Files {
 		if t.env.Files == nil || time.Now().After(late) { // the disk is slow: the source sends the rest
 			break
 		}
 		if g.TakesWhole() && f.Size >= leastWhole {
-			if whole := t.env.Files.Whole(image.StandInName(f.Object), f.Path, f.Size, f.Sums); whole != nil {
+			if whole := t.env.Files.Whole(hash, image.StandInName(f.Object), f.Path, f.Size, f.Sums); whole != nil {
 				if err := g.Whole(f.Object, f.Size, whole); err != nil {
 					return err
 				}
@@ -80,7 +80,7 @@ func (t *target) copyFiles(g *thaw.Guest, payload []byte) error {
 				continue
 			}
 		}
-		pieces, err := t.env.Files.Copy(f.Path, f.Size, f.Pieces, f.Sums, func(off uint64, data []byte) error {
+		pieces, err := t.env.Files.Copy(hash, f.Path, f.Size, f.Pieces, f.Sums, func(off uint64, data []byte) error {
 			return g.File(f.Object, f.Size, off, data)
 		})
 		if err != nil {

@@ -98,6 +98,7 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) {
 	if err != nil {
 		return
 	}
+	a.shadow().HostVersion.Store(s.Version())
 	defer a.tellNews(s, b.Keeps)()
 	out := &toHost{a: a, s: s}
 	if !a.connect(out, b.Heard) {
