@@ -18,7 +18,7 @@ import (
 const stackDepth, mostDepth = 256 << 10, 8 << 20
 
 // stacks has buffers for stackAbove. Each copy of a guest reads all its stacks.
-var stacks = sync.Pool{New: func() any { return new([stackDepth]byte) }}
+var stacks = sync.Pool{New: func() any { return new(make([]byte, stackDepth)) }}
 
 // stackAbove reads a stack into b, starting at sp, and returns the part that exists.
 func stackAbove(p *tracer.Process, sp mem.Addr, b []byte) []byte {
@@ -35,19 +35,18 @@ func stackAbove(p *tracer.Process, sp mem.Addr, b []byte) []byte {
 	return b[:n]
 }
 
-// usedStack reads the stack above sp, into b if that is enough. tls is the FS base of the thread.
-func usedStack(p *tracer.Process, sp, tls mem.Addr, b []byte) []byte {
+// usedStack reads the stack above sp into buffer, which it may enlarge. tls is the FS base of the thread.
+func usedStack(p *tracer.Process, sp, tls mem.Addr, buffer *[]byte) []byte {
 	const mainStacks = 0x7ffc << 32 // Linux puts the main stack into the last 16 GiB
 	depth := min(tls-sp, mostDepth) // C libraries put a thread's data above its stack
-	if b = stackAbove(p, sp, b[:min(depth, stackDepth)]); len(b) < stackDepth {
+	b := stackAbove(p, sp, (*buffer)[:min(depth, stackDepth)])
+	if len(b) < stackDepth {
 		return b
 	}
 	self := make([]byte, 8) // their data begins with its own address, unlike that of Go
 	if stackAbove(p, tls, self); sp >= mainStacks || depth < mostDepth && mem.Addr(le.Uint64(self)) == tls {
-		for size := mem.Addr(stackDepth); len(b) == int(size) && size < depth; {
-			size = min(4*size, depth)
-			b = stackAbove(p, sp, make([]byte, size))
-		}
+		*buffer = slices.Grow((*buffer)[:0], int(depth))
+		return stackAbove(p, sp, (*buffer)[:depth])
 	}
 	return b
 }
@@ -55,7 +54,7 @@ func usedStack(p *tracer.Process, sp, tls mem.Addr, b []byte) []byte {
 // eachFrame calls f for each signal frame on the stacks of a thread with the registers r. The frame's RIP is at
 // offset i of b, and at the address at.
 func eachFrame(p *tracer.Process, r *abi.Regs, f func(b []byte, i int, at mem.Addr) error) error {
-	buffer := stacks.Get().(*[stackDepth]byte)
+	buffer := stacks.Get().(*[]byte)
 	defer stacks.Put(buffer)
 	var seen []mem.Range
 	isSeen := func(a mem.Addr) bool {
@@ -66,7 +65,7 @@ func eachFrame(p *tracer.Process, r *abi.Regs, f func(b []byte, i int, at mem.Ad
 		if isSeen(sp) {
 			continue
 		}
-		b := usedStack(p, sp, mem.Addr(r.FSBase), buffer[:])
+		b := usedStack(p, sp, mem.Addr(r.FSBase), buffer)
 		for i := 0; i+frameSegments < len(b); i += 8 {
 			if b[i+frameSegments] != userCode || !isFrame(b, i, uint64(sp)) || isSeen(sp+mem.Addr(i)) {
 				continue
