@@ -15,7 +15,7 @@ var lingering sync.Map
 // terminal. A terminal program takes the last close for the job's end, and hangs up.
 func linger(p *tracer.Process, fd int) error {
 	pid := p.PID
-	if st, err := procfs.Default.Stat(pid); err != nil || st.Session != pid {
+	if st, err := procfs.Default.Stat(pid); err != nil || st.Session != pid || st.TTY == 0 {
 		return err
 	}
 	terminal, err := kern.PidfdGetfd(p.Pidfd, fd, "terminal")

@@ -501,7 +501,7 @@ func TestRedirect(t *testing.T) {
 		u.await("cat out", `^earlier\ntyped\nafter\nlast$`)
 		u.expect("mosixctl redirect "+u.sleeper("half")+" --stdout new --stderr missing/err", 1, `descriptor 1 already leads to \S*/new`)
 	})
-	scene("no shell has the terminal", func(u login) {
+	scene("session-leader", func(u login) {
 		// Like xterm -e, pty.spawn hangs up when no process has its terminal open.
 		u.run(`/usr/bin/python3 -c 'import pty, sys; print(pty.spawn(sys.argv[1:]))' sh -c 'echo $$ >pid; until [ -e go ]; do sleep 0.05; done; echo last' </dev/null >status 2>&1 &`)
 		u.await("cat pid", `^\d+$`)
