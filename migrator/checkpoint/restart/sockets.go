@@ -88,7 +88,7 @@ func (f *files) bind(i int, s *checkpoint.Socket) (err error) {
 		f.removeStale(string(address))
 		syscall.Umask(int(^s.Owner.Mode & 0o777)) // of this thread
 	}
-	if f.sockets[i], err = f.own(bound(&x, address)); err == syscall.EADDRNOTAVAIL && s.Remote != "" { // connect had chosen it
+	if f.sockets[i], err = f.own(boundWhenFree(&x, address)); err == syscall.EADDRNOTAVAIL && s.Remote != "" { // connect had chosen it
 		f.sockets[i], err = f.own(bound(&x, ""))
 	}
 	if err == nil && s.Backlog > 0 && !f.rehearsal {
