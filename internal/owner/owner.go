@@ -36,10 +36,17 @@ type Session struct {
 
 // inFront reports whether s is the active local user session of a seat, which has the display and
 // keyboard.
-func (s Session) inFront() bool {
-	// Classes such as user-early and user-light also belong to ordinary users; greeter and
-	// lock-screen do not.
-	return s.Active && !s.Remote && s.Seat != "" && (s.Class == "user" || strings.HasPrefix(s.Class, "user-"))
+func (s Session) inFront() bool { return s.Active && !s.Remote && s.Seat != "" && s.ofUser() }
+
+// ofUser reports whether s belongs to an ordinary user. Classes such as user-early do; greeter and lock-screen do not.
+func (s Session) ofUser() bool { return s.Class == "user" || strings.HasPrefix(s.Class, "user-") }
+
+// usedFromAfar reports whether s is a desktop that has said that it is in use, without input from a device.
+func (s Session) usedFromAfar(in Input) bool {
+	if s.Type != "x11" && s.Type != "wayland" || !s.ofUser() || !s.Active || s.Locked || s.Idle || s.IdleSince.IsZero() {
+		return false
+	}
+	return !s.inFront() || !in.Since.IsZero() && s.IdleSince.After(in.Since) && s.IdleSince.Sub(in.Last) > time.Minute
 }
 
 // Input summarizes the use of all input devices.
@@ -56,6 +63,9 @@ func judge(now time.Time, idle time.Duration, all []Session, in Input) (bool, st
 	var front []Session
 	locked := 0
 	for _, s := range all {
+		if s.usedFromAfar(in) {
+			return true, s.User + " uses a remote desktop"
+		}
 		if s.inFront() {
 			front = append(front, s)
 			if s.Locked {
