@@ -1,10 +1,18 @@
 package eligible
 
 import (
+	"math/rand/v2"
 	"reflect"
+	"slices"
 	"testing"
+	"time"
 
+	"mosix/balancer"
+	"mosix/internal/config"
+	"mosix/internal/feature"
+	"mosix/internal/id"
 	"mosix/internal/stub"
+	"mosix/migrator"
 )
 
 const coffee, alder, cascade, zen2, zen3, zen4 = 1, 2, 3, 4, 5, 6 // in processors
@@ -21,7 +29,36 @@ func (d desk) cpu() CPU {
 	return c
 }
 
-// TestFleet counts the ordered pairs of an assumed office between which an ordinary process can move.
+// has reports whether the kernel is new enough for a feature.
+func (d desk) has(p *feature.Probe) bool {
+	since, _ := feature.ParseVersion(p.Since) // zero if any version may have it
+	return feature.Version{Major: d.kernel / 100, Minor: d.kernel % 100}.AtLeast(since)
+}
+
+// sendsTo reports whether the kernels, the balancer and precopy let a quiet, protected job of 500 MiB leave a busy d.
+func (d desk) sendsTo(host desk) bool {
+	const size, jobs, hashRate = 500 << 20, 16, 2e9 // bytes per second; see TestChecksums in docs/performance.md
+	lacking := func(p *feature.Probe) bool { return p.Required() && !(d.has(p) && host.has(p)) }
+	if slices.ContainsFunc(feature.All(), lacking) || !host.has(feature.SeccompWaitKillable) {
+		return false
+	}
+	gige, freeze := balancer.Link{RoundTrip: 300 * time.Microsecond, Bandwidth: 117e6}, time.Duration(config.Default().MaxFreeze)
+	plan := migrator.Precopy{Budget: freeze, RoundTrip: gige.RoundTrip, Bandwidth: gige.Bandwidth}
+	if !d.has(feature.PagemapScan) {
+		plan.Search = size * time.Second / hashRate
+	}
+	from := balancer.Node{Name: "home", CPUs: 8, Load: 2, Mean: 2, True: 2, Now: 2}
+	to := balancer.Node{Name: "host", CPUs: 8, Link: gige, Protects: true, WholeCopies: !host.has(feature.PagemapScan)}
+	v := balancer.View{Self: from, Nodes: []balancer.Node{to}, Costs: balancer.DefaultCosts(), MaxFreeze: freeze}
+	for pid := range id.HomePID(jobs) {
+		v.Processes = append(v.Processes, balancer.Candidate{Process: id.Process{Home: from.Name, PID: 100 + pid}, CPU: 10 * time.Minute,
+			Ready: time.Hour, Residency: time.Hour, ReadyLast: 1, Bytes: size, Protection: balancer.Protection{On: true, Bytes: size}})
+	}
+	moves := balancer.NewDefault().Decide(v, time.Hour, rand.New(rand.NewPCG(1, 1))).Moves
+	return plan.Fits() >= size/100 && len(moves) > 0 && balancer.Accept(balancer.View{Self: to}, moves[0].Offer, 0).OK
+}
+
+// TestFleet counts the ordered pairs of an assumed office between which an ordinary job moves by itself.
 func TestFleet(t *testing.T) {
 	office := []desk{{alder, 617, true}, {alder, 700, true}, {alder, 606, false}, {coffee, 612, true}, {zen2, 601, false},
 		{zen3, 608, false}, {zen4, 700, true}, {zen4, 612, false}, {cascade, 514, true}, {cascade, 608, true}}
@@ -29,7 +66,7 @@ func TestFleet(t *testing.T) {
 	for _, home := range office {
 		for _, host := range office {
 			f := &Facts{CPU: home.cpu()}
-			if home != host && host.kernel >= 519 && len(JudgeProcessor(f, &Target{CPU: host.cpu()})) == 0 {
+			if home != host && home.sendsTo(host) && len(JudgeProcessor(f, &Target{CPU: host.cpu()})) == 0 {
 				if open++; f.PassageTo(host.cpu()).Host&stub.ShowsCPUID != 0 {
 					showing++
 				}
