@@ -41,6 +41,9 @@ func TestHomeOnNFS(t *testing.T) {
 			}
 		})
 	}
+	scene("log_lines", `on /opt/nfs.sh log_lines
+		mosixctl lab exec -T n2 -- python3 -c 'import urllib.request as r; print(r.urlopen("http://127.0.0.1:9464/metrics").read().decode())' </dev/null |
+			grep 'copy_stop_seconds_count{kind="forced"} [0-9]$'`)
 	for _, name := range []string{"private_program", "mapped_data", "open_files"} {
 		scene(name, "on /opt/nfs.sh "+name)
 	}

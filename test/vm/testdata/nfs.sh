@@ -28,6 +28,16 @@ mapped_data() {
 	wait $!
 }
 
+# The test counts the copies that these lines force.
+log_lines() {
+	python3 -c "import os, time${pause}for n in range(30): print(n, flush=True); time.sleep(0.1)" >>log &
+	await ready
+	mosixctl migrate $! n2
+	touch /tmp/go
+	wait $!
+	seq 0 29 | cmp - log
+}
+
 open_files() {
 	python3 -c "import os, time
 both = [open(name, 'w+b', 0) for name in ('gone', 'kept')]
