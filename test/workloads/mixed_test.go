@@ -142,7 +142,8 @@ func TestOtherProcessor(t *testing.T) {
 		stagedCase("question").homeward(), stagedCase("small_stack").homeward(), perlJob, xzJob)
 	if soak.Size(0, 1) > 0 {
 		numpyJob.comesHome = kern.TrapsCPUID()
-		r.travel(t, numpyJob, javaJob)
+		early := staged{name: "early numpy", line: strings.Replace(numpyJob.line, "import os,", "import numpy, zlib, os,", 1)}
+		r.travel(t, numpyJob, early, javaJob)
 	}
 }
 
