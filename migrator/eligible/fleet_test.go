@@ -37,7 +37,7 @@ func (d desk) has(p *feature.Probe) bool {
 
 // sendsTo reports whether the kernels, the balancer and precopy let a quiet, protected job of 500 MiB leave a busy d.
 func (d desk) sendsTo(host desk) bool {
-	const size, jobs, hashRate = 500 << 20, 16, 2e9 // bytes per second; see TestChecksums in docs/performance.md
+	const size, jobs, hashRate = 500 << 20, 16, 2e9 // bytes per second: less than package pages expects of one thread
 	lacking := func(p *feature.Probe) bool { return p.Required() && !(d.has(p) && host.has(p)) }
 	if slices.ContainsFunc(feature.All(), lacking) || !host.has(feature.SeccompWaitKillable) {
 		return false
