@@ -35,23 +35,20 @@ func (f *files) makeSockets() error {
 			}
 		}
 	}
-	return f.endReuse()
+	f.endReuse()
+	return nil
 }
 
 // endReuse clears the options that only bind has needed.
-func (f *files) endReuse() error {
+func (f *files) endReuse() {
 	for i, s := range f.r.Sockets {
 		for _, name := range []int{syscall.SO_REUSEADDR, checkpoint.ReusePort} {
 			had := slices.ContainsFunc(s.Options, func(o checkpoint.Option) bool { return o.Level == syscall.SOL_SOCKET && o.Name == name })
-			if had {
-				continue
-			}
-			if err := syscall.SetsockoptInt(f.sockets[i], syscall.SOL_SOCKET, name, 0); err != nil {
-				return fmt.Errorf("clear option %d of the socket at %s: %w", name, s.Address, err)
+			if !had {
+				_ = syscall.SetsockoptInt(f.sockets[i], syscall.SOL_SOCKET, name, 0) // MPTCP refuses that for a connection
 			}
 		}
 	}
-	return nil
 }
 
 // inPlaceOf calls do with the rights and the working directory that the names of s need.

@@ -52,7 +52,13 @@ static void sockets(void) {
 	int senders[] = {out, outbox, packets[0]}, receivers[] = {in, inbox, packets[1]};
 	for (int i = 0; i < 3; i++) MUST(write(senders[i], "one", 3) == 3 && write(senders[i], "two", 3) == 3);
 	MUST(!setsockopt(in, SOL_SOCKET, SO_RCVBUF, &(int){20000}, 4) && !setsockopt(in, IPPROTO_IP, IP_MTU_DISCOVER, &(int){IP_PMTUDISC_DO}, 4));
+	struct sockaddr_in tcp = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+	int server = socket(AF_INET, SOCK_STREAM, IPPROTO_MPTCP), client = socket(AF_INET, SOCK_STREAM, IPPROTO_MPTCP), served;
+	if (server < 0) server = socket(AF_INET, SOCK_STREAM, 0), client = socket(AF_INET, SOCK_STREAM, 0); // as Go does
+	MUST(!bind(server, &tcp, n) && !listen(server, 1) && !getsockname(server, &tcp, &n));
+	MUST(!setsockopt(server, SOL_SOCKET, SO_REUSEADDR, &(int){1}, 4) && !connect(client, &tcp, n) && (served = accept(server, NULL, NULL)) > 0);
 	saved();
+	MUST(write(client, "tcp", 3) == 3), expect(served, "tcp");
 	struct stat st;
 	int size;
 	MUST(!getsockopt(in, IPPROTO_IP, IP_MTU_DISCOVER, &size, &(socklen_t){4}) && size == IP_PMTUDISC_DO);
