@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"mosix/internal/config"
@@ -65,6 +66,7 @@ func TestQueue(t *testing.T) {
 	for node, command := range map[string]string{"n2": "sleep 1000", "n3": "sleep 1001"} {
 		pid := u.await("pgrep -xf '"+command+"'", `^\d+$`)
 		u.run("mosixctl lock " + pid + " && mosixctl migrate " + pid + " " + node)
+		u.awaitCall(pid, syscall.SYS_CLOCK_NANOSLEEP)
 	}
 	_, err := u.c.AgentKill("n2")
 	check(t, err)
