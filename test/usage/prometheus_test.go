@@ -91,7 +91,7 @@ func TestPrometheus(t *testing.T) {
 	expect(`sum(mosix_blocked + mosix_stays + mosix_owner_present)`, `=3`)
 	u.on("n2").root().run("mosixctl owner gone; mosixctl unblock")
 	u.run("mosixctl migrate " + pid + " n2")
-	u.awaitCall(pid, syscall.SYS_PSELECT6)
+	u.root().await("cat /proc/"+pid+"/syscall", fmt.Sprintf(`^%d `, syscall.SYS_PSELECT6)) // n2 has connected, so it can be lost
 	guarded := u.on("n3").background(`nice perl -e '$SIG{USR1} = sub { kill 0, $$ }; 1 while 1'`)
 	u.on("n3").run("mosixctl migrate " + guarded + " n1; kill -USR1 " + guarded) // its kill forces a copy
 	expect(`sum(mosix_away)`, `=2`)

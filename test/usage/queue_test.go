@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"mosix/internal/config"
@@ -66,7 +65,8 @@ func TestQueue(t *testing.T) {
 	for node, command := range map[string]string{"n2": "sleep 1000", "n3": "sleep 1001"} {
 		pid := u.await("pgrep -xf '"+command+"'", `^\d+$`)
 		u.run("mosixctl lock " + pid + " && mosixctl migrate " + pid + " " + node)
-		u.awaitCall(pid, syscall.SYS_CLOCK_NANOSLEEP)
+		// Until its host has connected, even a process without a copy survives that host.
+		await(t, `n1/`+pid+`/\S+ home .*\{make `, func() string { return u.c.Recording().Last("") })
 	}
 	_, err := u.c.AgentKill("n2")
 	check(t, err)

@@ -120,13 +120,6 @@ func (l login) await(line, want string) string {
 	return await(l.t, want, func() string { out, _ := l.try(line); return out })
 }
 
-// awaitCall waits until the shadow pid makes call nr. Its host has then confirmed the move. Before that, even a
-// process without a copy survives its host.
-func (l login) awaitCall(pid string, nr int) {
-	l.t.Helper()
-	l.root().await("cat /proc/"+pid+"/syscall", fmt.Sprintf(`^%d `, nr))
-}
-
 func (l login) write(path, content string) {
 	l.t.Helper()
 	cmd := l.c.Command(l.node, l.as, "sh", "-c", `cat >"$0"`, path)
