@@ -72,7 +72,7 @@ func (n *Node) Checkpoint(asker control.Asker, req api.CheckpointRequest, conn n
 	defer v.end()
 	began := time.Now()
 	o := v.saveOptions()
-	o.Copies = req.Copies
+	o.Copies, o.Hold = req.Copies, req.Hold
 	o.Killing = func(job []id.Process) {
 		n.past.Saved(p, job, req.Saved)
 		if req.Saved.Node == "" {

@@ -133,6 +133,7 @@ func TestAbsurdManifests(t *testing.T) {
 		"kind":       func(m *Manifest) { m.Files[0].Kind = "inotify" },
 		"timerfd":    func(m *Manifest) { m.Files[0].Kind = TimerFD },
 		"copy":       func(m *Manifest) { m.Copies = []Copy{{Size: MaxCopy}} },
+		"folder":     func(m *Manifest) { m.Folder = &Folder{"/a", []Entry{{Name: "../b"}}} },
 		"ring":       func(m *Manifest) { m.Rings = []kern.Ring{{Done: 1 << 31}} },
 		"ring area":  func(m *Manifest) { m.Processes[0].RingAreas = []RingArea{{File: 99}} },
 		"sender":     func(m *Manifest) { m.Sockets = []Socket{{Peer: None, Datagrams: []Datagram{{From: 1}}}} },

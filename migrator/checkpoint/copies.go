@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"syscall"
+	"time"
 
 	"mosix/internal/image"
 	"mosix/internal/kern"
@@ -15,7 +16,11 @@ import (
 // MaxCopy is the size of the largest file that a checkpoint has. The job stands still while it is read.
 const MaxCopy = 1 << 30
 
-// Copy is the content of a file that the job writes.
+// MtimeTick is how long a job must stand still after a write. A restart trusts an unchanged mtime, so the next write
+// must get another one.
+const MtimeTick = 10 * time.Millisecond
+
+// Copy is the content of a file that the job writes, or that is in its Folder.
 type Copy struct {
 	Path  Text   `json:"path"`
 	Inode uint64 `json:"inode"`
@@ -71,7 +76,7 @@ func (j *Job) AddCopies(appended bool, take func(Frame) error) error {
 		return err
 	}
 	for _, path := range j.Rewritten(appended) {
-		if err := j.addCopy(path, take); err != nil {
+		if err := j.addCopy(path, func(inode uint64) bool { return j.uses(path, inode) }, take); err != nil {
 			return fmt.Errorf("copy %s: %w", path, err)
 		}
 	}
@@ -84,7 +89,7 @@ func (j *Job) uses(path Text, inode uint64) bool {
 }
 
 // addCopy reads only the job's own file. If root saves the job, its user must not get another one by changing the path.
-func (j *Job) addCopy(path Text, take func(Frame) error) error {
+func (j *Job) addCopy(path Text, isOwn func(inode uint64) bool, take func(Frame) error) error {
 	fd, err := kern.OpenDirectly(string(path), syscall.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOCTTY|syscall.O_CLOEXEC)
 	if err != nil {
 		return nil // the job may only write it; see Uncopied
@@ -93,7 +98,7 @@ func (j *Job) addCopy(path Text, take func(Frame) error) error {
 	file := os.NewFile(uintptr(fd), string(path))
 	defer file.Close()
 	var st syscall.Stat_t
-	if err := syscall.Fstat(fd, &st); err != nil || st.Size > MaxCopy || !j.uses(path, st.Ino) {
+	if err := syscall.Fstat(fd, &st); err != nil || st.Size > MaxCopy || !isOwn(st.Ino) {
 		return err
 	}
 	facts, err := kern.CachedOf(file)

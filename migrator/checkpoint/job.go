@@ -48,6 +48,7 @@ type Job struct {
 	Rings    []kern.Ring `json:"rings,omitempty"`
 	Terminal *Terminal   `json:"terminal,omitempty"` // nil unless the job was in the foreground
 	Copies   []Copy      `json:"copies,omitempty"`
+	Folder   *Folder     `json:"folder,omitempty"`
 	Crowded  []Text      `json:"crowded,omitempty"` // files that another process had open for writing too
 	Held     bool        `json:"held,omitempty"`    // in a stream: the agent keeps the job frozen until it gets a Done
 }

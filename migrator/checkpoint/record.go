@@ -33,6 +33,7 @@ type Record struct {
 	Stopped       int    `json:"stopped,omitempty"`         // the version at which the job was ended, if it has not run since
 	Crowded       []Text `json:"crowded,omitempty"`         // files to which others have appended since the version CrowdedAt
 	CrowdedAt     int    `json:"crowded_at,omitempty"`
+	Folder        Text   `json:"folder,omitempty"`  // each further checkpoint saves this directory too
 	Rehomed       bool   `json:"rehomed,omitempty"` // its checkpoint is removed when the job has succeeded
 }
 

@@ -76,6 +76,12 @@ func confinement(label string) string {
 	return label
 }
 
+// ObeysModes reports whether the modes of files restrict the thread.
+func (r Rights) ObeysModes() bool {
+	const dacOverride = 1
+	return r.Caps.Effective&(1<<dacOverride) == 0
+}
+
 // Surplus describes the rights beyond r that a child of a process with the rights own cannot give up.
 // The groups of another user are not compared: the numbers may be those of another machine.
 func (r *Rights) Surplus(own *Rights) (out []string) {

@@ -8,6 +8,7 @@ type CheckpointRequest struct {
 	Stop   bool       `json:"stop,omitempty"`
 	Saved  Saved      `json:"saved,omitzero"`   // with Stop: for the history of the job
 	Copies bool       `json:"copies,omitempty"` // the asker knows checkpoint.Job.Held
+	Hold   bool       `json:"hold,omitempty"`   // it wants that in any case
 }
 
 // RehomeRequest is the body of POST /v1/rehome. The connection then leads to a mosixctl of the asker on the node To.

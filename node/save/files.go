@@ -209,9 +209,7 @@ func (f *files) watches(h holder, state procfs.FDState) (out []checkpoint.Watch)
 func (f *files) finish() image.Refusals {
 	f.finishPipes()
 	f.finishSockets()
-	// A restart trusts an unchanged mtime, so the next write must get another one.
-	const tick = 10 * time.Millisecond
-	if wait := time.Until(time.Unix(0, f.changed).Add(tick)); f.frozen && wait <= tick {
+	if wait := time.Until(time.Unix(0, f.changed).Add(checkpoint.MtimeTick)); f.frozen && wait <= checkpoint.MtimeTick {
 		time.Sleep(wait)
 	}
 	return merged(f.refusals)

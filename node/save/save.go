@@ -44,6 +44,7 @@ type Options struct {
 	Client int // the PID of the asker's mosixctl; 0: it is on another node
 	// Copies says that the asker copies the files that the job rewrites, if the agent keeps the job frozen for that.
 	Copies bool
+	Hold   bool // it also copies other files
 
 	IsAway func(id.Process) bool
 	// Keep brings a process home, and keeps the balancer from it until release is called.
@@ -163,7 +164,7 @@ func (s *saver) run(stop bool) (err error) {
 	if err != nil {
 		return err
 	}
-	if job.Held = stop || s.Copies && len(job.Rewritten(false)) > 0; !job.Held {
+	if job.Held = stop || s.Hold || s.Copies && len(job.Rewritten(false)) > 0; !job.Held {
 		if err := s.release(); err != nil {
 			return err
 		}

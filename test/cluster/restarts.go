@@ -12,7 +12,7 @@ after=$1 crash=$2; shift 2
 setsid env --default-signal "$@" <$d/in >>$d/out 2>>$d/err & job=$!
 {
 	sleep $after
-	mosixctl checkpoint $([ $crash = 0 ] && echo --stop) $job $d/saved >$d/said 2>&1; saved=$?
+	mosixctl checkpoint $([ $crash = 0 ] && echo --stop) $CHECKPOINT_FLAGS $job $d/saved >$d/said 2>&1; saved=$?
 	tree() { kill -STOP $1; echo $1; for c in $(pgrep -P $1); do tree $c; done; }
 	[ $saved != 0 -o $crash = 0 ] || { sleep $crash; kill -9 $(tree $job); }
 	wait $job; status=$?
@@ -25,7 +25,7 @@ setsid env --default-signal "$@" <$d/in >>$d/out 2>>$d/err & job=$!
 cat $d/out; cat $d/err >&2; echo "restart: $how:" $(cat $d/said) >&2; rm -r $d; exit $status`
 
 // WithRestart returns a launcher that saves its command after some time, and restarts it. It uses --stop, or kills
-// the command a time crash later. The command's streams are files.
+// the command a time crash later. The command's streams are files. The variable CHECKPOINT_FLAGS may have further flags.
 func WithRestart(after, crash time.Duration) []string {
 	return []string{"bash", "-c", restartScript, "-", fmt.Sprint(after.Seconds()), fmt.Sprint(crash.Seconds())}
 }

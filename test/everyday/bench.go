@@ -31,6 +31,7 @@ type bench struct {
 	scale          float64
 	reuse, kill    bool
 	keep, logLevel string
+	saveFlags      string
 	random         *rand.Rand
 }
 

@@ -51,6 +51,7 @@ func measureAll() (rows []row, err error) {
 	picture := flag.String("picture", "", "SVG file for a chart of the table")
 	seed := flag.Uint64("seed", 1, "seed for -kill and -restart")
 	restart := flag.Bool("restart", false, "measure nothing, but save each job at random moments, and restart it")
+	flag.StringVar(&b.saveFlags, "save-flags", "", `flags of checkpoint for -restart, such as "--with ."`)
 	flag.IntVar(&b.runs, "runs", 3, "runs of each job in each setup")
 	flag.Float64Var(&b.scale, "scale", 1, "factor for the work of each job")
 	flag.BoolVar(&b.reuse, "reuse", false, "compare with the last run without mosix in the directory of -keep")

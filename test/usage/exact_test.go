@@ -105,6 +105,37 @@ func TestFilesOfCheckpoints(t *testing.T) {
 		u.kill(pid)
 		u.expect("touch end; mosixctl restart saved", 0, `not put back: \S*/log\. `)
 	})
+	// The job makes, appends to, renames and removes files that it had not open at the checkpoint.
+	const steps = `sh -ec 'gate() { : >../$1; until [ -e ../$2 ]; do sleep 0.05; done; }; cd job
+		mkdir old; echo 1 >old/a; echo 1 >log; echo 1 >state; ln -s old last; gate ready go
+		mkdir new; ln old/a new/b; gzip -n <last/a >new/a.gz; rm -r old; ln -sfn new last; echo 2 >>log; ln log twin; sed -i s/1/11/ state
+		gate counted end; echo $(ls; zcat last/a.gz; cat log state)'`
+	const result = `last log new state twin 1 1 2 11$`
+	crashedWith := func(u login) {
+		pid := u.begin("mkdir job; " + steps)
+		u.run("mosixctl checkpoint --with job " + pid + " job/.saved; mosixctl checkpoint " + pid + " job/.saved; touch go")
+		u.await("ls", "counted")
+		u.expect("mosixctl restart job/.saved", 125, `still runs`)
+		u.await("kill -STOP "+pid+"; pgrep -P "+pid+" -r R,S,D || echo none", "none") // an orphan hides the time of the end
+		u.kill(pid)
+		u.await("touch end; pgrep -f '^mosix-watcher' || echo gone", "gone")
+	}
+	scene("with-its-directory", func(u login) {
+		crashedWith(u)
+		u.expect("mosixctl restart job/.saved; cat job/.saved/tail-*-twin out", 0, `(?s)Removed \S*/new/a.gz.*\n1\n2\n`+result)
+	})
+	scene("with-a-later-file", func(u login) {
+		crashedWith(u)
+		u.expect("echo mine >job/notes; touch -d '1 minute' job/notes; mosixctl restart job/.saved", 125, `/notes is younger .* did not run at that time`)
+		u.expect("test ! -e job/old -a -e job/new; mosixctl restart --force job/.saved 2>&-; cat job/.saved/tail-*-notes out", 0, `^mine\n`+result)
+	})
+	scene("with-after-stop", func(u login) {
+		pid := u.begin("mkdir job; " + steps)
+		u.root().expect("mosixctl checkpoint --stop --with job "+pid+" roots", 3, `fewer rights`)
+		u.expect("truncate -s 2G job/.large; mosixctl checkpoint --stop --with job "+pid+" saved", 3, `more than 10000 entries or 1 GiB`)
+		u.run(": >job/.large; mosixctl checkpoint --stop --with job " + pid + " saved; echo mine | tee job/.large job/.notes; touch go end")
+		u.expect("mosixctl restart saved; cat job/.large job/.notes out", 0, notices+`mine\nmine\n`+result)
+	})
 	scene("orphan", func(u login) {
 		pid := u.begin(`sh -c 'gate() { : >$1; until [ -e $2 ]; do sleep 0.05; done; }; gate ready go; (gate born end; echo step); echo done'`)
 		u.run("mosixctl checkpoint " + pid + " saved; touch go")

@@ -85,6 +85,8 @@ func (q queueOptions) check(w wish, s savingOptions, args []string) error {
 		return errors.New("to resume, name the log of the earlier run with --joblog")
 	case s.dir != "" && q.joblog == "":
 		return errors.New("a queue with --checkpoint needs --joblog, because only --resume continues its jobs")
+	case s.with != "":
+		return errors.New("a queue lacks --with, because the restart of one job would take back the files of the others")
 	case q.list != "" && len(args)+len(q.files) > 0:
 		return errors.New("--file has whole commands; for the arguments of one command, use -a")
 	case q.flags.Changed("replace") && q.form.Replace == "", strings.ContainsAny(q.form.Replace, "' \t\n"):

@@ -27,6 +27,7 @@ type savingOptions struct {
 	period time.Duration
 	dir    string
 	keep   int
+	with   jobs.Folder
 	inputs string
 }
 
@@ -34,6 +35,7 @@ func (s *savingOptions) addFlags(c *cobra.Command) {
 	c.Flags().DurationVar(&s.period, "checkpoint", 0, "save the command after each `TIME`, such as 10m, and before a shutdown")
 	c.Flags().StringVar(&s.dir, "dir", "", "the `DIR` for --checkpoint")
 	c.Flags().IntVar(&s.keep, "keep", 0, "keep the last `N` checkpoints (default 1)")
+	s.with.AddFlag(c)
 	c.Flags().StringVar(&s.inputs, "job-inputs", "", "the digest of the inputs of a job (used by the queue)")
 	c.Flags().Lookup("job-inputs").Hidden = true
 }
@@ -41,7 +43,7 @@ func (s *savingOptions) addFlags(c *cobra.Command) {
 func (s savingOptions) check(c *cobra.Command) error {
 	const shortest = 100 * time.Millisecond
 	switch changed := c.Flags().Changed; {
-	case !changed("checkpoint") && !changed("dir") && !changed("keep"):
+	case !changed("checkpoint") && !changed("dir") && !changed("keep") && !changed("with"):
 	case !changed("checkpoint") || s.dir == "":
 		return errors.New("to save the command, give both --checkpoint TIME and --dir DIR")
 	case s.period < shortest:
@@ -78,7 +80,7 @@ func (a *app) runSaved(ctx context.Context, s savingOptions, w wish, args []stri
 			flags = append(flags, name+value)
 		}
 	}
-	return a.jobs().Run(ctx, jobs.Run{Period: s.period, Dir: s.dir, Keep: s.keep, Args: args, Inputs: s.inputs, Start: append(a.again(flags...), args...)})
+	return a.jobs().Run(ctx, jobs.Run{Period: s.period, Dir: s.dir, Keep: s.keep, With: s.with, Args: args, Inputs: s.inputs, Start: append(a.again(flags...), args...)})
 }
 
 // bequeath gives this process the offer and the condition of its job. A job that continues from a

@@ -26,7 +26,7 @@ func (f *files) closedOutputs() (paths []string) {
 	seen, saved := map[string]bool{}, time.UnixMilli(f.r.SavedUnixMS)
 	for _, p := range f.r.Processes {
 		path := f.path(p.Directory)
-		if p.Zombie != nil || seen[path] {
+		if p.Zombie != nil || seen[path] || f.r.Folder.Has(p.Directory) {
 			continue
 		}
 		seen[path] = true

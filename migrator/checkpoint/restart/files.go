@@ -46,9 +46,11 @@ type files struct {
 	all      []int
 	unopened []*checkpoint.File // a rehearsal could not open them without a chmod
 
-	rewinds []rewind
-	crowded []checkpoint.Text // outputs that keep the bytes of other programs
-	undo    []func() error    // for a job that does not start
+	rewinds  []rewind
+	removals []string // these two are for the Folder
+	renewals []func() error
+	crowded  []checkpoint.Text // outputs that keep the bytes of other programs
+	undo     []func() error    // for a job that does not start
 }
 
 func newFiles(r *checkpoint.Reader, o Options) (*files, error) {
@@ -71,7 +73,7 @@ func (f *files) own(fd int, err error) (int, error) {
 
 func (f *files) close() {
 	closeAll(&f.all)
-	for _, undo := range f.undo {
+	for _, undo := range slices.Backward(f.undo) {
 		_ = undo() // the next restart accepts a file that stays
 	}
 }
@@ -121,6 +123,9 @@ func pathOf(fd int) string { return fmt.Sprintf("/proc/self/fd/%d", fd) }
 
 // open opens all files. It lists those that are missing or have changed in f.refusals.
 func (f *files) open() error {
+	if err := f.planFolder(); err != nil || len(f.refusals) > 0 {
+		return err
+	}
 	f.dirs = make([]os.FileInfo, len(f.r.Processes))
 	for i, p := range f.r.Processes {
 		if dir := f.path(p.Directory); p.Zombie == nil {

@@ -36,7 +36,7 @@ func newOpener(g *grant) opener {
 		for thread := range p.TIDs() {
 			r := g.of(p, thread)
 			same := func(u user) bool { return u.uid == r.UID.FS && u.gid == r.GID.FS && slices.Equal(u.groups, r.Groups) }
-			if g.isRoot() && r.Caps.Effective&(1<<capDACOverride) == 0 && !slices.ContainsFunc(o.lesser, same) {
+			if g.isRoot() && r.ObeysModes() && !slices.ContainsFunc(o.lesser, same) {
 				o.lesser = append(o.lesser, user{r.UID.FS, r.GID.FS, r.Groups})
 			}
 		}

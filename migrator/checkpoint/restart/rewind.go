@@ -27,6 +27,8 @@ type rewind struct {
 	from int64            // the first byte that changes
 	size int64            // afterwards
 	copy *checkpoint.Copy // nil if the file is only cut
+
+	removed bool // renewFolder removes it; its content may have another name
 }
 
 // isSame reports whether fd is the file that had this inode and time of birth.
@@ -74,7 +76,10 @@ func (f *files) planCut(x *checkpoint.File, fd int, st *syscall.Stat_t) {
 
 // openCopy compares a file with its copy. It makes the file again if that is missing.
 func (f *files) openCopy(c *checkpoint.Copy) error {
-	path := f.path(c.Path)
+	path, written := f.path(c.Path), slices.Contains(f.r.Rewritten(true), c.Path)
+	if !written && f.isSettled(c) {
+		return nil
+	}
 	f.refuseInUse(c.Path)
 	fd, err := f.own(f.openOutput(path, syscall.O_RDWR, c.Inode, &c.Owner))
 	missing := errors.Is(err, fs.ErrNotExist)
@@ -94,15 +99,21 @@ func (f *files) openCopy(c *checkpoint.Copy) error {
 	if err != nil {
 		return err
 	}
-	same, r := isSame(fd, c.Inode, c.Born), rewind{path, fd, from, c.Size, c}
+	same, r := isSame(fd, c.Inode, c.Born), rewind{path: path, fd: fd, from: from, size: c.Size, copy: c}
 	replacedByJob := st.Mtim.Nano() >= f.r.SavedUnixMS*1e6 && time.Unix(st.Mtim.Unix()).Before(f.ended)
-	switch f.checkDatabase(c, head, same); {
+	rewritten := slices.Contains(f.r.Rewritten(false), c.Path)
+	switch f.checkDatabase(c, head, same || !written); {
 	case missing:
 		return f.apply(r)
 	case from == c.Size && st.Size == c.Size:
+		if !written { // for its mtime
+			f.plan(r, "")
+		}
 	case from == st.Size && f.Rehomed: // an earlier copy, which only lacks its end
 		f.plan(r, "")
-	case from == c.Size && !slices.Contains(f.r.Rewritten(false), c.Path): // see planCut
+	case from == c.Size && written && !rewritten: // see planCut
+	case f.r.Folder.Has(c.Path):
+		f.plan(r, f.stranger(c.Path, fd, &st, true))
 	case same, replacedByJob, from == min(c.Size, st.Size):
 		f.plan(r, f.stranger(c.Path, fd, &st, same))
 	default:
@@ -182,8 +193,8 @@ func (f *files) rewindAll(dir *checkpoint.Dir) (cuts []Cut, err error) {
 		if err != nil {
 			return nil, err
 		}
-		c := Cut{Path: r.path, Bytes: st.Size - r.from, Offset: r.from, Replaced: r.from < r.size}
-		if c.Bytes > 0 {
+		c := Cut{Path: r.path, Bytes: st.Size - r.from, Offset: r.from, Replaced: r.from < r.size, Removed: r.removed}
+		if c.Bytes > 0 || c.Removed {
 			c.Tail, err = dir.KeepTail(file, r.path, r.from)
 			cuts = append(cuts, c)
 		}
@@ -192,9 +203,11 @@ func (f *files) rewindAll(dir *checkpoint.Dir) (cuts []Cut, err error) {
 		}
 	}
 	for _, r := range f.rewinds {
-		err = cmp.Or(err, f.apply(r))
+		if !r.removed {
+			err = cmp.Or(err, f.apply(r))
+		}
 	}
-	return cuts, err
+	return cuts, cmp.Or(err, f.renewFolder())
 }
 
 func (f *files) apply(r rewind) error {

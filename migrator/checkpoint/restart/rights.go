@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	capDACOverride, capSetPCap, capSysAdmin, capSysTime = 1, 8, 21, 25
+	capSetPCap, capSysAdmin, capSysTime = 8, 21, 25
 
 	keepCaps    = 1 << 4     // SECBIT_KEEP_CAPS
 	secureLocks = 0xaaaaaaaa // each of these securebits locks the one below it

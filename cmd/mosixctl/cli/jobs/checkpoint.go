@@ -47,11 +47,29 @@ func describe(version int, m *checkpoint.Manifest) Version {
 	return v
 }
 
+// Folder is the value of --with: the real path of a directory.
+type Folder string
+
+// AddFlag adds --with to c.
+func (f *Folder) AddFlag(c *cobra.Command) {
+	c.Flags().Func("with", "also save the files below `DIR`, which only the job may write (default: as last time)", func(path string) (err error) {
+		if path == "" || *f != "" {
+			return errors.New("want one directory")
+		}
+		if path, err = filepath.Abs(path); err == nil {
+			path, err = filepath.EvalSymlinks(path + "/")
+		}
+		*f = Folder(path)
+		return err
+	})
+}
+
 // saving says how a job is saved.
 type saving struct {
 	stop    bool
-	keep    int  // 0: as many as before
-	claimed bool // the caller has the claim of the directory
+	keep    int    // 0: as many as before
+	with    Folder // empty: as before
+	claimed bool   // the caller has the claim of the directory
 	// sound returns an error if the frozen job may be ending. The version before then stays too. It may be nil.
 	sound func() error
 }
@@ -70,6 +88,9 @@ the new one is complete.
 Open files that the job rewrites are saved with it, up to 1 GiB each. A restart opens the other ones
 again. If the job has something that cannot be opened again, such as a connection, it is not touched,
 and the command lists all reasons. --stop rehearses the restart before it ends the job.
+
+Files that the job has closed, or makes later, stay as a crash leaves them. If the job has a directory
+of its own, name that with --with: a restart then puts all of it back.
 
 ` + processHelp + `
 
@@ -103,6 +124,7 @@ says otherwise.`,
 	})
 	c.Flags().BoolVar(&s.stop, "stop", false, "kill the job at the moment that the checkpoint has")
 	c.Flags().IntVar(&s.keep, "keep", 0, "keep the last `N` checkpoints (default: as many as last time, at first 1)")
+	s.with.AddFlag(c)
 	return c
 }
 
@@ -137,8 +159,10 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 			return v, fmt.Errorf("%s has the checkpoint of another job, process %d; name that process, or another directory", path, old.Processes[0].PID)
 		}
 	}
+	record, _ := dir.Record() // the claim has read it
+	s.with = cmp.Or(s.with, Folder(record.Folder))
 	abs, _ := filepath.Abs(path) // without a working directory, the history lacks the path
-	conn, err := a.Client().Checkpoint(ctx, api.CheckpointRequest{PID: pid, Stop: s.stop, Copies: true, Saved: api.Saved{Dir: abs}})
+	conn, err := a.Client().Checkpoint(ctx, api.CheckpointRequest{PID: pid, Stop: s.stop, Copies: true, Hold: s.with != "", Saved: api.Saved{Dir: abs}})
 	if err != nil {
 		return v, err
 	}
@@ -152,6 +176,11 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 		return v, err
 	} else if err != nil {
 		return v, fmt.Errorf("process %d is not saved, and runs on: %w", pid, cmp.Or(context.Cause(ctx), err))
+	}
+	if s.with != Folder(record.Folder) {
+		if err := dir.Change(func(r *checkpoint.Record) { r.Folder = checkpoint.Text(s.with) }); err != nil {
+			return v, err
+		}
 	}
 	if w.Earlier == nil && !restart.MayShiftClocks(localAgent{ctx, a.Client()}) {
 		a.notice("After a reboot, this job needs namespaces, which this mosixctl cannot get; see mosixctl restart --help.")
@@ -171,6 +200,9 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 func (s saving) complete(j *checkpoint.Job, agent *checkpoint.Stream, w *checkpoint.Writer) error {
 	began := time.Now()
 	err := j.AddCopies(false, w.Take)
+	if err == nil && s.with != "" {
+		err = j.AddFolder(string(s.with), w.Take)
+	}
 	if err == nil && j.Held && !s.stop {
 		err = agent.Done(true)
 		j.FrozenMS = max(j.FrozenMS+time.Since(began).Seconds()*1000, float64(time.Now().UnixMilli()-j.SavedUnixMS))

@@ -42,8 +42,9 @@ that only root can give up, such as a new group, the job is refused.
 
 Files are opened again by path and position. What the job has written to them since the checkpoint is
 taken back, and kept in DIR. If another program may have changed an open file, the job is refused.
-Files that were closed at the checkpoint stay as they are. If a library has changed, the job uses the
-saved one. A job that has finished, or that still runs on another node that shares DIR, is refused.
+Other files stay as they are, except in the directory of checkpoint --with. If a library has changed,
+the job uses the saved one. A job that has finished, or that still runs on another node that shares DIR,
+is refused.
 
 The job keeps its PIDs, and its clocks neither go back nor leap. It gets namespaces of its own if the
 PIDs are taken, or if this machine has another uptime than the job has seen. That needs a running agent
@@ -99,7 +100,9 @@ func parseMaps(words []string) (maps []restart.PathMap, err error) {
 }
 
 func tellCut(c restart.Cut) string {
-	if c.Replaced {
+	if c.Removed {
+		return fmt.Sprintf("Removed %s, which is younger than the checkpoint; it is kept as %s.", c.Path, c.Tail)
+	} else if c.Replaced {
 		return fmt.Sprintf("Put the saved %s back; its later content from byte %d on is kept in %s.", c.Path, c.Offset, c.Tail)
 	}
 	return fmt.Sprintf("Cut %s from %s; they are kept in %s.", console.Count(int(c.Bytes), "byte"), c.Path, c.Tail)
@@ -112,7 +115,7 @@ func tellLater(job *restart.Job, line func(format string, args ...any)) {
 		names += fmt.Sprintf(" and %d more", len(job.Later)-shown)
 	}
 	if names != "" {
-		line("Written after the checkpoint, and not put back: %s. The job may repeat such writes, so check its result.", names)
+		line("Written after the checkpoint, and not put back: %s. The job may repeat such writes, so check its result; see --with in mosixctl checkpoint --help.", names)
 	}
 }
 

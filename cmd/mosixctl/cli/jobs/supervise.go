@@ -27,6 +27,7 @@ type Run struct {
 	Period time.Duration
 	Dir    string
 	Keep   int
+	With   Folder
 	Args   []string // the user's command
 	Inputs string   // see checkpoint.Record
 	Start  []string // the command line that begins it
@@ -107,7 +108,7 @@ func begin(dir *checkpoint.Dir, record checkpoint.Record, args []string) (*runni
 // supervise lets start start a job, and returns its exit status as an error. If r.Dir is a directory
 // of mosixctl run, it saves the job periodically, before a shutdown, and at SIGTERM.
 func (a App) supervise(ctx context.Context, r Run, start func(*checkpoint.Dir, checkpoint.Record) (*running, error)) error {
-	s := &supervisor{App: a, path: r.Dir, keep: r.Keep, period: r.Period, signals: make(chan os.Signal, 8), halts: make(chan halt), resumed: make(chan struct{}, 1)}
+	s := &supervisor{App: a, path: r.Dir, keep: r.Keep, with: r.With, period: r.Period, signals: make(chan os.Signal, 8), halts: make(chan halt), resumed: make(chan struct{}, 1)}
 	defer s.unclaim()
 	defer signal.Stop(s.signals)
 	if err := s.start(ctx, start); err != nil {
@@ -131,6 +132,7 @@ type supervisor struct {
 	App
 	path    string
 	keep    int
+	with    Folder
 	period  time.Duration // 0: the job is not saved
 	signals chan os.Signal
 	halts   chan halt
@@ -339,7 +341,7 @@ func (s *supervisor) terminate(ctx context.Context) (saved bool) {
 }
 
 func (s *supervisor) saveJob(ctx context.Context, how saving) error {
-	how.keep, how.claimed = s.keep, true
+	how.keep, how.with, how.claimed = s.keep, s.with, true
 	_, err := s.save(ctx, id.HomePID(s.job.pid), s.path, how)
 	return err
 }

@@ -1,0 +1,109 @@
+package restart
+
+import (
+	"cmp"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"mosix/migrator/checkpoint"
+)
+
+// This file puts the names in a checkpoint.Folder back. openCopy does so for the content of its files.
+
+// planFolder makes the missing directories, and notes the other changes.
+func (f *files) planFolder() error {
+	if f.r.Folder == nil || f.rehearsal || f.stopped() {
+		return nil
+	}
+	dir := f.path(f.r.Folder.Path)
+	if f.refuseInUse(f.r.Folder.Path); len(f.lesser) > 0 {
+		f.refuse(fileChanged, "Root does not put %s back for processes with fewer rights; give the checkpoint to its user.", dir)
+	}
+	if len(f.refusals) > 0 {
+		return nil
+	}
+	missing := map[checkpoint.Text]checkpoint.Entry{}
+	for _, e := range f.r.Folder.Entries {
+		missing[e.Name] = e
+	}
+	err := checkpoint.Walk(dir, func(now checkpoint.Entry, st fs.FileInfo) error {
+		path := filepath.Join(dir, string(now.Name))
+		switch saved, ok := missing[now.Name]; {
+		case ok && saved.Mode.Type() != now.Mode.Type():
+			f.refuse(fileChanged, "%s is another kind of file than at the checkpoint; move it away.", path)
+		case ok && saved.Link == now.Link:
+			delete(missing, now.Name)
+		case !isStream(st):
+			return f.planRemoval(path, st)
+		}
+		return nil
+	})
+	if err != nil || len(f.refusals) > 0 {
+		return err
+	}
+	for _, e := range f.r.Folder.Entries {
+		path := filepath.Join(dir, string(e.Name))
+		switch _, gone := missing[e.Name]; {
+		case gone && e.Mode.IsDir():
+			if err := os.Mkdir(path, 0o700); err != nil {
+				return err
+			}
+			f.undo = append(f.undo, func() error { return syscall.Rmdir(path) })
+			f.renewals = append(f.renewals, func() error { return os.Chmod(path, e.Mode) })
+		case gone && e.Link != "":
+			f.renewals = append(f.renewals, func() error { return os.Symlink(string(e.Link), path) })
+		}
+	}
+	return nil
+}
+
+// isStream reports whether the user has given the file to this restart.
+func isStream(file fs.FileInfo) bool {
+	return slices.ContainsFunc([]*os.File{os.Stdin, os.Stdout, os.Stderr}, func(s *os.File) bool {
+		st, _ := s.Stat() // nil is no file
+		return os.SameFile(st, file)
+	})
+}
+
+// planRemoval notes a name that is younger than the checkpoint.
+func (f *files) planRemoval(path string, st fs.FileInfo) error {
+	flags := oPath
+	if st.Mode().IsRegular() {
+		flags = syscall.O_RDONLY
+	}
+	fd, err := f.own(f.openPath(path, flags|syscall.O_NOFOLLOW, 0))
+	if err != nil {
+		return &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	stranger := f.stranger("", fd, st.Sys().(*syscall.Stat_t), true)
+	if stranger != "" && !f.Force {
+		f.refuse(fileInUse, "%s is younger than the checkpoint, and %s; move it away, or let mosixctl restart --force do so.", path, stranger)
+	}
+	if f.removals = append(f.removals, path); st.Mode().IsRegular() {
+		f.rewinds = append(f.rewinds, rewind{path: path, fd: fd, removed: true})
+	}
+	return nil
+}
+
+// renewFolder makes the changes of planFolder, the deepest names first.
+func (f *files) renewFolder() (err error) {
+	for _, path := range slices.Backward(f.removals) {
+		err = cmp.Or(err, os.Remove(path))
+	}
+	for _, renew := range slices.Backward(f.renewals) {
+		err = cmp.Or(err, renew())
+	}
+	return err
+}
+
+// isSettled reports whether a file that the job did not write at the checkpoint needs no comparison with its copy.
+func (f *files) isSettled(c *checkpoint.Copy) bool {
+	if f.stopped() && !slices.ContainsFunc(f.r.Files, func(x checkpoint.File) bool { return x.Path == c.Path }) {
+		return true
+	}
+	st, err := os.Lstat(f.path(c.Path))
+	return err == nil && (isStream(st) || st.Sys().(*syscall.Stat_t).Ino == c.Inode && st.Size() == c.Size && st.ModTime().UnixNano() == c.Mtime)
+}
