@@ -190,13 +190,21 @@ func (f *files) makeObjects(indices []int, inPlace bool) error {
 			continue
 		}
 		targets = append(targets, checkpoint.Target{Runs: o.Pages, Put: func(at mem.Addr, b []byte) error {
-			if allZero(b) { // a hole
-				return nil
-			}
-			return writeAt(fd, b[:min(int64(len(b)), o.Size-int64(at))], int64(at))
+			return writeSparse(fd, b[:min(int64(len(b)), o.Size-int64(at))], int64(at))
 		}})
 	}
 	return f.r.Load(targets...)
+}
+
+// writeSparse leaves a hole for each page of zeros.
+func writeSparse(fd int, b []byte, at int64) (err error) {
+	from := 0
+	for i := 0; i < len(b); i += mem.PageSize {
+		if end := min(i+mem.PageSize, len(b)); allZero(b[i:end]) {
+			err, from = cmp.Or(err, writeAt(fd, b[from:i], at+int64(from))), end
+		}
+	}
+	return cmp.Or(err, writeAt(fd, b[from:], at+int64(from)))
 }
 
 // newObject returns an empty file for object i. With inPlace, an open file stays on its file system if that is possible.
