@@ -66,7 +66,7 @@ type Process struct {
 	Group   int        `json:"group"`             // index of the leader of its process group; None: the group is not the job's
 	Session bool       `json:"session,omitempty"` // it leads a session
 	Origin  Instance   `json:"origin"`
-	Zombie  *int       `json:"zombie,omitempty"` // its wait status, if it has ended; the fields below are then empty
+	Zombie  *int       `json:"zombie,omitempty"` // its wait status, if it has ended; of the fields below, it has only Reaped
 
 	Image       Image       `json:"image,omitzero"`
 	VDSO        VDSO        `json:"vdso,omitzero"`
@@ -83,7 +83,7 @@ type Process struct {
 	Subreaper   bool        `json:"subreaper,omitempty"`
 	Alarm       [4]uint64   `json:"alarm"` // ITIMER_REAL, as struct itimerval
 	Timers      []Timer     `json:"timers,omitempty"`
-	Reaped      image.Usage `json:"reaped"` // the CPU time of the children for which it has waited
+	Reaped      image.Usage `json:"reaped"` // the CPU time of the children for which it has waited; of a zombie, also its own
 	FDs         []FD        `json:"fds,omitempty"`
 	RingAreas   []RingArea  `json:"ring_areas,omitempty"` // the image lacks them
 	StopSignal  int         `json:"stop_signal,omitempty"`

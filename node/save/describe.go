@@ -126,6 +126,13 @@ func (s *saver) complete(job *checkpoint.Job, order []int, images []image.Proces
 		inner.Renumber(procfs.NumbersOf(m.P.PID).Inner)
 		p.VDSO, p.Image = checkpoint.VDSO(v), checkpoint.Image{Process: &inner.Members[0]}
 	}
+	for i := range job.Processes {
+		if p := &job.Processes[i]; p.Zombie != nil {
+			if err := s.memberOf(order[p.Parent]).askAboutZombie(p); err != nil {
+				return err
+			}
+		}
+	}
 	for _, o := range job.Objects[opened:] {
 		if err := s.sendUnmapped(o, images); err != nil {
 			return err
@@ -238,9 +245,7 @@ func (m *member) ask(p *checkpoint.Process, img *image.Process) error {
 	used := func(t *tracer.Thread, who uint64, sum *image.Usage) error {
 		var r syscall.Rusage
 		err := query(t, &r, abi.SysGetrusage, who)
-		const rounding = 2 * uint64(time.Microsecond) // the clock of CPU time is finer, and must not go back
-		user, sys := uint64(r.Utime.Nano()), uint64(r.Stime.Nano())
-		*sum = sum.Plus(image.Usage{Run: user + sys + rounding, User: user, Sys: sys, MinFlt: uint64(r.Minflt), MajFlt: uint64(r.Majflt), MaxRSS: uint64(r.Maxrss)})
+		*sum = sum.Plus(usageOf(&r))
 		return err
 	}
 	l := m.P.Leader()
@@ -253,9 +258,29 @@ func (m *member) ask(p *checkpoint.Process, img *image.Process) error {
 	return err
 }
 
+func usageOf(r *syscall.Rusage) image.Usage {
+	const rounding = 2 * uint64(time.Microsecond) // the clock of CPU time is finer, and must not go back
+	user, sys := uint64(r.Utime.Nano()), uint64(r.Stime.Nano())
+	return image.Usage{Run: user + sys + rounding, User: user, Sys: sys, MinFlt: uint64(r.Minflt), MajFlt: uint64(r.Majflt), MaxRSS: uint64(r.Maxrss)}
+}
+
+// byPID is P_PID of waitid.
+const byPID = 1
+
+// askAboutZombie fills in Reaped for a child of m.
+func (m *member) askAboutZombie(child *checkpoint.Process) error {
+	var r syscall.Rusage
+	g := m.P.Region
+	clear(g.Scratch()[:binary.Size(r)])
+	_, err := m.P.Leader().MustCall("waitid", syscall.SYS_WAITID, byPID, uint64(child.PID), 0, syscall.WEXITED|syscall.WNOHANG|syscall.WNOWAIT, uint64(g.Addr(stub.ScratchOff)))
+	_, err2 := binary.Decode(g.Scratch(), binary.LittleEndian, &r)
+	elsewhere, _ := thaw.ChildrenOf(m.P.PID) // empty without a page of counts
+	child.Reaped = usageOf(&r).Plus(elsewhere.Each[int(child.PID)])
+	return cmp.Or(err, err2)
+}
+
 // askAboutStop fills in StopSeen for a child of m.
 func (m *member) askAboutStop(child *checkpoint.Process) error {
-	const byPID = 1
 	g := m.P.Region
 	_, err := m.P.Leader().MustCall("waitid", syscall.SYS_WAITID, byPID, uint64(child.PID), uint64(g.Addr(stub.ScratchOff)), syscall.WSTOPPED|syscall.WNOHANG|syscall.WNOWAIT, 0)
 	child.StopSeen = binary.LittleEndian.Uint32(g.Scratch()) == 0 // si_signo

@@ -21,8 +21,8 @@ import (
 // Nor does it promise a cached page, a buffer that stays full, or no extra event.
 var byThePause = regexp.MustCompile(`it took \d+ ms|ms slept|getppid\(\)|thread_numbers.*told\[2\]|others_see_the_process|mincore|send_to_a_full_socket|epoll_by_edge`)
 
-// knownAfterRestart matches the open faults in docs/checkpoints.md.
-var knownAfterRestart = regexp.MustCompile(`wait4_rusage_of_the_child|stat_counts_processor_time|(prlimit\(|kill\(|PRIO_PROCESS, )1,`)
+// knownAfterRestart matches the open faults in docs/checkpoints.md, and the differences of a PID namespace.
+var knownAfterRestart = regexp.MustCompile(`no_new_privs_of_the_process_itself|stat_counts_processor_time|(prlimit\(|kill\(|PRIO_PROCESS, )1,`)
 
 // TestRestarts saves each case with --stop at a random moment, and restarts it. A refused one must pass too.
 func TestRestarts(t *testing.T) {

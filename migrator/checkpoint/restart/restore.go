@@ -83,8 +83,12 @@ func (t *tree) eachLiving(do func(*thaw.Successor, *checkpoint.Process) error) e
 func (t *tree) childrenOf(p *checkpoint.Process) thaw.Children {
 	c := thaw.Children{Gone: p.Reaped, Each: map[int]image.Usage{}}
 	for _, x := range t.job.Processes[1:] {
-		if x.Parent != checkpoint.None && &t.job.Processes[x.Parent] == p && x.Zombie == nil {
+		switch {
+		case x.Parent == checkpoint.None || &t.job.Processes[x.Parent] != p:
+		case x.Zombie == nil:
 			c.Each[int(x.PID)] = x.Image.Away.Plus(x.Reaped)
+		case x.Reaped.Run > 0: // format 1 lacks it
+			c.Each[int(x.PID)] = x.Reaped
 		}
 	}
 	return c

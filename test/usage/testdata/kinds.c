@@ -237,6 +237,15 @@ static void corked(void) {
 	MUST(write(fd, "two", 3) == 3), expect(fd, "onetwo");
 }
 
+// wait4 gives the CPU time that a zombie has used before the checkpoint.
+static void zombie(void) {
+	struct rusage u;
+	pid_t child = fork();
+	while (!child) if (clock() > 200000) _exit(0);
+	MUST(!syscall(SYS_waitid, P_PID, child, NULL, WEXITED | WNOWAIT, NULL)), saved();
+	MUST(wait4(child, NULL, 0, &u) == child && (u.ru_utime.tv_sec || u.ru_stime.tv_sec || u.ru_utime.tv_usec + u.ru_stime.tv_usec > 190000));
+}
+
 static void packets(void) { MUST(!pipe2((int[2]){0}, O_DIRECT)), saved(); }
 
 // Only the rehearsal notices that a restart could not enter this directory.
@@ -258,5 +267,6 @@ int main(int argc, char **argv) {
 #define KIND(name) if (!strcmp(argv[1], #name)) return name(), puts("whole") < 0;
 	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks) KIND(settings)
 	KIND(stops) KIND(siblings) KIND(attribute) KIND(semaphore) KIND(table) KIND(corked) KIND(packets) KIND(locked)
+	KIND(zombie)
 	return 2;
 }
