@@ -162,9 +162,10 @@ type Countdown struct {
 }
 
 // IsDate reports whether the timer waits for a time of day. Left then counts from 1970.
-func (c *Countdown) IsDate() bool {
-	return c.Clock == kern.ClockRealtime && c.Flags&1 != 0 && c.Left > 0
-}
+func (c *Countdown) IsDate() bool { return c.Clock == kern.ClockRealtime && c.IsAbsolute() }
+
+// IsAbsolute reports whether the timer waits for a value of its clock.
+func (c *Countdown) IsAbsolute() bool { return c.Flags&1 != 0 && c.Left > 0 }
 
 // Lock is a lock on a file. Its Kind is FLOCK, POSIX or OFDLCK, and a Length of 0 means all the rest.
 type Lock struct {

@@ -7,6 +7,7 @@ import (
 
 	"mosix/internal/feature"
 	"mosix/lab"
+	"mosix/migrator/checkpoint"
 	"mosix/node/api"
 )
 
@@ -34,6 +35,11 @@ func TestKindsContinue(t *testing.T) {
 			u.await("cat out", `^whole$`)
 		})
 	}
+	scene("deadline", func(u login) {
+		u.run("mosixctl checkpoint --stop " + u.begin("kinds deadline") + " saved; touch go")
+		u.forge(func(m *checkpoint.Manifest) { m.Monotonic, m.SavedUnixMS = m.Monotonic-30e9, m.SavedUnixMS-30e3 })
+		u.expect("mosixctl restart saved || :; cat out", 0, notices+`whole$`)
+	})
 	// A time namespace plays a machine with another uptime.
 	const older = "unshare --time --fork --monotonic 900000 --boottime 950000 setpriv --reuid user1 --regid user1 --init-groups "
 	scene("longer-uptime", func(u login) {

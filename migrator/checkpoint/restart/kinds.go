@@ -84,14 +84,16 @@ func (f *files) fileOf(p *checkpoint.Process, n int) *checkpoint.File {
 }
 
 // armTimerFDs must follow the start of the job's clocks, or a timer would expire early.
-func (f *files) armTimerFDs() (err error) {
-	for i, x := range f.r.Files {
+func (t *tree) armTimerFDs() (err error) {
+	for i, x := range t.job.Files {
 		if x.Kind == checkpoint.TimerFD {
-			t := f.r.TimerFDs[x.Ref]
-			if !t.IsDate() {
-				t.Flags = 0
+			c := t.job.TimerFDs[x.Ref]
+			if saved, ok := map[int]int64{kern.ClockMonotonic: t.job.Monotonic, kern.ClockBoottime: t.job.Boottime}[c.Clock]; ok && c.IsAbsolute() && !t.ownClocks {
+				c.Left += saved + int64(t.job.FrozenMS*1e6) // the agent has read it during the freeze
+			} else if !c.IsDate() {
+				c.Flags = 0
 			}
-			err = cmp.Or(err, kern.SetTimerfd(f.opened[i], t.Flags, t.Left, t.Interval, t.Ticks))
+			err = cmp.Or(err, kern.SetTimerfd(t.opened[i], c.Flags, c.Left, c.Interval, c.Ticks))
 		}
 	}
 	return err

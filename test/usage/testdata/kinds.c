@@ -246,6 +246,15 @@ static void zombie(void) {
 	MUST(wait4(child, NULL, 0, &u) == child && (u.ru_utime.tv_sec || u.ru_stime.tv_sec || u.ru_utime.tv_usec + u.ru_stime.tv_usec > 190000));
 }
 
+// The test dates its checkpoint 30 s back.
+static void deadline(void) {
+	struct itimerspec due = {0};
+	int fd = timerfd_create(CLOCK_MONOTONIC, 0);
+	clock_gettime(CLOCK_MONOTONIC, &due.it_value), due.it_value.tv_sec += 1000;
+	MUST(!timerfd_settime(fd, TFD_TIMER_ABSTIME, &due, NULL)), saved();
+	MUST(!timerfd_gettime(fd, &due) && due.it_value.tv_sec > 700 && due.it_value.tv_sec < 975);
+}
+
 static void packets(void) { MUST(!pipe2((int[2]){0}, O_DIRECT)), saved(); }
 
 // Only the rehearsal notices that a restart could not enter this directory.
@@ -267,6 +276,6 @@ int main(int argc, char **argv) {
 #define KIND(name) if (!strcmp(argv[1], #name)) return name(), puts("whole") < 0;
 	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks) KIND(settings)
 	KIND(stops) KIND(siblings) KIND(attribute) KIND(semaphore) KIND(table) KIND(corked) KIND(packets) KIND(locked)
-	KIND(zombie)
+	KIND(zombie) KIND(deadline)
 	return 2;
 }
