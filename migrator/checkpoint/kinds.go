@@ -72,7 +72,7 @@ var Kinds = []Row{
 	{PipeEnd, func(s Seen) bool { return s.Mode&syscall.S_IFMT == syscall.S_IFIFO }, anyFlags | syscall.O_ASYNC, "pipes within the job", "those with an end elsewhere; packet mode", pipes},
 	{SocketEnd, linked("socket:"), anyFlags | syscall.O_ASYNC, "connections within the job, TCP listeners", "other connections; descriptors, connections or unsent bytes that wait", sockets},
 	{Endpoint, nil, 0, "Unix listeners, UDP and other unconnected sockets, waiting datagrams", "other families; filters, multicast groups; empty datagrams, and those of other senders", sockets},
-	{EventFD, linked("anon_inode:[eventfd]"), anyFlags, "eventfd", "", upTo(2)},
+	{EventFD, linked("anon_inode:[eventfd]"), anyFlags, "eventfd", "one that another process has", upTo(2)},
 	{SignalFD, linked("anon_inode:[signalfd]"), anyFlags, "signalfd", "", upTo(1)},
 	{TimerFD, linked("anon_inode:[timerfd]"), anyFlags, "timerfd", "", func(j *Job) int { return len(j.TimerFDs) }},
 	{Epoll, linked("anon_inode:[eventpoll]"), anyFlags, "epoll", "an entry whose descriptor is closed", upTo(1)},

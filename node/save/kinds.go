@@ -127,6 +127,9 @@ func (h holder) seals(x *checkpoint.Object) error {
 }
 
 func (f *files) addEventFD(o *opening) {
+	if i := slices.IndexFunc(f.outside.events, func(h holder) bool { return kern.SameOpenFile(h.pid, h.N, o.pid, o.N) }); i >= 0 {
+		f.refuse(Descriptor, "It shares an eventfd with a process that is not its descendant; save their common ancestor.", "%v, which process %d has too", o.holder, f.outside.events[i].pid)
+	}
 	if o.File.Value = o.info.Count; o.info.Semaphore {
 		o.File.Ref = 1
 	}

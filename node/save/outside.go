@@ -19,6 +19,7 @@ import (
 type outside struct {
 	roots   []int
 	files   map[image.Object]sharers
+	events  []holder          // the eventfds of all other processes, if the job has one
 	crowded []checkpoint.Text // see Job.Crowded
 }
 
@@ -27,6 +28,9 @@ type sharers struct {
 	pid, writer int
 	filter      int // has it as its standard input, and is no ancestor
 }
+
+// eventLink names each eventfd. They have one inode too.
+const eventLink = "anon_inode:[eventfd]"
 
 func keyOf(f kern.FileFacts) image.Object {
 	return image.ObjectOf(f.DevMajor, f.DevMinor, f.Inode, false)
@@ -49,7 +53,7 @@ func (o *outside) search(pids []int, client int) {
 	for _, pid := range pids {
 		fds, _ := procfs.Default.FDs(pid) // any process can end at any time
 		for _, fd := range fds {
-			ours[fd.Link] = fd.Link != os.DevNull && !strings.HasPrefix(fd.Link, "anon_inode:")
+			ours[fd.Link] = fd.Link != os.DevNull && !strings.HasPrefix(fd.Link, "anon_inode:") || fd.Link == eventLink
 		}
 	}
 	all, _ := procfs.Default.PIDs()
@@ -68,6 +72,10 @@ func (o *outside) search(pids []int, client int) {
 
 // add notes the descriptor h. An ancestor has only passed its file on.
 func (o *outside) add(h holder, ancestor bool) {
+	if h.Link == eventLink {
+		o.events = append(o.events, h)
+		return
+	}
 	facts, err := h.facts(false)
 	info, err2 := procfs.Default.FDInfo(h.pid, h.N)
 	if err != nil || err2 != nil {

@@ -45,6 +45,16 @@ func (s *socket) changedOptions(fd int) (out []checkpoint.Option, err error) {
 	return out, nil
 }
 
+// isNetwork reports whether h is a socket of another family than Unix.
+func (h holder) isNetwork() (yes bool) {
+	_ = h.withNumber(func(fd int) error { // fails if the running job has just closed it
+		family, err := syscall.GetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_DOMAIN)
+		yes = err == nil && family != syscall.AF_UNIX
+		return nil
+	})
+	return yes
+}
+
 func (s *socket) isIP() bool { return s.Domain == syscall.AF_INET || s.Domain == syscall.AF_INET6 }
 
 func (s *socket) isTCP() bool {

@@ -28,7 +28,7 @@ func TestKindsContinue(t *testing.T) {
 		})
 	}
 	for kind, why := range map[string]string{"attribute": "extended attributes", "semaphore": "System V", "table": "parent's descriptors", "packets": "O_DIRECT",
-		"corked": "a datagram", "locked": "could not be restarted.*locked: permission denied"} {
+		"event": "shares an eventfd", "network": "fd 1 .* to 127.0.0.1", "corked": "a datagram", "locked": "could not be restarted.*locked: permission denied"} {
 		scene(kind, func(u login) {
 			u.expect("mosixctl checkpoint --stop "+u.begin("kinds "+kind)+" saved", 3, why)
 			u.expect("touch go; mosixctl restart saved", 125, `no checkpoint`)
@@ -165,6 +165,17 @@ func TestFilesOfCheckpoints(t *testing.T) {
 		u.run("mosixctl checkpoint " + pid + " saved; echo neighbour >>out; kill " + other)
 		u.kill(pid)
 		u.expect("mosixctl restart saved", 125, `another process had it open too`)
+	})
+	scene("one-position-for-two", func(u login) {
+		pid := u.run("touch stop5; { sleep 600 & echo $! >other; " + counter + " & } </dev/null >out 2>&1; until [ -e ready ]; do sleep 0.02; done; echo $!")
+		u.expect("mosixctl checkpoint --stop "+pid+" saved; touch go5; mosixctl restart saved", 125, `would overwrite each other`)
+		u.kill("$(cat other)")
+		u.expect("mosixctl restart saved || echo $?; "+twenty, 0, notices+`5$`)
+	})
+	scene("shared-and-removed", func(u login) {
+		pid := u.begin("kinds rewrite")
+		defer u.run("kill " + u.background("sleep 600 3<>file"))
+		u.expect("mosixctl checkpoint --stop "+pid+" saved; rm file; mosixctl restart saved", 125, `/file is not the file that the job shared`)
 	})
 	scene("hot-journal", func(u login) {
 		need(u.t, "python3")

@@ -240,6 +240,9 @@ func (f *files) openNamed(x *checkpoint.File) int {
 	if err == nil {
 		err = syscall.Fstat(fd, &st)
 	}
+	if err == nil {
+		f.refuseRival(x, fd)
+	}
 	switch kind := st.Mode & syscall.S_IFMT; {
 	case err != nil:
 		f.refuseMissing(path, err)

@@ -74,6 +74,18 @@ func (f *files) planCut(x *checkpoint.File, fd int, st *syscall.Stat_t) {
 	f.plan(rewind{path: f.path(x.Path), fd: fd, from: x.Size, size: x.Size}, f.stranger(x.Path, fd, st, isSame(fd, x.Inode, x.Born)))
 }
 
+// refuseRival keeps the job and a neighbour of its original from overwriting each other, as in { a & b & } >log.
+// They had one position, and would have two.
+func (f *files) refuseRival(x *checkpoint.File, fd int) {
+	if f.Force || f.rehearsal || f.running != 0 || !x.Appends() || x.Flags&syscall.O_APPEND != 0 || !slices.Contains(f.r.Crowded, x.Path) {
+		return
+	}
+	const tick = 1e7
+	if other := checkpoint.InstanceOf(otherWriter(fd)); other.Boot == f.r.Processes[0].Origin.Boot && int64(other.Start)*tick <= f.r.Boottime {
+		f.refuse(fileInUse, "Process %d still writes %s too, and the two would overwrite each other; %s.", other.PID, f.path(x.Path), f.remedy("--force accepts that"))
+	}
+}
+
 // openCopy compares a file with its copy. It makes the file again if that is missing.
 func (f *files) openCopy(c *checkpoint.Copy) error {
 	path, written := f.path(c.Path), slices.Contains(f.r.Rewritten(true), c.Path)
@@ -102,6 +114,9 @@ func (f *files) openCopy(c *checkpoint.Copy) error {
 	same, r := isSame(fd, c.Inode, c.Born), rewind{path: path, fd: fd, from: from, size: c.Size, copy: c}
 	replacedByJob := st.Mtim.Nano() >= f.r.SavedUnixMS*1e6 && time.Unix(st.Mtim.Unix()).Before(f.ended)
 	rewritten := slices.Contains(f.r.Rewritten(false), c.Path)
+	if rewritten && !same && slices.Contains(f.r.Crowded, c.Path) {
+		f.refuseChanged(path, "is not the file that the job shared with another process")
+	}
 	switch f.checkDatabase(c, head, same || !written); {
 	case missing:
 		return f.apply(r)

@@ -255,6 +255,23 @@ static void deadline(void) {
 	MUST(!timerfd_gettime(fd, &due) && due.it_value.tv_sec > 700 && due.it_value.tv_sec < 975);
 }
 
+// stranger leaves an orphan that has the descriptors of this process.
+static void stranger(void) {
+	if (!fork()) await(fork() ? "." : "go"), _exit(0);
+	wait(NULL);
+}
+
+static void event(void) { MUST(syscall(SYS_eventfd, 0) > 0), stranger(), saved(); }
+
+static void network(void) {
+	struct sockaddr_in own = {AF_INET, 0, {htonl(INADDR_LOOPBACK)}, {0}};
+	socklen_t n = sizeof own;
+	int listener = socket(AF_INET, SOCK_STREAM, 0);
+	MUST(!bind(listener, &own, n) && !getsockname(listener, &own, &n) && !listen(listener, 1)), stranger();
+	close(listener), close(1);
+	MUST(socket(AF_INET, SOCK_STREAM, 0) == 1 && !connect(1, &own, n)), saved(), dup2(2, 1);
+}
+
 static void packets(void) { MUST(!pipe2((int[2]){0}, O_DIRECT)), saved(); }
 
 // Only the rehearsal notices that a restart could not enter this directory.
@@ -276,6 +293,6 @@ int main(int argc, char **argv) {
 #define KIND(name) if (!strcmp(argv[1], #name)) return name(), puts("whole") < 0;
 	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks) KIND(settings)
 	KIND(stops) KIND(siblings) KIND(attribute) KIND(semaphore) KIND(table) KIND(corked) KIND(packets) KIND(locked)
-	KIND(zombie) KIND(deadline)
+	KIND(zombie) KIND(event) KIND(network) KIND(deadline)
 	return 2;
 }
