@@ -90,13 +90,14 @@ func (d *Dir) Claim(here id.Node, runs func(id.Node, []Instance) bool) (*Claim, 
 	return c, nil
 }
 
-// Inherit claims the job for the node here, to which it has moved for good. now has its new processes.
-func (d *Dir) Inherit(here id.Node, now Record) (*Claim, error) {
+// Inherit claims the job for the node here, to which it has moved for good. heir is its new directory.
+func (d *Dir) Inherit(here id.Node, heir *Dir) (*Claim, error) {
 	r, err := d.Record()
-	if err != nil {
+	now, err2 := heir.Record()
+	if err := cmp.Or(err, err2); err != nil {
 		return nil, err
 	}
-	r.Node, r.Last, r.Others, r.StartedUnixMS = "", now.Last, now.Others, now.StartedUnixMS
+	r.Node, r.Last, r.Others, r.StartedUnixMS, r.Heir = "", now.Last, now.Others, now.StartedUnixMS, Text(heir.Path)
 	c, err := d.openClaim(os.O_CREATE)
 	if err == nil {
 		if err = d.take(c, r, here); err != nil {

@@ -34,6 +34,7 @@ type Record struct {
 	Crowded       []Text `json:"crowded,omitempty"`         // files to which others have appended since the version CrowdedAt
 	CrowdedAt     int    `json:"crowded_at,omitempty"`
 	Folder        Text   `json:"folder,omitempty"`  // each further checkpoint saves this directory too
+	Heir          Text   `json:"heir,omitempty"`    // the directory that gets the status of the rehomed job
 	Rehomed       bool   `json:"rehomed,omitempty"` // its checkpoint is removed when the job has succeeded
 }
 
@@ -52,6 +53,10 @@ func (d *Dir) Record() (r Record, err error) {
 	}
 	if err != nil {
 		return r, fmt.Errorf("%s is damaged: %w", filepath.Join(d.Path, recordName), err)
+	}
+	if root, err := os.OpenRoot(string(r.Heir)); err == nil { // there is usually none
+		defer root.Close()
+		d = &Dir{root: root}
 	}
 	// Only the supervisor of a periodic job knows whether a signal has caused a failure.
 	if s, ok := d.detachedStatus(); ok && r.Status == nil && s.Exited() && IsFinal(s.ExitStatus()) && (r.Period == 0 || s == 0) {
@@ -80,7 +85,7 @@ func (d *Dir) Begin(r Record) error {
 	if f, err := d.root.OpenFile(statusName, os.O_WRONLY|os.O_TRUNC|syscall.O_NONBLOCK, 0); err == nil { // it is usually missing
 		f.Close()
 	}
-	r.StartedUnixMS = time.Now().UnixMilli()
+	r.StartedUnixMS, r.Heir = time.Now().UnixMilli(), ""
 	return d.SetRecord(r)
 }
 

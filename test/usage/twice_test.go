@@ -108,6 +108,14 @@ func TestJobRunsOnOneNode(t *testing.T) {
 		crash(n1)
 		n2.expect("touch go; "+queue+"; ls -A saved", 0, `^a1\nb1$`)
 	})
+	scene("finished-after-rehome", func(n1, n2 login) {
+		run := strings.Replace(run, "exit 5", "exit 0", 1)
+		pid := n1.begin("touch stop5; " + run)
+		n1.await("ls saved", `manifest`)
+		n1.run("mosixctl rehome $(pgrep -P " + pid + " -x sh) n2")
+		n2.await("touch go5; mosixctl checkpoints saved", `finished with status 0`)
+		n2.expect(run+" </dev/null >>out", 0, `has already finished`)
+	})
 	scene("rehome", func(n1, n2 login) {
 		pid := n1.begin("touch stop5; " + run)
 		n1.await("ls saved", `manifest`)

@@ -83,15 +83,15 @@ func watchedDirectories() (paths []checkpoint.Text, err error) {
 }
 
 // inherit claims the directories of a job that has moved here for good. from is its first process on its old
-// home, and now is the record of its start here.
-func (a App) inherit(ctx context.Context, paths []checkpoint.Text, from checkpoint.Instance, now checkpoint.Record) {
+// home, and heir is its directory here.
+func (a App) inherit(ctx context.Context, paths []checkpoint.Text, from checkpoint.Instance, heir *checkpoint.Dir) {
 	for _, path := range paths {
 		dir, err := checkpoint.Open(string(path))
 		if err != nil {
 			continue // the two nodes do not share it
 		}
 		if all, _, _ := dir.Instances(); slices.Contains(all, from) { // a damaged directory starts no job
-			if c, err := dir.Inherit(a.Home(ctx), now); err == nil { // the job runs, and no command waits for this error
+			if c, err := dir.Inherit(a.Home(ctx), heir); err == nil { // the job runs, and no command waits for this error
 				a.startWatcher(dir, c)
 				c.Close()
 			}

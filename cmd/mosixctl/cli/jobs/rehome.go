@@ -179,9 +179,7 @@ func (a App) receive(ctx context.Context, sender *checkpoint.Stream) (r Restarte
 	if err != nil {
 		return r, err
 	}
-	if now, err := dir.Record(); err == nil { // the restart has just written it
-		a.inherit(ctx, m.Watched, m.Processes[0].Origin, now)
-	}
+	a.inherit(ctx, m.Watched, m.Processes[0].Origin, dir)
 	r.Directory = path
 	return r, nil
 }
