@@ -57,7 +57,7 @@ func (t *tree) compare(made *tracer.Process, p *checkpoint.Process) error {
 			return fmt.Errorf("its area %v (%s) would have other flags", a.Range, a.Name)
 		}
 	}
-	if !p.Origin.Runs() { // this process is in a container
+	if !t.rehearsal || !p.Origin.Runs() { // the original is on another node, or this process is in a container
 		return nil
 	}
 	was, err := t.portrait(p.Origin.PID, p)

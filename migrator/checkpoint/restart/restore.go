@@ -48,7 +48,7 @@ func (t *tree) build() error {
 		if err := m.Restore(t.job.Monotonic, t.childrenOf(p), func(o image.Object) string { return pathOf(ours[o]) }); err != nil {
 			return err
 		}
-		if t.rehearsal { // first, because its own rights may hide the process
+		if t.rehearsal || t.Rehomed { // first, because its own rights may hide the process
 			if err := cmp.Or(t.setSignalOwners(m.P, p), t.compare(m.P, p)); err != nil {
 				return err
 			}
