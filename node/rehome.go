@@ -46,7 +46,7 @@ func (n *Node) Rehome(ctx context.Context, asker control.Asker, req api.RehomeRe
 	case asker.Root():
 		return nil, fmt.Errorf("%w: no job gets root's rights on another node; give the command as the user of the job", control.ErrForbidden)
 	}
-	groups, err := groupsToRehome(int(asker.PID), account)
+	rights, err := rightsToRehome(int(asker.PID), account)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (n *Node) Rehome(ctx context.Context, asker control.Asker, req api.RehomeRe
 	var answer rehomeAnswer
 	in := bufio.NewReader(c)
 	_ = c.SetDeadline(time.Now().Add(20 * time.Second))
-	q, err := json.Marshal(request{Op: opRehome, Warrant: n.ident.Credential(), Relayed: &relayed{User: account.Name, Groups: groups}}) // without a newline, which would remain unread
+	q, err := json.Marshal(request{Op: opRehome, Warrant: n.ident.Credential(), Relayed: rights}) // without a newline, which would remain unread
 	if err == nil {
 		_, err = c.Write(q)
 	}
@@ -71,10 +71,10 @@ func (n *Node) Rehome(ctx context.Context, asker control.Asker, req api.RehomeRe
 	}{in, c}, c.SetDeadline(time.Time{})
 }
 
-// groupsToRehome returns the names of the groups of account that process pid has. It refuses a process in a
+// rightsToRehome returns those rights of account that process pid has. It refuses a process in a
 // sandbox, which the receiver would not be in.
-func groupsToRehome(pid int, account control.Account) ([]string, error) {
-	sandboxed, err := save.Sandboxed(pid)
+func rightsToRehome(pid int, account control.Account) (*relayed, error) {
+	sandboxed, bounded, err := save.Sandboxed(pid)
 	status, err2 := procfs.Default.Status(pid)
 	if err := cmp.Or(err, err2); err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func groupsToRehome(pid int, account control.Account) ([]string, error) {
 			names = append(names, name)
 		}
 	}
-	return names, nil
+	return &relayed{User: account.Name, Groups: names, NoNewPrivs: status.NoNewPrivs || bounded}, nil
 }
 
 // answerRehome starts mosixctl for a user of the node at the other end of c, and connects the two.
@@ -100,7 +100,7 @@ func (n *Node) answerRehome(c transport.Conn, q relayed, warrant []byte) {
 	case closed != "" && what != oldKernel:
 		err = errors.New(closed)
 	default:
-		conn, err = n.startReceiver(q.User, q.Groups)
+		conn, err = n.startReceiver(q)
 	}
 	n.log.Info("a user of another node moves a job here for good", "node", c.Peer(), "user", q.User, "err", err)
 	if err != nil {
@@ -113,15 +113,15 @@ func (n *Node) answerRehome(c transport.Conn, q relayed, warrant []byte) {
 }
 
 // startReceiver starts mosixctl rehome-receiver as an ordinary user, and returns the other end of its standard input.
-// Unless groups is nil, it gets only the groups of the user with these names.
-func (n *Node) startReceiver(user string, groups []string) (*os.File, error) {
-	a, ok := control.AccountNamed(user)
+// Unless q.Groups is nil, it gets only the groups of the user with these names.
+func (n *Node) startReceiver(q relayed) (*os.File, error) {
+	a, ok := control.AccountNamed(q.User)
 	if !ok || a.UID == 0 {
-		return nil, fmt.Errorf("it has no ordinary user with the name %q", user)
+		return nil, fmt.Errorf("it has no ordinary user with the name %q", q.User)
 	}
 	var gids []uint32
 	for name, gid := range a.NamedGroups() {
-		if groups == nil || slices.Contains(groups, name) {
+		if q.Groups == nil || slices.Contains(q.Groups, name) {
 			gids = append(gids, gid)
 		}
 	}
@@ -136,7 +136,10 @@ func (n *Node) startReceiver(user string, groups []string) (*os.File, error) {
 	cmd.Stdin, cmd.Dir, cmd.Env = its, "/", []string{"HOME=" + a.Home}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: &syscall.Credential{Uid: a.UID, Gid: a.GID, Groups: gids}}
 	kern.OnDyingThread(func() { // the job must not inherit the agent's priority
-		if err = syscall.Setpriority(syscall.PRIO_PROCESS, syscall.Gettid(), 0); err == nil {
+		if err = syscall.Setpriority(syscall.PRIO_PROCESS, syscall.Gettid(), 0); err == nil && q.NoNewPrivs {
+			err = kern.NoNewPrivs()
+		}
+		if err == nil {
 			err = cmd.Start()
 		}
 	})

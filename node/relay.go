@@ -29,7 +29,8 @@ type relayed struct {
 	User string `json:"user,omitempty"` // empty: the user has no name
 	Root bool   `json:"root,omitempty"`
 	// Groups has the names of the groups of the user's process, for opRehome. An older agent sends nil.
-	Groups []string `json:"groups,omitzero"`
+	Groups     []string `json:"groups,omitzero"`
+	NoNewPrivs bool     `json:"no_new_privs,omitempty"` // for opRehome: the receiver gets that flag
 }
 
 // Relay implements control.Backend.

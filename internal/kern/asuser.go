@@ -72,3 +72,6 @@ func OpenDirectly(path string, flags int) (int, error) {
 func MayRead(f *os.File) error {
 	return unix.Faccessat2(int(f.Fd()), "", unix.R_OK, unix.AT_EACCESS|unix.AT_EMPTY_PATH)
 }
+
+// NoNewPrivs sets no_new_privs for the calling thread and its future children.
+func NoNewPrivs() error { return unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) }

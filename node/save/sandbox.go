@@ -132,10 +132,12 @@ func (s *site) judgeThread(pid int, p *place) image.Refusals {
 	return nil
 }
 
-// Sandboxed reports whether process pid has another root directory, other namespaces or more seccomp filters
-// than process 1.
-func Sandboxed(pid int) (bool, error) {
+// Sandboxed reports whether process pid has another root directory, other namespaces, another confining label or more
+// seccomp filters than process 1. bounded says that its bounding set is smaller.
+func Sandboxed(pid int) (yes, bounded bool, err error) {
 	p, err := placeOf(pid)
 	machine := machinePlace()
-	return p.root != machine.root || p.inside(machine.ns) || p.rights.Filters > machine.rights.Filters, err
+	labelled := p.rights.Label != "" && p.rights.Label != machine.rights.Label
+	return p.root != machine.root || p.inside(machine.ns) || p.rights.Filters > machine.rights.Filters || labelled,
+		machine.rights.Caps.Bounding&^p.rights.Caps.Bounding != 0, err
 }

@@ -127,6 +127,13 @@ func TestRestartGivesNoRights(t *testing.T) {
 		u.root().expect("nsenter -t "+pid+" -m "+user1+"--init-groups mosixctl rehome "+pid+" n2", 3, `this mosixctl runs in a container or a sandbox`)
 		u.run("kill " + pid)
 	})
+	scene("rehome-by-a-restrained-process", func(u login) { // it could have sent any job
+		pid := u.begin(report)
+		there := u.copyTo(u.on("n2"))
+		u.run("setpriv --no-new-privs mosixctl rehome " + pid + " n2")
+		there.expect("grep NoNewPrivs /proc/$(pgrep -nf '^mosix-watcher')/status; touch go", 0, `\t1$`)
+		there.await("cat out", `NoNewPrivs: 1`)
+	})
 	scene("rehome", func(u login) {
 		pid := u.begin("setpriv --no-new-privs " + report)
 		there := u.copyTo(u.on("n2"))
