@@ -100,6 +100,12 @@ func TestRestartGivesNoRights(t *testing.T) {
 			u.expect(c[0]+"; mosixctl restart --force saved", 125, c[1])
 		}
 		u.expect("rm work; mv was work; mosixctl restart saved; cat other", 0, notices+`secret$`)
+		u.forge(func(m *checkpoint.Manifest) { // as if another file had got the inode
+			for i := range m.Files {
+				m.Files[i].Born++
+			}
+		})
+		u.expect("mosixctl restart --force saved", 125, `/out: it is not the saved file`)
 	})
 	scene("groups", func(u login) {
 		stop(u, report)

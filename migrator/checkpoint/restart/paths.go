@@ -17,8 +17,9 @@ import (
 // opener opens the paths of a job. If root restarts processes with fewer rights, these may have replaced a
 // path since the checkpoint. They must not get a file that way, nor make root write to it.
 type opener struct {
-	lesser  []user // empty unless root restarts the job
-	trusted bool   // root has saved the job
+	lesser  []user           // empty unless root restarts the job
+	trusted bool             // root has saved the job
+	born    map[uint64]int64 // by inode; a new file can get the number of a removed one
 }
 
 // user has the rights of a thread for files.
@@ -30,7 +31,13 @@ type user struct {
 func (u user) does(f func() error) error { return kern.AsUser(u.uid, u.gid, u.groups, f) }
 
 func newOpener(g *grant) opener {
-	o := opener{trusted: g.isRoots()}
+	o := opener{trusted: g.isRoots(), born: map[uint64]int64{}}
+	for _, x := range g.job.Objects {
+		o.born[x.Inode] = x.Born
+	}
+	for _, x := range g.job.Files {
+		o.born[x.Inode] = cmp.Or(x.Born, o.born[x.Inode])
+	}
 	for i := range g.job.Processes {
 		p := &g.job.Processes[i]
 		for thread := range p.TIDs() {
@@ -68,7 +75,7 @@ func (o *opener) openPath(path string, flags int, inode uint64) (int, error) {
 	if err := syscall.Fstat(target, &st); err != nil {
 		return 0, err
 	}
-	if !o.trusted || st.Ino != inode && !onlyRootNames(path) {
+	if !o.trusted || !isSame(target, inode, o.born[inode]) && !onlyRootNames(path) {
 		for _, u := range o.lesser {
 			if err := u.does(func() error { return opensAs(path, flags, &st) }); err == syscall.EACCES && o.trusted {
 				return 0, errReplaced
