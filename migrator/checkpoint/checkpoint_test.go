@@ -3,6 +3,7 @@ package checkpoint
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -139,9 +140,12 @@ func TestAbsurdManifests(t *testing.T) {
 		"sender":     func(m *Manifest) { m.Sockets = []Socket{{Peer: None, Datagrams: []Datagram{{From: 1}}}} },
 		"fifo":       func(m *Manifest) { m.Pipes[0].Path = "/fifo" },
 		"terminal":   func(m *Manifest) { m.Terminal = &Terminal{Foreground: 1} },
-		"no rights":  func(m *Manifest) { m.Rights = []Rights{{}} },
-		"rights":     func(m *Manifest) { m.Processes[0].Rights = []int{0} },
-		"uid":        func(m *Manifest) { m.Processes[0].Rights, m.Rights = []int{0}, []Rights{{UID: IDs{Saved: ^uint32(0)}}} },
+		"zombie": func(m *Manifest) {
+			m.Processes = append(m.Processes, Process{PID: 99, Zombie: new(0), Rights: []int{9}})
+		},
+		"no rights": func(m *Manifest) { m.Rights = []Rights{{}} },
+		"rights":    func(m *Manifest) { m.Processes[0].Rights = []int{0} },
+		"uid":       func(m *Manifest) { m.Processes[0].Rights, m.Rights = []int{0}, []Rights{{UID: IDs{Saved: ^uint32(0)}}} },
 	} {
 		m := golden()
 		change(m)
@@ -158,6 +162,11 @@ func FuzzReader(f *testing.F) {
 	f.Add(body, []byte("cut"))
 	_, body, _ = bytes.Cut(must(os.ReadFile("testdata/golden3/1.manifest")), []byte("\n"))
 	f.Add(body, must(os.ReadFile("testdata/golden3/1.pages")))
+	m := golden()
+	m.Rings, m.Terminal, m.Folder = []kern.Ring{{Results: 2, Done: 1}}, &Terminal{}, &Folder{"/a", []Entry{{".", os.ModeDir, ""}, {"b", os.ModeSymlink, "c"}}}
+	m.Files[0], m.Processes[0].RingAreas = File{Kind: IOUring}, []RingArea{{Range: mem.Range{End: mem.PageSize}}}
+	_, body, _ = bytes.Cut(must(must(Decode(must(m.Encode()))).Encode()), []byte("\n"))
+	f.Add(body, must(os.ReadFile("testdata/golden/1.pages")))
 	f.Add([]byte(`{"keep":1,"processes":[{"pid":5,"parent":-1,"group":-1,"image":null}]}`), []byte{})
 	f.Fuzz(func(t *testing.T, body, pages []byte) {
 		d := must(Create(t.TempDir()))
@@ -177,6 +186,22 @@ func FuzzReader(f *testing.F) {
 				}
 				return nil
 			}})
+		}
+	})
+}
+
+// FuzzRecord checks that a record which can be read survives a change.
+func FuzzRecord(f *testing.F) {
+	f.Add([]byte(`{"command":["a\\xff"],"period_ns":5,"stopped":1,"crowded":["/a"],"folder":"/b","heir":"/dev/null"}`), []byte{0, 0, 0, 0})
+	f.Add([]byte(`{"last":{"pid":-1}}`), []byte{1})
+	f.Fuzz(func(t *testing.T, record, status []byte) {
+		d := must(Create(t.TempDir()))
+		defer d.Close()
+		if d.root.WriteFile(recordName, record, 0o600) != nil || d.root.WriteFile(statusName, status, 0o600) != nil {
+			t.Fatal("cannot write the record")
+		}
+		if r, err := d.Record(); err == nil && (d.SetRecord(r) != nil || !bytes.Equal(must(json.Marshal(r)), must(json.Marshal(must(d.Record()))))) {
+			t.Errorf("%+v reads back differently", r)
 		}
 	})
 }

@@ -155,14 +155,19 @@ func (d *Dir) openFile(name string) (*os.File, int64, error) {
 	return f, st.Size(), nil
 }
 
-func (d *Dir) readFile(name string) ([]byte, error) {
+func (d *Dir) readFile(name string, most int64) ([]byte, error) {
 	f, size, err := d.openFile(name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	if size > maxManifest {
-		return nil, fmt.Errorf("%s has %d bytes, and the limit is %d", name, size, maxManifest)
+	if size > most {
+		return nil, fmt.Errorf("%s has %d bytes, and the limit is %d", name, size, most)
+	}
+	if size > maxUnsummed {
+		if err := checkSum(io.NewSectionReader(f, 0, size)); err != nil {
+			return nil, err
+		}
 	}
 	b := make([]byte, size)
 	_, err = io.ReadFull(f, b)
@@ -183,7 +188,7 @@ func (d *Dir) sync() error {
 
 // Manifest reads the manifest of a version.
 func (d *Dir) Manifest(version int) (*Manifest, error) {
-	b, err := d.readFile(nameOf(version, manifestSuffix))
+	b, err := d.readFile(nameOf(version, manifestSuffix), maxManifest)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"crypto/sha256"
@@ -9,6 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 
 	"mosix/internal/id"
@@ -31,7 +33,8 @@ const (
 	MaxTimerID   = 1 << 16
 	MaxUnread    = 64 << 20 // bytes in one pipe or socket
 	maxManifest  = 1 << 30
-	maxValues    = 1 << 20 // numbers, strings and objects in a manifest
+	maxUnsummed  = 32 << 20 // bytes of job.json; a longer manifest gets memory only if its sum is right
+	maxValues    = 1 << 20  // numbers, strings and objects in a manifest
 	maxAddress   = 1 << 47
 )
 
@@ -172,20 +175,31 @@ func (m *Manifest) Encode() ([]byte, error) {
 	return append(fmt.Appendf(nil, headLine, Format, sha256.Sum256(b)), b...), err
 }
 
-// Decode reads a manifest. It checks each number, so that the caller can use it as an index or a size.
-func Decode(b []byte) (*Manifest, error) {
-	head, body, _ := bytes.Cut(b, []byte("\n"))
+// checkSum compares the first line of a manifest with its rest.
+func checkSum(manifest io.Reader) error {
+	in := bufio.NewReader(manifest)
+	head, _ := in.ReadSlice('\n') // without a whole line, the scan or the sum fails
 	var format int
 	var sum []byte
-	switch n, _ := fmt.Sscanf(string(head[:min(len(head), 200)])+"\n", headLine, &format, &sum); {
+	switch n, _ := fmt.Sscanf(string(head), headLine, &format, &sum); {
 	case n > 0 && format > Format:
-		return nil, fmt.Errorf("it has format %d: %w", format, ErrNewer)
+		return fmt.Errorf("it has format %d: %w", format, ErrNewer)
 	case n < 2 || format < 1:
-		return nil, errors.New("it is not a manifest of mosix")
+		return errors.New("it is not a manifest of mosix")
 	}
-	if is := sha256.Sum256(body); !bytes.Equal(is[:], sum) {
-		return nil, errors.New("its manifest is damaged or cut short")
+	h := sha256.New()
+	if _, err := io.Copy(h, in); err != nil || !bytes.Equal(h.Sum(nil), sum) {
+		return cmp.Or(err, errors.New("its manifest is damaged or cut short"))
 	}
+	return nil
+}
+
+// Decode reads a manifest. It checks each number, so that the caller can use it as an index or a size.
+func Decode(b []byte) (*Manifest, error) {
+	if err := checkSum(bytes.NewReader(b)); err != nil {
+		return nil, err
+	}
+	_, body, _ := bytes.Cut(b, []byte("\n"))
 	m := &Manifest{}
 	err := errors.New("it has too many entries")
 	if bytes.Count(body, []byte(",")) <= maxValues {

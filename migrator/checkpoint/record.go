@@ -44,7 +44,7 @@ func IsFinal(status int) bool { return status < 125 || status == 128 || status >
 
 // Record returns the record of the directory, which may be empty.
 func (d *Dir) Record() (r Record, err error) {
-	b, err := d.readFile(recordName)
+	b, err := d.readFile(recordName, maxUnsummed)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}

@@ -126,8 +126,8 @@ func (m *Manifest) checkRights() error {
 	}
 	for _, p := range m.Processes {
 		switch {
-		case p.Zombie != nil:
-		case p.Image.UID == none || p.Image.GID == none, slices.ContainsFunc(p.Rights, func(i int) bool { return !within(i, len(m.Rights)) }),
+		case p.Zombie != nil && len(p.Rights)+len(p.Threads) == 0:
+		case p.Zombie != nil, p.Image.UID == none || p.Image.GID == none, slices.ContainsFunc(p.Rights, func(i int) bool { return !within(i, len(m.Rights)) }),
 			len(m.Rights) > 0 && len(p.Rights) != len(p.Image.Threads), len(p.Threads) > len(p.Image.Threads):
 			return fmt.Errorf("process %d: the rights of a thread are missing or impossible", p.PID)
 		}

@@ -284,6 +284,8 @@ func TestCheckpointFails(t *testing.T) {
 			"rm saved/1.pages":                              `1.pages is missing`,
 			"cp /bin/sh saved/1.manifest":                   `not a manifest of mosix`,
 			"sed -i '1s/point 3/point 4/' saved/1.manifest": `format 4: a newer mosix`,
+			"truncate -s 260M saved/1.manifest":             `manifest is damaged`,
+			"truncate -s 260M saved/job.json":               `the limit is`,
 			"truncate -s 100G saved/1.manifest":             `the limit is`,
 			"rm saved/1.manifest; mkfifo saved/1.manifest":  `not a regular file`,
 			"ln -sf /etc/passwd saved/1.pages":              `escapes`,
@@ -297,7 +299,7 @@ func TestCheckpointFails(t *testing.T) {
 		u.expect("mosixctl restart --force whole || echo $?; "+twenty, 0, notices+`5$`)
 	})
 	scene("crafted", func(u login) {
-		u.root().run("umask 077; echo secret >/tmp/secret")
+		u.root().run("mkdir /tmp/roots; echo secret >/tmp/secret2; umask 077; echo secret >/tmp/secret")
 		pid := u.begin(`sh -c ': >ready; until [ -e go ]; do sleep 0.05; done; id -u; grep ^Cap[PEA] /proc/$$/status; ulimit -Hl; cat /tmp/secret'`)
 		u.run("mosixctl checkpoint --stop " + pid + " saved; touch go")
 		u.forge(func(m *checkpoint.Manifest) {
@@ -321,6 +323,10 @@ func TestCheckpointFails(t *testing.T) {
 			m.Files[0] = checkpoint.File{Kind: checkpoint.Regular, Path: "/tmp/secret"}
 		})
 		u.expect("mosixctl restart --force saved", 125, `Cannot open /tmp/secret: permission denied`)
+		u.forge(func(m *checkpoint.Manifest) {
+			m.Copies = []checkpoint.Copy{{Path: "/tmp/secret2"}, {Path: "/tmp/roots/new"}}
+		})
+		u.expect("mosixctl restart --force saved", 125, `(?s)/tmp/secret2: permission denied.*/tmp/roots/new: permission denied`)
 	})
 	scene("full-disk", func(u login) {
 		u.root().run("mkdir saved; mount -t tmpfs -o size=8M,uid=user1 small saved")
