@@ -319,6 +319,7 @@ func TestCheckpointFails(t *testing.T) {
 		powerless := fmt.Sprintf(`%d\n(Cap...:\t0+\n){3}%s\n.*Permission denied$`, lab.User1ID, limit)
 		u.expect("mosixctl restart saved || cat out", 0, notices+powerless)
 		u.expect("setpriv --no-new-privs mosixctl restart --force saved || cat out", 0, notices+`.*as nobody.*\n`+powerless)
+		u.expect("setpriv --no-new-privs mosixctl restart --force saved 2>said || cat said", 0, `as nobody`)
 		u.forge(func(m *checkpoint.Manifest) {
 			m.Files[0] = checkpoint.File{Kind: checkpoint.Regular, Path: "/tmp/secret"}
 		})

@@ -119,6 +119,22 @@ func tellLater(job *restart.Job, line func(format string, args ...any)) {
 	}
 }
 
+// tellDifferences warns of what the job could not get as it was.
+func tellDifferences(job *restart.Job, line func(format string, args ...any)) {
+	if job.Withheld {
+		line("This checkpoint does not list the job's rights, so its processes of root have no capabilities; mosixctl restart --my-rights gives them yours.")
+	}
+	for _, path := range job.Grown {
+		line("%s has grown while the job did not run; the job writes behind these bytes.", path)
+	}
+	if job.OwnUsers {
+		line("The job sees other users as nobody, because it has got a user namespace; see mosixctl restart --help.")
+	}
+	if job.Leaped {
+		line("The job's clocks have leaped to this machine's uptime, because it cannot get namespaces; see mosixctl restart --help.")
+	}
+}
+
 func (r Restarted) tell(subject string, line func(format string, args ...any)) {
 	for _, c := range r.Cuts {
 		line("%s", tellCut(c))
@@ -188,7 +204,7 @@ func (a App) resume(ctx context.Context, dir *checkpoint.Dir, version int, o res
 		}}, nil
 }
 
-// logCuts reports the cuts to a standard error for which notice is silent, unless the job writes that file too.
+// logCuts reports the cuts and warnings to a standard error for which notice is silent, unless the job writes that file too.
 func (a App) logCuts(job *restart.Job) {
 	log, err := os.Stderr.Stat()
 	if err != nil || !log.Mode().IsRegular() || slices.ContainsFunc(job.Outputs, func(path string) bool {
@@ -197,10 +213,12 @@ func (a App) logCuts(job *restart.Job) {
 	}) {
 		return
 	}
+	line := func(format string, args ...any) { say(a.Err, "mosixctl: "+format, args...) }
 	for _, c := range job.Cuts {
-		say(a.Err, "mosixctl: %s", tellCut(c))
+		line("%s", tellCut(c))
 	}
-	tellLater(job, func(format string, args ...any) { say(a.Err, "mosixctl: "+format, args...) })
+	tellLater(job, line)
+	tellDifferences(job, line)
 }
 
 // restart starts a version of dir; 0 is the latest.
@@ -225,18 +243,7 @@ func (a App) restart(ctx context.Context, dir *checkpoint.Dir, version int, o re
 	if job, err = restart.Start(dir, r, o); err != nil {
 		return out, nil, err
 	}
-	if job.Withheld {
-		a.notice("This checkpoint does not list the job's rights, so its processes of root have no capabilities; mosixctl restart --my-rights gives them yours.")
-	}
-	for _, path := range job.Grown {
-		a.notice("%s has grown while the job did not run; the job writes behind these bytes.", path)
-	}
-	if job.OwnUsers {
-		a.notice("The job sees other users as nobody, because it has got a user namespace; see mosixctl restart --help.")
-	}
-	if job.Leaped {
-		a.notice("The job's clocks have leaped to this machine's uptime, because it cannot get namespaces; see mosixctl restart --help.")
-	}
+	tellDifferences(job, a.notice)
 	out.Version, out.PID, out.InnerPID, out.Cuts = r.Version, job.PID, job.InnerPID, append([]restart.Cut{}, job.Cuts...)
 	return out, job, nil
 }
