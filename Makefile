@@ -295,7 +295,7 @@ soak-takeovers:
 	$(call part,./test/judge -run '^TestTakeovers$$' -all -seed $(SEED) -duration $(DURATION))
 
 soak-restarts:
-	$(call part,./test/conformance ./test/judge -run '^TestRestarts$$')
+	$(call part,./test/conformance ./test/judge ./test/usage -run '^TestRestarts$$|^TestProgramsRestart$$')
 
 soak-conformance: export CONFORMANCE = full
 soak-conformance:
