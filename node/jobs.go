@@ -110,6 +110,18 @@ func (n *Node) explainSaving(ctx context.Context, asker control.Asker, e *contro
 	e.Savable, e.Unsavable = err == nil && len(rs) == 0, rs
 }
 
+// unsavable returns the jobs that a checkpoint would refuse.
+func (n *Node) unsavable(ctx context.Context, asker control.Asker, jobs []api.Process) (pids []id.HomePID) {
+	o := n.newVisit(ctx, asker).saveOptions()
+	o.Client = 0 // their users save them
+	for _, p := range jobs {
+		if rs, _ := save.Check(o, int(p.PID)); len(rs) > 0 { // empty if it has ended
+			pids = append(pids, p.PID)
+		}
+	}
+	return pids
+}
+
 // Redirect implements control.Jobs.
 func (n *Node) Redirect(ctx context.Context, asker control.Asker, req api.RedirectRequest) (api.Redirected, error) {
 	p, err := n.locate(req.PID)

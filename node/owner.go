@@ -198,6 +198,7 @@ func (n *Node) Owner(ctx context.Context, asker control.Asker, req api.OwnerRequ
 	st.Moved, st.Left, st.TookMS = moved, left, api.Milliseconds(time.Since(t0))
 	if req.Op == api.OpEvacuate {
 		st.Jobs = n.jobs(asker)
+		st.Unsavable = n.unsavable(ctx, asker, st.Jobs)
 	}
 	return st, nil
 }

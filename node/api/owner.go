@@ -67,7 +67,8 @@ type OwnerState struct {
 	OpensUnixMS int64  `json:"opens_unix_ms,omitempty"`
 	// Jobs answers OpEvacuate. It lists what a reboot would end: the processes of this node that have
 	// moved or have computed for a while.
-	Jobs []Process `json:"jobs,omitzero"`
+	Jobs      []Process    `json:"jobs,omitzero"`
+	Unsavable []id.HomePID `json:"unsavable,omitempty"` // those of them that a checkpoint would refuse
 }
 
 // Left is a process that could not be moved.

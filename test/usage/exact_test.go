@@ -74,6 +74,12 @@ func TestKindsContinue(t *testing.T) {
 		defer u.run("kill -9 $(pgrep -P " + pid + ") " + pid)
 		u.root().expect("kinds forbid "+older+"mosixctl restart --map $PWD=new new/saved; cat new/out", 0, `^mosixctl: .* sees itself as \d+\.\nwhole$`)
 	})
+	scene("evacuate", func(u login) {
+		good, bad := u.sleeper("good"), u.begin("kinds packets")
+		defer u.root().run("mosixctl unblock; touch go; kill " + good)
+		u.run("mosixctl migrate " + good + " n2; mosixctl migrate " + bad + " n2")
+		u.root().expect("mosixctl evacuate", 0, `says why: `+bad+`\n.*can keep the others`)
+	})
 	scene("namespaces-of-others", func(u login) {
 		need(u.t, "curl")
 		const post = "curl -s --unix-socket " + api.Socket + " agent/v1/"

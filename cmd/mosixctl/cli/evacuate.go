@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -101,7 +102,14 @@ func (a *app) printEvacuation(st api.OwnerState) error {
 		if err := a.printProcesses(api.Processes{Processes: st.Jobs}, psOptions{}); err != nil {
 			return err
 		}
-		fmt.Fprintf(a.Out, "On %s, their users can keep them with: mosixctl checkpoint --stop PID DIR\n", st.Node)
+		rest := "them"
+		if len(st.Unsavable) > 0 {
+			fmt.Fprintf(a.Out, "These cannot be saved, and mosixctl explain PID says why: %s\n", strings.Trim(fmt.Sprint(st.Unsavable), "[]"))
+			rest = "the others"
+		}
+		if len(st.Unsavable) < len(st.Jobs) {
+			fmt.Fprintf(a.Out, "On %s, their users can keep %s with: mosixctl checkpoint --stop PID DIR\n", st.Node, rest)
+		}
 	}
 	_, err := fmt.Fprintf(a.Out, "%s takes no guests and keeps its processes until: sudo %s\n", st.Node, a.unblockLine())
 	return err
