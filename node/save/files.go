@@ -169,7 +169,7 @@ func (f *files) stream(o *opening) (n int, ok bool) {
 	case len(outputs) == 0 || o.N == 0 || !o.info.Writable():
 		return 0, false
 	case strings.HasPrefix(o.Link, "socket:"):
-		if !slices.Contains(f.repeated, o.Link) && o.isNetwork() {
+		if o.isNetwork() {
 			return 0, false
 		}
 	case other.pid == 0 || !strings.HasPrefix(o.Link, "pipe:") && !isUnnamed(o.Link, o.facts):
