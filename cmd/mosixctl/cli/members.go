@@ -125,7 +125,8 @@ func (a *app) clusterRemove() *cobra.Command {
 		Long: `Remove a node from the cluster. All other nodes refuse it within seconds, also if it is off now and comes
 back later. Processes have a minute to go home.
 
-Run this as root on a node that can admit others. The removed node can join again with a new token.
+Run this as root on a node that can admit others. All tokens are revoked. The removed node can join
+again with a new one.
 
 The removal of a promoted node revokes the certificates that it has signed. Nodes that are on get new
 ones first. The others are named, and must join again.

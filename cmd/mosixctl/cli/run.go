@@ -46,8 +46,8 @@ children. --order chooses the first node among those: the one with the smallest 
 and the external indices of the nodes. Conditions can also use name, feature("avx512f") and
 tag("lab"). Sizes may have units, such as 8GiB.
 
---portable is for clusters in which only some processors have AVX-512; other programs cannot move
-between them. It makes the C library, OpenSSL, OpenBLAS, NumPy, MKL, oneDNN, PyTorch, Node.js,
+--portable is for clusters in which only some processors have AVX-512; mosixctl explain says when
+it is needed. It makes the C library, OpenSSL, OpenBLAS, NumPy, MKL, oneDNN, PyTorch, Node.js,
 .NET, Go and Java use only instructions that every processor with AVX2 has. For Go and Java
 this works only if COMMAND is the program itself, not a script or a job of a queue. If a program uses
 other instructions all the same, it comes home when a node lacks them.

@@ -27,7 +27,7 @@ STATE also shows why a node takes no guests: "blocked" (mosixctl block), "owner"
 the machine), "off-hours" (the key guest_hours), "paused" (mosixctl block --for), "battery" (it runs
 on battery), "asleep", or "closed" (it is shutting down). "stays" means that the balancer sends none
 of its processes away (mosixctl stay). "unreachable" means that this node cannot connect to its TCP
-ports, usually because of a firewall.
+ports, usually because of a firewall. "home-only" means that its kernel cannot run guests.
 
 Below the table are the links from this node, as far as it has measured them: bandwidth and round
 trip. Then come nodes that cannot protect their guests, or have another processor or kernel, and
