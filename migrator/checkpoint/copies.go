@@ -65,6 +65,11 @@ func (j *Job) Uncopied() Text {
 	return ""
 }
 
+// IsContested reports whether the job writes f without O_APPEND, beside another process.
+func (j *Job) IsContested(f File) bool {
+	return f.Writes() && f.Flags&syscall.O_APPEND == 0 && slices.Contains(j.Crowded, f.Path)
+}
+
 // HasCopy reports whether j has the content of a file.
 func (j *Job) HasCopy(path Text) bool {
 	return slices.ContainsFunc(j.Copies, func(c Copy) bool { return c.Path == path })
@@ -76,14 +81,15 @@ func (j *Job) AddCopies(appended bool, take func(Frame) error) error {
 		return err
 	}
 	for _, path := range j.Rewritten(appended) {
-		if err := j.addCopy(path, func(inode uint64) bool { return j.uses(path, inode) }, take); err != nil {
+		if err := j.addCopy(path, func(inode uint64) bool { return j.Uses(path, inode) }, take); err != nil {
 			return fmt.Errorf("copy %s: %w", path, err)
 		}
 	}
 	return nil
 }
 
-func (j *Job) uses(path Text, inode uint64) bool {
+// Uses reports whether the job has a file open or mapped.
+func (j *Job) Uses(path Text, inode uint64) bool {
 	return slices.ContainsFunc(j.Files, func(f File) bool { return f.Path == path && f.Inode == inode }) ||
 		slices.ContainsFunc(j.Objects, func(o Object) bool { return o.Path == path && o.Inode == inode })
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"mosix/internal/image"
@@ -35,7 +36,7 @@ func Walk(dir string, do func(Entry, fs.FileInfo) error) error {
 		if err != nil {
 			return err
 		}
-		if _, err := os.Lstat(filepath.Join(path, lockName)); err == nil && st.IsDir() {
+		if has := func(name string) bool { return syscall.Access(filepath.Join(path, name), 0) == nil }; st.IsDir() && has(lockName) && has(claimName) {
 			return fs.SkipDir
 		}
 		name, _ := filepath.Rel(dir, path) // path begins with dir
@@ -73,7 +74,8 @@ func (j *Job) listFolder(dir string) (files []Text, err error) {
 	var bytes int64
 	err = Walk(dir, func(e Entry, st fs.FileInfo) error {
 		path := Text(filepath.Join(dir, string(e.Name)))
-		if e.Mode.IsRegular() && !j.HasCopy(path) && !slices.ContainsFunc(j.Objects, func(o Object) bool { return o.Path == path }) {
+		runs := func(p Process) bool { return p.Zombie == nil && p.Image.Exe == string(path) } // then a restart cannot write it
+		if e.Mode.IsRegular() && !j.HasCopy(path) && !slices.ContainsFunc(j.Processes, runs) {
 			files, bytes = append(files, path), bytes+st.Size()
 		}
 		if j.Folder.Entries = append(j.Folder.Entries, e); len(j.Folder.Entries) > maxEntries || bytes > MaxCopy {

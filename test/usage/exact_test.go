@@ -138,15 +138,21 @@ func TestFilesOfCheckpoints(t *testing.T) {
 	})
 	scene("with-a-later-file", func(u login) {
 		crashedWith(u)
-		u.expect("echo mine >job/notes; touch -d '1 minute' job/notes; mosixctl restart job/.saved", 125, `/notes is younger .* did not run at that time`)
+		u.expect("sleep 0.3; echo mine >job/notes; touch -d yesterday job/notes; mosixctl restart job/.saved", 125, `/notes is not in .* did not run at that time`)
 		u.expect("test ! -e job/old -a -e job/new; mosixctl restart --force job/.saved 2>&-; cat job/.saved/tail-*-notes out", 0, `^mine\n`+result)
 	})
 	scene("with-after-stop", func(u login) {
 		pid := u.begin("mkdir job; " + steps)
 		u.root().expect("mosixctl checkpoint --stop --with job "+pid+" roots", 3, `fewer rights`)
 		u.expect("truncate -s 2G job/.large; mosixctl checkpoint --stop --with job "+pid+" saved", 3, `more than 10000 entries or 1 GiB`)
-		u.run(": >job/.large; mosixctl checkpoint --stop --with job " + pid + " saved; echo mine | tee job/.large job/.notes; touch go end")
+		u.run(": >job/.large; mosixctl checkpoint --stop --with job " + pid + " saved; echo mine | tee job/.large job/.notes; sleep 0.05; touch go end")
 		u.expect("mosixctl restart saved; cat job/.large job/.notes out", 0, notices+`mine\nmine\n`+result)
+		u.expect("mosixctl restart --version 1 saved", 125, `/.notes is not in .* did not run at that time`)
+	})
+	scene("with-a-lost-directory", func(u login) {
+		u.run("mosixctl checkpoint --stop --with job " + u.begin("mkdir job; "+steps) + " saved; rm -r job; touch go end")
+		u.expect("mosixctl restart saved; cat out", 0, notices+result)
+		u.expect("echo mine >other; ln -f other job/state; mosixctl restart --force saved", 125, `/state is now a hard link`)
 	})
 	scene("orphan", func(u login) {
 		pid := u.begin(`sh -c 'gate() { : >$1; until [ -e $2 ]; do sleep 0.05; done; }; gate ready go; (gate born end; echo step); echo done'`)
@@ -174,7 +180,7 @@ func TestFilesOfCheckpoints(t *testing.T) {
 	})
 	scene("one-position-for-two", func(u login) {
 		pid := u.run("touch stop5; { sleep 600 & echo $! >other; " + counter + " & } </dev/null >out 2>&1; until [ -e ready ]; do sleep 0.02; done; echo $!")
-		u.expect("mosixctl checkpoint --stop "+pid+" saved; touch go5; mosixctl restart saved", 125, `would overwrite each other`)
+		u.expect("mosixctl checkpoint --stop "+pid+" saved; touch go5; mosixctl restart saved", 125, `(?s)may need --force.*would overwrite each other`)
 		u.kill("$(cat other)")
 		u.expect("mosixctl restart saved || echo $?; "+twenty, 0, notices+`5$`)
 	})

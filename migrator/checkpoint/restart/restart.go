@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -77,7 +78,7 @@ type Cut struct {
 	Tail     string `json:"tail"`               // the file that has these bytes
 	Offset   int64  `json:"offset"`             // where they were
 	Replaced bool   `json:"replaced,omitempty"` // the file has saved bytes there now
-	Removed  bool   `json:"removed,omitempty"`  // the file was younger than the checkpoint
+	Removed  bool   `json:"removed,omitempty"`  // the checkpoint lacks the file
 }
 
 // Wait waits for the end of the pipeline, and returns the status of its last command. It calls stopped whenever a
@@ -208,7 +209,10 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 	}
 	r.Rehomed = r.Rehomed || t.Rehomed && len(job.Roots) == 1 // the status of a pipeline hides the failure of a producer
 	if r.Folder = ""; t.job.Folder != nil {
-		r.Folder = checkpoint.Text(t.path(t.job.Folder.Path))
+		path, err := filepath.EvalSymlinks(t.path(t.job.Folder.Path))
+		if r.Folder = checkpoint.Text(path); err != nil {
+			return nil, err
+		}
 	}
 	if len(t.crowded) > 0 {
 		r.Crowded, r.CrowdedAt = t.crowded, t.r.Version

@@ -37,13 +37,15 @@ func isSame(fd int, inode uint64, born int64) bool {
 	return err == nil && now.Inode == inode && (now.Born == born || now.Born == 0 || born == 0)
 }
 
+const notRunning = "the job did not run at that time"
+
 // stranger says why another program may have changed a file since the checkpoint, or returns "".
 func (f *files) stranger(saved checkpoint.Text, fd int, st *syscall.Stat_t, same bool) string {
 	switch pid := otherWriter(fd); {
 	case pid != 0 && f.running == 0:
 		return fmt.Sprintf("process %d writes it too", pid)
 	case f.stopped(), same && !f.ended.IsZero() && st.Mtim.Nano() > f.ended.UnixNano():
-		return "the job did not run at that time"
+		return notRunning
 	case slices.Contains(f.r.Crowded, saved), slices.Contains(f.record.Crowded, saved) && f.r.Version <= f.record.CrowdedAt:
 		return "another process had it open too"
 	}
@@ -77,7 +79,7 @@ func (f *files) planCut(x *checkpoint.File, fd int, st *syscall.Stat_t) {
 // refuseRival keeps the job and a neighbour of its original from overwriting each other, as in { a & b & } >log.
 // They had one position, and would have two.
 func (f *files) refuseRival(x *checkpoint.File, fd int) {
-	if f.Force || f.rehearsal || f.running != 0 || !x.Appends() || x.Flags&syscall.O_APPEND != 0 || !slices.Contains(f.r.Crowded, x.Path) {
+	if f.Force || f.rehearsal || f.running != 0 || !x.Appends() || !f.r.IsContested(*x) {
 		return
 	}
 	const tick = 1e7
@@ -127,8 +129,10 @@ func (f *files) openCopy(c *checkpoint.Copy) error {
 	case from == st.Size && f.Rehomed: // an earlier copy, which only lacks its end
 		f.plan(r, "")
 	case from == c.Size && written && !rewritten: // see planCut
+	case !same && st.Nlink > 1:
+		f.refuse(fileChanged, "%s is now a hard link to another file, which would change too; remove this name.", path)
 	case f.r.Folder.Has(c.Path):
-		f.plan(r, f.stranger(c.Path, fd, &st, true))
+		f.plan(r, f.strangerInFolder(c.Path, fd, st.Mtim))
 	case same, replacedByJob, from == min(c.Size, st.Size):
 		f.plan(r, f.stranger(c.Path, fd, &st, same))
 	default:

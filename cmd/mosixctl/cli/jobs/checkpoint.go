@@ -190,6 +190,9 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 			return v, fmt.Errorf("process %d is saved in %s, but may still run: %w", pid, path, err)
 		}
 		_ = dir.Change(func(r *checkpoint.Record) { r.Stopped = w.Version }) // without this mark, a restart treats the job as crashed
+		if i := slices.IndexFunc(m.Files, m.IsContested); i >= 0 {
+			a.notice("Another process writes %s too, so the restart may need --force.", m.Files[i].Path)
+		}
 	} else if file := m.Uncopied(); file != "" && (w.Earlier == nil || w.Earlier.Uncopied() != file) {
 		a.Complain(fmt.Errorf("%s is too large or unreadable, and is not saved: a restart refuses the job once it has rewritten that file", file))
 	}

@@ -101,7 +101,7 @@ func parseMaps(words []string) (maps []restart.PathMap, err error) {
 
 func tellCut(c restart.Cut) string {
 	if c.Removed {
-		return fmt.Sprintf("Removed %s, which is younger than the checkpoint; it is kept as %s.", c.Path, c.Tail)
+		return fmt.Sprintf("Removed %s, which the checkpoint lacks; it is kept as %s.", c.Path, c.Tail)
 	} else if c.Replaced {
 		return fmt.Sprintf("Put the saved %s back; its later content from byte %d on is kept in %s.", c.Path, c.Offset, c.Tail)
 	}
