@@ -181,7 +181,7 @@ func checkSum(manifest io.Reader) error {
 	head, _ := in.ReadSlice('\n') // without a whole line, the scan or the sum fails
 	var format int
 	var sum []byte
-	switch n, _ := fmt.Sscanf(string(head), headLine, &format, &sum); {
+	switch n, _ := fmt.Sscanf(string(head), headLine, &format, &sum); { // n shows an error
 	case n > 0 && format > Format:
 		return fmt.Errorf("it has format %d: %w", format, ErrNewer)
 	case n < 2 || format < 1:
