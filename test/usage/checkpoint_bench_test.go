@@ -54,8 +54,9 @@ func BenchmarkCheckpoint(b *testing.B) {
 	b.ReportMetric(u.seconds("mosixctl checkpoint "+pid+" saved"), "s-save")
 	b.ReportMetric(gap("USR1"), "ms-standstill")
 	first := u.number("du -sb saved | cut -f1")
-	b.ReportMetric(u.seconds("mosixctl checkpoint --keep 2 --stop "+pid+" saved"), "s-save-again")
+	b.ReportMetric(u.seconds("mosixctl checkpoint --keep 2 "+pid+" saved"), "s-save-again")
 	b.ReportMetric(100*(u.number("du -sb saved | cut -f1")/first-1), "%-second")
+	b.ReportMetric(u.seconds("mosixctl checkpoint --stop "+pid+" saved"), "s-stop-again") // adds the rehearsal and the end
 	u.awaitEnd(pid)
 	b.ReportMetric(u.seconds("mosixctl restart --detach saved"), "s-restart")
 	b.ReportMetric(u.seconds("cp --reflink=never saved/1.pages copy"), "s-cp")
