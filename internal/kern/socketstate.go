@@ -17,7 +17,8 @@ type SocketState struct {
 	Backlog                int              // above 0 if it listens
 	PeerInode, FileInode   uint32           // of a Unix socket: its other end, and the file with its name; or 0
 	Extras                 bool             // it has a filter, or has joined a multicast group
-	Unread                 []byte
+	Sent, Received uint64 // of a TCP connection: bytes that were written, and that had arrived before Unread was read
+	Unread []byte
 	Datagrams              []Datagram
 	// Busy says that something else is under way: a connection that was not accepted, bytes that have not
 	// arrived, urgent data, an error or a descriptor.
@@ -67,7 +68,8 @@ func StateOf(f *os.File, frozen bool) (s SocketState, err error) {
 		} else if tcp, e := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); e == nil && tcp.State == unix.BPF_TCP_LISTEN {
 			s.Backlog, s.Busy = max(int(tcp.Sacked), 1), tcp.Unacked > 0 // a listener has these two in other fields
 		} else if e == nil {
-			out, _ := unix.IoctlGetInt(fd, unix.SIOCOUTQNSD) // on loopback, all that was sent has arrived
+			s.Sent, s.Received = tcp.Bytes_sent-tcp.Bytes_retrans+uint64(tcp.Notsent_bytes), tcp.Bytes_received
+			out, _ := unix.IoctlGetInt(fd, unix.SIOCOUTQNSD) // a connection always answers
 			s.Busy = int32(out) > 0 || tcp.State == unix.BPF_TCP_SYN_SENT
 		} else if out, e := unix.IoctlGetInt(fd, unix.SIOCOUTQ); e == nil { // the beginning of a datagram, after MSG_MORE
 			s.Busy = int32(out) > 0

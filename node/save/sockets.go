@@ -111,6 +111,9 @@ func (f *files) finishSockets() {
 		} else {
 			saved.Peer = slices.IndexFunc(f.sockets, s.isPeerOf)
 		}
+		if saved.Peer != checkpoint.None && f.sockets[saved.Peer].Sent > s.Received { // the kernel sends on while the job is frozen
+			s.Busy = true
+		}
 		switch other := f.outside.of(s.facts).pid; {
 		case other != 0:
 			f.refuse(Connection, why, "%v, which process %d has too", s.holder, other)
