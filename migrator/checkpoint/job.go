@@ -196,7 +196,8 @@ type File struct {
 	Born  int64  `json:"born_ns,omitempty"` // tells a new file with the same inode; 0: not known
 	Size  int64  `json:"size,omitempty"`
 	Mtime int64  `json:"mtime_ns,omitempty"`
-	Sum   string `json:"sum,omitempty"` // see Fingerprint; empty: not known
+	Atime int64  `json:"atime_ns,omitempty"` // of a file without a name
+	Sum   string `json:"sum,omitempty"`      // see Fingerprint; empty: not known
 }
 
 // Writes reports whether f is open for writing.

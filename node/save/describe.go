@@ -168,6 +168,7 @@ func (s *saver) sendFile(pid int, path string, o checkpoint.Object, parts ...mem
 		return err
 	}
 	defer file.Close()
+	kern.SpareAtime(int(file.Fd()))
 	b := make([]byte, 256*mem.PageSize)
 	for _, r := range parts {
 		for at := r.Start; at < r.End && err == nil; at += mem.Addr(len(b)) {

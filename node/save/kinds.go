@@ -91,6 +91,9 @@ func (f *files) addUnnamed(o *opening) {
 		object = as[0].Object // on btrfs and overlayfs, maps shows another device than stat
 	}
 	o.File.Owner, o.File.Mtime = o.owner(), o.facts.Mtime
+	if st := (syscall.Stat_t{}); f.frozen && syscall.Stat(o.path(), &st) == nil {
+		o.File.Atime = st.Atim.Nano()
+	}
 	if o.File.Ref = slices.IndexFunc(f.job.Objects, func(x checkpoint.Object) bool { return x.ID() == object }); o.File.Ref >= 0 {
 		return
 	}

@@ -153,7 +153,7 @@ func makeTemporary(path string) {
 	}
 }
 
-// setOwner gives a pipe or a file without a name its owner, its mode and its mtime.
+// setOwner gives a pipe or a file without a name its owner, its mode and its times.
 func (o *opener) setOwner(fd int, x *checkpoint.File) error {
 	owner := x.Owner
 	if owner == nil && len(o.lesser) > 1 && x.Kind == checkpoint.Unnamed { // format 1; a memfd is open to all
@@ -163,7 +163,7 @@ func (o *opener) setOwner(fd int, x *checkpoint.File) error {
 		return nil
 	}
 	if x.Mtime != 0 {
-		if err := os.Chtimes(pathOf(fd), time.Time{}, time.Unix(0, x.Mtime)); err != nil {
+		if err := os.Chtimes(pathOf(fd), time.Unix(0, cmp.Or(x.Atime, x.Mtime)), time.Unix(0, x.Mtime)); err != nil {
 			return err
 		}
 	}

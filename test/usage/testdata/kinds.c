@@ -169,13 +169,13 @@ static void ring(void) {
 
 static void names(void) {
 	int linked = open("first", O_RDWR | O_CREAT, 0600), late = open(".", O_TMPFILE | O_RDWR, 0600), readOnly = creat("fixed", 0444);
-	MUST(!link("first", "second") && !unlink("first") && pwrite(late, "end", 3, 8 << 20) == 3 && !futimens(late, (struct timespec[]){{5}, {5}}));
+	MUST(!link("first", "second") && !unlink("first") && pwrite(late, "end", 3, 8 << 20) == 3 && !futimens(late, (struct timespec[]){{4}, {5}}));
 	saved();
 	struct stat st;
 	char path[32];
 	sprintf(path, "/proc/self/fd/%d", late);
 	MUST(write(linked, "a", 1) == 1 && write(readOnly, "b", 1) == 1 && !linkat(AT_FDCWD, path, AT_FDCWD, "late", AT_SYMLINK_FOLLOW));
-	MUST(!stat("late", &st) && st.st_mtime == 5 && st.st_blocks < 8192 && !stat("fixed", &st) && !(st.st_mode & 0222));
+	MUST(!stat("late", &st) && st.st_atime == 4 && st.st_mtime == 5 && st.st_blocks < 8192 && !stat("fixed", &st) && !(st.st_mode & 0222));
 	expect(open("second", O_RDONLY), "a"), expect(open("fixed", O_RDONLY), "b");
 }
 
