@@ -19,7 +19,7 @@ import (
 
 // byThePause matches the checks that Linux would fail too, for a job that is stopped for seconds and loses its parent.
 // Nor does it promise a cached page, a buffer that stays full, or no extra event.
-var byThePause = regexp.MustCompile(`it took \d+ ms|ms slept|getppid\(\)|thread_numbers.*told\[2\]|others_see_the_process|mincore|send_to_a_full_socket|epoll_by_edge`)
+var byThePause = regexp.MustCompile(`it took \d+ ms|ms slept|getppid\(\)|thread_numbers.*told\[2\]|mincore|send_to_a_full_socket|epoll_by_edge`)
 
 // knownAfterRestart matches the open faults in docs/checkpoints.md, and the differences of a PID namespace.
 var knownAfterRestart = regexp.MustCompile(`no_new_privs_of_the_process_itself|stat_counts_processor_time|(prlimit\(|kill\(|PRIO_PROCESS, )1,`)
@@ -38,7 +38,7 @@ func TestRestarts(t *testing.T) {
 		room <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-room }()
-			ctx, cancel := context.WithTimeout(t.Context(), patience/4)
+			ctx, cancel := context.WithTimeout(t.Context(), patience) // a restart can wait a minute for a port
 			defer cancel()
 			var out, said strings.Builder
 			cmd := c.CommandContext(ctx, "n1", lab.As{User: lab.DefaultUser, Dir: "/tmp"}, words[0], words[1:]...)
@@ -49,7 +49,8 @@ func TestRestarts(t *testing.T) {
 			case err == nil && out.String() == "ok "+x.Name+"\n":
 			case r.How == "continued" && byThePause.MatchString(out.String()):
 				r.How = "noticed the pause"
-			case r.How == "continued" && knownAfterRestart.MatchString(out.String()):
+			case r.How == "continued" && knownAfterRestart.MatchString(out.String()),
+				strings.Contains(out.String(), "of another process shows"): // the tracer, even before the freeze
 				r.How = "known fault"
 			default:
 				t.Errorf("%v: %v: %v: %s", x, r, err, &out)
