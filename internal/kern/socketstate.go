@@ -17,8 +17,8 @@ type SocketState struct {
 	Backlog                int              // above 0 if it listens
 	PeerInode, FileInode   uint32           // of a Unix socket: its other end, and the file with its name; or 0
 	Extras                 bool             // it has a filter, or has joined a multicast group
-	Sent, Received uint64 // of a TCP connection: bytes that were written, and that had arrived before Unread was read
-	Unread []byte
+	Sent, Received         uint64           // of a TCP connection: bytes that were written, and that had arrived before Unread was read
+	Unread                 []byte
 	Datagrams              []Datagram
 	// Busy says that something else is under way: a connection that was not accepted, bytes that have not
 	// arrived, urgent data, an error or a descriptor.

@@ -66,9 +66,9 @@ func (f *files) planFolder() error {
 	return nil
 }
 
-// isStream reports whether the user has given the file to this restart.
+// isStream reports whether the user has given the file to this restart for its output.
 func isStream(file fs.FileInfo) bool {
-	return slices.ContainsFunc([]*os.File{os.Stdin, os.Stdout, os.Stderr}, func(s *os.File) bool {
+	return slices.ContainsFunc([]*os.File{os.Stdout, os.Stderr}, func(s *os.File) bool {
 		st, _ := s.Stat() // nil is no file
 		return os.SameFile(st, file)
 	})
