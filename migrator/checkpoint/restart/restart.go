@@ -168,7 +168,8 @@ func start(dir *checkpoint.Dir, plan tree) (job *Job, err error) {
 	})
 	switch {
 	case errors.Is(err, errTaken):
-		plan.ownPIDs = true
+		plan.lostRaces++
+		plan.ownPIDs = plan.lostRaces > mostRaces || !awaitPIDs(plan.job)
 	case errors.Is(err, errNoNamespace) && plan.byOpener: // a user namespace comes second, because it hides the other users
 		plan.byOpener, plan.noOpener = false, err
 	case errors.Is(err, errNoNamespace) && !plan.mayLeap:
@@ -244,6 +245,20 @@ func judge(m *checkpoint.Manifest) (rs image.Refusals) {
 		rs = append(rs, image.Refusal{What: "memory", Why: "The job has more memory than this machine.", Evidence: fmt.Sprintf("%d MiB", m.Bytes()>>20)})
 	}
 	return rs
+}
+
+// Any new task of the machine can take the PID that the agent has made the next one. Most end soon, and a job
+// notices a namespace. So a restart tries again mostRaces times.
+const mostRaces = 4
+
+// awaitPIDs is hasPIDs, but waits for the end of such a task.
+func awaitPIDs(j *checkpoint.Job) bool {
+	for began := time.Now(); !hasPIDs(j); time.Sleep(10 * time.Millisecond) {
+		if time.Since(began) > 2*time.Second {
+			return false
+		}
+	}
+	return true
 }
 
 // hasPIDs reports whether no process of this PID namespace has a number of the job.

@@ -31,6 +31,7 @@ type tree struct {
 	*files
 	job                 *checkpoint.Job
 	ownPIDs             bool  // the parent is PID 1 of a new namespace
+	lostRaces           int   // see mostRaces
 	ownClocks, ownUsers bool  // the job has a time namespace, and a user namespace
 	byOpener            bool  // it gets all namespaces but the last from a keeper.Opener
 	noOpener            error // why an earlier try with byOpener has failed
