@@ -376,6 +376,14 @@ func TestRunWithCheckpoints(t *testing.T) {
 		u.expect("mosixctl restart saved", 125, `has finished with status 5`)
 		u.expect("mosixctl run --checkpoint 1m -- true", 125, `both --checkpoint TIME and --dir DIR`)
 	})
+	scene("with", func(u login) {
+		const run = `mosixctl run --checkpoint 1h --dir saved --with job -- sh -c 'echo a >job/log; : >ready; until [ -e go ]; do sleep 0.05; done; cat job/log'`
+		u.expect(run+" </dev/null", 2, `--with.*no such file`)
+		pid := u.begin("mkdir job; " + run)
+		u.run("kill " + pid)
+		u.awaitEnd(pid)
+		u.expect("rm job/log; touch go; "+run+" </dev/null; cat out", 0, notices+`a$`)
+	})
 	scene("select", func(u login) {
 		const run = `mosixctl run --select 'cpus < 9876' --checkpoint 200ms --dir saved -- sh -c ': >ready; until [ -e go ]; do sleep 0.05; done; : >on; exec sleep 600'`
 		pid := u.begin(strings.Replace(run, "< 9876", "> 0", 1))
