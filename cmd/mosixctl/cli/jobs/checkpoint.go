@@ -90,7 +90,7 @@ again. If the job has something that cannot be opened again, such as a connectio
 and the command lists all reasons. --stop rehearses the restart before it ends the job.
 
 Files that the job has closed, or makes later, stay as a crash leaves them. If the job has a directory
-of its own, name that with --with: a restart then puts all of it back.
+of its own, name that with --with: a restart then puts the names and contents there back.
 
 ` + processHelp + `
 
