@@ -21,8 +21,8 @@ import (
 // Nor does it promise a cached page, a buffer that stays full, or no extra event.
 var byThePause = regexp.MustCompile(`it took \d+ ms|ms slept|getppid\(\)|thread_numbers.*told\[2\]|mincore|send_to_a_full_socket|epoll_by_edge`)
 
-// knownAfterRestart matches the open faults in docs/checkpoints.md, and the differences of a PID namespace.
-var knownAfterRestart = regexp.MustCompile(`PR_GET_NO_NEW_PRIVS.* is 1 |stat_counts_processor_time|more do not fit under a limit|(prlimit\(|kill\(|PRIO_PROCESS, )1,`)
+// knownAfterRestart matches some of the open faults in docs/checkpoints.md. The others fail the test.
+var knownAfterRestart = regexp.MustCompile(`others_see_the_process|stat_counts_processor_time|(prlimit\(|kill\(|PRIO_PROCESS, )1,`)
 
 // TestRestarts saves each case with --stop at a random moment, and restarts it. A refused one must pass too.
 func TestRestarts(t *testing.T) {
@@ -49,8 +49,7 @@ func TestRestarts(t *testing.T) {
 			case err == nil && out.String() == "ok "+x.Name+"\n":
 			case r.How == "continued" && byThePause.MatchString(out.String()):
 				r.How = "noticed the pause"
-			case r.How == "continued" && knownAfterRestart.MatchString(out.String()),
-				strings.Contains(out.String(), "of another process shows"): // the tracer, even before the freeze
+			case r.How == "continued" && knownAfterRestart.MatchString(out.String()):
 				r.How = "known fault"
 			default:
 				t.Errorf("%v: %v: %v: %s", x, r, err, &out)
