@@ -239,7 +239,7 @@ func (n *Node) open() error {
 		return err
 	}
 	n.env = ferry.Env{Node: n.name, Code: n.code, Files: &samefile.Book{}, Log: n.log, MoveLease: time.Duration(n.conf.MoveLease), Lease: time.Duration(n.conf.Lease),
-		Rounds: ferry.MaxRounds, MaxFreeze: time.Duration(n.conf.MaxFreeze), Links: &n.links, Incoming: &ferry.Incoming{}, Visits: &ferry.Visits{Room: n.spareMemory}, Turn: make(chan struct{}, 1), Dial: n.dial, Skew: time.Duration(n.conf.ClockSkew),
+		Rounds: ferry.MaxRounds, MaxFreeze: time.Duration(n.conf.MaxFreeze), Links: &n.links, Incoming: &ferry.Incoming{}, Offsets: &ferry.Offsets{}, Visits: &ferry.Visits{Room: n.spareMemory}, Turn: make(chan struct{}, 1), Dial: n.dial, Skew: time.Duration(n.conf.ClockSkew),
 		DriftPPM: float64(n.conf.ClockDrift), Began: kern.Now(kern.ClockMonotonic), NameDen: n.nameDen, Events: ferry.EventsBeside(n.conf.FaultsFile)}
 	n.met = metrics.New(n.identity(), n.snapshot)
 	var answers *guest.Answers

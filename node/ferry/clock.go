@@ -1,12 +1,15 @@
 package ferry
 
 import (
+	"sync"
 	"time"
 
 	"mosix/internal/fault"
+	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
+	"mosix/migrator"
 	"mosix/migrator/thaw"
 )
 
@@ -19,6 +22,24 @@ func (t *target) correct(plan *thaw.Plan) {
 	if ClockUncorrected.Hit() != nil {
 		plan.Clocks.Real = t.env.Realtime() - (kern.Now(kern.ClockMonotonic) + plan.Clocks.Mono)
 	}
+}
+
+// Offsets keeps what pings have shown about the clocks of other nodes. On a busy machine all pings of one
+// move can be late in the same direction, and the guest's clocks would be wrong by half of that.
+type Offsets struct {
+	mu sync.Mutex
+	to map[id.Node]migrator.Offset
+}
+
+// add returns what is known with the new measurement.
+func (o *Offsets) add(node id.Node, measured migrator.Offset) migrator.Offset {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.to == nil {
+		o.to = map[id.Node]migrator.Offset{}
+	}
+	o.to[node] = o.to[node].And(measured)
+	return o.to[node]
 }
 
 // shifted returns c for a process whose time namespace is ahead of that of home's agent.

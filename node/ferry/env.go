@@ -31,6 +31,7 @@ type Env struct {
 	Links     Links          // nil: every link is fast
 	Incoming  *Incoming
 	Visits    *Visits
+	Offsets   *Offsets
 	Turn      chan struct{}            // has room for one value, which a large move holds; may be nil
 	Events    func() (*os.File, error) // for tests; may be nil
 	// NameDen is called with the user IDs of each new den; it may be nil.

@@ -175,15 +175,15 @@ func (m *source) negotiate() error {
 	return m.clocks()
 }
 
-// clocks measures the offsets of home's clocks from the target's. Each ping gives a lower bound, and its
-// answer an upper one. The error is at most half the distance between the best bounds (Mills, RFC 5905,
-// section 8). A busy machine delays most frames, so it gets more tries.
+// clocks measures the offsets of home's clocks from the target's. A busy machine delays most frames, so
+// it gets more tries.
 func (m *source) clocks() error {
 	const trips, most, exact = 3, 50, time.Millisecond
-	low, high, best, began := int64(-1<<61), int64(1<<61), int64(1<<62), time.Now()
-	var asleep int64 // how much longer home has slept than the target
+	best, began := int64(1<<62), time.Now()
+	var own migrator.Offset // by the pings of this move
+	var asleep int64        // how much longer home has slept than the target
 	vague := func(width, patience time.Duration) bool {
-		return time.Duration(high-low) > width && time.Since(began) < patience
+		return own.Width() > width && time.Since(began) < patience
 	}
 	for i := 0; i < trips || i < most && (vague(exact, 50*time.Millisecond) || vague(m.plan.RoundTrip+exact, 300*time.Millisecond)); i++ {
 		m0, b0 := kern.Now(kern.ClockMonotonic), kern.Now(kern.ClockBoottime)
@@ -199,12 +199,12 @@ func (m *source) clocks() error {
 		if err := wire.Decode(f.Payload, &b); err != nil {
 			return fmt.Errorf("read the target's clocks: %w", err)
 		}
-		low, high = max(low, m0-b.Monotonic), min(high, m1-b.Monotonic)
+		own = own.And(migrator.Pinged(time.Duration(m0), time.Duration(b.Monotonic), time.Duration(m1)))
 		if rtt := m1 - m0; rtt < best {
 			best, asleep = rtt, b0-m0-(b.Boottime-b.Monotonic)
 		}
 	}
-	m.clk.Mono = low + (high-low)/2
+	m.clk.Mono = int64(m.env.Offsets.add(m.s.peer, own).Middle())
 	m.clk.Boot = m.clk.Mono + asleep
 	m.clk.Real, m.plan.RoundTrip = m.env.realOffset(), time.Duration(best)
 	return nil
