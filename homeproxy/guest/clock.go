@@ -22,9 +22,6 @@ func (g *Guest) line() (stub.ClockLine, uint32) {
 // realtime returns the guest's CLOCK_REALTIME, as its vDSO computes it.
 func (g *Guest) realtime() int64 {
 	m := g.monotonic()
-	if g.Region == nil {
-		return m + g.Clocks.Real
-	}
 	l, _ := g.line()
 	return m + l.At(m)
 }
@@ -42,7 +39,7 @@ const clockBlur = 20 * time.Microsecond
 // Follow adjusts the guest's CLOCK_REALTIME to real. That is a reading of home's CLOCK_REALTIME,
 // taken during the last round trip. Only one goroutine may call Follow.
 func (g *Guest) Follow(real int64, trip time.Duration) {
-	if g.Region == nil || trip < 0 || trip > time.Second {
+	if trip < 0 || trip > time.Second {
 		return
 	}
 	h := g.Region.Header()

@@ -320,9 +320,7 @@ func (g *Guest) Close() {
 		g.anchors.faults.Close()
 		g.anchors.quit.Close()
 	}
-	if g.Region != nil {
-		g.Region.Close()
-	}
+	g.Region.Close()
 	if g.last {
 		g.Den.close()
 	}

@@ -16,7 +16,7 @@ import (
 // openHostCounts sets up the page of counts, with which a newly arrived guest computes its CPU
 // time.
 func (g *Guest) openHostCounts(as []image.Area) {
-	if g.Region == nil || g.code == nil || g.member().Together != 0 { // the members of a family would share the page of counts
+	if g.code == nil || g.member().Together != 0 { // the members of a family would share the page of counts
 		return
 	}
 	h, err := thaw.OpenHostCounts(g.PID, as, g.Region, g.code)
@@ -29,9 +29,6 @@ func (g *Guest) openHostCounts(as []image.Area) {
 // adoptHostCounts takes over the page of counts from an earlier agent. It marks the counts stale,
 // because home may have made calls for the guest since that agent ended.
 func (g *Guest) adoptHostCounts() {
-	if g.Region == nil {
-		return
-	}
 	if g.used.host = thaw.AdoptHostCounts(g.PID, g.Region); g.used.host != nil {
 		g.used.host.Stale(g.threads.tids())
 	}
