@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -225,6 +226,17 @@ func FuzzStream(f *testing.F) {
 			must(d.Read(0)).Close()
 		}
 	})
+}
+
+// TestAnnouncedFrame: a header alone takes no memory, and an answer has a small limit.
+func TestAnnouncedFrame(t *testing.T) {
+	s := NewStream(bytes.NewBuffer([]byte{jobFrame, 0, 0, 0, 16, '{'}))
+	if _, err := s.Receive(nil); !errors.Is(err, ErrBroken) || s.buf.Cap() > 1<<20 {
+		t.Errorf("one byte of 256 MiB: %v, with a buffer of %d bytes", err, s.buf.Cap())
+	}
+	if err := NewStream(bytes.NewBuffer([]byte{doneFrame, 0, 0, 0, 16})).AwaitDone(new(bool)); !errors.Is(err, errStream) {
+		t.Errorf("an answer of 256 MiB: %v", err)
+	}
 }
 
 func TestSurplus(t *testing.T) {

@@ -1,13 +1,13 @@
 package checkpoint
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"slices"
 
 	"mosix/internal/image"
 	"mosix/internal/wire"
@@ -57,7 +57,7 @@ type Frame struct {
 // Stream is one end of a connection that carries a job.
 type Stream struct {
 	conn io.ReadWriter
-	buf  []byte
+	buf  bytes.Buffer
 }
 
 // NewStream returns the Stream on conn.
@@ -104,34 +104,38 @@ func (s *Stream) Fail(err error) error {
 // ErrBroken means that the other end of a stream has gone.
 var ErrBroken = errors.New("the connection has ended")
 
-// next returns the next frame, which is valid until the next call. A failureFrame becomes an error.
-func (s *Stream) next() (f Frame, err error) {
+// maxAnswer is the largest frame that AwaitDone takes, in bytes. An agent reads that frame from a user.
+const maxAnswer = 4 << 20
+
+// next returns the next frame, of at most so many bytes. It is valid until the next call. A failureFrame
+// becomes an error.
+func (s *Stream) next(most int64) (f Frame, err error) {
 	var head [5]byte
 	if _, err = io.ReadFull(s.conn, head[:]); err == nil {
-		n := int(binary.LittleEndian.Uint32(head[1:]))
-		if n > maxManifest {
+		n := int64(binary.LittleEndian.Uint32(head[1:]))
+		if n > most {
 			return f, errStream
 		}
-		s.buf = slices.Grow(s.buf[:0], n)[:n]
-		_, err = io.ReadFull(s.conn, s.buf)
+		s.buf.Reset()
+		_, err = io.CopyN(&s.buf, s.conn, n) // the buffer grows only with the bytes that arrive
 	}
 	if err != nil {
 		return f, fmt.Errorf("%w (%v)", ErrBroken, err)
 	}
 	if head[0] == failureFrame {
 		failure := &Failure{}
-		if json.Unmarshal(s.buf, failure) != nil {
+		if json.Unmarshal(s.buf.Bytes(), failure) != nil {
 			return f, errStream
 		}
 		return f, failure
 	}
-	return Frame{head[0], s.buf}, nil
+	return Frame{head[0], s.buf.Bytes()}, nil
 }
 
 // Receive passes the frames with memory to take, and returns the job that follows them.
 func (s *Stream) Receive(take func(Frame) error) (*Job, error) {
 	for {
-		f, err := s.next()
+		f, err := s.next(maxManifest)
 		if err == nil && f.kind == jobFrame {
 			j := &Job{}
 			if json.Unmarshal(f.payload, j) != nil || len(j.Processes) == 0 {
@@ -150,7 +154,7 @@ func (s *Stream) Receive(take func(Frame) error) (*Job, error) {
 
 // AwaitDone waits for the other end's Done, and stores its result.
 func (s *Stream) AwaitDone(result any) error {
-	f, err := s.next()
+	f, err := s.next(maxAnswer)
 	if err == nil && (f.kind != doneFrame || json.Unmarshal(f.payload, result) != nil) {
 		return errStream
 	}
