@@ -6,7 +6,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 	"syscall"
+	"time"
 )
 
 // A node has its own /etc directory. It has files for the node's host name and users, and links to
@@ -46,10 +48,30 @@ func makeEtc(machine *os.File, node string) error {
 	return shareEtc()
 }
 
+// sharedEtc follows the changes of the machine's /etc.
+type sharedEtc struct {
+	mu     sync.Mutex
+	shared time.Time // the directory's mtime for which nothing is left to do
+}
+
+// refresh adds the machine's new files. The init calls it before it starts a program.
+func (e *sharedEtc) refresh() error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	dir, err := os.Stat(machineEtc)
+	if err != nil || dir.ModTime().Equal(e.shared) {
+		return err
+	}
+	settled := time.Since(dir.ModTime()) > 2*time.Second // a change just after another can have the same mtime
+	if err = shareEtc(); err == nil && settled {
+		e.shared = dir.ModTime()
+	}
+	return err
+}
+
 // shareEtc adds each entry of the machine's /etc to the node's /etc, unless the node has a file
 // with that name. Directories are bind mounts. Files are symbolic links, which stay valid if the
-// machine replaces a file. The init calls shareEtc again before it starts a program, because the
-// machine may have new files.
+// machine replaces a file.
 func shareEtc() error {
 	entries, err := os.ReadDir(machineEtc)
 	if err != nil {

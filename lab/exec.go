@@ -24,10 +24,7 @@ func (n *nodeInit) exec(c conn, req *execRequest, files []*os.File) {
 		fail(errors.New("the request has no standard input, output and error"), exitNoExec)
 		return
 	}
-	n.etc.Lock()
-	err := shareEtc()
-	n.etc.Unlock()
-	if err != nil {
+	if err := n.etc.refresh(); err != nil {
 		n.log.Warn("cannot add all files of the machine's /etc to the node's /etc", "err", err)
 	}
 	passwd, err := os.ReadFile("/etc/passwd")

@@ -126,7 +126,7 @@ type nodeInit struct {
 	spec  initSpec
 	log   *slog.Logger
 	procs *processes
-	etc   sync.Mutex // held while /etc is changed
+	etc   sharedEtc
 
 	mu    sync.Mutex
 	agent *child // nil before the first start

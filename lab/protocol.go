@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"syscall"
 )
 
@@ -138,9 +139,13 @@ func (c conn) send(v any, pid int, files ...*os.File) error {
 	return err
 }
 
+var packets = sync.Pool{New: func() any { return new([packetLimit]byte) }}
+
 // receive reads one message into v. At the end of the connection it returns io.EOF.
 func (c conn) receive(v any) (files []*os.File, pid int, err error) {
-	b := make([]byte, packetLimit)
+	packet := packets.Get().(*[packetLimit]byte)
+	defer packets.Put(packet)
+	b := packet[:]
 	oob := make([]byte, syscall.CmsgSpace(3*4)+syscall.CmsgSpace(syscall.SizeofUcred))
 	n, on, _, _, err := c.ReadMsgUnix(b, oob)
 	if n == 0 && (err == nil || errors.Is(err, io.EOF)) {
