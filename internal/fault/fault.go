@@ -170,7 +170,7 @@ func (p *Point) line() (*line, string, error) {
 	mu.Lock()
 	path := file
 	mu.Unlock()
-	if path == "" {
+	if path == "" || syscall.Access(path, syscall.F_OK) == syscall.ENOENT { // the usual case, and cheaper than open
 		return nil, "", nil
 	}
 	lines, err := read(path)
