@@ -43,6 +43,9 @@ func Programs() []Program {
 // file returns the name of the program in a node. The prefix keeps it from hiding another program.
 func (p Program) file() string { return "conf-" + p.Name }
 
+// migrator is the name of testdata/migrate.c in a node.
+const migrator = "conf-migrate"
+
 // Case is a test of one behaviour.
 type Case struct {
 	Program Program
@@ -68,7 +71,10 @@ func Build(dir string) (*Suite, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Suite{Dir: dir}
+	s := &Suite{Dir: dir, Files: []string{filepath.Join(dir, migrator)}}
+	if err := cluster.Compile(s.Files[0], filepath.Join(root, "test", "conformance", "testdata", "migrate.c")); err != nil {
+		return nil, err
+	}
 	list := Programs()
 	cases, errs := make([][]Case, len(list)), make([]error, len(list))
 	two := make(chan struct{}, 2)

@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -232,7 +233,7 @@ func (r *Runner) move(pid int, to id.Node) (done bool, why string, err error) {
 	if to == r.Home {
 		target = api.ToHome
 	}
-	m, err := r.Cluster.Migrate(r.Home, cluster.User1, pid, target)
+	m, err := r.migrate(pid, target)
 	if err != nil {
 		return false, "", err
 	}
@@ -258,6 +259,18 @@ func (r *Runner) move(pid int, to id.Node) (done bool, why string, err error) {
 		r.count.Failed = append(r.count.Failed, m.Error)
 	}
 	return false, m.Error, nil
+}
+
+// migrate asks home's agent for a move, as the user of the case.
+func (r *Runner) migrate(pid int, to string) (m api.MigrateResult, err error) {
+	out, err := r.Cluster.Command(r.Home, cluster.User1, migrator, fmt.Sprintf(`{"pid":%d,"to":%q}`, pid, to)).Output()
+	if _, body, _ := strings.Cut(string(out), "\r\n\r\n"); err == nil {
+		err = json.Unmarshal([]byte(body), &m)
+	}
+	if err != nil {
+		return m, fmt.Errorf("move process %d to %s: %w; the answer was %q", pid, to, err, out)
+	}
+	return m, nil
 }
 
 // hasEnded waits at most for d, and reports whether p has ended.
