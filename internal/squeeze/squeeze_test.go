@@ -35,8 +35,8 @@ func TestDamage(t *testing.T) {
 // TestBomb: a block that expands beyond its stated size is refused, and writes nothing beyond it.
 func TestBomb(t *testing.T) {
 	for _, c := range []Codec{S2, Zstd} {
+		block := Pack(nil, c, bytes.Repeat([]byte{1}, 64<<20))
 		for _, stated := range []uint32{0, 4096, Most + 1} {
-			block := Pack(nil, c, bytes.Repeat([]byte{1}, 64<<20))
 			binary.LittleEndian.PutUint32(block[1:], stated)
 			buf := make([]byte, Most)
 			_, err := Unpack(block, func(n int) []byte { return buf[:n] })
