@@ -523,6 +523,12 @@ func TestRedirect(t *testing.T) {
 		u.run("mosixctl redirect $(cat pid) --stdin /dev/null --stdout out --stderr out; touch go")
 		u.await("cat out status", `^last\n0$`)
 	})
+	scene("epoll", func(u login) {
+		old := u.terminal(`/usr/bin/python3 -uc 'import os, select; e = select.epoll(); e.register(0, select.EPOLLIN); open("pid", "w").write(str(os.getpid())); print(6*7); print(e.poll(), input())'`)
+		old.press("", "42")
+		u.run("mkfifo in; exec 3<>in; mosixctl redirect $(cat pid) --stdin in --stdout out; echo typed >&3; sleep 600 >/dev/null 2>&1 &")
+		u.await("cat out", `\[\(0, 1\)\] typed$`)
+	})
 	scene("attach", func(u login) {
 		old := u.terminal("bash --norc")
 		old.press(`sh -c 'echo $$ >pid; trap "echo int; exit" INT; echo "<$((6*7))>"; while read a; do echo "<$a>"; done'`+"\r", "<42>")
