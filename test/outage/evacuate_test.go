@@ -3,7 +3,6 @@ package outage
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -18,12 +17,7 @@ import (
 // sleeper starts a process on home that sleeps.
 func sleeper(t *testing.T, c *cluster.Cluster, home id.Node) int {
 	t.Helper()
-	out, err := c.Shell(home, cluster.User1, "sleep 600 > /dev/null 2>&1 & echo $!")
-	pid, err2 := strconv.Atoi(out)
-	if err != nil || err2 != nil {
-		t.Fatalf("%q, %v, %v", out, err, err2)
-	}
-	return pid
+	return background(t, c, home, "sleep 600")
 }
 
 func send(t *testing.T, c *cluster.Cluster, home id.Node, pid int, to string) {

@@ -33,15 +33,22 @@ func start(t *testing.T, protect, name string, nodes int, lease time.Duration) *
 	}})
 }
 
-// spin starts a computing process on n1 and moves it to another node. With to == "" it stays at
-// home.
-func spin(t *testing.T, c *cluster.Cluster, to id.Node) int {
+// background starts a command of the ordinary user, and returns its PID.
+func background(t *testing.T, c *cluster.Cluster, node id.Node, command string) int {
 	t.Helper()
-	out, err := c.Shell("n1", cluster.User1, "bash -c 'while :; do :; done' > /dev/null 2>&1 & echo $!")
+	out, err := c.Shell(node, cluster.User1, command+" > /dev/null 2>&1 & echo $!")
 	pid, err2 := strconv.Atoi(out)
 	if err != nil || err2 != nil {
 		t.Fatalf("%q, %v, %v", out, err, err2)
 	}
+	return pid
+}
+
+// spin starts a computing process on n1 and moves it to another node. With to == "" it stays at
+// home.
+func spin(t *testing.T, c *cluster.Cluster, to id.Node) int {
+	t.Helper()
+	pid := background(t, c, "n1", "bash -c 'while :; do :; done'")
 	t.Cleanup(func() { _, _ = c.Shell("n1", cluster.Root, fmt.Sprintf("kill -KILL %d", pid)) })
 	if to == "" {
 		return pid

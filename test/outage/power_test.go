@@ -175,6 +175,10 @@ func TestPower(t *testing.T) {
 	if moves := events(t, c, api.EventMove); !strings.Contains(moves, "(sleep)") || !strings.Contains(moves, "(battery)") {
 		t.Errorf("the moves lack their causes:\n%s", moves)
 	}
+	if _, err := c.AgentStop("n2"); err != nil {
+		t.Fatal(err)
+	}
+	login.await()
 }
 
 // TestPreDown: the script for NetworkManager waits only before a sleep, and until the guests have left.
