@@ -42,7 +42,7 @@ test-race test-kernel: export GORACE ?= atexit_sleep_ms=0
 KERNEL_DIRS  := internal/feature internal/replace internal/kern internal/boost internal/stub internal/region internal/tracer internal/keeper \
                 migrator/libc migrator/pages migrator/snapshot migrator/freeze migrator/thaw lab
 # The long ones come first, so that the short ones fill the end.
-CLUSTER_DIRS := test/workloads test/conformance test/outage test/accept test/usage test/survive test/judge test/released test/contain test/cluster test/chaos test/vm
+CLUSTER_DIRS := test/workloads test/conformance test/outage test/accept test/usage test/survive test/judge test/contain test/released test/cluster test/chaos test/vm
 
 # These packages start no goroutines (floors_test.go checks it), so the race detector would only
 # slow them down.
