@@ -28,6 +28,15 @@ func (o Offset) And(newer Offset) Offset {
 	return both
 }
 
+// Then is And for the measurement of a later move. NTP can slew a clock faster than And assumes, so o
+// counts only if the newer measurement is much vaguer.
+func (o Offset) Then(newer Offset) Offset {
+	if 2*o.Width() > newer.Width() {
+		return newer
+	}
+	return o.And(newer)
+}
+
 // Width is twice the largest error of Middle.
 func (o Offset) Width() time.Duration { return o.High - o.Low }
 

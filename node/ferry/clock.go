@@ -38,7 +38,7 @@ func (o *Offsets) add(node id.Node, measured migrator.Offset) migrator.Offset {
 	if o.to == nil {
 		o.to = map[id.Node]migrator.Offset{}
 	}
-	o.to[node] = o.to[node].And(measured)
+	o.to[node] = o.to[node].Then(measured)
 	return o.to[node]
 }
 

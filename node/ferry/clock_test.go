@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"mosix/internal/image"
+	"mosix/migrator"
 )
 
 // TestBehind: a process waits until each clock that it can read shows at least what it has read
@@ -32,5 +33,19 @@ func TestBehind(t *testing.T) {
 		if got := behind(f, c.then, c.now, c.late); got != c.want {
 			t.Errorf("%s: waits for %v, want %v", c.name, got, c.want)
 		}
+	}
+}
+
+// TestOffsets: an earlier move helps one whose answers are late, but does not spoil one that is as exact.
+func TestOffsets(t *testing.T) {
+	const ms, s = time.Millisecond, time.Second
+	var o Offsets
+	o.add("near", migrator.Offset{Low: -ms / 20, High: ms / 20, At: s})
+	o.add("slewed", migrator.Offset{Low: -10 * ms, High: 10 * ms, At: s})
+	if got := o.add("near", migrator.Offset{Low: -ms / 20, High: 24 * ms, At: 5 * s}).Middle(); got.Abs() > ms/2 {
+		t.Errorf("after late answers the offset is %v, want about 0", got)
+	}
+	if got := o.add("slewed", migrator.Offset{Low: 12 * ms, High: 32 * ms, At: 45 * s}).Middle(); got != 22*ms {
+		t.Errorf("after a slew the offset is %v, want 22ms", got)
 	}
 }
