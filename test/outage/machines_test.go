@@ -61,7 +61,8 @@ func TestSiblings(t *testing.T) {
 		feature.Unless(t, errors.New("two processors"))
 	}
 	c := cluster.Start(t, lab.Options{Name: "siblings", Nodes: 2, Policy: "default", NoAgents: true})
-	asRoot(t, c, "n1", "set -e; cd /sys/devices/system/cpu; for f in cpu*/topology/thread_siblings_list; do mount --bind online $f; done")
+	asRoot(t, c, "n1", `set -e; echo 0-$(($(nproc) - 1)) >/tmp/all; cd /sys/devices/system/cpu
+		for f in online cpu*/topology/thread_siblings_list; do mount --bind /tmp/all $f; done`)
 	for _, n := range c.Nodes() {
 		if _, err := c.AgentStart(n.Name); err != nil {
 			t.Fatal(err)
