@@ -37,6 +37,7 @@ type objectSet map[image.Object]*object
 
 type object struct {
 	f     *os.File // from kern.Handle; nil if the object is no regular file: it is then read from process memory
+	zeros bool     // it is /dev/zero. What a mapping shows is private to that mapping, and travels as pages
 	open  bool     // f was replaced by a descriptor that can read
 	holes bool     // f is sparse and on tmpfs, where a read through a mapping fills the holes
 	path  string   // path of f
@@ -202,7 +203,8 @@ func (o *objects) open(a image.Area) (*object, error) {
 		err = os.NewSyscallError("fstat", syscall.Fstat(int(f.Fd()), &st))
 	}
 	if err != nil || st.Mode&syscall.S_IFMT != syscall.S_IFREG { // opening a device can have side effects
-		return &object{}, errors.Join(err, f.Close())
+		const devZero = 1<<8 | 5
+		return &object{zeros: st.Mode&syscall.S_IFMT == syscall.S_IFCHR && st.Rdev == devZero}, errors.Join(err, f.Close())
 	}
 	const tmpfs = 0x01021994
 	x.holes = st.Blocks*512 < st.Size && syscall.Fstatfs(int(f.Fd()), &fs) == nil && fs.Type == tmpfs
@@ -212,9 +214,9 @@ func (o *objects) open(a image.Area) (*object, error) {
 }
 
 // mapped returns the object that area a maps, and the mapped part of it. x is nil if a maps none, or
-// if it is writable shared memory, which travels as pages.
+// /dev/zero, or writable shared memory, which travels as pages.
 func (o *objects) mapped(a image.Area) (x *object, in mem.Range) {
-	if x = o.seen[a.Object]; !a.File || isCommon(a) || x == nil {
+	if x = o.seen[a.Object]; !a.File || isCommon(a) || x == nil || x.zeros {
 		return nil, in
 	}
 	return x, mem.Range{Start: mem.Addr(a.Offset), End: min(mem.Addr(a.Offset+a.Len()), mem.Addr(x.size))}

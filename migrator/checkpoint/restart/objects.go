@@ -40,7 +40,7 @@ func (f *files) openObjects() error {
 		if f.objects[i], err = f.own(kern.Fcntl(int(file.Fd()), syscall.F_DUPFD_CLOEXEC, 0)); err != nil {
 			return err
 		}
-		if f.isWritten(o) || f.rehearsal {
+		if f.isWritten(o) || f.rehearsal || isDevZero(o) {
 			continue
 		}
 		size, _ := file.Seek(0, io.SeekEnd)
@@ -103,7 +103,12 @@ func (f *files) mapped() map[image.Object][]mem.Range {
 	return out
 }
 
-// openObject opens the regular file that is now at the path of o. It returns nil if there is none.
+// isDevZero reports whether o stands for private mappings of /dev/zero. Unlike a file in memory, it has no end.
+func isDevZero(o *checkpoint.Object) bool {
+	return o.Use == checkpoint.Library && o.Path == "/dev/zero"
+}
+
+// openObject opens /dev/zero, or the regular file that is now at the path of o. It returns nil if there is none.
 func (f *files) openObject(o *checkpoint.Object) (*os.File, error) {
 	access := os.O_RDONLY
 	switch o.Use {
@@ -112,6 +117,9 @@ func (f *files) openObject(o *checkpoint.Object) (*os.File, error) {
 	case checkpoint.Shared:
 		access = os.O_RDWR
 		f.refuseInUse(o.Path)
+	}
+	if isDevZero(o) {
+		return os.Open(string(o.Path))
 	}
 	path := f.path(o.Path)
 	if st, err := os.Stat(path); err != nil || !st.Mode().IsRegular() {
