@@ -65,6 +65,22 @@ func TestViewedDuringMove(t *testing.T) {
 	}
 }
 
+// TestGrownDuringMove: a mapped file gets new content and a new size after precopy has sent it.
+func TestGrownDuringMove(t *testing.T) {
+	cluster.Parallel(t)
+	c, ns := startNamers(t, byDefault)
+	other, mover := ns[0], ns[3]
+	other.must(t, c, "create shared")
+	mover.must(t, c, "view shared")
+	blockAt(t, c, "n1", ferry.AtFreeze.Name(), func() { _, _ = c.Migrate("n1", cluster.User1, mover.pid, "n2") }, func() error {
+		_, err := c.Shell("n1", cluster.User1, "yes | head -c 9000 1<>shared")
+		return errors.Join(err, c.Disarm("n1"))
+	})
+	if got, err := mover.ask("viewed shared"); err != nil || got != "y\n" {
+		t.Errorf("the file begins with y, and the process reads %q, %v", got, err)
+	}
+}
+
 // TestCopyIsNeverOld: a process reads a file through a mapping, and another one writes it through a
 // mapping. A step is a request to the reader (r) or the writer (w), or an action of the test.
 func TestCopyIsNeverOld(t *testing.T) {
