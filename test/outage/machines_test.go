@@ -79,8 +79,15 @@ func TestSiblings(t *testing.T) {
 func TestMemoryRunsShort(t *testing.T) {
 	cluster.Parallel(t)
 	c := cluster.Start(t, lab.Options{Name: "usher", Nodes: 2, CPUs: []float64{0.4}, Memory: 256 << 20, Policy: "default"})
+	asRoot(t, c, "n2", "mosixctl block") // or the process could leave because head is busy too
+	until(t, c, time.Minute, "n1 knows that n2 is blocked", func() bool { return seenAt(c, "n1", "n2").Blocked })
+	asRoot(t, c, "n1", "head -c 186M /dev/zero >/tmp/ballast")
 	pid := background(t, c, "n1", `perl -e '$x = "x"; $x x= 8<<20; 1 while 1'`)
-	asRoot(t, c, "n1", "head -c 186M /dev/zero >/tmp/ballast") // less than 64 MiB are left
+	until(t, c, time.Minute, "memory is short, and the process has filled its own", func() bool {
+		p, err := c.Process("n1", pid)
+		return err == nil && p.RSSBytes > 8<<20 && p.CPUSeconds > 1 && seenAt(c, "n1", "n1").MemFreeBytes < 64<<20
+	})
+	asRoot(t, c, "n2", "mosixctl unblock")
 	until(t, c, 2*time.Minute, "the process has left", func() bool { return place(c, "n1", pid) == "n2" })
 	until(t, c, time.Minute, "explain gives the reason", func() bool {
 		return strings.Contains(asRoot(t, c, "n1", fmt.Sprint("mosixctl explain ", pid, " || :")), "memory was short where it ran")
