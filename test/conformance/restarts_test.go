@@ -22,7 +22,7 @@ import (
 var byThePause = regexp.MustCompile(`it took \d+ ms|ms slept|getppid\(\)|thread_numbers.*told\[2\]|mincore|send_to_a_full_socket|epoll_by_edge`)
 
 // knownAfterRestart matches some of the open faults in docs/checkpoints.md. The others fail the test.
-var knownAfterRestart = regexp.MustCompile(`others_see_the_process|stat_counts_processor_time|(prlimit\(|kill\(|PRIO_PROCESS, )1,`)
+var knownAfterRestart = regexp.MustCompile(`of another process shows|stat_counts_processor_time|(prlimit\(|kill\(|PRIO_PROCESS, )1,`)
 
 // TestRestarts saves each case with --stop at a random moment, and restarts it. A refused one must pass too.
 func TestRestarts(t *testing.T) {
