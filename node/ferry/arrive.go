@@ -249,6 +249,9 @@ func (env *Env) restore(p *tracer.Process, f *image.Family, kin thaw.Kin, follow
 		env.Log.Warn("process is home; some signals that were queued for it are lost", "process", f.Process, "err", err)
 		return nil
 	}
+	if err != nil && !tracer.IsKilled(p.PID) {
+		env.Log.Error("a process is home, but a part of its state could not be restored", "process", f.Process, "err", err)
+	}
 	return err
 }
 
@@ -329,19 +332,18 @@ func (h *homecomer) run() error {
 	b0 := time.Now()
 	h.env.awaitClocks(h.family, shifted(thaw.Clocks{Real: h.env.realOffset()}, procfs.Default.ClocksAhead(int(h.all[0].Process.PID))), h.late)
 	took.mark("clocks")
-	for _, x := range h.all {
-		if err := h.env.restore(x.p, x.last, x.Kin, x.Follower()); err != nil {
-			return err
-		}
+	var unrestored error
+	for _, x := range h.all { // if one was killed, the others must still run
+		unrestored = errors.Join(unrestored, h.env.restore(x.p, x.last, x.Kin, x.Follower()))
 		h.env.Log.Debug("process runs at home", "process", x.Process, "shelved", x.shelf.Bytes(), "emptied", len(x.shelf.Zaps()))
 	}
 	h.stats.Freeze = h.froze + time.Since(b0)
 	took.mark("back")
 	h.env.Log.Debug("homecoming completed; time of each phase", append([]any{"process", h.offer.Process}, took.took...)...)
-	if err := AtRun.Hit(); err != nil {
-		return err
+	if err := errors.Join(AtRun.Hit(), h.s.Send(wire.Running, h.offer.Epoch, nil), AtSaidRunning.Hit()); err != nil {
+		h.env.Log.Info("cannot tell the host that the process runs at home; its guest ends with the lease", "process", h.offer.Process, "err", err)
 	}
-	return errors.Join(h.s.Send(wire.Running, h.offer.Epoch, nil), AtSaidRunning.Hit())
+	return unrestored
 }
 
 // fill stops one shadow and gives it the memory of its image.

@@ -11,6 +11,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/procfs"
+	"mosix/internal/tracer"
 	"mosix/internal/wire"
 	"mosix/migrator/freeze"
 	"mosix/node/api"
@@ -279,6 +280,9 @@ func IsAlive(p id.Process) bool {
 	st, err := procfs.Default.Stat(int(p.PID))
 	return err == nil && st.Start == p.Start && st.State != 'Z' && st.State != 'X'
 }
+
+// isEnding reports whether a process has ended or was killed. It becomes a zombie only when its memory is free.
+func isEnding(p id.Process) bool { return !IsAlive(p) || tracer.IsKilled(int(p.PID)) }
 
 // moveText describes a move that has ended.
 func moveText(m api.Move) string {

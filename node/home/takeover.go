@@ -87,8 +87,8 @@ func (a *away) tryTakeOver(why string) bool {
 	f, t, err := a.takeOver()
 	switch {
 	case f != nil:
-		a.tookOver(f, t, why, repeated, time.Since(t0), err)
-	case !IsAlive(a.r.id):
+		a.tookOver(f, t, why, repeated, time.Since(t0))
+	case isEnding(a.r.id):
 		a.h.markEnded(a)
 	case a.h.Context.Err() == nil && !errors.Is(err, errExits):
 		if a.failedTakeovers++; a.failedTakeovers&(a.failedTakeovers-1) == 0 {
@@ -141,11 +141,8 @@ func (a *away) takeOver() (f *image.Family, t *ledger.Takeover, err error) {
 }
 
 // tookOver records a takeover, after which the process repeats the work of the time repeated.
-func (a *away) tookOver(f *image.Family, t *ledger.Takeover, why string, repeated, took time.Duration, err error) {
+func (a *away) tookOver(f *image.Family, t *ledger.Takeover, why string, repeated, took time.Duration) {
 	h, r := a.h, a.r
-	if err != nil {
-		h.Log.Error("a process is home, but a part of its state could not be restored", "process", r.id, "err", err)
-	}
 	text := fmt.Sprintf("%s continues on %s from its copy, because %s: it repeats %.1f s of work", r.id, h.Node, why, repeated.Seconds())
 	if len(t.Tails) > 0 {
 		text += fmt.Sprintf("; its last lines may appear twice in the file of descriptor %s, to which other processes write too", strings.Trim(fmt.Sprint(t.Tails), "[]"))

@@ -62,14 +62,11 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 			h.moved(r, m, "home", stats)
 			continue
 		}
-		if !IsAlive(r.id) && err != nil { // as by the limit of its control group
+		if err != nil && isEnding(r.id) { // as by the limit of its control group
 			m.Result, m.Error = api.ResultFailed, "it has ended on its way home"
 			h.moved(r, m, metrics.Home, stats)
 			h.markEnded(a)
 			continue
-		}
-		if err != nil {
-			h.Log.Error("a process is home, but a part of its state could not be restored", "process", r.id, "err", err)
 		}
 		a.arrived(m, &f.Members[i], stats)
 		h.Log.Info("came home", "process", r.id, "from", from, "cause", offer.Cause, "freeze", stats.Freeze, "bytes", stats.Bytes)
@@ -207,7 +204,7 @@ func (a *away) reopen(last *image.Family) {
 	}
 	sh, err := shadow.Open(int(a.r.id.PID), a.region, a.family, a.h.Log, a.h.Recorder("home", a.r.id, a.epoch))
 	// The process ended while its shadow was closed. The host learns this when it attaches.
-	if err != nil && !IsAlive(a.r.id) {
+	if err != nil && isEnding(a.r.id) {
 		a.h.Log.Info("a process has ended on the way home", "process", a.r.id, "err", err)
 		a.h.Spawn(func() { a.h.markEnded(a) })
 		return

@@ -2,6 +2,8 @@ package workloads
 
 import (
 	"fmt"
+	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -47,5 +49,46 @@ func TestKilledOnTheWayHome(t *testing.T) {
 	t.Logf("after %v", took)
 	if !ok {
 		t.Errorf("%v after the process was killed at home, %d guests are on n2, and home still lists the process\n%s", took, guests(), c.Says(pid))
+	}
+}
+
+// TestKilledAfterCommit kills the host's agent and a member of a family, when home is about to let the
+// family run. The others must run at home, and no error may be logged.
+func TestKilledAfterCommit(t *testing.T) {
+	cluster.Parallel(t)
+	w := Workload{Name: "page", Uses: []string{"page"}}
+	build(t, w)
+	files, _ := programs.BuildAll([]Workload{w})
+	// The quota keeps three endless loops from slowing other tests.
+	c := cluster.Start(t, lab.Options{Name: "committed", Nodes: 2, CPUs: []float64{0.4}, Bind: files})
+	page, err := StartPage(Node{Cluster: c, Name: "n1"}, fmt.Sprint("page-commit-", os.Getpid()), 2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer page.Stop()
+	moveToN2(t, c, page.PID())
+	point := ferry.AtGotCommit.Name()
+	if err := c.Arm("n1", point+" block"); err != nil {
+		t.Fatal(err)
+	}
+	go func() { _, _ = c.Migrate("n1", cluster.User1, page.PID(), api.ToHome) }() // the pages show the result
+	if _, ok := cluster.Until(time.Minute, func() bool { return c.Hit("n1", point) }); !ok {
+		t.Fatal("the family is not coming home")
+	}
+	if _, err := c.AgentKill("n2"); err != nil {
+		t.Fatal(err)
+	}
+	shell(t, c, fmt.Sprint("kill -KILL ", page.All[1].pid))
+	if err := c.Disarm("n1"); err != nil {
+		t.Fatal(err)
+	}
+	since := time.Now()
+	for _, member := range []*Watched{page.All[0], page.All[2]} {
+		if _, ok := cluster.Until(30*time.Second, func() bool {
+			p, err := c.Process("n1", member.pid)
+			return err == nil && p.State == api.ProcessHome && slices.Equal(member.Running(since), []int{member.Home})
+		}); !ok {
+			t.Errorf("process %d does not run at home\n%s", member.pid, c.Says(member.pid))
+		}
 	}
 }
