@@ -54,7 +54,7 @@ func (n *Node) adopt() error {
 		found[role] = append(found[role], region.Found{PID: pid, UID: st.UID.Real, Region: g})
 	}
 	for _, k := range found[procfs.Keeper] {
-		if err := n.host.Adopt(k, found[procfs.Guest]); err != nil {
+		if err := n.host.Adopt(k, found[procfs.Guest]); err != nil && !tracer.IsKilled(k.PID) {
 			n.host.AddStray(k.PID)
 			n.log.Error("cannot adopt a keeper of an earlier agent", "pid", k.PID, "err", err)
 		}
@@ -62,7 +62,7 @@ func (n *Node) adopt() error {
 	home.Agree(found[procfs.Native])
 	for _, f := range found[procfs.Native] {
 		state := f.Header().State
-		if err := n.adoptNative(f); err != nil && !errors.Is(err, tracer.ErrGone) {
+		if err := n.adoptNative(f); err != nil && !errors.Is(err, tracer.ErrGone) && !tracer.IsKilled(f.PID) {
 			n.log.Error("cannot adopt a process of an earlier agent", "pid", f.PID, "state", state, "err", err)
 		}
 	}

@@ -198,7 +198,7 @@ func (a *away) outlive() {
 	}
 	a.h.Log.Warn("a host did not confirm a move before the lease expired: the process continues here", "process", a.r.id)
 	a.shadow().Close()
-	if err := ferry.Unpark(int(a.r.id.PID), a.region, a.h.Code, kinOf{a}, a.follower()); err != nil {
+	if err := ferry.Unpark(int(a.r.id.PID), a.region, a.h.Code, kinOf{a}, a.follower()); err != nil && !isEnding(a.r.id) {
 		a.h.Log.Error("cannot resume a parked process", "process", a.r.id, "err", err)
 	}
 	a.h.mu.Lock()
