@@ -100,7 +100,9 @@ func (d *Den) remove(g *Guest, told bool) bool {
 	if there && told {
 		g.member().PID = 0 // a later agent must not report the guest's end again
 	}
-	maps.DeleteFunc(d.tasks, func(_ int, x *Guest) bool { return x == g })
+	if told { // a guest that outlives this agent must not get the answer for strangers
+		maps.DeleteFunc(d.tasks, func(_ int, x *Guest) bool { return x == g })
+	}
 	last := there && len(d.guests) == 0
 	if last && d.quit != nil {
 		d.quit.Ring()
