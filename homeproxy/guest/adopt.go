@@ -57,11 +57,15 @@ func (g *Guest) adoptCallLocked(tid id.HomePID, host int) (n kern.Notif, again b
 	} else if nr != 0 {
 		g.machine.AdoptBlock(tid, nr)
 	}
-	if !g.waitsStill(le.Uint64(b[16:])) {
+	if n.ID = le.Uint64(b[16:]); !g.waitsStill(n.ID) {
 		return n, false, nil
 	}
-	nr, args, err := blockedIn(g.PID, host)
-	n = kern.Notif{ID: le.Uint64(b[16:]), PID: uint32(host), Nr: int32(nr), Arch: homeproxy.ArchAMD64, Args: args}
+	waits := func() bool { return kern.NotifValid(g.listener, n.ID) }
+	nr, args, err := blockedIn(g.PID, host, waits)
+	if !waits() {
+		return n, false, nil
+	}
+	n = kern.Notif{ID: n.ID, PID: uint32(host), Nr: int32(nr), Arch: homeproxy.ArchAMD64, Args: args}
 	if state&foreign != 0 {
 		n.Arch = 0
 	}
@@ -118,11 +122,12 @@ func (g *Guest) decideLastLocked() {
 	g.enterLocked(n)
 }
 
-// blockedIn reads the system call that a thread waits in.
-func blockedIn(pid, tid int) (nr uint32, args [6]uint64, err error) {
-	s, err := procfs.Default.Syscall(pid, tid)
-	if err == nil && s.NR == abi.NoCall {
-		err = fmt.Errorf("thread %d is not in a system call", tid)
+// blockedIn reads the system call that a thread waits in. The kernel shows it only while the thread sleeps,
+// and protect or a signal may just have woken it. So blockedIn tries again while waits returns true.
+func blockedIn(pid, tid int, waits func() bool) (nr uint32, args [6]uint64, err error) {
+	for ; ; time.Sleep(time.Millisecond) {
+		if s, err := procfs.Default.Syscall(pid, tid); err != nil || s.PC != 0 || !waits() {
+			return uint32(s.NR), s.Args, err
+		}
 	}
-	return uint32(s.NR), s.Args, err
 }

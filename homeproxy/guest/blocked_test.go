@@ -16,12 +16,12 @@ func TestBlockedIn(t *testing.T) {
 		t.Fatal(err)
 	}
 	feature.Unless(t, cmd.Start())
-	pid := cmd.Process.Pid
+	pid, always := cmd.Process.Pid, func() bool { return true }
 	var nr uint32
 	var args [6]uint64
 	for range 10000 {
 		var err error
-		if nr, args, err = blockedIn(pid, pid); err == nil && nr == syscall.SYS_READ && args[0] == 0 {
+		if nr, args, err = blockedIn(pid, pid, always); err == nil && nr == syscall.SYS_READ && args[0] == 0 {
 			break
 		}
 		time.Sleep(time.Millisecond)
@@ -34,7 +34,7 @@ func TestBlockedIn(t *testing.T) {
 	}
 	_ = cmd.Process.Kill()
 	_ = cmd.Wait()
-	if _, _, err := blockedIn(pid, pid); err == nil || runs(pid, pid) {
+	if _, _, err := blockedIn(pid, pid, always); err == nil || runs(pid, pid) {
 		t.Errorf("a process that has ended still runs (%v)", err)
 	}
 }

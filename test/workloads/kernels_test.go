@@ -3,6 +3,7 @@ package workloads
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -99,6 +100,42 @@ func TestOlderKernel(t *testing.T) {
 	}
 	if !c.Hit("n2", point) {
 		t.Error("no guest was treated as if the host had an old kernel")
+	}
+}
+
+// TestAdoptionOnOlderKernel restarts the host's agent while many threads wait for home. On such a
+// kernel the new agent wakes each thread just before it reads its call.
+func TestAdoptionOnOlderKernel(t *testing.T) {
+	cluster.Parallel(t)
+	// A takeover would hide that the guest was lost.
+	c := cluster.Start(t, lab.Options{Name: "woken", Nodes: 2, Protect: "off"})
+	if err := c.Arm("n2", thaw.OlderKernel.Name()+" error"); err != nil {
+		t.Fatal(err)
+	}
+	out, err := c.Shell("n1", cluster.User1, `mkfifo input ready; /usr/bin/python3 -c '
+import os, threading
+fd = os.open("input", os.O_RDWR)
+all = [threading.Thread(target=os.read, args=(fd, 1)) for _ in range(20)]
+for t in all: t.start()
+open("ready", "w").close()
+for t in all: t.join()
+print("read")' >result 2>&1 & cat ready; echo $!`)
+	var pid int
+	if _, err2 := fmt.Sscan(out, &pid); err != nil || err2 != nil {
+		t.Fatal(out, err, err2)
+	}
+	moveToN2(t, c, pid)
+	shell(t, c, fmt.Sprintf("timeout 60 sh -c 'until [ $(cat /proc/%d/task/*/syscall | grep -c ^0) = 20 ]; do sleep 0.1; done'", pid))
+	for range 2 {
+		_, killed := c.AgentKill("n2")
+		_, started := c.AgentStart("n2")
+		if err := errors.Join(killed, started, c.WaitAgent("n2", time.Minute)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	shell(t, c, "printf %20s x 1<>input")
+	if said := awaitResult(t, c, "input"); strings.TrimSpace(said) != "read" {
+		t.Errorf("the program says %q\n%s", said, c.Says(pid))
 	}
 }
 
