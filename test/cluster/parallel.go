@@ -22,8 +22,8 @@ func Parallel(t *testing.T) {
 	t.Cleanup(parallel.leave)
 }
 
-// parallel allows two runnable threads for each processor. Overload makes moves fail.
-var parallel = gate{runnable: runnable, most: 2 * runtime.NumCPU(), pause: 50 * time.Millisecond}
+// parallel allows three runnable threads for each processor. Overload makes moves fail.
+var parallel = gate{runnable: runnable, most: 3 * runtime.NumCPU(), pause: 50 * time.Millisecond}
 
 // samples is the number of readings in the mean load. They span a second, in which the lab of the
 // previous test starts and shows its load.
