@@ -642,8 +642,12 @@ func (n *Den) Ready(lease time.Duration, epoch id.Epoch, host id.Node) error {
 	return kern.Cont(k.TID, 0)
 }
 
-// Run lets the guests run. From then on they and the keeper survive this agent.
+// Run lets the guests run. From then on they and the keeper survive this agent. A guest that was
+// killed does not hold up the others: the keeper reports its end.
 func (n *Den) Run() error {
+	if n.proc == nil {
+		return errors.New("the guests were discarded")
+	}
 	k := n.Keeper.Leader()
 	if err := kern.Interrupt(k.TID); err != nil {
 		return err
@@ -652,12 +656,15 @@ func (n *Den) Run() error {
 	if _, _, err := kern.Wait(k.TID, 0); !late.Stop() || err != nil {
 		return errors.Join(errors.New("the keeper does not stop"), err)
 	}
+	fatal := func(err error) bool { // a single process can still continue at home
+		return err != nil && (len(n.Guests) == 1 || !errors.Is(err, tracer.ErrGone) && !kern.IsGone(err))
+	}
 	var all []*tracer.Thread
 	for _, g := range n.Guests {
 		all = append(all, g.P.Held()...)
 	}
 	for _, t := range all {
-		if err := t.PutBack(); err != nil {
+		if err := t.PutBack(); fatal(err) {
 			return err
 		}
 	}
@@ -665,7 +672,7 @@ func (n *Den) Run() error {
 		return err
 	}
 	for _, t := range all {
-		if err := kern.SetOptions(t.TID, 0); err != nil {
+		if err := kern.SetOptions(t.TID, 0); fatal(err) {
 			return err
 		}
 	}
@@ -673,7 +680,7 @@ func (n *Den) Run() error {
 		return err
 	}
 	for _, t := range all {
-		if err := t.Go(); err != nil {
+		if err := t.Go(); fatal(err) {
 			return err
 		}
 	}

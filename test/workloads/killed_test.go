@@ -1,12 +1,13 @@
 package workloads
 
 import (
+	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"testing"
 	"time"
 
+	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/node/ferry"
@@ -52,43 +53,66 @@ func TestKilledOnTheWayHome(t *testing.T) {
 	}
 }
 
-// TestKilledAfterCommit kills the host's agent and a member of a family, when home is about to let the
-// family run. The others must run at home, and no error may be logged.
-func TestKilledAfterCommit(t *testing.T) {
-	cluster.Parallel(t)
+// startPages starts a lab with a family of three on n1.
+func startPages(t *testing.T, name string) (*cluster.Cluster, *Page) {
+	t.Helper()
 	w := Workload{Name: "page", Uses: []string{"page"}}
 	build(t, w)
 	files, _ := programs.BuildAll([]Workload{w})
 	// The quota keeps three endless loops from slowing other tests.
-	c := cluster.Start(t, lab.Options{Name: "committed", Nodes: 2, CPUs: []float64{0.4}, Bind: files})
-	page, err := StartPage(Node{Cluster: c, Name: "n1"}, fmt.Sprint("page-commit-", os.Getpid()), 2)
+	c := cluster.Start(t, lab.Options{Name: name, Nodes: 2, CPUs: []float64{0.4}, Bind: files})
+	page, err := StartPage(Node{Cluster: c, Name: "n1"}, fmt.Sprint("page-", name, os.Getpid()), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer page.Stop()
-	moveToN2(t, c, page.PID())
+	t.Cleanup(page.Stop)
+	return c, page
+}
+
+// killAfterCommit moves the family to target, and calls kill when Commit has arrived there. kill ends
+// the second member. The other two must then run on target.
+func killAfterCommit(t *testing.T, c *cluster.Cluster, page *Page, target id.Node, kill func() error) {
+	t.Helper()
 	point := ferry.AtGotCommit.Name()
-	if err := c.Arm("n1", point+" block"); err != nil {
+	if err := c.Arm(target, point+" block"); err != nil {
 		t.Fatal(err)
 	}
-	go func() { _, _ = c.Migrate("n1", cluster.User1, page.PID(), api.ToHome) }() // the pages show the result
-	if _, ok := cluster.Until(time.Minute, func() bool { return c.Hit("n1", point) }); !ok {
-		t.Fatal("the family is not coming home")
+	go func() { _, _ = c.Migrate("n1", cluster.User1, page.PID(), string(target)) }() // the pages show the result
+	if _, ok := cluster.Until(time.Minute, func() bool { return c.Hit(target, point) }); !ok {
+		t.Fatal("the family does not move")
 	}
-	if _, err := c.AgentKill("n2"); err != nil {
+	if err := errors.Join(kill(), c.Disarm(target)); err != nil {
 		t.Fatal(err)
 	}
-	shell(t, c, fmt.Sprint("kill -KILL ", page.All[1].pid))
-	if err := c.Disarm("n1"); err != nil {
-		t.Fatal(err)
-	}
-	since := time.Now()
 	for _, member := range []*Watched{page.All[0], page.All[2]} {
 		if _, ok := cluster.Until(30*time.Second, func() bool {
+			since := time.Now()
+			time.Sleep(200 * time.Millisecond)
 			p, err := c.Process("n1", member.pid)
-			return err == nil && p.State == api.ProcessHome && slices.Equal(member.Running(since), []int{member.Home})
+			running := member.Running(since)
+			return err == nil && p.Where == target && len(running) == 1 && (running[0] == member.Home) == (target == "n1")
 		}); !ok {
-			t.Errorf("process %d does not run at home\n%s", member.pid, c.Says(member.pid))
+			t.Fatalf("process %d does not run on %s\n%s", member.pid, target, c.Says(member.pid))
 		}
 	}
+}
+
+func TestMemberKilledAsItComesHome(t *testing.T) {
+	cluster.Parallel(t)
+	c, page := startPages(t, "returns")
+	moveToN2(t, c, page.PID())
+	killAfterCommit(t, c, page, "n1", func() error {
+		shell(t, c, fmt.Sprint("kill -KILL ", page.All[1].pid))
+		_, err := c.AgentKill("n2") // no reason for home to log an error
+		return err
+	})
+}
+
+func TestMemberKilledAsItArrives(t *testing.T) {
+	cluster.Parallel(t)
+	c, page := startPages(t, "arrives")
+	killAfterCommit(t, c, page, "n2", func() error {
+		_, err := c.Shell("n2", cluster.Root, fmt.Sprintf(`kill -KILL $(grep -shP '^NSpid:\t\d+\t%d$' /proc/[0-9]*/status | cut -f2)`, page.All[1].pid))
+		return err
+	})
 }
