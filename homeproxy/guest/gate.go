@@ -44,6 +44,8 @@ func (g *Guest) enterLocked(n kern.Notif) {
 		respond(g.listener, g.log, n.ID, 0, true)
 	case t.tid == 0:
 		refuseStranger(g.listener, g.log, n)
+	case g.stopped(): // the next agent decides it
+		g.noteTakenLocked(t.tid, &n)
 	default:
 		g.noteTakenLocked(t.tid, &n)
 		t.call = &call{host: t.host, notif: n, started: time.Now()}

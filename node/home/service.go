@@ -350,7 +350,7 @@ func (a *away) die(status int) {
 		return
 	}
 	err := sh.Trace(a.h.Context, false, func(p *tracer.Process) error { return a.endAs(p, status) })
-	if err != nil && !errors.Is(err, tracer.ErrGone) && !errors.Is(err, shadow.ErrEnded) && a.h.Context.Err() == nil && IsAlive(a.r.id) {
+	if err != nil && !errors.Is(err, tracer.ErrGone) && !errors.Is(err, shadow.ErrEnded) && a.h.Context.Err() == nil && !isEnding(a.r.id) {
 		a.h.Log.Error("cannot end a process with the wait status of its guest: killing it with SIGKILL", "process", a.r.id, "err", err)
 		_ = kern.Kill(int(a.r.id.PID), abi.SIGKILL)
 	}

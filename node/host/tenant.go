@@ -123,10 +123,8 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 		den.Keeper.Member(entry).UID = t.uid // for the next agent
 		ts = append(ts, t)
 	}
-	for _, t := range ts { // fill the family only when all tenants exist: they go home together
-		if together != nil {
-			together.all = append(together.all, t)
-		}
+	if together != nil { // fill the family only when all tenants exist: they go home together
+		together.all = append(together.all, ts...)
 	}
 	for i, t := range ts {
 		if t.copier.tracker = as[i].Tracker; t.copier.tracker != nil {
