@@ -23,9 +23,9 @@ func Parallel(t *testing.T) {
 }
 
 // parallel allows three runnable threads for each processor. Overload makes moves fail.
-var parallel = gate{runnable: runnable, most: 3 * runtime.NumCPU(), pause: 50 * time.Millisecond}
+var parallel = gate{runnable: runnable, most: 3 * runtime.NumCPU(), pause: 25 * time.Millisecond}
 
-// samples is the number of readings in the mean load. They span a second, in which the lab of the
+// samples is the number of readings in the mean load. They span half a second, in which the lab of the
 // previous test starts and shows its load.
 const samples = 20
 
