@@ -213,6 +213,8 @@ test: $(TESTSUM) ## everything that must hold: lint, unit, kernel and cluster te
 test-unit: $(TESTSUM) ## tests that need nothing but Go, with the longer simulations and the race detector
 	@status=0; for t in test-pure test-race; do $(MAKE) $$t || status=1; done; exit $$status
 
+# The simulations have small heaps, and would spend a fifth of their time on collecting them.
+test-pure: export GOGC ?= 400
 test-pure: $(TESTSUM)
 	$(call gotest,pure,-timeout 30m,$(PURE))
 
