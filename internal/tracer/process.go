@@ -322,6 +322,7 @@ func (t *Thread) awaitStop(late time.Time) error {
 	if p.guest { // its agent decides when it gets a signal
 		next = waitFor
 	}
+	p.single = false // it may have created threads since its last stop
 	s, err := t.waitBy(next, quit)
 	if errors.Is(err, ErrQuit) {
 		p.hurry.unboost(t.TID)

@@ -3,11 +3,13 @@ package tracer
 import (
 	"errors"
 	"fmt"
+	"os/exec"
 	"syscall"
 	"testing"
 	"time"
 
 	"mosix/internal/abi"
+	"mosix/internal/feature"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/stub"
@@ -68,6 +70,35 @@ func TestEndOfTheLeader(t *testing.T) {
 				t.Fatal("the parent cannot collect the victim")
 			}
 		})
+	}
+}
+
+// TestKilledWithNewThread stops a process while it has one thread, and again when it has two. It is
+// killed during the second stop. The wait must end.
+func TestKilledWithNewThread(t *testing.T) {
+	cmd := exec.Command("/usr/bin/python3", "-uc", "import _thread, time; print(); input(); _thread.start_new_thread(time.sleep, (99,)); print(); input()")
+	in, err := cmd.StdinPipe()
+	out, err2 := cmd.StdoutPipe()
+	feature.Unless(t, errors.Join(err, err2, cmd.Start()))
+	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
+	ready := func() error { _, err := out.Read(make([]byte, 1)); return err }
+	if err := ready(); err != nil {
+		t.Fatal(err)
+	}
+	err = With(cmd.Process.Pid, stub.Load(), func(p *Process) error {
+		if err := p.SeizeAll(); err != nil {
+			return err
+		}
+		_, err := fmt.Fprintln(in)
+		if err := errors.Join(err, p.Leader().Release(), ready()); err != nil {
+			return err
+		}
+		late := time.Now().Add(10 * time.Second)
+		p.Quit = func() bool { return time.Now().After(late) }
+		return p.SeizeAllWith(cmd.Process.Kill)
+	})
+	if !errors.Is(err, ErrGone) {
+		t.Errorf("got %v, want %v", err, ErrGone)
 	}
 }
 
