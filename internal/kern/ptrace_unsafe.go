@@ -46,9 +46,9 @@ func ptrace(what string, req, tid int, addr uintptr, data unsafe.Pointer) error 
 // syscall-stop.
 const sysGood = unix.PTRACE_O_TRACESYSGOOD
 
-// Seize attaches to tid without stopping it.
+// Seize attaches to tid without stopping it. It waits for an execve of that process.
 func Seize(tid, options int) error {
-	_, _, e := unix.RawSyscall6(unix.SYS_PTRACE, ptraceSeize, uintptr(tid), 0, uintptr(options|sysGood), 0, 0)
+	_, _, e := unix.Syscall6(unix.SYS_PTRACE, ptraceSeize, uintptr(tid), 0, uintptr(options|sysGood), 0, 0)
 	return wrap("ptrace seize", tid, e)
 }
 

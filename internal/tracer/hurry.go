@@ -13,6 +13,7 @@ import (
 // processor, and its whole process stands still. So a thread is boosted if the tracer has waited
 // longWait for its stop. It keeps the boost until it is released.
 type hurry struct {
+	pid     int
 	waits   uint64        // serial number of the last wait
 	wait    atomic.Uint64 // current wait: serial number in the high 32 bits, TID in the low; 0: none
 	looking atomic.Bool   // a call of look is scheduled
@@ -63,6 +64,7 @@ func (h *hurry) look(last uint64, long time.Duration) {
 		h.boost(tid, now)
 	case long >= most: // the wait may never end
 		h.unboost(tid)
+		ReapThreads(h.pid)
 		pause = most
 		if long <= StopTime && StopTime < long+pause {
 			slog.Error("a traced thread does not stop; its signals and moves wait", "which", describe(tid), "after", StopTime)

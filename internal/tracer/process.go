@@ -103,7 +103,7 @@ func Open(pid int, code *stub.Code) (*Process, error) {
 		}
 		return nil, gone(err)
 	}
-	return &Process{PID: pid, Mem: m, Pidfd: pidfd, Code: code, threads: map[int]*Thread{}, unstopped: map[int]bool{}}, nil
+	return &Process{PID: pid, Mem: m, Pidfd: pidfd, Code: code, threads: map[int]*Thread{}, unstopped: map[int]bool{}, hurry: hurry{pid: pid}}, nil
 }
 
 // Close releases the threads that are still held and closes the files. The region stays in the
@@ -153,7 +153,10 @@ func (p *Process) seize(tid int) error {
 		delete(p.unstopped, tid)
 		return nil
 	}
+	p.hurry.begin(tid)
 	err := kern.Seize(tid, p.Options)
+	p.hurry.end()
+	p.hurry.unboost(tid)
 	if errors.Is(err, kern.EPERM) && ended(tid) {
 		return fmt.Errorf("%w: the thread has ended (%w)", err, kern.ESRCH)
 	}
@@ -188,6 +191,7 @@ func (p *Process) SeizeWith(tid int, between func() error) (*Thread, error) {
 		return nil, gone(err)
 	}
 	if err := kern.Interrupt(tid); err != nil {
+		p.checkLeader()
 		return nil, gone(err)
 	}
 	if between != nil {
@@ -333,6 +337,7 @@ func (t *Thread) awaitStop(late time.Time) error {
 		return fmt.Errorf("%s: %w", describe(t.TID), err)
 	}
 	if err != nil {
+		p.checkLeader()
 		return err
 	}
 	t.stopped, t.Halted, t.HaltedBy = true, s.Kind == GroupStop, s.Signal

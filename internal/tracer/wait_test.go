@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"mosix/internal/feature"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/stub"
 )
 
@@ -99,6 +101,55 @@ func TestKilledWithNewThread(t *testing.T) {
 	})
 	if !errors.Is(err, ErrGone) {
 		t.Errorf("got %v, want %v", err, ErrGone)
+	}
+}
+
+// TestExecBesideHeldThreads lets a thread call execve while the others are held. That waits until the
+// tracer has reaped them, and PTRACE_SEIZE waits for the execve. The new program must run unharmed.
+func TestExecBesideHeldThreads(t *testing.T) {
+	const program = `import os, threading, time
+def become(): print("ready"); print(threading.get_native_id()); input(); os.execlp("cat", "cat")
+threading.Thread(target=time.sleep, args=(99,)).start()
+`
+	for who, last := range map[string]string{"leader": "become()", "other": "threading.Thread(target=become).start()"} {
+		t.Run(who, func(t *testing.T) {
+			_, err := exec.LookPath("/usr/bin/python3")
+			feature.Unless(t, err)
+			cmd, caller := exec.Command("/usr/bin/python3", "-uc", program+last), 0
+			in, err := cmd.StdinPipe()
+			out := ready(t, cmd)
+			if _, err2 := fmt.Fscanln(out, &caller); err != nil || err2 != nil {
+				t.Fatal(err, err2)
+			}
+			defer time.AfterFunc(20*time.Second, func() { _ = cmd.Process.Kill() }).Stop()
+			err = With(cmd.Process.Pid, stub.Load(), func(p *Process) error {
+				for awake := true; awake; time.Sleep(time.Millisecond) { // no held thread may have Python's lock
+					call, _ := procfs.Default.Syscall(p.PID, caller)
+					tids, _ := p.TIDs()
+					awake = call.NR != abi.SysRead || slices.ContainsFunc(tids, func(tid int) bool { return !sleeps(tid) })
+				}
+				p.Spared = map[int]bool{caller: true}
+				if err := p.SeizeAll(); err != nil {
+					return err
+				}
+				fmt.Fprintln(in)
+				for !ended(p.Held()[0].TID) {
+					time.Sleep(time.Millisecond)
+				}
+				p.Spared = nil
+				if err := p.SeizeAll(); err != nil {
+					return err
+				}
+				if regs, err := kern.GetRegs(p.PID); err != nil || regs != p.Leader().Regs {
+					return fmt.Errorf("the leader is not held with the registers of the new program (%v)", err)
+				}
+				return nil
+			})
+			fmt.Fprintln(in, "new")
+			if said, err2 := out.ReadString('\n'); err != nil || said != "new\n" {
+				t.Errorf("%v; the program says %q, %v", err, said, err2)
+			}
+		})
 	}
 }
 

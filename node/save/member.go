@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"syscall"
 
@@ -69,20 +68,13 @@ func (m *member) checkRights() error {
 	return refuse(rs...)
 }
 
-// isReplaced reports whether the memory that P has opened is gone.
-func (m *member) isReplaced() bool {
-	var failure *os.PathError
-	_, err := m.P.Mem.ReadAt(make([]byte, 1), 0) // EIO shows that the memory exists
-	return err != nil && !errors.As(err, &failure)
-}
-
 // stillReadable is called between reading something from the process and sending it. The kernel gives the
 // files in /proc to root when a process gains rights.
 func (m *member) stillReadable() error {
 	if m.frozen {
 		return nil
 	}
-	if owner, _, err := procfs.Default.Owner(m.P.PID); err != nil || owner != m.owner || m.isReplaced() {
+	if owner, _, err := procfs.Default.Owner(m.P.PID); err != nil || owner != m.owner || m.P.IsReplaced() {
 		return errReplaced
 	}
 	return nil
@@ -112,14 +104,14 @@ func (m *member) Interrupt(f func() error) error {
 // freeze stops all threads, and maps the region.
 func (m *member) freeze() error {
 	pid := m.P.PID
-	if m.isReplaced() {
+	if m.P.IsReplaced() {
 		return errReplaced
 	}
 	err := m.Freeze(true)
 	switch {
 	case err != nil:
 		return err
-	case m.isReplaced():
+	case m.P.IsReplaced():
 		return errReplaced
 	case m.P.Leader() == nil:
 		return tracer.ErrGone

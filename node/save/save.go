@@ -295,12 +295,7 @@ func hasEnded(pid int) bool {
 		if !tracer.IsKilled(pid) {
 			break
 		}
-		tids, _ := procfs.Default.Tasks(pid) // empty if it has just gone
-		for _, tid := range tids {
-			if st, _ := procfs.Default.Stat(tid); tid != pid && st.State == 'Z' { // likewise
-				_, _, _ = kern.Wait(tid, kern.WNoHang) // a traced thread counts until its tracer has reaped it
-			}
-		}
+		tracer.ReapThreads(pid)
 	}
 	return false
 }
@@ -318,7 +313,7 @@ func (s *saver) freezeOne(pid int) (err error) {
 		} else if m, err = s.add(p); err != nil {
 			break
 		}
-		if err = m.freeze(); try < 3 && err != nil && m.isReplaced() && !hasEnded(pid) {
+		if err = m.freeze(); try < 3 && err != nil && m.P.IsReplaced() && !hasEnded(pid) {
 			s.drop(m)
 			err = nil
 			continue
