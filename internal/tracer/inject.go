@@ -130,6 +130,9 @@ func (t *Thread) Call(nr uint64, args ...uint64) (int64, error) {
 	r := t.Regs
 	r.SetCall(nr, args...)
 	e, ok := t.putEpilogue()
+	if !ok && t.runsOtherProgram() {
+		return 0, ErrSpoiled
+	}
 	if g := t.Proc.Region; ok {
 		r.RIP, r.R12 = uint64(e.code), t.loan.register()
 	} else if g != nil {
@@ -239,6 +242,9 @@ func (t *Thread) Batch(calls []stub.Call) ([]int64, error) {
 		r := t.Regs
 		r.RIP = uint64(g.At(t.Proc.Code.At.Batch))
 		e, ok := t.putEpilogue()
+		if !ok && t.runsOtherProgram() {
+			return out, ErrSpoiled
+		}
 		if ok && e.sig == 0 || !ok && t.mustAvoidTraps(calls...) {
 			more, err := t.batchByStops(calls, cmp.Or(e.code, t.Proc.callAt()))
 			return append(out, more...), err

@@ -16,6 +16,12 @@ func (p *Process) IsReplaced() bool {
 	return errors.Is(err, io.EOF)
 }
 
+// runsOtherProgram reports whether the process has called execve by itself. A call that is injected at an
+// old address would fault, and the kernel would then remove the new program's handler of SIGSEGV.
+func (t *Thread) runsOtherProgram() bool {
+	return t.Proc.Unattended && t.Proc.IsReplaced() && !IsKilled(t.TID)
+}
+
 // checkLeader is called when an attached thread has gone. If that thread has called execve, it is now
 // the leader, and must not get the registers of the old one.
 func (p *Process) checkLeader() {
