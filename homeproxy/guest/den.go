@@ -97,10 +97,8 @@ func (d *Den) remove(g *Guest, told bool) bool {
 	d.mu.Lock()
 	there := d.guests[g]
 	delete(d.guests, g)
-	if there && told {
+	if there && told { // a guest that outlives this agent keeps its threads, or their calls would get ENOSYS
 		g.member().PID = 0 // a later agent must not report the guest's end again
-	}
-	if told { // a guest that outlives this agent must not get the answer for strangers
 		maps.DeleteFunc(d.tasks, func(_ int, x *Guest) bool { return x == g })
 	}
 	last := there && len(d.guests) == 0

@@ -16,7 +16,6 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/region"
-	"mosix/internal/stub"
 	"mosix/internal/wire"
 	"mosix/migrator/eligible"
 	"mosix/migrator/pages"
@@ -279,7 +278,7 @@ func (a *away) unprotect(why string) {
 	a.h.Log.Warn("a process is no longer protected", "process", a.r.id, "why", why)
 	a.h.Event(api.Event{Kind: api.EventHost, PID: a.r.id.PID, Home: a.h.Node, To: a.where, Text: fmt.Sprintf("%s would now be lost with %s. %s", a.r.id, a.where, why)})
 	// Before the state Away the process may still continue here, and arrivedLocked frees the memory.
-	for atomic.LoadUint32(&a.region.Header().State) == stub.StateAway && a.shadow().AwaitIdle(a.h.Context) == nil {
+	for a.hasRun() && a.shadow().AwaitIdle(a.h.Context) == nil {
 		a.h.awaitTrip(a.r)
 		a.giveBack(a.shadow(), memoryHeld)
 		// The memory is still held if the shadow is stopped, or if a call has taken the idle thread.

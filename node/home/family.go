@@ -65,6 +65,19 @@ func (a *away) extendFamily() (pids []id.HomePID) {
 	return pids
 }
 
+func (a *away) hasRun() bool { return atomic.LoadUint32(&a.region.Header().State) == stub.StateAway }
+
+// leaveFamily is called when a has ended. If it has run on the host, the others must not continue from their images.
+func (a *away) leaveFamily() {
+	all := a.h.family(a)
+	defer lockAll(all)()
+	for _, b := range all {
+		if !a.isOver() && a.hasRun() && !b.isOver() && b.claim.Phase() == homeend.Away {
+			atomic.CompareAndSwapUint32(&b.region.Header().State, stub.StateCommitted, stub.StateAway)
+		}
+	}
+}
+
 // expire reports whether the lease of a's guest has expired. If so, the
 // guest may no longer run. The state in the region's header says whether the process continues
 // here.
@@ -86,18 +99,11 @@ func (a *away) expire() bool {
 	case a.claim.IsClaimed() || !over(a):
 		return false
 	}
-	there := func(b *away) bool { return atomic.LoadUint32(&b.region.Header().State) == stub.StateAway }
-	if !there(a) {
-		for _, b := range all {
-			switch {
-			case there(b):
-				atomic.StoreUint32(&a.region.Header().State, stub.StateAway)
-				a.claim.Expire()
-				return true
-			case b.claim.IsClaimed() || !over(b):
-				return false
-			}
-		}
+	if slices.ContainsFunc(all, (*away).hasRun) {
+		atomic.StoreUint32(&a.region.Header().State, stub.StateAway)
+	} else if slices.ContainsFunc(all, func(b *away) bool { return b.claim.IsClaimed() || !over(b) }) {
+		return false
+	} else {
 		for _, b := range all {
 			b.claim.Expire()
 			b.wakeLocked()

@@ -39,8 +39,7 @@ var BeforeGrant = fault.Register("home-before-grant")
 // begin starts an inquiry if the guest is overdue and no other inquiry is running. It does not wait
 // for the answer.
 func (q *inquiry) begin(a *away) {
-	known := atomic.LoadUint32(&a.region.Header().State) == stub.StateAway
-	every := inquiryEvery
+	known, every := a.hasRun(), inquiryEvery
 	if known {
 		every = inquiryOfKnown
 	}

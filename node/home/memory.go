@@ -101,7 +101,7 @@ func (a *away) drop(which func() []mem.Range) bool {
 		return false
 	}
 	defer done()
-	if atomic.LoadUint32(&a.region.Header().State) != stub.StateAway || !a.memory.CompareAndSwap(memoryGone, memoryGoing) {
+	if !a.hasRun() || !a.memory.CompareAndSwap(memoryGone, memoryGoing) {
 		return false
 	}
 	if err := a.shadow().Drop(which(), func() { a.memory.Store(memoryGone) }); err != nil {

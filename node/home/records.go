@@ -202,6 +202,7 @@ func (h *Home) markHome(a *away) {
 
 // markEnded forgets a process that has ended.
 func (h *Home) markEnded(a *away) {
+	a.leaveFamily()
 	h.mu.Lock()
 	first := a.r.away == a
 	if first {

@@ -64,7 +64,7 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) {
 	// So home must do nothing irreversible before that confirmation. If the confirmation is lost,
 	// home must wait until the long lease expires. So home grants the long lease last, right after
 	// a successful round trip.
-	short, lease := atomic.LoadUint32(&a.region.Header().State) != stub.StateAway, a.h.Lease
+	short, lease := !a.hasRun(), a.h.Lease
 	if short {
 		lease = a.h.MoveLease
 	}

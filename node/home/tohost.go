@@ -10,7 +10,6 @@ import (
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/namecache"
 	"mosix/internal/id"
-	"mosix/internal/stub"
 	"mosix/internal/wire"
 	"mosix/node/ferry"
 )
@@ -128,7 +127,7 @@ func (o *toHost) WantsCopy(now bool) {
 // Stopped implements shadow.Output.
 func (o *toHost) Stopped(yes bool) {
 	o.queue(wire.Stop, wire.Encode(wire.StopBody{Stopped: yes}))
-	if !yes && atomic.LoadUint32(&o.a.region.Header().State) == stub.StateAway {
+	if !yes && o.a.hasRun() {
 		o.a.h.Spawn(o.a.continued) // in a goroutine, because Shadow.mu is held here
 	}
 }
