@@ -46,7 +46,7 @@ func (h *hurry) end() { h.wait.Store(0) }
 
 // look runs on a timer, and boosts the thread for which the tracer has waited longWait. last is the
 // value of h.wait at the previous call. long is the time since look first saw that value. look also
-// logs a wait that reaches StopTime. A thread that runs injected code cannot be given up.
+// reaps ended threads, and logs a wait that reaches StopTime. A thread that runs injected code cannot be given up.
 func (h *hurry) look(last uint64, long time.Duration) {
 	now := h.wait.Load()
 	if now == 0 {

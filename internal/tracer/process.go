@@ -242,7 +242,10 @@ func (p *Process) SeizeAllWith(between func() error) error {
 			}
 			return nil
 		}
-		for _, t := range fresh {
+		if i := slices.Index(fresh, p.Leader()); i > 0 { // TIDs have wrapped
+			fresh[0], fresh[i] = fresh[i], fresh[0]
+		}
+		for _, t := range slices.Backward(fresh) { // the leader last: by an execve another thread takes its TID
 			if err := kern.Interrupt(t.TID); err != nil && !kern.IsGone(err) {
 				return err
 			}
