@@ -64,6 +64,7 @@ type away struct {
 	heard     time.Time      // when the last frame about the guest came
 	asked     time.Time      // when a signal that may end the process was sent, if that was after heard
 	unknown   bool           // the host says that it does not have the guest
+	presumed  bool           // only a relative has shown that the guest runs
 	within    time.Time      // end of the short lease; renewed at each attach
 	homing    chan struct{}  // closed at the end of the phase Returning
 	cpu       time.Duration  // total CPU time, as the host reports it

@@ -73,7 +73,7 @@ func (a *away) leaveFamily() {
 	defer lockAll(all)()
 	for _, b := range all {
 		if !a.isOver() && a.hasRun() && !b.isOver() && b.claim.Phase() == homeend.Away {
-			atomic.CompareAndSwapUint32(&b.region.Header().State, stub.StateCommitted, stub.StateAway)
+			b.presumed = atomic.CompareAndSwapUint32(&b.region.Header().State, stub.StateCommitted, stub.StateAway) || b.presumed
 		}
 	}
 }

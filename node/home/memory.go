@@ -24,9 +24,10 @@ import (
 // case the process needs its memory to continue here.
 func (a *away) arrivedLocked() {
 	h := a.region.Header()
-	if atomic.LoadUint32(&h.State) == stub.StateAway {
+	if a.hasRun() && !a.presumed {
 		return
 	}
+	a.presumed = false
 	atomic.StoreUint64(&h.LeaseEnd, a.leaseEnd(a.h.Lease))
 	atomic.StoreUint32(&h.State, stub.StateAway)
 	if a.family.Members[0].Stopped {
