@@ -90,7 +90,7 @@ func (n *Node) adoptNative(f region.Found) error {
 // calls execve, it shares the agent's memory, in which the regions of other processes are mapped.
 func isOwnChild(pid int) bool {
 	st, err := procfs.Default.Stat(pid)
-	return err != nil || st.PPID == os.Getpid()
+	return err != nil || st.PPID == os.Getpid() || tracer.IsKilled(pid) // while it is reaped, its PPID is 0
 }
 
 // findRegion opens the region of a process, if it has one.
