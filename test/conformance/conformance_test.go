@@ -22,13 +22,10 @@ import (
 	"mosix/test/soak"
 )
 
-// levelEnv chooses how much is tested. quick (the default) runs each case at home, away, and for
-// quickSeconds while it is moved all the time. full, which make soak sets, moves the cases for longer,
+// levelEnv chooses how much is tested. quick (the default) runs each case at home, away, and for a
+// second while it is moved all the time. full, which make soak sets, moves the cases for longer,
 // and provokes each known fault. No case gets a second try.
 const levelEnv = "CONFORMANCE"
-
-// quickSeconds allows some moves. A case always finishes the round that it has begun.
-const quickSeconds = 0.5
 
 // onlyEnv is a regular expression. Only matching cases run, such as exec/exec_of_a_script.
 const onlyEnv = "CONFORMANCE_ONLY"
@@ -160,7 +157,7 @@ func TestConformance(t *testing.T) {
 // startRunner returns a runner for s in a new lab of three nodes.
 func startRunner(t *testing.T, s *Suite, o lab.Options) *Runner {
 	o.Nodes, o.Bind = 3, s.Files
-	r := &Runner{Suite: s, Cluster: cluster.Start(t, o), Home: "n1", Others: []id.Node{"n2", "n3"}, Seconds: quickSeconds}
+	r := &Runner{Suite: s, Cluster: cluster.Start(t, o), Home: "n1", Others: []id.Node{"n2", "n3"}, Seconds: 1}
 	if os.Getenv(levelEnv) == "full" || os.Getenv(onlyEnv) != "" {
 		r.Seconds = 5
 	}
@@ -217,7 +214,7 @@ func TestInContainers(t *testing.T) {
 				some.Cases = append(some.Cases, c)
 			}
 		}
-		r := &Runner{Suite: &some, Cluster: c, Home: "n1", Others: []id.Node{"n2", "n3"}, Seconds: quickSeconds, Launcher: launcher}
+		r := &Runner{Suite: &some, Cluster: c, Home: "n1", Others: []id.Node{"n2", "n3"}, Seconds: 1, Launcher: launcher}
 		tried, atHome := len(some.Cases), runAll(t.Context(), r, []Mode{AtHome})
 		some.Cases = slices.DeleteFunc(some.Cases, func(c Case) bool { return atHome[c][AtHome].o.Wrong != "" })
 		if t.Logf("as PID %d, %d of %d cases pass at home", i+1, len(some.Cases), tried); 4*len(some.Cases) < 3*tried {
