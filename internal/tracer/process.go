@@ -216,18 +216,20 @@ func (p *Process) SeizeAll() error { return p.SeizeAllWith(nil) }
 
 // SeizeAllWith is like SeizeAll, but calls the function between as SeizeWith does.
 func (p *Process) SeizeAllWith(between func() error) error {
-	for {
+	for over := map[int]bool{}; ; {
 		tids, err := p.TIDs()
 		if err != nil {
 			return err
 		}
 		var fresh []*Thread
+		before := len(over)
 		for _, tid := range tids {
 			if p.threads[tid] != nil || p.Spared[tid] {
 				continue
 			}
 			if err := p.seize(tid); err != nil {
 				if kern.IsGone(err) {
+					over[tid] = true
 					continue
 				}
 				return err
@@ -237,7 +239,10 @@ func (p *Process) SeizeAllWith(between func() error) error {
 			fresh = append(fresh, t)
 		}
 		if len(fresh) == 0 {
-			if len(p.threads) == 0 {
+			// A thread that has just ended may have created another one. It can also end the list early.
+			if st, _ := procfs.Default.TaskStat(p.PID, p.PID); len(over) > before || st.Threads > len(tids) {
+				continue
+			} else if len(p.threads) == 0 {
 				return ErrGone
 			}
 			return nil

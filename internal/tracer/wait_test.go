@@ -153,6 +153,28 @@ threading.Thread(target=time.sleep, args=(99,)).start()
 	}
 }
 
+// TestRelayOfThreads: each thread creates the next one and ends. SeizeAll holds the one that is left.
+func TestRelayOfThreads(t *testing.T) {
+	_, err := exec.LookPath("/usr/bin/python3")
+	feature.Unless(t, err)
+	cmd := exec.Command("/usr/bin/python3", "-uc", `import _thread, time
+def relay(): _thread.start_new_thread(relay, ())
+relay(); print("ready"); time.sleep(999)`)
+	ready(t, cmd)
+	for round := range 1000 {
+		err := With(cmd.Process.Pid, stub.Load(), func(p *Process) error {
+			err := p.SeizeAll()
+			if tids, _ := p.TIDs(); err == nil && (len(p.Held()) < 2 || slices.ContainsFunc(tids, func(tid int) bool { return p.Thread(tid) == nil && !ended(tid) })) {
+				err = fmt.Errorf("%d of the threads %v are held", len(p.Held()), tids)
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatalf("round %d: %v", round, err)
+		}
+	}
+}
+
 // TestTimespecAt: no two threads of a process share the place of their shortened timeouts.
 func TestTimespecAt(t *testing.T) {
 	cmd, _ := victim(t)
