@@ -273,7 +273,7 @@ func (m *outward) checkNewborns() error {
 			for _, kid := range kids {
 				st, err := procfs.Default.Stat(kid)
 				known := slices.ContainsFunc(m.all, func(o *outMember) bool { return o.P.PID == kid })
-				if err == nil && !known && st.Start >= m.hooks.Since && st.State != 'Z' {
+				if err == nil && !known && st.Start >= m.hooks.Since && (!st.Exits() || st.Threads > 1) {
 					return fmt.Errorf("process %d created process %d while it was copied: %w", t.P.PID, kid, ErrNewborn)
 				}
 			}

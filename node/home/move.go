@@ -164,7 +164,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 		// Try again if the family or its memory has changed during the move, for example because a
 		// member was created or has ended.
 		changed := errors.Is(err, ferry.ErrNewborn) || errors.Is(err, ferry.ErrMapped) || errors.Is(err, ferry.ErrWritten) || errors.Is(err, snapshot.ErrSpecial) ||
-			IsAlive(p) && slices.ContainsFunc(others, func(x *record) bool { return !IsAlive(x.id) })
+			IsAlive(p) && slices.ContainsFunc(others, func(x *record) bool { return isEnding(x.id) })
 		// Members has seen only /proc, which lacks some reasons why a relative cannot come along.
 		alone := !changed && errors.Is(err, ferry.ErrRelative) && len(fs[0].Alone()[0].Anchors(h.Target(ctx, o.To))) > 0
 		o.Alone = o.Alone || alone
@@ -245,7 +245,7 @@ func (h *Home) judge(ctx context.Context, pid int, o Order) (fs []eligible.Facts
 		}
 		rs = eligible.JudgeFamily(fs, o.Asker, target)
 		ended := slices.ContainsFunc(fs[1:], func(f eligible.Facts) bool {
-			return !IsAlive(id.Process{PID: id.HomePID(f.PID), Start: f.Stat.Start})
+			return isEnding(id.Process{PID: id.HomePID(f.PID), Start: f.Stat.Start})
 		})
 		if len(rs) == 0 || try == 30 || ctx.Err() != nil || !ended && (len(rs) != 1 || rs[0].What != eligible.SharedSpace) {
 			return fs, rs, nil
