@@ -95,15 +95,19 @@ func (g *Guest) adoptCallLocked(tid id.HomePID, host int) (n kern.Notif, again b
 			mask = g.signalsLocked(host).Blocked
 		}
 		req, errno, class := c.Data.Gather(g)
-		if errno != 0 || class != row.Classify(args) {
+		if g.killed.Load() {
+			return n, false, nil
+		} else if errno != 0 || class != row.Classify(args) {
 			return n, false, fmt.Errorf("cannot read the arguments of %s of thread %d again", row.Name, tid)
 		}
 		req.Mask = mask
 		g.machine.SetTimeout(c.Call, &req)
 		c.Request = req
 	}
-	t.call = c
-	g.machine.Adopt(c.Call)
+	if !g.killed.Load() {
+		t.call = c
+		g.machine.Adopt(c.Call)
+	}
 	return n, false, nil
 }
 

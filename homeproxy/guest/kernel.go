@@ -17,6 +17,7 @@ import (
 type kernel struct{ *Guest }
 
 func (g kernel) Now() int64        { return g.monotonic() }
+func (g kernel) IsKilled() bool    { return g.killed.Load() }
 func (g kernel) Start(work func()) { g.startLocked(work) }
 
 func (g kernel) After(d time.Duration, event func()) {

@@ -5,15 +5,18 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/tracer"
 )
 
 // memory is the address space of a guest.
 type memory struct {
 	pid    int
 	writes sync.RWMutex // see Writers
+	killed atomic.Bool  // see hostend.Process.IsKilled
 
 	maps *os.File // /proc/PID/maps, open for Writable; Guest.mu guards it
 }
@@ -21,14 +24,14 @@ type memory struct {
 // ReadMemory copies guest memory into b, with the rights of the guest: it fails where the guest
 // cannot read.
 func (m *memory) ReadMemory(a mem.Addr, b []byte) (int, error) {
-	return some(kern.ReadVM(m.pid, b, mem.Range{Start: a, End: a + mem.Addr(len(b))}))
+	return m.some(kern.ReadVM(m.pid, b, mem.Range{Start: a, End: a + mem.Addr(len(b))}))
 }
 
 // WriteMemory copies b into the guest, with the rights of the guest.
 func (m *memory) WriteMemory(a mem.Addr, b []byte) (int, error) {
 	m.writes.RLock()
 	defer m.writes.RUnlock()
-	return some(kern.WriteVM(m.pid, b, mem.Range{Start: a, End: a + mem.Addr(len(b))}))
+	return m.some(kern.WriteVM(m.pid, b, mem.Range{Start: a, End: a + mem.Addr(len(b))}))
 }
 
 // copiesOut writes b to the address at, and reports whether it has written all.
@@ -45,12 +48,18 @@ func (m *memory) copiesOut(at uint64, b []byte) bool {
 func (m *memory) Writers() sync.Locker { return &m.writes }
 
 // some drops the error if anything was copied.
-func some(n int, err error) (int, error) {
+func (m *memory) some(n int, err error) (int, error) {
+	if err != nil {
+		m.checkKilled()
+	}
 	if n > 0 {
 		return n, nil
 	}
 	return n, err
 }
+
+// checkKilled is called when an access to the guest has failed.
+func (m *memory) checkKilled() { m.killed.CompareAndSwap(false, tracer.IsKilled(m.pid)) }
 
 // Writable implements homeproxy.Prober. If this kernel cannot tell, it returns n. The write itself
 // then shows how many bytes are writable.

@@ -83,8 +83,11 @@ func (g *Guest) signalsLocked(host int) (st hostend.SignalState) {
 	var buf [4096]byte
 	aside := g.aside
 	text := g.status.read(g.PID, host, buf[:])
-	if len(text) == 0 {
-		return st // the thread has ended
+	if len(text) == 0 || bytes.Contains(text, []byte("\nThreads:\t0")) { // the thread has ended
+		if g.checkKilled(); g.killed.Load() {
+			st.Blocked = ^uint64(0) // so the shadow keeps its pending signals for a takeover
+		}
+		return st
 	}
 	mask := func(key string) uint64 {
 		i := bytes.Index(text, []byte(key))

@@ -158,6 +158,9 @@ func (m *Machine) Take(c *Call, s Step) {
 
 func (m *Machine) take(c *Call, s Step) {
 	t := c.thread
+	if s.state == AtHome && m.process.IsKilled() { // the request may lack inputs, and a takeover would use its result
+		s = Hold(nil)
+	}
 	switch t.call = c; {
 	case s.state == Computing:
 		m.enter(t, Computing)

@@ -25,7 +25,8 @@ type Process interface {
 	Start(work func()) // runs the work of a Step outside of this event
 	Signals(id.HomePID) SignalState
 	IsStopped() bool
-	Halt(yes bool) // sends SIGSTOP or SIGCONT
+	IsKilled() bool // an access to the guest has failed for that reason
+	Halt(yes bool)  // sends SIGSTOP or SIGCONT
 
 	// Decide returns the first step of a call. plain says that it begins now, and no signal or stop is due.
 	Decide(c *Call, plain bool) Step

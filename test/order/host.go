@@ -14,6 +14,7 @@ import (
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/image"
+	"mosix/internal/mem"
 	"mosix/internal/wire"
 )
 
@@ -56,6 +57,8 @@ type host struct {
 	frozen        bool // the guest must not attach
 	gaveUp        bool // the copy or homecoming under way fails
 	stuck         bool // so does the next stop
+	doomed        bool // the guest is killed at the next read of its memory
+	missed        bool // that read has failed
 	traced        bool
 	told          bool   // of the guest's end
 	tried         uint64 // world.nonce at the last copy that was not needed
@@ -206,7 +209,16 @@ func (h *host) checkLasts(tid id.HomePID) {
 
 func (h *host) Now() int64        { return int64(h.w.now) + 1 }
 func (h *host) Start(work func()) { work() }
+func (h *host) IsKilled() bool    { return h.missed }
 func (h *host) IsStopped() bool   { return h.p.halted }
+
+func (h *host) ReadMemory(a mem.Addr, b []byte) (int, error) {
+	if h.missed = h.doomed; h.missed {
+		h.y.endGuest(killed)
+		return 0, syscall.ESRCH
+	}
+	return h.memory.ReadMemory(a, b)
+}
 
 func (h *host) Signals(tid id.HomePID) (st hostend.SignalState) {
 	if t := h.p.task(tid); t != nil {

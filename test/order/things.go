@@ -74,6 +74,9 @@ func (c *sysCall) result(ret int64) homeproxy.Result {
 // make makes one step of c, which is ready. pending has the signals of the caller.
 func (x *things) make(c *sysCall, pending *[]abi.Siginfo) (ret int64, done bool) {
 	fd, piece := resolve(c.Args[0], x.second), int(c.Args[2])
+	if (c.Nr == abi.SysWrite || c.Nr == abi.SysSendto) && len(c.In) == 0 {
+		broken(LawOnce, "a write lacks its buffer")
+	}
 	if fd == fdCounter {
 		return x.useCounter(c), true
 	} else if c.blocks() {

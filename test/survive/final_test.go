@@ -4,11 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"mosix/homeproxy/guest"
+	"mosix/internal/procfs"
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
@@ -86,6 +89,34 @@ ret = futex(0); gate("end"); print(ret)`)
 	must(t, Await("the wake", func() bool { return s.size("woken") > 0 }))
 	if got := s.lose(); got != "0\n" {
 		t.Errorf("the wait has returned %q", got)
+	}
+}
+
+// TestKilledInACall: the guest is killed just before its host reads the buffer of a write. That is no EFAULT.
+func TestKilledInACall(t *testing.T) {
+	s := startTrial(t, `
+counter, fifo = os.eventfd(0), os.mkfifo("fifo") or os.open("fifo", os.O_RDWR)
+if os.fork() == 0: gate("write"); os.write(fifo, b"x"); gate("end"); os._exit(0)
+print(); gate("go")
+os.read(fifo, 1); print(ctypes.CDLL(None).write(counter, b"12345678", 8))`)
+	awaitCall(t, s.Site, s.cmd.PID(), syscall.SYS_READ)
+	point := guest.LosesCall.Name()
+	must(t, errors.Join(s.Arm("n2", point+" block at 2"), s.touch("write"))) // the first attempt asks for a copy
+	must(t, Await("the write", func() bool { return s.Hit("n2", point) }))
+	// While its keeper is stopped, the guest stays a zombie, and the agent does not learn of its end.
+	all := s.Processes("n2")
+	g := all[slices.IndexFunc(all, Process.Guest)]
+	signal := func(pid int, sig syscall.Signal, state byte) {
+		must(t, syscall.Tgkill(pid, pid, sig)) // kill would leave SIGKILL pending
+		must(t, Await(sig.String(), func() bool { st, _ := procfs.Default.Stat(pid); return st.State == state }))
+	}
+	signal(g.PPID, syscall.SIGSTOP, 'T')
+	signal(g.PID, syscall.SIGKILL, 'Z')
+	must(t, s.Disarm("n2"))
+	time.Sleep(300 * time.Millisecond) // no event shows that nothing was sent
+	must(t, errors.Join(syscall.Kill(g.PPID, syscall.SIGCONT), s.touch("end")))
+	if got := s.rest(); got != "8\n" {
+		t.Errorf("the write has returned %q", got)
 	}
 }
 
