@@ -2,6 +2,7 @@ package guest
 
 import (
 	"log/slog"
+	"os"
 	"slices"
 	"testing"
 
@@ -79,6 +80,7 @@ func lonelyGuest(home Link) *Guest {
 		log: slog.New(slog.DiscardHandler), code: stub.Load(), Region: &region.Region{B: make([]byte, stub.SlotsOff)},
 		threads: newThreads(map[id.HomePID]int{owingThread: nowhere + owingThread}), done: make(chan struct{})}
 	g.Sandbox.g, g.table, g.machine = g, files.New(tableGuest{g}, g.journal()), hostend.New(kernel{g}, home, owingThread, nil)
+	g.pid = os.Getpid() // so it does not count as killed
 	g.machine.Add(owingThread)
 	g.machine.Begin()
 	return g

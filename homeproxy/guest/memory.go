@@ -59,7 +59,10 @@ func (m *memory) some(n int, err error) (int, error) {
 }
 
 // checkKilled is called when an access to the guest has failed.
-func (m *memory) checkKilled() { m.killed.CompareAndSwap(false, tracer.IsKilled(m.pid)) }
+func (m *memory) checkKilled() {
+	yes, _ := tracer.CheckKilled(m.pid) // in doubt it lives: otherwise its calls would wait forever
+	m.killed.CompareAndSwap(false, yes)
+}
 
 // Writable implements homeproxy.Prober. If this kernel cannot tell, it returns n. The write itself
 // then shows how many bytes are writable.

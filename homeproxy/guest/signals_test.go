@@ -21,7 +21,7 @@ func TestSignalState(t *testing.T) {
 	ch := make(chan os.Signal, 1)
 	ossignal.Notify(ch, syscall.SIGUSR1)
 	defer ossignal.Stop(ch)
-	g := &Guest{PID: os.Getpid(), Region: &region.Region{B: make([]byte, stub.TableOff)}}
+	g := &Guest{PID: os.Getpid(), memory: memory{pid: os.Getpid()}, Region: &region.Region{B: make([]byte, stub.TableOff)}}
 	st := g.signalsLocked(os.Getpid())
 	if st.Caught&abi.SigBit(int(syscall.SIGUSR1)) == 0 || st.Caught&abi.SigBit(int(syscall.SIGUSR2)) != 0 {
 		t.Errorf("caught %#x", st.Caught)
@@ -31,6 +31,9 @@ func TestSignalState(t *testing.T) {
 	}
 	if st = g.signalsLocked(1 << 22); st != (hostend.SignalState{}) {
 		t.Errorf("a thread that does not exist has %+v", st)
+	}
+	if g.PID, g.pid = nowhere, nowhere; g.signalsLocked(nowhere).Blocked != ^uint64(0) {
+		t.Error("a killed guest unblocks signals in its shadow")
 	}
 }
 

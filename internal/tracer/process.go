@@ -240,7 +240,7 @@ func (p *Process) SeizeAllWith(between func() error) error {
 		}
 		if len(fresh) == 0 {
 			// A thread that has just ended may have created another one. It can also end the list early.
-			if st, _ := procfs.Default.TaskStat(p.PID, p.PID); len(over) > before || st.Threads > len(tids) {
+			if st, _ := procfs.Default.TaskStat(p.PID, p.PID); len(over) > before || st.Threads > len(tids) { // zero if the process has ended
 				continue
 			} else if len(p.threads) == 0 {
 				return ErrGone
@@ -306,11 +306,20 @@ func (p *Process) AwaitEnd() {
 	}
 }
 
-// IsKilled reports whether process pid has got SIGKILL, or its first thread has begun to exit.
+// IsKilled is like CheckKilled, but is true in doubt.
 func IsKilled(pid int) bool {
+	yes, err := CheckKilled(pid)
+	return yes || err != nil
+}
+
+// CheckKilled reports whether process pid has got SIGKILL, or its first thread has begun to exit.
+func CheckKilled(pid int) (bool, error) {
 	status, err := procfs.Default.Status(pid) // first, because the signal is pending before the exit
 	stat, err2 := procfs.Default.Stat(pid)
-	return err != nil || err2 != nil || (status.SigPnd|status.ShdPnd)&abi.SigBit(abi.SIGKILL) != 0 || stat.Exits()
+	if err = errors.Join(err, err2); errors.Is(err, procfs.ErrGone) {
+		return true, nil
+	}
+	return (status.SigPnd|status.ShdPnd)&abi.SigBit(abi.SIGKILL) != 0 || stat.Exits(), err
 }
 
 func gone(err error) error {
