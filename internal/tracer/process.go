@@ -216,20 +216,18 @@ func (p *Process) SeizeAll() error { return p.SeizeAllWith(nil) }
 
 // SeizeAllWith is like SeizeAll, but calls the function between as SeizeWith does.
 func (p *Process) SeizeAllWith(between func() error) error {
-	for over := map[int]bool{}; ; {
+	for {
 		tids, err := p.TIDs()
 		if err != nil {
 			return err
 		}
 		var fresh []*Thread
-		before := len(over)
 		for _, tid := range tids {
 			if p.threads[tid] != nil || p.Spared[tid] {
 				continue
 			}
 			if err := p.seize(tid); err != nil {
 				if kern.IsGone(err) {
-					over[tid] = true
 					continue
 				}
 				return err
@@ -239,8 +237,7 @@ func (p *Process) SeizeAllWith(between func() error) error {
 			fresh = append(fresh, t)
 		}
 		if len(fresh) == 0 {
-			// A thread that has just ended may have created another one. It can also end the list early.
-			if st, _ := procfs.Default.TaskStat(p.PID, p.PID); len(over) > before || st.Threads > len(tids) { // zero if the process has ended
+			if !p.hasOnly(tids) { // a thread may have created another one, and ended
 				continue
 			} else if len(p.threads) == 0 {
 				return ErrGone
@@ -276,6 +273,14 @@ func (p *Process) SeizeAllWith(between func() error) error {
 			return err
 		}
 	}
+}
+
+// hasOnly reports whether the process has exactly the threads tids, zombies included.
+func (p *Process) hasOnly(tids []int) bool {
+	st, _ := procfs.Default.TaskStat(p.PID, p.PID) // zero if the process has ended
+	return st.Threads <= len(tids) && !slices.ContainsFunc(tids, func(tid int) bool {
+		return p.threads[tid] == nil && kern.IsGone(kern.Tgkill(p.PID, tid, 0))
+	})
 }
 
 // deadline returns the time at which a stop that begins now is given up. Zero means never.
