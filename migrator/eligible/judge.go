@@ -109,11 +109,15 @@ func Judge(f Facts, asker Asker, t *Target) image.Refusals {
 	if t != nil {
 		judgeTarget(r, &f, t)
 	}
+	judgeUnread(r, &f)
+	return r.done()
+}
+
+func judgeUnread(r *refusals, f *Facts) {
 	if len(f.Unread) > 0 {
 		r.add(Unreadable, "The agent could not read all that must be known about it; an agent that runs as root can.",
 			"%s", strings.Join(f.Unread, "; "))
 	}
-	return r.done()
 }
 
 func judgeAlive(r *refusals, f *Facts) bool {
@@ -220,26 +224,6 @@ func judgeRights(r *refusals, f *Facts, a Asker) {
 			r.add(Privileged, why, "CapPrm: %016x, CapEff: %016x in /proc/%d/status", c.Permitted, c.Effective, f.PID)
 		}
 	}
-}
-
-// Rights returns the reasons why asker must not read the memory of process pid. It is quick.
-func Rights(fs procfs.FS, pid int, asker Asker) (image.Refusals, error) {
-	g := gatherer{fs: fs, pid: pid, f: Facts{PID: pid, OwnerKnown: true}}
-	f := &g.f
-	var errs [3]error
-	f.Stat, errs[0] = fs.Stat(pid)
-	f.Status, errs[1] = fs.Status(pid)
-	f.Owner, _, errs[2] = fs.Owner(pid)
-	if err := cmp.Or(errs[:]...); err != nil {
-		return nil, err
-	}
-	f.Maker, f.Rootless = fs.Maker(pid)
-	f.InDen = fs.Role(pid) != procfs.Native
-	g.threads()
-	r := &refusals{}
-	judgeTraceable(r, f, asker)
-	judgeRights(r, f, asker)
-	return r.done(), nil
 }
 
 // Standing returns the reasons why a process that is away must come home: its rights, or its

@@ -63,6 +63,17 @@ type wanted struct {
 	scan bool
 }
 
+func (g *gatherer) want(s Shared) *wanted {
+	o := object{s.Area.Dev, s.Area.Inode}
+	w := &wanted{Shared: s, maps: o, file: o}
+	if g.live {
+		if st, err := kern.Cached(g.fs.Path(g.pid, "map_files", areaName(&Area{Area: s.Area}))); err == nil {
+			w.file = object{procfs.Dev{Major: st.DevMajor, Minor: st.DevMinor}, st.Inode}
+		}
+	}
+	return w
+}
+
 // sharedObjects returns the objects that the process maps with MAP_SHARED, except for devices and
 // mappings of the kernel.
 func (g *gatherer) sharedObjects() []*wanted {
@@ -77,12 +88,7 @@ func (g *gatherer) sharedObjects() []*wanted {
 		o := object{a.Dev, a.Inode}
 		w := byObject[o]
 		if w == nil {
-			w = &wanted{Shared: Shared{Kind: kind, Area: a.Area, OwnFD: -1, SystemFile: a.SystemFile}, maps: o, file: o}
-			if g.live {
-				if st, err := kern.Cached(g.fs.Path(g.pid, "map_files", areaName(a))); err == nil {
-					w.file = object{procfs.Dev{Major: st.DevMajor, Minor: st.DevMinor}, st.Inode}
-				}
-			}
+			w = g.want(Shared{Kind: kind, Area: a.Area, OwnFD: -1, SystemFile: a.SystemFile})
 			if kind == SharedSysV {
 				w.Attachable = g.attachable(a.Inode)
 			}

@@ -40,7 +40,7 @@ func (m *outward) checkMappings(as []image.Area) error {
 		if !a.Shared || !a.File || strings.HasPrefix(a.Name, "/dev/zero") {
 			continue
 		}
-		if writable, checked := m.hooks.Checked[a.Object]; !checked || !writable && !a.StaysHome() {
+		if writable, checked := m.checked[a.Object]; !checked || !writable && !a.StaysHome() {
 			return errors.Join(ErrMapped, refused(eligible.SharedMemory, "It has mapped shared memory during the move; try again in a moment.", a.Name))
 		}
 	}

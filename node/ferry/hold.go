@@ -124,6 +124,10 @@ func (m *outward) hold(t *outMember) error {
 	if p.Leader() == nil {
 		return fmt.Errorf("the first thread of process %d has ended: it cannot move", p.PID)
 	}
+	if err := m.recheck(p.PID); err != nil {
+		return t.blame(err)
+	}
+	m.took.mark("recheck")
 	t.stopped = p.Leader().Halted // it comes from the ptrace stop itself, so it is up to date
 	if err := t.plantAt(t.place.Start, t.slots); err != nil {
 		return t.blame(err)
@@ -133,4 +137,20 @@ func (m *outward) hold(t *outMember) error {
 		m.env.Log.Debug("cannot add the page of counts; getrusage and times will be forwarded home", "process", t.id, "err", err)
 	}
 	return nil
+}
+
+// recheck refuses a stopped process for what it has done while it was copied.
+func (m *outward) recheck(pid int) error {
+	rs, err := eligible.Recheck(pid, m.hooks.Asker)
+	switch {
+	case err == nil && len(rs) == 0:
+		return nil
+	case tracer.IsKilled(pid):
+		return tracer.ErrGone
+	case err != nil:
+		return err
+	case rs[0].What == eligible.SharedSpace: // the child of vfork wakes its parent before it has new memory
+		return errors.Join(ErrNewborn, &RefusedError{Refusals: rs})
+	}
+	return &RefusedError{Refusals: rs}
 }

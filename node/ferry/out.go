@@ -3,7 +3,6 @@ package ferry
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 
 	"mosix/internal/abi"
@@ -29,6 +28,7 @@ import (
 type outward struct {
 	source
 	hooks   Hooks
+	checked map[image.Object]bool // see eligible.SharedObjects
 	all     []*outMember
 	regions []*region.Region
 	filters seccomp.Programs // of all members, at the freeze
@@ -63,17 +63,16 @@ type Hooks struct {
 	Since uint64
 	// Anchored has the inodes of the shared memory that stays at home, for image.Anchor.
 	Anchored []uint64
-	// Checked has the objects of all shared mappings that were checked for other users. The value
-	// says whether the process could write the object then.
-	Checked map[image.Object]bool
-	Libc    map[id.Process]libc.Need
+	Facts    []eligible.Facts // of the members, before the move
+	Asker    eligible.Asker
+	Libc     map[id.Process]libc.Need
 }
 
 // Send moves the processes of the offer from this node, their home, to the node at the other end of
 // s. It returns when they run on the target, or continue here. If the outcome is Committed, the
 // target has not answered, and only the end of the lease decides where they run.
 func Send(env *Env, s *Stream, offer Offer, how Manner, hooks Hooks) (Outcome, error) {
-	m := &outward{hooks: hooks}
+	m := &outward{hooks: hooks, checked: eligible.SharedObjects(hooks.Facts)}
 	return m.move(m, env, s, offer, how)
 }
 
@@ -103,9 +102,9 @@ func (m *outward) begin() error {
 // ErrWritten means that a file which the process has mapped was written during the move.
 var ErrWritten = errors.New("a file that the process has mapped was written during the move: try again")
 
-// ErrNewborn means that a process created another one while it was copied. The caller must check
-// again which processes share memory and move together.
-var ErrNewborn = errors.New("the new process may share memory with its parent: try again")
+// ErrNewborn means that a further process may have got the family's memory while it was copied. The
+// caller must check again which processes share memory and move together.
+var ErrNewborn = errors.New("a further process may share its memory: try again later")
 
 // ErrRelative comes with the refusal of a member other than the first, which may be able to leave alone.
 var ErrRelative = errors.New("a process with which it shares memory cannot move")
@@ -248,38 +247,6 @@ func (m *outward) freeze() error {
 		}
 	}
 	return m.checkNewborns()
-}
-
-// checkNewborns returns ErrNewborn if a member of the family has created a process that may share
-// memory with it and was not checked. All members are stopped.
-func (m *outward) checkNewborns() error {
-	shared := false
-	for _, t := range m.all {
-		as, _, err := freeze.Areas(t.P)
-		if err != nil {
-			return err
-		}
-		shared = shared || slices.ContainsFunc(as, func(a image.Area) bool { return a.File && a.Shared && a.Writable() })
-	}
-	if !shared || len(m.hooks.Anchored) > 0 {
-		return nil
-	}
-	for _, t := range m.all {
-		for _, x := range t.P.Held() {
-			kids, err := procfs.Default.Children(t.P.PID, x.TID)
-			if err != nil {
-				continue // the kernel lacks CONFIG_PROC_CHILDREN
-			}
-			for _, kid := range kids {
-				st, err := procfs.Default.Stat(kid)
-				known := slices.ContainsFunc(m.all, func(o *outMember) bool { return o.P.PID == kid })
-				if err == nil && !known && st.Start >= m.hooks.Since && (!st.Exits() || st.Threads > 1) {
-					return fmt.Errorf("process %d created process %d while it was copied: %w", t.P.PID, kid, ErrNewborn)
-				}
-			}
-		}
-	}
-	return nil
 }
 
 // Capture implements snapshot.Subject.

@@ -64,10 +64,7 @@ func (m *outward) captureSandbox(t *outMember) error {
 		return refused(eligible.Seccomp, "It shares memory with a process that has other seccomp filters, and that memory cannot stay at home.", fmt.Sprint("process ", t.id.PID))
 	}
 	m.filters = filters
-	if err := m.checkTarget(len(filters) > 0); err != nil {
-		return err
-	}
-	return checkRings(t.P)
+	return m.checkTarget(len(filters) > 0)
 }
 
 // checkTarget refuses a target that knows no containers, if the process is confined in a way that needs that.
@@ -76,21 +73,6 @@ func (m *outward) checkTarget(confined bool) error {
 		return refused(eligible.OlderAgent, eligible.OlderAgentWhy, fmt.Sprintf("%s speaks version %d of the protocol", m.s.peer, m.s.Version()))
 	}
 	return nil
-}
-
-// checkRings refuses a stopped process for whose io_uring the kernel may still work.
-func checkRings(p *tracer.Process) error {
-	fds, err := procfs.Default.FDs(p.PID)
-	if err != nil {
-		return err
-	}
-	rings, err := procfs.Default.Rings(p.PID, fds)
-	for _, r := range rings {
-		if r.Busy != "" {
-			return refused(eligible.IOUring, eligible.BusyRingWhy, r.Busy)
-		}
-	}
-	return err
 }
 
 // forHost returns the image of a family as its host knows it: with the inner numbers of a nested process.

@@ -335,7 +335,7 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 		}
 	}()
 	out, err := ferry.Send(&env, s, offer, ferry.Manner{Must: o.must(), Meter: meter}, ferry.Hooks{
-		Libc: needs, Since: since, Anchored: anchored, Checked: eligible.SharedObjects(fs),
+		Libc: needs, Since: since, Anchored: anchored, Facts: fs, Asker: o.Asker,
 		Used: func(p id.Process, m *image.Process) {
 			for _, r := range rs {
 				if r.id == p {
