@@ -60,9 +60,5 @@ func (s *Shadow) Beside(f func(busy []mem.Range)) {
 
 // busyLocked returns the pages that current or earlier calls use for InPlace areas.
 func (s *Shadow) busyLocked() []mem.Range {
-	var out []mem.Range
-	for a := range s.inPlace {
-		out = append(out, mem.Range{Start: a, End: a + mem.PageSize})
-	}
-	return mem.Normalize(out)
+	return mem.Normalize(pageRanges(slices.Collect(maps.Keys(s.inPlace))))
 }

@@ -87,12 +87,7 @@ func (s *Shadow) endsBySelf(j *job) bool {
 	default:
 		return false
 	}
-	for _, fd := range fds {
-		if !s.isRegular(fd) {
-			return false
-		}
-	}
-	return n <= much
+	return s.isRegular(fds[0]) && s.isRegular(fds[1]) && n <= much
 }
 
 // cut ends the call in sl according to the instruction pointer of the traced thread t. If t is just

@@ -174,19 +174,12 @@ func (ds *descriptors) Alone(fd int32) bool {
 		return alone
 	}
 	alone = !anyDescriptor(ds.s.PID, func(tid, n int) bool { return kern.SameOpenFile(ds.s.PID, int(fd), tid, n) })
-	ds.set(fd, alone)
+	ds.alone[fd] = alone
 	return alone
 }
 
-func (ds *descriptors) set(fd int32, alone bool) {
-	if ds.alone == nil {
-		ds.alone = map[int32]bool{}
-	}
-	ds.alone[fd] = alone
-}
-
 // Opened notes that the process has just opened fd.
-func (ds *descriptors) Opened(fd int32) { ds.set(fd, true) }
+func (ds *descriptors) Opened(fd int32) { ds.alone[fd] = true }
 
 // Forget drops the answers that the call r may change.
 func (ds *descriptors) Forget(r homeproxy.Request) {
@@ -263,9 +256,6 @@ func (ds *descriptors) readsPipe(pipe ledger.File) bool {
 		link, err := os.Lstat(ds.path(int32(fd))) // its mode shows how the file was opened
 		return fileIn(f) == pipe && err == nil && link.Mode()&0o400 != 0
 	})
-	if ds.reads == nil {
-		ds.reads = map[ledger.File]bool{}
-	}
 	ds.reads[pipe] = reads
 	return reads
 }

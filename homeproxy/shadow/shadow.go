@@ -145,7 +145,8 @@ func Open(pid int, g *region.Region, f *image.Family, log *slog.Logger, events h
 	}
 	s.findFiles(f.Members[0].Areas)
 	s.numberNewThreads()
-	s.changed.L, s.kernel = &s.mu, kernel{descriptors: descriptors{s: s, onlyReader: map[int32]bool{}, private: map[int32]bool{}}, ends: map[ledger.File]*os.File{}}
+	ds := descriptors{s: s, alone: map[int32]bool{}, reads: map[ledger.File]bool{}, onlyReader: map[int32]bool{}, private: map[int32]bool{}}
+	s.changed.L, s.kernel = &s.mu, kernel{descriptors: ds, ends: map[ledger.File]*os.File{}}
 	s.machine = homeend.New(&s.kernel, id.HomePID(pid), events)
 	for i := range g.Slots {
 		// Use the TIDs in the slots: threads may have started or ended since the process was

@@ -68,10 +68,7 @@ func (h *Home) spillLargest(all []*away) {
 	}
 	slices.SortFunc(all, func(a, b *away) int { return cmp.Compare(sizes[b], sizes[a]) })
 	for _, a := range all {
-		if sizes[a] < leastSpill {
-			return
-		}
-		if a.relieve() {
+		if sizes[a] < leastSpill || a.relieve() {
 			return
 		}
 	}

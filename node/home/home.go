@@ -95,7 +95,7 @@ type Home struct {
 
 // New returns a Home without processes.
 func New(o Options) *Home {
-	return &Home{Options: o, records: map[id.Process]*record{}}
+	return &Home{Options: o, records: map[id.Process]*record{}, kin: kin{of: map[id.Process]*account{}}}
 }
 
 // State returns the state of a process. ok is false if the process has not moved.

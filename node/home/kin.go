@@ -144,9 +144,6 @@ func (k *kin) accountLocked(p id.Process) *account {
 	if told, ok := thaw.ChildrenOf(int(p.PID)); ok {
 		a.restoreLocked(p, told)
 	}
-	if k.of == nil {
-		k.of = map[id.Process]*account{}
-	}
 	k.of[p] = a
 	if !k.tidies {
 		k.tidies = true

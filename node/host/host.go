@@ -182,14 +182,7 @@ func (h *Host) AddStray(pid int) {
 
 // IsKeeper reports whether a process is a keeper of guests, which is not part of the load.
 func (h *Host) IsKeeper(pid int) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, t := range h.guests {
-		if t.Guest.Den.KeeperID == pid {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(h.Guests(), func(t *Tenant) bool { return t.Guest.Den.KeeperID == pid })
 }
 
 // Idle gives guests only the CPU time that no other program wants (cpu.idle, SCHED_IDLE). If yes is
