@@ -3,6 +3,7 @@ package save
 import (
 	"cmp"
 	"encoding/binary"
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -29,6 +30,7 @@ func (s *saver) describe(order []int) (_ *checkpoint.Job, err error) {
 	if s.site, err = newSite(s.Options, s.roots[0]); err != nil {
 		return nil, err
 	}
+	s.outside.search(order, s.Client)
 	clocks := s.memberOf(s.roots[0]).Clocks
 	job := &checkpoint.Job{SavedUnixMS: time.Now().UnixMilli(), Node: s.Node, ByRoot: s.Asker.Root, Crowded: s.outside.crowded, CPU: eligible.LocalCPU(),
 		Monotonic: kern.Now(kern.ClockMonotonic) + int64(clocks.Monotonic), Boottime: kern.Now(kern.ClockBoottime) + int64(clocks.Boottime)}
@@ -52,15 +54,19 @@ func (s *saver) describe(order []int) (_ *checkpoint.Job, err error) {
 		if p.Parent != checkpoint.None && st.OddExit || sharesTables(pid, st.PPID) {
 			files.refuse(Clone, "One of its processes has another exit signal than SIGCHLD, or shares its parent's descriptors or working directory.", "process %d", pid)
 		}
-		if m := s.memberOf(pid); m == nil {
+		if m := s.memberOf(pid); m == nil && st.State != 'Z' {
+			return nil, fmt.Errorf("process %d could not be stopped; try again", pid)
+		} else if m == nil {
 			p.Zombie = &st.ExitStatus
 		} else {
 			confined, err := s.site.judge(pid)
 			cwd, err2 := kern.Cached(procfs.Default.Path(pid, "cwd"))
-			if err := cmp.Or(err, err2); err != nil {
+			changed, err3 := eligible.Recheck(pid, s.Asker)
+			if err := cmp.Or(err, err2, err3); err != nil {
 				return nil, err
 			}
-			files.refusals, p.DirInode = append(files.refusals, confined...), cwd.Inode
+			changed = slices.DeleteFunc(changed, func(r image.Refusal) bool { return slices.Contains(onlyForMoves, r.What) })
+			files.refusals, p.DirInode = slices.Concat(files.refusals, confined, changed), cwd.Inode
 			p.Space, p.Directory, p.FDs = m.space, files.directory(pid), files.of(pid)
 			p.Personality, _ = procfs.Default.Personality(pid)             // the process cannot end while it is frozen
 			score, _ := procfs.Default.Read(pid, "oom_score_adj")          // likewise
@@ -73,7 +79,7 @@ func (s *saver) describe(order []int) (_ *checkpoint.Job, err error) {
 		}
 		job.Processes = append(job.Processes, p)
 	}
-	return job, refuse(files.finish()...)
+	return job, refuse(append(files.finish(), judgeSystemV(order)...)...)
 }
 
 func sharesTables(a, b int) bool {

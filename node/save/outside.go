@@ -18,6 +18,7 @@ import (
 // outside has what a job shares with other processes.
 type outside struct {
 	roots   []int
+	sought  map[string]bool // the links of the descriptors that search has seen
 	files   map[image.Object]sharers
 	events  []holder          // the eventfds of all other processes, if the job has one
 	crowded []checkpoint.Text // see Job.Crowded
@@ -48,13 +49,19 @@ func (o *outside) crowd(path string) {
 }
 
 // search finds the other processes that have a file of the processes pids. client is the asker's mosixctl.
+// A second call takes time only if they have opened further files.
 func (o *outside) search(pids []int, client int) {
 	ours := map[string]bool{}
 	for _, pid := range pids {
 		fds, _ := procfs.Default.FDs(pid) // any process can end at any time
 		for _, fd := range fds {
-			ours[fd.Link] = fd.Link != os.DevNull && !strings.HasPrefix(fd.Link, "anon_inode:") || fd.Link == eventLink
+			if !o.sought[fd.Link] && (fd.Link != os.DevNull && !strings.HasPrefix(fd.Link, "anon_inode:") || fd.Link == eventLink) {
+				ours[fd.Link], o.sought[fd.Link] = true, true
+			}
 		}
+	}
+	if len(ours) == 0 {
+		return
 	}
 	all, _ := procfs.Default.PIDs()
 	for _, pid := range all {

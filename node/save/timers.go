@@ -2,7 +2,9 @@ package save
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -54,7 +56,10 @@ func (m *member) readTimers(p *checkpoint.Process) (armed int, err error) {
 		}
 	}
 	read(&p.Alarm, abi.SysGetitimer, 0)
-	timers, _ := procfs.Default.Timers(m.P.PID) // a kernel without the file cannot restart anyway
+	timers, unread := procfs.Default.Timers(m.P.PID)
+	if !errors.Is(unread, os.ErrNotExist) { // a kernel without the file cannot restart anyway
+		err = cmp.Or(err, unread)
+	}
 	slices.SortFunc(timers, func(a, b procfs.Timer) int { return a.ID - b.ID })
 	p.Timers = make([]checkpoint.Timer, len(timers))
 	for i, t := range timers {

@@ -266,6 +266,27 @@ func TestCheckpointFails(t *testing.T) {
 		other.expect("mosixctl redirect --stdout taken "+pid, 3, `not yours`)
 		u.run("kill " + pid)
 	})
+	scene("changed-while-copied", func(u login) {
+		const point = "checkpoint-after-round"
+		for change, want := range map[string]string{
+			`libc.msgsnd(libc.msgget(0, 0o600), b"12345678", 0, 0)`:     `System V`,
+			`libc.timer_create(2, None, ctypes.byref(ctypes.c_long()))`: `CPU-time clock`,
+			`os.open("fifo", os.O_RDWR)`:                                `pipe`,
+		} {
+			neighbour := u.run("rm -f ready fifo change changed; mkfifo fifo change changed; sleep 600 <>fifo >&- 2>&- & echo $!")
+			pid := u.begin(`/usr/bin/python3 -c 'import ctypes, os; libc = ctypes.CDLL(None); open("ready", "w"); os.system("cat change"); ` +
+				change + `; os.system(": >changed"); libc.pause()'`)
+			check(u.t, u.c.Arm("n1", point+" block"))
+			u.run("(mosixctl checkpoint " + pid + " saved || echo status $?; echo end) >said 2>&1 &")
+			_, hit := cluster.Until(patience, func() bool { return u.c.Hit("n1", point) })
+			u.run(": >change; cat changed")
+			if check(u.t, u.c.Disarm("n1")); !hit {
+				u.t.Fatal("the agent has not reached " + point)
+			}
+			u.await("cat said", `end$`)
+			u.expect("kill "+pid+" "+neighbour+"; rm -rf saved; cat said", 0, `(?s)`+want+`.*status 3`)
+		}
+	})
 	scene("doomed", func(u login) {
 		pid := u.sleeper("doomed")
 		defer u.run("kill -9 " + pid)
