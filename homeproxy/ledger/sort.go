@@ -37,6 +37,7 @@ type Descriptor struct {
 	Writes, Appending    bool // it is open for writing; it has O_APPEND
 	Nonblocking, Cloexec bool
 	Unlinked             bool // the file has no name
+	Generated            bool // as in /proc, a seek makes the kernel write its text anew
 }
 
 // Event is an event of inotify, with its value there.
@@ -201,6 +202,7 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 		return makes(!behind || d.Type == Terminal)
 	case reach == homeproxy.ReachesEvents:
 		return l.sortEvents(c, p)
+	case d.Generated && d.Position != 0 && c.Nr != abi.SysLseek && l.moves(c, d) != nil: // a takeover would tear the text
 	case d.Type.Seeks():
 		if behind && c.Owed {
 			return l.hold(c, d, nil, int64(c.Args[1]))

@@ -126,7 +126,8 @@ func (ds *descriptors) Describe(fd int32) (d ledger.Descriptor) {
 	case info.Counter:
 		d.Type, d.Size = ledger.Counter, int64(info.Count)
 	case f.IsRegular() && info.Flags&unbuffered == 0 && !s.mapped[is] && !s.common[is]:
-		d.Type = typeOn(kern.FileSystemOf(s.PID, ds.path(fd)))
+		system := kern.FileSystemOf(s.PID, ds.path(fd))
+		d.Type, d.Generated = typeOn(system), slices.Contains([]string{"proc", "sysfs", "cgroup", "cgroup2"}, system)
 	}
 	return d
 }
@@ -170,7 +171,7 @@ func (ds *descriptors) Find(path []byte) ledger.Descriptor {
 // Alone implements ledger.Process.
 func (ds *descriptors) Alone(fd int32) bool {
 	alone, known := ds.alone[fd]
-	if known {
+	if known || anyInFlight() {
 		return alone
 	}
 	alone = !anyDescriptor(ds.s.PID, func(tid, n int) bool { return kern.SameOpenFile(ds.s.PID, int(fd), tid, n) })

@@ -134,6 +134,8 @@ func (j *job) Complete(res *homeproxy.Result, used bool) {
 	s.sharesPositionLocked(j.Nr, j.Args)
 	if j.Nr == abi.SysSetrlimit || j.Nr == abi.SysPrlimit {
 		s.limits.Add(1)
+	} else if row.Name == "fcntl" && homeproxy.ReachOf(j.Request) == homeproxy.ReachesWorld {
+		s.kernel.locks = nil // another thread may have asked for them during this call
 	}
 	if !used {
 		return

@@ -5,6 +5,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"mosix/internal/id"
@@ -41,7 +42,7 @@ log = open("log", "ab", 0)`, `log.write(b"x"); os.stat("/usr/bin"); open("/proc/
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := startTrial(t, fmt.Sprintf("%s\nprint(); gate('go')\nfor n in range(100): %s\nos.getppid(); gate('end'); print(%s)", x.before, x.step, x.after))
-			must(t, Await("the last step", func() bool { return s.metric("n2", `_count{call="getppid"}`) > 0 }))
+			s.awaitMark(1)
 			// A periodic copy can come between an open and its close. That close is held, and the next step waits for it.
 			forced := s.metric("n2", `mosix_copy_stop_seconds_count{kind="forced"}`)
 			if periodic := s.metric("n2", `mosix_copy_stop_seconds_count{kind="periodic"}`); forced > 2+periodic {
@@ -64,6 +65,60 @@ func (s trial) metric(node id.Node, name string) float64 {
 	return value
 }
 
+// awaitMark waits until the guest has called getppid n times.
+func (s trial) awaitMark(n float64) {
+	s.t.Helper()
+	must(s.t, Await("getppid", func() bool { return s.metric("n2", `_count{call="getppid"}`) >= n }))
+}
+
+// TestGeneratedText: a takeover does not join the beginning of a text of /proc with the end of a newer one.
+func TestGeneratedText(t *testing.T) {
+	s := startTrial(t, `
+fd = os.open("file", os.O_RDWR | os.O_CREAT); os.lseek(fd, 1999, 0)
+info = os.open(f"/proc/self/fdinfo/{fd}", 0); text = os.read(info, 6); os.lseek(fd, 2000, 0)
+print(); gate("go"); text += os.read(info, 3); os.getppid(); gate("end"); print(int(text[5:]))`)
+	s.awaitMark(1)
+	if got := s.lose(); got != "1999\n" {
+		t.Errorf("the position was 1999, and the process has read %q", got)
+	}
+}
+
+// TestPositionInASocket: a takeover does not take back a read whose descriptor was on its way to another process.
+func TestPositionInASocket(t *testing.T) {
+	s := startTrial(t, `
+import socket
+open("file", "w").write("abc"); a, b = socket.socketpair()
+if os.fork() == 0: gate("take"); os.read(socket.recv_fds(b, 1, 1)[1][0], 1); os.mkdir("taken"); gate("end"); os._exit(0)
+fd = os.open("file", 0); socket.send_fds(a, [b"x"], [fd])
+print(); gate("go"); os.read(fd, 1); os.getppid(); gate("end"); print(os.read(fd, 1))`)
+	s.awaitMark(1)
+	must(t, s.touch("take"))
+	must(t, Await("the second read", func() bool { return s.exists("taken") }))
+	if got := s.lose(); got != "b'c'\n" {
+		t.Errorf("the third read has returned %q", got)
+	}
+}
+
+// TestAwaitedLockStays: another thread opens a file while the first one waits for a lock. A takeover keeps the lock.
+func TestAwaitedLockStays(t *testing.T) {
+	s := startTrial(t, `
+import fcntl, threading
+f = open("file", "w")
+if os.fork() == 0: fcntl.lockf(f, fcntl.LOCK_EX); os.mkdir("held"); gate("free"); f.close(); gate("end"); os._exit(0)
+def other(): gate("look"); os.open("/dev/null", 0); os.getppid(); gate("end")
+gate("held"); threading.Thread(target=other).start(); print(); gate("go")
+fcntl.lockf(f, fcntl.LOCK_EX); os.open("file", os.O_RDWR); os.getppid(); gate("end")
+print(" POSIX " in open(f"/proc/self/fdinfo/{f.fileno()}").read())`)
+	awaitCall(t, s.Site, s.cmd.PID(), syscall.SYS_FCNTL)
+	must(t, s.touch("look"))
+	s.awaitMark(1)
+	must(t, s.touch("free"))
+	s.awaitMark(2)
+	if got := s.lose(); got != "True\n" {
+		t.Errorf("does it have the lock? %q", got)
+	}
+}
+
 // TestHeldInputIsGone: no call and no other reader finds bytes in a pipe that the guest has read.
 func TestHeldInputIsGone(t *testing.T) {
 	s := startTrial(t, `
@@ -81,7 +136,7 @@ for (r, _), left in zip(pipes, [
         lambda r: select.select([os.dup(r)], [], [], 0)[0], lambda r: select.select([r], [], [], 0.01)[0]]):
     assert os.read(r, 9) == b"ab" and not left(r), r
 first = os.read(shared, 1); os.getppid(); gate("end"); time.sleep(0.1); print(first + os.read(back, 1))`)
-	must(t, Await("the last read", func() bool { return s.metric("n2", `_count{call="getppid"}`) > 0 }))
+	s.awaitMark(1)
 	must(t, s.touch("end"))
 	if out := s.rest(); out != "b'12'\n" {
 		t.Errorf("got %q", out)
