@@ -280,7 +280,7 @@ func Rows() []Row { return table }
 // write, or may pass on the descriptor.
 func (r *Row) Reshapes() bool {
 	switch r.Name {
-	case "ftruncate", "fallocate", "fcntl", "sendmsg", "sendmmsg", "fsync", "fdatasync", "fadvise64":
+	case "ftruncate", "fallocate", "fcntl", "sendmsg", "sendmmsg", "linkat", "fsync", "fdatasync", "fadvise64":
 		return true
 	}
 	return false

@@ -83,7 +83,7 @@ func callsFrom0() []Row {
 				"The guest's kernel maps MAP_DROPPABLE memory. A request for private huge pages fails if home has none. ComeHome: devices, huge pages, locked memory, files whose descriptor is open for writing, memory that is shared for " +
 				"writing, and more files than the host has room for"),
 		guest(10, "mprotect", ptr("addr"), val("len"), num("prot")).note(noteLocal),
-		guest(11, "munmap", ptr("addr"), val("length")).note(noteLocal),
+		guest(11, "munmap", ptr("addr"), val("length")).note(noteLocal + "; for a writable shared mapping of a memfd or a removed file the process comes home"),
 		guest(12, "brk", ptr("addr")).note(noteLocal),
 		both(13, "rt_sigaction", num("signum"), ptr("act"), ptr("oldact"), val("sigsetsize")).byHand().mask().
 			note("the guest keeps its handlers; the shadow learns which signals are caught, ignored or have the default action. To set the default action for a fault that may leave a core file, the process comes home"),

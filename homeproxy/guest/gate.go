@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"slices"
 	"time"
 
 	"mosix/homeproxy"
@@ -106,7 +107,8 @@ func (g *Guest) decideLocked(c *call, plain bool) step {
 // classifyLocked returns the step that the class of a call in the table of homeproxy demands.
 func (g *Guest) classifyLocked(c *call, row *homeproxy.Row, args [6]uint64) step {
 	switch class := row.Classify(args); {
-	case class == homeproxy.Guest && (g.blocksCaught(&c.notif) || g.setsSmallStack(&c.notif) || unknownRseq(&c.notif)):
+	case slices.ContainsFunc(g.aliased, homeproxy.Unmaps(c.Nr, args).Overlaps),
+		class == homeproxy.Guest && (g.blocksCaught(&c.notif) || g.setsSmallStack(&c.notif) || unknownRseq(&c.notif)):
 		return hostend.ComeHome(row.Name)
 	case class == homeproxy.Guest:
 		return hostend.Proceed

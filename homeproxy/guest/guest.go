@@ -96,6 +96,7 @@ type Guest struct {
 
 	advised atomic.Uint64 // see Advised
 	anchors anchors
+	aliased []mem.Range // the process comes home to unmap these, or their content would be lost
 	aside   *asideThread
 	status  statusFiles
 	memory
@@ -167,11 +168,12 @@ func New(o Options) (*Guest, error) {
 	for _, tid := range g.threads.tids() {
 		g.machine.Add(tid)
 	}
-	if o.Image != nil {
-		g.mapped.add(o.Image.Areas)
-	} else {
-		g.mapped.add(areasOf(o.PID))
+	m := o.Image
+	if m == nil {
+		m = &image.Process{Areas: areasOf(o.PID)}
 	}
+	g.mapped.add(m.Areas)
+	g.aliased = image.Aliased(m.Areas)
 	g.table = files.New(tableGuest{g}, g.journal())
 	g.cores = true // the default if there is no image
 	g.faulting.Store(g.Region.Header().Faulting)

@@ -25,7 +25,7 @@ func (s *Shadow) Exec(tid id.HomePID, e homeproxy.Exec, follower func() tracer.F
 		return homeproxy.Unserved, false, fmt.Errorf("thread %d of %v is not its leader", tid, s.Process)
 	}
 	b, args, ok := e.Lay(s.dataAddr(sl), len(s.Region.SlotData(sl.i)))
-	if ret = homeproxy.Unserved; !ok || !s.allows(abi.SysExecveat, args) {
+	if ret = homeproxy.Unserved; !ok || !s.allows(abi.SysExecveat, args) || len(s.common) > 0 && !s.noMemoryFD.Load() {
 		return ret, false, nil
 	}
 	ctx, cancel := context.WithTimeoutCause(context.Background(), 5*time.Second, errors.New("its thread does not finish its call"))

@@ -280,8 +280,8 @@ func (s *Shadow) viewsMemory(tid id.HomePID, req homeproxy.Request) bool {
 	if s.noMemoryFD.Load() && !s.hasSizeFD.Load() || !row.MovesData() && !row.Reshapes() {
 		return false
 	}
-	if row.Name == "sendmsg" || row.Name == "sendmmsg" {
-		// The message may pass the descriptor of a shared mapping.
+	if row.Name == "sendmsg" || row.Name == "sendmmsg" || row.Name == "linkat" {
+		// The call may pass the descriptor of a shared mapping, or give its file a name.
 		return len(s.common) > 0
 	}
 	for i, a := range row.Args {

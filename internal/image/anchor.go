@@ -2,8 +2,10 @@ package image
 
 import (
 	"slices"
+	"strings"
 
 	"mosix/internal/abi"
+	"mosix/internal/mem"
 )
 
 // Limits for the anchored areas of a process. Each area lengthens the seccomp filter. Programs with
@@ -52,6 +54,19 @@ func Anchor(as []Area, inodes []uint64) bool {
 		}
 	}
 	return len(Anchors(as)) <= MaxAnchors
+}
+
+// Aliased returns the shared memory that travels with a process, and that a descriptor at home may still lead to.
+// Semaphores have none. An area from AtHome has no name, so it counts.
+func Aliased(as []Area) (rs []mem.Range) {
+	for _, a := range as {
+		name, deleted := strings.CutSuffix(a.Name, " (deleted)")
+		if a.File && a.Shared && !a.StaysHome() && (deleted || name == "") &&
+			name != "/dev/zero" && !strings.HasPrefix(name, "/SYSV") && !strings.HasPrefix(name, "/dev/shm/sem.") {
+			rs = append(rs, a.Range)
+		}
+	}
+	return rs
 }
 
 // StaysHome reports whether the valid content of the area is at home while the process is away.

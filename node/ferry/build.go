@@ -186,14 +186,17 @@ func (t *target) prepare(payload []byte) error {
 
 // filterBytes returns the seccomp program as an array of struct sock_filter. It also notifies this agent
 // of the calls that matter on another kind of processor, and of each call that the process's own filter may forbid.
-func filterBytes(l stub.Lacking, anchors []image.Area, own *seccomp.Filter) []byte {
-	w := &pack.Writer{}
+func filterBytes(l stub.Lacking, as []image.Area, own *seccomp.Filter) []byte {
+	w, anchors := &pack.Writer{}, image.Anchors(as)
 	opts := homeproxy.FilterOptions{Anchored: mem.Normalize(image.Ranges(anchors))}
 	if own != nil {
 		opts.Judged = func(nr uint32) bool { return !own.Always(nr) }
 	}
 	if len(anchors) > 0 {
 		opts.Notify = append(opts.Notify, abi.SysFutexWaitv, abi.SysFutexRequeue) // BPF cannot see their futexes
+	}
+	if len(image.Aliased(as)) > 0 {
+		opts.Notify = append(opts.Notify, abi.SysMmap, abi.SysMunmap)
 	}
 	if l.Host != 0 {
 		opts.Notify = append(opts.Notify, abi.SysSigaltstack)
@@ -252,7 +255,7 @@ func (t *target) complete() error {
 		if len(anchors) > image.MaxAnchors || mem.Bytes(image.Ranges(anchors)) > image.MaxAnchorBytes {
 			return fmt.Errorf("%v has more than %d areas or %d MiB of shared memory that stay at home", f.Process, image.MaxAnchors, image.MaxAnchorBytes>>20)
 		}
-		g.Plan.Filter = filterBytes(g.Plan.Lacking, anchors, t.filter)
+		g.Plan.Filter = filterBytes(g.Plan.Lacking, f.Members[i].Areas, t.filter)
 	}
 	if err := t.seed(true); err != nil {
 		return err
