@@ -34,7 +34,7 @@ func Shares(nr uint32, args [6]uint64) (fd int32, all bool) {
 		if cmd := uint32(args[1]); cmd == dupFD || cmd == dupFDCloexec {
 			return int32(args[0]), false
 		}
-	case nrSendmsg, nrSendmmsg, nrPidfdGetfd, nrClone, nrFork, nrVfork, nrClone3, nrExecve, nrExecveat, nrCloseRange:
+	case nrSendmsg, nrSendmmsg, nrPidfdGetfd, nrClone, nrFork, nrVfork, nrClone3, nrCloseRange:
 		return -1, true
 	}
 	return -1, false

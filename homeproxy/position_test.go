@@ -41,7 +41,7 @@ func TestSeek(t *testing.T) {
 }
 
 func TestSharesPosition(t *testing.T) {
-	for _, nr := range []uint32{nrFork, nrVfork, nrClone, nrClone3, nrExecve, nrExecveat, nrSendmsg, nrSendmmsg, nrPidfdGetfd} {
+	for _, nr := range []uint32{nrFork, nrVfork, nrClone, nrClone3, nrSendmsg, nrSendmmsg, nrPidfdGetfd} {
 		if _, all := Shares(nr, [6]uint64{}); !all {
 			t.Errorf("%s may share every position", Lookup(nr).Name)
 		}

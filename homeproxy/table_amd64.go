@@ -46,7 +46,7 @@ const (
 const (
 	noteBirth     = "a thread is made at home first, then on the host with the same number; for anything else the process comes home"
 	noteFork      = "the child needs the memory of its parent at home"
-	noteExec      = "home executes the program, and the process is at home then: no memory needs to move; with other threads or pending signals it comes home first"
+	noteExec      = "the new program inherits timers, CPU time and pending signals, which are on the host"
 	noteImage     = "changes the program itself, or inspects it"
 	noteIDs       = "changed at home, for this thread; then home checks that the process may still be away"
 	noteMemory    = "changes or shows memory, which is on the host"
@@ -148,7 +148,7 @@ func callsFrom0() []Row {
 		both(56, "clone", val("flags"), ptr("stack"), ptr("parent_tid"), ptr("child_tid"), ptr("tls")).byHand().note(noteBirth),
 		come(57, "fork", noteFork),
 		come(58, "vfork", noteFork),
-		both(59, "execve", str("pathname"), ptr("argv"), ptr("envp")).byHand().note(noteExec),
+		come(59, "execve", noteExec),
 		both(60, "exit", num("status")).byHand().note("the thread ends on both sides, the shadow's first"),
 		home(61, "wait4", num("pid"), wr("wstatus", 4).min(1), num("options"), wr("rusage", sizeRusage).min(1)).block(512),
 		home(62, "kill", num("pid"), num("sig")).mask().note("also to the process itself: home's kernel chooses the thread, and the signal travels to the guest"),
@@ -537,7 +537,7 @@ func callsFrom314() []Row {
 		home(319, "memfd_create", name("name", 250, einval), num("flags")).note("the descriptor is at home; to map it the process comes home"),
 		come(320, "kexec_file_load", notePrivilege),
 		come(321, "bpf", notePrivilege),
-		both(322, "execveat", dsc("dirfd"), str("pathname"), ptr("argv"), ptr("envp"), num("flags")).byHand().note(noteExec),
+		come(322, "execveat", noteExec),
 		come(323, "userfaultfd", noteMemory),
 		come(324, "membarrier", "a barrier on all processors of the machine").args(num("cmd"), num("flags"), num("cpu_id")).by(0,
 			same(Guest, 0, "QUERY", ""), same(Guest, 8, "PRIVATE_EXPEDITED", noteLocal), same(Guest, 16, "REGISTER_PRIVATE_EXPEDITED", noteLocal),

@@ -43,8 +43,6 @@ func (g *Guest) bothLocked(c *call, row *homeproxy.Row, args [6]uint64) step {
 		return g.exitLocked(args)
 	case abi.SysClone, abi.SysClone3:
 		return g.cloneLocked(c, row.Name, args)
-	case abi.SysExecve, abi.SysExecveat:
-		return g.execLocked(c, row.Name, args)
 	case abi.SysExit:
 		return g.exitThreadLocked(c, args)
 	case abi.SysTgkill, abi.SysRtTgsigqueue:

@@ -23,7 +23,6 @@ type call struct {
 
 	filling *filling
 	wish    *homeproxy.Clone
-	exec    bool
 }
 
 type step = hostend.Step

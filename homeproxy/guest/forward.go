@@ -19,8 +19,6 @@ func (g *Guest) resultLocked(c *call, res homeproxy.Result) step {
 	switch {
 	case c.wish != nil:
 		return g.cloneResultLocked(c, res)
-	case c.exec:
-		return g.execResultLocked(c, res)
 	case c.Nr == abi.SysMmap:
 		return g.mapResultLocked(c, res)
 	case homeproxy.CopiesMemory(c.Nr):

@@ -49,14 +49,13 @@ const (
 	Writing   State = "Writing"
 	Helping   State = "Helping"
 	Inherited State = "Inherited"
-	Pinned    State = "Pinned"
 )
 
 type thread struct {
 	Thread
 	tid   id.HomePID
 	state State
-	job   *job   // nil if it is Idle, Inherited or Pinned
+	job   *job   // nil if it is Idle or Inherited
 	queue []*job // a call without an answer is in job or here, so Cancel and a repeated request find it
 	// unmade is the last call that was answered but not made. It may end with this agent: a host repeats
 	// a request on a new connection only if it has no answer.
@@ -137,7 +136,7 @@ func (m *Machine) attend() {
 		m.again = false
 		var ready []*thread
 		for _, t := range m.threads {
-			if t.state != Idle && t.state != Pinned && !t.Slot().Busy {
+			if t.state != Idle && !t.Slot().Busy {
 				ready = append(ready, t)
 			}
 		}
@@ -216,28 +215,17 @@ func (m *Machine) DoNow(plan func(id.HomePID) Work, frees bool, done func()) boo
 	return true
 }
 
-// Borrow takes the right to trace the shadow until Return, and reports whether it was free. With pin, the
-// leader must be idle and gets no call, and signals stay in the ring.
-func (m *Machine) Borrow(pin bool) bool {
-	if m.traced || pin && !m.IsIdle(m.leader) {
-		return false
-	}
-	if m.traced = true; pin {
-		m.enter(m.byTID[m.leader], Pinned, nil)
-	}
-	return true
+// Borrow takes the right to trace the shadow until Return, and reports whether it was free.
+func (m *Machine) Borrow() bool {
+	free := !m.traced
+	m.traced = true
+	return free
 }
 
 // Return undoes Borrow.
 func (m *Machine) Return() {
-	if m.traced = false; m.isPinned() {
-		m.enter(m.byTID[m.leader], Idle, nil)
-	}
+	m.traced = false
 	m.attend()
-}
-
-func (m *Machine) isPinned() bool {
-	return m.byTID[m.leader] != nil && m.byTID[m.leader].state == Pinned
 }
 
 // IsTraced reports whether the right to trace the shadow is taken.

@@ -24,12 +24,11 @@ const LargestRing = 128
 
 // signalLog has the signals that have left the ring, until the host confirms them.
 type signalLog struct {
-	last     uint64
-	list     []Signal
-	unsent   int  // so many at the end of list were withheld
-	known    bool // a host has told its count, so new numbers are free
-	executes bool // see Executes
-	held     bool // the guest is about to come home, so signals stay in the ring
+	last   uint64
+	list   []Signal
+	unsent int  // so many at the end of list were withheld
+	known  bool // a host has told its count, so new numbers are free
+	held   bool // the guest is about to come home, so signals stay in the ring
 }
 
 // isAhead reports whether a signal in set was sent after signal number heard.
@@ -64,8 +63,6 @@ func (m *Machine) takeSignals() {
 		case exits, m.isOfHeldWrite(s):
 		case m.taking:
 			m.Keep(s)
-		case m.isPinned():
-			return
 		case m.Forwards() && !m.process.IsOutdated():
 			if abi.DefaultStops(s.Info.Signo()) && m.stopped { // a later end of the guest's stop would discard it
 				m.lookForStop()
@@ -121,14 +118,9 @@ func (m *Machine) Heard(number uint64) []Signal {
 	for l.last = max(l.last, number); len(rest) > l.unsent && rest[0].Number <= number; {
 		rest = rest[1:]
 	}
-	if !l.executes {
-		l.list = rest
-	}
+	l.list = rest
 	return rest
 }
-
-// Executes says whether the guest is in execve. The new program must get the signals that the host hears from now on.
-func (m *Machine) Executes(yes bool) { m.signals.executes = yes }
 
 // Withheld returns the signals that the process gets only at home.
 func (m *Machine) Withheld() []Signal { return m.signals.list[len(m.signals.list)-m.signals.unsent:] }

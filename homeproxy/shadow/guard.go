@@ -115,15 +115,11 @@ func (sl *slot) Output(e ledger.Entry) homeend.Work {
 	return j
 }
 
-// AwaitOutbox waits until the held calls that are due are made, and reports whether others are left.
-func (s *Shadow) AwaitOutbox(ctx context.Context) (holds bool, err error) {
+// AwaitOutbox waits until the held calls that are due are made.
+func (s *Shadow) AwaitOutbox(ctx context.Context) error {
 	s.Step(func(m *homeend.Machine) { m.Hurry(1) })
 	defer s.Step(func(m *homeend.Machine) { m.Hurry(-1) })
-	err = s.await(ctx, func() bool {
-		holds = s.machine.Holds()
-		return !s.machine.HasDue()
-	})
-	return holds, err
+	return s.await(ctx, func() bool { return !s.machine.HasDue() })
 }
 
 // Settle waits until the machine is settled, and returns all that the copy lacks.

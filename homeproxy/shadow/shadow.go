@@ -219,9 +219,9 @@ func (s *Shadow) await(ctx context.Context, done func() bool) error {
 	return ErrEnded
 }
 
-// Trace calls f on a tracer's thread, when no other one traces the shadow. pin is for Machine.Borrow.
-func (s *Shadow) Trace(ctx context.Context, pin bool, f func(*tracer.Process) error) error {
-	if err := s.await(ctx, func() bool { return s.machine.Borrow(pin) }); err != nil {
+// Trace calls f on a tracer's thread, when no other one traces the shadow.
+func (s *Shadow) Trace(ctx context.Context, f func(*tracer.Process) error) error {
+	if err := s.await(ctx, s.machine.Borrow); err != nil {
 		return err
 	}
 	defer s.Step((*homeend.Machine).Return)

@@ -55,26 +55,25 @@ type away struct {
 	// numbers translates the numbers of threads in frames, which are those that the process sees.
 	numbers *procfs.Numbers
 
-	mu        sync.Mutex
-	changed   chan struct{} // see news
-	claim     homeend.Stay
-	sh        *shadow.Shadow // the shadow; replaced when a homecoming fails
-	family    *image.Family  // last image; replaced with sh, during a trip
-	conn      *toHost        // connection to the host; nil: not connected
-	heard     time.Time      // when the last frame about the guest came
-	asked     time.Time      // when a signal that may end the process was sent, if that was after heard
-	unknown   bool           // the host says that it does not have the guest
-	presumed  bool           // only a relative has shown that the guest runs
-	within    time.Time      // end of the short lease; renewed at each attach
-	homing    chan struct{}  // closed at the end of the phase Returning
-	cpu       time.Duration  // total CPU time, as the host reports it
-	pace      pace
-	traffic   wire.TrafficBody // the guest's traffic with home, as the host reports it
-	failure   error            // why the last homecoming has failed
-	failures  int              // number of failed homecomings
-	failed    time.Time        // when the last one has failed
-	arriving  *ferry.Stream    // of the homecoming under way, or nil
-	executing id.Seq           // serial number of the execve in progress, or 0
+	mu       sync.Mutex
+	changed  chan struct{} // see news
+	claim    homeend.Stay
+	sh       *shadow.Shadow // the shadow; replaced when a homecoming fails
+	family   *image.Family  // last image; replaced with sh, during a trip
+	conn     *toHost        // connection to the host; nil: not connected
+	heard    time.Time      // when the last frame about the guest came
+	asked    time.Time      // when a signal that may end the process was sent, if that was after heard
+	unknown  bool           // the host says that it does not have the guest
+	presumed bool           // only a relative has shown that the guest runs
+	within   time.Time      // end of the short lease; renewed at each attach
+	homing   chan struct{}  // closed at the end of the phase Returning
+	cpu      time.Duration  // total CPU time, as the host reports it
+	pace     pace
+	traffic  wire.TrafficBody // the guest's traffic with home, as the host reports it
+	failure  error            // why the last homecoming has failed
+	failures int              // number of failed homecomings
+	failed   time.Time        // when the last one has failed
+	arriving *ferry.Stream    // of the homecoming under way, or nil
 }
 
 // depart registers a parked process as away on the given host, and opens its shadow. Home may not

@@ -245,7 +245,7 @@ func (a *away) complete(f *image.Family, shelf *pages.Shelf, partial bool) (err 
 	}
 	ctx, cancel := context.WithTimeoutCause(a.h.Context, outboxTime, errors.New("its output cannot be written: the process or its terminal is stopped"))
 	defer cancel()
-	_, err = sh.AwaitOutbox(ctx)
+	err = sh.AwaitOutbox(ctx)
 	return err
 }
 

@@ -260,12 +260,9 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		}
 		c.TID = a.numbers.Outer(c.TID)
 		var ok bool
-		if req.Nr == abi.SysExecveat {
-			ok = a.exec(c.TID, c.Seq, req)
-		} else {
-			a.shadow().Step(func(m *homeend.Machine) { ok = m.Call(out, c.TID, c.Seq, req, c.Restart) })
-		}
-		if !ok {
+		if req.Nr == abi.SysExecveat { // an older host asks before it sends the process home
+			out.Result(c.TID, c.Seq, homeproxy.Result{Ret: homeproxy.Unserved})
+		} else if a.shadow().Step(func(m *homeend.Machine) { ok = m.Call(out, c.TID, c.Seq, req, c.Restart) }); !ok {
 			a.h.Log.Warn("the shadow cannot make a system call of its guest: unknown thread or malformed request", "process", a.r.id, "thread", c.TID, "call", req.Nr)
 			out.Result(c.TID, c.Seq, homeproxy.Result{Ret: -int64(kern.ENOSYS)})
 		}
@@ -346,10 +343,10 @@ func (a *away) die(status int) {
 	defer done()
 	a.h.Log.Info("a guest has ended", "process", a.r.id, "status", fmt.Sprintf("%#x", status))
 	sh := a.shadow()
-	if _, err := sh.AwaitOutbox(a.h.Context); err != nil {
+	if err := sh.AwaitOutbox(a.h.Context); err != nil {
 		return
 	}
-	err := sh.Trace(a.h.Context, false, func(p *tracer.Process) error { return a.endAs(p, status) })
+	err := sh.Trace(a.h.Context, func(p *tracer.Process) error { return a.endAs(p, status) })
 	if err != nil && !errors.Is(err, tracer.ErrGone) && !errors.Is(err, shadow.ErrEnded) && a.h.Context.Err() == nil && !isEnding(a.r.id) {
 		a.h.Log.Error("cannot end a process with the wait status of its guest: killing it with SIGKILL", "process", a.r.id, "err", err)
 		_ = kern.Kill(int(a.r.id.PID), abi.SIGKILL)

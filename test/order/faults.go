@@ -90,13 +90,12 @@ var faults = []fault{
 			return k
 		}, true, func() {})
 	}},
-	{"execve fails", 1, func(w *world) bool {
-		// The only thread makes that call, so it awaits no other result.
+	{"shadow is traced", 1, func(w *world) bool {
 		return hasHome(w) && len(w.script.Threads[1]) == 0 && !w.stay.home.trip && !w.stay.store.taking &&
 			hasHost(w) && w.stay.host.m.State(leader) == hostend.Computing
 	}, func(w *world, _ int) {
-		if h := w.stay.home; h.m.Borrow(true) {
-			h.spawn("execve", func(waiter) { h.m.Return() })
+		if h := w.stay.home; h.m.Borrow() {
+			h.spawn("trace", func(waiter) { h.m.Return() })
 		}
 	}},
 	{skipsSerial, 1, func(w *world) bool {

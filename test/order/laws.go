@@ -147,7 +147,7 @@ type State struct{ Name, Meaning, Next string }
 // States has the table of each end. A new thread is in the first state.
 var States = map[string][]State{
 	"home": {
-		{"Idle", "It makes no call. Calls may wait for the outbox, or while memory is freed.", "Probing, Blocking, Preparing, Calling, Writing, Helping, Inherited, Pinned"},
+		{"Idle", "It makes no call. Calls may wait for the outbox, or while memory is freed.", "Probing, Blocking, Preparing, Calling, Writing, Helping, Inherited"},
 		{"Probing", "It looks at the file that the guest opens. Then the ledger decides.", "Idle"},
 		{"Blocking", "It blocks the signals of `rt_sigtimedwait`, so that the call overtakes none.", "Idle"},
 		{"Preparing", "It maps the pages that the guest's call needs.", "Idle, Calling"},
@@ -155,7 +155,6 @@ var States = map[string][]State{
 		{"Writing", "It makes the oldest held call.", "Idle"},
 		{"Helping", "It works for the agent, for example to free memory.", "Idle"},
 		{"Inherited", "It is in a call of an earlier agent, which the host or the journal may name.", "Idle, Calling, Writing"},
-		{"Pinned", "The agent makes `execve` in it.", "Idle"},
 	},
 	"host": {
 		{"Computing", "It is in no call that the agent knows.", "AtHome, Parked, Uncopied, Answered, Kept, Retired"},
