@@ -19,6 +19,23 @@ type Memory struct {
 	Pages  []mem.Range  // private pages
 }
 
+// Replaced returns where the shadow maps a file that its guest, whose areas are as, does not have there. A page
+// that is written there would change that file, or be lost when the shadow unmaps it.
+func (m Memory) Replaced(as []image.Area) []mem.Range {
+	var files, same []mem.Range
+	for _, a := range m.areas {
+		if a.File {
+			files = append(files, a.Range)
+		}
+	}
+	for _, p := range pieces(m.areas, as) {
+		if p.File && p.stays() {
+			same = append(same, p.Range)
+		}
+	}
+	return mem.Subtract(files, same)
+}
+
 // Known reads the areas, private pages and guard pages of a shadow. It is slow if much memory is in
 // use, so it is called before the guest is stopped. It reads /proc/PID/smaps, because only that
 // file shows the advice of an area.

@@ -68,13 +68,14 @@ type homecomer struct {
 // homeMember is one process of the family that a homecomer receives.
 type homeMember struct {
 	Returning
-	mem   *os.File
-	shelf pages.Shelf
-	roomy bool        // Returning.Room has been called
-	known thaw.Memory // the shadow's memory before the first pages arrived
-	p     *tracer.Process
-	quiet bool
-	last  *image.Family // image of this process alone, as in the record of its region
+	mem      *os.File
+	shelf    pages.Shelf
+	roomy    bool        // Returning.Room has been called
+	known    thaw.Memory // the shadow's memory before the first pages arrived
+	replaced []mem.Range // see thaw.Memory.Replaced
+	p        *tracer.Process
+	quiet    bool
+	last     *image.Family // image of this process alone, as in the record of its region
 }
 
 func newHomeMember(r Returning) (x *homeMember, err error) {
@@ -165,7 +166,7 @@ func (h *homeMember) layout(b wire.LayoutBody) error {
 	if err := h.clear(b.Areas); err != nil {
 		return err
 	}
-	if !h.roomy {
+	if h.replaced = h.known.Replaced(b.Areas); !h.roomy {
 		h.roomy = true
 		h.Room(b.Areas)
 		if err := h.pour(); err != nil {
@@ -187,7 +188,7 @@ func (h Returning) clear(as []image.Area) error {
 }
 
 // page writes a Pages frame into the shadow. Parts that cannot be written yet wait in h.shelf:
-// their areas are not mapped, or they are busy or in h.Fixed.
+// their areas are not mapped, or they are busy, replaced or in h.Fixed.
 func (h *homeMember) page(frame []byte) error {
 	rs, data, err := pages.Parse(frame)
 	if err != nil {
@@ -214,7 +215,7 @@ func (h *homeMember) page(frame []byte) error {
 func (h *homeMember) put(rs []mem.Range, data []byte) (kept bool) {
 	h.Beside(func(busy []mem.Range) {
 		// If pages arrive for h.Fixed, the guest has mapped other memory at these addresses.
-		busy = mem.Normalize(append(busy, h.Fixed...))
+		busy = mem.Normalize(slices.Concat(busy, h.Fixed, h.replaced))
 		now, dataNow := without(rs, data, busy)
 		later, dataLater := within(rs, data, busy)
 		for _, r := range later {

@@ -122,6 +122,7 @@ func (h *homeMember) rewind(m *image.Process, t *ledger.Takeover) error {
 	if _, err := l.Batch(append(calls, room...)); errors.Join(err, atTakeoverUndo.Hit()) != nil {
 		return fmt.Errorf("undo the calls since the copy: %w", err)
 	}
+	h.replaced = h.known.Replaced(m.Areas)
 	if err := h.pour(); err != nil {
 		return err
 	}
