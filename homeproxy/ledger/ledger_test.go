@@ -71,6 +71,7 @@ func (w *world) undo(u Undo) {
 
 func (w *world) Watched(_ int32, e Event) bool  { return w.AnyWatched(e) }
 func (w *world) AnyWatched(e Event) bool        { return w.watched&e != 0 }
+func (w *world) Watches() bool                  { return false }
 func (w *world) Alone(int32) bool               { return !w.shared }
 func (*world) Room(int32, Descriptor) int       { return 20 }
 func (*world) RoomAtEnd(int32, Descriptor) int  { return 20 }

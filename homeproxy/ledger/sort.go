@@ -58,6 +58,8 @@ type Process interface {
 	Watched(fd int32, e Event) bool
 	// AnyWatched reports whether another process watches any file for one of the events in e.
 	AnyWatched(e Event) bool
+	// Watches reports whether the process itself may watch any file.
+	Watches() bool
 	// Find returns File and Size of the file at a path.
 	Find(path []byte) Descriptor
 	// Alone reports whether no other process shares the position of fd.
@@ -145,8 +147,10 @@ func (l *Ledger) Sort(c Call, p Process) Verdict {
 			return Verdict{Action: Probe}
 		}
 	case homeproxy.ReachesWait:
-		// A peer may answer only after it has got the output. Held input would make its pipe seem readable.
-		if !l.Holds() || homeproxy.WaitsBriefly(c.Request, p.Now) && (len(l.reading) == 0 || c.Nr == abi.SysNanosleep || c.Nr == abi.SysClockNanosleep) {
+		// A peer may answer only after it has got the output. Held input would make its pipe seem readable,
+		// and a held close would make its descriptor seem open.
+		if !l.Holds() || homeproxy.WaitsBriefly(c.Request, p.Now) && (c.Nr == abi.SysNanosleep || c.Nr == abi.SysClockNanosleep ||
+			len(l.reading) == 0 && len(l.closing) == 0 && !l.withholdsEvents(p)) {
 			return Verdict{Action: Sleep}
 		}
 	case homeproxy.ReachesExit:
@@ -198,6 +202,7 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 	case reach == homeproxy.ReachesFlags:
 		return makes(l.since.opened[c.fd()])
 	case homeproxy.Accesses(c.Request) && !c.Owed && p.Watched(c.fd(), InAccess): // as for an open
+	case d.Type == Other && l.withholdsEvents(p):
 	case reach == homeproxy.ReachesFile:
 		return makes(!behind || d.Type == Terminal)
 	case reach == homeproxy.ReachesEvents:
@@ -219,6 +224,9 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 	}
 	return Verdict{}
 }
+
+// withholdsEvents reports whether the held calls may cause events of inotify for the process itself.
+func (l *Ledger) withholdsEvents(p Process) bool { return l.visible > 0 && p.Watches() }
 
 // largestOffset is a size of files that every file system with Room takes.
 const largestOffset = 1 << 34

@@ -24,6 +24,7 @@ type descriptors struct {
 	s       *Shadow
 	alone   map[int32]bool          // the answers of Alone
 	reads   map[ledger.File]bool    // whether the process has the reading end of a pipe
+	links   []procfs.FD             // all its descriptors; nil: not known
 	locks   map[uint64]bool         // the inodes on which the process has POSIX locks; nil: not known
 	watched map[uint64]procfs.Watch // what other processes watch, by inode
 	events  ledger.Event            // all events in watched
@@ -201,7 +202,7 @@ func (ds *descriptors) Forget(r homeproxy.Request) {
 	}
 	if !homeproxy.Lookup(r.Nr).MovesData() && homeproxy.ReachOf(r) != homeproxy.ReachesWait {
 		if clear(ds.reads); homeproxy.ReachOf(r) != homeproxy.ReachesDup { // which takes no lock
-			ds.locks = nil
+			ds.locks, ds.links = nil, nil
 		}
 	}
 }
@@ -235,16 +236,28 @@ func (ds *descriptors) Room(fd int32, d ledger.Descriptor) int {
 		}
 		return kern.WriteRoom(f)
 	}
+	link, _ := os.Readlink(ds.path(fd)) // empty if fd is closed
 	switch _, broken := kern.Events(f); {
-	case broken:
+	case broken, d.Type == ledger.Terminal && ds.hasLink("/ptmx"):
 		return 0
 	case d.Type == ledger.Terminal:
 		return homeproxy.MaxData
-	case ds.readsPipe(d.File):
+	case ds.readsPipe(d.File), !strings.HasPrefix(link, "pipe:"): // a FIFO keeps its bytes for the next reader
 		return 0
 	}
 	size, unread := kern.PipeFill(f)
 	return size - unread
+}
+
+// Watches implements ledger.Process.
+func (ds *descriptors) Watches() bool { return ds.hasLink(":inotify") || ds.hasLink(":[fanotify]") }
+
+// hasLink reports whether the link of any descriptor in /proc ends with end.
+func (ds *descriptors) hasLink(end string) bool {
+	if ds.links == nil {
+		ds.links, _ = procfs.Default.FDs(ds.s.PID) // empty if the process has ended
+	}
+	return slices.ContainsFunc(ds.links, func(fd procfs.FD) bool { return strings.HasSuffix(fd.Link, end) })
 }
 
 func (ds *descriptors) readsPipe(pipe ledger.File) bool {
