@@ -1,5 +1,7 @@
 package homeproxy
 
+import "strings"
+
 // This file describes calls whose meaning depends on one of their arguments.
 
 // safeAdvice returns the madvise advice values that affect only the caller's own memory, and cost
@@ -14,7 +16,11 @@ func safeAdvice() [][]Sub {
 		{10, "MADV_DONTFORK"}, {11, "MADV_DOFORK"}, {14, "MADV_HUGEPAGE"}, {15, "MADV_NOHUGEPAGE"}, {16, "MADV_DONTDUMP"},
 		{17, "MADV_DODUMP"}, {18, "MADV_WIPEONFORK"}, {19, "MADV_KEEPONFORK"}, {20, "MADV_COLD"}, {24, "MADV_DONTNEED_LOCKED"},
 	} {
-		out = append(out, same(Guest, a.n, a.name, noteLocal))
+		if strings.HasSuffix(a.name, "FORK") {
+			out = append(out, same(Both, a.n, a.name, "the next copy must have it"))
+		} else {
+			out = append(out, same(Guest, a.n, a.name, noteLocal))
+		}
 	}
 	return out
 }

@@ -39,6 +39,9 @@ func (g *Guest) bothLocked(c *call, row *homeproxy.Row, args [6]uint64) step {
 			}
 			return hostend.Proceed
 		}
+	case abi.SysMadvise:
+		g.advised.Add(1)
+		return hostend.Proceed
 	case abi.SysExitGroup:
 		return g.exitLocked(args)
 	case abi.SysClone, abi.SysClone3:
@@ -75,7 +78,7 @@ func (g *Guest) bothLocked(c *call, row *homeproxy.Row, args [6]uint64) step {
 	return hostend.ComeHome(row.Name)
 }
 
-// Advised counts the calls that may have given an area image.Droppable or image.LocalNode.
+// Advised counts the calls that may have given an area image.Droppable, image.LocalNode or an advice for fork.
 func (g *Guest) Advised() uint64 { return g.advised.Load() }
 
 // clocksAgree is the largest difference, in ns, at which two real-time clocks count as equal. A

@@ -119,6 +119,19 @@ print(" POSIX " in open(f"/proc/self/fdinfo/{f.fileno()}").read())`)
 	}
 }
 
+// TestAdviceIsInTheCopy: a copy that follows madvise has the advice, although the areas are those of the last copy.
+func TestAdviceIsInTheCopy(t *testing.T) {
+	s := startTrial(t, `
+m = mmap.mmap(-1, 4096, mmap.MAP_PRIVATE); m[0] = 1; m.madvise(mmap.MADV_DONTDUMP)
+many = [mmap.mmap(-1, 4096, mmap.MAP_PRIVATE, n % 2) for n in range(2000)]
+print(); gate("go"); os.mkdir("a"); m.madvise(18); os.mkdir("b"); os.getppid(); gate("end")
+os.fork() or os._exit(m[0]); print(os.wait()[1])`)
+	s.awaitMark(1)
+	if got := s.lose(); got != "0\n" {
+		t.Errorf("MADV_WIPEONFORK is lost: the child has the status %q", got)
+	}
+}
+
 // TestHeldInputIsGone: no call and no other reader finds bytes in a pipe that the guest has read.
 func TestHeldInputIsGone(t *testing.T) {
 	s := startTrial(t, `
