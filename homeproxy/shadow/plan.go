@@ -1,7 +1,9 @@
 package shadow
 
 import (
+	"bytes"
 	"slices"
+	"syscall"
 	"time"
 
 	"mosix/homeproxy"
@@ -12,6 +14,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/migrator/freeze"
@@ -20,7 +23,7 @@ import (
 // Examine implements homeend.Thread.
 func (sl *slot) Examine(c *homeend.Call) homeend.Nature {
 	switch s := sl.s; {
-	case !c.Owed && s.viewsMemory(sl.tid, c.Request), limitsMemory(c.Request):
+	case !c.Owed && (s.viewsMemory(sl.tid, c.Request) || sl.needsOwnBuffer(c.Request)), limitsMemory(c.Request):
 		return homeend.OnlyAtHome
 	case s.readsRingLocked(c.Request), NoOutbox.Hit() != nil:
 		return homeend.Harmless
@@ -28,6 +31,27 @@ func (sl *slot) Examine(c *homeend.Call) homeend.Nature {
 		return homeend.Swaps
 	}
 	return sl.s.natureOfSignal(sl.tid, c.Request)
+}
+
+// needsOwnBuffer reports whether a call would be wrong with a copy of its buffer. Another writer could come between
+// the pieces of a long append. With MSG_TRUNC, TCP counts bytes that it does not store.
+func (sl *slot) needsOwnBuffer(r homeproxy.Request) bool {
+	flags := r.Args[3]
+	switch row := homeproxy.Lookup(r.Nr); {
+	case r.More && row.WritesFile():
+		info, _ := procfs.Default.FDInfo(int(sl.tid), int(int32(r.Args[0]))) // zero if it is closed
+		return info.Flags&syscall.O_APPEND != 0 && sl.s.isRegular(r.Args[0])
+	case r.Nr == abi.SysRecvmsg:
+		flags = r.Args[2]
+	case r.Nr != syscall.SYS_RECVFROM && r.Nr != abi.SysRecvmmsg:
+		return false
+	}
+	if flags&syscall.MSG_TRUNC == 0 {
+		return false
+	}
+	protocol := make([]byte, 64)
+	_, err := syscall.Getxattr(sl.s.fdPath(sl.tid, r.Args[0]), "system.sockprotoname", protocol)
+	return err != nil || bytes.Contains(protocol, []byte("TCP"))
 }
 
 // Plan implements homeend.Thread.

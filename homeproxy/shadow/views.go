@@ -3,7 +3,9 @@ package shadow
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -234,6 +236,9 @@ func (s *Shadow) withChildren(v homeproxy.View, text []byte) []byte {
 // the process is away.
 func readsPlainly(row *homeproxy.Row) bool { return row.Name == "read" || row.Name == "pread64" }
 
+// ownDescriptor matches the paths that would lead this agent to its own descriptors.
+var ownDescriptor = regexp.MustCompile(`^/(dev|proc/(thread-)?self)/fd/`)
+
 // truncated returns the path of the file that a call is about to truncate by its name, or "" for
 // other calls.
 func (s *Shadow) truncated(row *homeproxy.Row, req homeproxy.Request) string {
@@ -251,6 +256,8 @@ func (s *Shadow) truncated(row *homeproxy.Row, req homeproxy.Request) string {
 	}
 	name := string(bytes.TrimRight(req.In[0].Data, "\x00"))
 	switch {
+	case ownDescriptor.MatchString(name):
+		return fmt.Sprintf("/proc/%d/fd/%s", s.PID, ownDescriptor.ReplaceAllString(name, ""))
 	case name[0] == '/':
 		return fmt.Sprintf("/proc/%d/root%s", s.PID, name)
 	case at == here:
@@ -274,10 +281,11 @@ func (s *Shadow) viewsMemory(tid id.HomePID, req homeproxy.Request) bool {
 	if s.Copies.lends.Load() && (row.Name == "sendmsg" || row.Name == "sendmmsg") {
 		return true
 	}
-	if len(s.mapped) > 0 && s.mapped[fileAt(s.truncated(row, req))] {
+	if f := fileAt(s.truncated(row, req)); s.mapped[f] || s.common[f] {
 		return true
 	}
-	if s.noMemoryFD.Load() && !s.hasSizeFD.Load() || !row.MovesData() && !row.Reshapes() {
+	seeksHoles := req.Nr == abi.SysLseek && uint32(req.Args[2]) > io.SeekEnd
+	if s.noMemoryFD.Load() && !s.hasSizeFD.Load() || !row.MovesData() && !row.Reshapes() && !seeksHoles {
 		return false
 	}
 	if row.Name == "sendmsg" || row.Name == "sendmmsg" || row.Name == "linkat" {
