@@ -76,7 +76,11 @@ func (v *Adviser) Advise(as []image.Area, pid int, exclude mem.Range, held, home
 func (v *Adviser) isStale(as []image.Area, pid int) bool {
 	const share = 50
 	same := func(a, b image.Area) bool { return a.Range == b.Range && a.Prot == b.Prot && a.Object == b.Object }
-	if v.Often && time.Since(v.at) > share*v.took {
+	// New memory at the same address must not inherit an advice that changes what a child gets.
+	forFork := func(a image.Area) bool {
+		return a.Advice&(image.DontFork|image.WipeOnFork) != 0 && !a.Advice.Has(image.Droppable)
+	}
+	if v.Often && time.Since(v.at) > share*v.took || slices.ContainsFunc(v.known, forFork) {
 		return true
 	}
 	return !(v.Often && slices.EqualFunc(as, v.known, same)) && quickSmaps(pid)

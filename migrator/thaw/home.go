@@ -159,7 +159,8 @@ func (h *homeLayout) grow(p *piece) bool {
 		return false
 	}
 	// access(2) reads its path from this address, which makes the kernel grow the stack.
-	h.place = append(h.place, tracer.NewCall(abi.SysAccess, uint64(p.Start), 0))
+	h.place = append(h.place, tracer.NewCall(abi.SysAccess, uint64(p.Start), 0),
+		tracer.NewCall(abi.SysMprotect, uint64(p.Start), p.Len(), uint64(p.Prot))) // the shadow's stack may be inaccessible
 	return true
 }
 
