@@ -204,9 +204,24 @@ func captureProcess(l *tracer.Thread, m *image.Process) error {
 	}
 	if r := out[abi.NSig+1]; r > 0 {
 		m.Expedit = uint32(r)
+	} else if r < 0 {
+		m.Expedit, err = tryBarriers(l)
 	}
 	m.NoHuge = out[abi.NSig+2] == 1
-	return nil
+	return err
+}
+
+// tryBarriers finds the registrations of membarrier before Linux 6.3: only a registered barrier succeeds.
+func tryBarriers(l *tracer.Thread) (registered uint32, err error) {
+	const private, syncCore, rseq = 8, 32, 128 // the command that registers each is twice as large
+	calls := []stub.Call{tracer.NewCall(abi.SysMembarrier, private), tracer.NewCall(abi.SysMembarrier, syncCore), tracer.NewCall(abi.SysMembarrier, rseq)}
+	out, err := l.Batch(calls)
+	for i, ret := range out {
+		if ret == 0 {
+			registered |= uint32(2 * calls[i].Args[0])
+		}
+	}
+	return registered, err
 }
 
 func captureThread(t *tracer.Thread, restarted func(tid int) uint64) (image.Thread, error) {
