@@ -38,6 +38,7 @@ type Descriptor struct {
 	Nonblocking, Cloexec bool
 	Unlinked             bool // the file has no name
 	Generated            bool // as in /proc, a seek makes the kernel write its text anew
+	ShowsProcess         bool // it is a file of /proc that held calls may change
 }
 
 // Event is an event of inotify, with its value there.
@@ -202,7 +203,7 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 	case reach == homeproxy.ReachesFlags:
 		return makes(l.since.opened[c.fd()])
 	case homeproxy.Accesses(c.Request) && !c.Owed && p.Watched(c.fd(), InAccess): // as for an open
-	case d.Type == Other && l.withholdsEvents(p):
+	case d.Type == Other && l.withholdsEvents(p), d.ShowsProcess && l.visible > 0 && !c.Owed:
 	case reach == homeproxy.ReachesFile:
 		return makes(!behind || d.Type == Terminal)
 	case reach == homeproxy.ReachesEvents:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -23,6 +24,7 @@ import (
 type descriptors struct {
 	s       *Shadow
 	alone   map[int32]bool          // the answers of Alone
+	flying  time.Time               // until then, Alone assumes that descriptors wait in a socket
 	reads   map[ledger.File]bool    // whether the process has the reading end of a pipe
 	links   []procfs.FD             // all its descriptors; nil: not known
 	locks   map[uint64]bool         // the inodes on which the process has POSIX locks; nil: not known
@@ -108,6 +110,8 @@ func typeOn(fileSystem string) ledger.Type {
 	return ledger.Seekable
 }
 
+var showsProcess = regexp.MustCompile(`^/proc/\d+/(task/\d+/)?(fd|fdinfo.*|io|task)$`)
+
 // Describe implements ledger.Process.
 func (ds *descriptors) Describe(fd int32) (d ledger.Descriptor) {
 	const openPath, unbuffered = 0x200000, syscall.O_DIRECT | syscall.O_DSYNC
@@ -129,6 +133,10 @@ func (ds *descriptors) Describe(fd int32) (d ledger.Descriptor) {
 	case f.IsRegular() && info.Flags&unbuffered == 0 && !s.mapped[is] && !s.common[is]:
 		system := kern.FileSystemOf(s.PID, ds.path(fd))
 		d.Type, d.Generated = typeOn(system), slices.Contains([]string{"proc", "sysfs", "cgroup", "cgroup2"}, system)
+	}
+	if d.Type == ledger.Seekable && s.machine.Holds() {
+		link, _ := os.Readlink(ds.path(fd)) // empty if fd is closed
+		d.ShowsProcess = showsProcess.MatchString(link)
 	}
 	return d
 }
@@ -172,8 +180,11 @@ func (ds *descriptors) Find(path []byte) ledger.Descriptor {
 // Alone implements ledger.Process.
 func (ds *descriptors) Alone(fd int32) bool {
 	alone, known := ds.alone[fd]
-	if known || anyInFlight() {
+	if began := time.Now(); known || began.Before(ds.flying) {
 		return alone
+	} else if anyInFlight() {
+		ds.flying = time.Now().Add(10 * time.Since(began))
+		return false
 	}
 	alone = !anyDescriptor(ds.s.PID, func(tid, n int) bool { return kern.SameOpenFile(ds.s.PID, int(fd), tid, n) })
 	ds.alone[fd] = alone

@@ -10,6 +10,7 @@ import (
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/late"
 	"mosix/internal/abi"
+	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/stub"
@@ -37,14 +38,17 @@ type job struct {
 func (j *job) Start() homeend.State {
 	sl, s := j.sl, j.sl.s
 	noRoom := sl.job == j && sl.Nr == abi.SysMprotect && sl.Ret == -int64(kern.ENOMEM) // a resource limit forbids an InPlace page
-	// The guest may have mapped other memory over an anchored area, into which the shadow must not write.
-	anchored := slices.ContainsFunc(j.plan.InPlacePages(), func(a mem.Addr) bool { return s.anchorAtLocked(a) != nil })
+	// The guest may have mapped other memory over a shared area, into which the shadow must not write.
+	shared := slices.ContainsFunc(j.plan.InPlacePages(), func(at mem.Addr) bool {
+		a := image.Find(s.leftWith, at)
+		return a != nil && a.Shared && !a.Fixed()
+	})
 	switch sl.job = j; {
 	case j.birth != nil:
 		return s.startBirth(sl, j)
 	case j.touch != nil:
 		s.layBurstLocked(sl, j)
-	case j.Seq != 0 && (noRoom || anchored || !s.allowsJob(j)):
+	case j.Seq != 0 && (noRoom || shared || !s.allowsJob(j)):
 		return homeend.Idle
 	case len(j.pre) > 0:
 		sl.issue(0, j.pre[0], false)
@@ -134,8 +138,8 @@ func (j *job) Complete(res *homeproxy.Result, used bool) {
 	s.sharesPositionLocked(j.Nr, j.Args)
 	if j.Nr == abi.SysSetrlimit || j.Nr == abi.SysPrlimit {
 		s.limits.Add(1)
-	} else if row.Name == "fcntl" && homeproxy.ReachOf(j.Request) == homeproxy.ReachesWorld {
-		s.kernel.locks = nil // another thread may have asked for them during this call
+	} else if !row.MovesData() && homeproxy.ReachOf(j.Request) == homeproxy.ReachesWorld {
+		s.kernel.locks, s.kernel.links = nil, nil // another thread may have asked for them during this call
 	}
 	if !used {
 		return

@@ -40,7 +40,8 @@ func (sl *slot) needsOwnBuffer(r homeproxy.Request) bool {
 	switch row := homeproxy.Lookup(r.Nr); {
 	case r.More && row.WritesFile():
 		info, _ := procfs.Default.FDInfo(int(sl.tid), int(int32(r.Args[0]))) // zero if it is closed
-		return info.Flags&syscall.O_APPEND != 0 && sl.s.isRegular(r.Args[0])
+		const rwfAppend = 0x10
+		return (info.Flags&syscall.O_APPEND != 0 || row.Name == "pwritev2" && r.Args[5]&rwfAppend != 0) && sl.s.isRegular(r.Args[0])
 	case r.Nr == abi.SysRecvmsg:
 		flags = r.Args[2]
 	case r.Nr != syscall.SYS_RECVFROM && r.Nr != abi.SysRecvmmsg:
