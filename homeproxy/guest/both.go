@@ -119,6 +119,8 @@ func (g *Guest) exitThreadLocked(c *call, args [6]uint64) step {
 	case c.TID == g.Leader: // see retire.go
 		if g.threads.retired {
 			return hostend.Retire
+		} else if g.holdsRobustMutex(c.host) {
+			return hostend.ComeHome("exit")
 		}
 		return c.stop(g.tellOfEnd)
 	}

@@ -204,6 +204,9 @@ func (g *Guest) mapsFileLocked(r mem.Range) bool {
 		return false
 	}
 	f.views, f.viewed = nil, true
+	for _, x := range g.mapped {
+		f.viewed = f.viewed && len(x.mappers) == 0 // its mmap may be under way
+	}
 	for _, a := range areasOf(g.PID) {
 		if a.File {
 			f.views = append(f.views, a.Range)

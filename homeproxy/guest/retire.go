@@ -48,6 +48,14 @@ func (g *Guest) tellOfEnd(t *tracer.Thread) error {
 	return nil
 }
 
+// holdsRobustMutex reports whether the end of a thread would release a mutex.
+func (g *Guest) holdsRobustMutex(host int) bool {
+	var first [8]byte
+	head, _, _ := kern.RobustList(host) // 0 if it has no list
+	_, err := g.ReadMemory(mem.Addr(head), first[:])
+	return err == nil && le.Uint64(first[:]) != head
+}
+
 // asksOwnAddress reports whether a notification is the prctl call that tellOfEnd injects.
 func asksOwnAddress(n *kern.Notif) bool {
 	return n.Nr == abi.SysPrctl && n.Args[0] == abi.PrGetTidAddress

@@ -18,7 +18,7 @@ const (
 )
 
 // Cancel ends call seq of thread tid. If it has not finished, its result is a restart code. Cancel ignores
-// an unknown call: an answer could be taken for that of an execve.
+// an unknown call: an answer could be taken for that of an older host's execve.
 func (m *Machine) Cancel(tid id.HomePID, seq id.Seq) {
 	m.events.Note("cancel", tid, seq, 0)
 	j := m.find(tid, seq)

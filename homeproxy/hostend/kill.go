@@ -16,6 +16,9 @@ func (m *Machine) SetAction(sig int, flags uint64) {
 	if m.restarts &^= abi.SigBit(sig); flags&abi.SARestart != 0 {
 		m.restarts |= abi.SigBit(sig)
 	}
+	if m.oneShots &^= abi.SigBit(sig); flags&abi.SAResetHand != 0 && abi.DefaultStops(sig) {
+		m.oneShots |= abi.SigBit(sig)
+	}
 }
 
 // Kill returns the step of the call c, which sends sig within the process. info returns the siginfo of that

@@ -78,6 +78,7 @@ type inbox struct {
 	fds      uint64 // the signals that a signalfd can read
 	fdsKnown bool   // see Attached
 	restarts uint64 // the signals whose handlers are known to have SA_RESTART
+	oneShots uint64 // the stop signals whose handlers have SA_RESETHAND
 }
 
 func (in *inbox) isEmpty() bool { return len(in.waiting)+len(in.entering) == 0 }
@@ -126,6 +127,8 @@ func (m *Machine) Signal(b wire.SignalBody, cores bool) {
 	}
 	if s.atHome = cores && !m.IsBlocked(s.Target, b.Info.Signo()); s.atHome {
 		m.GoHome("a core dump")
+	} else if s.atHome = m.oneShots&s.bit() != 0; s.atHome { // the shadow would keep its handler, and not stop next time
+		m.GoHome("a stop signal with SA_RESETHAND")
 	}
 	m.waiting = append(m.waiting, s)
 	m.attend()

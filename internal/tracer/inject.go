@@ -180,7 +180,7 @@ var errExecuted = errors.New("the process executes another program")
 // done is true, the thread is still held, before the first instruction of the new program and with
 // signal mask t.Mask. The region is gone.
 func (t *Thread) Exec(args ...uint64) (ret int64, done bool, err error) {
-	if t.forbids(NewCall(abi.SysExecveat, args...)) { // the call is the program's own
+	if t.forbids(NewCall(abi.SysExecveat, args...)) {
 		return 0, false, ErrFilter
 	}
 	if err := kern.SetOptions(t.TID, t.Proc.Options|kern.OptTraceExec); err != nil {

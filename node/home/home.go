@@ -6,7 +6,7 @@
 // Then Move moves a process, and Welcome and Serve handle the connections of hosts. WatchHosts runs
 // until the agent ends.
 //
-// A process has at most one trip at a time: a move, a homecoming, a takeover, an execve, or a change of its shadow's
+// A process has at most one trip at a time: a move, a homecoming, a takeover, or a change of its shadow's
 // memory. See Home.beginTrip, which is called without a lock.
 //
 // Locks, in the order in which they are taken:

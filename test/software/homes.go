@@ -14,7 +14,7 @@ var Reasons = map[string]string{
 	"clone3":  "as clone",
 	"fork":    "as clone",
 	"vfork":   "as clone",
-	"execve":  "the guest has other threads, or a signal is pending: only home's kernel can decide about them",
+	"execve":  "it executes another program",
 	"ioctl":   "it makes a request that mosix does not forward",
 	"munmap":  "it unmaps a part of an area of shared memory that has stayed at home, or several areas at once, or one of several mappings of a data file",
 	"mmap":    "it maps shared memory for writing, a file that the descriptor or another process can write, a data file that it has mapped already, or more than 64 MiB of files in all",

@@ -1,6 +1,12 @@
 package survive
 
-import "testing"
+import (
+	"syscall"
+	"testing"
+
+	"mosix/node/api"
+	"mosix/test/cluster"
+)
 
 // reusesAddress puts private memory at the address p, fills it, and comes home.
 const reusesAddress = `libc.munmap(p, N); libc.mmap(p, N, 3, 0x32, -1, None); ctypes.memset(p, 65, N)
@@ -39,6 +45,22 @@ def drain(n=0):
     gate("go"); time.sleep(0.3)
     while n < 100000: n += len(os.read(master, 4096))
 reader = threading.Thread(target=drain); reader.start()`, `log.write(b"x"); os.write(slave, b"x" * 100000); reader.join(); print(True)`},
+		"fdinfo behind a write": {`fd = os.open("f", os.O_WRONLY | os.O_CREAT); info = os.open(f"/proc/self/fdinfo/{fd}", 0)`,
+			`os.write(fd, b"abc"); print(os.pread(info, 999, 0).split()[1] == b"3")`},
+		"a listing behind a close": {`os.dup2(os.open(os.__file__, 0), 777); d = os.open("/proc/self/fd", 0); b = ctypes.create_string_buffer(8192)`,
+			`os.close(777); print(libc.getdents64(d, b, 8192) > 0 and b"\n777\0" not in b.raw)`},
+		"a robust mutex of the first thread": {`a, m = ctypes.create_string_buffer(8), ctypes.create_string_buffer(64)
+libc.pthread_mutexattr_setrobust(a, 1); libc.pthread_mutex_init(m, a); first = ctypes.c_ulong(threading.get_ident())
+def heir(): libc.pthread_join(first, None); print(libc.pthread_mutex_trylock(m) == 130); os._exit(0)`,
+			`libc.pthread_mutex_lock(m); threading.Thread(target=heir).start(); libc.syscall(60, 0)`},
+		"mremap beside mmap": {`open("f", "wb").write(b"f" * 8192)
+libc.mremap.restype = Address
+def spin():
+    q = libc.mmap(None, N, 3, 0x22, -1, None); gate("go")
+    while True: libc.mremap(q, N, N, 0)
+for _ in range(4): threading.Thread(target=spin, daemon=True).start()`,
+			`time.sleep(0.1); p = libc.mremap(libc.mmap(None, 4096, 1, 2, os.open("f", 0), None), 4096, 8192, 1); print(ctypes.string_at(p, 8192) == b"f" * 8192); os._exit(0)`},
+		"membarrier": {`libc.syscall(324, 16, 0, 0)`, `print(libc.syscall(324, 8, 0, 0) == 0 and libc.syscall(324, 32, 0, 0) == -1)`},
 		"a FIFO whose reader changes": {`os.mkfifo("f")
 if not os.fork(): r = os.open("f", 0); gate("go"); select.select([r], [], []); time.sleep(0.05); os._exit(0)
 w = os.open("f", os.O_WRONLY)`, `n = 0
@@ -50,5 +72,35 @@ print(len(os.read(os.open("f", os.O_NONBLOCK), N)) == n)`},
 				t.Errorf("it has printed %q", got)
 			}
 		})
+	}
+}
+
+// TestGrownStack: a guest grows its stack by pages of zeros, and is fetched while it waits. It can still use them.
+func TestGrownStack(t *testing.T) {
+	s := startTrial(t, `
+low = ctypes.c_size_t.in_dll(ctypes.CDLL(None), "__libc_stack_end").value - (2 << 20); signal.pthread_sigmask(signal.SIG_BLOCK, [1])
+print(); gate("go"); ctypes.memset(low, 0, 1); signal.sigwait([1]); ctypes.memset(low, 1, 1 << 20); print("used")`)
+	awaitCall(t, s.Site, s.cmd.PID(), syscall.SYS_RT_SIGTIMEDWAIT)
+	if r, err := s.Migrate("n1", cluster.User1, s.cmd.PID(), api.ToHome); err != nil || r.Result != api.ResultMoved {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	must(t, s.cmd.Signal(syscall.SIGHUP))
+	if got := s.rest(); got != "used\n" {
+		t.Errorf("it has printed %q", got)
+	}
+}
+
+// TestOneShotStopHandler: after a handler with SA_RESETHAND, the next SIGTSTP stops the process for its parent.
+func TestOneShotStopHandler(t *testing.T) {
+	s := startTrial(t, `
+if pid := os.fork(): open("child", "w").write(str(pid)); print(); print(os.waitpid(pid, os.WUNTRACED)[1] >> 8); os.kill(pid, 9); os._exit(0)
+os.setpgid(0, 0); libc = ctypes.CDLL(None); libc.sysv_signal(20, libc.labs)
+gate("end"); os.kill(0, 20); os.kill(0, 20)`)
+	if out, err := s.Shell("n1", cluster.User1, "mosixctl migrate "+s.read("child")+" n2 2>&1"); err != nil {
+		t.Fatal(out, err)
+	}
+	must(t, s.touch("end"))
+	if got := s.rest(); got != "20\n" {
+		t.Errorf("its parent sees the signal %q", got)
 	}
 }

@@ -119,16 +119,22 @@ print(" POSIX " in open(f"/proc/self/fdinfo/{f.fileno()}").read())`)
 	}
 }
 
-// TestAdviceIsInTheCopy: a copy that follows madvise has the advice, although the areas are those of the last copy.
+// TestAdviceIsInTheCopy: a copy shows which memory has MADV_WIPEONFORK, although its areas are those of the last copy.
 func TestAdviceIsInTheCopy(t *testing.T) {
-	s := startTrial(t, `
-m = mmap.mmap(-1, 4096, mmap.MAP_PRIVATE); m[0] = 1; m.madvise(mmap.MADV_DONTDUMP)
-many = [mmap.mmap(-1, 4096, mmap.MAP_PRIVATE, n % 2) for n in range(2000)]
-print(); gate("go"); os.mkdir("a"); m.madvise(18); os.mkdir("b"); os.getppid(); gate("end")
-os.fork() or os._exit(m[0]); print(os.wait()[1])`)
-	s.awaitMark(1)
-	if got := s.lose(); got != "0\n" {
-		t.Errorf("MADV_WIPEONFORK is lost: the child has the status %q", got)
+	for want, steps := range map[string]string{
+		"0\n": `os.mkdir("a"); m.madvise(18)`,
+		"1\n": `m.madvise(18); os.mkdir("a"); ctypes.CDLL(None).mmap(ctypes.byref(ctypes.c_char.from_buffer(m)), 4096, 7, 0x32, -1, None)`,
+	} {
+		t.Run(want[:1], func(t *testing.T) {
+			s := startTrial(t, `
+m, many = mmap.mmap(-1, 4096, mmap.MAP_PRIVATE, 7), [mmap.mmap(-1, 4096, mmap.MAP_PRIVATE, n % 2) for n in range(2000)]
+print(); gate("go"); `+steps+`; m[0] = 1; os.mkdir("b"); os.getppid(); gate("end")
+os.fork() or os._exit(m[0]); print(os.wait()[1] >> 8)`)
+			s.awaitMark(1)
+			if got := s.lose(); got != want {
+				t.Errorf("the child reads %q, want %q", got, want)
+			}
+		})
 	}
 }
 
