@@ -153,6 +153,9 @@ func (m *Machine) obey(t *thread, j *job, c ledger.Call, v ledger.Verdict) verdi
 		m.decline(t, j, homeproxy.Result{Ret: -abi.ERestartNoInt, NeedsCopy: true})
 		return handled
 	default:
+		if c.Nr == abi.SysRtSigaction { // the copy has the old action
+			m.record(g.SortSwap().Entries...)
+		}
 		m.events.Note("effect", t.tid, j.Seq, int64(c.Copy))
 		m.record(ledger.Entry{Kind: ledger.Acts, TID: c.TID, Seq: c.Seq, Data: homeproxy.AppendRequest(nil, c.Request)})
 		m.process.Forget(c.Request)

@@ -125,6 +125,9 @@ func (j *job) Result() (res homeproxy.Result, ok bool) {
 		}
 		return b
 	})
+	if s.Amend != nil {
+		s.Amend(j.Nr, j.Args, res.Ret, res.Out)
+	}
 	return res, true
 }
 
@@ -146,9 +149,6 @@ func (j *job) Complete(res *homeproxy.Result, used bool) {
 	}
 	if s.OnChange != nil && res.Ret >= 0 && row.LooksAfter(j.Args) {
 		s.OnChange()
-	}
-	if s.Amend != nil {
-		s.Amend(j.Nr, j.Args, res.Ret, res.Out)
 	}
 	res.View, res.Out = s.viewOf(tid, row, j, res.Ret, res.Out)
 	res.File, res.Position = s.fileOfLocked(tid, j, res.Ret)

@@ -65,7 +65,7 @@ func (t *Thread) CarryOn(r *abi.Regs) error {
 func (p *Process) transferOf(r *abi.Regs) (x transfer, ok bool) {
 	a, count := r.Args(), uint64(0)
 	switch r.OrigRAX {
-	case syscall.SYS_READ, syscall.SYS_WRITE:
+	case syscall.SYS_READ, syscall.SYS_WRITE, syscall.SYS_PREAD64, syscall.SYS_PWRITE64:
 		x.buffers = [][2]uint64{{a[1], a[2]}}
 	case syscall.SYS_RECVFROM, syscall.SYS_SENDTO:
 		x.buffers, x.flags = [][2]uint64{{a[1], a[2]}}, a[3]
@@ -172,18 +172,24 @@ func (d *detour) plan(r *abi.Regs, x transfer, e channelEnd) bool {
 	default:
 		d.Events = pollIn
 	}
+	// No stop cuts the transfer of a regular file. But a takeover can come between its pieces, of about 1 MiB.
+	const leastPiece, mostAtOnce = 1 << 19, 0x7ffff000 // MAX_RW_COUNT
+	pieces := e.kind == syscall.S_IFREG && d.Done >= leastPiece && d.Done < mostAtOnce
 	switch r.OrigRAX {
 	case syscall.SYS_SENDFILE:
 		d.Steps[0] = step{Nr: r.OrigRAX, Args: [4]uint64{a[0], a[1], a[2], a[3] - d.Done}}
 		return d.Done < a[3] && e.kind != syscall.S_IFIFO
+	case syscall.SYS_PREAD64, syscall.SYS_PWRITE64:
+		d.Steps[0] = step{Nr: r.OrigRAX, Args: [4]uint64{a[0], a[1] + d.Done, a[2] - d.Done, a[3] + d.Done}}
+		return d.Done < a[2] && pieces
 	case abi.SysRecvmmsg, sysSendmmsg: // on a stream, the last message may be incomplete
 		n := min(uint64(uint32(a[2])), mostVectors)
 		d.Steps[0] = step{Nr: r.OrigRAX, Args: [4]uint64{a[0], a[1] + d.Done*mmsghdrSize, n - d.Done, a[3]}}
 		return d.Done < n && !stream && (x.sends || a[3]&waitForOne == 0 && a[4] == 0)
 	}
-	whole := x.sends || x.flags&syscall.MSG_WAITALL != 0 || e.least == math.MaxUint64
+	whole := pieces || x.sends || x.flags&syscall.MSG_WAITALL != 0 || e.least == math.MaxUint64
 	switch {
-	case socket && !stream, !socket && e.kind != syscall.S_IFIFO && e.kind != syscall.S_IFCHR:
+	case socket && !stream, !socket && !pieces && e.kind != syscall.S_IFIFO && e.kind != syscall.S_IFCHR:
 		return false
 	case !x.sends && x.control && e.Domain == syscall.AF_UNIX:
 		// The rest may carry descriptors, and the kernel has overwritten the size of their buffer.

@@ -58,7 +58,10 @@ func (a *away) attend(sh *shadow.Shadow) error {
 	sh.OnDoubt = func(err error) { a.unprotect(fmt.Sprintf("Its copy could not be kept: %v.", err)) }
 	sh.OnChange, sh.OnWritten, sh.OnOpened = a.rightsChanged, a.fileWritten, a.countersOpened
 	sh.KeepNames(a.h.Names)
-	sh.Step(func(*homeend.Machine) { sh.Numbers = a.numbers }) // it already looks at its signals
+	amend := func(nr uint32, args [6]uint64, ret int64, out []homeproxy.Blob) {
+		a.h.kin.amend(a.r.id, nr, args, ret, out)
+	}
+	sh.Step(func(*homeend.Machine) { sh.Numbers, sh.Amend = a.numbers, amend }) // it already looks at its signals and slots
 	sh.Bound(a.h.Groups.Of(sh.PID))
 	sh.OnExit = func(u image.Usage, status uint8) {
 		a.exit.Store(&history.Ending{Known: true, Status: int(status) << 8})
@@ -67,9 +70,6 @@ func (a *away) attend(sh *shadow.Shadow) error {
 		a.h.Exited(a.r.id, time.Duration(u.Run))
 	}
 	sh.Children = func() image.Usage { return a.h.kin.waitedFor(a.r.id) }
-	sh.Amend = func(nr uint32, args [6]uint64, ret int64, out []homeproxy.Blob) {
-		a.h.kin.amend(a.r.id, nr, args, ret, out)
-	}
 	if a.copies.store == nil {
 		return nil
 	}

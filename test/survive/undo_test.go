@@ -1,6 +1,7 @@
 package survive
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
@@ -136,6 +137,58 @@ os.fork() or os._exit(m[0]); print(os.wait()[1] >> 8)`)
 			}
 		})
 	}
+}
+
+// TestLongWriteIsWhole: a guest is killed between the pieces of a write to a file. The process writes the rest.
+func TestLongWriteIsWhole(t *testing.T) {
+	for name, call := range map[string]string{"write": "os.write(fd, text)", "pwrite": "os.pwrite(fd, text, 0)"} {
+		t.Run(name, func(t *testing.T) {
+			s := startTrial(t, `
+fd, text = os.open("file", os.O_RDWR | os.O_CREAT | os.O_DSYNC), os.urandom(999) * 40000
+print(); gate("go"); n = `+call+`; gate("end"); print(n, open("file", "rb").read() == text)`)
+			must(t, Await("the first piece", func() bool { return s.size("file") > 0 }))
+			if got := s.lose(); got != "39960000 True\n" {
+				t.Errorf("it has printed %q", got)
+			}
+		})
+	}
+}
+
+// TestAnnouncedHandler: a guest has said on its terminal that it has a handler. So has it after a takeover.
+func TestAnnouncedHandler(t *testing.T) {
+	s := startTrial(t, `
+master, slave = os.openpty()
+if os.fork() == 0: os.closerange(1, 3); os.read(master, 1); os.mkdir("said"); signal.pause()
+os.close(master); print(); gate("go")
+signal.signal(signal.SIGTERM, lambda *_: print("caught")); os.write(slave, b"x"); gate("end")`)
+	must(t, Await("the announcement", func() bool { return s.exists("said") }))
+	_, err := s.AgentKill("n2")
+	must(t, errors.Join(err, s.KillGuests("n2"), syscall.Kill(s.cmd.HostPID(), syscall.SIGTERM), s.touch("end"), s.StartAgent("n2")))
+	if got := s.rest(); got != "caught\n" {
+		t.Errorf("it has printed %q", got)
+	}
+}
+
+// TestKeptTimeOfChild: the result of wait4 that a takeover uses has the CPU time of the child on its host.
+func TestKeptTimeOfChild(t *testing.T) {
+	s := startTrial(t, `
+if (pid := os.fork()) == 0:
+    gate("burn")
+    while time.process_time() < 0.4: sum(range(99999))
+    os._exit(0)
+open("child", "w").write(str(pid)); print(); gate("go"); used = sum(os.wait4(pid, 0)[2][:2]); os.getppid(); gate("end"); print(used > 0.3 or used)`)
+	s.sendChild()
+	must(t, s.touch("burn"))
+	s.awaitMark(1)
+	if got := s.lose(); got != "True\n" {
+		t.Errorf("the child has used %q of 0.4 s", got)
+	}
+}
+
+// sendChild moves the process whose PID is in the file "child" to n2.
+func (s trial) sendChild() {
+	pid, err := strconv.Atoi(s.read("child"))
+	must(s.t, errors.Join(err, s.send(s.t.Context(), pid, "n2")))
 }
 
 // TestHeldInputIsGone: no call and no other reader finds bytes in a pipe that the guest has read.
