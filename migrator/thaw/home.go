@@ -7,6 +7,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/migrator/pages"
@@ -157,6 +158,9 @@ func (h *homeLayout) grow(p *piece) bool {
 	above := image.Find(h.cur, p.End)
 	if above == nil || above.Start != p.End || !above.GrowsDown || above.File {
 		return false
+	}
+	if limits, err := procfs.Default.Limits(h.p.PID); err != nil || p.Len()+above.Len() > limits[kern.LimitStack].Soft {
+		return false // the guest has lowered its limit
 	}
 	// access(2) reads its path from this address, which makes the kernel grow the stack.
 	h.place = append(h.place, tracer.NewCall(abi.SysAccess, uint64(p.Start), 0),

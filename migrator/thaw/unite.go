@@ -31,7 +31,7 @@ func unite(p *tracer.Process, l *tracer.Thread, areas []image.Area, save func(me
 	defer pm.Close()
 	for _, a := range areas {
 		c := image.Find(cur, a.Start)
-		if c == nil || c.End >= a.End || a.File || a.Shared || a.GrowsDown || a.Advice.Has(image.Locked) {
+		if c == nil || c.End >= a.End || a.File || a.Shared || a.GrowsDown {
 			continue
 		}
 		if err := remap(l, pm, a, c.Prot, save); err != nil {
@@ -46,6 +46,11 @@ func remap(l *tracer.Thread, pm *os.File, a image.Area, prot uint8, save func(me
 	rs, err := pages.Own(pm, a, a.Range)
 	if err != nil {
 		return err
+	}
+	if a.Advice.Has(image.Locked) { // movePages frees its pages, and adviceCalls locks it again
+		if _, err := l.Call(abi.SysMunlock, uint64(a.Start), a.Len()); err != nil {
+			return err
+		}
 	}
 	const rw = abi.ProtRead | abi.ProtWrite
 	spare, err := l.MustCall("mmap", abi.SysMmap, 0, a.Len(), rw, abi.MapPrivate|abi.MapAnonymous|abi.MapNoReserve, ^uint64(0), 0)
