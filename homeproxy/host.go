@@ -76,7 +76,7 @@ func (c *Call) Gather(m Memory) (req Request, errno int, class Class) {
 		return Request{}, b.errno, class
 	}
 	c.piece, c.more = b.piece, b.more
-	return Request{Nr: c.Row.Nr, Args: b.args, In: src.blobs, More: b.more && (c.Row.Transfer == TransferRead || c.Row.WritesFile())}, 0, class
+	return Request{Nr: c.Row.Nr, Args: b.args, In: src.blobs, More: b.more && c.Row.Transfer != NoTransfer && c.Row.Transfer != TransferOnce}, 0, class
 }
 
 func (c *Call) describe(m Memory, args [6]uint64) (*builder, *guestMemory) {

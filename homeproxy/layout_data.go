@@ -114,7 +114,9 @@ func (b *builder) list(at mem.Addr, count int, reads bool, out func(a mem.Addr, 
 			if !b.cut {
 				return 0, 0, b.fail(einval)
 			}
-			b.more = true
+			if b.more = true; v.base == v.base.Page() { // O_DIRECT takes only whole sectors
+				room &^= mem.PageSize - 1
+			}
 			if v.n = room; v.n == 0 {
 				break
 			}

@@ -467,8 +467,7 @@ func TestShortRegularRead(t *testing.T) {
 	}
 }
 
-// TestMore: only for a piece of a larger read or write must home check whether the descriptor is a regular
-// file.
+// TestMore: only for a piece of a larger transfer must home check the type of its descriptor.
 func TestMore(t *testing.T) {
 	s, _ := hugeProgram(3 << 20)
 	for _, c := range []struct {
@@ -476,7 +475,7 @@ func TestMore(t *testing.T) {
 		count uint64
 		want  bool
 	}{
-		{0, 4096, false}, {0, MaxData, false}, {0, MaxData + 1, true}, {17, 3 << 20, true}, {1, MaxData, false}, {1, 3 << 20, true}, {217, 3 << 20, false}, {45, 3 << 20, false},
+		{0, 4096, false}, {0, MaxData, false}, {0, MaxData + 1, true}, {17, 3 << 20, true}, {1, MaxData, false}, {1, 3 << 20, true}, {217, 3 << 20, false}, {45, 3 << 20, true},
 	} {
 		req, errno, _ := NewCall(c.nr, [6]uint64{3, uint64(guestBase), c.count}).Gather(s)
 		if errno != 0 || req.More != c.want {

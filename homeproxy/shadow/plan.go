@@ -1,8 +1,8 @@
 package shadow
 
 import (
-	"bytes"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -33,26 +33,26 @@ func (sl *slot) Examine(c *homeend.Call) homeend.Nature {
 	return sl.s.natureOfSignal(sl.tid, c.Request)
 }
 
-// needsOwnBuffer reports whether a call would be wrong with a copy of its buffer. Another writer could come between
-// the pieces of a long append. With MSG_TRUNC, TCP counts bytes that it does not store.
+// needsOwnBuffer reports whether a call would be wrong in pieces, or with a copy of its buffer. An append, a datagram
+// and a peek must be whole. With MSG_TRUNC, TCP counts bytes that it does not store.
 func (sl *slot) needsOwnBuffer(r homeproxy.Request) bool {
-	flags := r.Args[3]
-	switch row := homeproxy.Lookup(r.Nr); {
-	case r.More && row.WritesFile():
-		info, _ := procfs.Default.FDInfo(int(sl.tid), int(int32(r.Args[0]))) // zero if it is closed
-		const rwfAppend = 0x10
-		return (info.Flags&syscall.O_APPEND != 0 || row.Name == "pwritev2" && r.Args[5]&rwfAppend != 0) && sl.s.isRegular(r.Args[0])
-	case r.Nr == abi.SysRecvmsg:
-		flags = r.Args[2]
-	case r.Nr != syscall.SYS_RECVFROM && r.Nr != abi.SysRecvmmsg:
+	const rwfAppend, longPeek = 0x10, syscall.MSG_PEEK | syscall.MSG_WAITALL
+	row, flags := homeproxy.Lookup(r.Nr), uint64(0)
+	if row.Transfer == homeproxy.TransferRecv {
+		flags = r.Args[row.FlagArg]
+	} else if r.Nr == abi.SysRecvmmsg {
+		flags = r.Args[3] & syscall.MSG_TRUNC
+	}
+	if !r.More && flags&(syscall.MSG_TRUNC|syscall.MSG_WAITALL) == 0 {
 		return false
 	}
-	if flags&syscall.MSG_TRUNC == 0 {
-		return false
+	if protocol := kern.ProtocolOf(sl.s.fdPath(sl.tid, r.Args[0])); protocol != "" {
+		tcp := strings.Contains(protocol, "TCP")
+		return tcp && flags&syscall.MSG_TRUNC != 0 || flags&longPeek == longPeek ||
+			!tcp && protocol != "UNIX-STREAM" && (r.More || flags&syscall.MSG_WAITALL != 0)
 	}
-	protocol := make([]byte, 64)
-	_, err := syscall.Getxattr(sl.s.fdPath(sl.tid, r.Args[0]), "system.sockprotoname", protocol)
-	return err != nil || bytes.Contains(protocol, []byte("TCP"))
+	info, _ := procfs.Default.FDInfo(int(sl.tid), int(int32(r.Args[0]))) // zero if it is closed
+	return row.WritesFile() && (info.Flags&syscall.O_APPEND != 0 || row.Name == "pwritev2" && r.Args[5]&rwfAppend != 0) && sl.s.isRegular(r.Args[0])
 }
 
 // Plan implements homeend.Thread.

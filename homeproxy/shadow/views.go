@@ -297,7 +297,9 @@ func (s *Shadow) viewsMemory(tid id.HomePID, req homeproxy.Request) bool {
 			continue
 		}
 		memory, tells := s.shows(s.fdPath(tid, req.Args[i]))
-		if memory || tells != homeproxy.NoView && !readsPlainly(row) {
+		// The guest's numbers can be longer than the shadow's, whose text would end too early for small reads.
+		small := (tells == homeproxy.ViewStat || tells == homeproxy.ViewStatm) && req.Args[2] < 32
+		if memory || small || tells != homeproxy.NoView && !readsPlainly(row) {
 			return true
 		}
 	}

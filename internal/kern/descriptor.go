@@ -109,6 +109,16 @@ var memfdDevice = sync.OnceValue(func() uint32 {
 	return unix.Minor(st.Dev)
 })
 
+// ProtocolOf returns the protocol of the socket to which a link in /proc leads, such as TCPv6. It is "" for other files.
+func ProtocolOf(path string) string {
+	name := make([]byte, 64)
+	if n, err := unix.Readlink(path, name); err != nil || !bytes.HasPrefix(name[:n], []byte("socket:")) {
+		return ""
+	}
+	n, _ := unix.Getxattr(path, "system.sockprotoname", name) // -1 if it was closed
+	return unix.ByteSliceToString(name[:max(n, 0)])
+}
+
 // FileSystemOf returns the type of the file system of the file at path, as the mountinfo of process
 // pid names it, or "". It sends no request to that file system.
 func FileSystemOf(pid int, path string) string {

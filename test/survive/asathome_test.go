@@ -61,6 +61,17 @@ def spin():
 for _ in range(4): threading.Thread(target=spin, daemon=True).start()`,
 			`time.sleep(0.1); p = libc.mremap(libc.mmap(None, 4096, 1, 2, os.open("f", 0), None), 4096, 8192, 1); print(ctypes.string_at(p, 8192) == b"f" * 8192); os._exit(0)`},
 		"membarrier": {`libc.syscall(324, 16, 0, 0)`, `print(libc.syscall(324, 8, 0, 0) == 0 and libc.syscall(324, 32, 0, 0) == -1)`},
+		"a stack beyond its limit": {`import resource; hard = resource.getrlimit(3)[1]; low = ctypes.c_size_t.in_dll(libc, "__libc_stack_end").value - 4 * N`,
+			`ctypes.memset(low, 0, 1); resource.setrlimit(3, (N, hard)); os.fork() or os._exit(0); print(ctypes.string_at(low, 1) == bytes(1))`},
+		"mremap of locked memory": {`libc.mremap.restype, N = ctypes.c_long, 4096; p, q = libc.mmap(None, N, 3, 0x22, -1, None), libc.mmap(None, 4 * N, 0, 0x22, -1, None)
+ctypes.memset(p, 65, N); libc.mremap(p, N, N, 3, q); assert libc.mlock(q, N) == 0`,
+			`libc.munmap(Address(q.value + N), N); libc.mremap(q, N, 2 * N, 0); os.fork() or os._exit(0); print(libc.mremap(q, 2 * N, 3 * N, 1) != -1)`},
+		"statm byte by byte": {``, `libc.mmap(None, ctypes.c_size_t(1 << 36), 0, 0x4022, -1, None); fd = os.open("/proc/self/statm", 0)
+print(b"".join(iter(lambda: os.read(fd, 1), b"")).endswith(b" 0\n"))`},
+		"a long datagram": {`a, b = socket.socketpair(type=socket.SOCK_SEQPACKET); a.setsockopt(1, socket.SO_SNDBUF, 4 * N); n = min(N + 9, a.getsockopt(1, socket.SO_SNDBUF) // 2)`,
+			`a.send(bytes(n)); print(len(b.recv(2 * N)) == n)`},
+		"a long peek": {`a, b = socket.socketpair(); a.setsockopt(1, socket.SO_SNDBUF, 4 * N); text = bytes(min(N, a.getsockopt(1, socket.SO_SNDBUF) // 2)) + b"tail"; a.send(text)`,
+			`print(b.recv(len(text), socket.MSG_PEEK | socket.MSG_WAITALL) == text)`},
 		"a FIFO whose reader changes": {`os.mkfifo("f")
 if not os.fork(): r = os.open("f", 0); gate("go"); select.select([r], [], []); time.sleep(0.05); os._exit(0)
 w = os.open("f", os.O_WRONLY)`, `n = 0
@@ -96,9 +107,7 @@ func TestOneShotStopHandler(t *testing.T) {
 if pid := os.fork(): open("child", "w").write(str(pid)); print(); print(os.waitpid(pid, os.WUNTRACED)[1] >> 8); os.kill(pid, 9); os._exit(0)
 os.setpgid(0, 0); libc = ctypes.CDLL(None); libc.sysv_signal(20, libc.labs)
 gate("end"); os.kill(0, 20); os.kill(0, 20)`)
-	if out, err := s.Shell("n1", cluster.User1, "mosixctl migrate "+s.read("child")+" n2 2>&1"); err != nil {
-		t.Fatal(out, err)
-	}
+	s.sendChild()
 	must(t, s.touch("end"))
 	if got := s.rest(); got != "20\n" {
 		t.Errorf("its parent sees the signal %q", got)
