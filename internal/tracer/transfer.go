@@ -27,8 +27,9 @@ type transfer struct {
 
 // CarryOn makes the thread transfer the rest, if the registers r show a transfer that a stop has
 // cut short. It changes r. The process must be at home, where its descriptors are. After an error
-// the call returns what is done. CarryOn also continues a wait for a System V object.
-func (t *Thread) CarryOn(r *abi.Regs) error {
+// the call returns what is done. CarryOn also continues a wait for a System V object. wasAway says
+// that r may come from a guest, whose long transfers of regular files a takeover can cut.
+func (t *Thread) CarryOn(r *abi.Regs, wasAway bool) error {
 	if abi.WaitsAtSysV(r.OrigRAX) {
 		return t.awaitSysV(r)
 	}
@@ -44,7 +45,7 @@ func (t *Thread) CarryOn(r *abi.Regs) error {
 	}
 	d := detour{Done: r.RAX, FD: int32(r.RDI)}
 	e, ok := t.Proc.endOf(int(d.FD), x.sends)
-	if !ok || !d.plan(r, x, e) {
+	if !ok || !d.plan(r, x, e) || e.kind == syscall.S_IFREG && r.OrigRAX != syscall.SYS_SENDFILE && !(wasAway && t.Proc.endsAtPiece(r)) {
 		return nil
 	}
 	if x.flags&syscall.MSG_PEEK != 0 { // the call has consumed nothing, and starts again
@@ -58,7 +59,20 @@ func (t *Thread) CarryOn(r *abi.Regs) error {
 	if e.timeout > 0 {
 		d.Time, timeout = [2]int64{int64(e.timeout / time.Second), int64(e.timeout % time.Second)}, detourFor(r)+detourTime
 	}
-	return t.divert(r, &d, afterCall.poll, abi.SysPpoll, detourFor(r)+detourPoll, 1, timeout, 0, 0, 0)
+	err := t.divert(r, &d, afterCall.poll, abi.SysPpoll, detourFor(r)+detourPoll, 1, timeout, 0, 0, 0)
+	if err == nil && e.kind == syscall.S_IFREG { // no handler ends such a transfer
+		r.RAX = ^uint64(abi.ERestartNoInt - 1)
+	}
+	return err
+}
+
+// endsAtPiece reports whether the count in r may be that of the first pieces of a transfer, which have about 1 MiB.
+// A write that RLIMIT_FSIZE has ended must not go on, because the rest would raise SIGXFSZ.
+func (p *Process) endsAtPiece(r *abi.Regs) bool {
+	const leastPiece, mostAtOnce = 1 << 19, 0x7ffff000 // MAX_RW_COUNT
+	limits, err := procfs.Default.Limits(p.PID)
+	f, err2 := kern.Cached(fmt.Sprintf("/proc/%d/fd/%d", p.PID, int32(r.RDI)))
+	return err == nil && err2 == nil && r.RAX >= leastPiece && r.RAX < mostAtOnce && uint64(f.Size) < limits[syscall.RLIMIT_FSIZE].Soft
 }
 
 // transferOf describes the call in r. ok is false if it is no transfer.
@@ -116,7 +130,7 @@ type channelEnd struct {
 func (p *Process) endOf(fd int, sends bool) (e channelEnd, ok bool) {
 	info, err := procfs.Default.FDInfo(p.PID, fd)
 	f, err2 := kern.Cached(fmt.Sprintf("/proc/%d/fd/%d", p.PID, fd))
-	if err != nil || err2 != nil || info.Flags&syscall.O_NONBLOCK != 0 {
+	if err != nil || err2 != nil || info.Flags&syscall.O_NONBLOCK != 0 && !f.IsRegular() {
 		return e, false
 	}
 	e.kind = f.Mode & syscall.S_IFMT
@@ -172,24 +186,22 @@ func (d *detour) plan(r *abi.Regs, x transfer, e channelEnd) bool {
 	default:
 		d.Events = pollIn
 	}
-	// No stop cuts the transfer of a regular file. But a takeover can come between its pieces, of about 1 MiB.
-	const leastPiece, mostAtOnce = 1 << 19, 0x7ffff000 // MAX_RW_COUNT
-	pieces := e.kind == syscall.S_IFREG && d.Done >= leastPiece && d.Done < mostAtOnce
+	regular := e.kind == syscall.S_IFREG
 	switch r.OrigRAX {
 	case syscall.SYS_SENDFILE:
 		d.Steps[0] = step{Nr: r.OrigRAX, Args: [4]uint64{a[0], a[1], a[2], a[3] - d.Done}}
 		return d.Done < a[3] && e.kind != syscall.S_IFIFO
 	case syscall.SYS_PREAD64, syscall.SYS_PWRITE64:
 		d.Steps[0] = step{Nr: r.OrigRAX, Args: [4]uint64{a[0], a[1] + d.Done, a[2] - d.Done, a[3] + d.Done}}
-		return d.Done < a[2] && pieces
+		return d.Done < a[2] && regular
 	case abi.SysRecvmmsg, sysSendmmsg: // on a stream, the last message may be incomplete
 		n := min(uint64(uint32(a[2])), mostVectors)
 		d.Steps[0] = step{Nr: r.OrigRAX, Args: [4]uint64{a[0], a[1] + d.Done*mmsghdrSize, n - d.Done, a[3]}}
 		return d.Done < n && !stream && (x.sends || a[3]&waitForOne == 0 && a[4] == 0)
 	}
-	whole := pieces || x.sends || x.flags&syscall.MSG_WAITALL != 0 || e.least == math.MaxUint64
+	whole := regular || x.sends || x.flags&syscall.MSG_WAITALL != 0 || e.least == math.MaxUint64
 	switch {
-	case socket && !stream, !socket && !pieces && e.kind != syscall.S_IFIFO && e.kind != syscall.S_IFCHR:
+	case socket && !stream, !socket && !regular && e.kind != syscall.S_IFIFO && e.kind != syscall.S_IFCHR:
 		return false
 	case !x.sends && x.control && e.Domain == syscall.AF_UNIX:
 		// The rest may carry descriptors, and the kernel has overwritten the size of their buffer.

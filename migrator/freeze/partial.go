@@ -34,7 +34,7 @@ func CarryOn(p *tracer.Process) (err error) {
 		if r := &t.Regs; r.OrigRAX == abi.SysRecvmmsg && Shortened(int64(r.RAX), r.Args()) {
 			_, _ = Forgive(p.Pidfd, int(int32(r.RDI))) // Forgive fails only if the socket is closed
 		}
-		err = errors.Join(err, t.CarryOn(&t.Regs))
+		err = errors.Join(err, t.CarryOn(&t.Regs, false))
 	}
 	return err
 }

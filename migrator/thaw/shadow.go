@@ -277,7 +277,7 @@ func unwind(p *tracer.Process, f *image.Family) error {
 func continuation(t *tracer.Thread, th *image.Thread) abi.Regs {
 	rest, own := t.Regs, th.Regs
 	defer func() { t.Regs = rest }()
-	_ = t.CarryOn(&own)                                // on error, the call returns what is done
+	_ = t.CarryOn(&own, true)                          // on error, the call returns what is done
 	if t.Regs, t.Until = own, th.Until; t.Until != 0 { // the image has it by the clock of the process
 		t.Until -= int64(procfs.Default.ClocksAhead(t.Proc.PID).Monotonic)
 	}
