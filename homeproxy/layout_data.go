@@ -350,6 +350,8 @@ func (b *builder) messages(i int, a Arg, at mem.Addr) bool {
 		}
 		if !ok {
 			return false
+		} else if b.more { // a datagram must be whole
+			return b.overflow()
 		}
 		b.put(elOff+mmsgLen, append([]byte(nil), el[mmsgLen:sizeMMsghdr]...))
 		b.outs = append(b.outs, Out{Addr: elAt + mmsgLen, Off: elOff + mmsgLen, Len: 4, Min: int64(k + 1)})
