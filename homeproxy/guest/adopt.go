@@ -17,6 +17,9 @@ func (g *Guest) Adopt() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.advised.Add(1) // the earlier agent may have seen such calls
+	for sig := 1; sig <= abi.NSig; sig++ {
+		g.machine.SetAction(sig, abi.SAResetHand) // in doubt
+	}
 	g.findLoansLocked()
 	g.adoptTouchLocked()
 	if !g.Borrows() { // the journal in the region of a vfork child is its parent's

@@ -75,6 +75,7 @@ type Guest struct {
 	loans    map[id.HomePID]loan // by the TID of the thread that waits in vfork
 	cores    bool                // RLIMIT_CORE allows a core file, or it is an init: it must crash at home
 	faulting atomic.Uint64       // mask of the signals with this agent's handler (see faults.go)
+	adopted  bool
 	ended    bool
 	closed   bool
 	told     bool // home knows that the guest has ended
@@ -175,7 +176,7 @@ func New(o Options) (*Guest, error) {
 	g.mapped.add(m.Areas)
 	g.aliased = image.Aliased(m.Areas)
 	g.table = files.New(tableGuest{g}, g.journal())
-	g.cores = true // the default if there is no image
+	g.cores, g.adopted = true, o.Image == nil // cores is a guess then
 	g.faulting.Store(g.Region.Header().Faulting)
 	if o.Image != nil {
 		g.cores = o.Image.Limits[kern.LimitCore][0] > 0 || g.Sandbox.isInit()

@@ -303,7 +303,7 @@ func (g *Guest) setLimitLocked(c *call, what uint32, at uint64) {
 		case kern.LimitCPU:
 			g.limitCPU(soft, hard)
 		case kern.LimitCore:
-			if soft > 0 && !g.cores {
+			if soft > 0 && (!g.cores || g.adopted) {
 				// A core file needs the agent's fault handler (see thaw.Refault). Only a move from
 				// home installs that handler.
 				c.Homeward = "it may leave a core file from now on"

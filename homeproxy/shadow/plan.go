@@ -49,7 +49,7 @@ func (sl *slot) needsOwnBuffer(r homeproxy.Request) bool {
 	if protocol := kern.ProtocolOf(sl.s.fdPath(sl.tid, r.Args[0])); protocol != "" {
 		tcp := strings.Contains(protocol, "TCP")
 		return tcp && flags&syscall.MSG_TRUNC != 0 || flags&longPeek == longPeek ||
-			!tcp && protocol != "UNIX-STREAM" && (r.More || flags&syscall.MSG_WAITALL != 0)
+			!tcp && protocol != "UNIX-STREAM" && (r.More && !strings.HasPrefix(protocol, "UDP") || flags&syscall.MSG_WAITALL != 0)
 	}
 	info, _ := procfs.Default.FDInfo(int(sl.tid), int(int32(r.Args[0]))) // zero if it is closed
 	return row.WritesFile() && (info.Flags&syscall.O_APPEND != 0 || row.Name == "pwritev2" && r.Args[5]&rwfAppend != 0) && sl.s.isRegular(r.Args[0])
@@ -202,7 +202,11 @@ func (s *Shadow) mirror(sl *slot, j *job, req homeproxy.Request) {
 	if !ok {
 		return
 	}
-	s.actions[sig] = act
+	h := s.Region.Header()
+	if h.Defaults &^= abi.SigBit(sig); act.Handler == abi.SigDfl {
+		h.Defaults |= abi.SigBit(sig)
+	}
+	s.actions[sig], h.Set = act, h.Set|abi.SigBit(sig)
 	data := s.Region.SlotData(sl.i)
 	freeze.ShadowAction(s.Region, sig, s.actions[sig]).Put(data)
 	j.plan = homeproxy.Plan{Nr: abi.SysRtSigaction, Args: [6]uint64{uint64(sig), uint64(s.dataAddr(sl)), 0, 8}}

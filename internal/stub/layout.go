@@ -142,6 +142,10 @@ type Header struct {
 	// handler replaces. FaultActions has the replaced actions, in the order of abi.Faults.
 	Faulting     uint64
 	FaultActions [4]abi.SigAction
+
+	// In a shadow's region: the signals whose actions the guest has set, and those of them that have SIG_DFL.
+	// /proc does not tell, because a shadow also catches the signals that would end it.
+	Set, Defaults uint64
 }
 
 // FaultCall is the number of the system call that the stub's fault handler makes. No kernel has

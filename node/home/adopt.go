@@ -146,7 +146,9 @@ func (h *Home) adoptShadow(f region.Found) error {
 	for s := 1; s < len(m.Actions); s++ {
 		bit := uint64(1) << (s - 1)
 		switch recorded := freeze.Recorded(s, m.Actions[s]); {
-		case uint64(st.SigCgt)&bit != 0 && !recorded:
+		case hd.Defaults&bit != 0:
+			m.Actions[s].Handler = 0
+		case uint64(st.SigCgt)&bit != 0 && (!recorded || hd.Set&bit != 0):
 			m.Actions[s].Handler = 2 // any value but SIG_DFL and SIG_IGN stands for a handler
 		case uint64(st.SigIgn)&bit != 0:
 			m.Actions[s].Handler = 1

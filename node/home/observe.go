@@ -91,8 +91,15 @@ func (a *away) observeLimits(o *observed) {
 	if err != nil {
 		return
 	}
+	if o.looked.IsZero() { // they may have changed while no agent ran
+		a.mu.Lock()
+		for i, l := range a.family.Members[0].Limits {
+			o.limits[i].Soft, o.limits[i].Hard = l[0], l[1]
+		}
+		a.mu.Unlock()
+	}
 	for _, what := range []int{kern.LimitCPU, kern.LimitData, kern.LimitStack, kern.LimitCore, kern.LimitMemlock, kern.LimitAS} {
-		if !o.looked.IsZero() && limits[what] != o.limits[what] && own == o.own && own == sh.OwnLimits() {
+		if limits[what] != o.limits[what] && own == o.own && own == sh.OwnLimits() {
 			o.why = fmt.Sprintf("another process has set its resource limit %d", what)
 		}
 	}

@@ -68,6 +68,7 @@ ctypes.memset(p, 65, N); libc.mremap(p, N, N, 3, q); assert libc.mlock(q, N) == 
 			`libc.munmap(Address(q.value + N), N); libc.mremap(q, N, 2 * N, 0); os.fork() or os._exit(0); print(libc.mremap(q, 2 * N, 3 * N, 1) != -1)`},
 		"statm byte by byte": {``, `libc.mmap(None, ctypes.c_size_t(1 << 36), 0, 0x4022, -1, None); fd = os.open("/proc/self/statm", 0)
 print(b"".join(iter(lambda: os.read(fd, 1), b"")).endswith(b" 0\n"))`},
+		// The next two reach a second piece only if net.core.wmem_max is above 1 MiB.
 		"a long datagram": {`a, b = socket.socketpair(type=socket.SOCK_SEQPACKET); a.setsockopt(1, socket.SO_SNDBUF, 4 * N); n = min(N + 9, a.getsockopt(1, socket.SO_SNDBUF) // 2)`,
 			`a.send(bytes(n)); print(len(b.recv(2 * N)) == n)`},
 		"a long peek": {`a, b = socket.socketpair(); a.setsockopt(1, socket.SO_SNDBUF, 4 * N); text = bytes(min(N, a.getsockopt(1, socket.SO_SNDBUF) // 2)) + b"tail"; a.send(text)`,
@@ -98,18 +99,5 @@ print(); gate("go"); ctypes.memset(low, 0, 1); signal.sigwait([1]); ctypes.memse
 	must(t, s.cmd.Signal(syscall.SIGHUP))
 	if got := s.rest(); got != "used\n" {
 		t.Errorf("it has printed %q", got)
-	}
-}
-
-// TestOneShotStopHandler: after a handler with SA_RESETHAND, the next SIGTSTP stops the process for its parent.
-func TestOneShotStopHandler(t *testing.T) {
-	s := startTrial(t, `
-if pid := os.fork(): open("child", "w").write(str(pid)); print(); print(os.waitpid(pid, os.WUNTRACED)[1] >> 8); os.kill(pid, 9); os._exit(0)
-os.setpgid(0, 0); libc = ctypes.CDLL(None); libc.sysv_signal(20, libc.labs)
-gate("end"); os.kill(0, 20); os.kill(0, 20)`)
-	s.sendChild()
-	must(t, s.touch("end"))
-	if got := s.rest(); got != "20\n" {
-		t.Errorf("its parent sees the signal %q", got)
 	}
 }

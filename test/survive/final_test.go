@@ -35,8 +35,12 @@ type trial struct {
 
 // startTrial moves the script after its first line of output, and then creates the file "go".
 func startTrial(t *testing.T, script string) trial {
+	return startTrialWith(t, lab.Options{Name: "trial"}, script)
+}
+
+func startTrialWith(t *testing.T, o lab.Options, script string) trial {
 	need(t, Python)
-	s, err := Up(lab.Options{Name: "trial"})
+	s, err := Up(o)
 	must(t, err)
 	t.Cleanup(func() { must(t, s.Down()) })
 	dir, err := s.newDir("n1")
