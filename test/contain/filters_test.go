@@ -75,7 +75,7 @@ func TestFilterOfAChild(t *testing.T) {
 	if got := b.ask("child"); !strings.HasSuffix(got, " of 255") {
 		b.fail("the child's getppid has not failed: %q", got)
 	}
-	b.isOn("n1")
+	b.awaitHome()
 }
 
 func TestFilterThatForbidsAMove(t *testing.T) {
@@ -112,7 +112,7 @@ func TestLateFilter(t *testing.T) {
 	b := start(t, up(t, lab.Options{}))
 	b.move("n2")
 	b.forbid(syscall.SYS_SCHED_YIELD, fails)
-	b.isOn("n1")
+	b.awaitHome()
 	b.move("n2")
 	b.call("EPERM", syscall.SYS_SCHED_YIELD, 0)
 }
