@@ -37,7 +37,7 @@ type Descriptor struct {
 	Writes, Appending    bool // it is open for writing; it has O_APPEND
 	Nonblocking, Cloexec bool
 	Unlinked             bool // the file has no name
-	Generated            bool // as in /proc, a seek makes the kernel write its text anew
+	Generated            bool // a file of /proc or /sys: the kernel generates its text again after a seek
 	ShowsProcess         bool // it is a file of /proc that held calls may change
 }
 
