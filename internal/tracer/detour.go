@@ -35,7 +35,7 @@ type detour struct {
 	Ends    uint64   // the bits of Revents that end the transfer
 	Time    [2]int64 // the timeout of ppoll, or the deadline of futex
 	Steps   [2]step
-	Message [7]uint64 // a struct msghdr for the second step
+	Message [7]uint64 // a struct msghdr for the second step, or a struct iovec for the first
 }
 
 // step is a call that transfers a part of the data. The next step follows if it returns Want.

@@ -23,6 +23,7 @@ type transfer struct {
 	buffers [][2]uint64 // address and length of each buffer
 	vector  uint64      // address of the array of struct iovec, if there is one
 	control bool        // recvmsg has a buffer for control messages
+	rwFlags uint64      // the RWF_ flags of preadv2 and pwritev2
 }
 
 // CarryOn makes the thread transfer the rest, if the registers r show a transfer that a stop has
@@ -59,7 +60,8 @@ func (t *Thread) CarryOn(r *abi.Regs, wasAway bool) error {
 	if e.timeout > 0 {
 		d.Time, timeout = [2]int64{int64(e.timeout / time.Second), int64(e.timeout % time.Second)}, detourFor(r)+detourTime
 	}
-	err := t.divert(r, &d, afterCall.poll, abi.SysPpoll, detourFor(r)+detourPoll, 1, timeout, 0, 0, 0)
+	// ppoll has no sixth argument, so that register is still there for the steps.
+	err := t.divert(r, &d, afterCall.poll, abi.SysPpoll, detourFor(r)+detourPoll, 1, timeout, 0, 0, x.rwFlags)
 	if err == nil && e.kind == syscall.S_IFREG { // no handler ends such a transfer
 		r.RAX = ^uint64(abi.ERestartNoInt - 1)
 	}
@@ -83,8 +85,10 @@ func (p *Process) transferOf(r *abi.Regs) (x transfer, ok bool) {
 		x.buffers = [][2]uint64{{a[1], a[2]}}
 	case syscall.SYS_RECVFROM, syscall.SYS_SENDTO:
 		x.buffers, x.flags = [][2]uint64{{a[1], a[2]}}, a[3]
-	case syscall.SYS_READV, syscall.SYS_WRITEV:
+	case syscall.SYS_READV, syscall.SYS_WRITEV, syscall.SYS_PREADV, syscall.SYS_PWRITEV:
 		x.vector, count = a[1], a[2]
+	case sysPreadv2, sysPwritev2:
+		x.vector, count, x.rwFlags = a[1], a[2], a[5]
 	case syscall.SYS_RECVMSG, syscall.SYS_SENDMSG:
 		h := p.words(a[1], 7) // struct msghdr
 		x.vector, count, x.control, x.flags = h[2], h[3], h[4] != 0, a[2]
@@ -97,12 +101,14 @@ func (p *Process) transferOf(r *abi.Regs) (x transfer, ok bool) {
 	for w := p.words(x.vector, 2*min(count, mostVectors)); len(w) > 0; w = w[2:] {
 		x.buffers = append(x.buffers, [2]uint64(w))
 	}
-	x.sends = abi.TimeoutOf(r.OrigRAX) == abi.TimeoutSend
+	x.sends = abi.TimeoutOf(r.OrigRAX) == abi.TimeoutSend || r.OrigRAX == sysPwritev2
 	return x, true
 }
 
 const (
 	sysSendmmsg = 307
+	sysPreadv2  = 327
+	sysPwritev2 = 328
 	mostVectors = 1024 // UIO_MAXIOV, the limit for buffers and for messages of one call
 )
 
@@ -194,6 +200,10 @@ func (d *detour) plan(r *abi.Regs, x transfer, e channelEnd) bool {
 	case syscall.SYS_PREAD64, syscall.SYS_PWRITE64:
 		d.Steps[0] = step{Nr: r.OrigRAX, Args: [4]uint64{a[0], a[1] + d.Done, a[2] - d.Done, a[3] + d.Done}}
 		return d.Done < a[2] && regular
+	case syscall.SYS_PREADV, syscall.SYS_PWRITEV, sysPreadv2, sysPwritev2:
+		if regular || int64(a[3]) != -1 || x.rwFlags != 0 { // otherwise it equals readv or writev
+			return regular && d.planVector(r, x)
+		}
 	case abi.SysRecvmmsg, sysSendmmsg: // on a stream, the last message may be incomplete
 		n := min(uint64(uint32(a[2])), mostVectors)
 		d.Steps[0] = step{Nr: r.OrigRAX, Args: [4]uint64{a[0], a[1] + d.Done*mmsghdrSize, n - d.Done, a[3]}}
@@ -236,4 +246,29 @@ func (d *detour) plan(r *abi.Regs, x transfer, e channelEnd) bool {
 		at += b[1]
 	}
 	return steps > 0
+}
+
+// planVector is plan for preadv, pwritev and their second forms on a regular file. The first step completes
+// one buffer, and the second takes all later ones.
+func (d *detour) planVector(r *abi.Regs, x transfer) bool {
+	const noWait = 8 // RWF_NOWAIT
+	a := r.Args()
+	offset := func(done uint64) uint64 {
+		if int64(a[3]) == -1 { // the file position
+			return a[3]
+		}
+		return a[3] + done
+	}
+	var end uint64 // the offset of the end of buffer i in the transfer
+	for i, b := range x.buffers {
+		if end += b[1]; end <= d.Done {
+			continue
+		}
+		rest, later := end-d.Done, uint64(i+1)
+		d.Message = [7]uint64{b[0] + b[1] - rest, rest}
+		d.Steps[0] = step{Nr: r.OrigRAX, Args: [4]uint64{a[0], detourFor(r) + detourMessage, 1, offset(d.Done)}, Want: rest}
+		d.Steps[1] = step{Nr: r.OrigRAX, Args: [4]uint64{a[0], x.vector + 16*later, uint64(len(x.buffers)) - later, offset(end)}}
+		return x.rwFlags&noWait == 0
+	}
+	return false
 }

@@ -124,6 +124,8 @@ CASE(transfers_come_whole)
 	struct iovec v[3] = {{b, 100000}, {b + 100000, 1}, {b + 100001, 150000}};
 	ask_friend(WISH_READ, wait_ms(), 250001, 0, piped[0]);
 	EQ(writev(piped[1], v, 3), 250001);
+	ask_friend(WISH_READ, wait_ms(), 250001, 0, piped[0]);
+	EQ(pwritev2(piped[1], v, 3, -1, 0), 250001);
 	end_pipe();
 	close(s[0]);
 	close(s[1]);
