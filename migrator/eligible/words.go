@@ -51,6 +51,7 @@ const (
 	Dispatch       = "syscall-dispatch" // it handles its own system calls
 	ProcessorMode  = "processor-mode"   // it makes RDTSC or CPUID fault
 	LDT            = "ldt"              // it has segments of its own (modify_ldt)
+	LockedMemory   = "locked-memory"    // it locks all new memory (MCL_FUTURE)
 	WriteExec      = "write-execute"    // it may not make memory executable
 	CPUFeature     = "cpu"              // the target's processor lacks features
 	PIDMax         = "pid-max"          // its PID is too high for the target

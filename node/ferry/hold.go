@@ -3,11 +3,13 @@ package ferry
 import (
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"mosix/internal/abi"
 	"mosix/internal/image"
 	"mosix/internal/kern"
+	"mosix/internal/mem"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/migrator/eligible"
@@ -22,8 +24,13 @@ func refused(what, why, evidence string) error {
 	return &RefusedError{Refusals: image.Refusals{{What: what, Why: why, Evidence: evidence}}}
 }
 
-// checkModes refuses a process that makes RDTSC or CPUID fault, or that has an LDT. Only the
-// process itself can query these modes. The calls run in the leader l, because other threads
+// locksAll refuses a process that has called mlockall with MCL_FUTURE.
+func locksAll(evidence string) error {
+	return refused(eligible.LockedMemory, "It locks all new memory (mlockall with MCL_FUTURE), which mosix does not set up on another node; it stays where it is.", evidence)
+}
+
+// checkModes refuses a process that makes RDTSC or CPUID fault, has an LDT, or has locked the new region.
+// Only the process itself can query these modes. The calls run in the leader l, because other threads
 // inherit the modes.
 func checkModes(l *tracer.Thread) error {
 	const getTSC, getCPUID, faults = 25, 0x1011, 2
@@ -31,7 +38,7 @@ func checkModes(l *tracer.Thread) error {
 	at := uint64(g.Addr(stub.ScratchOff))
 	clear(g.Scratch()[:16])
 	out, err := l.Batch([]stub.Call{tracer.NewCall(abi.SysPrctl, getTSC, at), tracer.NewCall(abi.SysArchPrctl, getCPUID, 0),
-		tracer.NewCall(abi.SysModifyLdt, 0, at+8, 8)})
+		tracer.NewCall(abi.SysModifyLdt, 0, at+8, 8), tracer.NewCall(syscall.SYS_MSYNC, uint64(g.Base), mem.PageSize, syscall.MS_INVALIDATE)})
 	switch {
 	case err != nil:
 		return err
@@ -41,6 +48,8 @@ func checkModes(l *tracer.Thread) error {
 		return refused(eligible.ProcessorMode, "It makes CPUID fault (arch_prctl ARCH_SET_CPUID), which mosix does not set up on another node; it stays where it is.", "ARCH_GET_CPUID is 0")
 	case out[2] > 0:
 		return refused(eligible.LDT, "It has segments of its own (modify_ldt), which mosix does not set up on another node; it stays where it is.", "modify_ldt returns entries")
+	case out[3] == -int64(kern.EBUSY):
+		return locksAll("msync of a new mapping fails with EBUSY")
 	}
 	return nil
 }

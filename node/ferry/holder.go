@@ -210,6 +210,8 @@ func (h *Holder) plantAt(base mem.Addr, slots int) error {
 		return refused(eligible.WriteExec, "It may not map executable memory, which mosix needs for its own code in the process; see its SELinux policy, and vm.memfd_noexec.", err.Error())
 	} else if errors.Is(err, kern.EMFILE) || errors.Is(err, kern.ENOMEM) {
 		return refused(eligible.Limit, "It has used up its descriptors or its memory (ulimit -n, -v or -d), and a move needs a little of both; raise the limit.", err.Error())
+	} else if errors.Is(err, kern.EAGAIN) { // the region exceeds RLIMIT_MEMLOCK
+		return locksAll(err.Error())
 	} else if err != nil {
 		return err
 	}

@@ -98,6 +98,19 @@ func TestFilterThatForbidsAMove(t *testing.T) {
 	}
 }
 
+// TestLocksAllMemory: a host would not lock the new memory of such a process, and a restart would not either.
+func TestLocksAllMemory(t *testing.T) {
+	c := up(t, lab.Options{})
+	b := start(t, c)
+	b.call("ok", syscall.SYS_MLOCKALL, syscall.MCL_FUTURE)
+	b.refused(eligible.LockedMemory, "MCL_FUTURE")
+	if out, err := c.Shell("n1", cluster.User1, fmt.Sprintf("mosixctl checkpoint %d saved 2>&1", b.pid)); err == nil || !strings.Contains(out, "MCL_FUTURE") {
+		b.fail("checkpoint: %v\n%s", err, out)
+	}
+	b.call("ok", syscall.SYS_MUNLOCKALL, 0)
+	b.move("n2")
+}
+
 // TestRefusalDuringASleep: the kernel would continue the interrupted sleep by a call that the filter forbids.
 func TestRefusalDuringASleep(t *testing.T) {
 	b := start(t, up(t, lab.Options{}))
