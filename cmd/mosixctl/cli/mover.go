@@ -112,10 +112,13 @@ func (a *app) move(ctx context.Context, j journey, gate io.Reader, patience time
 			a.warnUnprotected(fmt.Sprintf("%s (%d)", j.name, j.pid), res)
 			return nil
 		}
-		if slices.ContainsFunc(res.Refusals, func(r image.Refusal) bool { return r.What == api.RefusalKept }) {
+		refusedAs := func(what string) bool {
+			return slices.ContainsFunc(res.Refusals, func(r image.Refusal) bool { return r.What == what })
+		}
+		if refusedAs(api.RefusalKept) {
 			return nil // as if the placement had chosen home
 		}
-		if hasEnded(p) {
+		if refusedAs(eligible.Ended) || hasEnded(p) {
 			a.sayEnded(j)
 			return nil
 		}
@@ -153,11 +156,11 @@ func (a *app) sayEnded(j journey) {
 	}
 }
 
-// hasEnded reports whether a process has ended. Zombies count as ended.
+// hasEnded reports whether a process has ended, or has begun to exit.
 func hasEnded(p *os.Process) bool {
 	if errors.Is(p.Signal(syscall.Signal(0)), os.ErrProcessDone) {
 		return true
 	}
 	st, err := procfs.Default.Stat(p.Pid)
-	return err == nil && (st.State == 'Z' || st.State == 'X') && st.Threads <= 1
+	return err == nil && st.Exits() && st.Threads <= 1
 }

@@ -171,6 +171,7 @@ func TestMoverSaysWhyTheCommandStays(t *testing.T) {
 		{result: api.MigrateResult{Result: api.ResultMoved}, asks: 1},
 		{result: api.MigrateResult{Result: api.ResultFailed, Error: "n2 is full"}, says: "n2 is full", asks: moverFailures},
 		{result: api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "seccomp", Why: "it has a filter"}}}, says: "it has a filter", asks: 1},
+		{result: api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "ended", Why: "It is about to end."}}}, asks: 1},
 		{err: fmt.Errorf("move: %w", control.ErrForbidden), says: "not permitted", asks: 1},
 	} {
 		ag := &clitest.Agent{Results: []api.MigrateResult{tc.result}, Err: tc.err}
