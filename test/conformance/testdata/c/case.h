@@ -295,6 +295,17 @@ MAYBE static long slurp(const char *path, char *b, size_t size)
 	return (long)n;
 }
 
+/*
+ * A program that reads /proc/PID/fd holds each file for an instant, and the file is released only after
+ * that. lsof does so, and so does an agent. A process at home can be faster, so in mode moving a case waits
+ * for the effects of a last close. hung_up waits until the other end of fd is released.
+ */
+MAYBE static void hung_up(int fd)
+{
+	if (moving)
+		EQ(poll(&(struct pollfd){.fd = fd}, 1, -1), 1);
+}
+
 /* temp returns a new unnamed file with n bytes of text. */
 MAYBE static int temp(const char *text, size_t n)
 {

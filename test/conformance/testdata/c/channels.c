@@ -65,6 +65,7 @@ CASE(poll_tells_all_events)
 	EQ(f[3].revents, 0);
 	EQ(write(piped[1], "x", 1), 1);
 	close(piped[1]);
+	hung_up(piped[0]);
 	EQ(poll(f, 1, 0), 1);
 	EQ(f[0].revents, POLLIN | POLLHUP);
 	close(piped[0]);
@@ -127,6 +128,7 @@ CASE(epoll_by_level)
 	EQ(read(piped[0], &c, 1), 1);
 	EQ(epoll_wait(epfd, got, 8, 0), 0);
 	close(piped[1]);
+	hung_up(piped[0]);
 	EQ(epoll_wait(epfd, got, 8, 0), 1);
 	EQ(got[0].events, EPOLLHUP);
 	close(piped[0]);

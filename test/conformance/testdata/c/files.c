@@ -330,7 +330,7 @@ CASE(ofd_locks_belong_to_the_description)
 	l = (struct flock){.l_type = F_WRLCK, .l_whence = SEEK_SET};
 	ERR(fcntl(other, F_OFD_SETLK, &l), EAGAIN);
 	close(d);
-	OK(fcntl(other, F_OFD_SETLK, &l));
+	OK(fcntl(other, moving ? F_OFD_SETLKW : F_OFD_SETLK, &l)); /* see hung_up */
 	l.l_pid = 5;
 	ERR(fcntl(other, F_OFD_SETLK, &l), EINVAL);
 	close(other);
@@ -351,7 +351,7 @@ CASE(flock_belongs_to_the_description)
 	close(fd);
 	ERR(flock(other, LOCK_SH | LOCK_NB), EAGAIN);
 	close(d);
-	OK(flock(other, LOCK_EX | LOCK_NB));
+	OK(flock(other, moving ? LOCK_EX : LOCK_EX | LOCK_NB)); /* see hung_up */
 	ERR(flock(other, 77), EINVAL);
 	close(other);
 }

@@ -809,6 +809,7 @@ CASE(sigpipe_of_a_pipe)
 	caught(SIGPIPE, 0);
 	make_pipe();
 	close(piped[0]);
+	hung_up(piped[1]);
 	ERR(write(piped[1], "x", 1), EPIPE);
 	EQ(seen, SIGPIPE);
 	signal(SIGPIPE, SIG_IGN);
@@ -823,6 +824,7 @@ CASE(sigpipe_of_a_socket)
 	caught(SIGPIPE, 0);
 	OK(socketpair(AF_UNIX, SOCK_STREAM, 0, s));
 	close(s[0]);
+	hung_up(s[1]);
 	ERR(send(s[1], "x", 1, MSG_NOSIGNAL), EPIPE);
 	EQ(seen, 0);
 	ERR(send(s[1], "x", 1, 0), EPIPE);

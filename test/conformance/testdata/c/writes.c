@@ -172,6 +172,7 @@ CASE(a_reader_that_is_gone_is_noticed)
 	OK(pipe2(fd, O_CLOEXEC));
 	write_pieces(fd[1], 0, 100);
 	close(fd[0]);
+	hung_up(fd[1]);
 	ERR(write(fd[1], "x", 1), EPIPE);
 	close(fd[1]);
 	OK(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fd));
