@@ -21,7 +21,7 @@ func TestKilledOnTheWayHome(t *testing.T) {
 	c := cluster.Start(t, lab.Options{Name: "killed", Nodes: 2})
 	pid := startAway(t, c, "bash -c 'while :; do :; done'")
 	point := ferry.AtComplete.Name()
-	if err := c.Arm("n1", point+" delay 1s once"); err != nil {
+	if err := c.Arm("n1", point+" block"); err != nil {
 		t.Fatal(err)
 	}
 	go func() { _, _ = c.Migrate("n1", cluster.User1, pid, api.ToHome) }() // this move fails
@@ -40,6 +40,9 @@ func TestKilledOnTheWayHome(t *testing.T) {
 	}
 	if n := guests(); n != 1 {
 		t.Errorf("%d guests are on n2 while the process is coming home", n)
+	}
+	if err := c.Disarm("n1"); err != nil {
+		t.Fatal(err)
 	}
 	gone := func() bool {
 		time.Sleep(200 * time.Millisecond) // each look starts mosixctl twice
