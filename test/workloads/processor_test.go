@@ -42,6 +42,18 @@ func TestSimplerProcessor(t *testing.T) {
 		}
 		return nil
 	}
+	// awaitMask waits until the main thread blocks SIGILL, or does not. SIGILL is the bit 0x8 of SigBlk.
+	awaitMask := func(pid int, blocked bool) error {
+		digit := "[0-7]"
+		if blocked {
+			digit = "[89a-f]"
+		}
+		line := fmt.Sprintf("grep -q '^SigBlk:.*%s$' /proc/%d/status", digit, pid)
+		if _, ok := cluster.Until(30*time.Second, func() bool { _, err := c.Shell("n1", cluster.User1, line); return err == nil }); !ok {
+			return fmt.Errorf("SigBlk of the program does not end with %s\n%s", digit, c.Says(pid))
+		}
+		return nil
+	}
 	r, err := Do(Node{Cluster: c, Name: "n1"}, w, "simpler", func(pid int) error {
 		for i := range 2 {
 			if err := move(pid, api.ResultMoved); err != nil {
@@ -62,6 +74,9 @@ func TestSimplerProcessor(t *testing.T) {
 				return err
 			}
 		}
+		if err := awaitMask(pid, true); err != nil {
+			return err
+		}
 		r, err := c.Migrate("n1", cluster.User1, pid, "n2")
 		if err != nil || r.Result != api.ResultRefused || !strings.Contains(r.Refusals.String(), "SIGILL") {
 			return fmt.Errorf("a move with SIGILL blocked: %s %v, %v", r.Result, r.Refusals, err)
@@ -69,7 +84,9 @@ func TestSimplerProcessor(t *testing.T) {
 		if _, err := c.Shell("n1", cluster.User1, fmt.Sprintf("kill -%d %d", syscall.SIGUSR2, pid)); err != nil {
 			return err
 		}
-		time.Sleep(between)
+		if err := awaitMask(pid, false); err != nil {
+			return err
+		}
 		return move(pid, api.ResultMoved)
 	})
 	if err == nil {
