@@ -31,6 +31,10 @@ func TestCounters(t *testing.T) {
 			return p.State
 		}
 		read := func() (string, error) { return c.Shell("n1", cluster.User1, "od -An -tu8 -N8 "+file) }
+		mapped := fmt.Sprintf("grep -qF %s /proc/%d/maps", file, pid) // the program prints its PID first
+		if _, ok := cluster.Until(30*time.Second, func() bool { _, err := c.Shell("n1", cluster.User1, mapped); return err == nil }); !ok {
+			return fmt.Errorf("the program has not mapped %s", file)
+		}
 		if r, err := move(); err != nil || r.Result != api.ResultMoved {
 			return fmt.Errorf("the program did not move: %v %v %s", err, r.Refusals, r.Error)
 		}
