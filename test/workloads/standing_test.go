@@ -70,7 +70,8 @@ func TestStanding(t *testing.T) {
 			}
 			away := x.away || x.word == "realtime" && did != "0 0"
 			p, err := c.Process("n1", pid)
-			for began := time.Now(); err == nil && !away && p.Where != "n1" && time.Since(began) < 20*time.Second; time.Sleep(50 * time.Millisecond) {
+			// Where changes before the move ends, and until then home refuses the next move as "moving".
+			for began := time.Now(); err == nil && !away && p.State != api.ProcessHome && time.Since(began) < 20*time.Second; time.Sleep(50 * time.Millisecond) {
 				p, err = c.Process("n1", pid)
 			}
 			if away {
