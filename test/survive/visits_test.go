@@ -16,6 +16,16 @@ import (
 	"mosix/test/cluster"
 )
 
+// awaitArrival waits until the agent of n1 has finished the homecoming of a process. The process runs
+// at home before that, while the agent still refuses to move it.
+func awaitArrival(t *testing.T, s *Site, pid int) {
+	t.Helper()
+	must(t, Await("the end of the homecoming", func() bool {
+		p, err := s.Process("n1", pid)
+		return err == nil && p.State == api.ProcessHome
+	}))
+}
+
 // TestVisit: a guest that has come home to fork returns with its written pages only. It also returns whole if an
 // agent has died in between.
 func TestVisit(t *testing.T) {
@@ -29,6 +39,7 @@ gate("end"); print(sum == zlib.crc32(memory))`)
 	for _, step := range []string{"go", "n1", "n2"} {
 		must(t, s.touch(step))
 		must(t, Await("the fork", func() bool { return s.exists("forked-" + step) }))
+		awaitArrival(t, s.Site, s.cmd.PID())
 		if step != "go" {
 			_, err := s.AgentKill(id.Node(step))
 			must(t, errors.Join(err, s.StartAgent(id.Node(step)), s.send(t.Context(), s.cmd.PID(), "n2")))
@@ -59,6 +70,7 @@ for step in range(%d):
 gate("end")`, len(crashes)))
 	for step, c := range crashes {
 		must(t, Await("the fork", func() bool { return s.exists(fmt.Sprint("forked-", step)) }))
+		awaitArrival(t, s.Site, s.cmd.PID())
 		must(t, s.Arm(c.node, c.point.Name()+" crash once"))
 		if r, err := s.Migrate("n1", cluster.User1, s.cmd.PID(), "n2"); r.Result == api.ResultMoved || !s.Hit(c.node, c.point.Name()) {
 			t.Fatalf("no crash at %v: %+v, %v", c.point, r, err)
@@ -116,9 +128,10 @@ func TestVisitWithoutACopy(t *testing.T) {
 		sleep 1 until $go; $sum = unpack "%32N*", $memory; fork or exit($sum != unpack "%32N*", $memory); wait; print "$?\n";
 		sleep 1 until $go == 2; print $sum == unpack "%32N*", $memory`)
 	must(t, cmd.Signal(syscall.SIGUSR1))
-	if status, err := out.ReadString('\n'); status != "0\n" || s.where(cmd.PID()) == "n2" {
+	if status, err := out.ReadString('\n'); status != "0\n" {
 		t.Fatalf("the child has ended with %q, %v; its parent is on %s", status, err, s.where(cmd.PID()))
 	}
+	awaitArrival(t, s, cmd.PID())
 	if r, err := s.Migrate("n1", cluster.User1, cmd.PID(), "n2"); err != nil || r.Result != api.ResultMoved || r.Bytes > 2<<20 {
 		t.Errorf("the return: %+v, %v", r, err)
 	}
