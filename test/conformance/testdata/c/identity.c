@@ -467,6 +467,14 @@ CASE(threads_have_processor_time_of_their_own)
 	IS(cpu(c) >= 0);
 }
 
+/* await_signal waits for the handler of a blocked signal, and unblocks it. pause would miss an early signal. */
+static void await_signal(int sig)
+{
+	sigset_t none = set_of(0, 0);
+	ERR(sigsuspend(&none), EINTR);
+	unblock(sig, 0);
+}
+
 CASE(alarm_comes_in_time)
 {
 	caught(SIGALRM, 0);
@@ -475,9 +483,10 @@ CASE(alarm_comes_in_time)
 	unsigned left = alarm(0);
 	IS(left == 100 || left == 99, "%u", left);
 	struct itimerval v = {{0, 0}, {0, wait_ms() * 1000}}, w;
+	block(SIGALRM, 0);
 	int64_t began = MONO;
 	OK(setitimer(ITIMER_REAL, &v, NULL));
-	ERR(pause(), EINTR);
+	await_signal(SIGALRM);
 	EQ(seen, SIGALRM);
 	EQ(seen_info.si_code, SI_KERNEL);
 	took(__LINE__, began, wait_ms());
@@ -533,10 +542,11 @@ CASE(posix_timer_sends_its_value)
 	OK(timer_settime(id, 0, &far, NULL));
 	OK(timer_gettime(id, &now));
 	IS(now.it_value.tv_sec >= 90 && now.it_value.tv_sec < 100, "%ld s", (long)now.it_value.tv_sec);
+	block(SIGRTMIN + 1, 0);
 	int64_t began = MONO;
 	OK(timer_settime(id, 0, &ts, &now));
 	IS(now.it_value.tv_sec >= 90 && now.it_value.tv_sec < 100, "%ld s", (long)now.it_value.tv_sec);
-	ERR(pause(), EINTR);
+	await_signal(SIGRTMIN + 1);
 	took(__LINE__, began, wait_ms());
 	EQ(seen, SIGRTMIN + 1);
 	EQ(seen_info.si_code, SI_TIMER);
