@@ -868,8 +868,9 @@ CASE(semop_waits_for_another)
 	ask_later(1, wait_ms(), id);
 	OK(semop(id, &down, 1));
 	EQ(answer(), 0);
-	ask_later(3, wait_ms(), id);
-	ERR(semop(id, &down, 1), EIDRM);
+	struct wish w = {WISH_CALL, wait_ms(), 3, id, SYS_semtimedop}; /* a call after the removal gets EINVAL */
+	EQ(send(friend_fd, &w, sizeof w, 0), sizeof w);
+	ERR(semtimedop(id, &down, 1, NULL), EIDRM);
 	EQ(answer(), 0);
 }
 
