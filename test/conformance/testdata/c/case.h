@@ -336,14 +336,14 @@ static pid_t friend_pid;
 MAYBE static long (*friend_calls[CALLS])(long, int fd); /* set before main, by constructors */
 
 /*
- * await_call returns when the first thread of process p waits in a system call. For a guest, /proc
+ * await_call returns when thread tid of process p waits in a system call. For a guest, /proc
  * shows its shadow, which makes the calls that go home. The read of the friend's answer does not count.
  * After a move home, a partial recv waits for its rest in ppoll.
  */
-MAYBE static void await_call(pid_t p, long call)
+MAYBE static void await_call(pid_t p, pid_t tid, long call)
 {
-	char path[40], text[200] = "";
-	snprintf(path, sizeof path, "/proc/%d/syscall", p);
+	char path[64], text[200] = "";
+	snprintf(path, sizeof path, "/proc/%d/task/%d/syscall", p, tid);
 	for (int64_t began = MONO; getppid() == p; nap(2)) {
 		long nr, first;
 		if (slurp(path, text, sizeof text) > 0 && sscanf(text, "%ld %li", &nr, &first) == 2 &&
@@ -381,7 +381,7 @@ MAYBE static void friend_main(int s, pid_t parent)
 		if (w.op != WISH_CALL && write(s, &answer, sizeof answer) != sizeof answer)
 			_exit(0);
 		if (w.call != NO_CALL)
-			await_call(parent, w.call);
+			await_call(parent, parent, w.call);
 		nap(w.after);
 		switch (w.op) {
 		case WISH_WRITE:

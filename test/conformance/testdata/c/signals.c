@@ -585,9 +585,19 @@ CASE(handler_changes_registers)
 	deflt(SIGILL, 0);
 }
 
+static volatile pid_t reader;
+
+static long awaits_read(long tid, MAYBE int fd)
+{
+	await_call(getppid(), (pid_t)tid, SYS_read);
+	return 0;
+}
+__attribute__((constructor)) static void calls(void) { friend_calls[0] = awaits_read; }
+
 static void *waits_in_read(void *r)
 {
 	char c;
+	reader = gettid_();
 	ssize_t n = read(piped[0], &c, 1);
 	*(int *)r = n < 0 ? errno : 0;
 	return NULL;
@@ -599,7 +609,11 @@ CASE(pthread_kill_interrupts_that_thread)
 	int r = -1;
 	make_pipe();
 	caught(SIGUSR1, 0);
+	reader = 0;
 	EQ(pthread_create(&t, NULL, waits_in_read, &r), 0);
+	while (reader == 0)
+		nap(1);
+	ask_friend(WISH_CALL, 0, 0, reader, -1); /* the friend answers when the thread waits in read */
 	nap(wait_ms());
 	EQ(pthread_kill(t, SIGUSR1), 0);
 	EQ(pthread_join(t, NULL), 0);
