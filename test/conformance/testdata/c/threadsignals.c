@@ -182,6 +182,8 @@ CASE(calls_return_in_a_flood_of_signals)
 	}
 	for (int i = 0; i < WORKERS; i++) {
 		OK(timer_delete(t[i]));
+		for (int64_t until = MONO + 15000; workers[i].came == 0 && MONO < until;)
+			nap(1);
 		IS(workers[i].came > 0);
 	}
 	end_workers(sig);
