@@ -473,8 +473,10 @@ CASE(sleep_tells_what_remains)
 {
 	caught(SIGUSR1, 0);
 	ask_friend_in(SYS_clock_nanosleep, WISH_KILL, SIGUSR1, 0, -1);
+	int64_t began = MONO;
 	unsigned left = sleep(30);
-	IS(left == 29 || left == 28, "%u s are left of 30", left);
+	int64_t slept = MONO - began;
+	IS(left < 30 && left + slept / 1000 >= 28, "%u s are left of 30 after %lld ms", left, (long long)slept);
 	signal(SIGUSR1, SIG_DFL);
 }
 

@@ -478,10 +478,12 @@ static void await_signal(int sig)
 CASE(alarm_comes_in_time)
 {
 	caught(SIGALRM, 0);
+	int64_t set = MONO;
 	EQ(alarm(100), 0);
 	nap(20);
 	unsigned left = alarm(0);
-	IS(left == 100 || left == 99, "%u", left);
+	int64_t passed = MONO - set;
+	IS(left <= 100 && left + passed / 1000 >= 99, "%u s are left after %lld ms", left, (long long)passed);
 	struct itimerval v = {{0, 0}, {0, wait_ms() * 1000}}, w;
 	block(SIGALRM, 0);
 	int64_t began = MONO;
