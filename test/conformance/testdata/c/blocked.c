@@ -509,9 +509,9 @@ CASE(futex_wait_its_time)
 	int64_t began = MONO;
 	ERR(syscall(SYS_futex, &word, FUTEX_WAIT_PRIVATE, 0, &t, NULL, 0), ETIMEDOUT);
 	took(__LINE__, began, wait_ms());
+	began = MONO;
 	int64_t until = now_ms(CLOCK_REALTIME) + wait_ms();
 	t = (struct timespec){until / 1000, until % 1000 * 1000000};
-	began = MONO;
 	ERR(syscall(SYS_futex, &word, FUTEX_WAIT_BITSET_PRIVATE | FUTEX_CLOCK_REALTIME, 0, &t, NULL, FUTEX_BITSET_MATCH_ANY), ETIMEDOUT);
 	took(__LINE__, began, wait_ms());
 }
