@@ -36,6 +36,7 @@ func TestMain(m *testing.M) {
 			time.Sleep(time.Millisecond)
 			if i == 400 {
 				fmt.Println("done", sum)
+				_, _ = io.Copy(io.Discard, os.Stdin) // a slow test may still need its victim
 				return
 			}
 		}
@@ -50,11 +51,16 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func victim(t *testing.T) (*exec.Cmd, *bufio.Reader) {
+// victim starts the counting victim. It lives at least until the test closes its input.
+func victim(t *testing.T) (*exec.Cmd, io.Closer, *bufio.Reader) {
 	t.Helper()
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Env = append(os.Environ(), "TRACER_VICTIM=1")
-	return cmd, ready(t, cmd)
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cmd, in, ready(t, cmd)
 }
 
 // ready starts a program and waits until it says that it is ready. It returns a reader for the rest
@@ -79,7 +85,7 @@ func ready(t *testing.T, cmd *exec.Cmd) *bufio.Reader {
 // TestInjectAndLetGo injects calls into a Go program and plants and uproots a region, ten times.
 // The program must not notice.
 func TestInjectAndLetGo(t *testing.T) {
-	cmd, out := victim(t)
+	cmd, in, out := victim(t)
 	code := stub.Load()
 	for range 10 {
 		err := Run(func() error {
@@ -127,6 +133,7 @@ func TestInjectAndLetGo(t *testing.T) {
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
+	in.Close()
 	rest, _ := io.ReadAll(out)
 	if string(rest) != "done 80200\n" {
 		t.Errorf("the victim printed %q", rest)
@@ -138,7 +145,7 @@ func TestInjectAndLetGo(t *testing.T) {
 
 // TestDeathOfTheVictimIsOneError kills the victim while it is held.
 func TestDeathOfTheVictimIsOneError(t *testing.T) {
-	cmd, _ := victim(t)
+	cmd, _, _ := victim(t)
 	err := Run(func() error {
 		p, err := Open(cmd.Process.Pid, stub.Load())
 		if err != nil {
@@ -187,7 +194,7 @@ func readClocks() {
 
 // TestSeizeOfAZombie: the error for a zombie is ErrGone, not EPERM.
 func TestSeizeOfAZombie(t *testing.T) {
-	cmd, _ := victim(t)
+	cmd, _, _ := victim(t)
 	err := Run(func() error {
 		p, err := Open(cmd.Process.Pid, stub.Load())
 		if err != nil {

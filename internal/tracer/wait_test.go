@@ -37,7 +37,7 @@ func TestEndOfTheLeader(t *testing.T) {
 		},
 	} {
 		t.Run(how, func(t *testing.T) {
-			cmd, _ := victim(t)
+			cmd, _, _ := victim(t)
 			ended := make(chan error, 1)
 			go func() {
 				ended <- Run(func() error {
@@ -177,7 +177,7 @@ relay(); print("ready"); time.sleep(999)`)
 
 // TestTimespecAt: no two threads of a process share the place of their shortened timeouts.
 func TestTimespecAt(t *testing.T) {
-	cmd, _ := victim(t)
+	cmd, _, _ := victim(t)
 	p, err := Open(cmd.Process.Pid, stub.Load())
 	if err != nil {
 		t.Fatal(err)
