@@ -164,6 +164,7 @@ func (h *Home) Silent() (count int) {
 // again. It also removes the records of processes that have ended.
 func (h *Home) WatchHosts() {
 	first, told := map[id.Node]time.Time{}, map[id.Node]bool{}
+	missed := map[id.Node]bool{} // hosts that were reported as silent, and not yet as answering
 	for looks := 1; h.sleep(hostsEvery, nil); looks++ {
 		if looks%sweepEvery == 0 {
 			h.sweep()
@@ -176,19 +177,22 @@ func (h *Home) WatchHosts() {
 			}
 			// Wait for silentGather: the guests of one host fall silent at different times.
 			if !told[host] && time.Since(first[host]) > silentGather {
-				told[host] = true
+				told[host], missed[host] = true, true
 				h.hostEvent(host, sayOutage(os))
 			}
 		}
 		for host := range first {
-			if out[host] != nil {
-				continue
+			if out[host] == nil {
+				delete(first, host)
+				delete(told, host)
 			}
-			delete(first, host)
-			if told[host] && h.Member(host) == peer.Alive {
+		}
+		// The guests of a host may connect again before the host is a live member.
+		for host := range missed {
+			if out[host] == nil && h.Member(host) == peer.Alive {
+				delete(missed, host)
 				h.hostEvent(host, fmt.Sprintf("%s answers again", host))
 			}
-			delete(told, host)
 		}
 	}
 }
