@@ -250,6 +250,12 @@ func crash(c *cluster.Cluster, s scenario, number int) (gap time.Duration, where
 		// A parked process needs its agent to continue: the source's before Commit, or home's after
 		// the Commit of a move home.
 		time.Sleep(300 * time.Millisecond)
+		if _, ok := cluster.Until(time.Minute, func() bool {
+			a, err := c.Agent(dead)
+			return err == nil && !a.Running
+		}); !ok {
+			return 0, "", fmt.Errorf("the agent of %s has not ended", dead)
+		}
 		if _, err := c.AgentStart(dead); err != nil {
 			return 0, "", err
 		}
