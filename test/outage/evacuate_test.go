@@ -33,6 +33,16 @@ func place(c *cluster.Cluster, home id.Node, pid int) id.Node {
 	return p.Where
 }
 
+// awaitHome waits until a process of n1 is at home and can move again. Home records a homecoming only
+// after it has told the host that the process runs.
+func awaitHome(t *testing.T, c *cluster.Cluster, pid int) {
+	t.Helper()
+	until(t, c, time.Minute, fmt.Sprint("process ", pid, " is at home"), func() bool {
+		p, err := c.Process("n1", pid)
+		return err == nil && p.State == api.ProcessHome
+	})
+}
+
 // TestEvacuate empties n2 from n1, while one more guest is arriving there.
 func TestEvacuate(t *testing.T) {
 	cluster.Parallel(t)
@@ -54,9 +64,10 @@ func TestEvacuate(t *testing.T) {
 	if err := c.Mosixctl("n1", cluster.Root, &st, "evacuate", "--node", "n2"); err != nil {
 		t.Fatal(err)
 	}
-	if st.Moved != 2 || st.Guests+st.Away+len(st.Left) != 0 || !st.Blocked || !st.Stay || place(c, "n1", guest) != "n1" || place(c, "n2", own) != "n2" {
+	if st.Moved != 2 || st.Guests+st.Away+len(st.Left) != 0 || !st.Blocked || !st.Stay || place(c, "n2", own) != "n2" {
 		t.Errorf("%+v", st)
 	}
+	awaitHome(t, c, guest)
 	if err := c.Disarm("n1"); err != nil {
 		t.Fatal(err)
 	}

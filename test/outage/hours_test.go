@@ -68,7 +68,7 @@ func TestGuestHours(t *testing.T) {
 	zone := setZone(t, c, "n2", 12)
 	y, m, d := time.Now().In(zone).Date()
 	opens := time.Date(y, m, d, 19, 0, 0, 0, zone)
-	until(t, c, time.Minute, "the guest has left", func() bool { return place(c, "n1", guest) == "n1" })
+	awaitHome(t, c, guest)
 	if moves := events(t, c, api.EventMove); !strings.Contains(moves, "(hours)") {
 		t.Errorf("the move lacks its cause:\n%s", moves)
 	}
@@ -120,7 +120,7 @@ func TestPause(t *testing.T) {
 	began := time.Now()
 	says(t, c, "n2", user1, block, 0, "n2 takes no guests: it is paused by user1")
 	ended := time.Now()
-	until(t, c, time.Minute, "the guest has left", func() bool { return place(c, "n1", guest) == "n1" })
+	awaitHome(t, c, guest)
 	shows(t, c, "n1", "mosixctl status", "alive,paused")
 	_, err1 := c.AgentKill("n2")
 	_, err2 := c.AgentStart("n2")
@@ -140,7 +140,7 @@ func TestPause(t *testing.T) {
 	for _, roots := range []string{"mosixctl block", "mosixctl block --for 1h"} {
 		asRoot(t, c, "n2", roots)
 		says(t, c, "n2", user1, block, 0)
-		until(t, c, time.Minute, "the guest has left", func() bool { return place(c, "n1", guest) == "n1" })
+		awaitHome(t, c, guest)
 		says(t, c, "n2", user1, unblock, 1, "root has blocked")
 		says(t, c, "n2", user1, "mosixctl block --for 1s", 0)
 		if roots != "mosixctl block" {

@@ -154,9 +154,12 @@ func TestPower(t *testing.T) {
 
 	login.prepare("Sleep", true)
 	login.await()
-	if g, o := place(c, "n1", guest), place(c, "n2", own); g != "n1" || o != "n2" {
-		t.Fatalf("the machine may sleep, and its guest is on %q, its own process on %q", g, o)
+	if at := place(c, "n2", own); at != "n2" {
+		t.Fatalf("the machine may sleep, and its own process is on %q", at)
 	}
+	// The agent records this event before it releases its lock.
+	shows(t, c, "n2", "mosixctl events --json", ": 0 guests are left, 0 processes are away")
+	awaitHome(t, c, guest)
 	closed("asleep")
 	login.prepare("Sleep", false)
 	login.await(delayLock)
@@ -165,7 +168,7 @@ func TestPower(t *testing.T) {
 
 	asRoot(t, c, "n2", "cd "+power.Supplies+" && mkdir BAT0 && echo Battery > BAT0/type && echo Discharging > BAT0/status")
 	login.await(delayLock)
-	until(t, c, time.Minute, "the guest has left the battery", func() bool { return place(c, "n1", guest) == "n1" })
+	awaitHome(t, c, guest)
 	closed("battery")
 	asRoot(t, c, "n2", "echo Charging > "+power.Supplies+"/BAT0/status")
 	until(t, c, time.Minute, "n2 takes guests again", func() bool {
