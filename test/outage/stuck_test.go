@@ -89,8 +89,9 @@ func TestLostCall(t *testing.T) {
 	if r, err := c.Migrate("n1", cluster.User1, pid, api.ToHome); err != nil || r.Result != api.ResultFailed || !strings.Contains(r.Error, "wchan") {
 		t.Errorf("%+v, %v", r, err)
 	}
-	if log := agentLog(t, c, "n2"); !strings.Contains(log, "its signals wait") {
-		t.Errorf("the log does not mention the signal:\n%s", log)
+	// If the move was first to trace the thread, the stop for the signal begins only now.
+	if _, ok := cluster.Until(time.Minute, func() bool { return strings.Contains(agentLog(t, c, "n2"), "its signals wait") }); !ok {
+		t.Errorf("the log does not mention the signal:\n%s", agentLog(t, c, "n2"))
 	}
 }
 
