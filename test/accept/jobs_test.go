@@ -212,6 +212,10 @@ func (s *shell) controlZ() error {
 	if err := s.line("fg", `work-page \S+\r\n`); err != nil {
 		return err
 	}
+	// bash prints the command before it gives the terminal to the job.
+	if _, ok := cluster.Until(30*time.Second, func() bool { return strings.Contains(s.state(pid), "+") }); !ok {
+		return fmt.Errorf("after fg ps shows %q, which lacks the + of the foreground", s.state(pid))
+	}
 	if err := until("after fg", true); err != nil {
 		return err
 	}
