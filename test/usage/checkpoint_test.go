@@ -1,7 +1,6 @@
 package usage
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -85,6 +84,16 @@ func (l login) kill(pid string) {
 	l.run("kill -9 " + pid)
 	l.await(`find /proc/[0-9]*/fd -lname "$PWD/out" 2>&- | wc -l`, `^0$`)
 	l.awaitEnd(pid)
+}
+
+// replaceCrashedAgent waits until the agent of l's node has ended, and starts a new one.
+func (l login) replaceCrashedAgent() {
+	l.t.Helper()
+	if _, ok := cluster.Until(patience, func() bool { a, err := l.c.Agent(l.node); return err == nil && !a.Running }); !ok {
+		l.t.Fatalf("the agent of %s has not ended", l.node)
+	}
+	_, err := l.c.AgentStart(l.node)
+	check(l.t, err)
 }
 
 // detach restarts the job in saved, which must see itself as pid. It returns the PID that the node sees.
@@ -367,8 +376,8 @@ func TestCheckpointFails(t *testing.T) {
 			u.run("mosixctl checkpoint " + pid + " saved")
 			check(u.t, u.c.Arm("n1", "checkpoint-after-"+point+" crash once"))
 			u.expect("mosixctl checkpoint --stop "+pid+" saved", 1, `runs on|may still run`)
-			_, err := u.c.AgentStart("n1")
-			check(u.t, cmp.Or(err, u.c.WaitAgent("n1", patience)))
+			u.replaceCrashedAgent()
+			check(u.t, u.c.WaitAgent("n1", patience))
 			u.expect("mosixctl checkpoints saved; touch go", 0, `\n +[12] .*state$`)
 			u.await("cat out", `^whole$`)
 		})
@@ -490,8 +499,8 @@ func TestRehome(t *testing.T) {
 			there := u.copyTo(u.on("n2"))
 			check(u.t, u.c.Arm("n1", "checkpoint-after-"+point+" crash once"))
 			out := u.expect("mosixctl rehome "+pid+" n2", 1, `has not moved`)
-			_, err := u.c.AgentStart("n1")
-			check(u.t, cmp.Or(err, u.c.WaitReady(patience, nil)))
+			u.replaceCrashedAgent()
+			check(u.t, u.c.WaitReady(patience, nil))
 			u.run("touch go5")
 			there.run("touch go5")
 			winner, loser := u, there
