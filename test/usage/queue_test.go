@@ -52,6 +52,7 @@ func TestQueue(t *testing.T) {
 
 	term := u.terminal(`mosixctl run -j 1 'echo begun {#}; sleep {}' ::: 1 1000 1000`)
 	term.press("", `begun 1 *\n1 of 3 done, 1 running, 0 failed, about \S+ left`)
+	u.await("pgrep -x sleep", `^\d+$`) // the shell of job 2 must not stop before its exec
 	term.press("\x1a", "")
 	u.await("ps -o state= -p $(pgrep -d, -u user1 -x 'sleep|mosixctl')", `^T\nT$`)
 	u.run(fmt.Sprint("kill -CONT ", term.cmd.PID()))
