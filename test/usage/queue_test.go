@@ -45,6 +45,7 @@ func TestQueue(t *testing.T) {
 	await(t, `^1 3 4 n. n. n[23]$`, running)
 
 	// Job 2 has ended, but its output waits for job 1.
+	u.await("sort started | xargs", `^1 2 3 4`) // the agent can list a job before it opens that file
 	u.expect("kill -KILL "+queue+"; "+line, 125, `still runs`)
 	u.run("rm started; touch end{1..6}; flock log true")
 	u.expect(line+" 2>errors", 1, `^result 1\nresult 2\nresult 3\nresult 4\nresult 5\nresult 6$`)
