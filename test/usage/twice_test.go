@@ -104,6 +104,7 @@ func TestJobRunsOnOneNode(t *testing.T) {
 		pid := n1.begin(queue)
 		n2.expect(queue, 125, `a queue .* `+refused)
 		n1.run("kill -9 " + pid)
+		n1.awaitEnd(pid) // it holds the lock of the queue until then
 		n2.expect(queue+" || cat log.output/1.out", 0, `saved/1 `+refused+`.*\na1$`)
 		crash(n1)
 		n2.expect("touch go; "+queue+"; ls -A saved", 0, `^a1\nb1$`)
