@@ -60,7 +60,10 @@ func TestJobRunsOnOneNode(t *testing.T) {
 		refused = `still runs on n1;`
 	)
 	// crash ends all processes of the user on a node.
-	crash := func(u login) { _, _ = u.try("kill -9 -1") }
+	crash := func(u login) {
+		_, _ = u.try("kill -9 -1")
+		u.root().await("pgrep -u user1 || echo gone", "gone")
+	}
 
 	scene("run", func(n1, n2 login) {
 		pid := n1.begin("touch stop5; " + run)
