@@ -63,6 +63,7 @@ func TestFilters(t *testing.T) {
 	b.call("ok", syscall.SYS_GETUID, 0)
 	b.want("handled", "handled 1")
 	check()
+	b.awaitHome()
 	b.move("n2")
 	b.dies(fmt.Sprint("call ", syscall.SYS_MPROTECT, 4096), 128+int(syscall.SIGSYS))
 }
