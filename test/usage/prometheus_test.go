@@ -81,7 +81,8 @@ func TestPrometheus(t *testing.T) {
 
 	// Everything that the dashboard shows happens once.
 	u.background(`nice perl -e '1 while 1'`)
-	pid := u.background(`perl -e '$SIG{USR1} = sub { syscall 101, -1, 0 }; select undef, undef, undef, 0.2 while getppid'`)
+	pid := u.background(`perl -e '$SIG{USR1} = sub { syscall 101, -1, 0 }; mkdir "catches"; select undef, undef, undef, 0.2 while getppid'`)
+	u.await("ls", "catches")
 	u.run("mosixctl migrate " + pid + " n2; kill -USR1 " + pid) // ptrace brings it home
 	expect(`sum(mosix_come_homes_total{call="ptrace"})`, `=1`)
 	u.await("mosixctl migrate "+pid+" n2", "moved")
@@ -92,7 +93,8 @@ func TestPrometheus(t *testing.T) {
 	u.on("n2").root().run("mosixctl owner gone; mosixctl unblock")
 	u.run("mosixctl migrate " + pid + " n2")
 	u.root().await("cat /proc/"+pid+"/syscall", fmt.Sprintf(`^%d `, syscall.SYS_PSELECT6)) // n2 has connected, so it can be lost
-	guarded := u.on("n3").background(`nice perl -e '$SIG{USR1} = sub { kill 0, $$ }; 1 while 1'`)
+	guarded := u.on("n3").background(`nice perl -e '$SIG{USR1} = sub { kill 0, $$ }; mkdir "handles"; 1 while 1'`)
+	u.on("n3").await("ls", "handles")
 	u.on("n3").run("mosixctl migrate " + guarded + " n1; kill -USR1 " + guarded) // its kill forces a copy
 	expect(`sum(mosix_away)`, `=2`)
 	expect(`ALERTS`, ``)
