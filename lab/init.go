@@ -256,7 +256,9 @@ func (n *nodeInit) startAgent(env []string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.agent != nil {
-		if _, ended := n.agent.ended(); !ended {
+		select {
+		case <-n.agent.done:
+		case <-time.After(2 * time.Second): // an agent that has crashed closes its sockets before it ends
 			return fmt.Errorf("the agent is already running, as process %d of the node", n.agent.pid)
 		}
 	}
