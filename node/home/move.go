@@ -57,6 +57,9 @@ func (o Order) must() bool { return !o.Auto || o.Relief }
 // Move moves a process of this home to o.To: away, home, or through home to another node.
 func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.MigrateResult) {
 	r := h.record(p)
+	if !o.Auto {
+		h.awaitLanding(r)
+	}
 	res = api.MigrateResult{PID: p.PID, Home: h.Node, From: h.Node, To: o.To, Strategy: cmp.Or(o.Strategy, api.Precopy), Result: api.ResultFailed, Refusals: image.Refusals{}}
 	closing := h.Closing()
 	o.Alone = o.Alone || len(h.Anchors(p)) > 0

@@ -28,6 +28,7 @@ type record struct {
 	// Home.mu guards the fields below.
 	State
 	trip    chan struct{} // closed by endTrip; nil: there is no trip
+	landing bool          // the trip is a homecoming or a takeover whose guest runs no more
 	passing bool          // the process comes home only to move on to another node
 	leg     *api.Move     // its last homecoming
 	wayOut  time.Duration // duration of its last move from home
@@ -172,7 +173,19 @@ func (h *Home) endTrip(r *record) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	close(r.trip)
-	r.trip, r.Moving = nil, false
+	r.trip, r.Moving, r.landing = nil, false, false
+}
+
+// awaitLanding waits briefly for the end of a homecoming. The process runs at home before that end, so a
+// command that follows its output would still find it on its host.
+func (h *Home) awaitLanding(r *record) {
+	const longest = 3 * time.Second
+	h.mu.Lock()
+	trip, landing := r.trip, r.landing
+	h.mu.Unlock()
+	if landing {
+		h.sleep(longest, trip)
+	}
 }
 
 // claim marks the process of r as moving. The caller has begun a trip. If a refused move has

@@ -16,16 +16,6 @@ import (
 	"mosix/test/cluster"
 )
 
-// awaitArrival waits until the agent of n1 has finished the homecoming of a process. The process runs
-// at home before that, while the agent still refuses to move it.
-func awaitArrival(t *testing.T, s *Site, pid int) {
-	t.Helper()
-	must(t, Await("the end of the homecoming", func() bool {
-		p, err := s.Process("n1", pid)
-		return err == nil && p.State == api.ProcessHome
-	}))
-}
-
 // TestVisit: a guest that has come home to fork returns with its written pages only. It also returns whole if an
 // agent has died in between.
 func TestVisit(t *testing.T) {
@@ -39,7 +29,6 @@ gate("end"); print(sum == zlib.crc32(memory))`)
 	for _, step := range []string{"go", "n1", "n2"} {
 		must(t, s.touch(step))
 		must(t, Await("the fork", func() bool { return s.exists("forked-" + step) }))
-		awaitArrival(t, s.Site, s.cmd.PID())
 		if step != "go" {
 			_, err := s.AgentKill(id.Node(step))
 			must(t, errors.Join(err, s.StartAgent(id.Node(step)), s.send(t.Context(), s.cmd.PID(), "n2")))
@@ -53,6 +42,18 @@ gate("end"); print(sum == zlib.crc32(memory))`)
 	if out := s.lose(); out != "True\nTrue\nTrue\nTrue\n" {
 		t.Errorf("got %q", out)
 	}
+}
+
+// TestMoveAfterArrival: a process runs at home before its agent has recorded that. A command can move it at once.
+func TestMoveAfterArrival(t *testing.T) {
+	s := startTrial(t, `
+print(); gate("fork"); os.fork() or os._exit(0); os.wait(); os.mkdir("forked"); gate("end")`)
+	must(t, errors.Join(s.Arm("n1", ferry.AtRun.Name()+" delay 500ms once"), s.touch("fork")))
+	must(t, Await("the fork", func() bool { return s.exists("forked") }))
+	if r, err := s.Migrate("n1", cluster.User1, s.cmd.PID(), "n2"); err != nil || r.Result != api.ResultMoved {
+		t.Errorf("%+v, %v", r, err)
+	}
+	s.lose()
 }
 
 // TestCrashDuringAReturn: an agent dies while a guest returns to the pages that its host has kept.
@@ -70,7 +71,6 @@ for step in range(%d):
 gate("end")`, len(crashes)))
 	for step, c := range crashes {
 		must(t, Await("the fork", func() bool { return s.exists(fmt.Sprint("forked-", step)) }))
-		awaitArrival(t, s.Site, s.cmd.PID())
 		must(t, s.Arm(c.node, c.point.Name()+" crash once"))
 		if r, err := s.Migrate("n1", cluster.User1, s.cmd.PID(), "n2"); r.Result == api.ResultMoved || !s.Hit(c.node, c.point.Name()) {
 			t.Fatalf("no crash at %v: %+v, %v", c.point, r, err)
@@ -131,7 +131,6 @@ func TestVisitWithoutACopy(t *testing.T) {
 	if status, err := out.ReadString('\n'); status != "0\n" {
 		t.Fatalf("the child has ended with %q, %v; its parent is on %s", status, err, s.where(cmd.PID()))
 	}
-	awaitArrival(t, s, cmd.PID())
 	if r, err := s.Migrate("n1", cluster.User1, cmd.PID(), "n2"); err != nil || r.Result != api.ResultMoved || r.Bytes > 2<<20 {
 		t.Errorf("the return: %+v, %v", r, err)
 	}

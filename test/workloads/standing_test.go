@@ -70,7 +70,6 @@ func TestStanding(t *testing.T) {
 			}
 			away := x.away || x.word == "realtime" && did != "0 0"
 			p, err := c.Process("n1", pid)
-			// Where changes before the move ends, and until then home refuses the next move as "moving".
 			for began := time.Now(); err == nil && !away && p.State != api.ProcessHome && time.Since(began) < 20*time.Second; time.Sleep(50 * time.Millisecond) {
 				p, err = c.Process("n1", pid)
 			}
