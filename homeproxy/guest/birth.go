@@ -96,7 +96,10 @@ func (g *Guest) makeClone(c *call, tid id.HomePID) {
 		t.begun = 0
 	}
 	g.machine.EndBirth()
-	if err != nil && !over(err) && !g.ended && !g.Den.keeperGone() {
+	if err != nil {
+		g.checkKilled() // chooseNumber fails in the PID namespace of an init that has ended
+	}
+	if err != nil && !over(err) && !g.killed.Load() && !g.ended && !g.Den.keeperGone() {
 		g.log.Error("cannot create a guest's new thread on this host", "process", g.Process, "number", tid, "err", err)
 		g.machine.Take(c.Call, hostend.Answer(-int64(kern.EAGAIN)))
 	}
