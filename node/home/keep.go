@@ -16,7 +16,9 @@ func (h *Home) Keep(ctx context.Context, p id.Process) (host id.Node, release fu
 		r := h.record(p)
 		if a := h.find(p); a != nil {
 			host = a.where
-			if err := h.fetch(ctx, p, Order{Cause: api.CauseCommand, Asking: ctx}); err != nil && IsAlive(p) {
+			if err := h.fetch(ctx, p, Order{Cause: api.CauseCommand, Asking: ctx}); err != nil && isEnding(p) {
+				break
+			} else if err != nil {
 				return host, nil, fmt.Errorf("bring process %d home: %w", p.PID, err)
 			}
 		} else if busy := h.beginTrip(r); busy != nil {
