@@ -216,7 +216,7 @@ func (a *away) commitLocked(b []byte) error {
 func (a *away) applyLocked(out *toHost) {
 	k := &a.copies
 	err := k.store.Apply()
-	if err != nil && IsAlive(a.r.id) {
+	if err != nil && !isEnding(a.r.id) {
 		a.shadow().Step(func(m *homeend.Machine) { m.Release(nil) })
 		a.h.Spawn(func() { a.unprotect(fmt.Sprintf("Its copy could not be stored: %v.", err)) })
 	}
