@@ -17,6 +17,7 @@ import (
 	"mosix/internal/region"
 	"mosix/internal/seccomp"
 	"mosix/internal/stub"
+	"mosix/internal/tracer"
 	"mosix/internal/wire"
 	"mosix/migrator/thaw"
 )
@@ -83,7 +84,9 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 			if ok && host == body.PID {
 				t, err := h.adoptMember(den, i, home, body, listeners[k.Member(i).Listener])
 				if err != nil {
-					h.Log.Error("cannot adopt a guest of an earlier agent", "pid", body.PID, "home", home, "number", pid, "err", err)
+					if !tracer.IsKilled(body.PID) && !tracer.IsKilled(k.PID) {
+						h.Log.Error("cannot adopt a guest of an earlier agent", "pid", body.PID, "home", home, "number", pid, "err", err)
+					}
 					h.AddStray(body.PID)
 					continue
 				}
