@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -113,7 +114,11 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 			Listener: a.Guest.Listener, Clocks: a.Guest.Plan.Clocks, Restarts: a.Restarts, Until: a.Until, Begun: a.Begun, Image: a.Image, Link: t,
 			Events: h.Recorder("host", a.Process, a.Offer.Epoch), Log: h.Log, Code: h.Code, Spare: &h.Spare})
 		if err != nil {
-			h.Log.Error("a guest cannot be served", "process", a.Process, "err", err)
+			level := slog.LevelError
+			if tracer.IsKilled(den.KeeperID) {
+				level = slog.LevelWarn
+			}
+			h.Log.Log(h.Context, level, "a guest cannot be served", "process", a.Process, "err", err)
 			if first.Discard(); a.Tracker != nil {
 				a.Tracker.Close()
 			}
