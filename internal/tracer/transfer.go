@@ -37,9 +37,11 @@ func (t *Thread) CarryOn(r *abi.Regs, wasAway bool) error {
 	if r.OrigRAX == abi.NoCall || int64(r.RAX) <= 0 {
 		return nil
 	}
+	stack := r.RSP
 	if err := t.Unwind(r); err != nil {
 		return err
 	}
+	wasAway = wasAway || r.RSP != stack // the stop has come between the steps of a detour
 	x, ok := t.Proc.transferOf(r)
 	if !ok || x.flags&syscall.MSG_DONTWAIT != 0 {
 		return nil

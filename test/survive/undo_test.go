@@ -142,7 +142,8 @@ os.fork() or os._exit(m[0]); print(os.wait()[1] >> 8)`)
 // TestLongWriteIsWhole: a guest is killed between the pieces of a write to a file. The process writes the rest.
 func TestLongWriteIsWhole(t *testing.T) {
 	for name, call := range map[string]string{"write": "os.write(fd, text)", "pwrite": "os.pwrite(fd, text, 0)",
-		"pwritev": "os.pwritev(fd, [text[:9], text[9:-9], text[-9:]], 0)", "pwritev2": "os.pwritev(fd, [text[:-9], text[-9:]], -1, os.RWF_DSYNC)"} {
+		"pwritev2": "os.pwritev(fd, [text[:-9], text[-9:]], -1, os.RWF_DSYNC)",
+		"pwritev":  "ctypes.CDLL(None).pwritev(fd, (ctypes.c_char_p * 6)(text[:9], 9, text[9:-9], len(text) - 18, text[-9:], 9), 3, None)"} {
 		t.Run(name, func(t *testing.T) {
 			s := startTrial(t, `
 fd, text = os.open("file", os.O_RDWR | os.O_CREAT | os.O_DSYNC), os.urandom(999) * 40000
