@@ -320,7 +320,9 @@ func (p *Process) Plant(t *Thread, base mem.Addr, slots int) error {
 		err = fmt.Errorf("the kernel mapped the region of %d at %#x instead of %v: it is too old for MAP_FIXED_NOREPLACE", p.PID, at, base)
 	}
 	if err == nil { // PR_SET_MDWE would forbid an mprotect
-		_, err = t.MustCall("mmap", abi.SysMmap, uint64(base), stub.CodeSize, abi.ProtRead|abi.ProtExec, abi.MapShared|abi.MapFixed, fd, 0)
+		if _, err = t.MustCall("mmap", abi.SysMmap, uint64(base), stub.CodeSize, abi.ProtRead|abi.ProtExec, abi.MapShared|abi.MapFixed, fd, 0); err != nil {
+			_, _ = t.Call(abi.SysMunmap, uint64(base), size) // fails only if the process has ended
+		}
 	}
 	if err != nil {
 		g.Close()
