@@ -29,12 +29,12 @@ func locksAll(evidence string) error {
 	return refused(eligible.LockedMemory, "It locks all new memory (mlockall with MCL_FUTURE), which mosix does not set up on another node; it stays where it is.", evidence)
 }
 
-// checkModes refuses a process that makes RDTSC or CPUID fault, has an LDT, or has locked the new region.
-// Only the process itself can query these modes. The calls run in the leader l, because other threads
-// inherit the modes.
-func checkModes(l *tracer.Thread) error {
+// CheckModes refuses a process that makes RDTSC or CPUID fault, has an LDT, or has locked the region that
+// Plant has just mapped. Only the process itself can query these modes. The calls run in the leader,
+// because other threads inherit the modes.
+func (h *Holder) CheckModes() error {
 	const getTSC, getCPUID, faults = 25, 0x1011, 2
-	g := l.Proc.Region
+	l, g := h.P.Leader(), h.P.Region
 	at := uint64(g.Addr(stub.ScratchOff))
 	clear(g.Scratch()[:16])
 	out, err := l.Batch([]stub.Call{tracer.NewCall(abi.SysPrctl, getTSC, at), tracer.NewCall(abi.SysArchPrctl, getCPUID, 0),
@@ -68,6 +68,9 @@ func (m *outward) plant(t *outMember) error {
 	}
 	const spare = 64 // slots for held writes, and for threads that the process creates while it is away
 	if err := t.Plant(len(tids) + spare); err != nil {
+		return err
+	}
+	if err := t.CheckModes(); err != nil {
 		return err
 	}
 	t.place, t.slots = p.Region.Range(), p.Region.Slots
@@ -139,6 +142,9 @@ func (m *outward) hold(t *outMember) error {
 	m.took.mark("recheck")
 	t.stopped = p.Leader().Halted // it comes from the ptrace stop itself, so it is up to date
 	if err := t.plantAt(t.place.Start, t.slots); err != nil {
+		return t.blame(err)
+	}
+	if err := t.CheckModes(); err != nil {
 		return t.blame(err)
 	}
 	m.took.mark("region")

@@ -216,10 +216,8 @@ func (h *Holder) plantAt(base mem.Addr, slots int) error {
 		return err
 	}
 	// If the process runs with the region, a child that it forks would share it, and could never move.
-	if _, err := l.MustCall("madvise", abi.SysMadvise, uint64(p.Region.Base), p.Region.Range().Len(), abi.MadvDontFork); err != nil {
-		return err
-	}
-	return checkModes(l)
+	_, err := l.MustCall("madvise", abi.SysMadvise, uint64(p.Region.Base), p.Region.Range().Len(), abi.MadvDontFork)
+	return err
 }
 
 // Release removes the region, if there is one, and lets the process continue. It must not be parked.

@@ -198,7 +198,7 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 			h.Metrics.Refused(x.What)
 		}
 		if o.Auto && slices.ContainsFunc(ref.Refusals, func(x image.Refusal) bool {
-			return slices.Contains([]string{eligible.FileWritten, eligible.FileWatched, eligible.Seccomp}, x.What)
+			return slices.Contains([]string{eligible.FileWritten, eligible.FileWatched, eligible.Seccomp, eligible.LockedMemory, eligible.ProcessorMode, eligible.LDT}, x.What)
 		}) {
 			h.mu.Lock()
 			r.settleLocked(agent.Stay{Moves: refusalPrice}, true) // every other target would be refused too

@@ -125,6 +125,9 @@ func (m *member) freeze() error {
 	if err := m.Plant(0); err != nil {
 		return err
 	}
+	if err := m.CheckModes(); err != nil {
+		return err
+	}
 	m.frozen = true
 	return thaw.PlantCounts(m.P, true)
 }
