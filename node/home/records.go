@@ -176,8 +176,14 @@ func (h *Home) endTrip(r *record) {
 	r.trip, r.Moving, r.landing = nil, false, false
 }
 
-// awaitLanding waits briefly for the end of a homecoming. The process runs at home before that end, so a
-// command that follows its output would still find it on its host.
+func (h *Home) beginLanding(r *record) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	r.landing = r.trip != nil
+}
+
+// awaitLanding waits briefly for the end of a homecoming or takeover. The process runs at home before that
+// end, so a command that follows its output would still find it on its host.
 func (h *Home) awaitLanding(r *record) {
 	const longest = 3 * time.Second
 	h.mu.Lock()

@@ -132,6 +132,7 @@ func (a *away) takeOver() (f *image.Family, t *ledger.Takeover, err error) {
 	for _, fd := range t.Terminals {
 		sh.Tell(fd, fmt.Sprintf("mosix: process %d has lost %s and continues from its last copy: some lines may appear again", a.r.id.PID, a.where))
 	}
+	a.h.beginLanding(a.r)
 	sh.Close()
 	f, err = ferry.TakeOver(a.h.Env, r, t)
 	if f == nil {

@@ -165,9 +165,7 @@ func (a *away) beside(f func(busy []mem.Range)) { a.shadow().Beside(f) }
 
 // quiet closes the connection and the shadow after the guest's final image has arrived.
 func (a *away) quiet() {
-	a.h.mu.Lock()
-	a.r.landing = a.r.trip != nil
-	a.h.mu.Unlock()
+	a.h.beginLanding(a.r)
 	a.mu.Lock()
 	a.homing = make(chan struct{})
 	a.claim.Final()
