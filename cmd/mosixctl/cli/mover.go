@@ -80,7 +80,7 @@ const (
 func retryTime(rs image.Refusals, patience time.Duration) time.Duration {
 	for _, r := range rs {
 		switch r.What {
-		case "moving":
+		case "moving", eligible.Ended: // a moment later it is clear whether only the first thread has ended
 		case eligible.SharedSpace, eligible.Undumpable, eligible.Unreadable: // every process gets these refusals for a moment during execve
 			patience = min(patience, loadPatience)
 		default:
@@ -112,13 +112,10 @@ func (a *app) move(ctx context.Context, j journey, gate io.Reader, patience time
 			a.warnUnprotected(fmt.Sprintf("%s (%d)", j.name, j.pid), res)
 			return nil
 		}
-		refusedAs := func(what string) bool {
-			return slices.ContainsFunc(res.Refusals, func(r image.Refusal) bool { return r.What == what })
-		}
-		if refusedAs(api.RefusalKept) {
+		if slices.ContainsFunc(res.Refusals, func(r image.Refusal) bool { return r.What == api.RefusalKept }) {
 			return nil // as if the placement had chosen home
 		}
-		if refusedAs(eligible.Ended) || hasEnded(p) {
+		if hasEnded(p) {
 			a.sayEnded(j)
 			return nil
 		}

@@ -171,7 +171,6 @@ func TestMoverSaysWhyTheCommandStays(t *testing.T) {
 		{result: api.MigrateResult{Result: api.ResultMoved}, asks: 1},
 		{result: api.MigrateResult{Result: api.ResultFailed, Error: "n2 is full"}, says: "n2 is full", asks: moverFailures},
 		{result: api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "seccomp", Why: "it has a filter"}}}, says: "it has a filter", asks: 1},
-		{result: api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: "ended", Why: "It is about to end."}}}, asks: 1},
 		{err: fmt.Errorf("move: %w", control.ErrForbidden), says: "not permitted", asks: 1},
 	} {
 		ag := &clitest.Agent{Results: []api.MigrateResult{tc.result}, Err: tc.err}
@@ -189,6 +188,29 @@ func TestMoverSaysWhyTheCommandStays(t *testing.T) {
 		if n := len(ag.Asked()); n < 1 || n > tc.asks || ag.Asked()[0].AllowPrivileged != (os.Geteuid() == 0) {
 			t.Errorf("%+v: asked %d times, want at most %d, with root's word: %+v", tc.result, n, tc.asks, ag.Asked())
 		}
+	}
+}
+
+// TestMoverAwaitsAnExit: the agent refuses a command that has begun to exit. The mover must not say that it continues.
+func TestMoverAwaitsAnExit(t *testing.T) {
+	c := exec.Command("sleep", "60")
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	ag := &clitest.Agent{Results: []api.MigrateResult{{Result: api.ResultRefused, Refusals: image.Refusals{{What: "ended"}}}}}
+	var stderr bytes.Buffer
+	a := &app{&console.App{Socket: clitest.Serve(t, ag), Err: &stderr}}
+	done := make(chan error, 1)
+	go func() {
+		done <- a.move(t.Context(), journey{pid: id.HomePID(c.Process.Pid), to: "n2", name: "sleep", asked: true}, strings.NewReader(""), time.Minute)
+	}()
+	for len(ag.Asked()) < 2 && len(done) == 0 {
+		time.Sleep(time.Millisecond)
+	}
+	_ = c.Process.Kill()
+	_ = c.Wait() // always an error: it was killed
+	if err := <-done; err != nil || !strings.Contains(stderr.String(), "ended here before it could move") {
+		t.Errorf("%v; said %q", err, &stderr)
 	}
 }
 
