@@ -282,6 +282,7 @@ CASE(open_of_a_fifo)
 	int r = (int)OK(open(scratch, O_RDONLY | O_NONBLOCK | O_CLOEXEC));
 	close(w);
 	close(r);
+	RELEASED((w = open(scratch, O_WRONLY | O_NONBLOCK)) < 0 || close(w) < 0);
 	ERR(open(scratch, O_WRONLY | O_NONBLOCK), ENXIO);
 	pthread_t t;
 	extern void *opens_for_reading(void *);

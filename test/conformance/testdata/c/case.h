@@ -298,8 +298,10 @@ MAYBE static long slurp(const char *path, char *b, size_t size)
 /*
  * A program that reads /proc/PID/fd holds each file for an instant, and the file is released only after
  * that. lsof does so, and so does an agent. A process at home can be faster, so in mode moving a case waits
- * for the effects of a last close. hung_up waits until the other end of fd is released.
+ * for the effects of a last close: RELEASED until a condition holds, and hung_up for the other end of fd.
  */
+#define RELEASED(c) for (int64_t until_ = MONO + 15000; moving && !(c) && MONO < until_;) nap(1)
+
 MAYBE static void hung_up(int fd)
 {
 	if (moving)

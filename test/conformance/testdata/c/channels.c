@@ -71,6 +71,7 @@ CASE(poll_tells_all_events)
 	close(piped[0]);
 	make_pipe(0);
 	close(piped[0]);
+	hung_up(piped[1]);
 	f[0] = (struct pollfd){piped[1], 0, 0};
 	EQ(poll(f, 1, 0), 1);
 	EQ(f[0].revents, POLLERR);
@@ -132,6 +133,7 @@ CASE(epoll_by_level)
 	EQ(epoll_wait(epfd, got, 8, 0), 1);
 	EQ(got[0].events, EPOLLHUP);
 	close(piped[0]);
+	RELEASED(epoll_wait(epfd, got, 8, 0) == 0);
 	EQ(epoll_wait(epfd, got, 8, 0), 0); /* a closed descriptor is removed */
 	close(epfd);
 }
@@ -431,6 +433,7 @@ CASE(fifo_has_a_name)
 	EQ(read(r, b, 8), 4);
 	SAME(b, "fifo");
 	close(w);
+	hung_up(r);
 	EQ(read(r, b, 8), 0);
 	close(r);
 	ERR(mkfifo(scratch, 0600), EEXIST);

@@ -258,11 +258,18 @@ CASE(exec_that_fails_changes_nothing)
 	signal(SIGUSR1, SIG_DFL);
 }
 
+/* exec_written executes the file that the case has just written and closed. */
+static int exec_written(char **argv)
+{
+	RELEASED(execv(scratch, argv) < 0 && errno != ETXTBSY);
+	return execv(scratch, argv);
+}
+
 CASE(exec_of_no_program)
 {
 	char *argv[] = {"x", NULL};
 	file_with("neither a program nor a script\n", 0700);
-	ERR(execv(scratch, argv), ENOEXEC);
+	ERR(exec_written(argv), ENOEXEC);
 	OK(chmod(scratch, 0600));
 	ERR(execv(scratch, argv), EACCES);
 	OK(unlink(scratch));
@@ -270,7 +277,7 @@ CASE(exec_of_no_program)
 	ERR(execv(scratch, argv), ELOOP);
 	OK(unlink(scratch));
 	file_with("#!/no/such/interpreter\n", 0700);
-	ERR(execv(scratch, argv), ENOENT);
+	ERR(exec_written(argv), ENOENT);
 	OK(unlink(scratch));
 }
 
@@ -283,7 +290,7 @@ CASE(exec_of_a_file_that_is_written)
 	close(fd);
 	pid_t p = forked();
 	if (p == 0) {
-		execv(scratch, argv);
+		exec_written(argv);
 		_exit(99);
 	}
 	EXITS(p, 3);
@@ -299,7 +306,7 @@ CASE(exec_of_a_script)
 	pid_t p = forked();
 	if (p == 0) {
 		dup2(fd[1], 1);
-		execl(scratch, "ignored", "first", "second", NULL);
+		exec_written((char *[]){"ignored", "first", "second", NULL});
 		_exit(99);
 	}
 	close(fd[1]);

@@ -127,7 +127,9 @@ CASE(abstract_names)
 	EQ(n, 0); /* the sender has no name */
 	close(l), close(c);
 	c = (int)OK(socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0));
-	ERR(sendto(c, "dg", 2, 0, (struct sockaddr *)&a, (socklen_t)(sizeof(sa_family_t) + 1 + (size_t)k)), ECONNREFUSED);
+	n = (socklen_t)(sizeof(sa_family_t) + 1 + (size_t)k);
+	RELEASED(sendto(c, "dg", 2, MSG_DONTWAIT, (struct sockaddr *)&a, n) < 0 && errno != EAGAIN);
+	ERR(sendto(c, "dg", 2, 0, (struct sockaddr *)&a, n), ECONNREFUSED);
 	close(c);
 }
 
@@ -252,6 +254,7 @@ CASE(tcp_connects_without_waiting)
 	OK(getsockopt(s, SOL_SOCKET, SO_ERROR, &e, &n));
 	EQ(e, 0);
 	close(l);
+	hung_up(s); /* the listener resets a connection that it has not accepted */
 	close(s);
 	s = (int)OK(socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
 	if (connect(s, (struct sockaddr *)&a, sizeof a) != 0 && errno == EINPROGRESS) {
@@ -321,6 +324,8 @@ CASE(udp_sends_and_receives)
 	EQ(recv(s, b, 16, 0), 4);
 	SAME(b, "back");
 	OK(connect(s, (struct sockaddr *)&a, sizeof a));
+	if (moving) /* r may be released late (see hung_up), and must then take nothing from s */
+		OK(connect(r, (struct sockaddr *)&a, sizeof a));
 	close(r);
 	EQ(send(s, "x", 1, 0), 1);
 	ERR(recv(s, b, 16, 0), ECONNREFUSED); /* reported by ICMP */

@@ -141,6 +141,7 @@ CASE(terminal_hangs_up)
 	ERR(read(master, b, 4), EIO);
 	slave = (int)OK(open(slave_name, O_RDWR | O_NOCTTY | O_CLOEXEC));
 	close(master);
+	hung_up(slave);
 	EQ(read(slave, b, 4), 0);
 	ERR(write(slave, "x", 1), EIO);
 	struct pollfd f = {slave, POLLIN, 0};
