@@ -25,7 +25,7 @@ type options struct {
 	duration time.Duration
 	seed     uint64
 	only     *regexp.Regexp // kinds of faults; nil: all
-	logs     string         // directory for the agents' logs; "": none
+	logs     string         // directory for the agents' logs; see keepLogs
 	log      func(format string, args ...any)
 }
 
@@ -232,9 +232,16 @@ func (w *world) keepLooking(ctx context.Context, home id.Node) {
 	}
 }
 
+// keepLogs copies the agents' logs to w.logs. After a failure it makes a directory if there is none.
 func (w *world) keepLogs() (err error) {
 	if w.logs == "" {
-		return nil
+		if w.report.clean() {
+			return nil
+		}
+		if w.logs, err = os.MkdirTemp("", "mosix-chaos-"); err != nil {
+			return err
+		}
+		w.log("the logs of the agents are in %s", w.logs)
 	}
 	err = os.MkdirAll(w.logs, 0o755)
 	for _, n := range nodes {
