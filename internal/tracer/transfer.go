@@ -34,7 +34,7 @@ func (t *Thread) CarryOn(r *abi.Regs, wasAway bool) error {
 	if abi.WaitsAtSysV(r.OrigRAX) {
 		return t.awaitSysV(r)
 	}
-	if r.OrigRAX == abi.NoCall || int64(r.RAX) <= 0 {
+	if r.OrigRAX == abi.NoCall || int64(r.RAX) <= 0 || isRewound(r) {
 		return nil
 	}
 	stack := r.RSP
@@ -69,6 +69,10 @@ func (t *Thread) CarryOn(r *abi.Regs, wasAway bool) error {
 	}
 	return err
 }
+
+// isRewound reports whether the kernel has prepared r to repeat its call. RAX then has the number of the call,
+// not a count. RCX still has the address after the syscall instruction.
+func isRewound(r *abi.Regs) bool { return r.RAX == r.OrigRAX && r.RCX == r.RIP+syscallSize }
 
 // endsAtPiece reports whether the count in r may be that of the first pieces of a transfer, which have about 1 MiB.
 // A write that RLIMIT_FSIZE has ended must not go on, because the rest would raise SIGXFSZ.
