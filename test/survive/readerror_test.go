@@ -39,12 +39,14 @@ signal.sigwait([signal.SIGHUP])
 print((m[1 << 20:][:2] + m[-1:]).decode())
 `
 
-// TestReadErrors: while a mapped file cannot be read, a move and a checkpoint fail, and a takeover waits.
+// TestReadErrors: while a mapped file cannot be read, a move and a checkpoint fail. A takeover that
+// needs the file waits.
 func TestReadErrors(t *testing.T) {
 	need(t, Python, "mkfs.ext4", "losetup", "findmnt")
 	s, err := Up(lab.Options{Name: "eio"})
 	must(t, err)
 	defer func() { must(t, s.Down()) }()
+	s.ExpectErrors("cannot continue a process from its copy; it waits") // if it needs the broken disk
 	dir, err := s.newDir("n1")
 	must(t, err)
 	disk := func(line string) {
