@@ -20,7 +20,7 @@ FUZZTIME ?= 20s
 ARGS     ?=
 
 # The parts of make soak, and the benchmarks of make bench. Each is a target soak-NAME or bench-NAME.
-PARTS := seeds order faults sim judge takeovers restarts conformance workloads protect stream chaos qemu packages accept
+PARTS := seeds order faults sim judge takeovers restarts conformance workloads protect stream chaos release qemu packages accept
 NAMES := everyday
 
 # make soak draws a new seed, unless the command line has one. DURATION is for tests without a natural end.
@@ -316,6 +316,9 @@ soak-protect-%:
 
 soak-chaos:
 	$(call part,./test/chaos)
+
+soak-release:
+	$(call part,./test/survive -run '^TestBesideRelease$$')
 
 soak-qemu:
 	$(call part,./test/vm ./test/workloads -run '^TestLabOnOldKernel$$|^TestKernels$$|^TestEmulated|^TestHomeOnNFS$$')

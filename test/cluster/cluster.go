@@ -108,7 +108,7 @@ func Up(o lab.Options) (*Cluster, error) {
 	if o.Name == "" {
 		o.Name = fmt.Sprintf("test-%d", os.Getpid())
 	}
-	o.Mosixctl, o.Mosixd = filepath.Join(bin, "mosixctl"), filepath.Join(bin, "mosixd")
+	o.Mosixctl, o.Mosixd = filepath.Join(bin, "mosixctl"), cmp.Or(o.Mosixd, filepath.Join(bin, "mosixd"))
 	o.Protect = cmp.Or(o.Protect, os.Getenv("MOSIX_TEST_PROTECT"))
 	every, err := time.ParseDuration(cmp.Or(os.Getenv("MOSIX_TEST_COPY_EVERY"), "0"))
 	if err != nil {

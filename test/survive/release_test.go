@@ -1,0 +1,96 @@
+package survive
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"mosix/internal/id"
+	"mosix/lab"
+	"mosix/node/api"
+	"mosix/test/cluster"
+	"mosix/test/soak"
+)
+
+var release = flag.String("release", "0235e809", "commit whose agent TestBesideRelease runs on one node")
+
+// TestBesideRelease: an agent of the last release works with this one, as home and as host. Jobs leave, come
+// home, are taken over, and end on the host.
+func TestBesideRelease(t *testing.T) {
+	soak.Only(t, "release")
+	need(t, "git")
+	agents := buildAgents(t)
+	for role, node := range map[string]id.Node{"home": "n1", "host": "n2"} {
+		t.Run(role, func(t *testing.T) {
+			chooser := filepath.Join(t.TempDir(), "mosixd")
+			script := fmt.Sprintf("#!/bin/sh\n[ $(hostname) = %s ] && set -- released \"$@\" || set -- current \"$@\"\nagent=%s/bin/%s/$1/mosixd; shift; exec $agent \"$@\"\n",
+				node, lab.Root, filepath.Base(agents))
+			must(t, os.WriteFile(chooser, []byte(script), 0o755))
+			s, err := Up(lab.Options{Name: "release", Mosixd: chooser, Bind: []string{agents}})
+			must(t, err)
+			defer func() { must(t, s.Down()) }()
+			agent, err := s.Agent(node)
+			must(t, err)
+			if exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", agent.HostPID)); filepath.Base(filepath.Dir(exe)) != "released" {
+				t.Fatalf("%s runs %q: %v", node, exe, err)
+			}
+			mixes := []Mix{Full(), Quiet(), Full().With(Mix{"threads": 1, "relay": 0, "thread": 0})}
+			must(t, s.withJobs(Watch{}, mixes, s.tour))
+		})
+	}
+}
+
+// buildAgents returns a directory with released/mosixd and current/mosixd.
+func buildAgents(t *testing.T) string {
+	root, err := cluster.ModuleRoot()
+	bin, err2 := cluster.Programs()
+	must(t, errors.Join(err, err2))
+	dir := filepath.Join(t.TempDir(), "agents")
+	const script = `install -D "$2/mosixd" "$0/current/mosixd"; git clone -q --shared . "$1"; cd "$1"; git checkout -q "$3"
+		CGO_ENABLED=0 go build -trimpath -o "$0/released/" ./cmd/mosixd`
+	build := exec.Command("bash", "-ec", script, dir, t.TempDir(), bin, *release)
+	build.Dir = root
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return dir
+}
+
+// tour moves the jobs to n2 once for each way back. They must print there, and at home afterwards.
+func (s *Site) tour(jobs []*Job) error {
+	printOn := func(node id.Node) error {
+		return each(jobs, func(j *Job) error {
+			if err := j.advance(50); err != nil {
+				return err
+			}
+			if where := s.where(j.PID); where != node {
+				return fmt.Errorf("process %d runs on %q, not on %s\n%s", j.PID, where, node, s.says("n1", j.PID))
+			}
+			return nil
+		})
+	}
+	migrate := func(j *Job) error {
+		_, err := s.Migrate("n1", cluster.User1, j.PID, api.ToHome)
+		return err
+	}
+	kill := func(j *Job) error {
+		if !s.killGuest("n2", j.PID) {
+			return fmt.Errorf("n2 has no guest %d", j.PID)
+		}
+		return nil
+	}
+	for _, back := range []func(*Job) error{migrate, kill} {
+		err := errors.Join(each(jobs, func(j *Job) error { return j.send("n2") }), printOn("n2"))
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(each(jobs, back), each(jobs, (*Job).awaitHome), printOn("n1")); err != nil {
+			return err
+		}
+	}
+	return each(jobs, func(j *Job) error { return j.send("n2") }) // they end there
+}
