@@ -32,6 +32,7 @@ var streamTests = map[string]func(t *testing.T, c *loopback){
 	"Stranger":         testStranger,
 	"CancelledDial":    testCancelledDial,
 	"TransportClose":   testTransportClose,
+	"Drop":             testDrop,
 	"DialBothWays":     testDialBothWays,
 	"ReturnAfterClose": testReturnAfterClose,
 }
@@ -357,6 +358,33 @@ func testTransportClose(t *testing.T, c *loopback) {
 	}
 	if err := a.Close(); err != nil {
 		t.Errorf("close: %v", err)
+	}
+}
+
+// testDrop: a removed node loses its direct streams, whoever has dialled. Another node keeps its own.
+func testDrop(t *testing.T, c *loopback) {
+	a, removed, other := c.Node("a"), c.Node("removed"), c.Node("other")
+	a.Handle(transport.ProtoService, echo)
+	removed.Handle(transport.ProtoService, echo)
+	ping := func(conn transport.Conn) error {
+		_, err := conn.Write([]byte{1})
+		if err == nil {
+			_, err = conn.Read(make([]byte, 1))
+		}
+		return err
+	}
+	in, out, kept := dial(t, removed, "a", transport.ProtoService), dial(t, a, "removed", transport.ProtoService), dial(t, other, "a", transport.ProtoService)
+	if err := errors.Join(ping(in), ping(out), ping(kept)); err != nil {
+		t.Fatal(err)
+	}
+	a.Drop("removed")
+	for name, conn := range map[string]transport.Conn{"from": in, "to": out} {
+		if err := ping(conn); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("the stream %s the removed node is still open: %v", name, err)
+		}
+	}
+	if err := ping(kept); err != nil {
+		t.Errorf("the stream of another node: %v", err)
 	}
 }
 
