@@ -44,6 +44,9 @@ func TestReadPages(t *testing.T) {
 			one := func(rs []kern.PageRegion) map[mem.Addr]uint64 {
 				m := map[mem.Addr]uint64{}
 				for _, r := range rs {
+					if r.Categories&kern.PageSwapped != 0 { // at any time: a page that the kernel is compacting looks so too
+						r.Categories ^= kern.PageSwapped | kern.PagePresent
+					}
 					for at := r.Start; at < r.End; at += mem.PageSize {
 						m[at] = r.Categories &^ (kern.PageZero | kern.PageWritten)
 					}
