@@ -2,6 +2,7 @@ package tracer
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"mosix/internal/abi"
@@ -17,6 +18,7 @@ import (
 const (
 	sysRtSigsuspend = 130
 	sysPselect6     = 270
+	mostEntries     = 8 // a flood of ignored signals must not hold the thread for ever
 )
 
 // mustEnter reports whether the thread needs enterCall after PutBack: it restarts a call that has
@@ -63,25 +65,49 @@ func (t *Thread) enterCall() error {
 	if safe { // the thread enters a harmless call, which is then replaced
 		r.RIP, r.RAX, r.R12 = uint64(e.code), abi.SysGettid, t.loan.register()
 	}
-	if err := kern.SetRegs(t.TID, &r); err != nil {
-		return gone(err)
-	}
 	// The kernel queues even ignored signals for a traced thread. Such a signal would interrupt the
 	// call, and the thread's normal mask would apply until the call restarts. So these signals stay
 	// unblocked, and the thread discards them before it enters the call.
 	ignored := t.ignored()
+	harmless, call := r, t.Regs
+	harmless.RIP, harmless.OrigRAX = r.RIP+syscallSize, r.RAX
+	call.RAX = ^uint64(kern.ENOSYS - 1) // as the kernel sets it at the entry
+	for entries := 1; ; entries++ {
+		if err := t.runToCall(&r, ignored); err != nil {
+			return err
+		}
+		t.Proc.hurry.unboost(t.TID)
+		if err := kern.SetSigMask(t.TID, t.Mask); err != nil || !safe {
+			return gone(err)
+		}
+		// One more may have come while this agent waited for a processor. This look is the last step
+		// before the detach, because no request can do both.
+		if err := kern.SetRegs(t.TID, &call); err != nil || entries == mostEntries || !t.Allows(abi.SysGettid) || !t.pends(ignored) {
+			return gone(err)
+		}
+		if err := t.runToCall(&harmless, ignored); err != nil { // to the exit of that call
+			return err
+		}
+	}
+}
+
+// runToCall lets the thread run from the registers r to its next syscall-stop. It blocks all signals
+// but those in the mask ignored, which it discards.
+func (t *Thread) runToCall(r *abi.Regs, ignored uint64) error {
+	if err := kern.SetRegs(t.TID, r); err != nil {
+		return gone(err)
+	}
 	if err := kern.SetSigMask(t.TID, ^ignored); err != nil {
 		return gone(err)
 	}
-	if err := t.toCall(ignored); err != nil {
-		return err
-	}
-	if err := kern.SetSigMask(t.TID, t.Mask); err != nil || !safe {
-		return gone(err)
-	}
-	r = t.Regs
-	r.RAX = ^uint64(kern.ENOSYS - 1) // as the kernel sets it at the entry
-	return gone(kern.SetRegs(t.TID, &r))
+	return t.toCall(ignored)
+}
+
+// pends reports whether a signal in mask waits for the held thread or its process.
+func (t *Thread) pends(mask uint64) bool {
+	own, _ := kern.PeekSiginfo(t.TID, false) // the next request fails too
+	shared, _ := kern.PeekSiginfo(t.TID, true)
+	return slices.ContainsFunc(append(own, shared...), func(si abi.Siginfo) bool { return mask&abi.SigBit(si.Signo()) != 0 })
 }
 
 // Advance lets a thread run through its next system call, even if its process is stopped, and holds it again.

@@ -129,6 +129,7 @@ var forks = []string{
 	"processor/calls_by_int_0x80",
 	"signals/fatal_signals_end_the_process",
 	"signals/sigcont_discards_stop_signals",
+	"signals/sigsuspend_outlasts_ignored_signals",
 	"signals/sigsuspend_waits_with_its_mask",
 	"terminals/background_read_stops",
 	"terminals/background_write_stops_if_told_to",

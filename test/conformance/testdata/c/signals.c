@@ -937,6 +937,29 @@ CASE(sigsuspend_waits_with_its_mask)
 	signal(SIGUSR1, SIG_DFL), signal(SIGUSR2, SIG_DFL);
 }
 
+/* A tracer sees ignored signals. They must not end the wait, or change the mask after it. */
+CASE(sigsuspend_outlasts_ignored_signals)
+{
+	sigset_t m = set_of(SIGUSR2, 0), after;
+	block(SIGUSR1, 0);
+	caught(SIGUSR1, 0);
+	pid_t k = forked();
+	if (k == 0) {
+		for (int64_t began = MONO; MONO - began < wait_ms(); usleep(100))
+			kill(me, SIGURG);
+		kill(me, SIGUSR1);
+		_exit(0);
+	}
+	ERR(sigsuspend(&m), EINTR);
+	EQ(seen, SIGUSR1);
+	OK(sigprocmask(SIG_BLOCK, NULL, &after));
+	EQ(sigismember(&after, SIGUSR1), 1);
+	EQ(sigismember(&after, SIGUSR2), 0);
+	EXITS(k, 0);
+	unblock(SIGUSR1, 0);
+	signal(SIGUSR1, SIG_DFL);
+}
+
 static volatile pid_t ready_tid, handled_by;
 static volatile int over_now;
 
