@@ -168,29 +168,32 @@ func GetSiginfo(tid int) (s abi.Siginfo, err error) {
 
 // PeekSiginfo returns the pending signals of the thread or, if shared is true, of its process. The
 // signals stay pending.
-func PeekSiginfo(tid int, shared bool) ([]abi.Siginfo, error) {
-	type peekArgs struct {
+func PeekSiginfo(tid int, shared bool) (all []abi.Siginfo, err error) {
+	for {
+		some, err := PeekSome(tid, shared, len(all))
+		if len(some) == 0 { // only that marks the end: a signal to this thread makes the kernel return early
+			return all, err
+		}
+		all = append(all, some...)
+	}
+}
+
+// PeekSome is PeekSiginfo for at most 32 signals, after the first skip.
+func PeekSome(tid int, shared bool, skip int) ([]abi.Siginfo, error) {
+	var buf [32]abi.Siginfo
+	a := struct {
 		off   uint64
 		flags uint32
 		nr    int32
+	}{off: uint64(skip), nr: int32(len(buf))}
+	if shared {
+		a.flags = 1
 	}
-	var all []abi.Siginfo
-	for {
-		a := peekArgs{off: uint64(len(all)), nr: 32}
-		if shared {
-			a.flags = 1
-		}
-		var buf [32]abi.Siginfo
-		n, _, e := unix.RawSyscall6(unix.SYS_PTRACE, ptracePeekSiginfo, uintptr(tid), uintptr(unsafe.Pointer(&a)), uintptr(unsafe.Pointer(&buf)), 0, 0)
-		if e != 0 {
-			return all, wrap("ptrace peeksiginfo", tid, e)
-		}
-		// Only 0 marks the end: a signal to this thread makes the kernel return early.
-		if n == 0 {
-			return all, nil
-		}
-		all = append(all, buf[:n]...)
+	n, _, e := unix.RawSyscall6(unix.SYS_PTRACE, ptracePeekSiginfo, uintptr(tid), uintptr(unsafe.Pointer(&a)), uintptr(unsafe.Pointer(&buf)), 0, 0)
+	if e != 0 {
+		return nil, wrap("ptrace peeksiginfo", tid, e)
 	}
+	return slices.Clone(buf[:n]), nil
 }
 
 // Rseq is a thread's registered area of restartable sequences.

@@ -65,15 +65,17 @@ func (t *Thread) enterCall() error {
 	if safe { // the thread enters a harmless call, which is then replaced
 		r.RIP, r.RAX, r.R12 = uint64(e.code), abi.SysGettid, t.loan.register()
 	}
-	// The kernel queues even ignored signals for a traced thread. Such a signal would interrupt the
-	// call, and the thread's normal mask would apply until the call restarts. So these signals stay
-	// unblocked, and the thread discards them before it enters the call.
-	ignored := t.ignored()
 	harmless, call := r, t.Regs
 	harmless.RIP, harmless.OrigRAX = r.RIP+syscallSize, r.RAX
 	call.RAX = ^uint64(kern.ENOSYS - 1) // as the kernel sets it at the entry
 	for entries := 1; ; entries++ {
-		if err := t.runToCall(&r, ignored); err != nil {
+		// The kernel queues even ignored signals for a traced thread. Such a signal would interrupt the
+		// call, and the thread's normal mask would apply until the call restarts. So these signals stay
+		// unblocked, and the thread discards them before it enters the call.
+		ignored := t.ignored()
+		if err := t.runToCall(&r, ignored); errors.Is(err, errFlood) { // the kernel restarts the call, as after any stop
+			return gone(errors.Join(kern.SetRegs(t.TID, &t.Regs), kern.SetSigMask(t.TID, t.Mask)))
+		} else if err != nil {
 			return err
 		}
 		t.Proc.hurry.unboost(t.TID)
@@ -82,10 +84,11 @@ func (t *Thread) enterCall() error {
 		}
 		// One more may have come while this agent waited for a processor. This look is the last step
 		// before the detach, because no request can do both.
-		if err := kern.SetRegs(t.TID, &call); err != nil || entries == mostEntries || !t.Allows(abi.SysGettid) || !t.pends(ignored) {
+		last := entries == mostEntries || t.Proc.followed || !t.Allows(abi.SysGettid)
+		if err := kern.SetRegs(t.TID, &call); err != nil || last || !t.pends(ignored) {
 			return gone(err)
 		}
-		if err := t.runToCall(&harmless, ignored); err != nil { // to the exit of that call
+		if err := t.runToCall(&harmless, 0); err != nil { // to the exit of that call
 			return err
 		}
 	}
@@ -103,17 +106,17 @@ func (t *Thread) runToCall(r *abi.Regs, ignored uint64) error {
 	return t.toCall(ignored)
 }
 
-// pends reports whether a signal in mask waits for the held thread or its process.
+// pends reports whether a signal in mask is among the first that wait for the held thread or its process.
 func (t *Thread) pends(mask uint64) bool {
-	own, _ := kern.PeekSiginfo(t.TID, false) // the next request fails too
-	shared, _ := kern.PeekSiginfo(t.TID, true)
+	own, _ := kern.PeekSome(t.TID, false, 0) // the next request fails too
+	shared, _ := kern.PeekSome(t.TID, true, 0)
 	return slices.ContainsFunc(append(own, shared...), func(si abi.Siginfo) bool { return mask&abi.SigBit(si.Signo()) != 0 })
 }
 
 // Advance lets a thread run through its next system call, even if its process is stopped, and holds it again.
 // A call that would wait is interrupted. No call may have been injected into the thread.
 func (t *Thread) Advance() error {
-	if err := t.toCall(0); err != nil {
+	if err := t.toCall(0); err != nil && !errors.Is(err, errFlood) { // the caller sees where it stands
 		return err
 	}
 	if err := errors.Join(kern.SetOptions(t.TID, t.Proc.Options), kern.Interrupt(t.TID), kern.Cont(t.TID, t.takeStop())); err != nil {
@@ -121,6 +124,8 @@ func (t *Thread) Advance() error {
 	}
 	return t.awaitStop(time.Time{})
 }
+
+var errFlood = errors.New("signals keep the thread from its next system call")
 
 // toCall lets the thread run to its next syscall-stop. It discards the signals in the mask ignored.
 func (t *Thread) toCall(ignored uint64) error {
@@ -133,7 +138,7 @@ func (t *Thread) toCall(ignored uint64) error {
 			return err
 		}
 		if s.Kind == SyscallStop {
-			break
+			return nil
 		}
 		if s.Kind == SignalStop && ignored&abi.SigBit(s.Signal) == 0 { // SIGSTOP, which cannot be blocked
 			if err := t.keepSignal(); err != nil {
@@ -141,5 +146,5 @@ func (t *Thread) toCall(ignored uint64) error {
 			}
 		}
 	}
-	return nil
+	return errFlood
 }

@@ -941,12 +941,16 @@ CASE(sigsuspend_waits_with_its_mask)
 CASE(sigsuspend_outlasts_ignored_signals)
 {
 	sigset_t m = set_of(SIGUSR2, 0), after;
+	signal(SIGRTMIN, SIG_IGN);
 	block(SIGUSR1, 0);
 	caught(SIGUSR1, 0);
 	pid_t k = forked();
 	if (k == 0) {
-		for (int64_t began = MONO; MONO - began < wait_ms(); usleep(100))
+		for (int64_t began = MONO; MONO - began < wait_ms(); nap(1)) {
 			kill(me, SIGURG);
+			for (int i = 0; moving && i < 10; i++) /* hundreds queue up during a freeze */
+				kill(me, SIGRTMIN);
+		}
 		kill(me, SIGUSR1);
 		_exit(0);
 	}
