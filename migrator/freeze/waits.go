@@ -133,7 +133,7 @@ func sleptFor(pid, tid int, sleep procfs.Sleep) (d time.Duration) {
 
 // Mend makes stopped threads restart the system calls that our stop has ended with EINTR, unless a
 // signal handler runs. So the program does not see this error, whether the process moves or stays.
-// A wait that is missing from waits began after Waiting was called, so nearly all of its time
+// A wait that Confirm has not found in waits began after Waiting was called, so nearly all of its time
 // remains. If waits is nil, every wait restarts with its full timeout.
 func Mend(p *tracer.Process, waits Waits) {
 	now := kern.Now(kern.ClockMonotonic)
@@ -144,7 +144,7 @@ func Mend(p *tracer.Process, waits Waits) {
 		}
 		t.Regs.RAX = restartNoHand
 		c := procfs.Call{NR: t.Regs.OrigRAX, Args: t.Regs.Args()}
-		if w, ok := waits[t.TID]; ok && w.Call == c {
+		if w, ok := waits[t.TID]; ok && w.same && w.Call == c {
 			t.Until = w.until
 		} else if d, ok := timeout(p, c); ok && waits != nil {
 			t.Until = now + int64(d)

@@ -2,6 +2,7 @@ package freeze
 
 import (
 	"encoding/binary"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -83,19 +84,7 @@ func TestWaitsNeverEndEarly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	start := func(what string) *exec.Cmd {
-		c := exec.Command("/proc/self/exe")
-		c.Env = append(os.Environ(), childEnv+"="+what)
-		if err := c.Start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			_ = c.Process.Kill()
-			_ = c.Wait()
-		})
-		return c
-	}
-	victim, hog := start("waits "+path), start("computes")
+	victim, hog := startChild(t, "waits "+path), startChild(t, "computes")
 	var cpus []int // on which it may run
 	for cpu := 0; cpu < 1024 && len(cpus) < 2; cpu++ {
 		if kern.Pin(hog.Process.Pid, cpu) == nil {
@@ -152,4 +141,66 @@ func TestWaitsNeverEndEarly(t *testing.T) {
 	if found == 0 {
 		t.Error("no wait was found")
 	}
+}
+
+// TestLaterWaitKeepsItsTime: between Waiting and the stop, a wait can end, and another with the same
+// arguments can begin. That one must not get the deadline of the first.
+func TestLaterWaitKeepsItsTime(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "began")
+	b, err := shared(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	victim := startChild(t, "waits "+path)
+	began := func() int64 { return int64(binary.LittleEndian.Uint64(b)) }
+	err = tracer.Run(func() error {
+		p, err := tracer.Open(victim.Process.Pid, stub.Load())
+		if err != nil {
+			return err
+		}
+		defer p.Close()
+		for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(time.Millisecond) {
+			waits := Waiting(p, []int{p.PID})
+			if len(waits) == 0 {
+				continue
+			}
+			for first := began(); (began() == first || began() == 0 || len(Waiting(p, []int{p.PID})) == 0) && time.Now().Before(end); {
+				time.Sleep(time.Millisecond)
+			}
+			l, err := p.Seize(p.PID)
+			if err != nil {
+				return err
+			}
+			waits.Confirm(p)
+			Mend(p, waits)
+			until, due := l.Until, began()+int64(waitFor)
+			if err := l.Release(); err != nil {
+				return err
+			}
+			if until != 0 { // otherwise the stop has missed the wait
+				if until < due {
+					t.Errorf("the later wait would end %v early", time.Duration(due-until))
+				}
+				return nil
+			}
+		}
+		return errors.New("no stop has hit a wait")
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// startChild starts one of the programs of TestMain, which ends with the test.
+func startChild(t *testing.T, what string) *exec.Cmd {
+	c := exec.Command("/proc/self/exe")
+	c.Env = append(os.Environ(), childEnv+"="+what)
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = c.Process.Kill()
+		_ = c.Wait()
+	})
+	return c
 }

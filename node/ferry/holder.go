@@ -103,6 +103,7 @@ func (h *Holder) StopLeader() (*tracer.Thread, error) {
 		return nil, err
 	}
 	if kern.Dispatches(l.TID) {
+		waits.Confirm(h.P)
 		freeze.Mend(h.P, waits) // h.mend may inject a call, which the program would get
 		return nil, refused(eligible.Dispatch, "It handles its own system calls (Syscall User Dispatch), as Wine does, which does not work on another node; it stays where it is.",
 			"prctl PR_SET_SYSCALL_USER_DISPATCH")
