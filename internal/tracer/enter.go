@@ -108,8 +108,8 @@ func (t *Thread) runToCall(r *abi.Regs, ignored uint64) error {
 
 // pends reports whether a signal in mask is among the first that wait for the held thread or its process.
 func (t *Thread) pends(mask uint64) bool {
-	own, _ := kern.PeekSome(t.TID, false, 0) // the next request fails too
-	shared, _ := kern.PeekSome(t.TID, true, 0)
+	own, _ := kern.PeekSome(t.TID, false, 0)   // the next request fails too
+	shared, _ := kern.PeekSome(t.TID, true, 0) // likewise
 	return slices.ContainsFunc(append(own, shared...), func(si abi.Siginfo) bool { return mask&abi.SigBit(si.Signo()) != 0 })
 }
 
