@@ -286,7 +286,7 @@ CASE(timerfd_at_an_absolute_time)
 		OK(timerfd_settime(fd, TFD_TIMER_ABSTIME, &ts, NULL));
 		EQ(read(fd, &v, 8), 8);
 		took(__LINE__, began, wait_ms());
-		IS(now_ms(c) >= until - (away || moving ? 2 : 0)); /* the timer is at home, and the clock on the host */
+		IS(now_ms(c) >= until);
 		close(fd);
 	}
 }

@@ -83,19 +83,18 @@ int main(int argc, char **argv)
 				bad("round %ld: %s of %ld ms gave %d, errno %d, after %llu us", work_rounds, names[kind], ms, r, e, (unsigned long long)t);
 			else if (t + 1000 < (uint64_t)ms * 1000)
 				bad("round %ld: %s of %ld ms took only %llu us", work_rounds, names[kind], ms, (unsigned long long)t);
-			else if (in_turn && t > (uint64_t)(ms + LATE_MS) * 1000)
+			else if (t > (uint64_t)(ms + LATE_MS) * 1000)
 				bad("round %ld: %s of %ld ms took %llu us", work_rounds, names[kind], ms, (unsigned long long)t);
 			if (work_rounds == 1)
 				printf("%s ok\n", names[kind]);
 		}
 		/* the same, ended by a handler, even with SA_RESTART */
 		int kind = (int)(work_rounds % KINDS);
-		struct itimerval soon = {{0, 150000}, {0, 150000}}, never = {{0, 0}, {0, 0}}; /* the first may come before the wait */
+		struct itimerval soon = {{0, 0}, {0, 150000}};
 		rang = 0;
 		CHECK(setitimer(ITIMER_REAL, &soon, NULL) == 0);
 		int r = await(kind, 20000), e = errno;
-		CHECK(setitimer(ITIMER_REAL, &never, NULL) == 0);
-		if (r != -1 || e != EINTR || !rang)
+		if (r != -1 || e != EINTR || rang != 1)
 			bad("round %ld: %s gave %d, errno %d after %d signals, want EINTR", work_rounds, names[kind], r, e, (int)rang);
 	}
 	semctl(sem, 0, IPC_RMID);
