@@ -57,7 +57,7 @@ func (t *Thread) ignored() uint64 {
 }
 
 // enterCall lets the thread run to the entry of the system call that it restarts. The thread stays
-// held in that syscall-enter-stop.
+// held in that syscall-enter-stop. In a flood of signals it stays in a signal stop, with its own registers.
 func (t *Thread) enterCall() error {
 	r := t.Regs
 	r.RIP, r.RAX, r.OrigRAX = r.RIP-syscallSize, r.OrigRAX, abi.NoCall

@@ -361,7 +361,7 @@ func testTransportClose(t *testing.T, c *loopback) {
 	}
 }
 
-// testDrop: a removed node loses its direct streams, whoever has dialled. Another node keeps its own.
+// testDrop: Drop closes the direct streams to and from one node. Streams of other nodes stay open.
 func testDrop(t *testing.T, c *loopback) {
 	a, removed, other := c.Node("a"), c.Node("removed"), c.Node("other")
 	a.Handle(transport.ProtoService, echo)
