@@ -63,6 +63,7 @@ type away struct {
 	conn     *toHost        // connection to the host; nil: not connected
 	heard    time.Time      // when the last frame about the guest came
 	asked    time.Time      // when a signal that may end the process was sent, if that was after heard
+	missed   time.Time      // the value of heard when outage last found the host silent
 	unknown  bool           // the host says that it does not have the guest
 	presumed bool           // only a relative has shown that the guest runs
 	within   time.Time      // end of the short lease; renewed at each attach

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"mosix/gossip/peer"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -103,6 +104,22 @@ func TestHostThatOnlyWrites(t *testing.T) {
 		if f, err := s.Recv(10 * time.Second); err != nil || f.Type != wire.Grant {
 			t.Fatalf("frame of type %d, %v; want Grant", f.Type, err)
 		}
+	}
+}
+
+// TestOutageEndsWithAFrame: gossip finds a silent host alive before its guest has connected again.
+func TestOutageEndsWithAFrame(t *testing.T) {
+	h, state := testHome(), peer.Dead
+	h.Member = func(id.Node) peer.State { return state }
+	a := &away{h: h, r: &record{}, region: page(t, there, 0, time.Minute), heard: time.Now().Add(-silentWhenDead)}
+	if a.outage() == nil {
+		t.Fatal("a dead and silent host has no outage")
+	}
+	if state = peer.Alive; a.outage() == nil {
+		t.Error("the outage has ended before the host was heard")
+	}
+	if a.heard = time.Now(); a.outage() != nil {
+		t.Error("the outage lasts after the host was heard")
 	}
 }
 

@@ -79,7 +79,7 @@ func (a *away) outage() *outage {
 	}
 	defer done()
 	heard, silent := a.silentSince()
-	if !silent || a.copies.valid() { // keepLease takes over
+	if !a.staysSilent(heard, silent) || a.copies.valid() { // keepLease takes over
 		return nil
 	}
 	h, left := a.region.Header(), a.leaseLeft()
@@ -89,6 +89,17 @@ func (a *away) outage() *outage {
 	}
 	o.until = time.Now().Add(left)
 	return o
+}
+
+// staysSilent reports whether the host is silent, or was so and has not been heard since. After an outage, gossip can
+// find the host alive before its guest has connected again.
+func (a *away) staysSilent(heard time.Time, silent bool) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if silent {
+		a.missed = heard
+	}
+	return a.missed.Equal(heard) && a.homing == nil
 }
 
 // silentSince returns when the host was last heard, and whether that is too long ago.
