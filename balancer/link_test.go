@@ -84,6 +84,23 @@ func TestStranded(t *testing.T) {
 	}
 }
 
+// Two hosts see the same idle home. It takes the guest of one, because the second would gain nothing there.
+func TestIdleHomeIsNotFlooded(t *testing.T) {
+	for name, c := range map[string]balancer.Candidate{"stranded": {Waited: 2 * time.Second, ReadyLast: 0.4}, "homesick": {Ready: time.Minute, ReadyLast: 0.9}} {
+		c.Process, c.CPU, c.Bytes, c.Residency, c.Talk = id.Process{Home: "n1", PID: 7}, time.Minute, 1<<20, time.Minute, 1.2
+		d := decide(one("n2", c.ReadyLast, 0), c, behind(gige, "n1", 0))
+		if len(d.Moves) != 1 || !slices.Equal(d.Moves[0].Ask, []id.Node{"n1"}) {
+			t.Fatalf("%s: %+v", name, d)
+		}
+		for load, want := range []bool{true, false} {
+			home := one("n1", 0, 0)
+			if home.True = float64(load); balancer.Accept(balancer.View{Self: home}, d.Moves[0].Offer, 0).OK != want {
+				t.Errorf("%s: a home with the load %d does not answer %v", name, load, want)
+			}
+		}
+	}
+}
+
 // The reason is about the process that was asked for, although another one has the same.
 func TestWhyNotAfterTwoFailures(t *testing.T) {
 	v := balancer.View{Self: one("n1", 3, 0), Nodes: []balancer.Node{one("n2", 0, 0)}, Processes: []balancer.Candidate{old(101, time.Minute), old(102, time.Minute)}}

@@ -60,6 +60,7 @@ func (p Default) homesick(v View, now time.Duration, rng *rand.Rand) (Decision, 
 			continue
 		}
 		if m, no := p.judge(v, c, targets[0], v.Self.Mean, now); no == "" && m.Gain > best.Gain {
+			m.Ask, m.Offer.Load, m.Offer.Bytes = []NodeID{m.To}, v.Self.Capacity().Slowdown(v.Self.Mean)+waits, c.needs(targets[0].Node)
 			best = m
 		}
 	}

@@ -14,6 +14,7 @@ const stillComputes = 0.8
 // stranded returns the moves of guests that mainly wait for the link to their homes. Nobody knows how
 // long such a phase will last. So a guest goes home when it has waited as long as the moves home and
 // away again take. It then loses at most twice as much as with the best choice (Karlin and others 1988).
+// The home is asked first, because other hosts may see the same idle home.
 func (p Default) stranded(v View, now time.Duration) (moves []Move) {
 	for _, c := range v.Processes {
 		if c.Process.Home == v.Self.Name || c.Waited < leastWaited || c.ReadyLast > stillComputes || p.held(v, c, now) != "" {
@@ -27,10 +28,14 @@ func (p Default) stranded(v View, now time.Duration) (moves []Move) {
 			if c.Waited < 2*cost || g.value+c.Talk <= g.needed || noRoom(home, c.needs(home)) != "" {
 				continue
 			}
-			moves = append(moves, Move{Process: c.Process, To: home.Name, Gain: g.value + c.Talk, Cost: cost, Must: true,
+			var ask []NodeID
+			if home.Unfit == "" { // or it would refuse any offer
+				ask = []NodeID{home.Name}
+			}
+			moves = append(moves, Move{Process: c.Process, To: home.Name, Gain: g.value + c.Talk, Cost: cost, Must: true, Ask: ask,
 				Reason: fmt.Sprintf("it has waited %.1f s for the link to its home, %.1f s per second of CPU time; slowdown %.2f here, %.2f at home; the move takes %.1f s",
 					c.Waited.Seconds(), c.Talk, g.here, g.there, cost.Seconds()),
-				Offer: Offer{Process: c.Process, From: v.Self.Name, Load: v.Self.Mean, CPUs: v.Self.CPUs, Speed: v.Self.Speed, Ready: c.ReadyLast, Bytes: c.Bytes}})
+				Offer: Offer{Process: c.Process, From: v.Self.Name, Load: g.here + c.Talk, CPUs: v.Self.CPUs, Speed: v.Self.Speed, Ready: c.ReadyLast, Bytes: c.needs(home)}})
 		}
 	}
 	return moves

@@ -64,6 +64,9 @@ func (n *Node) askFor(ctx context.Context, to id.Node, q request, answer any, li
 func (b *balance) consult(ctx context.Context, m balancer.Move) (to id.Node, why error) {
 	told, errs := b.survey(ctx, m.Process, m.Ask, m.Offer)
 	best := balancer.Choose(told)
+	if best < 0 && m.Must && !m.Offer.Relief && told[0].Answer.Why == "" { // a stranded guest may fill the link
+		return m.To, nil
+	}
 	if best < 0 {
 		b.cancelReservations(m.Process, told, "")
 		return "", errors.Join(errs...)
@@ -118,7 +121,7 @@ func (b *balance) onOffer(from id.Node, o balancer.Offer) balancer.Answer {
 	if what, why := b.n.closed(); why != "" && (what != oldKernel || o.Process.Home != b.n.name) {
 		return balancer.Answer{Why: fmt.Sprintf("%s takes no guests: %s", b.n.name, why)}
 	}
-	if why := b.n.crowded(host.Newcomers{Home: o.Process.Home, Count: 1, Bytes: o.Bytes, Ready: o.Ready}); why != "" {
+	if why := b.n.crowded(host.Newcomers{Home: o.Process.Home, Count: 1, Bytes: o.Bytes, Ready: o.Ready}); why != "" && o.Process.Home != b.n.name {
 		return balancer.Answer{Why: fmt.Sprintf("%s takes no more guests like it: %s", b.n.name, why)}
 	}
 	present := b.recount()

@@ -339,7 +339,7 @@ func (c *cluster) offer(n *node, m balancer.Move) {
 		ask = []id.Node{m.To}
 	}
 	x := n.agent.Start(m, n.clock())
-	m.Offer.Explicit = m.Must && m.To == m.Process.Home // a home does not refuse its stranded process
+	m.Offer.Explicit = m.Must && m.To == m.Process.Home && len(m.Ask) == 0 // a home that is not asked does not refuse
 	c.ask(n, ask, m.Offer, func(told []balancer.Told) {
 		best, j, keep := balancer.Choose(told), n.job(m.Process), id.Node("")
 		if best >= 0 && j != nil {
