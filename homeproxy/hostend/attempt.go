@@ -114,7 +114,9 @@ func (m *Machine) Gather(c *Call, memory homeproxy.Memory, stays func() bool) St
 	case c.OwnMask != nil && c.AdmitsItself(m.process.Signals(c.TID)):
 		return Answer(-abi.ERestartNoHnd)
 	}
-	m.SetTimeout(c, &req)
+	if m.SetTimeout(c, &req); m.protected && c.copy == 0 && class == homeproxy.Home && homeproxy.ReachOf(req) == homeproxy.ReachesWorld {
+		return m.needCopy(c) // home would only ask for that copy
+	}
 	return Forward(req)
 }
 
