@@ -1,6 +1,10 @@
 package migrator
 
-import "time"
+import (
+	"time"
+
+	"mosix/internal/mem"
+)
 
 // Limits of the time between two copies of a protected guest.
 const (
@@ -21,6 +25,13 @@ const (
 
 	timeShare = 0.02 // of the guest's time that copies may take
 	linkShare = 0.5  // of home's link that the copies of all its guests may take
+)
+
+const (
+	// FaultCost is the time that a guest loses when it first writes to a page after a copy.
+	FaultCost = 2 * time.Microsecond
+	// pageCost is the time that a guest stands still for each page of a copy.
+	pageCost = time.Microsecond
 )
 
 // Period decides when the next copy of a protected guest is taken, unless a call forces one.
@@ -79,6 +90,11 @@ func (p Period) Due(m Moment) bool {
 		return m.Since >= p.Budget() && m.Idle < m.Since
 	}
 	return m.Since >= max(time.Duration(float64(usualPeriod)*(1-p.Phase/2)), p.Budget()) && m.Idle < m.Since
+}
+
+// Grow adds the cost of memory that the guest has gained since its last copy.
+func (p *Period) Grow(bytes uint64) {
+	p.Cost += time.Duration(bytes/mem.PageSize) * (FaultCost + pageCost)
 }
 
 // Taken notes a copy at the moment m. The guest has used the CPU time work since the previous one. A thread

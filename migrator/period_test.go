@@ -59,6 +59,20 @@ func TestIdleCopiesBecomeRarer(t *testing.T) {
 	}
 }
 
+// A compiler leaves with 5 MiB, and has ten times as much when it writes its output.
+func TestGrowthPostponesACopy(t *testing.T) {
+	p, m := Period{Bandwidth: 100e6}, Moment{Since: 300 * time.Millisecond, Holds: true}
+	if p.Grow(5 << 20); !p.Due(m) {
+		t.Error("the copy of a small guest is not due")
+	}
+	if p.Grow(45 << 20); p.Due(m) {
+		t.Error("a copy is due that takes an eighth of the guest's time")
+	}
+	if m.Since, m.Held = longestHold, longestHold; !p.Due(m) {
+		t.Error("output waits too long")
+	}
+}
+
 func TestStrain(t *testing.T) {
 	for pause, want := range map[time.Duration]int{100 * time.Microsecond: 5, 10 * time.Millisecond: 0} {
 		var s Strain

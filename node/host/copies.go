@@ -34,10 +34,6 @@ type copier struct {
 }
 
 const (
-	// faultCost is the time that a guest loses when it first writes to a page after a copy.
-	faultCost = 2 * time.Microsecond
-	// pageCost is the time that a guest stands still for each page of a copy.
-	pageCost = time.Microsecond
 	// heldLook is how often the CPU time of the guest is read while output waits.
 	heldLook = 25 * time.Millisecond
 	// copyAgain is the pause after a copy has failed.
@@ -144,7 +140,8 @@ func (k *copier) run() {
 	defer k.closeTracker()
 	t, eager := k.t, k.tracker != nil && k.tracker.HasHugePages()
 	size := rss(t.Guest.PID)
-	period := migrator.Period{Every: t.h.CopyEvery, Eager: eager, Phase: rand.Float64(), Bytes: size, Cost: time.Duration(size/mem.PageSize) * (faultCost + pageCost)}
+	period := migrator.Period{Every: t.h.CopyEvery, Eager: eager, Phase: rand.Float64(), Bytes: size}
+	period.Grow(size)
 	last, active := time.Now(), time.Now()
 	var cpu, copied time.Duration // CPU time of the guest now, and after the last copy
 	var strain migrator.Strain
@@ -194,6 +191,11 @@ func (k *copier) run() {
 			period.Took = time.Duration(float64(size) / period.Bandwidth * float64(time.Second))
 		}
 		forced := t.Guest.Is((*hostend.Machine).WantsCopy)
+		if !forced && period.Due(now) { // a young guest may have grown tenfold
+			was := size
+			size = rss(t.Guest.PID)
+			period.Grow(size - min(was, size))
+		}
 		if !forced && !period.Due(now) {
 			continue
 		}
@@ -265,7 +267,7 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 		g.Copied(0, c.Stop, c.Bytes)
 		return err
 	}
-	p.Cost, p.Took, p.Bytes, p.Guests = c.Stop+time.Duration(c.Memory/mem.PageSize)*faultCost, time.Since(c.Cut), c.Bytes, int(b.Guests)
+	p.Cost, p.Took, p.Bytes, p.Guests = c.Stop+time.Duration(c.Memory/mem.PageSize)*migrator.FaultCost, time.Since(c.Cut), c.Bytes, int(b.Guests)
 	if forced {
 		g.Copied(c.Number, p.Cost, c.Bytes)
 	} else { // Period limits its cost, and no call has waited for it
