@@ -333,7 +333,7 @@ func (c checks) Unable() string { return c.b.eligible(c.who, c.p).why }
 func (c checks) Exposure() agent.Exposure { return c.b.eligible(c.who, c.p).exposure }
 
 func (c checks) EndsSoon() string {
-	return c.b.births.endsSoon(c.who, agent.CPUDuringMove(c.p, c.b.costs()))
+	return c.b.births.endsSoon(c.who, agent.BreakEven(c.p, c.b.costs()))
 }
 
 func (c checks) Rules() (map[id.Node]string, string) {

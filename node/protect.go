@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"mosix/balancer"
@@ -86,12 +87,30 @@ func exposureOf(f eligible.Facts, protect config.Protect) (e agent.Exposure) {
 		return e
 	}
 	e.On, e.Strict = true, protect == config.ProtectStrict
+	var inputs []string
 	for _, fd := range f.FDs[:min(len(f.FDs), mostExposed)] {
-		if info, err := procfs.Default.FDInfo(f.PID, fd.N); err == nil { // it may be closed by now
-			e.Holds(fd.Link, info.Readable(), info.Writable())
+		info, err := procfs.Default.FDInfo(f.PID, fd.N)
+		if err != nil { // it is closed by now
+			continue
+		}
+		if e.Holds(fd.Link, info.Readable(), info.Writable()); fd.N > 0 && info.Readable() && strings.HasPrefix(fd.Link, "pipe:") {
+			inputs = append(inputs, fd.Link) // many processes inherit a standard input that they never read
 		}
 	}
+	e.SharesInput = len(inputs) > 0 && readsAny(f.Stat.PPID, inputs)
 	return e
+}
+
+// readsAny reports whether process pid can read one of the pipes with these links.
+func readsAny(pid int, pipes []string) bool {
+	fds, _ := procfs.Default.FDs(pid) // empty if the process has ended
+	return slices.ContainsFunc(fds, func(fd procfs.FD) bool {
+		if !slices.Contains(pipes, fd.Link) {
+			return false
+		}
+		info, err := procfs.Default.FDInfo(pid, fd.N)
+		return err == nil && info.Readable()
+	})
 }
 
 // protectionPrice says what the protection of a candidate in v would cost, for mosixctl why-not. It

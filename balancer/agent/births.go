@@ -36,7 +36,8 @@ const (
 	startFactor = 2
 	// talkCalm replaces talkMost after a process was seen loading its modules. A large module slows that down only.
 	talkCalm  = talkMost / 4
-	leastLife = 250 * time.Millisecond // CPU time that home needs to move and serve a compiler, with a margin
+	moveCPU   = 125 * time.Millisecond // CPU time that home needs to move and serve a compiler, with a margin
+	leastLife = 2 * moveCPU            // replaces it where the CPU time ahead is a guess
 	// birthFactor multiplies the cost of moving a new process. The gain must be that much larger,
 	// because the CPU time of a new process is only a guess.
 	birthFactor = 3
@@ -149,15 +150,19 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 	return due
 }
 
-// CPUDuringMove returns the CPU time that a process would get here in the time that its move takes.
-func CPUDuringMove(p load.Process, costs balancer.Costs) time.Duration {
-	return time.Duration(float64(costs.Of(p.RSS)) * p.CPU.Seconds() / max(p.Ready, p.CPU, 1).Seconds())
+// BreakEven returns the CPU time that p must have ahead, so that its move relieves this node. The process
+// gets a part of it during the move, and the agent needs the rest.
+func BreakEven(p load.Process, costs balancer.Costs) time.Duration {
+	return moveCPU + time.Duration(float64(costs.Of(p.RSS))*p.CPU.Seconds()/max(p.Ready, p.CPU, 1).Seconds())
 }
 
 // TooShort returns a reason if y is expected to end before its move has paid, or "".
 func (s *Births) TooShort(y Young, costs balancer.Costs) string {
-	if why := s.EndsSoon(y.ID, CPUDuringMove(y.Process, costs)); why != "" && !y.Young {
+	if why := s.EndsSoon(y.ID, BreakEven(y.Process, costs)); why != "" && !y.Young {
 		return why
+	}
+	if y.brief { // the nursery does not measure how long a process has waited
+		return s.EndsSoon(y.ID, moveCPU)
 	}
 	if y.Birth.Life < leastLife {
 		return fmt.Sprintf("it is expected to end after %.2f s more of CPU time; its move would cost this node as much", y.Birth.Life.Seconds())

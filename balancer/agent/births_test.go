@@ -85,6 +85,36 @@ func TestYoungProcessStays(t *testing.T) {
 	}
 }
 
+// A compiler of a stream leaves while it has more CPU time ahead than its move costs home.
+func TestLateCompilerStays(t *testing.T) {
+	s, costs := NewBirths("n1", nil, noon), balancer.DefaultCosts()
+	start := func(pid int, cpu time.Duration) []Young {
+		x := load.Process{PID: pid, Command: "cc1", CPU: cpu, ReadyTasks: 1, Young: true}
+		return s.Note(machine{}, Look{Found: []load.Process{x}, Sampled: true, Costs: costs}, noon)
+	}
+	for pid := range 20 {
+		start(1+pid, 220*time.Millisecond)
+	}
+	if why := s.TooShort(start(100, 20*time.Millisecond)[0], costs); why != "" {
+		t.Errorf("a new one stays: %s", why)
+	}
+	if y := start(101, 130*time.Millisecond)[0]; s.TooShort(y, costs) == "" {
+		t.Error("one with less than 0.1 s ahead leaves")
+	}
+}
+
+// A stream of 40 MB/s pays if the pipe has one reader. In a pool each of its reads forces a copy.
+func TestSharedInputIsDear(t *testing.T) {
+	host := balancer.Node{Link: balancer.Link{RoundTrip: 200 * time.Microsecond, Bandwidth: 118e6}}
+	for _, shares := range []bool{false, true} {
+		e := Exposure{On: true, Private: 1 << 20, SharesInput: shares}
+		e.Holds("pipe:[1]", true, false)
+		if price := e.protection(balancer.Rates{}, output{streamed: 40e6}, false).PriceOn(host, time.Minute); (price.Total() > 1) != shares {
+			t.Errorf("shared is %v, and the price %v", shares, price)
+		}
+	}
+}
+
 // A worker with large tasks must not cross a slow link in the calm after one. A program that has read a file may.
 func TestCalmBetweenTasks(t *testing.T) {
 	for input, stays := range map[string]bool{"pipe:[1]": true, "/data": false} {

@@ -22,6 +22,8 @@ type Exposure struct {
 	On, Strict bool   // its value of protect is not off; it is strict
 	Private    uint64 // bytes of private memory
 	Files      uint64 // see balancer.Birth.Files
+	// SharesInput says that its parent can read one of its pipes too, as in a pool. Each read then forces a copy.
+	SharesInput bool
 
 	readsFile, writesFile, readsPipe, writesPipe, socket, terminal bool
 }
@@ -43,6 +45,15 @@ func (e *Exposure) Holds(link string, reads, writes bool) {
 // isFed reports whether the process can only read what others send to it.
 func (e Exposure) isFed() bool { return (e.readsPipe || e.socket) && !e.readsFile }
 
+// sharedReads returns how many reads of so many bytes force a copy, because their pipe is shared.
+func (e Exposure) sharedReads(bytes float64) float64 {
+	const pipeSize = 64 << 10
+	if !e.SharesInput {
+		return 0
+	}
+	return bytes / pipeSize
+}
+
 // output divides the traffic of a process, per second of its CPU time.
 type output struct {
 	calls, bytes float64 // its writes
@@ -58,7 +69,7 @@ func (e Exposure) protection(all balancer.Rates, out output, opens bool) balance
 	}
 	p := balancer.Protection{On: true, Bytes: e.Private, Forks: all.Forks, Held: (e.Strict || e.writesFile) && out.calls > 0}
 	if e.isFed() && !opens {
-		p.Forced, p.Piped = out.messages, out.streamed
+		p.Forced, p.Piped = out.messages+e.sharedReads(out.streamed), out.streamed
 	}
 	switch {
 	case e.writesFile:
@@ -84,6 +95,6 @@ func (y *Young) Protect(e Exposure, v *balancer.View) string {
 	if !e.isFed() || y.brief || y.bulk <= y.Birth.Sends.Bytes {
 		return ""
 	}
-	y.Birth.Sends.Bytes = y.bulk
+	y.Birth.Sends.Bytes, y.Birth.Protection.Forced = y.bulk, max(y.Birth.Protection.Forced, e.sharedReads(y.bulk))
 	return bar(&y.Birth.Barred, v, y.Birth.Sends, talkMost)
 }

@@ -33,7 +33,7 @@ func (x checks) EndsSoon() string {
 	if x.home.nursery == nil {
 		return ""
 	}
-	return x.home.nursery.births.EndsSoon(x.k.Process, agent.CPUDuringMove(load.Process{CPU: x.k.CPU, Ready: x.k.Ready, RSS: x.k.Bytes}, x.home.agent.Costs()))
+	return x.home.nursery.births.EndsSoon(x.k.Process, agent.BreakEven(load.Process{CPU: x.k.CPU, Ready: x.k.Ready, RSS: x.k.Bytes}, x.home.agent.Costs()))
 }
 
 // refuses reports whether the home of a guest refuses to pass it on to another host.
