@@ -83,7 +83,7 @@ func (g *Guest) seize(p *tracer.Process, host int) (*tracer.Thread, error) {
 // whileStopped stops a thread, makes it queue the waiting signals, calls f and lets the thread go. c is the call
 // that needs the stop. Without one, it gives up a thread that does not stop. It gives the right to trace back.
 func (g *Guest) whileStopped(host int, c *hostend.Call, f func(*tracer.Thread) error) error {
-	err := tracer.Run(func() error {
+	err := tracer.RunOften(func() error {
 		p, err := g.open()
 		if err != nil {
 			return err

@@ -54,10 +54,17 @@ func Start(tid int) *Boost {
 // Harmless reports whether thread tid has no RLIMIT_RTTIME. The kernel counts a boost against that
 // limit, and then sends SIGXCPU or SIGKILL. A hard limit is never below the soft one.
 func Harmless(tid int) bool {
-	const rlimitRTTime = 15
-	text, _ := os.ReadFile("/proc/" + strconv.Itoa(tid) + "/limits") // empty if the thread has ended
-	limits, err := proctext.ParseLimits(text)
-	return err == nil && limits[rlimitRTTime].Soft == proctext.Unlimited
+	if soft, err := kern.SoftLimit(tid, kern.LimitRTTime); err == nil {
+		return soft == proctext.Unlimited
+	}
+	f, err := kern.OpenPlain("/proc/"+strconv.Itoa(tid)+"/limits", os.O_RDONLY)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	var text [2048]byte // the file has 1,323
+	limits, err := proctext.ParseLimits(text[:kern.ReadStart(f, text[:])])
+	return err == nil && limits[kern.LimitRTTime].Soft == proctext.Unlimited
 }
 
 // End ends the boost; x may be nil. When End returns, the thread has its own priority again.

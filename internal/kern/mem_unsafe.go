@@ -55,7 +55,18 @@ func WriteVM(pid int, b []byte, rs ...mem.Range) (int, error) {
 // OpenMem opens /proc/PID/mem. The file can also access pages that are protected from the process
 // itself, such as PROT_NONE pages and read-only code.
 func OpenMem(pid int) (*os.File, error) {
-	return os.OpenFile(fmt.Sprintf("/proc/%d/mem", pid), os.O_RDWR, 0)
+	return OpenPlain(fmt.Sprintf("/proc/%d/mem", pid), os.O_RDWR)
+}
+
+// OpenPlain opens a file that is never polled. os.OpenFile would try that, with five more system calls.
+func OpenPlain(path string, flags int) (*os.File, error) {
+	for {
+		if fd, err := unix.Open(path, flags|unix.O_CLOEXEC, 0); err == nil {
+			return os.NewFile(uintptr(fd), path), nil
+		} else if err != unix.EINTR {
+			return nil, &os.PathError{Op: "open", Path: path, Err: err}
+		}
+	}
 }
 
 // Memfd creates a memfd of size bytes. It can neither grow nor shrink, and no seals can be added.

@@ -220,6 +220,13 @@ func poll(f *os.File, d time.Duration) (events int16, err error) {
 	}
 }
 
+// SoftLimit returns a resource limit of a process. For that of another user it needs CAP_SYS_RESOURCE.
+func SoftLimit(pid, what int) (uint64, error) {
+	var l unix.Rlimit
+	err := unix.Prlimit(pid, what, nil, &l)
+	return l.Cur, err
+}
+
 // SetLimit sets a resource limit of another process, but does not raise the hard limit.
 func SetLimit(pid, what int, soft, hard uint64) error {
 	var old unix.Rlimit

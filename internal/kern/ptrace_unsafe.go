@@ -243,6 +243,11 @@ func PeekStop(tid, flags int) (changed bool, code int, err error) {
 // WaitTracee is like Wait for any tracee of the calling thread. It reaps no ordinary child.
 func WaitTracee() (int, int, error) { return wait(-1, unix.WCLONE|unix.WNOTHREAD) }
 
+// Traces reports whether the calling thread has a tracee or a child.
+func Traces() bool {
+	return unix.Waitid(unix.P_ALL, 0, new(unix.Siginfo), unix.WALL|unix.WNOTHREAD|unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) != unix.ECHILD
+}
+
 func wait(tid, flags int) (int, int, error) {
 	var st int32
 	for {

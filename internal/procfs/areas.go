@@ -116,7 +116,7 @@ func (fs FS) MapsIn(pid int, r mem.Range) ([]Area, error) {
 }
 
 func (fs FS) queryMaps(pid int, r mem.Range) (as []Area, err error) {
-	f, err := os.Open(fs.Path(pid, "maps"))
+	f, err := kern.OpenPlain(fs.Path(pid, "maps"), os.O_RDONLY)
 	if err != nil {
 		return nil, err
 	}

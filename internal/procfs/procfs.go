@@ -22,6 +22,7 @@ import (
 	"sync"
 	"syscall"
 
+	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/proctext"
 )
@@ -161,7 +162,7 @@ func (fs FS) Link(pid int, elem ...string) (string, error) {
 }
 
 func numbers(dir string) ([]int, error) {
-	f, err := os.Open(dir)
+	f, err := kern.OpenPlain(dir, os.O_RDONLY)
 	if err != nil {
 		return nil, err
 	}

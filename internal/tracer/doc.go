@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"syscall"
 	"time"
 
 	"mosix/internal/abi"
@@ -28,24 +27,6 @@ var ErrQuit = errors.New("the stop was cancelled")
 
 // ErrNoStop says that a thread of an Impatient process has not stopped within StopTime.
 var ErrNoStop = errors.New("it sleeps in the kernel and does not stop")
-
-// Run executes f on an operating-system thread of its own, which ends when f returns. If f has
-// called Follow, the thread stays for that process, but Run does not wait for it.
-func Run(f func() error) error {
-	done, self := make(chan error, 1), 0
-	go kern.OnDyingThread(func() {
-		kern.NapExactly()
-		self = syscall.Gettid()
-		done <- f()
-		follow()
-	})
-	err := <-done
-	// A thread that has not stopped cannot get another tracer before this one has ended.
-	for try := 0; errors.Is(err, ErrNoStop) && !ended(self) && try < 1000; try++ {
-		time.Sleep(time.Millisecond)
-	}
-	return err
-}
 
 // With is Run for an f that needs the process pid open.
 func With(pid int, code *stub.Code, f func(*Process) error) error {
@@ -137,7 +118,7 @@ func (t *Thread) waitBy(next func(tid, flags int) (Stop, error), quit func() boo
 	if quit == nil && !leads {
 		return next(t.TID, 0)
 	}
-	const first, longest = time.Microsecond, time.Millisecond
+	const first, longest = 16 * time.Microsecond, time.Millisecond // a shorter nap costs more than it lasts
 	for pause := first; ; pause = min(2*pause, longest) {
 		s, err := next(t.TID, kern.WNoHang)
 		switch {

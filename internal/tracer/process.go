@@ -269,7 +269,7 @@ func (p *Process) SeizeAllWith(between func() error) error {
 				err = e
 			}
 		}
-		if err != nil {
+		if err != nil || p.single {
 			return err
 		}
 	}
@@ -277,8 +277,7 @@ func (p *Process) SeizeAllWith(between func() error) error {
 
 // hasOnly reports whether the process has exactly the threads tids, zombies included.
 func (p *Process) hasOnly(tids []int) bool {
-	st, _ := procfs.Default.TaskStat(p.PID, p.PID) // zero if the process has ended
-	return st.Threads <= len(tids) && !slices.ContainsFunc(tids, func(tid int) bool {
+	return kern.Threads(p.PID) <= len(tids) && !slices.ContainsFunc(tids, func(tid int) bool {
 		return p.threads[tid] == nil && kern.IsGone(kern.Tgkill(p.PID, tid, 0))
 	})
 }
@@ -319,6 +318,9 @@ func IsKilled(pid int) bool {
 
 // CheckKilled reports whether process pid has got SIGKILL, or its first thread has begun to exit.
 func CheckKilled(pid int) (bool, error) {
+	if _, err := kern.GetSigMask(pid); err == nil { // the caller holds that thread, and SIGKILL would end the stop
+		return false, nil
+	}
 	status, err := procfs.Default.Status(pid) // first, because the signal is pending before the exit
 	stat, err2 := procfs.Default.Stat(pid)
 	if err = errors.Join(err, err2); errors.Is(err, procfs.ErrGone) {

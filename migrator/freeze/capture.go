@@ -65,8 +65,8 @@ func FreeBase(as []image.Area, slots int) mem.Addr {
 // pages. tidOf converts a TID on this node into the TID at home. The saved registers make each
 // thread restart a system call that our stop has interrupted. restarted returns the number of the
 // system call that a thread in restart_syscall continues, or 0 if it is unknown. No register holds
-// that number.
-func Capture(p *tracer.Process, tidOf func(int) id.HomePID, restarted func(tid int) uint64) (image.Process, error) {
+// that number. who may be nil; otherwise it keeps the Identity of the process for further calls.
+func Capture(p *tracer.Process, tidOf func(int) id.HomePID, restarted func(tid int) uint64, who *Identity) (image.Process, error) {
 	var m image.Process
 	if p.Leader() == nil && !p.Spared[p.PID] {
 		return m, fmt.Errorf("the first thread of process %d has ended: it cannot move", p.PID)
@@ -80,6 +80,13 @@ func Capture(p *tracer.Process, tidOf func(int) id.HomePID, restarted func(tid i
 	if err := describe(p.PID, &m); err != nil {
 		return m, err
 	}
+	if who == nil {
+		who = &Identity{}
+	}
+	if len(who.auxv) == 0 {
+		*who = identityOf(p.PID)
+	}
+	m.Auxv, m.Exe, m.UID, m.GID = who.auxv, who.exe, who.uid, who.gid
 	if err := captureProcess(p.Held()[0], &m); err != nil {
 		return m, err
 	}
@@ -135,17 +142,6 @@ func describe(pid int, m *image.Process) error {
 	m.Layout = image.Layout{StartCode: s.StartCode, EndCode: s.EndCode, StartStack: s.StartStack, StartData: s.StartData, EndData: s.EndData,
 		StartBrk: s.StartBrk, ArgStart: s.ArgStart, ArgEnd: s.ArgEnd, EnvStart: s.EnvStart, EnvEnd: s.EnvEnd}
 	m.CPUTime = uint64(s.CPU())
-	m.Auxv, _ = procfs.Default.Read(pid, "auxv")
-	if len(m.Auxv) > 1024 {
-		m.Auxv = m.Auxv[:1024]
-	}
-	for i := 0; i+16 <= len(m.Auxv); i += 16 {
-		if binary.LittleEndian.Uint64(m.Auxv[i:]) == 0 { // AT_NULL ends the vector
-			m.Auxv = m.Auxv[:i+16]
-			break
-		}
-	}
-	m.Exe, _ = procfs.Default.Link(pid, "exe")
 	m.Comm, _ = procfs.Default.Comm(pid)
 	cmd, _ := procfs.Default.Read(pid, "cmdline")
 	m.Command = strings.TrimSpace(strings.ReplaceAll(string(cmd[:min(len(cmd), 4096)]), "\x00", " "))
@@ -154,14 +150,36 @@ func describe(pid int, m *image.Process) error {
 			m.Limits[i] = [2]uint64{l.Soft, l.Hard}
 		}
 	}
+	return nil
+}
+
+// Identity is the part of an image that a guest cannot change.
+type Identity struct {
+	auxv     []byte
+	exe      string
+	uid, gid uint32
+}
+
+func identityOf(pid int) (who Identity) {
+	who.auxv, _ = procfs.Default.Read(pid, "auxv")
+	if len(who.auxv) > 1024 {
+		who.auxv = who.auxv[:1024]
+	}
+	for i := 0; i+16 <= len(who.auxv); i += 16 {
+		if binary.LittleEndian.Uint64(who.auxv[i:]) == 0 { // AT_NULL ends the vector
+			who.auxv = who.auxv[:i+16]
+			break
+		}
+	}
+	who.exe, _ = procfs.Default.Link(pid, "exe")
 	var st syscall.Stat_t
 	if syscall.Stat(fmt.Sprintf("/proc/%d", pid), &st) == nil {
-		m.UID, m.GID = st.Uid, st.Gid
+		who.uid, who.gid = st.Uid, st.Gid
 	}
 	if uid, ok := procfs.Default.Maker(pid); ok {
-		m.UID = uid
+		who.uid = uid
 	}
-	return nil
+	return who
 }
 
 // StartTime returns procfs.Stat.Start of a process. Together with the PID it identifies a process.

@@ -33,6 +33,9 @@ type wait struct {
 func Waiting(p *tracer.Process, tids []int) Waits {
 	out := Waits{}
 	for _, tid := range tids {
+		if !mayTimeOut(p, tid) {
+			continue
+		}
 		sleep, err := procfs.Default.Sleep(p.PID, tid)
 		c, in, err2 := tracer.InCall(p.PID, tid)
 		if err != nil || err2 != nil || !in {
@@ -57,6 +60,13 @@ func Waiting(p *tracer.Process, tids []int) Waits {
 		out[tid] = w
 	}
 	return out
+}
+
+// mayTimeOut is a quick test of whether a thread may sleep in a call with a timeout.
+func mayTimeOut(p *tracer.Process, tid int) bool {
+	c, in, _ := tracer.InCall(p.PID, tid) // in is false after an error
+	_, timed := timeout(p, c)
+	return in && (timed || c.NR == abi.SysRestartSyscall)
 }
 
 // timeout returns the timeout of a system call; ok is false if it has none.

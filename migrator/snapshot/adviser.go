@@ -72,9 +72,9 @@ func (v *Adviser) Advise(as []image.Area, pid int, exclude mem.Range, held, home
 }
 
 // isStale reports whether smaps must be read again for the stopped process pid, whose areas are as.
-// Between two copies with the same areas, it is read only so often that this takes 2 % of the time.
+// Between two copies with the same areas, it is read only so often that this takes 0.5 % of the time.
 func (v *Adviser) isStale(as []image.Area, pid int) bool {
-	const share = 50
+	const share = 200
 	same := func(a, b image.Area) bool { return a.Range == b.Range && a.Prot == b.Prot && a.Object == b.Object }
 	// New memory at the same address must not inherit an advice that changes what a child gets.
 	forFork := func(a image.Area) bool {

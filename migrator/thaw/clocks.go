@@ -1,8 +1,6 @@
 package thaw
 
 import (
-	"bytes"
-	"debug/elf"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -58,11 +56,7 @@ type clockEntry struct {
 // others are the ranges of getrandom and getcpu. It parses the kernel's original vDSO image,
 // because a guest can overwrite its own pages.
 func clockEntries(p *tracer.Process, vdso foundVDSO) (out []clockEntry, others []mem.Range, err error) {
-	f, err := elf.NewFile(bytes.NewReader(vdso.code))
-	if err != nil {
-		return nil, nil, fmt.Errorf("read the vDSO: %w", err)
-	}
-	syms, err := f.DynamicSymbols()
+	syms, err := vdso.symbols()
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the vDSO's symbols: %w", err)
 	}

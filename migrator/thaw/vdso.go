@@ -2,6 +2,7 @@ package thaw
 
 import (
 	"bytes"
+	"debug/elf"
 	"errors"
 	"fmt"
 	"os"
@@ -87,6 +88,27 @@ type foundVDSO struct {
 	at     mem.Range
 	code   []byte // the kernel's original code, without patches
 	copied bool   // the guest has a copy of home's vDSO
+}
+
+func (v foundVDSO) symbols() ([]elf.Symbol, error) {
+	if v.copied {
+		return symbolsOf(v.code)
+	}
+	return ownSymbols()
+}
+
+// ownSymbols returns the symbols of ownVDSO. Each copy of a guest needs them.
+var ownSymbols = sync.OnceValues(func() ([]elf.Symbol, error) {
+	code, _ := ownVDSO() // vdsoOf has checked the error
+	return symbolsOf(code)
+})
+
+func symbolsOf(code []byte) ([]elf.Symbol, error) {
+	f, err := elf.NewFile(bytes.NewReader(code))
+	if err != nil {
+		return nil, err
+	}
+	return f.DynamicSymbols()
 }
 
 // vdsoOf returns the vDSO of a process on this node. A guest may have a copy of home's vDSO.

@@ -43,12 +43,13 @@ type backMember struct {
 	reader  *tracer.Process // the guest, for reading its memory
 	copy    *snapshot.Member
 	view    *snapshot.Adviser
-	p       *tracer.Process // the guest, with its threads stopped
-	brake   *guest.Brake    // holds its threads during precopy, or is nil
-	waits   freeze.Waits    // the timed waits before the freeze
-	pending []wire.Returned // signals that were not delivered to the guest yet
-	copying bool            // the stop is for a copy
-	cut     wire.CutBody    // in a copy
+	who     *freeze.Identity // nil, except in a copy
+	p       *tracer.Process  // the guest, with its threads stopped
+	brake   *guest.Brake     // holds its threads during precopy, or is nil
+	waits   freeze.Waits     // the timed waits before the freeze
+	pending []wire.Returned  // signals that were not delivered to the guest yet
+	copying bool             // the stop is for a copy
+	cut     wire.CutBody     // in a copy
 
 	cancelled <-chan struct{} // closed when the copy is given up
 }
@@ -341,7 +342,7 @@ func (t *backMember) Capture() (img image.Process, err error) {
 	for h, n := range t.g.Threads() {
 		tids[n] = h
 	}
-	if img, err = freeze.Capture(p, func(t int) id.HomePID { return tids[t] }, t.g.Restarted); err != nil {
+	if img, err = freeze.Capture(p, func(t int) id.HomePID { return tids[t] }, t.g.Restarted, t.who); err != nil {
 		return img, err
 	}
 	thaw.OwnActions(p.Region, &img)

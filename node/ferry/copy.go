@@ -15,6 +15,7 @@ import (
 	"mosix/internal/squeeze"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
+	"mosix/migrator/freeze"
 	"mosix/migrator/pages"
 	"mosix/migrator/snapshot"
 )
@@ -37,6 +38,7 @@ type Tracker struct {
 	reader *tracer.Process
 	pages  *pages.Source
 	view   snapshot.Adviser
+	who    freeze.Identity
 	codecs *squeeze.Chooser
 	number uint64 // of the last copy
 	last   uint64 // bytes of memory in the last copy that no call has forced
@@ -135,7 +137,7 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest,
 	k.number++
 	c.Number, k.reader.Region, k.pages.Writers = k.number, g.Region, g.Writers()
 	m := &homeward{source: source{env: env, copier: snapshot.Copier{Again: true}}}
-	t := &backMember{m: m, id: g.Process, g: g, view: &k.view, copying: true, cancelled: ctx.Done(), service: Service{Lost: func() bool { return ctx.Err() != nil }}}
+	t := &backMember{m: m, id: g.Process, g: g, view: &k.view, who: &k.who, copying: true, cancelled: ctx.Done(), service: Service{Lost: func() bool { return ctx.Err() != nil }}}
 	m.all, t.copy = []*backMember{t}, m.copier.AddTracked(t, k.reader, k.pages)
 	out := &copySink{ctx: ctx, to: sink{s: s, offer: &Offer{Epoch: g.Epoch}, codecs: k.codecs}}
 	out.add(wire.Copy, nil)
@@ -148,7 +150,7 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest,
 	}
 	var split []mem.Range
 	c.Cut = time.Now()
-	err = tracer.Run(func() error {
+	err = tracer.RunOften(func() error {
 		sent, err := k.cut(m, out, c.Number)
 		if t.p == nil {
 			return err

@@ -256,7 +256,7 @@ func (t *outMember) Capture() (img image.Process, err error) {
 	if err := m.captureSandbox(t); err != nil {
 		return img, err
 	}
-	img, err = freeze.Capture(p, func(t int) id.HomePID { return id.HomePID(t) }, t.Continues)
+	img, err = freeze.Capture(p, func(t int) id.HomePID { return id.HomePID(t) }, t.Continues, nil)
 	if err != nil {
 		return img, err
 	}

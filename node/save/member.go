@@ -149,7 +149,7 @@ func (m *member) Areas() ([]image.Area, error) {
 
 // Capture implements snapshot.Subject.
 func (m *member) Capture() (image.Process, error) {
-	img, err := freeze.Capture(m.P, func(tid int) id.HomePID { return id.HomePID(tid) }, m.Continues)
+	img, err := freeze.Capture(m.P, func(tid int) id.HomePID { return id.HomePID(tid) }, m.Continues, nil)
 	if err != nil {
 		return img, err
 	}
