@@ -19,6 +19,7 @@ import (
 // its bytes.
 type stage struct {
 	end    int64
+	kept   int64 // so many bytes of it may have pages in the memfd
 	onDisk bool
 	buffer []byte
 	own    []mem.Range // the private anonymous memory of the shadow
@@ -34,18 +35,39 @@ const (
 // zapPart lists ranges to empty.
 type zapPart struct{ Ranges []mem.Range }
 
+// The stage keeps pages for the next copy, because new ones cost twice as much as filling them.
+const (
+	warmStage = 64 << 20 // until Cool
+	coldStage = 2 << 20
+)
+
 // Discard empties the stage, for a new copy.
 func (s *Store) Discard() error {
-	const kept = 2 << 20 // small copies reuse these pages
 	end := s.stage.end
-	if s.stage.end = 0; end <= kept {
+	if s.stage.end = 0; !s.stage.onDisk {
+		s.stage.kept = max(s.stage.kept, end)
+	} else if end > coldStage {
+		s.disk.free(diskStage+coldStage, diskStage+end+mem.PageSize)
+	}
+	return s.keep(warmStage)
+}
+
+// Cool frees the memory of an empty stage, if no large copy will follow soon.
+func (s *Store) Cool() error {
+	if s.stage.end > 0 {
 		return nil
 	}
-	if s.stage.buffer = nil; s.stage.onDisk {
-		s.disk.free(diskStage+kept, diskStage+end+mem.PageSize)
+	return s.keep(coldStage)
+}
+
+// keep frees the pages of the stage behind so many bytes.
+func (s *Store) keep(bytes int64) error {
+	had := s.stage.kept
+	if had <= bytes {
 		return nil
 	}
-	return kern.Punch(s.f, s.base+stageOff+kept, end-kept+mem.PageSize)
+	s.stage.kept, s.stage.buffer = bytes, nil
+	return kern.Punch(s.f, s.base+stageOff+bytes, had-bytes+mem.PageSize)
 }
 
 // file can be read and written at any offset.

@@ -100,7 +100,7 @@ type Store struct {
 	region mem.Range
 	disk   *disk
 
-	stage stage // only the goroutine that receives a copy uses it
+	stage stage // the caller keeps its methods from running at the same time
 
 	mu     sync.Mutex
 	now    state
@@ -119,6 +119,7 @@ func Open(pid int, g *region.Region, dir string) (*Store, error) {
 	}
 	s := &Store{f: g.File, base: int64(len(g.B)), pid: pid, region: g.Range(), disk: &disk{dir: dir, files: map[int64]*os.File{}}}
 	var err error
+	s.stage.kept = warmStage // by an earlier agent
 	if s.states, err = openJournal(s.f, s.base+statesOff, s.now.add); err != nil {
 		return nil, fmt.Errorf("read the store of process %d: %w", pid, err)
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -197,6 +198,28 @@ func oneCompleteCopy(t *testing.T, dir string, steps []string) {
 			t.Fatalf("after End the disk has %v", left)
 		}
 	})
+}
+
+// The stage keeps a bounded amount of memory until Cool, which leaves an arriving copy alone.
+func TestStageCools(t *testing.T) {
+	g := newRegion(t)
+	defer g.Close()
+	s := must(Open(os.Getpid(), g, t.TempDir()))(t)
+	defer s.Close()
+	used := func() int64 { return must(g.File.Stat())(t).Sys().(*syscall.Stat_t).Blocks * 512 }
+	before, part := used(), make([]byte, 1<<20)
+	for s.Staged() < warmStage+8<<20 {
+		check(t, s.put(partPages, part))
+	}
+	for _, step := range []struct {
+		do   func() error
+		want int64
+	}{{s.Cool, s.Staged()}, {s.Discard, warmStage}, {s.Cool, coldStage}} {
+		check(t, step.do())
+		if got := used() - before; got < step.want || got > step.want+2<<20 {
+			t.Errorf("the stage has %d bytes, want %d", got, step.want)
+		}
+	}
 }
 
 // The next agent gives up a copy that it cannot complete, or that lists pages which the store lacks.

@@ -40,6 +40,7 @@ type Tracker struct {
 	view   snapshot.Adviser
 	who    freeze.Identity
 	codecs *squeeze.Chooser
+	space  space
 	number uint64 // of the last copy
 	last   uint64 // bytes of memory in the last copy that no call has forced
 	huge   bool
@@ -66,7 +67,11 @@ func NewTracker(env *Env, pid int) (*Tracker, error) {
 func (k *Tracker) Close() {
 	k.pages.Close()
 	k.reader.Close()
+	k.Cool()
 }
+
+// Cool frees the memory that k keeps for the next copy.
+func (k *Tracker) Cool() { k.space.release() }
 
 // track starts to track written pages with the help of the held thread t. Without that, each copy is whole.
 func (k *Tracker) track(t *tracer.Thread) {
@@ -139,14 +144,18 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest,
 	m := &homeward{source: source{env: env, copier: snapshot.Copier{Again: true}}}
 	t := &backMember{m: m, id: g.Process, g: g, view: &k.view, who: &k.who, copying: true, cancelled: ctx.Done(), service: Service{Lost: func() bool { return ctx.Err() != nil }}}
 	m.all, t.copy = []*backMember{t}, m.copier.AddTracked(t, k.reader, k.pages)
-	out := &copySink{ctx: ctx, to: sink{s: s, offer: &Offer{Epoch: g.Epoch}, codecs: k.codecs}}
+	out := &copySink{ctx: ctx, space: &k.space, to: sink{s: s, offer: &Offer{Epoch: g.Epoch}, codecs: k.codecs}}
 	out.add(wire.Copy, nil)
 	if err := k.precopy(m, out); err != nil {
 		return c, err
 	}
-	defer out.release()
+	defer func() {
+		if !forced || len(k.space.b) > warmSpace {
+			k.Cool()
+		}
+	}()
 	if !forced {
-		out.reserve(k.last)
+		k.space.reserve(k.last)
 	}
 	var split []mem.Range
 	c.Cut = time.Now()
@@ -233,7 +242,7 @@ func (k *Tracker) cut(m *homeward, out *copySink, number uint64) (sent bool, err
 		return false, err
 	}
 	if !out.direct {
-		out.reserve(b.Bytes)
+		k.space.reserve(b.Bytes)
 	}
 	if err := b.Send(out); err != nil {
 		return false, err

@@ -18,8 +18,8 @@ type copySink struct {
 	frames        []wire.Frame
 	direct        bool // pages are written at once
 	memory, bytes uint64
-	space         []byte // holds the pages of a large copy, outside of the heap
-	used          int
+	space         *space
+	used          int // bytes of space
 }
 
 func (o *copySink) add(t wire.Type, payload []byte) {
@@ -42,31 +42,11 @@ func (o *copySink) Layout(b wire.LayoutBody) error {
 
 // Space implements snapshot.Sink.
 func (o *copySink) Space(n int) []byte {
-	if o.direct || o.used+n > len(o.space) {
+	if o.direct || o.used+n > len(o.space.b) {
 		return Buffer(n)
 	}
 	o.used += n
-	return o.space[o.used-n : o.used : o.used]
-}
-
-// reserve gets memory for a copy of the given size, unless o has some. The kernel takes longer to provide
-// the pages than the agent takes to fill them. So this is best done while the guest still runs.
-func (o *copySink) reserve(bytes uint64) {
-	const least, headers = 8 << 20, 64 // frames have headers of 1/64 of their size at most
-	if o.space != nil || bytes < least || bytes > mostBuffered {
-		return
-	}
-	o.space, _ = kern.MapAnonymous(int(bytes + bytes/headers)) // without it, Space uses the heap
-	for at := 0; at < len(o.space); at += mem.PageSize {
-		o.space[at] = 1
-	}
-}
-
-// release frees the memory of reserve.
-func (o *copySink) release() {
-	if o.space != nil {
-		_ = kern.Unmap(o.space)
-	}
+	return o.space.b[o.used-n : o.used : o.used]
 }
 
 // Pages implements snapshot.Sink.
@@ -109,4 +89,34 @@ func (o *copySink) flush() error {
 	}
 	o.frames = o.frames[:0]
 	return nil
+}
+
+// space is memory for the pages of a large copy, outside of the heap.
+type space struct{ b []byte }
+
+// WarmTime is how long host and home keep the memory of a large copy for the next one.
+const WarmTime = 2 * time.Second
+
+// warmSpace limits the memory that a host keeps so for one guest.
+const warmSpace = 64 << 20
+
+// reserve gets memory for a copy of the given size, unless s has half of that. The kernel takes longer to provide
+// the pages than the agent takes to fill them. So this is best done while the guest still runs.
+func (s *space) reserve(bytes uint64) {
+	const least, headers = 8 << 20, 64 // frames have headers of 1/64 of their size at most
+	if bytes < max(least, 2*uint64(len(s.b))) || bytes > mostBuffered {
+		return
+	}
+	s.release()
+	s.b, _ = kern.MapAnonymous(int(bytes + bytes/headers)) // without it, Space uses the heap
+	for at := 0; at < len(s.b); at += mem.PageSize {
+		s.b[at] = 1
+	}
+}
+
+func (s *space) release() {
+	if s.b != nil {
+		_ = kern.Unmap(s.b)
+	}
+	s.b = nil
 }

@@ -113,12 +113,22 @@ func (k *copies) bar() (done func()) {
 	defer k.mu.Unlock()
 	k.barred, k.from = true, nil
 	if k.store != nil {
-		_ = k.store.Discard() // the next copy tries again
+		_ = errors.Join(k.store.Discard(), k.store.Cool()) // the next copy tries again
 	}
 	return func() {
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		k.barred = false
+	}
+}
+
+// cool frees the memory that the store keeps for the next copy, unless one is being stored.
+func (k *copies) cool() {
+	if k.mu.TryLock() {
+		defer k.mu.Unlock()
+		if !k.barred {
+			_ = k.store.Cool() // the memory ends with the region
+		}
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"mosix/internal/procfs"
 	"mosix/migrator/thaw"
 	"mosix/node/api"
+	"mosix/node/ferry"
 )
 
 // This file moves copies to the disk when this node is short of memory. Without mosix their processes
@@ -46,12 +47,21 @@ func (h *Home) SweepCopies() {
 // HasCopiesOnDisk reports whether a process needs memory to come home, although it is protected.
 func (h *Home) HasCopiesOnDisk() bool { return h.onDisk.Load() }
 
-// tendCopies counts the copies, and begins to move them to the disk if memory is short.
+// tendCopies counts the copies, frees their spare memory, and begins to move them to the disk if memory is short.
 func (h *Home) tendCopies() {
 	all := slices.DeleteFunc(h.aways(), func(a *away) bool { return !a.copies.valid() })
 	h.protected.Store(int32(len(all)))
 	h.onDisk.Store(slices.ContainsFunc(all, func(a *away) bool { _, bytes := a.copies.store.Bytes(); return bytes > 0 }))
-	if _, short := h.Memory(); short && len(all) > 0 && h.spilling.CompareAndSwap(false, true) {
+	_, short := h.Memory()
+	for _, a := range all {
+		if done, ok := a.use(); ok {
+			if short || time.Since(a.copies.describe().At) > ferry.WarmTime {
+				a.copies.cool()
+			}
+			done()
+		}
+	}
+	if short && len(all) > 0 && h.spilling.CompareAndSwap(false, true) {
 		h.Spawn(func() {
 			defer h.spilling.Store(false)
 			h.spillLargest(all)

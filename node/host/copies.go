@@ -171,6 +171,8 @@ func (k *copier) run() {
 		on := k.on.Load()
 		if !on {
 			k.closeTracker()
+		} else if k.tracker != nil && time.Since(ended) > ferry.WarmTime {
+			k.tracker.Cool()
 		}
 		if homecoming != nil {
 			homecoming()
