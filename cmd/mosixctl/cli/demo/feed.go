@@ -11,10 +11,11 @@ import (
 )
 
 // A unit of work has the size of the pipe that it is written to. So the feeder can write the next
-// unit only after the program has read the previous unit.
+// unit only after the program has read the previous unit. A guest waits for a copy whenever it has emptied
+// its pipe, so a unit is worth many copies: a page has 16 lines, and each takes about 10 ms.
 const (
 	demoUnit = 64 << 10     // size of a unit that is a part of the corpus
-	demoLine = mem.PageSize // size of a line of dots, the unit for programs that read the corpus from a file
+	demoLine = mem.PageSize // size of the lines of dots, the unit for programs that read the corpus from a file
 )
 
 // demoFeeder writes units of work to the standard input of a program.
@@ -50,7 +51,7 @@ func (f *demoFeeder) close() {
 	f.write.Close()
 }
 
-var demoAgain = append(bytes.Repeat([]byte{'.'}, demoLine-1), '\n')
+var demoAgain = bytes.Repeat(append(bytes.Repeat([]byte{'.'}, demoLine/16-1), '\n'), 16)
 
 func (f *demoFeeder) unit(i int) []byte {
 	if f.corpus == nil {

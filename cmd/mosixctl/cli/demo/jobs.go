@@ -22,7 +22,7 @@ const demoLoad = "demo-load"
 const demoPrograms = 9
 
 // demoKind describes a task and the program that runs it. The program may be missing on this
-// machine. The task does one round of work for each unit on its standard input. Its output depends
+// machine. The task does one round of work for each line or part of the corpus on its standard input. Its output depends
 // only on the number of units.
 type demoKind struct {
 	name string
