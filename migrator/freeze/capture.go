@@ -161,7 +161,7 @@ type Identity struct {
 }
 
 func identityOf(pid int) (who Identity) {
-	who.auxv, _ = procfs.Default.Read(pid, "auxv")
+	who.auxv, _ = procfs.Default.Read(pid, "auxv") // empty if the process has ended
 	if len(who.auxv) > 1024 {
 		who.auxv = who.auxv[:1024]
 	}
@@ -171,7 +171,7 @@ func identityOf(pid int) (who Identity) {
 			break
 		}
 	}
-	who.exe, _ = procfs.Default.Link(pid, "exe")
+	who.exe, _ = procfs.Default.Link(pid, "exe") // likewise
 	var st syscall.Stat_t
 	if syscall.Stat(fmt.Sprintf("/proc/%d", pid), &st) == nil {
 		who.uid, who.gid = st.Uid, st.Gid

@@ -116,7 +116,7 @@ func (s *space) reserve(bytes uint64) {
 
 func (s *space) release() {
 	if s.b != nil {
-		_ = kern.Unmap(s.b)
+		_ = kern.Unmap(s.b) // fails only for a wrong address
 	}
 	s.b = nil
 }
