@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"mosix/balancer"
+	"mosix/balancer/agent"
 	"mosix/internal/id"
 )
 
@@ -92,13 +93,31 @@ func TestIdleHomeIsNotFlooded(t *testing.T) {
 		if len(d.Moves) != 1 || !slices.Equal(d.Moves[0].Ask, []id.Node{"n1"}) {
 			t.Fatalf("%s: %+v", name, d)
 		}
-		for load, want := range []bool{true, false} {
-			home := one("n1", 0, 0)
-			if home.True = float64(load); balancer.Accept(balancer.View{Self: home}, d.Moves[0].Offer, 0).OK != want {
-				t.Errorf("%s: a home with the load %d does not answer %v", name, load, want)
+		home, offer := agent.New("n1", balancer.NewDefault()), d.Moves[0].Offer
+		for _, want := range []bool{true, false} {
+			if offer.Process.PID++; home.Book(offer, "", 0).OK != want {
+				t.Errorf("%s: home does not answer %v to %v", name, want, offer.Process)
 			}
 		}
 	}
+}
+
+// A stranded guest pauses after a refusal, and goes home unasked after three.
+func TestStrandedAndRefused(t *testing.T) {
+	c := balancer.Candidate{Process: id.Process{Home: "n1", PID: 7}, CPU: time.Second, Bytes: 1 << 20, Talk: 500, Waited: 2 * time.Second}
+	v := balancer.View{Self: one("n2", 0, 0), Nodes: []balancer.Node{behind(gige, "n1", 0)}, Processes: []balancer.Candidate{c}}
+	for now := time.Hour; now < time.Hour+time.Minute; now += time.Second {
+		switch d := balancer.NewDefault().Decide(v, now, rand.New(rand.NewPCG(1, 1))); {
+		case len(d.Moves) == 0:
+		case len(d.Moves[0].Ask) > 0:
+			v.Attempts = append(v.Attempts, balancer.Attempt{Process: c.Process, To: "n1", At: now, Outcome: balancer.Refused})
+		case len(v.Attempts) != 3 || now < time.Hour+10*time.Second:
+			t.Fatalf("it goes unasked after %d refusals in %v", len(v.Attempts), now-time.Hour)
+		default:
+			return
+		}
+	}
+	t.Error("it stays stranded")
 }
 
 // The reason is about the process that was asked for, although another one has the same.

@@ -28,9 +28,9 @@ func (p Default) stranded(v View, now time.Duration) (moves []Move) {
 			if c.Waited < 2*cost || g.value+c.Talk <= g.needed || noRoom(home, c.needs(home)) != "" {
 				continue
 			}
-			var ask []NodeID
-			if home.Unfit == "" { // or it would refuse any offer
-				ask = []NodeID{home.Name}
+			ask, waits := p.asksHome(v, c, home, now)
+			if waits {
+				continue
 			}
 			moves = append(moves, Move{Process: c.Process, To: home.Name, Gain: g.value + c.Talk, Cost: cost, Must: true, Ask: ask,
 				Reason: fmt.Sprintf("it has waited %.1f s for the link to its home, %.1f s per second of CPU time; slowdown %.2f here, %.2f at home; the move takes %.1f s",
@@ -39,4 +39,22 @@ func (p Default) stranded(v View, now time.Duration) (moves []Move) {
 		}
 	}
 	return moves
+}
+
+// asksHome returns whom the stranded guest c must ask, and whether a refusal still holds. A closed home refuses
+// any offer, and so does a full one of an earlier release. These get their guests back unasked.
+func (p Default) asksHome(v View, c Candidate, home Node, now time.Duration) (ask []NodeID, waits bool) {
+	const mostRefusals = 3
+	refusals := 0
+	_, waits = p.holding(v, p.PairHold, now, func(a Attempt) bool {
+		refused := a.Process == c.Process && a.To == home.Name && a.Outcome == Refused
+		if refused {
+			refusals++
+		}
+		return refused
+	})
+	if home.Unfit == "" && refusals < mostRefusals {
+		ask = []NodeID{home.Name}
+	}
+	return ask, waits
 }

@@ -196,6 +196,9 @@ func (a *Agent) Book(o balancer.Offer, unfit string, now time.Duration) balancer
 		return balancer.Answer{Why: fmt.Sprintf("%d processes are on their way to %s already; try again in a moment", mostBooked, a.name)}
 	}
 	x := balancer.Accept(balancer.View{Self: a.Self(unfit, now), Costs: a.costs}, o, now)
+	if o.Process.Home == a.name { // a guest that has waited for its home will compute there
+		o.Ready = max(o.Ready, 1)
+	}
 	if x.OK {
 		a.meter.Promise(o.Process, o.Ready, o.Bytes, now)
 	}
