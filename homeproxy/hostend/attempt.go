@@ -114,8 +114,10 @@ func (m *Machine) Gather(c *Call, memory homeproxy.Memory, stays func() bool) St
 	case c.OwnMask != nil && c.AdmitsItself(m.process.Signals(c.TID)):
 		return Answer(-abi.ERestartNoHnd)
 	}
-	if m.SetTimeout(c, &req); m.protected && c.copy == 0 && class == homeproxy.Home && homeproxy.ReachOf(req) == homeproxy.ReachesWorld {
-		return m.needCopy(c) // home would only ask for that copy
+	m.SetTimeout(c, &req)
+	// Home would only ask for a copy. But a repeated call may wait behind the outbox, and a copy would not help it.
+	if m.protected && c.copy == 0 && t.asked == 0 && class == homeproxy.Home && homeproxy.ReachOf(req) == homeproxy.ReachesWorld {
+		return m.needCopy(c)
 	}
 	return Forward(req)
 }
