@@ -15,6 +15,7 @@ import (
 
 // TestDescribe: the image of this test says what the test knows about itself.
 func TestDescribe(t *testing.T) {
+	who := identityOf(os.Getpid())
 	var m image.Process
 	if err := describe(os.Getpid(), &m); err != nil {
 		t.Fatal(err)
@@ -24,8 +25,8 @@ func TestDescribe(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := m.Layout
-	if m.Exe != exe || m.Comm != filepath.Base(exe)[:min(15, len(filepath.Base(exe)))] || m.UID != uint32(os.Getuid()) || len(m.Auxv)%16 != 0 || len(m.Auxv) == 0 {
-		t.Errorf("%q, %q, uid %d, %d bytes of auxv", m.Exe, m.Comm, m.UID, len(m.Auxv))
+	if who.exe != exe || m.Comm != filepath.Base(exe)[:min(15, len(filepath.Base(exe)))] || who.uid != uint32(os.Getuid()) || len(who.auxv)%16 != 0 || len(who.auxv) == 0 {
+		t.Errorf("%q, %q, uid %d, %d bytes of auxv", who.exe, m.Comm, who.uid, len(who.auxv))
 	}
 	if l.StartCode == 0 || l.StartCode >= l.EndCode || l.ArgStart == 0 || l.ArgStart >= l.ArgEnd || l.ArgEnd > l.EnvStart || l.EnvStart > l.EnvEnd {
 		t.Errorf("layout %+v", l)

@@ -12,6 +12,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/squeeze"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
@@ -67,11 +68,21 @@ func NewTracker(env *Env, pid int) (*Tracker, error) {
 func (k *Tracker) Close() {
 	k.pages.Close()
 	k.reader.Close()
-	k.Cool()
+	k.space.release()
 }
 
-// Cool frees the memory that k keeps for the next copy.
-func (k *Tracker) Cool() { k.space.release() }
+// Cool frees the memory that k keeps for a large copy, unless it was needed within WarmTime.
+func (k *Tracker) Cool() {
+	if time.Since(k.space.needed) > WarmTime {
+		k.space.release()
+	}
+}
+
+// Growth returns how much private memory the guest has gained since its last copy.
+func (k *Tracker) Growth() uint64 {
+	st, _ := procfs.Default.Status(k.pages.PID) // zero if it has ended
+	return st.RSSAnonBytes - min(st.RSSAnonBytes, k.pages.Size())
+}
 
 // track starts to track written pages with the help of the held thread t. Without that, each copy is whole.
 func (k *Tracker) track(t *tracer.Thread) {
@@ -151,7 +162,7 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest,
 	}
 	defer func() {
 		if !forced || len(k.space.b) > warmSpace {
-			k.Cool()
+			k.space.release()
 		}
 	}()
 	if !forced {

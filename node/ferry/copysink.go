@@ -92,7 +92,10 @@ func (o *copySink) flush() error {
 }
 
 // space is memory for the pages of a large copy, outside of the heap.
-type space struct{ b []byte }
+type space struct {
+	b      []byte
+	needed time.Time
+}
 
 // WarmTime is how long host and home keep the memory of a large copy for the next one.
 const WarmTime = 2 * time.Second
@@ -104,7 +107,10 @@ const warmSpace = 64 << 20
 // the pages than the agent takes to fill them. So this is best done while the guest still runs.
 func (s *space) reserve(bytes uint64) {
 	const least, headers = 8 << 20, 64 // frames have headers of 1/64 of their size at most
-	if bytes < max(least, 2*uint64(len(s.b))) || bytes > mostBuffered {
+	if bytes < least || bytes > mostBuffered {
+		return
+	}
+	if s.needed = time.Now(); bytes < 2*uint64(len(s.b)) {
 		return
 	}
 	s.release()

@@ -43,6 +43,7 @@ type copies struct {
 	from   *toHost     // the connection on which a copy is arriving, or nil
 	cut    *store.Copy // that copy, after its cut
 	number uint64      // the number in the last Cut frame
+	large  time.Time   // when the last copy of more than quickCopy has arrived
 	barred bool        // a homecoming or a takeover is under way
 }
 
@@ -122,11 +123,11 @@ func (k *copies) bar() (done func()) {
 	}
 }
 
-// cool frees the memory that the store keeps for the next copy, unless one is being stored.
-func (k *copies) cool() {
+// cool frees the memory that the store keeps for a large copy, if the last one is old or memory is short.
+func (k *copies) cool(short bool) {
 	if k.mu.TryLock() {
 		defer k.mu.Unlock()
-		if !k.barred {
+		if !k.barred && (short || time.Since(k.large) > ferry.WarmTime) {
 			_ = k.store.Cool() // the memory ends with the region
 		}
 	}
@@ -173,7 +174,7 @@ func (a *away) receiveCopy(out *toHost, f wire.Frame) error {
 		} else if k.store.Staged() <= quickCopy {
 			a.applyLocked(out)
 		} else {
-			unlock = func() {}
+			k.large, unlock = time.Now(), func() {}
 			a.h.Spawn(func() {
 				a.applyLocked(out)
 				k.mu.Unlock()

@@ -14,7 +14,6 @@ import (
 	"mosix/internal/procfs"
 	"mosix/migrator/thaw"
 	"mosix/node/api"
-	"mosix/node/ferry"
 )
 
 // This file moves copies to the disk when this node is short of memory. Without mosix their processes
@@ -55,9 +54,7 @@ func (h *Home) tendCopies() {
 	_, short := h.Memory()
 	for _, a := range all {
 		if done, ok := a.use(); ok {
-			if short || time.Since(a.copies.describe().At) > ferry.WarmTime {
-				a.copies.cool()
-			}
+			a.copies.cool(short)
 			done()
 		}
 	}

@@ -171,7 +171,7 @@ func (k *copier) run() {
 		on := k.on.Load()
 		if !on {
 			k.closeTracker()
-		} else if k.tracker != nil && time.Since(ended) > ferry.WarmTime {
+		} else if k.tracker != nil {
 			k.tracker.Cool()
 		}
 		if homecoming != nil {
@@ -193,12 +193,7 @@ func (k *copier) run() {
 			period.Took = time.Duration(float64(size) / period.Bandwidth * float64(time.Second))
 		}
 		forced := t.Guest.Is((*hostend.Machine).WantsCopy)
-		if !forced && period.Due(now) { // a young guest may have grown tenfold
-			was := size
-			size = rss(t.Guest.PID)
-			period.Grow(size - min(was, size))
-		}
-		if !forced && !period.Due(now) {
+		if !forced && !k.isDue(period, now) {
 			continue
 		}
 		done, ok := t.h.takeTurn(t.Guest.Process.Home, forced || now.Holds || period.Every > 0)
@@ -221,6 +216,14 @@ func (k *copier) run() {
 		}
 		last, active, ended = began, began, time.Now()
 	}
+}
+
+// isDue is Period.Due with the present size of the guest. A young one may have grown tenfold since its last copy.
+func (k *copier) isDue(p migrator.Period, now migrator.Moment) bool {
+	if p.Due(now) && k.tracker != nil {
+		p.Grow(k.tracker.Growth())
+	}
+	return p.Due(now)
 }
 
 var errNotNow = errors.New("the guest is arriving or leaving, or home is out of reach")
