@@ -59,27 +59,39 @@ func TestPatchesApply(t *testing.T) {
 	eachFault(t, "file:", func(t *testing.T, f oldFault) { f.overlay(t) })
 }
 
-// TestFaults: fresh seeds find each fault within a minute.
+// TestFaults: fresh seeds find each fault within a minute, and its kept script shows it.
 func TestFaults(t *testing.T) {
 	soak.Only(t, "faults")
 	eachFault(t, "file:", func(t *testing.T, f oldFault) {
-		out := goOutput("MOSIX_SOAK_DURATION=1m", "test", f.overlay(t), "-vet=off", "-count=1", "-v", "-run=TestFreshSeeds", "./test/order")
-		found := regexp.MustCompile(`seed \d+: broken.*|\d+ seeds in .*`).FindAllString(out, -1)
-		if t.Log(found); len(found) != 2 {
-			t.Fatalf("not found:\n%s", out)
+		name := filepath.Base(t.Name())
+		if f["rare:"] == "" {
+			f.search(t, name)
 		}
-		var seed uint64
-		if _, err := fmt.Sscanf(found[0], "seed %d:", &seed); err != nil {
-			t.Fatal(err)
-		}
-		try(t, seed, Observer{}) // it passes without the fault
-		if name := filepath.Base(t.Name()); *rewrite {
-			lines := regexp.MustCompile(`(protect|thread\d|steps): .*\n`).FindAllString(out, -1)
-			if err := os.WriteFile("testdata/"+name+".script", []byte("# "+f[name]+"\n"+strings.Join(lines, "")), 0o644); err != nil {
-				t.Error(err)
-			}
+		out := goOutput("", "test", f.overlay(t), "-vet=off", "-count=1", "-run=TestScripts", "./test/order", "-scripts", "testdata/"+name+".script")
+		if !strings.Contains(out, "--- FAIL: TestScripts") {
+			t.Errorf("its script no longer shows the fault; run this test with -rewrite:\n%s", out)
 		}
 	})
+}
+
+// search lets fresh seeds find the fault.
+func (f oldFault) search(t *testing.T, name string) {
+	out := goOutput("MOSIX_SOAK_DURATION=1m", "test", f.overlay(t), "-vet=off", "-count=1", "-v", "-run=TestFreshSeeds", "./test/order")
+	found := regexp.MustCompile(`seed \d+: broken.*|\d+ seeds in .*`).FindAllString(out, -1)
+	if t.Log(found); len(found) != 2 {
+		t.Fatalf("not found:\n%s", out)
+	}
+	var seed uint64
+	if _, err := fmt.Sscanf(found[0], "seed %d:", &seed); err != nil {
+		t.Fatal(err)
+	}
+	try(t, seed, Observer{}) // it passes without the fault
+	if *rewrite {
+		lines := regexp.MustCompile(`(protect|thread\d|steps): .*\n`).FindAllString(out, -1)
+		if err := os.WriteFile("testdata/"+name+".script", []byte("# "+f[name]+"\n"+strings.Join(lines, "")), 0o644); err != nil {
+			t.Error(err)
+		}
+	}
 }
 
 // TestFaultsInClusters: the models do not invent these faults.
