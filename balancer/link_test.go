@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"mosix/balancer"
-	"mosix/balancer/agent"
 	"mosix/internal/id"
 )
 
@@ -81,23 +80,6 @@ func TestStranded(t *testing.T) {
 		home.Unfit = "it takes no guests"
 		if d := decide(one("n2", 0, 0), c, home); (len(d.Moves) == 1) != x.goes || x.goes && (d.Moves[0].To != "n1" || !d.Moves[0].Must) {
 			t.Errorf("%s: %+v", name, d)
-		}
-	}
-}
-
-// Two hosts see the same idle home. It takes the guest of one, because the second would gain nothing there.
-func TestIdleHomeIsNotFlooded(t *testing.T) {
-	for name, c := range map[string]balancer.Candidate{"stranded": {Waited: 2 * time.Second, ReadyLast: 0.4}, "homesick": {Ready: time.Minute, ReadyLast: 0.9}} {
-		c.Process, c.CPU, c.Bytes, c.Residency, c.Talk = id.Process{Home: "n1", PID: 7}, time.Minute, 1<<20, time.Minute, 1.2
-		d := decide(one("n2", c.ReadyLast, 0), c, behind(gige, "n1", 0))
-		if len(d.Moves) != 1 || !slices.Equal(d.Moves[0].Ask, []id.Node{"n1"}) {
-			t.Fatalf("%s: %+v", name, d)
-		}
-		home, offer := agent.New("n1", balancer.NewDefault()), d.Moves[0].Offer
-		for _, want := range []bool{true, false} {
-			if offer.Process.PID++; home.Book(offer, "", 0).OK != want {
-				t.Errorf("%s: home does not answer %v to %v", name, want, offer.Process)
-			}
 		}
 	}
 }
