@@ -41,8 +41,9 @@ func (p Default) stranded(v View, now time.Duration) (moves []Move) {
 	return moves
 }
 
-// asksHome returns whom the stranded guest c must ask, and whether a refusal still holds. A closed home refuses
-// any offer, and so does a full one of an earlier release. These get their guests back unasked.
+// asksHome returns the nodes to ask before the stranded guest c moves, and whether c must still wait after a refusal.
+// A closed home refuses every offer, and so does a full home of an earlier release. So c moves without asking
+// if its home is closed, or has refused three times.
 func (p Default) asksHome(v View, c Candidate, home Node, now time.Duration) (ask []NodeID, waits bool) {
 	const mostRefusals = 3
 	refusals := 0

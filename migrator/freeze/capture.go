@@ -65,7 +65,7 @@ func FreeBase(as []image.Area, slots int) mem.Addr {
 // pages. tidOf converts a TID on this node into the TID at home. The saved registers make each
 // thread restart a system call that our stop has interrupted. restarted returns the number of the
 // system call that a thread in restart_syscall continues, or 0 if it is unknown. No register holds
-// that number. who may be nil; otherwise it keeps the Identity of the process for further calls.
+// that number. If the parameter who is not nil, Capture fills it once and reuses it in later calls.
 func Capture(p *tracer.Process, tidOf func(int) id.HomePID, restarted func(tid int) uint64, who *Identity) (image.Process, error) {
 	var m image.Process
 	if p.Leader() == nil && !p.Spared[p.PID] {
