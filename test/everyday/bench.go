@@ -18,8 +18,9 @@ import (
 const (
 	nodes = 3
 	quota = 0.4 // processors of each node
-	// charged ends the name of a setup in which the agents use the quotas of their nodes.
-	charged = "+agents"
+	// The name of a setup is that of a link. One of these may follow, behind a plus sign.
+	charged = "agents"  // the agents use the quotas of their nodes
+	crowded = "desktop" // home has the idle processes of a desktop
 	// settle is the time in which new agents measure their links.
 	settle = 3 * time.Second
 )
@@ -38,7 +39,8 @@ type bench struct {
 // outcome is the result of one run. Times are in seconds.
 type outcome struct {
 	Wall, CPU float64
-	Sum       string // of the result; "" if the job has failed
+	Sum       string  // of the result; "" if the job has failed
+	Ceiling   float64 // see ceilingOf; only without mosix
 
 	agents                   []float64 // CPU time of each
 	moves, forced, takeovers float64
@@ -102,7 +104,9 @@ func (b *bench) alone(ctx context.Context, j job, dir string) (o outcome, err er
 			return err
 		}
 		var screen []byte
-		if o, screen, err = s.work(time.Hour); err == nil && o.Sum == "" {
+		ceiling := s.watchCeiling()
+		o, screen, err = s.work(time.Hour)
+		if o.Ceiling = ceiling(); err == nil && o.Sum == "" {
 			err = fmt.Errorf("it fails without mosix: %q", screen[max(0, len(screen)-300):])
 		}
 		return err
@@ -116,11 +120,13 @@ func (b *bench) alone(ctx context.Context, j job, dir string) (o outcome, err er
 
 // spread runs j on the first of three nodes. It takes so many seconds alone.
 func (b *bench) spread(ctx context.Context, j job, dir, setup string, alone float64) (o outcome, err error) {
-	link, inside := strings.CutSuffix(setup, charged)
+	link, extra, _ := strings.Cut(setup, "+")
 	usual := time.Duration(alone * float64(time.Second))
 	err = b.inLab(ctx, j, lab.Options{Nodes: nodes, CPUs: []float64{quota}, Link: link, LogLevel: b.logLevel}, func(s site) (err error) {
-		if err = s.unpack(dir); err == nil && inside {
+		if err = s.unpack(dir); err == nil && extra == charged {
 			err = s.chargeAgents()
+		} else if err == nil && extra == crowded {
+			err = s.addDesktop()
 		}
 		if err != nil {
 			return err

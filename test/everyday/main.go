@@ -47,7 +47,8 @@ func main() {
 func measureAll() (rows []row, err error) {
 	var b bench
 	dir := flag.String("jobs", "", "directory with other jobs")
-	setups := flag.String("setups", "gige,wifi,gige"+charged, "links to measure; with "+charged+", each agent is inside the quota of its node")
+	setups := flag.String("setups", "gige,wifi,gige+"+charged,
+		"links to measure; with +"+charged+", each agent is inside the quota of its node; with +"+crowded+", home has 200 idle processes")
 	picture := flag.String("picture", "", "SVG file for a chart of the table")
 	seed := flag.Uint64("seed", 1, "seed for -kill and -restart")
 	restart := flag.Bool("restart", false, "measure nothing, but save each job at random moments, and restart it")
@@ -68,8 +69,11 @@ func measureAll() (rows []row, err error) {
 	}
 	b.setups, b.random = strings.Split(*setups, ","), rand.New(rand.NewPCG(*seed, 0))
 	for _, setup := range b.setups {
-		if _, err := link.Profile(strings.TrimSuffix(setup, charged)); err != nil {
+		name, extra, _ := strings.Cut(setup, "+")
+		if _, err := link.Profile(name); err != nil {
 			return nil, err
+		} else if !slices.Contains([]string{"", charged, crowded}, extra) {
+			return nil, fmt.Errorf("setup %s: want +%s or +%s behind the link", setup, charged, crowded)
 		}
 	}
 	jobs, err := readJobs(*dir, flag.Args())

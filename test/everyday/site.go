@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	_ "embed"
 	"errors"
 	"fmt"
 	"io"
@@ -129,8 +130,7 @@ func cpuSeconds(pid string) (own, children float64) {
 // jobTime returns the CPU seconds of all programs of n1 so far.
 func (s site) jobTime() float64 {
 	_, sum := cpuSeconds(strconv.Itoa(s.nodes[0].InitPID))
-	alive, _ := os.ReadFile(s.nodes[0].Users[0].Join("cgroup.procs").Path) // the lab has made it
-	for pid := range strings.FieldsSeq(string(alive)) {
+	for _, pid := range s.programs() {
 		own, children := cpuSeconds(pid)
 		sum += own + children
 	}
@@ -143,6 +143,15 @@ func (s site) agentTimes() (seconds []float64) {
 		seconds = append(seconds, own)
 	}
 	return seconds
+}
+
+//go:embed desktop.py
+var desktop string
+
+// addDesktop fills n1 with idle processes. Some checks of home search all processes of the machine.
+func (s site) addDesktop() error {
+	_, err := s.CommandContext(s.ctx, "n1", cluster.User1, "/usr/bin/python3", "-c", desktop).Output()
+	return err
 }
 
 // chargeAgents puts each agent below the cgroup that has the quota of its node.

@@ -13,6 +13,8 @@ type pair struct{ alone, with outcome }
 
 func (p pair) speedup() float64 { return p.alone.Wall / p.with.Wall }
 
+func (p pair) ceiling() float64 { return p.alone.Ceiling }
+
 func (p pair) wrong() bool { return p.with.Sum != p.alone.Sum }
 
 // agents returns the CPU time of all agents, in percent of the job's.
@@ -53,6 +55,14 @@ func median(values []float64) float64 {
 	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 
+func geometricMean(values []float64) float64 {
+	product := 1.0
+	for _, x := range values {
+		product *= x
+	}
+	return math.Pow(product, 1/float64(len(values)))
+}
+
 type row struct {
 	job   string
 	cells []cell
@@ -60,29 +70,31 @@ type row struct {
 
 func (r row) wrong() bool { return slices.ContainsFunc(r.cells, cell.wrong) }
 
-// printTable prints two columns for each setup: the speed-up, and the CPU time of the agents.
+// printTable prints two columns for each setup: the speed-up, and the CPU time of the agents. The last column
+// is the ceiling of the speed-up.
 func printTable(w io.Writer, rows []row) {
 	if len(rows) == 0 {
 		return
 	}
 	head, foot, lines := "| job |", "| geometric mean; median for agents |", make([]string, len(rows))
 	for column, first := range rows[0].cells {
-		var shares []float64
-		product := 1.0
+		var shares, speedups []float64
 		for i, r := range rows {
 			c, mark := r.cells[column], ""
 			if c.wrong() {
 				mark = " WRONG"
 			}
-			shares, product = append(shares, c.median(pair.agents)), product*c.median(pair.speedup)
-			lines[i] += fmt.Sprintf(" %.2f%s | %.0f %% |", c.median(pair.speedup), mark, shares[i])
+			shares, speedups = append(shares, c.median(pair.agents)), append(speedups, c.median(pair.speedup))
+			lines[i] += fmt.Sprintf(" %.2f%s | %.0f %% |", speedups[i], mark, shares[i])
 		}
 		head += " " + first.setup + " | agents |"
-		foot += fmt.Sprintf(" %.2f | %.0f %% |", math.Pow(product, 1/float64(len(rows))), median(shares))
+		foot += fmt.Sprintf(" %.2f | %.0f %% |", geometricMean(speedups), median(shares))
 	}
-	fmt.Fprintf(w, "%s\n|---|%s\n", head, strings.Repeat("---|---|", len(rows[0].cells)))
+	fmt.Fprintf(w, "%s ceiling |\n|---|%s---|\n", head, strings.Repeat("---|---|", len(rows[0].cells)))
+	var ceilings []float64
 	for i, r := range rows {
-		fmt.Fprintf(w, "| %s |%s\n", r.job, lines[i])
+		ceilings = append(ceilings, r.cells[0].median(pair.ceiling))
+		fmt.Fprintf(w, "| %s |%s %.2f |\n", r.job, lines[i], ceilings[i])
 	}
-	fmt.Fprintln(w, foot)
+	fmt.Fprintf(w, "%s %.2f |\n", foot, geometricMean(ceilings))
 }
