@@ -24,7 +24,7 @@ import (
 type descriptors struct {
 	s       *Shadow
 	alone   map[int32]bool          // the answers of Alone
-	flying  time.Time               // until then, Alone assumes that descriptors wait in a socket
+	flying  time.Time               // until then, survey assumes that descriptors wait in a socket
 	reads   map[ledger.File]bool    // whether the process has the reading end of a pipe
 	links   []procfs.FD             // all its descriptors; nil: not known
 	locks   map[uint64]bool         // the inodes on which the process has POSIX locks; nil: not known
@@ -33,9 +33,10 @@ type descriptors struct {
 	until   time.Time               // when watched is read again
 	copied  bool                    // it is older than the last copy
 
-	onlyReader map[int32]bool // the answers of isOnlyReader
-	private    map[int32]bool // the searches of Private
-	passes     bool           // the process may have sent descriptors through a socket, where no search finds them
+	onlyReader map[int32]bool   // the answers of isOnlyReader
+	writers    map[string][]int // the processes that could write to each pipe at the last survey, by its link
+	private    map[int32]bool   // the searches of Private
+	passes     bool             // the process may have sent descriptors through a socket, where no search finds them
 }
 
 func (ds *descriptors) path(fd int32) string { return fmt.Sprintf("/proc/%d/fd/%d", ds.s.PID, fd) }
@@ -159,7 +160,7 @@ func (ds *descriptors) Watched(fd int32, e ledger.Event) bool {
 // hundredth of the time. For the sake of held output, it is also repeated after each copy.
 func (ds *descriptors) AnyWatched(e ledger.Event) bool {
 	if began := time.Now(); began.After(ds.until) || ds.copied && ds.s.machine.Holds() {
-		ds.watched, ds.events = procfs.Default.Watchers(uint64(ledger.InAccess|ledger.InCloseWrite|ledger.InCloseNoWrite|ledger.InOpen)), 0
+		ds.watched, ds.events = procfs.Watchers(uint64(ledger.InAccess|ledger.InCloseWrite|ledger.InCloseNoWrite|ledger.InOpen)), 0
 		for _, w := range ds.watched {
 			ds.events |= ledger.Event(w.Events)
 		}
@@ -175,20 +176,6 @@ func (ds *descriptors) Find(path []byte) ledger.Descriptor {
 		return ledger.Descriptor{}
 	}
 	return ledger.Descriptor{File: fileIn(f), Size: int64(f.Size)}
-}
-
-// Alone implements ledger.Process.
-func (ds *descriptors) Alone(fd int32) bool {
-	alone, known := ds.alone[fd]
-	if began := time.Now(); known || began.Before(ds.flying) {
-		return alone
-	} else if anyInFlight() {
-		ds.flying = time.Now().Add(10 * time.Since(began))
-		return false
-	}
-	alone = !anyDescriptor(ds.s.PID, func(tid, n int) bool { return kern.SameOpenFile(ds.s.PID, int(fd), tid, n) })
-	ds.alone[fd] = alone
-	return alone
 }
 
 // Opened notes that the process has just opened fd.

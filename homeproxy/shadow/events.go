@@ -32,13 +32,13 @@ func (ds *descriptors) Idle(fd int32, epoll bool) bool {
 func (ds *descriptors) Private(fd int32) bool {
 	private, known := ds.private[fd]
 	if !known {
-		if link, _ := os.Readlink(ds.path(fd)); link != epollLink && link != eventfdLink || anyInFlight() { // empty if fd is closed
+		if link, _ := os.Readlink(ds.path(fd)); link != epollLink && link != eventfdLink || !ds.Alone(fd) { // empty if fd is closed
 			return false
 		}
 		fds, err := procfs.Default.FDNumbers(ds.s.PID)
 		private = err == nil && !slices.ContainsFunc(fds, func(n int) bool {
 			return n != int(fd) && kern.SameOpenFile(ds.s.PID, int(fd), ds.s.PID, n) || ds.showsEvents(int32(n))
-		}) && ds.Alone(fd)
+		})
 		ds.private[fd] = private
 	}
 	return private && !ds.passes && ds.s.ownsDescriptorsLocked()

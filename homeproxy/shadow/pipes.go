@@ -2,9 +2,6 @@ package shadow
 
 import (
 	"os"
-	"slices"
-	"strconv"
-	"strings"
 	"sync"
 
 	"mosix/homeproxy/ledger"
@@ -87,10 +84,13 @@ func (k *kernel) noteStream(e ledger.Entry) {
 
 // bytesWritten adds up what the processes have passed to write(2) that can write to the pipe fd.
 func (ds *descriptors) bytesWritten(fd int32) (sum int) {
-	ends, _ := ds.endsOf(fd) // without them the pipe is not enlarged
-	ends = slices.DeleteFunc(ends, func(e pipeEnd) bool { return e.reads })
-	for _, e := range slices.CompactFunc(ends, func(a, b pipeEnd) bool { return a.pid == b.pid }) {
-		io, _ := procfs.Default.IO(e.pid) // zero if it has ended
+	pipe, _ := os.Readlink(ds.path(fd)) // empty if fd is closed
+	if _, known := ds.writers[pipe]; !known {
+		all, _ := findHolders(ds.s.PID) // without them the pipe is not enlarged
+		ds.noteWriters(all)
+	}
+	for _, pid := range ds.writers[pipe] {
+		io, _ := procfs.Default.IO(pid) // zero if it has ended
 		sum += int(io.Written)
 	}
 	return sum
@@ -128,59 +128,4 @@ func (k *kernel) Peek(fd int32, skip, n int) (got ledger.Peeked) {
 		got.Data, got.Presses = k.peeker.Peek(f, skip, min(n, unread-skip)), size > usualPipe && skip > size*2/3
 	}
 	return got
-}
-
-// isOnlyReader reports whether fd is the only descriptor that can read its pipe, and the only one of the
-// process for that pipe. A FIFO never is: any process could open it.
-func (ds *descriptors) isOnlyReader(fd int32) bool {
-	only, known := ds.onlyReader[fd]
-	if !known && !ds.passes && !anyInFlight() {
-		ends, err := ds.endsOf(fd)
-		ends = slices.DeleteFunc(ends, func(e pipeEnd) bool { return !e.reads && e.pid != ds.s.PID })
-		only = err == nil && len(ends) == 1
-		ds.onlyReader[fd] = only
-	}
-	return only
-}
-
-// pipeEnd is a descriptor of a pipe.
-type pipeEnd struct {
-	pid   int
-	reads bool
-}
-
-// endsOf searches all other programs than this agent for descriptors of the pipe fd. It finds none for a FIFO.
-func (ds *descriptors) endsOf(fd int32) (all []pipeEnd, err error) {
-	const tries = 3
-	pipe, err := os.Readlink(ds.path(fd))
-	if !strings.HasPrefix(pipe, "pipe:") {
-		return nil, err
-	}
-	err = eachProcess(func(pid int) error {
-		for try := 1; pid != os.Getpid(); try++ {
-			if ends, steady, err := endsIn(pid, pipe); steady || len(ends) > 0 || try == tries {
-				all = append(all, ends...)
-				return unlessGone(pid, err)
-			}
-		}
-		return nil
-	})
-	return all, err
-}
-
-// endsIn returns the descriptors of process pid for a pipe. steady is false if the process has closed a
-// descriptor during the search: it may have given that a new number.
-func endsIn(pid int, pipe string) (ends []pipeEnd, steady bool, err error) {
-	tid := runningThread(pid)
-	fds, err := procfs.Default.FDNumbers(tid)
-	steady = true
-	for _, fd := range fds {
-		path := procfs.Default.Path(tid, "fd", strconv.Itoa(fd))
-		link, err := os.Readlink(path)
-		if steady = steady && !os.IsNotExist(err); link == pipe {
-			mode, err := os.Lstat(path)
-			ends = append(ends, pipeEnd{pid, err != nil || mode.Mode()&0o400 != 0})
-		}
-	}
-	return ends, steady, err
 }

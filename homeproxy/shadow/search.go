@@ -1,10 +1,10 @@
 package shadow
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"mosix/internal/procfs"
@@ -47,29 +47,32 @@ func runningThread(pid int) int {
 	return pid
 }
 
-// anyDescriptor reports whether a descriptor on this machine may satisfy is. It leaves out this agent and the
-// process except.
-func anyDescriptor(except int, is func(tid, fd int) bool) (found bool) {
-	err := eachProcess(func(pid int) error {
-		if found || pid == except || pid == os.Getpid() {
-			return nil
+// eachTable calls look with the descriptors of each process but this agent. It fails if it cannot read them all.
+func eachTable(look func(pid, tid int, fds []procfs.FD) error) error {
+	const tries = 3
+	return eachProcess(func(pid int) error {
+		for try, tid := 1, runningThread(pid); pid != os.Getpid(); try++ {
+			fds, steady, err := procfs.Default.Links(tid)
+			if err = cmp.Or(unlessGone(pid, err), look(pid, tid, fds)); err != nil || steady || try == tries {
+				return err
+			}
 		}
-		tid := runningThread(pid)
-		fds, err := procfs.Default.FDNumbers(tid)
-		found = slices.ContainsFunc(fds, func(fd int) bool { return is(tid, fd) })
-		return unlessGone(pid, err)
+		return nil
 	})
-	return found || err != nil
 }
 
-// anyInFlight reports whether descriptors wait in a socket, where no search can examine them. It must come
+// anyInFlight reports whether descriptors may wait in a socket, where no search can examine them. It must come
 // before the search for their receiver.
 func anyInFlight() bool {
-	return anyDescriptor(0, func(tid, fd int) bool {
-		if link, _ := procfs.Default.Link(tid, "fd", strconv.Itoa(fd)); !strings.HasPrefix(link, "socket:") { // empty if fd is closed
-			return false
+	return nil != eachTable(func(_, tid int, fds []procfs.FD) error {
+		for _, fd := range fds {
+			if !strings.HasPrefix(fd.Link, "socket:") {
+				continue
+			}
+			if info, _ := procfs.Default.FDInfo(tid, fd.N); info.InFlight > 0 { // zero if it was closed
+				return errors.New("descriptors wait in a socket")
+			}
 		}
-		info, _ := procfs.Default.FDInfo(tid, fd) // zero if it was closed
-		return info.InFlight > 0
+		return nil
 	})
 }

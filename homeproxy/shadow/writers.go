@@ -50,12 +50,10 @@ func searchProcess(pid int, files []*original, found []writers) error {
 			}
 		}
 	}
-	as, _, err := fs.Areas(tid, "maps", mem.Range{})
+	lines, hasAreas, err := fs.SharedMaps(tid)
 	shared := map[image.Object][]image.Area{}
-	for _, a := range as {
-		if a.Shared {
-			shared[a.Object] = append(shared[a.Object], a)
-		}
+	for _, a := range procfs.LayoutOf(lines, mem.Range{}).Areas {
+		shared[a.Object] = append(shared[a.Object], a)
 	}
 	for i, o := range files {
 		if slices.ContainsFunc(shared[o.area.Object], func(a image.Area) bool {
@@ -64,7 +62,7 @@ func searchProcess(pid int, files []*original, found []writers) error {
 			found[i].mapper = pid
 		}
 	}
-	if err == nil && len(as) == 0 && st.State != 'Z' {
+	if err == nil && !hasAreas && st.State != 'Z' {
 		// A process that exits loses its areas some time before IN_CLOSE_WRITE reports its files.
 		if pidfd, err := kern.PidfdOpen(pid); err == nil {
 			defer pidfd.Close()

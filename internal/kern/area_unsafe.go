@@ -54,10 +54,14 @@ func AreaAt(maps *os.File, a mem.Addr) (end mem.Addr, writable bool, err error) 
 	return q.End, q.Prot()&unix.PROT_WRITE != 0, err
 }
 
-// AreaFrom is like AreaAt, but returns the first area that ends above a, and its name.
-func AreaFrom(maps *os.File, a mem.Addr) (Area, string, error) {
+// AreaFrom is like AreaAt, but returns the first area that ends above a, and its name. With shared, it
+// skips private areas.
+func AreaFrom(maps *os.File, a mem.Addr, shared bool) (Area, string, error) {
 	var name [unix.PathMax]byte
 	q := Area{at: a, query: procmapOrNext, name: &name[0], nameSize: uint32(len(name))}
+	if shared {
+		q.query |= procmapShared
+	}
 	err := q.ask(maps)
 	q.name = nil
 	return q, unix.ByteSliceToString(name[:]), err

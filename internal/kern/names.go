@@ -34,9 +34,12 @@ func OpenPath(path string) (*os.File, error) {
 }
 
 // LinkText returns the content of the symbolic link behind f.
-func LinkText(f *os.File) (string, error) {
-	b := make([]byte, unix.PathMax)
-	n, err := unix.Readlinkat(int(f.Fd()), "", b)
+func LinkText(f *os.File) (string, error) { return LinkIn(f, "") }
+
+// LinkIn returns the content of the symbolic link name in the directory dir.
+func LinkIn(dir *os.File, name string) (string, error) {
+	var b [unix.PathMax]byte
+	n, err := unix.Readlinkat(int(dir.Fd()), name, b[:])
 	if err != nil {
 		return "", err
 	}

@@ -1,6 +1,8 @@
 package procfs
 
 import (
+	"errors"
+	"math"
 	"os"
 	"slices"
 	"strconv"
@@ -108,21 +110,31 @@ func (fs FS) MarkLocal(pid int, as []image.Area) {
 
 // MapsIn returns the lines of /proc/PID/maps that overlap r. Since Linux 6.11 it does not read the others.
 func (fs FS) MapsIn(pid int, r mem.Range) ([]Area, error) {
-	if as, err := fs.queryMaps(pid, r); err == nil {
+	if as, err := fs.queryMaps(pid, r, false); err == nil {
 		return as, nil
 	}
 	all, err := fs.Maps(pid)
 	return slices.DeleteFunc(all, func(a Area) bool { return !a.Overlaps(r) }), err
 }
 
-func (fs FS) queryMaps(pid int, r mem.Range) (as []Area, err error) {
+// SharedMaps is like MapsIn for the lines of shared areas. hasAny says whether the process has any area.
+func (fs FS) SharedMaps(pid int) (as []Area, hasAny bool, err error) {
+	if as, err := fs.queryMaps(pid, mem.Range{End: math.MaxUint64}, true); errors.Is(err, kern.ErrNoArea) {
+		return as, true, nil
+	}
+	all, err := fs.Maps(pid)
+	hasAny = len(all) > 0
+	return slices.DeleteFunc(all, func(a Area) bool { return !a.Shared }), hasAny, err
+}
+
+func (fs FS) queryMaps(pid int, r mem.Range, shared bool) (as []Area, err error) {
 	f, err := kern.OpenPlain(fs.Path(pid, "maps"), os.O_RDONLY)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
 	for r.Start < r.End {
-		a, name, err := kern.AreaFrom(f, r.Start)
+		a, name, err := kern.AreaFrom(f, r.Start, shared)
 		if err != nil || a.Start >= r.End {
 			return as, err
 		}

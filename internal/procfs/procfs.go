@@ -167,7 +167,11 @@ func numbers(dir string) ([]int, error) {
 		return nil, err
 	}
 	defer f.Close()
-	names, err := f.Readdirnames(-1)
+	return numbersIn(f)
+}
+
+func numbersIn(dir *os.File) ([]int, error) {
+	names, err := dir.Readdirnames(-1)
 	out := make([]int, 0, len(names))
 	for _, s := range names {
 		if n, ok := number(s); ok {
@@ -188,11 +192,6 @@ func number(s string) (int, bool) {
 
 // PIDs lists the processes, ascending.
 func (fs FS) PIDs() ([]int, error) { return numbers(fs.Root) }
-
-// Descriptors lists the numbers of the open descriptors of process pid.
-func (fs FS) Descriptors(pid int) ([]int, error) {
-	return numbers(fmt.Sprintf("%s/%d/fd", fs.Root, pid))
-}
 
 // Tasks lists the threads of process pid, ascending.
 func (fs FS) Tasks(pid int) ([]int, error) {
@@ -355,6 +354,26 @@ func (fs FS) FDs(pid int) ([]FD, error) {
 		out = append(out, FD{N: n, Link: l})
 	}
 	return out, nil
+}
+
+// Links is a quicker FDs for a search of all processes. It cannot read a recording. steady is false if the process
+// has closed a descriptor meanwhile: it may have given that a new number.
+func (fs FS) Links(pid int) (fds []FD, steady bool, err error) {
+	dir, err := kern.OpenPlain(fs.Path(pid, "fd"), os.O_RDONLY)
+	if err != nil {
+		return nil, true, err
+	}
+	defer dir.Close()
+	ns, err := numbersIn(dir)
+	fds, steady = make([]FD, 0, len(ns)), true
+	for _, n := range ns {
+		if link, err := kern.LinkIn(dir, strconv.Itoa(n)); err == nil {
+			fds = append(fds, FD{N: n, Link: link})
+		} else if os.IsNotExist(err) {
+			steady = false
+		}
+	}
+	return fds, steady, err
 }
 
 // FDInfo reads /proc/PID/fdinfo/FD.

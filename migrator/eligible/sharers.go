@@ -287,10 +287,14 @@ func (g *gatherer) hold(w *wanted, h Holder) {
 	w.Others = append(w.Others, h)
 }
 
-// sameSpace records process pid if it shares the whole address space. It compares only processes
-// whose memory layout is from the same exec.
+// sameSpace records process pid if it shares the whole address space. Its memory layout must be from
+// the same exec: for kcmp, all processes without memory are equal.
 func (g *gatherer) sameSpace(pid int) {
 	if !g.live || pid <= 0 || pid == g.pid || g.f.Stat.StartStack == 0 {
+		return
+	}
+	same, unsure := kern.SameMemory(g.pid, pid)
+	if !same && !errors.Is(unsure, kern.ENOSYS) {
 		return
 	}
 	st, err := g.fs.Stat(pid)
@@ -298,15 +302,12 @@ func (g *gatherer) sameSpace(pid int) {
 	if err != nil || st.State == 'Z' || st.StartStack != me.StartStack || st.StartCode != me.StartCode || st.ArgStart != me.ArgStart {
 		return
 	}
-	same, err := kern.SameMemory(g.pid, pid)
-	if errors.Is(err, kern.ENOSYS) {
+	if unsure != nil {
 		// This kernel lacks kcmp. Two processes with the same layout hardly ever have the same
 		// sizes, unless they share their memory.
 		a, e1 := g.fs.Status(g.pid)
 		b, e2 := g.fs.Status(pid)
 		same = e1 == nil && e2 == nil && a.VMPeakBytes == b.VMPeakBytes && a.VMHWMBytes == b.VMHWMBytes && a.VMPTEBytes == b.VMPTEBytes && a.VMRSSBytes == b.VMRSSBytes
-	} else if err != nil {
-		return
 	}
 	if same {
 		g.f.SameSpace = append(g.f.SameSpace, pid)

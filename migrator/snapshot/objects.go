@@ -320,7 +320,7 @@ func watcherOf(path string, o image.Object) int {
 	if dir, err := kern.Cached(filepath.Dir(path)); err == nil && strings.HasPrefix(path, "/") && !strings.HasPrefix(path, "/memfd:") {
 		inodes = append(inodes, dir.Inode)
 	}
-	return procfs.Default.Watcher(inodes...)
+	return procfs.Watcher(inodes...)
 }
 
 // sendParts sends ranges of the object of area a. read fills a buffer from an offset. sendParts skips

@@ -1,0 +1,58 @@
+package shadow
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"mosix/homeproxy"
+	"mosix/internal/abi"
+	"mosix/internal/feature"
+)
+
+// holding starts a process that has these files as its descriptors 3, 4 and so on.
+func holding(v viewed, files ...*os.File) (pid int) {
+	cmd := exec.Command("sleep", "1000")
+	cmd.ExtraFiles = files
+	v.must(cmd.Start())
+	v.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() }) // its status is that of the kill
+	return cmd.Process.Pid
+}
+
+func TestFindHolders(t *testing.T) {
+	feature.Need(t, feature.Root)
+	v := viewed{t, filepath.Join(t.TempDir(), "file")}
+	var r, w [3]*os.File
+	for i := range r {
+		var err error
+		r[i], w[i], err = os.Pipe()
+		v.must(err)
+		defer r[i].Close()
+		defer w[i].Close()
+	}
+	shared := v.open(os.O_CREATE)
+	other := holding(v, shared, v.open(0), w[0], r[1])
+	pid := holding(v, shared, v.open(0), r[0], r[1], r[2], w[2])
+	all, err := findHolders(pid)
+	v.must(err)
+	for i, want := range []holders{{shared: true}, {}, {writers: []int{other}}, {shared: true, rivals: true}, {rivals: true, writers: []int{pid}}} {
+		if h := all[3+i]; h == nil || h.shared != want.shared || h.rivals != want.rivals || !slices.Equal(h.writers, want.writers) {
+			t.Errorf("descriptor %d: %+v, want %+v", 3+i, h, want)
+		}
+	}
+}
+
+// TestCalm: an answer that a survey finds during a dup2 would outlast its file.
+func TestCalm(t *testing.T) {
+	for nr, want := range map[uint32]bool{abi.SysRead: true, abi.SysNanosleep: true, abi.SysDup2: false, abi.SysClose: false} {
+		s, out, _ := unparked()
+		if !s.kernel.areCalm() {
+			t.Error("an idle shadow is not calm")
+		}
+		if s.machine.Call(out, onlyThread, 1, homeproxy.Request{Nr: nr}, false); s.machine.IsIdle(onlyThread) || s.kernel.areCalm() != want {
+			t.Errorf("call %d: idle %v, calm %v", nr, s.machine.IsIdle(onlyThread), s.kernel.areCalm())
+		}
+	}
+}
