@@ -163,6 +163,11 @@ func (n *Node) gather(pid int) (eligible.Facts, error) {
 	return eligible.Gather(procfs.Default, pid, eligible.Options{Groups: n.groups})
 }
 
+// glance is a quicker gather for the balancer. A move judges the process again.
+func (n *Node) glance(pid int) (eligible.Facts, error) {
+	return eligible.Gather(procfs.Default, pid, eligible.Options{Glance: true, Groups: n.groups})
+}
+
 // balancerFor returns the rights with which the balancer moves the process of f.
 func (n *Node) balancerFor(f eligible.Facts) eligible.Asker {
 	if n.current().MoveContainerRoot && f.IsContainedRoot() {

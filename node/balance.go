@@ -352,7 +352,7 @@ func (b *balance) eligible(p id.Process, s sampler.Process) verdict {
 	if ok && v.holds(s.CPU) {
 		return v
 	}
-	f, err := b.n.gather(s.PID)
+	f, err := b.n.glance(s.PID)
 	v = verdict{at: time.Now(), cpu: s.CPU}
 	if err != nil {
 		v.why = err.Error()

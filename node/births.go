@@ -292,7 +292,7 @@ func (b *balance) stays(y *agent.Young, v *balancer.View) string {
 			return why
 		}
 	}
-	f, err := n.gather(y.PID)
+	f, err := n.glance(y.PID)
 	if err != nil {
 		return err.Error()
 	}

@@ -23,6 +23,8 @@ type Options struct {
 	// process. It is set for commands that a user gives. The balancer sets it only for a process
 	// that it is about to move.
 	Thorough bool
+	// Glance finds only those sharers of its memory that have mapped it shared. That is much quicker on a desktop.
+	Glance bool
 	// OwnerOnly leaves out its memory. The facts then tell whose process it is, but not whether it can move.
 	OwnerOnly bool
 	// Agent is the agent's own PID; 0 means the calling process. Its mappings of shadows' regions
@@ -34,7 +36,7 @@ type Options struct {
 // Gather reads all facts about process pid. The error is procfs.ErrGone when there is no such
 // process. Files that cannot be read are listed in Facts.Unread, and cause no error.
 func Gather(fs procfs.FS, pid int, o Options) (Facts, error) {
-	g := gatherer{fs: fs, pid: pid, live: fs.Live(), agent: cmp.Or(o.Agent, os.Getpid())}
+	g := gatherer{fs: fs, pid: pid, live: fs.Live(), glances: o.Glance, agent: cmp.Or(o.Agent, os.Getpid())}
 	f := &g.f
 	f.PID, f.CPU, f.Thorough = pid, LocalCPU(), o.Thorough
 	f.IsAgent = g.live && pid == g.agent
@@ -99,11 +101,12 @@ func isCopied(pid int) bool {
 }
 
 type gatherer struct {
-	fs    procfs.FS
-	pid   int
-	agent int
-	live  bool
-	f     Facts
+	fs      procfs.FS
+	pid     int
+	agent   int
+	live    bool
+	glances bool
+	f       Facts
 }
 
 // note adds a failed read to Facts.Unread.

@@ -267,6 +267,20 @@ func TestLive(t *testing.T) {
 	}
 }
 
+// TestGlance: it finds a process that maps the same memory, but not one that only has a descriptor.
+func TestGlance(t *testing.T) {
+	feature.Need(t, feature.Root)
+	for mode, want := range map[string]int{"shared-anon-child": 1, "shared-anon-alone": 0, "memfd-child-fd": 0} {
+		f, err := Gather(procfs.Default, start(t, false, build(t), mode).pid, Options{Glance: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(f.Shared) != 1 || len(f.Shared[0].Others) != want {
+			t.Errorf("%s: %+v, want %d other processes", mode, f.Shared, want)
+		}
+	}
+}
+
 // The second process of a PID namespace has another PID there, which must be free at the target.
 func TestInnerNumber(t *testing.T) {
 	path := build(t)

@@ -30,7 +30,9 @@ func (g *gatherer) sharers() {
 			if pid == g.pid || pid == g.agent {
 				continue
 			}
-			if scan {
+			if scan && g.glances {
+				g.glance(pid, want)
+			} else if scan {
 				g.scanProcess(pid, want)
 			}
 			if g.f.Thorough {
@@ -209,30 +211,43 @@ func (g *gatherer) fd(pid, n int, found func(w *wanted, write bool), want []*wan
 	}
 }
 
-// scanProcess records process pid as a holder of the wanted objects that it has.
-func (g *gatherer) scanProcess(pid int, want []*wanted) {
-	unread := func(err error) bool {
-		// If not even root may read PID 1, it belongs to the supervisor of a virtual machine or
-		// container, and shares no memory.
-		return !(pid == 1 && os.Geteuid() == 0) && err != nil && !errors.Is(err, syscall.ESRCH) && !errors.Is(err, iofs.ErrNotExist)
+// unread reports whether err hides what process pid has, and then counts that for the wanted objects. If not even
+// root may read PID 1, it belongs to the supervisor of a virtual machine or container, and shares no memory.
+func unread(pid int, want []*wanted, err error) bool {
+	if err == nil || pid == 1 && os.Geteuid() == 0 || errors.Is(err, syscall.ESRCH) || errors.Is(err, iofs.ErrNotExist) || errors.Is(err, procfs.ErrGone) {
+		return false
 	}
-	count := func() {
-		for _, w := range want {
-			if w.scan {
-				w.Unscanned++
-			}
+	for _, w := range want {
+		if w.scan {
+			w.Unscanned++
 		}
 	}
+	return true
+}
+
+// maps records process pid as a holder if its area a has a wanted object.
+func (g *gatherer) maps(pid int, want []*wanted, a procfs.Area) {
+	for _, w := range want {
+		if w.scan && a.Inode != 0 && w.maps == (object{a.Dev, a.Inode}) {
+			g.hold(w, Holder{PID: pid, FD: -1, Write: a.Shared && a.Writable()})
+		}
+	}
+}
+
+// glance is like scanProcess, but looks only at shared areas.
+func (g *gatherer) glance(pid int, want []*wanted) {
+	if as, _, err := g.fs.SharedMaps(pid); !unread(pid, want, err) {
+		for _, a := range as {
+			g.maps(pid, want, a)
+		}
+	}
+}
+
+// scanProcess records process pid as a holder of the wanted objects that it has.
+func (g *gatherer) scanProcess(pid int, want []*wanted) {
 	mapped := func(b []byte) error {
 		return procfs.EachArea(b, func(a procfs.Area, _ []byte) error {
-			if a.Inode == 0 {
-				return nil
-			}
-			for _, w := range want {
-				if w.scan && w.maps == (object{a.Dev, a.Inode}) {
-					g.hold(w, Holder{PID: pid, FD: -1, Write: a.Shared && a.Writable()})
-				}
-			}
+			g.maps(pid, want, a)
 			return nil
 		})
 	}
@@ -249,16 +264,14 @@ func (g *gatherer) scanProcess(pid int, want []*wanted) {
 			}
 		}
 	}
-	if unread(err) {
-		count()
+	if unread(pid, want, err) {
 		return
 	}
 	if !slices.ContainsFunc(want, func(w *wanted) bool { return w.scan && w.Kind != SharedAnon && w.Kind != SharedSysV }) {
 		return // anonymous and System V memory have no descriptors
 	}
 	fds, err := g.fs.FDNumbers(pid)
-	if unread(err) && !errors.Is(err, procfs.ErrGone) {
-		count()
+	if unread(pid, want, err) {
 		return
 	}
 	for _, n := range fds {

@@ -137,7 +137,7 @@ func refuseWritten(all []*shadow.Copies) error {
 }
 
 func (a *away) standing() (image.Refusals, error) {
-	f, err := eligible.Gather(procfs.Default, int(a.r.id.PID), eligible.Options{})
+	f, err := eligible.Gather(procfs.Default, int(a.r.id.PID), eligible.Options{OwnerOnly: true})
 	if err != nil {
 		return nil, err
 	}
