@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"sync"
@@ -53,11 +54,13 @@ type verdict struct {
 	at       time.Time
 	cpu      time.Duration // CPU time of the process when it was judged
 	why      string
+	since    time.Time // of the first verdict in a row by which it cannot move; zero if it can
 	exposure agent.Exposure
 }
 
 // A verdict is valid for verdictKept. It is valid for idleVerdictKept if the process has used less
-// than idleVerdictCPU after the verdict. A move always judges the process again.
+// than idleVerdictCPU after the verdict. A reason against a move is expected to last as long again,
+// up to that time. A move always judges the process again.
 const (
 	verdictKept     = 5 * time.Second
 	idleVerdictKept = time.Minute
@@ -67,7 +70,7 @@ const (
 // holds reports whether the verdict is still valid. cpu is the current CPU time of the process.
 func (v verdict) holds(cpu time.Duration) bool {
 	age := time.Since(v.at)
-	return age < verdictKept || age < idleVerdictKept && cpu-v.cpu < idleVerdictCPU
+	return age < verdictKept || age < idleVerdictKept && (cpu-v.cpu < idleVerdictCPU || !v.since.IsZero() && age < v.at.Sub(v.since))
 }
 
 // policy returns the policy in force, which a reload may replace.
@@ -353,10 +356,13 @@ func (b *balance) eligible(p id.Process, s sampler.Process) verdict {
 		return v
 	}
 	f, err := b.n.glance(s.PID)
+	since := v.since
 	v = verdict{at: time.Now(), cpu: s.CPU}
 	if err != nil {
 		v.why = err.Error()
-	} else if rs := append(eligible.Judge(f, b.n.balancerFor(f), nil), b.unfit(f, false)...); len(rs) > 0 {
+	} else if rs := eligible.Judge(f, b.n.balancerFor(f), nil); len(rs) > 0 {
+		v.why, v.since = rs[0].Why, cmp.Or(since, v.at)
+	} else if rs := b.unfit(f, false); len(rs) > 0 {
 		v.why = rs[0].Why
 	} else {
 		v.exposure = exposureOf(f, b.n.protectOf(p))

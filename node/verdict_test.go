@@ -20,3 +20,15 @@ func TestVerdictHolds(t *testing.T) {
 		}
 	}
 }
+
+func TestLastingRefusalIsKeptLonger(t *testing.T) {
+	for _, tt := range []struct {
+		lasted, age time.Duration
+		want        bool
+	}{{0, 6 * time.Second, false}, {20 * time.Second, 10 * time.Second, true}, {20 * time.Second, 21 * time.Second, false}, {time.Hour, 61 * time.Second, false}} {
+		at := time.Now().Add(-tt.age)
+		if got := (verdict{at: at, since: at.Add(-tt.lasted)}).holds(time.Hour); got != tt.want {
+			t.Errorf("%+v: got %v", tt, got)
+		}
+	}
+}
