@@ -33,10 +33,9 @@ type descriptors struct {
 	until   time.Time               // when watched is read again
 	copied  bool                    // it is older than the last copy
 
-	onlyReader map[int32]bool   // the answers of isOnlyReader
-	writers    map[string][]int // the processes that could write to each pipe at the last survey, by its link
-	private    map[int32]bool   // the searches of Private
-	passes     bool             // the process may have sent descriptors through a socket, where no search finds them
+	onlyReader map[int32]bool // the answers of isOnlyReader
+	private    map[int32]bool // the searches of Private
+	passes     bool           // the process may have sent descriptors through a socket, where no search finds them
 }
 
 func (ds *descriptors) path(fd int32) string { return fmt.Sprintf("/proc/%d/fd/%d", ds.s.PID, fd) }

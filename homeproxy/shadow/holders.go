@@ -13,7 +13,10 @@ import (
 )
 
 // Only a search of all descriptors of the machine shows who else has a file. On a desktop that takes a tenth of
-// a second. So one survey answers for all descriptors of a process.
+// a second. So one survey answers for many descriptors of a process.
+
+// mostSurveyed limits them: each is compared with every descriptor that has the same link, as all eventfds have.
+const mostSurveyed = 64
 
 // holders has the other users of one descriptor.
 type holders struct {
@@ -23,16 +26,18 @@ type holders struct {
 	link    string
 }
 
-// findHolders searches for the users of each descriptor of process pid. It leaves out those whose link has changed
-// meanwhile, as by a rename.
-func findHolders(pid int) (map[int]*holders, error) {
+// findHolders searches for the users of descriptor asked of process pid, and for those of its descriptors below
+// the number limit. It leaves out those whose link has changed meanwhile, as by a rename.
+func findHolders(pid, asked, limit int) (map[int]holders, error) {
 	own, _, err := procfs.Default.Links(pid)
 	if err != nil {
 		return nil, err
 	}
 	all, byLink := map[int]*holders{}, map[string][]int{}
 	for _, fd := range own {
-		all[fd.N], byLink[fd.Link] = &holders{link: fd.Link}, append(byLink[fd.Link], fd.N)
+		if fd.N == asked || fd.N < limit {
+			all[fd.N], byLink[fd.Link] = &holders{link: fd.Link}, append(byLink[fd.Link], fd.N)
+		}
 	}
 	err = eachTable(func(other, tid int, fds []procfs.FD) error {
 		for _, fd := range fds {
@@ -52,41 +57,41 @@ func findHolders(pid int) (map[int]*holders, error) {
 		}
 		return nil
 	})
-	steady := map[int]*holders{}
+	steady := map[int]holders{}
 	own, _, _ = procfs.Default.Links(pid) // empty if the process has ended
 	for _, fd := range own {
 		if h := all[fd.N]; h != nil && h.link == fd.Link {
-			steady[fd.N] = h
+			steady[fd.N] = *h
 		}
 	}
 	return steady, err
 }
 
-// survey finds the answers of Alone and isOnlyReader for fd, and for the other descriptors if no call is
-// changing them. It finds none while descriptors wait in a socket.
-func (ds *descriptors) survey(fd int32) {
+// survey returns the answer of isOnlyReader for fd, and notes that of Alone. It also notes which other descriptors
+// are alone, unless a call may be changing them. ok is false while descriptors wait in a socket.
+func (ds *descriptors) survey(fd int32) (onlyReader, ok bool) {
 	if began := time.Now(); began.Before(ds.flying) {
-		return
+		return false, false
 	} else if anyInFlight() {
 		ds.flying = time.Now().Add(10 * time.Since(began))
-		return
+		return false, false
 	}
-	ds.alone[fd], ds.onlyReader[fd] = false, false
-	all, err := findHolders(ds.s.PID)
-	ds.noteWriters(all)
-	calm := ds.areCalm()
+	limit := 0
+	if ds.areCalm() {
+		limit = mostSurveyed
+	}
+	ds.alone[fd] = false
+	all, err := findHolders(ds.s.PID, int(fd), limit)
+	if err != nil {
+		return false, true
+	}
 	for n, h := range all {
-		if err == nil && (calm || int32(n) == fd) {
-			ds.alone[int32(n)], ds.onlyReader[int32(n)] = !h.shared, strings.HasPrefix(h.link, "pipe:") && !h.rivals
+		if !h.shared {
+			ds.alone[int32(n)] = true
 		}
 	}
-}
-
-func (ds *descriptors) noteWriters(all map[int]*holders) {
-	ds.writers = map[string][]int{}
-	for _, h := range all {
-		ds.writers[h.link] = h.writers
-	}
+	h := all[int(fd)]
+	return strings.HasPrefix(h.link, "pipe:") && !h.rivals, true
 }
 
 // areCalm reports whether all calls in progress leave the descriptors as they are. Forget has seen these calls already.
@@ -112,8 +117,11 @@ func (ds *descriptors) Alone(fd int32) bool {
 // isOnlyReader reports whether fd is the only descriptor that can read its pipe, and the only one of the
 // process for that pipe. A FIFO never is: any process could open it.
 func (ds *descriptors) isOnlyReader(fd int32) bool {
-	if _, known := ds.onlyReader[fd]; !known && !ds.passes {
-		ds.survey(fd)
+	only, known := ds.onlyReader[fd]
+	if !known && !ds.passes {
+		if only, known = ds.survey(fd); known {
+			ds.onlyReader[fd] = only
+		}
 	}
-	return ds.onlyReader[fd] && !ds.passes
+	return only
 }

@@ -35,10 +35,12 @@ func TestFindHolders(t *testing.T) {
 	shared := v.open(os.O_CREATE)
 	other := holding(v, shared, v.open(0), w[0], r[1])
 	pid := holding(v, shared, v.open(0), r[0], r[1], r[2], w[2])
-	all, err := findHolders(pid)
-	v.must(err)
+	all, err := findHolders(pid, 7, 7)
+	if _, found := all[8]; err != nil || found {
+		t.Fatalf("%+v, %v; want only the descriptors up to 7", all, err)
+	}
 	for i, want := range []holders{{shared: true}, {}, {writers: []int{other}}, {shared: true, rivals: true}, {rivals: true, writers: []int{pid}}} {
-		if h := all[3+i]; h == nil || h.shared != want.shared || h.rivals != want.rivals || !slices.Equal(h.writers, want.writers) {
+		if h, found := all[3+i]; !found || h.shared != want.shared || h.rivals != want.rivals || !slices.Equal(h.writers, want.writers) {
 			t.Errorf("descriptor %d: %+v, want %+v", 3+i, h, want)
 		}
 	}

@@ -1,7 +1,6 @@
 package shadow
 
 import (
-	"os"
 	"sync"
 
 	"mosix/homeproxy/ledger"
@@ -84,12 +83,8 @@ func (k *kernel) noteStream(e ledger.Entry) {
 
 // bytesWritten adds up what the processes have passed to write(2) that can write to the pipe fd.
 func (ds *descriptors) bytesWritten(fd int32) (sum int) {
-	pipe, _ := os.Readlink(ds.path(fd)) // empty if fd is closed
-	if _, known := ds.writers[pipe]; !known {
-		all, _ := findHolders(ds.s.PID) // without them the pipe is not enlarged
-		ds.noteWriters(all)
-	}
-	for _, pid := range ds.writers[pipe] {
+	all, _ := findHolders(ds.s.PID, int(fd), 0) // without them the pipe is not enlarged
+	for _, pid := range all[int(fd)].writers {
 		io, _ := procfs.Default.IO(pid) // zero if it has ended
 		sum += int(io.Written)
 	}
