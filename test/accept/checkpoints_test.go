@@ -16,7 +16,7 @@ import (
 // TestSoftwareRestarts saves real software, kills it, and restarts it on another node.
 func TestSoftwareRestarts(t *testing.T) {
 	onlyFull(t)
-	s := site(t, lab.Options{Name: "restarts"})
+	s := site(t, lab.Options{Name: "restarts", CPUs: []float64{0.5}}) // a program must outlast its checkpoint
 	for _, p := range survive.Saved() {
 		subtest(t, p.Name, func(t *testing.T) { must(t, s.SameAfterRestart(uninterrupted, p)) })
 	}
