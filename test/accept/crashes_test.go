@@ -24,6 +24,7 @@ import (
 // Limits of TestCrashes.
 const (
 	soon       = time.Second      // for the process to continue at the source, or after the restart of the source's agent
+	homing     = 3 * time.Second  // of silence, for which a frozen guest waits on its way home (decision 0039)
 	undecided  = 12 * time.Second // the lease of a move, plus the margin
 	mostChange = 4                // highest number of changes between copies: a move out, one home, one that was undone, and one more
 )
@@ -244,6 +245,8 @@ func crash(c *cluster.Cluster, s scenario, number int) (gap time.Duration, where
 	}
 	sourceDied := s.how != cutLink && dead == s.source()
 	switch stage := stageOf(s.point); {
+	case stage == before && s.home && s.how == cutLink:
+		limit = homing + soon
 	case stage == before, stage == parked && s.how != cutLink && !sourceDied:
 		limit = soon
 	case stage == parked && sourceDied, s.home && s.point == "target-after-commit" && s.how == crashIt:
