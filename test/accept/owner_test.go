@@ -64,8 +64,12 @@ func TestOwnerReturns(t *testing.T) {
 		time.Sleep(20 * time.Millisecond)
 	}
 	took := time.Since(began)
-	exported, err := c.Shell("n2", cluster.Root, "curl -s --max-time 10 http://127.0.0.1:9464/metrics | grep '^mosix_owner_return_\\(seconds_sum\\|guests_total\\)'")
-	if err != nil || !strings.Contains(exported, fmt.Sprintf("mosix_owner_return_guests_total{outcome=\"went\"} %d", guests)) {
+	var exported string
+	var err error
+	if _, ok := cluster.Until(time.Minute, func() bool { // the host counts them a moment after their homes have them
+		exported, err = c.Shell("n2", cluster.Root, "curl -s --max-time 10 http://127.0.0.1:9464/metrics | grep '^mosix_owner_return_\\(seconds_sum\\|guests_total\\)'")
+		return err == nil && strings.Contains(exported, fmt.Sprintf("mosix_owner_return_guests_total{outcome=\"went\"} %d", guests))
+	}); !ok {
 		t.Fatalf("read the metrics of n2: %v\n%s", err, exported)
 	}
 	t.Logf("%d guests of 64 MiB gone after %.2f s, none lost", guests, took.Seconds())
