@@ -19,7 +19,7 @@ import (
 
 // byThePause matches the checks that Linux would fail too, for a job that is stopped for seconds and loses its parent.
 // Nor does it promise a cached page, a buffer that stays full, or no extra event.
-var byThePause = regexp.MustCompile(`it took \d+ ms|ms slept|getppid\(\)|thread_numbers.*told\[2\]|mincore|send_to_a_full_socket|epoll_by_edge`)
+var byThePause = regexp.MustCompile(`it took \d+ ms|ms slept|getppid\(\)|: ppid is|thread_numbers.*told\[2\]|mincore|send_to_a_full_socket|epoll_by_edge`)
 
 // knownAfterRestart matches some of the open faults in docs/checkpoints.md. The others fail the test.
 var knownAfterRestart = regexp.MustCompile(`of another process shows|stat_counts_processor_time|(prlimit\(|kill\(|PRIO_PROCESS, )1,`)
