@@ -64,7 +64,7 @@ func eachTable(look func(pid, tid int, fds []procfs.FD) error) error {
 // anyInFlight reports whether descriptors may wait in a socket, where no search can examine them. It must come
 // before the search for their receiver.
 func anyInFlight() bool {
-	return nil != eachTable(func(_, tid int, fds []procfs.FD) error {
+	err := eachTable(func(_, tid int, fds []procfs.FD) error {
 		for _, fd := range fds {
 			if !strings.HasPrefix(fd.Link, "socket:") {
 				continue
@@ -75,4 +75,5 @@ func anyInFlight() bool {
 		}
 		return nil
 	})
+	return err != nil
 }

@@ -74,7 +74,7 @@ func (n *notifier) renew(pid int) {
 func Watchers(events uint64) map[uint64]Watch {
 	lastSearch.mu.Lock()
 	defer lastSearch.mu.Unlock()
-	pids, _ := Default.PIDs()
+	pids, _ := Default.PIDs() // the agent does not start without /proc
 	all, earlier := map[uint64]Watch{}, lastSearch.all
 	lastSearch.all = make(map[int]*notifier, len(pids))
 	for _, pid := range slices.DeleteFunc(pids, func(pid int) bool { return pid == os.Getpid() }) {
