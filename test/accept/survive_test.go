@@ -101,7 +101,8 @@ func TestSoftwareSurvives(t *testing.T) {
 	onlyFull(t)
 	for _, every := range []time.Duration{0, 300 * time.Millisecond} {
 		subtest(t, fmt.Sprint("copy_every=", every), func(t *testing.T) {
-			s := site(t, lab.Options{Name: "programs", Configure: func(_ id.Node, c *config.Config) { c.CopyEvery = config.Duration(every) }})
+			// With the quota, a program of several threads outlasts its moves.
+			s := site(t, lab.Options{Name: "programs", CPUs: []float64{0.7}, Configure: func(_ id.Node, c *config.Config) { c.CopyEvery = config.Duration(every) }})
 			for _, p := range survive.Programs {
 				subtest(t, p.Name, func(t *testing.T) { must(t, s.Same(uninterrupted, p)) })
 			}

@@ -47,6 +47,9 @@ func TestTamper(t *testing.T) {
 	c := up(t, lab.Options{Name: "tamper", Nodes: 2, Policy: "none", Protect: "off", Bind: build(t, "tamper")})
 	c.ExpectErrors("guest") // the agent reports what the guest has damaged
 	for _, way := range tamperings(full) {
+		if way.mode == "code" {
+			c.ExpectErrors("a traced thread does not stop")
+		}
 		if err := way.run(c); err != nil {
 			t.Fatalf("a guest that tampers (%s): %v", way.mode, err)
 		}
