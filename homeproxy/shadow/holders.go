@@ -12,8 +12,8 @@ import (
 	"mosix/internal/procfs"
 )
 
-// Only a search of all descriptors of the machine shows who else has a file. On a desktop that takes a tenth of
-// a second. So one survey answers for many descriptors of a process.
+// Only a search of all descriptors of the machine shows who else has a file. On a desktop the search takes
+// about 0.1 s. So one survey answers for many descriptors of a process.
 
 // mostSurveyed limits them: each is compared with every descriptor that has the same link, as all eventfds have.
 const mostSurveyed = 64
@@ -26,8 +26,8 @@ type holders struct {
 	link    string
 }
 
-// findHolders searches for the users of descriptor asked of process pid, and for those of its descriptors below
-// the number limit. It leaves out those whose link has changed meanwhile, as by a rename.
+// findHolders searches for the users of descriptors of process pid. It examines the descriptor asked, and all
+// descriptors below limit. It omits a descriptor if its link changes during the search, for example by a rename.
 func findHolders(pid, asked, limit int) (map[int]holders, error) {
 	own, _, err := procfs.Default.Links(pid)
 	if err != nil {

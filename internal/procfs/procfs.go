@@ -357,7 +357,7 @@ func (fs FS) FDs(pid int) ([]FD, error) {
 }
 
 // Links is a quicker FDs for a search of all processes. It cannot read a recording. steady is false if the process
-// has closed a descriptor meanwhile: it may have given that a new number.
+// has closed a descriptor during the call. The same file may then be open under a new number.
 func (fs FS) Links(pid int) (fds []FD, steady bool, err error) {
 	dir, err := kern.OpenPlain(fs.Path(pid, "fd"), os.O_RDONLY)
 	if err != nil {
