@@ -16,6 +16,17 @@ func (p *Process) IsReplaced() bool {
 	return errors.Is(err, io.EOF)
 }
 
+// ReopenMemory lets Mem show the program that the process runs now. The process must be held. A new
+// child needs it too: on Debian's Linux 6.1, syscall.ForkExec can return before execve has replaced its memory.
+func (p *Process) ReopenMemory() error {
+	m, err := kern.OpenMem(p.PID)
+	if err == nil {
+		p.Mem.Close()
+		p.Mem = m
+	}
+	return gone(err)
+}
+
 // runsOtherProgram reports whether the process has called execve by itself. A call that is injected at an
 // old address would fault, and the kernel would then remove the new program's handler of SIGSEGV.
 func (t *Thread) runsOtherProgram() bool {

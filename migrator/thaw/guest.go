@@ -129,6 +129,9 @@ func (g *Guest) startKeeper(code *stub.Code) error {
 	if err := g.Keeper.SeizeAll(); err != nil {
 		return err
 	}
+	if err := g.Keeper.ReopenMemory(); err != nil {
+		return err
+	}
 	k := g.Keeper.Leader()
 	if err := g.Keeper.Plant(k, keeper.Base, 0); err != nil {
 		return err

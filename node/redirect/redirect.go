@@ -108,8 +108,7 @@ func (o Options) hold(pid int) (*ferry.Holder, error) {
 		err = cmp.Or(h.Stop(), o.check(pid))
 	}
 	if err == nil {
-		h.P.Mem.Close() // it may have executed another program before the stop
-		h.P.Mem, err = kern.OpenMem(pid)
+		err = h.P.ReopenMemory() // it may have executed another program before the stop
 	}
 	if err == nil {
 		err = h.Plant(0)

@@ -181,6 +181,9 @@ func (t *tree) holdParent(pid int, monotonic, boottime int64) (err error) {
 	t.parent.Options, t.parent.SameFilter = traceOptions, true
 	t.parent.SetSyscall(keeper.SyscallAt(t.code))
 	l, err := t.parent.Seize(pid)
+	if err == nil {
+		err = t.parent.ReopenMemory()
+	}
 	if err != nil {
 		return err
 	}
@@ -336,9 +339,7 @@ func (t *tree) exec(l *tracer.Thread, saved *checkpoint.Process) (err error) {
 		if ret, done, err = l.Exec(atCWD, at+16, at, at+8, 0); err != nil {
 			return err
 		} else if done {
-			p.Mem.Close()
-			p.Mem, err = kern.OpenMem(p.PID)
-			return err
+			return p.ReopenMemory()
 		}
 	}
 	return fmt.Errorf("execve: %w", kern.Errno(-ret))
