@@ -32,6 +32,7 @@ type member struct {
 	view   snapshot.Adviser
 	owner  uint32 // of its files in /proc, when its rights were checked
 	frozen bool
+	shared bool         // it had its parent's memory just before it was opened, as after vfork
 	rings  []image.Area // set by Capture; their content is in Job.Rings
 }
 
@@ -39,12 +40,13 @@ var errReplaced = errors.New("it has executed another program, or changed its ri
 
 // add opens a process, if the asker may read it.
 func (s *saver) add(p id.Process) (*member, error) {
+	shared := hasParentsMemory(int(p.PID))
 	h, err := ferry.NewHolder(int(p.PID), s.Code, s.Log.With("process", p))
 	if err != nil {
 		return nil, err
 	}
 	s.spaces++
-	m := &member{Holder: h, s: s, id: p, space: s.spaces}
+	m := &member{Holder: h, s: s, id: p, space: s.spaces, shared: shared}
 	m.owner, _, err = procfs.Default.Owner(h.P.PID)
 	if err = cmp.Or(err, m.checkRights()); err == nil {
 		m.copy, err = s.copier.Add(m, h.P, true)
@@ -68,13 +70,19 @@ func (m *member) checkRights() error {
 	return refuse(rs...)
 }
 
+// isReplaced reports whether the process has left the memory that P has opened. After vfork, the parent
+// wakes before the child's execve has replaced that memory, and the memory lives on in the parent.
+func (m *member) isReplaced() bool {
+	return m.P.IsReplaced() || m.shared && !hasParentsMemory(m.P.PID)
+}
+
 // stillReadable is called between reading something from the process and sending it. The kernel gives the
 // files in /proc to root when a process gains rights.
 func (m *member) stillReadable() error {
 	if m.frozen {
 		return nil
 	}
-	if owner, _, err := procfs.Default.Owner(m.P.PID); err != nil || owner != m.owner || m.P.IsReplaced() {
+	if owner, _, err := procfs.Default.Owner(m.P.PID); err != nil || owner != m.owner || m.isReplaced() {
 		return errReplaced
 	}
 	return nil
@@ -104,14 +112,14 @@ func (m *member) Interrupt(f func() error) error {
 // freeze stops all threads, and maps the region.
 func (m *member) freeze() error {
 	pid := m.P.PID
-	if m.P.IsReplaced() {
+	if m.isReplaced() {
 		return errReplaced
 	}
 	err := m.Freeze(true)
 	switch {
 	case err != nil:
 		return err
-	case m.P.IsReplaced():
+	case m.isReplaced():
 		return errReplaced
 	case m.P.Leader() == nil:
 		return tracer.ErrGone
@@ -119,7 +127,7 @@ func (m *member) freeze() error {
 	if err := m.checkRights(); err != nil {
 		return err
 	}
-	if st, _ := procfs.Default.Stat(pid); sharesSpace(pid, st.PPID) || kern.Dispatches(pid) {
+	if hasParentsMemory(pid) || kern.Dispatches(pid) {
 		return fmt.Errorf("process %d shares the memory of its parent, or handles its own system calls", pid)
 	}
 	if err := m.Plant(0); err != nil {
@@ -132,8 +140,9 @@ func (m *member) freeze() error {
 	return thaw.PlantCounts(m.P, true)
 }
 
-func sharesSpace(a, b int) bool {
-	same, _ := kern.SameMemory(a, b)
+func hasParentsMemory(pid int) bool {
+	st, _ := procfs.Default.Stat(pid) // both fail if the process has ended
+	same, _ := kern.SameMemory(pid, st.PPID)
 	return same
 }
 

@@ -183,8 +183,8 @@ func (s *saver) run(stop bool) (err error) {
 // precopy sends memory while the job runs. It leaves a member that causes any trouble to the cut.
 func (s *saver) precopy() error {
 	for _, pid := range shelljob.Processes(s.roots) {
-		p, st, err := s.identify(pid)
-		if err != nil || sharesSpace(pid, st.PPID) || s.releases[p] == nil {
+		p, _, err := s.identify(pid)
+		if err != nil || hasParentsMemory(pid) || s.releases[p] == nil {
 			continue
 		}
 		if m, err := s.add(p); err == nil && m.track() != nil {
@@ -313,7 +313,7 @@ func (s *saver) freezeOne(pid int) (err error) {
 		} else if m, err = s.add(p); err != nil {
 			break
 		}
-		if err = m.freeze(); try < 3 && err != nil && m.P.IsReplaced() && !hasEnded(pid) {
+		if err = m.freeze(); try < 3 && err != nil && m.isReplaced() && !hasEnded(pid) {
 			s.drop(m)
 			err = nil
 			continue
