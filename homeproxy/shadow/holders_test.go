@@ -1,11 +1,13 @@
 package shadow
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"mosix/homeproxy"
 	"mosix/internal/abi"
@@ -43,6 +45,30 @@ func TestFindHolders(t *testing.T) {
 		if h, found := all[3+i]; !found || h.shared != want.shared || h.rivals != want.rivals || !slices.Equal(h.writers, want.writers) {
 			t.Errorf("descriptor %d: %+v, want %+v", 3+i, h, want)
 		}
+	}
+}
+
+// TestLaterReader: a survey for one pipe must not answer for another one, which can still get a second reader.
+func TestLaterReader(t *testing.T) {
+	feature.Need(t, feature.Root)
+	v := viewed{t, ""}
+	var r [2]*os.File
+	for i := range r {
+		end, w, err := os.Pipe()
+		v.must(errors.Join(err, w.Close()))
+		defer end.Close()
+		r[i] = end
+	}
+	s, _, _ := unparked()
+	ds := descriptors{s: s, alone: map[int32]bool{}, onlyReader: map[int32]bool{}}
+	s.PID = holding(v, r[0], r[1])
+	for began := time.Now(); !ds.isOnlyReader(3); time.Sleep(10 * time.Millisecond) { // another test may have descriptors in a socket
+		if clear(ds.onlyReader); time.Since(began) > time.Minute {
+			t.Fatal("the first pipe has another reader")
+		}
+	}
+	if holding(v, r[1]); ds.isOnlyReader(4) {
+		t.Error("the second reader of the other pipe is missed")
 	}
 }
 
