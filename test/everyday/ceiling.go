@@ -11,7 +11,7 @@ import (
 	"mosix/internal/procfs"
 )
 
-// ceilingOf returns the best speed-up that the serial part of a job allows. Each sample is the number of its
+// ceilingOf estimates the best speed-up that the serial part of a job allows. Each sample is the number of its
 // processes that were ready to run on one node. A process cannot be divided among nodes.
 func ceilingOf(samples []int) float64 {
 	least := 0.0
