@@ -91,7 +91,8 @@ func (s *scene) boot() error {
 		do(n, units+"enable --now jobs"), awaits(n, savedTwice, `^2$`),
 		do(n, in+"sed -i s/10s/1h/ ../.config/systemd/user/jobs.service; "+policy), n.PowerCut, n.PowerOn,
 		awaits(n, in+"grep -hs ^mosixctl errors log.output/*.err || :; was=$(cat a b | wc -l); sleep 3; echo $(pgrep -cx work-chain) $(($(cat a b | wc -l) - was))", `^2 \d\d+$`),
-		prints(n, "unshare -U true || grep -h ^NSpid $(pgrep -x work-chain | sed 's|.*|/proc/&/status|')", `^(NSpid:\s\d+\s\d+\n?){2}$`),
+		// Each job has its own clocks. Whether its PIDs are free depends on the boot.
+		prints(n, "unshare -U true || for p in 1 $(pgrep -x work-chain); do readlink /proc/$p/ns/time; done | sort -u | wc -l", `^3$`),
 		do(n, "pkill -USR1 -x work-chain"), awaits(n, "sleep 5; mosixctl status; mosixctl why-not $(pgrep -nx work-chain) || :; mosixctl moves", `balancer +moved`), awaits(s.host, guests, `\d`),
 		do(n, "pkill -x work-chain"), awaits(n, units+"is-active jobs || :", `^inactive$`),
 		prints(n, in+"grep -c ^pid errors; awk 'NR > 1 {print $7}' log", `^2\n0\n0$`),
