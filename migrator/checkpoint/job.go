@@ -88,6 +88,7 @@ type Process struct {
 	RingAreas   []RingArea  `json:"ring_areas,omitempty"` // the image lacks them
 	StopSignal  int         `json:"stop_signal,omitempty"`
 	StopSeen    bool        `json:"stop_seen,omitempty"` // its parent has waited for that stop
+	Continued   bool        `json:"continued,omitempty"` // SIGCONT has ended a stop, and its parent has not waited for that
 	OOMScore    int         `json:"oom_score_adj,omitempty"`
 	CoreFilter  string      `json:"coredump_filter,omitempty"` // in hexadecimal
 

@@ -114,7 +114,7 @@ func (s *saver) complete(job *checkpoint.Job, order []int, images []image.Proces
 		if err := cmp.Or(w.addRights(job, p, m), m.addThreads(p)); err != nil {
 			return err
 		}
-		if p.StopSignal != 0 && p.Parent != checkpoint.None {
+		if p.Parent != checkpoint.None {
 			if err := s.memberOf(order[p.Parent]).askAboutStop(p); err != nil {
 				return err
 			}
@@ -286,10 +286,12 @@ func (m *member) askAboutZombie(child *checkpoint.Process) error {
 	return cmp.Or(err, err2)
 }
 
-// askAboutStop fills in StopSeen for a child of m.
+// askAboutStop fills in StopSeen and Continued for a child of m.
 func (m *member) askAboutStop(child *checkpoint.Process) error {
+	const codeOff, cldContinued = 8, 6 // si_code is 0 if there is no news
 	g := m.P.Region
-	_, err := m.P.Leader().MustCall("waitid", syscall.SYS_WAITID, byPID, uint64(child.PID), uint64(g.Addr(stub.ScratchOff)), syscall.WSTOPPED|syscall.WNOHANG|syscall.WNOWAIT, 0)
-	child.StopSeen = binary.LittleEndian.Uint32(g.Scratch()) == 0 // si_signo
+	_, err := m.P.Leader().MustCall("waitid", syscall.SYS_WAITID, byPID, uint64(child.PID), uint64(g.Addr(stub.ScratchOff)), syscall.WSTOPPED|syscall.WCONTINUED|syscall.WNOHANG|syscall.WNOWAIT, 0)
+	code := binary.LittleEndian.Uint32(g.Scratch()[codeOff:])
+	child.StopSeen, child.Continued = child.StopSignal != 0 && code == 0, code == cldContinued
 	return err
 }

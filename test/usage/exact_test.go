@@ -14,7 +14,7 @@ import (
 // TestKindsContinue: what is saved continues exactly, and all else is refused while the job still runs.
 func TestKindsContinue(t *testing.T) {
 	scene := savingLab(t, lab.Options{Name: "kinds", Nodes: 2}, "kinds")
-	for _, kind := range strings.Fields("sockets fifo timers children ring names settings stops siblings zombie") {
+	for _, kind := range strings.Fields("sockets fifo timers children ring names settings stops continued siblings zombie") {
 		scene(kind, func(u login) {
 			if kind == "ring" && u.run("cat /proc/sys/kernel/io_uring_disabled || :") != "0" {
 				feature.Unless(u.t, errors.New("io_uring of Linux 6.6"))

@@ -111,6 +111,11 @@ func (t *tree) create() error {
 				return err
 			}
 		}
+		if (p.Zombie != nil || p.Continued) && p.Parent != checkpoint.None { // the image has the signal if it was pending
+			if _, _, err := t.members[p.Parent].P.Leader().TakeSignal(abi.SIGCHLD); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }
@@ -260,6 +265,11 @@ func (t *tree) fork(i int) error {
 			return err
 		}
 	}
+	if saved.Continued {
+		if err := stopAndContinue(l, t.number(saved.PID)); err != nil {
+			return err
+		}
+	}
 	m.Threads = []*tracer.Thread{l}
 	for _, tid := range saved.TIDs()[1:] {
 		const thread = abi.CloneVM | abi.CloneFS | abi.CloneFiles | abi.CloneSighand | abi.CloneThread | abi.CloneSysvsem
@@ -268,6 +278,16 @@ func (t *tree) fork(i int) error {
 			m.Threads = append(m.Threads, th)
 			return err
 		}))
+	}
+	return err
+}
+
+// stopAndContinue lets wait with WCONTINUED report a new process. pid is the number that the process sees.
+func stopAndContinue(l *tracer.Thread, pid id.HomePID) error {
+	_, err := l.MustBatch("a stop and its end", []stub.Call{
+		tracer.NewCall(syscall.SYS_KILL, uint64(pid), abi.SIGSTOP), tracer.NewCall(syscall.SYS_KILL, uint64(pid), uint64(syscall.SIGCONT))})
+	if err == nil {
+		_, _, err = l.TakeSignal(int(syscall.SIGCONT))
 	}
 	return err
 }

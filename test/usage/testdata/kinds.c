@@ -135,6 +135,22 @@ static void stops(void) {
 	for (int i = 0; i < 2; i++) MUST(!kill(child[i], SIGCONT) && wait(NULL) == child[i]);
 }
 
+// The parent has taken the signals about a child that was continued, and about one that has ended. It has waited for neither.
+static void continued(void) {
+	sigset_t set = blocked(SIGCHLD), pending;
+	siginfo_t si;
+	MUST(signal(SIGCHLD, exit) != SIG_ERR); // a change to SIG_DFL would drop a pending signal
+	pid_t child = fork(), ended;
+	if (!child) await("end"), _exit(0);
+	MUST(!kill(child, SIGSTOP) && sigwaitinfo(&set, &si) > 0 && !kill(child, SIGCONT) && sigwaitinfo(&set, &si) > 0 && si.si_code == CLD_CONTINUED);
+	if (!(ended = fork())) _exit(0);
+	MUST(sigwaitinfo(&set, &si) > 0), saved();
+	int status;
+	MUST(!sigpending(&pending) && !sigismember(&pending, SIGCHLD));
+	MUST(waitpid(child, &status, WCONTINUED | WNOHANG) == child && WIFCONTINUED(status) && waitpid(ended, NULL, WNOHANG) == ended);
+	MUST(!close(creat("end", 0600)) && waitpid(child, &status, WUNTRACED) == child && status == 0);
+}
+
 // A child keeps making siblings, also when their parent is frozen already. None may be missing.
 static void siblings(void) {
 	int born[2];
@@ -292,7 +308,7 @@ int main(int argc, char **argv) {
 	if (!strcmp(argv[1], "forbid")) forbid(argv + 2);
 #define KIND(name) if (!strcmp(argv[1], #name)) return name(), puts("whole") < 0;
 	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks) KIND(settings)
-	KIND(stops) KIND(siblings) KIND(attribute) KIND(semaphore) KIND(table) KIND(corked) KIND(packets) KIND(locked)
+	KIND(stops) KIND(continued) KIND(siblings) KIND(attribute) KIND(semaphore) KIND(table) KIND(corked) KIND(packets) KIND(locked)
 	KIND(zombie) KIND(event) KIND(network) KIND(deadline)
 	return 2;
 }
