@@ -239,7 +239,7 @@ const newbornTries = 4
 // judge collects the facts of a process at home and of those that must move with it, and returns
 // the refusals. It tries again for 0.3 s if the only refusal is a shared address space, which
 // processes have for an instant between vfork and execve. It also tries again if a member of the
-// family has ended.
+// family has ended, or if /proc is unreadable: during execve, the auxiliary vector is empty.
 func (h *Home) judge(ctx context.Context, pid int, o Order) (fs []eligible.Facts, rs image.Refusals, err error) {
 	target := h.Target(ctx, o.To)
 	for try := 0; ; try++ {
@@ -250,7 +250,8 @@ func (h *Home) judge(ctx context.Context, pid int, o Order) (fs []eligible.Facts
 		ended := slices.ContainsFunc(fs[1:], func(f eligible.Facts) bool {
 			return isEnding(id.Process{PID: id.HomePID(f.PID), Start: f.Stat.Start})
 		})
-		if len(rs) == 0 || try == 30 || ctx.Err() != nil || !ended && (len(rs) != 1 || rs[0].What != eligible.SharedSpace) {
+		unread := slices.ContainsFunc(rs, func(r image.Refusal) bool { return r.What == eligible.Unreadable })
+		if len(rs) == 0 || try == 30 || ctx.Err() != nil || !ended && !unread && (len(rs) != 1 || rs[0].What != eligible.SharedSpace) {
 			return fs, rs, nil
 		}
 		time.Sleep(10 * time.Millisecond)
