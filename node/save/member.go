@@ -141,8 +141,8 @@ func (m *member) freeze() error {
 }
 
 func hasParentsMemory(pid int) bool {
-	st, _ := procfs.Default.Stat(pid) // both fail if the process has ended
-	same, _ := kern.SameMemory(pid, st.PPID)
+	st, _ := procfs.Default.Stat(pid)        // zero if the process has ended
+	same, _ := kern.SameMemory(pid, st.PPID) // false if one of them has ended
 	return same
 }
 
