@@ -12,7 +12,7 @@ import (
 	"mosix/internal/procfs"
 )
 
-// Only a search of all descriptors of the machine shows who else has a file. On a desktop the search takes
+// To find the other users of a file, home must search all descriptors of the machine. On a desktop that takes
 // about 0.1 s. So one survey answers for many descriptors of a process.
 
 // mostSurveyed limits them: each is compared with every descriptor that has the same link, as all eventfds have.
