@@ -114,11 +114,16 @@ type Kept struct {
 
 // Keep reads up to most bytes of the pages that the last Round has found. A page that cannot be read is kept
 // as zeros.
-func (s *Source) Keep(most uint64) (k *Kept, err error) {
+func (s *Source) Keep(most uint64) (*Kept, error) {
+	return Keep(s.sent, most, func(b []byte, r mem.Range) { s.readAll(b, []mem.Range{r}) })
+}
+
+// Keep keeps up to most bytes of the pages rs, which ascend. read fills b with the pages r.
+func Keep(rs []mem.Range, most uint64, read func(b []byte, r mem.Range)) (k *Kept, err error) {
 	var sums Sums
 	_, _ = rand.Read(sums.Key[:]) // never fails
 	most = min(most, MostKept) &^ (mem.PageSize - 1)
-	for _, r := range s.sent[:min(len(s.sent), mostRanges)] {
+	for _, r := range rs[:min(len(rs), mostRanges)] {
 		if r.End = min(r.End, r.Start+mem.Addr(most)); r.Len() > 0 {
 			sums.Ranges, most = append(sums.Ranges, r), most-r.Len()
 		}
@@ -135,7 +140,7 @@ func (s *Source) Keep(most uint64) (k *Kept, err error) {
 	for _, r := range sums.Ranges {
 		for at := r.Start; at < r.End; at += chunkBytes { // a chunk is hashed while it is in the cache
 			chunk := mem.Range{Start: at, End: min(at+chunkBytes, r.End)}
-			s.readAll(b[:chunk.Len()], []mem.Range{chunk})
+			read(b[:chunk.Len()], chunk)
 			for range chunk.Len() / mem.PageSize {
 				k.Sums.Sums, b = k.appendSum(k.Sums.Sums, b[:mem.PageSize]), b[mem.PageSize:]
 			}

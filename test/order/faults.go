@@ -18,6 +18,7 @@ const (
 	signalsAwaited = "awaited signal"
 	cancelLost     = "cancel is lost"
 	skipsSerial    = "serial numbers jump"
+	visitFails     = "agent dies in a visit"
 )
 
 // fault is a step that need not ever happen. do gets a number from 1 to most.
@@ -69,6 +70,7 @@ var faults = []fault{
 	{"link is cut", 3, hasHost, func(w *world, n int) { w.stay.host.link.close(n - 1) }},
 	{homeDies, 8, func(w *world) bool { return hasHome(w) && w.had[journalFull] == 0 }, func(w *world, n int) { w.stay.home.doom(n) }},
 	{hostDies, 8, hasHost, func(w *world, n int) { w.stay.host.doom(n) }},
+	{visitFails, 2, func(w *world) bool { return w.visit != nil }, func(w *world, n int) { w.visit.agentDies(n == 1) }},
 	{"guest is killed", 1, hasCopy, func(w *world, _ int) { w.stay.endGuest(killed) }},
 	{"guest is killed in a call", 1, func(w *world) bool { return hasCopy(w) && hasHost(w) }, func(w *world, _ int) { w.stay.host.doomed = true }},
 	{"host is silent", 1, func(w *world) bool { return hasCopy(w) && hasHome(w) }, func(w *world, _ int) { w.stay.home.claim.Doom("silent") }},

@@ -158,3 +158,18 @@ func TestManual(t *testing.T) {
 		t.Error("the manual differs: run this test with -rewrite")
 	}
 }
+
+// TestVisits: the seeds reach visits, with and without the death of an agent.
+func TestVisits(t *testing.T) {
+	missing := []string{"    visit sends 1 of 1", "    visit sends 1 of 3", visitFails + " 1", visitFails + " 2"}
+	for seed := uint64(0); seed < 10_000 && len(missing) > 0; seed++ {
+		var trace []string
+		try(t, seed, Observer{Trace: &trace})
+		missing = slices.DeleteFunc(missing, func(want string) bool {
+			return slices.ContainsFunc(trace, func(line string) bool { return strings.HasPrefix(line, want) })
+		})
+	}
+	if len(missing) > 0 {
+		t.Errorf("no run has %q", missing)
+	}
+}

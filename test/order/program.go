@@ -75,7 +75,7 @@ func (t *task) counts() bool { return t.regs.RDI == fdCounter && t.at == returni
 
 // memory is the memory of the program. It has what the program believes that it has done.
 type memory struct {
-	pages         [mostThreads + 1][pageUsed]byte
+	pages         pageSet
 	streams       [descriptors]string // written, or read
 	open          [descriptors]bool   // or mapped
 	handled       [signals]int
@@ -87,6 +87,9 @@ type memory struct {
 	added, taken  uint64                // sums for fdCounter
 	wrong         *Violation            // see process.sees
 }
+
+// pageSet has the used part of each thread's page.
+type pageSet [mostThreads + 1][pageUsed]byte
 
 // Offsets in the page of a thread.
 const (

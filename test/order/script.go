@@ -65,6 +65,7 @@ func (s *Script) run(o Observer, begin func(*world)) (v *Violation) {
 		if w.stay != nil {
 			w.stay.end()
 		}
+		w.endVisit()
 		switch x := recover().(type) {
 		case nil:
 		case *Violation:
@@ -85,6 +86,9 @@ func (w *world) listAll() (fair int) {
 	w.listFair()
 	if w.native != nil && !w.stopped && w.native.mayLeave() {
 		w.can("leave", 0, w.leave)
+	}
+	if w.visit != nil && w.native.pages != w.visit.sent {
+		w.can("round", 0, w.visit.round)
 	}
 	fair = len(w.steps)
 	fire := w.nextTimer()
@@ -161,7 +165,7 @@ func drawProgram(r *rand.Rand) *Script {
 // drawFaults draws a few kinds of faults. It prefers signals, deaths, and those that concern the leader's calls.
 func drawFaults(r *rand.Rand, s *Script) (some []*fault) {
 	concerns := map[string]string{"pipe": "reader leaves", "sigwait": signalsAwaited, "sigtimed": signalsAwaited, "semop": signalsAwaited, "log": skipsSerial,
-		"overruns": "timer signal", "nap": copies, "remap": copies, "open": homeDies, "close": "host is silent", "send": "recall", "receive": "recall"}
+		"overruns": "timer signal", "nap": copies, "remap": copies, "open": homeDies, "close": "host is silent", "send": "recall", "receive": "recall", "fork": visitFails}
 	for more := true; more; more = r.IntN(4) > 0 {
 		name := []string{signalsProcess, homeDies, hostDies, concerns[s.Threads[0][r.IntN(len(s.Threads[0]))]], ""}[min(r.IntN(8), 4)]
 		i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })

@@ -66,7 +66,9 @@ func (w *world) leave() {
 			begun[t.tid], r.RAX = r.RAX, ^uint64(abi.ERestartNoInt-1)
 		}
 	}
-	y.guest = w.restore(first, true)
+	if y.guest = w.restore(first, true); w.visit != nil {
+		y.guest.pages = w.visit.lastRound()
+	}
 	w.native, w.stay, y.final = nil, y, y.guest
 	y.startHome()
 	h := y.newHost()
@@ -159,6 +161,9 @@ func (y *stay) arrive(s *snapshot, taken []homeend.Signal) {
 		t.pending = append(t.pending, y.stub(t.tid).pending...)
 	}
 	p.pending, y.w.native = append(p.pending, y.pending...), p
+	if y.host != nil && y.host.wantsHome {
+		y.w.beginVisit(y.final)
+	}
 }
 
 // checkCopy checks that no file has what a takeover would take back.

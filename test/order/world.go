@@ -1,8 +1,8 @@
 // Package order runs the real machines of both ends in a simulated world, and checks the laws after each step.
 // Its one invariant: equal scripts give equal traces.
 //
-// Real are homeend, hostend, ledger, files and the table of calls. The program, both kernels, the stub, the link
-// and the goroutines of the agents are models.
+// Real are homeend, hostend, ledger, files, the table of calls and the kept pages of a visit. The program, both
+// kernels, the stub, the link and the goroutines of the agents are models.
 package order
 
 import (
@@ -24,6 +24,7 @@ type world struct {
 
 	native *process // the process while it is at home
 	stay   *stay    // while it is away
+	visit  *visit   // while it is at home, and its host has kept its pages
 	ended  bool
 	mayEnd bool // all is done, so the leader exits
 
