@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"slices"
 	"syscall"
@@ -88,6 +89,8 @@ func Save(o Options, root id.Process, stop bool, conn io.ReadWriter) error {
 	}
 	if r, ok := errors.AsType[*ferry.RefusedError](err); ok {
 		err = &checkpoint.Failure{Text: fmt.Sprintf("process %d cannot be saved", root.PID), Refusals: r.Refusals}
+	} else if errors.Is(err, fs.ErrNotExist) && isEnding(int(root.PID)) { // its files in /proc have gone
+		err = tracer.ErrGone
 	}
 	if err != nil {
 		_ = s.sink.Fail(err) // the other end may have gone
