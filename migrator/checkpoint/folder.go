@@ -30,13 +30,18 @@ type Entry struct {
 	Link Text        `json:"link,omitempty"` // the target of a symbolic link
 }
 
+// IsDir reports whether path is a directory of checkpoints.
+func IsDir(path string) bool {
+	return syscall.Access(filepath.Join(path, lockName), 0) == nil && syscall.Access(filepath.Join(path, claimName), 0) == nil
+}
+
 // Walk calls do for the entries that the directory dir has now. It leaves out directories of checkpoints.
 func Walk(dir string, do func(Entry, fs.FileInfo) error) error {
 	return filepath.Walk(dir+"/.", func(path string, st fs.FileInfo, err error) error {
 		if err != nil {
 			return err
 		}
-		if has := func(name string) bool { return syscall.Access(filepath.Join(path, name), 0) == nil }; st.IsDir() && has(lockName) && has(claimName) {
+		if st.IsDir() && IsDir(path) {
 			return fs.SkipDir
 		}
 		name, _ := filepath.Rel(dir, path) // path begins with dir

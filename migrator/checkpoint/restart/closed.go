@@ -1,18 +1,22 @@
 package restart
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
+
+	"mosix/internal/kern"
+	"mosix/migrator/checkpoint"
 )
 
 // closedOutputs returns files that the job may have written after its checkpoint, and that a restart does not put
-// back. The kernel does not record a file's writer. So this lists the user's files in the job's working directories
-// that are not empty, and were modified between the checkpoint and the job's end.
+// back. The kernel does not record a file's writer. So this lists the user's files that are not empty, and were
+// modified between the checkpoint and the job's end.
 func (f *files) closedOutputs() (paths []string) {
-	const mostEntries = 10000
 	if f.stopped() {
 		return nil
 	}
@@ -23,23 +27,50 @@ func (f *files) closedOutputs() (paths []string) {
 	for _, c := range f.r.Copies {
 		known[f.path(c.Path)] = true
 	}
-	seen, saved := map[string]bool{}, time.UnixMilli(f.r.SavedUnixMS)
+	saved := time.UnixMilli(f.r.SavedUnixMS)
+	isLater := func(path string, st fs.FileInfo) bool {
+		return st.ModTime().After(saved) && (f.ended.IsZero() || st.ModTime().Before(f.ended)) && st.Size() > 0 && !known[path]
+	}
+	seen := map[string]bool{}
+	if f.r.Folder != nil {
+		seen[f.path(f.r.Folder.Path)] = true
+	}
 	for _, p := range f.r.Processes {
-		path := f.path(p.Directory)
-		if p.Zombie != nil || seen[path] || f.r.Folder.Has(p.Directory) {
+		if p.Zombie == nil && !f.r.Folder.Has(p.Directory) {
+			paths = append(paths, findOwn(f.path(p.Directory), f.grant.firstUID(), seen, isLater)...)
+		}
+	}
+	// A new temporary file does no harm: the job chooses another name.
+	paths = append(paths, findOwn(os.TempDir(), f.grant.firstUID(), seen, func(path string, st fs.FileInfo) bool {
+		now, err := kern.Cached(path)
+		return isLater(path, st) && err == nil && now.Born < saved.UnixNano()
+	})...)
+	slices.Sort(paths)
+	return paths
+}
+
+// findOwn returns the wanted files of a user among the 10,000 names nearest to top. It adds the directories that it
+// reads to seen. It enters no hidden directory, no other file system, and no directory of checkpoints.
+func findOwn(top string, uid uint32, seen map[string]bool, want func(string, fs.FileInfo) bool) (paths []string) {
+	first, err := os.Stat(top)
+	for dirs, left := []string{top}, 10000; err == nil && len(dirs) > 0 && left > 0; dirs = dirs[1:] {
+		if seen[dirs[0]] {
 			continue
 		}
-		seen[path] = true
-		dir, _ := os.OpenFile(path, syscall.O_DIRECTORY, 0) // nil, and without entries, if it is unreadable
-		entries, _ := dir.Readdir(mostEntries)              // likewise
+		seen[dirs[0]] = true
+		dir, _ := os.OpenFile(dirs[0], syscall.O_DIRECTORY, 0) // nil, and without entries, if it is unreadable
+		entries, _ := dir.Readdir(left)                        // likewise
 		dir.Close()
+		left -= len(entries)
 		for _, e := range entries {
-			file, meanwhile := filepath.Join(path, e.Name()), e.ModTime().After(saved) && (f.ended.IsZero() || e.ModTime().Before(f.ended))
-			if meanwhile && !known[file] && e.Mode().IsRegular() && e.Size() > 0 && e.Sys().(*syscall.Stat_t).Uid == f.grant.firstUID() {
-				paths = append(paths, file)
+			switch path, st := filepath.Join(dirs[0], e.Name()), e.Sys().(*syscall.Stat_t); {
+			case st.Uid != uid:
+			case e.Mode().IsRegular() && want(path, e):
+				paths = append(paths, path)
+			case e.IsDir() && st.Dev == first.Sys().(*syscall.Stat_t).Dev && !strings.HasPrefix(e.Name(), ".") && !checkpoint.IsDir(path):
+				dirs = append(dirs, path)
 			}
 		}
 	}
-	slices.Sort(paths)
 	return paths
 }
