@@ -349,11 +349,17 @@ func (s *supervisor) saveJob(ctx context.Context, how saving) error {
 // mayEnd reports whether sig asks a job to end.
 func mayEnd(sig os.Signal) bool { return sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 }
 
-// note records a signal that may end the job.
+// note records a signal that may end the job, or may have ended it.
 func (s *supervisor) note(sig os.Signal) {
-	if mayEnd(sig) {
-		s.interrupted = time.Now()
+	if !mayEnd(sig) {
+		return
 	}
+	if s.period > 0 && !checkpoint.InstanceOf(s.job.pid).Runs() {
+		if time.Sleep(together); s.canary.check() == nil { // the job has ended by itself
+			return
+		}
+	}
+	s.interrupted = time.Now()
 }
 
 // passOn gives a signal to the job, unless the terminal has done that.
