@@ -27,6 +27,7 @@ type files struct {
 	frozen   bool
 	outside  *outside
 	terminal shelljob.Terminal
+	shown    []int            // the outputs for which the job was given its terminal: 1, 2 or both
 	streams  map[string][]int // for each link of a standard output: 1, 2 or both
 	repeated []string         // those that the user gives to mosixctl, and so again to a restart
 	refusals image.Refusals
@@ -86,18 +87,39 @@ func newFiles(o Options, job *checkpoint.Job, pids []int, outside *outside, froz
 	f := &files{job: job, pids: pids, frozen: frozen, outside: outside, terminal: shelljob.TerminalOf(outside.roots),
 		streams: map[string][]int{}, seen: map[string][]holder{}, pipeIndex: map[image.Object]int{}}
 	root, _ := procfs.Default.Stat(pids[0])
-	parent, _ := procfs.Default.Stat(root.PPID) // zero in another namespace
-	supervised := parent.Comm == "mosixctl" || restartParent(pids[0]) != 0
-	for _, pid := range append(slices.Clone(outside.roots), root.PPID, o.Client) { // a shell may have redirected its own output for a while
-		for n := 1; n <= 2; n++ {
-			if link, err := procfs.Default.Link(pid, "fd", strconv.Itoa(n)); err == nil {
-				if f.streams[link] = append(f.streams[link], n); supervised || pid == o.Client {
-					f.repeated = append(f.repeated, link)
-				}
+	caller, restarter := root.PPID, restartParent(pids[0])
+	if st, _ := procfs.Default.Stat(restarter); restarter == caller { // that one has no streams
+		caller = st.PPID
+	}
+	st, _ := procfs.Default.Stat(caller) // zero in another namespace
+	if f.shown = f.terminal.Outputs([]int{caller}); st.Comm != "mosixctl" || len(f.shown) == 0 {
+		f.shown = f.terminal.Outputs(outside.roots)
+	}
+	// A shell may have redirected its own output for a while. So the caller's numbers count before those of the job.
+	for _, group := range [][]int{{caller}, outside.roots, {o.Client}} {
+		for link, numbers := range outputsOf(group) {
+			if f.streams[link] == nil {
+				f.streams[link] = numbers
+			}
+			if st.Comm == "mosixctl" || restarter != 0 || group[0] == o.Client {
+				f.repeated = append(f.repeated, link)
 			}
 		}
 	}
 	return f
+}
+
+// outputsOf returns the links of the standard outputs of some processes, each with its numbers.
+func outputsOf(pids []int) map[string][]int {
+	outputs := map[string][]int{}
+	for _, pid := range pids {
+		for n := 1; n <= 2; n++ {
+			if link, err := procfs.Default.Link(pid, "fd", strconv.Itoa(n)); err == nil {
+				outputs[link] = append(outputs[link], n)
+			}
+		}
+	}
+	return outputs
 }
 
 func (f *files) refuse(what, why, evidence string, args ...any) {
@@ -164,6 +186,9 @@ func (f *files) stream(o *opening) (n int, ok bool) {
 	case o.facts.IsTerminal():
 		if n, ok = f.terminal.Stream(o.pid, o.N); ok && f.frozen && f.job.Terminal == nil {
 			f.addTerminal(o.holder)
+		}
+		if n > 0 && len(f.shown) == 1 { // a child may have it under another number, as after >&2
+			n = f.shown[0]
 		}
 		return n, ok
 	case len(outputs) == 0 || o.N == 0 || !o.info.Writable():
