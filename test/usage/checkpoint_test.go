@@ -459,6 +459,28 @@ func TestRunWithCheckpoints(t *testing.T) {
 		u.awaitEnd(pid)
 		u.expect("touch go5; "+run+" </dev/null >>out || echo $?; "+twenty, 0, notices+`5$`)
 	})
+	scene("ends-just-after-SIGTERM", func(u login) {
+		const run = `mosixctl run --checkpoint 1h --dir saved -- sh -c ': >ready; until [ -e go ]; do sleep 0.01; done; echo booked'`
+		pid := u.begin(run)
+		u.run("kill " + pid + "; : >go")
+		u.awaitEnd(pid)
+		u.expect(run+" </dev/null >>out 2>said; cat out", 0, `^booked$`)
+	})
+	scene("under-flock", func(u login) {
+		const run = `flock -n lock mosixctl run --checkpoint 1h --dir saved -- sh -c ': >ready; until [ -e go ]; do sleep 0.05; done; flock -n lock true || echo locked'`
+		pid := u.begin(run)
+		u.run("pkill -P " + pid)
+		u.awaitEnd(pid)
+		u.expect("touch go; flock lock true; "+run+" </dev/null >>out; cat out", 0, notices+`locked$`)
+	})
+	scene("swapped-streams", func(u login) {
+		const run = `mosixctl run --checkpoint 1h --dir saved -- sh -c 'exec 3>&1 1>&2 2>&3; : >ready; until [ -e go ]; do sleep 0.05; done; echo 2; echo 1 >&2' </dev/null`
+		piped := func(line string) string {
+			return "{ { " + line + "; } 2>&1 >&4 4>&- | cat >errors; } 4>&1 | cat >results"
+		}
+		u.run(piped(run + " & until [ -e ready ]; do sleep 0.02; done; kill $!; wait"))
+		u.expect("touch go; "+piped(run)+"; grep -x '[12]' results errors", 0, `^results:1\nerrors:2$`)
+	})
 	scene("queue", func(u login) {
 		const run = `mosixctl run -j 2 --joblog log --resume --checkpoint 200ms --dir saved 'echo {} >>begun; echo a{}; : >ready{}; until [ {} = 1 -o -e go ]; do sleep 0.05; done; echo b{}' ::: 1 2 3`
 		pid := u.run(run + " >out 2>&1 & until [ -e ready2 -a -e ready3 ]; do sleep 0.02; done; echo $!")

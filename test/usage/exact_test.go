@@ -110,6 +110,21 @@ func TestFilesOfCheckpoints(t *testing.T) {
 		u.run("mosixctl checkpoint --stop " + u.begin("kinds rewrite") + " saved; : >file")
 		u.expect("mosixctl restart saved", 125, `/file has changed .* did not run at that time`)
 	})
+	scene("removed-program", func(u login) {
+		pid := u.begin(`cp /bin/sh own; ./own -c ': >ready; until [ -e go ]; do sleep 0.05; done; timeout 10 /proc/$$/exe -c "echo again"'`)
+		u.expect("mosixctl checkpoint --stop "+pid+" saved; rm own; touch go; mosixctl restart saved; cat out", 0, `again$`)
+	})
+	const fifo = `mkfifo fifo; sh -c 'exec 3<>fifo; echo one >&3; : >ready; until [ -e go ]; do sleep 0.05; done; echo two >&3; sed /two/q <&3'`
+	scene("read-only-fifo", func(u login) {
+		u.expect("pid="+u.begin(fifo)+"; chmod 400 fifo; mosixctl checkpoint --stop $pid saved", 3, `(?s)runs on.*fifo again: permission denied`)
+		u.run("touch go")
+		u.await("cat out", `^one\ntwo$`)
+	})
+	scene("filled-fifo", func(u login) {
+		u.run("mosixctl checkpoint --stop " + u.begin(fifo) + " saved; touch go")
+		u.expect("exec 3<>fifo; echo other >&3; mosixctl restart saved", 125, `another process uses it`)
+		u.expect("mosixctl restart saved; cat out", 0, `one\ntwo$`)
+	})
 	scene("closed-log", func(u login) {
 		pid := u.begin(`sh -c 'mkdir results; t=$(mktemp -d); echo | tee earlier $t/same >$t/old; sleep 0.05; : >ready; until [ -e go ]; do sleep 0.05; done
 			sleep 0.05; echo step | tee -a $t/old $t/new results/1 >>log; until [ -e end ]; do sleep 0.05; done'`)
@@ -229,6 +244,10 @@ func TestTerminalsOfJobs(t *testing.T) {
 		u.terminal(step).press("", "waits")
 		u.run("mosixctl checkpoint --stop $(cat pid) saved; touch go; mosixctl restart --detach saved")
 		u.await("cat result saved/output", `^rows\nlast$`)
+	})
+	scene("progress-on-the-terminal", func(u login) {
+		u.terminal(`bash -c 'echo $$ >pid; exec >>log; sh -c "echo waits; until [ -e go ]; do sleep 0.05; done; echo progress" >&2; echo data'`).press("", "waits")
+		u.expect("mosixctl checkpoint --stop $(cat pid) saved >/dev/null; touch go; mosixctl restart saved >>log 2>errors; grep -v mosixctl log errors", 0, `^log:data\nerrors:progress$`)
 	})
 	scene("interrupted", func(u login) {
 		u.terminal(`sh -c 'trap "exit 1" INT; echo $$ >pid; echo waits; read a; echo "<$a>"; while [ $a ]; do :; done'`).press("", "waits")

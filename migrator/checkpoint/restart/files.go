@@ -15,6 +15,7 @@ import (
 
 	"mosix/internal/image"
 	"mosix/internal/kern"
+	"mosix/internal/procfs"
 	"mosix/migrator/checkpoint"
 )
 
@@ -143,7 +144,7 @@ func (f *files) open() error {
 	f.opened = make([]int, len(f.r.Files))
 	for i := range f.r.Files {
 		if x := &f.r.Files[i]; makers[x.Kind] == nil {
-			f.opened[i] = f.openNamed(x)
+			f.opened[i] = f.lockedAlready(i, f.openNamed(x))
 		}
 	}
 	if err := f.openObjects(); err != nil || len(f.refusals) > 0 {
@@ -257,6 +258,34 @@ func (f *files) openNamed(x *checkpoint.File) int {
 		}
 	case x.Kind == checkpoint.Regular:
 		f.compare(x, fd, &st)
+	}
+	return fd
+}
+
+// lockedAlready returns an inherited descriptor that has the locks of the job's file i, as under flock(1). The job
+// could not take them through fd, which is the result otherwise.
+func (f *files) lockedAlready(i, fd int) int {
+	var locks []procfs.FileLock
+	for _, p := range f.r.Processes {
+		if n := slices.IndexFunc(p.FDs, func(x checkpoint.FD) bool { return x.File == i }); n >= 0 && locks == nil {
+			for _, l := range p.FDs[n].Locks {
+				locks = append(locks, procfs.FileLock(l))
+			}
+		}
+	}
+	if len(locks) == 0 || f.rehearsal {
+		return fd
+	}
+	file, _ := os.Stat(pathOf(fd))                  // nil is not the same file
+	own, _ := procfs.Default.FDNumbers(os.Getpid()) // none without /proc
+	for _, n := range own {
+		info, _ := procfs.Default.FDInfo(os.Getpid(), n) // no locks if it is closed
+		if !slices.Equal(info.Locks, locks) || (int(info.Flags)^f.r.Files[i].Flags)&(openFlags|syscall.O_APPEND) != 0 || info.Flags&syscall.O_CLOEXEC != 0 {
+			continue
+		}
+		if st, _ := os.Stat(pathOf(n)); os.SameFile(st, file) { // likewise
+			return n
+		}
 	}
 	return fd
 }

@@ -30,10 +30,13 @@ func (f *files) makePipes() error {
 }
 
 func (f *files) openPipe(saved *checkpoint.Pipe) (fd int, err error) {
-	if saved.Path == "" || f.rehearsal {
+	const readAndWrite = 6
+	path := f.path(saved.Path)
+	if saved.Path != "" && f.rehearsal && syscall.Access(path, readAndWrite) == syscall.EACCES {
+		return 0, fmt.Errorf("open %s again: %w", path, syscall.EACCES)
+	} else if saved.Path == "" || f.rehearsal {
 		return silentPipe()
 	}
-	path := f.path(saved.Path)
 	err = f.asOwner(saved.Owner, func() (err error) {
 		if makeTemporary(path); syscall.Mkfifo(path, 0) == nil {
 			err = syscall.Chmod(path, saved.Owner.Mode)
@@ -44,13 +47,24 @@ func (f *files) openPipe(saved *checkpoint.Pipe) (fd int, err error) {
 		fd, err = syscall.Open(path, syscall.O_RDWR|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
 		return err
 	})
-	if err == nil && otherWriter(fd) != 0 {
-		err = errors.Join(errors.New("another process writes it"), syscall.Close(fd))
+	if err == nil && (otherWriter(fd) != 0 || hasBytes(fd)) {
+		err = errors.Join(errors.New("another process uses it"), syscall.Close(fd))
 	}
 	if err != nil {
 		return 0, fmt.Errorf("open %s again: %w", path, err)
 	}
 	return fd, nil
+}
+
+// hasBytes reports whether a FIFO has unread bytes. A process of another PID namespace may keep them there.
+func hasBytes(fd int) bool {
+	again, err := os.OpenFile(pathOf(fd), syscall.O_RDWR, 0)
+	if err != nil {
+		return false
+	}
+	defer again.Close()
+	_, unread := kern.PipeFill(again)
+	return unread > 0
 }
 
 // silentPipe returns one descriptor for both ends of a new pipe.

@@ -342,17 +342,10 @@ func (t *tree) clone(p *tracer.Process, want id.HomePID, flags uint64, adopt fun
 	return fmt.Errorf("clone3 with PID %d: %w; see kernel.pid_max and ulimit -u", want, kern.Errno(-out[0]))
 }
 
-// exec gives a new process its program, so that /proc/PID/exe is right. If that is missing, any other will do.
+// exec gives a new process its program, so that /proc/PID/exe is right.
 func (t *tree) exec(l *tracer.Thread, saved *checkpoint.Process) (err error) {
-	paths := []string{pathOf(t.base + programFD)}
-	if saved.Zombie == nil {
-		path := t.path(checkpoint.Text(strings.TrimSuffix(saved.Image.Exe, " (deleted)")))
-		if st, err := t.statPath(path, 0, programOf(t.job, saved)); err == nil && st.Mode()&(os.ModeSetuid|os.ModeSetgid) == 0 {
-			paths = slices.Insert(paths, 0, path)
-		}
-	}
 	p, ret, done := l.Proc, int64(0), false
-	for _, path := range paths {
+	for _, path := range append(t.programs(saved), pathOf(t.base+programFD)) {
 		const atCWD = ^uint64(99)
 		at := put(p)
 		put(p, [2]uint64{at + 16}, text(path))
@@ -365,12 +358,26 @@ func (t *tree) exec(l *tracer.Thread, saved *checkpoint.Process) (err error) {
 	return fmt.Errorf("execve: %w", kern.Errno(-ret))
 }
 
-// programOf returns the inode of the program of p, or 0.
-func programOf(j *checkpoint.Job, p *checkpoint.Process) uint64 {
-	if i := slices.IndexFunc(j.Objects, func(o checkpoint.Object) bool { return string(o.Path) == p.Image.Exe }); i >= 0 {
-		return j.Objects[i].Inode
+// programs returns the paths of the installed program of p and of the saved one, unless they would give it rights.
+func (t *tree) programs(p *checkpoint.Process) (paths []string) {
+	if p.Zombie != nil {
+		return nil
 	}
-	return 0
+	plain := func(st os.FileInfo, err error) bool {
+		return err == nil && st.Mode()&(os.ModeSetuid|os.ModeSetgid) == 0
+	}
+	var inode uint64
+	i := slices.IndexFunc(t.job.Objects, func(o checkpoint.Object) bool { return string(o.Path) == p.Image.Exe })
+	if i >= 0 {
+		inode = t.job.Objects[i].Inode
+	}
+	if path := t.path(checkpoint.Text(strings.TrimSuffix(p.Image.Exe, " (deleted)"))); plain(t.statPath(path, 0, inode)) {
+		paths = append(paths, path)
+	}
+	if i >= 0 && plain(os.Stat(pathOf(t.objects[i]))) {
+		paths = append(paths, pathOf(t.base+firstFD+len(t.opened)+i))
+	}
+	return paths
 }
 
 // end makes a new process a zombie with this status.
