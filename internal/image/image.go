@@ -185,10 +185,10 @@ func (a Area) Stays(have Area, r mem.Range) bool {
 }
 
 // stuck reports whether madvise cannot change an area's advice from have to want. madvise can
-// switch between MADV_HUGEPAGE and MADV_NOHUGEPAGE, but cannot return to having neither.
+// switch between MADV_HUGEPAGE and MADV_NOHUGEPAGE, but cannot return to having neither. Nor can it end MAP_DROPPABLE.
 func stuck(have, want Advice) bool {
 	const huge = HugePage | NoHugePage
-	return have&want&AdviceKnown != 0 && have&huge != 0 && want&huge == 0
+	return have&want&AdviceKnown != 0 && (have&huge != 0 && want&huge == 0 || (have &^ want).Has(Droppable))
 }
 
 // Writable reports whether the process may write the area now.

@@ -77,9 +77,7 @@ func (v *Adviser) isStale(as []image.Area, pid int) bool {
 	const share = 200
 	same := func(a, b image.Area) bool { return a.Range == b.Range && a.Prot == b.Prot && a.Object == b.Object }
 	// New memory at the same address must not inherit an advice that changes what a child gets.
-	forFork := func(a image.Area) bool {
-		return a.Advice&(image.DontFork|image.WipeOnFork) != 0 && !a.Advice.Has(image.Droppable)
-	}
+	forFork := func(a image.Area) bool { return a.Advice&(image.DontFork|image.WipeOnFork) != 0 }
 	if v.Often && time.Since(v.at) > share*v.took || slices.ContainsFunc(v.known, forFork) {
 		return true
 	}

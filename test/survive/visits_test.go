@@ -101,6 +101,24 @@ if os.fork() == 0: print(data[-4:], not numa or mode.value == 4, droppable < 0 o
 	}
 }
 
+// TestDroppableIsReplaced: ordinary memory at the address of a droppable area keeps its content in a child. One such
+// area is from home, and the guest maps the other.
+func TestDroppableIsReplaced(t *testing.T) {
+	s := startTrial(t, `
+libc, L = ctypes.CDLL(None), ctypes.c_long; libc.syscall.restype = L
+def call(*args): return libc.syscall(*map(L, args))
+def copy(): os.umask(0)
+def replace(at, flags): call(11, at, 4096); at = call(9, max(at, 0), 4096, 3, flags, -1, 0); ctypes.memset(at, 42, 1); return at
+old = call(9, 0, 4096, 3, 0x28, -1, 0); print(); gate("go")
+old = replace(old, 0x4022); new = call(9, 0, 4096, 3, 0x28, -1, 0); copy(); new = replace(new, 0x22); copy()
+open("mapped", "w"); gate("end")
+if os.fork() == 0: print(ctypes.string_at(old), ctypes.string_at(new))`)
+	must(t, Await("the areas", func() bool { return s.exists("mapped") }))
+	if out := s.lose(); out != "b'*' b'*'\n" {
+		t.Errorf("got %q", out)
+	}
+}
+
 func TestChildrenFollow(t *testing.T) {
 	need(t, Python)
 	s, err := Up(lab.Options{Name: "follow", CPUs: []float64{0.3}})
