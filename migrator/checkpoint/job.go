@@ -201,6 +201,9 @@ type File struct {
 	Sum   string `json:"sum,omitempty"`      // see Fingerprint; empty: not known
 }
 
+// OwnTerminal is the Path of a Standard file that the job has opened beside its redirected streams.
+const OwnTerminal = "/dev/tty"
+
 // Writes reports whether f is open for writing.
 func (f *File) Writes() bool { return f.Flags&syscall.O_ACCMODE != syscall.O_RDONLY }
 

@@ -27,7 +27,7 @@ type files struct {
 	frozen   bool
 	outside  *outside
 	terminal shelljob.Terminal
-	shown    []int            // the outputs for which the job was given its terminal: 1, 2 or both
+	shown    []int            // the standard streams for which the job was given its terminal
 	streams  map[string][]int // for each link of a standard output: 1, 2 or both
 	repeated []string         // those that the user gives to mosixctl, and so again to a restart
 	refusals image.Refusals
@@ -92,8 +92,8 @@ func newFiles(o Options, job *checkpoint.Job, pids []int, outside *outside, froz
 		caller = st.PPID
 	}
 	st, _ := procfs.Default.Stat(caller) // zero in another namespace
-	if f.shown = f.terminal.Outputs([]int{caller}); st.Comm != "mosixctl" || len(f.shown) == 0 {
-		f.shown = f.terminal.Outputs(outside.roots)
+	if f.shown = f.terminal.Streams(outside.roots); caller == o.Client {
+		f.shown = f.terminal.Streams([]int{caller})
 	}
 	// A shell may have redirected its own output for a while. So the caller's numbers count before those of the job.
 	for _, group := range [][]int{{caller}, outside.roots, {o.Client}} {
@@ -160,7 +160,7 @@ func (f *files) of(pid int) (out []checkpoint.FD) {
 		same := slices.IndexFunc(f.seen[fd.Link], func(o holder) bool { return kern.SameOpenFile(o.pid, o.N, pid, fd.N) })
 		if n, ok := f.stream(o); ok {
 			f.checkFlags(o, ^syscall.O_ASYNC)
-			f.job.Files = append(f.job.Files, checkpoint.File{Kind: checkpoint.Standard, Ref: n, Flags: o.File.Flags & syscall.O_NONBLOCK})
+			f.job.Files = append(f.job.Files, checkpoint.File{Kind: checkpoint.Standard, Ref: n, Path: o.File.Path, Flags: o.File.Flags & syscall.O_NONBLOCK})
 		} else if same >= 0 {
 			x.File = f.seen[fd.Link][same].file
 		} else {
@@ -187,8 +187,13 @@ func (f *files) stream(o *opening) (n int, ok bool) {
 		if n, ok = f.terminal.Stream(o.pid, o.N); ok && f.frozen && f.job.Terminal == nil {
 			f.addTerminal(o.holder)
 		}
-		if n > 0 && len(f.shown) == 1 { // a child may have it under another number, as after >&2
-			n = f.shown[0]
+		if n > 0 && !slices.Contains(f.shown, n) { // as after >&2
+			if n = 2; slices.Contains(f.shown, 1) {
+				n = 1
+			}
+		}
+		if ok && !slices.Contains(f.shown, n) {
+			o.File.Path = checkpoint.OwnTerminal
 		}
 		return n, ok
 	case len(outputs) == 0 || o.N == 0 || !o.info.Writable():

@@ -70,7 +70,8 @@ func (o *outside) search(pids []int, client int) {
 		}
 		fds, _ := procfs.Default.FDs(pid)
 		for _, fd := range fds {
-			if ours[fd.Link] && !o.isOwn(pid) {
+			passed := pid == client && fd.N == 0 && strings.HasPrefix(fd.Link, "pipe:") // mosixctl run does not read its input
+			if ours[fd.Link] && !passed && !o.isOwn(pid) {
 				o.add(holder{pid: pid, FD: fd}, procfs.Default.Descends(o.roots[0], pid) || procfs.Default.Descends(client, pid))
 			}
 		}

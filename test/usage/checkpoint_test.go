@@ -459,12 +459,34 @@ func TestRunWithCheckpoints(t *testing.T) {
 		u.awaitEnd(pid)
 		u.expect("touch go5; "+run+" </dev/null >>out || echo $?; "+twenty, 0, notices+`5$`)
 	})
-	scene("ends-just-after-SIGTERM", func(u login) {
-		const run = `mosixctl run --checkpoint 1h --dir saved -- sh -c ': >ready; until [ -e go ]; do sleep 0.01; done; echo booked'`
-		pid := u.begin(run)
-		u.run("kill " + pid + "; : >go")
-		u.awaitEnd(pid)
+	scene("ends-just-after-SIGTERM", func(u login) { // its input keeps it from being saved
+		const run = `mosixctl run --checkpoint 1h --dir saved -- sh -c ': >ready; until [ -e go ]; do sleep 0.05; done; echo booked'`
+		u.run("mkfifo in; exec 3<>in; " + run + " <in >out 2>said 3>&- & until [ -e ready ]; do sleep 0.02; done; kill $!; sleep 1; touch go; wait")
 		u.expect(run+" </dev/null >>out 2>said; cat out", 0, `^booked$`)
+	})
+	scene("both-get-SIGTERM", func(u login) {
+		const run = `mosixctl run --checkpoint 1h --dir saved -- sh -c 'trap "exit 0" TERM; echo $$ >pid; : >ready; until [ -e go ]; do sleep 0.05; done; echo done'`
+		pid := u.begin(run)
+		u.run("kill " + pid + " $(cat pid)")
+		u.awaitEnd(pid)
+		u.run("touch go; " + run + " </dev/null >>out")
+		u.expect("cat out", 0, `done$`)
+	})
+	scene("here-document-and-SIGUSR1", func(u login) {
+		const run = `setsid mosixctl run --checkpoint 1h --dir saved -- sh -c 'trap "" USR1; read a; echo $a; : >ready; until [ -e go ]; do sleep 0.05; done; cat'`
+		pid := u.run("printf 'a\nb\n' | " + run + " >>out 2>&1 & until [ -e ready ]; do sleep 0.02; done; echo $!")
+		u.run("kill -USR1 -" + pid + "; sleep 0.2; kill " + pid)
+		u.awaitEnd(pid)
+		u.expect("touch go; "+run+" </dev/null >>out 2>said; grep -v mosixctl out", 0, `^a\nb$`)
+	})
+	scene("child-survives", func(u login) {
+		const run = `mosixctl run --checkpoint 200ms --dir saved -- sh -c 'echo $$ >pid; exec >/dev/null 2>&1; sh -c ": >ready; until [ -e go ]; do sleep 0.05; done"; :'`
+		pid := u.begin(run)
+		twoMore(u, "saved")
+		u.run("kill -9 $(cat pid)")
+		u.awaitEnd(pid)
+		u.expect("timeout 20 "+run+" </dev/null", 125, `still runs`)
+		u.run("touch go")
 	})
 	scene("under-flock", func(u login) {
 		const run = `flock -n lock mosixctl run --checkpoint 1h --dir saved -- sh -c ': >ready; until [ -e go ]; do sleep 0.05; done; flock -n lock true || echo locked'`

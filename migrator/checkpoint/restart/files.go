@@ -262,8 +262,8 @@ func (f *files) openNamed(x *checkpoint.File) int {
 	return fd
 }
 
-// lockedAlready returns an inherited descriptor that has the locks of the job's file i, as under flock(1). The job
-// could not take them through fd, which is the result otherwise.
+// lockedAlready returns an inherited descriptor that has the exclusive locks of the job's file i, as under flock(1).
+// The job could not take them through fd, which is the result otherwise.
 func (f *files) lockedAlready(i, fd int) int {
 	var locks []procfs.FileLock
 	for _, p := range f.r.Processes {
@@ -273,7 +273,7 @@ func (f *files) lockedAlready(i, fd int) int {
 			}
 		}
 	}
-	if len(locks) == 0 || f.rehearsal {
+	if !slices.ContainsFunc(locks, func(l procfs.FileLock) bool { return l.Write }) || f.rehearsal {
 		return fd
 	}
 	file, _ := os.Stat(pathOf(fd))                  // nil is not the same file

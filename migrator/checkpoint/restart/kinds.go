@@ -50,6 +50,11 @@ func (f *files) unnamed(x *checkpoint.File) (int, error) {
 
 // stream returns one of Options.Streams. epoll refuses /dev/null, so a job that watches its input gets one that stays silent.
 func (f *files) stream(x *checkpoint.File) (int, error) {
+	if x.Path == checkpoint.OwnTerminal && !f.Detach {
+		if fd, err := f.own(syscall.Open(checkpoint.OwnTerminal, syscall.O_RDWR|syscall.O_CLOEXEC|x.Flags&syscall.O_NONBLOCK, 0)); err == nil { // a service has none
+			return fd, nil
+		}
+	}
 	s := f.Streams[x.Ref]
 	st, err := s.Stat()
 	if null, _ := os.Stat(os.DevNull); err == nil && x.Ref == 0 && os.SameFile(st, null) && f.isWatched(x) { // nil is no file

@@ -120,6 +120,9 @@ func Start(dir *checkpoint.Dir, r *checkpoint.Reader, o Options) (job *Job, err 
 	}
 	defer f.close()
 	f.record, f.running, f.ended = record, running(&r.Job, record), dir.Ended(r.Manifest, o.Node)
+	if f.running != 0 && record.Period > 0 && !o.Force { // a child has survived, and would do its work beside its copy
+		return nil, fmt.Errorf("the job in %s still runs, as process %d", dir.Path, f.running)
+	}
 	if f.refusals = append(judge(r.Manifest), f.grant.judge(o)...); len(f.refusals) == 0 { // open makes missing files
 		err = f.open()
 	}

@@ -11,8 +11,8 @@ import (
 	"mosix/internal/procfs"
 )
 
-// canary is a process beside the job that any signal ends. It shows whether SIGTERM was for the supervisor alone, or
-// for its whole process group or unit. In a group of the job, it shows a Ctrl-C that the supervisor does not get.
+// canary is a process beside the job that dies of each signal that mayEnd. It shows whether SIGTERM was for the supervisor
+// alone, or for its whole process group or unit. In a group of the job, it shows a Ctrl-C that the supervisor does not get.
 type canary struct {
 	cat *os.Process
 	in  io.WriteCloser
@@ -24,7 +24,7 @@ var errSignalled = errors.New("the job may have got the signal too")
 // newCanary starts a canary in a process group; 0 is that of this process, with which it ends. One that cannot be
 // started counts as signalled.
 func newCanary(group int) (c canary) {
-	cat := exec.Command("cat")
+	cat := exec.Command("sh", "-c", `trap "" USR1 USR2; exec cat`)
 	cat.SysProcAttr = &syscall.SysProcAttr{Setpgid: group != 0, Pgid: group}
 	in, err := cat.StdinPipe()
 	out, err2 := cat.StdoutPipe()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"mosix/cmd/mosixctl/cli/console"
+	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/power"
@@ -267,6 +268,7 @@ func (s *supervisor) run(ctx context.Context) error {
 				due, s.savedAt, s.failingSince = time.After(s.period), began, time.Time{}
 			}
 		case sig := <-s.signals:
+			handled := s.mayHandle(sig.(syscall.Signal))
 			if mayEnd(sig) {
 				giveUp() // the checkpoint might contain the signal, and then each restart would get it
 			}
@@ -276,7 +278,7 @@ func (s *supervisor) run(ctx context.Context) error {
 				}
 				due = time.After(s.period)
 			}
-			s.passOn(sig.(syscall.Signal))
+			s.passOn(sig.(syscall.Signal), handled)
 		case h := <-s.halts:
 			await()
 			if err := s.shutDown(ctx, h); err != nil {
@@ -349,26 +351,28 @@ func (s *supervisor) saveJob(ctx context.Context, how saving) error {
 // mayEnd reports whether sig asks a job to end.
 func mayEnd(sig os.Signal) bool { return sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 }
 
-// note records a signal that may end the job, or may have ended it.
-func (s *supervisor) note(sig os.Signal) {
-	if !mayEnd(sig) {
-		return
-	}
-	if s.period > 0 && !checkpoint.InstanceOf(s.job.pid).Runs() {
-		if time.Sleep(together); s.canary.check() == nil { // the job has ended by itself
-			return
-		}
-	}
-	s.interrupted = time.Now()
+// mayHandle reports whether the job may turn sig into an exit status. That is unknown once it has ended.
+func (s *supervisor) mayHandle(sig syscall.Signal) bool {
+	st, err := procfs.Default.Status(s.job.pid)
+	return err != nil || (st.SigCgt|st.SigBlk)&abi.SigBit(int(sig)) != 0 || !checkpoint.InstanceOf(s.job.pid).Runs()
 }
 
-// passOn gives a signal to the job, unless the terminal has done that.
-func (s *supervisor) passOn(sig syscall.Signal) {
-	self := ownStat()
-	s.note(sig)
+// passOn gives a signal to the job, unless the terminal has done that. handled is mayHandle when the signal came.
+func (s *supervisor) passOn(sig syscall.Signal, handled bool) {
+	self, now := ownStat(), time.Now()
+	handled = handled || s.mayHandle(sig) && checkpoint.InstanceOf(s.job.pid).Runs()
 	if typed := sig == syscall.SIGINT || sig == syscall.SIGQUIT; !typed || s.job.ownGroup || self.Foreground != self.Group {
 		s.job.signal(sig)
 	}
+	if !mayEnd(sig) {
+		return
+	}
+	if !handled && s.period > 0 {
+		if time.Sleep(together); s.canary.check() == nil { // nor has it reached the children, so an exit status is the job's own
+			return
+		}
+	}
+	s.interrupted = now
 }
 
 // shutDown saves and ends the job, so that it writes nothing that the checkpoint lacks. If the shutdown is
@@ -418,7 +422,9 @@ func (s *supervisor) finish(e ending) error {
 	if s.period > 0 {
 		select {
 		case sig := <-s.signals:
-			s.note(sig)
+			if mayEnd(sig) {
+				s.interrupted = time.Now()
+			}
 		case <-time.After(together):
 		}
 	}
