@@ -3,6 +3,7 @@ package save
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -27,7 +28,7 @@ type files struct {
 	frozen   bool
 	outside  *outside
 	terminal shelljob.Terminal
-	shown    []int            // the standard streams for which the job was given its terminal
+	given    []int            // the standard streams for which mosixctl run or restart has given it that terminal; nil: not known
 	streams  map[string][]int // for each link of a standard output: 1, 2 or both
 	repeated []string         // those that the user gives to mosixctl, and so again to a restart
 	refusals image.Refusals
@@ -87,39 +88,52 @@ func newFiles(o Options, job *checkpoint.Job, pids []int, outside *outside, froz
 	f := &files{job: job, pids: pids, frozen: frozen, outside: outside, terminal: shelljob.TerminalOf(outside.roots),
 		streams: map[string][]int{}, seen: map[string][]holder{}, pipeIndex: map[image.Object]int{}}
 	root, _ := procfs.Default.Stat(pids[0])
-	caller, restarter := root.PPID, restartParent(pids[0])
-	if st, _ := procfs.Default.Stat(restarter); restarter == caller { // that one has no streams
-		caller = st.PPID
-	}
-	st, _ := procfs.Default.Stat(caller) // zero in another namespace
-	if f.shown = f.terminal.Streams(outside.roots); caller == o.Client {
-		f.shown = f.terminal.Streams([]int{caller})
-	}
-	// A shell may have redirected its own output for a while. So the caller's numbers count before those of the job.
-	for _, group := range [][]int{{caller}, outside.roots, {o.Client}} {
-		for link, numbers := range outputsOf(group) {
-			if f.streams[link] == nil {
-				f.streams[link] = numbers
-			}
-			if st.Comm == "mosixctl" || restarter != 0 || group[0] == o.Client {
-				f.repeated = append(f.repeated, link)
+	parent, _ := procfs.Default.Stat(root.PPID) // zero in another namespace
+	supervised := parent.Comm == "mosixctl" || restartParent(pids[0]) != 0
+	for _, pid := range append(slices.Clone(outside.roots), root.PPID, o.Client) { // a shell may have redirected its own output for a while
+		for n := 1; n <= 2; n++ {
+			if link, err := procfs.Default.Link(pid, "fd", strconv.Itoa(n)); err == nil {
+				if f.streams[link] = append(f.streams[link], n); supervised || pid == o.Client {
+					f.repeated = append(f.repeated, link)
+				}
 			}
 		}
+	}
+	caller := root.PPID
+	if caller == restartParent(pids[0]) {
+		caller = parent.PPID
+	}
+	if caller == o.Client && caller != 0 {
+		f.noteGiven(caller)
 	}
 	return f
 }
 
-// outputsOf returns the links of the standard outputs of some processes, each with its numbers.
-func outputsOf(pids []int) map[string][]int {
+// noteGiven notes the streams of the mosixctl that runs the job. The next one has the same, whatever numbers the job
+// has given them since.
+func (f *files) noteGiven(pid int) {
+	f.given = []int{}
 	outputs := map[string][]int{}
-	for _, pid := range pids {
-		for n := 1; n <= 2; n++ {
-			if link, err := procfs.Default.Link(pid, "fd", strconv.Itoa(n)); err == nil {
-				outputs[link] = append(outputs[link], n)
-			}
+	for n := range 3 {
+		if _, ok := f.terminal.Stream(pid, n); ok {
+			f.given = append(f.given, n)
+		} else if link, err := procfs.Default.Link(pid, "fd", strconv.Itoa(n)); err == nil && n > 0 {
+			outputs[link] = append(outputs[link], n)
 		}
 	}
-	return outputs
+	maps.Copy(f.streams, outputs)
+}
+
+// asGiven returns the stream for a descriptor of the terminal that seems to be stream n.
+func (f *files) asGiven(o *opening, n int) int {
+	switch other := 3 - n; {
+	case f.given == nil || slices.Contains(f.given, n):
+		return n
+	case slices.Contains(f.given, other): // as after >&2
+		return other
+	}
+	o.File.Path = checkpoint.OwnTerminal
+	return min(2*n, 2) // without a terminal, its output must not go to the data
 }
 
 func (f *files) refuse(what, why, evidence string, args ...any) {
@@ -187,13 +201,8 @@ func (f *files) stream(o *opening) (n int, ok bool) {
 		if n, ok = f.terminal.Stream(o.pid, o.N); ok && f.frozen && f.job.Terminal == nil {
 			f.addTerminal(o.holder)
 		}
-		if n > 0 && !slices.Contains(f.shown, n) { // as after >&2
-			if n = 2; slices.Contains(f.shown, 1) {
-				n = 1
-			}
-		}
-		if ok && !slices.Contains(f.shown, n) {
-			o.File.Path = checkpoint.OwnTerminal
+		if ok {
+			n = f.asGiven(o, n)
 		}
 		return n, ok
 	case len(outputs) == 0 || o.N == 0 || !o.info.Writable():

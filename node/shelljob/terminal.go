@@ -66,16 +66,3 @@ func (t Terminal) Stream(pid, fd int) (n int, ok bool) {
 	}
 	return 2, true
 }
-
-// Streams returns the standard streams for which some of the processes have t.
-func (t Terminal) Streams(pids []int) (streams []int) {
-	for _, pid := range pids {
-		fds, _ := procfs.Default.FDNumbers(pid) // none if it has ended
-		for _, fd := range fds {
-			if n, ok := t.Stream(pid, fd); ok && !slices.Contains(streams, n) {
-				streams = append(streams, n)
-			}
-		}
-	}
-	return streams
-}

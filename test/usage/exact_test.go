@@ -245,18 +245,17 @@ func TestTerminalsOfJobs(t *testing.T) {
 		u.run("mosixctl checkpoint --stop $(cat pid) saved; touch go; mosixctl restart --detach saved")
 		u.await("cat result saved/output", `^rows\nlast$`)
 	})
-	scene("progress-on-the-terminal", func(u login) {
-		u.terminal(`bash -c 'echo $$ >pid; exec >>log; sh -c "echo waits; until [ -e go ]; do sleep 0.05; done; echo progress" >&2; echo data'`).press("", "waits")
-		u.expect("mosixctl checkpoint --stop $(cat pid) saved >/dev/null; touch go; mosixctl restart saved >>log 2>errors; grep -v mosixctl log errors", 0, `^log:data\nerrors:progress$`)
-	})
-	scene("own-terminal", func(u login) {
-		const run = `mosixctl run --checkpoint 1h --dir saved -- sh -c "exec 3>/dev/tty; echo \$PPID >pid; echo waits >&3; until [ -e go ]; do sleep 0.05; done; echo progress >&3; echo data" >>out 2>&1`
-		shell := u.terminal("sh -c '" + run + "; touch go; " + run + "; read end'")
-		shell.press("", "waits")
-		u.run("kill $(cat pid)")
-		shell.press("", "progress")
-		u.await("grep -v mosixctl out || :", `^data$`)
-	})
+	for name, x := range map[string]struct{ open, redirect string }{"standard-error": {"3>&1 >&2", ""}, "own-terminal": {"3>&1 >/dev/tty", "2>&1"}} {
+		scene(name, func(u login) {
+			run := `mosixctl run --checkpoint 1h --dir saved -- sh -c "exec ` + x.open + `; echo \$PPID >pid; echo waits
+				until [ -e go ]; do sleep 0.05; done; echo progress; echo data >&3" >>out ` + x.redirect
+			shell := u.terminal("sh -c '" + run + "; touch go; " + run + "; read end'")
+			shell.press("", "waits")
+			u.run("kill $(cat pid)")
+			shell.press("", "progress")
+			u.await("grep -v mosixctl out || :", `^data$`)
+		})
+	}
 	scene("interrupted", func(u login) {
 		u.terminal(`sh -c 'trap "exit 1" INT; echo $$ >pid; echo waits; read a; echo "<$a>"; while [ $a ]; do :; done'`).press("", "waits")
 		u.run("mosixctl checkpoint --stop $(cat pid) saved")

@@ -12,6 +12,7 @@ import (
 
 	"mosix/cmd/mosixctl/cli/jobs"
 	"mosix/internal/id"
+	"mosix/internal/kern"
 	"mosix/node/api"
 )
 
@@ -70,7 +71,7 @@ func (a *app) runSaved(ctx context.Context, s savingOptions, w wish, args []stri
 	if _, err := lookUp(args[0]); err != nil {
 		return err
 	}
-	if isPipe(os.Stdin) {
+	if closed, _ := kern.HangsUp(os.Stdin); isPipe(os.Stdin) && !closed {
 		fmt.Fprintln(a.Err, "mosixctl: the command cannot be saved while another process can write to its standard input; add </dev/null if it reads none")
 	}
 	a.bequeath(ctx, w)

@@ -25,6 +25,9 @@ import (
 
 // Options say how a job is restarted.
 type Options struct {
+	// Alone refuses the job if one of its processes has survived. That would do its work beside its copy.
+	Alone bool
+
 	Streams [3]*os.File // the job's new standard input, output and error
 	Maps    []PathMap
 	Node    id.Node // this one
@@ -120,8 +123,8 @@ func Start(dir *checkpoint.Dir, r *checkpoint.Reader, o Options) (job *Job, err 
 	}
 	defer f.close()
 	f.record, f.running, f.ended = record, running(&r.Job, record), dir.Ended(r.Manifest, o.Node)
-	if f.running != 0 && record.Period > 0 && !o.Force { // a child has survived, and would do its work beside its copy
-		return nil, fmt.Errorf("the job in %s still runs, as process %d", dir.Path, f.running)
+	if f.running != 0 && o.Alone {
+		return nil, fmt.Errorf("the job in %s still runs, as process %d; end that first", dir.Path, f.running)
 	}
 	if f.refusals = append(judge(r.Manifest), f.grant.judge(o)...); len(f.refusals) == 0 { // open makes missing files
 		err = f.open()

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -75,7 +76,7 @@ func (a App) Run(ctx context.Context, r Run) error {
 			return nil, err
 		}
 		if len(versions) > 0 {
-			return a.resume(ctx, dir, 0, restart.Options{})
+			return a.resume(ctx, dir, 0, restart.Options{Alone: true})
 		}
 		return begin(dir, record, r.Start)
 	})
@@ -268,17 +269,19 @@ func (s *supervisor) run(ctx context.Context) error {
 				due, s.savedAt, s.failingSince = time.After(s.period), began, time.Time{}
 			}
 		case sig := <-s.signals:
-			handled := s.mayHandle(sig.(syscall.Signal))
 			if mayEnd(sig) {
 				giveUp() // the checkpoint might contain the signal, and then each restart would get it
 			}
 			if sig == syscall.SIGTERM && s.period > 0 {
+				handles := s.mayHandleTerm()
 				if await(); s.terminate(ctx) {
 					return console.ExitWith(128+int(syscall.SIGTERM), nil)
 				}
-				due = time.After(s.period)
+				if due = time.After(s.period); !handles && !checkpoint.InstanceOf(s.job.pid).Runs() && s.canary.check() == nil {
+					continue // it has ended meanwhile, and an exit status is its own
+				}
 			}
-			s.passOn(sig.(syscall.Signal), handled)
+			s.passOn(sig.(syscall.Signal))
 		case h := <-s.halts:
 			await()
 			if err := s.shutDown(ctx, h); err != nil {
@@ -321,6 +324,14 @@ func (s *supervisor) lookEarly(ctx context.Context, pid int, period time.Duratio
 	}
 }
 
+// mayHandleTerm reports whether the job could turn SIGTERM into an exit status, if the sender gives it one too.
+func (s *supervisor) mayHandleTerm() bool {
+	st, err := procfs.Default.Status(s.job.pid)
+	in, _ := procfs.Default.Read(s.job.pid, "wchan") // sigwait unblocks its signals
+	return err != nil || (st.SigCgt|st.SigBlk)&abi.SigBit(int(syscall.SIGTERM)) != 0 || bytes.Contains(in, []byte("sigtimedwait")) ||
+		!checkpoint.InstanceOf(s.job.pid).Runs()
+}
+
 // terminate saves and ends the job at SIGTERM, so that it does not remove its unfinished results.
 func (s *supervisor) terminate(ctx context.Context) (saved bool) {
 	var err error
@@ -351,28 +362,20 @@ func (s *supervisor) saveJob(ctx context.Context, how saving) error {
 // mayEnd reports whether sig asks a job to end.
 func mayEnd(sig os.Signal) bool { return sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 }
 
-// mayHandle reports whether the job may turn sig into an exit status. That is unknown once it has ended.
-func (s *supervisor) mayHandle(sig syscall.Signal) bool {
-	st, err := procfs.Default.Status(s.job.pid)
-	return err != nil || (st.SigCgt|st.SigBlk)&abi.SigBit(int(sig)) != 0 || !checkpoint.InstanceOf(s.job.pid).Runs()
+// note records a signal that may end the job.
+func (s *supervisor) note(sig os.Signal) {
+	if mayEnd(sig) {
+		s.interrupted = time.Now()
+	}
 }
 
-// passOn gives a signal to the job, unless the terminal has done that. handled is mayHandle when the signal came.
-func (s *supervisor) passOn(sig syscall.Signal, handled bool) {
-	self, now := ownStat(), time.Now()
-	handled = handled || s.mayHandle(sig) && checkpoint.InstanceOf(s.job.pid).Runs()
+// passOn gives a signal to the job, unless the terminal has done that.
+func (s *supervisor) passOn(sig syscall.Signal) {
+	self := ownStat()
+	s.note(sig)
 	if typed := sig == syscall.SIGINT || sig == syscall.SIGQUIT; !typed || s.job.ownGroup || self.Foreground != self.Group {
 		s.job.signal(sig)
 	}
-	if !mayEnd(sig) {
-		return
-	}
-	if !handled && s.period > 0 {
-		if time.Sleep(together); s.canary.check() == nil { // nor has it reached the children, so an exit status is the job's own
-			return
-		}
-	}
-	s.interrupted = now
 }
 
 // shutDown saves and ends the job, so that it writes nothing that the checkpoint lacks. If the shutdown is
@@ -422,9 +425,7 @@ func (s *supervisor) finish(e ending) error {
 	if s.period > 0 {
 		select {
 		case sig := <-s.signals:
-			if mayEnd(sig) {
-				s.interrupted = time.Now()
-			}
+			s.note(sig)
 		case <-time.After(together):
 		}
 	}
