@@ -278,7 +278,7 @@ func (s *supervisor) run(ctx context.Context) error {
 					return console.ExitWith(128+int(syscall.SIGTERM), nil)
 				}
 				if due = time.After(s.period); !handles && !checkpoint.InstanceOf(s.job.pid).Runs() && s.canary.check() == nil {
-					continue // it has ended meanwhile, and an exit status is its own
+					continue // the job has ended without the signal, so finish must record its status
 				}
 			}
 			s.passOn(sig.(syscall.Signal))
