@@ -21,6 +21,9 @@ const (
 	FlagKthread    = 0x200000 // a kernel thread
 )
 
+// FlagForkNoExec is the bit of Stat.Flags for a process that has executed no program since its fork.
+const FlagForkNoExec = 0x40
+
 // Scheduling policies in Stat.Policy.
 const (
 	SchedFIFO     = 1

@@ -135,6 +135,7 @@ func TestAbsurdManifests(t *testing.T) {
 		"kind":       func(m *Manifest) { m.Files[0].Kind = "inotify" },
 		"timerfd":    func(m *Manifest) { m.Files[0].Kind = TimerFD },
 		"copy":       func(m *Manifest) { m.Copies = []Copy{{Size: MaxCopy}} },
+		"scratch":    func(m *Manifest) { m.Scratch = []Scratch{{Folder: Folder{"tmp", []Entry{{Name: "."}}}}} },
 		"folder":     func(m *Manifest) { m.Folder = &Folder{"/a", []Entry{{Name: "../b"}}} },
 		"ring":       func(m *Manifest) { m.Rings = []kern.Ring{{Done: 1 << 31}} },
 		"ring area":  func(m *Manifest) { m.Processes[0].RingAreas = []RingArea{{File: 99}} },
@@ -165,6 +166,7 @@ func FuzzReader(f *testing.F) {
 	f.Add(body, must(os.ReadFile("testdata/golden3/1.pages")))
 	m := golden()
 	m.Rings, m.Terminal, m.Folder = []kern.Ring{{Results: 2, Done: 1}}, &Terminal{}, &Folder{"/a", []Entry{{".", os.ModeDir, ""}, {"b", os.ModeSymlink, "c"}}}
+	m.Scratch, m.Omitted = []Scratch{{*m.Folder, true}}, []Text{"/b"}
 	m.Files[0], m.Processes[0].RingAreas = File{Kind: IOUring}, []RingArea{{Range: mem.Range{End: mem.PageSize}}}
 	_, body, _ = bytes.Cut(must(must(Decode(must(m.Encode()))).Encode()), []byte("\n"))
 	f.Add(body, must(os.ReadFile("testdata/golden/1.pages")))
@@ -193,7 +195,7 @@ func FuzzReader(f *testing.F) {
 
 // FuzzRecord checks that a record which can be read survives a change.
 func FuzzRecord(f *testing.F) {
-	f.Add([]byte(`{"command":["a\\xff"],"period_ns":5,"stopped":1,"crowded":["/a"],"folder":"/b","heir":"/dev/null"}`), []byte{0, 0, 0, 0})
+	f.Add([]byte(`{"command":["a\\xff"],"period_ns":5,"stopped":1,"crowded":["/a"],"folder":"/b","scratch":[{"path":"/c","private":true}],"heir":"/dev/null"}`), []byte{0, 0, 0, 0})
 	f.Add([]byte(`{"last":{"pid":-1}}`), []byte{1})
 	f.Fuzz(func(t *testing.T, record, status []byte) {
 		d := must(Create(t.TempDir()))

@@ -20,7 +20,7 @@ const MaxCopy = 1 << 30
 // must get another one.
 const MtimeTick = 10 * time.Millisecond
 
-// Copy is the content of a file that the job writes, or that is in its Folder.
+// Copy is the content of a file that the job writes, or that is in a Folder.
 type Copy struct {
 	Path  Text   `json:"path"`
 	Inode uint64 `json:"inode"`

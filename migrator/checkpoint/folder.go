@@ -17,7 +17,7 @@ import (
 // maxEntries limits a Folder. Its files may have MaxCopy bytes together.
 const maxEntries = 10000
 
-// Folder is a directory that the user has given to the job alone. Job.Copies has its regular files.
+// Folder is a tree of files that a checkpoint has whole. Job.Copies has its regular files.
 type Folder struct {
 	Path    Text    `json:"path"`
 	Entries []Entry `json:"entries"` // each comes after its directory
@@ -35,9 +35,13 @@ func IsDir(path string) bool {
 	return syscall.Access(filepath.Join(path, lockName), 0) == nil && syscall.Access(filepath.Join(path, claimName), 0) == nil
 }
 
-// Walk calls do for the entries that the directory dir has now. It leaves out directories of checkpoints.
+// Walk calls do for dir, and for the entries that it has now. It leaves out directories of checkpoints.
 func Walk(dir string, do func(Entry, fs.FileInfo) error) error {
-	return filepath.Walk(dir+"/.", func(path string, st fs.FileInfo, err error) error {
+	top := dir
+	if st, err := os.Stat(dir); err == nil && st.IsDir() { // it may be a symbolic link to one
+		top += "/."
+	}
+	return filepath.Walk(top, func(path string, st fs.FileInfo, err error) error {
 		if err != nil {
 			return err
 		}
@@ -63,35 +67,63 @@ func (j *Job) AddFolder(dir string, take func(Frame) error) error {
 		return &Failure{Text: "the job is not saved, and runs on",
 			Refusals: image.Refusals{{What: "directory", Why: "The directory of --with cannot be saved.", Evidence: err.Error()}}}
 	}
-	time.Sleep(time.Until(time.UnixMilli(j.SavedUnixMS + 1).Add(MtimeTick)))
+	j.awaitTick()
 	return nil
 }
+
+// awaitTick waits until a write of the job would give a copied file another mtime.
+func (j *Job) awaitTick() { time.Sleep(time.Until(time.UnixMilli(j.SavedUnixMS + 1).Add(MtimeTick))) }
+
+// hasLesser reports whether root has saved processes with fewer rights. It puts no Folder back for those.
+func (j *Job) hasLesser() bool { return j.ByRoot && slices.ContainsFunc(j.Rights, Rights.ObeysModes) }
 
 // listFolder sets j.Folder, and returns the files that need a copy.
 func (j *Job) listFolder(dir string) (files []Text, err error) {
 	switch {
 	case !j.Held:
 		return nil, errors.New("the agent is of an earlier release")
-	case j.ByRoot && slices.ContainsFunc(j.Rights, Rights.ObeysModes):
+	case j.hasLesser():
 		return nil, errors.New("root does not put it back for processes with fewer rights")
 	}
 	j.Folder = &Folder{Path: Text(dir)}
-	var bytes int64
-	err = Walk(dir, func(e Entry, st fs.FileInfo) error {
-		path := Text(filepath.Join(dir, string(e.Name)))
-		runs := func(p Process) bool { return p.Zombie == nil && p.Image.Exe == string(path) } // then a restart cannot write it
-		if e.Mode.IsRegular() && !j.HasCopy(path) && !slices.ContainsFunc(j.Processes, runs) {
-			files, bytes = append(files, path), bytes+st.Size()
-		}
-		if j.Folder.Entries = append(j.Folder.Entries, e); len(j.Folder.Entries) > maxEntries || bytes > MaxCopy {
-			return fmt.Errorf("%s has more than %d entries or 1 GiB", dir, maxEntries)
-		}
-		return nil
-	})
-	if err == nil && len(j.Folder.Entries) == 0 {
+	if files, _, err = j.list(j.Folder, newRoom()); err == nil && len(j.Folder.Entries) == 0 {
 		err = fmt.Errorf("%s is a directory of checkpoints", dir)
 	}
 	return files, err
+}
+
+// room is what Folders may still have.
+type room struct{ entries, bytes int64 }
+
+func newRoom() room { return room{maxEntries, MaxCopy} }
+
+var errNoRoom = fmt.Errorf("more than %d entries or 1 GiB", maxEntries)
+
+// list sets the entries of f. It returns the files that need a copy, and the room that is left.
+func (j *Job) list(f *Folder, left room) (files []Text, rest room, err error) {
+	err = Walk(string(f.Path), func(e Entry, st fs.FileInfo) error {
+		path := Text(filepath.Join(string(f.Path), string(e.Name)))
+		runs := func(p Process) bool { return p.Zombie == nil && p.Image.Exe == string(path) } // then a restart cannot write it
+		if e.Mode.IsRegular() && !j.HasCopy(path) && !slices.ContainsFunc(j.Processes, runs) {
+			files, left.bytes = append(files, path), left.bytes-st.Size()
+		}
+		if f.Entries, left.entries = append(f.Entries, e), left.entries-1; left.entries < 0 || left.bytes < 0 {
+			return fmt.Errorf("%s would need %w", f.Path, errNoRoom)
+		}
+		return nil
+	})
+	return files, left, err
+}
+
+// changedSince reports whether a name or a file in f has changed after t, or is changing now.
+func (f *Folder) changedSince(t time.Time) bool {
+	err := Walk(string(f.Path), func(_ Entry, st fs.FileInfo) error {
+		if st.Sys().(*syscall.Stat_t).Ctim.Nano() >= t.UnixNano() {
+			return ErrBusy
+		}
+		return nil
+	})
+	return err == ErrBusy || errors.Is(err, fs.ErrNotExist)
 }
 
 // Has reports whether path lies in f, which may be nil.

@@ -29,13 +29,14 @@ type Record struct {
 	Node      id.Node       `json:"node,omitempty"`       // where the job has last run; earlier releases have none
 	Claimed   int64         `json:"claimed_ns,omitempty"` // the ctime of the file of its Claim
 
-	StartedUnixMS int64  `json:"started_unix_ms,omitempty"` // of the last restart
-	Stopped       int    `json:"stopped,omitempty"`         // the version at which the job was ended, if it has not run since
-	Crowded       []Text `json:"crowded,omitempty"`         // files to which others have appended since the version CrowdedAt
-	CrowdedAt     int    `json:"crowded_at,omitempty"`
-	Folder        Text   `json:"folder,omitempty"`  // each further checkpoint saves this directory too
-	Heir          Text   `json:"heir,omitempty"`    // the directory that gets the status of the rehomed job
-	Rehomed       bool   `json:"rehomed,omitempty"` // its checkpoint is removed when the job has succeeded
+	StartedUnixMS int64     `json:"started_unix_ms,omitempty"` // of the last restart
+	Stopped       int       `json:"stopped,omitempty"`         // the version at which the job was ended, if it has not run since
+	Crowded       []Text    `json:"crowded,omitempty"`         // files to which others have appended since the version CrowdedAt
+	CrowdedAt     int       `json:"crowded_at,omitempty"`
+	Folder        Text      `json:"folder,omitempty"`  // each further checkpoint saves this directory too
+	Scratch       []Scratch `json:"scratch,omitempty"` // of the version that was restarted, without entries
+	Heir          Text      `json:"heir,omitempty"`    // the directory that gets the status of the rehomed job
+	Rehomed       bool      `json:"rehomed,omitempty"` // its checkpoint is removed when the job has succeeded
 }
 
 // IsFinal reports whether an exit status means that a job has reached its end. With the other ones, a shell
@@ -63,6 +64,16 @@ func (d *Dir) Record() (r Record, err error) {
 		r.Status = new(s.ExitStatus())
 	}
 	return r, nil
+}
+
+// RecordOf returns the record of the directory at path. It does not wait for other commands.
+func RecordOf(path string) (Record, error) {
+	root, err := os.OpenRoot(path)
+	if err != nil {
+		return Record{}, err
+	}
+	defer root.Close()
+	return (&Dir{Path: path, root: root}).Record()
 }
 
 // OpenStatus opens the file to which the parent of a detached job appends its wait statuses.

@@ -55,7 +55,8 @@ func (f *File) Fingerprint(file io.ReaderAt) string {
 
 // Seal completes a job that the agent has just described: it takes the fingerprints of its files. It also
 // writes the file systems of its output to the disk, because a restarted job does not write that again.
-// rehomed says that an earlier release may restart the job, which ignores copies.
+// rehomed says that an earlier release may restart the job, which ignores copies. Each release may ignore
+// those of a Scratch.
 func (j *Job) Seal(rehomed bool) error {
 	synced := map[uint64]bool{}
 	sync := func(path Text) error {
@@ -73,7 +74,7 @@ func (j *Job) Seal(rehomed bool) error {
 	var outputs []Text
 	for i := range j.Files {
 		if f := &j.Files[i]; f.Kind == Regular {
-			if rehomed || !j.HasCopy(f.Path) {
+			if rehomed || !j.HasCopy(f.Path) || j.ScratchOf(f.Path) != nil && !slices.Contains(j.Rewritten(false), f.Path) {
 				if err := f.seal(); err != nil {
 					return err
 				}

@@ -17,7 +17,7 @@ setsid env --default-signal "$@" <$d/in >>$d/out 2>>$d/err & job=$!
 	[ $saved != 0 -o $crash = 0 ] || { sleep $crash; kill -9 $(tree $job); }
 	wait $job; status=$?
 	case $saved,$status in
-	0,137) sleep 0.1; mosixctl restart $d/saved >$d/said 2>&1; status=$?; [ $status = 125 ] && how=stranded || how=continued ;;
+	0,137) sleep 0.1; mosixctl restart $RESTART_FLAGS $d/saved >$d/said 2>&1; status=$?; [ $status = 125 ] && how=stranded || how=continued ;;
 	3,*) how=refused ;;
 	*) how=missed ;;
 	esac
@@ -25,7 +25,7 @@ setsid env --default-signal "$@" <$d/in >>$d/out 2>>$d/err & job=$!
 cat $d/out; cat $d/err >&2; echo "restart: $how:" $(cat $d/said) >&2; rm -r $d; exit $status`
 
 // WithRestart returns a launcher that saves its command after some time, and restarts it. It uses --stop, or kills
-// the command a time crash later. The command's streams are files. The variable CHECKPOINT_FLAGS may have further flags.
+// the command a time crash later. The command's streams are files. CHECKPOINT_FLAGS and RESTART_FLAGS may have further flags.
 func WithRestart(after, crash time.Duration) []string {
 	return []string{"bash", "-c", restartScript, "-", fmt.Sprint(after.Seconds()), fmt.Sprint(crash.Seconds())}
 }

@@ -33,6 +33,7 @@ type bench struct {
 	reuse, kill    bool
 	keep, logLevel string
 	saveFlags      string
+	restartFlags   string
 	random         *rand.Rand
 }
 

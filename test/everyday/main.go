@@ -52,6 +52,7 @@ func measureAll() (rows []row, err error) {
 	picture := flag.String("picture", "", "SVG file for a chart of the table")
 	seed := flag.Uint64("seed", 1, "seed for -kill and -restart")
 	restart := flag.Bool("restart", false, "measure nothing, but save each job at random moments, and restart it")
+	flag.StringVar(&b.restartFlags, "restart-flags", "", `flags of restart for -restart, such as "--strict"`)
 	flag.StringVar(&b.saveFlags, "save-flags", "", `flags of checkpoint for -restart, such as "--with ."`)
 	flag.IntVar(&b.runs, "runs", 3, "runs of each job in each setup")
 	flag.Float64Var(&b.scale, "scale", 1, "factor for the work of each job")

@@ -34,7 +34,7 @@ func (b *bench) restart(ctx context.Context, j job) (wrong error) {
 			var said strings.Builder
 			// mosixctl shares the quota with the job, which must not end before its checkpoint does.
 			words := append(cluster.WithRestart(after, crash), "nice", "-n", "15", "bash", "-c", s.script+"work; exit")
-			cmd := s.CommandContext(ctx, "n1", cluster.User1, "env", append([]string{"CHECKPOINT_FLAGS=" + b.saveFlags}, words...)...)
+			cmd := s.CommandContext(ctx, "n1", cluster.User1, "env", append([]string{"CHECKPOINT_FLAGS=" + b.saveFlags, "RESTART_FLAGS=" + b.restartFlags}, words...)...)
 			cmd.Stderr = &said
 			failed := cmd.Run()
 			result, _ := s.shell("result").Output() // compared below

@@ -126,11 +126,12 @@ func TestFilesOfCheckpoints(t *testing.T) {
 		u.expect("mosixctl restart saved; cat out", 0, `one\ntwo$`)
 	})
 	scene("closed-log", func(u login) {
-		pid := u.begin(`sh -c 'mkdir results; t=$(mktemp -d); echo | tee earlier $t/same >$t/old; sleep 0.05; : >ready; until [ -e go ]; do sleep 0.05; done
+		pid := u.begin(`sh -c 'mkdir results; t=$(mktemp -d); chmod 755 $t; echo | tee earlier $t/same >$t/old; sleep 0.05; : >ready; until [ -e go ]; do sleep 0.05; done
 			sleep 0.05; echo step | tee -a $t/old $t/new results/1 >>log; until [ -e end ]; do sleep 0.05; done'`)
 		u.run("mosixctl checkpoint " + pid + " saved; touch go")
 		u.await("cat log results/1 | wc -l", "2")
 		u.kill(pid)
+		u.expect("mosixctl restart --strict saved", 125, `not saved in it: \S*/log, \S*/results/1, /tmp/\S*/old\. `)
 		u.expect("touch end; mosixctl restart saved", 0, `not put back: \S*/log, \S*/results/1, /tmp/\S*/old\. `)
 	})
 	// The job makes, appends to, renames and removes files that it had not open at the checkpoint.

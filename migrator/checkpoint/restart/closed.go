@@ -1,6 +1,7 @@
 package restart
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,6 +13,23 @@ import (
 	"mosix/internal/kern"
 	"mosix/migrator/checkpoint"
 )
+
+// judgeClosed sets f.later, and refuses the job for these files if the user wants that.
+func (f *files) judgeClosed() {
+	if f.later = f.closedOutputs(); f.Strict && len(f.later) > 0 {
+		f.refuse(fileChanged, "Written after the checkpoint, and not saved in it: %s. The job may repeat such writes; without --strict, it continues.", Few(f.later))
+	}
+}
+
+// Few returns the first paths, and the number of the others.
+func Few(paths []string) string {
+	const shown = 5
+	text := strings.Join(paths[:min(len(paths), shown)], ", ")
+	if len(paths) > shown {
+		text += fmt.Sprintf(" and %d more", len(paths)-shown)
+	}
+	return text
+}
 
 // closedOutputs returns files that the job may have written after its checkpoint, and that a restart does not put
 // back. The kernel does not record a file's writer. So this lists the user's files that are not empty, and were
@@ -27,16 +45,19 @@ func (f *files) closedOutputs() (paths []string) {
 	for _, c := range f.r.Copies {
 		known[f.path(c.Path)] = true
 	}
+	for _, r := range f.rewinds {
+		known[r.path] = true
+	}
 	saved := time.UnixMilli(f.r.SavedUnixMS)
 	isLater := func(path string, st fs.FileInfo) bool {
 		return st.ModTime().After(saved) && (f.ended.IsZero() || st.ModTime().Before(f.ended)) && st.Size() > 0 && !known[path]
 	}
 	seen := map[string]bool{}
-	if f.r.Folder != nil {
-		seen[f.path(f.r.Folder.Path)] = true
+	for _, folder := range f.folders {
+		seen[f.path(folder.Path)] = true
 	}
 	for _, p := range f.r.Processes {
-		if p.Zombie == nil && !f.r.Folder.Has(p.Directory) {
+		if p.Zombie == nil && !f.inFolder(p.Directory) {
 			paths = append(paths, findOwn(f.path(p.Directory), f.grant.firstUID(), seen, isLater)...)
 		}
 	}

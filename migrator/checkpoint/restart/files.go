@@ -48,8 +48,10 @@ type files struct {
 	unopened []*checkpoint.File // a rehearsal could not open them without a chmod
 
 	rewinds  []rewind
-	removals []string // these two are for the Folder
+	folders  []*checkpoint.Folder // those that are put back
+	removals []string             // these two are for the folders
 	renewals []func() error
+	later    []string          // see Job.Later
 	crowded  []checkpoint.Text // outputs that keep the bytes of other programs
 	undo     []func() error    // for a job that does not start
 }
@@ -124,8 +126,10 @@ func pathOf(fd int) string { return fmt.Sprintf("/proc/self/fd/%d", fd) }
 
 // open opens all files. It lists those that are missing or have changed in f.refusals.
 func (f *files) open() error {
-	if err := f.planFolder(); err != nil || len(f.refusals) > 0 {
-		return err
+	for _, folder := range f.folders {
+		if err := f.planFolder(folder); err != nil || len(f.refusals) > 0 {
+			return err
+		}
 	}
 	f.dirs = make([]os.FileInfo, len(f.r.Processes))
 	for i, p := range f.r.Processes {

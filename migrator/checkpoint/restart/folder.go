@@ -15,20 +15,19 @@ import (
 
 // This file puts the names in a checkpoint.Folder back. openCopy does so for the content of its files.
 
+const mayWrite = 2 // W_OK of access(2)
+
 // planFolder makes the missing directories, and notes the other changes. After --stop it removes nothing.
-func (f *files) planFolder() error {
-	if f.r.Folder == nil || f.rehearsal {
-		return nil
-	}
-	dir := f.path(f.r.Folder.Path)
-	if f.refuseInUse(f.r.Folder.Path); len(f.lesser) > 0 {
+func (f *files) planFolder(folder *checkpoint.Folder) error {
+	dir := f.path(folder.Path)
+	if f.refuseInUse(folder.Path); len(f.lesser) > 0 {
 		f.refuse(fileChanged, "Root does not put %s back for processes with fewer rights; give the checkpoint to its user.", dir)
 	}
 	if len(f.refusals) > 0 {
 		return nil
 	}
 	missing := map[checkpoint.Text]checkpoint.Entry{}
-	for _, e := range f.r.Folder.Entries {
+	for _, e := range folder.Entries {
 		missing[e.Name] = e
 	}
 	err := checkpoint.Walk(dir, func(now checkpoint.Entry, st fs.FileInfo) error {
@@ -50,7 +49,7 @@ func (f *files) planFolder() error {
 	} else if err != nil || len(f.refusals) > 0 {
 		return err
 	}
-	for _, e := range f.r.Folder.Entries {
+	for _, e := range folder.Entries {
 		path := filepath.Join(dir, string(e.Name))
 		switch _, gone := missing[e.Name]; {
 		case gone && e.Mode.IsDir():
@@ -89,7 +88,6 @@ func (f *files) planRemoval(path string, st fs.FileInfo) error {
 		flags = syscall.O_RDONLY
 	}
 	fd, err := f.own(f.openPath(path, flags|syscall.O_NOFOLLOW, 0))
-	const mayWrite = 2
 	if err = cmp.Or(err, syscall.Access(filepath.Dir(path), mayWrite)); err != nil {
 		return &fs.PathError{Op: "remove", Path: path, Err: err}
 	}

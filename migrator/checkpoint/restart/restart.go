@@ -35,6 +35,8 @@ type Options struct {
 	Remedy string
 	// Force accepts files that have changed, and lets root use a checkpoint that a user has saved.
 	Force bool
+	// Strict refuses the job if Job.Later would name a file.
+	Strict bool
 	// MyRights accepts that the job gets rights of this process that it did not have, or may not have had.
 	MyRights bool
 	// Rehomed says that the job comes from another machine, whose groups have other numbers.
@@ -127,7 +129,9 @@ func Start(dir *checkpoint.Dir, r *checkpoint.Reader, o Options) (job *Job, err 
 		return nil, fmt.Errorf("the job in %s still runs, as process %d; end that first", dir.Path, f.running)
 	}
 	if f.refusals = append(judge(r.Manifest), f.grant.judge(o)...); len(f.refusals) == 0 { // open makes missing files
+		f.chooseFolders()
 		err = f.open()
+		f.judgeClosed()
 	}
 	if err == nil && len(f.refusals) == 0 {
 		job, err = start(dir, tree{files: f, job: &r.Job, ownPIDs: !hasPIDs(&r.Job), byOpener: true})
@@ -192,7 +196,7 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 		return nil, err
 	}
 	first, r := &t.job.Processes[0], t.record
-	job = &Job{Version: t.r.Version, Grown: t.crowded, PID: t.members[0].P.PID, InnerPID: first.PID, Detached: t.Detach, Leaped: t.mayLeap, OwnUsers: t.ownUsers, Withheld: t.grant.withholds(), status: t.status}
+	job = &Job{Version: t.r.Version, Later: t.later, Grown: t.crowded, PID: t.members[0].P.PID, InnerPID: first.PID, Detached: t.Detach, Leaped: t.mayLeap, OwnUsers: t.ownUsers, Withheld: t.grant.withholds(), status: t.status}
 	if terminal := t.job.Terminal; terminal != nil {
 		job.Modes, first = &terminal.Modes, &t.job.Processes[terminal.Foreground]
 	}
@@ -221,7 +225,7 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 			return nil, err
 		}
 	}
-	if len(t.crowded) > 0 {
+	if r.Scratch = t.scratchNow(); len(t.crowded) > 0 {
 		r.Crowded, r.CrowdedAt = t.crowded, t.r.Version
 	}
 	if err := dir.Begin(r); err != nil {
@@ -230,7 +234,7 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 	if job.Cuts, err = t.rewindAll(dir); err != nil {
 		return nil, err
 	}
-	job.Later, t.undo = t.closedOutputs(), nil
+	t.undo = nil
 	if closeAll(&t.all); t.Starting != nil { // the job may close a pipe at once, and expect its end
 		t.Starting(job)
 	}

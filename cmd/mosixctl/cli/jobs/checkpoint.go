@@ -69,6 +69,7 @@ type saving struct {
 	stop    bool
 	keep    int    // 0: as many as before
 	with    Folder // empty: as before
+	hold    bool   // the job stands still while its temporary files are copied
 	claimed bool   // the caller has the claim of the directory
 	// sound returns an error if the frozen job may be ending. The version before then stays too. It may be nil.
 	sound func() error
@@ -89,8 +90,9 @@ Open files that the job rewrites are saved with it, up to 1 GiB each. A restart 
 again. If the job has something that cannot be opened again, such as a connection, it is not touched,
 and the command lists all reasons. --stop rehearses the restart before it ends the job.
 
-Files that the job has closed, or makes later, stay as a crash leaves them. If the job has a directory
-of its own, name that with --with: a restart then puts the names and contents there back.
+The job's temporary files are saved too, up to 1 GiB together. Other files that it has closed, or makes
+later, stay as a crash leaves them. If the job has a directory of its own, name that with --with: a
+restart then puts the names and contents there back.
 
 ` + processHelp + `
 
@@ -147,6 +149,16 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 			}
 		}()
 	}
+	if v, err = a.addVersion(ctx, pid, dir, s); errors.Is(err, checkpoint.ErrBusy) {
+		s.hold = true
+		return a.addVersion(ctx, pid, dir, s)
+	}
+	return v, err
+}
+
+// addVersion is save for a directory that is claimed.
+func (a App) addVersion(ctx context.Context, pid id.HomePID, dir *checkpoint.Dir, s saving) (v Version, err error) {
+	path := dir.Path
 	w, err := dir.NewVersion()
 	if err != nil {
 		return v, err
@@ -161,8 +173,10 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 	}
 	record, _ := dir.Record() // the claim has read it
 	s.with = cmp.Or(s.with, Folder(record.Folder))
+	s.hold = s.hold || s.with != ""
+	finder := newFinder(pid, record)
 	abs, _ := filepath.Abs(path) // without a working directory, the history lacks the path
-	conn, err := a.Client().Checkpoint(ctx, api.CheckpointRequest{PID: pid, Stop: s.stop, Copies: true, Hold: s.with != "", Saved: api.Saved{Dir: abs}})
+	conn, err := a.Client().Checkpoint(ctx, api.CheckpointRequest{PID: pid, Stop: s.stop, Copies: true, Hold: s.hold, Saved: api.Saved{Dir: abs}})
 	if err != nil {
 		return v, err
 	}
@@ -171,7 +185,14 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 	if s.stop {
 		w.Try = restart.Rehearse
 	}
-	m, err := store(stream, w, max(s.keep, 1), func(j *checkpoint.Job) error { return cmp.Or(s.complete(j, stream, w), ctx.Err()) })
+	var m *checkpoint.Manifest
+	job, err := stream.Receive(finder.Before(w.Take))
+	if err == nil {
+		err = cmp.Or(s.complete(job, stream, w, finder), ctx.Err())
+	}
+	if err == nil {
+		m, err = w.Commit(job, max(s.keep, 1))
+	}
 	if _, told := errors.AsType[*checkpoint.Failure](err); told {
 		return v, err
 	} else if err != nil {
@@ -184,6 +205,9 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 	}
 	if w.Earlier == nil && !restart.MayShiftClocks(localAgent{ctx, a.Client()}) {
 		a.notice("After a reboot, this job needs namespaces, which this mosixctl cannot get; see mosixctl restart --help.")
+	}
+	if len(m.Omitted) > 0 && (s.stop || w.Earlier == nil || !slices.Equal(w.Earlier.Omitted, m.Omitted)) {
+		a.Complain(fmt.Errorf("the temporary %s is too large or unreadable, and is not saved: the job may miss it after a reboot", m.Omitted[0]))
 	}
 	if s.stop {
 		if err := end(stream); err != nil {
@@ -200,11 +224,14 @@ func (a App) save(ctx context.Context, pid id.HomePID, path string, s saving) (v
 }
 
 // complete adds the files to a job that the agent has sent, and lets it run on unless it is to end.
-func (s saving) complete(j *checkpoint.Job, agent *checkpoint.Stream, w *checkpoint.Writer) error {
+func (s saving) complete(j *checkpoint.Job, agent *checkpoint.Stream, w *checkpoint.Writer, finder *checkpoint.Finder) error {
 	began := time.Now()
 	err := j.AddCopies(false, w.Take)
 	if err == nil && s.with != "" {
 		err = j.AddFolder(string(s.with), w.Take)
+	}
+	if err == nil && (j.Held || !s.hold && !s.stop) { // an agent of an earlier release holds no job
+		err = finder.AddTo(j, w.Take)
 	}
 	if err == nil && j.Held && !s.stop {
 		err = agent.Done(true)
@@ -217,18 +244,6 @@ func (s saving) complete(j *checkpoint.Job, agent *checkpoint.Stream, w *checkpo
 		w.Spare, err = 1, s.sound()
 	}
 	return err
-}
-
-// store receives a job, lets complete finish its description, and makes it a version.
-func store(from *checkpoint.Stream, w *checkpoint.Writer, keep int, complete func(*checkpoint.Job) error) (*checkpoint.Manifest, error) {
-	job, err := from.Receive(w.Take)
-	if err == nil {
-		err = complete(job)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return w.Commit(job, keep)
 }
 
 // end makes the agent kill the job that it has sent.

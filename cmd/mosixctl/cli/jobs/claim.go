@@ -82,6 +82,22 @@ func watchedDirectories() (paths []checkpoint.Text, err error) {
 	return paths, err
 }
 
+// newFinder returns a Finder for the job of process pid. A restarted job still has the Scratch of its checkpoint.
+// So newFinder looks for the record of that restart, and tries likely first.
+func newFinder(pid id.HomePID, likely checkpoint.Record) *checkpoint.Finder {
+	job := checkpoint.InstanceOf(int(pid))
+	if likely.Last == job {
+		return checkpoint.NewFinder(int(pid), likely.Scratch)
+	}
+	paths, _ := watchedDirectories() // a job does not run without /proc
+	for _, path := range paths {
+		if r, err := checkpoint.RecordOf(string(path)); err == nil && r.Last == job {
+			return checkpoint.NewFinder(int(pid), r.Scratch)
+		}
+	}
+	return checkpoint.NewFinder(int(pid), nil)
+}
+
 // inherit claims the directories of a job that has moved here for good. from is its first process on its old
 // home, and heir is its directory here.
 func (a App) inherit(ctx context.Context, paths []checkpoint.Text, from checkpoint.Instance, heir *checkpoint.Dir) {

@@ -29,7 +29,7 @@ func (a App) rehomeCommand() *cobra.Command {
 		Long: `Save a job, end it here, and continue it on NODE in the background, as mosixctl restart --detach
 would. NODE must have an account with your name, and the job's directories and input files under the
 same paths. It must trust this node (the key trust in mosixd.toml(5)). Open files that the job writes
-go with it, up to 1 GiB each.
+go with it, up to 1 GiB each. So do its temporary files, up to 1 GiB together.
 
 If NODE cannot continue the job, it runs on here, and the command lists the reasons. The job's parent
 sees it killed. A directory in ~/` + rehomedDir + ` on NODE gets what the job writes to its terminal,
@@ -65,12 +65,13 @@ func (a App) rehome(ctx context.Context, pid id.HomePID, node string) (r Restart
 	if err != nil {
 		return r, refusedIfForbidden(err)
 	}
+	finder := newFinder(pid, checkpoint.Record{})
 	near, err := a.Client().Checkpoint(lasting, api.CheckpointRequest{PID: pid, Stop: true, Saved: api.Saved{Node: node}})
 	if err != nil {
 		return r, err
 	}
 	agent, receiver := checkpoint.NewStream(near), checkpoint.NewStream(far)
-	dir, err := offer(agent, receiver, cancel)
+	dir, err := offer(agent, receiver, finder, cancel)
 	if f, told := errors.AsType[*checkpoint.Failure](err); told && len(f.Refusals) > 0 {
 		f.Text = fmt.Sprintf("process %d cannot move to %s, and runs on here", pid, node)
 		return r, f
@@ -95,7 +96,7 @@ const answerTime = 2 * time.Minute
 
 // offer passes the job from the agent to the receiver, and returns the receiver's directory. It calls giveUp if
 // the receiver is silent.
-func offer(agent, receiver *checkpoint.Stream, giveUp func()) (dir string, err error) {
+func offer(agent, receiver *checkpoint.Stream, finder *checkpoint.Finder, giveUp func()) (dir string, err error) {
 	var unsent error
 	send := func(do func() error) error {
 		defer time.AfterFunc(answerTime, giveUp).Stop()
@@ -103,9 +104,12 @@ func offer(agent, receiver *checkpoint.Stream, giveUp func()) (dir string, err e
 		return unsent
 	}
 	take := func(f checkpoint.Frame) error { return send(func() error { return receiver.Take(f) }) }
-	job, err := agent.Receive(take)
+	job, err := agent.Receive(finder.Before(take))
 	if err == nil {
 		err = job.AddCopies(true, take)
+	}
+	if err == nil && job.Held {
+		err = finder.AddTo(job, take)
 	}
 	if err == nil {
 		err = job.Seal(true)
@@ -165,7 +169,11 @@ func (a App) receive(ctx context.Context, sender *checkpoint.Stream) (r Restarte
 		return r, err
 	}
 	defer w.Abort()
-	m, err := store(sender, w, 1, func(*checkpoint.Job) error { return nil })
+	job, err := sender.Receive(w.Take)
+	if err != nil {
+		return r, err
+	}
+	m, err := w.Commit(job, 1)
 	if err != nil {
 		return r, err
 	}

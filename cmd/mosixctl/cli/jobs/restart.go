@@ -42,9 +42,9 @@ that only root can give up, such as a new group, the job is refused.
 
 Files are opened again by path and position. What the job has written to them since the checkpoint is
 taken back, and kept in DIR. If another program may have changed an open file, the job is refused.
-Other files stay as they are, except in the directory of checkpoint --with. If a library has changed,
-the job uses the saved one. A job that has finished, or that still runs on another node that shares DIR,
-is refused.
+Other files stay as they are, except the job's temporary files and the directory of checkpoint --with.
+If a library has changed, the job uses the saved one. A job that has finished, or that still runs on
+another node that shares DIR, is refused.
 
 The job keeps its PIDs, and its clocks neither go back nor leap. It gets namespaces of its own if the
 PIDs are taken, or if this machine has another uptime than the job has seen. That needs a running agent
@@ -81,6 +81,7 @@ Exit status: the job's own, or 128 plus the signal that killed it; 125 if it was
 	c.Flags().IntVar(&version, "version", 0, "continue checkpoint `K` (default: the latest)")
 	c.Flags().StringArrayVar(&maps, "map", nil, "`OLD=NEW`: look for the file or directory OLD at NEW")
 	c.Flags().BoolVar(&o.Force, "force", false, "accept files that have changed or that other programs write, a job that has finished, and as root a checkpoint that a user has saved")
+	c.Flags().BoolVar(&o.Strict, "strict", false, "refuse the job, and do not just warn, if it may have written files that are not put back")
 	c.Flags().BoolVar(&o.MyRights, "my-rights", false, "accept that the job gets rights of yours that it did not have")
 	return c
 }
@@ -109,13 +110,8 @@ func tellCut(c restart.Cut) string {
 }
 
 func tellLater(job *restart.Job, line func(format string, args ...any)) {
-	const shown = 5
-	names := strings.Join(job.Later[:min(len(job.Later), shown)], ", ")
-	if len(job.Later) > shown {
-		names += fmt.Sprintf(" and %d more", len(job.Later)-shown)
-	}
-	if names != "" {
-		line("Written after the checkpoint, and not put back: %s. The job may repeat such writes, so check its result; see --with in mosixctl checkpoint --help.", names)
+	if len(job.Later) > 0 {
+		line("Written after the checkpoint, and not put back: %s. The job may repeat such writes, so check its result; see --with in mosixctl checkpoint --help.", restart.Few(job.Later))
 	}
 }
 

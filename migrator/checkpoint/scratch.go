@@ -1,0 +1,197 @@
+package checkpoint
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"maps"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"mosix/internal/kern"
+	"mosix/internal/procfs"
+)
+
+// A reboot removes the temporary files of a job, and another node lacks them. The job has most of them closed, and
+// Linux does not record which process has made a file. But the job must have each path in its memory.
+
+// Scratch is a file or a directory that has appeared in /tmp or its like since the job began, and that the job knows.
+type Scratch struct {
+	Folder
+	// Private says that the job has made it for itself, as mkdtemp does. Otherwise other programs may use it too.
+	Private bool `json:"private,omitempty"`
+}
+
+// ErrBusy means that the job writes its temporary files, so that the agent must hold it while they are copied.
+var ErrBusy = errors.New("the job's temporary files are changing")
+
+// Limits of a Finder.
+const (
+	maxNames   = 100000
+	maxNameLen = 255
+)
+
+// tick is the unit of the start time of a process, and the most by which the times of a file lag behind.
+const tick = 10 * time.Millisecond
+
+// Finder finds the Scratch of a job.
+type Finder struct {
+	known  []Scratch // of the checkpoint from which the job was restarted; they are older than its processes
+	places []string
+	marks  [][]byte        // the last part of each place, between slashes
+	names  map[string]bool // what has followed a mark
+}
+
+// NewFinder returns a Finder for the job of process pid. known is the Scratch of its Record.
+func NewFinder(pid int, known []Scratch) *Finder {
+	f := &Finder{known: known, names: map[string]bool{}}
+	for _, place := range []string{"/tmp", "/var/tmp", "/dev/shm", procfs.Default.Getenv(pid, "TMPDIR")} {
+		if real, err := filepath.EvalSymlinks(place); err == nil && filepath.IsAbs(real) {
+			f.places, f.marks = append(f.places, real), append(f.marks, []byte("/"+filepath.Base(place)+"/"))
+		}
+	}
+	slices.SortFunc(f.marks, bytes.Compare)
+	f.marks = slices.CompactFunc(f.marks, bytes.Equal)
+	return f
+}
+
+// Before returns a function that searches each frame of memory, and then passes it to take.
+func (f *Finder) Before(take func(Frame) error) func(Frame) error {
+	return func(x Frame) error {
+		if x.kind == pagesFrame {
+			f.search(x.payload)
+		}
+		return take(x)
+	}
+}
+
+func (f *Finder) search(memory []byte) {
+	for _, mark := range f.marks {
+		for _, rest, found := bytes.Cut(memory, mark); found && len(f.names) < maxNames; _, rest, found = bytes.Cut(rest, mark) {
+			name := bytes.TrimPrefix(rest[:min(len(rest), maxNameLen)], []byte("/")) // TMPDIR may end with a slash
+			if end := slices.IndexFunc(name, endsName); end >= 0 {
+				name = name[:end]
+			}
+			if len(bytes.Trim(name, ".")) > 0 {
+				f.names[string(name)] = true
+			}
+		}
+	}
+}
+
+// endsName reports whether c is no part of a generated name.
+func endsName(c byte) bool {
+	return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && !strings.ContainsRune("._-+@", rune(c))
+}
+
+// AddTo follows AddCopies and AddFolder, and passes the job's temporary files to take. If the job is not held, and
+// may have changed one since its checkpoint, the error is ErrBusy.
+func (f *Finder) AddTo(j *Job, take func(Frame) error) (err error) {
+	if j.hasLesser() {
+		return nil
+	}
+	left, before := newRoom(), len(j.Copies)
+	for _, s := range f.find(j) {
+		if j.Folder.Has(s.Path) || j.Folder != nil && s.Has(j.Folder.Path) || j.ScratchOf(s.Path) != nil || IsDir(string(s.Path)) {
+			continue
+		}
+		files, rest, unlisted := j.list(&s.Folder, left)
+		if unlisted == nil {
+			left, j.Scratch = rest, append(j.Scratch, s)
+			for i := 0; i < len(files) && err == nil; i++ {
+				err = j.addCopy(files[i], func(uint64) bool { return true }, take)
+			}
+		}
+		switch {
+		case !j.Held && !errors.Is(unlisted, errNoRoom) && s.changedSince(time.UnixMilli(j.SavedUnixMS).Add(-tick)):
+			return ErrBusy
+		case err != nil:
+			return err
+		case unlisted != nil:
+			j.Omitted = append(j.Omitted, s.Path)
+		}
+	}
+	if j.Held && len(j.Copies) > before {
+		j.awaitTick()
+	}
+	return nil
+}
+
+// find returns the Scratch of j, without entries.
+func (f *Finder) find(j *Job) (all []Scratch) {
+	for _, x := range j.Files {
+		f.search([]byte(x.Path))
+	}
+	began := beginningOf(j)
+	for _, place := range f.places {
+		for _, name := range slices.Sorted(maps.Keys(f.names)) {
+			path := filepath.Join(place, name)
+			st, err := os.Lstat(path)
+			if err != nil || !st.IsDir() && !st.Mode().IsRegular() {
+				continue
+			}
+			facts, err := kern.Cached(path)
+			switch i := slices.IndexFunc(f.known, func(s Scratch) bool { return s.Path == Text(path) }); {
+			case err != nil || int(facts.UID) != os.Geteuid():
+			case i >= 0:
+				all = append(all, f.known[i])
+			case cmp.Or(facts.Born, facts.Mtime) >= began.Add(-tick).UnixNano():
+				all = append(all, Scratch{Folder{Path: Text(path)}, j.isPrivate(path, facts, began)})
+			}
+		}
+	}
+	return all
+}
+
+// beginningOf returns when the first process of j has started, rounded down to a tick.
+func beginningOf(j *Job) time.Time {
+	return time.Now().Add(time.Duration(j.Processes[0].Origin.Start)*tick - time.Duration(kern.Now(kern.ClockBoottime)))
+}
+
+// isPrivate reports whether j has made a temporary file or directory for itself. In doubt, it has not.
+func (j *Job) isPrivate(path string, facts kern.FileFacts, began time.Time) bool {
+	const others = 0o077
+	name := filepath.Base(path)
+	me, err := user.Current()
+	switch {
+	case facts.Mode&others != 0, j.Processes[0].Umask&others == others: // only a chosen mode shows the intent
+		return false
+	case err == nil && (strings.Contains(name, me.Username) || me.Uid != "0" && strings.Contains(name, me.Uid)): // as in pytest-of-USER
+		return false
+	case facts.Born >= began.Add(2*tick).UnixNano():
+		return true
+	}
+	// The clocks cannot tell whether it is older than the job. Then the job's parent would have passed the path on.
+	return facts.Born != 0 && !slices.ContainsFunc(j.Processes, func(p Process) bool { return p.Parent == None && p.mayHaveGot(path) })
+}
+
+// mayHaveGot reports whether p may have a path from its parent.
+func (p *Process) mayHaveGot(path string) bool {
+	st, err := procfs.Default.Stat(p.Origin.PID)
+	args, err2 := procfs.Default.Read(p.Origin.PID, "cmdline")
+	env, err3 := procfs.Default.Read(p.Origin.PID, "environ")
+	return cmp.Or(err, err2, err3) != nil || st.Flags&procfs.FlagForkNoExec != 0 ||
+		bytes.Contains(slices.Concat(args, env, []byte(p.Directory)), []byte(filepath.Base(path)))
+}
+
+// ScratchOf returns the Scratch in which path lies, or nil.
+func (j *Job) ScratchOf(path Text) *Scratch {
+	if i := slices.IndexFunc(j.Scratch, func(s Scratch) bool { return s.Has(path) }); i >= 0 {
+		return &j.Scratch[i]
+	}
+	return nil
+}
+
+func (j *Job) checkScratch() (err error) {
+	entries := 0
+	for _, s := range j.Scratch {
+		if entries, err = entries+len(s.Entries), cmp.Or(err, s.check()); entries > maxEntries {
+			return errors.New("it has too many temporary files")
+		}
+	}
+	return err
+}

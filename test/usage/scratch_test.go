@@ -1,0 +1,81 @@
+package usage
+
+import (
+	"testing"
+
+	"mosix/internal/config"
+	"mosix/internal/id"
+	"mosix/lab"
+)
+
+// scratchJob makes the directory $t with the command mkdir. Between its gates, it changes files there that it had closed.
+func scratchJob(mkdir string) string {
+	return `sh -ec 'gate() { : >$1; until [ -e $2 ]; do sleep 0.05; done; }; ` + mkdir + `; one=$(mktemp); echo $t $one >names
+		mkdir $t/old; echo 1 | tee $t/old/a $t/log >$one; gate ready go
+		sleep 0.05; mkdir $t/new; mv $t/old/a $t/new; echo 2 | tee -a $t/log >>$one; gate counted end; echo $(cat $t/new/a $t/log $one); rm -r $t $one'`
+}
+
+func TestTemporaryFiles(t *testing.T) {
+	scene := savingLab(t, lab.Options{Name: "scratch", Nodes: 2, Configure: func(_ id.Node, c *config.Config) { c.Trust = config.TrustAll }})
+	const private, result = "t=$(mktemp -d)", `(?s)(^|\n)1 1 2 1 2$`
+	crashed := func(u login, line string) {
+		pid := u.begin(line)
+		u.run("mosixctl checkpoint " + pid + " saved; touch go")
+		u.await("ls", "counted")
+		u.await("kill -STOP "+pid+"; pgrep -P "+pid+" -r R,S,D || echo none", "none") // an orphan hides the time of the end
+		u.kill(pid)
+		u.await("touch end; pgrep -f '^mosix-watcher' || echo gone", "gone")
+	}
+	scene("crash", func(u login) {
+		crashed(u, scratchJob(private))
+		u.expect("mosixctl restart --strict saved; cat out", 0, `(?s)Removed /tmp/\S*/new/a,.*`+result)
+	})
+	for name, mkdir := range map[string]string{"private": private, "shared": "t=/dev/shm/job$$; mkdir $t", "TMPDIR": "t=$(mktemp -d -p $HOME/own)"} {
+		scene("reboot-"+name, func(u login) {
+			crashed(u, "mkdir -p ~/own; TMPDIR=~/own/ "+scratchJob(mkdir))
+			u.expect("rm -r $(cat names); mosixctl restart saved; cat out", 0, result)
+		})
+	}
+	// Other programs may write in each of these, so a restart must not touch it.
+	for name, line := range map[string]string{
+		"readable":    scratchJob("t=/tmp/job$$; mkdir $t"),
+		"by-umask":    "umask 077; " + scratchJob("t=/tmp/job$$; mkdir $t"),
+		"of-the-user": scratchJob("t=/tmp/cache-$(id -un); mkdir -m 700 $t"),
+		"given":       "GIVEN=$(mktemp -d) " + scratchJob("t=$GIVEN"),
+	} {
+		scene(name, func(u login) {
+			crashed(u, line)
+			u.expect(`read t one <names; echo other >>$t/log; mosixctl restart saved 2>&- || :; cat $t/log $t/new/a`, 0, `^1\n2\nother\n1$`)
+		})
+	}
+	scene("of-a-neighbour", func(u login) {
+		pid := u.begin(scratchJob(private))
+		u.run("mktemp >other; mosixctl checkpoint --stop " + pid + " saved; rm $(cat other); touch go end")
+		u.expect("mosixctl restart saved; test ! -e $(cat other); cat out", 0, result)
+	})
+	scene("taken-by-another-user", func(u login) {
+		u.run("mosixctl checkpoint --stop " + u.begin(scratchJob(private)) + " saved; touch go end")
+		u.root().run("read t one <names; rm -r $t; mkdir -m 777 $t")
+		u.expect("mosixctl restart --force saved", 125, `now belongs to another user`)
+	})
+	scene("busy", func(u login) {
+		pid := u.begin(`sh -ec 't=$(mktemp -d); echo $t >names; n=0; : >ready; until [ -e go ]; do n=$((n+1)); echo $n >>$t/log; done; seq $n | cmp - $t/log; echo same'`)
+		u.run("mosixctl checkpoint " + pid + " saved")
+		u.kill(pid)
+		u.expect("rm -r $(cat names); touch go; mosixctl restart saved; cat out", 0, `same$`)
+	})
+	scene("rehomed-after-a-restart", func(u login) {
+		pid := u.begin(scratchJob(private))
+		u.run("mosixctl checkpoint --stop " + pid + " saved")
+		there := u.copyTo(u.on("n2"))
+		u.run("sleep 0.05; mosixctl rehome " + u.detach(pid) + " n2")
+		there.run("touch go end")
+		there.await("cat out", result)
+	})
+	scene("too-large", func(u login) {
+		pid := u.begin(scratchJob(private + "; truncate -s 2G $t/large"))
+		u.copyTo(u.on("n2"))
+		u.expect("mosixctl rehome "+pid+" n2", 3, `Cannot open /tmp/.*copy it to that node`)
+		u.expect("mosixctl checkpoint --stop "+pid+" saved; touch go end; mosixctl restart saved; cat out", 0, `(?s)too large or unreadable.*`+result)
+	})
+}
