@@ -119,6 +119,13 @@ func ProtocolOf(path string) string {
 	return unix.ByteSliceToString(name[:max(n, 0)])
 }
 
+// IsMessageQueue reports whether path leads to a POSIX message queue, which stat shows as a regular file.
+func IsMessageQueue(path string) bool {
+	const mqueueMagic = 0x19800202
+	var fs unix.Statfs_t
+	return unix.Statfs(path, &fs) == nil && fs.Type == mqueueMagic
+}
+
 // FileSystemOf returns the type of the file system of the file at path, as the mountinfo of process
 // pid names it, or "". It sends no request to that file system.
 func FileSystemOf(pid int, path string) string {

@@ -65,8 +65,8 @@ const (
 var Kinds = []Row{
 	{Standard, nil, 0, "the job's terminal, and output to a parent; these become the streams of `restart`", "other terminals; output that another program reads", upTo(3)},
 	{Special, isSpecial, fileFlags, "`/dev/null` and its like, files of `/proc` and `/sys`", "other devices, files in `/proc/PID`", upTo(1)},
-	{Unnamed, ofType(syscall.S_IFREG, true), fileFlags, "removed files and memfds, up to 1 GiB", "those that it shares with another process, if one of them writes; extended attributes", func(j *Job) int { return len(j.Objects) }},
-	{Regular, ofType(syscall.S_IFREG, false), fileFlags, "files, with their locks", "leases; a file whose last name is in another directory", upTo(1)},
+	{Unnamed, ofType(syscall.S_IFREG, true), fileFlags, "removed files and memfds, up to 1 GiB", "those that it shares with another process, if one of them writes; extended attributes; those on most FUSE file systems", func(j *Job) int { return len(j.Objects) }},
+	{Regular, ofType(syscall.S_IFREG, false), fileFlags, "files, with their locks", "leases; POSIX message queues; a file whose last name is in another directory", upTo(1)},
 	{Directory, ofType(syscall.S_IFDIR, false), fileFlags, "directories", "removed ones", upTo(1)},
 	{FIFO, ofType(syscall.S_IFIFO, false), anyFlags | syscall.O_ASYNC, "FIFOs within the job", "those with an end elsewhere", pipes},
 	{PipeEnd, func(s Seen) bool { return s.Mode&syscall.S_IFMT == syscall.S_IFIFO }, anyFlags | syscall.O_ASYNC, "pipes within the job", "those with an end elsewhere; packet mode", pipes},

@@ -3,7 +3,9 @@ package save
 import (
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"io/fs"
 	"regexp"
 	"slices"
 	"strconv"
@@ -170,7 +172,9 @@ func (s *saver) sendUnmapped(o checkpoint.Object, images []image.Process) error 
 // sendFile sends parts of the object o from the file at path, which process pid uses.
 func (s *saver) sendFile(pid int, path string, o checkpoint.Object, parts ...mem.Range) error {
 	file, err := procfs.Default.OpenFor(pid, path)
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) && !isEnding(pid) { // most FUSE servers open a file by its name
+		return refuse(image.Refusal{What: Descriptor, Why: "It uses a removed file that its file system cannot open again.", Evidence: string(o.Path)})
+	} else if err != nil {
 		return err
 	}
 	defer file.Close()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 
 	"mosix/internal/id"
@@ -45,7 +46,7 @@ var savers = map[checkpoint.Kind]func(*files, *opening){
 // add completes o.File, or refuses it.
 func (f *files) add(o *opening) {
 	row := checkpoint.Recognise(checkpoint.Seen{Link: o.Link, FileFacts: o.facts, Nameless: isUnnamed(o.Link, o.facts)})
-	if row == nil {
+	if row == nil || strings.Count(o.Link, "/") == 1 && kern.IsMessageQueue(o.path()) { // statfs can wait for a file server
 		f.refuse(Descriptor, "It has a descriptor of a kind that a restart cannot open again.", "%v", o.holder)
 		return
 	}

@@ -19,7 +19,8 @@ setsid env --default-signal "$@" <$d/in >>$d/out 2>>$d/err & job=$!
 	case $saved,$status in
 	0,137) sleep 0.1; mosixctl restart $RESTART_FLAGS $d/saved >$d/said 2>&1; status=$?; [ $status = 125 ] && how=stranded || how=continued ;;
 	3,*) how=refused ;;
-	*) how=missed ;;
+	0,*) how=missed ;;
+	*) grep -Eq 'has ended|no such process' $d/said && how=missed || how=failed ;;
 	esac
 } 2>/dev/null
 cat $d/out; cat $d/err >&2; echo "restart: $how:" $(cat $d/said) >&2; rm -r $d; exit $status`
@@ -32,7 +33,8 @@ func WithRestart(after, crash time.Duration) []string {
 
 // Restart is what has become of a command of WithRestart.
 type Restart struct {
-	// How is continued, refused (by checkpoint), stranded (refused by restart) or missed (no checkpoint was used).
+	// How is continued, refused (by checkpoint), stranded (refused by restart), missed (the command has ended
+	// first) or failed (another error of checkpoint).
 	How  string
 	Said string // by mosixctl
 }

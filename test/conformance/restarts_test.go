@@ -46,7 +46,7 @@ func TestRestarts(t *testing.T) {
 			err := cmd.Run()
 			_, r := cluster.CutRestart(said.String())
 			switch {
-			case err == nil && out.String() == "ok "+x.Name+"\n":
+			case err == nil && out.String() == "ok "+x.Name+"\n" && r.How != "failed":
 			case r.How == "continued" && byThePause.MatchString(out.String()):
 				r.How = "noticed the pause"
 			case r.How == "continued" && knownAfterRestart.MatchString(out.String()):

@@ -43,7 +43,7 @@ func TestRestarts(t *testing.T) {
 		if len(v.findings) > 0 && !slices.ContainsFunc(v.findings, func(f finding) bool { return !knownAfterRestart.MatchString(f.kind) }) {
 			t.Log(n, v.findings)
 			counts["known fault"]++
-		} else if len(v.findings) > 0 {
+		} else if len(v.findings) > 0 || saved.restart.How == "failed" {
 			t.Errorf("seed %d, %v: %v\n%v", n, saved.restart, v.findings, s)
 		} else if counts[saved.restart.How]++; saved.restart.How != "continued" {
 			t.Log(n, saved.restart)

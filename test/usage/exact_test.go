@@ -27,7 +27,7 @@ func TestKindsContinue(t *testing.T) {
 			u.expect("mosixctl restart saved", 125, `has finished with status 0`)
 		})
 	}
-	for kind, why := range map[string]string{"attribute": "extended attributes", "semaphore": "System V", "table": "parent's descriptors", "packets": "O_DIRECT",
+	for kind, why := range map[string]string{"attribute": "extended attributes", "semaphore": "System V", "table": "parent's descriptors", "packets": "O_DIRECT", "queue": "of a kind that.* is /kinds",
 		"event": "shares an eventfd", "network": "fd 1 .* to 127.0.0.1", "corked": "a datagram", "locked": "could not be restarted.*locked: permission denied"} {
 		scene(kind, func(u login) {
 			u.expect("mosixctl checkpoint --stop "+u.begin("kinds "+kind)+" saved", 3, why)

@@ -290,6 +290,14 @@ static void network(void) {
 
 static void packets(void) { MUST(!pipe2((int[2]){0}, O_DIRECT)), saved(); }
 
+// A message queue without a name looks like a removed file.
+static void queue(void) {
+	char text[8192];
+	int fd = syscall(SYS_mq_open, "kinds", O_RDWR | O_CREAT, 0600, NULL);
+	MUST(!syscall(SYS_mq_unlink, "kinds") && !syscall(SYS_mq_timedsend, fd, "one", 3, 0, NULL)), saved();
+	MUST(syscall(SYS_mq_timedreceive, fd, text, sizeof text, NULL, NULL) == 3);
+}
+
 // Only the rehearsal notices that a restart could not enter this directory.
 static void locked(void) {
 	MUST(!mkdir("locked", 0700) && open("locked", O_RDONLY) > 0 && !chmod("locked", 0)), saved();
@@ -309,6 +317,6 @@ int main(int argc, char **argv) {
 #define KIND(name) if (!strcmp(argv[1], #name)) return name(), puts("whole") < 0;
 	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks) KIND(settings)
 	KIND(stops) KIND(continued) KIND(siblings) KIND(attribute) KIND(semaphore) KIND(table) KIND(corked) KIND(packets) KIND(locked)
-	KIND(zombie) KIND(event) KIND(network) KIND(deadline)
+	KIND(zombie) KIND(event) KIND(network) KIND(deadline) KIND(queue)
 	return 2;
 }
