@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"syscall"
@@ -111,7 +112,12 @@ func (j *Job) addCopy(path Text, isOwn func(inode uint64) bool, take func(Frame)
 	b := make([]byte, min(blockPages*mem.PageSize, st.Size))
 	for at := int64(0); at < st.Size && err == nil; at += int64(len(b)) {
 		piece := b[:min(int64(len(b)), st.Size-at)]
-		if _, err = file.ReadAt(piece, at); err == nil {
+		var n int
+		if n, err = file.ReadAt(piece, at); err == io.EOF && !j.Uses(path, st.Ino) { // another program is rewriting it
+			clear(piece[n:])
+			err = nil
+		}
+		if err == nil {
 			err = take(Frame{fileFrame, wire.Encode(wire.FileBody{Object: copyID(len(j.Copies)), Size: uint64(st.Size), Offset: uint64(at), Data: piece})})
 		}
 	}

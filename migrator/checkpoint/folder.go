@@ -103,8 +103,7 @@ var errNoRoom = fmt.Errorf("more than %d entries or 1 GiB", maxEntries)
 func (j *Job) list(f *Folder, left room) (files []Text, rest room, err error) {
 	err = Walk(string(f.Path), func(e Entry, st fs.FileInfo) error {
 		path := Text(filepath.Join(string(f.Path), string(e.Name)))
-		runs := func(p Process) bool { return p.Zombie == nil && p.Image.Exe == string(path) } // then a restart cannot write it
-		if e.Mode.IsRegular() && !j.HasCopy(path) && !slices.ContainsFunc(j.Processes, runs) {
+		if e.Mode.IsRegular() && !j.HasCopy(path) && (f != j.Folder || !j.Executes(path)) {
 			files, left.bytes = append(files, path), left.bytes-st.Size()
 		}
 		if f.Entries, left.entries = append(f.Entries, e), left.entries-1; left.entries < 0 || left.bytes < 0 {
@@ -113,6 +112,20 @@ func (j *Job) list(f *Folder, left room) (files []Text, rest room, err error) {
 		return nil
 	})
 	return files, left, err
+}
+
+// Executes reports whether a file is the program of a process of j. A restart cannot keep it open for writing then.
+func (j *Job) Executes(path Text) bool {
+	return slices.ContainsFunc(j.Processes, func(p Process) bool { return p.Zombie == nil && p.Image.Exe == string(path) })
+}
+
+// ByName returns the entries of f.
+func (f *Folder) ByName() map[Text]Entry {
+	all := map[Text]Entry{}
+	for _, e := range f.Entries {
+		all[e.Name] = e
+	}
+	return all
 }
 
 // changedSince reports whether a name or a file in f has changed after t, or is changing now.

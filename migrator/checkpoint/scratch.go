@@ -19,10 +19,11 @@ import (
 // A reboot removes the temporary files of a job, and another node lacks them. The job has most of them closed, and
 // Linux does not record which process has made a file. But the job must have each path in its memory.
 
-// Scratch is a file or a directory that has appeared in /tmp or its like since the job began, and that the job knows.
+// Scratch is a file or a directory that has appeared in /tmp or its like since the job began. The job
+// knows its path. It has a mode like that of mkdtemp, or the job reads from it.
 type Scratch struct {
 	Folder
-	// Private says that the job has made it for itself, as mkdtemp does. Otherwise other programs may use it too.
+	// Private says that it has such a mode, and that the job cannot have its name from a listing.
 	Private bool `json:"private,omitempty"`
 }
 
@@ -40,13 +41,13 @@ const tick = 10 * time.Millisecond
 
 // Finder finds the Scratch of a job.
 type Finder struct {
-	known  []Scratch // of the checkpoint from which the job was restarted; they are older than its processes
+	known  []Scratch // of its earlier checkpoints; after a restart, they are older than its processes
 	places []string
 	marks  [][]byte        // the last part of each place, between slashes
 	names  map[string]bool // what has followed a mark
 }
 
-// NewFinder returns a Finder for the job of process pid. known is the Scratch of its Record.
+// NewFinder returns a Finder for the job of process pid.
 func NewFinder(pid int, known []Scratch) *Finder {
 	f := &Finder{known: known, names: map[string]bool{}}
 	for _, place := range []string{"/tmp", "/var/tmp", "/dev/shm", procfs.Default.Getenv(pid, "TMPDIR")} {
@@ -100,6 +101,9 @@ func (f *Finder) AddTo(j *Job, take func(Frame) error) (err error) {
 			continue
 		}
 		files, rest, unlisted := j.list(&s.Folder, left)
+		if unlisted == nil && hasTwins(files) {
+			unlisted = errors.ErrUnsupported
+		}
 		if unlisted == nil {
 			left, j.Scratch = rest, append(j.Scratch, s)
 			for i := 0; i < len(files) && err == nil; i++ {
@@ -121,10 +125,24 @@ func (f *Finder) AddTo(j *Job, take func(Frame) error) (err error) {
 	return nil
 }
 
+// hasTwins reports whether two of the files are hard links of each other, which a restart would separate.
+func hasTwins(files []Text) bool {
+	seen := map[uint64]bool{}
+	return slices.ContainsFunc(files, func(path Text) bool {
+		facts, err := kern.Cached(string(path))
+		twin := seen[facts.Inode]
+		seen[facts.Inode] = err == nil
+		return twin
+	})
+}
+
 // find returns the Scratch of j, without entries.
 func (f *Finder) find(j *Job) (all []Scratch) {
 	for _, x := range j.Files {
 		f.search([]byte(x.Path))
+	}
+	for _, o := range j.Objects {
+		f.search([]byte(o.Path))
 	}
 	began := beginningOf(j)
 	for _, place := range f.places {
@@ -135,12 +153,18 @@ func (f *Finder) find(j *Job) (all []Scratch) {
 				continue
 			}
 			facts, err := kern.Cached(path)
-			switch i := slices.IndexFunc(f.known, func(s Scratch) bool { return s.Path == Text(path) }); {
+			s := Scratch{Folder: Folder{Path: Text(path)}}
+			switch i := slices.IndexFunc(f.known, func(k Scratch) bool { return k.Path == s.Path }); {
 			case err != nil || int(facts.UID) != os.Geteuid():
 			case i >= 0:
-				all = append(all, f.known[i])
-			case cmp.Or(facts.Born, facts.Mtime) >= began.Add(-tick).UnixNano():
-				all = append(all, Scratch{Folder{Path: Text(path)}, j.isPrivate(path, facts, began)})
+				s.Private = f.known[i].Private
+				all = append(all, s)
+			case j.isOlder(path, cmp.Or(facts.Born, facts.Mtime), began):
+			case j.isHidden(name, facts.Mode):
+				s.Private = facts.Born != 0 && !kern.MayBeListed(place, facts.Born)
+				all = append(all, s)
+			case j.Reads(&s.Folder):
+				all = append(all, s)
 			}
 		}
 	}
@@ -152,21 +176,26 @@ func beginningOf(j *Job) time.Time {
 	return time.Now().Add(time.Duration(j.Processes[0].Origin.Start)*tick - time.Duration(kern.Now(kern.ClockBoottime)))
 }
 
-// isPrivate reports whether j has made a temporary file or directory for itself. In doubt, it has not.
-func (j *Job) isPrivate(path string, facts kern.FileFacts, began time.Time) bool {
+// isOlder reports whether a file that was born at that time may be older than j. Near the beginning, the clocks
+// cannot tell. But then the job's parent must have passed the path on.
+func (j *Job) isOlder(path string, born int64, began time.Time) bool {
+	age := time.Unix(0, born).Sub(began)
+	return age < -tick || age < 2*tick && slices.ContainsFunc(j.Processes, func(p Process) bool { return p.Parent == None && p.mayHaveGot(path) })
+}
+
+// isHidden reports whether a temporary file or directory was made for one program, as by mkdtemp. That needs a mode
+// that the umask does not explain. A name such as pytest-of-USER is for all programs of that user.
+func (j *Job) isHidden(name string, mode uint32) bool {
 	const others = 0o077
-	name := filepath.Base(path)
 	me, err := user.Current()
-	switch {
-	case facts.Mode&others != 0, j.Processes[0].Umask&others == others: // only a chosen mode shows the intent
-		return false
-	case err == nil && (strings.Contains(name, me.Username) || me.Uid != "0" && strings.Contains(name, me.Uid)): // as in pytest-of-USER
-		return false
-	case facts.Born >= began.Add(2*tick).UnixNano():
-		return true
-	}
-	// The clocks cannot tell whether it is older than the job. Then the job's parent would have passed the path on.
-	return facts.Born != 0 && !slices.ContainsFunc(j.Processes, func(p Process) bool { return p.Parent == None && p.mayHaveGot(path) })
+	return mode&others == 0 && j.Processes[0].Umask&others != others &&
+		(err != nil || !strings.Contains(name, me.Username) && (me.Uid == "0" || !strings.Contains(name, me.Uid)))
+}
+
+// Reads reports whether j has an input in f open or mapped.
+func (j *Job) Reads(f *Folder) bool {
+	return slices.ContainsFunc(j.Files, func(x File) bool { return x.Kind == Regular && !x.Writes() && f.Has(x.Path) }) ||
+		slices.ContainsFunc(j.Objects, func(o Object) bool { return o.Use == Library && f.Has(o.Path) })
 }
 
 // mayHaveGot reports whether p may have a path from its parent.

@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"regexp"
 	"testing"
 
 	"mosix/internal/config"
@@ -11,15 +12,17 @@ import (
 // scratchJob makes the directory $t with the command mkdir. Between its gates, it changes files there that it had closed.
 func scratchJob(mkdir string) string {
 	return `sh -ec 'gate() { : >$1; until [ -e $2 ]; do sleep 0.05; done; }; ` + mkdir + `; one=$(mktemp); echo $t $one >names
-		mkdir $t/old; echo 1 | tee $t/old/a $t/log >$one; gate ready go
-		sleep 0.05; mkdir $t/new; mv $t/old/a $t/new; echo 2 | tee -a $t/log >>$one; gate counted end; echo $(cat $t/new/a $t/log $one); rm -r $t $one'`
+		mkdir $t/old; mkfifo $t/fifo; echo 1 | tee $t/old/a $t/log >$one; gate ready go
+		sleep 0.05; mkdir -p $t/new; mv $t/old/a $t/new; echo 2 | tee -a $t/log >>$one; gate counted end; test -p $t/fifo; echo $(cat $t/new/a $t/log $one); rm -r $t $one'`
 }
 
 func TestTemporaryFiles(t *testing.T) {
 	scene := savingLab(t, lab.Options{Name: "scratch", Nodes: 2, Configure: func(_ id.Node, c *config.Config) { c.Trust = config.TrustAll }})
 	const private, result = "t=$(mktemp -d)", `(?s)(^|\n)1 1 2 1 2$`
+	// Other scenes list /tmp.
+	const ownPlace = "export TMPDIR=/var/tmp/$$; mkdir $TMPDIR; sleep 0.02; "
 	crashed := func(u login, line string) {
-		pid := u.begin(line)
+		pid := u.begin(ownPlace + line)
 		u.run("mosixctl checkpoint " + pid + " saved; touch go")
 		u.await("ls", "counted")
 		u.await("kill -STOP "+pid+"; pgrep -P "+pid+" -r R,S,D || echo none", "none") // an orphan hides the time of the end
@@ -28,33 +31,57 @@ func TestTemporaryFiles(t *testing.T) {
 	}
 	scene("crash", func(u login) {
 		crashed(u, scratchJob(private))
-		u.expect("mosixctl restart --strict saved; cat out", 0, `(?s)Removed /tmp/\S*/new/a,.*`+result)
+		u.expect("read t one <names; mosixctl restart saved; cat out", 0, `(?s)Cut 2 bytes from /var/tmp/\S*/log;.*`+result)
 	})
-	for name, mkdir := range map[string]string{"private": private, "shared": "t=/dev/shm/job$$; mkdir $t", "TMPDIR": "t=$(mktemp -d -p $HOME/own)"} {
+	scene("moved-in", func(u login) {
+		crashed(u, `echo only >input; sh -ec 'gate() { : >$1; until [ -e $2 ]; do sleep 0.05; done; }; t=$(mktemp -d); echo 1 >$t/log; gate ready go
+			sleep 0.05; echo 2 >>$t/log; [ ! -e input ] || mv input $t; gate counted end; cat $t/*'`)
+		u.expect("mosixctl restart saved; cat out", 0, `\nonly\n1\n2$`)
+	})
+	scene("many-and-a-program", func(u login) {
+		pid := u.begin(`sh -ec 't=$(mktemp -d); echo $t >names; seq 3000 | split -a 4 -l 1 - $t/x; cp /bin/sh $t
+			$t/sh -c ": >ready; until [ -e go ]; do sleep 0.05; done"; $t/sh -c "cat $t/x* | wc -l"'`)
+		u.expect("mosixctl checkpoint --stop "+pid+" saved; rm -r $(cat names); touch go; ulimit -n 256; mosixctl restart saved; cat out", 0, `\n3000$`)
+	})
+	for name, mkdir := range map[string]string{"private": "t=$(mktemp -d -p /tmp)", "read": "t=/dev/shm/job$$; mkdir $t; : >$t/input; exec <$t/input"} {
 		scene("reboot-"+name, func(u login) {
-			crashed(u, "mkdir -p ~/own; TMPDIR=~/own/ "+scratchJob(mkdir))
+			crashed(u, scratchJob(mkdir))
 			u.expect("rm -r $(cat names); mosixctl restart saved; cat out", 0, result)
 		})
 	}
-	// Other programs may write in each of these, so a restart must not touch it.
+	// Other programs may write in each of these, so a restart must not touch it. The job ends at its first mv.
+	const untouched = `read t one <names; mosixctl restart saved 2>&- || :; cat $t/log $t/new/a`
 	for name, line := range map[string]string{
-		"readable":    scratchJob("t=/tmp/job$$; mkdir $t"),
-		"by-umask":    "umask 077; " + scratchJob("t=/tmp/job$$; mkdir $t"),
-		"of-the-user": scratchJob("t=/tmp/cache-$(id -un); mkdir -m 700 $t"),
+		"readable":    scratchJob("t=$TMPDIR/job; mkdir $t"),
+		"by-umask":    "umask 077; " + scratchJob("t=$TMPDIR/job; mkdir $t"),
+		"of-the-user": scratchJob("t=$TMPDIR/cache-$(id -un); mkdir -m 700 $t"),
+		"listed":      scratchJob(private + "; ls $TMPDIR >/dev/null"),
+		"linked":      scratchJob(private + "; : >$t/log; ln $t/log $(mktemp -u)"),
 		"given":       "GIVEN=$(mktemp -d) " + scratchJob("t=$GIVEN"),
 	} {
 		scene(name, func(u login) {
 			crashed(u, line)
-			u.expect(`read t one <names; echo other >>$t/log; mosixctl restart saved 2>&- || :; cat $t/log $t/new/a`, 0, `^1\n2\nother\n1$`)
+			u.expect(untouched, 0, `^1\n2\n1$`)
 		})
 	}
+	for name, command := range map[string]string{"written-later": "sleep 0.3; echo >$t/mine", "in-use": "sleep 600 <$t/log >/dev/null 2>&1 & echo $! >other"} {
+		scene(name, func(u login) {
+			crashed(u, scratchJob(private))
+			defer u.run("[ ! -e other ] || kill $(cat other)")
+			u.expect("read t one <names; "+command+"; "+untouched, 0, `^1\n2\n1$`)
+		})
+	}
+	scene("lock-of-a-neighbour", func(u login) {
+		pid := u.begin(`sh -c 'lock=/tmp/lock$$; echo $lock >names; : >ready; until [ -e go ]; do sleep 0.05; done; mkdir $lock && echo free'`)
+		u.expect("sleep 0.05; mkdir $(cat names); mosixctl checkpoint --stop "+pid+" saved; rmdir $(cat names); touch go; mosixctl restart saved; cat out", 0, `free$`)
+	})
 	scene("of-a-neighbour", func(u login) {
 		pid := u.begin(scratchJob(private))
 		u.run("mktemp >other; mosixctl checkpoint --stop " + pid + " saved; rm $(cat other); touch go end")
 		u.expect("mosixctl restart saved; test ! -e $(cat other); cat out", 0, result)
 	})
 	scene("taken-by-another-user", func(u login) {
-		u.run("mosixctl checkpoint --stop " + u.begin(scratchJob(private)) + " saved; touch go end")
+		u.run("mosixctl checkpoint --stop " + u.begin(ownPlace+scratchJob(private)) + " saved; touch go end")
 		u.root().run("read t one <names; rm -r $t; mkdir -m 777 $t")
 		u.expect("mosixctl restart --force saved", 125, `now belongs to another user`)
 	})
@@ -72,10 +99,20 @@ func TestTemporaryFiles(t *testing.T) {
 		there.run("touch go end")
 		there.await("cat out", result)
 	})
+	scene("rehomed-back", func(u login) {
+		pid := u.begin(scratchJob(private))
+		there := u.copyTo(u.on("n2"))
+		pid = regexp.MustCompile(`process (\d+)`).FindStringSubmatch(u.run("mosixctl rehome " + pid + " n2"))[1]
+		there.await("touch go; ls", "counted")
+		there.expect("mosixctl rehome "+pid+" n1", 3, `/tmp/\S* is left from an earlier stay of the job on n1`)
+		u.run("read t one <names; rm $t/old/a")
+		there.run("mosixctl rehome " + pid + " n1")
+		u.await("touch end; cat out", result)
+	})
 	scene("too-large", func(u login) {
 		pid := u.begin(scratchJob(private + "; truncate -s 2G $t/large"))
 		u.copyTo(u.on("n2"))
 		u.expect("mosixctl rehome "+pid+" n2", 3, `Cannot open /tmp/.*copy it to that node`)
-		u.expect("mosixctl checkpoint --stop "+pid+" saved; touch go end; mosixctl restart saved; cat out", 0, `(?s)too large or unreadable.*`+result)
+		u.expect("mosixctl checkpoint --stop "+pid+" saved; touch go end; mosixctl restart saved; cat out", 0, `(?s)too large.*`+result)
 	})
 }

@@ -53,11 +53,16 @@ func (f *files) closedOutputs() (paths []string) {
 		return st.ModTime().After(saved) && (f.ended.IsZero() || st.ModTime().Before(f.ended)) && st.Size() > 0 && !known[path]
 	}
 	seen := map[string]bool{}
-	for _, folder := range f.folders {
-		seen[f.path(folder.Path)] = true
+	if f.r.Folder != nil {
+		seen[f.path(f.r.Folder.Path)] = true
+	}
+	for _, s := range f.r.Scratch {
+		if s.Private {
+			paths = append(paths, findOwn(f.path(s.Path), f.grant.firstUID(), seen, isLater)...)
+		}
 	}
 	for _, p := range f.r.Processes {
-		if p.Zombie == nil && !f.inFolder(p.Directory) {
+		if p.Zombie == nil && !f.r.Folder.Has(p.Directory) {
 			paths = append(paths, findOwn(f.path(p.Directory), f.grant.firstUID(), seen, isLater)...)
 		}
 	}

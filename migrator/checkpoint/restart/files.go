@@ -51,9 +51,10 @@ type files struct {
 	folders  []*checkpoint.Folder // those that are put back
 	removals []string             // these two are for the folders
 	renewals []func() error
-	later    []string          // see Job.Later
-	crowded  []checkpoint.Text // outputs that keep the bytes of other programs
-	undo     []func() error    // for a job that does not start
+	made     map[checkpoint.Text]bool // by makeLost
+	later    []string                 // see Job.Later
+	crowded  []checkpoint.Text        // outputs that keep the bytes of other programs
+	undo     []func() error           // for a job that does not start
 }
 
 func newFiles(r *checkpoint.Reader, o Options) (*files, error) {
@@ -63,7 +64,7 @@ func newFiles(r *checkpoint.Reader, o Options) (*files, error) {
 	}
 	// In root's session, the job of a user could type into root's terminal with TIOCSTI.
 	o.Detach = o.Detach || g.isRoot() && g.firstUID() != 0
-	return &files{Options: o, opener: newOpener(g), grant: g, r: r}, nil
+	return &files{Options: o, opener: newOpener(g), grant: g, r: r, made: map[checkpoint.Text]bool{}}, nil
 }
 
 // own makes close close fd, and passes its arguments on.

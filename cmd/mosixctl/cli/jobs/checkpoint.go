@@ -174,7 +174,7 @@ func (a App) addVersion(ctx context.Context, pid id.HomePID, dir *checkpoint.Dir
 	record, _ := dir.Record() // the claim has read it
 	s.with = cmp.Or(s.with, Folder(record.Folder))
 	s.hold = s.hold || s.with != ""
-	finder := newFinder(pid, record)
+	finder := checkpoint.NewFinder(int(pid), knownScratch(pid, record, w.Earlier))
 	abs, _ := filepath.Abs(path) // without a working directory, the history lacks the path
 	conn, err := a.Client().Checkpoint(ctx, api.CheckpointRequest{PID: pid, Stop: s.stop, Copies: true, Hold: s.hold, Saved: api.Saved{Dir: abs}})
 	if err != nil {
@@ -207,7 +207,7 @@ func (a App) addVersion(ctx context.Context, pid id.HomePID, dir *checkpoint.Dir
 		a.notice("After a reboot, this job needs namespaces, which this mosixctl cannot get; see mosixctl restart --help.")
 	}
 	if len(m.Omitted) > 0 && (s.stop || w.Earlier == nil || !slices.Equal(w.Earlier.Omitted, m.Omitted)) {
-		a.Complain(fmt.Errorf("the temporary %s is too large or unreadable, and is not saved: the job may miss it after a reboot", m.Omitted[0]))
+		a.Complain(fmt.Errorf("the temporary %s is not saved, because it is too large or unreadable, or has hard links: the job may miss it after a reboot", m.Omitted[0]))
 	}
 	if s.stop {
 		if err := end(stream); err != nil {

@@ -82,20 +82,22 @@ func watchedDirectories() (paths []checkpoint.Text, err error) {
 	return paths, err
 }
 
-// newFinder returns a Finder for the job of process pid. A restarted job still has the Scratch of its checkpoint.
-// So newFinder looks for the record of that restart, and tries likely first.
-func newFinder(pid id.HomePID, likely checkpoint.Record) *checkpoint.Finder {
+// knownScratch returns the Scratch that earlier checkpoints have found for the job of process pid. The record and the
+// latest version of a directory may be the job's. Otherwise it looks for the record of the job's restart.
+func knownScratch(pid id.HomePID, record checkpoint.Record, latest *checkpoint.Manifest) []checkpoint.Scratch {
 	job := checkpoint.InstanceOf(int(pid))
-	if likely.Last == job {
-		return checkpoint.NewFinder(int(pid), likely.Scratch)
+	if latest != nil && slices.ContainsFunc(latest.Processes, func(p checkpoint.Process) bool { return p.Origin == job }) {
+		return slices.Concat(latest.Scratch, record.Scratch)
+	} else if record.Last == job {
+		return record.Scratch
 	}
 	paths, _ := watchedDirectories() // a job does not run without /proc
 	for _, path := range paths {
 		if r, err := checkpoint.RecordOf(string(path)); err == nil && r.Last == job {
-			return checkpoint.NewFinder(int(pid), r.Scratch)
+			return r.Scratch
 		}
 	}
-	return checkpoint.NewFinder(int(pid), nil)
+	return nil
 }
 
 // inherit claims the directories of a job that has moved here for good. from is its first process on its old
