@@ -119,14 +119,6 @@ func ProtocolOf(path string) string {
 	return unix.ByteSliceToString(name[:max(n, 0)])
 }
 
-// MayBeListed reports whether a process may have listed the directory dir since it has got a name at the time born,
-// in ns since 1970. With relatime, the first listing after a change sets the atime.
-func MayBeListed(dir string, born int64) bool {
-	var fs unix.Statfs_t
-	var st unix.Stat_t
-	return unix.Statfs(dir, &fs) != nil || fs.Flags&(unix.ST_NOATIME|unix.ST_NODIRATIME) != 0 || unix.Stat(dir, &st) != nil || st.Atim.Nano() >= born
-}
-
 // IsMessageQueue reports whether path leads to a POSIX message queue, which stat shows as a regular file.
 func IsMessageQueue(path string) bool {
 	const mqueueMagic = 0x19800202

@@ -195,7 +195,7 @@ func FuzzReader(f *testing.F) {
 
 // FuzzRecord checks that a record which can be read survives a change.
 func FuzzRecord(f *testing.F) {
-	f.Add([]byte(`{"command":["a\\xff"],"period_ns":5,"stopped":1,"crowded":["/a"],"folder":"/b","scratch":[{"path":"/c","private":true}],"heir":"/dev/null"}`), []byte{0, 0, 0, 0})
+	f.Add([]byte(`{"command":["a\\xff"],"period_ns":5,"stopped":1,"crowded":["/a"],"folder":"/b","scratch":["/c"],"heir":"/dev/null"}`), []byte{0, 0, 0, 0})
 	f.Add([]byte(`{"last":{"pid":-1}}`), []byte{1})
 	f.Fuzz(func(t *testing.T, record, status []byte) {
 		d := must(Create(t.TempDir()))

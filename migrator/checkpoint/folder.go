@@ -103,7 +103,8 @@ var errNoRoom = fmt.Errorf("more than %d entries or 1 GiB", maxEntries)
 func (j *Job) list(f *Folder, left room) (files []Text, rest room, err error) {
 	err = Walk(string(f.Path), func(e Entry, st fs.FileInfo) error {
 		path := Text(filepath.Join(string(f.Path), string(e.Name)))
-		if e.Mode.IsRegular() && !j.HasCopy(path) && (f != j.Folder || !j.Executes(path)) {
+		runs := func(p Process) bool { return p.Zombie == nil && p.Image.Exe == string(path) } // then a restart cannot write it in place
+		if e.Mode.IsRegular() && !j.HasCopy(path) && (f != j.Folder || !slices.ContainsFunc(j.Processes, runs)) {
 			files, left.bytes = append(files, path), left.bytes-st.Size()
 		}
 		if f.Entries, left.entries = append(f.Entries, e), left.entries-1; left.entries < 0 || left.bytes < 0 {
@@ -112,20 +113,6 @@ func (j *Job) list(f *Folder, left room) (files []Text, rest room, err error) {
 		return nil
 	})
 	return files, left, err
-}
-
-// Executes reports whether a file is the program of a process of j. A restart cannot keep it open for writing then.
-func (j *Job) Executes(path Text) bool {
-	return slices.ContainsFunc(j.Processes, func(p Process) bool { return p.Zombie == nil && p.Image.Exe == string(path) })
-}
-
-// ByName returns the entries of f.
-func (f *Folder) ByName() map[Text]Entry {
-	all := map[Text]Entry{}
-	for _, e := range f.Entries {
-		all[e.Name] = e
-	}
-	return all
 }
 
 // changedSince reports whether a name or a file in f has changed after t, or is changing now.
@@ -141,7 +128,7 @@ func (f *Folder) changedSince(t time.Time) bool {
 
 // Has reports whether path lies in f, which may be nil.
 func (f *Folder) Has(path Text) bool {
-	return f != nil && strings.HasPrefix(string(path)+"/", string(f.Path)+"/")
+	return f != nil && strings.HasPrefix(string(path), string(f.Path)) && (len(path) == len(f.Path) || path[len(f.Path)] == '/')
 }
 
 func (f *Folder) check() error {

@@ -29,14 +29,14 @@ type Record struct {
 	Node      id.Node       `json:"node,omitempty"`       // where the job has last run; earlier releases have none
 	Claimed   int64         `json:"claimed_ns,omitempty"` // the ctime of the file of its Claim
 
-	StartedUnixMS int64     `json:"started_unix_ms,omitempty"` // of the last restart
-	Stopped       int       `json:"stopped,omitempty"`         // the version at which the job was ended, if it has not run since
-	Crowded       []Text    `json:"crowded,omitempty"`         // files to which others have appended since the version CrowdedAt
-	CrowdedAt     int       `json:"crowded_at,omitempty"`
-	Folder        Text      `json:"folder,omitempty"`  // each further checkpoint saves this directory too
-	Scratch       []Scratch `json:"scratch,omitempty"` // of the version that was restarted, without entries
-	Heir          Text      `json:"heir,omitempty"`    // the directory that gets the status of the rehomed job
-	Rehomed       bool      `json:"rehomed,omitempty"` // its checkpoint is removed when the job has succeeded
+	StartedUnixMS int64  `json:"started_unix_ms,omitempty"` // of the last restart
+	Stopped       int    `json:"stopped,omitempty"`         // the version at which the job was ended, if it has not run since
+	Crowded       []Text `json:"crowded,omitempty"`         // files to which others have appended since the version CrowdedAt
+	CrowdedAt     int    `json:"crowded_at,omitempty"`
+	Folder        Text   `json:"folder,omitempty"`  // each further checkpoint saves this directory too
+	Scratch       []Text `json:"scratch,omitempty"` // of the version that was restarted
+	Heir          Text   `json:"heir,omitempty"`    // the directory that gets the status of the rehomed job
+	Rehomed       bool   `json:"rehomed,omitempty"` // its checkpoint is removed when the job has succeeded
 }
 
 // IsFinal reports whether an exit status means that a job has reached its end. With the other ones, a shell

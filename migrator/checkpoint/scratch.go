@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"io/fs"
 	"maps"
 	"os"
 	"os/user"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"mosix/internal/kern"
@@ -23,8 +25,7 @@ import (
 // knows its path. It has a mode like that of mkdtemp, or the job reads from it.
 type Scratch struct {
 	Folder
-	// Private says that it has such a mode, and that the job cannot have its name from a listing.
-	Private bool `json:"private,omitempty"`
+	Private bool `json:"private,omitempty"` // it has such a mode
 }
 
 // ErrBusy means that the job writes its temporary files, so that the agent must hold it while they are copied.
@@ -41,14 +42,15 @@ const tick = 10 * time.Millisecond
 
 // Finder finds the Scratch of a job.
 type Finder struct {
-	known  []Scratch // of its earlier checkpoints; after a restart, they are older than its processes
+	known  []Text // see NewFinder
 	places []string
 	marks  [][]byte        // the last part of each place, between slashes
 	names  map[string]bool // what has followed a mark
 }
 
-// NewFinder returns a Finder for the job of process pid.
-func NewFinder(pid int, known []Scratch) *Finder {
+// NewFinder returns a Finder for the job of process pid. known is the Scratch of the checkpoint from which the job
+// was restarted, and is older than its processes.
+func NewFinder(pid int, known []Text) *Finder {
 	f := &Finder{known: known, names: map[string]bool{}}
 	for _, place := range []string{"/tmp", "/var/tmp", "/dev/shm", procfs.Default.Getenv(pid, "TMPDIR")} {
 		if real, err := filepath.EvalSymlinks(place); err == nil && filepath.IsAbs(real) {
@@ -101,7 +103,7 @@ func (f *Finder) AddTo(j *Job, take func(Frame) error) (err error) {
 			continue
 		}
 		files, rest, unlisted := j.list(&s.Folder, left)
-		if unlisted == nil && hasTwins(files) {
+		if unlisted == nil && !s.isPlain() {
 			unlisted = errors.ErrUnsupported
 		}
 		if unlisted == nil {
@@ -125,15 +127,18 @@ func (f *Finder) AddTo(j *Job, take func(Frame) error) (err error) {
 	return nil
 }
 
-// hasTwins reports whether two of the files are hard links of each other, which a restart would separate.
-func hasTwins(files []Text) bool {
+// isPlain reports whether a restart can make s again. It does not make hard links, nor files of other owners.
+func (s *Scratch) isPlain() bool {
+	var top *syscall.Stat_t
 	seen := map[uint64]bool{}
-	return slices.ContainsFunc(files, func(path Text) bool {
-		facts, err := kern.Cached(string(path))
-		twin := seen[facts.Inode]
-		seen[facts.Inode] = err == nil
-		return twin
-	})
+	return Walk(string(s.Path), func(_ Entry, info fs.FileInfo) error {
+		st := info.Sys().(*syscall.Stat_t)
+		if top = cmp.Or(top, st); seen[st.Ino] || st.Uid != top.Uid || st.Gid != top.Gid {
+			return errors.ErrUnsupported
+		}
+		seen[st.Ino] = true
+		return nil
+	}) == nil
 }
 
 // find returns the Scratch of j, without entries.
@@ -153,17 +158,9 @@ func (f *Finder) find(j *Job) (all []Scratch) {
 				continue
 			}
 			facts, err := kern.Cached(path)
-			s := Scratch{Folder: Folder{Path: Text(path)}}
-			switch i := slices.IndexFunc(f.known, func(k Scratch) bool { return k.Path == s.Path }); {
-			case err != nil || int(facts.UID) != os.Geteuid():
-			case i >= 0:
-				s.Private = f.known[i].Private
-				all = append(all, s)
-			case j.isOlder(path, cmp.Or(facts.Born, facts.Mtime), began):
-			case j.isHidden(name, facts.Mode):
-				s.Private = facts.Born != 0 && !kern.MayBeListed(place, facts.Born)
-				all = append(all, s)
-			case j.Reads(&s.Folder):
+			s := Scratch{Folder{Path: Text(path)}, j.isPrivate(name, facts.Mode)}
+			if err == nil && int(facts.UID) == os.Geteuid() && (s.Private || j.reads(&s.Folder)) &&
+				(slices.Contains(f.known, s.Path) || !j.isOlder(path, cmp.Or(facts.Born, facts.Mtime), began)) {
 				all = append(all, s)
 			}
 		}
@@ -183,17 +180,17 @@ func (j *Job) isOlder(path string, born int64, began time.Time) bool {
 	return age < -tick || age < 2*tick && slices.ContainsFunc(j.Processes, func(p Process) bool { return p.Parent == None && p.mayHaveGot(path) })
 }
 
-// isHidden reports whether a temporary file or directory was made for one program, as by mkdtemp. That needs a mode
+// isPrivate reports whether a temporary file or directory was made for one program, as by mkdtemp. That needs a mode
 // that the umask does not explain. A name such as pytest-of-USER is for all programs of that user.
-func (j *Job) isHidden(name string, mode uint32) bool {
+func (j *Job) isPrivate(name string, mode uint32) bool {
 	const others = 0o077
 	me, err := user.Current()
 	return mode&others == 0 && j.Processes[0].Umask&others != others &&
 		(err != nil || !strings.Contains(name, me.Username) && (me.Uid == "0" || !strings.Contains(name, me.Uid)))
 }
 
-// Reads reports whether j has an input in f open or mapped.
-func (j *Job) Reads(f *Folder) bool {
+// reads reports whether j has an input in f open or mapped.
+func (j *Job) reads(f *Folder) bool {
 	return slices.ContainsFunc(j.Files, func(x File) bool { return x.Kind == Regular && !x.Writes() && f.Has(x.Path) }) ||
 		slices.ContainsFunc(j.Objects, func(o Object) bool { return o.Use == Library && f.Has(o.Path) })
 }

@@ -55,8 +55,8 @@ func (f *File) Fingerprint(file io.ReaderAt) string {
 
 // Seal completes a job that the agent has just described: it takes the fingerprints of its files. It also
 // writes the file systems of its output to the disk, because a restarted job does not write that again.
-// rehomed says that an earlier release may restart the job, which ignores copies. Each release may ignore
-// those of a Scratch.
+// rehomed says that an earlier release may restart the job, which ignores copies. Each release
+// drops those of a Scratch.
 func (j *Job) Seal(rehomed bool) error {
 	synced := map[uint64]bool{}
 	sync := func(path Text) error {

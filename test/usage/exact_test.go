@@ -131,7 +131,7 @@ func TestFilesOfCheckpoints(t *testing.T) {
 		u.run("mosixctl checkpoint " + pid + " saved; touch go")
 		u.await("cat log results/1 | wc -l", "2")
 		u.kill(pid)
-		u.expect("mosixctl restart --strict saved", 125, `not saved in it: \S*/log, \S*/results/1, /tmp/\S*/old\. `)
+		u.expect("mosixctl restart --strict saved", 125, `(?s)cannot be restarted.*not put back: \S*/log, \S*/results/1, /tmp/\S*/old\. `)
 		u.expect("touch end; mosixctl restart saved", 0, `not put back: \S*/log, \S*/results/1, /tmp/\S*/old\. `)
 	})
 	// The job makes, appends to, renames and removes files that it had not open at the checkpoint.

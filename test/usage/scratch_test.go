@@ -19,10 +19,8 @@ func scratchJob(mkdir string) string {
 func TestTemporaryFiles(t *testing.T) {
 	scene := savingLab(t, lab.Options{Name: "scratch", Nodes: 2, Configure: func(_ id.Node, c *config.Config) { c.Trust = config.TrustAll }})
 	const private, result = "t=$(mktemp -d)", `(?s)(^|\n)1 1 2 1 2$`
-	// Other scenes list /tmp.
-	const ownPlace = "export TMPDIR=/var/tmp/$$; mkdir $TMPDIR; sleep 0.02; "
 	crashed := func(u login, line string) {
-		pid := u.begin(ownPlace + line)
+		pid := u.begin(line)
 		u.run("mosixctl checkpoint " + pid + " saved; touch go")
 		u.await("ls", "counted")
 		u.await("kill -STOP "+pid+"; pgrep -P "+pid+" -r R,S,D || echo none", "none") // an orphan hides the time of the end
@@ -31,44 +29,30 @@ func TestTemporaryFiles(t *testing.T) {
 	}
 	scene("crash", func(u login) {
 		crashed(u, scratchJob(private))
-		u.expect("read t one <names; mosixctl restart saved; cat out", 0, `(?s)Cut 2 bytes from /var/tmp/\S*/log;.*`+result)
-	})
-	scene("moved-in", func(u login) {
-		crashed(u, `echo only >input; sh -ec 'gate() { : >$1; until [ -e $2 ]; do sleep 0.05; done; }; t=$(mktemp -d); echo 1 >$t/log; gate ready go
-			sleep 0.05; echo 2 >>$t/log; [ ! -e input ] || mv input $t; gate counted end; cat $t/*'`)
-		u.expect("mosixctl restart saved; cat out", 0, `\nonly\n1\n2$`)
+		u.expect("mosixctl restart --strict saved", 125, `not put back: .*/tmp/\S*/log, \S*/new, \S*/new/a, \S*/old/a`)
+		u.expect(`read t one <names; mosixctl restart saved 2>&- || :; cat $t/log $t/new/a`, 0, `^1\n2\n1$`) // it ends at its mv
 	})
 	scene("many-and-a-program", func(u login) {
 		pid := u.begin(`sh -ec 't=$(mktemp -d); echo $t >names; seq 3000 | split -a 4 -l 1 - $t/x; cp /bin/sh $t
 			$t/sh -c ": >ready; until [ -e go ]; do sleep 0.05; done"; $t/sh -c "cat $t/x* | wc -l"'`)
 		u.expect("mosixctl checkpoint --stop "+pid+" saved; rm -r $(cat names); touch go; ulimit -n 256; mosixctl restart saved; cat out", 0, `\n3000$`)
 	})
-	for name, mkdir := range map[string]string{"private": "t=$(mktemp -d -p /tmp)", "read": "t=/dev/shm/job$$; mkdir $t; : >$t/input; exec <$t/input"} {
+	for name, mkdir := range map[string]string{"private": "t=$(mktemp -d -p /tmp)", "TMPDIR": private, "read": "t=/dev/shm/job$$; mkdir $t; : >$t/input; exec <$t/input"} {
 		scene("reboot-"+name, func(u login) {
-			crashed(u, scratchJob(mkdir))
+			crashed(u, "mkdir own; TMPDIR=$PWD/own/ "+scratchJob(mkdir))
 			u.expect("rm -r $(cat names); mosixctl restart saved; cat out", 0, result)
 		})
 	}
-	// Other programs may write in each of these, so a restart must not touch it. The job ends at its first mv.
-	const untouched = `read t one <names; mosixctl restart saved 2>&- || :; cat $t/log $t/new/a`
+	// Other programs may use each of these, and may have removed it on purpose.
 	for name, line := range map[string]string{
-		"readable":    scratchJob("t=$TMPDIR/job; mkdir $t"),
-		"by-umask":    "umask 077; " + scratchJob("t=$TMPDIR/job; mkdir $t"),
-		"of-the-user": scratchJob("t=$TMPDIR/cache-$(id -un); mkdir -m 700 $t"),
-		"listed":      scratchJob(private + "; ls $TMPDIR >/dev/null"),
-		"linked":      scratchJob(private + "; : >$t/log; ln $t/log $(mktemp -u)"),
+		"readable":    scratchJob("t=/tmp/job$$; mkdir $t"),
+		"by-umask":    "umask 077; " + scratchJob("t=/tmp/job$$; mkdir $t"),
+		"of-the-user": scratchJob("t=/tmp/cache-$(id -un); mkdir -m 700 $t"),
 		"given":       "GIVEN=$(mktemp -d) " + scratchJob("t=$GIVEN"),
 	} {
 		scene(name, func(u login) {
-			crashed(u, line)
-			u.expect(untouched, 0, `^1\n2\n1$`)
-		})
-	}
-	for name, command := range map[string]string{"written-later": "sleep 0.3; echo >$t/mine", "in-use": "sleep 600 <$t/log >/dev/null 2>&1 & echo $! >other"} {
-		scene(name, func(u login) {
-			crashed(u, scratchJob(private))
-			defer u.run("[ ! -e other ] || kill $(cat other)")
-			u.expect("read t one <names; "+command+"; "+untouched, 0, `^1\n2\n1$`)
+			u.run("mosixctl checkpoint --stop " + u.begin(line) + " saved; rm -r $(cat names); touch end")
+			u.expect(`read t one <names; mosixctl restart --detach saved; test ! -e $t; touch go`, 0, `continues`)
 		})
 	}
 	scene("lock-of-a-neighbour", func(u login) {
@@ -81,7 +65,7 @@ func TestTemporaryFiles(t *testing.T) {
 		u.expect("mosixctl restart saved; test ! -e $(cat other); cat out", 0, result)
 	})
 	scene("taken-by-another-user", func(u login) {
-		u.run("mosixctl checkpoint --stop " + u.begin(ownPlace+scratchJob(private)) + " saved; touch go end")
+		u.run("mosixctl checkpoint --stop " + u.begin(scratchJob(private)) + " saved; touch go end")
 		u.root().run("read t one <names; rm -r $t; mkdir -m 777 $t")
 		u.expect("mosixctl restart --force saved", 125, `now belongs to another user`)
 	})
@@ -104,10 +88,21 @@ func TestTemporaryFiles(t *testing.T) {
 		there := u.copyTo(u.on("n2"))
 		pid = regexp.MustCompile(`process (\d+)`).FindStringSubmatch(u.run("mosixctl rehome " + pid + " n2"))[1]
 		there.await("touch go; ls", "counted")
-		there.expect("mosixctl rehome "+pid+" n1", 3, `/tmp/\S* is left from an earlier stay of the job on n1`)
-		u.run("read t one <names; rm $t/old/a")
+		there.expect("mosixctl rehome "+pid+" n1", 3, `/tmp/\S* on n1 differs`)
+		u.run("rm -r $(cat names)")
 		there.run("mosixctl rehome " + pid + " n1")
 		u.await("touch end; cat out", result)
+	})
+	scene("rehomed-to-a-copy", func(u login) {
+		pid := u.begin(`sh -c 't=$(mktemp); echo 1 >$t; echo $t >names; : >ready; until [ -e go ]; do sleep 0.05; done; cat $t'`)
+		there := u.copyTo(u.on("n2"))
+		there.run("echo 1 >$(cat names); touch go")
+		u.run("mosixctl rehome " + pid + " n2")
+		there.await("cat out", `^1$`)
+	})
+	scene("hard-links", func(u login) {
+		defer u.run("touch go end")
+		u.expect("mosixctl checkpoint "+u.begin(scratchJob(private+"; : >$t/log; ln $t/log $t/twin"))+" saved", 0, `is not saved.*hard links`)
 	})
 	scene("too-large", func(u login) {
 		pid := u.begin(scratchJob(private + "; truncate -s 2G $t/large"))

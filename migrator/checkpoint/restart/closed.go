@@ -14,10 +14,22 @@ import (
 	"mosix/migrator/checkpoint"
 )
 
-// judgeClosed sets f.later, and refuses the job for these files if the user wants that.
+// judgeClosed completes f.later, and refuses the job for these files if the user wants that.
 func (f *files) judgeClosed() {
-	if f.later = f.closedOutputs(); f.Strict && len(f.later) > 0 {
-		f.refuse(fileChanged, "Written after the checkpoint, and not saved in it: %s. The job may repeat such writes; without --strict, it continues.", Few(f.later))
+	known := map[string]bool{} // the restart puts these back, or compares them
+	for _, x := range f.r.Files {
+		known[f.path(x.Path)] = true
+	}
+	for _, c := range f.r.Copies {
+		known[f.path(c.Path)] = true
+	}
+	for _, r := range f.rewinds {
+		known[r.path] = true
+	}
+	f.later = slices.DeleteFunc(append(f.later, f.closedOutputs()...), func(path string) bool { return known[path] })
+	slices.Sort(f.later)
+	if f.later = slices.Compact(f.later); f.Strict && len(f.later) > 0 {
+		f.refuse(fileChanged, "Written after the checkpoint, and not put back: %s. The job may repeat such writes; without --strict, it continues.", Few(f.later))
 	}
 }
 
@@ -31,35 +43,20 @@ func Few(paths []string) string {
 	return text
 }
 
-// closedOutputs returns files that the job may have written after its checkpoint, and that a restart does not put
-// back. The kernel does not record a file's writer. So this lists the user's files that are not empty, and were
-// modified between the checkpoint and the job's end.
+// closedOutputs returns files that the job may have written after its checkpoint. The kernel does not record
+// a file's writer. So this lists the user's files that are not empty, and were modified between the checkpoint and the
+// job's end.
 func (f *files) closedOutputs() (paths []string) {
 	if f.stopped() {
 		return nil
 	}
-	known := map[string]bool{}
-	for _, x := range f.r.Files {
-		known[f.path(x.Path)] = true
-	}
-	for _, c := range f.r.Copies {
-		known[f.path(c.Path)] = true
-	}
-	for _, r := range f.rewinds {
-		known[r.path] = true
-	}
 	saved := time.UnixMilli(f.r.SavedUnixMS)
-	isLater := func(path string, st fs.FileInfo) bool {
-		return st.ModTime().After(saved) && (f.ended.IsZero() || st.ModTime().Before(f.ended)) && st.Size() > 0 && !known[path]
+	isLater := func(_ string, st fs.FileInfo) bool {
+		return st.ModTime().After(saved) && (f.ended.IsZero() || st.ModTime().Before(f.ended)) && st.Size() > 0
 	}
 	seen := map[string]bool{}
 	if f.r.Folder != nil {
 		seen[f.path(f.r.Folder.Path)] = true
-	}
-	for _, s := range f.r.Scratch {
-		if s.Private {
-			paths = append(paths, findOwn(f.path(s.Path), f.grant.firstUID(), seen, isLater)...)
-		}
 	}
 	for _, p := range f.r.Processes {
 		if p.Zombie == nil && !f.r.Folder.Has(p.Directory) {
@@ -71,7 +68,6 @@ func (f *files) closedOutputs() (paths []string) {
 		now, err := kern.Cached(path)
 		return isLater(path, st) && err == nil && now.Born < saved.UnixNano()
 	})...)
-	slices.Sort(paths)
 	return paths
 }
 

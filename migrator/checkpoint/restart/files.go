@@ -48,13 +48,11 @@ type files struct {
 	unopened []*checkpoint.File // a rehearsal could not open them without a chmod
 
 	rewinds  []rewind
-	folders  []*checkpoint.Folder // those that are put back
-	removals []string             // these two are for the folders
+	removals []string // these two are for the Folder
 	renewals []func() error
-	made     map[checkpoint.Text]bool // by makeLost
-	later    []string                 // see Job.Later
-	crowded  []checkpoint.Text        // outputs that keep the bytes of other programs
-	undo     []func() error           // for a job that does not start
+	later    []string          // see Job.Later
+	crowded  []checkpoint.Text // outputs that keep the bytes of other programs
+	undo     []func() error    // for a job that does not start
 }
 
 func newFiles(r *checkpoint.Reader, o Options) (*files, error) {
@@ -64,7 +62,7 @@ func newFiles(r *checkpoint.Reader, o Options) (*files, error) {
 	}
 	// In root's session, the job of a user could type into root's terminal with TIOCSTI.
 	o.Detach = o.Detach || g.isRoot() && g.firstUID() != 0
-	return &files{Options: o, opener: newOpener(g), grant: g, r: r, made: map[checkpoint.Text]bool{}}, nil
+	return &files{Options: o, opener: newOpener(g), grant: g, r: r}, nil
 }
 
 // own makes close close fd, and passes its arguments on.
@@ -127,10 +125,8 @@ func pathOf(fd int) string { return fmt.Sprintf("/proc/self/fd/%d", fd) }
 
 // open opens all files. It lists those that are missing or have changed in f.refusals.
 func (f *files) open() error {
-	for _, folder := range f.folders {
-		if err := f.planFolder(folder); err != nil || len(f.refusals) > 0 {
-			return err
-		}
+	if err := f.planFolder(); err != nil || len(f.refusals) > 0 {
+		return err
 	}
 	f.dirs = make([]os.FileInfo, len(f.r.Processes))
 	for i, p := range f.r.Processes {

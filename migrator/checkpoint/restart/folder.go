@@ -10,29 +10,31 @@ import (
 	"syscall"
 	"time"
 
-	"mosix/internal/mem"
 	"mosix/migrator/checkpoint"
 )
 
 // This file puts the names in a checkpoint.Folder back. openCopy does so for the content of its files.
 
-const mayWrite = 2 // W_OK of access(2)
-
-// planFolder makes the missing directories and files, and notes the other changes. After --stop it removes nothing,
-// and neither from a Scratch.
-func (f *files) planFolder(folder *checkpoint.Folder) error {
-	dir := f.path(folder.Path)
-	if f.refuseInUse(folder.Path); len(f.lesser) > 0 {
+// planFolder makes the missing directories, and notes the other changes. After --stop it removes nothing.
+func (f *files) planFolder() error {
+	if f.r.Folder == nil || f.rehearsal {
+		return nil
+	}
+	dir := f.path(f.r.Folder.Path)
+	if f.refuseInUse(f.r.Folder.Path); len(f.lesser) > 0 {
 		f.refuse(fileChanged, "Root does not put %s back for processes with fewer rights; give the checkpoint to its user.", dir)
 	}
 	if len(f.refusals) > 0 {
 		return nil
 	}
-	missing := folder.ByName()
+	missing := map[checkpoint.Text]checkpoint.Entry{}
+	for _, e := range f.r.Folder.Entries {
+		missing[e.Name] = e
+	}
 	err := checkpoint.Walk(dir, func(now checkpoint.Entry, st fs.FileInfo) error {
 		path := filepath.Join(dir, string(now.Name))
 		switch saved, ok := missing[now.Name]; {
-		case f.stopped(), folder != f.r.Folder:
+		case f.stopped():
 			delete(missing, now.Name)
 		case ok && saved.Mode.Type() != now.Mode.Type():
 			f.refuse(fileChanged, "%s is another kind of file than at the checkpoint; move it away.", path)
@@ -48,10 +50,8 @@ func (f *files) planFolder(folder *checkpoint.Folder) error {
 	} else if err != nil || len(f.refusals) > 0 {
 		return err
 	}
-	var lost []*checkpoint.Copy
-	copies, written := f.copiesByPath(), f.r.Rewritten(true)
-	for _, e := range folder.Entries {
-		path, c := filepath.Join(dir, string(e.Name)), copies[checkpoint.Text(filepath.Join(string(folder.Path), string(e.Name)))]
+	for _, e := range f.r.Folder.Entries {
+		path := filepath.Join(dir, string(e.Name))
 		switch _, gone := missing[e.Name]; {
 		case gone && e.Mode.IsDir():
 			if err := os.Mkdir(path, 0o700); err != nil {
@@ -61,52 +61,9 @@ func (f *files) planFolder(folder *checkpoint.Folder) error {
 			f.renewals = append(f.renewals, func() error { return os.Chmod(path, e.Mode) })
 		case gone && e.Link != "":
 			f.renewals = append(f.renewals, func() error { return os.Symlink(string(e.Link), path) })
-		case gone && e.Mode.Type() == fs.ModeNamedPipe && !slices.ContainsFunc(f.r.Pipes, func(p checkpoint.Pipe) bool { return f.path(p.Path) == path }):
-			f.renewals = append(f.renewals, func() error { return syscall.Mkfifo(path, uint32(e.Mode.Perm())) })
-		case gone && c != nil && !slices.Contains(written, c.Path): // openCopy makes those, and judges them
-			lost = append(lost, c)
 		}
 	}
-	return f.makeLost(lost)
-}
-
-func (f *files) copiesByPath() map[checkpoint.Text]*checkpoint.Copy {
-	all := map[checkpoint.Text]*checkpoint.Copy{}
-	for i, c := range f.r.Copies {
-		all[c.Path] = &f.r.Copies[i]
-	}
-	return all
-}
-
-// makeLost makes missing files again. There can be thousands, so it reads the checkpoint once, and keeps none open.
-func (f *files) makeLost(lost []*checkpoint.Copy) error {
-	var targets []checkpoint.Target
-	for _, c := range lost {
-		path := f.path(c.Path)
-		fd, err := f.create(path, &checkpoint.Owner{Mode: 0o600})
-		if err != nil {
-			return &fs.PathError{Op: "create", Path: path, Err: err}
-		}
-		if err := cmp.Or(syscall.Ftruncate(fd, c.Size), syscall.Close(fd)); err != nil {
-			return &fs.PathError{Op: "truncate", Path: path, Err: err}
-		}
-		targets = append(targets, checkpoint.Target{Runs: c.Pages, Put: func(at mem.Addr, b []byte) error {
-			file, err := os.OpenFile(path, os.O_WRONLY|syscall.O_NOFOLLOW, 0)
-			if err != nil {
-				return err
-			}
-			return cmp.Or(writeSparse(int(file.Fd()), b[:min(int64(len(b)), c.Size-int64(at))], int64(at)), file.Close())
-		}})
-	}
-	if len(lost) == 0 {
-		return nil
-	}
-	err := f.r.Load(targets...)
-	for _, c := range lost {
-		err = cmp.Or(err, os.Chtimes(f.path(c.Path), time.Time{}, time.Unix(0, c.Mtime)), syscall.Chmod(f.path(c.Path), c.Owner.Mode&0o777))
-		f.made[c.Path] = true
-	}
-	return err
+	return nil
 }
 
 // isStream reports whether the user has given the file to this restart for its output.
@@ -132,6 +89,7 @@ func (f *files) planRemoval(path string, st fs.FileInfo) error {
 		flags = syscall.O_RDONLY
 	}
 	fd, err := f.own(f.openPath(path, flags|syscall.O_NOFOLLOW, 0))
+	const mayWrite = 2
 	if err = cmp.Or(err, syscall.Access(filepath.Dir(path), mayWrite)); err != nil {
 		return &fs.PathError{Op: "remove", Path: path, Err: err}
 	}
@@ -165,9 +123,8 @@ func (f *files) renewFolder() (err error) {
 // isSettled reports whether a file that the job did not write at the checkpoint needs no comparison with its copy.
 func (f *files) isSettled(c *checkpoint.Copy) bool {
 	st, err := os.Lstat(f.path(c.Path))
-	inScratch := f.r.ScratchOf(c.Path) != nil
-	if f.made[c.Path] || err == nil && f.stopped() && !inScratch && !f.r.Uses(c.Path, c.Inode) {
+	if err == nil && f.stopped() && !f.r.Uses(c.Path, c.Inode) {
 		return true
 	}
-	return err == nil && (isStream(st) || (inScratch || st.Sys().(*syscall.Stat_t).Ino == c.Inode) && st.Size() == c.Size && st.ModTime().UnixNano() == c.Mtime)
+	return err == nil && (isStream(st) || st.Sys().(*syscall.Stat_t).Ino == c.Inode && st.Size() == c.Size && st.ModTime().UnixNano() == c.Mtime)
 }

@@ -129,8 +129,9 @@ func Start(dir *checkpoint.Dir, r *checkpoint.Reader, o Options) (job *Job, err 
 		return nil, fmt.Errorf("the job in %s still runs, as process %d; end that first", dir.Path, f.running)
 	}
 	if f.refusals = append(judge(r.Manifest), f.grant.judge(o)...); len(f.refusals) == 0 { // open makes missing files
-		f.chooseFolders()
-		err = f.open()
+		if err = f.openScratch(); err == nil {
+			err = f.open()
+		}
 		f.judgeClosed()
 	}
 	if err == nil && len(f.refusals) == 0 {

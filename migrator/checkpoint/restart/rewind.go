@@ -131,9 +131,7 @@ func (f *files) openCopy(c *checkpoint.Copy) error {
 	case from == c.Size && written && !rewritten: // see planCut
 	case !same && st.Nlink > 1:
 		f.refuse(fileChanged, "%s is now a hard link to another file, which would change too; remove this name.", path)
-	case f.inFolder(c.Path) && !f.r.Folder.Has(c.Path): // survey has found no other writer
-		f.plan(r, "")
-	case f.inFolder(c.Path):
+	case f.r.Folder.Has(c.Path):
 		f.plan(r, f.strangerInFolder(c.Path, fd, st.Mtim))
 	case same, replacedByJob, from == min(c.Size, st.Size):
 		f.plan(r, f.stranger(c.Path, fd, &st, same))

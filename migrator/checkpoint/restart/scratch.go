@@ -3,118 +3,171 @@ package restart
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
-	"mosix/internal/procfs"
+	"mosix/internal/mem"
 	"mosix/migrator/checkpoint"
 )
 
-// This file decides which temporary files of a job a restart puts back. It never removes a later file there, which
-// the job may have moved in. In doubt, it leaves a whole Scratch as it is.
+// This file makes the temporary files of a job again. It never changes a Scratch that still exists, because another
+// program may use that, and the job may have moved its only input there.
 
-// chooseFolders sets f.folders. It drops the copies that the checkpoint has only for a Scratch that stays as it is.
-func (f *files) chooseFolders() {
-	if f.r.Folder != nil {
-		f.folders = append(f.folders, f.r.Folder)
-	}
-	for i := range f.r.Scratch {
-		if s := &f.r.Scratch[i]; len(f.lesser) == 0 && f.running == 0 && f.renews(s) {
-			f.folders = append(f.folders, &s.Folder)
-		}
+// openScratch makes each missing Scratch, and compares the others. It then drops the copies that only they have needed.
+func (f *files) openScratch() error {
+	copies := map[checkpoint.Text]*checkpoint.Copy{}
+	for i, c := range f.r.Copies {
+		copies[c.Path] = &f.r.Copies[i]
 	}
 	for _, saved := range f.r.Omitted {
 		if _, err := os.Lstat(f.path(saved)); err != nil && f.Rehomed {
 			f.refuseMissing(f.path(saved), err)
 		}
 	}
+	for i := 0; i < len(f.r.Scratch) && len(f.lesser) == 0 && f.running == 0; i++ {
+		s := &f.r.Scratch[i]
+		switch st, err := os.Lstat(f.path(s.Path)); {
+		case errors.Is(err, fs.ErrNotExist):
+			if err := f.remake(s, copies); err != nil {
+				return fmt.Errorf("make %s again: %w", f.path(s.Path), err)
+			}
+		case err == nil && s.Private:
+			f.judgeScratch(s, st, copies)
+		}
+	}
 	written := f.r.Rewritten(f.Rehomed)
 	f.r.Copies = slices.DeleteFunc(f.r.Copies, func(c checkpoint.Copy) bool {
-		return f.r.ScratchOf(c.Path) != nil && !f.inFolder(c.Path) && !slices.Contains(written, c.Path)
+		return f.r.ScratchOf(c.Path) != nil && !slices.Contains(written, c.Path)
 	})
+	return nil
 }
 
-// renews reports whether the restart puts s back.
-func (f *files) renews(s *checkpoint.Scratch) bool {
-	path := f.path(s.Path)
-	st, err := os.Lstat(path)
-	elsewhere := f.Rehomed || f.r.Processes[0].Origin.Boot != checkpoint.InstanceOf(os.Getpid()).Boot
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		makeTemporary(path)
-		return syscall.Access(filepath.Dir(path), mayWrite) == nil
-	case err != nil, !s.Private && (!elsewhere || f.r.Reads(&s.Folder)): // elsewhere, the job's neighbours do not run
-		return false
-	case int(st.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() && path == string(s.Path):
+// judgeScratch refuses a private Scratch that is not the job's. It notes what the job has changed in its own.
+func (f *files) judgeScratch(s *checkpoint.Scratch, top fs.FileInfo, copies map[checkpoint.Text]*checkpoint.Copy) {
+	switch path := f.path(s.Path); {
+	case path != string(s.Path): // the user has chosen it
+	case int(top.Sys().(*syscall.Stat_t).Uid) != os.Geteuid():
 		f.refuse(fileChanged, "%s was a temporary file of the job, and now belongs to another user.", path)
+	case !f.stopped():
+		f.later = append(f.later, f.differences(s, copies)...)
+	case f.r.Node != f.Node && !f.Force && slices.ContainsFunc(f.differences(s, copies), func(path string) bool { return !f.equals(copies[checkpoint.Text(path)]) }):
+		f.refuse(fileChanged, "%s on %s differs from the job's, and may be left from an earlier stay; move it away.", path, cmp.Or(f.Node, "this node"))
 	}
-	changed, alone := f.survey(s)
-	return changed && alone && !isNamedByOthers(path)
 }
 
-// survey reports whether a saved entry of s has changed, and whether only the job can have done that, in a way that
-// a restart can take back. It refuses the job if s is what an earlier stay on this node has left.
-func (f *files) survey(s *checkpoint.Scratch) (changed, alone bool) {
-	saved, end := time.UnixMilli(f.r.SavedUnixMS), f.ended
-	if f.stopped() {
-		end = saved
+// differences returns the paths in s that are new or gone, or that have another size or mtime.
+func (f *files) differences(s *checkpoint.Scratch, copies map[checkpoint.Text]*checkpoint.Copy) (paths []string) {
+	saved, top := map[checkpoint.Text]checkpoint.Entry{}, string(s.Path)
+	for _, e := range s.Entries {
+		saved[e.Name] = e
 	}
-	entries, copies := s.ByName(), f.copiesByPath()
-	err := checkpoint.Walk(f.path(s.Path), func(now checkpoint.Entry, info fs.FileInfo) error {
-		st, path := info.Sys().(*syscall.Stat_t), checkpoint.Text(filepath.Join(string(s.Path), string(now.Name)))
-		was, known := entries[now.Name]
-		c, touched := copies[path], time.Unix(st.Ctim.Unix())
-		switch delete(entries, now.Name); {
-		case known && was != now:
-			return errNotAlone
-		case info.IsDir(), known && (c == nil || c.Size == st.Size && c.Mtime == st.Mtim.Nano()):
-		case !end.IsZero() && touched.After(end), known && (st.Nlink > 1 || f.r.Executes(path)):
-			return errNotAlone
-		case known:
-			changed = true
-		case touched.Before(saved.Add(-checkpoint.MtimeTick)) && !f.Force:
-			f.refuse(fileChanged, "%s is left from an earlier stay of the job on %s; remove it there.", f.path(s.Path), cmp.Or(f.Node, "this node"))
+	_ = checkpoint.Walk(top, func(now checkpoint.Entry, st fs.FileInfo) error { // the rest of an unreadable tree counts as gone
+		path := filepath.Join(top, string(now.Name))
+		was, c := saved[now.Name], copies[checkpoint.Text(path)]
+		if delete(saved, now.Name); was.Name == "" || was.Link != now.Link || c != nil && (c.Size != st.Size() || c.Mtime != st.ModTime().UnixNano()) {
+			paths = append(paths, path)
 		}
 		return nil
 	})
-	return changed || len(entries) > 0, err == nil
+	for name := range saved {
+		paths = append(paths, filepath.Join(top, string(name)))
+	}
+	return paths
 }
 
-var errNotAlone = errors.New("another program may have changed it")
-
-// isNamedByOthers reports whether path, or a name below it, is an argument, an open file or the working directory of
-// a process. It ignores this process and its ancestors.
-func isNamedByOthers(path string) bool {
-	pids, _ := procfs.Default.PIDs() // a job does not run without /proc
-	return slices.ContainsFunc(pids, func(pid int) bool {
-		cwd, err := procfs.Default.Link(pid, "cwd")
-		if err != nil || pid == os.Getpid() || procfs.Default.Descends(os.Getpid(), pid) { // the error is for other users
-			return false
-		}
-		words, _ := procfs.Default.Cmdline(pid) // it may have ended
-		fds, _ := procfs.Default.FDs(pid)       // likewise
-		for _, x := range fds {
-			words = append(words, x.Link)
-		}
-		return strings.Contains(strings.Join(append(words, cwd), " "), path)
-	})
+// equals reports whether the file of c has the saved content. c may be nil.
+func (f *files) equals(c *checkpoint.Copy) bool {
+	if c == nil {
+		return false
+	}
+	file, st, err := checkpoint.OpenExisting(string(c.Path))
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	same, _, err := f.firstDifference(int(file.Fd()), c)
+	return err == nil && same == c.Size && st.Size == c.Size
 }
 
-// inFolder reports whether the restart puts the file with this saved path back.
-func (f *files) inFolder(saved checkpoint.Text) bool {
-	return slices.ContainsFunc(f.folders, func(d *checkpoint.Folder) bool { return d.Has(saved) })
+// remake builds s beside its place, so that a restart that is killed leaves no half of it there.
+func (f *files) remake(s *checkpoint.Scratch, copies map[checkpoint.Text]*checkpoint.Copy) error {
+	path := f.path(s.Path)
+	makeTemporary(path)
+	stage, err := os.MkdirTemp(filepath.Dir(path), ".mosix-")
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // this node lacks the job's TMPDIR
+		f.refuseChanged(path, "is gone, and cannot be made again")
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer os.RemoveAll(stage)
+	top := filepath.Join(stage, "top")
+	if err := f.build(s, top, copies); err != nil {
+		return err
+	}
+	if err := os.Rename(top, path); errors.Is(err, fs.ErrNotExist) { // it was one unreadable file
+		return nil
+	} else if err != nil {
+		return err
+	}
+	f.undo = append(f.undo, func() error { return os.RemoveAll(path) })
+	return os.Chmod(path, s.Entries[0].Mode)
+}
+
+// build makes the entries of s below top, which stays writable for its rename. There can be thousands of files, so it
+// reads the checkpoint once, and keeps none open.
+func (f *files) build(s *checkpoint.Scratch, top string, copies map[checkpoint.Text]*checkpoint.Copy) (err error) {
+	var targets []checkpoint.Target
+	var last []func() error
+	for _, e := range s.Entries {
+		path, c := filepath.Join(top, string(e.Name)), copies[checkpoint.Text(filepath.Join(string(s.Path), string(e.Name)))]
+		switch {
+		case err != nil:
+			return err
+		case e.Link != "":
+			last = append(last, func() error { return os.Symlink(string(e.Link), path) })
+			continue
+		case e.Mode.IsDir():
+			err = os.Mkdir(path, 0o700)
+		case e.Mode.Type() == fs.ModeNamedPipe:
+			err = syscall.Mkfifo(path, 0o600)
+		case c != nil:
+			err = cmp.Or(os.WriteFile(path, nil, 0o600), os.Truncate(path, c.Size))
+			targets, last = append(targets, targetOf(c, path)), append(last, func() error { return os.Chtimes(path, time.Time{}, time.Unix(0, c.Mtime)) })
+		default: // makeSockets makes the sockets of the job
+			continue
+		}
+		if e.Name != "." {
+			last = append(last, func() error { return os.Chmod(path, e.Mode) })
+		}
+	}
+	err = cmp.Or(err, f.r.Load(targets...))
+	for _, do := range slices.Backward(last) {
+		err = cmp.Or(err, do())
+	}
+	return err
+}
+
+// targetOf returns the Target that writes c to the file at path.
+func targetOf(c *checkpoint.Copy, path string) checkpoint.Target {
+	return checkpoint.Target{Runs: c.Pages, Put: func(at mem.Addr, b []byte) error {
+		file, err := os.OpenFile(path, os.O_WRONLY, 0)
+		if err != nil {
+			return err
+		}
+		return cmp.Or(writeSparse(int(file.Fd()), b[:min(int64(len(b)), c.Size-int64(at))], int64(at)), file.Close())
+	}}
 }
 
 // scratchNow returns the Scratch of the restarted job, for its Record.
-func (f *files) scratchNow() (all []checkpoint.Scratch) {
+func (f *files) scratchNow() (paths []checkpoint.Text) {
 	for _, s := range f.r.Scratch {
-		s.Folder = checkpoint.Folder{Path: checkpoint.Text(f.path(s.Path))}
-		all = append(all, s)
+		paths = append(paths, checkpoint.Text(f.path(s.Path)))
 	}
-	return all
+	return paths
 }

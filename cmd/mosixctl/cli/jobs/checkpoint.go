@@ -90,9 +90,9 @@ Open files that the job rewrites are saved with it, up to 1 GiB each. A restart 
 again. If the job has something that cannot be opened again, such as a connection, it is not touched,
 and the command lists all reasons. --stop rehearses the restart before it ends the job.
 
-The job's temporary files are saved too, up to 1 GiB together. Other files that it has closed, or makes
-later, stay as a crash leaves them. If the job has a directory of its own, name that with --with: a
-restart then puts the names and contents there back.
+Files that the job has closed, or makes later, stay as a crash leaves them. If the job has a directory
+of its own, name that with --with: a restart then puts the names and contents there back. Temporary
+files are saved up to 1 GiB together, in case a reboot removes them.
 
 ` + processHelp + `
 
@@ -174,7 +174,7 @@ func (a App) addVersion(ctx context.Context, pid id.HomePID, dir *checkpoint.Dir
 	record, _ := dir.Record() // the claim has read it
 	s.with = cmp.Or(s.with, Folder(record.Folder))
 	s.hold = s.hold || s.with != ""
-	finder := checkpoint.NewFinder(int(pid), knownScratch(pid, record, w.Earlier))
+	finder := checkpoint.NewFinder(int(pid), knownScratch(pid, record))
 	abs, _ := filepath.Abs(path) // without a working directory, the history lacks the path
 	conn, err := a.Client().Checkpoint(ctx, api.CheckpointRequest{PID: pid, Stop: s.stop, Copies: true, Hold: s.hold, Saved: api.Saved{Dir: abs}})
 	if err != nil {
@@ -207,7 +207,7 @@ func (a App) addVersion(ctx context.Context, pid id.HomePID, dir *checkpoint.Dir
 		a.notice("After a reboot, this job needs namespaces, which this mosixctl cannot get; see mosixctl restart --help.")
 	}
 	if len(m.Omitted) > 0 && (s.stop || w.Earlier == nil || !slices.Equal(w.Earlier.Omitted, m.Omitted)) {
-		a.Complain(fmt.Errorf("the temporary %s is not saved, because it is too large or unreadable, or has hard links: the job may miss it after a reboot", m.Omitted[0]))
+		a.Complain(fmt.Errorf("the temporary %s is not saved, so the job may miss it after a reboot: it is too large or unreadable, or has hard links or several owners", m.Omitted[0]))
 	}
 	if s.stop {
 		if err := end(stream); err != nil {

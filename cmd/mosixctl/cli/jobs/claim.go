@@ -82,13 +82,11 @@ func watchedDirectories() (paths []checkpoint.Text, err error) {
 	return paths, err
 }
 
-// knownScratch returns the Scratch that earlier checkpoints have found for the job of process pid. The record and the
-// latest version of a directory may be the job's. Otherwise it looks for the record of the job's restart.
-func knownScratch(pid id.HomePID, record checkpoint.Record, latest *checkpoint.Manifest) []checkpoint.Scratch {
+// knownScratch returns the Scratch with which the job of process pid was restarted. It tries record first, and then
+// those of the user's other jobs.
+func knownScratch(pid id.HomePID, record checkpoint.Record) []checkpoint.Text {
 	job := checkpoint.InstanceOf(int(pid))
-	if latest != nil && slices.ContainsFunc(latest.Processes, func(p checkpoint.Process) bool { return p.Origin == job }) {
-		return slices.Concat(latest.Scratch, record.Scratch)
-	} else if record.Last == job {
+	if record.Last == job {
 		return record.Scratch
 	}
 	paths, _ := watchedDirectories() // a job does not run without /proc

@@ -65,7 +65,7 @@ func (a App) rehome(ctx context.Context, pid id.HomePID, node string) (r Restart
 	if err != nil {
 		return r, refusedIfForbidden(err)
 	}
-	finder := checkpoint.NewFinder(int(pid), knownScratch(pid, checkpoint.Record{}, nil))
+	finder := checkpoint.NewFinder(int(pid), knownScratch(pid, checkpoint.Record{}))
 	near, err := a.Client().Checkpoint(lasting, api.CheckpointRequest{PID: pid, Stop: true, Saved: api.Saved{Node: node}})
 	if err != nil {
 		return r, err

@@ -42,9 +42,9 @@ that only root can give up, such as a new group, the job is refused.
 
 Files are opened again by path and position. What the job has written to them since the checkpoint is
 taken back, and kept in DIR. If another program may have changed an open file, the job is refused.
-Other files stay as they are, except the job's temporary files and the directory of checkpoint --with.
-If a library has changed, the job uses the saved one. A job that has finished, or that still runs on
-another node that shares DIR, is refused.
+Other files stay as they are, except in the directory of checkpoint --with. Temporary files that are
+gone are made again. If a library has changed, the job uses the saved one. A job that has finished, or
+that still runs on another node that shares DIR, is refused.
 
 The job keeps its PIDs, and its clocks neither go back nor leap. It gets namespaces of its own if the
 PIDs are taken, or if this machine has another uptime than the job has seen. That needs a running agent
