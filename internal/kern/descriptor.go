@@ -119,6 +119,16 @@ func ProtocolOf(path string) string {
 	return unix.ByteSliceToString(name[:max(n, 0)])
 }
 
+// HasUserAttributes reports whether the file at path has extended attributes of its user.
+func HasUserAttributes(path string) bool {
+	if n, err := unix.Listxattr(path, nil); err != nil || n == 0 {
+		return false
+	}
+	names := make([]byte, 64<<10)
+	n, err := unix.Listxattr(path, names)
+	return err == nil && bytes.Contains(names[:n], []byte("user."))
+}
+
 // IsMessageQueue reports whether path leads to a POSIX message queue, which stat shows as a regular file.
 func IsMessageQueue(path string) bool {
 	const mqueueMagic = 0x19800202

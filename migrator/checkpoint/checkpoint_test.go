@@ -136,12 +136,16 @@ func TestAbsurdManifests(t *testing.T) {
 		"timerfd":    func(m *Manifest) { m.Files[0].Kind = TimerFD },
 		"copy":       func(m *Manifest) { m.Copies = []Copy{{Size: MaxCopy}} },
 		"scratch":    func(m *Manifest) { m.Scratch = []Scratch{{Folder: Folder{"tmp", []Entry{{Name: "."}}}}} },
-		"folder":     func(m *Manifest) { m.Folder = &Folder{"/a", []Entry{{Name: "../b"}}} },
-		"ring":       func(m *Manifest) { m.Rings = []kern.Ring{{Done: 1 << 31}} },
-		"ring area":  func(m *Manifest) { m.Processes[0].RingAreas = []RingArea{{File: 99}} },
-		"sender":     func(m *Manifest) { m.Sockets = []Socket{{Peer: None, Datagrams: []Datagram{{From: 1}}}} },
-		"fifo":       func(m *Manifest) { m.Pipes[0].Path = "/fifo" },
-		"terminal":   func(m *Manifest) { m.Terminal = &Terminal{Foreground: 1} },
+		"top link":   func(m *Manifest) { m.Scratch = []Scratch{{Folder: Folder{"/a", []Entry{{".", os.ModeDir, "/b"}}}}} },
+		"below a link": func(m *Manifest) {
+			m.Folder = &Folder{"/a", []Entry{{".", os.ModeDir, ""}, {"l", os.ModeDir, "/b"}, {Name: "l/c"}}}
+		},
+		"folder":    func(m *Manifest) { m.Folder = &Folder{"/a", []Entry{{Name: "../b"}}} },
+		"ring":      func(m *Manifest) { m.Rings = []kern.Ring{{Done: 1 << 31}} },
+		"ring area": func(m *Manifest) { m.Processes[0].RingAreas = []RingArea{{File: 99}} },
+		"sender":    func(m *Manifest) { m.Sockets = []Socket{{Peer: None, Datagrams: []Datagram{{From: 1}}}} },
+		"fifo":      func(m *Manifest) { m.Pipes[0].Path = "/fifo" },
+		"terminal":  func(m *Manifest) { m.Terminal = &Terminal{Foreground: 1} },
 		"zombie": func(m *Manifest) {
 			m.Processes = append(m.Processes, Process{PID: 99, Zombie: new(0), Rights: []int{9}})
 		},

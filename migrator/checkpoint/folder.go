@@ -132,8 +132,14 @@ func (f *Folder) Has(path Text) bool {
 }
 
 func (f *Folder) check() error {
-	if f != nil && (!filepath.IsAbs(string(f.Path)) || !within(len(f.Entries)-1, maxEntries) ||
-		slices.ContainsFunc(f.Entries, func(e Entry) bool { return !filepath.IsLocal(string(e.Name)) })) {
+	dirs := map[string]bool{}
+	stray := func(e Entry) bool { // each needs an earlier directory, so that no symbolic link leads out of f
+		name := string(e.Name)
+		ok := len(dirs) == 0 && name == "." && e.Link == "" || name != "." && filepath.IsLocal(name) && filepath.Clean(name) == name && dirs[filepath.Dir(name)]
+		dirs[name] = e.Mode.IsDir() && e.Link == ""
+		return !ok
+	}
+	if f != nil && (!filepath.IsAbs(string(f.Path)) || !within(len(f.Entries)-1, maxEntries) || slices.ContainsFunc(f.Entries, stray)) {
 		return fmt.Errorf("the directory %q has impossible entries", f.Path)
 	}
 	return nil

@@ -50,7 +50,7 @@ type Job struct {
 	Copies   []Copy      `json:"copies,omitempty"`
 	Folder   *Folder     `json:"folder,omitempty"` // the user has given it to the job alone
 	Scratch  []Scratch   `json:"scratch,omitempty"`
-	Omitted  []Text      `json:"omitted,omitempty"` // would be Scratch, but is too large or unreadable, or is not plain
+	Omitted  []Text      `json:"omitted,omitempty"` // would be Scratch; see WhyOmitted
 	Crowded  []Text      `json:"crowded,omitempty"` // files that another process had open for writing too
 	Held     bool        `json:"held,omitempty"`    // in a stream: the agent keeps the job frozen until it gets a Done
 }

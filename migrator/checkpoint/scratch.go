@@ -127,13 +127,18 @@ func (f *Finder) AddTo(j *Job, take func(Frame) error) (err error) {
 	return nil
 }
 
-// isPlain reports whether a restart can make s again. It does not make hard links, nor files of other owners.
+// WhyOmitted explains Job.Omitted to a user.
+const WhyOmitted = "it is too large, or has hard links, unreadable files, extended attributes or several owners"
+
+// isPlain reports whether a restart can make s again; see WhyOmitted.
 func (s *Scratch) isPlain() bool {
+	const mayRead = 4
 	var top *syscall.Stat_t
 	seen := map[uint64]bool{}
-	return Walk(string(s.Path), func(_ Entry, info fs.FileInfo) error {
-		st := info.Sys().(*syscall.Stat_t)
-		if top = cmp.Or(top, st); seen[st.Ino] || st.Uid != top.Uid || st.Gid != top.Gid {
+	return Walk(string(s.Path), func(e Entry, info fs.FileInfo) error {
+		st, path := info.Sys().(*syscall.Stat_t), filepath.Join(string(s.Path), string(e.Name))
+		if top = cmp.Or(top, st); seen[st.Ino] || st.Uid != top.Uid || st.Gid != top.Gid || e.Mode&fs.ModeDevice != 0 ||
+			e.Mode.IsRegular() && (syscall.Access(path, mayRead) != nil || kern.HasUserAttributes(path)) {
 			return errors.ErrUnsupported
 		}
 		seen[st.Ino] = true
@@ -195,13 +200,13 @@ func (j *Job) reads(f *Folder) bool {
 		slices.ContainsFunc(j.Objects, func(o Object) bool { return o.Use == Library && f.Has(o.Path) })
 }
 
-// mayHaveGot reports whether p may have a path from its parent.
+// mayHaveGot reports whether p may have a path from its parent. A shell passes its working directory in PWD.
 func (p *Process) mayHaveGot(path string) bool {
 	st, err := procfs.Default.Stat(p.Origin.PID)
 	args, err2 := procfs.Default.Read(p.Origin.PID, "cmdline")
 	env, err3 := procfs.Default.Read(p.Origin.PID, "environ")
 	return cmp.Or(err, err2, err3) != nil || st.Flags&procfs.FlagForkNoExec != 0 ||
-		bytes.Contains(slices.Concat(args, env, []byte(p.Directory)), []byte(filepath.Base(path)))
+		bytes.Contains(slices.Concat(args, env), []byte(filepath.Base(path)))
 }
 
 // ScratchOf returns the Scratch in which path lies, or nil.

@@ -1,7 +1,6 @@
 package save
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"os"
@@ -84,7 +83,7 @@ func (f *files) addUnnamed(o *opening) {
 	if other := f.outside.of(o.facts); !eligible.IsScratch(o.Link) && (other.writer != 0 || other.pid != 0 && o.File.Writes()) {
 		f.refuse(Descriptor, "It shares a removed file with a process that is not its descendant; save their common ancestor.", "%v, which process %d has too", o.holder, other.pid)
 	}
-	if f.frozen && o.hasAttributes() {
+	if f.frozen && kern.HasUserAttributes(o.path()) {
 		f.refuse(Descriptor, "It has a removed file with extended attributes, which a restart cannot set again.", "%v", o.holder)
 	}
 	object := image.ObjectOf(o.facts.DevMajor, o.facts.DevMinor, o.facts.Inode, false)
@@ -109,13 +108,6 @@ func (f *files) addUnnamed(o *opening) {
 func (o *opening) areas() []image.Area {
 	as, _, _ := procfs.Default.Areas(o.pid, "maps", mem.Range{}) // empty if it has ended
 	return slices.DeleteFunc(as, func(a image.Area) bool { return a.Object.Inode != o.facts.Inode || a.Name != o.Link && !a.IsRing() })
-}
-
-// hasAttributes reports whether the file has extended attributes of its user.
-func (h holder) hasAttributes() bool {
-	names := make([]byte, 64<<10)
-	n, err := syscall.Listxattr(h.path(), names)
-	return err == nil && bytes.Contains(names[:n], []byte("user."))
 }
 
 // seals sets x.Seals. It opens the memfd again, because h may have O_PATH.

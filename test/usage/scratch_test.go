@@ -100,14 +100,23 @@ func TestTemporaryFiles(t *testing.T) {
 		u.run("mosixctl rehome " + pid + " n2")
 		there.await("cat out", `^1$`)
 	})
-	scene("hard-links", func(u login) {
-		defer u.run("touch go end")
-		u.expect("mosixctl checkpoint "+u.begin(scratchJob(private+"; : >$t/log; ln $t/log $t/twin"))+" saved", 0, `is not saved.*hard links`)
+	for name, command := range map[string]string{"hard-links": "ln $t/f $t/twin", "unreadable": "chmod 200 $t/f"} {
+		scene(name, func(u login) {
+			defer u.run("touch go end")
+			u.expect("mosixctl checkpoint "+u.begin(scratchJob(private+"; : >$t/f; "+command))+" saved", 0, `is not saved.*hard links`)
+		})
+	}
+	scene("refused-at-first", func(u login) {
+		pid := u.begin(`: >input; sh -ec 'exec <input; d=$PWD; cd $(mktemp -d); pwd >$d/names; mkdir ro; echo 1 | tee ro/a >b; chmod 555 ro
+			: >$d/ready; until [ -e $d/go ]; do sleep 0.05; done; cat ro/a b'`)
+		u.run("mosixctl checkpoint --stop " + pid + " saved; chmod -R u+w $(cat names); rm -r $(cat names); mv input away; touch go")
+		u.expect("mosixctl restart saved", 125, `Cannot open \S*/input`)
+		u.expect("test ! -e $(cat names); mv away input; mosixctl restart saved; cat out", 0, `\n1\n1$`)
 	})
 	scene("too-large", func(u login) {
 		pid := u.begin(scratchJob(private + "; truncate -s 2G $t/large"))
 		u.copyTo(u.on("n2"))
-		u.expect("mosixctl rehome "+pid+" n2", 3, `Cannot open /tmp/.*copy it to that node`)
+		u.expect("mosixctl rehome "+pid+" n2", 3, `too large.*copy it to that node`)
 		u.expect("mosixctl checkpoint --stop "+pid+" saved; touch go end; mosixctl restart saved; cat out", 0, `(?s)too large.*`+result)
 	})
 }

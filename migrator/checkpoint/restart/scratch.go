@@ -26,7 +26,7 @@ func (f *files) openScratch() error {
 	}
 	for _, saved := range f.r.Omitted {
 		if _, err := os.Lstat(f.path(saved)); err != nil && f.Rehomed {
-			f.refuseMissing(f.path(saved), err)
+			f.refuse(fileMissing, "The temporary %s cannot go with the job: %s; %s.", saved, checkpoint.WhyOmitted, f.Remedy)
 		}
 	}
 	for i := 0; i < len(f.r.Scratch) && len(f.lesser) == 0 && f.running == 0; i++ {
@@ -97,26 +97,37 @@ func (f *files) equals(c *checkpoint.Copy) bool {
 // remake builds s beside its place, so that a restart that is killed leaves no half of it there.
 func (f *files) remake(s *checkpoint.Scratch, copies map[checkpoint.Text]*checkpoint.Copy) error {
 	path := f.path(s.Path)
-	makeTemporary(path)
+	_ = os.MkdirAll(filepath.Dir(path), 0o700) // the job's TMPDIR; the next call fails without it
 	stage, err := os.MkdirTemp(filepath.Dir(path), ".mosix-")
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // this node lacks the job's TMPDIR
-		f.refuseChanged(path, "is gone, and cannot be made again")
+	if err != nil {
+		if !f.Force {
+			f.refuseMissing(filepath.Dir(path), err)
+		}
 		return nil
-	} else if err != nil {
-		return err
 	}
-	defer os.RemoveAll(stage)
+	defer removeTree(stage)
 	top := filepath.Join(stage, "top")
 	if err := f.build(s, top, copies); err != nil {
 		return err
 	}
-	if err := os.Rename(top, path); errors.Is(err, fs.ErrNotExist) { // it was one unreadable file
+	if err := os.Rename(top, path); errors.Is(err, fs.ErrNotExist) { // build has skipped its only file
 		return nil
 	} else if err != nil {
 		return err
 	}
-	f.undo = append(f.undo, func() error { return os.RemoveAll(path) })
+	f.undo = append(f.undo, func() error { return removeTree(path) })
 	return os.Chmod(path, s.Entries[0].Mode)
+}
+
+// removeTree is os.RemoveAll for a tree that may have read-only directories.
+func removeTree(top string) error {
+	err := filepath.WalkDir(top, func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() {
+			err = os.Chmod(path, 0o700)
+		}
+		return err
+	})
+	return cmp.Or(err, os.RemoveAll(top))
 }
 
 // build makes the entries of s below top, which stays writable for its rename. There can be thousands of files, so it
@@ -130,16 +141,18 @@ func (f *files) build(s *checkpoint.Scratch, top string, copies map[checkpoint.T
 		case err != nil:
 			return err
 		case e.Link != "":
-			last = append(last, func() error { return os.Symlink(string(e.Link), path) })
+			err = os.Symlink(string(e.Link), path)
 			continue
 		case e.Mode.IsDir():
 			err = os.Mkdir(path, 0o700)
 		case e.Mode.Type() == fs.ModeNamedPipe:
 			err = syscall.Mkfifo(path, 0o600)
+		case e.Mode.Type() == fs.ModeSocket:
+			err = syscall.Mknod(path, syscall.S_IFSOCK|0o600, 0)
 		case c != nil:
 			err = cmp.Or(os.WriteFile(path, nil, 0o600), os.Truncate(path, c.Size))
 			targets, last = append(targets, targetOf(c, path)), append(last, func() error { return os.Chtimes(path, time.Time{}, time.Unix(0, c.Mtime)) })
-		default: // makeSockets makes the sockets of the job
+		default: // another program has removed it during the checkpoint
 			continue
 		}
 		if e.Name != "." {

@@ -207,7 +207,7 @@ func (a App) addVersion(ctx context.Context, pid id.HomePID, dir *checkpoint.Dir
 		a.notice("After a reboot, this job needs namespaces, which this mosixctl cannot get; see mosixctl restart --help.")
 	}
 	if len(m.Omitted) > 0 && (s.stop || w.Earlier == nil || !slices.Equal(w.Earlier.Omitted, m.Omitted)) {
-		a.Complain(fmt.Errorf("the temporary %s is not saved, so the job may miss it after a reboot: it is too large or unreadable, or has hard links or several owners", m.Omitted[0]))
+		a.Complain(fmt.Errorf("the temporary %s is not saved, so the job may miss it after a reboot: %s", m.Omitted[0], checkpoint.WhyOmitted))
 	}
 	if s.stop {
 		if err := end(stream); err != nil {
