@@ -55,8 +55,8 @@ func (f *File) Fingerprint(file io.ReaderAt) string {
 
 // Seal completes a job that the agent has just described: it takes the fingerprints of its files. It also
 // writes the file systems of its output to the disk, because a restarted job does not write that again.
-// rehomed says that an earlier release may restart the job, which ignores copies. Each release
-// drops those of a Scratch.
+// rehomed says that an earlier release may restart the job, which ignores copies. This release
+// ignores the copies in a Scratch that still exists.
 func (j *Job) Seal(rehomed bool) error {
 	synced := map[uint64]bool{}
 	sync := func(path Text) error {

@@ -105,7 +105,7 @@ func (f *files) remake(s *checkpoint.Scratch, copies map[checkpoint.Text]*checkp
 		}
 		return nil
 	}
-	defer removeTree(stage)
+	defer removeTree(stage) // it only takes room
 	top := filepath.Join(stage, "top")
 	if err := f.build(s, top, copies); err != nil {
 		return err
