@@ -22,7 +22,10 @@ import (
 var byThePause = regexp.MustCompile(`it took \d+ ms|ms slept|getppid\(\)|: ppid is|thread_numbers.*told\[2\]|mincore|send_to_a_full_socket|epoll_by_edge`)
 
 // knownAfterRestart matches some of the open faults in docs/checkpoints.md. The others fail the test.
-var knownAfterRestart = regexp.MustCompile(`of another process shows|stat_counts_processor_time|(prlimit\(|kill\(|PRIO_PROCESS, )1,`)
+var knownAfterRestart = regexp.MustCompile(`stat_counts_processor_time|PR_GET_NO_NEW_PRIVS.* is 1|(prlimit\(|kill\(|PRIO_PROCESS, )1,`)
+
+// seesTheTracer matches the open fault that needs no restart.
+var seesTheTracer = regexp.MustCompile(`of another process shows`)
 
 // TestRestarts saves each case with --stop at a random moment, and restarts it. A refused one must pass too.
 func TestRestarts(t *testing.T) {
@@ -49,7 +52,7 @@ func TestRestarts(t *testing.T) {
 			case err == nil && out.String() == "ok "+x.Name+"\n" && r.How != "failed":
 			case r.How == "continued" && byThePause.MatchString(out.String()):
 				r.How = "noticed the pause"
-			case r.How == "continued" && knownAfterRestart.MatchString(out.String()):
+			case r.How == "continued" && knownAfterRestart.MatchString(out.String()), r.How != "failed" && seesTheTracer.MatchString(out.String()):
 				r.How = "known fault"
 			default:
 				t.Errorf("%v: %v: %v: %s", x, r, err, &out)

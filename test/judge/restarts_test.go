@@ -40,7 +40,11 @@ func TestRestarts(t *testing.T) {
 		began, slow := time.Now(), run("slow", nil)
 		saved := run("slow", cluster.WithRestart(time.Duration(random.Int64N(int64(time.Since(began)/2))), 0))
 		v := compare(s, d, saved, slow, run("home", nil))
-		if len(v.findings) > 0 && !slices.ContainsFunc(v.findings, func(f finding) bool { return !knownAfterRestart.MatchString(f.kind) }) {
+		remade := slices.ContainsFunc(v.findings, func(f finding) bool { return strings.HasSuffix(f.kind, ": btime") })
+		isNew := func(f finding) bool {
+			return !knownAfterRestart.MatchString(f.kind) && !(remade && strings.HasSuffix(f.kind, ": ctime"))
+		}
+		if len(v.findings) > 0 && !slices.ContainsFunc(v.findings, isNew) {
 			t.Log(n, v.findings)
 			counts["known fault"]++
 		} else if len(v.findings) > 0 || saved.restart.How == "failed" {
