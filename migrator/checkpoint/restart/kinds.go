@@ -88,13 +88,22 @@ func (f *files) fileOf(p *checkpoint.Process, n int) *checkpoint.File {
 	return &checkpoint.File{}
 }
 
+const absolute = 1 // TIMER_ABSTIME and TFD_TIMER_ABSTIME
+
+// dueTime returns when a timer expires that had left ns at the checkpoint, if its clock has counted the pause. An
+// absolute or a periodic timer must keep in step with that clock. A relative timeout does not count the pause.
+func (t *tree) dueTime(clock int, left int64) (due int64, ok bool) {
+	saved, ok := map[int]int64{kern.ClockMonotonic: t.job.Monotonic, kern.ClockBoottime: t.job.Boottime}[clock]
+	return saved + left + int64(t.job.FrozenMS*1e6), ok && left > 0 && left < 1<<61 && !t.ownClocks // the agent has read it during the freeze
+}
+
 // armTimerFDs must follow the start of the job's clocks, or a timer would expire early.
 func (t *tree) armTimerFDs() (err error) {
 	for i, x := range t.job.Files {
 		if x.Kind == checkpoint.TimerFD {
 			c := t.job.TimerFDs[x.Ref]
-			if saved, ok := map[int]int64{kern.ClockMonotonic: t.job.Monotonic, kern.ClockBoottime: t.job.Boottime}[c.Clock]; ok && c.IsAbsolute() && !t.ownClocks {
-				c.Left += saved + int64(t.job.FrozenMS*1e6) // the agent has read it during the freeze
+			if due, ok := t.dueTime(c.Clock, c.Left); ok && (c.IsAbsolute() || c.Interval > 0) {
+				c.Flags, c.Left = c.Flags|absolute, due
 			} else if !c.IsDate() {
 				c.Flags = 0
 			}

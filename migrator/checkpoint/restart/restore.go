@@ -196,7 +196,11 @@ func (t *tree) setTimers(p *tracer.Process, saved *checkpoint.Process) (err erro
 				call("timer_delete", syscall.SYS_TIMER_DELETE, uint64(next))
 			}
 		}
-		call("timer_settime", syscall.SYS_TIMER_SETTIME, uint64(x.ID), 0, put(p, x.Left), 0)
+		var flags uint64
+		if due, ok := t.dueTime(x.Clock, int64(x.Left[2]*1e9+x.Left[3])); ok && x.Left[0]|x.Left[1] != 0 {
+			flags, x.Left[2], x.Left[3] = absolute, uint64(due/1e9), uint64(due%1e9)
+		}
+		call("timer_settime", syscall.SYS_TIMER_SETTIME, uint64(x.ID), flags, put(p, x.Left), 0)
 	}
 	call("setitimer", abi.SysSetitimer, 0, put(p, saved.Alarm), 0)
 	return err

@@ -267,7 +267,13 @@ static void deadline(void) {
 	struct itimerspec due = {0};
 	int fd = timerfd_create(CLOCK_MONOTONIC, 0);
 	clock_gettime(CLOCK_MONOTONIC, &due.it_value), due.it_value.tv_sec += 1000;
-	MUST(!timerfd_settime(fd, TFD_TIMER_ABSTIME, &due, NULL)), saved();
+	MUST(!timerfd_settime(fd, TFD_TIMER_ABSTIME, &due, NULL));
+	struct itimerspec period = {{1000}, {1000}}; // these two keep in step with the clock too
+	int beat = timerfd_create(CLOCK_MONOTONIC, 0);
+	timer_t timer;
+	MUST(!timer_create(CLOCK_MONOTONIC, NULL, &timer) && !timer_settime(timer, 0, &period, NULL) && !timerfd_settime(beat, 0, &period, NULL)), saved();
+	MUST(!timer_gettime(timer, &due) && due.it_value.tv_sec > 700 && due.it_value.tv_sec < 975);
+	MUST(!timerfd_gettime(beat, &due) && due.it_value.tv_sec > 700 && due.it_value.tv_sec < 975);
 	MUST(!timerfd_gettime(fd, &due) && due.it_value.tv_sec > 700 && due.it_value.tv_sec < 975);
 }
 
