@@ -52,7 +52,7 @@ func (f *files) judgeScratch(s *checkpoint.Scratch, top fs.FileInfo, copies map[
 	switch path := f.path(s.Path); {
 	case path != string(s.Path): // the user has chosen it
 	case int(top.Sys().(*syscall.Stat_t).Uid) != os.Geteuid():
-		f.refuse(fileChanged, "%s was a temporary file of the job, and now belongs to another user.", path)
+		f.refuse(fileChanged, "%s was a temporary file of the job, and now belongs to another user; ask that user or root to move it away.", path)
 	case !f.stopped():
 		f.later = append(f.later, f.differences(s, copies)...)
 	case f.r.Node != f.Node && !f.Force && slices.ContainsFunc(f.differences(s, copies), func(path string) bool { return !f.equals(copies[checkpoint.Text(path)]) }):
