@@ -53,8 +53,8 @@ PACKAGES = $(shell $(GO) list ./...)
 KERNEL   = $(filter $(KERNEL_DIRS:%=mosix/%),$(PACKAGES))
 CLUSTER  = $(CLUSTER_DIRS:%=mosix/%)
 UNIT     = $(filter-out $(KERNEL) $(CLUSTER),$(PACKAGES))
-# The tests of the root only read the tree.
-PURE     = $(filter mosix $(PURE_DIRS:%=mosix/%),$(UNIT))
+# The tests of test/repo only read the tree.
+PURE     = $(filter mosix/test/repo $(PURE_DIRS:%=mosix/%),$(UNIT))
 
 # The cluster tests that move threads, signals and families. test-agents runs them with agents that
 # are built with the race detector.

@@ -1,4 +1,4 @@
-package mosix_test
+package repo_test
 
 import (
 	"archive/zip"
@@ -24,6 +24,7 @@ func toolchainVersion(t *testing.T) string {
 }
 
 func TestToolchainIsPinned(t *testing.T) {
+	inRoot(t)
 	if v := toolchainVersion(t); !strings.Contains(readFile(t, "tools/setup.bash"), "\n"+v+" h1:") {
 		t.Errorf("tools/setup.bash needs the sum of golang.org/toolchain@%s from Go's checksum database", v)
 	}
@@ -50,6 +51,7 @@ func smallToolchain(t *testing.T) (module []byte, sum string) {
 
 // The scripts fetch Go by the rules of GOPROXY, and install it only if its sum is right.
 func TestFetchGo(t *testing.T) {
+	inRoot(t)
 	for _, program := range []string{"curl", "unzip"} {
 		_, err := exec.LookPath(program)
 		feature.Unless(t, err)

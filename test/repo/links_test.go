@@ -1,4 +1,4 @@
-package mosix_test
+package repo_test
 
 import (
 	"io/fs"
@@ -22,13 +22,13 @@ var (
 // Every relative link in a document leads to a file and a heading that exist. So does every page of the
 // manual that a source file, a message or a packaged file names.
 func TestLinksOfDocuments(t *testing.T) {
-	t.Parallel()
+	inRoot(t)
 	checkLinks(t, ".")
 }
 
 // The installed manual has no sources beside it, and no dead link either.
 func TestLinksOfInstalledManual(t *testing.T) {
-	t.Parallel()
+	inRoot(t)
 	dir := t.TempDir()
 	readFile(t, "packaging/install-manual") // so that Go's test cache notices a change
 	if out, err := exec.Command("packaging/install-manual", dir).CombinedOutput(); err != nil {
@@ -97,6 +97,7 @@ func checkLink(t *testing.T, from, file, anchor string) {
 
 // The table in README has every page of the manual.
 func TestReadmeListsEveryPage(t *testing.T) {
+	inRoot(t)
 	readme := readFile(t, "README.md")
 	for _, p := range manualPages(t) {
 		if !regexp.MustCompile(`(?m)^\| .*\]\(` + regexp.QuoteMeta(p) + `\)`).MatchString(readme) {

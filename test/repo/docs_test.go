@@ -1,8 +1,7 @@
-package mosix_test
+package repo_test
 
 import (
 	"hash/crc32"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -16,6 +15,7 @@ var tomlKey = regexp.MustCompile("`toml:\"([a-z_]+)\"`")
 // docs/configuration.md explains every configuration key, and packaging/mosixd.toml shows all but those
 // that only tests use.
 func TestManualListsEveryKey(t *testing.T) {
+	inRoot(t)
 	code := readFile(t, "internal/config/config.go")
 	manual := readFile(t, "docs/configuration.md")
 	packaged := readFile(t, "packaging/mosixd.toml")
@@ -35,6 +35,7 @@ func TestManualListsEveryKey(t *testing.T) {
 }
 
 func TestManualListsWhatAReloadApplies(t *testing.T) {
+	inRoot(t)
 	_, list, _ := strings.Cut(readFile(t, "docs/configuration.md"), "A reload applies these keys")
 	list, _, _ = strings.Cut(list, ".")
 	for _, k := range tomlKey.FindAllStringSubmatch(readFile(t, "internal/config/config.go"), -1) {
@@ -46,6 +47,7 @@ func TestManualListsWhatAReloadApplies(t *testing.T) {
 
 // rpm leaves a .rpmnew file beside an edited mosixd.toml whenever the packaged one changes.
 func TestInstalledConfigurationNeverChanges(t *testing.T) {
+	inRoot(t)
 	if sum := crc32.ChecksumIEEE([]byte(readFile(t, "packaging/etc.toml"))); sum != 0x6666e376 {
 		t.Errorf("packaging/etc.toml has changed (CRC %#x): show new keys in packaging/mosixd.toml", sum)
 	}
@@ -53,6 +55,7 @@ func TestInstalledConfigurationNeverChanges(t *testing.T) {
 
 // Every make target that a document names exists and has a description.
 func TestDocumentedTargets(t *testing.T) {
+	inRoot(t)
 	makefile := readFile(t, "Makefile")
 	target := regexp.MustCompile("(?m)(?:^    |`)(?:sudo )?make ([a-z][a-z-]*)")
 	for _, p := range append(manualPages(t), "README.md", "CONTRIBUTING.md") {
@@ -64,17 +67,9 @@ func TestDocumentedTargets(t *testing.T) {
 	}
 }
 
-func readFile(t *testing.T, path string) string {
-	t.Helper()
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(b)
-}
-
 // Each decision has its own number, because texts refer to it by number, and a line in the index.
 func TestDecisionsAreNumbered(t *testing.T) {
+	inRoot(t)
 	files, err := filepath.Glob("docs/decisions/[0-9]*.md")
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)

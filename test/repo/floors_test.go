@@ -1,4 +1,4 @@
-package mosix_test
+package repo_test
 
 import (
 	"fmt"
@@ -156,7 +156,7 @@ var floors = map[string]floor{
 const testTop = "test"
 
 // testHelpers may be imported by the tests of every floor.
-var testHelpers = []string{"internal/feature"}
+var testHelpers = []string{"internal/feature", "test/wait"}
 
 // brains never import each other. Package node connects them.
 var brains = []string{"gossip", "balancer", "migrator", "homeproxy"}
@@ -194,6 +194,7 @@ var maySkip = []string{
 }
 
 func TestFloors(t *testing.T) {
+	inRoot(t)
 	tree := os.DirFS(".")
 	for _, s := range inspect(tree, floors) {
 		t.Error(s)
@@ -207,6 +208,7 @@ func TestFloors(t *testing.T) {
 
 // CONTRIBUTING.md must show every package on the floor that the table gives it.
 func TestContributingShowsEveryPackage(t *testing.T) {
+	inRoot(t)
 	b, err := os.ReadFile("CONTRIBUTING.md")
 	if err != nil {
 		t.Fatal(err)
@@ -366,7 +368,7 @@ func checkImports(s source, floors map[string]floor, report func(string, ...any)
 			report("%s imports %s: only internal/kern may; add what is needed there.", s.path, imp)
 		}
 		to, ours := strings.CutPrefix(imp, module+"/")
-		if !ours {
+		if !ours || s.test && slices.Contains(testHelpers, to) {
 			continue
 		}
 		if b, c := brainOf(dir), brainOf(to); b != "" && c != "" && b != c {
@@ -386,7 +388,7 @@ func checkImports(s source, floors map[string]floor, report func(string, ...any)
 			continue // a missing floor is reported once, at the package itself
 		}
 		if s.test {
-			if target.number > from.number && !slices.Contains(testHelpers, to) {
+			if target.number > from.number {
 				report("%s imports %s: a test of floor %d cannot use floor %d; move it to a package of a higher floor.", s.path, to, from.number, target.number)
 			}
 			continue
