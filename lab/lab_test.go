@@ -14,6 +14,7 @@ import (
 
 	"mosix/internal/config"
 	"mosix/internal/id"
+	"mosix/test/wait"
 )
 
 func TestNodesAreApart(t *testing.T) {
@@ -211,7 +212,7 @@ func TestInitStays(t *testing.T) {
 	if got := run(t, l, "n1", As{}, "for i in 1 2 3 4 5 6 7 8; do (sleep 0.01 &) ; done; echo done"); got != "done" {
 		t.Error(got)
 	}
-	eventually(t, "no zombie is left", func() bool {
+	wait.For(t, "no zombie is left", func() bool {
 		return run(t, l, "n1", As{}, "grep -l '^State:.Z' /proc/[0-9]*/status 2>/dev/null | wc -l") == "0"
 	})
 
@@ -220,22 +221,10 @@ func TestInitStays(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.c.Close() // like a client that was killed
-	eventually(t, "the program of a dead asker is hung up", func() bool {
+	wait.For(t, "the program of a dead asker is hung up", func() bool {
 		_, err := os.Stat(fmt.Sprintf("/proc/%d", c.HostPID()))
 		return os.IsNotExist(err)
 	})
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-		if ok() {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("waited 20 s in vain: %s", what)
-		}
-	}
 }
 
 func TestAgents(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 
 	"mosix/internal/id"
 	"mosix/lab/link"
+	"mosix/test/wait"
 )
 
 // stream is an echo server if to is "serve". Otherwise it connects to that address, and reads lines
@@ -144,5 +145,5 @@ func TestSwitchEndsWithTheNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the switch ends", func() bool { return !s.alive() })
+	wait.For(t, "the switch ends", func() bool { return !s.alive() })
 }

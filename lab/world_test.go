@@ -20,6 +20,7 @@ import (
 	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/internal/procfs"
+	"mosix/test/wait"
 )
 
 // With a cut link, data on open and new connections is lost without an error. When the link is
@@ -187,15 +188,10 @@ func TestQuota(t *testing.T) {
 		}
 		for _, task := range tasks {
 			// With v1, the thread that has started a program is in the quota until it has ended.
-			for end := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
+			wait.For(t, "a thread of the "+what+" leaves the quota: "+task, func() bool {
 				b, err := os.ReadFile(task)
-				if err != nil || !strings.Contains(string(b), cgroupTop) {
-					break
-				}
-				if time.Now().After(end) {
-					t.Fatalf("a thread of the %s is in the quota: %s\n%s", what, task, b)
-				}
-			}
+				return err != nil || !strings.Contains(string(b), cgroupTop)
+			})
 		}
 	}
 	// The kernel counts how often it has throttled the group. The CPU time of the loops would be
@@ -343,7 +339,7 @@ func (term *terminal) expect(want string) {
 			term.t.Logf("the terminal shows:\n%s", term.seen.String())
 		}
 	}()
-	eventually(term.t, fmt.Sprintf("%q on the terminal", want), func() bool {
+	wait.For(term.t, fmt.Sprintf("%q on the terminal", want), func() bool {
 		term.mu.Lock()
 		defer term.mu.Unlock()
 		s := term.seen.String()
@@ -523,7 +519,7 @@ func TestNothingLeft(t *testing.T) {
 				t.Errorf("after %d ms: %v", i*8, err)
 			}
 			// An init that has not received its initSpec ends by itself.
-			eventually(t, "no init is left", func() bool { return !initRuns(name) })
+			wait.For(t, "no init is left", func() bool { return !initRuns(name) })
 			nothingLeft(t, name)
 		}
 	})
@@ -536,7 +532,7 @@ func TestNothingLeft(t *testing.T) {
 		if err := syscall.Kill(r.PID, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the init is dead", func() bool { return !r.alive() })
+		wait.For(t, "the init is dead", func() bool { return !r.alive() })
 		if err := l.Command("n1", As{}, "true").Run(); err == nil || !strings.Contains(err.Error(), "is down") {
 			t.Errorf("a program in a dead node: %v", err)
 		}

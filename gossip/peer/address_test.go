@@ -12,6 +12,7 @@ import (
 
 	"mosix/internal/config"
 	"mosix/internal/feature"
+	"mosix/test/wait"
 )
 
 // TestChoose: interfaces and routes as desktops and servers have them.
@@ -148,14 +149,14 @@ func TestAddressFollowsTheNetwork(t *testing.T) {
 	if err := netlink.LinkSetUp(bridge); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it announces the address of the local network", func() bool { return n1.Addr().String() == "10.9.8.1:7950" })
+	wait.For(t, "it announces the address of the local network", func() bool { return n1.Addr().String() == "10.9.8.1:7950" })
 
 	c.seeds = []string{"10.9.8.1"} // without a port, and this node has another one
 	n2 := c.startAs(c.identity(c.authority, "n2"), config.Config{Bind: "10.9.7.2", Port: 7946}, nil)
-	eventually(t, "both see each other", allAlive(n1, n2))
+	wait.For(t, "both see each other", allAlive(n1, n2))
 	change(t, netlink.AddrAdd, lan, "10.9.6.1/24")
 	change(t, netlink.AddrDel, lan, "10.9.8.1/24")
-	eventually(t, "n2 knows the new address", func() bool {
+	wait.For(t, "n2 knows the new address", func() bool {
 		a, ok := n2.Resolve("n1")
 		return ok && a.Host == "10.9.6.1" && allAlive(n1, n2)()
 	})

@@ -13,6 +13,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/identity"
 	"mosix/internal/transport"
+	"mosix/test/wait"
 )
 
 // cluster makes nodes on 127.0.0.1 with real membership and real transports.
@@ -105,16 +106,6 @@ func (n *node) state(other id.Node) State {
 	return ""
 }
 
-// eventually waits until ok holds.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(40 * time.Second); !ok(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
-	}
-}
-
 func allAlive(nodes ...*node) func() bool {
 	return func() bool {
 		for _, n := range nodes {
@@ -132,8 +123,8 @@ func TestClusterForms(t *testing.T) {
 	c := newCluster(t)
 	n1, n2, n3 := c.start("n1"), c.start("node-2"), c.start("node-003")
 	nodes := []*node{n1, n2, n3}
-	eventually(t, "all see all", allAlive(nodes...))
-	eventually(t, "each knows the load of the two others", func() bool {
+	wait.For(t, "all see all", allAlive(nodes...))
+	wait.For(t, "each knows the load of the two others", func() bool {
 		for _, n := range nodes {
 			if len(n.View()) != 2 {
 				return false
@@ -183,7 +174,7 @@ func TestLeaveSilenceAndReturn(t *testing.T) {
 	seen := make(chan Member, 100)
 	n1 := c.startAs(c.identity(c.authority, "n1"), config.Config{Bind: "127.0.0.1"}, func(m Member) { seen <- m })
 	n2, n3 := c.start("n2"), c.start("n3")
-	eventually(t, "all see all", allAlive(n1, n2, n3))
+	wait.For(t, "all see all", allAlive(n1, n2, n3))
 
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -192,9 +183,9 @@ func TestLeaveSilenceAndReturn(t *testing.T) {
 	}
 	n2.kill()
 	n3.kill()
-	eventually(t, "n2 has left", func() bool { return n1.state("n2") == Left })
-	eventually(t, "n3 is dead", func() bool { return n1.state("n3") == Dead })
-	eventually(t, "both are forgotten as loads", func() bool { return len(n1.View()) == 0 })
+	wait.For(t, "n2 has left", func() bool { return n1.state("n2") == Left })
+	wait.For(t, "n3 is dead", func() bool { return n1.state("n3") == Dead })
+	wait.For(t, "both are forgotten as loads", func() bool { return len(n1.View()) == 0 })
 	if _, ok := n1.Resolve("n2"); ok {
 		t.Error("who has left can be dialled")
 	}
@@ -202,15 +193,15 @@ func TestLeaveSilenceAndReturn(t *testing.T) {
 		t.Error("who seems dead cannot be dialled, though it may live")
 	}
 	again := c.startAs(n3.o.Identity, config.Config{Bind: "127.0.0.1"}, nil)
-	eventually(t, "n3 is back", func() bool { return n1.state("n3") == Alive && again.state("n1") == Alive })
-	eventually(t, "its load is known again", func() bool { return len(n1.View()) == 1 })
+	wait.For(t, "n3 is back", func() bool { return n1.state("n3") == Alive && again.state("n1") == Alive })
+	wait.For(t, "its load is known again", func() bool { return len(n1.View()) == 1 })
 
 	history := map[id.Node][]State{}
 	for len(history["n3"]) < 4 {
 		select {
 		case m := <-seen:
 			history[m.Name] = append(history[m.Name], m.State)
-		case <-time.After(20 * time.Second):
+		case <-time.After(wait.Patience):
 			t.Fatalf("events %v", history)
 		}
 	}

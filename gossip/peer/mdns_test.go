@@ -6,6 +6,7 @@ import (
 	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/node/api"
+	"mosix/test/wait"
 )
 
 // Nodes without seeds find each other on the local network, and leave another cluster's nodes alone. It needs a network of
@@ -23,13 +24,13 @@ func TestNodesFindEachOtherByMDNS(t *testing.T) {
 	}
 	other := start(theirs, "10.9.8.3", "other")
 	n1, n2 := start(ours, "10.9.8.1", "n1"), start(ours, "10.9.8.2", "n2")
-	eventually(t, "the two nodes of one cluster see each other", allAlive(n1, n2))
+	wait.For(t, "the two nodes of one cluster see each other", allAlive(n1, n2))
 	if len(other.Members()) != 1 || n1.state("other") != "" {
 		t.Errorf("clusters mixed: %+v, %+v", other.Members(), n1.Members())
 	}
 	// A node that is alone may have been admitted by the wrong authority: both sides say so.
-	eventually(t, "the node that is alone sees another cluster", other.says(api.WarnCluster, "Another cluster runs at 10.9.8."))
-	eventually(t, "the cluster hears of the node that is alone", func() bool {
+	wait.For(t, "the node that is alone sees another cluster", other.says(api.WarnCluster, "Another cluster runs at 10.9.8."))
+	wait.For(t, "the cluster hears of the node that is alone", func() bool {
 		return n1.says(api.WarnCluster, "10.9.8.3")() || n2.says(api.WarnCluster, "10.9.8.3")()
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/identity"
 	"mosix/node/api"
+	"mosix/test/wait"
 )
 
 // says reports whether n lists a problem of this kind with these words.
@@ -61,8 +62,8 @@ func TestBothSidesSayWhyTheyAreApart(t *testing.T) {
 			c := newCluster(t)
 			n1 := c.start("n1")
 			x := c.startAs(tt.second(t, c), config.Config{Bind: "127.0.0.1"}, nil)
-			eventually(t, "the second says why it is alone", x.says(tt.what, tt.words))
-			eventually(t, "the first says why the other is not there", n1.says(tt.what, tt.words))
+			wait.For(t, "the second says why it is alone", x.says(tt.what, tt.words))
+			wait.For(t, "the first says why the other is not there", n1.says(tt.what, tt.words))
 			if len(n1.Members()) != 1 || len(x.Members()) != 1 {
 				t.Errorf("members: %+v and %+v", n1.Members(), x.Members())
 			}
@@ -75,11 +76,11 @@ func TestNameTakenAtAThirdNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	n1, n2 := c.start("n1"), c.start("n2")
-	eventually(t, "both are there", allAlive(n1, n2))
+	wait.For(t, "both are there", allAlive(n1, n2))
 	twin := &cluster{t: t, dir: t.TempDir(), key: c.key, seeds: []string{n2.Addr().String()}}
 	x := twin.startAs(twin.identity(c.authority, "n1"), config.Config{Bind: "127.0.0.1"}, nil)
-	eventually(t, "the second n1 says so", x.says(api.WarnName, "Two machines have the name n1"))
-	eventually(t, "n2 says so", n2.says(api.WarnName, "Two machines have the name n1"))
+	wait.For(t, "the second n1 says so", x.says(api.WarnName, "Two machines have the name n1"))
+	wait.For(t, "n2 says so", n2.says(api.WarnName, "Two machines have the name n1"))
 	if n2.state("n1") != Alive {
 		t.Errorf("to n2 the first n1 is %s", n2.state("n1"))
 	}
@@ -93,19 +94,19 @@ func TestNameIsFreeAgain(t *testing.T) {
 	n2 := c.start("n2")
 	twin := &cluster{t: t, dir: t.TempDir(), key: c.key, seeds: []string{n2.Addr().String()}}
 	x := twin.startAs(twin.identity(c.authority, "n1"), config.Config{Bind: "127.0.0.1"}, nil)
-	eventually(t, "the second n1 is there", allAlive(x, n2))
+	wait.For(t, "the second n1 is there", allAlive(x, n2))
 	n1 := c.startAs(first, config.Config{Bind: "127.0.0.1"}, nil)
-	eventually(t, "n2 names both", n2.says(api.WarnName, fmt.Sprintf("the one at %s and the one at %s", x.Addr(), n1.Addr())))
+	wait.For(t, "n2 names both", n2.says(api.WarnName, fmt.Sprintf("the one at %s and the one at %s", x.Addr(), n1.Addr())))
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	if err := x.Leave(ctx); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "n2 takes the first n1", func() bool {
+	wait.For(t, "n2 takes the first n1", func() bool {
 		i := slices.IndexFunc(n2.Members(), func(m Member) bool { return m.Name == "n1" })
 		return n2.state("n1") == Alive && n2.Members()[i].Addr == n1.Addr()
 	})
-	eventually(t, "the names are no problem any more", func() bool { return !n2.says(api.WarnName, "")() })
+	wait.For(t, "the names are no problem any more", func() bool { return !n2.says(api.WarnName, "")() })
 }
 
 // A node reports seeds that do not answer or cannot be resolved only while it is alone.
@@ -126,7 +127,7 @@ func TestSilentSeeds(t *testing.T) {
 		c := newCluster(t)
 		c.seeds = []string{seed}
 		n1 := c.start(id.Node("n1"))
-		eventually(t, seed+": "+words, func() bool {
+		wait.For(t, seed+": "+words, func() bool {
 			n1.problems.mu.Lock()
 			for _, x := range n1.problems.all { // see TestSeedMayBeStarting
 				x.first = x.first.Add(-problemSettle)
@@ -135,8 +136,8 @@ func TestSilentSeeds(t *testing.T) {
 			return n1.says(api.WarnSeed, words)()
 		})
 		n2 := c.start("n2")
-		eventually(t, "another node is there", allAlive(n1, n2))
-		eventually(t, "the seed is no problem any more", func() bool { return !n1.says(api.WarnSeed, words)() })
+		wait.For(t, "another node is there", allAlive(n1, n2))
+		wait.For(t, "the seed is no problem any more", func() bool { return !n1.says(api.WarnSeed, words)() })
 	}
 }
 

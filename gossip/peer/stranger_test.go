@@ -15,6 +15,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/identity"
 	"mosix/internal/transport"
+	"mosix/test/wait"
 )
 
 // intruder is a memberlist node without the checks of this package, and with any metadata.
@@ -110,12 +111,12 @@ func TestStrangersStayOut(t *testing.T) {
 			x := intrude(t, name, key, meta)
 			_, err := x.Join([]string{n1.Addr().String()})
 			if bytes.Equal(key, c.key) {
-				eventually(t, "it was noticed", func() bool { return len(n1.Problems()) > 0 })
+				wait.For(t, "it was noticed", func() bool { return len(n1.Problems()) > 0 })
 			} else if err == nil {
 				t.Error("joined with another cluster key")
 			}
 			n2 := c.start("n2")
-			eventually(t, "the cluster grows", allAlive(n1, n2))
+			wait.For(t, "the cluster grows", allAlive(n1, n2))
 			for _, n := range []*node{n1, n2} {
 				for _, m := range n.Members() {
 					if m.Name != "n1" && m.Name != "n2" {
@@ -141,7 +142,7 @@ func TestTheSameWithoutFaultIsLetIn(t *testing.T) {
 	if _, err := x.Join([]string{n1.Addr().String()}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it is a member", func() bool { return n1.state("x") == Alive })
+	wait.For(t, "it is a member", func() bool { return n1.state("x") == Alive })
 	a, ok := n1.Resolve("x")
 	if want := (transport.Address{Host: "127.0.0.1", P2P: 1, Direct: 2, PeerID: i.PeerID()}); !ok || a != want {
 		t.Errorf("resolved %+v, %v; want %+v", a, ok, want)

@@ -4,9 +4,9 @@ import (
 	"os/exec"
 	"syscall"
 	"testing"
-	"time"
 
 	"mosix/internal/feature"
+	"mosix/test/wait"
 )
 
 // TestBlockedIn: the call in which a thread sleeps is read with its arguments, until it has ended.
@@ -19,13 +19,11 @@ func TestBlockedIn(t *testing.T) {
 	pid, always := cmd.Process.Pid, func() bool { return true }
 	var nr uint32
 	var args [6]uint64
-	for range 10000 {
+	wait.For(t, "cat reads its input", func() bool {
 		var err error
-		if nr, args, err = blockedIn(pid, pid, always); err == nil && nr == syscall.SYS_READ && args[0] == 0 {
-			break
-		}
-		time.Sleep(time.Millisecond)
-	}
+		nr, args, err = blockedIn(pid, pid, always)
+		return err == nil && nr == syscall.SYS_READ && args[0] == 0
+	})
 	if nr != syscall.SYS_READ || args[0] != 0 || args[2] == 0 {
 		t.Errorf("cat waits in call %d with %x, want read from descriptor 0", nr, args)
 	}

@@ -7,11 +7,11 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
 	"mosix/homeproxy"
 	"mosix/internal/abi"
 	"mosix/internal/feature"
+	"mosix/test/wait"
 )
 
 // holding starts a process that has these files as its descriptors 3, 4 and so on.
@@ -62,11 +62,11 @@ func TestLaterReader(t *testing.T) {
 	s, _, _ := unparked()
 	ds := descriptors{s: s, alone: map[int32]bool{}, onlyReader: map[int32]bool{}}
 	s.PID = holding(v, r[0], r[1])
-	for began := time.Now(); !ds.isOnlyReader(3); time.Sleep(10 * time.Millisecond) { // another test may have descriptors in a socket
-		if clear(ds.onlyReader); time.Since(began) > time.Minute {
-			t.Fatal("the first pipe has another reader")
-		}
-	}
+	// Another test may have descriptors in a socket.
+	wait.For(t, "the first pipe has one reader", func() bool {
+		clear(ds.onlyReader)
+		return ds.isOnlyReader(3)
+	})
 	if holding(v, r[1]); ds.isOnlyReader(4) {
 		t.Error("the second reader of the other pipe is missed")
 	}

@@ -8,6 +8,7 @@ import (
 
 	"mosix/homeproxy/namecache"
 	"mosix/internal/id"
+	"mosix/test/wait"
 )
 
 func openNames(t *testing.T) *Names {
@@ -34,7 +35,7 @@ func TestNamesClose(t *testing.T) {
 		}()
 		select {
 		case <-closed:
-		case <-time.After(10 * time.Second):
+		case <-time.After(wait.Patience):
 			t.Fatal("Close does not return")
 		}
 	}

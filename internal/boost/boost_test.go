@@ -8,10 +8,10 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"mosix/internal/feature"
 	"mosix/internal/kern"
+	"mosix/test/wait"
 )
 
 // scheduled returns the priority that process pid has now, its nice value, and its policy.
@@ -24,15 +24,6 @@ func scheduled(t *testing.T, pid int) string {
 	_, rest, _ := strings.Cut(string(b), ") ")
 	f := strings.Fields(rest)
 	return strings.Join([]string{f[18-3], f[19-3], f[41-3]}, " ")
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%s: not within 20 s", what)
-		}
-	}
 }
 
 // TestRealTimeLimit: the kernel would count a boost against RLIMIT_RTTIME.
@@ -78,12 +69,12 @@ func TestBoost(t *testing.T) {
 		if x == nil {
 			t.Fatal("the process was not boosted")
 		}
-		eventually(t, "boost", func() bool { return scheduled(t, pid) == boosted })
+		wait.For(t, "boost", func() bool { return scheduled(t, pid) == boosted })
 		return x
 	}
 	free := func() {
 		t.Helper()
-		eventually(t, "the booster is idle", func() bool { b.mu.Lock(); defer b.mu.Unlock(); return len(b.idle) == 1 && b.count == 1 })
+		wait.For(t, "the booster is idle", func() bool { b.mu.Lock(); defer b.mu.Unlock(); return len(b.idle) == 1 && b.count == 1 })
 	}
 	for range 3 {
 		b.end(start())

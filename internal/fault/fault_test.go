@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"mosix/test/wait"
 )
 
 var (
@@ -128,9 +130,7 @@ func TestBlockUntilLineIsGone(t *testing.T) {
 	path := arm(t, "test-alpha block")
 	done := make(chan error, 1)
 	go func() { done <- alpha.Hit() }()
-	for !strings.Contains(hits(t, path), "test-alpha block") {
-		time.Sleep(time.Millisecond)
-	}
+	wait.For(t, "the point is reached", func() bool { return strings.Contains(hits(t, path), "test-alpha block") })
 	select {
 	case err := <-done:
 		t.Fatalf("went on while blocked: %v", err)

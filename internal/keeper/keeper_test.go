@@ -20,6 +20,7 @@ import (
 	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
+	"mosix/test/wait"
 )
 
 const testBase = 0x6f000000
@@ -53,12 +54,10 @@ func field(t *testing.T, pid int, name string) string {
 // settle waits until the keeper is in pause(2).
 func settle(t *testing.T, pid int) {
 	t.Helper()
-	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		if b, err := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", pid)); err == nil && strings.HasPrefix(string(b), fmt.Sprintf("%d ", abi.SysPause)) {
-			return
-		}
-	}
-	t.Fatal("the keeper does not come to rest")
+	wait.For(t, "the keeper pauses", func() bool {
+		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", pid))
+		return err == nil && strings.HasPrefix(string(b), fmt.Sprintf("%d ", abi.SysPause))
+	})
 }
 
 // TestWhatAKeeperIs: a keeper has one thread, is PID 1 of its own namespaces, has ids of its own,
@@ -264,7 +263,7 @@ func (w work) end(t *testing.T) syscall.WaitStatus {
 			t.Fatal(r.err)
 		}
 		return r.st.Sys().(syscall.WaitStatus)
-	case <-time.After(10 * time.Second):
+	case <-time.After(wait.Patience):
 		t.Fatal("the keeper does not end")
 	}
 	return 0
@@ -278,11 +277,7 @@ func alive(pid int) bool {
 // gone waits until a process has ended.
 func gone(t *testing.T, pid int) {
 	t.Helper()
-	for end := time.Now().Add(5 * time.Second); alive(pid); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("process %d is still there", pid)
-		}
-	}
+	wait.For(t, "the process ends", func() bool { return !alive(pid) })
 }
 
 // TestLease: the keeper, and with it the guest, ends by itself when the lease does, and not before.
@@ -345,11 +340,7 @@ func TestKeeperGivesOutNumbers(t *testing.T) {
 		if err := kern.Kill(w.proc.Pid, abi.SIGCHLD); err != nil {
 			t.Fatal(err)
 		}
-		for end := time.Now().Add(5 * time.Second); atomic.LoadUint32(&w.k.Answer) != i+1; time.Sleep(time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("question %d has no answer", i+1)
-			}
-		}
+		wait.For(t, "the keeper answers", func() bool { return atomic.LoadUint32(&w.k.Answer) == i+1 })
 		if w.k.Asked != -int64(kern.EBADF) {
 			t.Fatalf("question %d: %d", i+1, w.k.Asked)
 		}

@@ -19,6 +19,7 @@ import (
 	"mosix/internal/feature"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/test/wait"
 )
 
 // memory is anonymous memory of this program, outside of what Go moves or collects, with its address.
@@ -254,7 +255,7 @@ func TestFutex(t *testing.T) {
 	kern.FutexWake(&w, 1)
 	select {
 	case <-done:
-	case <-time.After(5 * time.Second):
+	case <-time.After(wait.Patience):
 		t.Error("the sleeper was not woken")
 	}
 }

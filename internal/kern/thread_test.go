@@ -6,9 +6,9 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"mosix/internal/kern"
+	"mosix/test/wait"
 )
 
 // TestOnDyingThread runs functions from many goroutines, so that some begin on the main thread. Each
@@ -24,14 +24,13 @@ func TestOnDyingThread(t *testing.T) {
 					t.Errorf("it ran on thread %d of process %d", tid, os.Getpid())
 					return
 				}
-				for end := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
-					if _, err := os.Stat(fmt.Sprintf("/proc/self/task/%d", tid)); err != nil {
-						break
-					}
-					if time.Now().After(end) {
-						t.Errorf("thread %d does not end", tid)
-						return
-					}
+				err := wait.Err("the thread ends", func() bool {
+					_, err := os.Stat(fmt.Sprintf("/proc/self/task/%d", tid))
+					return err != nil
+				})
+				if err != nil {
+					t.Error(err)
+					return
 				}
 			}
 		})

@@ -18,6 +18,7 @@ import (
 
 	"mosix/internal/feature"
 	"mosix/internal/logind"
+	"mosix/test/wait"
 )
 
 const login1 = logind.Name
@@ -140,12 +141,13 @@ func TestLogind(t *testing.T) {
 	m := &Machine{Sessions: client, Devices: &Devices{Dir: t.TempDir()}}
 	until := func(want bool, text string) {
 		t.Helper()
-		yes, why := m.Present(time.Now(), 5*time.Minute)
-		for end := time.Now().Add(refreshEvery / 2); yes != want || why != text; yes, why = m.Present(time.Now(), 5*time.Minute) {
-			if time.Now().After(end) {
-				t.Fatalf("present: %v, %q; want %v, %q", yes, why, want, text)
-			}
-			time.Sleep(time.Millisecond)
+		yes, why := false, ""
+		_, ok := wait.Until(refreshEvery/2, func() bool {
+			yes, why = m.Present(time.Now(), 5*time.Minute)
+			return yes == want && why == text
+		})
+		if !ok {
+			t.Fatalf("present: %v, %q; want %v, %q", yes, why, want, text)
 		}
 	}
 	until(false, "")

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"mosix/test/wait"
 )
 
 func TestJudge(t *testing.T) {
@@ -96,11 +98,13 @@ func TestDevices(t *testing.T) {
 	// To its reader a pipe without a writer is a device that was unplugged. It is watched again at the next look.
 	for range 2 {
 		before := d.Input().Last
-		for end := time.Now().Add(20 * time.Second); d.Input().Last.Equal(before); time.Sleep(time.Millisecond) {
-			if err := press(path); time.Now().After(end) {
-				t.Fatalf("a key that was pressed is not noticed (%v)", err)
+		wait.For(t, "a pressed key is noticed", func() bool {
+			if !d.Input().Last.Equal(before) {
+				return true
 			}
-		}
+			_ = press(path) // fails until the pipe has a reader
+			return false
+		})
 	}
 	if in := d.Input(); in.Device != path {
 		t.Errorf("%+v", in)

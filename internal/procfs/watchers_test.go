@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"mosix/test/wait"
 )
 
 // TestWatcherOfASleeper: a process that has slept during one search is read again when it has run, and a watch
@@ -39,10 +41,9 @@ func TestWatcherOfASleeper(t *testing.T) {
 		}
 		_, err := syscall.InotifyAddWatch(fd, dir, syscall.IN_OPEN)
 		must(err)
-		for began := time.Now(); Watcher(st.Ino) != cmd.Process.Pid; time.Sleep(time.Millisecond) {
-			if time.Since(began) > 30*time.Second { // after a minute, all is read again
-				t.Fatal("no watcher", when)
-			}
+		_, found := wait.Until(30*time.Second, func() bool { return Watcher(st.Ino) == cmd.Process.Pid }) // after a minute, all is read again
+		if !found {
+			t.Fatal("no watcher", when)
 		}
 		fmt.Fprintln(in)
 	}

@@ -18,6 +18,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/stub"
+	"mosix/test/wait"
 )
 
 const base = 0x100000000000
@@ -243,12 +244,10 @@ func TestUseAfterClose(t *testing.T) {
 	}
 	runtime.KeepAlive(r)
 	r = nil
-	for late := time.Now().Add(10 * time.Second); mapped(); time.Sleep(time.Millisecond) {
+	wait.For(t, "the memory of a closed region is unmapped", func() bool {
 		runtime.GC()
-		if time.Now().After(late) {
-			t.Fatal("the memory of a closed region stays mapped")
-		}
-	}
+		return !mapped()
+	})
 }
 
 // TestRecord: a record is read as it was written, or refused. A wrong length in the header reads
@@ -383,9 +382,7 @@ func TestFullRing(t *testing.T) {
 			written.Store(i)
 		}
 	}()
-	for written.Load() < stub.RingEntries {
-		time.Sleep(100 * time.Microsecond)
-	}
+	wait.For(t, "the ring is full", func() bool { return written.Load() >= stub.RingEntries })
 	time.Sleep(2 * time.Millisecond)
 	if n := written.Load(); n != stub.RingEntries {
 		t.Fatalf("%d signals were written into a ring of %d", n, stub.RingEntries)

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"mosix/test/wait"
 )
 
 // file makes an old file with random bytes in a directory that counts as one of programs.
@@ -98,15 +100,12 @@ func sumsOf(t *testing.T, path string) (pieces []uint64, sums []Sum, size uint64
 	for p := range (fi.Size() + Piece - 1) / Piece {
 		pieces = append(pieces, uint64(p))
 	}
-	for late := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {
-		sums, _, ok := new(Book).Sums(BLAKE3, f, pieces)
-		if ok {
-			return pieces, sums, uint64(fi.Size())
-		}
-		if time.Now().After(late) {
-			t.Fatal("the file never settles")
-		}
-	}
+	wait.For(t, "the file settles", func() bool {
+		var ok bool
+		sums, _, ok = new(Book).Sums(BLAKE3, f, pieces)
+		return ok
+	})
+	return pieces, sums, uint64(fi.Size())
 }
 
 // TestCopy copies what two files have in common: one piece differs, and the last one is short.

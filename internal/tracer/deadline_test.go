@@ -16,6 +16,7 @@ import (
 
 	"mosix/internal/procfs"
 	"mosix/internal/stub"
+	"mosix/test/wait"
 )
 
 // waitInVfork is a victim with a thread that no tracer can stop until standard input ends.
@@ -47,14 +48,16 @@ func stuckVictim(t *testing.T) (pid, stuck int, wake io.Closer) {
 	}
 	t.Cleanup(func() { wake.Close() })
 	ready(t, cmd)
-	for pid = cmd.Process.Pid; stuck == 0; time.Sleep(time.Millisecond) {
+	pid = cmd.Process.Pid
+	wait.For(t, "a thread has called vfork", func() bool {
 		tids, _ := procfs.Default.Tasks(pid)
 		for _, tid := range tids {
 			if children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, tid)); len(children) > 0 {
 				stuck = tid
 			}
 		}
-	}
+		return stuck != 0
+	})
 	return pid, stuck, wake
 }
 

@@ -15,6 +15,7 @@ import (
 	"mosix/internal/feature"
 	"mosix/internal/kern"
 	"mosix/internal/stub"
+	"mosix/test/wait"
 )
 
 // TestHurry injects a call that takes long. Meanwhile the thread must be boosted, but not for ever.
@@ -40,11 +41,8 @@ func TestHurry(t *testing.T) {
 	}
 	own := priority()
 	until := func(want string) {
-		for end := time.Now().Add(20 * time.Second); priority() != want; time.Sleep(100 * time.Microsecond) {
-			if time.Now().After(end) {
-				t.Errorf("the priority is %s, and does not become %s", priority(), want)
-				return
-			}
+		if err := wait.Err("the priority becomes "+want, func() bool { return priority() == want }); err != nil {
+			t.Errorf("%v; it is %s", err, priority())
 		}
 	}
 	err := Run(func() error {

@@ -9,11 +9,11 @@ import (
 	"os/signal"
 	"syscall"
 	"testing"
-	"time"
 
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/internal/stub"
+	"mosix/test/wait"
 )
 
 // TestSignalOutlivesTracer: a signal arrives between PTRACE_SEIZE and PTRACE_INTERRUPT, and the tracer ends
@@ -46,8 +46,8 @@ func outlivesTracer(t *testing.T, sig syscall.Signal, stops bool) {
 		if err := errors.Join(p.seize(pid), kern.Kill(pid, int(sig))); err != nil {
 			return err
 		}
-		for st := (procfs.Stat{}); st.State != 't' && !ended(pid); st, _ = procfs.Default.Stat(pid) {
-			time.Sleep(time.Millisecond)
+		if err := awaitState(pid, 't'); err != nil {
+			return err
 		}
 		p.unstopped[pid] = true
 		_, err := p.Seize(pid)
@@ -55,12 +55,7 @@ func outlivesTracer(t *testing.T, sig syscall.Signal, stops bool) {
 	})
 	in.Close()
 	if stops {
-		for st := (procfs.Stat{}); st.State != 'T'; st, _ = procfs.Default.Stat(pid) {
-			if ended(pid) {
-				t.Fatalf("the shell has not stopped: %v", err)
-			}
-			time.Sleep(time.Millisecond)
-		}
+		err = errors.Join(err, awaitState(pid, 'T'))
 		err = errors.Join(err, cmd.Process.Signal(syscall.SIGCONT))
 	}
 	if got, _ := io.ReadAll(out); err != nil || string(got) != "got\nend\n" {
@@ -101,11 +96,8 @@ func TestStopOutlivesTracer(t *testing.T) {
 			if in.Close(); err != nil || s.Kind != SignalStop || s.Signal != int(syscall.SIGSTOP) {
 				t.Fatalf("the tracer has seen %v: %v", s, err)
 			}
-			for st := (procfs.Stat{}); st.State != 'T'; st, _ = procfs.Default.Stat(pid) {
-				if ended(pid) {
-					t.Fatal("the shell has not stopped")
-				}
-				time.Sleep(time.Millisecond)
+			if err := awaitState(pid, 'T'); err != nil {
+				t.Fatal(err)
 			}
 		})
 	}
@@ -116,8 +108,8 @@ func TestShadowStaysStopped(t *testing.T) {
 	cmd := exec.Command("sh", "-c", "echo ready; kill -STOP $$")
 	ready(t, cmd)
 	pid := cmd.Process.Pid
-	for st := (procfs.Stat{}); st.State != 'T' && !ended(pid); st, _ = procfs.Default.Stat(pid) {
-		time.Sleep(time.Millisecond)
+	if err := awaitState(pid, 'T'); err != nil {
+		t.Fatal(err)
 	}
 	p, err := Open(pid, stub.Load())
 	if err != nil {
@@ -146,4 +138,18 @@ func TestShadowStaysStopped(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
+}
+
+// awaitState waits until a process is in this state of /proc. It fails if the process ends first.
+func awaitState(pid int, state byte) error {
+	reached := false
+	err := wait.Err(fmt.Sprintf("the state %c", state), func() bool {
+		st, err := procfs.Default.Stat(pid)
+		reached = err == nil && st.State == state
+		return reached || ended(pid)
+	})
+	if err == nil && !reached {
+		return fmt.Errorf("the process has ended before the state %c", state)
+	}
+	return err
 }

@@ -1,16 +1,14 @@
 package tracer
 
 import (
-	"fmt"
-	"os"
 	"os/exec"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"mosix/internal/abi"
 	"mosix/internal/stub"
+	"mosix/test/wait"
 )
 
 // A SIGSTOP that arrives while a process is held stops it when it is released. A SIGCONT after it
@@ -22,14 +20,18 @@ func TestStopWhileHeld(t *testing.T) {
 	}{
 		{"a handler, continued while held", `trap "echo continued; exit" CONT; echo ready; while :; do :; done`, true},
 		{"a handler, continued afterwards", `trap "echo continued; exit" CONT; echo ready; while :; do :; done`, false},
-		{"no handler, continued while held", `echo ready; sleep 0.3; echo continued`, true},
-		{"no handler, continued afterwards", `echo ready; sleep 0.3; echo continued`, false},
+		{"no handler, continued while held", `echo ready; read line; echo continued`, true},
+		{"no handler, continued afterwards", `echo ready; read line; echo continued`, false},
 	} {
 		continued := x.continued
 		t.Run(x.name, func(t *testing.T) {
 			cmd := exec.Command("sh", "-c", x.program)
+			in, err := cmd.StdinPipe()
+			if err != nil {
+				t.Fatal(err)
+			}
 			r := ready(t, cmd)
-			err := Run(func() error {
+			err = Run(func() error {
 				p, err := Open(cmd.Process.Pid, stub.Load())
 				if err != nil {
 					return err
@@ -64,19 +66,14 @@ func TestStopWhileHeld(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !continued {
-				stopped := func() bool {
-					b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", cmd.Process.Pid))
-					return err == nil && strings.Contains(string(b), ") T ")
-				}
-				for late := time.Now().Add(5 * time.Second); !stopped(); time.Sleep(time.Millisecond) {
-					if time.Now().After(late) {
-						t.Fatal("it is not stopped")
-					}
+				if err := awaitState(cmd.Process.Pid, 'T'); err != nil {
+					t.Fatal(err)
 				}
 				if err := cmd.Process.Signal(syscall.SIGCONT); err != nil {
 					t.Fatal(err)
 				}
 			}
+			in.Close()
 			said := make(chan string, 1)
 			go func() {
 				s, _ := r.ReadString('\n')
@@ -87,7 +84,7 @@ func TestStopWhileHeld(t *testing.T) {
 				if s != "continued\n" {
 					t.Errorf("it said %q", s)
 				}
-			case <-time.After(5 * time.Second):
+			case <-time.After(wait.Patience):
 				t.Error("it does not go on")
 			}
 		})

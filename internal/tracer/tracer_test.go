@@ -17,6 +17,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/stub"
+	"mosix/test/wait"
 )
 
 // TestMain is also the victim: a Go program of several threads that sleeps, counts and says when it gets a signal.
@@ -204,11 +205,8 @@ func TestSeizeOfAZombie(t *testing.T) {
 		if err := cmd.Process.Kill(); err != nil {
 			return err
 		}
-		for i := 0; !ended(cmd.Process.Pid); i++ {
-			if i > 2000 {
-				return fmt.Errorf("it did not end")
-			}
-			time.Sleep(time.Millisecond)
+		if err := wait.Err("the process ends", func() bool { return ended(cmd.Process.Pid) }); err != nil {
+			return err
 		}
 		_, err = p.Seize(cmd.Process.Pid)
 		return err

@@ -10,13 +10,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/arch/x86/x86asm"
 
 	"mosix/internal/abi"
-	"mosix/internal/procfs"
 	"mosix/internal/stub"
+	"mosix/test/wait"
 )
 
 // counts is a program that counts twice until the file $0 exists, with many system calls and many
@@ -83,12 +82,10 @@ func killInjecting(t *testing.T, how string, pid int) {
 		_ = agent.Process.Kill()
 		t.Fatalf("the agent said %q, %v", s, err)
 	}
-	for !ended(agent.Process.Pid) { // until the process sleeps in the injected call
-		if call, _ := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", pid)); strings.HasPrefix(string(call), "35 ") {
-			break
-		}
-		time.Sleep(time.Millisecond)
-	}
+	wait.For(t, "the process sleeps in the injected call", func() bool {
+		call, _ := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", pid))
+		return strings.HasPrefix(string(call), "35 ") || ended(agent.Process.Pid)
+	})
 	_ = agent.Process.Kill()
 	_ = agent.Wait()
 }
@@ -139,12 +136,13 @@ func TestRestingWithoutTraps(t *testing.T) {
 			ready(t, cmd)
 			pid := cmd.Process.Pid
 			killInjecting(t, how, pid)
-			for c := (procfs.Call{}); c.NR != syscall.SYS_PAUSE; c, _, _ = InCall(pid, pid) {
+			wait.For(t, "the process pauses", func() bool {
 				if ended(pid) {
 					t.Fatalf("the program has ended: %v", cmd.Wait())
 				}
-				time.Sleep(time.Millisecond)
-			}
+				c, _, _ := InCall(pid, pid)
+				return c.NR == syscall.SYS_PAUSE
+			})
 		})
 	}
 }

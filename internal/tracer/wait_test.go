@@ -15,6 +15,7 @@ import (
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
 	"mosix/internal/stub"
+	"mosix/test/wait"
 )
 
 // TestEndOfTheLeader ends the leading thread of a victim while its other threads are held and the tracer waits for it: the whole victim is
@@ -133,8 +134,8 @@ threading.Thread(target=time.sleep, args=(99,)).start()
 					return err
 				}
 				fmt.Fprintln(in)
-				for !ended(p.Held()[0].TID) {
-					time.Sleep(time.Millisecond)
+				if err := wait.Err("the held thread ends", func() bool { return ended(p.Held()[0].TID) }); err != nil {
+					return err
 				}
 				p.Spared = nil
 				if err := p.SeizeAll(); err != nil {

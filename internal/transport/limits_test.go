@@ -3,8 +3,8 @@ package transport_test
 import (
 	"context"
 	"fmt"
-	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -122,12 +122,7 @@ func TestProbe(t *testing.T) {
 	if err := a.Probe(t.Context(), "b"); err != nil {
 		t.Error(err)
 	}
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := closed.Addr().(*net.TCPAddr).Port
-	closed.Close()
+	port := closedPort(t)
 	good := l.addrs["b"]
 	for _, bad := range []transport.Address{{Host: good.Host, P2P: port, Direct: good.Direct}, {Host: good.Host, P2P: good.P2P, Direct: port}} {
 		l.mu.Lock()
@@ -137,4 +132,23 @@ func TestProbe(t *testing.T) {
 			t.Errorf("%+v: %v", bad, err)
 		}
 	}
+}
+
+// closedPort returns a TCP port of 127.0.0.1 that refuses connections. A socket that does not listen
+// keeps other tests from getting it.
+func closedPort(t *testing.T) int {
+	t.Helper()
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { syscall.Close(fd) })
+	if err := syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
+		t.Fatal(err)
+	}
+	address, err := syscall.Getsockname(fd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return address.(*syscall.SockaddrInet4).Port
 }

@@ -5,9 +5,9 @@ import (
 	"os/exec"
 	"syscall"
 	"testing"
-	"time"
 
 	"mosix/internal/procfs"
+	"mosix/test/wait"
 )
 
 const headless = "headless"
@@ -25,9 +25,7 @@ func TestRunsWithoutItsFirstThread(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _, _ = c.Process.Kill(), c.Wait() }() // it ends by the signal
-	for must(procfs.Default.Stat(c.Process.Pid)).State != 'Z' {
-		time.Sleep(time.Millisecond)
-	}
+	wait.For(t, "the first thread ends", func() bool { return must(procfs.Default.Stat(c.Process.Pid)).State == 'Z' })
 	if !InstanceOf(c.Process.Pid).Runs() {
 		t.Error("a process with living threads counts as ended")
 	}

@@ -25,6 +25,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/node/api"
+	"mosix/test/wait"
 )
 
 // fake is a Backend whose answers a test sets. It remembers who asked what.
@@ -490,15 +491,11 @@ func TestHangingUpEndsTheContext(t *testing.T) {
 		_, err := client(t, socket).Migrate(ctx, api.MigrateRequest{PID: 7, To: "n2"})
 		errs <- err
 	}()
-	for {
+	wait.For(t, "the request arrives", func() bool {
 		f.mu.Lock()
-		asked := len(f.askers) > 0
-		f.mu.Unlock()
-		if asked {
-			break
-		}
-		time.Sleep(time.Millisecond)
-	}
+		defer f.mu.Unlock()
+		return len(f.askers) > 0
+	})
 	cancel()
 	if err := <-errs; !errors.Is(err, context.Canceled) {
 		t.Errorf("client: %v, want cancelled", err)

@@ -5,11 +5,11 @@ import (
 	"log/slog"
 	"os/exec"
 	"testing"
-	"time"
 
 	"mosix/internal/abi"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
+	"mosix/test/wait"
 )
 
 // TestFreezeAfterFreeze: a sleeper is stopped again before it has had a processor. Each Holder must know its call.
@@ -20,9 +20,10 @@ func TestFreezeAfterFreeze(t *testing.T) {
 	}
 	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
 	pid := cmd.Process.Pid
-	for c, _, _ := tracer.InCall(pid, pid); c.NR != abi.SysClockNanosleep; c, _, _ = tracer.InCall(pid, pid) {
-		time.Sleep(time.Millisecond)
-	}
+	wait.For(t, "the process sleeps", func() bool {
+		c, _, _ := tracer.InCall(pid, pid)
+		return c.NR == abi.SysClockNanosleep
+	})
 	err := tracer.Run(func() error {
 		for i := range 200 {
 			h, err := NewHolder(pid, stub.Load(), slog.New(slog.DiscardHandler))

@@ -16,6 +16,7 @@ import (
 	"mosix/internal/config"
 	"mosix/internal/feature"
 	"mosix/internal/procfs"
+	"mosix/test/wait"
 )
 
 // TestMain lets the test binary run as the processes that the tests measure.
@@ -216,13 +217,7 @@ func TestThrottledTasksAreReady(t *testing.T) {
 		feature.Unless(t, fmt.Errorf("a cgroup with the cpu controller: %w", err))
 	}
 	t.Cleanup(func() {
-		for range 50 {
-			if os.Remove(dir) == nil {
-				return
-			}
-			time.Sleep(20 * time.Millisecond)
-		}
-		t.Errorf("%s is left behind", dir)
+		wait.For(t, dir+" can be removed", func() bool { return os.Remove(dir) == nil })
 	})
 	for name, v := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(v), 0o644); err != nil {

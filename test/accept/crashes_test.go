@@ -18,6 +18,7 @@ import (
 	"mosix/node/home"
 	"mosix/test/cluster"
 	"mosix/test/soak"
+	"mosix/test/wait"
 	"mosix/test/workloads"
 )
 
@@ -217,7 +218,7 @@ func crash(c *cluster.Cluster, s scenario, number int) (gap time.Duration, where
 	}()
 	defer func() { <-moved }()
 	over := false
-	if _, ok := cluster.Until(20*time.Second, func() bool {
+	if _, ok := wait.Until(20*time.Second, func() bool {
 		select {
 		case <-moved:
 			over = true
@@ -253,7 +254,7 @@ func crash(c *cluster.Cluster, s scenario, number int) (gap time.Duration, where
 		// A parked process needs its agent to continue: the source's before Commit, or home's after
 		// the Commit of a move home.
 		time.Sleep(300 * time.Millisecond)
-		if _, ok := cluster.Until(time.Minute, func() bool {
+		if _, ok := wait.Until(time.Minute, func() bool {
 			a, err := c.Agent(dead)
 			return err == nil && !a.Running
 		}); !ok {
@@ -265,7 +266,7 @@ func crash(c *cluster.Cluster, s scenario, number int) (gap time.Duration, where
 		began, limit = time.Now(), soon
 	}
 	since := began.Add(20 * time.Millisecond) // output from before may still arrive
-	gap, ok := cluster.Until(limit+8*time.Second, func() bool { return page.RunsSince(since) })
+	gap, ok := wait.Until(limit+8*time.Second, func() bool { return page.RunsSince(since) })
 	if !ok && s.home && s.how == killPeer && stageOf(s.point) == committed {
 		// If home's agent died while it released the process, only the next agent can do that.
 		if _, err := c.AgentStart(dead); err != nil {
@@ -273,7 +274,7 @@ func crash(c *cluster.Cluster, s scenario, number int) (gap time.Duration, where
 		}
 		began, limit = time.Now(), soon
 		since = began.Add(20 * time.Millisecond)
-		gap, ok = cluster.Until(limit+8*time.Second, func() bool { return page.RunsSince(since) })
+		gap, ok = wait.Until(limit+8*time.Second, func() bool { return page.RunsSince(since) })
 	}
 	if !ok {
 		return gap, "", fmt.Errorf("no copy of the process runs %.0f s later", gap.Seconds())
@@ -331,7 +332,7 @@ func lostGrant(c *cluster.Cluster) (gap time.Duration, err error) {
 	if r, err := c.Migrate("n1", cluster.User1, page.PID(), "n2"); err != nil || r.Result != api.ResultMoved {
 		return 0, fmt.Errorf("the move: %v %s %v", err, r.Error, r.Refusals)
 	}
-	if _, ok := cluster.Until(5*time.Second, func() bool { return c.Hit("n1", point) }); !ok {
+	if _, ok := wait.Until(5*time.Second, func() bool { return c.Hit("n1", point) }); !ok {
 		return 0, errors.New("home did not grant a long lease")
 	}
 	if err := errors.Join(c.Link("n1", "n2", true), c.Disarm("n1")); err != nil {
@@ -350,7 +351,7 @@ func lostGrant(c *cluster.Cluster) (gap time.Duration, err error) {
 		return 0, err
 	}
 	since = time.Now()
-	gap, ok := cluster.Until(10*time.Second, func() bool { return page.RunsSince(since) })
+	gap, ok := wait.Until(10*time.Second, func() bool { return page.RunsSince(since) })
 	if !ok {
 		return gap, errors.New("no copy of the process runs 10 s after the link was restored")
 	}
@@ -381,7 +382,7 @@ func onlyOne(page *workloads.Page) (where string, err error) {
 func onlyOneOf(page *workloads.Watched) (string, error) {
 	since := time.Now().Add(20 * time.Millisecond)
 	var running []int
-	if _, ok := cluster.Until(15*time.Second, func() bool {
+	if _, ok := wait.Until(15*time.Second, func() bool {
 		time.Sleep(500 * time.Millisecond)
 		running = page.Running(since)
 		return len(running) > 0

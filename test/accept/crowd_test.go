@@ -24,6 +24,7 @@ import (
 	"mosix/test/cluster"
 	"mosix/test/soak"
 	"mosix/test/software"
+	"mosix/test/wait"
 	"mosix/test/workloads"
 )
 
@@ -120,7 +121,7 @@ func TestCrowd(t *testing.T) {
 	}
 	must(t, uninterrupted.Err())
 	var left []string
-	if _, ok := cluster.Until(20*time.Second, func() bool {
+	if _, ok := wait.Until(20*time.Second, func() bool {
 		after, err := traces(c)
 		must(t, err)
 		left = leaks(before, after)

@@ -13,6 +13,7 @@ import (
 	"mosix/migrator/eligible"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // kind is a kind of process, and the reason why it may not move.
@@ -77,7 +78,7 @@ func explainKind(c *cluster.Cluster, k kind) (string, error) {
 		<-ended
 	}()
 	pid := 0
-	if _, ok := cluster.Until(5*time.Second, func() bool {
+	if _, ok := wait.Until(wait.Patience, func() bool {
 		_, err := fmt.Sscanf(said.String(), "pid %d", &pid)
 		return err == nil
 	}); !ok {

@@ -14,6 +14,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 	"mosix/test/workloads"
 )
 
@@ -57,24 +58,25 @@ func (s *shell) typed(keys, want string) (string, error) {
 	if _, err := s.cmd.Terminal.WriteString(keys); err != nil {
 		return "", err
 	}
-	for began := time.Now(); time.Since(began) < 30*time.Second; time.Sleep(5 * time.Millisecond) {
+	var text, group string
+	_, found := wait.Until(wait.Patience, func() bool {
 		s.mu.Lock()
-		text := s.heard.String()[s.at:]
+		defer s.mu.Unlock()
+		text = s.heard.String()[s.at:]
 		m := re.FindStringSubmatchIndex(text)
-		if m != nil {
-			s.at += m[1]
+		if m == nil {
+			return false
 		}
-		s.mu.Unlock()
-		if m != nil {
-			if len(m) > 2 {
-				return text[m[2]:m[3]], nil
-			}
-			return "", nil
+		s.at += m[1]
+		if len(m) > 2 {
+			group = text[m[2]:m[3]]
 		}
+		return true
+	})
+	if !found {
+		return "", fmt.Errorf("after %q the output has no match for %q: %q", keys, want, text)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return "", fmt.Errorf("after %q the output has no match for %q: %q", keys, want, s.heard.String()[s.at:])
+	return group, nil
 }
 
 func (s *shell) line(line, want string) error {
@@ -183,7 +185,7 @@ func (s *shell) controlZ() error {
 		return len(w.Running(since)) > 0
 	}
 	until := func(what string, want bool) error {
-		if _, ok := cluster.Until(5*time.Second, func() bool { return counts() == want }); !ok {
+		if _, ok := wait.Until(wait.Patience, func() bool { return counts() == want }); !ok {
 			return fmt.Errorf("%s: the process computes: %v, want %v", what, !want, want)
 		}
 		return nil
@@ -213,7 +215,7 @@ func (s *shell) controlZ() error {
 		return err
 	}
 	// bash prints the command before it gives the terminal to the job.
-	if _, ok := cluster.Until(30*time.Second, func() bool { return strings.Contains(s.state(pid), "+") }); !ok {
+	if _, ok := wait.Until(30*time.Second, func() bool { return strings.Contains(s.state(pid), "+") }); !ok {
 		return fmt.Errorf("after fg ps shows %q, which lacks the + of the foreground", s.state(pid))
 	}
 	if err := until("after fg", true); err != nil {

@@ -11,6 +11,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestOwnerReturns: guests of 64 MiB must leave when the owner of their host comes back.
@@ -26,8 +27,10 @@ func TestOwnerReturns(t *testing.T) {
 		pids = append(pids, pid)
 	}
 	defer func() { _, _ = c.Shell("n1", cluster.User1, strings.Trim(fmt.Sprint("kill ", pids), "[]")) }()
-	time.Sleep(2 * time.Second) // until all have filled their memory
 	for _, pid := range pids {
+		outer, err := c.HostPID("n1", pid)
+		must(t, err)
+		wait.For(t, "the process has filled its memory", func() bool { return cluster.Measure(outer).Bytes >= 64<<20 })
 		if r, err := c.Migrate("n1", cluster.User1, pid, "n2"); err != nil || r.Result != api.ResultMoved {
 			t.Fatalf("move %d: %v %s %v %s", pid, err, r.Result, r.Refusals, r.Error)
 		}
@@ -50,23 +53,17 @@ func TestOwnerReturns(t *testing.T) {
 	if _, err := c.Shell("n2", cluster.Root, "mosixctl owner here"); err != nil {
 		t.Fatal(err)
 	}
-	for {
+	wait.For(t, "all guests leave n2", func() bool {
 		n, gone := away()
 		if gone > 0 {
 			t.Fatalf("%d guests were lost", gone)
 		}
-		if n == 0 {
-			break
-		}
-		if time.Since(began) > 60*time.Second {
-			t.Fatalf("%d guests are still on n2 after a minute", n)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+		return n == 0
+	})
 	took := time.Since(began)
 	var exported string
 	var err error
-	if _, ok := cluster.Until(time.Minute, func() bool { // the host counts them a moment after their homes have them
+	if _, ok := wait.Until(time.Minute, func() bool { // the host counts them a moment after their homes have them
 		exported, err = c.Shell("n2", cluster.Root, "curl -s --max-time 10 http://127.0.0.1:9464/metrics | grep '^mosix_owner_return_\\(seconds_sum\\|guests_total\\)'")
 		return err == nil && strings.Contains(exported, fmt.Sprintf("mosix_owner_return_guests_total{outcome=\"went\"} %d", guests))
 	}); !ok {

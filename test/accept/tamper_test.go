@@ -14,6 +14,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // tampering is an attack of a guest on its host's agent (see tamper.c), and its expected end.
@@ -78,7 +79,7 @@ func (t tampering) run(c *cluster.Cluster) error {
 		<-ended
 	}()
 	heard := func(word string) error {
-		if _, ok := cluster.Until(time.Minute, func() bool { return strings.Contains(said.String(), word) }); !ok {
+		if _, ok := wait.Until(time.Minute, func() bool { return strings.Contains(said.String(), word) }); !ok {
 			return fmt.Errorf("the guest printed %q, which lacks %q", said.String(), word)
 		}
 		return nil

@@ -17,6 +17,7 @@ import (
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 	"mosix/test/workloads"
 )
 
@@ -85,7 +86,7 @@ func lookers(t *testing.T, c *cluster.Cluster, n1 workloads.Node) error {
 			if err := m.Again(w, 1)(pid); err != nil {
 				return err
 			}
-			cluster.Until(time.Minute, func() bool { // it ends by itself after many complaints
+			wait.Until(time.Minute, func() bool { // it ends by itself after many complaints
 				_, err := n1.Output("kill", "-0", strconv.Itoa(pid))
 				return err != nil
 			})

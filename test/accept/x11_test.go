@@ -17,6 +17,7 @@ import (
 	"mosix/node/api"
 	"mosix/test/cluster"
 	"mosix/test/software"
+	"mosix/test/wait"
 )
 
 // TestX11 moves clients of an X server while they draw. Screenshots stay in bin.
@@ -34,7 +35,7 @@ func TestX11(t *testing.T) {
 	x := &display{c: c, dir: filepath.Join(root, "bin")}
 	defer x.end()
 	must(t, x.start("Xvfb", ":7", "-screen", "0", "400x200x24", "-nolisten", "tcp"))
-	if _, ok := cluster.Until(20*time.Second, func() bool { _, err := x.shoot(""); return err == nil }); !ok {
+	if _, ok := wait.Until(20*time.Second, func() bool { _, err := x.shoot(""); return err == nil }); !ok {
 		t.Fatal("the X server does not show anything within 20 s")
 	}
 	empty, err := x.shoot("")
@@ -43,7 +44,7 @@ func TestX11(t *testing.T) {
 	for _, args := range clients {
 		must(t, x.start(args[0], args[1:]...))
 	}
-	if _, ok := cluster.Until(20*time.Second, func() bool { p, err := x.shoot(""); return err == nil && !bytes.Equal(p, empty) }); !ok {
+	if _, ok := wait.Until(20*time.Second, func() bool { p, err := x.shoot(""); return err == nil && !bytes.Equal(p, empty) }); !ok {
 		t.Fatal("the clients draw nothing within 20 s")
 	}
 	time.Sleep(2 * time.Second)
@@ -62,7 +63,7 @@ func TestX11(t *testing.T) {
 		// The clock's hand moves, and the eyes follow the pointer.
 		was, err := x.shoot("")
 		must(t, err)
-		if _, ok := cluster.Until(20*time.Second, func() bool { p, err := x.shoot(""); return err == nil && !bytes.Equal(p, was) }); !ok {
+		if _, ok := wait.Until(20*time.Second, func() bool { p, err := x.shoot(""); return err == nil && !bytes.Equal(p, was) }); !ok {
 			t.Fatalf("the display no longer changes at %s", to)
 		}
 		if p, err := c.Process("n1", x.all[1].PID()); err != nil || to != api.ToHome && string(p.Where) != to {

@@ -10,7 +10,7 @@ import (
 
 	"mosix/internal/cgroup"
 	"mosix/internal/id"
-	"mosix/test/survive"
+	"mosix/test/wait"
 )
 
 // sleep stops a node without a warning, and lets it continue. Unlike in a real suspend, its monotonic
@@ -57,7 +57,7 @@ func (w *world) freeze(node id.Node) (thaw func() error, err error) {
 	}
 	thaw = func() error {
 		err := group.Write("cgroup.freeze", "0")
-		return errors.Join(err, survive.Await("an empty cgroup", func() bool {
+		return errors.Join(err, wait.Err("an empty cgroup", func() bool {
 			pids, _ := os.ReadFile(group.Join("cgroup.procs").Path)
 			for _, pid := range strings.Fields(string(pids)) {
 				_ = root.Write("cgroup.procs", pid)

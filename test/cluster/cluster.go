@@ -216,17 +216,3 @@ func (c *Cluster) Hit(node id.Node, point string) bool {
 	b, err := os.ReadFile(c.faultsFile(node) + ".hits")
 	return err == nil && strings.Contains("\n"+string(b), "\n"+point+" ")
 }
-
-// Until polls ok for at most d, every 10 to 100 ms. It returns the elapsed time and the last result.
-func Until(d time.Duration, ok func() bool) (time.Duration, bool) {
-	began := time.Now()
-	for {
-		if ok() {
-			return time.Since(began), true
-		}
-		if time.Since(began) > d {
-			return time.Since(began), false
-		}
-		time.Sleep(min(10*time.Millisecond+time.Since(began)/20, 100*time.Millisecond)) // ok may start a program
-	}
-}

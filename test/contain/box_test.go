@@ -18,6 +18,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 const patience = time.Minute
@@ -44,13 +45,6 @@ func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-func await(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	if _, ok := cluster.Until(patience, ok); !ok {
-		t.Fatalf("waited in vain for %s", what)
 	}
 }
 
@@ -170,7 +164,7 @@ func (b *box) isOn(node id.Node) {
 
 func (b *box) await(what string, ok func() bool) {
 	b.t.Helper()
-	if _, ok := cluster.Until(patience, ok); !ok {
+	if _, ok := wait.Until(patience, ok); !ok {
 		b.fail("waited in vain for %s", what)
 	}
 }

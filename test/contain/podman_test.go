@@ -11,6 +11,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // withPodman starts a lab in which user1 of n1 has the image job.
@@ -71,7 +72,7 @@ func TestContainersSpread(t *testing.T) {
 			t.Log(out)
 		}
 	}()
-	await(t, "containers on all three nodes", func() bool {
+	wait.For(t, "containers on all three nodes", func() bool {
 		var list api.Processes
 		must(t, c.Mosixctl("n1", cluster.User1, &list, "ps", "-a", "--json"))
 		nodes := map[id.Node]bool{}

@@ -14,6 +14,7 @@ import (
 	"mosix/migrator/eligible"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 func TestRings(t *testing.T) {
@@ -54,7 +55,7 @@ func TestFUSE(t *testing.T) {
 	must(t, err)
 	server := c.Command("n1", cluster.Root, "bindfs", "-f", "-o", "allow_other,attr_timeout=0", "/tmp/real", "/tmp/served")
 	must(t, server.Start())
-	await(t, "the mount", func() bool { _, err := c.Shell("n1", cluster.User1, "test -x /tmp/served/box"); return err == nil })
+	wait.For(t, "the mount", func() bool { _, err := c.Shell("n1", cluster.User1, "test -x /tmp/served/box"); return err == nil })
 	b, other := launch(t, c, "/tmp/served/box"), start(t, c)
 	b.pid = b.cmd.PID()
 	b.move("n2")

@@ -19,6 +19,7 @@ import (
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // scribbler is a process of testdata/scribble.c whose home is n1.
@@ -176,9 +177,9 @@ func TestBadLinks(t *testing.T) {
 	s := scribble(t, c, "40 0 random")
 	healed := make(chan error, 1)
 	go func() {
-		cluster.Until(time.Minute, func() bool { p, _ := c.Process("n1", s.pid); return p.Progress != nil && p.Progress.SentBytes > size/4 })
+		wait.Until(time.Minute, func() bool { p, _ := c.Process("n1", s.pid); return p.Progress != nil && p.Progress.SentBytes > size/4 })
 		err := c.Link("n1", "n2", true)
-		cluster.Until(time.Minute, func() bool { return strings.Contains(agentLog(t, c, "n1"), "connecting again") })
+		wait.Until(time.Minute, func() bool { return strings.Contains(agentLog(t, c, "n1"), "connecting again") })
 		healed <- errors.Join(err, c.Link("n1", "n2", false))
 	}()
 	if r, err := s.move("n2"), <-healed; err != nil || r.Bytes > size*5/4 || !strings.Contains(agentLog(t, c, "n1"), "connecting again") {

@@ -18,7 +18,7 @@ import (
 	"github.com/godbus/dbus/v5/prop"
 
 	"mosix/internal/feature"
-	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // startBus starts a private message bus on a socket. It runs until stop is called or the test ends.
@@ -210,7 +210,7 @@ func (l *logind) held() string {
 // await waits until exactly these locks are held.
 func (l *logind) await(locks ...string) {
 	l.t.Helper()
-	if _, ok := cluster.Until(time.Minute, func() bool { return l.held() == strings.Join(locks, ", ") }); !ok {
+	if _, ok := wait.Until(time.Minute, func() bool { return l.held() == strings.Join(locks, ", ") }); !ok {
 		l.t.Fatalf("the locks are %q, want %q", l.held(), locks)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestKernelWithoutKcmp: an agent says which required feature its kernel lacks.
@@ -25,7 +26,7 @@ func TestKernelWithoutKcmp(t *testing.T) {
 		$p = pack "Qp", 4, $f; syscall(317, 1, 0, $p) == 0 or die $!; exec @ARGV`
 	asRoot(t, c, "n1", ": >/tmp/log; perl -e '"+launcher+"' mosixd --config "+lab.Root+"/state/mosixd.toml >/tmp/log 2>&1 &")
 	var log string
-	if _, ok := cluster.Until(time.Minute, func() bool {
+	if _, ok := wait.Until(time.Minute, func() bool {
 		log = asRoot(t, c, "n1", "cat /tmp/log")
 		return strings.Contains(log, "lacks a required feature") && strings.Contains(log, "built without CONFIG_KCMP")
 	}); !ok {

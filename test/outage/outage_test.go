@@ -14,6 +14,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 func TestMain(m *testing.M) {
@@ -121,14 +122,10 @@ func metric(t *testing.T, c *cluster.Cluster, node id.Node, name string) float64
 	return 0
 }
 
+// until is wait.Until, but ends the test with the log of n1 if the event does not come.
 func until(t *testing.T, c *cluster.Cluster, d time.Duration, what string, ok func() bool) time.Duration {
 	t.Helper()
-	// Most looks start mosixctl. Without a growing pause, a long wait would use a whole processor.
-	began := time.Now()
-	took, yes := cluster.Until(d, func() bool {
-		time.Sleep(min(time.Since(began)/10, 250*time.Millisecond))
-		return ok()
-	})
+	took, yes := wait.Until(d, ok)
 	if !yes {
 		log, _ := c.AgentLog("n1")
 		t.Fatalf("not within %v: %s\n%s", took, what, log)

@@ -19,6 +19,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestInhibitorLocks checks when the locks are held, also while logind and its bus come and go.
@@ -200,7 +201,7 @@ func TestPreDown(t *testing.T) {
 	err = awake.Run()
 	login.prepare("Sleep", true)
 	err = errors.Join(err, sleepy.Start())
-	_, waits := cluster.Until(time.Minute, func() bool { return login.listed.Load() > 2 })
+	_, waits := wait.Until(time.Minute, func() bool { return login.listed.Load() > 2 })
 	close(left)
 	if err := errors.Join(err, sleepy.Wait()); err != nil || !waits {
 		t.Errorf("it has waited: %v; %v", waits, err)

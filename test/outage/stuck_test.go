@@ -13,6 +13,7 @@ import (
 	"mosix/node/api"
 	"mosix/node/home"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // stuckInVfork has a thread in clone(CLONE_VFORK), which no tracer can stop until the child is killed.
@@ -90,7 +91,7 @@ func TestLostCall(t *testing.T) {
 		t.Errorf("%+v, %v", r, err)
 	}
 	// If the move was first to trace the thread, the stop for the signal begins only now.
-	if _, ok := cluster.Until(time.Minute, func() bool { return strings.Contains(agentLog(t, c, "n2"), "its signals wait") }); !ok {
+	if _, ok := wait.Until(time.Minute, func() bool { return strings.Contains(agentLog(t, c, "n2"), "its signals wait") }); !ok {
 		t.Errorf("the log does not mention the signal:\n%s", agentLog(t, c, "n2"))
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 const (
@@ -115,7 +116,7 @@ func try(ctx context.Context, script string) (o outcome, err error) {
 	var p api.Process
 	_, part, _ := strings.Cut(string(text), "# moves: ")
 	part, _, _ = strings.Cut(part, "\n")
-	if _, ok := cluster.Until(time.Minute, func() bool { p = busiest(c, part); return p.CPUSeconds > warm || ctx.Err() != nil }); !ok {
+	if _, ok := wait.Until(time.Minute, func() bool { p = busiest(c, part); return p.CPUSeconds > warm || ctx.Err() != nil }); !ok {
 		return o, errors.New("no process computes")
 	}
 	return send(c, int(p.PID))

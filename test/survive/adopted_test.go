@@ -12,6 +12,7 @@ import (
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // replaceAgent kills the agent of a node, runs a command of user1 there, and starts the next agent.
@@ -53,14 +54,14 @@ print(); print(want, os.waitpid(pid, os.WUNTRACED)[1])`)
 func TestLimitSetWithoutAgent(t *testing.T) {
 	s := startTrial(t, "\nprint(); gate('end')")
 	s.replaceAgent("n1", fmt.Sprint("prlimit --stack=1000000: --pid ", s.cmd.PID()))
-	must(t, Await("the homecoming", func() bool { return s.where(s.cmd.PID()) == "n1" }))
+	must(t, wait.Err("the homecoming", func() bool { return s.where(s.cmd.PID()) == "n1" }))
 }
 
 // TestHandlerOutlivesAgent: home's next agent knows a guest's new handler, and does not end the process for its silent host.
 func TestHandlerOutlivesAgent(t *testing.T) {
 	s := startTrialWith(t, lab.Options{Name: "trial", Protect: string(config.ProtectOff)}, ` # a takeover would hide the fault
 print(); gate("go"); signal.signal(15, lambda *_: (print("caught"), os._exit(0))); os.mkdir("said"); gate("end")`)
-	must(t, Await("the handler", func() bool { return s.exists("said") }))
+	must(t, wait.Err("the handler", func() bool { return s.exists("said") }))
 	s.replaceAgent("n1", ":")
 	_, err := s.AgentKill("n2")
 	must(t, errors.Join(err, syscall.Kill(s.cmd.HostPID(), syscall.SIGTERM)))

@@ -15,6 +15,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // gated begins a script. gate waits for a file.
@@ -73,7 +74,7 @@ func TestAppendsAreFinal(t *testing.T) {
 log = open("log", "ab", 0); print(); gate("go")
 for _ in range(10): log.write(b"job\n")
 gate("end"); log.write(b"end\n")`)
-	must(t, Await("ten lines", func() bool { return s.size("log") == 40 }))
+	must(t, wait.Err("ten lines", func() bool { return s.size("log") == 40 }))
 	must(t, os.WriteFile(s.file("log"), []byte("neighbour\n"), 0o644))
 	if s.lose(); s.read("log") != "neighbour\nend\n" {
 		t.Errorf("the log has %q", s.read("log"))
@@ -90,7 +91,7 @@ if os.fork() == 0:
     open("woken", "wb", 0).write(b"x"); os._exit(0)
 print(); gate("go")
 ret = futex(0); gate("end"); print(ret)`)
-	must(t, Await("the wake", func() bool { return s.size("woken") > 0 }))
+	must(t, wait.Err("the wake", func() bool { return s.size("woken") > 0 }))
 	if got := s.lose(); got != "0\n" {
 		t.Errorf("the wait has returned %q", got)
 	}
@@ -106,13 +107,13 @@ os.read(fifo, 1); print(ctypes.CDLL(None).write(counter, b"12345678", 8))`)
 	awaitCall(t, s.Site, s.cmd.PID(), syscall.SYS_READ)
 	point := guest.LosesCall.Name()
 	must(t, errors.Join(s.Arm("n2", point+" block at 2"), s.touch("write"))) // the first attempt asks for a copy
-	must(t, Await("the write", func() bool { return s.Hit("n2", point) }))
+	must(t, wait.Err("the write", func() bool { return s.Hit("n2", point) }))
 	// While its keeper is stopped, the guest stays a zombie, and the agent does not learn of its end.
 	all := s.Processes("n2")
 	g := all[slices.IndexFunc(all, Process.Guest)]
 	signal := func(pid int, sig syscall.Signal, state byte) {
 		must(t, syscall.Tgkill(pid, pid, sig)) // kill would leave SIGKILL pending
-		must(t, Await(sig.String(), func() bool { st, _ := procfs.Default.Stat(pid); return st.State == state }))
+		must(t, wait.Err(sig.String(), func() bool { st, _ := procfs.Default.Stat(pid); return st.State == state }))
 	}
 	signal(g.PPID, syscall.SIGSTOP, 'T')
 	signal(g.PID, syscall.SIGKILL, 'Z')
@@ -133,7 +134,7 @@ ret = poll(None, 0, -1); gate("end"); print(ret)`)
 	awaitCall(t, s.Site, s.cmd.PID(), syscall.SYS_POLL)
 	sent := time.Now()
 	must(t, s.cmd.Signal(syscall.SIGUSR1))
-	if _, ok := cluster.Until(25*time.Second, func() bool { // the first periodic copy comes after 30 s
+	if _, ok := wait.Until(25*time.Second, func() bool { // the first periodic copy comes after 30 s
 		since := time.Since(sent)
 		p, err := s.Process("n1", s.cmd.PID())
 		return err == nil && p.Protected() && p.Copy.AgeSeconds < since.Seconds()
@@ -162,13 +163,13 @@ print(n)`)
 			return err == nil && strings.Contains(string(b), text)
 		}
 	}
-	must(t, Await("the first turn", shows("fdinfo/5", "pos:\t1\n")))
+	must(t, wait.Err("the first turn", shows("fdinfo/5", "pos:\t1\n")))
 	must(t, syscall.Kill(s.cmd.HostPID(), syscall.SIGSTOP))
-	must(t, Await("the stop", shows("stat", ") T ")))
+	must(t, wait.Err("the stop", shows("stat", ") T ")))
 	if r, err := s.Migrate("n1", cluster.User1, pid, api.ToHome); err != nil || r.Result != api.ResultMoved {
 		t.Fatalf("the move home: %v %s %s", err, r.Result, r.Error)
 	}
-	must(t, Await("the stop at home", shows("stat", ") T ")))
+	must(t, wait.Err("the stop at home", shows("stat", ") T ")))
 	must(t, s.cmd.Signal(syscall.SIGUSR1))
 	must(t, s.cmd.Signal(syscall.SIGCONT))
 	if got := s.rest(); got != fmt.Sprintln(s.size("log")) || s.read("other") != "x" {
@@ -210,7 +211,7 @@ import sqlite3
 if os.fork() == 0: gate("end"); sqlite3.connect("db").execute("begin exclusive"); os._exit(0)
 db = sqlite3.connect("db"); print(); gate("go")
 db.execute("begin exclusive"); open("locked", "w"); gate("end"); db.rollback(); print(os.wait()[1])`)
-	must(t, Await("the lock", func() bool { return s.exists("locked") }))
+	must(t, wait.Err("the lock", func() bool { return s.exists("locked") }))
 	if where := s.where(s.cmd.PID()); where != "n2" {
 		t.Fatalf("it runs on %q", where)
 	}

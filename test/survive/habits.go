@@ -16,6 +16,7 @@ import (
 
 	"mosix/internal/id"
 	"mosix/lab"
+	"mosix/test/wait"
 )
 
 // Habit is an everyday use of a program that held output could break.
@@ -76,7 +77,7 @@ func (s *Site) Play(ctx context.Context, h Habit, mib int, host id.Node) (time.D
 	defer in.Close()
 	defer out.Close()
 	sc := &scene{site: s, dir: dir, in: in, out: bufio.NewReader(out)}
-	err = Await("the start of the job", func() bool {
+	err = wait.Err("the start of the job", func() bool {
 		text, _ := os.ReadFile(dir.file("pid"))
 		sc.pid, _ = strconv.Atoi(strings.TrimSpace(string(text)))
 		return sc.pid > 0
@@ -106,7 +107,7 @@ func (s *Site) sendProtected(ctx context.Context, pid int, host id.Node) error {
 	if err := s.send(ctx, pid, host); err != nil {
 		return err
 	}
-	return Await("a copy", func() bool { p, err := s.Cluster.Process("n1", pid); return err == nil && p.Protected() })
+	return wait.Err("a copy", func() bool { p, err := s.Cluster.Process("n1", pid); return err == nil && p.Protected() })
 }
 
 // connect starts cmd, and returns the other ends of its standard input and output.
@@ -210,7 +211,7 @@ func (sc *scene) echoLate() error {
 
 func (sc *scene) pollProgress() error {
 	for i := range 3 {
-		if err := Await("progress", func() bool {
+		if err := wait.Err("progress", func() bool {
 			text, _ := os.ReadFile(sc.dir.file("progress"))
 			return sc.saw(string(text), fmt.Sprint("done ", i))
 		}); err != nil {

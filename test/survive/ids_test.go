@@ -13,6 +13,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestUsersWithIDsOfDens: the jobs of a user from a directory service, and of a user with the very ID of a
@@ -55,7 +56,7 @@ func TestUsersWithIDsOfDens(t *testing.T) {
 		_, err := s.AgentKill(node)
 		must(t, err)
 		must(t, s.StartAgent(node))
-		must(t, Await("the adoption on "+string(node), func() bool {
+		must(t, wait.Err("the adoption on "+string(node), func() bool {
 			p, err := s.Process(node, jobs[node])
 			return err == nil && p.State == api.ProcessAway
 		}))

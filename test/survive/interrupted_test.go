@@ -11,6 +11,7 @@ import (
 	"mosix/internal/config"
 	"mosix/internal/tracer"
 	"mosix/lab"
+	"mosix/test/wait"
 )
 
 // interrupted makes the call in its argument, and then sleeps in a way that needs no copy. SIGUSR1 has
@@ -37,7 +38,7 @@ func awaitCall(t *testing.T, s *Site, pid int, nr uint64) {
 	t.Helper()
 	shadow, err := s.HostPID("n1", pid)
 	must(t, err)
-	must(t, Await(fmt.Sprint("system call ", nr), func() bool {
+	must(t, wait.Err(fmt.Sprint("system call ", nr), func() bool {
 		c, in, err := tracer.InCall(shadow, shadow)
 		return err == nil && in && c.NR == nr
 	}))

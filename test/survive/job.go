@@ -20,6 +20,7 @@ import (
 
 	"mosix/internal/id"
 	"mosix/lab"
+	"mosix/test/wait"
 )
 
 // ErrLost is wrapped by the error of a job that SIGKILL has ended.
@@ -259,7 +260,7 @@ func (j *Job) Lines() int {
 
 // await waits until ok returns true. It fails if the job ends before.
 func (j *Job) await(what string, ok func() bool) error {
-	if err := Await(what, func() bool { return j.ctx.Err() != nil || ok() }); err != nil {
+	if err := wait.Err(what, func() bool { return j.ctx.Err() != nil || ok() }); err != nil {
 		j.fail(fmt.Errorf("%w\n%s", err, j.threads()))
 	}
 	return context.Cause(j.ctx)

@@ -14,6 +14,7 @@ import (
 	"mosix/lab"
 	"mosix/node/ferry"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // waitsForMinimum has a thread that has got 3 of 8 bytes while another one forces copies. Each role is
@@ -143,14 +144,14 @@ print(a.recv(20).decode())
 	peer, err := kern.PidfdGetfd(pidfd, fd, "socket")
 	must(t, err)
 	defer peer.Close()
-	if _, ok := cluster.Until(Patience, func() bool {
+	if _, ok := wait.Until(Patience, func() bool {
 		c, in, _ := tracer.InCall(shadow, shadow)
 		return in && c.NR == syscall.SYS_RECVFROM
 	}); !ok {
 		t.Fatal("the shadow does not read")
 	}
 	err = disturb(s, cmd.PID())
-	if _, ok := cluster.Until(Patience, func() bool { return s.where(cmd.PID()) != "n2" }); !ok {
+	if _, ok := wait.Until(Patience, func() bool { return s.where(cmd.PID()) != "n2" }); !ok {
 		t.Error("its read was not interrupted")
 	}
 	_, _ = peer.WriteString("water") // fails if the read has ended early

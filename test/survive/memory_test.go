@@ -14,6 +14,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/lab"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // shortOfMemory starts a guest of 60 MB, and a process that fills the memory of its home. SIGUSR1 makes the
@@ -21,7 +22,7 @@ import (
 func shortOfMemory(t *testing.T, s *Site) (guest *lab.Cmd, out *bufio.Reader, endHog func()) {
 	guest, out = startPerl(t, s, `$SIG{USR1} = sub { substr($x, 0, 1e6) =~ tr/a/b/; kill 0, 1; print "changed\n" };
 		$SIG{USR2} = sub { print $x =~ tr/a//, " ", $x =~ tr/b//; exit }; $x = "a"; $x x= 60e6; print "\n"; select undef, undef, undef, 0.002 while 1`)
-	must(t, Await("a copy", func() bool { p, err := s.Cluster.Process("n1", guest.PID()); return err == nil && p.Protected() }))
+	must(t, wait.Err("a copy", func() bool { p, err := s.Cluster.Process("n1", guest.PID()); return err == nil && p.Protected() }))
 	return guest, out, hog(t, s, "150e6")
 }
 
@@ -69,7 +70,7 @@ func TestHomeShortOfMemory(t *testing.T) {
 			guest, out, endHog := shortOfMemory(t, s)
 			shadow, err := s.HostPID("n1", guest.PID())
 			must(t, err)
-			must(t, Await("the shadow to free its memory", func() bool { return cluster.Measure(shadow).Bytes < 10<<20 }))
+			must(t, wait.Err("the shadow to free its memory", func() bool { return cluster.Measure(shadow).Bytes < 10<<20 }))
 			must(t, guest.Signal(syscall.SIGUSR1))
 			_, err = out.ReadString('\n')
 			must(t, err)
@@ -78,15 +79,15 @@ func TestHomeShortOfMemory(t *testing.T) {
 			if end == "takeover" {
 				defer hog(t, s, "60e6")()
 				must(t, s.PowerOff("n2"))
-				must(t, Await("the warning", func() bool { log, _ := s.AgentLog("n1"); return strings.Contains(log, "and waits until n1 has") }))
+				must(t, wait.Err("the warning", func() bool { log, _ := s.AgentLog("n1"); return strings.Contains(log, "and waits until n1 has") }))
 			}
 			if endHog(); end == "homecoming" {
 				_, err = s.Migrate("n1", cluster.User1, guest.PID(), "home")
 				must(t, err)
 			}
-			must(t, Await("the return of the process", func() bool { return s.where(guest.PID()) == "n1" }))
+			must(t, wait.Err("the return of the process", func() bool { return s.where(guest.PID()) == "n1" }))
 			wantLetters(t, guest, out, "59000000 1000000")
-			must(t, Await("an empty disk", func() bool { left, err := os.ReadDir(dir); return err == nil && len(left) == 0 }))
+			must(t, wait.Err("an empty disk", func() bool { left, err := os.ReadDir(dir); return err == nil && len(left) == 0 }))
 		})
 	}
 }
@@ -99,7 +100,7 @@ func TestHomeWithoutDisk(t *testing.T) {
 	defer func() { must(t, s.Down()) }()
 	must(t, s.linkCopies("n1", "/dev/shm"))
 	guest, out, endHog := shortOfMemory(t, s)
-	must(t, Await("the end of the copy", func() bool {
+	must(t, wait.Err("the end of the copy", func() bool {
 		p, err := s.Cluster.Process("n1", guest.PID())
 		return err == nil && p.Copy != nil && strings.Contains(p.Copy.Why, "short of memory")
 	}))

@@ -12,6 +12,7 @@ import (
 	"mosix/internal/id"
 	"mosix/lab"
 	_ "mosix/node" // registers the agent's fault points
+	"mosix/test/wait"
 )
 
 // Victim is what dies while an agent stands at a fault point.
@@ -89,7 +90,7 @@ func (s *Site) crash(c Crash, jobs []*Job) error {
 	if strings.HasPrefix(c.Point, "takeover-") {
 		killGuests()
 	}
-	if err := Await("the fault point", func() bool { return s.Hit(node, c.Point) }); err != nil {
+	if err := wait.Err("the fault point", func() bool { return s.Hit(node, c.Point) }); err != nil {
 		return err
 	}
 

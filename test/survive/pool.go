@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"mosix/lab"
+	"mosix/test/wait"
 )
 
 // Python is the interpreter for which Debian installs its packages.
@@ -66,7 +67,7 @@ func Pool(ctx context.Context, blows ...Blow) (err error) {
 func (s *Site) strikeWorkers(ctx context.Context, workers []int, blow Blow, dir workDir) error {
 	moreTasks := func() error {
 		was := dir.size("tasks")
-		return Await("a task of each worker", func() bool {
+		return wait.Err("a task of each worker", func() bool {
 			log, _ := os.ReadFile(dir.file("tasks")) // empty before the first task
 			added := string(log[min(was, int64(len(log))):])
 			return !slices.ContainsFunc(workers, func(pid int) bool { return !strings.Contains(added, fmt.Sprintf(" %d\n", pid)) })
@@ -87,7 +88,7 @@ func (s *Site) strikeWorkers(ctx context.Context, workers []int, blow Blow, dir 
 		return err
 	}
 	err = each(workers, func(pid int) error {
-		return Await(fmt.Sprint("the return of worker ", pid), func() bool { return s.where(pid) == "n1" })
+		return wait.Err(fmt.Sprint("the return of worker ", pid), func() bool { return s.where(pid) == "n1" })
 	})
 	if err == nil && blow != Kill {
 		err = s.PowerOn("n2")

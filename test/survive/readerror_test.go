@@ -11,6 +11,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // Commands for a disk whose file has the letter a in each byte. While the disk is broken, each read that
@@ -57,7 +58,7 @@ func TestReadErrors(t *testing.T) {
 	}
 	awaitLines := func(file string, n int64) {
 		t.Helper()
-		must(t, Await("the output of "+file, func() bool { return dir.size(file+".out") == n }))
+		must(t, wait.Err("the output of "+file, func() bool { return dir.size(file+".out") == n }))
 	}
 	start := func(file string) *lab.Cmd {
 		cmd := s.Command("n1", dir.as, "sh", "-c", `exec "$0" -c "$1" $2 </dev/null >$2.out 2>&1`, Python, mapsFile, file)
@@ -84,7 +85,7 @@ func TestReadErrors(t *testing.T) {
 	if !s.killGuest("n2", cmd.PID()) {
 		t.Fatalf("the process has left n2\n%s", s.says("n1", cmd.PID()))
 	}
-	must(t, Await("an attempt to take over", func() bool {
+	must(t, wait.Err("an attempt to take over", func() bool {
 		var events api.Events
 		return s.Get("n1", "/v1/events", &events) == nil &&
 			slices.ContainsFunc(events.Events, func(e api.Event) bool { return e.Kind == api.EventTakeover })

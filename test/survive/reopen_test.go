@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"mosix/lab"
+	"mosix/test/wait"
 )
 
 // reopens appends to a file that it opens again for each line. Then it waits for a file.
@@ -31,7 +32,7 @@ func TestReopenedFile(t *testing.T) {
 	must(t, err)
 	cmd, out := startAway(t, s, Python, "-c", "import os; os.chdir('"+dir.as.Dir+"')"+reopens)
 	must(t, cmd.Signal(syscall.SIGUSR1))
-	must(t, Await("all lines", func() bool { return dir.size("lines") == 90 }))
+	must(t, wait.Err("all lines", func() bool { return dir.size("lines") == 90 }))
 	_, err = s.AgentKill("n1")
 	must(t, err)
 	if !s.killGuest("n2", cmd.PID()) {

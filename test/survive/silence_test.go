@@ -15,6 +15,7 @@ import (
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // startPerl starts a script on n1, and moves it to n2 after its first line. It returns the further output.
@@ -52,7 +53,7 @@ func TestUrgentSignal(t *testing.T) {
 			cmd, out := startPerl(t, s, c.script)
 			must(t, s.Cut("n1", "n2", true))
 			must(t, cmd.Signal(syscall.SIGTERM))
-			must(t, Await("the process to leave n2", func() bool { return s.where(cmd.PID()) != "n2" }))
+			must(t, wait.Err("the process to leave n2", func() bool { return s.where(cmd.PID()) != "n2" }))
 			got, _ := io.ReadAll(out)
 			if err := cmd.Wait(); string(got) != c.output || err == nil || !strings.Contains(err.Error(), c.end) {
 				t.Errorf("the process has printed %q, and ended with %v", got, err)
@@ -89,14 +90,14 @@ os.open("/tmp/locked", os.O_RDONLY); os.open("/dev/null", os.O_RDONLY)
 while not os.path.exists("/tmp/end"): sum(range(10**5))
 print(" POSIX " in open(f"/proc/self/fdinfo/{f.fileno()}").read())`)
 	must(t, os.WriteFile(s.Path("n1", "/tmp/go"), nil, 0o644))
-	must(t, Await("the opens", func() bool {
+	must(t, wait.Err("the opens", func() bool {
 		_, err := os.Stat(s.Path("n1", fmt.Sprintf("/proc/%d/fd/5", cmd.PID())))
 		return err == nil
 	}))
 	if !s.killGuest("n2", cmd.PID()) {
 		t.Fatal("the process is not on n2")
 	}
-	must(t, Await("the takeover", func() bool { return s.where(cmd.PID()) == "n1" }))
+	must(t, wait.Err("the takeover", func() bool { return s.where(cmd.PID()) == "n1" }))
 	must(t, os.WriteFile(s.Path("n1", "/tmp/end"), nil, 0o644))
 	if got, _ := io.ReadAll(out); cmd.Wait() != nil || string(got) != "True\n" {
 		t.Errorf("the process has its lock: %q", got)
@@ -120,7 +121,7 @@ print(len(list(i.takewhile(bool, (s.sigtimedwait([40], 0) for _ in i.count()))))
 			must(t, err)
 			_, err = s.Shell("n1", cluster.User1, fmt.Sprintf("for i in $(seq 500); do kill -40 %d; done; kill -STOP %[1]d", cmd.PID()))
 			must(t, errors.Join(err, s.StartAgent("n1")))
-			if err := Await("the homecoming", func() bool {
+			if err := wait.Err("the homecoming", func() bool {
 				_, _ = s.Migrate("n1", cluster.User1, cmd.PID(), "home") // fails until the host has connected again
 				return s.where(cmd.PID()) == "n1"
 			}); err != nil {
@@ -159,7 +160,7 @@ print(len(list(i.takewhile(bool, (s.sigtimedwait([40], 0) for _ in i.count()))))
 				t.Fatal("the process is not on n2")
 			}
 			must(t, errors.Join(err, s.StartAgent("n1")))
-			if err := Await("the return", func() bool { return s.where(cmd.PID()) != "n2" }); err != nil {
+			if err := wait.Err("the return", func() bool { return s.where(cmd.PID()) != "n2" }); err != nil {
 				t.Fatalf("%v\n%s", err, s.Says(cmd.PID()))
 			}
 			if got, _ := io.ReadAll(out); cmd.Wait() != nil || string(got) != "held\n500\n" {

@@ -19,6 +19,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // Patience is how long a check waits for something that must happen.
@@ -227,7 +228,7 @@ func (s *Site) PowerOff(node id.Node) error {
 	if err := s.Isolate(node, true); err != nil {
 		return err
 	}
-	return Await("the end of all processes of "+string(node), func() bool {
+	return wait.Err("the end of all processes of "+string(node), func() bool {
 		list := s.Processes(node)
 		for _, p := range list {
 			p.Kill()
@@ -243,21 +244,13 @@ func (s *Site) PowerOn(node id.Node) error {
 
 // StartAgent starts the agent of a node, and waits until it answers.
 func (s *Site) StartAgent(node id.Node) error {
-	if err := Await("the end of the agent of "+string(node), func() bool { a, err := s.Agent(node); return err == nil && !a.Running }); err != nil {
+	if err := wait.Err("the end of the agent of "+string(node), func() bool { a, err := s.Agent(node); return err == nil && !a.Running }); err != nil {
 		return err
 	}
 	if _, err := s.AgentStart(node); err != nil {
 		return err
 	}
 	return s.WaitAgent(node, Patience)
-}
-
-// Await waits until ok returns true, for at most Patience.
-func Await(what string, ok func() bool) error {
-	if _, ok := cluster.Until(Patience, ok); !ok {
-		return fmt.Errorf("waited %v for %s", Patience, what)
-	}
-	return nil
 }
 
 // where returns the node on which a process of n1 computes, or "" if the agent does not say it.

@@ -12,6 +12,7 @@ import (
 	"mosix/internal/id"
 	"mosix/test/cluster"
 	"mosix/test/soak"
+	"mosix/test/wait"
 )
 
 // TestWithoutCopies: each script repeats calls that need no copy. Then its guest is killed, and it checks what a
@@ -69,7 +70,7 @@ func (s trial) metric(node id.Node, name string) float64 {
 // awaitMark waits until the guest has called getppid n times.
 func (s trial) awaitMark(n float64) {
 	s.t.Helper()
-	must(s.t, Await("getppid", func() bool { return s.metric("n2", `_count{call="getppid"}`) >= n }))
+	must(s.t, wait.Err("getppid", func() bool { return s.metric("n2", `_count{call="getppid"}`) >= n }))
 }
 
 // TestGeneratedText: a takeover does not join the beginning of a text of /proc with the end of a newer one.
@@ -94,7 +95,7 @@ fd = os.open("file", 0); socket.send_fds(a, [b"x"], [fd])
 print(); gate("go"); os.read(fd, 1); os.getppid(); gate("end"); print(os.read(fd, 1))`)
 	s.awaitMark(1)
 	must(t, s.touch("take"))
-	must(t, Await("the second read", func() bool { return s.exists("taken") }))
+	must(t, wait.Err("the second read", func() bool { return s.exists("taken") }))
 	if got := s.lose(); got != "b'c'\n" {
 		t.Errorf("the third read has returned %q", got)
 	}
@@ -148,7 +149,7 @@ func TestLongWriteIsWhole(t *testing.T) {
 			s := startTrial(t, `
 fd, text = os.open("file", os.O_RDWR | os.O_CREAT | os.O_DSYNC), os.urandom(999) * 40000
 print(); gate("go"); n = `+call+`; gate("end"); print(n, open("file", "rb").read() == text)`)
-			must(t, Await("the first piece", func() bool { return s.size("file") > 0 }))
+			must(t, wait.Err("the first piece", func() bool { return s.size("file") > 0 }))
 			if got := s.lose(); got != "39960000 True\n" {
 				t.Errorf("it has printed %q", got)
 			}
@@ -163,7 +164,7 @@ master, slave = os.openpty()
 if os.fork() == 0: os.closerange(1, 3); os.read(master, 1); os.mkdir("said"); signal.pause()
 os.close(master); print(); gate("go")
 signal.signal(signal.SIGTERM, lambda *_: print("caught")); os.write(slave, b"x"); gate("end")`)
-	must(t, Await("the announcement", func() bool { return s.exists("said") }))
+	must(t, wait.Err("the announcement", func() bool { return s.exists("said") }))
 	_, err := s.AgentKill("n2")
 	must(t, errors.Join(err, s.KillGuests("n2"), syscall.Kill(s.cmd.HostPID(), syscall.SIGTERM), s.touch("end"), s.StartAgent("n2")))
 	if got := s.rest(); got != "caught\n" {
@@ -276,7 +277,7 @@ def b():
     while not done: os.pwrite(fd, b"x", 300); os.lseek(fd, 0, 1); os.getppid()
 done = False; th = threading.Thread(target=b); th.start(); time.sleep(0.2); print(); gate("go")
 n = os.sendfile(w, fd, None, 100); done = True; th.join(); os.fsync(fd); print(n, os.lseek(fd, 0, 1))`)
-	must(t, Await("tell", func() bool { return s.metric("n2", `_count{call="getppid"}`) > 0 }))
+	must(t, wait.Err("tell", func() bool { return s.metric("n2", `_count{call="getppid"}`) > 0 }))
 	must(t, s.touch("end"))
 	if out := s.rest(); out != "100 100\n" {
 		t.Errorf("got %q", out)
@@ -296,9 +297,9 @@ fd = os.eventfd(0, os.EFD_NONBLOCK); x, y = socket.socketpair()
 def add(get): gate("add"); os.eventfd_write(get(), 100); open("added", "w"); gate("end"); os._exit(0)
 if os.fork() == 0: `+child+`
 time.sleep(0.3); print(); gate("go"); os.eventfd_write(fd, 1); os.getppid(); gate("end"); print(os.eventfd_read(fd))`)
-			must(t, Await("write", func() bool { return s.metric("n2", `_count{call="getppid"}`) > 0 }))
+			must(t, wait.Err("write", func() bool { return s.metric("n2", `_count{call="getppid"}`) > 0 }))
 			must(t, s.touch("add"))
-			must(t, Await("added", func() bool { return s.exists("added") }))
+			must(t, wait.Err("added", func() bool { return s.exists("added") }))
 			if out := s.lose(); out != "101\n" {
 				t.Errorf("got %q", out)
 			}

@@ -14,6 +14,7 @@ import (
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestVisit: a guest that has come home to fork returns with its written pages only. It also returns whole if an
@@ -28,7 +29,7 @@ for step in "go", "n1", "n2":
 gate("end"); print(sum == zlib.crc32(memory))`)
 	for _, step := range []string{"go", "n1", "n2"} {
 		must(t, s.touch(step))
-		must(t, Await("the fork", func() bool { return s.exists("forked-" + step) }))
+		must(t, wait.Err("the fork", func() bool { return s.exists("forked-" + step) }))
 		if step != "go" {
 			_, err := s.AgentKill(id.Node(step))
 			must(t, errors.Join(err, s.StartAgent(id.Node(step)), s.send(t.Context(), s.cmd.PID(), "n2")))
@@ -49,7 +50,7 @@ func TestMoveAfterArrival(t *testing.T) {
 	s := startTrial(t, `
 print(); gate("fork"); os.fork() or os._exit(0); os.wait(); os.mkdir("forked"); gate("end")`)
 	must(t, errors.Join(s.Arm("n1", ferry.AtRun.Name()+" delay 500ms once"), s.touch("fork")))
-	must(t, Await("the fork", func() bool { return s.exists("forked") }))
+	must(t, wait.Err("the fork", func() bool { return s.exists("forked") }))
 	if r, err := s.Migrate("n1", cluster.User1, s.cmd.PID(), "n2"); err != nil || r.Result != api.ResultMoved {
 		t.Errorf("%+v, %v", r, err)
 	}
@@ -70,7 +71,7 @@ for step in range(%d):
     sum = zlib.crc32(memory); open(f"forked-{step}", "w"); gate(f"back-{step}"); print(sum == zlib.crc32(memory))
 gate("end")`, len(crashes)))
 	for step, c := range crashes {
-		must(t, Await("the fork", func() bool { return s.exists(fmt.Sprint("forked-", step)) }))
+		must(t, wait.Err("the fork", func() bool { return s.exists(fmt.Sprint("forked-", step)) }))
 		must(t, s.Arm(c.node, c.point.Name()+" crash once"))
 		if r, err := s.Migrate("n1", cluster.User1, s.cmd.PID(), "n2"); r.Result == api.ResultMoved || !s.Hit(c.node, c.point.Name()) {
 			t.Fatalf("no crash at %v: %+v, %v", c.point, r, err)
@@ -95,7 +96,7 @@ numa = call(237, bound, 4096, 1, 0, 0, 0) == 0
 if droppable > 0: ctypes.memset(droppable, 1, 1)
 open("mapped", "w"); gate("end"); call(239, ctypes.addressof(mode), 0, 0, bound, 2)
 if os.fork() == 0: print(data[-4:], not numa or mode.value == 4, droppable < 0 or ctypes.string_at(droppable) == b"")`)
-	must(t, Await("the areas", func() bool { return s.exists("mapped") }))
+	must(t, wait.Err("the areas", func() bool { return s.exists("mapped") }))
 	if out := s.lose(); out != "b'data' True True\n" {
 		t.Errorf("got %q", out)
 	}
@@ -113,7 +114,7 @@ old = call(9, 0, 4096, 3, 0x28, -1, 0); print(); gate("go")
 old = replace(old, 0x4022); new = call(9, 0, 4096, 3, 0x28, -1, 0); copy(); new = replace(new, 0x22); copy()
 open("mapped", "w"); gate("end")
 if os.fork() == 0: print(ctypes.string_at(old), ctypes.string_at(new))`)
-	must(t, Await("the areas", func() bool { return s.exists("mapped") }))
+	must(t, wait.Err("the areas", func() bool { return s.exists("mapped") }))
 	if out := s.lose(); out != "b'*' b'*'\n" {
 		t.Errorf("got %q", out)
 	}
@@ -131,7 +132,7 @@ func TestChildrenFollow(t *testing.T) {
 		var child int
 		_, err = fmt.Fscan(out, &child)
 		must(t, err)
-		must(t, Await("the child on n2", func() bool { return s.where(child) == "n2" }))
+		must(t, wait.Err("the child on n2", func() bool { return s.where(child) == "n2" }))
 		must(t, cmd.Signal(syscall.SIGKILL))
 	}
 }

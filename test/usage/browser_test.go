@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"mosix/test/wait"
 )
 
 // browser is chromium, run by a user of a node. It takes commands of the DevTools protocol on a pipe,
@@ -107,7 +109,7 @@ func (b *browser) eval(js string) string {
 
 func (b *browser) await(js, want string) {
 	b.t.Helper()
-	await(b.t, want, func() string { return b.eval(js) })
+	wait.Match(b.t, want, func() string { return b.eval(js) })
 }
 
 // press presses keys: single characters, or names such as Tab.

@@ -19,6 +19,7 @@ import (
 	"mosix/migrator/checkpoint"
 	"mosix/migrator/eligible"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // savingLab starts a lab whose nodes have these programs of testdata, and returns a function for its subtests.
@@ -89,7 +90,7 @@ func (l login) kill(pid string) {
 // replaceCrashedAgent waits until the agent of l's node has ended, and starts a new one.
 func (l login) replaceCrashedAgent() {
 	l.t.Helper()
-	if _, ok := cluster.Until(patience, func() bool { a, err := l.c.Agent(l.node); return err == nil && !a.Running }); !ok {
+	if _, ok := wait.Until(patience, func() bool { a, err := l.c.Agent(l.node); return err == nil && !a.Running }); !ok {
 		l.t.Fatalf("the agent of %s has not ended", l.node)
 	}
 	_, err := l.c.AgentStart(l.node)
@@ -116,7 +117,7 @@ const notices = `^(?:mosixctl: .*\n)+`
 const twenty = `seq 20 | cmp - out`
 
 func TestRestart(t *testing.T) {
-	scene := savingLab(t, lab.Options{Name: "restart", Nodes: 2}, "state")
+	scene := savingLab(t, lab.Options{Name: "restart", Nodes: 2}, "state", "occupy")
 	stopped := func(u login) string {
 		pid := u.begin("state")
 		u.expect("mosixctl explain "+pid, 0, `checkpoint yes`)
@@ -154,7 +155,7 @@ func TestRestart(t *testing.T) {
 	})
 	scene("taken-pids-and-a-younger-kernel", func(u login) {
 		pid := stopped(u)
-		u.root().run(fmt.Sprintf(`echo $((%s - 1)) >/proc/sys/kernel/ns_last_pid; sleep 600 >/dev/null 2>&1 &`, pid))
+		u.root().await("occupy "+pid, `^taken$`)
 		u.forge(func(m *checkpoint.Manifest) { m.Kernel, m.Monotonic = "another", m.Monotonic+int64(time.Hour) })
 		outer := u.detach(pid)
 		if outer == pid {
@@ -185,7 +186,7 @@ func TestRestart(t *testing.T) {
 		pid := u.begin("touch stop5; " + counter)
 		check(u.t, u.c.Arm("n1", point+" delay 1s once"))
 		u.background("mosixctl checkpoint " + pid + " first")
-		await(u.t, `true`, func() string { return fmt.Sprint(u.c.Hit("n1", point)) })
+		wait.For(u.t, point, func() bool { return u.c.Hit("n1", point) })
 		u.run("mosixctl checkpoint " + pid + " second; touch go5")
 		u.await("ls first", `manifest`)
 		u.await(twenty+" && echo same", `^same$`)
@@ -287,7 +288,7 @@ func TestCheckpointFails(t *testing.T) {
 				change + `; os.system(": >changed"); libc.pause()'`)
 			check(u.t, u.c.Arm("n1", point+" block"))
 			u.run("(mosixctl checkpoint " + pid + " saved || echo status $?; echo end) >said 2>&1 &")
-			_, hit := cluster.Until(patience, func() bool { return u.c.Hit("n1", point) })
+			_, hit := wait.Until(patience, func() bool { return u.c.Hit("n1", point) })
 			u.run(": >change; cat changed")
 			if check(u.t, u.c.Disarm("n1")); !hit {
 				u.t.Fatal("the agent has not reached " + point)
@@ -563,7 +564,7 @@ func TestRehome(t *testing.T) {
 		there.run(twenty)
 		u.expect("mosixctl events", 0, `ends here, and moves to n2 for good`)
 		there.await("mosixctl events", `(?s)has moved here for good.*has ended\. It ended on n2`)
-		there.expect("mosixctl explain "+regexp.MustCompile(`process (\d+)`).FindStringSubmatch(said)[1], 0, `(?s)moved here for good.*ended on n2`)
+		there.expect("mosixctl explain --ended "+regexp.MustCompile(`process (\d+)`).FindStringSubmatch(said)[1], 0, `(?s)moved here for good.*ended on n2`)
 	})
 	scene("for-good", func(u login) {
 		pid := u.begin("state")

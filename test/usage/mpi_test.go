@@ -11,6 +11,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestMPIJob: a job of Open MPI with its defaults moves as a whole, and its ranks exchange messages on
@@ -43,7 +44,7 @@ func moveJob(t *testing.T, ring, prefix string, absent id.Node, names ...string)
 		t.Helper()
 		lines := func() int { n, _ := strconv.Atoi(do("wc -l <out")); return n }
 		before := lines()
-		if _, ok := cluster.Until(patience, func() bool { return lines() > before+20 }); !ok {
+		if _, ok := wait.Until(patience, func() bool { return lines() > before+20 }); !ok {
 			t.Fatalf("the job does not advance: %s", do("tail out"))
 		}
 	}
@@ -85,11 +86,11 @@ func moveJob(t *testing.T, ring, prefix string, absent id.Node, names ...string)
 	} else {
 		do(open)
 	}
-	if _, ok := cluster.Until(patience, func() bool { return all(api.ProcessHome) }); !ok {
+	if _, ok := wait.Until(patience, func() bool { return all(api.ProcessHome) }); !ok {
 		t.Errorf("the job stays away while another process has its file open\n%s", c.Says(rank))
 	}
 	do("touch stop")
-	cluster.Until(patience, func() bool { return strings.Contains(do("tail -1 out"), "status") })
+	wait.Until(patience, func() bool { return strings.Contains(do("tail -1 out"), "status") })
 	if got, want := do("grep -v ^round out"), "status 0"; got != want {
 		t.Errorf("the job says %q, want %q", got, want)
 	}
@@ -112,7 +113,7 @@ func TestMPIFiles(t *testing.T) {
 	} {
 		await := func(script string) (out string) {
 			t.Helper()
-			if _, ok := cluster.Until(patience, func() bool { out, _ = c.Shell("n1", cluster.User1, script); return out != "" }); !ok {
+			if _, ok := wait.Until(patience, func() bool { out, _ = c.Shell("n1", cluster.User1, script); return out != "" }); !ok {
 				log, _ := c.Shell("n1", cluster.User1, "cat out")
 				t.Fatalf("%+v: %s prints nothing; the job says %q", tc, script, log)
 			}

@@ -19,6 +19,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 var (
@@ -43,7 +44,7 @@ func runScript(t testing.TB, c *cluster.Cluster, as lab.As, format string, args 
 func startFour(t testing.TB, cpus float64) *cluster.Cluster {
 	pool, _ := filepath.Abs("testdata/pool.py")
 	c := cluster.Start(t, lab.Options{Name: "parallel", Nodes: 4, CPUs: []float64{cpus}, Policy: "default", Bind: []string{pool}})
-	if _, ok := cluster.Until(time.Minute, func() bool {
+	if _, ok := wait.Until(time.Minute, func() bool {
 		var st api.Status
 		return c.Mosixctl("n1", cluster.Root, &st, "status") == nil && !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.CPUs == 0 })
 	}); !ok {
@@ -102,7 +103,7 @@ func TestPriorities(t *testing.T) {
 	for _, nice := range []int{7, 12} {
 		runScript(t, c, cluster.Root, "renice %d %d", nice, pid)
 		got, want := "", fmt.Sprint(nice, " B idle")
-		if _, ok := cluster.Until(30*time.Second, func() bool {
+		if _, ok := wait.Until(30*time.Second, func() bool {
 			got, _ = c.Shell("n2", cluster.Root, `p=$(pgrep -f '^sh -c echo'); echo $(cut -d' ' -f19 /proc/$p/stat; ps -o cls= $p; ionice -p $p)`)
 			return strings.TrimSpace(got) == want
 		}); !ok {
@@ -120,7 +121,7 @@ func TestStarvingGuest(t *testing.T) {
 	runScript(t, c, cluster.User1, "mosixctl migrate %d n2", pid)
 	runScript(t, c, cluster.Root, "mosixctl block") // so the loop of n2 stays there
 	startLoop(t, c, "n2", "")
-	if _, ok := cluster.Until(time.Minute, func() bool { p, _ := c.Process("n1", pid); return p.State == api.ProcessHome }); !ok {
+	if _, ok := wait.Until(time.Minute, func() bool { p, _ := c.Process("n1", pid); return p.State == api.ProcessHome }); !ok {
 		t.Errorf("the guest starves on n2\n%s", c.Says(pid))
 	}
 }
@@ -136,14 +137,14 @@ func TestReturnEndsReservation(t *testing.T) {
 		loops += fmt.Sprint(" ", startLoop(t, c, "n1", ""))
 	}
 	runScript(t, c, cluster.User1, "mosixctl migrate%s n2", loops)
-	if _, ok := cluster.Until(patience, func() bool {
+	if _, ok := wait.Until(patience, func() bool {
 		out, _ := runScript(t, c, cluster.User1, "mosixctl moves")
 		return regexp.MustCompile(`n2 +n1 +balancer +moved`).MatchString(out)
 	}); !ok {
 		t.Fatal("no guest returns to its idle home")
 	}
 	runScript(t, c, cluster.Root, "kill%s; mosixctl nostay", loops)
-	if _, ok := cluster.Until(load.Hold/2, func() bool {
+	if _, ok := wait.Until(load.Hold/2, func() bool {
 		before := departures(t, c)["n2"]
 		runScript(t, c, cluster.User1, "sleep 3; mosixctl run -- sleep 2")
 		return departures(t, c)["n2"] == before
@@ -159,7 +160,7 @@ func TestWritesOfComputingGuest(t *testing.T) {
 	c := cluster.Start(t, lab.Options{Name: "gathered", Nodes: 2})
 	runScript(t, c, cluster.User1, `perl -e 'select undef, undef, undef, 0.01 until -e "go"; syswrite STDOUT, "$_\n" for 1..1000; 1 while 1' >out 2>&- &
 		until mosixctl migrate $! n2; do sleep 0.1; done; touch go`)
-	if _, ok := cluster.Until(patience, func() bool { _, err := c.Shell("n1", cluster.User1, "seq 1000 | cmp - out"); return err == nil }); !ok {
+	if _, ok := wait.Until(patience, func() bool { _, err := c.Shell("n1", cluster.User1, "seq 1000 | cmp - out"); return err == nil }); !ok {
 		t.Error("the file lacks lines")
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"mosix/internal/identity"
 	"mosix/lab"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // startPrometheus runs Prometheus with the files in dashboards, but with shorter times. It returns a
@@ -34,7 +35,7 @@ func startPrometheus(u login) func(query, want string) {
 	t.Cleanup(client.CloseIdleConnections)
 	return func(query, want string) {
 		t.Helper()
-		await(t, `\nreturns `+want+`$`, func() string {
+		wait.Match(t, `\nreturns `+want+`$`, func() string {
 			resp, err := client.PostForm("http://127.0.0.1:9090/api/v1/query", url.Values{"query": {query}})
 			if err != nil {
 				return err.Error()

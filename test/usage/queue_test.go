@@ -11,6 +11,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestQueue runs jobs that compute until the test lets them end.
@@ -40,9 +41,9 @@ func TestQueue(t *testing.T) {
 		return strings.Join(words, " ")
 	}
 	// The queue decides how many jobs run. The balancer chooses their nodes, and may give two to one.
-	await(t, `^1 2 3 n. n. n[23]$`, running)
+	wait.Match(t, `^1 2 3 n. n. n[23]$`, running)
 	u.run("touch end2")
-	await(t, `^1 3 4 n. n. n[23]$`, running)
+	wait.Match(t, `^1 3 4 n. n. n[23]$`, running)
 
 	// Job 2 has ended, but its output waits for job 1.
 	u.await("sort started | xargs", `^1 2 3 4`) // the agent can list a job before it opens that file
@@ -68,7 +69,7 @@ func TestQueue(t *testing.T) {
 		pid := u.await("pgrep -xf '"+command+"'", `^\d+$`)
 		u.run("mosixctl lock " + pid + " && mosixctl migrate " + pid + " " + node)
 		// Until its host has connected, even a process without a copy survives that host.
-		await(t, `n1/`+pid+`/\S+ home .*\{make `, func() string { return u.c.Recording().Last("") })
+		wait.Match(t, `n1/`+pid+`/\S+ home .*\{make `, func() string { return u.c.Recording().Last("") })
 	}
 	_, err := u.c.AgentKill("n2")
 	check(t, err)

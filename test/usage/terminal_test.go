@@ -14,6 +14,7 @@ import (
 	"github.com/charmbracelet/x/vt"
 
 	"mosix/lab"
+	"mosix/test/wait"
 )
 
 // terminal is a program on a pseudo-terminal of 80 by 24 characters.
@@ -40,7 +41,7 @@ func (t terminal) press(keys, want string) string {
 	t.t.Helper()
 	_, err := t.cmd.Terminal.WriteString(keys)
 	check(t.t, err)
-	return await(t.t, want, func() string { return ansi.Strip(t.screen.Render()) })
+	return wait.Match(t.t, want, func() string { return ansi.Strip(t.screen.Render()) })
 }
 
 // quit types keys, after which the program must end well.

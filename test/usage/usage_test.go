@@ -10,7 +10,6 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/vishvananda/netns"
 
@@ -18,6 +17,7 @@ import (
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 func TestMain(m *testing.M) {
@@ -27,16 +27,13 @@ func TestMain(m *testing.M) {
 }
 
 // patience limits each wait. It is long enough for a very busy machine.
-const patience = 3 * time.Minute
+const patience = wait.Patience
 
 func need(t testing.TB, programs ...string) {
 	t.Helper()
 	for _, p := range programs {
-		if _, err := exec.LookPath(p); err != nil && os.Getenv(feature.NoSkip) == "1" {
-			t.Fatal(err)
-		} else if err != nil {
-			feature.Unless(t, err)
-		}
+		_, err := exec.LookPath(p)
+		feature.Unless(t, err)
 	}
 }
 
@@ -60,20 +57,6 @@ func readSource(t testing.TB, path string) string {
 	b, err := os.ReadFile(source(t, path))
 	check(t, err)
 	return string(b)
-}
-
-// await calls get until its result matches the regular expression want, and returns that result.
-func await(t testing.TB, want string, get func() string) string {
-	t.Helper()
-	for began := time.Now(); ; time.Sleep(200 * time.Millisecond) {
-		got := get()
-		if regexp.MustCompile(want).MatchString(got) {
-			return got
-		}
-		if time.Since(began) > patience {
-			t.Fatalf("want %s, got:\n%s", want, got)
-		}
-	}
 }
 
 // login is a user on a node.
@@ -117,7 +100,7 @@ func (l login) run(line string) string {
 
 func (l login) await(line, want string) string {
 	l.t.Helper()
-	return await(l.t, want, func() string { out, _ := l.try(line); return out })
+	return wait.Match(l.t, want, func() string { out, _ := l.try(line); return out })
 }
 
 func (l login) write(path, content string) {

@@ -19,6 +19,7 @@ import (
 	"mosix/internal/id"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // patience ends each wait for a Debian machine. It is far longer than any step takes.
@@ -251,15 +252,15 @@ func (n *Node) start(r Request, out, complaints io.Writer) (*Process, error) {
 
 // Await repeats check until it returns nil. what names the awaited state.
 func (n *Node) Await(what string, check func() error) error {
-	for late := time.Now().Add(patience); ; time.Sleep(time.Second) {
-		err := check()
-		if err == nil {
-			return nil
-		}
-		if n.ctx.Err() != nil || time.Now().After(late) {
-			return fmt.Errorf("%s waited in vain for %s: %w", n.Name, what, err)
-		}
+	var err error
+	wait.Until(patience, func() bool {
+		err = check()
+		return err == nil || n.ctx.Err() != nil
+	})
+	if err != nil {
+		return fmt.Errorf("%s waited in vain for %s: %w", n.Name, what, err)
 	}
+	return nil
 }
 
 func (n *Node) wait(done <-chan struct{}, what string) error {

@@ -14,6 +14,7 @@ import (
 	"mosix/node/api"
 	"mosix/test/cluster"
 	"mosix/test/soak"
+	"mosix/test/wait"
 )
 
 // sharer is a process that runs testdata/c/anchor.c.
@@ -50,7 +51,7 @@ func (s sharer) move(to string) {
 
 func (s sharer) is(state, after string) {
 	s.t.Helper()
-	if _, ok := cluster.Until(20*time.Second, func() bool { p, _ := s.c.Process("n1", s.pid); return p.State == state }); !ok {
+	if _, ok := wait.Until(20*time.Second, func() bool { p, _ := s.c.Process("n1", s.pid); return p.State == state }); !ok {
 		s.t.Fatalf("after %s the process is not %s\n%s", after, state, s.c.Says(s.pid))
 	}
 }

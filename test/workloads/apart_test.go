@@ -12,6 +12,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestApart tests nodes that differ: the host's clock is ahead and drifts, and its processor lacks
@@ -120,15 +121,12 @@ func TestPoorerProcessor(t *testing.T) {
 	if err := c.Arm("n2", "processor-without-avx error"); err != nil {
 		t.Fatal(err)
 	}
-	lacks := ""
-	for began := time.Now(); lacks == "" && time.Since(began) < 30*time.Second; time.Sleep(time.Second) { // it may have asked before the change
+	wait.Match(t, "avx", func() string { // n1 may have asked before the change
 		if n := nodeOf(status(t, c), "n2"); n != nil {
-			lacks = strings.Join(n.CPULacks, " ")
+			return strings.Join(n.CPULacks, " ")
 		}
-	}
-	if !strings.Contains(lacks, "avx") {
-		t.Errorf("n1 does not see that n2 lacks AVX: it lacks %q", lacks)
-	}
+		return ""
+	})
 	_, err := Do(Node{Cluster: c, Name: "n1"}, w, "poorer", func(pid int) error {
 		r, err := c.Migrate("n1", cluster.User1, pid, "n2")
 		if err != nil {

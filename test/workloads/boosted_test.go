@@ -12,6 +12,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestBoosted checks that home boosts a process that is away, and that its scheduling is its own
@@ -32,7 +33,7 @@ func TestBoosted(t *testing.T) {
 	is := func(when, want string) {
 		t.Helper()
 		got := ""
-		if _, ok := cluster.Until(20*time.Second, func() bool { got = scheduled(); return got == want }); !ok {
+		if _, ok := wait.Until(20*time.Second, func() bool { got = scheduled(); return got == want }); !ok {
 			if text, _ := c.AgentLog("n1"); strings.Contains(text, "cannot boost") {
 				feature.Unless(t, errors.New("real-time priorities for the agents"))
 			}
@@ -99,7 +100,7 @@ func TestBoosted(t *testing.T) {
 	if _, err := c.Shell("n1", cluster.User1, fmt.Sprintf("kill -USR1 %d", pid)); err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := cluster.Until(20*time.Second, func() bool {
+	if _, ok := wait.Until(20*time.Second, func() bool {
 		out, err := c.Shell("n1", cluster.Root, fmt.Sprintf("cat /proc/%d/comm", pid))
 		return err == nil && out == "sleep"
 	}); !ok {

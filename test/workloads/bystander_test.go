@@ -10,6 +10,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // hasCounts is a shell command that succeeds if a process has a page of counts (decision 0006).
@@ -46,7 +47,7 @@ func TestParentsAreLeftAlone(t *testing.T) {
 				t.Helper()
 				line := fmt.Sprintf(format, args...)
 				var err error
-				if _, ok := cluster.Until(patience, func() bool { out, err = c.Shell(home, as, line); return err == nil }); !ok {
+				if _, ok := wait.Until(patience, func() bool { out, err = c.Shell(home, as, line); return err == nil }); !ok {
 					t.Fatalf("%s: %v: %s", line, err, out)
 				}
 				return out

@@ -16,6 +16,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // spin is a command that computes until it is killed.
@@ -41,7 +42,7 @@ func TestRunOn(t *testing.T) {
 	says := func(file, want string) {
 		t.Helper()
 		var said string
-		if _, ok := cluster.Until(30*time.Second, func() bool {
+		if _, ok := wait.Until(30*time.Second, func() bool {
 			said, _ = c.Shell("n1", cluster.User1, "cat "+file)
 			return strings.Contains(said, want)
 		}); !ok {
@@ -49,7 +50,7 @@ func TestRunOn(t *testing.T) {
 		}
 	}
 	pid, quiet := run("--on N2.local", spin)
-	if _, ok := cluster.Until(30*time.Second, func() bool {
+	if _, ok := wait.Until(30*time.Second, func() bool {
 		p, err := c.Process("n1", number(pid))
 		return err == nil && p.Where == "n2"
 	}); !ok {
@@ -135,7 +136,7 @@ func TestCommandsTellTheTruth(t *testing.T) {
 	says := func(node id.Node, line string, want ...string) {
 		t.Helper()
 		var out string
-		if _, ok := cluster.Until(30*time.Second, func() bool {
+		if _, ok := wait.Until(30*time.Second, func() bool {
 			out, _ = c.Shell(node, cluster.User1, line)
 			return !slices.ContainsFunc(want, func(w string) bool { return !strings.Contains(out, w) })
 		}); !ok {
@@ -155,7 +156,7 @@ python3 /tmp/big.py > /dev/null 2>&1 & echo $!`)
 	must("n1", cluster.User1, "mosixctl lock "+pid)
 	says("n1", "mosixctl explain "+pid, "command    yes", "balancer   no", "mosixctl unlock "+pid)
 	must("n1", cluster.User1, "until mosixctl migrate "+pid+" n2; do sleep 0.2; done")
-	if _, ok := cluster.Until(30*time.Second, func() bool {
+	if _, ok := wait.Until(30*time.Second, func() bool {
 		p, err := c.Process("n1", number(pid))
 		return err == nil && p.Where == "n2" && p.RSSBytes > 200<<20 && p.Pinned
 	}); !ok {
@@ -170,7 +171,7 @@ python3 /tmp/big.py > /dev/null 2>&1 & echo $!`)
 	says("n1", "mosixctl status --json", `"blocked":true`, `"owner_present":true`, `"stay":true`)
 
 	must("n1", cluster.User1, "mosixctl migrate "+pid+" home > /dev/null 2>&1 || :") // the owner may have sent it home
-	if _, ok := cluster.Until(30*time.Second, func() bool {
+	if _, ok := wait.Until(30*time.Second, func() bool {
 		p, err := c.Process("n1", number(pid))
 		return err == nil && p.State == api.ProcessHome
 	}); !ok {

@@ -9,6 +9,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestCounters moves a program that counts in a mapped file, as Java does. If another process opens
@@ -32,7 +33,7 @@ func TestCounters(t *testing.T) {
 		}
 		read := func() (string, error) { return c.Shell("n1", cluster.User1, "od -An -tu8 -N8 "+file) }
 		mapped := fmt.Sprintf("grep -qF %s /proc/%d/maps", file, pid) // the program prints its PID first
-		if _, ok := cluster.Until(30*time.Second, func() bool { _, err := c.Shell("n1", cluster.User1, mapped); return err == nil }); !ok {
+		if _, ok := wait.Until(30*time.Second, func() bool { _, err := c.Shell("n1", cluster.User1, mapped); return err == nil }); !ok {
 			return fmt.Errorf("the program has not mapped %s", file)
 		}
 		if r, err := move(); err != nil || r.Result != api.ResultMoved {
@@ -49,14 +50,14 @@ func TestCounters(t *testing.T) {
 			return err
 		}
 		defer func() { _, _ = c.Shell("n1", cluster.User1, "kill $(cat reader)") }()
-		if _, ok := cluster.Until(30*time.Second, func() bool { return state() == api.ProcessHome }); !ok {
+		if _, ok := wait.Until(30*time.Second, func() bool { return state() == api.ProcessHome }); !ok {
 			return fmt.Errorf("the program did not come home while another process reads its counters\n%s", c.Says(pid))
 		}
 		first, err := read()
 		if err != nil {
 			return err
 		}
-		if _, ok := cluster.Until(10*time.Second, func() bool { now, err := read(); return err == nil && now != first }); !ok {
+		if _, ok := wait.Until(wait.Patience, func() bool { now, err := read(); return err == nil && now != first }); !ok {
 			return fmt.Errorf("at home the counters do not change, they stay at %s", first)
 		}
 		if r, err := move(); err != nil || r.Result != api.ResultRefused || !strings.Contains(r.Refusals.String(), "jstat") {

@@ -12,6 +12,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestCPULimitAtHome checks that CPU time used on another node counts towards RLIMIT_CPU at home.
@@ -22,8 +23,7 @@ func TestCPULimitAtHome(t *testing.T) {
 	pid := startAway(t, c, "bash -c 'ulimit -S -t 5; while :; do :; done'")
 	used := 0.0
 	until := func(ok func() bool) {
-		if _, done := cluster.Until(patience, func() bool {
-			time.Sleep(100 * time.Millisecond) // each look starts mosixctl, which competes for the processor
+		if _, done := wait.Until(patience, func() bool {
 			p, err := c.Process("n1", pid)
 			if err == nil {
 				used = p.CPUSeconds
@@ -79,7 +79,7 @@ func TestCPUTimeOfKilledAgents(t *testing.T) {
 				if err := restartBetweenCalls(c, node, pid); err != nil {
 					return err
 				}
-				if _, ok := cluster.Until(time.Minute, func() bool { p, err := c.Process("n1", pid); return err == nil && p.State == api.ProcessAway }); !ok {
+				if _, ok := wait.Until(time.Minute, func() bool { p, err := c.Process("n1", pid); return err == nil && p.State == api.ProcessAway }); !ok {
 					return fmt.Errorf("the process is not away after the agent of %s was killed", node)
 				}
 				time.Sleep(between)

@@ -11,6 +11,7 @@ import (
 
 	"mosix/internal/feature"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestDemo checks that mosixctl demo succeeds if all outputs are equal, even on a busy machine, and
@@ -28,7 +29,7 @@ func TestDemo(t *testing.T) {
 	}
 	var out bytes.Buffer
 	var errs timed
-	_, ended := cluster.Until(5*time.Minute, func() bool {
+	_, ended := wait.Until(5*time.Minute, func() bool {
 		out.Reset()
 		errs = timed{last: time.Now()}
 		c := exec.Command(filepath.Join(bin, "mosixctl"), "demo", "--feed", "4s", "--json")

@@ -15,6 +15,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // seedEnv sets the seed of TestEndsOnTheMove, to repeat a run. The test prints its seed.
@@ -84,7 +85,7 @@ func TestEndsOnTheMove(t *testing.T) {
 		}
 	}
 	var st api.Status
-	if _, ok := cluster.Until(time.Minute, func() bool {
+	if _, ok := wait.Until(time.Minute, func() bool {
 		st = api.Status{}
 		return c.Mosixctl("n1", cluster.User1, &st, "status") == nil && !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.Guests > 0 })
 	}); !ok {

@@ -12,6 +12,7 @@ import (
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestElder checks that a parent at home sees the CPU time that its children have used on another
@@ -38,7 +39,7 @@ func TestElder(t *testing.T) {
 	told := func(word string) int {
 		var m []string
 		line := regexp.MustCompile(`(?m)^` + word + ` (\d+)\b`)
-		if _, ok := cluster.Until(patience, func() bool {
+		if _, ok := wait.Until(patience, func() bool {
 			select {
 			case <-ended:
 				m = line.FindStringSubmatch(says.String())
@@ -72,7 +73,7 @@ func TestElder(t *testing.T) {
 		move(child, "n2")
 		// The parents get their page of counts (decision 0006) after the child has left.
 		page := `p=$(awk '{print $4}' /proc/%d/stat); grep -q 'r-xp 00000000 00:00 0 *$' /proc/$p/maps && grep -q 'r-xp 00000000 00:00 0 *$' /proc/%d/maps`
-		if _, ok := cluster.Until(30*time.Second, func() bool {
+		if _, ok := wait.Until(30*time.Second, func() bool {
 			_, err := c.Shell("n1", cluster.Root, fmt.Sprintf(page, child, parent))
 			return err == nil
 		}); !ok {
@@ -90,7 +91,7 @@ func TestElder(t *testing.T) {
 				t.Fatal(err)
 			}
 			go c.Migrate("n1", cluster.User1, parent, api.ToHome)
-			if _, ok := cluster.Until(patience, func() bool { return c.Hit("n1", point) }); !ok {
+			if _, ok := wait.Until(patience, func() bool { return c.Hit("n1", point) }); !ok {
 				t.Fatalf("process %d has not come home\n%s", parent, c.Says(parent))
 			}
 		}

@@ -17,6 +17,7 @@ import (
 	"mosix/node/ferry"
 	"mosix/test/cluster"
 	"mosix/test/soak"
+	"mosix/test/wait"
 )
 
 // TestFamilyAsked asks all members of a family to move at the same time, again and again. One
@@ -96,7 +97,7 @@ func TestForkDuringMove(t *testing.T) {
 	}
 	var moving sync.WaitGroup
 	moving.Go(func() { _, _ = c.Migrate("n1", cluster.User1, parent, "n2") })
-	_, hit := cluster.Until(time.Minute, func() bool { return c.Hit("n1", ferry.AtPlant.Name()) })
+	_, hit := wait.Until(time.Minute, func() bool { return c.Hit("n1", ferry.AtPlant.Name()) })
 	_, forked := c.Shell("n1", cluster.User1, "echo >go; until test -s child; do sleep 0.01; done")
 	disarmed := c.Disarm("n1")
 	moving.Wait()

@@ -10,6 +10,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestHomesick checks that a guest goes home by itself when it begins to make many forwarded calls.
@@ -50,7 +51,7 @@ func TestHomesick(t *testing.T) {
 	}
 	asRoot("mosixctl nostay; kill -USR1 " + strconv.Itoa(talker))
 	var away api.Process
-	if _, ok := cluster.Until(90*time.Second, func() bool {
+	if _, ok := wait.Until(90*time.Second, func() bool {
 		p := row(talker)
 		if p.State == api.ProcessAway {
 			away = p
@@ -61,7 +62,7 @@ func TestHomesick(t *testing.T) {
 	}
 	// This reason holds only for some seconds after a stay.
 	var out string
-	if _, ok := cluster.Until(30*time.Second, func() bool {
+	if _, ok := wait.Until(30*time.Second, func() bool {
 		out, _ = c.Shell("n1", cluster.User1, "mosixctl why-not "+strconv.Itoa(talker))
 		return strings.Contains(out, "away it waited for home")
 	}); !ok {
@@ -72,7 +73,7 @@ func TestHomesick(t *testing.T) {
 	}
 	// One of the other processes must leave the busy node.
 	var gone id.HomePID
-	if _, ok := cluster.Until(60*time.Second, func() bool {
+	if _, ok := wait.Until(60*time.Second, func() bool {
 		var ps api.Processes
 		if err := c.Mosixctl("n1", cluster.User1, &ps, "ps"); err != nil {
 			t.Fatal(err)
@@ -86,7 +87,7 @@ func TestHomesick(t *testing.T) {
 	}); !ok {
 		t.Errorf("no process leaves a node with half a processor and three computing processes\n%s", c.Says(talker))
 	}
-	if _, ok := cluster.Until(90*time.Second, func() bool { return row(talker).State == api.ProcessHome }); !ok {
+	if _, ok := wait.Until(90*time.Second, func() bool { return row(talker).State == api.ProcessHome }); !ok {
 		t.Errorf("the process stays away: %+v\n%s", row(talker), c.Says(talker))
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestKilledOnTheWayHome kills a process at home while it is coming home. The process must end, and
@@ -25,7 +26,7 @@ func TestKilledOnTheWayHome(t *testing.T) {
 		t.Fatal(err)
 	}
 	go func() { _, _ = c.Migrate("n1", cluster.User1, pid, api.ToHome) }() // this move fails
-	if _, ok := cluster.Until(10*time.Second, func() bool { return c.Hit("n1", point) }); !ok {
+	if _, ok := wait.Until(wait.Patience, func() bool { return c.Hit("n1", point) }); !ok {
 		t.Fatal("the process is not coming home")
 	}
 	if _, err := c.Shell("n1", cluster.User1, fmt.Sprintf("kill -KILL %d", pid)); err != nil {
@@ -45,11 +46,10 @@ func TestKilledOnTheWayHome(t *testing.T) {
 		t.Fatal(err)
 	}
 	gone := func() bool {
-		time.Sleep(200 * time.Millisecond) // each look starts mosixctl twice
 		_, err := c.Process("n1", pid)
 		return guests() == 0 && err != nil
 	}
-	took, ok := cluster.Until(time.Minute, gone)
+	took, ok := wait.Until(time.Minute, gone)
 	t.Logf("after %v", took)
 	if !ok {
 		t.Errorf("%v after the process was killed at home, %d guests are on n2, and home still lists the process\n%s", took, guests(), c.Says(pid))
@@ -81,14 +81,14 @@ func killAfterCommit(t *testing.T, c *cluster.Cluster, page *Page, target id.Nod
 		t.Fatal(err)
 	}
 	go func() { _, _ = c.Migrate("n1", cluster.User1, page.PID(), string(target)) }() // the pages show the result
-	if _, ok := cluster.Until(time.Minute, func() bool { return c.Hit(target, point) }); !ok {
+	if _, ok := wait.Until(time.Minute, func() bool { return c.Hit(target, point) }); !ok {
 		t.Fatal("the family does not move")
 	}
 	if err := errors.Join(kill(), c.Disarm(target)); err != nil {
 		t.Fatal(err)
 	}
 	for _, member := range []*Watched{page.All[0], page.All[2]} {
-		if _, ok := cluster.Until(30*time.Second, func() bool {
+		if _, ok := wait.Until(30*time.Second, func() bool {
 			since := time.Now()
 			time.Sleep(200 * time.Millisecond)
 			p, err := c.Process("n1", member.pid)

@@ -11,6 +11,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestLateErrors fills the disk after home has reported room, so that a write fails which the host
@@ -86,7 +87,7 @@ func TestLateErrors(t *testing.T) {
 			}
 			const file = `"/tmp/disk/out": no space left on device`
 			if x.event {
-				c.await("the event", func() bool { return strings.HasSuffix(c.event(cluster.User1, pid), file) })
+				wait.For(c.t, "the event", func() bool { return strings.HasSuffix(c.event(cluster.User1, pid), file) })
 				if e := c.event(lab.As{User: "user2"}, pid); e == "" || strings.Contains(e, "/tmp/disk") {
 					t.Errorf("another user sees the event %q", e)
 				}
@@ -116,13 +117,13 @@ func (c lateLab) run(steps string, meanwhile func(lateLab, int)) (pid int, out s
 			}
 			return err == nil || strings.Contains(out, "status")
 		}
-		c.await("the start", waitsOrEnds)
+		wait.For(c.t, "the start", waitsOrEnds)
 		c.move(pid, "n2")
 		c.do(cluster.User1, "rm waits")
-		if c.await("the last write", waitsOrEnds); !strings.Contains(out, "status") {
+		if wait.For(c.t, "the last write", waitsOrEnds); !strings.Contains(out, "status") {
 			meanwhile(c, pid)
 			c.do(cluster.User1, "rm -f waits")
-			c.await("the end", waitsOrEnds)
+			wait.For(c.t, "the end", waitsOrEnds)
 		}
 		if !strings.HasSuffix(out, "status 77") {
 			return pid, out
@@ -146,13 +147,6 @@ func (c lateLab) move(pid int, to string) {
 	c.t.Helper()
 	if r, err := c.Migrate("n1", cluster.User1, pid, to); err != nil || r.Result != api.ResultMoved {
 		c.t.Fatalf("%v: %s %v %s", err, r.Result, r.Refusals, r.Error)
-	}
-}
-
-func (c lateLab) await(what string, ok func() bool) {
-	c.t.Helper()
-	if _, ok := cluster.Until(time.Minute, ok); !ok {
-		c.t.Fatalf("%s did not come", what)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"mosix/lab"
 	"mosix/node/home"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestFamilySharesFirstLease cuts the link while one member of a family waits for its long lease, and
@@ -36,7 +37,7 @@ func TestFamilySharesFirstLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	moveToN2(t, c, page.PID())
-	if _, ok := cluster.Until(time.Minute, func() bool { return c.Hit("n1", point) }); !ok {
+	if _, ok := wait.Until(time.Minute, func() bool { return c.Hit("n1", point) }); !ok {
 		t.Fatal("home grants no long lease")
 	}
 	time.Sleep(2 * time.Second) // the other members attach
@@ -49,7 +50,7 @@ func TestFamilySharesFirstLease(t *testing.T) {
 	}
 	since := time.Now()
 	for i, member := range page.All {
-		if _, ok := cluster.Until(30*time.Second, func() bool { return len(member.Running(since)) == 1 }); !ok {
+		if _, ok := wait.Until(30*time.Second, func() bool { return len(member.Running(since)) == 1 }); !ok {
 			t.Errorf("member %d has %d running copies\n%s", i, len(member.Running(since)), c.Says(page.PID()))
 		}
 	}
@@ -68,7 +69,7 @@ func TestFamilyEndsAsOne(t *testing.T) {
 	moveToN2(t, c, page.PID())
 	var gone, atHome int
 	await := func(limit time.Duration, done func() bool) {
-		cluster.Until(limit, func() bool {
+		wait.Until(limit, func() bool {
 			time.Sleep(500 * time.Millisecond)
 			gone, atHome = 0, 0
 			for _, member := range page.All {

@@ -9,6 +9,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestEndsAtHomeAtOnce: a process ends while its home still releases its threads. The host must
@@ -32,7 +33,7 @@ func TestEndsAtHomeAtOnce(t *testing.T) {
 			t.Fatalf("%v\n%s", err, c.Says(r.PID))
 		}
 		var st api.Status
-		if _, ok := cluster.Until(4*time.Second, func() bool {
+		if _, ok := wait.Until(4*time.Second, func() bool {
 			st = api.Status{}
 			return c.Mosixctl("n2", cluster.User1, &st, "status") == nil && nodeOf(st, "n2").Guests == 0
 		}); !ok {

@@ -11,6 +11,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestUserLimitAfterRestart: a new agent on the host counts adopted guests for their user.
@@ -30,7 +31,7 @@ func TestUserLimitAfterRestart(t *testing.T) {
 	move := func(as lab.As, pid int) (moved bool) {
 		var r api.MigrateResult
 		var err error
-		if _, ok := cluster.Until(time.Minute, func() bool {
+		if _, ok := wait.Until(time.Minute, func() bool {
 			r, err = c.Migrate("n1", as, pid, "n2")
 			return err == nil && (r.Result == api.ResultMoved || strings.Contains(r.Refusals.String(), "at most 2"))
 		}); !ok {

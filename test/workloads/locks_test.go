@@ -12,6 +12,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestWhatTheUserSaidHolds: locks, --select and rules hold for later children, at home and away, and
@@ -23,7 +24,7 @@ func TestWhatTheUserSaidHolds(t *testing.T) {
 	}})
 	prints := func(line string) (out string) {
 		t.Helper()
-		if _, ok := cluster.Until(time.Minute, func() bool { out, _ = c.Shell("n1", cluster.User1, line); return out != "" }); !ok {
+		if _, ok := wait.Until(time.Minute, func() bool { out, _ = c.Shell("n1", cluster.User1, line); return out != "" }); !ok {
 			t.Fatalf("%s prints nothing", line)
 		}
 		return out
@@ -100,7 +101,7 @@ func TestLockedGuestsStay(t *testing.T) {
 		var st api.Status
 		return c.Get("n2", "/v1/status", &st) == nil && slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.Self && n.Guests < len(pids) })
 	}
-	if _, ok := cluster.Until(2*time.Minute, func() bool {
+	if _, ok := wait.Until(2*time.Minute, func() bool {
 		log, _ := c.AgentLog("n2")
 		return strings.Contains(log, "a locked guest stays") || oneIsHome()
 	}); !ok || oneIsHome() {
@@ -110,7 +111,7 @@ func TestLockedGuestsStay(t *testing.T) {
 	if out, err := c.Shell("n1", cluster.User1, "mosixctl unlock "+strings.Join(pids, " ")); err != nil {
 		t.Fatal(out, err)
 	}
-	if _, ok := cluster.Until(3*time.Minute, oneIsHome); !ok {
+	if _, ok := wait.Until(3*time.Minute, oneIsHome); !ok {
 		t.Errorf("all guests stay without their locks\n%s", c.Says(number(pids[0])))
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // startAway starts a command of user1 on n1 and moves it to n2. It is killed at the end of the
@@ -46,13 +47,12 @@ func TestLookedAt(t *testing.T) {
 			if _, err := c.Shell("n1", cluster.User1, fmt.Sprintf(look, pid)); err != nil {
 				t.Fatal(err)
 			}
-			for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-				if p, err := c.Process("n1", pid); err == nil && p.Where == "n1" {
-					break
-				}
-				if time.Since(began) > 20*time.Second {
-					t.Fatalf("the process did not come home\n%s", c.Says(pid))
-				}
+			_, home := wait.Until(20*time.Second, func() bool {
+				p, err := c.Process("n1", pid)
+				return err == nil && p.Where == "n1"
+			})
+			if !home {
+				t.Fatalf("the process did not come home\n%s", c.Says(pid))
 			}
 		})
 	}

@@ -24,6 +24,7 @@ import (
 	"mosix/test/cluster"
 	"mosix/test/soak"
 	"mosix/test/vm"
+	"mosix/test/wait"
 )
 
 var largeMiB = flag.Int("mib", 0, "size of the job of TestChecksums")
@@ -192,7 +193,7 @@ func TestOnlyHomeTakesWorkBack(t *testing.T) {
 		t.Fatal(out, err)
 	}
 	r.sh(t, "for i in 1 2 3 4 5; do (while :; do :; done) >&- 2>&- & all=\"$all $!\"; done; mosixctl migrate $all n2")
-	if _, ok := cluster.Until(2*time.Minute, func() bool {
+	if _, ok := wait.Until(2*time.Minute, func() bool {
 		return regexp.MustCompile(`n2 +n1 +balancer +moved`).MatchString(r.sh(t, "sleep 2; mosixctl moves"))
 	}); !ok {
 		t.Error("no guest returns to its idle home")

@@ -18,6 +18,7 @@ import (
 	"mosix/node/api"
 	"mosix/test/cluster"
 	"mosix/test/soak"
+	"mosix/test/wait"
 )
 
 var (
@@ -269,7 +270,7 @@ func blockAt(t *testing.T, c *cluster.Cluster, node id.Node, point string, step 
 	}
 	ended := make(chan error, 1)
 	go func() {
-		if _, hit := cluster.Until(time.Minute, func() bool { return c.Hit(node, point) }); !hit {
+		if _, hit := wait.Until(time.Minute, func() bool { return c.Hit(node, point) }); !hit {
 			t.Errorf("the agent has not reached %s", point)
 		}
 		ended <- release()

@@ -12,6 +12,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestOwner checks the commands of a machine's owner. When the owner is back, guests leave and no
@@ -68,12 +69,7 @@ func TestOwner(t *testing.T) {
 		t.Fatalf("%+v, %v", st, err)
 	}
 	began := time.Now()
-	for away() > 0 {
-		if time.Since(began) > 20*time.Second {
-			t.Fatalf("%d guests are still there", away())
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+	wait.For(t, "all guests leave", func() bool { return away() == 0 })
 	t.Logf("all have gone %.1f s after the owner came", time.Since(began).Seconds())
 	if why := send(); !strings.Contains(why, "its owner is at the machine") {
 		t.Errorf("a machine whose owner is present accepts guests: %q", why)
@@ -112,16 +108,13 @@ func TestOwner(t *testing.T) {
 	if _, err := c.AgentStart("n1"); err != nil {
 		t.Fatal(err)
 	}
-	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
-		if st, err := ctl("n1", cluster.Root, "owner"); err == nil {
-			if !st.Stay || st.Speed != 2 {
-				t.Errorf("a new agent has forgotten the owner's commands: %+v", st)
-			}
-			break
-		} else if time.Since(began) > 20*time.Second {
-			t.Fatal(err)
+	wait.For(t, "the new agent answers", func() bool {
+		st, err := ctl("n1", cluster.Root, "owner")
+		if err == nil && (!st.Stay || st.Speed != 2) {
+			t.Errorf("a new agent has forgotten the owner's commands: %+v", st)
 		}
-	}
+		return err == nil
+	})
 	out, err := c.Shell("n2", cluster.Root, "mosixctl events")
 	for _, want := range []string{"somebody is at the machine: by command", "the owner is back: 4 guests went", "by command: block"} {
 		if err != nil || !strings.Contains(out, want) {

@@ -10,6 +10,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestWritesOutliveTheAgent runs a guest that makes small writes, which its host's agent answers
@@ -59,7 +60,7 @@ func writesOutliveTheAgent(t *testing.T, start string) {
 		if _, err := c.AgentStart("n2"); err != nil {
 			t.Fatal(err)
 		}
-		if _, ok := cluster.Until(30*time.Second, func() bool {
+		if _, ok := wait.Until(30*time.Second, func() bool {
 			var st api.Status
 			if c.Mosixctl("n2", cluster.User1, &st, "status") != nil {
 				return false
@@ -71,7 +72,7 @@ func writesOutliveTheAgent(t *testing.T, start string) {
 		}
 	}
 	do("touch stop")
-	if _, ok := cluster.Until(30*time.Second, func() bool { return do("cat result") != "" }); !ok {
+	if _, ok := wait.Until(30*time.Second, func() bool { return do("cat result") != "" }); !ok {
 		t.Fatalf("the program does not end\n%s", c.Says(pid))
 	}
 	if out := do("cat result"); !strings.HasPrefix(out, "right ") {

@@ -12,6 +12,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestPlaced checks where commands run. --select limits the nodes, and --order ranks them.
@@ -50,7 +51,7 @@ func TestPlaced(t *testing.T) {
 	}
 	goesTo := func(pid int, want id.Node) {
 		t.Helper()
-		if _, ok := cluster.Until(30*time.Second, func() bool {
+		if _, ok := wait.Until(30*time.Second, func() bool {
 			p, _ := c.Process("n1", pid)
 			return p.Where == want && p.State == api.ProcessAway // Where changes before the move ends
 		}); !ok {
@@ -81,7 +82,7 @@ func TestPlaced(t *testing.T) {
 	}
 	sleeper, _ := run("", "sleep 600")
 	// A process without --select leaves the busy node.
-	if _, ok := cluster.Until(60*time.Second, func() bool {
+	if _, ok := wait.Until(60*time.Second, func() bool {
 		away := 0
 		for _, pid := range pids[2:5] {
 			if w := where(pid); w != "n1" && w != "" {

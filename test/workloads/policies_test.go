@@ -12,6 +12,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestOtherPolicies: each policy that a user can choose instead of the default relieves a busy node.
@@ -24,7 +25,7 @@ func TestOtherPolicies(t *testing.T) {
 			if _, err := c.Shell("n1", cluster.User1, "for i in 1 2 3; do "+spin+" >/dev/null 2>&1 & done"); err != nil {
 				t.Fatal(err)
 			}
-			if _, ok := cluster.Until(2*time.Minute, func() bool {
+			if _, ok := wait.Until(2*time.Minute, func() bool {
 				var ps api.Processes
 				return c.Get("n1", "/v1/processes", &ps) == nil && slices.ContainsFunc(ps.Processes, func(p api.Process) bool { return p.Where == "n2" })
 			}); !ok {
@@ -46,7 +47,7 @@ func TestMigrateToBest(t *testing.T) {
 		if err = errors.Join(err, c.Command(node, cluster.Root, "mosixctl", "block").Run()); err != nil {
 			t.Fatal(err)
 		}
-		if _, ok := cluster.Until(time.Minute, func() bool {
+		if _, ok := wait.Until(time.Minute, func() bool {
 			var st api.Status
 			return c.Get("n1", "/v1/status", &st) == nil && nodeOf(st, node).Blocked
 		}); !ok {

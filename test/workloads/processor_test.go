@@ -10,6 +10,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestSimplerProcessor moves a program to a processor that lacks instructions which the program may
@@ -25,7 +26,7 @@ func TestSimplerProcessor(t *testing.T) {
 	if err := c.Arm("n2", "processor-without-rdrand error"); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(11 * time.Second)
+	time.Sleep(11 * time.Second) // nodes keep an answer for 10 s
 	move := func(pid int, want string) error {
 		r, err := c.Migrate("n1", cluster.User1, pid, "n2")
 		if err == nil && r.Result != want {
@@ -34,7 +35,7 @@ func TestSimplerProcessor(t *testing.T) {
 		return err
 	}
 	home := func(pid int, after string) error {
-		if _, ok := cluster.Until(30*time.Second, func() bool {
+		if _, ok := wait.Until(30*time.Second, func() bool {
 			p, err := c.Process("n1", pid)
 			return err == nil && p.State == api.ProcessHome
 		}); !ok {
@@ -49,7 +50,7 @@ func TestSimplerProcessor(t *testing.T) {
 			digit = "[89a-f]"
 		}
 		line := fmt.Sprintf("grep -q '^SigBlk:.*%s$' /proc/%d/status", digit, pid)
-		if _, ok := cluster.Until(30*time.Second, func() bool { _, err := c.Shell("n1", cluster.User1, line); return err == nil }); !ok {
+		if _, ok := wait.Until(30*time.Second, func() bool { _, err := c.Shell("n1", cluster.User1, line); return err == nil }); !ok {
 			return fmt.Errorf("SigBlk of the program does not end with %s\n%s", digit, c.Says(pid))
 		}
 		return nil

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"mosix/test/wait"
 )
 
 // patience is the time limit of a run, in addition to that of its steps. On a busy machine with two
@@ -153,20 +155,19 @@ var (
 )
 
 func awaitPID(complaints *sharedBuffer, ended <-chan struct{}) (int, error) {
-	for began := time.Now(); ; time.Sleep(2 * time.Millisecond) {
-		over := false
+	wait.Until(patience, func() bool {
 		select {
 		case <-ended:
-			over = true
+			return true
 		default:
+			return pidLine.MatchString(complaints.String())
 		}
-		if m := pidLine.FindStringSubmatch(complaints.String()); m != nil {
-			return strconv.Atoi(m[1])
-		}
-		if over || time.Since(began) > 20*time.Second {
-			return 0, fmt.Errorf("the program did not print its PID; stderr:\n%s", complaints.String())
-		}
+	})
+	m := pidLine.FindStringSubmatch(complaints.String())
+	if m == nil {
+		return 0, fmt.Errorf("the program did not print its PID; stderr:\n%s", complaints.String())
 	}
+	return strconv.Atoi(m[1])
 }
 
 // sharedBuffer is a buffer for concurrent use.

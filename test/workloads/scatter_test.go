@@ -11,6 +11,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // startScatter starts testdata/c/scatter.c and moves it to n2.
@@ -36,7 +37,7 @@ func awaitResult(t *testing.T, c *cluster.Cluster, file string) (said string) {
 	if _, err := c.Shell("n1", cluster.User1, "touch "+file); err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := cluster.Until(60*time.Second, func() bool {
+	if _, ok := wait.Until(60*time.Second, func() bool {
 		said, _ = c.Shell("n1", cluster.User1, "cat result")
 		return said != ""
 	}); !ok {

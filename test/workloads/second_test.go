@@ -16,6 +16,7 @@ import (
 	"mosix/node/api"
 	"mosix/test/cluster"
 	"mosix/test/vm"
+	"mosix/test/wait"
 )
 
 // user1 is the uid of the ordinary user on a machine with another kernel. It is the same as in a
@@ -144,7 +145,7 @@ func boot(c *cluster.Cluster, node id.Node, kernel vm.Kernel, cpu string, files 
 	// An emulated machine sometimes answers late, and other nodes suspect it for a moment. So each
 	// node must only have been alive once.
 	seen := map[id.Node]bool{}
-	if _, ok := cluster.Until(5*time.Minute, func() bool {
+	if _, ok := wait.Until(5*time.Minute, func() bool {
 		var st api.Status
 		b, err := v.Output(vm.Request{Args: []string{"/bin/mosixctl", "status", "--json"}, Dir: "/"})
 		if err == nil && json.Unmarshal(b, &st) == nil {

@@ -9,6 +9,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestStanding checks calls by which a guest may lose the right to be away, such as a change of its
@@ -55,12 +56,8 @@ func TestStanding(t *testing.T) {
 			if _, err := c.Shell("n1", x.as, "touch "+dir+"/go"); err != nil {
 				t.Fatal(err)
 			}
-			did := ""
-			for began := time.Now(); did == "" && time.Since(began) < 20*time.Second; time.Sleep(20 * time.Millisecond) {
-				if _, rest, ok := strings.Cut(says.String(), "did "); ok && strings.Contains(rest, "\n") {
-					did = strings.TrimSpace(rest)
-				}
-			}
+			_, did, _ := strings.Cut(wait.Match(t, `did .*\n`, says.String), "did ")
+			did = strings.TrimSpace(did)
 			switch {
 			case did == "0 0":
 			case did != "" && x.word == "realtime":
@@ -69,14 +66,15 @@ func TestStanding(t *testing.T) {
 				t.Fatalf("the call returned %q", did)
 			}
 			away := x.away || x.word == "realtime" && did != "0 0"
-			p, err := c.Process("n1", pid)
-			for began := time.Now(); err == nil && !away && p.State != api.ProcessHome && time.Since(began) < 20*time.Second; time.Sleep(50 * time.Millisecond) {
-				p, err = c.Process("n1", pid)
-			}
 			if away {
-				time.Sleep(time.Second)
-				p, err = c.Process("n1", pid)
+				time.Sleep(time.Second) // no event shows that it stays
+			} else {
+				wait.For(t, "the process comes home", func() bool {
+					p, err := c.Process("n1", pid)
+					return err != nil || p.State == api.ProcessHome
+				})
 			}
+			p, err := c.Process("n1", pid)
 			if err != nil || (p.Where == "n2") != away {
 				t.Fatalf("after the call the process is on %s (%v); the call returned %q", p.Where, err, did)
 			}

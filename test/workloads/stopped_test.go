@@ -9,6 +9,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestStopped moves a stopped process. It must stay stopped on every node, and continue after a
@@ -33,7 +34,7 @@ func TestStopped(t *testing.T) {
 	defer func() { _, _ = c.Shell("n1", cluster.User1, fmt.Sprintf("kill -KILL %d", pid)) }()
 	count := func() string { return do("cat /tmp/count") }
 	state := func() string { return do(fmt.Sprintf("awk '{print $3}' /proc/%d/stat", pid)) }
-	if _, ok := cluster.Until(10*time.Second, func() bool { _, err := c.Shell("n1", cluster.User1, "cat /tmp/count"); return err == nil }); !ok {
+	if _, ok := wait.Until(wait.Patience, func() bool { _, err := c.Shell("n1", cluster.User1, "cat /tmp/count"); return err == nil }); !ok {
 		t.Fatal("the process does not count")
 	}
 	move := func(to string) {
@@ -44,7 +45,7 @@ func TestStopped(t *testing.T) {
 	}
 	still := func(where string) {
 		t.Helper()
-		if _, ok := cluster.Until(5*time.Second, func() bool { return strings.EqualFold(state(), "T") }); !ok {
+		if _, ok := wait.Until(wait.Patience, func() bool { return strings.EqualFold(state(), "T") }); !ok {
 			t.Errorf("%s the process is %s, not stopped", where, state())
 		}
 		was := count()
@@ -56,13 +57,13 @@ func TestStopped(t *testing.T) {
 	goes := func(where string) {
 		t.Helper()
 		was := count()
-		if _, ok := cluster.Until(10*time.Second, func() bool { return count() != was }); !ok {
+		if _, ok := wait.Until(wait.Patience, func() bool { return count() != was }); !ok {
 			t.Fatalf("%s the process did not continue; it is %s", where, state())
 		}
 	}
 	for round := range 3 {
 		do(fmt.Sprintf("kill -STOP %d", pid))
-		if _, ok := cluster.Until(5*time.Second, func() bool { return state() == "T" }); !ok {
+		if _, ok := wait.Until(wait.Patience, func() bool { return state() == "T" }); !ok {
 			t.Fatalf("the process did not stop: %s", state())
 		}
 		was := count()

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"mosix/test/wait"
+
 	"github.com/creack/pty"
 )
 
@@ -125,15 +127,16 @@ func (t *talk) round(n int) ([]byte, error) {
 
 // line returns the next line of the program's output.
 func (t *talk) line() (string, error) {
-	for began := time.Now(); time.Since(began) < answerTime; time.Sleep(time.Millisecond) {
-		all := t.heard.bytes()
-		if i := bytes.IndexByte(all[t.at:], '\n'); i >= 0 {
-			line := string(all[t.at : t.at+i])
-			t.at += i + 1
-			return line, nil
-		}
+	var line []byte
+	_, ok := wait.Until(answerTime, func() (whole bool) {
+		line, _, whole = bytes.Cut(t.heard.bytes()[t.at:], []byte("\n"))
+		return whole
+	})
+	if !ok {
+		return "", fmt.Errorf("no answer within %v; last heard %q", answerTime, line)
 	}
-	return "", fmt.Errorf("no answer within %v; last heard %q", answerTime, t.heard.bytes()[t.at:])
+	t.at += len(line) + 1
+	return string(line), nil
 }
 
 // expect skips lines up to the line want.

@@ -9,6 +9,7 @@ import (
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestUsersDecide follows two users. n1 moves all programs, and n2 only offered ones.
@@ -52,7 +53,7 @@ func TestUsersDecide(t *testing.T) {
 	says("n1", one, "mosixctl migrate "+mine+" n2; mosixctl nostay", "may move")
 
 	says("n1", one, never+file)
-	if _, ok := cluster.Until(time.Minute, func() bool { return runsOn(mine) == "n1" }); !ok || runsOn(theirs) != "n2" {
+	if _, ok := wait.Until(time.Minute, func() bool { return runsOn(mine) == "n1" }); !ok || runsOn(theirs) != "n2" {
 		t.Errorf("after user1's rule, its process runs on %s, and that of user2 on %s", runsOn(mine), runsOn(theirs))
 	}
 	// After a plain mosixctl run, this asks for the move. The placement may have seen another program.

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // Watch observes every copy of one process of the program page on this machine, without mosix. It
@@ -338,7 +338,7 @@ func StartPage(n Node, token string, children int) (*Page, error) {
 	for _, pid := range pids {
 		w := &Watched{Watch: NewWatch(token, pid, address)}
 		p.All = append(p.All, w)
-		if _, ok := cluster.Until(5*time.Second, func() bool { return len(w.Running(time.Time{})) == 1 }); !ok {
+		if _, ok := wait.Until(wait.Patience, func() bool { return len(w.Running(time.Time{})) == 1 }); !ok {
 			p.Stop()
 			return nil, fmt.Errorf("the page of process %d does not seem to count (%d copies)", pid, len(w.Running(time.Time{})))
 		}

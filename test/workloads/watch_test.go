@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"mosix/internal/feature"
-	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestAlternations checks that two copies which run at the same time are detected, and one that
@@ -73,7 +73,7 @@ func TestWatchSeesTwo(t *testing.T) {
 	_, address, pid := start()
 	watch := NewWatch(token, pid, address)
 	defer watch.Stop()
-	if took, ok := cluster.Until(5*time.Second, func() bool { return len(watch.Running(time.Time{})) == 1 }); !ok {
+	if took, ok := wait.Until(wait.Patience, func() bool { return len(watch.Running(time.Time{})) == 1 }); !ok {
 		t.Fatalf("the watch found no counting copy within %v", took)
 	}
 	if n := watch.Alternations(); n != 0 {
@@ -87,7 +87,7 @@ func TestWatchSeesTwo(t *testing.T) {
 	watch.others = map[int]bool{}
 	watch.copies[second] = &copyOfPage{} // its PID differs, unlike that of a copy
 	watch.mu.Unlock()
-	if _, ok := cluster.Until(5*time.Second, func() bool { return watch.Alternations() > 10 }); !ok {
+	if _, ok := wait.Until(wait.Patience, func() bool { return watch.Alternations() > 10 }); !ok {
 		t.Errorf("two copies ran at once, but the watch counts only %d alternations", watch.Alternations())
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestMoveIsNoAccess checks that moves do not show as an open or a read of mapped data files.
@@ -20,7 +21,7 @@ func TestMoveIsNoAccess(t *testing.T) {
 	await := func(line string) (out string) {
 		t.Helper()
 		var err error
-		if _, ok := cluster.Until(patience, func() bool { out, err = c.Shell("n1", cluster.User1, line); return err == nil }); !ok {
+		if _, ok := wait.Until(patience, func() bool { out, err = c.Shell("n1", cluster.User1, line); return err == nil }); !ok {
 			t.Fatalf("%s: %v: %s", line, err, out)
 		}
 		return strings.TrimSpace(out)

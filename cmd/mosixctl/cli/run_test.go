@@ -18,6 +18,7 @@ import (
 	"mosix/node/api"
 	"mosix/node/control"
 	"mosix/test/clitest"
+	"mosix/test/wait"
 )
 
 // start runs mosixctl in a new process, because mosixctl run replaces itself by the command.
@@ -118,9 +119,7 @@ func TestRunOnAsksForTheCommandsMove(t *testing.T) {
 	asked := filepath.Join(t.TempDir(), "asked")
 	c, stdout, stderr := start(t, socket, "run", "--on", "n2", "--", "sh", "-c",
 		`until [ -e "$1" ]; do sleep 0.01; done; children=; read children < /proc/$$/task/$$/children; echo "children:$children"; exit 3`, "sh", asked)
-	for len(ag.Asked()) < 2 {
-		time.Sleep(time.Millisecond)
-	}
+	wait.For(t, "the second request", func() bool { return len(ag.Asked()) >= 2 })
 	exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", c.Process.Pid))
 	if err != nil {
 		t.Fatal(err)
@@ -204,9 +203,7 @@ func TestMoverAwaitsAnExit(t *testing.T) {
 	go func() {
 		done <- a.move(t.Context(), journey{pid: id.HomePID(c.Process.Pid), to: "n2", name: "sleep", asked: true}, strings.NewReader(""), time.Minute)
 	}()
-	for len(ag.Asked()) < 2 && len(done) == 0 {
-		time.Sleep(time.Millisecond)
-	}
+	wait.For(t, "the second request", func() bool { return len(ag.Asked()) >= 2 || len(done) > 0 })
 	_ = c.Process.Kill()
 	_ = c.Wait() // always an error: it was killed
 	if err := <-done; err != nil || !strings.Contains(stderr.String(), "ended here before it could move") {

@@ -16,6 +16,7 @@ import (
 	"mosix/node/api"
 	"mosix/test/cluster"
 	"mosix/test/survive"
+	"mosix/test/wait"
 )
 
 // program measures a program that moves to n2 just after its start. It may lose 3 %.
@@ -45,7 +46,7 @@ const nodeCPUs = 0.4
 // onFour measures a shell line on four nodes that balance, and counts the balancer's moves.
 func onFour(ctx context.Context, prepare, line string, bind ...string) (t times, moves []int, err error) {
 	t, err = alternate(lab.Options{Nodes: 4, CPUs: []float64{nodeCPUs}, Policy: "default", Bind: bind}, 1, func(s *survive.Site) (float64, error) {
-		if err := survive.Await("the loads of all nodes", func() bool {
+		if err := wait.Err("the loads of all nodes", func() bool {
 			var st api.Status
 			return s.Get("n1", "/v1/status", &st) == nil && !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.CPUs == 0 })
 		}); err != nil {
