@@ -13,29 +13,18 @@ import (
 	"time"
 )
 
-// TestKernelKeepsItsWord fails where a feature is missing although the kernel is newer than the version that brought it: then
+// With NoSkip, TestKernelKeepsItsWord fails where a feature is missing although the kernel is newer than the version that brought it: then
 // the version in the table is wrong, the probe is, or this kernel was built without it, and the message says which option.
 func TestKernelKeepsItsWord(t *testing.T) {
-	running, err := Kernel()
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, p := range All() {
 		t.Run(p.Name, func(t *testing.T) {
 			start := time.Now()
 			err := p.Err()
 			t.Logf("%v in %v", err, time.Since(start).Round(10*time.Microsecond))
-			switch {
-			case err == nil:
-			case errors.Is(err, ErrPrivilege):
-				t.Skipf("needs %v", err)
-			case !errors.Is(err, ErrNotSupported):
-				t.Errorf("could not be tried: %v", err)
-			case p.expected(running):
-				t.Errorf("Linux %s is new enough: %v", running, err)
-			default:
-				t.Skipf("needs %v", err)
+			if err != nil && !errors.Is(err, ErrPrivilege) && !errors.Is(err, ErrNotSupported) {
+				t.Fatalf("could not be tried: %v", err)
 			}
+			Need(t, p)
 		})
 	}
 }
@@ -94,9 +83,7 @@ func TestAsOrdinaryUser(t *testing.T) {
 		}
 		return
 	}
-	if os.Getuid() != 0 {
-		t.Skip("needs root, to run as another user")
-	}
+	Need(t, OtherUsers)
 	cmd := exec.Command("/proc/self/exe", "-test.run=^TestAsOrdinaryUser$")
 	cmd.Env = append(os.Environ(), env+"=1")
 	cmd.Dir = "/"
@@ -197,7 +184,7 @@ func TestVerdicts(t *testing.T) {
 		{"missing", "3.0", syscall.EINVAL, ErrNotSupported, true, "built without CONFIG_X", false, true},
 		{"said so", "3.0", missing("it answered 7"), ErrNotSupported, true, "it answered 7", false, true},
 		{"too new", "99.0", syscall.ENOSYS, ErrNotSupported, true, "it came with 99.0", true, false},
-		{"forbidden", "3.0", fmt.Errorf("unshare: %w", syscall.EPERM), ErrPrivilege, false, "ask again as root", true, false},
+		{"forbidden", "3.0", fmt.Errorf("unshare: %w", syscall.EPERM), ErrPrivilege, false, "ask again as root", false, true},
 		{"no memory", "3.0", syscall.ENOMEM, nil, false, "could not be tried", false, true},
 		{"no version", "", syscall.EINVAL, ErrNotSupported, true, "not supported", true, false},
 	} {
@@ -251,8 +238,8 @@ func TestNoSkip(t *testing.T) {
 		}
 	}
 	os.Unsetenv(NoSkip) // put back by Setenv above
-	if !noSkip() {
-		t.Error("CI=true alone does not forbid skips")
+	if noSkip() {
+		t.Error("CI=true alone forbids skips, although many build machines are containers")
 	}
 }
 
