@@ -293,14 +293,15 @@ func TestUpRefuses(t *testing.T) {
 		t.Fatal(err)
 	}
 	taken := up(t, Options{Nodes: 1, NoAgents: true})
+	missing := filepath.Join(t.TempDir(), "missing")
 	for want, o := range map[string]Options{
 		"already a lab":                 {Name: taken.Name()},
 		"want 1 to 254":                 {Nodes: 255},
 		"a memory limit of 8 bytes":     {Memory: 8},
-		"find mosixd":                   {Mosixd: "/nonexistent"},
+		"find mosixd":                   {Mosixd: missing},
 		"want one for all":              {Nodes: 3, CPUs: []float64{1, 2}},
 		"which does not exist":          {Nodes: 2, Clock: map[id.Node]time.Duration{"n3": time.Second}},
-		"bind a file":                   {Bind: []string{"/nonexistent"}},
+		"bind a file":                   {Bind: []string{missing}},
 		"taken by":                      {Bind: []string{"/usr/bin/env", "/usr/bin/../../usr/bin/env"}},
 		"lab name":                      {Name: "../x"},
 		"want 0.01 or more":             {CPUs: []float64{-1}},

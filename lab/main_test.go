@@ -106,7 +106,7 @@ func fakeAgent(path string) {
 
 func needRoot(t *testing.T) {
 	t.Helper()
-	feature.Need(t, feature.Root)
+	feature.NeedLab(t)
 }
 
 // up makes a lab with fake agents, and removes it at the end of the test.

@@ -5,11 +5,13 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"mosix/test/heavy"
 )
 
 // The drawn numbers have the mean that Mean returns.
 func TestMeans(t *testing.T) {
-	long(t)
+	heavy.Test(t)
 	for _, s := range []string{"fixed:3", "exp:8", "pareto:1:1:3600", "pareto:1.5:1:100", "pareto:0.9:0.5:1000", "lognormal:32:1", "lognormal:5:0"} {
 		d, err := ParseDist(s, Seconds)
 		if err != nil {

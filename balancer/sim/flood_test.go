@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"mosix/balancer"
+	"mosix/test/heavy"
 )
 
 // bareRule is the classic rule without the protection against floods that Barak, Shiloh and Wheeler
@@ -47,7 +48,7 @@ type unplaced struct {
 }
 
 func TestClassicRuleFloodsAndDefaultDoesNot(t *testing.T) {
-	long(t)
+	heavy.Test(t)
 	c := Config{Nodes: 64, Rho: 0.7, Jobs: 3000, Warmup: 0.15, Seed: 12, Lifetime: Exp(8)}
 	play := func(name string, c Config) Result {
 		r := run(t, c)

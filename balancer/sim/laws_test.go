@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"mosix/test/heavy"
 	"mosix/test/soak"
 )
 
@@ -18,13 +19,6 @@ func run(t *testing.T, c Config) Result {
 		t.Fatal(err)
 	}
 	return r
-}
-
-// long skips a test in make check: its figures need hundreds of thousands of events.
-func long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a long simulation; make test-unit runs it")
-	}
 }
 
 func within(t *testing.T, what string, got, want, share float64) {
@@ -60,7 +54,7 @@ func erlangC(n int, a float64) float64 {
 
 // Perfectly divisible work is bounded by Erlang's formula.
 func TestFluid(t *testing.T) {
-	long(t)
+	heavy.Test(t)
 	for _, n := range []int{4, 16} {
 		for _, rho := range []float64{0.7, 0.9} {
 			r := run(t, Config{Nodes: n, Rho: rho, Jobs: 600000, Lifetime: Exp(8), Policy: "fluid", Warmup: 0.15, Seed: 1})

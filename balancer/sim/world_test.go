@@ -3,11 +3,13 @@ package sim
 import (
 	"testing"
 	"time"
+
+	"mosix/test/heavy"
 )
 
 // With all kinds of faults, every job ends or is lost, and the same seed gives the same result.
 func TestFaults(t *testing.T) {
-	long(t)
+	heavy.Test(t)
 	faults, err := ParseFaults("crash:20m:30s, cut:2m:30s:0.5, slow:4m:1m:0.25:20, skew:10s")
 	if err != nil {
 		t.Fatal(err)
@@ -39,7 +41,7 @@ func TestSkewChangesNothing(t *testing.T) {
 
 // A cut that is longer than the lease kills the guests on the other side. A shorter one kills none.
 func TestCut(t *testing.T) {
-	long(t)
+	heavy.Test(t)
 	c := Config{Nodes: 8, Rho: 0.7, Jobs: 60, Policy: "default", Seed: 4, Lifetime: Fixed(1500), Period: 5 * time.Second}
 	for _, test := range []struct {
 		lasts time.Duration
@@ -54,7 +56,7 @@ func TestCut(t *testing.T) {
 
 // Soon after an owner returns, the guests have left the machine.
 func TestOwners(t *testing.T) {
-	long(t)
+	heavy.Test(t)
 	r := run(t, Config{Nodes: 16, Rho: 0.6, Jobs: 1500, Policy: "default", Seed: 6, Owners: Owners{Away: 5 * time.Minute, Here: time.Minute}})
 	if r.OwnerReturns == 0 || r.OwnerLeaveSeconds > 5 {
 		t.Errorf("%d owners have found guests, which were gone after %.2f s on average", r.OwnerReturns, r.OwnerLeaveSeconds)
@@ -64,7 +66,7 @@ func TestOwners(t *testing.T) {
 
 // Slow links between sites make moves between them more expensive, and so rarer.
 func TestSites(t *testing.T) {
-	long(t)
+	heavy.Test(t)
 	c := Config{Nodes: 16, Rho: 0.7, Jobs: 2000, Policy: "default", Seed: 8, Sites: 4, AtHome: true}
 	r := run(t, c)
 	if r.MovesBetweenSites == 0 || r.MovesBetweenSites > r.MovesPerProcess+0.01 {

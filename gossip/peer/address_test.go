@@ -64,7 +64,7 @@ func TestChoose(t *testing.T) {
 func ownNetwork(t *testing.T) bool {
 	t.Helper()
 	const inside = "MOSIX_TEST_OWN_NETWORK"
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.Networks)
 	if os.Getenv(inside) != "" {
 		return true
 	}

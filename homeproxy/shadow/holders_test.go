@@ -24,7 +24,7 @@ func holding(v viewed, files ...*os.File) (pid int) {
 }
 
 func TestFindHolders(t *testing.T) {
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.TraceOthers, feature.Kcmp, feature.Pidfd)
 	v := viewed{t, filepath.Join(t.TempDir(), "file")}
 	var r, w [3]*os.File
 	for i := range r {
@@ -50,7 +50,7 @@ func TestFindHolders(t *testing.T) {
 
 // TestLaterReader: a survey for one pipe must not answer for another one, which can still get a second reader.
 func TestLaterReader(t *testing.T) {
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.TraceOthers, feature.Kcmp, feature.Pidfd)
 	v := viewed{t, ""}
 	var r [2]*os.File
 	for i := range r {

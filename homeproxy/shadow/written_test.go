@@ -75,7 +75,7 @@ func (v viewed) invalid(c *Copies) {
 
 // onEachFS runs test with a file in the temporary directory, and with one on tmpfs.
 func onEachFS(t *testing.T, name string, test func(v viewed)) {
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.TraceOthers, feature.MapFiles)
 	for _, top := range []string{os.TempDir(), "/dev/shm"} {
 		t.Run(name+strings.ReplaceAll(top, "/", " "), func(t *testing.T) {
 			v := viewed{T: t}

@@ -46,7 +46,7 @@ func TestRealTimeLimit(t *testing.T) {
 // TestBoost boosts a process and ends that in each possible way. Its nice value and policy must
 // stay, and its priority must be its own again.
 func TestBoost(t *testing.T) {
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.Priorities)
 	if err := Check(); errors.Is(err, kern.EPERM) {
 		feature.Unless(t, fmt.Errorf("real-time priorities in this control group (CONFIG_RT_GROUP_SCHED): %w", err))
 	}

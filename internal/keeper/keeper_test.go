@@ -27,7 +27,7 @@ const testBase = 0x6f000000
 
 func start(t *testing.T, base uint32) *os.Process {
 	t.Helper()
-	feature.Need(t, feature.Root, feature.PIDNamespace, feature.MountNamespace, feature.NetNamespace, feature.IPCNamespace,
+	feature.Need(t, feature.Mounts, feature.TraceOthers, feature.PIDNamespace, feature.MountNamespace, feature.NetNamespace, feature.IPCNamespace,
 		feature.UTSNamespace, feature.UserNamespace, feature.PtraceSeize, feature.Pidfd, feature.SetTID)
 	p, err := Start(stub.Load(), base, 1000)
 	if err != nil {

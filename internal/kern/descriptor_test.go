@@ -11,6 +11,7 @@ import (
 
 	"mosix/internal/feature"
 	"mosix/internal/kern"
+	"mosix/test/heavy"
 )
 
 // copyOwn copies one of the test's own descriptors, and closes the copy.
@@ -45,7 +46,8 @@ func TestCopiesOfQuietDescriptors(t *testing.T) {
 // TestNoCopyOnFUSE writes to an rclone mount, which ends the upload of a file at its first flush.
 // A tmpfs was mounted at the same place before, so the kernel reuses its numbers.
 func TestNoCopyOnFUSE(t *testing.T) {
-	feature.Need(t, feature.Root, feature.Pidfd)
+	heavy.Test(t)
+	feature.Need(t, feature.Mounts, feature.Pidfd)
 	_, err := exec.LookPath("rclone")
 	feature.Unless(t, err)
 	store, mount := t.TempDir(), t.TempDir()

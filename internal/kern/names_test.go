@@ -21,7 +21,7 @@ import (
 // temporary directory, a tmpfs and an overlay.
 func fileSystems(t *testing.T) map[string]string {
 	t.Helper()
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.Mounts)
 	runtime.LockOSThread() // with its mounts; the thread ends with the test
 	if err := syscall.Unshare(syscall.CLONE_NEWNS); err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 // TestOrdinaryPriority: only the thread of the caller gives its priority up, and has it again
 // afterwards.
 func TestOrdinaryPriority(t *testing.T) {
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.Priorities)
 	// getpriority(2) returns 20 minus the nice value.
 	nice := func(tid int) int {
 		t.Helper()
@@ -69,7 +69,7 @@ func TestOrdinaryPriority(t *testing.T) {
 // TestSliceOfPreferredThreads: threads of a preferred program have the shortest time slice, but for
 // those at ordinary priority and for other processes that it starts.
 func TestSliceOfPreferredThreads(t *testing.T) {
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.Priorities)
 	slice := func(tid int) uint64 {
 		t.Helper()
 		a, err := unix.SchedGetAttr(tid, 0)
@@ -121,7 +121,7 @@ func TestSliceOfPreferredThreads(t *testing.T) {
 
 // TestIdleProcessKeepsNice: a process has its nice value again after a time with SCHED_IDLE.
 func TestIdleProcessKeepsNice(t *testing.T) {
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.Priorities)
 	c := exec.Command("sleep", "60")
 	if err := c.Start(); err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 
 	"mosix/internal/feature"
 	"mosix/internal/kern"
+	"mosix/test/heavy"
 )
 
 func create(t *testing.T, path string, flags int) *os.File {
@@ -80,7 +81,8 @@ func TestWriteRoomOfDescriptors(t *testing.T) {
 }
 
 func TestWriteRoomOfFileSystems(t *testing.T) {
-	feature.Need(t, feature.Root)
+	heavy.Test(t)
+	feature.Need(t, feature.Mounts)
 	for _, x := range []struct {
 		name, mount string
 		want        bool

@@ -3,7 +3,6 @@ package owner
 import (
 	"bufio"
 	"context"
-	"errors"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -26,12 +25,7 @@ const login1 = logind.Name
 // systemBus starts a message bus for one test, and makes it the system bus of this process.
 func systemBus(t *testing.T) {
 	t.Helper()
-	if _, err := exec.LookPath("dbus-daemon"); err != nil {
-		if os.Getenv("MOSIX_NO_SKIP") == "1" {
-			t.Fatal("this test may not be skipped: install dbus-daemon")
-		}
-		feature.Unless(t, errors.New("dbus-daemon"))
-	}
+	feature.NeedPrograms(t, "dbus-daemon")
 	dir := t.TempDir()
 	conf := filepath.Join(dir, "bus.conf")
 	if err := os.WriteFile(conf, []byte(`<!DOCTYPE busconfig PUBLIC "-//freedesktop//DTD D-Bus Bus Configuration 1.0//EN"

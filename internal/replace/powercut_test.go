@@ -14,7 +14,7 @@ import (
 
 // A copy of the image of a mounted ext4 has what a power cut would leave. Each change must be in it.
 func TestPowerCut(t *testing.T) {
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.Mounts)
 	for _, needed := range []string{"mkfs.ext4", "unshare"} {
 		_, err := exec.LookPath(needed)
 		feature.Unless(t, err)

@@ -21,7 +21,7 @@ import (
 // TestHurry injects a call that takes long. Meanwhile the thread must be boosted, but not for ever.
 // After its release it must have its own priority.
 func TestHurry(t *testing.T) {
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.Priorities)
 	if err := boost.Check(); errors.Is(err, kern.EPERM) {
 		feature.Unless(t, fmt.Errorf("real-time priorities in this control group (CONFIG_RT_GROUP_SCHED): %w", err))
 	}

@@ -19,7 +19,7 @@ import (
 // cut the link.
 func TestCutLinkIsNoticed(t *testing.T) {
 	const inside = "MOSIX_TEST_CUT"
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.Networks)
 	if os.Getenv(inside) == "" {
 		cmd := exec.Command("/proc/self/exe", "-test.run=^TestCutLinkIsNoticed$", "-test.v")
 		cmd.Env = append(os.Environ(), inside+"=1")

@@ -101,15 +101,23 @@ type victim struct {
 	out   *bufio.Reader
 }
 
+// asOrdinaryUser makes cmd run as victimUID if root runs the test.
+func asOrdinaryUser(t testing.TB, cmd *exec.Cmd) {
+	t.Helper()
+	if os.Getuid() == 0 {
+		feature.Need(t, feature.TraceOthers)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: victimUID, Gid: victimUID}}
+	}
+}
+
 // start runs the victim as an ordinary user where that is possible, and waits until it is ready.
 func start(t testing.TB, asRoot bool, path string, args ...string) victim {
 	t.Helper()
 	cmd := exec.Command(path, args...)
-	if os.Getuid() == 0 && !asRoot {
-		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: victimUID, Gid: victimUID}}
-	}
-	if asRoot && os.Getuid() != 0 {
-		feature.Need(t, feature.Root)
+	if asRoot {
+		feature.Need(t, feature.TraceOthers)
+	} else {
+		asOrdinaryUser(t, cmd)
 	}
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -168,7 +176,7 @@ func ordinary() Asker {
 // Real processes, each with one property, and the expected refusals. Most cases run only as root,
 // because other users cannot read undumpable processes or those of other users.
 func TestLive(t *testing.T) {
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.TraceOthers, feature.MapFiles, feature.Mounts, feature.Priorities, feature.Kcmp)
 	path := build(t)
 	open := filepath.Join(victimDir, "open")
 	if err := os.MkdirAll(open, 0o777); err != nil {
@@ -269,7 +277,7 @@ func TestLive(t *testing.T) {
 
 // TestGlance: it finds a process that maps the same memory, but not one that only has a descriptor.
 func TestGlance(t *testing.T) {
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.TraceOthers, feature.MapFiles)
 	for mode, want := range map[string]int{"shared-anon-child": 1, "shared-anon-alone": 0, "memfd-child-fd": 0} {
 		f, err := Gather(procfs.Default, start(t, false, build(t), mode).pid, Options{Glance: true})
 		if err != nil {
@@ -320,7 +328,7 @@ func TestVforkChild(t *testing.T) {
 }
 
 func TestSetUIDProgram(t *testing.T) {
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.TraceOthers)
 	b, err := os.ReadFile(build(t))
 	if err != nil {
 		t.Fatal(err)

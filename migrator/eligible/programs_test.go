@@ -44,9 +44,7 @@ func TestOrdinaryPrograms(t *testing.T) {
 			cmd := exec.Command(args[0], args[1:]...)
 			cmd.Dir = "/"
 			cmd.Env = []string{"LANG=C.UTF-8", "PATH=/usr/bin:/bin", asProgram + "=1"}
-			if os.Getuid() == 0 {
-				cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: victimUID, Gid: victimUID}}
-			}
+			asOrdinaryUser(t, cmd)
 			in, _ := cmd.StdinPipe()
 			out, _ := cmd.StdoutPipe()
 			feature.Unless(t, cmd.Start())
@@ -77,7 +75,7 @@ func ordinaryGoProgram() {
 // Gather must not wait for a FUSE file system that has stopped answering, if the process has one of
 // its files mapped.
 func TestDeadFileServer(t *testing.T) {
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.Mounts)
 	path := build(t)
 	point := filepath.Join(victimDir, "fuse")
 	if err := os.MkdirAll(point, 0o755); err != nil {

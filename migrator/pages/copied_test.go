@@ -41,7 +41,7 @@ type victim struct {
 
 func start(t testing.TB) *victim {
 	t.Helper()
-	feature.Need(t, feature.Root, feature.PtraceSeize, feature.Pidfd, feature.ProcessVM, feature.UffdWPAsync, feature.PagemapScan, feature.MapFiles)
+	feature.Need(t, feature.PtraceSeize, feature.Pidfd, feature.ProcessVM, feature.UffdWPAsync, feature.PagemapScan, feature.MapFiles)
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Env = append(os.Environ(), "PAGES_VICTIM=1", "GOMAXPROCS=2")
 	in, err := cmd.StdinPipe()

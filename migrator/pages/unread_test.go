@@ -15,7 +15,7 @@ import (
 
 // TestUnread: a page that Send has skipped is an error, unless it lies past the end of its file.
 func TestUnread(t *testing.T) {
-	feature.Need(t, feature.Root) // for /proc/PID/map_files
+	feature.Need(t, feature.MapFiles)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -232,7 +232,7 @@ func TestAskerIsWhomTheKernelNames(t *testing.T) {
 // thread then ends with its goroutine.
 func as(t *testing.T, socket string, uid, gid int, groups []uint32) *Client {
 	t.Helper()
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.OtherUsers)
 	type dialed struct {
 		c   net.Conn
 		err error

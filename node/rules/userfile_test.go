@@ -25,7 +25,7 @@ const neverBackup = "[[rule]]\ncommand = 'backup'\nmove = 'never'\n"
 // The script finds that file in $f, and a file that only root can read in ../secret.
 func homeWith(t *testing.T, script string) control.Account {
 	t.Helper()
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.OtherUsers)
 	dir := t.TempDir()
 	c := exec.Command("sh", "-ec", `umask 022; chmod 755 . ..; echo 'hunter2 = 1' >secret; chmod 600 secret
 f=`+userRulesPath+`; mkdir -p home/${f%/*}; cd home; printf %s "$0" >$f; chown -R 4711 .; chmod 700 .; `+script, neverBackup)

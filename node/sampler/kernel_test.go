@@ -206,7 +206,7 @@ func TestChildren(t *testing.T) {
 // A task that is stopped by a quota waits for a processor, so it counts as ready.
 func TestThrottledTasksAreReady(t *testing.T) {
 	needSchedstat(t)
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.Cgroups)
 	dir := filepath.Join("/sys/fs/cgroup/cpu", fmt.Sprintf("mosix-sampler-test-%d", os.Getpid()))
 	files := map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "30000"}
 	if _, err := os.Stat("/sys/fs/cgroup/cgroup.controllers"); err == nil {
@@ -255,7 +255,7 @@ func TestThrottledTasksAreReady(t *testing.T) {
 // it, by their PID in its own, and no others.
 func TestInsidePIDNamespace(t *testing.T) {
 	needSchedstat(t)
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.Mounts, feature.PIDNamespace)
 	startSpinner(t, 1) // on another node
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Env = append(os.Environ(), "SAMPLER_TEST_ROLE=namespace")

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/lab"
@@ -58,7 +57,7 @@ func must(t *testing.T, err error) {
 // bothSizes begins a test that make test runs in a small size.
 func bothSizes(t *testing.T) {
 	t.Helper()
-	feature.Need(t, feature.Root)
+	cluster.Need(t)
 	must(t, uninterrupted.Err())
 }
 

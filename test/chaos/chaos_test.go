@@ -13,7 +13,7 @@ import (
 
 func TestChaos(t *testing.T) {
 	soak.Only(t, "chaos")
-	feature.Need(t, feature.Root)
+	cluster.Need(t)
 	_, err := exec.LookPath("cc")
 	feature.Unless(t, err)
 	defer cluster.RemovePrograms()

@@ -15,6 +15,7 @@ import (
 // A test whose subtests call Parallel must call t.Parallel instead.
 func Parallel(t *testing.T) {
 	t.Helper()
+	Need(t)
 	t.Parallel()
 	if err := parallel.enter(); err != nil {
 		t.Fatal(err)

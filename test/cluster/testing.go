@@ -9,17 +9,32 @@ import (
 
 	"mosix/internal/feature"
 	"mosix/lab"
+	"mosix/test/heavy"
 )
 
 // labs counts the labs of Start, to give each a name of its own.
 var labs atomic.Int64
 
-// Start creates a lab for a test and removes it when the test ends. Without root the test is
-// skipped. The agents move nothing by themselves, unless o.Policy is set. An error in an agent's log
+// Need skips t if heavy tests do not run now, or if this machine allows no lab.
+func Need(t testing.TB) {
+	t.Helper()
+	heavy.Test(t)
+	feature.NeedLab(t)
+}
+
+// Start creates a lab for a test and removes it when the test ends. It skips the test as Need
+// does. The agents move nothing by themselves, unless o.Policy is set. An error in an agent's log
 // fails the test, unless the test has called ExpectErrors.
 func Start(t testing.TB, o lab.Options) *Cluster {
 	t.Helper()
-	feature.Need(t, feature.Root)
+	heavy.Test(t)
+	return StartCore(t, o)
+}
+
+// StartCore is Start for test/core, whose tests are not heavy.
+func StartCore(t testing.TB, o lab.Options) *Cluster {
+	t.Helper()
+	feature.NeedLab(t)
 	o.Name = fmt.Sprintf("%.19s-%d-%d", o.Name, os.Getpid(), labs.Add(1)) // at most 32 letters
 	if o.Policy == "" {
 		o.Policy = "none"

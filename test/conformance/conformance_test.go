@@ -2,11 +2,9 @@ package conformance
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,6 +17,7 @@ import (
 	"mosix/lab"
 	"mosix/node/ferry"
 	"mosix/test/cluster"
+	"mosix/test/heavy"
 	"mosix/test/soak"
 )
 
@@ -37,10 +36,23 @@ const atOnce = 8
 const mostByTiming = 20
 
 var (
-	built    *Suite
-	buildErr error
-	runner   *Runner
+	programDir string
+	runner     *Runner
 )
+
+// buildOnce builds the programs in programDir, and selects the cases.
+var buildOnce = sync.OnceValues(func() (*Suite, error) {
+	only, err := regexp.Compile(os.Getenv(onlyEnv))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", onlyEnv, err)
+	}
+	s, err := Build(programDir)
+	if err != nil {
+		return nil, err
+	}
+	s.Cases = slices.DeleteFunc(s.Cases, func(c Case) bool { return !only.MatchString(c.String()) })
+	return s, nil
+})
 
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "mosix-conformance-")
@@ -51,11 +63,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	if only, err := regexp.Compile(os.Getenv(onlyEnv)); err != nil {
-		buildErr = fmt.Errorf("%s: %w", onlyEnv, err)
-	} else if built, buildErr = Build(dir); buildErr == nil {
-		built.Cases = slices.DeleteFunc(built.Cases, func(c Case) bool { return !only.MatchString(c.String()) })
-	}
+	programDir = dir
 	code := m.Run()
 	if runner != nil {
 		fmt.Println(summary(runner.Counted()))
@@ -67,7 +75,7 @@ func TestMain(m *testing.M) {
 
 func summary(c Count) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "conformance: %d cases, %d runs, %d rounds, %d committed moves", len(built.Cases), c.Runs, c.Rounds, c.Moved)
+	fmt.Fprintf(&b, "conformance: %d cases, %d runs, %d rounds, %d committed moves", len(runner.Suite.Cases), c.Runs, c.Rounds, c.Moved)
 	slices.Sort(c.FreezeMS)
 	if n := len(c.FreezeMS); n > 0 {
 		fmt.Fprintf(&b, " (freeze %.1f ms in the middle, %.1f ms at most)", c.FreezeMS[n/2], c.FreezeMS[n-1])
@@ -89,13 +97,13 @@ func summary(c Count) string {
 // suite returns the built programs. It skips the test if this machine has no C compiler.
 func suite(t *testing.T) *Suite {
 	t.Helper()
-	if errors.Is(buildErr, exec.ErrNotFound) {
-		feature.Unless(t, buildErr)
+	heavy.Test(t)
+	feature.NeedPrograms(t, "cc")
+	s, err := buildOnce()
+	if err != nil {
+		t.Fatal(err)
 	}
-	if buildErr != nil {
-		t.Fatal(buildErr)
-	}
-	return built
+	return s
 }
 
 // result is the result of a case in one mode.
@@ -149,7 +157,7 @@ func TestNative(t *testing.T) {
 
 // TestConformance runs every case at home, away, and while it is moved all the time, in one lab.
 func TestConformance(t *testing.T) {
-	feature.Need(t, feature.Root)
+	cluster.Need(t)
 	runner = startRunner(t, suite(t), lab.Options{Name: "conformance"})
 	conform(t, runner, AtHome, Forwarded, Moving)
 }
@@ -197,7 +205,7 @@ func conform(t *testing.T, r *Runner, modes ...Mode) {
 // it passes there at home. The level quick takes every sixteenth case. The tables of homeward.go do not
 // apply: the profile refuses some calls, and PID 1 comes home for more.
 func TestInContainers(t *testing.T) {
-	feature.Need(t, feature.Root)
+	cluster.Need(t)
 	feature.Unless(t, cluster.HasEngines())
 	all := *suite(t)
 	c := cluster.Start(t, lab.Options{Name: "conformance-boxed", Nodes: 3, Bind: all.Files})
@@ -283,7 +291,7 @@ func check(t *testing.T, r *Runner, c Case, mode Mode, got result) {
 // TestMutations breaks rows of the system-call table, and a case must fail for each.
 func TestMutations(t *testing.T) {
 	soak.Only(t, "conformance")
-	feature.Need(t, feature.Root)
+	cluster.Need(t)
 	s := suite(t)
 	if os.Getenv(onlyEnv) != "" {
 		t.Skipf("%s excludes cases", onlyEnv)
@@ -316,6 +324,13 @@ func TestKnownFaultsAreCases(t *testing.T) {
 	for _, name := range slices.Concat(forks, slices.Collect(maps.Keys(comesHome)), slices.Collect(maps.Keys(mayComeHome))) {
 		if !slices.ContainsFunc(s.Cases, func(c Case) bool { return c.String() == name }) {
 			t.Errorf("homeward.go names %s, but there is no such case", name)
+		}
+	}
+	for _, table := range []map[string]excuse{knownAfterRestart, byThePause} {
+		for name := range table {
+			if !slices.ContainsFunc(s.Cases, func(c Case) bool { return c.String() == name }) {
+				t.Errorf("restarts_test.go names %s, but there is no such case", name)
+			}
 		}
 	}
 	for name, f := range known {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -51,11 +50,8 @@ func must(t *testing.T, err error) {
 // up starts a lab that has box. It needs the given programs.
 func up(t *testing.T, o lab.Options, programs ...string) *cluster.Cluster {
 	t.Helper()
-	feature.Need(t, feature.Root)
-	for _, p := range append(programs, "cc") {
-		_, err := exec.LookPath(p)
-		feature.Unless(t, err)
-	}
+	cluster.Need(t)
+	feature.NeedPrograms(t, append(programs, "cc")...)
 	cluster.Parallel(t)
 	must(t, build())
 	o.Name, o.Bind = strings.ToLower(strings.NewReplacer("Test", "", "/", "-").Replace(t.Name())), []string{filepath.Join(folder, "box")}

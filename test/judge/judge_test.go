@@ -47,7 +47,6 @@ func TestMain(m *testing.M) {
 // start returns a lab whose caches are on, and the disks that this machine can mount. protect is
 // lab.Options.Protect.
 func start(t *testing.T, protect string) (*cluster.Cluster, map[string]*disk) {
-	feature.Need(t, feature.Root)
 	cluster.Parallel(t)
 	_, err := exec.LookPath("cc")
 	feature.Unless(t, err)

@@ -97,7 +97,7 @@ func (f oldFault) search(t *testing.T, name string) {
 // TestFaultsInClusters: the models do not invent these faults.
 func TestFaultsInClusters(t *testing.T) {
 	soak.Only(t, "faults")
-	feature.Need(t, feature.Root)
+	feature.NeedLab(t)
 	eachFault(t, "cluster:", func(t *testing.T, f oldFault) {
 		bin := t.TempDir()
 		pkg, test, _ := strings.Cut(f["cluster:"], " ")

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"mosix/internal/admission"
-	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/internal/identity"
 	"mosix/lab"
@@ -26,7 +25,7 @@ const own = "/run/own"
 // other only by what mosix tells them.
 func bare(t *testing.T, name string, n int) *cluster.Cluster {
 	t.Helper()
-	feature.Need(t, feature.Root)
+	cluster.Need(t)
 	c, err := cluster.Up(lab.Options{Name: name, Nodes: n, NoAgents: true})
 	if err != nil {
 		t.Fatal(err)

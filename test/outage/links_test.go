@@ -104,7 +104,7 @@ func (s scribbler) end(on id.Node) {
 // sleeps. Shared memory can only be sent in the freeze, and the guest survives that too.
 func TestLongerThanTheLease(t *testing.T) {
 	cluster.Parallel(t)
-	feature.Need(t, feature.Root, feature.PagemapScan)
+	feature.Need(t, feature.PagemapScan)
 	// All memory must travel home. A protected guest sends only what its copy lacks.
 	c := linked(t, lab.Options{Name: "slow", Protect: unprotected, Configure: func(_ id.Node, c *config.Config) {
 		c.Lease, c.MoveLease = config.Duration(4*time.Second), config.Duration(3*time.Second)
@@ -124,7 +124,8 @@ func TestLongerThanTheLease(t *testing.T) {
 // TestWriters: a process that writes faster than the link carries is slowed down, in both directions.
 // Its memory stays whole. How well that works depends on the machine's load: package migrator tests it.
 func TestWriters(t *testing.T) {
-	feature.Need(t, feature.Root, feature.PagemapScan)
+	cluster.Need(t)
+	feature.Need(t, feature.PagemapScan)
 	// All memory must travel home. A protected guest sends only what its copy lacks.
 	c := linked(t, lab.Options{Name: "writers", Protect: unprotected, Link: "fast", CPUs: []float64{0.3}})
 	for _, threads := range []string{"1", "3"} {
@@ -140,7 +141,8 @@ func TestWriters(t *testing.T) {
 
 // TestBalancerGivesUp: the balancer does not freeze a writer, and remembers why.
 func TestBalancerGivesUp(t *testing.T) {
-	feature.Need(t, feature.Root, feature.PagemapScan)
+	cluster.Need(t)
+	feature.Need(t, feature.PagemapScan)
 	c := linked(t, lab.Options{Name: "givesup", Link: "fast", CPUs: []float64{0.2}, Policy: "default"})
 	onNode(t, c, "n2", "mosixctl block")
 	onNode(t, c, "n1", "timeout 100 sh -c 'while :; do :; done' >/dev/null 2>&1 &") // root's process stays
@@ -170,7 +172,7 @@ func TestLongFreeze(t *testing.T) {
 // TestBadLinks: stalls, loss and a broken connection abort no move, and nothing is sent twice.
 func TestBadLinks(t *testing.T) {
 	cluster.Parallel(t)
-	feature.Need(t, feature.Root, feature.PagemapScan)
+	feature.Need(t, feature.PagemapScan)
 	// All memory must travel home. A protected guest sends only what its copy lacks.
 	c := linked(t, lab.Options{Name: "bad", Protect: unprotected, Link: "fast"})
 	const size = 40 << 20
@@ -220,7 +222,7 @@ func TestCompression(t *testing.T) {
 // TestCtrlC cancels a move in each direction.
 func TestCtrlC(t *testing.T) {
 	cluster.Parallel(t)
-	feature.Need(t, feature.Root, feature.PagemapScan)
+	feature.Need(t, feature.PagemapScan)
 	// All memory must travel home. A protected guest sends only what its copy lacks.
 	c := linked(t, lab.Options{Name: "ctrlc", Protect: unprotected})
 	here, there := scribble(t, c, "64 0 random"), scribble(t, c, "64 1 random")

@@ -21,7 +21,7 @@ import (
 // left. The protected ones continue from their copies, and the unprotected one arrives later.
 func TestOwnerReturns(t *testing.T) {
 	cluster.Parallel(t)
-	feature.Need(t, feature.Root, feature.PagemapScan)
+	feature.Need(t, feature.PagemapScan)
 	c := linked(t, lab.Options{Name: "returns", Protect: "on", CPUs: []float64{0.5}, NoAgents: true, Configure: func(_ id.Node, c *config.Config) { c.Rules = "/tmp/rules.toml" }})
 	asRoot(t, c, "n1", `cp $(command -v scribble) /tmp/bare && printf '[[rule]]\ncommand = "bare"\nprotect = "off"\n' > /tmp/rules.toml`)
 	_, err1 := c.AgentStart("n1")

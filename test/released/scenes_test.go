@@ -16,6 +16,7 @@ import (
 
 	"mosix/internal/feature"
 	"mosix/lab"
+	"mosix/test/cluster"
 )
 
 var long = flag.Bool("long", false, "also run the benchmarks and the demo, which takes minutes")
@@ -37,6 +38,7 @@ func TestWithoutRoot(t *testing.T) {
 	t.Parallel()
 	s := newScene(t)
 	if os.Geteuid() == 0 {
+		feature.Need(t, feature.OtherUsers)
 		s.user = &syscall.Credential{Uid: nobody, Gid: nobody}
 		if err := os.Chown(s.dir, nobody, nobody); err != nil {
 			t.Fatal(err)
@@ -47,7 +49,7 @@ func TestWithoutRoot(t *testing.T) {
 
 func TestInLabs(t *testing.T) {
 	t.Parallel()
-	feature.Need(t, feature.Root)
+	cluster.Need(t)
 	names := []string{"processes", "membership", "state"}
 	if *long {
 		names = append(names, "long")

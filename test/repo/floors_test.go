@@ -156,7 +156,7 @@ var floors = map[string]floor{
 const testTop = "test"
 
 // testHelpers may be imported by the tests of every floor.
-var testHelpers = []string{"internal/feature", "test/wait"}
+var testHelpers = []string{"internal/feature", "test/heavy", "test/wait"}
 
 // brains never import each other. Package node connects them.
 var brains = []string{"gossip", "balancer", "migrator", "homeproxy"}
@@ -185,11 +185,11 @@ var directSkip = regexp.MustCompile(`\b(t|tb)\.Skip(f|Now)?\(`)
 // maySkip lists the files that skip tests for a reason that also holds on a build machine.
 var maySkip = []string{
 	"migrator/eligible/live_test.go", // a processor without protection keys
-	"internal/feature/feature.go", "internal/feature/feature_test.go",
+	"internal/feature/need.go", "internal/feature/feature_test.go",
 	"homeproxy/hostile_test.go", "homeproxy/roundtrip_test.go", // rapid draws another input
-	"balancer/sim/laws_test.go",            // -short
 	"internal/kern/priority_test.go",       // the kernel is too old
 	"test/conformance/conformance_test.go", // known faults, and CONFORMANCE_ONLY
+	"test/heavy/heavy.go",                  // tools/test full runs the test
 	"test/soak/soak.go",                    // make soak runs the test
 }
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"testing"
 
 	"mosix/internal/config"
@@ -22,11 +21,8 @@ func TestMain(m *testing.M) {
 // need checks for root, a C compiler and further programs. The tests mostly wait, so they run in parallel.
 func need(t *testing.T, programs ...string) {
 	t.Helper()
-	feature.Need(t, feature.Root)
-	for _, p := range append(programs, "cc") {
-		_, err := exec.LookPath(p)
-		feature.Unless(t, err)
-	}
+	cluster.Need(t)
+	feature.NeedPrograms(t, append(programs, "cc")...)
 	cluster.Parallel(t)
 }
 

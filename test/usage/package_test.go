@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"mosix/internal/feature"
 	"mosix/lab"
 	"mosix/test/cluster"
 	"mosix/test/soak"
@@ -43,7 +42,7 @@ func buildDownloads(t *testing.T) string {
 // TestPackages installs mosix in three ways, makes a cluster as README says, upgrades it and removes it.
 func TestPackages(t *testing.T) {
 	soak.Only(t, "packages")
-	feature.Need(t, feature.Root)
+	cluster.Need(t)
 	need(t, "dpkg", "rpm", "make", "/usr/bin/python3")
 	c := cluster.Start(t, lab.Options{Name: "packages", Nodes: 3, NoAgents: true, Bind: []string{buildDownloads(t)}})
 	u := userOn(t, c, "n1")

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"mosix/internal/feature"
 	"mosix/lab"
 	"mosix/test/cluster"
 	"mosix/test/soak"
@@ -39,7 +38,7 @@ for my $i (1 .. $most || 1e9) {
 // sshd. It installs an earlier release, and upgrades it while each machine has a guest.
 func TestUnattended(t *testing.T) {
 	soak.Only(t, "packages")
-	feature.Need(t, feature.Root)
+	cluster.Need(t)
 	need(t, "git", "make", "mmdebstrap", "systemd-nspawn", "ssh")
 	dir := buildDownloads(t)
 	build := exec.Command("bash", "-ec", `test/vm/mkdebian bin/debian.tar; cp bin/debian.tar "$0"

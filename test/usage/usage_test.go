@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
@@ -17,6 +16,7 @@ import (
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/test/cluster"
+	"mosix/test/heavy"
 	"mosix/test/wait"
 )
 
@@ -31,10 +31,8 @@ const patience = wait.Patience
 
 func need(t testing.TB, programs ...string) {
 	t.Helper()
-	for _, p := range programs {
-		_, err := exec.LookPath(p)
-		feature.Unless(t, err)
-	}
+	heavy.Test(t)
+	feature.NeedPrograms(t, programs...)
 }
 
 func check(t testing.TB, err error) {

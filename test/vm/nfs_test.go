@@ -30,7 +30,7 @@ mosixctl lab up --nodes 2 --policy none`
 // TestHomeOnNFS runs a lab on Debian 13, whose user has a home on the kernel's NFS server, with root_squash.
 func TestHomeOnNFS(t *testing.T) {
 	soak.Only(t, "qemu")
-	feature.Need(t, feature.Root)
+	cluster.Need(t)
 	n := bootWithNFS(t)
 	scene := func(name, script string) {
 		t.Run(name, func(t *testing.T) {

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"mosix/internal/feature"
 	"mosix/test/cluster"
 	"mosix/test/wait"
 )
@@ -18,7 +17,6 @@ import (
 // prints something regularly.
 func TestDemo(t *testing.T) {
 	cluster.Parallel(t)
-	feature.Need(t, feature.Root)
 	bin, err := cluster.Programs()
 	if err != nil {
 		t.Fatal(err)

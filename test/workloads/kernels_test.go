@@ -146,7 +146,7 @@ print("read")' >result 2>&1 & cat ready; echo $!`)
 // They lack everything that the others lack.
 func TestKernels(t *testing.T) {
 	soak.Only(t, "qemu")
-	feature.Need(t, feature.Root)
+	cluster.Need(t)
 	kernels, err := vm.Kernels()
 	feature.Unless(t, err)
 	// Leave out workloads that measure delays, because an emulated machine takes seconds for a

@@ -6,7 +6,6 @@ import (
 	"syscall"
 	"testing"
 
-	"mosix/internal/feature"
 	"mosix/lab"
 	"mosix/test/cluster"
 )
@@ -18,7 +17,7 @@ func onNodes(dir string) string { return lab.Root + "/bin/" + filepath.Base(dir)
 // treats ramfs as it treats NFS: as a file system that can change without an event.
 func TestSharedMounts(t *testing.T) {
 	t.Parallel()
-	feature.Need(t, feature.Root)
+	cluster.Need(t)
 	for _, kind := range []string{"disk", "ramfs"} {
 		t.Run(kind, func(t *testing.T) {
 			cluster.Parallel(t)

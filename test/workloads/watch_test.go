@@ -42,7 +42,7 @@ func TestAlternations(t *testing.T) {
 // TestWatchSeesTwo starts a second process that counts in a page with the same name under the same
 // PID, like a second copy. The watch must detect that both run.
 func TestWatchSeesTwo(t *testing.T) {
-	feature.Need(t, feature.Root)
+	feature.Need(t, feature.TraceOthers)
 	w := Workload{Name: "page", Uses: []string{"page"}}
 	build(t, w)
 	m := Machine{Bin: programs.Dir, Dir: t.TempDir()}

@@ -15,6 +15,7 @@ import (
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/test/cluster"
+	"mosix/test/heavy"
 	"mosix/test/soak"
 )
 
@@ -63,6 +64,7 @@ func bothWays(t *testing.T, test func(t *testing.T, protect string)) {
 // build builds w's programs. It skips the test if this machine cannot.
 func build(t *testing.T, w Workload) {
 	t.Helper()
+	heavy.Test(t)
 	if _, missing := programs.BuildAll([]Workload{w}); missing[w.Name] != nil {
 		if errors.Is(missing[w.Name], ErrMissing) {
 			feature.Unless(t, missing[w.Name])
@@ -130,7 +132,7 @@ func TestMovedUnprotected(t *testing.T) {
 
 // moveAll starts a parallel subtest for each workload of list, and returns their mover.
 func moveAll(t *testing.T, protect string, list []Workload) *Mover {
-	feature.Need(t, feature.Root)
+	cluster.Need(t)
 	full := os.Getenv(levelEnv) == "full"
 	files, _ := programs.BuildAll(list)
 	c := cluster.Start(t, lab.Options{Name: "workloads", Nodes: 3, Protect: protect, Bind: files})

@@ -11,6 +11,7 @@ import (
 	"mosix/cmd/mosixctl/cli/console"
 	"mosix/internal/feature"
 	"mosix/test/clitest"
+	"mosix/test/heavy"
 )
 
 // inShell runs a line in a new directory with a few files. In the line, $P is the command program.
@@ -48,6 +49,7 @@ const runWithoutAgent = "./mosixctl --socket none run"
 
 // Each line of testdata/parallel.txt gives the same output and status with both programs.
 func TestQueueBesideGNUParallel(t *testing.T) {
+	heavy.Test(t)
 	t.Parallel()
 	_, err := exec.LookPath("parallel")
 	feature.Unless(t, err)
@@ -56,9 +58,6 @@ func TestQueueBesideGNUParallel(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
-	if testing.Short() {
-		lines = lines[:4]
-	}
 	// GNU parallel measures the machine at its first start, and keeps the results in this directory.
 	parallel := "env PARALLEL_HOME=" + t.TempDir() + " parallel -k"
 	inShell(t, parallel, "$P true ::: 1")

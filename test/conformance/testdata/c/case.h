@@ -194,12 +194,12 @@ MAYBE static int interrupt_ms(void)
 
 /*
  * took checks the time since began. It must not be less than asked, nor so much more that the wait
- * was restarted.
+ * was restarted. With CASE_PAUSED, a checkpoint stops the program for any time.
  */
 MAYBE static void took(int line, int64_t began, int64_t asked)
 {
 	int64_t t = MONO - began;
-	if (t < asked - 2 || t > asked + 1500) /* rounding of other clocks may cost a tick */
+	if (t < asked - 2 || (t > asked + 1500 && getenv("CASE_PAUSED") == NULL)) /* rounding of other clocks may cost a tick */
 		fail(line, "it took %lld ms, due are %lld", (long long)t, (long long)asked);
 }
 
