@@ -34,7 +34,7 @@ export CGO_ENABLED := 0
 export RAPID_SEED ?= 1
 
 # By default, a program with the race detector sleeps for a second before it exits.
-test-race test-kernel: export GORACE ?= atexit_sleep_ms=0
+test-race test-kernel test-heavy-race: export GORACE ?= atexit_sleep_ms=0
 
 # Packages by what their tests need. Packages that are in neither list need nothing. Tests of the
 # two lists always run (-count=1), because Go's test cache does not notice a change of the kernel or
@@ -52,9 +52,14 @@ PURE_DIRS    := gossip balancer migrator homeproxy balancer/sim test/order balan
 PACKAGES = $(shell $(GO) list ./...)
 KERNEL   = $(filter $(KERNEL_DIRS:%=mosix/%),$(PACKAGES))
 CLUSTER  = $(CLUSTER_DIRS:%=mosix/%)
-UNIT     = $(filter-out $(KERNEL) $(CLUSTER),$(PACKAGES))
+UNIT     = $(filter-out $(KERNEL) $(CLUSTER) mosix/test/core,$(PACKAGES))
 # The tests of test/repo only read the tree.
 PURE     = $(filter mosix/test/repo $(PURE_DIRS:%=mosix/%),$(UNIT))
+
+# The unit and kernel tests that begin with heavy.Test, and their packages. test-full runs them.
+HEAVY_FILES = $(shell grep -l 'heavy\.Test(t)' $(wildcard $(patsubst mosix/%,%/*_test.go,$(UNIT) $(KERNEL))))
+HEAVY_TESTS = ^($(shell grep -h -B1 'heavy\.Test(t)' $(HEAVY_FILES) | grep -oP '^func \KTest\w+' | paste -sd'|'))$$
+HEAVY       = $(sort $(patsubst %/,mosix/%,$(dir $(HEAVY_FILES))))
 
 # The cluster tests that move threads, signals and families. test-agents runs them with agents that
 # are built with the race detector.
@@ -82,7 +87,7 @@ define gotest
 	--raw-command -- $(GO) test -json -vet=off $(2) $(3)
 endef
 
-.PHONY: help build lab-programs demo check test test-unit test-pure test-race test-kernel test-tracing test-rounds test-cluster test-agents test-protected lint fuzz soak bench bench-everyday bench-move bench-harm bench-usage bench-parallel bench-protect bench-checkpoint programs chaos accept balance-report install uninstall package screenshots dashboard clean go
+.PHONY: help build lab-programs demo check test test-quick test-full test-core test-heavy-pure test-heavy-race test-unit test-pure test-race test-kernel test-tracing test-rounds test-cluster test-agents test-protected lint fuzz soak bench bench-everyday bench-move bench-harm bench-usage bench-parallel bench-protect bench-checkpoint programs chaos accept balance-report install uninstall package screenshots dashboard clean go
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' Makefile
@@ -193,28 +198,42 @@ demo: build ## three nodes on this machine, nine programs that spread by themsel
 # Many tests wait for processes or sockets, so more packages run at once than there are processors.
 # Go's test cache leaves out the packages that an edit has not touched.
 check: export MOSIX_TEST_ROOT = off
-check: $(TESTSUM) ## the quick tests, after each edit: no root, no race detector, no long simulations
+check: SUMMARY = --hide-summary=skipped
+check: $(TESTSUM) ## the quickest tests, after each edit: no root, no race detector, no long simulations
 	$(call gotest,check,-short -p 6 -timeout 5m,$(UNIT) $(filter-out mosix/lab,$(KERNEL)))
+	@$(GO) run ./test/totals <$(RESULTS)/check.json
 
-# The linters and the pure tests depend on no clock, so they use the time in which the other tests wait.
-# On a busy machine there is none, so root gives them their usual priority at the end.
-test: $(TESTSUM) ## everything that must hold: lint, unit, kernel and cluster tests; ends with the totals
-	@rm -rf $(RESULTS); mkdir -p $(RESULTS) $(BIN)/race $(BIN)/lab
-	@status=0; brief=SUMMARY=--hide-summary=skipped; \
-	nice -n 19 $(MAKE) -k $$brief lint test-pure >$(RESULTS)/pure.log 2>&1 & \
-	$(AS_ROOT) $(MAKE) -k $$brief test-race test-kernel test-cluster $(if $(RACE),test-agents) || status=1; \
-	$(if $(AS_ROOT),sudo -n) renice --priority $$(nice) -g $$(ps -o pgid= $$!) >/dev/null 2>&1 || :; \
-	wait $$! || status=1; \
-	cat $(RESULTS)/pure.log; \
-	echo "--- all tests"; \
-	$(TESTSUM) --format none --raw-command -- cat $(RESULTS)/*.json || status=1; \
-	exit $$status
+test: ## everything that must hold: test-quick, then test-full
+	@$(MAKE) -j1 -k test-quick test-full
 
-test-unit: $(TESTSUM) ## tests that need nothing but Go, with the longer simulations and the race detector
+# $(call suite,BESIDE,TARGETS) makes TARGETS in turn, as root if possible, and ends with the totals. The
+# targets BESIDE depend on no clock, so they use the time in which the others wait.
+define suite
+@rm -rf $(RESULTS); mkdir -p $(RESULTS) $(BIN)/race $(BIN)/lab
+@status=0; flags="-j1 -k RESULTS=$(RESULTS) SUMMARY=--hide-summary=all"; \
+$(MAKE) $$flags $(1) >$(RESULTS)/beside.log 2>&1 & \
+$(AS_ROOT) $(MAKE) $$flags $(2) || status=1; \
+wait $$! || status=1; \
+cat $(RESULTS)/beside.log; \
+echo "--- totals of $@"; \
+$(TESTSUM) --format none --hide-summary=skipped --raw-command -- cat $(RESULTS)/*.json || status=1; \
+cat $(RESULTS)/*.json | $(GO) run ./test/totals || status=1; \
+exit $$status
+endef
+
+test-quick: RESULTS = $(BIN)/test/quick
+test-quick: $(TESTSUM) ## what tools/test runs: the linters, the unit and kernel tests, and five tests of a real cluster
+	$(call suite,lint test-pure,test-kernel test-race test-core)
+
+test-full: RESULTS = $(BIN)/test/full
+test-full: $(TESTSUM) ## what tools/test full runs: the heavy tests, and the other cluster tests
+	$(call suite,test-heavy-pure,test-heavy-race test-cluster $(if $(RACE),test-agents))
+
+test-unit: $(TESTSUM) ## tests that need nothing but Go, with the race detector
 	@status=0; for t in test-pure test-race; do $(MAKE) $$t || status=1; done; exit $$status
 
 # The simulations have small heaps, and would spend a fifth of their time on collecting them.
-test-pure: export GOGC ?= 400
+test-pure test-heavy-pure: export GOGC ?= 400
 test-pure: $(TESTSUM)
 	$(call gotest,pure,-timeout 30m,$(PURE))
 
@@ -232,14 +251,24 @@ test-tracing: $(TESTSUM)
 test-rounds: $(TESTSUM)
 	$(call gotest,rounds,-count=1 -timeout 20m -run '^TestRounds$$',./migrator/pages)
 
+test-heavy-pure: $(TESTSUM)
+	$(call gotest,heavy-pure,-timeout 30m -run '$(HEAVY_TESTS)',$(filter $(PURE),$(HEAVY)))
+
+test-heavy-race: $(TESTSUM)
+	$(call gotest,heavy,$(RACE) -count=1 -timeout 20m -run '$(HEAVY_TESTS)',$(filter-out $(PURE),$(HEAVY)))
+
 # Without MOSIX_BIN, each package of tests would link the two programs again.
 lab-programs: go
 	@mkdir -p $(BIN)/lab
 	@$(GO) build -o $(BIN)/lab/ ./cmd/mosixd ./cmd/mosixctl
 
+test-core test-cluster: export MOSIX_BIN ?= $(BIN)/lab
+test-core: $(TESTSUM) lab-programs ## a move, the balancer, a takeover, the queue and a checkpoint, with real agents (needs root)
+	$(call gotest,core,-count=1 -parallel 3,./test/core)
+
 # Overload makes moves fail. So cluster.Parallel starts further tests only while the processors have room.
-test-cluster: export MOSIX_BIN ?= $(BIN)/lab
-test-cluster: $(TESTSUM) lab-programs ## tests with real agents in network namespaces, three packages at a time (skips what needs root)
+test-cluster: export MOSIX_TEST_HEAVY = 1
+test-cluster: $(TESTSUM) lab-programs ## the other tests with real agents in network namespaces, three packages at a time (skips what needs root)
 	$(call gotest,cluster,-count=1 -timeout 90m -p 3 -parallel 8,$(CLUSTER))
 
 test-agents: export MOSIX_BIN = $(BIN)/race

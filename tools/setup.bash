@@ -68,6 +68,7 @@ need_packages() {
       if [[ $(LC_ALL=C apt-cache policy "$package") == *"Candidate: "[0-9]* ]]; then offered+=("$package"); else absent+=("$package"); fi
     done
     if [ ${#offered[@]} -gt 0 ]; then
+      say "$(size_of "${offered[@]}")"
       apt_get install --no-install-recommends "${offered[@]}" || die "apt-get could not install ${offered[*]}; see its messages above"
       installed+=("${offered[@]}")
       # Where others were offered, the lists work. So the next run need not ask again.
@@ -78,6 +79,14 @@ need_packages() {
     say "apt offers no package of these names: ${absent[*]}"
     return 1
   fi
+}
+
+# size_of PACKAGE... says how much apt-get would install, with the dependencies.
+size_of() {
+  LC_ALL=C apt-get --print-uris -y install --no-install-recommends "$@" | sed -nE '
+    s/.* ([0-9]+) newly installed.*/with their dependencies, these are \1 packages/p
+    s/^Need to get ([^/]*B)[ /].*/ \1 to download/p
+    s/^After this operation, (.*) of additional.*/ \1 on the disk/p' | paste -sd,
 }
 
 apt_get() {
