@@ -39,7 +39,6 @@ func askersProcess(asker control.Asker, pid id.HomePID) (*os.Root, error) {
 // NextPID implements control.Jobs. Every user can reach any free PID by creating enough processes, so this
 // gives no new right.
 func (n *Node) NextPID(_ context.Context, asker control.Asker, req api.NextPID) (api.NextPID, error) {
-	const path = "/proc/sys/kernel/ns_last_pid"
 	if req.In != 0 {
 		dir, err := askersProcess(asker, req.In)
 		if err != nil {
@@ -53,13 +52,31 @@ func (n *Node) NextPID(_ context.Context, asker control.Asker, req api.NextPID) 
 			return keeper.SetNextPID(req.PID)
 		})
 	}
+	was, err := swapNextPID(req.PID)
+	return api.NextPID{PID: was}, err
+}
+
+// swapNextPID makes next the next PID in the agent's namespace, and returns the one that would have been next.
+func swapNextPID(next id.HomePID) (id.HomePID, error) {
 	kern.SpareThreads()
-	b, err := os.ReadFile(path)
-	last, err2 := strconv.Atoi(strings.TrimSpace(string(b)))
-	if err = errors.Join(err, err2); err == nil && os.WriteFile(path, fmt.Append(nil, req.PID-1), 0) != nil {
-		err = fmt.Errorf("%w: pid = %d: want a number up to kernel.pid_max", control.ErrInvalid, req.PID)
+	f, err := kern.OpenLastPID()
+	if err != nil {
+		return 0, err
 	}
-	return api.NextPID{PID: id.HomePID(last + 1)}, err
+	defer f.Close()
+	text, err := os.ReadFile(kern.LastPIDPath)
+	if err != nil {
+		return 0, err
+	}
+	last, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	if err != nil {
+		return 0, fmt.Errorf("%s: %w", kern.LastPIDPath, err)
+	}
+	_, err = fmt.Fprint(f, next-1)
+	if errors.Is(err, syscall.EINVAL) {
+		return 0, fmt.Errorf("%w: pid = %d: want a number up to kernel.pid_max", control.ErrInvalid, next)
+	}
+	return id.HomePID(last + 1), err
 }
 
 // ShiftClocks implements control.Jobs. The kernel refuses a time namespace in which a process has run.

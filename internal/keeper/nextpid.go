@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"mosix/internal/id"
+	"mosix/internal/kern"
 )
 
 // writer is a program that writes the first ten bytes of its argument to standard output, and ends with
@@ -29,7 +30,7 @@ func SetNextPID(next id.HomePID) error {
 		return err
 	}
 	defer f.Close()
-	last, err := os.OpenFile("/proc/sys/kernel/ns_last_pid", os.O_WRONLY, 0)
+	last, err := kern.OpenLastPID()
 	if err != nil {
 		return err
 	}
