@@ -2,6 +2,7 @@ package restart
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -15,25 +16,23 @@ import (
 )
 
 // Rehearse builds the job of r beside its frozen original, compares the two, and ends the new one. That one does not
-// run or change a file. It lacks what only one can have (PIDs, addresses, locks), and the content of large areas.
-func Rehearse(r *checkpoint.Reader) error {
+// run or change a file. It lacks what only one can have (addresses, locks), and the content of large areas.
+func Rehearse(r *checkpoint.Reader, agent Agent) error {
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
 	defer null.Close()
-	f, err := newFiles(r, Options{Streams: [3]*os.File{null, null, null}, Detach: true, Remedy: "a restart needs it"})
+	f, err := newFiles(r, Options{Streams: [3]*os.File{null, null, null}, Detach: true, Agent: agent, Remedy: "a restart needs it"})
 	if err != nil {
 		return err
 	}
 	defer f.close()
 	f.rehearsal = true
-	if err = f.open(); err == nil && len(f.refusals) == 0 {
-		err = tracer.Run(func() error {
-			t := &tree{files: f, job: &r.Job, numbers: map[id.HomePID]id.HomePID{}}
-			defer t.close(true)
-			return t.build()
-		})
+	f.refusals = append(judge(r.Manifest), f.grant.judge(Options{Force: true})...) // no user has edited this checkpoint
+	err = f.open()
+	if err == nil && len(f.refusals) == 0 {
+		err = f.rehearse()
 	}
 	if err != nil {
 		f.refusals = append(f.refusals, image.Refusal{What: "rehearsal", Why: "A trial of its restart has failed.", Evidence: err.Error()})
@@ -42,6 +41,19 @@ func Rehearse(r *checkpoint.Reader) error {
 		return &checkpoint.Failure{Text: "the job could not be restarted, so it is not saved, and runs on", Refusals: f.refusals}
 	}
 	return nil
+}
+
+// rehearse builds the job as after a reboot, with namespaces for its PIDs and clocks. Where those are forbidden, a
+// restart still works while the PIDs are free. So rehearse then asks for each PID in that way, and accepts another.
+func (f *files) rehearse() error {
+	err := buildAnd(f.firstTry(true), (*tree).finish)
+	if !errors.Is(err, errNoNamespace) {
+		return err
+	}
+	plain := f.firstTry(false)
+	plain.mayLeap = true
+	plain.numbers = map[id.HomePID]id.HomePID{}
+	return buildAnd(plain, (*tree).finish)
 }
 
 // compare returns an error if /proc shows a difference between a new process and the original of p.

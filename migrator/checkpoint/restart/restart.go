@@ -135,7 +135,7 @@ func Start(dir *checkpoint.Dir, r *checkpoint.Reader, o Options) (job *Job, err 
 		f.judgeClosed()
 	}
 	if err == nil && len(f.refusals) == 0 {
-		job, err = start(dir, tree{files: f, job: &r.Job, ownPIDs: !hasPIDs(&r.Job), byOpener: true})
+		job, err = start(dir, f.firstTry(!hasPIDs(&r.Job)))
 	}
 	if err == nil && len(f.refusals) > 0 {
 		return nil, &checkpoint.Failure{Text: fmt.Sprintf("checkpoint %d in %s cannot be restarted", r.Version, dir.Path), Refusals: f.refusals}
@@ -164,21 +164,38 @@ func running(j *checkpoint.Job, record checkpoint.Record) int {
 	return 0
 }
 
-// start builds the processes as plan says, and lets them run. It tries again with other namespaces if that helps.
+// firstTry returns the tree that a restart tries first.
+func (f *files) firstTry(ownPIDs bool) tree {
+	return tree{files: f, job: &f.r.Job, ownPIDs: ownPIDs, byOpener: !f.grant.isRoot()}
+}
+
+// start builds the processes as plan says, and lets them run.
 func start(dir *checkpoint.Dir, plan tree) (job *Job, err error) {
-	t := plan
-	err = tracer.Run(func() (err error) {
-		defer func() { t.close(err != nil) }()
-		if err = t.build(); err == nil && t.Ready != nil {
-			err = t.Ready()
+	err = buildAnd(plan, func(t *tree) (err error) {
+		if t.Ready != nil {
+			if err := t.Ready(); err != nil {
+				return err
+			}
 		}
-		if err == nil {
-			job, err = t.launch(dir)
-		}
+		job, err = t.launch(dir)
 		return err
 	})
+	return job, err
+}
+
+// buildAnd builds the processes as plan says, and passes them to use. It tries again with other namespaces if that
+// helps. It kills the processes after an error, and those of a rehearsal.
+func buildAnd(plan tree, use func(*tree) error) error {
+	t := plan
+	err := tracer.Run(func() (err error) {
+		defer func() { t.close(err != nil || t.rehearsal) }()
+		if err := t.build(); err != nil {
+			return err
+		}
+		return use(&t)
+	})
 	switch {
-	case errors.Is(err, errTaken):
+	case errors.Is(err, errTaken) && !plan.rehearsal:
 		plan.lostRaces++
 		plan.ownPIDs = plan.lostRaces > mostRaces || !awaitPIDs(plan.job)
 	case errors.Is(err, errNoNamespace) && plan.byOpener: // a user namespace comes second, because it hides the other users
@@ -186,9 +203,9 @@ func start(dir *checkpoint.Dir, plan tree) (job *Job, err error) {
 	case errors.Is(err, errNoNamespace) && !plan.mayLeap:
 		plan.mayLeap = true
 	default:
-		return job, err
+		return err
 	}
-	return start(dir, plan)
+	return buildAnd(plan, use)
 }
 
 // launch records the complete job, puts its files back, and lets it run.

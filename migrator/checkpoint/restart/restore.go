@@ -60,12 +60,16 @@ func (t *tree) build() error {
 
 // finish takes the locks, which the original of a rehomed job has until its end. It then removes the regions.
 func (t *tree) finish() error {
-	return t.eachLiving(func(m *thaw.Successor, p *checkpoint.Process) error {
+	err := t.eachLiving(func(m *thaw.Successor, p *checkpoint.Process) error {
 		if err := t.takeLocks(m.P, p); err != nil {
 			return err
 		}
 		return m.Finish()
 	})
+	if err != nil {
+		return err
+	}
+	return t.finishParent()
 }
 
 func (t *tree) eachLiving(do func(*thaw.Successor, *checkpoint.Process) error) error {
@@ -123,6 +127,9 @@ func (t *tree) takeLocks(p *tracer.Process, saved *checkpoint.Process) error {
 			}[l.Kind]
 			if call.Nr == 0 {
 				return fmt.Errorf("it has a lock of the unknown kind %q", l.Kind)
+			}
+			if t.rehearsal { // the original has the lock
+				continue
 			}
 			if ret, err := p.Leader().Call(call.Nr, call.Args[:]...); err != nil || ret < 0 {
 				return cmp.Or(err, fmt.Errorf("cannot lock %s again; does another process have the lock? (%w)", t.path(t.job.Files[fd.File].Path), kern.Errno(-ret)))

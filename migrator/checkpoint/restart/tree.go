@@ -44,7 +44,7 @@ type tree struct {
 	members []*thaw.Successor         // by the index in Job.Processes
 	base    int                       // the first descriptor that a new process inherits
 	filled  int                       // how many members have their memory
-	numbers map[id.HomePID]id.HomePID // the PIDs of a rehearsal
+	numbers map[id.HomePID]id.HomePID // the PIDs of a rehearsal without a PID namespace
 }
 
 // number returns the PID that a task of the job has now.
@@ -57,18 +57,22 @@ const (
 	firstFD
 )
 
-var errTaken = errors.New("a PID of the job is taken")
+var errTaken = errors.New("the job cannot get its PIDs")
 
 const parentName = "mosix-restart"
 
 const traceOptions = kern.OptTraceClone | kern.OptTraceFork | kern.OptExitKill
 
 // shifts returns what the clocks of the job get added. They never go back, as those of a machine do at a reboot. Nor
-// do they advance by more than the time that has passed, as on a machine with a longer uptime.
+// do they advance by more than the time that has passed, as on a machine with a longer uptime. A rehearsal
+// shifts them if it can, as a restart after a reboot does.
 func (t *tree) shifts() (monotonic, boottime int64) {
 	passed := max(0, time.Since(time.UnixMilli(t.job.SavedUnixMS))) + time.Second
 	shift := func(saved, now int64) int64 {
-		if t.rehearsal || now >= saved && (t.mayLeap || now-saved <= int64(passed)) {
+		if t.rehearsal && t.mayLeap {
+			return 0
+		}
+		if !t.rehearsal && now >= saved && (t.mayLeap || now-saved <= int64(passed)) {
 			return 0
 		}
 		return saved - now
@@ -158,7 +162,7 @@ func (t *tree) startParent() error {
 	if err == nil {
 		err = t.holdParent(pid, monotonic, boottime)
 	}
-	if err != nil && (t.ownUsers || t.byOpener) {
+	if err != nil && (t.ownPIDs || t.ownClocks) {
 		return fmt.Errorf("%w: %w", cmp.Or(t.noOpener, errNoNamespace), err)
 	}
 	return err
@@ -303,43 +307,66 @@ func (t *tree) attach(g *region.Region) (*region.Region, error) {
 
 // clone makes p create a task with the number want, and passes the number that this process sees to adopt.
 func (t *tree) clone(p *tracer.Process, want id.HomePID, flags uint64, adopt func(int) error) error {
-	const size = 88
-	at := put(p)
-	args := [size / 8]uint64{0: flags, 8: at + size, 9: 1} // struct clone_args, with set_tid
-	if flags == 0 {
-		args[4] = abi.SIGCHLD
-	}
-	if t.rehearsal {
-		args[8], args[9] = 0, 0
-	} else if t.byOpener && t.ownPIDs {
-		if _, err := t.Agent.NextPID(t.parent.PID, want); err != nil {
-			return err
-		}
-		args[8], args[9] = 0, 0
-	} else if !t.ownPIDs && os.Geteuid() != 0 {
-		kern.SpareThreads()
-		was, err := t.Agent.NextPID(0, want)
-		if err != nil {
-			return errTaken
-		}
-		defer func() { _, _ = t.Agent.NextPID(0, was) }() // or other programs would take the next numbers of the job
-		args[8], args[9] = 0, 0
-	}
-	put(p, args, uint32(want))
-	out, err := p.Leader().Batch([]stub.Call{tracer.NewCall(abi.SysClone3, at, size)})
-	if err == nil && out[0] > 0 {
+	got, err := t.cloneAs(p, want, flags)
+	if err == nil && got > 0 {
 		err = adopt(p.NewTask)
 	}
 	switch {
-	case err != nil || out[0] == int64(want):
+	case err != nil || got == int64(want):
 		return err
-	case t.rehearsal && out[0] > 0:
-		t.numbers[want] = id.HomePID(out[0])
+	case got > 0 && t.ownPIDs:
+		return fmt.Errorf("%w: the agent has not set the next PID of the job's namespace", errNoNamespace)
+	case got > 0 && t.rehearsal:
+		t.numbers[want] = id.HomePID(got)
 		return nil
 	case !t.ownPIDs && !t.rehearsal:
 		return errTaken
 	}
-	return fmt.Errorf("clone3 with PID %d: %w; see kernel.pid_max and ulimit -u", want, kern.Errno(-out[0]))
+	return fmt.Errorf("clone3 with PID %d: %w; see kernel.pid_max and ulimit -u", want, kern.Errno(-got))
+}
+
+// cloneAs asks for the number want in the way that the rights of p allow. It returns the result of clone3.
+func (t *tree) cloneAs(p *tracer.Process, want id.HomePID, flags uint64) (int64, error) {
+	switch {
+	case t.ownPIDs && t.byOpener:
+		if _, err := t.Agent.NextPID(t.parent.PID, want); err != nil {
+			return 0, fmt.Errorf("%w: %w", errNoNamespace, err)
+		}
+	case !t.ownPIDs && !t.grant.isRoot():
+		kern.SpareThreads()
+		was, err := t.Agent.NextPID(0, want)
+		if err != nil {
+			return 0, fmt.Errorf("%w: %w", errTaken, err)
+		}
+		defer func() { _, _ = t.Agent.NextPID(0, was) }() // or other programs would take the next numbers of the job
+	default:
+		got, err := clone3(p, want, flags)
+		// The kernel checks the right to set_tid before it finds that the original has the number.
+		takenByOriginal := t.rehearsal && !t.ownPIDs && got == -int64(syscall.EEXIST)
+		if !takenByOriginal {
+			return got, err
+		}
+	}
+	return clone3(p, 0, flags)
+}
+
+// clone3 makes p execute that call, and returns its result. If setTID is 0, the kernel chooses the number.
+func clone3(p *tracer.Process, setTID id.HomePID, flags uint64) (int64, error) {
+	const size = 88
+	at := put(p)
+	args := [size / 8]uint64{0: flags} // struct clone_args
+	if flags == 0 {
+		args[4] = abi.SIGCHLD
+	}
+	if setTID != 0 {
+		args[8], args[9] = at+size, 1
+	}
+	put(p, args, uint32(setTID))
+	out, err := p.Leader().Batch([]stub.Call{tracer.NewCall(abi.SysClone3, at, size)})
+	if err != nil {
+		return 0, err
+	}
+	return out[0], nil
 }
 
 // exec gives a new process its program, so that /proc/PID/exe is right.
@@ -399,8 +426,8 @@ func end(p *tracer.Process, status syscall.WaitStatus) error {
 	return err
 }
 
-// run lets the job run. The children begin first, so that none is still traced when its parent signals it.
-func (t *tree) run() error {
+// finishParent prepares the parent to reap the job. It stays stopped.
+func (t *tree) finishParent() error {
 	l := t.parent.Leader()
 	report := uint64(t.base + statusFD)
 	calls := []stub.Call{tracer.NewCall(abi.SysCloseRange, 0, report-1, 0), tracer.NewCall(abi.SysCloseRange, report+1, 1<<31, 0)}
@@ -417,7 +444,12 @@ func (t *tree) run() error {
 		return err
 	}
 	l.Regs.RIP, l.Regs.OrigRAX, l.Regs.R12, l.Regs.R13 = uint64(t.reap), abi.NoCall, uint64(t.job.Processes[0].PID), report
-	err := l.Release()
+	return nil
+}
+
+// run lets the job run. The children begin first, so that none is still traced when its parent signals it.
+func (t *tree) run() error {
+	err := t.parent.Leader().Release()
 	for i, m := range slices.Backward(t.members) {
 		// If the whole job was stopped, as by Ctrl-Z, the user wants it to run now.
 		p := &t.job.Processes[i]

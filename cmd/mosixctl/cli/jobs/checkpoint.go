@@ -183,7 +183,7 @@ func (a App) addVersion(ctx context.Context, pid id.HomePID, dir *checkpoint.Dir
 	defer conn.Close()
 	stream := checkpoint.NewStream(conn)
 	if s.stop {
-		w.Try = restart.Rehearse
+		w.Try = func(r *checkpoint.Reader) error { return restart.Rehearse(r, localAgent{ctx, a.Client()}) }
 	}
 	var m *checkpoint.Manifest
 	job, err := stream.Receive(finder.Before(w.Take))
