@@ -254,7 +254,7 @@ func TestSurplus(t *testing.T) {
 		want     string
 	}{
 		{user(5, "unconfined\n", 0, 4, 6), user(5, "code (unconfined)\n", 1, 100, 6), ""},
-		{user(5, "unconfined_u:unconfined_r:unconfined_t:s0\x00", 0), user(5, "", 0, 6, 6), "group 6"},
+		{user(5, "unconfined_u:unconfined_r:unconfined_t:s0\x00", 0), user(5, "", 0, 6, 6), ""},
 		{user(5, "", 0), user(0, "", 0, 6), ""},
 		{user(5, "", 1), user(0, "", 0), "a seccomp filter less"},
 		{user(5, "sim (enforce)\n", 0), user(0, "unconfined\n", 0), `another security label than "sim (enforce)"`},

@@ -83,7 +83,7 @@ func (r Rights) ObeysModes() bool {
 }
 
 // Surplus describes the rights beyond r that a child of a process with the rights own cannot give up.
-// The groups of another user are not compared: the numbers may be those of another machine.
+// Groups do not count: see NewGroups.
 func (r *Rights) Surplus(own *Rights) (out []string) {
 	if own.Filters < r.Filters {
 		out = append(out, "a seccomp filter less")
@@ -97,13 +97,18 @@ func (r *Rights) Surplus(own *Rights) (out []string) {
 	if more := own.Caps.Bounding &^ r.Caps.Bounding; more != 0 {
 		out = append(out, fmt.Sprintf("%#x in its bounding set", more))
 	}
-	for _, g := range append([]uint32{own.GID.Effective}, own.Groups...) {
-		text := fmt.Sprint("group ", g)
-		if own.UID.Effective == r.UID.Effective && g != r.GID.Effective && !slices.Contains(r.Groups, g) && !slices.Contains(out, text) {
-			out = append(out, text)
-		}
-	}
 	return out
+}
+
+// NewGroups returns the groups that r lacks, and that a process of the same user has with the rights own. They are no
+// reason to refuse a job: each program gets them that the user starts after usermod -aG. The groups of another user
+// are not compared, because the numbers may be those of another machine.
+func (r *Rights) NewGroups(own *Rights) []uint32 {
+	if own.UID.Effective != r.UID.Effective {
+		return nil
+	}
+	all := append([]uint32{own.GID.Effective}, own.Groups...)
+	return slices.DeleteFunc(all, func(g uint32) bool { return g == r.GID.Effective || slices.Contains(r.Groups, g) })
 }
 
 // AddRights returns the index of r in j.Rights, and appends r if it is new.

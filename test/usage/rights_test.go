@@ -109,9 +109,8 @@ func TestRestartGivesNoRights(t *testing.T) {
 	})
 	scene("groups", func(u login) {
 		stop(u, report)
-		u.root().expect(user1+"--groups 6 mosixctl restart saved", 125, `more rights.*--my-rights.*group 6`)
 		var r jobs.Restarted
-		check(u.t, json.Unmarshal([]byte(u.root().run("rm go; "+user1+"--groups 6 mosixctl restart --my-rights --detach --json saved")), &r))
+		check(u.t, json.Unmarshal([]byte(u.root().run("rm go; "+user1+"--groups 6 mosixctl restart --my-rights --detach --json saved 2>said")), &r))
 		u.root().expect(fmt.Sprintf("grep ^Groups /proc/%d/status; touch go", r.PID), 0, `^Groups:\t6$`)
 		u.await("cat out", `CapEff: 0+ `)
 	})

@@ -30,6 +30,8 @@ type savingOptions struct {
 	keep   int
 	with   jobs.Folder
 	inputs string
+
+	myRights bool
 }
 
 func (s *savingOptions) addFlags(c *cobra.Command) {
@@ -37,6 +39,7 @@ func (s *savingOptions) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&s.dir, "dir", "", "the `DIR` for --checkpoint")
 	c.Flags().IntVar(&s.keep, "keep", 0, "keep the last `N` checkpoints (default 1)")
 	s.with.AddFlag(c)
+	c.Flags().BoolVar(&s.myRights, "my-rights", false, "accept that a saved command continues with rights of yours that it did not have")
 	c.Flags().StringVar(&s.inputs, "job-inputs", "", "the digest of the inputs of a job (used by the queue)")
 	c.Flags().Lookup("job-inputs").Hidden = true
 }
@@ -44,7 +47,7 @@ func (s *savingOptions) addFlags(c *cobra.Command) {
 func (s savingOptions) check(c *cobra.Command) error {
 	const shortest = 100 * time.Millisecond
 	switch changed := c.Flags().Changed; {
-	case !changed("checkpoint") && !changed("dir") && !changed("keep") && !changed("with"):
+	case !changed("checkpoint") && !changed("dir") && !changed("keep") && !changed("with") && !changed("my-rights"):
 	case !changed("checkpoint") || s.dir == "":
 		return errors.New("to save the command, give both --checkpoint TIME and --dir DIR")
 	case s.period < shortest:
@@ -81,7 +84,8 @@ func (a *app) runSaved(ctx context.Context, s savingOptions, w wish, args []stri
 			flags = append(flags, name+value)
 		}
 	}
-	return a.jobs().Run(ctx, jobs.Run{Period: s.period, Dir: s.dir, Keep: s.keep, With: s.with, Args: args, Inputs: s.inputs, Start: append(a.again(flags...), args...)})
+	return a.jobs().Run(ctx, jobs.Run{Period: s.period, Dir: s.dir, Keep: s.keep, With: s.with, MyRights: s.myRights,
+		Args: args, Inputs: s.inputs, Start: append(a.again(flags...), args...)})
 }
 
 // bequeath gives this process the offer and the condition of its job. A job that continues from a
@@ -100,6 +104,10 @@ func (a *app) bequeath(ctx context.Context, w wish) {
 // forJob returns the words that run a job of a queue with checkpoints in dir.
 func (a *app) forJob(s savingOptions) func(dir, inputs string) []string {
 	return func(dir, inputs string) []string {
-		return a.again("--on="+api.ToHome, "--checkpoint="+s.period.String(), "--dir="+dir, "--keep="+strconv.Itoa(max(s.keep, 1)), "--job-inputs="+inputs)
+		flags := []string{"--on=" + api.ToHome, "--checkpoint=" + s.period.String(), "--dir=" + dir, "--keep=" + strconv.Itoa(max(s.keep, 1)), "--job-inputs=" + inputs}
+		if s.myRights {
+			flags = append(flags, "--my-rights")
+		}
+		return a.again(flags...)
 	}
 }

@@ -66,6 +66,7 @@ type Job struct {
 	Leaped   bool        // its clocks have leaped forward, because it cannot have a time namespace
 	OwnUsers bool        // it is in a user namespace
 	Withheld bool        // its processes of root have got no capabilities, because its checkpoint has format 1
+	Joined   []uint32    // the groups of this process that it did not have
 	Version  int
 	Cuts     []Cut
 	Outputs  []string          // the files that it writes
@@ -215,6 +216,9 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 	}
 	first, r := &t.job.Processes[0], t.record
 	job = &Job{Version: t.r.Version, Later: t.later, Grown: t.crowded, PID: t.members[0].P.PID, InnerPID: first.PID, Detached: t.Detach, Leaped: t.mayLeap, OwnUsers: t.ownUsers, Withheld: t.grant.withholds(), status: t.status}
+	if !t.Rehomed {
+		job.Joined = t.grant.newGroups()
+	}
 	if terminal := t.job.Terminal; terminal != nil {
 		job.Modes, first = &terminal.Modes, &t.job.Processes[terminal.Foreground]
 	}

@@ -90,6 +90,18 @@ func (g *grant) withholds() bool {
 		slices.ContainsFunc(g.job.Processes, func(p checkpoint.Process) bool { return p.Zombie == nil && p.Image.UID == 0 })
 }
 
+// newGroups returns the groups that the job gets and did not have. Root gives it exactly the saved ones.
+func (g *grant) newGroups() (groups []uint32) {
+	if g.isRoot() {
+		return nil
+	}
+	for _, r := range g.job.Rights {
+		groups = append(groups, r.NewGroups(&g.own)...)
+	}
+	slices.Sort(groups)
+	return slices.Compact(groups)
+}
+
 // judge returns the reasons why this user must not restart the job.
 func (g *grant) judge(o Options) (rs image.Refusals) {
 	if g.isRoot() && !g.isRoots() && !o.Force {
@@ -98,11 +110,7 @@ func (g *grant) judge(o Options) (rs image.Refusals) {
 	}
 	var surplus []string
 	for _, r := range g.job.Rights {
-		own := g.own
-		if o.Rehomed { // the agents have compared the groups by name
-			own.GID, own.Groups = r.GID, nil
-		}
-		surplus = append(surplus, r.Surplus(&own)...)
+		surplus = append(surplus, r.Surplus(&g.own)...)
 	}
 	first := &g.job.Processes[0]
 	for _, p := range g.job.Processes {
@@ -113,7 +121,7 @@ func (g *grant) judge(o Options) (rs image.Refusals) {
 	}
 	if slices.Sort(surplus); len(surplus) > 0 && !g.mine {
 		rs = append(rs, image.Refusal{What: checkpoint.MoreRights, Evidence: "it would have " + strings.Join(slices.Compact(surplus), ", "),
-			Why: "The job would get more rights than it had; restart it with its own, or accept that with mosixctl restart --my-rights."})
+			Why: "The job would get more rights than it had; restart it with its own, or accept that with --my-rights."})
 	}
 	return rs
 }

@@ -37,8 +37,8 @@ func (a App) restartCommand() *cobra.Command {
 		Short:      "Continue a saved job",
 		Long: `Continue the job that mosixctl checkpoint has saved in DIR, on this terminal.
 
-No process gets more rights than it had, or than you have. If you have rights that the job lacked and
-that only root can give up, such as a new group, the job is refused.
+No process gets more rights than you have. The job gets your present groups, or from root its saved
+ones. If it would gain other rights, such as a larger bounding set, it is refused.
 
 Files are opened again by path and position. What the job has written to them since the checkpoint is
 taken back, and kept in DIR. If another program may have changed an open file, the job is refused.
@@ -119,6 +119,9 @@ func tellLater(job *restart.Job, line func(format string, args ...any)) {
 func tellDifferences(job *restart.Job, line func(format string, args ...any)) {
 	if job.Withheld {
 		line("This checkpoint does not list the job's rights, so its processes of root have no capabilities; mosixctl restart --my-rights gives them yours.")
+	}
+	for _, group := range job.Joined {
+		line("The job now has your group %d, which it did not have.", group)
 	}
 	for _, path := range job.Grown {
 		line("%s has grown while the job did not run; the job writes behind these bytes.", path)

@@ -33,6 +33,8 @@ type Run struct {
 	Args   []string // the user's command
 	Inputs string   // see checkpoint.Record
 	Start  []string // the command line that begins it
+
+	MyRights bool // see restart.Options
 }
 
 // running is a job in the foreground.
@@ -76,7 +78,7 @@ func (a App) Run(ctx context.Context, r Run) error {
 			return nil, err
 		}
 		if len(versions) > 0 {
-			return a.resume(ctx, dir, 0, restart.Options{Alone: true})
+			return a.resume(ctx, dir, 0, restart.Options{Alone: true, MyRights: r.MyRights})
 		}
 		return begin(dir, record, r.Start)
 	})
