@@ -130,17 +130,25 @@ func (a *app) readJobs(q queueOptions, args []string) (*queue.Jobs, error) {
 	for i, file := range q.files {
 		sources = slices.Insert(sources, i, queue.Source{File: file})
 	}
+	warn := func(text string) { fmt.Fprintln(a.Err, "mosixctl: warning:", console.Printable(text)) }
 	lists := make([][]string, len(sources))
 	for i, s := range sources {
 		if len(command) == 0 {
-			s.Warn = func(text string) { fmt.Fprintln(a.Err, "mosixctl: warning:", console.Printable(text)) }
+			s.Warn = warn
 		}
 		if lists[i], err = s.Read(a.In, q.null); err != nil {
 			return nil, err
 		}
 	}
 	q.form.PerJob = cmp.Or(int(q.perJob), queue.NoInputs)
-	return queue.NewJobs(command, lists, q.form)
+	jobs, err := queue.NewJobs(command, lists, q.form)
+	if err != nil {
+		return nil, err
+	}
+	for _, doubt := range jobs.Doubts() {
+		warn(doubt)
+	}
+	return jobs, nil
 }
 
 // clusterRoom returns a function for queue.Options.Room that asks the agent at most twice a second.
