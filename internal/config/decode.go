@@ -35,6 +35,9 @@ func tomlText(b []byte) string {
 // and the expected type. manual names the place that lists the keys.
 func Decode(b []byte, v any, manual string) error {
 	text := tomlText(b)
+	if err := checkDepth(text); err != nil {
+		return err
+	}
 	md, err := toml.Decode(text, v)
 	if err != nil {
 		return plain(err)

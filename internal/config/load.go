@@ -61,10 +61,19 @@ func readSources(path string, given bool) (sources []source, err error) {
 	if err != nil {
 		return nil, err
 	}
+	total := 0
 	for i, file := range append([]string{path}, dropIns...) {
-		b, err := os.ReadFile(file)
+		read := ReadFile
+		if i == 0 {
+			read = readLimited // mosixd --check --config /dev/stdin reads a pipe
+		}
+		b, err := read(file)
 		if err != nil && (i > 0 || given || !errors.Is(err, fs.ErrNotExist)) {
 			return nil, &FileError{file, err}
+		}
+		total += len(b)
+		if total > maxTotalBytes {
+			return nil, &FileError{file, fmt.Errorf("with this file, the configuration has more than %d MiB: remove files from conf.d", maxTotalBytes>>20)}
 		}
 		sources = append(sources, source{file, b})
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -198,7 +197,7 @@ func (b *Book) Warnings() []api.Warning {
 
 // loadLocked reads the file. It compares the content, because cp -p and rsync keep an old mtime.
 func (r *adminFile) loadLocked(file string) error {
-	b, err := os.ReadFile(file)
+	b, err := config.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

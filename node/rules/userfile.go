@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -133,9 +132,6 @@ func readOwnFile(path string, uid uint32) ([]byte, error) {
 	return b, err
 }
 
-// quoted matches the strings and comments of TOML.
-var quoted = regexp.MustCompile(`"""(?s:\\.|.)*?"{3,5}|'''(?s:.)*?'{3,5}|"(?:\\.|[^"\\\r\n])*"|'[^'\r\n]*'|#[^\r\n]*`)
-
 // parseUserRules is parseRules with the limits for users.
 func parseUserRules(b []byte) (list []rule, err error) {
 	defer func() { // a fault in a parser must not let one user end the agent
@@ -143,7 +139,7 @@ func parseUserRules(b []byte) (list []rule, err error) {
 			list, err = nil, fmt.Errorf("the parser has failed: %v", p)
 		}
 	}()
-	bare := quoted.ReplaceAllString(config.Text(b), "")
+	bare := config.Bare(config.Text(b))
 	if strings.Count(bare, ".")+strings.Count(bare, "{") > mostUserLevels {
 		return nil, fmt.Errorf("it has more than %d tables in braces or keys with dots", mostUserLevels)
 	}
