@@ -57,7 +57,7 @@ func (n *Node) Reload() (api.Reload, error) {
 		n.log.Info("reloaded the configuration", "applied", applied)
 	}
 	n.toSystemd("STATUS=" + status)
-	return api.Reload{Applied: append([]string{}, applied...), Restart: append([]string{}, waiting...)}, err
+	return api.Reload{Applied: append([]string{}, applied...), Restart: append([]string{}, waiting...), Ignored: config.Ignored(n.reloads.File)}, err
 }
 
 func (n *Node) reloadLocked() (applied, waiting []string, err error) {
@@ -89,7 +89,7 @@ func (n *Node) reloadLocked() (applied, waiting []string, err error) {
 
 // configState compares the files with the configuration in force. Every user may see the result.
 func (n *Node) configState() *api.ConfigState {
-	s := &api.ConfigState{File: n.reloads.File}
+	s := &api.ConfigState{File: n.reloads.File, Ignored: config.Ignored(n.reloads.File)}
 	next, err := n.reloads.Load()
 	if err == nil {
 		_, s.Reload, s.Restart = n.current().Reload(next)

@@ -49,6 +49,24 @@ func DropIns(path string) (files []string, err error) {
 	return files, nil
 }
 
+// WhyIgnored says why the files of Ignored have no effect.
+const WhyIgnored = "ignored, because its name does not end in .toml"
+
+// setAside matches the names that editors, package managers and people give to files that must not apply.
+var setAside = regexp.MustCompile(`^[.#]|^README|~$|\.(dpkg-\w+|ucf-\w+|rpm\w+|bak|old|orig|off|disabled)$`)
+
+// Ignored returns the files in DropInDir(path) that do not apply, although their author may expect it.
+func Ignored(path string) (files []string) {
+	dir := DropInDir(path)
+	entries, _ := os.ReadDir(dir) // Load reports a directory that cannot be read
+	for _, e := range entries {
+		if !strings.HasSuffix(e.Name(), ".toml") && !setAside.MatchString(e.Name()) {
+			files = append(files, filepath.Join(dir, e.Name()))
+		}
+	}
+	return files
+}
+
 // source is one file of the configuration.
 type source struct {
 	file    string

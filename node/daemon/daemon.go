@@ -84,6 +84,9 @@ its configuration again.`,
 			for _, text := range conf.Warnings() {
 				log.Warn("the configuration has a doubtful value", "file", path, "why", text)
 			}
+			for _, ignored := range config.Ignored(path) {
+				log.Warn("a file in conf.d is "+config.WhyIgnored, "file", ignored)
+			}
 			if err := kern.Prefer(-10); err != nil {
 				log.Info("cannot raise the priority of mosixd: on a busy machine, processes are frozen longer when they move", "err", err)
 			}
@@ -138,6 +141,9 @@ func checkFiles(w io.Writer, path string, conf config.Config) error {
 	}
 	for _, text := range conf.Warnings() {
 		fmt.Fprintf(w, "%s: warning: %s\n", path, text)
+	}
+	for _, file := range config.Ignored(path) {
+		fmt.Fprintf(w, "%s: warning: %s\n", file, config.WhyIgnored)
 	}
 	n, warnings, err := rules.Check(conf.Rules)
 	for _, text := range warnings {

@@ -74,6 +74,9 @@ func answers(socket string) bool {
 }
 
 func (a *app) printReload(r api.Reload) error {
+	for _, file := range r.Ignored {
+		fmt.Fprintf(a.Err, "mosixctl: warning: %s is %s\n", console.Printable(file), config.WhyIgnored)
+	}
 	text := "Applied: " + cmp.Or(strings.Join(r.Applied, ", "), "no change") + ".\n"
 	if len(r.Restart) > 0 {
 		text += "Not applied: " + strings.Join(r.Restart, ", ") + ". To apply: sudo mosixctl agent restart\n"

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"mosix/internal/config"
 	"mosix/node/api"
 )
 
@@ -16,6 +17,9 @@ func (fs *findings) configuration(c *api.ConfigState) {
 		fs.problem(Agent, "configuration", "sudo mosixd --check   # correct the file, then: "+reload,
 			"The agent runs with its old configuration, and its next start would fail: %s.", c.Error)
 	default:
+		for _, file := range c.Ignored {
+			fs.remark(Agent, "ignored-file", reload+"   # after renaming the file", "%s is %s.", file, config.WhyIgnored)
+		}
 		if len(c.Reload) > 0 {
 			fs.remark(Agent, "reload", reload, "These keys have changed in the files, and the agent has the old values: %s.", strings.Join(c.Reload, ", "))
 		}
