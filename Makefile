@@ -135,12 +135,12 @@ uninstall: ## stop the agent and remove the installed files; configuration and k
 	rm -rf $(SHARE)/mosix $(SHARE)/man/{man1/mosixctl*.1,man5/mosixd.toml.5,man8/mosixd.8}
 	@if [ -z "$(DESTDIR)" -a -d /run/systemd/system ]; then systemctl daemon-reload; fi
 
-# The time of the commit makes each version newer than the one before.
-VERSION  ?= $(shell TZ=UTC git log -1 --date=format-local:%Y%m%d.%H%M%S --format=0.%cd+g%h)
+# The time of the commit makes each build of a release newer than the one before.
+RELEASE   = $(shell sed -n 's/^const Number = "\(.*\)"/\1/p' internal/release/release.go)
+VERSION  ?= $(RELEASE)$(shell TZ=UTC git log -1 --date=format-local:%Y%m%d.%H%M%S --format=.0+%cd.g%h 2>/dev/null)
 PACKAGES_DIR ?= $(BIN)
 
 package: build ## build a .deb and an .rpm in bin
-	@test -n "$(VERSION)" || { echo "This is not a git checkout. Name a version: make package VERSION=1.0"; exit 1; }
 	@nfpm=$$($(TOOL) -n nfpm); stage=$$(mktemp -d); trap 'rm -rf $$stage' EXIT; \
 	$(MAKE) -s install DESTDIR=$$stage/root PREFIX=/usr; \
 	rm $$stage/root/usr/share/mosix/uninstall; \

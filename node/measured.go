@@ -1,12 +1,12 @@
 package node
 
 import (
-	"runtime/debug"
 	"slices"
 	"time"
 
 	"mosix/gossip/peer"
 	"mosix/homeproxy"
+	"mosix/internal/release"
 	"mosix/migrator/eligible"
 	"mosix/node/metrics"
 )
@@ -23,12 +23,7 @@ func (n *Node) identity() metrics.Identity {
 }
 
 // version returns the version of this agent.
-func version() string {
-	if info, ok := debug.ReadBuildInfo(); ok {
-		return info.Main.Version
-	}
-	return "unknown"
-}
+func version() string { return release.This().Version() }
 
 // usualRefusals are the most common reasons for a refused move. Their counters exist from the start
 // of the agent.

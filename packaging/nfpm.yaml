@@ -1,6 +1,8 @@
 # make package runs nfpm in a directory with root/, which make install has filled, and scripts/.
 name: mosix
 arch: amd64
+# Releases 0.4 and before have versions such as 0.20261231.120000, which would sort above 0.5.
+epoch: 1
 version: ${VERSION}
 version_schema: none
 section: admin

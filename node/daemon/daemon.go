@@ -24,6 +24,7 @@ import (
 	"mosix/internal/feature"
 	"mosix/internal/identity"
 	"mosix/internal/kern"
+	"mosix/internal/release"
 	"mosix/node"
 	"mosix/node/rules"
 )
@@ -51,6 +52,7 @@ func Command() *cobra.Command {
 	path, level, policy, check := config.Path, "", "", false
 	c := &cobra.Command{
 		Use: "mosixd", Short: "The agent of a mosix node", Args: cobra.NoArgs, SilenceUsage: true, SilenceErrors: true,
+		Version: release.This().Version(),
 		Long: `mosixd moves long-running processes of this machine to less busy nodes, and runs processes of
 other nodes here. It runs as root, in the foreground. On SIGTERM or SIGINT it sends the guests
 home, brings this machine's own processes back, and exits. mosixctl agent reload makes it read

@@ -146,6 +146,7 @@ var floors = map[string]floor{
 	"internal/abi":     {0, pure},
 	"internal/pack":    {0, pure},
 	"internal/fault":   {0, world},
+	"internal/release": {0, world},
 	"internal/replace": {0, world},
 	"internal/squeeze": {0, world},
 	"internal/tick":    {0, world},

@@ -3,11 +3,11 @@ package cli
 import (
 	"fmt"
 	"runtime"
-	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
 	"mosix/cmd/mosixctl/cli/console"
+	"mosix/internal/release"
 )
 
 // versionInfo is the output of version --json.
@@ -19,21 +19,8 @@ type versionInfo struct {
 }
 
 func version() versionInfo {
-	v := versionInfo{Version: "unknown", Go: runtime.Version()}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return v
-	}
-	v.Version = info.Main.Version
-	for _, s := range info.Settings {
-		switch s.Key {
-		case "vcs.revision":
-			v.Revision = s.Value
-		case "vcs.modified":
-			v.Modified = s.Value == "true"
-		}
-	}
-	return v
+	b := release.This()
+	return versionInfo{Version: b.Version(), Revision: b.Revision, Modified: b.Modified, Go: runtime.Version()}
 }
 
 func (a *app) versionCommand() *cobra.Command {
