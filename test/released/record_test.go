@@ -9,14 +9,18 @@ import (
 	"testing"
 )
 
-var record = flag.Bool("record", false, "write the facts of the programs in MOSIX_BIN into testdata")
+var record = flag.String("record", "", "add the facts of the programs in MOSIX_BIN to testdata, as those of this `release`")
 
-const indent = "    "
+const (
+	indent = "    "
+	since  = "  # since " // between a fact and the first release that has shown it
+)
 
 // entry is a line of a record that is not indented, with the facts below it.
 type entry struct {
 	line  string
 	facts []string
+	text  string // of the facts, with their releases
 }
 
 func (e entry) isSubject() bool { return e.line != "" && !strings.HasPrefix(e.line, "#") }
@@ -30,6 +34,8 @@ func readRecord(t *testing.T, path string) (entries []entry) {
 		line = strings.TrimSuffix(line, "\n")
 		if fact, ok := strings.CutPrefix(line, indent); ok {
 			last := &entries[len(entries)-1]
+			last.text += line + "\n"
+			fact, _, _ = strings.Cut(fact, since)
 			last.facts = append(last.facts, fact)
 		} else {
 			entries = append(entries, entry{line: line})
@@ -46,25 +52,25 @@ func compare(t *testing.T, name string, observe observer) {
 	path := filepath.Join("testdata", name)
 	var next strings.Builder
 	for _, e := range readRecord(t, path) {
-		next.WriteString(e.line + "\n")
+		next.WriteString(e.line + "\n" + e.text)
 		if !e.isSubject() {
 			continue
 		}
 		facts, output := observe(e.line)
-		if *record {
-			next.WriteString(indented(facts))
+		added := slices.DeleteFunc(slices.Clone(facts), func(f string) bool { return slices.Contains(e.facts, f) })
+		if *record != "" {
+			for _, fact := range added {
+				next.WriteString(indent + fact + since + *record + "\n")
+			}
 			t.Logf("%s\n%s", e.line, output)
-			continue
-		}
-		if len(e.facts) == 0 {
+		} else if len(e.facts) == 0 {
 			t.Errorf("%s: %s\nhas no facts: record them with the programs of the release", path, e.line)
 		}
 		if lost := lacking(e.facts, facts); len(lost) > 0 {
-			added := slices.DeleteFunc(facts, func(f string) bool { return slices.Contains(e.facts, f) })
 			t.Errorf("%s: %s\nreleased, and now lost or changed:\n%snot in the record:\n%soutput:\n%.2000s", path, e.line, indented(lost), indented(added), output)
 		}
 	}
-	if *record {
+	if *record != "" && !t.Failed() {
 		if err := os.WriteFile(path, []byte(next.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}

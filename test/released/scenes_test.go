@@ -34,9 +34,12 @@ var step = regexp.MustCompile(`^(n\d)?([$#]) (.*?)(?: # (lines|values (.*)))?$`)
 
 const nobody = 65534
 
+// oldest is the first release with a record.
+const oldest = "0.3"
+
 func TestWithoutRoot(t *testing.T) {
 	t.Parallel()
-	s := newScene(t)
+	s := newScene(t, oldest)
 	if os.Geteuid() == 0 {
 		feature.Need(t, feature.OtherUsers)
 		s.user = &syscall.Credential{Uid: nobody, Gid: nobody}
@@ -50,7 +53,7 @@ func TestWithoutRoot(t *testing.T) {
 func TestInLabs(t *testing.T) {
 	t.Parallel()
 	cluster.Need(t)
-	names := []string{"processes", "membership", "state"}
+	names := []string{"processes", "membership", "state-0.3", "state-0.4"}
 	if *long {
 		names = append(names, "long")
 	}
@@ -59,8 +62,12 @@ func TestInLabs(t *testing.T) {
 			if name != "long" { // benchmarks need the processors
 				t.Parallel()
 			}
-			s := newScene(t)
-			s.lab = fmt.Sprintf("%s-%d", name, os.Getpid())
+			release, isState := strings.CutPrefix(name, "state-")
+			if !isState {
+				release = oldest
+			}
+			s := newScene(t, release)
+			s.lab = fmt.Sprintf("%s-%d", strings.ReplaceAll(name, ".", ""), os.Getpid())
 			t.Cleanup(func() {
 				if _, err := lab.Open(s.lab); err != nil {
 					return // the scene has removed its lab
@@ -81,14 +88,14 @@ type scene struct {
 	user      *syscall.Credential // nil: the user of the test
 }
 
-// newScene returns a scene whose directory has a copy of testdata/files.
-func newScene(t *testing.T) *scene {
+// newScene returns a scene whose directory has "files", a copy of what a release has written.
+func newScene(t *testing.T, release string) *scene {
 	dir, err := os.MkdirTemp(programs(t), "scene-")
 	functions, readErr := os.ReadFile("testdata/scenes.sh")
 	if err := errors.Join(err, readErr); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.CopyFS(filepath.Join(dir, "files"), os.DirFS("testdata/files")); err != nil {
+	if err := os.CopyFS(filepath.Join(dir, "files"), os.DirFS("testdata/files-"+release)); err != nil {
 		t.Fatal(err)
 	}
 	return &scene{t: t, dir: dir, functions: string(functions)}

@@ -30,9 +30,11 @@ func TestTypes(t *testing.T) {
 // includes Status and Activity, and WhyNot includes Explanation and History.
 type documents struct {
 	_ api.CheckpointRequest
+	_ api.ClockShift
 	_ api.ClusterGains
 	_ api.Departure
 	_ api.EmpowerRequest
+	_ api.Ended
 	_ api.Events
 	_ api.Health
 	_ api.LeaveRequest
@@ -40,6 +42,7 @@ type documents struct {
 	_ api.MigrateRequest
 	_ api.MigrateResult
 	_ api.NextPID
+	_ api.Opener
 	_ api.Overview
 	_ api.OwnerRequest
 	_ api.OwnerState
@@ -48,9 +51,12 @@ type documents struct {
 	_ api.Processes
 	_ api.RedirectRequest
 	_ api.RehomeRequest
+	_ api.Reload
 	_ api.RemoveRequest
+	_ api.RevokeRequest
 	_ api.RulesRequest
 	_ api.TokenRequest
+	_ api.Tokens
 	_ api.UserRules
 	_ api.WhyNot
 }

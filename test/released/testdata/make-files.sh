@@ -1,13 +1,15 @@
 #!/bin/bash
-# Writes the directory "files" with the mosixctl and mosixd on PATH, which must be those of a release.
-# It needs root, and takes two minutes. Afterwards record state.txt again.
+# Usage: make-files.sh RELEASE
+# Writes the directory files-RELEASE with the mosixctl and mosixd on PATH, which must be those of that release.
+# It needs root and a C compiler, and takes two minutes. Afterwards record state-RELEASE.txt.
 set -eu
 cd "$(dirname "$0")"
+files=files-$1
 export MOSIX_LAB=make-files
 on() { mosixctl lab exec --user "$2" "$1" -- bash -c "$(<scenes.sh)"$'\nset -e\n'"$3"; }
-save() { mkdir -p "files/$1" && on "$2" root "tar -C $3 -c $4" | tar -C "files/$1" -x --no-same-owner; }
+save() { mkdir -p "$files/$1" && on "$2" root "tar -C $3 -c $4" | tar -C "$files/$1" -x --no-same-owner; }
 
-rm -rf files
+mkdir "$files"
 mosixctl lab up --nodes 4 --no-agents
 trap 'mosixctl lab down' EXIT
 
@@ -34,6 +36,11 @@ until [ -e $dir/n1/id/programs.json ]; do sleep 1; done
 on n1 user1 'mosixctl run -j 3 --joblog jobs.log "until [ {} != a -o -e go ]; do sleep 1; done; echo {}; echo {} >>ran; [ {} != c ]" ::: a b c &
 	soon awk "END { exit NR < 3 }" jobs.log; kill $!; wait $! || true'
 
+# SIGTERM saves a job. Its program needs no library, and is removed, so a restart takes the saved one.
+on n1 user1 'mkdir job; cd job; cc -Os -static -nostdlib -fno-stack-protector -s -Wl,--build-id=none -o golden -x c -
+	mosixctl run --checkpoint 1h --dir saved -- env -i ./golden </dev/null >>out 2>&1 &
+	soon test -s out; kill $!; wait $! || test -e saved/1.manifest; rm golden' <../../../migrator/checkpoint/testdata/golden.c
+
 # What users and owners have said.
 on n1 user1 'mosixctl offer; start; mosixctl lock $job'
 on n1 user2 'mosixctl stay'
@@ -44,9 +51,8 @@ on n2 root 'mosixctl setspeed 50; mosixctl block; mosixctl stay; mosixctl owner 
 on n3 root 'mosixctl agent stop --config $config'
 on n1 root 'soon prints "n4 +alive" mosixctl cluster nodes; mosixctl cluster remove n3'
 on n2 root 'soon test -e $state/removed'
-mkdir files
-token n1 1 >files/token
+token n1 1 >"$files/token"
 save run n1 /run/mosix locks.json
 for n in n4 n2 n1; do on $n root 'mosixctl agent stop --config $config'; done
-for n in n1 n2 n3; do save $n $n '$state' .; done
-save home n1 /home/user1 'ended jobs.log jobs.log.output'
+for n in n1 n2 n3; do save $n $n '$state' '--exclude mosixd.log .'; done
+save home n1 /home/user1 'ended jobs.log jobs.log.output job'
