@@ -85,12 +85,12 @@ func TestRestarts(t *testing.T) {
 	}
 }
 
-// provokeByRestarts repeats a case until its known fault shows. A zombie keeps its PID, so that the
-// restart needs namespaces.
+// provokeByRestarts repeats a case until its known fault shows. An orphan in its session keeps its PID
+// in use, so that the restart needs namespaces.
 func provokeByRestarts(t *testing.T, c *cluster.Cluster, x Case, moment func() time.Duration) {
 	const tries, seconds = 50, "3"
 	for range tries {
-		launcher := append([]string{"env", "TAKE_PID=1"}, cluster.WithRestart(moment(), 0)...)
+		launcher := append(cluster.WithRestart(moment(), 0), "bash", "-c", `(set -m; sleep 60 </dev/null >/dev/null 2>&1 &); exec "$@"`, "-")
 		if restartCase(t, c, x, launcher, seconds) == knownFaultShows {
 			return
 		}
