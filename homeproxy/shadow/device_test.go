@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"syscall"
 	"testing"
+
+	"mosix/internal/feature"
 )
 
 // No test may run on the main thread. It never ends, and /proc shows what it has unshared as the state
@@ -13,6 +15,7 @@ func init() { runtime.LockOSThread() }
 
 // TestOwnDescriptors: the same number is another descriptor in a thread that has a table of its own.
 func TestOwnDescriptors(t *testing.T) {
+	feature.Need(t, feature.Kcmp)
 	if !oneTable(os.Getpid()) {
 		t.Error("the threads of this process have the same descriptors")
 	}

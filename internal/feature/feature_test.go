@@ -246,7 +246,7 @@ func TestNoSkip(t *testing.T) {
 // After kern.NotifHold, a process gets the answer to its call on every kernel, even if a signal
 // comes before it.
 func TestAnswersAfterHold(t *testing.T) {
-	Need(t, SeccompWaitKillable)
+	Need(t, SeccompWaitKillable, Pidfd)
 	err := errNoRace
 	for start := time.Now(); errors.Is(err, errNoRace) && time.Since(start) < 30*time.Second; {
 		err = answersAfterSignal(true)

@@ -75,7 +75,20 @@ func need(t TB, noSkip bool, probes []*Probe) {
 			t.Fatalf("this test may not be skipped on Linux %s: %v", running, err)
 			return
 		}
-		t.Skipf("needs %v", err)
+		t.Skipf("needs %s", lack(p, err))
 		return
 	}
+}
+
+// lack says why p is missing. It leaves out the PIDs of a refusal, so that equal reasons can be counted.
+func lack(p *Probe, err error) string {
+	switch {
+	case !errors.Is(err, ErrPrivilege):
+		return err.Error()
+	case os.Geteuid() != 0:
+		return p.Name + ": not permitted for this user"
+	case p == Root:
+		return "CAP_SYS_ADMIN, CAP_NET_ADMIN and CAP_SYS_PTRACE: not permitted in this container or sandbox"
+	}
+	return p.Name + ": not permitted in this container or sandbox"
 }

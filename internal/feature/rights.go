@@ -1,7 +1,6 @@
 package feature
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -22,6 +21,18 @@ var (
 	Networks    = &Probe{Name: "the right to make networks (CAP_SYS_ADMIN, CAP_NET_ADMIN)", fn: networks}
 	Cgroups     = &Probe{Name: "the right to make cgroups", fn: cgroups}
 )
+
+// Unfiltered is for tests that inject calls into their children. A tracer with a seccomp filter cannot
+// read or suspend the filter that they inherit.
+var Unfiltered = &Probe{Name: "a process without a seccomp filter", fn: unfiltered}
+
+func unfiltered() error {
+	st, err := procfs.Default.Status(os.Getpid())
+	if err == nil && st.Seccomp != 0 {
+		return syscall.EPERM
+	}
+	return err
+}
 
 // isRight reports whether p is a feature that ordinary users lack.
 func isRight(p *Probe) bool {
@@ -46,7 +57,7 @@ func otherUsers() error {
 func traceOthers() error {
 	return withOtherUser(func(c *child) error {
 		_, err := os.Readlink(procfs.Default.Path(c.pid, "exe"))
-		return errors.Unwrap(err) // without the PID, equal reasons are counted together
+		return err
 	})
 }
 

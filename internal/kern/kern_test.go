@@ -112,6 +112,7 @@ func TestMemoryThatEnds(t *testing.T) {
 // TestTheDeadAreGone: for a process that has ended, every function returns an error that IsGone
 // accepts and that names the call.
 func TestTheDeadAreGone(t *testing.T) {
+	feature.Need(t, feature.Kcmp, feature.Pidfd)
 	cmd := sleeper(t)
 	pid := cmd.Process.Pid
 	pidfd, err := kern.PidfdOpen(pid)

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"mosix/internal/feature"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/internal/stub"
@@ -105,6 +106,7 @@ func TestStopOutlivesTracer(t *testing.T) {
 
 // TestShadowStaysStopped: /proc shows a stopped shadow as stopped as soon as its tracer has let it go.
 func TestShadowStaysStopped(t *testing.T) {
+	feature.Need(t, feature.Unfiltered)
 	cmd := exec.Command("sh", "-c", "echo ready; kill -STOP $$")
 	ready(t, cmd)
 	pid := cmd.Process.Pid

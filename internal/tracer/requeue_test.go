@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"mosix/internal/abi"
+	"mosix/internal/feature"
 	"mosix/internal/kern"
 	"mosix/internal/stub"
 )
@@ -46,6 +47,7 @@ func TestInOrder(t *testing.T) {
 // TestRequeueLosesNoSignal: all saved and all newer signals are pending afterwards, also if they are
 // too many to be sorted in one batch.
 func TestRequeueLosesNoSignal(t *testing.T) {
+	feature.Need(t, feature.Unfiltered)
 	const sig, siQueue = 40, 0xffffffff
 	for _, c := range []struct{ saved, newer int }{{20, 6}, {2000, 600}, {1, 1500}, {3100, 10}} {
 		cmd := exec.Command("env", fmt.Sprintf("--block-signal=%d", sig), "sh", "-c", "echo ready; while :; do :; done")

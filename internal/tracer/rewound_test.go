@@ -4,11 +4,13 @@ import (
 	"syscall"
 	"testing"
 
+	"mosix/internal/feature"
 	"mosix/internal/stub"
 )
 
 // TestRewoundWrite: write has the number 1. A thread that is about to repeat it has not written one byte.
 func TestRewoundWrite(t *testing.T) {
+	feature.Need(t, feature.Unfiltered)
 	cmd, _, _ := victim(t)
 	err := Run(func() error {
 		p, err := Open(cmd.Process.Pid, stub.Load())

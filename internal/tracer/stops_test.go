@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"mosix/internal/abi"
+	"mosix/internal/feature"
 	"mosix/internal/stub"
 	"mosix/test/wait"
 )
@@ -14,6 +15,7 @@ import (
 // A SIGSTOP that arrives while a process is held stops it when it is released. A SIGCONT after it
 // has its effect too.
 func TestStopWhileHeld(t *testing.T) {
+	feature.Need(t, feature.Unfiltered)
 	for _, x := range []struct {
 		name, program string
 		continued     bool

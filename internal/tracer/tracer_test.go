@@ -86,6 +86,7 @@ func ready(t *testing.T, cmd *exec.Cmd) *bufio.Reader {
 // TestInjectAndLetGo injects calls into a Go program and plants and uproots a region, ten times.
 // The program must not notice.
 func TestInjectAndLetGo(t *testing.T) {
+	feature.Need(t, feature.Unfiltered)
 	cmd, in, out := victim(t)
 	code := stub.Load()
 	for range 10 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"mosix/internal/abi"
+	"mosix/internal/feature"
 	"mosix/internal/stub"
 )
 
@@ -44,6 +45,7 @@ func hold(pid int, unattended bool, f func() error) error {
 
 // TestTrapsOfItsOwn: a program gets each SIGTRAP that is sent to it, and no other, whatever calls are injected at the same time.
 func TestTrapsOfItsOwn(t *testing.T) {
+	feature.Need(t, feature.Unfiltered)
 	for name, c := range map[string]struct {
 		program string
 		send    bool     // send two SIGTRAPs while it is held, which the kernel merges

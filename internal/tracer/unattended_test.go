@@ -14,6 +14,7 @@ import (
 	"golang.org/x/arch/x86/x86asm"
 
 	"mosix/internal/abi"
+	"mosix/internal/feature"
 	"mosix/internal/stub"
 	"mosix/test/wait"
 )
@@ -93,6 +94,7 @@ func killInjecting(t *testing.T, how string, pid int) {
 // TestAgentDiesInjecting: a process whose agent is killed during an injected call runs on and does
 // not notice.
 func TestAgentDiesInjecting(t *testing.T) {
+	feature.Need(t, feature.Unfiltered)
 	for _, how := range []string{"call", "batch", "uproot"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
@@ -129,6 +131,7 @@ func TestAgentDiesInjecting(t *testing.T) {
 // TestRestingWithoutTraps: a resting thread of a program that ignores SIGTRAP rests again if its agent is
 // killed during an injected call.
 func TestRestingWithoutTraps(t *testing.T) {
+	feature.Need(t, feature.Unfiltered)
 	for _, how := range []string{"resting call", "resting batch"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()

@@ -21,6 +21,7 @@ import (
 // TestEndOfTheLeader ends the leading thread of a victim while its other threads are held and the tracer waits for it: the whole victim is
 // killed, or that thread alone ends. Then the wait ends, and the parent can collect the victim.
 func TestEndOfTheLeader(t *testing.T) {
+	feature.Need(t, feature.Unfiltered)
 	for how, end := range map[string]func(l *Thread) error{
 		"killed": func(l *Thread) error {
 			if err := kern.Cont(l.TID, 0); err != nil {

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"mosix/internal/feature"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 )
@@ -32,6 +33,7 @@ func writesOnce() {
 
 // TestStopsCutNoWrite stops a writer again and again, as moves do that are given up.
 func TestStopsCutNoWrite(t *testing.T) {
+	feature.Need(t, feature.Unfiltered)
 	c := exec.Command("/proc/self/exe")
 	c.Env = append(os.Environ(), childEnv+"=writes")
 	out, err := c.StdoutPipe()

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"mosix/internal/feature"
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/tracer"
@@ -38,6 +39,7 @@ func TestDescribe(t *testing.T) {
 
 // TestSocketTimeout: a socket has a timeout for each direction, and a file has none.
 func TestSocketTimeout(t *testing.T) {
+	feature.Need(t, feature.Pidfd)
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		t.Fatal(err)

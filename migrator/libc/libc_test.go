@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"mosix/internal/fault"
+	"mosix/internal/feature"
 	"mosix/internal/image"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
@@ -26,6 +27,7 @@ func must(t *testing.T, err error) {
 
 // TestAdapt changes a shell that waits for a line, and lets it go on.
 func TestAdapt(t *testing.T) {
+	feature.Need(t, feature.MapFiles)
 	faults := filepath.Join(t.TempDir(), "faults")
 	must(t, errors.Join(os.WriteFile(faults, []byte(WithoutAVX2.Name()+" error\n"), 0o600), fault.Arm(faults)))
 	defer fault.Disarm()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"mosix/internal/abi"
+	"mosix/internal/feature"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/test/wait"
@@ -14,6 +15,7 @@ import (
 
 // TestFreezeAfterFreeze: a sleeper is stopped again before it has had a processor. Each Holder must know its call.
 func TestFreezeAfterFreeze(t *testing.T) {
+	feature.Need(t, feature.Unfiltered)
 	cmd := exec.Command("sleep", "600")
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -6,7 +6,7 @@
 // comment names. testdata/files-RELEASE has state directories and saved jobs that a release has written.
 // The flag -record only adds facts, and must be used only with the programs of a release:
 //
-//	MOSIX_BIN=/path/to/release go test ./test/released -record 0.4
+//	MOSIX_BIN=/path/to/release go test -run . ./test/released -record 0.4
 //
 // TestTypes reads package api instead of the programs, so record it in a checkout of the release.
 package released

@@ -8,10 +8,12 @@ import (
 	"mosix/cmd/mosixctl/cli/console"
 	"mosix/node/api"
 	"mosix/test/clitest"
+	"mosix/test/heavy"
 )
 
 // Each target belongs to a line that a bench really prints.
 func TestBenchHasAllTargets(t *testing.T) {
+	heavy.Test(t)
 	a := &app{&console.App{Socket: clitest.Serve(t, &clitest.Agent{Results: []api.MigrateResult{{Result: api.ResultMoved}}}), Err: io.Discard}}
 	var r targetsReport
 	for _, args := range [][]string{{"call"}, {"file", "--files=1"}, {"exec"}} {
