@@ -193,7 +193,7 @@ chaos: go ## run 50 programs on five nodes that keep failing (needs root and a C
 
 demo: build ## three nodes on this machine, nine programs that spread by themselves (needs root)
 	@if [ "$$(id -u)" != 0 ]; then echo "The demo makes namespaces and cgroups and needs root. Run tools/demo, which asks sudo."; exit 1; fi
-	GOROOT=$$($(GO) env GOROOT) $(BIN)/mosixctl demo $(ARGS)
+	$(BIN)/mosixctl demo $(ARGS)
 
 # Many tests wait for processes or sockets, so more packages run at once than there are processors.
 # Go's test cache leaves out the packages that an edit has not touched.

@@ -1,143 +1,59 @@
 package demo
 
 import (
-	"archive/tar"
-	"bytes"
-	"errors"
 	"fmt"
-	"io"
-	"io/fs"
+	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
-
-	"mosix/cmd/mosixctl/cli/console"
 )
 
 // demoCorpusBytes is the approximate size of the Go files that the programs read repeatedly.
 const demoCorpusBytes = 3 << 20
 
-// goTree finds the source tree of an installed Go.
-func goTree() (string, error) {
-	var roots []string
-	if r := os.Getenv("GOROOT"); r != "" {
-		roots = append(roots, r)
-	}
-	if out, err := exec.Command("go", "env", "GOROOT").Output(); err == nil {
-		roots = append(roots, strings.TrimSpace(string(out)))
-	}
-	if bin, err := exec.LookPath("go"); err == nil {
-		if real, err := filepath.EvalSymlinks(bin); err == nil {
-			roots = append(roots, filepath.Dir(filepath.Dir(real)))
-		}
-	}
-	roots = append(roots, "/usr/local/go", "/usr/lib/go")
-	for _, r := range roots {
-		src := filepath.Join(r, "src")
-		if _, err := os.Stat(filepath.Join(src, "fmt", "print.go")); err == nil {
-			return src, nil
-		}
-	}
-	return "", fmt.Errorf("the demonstration needs the Go source tree, which is not in %s; set GOROOT", strings.Join(slices.Compact(roots), ", "))
+// corpusWords are the parts of the names in the corpus.
+var corpusWords = strings.Fields(`Node Home Guest Page Frame Load Queue Link File Pipe Timer Signal Thread Limit Clock Buffer
+	Read Write Open Close Send Wait Copy Move Start Stop Find Count First Last Next Free`)
+
+// corpusStatements are the statements of the corpus. Each takes three names and a number.
+var corpusStatements = []string{
+	"\t%s := %s(%s, %d)\n",
+	"\t// %s must follow %s, because %s has only %d entries.\n",
+	"\tif %s < len(%s) {\n\t\treturn errors.New(\"%s is above %d\")\n\t}\n",
+	"\tfor i := range %s {\n\t\t%s[i] += %s * %d\n\t}\n",
+	"\tdefer %s.%s(&%s, %#x)\n",
 }
 
-// packTree returns a tar archive of about limit bytes, with Go files from all parts of the tree at
-// src. The lab gets this archive, because its users may not be able to read src itself.
-func packTree(src string, limit int64) ([]byte, error) {
-	var files []string
-	var total int64
-	err := filepath.WalkDir(src, func(path string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case d.IsDir() && d.Name() == "testdata":
-			return fs.SkipDir
-		case !d.Type().IsRegular() || !strings.HasSuffix(path, ".go"):
-			return nil
-		}
-		fi, err := d.Info()
-		if err != nil {
-			return err
-		}
-		if fi.Size() > 0 && fi.Size() < 200<<10 { // larger files are mostly generated tables
-			files = append(files, path)
-			total += fi.Size()
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("read the Go source tree: %w", err)
-	}
-	if len(files) < 8 {
-		return nil, fmt.Errorf("read the Go source tree: %s has only %s", src, console.Count(len(files), "Go file"))
-	}
-	var b bytes.Buffer
-	w := tar.NewWriter(&b)
-	step := max(1, int(total/max(limit, 1)))
-	for i := 0; i < len(files) && int64(b.Len()) < limit; i += step {
-		name, err := filepath.Rel(src, files[i])
-		if err != nil {
-			return nil, err
-		}
-		data, err := os.ReadFile(files[i])
-		if err != nil {
-			return nil, fmt.Errorf("read the Go source tree: %w", err)
-		}
-		if err := w.WriteHeader(&tar.Header{Name: filepath.ToSlash(name), Size: int64(len(data)), Mode: 0o644}); err != nil {
-			return nil, err
-		}
-		if _, err := w.Write(data); err != nil {
-			return nil, err
-		}
-	}
-	if err := w.Close(); err != nil {
-		return nil, err
-	}
-	return b.Bytes(), nil
-}
-
-// unpackTree unpacks an archive made by packTree to dir/src, and concatenates its files into
-// dir/corpus.txt.
-func unpackTree(r io.Reader, dir string) (err error) {
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("unpack the Go source tree: %w", err)
-		}
-	}()
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	all, err := os.Create(filepath.Join(dir, demoCorpus))
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, all.Close()) }()
+// writeCorpus writes generated Go files of at least size bytes in all to dir/src, and concatenates
+// them into dir/corpus.txt. The seed is fixed, because both runs must read the same input.
+func writeCorpus(dir string, size int) error {
 	tree := filepath.Join(dir, demoTree)
-	for t := tar.NewReader(r); ; {
-		h, err := t.Next()
-		if err == io.EOF {
-			_, err = io.Copy(io.Discard, r) // read the padding too, or the writer gets EPIPE
-			return err
-		}
-		if err != nil {
-			return err
-		}
-		if !filepath.IsLocal(h.Name) {
-			return fmt.Errorf("%q would be outside the directory", h.Name)
-		}
-		path := filepath.Join(tree, filepath.FromSlash(h.Name))
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			return err
-		}
-		f, err := os.Create(path)
-		if err != nil {
-			return err
-		}
-		_, err = io.Copy(io.MultiWriter(f, all), t)
-		if err := errors.Join(err, f.Close()); err != nil {
-			return err
-		}
+	if err := os.Mkdir(tree, 0o755); err != nil {
+		return err
 	}
+	random := rand.New(rand.NewPCG(1, 1))
+	var all []byte
+	for i := 0; len(all) < size; i++ {
+		text := corpusFile(random)
+		if err := os.WriteFile(filepath.Join(tree, fmt.Sprintf("file%03d.go", i)), text, 0o644); err != nil {
+			return err
+		}
+		all = append(all, text...)
+	}
+	return os.WriteFile(filepath.Join(dir, demoCorpus), all, 0o644)
+}
+
+// corpusFile returns about 10 KiB of text with the syntax of Go.
+func corpusFile(random *rand.Rand) []byte {
+	pick := func(from []string) string { return from[random.IntN(len(from))] }
+	name := func() string { return strings.ToLower(pick(corpusWords)) + pick(corpusWords) }
+	text := []byte("package corpus\n\nimport \"errors\"\n")
+	for range 16 {
+		text = fmt.Appendf(text, "\nfunc %s(%s []int) error {\n", name(), name())
+		for range 2 + random.IntN(16) {
+			text = fmt.Appendf(text, pick(corpusStatements), name(), name(), name(), random.IntN(4096))
+		}
+		text = append(text, "\treturn nil\n}\n"...)
+	}
+	return text
 }

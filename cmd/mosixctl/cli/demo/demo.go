@@ -94,14 +94,6 @@ func (a *app) demo(ctx context.Context, feed time.Duration) (err error) {
 	if err := demoPossible(); err != nil {
 		return err
 	}
-	src, err := goTree()
-	if err != nil {
-		return err
-	}
-	tree, err := packTree(src, demoCorpusBytes)
-	if err != nil {
-		return err
-	}
 	unlock, err := demoLock()
 	if err != nil {
 		return err
@@ -123,13 +115,13 @@ func (a *app) demo(ctx context.Context, feed time.Duration) (err error) {
 	}
 
 	begin := time.Now()
-	fmt.Fprintf(a.Err, "This takes about a minute and a half on two free processors, and longer on a busy machine.\nThe programs read the Go sources in %s. Looking for programs …\n", src)
-	jobs, err := a.demoChoose(ctx, tree, load)
+	fmt.Fprintf(a.Err, "This takes about a minute and a half on two free processors, and longer on a busy machine.\nLooking for programs …\n")
+	jobs, err := a.demoChoose(ctx, load)
 	if err != nil {
 		return fmt.Errorf("choose the programs: %w", err)
 	}
 	fmt.Fprintf(a.Err, "1 of 2: %s start on %s, one of three nodes of %s CPU. The balancer spreads them.\n", console.Count(len(jobs), "program"), demoHome, console.Number(demoCPUs))
-	moved, err := a.demoRun(ctx, demoNodes, feed, tree, load, jobs, filepath.Join(dir, "mosix"))
+	moved, err := a.demoRun(ctx, demoNodes, feed, load, jobs, filepath.Join(dir, "mosix"))
 	if err != nil {
 		return fmt.Errorf("run with balancing: %w", err)
 	}
@@ -137,7 +129,7 @@ func (a *app) demo(ctx context.Context, feed time.Duration) (err error) {
 		jobs[i].Rounds = moved.done[j.Name].Rounds
 	}
 	fmt.Fprintf(a.Err, "All done after %.1f s.\n2 of 2: the same work on %s alone, to compare the outputs.\n", moved.seconds, demoHome)
-	none, err := a.demoRun(ctx, 1, feed, tree, load, jobs, filepath.Join(dir, "none"))
+	none, err := a.demoRun(ctx, 1, feed, load, jobs, filepath.Join(dir, "none"))
 	if err != nil {
 		return fmt.Errorf("run on one node: %w", err)
 	}
@@ -202,14 +194,14 @@ func demoLock() (unlock func(), err error) {
 }
 
 // demoChoose starts a lab node without CPU limit, and returns the programs that its users can run.
-func (a *app) demoChoose(ctx context.Context, tree []byte, load string) (jobs []demoJob, err error) {
+func (a *app) demoChoose(ctx context.Context, load string) (jobs []demoJob, err error) {
 	l, err := lab.Up(lab.Options{Name: demoLabName, Nodes: 1, NoAgents: true, Bind: []string{load}, Cancel: ctx.Done()})
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, l.Down()) }()
 	cmd := l.CommandContext(ctx, demoHome, lab.As{}, "mosixctl", "demo-node")
-	cmd.Stdin, cmd.Stderr = bytes.NewReader(tree), a.Err
+	cmd.Stderr = a.Err
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
@@ -223,7 +215,7 @@ func (a *app) demoChoose(ctx context.Context, tree []byte, load string) (jobs []
 
 // demoRun makes a lab with the given number of nodes, runs the programs in it and removes it. It
 // writes their outputs to dir.
-func (a *app) demoRun(ctx context.Context, nodes int, feed time.Duration, tree []byte, load string, jobs []demoJob, dir string) (r *demoRun, err error) {
+func (a *app) demoRun(ctx context.Context, nodes int, feed time.Duration, load string, jobs []demoJob, dir string) (r *demoRun, err error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -238,7 +230,7 @@ func (a *app) demoRun(ctx context.Context, nodes int, feed time.Duration, tree [
 		return nil, err
 	}
 	cmd := l.CommandContext(ctx, demoHome, lab.As{}, "mosixctl", "demo-node", "--feed", feed.String(), "--plan", string(plan))
-	cmd.Stdin, cmd.Stderr = bytes.NewReader(tree), a.Err
+	cmd.Stderr = a.Err
 	events, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, err

@@ -1,11 +1,9 @@
 package demo
 
 import (
-	"archive/tar"
 	"bytes"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -28,105 +26,6 @@ func TestMain(m *testing.M) {
 		os.Exit(a.Run(a.Root(Commands(a)...), os.Args[1:]))
 	}
 	os.Exit(m.Run())
-}
-
-// goSource is the source tree of the Go that runs the tests.
-func goSource(t *testing.T) string {
-	t.Helper()
-	src, err := goTree()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return src
-}
-
-// goFiles makes a small tree of Go files and returns its src folder.
-func goFiles(t *testing.T, n int) string {
-	t.Helper()
-	src := filepath.Join(t.TempDir(), "src")
-	for i := range n {
-		dir := filepath.Join(src, fmt.Sprintf("p%d", i%4), []string{"", "testdata"}[i%5/4])
-		if err := os.MkdirAll(dir, 0o755); err != nil {
-			t.Fatal(err)
-		}
-		text := fmt.Sprintf("package p\n\nfunc f%d() string { return \"%s\" }\n", i, strings.Repeat("x", 100+i))
-		if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("f%02d.go", i)), []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return src
-}
-
-func TestTreeTravels(t *testing.T) {
-	src := goFiles(t, 50)
-	archive, err := packTree(src, 1<<20)
-	if err != nil {
-		t.Fatal(err)
-	}
-	again, err := packTree(src, 1<<20)
-	if err != nil || !bytes.Equal(archive, again) {
-		t.Errorf("the same tree gives another archive (%v)", err)
-	}
-	dir := t.TempDir()
-	if err := unpackTree(bytes.NewReader(archive), dir); err != nil {
-		t.Fatal(err)
-	}
-	var all []byte
-	n := 0
-	err = filepath.WalkDir(filepath.Join(dir, demoTree), func(path string, d os.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		n++
-		name, _ := filepath.Rel(filepath.Join(dir, demoTree), path)
-		got, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		want, err := os.ReadFile(filepath.Join(src, name))
-		if !bytes.Equal(got, want) {
-			t.Errorf("%s has changed", name)
-		}
-		all = append(all, got...)
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n != 40 {
-		t.Errorf("%d files travelled, want the 40 outside of testdata", n)
-	}
-	corpus, err := os.ReadFile(filepath.Join(dir, demoCorpus))
-	if err != nil || len(corpus) != len(all) {
-		t.Errorf("the corpus has %d bytes, the files %d (%v)", len(corpus), len(all), err)
-	}
-}
-
-func TestTreeIsBounded(t *testing.T) {
-	archive, err := packTree(goFiles(t, 200), 16<<10)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(archive) > 32<<10 || len(archive) < 8<<10 {
-		t.Errorf("the archive has %d bytes, want about 16 KiB", len(archive))
-	}
-}
-
-func TestArchiveStaysInItsFolder(t *testing.T) {
-	var b bytes.Buffer
-	w := tar.NewWriter(&b)
-	if err := errors.Join(w.WriteHeader(&tar.Header{Name: "../../escaped", Size: 1}), w.Close()); err == nil {
-		t.Fatal("the archive lacks its file's byte, which Close must tell")
-	}
-	if err := unpackTree(&b, t.TempDir()); err == nil || !strings.Contains(err.Error(), "would be outside") {
-		t.Errorf("got %v", err)
-	}
-}
-
-func TestNoTree(t *testing.T) {
-	if _, err := packTree(t.TempDir(), 1<<20); err == nil || !strings.Contains(err.Error(), "has only 0 Go files") {
-		t.Errorf("got %v", err)
-	}
 }
 
 func TestFeederStopsWhenItIsEnough(t *testing.T) {
@@ -221,11 +120,11 @@ func mosixctlInPath(t *testing.T) {
 }
 
 // runNode runs demo-node in this process, and reads its events like demo.
-func runNode(t *testing.T, tree []byte, jobs []demoJob) *demoRun {
+func runNode(t *testing.T, jobs []demoJob) *demoRun {
 	t.Helper()
 	var out bytes.Buffer
 	work := t.TempDir()
-	if err := unpackTree(bytes.NewReader(tree), work); err != nil {
+	if err := writeCorpus(work, 512<<10); err != nil {
 		t.Fatal(err)
 	}
 	if err := demoNode(&out, work, jobs, time.Second); err != nil {
@@ -247,12 +146,8 @@ func TestProgramsWriteTheSameTwice(t *testing.T) {
 	for i := range jobs {
 		jobs[i].Rounds = 3
 	}
-	tree, err := packTree(goSource(t), 512<<10)
-	if err != nil {
-		t.Fatal(err)
-	}
-	first := runNode(t, tree, jobs)
-	second := runNode(t, tree, jobs)
+	first := runNode(t, jobs)
+	second := runNode(t, jobs)
 	r, err := judge(first, second)
 	if err != nil {
 		t.Fatal(err)
@@ -423,12 +318,8 @@ func TestDemoEventsAreReadStrictly(t *testing.T) {
 }
 
 func TestDemoLoadIsIndependentOfThreads(t *testing.T) {
-	tree, err := packTree(goSource(t), 256<<10)
-	if err != nil {
-		t.Fatal(err)
-	}
 	dir := t.TempDir()
-	if err := unpackTree(bytes.NewReader(tree), dir); err != nil {
+	if err := writeCorpus(dir, 256<<10); err != nil {
 		t.Fatal(err)
 	}
 	t.Chdir(dir)

@@ -62,8 +62,8 @@ func (a *app) demoNodeCommand() *cobra.Command {
 				return fmt.Errorf("make a directory for the demonstration: %w", err)
 			}
 			defer os.RemoveAll(dir)
-			if err := unpackTree(a.In, dir); err != nil {
-				return err
+			if err := writeCorpus(dir, demoCorpusBytes); err != nil {
+				return fmt.Errorf("write the input of the programs: %w", err)
 			}
 			if plan == "" {
 				return demoChoose(a.Out, dir)
