@@ -36,7 +36,8 @@ type simReport struct {
 type simFlags struct {
 	policies, lifetime, memory, bandwidth, wanBandwidth, speeds, cpus, memories, faults, links, owners, plot string
 
-	seeds []uint
+	seeds    []uint
+	timeline bool
 }
 
 func (a *app) simCommand() *cobra.Command {
@@ -86,6 +87,9 @@ are in bytes or have the unit KiB, MiB or GiB.`,
 					return fmt.Errorf("--plot %s: %w", f.plot, err)
 				}
 			}
+			if f.timeline && !a.JSON {
+				return a.printTimeline(r.Results, stories)
+			}
 			return console.Show(a.App, r, nil, a.printSim)
 		},
 	})
@@ -123,6 +127,7 @@ are in bytes or have the unit KiB, MiB or GiB.`,
 	fl.BoolVar(&conf.AtHome, "at-home", false, "start every job at its home, whatever the policy decides")
 	fl.BoolVar(&conf.Births, "births", false, "like --at-home, but the agents may send a job away right after its start, as mosixd does")
 	fl.StringVar(&f.plot, "plot", "", "plot the load over time and the slowdowns to this file (.svg, .png or .pdf)")
+	fl.BoolVar(&f.timeline, "timeline", false, "instead of the table, print the load of the busiest node over time")
 	fl.Float64Var(&conf.Warmup, "warmup", 0.15, "part of the jobs, the first ones, that the results leave out")
 	fl.UintSliceVar(&f.seeds, "seed", []uint{1}, "random seeds, separated by commas; each policy runs once with each seed")
 	return c
