@@ -61,13 +61,13 @@ func makeCgroups(h cgroup.Hierarchies, lab string, n *Node) error {
 }
 
 func makeIn(root cgroup.Dir, controller, lab string, n *Node) (cgroup.Dir, error) {
+	if err := root.Vacate(cgroupOf(lab)); err != nil {
+		return root, err
+	}
 	if err := root.Enable(controller); err != nil {
 		return root, err
 	}
 	dir := root.Join(cgroupOf(lab))
-	if err := os.Mkdir(dir.Path, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
-		return dir, err
-	}
 	if err := dir.Enable(controller); err != nil {
 		return dir, err
 	}
@@ -111,6 +111,7 @@ func removeCgroups(h cgroup.Hierarchies, lab string) error {
 			errs = append(errs, removeTree(old))
 			_ = os.Remove(filepath.Dir(old)) // fails if there is another lab
 		}
+		errs = append(errs, root.Restore())
 	}
 	return errors.Join(errs...)
 }

@@ -1,6 +1,6 @@
 // Package cgroup finds the mounted cgroup hierarchies, creates the group in which all guests of
 // a node run, and reads the limits of a process. Its one invariant: it changes no group that it did not create, except that it enables
-// controllers for the children of a v2 root.
+// controllers for the children of a v2 root. In a container, Vacate empties that root for a lab.
 package cgroup
 
 import (
