@@ -21,7 +21,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"mosix/cmd/mosixctl/cli/console"
-	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/node/api"
@@ -52,13 +51,15 @@ const (
 
 func (a *app) demoCommand() *cobra.Command {
 	feed := demoFeedTime
+	var onlyCheck bool
 	c := a.JSONFlag(&cobra.Command{
 		Use:   "demo",
 		Short: "Show how the balancer spreads nine real programs over three small nodes",
 		Long: `Make a lab of three nodes with half a CPU each, and start nine real programs on the first. Show where
 they run while the balancer moves them. Then repeat the same work on a single node, and compare the
 outputs byte by byte. Print the moves, the speed-up, and the saving that mosixctl gains has estimated.
-This needs root, and takes less than two minutes on two free processors.
+This takes less than two minutes on two free processors. It needs root, and a container must be
+privileged. mosixctl sim shows the balancer without these rights.
 
 Exit status: 0 if all outputs are equal. On a busy machine fewer programs move, and the speed-up is
 lower; the report says so.`,
@@ -68,10 +69,11 @@ lower; the report says so.`,
 			defer stop()
 			ctx, cancel := context.WithTimeoutCause(ctx, demoPatience, fmt.Errorf("the demonstration did not end within %s", demoPatience))
 			defer cancel()
-			return a.demo(ctx, feed)
+			return a.demo(ctx, feed, onlyCheck)
 		},
 	})
 	c.Flags().DurationVar(&feed, "feed", feed, "how long the programs get new work in the first run")
+	c.Flags().BoolVar(&onlyCheck, "check", false, "only check the rights and the kernel; print what is missing, and then exit with status 1")
 	return c
 }
 
@@ -87,7 +89,7 @@ type demoRun struct {
 	gain    api.Gain // as mosixctl gains shows it after the run
 }
 
-func (a *app) demo(ctx context.Context, feed time.Duration) (err error) {
+func (a *app) demo(ctx context.Context, feed time.Duration, onlyCheck bool) error {
 	if feed < time.Second || feed > 5*time.Minute {
 		return console.Usagef("--feed %v: want 1s to 5m", feed)
 	}
@@ -95,10 +97,19 @@ func (a *app) demo(ctx context.Context, feed time.Duration) (err error) {
 		return err
 	}
 	unlock, err := demoLock()
+	if onlyCheck && errors.Is(err, errDemoRuns) {
+		return nil // the other demonstration shows that labs work here
+	}
 	if err != nil {
 		return err
 	}
 	defer unlock()
+	if err := tryLab(); err != nil {
+		return err
+	}
+	if onlyCheck {
+		return nil
+	}
 	dir, err := os.MkdirTemp("", "mosix-demo")
 	if err != nil {
 		return err
@@ -149,25 +160,7 @@ func (a *app) demo(ctx context.Context, feed time.Duration) (err error) {
 	return err
 }
 
-// demoPossible returns an error that lists all that this machine lacks for the demonstration.
-func demoPossible() error {
-	if err := feature.Root.Err(); err != nil {
-		return fmt.Errorf("the demonstration needs root, with CAP_SYS_ADMIN, CAP_NET_ADMIN and CAP_SYS_PTRACE: %w", err)
-	}
-	var lacks string
-	for _, p := range feature.All() {
-		if !p.Required() && p != feature.CPUQuota && p != feature.SeccompWaitKillable && p != feature.UserNamespace {
-			continue
-		}
-		if err := p.Err(); err != nil {
-			lacks += fmt.Sprintf("\n  %v\n    needed so that %s", err, p.Why)
-		}
-	}
-	if lacks != "" {
-		return errors.New("this machine lacks what the demonstration needs:" + lacks)
-	}
-	return nil
-}
+var errDemoRuns = errors.New("another demonstration is running on this machine; wait until it ends")
 
 // demoLock takes a lock that prevents a second demonstration. It also removes the lab that a killed
 // demonstration has left behind.
@@ -178,7 +171,7 @@ func demoLock() (unlock func(), err error) {
 	}
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		f.Close()
-		return nil, errors.New("another demonstration is running on this machine; wait until it ends")
+		return nil, errDemoRuns
 	}
 	unlock = func() {
 		os.Remove(f.Name())
