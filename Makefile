@@ -192,7 +192,6 @@ chaos: go ## run 50 programs on five nodes that keep failing (needs root and a C
 	$(BIN)/chaos $(ARGS)
 
 demo: build ## three nodes on this machine, nine programs that spread by themselves (needs root)
-	@if [ "$$(id -u)" != 0 ]; then echo "The demo makes namespaces and cgroups and needs root. Run tools/demo, which asks sudo."; exit 1; fi
 	$(BIN)/mosixctl demo $(ARGS)
 
 # Many tests wait for processes or sockets, so more packages run at once than there are processors.
@@ -350,7 +349,7 @@ soak-release:
 	$(call part,./test/survive -run '^TestBesideRelease$$')
 
 soak-qemu:
-	$(call part,./test/vm ./test/workloads -run '^TestLabOnOldKernel$$|^TestKernels$$|^TestEmulated|^TestHomeOnNFS$$')
+	$(call part,./test/vm ./test/workloads -run '^TestLabOnOldKernel$$|^TestContainerWithCgroup2$$|^TestKernels$$|^TestEmulated|^TestHomeOnNFS$$')
 
 soak-packages:
 	$(call part,./test/usage -run '^TestPackages$$|^TestUnattended$$')
