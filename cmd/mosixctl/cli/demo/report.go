@@ -98,6 +98,10 @@ func judge(none, mosix *demoRun) (demoReport, error) {
 		missing("the run on one node had %s, and must have none", console.Count(len(none.moves), "move"))
 	}
 	if r.MovedProcesses < demoMinMoved {
+		failed := slices.DeleteFunc(slices.Clone(mosix.moves), func(m api.Move) bool { return m.Result != api.ResultFailed })
+		if len(failed) > 0 {
+			remark("%s failed, for example: %s", console.Count(len(failed), "move"), failed[0].Error)
+		}
 		remark("The balancer moved %s. On a machine with two free processors it moves %d or more.", console.Count(r.MovedProcesses, "process"), demoMinMoved)
 	}
 	if r.SpeedUp < demoMinGain {
