@@ -17,7 +17,8 @@ import (
 //go:embed testdata/container.sh
 var containerScript string
 
-// bootForLabs starts the oldest kernel with mosix and a few tools, but without Go.
+// bootForLabs starts the oldest kernel with mosix and a few tools, but without Go. In real time, one
+// emulated processor is so slow for three agents that each move would exceed max_freeze.
 func bootForLabs(t *testing.T) *VM {
 	t.Helper()
 	kernels, err := Kernels()
@@ -36,7 +37,7 @@ func bootForLabs(t *testing.T) *VM {
 		feature.Unless(t, err)
 	}
 	v, err := Boot(Options{
-		Kernel: k, Hostname: "lab", CPU: Emulated, MiB: 3072, Programs: programs,
+		Kernel: k, Hostname: "lab", CPU: Emulated, MiB: 3072, Programs: programs, OwnTime: true,
 		Files: map[string][]byte{"/etc/passwd": []byte("root:x:0:0::/root:/bin/sh\n"), "/etc/group": []byte("root:x:0:\n")},
 	}, 5*time.Minute)
 	if err != nil {
@@ -87,7 +88,7 @@ func TestContainerWithCgroup2(t *testing.T) {
 		})
 	}
 	t.Run("demo", func(t *testing.T) {
-		out := shell(t, containerScript, "sh", "mosixctl demo --json")
+		out := shell(t, containerScript, "sh", "mosixctl demo --feed 8s --json")
 		var report struct {
 			OK    bool
 			Moved int `json:"moved_processes"`

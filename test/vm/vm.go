@@ -38,6 +38,9 @@ type Options struct {
 	// Disk is a raw ext4 image with systemd, which the machine boots and changes. Programs and Files
 	// are copied to it. Empty: the machine has only those, and no systemd.
 	Disk string
+	// OwnTime advances the machine's clocks by 1 ns for each instruction. Its programs then see the
+	// same speed on any host. Such a machine cannot join nodes that run in real time.
+	OwnTime bool
 }
 
 // Emulated is a CPU model that is the same on every machine, because it has no AVX. Without cx16,
@@ -106,6 +109,9 @@ func Boot(o Options, patience time.Duration) (v *VM, err error) {
 	args = append(args, "nice", "-n", "-10", qemu, "-accel", "tcg", "-cpu", o.CPU, "-m", fmt.Sprint(o.MiB), "-smp", fmt.Sprint(max(o.CPUs, 1)), "-display", "none", "-no-reboot", "-nodefaults",
 		"-kernel", o.Kernel.Image, "-initrd", initrd, "-append", line,
 		"-serial", "file:"+v.console(), "-serial", "unix:"+control, "-qmp", "unix:"+v.monitor()+",server=on,wait=off")
+	if o.OwnTime {
+		args = append(args, "-icount", "shift=0")
+	}
 	v.proc = exec.Command("sh", append(args, o.devices()...)...)
 	if o.Cable != nil {
 		v.proc.ExtraFiles = []*os.File{o.Cable}
