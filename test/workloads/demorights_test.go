@@ -38,7 +38,8 @@ func builtCheckout(t *testing.T) string {
 
 // Without a right, mosixctl demo refuses. tools/demo names the right before it builds, and shows a simulation.
 func TestDemoWithoutRights(t *testing.T) {
-	feature.Need(t, feature.Root, feature.CPUQuota)
+	cluster.Need(t)
+	feature.Need(t, feature.CPUQuota)
 	dir := builtCheckout(t)
 	const readOnly = `for m in $(findmnt -nlo TARGET -t cgroup,cgroup2); do mount -o remount,bind,ro $m; done; exec "$@"`
 	for _, c := range []struct{ name, wrapper, missing, advice string }{
