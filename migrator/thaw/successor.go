@@ -235,6 +235,17 @@ func (s *Successor) Restore(frozen int64, before Children, path func(image.Objec
 	return l.QueueSignals(m.Pending, true)
 }
 
+// Register gives the threads their robust lists and clear_child_tid. Afterwards, the end of the process
+// releases its mutexes in shared files. So the caller must not call it while the original can continue.
+func (s *Successor) Register() error {
+	for i, t := range s.Threads {
+		if _, err := t.MustBatch("its robust list and clear_child_tid", exitCalls(&s.Image.Threads[i])); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // repeated returns the registers with which a thread repeats a sleep that only its old kernel could continue.
 // If the kernel has told it the remaining time, it sleeps for that time.
 func repeated(r abi.Regs) abi.Regs {

@@ -114,6 +114,15 @@ func stillRecorded(l *tracer.Thread, m *image.Process) (out [abi.NSig + 1]bool, 
 	return out, nil
 }
 
+// exitCalls returns the calls that register the robust list and clear_child_tid of a thread. The kernel
+// writes to both when the thread ends.
+func exitCalls(th *image.Thread) (calls []stub.Call) {
+	if th.Robust != 0 {
+		calls = append(calls, tracer.NewCall(abi.SysSetRobustList, th.Robust, th.RobustLen))
+	}
+	return append(calls, tracer.NewCall(abi.SysSetTidAddress, th.ClearTID))
+}
+
 // restoreThread restores the registers of a stopped thread, and its robust list, clear_child_tid,
 // rseq area and alternate signal stack. A new thread also gets its timer slack and its name. It then
 // makes the calls last.
@@ -121,10 +130,9 @@ func restoreThread(t *tracer.Thread, th *image.Thread, as role, last ...stub.Cal
 	fresh := as != asOriginal
 	at, b := scratchAt(t.Proc, 0)
 	var calls []stub.Call
-	if th.Robust != 0 {
-		calls = append(calls, tracer.NewCall(abi.SysSetRobustList, th.Robust, th.RobustLen))
+	if as != asSuccessor { // see Successor.Register
+		calls = exitCalls(th)
 	}
-	calls = append(calls, tracer.NewCall(abi.SysSetTidAddress, th.ClearTID))
 	if th.Rseq != 0 {
 		size := th.RseqSize
 		if fresh && OneRseqSize() {

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"mosix/internal/abi"
 	"mosix/internal/cgroup"
 	"mosix/internal/fault"
 	"mosix/internal/id"
@@ -179,6 +180,9 @@ func (s *saver) run(stop bool) (err error) {
 	if err := s.sink.AwaitDone(new(bool)); err != nil || !stop {
 		return err
 	}
+	if slices.ContainsFunc(job.Objects, func(o checkpoint.Object) bool { return o.Use == checkpoint.Shared }) {
+		s.keepMutexes()
+	}
 	s.kill()
 	return errors.Join(atKilled.Hit(), s.sink.Done(true))
 }
@@ -334,6 +338,17 @@ func (s *saver) release() (err error) {
 		}
 	}
 	return err
+}
+
+// keepMutexes removes the robust lists of the frozen job. Otherwise its end would mark the mutexes that it
+// holds in shared files, and a restart would find these files changed.
+func (s *saver) keepMutexes() {
+	const headSize = 24 // of struct robust_list_head
+	for _, m := range s.members {
+		for _, t := range m.P.Held() {
+			_, _ = t.Call(abi.SysSetRobustList, 0, headSize) // after a failure, restart --force puts the file back
+		}
+	}
 }
 
 // kill ends the frozen job.

@@ -114,3 +114,16 @@ func TestRestartAfterChangeOfRights(t *testing.T) {
 		})
 	}
 }
+
+// The kernel marks a robust mutex when its holder dies. The end of the rehearsal and of the saved
+// original must not count as that.
+func TestRobustMutexStaysHeld(t *testing.T) {
+	scene := savingLab(t, lab.Options{Name: "robust", Nodes: 1}, "robust")
+	scene("in-a-file", func(u login) {
+		pid := u.begin("robust")
+		before := u.run("cksum <mutex")
+		u.saveAndEnd("", pid)
+		u.expect("cksum <mutex", 0, "^"+before+"$")
+		u.expect("touch go; mosixctl restart saved; cat out", 0, `unlock 0, same list 1$`)
+	})
+}

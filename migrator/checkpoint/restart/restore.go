@@ -58,11 +58,16 @@ func (t *tree) build() error {
 	})
 }
 
-// finish takes the locks, which the original of a rehomed job has until its end. It then removes the regions.
+// finish takes the locks and robust mutexes, which the original of a rehomed job has until its end. It then removes the regions.
 func (t *tree) finish() error {
 	err := t.eachLiving(func(m *thaw.Successor, p *checkpoint.Process) error {
 		if err := t.takeLocks(m.P, p); err != nil {
 			return err
+		}
+		if !t.rehearsal {
+			if err := m.Register(); err != nil {
+				return err
+			}
 		}
 		return m.Finish()
 	})
