@@ -49,22 +49,24 @@ func Bare(text string) string {
 
 // checkDepth refuses a TOML text whose brackets or dotted keys are nested deeper than maxDepth.
 func checkDepth(text string) error {
-	line, brackets, dots := 1, 0, 0
+	line, depth := 1, 0
+	open := []int{0} // the depth at the top, and inside each open bracket
 	for _, c := range Bare(text) {
 		switch c {
 		case '[', '{':
-			brackets++
+			depth++
+			open = append(open, depth)
 		case ']', '}':
-			brackets--
+			open = open[:max(1, len(open)-1)]
 		case '.':
-			dots++
-		case ',', '=':
-			dots = 0
+			depth++
+		case ',':
+			depth = open[len(open)-1]
 		case '\n':
-			dots = 0
+			depth = open[len(open)-1]
 			line++
 		}
-		if brackets+dots > maxDepth {
+		if depth > maxDepth {
 			return fmt.Errorf("line %d: more than %d open brackets or dots outside of quotes: no setting needs so many", line, maxDepth)
 		}
 	}
