@@ -29,7 +29,7 @@ func (j *Jobs) Doubts() []string {
 		}
 		doubts = append(doubts, j.quotedColumn(rows))
 		if i := slices.IndexFunc(list, j.isBlank); i >= 0 {
-			doubts = append(doubts, fmt.Sprintf("input %d (%.60q) has only spaces or separators, and runs with empty columns; delete such lines", i+1, list[i]))
+			doubts = append(doubts, fmt.Sprintf("input %d (%.60q) has only spaces or separators, and runs with empty columns; delete such lines, or check --colsep, which is a regular expression", i+1, list[i]))
 		}
 	}
 	return slices.DeleteFunc(doubts, func(d string) bool { return d == "" })
