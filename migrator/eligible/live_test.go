@@ -501,10 +501,8 @@ func TestAgentItself(t *testing.T) {
 	if ws := words(Judge(f, Asker{Root: true, AllowPrivileged: true}, nil)); !slices.Contains(ws, Agent) {
 		t.Errorf("the agent could move itself: %q", ws)
 	}
+	feature.Need(t, feature.TraceOthers)
 	v := start(t, false, build(t), "shared-anon-child")
-	if os.Getuid() != 0 {
-		return
-	}
 	kids, err := procfs.Default.Children(v.pid, v.pid)
 	if err != nil || len(kids) != 1 {
 		feature.Unless(t, fmt.Errorf("/proc/PID/task/TID/children: %v", err))
