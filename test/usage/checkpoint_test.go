@@ -235,7 +235,8 @@ func TestRestart(t *testing.T) {
 		u.expect("mosixctl restart saved || echo $?; "+twenty, 0, notices+`5$`)
 	})
 	scene("terminal", func(u login) {
-		first := u.terminal(`sh -c 'echo $$ >pid; echo first; read a; echo "got $a"; while :; do sleep 1; done'`)
+		// The job must not fork. If Ctrl-Z stops a child of vfork before its execve, Linux does not stop the parent.
+		first := u.terminal(`sh -c 'echo $$ >pid; echo first; read a; echo "got $a"; read b'`)
 		first.press("", "first")
 		u.run("mosixctl checkpoint --stop $(cat pid) saved")
 		next := u.terminal("bash --norc")
@@ -463,6 +464,13 @@ func TestRunWithCheckpoints(t *testing.T) {
 	scene("ends-just-after-SIGTERM", func(u login) { // its input keeps it from being saved
 		const run = `mosixctl run --checkpoint 1h --dir saved -- sh -c ': >ready; until [ -e go ]; do sleep 0.05; done; echo booked'`
 		u.run("mkfifo in; exec 3<>in; " + run + " <in >out 2>said 3>&- & until [ -e ready ]; do sleep 0.02; done; kill $!; sleep 1; touch go; wait")
+		u.expect(run+" </dev/null >>out 2>said; cat out", 0, `^booked$`)
+	})
+	scene("forks-at-SIGTERM", func(u login) { // like dash in vfork, it blocks all signals for a moment
+		const run = "mosixctl run --checkpoint 1h --dir saved -- perl -MPOSIX job.pl"
+		u.write("job.pl", `($all = POSIX::SigSet->new)->fillset; sigprocmask SIG_BLOCK, $all; kill TERM, getppid if -p STDIN;
+			select undef, undef, undef, 0.1; sigprocmask SIG_UNBLOCK, $all; sleep 1; print "booked\n"`)
+		u.run("mkfifo in; exec 3<>in; " + run + " <in >out 2>said 3>&- & wait")
 		u.expect(run+" </dev/null >>out 2>said; cat out", 0, `^booked$`)
 	})
 	scene("both-get-SIGTERM", func(u login) {

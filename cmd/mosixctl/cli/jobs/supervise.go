@@ -328,10 +328,25 @@ func (s *supervisor) lookEarly(ctx context.Context, pid int, period time.Duratio
 
 // mayHandleTerm reports whether the job could turn SIGTERM into an exit status, if the sender gives it one too.
 func (s *supervisor) mayHandleTerm() bool {
-	st, err := procfs.Default.Status(s.job.pid)
+	st, err := statusBetweenForks(s.job.pid)
 	in, _ := procfs.Default.Read(s.job.pid, "wchan") // sigwait unblocks its signals
 	return err != nil || (st.SigCgt|st.SigBlk)&abi.SigBit(int(syscall.SIGTERM)) != 0 || bytes.Contains(in, []byte("sigtimedwait")) ||
 		!checkpoint.InstanceOf(s.job.pid).Runs()
+}
+
+// statusBetweenForks returns the status of a process. It first waits up to a second while the process blocks
+// all signals: dash and posix_spawn do that during vfork, and handle none of them.
+func statusBetweenForks(pid int) (procfs.Status, error) {
+	const standardSignals = 1<<31 - 1
+	all := standardSignals &^ abi.SigBit(int(syscall.SIGKILL)) &^ abi.SigBit(int(syscall.SIGSTOP))
+	deadline := time.Now().Add(time.Second)
+	for {
+		st, err := procfs.Default.Status(pid)
+		if err != nil || st.SigBlk&all != all || time.Now().After(deadline) {
+			return st, err
+		}
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // terminate saves and ends the job at SIGTERM, so that it does not remove its unfinished results.
