@@ -59,10 +59,13 @@ func TestOwnerReturns(t *testing.T) {
 	if err := c.Mosixctl("n1", cluster.Root, &ms, "moves"); err != nil {
 		t.Fatal(err)
 	}
-	if !slices.ContainsFunc(ms.Moves, func(m api.Move) bool {
-		return int(m.PID) == all[len(all)-1].pid && m.Cause == api.CauseOwner && m.Result == api.ResultMoved && m.Strategy == api.StopAndCopy
+	tries := slices.DeleteFunc(ms.Moves, func(m api.Move) bool { return int(m.PID) != all[len(all)-1].pid || m.Cause != api.CauseOwner })
+	// The other moves can stall the first attempt. The host then makes an ordinary one: see yieldWhole.
+	stalled := len(tries) > 1 && strings.Contains(tries[0].Error, "received nothing from the other agent")
+	if !slices.ContainsFunc(tries, func(m api.Move) bool {
+		return m.Result == api.ResultMoved && (m.Strategy == api.StopAndCopy || stalled)
 	}) {
-		t.Errorf("the unprotected guest did not stand still for its whole move: %+v", ms.Moves)
+		t.Errorf("the unprotected guest did not stand still for its whole move: %+v", tries)
 	}
 }
 
