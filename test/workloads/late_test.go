@@ -120,7 +120,8 @@ func (c lateLab) run(steps string, meanwhile func(lateLab, int)) (pid int, out s
 		wait.For(c.t, "the start", waitsOrEnds)
 		c.move(pid, "n2")
 		c.do(cluster.User1, "rm waits")
-		if wait.For(c.t, "the last write", waitsOrEnds); !strings.Contains(out, "status") {
+		wait.For(c.t, "the last write", waitsOrEnds)
+		if !strings.Contains(out, "status") {
 			meanwhile(c, pid)
 			c.do(cluster.User1, "rm -f waits")
 			wait.For(c.t, "the end", waitsOrEnds)
