@@ -20,7 +20,7 @@ const (
 	ReachesNothing               // it reads the state of the process or the machine
 	ReachesPath                  // it reads the state of files that it names
 	ReachesStat                  // it reads the attributes of the file that Named returns
-	ReachesOpen                  // it opens a file, and leaves its content alone
+	ReachesOpen                  // it opens a file that may exist
 	ReachesWait                  // it waits, and consumes nothing
 	ReachesExit                  // it ends one thread
 	ReachesMapping               // it unmaps files in the shadow
@@ -73,7 +73,7 @@ func ReachOf(r Request) Reach {
 	a, cmd := r.Args, uint32(r.Args[1])
 	switch r.Nr {
 	case nrOpen, nrOpenat:
-		return when(openFlags(r.Nr, a)&(openExclusive|openTruncate|openTemporary) == 0, ReachesOpen)
+		return when(openFlags(r.Nr, a)&(openExclusive|openTemporary) == 0, ReachesOpen)
 	case nrNewfstatat, nrStatx:
 		if path := r.Input(a[1]); int32(a[0]) >= 0 && (len(path) == 0 || path[0] == 0) {
 			return ReachesFile

@@ -15,6 +15,8 @@ const (
 	longestHold = 4 * time.Second
 	// shortestHold keeps a guest computing whose copies take longer than longestHold.
 	shortestHold = 500 * time.Millisecond
+	// gatherHold lets the calls of one save, or the end of the process, follow the first held call before a copy begins.
+	gatherHold = 20 * time.Millisecond
 	// crowdedHold is how long output waits for its copy to begin if copies have used up their share of the link.
 	crowdedHold = 30 * time.Second
 	// idleRest is how long a guest must have been idle to get a copy for which nothing waits. A takeover then
@@ -56,7 +58,7 @@ type Moment struct {
 	Idle  time.Duration // time since it last computed
 	Holds bool          // output or a signal waits at home for a copy
 	Held  time.Duration // for how long
-	// Presses says that the guest will soon have to wait for a copy.
+	// Presses says that the guest will soon have to wait for a copy, or that its output must not wait.
 	Presses bool
 }
 
@@ -85,7 +87,7 @@ func (p Period) Due(m Moment) bool {
 	case p.Every > 0:
 		return m.Since >= p.Every
 	case m.Holds:
-		return m.Since >= p.Budget()
+		return m.Since >= p.Budget() && m.Held >= gatherHold
 	case p.Eager, m.Idle >= idleRest<<p.rests:
 		return m.Since >= p.Budget() && m.Idle < m.Since
 	}

@@ -62,6 +62,10 @@ func TestIdleCopiesBecomeRarer(t *testing.T) {
 // A compiler leaves with 5 MiB, and has ten times as much when it writes its output.
 func TestGrowthPostponesACopy(t *testing.T) {
 	p, m := Period{Bandwidth: 100e6}, Moment{Since: 300 * time.Millisecond, Holds: true}
+	if p.Due(m) {
+		t.Error("a copy is due before the rest of a save can follow")
+	}
+	m.Held = gatherHold
 	if p.Grow(5 << 20); !p.Due(m) {
 		t.Error("the copy of a small guest is not due")
 	}

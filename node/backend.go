@@ -130,6 +130,9 @@ func (n *Node) row(s home.State) (control.Process, bool) {
 	p.Container, p.Unit = rules.PlaceOf(pid)
 	if s.Where != "" {
 		s.MarkSilence(&p.Process)
+		if s.Latched {
+			p.Threads = max(p.Threads-1, 1)
+		}
 		p.Where, p.State, p.Copy = s.Where, api.ProcessAway, describeCopy(s.Copy)
 		p.CPUSeconds = max(s.CPU.Seconds(), p.CPUSeconds)
 		p.ForwardedCalls, p.ForwardedBytes, p.Talk = s.Traffic.Calls, s.Traffic.Bytes, s.Traffic.Talk

@@ -127,6 +127,9 @@ func (m *Machine) advance(t *thread) {
 		if j.inPlace && m.freeing { // its pages could become inaccessible
 			return
 		}
+		if j.Seq != 0 && !j.Answered && !t.Prepare(&j.Call) {
+			return
+		}
 		switch t.queue = slices.Delete(t.queue, 0, 1); {
 		case j.Seq == 0:
 			m.help(t, Helping, j, j.work)

@@ -16,10 +16,13 @@ type guard struct {
 	*ledger.Ledger
 	store   Store
 	copy    Copy // the complete one; its Number is 0 while a newer one is on its way
-	asked   bool // the host was told that the next copy is needed soon
-	pressed bool // it was told that the copy is needed now
+	wish    wish
 	writer  *thread
-	hurried int // see Hurry
+	hurried int        // see Hurry
+	save    *splitSave // the last one, or nil
+	stall   *stall     // likewise
+	ending  bool       // a signal has asked the process to end
+	failed  bool       // see fail
 }
 
 // Copy is the place of a copy among the calls.
@@ -44,7 +47,7 @@ func (m *Machine) Protect(st Store, c Copy, strict bool, journal []ledger.Entry)
 		}
 	}
 	if g.Commit(c.Cut); !st.IsValid() {
-		if !g.Holds() {
+		if !g.Holds() && !g.OwesTruncation() {
 			return
 		}
 		g.Add(ledger.Entry{Kind: ledger.Released})
@@ -79,13 +82,6 @@ func (m *Machine) record(entries ...ledger.Entry) {
 	}
 }
 
-func (m *Machine) askForCopy() {
-	if g := m.guard; g != nil && m.host != nil && !g.asked && g.WantsCopy() {
-		g.asked = true
-		m.host.WantsCopy(false)
-	}
-}
-
 // verdict is what becomes of the oldest call of an idle thread.
 type verdict uint8
 
@@ -113,10 +109,13 @@ func (m *Machine) admit(t *thread, j *job) verdict {
 	}
 	j.Room = j.Room && !g.Full()
 	c := ledger.Call{TID: t.tid, Seq: j.Seq, Request: j.Request}
-	if j.probed != nil {
+	switch {
+	case j.probed != nil:
 		return m.obey(t, j, c, g.SortProbed(c, *j.probed))
-	} else if j.nature == Swaps {
+	case j.nature == Swaps && !g.HoldsAction():
 		return m.obey(t, j, c, g.SortSwap())
+	case j.nature == Disarms && (g.wish.signalled || g.wish.answers > 0): // SIGKILL may follow before a copy would end
+		return m.obey(t, j, c, g.SortDisarm(c))
 	}
 	return m.obey(t, j, c, g.Sort(c, m.process))
 }
@@ -126,11 +125,11 @@ func (m *Machine) obey(t *thread, j *job, c ledger.Call, v ledger.Verdict) verdi
 	g := m.guard
 	stands := c.Copy != 0 && c.Copy == g.copy.Number
 	if v.Action != ledger.Sleep || !stands {
-		m.record(v.Entries...)
+		m.enact(v)
 	}
 	for _, e := range v.Entries {
-		if e.Kind == ledger.Held {
-			m.process.Holds(e)
+		if e.LacksTruncation() {
+			j.Request = homeproxy.WithoutTruncation(j.Request)
 		} else if e.Kind == ledger.Closes || e.Kind == ledger.Dups {
 			m.process.Forget(c.Request)
 		}
@@ -142,16 +141,19 @@ func (m *Machine) obey(t *thread, j *job, c ledger.Call, v ledger.Verdict) verdi
 	case v.Action == ledger.Answer && c.Nr == abi.SysExit:
 		return handled
 	case v.Action == ledger.Answer:
-		if j.Answered, j.answer, j.input = true, v.Ret, v.Data; v.Presses && !g.pressed && m.host != nil {
-			g.pressed = true
-			m.host.WantsCopy(true)
-		}
+		j.Answered, j.answer, j.input = true, v.Ret, v.Data
 	case v.Action == ledger.Make, v.Action == ledger.Sleep && !stands, j.Owed:
-	case m.HasDue() && v.Action != ledger.Sleep:
+	case m.HasDue() && v.Action != ledger.Sleep && !m.awaitsSave():
+		return waits
+	case m.HasDue() && v.Action != ledger.Sleep && stands:
+		g.save.over, m.again = true, true
 		return waits
 	case !stands || v.Action != ledger.Sleep && g.Disturbs(c):
 		m.decline(t, j, homeproxy.Result{Ret: -abi.ERestartNoInt, NeedsCopy: true})
 		return handled
+	case v.Action != ledger.Sleep && m.process.HasLateError() && !m.process.ReturnsLateError(c.Nr, c.Args):
+		m.fail()
+		return waits
 	default:
 		if c.Nr == abi.SysRtSigaction { // the copy has the old action
 			m.record(g.SortSwap().Entries...)
@@ -161,6 +163,17 @@ func (m *Machine) obey(t *thread, j *job, c ledger.Call, v ledger.Verdict) verdi
 		m.process.Forget(c.Request)
 	}
 	return begins
+}
+
+// enact records the entries of v.
+func (m *Machine) enact(v ledger.Verdict) {
+	m.record(v.Entries...)
+	for _, e := range v.Entries {
+		if e.Kind == ledger.Held {
+			m.process.Holds(e)
+			m.hasten(e, v)
+		}
+	}
 }
 
 // keep records the result of call seq of t, if the ledger needs it. It reports whether a takeover would
@@ -181,6 +194,9 @@ func (m *Machine) keep(t *thread, seq id.Seq, res homeproxy.Result) bool {
 		e.Data = homeproxy.AppendResult(nil, notMade)
 	} else if began.Kind == ledger.Opens && res.Ret >= 0 {
 		m.process.Opened(int32(res.Ret))
+		if began.LacksTruncation() {
+			m.enact(m.guard.Truncation(began, int32(res.Ret), m.process))
+		}
 	}
 	m.record(e)
 	return kept
@@ -205,7 +221,8 @@ func (m *Machine) Cut(from Host, number, heard uint64, lasting []id.HomePID) (c 
 		c.Serial[t.tid] = t.Slot().Seq
 	}
 	m.events.Note("cut", 0, id.Seq(number), c.Cut)
-	g.copy.Number, g.asked, g.pressed = 0, true, true // only output after this cut needs a further copy
+	g.copy.Number = 0
+	g.wish.cut, g.wish.urgency, g.wish.asked = c.Cut, 0, Urgent // only output after this cut needs a further copy
 	m.record(slices.Concat([]ledger.Entry{{Kind: ledger.Cut}}, g.Unheard(heard), carried)...)
 	m.attend()
 	return c, nil
@@ -228,7 +245,7 @@ func (m *Machine) LastCut(partial bool) (c Copy, ok bool, err error) {
 func (m *Machine) Commit(c Copy) error {
 	g := m.guard
 	m.events.Note("commit", 0, id.Seq(c.Number), c.Cut)
-	g.copy, g.asked, g.pressed = c, false, false
+	g.copy, g.wish.asked = c, 0
 	err := g.store.Trim(g.Ledger.Commit(c.Cut))
 	m.attend()
 	return err
@@ -251,10 +268,19 @@ func (m *Machine) Died(status int) (ends bool) {
 		return false
 	}
 	if _, exits := m.Exit(); m.guard != nil && !m.closed && !exits {
+		m.guard.ending = m.guard.ending || status&0x7f != 0
 		m.record(ledger.Entry{Kind: ledger.Exits, N: int64(status)})
 		m.attend()
 	}
 	return true
+}
+
+// Inputs is ledger.Ledger.Inputs. cut is the position of the last cut.
+func (m *Machine) Inputs() (all []ledger.Entry, cut int64) {
+	if !m.Protects() {
+		return nil, 0
+	}
+	return m.guard.Inputs(), m.guard.wish.cut
 }
 
 // Exit returns the wait status with which the process ends when the outbox is empty.

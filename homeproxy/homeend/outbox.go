@@ -2,19 +2,20 @@ package homeend
 
 import (
 	"slices"
-	"time"
 
 	"mosix/homeproxy/ledger"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 )
 
-// pipeWait is how long a held write may wait for room in its pipe. Other writers may have taken that
-// room. The calls that wait behind the write may be those that would empty the pipe, so it is enlarged.
-const pipeWait = 100 * time.Millisecond
-
 // Holds reports whether the outbox has calls.
 func (m *Machine) Holds() bool { return m.guard != nil && m.guard.Holds() }
+
+// HoldsFor reports whether the outbox has a call for the file f.
+func (m *Machine) HoldsFor(f ledger.File) bool { return m.guard != nil && m.guard.HoldsFor(f) }
+
+// HeldBytes is ledger.Outbox.Bytes. Holds must be true.
+func (m *Machine) HeldBytes() int { return m.guard.Bytes() }
 
 // HasDue reports whether the outbox has calls that need no further copy.
 func (m *Machine) HasDue() (due bool) {
@@ -46,23 +47,41 @@ func (m *Machine) resumeOutbox() {
 		if t := m.byTID[issued.TID]; t != nil && t.Slot().Count == uint32(issued.Seq) {
 			g.writer = t
 			m.enter(t, Writing, &job{work: t.Output(g.All()[0])})
-			m.watchPipe(t.job, g.All()[0])
+			m.watchWrite(g.All()[0])
 		}
 	}
 }
 
 // sendOutbox makes the held calls that are due, one at a time.
 func (m *Machine) sendOutbox() {
-	for g := m.guard; m.HasDue(); {
+	g := m.guard
+	for {
+		m.checkFailure()
+		if !m.HasDue() || m.awaitsSave() {
+			return
+		}
 		e, _ := g.Due()
-		if t := g.writer; t != nil {
-			t.job.cancelled = m.stopped && (g.hurried > 0 || m.taking) && e.NeverWaits() && !m.traced
+		stall := g.stallOf(e)
+		givenUp := stall != nil && stall.givenUp
+		if g.writer != nil {
+			halted := m.stopped && (g.hurried > 0 || m.taking) && e.NeverWaits()
+			g.writer.job.cancelled = (halted || givenUp) && !m.traced
 			return
 		}
 		t := m.byTID[e.TID]
-		if e.Nr == abi.SysExit && (t == nil || !t.Exists()) || m.process.IsBroken(e.File) {
+		switch {
+		case g.failed, e.Nr == abi.SysExit && (t == nil || !t.Exists()):
+			m.made(e, -1)
+			continue
+		case m.process.IsBroken(e.File):
 			m.made(e, -1) // the next write of the program gets EPIPE
 			continue
+		case givenUp, e.NeedsReader() && m.process.Relays(e.File):
+			m.process.Relay(e)
+			m.made(e, -1)
+			continue
+		case stall != nil && stall.paused:
+			return
 		}
 		if t == nil || t.state != Idle {
 			i := slices.IndexFunc(m.threads, func(t *thread) bool { return t.state == Idle })
@@ -89,25 +108,20 @@ func (m *Machine) write(t *thread, e ledger.Entry) {
 	}
 	m.guard.writer = t
 	m.help(t, Writing, j, j.work)
-	m.watchPipe(j, e)
-}
-
-func (m *Machine) watchPipe(j *job, e ledger.Entry) {
-	if e.Type == ledger.Pipe && !e.IsInput() {
-		m.process.After(pipeWait, func() {
-			if t := m.guard.writer; t != nil && t.job == j && !m.closed && (m.stopped || m.process.Enlarge(e)) {
-				m.watchPipe(j, e)
-			}
-		})
-	}
+	m.watchWrite(e)
 }
 
 // wrote handles the result of the oldest held call.
 func (m *Machine) wrote(t *thread, j *job) {
 	e, ret := m.guard.All()[0], t.Slot().Ret
-	switch m.guard.writer = nil; {
-	case abi.IsRestart(ret), ret == -abi.EINTR && e.Nr != abi.SysClose, ret == -abi.EAGAIN && e.Type == ledger.Pipe && m.process.Enlarge(e):
-		m.record(ledger.Entry{Kind: ledger.Issued, Size: e.At}) // it is made again, and no slot has its result
+	m.guard.writer = nil
+	again := ledger.Entry{Kind: ledger.Issued, Size: e.At} // no slot has its result
+	switch {
+	case abi.IsRestart(ret), ret == -abi.EINTR && e.Nr != abi.SysClose, ret == -abi.ENOSPC && e.IsOutput() && m.process.UseReserve():
+		m.record(again)
+	case ret == -abi.EAGAIN && e.NeedsReader():
+		m.record(again)
+		m.pauseWrite(e)
 	case (isWrite(e.Nr) || e.IsInput()) && ret > 0:
 		m.made(e, ret)
 	default:
@@ -134,12 +148,17 @@ func (m *Machine) writesToNobody() bool {
 	return g != nil && g.writer != nil && m.process.IsBroken(g.All()[0].File)
 }
 
-// Ended says that the process has ended. It closes m, and returns the held calls that the agent may still
-// make for it. There are none if it is not known how much of the oldest one is done.
-func (m *Machine) Ended() (left []ledger.Entry) {
-	if g := m.guard; g != nil && g.writer == nil && !m.taking {
-		left = slices.DeleteFunc(slices.Clone(g.All()), ledger.Entry.IsInput)
-	}
+// Ended says that the process has ended. It closes m, and returns the held calls that the agent must still make
+// for it. begun says that the shadow may have made a part of the first one.
+func (m *Machine) Ended() (left []ledger.Entry, begun bool) {
 	m.Close()
-	return left
+	g := m.guard
+	if g == nil || m.process.HasLateError() {
+		return nil, false
+	}
+	left = slices.Clone(g.All())
+	if m.taking { // it may have undone calls on which the later ones rely
+		left = slices.DeleteFunc(left, func(e ledger.Entry) bool { return e.At >= g.copy.Cut && !g.IsReleased() })
+	}
+	return left, g.writer != nil
 }

@@ -24,6 +24,16 @@ type Process interface {
 	Made(e ledger.Entry, all bool) // all: the outbox has no further call for its file
 	IsBroken(ledger.File) bool     // the pipe or terminal has lost its reader
 	Enlarge(ledger.Entry) bool     // makes room for a held write in its pipe, if that is possible
+	UseReserve() bool              // frees the disk space that is reserved for held writes, if there is any
+
+	// Relay lets the agent make a held write for which CanRelay is true, also after the end of the process.
+	Relay(ledger.Entry)
+	CanRelay(ledger.Entry) bool
+	Relays(ledger.File) bool // it has not finished with this file; Machine.Rung follows
+
+	HasLateError() bool
+	ReturnsLateError(nr uint32, args [6]uint64) bool // the call would return such an error
+	Fail(status int)                                 // reports the error, and ends the process with a wait status
 }
 
 // Thread is a thread of the shadow, and its slot in the region.
@@ -41,7 +51,8 @@ type Thread interface {
 	Examine(*Call) Nature
 	// Plan does not touch the slot of a repeated call. inPlace says that the call needs the program's memory.
 	Plan(*Call) (w Work, inPlace bool)
-	Probe(*Call) Work // looks at the file that the call names
+	Prepare(*Call) (ready bool) // comes before the stub gets the call; Machine.Rung follows if it must wait
+	Probe(*Call) Work           // looks at the file that the call names
 	Probed() ledger.Descriptor
 	Block(mask, set uint64) Work // leaves the signals in set blocked until the next call
 	Output(ledger.Entry) Work
@@ -69,6 +80,7 @@ const (
 	SignalsSelf        // it sends the process a signal that a thread of the shadow records
 	Aimable            // the same, and Call.Aimed can choose the thread
 	Swaps              // it replaces a signal handler by another one
+	Disarms            // it removes the handler of a signal that asks the process to end
 )
 
 // Work is a system call, and the calls that prepare it.
@@ -93,7 +105,7 @@ type Host interface {
 	Result(tid id.HomePID, seq id.Seq, res homeproxy.Result)
 	Signal(Signal)
 	Stopped(yes bool)
-	WantsCopy(now bool)
+	WantsCopy(Urgency)
 	Lasts(tid id.HomePID, seq id.Seq, yes bool)
 }
 

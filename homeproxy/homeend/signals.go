@@ -74,6 +74,7 @@ func (m *Machine) takeSignals() {
 			m.Keep(s)
 			m.signals.unsent++
 		}
+		m.noteSignal(s)
 		m.process.Pop() // last: the next agent finds the signal in the ring or in the journal
 	}
 }
@@ -163,7 +164,7 @@ func (m *Machine) Connect(h Host, heard uint64) {
 	}
 	m.stopped = m.process.IsStopped()
 	if h.Stopped(m.stopped); m.guard != nil {
-		m.guard.asked = false
+		m.guard.wish.asked = 0
 	}
 	m.attend()
 }

@@ -13,7 +13,7 @@ type Kind uint32
 // The kinds. TID and Seq name a call of the guest.
 const (
 	Cut      Kind = 1  // the guest stands still for a copy
-	Opens    Kind = 2  // TID, Seq: the call may open a descriptor
+	Opens    Kind = 2  // TID, Seq: the call may open a descriptor for the path Data; N = 1: see LacksTruncation
 	Appends  Kind = 3  // see tails.go; TID, Seq: the call adds at most N bytes to File, which has Size bytes, through FD
 	Acts     Kind = 4  // TID, Seq: the thread stands at the request Data in the copy
 	Ended    Kind = 5  // TID, Seq: the call has returned N; after Acts, Data is its result
@@ -32,6 +32,7 @@ const (
 	Swaps    Kind = 18 // a signal handler replaces another one
 	Counts   Kind = 19 // the count of the eventfd FD is N, and is about to change
 	Polls    Kind = 20 // a thread waits for the epoll descriptor FD, and its result is not kept
+	Reads    Kind = 21 // FD reads File, which has the ctime N and Size bytes; Data is its path, if FD is younger than the cut
 )
 
 // File identifies a file.
@@ -66,8 +67,16 @@ func (e Entry) Answer() int64 {
 	if e.Nr == abi.SysWrite || e.Nr == abi.SysPwrite64 || e.IsInput() {
 		return int64(len(e.Data))
 	}
+	if e.Nr == abi.SysFtruncate {
+		return 0
+	}
 	return e.N
 }
 
 // NeverWaits reports whether the held call e ends without the help of another process.
-func (e Entry) NeverWaits() bool { return e.Type.Seeks() || e.IsInput() }
+func (e Entry) NeverWaits() bool { return e.Type.Seeks() || e.IsInput() || e.Nr == abi.SysRtSigaction }
+
+// NeedsReader reports whether the held call e writes to a pipe or a terminal.
+func (e Entry) NeedsReader() bool {
+	return e.Nr == abi.SysWrite && (e.Type == Pipe || e.Type == Terminal)
+}

@@ -14,6 +14,7 @@ type Ledger struct {
 	entries []Entry // all since that cut, except those of the outbox
 	signals int     // number of Signal entries among them
 	appends int     // number of Appends entries among them
+	inputs  []Entry // the Reads entries among them
 	// unanswered says that no write to a terminal was held since the last signal.
 	unanswered bool
 	swapped    bool           // entries has one of the kind Swaps
@@ -29,6 +30,8 @@ type Ledger struct {
 // interval has what the guest has done since the last cut, whose copy may still be on its way.
 type interval struct {
 	opened         map[int32]bool
+	names          map[int32][]byte // the paths by which these were opened
+	read           map[File]bool
 	moved          map[int32]bool
 	born           map[id.HomePID]bool
 	events         []int32 // of the kinds Counts and Polls
@@ -36,7 +39,7 @@ type interval struct {
 }
 
 func newInterval() interval {
-	return interval{opened: map[int32]bool{}, moved: map[int32]bool{}, born: map[id.HomePID]bool{}}
+	return interval{opened: map[int32]bool{}, names: map[int32][]byte{}, read: map[File]bool{}, moved: map[int32]bool{}, born: map[id.HomePID]bool{}}
 }
 
 // New returns an empty Ledger. With strict, all writes to terminals are held too.
@@ -69,6 +72,8 @@ func (l *Ledger) Add(e Entry) {
 		delete(l.since.moved, e.FD)
 	case Ended:
 		l.end(e)
+	case Reads:
+		l.since.read[e.File] = true
 	case Moves:
 		l.since.moved[e.FD] = true
 	case Closes:
@@ -95,6 +100,8 @@ func (l *Ledger) tally(e Entry) {
 		l.signals++
 	case Appends:
 		l.appends++
+	case Reads:
+		l.inputs = append(l.inputs, e)
 	case Swaps:
 		l.swapped = true
 	case Counts:
@@ -110,6 +117,7 @@ func (l *Ledger) end(e Entry) {
 		return
 	case began.Kind == Opens && e.N >= 0:
 		l.since.opened[int32(e.N)] = true
+		l.since.names[int32(e.N)] = began.Data
 	case began.Kind == Closes && abi.IsRestart(e.N):
 		l.since.opened[began.FD] = true
 	}
@@ -130,6 +138,7 @@ func (l *Ledger) Awaits(tid id.HomePID) (began Entry, ok bool) {
 func (l *Ledger) Commit(cut int64) int64 {
 	l.cut, l.due, l.signals, l.appends, l.swapped, l.counted = cut, cut, 0, 0, false, false
 	l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool { return e.At < cut })
+	l.inputs = nil
 	clear(l.roles)
 	for _, e := range l.entries {
 		l.tally(e)
@@ -144,7 +153,7 @@ func (l *Ledger) Commit(cut int64) int64 {
 // A signal waits too: a takeover delivers it at the copy, which may be before the wait that it has ended.
 func (l *Ledger) WantsCopy() bool {
 	const entries = 100_000
-	return l.Waits() || l.signals+l.appends > 0 && !l.released || len(l.entries) > entries
+	return l.Waits() || l.signals+l.appends > 0 && !l.released || len(l.entries) > entries || len(l.inputs) > mostReads
 }
 
 // Exit returns the wait status with which the process must end once the outbox is empty.

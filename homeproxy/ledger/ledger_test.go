@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -73,15 +74,18 @@ func (w *world) Watched(_ int32, e Event) bool  { return w.AnyWatched(e) }
 func (w *world) AnyWatched(e Event) bool        { return w.watched&e != 0 }
 func (w *world) Watches() bool                  { return false }
 func (w *world) Alone(int32) bool               { return !w.shared }
-func (*world) Room(int32, Descriptor) int       { return 20 }
+func (*world) Room(int32, Descriptor) int       { return 4 * mem.PageSize }
 func (*world) RoomAtEnd(int32, Descriptor) int  { return 20 }
 func (w *world) Unlocks(int32, Descriptor) bool { return w.locked }
 func (*world) Idle(int32, bool) bool            { return false }
-func (*world) Now(int) int64                    { return 0 }
+func (*world) Now(int) int64                    { return 1 }
+func (*world) MayTruncate(int32) bool           { return true }
+
+func (*world) Locate(_ int32, _ Descriptor, name []byte) []byte { return name }
 
 // do makes a call.
 func (w *world) do(nr uint64, fd int32, n int64, data []byte) int64 {
-	const ftruncate = 77
+
 	o, ok := w.fds[fd]
 	switch text := w.files[o.inode]; {
 	case nr == abi.SysOpenat:
@@ -95,7 +99,7 @@ func (w *world) do(nr uint64, fd int32, n int64, data []byte) int64 {
 	case nr == abi.SysClose:
 		delete(w.fds, fd)
 		return 0
-	case nr == ftruncate:
+	case nr == abi.SysFtruncate:
 		w.files[o.inode] = text[:n]
 	case nr == abi.SysLseek:
 		o.at = n
@@ -207,9 +211,9 @@ func TestTakeoverReturnsToTheCopy(t *testing.T) {
 			case 2:
 				h.restart(t)
 			default:
-				nr := rapid.SampledFrom([]uint32{abi.SysWrite, abi.SysWrite, abi.SysRead, abi.SysLseek, abi.SysOpenat, abi.SysClose}).Draw(t, "call")
+				nr := rapid.SampledFrom([]uint32{abi.SysWrite, abi.SysWrite, abi.SysRead, abi.SysLseek, abi.SysOpenat, abi.SysClose, abi.SysFtruncate}).Draw(t, "call")
 				fd := rapid.Int32Range(0, 6).Draw(t, "fd")
-				if nr == abi.SysLseek && plain.fds[fd].kind != Disk {
+				if nr == abi.SysLseek && plain.fds[fd].kind != Disk || nr == abi.SysFtruncate && plain.fds[fd].inode == 1 {
 					continue
 				}
 				r := request(nr, fd, fmt.Sprint("<", i, ">"))
@@ -235,7 +239,9 @@ func TestTakeoverReturnsToTheCopy(t *testing.T) {
 				delete(w.fds, terminal)
 			}
 		}
-		maps.DeleteFunc(h.w.files, func(_ uint64, text string) bool { return text == "" })
+		for _, w := range []*world{h.w, atCopy} {
+			maps.DeleteFunc(w.files, func(_ uint64, text string) bool { return text == "" })
+		}
 		if !reflect.DeepEqual(h.w, atCopy) {
 			t.Fatalf("after the takeover: %+v\nat the copy: %+v", h.w, atCopy)
 		}
@@ -260,7 +266,9 @@ func TestWhatNeedsACopy(t *testing.T) {
 		{"a socket", false, false, []homeproxy.Request{request(abi.SysWrite, socket, "x")}},
 		{"consuming from a pipe", false, false, []homeproxy.Request{request(abi.SysRead, input, ""), request(abi.SysRead, pipe, "")}},
 		{"a shared position", false, true, []homeproxy.Request{request(abi.SysRead, input, "")}},
-		{"a full pipe", false, false, []homeproxy.Request{held, held, request(abi.SysWrite, pipe, "123456789012345678")}},
+		{"a full pipe", false, false, []homeproxy.Request{held, held, request(abi.SysWrite, pipe, string(make([]byte, 4*mem.PageSize)))}},
+		{"a pipe whose pages are half full", false, false, slices.Repeat([]homeproxy.Request{request(abi.SysWrite, pipe, string(make([]byte, 2100)))}, 5)},
+		{"more than a screenful", true, false, slices.Repeat([]homeproxy.Request{request(abi.SysWrite, terminal, string(make([]byte, 3000)))}, 3)},
 		{"a long sleep behind output", false, false, []homeproxy.Request{sleep(9), held, sleep(0), sleep(9)}},
 		{"a wait behind output", false, false, []homeproxy.Request{poll, held, poll}},
 		{"a file that lacks held bytes", false, false, []homeproxy.Request{request(abi.SysWrite, log, "x"), request(fstat, input, ""), request(fstat, log, "")}},

@@ -24,6 +24,9 @@ type Outbox struct {
 	visible  int           // calls whose effect a path can show
 	closes   int           // those among them that end a descriptor, a mapping or a thread
 	last     map[id.HomePID]id.Seq
+	actions  int // held calls of rt_sigaction
+	saves    map[File]*save
+	pipes    map[File]pipeUse // of the held writes; the Size of each is the number of its pages
 }
 
 func (o *Outbox) add(e Entry) {
@@ -31,8 +34,14 @@ func (o *Outbox) add(e Entry) {
 	case e.Kind == Held:
 		if o.files == nil {
 			o.files, o.closing, o.last = map[File]int{}, map[int32]bool{}, map[id.HomePID]id.Seq{}
-			o.reading = map[int32]int{}
+			o.reading, o.saves, o.pipes = map[int32]int{}, map[File]*save{}, map[File]pipeUse{}
 		}
+		if e.Type == Pipe && e.IsOutput() {
+			before := o.pipes[e.File]
+			o.pipes[e.File] = before.after(len(e.Data))
+			e.Size = int64(o.pipes[e.File].pages - before.pages)
+		}
+		o.noteSave(e)
 		o.held, o.last[e.TID] = append(o.held, e), e.Seq
 		o.count(e, 1)
 	case len(o.held) == 0 || o.held[0].At != e.Size: // the journal no longer has that call
@@ -47,10 +56,26 @@ func (o *Outbox) add(e Entry) {
 			o.count(*head, 1)
 			return
 		}
-		if o.last[head.TID] == head.Seq {
-			delete(o.last, head.TID)
-		}
-		o.held[0], o.held = Entry{}, o.held[1:]
+		o.removeOldest()
+	}
+}
+
+// removeOldest removes a call that the sums of count no longer include.
+func (o *Outbox) removeOldest() {
+	e := o.held[0]
+	o.held[0], o.held = Entry{}, o.held[1:]
+	if o.last[e.TID] == e.Seq {
+		delete(o.last, e.TID)
+	}
+	if e.Empties() && o.saves[e.File] != nil && o.saves[e.File].At == e.At {
+		delete(o.saves, e.File)
+	}
+	if !o.HoldsFor(e.File) {
+		delete(o.pipes, e.File)
+	} else if e.Type == Pipe && e.IsOutput() {
+		use := o.pipes[e.File]
+		use.pages -= int(e.Size)
+		o.pipes[e.File] = use
 	}
 }
 
@@ -67,9 +92,13 @@ func (o *Outbox) count(e Entry, sign int) {
 		}
 	}
 	if e.Type != Pipe && e.Type != Terminal {
-		if o.visible += sign; e.Nr != abi.SysWrite && e.Nr != abi.SysPwrite64 && e.Nr != abi.SysLseek {
+		o.visible += sign
+		if !e.IsOutput() && e.Nr != abi.SysLseek {
 			o.closes += sign
 		}
+	}
+	if e.Nr == abi.SysRtSigaction {
+		o.actions += sign
 	}
 	if e.Nr == abi.SysClose && sign > 0 {
 		o.closing[e.FD] = true
@@ -100,6 +129,12 @@ func (o *Outbox) Holds() bool { return len(o.held) > 0 }
 
 // HoldsFor reports whether the outbox has a call for the file f.
 func (o *Outbox) HoldsFor(f File) bool { return o.files[f] > 0 }
+
+// Bytes returns a little more than the size of the held calls' data.
+func (o *Outbox) Bytes() int { return o.bytes }
+
+// HoldsAction reports whether the outbox has an rt_sigaction.
+func (o *Outbox) HoldsAction() bool { return o.actions > 0 }
 
 // Full reports whether the outbox should take no further writes.
 func (o *Outbox) Full() bool { return o.bytes > mostHeld }

@@ -18,6 +18,7 @@ type Takeover struct {
 	Kept     map[id.HomePID][]Outcome
 	Signals  []Entry
 	Returned [][]byte
+	Inputs   []Entry // see Ledger.Inputs
 	// Diverged has the threads of the shadow that have made a call which the copy does not know. Their
 	// kernel can no longer continue an interrupted sleep.
 	Diverged map[id.HomePID]bool

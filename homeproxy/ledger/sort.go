@@ -34,7 +34,8 @@ type Descriptor struct {
 	Type                 Type
 	File                 File
 	Position, Size       int64
-	Writes, Appending    bool // it is open for writing; it has O_APPEND
+	Changed              int64 // its ctime, in ns
+	Writes, Appending    bool  // it is open for writing; it has O_APPEND
 	Nonblocking, Cloexec bool
 	Unlinked             bool // the file has no name
 	Generated            bool // a file of /proc or /sys: the kernel generates its text again after a seek
@@ -66,10 +67,14 @@ type Process interface {
 	// Alone reports whether no other process shares the position of fd.
 	Alone(fd int32) bool
 	// Room returns how many bytes can be written to fd without an error or a wait. It is 0 if the
-	// process could read them itself from a pipe, or see them in a mapping.
+	// process could read them itself from a pipe, or see them in a mapping. For a pipe it is PipeRoom.
 	Room(fd int32, d Descriptor) int
 	// RoomAtEnd is like Room for an append to a file, but is 0 only if an error is likely.
 	RoomAtEnd(fd int32, d Descriptor) int
+	// MayTruncate reports whether an ftruncate of fd would succeed, and change only the size and the times.
+	MayTruncate(fd int32) bool
+	// Locate returns a path from the root of the process to the file d of fd. It prefers the name by which fd was opened.
+	Locate(fd int32, d Descriptor, name []byte) []byte
 	// Unlocks reports whether a close of fd may release a lock or a lease.
 	Unlocks(fd int32, d Descriptor) bool
 	// Idle reports whether a read of fd, or an epoll_wait if epoll is true, would surely find nothing.
@@ -99,11 +104,13 @@ const (
 
 // Verdict is the decision about a call. Entries must be added before the Action is taken.
 type Verdict struct {
-	Action  Action
-	Ret     int64
-	Data    []byte // what an answered read returns
-	Presses bool   // see Peeked
-	Entries []Entry
+	Action   Action
+	Ret      int64
+	Data     []byte // what an answered read returns
+	Presses  bool   // see Peeked
+	Finishes bool   // the held close is that of a file which other processes see unfinished
+	Discards bool   // the held truncation is that of a file with content
+	Entries  []Entry
 }
 
 // Call is a request of the guest.
@@ -168,7 +175,12 @@ func (l *Ledger) Sort(c Call, p Process) Verdict {
 	case homeproxy.ReachesWorld:
 	default:
 		if !l.closing[c.fd()] && (c.Owed || !l.isBeingReplaced(c.fd())) {
-			return l.sortUse(c, reach, p)
+			d := p.Describe(c.fd())
+			v := l.sortUse(c, d, reach, p)
+			if v.Action == Make {
+				v.Entries = append(v.Entries, l.firstRead(c, d, p)...)
+			}
+			return v
 		}
 	}
 	return Verdict{}
@@ -182,10 +194,14 @@ func (l *Ledger) SortSwap() Verdict {
 	return makes(true, Entry{Kind: Swaps})
 }
 
-// sortUse decides a call on the descriptor in its first argument.
-func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
+// SortDisarm holds an rt_sigaction that removes a handler. Until then the shadow passes the signal on to the guest.
+func (l *Ledger) SortDisarm(c Call) Verdict {
+	return l.hold(c, Descriptor{}, slices.Clone(c.In[0].Data), 0)
+}
+
+// sortUse decides a call on the descriptor d in its first argument.
+func (l *Ledger) sortUse(c Call, d Descriptor, reach homeproxy.Reach, p Process) Verdict {
 	const eagain = 11
-	d := p.Describe(c.fd())
 	behind := l.files[d.File] > 0 // the file lacks held calls
 	switch {
 	case d.Type == Closed:
@@ -198,14 +214,16 @@ func (l *Ledger) sortUse(c Call, reach homeproxy.Reach, p Process) Verdict {
 		return l.sortClose(c, d, p)
 	case reach == homeproxy.ReachesDup:
 		return l.sortDup(c, d, p)
-	case reach == homeproxy.ReachesSize: // nothing changes but the times of a file that only the process can see
-		return makes(d.Type == Disk && d.Unlinked && !behind && int64(c.Args[1]) == d.Size && p.Alone(c.fd()))
+	case reach == homeproxy.ReachesSize:
+		return l.sortSize(c, d, p)
 	case reach == homeproxy.ReachesFlags:
 		return makes(l.since.opened[c.fd()])
 	case homeproxy.Accesses(c.Request) && !c.Owed && p.Watched(c.fd(), InAccess): // as for an open
 	case d.Type == Other && l.withholdsEvents(p), d.ShowsProcess && l.visible > 0 && !c.Owed:
+	case reach == homeproxy.ReachesFile && behind:
+		return l.sortLookBehind(c, d)
 	case reach == homeproxy.ReachesFile:
-		return makes(!behind || d.Type == Terminal)
+		return makes(true)
 	case reach == homeproxy.ReachesEvents:
 		return l.sortEvents(c, p)
 	case d.Generated && d.Position != 0 && c.Nr != abi.SysLseek && l.moves(c, d) != nil: // a takeover would tear the text
@@ -283,7 +301,9 @@ func (l *Ledger) sortClose(c Call, d Descriptor, p Process) Verdict {
 	case d.Writes && d.Type != Disk: // a file server reports the errors of writes at the close
 	case !c.Owed && d.Writes && l.HoldsFor(d.File) && p.Room(fd, d) == 0: // it must report the error of a held write
 	case c.Owed || !p.Unlocks(fd, d): // other processes may wait for the lock
-		return l.hold(c, d, nil, 0)
+		v := l.hold(c, d, nil, 0)
+		v.Finishes = l.looksUnfinished(fd, d)
+		return v
 	}
 	return Verdict{}
 }
@@ -301,7 +321,7 @@ func (l *Ledger) sortWrite(c Call, d Descriptor, p Process) Verdict {
 			return makes(true)
 		}
 		return makes(true, c.entry(Shows))
-	case len(data) == 0, l.Full(), len(data) > l.room(c.fd(), d, offset, p):
+	case len(data) == 0, l.Full(), !l.fits(c.fd(), d, offset, len(data), p):
 		return Verdict{}
 	}
 	v := l.hold(c, d, data, offset)
@@ -313,23 +333,6 @@ func (l *Ledger) sortWrite(c Call, d Descriptor, p Process) Verdict {
 // waits: its reader may send the signal again, and a takeover would merge the two. So does one
 // after a new handler: a takeover would give the signal to the old one.
 func (l *Ledger) showsAtOnce() bool { return !l.strict && !l.Holds() && !l.unanswered && !l.swapped }
-
-// room returns the size of the largest write to fd that may be held. offset is as for homeproxy.Payload.
-func (l *Ledger) room(fd int32, d Descriptor, offset int64, p Process) int {
-	if offset < 0 {
-		offset = d.Position
-	}
-	switch appends := d.Appending || offset == d.Size; {
-	// A file that takes commands, as some of FUSE do, stays empty. The results of its writes matter.
-	case appends && (d.Type == Disk || d.Type == Served && d.Size > 0):
-		return p.RoomAtEnd(fd, d)
-	case d.Type == Disk && offset <= largestOffset, d.Type == Terminal && !d.Nonblocking:
-		return p.Room(fd, d)
-	case d.Type == Pipe:
-		return p.Room(fd, d) - l.files[d.File]
-	}
-	return 0
-}
 
 // hold answers a call with 0, or lseek with its offset, and puts it into the outbox.
 func (l *Ledger) hold(c Call, d Descriptor, data []byte, offset int64) Verdict {
@@ -349,14 +352,20 @@ func (l *Ledger) hold(c Call, d Descriptor, data []byte, offset int64) Verdict {
 }
 
 // SortProbed decides a call after Probe. d has the type and the inode of its file. The type is Closed if there
-// is no file, and d is zero if the probe was interrupted.
+// is no file, and d is zero if the probe was interrupted. For an open with O_TRUNC, Disk stands for Process.MayTruncate.
 func (l *Ledger) SortProbed(c Call, d Descriptor) Verdict {
 	if !l.mayLookUp(c) || l.visible > 0 && l.lacksWrites(d) {
 		return Verdict{}
 	} else if homeproxy.ReachOf(c.Request) == homeproxy.ReachesStat {
 		return makes(true)
 	}
-	return makes(d.Type.Seeks() || d.Type == Empty || d.Type == Closed && !homeproxy.Creates(c.Request), c.entry(Opens))
+	if homeproxy.Truncates(c.Request) {
+		return sortTruncatingOpen(c, d)
+	}
+	e := c.entry(Opens)
+	_, path, _ := homeproxy.Named(c.Request)
+	e.Data = slices.Clone(path)
+	return makes(d.Type.Seeks() || d.Type == Empty || d.Type == Closed && !homeproxy.Creates(c.Request), e)
 }
 
 // Files of the system, which programs read between their lines of output, and those among them that show

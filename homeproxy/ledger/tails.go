@@ -1,6 +1,9 @@
 package ledger
 
-import "mosix/internal/id"
+import (
+	"mosix/internal/abi"
+	"mosix/internal/id"
+)
 
 // An agent of release 0235e809 makes appends at once, and records them as Appends and Foreign entries. The
 // agent that follows it asks for a copy, which makes them final. A takeover before that copy cuts them off.
@@ -39,12 +42,12 @@ func tailsOf(entries []Entry) (all []*tail) {
 
 // locate returns the file's present state, and the call that cuts the tail off.
 func (t *tail) locate(p Process) (Descriptor, Step) {
-	const truncate, ftruncate = 76, 77
+	const truncate = 76
 	args := [3]uint64{uint64(t.fd), uint64(t.from)}
 	if t.path != nil {
 		return p.Find(t.path), Step{truncate, args, t.path, 0}
 	}
-	return p.Describe(t.fd), Step{Nr: ftruncate, Args: args}
+	return p.Describe(t.fd), Step{Nr: abi.SysFtruncate, Args: args}
 }
 
 // cutTails adds the steps that cut the tails of the entries off. It returns the files that keep theirs.

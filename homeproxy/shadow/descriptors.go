@@ -28,6 +28,7 @@ type descriptors struct {
 	reads   map[ledger.File]bool    // whether the process has the reading end of a pipe
 	links   []procfs.FD             // all its descriptors; nil: not known
 	locks   map[uint64]bool         // the inodes on which the process has POSIX locks; nil: not known
+	locking []int32                 // its descriptors with other locks; valid with locks
 	watched map[uint64]procfs.Watch // what other processes watch, by inode
 	events  ledger.Event            // all events in watched
 	until   time.Time               // when watched is read again
@@ -77,17 +78,25 @@ func (ds *descriptors) describeStat(b []byte) (d ledger.Descriptor) {
 
 // hasPOSIXLock reports whether the process may have a POSIX lock on a file with this inode number.
 func (ds *descriptors) hasPOSIXLock(inode uint64) bool {
-	if ds.locks == nil {
-		ds.locks = map[uint64]bool{}
-		fds, _ := procfs.Default.FDNumbers(ds.s.PID) // empty if the process has ended
-		for _, fd := range fds {
-			info, err := procfs.Default.FDInfo(ds.s.PID, fd) // in doubt, the file counts as locked
-			if err != nil || slices.ContainsFunc(info.Locks, func(l procfs.FileLock) bool { return l.Kind == "POSIX" }) {
-				ds.locks[fileAt(ds.path(int32(fd))).inode] = true
-			}
+	ds.findLocks()
+	return ds.locks[inode]
+}
+
+// findLocks sets ds.locks and ds.locking, unless they are known.
+func (ds *descriptors) findLocks() {
+	if ds.locks != nil {
+		return
+	}
+	ds.locks, ds.locking = map[uint64]bool{}, nil
+	fds, _ := procfs.Default.FDNumbers(ds.s.PID) // empty if the process has ended
+	for _, fd := range fds {
+		info, err := procfs.Default.FDInfo(ds.s.PID, fd) // in doubt, the file counts as locked
+		if err != nil || slices.ContainsFunc(info.Locks, func(l procfs.FileLock) bool { return l.Kind == "POSIX" }) {
+			ds.locks[fileAt(ds.path(int32(fd))).inode] = true
+		} else if len(info.Locks) > 0 {
+			ds.locking = append(ds.locking, int32(fd))
 		}
 	}
-	return ds.locks[inode]
 }
 
 // Unlocks implements ledger.Process. A close releases the POSIX locks of all descriptors of its file.
@@ -121,7 +130,7 @@ func (ds *descriptors) Describe(fd int32) (d ledger.Descriptor) {
 	if err == nil && err2 == nil {
 		d = ledger.Descriptor{Type: typeOf(f.Mode, f.RdevMajor, f.RdevMinor), File: fileIn(f), Position: int64(info.Pos), Size: int64(f.Size),
 			Writes: info.Writable(), Appending: info.Flags&syscall.O_APPEND != 0, Nonblocking: info.Flags&syscall.O_NONBLOCK != 0,
-			Cloexec: info.Flags&syscall.O_CLOEXEC != 0, Unlinked: f.Nlink == 0}
+			Cloexec: info.Flags&syscall.O_CLOEXEC != 0, Unlinked: f.Nlink == 0, Changed: f.Ctime}
 	} else if os.IsNotExist(err) {
 		d.Type = ledger.Closed
 	}
@@ -234,16 +243,15 @@ func (ds *descriptors) Room(fd int32, d ledger.Descriptor) int {
 		return kern.WriteRoom(f)
 	}
 	link, _ := os.Readlink(ds.path(fd)) // empty if fd is closed
-	switch _, broken := kern.Events(f); {
-	case broken, d.Type == ledger.Terminal && ds.hasLink("/ptmx"):
+	switch {
+	case !kern.TakesOutput(f), ds.s.kernel.Relays(d.File), d.Type == ledger.Terminal && ds.hasLink("/ptmx"):
 		return 0
 	case d.Type == ledger.Terminal:
 		return homeproxy.MaxData
 	case ds.readsPipe(d.File), !strings.HasPrefix(link, "pipe:"): // a FIFO keeps its bytes for the next reader
 		return 0
 	}
-	size, unread := kern.PipeFill(f)
-	return size - unread
+	return ledger.PipeRoom(kern.PipeFill(f))
 }
 
 // Watches implements ledger.Process.

@@ -20,7 +20,7 @@ import (
 // that still passes does not test them.
 var NoOutbox = fault.Register("outbox-off")
 
-// heldSlot returns the slot whose data area takes the bytes of held calls. No thread uses it.
+// heldSlot returns the slot whose data area takes the bytes of held calls. Only the thread of a latch runs in it.
 func heldSlot(g *region.Region) int { return g.Slots - 1 }
 
 // Fault points before and after the result of an effect is recorded, and before a held call is recorded as made.
@@ -99,7 +99,12 @@ func (sl *slot) Output(e ledger.Entry) homeend.Work {
 	switch e.Nr {
 	case abi.SysMunmap:
 		sl.s.planUnmap(j, []homeproxy.Blob{{Data: e.Data}})
+	case abi.SysRtSigaction:
+		sl.s.mirror(heldSlot(g), j, homeproxy.Request{Nr: e.Nr, Args: j.plan.Args, In: []homeproxy.Blob{{Data: e.Data}}})
+		j.onFile, sl.job = true, j
+		return j
 	case abi.SysWrite, abi.SysPwrite64, abi.SysRead:
+		j.marked = e.IsOutput()
 		copy(g.SlotData(heldSlot(g)), e.Data)
 		j.plan.Args = [6]uint64{uint64(e.FD), uint64(g.SlotAddr(heldSlot(g)) + stub.SlotDataOff), uint64(len(e.Data)), uint64(e.N)}
 	}
@@ -122,10 +127,15 @@ func (s *Shadow) AwaitOutbox(ctx context.Context) error {
 	return s.await(ctx, func() bool { return !s.machine.HasDue() })
 }
 
+// AwaitRelays waits until the agent has made all writes that it has taken from the outbox.
+func (s *Shadow) AwaitRelays(ctx context.Context) error {
+	return s.await(ctx, func() bool { return len(s.kernel.relays) == 0 })
+}
+
 // Settle waits until the machine is settled, and returns all that the copy lacks.
 func (s *Shadow) Settle(ctx context.Context) (t *ledger.Takeover, err error) {
 	err = s.await(ctx, func() bool {
-		if s.machine.IsSettled() {
+		if s.machine.IsSettled() && len(s.kernel.relays) == 0 {
 			t = s.machine.Settle()
 		}
 		return t != nil

@@ -29,8 +29,10 @@ type job struct {
 	started time.Time                                // zero for work of the agent for which the guest does not wait
 	touch   *burst.Touch
 	birth   *homeproxy.Birth
-	child   int  // slot index of the thread that a clone creates
-	onFile  bool // it is a held call that never waits
+	child   int   // slot index of the thread that a clone creates
+	onFile  bool  // it is a held call that never waits
+	marked  bool  // it is a held write: see writeMark
+	emptied int64 // for an fstat, see Machine.EmptiedAt
 	ask     *ticket
 	shares  uint64 // descriptions.age at the start; MaxUint64 if repeated
 }
@@ -71,6 +73,9 @@ func (j *job) Start() homeend.State {
 			s.log.Warn("cannot write the input of a system call into the shadow: the process comes home", "process", s.Process, "at", ip.Addr, "err", err)
 			return homeend.Idle
 		}
+	}
+	if j.marked {
+		s.written.set(s.PID)
 	}
 	sl.issue(j.Seq, stub.Call{Nr: uint64(j.plan.Nr), Args: late.In(s.Region).Before(j.lateCall())}, j.masked)
 	return homeend.Calling
@@ -125,6 +130,9 @@ func (j *job) Result() (res homeproxy.Result, ok bool) {
 		}
 		return b
 	})
+	if j.emptied != 0 && len(res.Out) == 1 {
+		homeproxy.ShowEmptied(res.Out[0].Data, j.emptied)
+	}
 	if s.Amend != nil {
 		s.Amend(j.Nr, j.Args, res.Ret, res.Out)
 	}

@@ -1,12 +1,13 @@
 package shadow
 
 import (
-	"os"
+	"fmt"
 	"sync/atomic"
 	"time"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/homeend"
+	"mosix/homeproxy/late"
 	"mosix/homeproxy/ledger"
 	"mosix/internal/abi"
 	"mosix/internal/id"
@@ -21,8 +22,9 @@ const _ = uint(homeend.LargestRing - stub.RingEntries) // compiles only if one e
 // kernel implements homeend.Process.
 type kernel struct {
 	descriptors
-	// ends has this agent's descriptors of the pipes and terminals for which writes are held.
-	ends    map[ledger.File]*os.File
+	outlets outlets
+	relays  map[ledger.File]*relay
+	reserve reserve
 	streams map[ledger.File]stream
 	peeker  kern.Peeker
 }
@@ -65,13 +67,23 @@ func (s *Shadow) Signals(which func(*homeend.Machine) []homeend.Signal) (all []r
 
 func isChannel(e ledger.Entry) bool { return e.Type == ledger.Pipe || e.Type == ledger.Terminal }
 
-// Holds takes a copy of the descriptor of a held write, for the case of SIGKILL.
+// Holds prepares for SIGKILL and for a full disk.
 func (k *kernel) Holds(e ledger.Entry) {
-	if isChannel(e) && !e.IsInput() && k.ends[e.File] == nil {
-		if f, err := kern.PidfdGetfd(k.s.pidfd, int(e.FD), "descriptor of a shadow"); err == nil {
-			k.ends[e.File] = f
-		}
+	if e.IsOutput() || e.Nr == abi.SysLseek {
+		k.openOutlet(e)
 	}
+	if e.IsOutput() {
+		k.keepLocks()
+	}
+	if e.IsOutput() && e.Type == ledger.Disk {
+		k.reserveSoon()
+	}
+}
+
+// Forget implements homeend.Process.
+func (k *kernel) Forget(r homeproxy.Request) {
+	k.descriptors.Forget(r)
+	k.outlets.unlock(r)
 }
 
 func (k *kernel) Made(e ledger.Entry, all bool) {
@@ -82,50 +94,42 @@ func (k *kernel) Made(e ledger.Entry, all bool) {
 		k.s.sharesPositionLocked(e.Nr, [6]uint64{uint64(e.FD)})
 		k.Forget(homeproxy.Request{Nr: e.Nr, Args: [6]uint64{uint64(e.FD)}})
 	}
-	if f := k.ends[e.File]; f != nil && all { // the reader must see the end of the pipe
-		f.Close()
-		delete(k.ends, e.File)
+	if e.Nr == abi.SysClose || all { // a reader must see the end of its pipe, and a watcher the close
+		k.outlets.close(e, all)
+	}
+	if !k.s.machine.Holds() {
+		k.outlets.closeAll()
+		k.UseReserve()
 	}
 }
 
 func (k *kernel) IsBroken(f ledger.File) (broken bool) {
-	if k.ends[f] != nil {
-		_, broken = kern.Events(k.ends[f])
+	if k.outlets.channels[f] != nil {
+		_, broken = kern.Events(k.outlets.channels[f])
 	}
 	return broken
 }
 
 func (k *kernel) Enlarge(e ledger.Entry) bool {
-	f := k.ends[e.File]
+	f := k.outlets.channels[e.File]
 	if f == nil {
 		return false
 	}
-	size, unread := kern.PipeFill(f)
-	return 2*(unread+len(e.Data)) < size || kern.SetPipeSize(f, 2*size) == nil // pages of a pipe are at least half full
+	size, _ := kern.PipeFill(f)
+	return kern.TakesOutput(f) || 2*size <= largestPipe && kern.SetPipeSize(f, 2*size) == nil
 }
 
-// writeLeft writes the held output of a process that was killed, as far as it goes to pipes and
-// terminals. A file must not change after the parent has seen the end. Without the rest, the process
-// seems to have been killed a little earlier.
-func (k *kernel) writeLeft(left []ledger.Entry) {
-	ends := k.ends
-	k.ends = map[ledger.File]*os.File{}
+func (k *kernel) HasLateError() bool { return late.In(k.s.Region).Pending() }
+
+func (k *kernel) ReturnsLateError(nr uint32, args [6]uint64) bool {
+	return late.In(k.s.Region).Concerns(late.Call{TID: k.s.PID, Nr: uint64(nr), Args: args})
+}
+
+func (k *kernel) Fail(status int) {
+	line := fmt.Sprintf("mosix: process %d ends, because a write has failed after the program had gone on: %s", k.s.PID, late.In(k.s.Region))
+	k.s.exits = true
 	go func() {
-		defer closeEnds(ends)
-		for _, e := range left {
-			if ends[e.File] == nil {
-				return
-			}
-			if _, err := ends[e.File].Write(e.Data); err != nil {
-				return
-			}
-		}
+		k.s.complain(line)
+		k.s.OnFailure(status)
 	}()
-}
-
-func closeEnds(ends map[ledger.File]*os.File) {
-	for _, f := range ends {
-		f.Close()
-	}
-	clear(ends)
 }

@@ -14,6 +14,8 @@ const (
 	// mostEnlarged limits all enlarged pipes of an agent. A user whose pipes exceed 64 MiB
 	// (pipe-user-pages-soft) gets only tiny new ones.
 	mostEnlarged = 32 << 20
+	// largestPipe limits a pipe that other writers fill while a held write waits.
+	largestPipe = 16 << 20
 	// mostStreams limits the pipes whose bytes are counted for one process.
 	mostStreams = 64
 )

@@ -29,6 +29,8 @@ func (sl *slot) Examine(c *homeend.Call) homeend.Nature {
 		return homeend.Harmless
 	case s.swapsHandlerLocked(c.Request):
 		return homeend.Swaps
+	case s.disarmsLocked(c.Request):
+		return homeend.Disarms
 	}
 	return sl.s.natureOfSignal(sl.tid, c.Request)
 }
@@ -76,8 +78,16 @@ func (sl *slot) Plan(c *homeend.Call) (homeend.Work, bool) {
 	} else if at := sl.Slot(); at.Busy && !at.Saved {
 		sl.job = j
 	}
+	if _, stats := homeproxy.StatBuffer(c.Nr, c.Args); stats && homeproxy.ReachOf(c.Request) == homeproxy.ReachesFile {
+		j.emptied = s.machine.EmptiedAt(sl.tid, int32(c.Args[0]))
+	}
 	s.plan(sl, j, c.Request, c.Restart && !c.Repeated)
 	return j, len(j.plan.InPlace) > 0
+}
+
+// Prepare implements homeend.Thread.
+func (sl *slot) Prepare(c *homeend.Call) bool {
+	return !sl.s.kernel.overtakesRelay(c.Request) && sl.s.hideLatchLocked(c.Request)
 }
 
 // Probe implements homeend.Thread.
@@ -90,12 +100,19 @@ func (sl *slot) Probe(c *homeend.Call) homeend.Work {
 	if j.plan.Writes = []homeproxy.Write{{Off: pathOff, Data: append(slices.Clip(path), 0)}}; !follows {
 		j.plan.Args[3] = atNoFollow
 	}
+	const basicStats = 0x7ff
+	args := [6]uint64{dir, at + pathOff, j.plan.Args[3], basicStats, at}
+	if homeproxy.Truncates(c.Request) && sl.s.allows(sysStatx, args) { // only statx names the mount
+		j.plan.Nr, j.plan.Args = sysStatx, args
+	}
 	return j
 }
 
 // Probed implements homeend.Thread.
 func (sl *slot) Probed() ledger.Descriptor {
 	switch {
+	case sl.Ret == 0 && sl.Nr == sysStatx:
+		return sl.s.kernel.describeTruncated(kern.FactsIn(sl.s.Region.SlotData(sl.i)))
 	case sl.Ret == 0:
 		return sl.s.kernel.describeStat(sl.s.Region.SlotData(sl.i))
 	case sl.Ret == -abi.EINTR, abi.IsRestart(sl.Ret):
@@ -126,7 +143,7 @@ func (s *Shadow) plan(sl *slot, j *job, req homeproxy.Request, restart bool) {
 	}
 	switch j.Nr {
 	case abi.SysRtSigaction:
-		s.mirror(sl, j, req)
+		s.mirror(sl.i, j, req)
 		return
 	case abi.SysClone:
 		s.planBirth(j)
@@ -189,8 +206,8 @@ func (j *job) answers(res homeproxy.Result) {
 }
 
 // mirror applies the guest's new signal action to the shadow, before the host's kernel applies it
-// to the guest.
-func (s *Shadow) mirror(sl *slot, j *job, req homeproxy.Request) {
+// to the guest. It uses the data area of slot i.
+func (s *Shadow) mirror(i int, j *job, req homeproxy.Request) {
 	j.plan = homeproxy.Plan{Nr: abi.SysGetpid}
 	j.then = func(ret int64) (homeproxy.Result, bool) {
 		if s.updateIdleMasksLocked(); abi.IsRestart(ret) {
@@ -207,9 +224,9 @@ func (s *Shadow) mirror(sl *slot, j *job, req homeproxy.Request) {
 		h.Defaults |= abi.SigBit(sig)
 	}
 	s.actions[sig], h.Set = act, h.Set|abi.SigBit(sig)
-	data := s.Region.SlotData(sl.i)
+	data := s.Region.SlotData(i)
 	freeze.ShadowAction(s.Region, sig, s.actions[sig]).Put(data)
-	j.plan = homeproxy.Plan{Nr: abi.SysRtSigaction, Args: [6]uint64{uint64(sig), uint64(s.dataAddr(sl)), 0, 8}}
+	j.plan = homeproxy.Plan{Nr: abi.SysRtSigaction, Args: [6]uint64{uint64(sig), uint64(s.Region.SlotAddr(i) + stub.SlotDataOff), 0, 8}}
 }
 
 // actionIn returns the signal and its new action, if req is an rt_sigaction that can set one.
@@ -226,4 +243,10 @@ func (s *Shadow) swapsHandlerLocked(req homeproxy.Request) bool {
 	sig, act, ok := actionIn(req)
 	old := s.actions[sig]
 	return ok && sig != abi.SIGCHLD && min(act.Handler, old.Handler) > abi.SigIgn && (act.Flags|old.Flags)&abi.SAResetHand == 0
+}
+
+// disarmsLocked reports whether req has the nature homeend.Disarms.
+func (s *Shadow) disarmsLocked(req homeproxy.Request) bool {
+	sig, act, ok := actionIn(req)
+	return ok && abi.AsksToEnd(sig) && act.Handler <= abi.SigIgn && s.actions[sig].Handler > abi.SigIgn && s.fds&abi.SigBit(sig) == 0
 }

@@ -94,10 +94,15 @@ type Shadow struct {
 	OnWritten func(why error)
 	// OnDoubt is called in a new goroutine when an error has ended the protection.
 	OnDoubt func(why error)
+	// OnFailure is called in a new goroutine after a held write has failed. It must end the process with the wait status.
+	OnFailure func(status int)
 
 	sandbox
-	kernel kernel
-	store  *store.Store // nil: the guest has never been protected
+	kernel  kernel
+	latch   latch
+	inputs  inputWatch
+	written writeMark
+	store   *store.Store // nil: the guest has never been protected
 
 	anchors      []Anchor
 	looks        looks
@@ -145,8 +150,9 @@ func Open(pid int, g *region.Region, f *image.Family, log *slog.Logger, events h
 	}
 	s.findFiles(f.Members[0].Areas)
 	s.numberNewThreads()
+	s.endLatchThread() // an earlier agent may have left it
 	ds := descriptors{s: s, alone: map[int32]bool{}, reads: map[ledger.File]bool{}, onlyReader: map[int32]bool{}, private: map[int32]bool{}}
-	s.changed.L, s.kernel = &s.mu, kernel{descriptors: ds, ends: map[ledger.File]*os.File{}}
+	s.changed.L, s.kernel = &s.mu, kernel{descriptors: ds, outlets: newOutlets(), relays: map[ledger.File]*relay{}}
 	s.machine = homeend.New(&s.kernel, id.HomePID(pid), events)
 	for i := range g.Slots {
 		// Use the TIDs in the slots: threads may have started or ended since the process was
@@ -195,10 +201,20 @@ func (s *Shadow) Step(event func(*homeend.Machine)) {
 
 // unlock releases s.mu after an event.
 func (s *Shadow) unlock() {
-	if s.changed.Broadcast(); s.out != nil {
+	s.tendLocked()
+	if s.out != nil {
 		s.out.FlushLater()
 	}
 	s.mu.Unlock()
+}
+
+// tendLocked follows each event.
+func (s *Shadow) tendLocked() {
+	if !s.closed && !s.ended {
+		s.tendLatchLocked()
+		s.watchInputsLocked()
+	}
+	s.changed.Broadcast()
 }
 
 // ErrEnded says that the process has ended, or that its Shadow is closed.
@@ -225,6 +241,11 @@ func (s *Shadow) Trace(ctx context.Context, f func(*tracer.Process) error) error
 		return err
 	}
 	defer s.Step((*homeend.Machine).Return)
+	s.Step(func(m *homeend.Machine) {
+		if !m.Holds() { // f may end the process
+			s.latch.open()
+		}
+	})
 	return s.trace(f)
 }
 
@@ -250,7 +271,10 @@ func (s *Shadow) Close() {
 	for _, sl := range s.slots {
 		sl.unboost()
 	}
-	closeEnds(s.kernel.ends)
+	s.kernel.outlets.closeAll()
+	s.kernel.UseReserve()
+	s.latch.open()
+	s.written.close()
 	s.kernel.peeker.Close()
 	close(s.done)
 	s.end.Close()
@@ -282,8 +306,8 @@ func (s *Shadow) listen() {
 			return
 		}
 		s.machine.Rung()
+		s.tendLocked()
 		out := s.out
-		s.changed.Broadcast()
 		if s.mu.Unlock(); out != nil {
 			out.Flush()
 		}
@@ -304,17 +328,14 @@ func (s *Shadow) watch() {
 			<-ended // awaitEnd uses s.pidfd, so wait before closing it
 			return
 		case <-ended:
-			s.mu.Lock()
-			if s.ended = !s.closed; s.ended { // Close ends awaitEnd too
-				s.kernel.writeLeft(s.machine.Ended())
-			}
-			if s.out != nil {
-				s.out.Ended()
-			}
-			s.unlock()
-			poke(s.stir.owner)
+			s.noteEnd()
 			return
 		case <-s.stir.watch:
+		}
+		if s.hasEndedUnseen() {
+			s.noteEnd()
+			<-ended
+			return
 		}
 		// The state is read and reported under s.mu. So a SIGCONT that is recorded after the read
 		// also reaches the host after the report.
@@ -326,6 +347,20 @@ func (s *Shadow) watch() {
 		s.stir.restless.Store(s.checkBoostsLocked(time.Now()) || s.fds != 0 || s.bound().Freezer.IsSilent())
 		s.unlock()
 	}
+}
+
+// noteEnd handles the end of the process, unless s is closed.
+func (s *Shadow) noteEnd() {
+	s.mu.Lock()
+	s.ended = !s.closed // Close ends awaitEnd too
+	if s.ended {
+		go s.estateLocked().settle()
+	}
+	if s.out != nil {
+		s.out.Ended()
+	}
+	s.unlock()
+	poke(s.stir.owner)
 }
 
 // HasEnded reports whether the end of the process was noticed.
@@ -340,10 +375,18 @@ func (s *Shadow) IsStopped() bool {
 	if s.IsFrozen() {
 		return true
 	}
+	return s.state() == 'T'
+}
+
+// state returns the state of the first thread, or 0 if the process is gone.
+func (s *Shadow) state() byte {
 	buf := make([]byte, statSize)
 	n, _ := s.stat.ReadAt(buf, 0) // nothing if the process has ended
 	st, err := procfs.ParseStat(buf[:n])
-	return err == nil && st.State == 'T'
+	if err != nil {
+		return 0
+	}
+	return st.State
 }
 
 // statSize is more than the 52 fields of /proc/PID/stat need.

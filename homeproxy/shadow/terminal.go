@@ -1,6 +1,7 @@
 package shadow
 
 import (
+	"os"
 	"time"
 
 	"mosix/homeproxy/ledger"
@@ -40,3 +41,23 @@ func (s *Shadow) Tell(fd int32, line string) bool {
 
 // TellUser writes a line to the terminal of the process, if a standard descriptor is one.
 func (s *Shadow) TellUser(line string) { _ = s.Tell(2, line) || s.Tell(1, line) || s.Tell(0, line) }
+
+// complain writes a line to the standard error of the process, with its user's rights.
+func (s *Shadow) complain(line string) {
+	s.mu.Lock()
+	var f *os.File
+	if !s.closed && !s.ended {
+		f, _ = kern.PidfdGetfd(s.pidfd, 2, "descriptor of a shadow") // an event reports the line too
+	}
+	s.mu.Unlock()
+	if f == nil {
+		return
+	}
+	_ = kern.InTime(tellTime, func() { // its reader may have stalled
+		defer f.Close()
+		_ = asOwner(s.PID, func() error { // the disk may be full
+			_, err := f.WriteString(line + "\n")
+			return err
+		})
+	})
+}

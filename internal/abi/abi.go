@@ -46,7 +46,7 @@ const (
 )
 
 // Error numbers that pure packages need.
-const EINTR, EAGAIN, EINVAL, EIDRM = 4, 11, 22, 43
+const EINTR, EAGAIN, EINVAL, ENOSPC, EIDRM = 4, 11, 22, 28, 43
 
 // IsRestart reports whether ret is a negated restart code, which a program must never see.
 func IsRestart(ret int64) bool { return ret <= -ERestartSys && ret >= -ERestartBlock }
@@ -138,6 +138,11 @@ func DefaultIgnored(sig int) bool {
 // again when it continues.
 var Faults = [...]int{SIGILL, SIGBUS, SIGFPE, SIGSEGV}
 
+// AsksToEnd reports whether a user may have sent sig to end a process.
+func AsksToEnd(sig int) bool {
+	return sig == SIGHUP || sig == SIGINT || sig == SIGQUIT || sig == SIGABRT || sig == SIGTERM
+}
+
 // DefaultStops reports whether the default action of sig is to stop the process. SIGSTOP, whose
 // action a program cannot change, is not among them.
 func DefaultStops(sig int) bool { return sig == SIGTSTP || sig == SIGTTIN || sig == SIGTTOU }
@@ -202,6 +207,7 @@ func (s *Siginfo) Merges(more *Siginfo) bool {
 
 // Codes of siginfo.
 const (
+	SIUser  = 0
 	SIQueue = -1
 	SITimer = -2
 	SITkill = -6
@@ -307,6 +313,7 @@ const (
 	SysDup3            = 292
 	SysFsync           = 74
 	SysFdatasync       = 75
+	SysFtruncate       = 77
 	SysChdir           = 80
 	SysSetgroups       = 116
 	SysSetresuid       = 117

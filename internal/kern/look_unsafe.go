@@ -21,6 +21,7 @@ type FileFacts struct {
 	Mount                uint64 // mount ID, as in /proc/PID/mountinfo
 	Mtime, Ctime         int64  // ns since 1970
 	Born                 int64  // time of birth, ns since 1970; 0: not known
+	AppendOnly           bool   // chattr +a
 }
 
 // IsRegular reports whether the file is a regular file.
@@ -48,11 +49,23 @@ func cached(dir int, path string, flags int) (FileFacts, error) {
 	if err := unix.Statx(dir, path, flags|unix.AT_STATX_DONT_SYNC|unix.AT_NO_AUTOMOUNT, unix.STATX_BASIC_STATS|unix.STATX_BTIME, &st); err != nil {
 		return FileFacts{}, fmt.Errorf("statx %s: %w", path, err)
 	}
+	return factsOf(&st), nil
+}
+
+// FactsIn returns the attributes in the struct statx at the start of b.
+func FactsIn(b []byte) FileFacts {
+	var st unix.Statx_t
+	copy(unsafe.Slice((*byte)(unsafe.Pointer(&st)), unsafe.Sizeof(st)), b)
+	return factsOf(&st)
+}
+
+func factsOf(st *unix.Statx_t) FileFacts {
 	return FileFacts{
 		Mode: uint32(st.Mode), Nlink: st.Nlink, UID: st.Uid, GID: st.Gid, DevMajor: st.Dev_major, DevMinor: st.Dev_minor, Inode: st.Ino,
 		Size: st.Size, RdevMajor: st.Rdev_major, RdevMinor: st.Rdev_minor, Mount: st.Mnt_id, Born: st.Btime.Sec*1e9 + int64(st.Btime.Nsec),
 		Mtime: st.Mtime.Sec*1e9 + int64(st.Mtime.Nsec), Ctime: st.Ctime.Sec*1e9 + int64(st.Ctime.Nsec),
-	}, nil
+		AppendOnly: st.Attributes&unix.STATX_ATTR_APPEND != 0,
+	}
 }
 
 // SameMemory reports whether processes a and b share their address space. It compares two pointers

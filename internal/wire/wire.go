@@ -70,6 +70,12 @@ const SinceCopies = 17
 // SinceContainers is the first version in which hosts keep filters, PID namespaces and limits.
 const SinceContainers = 18
 
+// Payloads of WantCopy. A host of release 0.4 takes any payload for CopyPresses.
+const (
+	CopyPresses  = 1 // a copy that is under way is enough
+	CopyIsUrgent = 2 // it is not
+)
+
 // MaxFrame is the largest payload, in bytes.
 const MaxFrame = 8 << 20
 

@@ -137,6 +137,9 @@ func (g *gatherer) threads() {
 				g.note(fmt.Sprintf("task/%d", tid), err)
 				continue
 			}
+			if st.State == 'Z' { // it has ended, and its tracer has not waited for it
+				continue
+			}
 		}
 		g.f.Threads = append(g.f.Threads, Thread{
 			TID: tid, InnerTID: ss.InnerPID(), Comm: st.Comm, Flags: st.Flags, Policy: st.Policy,

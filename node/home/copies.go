@@ -256,8 +256,15 @@ func (a *away) complete(f *image.Family, shelf *pages.Shelf, partial bool) (err 
 	}
 	ctx, cancel := context.WithTimeoutCause(a.h.Context, outboxTime, errors.New("its output cannot be written: the process or its terminal is stopped"))
 	defer cancel()
-	err = sh.AwaitOutbox(ctx)
-	return err
+	if err := sh.AwaitOutbox(ctx); err != nil {
+		return err
+	}
+	exits := false
+	sh.Step(func(m *homeend.Machine) { _, exits = m.Exit() })
+	if exits { // a held write has failed
+		return errExits
+	}
+	return sh.AwaitRelays(ctx)
 }
 
 // unprotect ends the protection, and frees the memory of the copy. why is a sentence.

@@ -64,6 +64,7 @@ type State struct {
 	CPU        time.Duration // total CPU time, as the host reports it
 	Traffic    wire.TrafficBody
 	Copy       Copy
+	Latched    bool // /proc shows one thread more than the program has
 }
 
 // Copy describes the copy that home keeps of a process that is away.
@@ -90,7 +91,7 @@ func (s *State) complete() {
 		a.mu.Lock()
 		s.CPU, s.Traffic = a.cpu, a.traffic
 		a.mu.Unlock()
-		s.Copy = a.copies.describe()
+		s.Copy, s.Latched = a.copies.describe(), a.shadow().IsLatched()
 	}
 }
 

@@ -57,6 +57,10 @@ func (r *record) takeUsageLocked(m *image.Process) {
 func (a *away) attend(sh *shadow.Shadow) error {
 	sh.OnDoubt = func(err error) { a.unprotect(fmt.Sprintf("Its copy could not be kept: %v.", err)) }
 	sh.OnChange, sh.OnWritten, sh.OnOpened = a.rightsChanged, a.fileWritten, a.countersOpened
+	sh.OnFailure = func(status int) {
+		a.noteDeath(status)
+		a.die(status)
+	}
 	sh.KeepNames(a.h.Names)
 	amend := func(nr uint32, args [6]uint64, ret int64, out []homeproxy.Blob) {
 		a.h.kin.amend(a.r.id, nr, args, ret, out)

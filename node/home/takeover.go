@@ -8,6 +8,7 @@ import (
 
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/ledger"
+	"mosix/homeproxy/shadow"
 	"mosix/internal/fault"
 	"mosix/internal/image"
 	"mosix/internal/wire"
@@ -132,6 +133,7 @@ func (a *away) takeOver() (f *image.Family, t *ledger.Takeover, err error) {
 	for _, fd := range t.Terminals {
 		sh.Tell(fd, fmt.Sprintf("mosix: process %d has lost %s and continues from its last copy: some lines may appear again", a.r.id.PID, a.where))
 	}
+	a.reportChangedInputs(sh, t.Inputs)
 	a.h.beginLanding(a.r)
 	sh.Close()
 	f, err = ferry.TakeOver(a.h.Env, r, t)
@@ -139,6 +141,23 @@ func (a *away) takeOver() (f *image.Family, t *ledger.Takeover, err error) {
 		a.reopen(nil)
 	}
 	return f, t, err
+}
+
+// reportChangedInputs tells the user which files a takeover reads again although they have changed.
+func (a *away) reportChangedInputs(sh *shadow.Shadow, inputs []ledger.Entry) {
+	const most = 10
+	changed := sh.ChangedInputs(inputs)
+	if len(changed) == 0 {
+		return
+	}
+	names := strings.Trim(fmt.Sprintf("%q", changed[:min(len(changed), most)]), "[]")
+	if len(changed) > most {
+		names += fmt.Sprintf(" and %d more", len(changed)-most)
+	}
+	const what = "repeats work with files that have changed since it read them, so check its result"
+	sh.TellUser(fmt.Sprintf("mosix: process %d %s: %s", a.r.id.PID, what, names))
+	a.h.Log.Warn("a process "+what, "process", a.r.id, "files", names)
+	a.h.Event(api.Event{Kind: api.EventTakeover, PID: a.r.id.PID, Home: a.h.Node, UID: a.uid, Text: fmt.Sprintf("%s %s", a.r.id, what), Private: ": " + names})
 }
 
 // tookOver records a takeover, after which the process repeats the work of the time repeated.

@@ -116,10 +116,13 @@ func (o *toHost) Lasts(tid id.HomePID, seq id.Seq, yes bool) {
 }
 
 // WantsCopy implements homeend.Host.
-func (o *toHost) WantsCopy(now bool) {
+func (o *toHost) WantsCopy(u homeend.Urgency) {
 	var payload []byte
-	if now {
-		payload = []byte{1}
+	switch u {
+	case homeend.Pressing:
+		payload = []byte{wire.CopyPresses}
+	case homeend.Urgent:
+		payload = []byte{wire.CopyIsUrgent}
 	}
 	o.queue(wire.WantCopy, payload)
 }

@@ -12,10 +12,7 @@ import (
 // This file lets Ctrl-C and kill act while a host is silent.
 
 // isUrgent reports whether a user may have sent the signal to end the process.
-func isUrgent(si *abi.Siginfo) bool {
-	const hangup, interrupt, quit, abort, terminate = 1, 2, 3, 6, 15
-	return slices.Contains([]int{hangup, interrupt, quit, abort, terminate}, si.Signo())
-}
+func isUrgent(si *abi.Siginfo) bool { return abi.AsksToEnd(si.Signo()) }
 
 // awaitAnswer notes that an urgent signal was sent at the time sent, unless the host has been heard since.
 func (a *away) awaitAnswer(sent time.Time) {

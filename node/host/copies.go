@@ -23,7 +23,8 @@ type copier struct {
 	t           *Tenant
 	begun       bool // protect was called; after register, only Tenant.serve uses it
 	on          atomic.Bool
-	presses     atomic.Bool
+	presses     atomic.Bool // until the end of a copy
+	urgent      atomic.Bool // until the start of a copy
 	wake        chan struct{}
 	answers     chan wire.CopiedBody
 	homecomings chan func()
@@ -78,9 +79,10 @@ func (k *copier) retry() {
 	}
 }
 
-// holds notes that output waits at home. presses is for migrator.Moment.
-func (k *copier) holds(presses bool) {
-	k.presses.CompareAndSwap(false, presses)
+// holds notes that output waits at home. urgency is the payload of WantCopy.
+func (k *copier) holds(urgency []byte) {
+	k.presses.CompareAndSwap(false, len(urgency) > 0)
+	k.urgent.CompareAndSwap(false, len(urgency) > 0 && urgency[0] == wire.CopyIsUrgent)
 	now := time.Now()
 	k.held.CompareAndSwap(nil, cmp.Or(k.began.Load(), &now)) // during a copy, home says so only at its end
 	k.ring()
@@ -183,7 +185,7 @@ func (k *copier) run() {
 		if used, _ := kern.UsedTime(t.Guest.PID); used != cpu {
 			cpu, active = used, time.Now()
 		}
-		now := migrator.Moment{Since: time.Since(last), Idle: time.Since(active), Presses: k.presses.Load()}
+		now := migrator.Moment{Since: time.Since(last), Idle: time.Since(active), Presses: k.presses.Load() || k.urgent.Load()}
 		if held := k.held.Load(); held != nil {
 			now.Holds, now.Held = true, time.Since(*held)
 			now.Idle = min(now.Idle, time.Since(ended)) // it may have computed while the last copy was on its way
@@ -247,6 +249,7 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 	}
 	began := time.Now()
 	held := k.held.Swap(nil)
+	k.urgent.Store(false)
 	defer k.presses.Store(false)
 	k.began.Store(&began)
 	defer k.began.Store(nil)

@@ -518,7 +518,7 @@ func (t *Tenant) handle(f wire.Frame) error {
 			t.Guest.Step(func(m *hostend.Machine) { m.Lasts(b) })
 		})
 	case wire.WantCopy:
-		t.copier.holds(len(f.Payload) > 0)
+		t.copier.holds(f.Payload)
 	case wire.Unprotect:
 		t.followHome(false)
 	case wire.Held:

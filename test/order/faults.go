@@ -48,7 +48,12 @@ var faults = []fault{
 	signalling("signal for the signalfd", sigRead, abi.SIQueue),
 	{stops, 1, ever, func(w *world, _ int) { w.stop(!w.stopped) }},
 	{"reader leaves", 1, ever, func(w *world, _ int) { w.things.broken = true }},
-	{"pipe fills", 1, ever, func(w *world, _ int) { w.things.full = true }},
+	{"pipe fills", 1, ever, func(w *world, _ int) { w.things.pipe.fill(0) }},
+	{"pipe keeps room for", 2 * dataSize, ever, func(w *world, n int) { w.things.pipe.fill(n) }},
+	{"fixed pipe keeps room for", dataSize, ever, func(w *world, n int) { w.things.pipe = pipe{crowded: true, room: n, fixed: true} }},
+	{"non-blocking pipe keeps room for", dataSize, ever, func(w *world, n int) {
+		w.things.pipe = pipe{crowded: true, room: n, fixed: true, nonblocking: true}
+	}},
 	{"mapped file changes", 1, isAway, func(w *world, _ int) { w.stay.outdated = true }},
 
 	{copies, 1, func(w *world) bool { return hasHost(w) && w.stay.host.mayCopy() }, func(w *world, _ int) { w.stay.host.startCopy() }},

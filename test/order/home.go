@@ -159,7 +159,7 @@ func (h *home) guestDied(status int) {
 func (h *home) die(wait waiter) {
 	h.m.Hurry(1)
 	wait(func() bool { return !h.m.HasDue() && !h.m.IsTraced() })
-	if left := h.m.Ended(); len(left) > 0 {
+	if left, _ := h.m.Ended(); len(left) > 0 {
 		broken(LawOnce, "the process ends with held calls")
 	}
 	h.y.exit()
@@ -239,12 +239,13 @@ func (*home) Forget(homeproxy.Request) {}
 func (*home) Holds(ledger.Entry)       {}
 func (*home) Made(ledger.Entry, bool)  {}
 
-func (h *home) IsBroken(f ledger.File) bool { return kindOf(f.Inode) == fdPipe && h.broken }
+// No disk fails in this world.
+func (*home) UseReserve() bool                        { return false }
+func (*home) HasLateError() bool                      { return false }
+func (*home) ReturnsLateError(uint32, [6]uint64) bool { return false }
+func (*home) Fail(int)                                { broken(LawEnds, "home ends the process without an error") }
 
-func (h *home) Enlarge(ledger.Entry) bool {
-	h.things.full = false
-	return true
-}
+func (h *home) IsBroken(f ledger.File) bool { return kindOf(f.Inode) == fdPipe && h.broken }
 
 func (h *home) Append(e ledger.Entry) error {
 	if h.act(); h.store.full {

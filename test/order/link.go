@@ -85,8 +85,8 @@ func (l *link) Signal(s homeend.Signal) {
 	})
 }
 
-func (l *link) Stopped(yes bool) { l.send(func() { l.host.m.Halt(yes) }) }
-func (l *link) WantsCopy(bool)   { l.send(func() { l.host.holds = true }) }
+func (l *link) Stopped(yes bool)          { l.send(func() { l.host.m.Halt(yes) }) }
+func (l *link) WantsCopy(homeend.Urgency) { l.send(func() { l.host.holds = true }) }
 
 func (l *link) Lasts(tid id.HomePID, seq id.Seq, yes bool) {
 	l.send(func() { l.host.m.Lasts(wire.LastsBody{TID: tid, Seq: seq, Yes: yes}) })

@@ -145,6 +145,8 @@ var ops = map[string]op{
 	"drain":     {nr: abi.SysRead, args: [6]uint64{fdCounter, page + atCount, 8}},
 	"events":    {abi.SysEpollWait, [6]uint64{fdEpoll, page, 1, own - 1}, true},
 	"open":      {nr: syscall.SYS_OPEN, args: [6]uint64{page + atPath, syscall.O_WRONLY}},
+	"replace":   {nr: syscall.SYS_OPEN, args: [6]uint64{page + atPath, syscall.O_WRONLY | syscall.O_TRUNC}},
+	"truncate":  {nr: abi.SysFtruncate, args: [6]uint64{fdLog + own}},
 	"close":     {nr: abi.SysClose, args: [6]uint64{fdWatched + own}},
 	"remap":     {nr: abi.SysMmap, args: [6]uint64{0, mem.PageSize, abi.ProtRead, abi.MapPrivate, fdMapped + own}}, // after munmap
 	"kill":      {nr: abi.SysKill, args: [6]uint64{uint64(leader), sigOwn + own}},
@@ -263,6 +265,11 @@ func (p *process) complete(t *task, ret int64, handlers []abi.Siginfo) {
 		p.checkStream(fd, kindOf(fd) <= fdTimed)
 	case t.regs.OrigRAX == syscall.SYS_OPEN:
 		p.open[ret] = true
+		if o.args[1]&syscall.O_TRUNC != 0 {
+			p.streams[ret] += truncation
+		}
+	case o.nr == abi.SysFtruncate:
+		p.streams[fd] += truncation
 	case o.nr == abi.SysClose:
 		p.open[fd] = false
 	case o.nr == abi.SysMmap:

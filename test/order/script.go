@@ -139,7 +139,8 @@ var ordinaryOps = slices.DeleteFunc(slices.Sorted(maps.Keys(ops)), func(name str
 })
 
 // companions has the calls without which another one shows little.
-var companions = map[string][]string{"open": {"close"}, "close": {"log", "open"}, "other": {"log", "other"}, "redirect": {"alias", "restore"}, "drain": {"wake"}, "events": {"wake"}}
+var companions = map[string][]string{"open": {"close"}, "close": {"log", "open"}, "other": {"log", "other"}, "redirect": {"alias", "restore"}, "drain": {"wake"}, "events": {"wake"},
+	"replace": {"close"}, "truncate": {"log"}}
 
 // drawProgram draws a program from a few kinds of calls.
 func drawProgram(r *rand.Rand) *Script {
@@ -165,7 +166,7 @@ func drawProgram(r *rand.Rand) *Script {
 // drawFaults draws a few kinds of faults. It prefers signals, deaths, and those that concern the leader's calls.
 func drawFaults(r *rand.Rand, s *Script) (some []*fault) {
 	concerns := map[string]string{"pipe": "reader leaves", "sigwait": signalsAwaited, "sigtimed": signalsAwaited, "semop": signalsAwaited, "log": skipsSerial,
-		"overruns": "timer signal", "nap": copies, "remap": copies, "open": homeDies, "close": "host is silent", "send": "recall", "receive": "recall", "fork": visitFails}
+		"overruns": "timer signal", "nap": copies, "remap": copies, "open": homeDies, "replace": homeDies, "truncate": copies, "close": "host is silent", "send": "recall", "receive": "recall", "fork": visitFails}
 	for more := true; more; more = r.IntN(4) > 0 {
 		name := []string{signalsProcess, homeDies, hostDies, concerns[s.Threads[0][r.IntN(len(s.Threads[0]))]], ""}[min(r.IntN(8), 4)]
 		i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })
@@ -232,6 +233,9 @@ func (w *world) finish() {
 // lastResort returns the next step of a world that rests. The peers come last, so no law can rely on them.
 func (w *world) lastResort() step {
 	p := w.current()
+	if w.things.pipe.crowded && w.things.pipe.fixed && w.now > w.busyAt+time.Second/2 {
+		return step{name: "reader reads", do: w.things.pipe.drain}
+	}
 	if fire := w.nextTimer(); fire != nil && (w.now < w.busyAt+5*time.Second || len(w.steps) > 0) {
 		return step{name: "time", do: fire}
 	} else if p == nil {

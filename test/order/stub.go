@@ -54,7 +54,7 @@ func (s *stub) mask() (set uint64) {
 
 func (s *stub) isReady() bool {
 	x := &s.y.w.things
-	return x.isReady(s.call, s.y.pending) && !(s.own && s.call.Nr == abi.SysWrite && kindOf(s.call.Args[0]) == fdPipe && x.full)
+	return x.isReady(s.call, s.y.pending) && !(s.writesHeldToPipe() && x.pipe.blocks())
 }
 
 func (s *stub) canRun() bool {
@@ -98,6 +98,13 @@ func (s *stub) execute() {
 		y.stubs = append(y.stubs, &stub{y: y, tid: id.HomePID(c.Args[1])})
 		s.slot.Ret, s.passed = int64(c.Args[1]), true
 	default:
+		if s.writesHeldToPipe() {
+			c.Args[2] = uint64(y.w.things.pipe.admit(int(c.Args[2])))
+			if c.Args[2] == 0 {
+				s.slot.Ret, s.passed = -abi.EAGAIN, true
+				return
+			}
+		}
 		if s.aimed || c.Nr == abi.SysWrite {
 			to = &s.pending
 		} else if c.Nr == abi.SysClose && !s.own && c.Args[0] == fdWatched+2 && y.w.things.open[c.Args[0]] && y.guest != nil { // the watcher reads the log
@@ -121,7 +128,8 @@ func (s *stub) Slot() homeend.Slot {
 
 func (s *stub) Exists() bool              { return !s.exited }
 func (s *stub) Sleeps() bool              { return s.call != nil && s.begun && !s.canRun() }
-func (s *stub) Probed() ledger.Descriptor { return ledger.Descriptor{Type: ledger.Seekable} }
+func (s *stub) Probed() ledger.Descriptor { return ledger.Descriptor{Type: ledger.Disk} }
+func (*stub) Prepare(*homeend.Call) bool  { return true }
 
 func (s *stub) Save() {
 	s.act()

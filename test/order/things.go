@@ -18,11 +18,14 @@ type things struct {
 	failed  [descriptors]bool     // the process gets a late error
 	ready   [mostThreads + 1]bool // a peer lets the thread's blocking call make one step
 	broken  bool                  // the pipes have no reader
-	full    bool                  // another writer has filled them
+	pipe    pipe
 	sent    [signals]int
 	second  [mostThreads + 1]bool // as in memory
 	count   uint64
 }
+
+// truncation stands for that call in a stream, so the laws about bytes apply to it.
+const truncation = "|"
 
 // sysCall is a system call in home's kernel.
 type sysCall struct {
@@ -107,6 +110,11 @@ func (x *things) make(c *sysCall, pending *[]abi.Siginfo) (ret int64, done bool)
 			broken(LawOnce, "a file is opened twice")
 		}
 		x.open[ret] = true
+		if homeproxy.Truncates(c.Request) {
+			x.streams[ret] += truncation
+		}
+	case abi.SysFtruncate:
+		x.streams[fd] += truncation
 	case abi.SysClose:
 		if !x.open[fd] {
 			ret = -int64(syscall.EBADF)
@@ -162,10 +170,10 @@ func (x *things) Describe(fd int32) ledger.Descriptor {
 }
 
 func (x *things) Room(fd int32, d ledger.Descriptor) int {
-	if d.Type == ledger.Pipe && x.broken {
+	if d.Type == ledger.Pipe && (x.broken || len(x.streams[fd]) == 2*dataSize) { // so that some writes are effects
 		return 0
 	}
-	return 3 * dataSize
+	return mem.PageSize
 }
 
 func (*things) Watched(fd int32, _ ledger.Event) bool  { return fd == fdWatched+2 }
@@ -177,7 +185,10 @@ func (*things) RoomAtEnd(int32, ledger.Descriptor) int { return 1 << 20 }
 func (*things) Unlocks(int32, ledger.Descriptor) bool  { return false }
 func (*things) Idle(int32, bool) bool                  { return false }
 func (*things) Now(int) int64                          { return 0 }
+func (*things) MayTruncate(int32) bool                 { return true }
 func (*things) Private(int32) bool                     { return true }
+
+func (*things) Locate(_ int32, _ ledger.Descriptor, name []byte) []byte { return name }
 
 func (x *things) Twins(fd int32) []int32 { return []int32{int32(resolve(uint64(fd), x.second))} }
 

@@ -1,0 +1,104 @@
+package homeend
+
+import (
+	"time"
+
+	"mosix/homeproxy/ledger"
+	"mosix/internal/abi"
+)
+
+// Urgency says when home needs the next copy.
+type Urgency uint8
+
+// The urgencies.
+const (
+	Soon     Urgency = iota + 1 // within the time for which output may wait
+	Pressing                    // now, unless a copy is under way
+	Urgent                      // now, or right behind a copy that is under way
+)
+
+const (
+	// exitTime is how long a copy for an unfinished file waits for the end of the process, which needs none.
+	exitTime = 100 * time.Millisecond
+	// answerTime is how long output counts as the answer to a signal, from its first call on.
+	answerTime = 500 * time.Millisecond
+)
+
+// wish has the reasons for the next copy that the ledger does not know.
+type wish struct {
+	urgency Urgency // 0: there is no such reason
+	asked   Urgency // what the host was told; Urgent while a copy is on its way
+	cut     int64   // position of the last cut
+
+	signalled bool // no output has followed the last signal that asks for an answer
+	answers   int  // number of such answers that go on
+}
+
+// WantCopy asks for a copy whose cut comes after this moment.
+func (m *Machine) WantCopy(u Urgency) {
+	if m.Protects() {
+		m.guard.wish.raise(u)
+		m.attend()
+	}
+}
+
+func (w *wish) raise(u Urgency) { w.urgency = max(w.urgency, u) }
+
+func (m *Machine) askForCopy() {
+	if !m.Protects() || m.host == nil {
+		return
+	}
+	w := &m.guard.wish
+	u := w.urgency
+	if u == 0 && m.guard.WantsCopy() {
+		u = Soon
+	}
+	if u > w.asked {
+		w.asked = u
+		m.host.WantsCopy(u)
+	}
+}
+
+// hasten asks for an early copy if the held call e, with the verdict v, must not wait.
+func (m *Machine) hasten(e ledger.Entry, v ledger.Verdict) {
+	g, w := m.guard, &m.guard.wish
+	if v.Presses && w.asked < Pressing {
+		w.raise(Pressing)
+	}
+	if e.IsOutput() && w.signalled {
+		w.signalled = false
+		w.answers++
+		m.process.After(answerTime, func() { w.answers-- })
+	}
+	if e.IsOutput() && !e.Empties() && w.answers > 0 {
+		w.raise(Urgent)
+	}
+	if !v.Finishes && !v.Discards {
+		return
+	}
+	cut := w.cut
+	m.process.After(exitTime, func() {
+		// A truncation without new content is no save. It would also discard what others append while it waits.
+		if w.cut == cut && (v.Finishes || g.OnlyEmpties(e.File)) {
+			m.WantCopy(Urgent)
+		}
+	})
+}
+
+// noteSignal records what the signal s means for held output.
+func (m *Machine) noteSignal(s Signal) {
+	if m.guard == nil {
+		return
+	}
+	m.guard.wish.signalled = m.guard.wish.signalled || asksForAnswer(s)
+	m.guard.ending = m.guard.ending || abi.AsksToEnd(s.Info.Signo())
+}
+
+// asksForAnswer reports whether the sender of s may wait for the next output. Timers and children do not.
+func asksForAnswer(s Signal) bool {
+	switch s.Info.Code() {
+	case abi.SIUser, abi.SIQueue, abi.SITkill:
+		return !s.Own
+	}
+	return abi.AsksToEnd(s.Info.Signo()) // from a terminal
+}
