@@ -1,0 +1,60 @@
+package survive
+
+import (
+	"bufio"
+	"fmt"
+	"strings"
+	"testing"
+
+	"mosix/lab"
+	"mosix/test/cluster"
+)
+
+// TestHeldOutput plays the scenes of testdata/output.py in one lab. The last one cuts its link.
+func TestHeldOutput(t *testing.T) {
+	need(t, Python)
+	site, err := Up(lab.Options{Name: "output"})
+	must(t, err)
+	t.Cleanup(func() { must(t, site.Down()) })
+	site.ExpectErrors("before it was told that a write had failed")
+	for _, scene := range strings.Fields(`save killed posix_lock threads stalled_terminal full_disk failed_write
+		changed_input changed_input_is_told`) {
+		t.Run(scene, func(t *testing.T) {
+			dir, err := site.newDir("n1")
+			must(t, err)
+			s := trial{Site: site, workDir: dir, t: t}
+			s.cmd = site.CommandContext(t.Context(), "n1", dir.as, Python, testdata+"/output.py", scene)
+			var complaints strings.Builder
+			s.cmd.Stderr = &complaints
+			answers, err := s.cmd.StdinPipe()
+			must(t, err)
+			questions, err := s.cmd.StdoutPipe()
+			must(t, err)
+			must(t, s.cmd.Start())
+			for lines := bufio.NewScanner(questions); lines.Scan(); {
+				fmt.Fprintln(answers, s.help(lines.Text()))
+			}
+			if err := s.cmd.Wait(); err != nil {
+				t.Errorf("%v\n%s", err, &complaints)
+			}
+		})
+	}
+}
+
+// help does what a scene of output.py cannot do as a user. Only the counts of copies have an answer.
+func (s trial) help(what string) float64 {
+	switch what {
+	case "forced", "periodic":
+		return s.metric("n2", fmt.Sprintf("mosix_copy_stop_seconds_count{kind=%q}", what))
+	case "lose":
+		must(s.t, s.KillGuests("n2"))
+	case "cut":
+		must(s.t, s.Cut("n1", "n2", true))
+	case "mount":
+		_, err := s.Cluster.Shell("n1", cluster.Root, "mount -m -t tmpfs -o size=80m,mode=777 disk "+s.as.Dir+"/disk")
+		must(s.t, err)
+	default:
+		s.t.Fatalf("the scene prints %q", what)
+	}
+	return 0
+}
