@@ -20,7 +20,7 @@ FUZZTIME ?= 20s
 ARGS     ?=
 
 # The parts of make soak, and the benchmarks of make bench. Each is a target soak-NAME or bench-NAME.
-PARTS := seeds order faults sim judge takeovers restarts conformance workloads protect stream chaos release qemu packages accept
+PARTS := seeds order faults sim judge outside takeovers restarts conformance workloads protect stream chaos release qemu packages accept
 NAMES := everyday
 
 # make soak draws a new seed, unless the command line has one. DURATION is for tests without a natural end.
@@ -320,6 +320,9 @@ soak-sim:
 
 soak-judge:
 	$(call part,./test/judge -run '^TestJudge$$' -all -seed $(SEED) -duration $(DURATION))
+
+soak-outside:
+	$(call part,./test/judge -run '^TestOutside$$' -all -seed $(SEED) -duration $(DURATION))
 
 soak-takeovers:
 	$(call part,./test/judge -run '^TestTakeovers$$' -all -seed $(SEED) -duration $(DURATION))

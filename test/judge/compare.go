@@ -42,6 +42,12 @@ func compare(s script, d *disk, moved trace, unmoved ...trace) (v verdict) {
 		return v
 	}
 	for _, law := range moved.broken {
+		if s.isOutside() {
+			kind, detail, _ := strings.Cut(law, "\t")
+			v.suspect = "p0"
+			v.add(kind, "%s", detail)
+			continue
+		}
 		v.add(fmt.Sprintf("race %s %s: %s", word(s.race(), 1), word(s.race(), 2), law), "the law holds in the unmoved runs")
 	}
 	for i, want := range unmoved[0].entries {

@@ -47,6 +47,11 @@ func TestMain(m *testing.M) {
 // start returns a lab whose caches are on, and the disks that this machine can mount. protect is
 // lab.Options.Protect.
 func start(t *testing.T, protect string) (*cluster.Cluster, map[string]*disk) {
+	return startWith(t, protect, allDisks())
+}
+
+// startWith is start for the wanted disks.
+func startWith(t *testing.T, protect string, wanted []*disk) (*cluster.Cluster, map[string]*disk) {
 	cluster.Parallel(t)
 	_, err := exec.LookPath("cc")
 	feature.Unless(t, err)
@@ -59,7 +64,7 @@ func start(t *testing.T, protect string) (*cluster.Cluster, map[string]*disk) {
 		t.Fatalf("mount %s: %v: %s", top, err, out)
 	}
 	disks := map[string]*disk{}
-	for _, d := range allDisks() {
+	for _, d := range wanted {
 		if regexp.MustCompile(*onlyDisks).MatchString(d.name) {
 			t.Run("mount "+d.name, func(t *testing.T) {
 				feature.Unless(t, d.prepare(c))
@@ -77,19 +82,24 @@ func TestJudge(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	draw := scripts(allDisks(), themes...).Example // a seed gives the same script on every machine
-	if *replay != "" {
-		text, err := os.ReadFile(*replay)
-		if err != nil || len(parseScript(string(text))) == 0 {
-			t.Fatalf("%s has no script: %v", *replay, err)
-		}
-		draw = func(...int) script { return parseScript(string(text)) }
-	}
+	draw := orReplay(t, scripts(allDisks(), themes...).Example) // a seed gives the same script on every machine
 	e := series{draw: draw, scripts: cmp.Or(*count, 64), sandbox: sandbox, killEvery: *takeovers}
 	if *count == 0 && *duration == 0 && *replay == "" && !soak.Full() {
 		e.wanted = addsVariety()
 	}
 	e.run(t, c, disks)
+}
+
+// orReplay returns draw, unless -script names a script.
+func orReplay(t *testing.T, draw func(...int) script) func(...int) script {
+	if *replay == "" {
+		return draw
+	}
+	text, err := os.ReadFile(*replay)
+	if err != nil || len(parseScript(string(text))) == 0 {
+		t.Fatalf("%s has no script: %v", *replay, err)
+	}
+	return func(...int) script { return parseScript(string(text)) }
 }
 
 // series describes the scripts of a test.
@@ -155,7 +165,7 @@ func (e series) run(t *testing.T, c *cluster.Cluster, disks map[string]*disk) {
 	}
 }
 
-// TestFound runs the scripts with which TestJudge has once found a fault.
+// TestFound runs the scripts with which TestJudge or TestOutside has once found a fault.
 func TestFound(t *testing.T) {
 	t.Parallel()
 	t.Run("default", func(t *testing.T) { replayFound(t, "") })
@@ -164,7 +174,7 @@ func TestFound(t *testing.T) {
 }
 
 func replayFound(t *testing.T, protect string) {
-	c, disks := start(t, protect)
+	c, disks := startWith(t, protect, slices.Concat(allDisks(), watchedDisks()))
 	paths, _ := filepath.Glob("testdata/found/*")
 	if len(paths) == 0 {
 		t.Fatal("there are no scripts")

@@ -3,6 +3,7 @@ package judge
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -40,17 +41,21 @@ func buildPlayer(dir string) (string, error) {
 func play(c *cluster.Cluster, d *disk, s script, mode string) (trace, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	var out, complaints bytes.Buffer
+	var complaints bytes.Buffer
+	var out playerOutput
 	err := d.use(c, mode == "moved", func(as lab.As) error {
+		out.kill = func(pid int) (bool, error) { return serveKill(c, as, pid) }
 		words := slices.Concat(d.launcher, []string{player, mode})
 		cmd := c.CommandContext(ctx, home, as, words[0], words[1:]...)
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(s.String()), &out, &complaints
-		return cmd.Run()
+		err := cmd.Run()
+		return errors.Join(err, out.err)
 	})
 	if err != nil {
 		return trace{}, fmt.Errorf("%s %s: %w: %s\n%v", player, mode, err, &complaints, s)
 	}
-	t := parseTrace(out.String(), d, s.setting("atime") == "1")
+	t := parseTrace(out.trace.String(), d, s.setting("atime") == "1")
+	t.killed = out.killed
 	t.complaints, t.restart = cluster.CutRestart(complaints.String())
 	if mode != "moved" && (len(t.broken) > 0 || t.hung != "" || t.complaints != "") {
 		return t, fmt.Errorf("the test is wrong, because an unmoved run fails: %s %s %s\n%v", t.broken, t.hung, t.complaints, s)
@@ -71,7 +76,7 @@ func try(c *cluster.Cluster, d *disk, s script) (v verdict, moved trace, err err
 			return v, moved, err
 		}
 		unmoved = append(unmoved, t)
-		if v = compare(s, d, moved, unmoved...); len(v.findings) == 0 {
+		if v = compare(s, d, moved, unmoved...); len(v.findings) == 0 || s.isOutside() {
 			break
 		}
 	}
@@ -80,13 +85,14 @@ func try(c *cluster.Cluster, d *disk, s script) (v verdict, moved trace, err err
 
 // totals has the numbers of a whole test.
 type totals struct {
-	scripts, calls, away, moved, refused, failed, raced, late, unsteady int
+	scripts, calls, away, moved, refused, failed, raced, late, unsteady, killed int
 }
 
 func (t *totals) add(v verdict, moved trace) {
 	t.scripts++
 	t.calls, t.away, t.raced = t.calls+v.calls, t.away+v.away, t.raced+moved.raced
 	t.moved, t.refused, t.failed = t.moved+moved.moved, t.refused+moved.refused, t.failed+len(moved.failed)
+	t.killed += moved.killed
 	if v.late {
 		t.late++
 	}
@@ -97,6 +103,6 @@ func (t *totals) add(v verdict, moved trace) {
 
 func (t totals) String() string {
 	return fmt.Sprintf("%d scripts, %d calls compared, %d of them away (%d %%), %d moves (%d more refused, %d failed), "+
-		"%d rounds of races, %d late write errors, %d scripts whose unmoved runs differ",
-		t.scripts, t.calls, t.away, 100*t.away/max(1, t.calls), t.moved, t.refused, t.failed, t.raced, t.late, t.unsteady)
+		"%d guests killed by scripts, %d rounds of races, %d late write errors, %d scripts whose unmoved runs differ",
+		t.scripts, t.calls, t.away, 100*t.away/max(1, t.calls), t.moved, t.refused, t.failed, t.killed, t.raced, t.late, t.unsteady)
 }

@@ -3,7 +3,8 @@
 // result of the moved run passes only if an unmoved run has given it too. The one exception is a
 // write error that comes late, but does come.
 //
-// The program in testdata plays the scripts. Where processes race, it checks laws instead.
+// The program in testdata plays the scripts. Where processes race, or where it watches a job from
+// outside, it checks laws instead.
 package judge
 
 import (
@@ -62,6 +63,9 @@ func (s script) setting(key string) string {
 	_, rest, _ := strings.Cut(s[0].head, " "+key+"=")
 	return word(rest, 0)
 }
+
+// isOutside reports whether the player watches a job from outside. Such a script has steps of its own.
+func (s script) isOutside() bool { return word(s[0].head, 0) == "outside" }
 
 // race returns the line of the race, or "".
 func (s script) race() string {

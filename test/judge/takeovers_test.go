@@ -61,7 +61,6 @@ func countTakeovers(t *testing.T, c *cluster.Cluster) int {
 
 // killGuests kills a protected guest on its host about once in the time every, until stop is called.
 func killGuests(t *testing.T, c *cluster.Cluster, every time.Duration, r *rand.Rand) (stop func()) {
-	const kill = `kill -9 $(grep -slP '^NSpid:\t\d+\t%d$' /proc/[0-9]*/status | cut -d/ -f3)`
 	ctx, cancel := context.WithCancel(t.Context())
 	var killer sync.WaitGroup
 	killed, before := 0, countTakeovers(t, c)
@@ -76,8 +75,7 @@ func killGuests(t *testing.T, c *cluster.Cluster, every time.Duration, r *rand.R
 			if len(guests) == 0 {
 				continue
 			}
-			p := guests[r.IntN(len(guests))]
-			if _, err := c.Shell(p.Where, cluster.Root, fmt.Sprintf(kill, p.PID)); err == nil { // otherwise it has left
+			if killGuest(c, guests[r.IntN(len(guests))]) {
 				killed++
 			}
 		}

@@ -39,6 +39,7 @@ type trace struct {
 	pids                  map[string]int // by actor
 	failed                []string       // the errors of moves
 	moved, refused, raced int
+	killed                int    // guests, at the request of the player
 	complaints            string // standard error
 }
 

@@ -167,6 +167,7 @@ int main(int argc, char **argv) {
 	if (!strcmp(argv[1], "probe")) return probe();
 	moves_allowed = !strcmp(argv[1], "moved"), slow = !strcmp(argv[1], "slow");
 	read_script();
+	if (is(&script[0], 0, "outside")) return watch_from_outside();
 	start(&script[0]);
 	for (int at = 1; at < lines; at++) {
 		const struct line *l = &script[at];

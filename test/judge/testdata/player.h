@@ -87,6 +87,9 @@ void start_rotation(const struct line *race);
 void append_lines(const struct line *race, int actor);
 const char *end_rotation(const struct line *race, const int *took_part);
 
+// outside.c
+int watch_from_outside(void);
+
 // places.c
 extern int moves_allowed;
 extern pid_t pid[ACTORS], known_as[ACTORS]; // as an actor sees its PID, and as the agent does

@@ -12,7 +12,8 @@ static const struct { const char *name; long value; } constants[] = {
 	C(PROT_READ), C(PROT_WRITE), C(MAP_SHARED), C(MAP_PRIVATE), C(UTIME_NOW), C(UTIME_OMIT), C(R_OK), C(W_OK),
 	C(X_OK), C(RENAME_NOREPLACE), C(RENAME_EXCHANGE), C(AT_SYMLINK_NOFOLLOW), C(IN_ACCESS), C(IN_MODIFY),
 	C(IN_ATTRIB), C(IN_OPEN), C(IN_CLOSE), C(IN_CLOSE_WRITE), C(IN_MOVE), C(IN_CREATE), C(IN_DELETE),
-	C(IN_ALL_EVENTS), {"pipe", PIPE}, {"stream", STREAM}, {"dgram", DGRAM},
+	C(IN_ALL_EVENTS), C(SIGKILL), C(SIGTERM), C(SIGINT), C(SIGUSR1), C(SIGUSR2),
+	{"pipe", PIPE}, {"stream", STREAM}, {"dgram", DGRAM},
 };
 
 // value returns the number of a word such as 0644, O_RDWR|O_CREAT, f2, p1 or size=100.
