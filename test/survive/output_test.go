@@ -5,7 +5,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
+	"mosix/internal/config"
+	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/test/cluster"
 )
@@ -13,7 +16,8 @@ import (
 // TestHeldOutput plays the scenes of testdata/output.py in one lab. The last one cuts its link.
 func TestHeldOutput(t *testing.T) {
 	need(t, Python)
-	site, err := Up(lab.Options{Name: "output"})
+	rarely := func(_ id.Node, c *config.Config) { c.CopyEvery = config.Duration(time.Hour) }
+	site, err := Up(lab.Options{Name: "output", Configure: rarely})
 	must(t, err)
 	t.Cleanup(func() { must(t, site.Down()) })
 	site.ExpectErrors("before it was told that a write had failed")
