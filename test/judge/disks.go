@@ -53,10 +53,10 @@ func allDisks() []*disk {
 	const reset = "populate $place"
 	const overlay = "mkdir base/upper base/work; mount -t overlay -o lowerdir=base/lower,upperdir=base/upper,workdir=base/work overlay mnt"
 	return []*disk{
-		{name: "ext4", needs: []string{"mkfs.ext4"}, extents: true, mount: ext4("64M", "mnt"), reset: reset, places: 16},
-		{name: "tmpfs", mount: "mount -t tmpfs -o size=64m tmpfs mnt", reset: reset, places: 16},
+		{name: "ext4", needs: []string{"mkfs.ext4"}, extents: true, mount: ext4("160M", "mnt"), reset: reset, places: 16},
+		{name: "tmpfs", mount: "mount -t tmpfs -o size=160m tmpfs mnt", reset: reset, places: 16},
 		{name: "overlay", extents: true, needs: []string{"mkfs.ext4"},
-			mount: "mkdir base; " + ext4("64M", "base") + "; mkdir base/lower; populate base/lower/0; " + overlay,
+			mount: "mkdir base; " + ext4("160M", "base") + "; mkdir base/lower; populate base/lower/0; " + overlay,
 			reset: "umount -l mnt; rm -rf base/upper base/work; " + overlay},
 		// Without hard_remove, libfuse keeps removed files under other names for an unknown time.
 		{name: "fuse", needs: []string{"bindfs"}, reset: reset, coarseTimes: true,
