@@ -161,12 +161,29 @@ func (g *Guest) usageLocked(tid id.HomePID) image.Usage {
 	return u
 }
 
+// ticksLocked returns the user and system time away from home of a thread, or of the whole process, for
+// its stat in /proc. Neither exceeds what a later Charge stores, so they do not go back at home. The user
+// time of usageLocked would, because it includes the system time beyond a whole tick.
+func (g *Guest) ticksLocked(tid id.HomePID) (user, sys uint64) {
+	user = g.used.earlier(tid).User/tick + g.statLocked(tid).UTime
+	return user, g.usageLocked(tid).Sys / tick
+}
+
+// statLocked returns this host's stat of a thread, or of the whole process. It is zero if that has ended.
+func (g *Guest) statLocked(tid id.HomePID) (st procfs.Stat) {
+	if tid == 0 {
+		st, _ = procfs.Default.Stat(g.PID)
+	} else {
+		st, _ = procfs.Default.TaskStat(g.PID, g.threads.of(tid).host)
+	}
+	return st
+}
+
 // hereLocked returns the usage on this host of a thread, or of the whole process. The kernel gives
 // user and system time in ticks: the rest of the run time counts as user time.
 func (g *Guest) hereLocked(tid id.HomePID) (u image.Usage) {
-	var st procfs.Stat
+	st := g.statLocked(tid)
 	if tid == 0 {
-		st, _ = procfs.Default.Stat(g.PID)
 		u.Run = uint64(max(kern.Now(kern.CPUClock(g.PID)), 0))
 		status, _ := procfs.Default.Status(g.PID)
 		u.MaxRSS = status.VMHWMBytes >> 10
@@ -175,7 +192,6 @@ func (g *Guest) hereLocked(tid id.HomePID) (u image.Usage) {
 		if host == 0 {
 			return u
 		}
-		st, _ = procfs.Default.TaskStat(g.PID, host)
 		ran, _ := procfs.Default.SchedStat(g.PID, host)
 		u.Run = uint64(ran.CPU)
 	}

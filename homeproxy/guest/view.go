@@ -51,8 +51,7 @@ func (g *Guest) shownLocked(v homeproxy.View, text []byte) []byte {
 			if v == homeproxy.ViewStat {
 				tid = 0
 			}
-			u := g.usageLocked(id.HomePID(tid))
-			return u.User / tick, u.Sys / tick
+			return g.ticksLocked(id.HomePID(tid))
 		})
 	}
 	return b

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"syscall"
 
 	"mosix/internal/abi"
 	"mosix/internal/image"
@@ -23,7 +22,7 @@ import (
 // times ask the kernel, so their results would decrease when the process comes home. Therefore the
 // process gets a page of counts: private memory with that CPU time and a few instructions that add
 // it. The instructions of its libc that make these two system calls are replaced by jumps to that
-// page.
+// page. So are those behind wait4, and behind read and pread64, which may read /proc/self/stat.
 //
 // The page belongs to the program: it moves with the program's memory, and a forked child has a
 // copy. In a guest, the code in the page takes the counts from the guest's region instead (see
@@ -47,7 +46,10 @@ type countPage struct {
 	Away, Region uint64
 	_            [4]uint64
 	Process      countEntry
+	StatPath     [len(ownStat)]byte
 }
+
+const ownStat = "/proc/self/stat\x00"
 
 // countWindow is a part of the code, relative to countCodeOff.
 type countWindow struct{ From, To uint32 }
@@ -67,12 +69,14 @@ type countEntry struct {
 
 const (
 	countMagic   = 0x53544e554f435358 // "XSCOUNTS"
-	countVersion = 4
-	// A page of the version before has the same tables, but other code, to which libc's write jumps
-	// too. So it is never rewritten: a new page replaces it.
-	countVersionBefore = 3
+	countVersion = 5
+	// Pages of older versions have the same tables, but other code and other sites. So they are never
+	// rewritten: a new page replaces them.
+	countVersionOldest = 3
+	// Since this version the code for clock_gettime has the same offset, so a host can use it.
+	countVersionHosted = 4
 	countCodeOff       = 512
-	countJumpsOff      = 2560
+	countJumpsOff      = 3072
 	countJumpSize      = 32
 	countShift         = 7 // log2 of the size of an entry
 
@@ -270,7 +274,7 @@ const mostCounts = 4 << 20
 func countsOf(at mem.Addr, pid int, clock mem.Addr, size uint64, sites []libc.Site, c Counts) ([]byte, error) {
 	code := countsCode()
 	b, err := binary.Append(nil, le, countPage{Magic: countMagic, Version: countVersion, PID: uint32(pid), Clock: uint64(clock), Size: size,
-		Again: code.again, Process: entryOf(1, c.Process)})
+		Again: code.again, Process: entryOf(1, c.Process), StatPath: [len(ownStat)]byte([]byte(ownStat))})
 	if err != nil {
 		return nil, err
 	}
@@ -283,8 +287,7 @@ func countsOf(at mem.Addr, pid int, clock mem.Addr, size uint64, sites []libc.Si
 	b = append(b, make([]byte, countJumpsOff-len(b))...)
 	for i, s := range sites {
 		b = append(b, make([]byte, countJumpsOff+i*countJumpSize-len(b))...)
-		entry := map[uint32]uint32{abi.SysGetrusage: code.getrusage, syscall.SYS_TIMES: code.times, abi.SysWait4: code.waited}[s.Nr]
-		b = append(b, s.Detour(at+mem.Addr(len(b)), at+countCodeOff+mem.Addr(entry))...)
+		b = append(b, s.Detour(at+mem.Addr(len(b)), at+countCodeOff+mem.Addr(code.entries[s.Kind]))...)
 	}
 	b = append(b, make([]byte, countChildrenOff-len(b))...)
 	b = append(b, children...)
@@ -301,18 +304,22 @@ func countsOf(at mem.Addr, pid int, clock mem.Addr, size uint64, sites []libc.Si
 // ignored.
 func findCounts(pid int, as []image.Area) (at mem.Addr, h countPage) {
 	for _, a := range as {
-		if a.File || a.Shared || a.Prot != abi.ProtRead|abi.ProtExec {
+		if !isAnonymousCode(a) {
 			continue
 		}
 		switch x, ok := countsAt(pid, a.Start); {
 		case !ok || x.Size != a.Len() || x.Size <= countThreadsOff || x.Size > mostCounts:
 		case x.Version == countVersion:
 			return a.Start, x
-		case x.Version == countVersionBefore && at == 0:
+		case x.Version >= countVersionOldest && x.Version < countVersion && x.Version > h.Version:
 			at, h = a.Start, x
 		}
 	}
 	return at, h
+}
+
+func isAnonymousCode(a image.Area) bool {
+	return !a.File && !a.Shared && a.Prot == abi.ProtRead|abi.ProtExec
 }
 
 // countsAt reads the head of a page of counts, if there is one at a.
@@ -373,11 +380,19 @@ func mapNear(p *tracer.Process, as []image.Area, sites []libc.Site, size uint64)
 		if i > 0 {
 			below, heap = as[i-1].End, as[i-1].Name == "[heap]"
 		}
-		at := as[i].Start - mem.Addr(size)
+		// The kernel would merge the page with a like neighbour, such as an older page of counts.
+		room := mem.Addr(size)
+		if isAnonymousCode(as[i]) {
+			room += mem.PageSize
+		}
+		if i > 0 && isAnonymousCode(as[i-1]) {
+			below += mem.PageSize
+		}
+		at := as[i].Start - room
 		switch {
 		case as[i].Start > lo || as[i].GrowsDown:
 			continue
-		case as[i].Start < mem.Addr(size)+below || heap && as[i].Start-below < 1<<30:
+		case as[i].Start < room+below || heap && as[i].Start-below < 1<<30:
 			continue
 		case hi-at > reach:
 			return 0, fmt.Errorf("process %d has no free addresses for its page of counts near %v", p.PID, lo)
@@ -410,7 +425,7 @@ func countSites(p *tracer.Process, as []image.Area, files libc.Files) (out []lib
 		}
 	}
 	if len(out) > countMostSites {
-		return nil, fmt.Errorf("process %d calls getrusage and times in %d places, there is room for %d", p.PID, len(out), countMostSites)
+		return nil, fmt.Errorf("process %d can read its CPU time in %d places, there is room for %d", p.PID, len(out), countMostSites)
 	}
 	return out, err
 }
@@ -418,5 +433,5 @@ func countSites(p *tracer.Process, as []image.Area, files libc.Files) (out []lib
 // isDetour reports whether a is the target of a site in a page of counts.
 func isDetour(pid int, a mem.Addr) bool {
 	_, ok := countsAt(pid, a.Page())
-	return ok && a-a.Page() >= countJumpsOff
+	return ok && a-a.Page() >= countCodeOff
 }

@@ -6,12 +6,43 @@
 #define MARK(n) BYTE $0x0F; BYTE $0x1F; BYTE $0x84; BYTE $0x00; LONG $(0x4D430000+n)
 
 #define ESRCH -3 // negative, as a system call returns it
+#define SYS_read 0
+#define SYS_lseek 8
+#define SYS_pread64 17
 #define SYS_getpid 39
+#define SYS_wait4 61
 #define SYS_kill 62
 #define SYS_getrusage 98
 #define SYS_times 100
 #define SYS_gettid 186
 #define SYS_clock_gettime 228
+#define SYS_newfstatat 262
+#define AT_EMPTY_PATH 0x1000
+
+// Offsets in struct stat, and its size.
+#define ST_DEV 0
+#define ST_INO 8
+#define ST_MODE 24
+#define ST_END 144
+
+// Limits for the length of a line of /proc/PID/stat, and for the digits that four sums add to it.
+#define LINE_LEAST 100
+#define LINE_MOST 1200
+#define LINE_GROWTH 52
+
+// The frame of the code for /proc/self/stat. It begins with a struct stat, whose room is later used for
+// the nanoseconds to add to utime, stime, cutime and cstime.
+#define S_NANOS 0
+#define S_TABLE 32 // countChildren.End
+#define S_RUN 40 // countPage.Process.Run before the read
+#define S_CLOCK 48 // the first two bytes of the vDSO's clock_gettime before the read
+#define S_THREAD ST_END // the TID whose stat is read, or 0 for the process
+#define S_LOCALS (ST_END+8)
+#define S_RESULT (S_LOCALS+0)
+#define S_NR (S_LOCALS+8)
+#define S_COUNT (S_LOCALS+16)
+#define S_BUFFER (S_LOCALS+24)
+#define S_FD (S_LOCALS+32)
 
 // PAGE sets BX to the address of the page that contains this code: LEAQ 0(RIP), BX, rounded down.
 #define PAGE BYTE $0x48; BYTE $0x8D; BYTE $0x1D; LONG $0; ANDQ $~0xFFF, BX
@@ -76,6 +107,24 @@ faults: \
 	SYSCALL; \
 	CMPL AX, $ESRCH; \
 	JNE  still
+
+// FINDTHREAD sets R9 to the entry of thread tid in the page at BX, or jumps to the label none. It defines the
+// label loop.
+#define FINDTHREAD(tid, loop, none) \
+	LEAQ (const_countThreadsOff-countEntry__size)(BX), R9; \
+loop: \
+	ADDQ $countEntry__size, R9; \
+	CMPL countEntry_ID(R9), $0; \
+	JEQ  none; \
+	CMPL tid, countEntry_ID(R9); \
+	JNE  loop
+
+// ADDNANOS adds user and system time of the entry at R9 to two words at offset t of S_NANOS.
+#define ADDNANOS(t) \
+	MOVQ countEntry_User(R9), AX; \
+	ADDQ AX, (S_NANOS+t)(SP); \
+	MOVQ countEntry_Sys(R9), AX; \
+	ADDQ AX, (S_NANOS+t+8)(SP)
 
 // counts is the code of a page of counts. Like a system call, it changes no registers but RAX, RCX
 // and R11. countPage.Again lists pairs of marks. Before a move, a thread that is stopped between
@@ -288,6 +337,7 @@ donetimes:
 	// This part runs after wait4: AX = its result, R10 = struct rusage or 0. It is never restarted,
 	// because the child no longer exists.
 	MARK(7)
+afterwait:
 	TESTQ R10, R10
 	JEQ  waited
 	CMPL AX, $0
@@ -373,4 +423,253 @@ hostclock:
 doneclock:
 	RET
 	MARK(9)
+
+	// This part runs at libc.BeforeCancellable, with one more return address on the stack. libc does not
+	// keep the arguments of a read. So the buffer goes into the unused word, and count and descriptor
+	// into the upper six bytes of the number that libc no longer needs.
+	MARK(10)
+	CMPQ 16(SP), $SYS_read
+	JEQ  note
+	CMPQ 16(SP), $SYS_pread64
+	JNE  noted
+	TESTQ CX, CX // the offset
+	JNE  noted
+note:
+	MOVL $0xFFFF, AX
+	CMPQ DX, AX
+	CMOVQCS DX, AX
+	MOVQ SI, 24(SP)
+	MOVW AX, 50(SP)
+	MOVL DI, 52(SP)
+noted:
+	RET
+
+	// This part runs at libc.AfterCancellable. Its function is about to return, so it may change the
+	// registers for arguments.
+	MARK(11)
+	CMPL 24(SP), $SYS_wait4
+	JEQ  afterwait
+	MOVWLZX 26(SP), DX
+	TESTL DX, DX
+	JEQ  noted // it is no read, or has begun before libc was changed
+	MOVQ CX, SI
+	MOVL 28(SP), DI
+	MOVWLZX 24(SP), CX
+	JMP  afterread
+
+	// These parts run after pread64 and read: AX = the result, DI, SI, DX and R10 = the arguments. If the
+	// process has read the whole line of its own stat or that of a thread, they add the counts to it.
+	MARK(12)
+	TESTQ R10, R10
+	JNE  noted
+	MOVL $SYS_pread64, CX
+	JMP  afterread
+	MARK(13)
+	MOVL $SYS_read, CX
+afterread:
+	LEAQ -LINE_LEAST(AX), R11
+	CMPQ R11, $(LINE_MOST-LINE_LEAST)
+	JHI  noted
+	PUSHQ BX
+	PUSHQ R8
+	PUSHQ R9
+	PUSHQ R10
+	PUSHQ DI
+	PUSHQ SI
+	PUSHQ DX
+	PUSHQ CX
+	PUSHQ AX
+	SUBQ $S_LOCALS, SP
+	PAGE
+	MOVL (const_countChildrenOff+countChildren_Entry+countEntry__size+countEntry_ID)(BX), CX
+	ORQ  (const_countChildrenOff+countChildren_Entry+countEntry_Run)(BX), CX
+	ORQ  (countPage_Process+countEntry_Run)(BX), CX
+	JEQ  donestat // there is nothing to add
+
+	// Other data costs no system call. The line begins with a number and " (", and ends with a newline.
+	MOVBLZX -1(SI)(AX*1), CX
+	CMPL CX, $'\n'
+	JNE  donestat
+	XORL R8, R8
+number:
+	MOVBLZX (SI), CX
+	SUBL $'0', CX
+	CMPL CX, $9
+	JHI  name
+	IMULL $10, R8
+	ADDL CX, R8
+	INCQ SI
+	JMP  number
+name:
+	CMPL CX, $(' '-'0')
+	JNE  donestat
+	MOVBLZX 1(SI), CX
+	CMPL CX, $'('
+	JNE  donestat
+	MOVL R8, S_THREAD(SP)
+	CMPL R8, countPage_PID(BX)
+	JEQ  ownnumber
+	FINDTHREAD(R8, known, donestat)
+ownnumber:
+	MOVL $SYS_getpid, AX
+	SYSCALL
+	CMPL AX, countPage_PID(BX)
+	JNE  donestat
+
+	// A file with the device and mode of /proc/self/stat is that file, or the stat of a thread.
+	LEAQ (countPage__size-1)(BX), SI // the empty string at the end of StatPath
+	MOVQ SP, DX
+	MOVL $AT_EMPTY_PATH, R10
+	MOVL $SYS_newfstatat, AX
+	SYSCALL
+	TESTQ AX, AX
+	JNE  donestat
+	CMPL ST_MODE(SP), $0100444
+	JNE  donestat
+	MOVQ ST_DEV(SP), R8
+	MOVQ ST_INO(SP), R9
+	LEAQ countPage_StatPath(BX), SI
+	XORL R10, R10
+	MOVL $SYS_newfstatat, AX
+	SYSCALL
+	TESTQ AX, AX
+	JNE  donestat
+	CMPQ R8, ST_DEV(SP)
+	JNE  donestat
+	CMPQ R9, ST_INO(SP)
+	JNE  againstat
+	MOVL $0, S_THREAD(SP)
+
+	// The agents complete the line for a guest, and the process may have moved since its read. So the code
+	// reads again, until no move comes between the read and the look at the counts. A departure changes the
+	// vDSO, and a homecoming Process.Run.
+againstat:
+	MOVQ (countPage_Process+countEntry_Run)(BX), AX
+	MOVQ AX, S_RUN(SP)
+	MOVQ countPage_Clock(BX), AX
+	MOVWLZX (AX), AX
+	MOVL AX, S_CLOCK(SP)
+	MOVL (const_countChildrenOff+countChildren_End)(BX), AX
+	MOVL AX, S_TABLE(SP)
+	MOVQ S_FD(SP), DI
+	CMPL S_NR(SP), $SYS_read
+	JNE  askstat
+	XORL SI, SI
+	XORL DX, DX
+	MOVL $SYS_lseek, AX
+	SYSCALL
+askstat:
+	MOVQ S_BUFFER(SP), SI
+	MOVQ S_COUNT(SP), DX
+	MOVQ S_NR(SP), AX
+	SYSCALL // R10, the offset of pread64, is still 0
+	MOVQ AX, S_RESULT(SP)
+	MOVQ R10, (S_NANOS+0)(SP)
+	MOVQ R10, (S_NANOS+8)(SP)
+	MOVQ R10, (S_NANOS+16)(SP)
+	MOVQ R10, (S_NANOS+24)(SP)
+	GUEST(BX, summed)
+	MOVL S_THREAD(SP), R8
+	TESTL R8, R8
+	JEQ  processstat
+	FINDTHREAD(R8, threadstat, summed)
+	ADDNANOS(0)
+	JMP  summed
+processstat:
+	LEAQ countPage_Process(BX), R9
+	ADDNANOS(0)
+	LEAQ const_countChildrenOff(BX), R9
+nextstat:
+	ADDQ $countEntry__size, R9
+	MOVL countEntry_ID(R9), DI
+	CMPL DI, $1
+	JCS  laststat
+	JEQ  childstat
+	REAPED(nextstat)
+childstat:
+	ADDNANOS(16)
+	JMP  nextstat
+laststat:
+	MOVL (const_countChildrenOff+countChildren_Begin)(BX), AX
+	CMPL AX, S_TABLE(SP)
+	JNE  againstat
+summed:
+	MOVQ countPage_Clock(BX), AX
+	MOVWLZX (AX), AX
+	CMPL AX, S_CLOCK(SP)
+	JNE  againstat
+	MOVQ (countPage_Process+countEntry_Run)(BX), AX
+	CMPQ AX, S_RUN(SP)
+	JNE  againstat
+
+	// SI is the line and R8 its length. DI goes back to the end of the name, which is field 2.
+	MOVQ S_BUFFER(SP), SI
+	MOVQ S_RESULT(SP), R8
+	LEAQ LINE_GROWTH(R8), AX
+	CMPQ AX, S_COUNT(SP)
+	JHI  donestat
+	MOVQ R8, DI
+bracket:
+	DECQ DI
+	JLE  donestat // also after an error
+	CMPB (SI)(DI*1), $')'
+	JNE  bracket
+	MOVQ $(1-14), BX // the field that ends at DI, counted from utime
+field:
+	INCQ DI
+	CMPQ DI, R8
+	JGE  donestat
+	CMPB (SI)(DI*1), $' '
+	JNE  field
+	INCQ BX
+	JLT  field
+	CMPL BX, $4
+	JEQ  donestat
+	MOVQ S_NANOS(SP)(BX*8), AX
+	XORL DX, DX
+	MOVL $10000000, CX // ns in a tick
+	DIVQ CX
+
+	// Add AX to the decimal number before DI. R9 is the last digit that is done.
+	MOVQ DI, R9
+digit:
+	TESTQ AX, AX
+	JEQ  field
+	CMPB -1(SI)(R9*1), $' '
+	JEQ  widen
+	DECQ R9
+	MOVBLZX (SI)(R9*1), CX
+	LEAQ -'0'(AX)(CX*1), AX
+putdigit:
+	XORL DX, DX
+	MOVL $10, CX
+	DIVQ CX
+	ADDL $'0', DX
+	MOVB DX, (SI)(R9*1)
+	JMP  digit
+widen:
+	MOVQ R8, CX
+shift:
+	MOVB -1(SI)(CX*1), DX
+	MOVB DX, (SI)(CX*1)
+	DECQ CX
+	CMPQ CX, R9
+	JHI  shift
+	INCQ DI
+	INCQ R8
+	MOVQ R8, S_RESULT(SP)
+	JMP  putdigit
+donestat:
+	ADDQ $S_LOCALS, SP
+	POPQ AX
+	POPQ CX
+	POPQ DX
+	POPQ SI
+	POPQ DI
+	POPQ R10
+	POPQ R9
+	POPQ R8
+	POPQ BX
+	RET
+	MARK(14)
 	RET

@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/arch/x86/x86asm"
 
-	"mosix/internal/abi"
 	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -31,7 +30,7 @@ func TestCountsAreCode(t *testing.T) {
 	const compare = "\x48\x3d\x00\xf0\xff\xff"
 	sites := libc.SitesIn([]byte("\xb8\x62\x00\x00\x00\x0f\x05\xb8\x64\x00\x00\x00\x0f\x05\xb8\x3d\x00\x00\x00\x0f\x05" + compare +
 		"\x48\x83\xec\x10\xff\x74\x24\x18\xe8....\x5a\x59" + compare))
-	if len(sites) != 4 {
+	if len(sites) != 5 {
 		t.Fatalf("the sites are %v", sites)
 	}
 	for i := range sites {
@@ -44,7 +43,9 @@ func TestCountsAreCode(t *testing.T) {
 		t.Fatalf("%d bytes: %v", len(b), err)
 	}
 	code := countsCode()
-	entry := []int{countCodeOff + int(code.getrusage), countCodeOff + int(code.times), countCodeOff + int(code.waited)}
+	if code.clock != 1049 {
+		t.Errorf("clock_gettime has moved to %d: raise countVersionHosted", code.clock)
+	}
 	calls := 0
 	for pc := countCodeOff; pc < countCodeOff+len(code.bytes); {
 		in, err := x86asm.Decode(b[pc:], 64)
@@ -61,7 +62,7 @@ func TestCountsAreCode(t *testing.T) {
 		}
 		pc += in.Len
 	}
-	if calls != 14 {
+	if calls != 20 {
 		t.Errorf("%d system calls", calls)
 	}
 	for i, s := range sites {
@@ -74,7 +75,7 @@ func TestCountsAreCode(t *testing.T) {
 			pc += in.Len
 			rel, _ := in.Args[0].(x86asm.Rel)
 			if in.Op == x86asm.CALL {
-				led = entry[min(i, 2)] == pc+int(rel)
+				led = countCodeOff+int(code.entries[s.Kind]) == pc+int(rel)
 			}
 			if in.Op == x86asm.JMP {
 				to := at + mem.Addr(pc) + mem.Addr(int64(rel))
@@ -101,15 +102,19 @@ func TestSitesOfLibc(t *testing.T) {
 	if b == nil {
 		feature.Unless(t, errors.New("a known C library"))
 	}
-	has := map[uint32]int{}
-	for _, s := range libc.SitesIn(b) {
-		has[s.Nr]++
+	has := map[libc.Kind]int{}
+	sites := libc.SitesIn(b)
+	for _, s := range sites {
+		has[s.Kind]++
 	}
-	if has[abi.SysGetrusage] == 0 || has[syscall.SYS_TIMES] == 0 || has[abi.SysGetrusage]+has[syscall.SYS_TIMES]+has[abi.SysWait4] > countMostSites {
-		t.Errorf("sites by call: %v", has)
+	if has[libc.Getrusage] == 0 || has[libc.Times] == 0 || len(sites) > countMostSites {
+		t.Errorf("sites by kind: %v", has)
 	}
 	if len(libc.SitesIn([]byte("\x64\x00\x00\x00\x0f\x05"))) != 0 {
 		t.Error("a part of a site is taken for one")
+	}
+	if len(libc.SitesIn([]byte("\x45\x31\xc0\x0f\x05\x48\x3d\x00\xf0\xff\xff"))) != 0 {
+		t.Error("XORL R8, R8 before another call is taken for a read")
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"unsafe"
+
+	"mosix/migrator/libc"
 )
 
 func countsAddr() unsafe.Pointer
@@ -17,15 +19,16 @@ func counts()
 
 // countCode is the code of a page of counts, with the offsets of its functions.
 type countCode struct {
-	bytes                           []byte
-	getrusage, times, waited, clock uint32
-	again                           [4]countWindow
+	bytes   []byte
+	entries map[libc.Kind]uint32
+	clock   uint32
+	again   [4]countWindow
 }
 
 // loadCounts copies the code out of this program. It finds the offsets by the MARK instructions in
 // the code, as package stub does.
 func loadCounts() countCode {
-	const most, marks, markSize = countJumpsOff - countCodeOff, 9, 8
+	const most, marks, markSize = countJumpsOff - countCodeOff, 14, 8
 	b := unsafe.Slice((*byte)(countsAddr()), most)
 	var at [marks + 1]uint32 // offset after each mark
 	for n := uint32(1); n <= marks; n++ {
@@ -36,7 +39,11 @@ func loadCounts() countCode {
 		at[n] = uint32(i + markSize)
 	}
 	return countCode{
-		bytes: bytes.Clone(b[:at[marks]-markSize]), getrusage: at[1], times: at[4], waited: at[7], clock: at[8],
+		bytes: bytes.Clone(b[:at[marks]-markSize]), clock: at[8],
+		entries: map[libc.Kind]uint32{
+			libc.Getrusage: at[1], libc.Times: at[4], libc.AfterWait: at[7],
+			libc.BeforeCancellable: at[10], libc.AfterCancellable: at[11], libc.AfterPread: at[12], libc.AfterRead: at[13],
+		},
 		again: [4]countWindow{{at[2], at[3] - markSize}, {at[5], at[6] - markSize}, {at[8], at[9] - markSize}},
 	}
 }

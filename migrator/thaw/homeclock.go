@@ -20,7 +20,7 @@ import (
 // read these clocks through the vDSO, which makes the system call clock_gettime in one place. That
 // call is replaced by a jump to a hook in the unused end of the vDSO. The hook adds the CPU time
 // used on other nodes. A forked child inherits the hook, which adds nothing because the child's PID
-// differs. For getrusage and times see counts.go. /proc shows only the CPU time used at home.
+// differs. For getrusage, times and /proc see counts.go.
 
 // cpuHook has two offsets in this kernel's vDSO: site is the system call clock_gettime, and pad is
 // the unused end. room is the size of the unused end, in bytes.

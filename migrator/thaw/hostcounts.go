@@ -27,7 +27,7 @@ type HostCounts struct {
 // stopped, and the parameter as lists its areas. The result is nil if it has no page of counts.
 func OpenHostCounts(pid int, as []image.Area, g *region.Region, code *stub.Code) (*HostCounts, error) {
 	at, h := findCounts(pid, as)
-	if h.Version != countVersion {
+	if h.Version < countVersionHosted {
 		return nil, nil
 	}
 	m, err := kern.OpenMem(pid)

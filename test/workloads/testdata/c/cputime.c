@@ -92,6 +92,24 @@ static uint64_t of_system(void)
 	return (uint64_t)r.ru_stime.tv_sec * 1000000000u + (uint64_t)r.ru_stime.tv_usec * 1000;
 }
 
+/* of_stat returns field n of a stat in /proc, in ns. Even fields come by read, odd ones by pread. */
+static uint64_t of_stat(const char *path, int n)
+{
+	char line[1024] = "";
+	int fd = open(path, O_RDONLY);
+	ssize_t got = n % 2 ? pread(fd, line, sizeof line - 1, 0) : read(fd, line, sizeof line - 1);
+	CHECK(got > 0 && line[got - 1] == '\n' && close(fd) == 0);
+	char *at = strrchr(line, ')');
+	for (int i = 2; i < n; i++)
+		at = strchr(at + 1, ' ');
+	return strtoull(at, NULL, 10) * (1000000000u / (uint64_t)sysconf(_SC_CLK_TCK));
+}
+
+static uint64_t of_utime(void) { return of_stat("/proc/self/stat", 14); }
+static uint64_t of_stime(void) { return of_stat("/proc/self/stat", 15); }
+static uint64_t of_task(void) { return of_stat("/proc/thread-self/stat", 14); }
+static uint64_t of_proc(void) { return of_utime() + of_stime(); }
+
 static const struct {
 	const char *name;
 	uint64_t (*f)(void);
@@ -99,6 +117,7 @@ static const struct {
 	{"getrusage", of_self}, {"user time", of_user}, {"system time", of_system}, {"getrusage of the thread", of_thread}, {"times", of_times},
 	{"clock", of_clock}, {"the process's clock", of_process_clock}, {"the thread's clock", of_thread_clock},
 	{"the clock of its number", of_pid}, {"the clock of its thread", of_tid},
+	{"utime in /proc", of_utime}, {"stime in /proc", of_stime}, {"the thread's utime in /proc", of_task},
 };
 
 enum { WAYS = sizeof ways / sizeof *ways };
@@ -217,6 +236,8 @@ int main(int argc, char **argv)
 		between("getrusage of the thread", CLOCK_THREAD_CPUTIME_ID, of_thread, 5000000);
 		/* home's kernel and the host's each round user and system time down to ticks of 10 ms */
 		between("times", CLOCK_PROCESS_CPUTIME_ID, of_times, 45000000);
+		/* so does the sum of earlier hosts */
+		between("/proc/self/stat", CLOCK_PROCESS_CPUTIME_ID, of_proc, 65000000);
 		between("the clock of its number", CLOCK_PROCESS_CPUTIME_ID, of_pid, 5000000);
 		between("the clock of its thread", CLOCK_THREAD_CPUTIME_ID, of_tid, 5000000);
 		steps("the process's clock", CLOCK_PROCESS_CPUTIME_ID);
