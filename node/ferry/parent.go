@@ -1,76 +1,127 @@
 package ferry
 
 import (
+	"encoding/binary"
 	"errors"
+	"log/slog"
+	"slices"
+	"syscall"
 
 	"mosix/internal/abi"
 	"mosix/internal/kern"
+	"mosix/internal/mem"
 	"mosix/internal/procfs"
 	"mosix/internal/seccomp"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
-	"mosix/migrator/freeze"
 	"mosix/migrator/thaw"
 )
 
 // ErrBusy means that a process could notice a stop at this moment.
-var ErrBusy = errors.New("the process has several threads, or does not wait for a child")
+var ErrBusy = errors.New("the process could notice a stop now")
 
-const sysWaitid = 247
-
-// AwaitsChild reports whether process pid has one thread, which sleeps in wait4 or waitid. The
-// kernel restarts these calls after a stop, and they have no timeout and no partial result.
-func AwaitsChild(pid int) bool {
-	st, err := procfs.Default.Stat(pid)
-	return err == nil && st.State == 'S' && st.Threads == 1 && inWait(pid)
+// continued lists the calls that go on after a stop, by the kernel or by a Holder.
+var continued = []uint64{
+	abi.SysWait4, syscall.SYS_WAITID, abi.SysFutex, abi.SysRestartSyscall,
+	abi.SysPoll, abi.SysPpoll, syscall.SYS_SELECT, syscall.SYS_PSELECT6,
+	abi.SysEpollWait, abi.SysEpollPwait, abi.SysEpollPwait2,
+	abi.SysNanosleep, abi.SysClockNanosleep, abi.SysPause, abi.SysRtSigsuspend, abi.SysRtSigtimedwait,
+	abi.SysRead, syscall.SYS_READV, abi.SysRecvfrom,
+	abi.SysWrite, abi.SysWritev, abi.SysSendto, abi.SysSendmsg,
+	syscall.SYS_ACCEPT, syscall.SYS_ACCEPT4, syscall.SYS_FLOCK, syscall.SYS_FCNTL,
+	syscall.SYS_SEMOP, syscall.SYS_SEMTIMEDOP,
 }
 
-func inWait(pid int) bool {
-	c, in, _ := tracer.InCall(pid, pid) // in is false after an error
-	return in && isWait(c.NR)
+// ToleratesStop reports whether each thread of process pid runs, or sleeps in a call that goes on after a stop.
+func ToleratesStop(pid int) bool {
+	tids, err := procfs.Default.Tasks(pid)
+	return err == nil && !slices.ContainsFunc(tids, func(tid int) bool { return noticesStop(pid, tid) })
 }
 
-func isWait(nr uint64) bool { return nr == abi.SysWait4 || nr == sysWaitid }
+func noticesStop(pid, tid int) bool {
+	st, err := procfs.Default.TaskStat(pid, tid)
+	if err != nil {
+		return false // the thread has ended
+	}
+	if st.State != 'R' && st.State != 'S' {
+		return true
+	}
+	c, in, _ := tracer.InCall(pid, tid) // in is false after an error
+	if in && c.NR == abi.SysRecvmsg {
+		return c.Args[2]&syscall.MSG_WAITALL != 0
+	}
+	return in && !slices.Contains(continued, c.NR)
+}
 
 // CountChildren maps a page of counts (see package thaw) into process pid, which runs at home. With
 // that page the process sees the CPU time that its children use on other nodes. CountChildren does
 // nothing if the process has such a page or cannot use one, or if allowed returns false. It stops
-// the process briefly, and returns ErrBusy unless AwaitsChild is true.
-func CountChildren(pid int, code *stub.Code, allowed func() bool) error {
-	return tracer.With(pid, code, func(p *tracer.Process) error {
-		if thaw.HasCounts(pid) || !allowed() || !thaw.CanCount(p) {
-			return nil
-		}
-		if !AwaitsChild(pid) {
-			return ErrBusy
-		}
-		// From PTRACE_SEIZE on, the signal that ends the wait also stops the thread, even an ignored
-		// SIGCHLD. So the thread cannot enter another call between the next look and the stop. If
-		// it has left the wait before, the end of the tracer's thread detaches it without a stop.
-		if err := kern.Seize(pid, 0); err != nil {
-			return err
-		}
-		if !inWait(pid) {
-			return ErrBusy
-		}
-		if err := kern.Interrupt(pid); err != nil {
-			return err
-		}
-		p.Unattended, p.Impatient = true, true
-		t, err := p.Adopt(pid)
+// the process briefly, and returns ErrBusy unless ToleratesStop is true.
+func CountChildren(pid int, code *stub.Code, log *slog.Logger, allowed func() (bool, error)) error {
+	return tracer.Run(func() error {
+		h, err := NewHolder(pid, code, log)
 		if err != nil {
 			return err
 		}
-		freeze.Mend(p, nil)
-		if kern.Dispatches(pid) { // a reason against a move that only a stop shows
+		defer h.P.Close()
+		if thaw.HasCounts(pid) || !thaw.CanCount(h.P) {
 			return nil
 		}
-		if !t.Allows(seccomp.Needed...) { // the page makes some of these calls
-			return nil
+		if ok, err := allowed(); !ok {
+			return err
 		}
-		if !isWait(t.Regs.OrigRAX) || kern.Threads(pid) != 1 { // it blocks SIGCHLD, and has run on
-			return errors.Join(ErrBusy, freeze.CarryOn(p), t.Release())
+		if !ToleratesStop(pid) {
+			return ErrBusy
 		}
-		return errors.Join(thaw.CountChildren(p), t.Release())
+		err = h.addCounts()
+		h.repeatRandom()
+		return errors.Join(err, h.Resume())
 	})
+}
+
+// addCounts stops the process and gives it the page. All threads must stop, because they share the code of libc.
+func (h *Holder) addCounts() error {
+	leader, err := h.StopLeader()
+	if err != nil {
+		return err
+	}
+	if inRseq(leader) {
+		return ErrBusy
+	}
+	if err := h.Stop(); err != nil {
+		return err
+	}
+	for _, t := range h.P.Held() {
+		if kern.Dispatches(t.TID) || !t.Allows(seccomp.Needed...) { // the page makes some of these calls
+			return nil
+		}
+	}
+	return thaw.CountChildren(h.P)
+}
+
+// repeatRandom restarts each getrandom that the stop has cut short. ToleratesStop cannot see that call,
+// because it does not sleep.
+func (h *Holder) repeatRandom() {
+	const getrandom = 318
+	for _, t := range h.P.Held() {
+		r := &t.Regs
+		returns := r.OrigRAX == getrandom && r.RCX == r.RIP
+		if returns && int64(r.RAX) > 0 && r.RAX < r.RSI {
+			r.RAX = ^uint64(abi.ERestartNoInt - 1)
+		}
+	}
+}
+
+// inRseq reports whether t has stopped in a restartable sequence. After an injected call the kernel would
+// no longer abort that sequence.
+func inRseq(t *tracer.Thread) bool {
+	const rseqCS, startIP, postCommitOffset = 8, 8, 16 // offsets in struct rseq and struct rseq_cs
+	word := func(at uint64) uint64 {
+		var b [8]byte
+		_, _ = t.Proc.ReadMemory(mem.Addr(at), b[:]) // 0 behind a null pointer
+		return binary.LittleEndian.Uint64(b[:])
+	}
+	area, _ := kern.GetRseq(t.TID) // zero if the thread has ended
+	section := word(area.Addr + rseqCS)
+	return t.Regs.RIP-word(section+startIP) < word(section+postCommitOffset)
 }

@@ -6,14 +6,16 @@ import (
 	"time"
 
 	"mosix/internal/id"
+	"mosix/internal/image"
 	"mosix/internal/procfs"
 	"mosix/migrator/eligible"
+	"mosix/migrator/thaw"
 	"mosix/node/ferry"
 )
 
 // tellParents gives a page of counts to the ancestors of a process that has just left home. Without
 // that page they would see only the CPU time that the process has used at home. tellParents waits
-// for each ancestor to wait for a child, until the process ends or moves again. asker has ordered
+// for each ancestor to tolerate a stop, until the process ends or moves again. asker has ordered
 // the move.
 func (h *Home) tellParents(r *record, asker eligible.Asker) {
 	epoch := func() id.Epoch {
@@ -64,7 +66,9 @@ func (h *Home) countChildren(p id.Process, asker eligible.Asker) error {
 	switch {
 	case !IsAlive(p) || h.find(p) != nil: // a process that is away needs no page: see kin.amend
 		return nil
-	case !ferry.AwaitsChild(pid):
+	case thaw.HasCounts(pid):
+		return nil
+	case !ferry.ToleratesStop(pid):
 		return ferry.ErrBusy
 	}
 	r := h.record(p)
@@ -73,13 +77,24 @@ func (h *Home) countChildren(p id.Process, asker eligible.Asker) error {
 		return ferry.ErrBusy // the process is moving
 	}
 	defer h.endTrip(r)
-	err := ferry.CountChildren(pid, h.Code, func() bool {
-		if h.find(p) != nil || h.Kept(p) {
-			return false
-		}
-		fs, err := h.Members(pid, Order{Alone: true}, nil)
-		return err == nil && len(eligible.JudgeFamily(fs, asker, nil)) == 0
-	})
+	err := ferry.CountChildren(pid, h.Code, h.Log, func() (bool, error) { return h.couldMove(p, asker) })
 	h.kin.show(p)
 	return err
+}
+
+// couldMove reports whether asker could move the process p away from home. It returns ferry.ErrBusy
+// while p starts a child by vfork.
+func (h *Home) couldMove(p id.Process, asker eligible.Asker) (bool, error) {
+	if h.find(p) != nil || h.Kept(p) {
+		return false, nil
+	}
+	fs, err := h.Members(int(p.PID), Order{Alone: true}, nil)
+	if err != nil {
+		return false, err
+	}
+	refusals := eligible.JudgeFamily(fs, asker, nil)
+	if slices.ContainsFunc(refusals, func(r image.Refusal) bool { return r.What == eligible.SharedSpace }) {
+		return false, ferry.ErrBusy
+	}
+	return len(refusals) == 0, nil
 }

@@ -17,7 +17,7 @@ import (
 const hasCounts = `grep -q 'r-xp 00000000 00:00 0 *$' /proc/%d/maps`
 
 // TestParentsAreLeftAlone moves the child of a parent that waits in various ways. Only a parent
-// that waits for a child, and that could move itself, may be woken or changed.
+// that cannot notice a stop, and that could move itself, may be woken or changed.
 func TestParentsAreLeftAlone(t *testing.T) {
 	cluster.Parallel(t)
 	w := Workload{Name: "bystander", Uses: []string{"bystander"}}
@@ -35,8 +35,10 @@ func TestParentsAreLeftAlone(t *testing.T) {
 		patchedLater bool // when it waits for its child afterwards
 	}{
 		{"wait4", true, true}, {"waitid", true, true},
-		{"read", false, true}, {"sigtimedwait", false, true}, {"epoll", false, true},
-		{"thread", false, false}, {"undumpable", false, false}, {"locked", false, false}, {"ruled", false, false}, {"key", false, false},
+		{"read", true, true}, {"write", true, true}, {"sigtimedwait", true, true}, {"sigsuspend", true, true},
+		{"epoll", true, true}, {"poll", true, true}, {"select", true, true}, {"sleep", true, true},
+		{"thread", true, true}, {"busy", true, true}, {"recvmsg", false, true},
+		{"undumpable", false, false}, {"locked", false, false}, {"ruled", false, false}, {"key", false, false},
 	} {
 		t.Run(x.how, func(t *testing.T) {
 			home, host := id.Node("n1"), "n2"
@@ -70,7 +72,10 @@ func TestParentsAreLeftAlone(t *testing.T) {
 				await(cluster.User1, "mosixctl explain %d | grep -q 'rule for'", parent)
 			}
 			// A stop makes a thread sleep once more, and the kernel counts that.
-			const sleeps = `! grep -q '^State:.[^S]' /proc/%d/task/*/status && grep -h ^voluntary /proc/%[1]d/task/*/status`
+			sleeps := `grep -h ^voluntary /proc/%[1]d/task/*/status`
+			if x.how != "busy" {
+				sleeps = `! grep -q '^State:.[^S]' /proc/%[1]d/task/*/status && ` + sleeps
+			}
 			before := await(cluster.Root, sleeps, parent)
 			move(child, host)
 			if x.how == "key" {
@@ -78,6 +83,9 @@ func TestParentsAreLeftAlone(t *testing.T) {
 				move(child, host)
 			} else {
 				await(cluster.Root, hasCounts, shell) // the agent looks at the parent first
+			}
+			if x.patched {
+				await(cluster.Root, hasCounts, parent)
 			}
 			_, err := c.Shell(home, cluster.Root, fmt.Sprintf(hasCounts, parent))
 			if woken := await(cluster.Root, sleeps, parent) != before; woken != x.patched || (err == nil) != x.patched {
