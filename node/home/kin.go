@@ -40,7 +40,7 @@ type account struct {
 type childTime struct {
 	number int // the PID by which the parent knows the child
 	used   image.Usage
-	final  image.Usage // part of used that is final because it comes from ended processes
+	final  image.Usage // part of used that is final because it comes from ended stays
 	gone   time.Time   // when the child was first seen to be gone
 }
 
@@ -166,7 +166,7 @@ func parentOf(p id.Process) (parent id.Process, ok bool) {
 // later report arrives before the process ends.
 func (k *kin) note(p id.Process, u image.Usage) { k.enter(p, u, 1) }
 
-// ended records the final usage on other nodes of a process that ends.
+// ended records the final usage on other nodes of a process that ends or comes home.
 func (k *kin) ended(p id.Process, u image.Usage) { k.enter(p, u, mostAncestors) }
 
 func (k *kin) enter(p id.Process, u image.Usage, levels int) {
@@ -283,8 +283,9 @@ type kinOf struct{ *away }
 
 func (a kinOf) Children() *thaw.Children { return a.h.kin.childrenOf(a.r.id) }
 
+// AtHome counts the usage as final, because the process can end at home before this agent notices.
 func (a kinOf) AtHome(used image.Usage) {
-	a.h.kin.note(a.r.id, used)
+	a.h.kin.ended(a.r.id, used)
 	a.h.kin.returned(a.r.id, a.region)
 }
 

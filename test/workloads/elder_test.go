@@ -68,7 +68,7 @@ func TestElder(t *testing.T) {
 		}
 	}
 	parent := told("pid")
-	for n := 1; n <= 3; n++ {
+	for n := 1; n <= 4; n++ {
 		child := told(fmt.Sprintf("child%d", n))
 		move(child, "n2")
 		// The parents get their page of counts (decision 0006) after the child has left.
@@ -81,7 +81,7 @@ func TestElder(t *testing.T) {
 		}
 		touch("away", n)
 		told(fmt.Sprintf("done%d", n))
-		if n == 2 {
+		if n == 2 || n == 4 {
 			move(child, api.ToHome)
 		}
 		if n == 3 { // the parent runs at home again, and the agent has not finished that move

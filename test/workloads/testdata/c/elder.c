@@ -1,7 +1,7 @@
 /*
- * elder: a parent that stays at home checks the CPU time of its children. Three children compute,
+ * elder: a parent that stays at home checks the CPU time of its children. Four children compute,
  * one after the other, until the file awayN exists, and then for another second of CPU time. They
- * end when the file endN exists. The third one does not compute itself, but waits for its own
+ * end when the file endN exists. The last two do not compute themselves, but wait for their own
  * child. No count may go back, and after the end of each child all its CPU time must be there.
  */
 #include "work.h"
@@ -49,7 +49,7 @@ int main(int argc, char **argv)
 {
 	int64_t seen = 0, ticks = 0;
 	work_begin(argc, argv);
-	for (int n = 1; n <= 3; n++) {
+	for (int n = 1; n <= 4; n++) {
 		int64_t own = 0, before = used(RUSAGE_CHILDREN);
 		int p[2], st;
 		struct rusage u;
