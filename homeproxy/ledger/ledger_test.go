@@ -70,8 +70,7 @@ func (w *world) undo(u Undo) {
 	}
 }
 
-func (w *world) Watched(_ int32, e Event) bool  { return w.AnyWatched(e) }
-func (w *world) AnyWatched(e Event) bool        { return w.watched&e != 0 }
+func (w *world) Watched(_ int32, e Event) bool  { return w.watched&e != 0 }
 func (w *world) Watches() bool                  { return false }
 func (w *world) Alone(int32) bool               { return !w.shared }
 func (*world) Room(int32, Descriptor) int       { return 4 * mem.PageSize }
@@ -151,7 +150,7 @@ func (h *home) call(r homeproxy.Request) bool {
 	c := Call{TID: 7, Seq: h.seq, Request: r}
 	v := h.Sort(c, h.w)
 	if v.Action == Probe {
-		v = h.SortProbed(c, Descriptor{Type: Disk, File: File{Inode: []uint64{1, result}[c.fd()%2]}})
+		v = h.SortProbed(c, Descriptor{Type: Disk, File: File{Inode: []uint64{1, result}[c.fd()%2]}, Watched: h.w.watched&OpenEvents(r) != 0})
 	}
 	if h.add(v.Entries...); v.Action == Make {
 		ret := h.w.do(uint64(r.Nr), c.fd(), int64(r.Args[1]), r.Input(mem.PageSize))
@@ -330,7 +329,8 @@ func TestWatchedCallsAreEffects(t *testing.T) {
 		for _, watched := range []Event{InAccess, InCloseWrite, InCloseNoWrite, InOpen} {
 			h := &home{Ledger: New(false), w: newWorld()}
 			h.w.watched = watched
-			if waits := h.Sort(Call{TID: 1, Seq: 99, Request: r}, h.w).Action == Effect; waits != (events&watched != 0) {
+			waits := !h.call(r)
+			if waits != (events&watched != 0) {
 				t.Errorf("events %#x, watched %#x: it waits for a copy: %t", events, watched, waits)
 			}
 		}

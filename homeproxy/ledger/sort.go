@@ -40,6 +40,7 @@ type Descriptor struct {
 	Unlinked             bool // the file has no name
 	Generated            bool // a file of /proc or /sys: the kernel generates its text again after a seek
 	ShowsProcess         bool // it is a file of /proc that held calls may change
+	Watched              bool // only after the Probe of an open: a process may get one of its OpenEvents
 }
 
 // Event is an event of inotify, with its value there.
@@ -58,8 +59,6 @@ type Process interface {
 	Describe(fd int32) Descriptor
 	// Watched reports whether another process may get the event e of the file of fd.
 	Watched(fd int32, e Event) bool
-	// AnyWatched reports whether another process watches any file for one of the events in e.
-	AnyWatched(e Event) bool
 	// Watches reports whether the process itself may watch any file.
 	Watches() bool
 	// Find returns File and Size of the file at a path.
@@ -150,8 +149,7 @@ func (l *Ledger) Sort(c Call, p Process) Verdict {
 		}
 		return Verdict{Action: Probe}
 	case homeproxy.ReachesOpen:
-		// A watcher would get the events of an undone open twice, and before the held output.
-		if l.mayLookUp(c) && !p.AnyWatched(InOpen|closeEvent(homeproxy.OpensToWrite(c.Nr, c.Args))) {
+		if l.mayLookUp(c) {
 			return Verdict{Action: Probe}
 		}
 	case homeproxy.ReachesWait:
@@ -287,6 +285,12 @@ func closeEvent(writes bool) Event {
 	return InCloseNoWrite
 }
 
+// OpenEvents returns the events of the open r and of its undoing. After a takeover a watcher would get them
+// twice, and before the held output.
+func OpenEvents(r homeproxy.Request) Event {
+	return InOpen | closeEvent(homeproxy.OpensToWrite(r.Nr, r.Args))
+}
+
 // sortClose decides a close. Even that of an unwritten file can tell a watcher that the output is complete.
 func (l *Ledger) sortClose(c Call, d Descriptor, p Process) Verdict {
 	fd := c.fd()
@@ -354,7 +358,7 @@ func (l *Ledger) hold(c Call, d Descriptor, data []byte, offset int64) Verdict {
 // SortProbed decides a call after Probe. d has the type and the inode of its file. The type is Closed if there
 // is no file, and d is zero if the probe was interrupted. For an open with O_TRUNC, Disk stands for Process.MayTruncate.
 func (l *Ledger) SortProbed(c Call, d Descriptor) Verdict {
-	if !l.mayLookUp(c) || l.visible > 0 && l.lacksWrites(d) {
+	if d.Watched || !l.mayLookUp(c) || l.visible > 0 && l.lacksWrites(d) {
 		return Verdict{}
 	} else if homeproxy.ReachOf(c.Request) == homeproxy.ReachesStat {
 		return makes(true)

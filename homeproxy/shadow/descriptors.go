@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -18,21 +17,21 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
+	"mosix/internal/sharers"
 )
 
 // descriptors implements ledger.Process. It asks no file server. Shadow.mu is held during its methods.
 type descriptors struct {
 	s       *Shadow
-	alone   map[int32]bool          // the answers of Alone
-	flying  time.Time               // until then, survey assumes that descriptors wait in a socket
-	reads   map[ledger.File]bool    // whether the process has the reading end of a pipe
-	links   []procfs.FD             // all its descriptors; nil: not known
-	locks   map[uint64]bool         // the inodes on which the process has POSIX locks; nil: not known
-	locking []int32                 // its descriptors with other locks; valid with locks
-	watched map[uint64]procfs.Watch // what other processes watch, by inode
-	events  ledger.Event            // all events in watched
-	until   time.Time               // when watched is read again
-	copied  bool                    // it is older than the last copy
+	alone   map[int32]bool       // the answers of Alone
+	flying  time.Time            // until then, survey assumes that a socket hides descriptors
+	reads   map[ledger.File]bool // whether the process has the reading end of a pipe
+	links   []procfs.FD          // all its descriptors; nil: not known
+	locks   map[uint64]bool      // the inodes on which the process has POSIX locks; nil: not known
+	locking []int32              // its descriptors with other locks; valid with locks
+	watched *sharers.Watches     // what other processes watch
+	until   time.Time            // when watched is read again
+	copied  bool                 // it is older than the last copy
 
 	onlyReader map[int32]bool // the answers of isOnlyReader
 	private    map[int32]bool // the searches of Private
@@ -148,33 +147,6 @@ func (ds *descriptors) Describe(fd int32) (d ledger.Descriptor) {
 		d.ShowsProcess = showsProcess.MatchString(link)
 	}
 	return d
-}
-
-// Watched implements ledger.Process.
-func (ds *descriptors) Watched(fd int32, e ledger.Event) bool {
-	if !ds.AnyWatched(e) {
-		return false
-	}
-	path, err := os.Readlink(ds.path(fd))
-	f, err2 := kern.Cached(ds.path(fd))
-	if err != nil || err2 != nil {
-		return true
-	}
-	dir := ds.Find([]byte(filepath.Dir(path)))
-	return (ds.watched[f.Inode].Events|ds.watched[dir.File.Inode].Events|ds.watched[procfs.WholeMount].Events)&uint64(e) != 0
-}
-
-// AnyWatched implements ledger.Process. Only a search of all processes finds the watchers, so it may take a
-// hundredth of the time. For the sake of held output, it is also repeated after each copy.
-func (ds *descriptors) AnyWatched(e ledger.Event) bool {
-	if began := time.Now(); began.After(ds.until) || ds.copied && ds.s.machine.Holds() {
-		ds.watched, ds.events = procfs.Watchers(uint64(ledger.InAccess|ledger.InCloseWrite|ledger.InCloseNoWrite|ledger.InOpen)), 0
-		for _, w := range ds.watched {
-			ds.events |= ledger.Event(w.Events)
-		}
-		ds.until, ds.copied = time.Now().Add(min(100*time.Since(began), time.Minute)), false
-	}
-	return ds.events&e != 0
 }
 
 // Find implements ledger.Process.

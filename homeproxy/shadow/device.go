@@ -7,6 +7,7 @@ import (
 	"mosix/homeproxy"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
+	"mosix/internal/sharers"
 )
 
 // deviceOfLocked returns the device behind the descriptor of call j, if the host has asked for it.
@@ -43,7 +44,7 @@ const (
 // sharesNoDescriptors reports whether all threads use one descriptor table that no other process
 // shares.
 func (s *Shadow) sharesNoDescriptors() bool {
-	return oneTable(s.PID) && sharesWithNone(s.PID, kern.SameDescriptors)
+	return oneTable(s.PID) && s.ownsPart(kern.SameDescriptors)
 }
 
 // oneTable reports whether all threads of process pid use the same descriptor table.
@@ -55,11 +56,8 @@ func oneTable(pid int) bool {
 	})
 }
 
-// sharesWithNone reports whether same(pid, other) is false for every other process.
-func sharesWithNone(pid int, same func(a, b int) (bool, error)) bool {
-	pids, err := procfs.Default.PIDs()
-	return err == nil && !slices.ContainsFunc(pids, func(other int) bool {
-		same, err := same(pid, other)
-		return other != pid && (same || err != nil && !kern.IsGone(err))
-	})
+// ownsPart reports whether no other process shares the part of s that same compares.
+func (s *Shadow) ownsPart(same func(a, b int) (bool, error)) bool {
+	_, answer := sharers.Part(s.PID, same)
+	return answer == sharers.Alone
 }

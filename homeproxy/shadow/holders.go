@@ -3,95 +3,87 @@ package shadow
 import (
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"mosix/homeproxy"
-	"mosix/internal/kern"
 	"mosix/internal/procfs"
+	"mosix/internal/sharers"
 )
 
 // To find the other users of a file, home must search all descriptors of the machine. On a desktop that takes
 // about 0.1 s. So one survey answers for many descriptors of a process.
 
-// mostSurveyed limits them: each is compared with every descriptor that has the same link, as all eventfds have.
+// mostSurveyed limits them: each is compared with every descriptor that has the same inode, as all eventfds have.
 const mostSurveyed = 64
 
-// holders has the other users of one descriptor.
-type holders struct {
-	shared  bool  // another process has the same open file
-	rivals  bool  // for a pipe: another descriptor can read it, or belongs to the same process
-	writers []int // for a pipe: the processes that can write to it
-	link    string
-}
-
-// findHolders searches for the users of descriptors of process pid. It examines the descriptor asked, and all
-// descriptors below limit. It omits a descriptor if its link changes during the search, for example by a rename.
-func findHolders(pid, asked, limit int) (map[int]holders, error) {
-	own, _, err := procfs.Default.Links(pid)
-	if err != nil {
-		return nil, err
-	}
-	all, byLink := map[int]*holders{}, map[string][]int{}
-	for _, fd := range own {
-		if fd.N == asked || fd.N < limit {
-			all[fd.N], byLink[fd.Link] = &holders{link: fd.Link}, append(byLink[fd.Link], fd.N)
-		}
-	}
-	err = eachTable(func(other, tid int, fds []procfs.FD) error {
-		for _, fd := range fds {
-			for _, n := range byLink[fd.Link] {
-				h := all[n]
-				h.shared = h.shared || other != pid && kern.SameOpenFile(pid, n, tid, fd.N)
-				if !strings.HasPrefix(fd.Link, "pipe:") {
-					continue
-				}
-				mode, err := os.Lstat(procfs.Default.Path(tid, "fd", strconv.Itoa(fd.N))) // it shows how the pipe was opened
-				reads := err != nil || mode.Mode()&0o400 != 0
-				h.rivals = h.rivals || other != pid && reads || other == pid && fd.N != n
-				if !reads && !slices.Contains(h.writers, other) {
-					h.writers = append(h.writers, other)
-				}
-			}
-		}
-		return nil
-	})
-	steady := map[int]holders{}
-	own, _, _ = procfs.Default.Links(pid) // empty if the process has ended
-	for _, fd := range own {
-		if h := all[fd.N]; h != nil && h.link == fd.Link {
-			steady[fd.N] = *h
-		}
-	}
-	return steady, err
-}
-
 // survey returns the answer of isOnlyReader for fd, and notes that of Alone. It also notes which other descriptors
-// are alone, unless a call may be changing them. ok is false while descriptors wait in a socket.
+// are alone, unless a call may be changing them. ok is false while a socket may hide one of them.
 func (ds *descriptors) survey(fd int32) (onlyReader, ok bool) {
-	if began := time.Now(); began.Before(ds.flying) {
+	began := time.Now()
+	if began.Before(ds.flying) {
 		return false, false
-	} else if anyInFlight() {
+	}
+	pid := ds.s.PID
+	opens := ds.openFiles(fd)
+	pipe := ds.pipeOf(fd)
+	found := sharers.Find(sharers.Query{Targets: append(opens, pipe), Skip: []int{os.Getpid()}, Origin: pid})
+	if found.Hidden {
 		ds.flying = time.Now().Add(10 * time.Since(began))
 		return false, false
 	}
-	limit := 0
-	if ds.areCalm() {
-		limit = mostSurveyed
-	}
+	isForeign := func(u sharers.Use) bool { return u.PID != pid || u.Way == sharers.Parked }
 	ds.alone[fd] = false
-	all, err := findHolders(ds.s.PID, int(fd), limit)
-	if err != nil {
-		return false, true
-	}
-	for n, h := range all {
-		if !h.shared {
-			ds.alone[int32(n)] = true
+	for i, t := range opens {
+		n := int32(t.Open.FD)
+		_, answer := found.Answer(i, isForeign)
+		if answer == sharers.Alone && sharers.FileAt(ds.path(n)) == t.File {
+			ds.alone[n] = true
 		}
 	}
-	h := all[int(fd)]
-	return strings.HasPrefix(h.link, "pipe:") && !h.rivals, true
+	_, rivals := found.Answer(len(opens), func(u sharers.Use) bool {
+		if u.PID == pid {
+			return u.FD != int(fd)
+		}
+		return u.Reads
+	})
+	return rivals == sharers.Alone && pipe != sharers.Target{} && pipe == ds.pipeOf(fd), true
+}
+
+// openFiles returns the open files that a survey for the descriptor asked examines.
+func (ds *descriptors) openFiles(asked int32) (targets []sharers.Target) {
+	calm := ds.areCalm()
+	fds, _ := procfs.Default.FDNumbers(ds.s.PID) // empty if the process has ended
+	for _, fd := range fds {
+		if fd != int(asked) && (!calm || fd >= mostSurveyed) {
+			continue
+		}
+		file := sharers.FileAt(ds.path(int32(fd)))
+		if file != (sharers.File{}) {
+			targets = append(targets, sharers.Target{File: file, Open: sharers.Descriptor{PID: ds.s.PID, FD: fd}})
+		}
+	}
+	return targets
+}
+
+// pipeOf returns the pipe of fd with both of its ends. It is zero for any other file, also for a FIFO.
+func (ds *descriptors) pipeOf(fd int32) sharers.Target {
+	link, _ := os.Readlink(ds.path(fd)) // empty if fd is closed
+	if !strings.HasPrefix(link, "pipe:") {
+		return sharers.Target{}
+	}
+	return sharers.Target{File: sharers.FileAt(ds.path(fd))}
+}
+
+// pipeWriters returns the processes that have the writing end of the pipe fd.
+func (ds *descriptors) pipeWriters(fd int32) (pids []int) {
+	found := sharers.Find(sharers.Query{Targets: []sharers.Target{ds.pipeOf(fd)}, Skip: []int{os.Getpid()}})
+	for _, u := range found.Uses[0] {
+		if u.Way == sharers.Opened && !u.Reads && !slices.Contains(pids, u.PID) {
+			pids = append(pids, u.PID)
+		}
+	}
+	return pids
 }
 
 // areCalm reports whether all calls in progress leave the descriptors as they are. Forget has seen these calls already.

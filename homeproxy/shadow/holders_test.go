@@ -23,7 +23,7 @@ func holding(v viewed, files ...*os.File) (pid int) {
 	return cmd.Process.Pid
 }
 
-func TestFindHolders(t *testing.T) {
+func TestSurvey(t *testing.T) {
 	feature.Need(t, feature.TraceOthers, feature.Kcmp, feature.Pidfd)
 	v := viewed{t, filepath.Join(t.TempDir(), "file")}
 	var r, w [3]*os.File
@@ -37,13 +37,21 @@ func TestFindHolders(t *testing.T) {
 	shared := v.open(os.O_CREATE)
 	other := holding(v, shared, v.open(0), w[0], r[1])
 	pid := holding(v, shared, v.open(0), r[0], r[1], r[2], w[2])
-	all, err := findHolders(pid, 7, 7)
-	if _, found := all[8]; err != nil || found {
-		t.Fatalf("%+v, %v; want only the descriptors up to 7", all, err)
-	}
-	for i, want := range []holders{{shared: true}, {}, {writers: []int{other}}, {shared: true, rivals: true}, {rivals: true, writers: []int{pid}}} {
-		if h, found := all[3+i]; !found || h.shared != want.shared || h.rivals != want.rivals || !slices.Equal(h.writers, want.writers) {
-			t.Errorf("descriptor %d: %+v, want %+v", 3+i, h, want)
+	s, _, _ := unparked()
+	s.PID = pid
+	ds := descriptors{s: s, alone: map[int32]bool{}}
+	for fd, want := range map[int32]struct {
+		alone, onlyReader bool
+		writers           []int
+	}{3: {}, 4: {alone: true}, 5: {true, true, []int{other}}, 6: {}, 7: {true, false, []int{pid}}} {
+		var onlyReader bool
+		wait.For(t, "no other test hides descriptors in a socket", func() (ok bool) {
+			onlyReader, ok = ds.survey(fd)
+			return ok
+		})
+		writers := ds.pipeWriters(fd)
+		if ds.alone[fd] != want.alone || onlyReader != want.onlyReader || !slices.Equal(writers, want.writers) {
+			t.Errorf("descriptor %d: alone %v, only reader %v, writers %v; want %+v", fd, ds.alone[fd], onlyReader, writers, want)
 		}
 	}
 }

@@ -27,6 +27,7 @@ type job struct {
 	masked  bool                                     // Mask is the thread's signal mask during the call
 	hold    uint64                                   // signals that stay blocked after the call
 	started time.Time                                // zero for work of the agent for which the guest does not wait
+	probes  *homeproxy.Request                       // the call whose file a probe looks at
 	touch   *burst.Touch
 	birth   *homeproxy.Birth
 	child   int   // slot index of the thread that a clone creates

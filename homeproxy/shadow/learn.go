@@ -400,7 +400,7 @@ func (s *Shadow) movesView() bool {
 func (s *Shadow) ownsDirectory() bool {
 	if s.looks.shares.Load() == unknown {
 		is := int32(isShared)
-		if sharesWithNone(s.PID, kern.SameDirectory) {
+		if s.ownsPart(kern.SameDirectory) {
 			is = isAlone
 		}
 		s.looks.shares.CompareAndSwap(unknown, is)

@@ -85,8 +85,7 @@ func (k *kernel) noteStream(e ledger.Entry) {
 
 // bytesWritten adds up what the processes have passed to write(2) that can write to the pipe fd.
 func (ds *descriptors) bytesWritten(fd int32) (sum int) {
-	all, _ := findHolders(ds.s.PID, int(fd), 0) // without them the pipe is not enlarged
-	for _, pid := range all[int(fd)].writers {
+	for _, pid := range ds.pipeWriters(fd) {
 		io, _ := procfs.Default.IO(pid) // zero if it has ended
 		sum += int(io.Written)
 	}

@@ -96,6 +96,7 @@ func (sl *slot) Probe(c *homeend.Call) homeend.Work {
 	dir, path, follows := homeproxy.Named(c.Request)
 	at := uint64(sl.s.dataAddr(sl))
 	j := sl.own(tracer.NewCall(newfstatat, dir, at+pathOff, at))
+	j.probes = &c.Request
 	j.started = time.Now()
 	if j.plan.Writes = []homeproxy.Write{{Off: pathOff, Data: append(slices.Clip(path), 0)}}; !follows {
 		j.plan.Args[3] = atNoFollow
@@ -114,7 +115,10 @@ func (sl *slot) Probed() ledger.Descriptor {
 	case sl.Ret == 0 && sl.Nr == sysStatx:
 		return sl.s.kernel.describeTruncated(kern.FactsIn(sl.s.Region.SlotData(sl.i)))
 	case sl.Ret == 0:
-		return sl.s.kernel.describeStat(sl.s.Region.SlotData(sl.i))
+		stat := sl.s.Region.SlotData(sl.i)
+		d := sl.s.kernel.describeStat(stat)
+		d.Watched = sl.s.kernel.isOpenWatched(int(sl.tid), *sl.job.probes, stat)
+		return d
 	case sl.Ret == -abi.EINTR, abi.IsRestart(sl.Ret):
 		return ledger.Descriptor{}
 	}

@@ -371,7 +371,7 @@ func (c *Copies) compare() (doubted []*original) {
 // search looks for writers of the files in /proc. Other shadows do not wait for it.
 func (c *Copies) search(files []*original) {
 	began := time.Now()
-	found, err := findWriters(files)
+	found, err := writersOf(files)
 	if err != nil {
 		c.spoil(fmt.Errorf("cannot search for writers of %s: %w", files[0].area.Name, err))
 		return

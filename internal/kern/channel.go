@@ -45,9 +45,12 @@ func PipeFill(f *os.File) (size, unread int) {
 // SameOpenFile reports whether descriptor x of process a and descriptor y of process b share their
 // file position.
 func SameOpenFile(a, x, b, y int) bool {
-	yes, _ := sameOf(a, b, 0, x, y) // fails if one of them is closed
+	yes, _ := CompareOpenFiles(a, x, b, y) // fails if one of them is closed
 	return yes
 }
+
+// CompareOpenFiles is SameOpenFile with the error of kcmp.
+func CompareOpenFiles(a, x, b, y int) (bool, error) { return sameOf(a, b, 0, x, y) }
 
 // Punch frees n bytes of f at offset off. They then read as zeros.
 func Punch(f *os.File, off, n int64) (err error) {

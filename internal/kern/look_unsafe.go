@@ -27,6 +27,9 @@ type FileFacts struct {
 // IsRegular reports whether the file is a regular file.
 func (f FileFacts) IsRegular() bool { return f.Mode&unix.S_IFMT == unix.S_IFREG }
 
+// IsSocket reports whether the file is a socket.
+func (f FileFacts) IsSocket() bool { return f.Mode&unix.S_IFMT == unix.S_IFSOCK }
+
 // IsDevice reports whether the file is a character or block device.
 func (f FileFacts) IsDevice() bool {
 	t := f.Mode & unix.S_IFMT
@@ -39,6 +42,16 @@ func Cached(path string) (FileFacts, error) { return cached(unix.AT_FDCWD, path,
 
 // CachedOf is Cached for the file behind f.
 func CachedOf(f *os.File) (FileFacts, error) { return cached(int(f.Fd()), "", unix.AT_EMPTY_PATH) }
+
+// CachedIn is Cached for the file name in the directory dir.
+func CachedIn(dir *os.File, name string) (FileFacts, error) { return cached(int(dir.Fd()), name, 0) }
+
+// DeviceOnly is like Cached, but returns only the device. FUSE tells that also to other users.
+func DeviceOnly(path string) (FileFacts, error) {
+	var st unix.Statx_t
+	err := unix.Statx(unix.AT_FDCWD, path, unix.AT_STATX_DONT_SYNC|unix.AT_NO_AUTOMOUNT, 0, &st)
+	return FileFacts{DevMajor: st.Dev_major, DevMinor: st.Dev_minor}, err
+}
 
 // OpenTarget opens path with O_PATH, and follows links. Neither inotify nor the file system learns
 // of such an open.

@@ -2,6 +2,7 @@ package kern
 
 import (
 	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 )
@@ -27,6 +28,29 @@ func OpenName(dir *os.File, name string, mounts bool) (*os.File, error) {
 // OpenPath opens path with O_PATH, and does not follow a symbolic link in the last component.
 func OpenPath(path string) (*os.File, error) {
 	fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), path), nil
+}
+
+// OpenCached opens path with O_PATH. start is the root for an absolute path, and the working directory for
+// another. It fails with EAGAIN if it would have to ask a file system, so no file server can block the caller.
+func OpenCached(start, path string, follows bool) (*os.File, error) {
+	const resolveCached = 0x20
+	dir, err := unix.Open(start, unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(dir)
+	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: resolveCached | unix.RESOLVE_NO_MAGICLINKS}
+	if filepath.IsAbs(path) {
+		how.Resolve |= unix.RESOLVE_IN_ROOT
+	}
+	if !follows {
+		how.Flags |= unix.O_NOFOLLOW
+	}
+	fd, err := unix.Openat2(dir, path, &how)
 	if err != nil {
 		return nil, err
 	}

@@ -49,8 +49,18 @@ func (s *scanner) timespec() int64 {
 	return sec*1e9 + nsec
 }
 
-// Mark is a watch of inotify or fanotify. Inode is WholeMount for a mark on a mount or a file system.
-type Mark struct{ Inode, Events uint64 }
+// Mark is a watch of inotify or fanotify.
+type Mark struct {
+	Inode, Events uint64
+	Dev           Dev    // of the file system, as in mountinfo; zero for a mark on a mount
+	Mount         uint64 // the mount ID, for a mark on a mount
+}
+
+// WholeMount is the Inode of a fanotify mark on a mount or a file system.
+const WholeMount = 0
+
+// kernelDev decodes the kernel's internal form of a device number.
+func kernelDev(n uint64) Dev { return Dev{Major: uint32(n >> 20), Minor: uint32(n & 0xfffff)} }
 
 // EpollWatch is an entry of an epoll instance.
 type EpollWatch struct {
@@ -101,11 +111,13 @@ func ParseFDInfo(b []byte) (f FDInfo, err error) {
 		case "tfd":
 			f.Watches = append(f.Watches, EpollWatch{int(s.int()), uint32(s.hexAfter("events:")), s.hexAfter("data:"), s.hexAfter("ino:")})
 		case "inotify wd":
-			f.Marks = append(f.Marks, Mark{s.hexAfter("ino:"), s.hexAfter(" mask:")})
+			f.Marks = append(f.Marks, Mark{Inode: s.hexAfter("ino:"), Dev: kernelDev(s.hexAfter("sdev:")), Events: s.hexAfter(" mask:")})
 		case "fanotify ino":
-			f.Marks = append(f.Marks, Mark{s.hex(), s.hexAfter(" mask:")})
-		case "fanotify mnt_id", "fanotify sdev", "fanotify mnt_ns":
-			f.Marks = append(f.Marks, Mark{WholeMount, s.hexAfter(" mask:")})
+			f.Marks = append(f.Marks, Mark{Inode: s.hex(), Dev: kernelDev(s.hexAfter("sdev:")), Events: s.hexAfter(" mask:")})
+		case "fanotify mnt_id":
+			f.Marks = append(f.Marks, Mark{Mount: s.hex(), Events: s.hexAfter(" mask:")})
+		case "fanotify sdev":
+			f.Marks = append(f.Marks, Mark{Dev: kernelDev(s.hex()), Events: s.hexAfter(" mask:")})
 		case "lock": // 1: POSIX  ADVISORY  WRITE 359 00:13:11691 1 EOF
 			s.skip(1)
 			l := FileLock{Kind: string(s.token())}

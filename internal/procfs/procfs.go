@@ -356,24 +356,21 @@ func (fs FS) FDs(pid int) ([]FD, error) {
 	return out, nil
 }
 
-// Links is a quicker FDs for a search of all processes. It cannot read a recording. steady is false if the process
-// has closed a descriptor during the call. The same file may then be open under a new number.
-func (fs FS) Links(pid int) (fds []FD, steady bool, err error) {
+// Links is a quicker FDs for a search of all processes. It cannot read a recording.
+func (fs FS) Links(pid int) ([]FD, error) {
 	dir, err := kern.OpenPlain(fs.Path(pid, "fd"), os.O_RDONLY)
 	if err != nil {
-		return nil, true, err
+		return nil, err
 	}
 	defer dir.Close()
 	ns, err := numbersIn(dir)
-	fds, steady = make([]FD, 0, len(ns)), true
+	fds := make([]FD, 0, len(ns))
 	for _, n := range ns {
 		if link, err := kern.LinkIn(dir, strconv.Itoa(n)); err == nil {
 			fds = append(fds, FD{N: n, Link: link})
-		} else if os.IsNotExist(err) {
-			steady = false
 		}
 	}
-	return fds, steady, err
+	return fds, err
 }
 
 // FDInfo reads /proc/PID/fdinfo/FD.

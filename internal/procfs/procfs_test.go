@@ -197,7 +197,7 @@ func TestParseSmallFiles(t *testing.T) {
 	tm, err := ParseTimers([]byte("ID: 0\nsignal: 60/00007fff86e452a8\nnotify: signal/pid.2634\nClockID: 0\nID: 3\nsignal: 14/0000000000000000\nnotify: none/pid.2634\nClockID: -2\n"))
 	check("timers", tm, []Timer{{0, "signal/pid.2634", 0, 60, 0x7fff86e452a8}, {3, "none/pid.2634", -2, 14, 0}}, err)
 	state, err := ParseFDInfo([]byte(fdStateText))
-	check("fdinfo", state.FDState, FDState{Marks: []Mark{{0x61af, 0x8}, {0xab, 0x20}, {WholeMount, 0x3b}}, Count: 31, Watches: []EpollWatch{{5, 0x19, 0xabc, 0x61af}}, Locks: []FileLock{{"POSIX", true, 1, 3}, {"FLOCK", false, 0, 0}}}, err)
+	check("fdinfo", state.FDState, FDState{Marks: []Mark{{0x61af, 0x8, Dev{Minor: 7}, 0}, {0xab, 0x20, Dev{Major: 8, Minor: 7}, 0}, {WholeMount, 0x3b, Dev{}, 0x1c}}, Count: 31, Watches: []EpollWatch{{5, 0x19, 0xabc, 0x61af}}, Locks: []FileLock{{"POSIX", true, 1, 3}, {"FLOCK", false, 0, 0}}}, err)
 	fi, err := ParseFDInfo([]byte("pos:\t12\nflags:\t02100002\nmnt_id:\t24\nino:\t3\nsigmask:\t0000000000004000\n"))
 	check("fdinfo", fi, FDInfo{Pos: 12, Flags: 0o2100002, SigMask: 0x4000}, err)
 	if !fi.Writable() {
@@ -416,7 +416,7 @@ func fuzz[T any](f *testing.F, parse func([]byte) (T, error), file string, seeds
 }
 
 const fdStateText = "flags:\t02\ninotify wd:1 ino:61af sdev:7 mask:8 ignored_mask:0 fhandle-bytes:8\nfanotify flags:0 event-flags:0\n" +
-	"fanotify ino:ab sdev:7 mflags:0 mask:20 ignored_mask:1\nfanotify mnt_id:1c mflags:0 mask:3b ignored_mask:0\n" +
+	"fanotify ino:ab sdev:800007 mflags:0 mask:20 ignored_mask:1\nfanotify mnt_id:1c mflags:0 mask:3b ignored_mask:0\n" +
 	"eventfd-count:               1f\ntfd:        5 events:       19 data:              abc  pos:0 ino:61af sdev:7\n" +
 	"lock:\t1: POSIX  ADVISORY  WRITE 359 00:13:11691 1 3\nlock:\t2: FLOCK  ADVISORY  READ 359 00:13:11691 0 EOF\n"
 

@@ -12,7 +12,7 @@ import (
 
 	"mosix/internal/id"
 	"mosix/internal/kern"
-	"mosix/internal/procfs"
+	"mosix/internal/sharers"
 )
 
 // Several machines may share a directory, and each sees only its own processes. So the file claimName has a
@@ -201,21 +201,30 @@ func AwaitEnd(path string) (err error) {
 	}
 }
 
-// hasOrphans reports whether a process that is younger than the ended job has one of its outputs open.
+// hasOrphans reports whether a process that is younger than the ended job may have one of its outputs open.
 func (d *Dir) hasOrphans(job []Instance) bool {
+	if len(job) == 0 {
+		return false
+	}
 	r, err := d.Read(0)
 	if err != nil {
 		return false
 	}
 	defer r.Close()
-	isOutput := func(fd procfs.FD) bool {
-		return slices.ContainsFunc(r.Files, func(f File) bool { return f.Kind == Regular && f.Writes() && string(f.Path) == fd.Link })
+	q := sharers.Query{Permitted: true}
+	for _, f := range r.Files {
+		if f.Kind == Regular && f.Writes() {
+			q.Targets = append(q.Targets, sharers.Target{File: sharers.FileAt(string(f.Path))})
+		}
 	}
-	pids, _ := procfs.Default.PIDs() // a job does not run without /proc
-	return slices.ContainsFunc(pids, func(pid int) bool {
-		fds, _ := procfs.Default.FDs(pid) // fails for other users
-		return len(job) > 0 && slices.ContainsFunc(fds, isOutput) && InstanceOf(pid).Start > job[0].Start
-	})
+	found := sharers.Find(q)
+	for i := range q.Targets {
+		_, answer := found.Answer(i, func(u sharers.Use) bool { return InstanceOf(u.PID).Start > job[0].Start })
+		if answer != sharers.Alone {
+			return true
+		}
+	}
+	return false
 }
 
 // pruneRehomed removes the checkpoint of a rehomed job that has succeeded. Its parent reports just after its end.

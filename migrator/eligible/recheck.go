@@ -3,10 +3,10 @@ package eligible
 import (
 	"cmp"
 	"os"
-	"slices"
 
 	"mosix/internal/image"
 	"mosix/internal/procfs"
+	"mosix/internal/sharers"
 )
 
 // This file has the checks for a process that stands still. It may have changed since Judge has seen it.
@@ -64,30 +64,24 @@ func Recheck(pid int, asker Asker) (image.Refusals, error) {
 // Receiver returns a further process that has got a descriptor of the shared memory of fs, or 0. It
 // searches all processes, but only if a member has had such a descriptor to give.
 func Receiver(fs []Facts) (pid int, err error) {
-	var want []*wanted
-	known := map[int]bool{os.Getpid(): true}
+	q := sharers.Query{Skip: []int{os.Getpid()}, Private: true}
 	for _, f := range fs {
-		known[f.PID] = true
+		q.Skip = append(q.Skip, f.PID)
 		member := gatherer{fs: procfs.Default, pid: f.PID, live: true}
 		for _, s := range f.Shared {
 			if s.OwnFD >= 0 && s.Kind != SharedFile {
 				for _, h := range s.Others {
-					known[h.PID] = true
+					q.Skip = append(q.Skip, h.PID)
 				}
-				w := member.want(s)
-				w.Others, w.scan, want = nil, true, append(want, w)
+				q.Targets = append(q.Targets, member.want(s).target(true))
 			}
 		}
 	}
-	if len(want) == 0 {
-		return 0, nil
-	}
-	g := gatherer{fs: procfs.Default, live: true}
-	pids, err := g.fs.PIDs()
-	for _, pid := range slices.DeleteFunc(pids, func(pid int) bool { return known[pid] }) {
-		if g.scanProcess(pid, want); slices.ContainsFunc(want, func(w *wanted) bool { return len(w.Others) > 0 }) {
-			return pid, nil
+	found := sharers.Find(q)
+	for _, uses := range found.Uses {
+		if len(uses) > 0 {
+			return uses[0].PID, nil
 		}
 	}
-	return 0, err
+	return 0, found.Err
 }

@@ -1,43 +1,33 @@
 package eligible
 
 import (
+	"cmp"
 	"errors"
-	iofs "io/fs"
-	"os"
 	"path"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
+	"mosix/internal/sharers"
 )
 
 // sharers finds the processes that share memory objects, or the whole address space, with the
 // examined process.
 func (g *gatherer) sharers() {
 	want := g.sharedObjects()
-	scan := slices.ContainsFunc(want, func(w *wanted) bool { return w.scan })
-	if scan {
-		g.ownFDs(want)
+	searched := slices.DeleteFunc(slices.Clone(want), func(w *wanted) bool { return !w.scan })
+	if len(searched) > 0 {
+		g.ownFDs(searched)
+		g.holders(searched)
 	}
-	if scan || (g.f.Thorough && g.live) {
-		pids, err := g.fs.PIDs()
-		g.note("the list of processes", err)
-		for _, pid := range pids {
-			if pid == g.pid || pid == g.agent {
-				continue
-			}
-			if scan && g.glances {
-				g.glance(pid, want)
-			} else if scan {
-				g.scanProcess(pid, want)
-			}
-			if g.f.Thorough {
-				g.sameSpace(pid)
-			}
+	if g.f.Thorough && g.live {
+		others, answer := sharers.Part(g.pid, func(_, tid int) (bool, error) { return g.hasSameSpace(tid), nil })
+		g.f.SameSpace = append(g.f.SameSpace, others...)
+		if answer == sharers.Unknown {
+			g.note("the list of processes", errors.New("it is incomplete"))
 		}
 	}
 	if !g.f.Thorough {
@@ -60,20 +50,28 @@ func (g *gatherer) sharers() {
 // wanted is a shared object whose holders are searched.
 type wanted struct {
 	Shared
-	maps object // device and inode in /proc/PID/maps
-	file object // device and inode from statx
+	file sharers.File
 	scan bool
 }
 
 func (g *gatherer) want(s Shared) *wanted {
-	o := object{s.Area.Dev, s.Area.Inode}
-	w := &wanted{Shared: s, maps: o, file: o}
-	if g.live {
-		if st, err := kern.Cached(g.fs.Path(g.pid, "map_files", areaName(&Area{Area: s.Area}))); err == nil {
-			w.file = object{procfs.Dev{Major: st.DevMajor, Minor: st.DevMinor}, st.Inode}
-		}
+	if !g.live {
+		return &wanted{Shared: s, file: sharers.FileNamed(s.Area.Name)}
 	}
-	return w
+	facts, err := kern.Cached(g.fs.MapFile(g.pid, s.Area.Range))
+	if err != nil { // only root may follow the link; on most file systems, maps shows the same numbers
+		facts = kern.FileFacts{DevMajor: s.Area.Dev.Major, DevMinor: s.Area.Dev.Minor, Inode: s.Area.Inode}
+	}
+	return &wanted{Shared: s, file: sharers.FileOf(facts)}
+}
+
+// target returns what to search for w. Anonymous and System V memory have no descriptors.
+func (w *wanted) target(descriptors bool) sharers.Target {
+	t := sharers.Target{Mapped: sharers.ObjectOf(w.Area)}
+	if descriptors && w.Kind != SharedAnon && w.Kind != SharedSysV {
+		t.File = w.file
+	}
+	return t
 }
 
 // sharedObjects returns the objects that the process maps with MAP_SHARED, except for devices and
@@ -184,104 +182,38 @@ func (g *gatherer) attachable(id uint64) bool {
 // ownFDs finds the process's own descriptors of its shared objects.
 func (g *gatherer) ownFDs(want []*wanted) {
 	for _, fd := range g.f.FDs {
-		g.fd(g.pid, fd.N, func(w *wanted, write bool) {
-			if w.OwnFD < 0 && (write || w.Kind != SharedFile) {
+		file := sharers.FileNamed(fd.Link)
+		if g.live {
+			file = sharers.FileAt(g.fs.Path(g.pid, "fd", strconv.Itoa(fd.N)))
+		}
+		for _, w := range want {
+			if w.OwnFD >= 0 || w.file != file {
+				continue
+			}
+			if info, err := g.fs.FDInfo(g.pid, fd.N); err != nil || info.Writable() || w.Kind != SharedFile {
 				w.OwnFD = fd.N
 			}
-		}, want, fd.Link)
+		}
 	}
 }
 
-// fd calls found if descriptor n of process pid refers to one of the wanted objects.
-func (g *gatherer) fd(pid, n int, found func(w *wanted, write bool), want []*wanted, link string) {
-	var o object
-	if g.live {
-		st, err := kern.Cached(g.fs.Path(pid, "fd", strconv.Itoa(n)))
-		if err != nil {
-			return
-		}
-		o = object{procfs.Dev{Major: st.DevMajor, Minor: st.DevMinor}, st.Inode}
-	}
+// holders records the other processes that have the wanted objects. A glance looks only at shared areas.
+func (g *gatherer) holders(want []*wanted) {
+	q := sharers.Query{FS: g.fs, Skip: []int{g.pid, g.agent}, Private: !g.glances}
 	for _, w := range want {
-		if !w.scan || g.live && w.file != o || !g.live && w.Area.Name != link {
-			continue
+		q.Targets = append(q.Targets, w.target(!g.glances))
+	}
+	found := sharers.Find(q)
+	if found.Unread == 0 {
+		g.note("the list of processes", found.Err)
+	}
+	for i, w := range want {
+		w.Unscanned = found.Unread
+		// hold keeps the first use of each process, which must be its mapping if it has one.
+		slices.SortStableFunc(found.Uses[i], func(a, b sharers.Use) int { return cmp.Or(a.PID-b.PID, a.FD-b.FD) })
+		for _, u := range found.Uses[i] {
+			g.hold(w, Holder{PID: u.PID, FD: u.FD, Write: u.Writes})
 		}
-		fi, err := g.fs.FDInfo(pid, n)
-		found(w, err != nil || fi.Writable())
-	}
-}
-
-// unread reports whether err hides what process pid has, and then counts that for the wanted objects. If not even
-// root may read PID 1, it belongs to the supervisor of a virtual machine or container, and shares no memory.
-func unread(pid int, want []*wanted, err error) bool {
-	if err == nil || pid == 1 && os.Geteuid() == 0 || errors.Is(err, syscall.ESRCH) || errors.Is(err, iofs.ErrNotExist) || errors.Is(err, procfs.ErrGone) {
-		return false
-	}
-	for _, w := range want {
-		if w.scan {
-			w.Unscanned++
-		}
-	}
-	return true
-}
-
-// maps records process pid as a holder if its area a has a wanted object.
-func (g *gatherer) maps(pid int, want []*wanted, a procfs.Area) {
-	for _, w := range want {
-		if w.scan && a.Inode != 0 && w.maps == (object{a.Dev, a.Inode}) {
-			g.hold(w, Holder{PID: pid, FD: -1, Write: a.Shared && a.Writable()})
-		}
-	}
-}
-
-// glance is like scanProcess, but looks only at shared areas.
-func (g *gatherer) glance(pid int, want []*wanted) {
-	if as, _, err := g.fs.SharedMaps(pid); !unread(pid, want, err) {
-		for _, a := range as {
-			g.maps(pid, want, a)
-		}
-	}
-}
-
-// scanProcess records process pid as a holder of the wanted objects that it has.
-func (g *gatherer) scanProcess(pid int, want []*wanted) {
-	mapped := func(b []byte) error {
-		return procfs.EachArea(b, func(a procfs.Area, _ []byte) error {
-			g.maps(pid, want, a)
-			return nil
-		})
-	}
-	err := procfs.WithFile(g.fs.Path(pid, "maps"), mapped)
-	if err == nil {
-		// If the first thread has ended, /proc/PID/maps is empty, so read the maps of the other
-		// threads.
-		if st, e := g.fs.Stat(pid); e == nil && st.State == 'Z' && st.Threads > 1 {
-			tids, _ := g.fs.Tasks(pid)
-			for _, tid := range tids {
-				if tid != pid {
-					err = procfs.WithFile(g.fs.Path(pid, "task", strconv.Itoa(tid), "maps"), mapped)
-				}
-			}
-		}
-	}
-	if unread(pid, want, err) {
-		return
-	}
-	if !slices.ContainsFunc(want, func(w *wanted) bool { return w.scan && w.Kind != SharedAnon && w.Kind != SharedSysV }) {
-		return // anonymous and System V memory have no descriptors
-	}
-	fds, err := g.fs.FDNumbers(pid)
-	if unread(pid, want, err) {
-		return
-	}
-	for _, n := range fds {
-		link := ""
-		if !g.live {
-			link, _ = g.fs.Link(pid, "fd", strconv.Itoa(n))
-		}
-		g.fd(pid, n, func(w *wanted, write bool) {
-			g.hold(w, Holder{PID: pid, FD: n, Write: write})
-		}, want, link)
 	}
 }
 
@@ -300,20 +232,27 @@ func (g *gatherer) hold(w *wanted, h Holder) {
 	w.Others = append(w.Others, h)
 }
 
-// sameSpace records process pid if it shares the whole address space. Its memory layout must be from
-// the same exec: for kcmp, all processes without memory are equal.
+// sameSpace records process pid if it shares the whole address space.
 func (g *gatherer) sameSpace(pid int) {
+	if g.hasSameSpace(pid) {
+		g.f.SameSpace = append(g.f.SameSpace, pid)
+	}
+}
+
+// hasSameSpace reports whether a process or thread shares the whole address space. Its memory layout must be
+// from the same exec: for kcmp, all processes without memory are equal.
+func (g *gatherer) hasSameSpace(pid int) bool {
 	if !g.live || pid <= 0 || pid == g.pid || g.f.Stat.StartStack == 0 {
-		return
+		return false
 	}
 	same, unsure := kern.SameMemory(g.pid, pid)
 	if !same && !errors.Is(unsure, kern.ENOSYS) {
-		return
+		return false
 	}
 	st, err := g.fs.Stat(pid)
 	me := &g.f.Stat
 	if err != nil || st.State == 'Z' || st.StartStack != me.StartStack || st.StartCode != me.StartCode || st.ArgStart != me.ArgStart {
-		return
+		return false
 	}
 	if unsure != nil {
 		// This kernel lacks kcmp. Two processes with the same layout hardly ever have the same
@@ -322,7 +261,5 @@ func (g *gatherer) sameSpace(pid int) {
 		b, e2 := g.fs.Status(pid)
 		same = e1 == nil && e2 == nil && a.VMPeakBytes == b.VMPeakBytes && a.VMHWMBytes == b.VMHWMBytes && a.VMPTEBytes == b.VMPTEBytes && a.VMRSSBytes == b.VMRSSBytes
 	}
-	if same {
-		g.f.SameSpace = append(g.f.SameSpace, pid)
-	}
+	return same
 }

@@ -7,6 +7,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
+	"mosix/internal/sharers"
 )
 
 // commons makes sure that writable shared memory is sent only once, when all members of the family
@@ -56,10 +57,14 @@ var everything = []mem.Range{{End: 1 << 62}}
 // dataOf returns the parts of an object that were ever written; the rest is zeros. Process pid has
 // mapped the object as area a.
 func dataOf(pid int, a image.Area) []mem.Range {
-	if a.Name != "/dev/zero (deleted)" && watcherOf(a.Name, a.Object) != 0 { // it would notice the open
-		return everything
+	link := procfs.Default.MapFile(pid, a.Range)
+	if a.Name != "/dev/zero (deleted)" {
+		_, answer := watcherOf(pid, link)
+		if answer != sharers.Alone { // a watcher would notice the open
+			return everything
+		}
 	}
-	f, err := os.Open(procfs.Default.MapFile(pid, a.Range))
+	f, err := os.Open(link)
 	if err != nil {
 		return everything // a System V segment, or an area that the process has changed
 	}

@@ -304,4 +304,9 @@ type WatchedError struct {
 	Path    string
 }
 
-func (e *WatchedError) Error() string { return fmt.Sprintf("process %d watches %s", e.Watcher, e.Path) }
+func (e *WatchedError) Error() string {
+	if e.Watcher == 0 {
+		return "a process may watch " + e.Path
+	}
+	return fmt.Sprintf("process %d watches %s", e.Watcher, e.Path)
+}

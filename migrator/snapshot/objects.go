@@ -7,9 +7,7 @@ import (
 	"io"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -19,6 +17,7 @@ import (
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
 	"mosix/internal/samefile"
+	"mosix/internal/sharers"
 	"mosix/internal/wire"
 	"mosix/migrator/pages"
 )
@@ -288,7 +287,7 @@ func (o *objects) send(sink Sink, as []image.Area, stopped bool, room uint64) er
 // openData makes x.f readable, and returns the ranges of the file that are no holes. x is the object o of process pid.
 func (x *object) openData(pid int, as []image.Area, o image.Object) ([]mem.Range, error) {
 	if !x.open {
-		if err := x.refuseWatched(as, o); err != nil {
+		if err := x.refuseWatched(pid, as, o); err != nil {
 			return nil, err
 		}
 		handle := x.f
@@ -304,23 +303,20 @@ func (x *object) openData(pid int, as []image.Area, o image.Object) ([]mem.Range
 
 // refuseWatched returns a WatchedError if a process would notice that this agent opens the file of object
 // o. The search is too slow for programs, libraries and the files of the system.
-func (x *object) refuseWatched(as []image.Area, o image.Object) error {
+func (x *object) refuseWatched(pid int, as []image.Area, o image.Object) error {
 	if samefile.Shared(x.path) || slices.ContainsFunc(as, func(a image.Area) bool { return a.Object == o && a.Prot&abi.ProtExec != 0 }) {
 		return nil
 	}
-	if pid := watcherOf(x.path, o); pid != 0 {
-		return &WatchedError{pid, x.path}
+	watcher, answer := watcherOf(pid, fmt.Sprint("/proc/self/fd/", x.f.Fd()))
+	if answer != sharers.Alone {
+		return &WatchedError{watcher, x.path}
 	}
 	return nil
 }
 
-// watcherOf returns a process that watches the file o at path, or its directory; otherwise 0.
-func watcherOf(path string, o image.Object) int {
-	inodes := []uint64{o.Inode}
-	if dir, err := kern.Cached(filepath.Dir(path)); err == nil && strings.HasPrefix(path, "/") && !strings.HasPrefix(path, "/memfd:") {
-		inodes = append(inodes, dir.Inode)
-	}
-	return procfs.Watcher(inodes...)
+// watcherOf returns a process that would notice a reader of a file of process pid. link is a link to it in /proc.
+func watcherOf(pid int, link string) (int, sharers.Answer) {
+	return sharers.FindWatches(pid).Of(link, sharers.Open|sharers.Access|sharers.CloseNoWrite)
 }
 
 // sendParts sends ranges of the object of area a. read fills a buffer from an offset. sendParts skips

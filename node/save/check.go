@@ -44,7 +44,7 @@ func Check(o Options, pid int) (image.Refusals, error) {
 // check also returns what the job shares with other processes.
 func check(o Options, roots []int) (rs image.Refusals, others *outside, err error) {
 	root, tree := roots[0], shelljob.Processes(roots)
-	others = &outside{roots: roots, sought: map[string]bool{}, files: map[image.Object]sharers{}}
+	others = &outside{roots: roots, sought: map[soughtFile]bool{}, files: map[image.Object]outsiders{}}
 	if len(tree) > checkpoint.MaxProcesses {
 		return image.Refusals{tooMany}, nil, nil
 	}

@@ -11,6 +11,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
+	"mosix/internal/sharers"
 	"mosix/migrator/checkpoint"
 	"mosix/node/shelljob"
 )
@@ -18,14 +19,20 @@ import (
 // outside has what a job shares with other processes.
 type outside struct {
 	roots   []int
-	sought  map[string]bool // the links of the descriptors that search has seen
-	files   map[image.Object]sharers
-	events  []holder          // the eventfds of all other processes, if the job has one
+	sought  map[soughtFile]bool
+	files   map[image.Object]outsiders
+	events  []holder          // descriptors of other processes that may be an eventfd of the job
 	crowded []checkpoint.Text // see Job.Crowded
 }
 
-// sharers are processes outside of the job that have one of its files open. 0 is none.
-type sharers struct {
+// soughtFile is a file that search has covered. Removed files and memfds can have equal links.
+type soughtFile struct {
+	link string
+	file image.Object
+}
+
+// outsiders are processes outside of the job that have one of its files open. 0 is none.
+type outsiders struct {
 	pid, writer int
 	filter      int // has it as its standard input, and is no ancestor
 }
@@ -37,7 +44,7 @@ func keyOf(f kern.FileFacts) image.Object {
 	return image.ObjectOf(f.DevMajor, f.DevMinor, f.Inode, false)
 }
 
-func (o *outside) of(f kern.FileFacts) sharers { return o.files[keyOf(f)] }
+func (o *outside) of(f kern.FileFacts) outsiders { return o.files[keyOf(f)] }
 
 // isOwn reports whether process pid belongs to the job, or may have until it has just ended.
 func (o *outside) isOwn(pid int) bool { return shelljob.Has(o.roots, pid) || !exists(pid) }
@@ -51,54 +58,68 @@ func (o *outside) crowd(path string) {
 // search finds the other processes that have a file of the processes pids. client is the asker's mosixctl.
 // A second call takes time only if they have opened further files.
 func (o *outside) search(pids []int, client int) {
-	ours := map[string]bool{}
-	for _, pid := range pids {
-		fds, _ := procfs.Default.FDs(pid) // any process can end at any time
-		for _, fd := range fds {
-			if !o.sought[fd.Link] && (fd.Link != os.DevNull && !strings.HasPrefix(fd.Link, "anon_inode:") || fd.Link == eventLink) {
-				ours[fd.Link], o.sought[fd.Link] = true, true
-			}
-		}
+	ours := o.unsought(pids)
+	q := sharers.Query{Skip: append([]int{os.Getpid()}, pids...)}
+	for _, f := range ours {
+		q.Targets = append(q.Targets, sharers.Target{File: sharers.FileOf(f.facts)})
 	}
-	if len(ours) == 0 {
-		return
-	}
-	all, _ := procfs.Default.PIDs()
-	for _, pid := range all {
-		if pid == os.Getpid() || slices.Contains(pids, pid) {
-			continue
+	found := sharers.Find(q)
+	for i, f := range ours {
+		if found.Err != nil && f.facts.IsRegular() { // an unread process may write it
+			o.crowd(f.link)
 		}
-		fds, _ := procfs.Default.FDs(pid)
-		for _, fd := range fds {
-			passed := pid == client && fd.N == 0 && strings.HasPrefix(fd.Link, "pipe:") // mosixctl run does not read its input
-			if ours[fd.Link] && !passed && !o.isOwn(pid) {
-				o.add(holder{pid: pid, FD: fd}, procfs.Default.Descends(o.roots[0], pid) || procfs.Default.Descends(client, pid))
+		for _, u := range found.Uses[i] {
+			passed := u.PID == client && u.FD == 0 && strings.HasPrefix(f.link, "pipe:") // mosixctl run does not read its input
+			if !passed && !o.isOwn(u.PID) {
+				o.add(f, u, procfs.Default.Descends(o.roots[0], u.PID) || procfs.Default.Descends(client, u.PID))
 			}
 		}
 	}
 }
 
-// add notes the descriptor h. An ancestor has only passed its file on.
-func (o *outside) add(h holder, ancestor bool) {
-	if h.Link == eventLink {
-		o.events = append(o.events, h)
+// jobFile is a file that the job has open.
+type jobFile struct {
+	link  string // of a descriptor, in /proc
+	facts kern.FileFacts
+}
+
+// unsought returns the files of the processes pids that no search has covered, and marks them as sought.
+func (o *outside) unsought(pids []int) (files []jobFile) {
+	for _, pid := range pids {
+		fds, _ := procfs.Default.FDs(pid) // any process can end at any time
+		for _, fd := range fds {
+			if fd.Link == os.DevNull || strings.HasPrefix(fd.Link, "anon_inode:") && fd.Link != eventLink {
+				continue
+			}
+			facts, err := holder{pid: pid, FD: fd}.facts(false)
+			key := soughtFile{fd.Link, keyOf(facts)}
+			if err == nil && !o.sought[key] {
+				o.sought[key] = true
+				files = append(files, jobFile{fd.Link, facts})
+			}
+		}
+	}
+	return files
+}
+
+// add notes the use u of the file f. An ancestor has only passed its file on.
+func (o *outside) add(f jobFile, u sharers.Use, ancestor bool) {
+	if f.link == eventLink {
+		o.events = append(o.events, holder{pid: u.TID, FD: procfs.FD{N: u.FD}})
 		return
 	}
-	facts, err := h.facts(false)
-	info, err2 := procfs.Default.FDInfo(h.pid, h.N)
-	if err != nil || err2 != nil {
-		return // it is closed
-	}
-	s := o.of(facts)
-	switch s.pid = h.pid; {
-	case info.Writable():
-		if s.writer = h.pid; facts.IsRegular() && !ancestor {
-			o.crowd(h.Link)
+	s := o.of(f.facts)
+	s.pid = u.PID
+	switch {
+	case u.Writes:
+		s.writer = u.PID
+		if f.facts.IsRegular() && !ancestor {
+			o.crowd(f.link)
 		}
-	case h.N == 0 && !ancestor:
-		s.filter = h.pid
+	case u.Way == sharers.Opened && u.FD == 0 && !ancestor:
+		s.filter = u.PID
 	}
-	o.files[keyOf(facts)] = s
+	o.files[keyOf(f.facts)] = s
 }
 
 // judgeSystemV refuses the semaphores and message queues that one of the processes pids was the last to use.

@@ -177,7 +177,6 @@ func (x *things) Room(fd int32, d ledger.Descriptor) int {
 }
 
 func (*things) Watched(fd int32, _ ledger.Event) bool  { return fd == fdWatched+2 }
-func (*things) AnyWatched(ledger.Event) bool           { return false }
 func (*things) Find([]byte) ledger.Descriptor          { return ledger.Descriptor{} }
 func (*things) Watches() bool                          { return false }
 func (*things) Alone(int32) bool                       { return true }

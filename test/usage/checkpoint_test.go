@@ -220,6 +220,12 @@ func TestRestart(t *testing.T) {
 		u.await(twenty+" && ! pgrep -f '^sh -c for' && echo same", `^same$`)
 		writer := u.run("sleep 600 >>out 2>&1 & echo $!")
 		u.expect("mosixctl restart saved", 125, `process `+writer+` writes it too`)
+		u.run("kill " + writer)
+		u.awaitEnd(writer)
+		const endsFirstThread = "import ctypes, threading, time; threading.Thread(target=time.sleep, args=[600]).start(); ctypes.CDLL(None).syscall(60, 0)"
+		writer = u.run("ln out alias; /usr/bin/python3 -c '" + endsFirstThread + "' >>alias 2>&1 & echo $!")
+		u.await("grep State /proc/"+writer+"/status", "zombie")
+		u.expect("mosixctl restart saved", 125, `process `+writer+` writes it too`)
 		u.run("kill " + writer + "; " + twenty)
 	})
 	scene("changed-input", func(u login) {

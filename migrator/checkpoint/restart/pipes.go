@@ -47,7 +47,7 @@ func (f *files) openPipe(saved *checkpoint.Pipe) (fd int, err error) {
 		fd, err = syscall.Open(path, syscall.O_RDWR|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
 		return err
 	})
-	if err == nil && (otherWriter(fd) != 0 || hasBytes(fd)) {
+	if err == nil && (mayHaveRival(fd) || hasBytes(fd)) {
 		err = errors.Join(errors.New("another process uses it"), syscall.Close(fd))
 	}
 	if err != nil {

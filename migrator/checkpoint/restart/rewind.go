@@ -15,6 +15,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
+	"mosix/internal/sharers"
 	"mosix/migrator/checkpoint"
 )
 
@@ -41,8 +42,11 @@ const notRunning = "the job did not run at that time"
 
 // stranger says why another program may have changed a file since the checkpoint, or returns "".
 func (f *files) stranger(saved checkpoint.Text, fd int, st *syscall.Stat_t, same bool) string {
-	switch pid := otherWriter(fd); {
-	case pid != 0 && f.running == 0:
+	pid, answer := rivalOf(fd)
+	switch {
+	case answer == sharers.Unknown && f.running == 0:
+		return "the search for its other writers has failed"
+	case answer == sharers.Shared && f.running == 0:
 		return fmt.Sprintf("process %d writes it too", pid)
 	case f.stopped(), same && !f.ended.IsZero() && st.Mtim.Nano() > f.ended.UnixNano():
 		return notRunning
@@ -83,7 +87,11 @@ func (f *files) refuseRival(x *checkpoint.File, fd int) {
 		return
 	}
 	const tick = 1e7
-	if other := checkpoint.InstanceOf(otherWriter(fd)); other.Boot == f.r.Processes[0].Origin.Boot && int64(other.Start)*tick <= f.r.Boottime {
+	pid, answer := rivalOf(fd)
+	other := checkpoint.InstanceOf(pid)
+	if answer == sharers.Unknown {
+		f.refuse(fileInUse, "The search for other writers of %s has failed; %s.", f.path(x.Path), f.remedy("--force accepts that"))
+	} else if other.Boot == f.r.Processes[0].Origin.Boot && int64(other.Start)*tick <= f.r.Boottime {
 		f.refuse(fileInUse, "Process %d still writes %s too, and the two would overwrite each other; %s.", other.PID, f.path(x.Path), f.remedy("--force accepts that"))
 	}
 }
@@ -257,21 +265,17 @@ func writeAt(fd int, b []byte, at int64) error {
 	return nil
 }
 
-// otherWriter returns a process that has the file of fd open for writing, or 0. It ignores this process and
-// its ancestors, which have passed the file on.
-func otherWriter(fd int) int {
-	link, _ := os.Readlink(pathOf(fd))
-	pids, _ := procfs.Default.PIDs()
-	for _, pid := range pids {
-		fds, _ := procfs.Default.FDs(pid) // fails for the processes of other users
-		for _, x := range fds {
-			if x.Link != link || pid == os.Getpid() || procfs.Default.Descends(os.Getpid(), pid) {
-				continue
-			}
-			if info, err := procfs.Default.FDInfo(pid, x.N); err == nil && info.Writable() {
-				return pid
-			}
-		}
-	}
-	return 0
+// rivalOf returns a process that has the file of fd open for writing. It ignores this process and its
+// ancestors, which have passed the file on. An ordinary user cannot see the processes of other users.
+func rivalOf(fd int) (pid int, _ sharers.Answer) {
+	self := os.Getpid()
+	found := sharers.Find(sharers.Query{Targets: []sharers.Target{{File: sharers.FileAt(pathOf(fd))}}, Skip: []int{self}, Permitted: true})
+	use, answer := found.Answer(0, func(u sharers.Use) bool { return u.Writes && !procfs.Default.Descends(self, u.PID) })
+	return use.PID, answer
+}
+
+// mayHaveRival reports whether rivalOf finds a process, or cannot tell.
+func mayHaveRival(fd int) bool {
+	_, answer := rivalOf(fd)
+	return answer != sharers.Alone
 }
