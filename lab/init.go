@@ -66,10 +66,11 @@ func InitMain() error {
 	}
 	starter := conn{setup.(*net.UnixConn)}
 	var spec initSpec
-	if _, _, err := starter.receive(&spec); err != nil {
+	kept, _, err := starter.receive(&spec)
+	if err != nil {
 		return fmt.Errorf("lab up ended before it sent the description of the node: %w", err)
 	}
-	n := &nodeInit{spec: spec, log: log, procs: newProcesses(log)}
+	n := &nodeInit{spec: spec, log: log, procs: newProcesses(log), kept: kept}
 	err = errors.Join(makeMounts(spec), setUpNetwork(spec.Node))
 	if err == nil {
 		err = syscall.Sethostname([]byte(spec.Node.Name))
@@ -127,6 +128,7 @@ type nodeInit struct {
 	log   *slog.Logger
 	procs *processes
 	etc   sharedEtc
+	kept  []*os.File // Options.Keep; the garbage collector would close them
 
 	mu    sync.Mutex
 	agent *child // nil before the first start

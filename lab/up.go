@@ -41,6 +41,7 @@ type Options struct {
 	Mosixctl string                    // program for the nodes' init, also added to PATH; default: the running program
 	Mosixd   string                    // path of the agent program; default: next to Mosixctl
 	AgentEnv []string                  // additional environment of the agents, for their first start
+	Keep     []*os.File                // up to three files that the init of each node keeps open
 
 	Configure func(node id.Node, c *config.Config) // hook to change a node's configuration before it is written
 
@@ -284,7 +285,7 @@ func (l *Lab) startNode(n Node, o Options, h *hub) error {
 	if err := c.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
 		return err
 	}
-	if err := c.send(spec, 0); err != nil {
+	if err := c.send(spec, 0, o.Keep...); err != nil {
 		return fmt.Errorf("send the description of the node to its init: %w", err)
 	}
 	var r reply

@@ -50,7 +50,7 @@ func weakened(t *testing.T, files []string) error {
 	if err != nil {
 		return err
 	}
-	l, err := lab.Up(lab.Options{
+	l, err := cluster.Desktops(lab.Options{
 		Name: fmt.Sprintf("weak-%d", os.Getpid()), Nodes: 2, Policy: "none", Bind: files, Mosixd: agent, Mosixctl: filepath.Join(bin, "mosixctl"),
 	})
 	if err != nil {

@@ -98,9 +98,14 @@ type Cluster struct {
 // faults is the path of the faults file inside every node.
 const faults = lab.Root + "/state/faults"
 
-// Up creates a lab whose agents read a faults file (see Arm). They protect their guests, as mosixd does by
-// default. A test that sets o.Protect to "off" says why.
-func Up(o lab.Options) (*Cluster, error) {
+// Up creates a lab of Desktops whose agents read a faults file (see Arm). They protect their guests, as mosixd
+// does by default. A test that sets o.Protect to "off" says why.
+func Up(o lab.Options) (*Cluster, error) { return up(o, Desktops) }
+
+// UpBare is like Up, but its nodes are as empty as those of mosixctl lab up.
+func UpBare(o lab.Options) (*Cluster, error) { return up(o, lab.Up) }
+
+func up(o lab.Options, start func(lab.Options) (*lab.Lab, error)) (*Cluster, error) {
 	bin, err := Programs()
 	if err != nil {
 		return nil, err
@@ -122,7 +127,7 @@ func Up(o lab.Options) (*Cluster, error) {
 			configure(node, c)
 		}
 	}
-	l, err := lab.Up(o)
+	l, err := start(o)
 	if err != nil {
 		return nil, err
 	}

@@ -24,7 +24,7 @@ func Need(t testing.TB) {
 
 // Start creates a lab for a test and removes it when the test ends. It skips the test as Need
 // does. The agents move nothing by themselves, unless o.Policy is set. An error in an agent's log
-// fails the test, unless the test has called ExpectErrors.
+// fails the test, unless the test has called ExpectErrors. For a benchmark, n1 gets AddSleepers.
 func Start(t testing.TB, o lab.Options) *Cluster {
 	t.Helper()
 	heavy.Test(t)
@@ -54,6 +54,11 @@ func StartCore(t testing.TB, o lab.Options) *Cluster {
 	})
 	if err := c.Record(); err != nil {
 		t.Fatal(err)
+	}
+	if _, ok := t.(*testing.B); ok {
+		if err := c.AddSleepers("n1"); err != nil {
+			t.Fatal(err)
+		}
 	}
 	return c
 }

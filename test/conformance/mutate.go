@@ -97,7 +97,7 @@ func (s *Suite) Notice(ctx context.Context, agent string, row string) (wrong map
 	if err != nil {
 		return nil, err
 	}
-	l, err := lab.Up(lab.Options{
+	l, err := cluster.Desktops(lab.Options{
 		Name: fmt.Sprintf("mutant-%d", os.Getpid()), Nodes: 2, Policy: "none", Bind: s.Files,
 		Mosixd: agent, Mosixctl: filepath.Join(bin, "mosixctl"), AgentEnv: []string{mutationEnv + "=" + row},
 	})

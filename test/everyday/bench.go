@@ -13,14 +13,15 @@ import (
 	"time"
 
 	"mosix/lab"
+	"mosix/test/cluster"
 )
 
 const (
 	nodes = 3
 	quota = 0.4 // processors of each node
 	// The name of a setup is that of a link. One of these may follow, behind a plus sign.
-	charged = "agents"  // the agents use the quotas of their nodes
-	crowded = "desktop" // home has the idle processes of a desktop
+	charged = "agents" // the agents use the quotas of their nodes
+	bare    = "bare"   // the nodes are no desktops, and home has no idle processes
 	// settle is the time in which new agents measure their links.
 	settle = 3 * time.Second
 )
@@ -45,6 +46,7 @@ type outcome struct {
 
 	agents                   []float64 // CPU time of each
 	moves, forced, takeovers float64
+	copied                   float64 // bytes in all copies
 }
 
 // measure alternates between a run without mosix, and one in each setup.
@@ -84,7 +86,7 @@ func (b *bench) prepare(ctx context.Context, j job, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	return b.inLab(ctx, j, lab.Options{Nodes: 1, NoAgents: true}, func(s site) error {
+	return b.inLab(ctx, j, lab.Up, lab.Options{Nodes: 1, NoAgents: true}, func(s site) error {
 		input, err := s.shell("prepare >&2; tar c .").Output()
 		if err != nil {
 			return err
@@ -100,7 +102,7 @@ func (b *bench) alone(ctx context.Context, j job, dir string) (o outcome, err er
 		err = json.Unmarshal(text, &o)
 		return o, err
 	}
-	err = b.inLab(ctx, j, lab.Options{Nodes: 1, CPUs: []float64{quota}, NoAgents: true}, func(s site) (err error) {
+	err = b.inLab(ctx, j, lab.Up, lab.Options{Nodes: 1, CPUs: []float64{quota}, NoAgents: true}, func(s site) (err error) {
 		if err := s.unpack(dir); err != nil {
 			return err
 		}
@@ -123,11 +125,16 @@ func (b *bench) alone(ctx context.Context, j job, dir string) (o outcome, err er
 func (b *bench) spread(ctx context.Context, j job, dir, setup string, alone float64) (o outcome, err error) {
 	link, extra, _ := strings.Cut(setup, "+")
 	usual := time.Duration(alone * float64(time.Second))
-	err = b.inLab(ctx, j, lab.Options{Nodes: nodes, CPUs: []float64{quota}, Link: link, LogLevel: b.logLevel}, func(s site) (err error) {
+	start := cluster.Desktops
+	if extra == bare {
+		start = lab.Up
+	}
+	err = b.inLab(ctx, j, start, lab.Options{Nodes: nodes, CPUs: []float64{quota}, Link: link, LogLevel: b.logLevel}, func(s site) (err error) {
 		if err = s.unpack(dir); err == nil && extra == charged {
 			err = s.chargeAgents()
-		} else if err == nil && extra == crowded {
-			err = s.addDesktop()
+		}
+		if err == nil && extra != bare {
+			err = s.AddSleepers("n1")
 		}
 		if err != nil {
 			return err

@@ -48,7 +48,7 @@ func measureAll() (rows []row, err error) {
 	var b bench
 	dir := flag.String("jobs", "", "directory with other jobs")
 	setups := flag.String("setups", "gige,wifi,gige+"+charged,
-		"links to measure; with +"+charged+", each agent is inside the quota of its node; with +"+crowded+", home has 200 idle processes")
+		"links to measure; with +"+charged+", each agent is inside the quota of its node; with +"+bare+", the nodes are no desktops")
 	picture := flag.String("picture", "", "SVG file for a chart of the table")
 	seed := flag.Uint64("seed", 1, "seed for -kill and -restart")
 	restart := flag.Bool("restart", false, "measure nothing, but save each job at random moments, and restart it")
@@ -73,8 +73,8 @@ func measureAll() (rows []row, err error) {
 		name, extra, _ := strings.Cut(setup, "+")
 		if _, err := link.Profile(name); err != nil {
 			return nil, err
-		} else if !slices.Contains([]string{"", charged, crowded}, extra) {
-			return nil, fmt.Errorf("setup %s: want +%s or +%s behind the link", setup, charged, crowded)
+		} else if !slices.Contains([]string{"", charged, bare}, extra) {
+			return nil, fmt.Errorf("setup %s: want +%s or +%s behind the link", setup, charged, bare)
 		}
 	}
 	jobs, err := readJobs(*dir, flag.Args())

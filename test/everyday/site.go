@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	_ "embed"
 	"errors"
 	"fmt"
 	"io"
@@ -39,14 +38,14 @@ type site struct {
 	nodes  []lab.NodeStatus
 }
 
-// inLab calls use with a new lab. Unlike those of cluster.Up, its agents read no file of faults.
-func (b *bench) inLab(ctx context.Context, j job, o lab.Options, use func(site) error) (err error) {
+// inLab calls use with a new lab from start. Unlike those of cluster.Up, its agents read no file of faults.
+func (b *bench) inLab(ctx context.Context, j job, start func(lab.Options) (*lab.Lab, error), o lab.Options, use func(site) error) (err error) {
 	bin, err := cluster.Programs()
 	if err != nil {
 		return err
 	}
 	o.Name, o.Mosixctl, o.Cancel = fmt.Sprintf("everyday-%d", os.Getpid()), filepath.Join(bin, "mosixctl"), ctx.Done()
-	l, err := lab.Up(o)
+	l, err := start(o)
 	if err != nil {
 		return err
 	}
@@ -145,15 +144,6 @@ func (s site) agentTimes() (seconds []float64) {
 	return seconds
 }
 
-//go:embed desktop.py
-var desktop string
-
-// addDesktop fills n1 with idle processes. Some checks of home search all processes of the machine.
-func (s site) addDesktop() error {
-	_, err := s.CommandContext(s.ctx, "n1", cluster.User1, "/usr/bin/python3", "-c", desktop).Output()
-	return err
-}
-
 // chargeAgents puts each agent below the cgroup that has the quota of its node.
 func (s site) chargeAgents() error {
 	for _, n := range s.nodes {
@@ -223,6 +213,7 @@ func (s site) collect(o *outcome, screen []byte, dir string) error {
 		o.CPU += sumOf(metrics, "mosix_borrowed_cpu_seconds_total")
 		o.moves += sumOf(metrics, `direction="out",result="moved"}`)
 		o.forced += sumOf(metrics, `mosix_copy_stop_seconds_count{kind="forced"}`)
+		o.copied += sumOf(metrics, "mosix_copy_bytes_total")
 		o.takeovers += sumOf(metrics, "mosix_takeovers_total")
 	}
 	return err

@@ -15,6 +15,9 @@ func (p pair) speedup() float64 { return p.alone.Wall / p.with.Wall }
 
 func (p pair) ceiling() float64 { return p.alone.Ceiling }
 
+// copied returns the MB in all copies.
+func (p pair) copied() float64 { return p.with.copied / 1e6 }
+
 func (p pair) wrong() bool { return p.with.Sum != p.alone.Sum }
 
 // agents returns the CPU time of all agents, in percent of the job's.
@@ -26,8 +29,8 @@ func (p pair) agents() (percent float64) {
 }
 
 func (p pair) String() string {
-	text := fmt.Sprintf("%.2fx, %.1f s of %.1f s, %.2f nodes busy; agents %.0f %% %.1f s; %.0f moves, %.0f forced copies, %.0f takeovers",
-		p.speedup(), p.with.Wall, p.alone.Wall, p.with.CPU/quota/p.with.Wall, p.agents(), p.with.agents, p.with.moves, p.with.forced, p.with.takeovers)
+	text := fmt.Sprintf("%.2fx, %.1f s of %.1f s, %.2f nodes busy; agents %.0f %% %.1f s; %.0f moves, %.0f forced copies, %.1f MB copied, %.0f takeovers",
+		p.speedup(), p.with.Wall, p.alone.Wall, p.with.CPU/quota/p.with.Wall, p.agents(), p.with.agents, p.with.moves, p.with.forced, p.copied(), p.with.takeovers)
 	if p.wrong() {
 		text += "; WRONG"
 	}
@@ -70,8 +73,8 @@ type row struct {
 
 func (r row) wrong() bool { return slices.ContainsFunc(r.cells, cell.wrong) }
 
-// printTable prints two columns for each setup: the speed-up, and the CPU time of the agents. The last column
-// is the ceiling of the speed-up.
+// printTable prints three columns for each setup: the speed-up, the CPU time of the agents, and the bytes in
+// copies. The last column is the ceiling of the speed-up.
 func printTable(w io.Writer, rows []row) {
 	if len(rows) == 0 {
 		return
@@ -85,12 +88,12 @@ func printTable(w io.Writer, rows []row) {
 				mark = " WRONG"
 			}
 			shares, speedups = append(shares, c.median(pair.agents)), append(speedups, c.median(pair.speedup))
-			lines[i] += fmt.Sprintf(" %.2f%s | %.0f %% |", speedups[i], mark, shares[i])
+			lines[i] += fmt.Sprintf(" %.2f%s | %.0f %% | %.1f |", speedups[i], mark, shares[i], c.median(pair.copied))
 		}
-		head += " " + first.setup + " | agents |"
-		foot += fmt.Sprintf(" %.2f | %.0f %% |", geometricMean(speedups), median(shares))
+		head += " " + first.setup + " | agents | MB copied |"
+		foot += fmt.Sprintf(" %.2f | %.0f %% | |", geometricMean(speedups), median(shares))
 	}
-	fmt.Fprintf(w, "%s ceiling |\n|---|%s---|\n", head, strings.Repeat("---|---|", len(rows[0].cells)))
+	fmt.Fprintf(w, "%s ceiling |\n|---|%s---|\n", head, strings.Repeat("---|---|---|", len(rows[0].cells)))
 	var ceilings []float64
 	for i, r := range rows {
 		ceilings = append(ceilings, r.cells[0].median(pair.ceiling))

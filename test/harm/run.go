@@ -42,6 +42,9 @@ func (b *bench) run(ctx context.Context, j job, policy, link string, limit time.
 		return o, err
 	}
 	defer func() { err = errors.Join(err, c.Down()) }()
+	if err := c.AddSleepers("n1"); err != nil {
+		return o, err
+	}
 	if policy != withoutMosix {
 		time.Sleep(b.settle)
 	}

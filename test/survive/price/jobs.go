@@ -103,6 +103,9 @@ func linkUse(ctx context.Context) (figures string, met bool, err error) {
 		return "", false, err
 	}
 	defer func() { err = errors.Join(err, s.Down()) }()
+	if err := s.AddSleepers("n1"); err != nil {
+		return "", false, err
+	}
 	// The jobs keep their memory empty until all have moved, or the moves would take most of the time.
 	line := fmt.Sprintf(`for i in $(seq %d); do mkdir $i; (cd $i; exec ${PATH%%%%:*}/%s/rewriter log 100 >log 2>&1) & done
 		for i in $(seq %[1]d); do until test -s $i/pid; do sleep 0.1; done; mosixctl migrate $(cat $i/pid) n$((2 + i %% 2)); done

@@ -122,6 +122,9 @@ func alternate(o lab.Options, pairs int, run func(*survive.Site) (seconds float6
 		if err != nil {
 			return t, err
 		}
+		if err := s.AddSleepers("n1"); err != nil {
+			return t, errors.Join(err, s.Down())
+		}
 		seconds, err := run(s)
 		if err == nil && protect == config.ProtectOn {
 			t.profile, err = profileOf(s)
