@@ -17,7 +17,7 @@ import (
 	"mosix/test/vm"
 )
 
-// systemScenes are the parts of TestSystemd. All but the first three begin with a job of home that runs on host.
+// systemScenes are the parts of TestSystemd. All but the first four begin with a job of home that runs on host.
 var systemScenes = []struct {
 	name string
 	play func(*scene) error
@@ -25,6 +25,7 @@ var systemScenes = []struct {
 	{"services", (*scene).services},
 	{"checkpoints", (*scene).checkpoints},
 	{"boot", (*scene).boot},
+	{"desktop", (*scene).desktop},
 	{"unit", (*scene).unit},
 	{"limits", (*scene).limits},
 	{"sleep", (*scene).sleep},
@@ -57,9 +58,9 @@ func TestSystemd(t *testing.T) {
 	for k, kind := range systemScenes {
 		for i, host := range p.Nodes {
 			passed := subtest(t, kind.name+",host="+kernels[i], func(t *testing.T) {
-				s := &scene{pair: p, home: p.Nodes[1-i], host: host}
+				s := &scene{t: t, pair: p, home: p.Nodes[1-i], host: host}
 				steps := []func() error{s.begin, s.leave, func() error { return kind.play(s) }, s.end}
-				if k < 3 {
+				if k < 4 {
 					steps = steps[2:3]
 				}
 				if err := inTurn(steps...); err != nil {
@@ -199,6 +200,7 @@ func prints(n *vm.Node, script, want string) func() error {
 
 // scene is one run of the program chain, in a login session of home.
 type scene struct {
+	t          *testing.T
 	pair       *vm.Pair
 	home, host *vm.Node
 	job        *vm.Process

@@ -187,7 +187,10 @@ func (n *Node) install(toml string) error {
 // configure returns a script that writes the packaged configuration, with the lines toml at its end.
 // The usual lease of a move would be a time limit for an emulated machine.
 func configure(toml string) string {
-	return "cat /root/mosixd.toml - >" + configFile + " <<'END'\npolicy = 'none'\nmove_lease = '1m'\n" + toml + "\nEND\n"
+	if !strings.Contains(toml, "policy =") {
+		toml = "policy = 'none'\n" + toml
+	}
+	return "cat /root/mosixd.toml - >" + configFile + " <<'END'\nmove_lease = '1m'\n" + toml + "\nEND\n"
 }
 
 // Configure replaces the lines that were added to the configuration, and restarts the agent.

@@ -1,0 +1,145 @@
+package accept
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+
+	"mosix/lab"
+	"mosix/test/cluster"
+)
+
+// desktopJob is a shell script with two busy processes. So one of them leaves a home that has one processor.
+type desktopJob struct{ name, script string }
+
+var desktopJobs = []desktopJob{
+	{"tar | xz", `seq 1000000 >numbers
+		for n in 1 2; do tar c numbers | xz -T1 >$n.tar.xz & done; wait
+		for n in 1 2; do tar xOf $n.tar.xz | cmp - numbers; done`},
+	// Its tasks count CPU time, so that they are as long on an emulated processor.
+	{"Pool", `/usr/bin/python3 -c '
+import multiprocessing, time
+def square(n):
+    end = time.process_time() + 2
+    while time.process_time() < end: sum(range(200000))
+    return n * n
+with multiprocessing.Pool(2) as pool:
+    assert pool.map(square, range(16), 1) == [n * n for n in range(16)]'`},
+}
+
+// printCounts is a script that prints a host's arrivals, and the copies that its guests have forced.
+const printCounts = `bash -ec 'exec 3<>/dev/tcp/127.0.0.1/9464; printf "GET /metrics HTTP/1.0\n\n" >&3; cat <&3' | awk '
+	/direction="in",result="moved"/ { arrivals += $2 }
+	/^mosix_copy_stop_seconds_count.kind="forced"/ { forced += $2 }
+	END { print arrivals + 0, forced + 0 }'`
+
+// runner runs a shell script on one node, and returns its output.
+type runner func(script string) (string, error)
+
+type hostCounts struct{ arrivals, forced int }
+
+func countsOf(host runner) (c hostCounts, err error) {
+	out, err := host(printCounts)
+	if err == nil {
+		_, err = fmt.Sscan(out, &c.arrivals, &c.forced)
+	}
+	return c, err
+}
+
+// forcedCopies runs each of desktopJobs, and returns how many copies it has forced. It must leave by itself.
+func forcedCopies(home, host runner) (forced []int, _ error) {
+	for _, job := range desktopJobs {
+		before, err := countsOf(host)
+		if err != nil {
+			return nil, err
+		}
+		if out, err := home("set -e\n" + job.script); err != nil {
+			return nil, fmt.Errorf("%s: %w: %s", job.name, err, out)
+		}
+		after, err := countsOf(host)
+		if err != nil {
+			return nil, err
+		}
+		if after.arrivals == before.arrivals {
+			return nil, fmt.Errorf("no process of %s has left", job.name)
+		}
+		forced = append(forced, after.forced-before.forced)
+	}
+	return forced, nil
+}
+
+// forcedInLab is forcedCopies in a new lab from up.
+func forcedInLab(up func(lab.Options) (*cluster.Cluster, error)) ([]int, error) {
+	c, err := up(lab.Options{Name: fmt.Sprint("desktop-", os.Getpid()), CPUs: []float64{0.3}, Protect: "on"})
+	if err != nil {
+		return nil, err
+	}
+	forced, err := forcedCopies(
+		func(script string) (string, error) { return c.Shell("n1", cluster.User1, script) },
+		func(script string) (string, error) { return c.Shell("n2", cluster.Root, script) },
+	)
+	return forced, errors.Join(err, c.CheckLogs(), c.Down())
+}
+
+// compareWithBare fails if a job has forced more than twice the copies that it forces in a bare lab.
+func compareWithBare(t *testing.T, forced []int) error {
+	bare, err := forcedInLab(cluster.UpBare)
+	if err != nil {
+		return fmt.Errorf("in a bare lab: %w", err)
+	}
+	for i, job := range desktopJobs {
+		t.Logf("%s has forced %d copies, and %d in a bare lab", job.name, forced[i], bare[i])
+		if forced[i] > 2*bare[i] {
+			err = errors.Join(err, fmt.Errorf("%s has forced %d copies, want at most %d", job.name, forced[i], 2*bare[i]))
+		}
+	}
+	return err
+}
+
+// TestDesktop is the scene desktop of TestSystemd, on the desktops of a lab.
+func TestDesktop(t *testing.T) {
+	onlyFull(t)
+	forced, err := forcedInLab(cluster.Up)
+	must(t, err)
+	must(t, compareWithBare(t, forced))
+}
+
+// startPolkit runs polkit with PrivateNetwork=yes, as Debian 13 does. systemd then keeps a descriptor in a socket.
+const startPolkit = `mkdir -p /run/systemd/system/polkit.service.d
+	printf '[Service]\nPrivateNetwork=yes\n' >/run/systemd/system/polkit.service.d/network.conf
+	systemctl daemon-reload; systemctl restart polkit; systemctl is-active polkit
+	grep -qs '^scm_fds: [1-9]' /proc/1/fdinfo/*`
+
+// desktop runs everyday jobs beside polkit, with the default policy.
+func (s *scene) desktop() error {
+	configure := func(toml string) func() error {
+		return func() error { return errors.Join(s.home.Configure(toml), s.host.Configure(toml)) }
+	}
+	compare := func() error {
+		forced, err := forcedCopies(s.runInSession, s.host.Run)
+		if err != nil {
+			return err
+		}
+		return compareWithBare(s.t, forced)
+	}
+	return inTurn(do(s.home, startPolkit), configure("policy = 'default'"), s.pair.Ready, compare, configure(systemConfig))
+}
+
+// runInSession is the runner for a login session of home.
+func (s *scene) runInSession(script string) (string, error) {
+	if _, err := s.home.Run("cat >/run/job.sh <<'END'\n" + script + "\nEND\nchmod 644 /run/job.sh"); err != nil {
+		return "", err
+	}
+	var out bytes.Buffer
+	job, err := s.home.Login("timeout 10m sh /run/job.sh", &out, &s.said)
+	if err != nil {
+		return "", err
+	}
+	status, err := job.Wait()
+	if err == nil && status != 0 {
+		err = fmt.Errorf("status %d", status)
+	}
+	return out.String(), err
+}
