@@ -77,7 +77,7 @@ func (ds *descriptors) pipeOf(fd int32) sharers.Target {
 
 // pipeWriters returns the processes that have the writing end of the pipe fd.
 func (ds *descriptors) pipeWriters(fd int32) (pids []int) {
-	found := sharers.Find(sharers.Query{Targets: []sharers.Target{ds.pipeOf(fd)}, Skip: []int{os.Getpid()}})
+	found := sharers.Find(sharers.Query{Targets: []sharers.Target{ds.pipeOf(fd)}, Skip: []int{os.Getpid()}, Rough: true})
 	for _, u := range found.Uses[0] {
 		if u.Way == sharers.Opened && !u.Reads && !slices.Contains(pids, u.PID) {
 			pids = append(pids, u.PID)

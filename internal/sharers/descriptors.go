@@ -85,7 +85,8 @@ func (r *reading) examine(dir *os.File, fd int) error {
 		return err
 	}
 	found := matchesOf(r.searches, e.file, Descriptor{r.tid, fd})
-	if len(found) == 0 && !e.socket {
+	looksInside := e.socket && slices.ContainsFunc(r.searches, func(s *search) bool { return !s.Rough })
+	if len(found) == 0 && !looksInside {
 		return nil
 	}
 	info, err := r.fs.FDInfo(r.tid, fd)

@@ -93,6 +93,8 @@ type Query struct {
 
 	// Private includes mappings with MAP_PRIVATE, which takes longer.
 	Private bool
+	// Rough allows a pass to omit the descriptors that wait in sockets, which is quicker.
+	Rough bool
 	// Permitted leaves out the processes that the caller may not read. It is for commands of ordinary users.
 	Permitted bool
 	// AwaitExits waits briefly for exiting processes. They lose their mappings some time before
