@@ -128,9 +128,7 @@ func (m *Machine) obey(t *thread, j *job, c ledger.Call, v ledger.Verdict) verdi
 		m.enact(v)
 	}
 	for _, e := range v.Entries {
-		if e.LacksTruncation() {
-			j.Request = homeproxy.WithoutTruncation(j.Request)
-		} else if e.Kind == ledger.Closes || e.Kind == ledger.Dups {
+		if e.Kind == ledger.Closes || e.Kind == ledger.Dups {
 			m.process.Forget(c.Request)
 		}
 	}
@@ -159,8 +157,15 @@ func (m *Machine) obey(t *thread, j *job, c ledger.Call, v ledger.Verdict) verdi
 			m.record(g.SortSwap().Entries...)
 		}
 		m.events.Note("effect", t.tid, j.Seq, int64(c.Copy))
-		m.record(ledger.Entry{Kind: ledger.Acts, TID: c.TID, Seq: c.Seq, Data: homeproxy.AppendRequest(nil, c.Request)})
+		e := ledger.Entry{Kind: ledger.Acts, TID: c.TID, Seq: c.Seq, Data: homeproxy.AppendRequest(nil, c.Request)}
+		if v.Defers {
+			e.N = 1
+		}
+		m.record(e)
 		m.process.Forget(c.Request)
+	}
+	if v.Defers {
+		j.Request = homeproxy.WithoutTruncation(j.Request)
 	}
 	return begins
 }
@@ -192,7 +197,8 @@ func (m *Machine) keep(t *thread, seq id.Seq, res homeproxy.Result) bool {
 		e.Data = homeproxy.AppendResult(nil, res)
 	} else if began.Kind == ledger.Acts {
 		e.Data = homeproxy.AppendResult(nil, notMade)
-	} else if began.Kind == ledger.Opens && res.Ret >= 0 {
+	}
+	if res.Ret >= 0 && (began.Kind == ledger.Opens || began.LacksTruncation()) {
 		m.process.Opened(int32(res.Ret))
 		if began.LacksTruncation() {
 			m.enact(m.guard.Truncation(began, int32(res.Ret), m.process))

@@ -15,7 +15,7 @@ const (
 	Cut      Kind = 1  // the guest stands still for a copy
 	Opens    Kind = 2  // TID, Seq: the call may open a descriptor for the path Data; N = 1: see LacksTruncation
 	Appends  Kind = 3  // see tails.go; TID, Seq: the call adds at most N bytes to File, which has Size bytes, through FD
-	Acts     Kind = 4  // TID, Seq: the thread stands at the request Data in the copy
+	Acts     Kind = 4  // TID, Seq: the thread stands at the request Data in the copy; N is as for Opens
 	Ended    Kind = 5  // TID, Seq: the call has returned N; after Acts, Data is its result
 	Moves    Kind = 6  // the position of FD in File is N, and is about to change
 	Closes   Kind = 7  // FD, which was opened after the cut, is closed; N = 1: Ended follows; after Appends, Data is the path of its File

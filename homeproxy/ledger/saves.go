@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"slices"
+
 	"mosix/homeproxy"
 	"mosix/internal/abi"
 	"mosix/internal/id"
@@ -8,7 +10,7 @@ import (
 
 // A save is a truncation to 0 bytes, the writes behind it, and usually a close. All of them are held, so
 // other processes see the old content until they see the new one. An open with O_TRUNC becomes an open
-// without that flag, which can be undone, and a held ftruncate.
+// without that flag, and a held ftruncate. That open can be undone, unless a watcher has seen it.
 
 // save is the last held truncation of a file to 0 bytes.
 type save struct {
@@ -25,7 +27,7 @@ func (e Entry) IsOutput() bool {
 }
 
 // LacksTruncation reports whether e is an open that home makes without its O_TRUNC.
-func (e Entry) LacksTruncation() bool { return e.Kind == Opens && e.N == 1 }
+func (e Entry) LacksTruncation() bool { return (e.Kind == Opens || e.Kind == Acts) && e.N == 1 }
 
 // noteSave updates o.saves for the new held call e.
 func (o *Outbox) noteSave(e Entry) {
@@ -38,12 +40,25 @@ func (o *Outbox) noteSave(e Entry) {
 
 // sortTruncatingOpen decides an open with O_TRUNC of the probed file d.
 func sortTruncatingOpen(c Call, d Descriptor) Verdict {
+	defers := d.Type == Disk && homeproxy.OpensToWrite(c.Nr, c.Args)
 	e := c.entry(Opens)
-	if d.Type == Empty {
-		return makes(true, e)
+	if defers {
+		e.N = 1
 	}
-	e.N = 1
-	return makes(d.Type == Disk && homeproxy.OpensToWrite(c.Nr, c.Args), e)
+	v := makes(!d.Watched && (defers || d.Type == Empty), e)
+	v.Defers = defers
+	return v
+}
+
+// keptTruncations returns the calls that complete the opens whose results a takeover keeps.
+func (l *Ledger) keptTruncations() (steps []Step) {
+	for _, e := range l.held {
+		opens := func(x Entry) bool { return x.Kind == Acts && x.LacksTruncation() && x.TID == e.TID && x.Seq == e.Seq }
+		if e.Empties() && slices.ContainsFunc(l.entries, opens) {
+			steps = append(steps, Step{Nr: abi.SysFtruncate, Args: [3]uint64{uint64(e.FD)}})
+		}
+	}
+	return steps
 }
 
 // Truncation returns the held call that completes the open began, which has returned fd. It must be

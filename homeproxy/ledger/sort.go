@@ -108,6 +108,7 @@ type Verdict struct {
 	Data     []byte // what an answered read returns
 	Presses  bool   // see Peeked
 	Finishes bool   // the held close is that of a file which other processes see unfinished
+	Defers   bool   // the open is made without its O_TRUNC, and Truncation must follow
 	Discards bool   // the held truncation is that of a file with content
 	Entries  []Entry
 }
@@ -358,13 +359,16 @@ func (l *Ledger) hold(c Call, d Descriptor, data []byte, offset int64) Verdict {
 // SortProbed decides a call after Probe. d has the type and the inode of its file. The type is Closed if there
 // is no file, and d is zero if the probe was interrupted. For an open with O_TRUNC, Disk stands for Process.MayTruncate.
 func (l *Ledger) SortProbed(c Call, d Descriptor) Verdict {
-	if d.Watched || !l.mayLookUp(c) || l.visible > 0 && l.lacksWrites(d) {
+	if !l.mayLookUp(c) || l.visible > 0 && l.lacksWrites(d) {
 		return Verdict{}
 	} else if homeproxy.ReachOf(c.Request) == homeproxy.ReachesStat {
 		return makes(true)
 	}
 	if homeproxy.Truncates(c.Request) {
 		return sortTruncatingOpen(c, d)
+	}
+	if d.Watched {
+		return Verdict{}
 	}
 	e := c.entry(Opens)
 	_, path, _ := homeproxy.Named(c.Request)

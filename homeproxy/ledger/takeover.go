@@ -31,6 +31,7 @@ func (l *Ledger) Undo(p Process) (u Undo) {
 	var moves, entries []Entry
 	u.Steps, entries = undoDups(l.entries)
 	u.Steps = append(u.Steps, undoCounts(entries)...)
+	u.Steps = append(u.Steps, l.keptTruncations()...)
 	for _, e := range entries {
 		switch {
 		case e.Kind == Opens, e.Kind == Acts, e.Kind == Appends, e.Kind == Dups:

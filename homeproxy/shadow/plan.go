@@ -113,11 +113,14 @@ func (sl *slot) Probe(c *homeend.Call) homeend.Work {
 func (sl *slot) Probed() ledger.Descriptor {
 	switch {
 	case sl.Ret == 0 && sl.Nr == sysStatx:
-		return sl.s.kernel.describeTruncated(kern.FactsIn(sl.s.Region.SlotData(sl.i)))
+		facts := kern.FactsIn(sl.s.Region.SlotData(sl.i))
+		d := sl.s.kernel.describeTruncated(facts)
+		d.Watched = sl.s.kernel.isOpenWatched(int(sl.tid), *sl.job.probes, facts)
+		return d
 	case sl.Ret == 0:
 		stat := sl.s.Region.SlotData(sl.i)
 		d := sl.s.kernel.describeStat(stat)
-		d.Watched = sl.s.kernel.isOpenWatched(int(sl.tid), *sl.job.probes, stat)
+		d.Watched = sl.s.kernel.isOpenWatched(int(sl.tid), *sl.job.probes, identityIn(stat))
 		return d
 	case sl.Ret == -abi.EINTR, abi.IsRestart(sl.Ret):
 		return ledger.Descriptor{}

@@ -33,13 +33,13 @@ func (ds *descriptors) Watched(fd int32, e ledger.Event) bool {
 	return answer != sharers.Alone
 }
 
-// isOpenWatched reports whether r is an open of thread tid that a watcher may notice. stat is the struct stat
-// of its file. That does not name the file's directory, so the agent follows the path too.
-func (ds *descriptors) isOpenWatched(tid int, r homeproxy.Request, stat []byte) bool {
+// isOpenWatched reports whether r is an open of thread tid that a watcher may notice. probed describes
+// its file. That does not name the file's directory, so the agent follows the path too.
+func (ds *descriptors) isOpenWatched(tid int, r homeproxy.Request, probed kern.FileFacts) bool {
 	if homeproxy.ReachOf(r) != homeproxy.ReachesOpen {
 		return false
 	}
-	watches, events, probed := ds.watches(), uint64(ledger.OpenEvents(r)), identityIn(stat)
+	watches, events := ds.watches(), uint64(ledger.OpenEvents(r))
 	if !watches.Near(probed, events) {
 		return false
 	}

@@ -7,6 +7,7 @@ import (
 	"mosix/homeproxy"
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/ledger"
+	"mosix/internal/abi"
 	"mosix/internal/wire"
 )
 
@@ -133,6 +134,9 @@ func (h *home) takeOver(wait waiter) {
 	}
 	for _, s := range t.Steps {
 		h.act()
+		if s.Nr == abi.SysFtruncate { // a second one in a row changes nothing
+			h.streams[s.Args[0]] = h.snapshot.streams[s.Args[0]]
+		}
 		h.make(&sysCall{Request: homeproxy.Request{Nr: uint32(s.Nr), Args: [6]uint64{s.Args[0], s.Args[1]}, In: []homeproxy.Blob{{Data: s.Data}}}}, nil)
 	}
 	s := h.snapshot.clone()

@@ -48,7 +48,7 @@ const (
 	fdOther // a second log
 	fdPipe
 	fdInput
-	fdWatched // for thread 2, another process gets its IN_CLOSE_WRITE
+	fdWatched // for thread 2, another process gets its IN_CLOSE_WRITE; for thread 3, its IN_OPEN
 	fdMapped
 	fdFeed  // a pipe with one reader
 	fdAlias // a duplicate of fdInput or fdSecond

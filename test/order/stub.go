@@ -126,10 +126,12 @@ func (s *stub) Slot() homeend.Slot {
 	return at
 }
 
-func (s *stub) Exists() bool              { return !s.exited }
-func (s *stub) Sleeps() bool              { return s.call != nil && s.begun && !s.canRun() }
-func (s *stub) Probed() ledger.Descriptor { return ledger.Descriptor{Type: ledger.Disk} }
-func (*stub) Prepare(*homeend.Call) bool  { return true }
+func (s *stub) Exists() bool { return !s.exited }
+func (s *stub) Sleeps() bool { return s.call != nil && s.begun && !s.canRun() }
+func (s *stub) Probed() ledger.Descriptor {
+	return ledger.Descriptor{Type: ledger.Disk, Watched: s.tid == 3}
+}
+func (*stub) Prepare(*homeend.Call) bool { return true }
 
 func (s *stub) Save() {
 	s.act()
