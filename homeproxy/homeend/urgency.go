@@ -30,8 +30,9 @@ type wish struct {
 	asked   Urgency // what the host was told; Urgent while a copy is on its way
 	cut     int64   // position of the last cut
 
-	signalled bool // no output has followed the last signal that asks for an answer
-	answers   int  // number of such answers that go on
+	replaced  ledger.File // the last file whose content a held truncation has discarded
+	signalled bool        // no output has followed the last signal that asks for an answer
+	answers   int         // number of such answers that go on
 }
 
 // WantCopy asks for a copy whose cut comes after this moment.
@@ -71,6 +72,12 @@ func (m *Machine) hasten(e ledger.Entry, v ledger.Verdict) {
 		m.process.After(answerTime, func() { w.answers-- })
 	}
 	if e.IsOutput() && !e.Empties() && w.answers > 0 {
+		w.raise(Urgent)
+	}
+	if v.Discards {
+		w.replaced = e.File
+	}
+	if v.Finishes && e.File == w.replaced { // its old content is gone
 		w.raise(Urgent)
 	}
 	if !v.Finishes && !v.Discards {

@@ -31,7 +31,7 @@ type Ledger struct {
 type interval struct {
 	opened         map[int32]bool
 	names          map[int32][]byte // the paths by which these were opened
-	read           map[File]bool
+	read           map[source]bool
 	moved          map[int32]bool
 	born           map[id.HomePID]bool
 	events         []int32 // of the kinds Counts and Polls
@@ -39,7 +39,7 @@ type interval struct {
 }
 
 func newInterval() interval {
-	return interval{opened: map[int32]bool{}, names: map[int32][]byte{}, read: map[File]bool{}, moved: map[int32]bool{}, born: map[id.HomePID]bool{}}
+	return interval{opened: map[int32]bool{}, names: map[int32][]byte{}, read: map[source]bool{}, moved: map[int32]bool{}, born: map[id.HomePID]bool{}}
 }
 
 // New returns an empty Ledger. With strict, all writes to terminals are held too.
@@ -73,7 +73,7 @@ func (l *Ledger) Add(e Entry) {
 	case Ended:
 		l.end(e)
 	case Reads:
-		l.since.read[e.File] = true
+		l.since.read[l.sourceOf(e.FD, e.File)] = true
 	case Moves:
 		l.since.moved[e.FD] = true
 	case Closes:

@@ -24,6 +24,7 @@ type Outbox struct {
 	visible  int           // calls whose effect a path can show
 	closes   int           // those among them that end a descriptor, a mapping or a thread
 	last     map[id.HomePID]id.Seq
+	preludes int // those among the visible ones that empty a file, or seek
 	actions  int // held calls of rt_sigaction
 	saves    map[File]*save
 	pipes    map[File]pipeUse // of the held writes; the Size of each is the number of its pages
@@ -96,6 +97,9 @@ func (o *Outbox) count(e Entry, sign int) {
 		if !e.IsOutput() && e.Nr != abi.SysLseek {
 			o.closes += sign
 		}
+	}
+	if e.Empties() || e.Nr == abi.SysLseek {
+		o.preludes += sign
 	}
 	if e.Nr == abi.SysRtSigaction {
 		o.actions += sign

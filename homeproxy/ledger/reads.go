@@ -11,11 +11,19 @@ import (
 // mostReads is how many files a guest may read before it needs a copy. Home compares them all several times a second.
 const mostReads = 4096
 
+// source is a file, and the name by which it was opened since the cut. Each name can change by itself.
+type source struct {
+	file File
+	name string
+}
+
+func (l *Ledger) sourceOf(fd int32, f File) source { return source{f, string(l.since.names[fd])} }
+
 // firstRead returns the Reads entry of the call c on the file d, if that is needed. An owed lseek stands for reads
 // that the host has answered.
 func (l *Ledger) firstRead(c Call, d Descriptor, p Process) []Entry {
 	reads := homeproxy.Accesses(c.Request) || c.Owed && c.Nr == abi.SysLseek && !d.Writes
-	if !reads || d.Type != Disk && d.Type != Served || d.Unlinked || l.since.read[d.File] {
+	if !reads || d.Type != Disk && d.Type != Served || d.Unlinked || l.since.read[l.sourceOf(c.fd(), d.File)] {
 		return nil
 	}
 	e := Entry{Kind: Reads, FD: c.fd(), File: d.File, N: d.Changed, Size: d.Size}

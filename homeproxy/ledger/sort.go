@@ -386,6 +386,9 @@ var (
 // mayLookUp reports whether the open or stat c may overtake the held calls. Other files than those of the system
 // may be flags: of two processes that write and then look, one must see the other.
 func (l *Ledger) mayLookUp(c Call) bool {
+	if homeproxy.Truncates(c.Request) && l.visible == l.preludes { // several files are saved together
+		return true
+	}
 	_, path, _ := homeproxy.Named(c.Request)
 	return l.visible == 0 || l.closes == 0 && systemPaths.Match(path) && !ownPaths.Match(path)
 }

@@ -44,7 +44,8 @@ func (s *Shadow) estateLocked() *estate {
 		x.stalled[f] = true
 	}
 	calls, begun := s.machine.Ended()
-	if x.latch == 0 && s.latch.failures < latchTries { // the parent has seen the end
+	if x.latch == 0 && s.latch.failures < latchTries && len(calls) > 0 {
+		x.log.Info("the held calls of a killed process are dropped, because its parent has seen the end", "calls", len(calls))
 		return x
 	}
 	if begun && len(calls) > 0 && len(calls[0].Data) > 0 && calls[0].IsOutput() {

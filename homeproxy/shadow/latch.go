@@ -19,7 +19,7 @@ import (
 )
 
 // latch keeps the parent of a killed process waiting until the agent has written the held output. It is a
-// further thread of the shadow that has ended at once, and stays as a tracer.Zombie. Debuggers ignore it.
+// further thread of the shadow that has ended at once, and stays as a tracer.Zombie.
 type latch struct {
 	zombie   tracer.Zombie // 0: the latch is open
 	closing  bool          // its thread is being created
@@ -70,6 +70,9 @@ func (s *Shadow) tendLatchLocked() {
 func (s *Shadow) closeLatchLocked() {
 	if !s.allows(abi.SysClone, [6]uint64{latchFlags}) || !s.allows(abi.SysExit, [6]uint64{}) {
 		s.latch.failures = latchTries
+		return
+	}
+	if s.isHeldByDebugger() {
 		return
 	}
 	var known []int
@@ -184,6 +187,16 @@ func (s *Shadow) seesThreads(r homeproxy.Request) bool {
 		return showsThreads.MatchString(link)
 	}
 	return r.Nr == abi.SysClone || r.Nr == abi.SysUnshare || r.Nr == abi.SysExitGroup
+}
+
+// isHeldByDebugger reports whether another tracer has stopped the first thread. gdb does that first when it
+// attaches. It then tries the other threads again and again, until the latch is gone.
+func (s *Shadow) isHeldByDebugger() bool {
+	if s.state() != 't' {
+		return false
+	}
+	st, err := procfs.Default.Status(s.PID)
+	return err == nil && st.TracerPID != 0 && !exists(os.Getpid(), st.TracerPID)
 }
 
 // hasEndedUnseen reports whether only the latch keeps the kernel from reporting the end of the process.

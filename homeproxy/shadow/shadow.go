@@ -341,6 +341,9 @@ func (s *Shadow) watch() {
 		// also reaches the host after the report.
 		s.mu.Lock()
 		s.machine.Stirred()
+		if s.latch.zombie != 0 && s.isHeldByDebugger() {
+			s.latch.open()
+		}
 		if s.fds != 0 && s.machine.Forwards() && s.pending() {
 			s.out.Pends()
 		}

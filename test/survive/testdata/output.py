@@ -83,12 +83,13 @@ def save():
     """A save forces no copy, the job sees its own truncation, and SIGKILL leaves the new content."""
     def body():
         yield
-        with open("state", "w") as f:
+        with open("state", "w") as f, open("index", "w"):
             time.sleep(0.01)  # so that home answers the fstat
             f.write(f"new after {os.fstat(f.fileno()).st_size}")
         yield
 
     write("state", "the old and longer state")
+    write("index", "old")
     job = Job(body)
     before = ask("forced")
     job.step()
@@ -153,10 +154,13 @@ def threads():
 
     job = Job(body)
     job.step()
-    seize = 0x4206
-    until("a debugger attaches", lambda: ctypes.CDLL(None).ptrace(seize, job.pid, None, None) == 0)
-    job.end(signal.SIGKILL)
-    equal(os.read(r, 99), b"11111")
+    attach, detach = 16, 17
+    until("a debugger attaches", lambda: ctypes.CDLL(None).ptrace(attach, job.pid, None, None) == 0)
+    os.waitpid(job.pid, 0)
+    until("it finds one thread", lambda: len(os.listdir(f"/proc/{job.pid}/task")) == 1)
+    ctypes.CDLL(None).ptrace(detach, job.pid, None, None)
+    job.go()
+    equal((job.end(), os.read(r, 99)), (0, b"11111"))
 
 
 def stalled_terminal():
@@ -228,6 +232,7 @@ def reader():
     """Returns a job that has read its parameters through a link, and writes them out in its next step."""
     def body():
         yield
+        read("first")
         rate = read("params")
         yield
         write("result", rate)
