@@ -48,11 +48,14 @@ var (
 // JSON returns the content of mosix.json.
 func JSON() ([]byte, error) {
 	all := dashboard.StringOrArrayOfString{ArrayOfString: []string{"$__all"}}
+	// Grafana selects the data source with this name, or else the first of its type.
+	provisioned := dashboard.StringOrArrayOfString{String: new("mosix")}
 	//lint:ignore SA1019 Its successor builds schema v2, which Grafana before 12 cannot import.
 	b := dashboard.NewDashboardBuilder("mosix").Uid("mosix").Tags([]string{"mosix"}).Version(1).Editable().
 		Description("A cluster of mosix nodes: health, gains, load, moves, links and copies. The label instance names the node.").
 		Refresh("10s").Time("now-30m", "now").Timezone("browser").Tooltip(dashboard.DashboardCursorSyncCrosshair).
-		WithVariable(dashboard.NewDatasourceVariableBuilder("datasource").Label("Data source").Type("prometheus")).
+		WithVariable(dashboard.NewDatasourceVariableBuilder("datasource").Label("Data source").Type("prometheus").
+			Current(dashboard.VariableOption{Text: provisioned, Value: provisioned})).
 		WithVariable(dashboard.NewQueryVariableBuilder("instance").Label("Node").Datasource(source).
 			Query(dashboard.StringOrMap{String: new("label_values(mosix_load, instance)")}).
 			Multi(true).IncludeAll(true).AllValue(".*").

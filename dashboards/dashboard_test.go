@@ -69,18 +69,30 @@ func TestSchema(t *testing.T) {
 		t.Fatal(err)
 	}
 	for right, wrong := range map[string]string{
-		`"query": "prometheus"`: `"query": "prometheus", "current": {}`,
-		`"gridPos"`:             `"gridpos"`,
-		`"w": 4`:                `"w": 25`,
-		`"unit"`:                `"units"`,
-		`"steps"`:               `"step"`,
-		`"graphMode"`:           `"graph"`,
-		`"fillOpacity": 10`:     `"fillOpacity": "10"`,
-		`"legendFormat"`:        `"legend"`,
+		`"text": "mosix",`:  ``,
+		`"gridPos"`:         `"gridpos"`,
+		`"w": 4`:            `"w": 25`,
+		`"unit"`:            `"units"`,
+		`"steps"`:           `"step"`,
+		`"graphMode"`:       `"graph"`,
+		`"fillOpacity": 10`: `"fillOpacity": "10"`,
+		`"legendFormat"`:    `"legend"`,
 	} {
 		if validate([]byte(strings.Replace(text, right, wrong, 1))) == nil {
 			t.Errorf("%s in place of %s passes", wrong, right)
 		}
+	}
+}
+
+func TestSelectsProvisionedSource(t *testing.T) {
+	file, err := os.ReadFile("provisioning/datasources/mosix.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, rest, _ := strings.Cut(string(file), "- name: ")
+	name, _, _ := strings.Cut(rest, "\n")
+	if !strings.Contains(string(generated(t)), `"text": "`+name+`"`) {
+		t.Errorf("the dashboard does not select the data source %q", name)
 	}
 }
 
