@@ -25,11 +25,23 @@ type browser struct {
 
 type object = map[string]any
 
+// chromium returns the path of the browser. Ubuntu has Chromium only as a snap, which needs services
+// that a node lacks. Google Chrome takes its place there.
+func chromium() string {
+	paths := []string{"/usr/bin/chromium", "/usr/local/bin/chromium", "/usr/bin/google-chrome"}
+	for _, path := range paths {
+		if _, err := os.Stat(path); err == nil {
+			return path
+		}
+	}
+	return paths[0]
+}
+
 func (l login) browser() *browser {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 4*patience)
-	cmd := l.c.CommandContext(ctx, l.node, l.as, "sh", "-c", `exec chromium --headless --disable-gpu --no-first-run --disable-background-networking \
-		--disable-component-update --user-data-dir=$(mktemp -d) --remote-debugging-pipe 3<&0 4>&1 </dev/null >chromium.log 2>&1`)
+	cmd := l.c.CommandContext(ctx, l.node, l.as, "sh", "-c", `exec "$0" --headless --disable-gpu --no-first-run --disable-background-networking \
+		--disable-component-update --user-data-dir=$(mktemp -d) --remote-debugging-pipe 3<&0 4>&1 </dev/null >chromium.log 2>&1`, chromium())
 	in, err := cmd.StdinPipe()
 	check(l.t, err)
 	out, err := cmd.StdoutPipe()

@@ -20,7 +20,7 @@ import (
 
 // pageOf serves the live page with the data of source, and returns a browser that can open it.
 func pageOf(t testing.TB, name string, source page.Source) *browser {
-	need(t, "chromium")
+	need(t, chromium())
 	c := cluster.Start(t, lab.Options{Name: name, Nodes: 1, NoAgents: true})
 	l, err := inNetwork(c, "n1", func() (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:7953") })
 	check(t, err)

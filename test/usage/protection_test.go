@@ -36,7 +36,7 @@ func TestOlderHostGetsOnlyUnprotected(t *testing.T) {
 // TestCopiesAndTakeoversAreShown follows a process through its move and its takeover.
 func TestCopiesAndTakeoversAreShown(t *testing.T) {
 	cluster.Parallel(t)
-	need(t, "chromium")
+	need(t, chromium())
 	c := cluster.Start(t, lab.Options{Name: "copies", Nodes: 2, Policy: "none", Protect: "on"})
 	u := userOn(t, c, "n1")
 	pid := u.sleeper("zebra")

@@ -52,7 +52,7 @@ func TestTop(t *testing.T) {
 
 func TestPage(t *testing.T) {
 	cluster.Parallel(t)
-	need(t, "chromium")
+	need(t, chromium())
 	c := cluster.Start(t, lab.Options{Name: "page", Nodes: 3})
 	u := userOn(t, c, "n1")
 	pid := u.sleeper("<img src=x>")
@@ -102,7 +102,7 @@ func (l login) startJob(name string, part int) string {
 
 // TestLiveViews lets the balancer spread programs, and looks at them in both views.
 func TestLiveViews(t *testing.T) {
-	need(t, "chromium", "perl")
+	need(t, chromium(), "perl")
 	if *pictures != "" || *screens != "" {
 		takePictures(t)
 		return
