@@ -20,6 +20,7 @@ import (
 type place struct {
 	addr netip.Addr
 	why  string
+	rank int // of its link
 }
 
 // link holds the properties of a network interface that matter for the choice of an address.
@@ -30,6 +31,7 @@ type link struct {
 	tunnel bool   // point-to-point, no broadcast, or tuntap: usually a VPN
 	master int    // index of the bridge or bond that it belongs to
 	addrs  []netip.Addr
+	nets   []netip.Prefix // all its addresses with their subnets, also those that choose avoids
 }
 
 // route is a default route.
@@ -41,11 +43,12 @@ type route struct {
 
 // Ranks of links. The link that most likely leads to the other nodes has the lowest rank.
 const (
-	byRoute  = iota // a local network with the default route
-	byWire          // hardware without a default route
-	byTunnel        // a VPN with the default route
-	byOther         // a veth inside a container, or a VPN, without a default route
-	byBridge        // a machine-local network, such as Docker's or libvirt's bridge
+	byRoute   = iota // a local network with the default route
+	byWire           // hardware without a default route
+	byTunnel         // a VPN with the default route
+	byOther          // a veth inside a container, or a VPN, without a default route
+	byBridge         // a machine-local network, such as Docker's or libvirt's bridge
+	byNothing        // loopback, or a link that is down
 )
 
 var reasons = map[int]string{
@@ -62,28 +65,38 @@ func advertise(ctx context.Context, c config.Config) (place, error) {
 			return place{}, fmt.Errorf("bind = %q is not an IP address", c.Bind)
 		}
 		if !a.IsUnspecified() {
-			return place{a.Unmap(), "bind names it"}, nil
+			return place{addr: a.Unmap(), why: "bind names it"}, nil
 		}
 	}
+	at, ok := towards(ctx, c.Seeds, c.Port)
+	links, routes, err := network()
+	if ok {
+		at.rank = rankOf(at.addr, links, routes)
+		return at, nil
+	}
+	if err != nil {
+		return place{}, fmt.Errorf("list the network interfaces: %w; set bind in the configuration", err)
+	}
+	return choose(links, routes, netip.Addr{}), nil
+}
+
+// towards returns the source address of the route to the first seed that has one, without its rank.
+func towards(ctx context.Context, seeds []string, port int) (at place, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // the DNS server may not be reachable yet
 	defer cancel()
-	for _, s := range c.Seeds {
+	for _, s := range seeds {
 		var d net.Dialer
-		conn, err := d.DialContext(ctx, "udp", withPort(s, c.Port)) // sends nothing: the kernel only looks up the route
+		conn, err := d.DialContext(ctx, "udp", withPort(s, port)) // sends nothing: the kernel only looks up the route
 		if err != nil {
 			continue
 		}
 		a := conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap().WithZone("")
 		conn.Close()
 		if !a.IsLoopback() {
-			return place{a, "the route to the seed " + s + " begins there"}, nil
+			return place{addr: a, why: "the route to the seed " + s + " begins there"}, true
 		}
 	}
-	links, routes, err := network()
-	if err != nil {
-		return place{}, fmt.Errorf("list the network interfaces: %w; set bind in the configuration", err)
-	}
-	return choose(links, routes), nil
+	return place{}, false
 }
 
 // withPort adds the port to a seed that has none.
@@ -95,40 +108,77 @@ func withPort(seed string, port int) string {
 }
 
 // choose returns the address of the best link. If no link has an address, it returns 127.0.0.1,
-// which is enough for a cluster on one machine.
-func choose(links []link, routes []route) place {
+// which is enough for a cluster on one machine. Among equally good addresses it keeps current.
+func choose(links []link, routes []route, current netip.Addr) place {
 	type candidate struct {
 		link
-		rank, metric int
+		rank, metric, order int
 	}
 	var all []candidate
 	for _, l := range links {
 		if len(l.addrs) == 0 {
 			continue
 		}
-		c := candidate{link: l, rank: byOther}
-		metric, routed := metricOf(l, routes)
-		switch {
-		case routed && l.tunnel:
-			c.rank, c.metric = byTunnel, metric
-		case routed:
-			c.rank, c.metric = byRoute, metric
-		case l.tunnel:
-		case l.wired(links):
-			c.rank = byWire
-		case l.kind == "bridge" || l.kind == "dummy":
-			c.rank = byBridge
+		c := candidate{link: l, order: l.index}
+		c.rank, c.metric = l.grade(links, routes)
+		if slices.Contains(l.addrs, current) {
+			c.order = 0
 		}
 		all = append(all, c)
 	}
 	if len(all) == 0 {
-		return place{netip.AddrFrom4([4]byte{127, 0, 0, 1}), "no other interface has an address"}
+		return place{netip.AddrFrom4([4]byte{127, 0, 0, 1}), "no other interface has an address", byNothing}
 	}
 	best := slices.MinFunc(all, func(a, b candidate) int {
-		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.metric, b.metric), cmp.Compare(a.index, b.index))
+		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.metric, b.metric), cmp.Compare(a.order, b.order))
 	})
-	first := max(slices.IndexFunc(best.addrs, netip.Addr.Is4), 0) // IPv4, if there is one
-	return place{best.addrs[first], "interface " + best.name + ": " + reasons[best.rank]}
+	addr := best.addrs[max(slices.IndexFunc(best.addrs, netip.Addr.Is4), 0)] // IPv4, if there is one
+	if slices.Contains(best.addrs, current) && current.Is4() == addr.Is4() {
+		addr = current
+	}
+	return place{addr, "interface " + best.name + ": " + reasons[best.rank], best.rank}
+}
+
+// grade returns the rank of l, and the metric of its default route if it has one.
+func (l link) grade(all []link, routes []route) (rank, metric int) {
+	metric, routed := metricOf(l, routes)
+	switch {
+	case routed && l.tunnel:
+		return byTunnel, metric
+	case routed:
+		return byRoute, metric
+	case l.tunnel:
+	case l.wired(all):
+		return byWire, 0
+	case l.kind == "bridge" || l.kind == "dummy":
+		return byBridge, 0
+	}
+	return byOther, 0
+}
+
+// rankOf returns the rank of the link that has the address a.
+func rankOf(a netip.Addr, links []link, routes []route) int {
+	l, ok := linkOf(links, a)
+	if !ok {
+		return byNothing
+	}
+	rank, _ := l.grade(links, routes)
+	return rank
+}
+
+// linkOf returns the link that has the address a.
+func linkOf(links []link, a netip.Addr) (l link, ok bool) {
+	for _, l := range links {
+		if slices.ContainsFunc(l.nets, func(n netip.Prefix) bool { return n.Addr() == a }) {
+			return l, true
+		}
+	}
+	return link{}, false
+}
+
+// covers reports whether a is in a subnet of l.
+func (l link) covers(a netip.Addr) bool {
+	return slices.ContainsFunc(l.nets, func(n netip.Prefix) bool { return n.Contains(a) })
 }
 
 // metricOf returns the lowest metric of the default routes through l. IPv4 routes rank before IPv6
@@ -187,7 +237,10 @@ func dump() ([]link, []route, error) {
 		for _, at := range addrs {
 			const temporary, deprecated, tentative = 0x01, 0x20, 0x40 // IFA_F_…; for IPv4 0x01 is a secondary address
 			ip, _ := netip.AddrFromSlice(at.IP)
-			if ip = ip.Unmap(); ip.IsGlobalUnicast() && at.Flags&(temporary|deprecated|tentative) == 0 {
+			ip = ip.Unmap()
+			bits, _ := at.Mask.Size()
+			x.nets = append(x.nets, netip.PrefixFrom(ip, bits))
+			if ip.IsGlobalUnicast() && at.Flags&(temporary|deprecated|tentative) == 0 {
 				x.addrs = append(x.addrs, ip)
 			}
 		}
@@ -211,11 +264,4 @@ func dump() ([]link, []route, error) {
 		}
 	}
 	return links, routes, nil
-}
-
-// present reports whether an interface that is up has the address a. It returns true if the
-// interfaces cannot be listed.
-func present(a netip.Addr) bool {
-	links, _, err := network()
-	return err != nil || slices.ContainsFunc(links, func(l link) bool { return slices.Contains(l.addrs, a) })
 }

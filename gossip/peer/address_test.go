@@ -54,7 +54,7 @@ func TestChoose(t *testing.T) {
 		"in a container without a route":        {[]link{docker, inner}, nil, "10.200.0.11"},
 		"only Docker":                           {[]link{docker}, nil, "172.17.0.1"},
 	} {
-		if got := choose(c.links, c.routes); got.addr.String() != c.want || got.why == "" || strings.HasSuffix(got.why, ": ") {
+		if got := choose(c.links, c.routes, netip.Addr{}); got.addr.String() != c.want || got.why == "" || strings.HasSuffix(got.why, ": ") {
 			t.Errorf("%s: %v (%s), want %s", name, got.addr, got.why, c.want)
 		}
 	}

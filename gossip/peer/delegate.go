@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -22,6 +23,9 @@ type delegate struct {
 	removals func() [][]byte              // returns the node removals that this node knows
 	pinged   func(id.Node, time.Duration) // Options.OnPing
 	learn    func([]byte)                 // called for each removal received from another node
+
+	// retired keeps a replaced memberlist instance from changing table. Its timers outlive Shutdown.
+	retired atomic.Bool
 }
 
 var (
@@ -114,13 +118,25 @@ func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 }
 
 // NotifyJoin implements memberlist.EventDelegate.
-func (d *delegate) NotifyJoin(n *memberlist.Node) { d.table.join(n) }
+func (d *delegate) NotifyJoin(n *memberlist.Node) {
+	if !d.retired.Load() {
+		d.table.join(n)
+	}
+}
 
 // NotifyUpdate implements memberlist.EventDelegate.
-func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.table.update(n) }
+func (d *delegate) NotifyUpdate(n *memberlist.Node) {
+	if !d.retired.Load() {
+		d.table.update(n)
+	}
+}
 
 // NotifyLeave implements memberlist.EventDelegate.
-func (d *delegate) NotifyLeave(n *memberlist.Node) { d.table.leave(n) }
+func (d *delegate) NotifyLeave(n *memberlist.Node) {
+	if !d.retired.Load() {
+		d.table.leave(n)
+	}
+}
 
 // AckPayload implements memberlist.PingDelegate.
 func (d *delegate) AckPayload() []byte { return nil }

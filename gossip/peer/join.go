@@ -3,7 +3,6 @@ package peer
 import (
 	"context"
 	"fmt"
-	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -28,72 +27,83 @@ const (
 // be alive. While this node is alone, it also tries the members that it knew before it started
 // (Options.Former). The certificate check rejects nodes of other clusters.
 func (p *Peer) joinForever(ctx context.Context) {
-	server := p.announce()
-	defer func() { shutdown(server) }()
 	var knocked time.Time
-	for {
-		if p.follow(ctx) {
-			shutdown(server)
-			server = p.announce()
-		}
-		alive, dead := p.table.addresses()
+	woken := false
+	for ctx.Err() == nil {
+		alone := len(p.others()) == 0
 		// If live members send no gossip, they do not know this node: they may consider it dead, or
-		// have its old address. So this node joins up to three of them again.
-		forgotten := len(alive) > 1 && time.Since(p.started)-time.Duration(p.heard.Load()) > silence+5*p.period()
-		candidates := dead
-		if forgotten {
-			candidates = slices.Collect(maps.Keys(alive)) // trying dead members would waste time
-			p.shuffle(candidates)
-			candidates = candidates[:min(3, len(candidates))]
+		// have its old address.
+		quiet := time.Since(p.started) - time.Duration(p.heard.Load())
+		forgotten := woken || quiet > silence+5*p.period()
+		knock := alone && time.Since(knocked) > knockAgain
+		if knock {
+			knocked = time.Now()
 		}
-		if len(alive) <= 1 {
-			candidates = append(candidates, p.o.Former...)
-		}
-		seeds := make(map[string][]netip.AddrPort)
-		for _, s := range p.o.Config.Seeds {
-			seeds[s] = p.lookup(ctx, s, alive)
-			candidates = append(candidates, seeds[s]...)
-		}
-		if p.o.Config.MDNS {
-			ours, others, err := p.discover(ctx)
-			if err != nil {
-				p.log.Debug("mDNS query failed; trying again later", "err", err)
-			}
-			candidates = append(candidates, ours...)
-			// A node that is alone may have been admitted by the wrong authority. It tries to join
-			// nodes of other clusters, so both sides report the problem.
-			if len(alive) <= 1 && time.Since(knocked) > knockAgain {
-				knocked = time.Now()
-				candidates = append(candidates, others[:min(3, len(others))]...)
-			}
-		}
-		tried := make(map[netip.AddrPort]error)
-		for _, a := range candidates {
-			if ctx.Err() != nil {
-				return
-			}
-			if _, again := tried[a]; alive[a] && !forgotten || again || a == p.Addr() {
-				continue
-			}
-			_, tried[a] = p.list.Load().Join([]string{a.String()})
-			if err := tried[a]; err != nil {
-				p.log.Debug("cannot join the node at this address; trying again later", "addr", a.String(), "err", err)
-				if isKeyError(err.Error()) {
-					p.problems.otherKey(a.Addr().String())
-				}
-			}
-		}
-		for s, addrs := range seeds {
-			p.judgeSeed(s, addrs, tried)
+		woken = p.joinOnce(ctx, forgotten, knock)
+		if woken {
+			continue
 		}
 		pause := joinAgain
-		if len(alive) <= 1 || forgotten {
+		if alone || forgotten {
 			pause = joinAlone
 		}
-		if !p.pause(ctx, pause) {
-			return
+		select {
+		case <-ctx.Done():
+		case <-p.rejoin:
+			woken = true
+		case <-p.o.Tick.After(pause):
 		}
 	}
+}
+
+// joinOnce runs one round, and reports whether p.rejoin has cut it short. If forgotten is set, it
+// also joins up to three live members again. knock is for neighbours.
+func (p *Peer) joinOnce(ctx context.Context, forgotten, knock bool) (woken bool) {
+	alive, known := p.table.addresses()
+	skip := alive
+	others := p.others()
+	if len(others) == 0 {
+		known = append(known, p.o.Former...)
+	} else if forgotten {
+		p.shuffle(others)
+		known = append(others[:min(3, len(others))], known...)
+		skip = nil
+	}
+	r := p.newRound(skip)
+	r.tasks.Go(func() { r.dial(ctx, known) })
+	seeds := make([][]netip.AddrPort, len(p.o.Config.Seeds))
+	for i, seed := range p.o.Config.Seeds {
+		r.tasks.Go(func() {
+			seeds[i] = p.lookup(ctx, seed, alive)
+			r.dial(ctx, seeds[i])
+		})
+	}
+	if p.o.Config.MDNS {
+		r.tasks.Go(func() { r.dial(ctx, p.neighbours(ctx, knock)) })
+	}
+	select {
+	case <-ctx.Done():
+	case <-p.rejoin:
+		return true
+	case tried := <-r.results():
+		for i, seed := range p.o.Config.Seeds {
+			p.judgeSeed(seed, seeds[i], tried)
+		}
+	}
+	return false
+}
+
+// neighbours returns the nodes of this cluster that mDNS finds. If knock is set, it adds up to three
+// of other clusters. If the wrong authority has admitted this node, both sides then report that.
+func (p *Peer) neighbours(ctx context.Context, knock bool) []netip.AddrPort {
+	ours, others, err := p.discover(ctx)
+	if err != nil {
+		p.log.Debug("mDNS query failed; trying again later", "err", err)
+	}
+	if knock {
+		return append(ours, others[:min(3, len(others))]...)
+	}
+	return ours
 }
 
 // judgeSeed notes a problem if no node has answered at any address of the seed.
@@ -125,21 +135,6 @@ func dialError(err error) string {
 	return text
 }
 
-// pause waits for d, or until this node loses its address. It returns false if ctx has ended.
-func (p *Peer) pause(ctx context.Context, d time.Duration) bool {
-	end := time.Now().Add(d)
-	for {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-p.o.Tick.After(min(joinAlone, time.Until(end))):
-		}
-		if !time.Now().Before(end) || !p.fixed() && !present(p.Addr().Addr()) {
-			return true
-		}
-	}
-}
-
 func shutdown(s *mdns.Server) {
 	if s != nil {
 		_ = s.Shutdown() // Shutdown closes the sockets even if it fails
@@ -154,7 +149,7 @@ func (p *Peer) shuffle(a []netip.AddrPort) {
 
 // lookup returns the addresses of a seed. If the seed names no port, each IP address is combined
 // with this node's port and the default ports. If a member is alive at one of these ports, only
-// that port is used.
+// that port is used. lookup keeps the result in p.seeds.
 func (p *Peer) lookup(ctx context.Context, seed string, alive map[netip.AddrPort]bool) []netip.AddrPort {
 	host, name, err := net.SplitHostPort(seed)
 	ports := []uint16{p.Addr().Port()}
@@ -191,5 +186,8 @@ func (p *Peer) lookup(ctx context.Context, seed string, alive map[netip.AddrPort
 		}
 		out = append(out, all...)
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.seeds[seed] = out
 	return out
 }

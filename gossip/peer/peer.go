@@ -3,7 +3,7 @@
 // only if the cluster's authority has certified the key with which it signed its address. The
 // cluster key alone is not enough.
 //
-// Lock order: memberlist's locks, then table.mu. Peer.mu is never held together with these.
+// Lock order: Peer.listMu, memberlist's locks, table.mu. Peer.mu is never held together with the last two.
 package peer
 
 import (
@@ -45,7 +45,8 @@ type Options struct {
 	// OnPing, unless it is nil, is called with the round trip of each answered ping.
 	OnPing func(id.Node, time.Duration)
 	Tick   *tick.Ticker // schedule of the agent's periodic work; may be nil
-	// OnChange is called for each change of a member, in order, from one goroutine. It may be nil.
+	// OnChange is called for each change of a member's state or address, in order, from one
+	// goroutine. It may be nil.
 	OnChange func(Member)
 	// Bound reports whether this node has guests from the given node, or processes on it. If so,
 	// Resolve also finds that node when it is expired or removed. Bound may be nil.
@@ -70,7 +71,8 @@ type Peer struct {
 	addr     atomic.Pointer[netip.AddrPort]        // address announced to other nodes
 	list     atomic.Pointer[memberlist.Memberlist] // replaced when the address changes
 	inbox    chan []byte
-	seq      uint64 // sequence number of the last sent datagram; only run uses it
+	rejoin   chan struct{} // tells joinForever that other nodes may consider this one dead
+	seq      uint64        // sequence number of the last sent datagram; only run uses it
 	leaving  atomic.Bool
 	heard    atomic.Int64 // arrival of the last gossip message, as time since p.started
 	stop     context.CancelFunc
@@ -80,9 +82,13 @@ type Peer struct {
 
 	sent, sentBytes, received, receivedBytes atomic.Uint64 // see Stats
 
+	listMu   sync.Mutex // held while list is replaced, left or shut down
+	delegate *delegate  // of list
+
 	mu      sync.Mutex
 	machine *gossip.Machine
 	roster  roster
+	seeds   map[string][]netip.AddrPort // result of the last successful lookup of each seed
 }
 
 // roster is the list of live members for gossip.Machine. Peer.step replaces the list under Peer.mu.
@@ -101,12 +107,13 @@ func Start(o Options) (*Peer, error) {
 	p := &Peer{
 		o: o, log: o.Logger, started: time.Now(), table: newTable(o.Identity), inbox: make(chan []byte, 1024),
 		problems: problems{log: o.Logger}, roster: roster{gossip.NewList()},
+		rejoin: make(chan struct{}, 1), seeds: make(map[string][]netip.AddrPort),
 	}
 	p.seq = uint64(p.started.UnixNano()) // above all sequence numbers used before a restart
 	p.machine = gossip.New(o.Identity.Name(), &p.roster, o.Rand, gossip.Config{Period: p.period()})
 	at, err := advertise(context.Background(), o.Config)
 	if err == nil {
-		err = p.listen(at)
+		err = p.listenLocked(at) // no other goroutine has p yet
 	}
 	if err != nil {
 		return nil, fmt.Errorf("join the cluster as %s: %w", o.Identity.Name(), err)
@@ -117,13 +124,14 @@ func Start(o Options) (*Peer, error) {
 	p.stopped.Go(func() { p.run(ctx) })
 	p.stopped.Go(func() { p.notify(ctx) })
 	p.stopped.Go(func() { p.joinForever(ctx) })
+	p.stopped.Go(func() { p.followNetwork(ctx, at) })
 	return p, nil
 }
 
 func (p *Peer) period() time.Duration { return time.Duration(p.o.Config.Period) }
 
-// listen starts memberlist, and announces at.addr to the other nodes.
-func (p *Peer) listen(at place) error {
+// listenLocked starts memberlist, and announces at.addr to the other nodes.
+func (p *Peer) listenLocked(at place) error {
 	bind := cmp.Or(p.o.Config.Bind, "0.0.0.0")
 	logger := log.New(logs{p.log, p.table.suspect, p.problems.otherKey}, "", 0)
 	port := p.o.Config.Port
@@ -163,6 +171,7 @@ func (p *Peer) listen(at place) error {
 		return errors.Join(err, c.Transport.Shutdown())
 	}
 	p.list.Store(list)
+	p.delegate = d
 	return nil
 }
 
@@ -170,32 +179,6 @@ func (p *Peer) listen(at place) error {
 func (p *Peer) fixed() bool {
 	bind, _ := netip.ParseAddr(p.o.Config.Bind)
 	return bind.IsValid() && !bind.IsUnspecified()
-}
-
-// follow announces another address if the machine no longer has the current one. This happens if
-// the network comes up after mosixd, or if a laptop changes networks. It reports whether the
-// address has changed.
-func (p *Peer) follow(ctx context.Context) bool {
-	if p.fixed() || present(p.Addr().Addr()) {
-		return false
-	}
-	at, err := advertise(ctx, p.o.Config)
-	if err != nil || at.addr == p.Addr().Addr() || at.addr.IsLoopback() || ctx.Err() != nil {
-		return false
-	}
-	// memberlist cannot change its address, so a new memberlist instance is started. Other nodes
-	// accept the new address after they have declared the old address dead.
-	if err := p.list.Load().Shutdown(); err != nil {
-		p.log.Warn("cannot end membership at the old address", "addr", p.Addr().String(), "err", err)
-	}
-	p.table.lost()
-	old := p.addr.Load()
-	if err := p.listen(at); err != nil {
-		p.addr.Store(old) // the next call tries again
-		p.log.Warn("cannot listen at the new address; trying again later", "addr", at.addr.String(), "err", err)
-		return false
-	}
-	return true
 }
 
 // meta returns the signed metadata of this node for memberlist.
@@ -377,7 +360,7 @@ const spreadEvery = 20 * time.Millisecond
 
 // spread pings the live members in turn until the caller calls stop. Each ping carries this node's
 // pending membership updates. Without the pings, memberlist would send them only about once a
-// second (see listen).
+// second (see listenLocked).
 func (p *Peer) spread() (stop func()) {
 	done := make(chan struct{})
 	p.stopped.Go(func() {
@@ -413,8 +396,13 @@ func (p *Peer) Stats() Stats {
 // Leave tells other nodes that this one leaves the cluster. It returns when the announcement has
 // been broadcast, or at the deadline of ctx. Call Close afterwards.
 func (p *Peer) Leave(ctx context.Context) error {
-	defer p.spread()()
 	p.leaving.Store(true)
+	p.listMu.Lock()
+	defer p.listMu.Unlock()
+	if p.delegate.retired.Load() {
+		return nil // it has left its old address, and has no new one
+	}
+	defer p.spread()()
 	if err := p.list.Load().UpdateNode(timeLeft(ctx) / 2); err != nil {
 		p.log.Debug("cannot announce that this node leaves; others will see it as dead", "err", err)
 	}
@@ -437,10 +425,10 @@ func timeLeft(ctx context.Context) time.Duration {
 func (p *Peer) Close() error {
 	p.closing.Do(func() {
 		p.stop()
+		p.listMu.Lock()
 		p.closeErr = p.list.Load().Shutdown()
+		p.listMu.Unlock()
 		p.stopped.Wait()
-		// Shut down again, because Peer.follow may have started a new memberlist instance.
-		p.closeErr = errors.Join(p.closeErr, p.list.Load().Shutdown())
 	})
 	return p.closeErr
 }

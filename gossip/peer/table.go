@@ -193,6 +193,9 @@ func (t *table) recordLocked(n *memberlist.Node, joined bool) {
 	if joined || x.meta.Started != m.Started {
 		x.seen = window{} // after a restart, its sequence numbers may be lower
 	}
+	if x.meta.Addr != m.Addr {
+		x.state = "" // setLocked then reports the change
+	}
 	x.node, x.meta, x.cert, x.gone = *n, m, cert, false
 	x.node.Meta = bytes.Clone(n.Meta)
 	x.node.Addr = slices.Clone(n.Addr)
@@ -235,7 +238,7 @@ func (t *table) leave(n *memberlist.Node) {
 	}
 }
 
-// lost marks all other members as dead: this node has lost its address, and cannot reach them.
+// lost marks all other members as dead: this node changes its address, and must join them again.
 func (t *table) lost() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
