@@ -311,7 +311,7 @@ func (n *Node) after(ready chan struct{}, h func(transport.Conn)) func(transport
 // join joins the cluster.
 func (n *Node) join() error {
 	p, err := peer.Start(peer.Options{Config: n.conf, Identity: n.ident, Transport: n.net, Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
-		Former: admission.FormerMembers(n.conf.StateDir), Self: n.entry, Turn: n.sampled, OnPing: n.links.pinged, OnChange: func(m peer.Member) { n.home.HostChanged(m.Name) }, Tick: n.tick, Bound: n.bound, Admits: n.clerk.CanAdmit, HasAuthority: n.clerk.HasAuthority, OnRemoved: func(r identity.Removal) { n.spawn(func() { n.clerk.OnRemoved(r) }) }, Logger: n.log})
+		Former: admission.FormerMembers(n.conf.StateDir), Self: n.entry, Turn: n.sampled, OnPing: n.links.pinged, OnChange: n.memberWatcher(), Tick: n.tick, Bound: n.bound, Admits: n.clerk.CanAdmit, HasAuthority: n.clerk.HasAuthority, OnRemoved: func(r identity.Removal) { n.spawn(func() { n.clerk.OnRemoved(r) }) }, Logger: n.log})
 	if err != nil {
 		return err
 	}

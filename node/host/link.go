@@ -23,6 +23,14 @@ func (t *Tenant) connection() *ferry.Stream {
 	return t.conn
 }
 
+// Reconnect replaces the connection to home, unless the guest is moving there.
+func (t *Tenant) Reconnect() {
+	s := t.connection()
+	if s != nil && t.currentTrip() == nil {
+		s.Close()
+	}
+}
+
 func (t *Tenant) sendOn(s *ferry.Stream, typ wire.Type, payload []byte) {
 	if s == nil {
 		return // Guest.Resend repeats open calls after the next attach
