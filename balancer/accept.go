@@ -48,6 +48,10 @@ func Accept(v View, o Offer, _ time.Duration) Answer {
 		a.Load += t.Capacity().Of(weight(o.Ready))
 		return a
 	}
+	if o.Process.Home != t.Name && o.Bytes >= usherLeast && crowds(t, o.Bytes) { // Evict would send it home
+		a.Why = fmt.Sprintf("%s would be short of memory with a guest of %s", t.Name, bytesText(o.Bytes))
+		return a
+	}
 	source := Node{Name: o.From, CPUs: o.CPUs, Speed: o.Speed}
 	present := t.True
 	if o.Birth { // a new process may end within a period, so use the instantaneous load

@@ -50,7 +50,7 @@ type Node struct {
 	// Now is the instantaneous load, including accepted processes (self only). It equals the field
 	// True if only the average of the last period is known.
 	Now         float64
-	MemPromised uint64 // self: bytes reserved for accepted processes that have not arrived
+	MemPromised uint64 // self: bytes reserved for accepted processes that have not arrived, and for takeovers
 	MemFalls    uint64 // self: bytes/s by which MemFree fell; minimum of the last two periods
 
 	Cores load.Cores `json:",omitzero"` // which of its CPUs are slower than Speed

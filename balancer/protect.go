@@ -12,6 +12,7 @@ import (
 type Protection struct {
 	On      bool
 	Bytes   uint64  // private memory
+	Grown   uint64  // bytes that a guest has added since its last copy
 	Written float64 // bytes of it that the process writes; 0: unknown, so all of it
 	Forced  float64 // system calls that must wait for a copy
 	Piped   float64 // bytes that it streams through pipes
@@ -145,10 +146,10 @@ func (c Candidate) barred(t Node) string {
 	return c.protection(t).bars(t, c.CPU)
 }
 
-// needs returns the free memory that c needs on t. A copy in home's memory needs no more there.
+// needs returns the free memory that c needs on t. A copy in home's memory already has its part.
 func (c Candidate) needs(t Node) uint64 {
 	if c.Protection.On && t.Name == c.Process.Home && !t.CopiesOnDisk {
-		return 0
+		return c.Protection.Grown
 	}
 	return c.Bytes
 }

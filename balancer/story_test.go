@@ -3,6 +3,7 @@ package balancer_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -25,6 +26,7 @@ import (
 //	place PID@HOME         the same arguments: whom policy default asks for a new process with that CPU time ahead
 //	attempt PID@HOME NODE  at= outcome= ready=
 //	decide at= policy=     what the policy does with the view so far; asks: and whom it asks
+//	evict policy=          which guests go home to free memory
 //	accept PID@HOME        from= load= cpus= ready= bytes= explicit, relief: what self answers to this offer
 //	best PID@HOME          where an order without a name would send it
 //	reset                  forget the view
@@ -71,6 +73,8 @@ func (s *story) do(t *testing.T, d *datadriven.TestData) string {
 			}
 		}
 		return b.String() + "no more: " + dec.Why + "\n"
+	case "evict":
+		return s.evict(a)
 	case "accept":
 		ans := balancer.Accept(s.view, balancer.Offer{
 			Process: a.process(), From: id.Node(a.text("from", "n1")), Load: a.number("load", 0), CPUs: a.number("cpus", 1), Speed: a.number("speed", 1),
@@ -164,7 +168,7 @@ func (a args) candidate() balancer.Candidate {
 		Talk: a.number("talk", 0), Written: a.number("written", 0) * (1 << 20),
 	}
 	c.Protection = balancer.Protection{On: a.d.HasArg("protect"), Bytes: c.Bytes, Forced: a.number("forced", 0), Piped: a.number("piped", 0) * (1 << 20),
-		Held: a.d.HasArg("held"), Forks: a.number("forks", 0)}
+		Held: a.d.HasArg("held"), Forks: a.number("forks", 0), Grown: a.bytes("grown", 0)}
 	if l := a.text("left", ""); l != "" {
 		node, ago, _ := strings.Cut(l, "/")
 		v, err := time.ParseDuration(ago)
@@ -200,4 +204,21 @@ func (a args) cluster() string {
 	c.run(a.duration("until", time.Minute))
 	fmt.Fprintf(&c.log, "at %s: running on the nodes %v, %d moves, back and forth %d\n", c.now, c.counts(), len(c.moves), len(c.backAndForth()))
 	return c.log.String()
+}
+
+func (s *story) evict(a args) string {
+	p, err := balancer.ByName(a.text("policy", "default"))
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	guests := slices.DeleteFunc(slices.Clone(s.view.Processes), func(c balancer.Candidate) bool { return c.Process.Home == s.view.Self.Name })
+	d, done := balancer.Evict(p, s.view, guests, time.Minute)
+	if !done {
+		return "the policy decides\n"
+	}
+	var b strings.Builder
+	for _, m := range d.Moves {
+		fmt.Fprintf(&b, "%s → %s\n", m.Process, m.To)
+	}
+	return b.String() + d.Why + "\n"
 }

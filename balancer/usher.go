@@ -8,15 +8,14 @@ import (
 
 // usher moves a process away if this node is short of memory, before the kernel kills a process
 // (Barak and Braverman 1998, memory ushering). It chooses the smallest process that frees enough
-// memory, or the largest if none does. The target is the node with the least free memory in which
-// the process fits. The move need not save time.
+// memory, or the largest if none does. fits chooses the target. The move need not save time.
 //
 // done is false if memory is not short, or if no process can move; in the second case d.Why gives
 // the reason. Decide then continues with its other steps.
 func (p Default) usher(v View, now time.Duration) (d Decision, done bool) {
 	free := v.Self.MemFree - min(v.Self.MemFree, v.Self.MemPromised)
-	least := short(v.Self) + uint64(usherAhead.Seconds()*float64(v.Self.MemFalls))
-	if v.Self.MemTotal == 0 || free >= least {
+	need := Lacks(v.Self)
+	if need == 0 {
 		return d, false
 	}
 	for _, a := range v.Attempts {
@@ -24,23 +23,8 @@ func (p Default) usher(v View, now time.Duration) (d Decision, done bool) {
 			return Decision{Why: fmt.Sprintf("memory is short, and %s is already moving to %s", a.Process, a.To)}, true
 		}
 	}
-	need := least + short(v.Self)/4 - free
 	pool := slices.Clone(v.Processes)
-	// Processes that free enough memory come first, in ascending size. The others follow in
-	// descending size.
-	slices.SortFunc(pool, func(a, b Candidate) int {
-		enough := func(c Candidate) bool { return c.Bytes >= need }
-		switch {
-		case enough(a) != enough(b):
-			if enough(a) {
-				return -1
-			}
-			return 1
-		case enough(a) == (a.Bytes < b.Bytes):
-			return -1
-		}
-		return 1
-	})
+	sortForRelief(pool, need)
 	d.Why = fmt.Sprintf("memory is short (%s of %s are free), and there is no process that could move", bytesText(free), bytesText(v.Self.MemTotal))
 	for _, c := range pool {
 		if c.Bytes < usherLeast {
@@ -60,6 +44,39 @@ func (p Default) usher(v View, now time.Duration) (d Decision, done bool) {
 	return d, false
 }
 
+// sortForRelief puts the processes that free need bytes first, in ascending size. The others follow
+// in descending size.
+func sortForRelief(pool []Candidate, need uint64) {
+	slices.SortFunc(pool, func(a, b Candidate) int {
+		enough := func(c Candidate) bool { return c.Bytes >= need }
+		switch {
+		case enough(a) != enough(b):
+			if enough(a) {
+				return -1
+			}
+			return 1
+		case enough(a) == (a.Bytes < b.Bytes):
+			return -1
+		}
+		return 1
+	})
+}
+
+// Lacks returns how many bytes node n should free. It is 0 unless n is short of memory, or soon will be.
+func Lacks(n Node) uint64 {
+	if n.MemTotal == 0 || Room(n) >= short(n) {
+		return 0
+	}
+	return n.claimed() + short(n)*5/4 - n.MemFree
+}
+
+// Room returns the free bytes of node n that no arriving or growing process is about to take.
+func Room(n Node) uint64 { return n.MemFree - min(n.MemFree, n.claimed()) }
+
+func (n Node) claimed() uint64 {
+	return n.MemPromised + uint64(usherAhead.Seconds()*float64(n.MemFalls))
+}
+
 // short returns the number of free bytes below which a node is short of memory. This threshold is
 // higher than reserve(n). So a process that almost fills its node leaves while it still fits on
 // another node of the same size.
@@ -75,7 +92,7 @@ const usherAhead = 2 * time.Second
 const usherLeast = 4 << 20
 
 // fits returns the node with the least free memory that is enough for the process, or the reason if
-// there is none.
+// there is none. If memory falls here, the process may grow, so fits returns the node with the most.
 func (p Default) fits(v View, c Candidate, now time.Duration) (best target, why string) {
 	why = "no other node is known"
 	for _, n := range v.Nodes {
@@ -95,7 +112,11 @@ func (p Default) fits(v View, c Candidate, now time.Duration) (best target, why 
 			}
 			continue
 		}
-		if best.Name == "" || t.MemFree < best.MemFree {
+		better := t.MemFree < best.MemFree
+		if v.Self.MemFalls > 0 {
+			better = t.MemFree > best.MemFree
+		}
+		if best.Name == "" || better {
 			best, why = t, ""
 		}
 	}

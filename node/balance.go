@@ -379,8 +379,12 @@ func (n *Node) decide() {
 	b.mu.Lock()
 	b.talks.Forget()
 	b.mu.Unlock()
+	b.yieldToTakeovers()
 	v := reopenHomes(b.view())
-	d := b.policy().Decide(v, now(), b.rng)
+	d, done := b.evict(v)
+	if !done {
+		d = b.policy().Decide(v, now(), b.rng)
+	}
 	n.met.Decided(len(d.Moves) > 0)
 	n.log.Debug("the policy has decided", "moves", len(d.Moves), "why", d.Why)
 	n.logDecisions(v, d)

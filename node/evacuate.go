@@ -114,11 +114,7 @@ func (n *Node) allGuests() (all []*host.Tenant, more bool) {
 	if what, _ := n.closed(); what == "" {
 		return nil, false
 	}
-	for s, accepted := range n.arriving.Range { // first, because a guest is listed before its move ends
-		if more = true; accepted.(bool) {
-			s.(*ferry.Stream).CallOff()
-		}
-	}
+	more = n.callOffArrivals() // first, because a guest is listed before its move ends
 	return n.host.Guests(), more
 }
 

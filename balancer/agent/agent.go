@@ -27,6 +27,7 @@ import (
 type Agent struct {
 	GuestNice int    // nice value of all guests together
 	Caps      uint64 // Protects and WholeCopies, as far as they hold for this node
+	Wanted    uint64 // bytes of memory for which takeovers on this node wait
 
 	name     id.Node
 	policy   balancer.Policy
@@ -125,7 +126,14 @@ func (a *Agent) Self(unfit string, now time.Duration) balancer.Node {
 	}
 	return balancer.Node{Name: a.name, Unfit: unfit, Exported: a.meter.Exported(now), Load: present, CPUs: a.last.Capacity.CPUs, Speed: a.last.Capacity.Speed,
 		MemFree: a.last.MemFree, MemTotal: a.last.MemTotal, Mean: a.meter.Mean(now), True: present, Now: moment, Cores: a.last.Capacity.Cores,
-		MemPromised: a.meter.PromisedBytes(now), MemFalls: a.falls.rate(), Protects: a.Caps&Protects != 0, WholeCopies: a.Caps&WholeCopies != 0}
+		MemPromised: a.meter.PromisedBytes(now) + a.Wanted, MemFalls: a.falls.rate(), Protects: a.Caps&Protects != 0, WholeCopies: a.Caps&WholeCopies != 0}
+}
+
+// Room returns the bytes of memory that takeovers may use.
+func (a *Agent) Room(now time.Duration) uint64 {
+	self := a.Self("", now)
+	self.MemPromised -= a.Wanted
+	return balancer.Room(self)
 }
 
 // attemptsKept is how long an attempt stays in View.Attempts after its end.

@@ -124,6 +124,13 @@ func (s *Store) Bytes() (inMemory, onDisk uint64) {
 	return mem.Bytes(s.now.Overlay), mem.Bytes(s.now.Disk)
 }
 
+// OnlyOnDisk returns how many bytes of the copy are on disk, and not in the ascending ranges resident.
+func (s *Store) OnlyOnDisk(resident []mem.Range) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return mem.Bytes(mem.Subtract(s.now.Disk, resident))
+}
+
 // Spill moves the ascending ranges rs of the copy from the overlay or the shadow to the disk. ToDisk must
 // come first.
 func (s *Store) Spill(rs []mem.Range) error {

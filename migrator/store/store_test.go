@@ -252,6 +252,16 @@ func TestDiskSpansItsFiles(t *testing.T) {
 	}
 }
 
+// Other pages of the shadow do not make up for those on the disk.
+func TestOnlyOnDisk(t *testing.T) {
+	var s Store
+	s.now.Disk = []mem.Range{{End: 4 * mem.PageSize}}
+	got := s.OnlyOnDisk([]mem.Range{{Start: 3 * mem.PageSize, End: 20 * mem.PageSize}})
+	if got != 3*mem.PageSize {
+		t.Errorf("%d bytes are only on the disk, want three pages", got)
+	}
+}
+
 func TestMemoryIsNoDisk(t *testing.T) {
 	dir, err := os.MkdirTemp("/dev/shm", "mosix-store-")
 	feature.Unless(t, err)

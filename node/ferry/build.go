@@ -178,10 +178,14 @@ func (t *target) prepare(payload []byte) error {
 	}
 	t.correct(&plan)
 	if n > 0 {
-		return t.den.Join(plan, t.env.Code)
+		err = t.den.Join(plan, t.env.Code)
+	} else {
+		t.den, err = thaw.Prepare(plan, t.env.Code)
 	}
-	t.den, err = thaw.Prepare(plan, t.env.Code)
-	return err
+	if err != nil {
+		return err
+	}
+	return kern.SetOOMScore(t.den.Guests[n].P.PID, kern.OOMFirst) // until Commit, its death only ends the move
 }
 
 // filterBytes returns the seccomp program as an array of struct sock_filter. It also notifies this agent

@@ -42,6 +42,7 @@ type away struct {
 	copies          copies
 	work            workMeter
 	lacksRoom       bool         // only keepLease uses it
+	wanted          atomic.Int64 // bytes of memory for which its takeover waits
 	failedTakeovers int          // only keepLease uses it
 	memory          atomic.Int32 // state of the shadow's memory, such as memoryHeld
 	looking         atomic.Bool

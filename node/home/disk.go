@@ -167,20 +167,21 @@ func (a *away) shadowBytes() uint64 {
 	return st.VMRSSBytes - st.RSSFileBytes
 }
 
-// promiseTime is how long it takes until Options.Memory shows the memory that a takeover has used.
+// promiseTime is how long it takes until Options.Room shows the memory that a takeover has used.
 const promiseTime = 3 * time.Second
 
 // reserveMemory reports whether this node has the memory for a takeover, and keeps it for this one until done
 // is called. Otherwise it warns once. A signal that may end the process does not wait.
 func (a *away) reserveMemory() (done func(), ok bool) {
-	_, needed := a.copies.store.Bytes()
-	needed -= min(needed, a.shadowBytes()) // an earlier attempt may have filled the shadow
+	needed := a.onlyOnDisk()
 	release := func() { a.h.promised.Add(-int64(needed)) }
-	free, _ := a.h.Memory()
+	free := a.h.Room()
 	if a.h.promised.Add(int64(needed)) <= int64(free) || needed == 0 || len(a.urgentSignals()) > 0 {
+		a.wanted.Store(0)
 		return func() { time.AfterFunc(promiseTime, release) }, true
 	}
 	release()
+	a.wanted.Store(int64(needed))
 	if !a.lacksRoom {
 		a.lacksRoom = true
 		text := fmt.Sprintf("%s has lost %s, and waits until %s has %d MiB of free memory", a.r.id, a.where, a.h.Node, needed>>20+1)
@@ -189,4 +190,33 @@ func (a *away) reserveMemory() (done func(), ok bool) {
 		a.shadow().TellUser("mosix: process " + text)
 	}
 	return nil, false
+}
+
+// onlyOnDisk returns how many bytes of the copy a takeover must add to the shadow. An earlier attempt
+// may have added some.
+func (a *away) onlyOnDisk() uint64 {
+	_, all := a.copies.store.Bytes()
+	if all == 0 {
+		return 0
+	}
+	known, _ := thaw.Known(int(a.r.id.PID), a.region) // a process that has ended has no pages
+	return a.copies.store.OnlyOnDisk(known.Pages)
+}
+
+// WantedMemory returns the bytes of memory for which takeovers wait.
+func (h *Home) WantedMemory() (bytes uint64) {
+	for _, a := range h.aways() {
+		if a.wanted.Load() == 0 {
+			continue
+		}
+		done, ok := a.use()
+		if !ok {
+			continue
+		}
+		if a.takeoverDue() != "" { // its host may answer again
+			bytes += uint64(a.wanted.Load())
+		}
+		done()
+	}
+	return bytes
 }

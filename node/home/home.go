@@ -67,6 +67,7 @@ type Options struct {
 	Groups       *cgroup.Scope                    // finds the limits of processes
 	LeaveParents bool                             // see config.Config
 	Memory       func() (free uint64, short bool) // of this node
+	Room         func() uint64                    // bytes of memory that takeovers may use
 	CopyDir      string                           // has a directory for each copy that is on disk
 	// Protect returns what the configuration and the rules ask for a process.
 	Protect func(id.Process) config.Protect

@@ -31,6 +31,7 @@ type copier struct {
 	ended       chan struct{}             // closed when run returns
 	held        atomic.Pointer[time.Time] // since when output waits at home, or nil
 	began       atomic.Pointer[time.Time] // when the copy under way began, or nil
+	size        atomic.Uint64             // see Tenant.CopiedBytes
 	tracker     *ferry.Tracker            // after register, only run uses it
 }
 
@@ -44,6 +45,9 @@ const (
 // Protected reports whether the home of the guest keeps a copy of it.
 func (t *Tenant) Protected() bool { return t.copier.on.Load() }
 
+// CopiedBytes returns the memory that the guest had at its last copy, or when this agent got it.
+func (t *Tenant) CopiedBytes() uint64 { return t.copier.size.Load() }
+
 // protect begins to send copies. first is nil for the guest of an earlier agent.
 func (t *Tenant) protect(first *image.Process) {
 	t.copier.begun = true
@@ -56,8 +60,10 @@ func (t *Tenant) followHome(protected bool) {
 	switch k := &t.copier; {
 	case protected && !k.begun:
 		t.protect(nil)
+		t.rankForOOM()
 		k.ring()
 	case !protected && k.on.Swap(false):
+		t.rankForOOM()
 		t.Guest.Step((*hostend.Machine).Unprotect)
 		t.Guest.Copied(0, 0, 0)
 		t.giveUpCopy(errors.New("home no longer keeps a copy"))
@@ -142,6 +148,7 @@ func (k *copier) run() {
 	defer k.closeTracker()
 	t, eager := k.t, k.tracker != nil && k.tracker.HasHugePages()
 	size := rss(t.Guest.PID)
+	k.size.Store(size)
 	period := migrator.Period{Every: t.h.CopyEvery, Eager: eager, Phase: rand.Float64(), Bytes: size}
 	period.Grow(size)
 	last, active := time.Now(), time.Now()
@@ -210,6 +217,7 @@ func (k *copier) run() {
 			}
 			continue
 		}
+		k.size.Store(rss(t.Guest.PID))
 		period.Taken(now, cpu-copied)
 		cpu, _ = kern.UsedTime(t.Guest.PID) // the calls that a copy injects are not work
 		copied = cpu

@@ -145,6 +145,7 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 func (t *Tenant) register() {
 	g := t.Guest
 	g.OnComeHome, g.OnCall = t.h.Metrics.ComeHome, t.called
+	t.rankForOOM()
 	go t.copier.run() // forget waits for it, and Spawn does nothing at the end of the agent
 	t.h.mu.Lock()
 	t.h.guests[g.Process] = t

@@ -104,6 +104,7 @@ func TestHomeWithoutDisk(t *testing.T) {
 		p, err := s.Cluster.Process("n1", guest.PID())
 		return err == nil && p.Copy != nil && strings.Contains(p.Copy.Why, "short of memory")
 	}))
+	awaitOOMScore(t, s, "800")
 	endHog()
 	_, err = s.Migrate("n1", cluster.User1, guest.PID(), "home")
 	must(t, err)

@@ -1,0 +1,52 @@
+package node
+
+import (
+	"mosix/balancer"
+	"mosix/node/ferry"
+	"mosix/node/sampler"
+)
+
+// This file makes guests give way when the processes of this node need its memory.
+
+// evict returns the decision of balancer.Evict.
+func (b *balance) evict(v balancer.View) (d balancer.Decision, done bool) {
+	if balancer.Lacks(v.Self) == 0 {
+		return d, false // saves a read of /proc for each guest
+	}
+	var guests []balancer.Candidate
+	for _, t := range b.n.host.Guests() {
+		c := b.guestCandidate(t, sampler.Process{PID: t.Guest.PID, RSS: t.Traffic().Resident})
+		c.Protection.Grown = c.Bytes - min(c.Bytes, t.CopiedBytes())
+		guests = append(guests, c)
+	}
+	return balancer.Evict(b.policy(), v, guests, now())
+}
+
+// room implements home.Options.Room.
+func (b *balance) room() uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.agent.Room(now())
+}
+
+// yieldToTakeovers reserves the memory for which takeovers wait, and cancels the arrivals of guests.
+func (b *balance) yieldToTakeovers() {
+	wanted := b.n.home.WantedMemory()
+	b.mu.Lock()
+	b.agent.Wanted = wanted
+	b.mu.Unlock()
+	if wanted > 0 {
+		b.n.callOffArrivals()
+	}
+}
+
+// callOffArrivals cancels the moves of guests to this node, and reports whether any is under way.
+func (n *Node) callOffArrivals() (more bool) {
+	for s, accepted := range n.arriving.Range {
+		more = true
+		if accepted.(bool) {
+			s.(*ferry.Stream).CallOff()
+		}
+	}
+	return more
+}
