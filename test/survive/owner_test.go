@@ -101,4 +101,9 @@ func TestTakeoverEvictsGuest(t *testing.T) {
 	must(t, s.KillGuests("n2"))
 	must(t, wait.Err("the takeover", func() bool { return s.where(job.PID()) == "n1" }))
 	wantLetters(t, job, out, "120000000")
+	must(t, wait.Err("the guest to be at its home", func() bool {
+		p, err := s.Cluster.Process("n2", other.PID())
+		must(t, err)
+		return p.Where == "n2"
+	}))
 }
