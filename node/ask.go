@@ -145,7 +145,11 @@ func (n *Node) passOn(ctx context.Context, m balancer.Move) string {
 		return api.ResultFailed
 	}
 	if m.To == m.Process.Home {
-		if err := t.GoHome(ctx, api.CauseBalancer, m.Must); err != nil {
+		cause := api.CauseBalancer
+		if m.Offer.Relief {
+			cause = api.CauseOwner // as for a limit on the memory of guests
+		}
+		if err := t.GoHome(ctx, cause, m.Must); err != nil {
 			n.log.Warn("cannot send a guest home", "process", m.Process, "err", err)
 			return api.ResultFailed
 		}
