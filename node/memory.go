@@ -10,7 +10,7 @@ import (
 
 // evict returns the decision of balancer.Evict.
 func (b *balance) evict(v balancer.View) (d balancer.Decision, done bool) {
-	if balancer.Lacks(v.Self) == 0 {
+	if balancer.Lacks(v.Self) == 0 && v.Self.MemFalls == 0 {
 		return d, false // saves a read of /proc for each guest
 	}
 	var guests []balancer.Candidate
