@@ -22,6 +22,12 @@ func (b *balance) evict(v balancer.View) (d balancer.Decision, done bool) {
 	return balancer.Evict(b.policy(), v, guests, now())
 }
 
+// isShort implements home.Options.Short.
+func (b *balance) isShort() bool {
+	_, short := b.memory()
+	return short
+}
+
 // room implements home.Options.Room.
 func (b *balance) room() uint64 {
 	b.mu.Lock()

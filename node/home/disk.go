@@ -51,7 +51,7 @@ func (h *Home) tendCopies() {
 	all := slices.DeleteFunc(h.aways(), func(a *away) bool { return !a.copies.valid() })
 	h.protected.Store(int32(len(all)))
 	h.onDisk.Store(slices.ContainsFunc(all, func(a *away) bool { _, bytes := a.copies.store.Bytes(); return bytes > 0 }))
-	_, short := h.Memory()
+	short := h.Short()
 	for _, a := range all {
 		if done, ok := a.use(); ok {
 			a.copies.cool(short)

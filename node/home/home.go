@@ -64,11 +64,11 @@ type Options struct {
 	Capacity func() (cpus, speed float64)
 	// Kept reports whether a lock or a rule keeps a process at home.
 	Kept         func(id.Process) bool
-	Groups       *cgroup.Scope                    // finds the limits of processes
-	LeaveParents bool                             // see config.Config
-	Memory       func() (free uint64, short bool) // of this node
-	Room         func() uint64                    // bytes of memory that takeovers may use
-	CopyDir      string                           // has a directory for each copy that is on disk
+	Groups       *cgroup.Scope // finds the limits of processes
+	LeaveParents bool          // see config.Config
+	Short        func() bool   // reports whether this node is short of memory
+	Room         func() uint64 // bytes of memory that takeovers may use
+	CopyDir      string        // has a directory for each copy that is on disk
 	// Protect returns what the configuration and the rules ask for a process.
 	Protect func(id.Process) config.Protect
 
