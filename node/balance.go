@@ -99,9 +99,11 @@ func (b *balance) open(n *Node) error {
 		return err
 	}
 	b.chosen.Store(&policy)
+	b.mu.Lock()
 	b.agent = agent.New(n.name, policy)
 	b.agent.GuestNice = n.conf.GuestNice
 	b.agent.Caps = protectionCaps()
+	b.mu.Unlock()
 	if b.sampler, err = sampler.New(sampler.Options{Config: n.conf, Exclude: n.host.IsKeeper, Log: n.log}); err != nil {
 		return err
 	}

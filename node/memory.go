@@ -32,6 +32,9 @@ func (b *balance) isShort() bool {
 func (b *balance) room() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.agent == nil { // an adopted process is taken over before the first measurement
+		return 0
+	}
 	return b.agent.Room(now())
 }
 
