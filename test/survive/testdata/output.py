@@ -22,8 +22,8 @@ def read(name):
         return f.read()
 
 
-def write(name, text, mode="w"):
-    with open(name, mode) as f:
+def write(name, text):
+    with open(name, "w") as f:
         f.write(text)
 
 
@@ -39,12 +39,12 @@ class Job:
     """Runs the generator body in a child, up to its first yield at home, and then on n2."""
 
     def __init__(self, body):
-        write("turns", "")
+        self.turns = os.open(".", os.O_TMPFILE | os.O_RDWR)  # a file with a name would count as an input
         self.steps, self.pid = 1, os.fork()
         if self.pid == 0:
             ctypes.CDLL(None).prctl(1, signal.SIGKILL)  # PR_SET_PDEATHSIG, for a scene that fails
             for fd in STEPS, TURNS:
-                with open("turns") as f:
+                with open(f"/proc/self/fd/{self.turns}") as f:
                     os.dup2(f.fileno(), fd)
             for step, _ in enumerate(body(), 1):
                 os.lseek(STEPS, step, os.SEEK_SET)
@@ -63,7 +63,7 @@ class Job:
         until(f"step {self.steps}", lambda: os.path.exists(info) and read(info).split()[1] == str(self.steps))
 
     def go(self):
-        write("turns", "x", "a")
+        os.write(self.turns, b"x")
         self.steps += 1
 
     def step(self):
