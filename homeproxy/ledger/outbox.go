@@ -74,9 +74,7 @@ func (o *Outbox) removeOldest() {
 	if !o.HoldsFor(e.File) {
 		delete(o.pipes, e.File)
 	} else if e.Type == Pipe && e.IsOutput() {
-		use := o.pipes[e.File]
-		use.pages -= int(e.Size)
-		o.pipes[e.File] = use
+		o.pipes[e.File] = o.pipes[e.File].without(int(e.Size))
 	}
 }
 

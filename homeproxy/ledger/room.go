@@ -28,7 +28,8 @@ func (l *Ledger) fits(fd int32, d Descriptor, offset int64, n int, p Process) bo
 // pipeUse is what writes take of a pipe. The kernel limits the number of a pipe's pages, however full they are.
 type pipeUse struct {
 	pages int
-	free  int // bytes in the last one
+	free  int  // bytes in the last one
+	begun bool // the first write is made
 }
 
 // after returns the use after a further write of n bytes. Like pipe_write, it adds the bytes beyond whole
@@ -43,6 +44,17 @@ func (u pipeUse) after(n int) pipeUse {
 		pages := (n + mem.PageSize - 1) / mem.PageSize
 		u.pages += pages
 		u.free = pages*mem.PageSize - n
+	}
+	return u
+}
+
+// without returns the use after the oldest write is made, which has added so many pages. The next one may rely on
+// room in the last of them, but the reader can take that page away. So one page stays counted.
+func (u pipeUse) without(pages int) pipeUse {
+	u.pages -= pages
+	if !u.begun {
+		u.begun = true
+		u.pages++
 	}
 	return u
 }
