@@ -167,6 +167,11 @@ bench-everyday: go ## measure 22 everyday jobs on one node and on three (needs r
 	$(GO) build -o $(BIN)/everyday ./test/everyday
 	$(BIN)/everyday $(ARGS)
 
+bench-office: go ## count the emulated cores of an office that one home keeps at work (needs root, a C compiler, Python and curl; takes 35 minutes, or ARGS="-seconds 60 log")
+	@mkdir -p $(BIN)
+	$(GO) build -o $(BIN)/office ./test/office
+	$(BIN)/office $(ARGS)
+
 bench-harm: go ## measure six jobs with and without mosix on four kinds of links (needs root, a C compiler, xz and numpy; takes 10 minutes)
 	@mkdir -p $(BIN)
 	$(GO) build -o $(BIN)/harm ./test/harm
@@ -374,6 +379,7 @@ lint: go ## gofmt, go vet, staticcheck, errcheck
 	@files=$$($$($(GO) env GOROOT)/bin/gofmt -l $$($(GO) list -f '{{.Dir}}' ./...)); \
 	if [ -n "$$files" ]; then echo "gofmt would change these; run gofmt -w on them:"; echo "$$files"; exit 1; fi
 	$(GO) vet ./...
+	$(GO) vet -tags standin,tenth ./internal/kern ./internal/tenth
 	$(TOOL) staticcheck ./...
 	GO=$(GO) tools/errcheck
 

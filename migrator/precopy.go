@@ -3,6 +3,8 @@ package migrator
 import (
 	"fmt"
 	"time"
+
+	"mosix/internal/tenth"
 )
 
 // Precopy decides how long a process runs while its memory is copied. It predicts the freeze, and
@@ -56,8 +58,9 @@ const (
 	// slowedLimit multiplies Limit for a move that must happen. Each round halves what is left.
 	slowedLimit       = 4
 	leastRun, mostRun = 200 * time.Microsecond, 20 * time.Millisecond
-	usualSpeed        = 1e9     // bytes per second that a process can write to tracked pages
-	leastMeasured     = 1 << 20 // bytes; a smaller round mostly measures round trips
+	usualSpeed        = 1e9 // bytes per second that a process can write to tracked pages
+
+	leastMeasured = 1 << 20 / tenth.Divisor // bytes; a smaller round mostly measures round trips
 )
 
 // rate returns how many bytes of memory arrive per second. now is the current round, if any.

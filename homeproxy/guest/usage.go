@@ -184,7 +184,8 @@ func (g *Guest) statLocked(tid id.HomePID) (st procfs.Stat) {
 func (g *Guest) hereLocked(tid id.HomePID) (u image.Usage) {
 	st := g.statLocked(tid)
 	if tid == 0 {
-		u.Run = uint64(max(kern.Now(kern.CPUClock(g.PID)), 0))
+		used, _ := kern.UsedTime(g.PID) // zero if it has ended
+		u.Run = uint64(used)
 		status, _ := procfs.Default.Status(g.PID)
 		u.MaxRSS = status.VMHWMBytes >> 10
 	} else {

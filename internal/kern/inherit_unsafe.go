@@ -39,6 +39,12 @@ func RealTime(tid int, yes bool) error {
 // UsedTime returns the CPU time of all threads of process pid. It is much faster than reading
 // /proc.
 func UsedTime(pid int) (time.Duration, error) {
+	emulated, _ := EmulatedCPU(pid)
+	used, err := realUsedTime(pid)
+	return used + emulated, err
+}
+
+func realUsedTime(pid int) (time.Duration, error) {
 	var ts unix.Timespec
 	if _, _, e := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, uintptr(CPUClock(pid)), uintptr(unsafe.Pointer(&ts)), 0); e != 0 {
 		return 0, fmt.Errorf("read the CPU clock of process %d: %w", pid, e)

@@ -246,7 +246,8 @@ func (fs FS) Syscall(pid, tid int) (Syscall, error) {
 
 // SchedStat reads /proc/PID/task/TID/schedstat.
 func (fs FS) SchedStat(pid, tid int) (SchedStat, error) {
-	return readTask(fs, pid, tid, ParseSchedStat, "schedstat")
+	st, err := readTask(fs, pid, tid, ParseSchedStat, "schedstat")
+	return st.WithEmulated(tid), err
 }
 
 // Sleep reads /proc/PID/task/TID/sched, which not every kernel has.

@@ -124,6 +124,7 @@ func ParseStat(b []byte) (Stat, error) {
 	st.StartData, st.EndData, st.StartBrk = s.uint(), s.uint(), s.uint()
 	st.ArgStart, st.ArgEnd, st.EnvStart, st.EnvEnd = s.uint(), s.uint(), s.uint(), s.uint()
 	st.ExitStatus = int(s.int())
+	st.addEmulated()
 	return st, s.err
 }
 

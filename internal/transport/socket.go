@@ -5,6 +5,7 @@ import (
 	"syscall"
 
 	"mosix/internal/kern"
+	"mosix/internal/tenth"
 )
 
 // socket is the TCP connection of a stream.
@@ -17,7 +18,7 @@ type socket struct {
 
 // unsentMost limits the bytes of a move that wait in its socket. Beats, and the frames of the freeze,
 // wait behind them.
-const unsentMost = 256 << 10
+const unsentMost = 256 << 10 / tenth.Divisor
 
 const sockNotSentLow = 0x19 // TCP_NOTSENT_LOWAT, which package syscall does not name
 

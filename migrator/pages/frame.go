@@ -7,10 +7,11 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/pack"
+	"mosix/internal/tenth"
 )
 
 // chunkBytes is the maximum number of bytes of memory in one frame.
-const chunkBytes = 1 << 20
+const chunkBytes = 256 / tenth.Divisor * mem.PageSize
 
 // maxRuns is the maximum number of ranges that are read for one frame. Removing pages of zeros may
 // split them into more ranges.

@@ -4,9 +4,10 @@ import (
 	"sync"
 
 	"mosix/homeproxy/namecache"
+	"mosix/internal/tenth"
 )
 
-const largeFrame = 1<<20 + 64<<10 // largest frame of package pages, with its header
+const largeFrame = (1<<20 + 64<<10) / tenth.Divisor // largest frame of package pages, with its header
 
 // pools have buffers for frames with file content and memory. Allocating such a buffer costs more
 // than sending it.

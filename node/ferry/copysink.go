@@ -8,6 +8,7 @@ import (
 
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/tenth"
 	"mosix/internal/wire"
 )
 
@@ -70,7 +71,7 @@ func (o *copySink) flush() error {
 				return err
 			}
 		}
-		large := f.Type == wire.Pages && len(f.Payload) > smallCopy
+		large := f.Type == wire.Pages && len(f.Payload) > smallCopy/tenth.Divisor
 		if large {
 			o.to.s.Pace()
 			f = o.to.pack(f.Type, f.Payload)

@@ -178,7 +178,8 @@ func (f *files) counters(pid, tid int, k *kept, follow bool) (procfs.SchedStat, 
 	if err != nil {
 		return procfs.SchedStat{}, err
 	}
-	return procfs.ParseSchedStat(b)
+	st, err := procfs.ParseSchedStat(b)
+	return st.WithEmulated(tid), err
 }
 
 // guess stands in for the method counters if the kernel has no schedstat. A thread in state R

@@ -137,6 +137,7 @@ var floors = map[string]floor{
 
 	"internal/require":  {0, pure},
 	"internal/proctext": {0, pure},
+	"internal/tenth":    {0, pure},
 	"internal/xsave":    {0, pure},
 	"internal/hours":    {0, pure},
 
