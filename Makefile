@@ -162,7 +162,7 @@ bench: ## run the benchmarks NAMES, each a target bench-NAME below; the default 
 bench-move: build ## measure moves: freeze and total time, beside stop-and-copy (needs root)
 	$(BIN)/mosixctl bench move $(ARGS)
 
-bench-everyday: go ## measure 22 everyday jobs on one node and on three (needs root and their programs; takes two hours, or ARGS="-runs 1 tar-xz")
+bench-everyday: go ## measure 22 everyday jobs on one real processor and on two, agents included (needs root and their programs; takes an hour, or ARGS="-runs 1 tar-xz")
 	@mkdir -p $(BIN)
 	$(GO) build -o $(BIN)/everyday ./test/everyday
 	$(BIN)/everyday $(ARGS)

@@ -17,9 +17,8 @@ import (
 )
 
 const (
-	nodes = 3
-	quota = 0.4 // processors of each node
 	// The name of a setup is that of a link. One of these may follow, behind a plus sign.
+	pinned  = "pinned" // the layout is realProcessors, and not quotas
 	charged = "agents" // the agents use the quotas of their nodes
 	bare    = "bare"   // the nodes are no desktops, and home has no idle processes
 	// settle is the time in which new agents measure their links.
@@ -46,10 +45,11 @@ type outcome struct {
 
 	agents                   []float64 // CPU time of each
 	moves, forced, takeovers float64
+	away                     float64 // CPU time of the job on hosts
 	copied                   float64 // bytes in all copies
 }
 
-// measure alternates between a run without mosix, and one in each setup.
+// measure alternates between a run without mosix in each layout, and one in each setup.
 func (b *bench) measure(ctx context.Context, j job) (r row, err error) {
 	dir := b.dirOf(j)
 	if err := b.prepare(ctx, j, dir); err != nil {
@@ -57,18 +57,23 @@ func (b *bench) measure(ctx context.Context, j job) (r row, err error) {
 	}
 	r = row{job: j.name, cells: make([]cell, len(b.setups))}
 	for range b.runs {
-		alone, err := b.alone(ctx, j, dir)
-		if err != nil {
-			return r, err
-		}
+		without := map[layout]outcome{}
 		for i, setup := range b.setups {
+			l := layoutOf(setup)
+			alone, ok := without[l]
+			if !ok {
+				if alone, err = b.alone(ctx, j, dir, l); err != nil {
+					return r, err
+				}
+				without[l] = alone
+			}
 			with, err := b.spread(ctx, j, dir, setup, alone.Wall)
 			if err = errors.Join(err, ctx.Err()); err != nil {
 				return r, err
 			}
 			p := pair{alone, with}
 			r.cells[i] = cell{setup, append(r.cells[i].pairs, p)}
-			fmt.Fprintf(os.Stderr, "%-10s %s: %s\n", j.name, setup, p)
+			fmt.Fprintf(os.Stderr, "%-10s %s: %s\n", j.name, setup, p.describe(l))
 		}
 	}
 	return r, nil
@@ -96,18 +101,18 @@ func (b *bench) prepare(ctx context.Context, j job, dir string) error {
 }
 
 // alone runs j on one node without an agent.
-func (b *bench) alone(ctx context.Context, j job, dir string) (o outcome, err error) {
-	saved := filepath.Join(dir, "alone.json")
+func (b *bench) alone(ctx context.Context, j job, dir string, l layout) (o outcome, err error) {
+	saved := filepath.Join(dir, fmt.Sprintf("alone-%g.json", l.cpus))
 	if text, err := os.ReadFile(saved); err == nil && b.reuse {
 		err = json.Unmarshal(text, &o)
 		return o, err
 	}
-	err = b.inLab(ctx, j, lab.Up, lab.Options{Nodes: 1, CPUs: []float64{quota}, NoAgents: true}, func(s site) (err error) {
-		if err := s.unpack(dir); err != nil {
+	err = b.inLab(ctx, j, lab.Up, l.sized(lab.Options{Nodes: 1, NoAgents: true}), func(s site) (err error) {
+		if err := errors.Join(s.unpack(dir), s.pin(l)); err != nil {
 			return err
 		}
 		var screen []byte
-		ceiling := s.watchCeiling()
+		ceiling := s.watchCeiling(l.nodes)
 		o, screen, err = s.work(time.Hour)
 		if o.Ceiling = ceiling(); err == nil && o.Sum == "" {
 			err = fmt.Errorf("it fails without mosix: %q", screen[max(0, len(screen)-300):])
@@ -121,16 +126,17 @@ func (b *bench) alone(ctx context.Context, j job, dir string) (o outcome, err er
 	return o, errors.Join(err, os.WriteFile(saved, text, 0o644))
 }
 
-// spread runs j on the first of three nodes. It takes so many seconds alone.
+// spread runs j on the first node of a setup. It takes so many seconds alone.
 func (b *bench) spread(ctx context.Context, j job, dir, setup string, alone float64) (o outcome, err error) {
 	link, extra, _ := strings.Cut(setup, "+")
+	l := layoutOf(setup)
 	usual := time.Duration(alone * float64(time.Second))
 	start := cluster.Desktops
 	if extra == bare {
 		start = lab.Up
 	}
-	err = b.inLab(ctx, j, start, lab.Options{Nodes: nodes, CPUs: []float64{quota}, Link: link, LogLevel: b.logLevel}, func(s site) (err error) {
-		if err = s.unpack(dir); err == nil && extra == charged {
+	err = b.inLab(ctx, j, start, l.sized(lab.Options{Nodes: l.nodes, Link: link, LogLevel: b.logLevel}), func(s site) (err error) {
+		if err = errors.Join(s.unpack(dir), s.pin(l)); err == nil && extra == charged {
 			err = s.chargeAgents()
 		}
 		if err == nil && extra != bare {
@@ -143,7 +149,7 @@ func (b *bench) spread(ctx context.Context, j job, dir, setup string, alone floa
 		before := s.agentTimes()
 		killed := func() error { return nil }
 		if b.kill {
-			killed = s.killHost(time.Duration(b.random.Float64() * float64(usual) / nodes))
+			killed = s.killHost(time.Duration(b.random.Float64() * float64(usual) / float64(l.nodes)))
 		}
 		var screen []byte
 		o, screen, err = s.work(time.Minute + 3*usual)

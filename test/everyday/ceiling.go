@@ -13,7 +13,7 @@ import (
 
 // ceilingOf estimates the best speed-up that the serial part of a job allows. Each sample is the number of its
 // processes that were ready to run on one node. A process cannot be divided among nodes.
-func ceilingOf(samples []int) float64 {
+func ceilingOf(samples []int, nodes int) float64 {
 	least := 0.0
 	for _, ready := range samples {
 		least += 1 / float64(min(max(ready, 1), nodes))
@@ -22,7 +22,7 @@ func ceilingOf(samples []int) float64 {
 }
 
 // watchCeiling samples the programs of n1, until the result is called.
-func (s site) watchCeiling() (ceiling func() float64) {
+func (s site) watchCeiling(nodes int) (ceiling func() float64) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	result := make(chan float64, 1)
 	go func() {
@@ -30,7 +30,7 @@ func (s site) watchCeiling() (ceiling func() float64) {
 		for {
 			select {
 			case <-ctx.Done():
-				result <- ceilingOf(samples)
+				result <- ceilingOf(samples, nodes)
 				return
 			case <-time.After(53 * time.Millisecond): // no multiple of the quota's period
 				samples = append(samples, len(slices.DeleteFunc(s.programs(), sleeps)))

@@ -1,4 +1,4 @@
-// Command everyday measures how much faster ordinary parallel work runs on three nodes than on one, with
+// Command everyday measures how much faster ordinary parallel work runs on several nodes than on one, with
 // the defaults of mosixd. It prints a Markdown table. It exits with 1 if an output differs, and with 2 if a
 // job cannot be tried.
 //
@@ -47,8 +47,9 @@ func main() {
 func measureAll() (rows []row, err error) {
 	var b bench
 	dir := flag.String("jobs", "", "directory with other jobs")
-	setups := flag.String("setups", "gige,wifi,gige+"+charged,
-		"links to measure; with +"+charged+", each agent is inside the quota of its node; with +"+bare+", the nodes are no desktops")
+	setups := flag.String("setups", "gige+"+pinned,
+		"links to measure, on three nodes with quotas and free agents; with +"+pinned+", on two nodes with one real processor each, which the agent shares;\n"+
+			"with +"+charged+", each agent is inside the quota of its node; with +"+bare+", the nodes are no desktops")
 	picture := flag.String("picture", "", "SVG file for a chart of the table")
 	seed := flag.Uint64("seed", 1, "seed for -kill and -restart")
 	restart := flag.Bool("restart", false, "measure nothing, but save each job at random moments, and restart it")
@@ -73,8 +74,8 @@ func measureAll() (rows []row, err error) {
 		name, extra, _ := strings.Cut(setup, "+")
 		if _, err := link.Profile(name); err != nil {
 			return nil, err
-		} else if !slices.Contains([]string{"", charged, bare}, extra) {
-			return nil, fmt.Errorf("setup %s: want +%s or +%s behind the link", setup, charged, bare)
+		} else if !slices.Contains([]string{"", pinned, charged, bare}, extra) {
+			return nil, fmt.Errorf("setup %s: want +%s, +%s or +%s behind the link", setup, pinned, charged, bare)
 		}
 	}
 	jobs, err := readJobs(*dir, flag.Args())

@@ -37,6 +37,6 @@ func draw(path string, rows []row) error {
 		p.Legend.Add(first.setup, bars)
 	}
 	p.NominalY(names...)
-	p.X.Label.Text, p.X.Max = "times as fast on three nodes as on one", max(p.X.Max, nodes)
+	p.X.Label.Text, p.X.Max = "times as fast as on one node", max(p.X.Max, float64(layoutOf(setups[0].setup).nodes))
 	return p.Save(480, vg.Length(50+18*len(rows)), path)
 }

@@ -20,12 +20,12 @@ func (b *bench) restart(ctx context.Context, j job) (wrong error) {
 	if err := b.prepare(ctx, j, dir); err != nil {
 		return err
 	}
-	alone, err := b.alone(ctx, j, dir)
+	alone, err := b.alone(ctx, j, dir, quotas)
 	usual := time.Duration(alone.Wall * float64(time.Second))
 	for run := 0; run < 2*b.runs && err == nil; run++ {
 		crash := time.Duration(run%2) * 2 * time.Second
 		after := time.Duration((0.1 + 0.6*b.random.Float64()) * float64(max(usual-crash, 0))).Round(time.Millisecond)
-		err = b.inLab(ctx, j, cluster.Desktops, lab.Options{Nodes: 1, CPUs: []float64{quota}}, func(s site) error {
+		err = b.inLab(ctx, j, cluster.Desktops, quotas.sized(lab.Options{Nodes: 1}), func(s site) error {
 			if err := s.unpack(dir); err != nil {
 				return err
 			}

@@ -162,7 +162,7 @@ func allowRealTime(group cgroup.Dir) error {
 	if _, err := os.Stat(group.Join(file).Path); err != nil {
 		return nil
 	}
-	return errors.Join(group.Join("../..").Write(file, strconv.Itoa(nodes*micros)), group.Join("..").Write(file, strconv.Itoa(micros)), group.Write(file, strconv.Itoa(micros)))
+	return errors.Join(group.Join("../..").Write(file, strconv.Itoa(quotas.nodes*micros)), group.Join("..").Write(file, strconv.Itoa(micros)), group.Write(file, strconv.Itoa(micros)))
 }
 
 // killHost waits for the time after, and then kills a host on which a guest runs. The host starts again,
@@ -210,7 +210,7 @@ func (s site) collect(o *outcome, screen []byte, dir string) error {
 		save(string(n.Name)+".log", log, failed)
 		metrics, failed := s.Command(n.Name, cluster.Root, "curl", "-sS", "127.0.0.1:9464/metrics").Output()
 		save(string(n.Name)+".metrics", metrics, failed)
-		o.CPU += sumOf(metrics, "mosix_borrowed_cpu_seconds_total")
+		o.away += sumOf(metrics, "mosix_borrowed_cpu_seconds_total")
 		o.moves += sumOf(metrics, `direction="out",result="moved"}`)
 		o.forced += sumOf(metrics, `mosix_copy_stop_seconds_count{kind="forced"}`)
 		o.copied += sumOf(metrics, "mosix_copy_bytes_total")

@@ -28,9 +28,22 @@ func (p pair) agents() (percent float64) {
 	return percent
 }
 
-func (p pair) String() string {
-	text := fmt.Sprintf("%.2fx, %.1f s of %.1f s, %.2f nodes busy; agents %.0f %% %.1f s; %.0f moves, %.0f forced copies, %.1f MB copied, %.0f takeovers",
-		p.speedup(), p.with.Wall, p.alone.Wall, p.with.CPU/quota/p.with.Wall, p.agents(), p.with.agents, p.with.moves, p.with.forced, p.copied(), p.with.takeovers)
+// homeCost returns the CPU seconds of home's agent for each CPU second away, over all pairs.
+func homeCost(pairs ...pair) string {
+	var agent, away float64
+	for _, p := range pairs {
+		agent += p.with.agents[0]
+		away += p.with.away
+	}
+	if away == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%.2f", agent/away)
+}
+
+func (p pair) describe(l layout) string {
+	text := fmt.Sprintf("%.2fx, %.1f s of %.1f s, %.2f nodes busy, %.1f s away; agents %.0f %% %.1f s; %.0f moves, %.0f forced copies, %.1f MB copied, %.0f takeovers",
+		p.speedup(), p.with.Wall, p.alone.Wall, (p.with.CPU+p.with.away)/l.cpus/p.with.Wall, p.with.away, p.agents(), p.with.agents, p.with.moves, p.with.forced, p.copied(), p.with.takeovers)
 	if p.wrong() {
 		text += "; WRONG"
 	}
@@ -73,7 +86,7 @@ type row struct {
 
 func (r row) wrong() bool { return slices.ContainsFunc(r.cells, cell.wrong) }
 
-// printTable prints three columns for each setup: the speed-up, the CPU time of the agents, and the bytes in
+// printTable prints four columns for each setup: the speed-up, the CPU time of the agents, homeCost, and the bytes in
 // copies. The last column is the ceiling of the speed-up.
 func printTable(w io.Writer, rows []row) {
 	if len(rows) == 0 {
@@ -82,18 +95,20 @@ func printTable(w io.Writer, rows []row) {
 	head, foot, lines := "| job |", "| geometric mean; median for agents |", make([]string, len(rows))
 	for column, first := range rows[0].cells {
 		var shares, speedups []float64
+		var all []pair
 		for i, r := range rows {
 			c, mark := r.cells[column], ""
 			if c.wrong() {
 				mark = " WRONG"
 			}
 			shares, speedups = append(shares, c.median(pair.agents)), append(speedups, c.median(pair.speedup))
-			lines[i] += fmt.Sprintf(" %.2f%s | %.0f %% | %.1f |", speedups[i], mark, shares[i], c.median(pair.copied))
+			all = append(all, c.pairs...)
+			lines[i] += fmt.Sprintf(" %.2f%s | %.0f %% | %s | %.1f |", speedups[i], mark, shares[i], homeCost(c.pairs...), c.median(pair.copied))
 		}
-		head += " " + first.setup + " | agents | MB copied |"
-		foot += fmt.Sprintf(" %.2f | %.0f %% | |", geometricMean(speedups), median(shares))
+		head += " " + first.setup + " | agents | home's agent per second away | MB copied |"
+		foot += fmt.Sprintf(" %.2f | %.0f %% | %s | |", geometricMean(speedups), median(shares), homeCost(all...))
 	}
-	fmt.Fprintf(w, "%s ceiling |\n|---|%s---|\n", head, strings.Repeat("---|---|---|", len(rows[0].cells)))
+	fmt.Fprintf(w, "%s ceiling |\n|---|%s---|\n", head, strings.Repeat("---|---|---|---|", len(rows[0].cells)))
 	var ceilings []float64
 	for i, r := range rows {
 		ceilings = append(ceilings, r.cells[0].median(pair.ceiling))
