@@ -14,6 +14,7 @@ import (
 
 	"mosix/balancer"
 	"mosix/balancer/agent"
+	"mosix/internal/config"
 	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/internal/owner"
@@ -163,7 +164,7 @@ func (n *Node) Owner(ctx context.Context, asker control.Asker, req api.OwnerRequ
 		err = n.order(func(w *wishes) { w.Owner = req.Op })
 	case api.OpSetSpeed:
 		err = n.setSpeed(req.Speed)
-	case api.OpLock, api.OpUnlock:
+	case api.OpLock, api.OpUnlock, api.OpProtect:
 		err = n.pin(asker, req)
 	case api.OpExpel:
 		moved, left = n.expel(ctx, api.CauseCommand, "")
@@ -180,6 +181,8 @@ func (n *Node) Owner(ctx context.Context, asker control.Asker, req api.OwnerRequ
 	if req.Op != api.OpShow {
 		text := "by command: " + req.Op
 		switch {
+		case req.Op == api.OpProtect:
+			text += fmt.Sprintf(" %s for %d", req.Protect, req.PID)
 		case req.PID != 0:
 			text += fmt.Sprintf(" %d", req.PID)
 		case req.Op == api.OpPause:
@@ -249,7 +252,7 @@ func (n *Node) watchSpeed() {
 	}
 }
 
-// pin locks a process, so that the balancer does not move it, or unlocks it.
+// pin locks a process, so that the balancer does not move it, unlocks it, or sets its protection.
 func (n *Node) pin(asker control.Asker, req api.OwnerRequest) error {
 	pid := req.PID
 	p, err := n.locate(pid)
@@ -266,6 +269,8 @@ func (n *Node) pin(asker control.Asker, req api.OwnerRequest) error {
 	switch {
 	case req.Op == api.OpUnlock:
 		return n.locks.Unlock(p)
+	case req.Op == api.OpProtect:
+		return n.locks.Protect(p, config.Protect(req.Protect))
 	case req.Run:
 		return n.locks.LockRun(p)
 	}

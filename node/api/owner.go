@@ -18,6 +18,7 @@ const (
 	OpEvacuate = "evacuate" // OpBlock, OpExpel and OpBring; also OpStay, until OpUnblock
 	OpLock     = "lock"     // the balancer leaves process PID and its later children where they are
 	OpUnlock   = "unlock"   // the balancer may move process PID again
+	OpProtect  = "protect"  // set the protection of process PID and its children, from their next move on
 	OpSetSpeed = "setspeed" // set the processor speed: 1 is standard, 0 selects the measured speed
 	OpHere     = "here"     // the owner counts as present, whatever the agent detects
 	OpGone     = "gone"     // the owner counts as away
@@ -40,10 +41,12 @@ func Minute(t time.Time) string { return t.Add(time.Minute - 1).Format("Mon 2 Ja
 // OwnerRequest is the body of POST /v1/owner.
 type OwnerRequest struct {
 	Op    string     `json:"op"`
-	PID   id.HomePID `json:"pid,omitempty"`    // the process for OpLock and OpUnlock
+	PID   id.HomePID `json:"pid,omitempty"`    // the process for OpLock, OpUnlock and OpProtect
 	Speed float64    `json:"speed,omitempty"`  // the new speed for OpSetSpeed
 	Run   bool       `json:"run,omitempty"`    // the OpLock comes from mosixctl run --stay
 	ForMS int64      `json:"for_ms,omitempty"` // how long an OpPause lasts
+	// Protect is on, strict or off, for OpProtect.
+	Protect string `json:"protect,omitempty"`
 }
 
 // OwnerState answers an OwnerRequest, and GET /v1/owner.

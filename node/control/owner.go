@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/node/api"
 )
@@ -47,7 +48,7 @@ func (s *Server) owner(w http.ResponseWriter, r *http.Request) (int, any) {
 		return fail(http.StatusBadRequest, err)
 	}
 	switch req.Op {
-	case api.OpShow, api.OpLock, api.OpUnlock: // the backend checks that the process belongs to the asker
+	case api.OpShow, api.OpLock, api.OpUnlock, api.OpProtect: // the backend checks that the process belongs to the asker
 	case api.OpPause, api.OpUnblock: // the backend checks that the asker is root, or sits at the machine
 	case api.OpBlock, api.OpStay, api.OpNoStay, api.OpExpel, api.OpBring, api.OpEvacuate, api.OpSetSpeed, api.OpHere, api.OpGone, api.OpAuto:
 		if !AskerOf(r).Root() {
@@ -61,8 +62,10 @@ func (s *Server) owner(w http.ResponseWriter, r *http.Request) (int, any) {
 		return fail(http.StatusBadRequest, fmt.Errorf("op = %q is not known; is mosixctl newer than mosixd?", req.Op))
 	}
 	switch {
-	case (req.Op == api.OpLock || req.Op == api.OpUnlock) && req.PID <= 0:
+	case (req.Op == api.OpLock || req.Op == api.OpUnlock || req.Op == api.OpProtect) && req.PID <= 0:
 		return fail(http.StatusBadRequest, fmt.Errorf("pid = %d: want the number of a process", req.PID))
+	case req.Op == api.OpProtect && !config.Protect(req.Protect).Valid():
+		return fail(http.StatusBadRequest, fmt.Errorf("protect = %q: want on, strict or off", req.Protect))
 	case req.Op == api.OpPause && (req.ForMS <= 0 || req.ForMS > api.LongestPause.Milliseconds()):
 		return fail(http.StatusBadRequest, fmt.Errorf("for_ms = %d: want 1 to %d", req.ForMS, api.LongestPause.Milliseconds()))
 	case req.Op == api.OpSetSpeed && !(req.Speed >= 0 && req.Speed <= 1000):

@@ -28,7 +28,7 @@ import (
 
 // Reasons why a process has no copy.
 const (
-	whyOff     = `The key or a rule says protect = "off".`
+	whyOff     = `The key, a rule or run --protect says protect = "off".`
 	whyFamily  = "It has moved together with other processes."
 	whyOldHost = "The agent of its host is of an earlier release."
 	whyEarlier = "It had none when this agent started."

@@ -63,7 +63,7 @@ func (t *Table) findLocked(pid int) entry {
 	}
 	e := entry{Order: from.Order, Start: st.Start}
 	if st.Start < from.Since {
-		e.Order = Order{Select: from.Select, Offered: from.Offered}
+		e.Order = Order{Select: from.Select, Offered: from.Offered, Protect: from.Protect}
 	}
 	if e.Order != (Order{}) {
 		t.entries[pid] = e

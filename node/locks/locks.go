@@ -1,5 +1,5 @@
-// Package locks keeps what users have said about processes: locks, offers, and the conditions of
-// mosixctl run --select. Its one invariant: such an order holds for a process and for the children
+// Package locks keeps what users have said about processes: locks, offers, and the flags --select and
+// --protect of mosixctl run. Its one invariant: such an order holds for a process and for the children
 // that it starts later, until they end, whichever agent runs.
 package locks
 
@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
@@ -30,6 +31,8 @@ type Order struct {
 	Run      bool       `json:"run,omitempty"`      // mosixctl run --stay has set the lock
 	Offered  bool       `json:"offered,omitempty"`  // its user has offered it to the balancer
 	Follows  id.Node    `json:"follows,omitempty"`  // the node that mosixctl run has chosen for it, or for an ancestor
+
+	Protect config.Protect `json:"protect,omitempty"` // from mosixctl run --protect
 }
 
 // Locked reports whether the balancer must leave the process where it is.
@@ -153,6 +156,11 @@ func (t *Table) Unlock(p id.Process) error {
 // Select sets the condition for a process, and for the children that it starts from now on.
 func (t *Table) Select(p id.Process, condition string) error {
 	return t.change(p, func(e *entry) { e.Select = condition })
+}
+
+// Protect sets the protection of a process, and of the children that it starts from now on.
+func (t *Table) Protect(p id.Process, mode config.Protect) error {
+	return t.change(p, func(e *entry) { e.Protect = mode })
 }
 
 // Lead sets Order.Follows for a process, and for the children that it starts from now on.

@@ -60,10 +60,12 @@ func (b *Book) ruling(p id.Process, uid uint32, w userWill, names func() command
 	return r
 }
 
-// Protect returns how the process is protected: as the administrator's rule says, or else its user's
-// rule, or else the configuration.
+// Protect returns how the process is protected: as the administrator's rule says, or else mosixctl run
+// --protect, or else its user's rule, or else the configuration.
 func (r Ruling) Protect() config.Protect {
-	return cmp.Or(setting(slices.Concat(r.admin, r.user), func(x rule) bool { return x.Protect != "" }).Protect, r.book.o.Config().Protect)
+	sets := func(x rule) bool { return x.Protect != "" }
+	flag := r.book.o.Locks.Of(r.process).Protect
+	return cmp.Or(setting(r.admin, sets).Protect, flag, setting(r.user, sets).Protect, r.book.o.Config().Protect)
 }
 
 // Facts returns the facts for leave.MayLeave. away lists the processes of this home that are away

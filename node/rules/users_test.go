@@ -14,6 +14,7 @@ import (
 	"mosix/balancer/leave"
 	"mosix/internal/config"
 	"mosix/internal/id"
+	"mosix/internal/procfs"
 	"mosix/internal/require"
 	"mosix/node/api"
 )
@@ -82,4 +83,29 @@ func nodesOf(words string) (all []id.Node) {
 		all = append(all, id.Node(w))
 	}
 	return all
+}
+
+func TestWhichProtectionWins(t *testing.T) {
+	t.Parallel()
+	st, err := procfs.Default.Stat(os.Getpid())
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := id.Process{Home: "n1", PID: id.HomePID(st.PID), Start: st.Start}
+	for _, c := range []struct{ admin, flag, user, key, want config.Protect }{
+		{"", "", "", "strict", "strict"},
+		{"", "", "off", "on", "off"},
+		{"", "off", "", "strict", "off"},
+		{"", "strict", "off", "on", "strict"},
+		{"on", "off", "off", "off", "on"},
+	} {
+		b := bookOf(t, config.Config{Protect: c.key})
+		if err := b.o.Locks.Protect(p, c.flag); err != nil {
+			t.Fatal(err)
+		}
+		got := Ruling{book: b, process: p, admin: []rule{{Protect: c.admin}}, user: []rule{{Protect: c.user}}}.Protect()
+		if got != c.want {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // TestOlderHostGetsOnlyUnprotected: an idle node that cannot protect gets a process only after a rule
@@ -53,4 +54,35 @@ func TestCopiesAndTakeoversAreShown(t *testing.T) {
 	u.await("mosixctl moves", `n2 +n1 +takeover +moved .* repeats \S+ of work`)
 	u.expect("mosixctl events", 0, `takeover +`+pid+`@n1 .* repeats [\d.]+ s`)
 	b.await(`$("#moves button").textContent`, `takeoverrepeats [\d.]+ s$`)
+}
+
+// TestRunProtect checks that the flag reaches descendants, also after a restart of the agent, and no other process.
+func TestRunProtect(t *testing.T) {
+	cluster.Parallel(t)
+	c := cluster.Start(t, lab.Options{Name: "runprotect", Nodes: 2, Protect: "on"})
+	u := userOn(t, c, "n1")
+	cases := []struct{ line, want string }{
+		{`mosixctl run --protect off -- sh -c 'setsid sleep 1000 &'`, `"exists":false.*run --protect`},
+		{`mosixctl run --protect strict -- sleep 1001`, `"strict":true`},
+		{`mosixctl run --protect off -- mosixctl run --protect on -- sleep 1002`, `"exists":true`},
+		{`sleep 1003`, `"exists":true`},
+	}
+	var pids []string
+	for i, x := range cases {
+		u.run(x.line + " </dev/null >/dev/null 2>&1 &")
+		pids = append(pids, u.await(fmt.Sprintf("pgrep -xf 'sleep %d'", 1000+i), `^\d+$`))
+	}
+	_, err := c.AgentStop("n1")
+	check(t, err)
+	u.expect("mosixctl run --protect strict -- true", 125, `was not started`)
+	u.expect("mosixctl run --protect off --dry-run echo ::: 1", 0, `^echo 1$`)
+	_, err = c.AgentStart("n1")
+	check(t, err)
+	check(t, c.WaitReady(wait.Patience, nil))
+	for i, x := range cases {
+		u.expect("mosixctl migrate "+pids[i]+" n2 2>&1 >/dev/null", 0, `^$`)
+		u.expect("mosixctl ps --json", 0, x.want)
+		u.run("mosixctl migrate " + pids[i] + " home")
+	}
+	u.expect("mosixctl run --protect of -- true", 125, `want on, strict or off`)
 }

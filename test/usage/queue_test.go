@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"mosix/internal/config"
-	"mosix/internal/id"
 	"mosix/lab"
 	"mosix/node/api"
 	"mosix/test/cluster"
@@ -18,10 +16,7 @@ import (
 func TestQueue(t *testing.T) {
 	cluster.Parallel(t)
 	need(t, "perl")
-	u := userOn(t, cluster.Start(t, lab.Options{Name: "queue", Nodes: 3, CPUs: []float64{0.3}, Policy: "default",
-		Configure: func(_ id.Node, c *config.Config) { c.Rules = "/tmp/rules.toml" }}), "n1")
-	// The last scene loses a sleep with its host, which needs a process without a copy.
-	u.root().write("/tmp/rules.toml", "[[rule]]\ncommand = \"sleep\"\nprotect = \"off\"\n")
+	u := userOn(t, cluster.Start(t, lab.Options{Name: "queue", Nodes: 3, CPUs: []float64{0.3}, Policy: "default"}), "n1")
 	u.c.ExpectErrors("its host was lost")
 	u.write("job", `my $n = shift; open(F, ">>started"); print F "$n\n"; close F;
 		until (-e "end$n") { for (1..1e6) {} } print "result $n\n"; exit($n == 5)`)
@@ -64,7 +59,7 @@ func TestQueue(t *testing.T) {
 
 	// n2 restarts while it has a job without a copy.
 	u.write("jobs", "mkdir once 2>&- && { echo first; exec sleep 1000; }; echo second\nsleep 1001; true\n")
-	u.run("{ mosixctl run -j 2 --joblog hosts --file jobs >out 2>errors; echo $? >>out; } >/dev/null 2>&1 &")
+	u.run("{ mosixctl run --protect off -j 2 --joblog hosts --file jobs >out 2>errors; echo $? >>out; } >/dev/null 2>&1 &")
 	for node, command := range map[string]string{"n2": "sleep 1000", "n3": "sleep 1001"} {
 		pid := u.await("pgrep -xf '"+command+"'", `^\d+$`)
 		u.run("mosixctl lock " + pid + " && mosixctl migrate " + pid + " " + node)

@@ -52,6 +52,8 @@ it is needed. It makes the C library, OpenSSL, OpenBLAS, NumPy, MKL, oneDNN, PyT
 this works only if COMMAND is the program itself, not a script or a job of a queue. If a program uses
 other instructions all the same, it comes home when a node lacks them.
 
+` + protectHelp + `
+
 Exit status: the command's own; 125 if mosixctl failed before it started the command, 126 if the
 command cannot be executed, 127 if it was not found.
 
@@ -62,6 +64,7 @@ command cannot be executed, 127 if it was not found.
   mosixctl run --select 'cpus >= 4 && mem >= 8GiB && feature("avx512f") && tag("lab")' --order 'load, -mem' -- ./simulate
   mosixctl run --checkpoint 10m --dir ~/saved -- ./simulate
   mosixctl run --queue ./simulate --seed {} ::: 1 2 3 4
+  mosixctl run --protect off --queue ./render {} ::: *.scene
   mosixctl run --file commands.txt --joblog jobs.log --resume`,
 		Args: func(c *cobra.Command, args []string) error {
 			if q.wanted() {
@@ -101,6 +104,7 @@ command cannot be executed, 127 if it was not found.
 	c.MarkFlagsMutuallyExclusive("on", "select")
 	c.MarkFlagsMutuallyExclusive("on", "order")
 	a.addStay(c, &w, &q)
+	a.addProtect(c, &q)
 	c.Flags().BoolVar(&w.allowPrivileged, "allow-privileged", false, "also move a process of root (root only); the other node can then act here with its rights")
 	_ = c.RegisterFlagCompletionFunc("on", func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		return append(a.completeNodes(c), api.ToHome, api.ToBest), cobra.ShellCompDirectiveNoFileComp
