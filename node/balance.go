@@ -10,6 +10,7 @@ import (
 
 	"mosix/balancer"
 	"mosix/balancer/agent"
+	"mosix/balancer/budget"
 	"mosix/balancer/leave"
 	"mosix/balancer/load"
 	"mosix/gossip"
@@ -34,6 +35,7 @@ type balance struct {
 	rng      *rand.Rand                      // only decide uses it
 	births   births
 	measured chan struct{} // tells watchBirths of a new sample
+	turnFree chan struct{} // tells run that a move which has waited could begin
 
 	sampling sync.Mutex // held while the load is measured
 	sampler  *sampler.Sampler
@@ -47,6 +49,9 @@ type balance struct {
 	guests   map[int]id.Process       // guests when snap was taken, by PID on this host
 	verdicts map[id.Process]verdict
 	talks    agent.Talks
+	turns    budget.Moves
+	// candidates has the processes of the last period that have not tried to move since.
+	candidates []balancer.Candidate
 }
 
 // verdict caches why a process may not move; why is "" if it may. The check costs a millisecond.
@@ -91,7 +96,7 @@ func now() time.Duration { return time.Duration(kern.Now(kern.ClockBoottime)) }
 
 func (b *balance) open(n *Node) error {
 	b.n, b.verdicts = n, map[id.Process]verdict{}
-	b.talks = agent.Talks{}
+	b.talks, b.turnFree = agent.Talks{}, make(chan struct{}, 1)
 	b.begun, b.measured = map[id.Process]time.Time{}, make(chan struct{}, 1)
 	b.rng = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	policy, err := balancer.ByName(n.conf.Policy)
@@ -159,10 +164,8 @@ func (n *Node) run() {
 		if n.host.Spare.Bytes.Store(spare); spare == 0 {
 			n.env.Visits.Clear()
 		}
-		select {
-		case <-n.ctx.Done():
+		if !n.awaitPeriod() {
 			return
-		case <-n.tick.After(time.Duration(n.conf.Period)):
 		}
 		n.balance.sample()
 		poke(n.sampled)
@@ -171,6 +174,21 @@ func (n *Node) run() {
 		n.sampleTrend()
 		n.sendFollowers(next)
 		n.decide()
+	}
+}
+
+// awaitPeriod gives free turns away until the period ends. It returns false if the agent ends first.
+func (n *Node) awaitPeriod() bool {
+	end := n.tick.After(time.Duration(n.conf.Period))
+	for {
+		select {
+		case <-n.ctx.Done():
+			return false
+		case <-end:
+			return true
+		case <-n.balance.turnFree:
+			n.startMoves(reopenHomes(n.balance.recentView()))
+		}
 	}
 }
 
@@ -383,33 +401,49 @@ func (n *Node) decide() {
 	b.mu.Unlock()
 	b.yieldToTakeovers()
 	v := reopenHomes(b.view())
-	d, done := b.evict(v)
-	if !done {
-		d = b.policy().Decide(v, now(), b.rng)
-	}
-	n.met.Decided(len(d.Moves) > 0)
-	n.log.Debug("the policy has decided", "moves", len(d.Moves), "why", d.Why)
-	n.logDecisions(v, d)
-	for _, m := range d.Moves {
-		if x, ok := b.start(m); ok {
-			n.spawn(func() { b.act(n.ctx, m, x) })
-		}
-	}
+	b.mu.Lock()
+	b.candidates = v.Processes
+	b.mu.Unlock()
+	n.startMoves(v)
 	poke(b.measured)
 	n.spawn(func() { n.probeLinks(n.ctx, v) })
 	b.releaseStarving(b.recount())
 	b.pull(v)
 }
 
+// startMoves starts the moves that the policy wants in the view v, as far as they get a turn.
+func (n *Node) startMoves(v balancer.View) {
+	b := &n.balance
+	d, done := b.evict(v)
+	if !done {
+		d = b.policy().Decide(v, now(), b.rng)
+	}
+	var started []balancer.Move
+	for _, m := range d.Moves {
+		if x, ok := b.start(m); ok {
+			started = append(started, m)
+			n.spawn(func() { b.act(n.ctx, m, x) })
+		}
+	}
+	if len(d.Moves) > 0 && !b.hasTurn() {
+		d.Why = noTurn
+	}
+	d.Moves = started
+	n.met.Decided(len(d.Moves) > 0)
+	n.log.Debug("the policy has decided", "moves", len(d.Moves), "why", d.Why)
+	n.logDecisions(v, d)
+}
+
 // random returns a new random number generator for one decision.
 func (b *balance) random() *rand.Rand { return rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())) }
 
 // start records that a process is about to leave, unless another attempt has begun since m was decided. The failure
-// of a second one would cancel the reservation of the first.
+// of a second one would cancel the reservation of the first. ok is also false if m gets no turn.
 func (b *balance) start(m balancer.Move) (x balancer.Attempt, ok bool) {
+	bandwidth := b.n.links.own()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.agent.IsLeaving(m.Process) {
+	if b.agent.IsLeaving(m.Process) || !b.takeTurnLocked(m, bandwidth) {
 		return x, false
 	}
 	return b.agent.Start(m, now()), true
@@ -471,6 +505,7 @@ func (b *balance) end(x balancer.Attempt, to id.Node, result string, bytes uint6
 		bytes = 0
 	}
 	b.agent.End(x, now(), bytes, took)
+	b.endTurnLocked(x.Process)
 }
 
 // accept judges the offer of a move. If it accepts, it reserves room for the process.

@@ -219,6 +219,10 @@ func (b *balance) placeAll(due []agent.Young) {
 		if b.isBusy(y.ID) {
 			continue
 		}
+		if !b.hasTurn() {
+			b.births.with(func(k *agent.Births) { k.RecordPlacement(y.ID, "at home: "+noTurn) })
+			continue
+		}
 		v := b.nodes()
 		v.Self.Now = max(0, v.Self.Now-v.Self.Capacity().Of(b.readyTasks(y.Process)))
 		var m balancer.Move
@@ -245,6 +249,8 @@ func (b *balance) placeAll(due []agent.Young) {
 		n.logDecision(m, n.inputs(v))
 		if x, ok := b.start(m); ok {
 			n.spawn(func() { b.act(n.ctx, m, x) })
+		} else if !b.isLeaving(y.ID) {
+			b.cancelReservations(y.ID, []balancer.Told{{Node: m.To}}, "")
 		}
 	}
 }

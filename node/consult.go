@@ -145,7 +145,10 @@ func (b *balance) cancel(p id.Process) {
 
 // onWant chooses a process to offer to an idle node.
 func (b *balance) onWant(asker balancer.Node) gift {
-	v := b.view()
+	if !b.hasTurn() {
+		return gift{Why: noTurn}
+	}
+	v := b.recentView()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	m, no := b.agent.Offer(v, asker, now(), b.random())
@@ -165,7 +168,7 @@ func (b *balance) onGive(ctx context.Context, to id.Node, p id.Process) api.Migr
 	}
 	x, ok := b.start(m)
 	if !ok {
-		return api.MigrateResult{Result: api.ResultRefused, Error: "it is already being moved"}
+		return api.MigrateResult{Result: api.ResultRefused, Error: "it is already being moved, or " + noTurn}
 	}
 	b.n.logDecision(m, nil)
 	return api.MigrateResult{Result: b.act(ctx, m, x)}

@@ -31,6 +31,11 @@ func (l *links) To(node id.Node) (to balancer.Link) {
 	return to
 }
 
+func (l *links) own() (bandwidth float64) {
+	l.with(func(k agent.Links) { bandwidth = k.Own() })
+	return bandwidth
+}
+
 // Carried implements ferry.Links.
 func (l *links) Carried(to id.Node, bytes uint64, took time.Duration) {
 	l.with(func(k agent.Links) { k.Carried(to, bytes, took) })

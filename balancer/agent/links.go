@@ -68,6 +68,14 @@ func (ls Links) Measured(node id.Node) balancer.Link {
 	return out
 }
 
+// Own returns the bandwidth of this node's own link, which is that to its fastest neighbour, or 0.
+func (ls Links) Own() (bandwidth float64) {
+	for _, l := range ls {
+		bandwidth = max(bandwidth, l.bandwidth)
+	}
+	return bandwidth
+}
+
 // To returns the link by which moves and calls to a node are priced.
 func (ls Links) To(node id.Node) balancer.Link {
 	l := ls.Measured(node)

@@ -156,6 +156,9 @@ func (l *Ledger) WantsCopy() bool {
 	return l.Waits() || l.signals+l.appends > 0 && !l.released || len(l.entries) > entries || len(l.inputs) > mostReads
 }
 
+// KeepsOthersWaiting reports whether a signal, or a call on a pipe or a terminal, waits for a copy.
+func (l *Ledger) KeepsOthersWaiting() bool { return l.signals > 0 || len(l.held) > l.visible }
+
 // Exit returns the wait status with which the process must end once the outbox is empty.
 func (l *Ledger) Exit() (status int, ok bool) {
 	if l.exit == nil {

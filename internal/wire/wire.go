@@ -53,9 +53,10 @@ import (
 //	20  2026-12  Same; Accept lists kept pages; Usage has Waited; WantCopy can press
 //	21  2026-12  Offer has Processor
 //	22  2026-12  the checksums of files are BLAKE3 (samefile.HashFor)
+//	23  2027-01  AskTurn, Turn; WantCopy can be urgent
 const (
 	MinVersion = 6
-	MaxVersion = 22
+	MaxVersion = 23
 )
 
 // SinceOwed is the first version in which hosts may use caches and answer writes early.
@@ -69,6 +70,9 @@ const SinceCopies = 17
 
 // SinceContainers is the first version in which hosts keep filters, PID namespaces and limits.
 const SinceContainers = 18
+
+// SinceTurns is the first version in which a home grants turns to copies.
+const SinceTurns = 23
 
 // Payloads of WantCopy. A host of release 0.4 takes any payload for CopyPresses.
 const (
@@ -144,6 +148,8 @@ const (
 	Unprotect Type = 67 // home: the guest is no longer protected
 	AskLasts  Type = 68 // host: may this call go on during copies?
 	Lasts     Type = 69 // home: answers AskLasts
+	AskTurn   Type = 70 // host: a large copy is due for which no call waits
+	Turn      Type = 71 // home: it may begin
 )
 
 // ErrVersion means that two agents have no version in common.

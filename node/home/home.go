@@ -64,11 +64,12 @@ type Options struct {
 	Capacity func() (cpus, speed float64)
 	// Kept reports whether a lock or a rule keeps a process at home.
 	Kept         func(id.Process) bool
-	Groups       *cgroup.Scope // finds the limits of processes
-	LeaveParents bool          // see config.Config
-	Short        func() bool   // reports whether this node is short of memory
-	Room         func() uint64 // bytes of memory that takeovers may use
-	CopyDir      string        // has a directory for each copy that is on disk
+	Groups       *cgroup.Scope  // finds the limits of processes
+	LeaveParents bool           // see config.Config
+	Short        func() bool    // reports whether this node is short of memory
+	Room         func() uint64  // bytes of memory that takeovers may use
+	Bandwidth    func() float64 // of its link, in bytes per second; 0: not known
+	CopyDir      string         // has a directory for each copy that is on disk
 	// Protect returns what the configuration and the rules ask for a process.
 	Protect func(id.Process) config.Protect
 
@@ -84,6 +85,8 @@ type Options struct {
 type Home struct {
 	Options
 	kin       kin
+	turns     copyTurns
+	voices    voices
 	protected atomic.Int32 // number of processes with a copy, at the last look
 	onDisk    atomic.Bool  // one of them is on disk
 	promised  atomic.Int64 // bytes of memory for takeovers from the disk
@@ -96,7 +99,8 @@ type Home struct {
 
 // New returns a Home without processes.
 func New(o Options) *Home {
-	return &Home{Options: o, records: map[id.Process]*record{}, kin: kin{of: map[id.Process]*account{}}}
+	return &Home{Options: o, records: map[id.Process]*record{}, kin: kin{of: map[id.Process]*account{}},
+		turns: copyTurns{askers: map[id.Process]*toHost{}}, voices: voices{last: map[id.Node]time.Time{}}}
 }
 
 // State returns the state of a process. ok is false if the process has not moved.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"mosix/balancer/budget"
 	"mosix/homeproxy"
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/late"
@@ -107,6 +108,7 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) {
 	}
 	defer func() {
 		s.Close() // ends a blocked Send
+		a.h.turns.end(a.r.id)
 		a.mu.Lock()
 		if a.conn == out {
 			a.conn = nil
@@ -119,6 +121,7 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) {
 		if f.Epoch != a.epoch {
 			continue
 		}
+		a.h.voices.hear(a.where)
 		a.mu.Lock()
 		a.heard, a.asked = time.Now(), time.Time{}
 		current := a.conn == out
@@ -267,7 +270,13 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 			out.Result(c.TID, c.Seq, homeproxy.Result{Ret: -int64(kern.ENOSYS)})
 		}
 	case wire.Copy, wire.Layout, wire.Pages, wire.Packed, wire.Cut, wire.Final:
+		a.h.turns.carried(a.r.id, budget.LinkTime(uint64(len(f.Payload)), a.h.Bandwidth()))
+		if f.Type == wire.Final {
+			a.h.turns.end(a.r.id)
+		}
 		return a.receiveCopy(out, f)
+	case wire.AskTurn:
+		a.askTurn(out)
 	case wire.AskLasts:
 		return wire.With(f.Payload, func(b wire.LastsBody) {
 			a.shadow().Step(func(m *homeend.Machine) { m.AskLasts(a.numbers.Outer(b.TID), b.Seq) })

@@ -32,6 +32,8 @@ const (
 	silentWhenDead = 3 * time.Second
 	// silentAnyway is the silence that counts as an outage even if the host is a live member.
 	silentAnyway = ferry.ServiceSilence
+	// silentAlone is the silence about one guest that counts as an outage even if its host speaks of others.
+	silentAlone = 30 * time.Second
 	// silentWhenAsked is how long the host of a protected process may leave an urgent signal unanswered.
 	silentWhenAsked = time.Second
 
@@ -111,7 +113,12 @@ func (a *away) silentSince() (heard time.Time, silent bool) {
 	if !asked.IsZero() && !homing && (quiet > silentWhenDead || time.Since(asked) > a.answerTime()) && a.copies.valid() {
 		return heard, true
 	}
-	return heard, !homing && quiet >= silentWhenDead && (quiet >= silentAnyway || a.h.Member(a.where) != peer.Alive || a.blocksOthers(heard))
+	if homing || quiet < silentWhenDead {
+		return heard, false
+	}
+	hostQuiet := min(quiet, time.Since(a.h.voices.heard(a.where)))
+	down := hostQuiet >= silentAnyway || hostQuiet >= silentWhenDead && a.h.Member(a.where) != peer.Alive
+	return heard, down || quiet >= silentAlone || a.blocksOthers(heard)
 }
 
 // answerTime returns how long the host may leave an urgent signal unanswered.

@@ -25,6 +25,8 @@ type copier struct {
 	on          atomic.Bool
 	presses     atomic.Bool // until the end of a copy
 	urgent      atomic.Bool // until the start of a copy
+	granted     atomic.Bool // home has given it a turn
+	asked       time.Time   // for the turn that it awaits; only run uses it
 	wake        chan struct{}
 	answers     chan wire.CopiedBody
 	homecomings chan func()
@@ -162,7 +164,7 @@ func (k *copier) run() {
 		case !k.on.Load():
 		case failed:
 			look, wake, failed = time.After(copyAgain), nil, false
-		case k.held.Load() != nil || period.Every > 0:
+		case k.held.Load() != nil && k.asked.IsZero(), period.Every > 0:
 			look = time.After(heldLook)
 		default:
 			look = t.h.Tick.After(time.Second)
@@ -202,10 +204,10 @@ func (k *copier) run() {
 			period.Took = time.Duration(float64(size) / period.Bandwidth * float64(time.Second))
 		}
 		forced := t.Guest.Is((*hostend.Machine).WantsCopy)
-		if !forced && !k.isDue(period, now) {
+		if !forced && k.asked.IsZero() && !k.isDue(period, now) {
 			continue
 		}
-		done, ok := t.h.takeTurn(t.Guest.Process.Home, forced || now.Holds || period.Every > 0)
+		done, ok := k.takeTurn(period, now, forced)
 		if !ok {
 			continue
 		}

@@ -520,6 +520,9 @@ func (t *Tenant) handle(f wire.Frame) error {
 		})
 	case wire.WantCopy:
 		t.copier.holds(f.Payload)
+	case wire.Turn:
+		t.copier.granted.Store(true)
+		t.copier.ring()
 	case wire.Unprotect:
 		t.followHome(false)
 	case wire.Held:

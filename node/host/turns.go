@@ -1,6 +1,13 @@
 package host
 
-import "mosix/internal/id"
+import (
+	"time"
+
+	"mosix/balancer/budget"
+	"mosix/internal/id"
+	"mosix/internal/wire"
+	"mosix/migrator"
+)
 
 // takeTurn reports whether a copy for home may begin now. The caller calls done at its end. Copies that are not
 // urgent travel to a home one at a time. Each needs a buffer of its size. And many streams on one link lose so
@@ -20,4 +27,40 @@ func (h *Host) takeTurn(home id.Node, urgent bool) (done func(), ok bool) {
 		defer h.mu.Unlock()
 		delete(h.turns, home)
 	}, true
+}
+
+const (
+	// smallCopy is the link time up to which a copy needs no turn from its home.
+	smallCopy = 20 * time.Millisecond
+	// askAgain is the time after which a request is repeated. Home then sees whether the copy has become more urgent.
+	askAgain = time.Second
+)
+
+// takeTurn reports whether the copy that is due may begin now. The caller calls done at its end. A home of
+// release 0.4 grants no turns.
+func (k *copier) takeTurn(p migrator.Period, now migrator.Moment, forced bool) (done func(), ok bool) {
+	t := k.t
+	granted := k.granted.Swap(false)
+	if granted || forced || now.Presses || p.Every > 0 {
+		k.asked = time.Time{}
+		return func() {}, true
+	}
+	if time.Since(k.asked) < askAgain {
+		return nil, false
+	}
+	k.asked = time.Time{}
+	s := t.connection()
+	if s == nil || s.Version() < wire.SinceTurns {
+		return t.h.takeTurn(t.Guest.Process.Home, now.Holds)
+	}
+	bytes := p.Bytes
+	if k.tracker != nil {
+		bytes += k.tracker.Growth()
+	}
+	if budget.LinkTime(bytes, p.Bandwidth) <= smallCopy {
+		return t.h.takeTurn(t.Guest.Process.Home, now.Holds)
+	}
+	k.asked = time.Now()
+	t.send(wire.AskTurn, nil)
+	return nil, false
 }

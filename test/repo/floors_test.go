@@ -128,6 +128,7 @@ var floors = map[string]floor{
 
 	"internal/image":   {1, pure},
 	"internal/seccomp": {1, pure},
+	"balancer/budget":  {1, pure},
 	"balancer/load":    {1, pure},
 	"lab/link":         {1, pure},
 	"internal/kern":    {1, world},

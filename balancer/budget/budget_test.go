@@ -1,0 +1,102 @@
+package budget
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"mosix/internal/id"
+)
+
+func process(n int) id.Process { return id.Process{PID: id.HomePID(n)} }
+
+func TestMovesAtOnce(t *testing.T) {
+	for size, want := range map[time.Duration]int{time.Minute: 2, 100 * time.Millisecond: 3, 0: mostMoves} {
+		var m Moves
+		n := 0
+		for ; m.HasTurn(); n++ {
+			m.Begin(process(n), size)
+		}
+		if n != want {
+			t.Errorf("%d moves of %v run at once, want %d", n, size, want)
+		}
+		for i := range n {
+			if !m.End(process(i)) {
+				t.Error("a free turn is not offered")
+			}
+		}
+		m.Begin(process(0), size)
+		if m.End(process(0)) {
+			t.Error("a turn is offered although no move has waited")
+		}
+	}
+}
+
+// crowd lets 96 guests ask for copies of one second without a pause, for 10 minutes. Each host can send the part
+// speed of home's link, and forced copies take the part forced. It returns the part that copies with turns have
+// used, and how many each guest has had.
+func crowd(speed, forced float64) (used float64, counts []int) {
+	const step, whole = 10 * time.Millisecond, 10 * time.Minute
+	var c Copies
+	counts = make([]int, 96)
+	for i := range counts {
+		c.Ask(process(i), ForFile, 0)
+	}
+	left := map[id.Process]time.Duration{}
+	for now := step; now < whole; now += step {
+		if guest, ok := c.Grant(now); ok {
+			left[guest] = time.Second
+		}
+		c.Carried(process(-1), time.Duration(forced*float64(step)), now)
+		part := time.Duration(min(speed, 1/float64(max(len(left), 1))) * float64(step))
+		for guest := range left {
+			c.Carried(guest, part, now)
+			used += float64(part) / float64(whole)
+			left[guest] -= part
+			if left[guest] <= 0 {
+				delete(left, guest)
+				counts[guest.PID]++
+				c.End(guest)
+				c.Ask(guest, ForFile, now)
+			}
+		}
+	}
+	return used, counts
+}
+
+func TestCopiesShareTheLink(t *testing.T) {
+	for name, x := range map[string]struct{ speed, forced, least, most float64 }{
+		"fast hosts":                  {1, 0, 0.78, 0.81},
+		"slow hosts":                  {0.3, 0, 0.6, 0.81},
+		"beside forced copies":        {1, 0.3, 0.48, 0.51},
+		"forced copies fill the link": {1, 1, 0.2, 0.3},
+	} {
+		used, counts := crowd(x.speed, x.forced)
+		if used < x.least || used > x.most || slices.Max(counts) > slices.Min(counts)+1 {
+			t.Errorf("%s: they use %.2f of the link, and get %d to %d copies each", name, used, slices.Min(counts), slices.Max(counts))
+		}
+	}
+}
+
+// No guest here uses its turn, so each one must lapse.
+func TestOrderOfCopies(t *testing.T) {
+	var c Copies
+	now := time.Hour
+	c.Ask(process(1), ForSafety, 0)
+	c.Ask(process(3), ForSafety, now)
+	c.Ask(process(6), ForSafety, now)
+	c.Ask(process(4), ForFile, now)
+	c.Ask(process(5), ForFile, now)
+	c.Ask(process(2), ForReader, now)
+	c.Ask(process(3), ForReader, now)
+	c.Ask(process(4), ForFile, now+1)
+	var order []id.HomePID
+	for ; now < time.Hour+time.Minute; now += startTime {
+		if guest, ok := c.Grant(now); ok {
+			order = append(order, guest.PID)
+		}
+	}
+	if !slices.Equal(order, []id.HomePID{1, 2, 3, 4, 5, 6}) {
+		t.Errorf("the order is %v", order)
+	}
+}

@@ -1,0 +1,102 @@
+package budget
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"mosix/internal/id"
+)
+
+// Need says what waits for a copy. Its value is how long later requests with the greatest need may overtake it.
+type Need time.Duration
+
+// The needs.
+const (
+	ForReader Need = 0                     // output for a pipe or a terminal
+	ForFile   Need = Need(2 * time.Minute) // other output
+	ForSafety Need = Need(5 * time.Minute) // nothing: the copy only shortens what a takeover repeats
+)
+
+const (
+	// Share is the part of the link that copies with turns leave in use. The rest is for home's user.
+	Share = 0.8
+	// credit is the idle time of the link that later copies can make up for.
+	credit = 100 * time.Millisecond
+	// startTime is how long a copy may need until its bytes show whether it fills the link.
+	startTime = 250 * time.Millisecond
+	// longestRest limits the time without any turn. Forced copies need none, and can fill the link for ever.
+	longestRest = 3 * time.Second
+	// lapseTime ends a turn in which no bytes arrive. Its host may be dead.
+	lapseTime  = 2 * time.Second
+	mostCopies = 4
+)
+
+// Copies grants turns to the large copies of a home's guests.
+type Copies struct {
+	waiting []request
+	running map[id.Process]time.Duration // the time of each one's last bytes
+	paid    time.Duration                // when all bytes so far will have kept within Share
+	granted time.Duration                // the time of the last grant
+	active  time.Duration                // the same, or that of the last bytes in a turn
+}
+
+type request struct {
+	guest id.Process
+	due   time.Duration
+}
+
+// Ask queues a copy of guest. A repeated request keeps its place, unless the new one is better.
+func (c *Copies) Ask(guest id.Process, need Need, now time.Duration) {
+	if _, runs := c.running[guest]; runs {
+		return
+	}
+	r := request{guest, now + time.Duration(need)}
+	if slices.ContainsFunc(c.waiting, func(x request) bool { return x.guest == guest && x.due <= r.due }) {
+		return
+	}
+	c.End(guest)
+	at := len(c.waiting)
+	for at > 0 && c.waiting[at-1].due > r.due {
+		at--
+	}
+	c.waiting = slices.Insert(c.waiting, at, r)
+}
+
+// Carried records bytes of any copy of guest, with or without a turn.
+func (c *Copies) Carried(guest id.Process, size, now time.Duration) {
+	began := max(c.paid, now-size-credit)
+	c.paid = min(began+time.Duration(float64(size)/Share), now+longestRest)
+	if _, runs := c.running[guest]; runs {
+		c.running[guest], c.active = now, now
+	}
+}
+
+// End ends the turn and the request of guest.
+func (c *Copies) End(guest id.Process) {
+	delete(c.running, guest)
+	c.waiting = slices.DeleteFunc(c.waiting, func(x request) bool { return x.guest == guest })
+}
+
+// Waiting returns the number of requests without a turn.
+func (c *Copies) Waiting() int { return len(c.waiting) }
+
+// Grant returns the guest whose turn begins now, if there is one. A further copy begins beside others only if these
+// leave the link below Share, as one from a slow host does.
+func (c *Copies) Grant(now time.Duration) (guest id.Process, ok bool) {
+	maps.DeleteFunc(c.running, func(_ id.Process, last time.Duration) bool { return now-last > lapseTime })
+	switch {
+	case len(c.waiting) == 0, len(c.running) >= mostCopies:
+		return guest, false
+	case len(c.running) > 0 && (now < c.granted+startTime || now < c.paid+credit):
+		return guest, false
+	case now < c.paid && now < c.active+longestRest:
+		return guest, false
+	}
+	if c.running == nil {
+		c.running = map[id.Process]time.Duration{}
+	}
+	guest, c.waiting = c.waiting[0].guest, c.waiting[1:]
+	c.running[guest], c.granted, c.active = now, now, now
+	return guest, true
+}

@@ -1,0 +1,75 @@
+package home
+
+import (
+	"sync"
+	"time"
+
+	"mosix/balancer/budget"
+	"mosix/homeproxy/homeend"
+	"mosix/internal/id"
+	"mosix/internal/kern"
+	"mosix/internal/wire"
+)
+
+// copyTurns tells hosts when the large copies of this home's guests may begin.
+type copyTurns struct {
+	mu     sync.Mutex
+	budget budget.Copies
+	askers map[id.Process]*toHost
+	timer  *time.Timer // runs while requests wait
+}
+
+// turnLook is how often the budget is asked while requests wait.
+const turnLook = 25 * time.Millisecond
+
+func uptime() time.Duration { return time.Duration(kern.Now(kern.ClockBoottime)) }
+
+// askTurn handles an AskTurn frame.
+func (a *away) askTurn(out *toHost) {
+	need := budget.ForSafety
+	a.shadow().Step(func(m *homeend.Machine) {
+		if m.KeepsOthersWaiting() {
+			need = budget.ForReader
+		} else if m.Holds() {
+			need = budget.ForFile
+		}
+	})
+	t := &a.h.turns
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.askers[a.r.id] = out
+	t.budget.Ask(a.r.id, need, uptime())
+	t.grantLocked()
+}
+
+// carried records a frame of a copy.
+func (t *copyTurns) carried(guest id.Process, size time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.budget.Carried(guest, size, uptime())
+}
+
+// end follows each copy of a guest, and the end of its connection.
+func (t *copyTurns) end(guest id.Process) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.askers, guest)
+	t.budget.End(guest)
+	t.grantLocked()
+}
+
+func (t *copyTurns) grantLocked() {
+	if guest, ok := t.budget.Grant(uptime()); ok {
+		t.askers[guest].queue(wire.Turn, nil)
+		t.askers[guest].FlushLater()
+	}
+	if t.budget.Waiting() == 0 || t.timer != nil {
+		return
+	}
+	t.timer = time.AfterFunc(turnLook, func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.timer = nil
+		t.grantLocked()
+	})
+}

@@ -1,0 +1,57 @@
+package node
+
+import (
+	"slices"
+
+	"mosix/balancer"
+	"mosix/balancer/budget"
+	"mosix/balancer/leave"
+	"mosix/internal/id"
+)
+
+// The moves of the balancer take turns on home's link. Moves by command do not wait.
+
+// noTurn is the reason for which a move that would pay does not begin.
+const noTurn = "other moves fill the link of this node"
+
+// hasTurn reports whether a further process of this home may leave now.
+func (b *balance) hasTurn() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.turns.HasTurn()
+}
+
+// takeTurnLocked gives a turn to the move m if one is free. bandwidth is that of home's link.
+func (b *balance) takeTurnLocked(m balancer.Move, bandwidth float64) bool {
+	if m.Process.Home != b.n.name {
+		return true
+	}
+	if !m.Offer.Relief && !b.turns.HasTurn() {
+		return false
+	}
+	b.turns.Begin(m.Process, budget.LinkTime(m.Offer.Bytes, bandwidth))
+	return true
+}
+
+// endTurnLocked follows each attempt to move p.
+func (b *balance) endTurnLocked(p id.Process) {
+	b.candidates = slices.DeleteFunc(slices.Clone(b.candidates), func(c balancer.Candidate) bool { return c.Process == p })
+	if b.turns.End(p) {
+		poke(b.turnFree)
+	}
+}
+
+// recentView is like view with the processes of the last period. It only applies the rules again, because
+// these can limit how many are away.
+func (b *balance) recentView() balancer.View {
+	v := b.nodes()
+	b.mu.Lock()
+	v.Processes = slices.Clone(b.candidates)
+	b.mu.Unlock()
+	for i, c := range v.Processes {
+		if c.Process.Home == b.n.name && c.Unmovable == "" {
+			v.Processes[i].Unmovable = b.n.mayLeave(c.Process, leave.Out, b.n.rules.For(c.Process), &v).Why()
+		}
+	}
+	return v
+}
