@@ -72,12 +72,9 @@ func (a *account) waitedForLocked() image.Usage {
 }
 
 // shownLocked returns the children's usage for the page of counts. If there are more than
-// thaw.MostChildren, it first calls foldLocked. It then lists the oldest children, so that a new
+// thaw.MostChildren, it lists the oldest children, so that a new
 // child never displaces a child that is already counted.
 func (a *account) shownLocked() *thaw.Children {
-	if len(a.children) > thaw.MostChildren {
-		a.foldLocked(0)
-	}
 	c := &thaw.Children{Gone: a.gone, Each: map[int]image.Usage{}}
 	oldest := slices.SortedFunc(maps.Keys(a.children), func(x, y id.Process) int {
 		return cmp.Or(cmp.Compare(x.Start, y.Start), cmp.Compare(x.PID, y.PID))
@@ -111,7 +108,16 @@ func (a *account) foldLocked(after time.Duration) (some bool) {
 }
 
 // showLocked stores the usage of the children where the process p, or the next agent, finds it.
+// It first makes room by calling foldLocked, which reads /proc for each child.
 func (a *account) showLocked(p id.Process) {
+	if len(a.children) > thaw.MostChildren {
+		a.foldLocked(0)
+	}
+	a.storeLocked(p)
+}
+
+// storeLocked is showLocked for a report of a running child. Each child sends one every two seconds.
+func (a *account) storeLocked(p id.Process) {
 	if a.region != nil {
 		thaw.KeepChildren(a.region, *a.shownLocked())
 	} else {
@@ -200,7 +206,11 @@ func (k *kin) tellLocked(p id.Process, levels int) {
 			c.number = procfs.Default.SeenBy(int(parent.PID), int(p.PID))
 		}
 		a.children[p] = c
-		a.showLocked(parent)
+		if levels > 1 {
+			a.showLocked(parent)
+		} else {
+			a.storeLocked(parent)
+		}
 		p = parent
 	}
 }
