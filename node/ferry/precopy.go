@@ -40,6 +40,22 @@ func (m *source) takeTurn() (large bool) {
 	return true
 }
 
+// takeTurnFrozen lets guests that were all stopped at once send their memory one after the other. If the time of
+// an eviction is too short for all, some then arrive whole.
+func (m *source) takeTurnFrozen(bytes uint64) {
+	const look = 50 * time.Millisecond
+	if !m.offer.Homeward || m.plan.Limit > 0 || m.env.Turn == nil || bytes <= m.plan.Fits()/4 {
+		return
+	}
+	for began := time.Now(); !m.hasTurn && m.s.Err() == nil && time.Since(began) < stepTime/2; {
+		select {
+		case m.env.Turn <- struct{}{}:
+			m.hasTurn = true
+		case <-time.After(look):
+		}
+	}
+}
+
 // precopy sends memory while the processes run, until the plan ends the rounds. When it returns, the
 // processes run.
 func (m *source) precopy() (err error) {

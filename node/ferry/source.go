@@ -255,6 +255,7 @@ func (m *source) handOver() error {
 	if err != nil {
 		return err
 	}
+	m.takeTurnFrozen(b.Bytes)
 	if err := m.withinBudget(func() error { return m.sendCut(b) }); err != nil {
 		return err
 	}
