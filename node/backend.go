@@ -82,8 +82,12 @@ func (n *Node) Processes(_ context.Context, asker control.Asker, all bool) ([]co
 		if seen[id.HomePID(c.PID)] || guests[c.PID] {
 			continue
 		}
-		p, ok := n.describe(c.PID, asker)
-		if ok && (all || len(p.Refusals) == 0 && len(n.unfit(c.PID)) == 0) {
+		f, err := n.gather(c.PID)
+		if err != nil {
+			continue
+		}
+		p := n.fromFacts(f, asker)
+		if all || len(p.Refusals) == 0 && len(n.balance.unfit(f, false)) == 0 {
 			seen[p.PID] = true
 			out = append(out, p)
 		}
@@ -163,12 +167,12 @@ func (n *Node) showMove(p *api.Process, s home.State) {
 
 // gather returns the facts about a process.
 func (n *Node) gather(pid int) (eligible.Facts, error) {
-	return eligible.Gather(procfs.Default, pid, eligible.Options{Groups: n.groups})
+	return eligible.Gather(procfs.Default, pid, eligible.Options{Recent: true, Groups: n.groups})
 }
 
 // glance is a quicker gather for the balancer. A move judges the process again.
 func (n *Node) glance(pid int) (eligible.Facts, error) {
-	return eligible.Gather(procfs.Default, pid, eligible.Options{Glance: true, Groups: n.groups})
+	return eligible.Gather(procfs.Default, pid, eligible.Options{Glance: true, Recent: true, Groups: n.groups})
 }
 
 // balancerFor returns the rights with which the balancer moves the process of f.
@@ -334,15 +338,6 @@ func (n *Node) explain(ctx context.Context, asker control.Asker, pid id.HomePID,
 	e.Candidate = len(own) == 0 && len(e.Unfit) == 0
 	e.Process.Refusals = e.Refusals
 	return e, nil
-}
-
-// unfit returns why the balancer does not consider a process, according to the last sample.
-func (n *Node) unfit(pid int) image.Refusals {
-	f, err := n.gather(pid)
-	if err != nil {
-		return image.Refusals{{What: "gone"}}
-	}
-	return n.balance.unfit(f, false)
 }
 
 // Moves implements control.Backend.

@@ -25,6 +25,8 @@ type Options struct {
 	Thorough bool
 	// Glance finds only those sharers of its memory that have mapped it shared. That is much quicker on a desktop.
 	Glance bool
+	// Recent allows a list of sharers that is some seconds old, if they are many.
+	Recent bool
 	// OwnerOnly leaves out its memory. The facts then tell whose process it is, but not whether it can move.
 	OwnerOnly bool
 	// Agent is the agent's own PID; 0 means the calling process. Its mappings of shadows' regions
@@ -36,7 +38,7 @@ type Options struct {
 // Gather reads all facts about process pid. The error is procfs.ErrGone when there is no such
 // process. Files that cannot be read are listed in Facts.Unread, and cause no error.
 func Gather(fs procfs.FS, pid int, o Options) (Facts, error) {
-	g := gatherer{fs: fs, pid: pid, live: fs.Live(), glances: o.Glance, agent: cmp.Or(o.Agent, os.Getpid())}
+	g := gatherer{fs: fs, pid: pid, live: fs.Live(), glances: o.Glance, recent: o.Recent, agent: cmp.Or(o.Agent, os.Getpid())}
 	f := &g.f
 	f.PID, f.CPU, f.Thorough = pid, LocalCPU(), o.Thorough
 	f.IsAgent = g.live && pid == g.agent
@@ -106,6 +108,7 @@ type gatherer struct {
 	agent   int
 	live    bool
 	glances bool
+	recent  bool
 	f       Facts
 }
 

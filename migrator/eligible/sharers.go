@@ -203,7 +203,13 @@ func (g *gatherer) holders(want []*wanted) {
 	for _, w := range want {
 		q.Targets = append(q.Targets, w.target(!g.glances))
 	}
-	found := sharers.Find(q)
+	var found sharers.Result
+	if g.recent {
+		q.Skip = []int{g.agent}
+		found = sharers.FindForMember(q, g.pid)
+	} else {
+		found = sharers.Find(q)
+	}
 	if found.Unread == 0 {
 		g.note("the list of processes", found.Err)
 	}
@@ -223,7 +229,7 @@ func (g *gatherer) hold(w *wanted, h Holder) {
 	if w.Kind == SharedFile && !h.Write && !w.Statistics && !w.OfJob() {
 		return
 	}
-	if slices.ContainsFunc(w.Others, func(o Holder) bool { return o.PID == h.PID }) {
+	if h.PID == g.pid || len(w.Others) > 0 && w.Others[len(w.Others)-1].PID == h.PID { // they come sorted
 		return
 	}
 	if len(w.Others) < 4 { // refusals show only the first few names
