@@ -72,6 +72,7 @@ type Talk struct {
 	seen        bool    // updated in this period
 	did         Traffic
 	cpu, at     time.Duration
+	excused     time.Duration // see excuse
 }
 
 const (
@@ -100,6 +101,7 @@ func (t *Talk) Look(did Traffic, cpu, now time.Duration) {
 		return
 	}
 	if t.cpu > 0 && did.Calls >= was.Calls && did.Bytes >= was.Bytes {
+		waited -= t.excuse(did.since(was), waited, now-t.at)
 		used, kept := max(cpu-t.cpu, time.Millisecond), math.Exp2(-(now-t.at).Seconds()/halfLife.Seconds())
 		t.waits, t.used = kept*t.waits+waited.Seconds(), kept*t.used+used.Seconds()
 		weight := used.Seconds() / t.used // a rate over little CPU time says little
@@ -119,6 +121,20 @@ func (t *Talk) Look(did Traffic, cpu, now time.Duration) {
 		t.known = true
 	}
 	t.did, t.cpu, t.at = did, cpu, now
+}
+
+// excuse returns the part of waited that says nothing about the next calls. added is the traffic of the time span.
+// One of a few small calls can be stuck behind a copy. If its guest went home for that, the link would be
+// fuller still. Stalls that take more than a twentieth of the time count.
+func (t *Talk) excuse(added Traffic, waited, span time.Duration) time.Duration {
+	const fewCalls, fewBytes, most, share = 4, 16 << 10, 3 * time.Second, 20
+	t.excused = max(t.excused-span/share, 0)
+	if added.Calls > fewCalls || added.Bytes > fewBytes {
+		return 0
+	}
+	part := min(waited, most-t.excused)
+	t.excused += part
+	return part
 }
 
 // Share returns how long a guest waits for home over l, in seconds per second of CPU time. An older
