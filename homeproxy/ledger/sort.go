@@ -217,7 +217,7 @@ func (l *Ledger) sortUse(c Call, d Descriptor, reach homeproxy.Reach, p Process)
 		return l.sortSize(c, d, p)
 	case reach == homeproxy.ReachesFlags:
 		return makes(l.since.opened[c.fd()])
-	case homeproxy.Accesses(c.Request) && !c.Owed && p.Watched(c.fd(), InAccess): // as for an open
+	case homeproxy.Accesses(c.Request) && !c.Owed && d.Type != Pipe && p.Watched(c.fd(), InAccess): // as for an open; no read of a pipe is undone
 	case d.Type == Other && l.withholdsEvents(p), d.ShowsProcess && l.visible > 0 && !c.Owed:
 	case reach == homeproxy.ReachesFile && behind:
 		return l.sortLookBehind(c, d)

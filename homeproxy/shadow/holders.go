@@ -20,6 +20,10 @@ const mostSurveyed = 64
 // survey returns the answer of isOnlyReader for fd, and notes that of Alone. It also notes which other descriptors
 // are alone, unless a call may be changing them. ok is false while a socket may hide one of them.
 func (ds *descriptors) survey(fd int32) (onlyReader, ok bool) {
+	if sharers.ParentShares(ds.s.PID, int(fd)) { // as in a pool, whose other workers wait for this call
+		ds.alone[fd] = false
+		return false, true
+	}
 	began := time.Now()
 	if began.Before(ds.flying) {
 		return false, false

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"mosix/internal/kern"
+	"mosix/internal/procfs"
 )
 
 const (
@@ -25,7 +28,7 @@ var crowds = struct {
 	byQuery map[string]crowd
 }{byQuery: map[string]crowd{}}
 
-// FindForMember is Find for a judgement of process pid that a move repeats. If pid shares a target with a crowd,
+// FindForMember is Find for a caller that needs no complete list. If process pid writes a target that a crowd has,
 // the result can be crowdTime old. Otherwise each member would cause a search of all others. q must not skip pid.
 func FindForMember(q Query, pid int) Result {
 	key := fmt.Sprint(q)
@@ -47,7 +50,7 @@ func FindForMember(q Query, pid int) Result {
 
 func (c crowd) has(pid int) bool {
 	return slices.ContainsFunc(c.Uses, func(uses []Use) bool {
-		return len(uses) >= crowdSize && slices.ContainsFunc(uses, func(u Use) bool { return u.PID == pid })
+		return len(uses) >= crowdSize && slices.ContainsFunc(uses, func(u Use) bool { return u.PID == pid && u.Writes })
 	})
 }
 
@@ -58,4 +61,11 @@ func (c crowd) clone() Result {
 		r.Uses = append(r.Uses, slices.Clone(uses))
 	}
 	return r
+}
+
+// ParentShares reports whether the parent of process pid has the open file of fd under the same number. That
+// needs no search. If the result is false, other processes may still have the file.
+func ParentShares(pid, fd int) bool {
+	st, err := procfs.Default.Stat(pid)
+	return err == nil && kern.SameOpenFile(pid, fd, st.PPID, fd)
 }

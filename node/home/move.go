@@ -264,7 +264,9 @@ func (h *Home) judge(ctx context.Context, pid int, o Order) (fs []eligible.Facts
 func (h *Home) Members(pid int, o Order, target *eligible.Target) ([]eligible.Facts, error) {
 	look := eligible.Options{Thorough: true, Groups: h.Groups}
 	if o.Auto || o.Alone {
-		f, err := eligible.Gather(procfs.Default, pid, look)
+		alone := look
+		alone.Recent = true // memory that many share stays at home, whichever processes these are
+		f, err := eligible.Gather(procfs.Default, pid, alone)
 		return f.Alone(), err
 	}
 	fs, err := eligible.Family(pid, look)
