@@ -76,15 +76,28 @@ func (a *account) waitedForLocked() image.Usage {
 // child never displaces a child that is already counted.
 func (a *account) shownLocked() *thaw.Children {
 	c := &thaw.Children{Gone: a.gone, Each: map[int]image.Usage{}}
-	oldest := slices.SortedFunc(maps.Keys(a.children), func(x, y id.Process) int {
-		return cmp.Or(cmp.Compare(x.Start, y.Start), cmp.Compare(x.PID, y.PID))
-	})
+	oldest := slices.SortedFunc(maps.Keys(a.children), byAge)
 	for _, p := range oldest {
 		if u := a.children[p].used; u != (image.Usage{}) && len(c.Each) < thaw.MostChildren {
 			c.Each[a.children[p].number] = u
 		}
 	}
 	return c
+}
+
+func byAge(x, y id.Process) int {
+	return cmp.Or(cmp.Compare(x.Start, y.Start), cmp.Compare(x.PID, y.PID))
+}
+
+// listsLocked reports whether shownLocked has room for child.
+func (a *account) listsLocked(child id.Process) bool {
+	older := 0
+	for p, c := range a.children {
+		if c.used != (image.Usage{}) && byAge(p, child) < 0 {
+			older++
+		}
+	}
+	return older < thaw.MostChildren
 }
 
 // foldLocked adds the CPU time of reaped children to a.gone, and removes their entries. It skips
@@ -208,7 +221,7 @@ func (k *kin) tellLocked(p id.Process, levels int) {
 		a.children[p] = c
 		if levels > 1 {
 			a.showLocked(parent)
-		} else {
+		} else if a.listsLocked(p) {
 			a.storeLocked(parent)
 		}
 		p = parent
