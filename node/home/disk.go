@@ -22,6 +22,7 @@ import (
 const (
 	leastSpill = 4 << 20  // bytes of memory that are worth a use of the disk
 	spillStep  = 64 << 20 // bytes that are written before their memory is freed
+	spillRound = 64 << 20 // bytes that are freed before the next measurement
 )
 
 // diskOf returns the directory for the copy of a process that has left with this epoch.
@@ -66,7 +67,7 @@ func (h *Home) tendCopies() {
 	}
 }
 
-// spillLargest frees the memory of the largest copy that can give some up.
+// spillLargest frees the memory of the largest copies that can give some up, until that makes spillRound.
 func (h *Home) spillLargest(all []*away) {
 	sizes := map[*away]uint64{}
 	for _, a := range all {
@@ -74,8 +75,16 @@ func (h *Home) spillLargest(all []*away) {
 		sizes[a] = a.shadowBytes() + overlay
 	}
 	slices.SortFunc(all, func(a, b *away) int { return cmp.Compare(sizes[b], sizes[a]) })
+	var freed uint64
 	for _, a := range all {
-		if sizes[a] < leastSpill || a.relieve() {
+		if sizes[a] < leastSpill || freed >= spillRound {
+			return
+		}
+		if !a.relieve() {
+			continue
+		}
+		freed += sizes[a]
+		if _, onDisk := a.copies.store.Bytes(); onDisk == 0 { // it loses its copy, which may be enough
 			return
 		}
 	}
@@ -170,17 +179,26 @@ func (a *away) shadowBytes() uint64 {
 // promiseTime is how long it takes until Options.Room shows the memory that a takeover has used.
 const promiseTime = 3 * time.Second
 
-// reserveMemory reports whether this node has the memory for a takeover, and keeps it for this one until done
-// is called. Otherwise it warns once. A signal that may end the process does not wait.
-func (a *away) reserveMemory() (done func(), ok bool) {
-	needed := a.onlyOnDisk()
+// promise keeps so many bytes of memory for the return of a until done is called, if this node has them. A signal
+// that may end the process does not wait.
+func (a *away) promise(needed uint64) (done func(), ok bool) {
 	release := func() { a.h.promised.Add(-int64(needed)) }
 	free := a.h.Room()
 	if a.h.promised.Add(int64(needed)) <= int64(free) || needed == 0 || len(a.urgentSignals()) > 0 {
-		a.wanted.Store(0)
 		return func() { time.AfterFunc(promiseTime, release) }, true
 	}
 	release()
+	return nil, false
+}
+
+// reserveMemory reports whether this node has the memory for a takeover, and keeps it for this one until done
+// is called. Otherwise it warns once.
+func (a *away) reserveMemory() (done func(), ok bool) {
+	needed := a.onlyOnDisk()
+	if done, ok := a.promise(needed); ok {
+		a.wanted.Store(0)
+		return done, true
+	}
 	a.wanted.Store(int64(needed))
 	if !a.lacksRoom {
 		a.lacksRoom = true

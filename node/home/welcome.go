@@ -135,6 +135,13 @@ func (h *Home) beginReturn(from id.Node, offer ferry.Offer) (all []*away, releas
 		if a.shadow().IsFrozen() {
 			return nil, nil, fmt.Errorf("the control group of %v is frozen", p)
 		}
+		if offer.Cause == api.CauseOwner && a.copies.valid() { // otherwise it is killed, and its takeover waits for memory
+			done, ok := a.promise(a.onlyOnDisk())
+			if !ok {
+				return nil, nil, fmt.Errorf("this node lacks the memory for %v", p)
+			}
+			undo = append(undo, done)
+		}
 		h.setMoving(r, true)
 		all = append(all, a)
 	}
