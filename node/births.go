@@ -220,6 +220,7 @@ func (b *balance) placeAll(due []agent.Young) {
 			continue
 		}
 		if !b.hasTurn() {
+			y.Postpone()
 			b.births.with(func(k *agent.Births) { k.RecordPlacement(y.ID, "at home: "+noTurn) })
 			continue
 		}

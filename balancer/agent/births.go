@@ -205,3 +205,11 @@ func (y *Young) Talks(did Traffic, v *balancer.View) string {
 // Loads reports whether Talks keeps y at home only until it has loaded its modules. The driver should go on
 // reporting it as Look.Fresh.
 func (y *Young) Loads() bool { return y.life.loads }
+
+// Postpone makes y due again at the next look, because it has got no turn. For a brief process it is cheaper to move
+// the next new one.
+func (y *Young) Postpone() {
+	if !y.brief {
+		y.life.next = 0
+	}
+}
