@@ -174,7 +174,7 @@ func (g *Guest) statLocked(tid id.HomePID) (st procfs.Stat) {
 	if tid == 0 {
 		st, _ = procfs.Default.Stat(g.PID)
 	} else {
-		st, _ = procfs.Default.TaskStat(g.PID, g.threads.of(tid).host)
+		st, _ = procfs.Default.TaskStat(g.PID, g.threads.of(tid).host) // zero if the thread has ended
 	}
 	return st
 }

@@ -164,7 +164,8 @@ func (x *estate) change(e ledger.Entry) (err error) {
 		_, err = f.Write(e.Data)
 	case abi.SysPwrite64: // os.File.WriteAt refuses O_APPEND
 		var n int
-		if n, err = syscall.Pwrite(int(f.Fd()), e.Data, e.N); err == nil && n < len(e.Data) {
+		n, err = syscall.Pwrite(int(f.Fd()), e.Data, e.N)
+		if err == nil && n < len(e.Data) {
 			err = io.ErrShortWrite
 		}
 	case abi.SysFtruncate:

@@ -35,7 +35,8 @@ func MakeZombie(tid int, end func()) (Zombie, error) {
 	end()
 	for err == nil {
 		var code int
-		if _, code, err = kern.PeekStop(tid, 0); err == nil && code == 0 {
+		_, code, err = kern.PeekStop(tid, 0)
+		if err == nil && code == 0 {
 			return Zombie(tid), nil
 		}
 		sig := code

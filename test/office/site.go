@@ -84,7 +84,8 @@ func (s settings) build(ctx context.Context, dir string) (o lab.Options, err err
 			return o, fmt.Errorf("build mosixd: %w\n%s", err, out)
 		}
 	}
-	if o.Mosixd, err = filepath.Abs(o.Mosixd); err != nil {
+	o.Mosixd, err = filepath.Abs(o.Mosixd)
+	if err != nil {
 		return o, err
 	}
 	data := filepath.Join(root, "test/office/testdata")
