@@ -65,7 +65,7 @@ func TestWaited(t *testing.T) {
 		{2800 * time.Millisecond, 2004 * time.Millisecond, 900 * time.Millisecond},
 		{3100 * time.Millisecond, 2704 * time.Millisecond, 0}, // it mainly computes
 	} {
-		x.Look(Traffic{Waited: look.waited}, look.cpu, time.Duration(i)*time.Second)
+		x.Look(Traffic{Calls: 50 * uint64(i), Waited: look.waited}, look.cpu, time.Duration(i)*time.Second)
 		if x.Waited != look.want || look.want > 0 && x.Share(balancer.Link{}) <= talkMost {
 			t.Errorf("after %d s: waited %v, want %v; share %.1f", i, x.Waited, look.want, x.Share(balancer.Link{}))
 		}
