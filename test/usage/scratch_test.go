@@ -48,7 +48,7 @@ func TestTemporaryFiles(t *testing.T) {
 		"readable":    scratchJob("t=/tmp/job$$; mkdir $t"),
 		"by-umask":    "umask 077; " + scratchJob("t=/tmp/job$$; mkdir $t"),
 		"of-the-user": scratchJob("t=/tmp/cache-$(id -un); mkdir -m 700 $t"),
-		"given":       "GIVEN=$(mktemp -d) " + scratchJob("t=$GIVEN"),
+		"given":       "export GIVEN=$(mktemp -d); " + scratchJob("t=$GIVEN"),
 	} {
 		scene(name, func(u login) {
 			u.run("mosixctl checkpoint --stop " + u.begin(line) + " saved; rm -r $(cat names); touch end")
