@@ -153,6 +153,9 @@ func (n *Node) passOn(ctx context.Context, m balancer.Move) string {
 			n.log.Warn("cannot send a guest home", "process", m.Process, "err", err)
 			return api.ResultFailed
 		}
+		if !t.HasReturned() { // its home must drop the reservation
+			return api.ResultFailed
+		}
 		return api.ResultMoved
 	}
 	ctx, cancel := n.whileMoving(ctx)

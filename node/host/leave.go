@@ -121,11 +121,15 @@ func (t *Tenant) goHome(ctx context.Context, cause string, how ferry.Manner) err
 	}
 	if gone {
 		for _, x := range ts {
+			x.returned.Store(true)
 			x.forget()
 		}
 	}
 	return err
 }
+
+// HasReturned reports whether the process has arrived at its home. GoHome also succeeds for a guest that has ended.
+func (t *Tenant) HasReturned() bool { return t.returned.Load() }
 
 // travel moves the guests ts home, and reports whether they run there. It runs in the goroutine of t's copier, for
 // whose end forget waits.

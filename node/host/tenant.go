@@ -35,21 +35,22 @@ type Tenant struct {
 	Came    time.Time
 	Relief  bool // it came because its last node was short of memory
 
-	h       *Host
-	uid     uint32       // UID of the process at home
-	family  *family      // nil: it came alone
-	calls   int          // number of forwarded close calls; guarded by Guest.mu
-	ahead   sentAhead    // guarded by Guest.mu
-	lowered bool         // a thread has less than the ordinary priority
-	limit   cgroup.Limit // that its control groups have
-	copier  copier
-	lent    atomic.Int64                 // CPU time here that is already counted, ns
-	wants   atomic.Pointer[string]       // the call for which it must go home
-	written atomic.Pointer[agent.Writes] // as measured by the last attempt to go home
-	overdue atomic.Uint32                // how often in a row isOverdue has reported true
-	done    chan struct{}                // closed by forget
-	trip    chan struct{}                // closed at the end of its move home, or nil; guarded by Host.mu
-	once    sync.Once                    // makes forget run only once
+	h        *Host
+	uid      uint32       // UID of the process at home
+	family   *family      // nil: it came alone
+	calls    int          // number of forwarded close calls; guarded by Guest.mu
+	ahead    sentAhead    // guarded by Guest.mu
+	lowered  bool         // a thread has less than the ordinary priority
+	limit    cgroup.Limit // that its control groups have
+	copier   copier
+	lent     atomic.Int64                 // CPU time here that is already counted, ns
+	wants    atomic.Pointer[string]       // the call for which it must go home
+	written  atomic.Pointer[agent.Writes] // as measured by the last attempt to go home
+	overdue  atomic.Uint32                // how often in a row isOverdue has reported true
+	returned atomic.Bool                  // see HasReturned
+	done     chan struct{}                // closed by forget
+	trip     chan struct{}                // closed at the end of its move home, or nil; guarded by Host.mu
+	once     sync.Once                    // makes forget run only once
 
 	mu     sync.Mutex
 	conn   *ferry.Stream
