@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"mosix/balancer/budget"
 	"mosix/balancer/load"
 	"mosix/internal/id"
 )
@@ -73,7 +74,7 @@ type Candidate struct {
 	Left      []Departure        // nodes that it has left
 	Talk      float64            // seconds waited for home per CPU second when away; 0: unknown
 	Sends     Rates              // its traffic, which each link prices differently; Talk is the lower limit
-	Waited    time.Duration      // how long a guest has waited for its link since it last mainly computed or slept
+	Waited    time.Duration      // time that the calls of a guest have cost it or its home, since they were last cheap
 	Written   float64            // memory write rate during the last move, in bytes/s; 0: unknown
 	Barred    map[id.Node]string // nodes to which it may not move, and why
 	// Unmovable says why the process cannot move now, such as "locked", "desktop session" or "own
@@ -83,6 +84,9 @@ type Candidate struct {
 	Brief bool
 	// Protection keeps the process off nodes that cannot protect it, unless memory is short.
 	Protection Protection
+	// Charged is what a guest was measured to cost its home. At home, it is that of earlier guests of its kind.
+	Charged budget.Cost
+	Fellows int // number of other busy guests that its home has
 }
 
 // Departure is a node that a process has left.
@@ -120,6 +124,7 @@ type View struct {
 	Attempts  []Attempt // outgoing moves of at least the last minute
 	Costs     Costs
 	MaxFreeze time.Duration // how long a move may stop a process; 0: no limit
+	Budget    budget.Use    // of this node as a home
 }
 
 // Move is a decision to send a process away.
@@ -195,7 +200,8 @@ type Birth struct {
 	Sends  Rates              // see Candidate.Sends
 	Barred map[id.Node]string // see Candidate.Barred
 
-	Protection Protection // see Candidate.Protection
+	Protection Protection  // see Candidate.Protection
+	Charged    budget.Cost // see Candidate.Charged
 }
 
 // Told pairs an Answer with the node that gave it.

@@ -46,17 +46,14 @@ func NewDefault() Default {
 func (Default) Name() string { return "default" }
 
 // Decide implements Policy. It tries these steps in order: free memory (usher), send home guests
-// whose system calls wait too long (stranded, homesick), and balance the load (processors).
+// that cost more than they give (returns), and balance the load (processors).
 func (p Default) Decide(v View, now time.Duration, rng *rand.Rand) Decision {
 	relief, done := p.usher(v, now)
 	if done {
 		return relief
 	}
-	if moves := p.stranded(v, now); len(moves) > 0 {
-		return Decision{Moves: moves, Why: "guests that wait for their link go first"}
-	}
-	if back, done := p.homesick(v, now, rng); done {
-		return back
+	if moves := p.returns(v, now); len(moves) > 0 {
+		return Decision{Moves: moves, Why: "guests that cost more than they give go first"}
 	}
 	d := p.processors(v, now, rng)
 	if relief.Why != "" && len(d.Moves) == 0 {
@@ -223,6 +220,7 @@ func (p Default) best(v View, pool []Candidate, t target, n float64, now time.Du
 		// the weighted cost of the move. A guest's gain counts twice, so guests leave before the
 		// node's own processes.
 		worth := c.CPU.Seconds()*m.Gain - p.CostFactor*m.Cost.Seconds()
+		worth /= 1 + (c.Charged.CPU+c.Charged.Link)*float64(v.Budget.Busy) // the more guests share the budget, the more their costs matter
 		switch {
 		case c.Brief: // the oldest one would end first, so the cheapest move is best
 			worth = 1 / (1 + m.Cost.Seconds())
@@ -255,6 +253,9 @@ func (p Default) ask(ts []target, rng *rand.Rand) []target {
 // Place implements Placer.
 func (p Default) Place(v View, b Birth, told []Told, now time.Duration, rng *rand.Rand) Placement {
 	here := v.Self.Capacity().Slowdown(v.Self.Now + v.Self.Capacity().Of(1))
+	if why := v.tooDear(b.Charged, b.Life, b.Bytes-min(b.Files, b.Bytes), v.Self.Now+v.Self.Capacity().Of(1)); why != "" {
+		return Placement{Done: true, Why: why}
+	}
 	best, at := here, id.Node("")
 	// toll is the slowdown that being on n adds, by the calls, the protection and a slower start.
 	toll := func(n Node) float64 {

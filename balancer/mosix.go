@@ -250,6 +250,11 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 	if why := v.freezesLong(c, t.Link); why != "" {
 		return no("%s", why)
 	}
+	if m.priced && c.Process.Home == v.Self.Name {
+		if why := v.tooDear(c.Charged, c.CPU, c.Bytes-min(c.Files, c.Bytes), n); why != "" {
+			return no("%s", why)
+		}
+	}
 	cost := v.cost(c, t.Node)
 	stay := m.MinResidency
 	if len(c.Left) > 0 || c.Process.Home != v.Self.Name {
@@ -270,8 +275,8 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 	added := t.Capacity().Of(margin)
 	g := gain(v.Self, n, t.Node, t.load, c.ReadyLast)
 	// A guest that goes home stops waiting for forwarded calls. If that gain alone is enough, the
-	// loads need not meet the classic rule.
-	homesick := c.wait(t.Node) == 0 && c.wait(v.Self) > g.needed
+	// loads need not meet the classic rule. Default has an account for that.
+	homesick := !m.priced && c.wait(t.Node) == 0 && c.wait(v.Self) > g.needed
 	faster := m.priced && g.here > clearlyFaster*g.there // loads say little about nodes with other cores
 	if t.load+added >= n && !homesick && !faster {
 		return no("the load of %s would be %.2f + %.1f processes (%.2f) = %.2f, which is not below the mean load here, %.2f", t.Name, t.load, margin, added, t.load+added, n)

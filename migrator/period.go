@@ -107,21 +107,3 @@ func (p *Period) Taken(m Moment, work time.Duration) {
 		p.rests = 0
 	}
 }
-
-// Strain notices a guest that does little else than wait for the copies that its calls force.
-type Strain struct {
-	copies       int
-	spent, whole time.Duration
-}
-
-// Add counts a forced copy that has taken the time took, after a pause. It reports whether the guest must
-// go home.
-func (s *Strain) Add(pause, took time.Duration) bool {
-	const sample, most = 200, 0.8
-	if s.copies, s.spent, s.whole = s.copies+1, s.spent+took, s.whole+pause+took; s.copies < sample {
-		return false
-	}
-	strained := s.spent.Seconds() > most*s.whole.Seconds()
-	*s = Strain{}
-	return strained
-}

@@ -76,18 +76,3 @@ func TestGrowthPostponesACopy(t *testing.T) {
 		t.Error("output waits too long")
 	}
 }
-
-func TestStrain(t *testing.T) {
-	for pause, want := range map[time.Duration]int{100 * time.Microsecond: 5, 10 * time.Millisecond: 0} {
-		var s Strain
-		got := 0
-		for range 1000 {
-			if s.Add(pause, 3*time.Millisecond) {
-				got++
-			}
-		}
-		if got != want {
-			t.Errorf("with pauses of %v the guest is sent home %d times, want %d", pause, got, want)
-		}
-	}
-}

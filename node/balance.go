@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math/rand/v2"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -168,6 +169,8 @@ func (n *Node) run() {
 			return
 		}
 		n.balance.sample()
+		used, _ := kern.UsedTime(os.Getpid()) // fails only for a process that has ended
+		n.home.ClosePeriod(used)
 		poke(n.sampled)
 		n.sampleGains()
 		n.watchAwayUsers()
@@ -277,7 +280,7 @@ func (b *balance) nodes() balancer.View {
 	defer b.mu.Unlock()
 	b.noticeEndsLocked()
 	v := b.agent.View(closed, nodes, now())
-	v.MaxFreeze = n.env.MaxFreeze
+	v.MaxFreeze, v.Budget = n.env.MaxFreeze, n.home.Use()
 	for i := 0; upgrading && i < len(v.Nodes); i++ { // or the node of an older agent would seem to have only fast cores
 		v.Self.Cores, v.Nodes[i].Cores = load.Cores{}, load.Cores{}
 	}
@@ -312,6 +315,7 @@ func (b *balance) guestCandidate(t *host.Tenant, p sampler.Process) balancer.Can
 	return balancer.Candidate{Process: who, CPU: t.Before + p.CPU, Ready: p.Ready, ReadyLast: p.ReadyTasks, Bytes: p.RSS, Residency: here,
 		Left: []balancer.Departure{{Node: who.Home, Ago: here}}, Written: t.Writes().Recent(time.Now()),
 		Talk: talk.Share(b.n.links.To(who.Home)), Sends: talk.Sends, Waited: talk.Waited,
+		Charged: budget.Cost{CPU: t.Bill().CPU}, Fellows: int(t.Bill().Fellows),
 		Protection: balancer.Protection{On: t.Protected(), Bytes: p.RSS}} // Talk includes its forced copies
 }
 
@@ -330,7 +334,7 @@ func (b *balance) candidate(v *balancer.View, p sampler.Process) balancer.Candid
 	who := b.n.processOf(p)
 	s, _ := b.n.home.State(who)
 	c := balancer.Candidate{Process: who, CPU: p.CPU + s.Used, Ready: p.Ready, ReadyLast: p.ReadyTasks, Bytes: p.RSS, Residency: p.Age,
-		Written: s.Writes.Recent(time.Now())}
+		Written: s.Writes.Recent(time.Now()), Charged: b.n.home.CostOfKind(who)}
 	if !s.LastHome.IsZero() {
 		c.Residency = time.Since(s.LastHome)
 	}

@@ -65,6 +65,15 @@ func (s *births) endsSoon(p id.Process, within time.Duration) (why string) {
 	return why
 }
 
+func (s *births) kindOf(p id.Process) (kind string) {
+	s.with(func(k *agent.Births) {
+		if k != nil { // a new agent adopts its guests first
+			kind = k.KindOf(p)
+		}
+	})
+	return kind
+}
+
 // machine implements agent.Machine by /proc.
 type machine struct{}
 
@@ -303,7 +312,7 @@ func (b *balance) stays(y *agent.Young, v *balancer.View) string {
 	if err != nil {
 		return err.Error()
 	}
-	y.Birth.Files = f.Status.RSSFileBytes
+	y.Birth.Files, y.Birth.Charged = f.Status.RSSFileBytes, n.home.CostOfKind(y.ID)
 	if rs := append(eligible.Judge(f, n.balancerFor(f), nil), b.unfit(f, true)...); len(rs) > 0 {
 		return rs[0].Why
 	}

@@ -255,7 +255,7 @@ func (n *Node) open() error {
 	n.home = home.New(home.Options{Env: &n.env, Groups: n.groups, Tick: n.tick, Names: n.names, Context: n.ctx, Metrics: n.met, Spawn: n.spawn, Event: n.event, Closing: n.isClosing, Capacity: n.balance.capacity,
 		Member: n.hostState, Target: n.targetOf, Admits: n.askAdmission, HasGuest: n.askForGuest, Exited: n.balance.births.exited,
 		Price: func(host id.Node, call time.Duration) { n.links.called(host, balancer.LinkOfCall(call).RoundTrip) },
-		Short: n.balance.isShort, Room: n.balance.room, Bandwidth: n.links.own, CopyDir: filepath.Join(n.conf.StateDir, "copies"), Kept: n.isKept, Protect: n.protectOf, LeaveParents: n.conf.LeaveParents, Watcher: n.past})
+		Short: n.balance.isShort, Room: n.balance.room, Bandwidth: n.links.own, CopyDir: filepath.Join(n.conf.StateDir, "copies"), Kept: n.isKept, Protect: n.protectOf, Kind: n.balance.births.kindOf, LeaveParents: n.conf.LeaveParents, Watcher: n.past})
 	n.host = host.New(host.Options{Env: &n.env, Tick: n.tick, Answers: answers, Context: n.ctx, Cgroup: n.conf.Cgroup, Limits: func() config.Guests { return n.current().Guests }, Nice: n.conf.GuestNice, Metrics: n.met, Spawn: n.spawn, Event: n.event,
 		RoundTrip: n.links.called, Talk: n.balance.talk, Lent: n.past.Lent, CopyEvery: time.Duration(n.conf.CopyEvery)})
 	n.target.LimitsCPU, n.target.LimitsMemory = cgroup.Controls(n.host.Cgroup)

@@ -46,7 +46,7 @@ func (b *balance) guestTalk(t *host.Tenant) agent.Talk {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	x := b.talks.Of(t.Guest.Process)
-	x.Look(agent.Traffic{Calls: did.Calls, Bytes: did.Bytes, Forks: did.Births, Waited: did.Waited}, cpu, now())
+	x.Look(agent.Traffic{Calls: did.Calls, Bytes: did.Bytes, Forks: did.Births, Waited: did.Waited, Charged: t.Bill().CPU}, cpu, now())
 	return *x
 }
 

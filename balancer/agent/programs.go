@@ -194,6 +194,14 @@ func (s *Births) RecordPlacement(p id.Process, word string) {
 	}
 }
 
+// KindOf returns the kind of a process, or "" if it is not known.
+func (s *Births) KindOf(p id.Process) string {
+	if l := s.running[p]; l != nil {
+		return l.kind
+	}
+	return ""
+}
+
 // PlacementOf returns the last text of RecordPlacement for a process, or "".
 func (s *Births) PlacementOf(p id.Process) string {
 	if l := s.running[p]; l != nil {

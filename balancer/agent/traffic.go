@@ -16,6 +16,7 @@ type Traffic struct {
 	Writes, Written     uint64        // the part of Calls and Bytes that a process at home has written
 	Guessed             bool          // Calls has only reads and writes, as /proc counts them
 	Waited              time.Duration // how long the calls of a guest were in transit, by the clock
+	Charged             float64       // the present budget.Cost.CPU of a guest
 }
 
 // per returns the traffic per second of the CPU time cpu.
@@ -79,7 +80,11 @@ const (
 	// A Talk is updated after so much CPU time, or after so much waiting. Less is too short to measure.
 	talkEnough, waitEnough = 5 * time.Millisecond, 50 * time.Millisecond
 	// mainly is the fraction of its time that a guest must wait for Talk.Waited to grow.
-	mainly = 0.25
+	mainly = 0.15
+	// cheap is the time that it may lose for each second of its CPU time.
+	cheap = 0.5
+	// stillComputes is the fraction of its time above which a guest computes, so that only helper threads can wait.
+	stillComputes = 0.8
 	// busyCalls per second suffice too. On a busy home, most of the time of a call is not in transit.
 	busyCalls = 200
 	// halfLife is the time in which a measurement loses half of its weight.
@@ -114,13 +119,24 @@ func (t *Talk) Look(did Traffic, cpu, now time.Duration) {
 		mix(&t.Sends.Forks, r.Forks)
 		mix(&t.out.messages, out.messages)
 		mix(&t.out.streamed, out.streamed)
-		idles := max(waited.Seconds()/mainly, float64(did.Calls-was.Calls)/busyCalls) <= (now - t.at).Seconds()
-		if t.Waited += waited; idles || waited.Seconds() <= talkMost*used.Seconds() {
-			t.Waited = 0
-		}
+		t.countLoss(waited, time.Duration(did.Charged*float64(used)), used, now-t.at, did.Calls-was.Calls)
 		t.known = true
 	}
 	t.did, t.cpu, t.at = did, cpu, now
+}
+
+// countLoss updates t.Waited. In the time span the guest has waited, cost its home the CPU time charged, used CPU time
+// itself, and made so many calls.
+func (t *Talk) countLoss(waited, charged, used, span time.Duration, calls uint64) {
+	if used.Seconds() > stillComputes*span.Seconds() {
+		waited = 0
+	}
+	lost := max(waited, charged)
+	idles := lost.Seconds() <= mainly*span.Seconds() && float64(calls) <= busyCalls*span.Seconds()
+	t.Waited += lost
+	if idles || lost.Seconds() <= cheap*used.Seconds() {
+		t.Waited = 0
+	}
 }
 
 // excuse returns the part of waited that says nothing about the next calls. added is the traffic of the time span.

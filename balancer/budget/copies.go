@@ -35,15 +35,21 @@ const (
 // Copies grants turns to the large copies of a home's guests.
 type Copies struct {
 	waiting []request
-	running map[id.Process]time.Duration // the time of each one's last bytes
-	paid    time.Duration                // when all bytes so far will have kept within Share
-	granted time.Duration                // the time of the last grant
-	active  time.Duration                // the same, or that of the last bytes in a turn
+	running map[id.Process]turn
+	paid    time.Duration // when all bytes so far will have kept within Share
+	granted time.Duration // the time of the last grant
+	active  time.Duration // the same, or that of the last bytes in a turn
 }
 
 type request struct {
 	guest id.Process
 	due   time.Duration
+	need  Need
+}
+
+type turn struct {
+	need Need
+	last time.Duration // the time of its last bytes
 }
 
 // Ask queues a copy of guest. A repeated request keeps its place, unless the new one is better.
@@ -51,7 +57,7 @@ func (c *Copies) Ask(guest id.Process, need Need, now time.Duration) {
 	if _, runs := c.running[guest]; runs {
 		return
 	}
-	r := request{guest, now + time.Duration(need)}
+	r := request{guest, now + time.Duration(need), need}
 	if slices.ContainsFunc(c.waiting, func(x request) bool { return x.guest == guest && x.due <= r.due }) {
 		return
 	}
@@ -63,13 +69,15 @@ func (c *Copies) Ask(guest id.Process, need Need, now time.Duration) {
 	c.waiting = slices.Insert(c.waiting, at, r)
 }
 
-// Carried records bytes of any copy of guest, with or without a turn.
-func (c *Copies) Carried(guest id.Process, size, now time.Duration) {
+// Carried records bytes of any copy of guest, with or without a turn. It reports whether that copy could have waited.
+func (c *Copies) Carried(guest id.Process, size, now time.Duration) (relaxed bool) {
 	began := max(c.paid, now-size-credit)
 	c.paid = min(began+time.Duration(float64(size)/Share), now+longestRest)
-	if _, runs := c.running[guest]; runs {
-		c.running[guest], c.active = now, now
+	t, runs := c.running[guest]
+	if runs {
+		c.running[guest], c.active = turn{t.need, now}, now
 	}
+	return t.need > ForReader
 }
 
 // End ends the turn and the request of guest.
@@ -84,7 +92,7 @@ func (c *Copies) Waiting() int { return len(c.waiting) }
 // Grant returns the guest whose turn begins now, if there is one. A further copy begins beside others only if these
 // leave the link below Share, as one from a slow host does.
 func (c *Copies) Grant(now time.Duration) (guest id.Process, ok bool) {
-	maps.DeleteFunc(c.running, func(_ id.Process, last time.Duration) bool { return now-last > lapseTime })
+	maps.DeleteFunc(c.running, func(_ id.Process, t turn) bool { return now-t.last > lapseTime })
 	switch {
 	case len(c.waiting) == 0, len(c.running) >= mostCopies:
 		return guest, false
@@ -94,9 +102,11 @@ func (c *Copies) Grant(now time.Duration) (guest id.Process, ok bool) {
 		return guest, false
 	}
 	if c.running == nil {
-		c.running = map[id.Process]time.Duration{}
+		c.running = map[id.Process]turn{}
 	}
-	guest, c.waiting = c.waiting[0].guest, c.waiting[1:]
-	c.running[guest], c.granted, c.active = now, now, now
-	return guest, true
+	next := c.waiting[0]
+	c.waiting = c.waiting[1:]
+	c.running[next.guest] = turn{next.need, now}
+	c.granted, c.active = now, now
+	return next.guest, true
 }

@@ -178,6 +178,12 @@ type (
 		// Family lists the other guests that get this lease. Only the first Grant has it.
 		Family []id.HomePID `wire:"optional"`
 		Limit  Limit        `wire:"optional"`
+		Bill   Bill         `wire:"optional"`
+	}
+	// Bill is home's account of a guest.
+	Bill struct {
+		CPU     float64 // see budget.Cost
+		Fellows uint32  // see balancer.Candidate
 	}
 	// Priority has the fields of kern.Priority.
 	Priority struct {

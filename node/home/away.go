@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"mosix/balancer/budget"
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
@@ -52,6 +53,7 @@ type away struct {
 	exit      atomic.Pointer[history.Ending] // how the guest has ended, or nil
 	calledFor atomic.Pointer[string]         // image.Refusal.What of the last callHome
 	killed    atomic.Bool                    // the process has ended, and home has not seen it exit
+	returned  atomic.Bool                    // it has come home for a call of its own, or by the balancer
 	filters   seccomp.Programs               // the process's own
 	// numbers translates the numbers of threads in frames, which are those that the process sees.
 	numbers *procfs.Numbers
@@ -109,6 +111,8 @@ func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Nod
 	if a.copies.valid() {
 		a.copies.why.Store(new(string))
 	}
+	kind := h.Kind(r.id)
+	h.book.with(func(k *budget.Book) { k.Open(r.id, kind, uptime()) })
 	h.Watcher.Left(a.stay(), f.Members[0].Command)
 	h.mu.Lock()
 	r.away, r.Epoch, r.UID, r.Command = a, f.Epoch, a.uid, f.Members[0].Command
@@ -250,6 +254,7 @@ func (a *away) end() {
 	conn, sh := a.conn, a.sh
 	a.mu.Unlock()
 	a.h.Watcher.Returned(a.stay())
+	a.h.book.with(func(k *budget.Book) { k.End(a.r.id, a.exit.Load() != nil || a.returned.Load(), uptime()) })
 	conn.close()
 	sh.Close()
 	a.h.kin.returned(a.r.id, a.region)

@@ -22,7 +22,7 @@ import (
 
 // testHome returns a Home on node n1 that knows of no other nodes.
 func testHome() *Home {
-	return New(Options{Env: &ferry.Env{Node: "n1", Log: slog.New(slog.DiscardHandler), Lease: time.Minute, MoveLease: time.Second}, Context: context.Background(), Watcher: unwatched{},
+	return New(Options{Env: &ferry.Env{Node: "n1", Log: slog.New(slog.DiscardHandler), Lease: time.Minute, MoveLease: time.Second}, Context: context.Background(), Watcher: unwatched{}, Kind: func(id.Process) string { return "" },
 		Spawn: func(f func()) { go f() }, Event: func(api.Event) {}, Price: func(id.Node, time.Duration) {}})
 }
 

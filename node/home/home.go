@@ -19,6 +19,7 @@
 //	Names.mu         see package shadow
 //	kin.mu           guards the CPU time that processes have used on other nodes
 //	toHost.mu        guards the frames that wait to be sent to a host
+//	book.mu          guards the accounts of guests
 //
 // During toHost.Flush, no lock of this list may be held.
 //
@@ -72,6 +73,7 @@ type Options struct {
 	CopyDir      string         // has a directory for each copy that is on disk
 	// Protect returns what the configuration and the rules ask for a process.
 	Protect func(id.Process) config.Protect
+	Kind    func(id.Process) string // see agent.Births.KindOf
 
 	// Functions about other nodes:
 	Member   func(id.Node) peer.State                                 // "": unknown node
@@ -86,6 +88,7 @@ type Home struct {
 	Options
 	kin       kin
 	turns     copyTurns
+	book      book
 	voices    voices
 	protected atomic.Int32 // number of processes with a copy, at the last look
 	onDisk    atomic.Bool  // one of them is on disk

@@ -30,6 +30,7 @@ func (a *away) account(cause string, p *image.Process, back time.Duration) {
 		r.Account = agent.Account{Price: r.wayOut + back}
 		return
 	}
+	a.returned.Store(true)
 	s := agent.Stay{Moves: r.wayOut + back, Length: max(time.Since(a.began)-back, 0), CPU: time.Duration(p.Away.Run - min(p.Away.Run, r.used.Run))}
 	if s.Waited = time.Duration(did.Waited); s.Waited <= 0 { // an older host reports only its last rate
 		s.Waited = time.Duration(min(did.Talk*float64(s.CPU), float64(s.Length)))

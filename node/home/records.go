@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"mosix/balancer/agent"
+	"mosix/balancer/budget"
 	"mosix/homeproxy/late"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -256,6 +257,7 @@ func (h *Home) sweep() {
 // home only to go on to another host, both parts are one entry.
 func (h *Home) moved(r *record, m api.Move, direction string, st ferry.Stats) {
 	h.Metrics.MoveDone(metrics.Move{Result: m.Result, Direction: direction, Cause: m.Cause, Freeze: st.Freeze, Total: st.Total, Bytes: st.Bytes, Rounds: st.Rounds})
+	h.book.with(func(k *budget.Book) { k.Moved(r.id, st.Bytes, direction == metrics.Home) })
 	if direction == metrics.Home && m.Result == api.ResultMoved {
 		h.mu.Lock()
 		r.leg = &m

@@ -204,7 +204,7 @@ func (a *away) grantBody(s *ferry.Stream, at uint64, family []id.HomePID) []byte
 			priorities[a.numbers.Inner(id.HomePID(tid))] = wire.Priority(p)
 		}
 	}
-	return wire.Encode(wire.GrantBody{At: at, Lease: uint64(a.h.Lease), Realtime: a.h.Realtime(), Priorities: priorities, Family: family, Limit: a.limitFor(s.Version())})
+	return wire.Encode(wire.GrantBody{At: at, Lease: uint64(a.h.Lease), Realtime: a.h.Realtime(), Priorities: priorities, Family: family, Limit: a.limitFor(s.Version()), Bill: a.bill()})
 }
 
 // connect installs a new connection for the guest's calls. It queues all unconfirmed signals whose
@@ -245,8 +245,10 @@ func (a *away) connectLocked(out *toHost, heard uint64) bool {
 func (a *away) handle(out *toHost, f wire.Frame) error {
 	switch f.Type {
 	case wire.Ahead:
+		a.charge(budget.Events{In: float64(len(f.Payload))})
 		out.ahead = bytes.Clone(f.Payload)
 	case wire.Call:
+		a.charge(budget.Events{Calls: 1, In: float64(len(f.Payload))})
 		c, request, err := wire.ParseCall(f.Payload)
 		if err != nil {
 			return err
@@ -270,10 +272,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 			out.Result(c.TID, c.Seq, homeproxy.Result{Ret: -int64(kern.ENOSYS)})
 		}
 	case wire.Copy, wire.Layout, wire.Pages, wire.Packed, wire.Cut, wire.Final:
-		a.h.turns.carried(a.r.id, budget.LinkTime(uint64(len(f.Payload)), a.h.Bandwidth()))
-		if f.Type == wire.Final {
-			a.h.turns.end(a.r.id)
-		}
+		a.countCopy(f)
 		return a.receiveCopy(out, f)
 	case wire.AskTurn:
 		a.askTurn(out)

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"mosix/balancer/budget"
 	"mosix/homeproxy"
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/namecache"
@@ -39,6 +40,7 @@ type message struct {
 
 // queue adds a frame to those that the next Flush sends.
 func (o *toHost) queue(t wire.Type, payload []byte) {
+	o.a.charge(budget.Events{Out: float64(len(payload))})
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.waiting = append(o.waiting, message{t, payload})

@@ -42,11 +42,25 @@ func (a *away) askTurn(out *toHost) {
 	t.grantLocked()
 }
 
-// carried records a frame of a copy.
-func (t *copyTurns) carried(guest id.Process, size time.Duration) {
+// countCopy enters a frame of a copy into the budget.
+func (a *away) countCopy(f wire.Frame) {
+	bytes := len(f.Payload)
+	e := budget.Events{In: float64(bytes)}
+	if a.h.turns.carried(a.r.id, budget.LinkTime(uint64(bytes), a.h.Bandwidth())) {
+		e = budget.Events{Relaxed: float64(bytes)}
+	}
+	if f.Type == wire.Final {
+		e.Copies = 1
+		a.h.turns.end(a.r.id)
+	}
+	a.charge(e)
+}
+
+// carried is budget.Copies.Carried.
+func (t *copyTurns) carried(guest id.Process, size time.Duration) (relaxed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.budget.Carried(guest, size, uptime())
+	return t.budget.Carried(guest, size, uptime())
 }
 
 // end follows each copy of a guest, and the end of its connection.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"mosix/balancer/budget"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -38,7 +39,9 @@ func (a *away) worked(used image.Usage) {
 	m.at, m.total = time.Now(), max(m.total, used.Run)
 	a.h.kin.mu.Unlock()
 	if span := time.Since(since); !since.IsZero() {
-		a.h.Watcher.Worked(a.stay(), history.Work{Span: span, CPU: time.Duration(min(cpu, mostCPUs*uint64(span))), Talk: talk})
+		work := time.Duration(min(cpu, mostCPUs*uint64(span)))
+		a.h.Watcher.Worked(a.stay(), history.Work{Span: span, CPU: work, Talk: talk})
+		a.h.book.with(func(k *budget.Book) { k.Worked(a.r.id, work, span, uptime()) })
 	}
 }
 

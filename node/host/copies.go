@@ -155,7 +155,6 @@ func (k *copier) run() {
 	period.Grow(size)
 	last, active := time.Now(), time.Now()
 	var cpu, copied time.Duration // CPU time of the guest now, and after the last copy
-	var strain migrator.Strain
 	ended, failed := last, false
 	for {
 		var look <-chan time.Time
@@ -223,9 +222,6 @@ func (k *copier) run() {
 		period.Taken(now, cpu-copied)
 		cpu, _ = kern.UsedTime(t.Guest.PID) // the calls that a copy injects are not work
 		copied = cpu
-		if forced && strain.Add(began.Sub(ended), time.Since(began)) {
-			t.Guest.GoHome("calls that need a copy too often")
-		}
 		last, active, ended = began, began, time.Now()
 	}
 }

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,6 +47,7 @@ type Tenant struct {
 	lent     atomic.Int64                 // CPU time here that is already counted, ns
 	wants    atomic.Pointer[string]       // the call for which it must go home
 	written  atomic.Pointer[agent.Writes] // as measured by the last attempt to go home
+	bill     atomic.Pointer[wire.Bill]    // from the last Grant frame, or nil
 	overdue  atomic.Uint32                // how often in a row isOverdue has reported true
 	returned atomic.Bool                  // see HasReturned
 	done     chan struct{}                // closed by forget
@@ -436,18 +438,17 @@ func (t *Tenant) resume() {
 func (t *Tenant) renew(s *ferry.Stream, stop chan struct{}) {
 	every := max(min(t.h.Lease/4, 2*time.Second), 50*time.Millisecond)
 	due := map[wire.CancelBody]time.Time{}
-	for {
-		if t.isOverdue(due) || t.askLease(s) != nil {
-			s.Close()
-			return
-		}
-		_ = s.Send(wire.Usage, t.Guest.Epoch, wire.Encode(t.usage()))
+	report := func() error { return s.Send(wire.Usage, t.Guest.Epoch, wire.Encode(t.usage())) }
+	err := cmp.Or(t.askLease(s), report()) // home expects Lease first
+	for err == nil && !t.isOverdue(due) {
 		select {
 		case <-stop:
 			return
 		case <-t.h.Tick.After(every):
 		}
+		err = cmp.Or(report(), t.askLease(s)) // so the bill in home's answer includes the report
 	}
+	s.Close()
 }
 
 // isOverdue logs and reports a request that home has left unanswered for too long on this connection.
@@ -484,6 +485,9 @@ func (t *Tenant) Traffic() wire.TrafficBody {
 	call, share := t.h.Talk(t.Guest.Process)
 	return wire.TrafficBody{Calls: did.Calls, Bytes: did.Bytes, Births: did.Births, Talk: share, Price: int64(call), Resident: rss(t.Guest.PID), Waited: int64(did.Waited)}
 }
+
+// Bill returns what home has last said about the account of the guest.
+func (t *Tenant) Bill() wire.Bill { return *cmp.Or(t.bill.Load(), &wire.Bill{}) }
 
 // askLease asks home to renew the lease, and tells it when the present one ends.
 func (t *Tenant) askLease(s *ferry.Stream) error {
@@ -540,6 +544,7 @@ func (t *Tenant) handle(f wire.Frame) error {
 		t.followClock(b)
 		t.followPriorities(b.Priorities)
 		t.followLimit(b.Limit)
+		t.bill.Store(&b.Bill)
 		t.Guest.HomeAnswered(int64(b.At))
 		t.mu.Lock()
 		if !t.doomed && !t.paused {

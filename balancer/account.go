@@ -1,0 +1,114 @@
+package balancer
+
+import (
+	"fmt"
+	"time"
+
+	"mosix/balancer/budget"
+)
+
+// This file weighs what a guest gives its home against what it costs there.
+
+const (
+	// leastLost is the time that a guest must have lost. Most programs wait for home briefly when they start.
+	leastLost = 500 * time.Millisecond
+	// dearest is the highest budget.Cost.CPU with which a process leaves a full home. It returns above 1.
+	dearest = 0.8
+	// slightLink is a budget.Cost.Link with which a process leaves although the link is short.
+	slightLink = 0.005
+)
+
+// tooDear returns why a process would not relieve this node, its home, or "". Others of its kind have cost so much.
+// It has the CPU time life ahead, and its move sends so many bytes. n is the load here.
+func (v View) tooDear(cost budget.Cost, life time.Duration, bytes uint64, n float64) string {
+	if v.Budget.LinkIsShort() && cost.Link > slightLink {
+		return fmt.Sprintf("guests fill the link of this node, and each further one of its kind would need %.1f%% of it", 100*cost.Link)
+	}
+	if v.Self.freeProcessors(n) > 0 {
+		return ""
+	}
+	if cost.CPU > dearest {
+		return fmt.Sprintf("others of its kind have cost this node %.1f s of CPU time for each second that they computed elsewhere", cost.CPU)
+	}
+	move := v.Budget.Scale * budget.Events{Moves: 1, Moved: float64(bytes)}.Price()
+	if life.Seconds() < 2*move {
+		return fmt.Sprintf("its move would cost this node %.2f s of CPU time, and is expected to take away only %.2f s", move, life.Seconds())
+	}
+	return ""
+}
+
+// freeProcessors returns how many processors of the node are idle at a load.
+func (n Node) freeProcessors(load float64) float64 {
+	return max(n.CPUs-load*n.Capacity().Value(), 0)
+}
+
+// slowdownAtHome returns the slowdown above which the guest c is better off at its home. What it takes from other
+// processes there is no gain. But it has a right to the share that it would have if none had left.
+func slowdownAtHome(c Candidate, home Node) float64 {
+	capacity := home.Capacity()
+	joined := capacity.Slowdown(home.Load + capacity.Of(weight(c.ReadyLast)))
+	allAtHome := capacity.Slowdown(home.Load + capacity.Of(float64(c.Fellows)+weight(c.ReadyLast)))
+	onIdleTime := capacity.Alone() * min(home.CPUs, 1) / home.freeProcessors(home.Load)
+	return max(joined, min(allAtHome, onIdleTime))
+}
+
+// returns lists the moves of guests that cost their homes more than they give.
+func (p Default) returns(v View, now time.Duration) (moves []Move) {
+	for _, c := range v.Processes {
+		if c.Process.Home == v.Self.Name || c.Waited < leastLost || p.held(v, c, now) != "" {
+			continue
+		}
+		if m, ok := p.returnOf(v, c, now); ok {
+			moves = append(moves, m)
+		}
+	}
+	return moves
+}
+
+// returnOf decides about the guest c. The length of a bad phase is not known. So a guest goes home when it has lost as
+// much time as the moves home and away again take. That is at most twice as bad as the best choice (Karlin and
+// others 1988).
+func (p Default) returnOf(v View, c Candidate, now time.Duration) (m Move, ok bool) {
+	home := v.node(c.Process.Home)
+	cost := v.cost(c, home)
+	if home.Name == "" || c.Waited < 2*cost || noRoom(home, c.needs(home)) != "" {
+		return m, false
+	}
+	g := gain(v.Self, v.Self.Mean, home, home.Load, c.ReadyLast)
+	here, there := g.here+c.Talk, slowdownAtHome(c, home)
+	m = Move{Process: c.Process, To: home.Name, Gain: here - there, Cost: cost, Must: true,
+		Offer: Offer{Process: c.Process, From: v.Self.Name, Load: here, CPUs: v.Self.CPUs, Speed: v.Self.Speed, Ready: c.ReadyLast, Bytes: c.needs(home)}}
+	ask, waits := p.asksHome(v, c, home, now)
+	switch {
+	case waits:
+		return m, false
+	case c.Charged.CPU > 1:
+		m.Reason = fmt.Sprintf("it costs its home %.1f s of CPU time for each second that it computes here", c.Charged.CPU)
+		return m, true
+	case m.Gain > g.needed:
+		m.Ask = ask // other hosts may see the same idle home
+		m.Reason = fmt.Sprintf("it waits for its home %.1f s per second of CPU time; slowdown %.2f here, %.2f at home; it has lost %.1f s, and the move takes %.1f s",
+			c.Talk, here, there, c.Waited.Seconds(), cost.Seconds())
+		return m, true
+	}
+	return m, false
+}
+
+// asksHome returns the nodes to ask before the guest c moves, and whether c must still wait after a refusal.
+// A closed home refuses every offer, and so does a full home of an earlier release. So c moves without asking
+// if its home is closed, or has refused three times.
+func (p Default) asksHome(v View, c Candidate, home Node, now time.Duration) (ask []NodeID, waits bool) {
+	const mostRefusals = 3
+	refusals := 0
+	_, waits = p.holding(v, p.PairHold, now, func(a Attempt) bool {
+		refused := a.Process == c.Process && a.To == home.Name && a.Outcome == Refused
+		if refused {
+			refusals++
+		}
+		return refused
+	})
+	if home.Unfit == "" && refusals < mostRefusals {
+		ask = []NodeID{home.Name}
+	}
+	return ask, waits
+}

@@ -1,0 +1,28 @@
+package budget
+
+// Events counts what the agent of a home does for a guest.
+type Events struct {
+	Calls, Copies, Moves float64
+	// Bytes that have come for calls, or for copies that could not wait, and those that have gone back.
+	In, Out float64
+	Relaxed float64 // bytes of copies that could have waited for longer
+	Moved   float64 // bytes of moves
+}
+
+// List prices, in CPU seconds of home's agent on a Xeon at 2.0 GHz. A Book scales them to the agent that it measures.
+const (
+	callPrice  = 0.2e-3
+	copyPrice  = 1e-3
+	movePrice  = 50e-3
+	bytePrice  = 2.7e-9
+	movedPrice = 6.5e-9
+)
+
+// Price returns the list price of e, in CPU seconds.
+func (e Events) Price() float64 {
+	return e.Calls*callPrice + e.Copies*copyPrice + e.Moves*movePrice + (e.In+e.Out+e.Relaxed)*bytePrice + e.Moved*movedPrice
+}
+
+func (e Events) plus(x Events) Events {
+	return Events{e.Calls + x.Calls, e.Copies + x.Copies, e.Moves + x.Moves, e.In + x.In, e.Out + x.Out, e.Relaxed + x.Relaxed, e.Moved + x.Moved}
+}
