@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"mosix/balancer"
+	"mosix/balancer/budget"
 	"mosix/balancer/load"
 	"mosix/internal/id"
 )
@@ -165,6 +166,7 @@ func (a args) candidate() balancer.Candidate {
 	c := balancer.Candidate{
 		Process: a.process(), CPU: a.duration("cpu", 5*time.Second), Ready: a.duration("ready", 10*time.Second), ReadyLast: a.number("last", 1),
 		Bytes: a.bytes("bytes", 8<<20), Residency: a.duration("residency", 10*time.Second), Unmovable: a.text("unmovable", ""),
+		Waited: a.duration("waited", 0), Fellows: int(a.number("fellows", 0)), Charged: budget.Cost{CPU: a.number("charged", 0), Link: a.number("onlink", 0)},
 		Talk: a.number("talk", 0), Written: a.number("written", 0) * (1 << 20),
 	}
 	c.Protection = balancer.Protection{On: a.d.HasArg("protect"), Bytes: c.Bytes, Forced: a.number("forced", 0), Piped: a.number("piped", 0) * (1 << 20),

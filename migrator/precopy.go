@@ -12,6 +12,7 @@ import (
 type Precopy struct {
 	Budget    time.Duration // the longest freeze
 	Must      bool          // the move cannot be given up
+	Young     bool          // the process stands still from the start, so that it leaves before it has filled its memory
 	Limit     int           // the most rounds of a process that runs at full speed; 0: stop-and-copy
 	RoundTrip time.Duration
 	Bandwidth float64       // bytes per second that the link is expected to carry
@@ -152,9 +153,22 @@ func (p *Precopy) Next() (Step, string) {
 	return Freeze, why + ", although it was slowed down"
 }
 
+// EarlyStand returns how long a process may stand still from the start of its move. The rest of the budget is for the
+// freeze, which follows at once if the first round has ended by then.
+func (p *Precopy) EarlyStand() time.Duration {
+	if !p.Young || len(p.Rounds) > 0 || p.Limit == 0 {
+		return 0
+	}
+	return max(p.Budget*3/4-p.fixed(), 0)
+}
+
 // Look returns the step during the round now, and the time until the next look. stood is how long
 // the process has been standing still, or 0 if it runs.
 func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
+	if rest := p.EarlyStand() - stood; stood > 0 && rest > 0 {
+		return Stand, rest
+	}
+	p.Young = false
 	rate := p.rate(now)
 	fits := float64(p.fits(rate))
 	if !p.Must && !p.braked {

@@ -26,10 +26,14 @@ func (b *balance) takeTurnLocked(m balancer.Move, bandwidth float64) bool {
 	if m.Process.Home != b.n.name {
 		return true
 	}
-	if !m.Offer.Relief && !b.turns.HasTurn() {
+	size := budget.LinkTime(m.Offer.Bytes, bandwidth)
+	if !m.Offer.Relief && (!b.turns.HasTurn() || b.turns.Yields(size, now())) {
 		return false
 	}
-	b.turns.Begin(m.Process, budget.LinkTime(m.Offer.Bytes, bandwidth))
+	if m.Offer.Birth {
+		b.turns.Young(size, now())
+	}
+	b.turns.Begin(m.Process, size)
 	return true
 }
 

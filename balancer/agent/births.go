@@ -50,13 +50,14 @@ type Young struct {
 	Birth balancer.Birth
 	// usualTalk limits Birth.Sends on the best link: what earlier guests of its kind have waited. The
 	// first reads of a compiler overstate that, because a host has these files in its cache.
-	usualTalk float64
-	life      *life
-	worker    bool // it is one of a group, or of a stream of short processes
-	loaded    bool // at the last look it was loading its modules
-	brief     bool // see Births.IsBrief
-	out       output
-	bulk      float64 // bytes that it has written or read in large pieces, per second of all its CPU time
+	usualTalk  float64
+	usualStart Traffic // what others of its kind had done when they were first calm
+	life       *life
+	worker     bool // it is one of a group, or of a stream of short processes
+	loaded     bool // at the last look it was loading its modules
+	brief      bool // see Births.IsBrief
+	out        output
+	bulk       float64 // bytes that it has written or read in large pieces, per second of all its CPU time
 }
 
 // Look is what the driver knows about the processes of this home.
@@ -101,9 +102,13 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 			l.noteTraffic(x)
 		}
 	}
+	starts := map[string]Traffic{}
 	for p, l := range s.running {
 		if look.Moved[p].Away || computing[p] {
 			kinds[l.kind]++
+		}
+		if l.calm && l.didCPU <= lastLook && l.did.Calls > starts[l.kind].Calls {
+			starts[l.kind] = l.did
 		}
 	}
 	for i, x := range all {
@@ -140,7 +145,7 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 			Birth: balancer.Birth{Life: s.remains(name, cpu), Bytes: x.RSS, Cost: birthFactor * look.Costs.Of(x.RSS)}}
 		l.loads = false
 		if group && cpu <= lastLook {
-			y.usualTalk = s.talk(l.kind)
+			y.usualTalk, y.usualStart = s.talk(l.kind), starts[l.kind]
 		}
 		due = append(due, y)
 	}
@@ -185,7 +190,9 @@ func (y *Young) Talks(did Traffic, v *balancer.View) string {
 	} else if y.loaded {
 		most = talkCalm
 	}
-	if was, then := l.did, l.didCPU; cpu >= min(2*then, then+lastBriefLook) && did.Calls >= was.Calls && did.Bytes >= was.Bytes {
+	if y.usualStart.Calls > 0 && did.Calls == y.usualStart.Calls && !y.brief { // so it need not be watched until it is calm
+		did = did.since(y.usualStart)
+	} else if was, then := l.did, l.didCPU; cpu >= min(2*then, then+lastBriefLook) && did.Calls >= was.Calls && did.Bytes >= was.Bytes {
 		l.did, l.didCPU = did, cpu
 		did, cpu = did.since(was), cpu-then
 	}
@@ -199,6 +206,7 @@ func (y *Young) Talks(did Traffic, v *balancer.View) string {
 		}
 		return "judged by its start, " + why
 	}
+	l.calm = true
 	return ""
 }
 

@@ -45,6 +45,7 @@ type program struct {
 	Used int64   `json:"used_unix"`   // when the last process was recorded
 
 	// The fields below are not saved, because they depend on the network and on the hosts' caches.
+
 	guests int     // processes that have reported their traffic as guests
 	talk   float64 // their average of life.talk
 }
@@ -59,6 +60,7 @@ type life struct {
 	left    time.Duration // value of cpu when it was last seen at home
 	clock   time.Duration // for Machine.Lives
 	moves   int           // Moved.Moves when it was last considered again, after a homecoming
+	calm    bool          // Young.Talks has found its start to be over, with the totals did
 	loads   bool          // see Young.Loads
 	seen    bool          // record saw it in this period
 	did     Traffic       // its totals at the last look of Young.Talks

@@ -13,7 +13,7 @@ import (
 // Two hosts see the same idle home. It takes the guest of one, because the second would gain nothing there.
 func TestIdleHomeIsNotFlooded(t *testing.T) {
 	policy := balancer.NewDefault()
-	for name, c := range map[string]balancer.Candidate{"stranded": {Waited: 2 * time.Second, ReadyLast: 0.4}, "homesick": {Ready: time.Minute, ReadyLast: 0.9}} {
+	for name, c := range map[string]balancer.Candidate{"mainly waits": {Waited: 2 * time.Second, ReadyLast: 0.4}, "computes too": {Waited: time.Second, Ready: time.Minute, ReadyLast: 0.9}} {
 		c.Process, c.CPU, c.Bytes, c.Residency, c.Talk = id.Process{Home: "n1", PID: 7}, time.Minute, 1<<20, time.Minute, 1.2
 		v := balancer.View{Self: balancer.Node{Name: "n2", CPUs: 1, Speed: 1, Mean: c.ReadyLast}, Nodes: []balancer.Node{{Name: "n1", CPUs: 1, Speed: 1}}, Processes: []balancer.Candidate{c}}
 		d := policy.Decide(v, time.Hour, rand.New(rand.NewPCG(1, 1)))

@@ -10,6 +10,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/internal/tracer"
+	"mosix/internal/wire"
 )
 
 // A process that writes too fast is slowed down by short stops of the threads that compute. Threads
@@ -72,6 +73,29 @@ func (m *source) stand(still bool) error {
 		return m.way.resume()
 	}
 	return nil
+}
+
+// patiently calls f, which may take long, and must not use the tracer. Processes that stand still from the start of the
+// move continue when their time is over.
+func (m *source) patiently(f func() error) error {
+	if m.stood.IsZero() || m.plan.EarlyStand() == 0 {
+		return f()
+	}
+	done := make(chan error, 1)
+	go func() { done <- f() }()
+	if ended, err := await(done, max(m.plan.EarlyStand()-time.Since(m.stood), 0)); ended {
+		return err
+	}
+	return errors.Join(m.stand(false), <-done)
+}
+
+// expect waits patiently for the next step of the target.
+func (m *source) expect(want wire.Type) (f wire.Frame, err error) {
+	err = m.patiently(func() (err error) {
+		f, err = m.s.Expect(want, stepTime)
+		return err
+	})
+	return f, err
 }
 
 // insist gives the tracer's thread a real-time priority, or takes it away. Otherwise the threads that

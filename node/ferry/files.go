@@ -33,7 +33,11 @@ func (m *outward) nameFiles() error {
 		if err := m.anchor(as); err != nil {
 			return err
 		}
-		body, err := m.copier.Sums(m.sink, t.n, as, m.env.Files, samefile.HashFor(m.s.version))
+		var body wire.SumsBody
+		err = m.patiently(func() (err error) {
+			body, err = m.copier.Sums(m.sink, t.n, as, m.env.Files, samefile.HashFor(m.s.version))
+			return err
+		})
 		if err != nil {
 			return err
 		}
@@ -43,7 +47,7 @@ func (m *outward) nameFiles() error {
 		if err := m.sink.send(wire.Sums, wire.Encode(body)); err != nil {
 			return err
 		}
-		f, err := m.s.Expect(wire.Has, stepTime)
+		f, err := m.expect(wire.Has)
 		if err != nil {
 			return err
 		}

@@ -96,6 +96,9 @@ func (m *outward) begin() error {
 	if err := AtPlant.Hit(); err != nil {
 		return err
 	}
+	if err := m.stand(m.plan.EarlyStand() > 0); err != nil {
+		return err
+	}
 	return m.prepare()
 }
 
@@ -187,7 +190,7 @@ func (m *outward) prepare() error {
 		if err := m.sink.send(wire.Prepare, encodePlan(plan)); err != nil {
 			return err
 		}
-		f, err := m.s.Expect(wire.Prepared, stepTime)
+		f, err := m.expect(wire.Prepared)
 		if err != nil {
 			return err
 		}

@@ -29,7 +29,7 @@ func (m *source) takeTurn() (large bool) {
 		st, _ := procfs.Default.Status(r.pid) // zero if the process has ended
 		bytes += st.OwnBytes()
 	}
-	if m.plan.Must || m.offer.Homeward || m.env.Turn == nil || bytes <= m.plan.Fits()/4 {
+	if m.plan.Must || m.offer.Homeward || m.env.Turn == nil || !m.stood.IsZero() || bytes <= m.plan.Fits()/4 {
 		return false
 	}
 	select {
@@ -86,6 +86,9 @@ func (m *source) precopy() (err error) {
 			return m.tooSlow(migrator.Round{}, why)
 		} else if step == migrator.GiveUp {
 			return m.tooSlow(m.plan.Rounds[len(m.plan.Rounds)-1], why)
+		}
+		if !m.stood.IsZero() && m.plan.EarlyStand() > 0 {
+			step = migrator.Stand
 		}
 		if err := m.stand(step == migrator.Stand); err != nil || step == migrator.Freeze {
 			m.env.Log.Debug("precopy ends", "process", m.offer.Process, "why", why)

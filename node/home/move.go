@@ -37,6 +37,7 @@ type Order struct {
 	Asker    eligible.Asker
 	Auto     bool
 	Alone    bool    // leave behind the processes that share its memory
+	Young    bool    // the process has just begun to compute
 	Relief   bool    // the source node is short of memory
 	Load     float64 // load of the source node; the target compares it with its own
 	Ready    float64 // average number of its threads that are ready to run; 0: not known
@@ -340,7 +341,7 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 			f()
 		}
 	}()
-	out, err := ferry.Send(&env, s, offer, ferry.Manner{Must: o.must(), Meter: meter}, ferry.Hooks{
+	out, err := ferry.Send(&env, s, offer, ferry.Manner{Must: o.must(), Young: o.Young, Meter: meter}, ferry.Hooks{
 		Libc: needs, Since: since, Anchored: anchored, Facts: fs, Asker: o.Asker,
 		Used: func(p id.Process, m *image.Process) {
 			for _, r := range rs {

@@ -78,6 +78,9 @@ func RemovePrograms() {
 // ModuleRoot returns the directory of go.mod.
 func ModuleRoot() (string, error) {
 	_, file, _, ok := runtime.Caller(0)
+	if !filepath.IsAbs(file) { // built with -trimpath
+		file, _ = filepath.Abs("go.mod") // "" without a working directory
+	}
 	for dir := filepath.Dir(file); ok && dir != "/" && dir != "."; dir = filepath.Dir(dir) {
 		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
 			return dir, nil

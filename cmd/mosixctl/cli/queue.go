@@ -60,10 +60,11 @@ func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, s savingOpti
 	}
 	_, o.Env, _ = prepared("/bin/sh", []string{"sh"}, os.Environ(), w.portable)
 	o.Stdout, o.Stderr, o.Progress = line.before(a.Out), line.before(a.Err), line.show
-	if o.Room = func([]int) int { return q.width.Fixed }; q.width.Fixed == 0 {
-		o.Room = a.clusterRoom(ctx, q.width, o.Stderr)
-	}
 	o.Hosts = &queue.Hosts{Home: a.homeName(ctx), Moves: a.Client().Moves}
+	o.Room = func([]int) int { return q.width.Fixed }
+	if q.width.Fixed == 0 {
+		a.followCluster(ctx, &o, q.width)
+	}
 	o.Rerun = func(r queue.Result) { reportJob(o.Stderr, r, r.Outcome(o.Hosts.Home)+", and runs again") }
 	failed, err := queue.Run(ctx, jobs, o)
 	line.erase()
@@ -151,9 +152,21 @@ func (a *app) readJobs(q queueOptions, args []string) (*queue.Jobs, error) {
 	return jobs, nil
 }
 
-// clusterRoom returns a function for queue.Options.Room that asks the agent at most twice a second.
-func (a *app) clusterRoom(ctx context.Context, width queue.Width, warnings io.Writer) func(groups []int) int {
-	room, local := queue.Room{Width: width}, width.Of(runtime.NumCPU())
+// followCluster lets a queue run as many jobs as the cluster has room for.
+func (a *app) followCluster(ctx context.Context, o *queue.Options, width queue.Width) {
+	room := &queue.Room{Width: width, AtOnce: width.Of(runtime.NumCPU())}
+	limit := a.clusterRoom(ctx, room, o.Stderr)
+	var pace queue.Pace
+	o.Room = func(groups []int) int {
+		most := limit(groups)
+		return pace.Limit(room.AtOnce, most, o.Hosts.Gap(), time.Now())
+	}
+	o.Rises = func() <-chan time.Time { return pace.Rises(o.Hosts.Gap()) }
+}
+
+// clusterRoom returns a function for room.Limit that asks the agent at most twice a second.
+func (a *app) clusterRoom(ctx context.Context, room *queue.Room, warnings io.Writer) func(groups []int) int {
+	local := room.Width.Of(runtime.NumCPU())
 	var asked time.Time
 	limit, warned := local, false
 	return func(groups []int) int {

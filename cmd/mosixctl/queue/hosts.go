@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -25,7 +26,8 @@ type Hosts struct {
 	Home  id.Node
 	Moves func(context.Context) (api.Moves, error)
 
-	silent atomic.Bool // the last request has failed
+	silent atomic.Bool  // the last request has failed
+	gap    atomic.Int64 // see Gap
 
 	asking sync.Mutex
 	asked  time.Time // when the last request began
@@ -41,6 +43,9 @@ type trail struct {
 	last  map[int]api.Move // latest successful move of each process
 	lost  id.Node          // the host with which a process was lost
 }
+
+// Gap returns the time between the starts of two jobs that must leave.
+func (h *Hosts) Gap() time.Duration { return cmp.Or(time.Duration(h.gap.Load()), firstGap) }
 
 // follow asks for the moves regularly, until ctx ends.
 func (h *Hosts) follow(ctx context.Context) {
@@ -72,6 +77,7 @@ func (h *Hosts) ask(ctx context.Context, upTo time.Time, insist bool) {
 	if h.silent.Store(err != nil); err == nil {
 		h.note(moves.Moves, h.noted)
 		h.noted = h.asked
+		h.gap.Store(int64(gapAfter(moves.Moves)))
 	}
 }
 

@@ -35,7 +35,9 @@ type Options struct {
 	Saved       func(dir, inputs string) []string
 	// Room returns how many jobs may run now, at least 1. groups has the process groups of the
 	// running jobs.
-	Room     func(groups []int) int
+	Room func(groups []int) int
+	// Rises returns a channel that fires when Room may answer with more, or nil. Rises itself may be nil.
+	Rises    func() <-chan time.Time
 	Progress func(Progress)
 
 	Hosts   *Hosts
@@ -179,7 +181,12 @@ func (q *queue) run(ctx context.Context) error {
 				go func(seq int, done chan error) { done <- q.store.print(seq, to) }(printed, printing)
 			}
 		}
+		var rises <-chan time.Time
+		if q.Rises != nil && q.started < q.jobs.Len() {
+			rises = q.Rises()
+		}
 		select {
+		case <-rises:
 		case err := <-printing:
 			if printing = nil; err != nil {
 				return err

@@ -22,6 +22,8 @@ const (
 // Room estimates how many jobs of one queue the cluster can run at once.
 type Room struct {
 	Width Width
+	// AtOnce is the part of the last Limit that needs no further move.
+	AtOnce int
 
 	others map[id.Node][]sample // samples of each node within loadMemory, oldest first
 }
@@ -55,6 +57,7 @@ func (r *Room) Limit(nodes []api.Node, jobs map[id.Node]int, now time.Time) int 
 	if home.Stay || home.MemFreeBytes < home.MemTotalBytes/10 {
 		waiting = 0
 	}
+	r.AtOnce = r.Width.Of(here + away)
 	reachable := here + min(elsewhere, away+waiting)
 	return min(r.Width.Of(here+elsewhere), max(r.Width.Of(reachable), reachable))
 }
