@@ -42,6 +42,16 @@ func (n Node) freeProcessors(load float64) float64 {
 	return max(n.CPUs-load*n.Capacity().Value(), 0)
 }
 
+// sharedGain returns by how much the gain of all processes exceeds that of the one which leaves the node at a load. The
+// ninth process on eight processors gains an eighth, but a whole further processor works.
+func (n Node) sharedGain(load float64) float64 {
+	surplus := load*n.Capacity().Value() - n.CPUs
+	if surplus <= 0 {
+		return 1
+	}
+	return max(n.CPUs/max(surplus, 1), 1)
+}
+
 // slowdownAtHome returns the slowdown above which the guest c is better off at its home. What it takes from other
 // processes there is no gain. But it has a right to the share that it would have if none had left.
 func slowdownAtHome(c Candidate, home Node) float64 {

@@ -252,22 +252,23 @@ func (p Default) ask(ts []target, rng *rand.Rand) []target {
 
 // Place implements Placer.
 func (p Default) Place(v View, b Birth, told []Told, now time.Duration, rng *rand.Rand) Placement {
-	here := v.Self.Capacity().Slowdown(v.Self.Now + v.Self.Capacity().Of(1))
-	if why := v.tooDear(b.Charged, b.Life, b.Bytes-min(b.Files, b.Bytes), v.Self.Now+v.Self.Capacity().Of(1)); why != "" {
+	load := v.Self.Now + v.Self.Capacity().Of(1)
+	here, shared := v.Self.Capacity().Slowdown(load), v.Self.sharedGain(load)
+	if why := v.tooDear(b.Charged, b.Life, b.Bytes-min(b.Files, b.Bytes), load); why != "" {
 		return Placement{Done: true, Why: why}
 	}
 	best, at := here, id.Node("")
 	// toll is the slowdown that being on n adds, by the calls, the protection and a slower start.
 	toll := func(n Node) float64 {
 		waits := n.Link.Wait(b.Sends) + b.Protection.PriceOn(n, b.Life).Total()
-		return max(b.Talk, waits) + p.CostFactor*v.surcharge(n.Link, b.Bytes-min(b.Files, b.Bytes)).Seconds()/max(b.Life, time.Millisecond).Seconds()
+		return max(b.Talk, waits) + p.CostFactor*v.surcharge(n.Link, b.Bytes-min(b.Files, b.Bytes)).Seconds()/max(b.Life, time.Millisecond).Seconds()/shared
 	}
 	for _, x := range told {
 		if there := x.Answer.rank() + toll(v.node(x.Node)); x.Answer.OK && there < best {
 			best, at = there, x.Node
 		}
 	}
-	saved := func(there float64) time.Duration { return time.Duration((here - there) * float64(b.Life)) }
+	saved := func(there float64) time.Duration { return time.Duration((here - there) * shared * float64(b.Life)) }
 	if at != "" && saved(best) <= b.Cost {
 		best, at = here, ""
 	}
@@ -289,7 +290,7 @@ func (p Default) Place(v View, b Birth, told []Told, now time.Duration, rng *ran
 	if at == "" {
 		settled.Why += unprotected
 	}
-	if best <= free || time.Duration((best-free)*float64(b.Life)) <= b.Cost || len(told) >= p.Asks*(p.Known+p.Blind) {
+	if best <= free || time.Duration((best-free)*shared*float64(b.Life)) <= b.Cost || len(told) >= p.Asks*(p.Known+p.Blind) {
 		return settled
 	}
 	ts, _ := p.targets(recent(v), now, rng)

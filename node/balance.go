@@ -429,7 +429,7 @@ func (n *Node) startMoves(v balancer.View) {
 			n.spawn(func() { b.act(n.ctx, m, x) })
 		}
 	}
-	if len(d.Moves) > 0 && !b.hasTurn() {
+	if len(started) < len(d.Moves) {
 		d.Why = noTurn
 	}
 	d.Moves = started

@@ -228,7 +228,7 @@ func (b *balance) placeAll(due []agent.Young) {
 		if b.isBusy(y.ID) {
 			continue
 		}
-		if !b.hasTurn() {
+		if !b.admitsYoung(y.RSS) {
 			y.Postpone()
 			b.births.with(func(k *agent.Births) { k.RecordPlacement(y.ID, "at home: "+noTurn) })
 			continue

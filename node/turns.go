@@ -21,19 +21,27 @@ func (b *balance) hasTurn() bool {
 	return b.turns.HasTurn()
 }
 
+// admitsYoung reports whether a new process with so much memory may leave now.
+func (b *balance) admitsYoung(bytes uint64) bool {
+	size := budget.LinkTime(bytes, b.n.links.own())
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.turns.Admits(size, true, now())
+}
+
 // takeTurnLocked gives a turn to the move m if one is free. bandwidth is that of home's link.
 func (b *balance) takeTurnLocked(m balancer.Move, bandwidth float64) bool {
 	if m.Process.Home != b.n.name {
 		return true
 	}
 	size := budget.LinkTime(m.Offer.Bytes, bandwidth)
-	if !m.Offer.Relief && (!b.turns.HasTurn() || b.turns.Yields(size, now())) {
+	if !m.Offer.Relief && !b.turns.Admits(size, m.Offer.Birth, now()) {
 		return false
 	}
 	if m.Offer.Birth {
 		b.turns.Young(size, now())
 	}
-	b.turns.Begin(m.Process, size)
+	b.turns.Begin(m.Process, size, now())
 	return true
 }
 

@@ -1,8 +1,10 @@
 package agent
 
 import (
+	"cmp"
 	"fmt"
 	"math"
+	"math/bits"
 	"slices"
 	"time"
 
@@ -51,7 +53,7 @@ type Young struct {
 	// usualTalk limits Birth.Sends on the best link: what earlier guests of its kind have waited. The
 	// first reads of a compiler overstate that, because a host has these files in its cache.
 	usualTalk  float64
-	usualStart Traffic // what others of its kind had done when they were first calm
+	usualStart uint64 // see siblings.start
 	life       *life
 	worker     bool // it is one of a group, or of a stream of short processes
 	loaded     bool // at the last look it was loading its modules
@@ -86,10 +88,23 @@ func (s *Births) processOf(x load.Process) id.Process {
 	return id.Process{Home: s.home, PID: id.HomePID(x.PID), Start: x.Start}
 }
 
+// siblings describes the processes of one kind that compute or are away. It predicts a new one before any has ended.
+type siblings struct {
+	count int
+	cpu   time.Duration
+	start uint64 // the most calls that one has made until it was calm
+}
+
+func (k siblings) with(l *life) siblings {
+	return siblings{k.count + 1, k.cpu + l.cpu - l.before, max(k.start, l.start)}
+}
+
+func (k siblings) meanCPU() time.Duration { return k.cpu / time.Duration(max(k.count, 1)) }
+
 // Note records the CPU time of processes, and returns those that must be placed now. After a period
 // it also learns from processes that have ended.
 func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
-	all, computing, kinds := slices.Concat(look.Found, look.Fresh), map[id.Process]bool{}, map[string]int{}
+	all, computing, kinds := slices.Concat(look.Found, look.Fresh), map[id.Process]bool{}, map[string]siblings{}
 	for _, x := range all {
 		if p := s.processOf(x); !look.Moved[p].Away {
 			s.record(m, p, x, x.CPU+look.Moved[p].Used, now)
@@ -102,13 +117,9 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 			l.noteTraffic(x)
 		}
 	}
-	starts := map[string]Traffic{}
 	for p, l := range s.running {
 		if look.Moved[p].Away || computing[p] {
-			kinds[l.kind]++
-		}
-		if l.calm && l.didCPU <= lastLook && l.did.Calls > starts[l.kind].Calls {
-			starts[l.kind] = l.did
+			kinds[l.kind] = kinds[l.kind].with(l)
 		}
 	}
 	for i, x := range all {
@@ -123,7 +134,7 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 		if look.Moved[p].Away || look.Moved[p].Held || l.cpu < l.next {
 			continue
 		}
-		name, group := l.kind, computing[p] && (back || kinds[l.kind] >= groupSize && look.Moved[p].Used == 0)
+		name, group := l.kind, computing[p] && (back || kinds[l.kind].count >= groupSize && look.Moved[p].Used == 0)
 		if !s.knows(name) && !group {
 			name = l.program
 		}
@@ -144,11 +155,15 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 		y := Young{ID: p, Process: x, usualTalk: math.Inf(1), life: l, loaded: l.loads, brief: s.isBrief(l, now), worker: group || s.isBrief(l, now),
 			Birth: balancer.Birth{Life: s.remains(name, cpu), Bytes: x.RSS, Cost: birthFactor * look.Costs.Of(x.RSS)}}
 		l.loads = false
+		if group && !s.knows(name) {
+			y.Birth.Life = max(y.Birth.Life, kinds[l.kind].meanCPU())
+		}
 		if group && cpu <= lastLook {
-			y.usualTalk, y.usualStart = s.talk(l.kind), starts[l.kind]
+			y.usualTalk, y.usualStart = s.talk(l.kind), kinds[l.kind].start
 		}
 		due = append(due, y)
 	}
+	slices.SortStableFunc(due, func(a, b Young) int { return cmp.Compare(bits.Len64(a.RSS), bits.Len64(b.RSS)) }) // the small ones leave first
 	if look.Sampled {
 		s.end(m, look.Moved, now)
 	}
@@ -190,8 +205,9 @@ func (y *Young) Talks(did Traffic, v *balancer.View) string {
 	} else if y.loaded {
 		most = talkCalm
 	}
-	if y.usualStart.Calls > 0 && did.Calls == y.usualStart.Calls && !y.brief { // so it need not be watched until it is calm
-		did = did.since(y.usualStart)
+	if y.usualStart > 0 && did.Calls == y.usualStart && !y.brief { // so it need not be watched until it is calm
+		l.did, l.didCPU = did, cpu
+		did = Traffic{}
 	} else if was, then := l.did, l.didCPU; cpu >= min(2*then, then+lastBriefLook) && did.Calls >= was.Calls && did.Bytes >= was.Bytes {
 		l.did, l.didCPU = did, cpu
 		did, cpu = did.since(was), cpu-then
@@ -206,7 +222,9 @@ func (y *Young) Talks(did Traffic, v *balancer.View) string {
 		}
 		return "judged by its start, " + why
 	}
-	l.calm = true
+	if l.start == 0 && y.CPU-l.before < longestStart {
+		l.start = l.did.Calls
+	}
 	return ""
 }
 

@@ -60,7 +60,7 @@ type life struct {
 	left    time.Duration // value of cpu when it was last seen at home
 	clock   time.Duration // for Machine.Lives
 	moves   int           // Moved.Moves when it was last considered again, after a homecoming
-	calm    bool          // Young.Talks has found its start to be over, with the totals did
+	start   uint64        // its calls until Young.Talks first found it calm; 0: not yet
 	loads   bool          // see Young.Loads
 	seen    bool          // record saw it in this period
 	did     Traffic       // its totals at the last look of Young.Talks

@@ -15,7 +15,7 @@ func TestMovesAtOnce(t *testing.T) {
 		var m Moves
 		n := 0
 		for ; m.HasTurn(); n++ {
-			m.Begin(process(n), size)
+			m.Begin(process(n), size, 0)
 		}
 		if n != want {
 			t.Errorf("%d moves of %v run at once, want %d", n, size, want)
@@ -25,7 +25,7 @@ func TestMovesAtOnce(t *testing.T) {
 				t.Error("a free turn is not offered")
 			}
 		}
-		m.Begin(process(0), size)
+		m.Begin(process(0), size, 0)
 		if m.End(process(0)) {
 			t.Error("a turn is offered although no move has waited")
 		}

@@ -14,32 +14,52 @@ const (
 	smallMoves = 250 * time.Millisecond
 	mostMoves  = 8
 	// A move of more than largeMove waits until no young process has left for streamPause, but at most for longestStream.
-	largeMove, streamPause, longestStream = time.Second, 3 * time.Second, time.Minute
+	largeMove, streamPause, longestStream = 2 * smallMoves, 3 * time.Second, time.Minute
 )
 
 // Moves grants turns to the moves from a home. It keeps no queue: the policy chooses process and target when a
 // turn is free.
 type Moves struct {
-	running map[id.Process]time.Duration
+	running map[id.Process]move
 	wanted  bool
 	// The present stream of young processes has begun to leave at the time first, and its last one at the time last.
 	first, last time.Duration
 }
 
+type move struct{ size, began time.Duration }
+
 // HasTurn reports whether a further move may begin.
 func (m *Moves) HasTurn() bool {
 	var sum time.Duration
-	for _, size := range m.running {
-		sum += size
+	for _, x := range m.running {
+		sum += x.size
 	}
 	free := len(m.running) < leastMoves || sum < smallMoves && len(m.running) < mostMoves
 	m.wanted = m.wanted || !free
 	return free
 }
 
-// Yields reports whether a move of this size lets young processes go first. These would fill their memory while they
+// Admits reports whether a move of this size may begin. young says that its process has just begun to compute.
+func (m *Moves) Admits(size time.Duration, young bool, now time.Duration) bool {
+	return m.HasTurn() && !m.yields(size, now) || young && m.overtakes(size, now)
+}
+
+// overtakes reports whether the move of a young process may begin without a turn, because it is so much smaller than
+// those under way. It would grow while it waits for them.
+func (m *Moves) overtakes(size, now time.Duration) bool {
+	const muchLarger = 4
+	peers := 0
+	for _, other := range m.running {
+		if max(other.size, now-other.began) < max(muchLarger*size, largeMove) { // a process may have grown during its move
+			peers++
+		}
+	}
+	return size < smallMoves && peers < leastMoves && len(m.running) < mostMoves
+}
+
+// yields reports whether a move of this size lets young processes go first. These would fill their memory while they
 // wait for it.
-func (m *Moves) Yields(size, now time.Duration) bool {
+func (m *Moves) yields(size, now time.Duration) bool {
 	return size > largeMove && m.last > 0 && now-m.last < streamPause && now-m.first < longestStream
 }
 
@@ -55,11 +75,11 @@ func (m *Moves) Young(size, now time.Duration) {
 }
 
 // Begin records the move of p.
-func (m *Moves) Begin(p id.Process, size time.Duration) {
+func (m *Moves) Begin(p id.Process, size, now time.Duration) {
 	if m.running == nil {
-		m.running = map[id.Process]time.Duration{}
+		m.running = map[id.Process]move{}
 	}
-	m.running[p] = size
+	m.running[p] = move{size, now}
 }
 
 // End ends the move of p, and reports whether the policy should decide again at once. That is so from the first

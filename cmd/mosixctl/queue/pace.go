@@ -12,6 +12,8 @@ import (
 const (
 	firstGap          = 250 * time.Millisecond
 	leastGap, mostGap = 20 * time.Millisecond, time.Second / 2
+	// noticeTime is how long the agent needs to see that home is full. Only then does it watch for new processes.
+	noticeTime = 2 * time.Second
 	// paceMoves is the number of recent moves that set the pace.
 	paceMoves = 5
 )
@@ -40,6 +42,9 @@ type Pace struct {
 // Limit returns how many jobs may run now, of the number most. The first free ones need not wait, and each further
 // one waits for gap.
 func (p *Pace) Limit(free, most int, gap time.Duration, now time.Time) int {
+	if p.raised.IsZero() {
+		p.raised = now.Add(noticeTime)
+	}
 	p.allowed, p.most = min(max(p.allowed, free), most), most
 	if p.allowed < most && now.Sub(p.raised) >= gap {
 		p.allowed++
@@ -48,10 +53,10 @@ func (p *Pace) Limit(free, most int, gap time.Duration, now time.Time) int {
 	return p.allowed
 }
 
-// Rises returns a channel that fires when Limit will allow more, or nil if it allows all.
+// Rises returns a channel that fires when Limit may allow more.
 func (p *Pace) Rises(gap time.Duration) <-chan time.Time {
 	if p.allowed == p.most {
-		return nil
+		return time.After(mostGap)
 	}
 	return time.After(time.Until(p.raised.Add(gap)))
 }

@@ -36,7 +36,7 @@ type Options struct {
 	// Room returns how many jobs may run now, at least 1. groups has the process groups of the
 	// running jobs.
 	Room func(groups []int) int
-	// Rises returns a channel that fires when Room may answer with more, or nil. Rises itself may be nil.
+	// Rises returns a channel that fires when Room may answer with more. It may be nil.
 	Rises    func() <-chan time.Time
 	Progress func(Progress)
 

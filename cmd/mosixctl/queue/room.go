@@ -17,6 +17,7 @@ const (
 	// Jobs start at home, and leave it within seconds if they can move. leastWaiting is the minimum
 	// number of jobs that may wait at home, in addition to the jobs that have a processor.
 	leastWaiting = 4
+	leaveMemory  = 3 * time.Second
 )
 
 // Room estimates how many jobs of one queue the cluster can run at once.
@@ -26,6 +27,7 @@ type Room struct {
 	AtOnce int
 
 	others map[id.Node][]sample // samples of each node within loadMemory, oldest first
+	away   []sample             // the numbers of jobs on other nodes, within leaveMemory
 }
 
 // sample is the number of a node's runnable processes that are not jobs of this queue.
@@ -54,12 +56,20 @@ func (r *Room) Limit(nodes []api.Node, jobs map[id.Node]int, now time.Time) int 
 		away += jobs[n.Name]
 	}
 	waiting := max(int(home.CPUs), leastWaiting)
+	waiting += min(r.lately(away, now), waiting/2) // jobs that have stayed must not hold up those that would leave
 	if home.Stay || home.MemFreeBytes < home.MemTotalBytes/10 {
 		waiting = 0
 	}
 	r.AtOnce = r.Width.Of(here + away)
 	reachable := here + min(elsewhere, away+waiting)
 	return min(r.Width.Of(here+elsewhere), max(r.Width.Of(reachable), reachable))
+}
+
+// lately returns by how much the number of jobs on other nodes has just risen, to away.
+func (r *Room) lately(away int, now time.Time) int {
+	r.away = slices.DeleteFunc(r.away, func(s sample) bool { return now.Sub(s.at) > leaveMemory })
+	r.away = append(r.away, sample{float64(away), now})
+	return max(away-int(r.away[0].ready), 0)
 }
 
 // free returns the number of a node's processors that are idle, or busy with jobs of this queue.
