@@ -12,7 +12,7 @@ import (
 )
 
 // To find the other users of a file, home must search all descriptors of the machine. On a desktop that takes
-// about 0.1 s. So one survey answers for many descriptors of a process.
+// up to 0.1 s. So one survey answers for many descriptors of a process.
 
 // mostSurveyed limits them: each is compared with every descriptor that has the same inode, as all eventfds have.
 const mostSurveyed = 64

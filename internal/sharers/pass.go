@@ -58,7 +58,7 @@ type line struct {
 }
 
 // To read mappings takes a lock of their process, which can take long. Other searches do not wait for that.
-var withMappings, withoutMappings = &line{pass: runPass}, &line{pass: runPass}
+var withMappings, withoutMappings = &line{pass: new(sleepers).pass}, &line{pass: new(sleepers).pass}
 
 // serve returns when s has its result.
 func (l *line) serve(s *search) {
@@ -92,7 +92,16 @@ func (l *line) take() []*search {
 
 // runPass reads each process once for all searches.
 func runPass(fs procfs.FS, all []*search) {
-	err := eachProcess(fs, func(p process) { p.serve(all) })
+	passOver(fs, all, func(process) bool { return false })
+}
+
+// passOver is runPass without the processes for which lacks returns true.
+func passOver(fs procfs.FS, all []*search, lacks func(process) bool) {
+	err := eachProcess(fs, func(p process) {
+		if !lacks(p) {
+			p.serve(all)
+		}
+	})
 	for _, s := range all {
 		s.Err = cmp.Or(s.Err, err)
 	}
