@@ -120,3 +120,13 @@ func TestQuiet(t *testing.T) {
 		}
 	}
 }
+
+func TestYoungProcessStandsWithinItsBudget(t *testing.T) {
+	p := Precopy{Budget: 400 * time.Millisecond, Young: true, Limit: 8, Bandwidth: 100e6}
+	if step, wait := p.Look(Round{}, 100*time.Millisecond); step != Stand || wait != 200*time.Millisecond {
+		t.Errorf("after 100 ms: step %d for %v", step, wait)
+	}
+	if step, _ := p.Look(Round{}, 300*time.Millisecond); step != Copy || p.EarlyStand() != 0 {
+		t.Errorf("after 300 ms: step %d, and it may stand for %v", step, p.EarlyStand())
+	}
+}

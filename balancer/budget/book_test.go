@@ -1,0 +1,96 @@
+package budget
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"mosix/internal/id"
+)
+
+var first, second = id.Process{PID: 1}, id.Process{PID: 2}
+
+// serve returns the book after a minute in which the first guest causes e each second, and the second one nothing.
+// The agent needs factor times the list price.
+func serve(e Events, factor float64) *Book {
+	b := &Book{}
+	b.Open(first, "dear", 0)
+	b.Open(second, "quiet", 0)
+	for now := time.Second; now <= time.Minute; now += time.Second {
+		b.Charge(first, e)
+		b.Worked(first, time.Second, time.Second, now)
+		b.Worked(second, time.Second, time.Second, now)
+		b.Close(time.Duration(factor*e.Price()*1e9), 100e6, now)
+	}
+	return b
+}
+
+func TestChargeFollowsTheAgent(t *testing.T) {
+	e := Events{Calls: 2000, Copies: 100}
+	for _, factor := range []float64{0.5, 1, 1.8} {
+		b := serve(e, factor)
+		got, want := b.CostOf(first).CPU, kernelFactor*factor*e.Price()
+		if math.Abs(got/want-1) > 0.1 || b.CostOf(second) != (Cost{}) {
+			t.Errorf("at %.1f times the list price the guests cost %.2f and %v; want %.2f and nothing", factor, got, b.CostOf(second), want)
+		}
+	}
+}
+
+func TestOnlyWhatCannotWaitMakesTheLinkShort(t *testing.T) {
+	for e, short := range map[Events]bool{{In: 80e6}: true, {Out: 80e6}: true, {Relaxed: 80e6}: false, {In: 40e6, Out: 40e6}: false} {
+		if use := serve(e, 1).Use(); use.LinkIsShort() != short {
+			t.Errorf("%+v: %+v", e, use)
+		}
+	}
+}
+
+func TestKindGetsANewTrial(t *testing.T) {
+	b := serve(Events{Calls: 10000}, 1)
+	b.End(first, true, time.Minute)
+	soon, later := b.CostOfKind("dear", 2*time.Minute), b.CostOfKind("dear", 10*time.Minute)
+	if soon.CPU < 2 || later.CPU > 0.1 {
+		t.Errorf("the kind costs %.2f after a minute, and %.2f after nine", soon.CPU, later.CPU)
+	}
+}
+
+func TestMovesCountAtTheEndOfAStay(t *testing.T) {
+	for _, ownDoing := range []bool{true, false} {
+		var b Book
+		b.Close(0, 100e6, time.Second)
+		b.Open(first, "cc", time.Second)
+		b.Moved(first, 100e6, false)
+		during := b.CostOfKind("cc", time.Second)
+		b.End(first, ownDoing, time.Second)
+		after := b.CostOfKind("cc", time.Second)
+		if during.CPU != 0 || (after.CPU > 1) != ownDoing {
+			t.Errorf("own doing %v: %v during the stay, %v after it", ownDoing, during, after)
+		}
+	}
+}
+
+func TestSleepingGuestsAreNotBusy(t *testing.T) {
+	b := serve(Events{}, 1)
+	b.Worked(first, time.Minute, 2*time.Minute, 3*time.Minute)
+	b.Worked(second, time.Millisecond, 2*time.Minute, 3*time.Minute)
+	b.Close(0, 100e6, 3*time.Minute)
+	if b.Use().Busy != 1 {
+		t.Errorf("%+v", b.Use())
+	}
+}
+
+func TestYoungProcessesGoFirst(t *testing.T) {
+	const small, large = 10 * time.Millisecond, 5 * time.Second
+	var m Moves
+	m.Begin(first, large, time.Second)
+	m.Begin(second, large, time.Second)
+	if !m.Admits(small, true, time.Second) || m.Admits(small, false, time.Second) || m.Admits(large, true, time.Second) {
+		t.Error("not just the small young process overtakes two large moves")
+	}
+	m.End(first)
+	for now := time.Second; now < 2*longestStream; now += time.Second {
+		m.Young(small, now)
+		if m.Admits(large, false, now) != (now > longestStream) {
+			t.Fatalf("wrong answer for a large move, %v after a stream of young processes began", now)
+		}
+	}
+}
