@@ -103,6 +103,11 @@ var links = row{"Links", [][]panel{{
 		above("red", 100e6/8, "orange"), []query{{node + " to {{node}}", `bottomk(10, mosix_link_bytes_per_second{NODES})`}}},
 	{curves, "Round trip of the slowest links", units.Seconds, "Each system call that goes home takes at least this time.",
 		above("green", 0.005, "orange"), []query{{node + " to {{node}}", `topk(10, mosix_link_round_trip_seconds{NODES})`}}},
+}, {
+	{curves, "What limits a home", units.Short, "Number of homes. Copies, calls or moves fill the link, the agent needs the CPUs, or memory for copies is short. mosixctl why-not PID says what would help.",
+		nil, []query{{"{{what}}", `sum by (what) (mosix_home_limit{NODES})`}}},
+	{curves, "Use of a home's link", units.PercentUnit, "By its processes on other nodes, without moves. Copies that can wait stay below the line.",
+		above("green", 0.8, "orange"), []query{{node + " {{cause}}", `mosix_home_link_ratio{NODES}`}}},
 }}}
 
 var copies = row{"Copies and takeovers", [][]panel{{

@@ -53,6 +53,7 @@ func (n *Node) Status(ctx context.Context) (api.Status, error) {
 	sort.Slice(st.Nodes, func(i, j int) bool { return st.Nodes[i].Name < st.Nodes[j].Name })
 	n.differences(ctx, st.Nodes)
 	st.Warnings = n.warnings()
+	st.Limit = n.Limit()
 	return st, nil
 }
 

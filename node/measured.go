@@ -37,6 +37,7 @@ var usualRefusals = []string{
 func (n *Node) snapshot() metrics.Snapshot {
 	s := metrics.Snapshot{Members: map[string]int{}, CertificateEnd: n.ident.Current().Expires}
 	n.balance.describe(&s)
+	s.Home = n.balance.homeFacts()
 	gain := n.past.SinceStart()
 	s.Borrowed, s.Lent, s.Saved = gain.BorrowedCPUSeconds, gain.LentCPUSeconds, n.Gains().All.SavedSeconds
 	s.Silent = n.home.Silent()

@@ -436,6 +436,7 @@ func (n *Node) WhyNot(ctx context.Context, asker control.Asker, pid id.HomePID) 
 	}
 	w.Would, w.To, w.Why = would, m.To, why
 	w.Protection, w.Closed = protectionPrice(v, p), n.recesses()
+	w.Limit = n.balance.advice(v, p, e.Candidate)
 	n.balance.births.with(func(k *agent.Births) { w.Began = k.PlacementOf(p) })
 	return w, nil
 }

@@ -15,6 +15,7 @@ const Socket = "/run/mosix/control.sock"
 type Status struct {
 	Nodes    []Node    `json:"nodes"`
 	Warnings []Warning `json:"warnings,omitempty"` // problems that need attention now
+	Limit    *Limit    `json:"limit,omitempty"`    // what limits the answering node now
 }
 
 // Warning is a problem that an administrator should know about or fix.

@@ -10,6 +10,8 @@ type Activity struct {
 	Gains []Gains `json:"gains,omitempty"`
 	// Trends has the recent load of each node. An older agent sends none.
 	Trends []Trend `json:"trends,omitempty"`
+	// Limits has an entry for each home that is at its limit. An older agent sends none.
+	Limits []Limit `json:"limits,omitempty"`
 }
 
 // Trend is the load of one node in the last five minutes, or since its agent started.

@@ -160,6 +160,8 @@ type WhyNot struct {
 	Why    string  `json:"why"` // the reason, with the relevant figures
 	// Protection says what copies of the process would cost on the node where they cost least.
 	Protection string `json:"protection,omitempty"`
+	// Limit is set if the limit of its home, or its protection, holds the process back.
+	Limit *Advice `json:"limit,omitempty"`
 	// Closed has the other nodes that take no guests until a known time.
 	Closed map[id.Node]NodeWishes `json:"closed,omitempty"`
 	// Began says where the balancer placed the process just after its start, and why. It is empty

@@ -124,6 +124,7 @@ type WhyNot struct {
 	Inputs *api.DecisionInputs
 
 	Protection string // see api.WhyNot
+	Limit      *api.Advice
 	Closed     map[id.Node]api.NodeWishes
 }
 

@@ -29,6 +29,21 @@ func (s *Server) trends() []api.Trend {
 	return nil
 }
 
+// Limited is the part of an agent that says what limits it as a home, or nil. A Backend may implement it.
+type Limited interface{ Limit() *api.Limit }
+
+func (s *Server) limits() []api.Limit {
+	l, ok := s.backend.(Limited)
+	if !ok {
+		return nil
+	}
+	limit := l.Limit()
+	if limit == nil {
+		return nil
+	}
+	return []api.Limit{*limit}
+}
+
 func (s *Server) activity(_ http.ResponseWriter, r *http.Request) (int, any) {
 	a := AskerOf(r)
 	ps, err := s.backend.Processes(r.Context(), a, r.URL.Query().Get("all") == "1")
@@ -37,7 +52,7 @@ func (s *Server) activity(_ http.ResponseWriter, r *http.Request) (int, any) {
 	}
 	ms, err := s.backend.Moves(r.Context(), a)
 	return result(api.Activity{Processes: a.processes(ps).Processes, Moves: a.moves(ms[max(len(ms)-recentMoves, 0):]).Moves,
-		Gains: s.gainTotals(), Trends: s.trends()}, err)
+		Gains: s.gainTotals(), Trends: s.trends(), Limits: s.limits()}, err)
 }
 
 func (s *Server) overview(_ http.ResponseWriter, r *http.Request) (int, any) {
@@ -105,6 +120,7 @@ func merge(parts []api.Activity) api.Activity {
 		out.Moves = append(out.Moves, part.Moves...)
 		out.Gains = append(out.Gains, part.Gains...)
 		out.Trends = append(out.Trends, part.Trends...)
+		out.Limits = append(out.Limits, part.Limits...)
 	}
 	order := func(a, b api.Process) int { return cmp.Or(cmp.Compare(a.Home, b.Home), cmp.Compare(a.PID, b.PID)) }
 	out.Processes = append(out.Processes, guests...)

@@ -13,6 +13,7 @@ import (
 type book struct {
 	mu       sync.Mutex
 	accounts budget.Book
+	gauge    budget.Gauge
 	agent    time.Duration // CPU time of the agent at the end of the last period
 }
 
@@ -29,6 +30,7 @@ func (h *Home) ClosePeriod(agent time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.accounts.Close(agent-b.agent, bandwidth, uptime())
+	b.gauge.Close(uptime())
 	b.agent = agent
 }
 
@@ -45,8 +47,39 @@ func (h *Home) CostOfKind(p id.Process) (c budget.Cost) {
 	return c
 }
 
-func (a *away) charge(e budget.Events) {
-	a.h.book.with(func(k *budget.Book) { k.Charge(a.r.id, e) })
+// Flow returns the recent calls and copies of all guests of this home.
+func (h *Home) Flow() budget.Flow {
+	h.book.mu.Lock()
+	defer h.book.mu.Unlock()
+	return h.book.gauge.Total()
+}
+
+// FlowOf returns the recent calls and copies of p.
+func (h *Home) FlowOf(p id.Process) budget.Flow {
+	h.book.mu.Lock()
+	defer h.book.mu.Unlock()
+	return h.book.gauge.Of(p)
+}
+
+// charge records the events of calls.
+func (a *away) charge(e budget.Events) { a.h.book.enter(a.r.id, e, budget.Flow{Calls: e}) }
+
+// chargeCopy records the events of a copy.
+func (a *away) chargeCopy(e budget.Events) { a.h.book.enter(a.r.id, e, budget.Flow{Copies: e}) }
+
+func (b *book) enter(p id.Process, e budget.Events, f budget.Flow) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.accounts.Charge(p, e)
+	b.gauge.Count(p, f)
+}
+
+// worked records that p has used so much CPU time in the span since its last report.
+func (b *book) worked(p id.Process, work, span time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.accounts.Worked(p, work, span, uptime())
+	b.gauge.Count(p, budget.Flow{Work: work.Seconds()})
 }
 
 // bill returns what the host learns about the account of its guest.

@@ -53,7 +53,7 @@ func (a *away) countCopy(f wire.Frame) {
 		e.Copies = 1
 		a.h.turns.end(a.r.id)
 	}
-	a.charge(e)
+	a.chargeCopy(e)
 }
 
 // carried is budget.Copies.Carried.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"mosix/balancer/budget"
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -41,7 +40,7 @@ func (a *away) worked(used image.Usage) {
 	if span := time.Since(since); !since.IsZero() {
 		work := time.Duration(min(cpu, mostCPUs*uint64(span)))
 		a.h.Watcher.Worked(a.stay(), history.Work{Span: span, CPU: work, Talk: talk})
-		a.h.book.with(func(k *budget.Book) { k.Worked(a.r.id, work, span, uptime()) })
+		a.h.book.worked(a.r.id, work, span)
 	}
 }
 

@@ -3,6 +3,7 @@ package metrics
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"mosix/balancer/budget"
 	"mosix/node/api"
 )
 
@@ -50,11 +51,14 @@ var (
 	descBandwidth   = gauge("mosix_link_bytes_per_second", "Bandwidth of the link to another node, once it is measured.", "node")
 	descRoundTrip   = gauge("mosix_link_round_trip_seconds", "Round-trip time of the link to another node, once it is measured.", "node")
 
+	descLimit   = gauge("mosix_home_limit", "1 for what limits this home now: copies, calls or moves on its link, the CPU time of its agent, or memory.", "what")
+	descLinkUse = gauge("mosix_home_link_ratio", "Part of this home's link that its processes on other nodes have filled lately, by cause (copies, calls).", "cause")
+
 	nodeDescs = []*prometheus.Desc{
 		descLoad, descMean, descUpper, descCapacity, descMemTotal, descMemFree, descGuests, descAway, descCandidates, descLocked,
 		descInfo, descBlocked, descStay, descOwner, descAlone, descGossip, descGossipB, descSilent, descPapers, descMembers, descEntryLoad, descEntryAge,
 		descBorrowed, descLent, descSaved,
-		descUnprotected, descBandwidth, descRoundTrip,
+		descUnprotected, descBandwidth, descRoundTrip, descLimit, descLinkUse,
 	}
 )
 
@@ -97,6 +101,17 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 	put(descSaved, s.Saved)
 	put(descCandidates, float64(s.Candidates))
 	put(descLocked, float64(s.Locked))
+	limit, _ := s.Home.Limit()
+	for _, what := range budget.Limits() {
+		v := 0.0
+		if what == limit {
+			v = 1
+		}
+		put(descLimit, v, string(what))
+	}
+	copies, calls := s.Home.LinkParts()
+	put(descLinkUse, copies, string(budget.ByCopies))
+	put(descLinkUse, calls, string(budget.ByCalls))
 	// Export every state, even with 0 members, so that an alert rule on "dead" need not handle a
 	// missing series.
 	for _, state := range []string{api.NodeAlive, api.NodeSuspect, api.NodeDead, api.NodeLeft, api.NodeExpired, api.NodeRemoved} {

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"mosix/balancer/budget"
 	"mosix/internal/id"
 	"mosix/node/api"
 )
@@ -34,6 +35,8 @@ type Snapshot struct {
 	// Locked counts the processes that came home for a system call. The balancer leaves them at
 	// home for a while.
 	Locked int
+
+	Home budget.Home // decides what limits this node as a home
 
 	CertificateEnd time.Time // when this node's certificate expires
 

@@ -68,6 +68,12 @@ func (r Ruling) Protect() config.Protect {
 	return cmp.Or(setting(r.admin, sets).Protect, flag, setting(r.user, sets).Protect, r.book.o.Config().Protect)
 }
 
+// MayUnprotect reports whether the process is protected, and would not be under mosixctl run --protect off.
+func (r Ruling) MayUnprotect() bool {
+	sets := func(x rule) bool { return x.Protect != "" }
+	return r.Protect() != config.ProtectOff && !slices.ContainsFunc(r.admin, sets)
+}
+
 // Facts returns the facts for leave.MayLeave. away lists the processes of this home that are away
 // or leaving. It is called only for a rule with a limit. If it is nil, no limit is reached.
 func (r Ruling) Facts(away func() []id.Process) (leave.Admin, leave.User) {

@@ -103,7 +103,11 @@ func TestWhichProtectionWins(t *testing.T) {
 		if err := b.o.Locks.Protect(p, c.flag); err != nil {
 			t.Fatal(err)
 		}
-		got := Ruling{book: b, process: p, admin: []rule{{Protect: c.admin}}, user: []rule{{Protect: c.user}}}.Protect()
+		r := Ruling{book: b, process: p, admin: []rule{{Protect: c.admin}}, user: []rule{{Protect: c.user}}}
+		if r.MayUnprotect() != (c.admin == "" && c.want != "off") {
+			t.Errorf("%+v: MayUnprotect is %t", c, r.MayUnprotect())
+		}
+		got := r.Protect()
 		if got != c.want {
 			t.Errorf("%+v: got %s", c, got)
 		}

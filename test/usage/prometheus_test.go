@@ -134,6 +134,9 @@ func TestPrometheus(t *testing.T) {
 			if strings.Contains(q.Expr, `"suspect"`) || strings.Contains(q.Expr, "mosix_locked") {
 				want = `=[01]` // these states can begin and end between two scrapes
 			}
+			if strings.Contains(q.Expr, "mosix_home_") {
+				want = `=[01]` // this lab does not fill its link
+			}
 			if strings.Contains(q.Expr, "mosix_saved_seconds") {
 				q.Expr = "abs(" + q.Expr + ")" // a loss is negative
 			}

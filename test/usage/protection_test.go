@@ -56,6 +56,31 @@ func TestCopiesAndTakeoversAreShown(t *testing.T) {
 	b.await(`$("#moves button").textContent`, `takeoverrepeats [\d.]+ s$`)
 }
 
+// TestLimitIsShown fills home's link with the copies of a guest that rewrites its memory between two messages.
+func TestLimitIsShown(t *testing.T) {
+	cluster.Parallel(t)
+	need(t, "python3")
+	c := cluster.Start(t, lab.Options{Name: "limit", Nodes: 2, Policy: "none", Protect: "on", Link: "vpn"})
+	u := userOn(t, c, "n1")
+	u.expect("mosixctl status --json | grep '\"limit\"'", 1, `^$`)
+	u.write("writer.py", `import os, socket, time
+a, b = socket.socketpair()
+data = os.urandom(4 << 20)
+open("ready", "w").close()
+while not os.path.exists("go"):
+    time.sleep(0.1)
+while True:
+    data = os.urandom(4 << 20)
+    a.send(b"x")
+    b.recv(1)
+`)
+	u.run("python3 writer.py </dev/null >/dev/null 2>&1 &")
+	pid := u.await("test -e ready && pgrep -x python3", `^\d+$`)
+	u.run("mosixctl lock " + pid + " && mosixctl migrate " + pid + " n2 && touch go")
+	u.await("mosixctl status", `n1 is at its limit as a home: copies fill \d+ % of its link`)
+	u.await("mosixctl why-not "+pid, `limit +.*--protect off it could run up to [\d.]+ times as fast, but .* lost`)
+}
+
 // TestRunProtect checks that the flag reaches descendants, also after a restart of the agent, and no other process.
 func TestRunProtect(t *testing.T) {
 	cluster.Parallel(t)

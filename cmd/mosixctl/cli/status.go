@@ -30,8 +30,9 @@ of its processes away (mosixctl stay). "unreachable" means that this node cannot
 ports, usually because of a firewall. "home-only" means that its kernel cannot run guests.
 
 Below the table are the links from this node, as far as it has measured them: bandwidth and round
-trip. Then come nodes that cannot protect their guests, or have another processor or kernel, and
-what that means for moves.`,
+trip. A further line appears while its link, its agent or its memory limits this node as a home.
+Then come nodes that cannot protect their guests, or have another processor or kernel, and what that
+means for moves.`,
 		Args: cobra.NoArgs,
 	})), func(ctx context.Context) error {
 		st, err := a.Client().Status(ctx)
@@ -66,6 +67,9 @@ func (a *app) printStatus(st api.Status) error {
 	}
 	for _, line := range linkLines(st.Nodes) {
 		fmt.Fprintln(a.Out, ansi.Wrap(console.Printable("Link to "+line), a.Width, ""))
+	}
+	if st.Limit != nil {
+		fmt.Fprintln(a.Out, ansi.Wrap(console.Printable(st.Limit.Text)+" See mosixctl why-not PID.", a.Width, ""))
 	}
 	for _, w := range st.Warnings {
 		fmt.Fprintln(a.Out, console.Printable(w.Text))

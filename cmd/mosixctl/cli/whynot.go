@@ -20,6 +20,9 @@ func (a *app) whyNotCommand() *cobra.Command {
 protection would cost. To see whether it may move at all, and every reason why not, use
 mosixctl explain.
 
+The line "limit" says what holds the process back, also if it is away. If mosixctl run --protect off
+would help, the line says what that would gain and risk.
+
 ` + processHelp,
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.eachProcess(c.Context(), args, func(p id.Process) error {
@@ -59,6 +62,9 @@ func (a *app) printWhyNot(w api.WhyNot) error {
 	}
 	if w.Protection != "" {
 		fmt.Fprintf(&b, "protection %s\n", console.Printable(w.Protection))
+	}
+	if w.Limit != nil {
+		fmt.Fprintf(&b, "limit      %s\n", console.Printable(w.Limit.Text))
 	}
 	_, err := fmt.Fprint(a.Out, b.String())
 	return err

@@ -219,6 +219,7 @@ function draw(a) {
   const flights = departures(withChips);
   for (const question of ["health", "safety", "gains"]) drawVerdict($(`#${question}`), a[question]);
   drawWarnings(a.problems);
+  setText($("#limits"), a.limits.join(" "));
   setText($("#load"), a.curve ? `All CPUs: ${a.curve.percent.at(-1)} % busy.` : "");
   if (a.curve) plot($("#cluster"), a.curve, scaleOf([a.curve]));
   $("#bars").hidden = size !== "small";
