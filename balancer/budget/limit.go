@@ -145,11 +145,11 @@ func (h Home) gain(p Process, limit Limit) string {
 	case !p.Optional:
 		return ""
 	case !p.Away && p.Speedup > 1+leastGain:
-		return fmt.Sprintf("it could leave and run up to %.1f times as fast", p.Speedup)
+		return fmt.Sprintf("it could leave and run roughly %.1f times as fast", p.Speedup)
 	case !p.Away:
 		return ""
 	case p.WaitsForCopies():
-		return fmt.Sprintf("it could run up to %.1f times as fast", p.speedupAway())
+		return fmt.Sprintf("it could run roughly %.1f times as fast", p.speedupAway())
 	case limit == ByMemory && p.Bytes >= largeCopy:
 		return fmt.Sprintf("home would store up to %d MiB less", p.Bytes>>20)
 	}

@@ -48,14 +48,14 @@ func TestAdvice(t *testing.T) {
 		helps bool
 	}{
 		"quiet guest":      {full, Process{Away: true, Optional: true, CopyPart: 1}, "", false},
-		"waits for copies": {full, Process{Away: true, Optional: true, Waits: 3, CopyPart: 1}, "up to 4.0 times", true},
-		"waits for both":   {full, Process{Away: true, Optional: true, Waits: 3, CopyPart: 0.5}, "up to 1.6 times", true},
+		"waits for copies": {full, Process{Away: true, Optional: true, Waits: 3, CopyPart: 1}, "roughly 4.0 times", true},
+		"waits for both":   {full, Process{Away: true, Optional: true, Waits: 3, CopyPart: 0.5}, "roughly 1.6 times", true},
 		"waits for calls":  {full, Process{Away: true, Optional: true, Waits: 3, CopyPart: 0.05}, "copies fill 90 %", false},
 		"no choice":        {full, Process{Away: true, Waits: 3, CopyPart: 1}, "copies fill 90 %", false},
-		"shared host":      {full, Process{Away: true, Optional: true, Waits: 3, CopyPart: 1, HostCPUs: 0.5, Flow: Flow{Work: 0.25}}, "up to 2.0 times", true},
+		"shared host":      {full, Process{Away: true, Optional: true, Waits: 3, CopyPart: 1, HostCPUs: 0.5, Flow: Flow{Work: 0.25}}, "roughly 2.0 times", true},
 		"crowded host":     {full, Process{Away: true, Optional: true, Waits: 3, CopyPart: 1, HostCPUs: 0.25, Flow: Flow{Work: 0.25}}, "copies fill", false},
 		"on a free link":   {Home{}, Process{Away: true, Optional: true, Waits: 1, CopyPart: 1}, "waits for its copies", true},
-		"kept at home":     {Home{}, Process{Optional: true, Speedup: 3}, "leave and run up to 3.0 times", true},
+		"kept at home":     {Home{}, Process{Optional: true, Speedup: 3}, "leave and run roughly 3.0 times", true},
 		"content at home":  {Home{}, Process{Optional: true}, "", false},
 		"waits for a turn": {Home{MovesFill: true}, Process{Optional: true}, "moves fill", false},
 		"large copy":       {Home{CopiesOnDisk: true}, Process{Away: true, Optional: true, Bytes: 1 << 30}, "1024 MiB less", true},

@@ -78,7 +78,7 @@ while True:
 	pid := u.await("test -e ready && pgrep -x python3", `^\d+$`)
 	u.run("mosixctl lock " + pid + " && mosixctl migrate " + pid + " n2 && touch go")
 	u.await("mosixctl status", `n1 is at its limit as a home: copies fill \d+ % of its link`)
-	u.await("mosixctl why-not "+pid, `limit +.*--protect off it could run up to [\d.]+ times as fast, but .* lost`)
+	u.await("mosixctl why-not "+pid, `limit +.*--protect off it could run roughly [\d.]+ times as fast, but .* lost`)
 }
 
 // TestRunProtect checks that the flag reaches descendants, also after a restart of the agent, and no other process.
