@@ -130,6 +130,7 @@ var floors = map[string]floor{
 	"internal/seccomp": {1, pure},
 	"balancer/budget":  {1, pure},
 	"balancer/load":    {1, pure},
+	"migrator/period":  {1, pure},
 	"lab/link":         {1, pure},
 	"internal/kern":    {1, world},
 	"internal/cgroup":  {1, world},
