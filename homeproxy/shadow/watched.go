@@ -16,14 +16,17 @@ import (
 )
 
 // watches returns what other processes watch. Only a search of all processes finds that, so it may take a
-// hundredth of the time. For the sake of held output, it is also repeated after each copy.
+// hundredth of the time. For the sake of held output, it is also repeated after each copy. Renew limits the sum for all guests.
 func (ds *descriptors) watches() *sharers.Watches {
 	began := time.Now()
-	if began.After(ds.until) || ds.copied && ds.s.machine.Holds() {
+	due := began.After(ds.until) || ds.copied && ds.s.machine.Holds()
+	if ds.watched == nil {
 		ds.watched = sharers.FindWatches(ds.s.PID)
-		ds.until = time.Now().Add(min(100*time.Since(began), time.Minute))
-		ds.copied = false
+	} else if !due || !ds.watched.Renew() {
+		return ds.watched
 	}
+	ds.until = time.Now().Add(min(100*time.Since(began), time.Minute))
+	ds.copied = false
 	return ds.watched
 }
 

@@ -33,12 +33,13 @@ func (ms *marks) add(m mark) {
 
 // lastSearch has the result of the last search for watches. Most processes of a desktop sleep, and it would
 // take tens of milliseconds to read their descriptors again.
-var lastSearch struct {
+var lastSearch = struct {
 	mu        sync.Mutex
 	began     time.Time
 	notifiers map[int]*notifier // by PID
 	marks     marks
-}
+	repeats   allowance
+}{repeats: allowance{burst: 250 * time.Millisecond}}
 
 // findMarks returns the result of a search that has begun after the call.
 func findMarks() marks {
@@ -48,6 +49,23 @@ func findMarks() marks {
 	if lastSearch.began.After(asked) {
 		return lastSearch.marks
 	}
+	return searchMarksLocked()
+}
+
+// findMarksIfCheap returns the result of a search that has begun at most age before the call. Each guest repeats this
+// call, and is one more process to search. So fresh is false, and the result older, if the allowance is used up.
+func findMarksIfCheap(age time.Duration) (_ marks, fresh bool) {
+	oldest := time.Now().Add(-age)
+	lastSearch.mu.Lock()
+	defer lastSearch.mu.Unlock()
+	if !lastSearch.began.After(oldest) && lastSearch.repeats.permits(time.Now()) {
+		searchMarksLocked()
+		lastSearch.repeats.spend(lastSearch.began, time.Now())
+	}
+	return lastSearch.marks, lastSearch.began.After(oldest)
+}
+
+func searchMarksLocked() marks {
 	lastSearch.began = time.Now()
 	all := newMarks()
 	notifiers := map[int]*notifier{}
@@ -99,7 +117,7 @@ func (n *notifier) renew(p process) {
 	for _, d := range n.fds {
 		info, _ := p.fs.FDInfo(d.PID, d.FD) // no marks if it has been closed
 		for _, m := range info.Marks {
-			if m.Events&(Access|CloseWrite|CloseNoWrite|Open) != 0 {
+			if m.Events&(Access|Modify|CloseWrite|CloseNoWrite|Open) != 0 {
 				n.marks = append(n.marks, m)
 			}
 		}

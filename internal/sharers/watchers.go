@@ -13,6 +13,7 @@ import (
 // The events that Watches knows. inotify and fanotify have the same values.
 const (
 	Access       = 0x1
+	Modify       = 0x2
 	CloseWrite   = 0x8
 	CloseNoWrite = 0x10
 	Open         = 0x20
@@ -28,6 +29,15 @@ type Watches struct {
 
 // FindWatches searches all processes for watches. Paths and mounts are those that process pid sees.
 func FindWatches(pid int) *Watches { return &Watches{marks: findMarks(), pid: pid} }
+
+// Renew searches again, and returns true. If such searches have used up their time, it takes the result of the last one.
+func (w *Watches) Renew() (fresh bool) {
+	w.marks, fresh = findMarksIfCheap(0)
+	if fresh {
+		w.plain = nil
+	}
+	return fresh
+}
 
 // Any reports whether any file is watched for one of the events.
 func (w *Watches) Any(events uint64) bool { return w.events&events != 0 }
