@@ -35,6 +35,7 @@ const (
 	FileModified = unix.IN_MODIFY
 	FileWritten  = unix.IN_MODIFY | unix.IN_CLOSE_WRITE
 	FileOpened   = unix.IN_OPEN
+	FileVisited  = unix.IN_OPEN | unix.IN_ACCESS | unix.IN_ATTRIB | unix.IN_MOVE_SELF
 	WatchEnded   = unix.IN_DELETE_SELF | unix.IN_MOVE_SELF | unix.IN_UNMOUNT | unix.IN_IGNORED
 	EventsLost   = unix.IN_Q_OVERFLOW
 )
