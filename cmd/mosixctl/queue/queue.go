@@ -256,19 +256,19 @@ func (q *queue) start(ctx context.Context, seq int) error {
 	}
 	r := Result{Seq: seq, Command: job.Text, Host: q.Hosts.Home, start: time.Now()}
 	cmd := exec.Command(q.shell, "-c", "--", job.Script, fmt.Sprint("job ", seq)) // $0 shows in ps, and in the shell's errors
-	// The job gets pipes. If it got the files directly, ">/dev/stderr" would truncate its earlier
-	// output.
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = struct{ io.Writer }{files[0]}, struct{ io.Writer }{files[1]}, outputAfter
+	var output collector
+	launch := func() error { return output.start(cmd, files) }
 	cmd.Env, cmd.SysProcAttr = slices.Concat(q.Env, job.Env), &syscall.SysProcAttr{Setpgid: true}
 	if q.Checkpoints != "" { // a restart cuts files back to the checkpoint, which it cannot do with pipes
 		cmd.Args = append(q.Saved(q.store.checkpointsOf(seq), inputs), cmd.Args...)
 		cmd.Path, cmd.Stdout, cmd.Stderr = cmd.Args[0], files[0], files[1]
+		launch = cmd.Start
 	} else if q.store.log != nil {
 		cmd.ExtraFiles = append(make([]*os.File, logDescriptor-3), q.store.log)
 	}
 	run := &running{start: r.start}
 	var t *trail
-	switch err = cmd.Start(); {
+	switch err = launch(); {
 	case err == nil:
 		run.group, t = cmd.Process.Pid, q.Hosts.begin(cmd.Process.Pid, r.start)
 	case errors.Is(err, syscall.E2BIG): // the command is too long: only this job fails
@@ -279,6 +279,7 @@ func (q *queue) start(ctx context.Context, seq int) error {
 	go func() {
 		if err == nil {
 			err = cmd.Wait()
+			err = cmp.Or(err, output.wait())
 		}
 		run.ended.Store(true)
 		r.end(cmp.Or(err, files[0].Close()), files[1])
