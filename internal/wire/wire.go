@@ -53,7 +53,7 @@ import (
 //	20  2026-12  Same; Accept lists kept pages; Usage has Waited; WantCopy can press
 //	21  2026-12  Offer has Processor
 //	22  2026-12  the checksums of files are BLAKE3 (samefile.HashFor)
-//	23  2027-01  AskTurn, Turn; WantCopy can be urgent
+//	23  2027-01  AskTurn, Turn; WantCopy can be urgent, or wait
 const (
 	MinVersion = 6
 	MaxVersion = 23
@@ -78,6 +78,7 @@ const SinceTurns = 23
 const (
 	CopyPresses  = 1 // a copy that is under way is enough
 	CopyIsUrgent = 2 // it is not
+	CopyMayWait  = 3 // no process waits for the held calls; needs SinceTurns
 )
 
 // MaxFrame is the largest payload, in bytes.

@@ -78,10 +78,10 @@ func (k *Tracker) Cool() {
 	}
 }
 
-// Growth returns how much private memory the guest has gained since its last copy.
-func (k *Tracker) Growth() uint64 {
-	st, _ := procfs.Default.Status(k.pages.PID) // zero if it has ended
-	return st.RSSAnonBytes - min(st.RSSAnonBytes, k.pages.Size())
+// Written estimates the bytes of memory in the next copy. region is that of the guest.
+func (k *Tracker) Written(region mem.Range) uint64 {
+	areas, _, _ := procfs.Default.Areas(k.pages.PID, "maps", region) // empty if it has ended
+	return k.pages.Written(areas)
 }
 
 // track starts to track written pages with the help of the held thread t. Without that, each copy is whole.

@@ -14,6 +14,7 @@ import (
 	"mosix/internal/mem"
 	"mosix/internal/wire"
 	"mosix/migrator"
+	"mosix/migrator/period"
 	"mosix/node/ferry"
 )
 
@@ -25,8 +26,10 @@ type copier struct {
 	on          atomic.Bool
 	presses     atomic.Bool // until the end of a copy
 	urgent      atomic.Bool // until the start of a copy
+	awaited     atomic.Bool // likewise; a process may wait for the held calls
 	granted     atomic.Bool // home has given it a turn
 	asked       time.Time   // for the turn that it awaits; only run uses it
+	measured    time.Time   // when isDue has counted pages; only run uses it
 	wake        chan struct{}
 	answers     chan wire.CopiedBody
 	homecomings chan func()
@@ -42,6 +45,8 @@ const (
 	heldLook = 25 * time.Millisecond
 	// copyAgain is the pause after a copy has failed.
 	copyAgain = 50 * time.Millisecond
+	// faultCost is the time that a guest loses when it first writes to a page after a copy.
+	faultCost = 2 * time.Microsecond
 )
 
 // Protected reports whether the home of the guest keeps a copy of it.
@@ -89,7 +94,9 @@ func (k *copier) retry() {
 
 // holds notes that output waits at home. urgency is the payload of WantCopy.
 func (k *copier) holds(urgency []byte) {
-	k.presses.CompareAndSwap(false, len(urgency) > 0)
+	unread := len(urgency) > 0 && urgency[0] == wire.CopyMayWait
+	k.awaited.CompareAndSwap(false, !unread)
+	k.presses.CompareAndSwap(false, len(urgency) > 0 && !unread)
 	k.urgent.CompareAndSwap(false, len(urgency) > 0 && urgency[0] == wire.CopyIsUrgent)
 	now := time.Now()
 	k.held.CompareAndSwap(nil, cmp.Or(k.began.Load(), &now)) // during a copy, home says so only at its end
@@ -151,8 +158,7 @@ func (k *copier) run() {
 	t, eager := k.t, k.tracker != nil && k.tracker.HasHugePages()
 	size := rss(t.Guest.PID)
 	k.size.Store(size)
-	period := migrator.Period{Every: t.h.CopyEvery, Eager: eager, Phase: rand.Float64(), Bytes: size}
-	period.Grow(size)
+	plan := period.Schedule{Every: t.h.CopyEvery, Eager: eager, Phase: rand.Float64(), Bytes: size}
 	last, active := time.Now(), time.Now()
 	var cpu, copied time.Duration // CPU time of the guest now, and after the last copy
 	ended, failed := last, false
@@ -163,7 +169,7 @@ func (k *copier) run() {
 		case !k.on.Load():
 		case failed:
 			look, wake, failed = time.After(copyAgain), nil, false
-		case k.held.Load() != nil && k.asked.IsZero(), period.Every > 0:
+		case plan.IsPrompt(k.waiter()) && k.asked.IsZero(), plan.Every > 0:
 			look = time.After(heldLook)
 		default:
 			look = t.h.Tick.After(time.Second)
@@ -193,25 +199,28 @@ func (k *copier) run() {
 		if used, _ := kern.UsedTime(t.Guest.PID); used != cpu {
 			cpu, active = used, time.Now()
 		}
-		now := migrator.Moment{Since: time.Since(last), Idle: time.Since(active), Presses: k.presses.Load() || k.urgent.Load()}
+		now := period.Moment{Since: time.Since(last), Work: cpu - copied, Idle: time.Since(active), Presses: k.presses.Load() || k.urgent.Load()}
 		if held := k.held.Load(); held != nil {
-			now.Holds, now.Held = true, time.Since(*held)
+			now.Waits, now.Held = k.waiter(), time.Since(*held)
 			now.Idle = min(now.Idle, time.Since(ended)) // it may have computed while the last copy was on its way
 		}
-		period.Bandwidth = t.h.LinkTo(t.Guest.Process.Home).Bandwidth
-		if period.Took == 0 {
-			period.Took = time.Duration(float64(size) / period.Bandwidth * float64(time.Second))
+		plan.Bandwidth = t.h.LinkTo(t.Guest.Process.Home).Bandwidth
+		if plan.Took == 0 {
+			plan.Took = time.Duration(float64(size) / plan.Bandwidth * float64(time.Second))
 		}
 		forced := t.Guest.Is((*hostend.Machine).WantsCopy)
-		if !forced && k.asked.IsZero() && !k.isDue(period, now) {
+		if !forced && now.Idle >= heldLook && plan.Due(now) && isRunnable(t.Guest.PID) {
+			active, now.Idle = time.Now(), 0
+		}
+		if !forced && k.asked.IsZero() && !k.isDue(&plan, now) {
 			continue
 		}
-		done, ok := k.takeTurn(period, now, forced)
+		done, ok := k.takeTurn(plan, now, forced)
 		if !ok {
 			continue
 		}
 		began := time.Now()
-		err := k.copy(&period, forced)
+		err := k.copy(&plan, forced)
 		if done(); err != nil {
 			if failed = !errors.Is(err, errNotNow); failed {
 				t.h.Log.Debug("a copy has failed", "process", t.Guest.Process, "err", err)
@@ -219,25 +228,18 @@ func (k *copier) run() {
 			continue
 		}
 		k.size.Store(rss(t.Guest.PID))
-		period.Taken(now, cpu-copied)
+		plan.Taken(now)
+		k.measured = time.Time{}
 		cpu, _ = kern.UsedTime(t.Guest.PID) // the calls that a copy injects are not work
 		copied = cpu
 		last, active, ended = began, began, time.Now()
 	}
 }
 
-// isDue is Period.Due with the present size of the guest. A young one may have grown tenfold since its last copy.
-func (k *copier) isDue(p migrator.Period, now migrator.Moment) bool {
-	if p.Due(now) && k.tracker != nil {
-		p.Grow(k.tracker.Growth())
-	}
-	return p.Due(now)
-}
-
 var errNotNow = errors.New("the guest is arriving or leaving, or home is out of reach")
 
 // copy sends one copy, waits until home has it, and enters its figures into p.
-func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
+func (k *copier) copy(p *period.Schedule, forced bool) (err error) {
 	t, g := k.t, k.t.Guest
 	ctx, cancel := context.WithCancelCause(t.h.Context)
 	defer cancel(nil)
@@ -255,6 +257,7 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 	}
 	began := time.Now()
 	held := k.held.Swap(nil)
+	awaited := k.awaited.Swap(false)
 	k.urgent.Store(false)
 	defer k.presses.Store(false)
 	k.began.Store(&began)
@@ -263,6 +266,7 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 	if errors.Is(err, hostend.ErrUnchanged) {
 		k.tracker.Settle(false)
 		k.held.CompareAndSwap(nil, held)
+		k.awaited.CompareAndSwap(false, awaited)
 		return nil
 	}
 	var b wire.CopiedBody
@@ -278,13 +282,14 @@ func (k *copier) copy(p *migrator.Period, forced bool) (err error) {
 	}
 	if k.tracker.Settle(err == nil); err != nil {
 		k.held.Store(cmp.Or(held, &began)) // home asks no more after a cut
+		k.awaited.Store(true)
 		g.Copied(0, c.Stop, c.Bytes)
 		return err
 	}
-	p.Cost, p.Took, p.Bytes, p.Guests = c.Stop+time.Duration(c.Memory/mem.PageSize)*migrator.FaultCost, time.Since(c.Cut), c.Bytes, int(b.Guests)
+	p.Stop, p.Took, p.Bytes, p.Guests = c.Stop, time.Since(c.Cut), c.Bytes, int(b.Guests)
 	if forced {
-		g.Copied(c.Number, p.Cost, c.Bytes)
-	} else { // Period limits its cost, and no call has waited for it
+		g.Copied(c.Number, c.Stop+time.Duration(c.Memory/mem.PageSize)*faultCost, c.Bytes)
+	} else { // the schedule limits its cost, and no call has waited for it
 		p.Eager, p.Phase = false, 0
 		g.Copied(c.Number, 0, 0)
 	}

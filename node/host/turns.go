@@ -3,10 +3,9 @@ package host
 import (
 	"time"
 
-	"mosix/balancer/budget"
 	"mosix/internal/id"
 	"mosix/internal/wire"
-	"mosix/migrator"
+	"mosix/migrator/period"
 )
 
 // takeTurn reports whether a copy for home may begin now. The caller calls done at its end. Copies that are not
@@ -38,7 +37,7 @@ const (
 
 // takeTurn reports whether the copy that is due may begin now. The caller calls done at its end. A home of
 // release 0.4 grants no turns.
-func (k *copier) takeTurn(p migrator.Period, now migrator.Moment, forced bool) (done func(), ok bool) {
+func (k *copier) takeTurn(p period.Schedule, now period.Moment, forced bool) (done func(), ok bool) {
 	t := k.t
 	granted := k.granted.Swap(false)
 	if granted || forced || now.Presses || p.Every > 0 {
@@ -50,15 +49,8 @@ func (k *copier) takeTurn(p migrator.Period, now migrator.Moment, forced bool) (
 	}
 	k.asked = time.Time{}
 	s := t.connection()
-	if s == nil || s.Version() < wire.SinceTurns {
-		return t.h.takeTurn(t.Guest.Process.Home, now.Holds)
-	}
-	bytes := p.Bytes
-	if k.tracker != nil {
-		bytes += k.tracker.Growth()
-	}
-	if budget.LinkTime(bytes, p.Bandwidth) <= smallCopy {
-		return t.h.takeTurn(t.Guest.Process.Home, now.Holds)
+	if !p.InTurn || s == nil || s.Version() < wire.SinceTurns {
+		return t.h.takeTurn(t.Guest.Process.Home, now.Waits != period.Nothing)
 	}
 	k.asked = time.Now()
 	t.send(wire.AskTurn, nil)

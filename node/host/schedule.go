@@ -1,0 +1,51 @@
+package host
+
+import (
+	"slices"
+	"time"
+
+	"mosix/balancer/budget"
+	"mosix/internal/procfs"
+	"mosix/internal/wire"
+	"mosix/migrator/period"
+)
+
+// measureAgain is the shortest time between two counts of the pages that a guest has written.
+const measureAgain = 100 * time.Millisecond
+
+// waiter returns what waits at home for the next copy.
+func (k *copier) waiter() period.Waiter {
+	switch {
+	case k.held.Load() == nil:
+		return period.Nothing
+	case k.awaited.Load():
+		return period.Reader
+	}
+	return period.Unread
+}
+
+// isDue is Schedule.Due with the present size of the next copy, which it enters into p.
+func (k *copier) isDue(p *period.Schedule, now period.Moment) bool {
+	due := p.Due(now)
+	if !due || now.Presses || p.Every > 0 || time.Since(k.measured) < measureAgain {
+		return due
+	}
+	if k.tracker != nil {
+		p.Memory = k.tracker.Written(k.t.Guest.Region.Range())
+	} else {
+		p.Memory = rss(k.t.Guest.PID)
+	}
+	k.measured = time.Now()
+	s := k.t.connection()
+	p.InTurn = s != nil && s.Version() >= wire.SinceTurns && budget.LinkTime(p.Memory, p.Bandwidth) > smallCopy
+	return p.Due(now)
+}
+
+// isRunnable reports whether a thread of process pid runs, or waits for a processor.
+func isRunnable(pid int) bool {
+	tids, _ := procfs.Default.Tasks(pid) // empty if it has ended
+	return slices.ContainsFunc(tids, func(tid int) bool {
+		st, err := procfs.Default.TaskStat(pid, tid)
+		return err == nil && st.State == 'R'
+	})
+}
