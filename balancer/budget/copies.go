@@ -13,7 +13,7 @@ type Need time.Duration
 
 // The needs.
 const (
-	ForReader Need = 0                     // output for a pipe or a terminal
+	ForReader Need = 0                     // output for which a process may wait
 	ForFile   Need = Need(2 * time.Minute) // other output
 	ForSafety Need = Need(5 * time.Minute) // nothing: the copy only shortens what a takeover repeats
 )

@@ -56,6 +56,9 @@ func (m *Machine) Protect(st Store, c Copy, strict bool, journal []ledger.Entry)
 		m.events.Note("release", 0, 0, 0)
 	}
 	m.guard = g
+	if g.Waits() {
+		g.wish.raise(Soon)
+	}
 	m.restoreSignals()
 	m.resumeOutbox()
 	m.attend()
@@ -228,6 +231,7 @@ func (m *Machine) Cut(from Host, number, heard uint64, lasting []id.HomePID) (c 
 	}
 	m.events.Note("cut", 0, id.Seq(number), c.Cut)
 	g.copy.Number = 0
+	g.wish.beforeCut = min(max(g.wish.beforeCut, g.wish.urgency), Soon)
 	g.wish.cut, g.wish.urgency, g.wish.asked = c.Cut, 0, Urgent // only output after this cut needs a further copy
 	m.record(slices.Concat([]ledger.Entry{{Kind: ledger.Cut}}, g.Unheard(heard), carried)...)
 	m.attend()
@@ -251,7 +255,7 @@ func (m *Machine) LastCut(partial bool) (c Copy, ok bool, err error) {
 func (m *Machine) Commit(c Copy) error {
 	g := m.guard
 	m.events.Note("commit", 0, id.Seq(c.Number), c.Cut)
-	g.copy, g.wish.asked = c, 0
+	g.copy, g.wish.asked, g.wish.beforeCut = c, 0, 0
 	err := g.store.Trim(g.Ledger.Commit(c.Cut))
 	m.attend()
 	return err

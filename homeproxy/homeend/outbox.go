@@ -14,8 +14,8 @@ func (m *Machine) Holds() bool { return m.guard != nil && m.guard.Holds() }
 // HoldsFor reports whether the outbox has a call for the file f.
 func (m *Machine) HoldsFor(f ledger.File) bool { return m.guard != nil && m.guard.HoldsFor(f) }
 
-// KeepsOthersWaiting is ledger.Ledger.KeepsOthersWaiting.
-func (m *Machine) KeepsOthersWaiting() bool { return m.Protects() && m.guard.KeepsOthersWaiting() }
+// HeldCalls returns the number of calls in the outbox. The process must have been protected.
+func (m *Machine) HeldCalls() int { return len(m.guard.All()) }
 
 // HeldBytes is ledger.Outbox.Bytes. Holds must be true.
 func (m *Machine) HeldBytes() int { return m.guard.Bytes() }

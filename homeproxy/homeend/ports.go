@@ -18,13 +18,14 @@ type Process interface {
 	Oldest() (s Signal, full, ok bool) // looks at the ring of signals; s.Ticket is always valid
 	Pop()                              // removes that signal
 
-	Opened(fd int32)               // the guest has a new descriptor that a takeover would close
-	Forget(homeproxy.Request)      // the request may change descriptors
-	Holds(ledger.Entry)            // a call has entered the outbox
-	Made(e ledger.Entry, all bool) // all: the outbox has no further call for its file
-	IsBroken(ledger.File) bool     // the pipe or terminal has lost its reader
-	Enlarge(ledger.Entry) bool     // makes room for a held write in its pipe, if that is possible
-	UseReserve() bool              // frees the disk space that is reserved for held writes, if there is any
+	Opened(fd int32)                // the guest has a new descriptor that a takeover would close
+	Forget(homeproxy.Request)       // the request may change descriptors
+	Holds(ledger.Entry)             // a call has entered the outbox
+	UrgencyOf(ledger.Entry) Urgency // of that call; after Later, Machine.Awaited may follow
+	Made(e ledger.Entry, all bool)  // all: the outbox has no further call for its file
+	IsBroken(ledger.File) bool      // the pipe or terminal has lost its reader
+	Enlarge(ledger.Entry) bool      // makes room for a held write in its pipe, if that is possible
+	UseReserve() bool               // frees the disk space that is reserved for held writes, if there is any
 
 	// Relay lets the agent make a held write for which CanRelay is true, also after the end of the process.
 	Relay(ledger.Entry)

@@ -1,6 +1,7 @@
 package homeend
 
 import (
+	"slices"
 	"time"
 
 	"mosix/homeproxy/ledger"
@@ -12,7 +13,9 @@ type Urgency uint8
 
 // The urgencies.
 const (
-	Soon     Urgency = iota + 1 // within the time for which output may wait
+	Whenever Urgency = iota + 1 // no process will wait for the held calls
+	Later                       // none waits for them so far
+	Soon                        // within the time for which a reader may wait
 	Pressing                    // now, unless a copy is under way
 	Urgent                      // now, or right behind a copy that is under way
 )
@@ -24,11 +27,12 @@ const (
 	answerTime = 500 * time.Millisecond
 )
 
-// wish has the reasons for the next copy that the ledger does not know.
+// wish has the reasons for the next copy.
 type wish struct {
-	urgency Urgency // 0: there is no such reason
-	asked   Urgency // what the host was told; Urgent while a copy is on its way
-	cut     int64   // position of the last cut
+	urgency   Urgency // of the reasons since the last cut; 0: there is none
+	beforeCut Urgency // of the earlier ones, until a copy is complete
+	asked     Urgency // what the host was told; Urgent while a copy is on its way
+	cut       int64   // position of the last cut
 
 	replaced  ledger.File // the last file whose content a held truncation has discarded
 	signalled bool        // no output has followed the last signal that asks for an answer
@@ -43,6 +47,33 @@ func (m *Machine) WantCopy(u Urgency) {
 	}
 }
 
+// Awaited says that another process may wait for the held calls of the file f.
+func (m *Machine) Awaited(f ledger.File) {
+	if !m.Protects() {
+		return
+	}
+	w := &m.guard.wish
+	if w.beforeCut > 0 { // the copy under way may fail
+		w.beforeCut = Soon
+	}
+	if slices.ContainsFunc(m.guard.All(), func(e ledger.Entry) bool { return e.File == f && e.At >= w.cut }) {
+		w.raise(Soon)
+	}
+	m.attend()
+}
+
+// Urgency returns when home needs the next copy, or 0.
+func (m *Machine) Urgency() Urgency {
+	if !m.Protects() {
+		return 0
+	}
+	u := max(m.guard.wish.urgency, m.guard.wish.beforeCut)
+	if m.guard.WantsCopy() {
+		return max(u, Soon)
+	}
+	return u
+}
+
 func (w *wish) raise(u Urgency) { w.urgency = max(w.urgency, u) }
 
 func (m *Machine) askForCopy() {
@@ -50,19 +81,17 @@ func (m *Machine) askForCopy() {
 		return
 	}
 	w := &m.guard.wish
-	u := w.urgency
-	if u == 0 && m.guard.WantsCopy() {
-		u = Soon
-	}
+	u := m.Urgency()
 	if u > w.asked {
 		w.asked = u
 		m.host.WantsCopy(u)
 	}
 }
 
-// hasten asks for an early copy if the held call e, with the verdict v, must not wait.
+// hasten asks for the copy that the held call e needs. v is its verdict.
 func (m *Machine) hasten(e ledger.Entry, v ledger.Verdict) {
 	g, w := m.guard, &m.guard.wish
+	w.raise(m.process.UrgencyOf(e))
 	if v.Presses && w.asked < Pressing {
 		w.raise(Pressing)
 	}

@@ -149,15 +149,12 @@ func (l *Ledger) Commit(cut int64) int64 {
 	return cut
 }
 
-// WantsCopy reports whether something waits for a further copy, or a copy should shorten the account.
-// A signal waits too: a takeover delivers it at the copy, which may be before the wait that it has ended.
+// WantsCopy reports whether something else than the outbox waits for a further copy, or a copy should shorten the account.
+// A signal waits: a takeover delivers it at the copy, which may be before the wait that it has ended.
 func (l *Ledger) WantsCopy() bool {
 	const entries = 100_000
-	return l.Waits() || l.signals+l.appends > 0 && !l.released || len(l.entries) > entries || len(l.inputs) > mostReads
+	return l.signals+l.appends > 0 && !l.released || len(l.entries) > entries || len(l.inputs) > mostReads
 }
-
-// KeepsOthersWaiting reports whether a signal, or a call on a pipe or a terminal, waits for a copy.
-func (l *Ledger) KeepsOthersWaiting() bool { return l.signals > 0 || len(l.held) > l.visible }
 
 // Exit returns the wait status with which the process must end once the outbox is empty.
 func (l *Ledger) Exit() (status int, ok bool) {

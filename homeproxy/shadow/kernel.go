@@ -27,6 +27,9 @@ type kernel struct {
 	reserve reserve
 	streams map[ledger.File]stream
 	peeker  kern.Peeker
+	readers readers
+
+	heldSince []heldCall // in the order of the outbox
 }
 
 func (k *kernel) After(d time.Duration, event func()) {
@@ -69,6 +72,7 @@ func isChannel(e ledger.Entry) bool { return e.Type == ledger.Pipe || e.Type == 
 
 // Holds prepares for SIGKILL and for a full disk.
 func (k *kernel) Holds(e ledger.Entry) {
+	k.heldSince = append(k.heldSince, heldCall{time.Now(), e.IsOutput()})
 	if e.IsOutput() || e.Nr == abi.SysLseek {
 		k.openOutlet(e)
 	}
@@ -77,6 +81,9 @@ func (k *kernel) Holds(e ledger.Entry) {
 	}
 	if e.IsOutput() && e.Type == ledger.Disk {
 		k.reserveSoon()
+	}
+	if e.IsInput() { // a larger pipe can still save this read its copy
+		k.noteStream(e)
 	}
 }
 
@@ -87,7 +94,8 @@ func (k *kernel) Forget(r homeproxy.Request) {
 }
 
 func (k *kernel) Made(e ledger.Entry, all bool) {
-	if e.Type == ledger.Pipe {
+	k.heldSince = k.heldSince[max(len(k.heldSince)-k.s.machine.HeldCalls(), 0):]
+	if e.Type == ledger.Pipe && !e.IsInput() {
 		k.noteStream(e)
 	}
 	if e.Nr == abi.SysClose {

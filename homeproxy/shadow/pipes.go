@@ -51,7 +51,7 @@ type stream struct {
 	written        int // bytesWritten at that look
 }
 
-// noteStream counts the held call e, which was made. It looks at the pipe whenever the count has doubled, and
+// noteStream counts the held call e. It looks at the pipe whenever the count has doubled, and
 // enlarges it if its writers use write(2). vmsplice lends pages to a pipe, and a program reuses them when it
 // has filled the pipe once more. A size that a program has chosen stays too.
 func (k *kernel) noteStream(e ledger.Entry) {
@@ -121,7 +121,7 @@ func (k *kernel) Peek(fd int32, skip, n int) (got ledger.Peeked) {
 	case unread <= skip:
 		got.Ended = true
 	default:
-		got.Data, got.Presses = k.peeker.Peek(f, skip, min(n, unread-skip)), size > usualPipe && skip > size*2/3
+		got.Data, got.Presses = k.peeker.Peek(f, skip, min(n, unread-skip)), size > usualPipe && skip > size*2/3 && !ended
 	}
 	return got
 }

@@ -152,7 +152,7 @@ func Open(pid int, g *region.Region, f *image.Family, log *slog.Logger, events h
 	s.numberNewThreads()
 	s.endLatchThread() // an earlier agent may have left it
 	ds := descriptors{s: s, alone: map[int32]bool{}, reads: map[ledger.File]bool{}, onlyReader: map[int32]bool{}, private: map[int32]bool{}}
-	s.changed.L, s.kernel = &s.mu, kernel{descriptors: ds, outlets: newOutlets(), relays: map[ledger.File]*relay{}}
+	s.changed.L, s.kernel = &s.mu, kernel{descriptors: ds, outlets: newOutlets(), readers: newReaders(), relays: map[ledger.File]*relay{}}
 	s.machine = homeend.New(&s.kernel, id.HomePID(pid), events)
 	for i := range g.Slots {
 		// Use the TIDs in the slots: threads may have started or ended since the process was
@@ -273,6 +273,7 @@ func (s *Shadow) Close() {
 	}
 	s.kernel.outlets.closeAll()
 	s.kernel.UseReserve()
+	s.kernel.readers.close()
 	s.latch.open()
 	s.written.close()
 	s.kernel.peeker.Close()

@@ -73,6 +73,9 @@ type Copy struct {
 	At     time.Time // when the copy was taken; zero: there is none
 	Strict bool      // all output waits for a copy
 	Why    string    // a sentence that says why there is none
+
+	Late   time.Duration // how long the oldest held output has waited
+	Unread bool          // no process waits for that output
 }
 
 // copyLocked returns the state of a process, except for the fields that away.mu guards.
@@ -93,6 +96,7 @@ func (s *State) complete() {
 		s.CPU, s.Traffic = a.cpu, a.traffic
 		a.mu.Unlock()
 		s.Copy, s.Latched = a.copies.describe(), a.shadow().IsLatched()
+		s.Copy.Late, s.Copy.Unread = a.shadow().Lateness()
 	}
 }
 

@@ -119,8 +119,15 @@ func (o *toHost) Lasts(tid id.HomePID, seq id.Seq, yes bool) {
 
 // WantsCopy implements homeend.Host.
 func (o *toHost) WantsCopy(u homeend.Urgency) {
+	if o.s.Version() < wire.SinceTurns && u == homeend.Later {
+		u = homeend.Soon
+	}
 	var payload []byte
 	switch u {
+	case homeend.Whenever:
+		return
+	case homeend.Later:
+		payload = []byte{wire.CopyMayWait}
 	case homeend.Pressing:
 		payload = []byte{wire.CopyPresses}
 	case homeend.Urgent:

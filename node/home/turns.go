@@ -28,9 +28,9 @@ func uptime() time.Duration { return time.Duration(kern.Now(kern.ClockBoottime))
 func (a *away) askTurn(out *toHost) {
 	need := budget.ForSafety
 	a.shadow().Step(func(m *homeend.Machine) {
-		if m.KeepsOthersWaiting() {
+		if m.Urgency() >= homeend.Soon {
 			need = budget.ForReader
-		} else if m.Holds() {
+		} else if m.Urgency() == homeend.Later {
 			need = budget.ForFile
 		}
 	})

@@ -244,6 +244,7 @@ func (*home) Holds(ledger.Entry)       {}
 func (*home) Made(ledger.Entry, bool)  {}
 
 // No disk fails in this world.
+func (*home) UrgencyOf(ledger.Entry) homeend.Urgency  { return homeend.Later }
 func (*home) UseReserve() bool                        { return false }
 func (*home) HasLateError() bool                      { return false }
 func (*home) ReturnsLateError(uint32, [6]uint64) bool { return false }
