@@ -29,7 +29,8 @@ func describeCopy(c home.Copy) *api.Copy {
 	if c.At.IsZero() {
 		return &api.Copy{Why: c.Why}
 	}
-	return &api.Copy{Exists: true, AgeSeconds: max(time.Since(c.At), 0).Round(time.Millisecond).Seconds(), Strict: c.Strict}
+	return &api.Copy{Exists: true, AgeSeconds: max(time.Since(c.At), 0).Round(time.Millisecond).Seconds(), Strict: c.Strict,
+		LateSeconds: c.Late.Round(time.Millisecond).Seconds(), Unread: c.Unread}
 }
 
 // guestCopy returns the copy for the row of a guest. Only home can describe a copy that exists.

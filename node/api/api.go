@@ -127,6 +127,9 @@ type Copy struct {
 	AgeSeconds float64 `json:"age_seconds"`      // time since the copy was taken; 0 if none exists
 	Strict     bool    `json:"strict,omitempty"` // all output waits for a copy
 	Why        string  `json:"why,omitempty"`    // a sentence that says why none exists
+	// LateSeconds is how long the oldest held output has waited. Unread says that no process waits for it.
+	LateSeconds float64 `json:"late_seconds,omitempty"`
+	Unread      bool    `json:"unread,omitempty"`
 }
 
 // Protected reports whether the row shows a process that survives the loss of its host.
