@@ -27,7 +27,7 @@ const (
 	// unreadHold is how long Unread output waits until its copy is at home.
 	unreadHold = 5 * time.Minute
 
-	timeShare = 0.02 // of the guest's CPU time that its copies may cost
+	timeShare = 0.03 // of the guest's CPU time that its copies may cost
 	linkShare = 0.5  // of home's link that the copies of all its guests may take
 )
 
