@@ -1,10 +1,13 @@
 package balancer
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strings"
 	"time"
+
+	"mosix/migrator/period"
 )
 
 // Protection describes the copies that a process needs as a guest, so that it survives its host. The
@@ -26,13 +29,6 @@ const (
 	copyByte     = 3e-6 / 4096 // seconds to track and read a written byte
 	pipeRoom     = 1 << 20     // bytes that a guest can stream through a pipe between two copies
 	hostLossRate = 1.0 / 86400 // per second: a desktop is switched off about once a day
-)
-
-// A host spaces the copies of a guest by these budgets and periods (in seconds).
-const (
-	timeBudget, linkBudget                 = 0.02, 0.5
-	heldPeriod, usualPeriod, longestPeriod = 5.0, 60.0, 300.0
-	crowdedPeriod                          = 30.0 // replaces heldPeriod as far as linkBudget demands
 )
 
 // mostPrice limits Price.Total. A dearer guest would mainly keep the agents and the link busy.
@@ -92,13 +88,15 @@ func (p Protection) PriceOn(host Node, life time.Duration) (price Price) {
 }
 
 // periodic returns the size of a copy that no call forces, and the seconds between two of them.
-func (p Protection) periodic(host Node) (bytes, period float64) {
-	least, most, mostOnLink := usualPeriod, longestPeriod, longestPeriod
+func (p Protection) periodic(host Node) (bytes, seconds float64) {
+	waiter := period.Nothing
 	if p.Held {
-		least, most, mostOnLink = 0, heldPeriod, crowdedPeriod
+		waiter = period.Reader
 	}
-	bytes = p.changed(host, max(least, heldPeriod))
-	return bytes, max(least, min((copyFixed+bytes*copyByte)/timeBudget, most), min(host.Link.carry(bytes)/linkBudget, mostOnLink))
+	bandwidth := cmp.Or(host.Link.Bandwidth, math.Inf(1))
+	longest := period.Steady(p.Bytes, bandwidth, waiter)
+	bytes = p.changed(host, longest.Seconds())
+	return bytes, period.Steady(uint64(bytes), bandwidth, waiter).Seconds()
 }
 
 // changed returns the size of a copy that follows the previous one after so many seconds. Until its

@@ -14,6 +14,7 @@ type Links map[id.Node]*link
 
 type link struct {
 	bandwidth float64 // 0: not measured
+	best      float64 // the highest bandwidth of recent probes, which other traffic has disturbed least
 	trips     recent  // round trips of probes and of forwarded calls
 	pings     recent  // round trips of gossip, which are slower: both agents must first wake up
 	at        time.Duration
@@ -71,7 +72,7 @@ func (ls Links) Measured(node id.Node) balancer.Link {
 // Own returns the bandwidth of this node's own link, which is that to its fastest neighbour, or 0.
 func (ls Links) Own() (bandwidth float64) {
 	for _, l := range ls {
-		bandwidth = max(bandwidth, l.bandwidth)
+		bandwidth = max(bandwidth, l.bandwidth, l.best)
 	}
 	return bandwidth
 }
@@ -106,6 +107,10 @@ func (ls Links) Probed(node id.Node, got balancer.Link, now time.Duration) {
 	}
 	if got.Bandwidth > 2*l.bandwidth || got.Bandwidth < l.bandwidth/2 {
 		l.holds = firstHold
+	}
+	l.best = max(got.Bandwidth, 0.95*l.best)
+	if got.Bandwidth < l.best/4 { // it is another link
+		l.best = got.Bandwidth
 	}
 	l.bandwidth, l.trips, l.pings = got.Bandwidth, recent{got.RoundTrip}, nil
 }

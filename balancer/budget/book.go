@@ -83,7 +83,7 @@ func fade(since, halfLife time.Duration) float64 {
 func (b *bill) add(e Events, work, now, halfLife time.Duration) {
 	kept := fade(now-b.at, halfLife)
 	copies := Events{Copies: e.Copies, Relaxed: e.Relaxed}
-	if e.Copies > 0 { // they have most of the bytes that arrive
+	if e.Copies > 0 || e.Calls == 0 { // they have most of the bytes that arrive
 		copies.In = e.In
 	}
 	*b = bill{kept*b.work + work.Seconds(), kept*b.price + e.Price(), kept*b.copies + copies.Price(), kept*b.in + e.In, kept*b.out + e.Out, now}

@@ -100,3 +100,17 @@ func TestOrderOfCopies(t *testing.T) {
 		t.Errorf("the order is %v", order)
 	}
 }
+
+func TestCallsAndReadersAlternate(t *testing.T) {
+	var c Copies
+	for i, need := range []Need{ForFile, ForReader, ForReader, ForCall, ForCall, ForCall} {
+		c.Ask(process(i), need, time.Hour)
+	}
+	for _, want := range []int{3, 1, 4, 2, 5, 0} {
+		got, _ := c.Grant(time.Hour)
+		if got != process(want) {
+			t.Fatalf("the turn goes to %v; want %d", got, want)
+		}
+		c.End(got)
+	}
+}

@@ -8,14 +8,15 @@ import (
 	"mosix/internal/id"
 )
 
-// Need says what waits for a copy. Its value is how long later requests with the greatest need may overtake it.
+// Need says what waits for a copy. Its value is how long later requests for readers may overtake it.
 type Need time.Duration
 
 // The needs.
 const (
-	ForReader Need = 0                     // output for which a process may wait
-	ForFile   Need = Need(2 * time.Minute) // other output
-	ForSafety Need = Need(5 * time.Minute) // nothing: the copy only shortens what a takeover repeats
+	ForCall   Need = -Need(2 * time.Minute) // the guest itself
+	ForReader Need = 0                      // output for which a process may wait
+	ForFile   Need = Need(2 * time.Minute)  // other output
+	ForSafety Need = Need(5 * time.Minute)  // nothing: the copy only shortens what a takeover repeats
 )
 
 const (
@@ -25,7 +26,7 @@ const (
 	credit = 100 * time.Millisecond
 	// startTime is how long a copy may need until its bytes show whether it fills the link.
 	startTime = 250 * time.Millisecond
-	// longestRest limits the time without any turn. Forced copies need none, and can fill the link for ever.
+	// longestRest limits the time without any turn. Small copies need none, and can fill the link for ever.
 	longestRest = 3 * time.Second
 	// lapseTime ends a turn in which no bytes arrive. Its host may be dead.
 	lapseTime  = 2 * time.Second
@@ -39,6 +40,7 @@ type Copies struct {
 	paid    time.Duration // when all bytes so far will have kept within Share
 	granted time.Duration // the time of the last grant
 	active  time.Duration // the same, or that of the last bytes in a turn
+	served  Need          // by the last grant
 }
 
 type request struct {
@@ -104,9 +106,20 @@ func (c *Copies) Grant(now time.Duration) (guest id.Process, ok bool) {
 	if c.running == nil {
 		c.running = map[id.Process]turn{}
 	}
-	next := c.waiting[0]
-	c.waiting = c.waiting[1:]
+	next := c.takeNext()
 	c.running[next.guest] = turn{next.need, now}
 	c.granted, c.active = now, now
 	return next.guest, true
+}
+
+// takeNext removes the request that is served next. Calls and readers alternate, because each can fill the link for ever.
+func (c *Copies) takeNext() request {
+	at := 0
+	if c.served == ForCall {
+		at = max(slices.IndexFunc(c.waiting, func(r request) bool { return r.need == ForReader }), 0)
+	}
+	next := c.waiting[at]
+	c.waiting = slices.Delete(c.waiting, at, at+1)
+	c.served = next.need
+	return next
 }

@@ -38,8 +38,8 @@ const (
 // FillLink reports whether the moves under way are so large that further ones must wait for the link.
 func (m *Moves) FillLink() bool {
 	var sum time.Duration
-	for _, size := range m.running {
-		sum += size
+	for _, x := range m.running {
+		sum += x.size
 	}
 	return len(m.running) >= leastMoves && sum >= smallMoves
 }

@@ -76,8 +76,8 @@ func TestAdvice(t *testing.T) {
 func TestOnlyLargeMovesFillTheLink(t *testing.T) {
 	for size, want := range map[time.Duration]bool{time.Second: true, time.Millisecond: false} {
 		var m Moves
-		m.Begin(process(1), size)
-		m.Begin(process(2), size)
+		m.Begin(process(1), size, 0)
+		m.Begin(process(2), size, 0)
 		if m.FillLink() != want {
 			t.Errorf("two moves of %v: want %t", size, want)
 		}

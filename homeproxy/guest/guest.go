@@ -117,6 +117,13 @@ type Traffic struct {
 	Waited time.Duration
 }
 
+// AwaitedTurn adds the time for which a forced copy has waited for home's link to Traffic.Waited.
+func (g *Guest) AwaitedTurn(d time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.traffic.Waited += d
+}
+
 // Traffic returns the guest's requests to home since it came to this host.
 func (g *Guest) Traffic() Traffic {
 	g.mu.Lock()

@@ -149,7 +149,7 @@ const (
 	Unprotect Type = 67 // home: the guest is no longer protected
 	AskLasts  Type = 68 // host: may this call go on during copies?
 	Lasts     Type = 69 // home: answers AskLasts
-	AskTurn   Type = 70 // host: a large copy is due for which no call waits
+	AskTurn   Type = 70 // host: a large copy is due; with a payload, a call waits for it
 	Turn      Type = 71 // home: it may begin
 )
 

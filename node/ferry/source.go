@@ -117,6 +117,7 @@ func (m *source) move(w way, env *Env, s *Stream, offer Offer, how Manner) (Outc
 		m.plan.Limit = 0
 	}
 	m.sink = newSink(s, &m.offer, link.Bandwidth, how.Meter)
+	wasAlone := underWay.join()
 	err := m.negotiate()
 	if err == nil {
 		err = tracer.Run(m.run)
@@ -126,7 +127,9 @@ func (m *source) move(w way, env *Env, s *Stream, offer Offer, how Manner) (Outc
 	}
 	st := &m.out.Stats
 	st.Total, st.Bytes, st.Rounds, st.Strategy = time.Since(t0), s.Bytes(), len(m.plan.Rounds), strategy(m.plan.Limit)
-	if bytes, took := m.sink.carried(); env.Links != nil && m.out.State == migrator.Gone {
+	bytes, took := m.sink.carried()
+	alone := wasAlone() // otherwise it has measured only its part of the link
+	if alone && env.Links != nil && m.out.State == migrator.Gone {
 		env.Links.Carried(s.peer, bytes, took)
 	}
 	return m.out, err

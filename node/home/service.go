@@ -275,7 +275,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		a.countCopy(f)
 		return a.receiveCopy(out, f)
 	case wire.AskTurn:
-		a.askTurn(out)
+		a.askTurn(out, len(f.Payload) > 0)
 	case wire.AskLasts:
 		return wire.With(f.Payload, func(b wire.LastsBody) {
 			a.shadow().Step(func(m *homeend.Machine) { m.AskLasts(a.numbers.Outer(b.TID), b.Seq) })

@@ -25,10 +25,12 @@ const turnLook = 25 * time.Millisecond
 func uptime() time.Duration { return time.Duration(kern.Now(kern.ClockBoottime)) }
 
 // askTurn handles an AskTurn frame.
-func (a *away) askTurn(out *toHost) {
+func (a *away) askTurn(out *toHost, forced bool) {
 	need := budget.ForSafety
 	a.shadow().Step(func(m *homeend.Machine) {
-		if m.Urgency() >= homeend.Soon {
+		if forced {
+			need = budget.ForCall
+		} else if m.Urgency() >= homeend.Soon {
 			need = budget.ForReader
 		} else if m.Urgency() == homeend.Later {
 			need = budget.ForFile

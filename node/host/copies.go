@@ -13,7 +13,6 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/wire"
-	"mosix/migrator"
 	"mosix/migrator/period"
 	"mosix/node/ferry"
 )
@@ -30,6 +29,7 @@ type copier struct {
 	granted     atomic.Bool // home has given it a turn
 	asked       time.Time   // for the turn that it awaits; only run uses it
 	measured    time.Time   // when isDue has counted pages; only run uses it
+	calls       time.Time   // since when a call waits for that turn; likewise
 	wake        chan struct{}
 	answers     chan wire.CopiedBody
 	homecomings chan func()

@@ -30,15 +30,19 @@ func (k *copier) isDue(p *period.Schedule, now period.Moment) bool {
 	if !due || now.Presses || p.Every > 0 || time.Since(k.measured) < measureAgain {
 		return due
 	}
-	if k.tracker != nil {
-		p.Memory = k.tracker.Written(k.t.Guest.Region.Range())
-	} else {
-		p.Memory = rss(k.t.Guest.PID)
-	}
+	p.Memory = k.written()
 	k.measured = time.Now()
 	s := k.t.connection()
 	p.InTurn = s != nil && s.Version() >= wire.SinceTurns && budget.LinkTime(p.Memory, p.Bandwidth) > smallCopy
 	return p.Due(now)
+}
+
+// written returns the bytes of memory in the next copy.
+func (k *copier) written() uint64 {
+	if k.tracker == nil {
+		return rss(k.t.Guest.PID)
+	}
+	return k.tracker.Written(k.t.Guest.Region.Range())
 }
 
 // isRunnable reports whether a thread of process pid runs, or waits for a processor.

@@ -3,6 +3,7 @@ package host
 import (
 	"time"
 
+	"mosix/balancer/budget"
 	"mosix/internal/id"
 	"mosix/internal/wire"
 	"mosix/migrator/period"
@@ -40,10 +41,15 @@ const (
 func (k *copier) takeTurn(p period.Schedule, now period.Moment, forced bool) (done func(), ok bool) {
 	t := k.t
 	granted := k.granted.Swap(false)
-	if granted || forced || now.Presses || p.Every > 0 {
-		k.asked = time.Time{}
+	if granted || now.Presses || p.Every > 0 || forced && !k.wouldCrowd(p, now) {
+		k.endWait()
 		return func() {}, true
 	}
+	if forced {
+		k.askForCall()
+		return nil, false
+	}
+	k.calls = time.Time{} // a signal has ended that call
 	if time.Since(k.asked) < askAgain {
 		return nil, false
 	}
@@ -55,4 +61,32 @@ func (k *copier) takeTurn(p period.Schedule, now period.Moment, forced bool) (do
 	k.asked = time.Now()
 	t.send(wire.AskTurn, nil)
 	return nil, false
+}
+
+// wouldCrowd reports whether a forced copy needs a turn. Counting the written pages would slow down a burst of small copies.
+func (k *copier) wouldCrowd(p period.Schedule, now period.Moment) bool {
+	const fewFellows, littleWork, large = 3, 20 * time.Millisecond, 5 * smallCopy
+	s := k.t.connection()
+	if k.t.Bill().Fellows <= fewFellows || now.Work < littleWork || s == nil || s.Version() < wire.SinceTurns {
+		return false
+	}
+	return !k.calls.IsZero() || budget.LinkTime(k.written(), p.Bandwidth) > large
+}
+
+// askForCall asks for the turn of a forced copy.
+func (k *copier) askForCall() {
+	if k.calls.IsZero() {
+		k.calls = time.Now()
+	} else if time.Since(k.asked) < askAgain {
+		return
+	}
+	k.asked = time.Now()
+	k.t.send(wire.AskTurn, []byte{1})
+}
+
+func (k *copier) endWait() {
+	if !k.calls.IsZero() {
+		k.t.Guest.AwaitedTurn(time.Since(k.calls))
+	}
+	k.asked, k.calls = time.Time{}, time.Time{}
 }
