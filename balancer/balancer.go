@@ -137,6 +137,7 @@ type Move struct {
 	Cost    time.Duration
 	Offer   Offer // the offer to send to the target
 	Must    bool  `json:",omitempty"` // if the freeze would be too long, the process is slowed down instead of staying
+	Brakes  bool  `json:",omitempty"` // like Must, but the move is given up if that fails or takes too long
 }
 
 // Decision holds the moves that a policy wants to start now.

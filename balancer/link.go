@@ -94,6 +94,16 @@ func (v View) freezesLong(c Candidate, l Link) string {
 	return fmt.Sprintf("it writes %s of its memory per second, and on a link of %s it would stand still for longer than max_freeze, %v", bytesText(uint64(c.Written)), l, v.MaxFreeze)
 }
 
+// paysForBrake reports whether a gain of so many seconds is worth slowing c down for a move from home over l.
+// Such a move sends the memory twice while the process hardly runs, and so does its way home.
+func (v View) paysForBrake(c Candidate, l Link, gained float64) bool {
+	if c.Brief || c.Process.Home != v.Self.Name || freezeTrips*l.RoundTrip >= v.MaxFreeze {
+		return false
+	}
+	oneWay := v.Costs.Over(l).Of(2 * c.Bytes)
+	return gained > 2*oneWay.Seconds()
+}
+
 func (l Link) String() string {
 	return fmt.Sprintf("%.0f Mbit/s and %.1f ms", l.Bandwidth*8e-6, l.RoundTrip.Seconds()*1e3)
 }

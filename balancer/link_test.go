@@ -37,7 +37,7 @@ func TestLinksDecide(t *testing.T) {
 		"is large":          {func(c *balancer.Candidate) { c.Bytes = 200 << 20 }, "for moving 200 MiB"},
 		"makes calls":       {func(c *balancer.Candidate) { c.Sends.Calls = 300 }, "for its calls to home"},
 		"reads":             {func(c *balancer.Candidate) { c.Sends.Bytes = 16 << 20 }, "for its calls to home"},
-		"writes its memory": {func(c *balancer.Candidate) { c.Bytes, c.Written = 8<<20, 50<<20 }, "max_freeze"},
+		"writes its memory": {func(c *balancer.Candidate) { c.Bytes, c.Written = 32<<20, 50<<20 }, "max_freeze"},
 	} {
 		c := old(101, 10*time.Second)
 		x.change(&c)
@@ -48,6 +48,18 @@ func TestLinksDecide(t *testing.T) {
 		d := decide(one("n1", 4, 0), c, behind(vpn, "far", 0), behind(gige, "near", 1))
 		if len(d.Moves) != 1 || x.why != "" && !slices.Equal(d.Moves[0].Ask, []id.Node{"near"}) {
 			t.Errorf("a process that %s, and both links: %+v", name, d)
+		}
+	}
+}
+
+// A process that rewrites more memory than a few freezes carry leaves when it is old enough.
+func TestLongWriterIsBraked(t *testing.T) {
+	for cpu, leaves := range map[time.Duration]bool{20 * time.Second: false, time.Minute: true} {
+		c := old(101, cpu)
+		c.Bytes, c.Written = 1<<30, 1<<30
+		d := decide(one("n1", 2, 0), c, behind(gige, "n2", 0))
+		if (len(d.Moves) == 1) != leaves || leaves && !d.Moves[0].Brakes {
+			t.Errorf("after %v: %+v", cpu, d)
 		}
 	}
 }

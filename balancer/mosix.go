@@ -247,9 +247,6 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 	if why := c.barred(t.Node); why != "" {
 		return no("it may not move to %s: %s", t.Name, why)
 	}
-	if why := v.freezesLong(c, t.Link); why != "" {
-		return no("%s", why)
-	}
 	if m.priced && c.Process.Home == v.Self.Name {
 		if why := v.tooDear(c.Charged, c.CPU, c.Bytes-min(c.Files, c.Bytes), n); why != "" {
 			return no("%s", why)
@@ -292,6 +289,14 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 		}
 		return no("slowdown %.2f here and %.2f on %s, with %+.2f for %s, differ by less than %.2f", g.here, g.there, t.Name, waits, what, g.needed)
 	}
+	tooFast := v.freezesLong(c, t.Link)
+	brakes := v.paysForBrake(c, t.Link, c.CPU.Seconds()*g.value)
+	if tooFast != "" && !brakes {
+		return no("%s; slowing it down for the move would not pay", tooFast)
+	}
+	if tooFast != "" {
+		cost = v.Costs.Over(t.Link).Of(c.Bytes) // paysForBrake has priced the further rounds
+	}
 	if c.CPU.Seconds()*g.value <= m.CostFactor*cost.Seconds() {
 		return no("%.2f s of CPU time x %.2f gained on %s does not exceed %.0f x %.2f s for moving %s%s",
 			c.CPU.Seconds(), g.value, t.Name, m.CostFactor, cost.Seconds(), bytesText(c.Bytes), t.Link.phrase())
@@ -313,7 +318,7 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 		why = fmt.Sprintf("it gets faster cores on %s", t.Name)
 	}
 	return Move{
-		Process: c.Process, To: t.Name, Gain: g.value, Cost: cost,
+		Process: c.Process, To: t.Name, Gain: g.value, Cost: cost, Brakes: brakes,
 		Reason: fmt.Sprintf("%s; slowdown %.2f here, %.2f there; %.2f s of CPU time x %.2f gained > %.0f x %.2f s for moving %s",
 			why, g.here, g.there, c.CPU.Seconds(), g.value, m.CostFactor, cost.Seconds(), bytesText(c.Bytes)),
 		Offer: Offer{

@@ -13,6 +13,7 @@ type Precopy struct {
 	Budget    time.Duration // the longest freeze
 	Must      bool          // the move cannot be given up
 	Young     bool          // the process stands still from the start, so that it leaves before it has filled its memory
+	Brakes    bool          // the move is worth slowing down a process of any size
 	Limit     int           // the most rounds of a process that runs at full speed; 0: stop-and-copy
 	RoundTrip time.Duration
 	Bandwidth float64       // bytes per second that the link is expected to carry
@@ -180,7 +181,11 @@ func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
 			return GiveUp, 0
 		}
 	}
-	if expected := brakedFreezes * p.Budget; p.braked && now.Took > expected && max(now.Took, seconds(float64(now.Size)/rate)) > brakedDelay*expected {
+	expected := brakedFreezes * p.Budget
+	if p.Brakes {
+		expected = max(expected, seconds(float64(now.Size)/max(p.Bandwidth, 1)))
+	}
+	if p.braked && now.Took > brakedFreezes*p.Budget && max(now.Took, seconds(float64(now.Size)/rate)) > brakedDelay*expected {
 		return GiveUp, 0
 	}
 	if p.run > 0 && now.Written > p.wrote {
@@ -209,9 +214,9 @@ func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
 }
 
 // brakes reports whether a process that writes too fast is slowed down, although its move could be given up.
-// That takes a few budgets at most, in which others use its processor. A new process fills its heap like this.
+// Without Brakes that takes a few budgets at most, in which others use its processor. A new process fills its heap like this.
 func (p *Precopy) brakes(r Round) bool {
-	p.braked = p.braked || max(r.Size, r.Written) <= brakedFreezes*p.fits(p.Bandwidth)
+	p.braked = p.braked || p.Brakes || max(r.Size, r.Written) <= brakedFreezes*p.fits(p.Bandwidth)
 	return p.braked
 }
 

@@ -16,6 +16,7 @@ type writer struct {
 	link, known float64 // true and expected bytes per second
 	trip        time.Duration
 	scan        time.Duration // at the start of the first round, in which nothing is sent
+	brakes      bool          // see Precopy.Brakes
 }
 
 // copied is how the precopy of a writer has ended.
@@ -27,7 +28,7 @@ type copied struct {
 }
 
 func (w writer) copy(must bool) (c copied) {
-	p := &Precopy{Budget: 500 * time.Millisecond, Must: must, Limit: 8, RoundTrip: w.trip, Bandwidth: w.known}
+	p := &Precopy{Budget: 500 * time.Millisecond, Must: must, Brakes: w.brakes, Limit: 8, RoundTrip: w.trip, Bandwidth: w.known}
 	left := w.size
 	var stood time.Duration
 	for {
@@ -94,6 +95,19 @@ func TestPrecopy(t *testing.T) {
 	}
 	if step, _ := (&Precopy{}).Next(); step != Freeze {
 		t.Errorf("stop-and-copy begins with step %d", step)
+	}
+}
+
+func TestBrakes(t *testing.T) {
+	w := writer{size: 4096 * mib, hot: 4096 * mib, writes: 1e9, link: 110 * mib, known: 110 * mib, brakes: true}
+	c := w.copy(false)
+	if c.step != Freeze || c.freeze > 500*time.Millisecond || c.longest > 300*time.Millisecond || c.sent > 2.5*w.size {
+		t.Errorf("a large writer: %+v", c)
+	}
+	w.link /= 10
+	c = w.copy(false)
+	if c.step != GiveUp || c.slowed > 3*time.Second {
+		t.Errorf("on a link that is far slower than expected: %+v", c)
 	}
 }
 

@@ -474,7 +474,7 @@ func (b *balance) act(ctx context.Context, m balancer.Move, x balancer.Attempt) 
 	} else if m.Process.Home == n.name {
 		f, err := eligible.Gather(procfs.Default, int(m.Process.PID), eligible.Options{OwnerOnly: true})
 		if err == nil {
-			res := n.home.Move(ctx, m.Process, home.Order{To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Asker: n.balancerFor(f), Auto: true, Young: m.Offer.Birth, Relief: m.Offer.Relief, Load: m.Offer.Load, Ready: m.Offer.Ready, Veto: n.veto(leave.Out, nil)})
+			res := n.home.Move(ctx, m.Process, home.Order{To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Asker: n.balancerFor(f), Auto: true, Young: m.Offer.Birth, Brakes: m.Brakes, Relief: m.Offer.Relief, Load: m.Offer.Load, Ready: m.Offer.Ready, Veto: n.veto(leave.Out, nil)})
 			result, bytes = res.Result, res.Bytes
 			if result != api.ResultMoved {
 				n.log.Info("a move of the balancer failed or was refused", "process", m.Process, "to", m.To, "result", result, "refusals", res.Refusals.String(), "err", res.Error)

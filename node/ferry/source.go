@@ -56,6 +56,7 @@ type Manner struct {
 	// Must says that the process is slowed down if its freeze would exceed Env.MaxFreeze. Otherwise
 	// the move is given up.
 	Must   bool
+	Brakes bool   // see migrator.Precopy
 	AtOnce bool   // the process is frozen first, however long its memory then takes
 	Young  bool   // see migrator.Precopy
 	Meter  *Meter // follows the progress; may be nil
@@ -112,7 +113,7 @@ type way interface {
 func (m *source) move(w way, env *Env, s *Stream, offer Offer, how Manner) (Outcome, error) {
 	t0, link := time.Now(), env.LinkTo(s.peer)
 	*m = source{way: w, env: env, s: s, offer: offer, end: migrator.NewSource(),
-		plan: migrator.Precopy{Budget: env.MaxFreeze, Must: how.Must, Young: how.Young, Limit: env.Rounds, RoundTrip: link.RoundTrip, Bandwidth: link.Bandwidth}}
+		plan: migrator.Precopy{Budget: env.MaxFreeze, Must: how.Must, Young: how.Young, Brakes: how.Brakes, Limit: env.Rounds, RoundTrip: link.RoundTrip, Bandwidth: link.Bandwidth}}
 	if how.AtOnce {
 		m.plan.Limit = 0
 	}

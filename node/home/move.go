@@ -39,6 +39,7 @@ type Order struct {
 	Alone    bool    // leave behind the processes that share its memory
 	Young    bool    // the process has just begun to compute
 	Relief   bool    // the source node is short of memory
+	Brakes   bool    // see balancer.Move
 	Load     float64 // load of the source node; the target compares it with its own
 	Ready    float64 // average number of its threads that are ready to run; 0: not known
 	CPUs     float64 // CPUs of the source node; 0: the source is this node
@@ -341,7 +342,7 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 			f()
 		}
 	}()
-	out, err := ferry.Send(&env, s, offer, ferry.Manner{Must: o.must(), Young: o.Young, Meter: meter}, ferry.Hooks{
+	out, err := ferry.Send(&env, s, offer, ferry.Manner{Must: o.must(), Young: o.Young, Brakes: o.Brakes, Meter: meter}, ferry.Hooks{
 		Libc: needs, Since: since, Anchored: anchored, Facts: fs, Asker: o.Asker,
 		Used: func(p id.Process, m *image.Process) {
 			for _, r := range rs {
