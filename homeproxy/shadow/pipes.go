@@ -1,8 +1,6 @@
 package shadow
 
 import (
-	"sync"
-
 	"mosix/homeproxy/ledger"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
@@ -11,39 +9,11 @@ import (
 // Held reads and writes are limited by the size of their pipe. So the pipe of a stream is enlarged.
 const (
 	usualPipe = 64 << 10
-	// mostEnlarged limits all enlarged pipes of an agent. A user whose pipes exceed 64 MiB
-	// (pipe-user-pages-soft) gets only tiny new ones.
-	mostEnlarged = 32 << 20
 	// largestPipe limits a pipe that other writers fill while a held write waits.
 	largestPipe = 16 << 20
 	// mostStreams limits the pipes whose bytes are counted for one process.
 	mostStreams = 64
 )
-
-// streamSizes are tried in this order. The first one needs CAP_SYS_RESOURCE.
-var streamSizes = []int{4 << 20, 1 << 20}
-
-// enlarged has the pipes that this agent has enlarged, as keys. They stay large when their process comes home.
-var enlarged sync.Map
-
-type largePipe struct {
-	path string // of a descriptor, in /proc
-	file ledger.File
-	size int
-}
-
-// enlargedBytes returns the size of the enlarged pipes that are still open.
-func enlargedBytes() (sum int) {
-	for key := range enlarged.Range {
-		p := key.(largePipe)
-		if f, err := kern.Cached(p.path); err == nil && fileIn(f) == p.file {
-			sum += p.size
-		} else {
-			enlarged.Delete(p)
-		}
-	}
-	return sum
-}
 
 // stream counts the held calls of one pipe.
 type stream struct {
@@ -75,12 +45,7 @@ func (k *kernel) noteStream(e ledger.Entry) {
 	if st.written = k.bytesWritten(e.FD); was.looked == 0 || st.written-was.written < (st.passed-was.looked)/2 {
 		return
 	}
-	for _, size := range streamSizes {
-		if enlargedBytes()+4*size <= mostEnlarged && kern.SetPipeSize(f, size) == nil { // leaves room for smaller ones
-			enlarged.Store(largePipe{k.path(e.FD), e.File, size}, true)
-			return
-		}
-	}
+	enlarged.add(f, k.path(e.FD))
 }
 
 // bytesWritten adds up what the processes have passed to write(2) that can write to the pipe fd.
