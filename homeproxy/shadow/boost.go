@@ -54,7 +54,8 @@ func (s *Shadow) boostLocked(sl *slot) {
 		nr == schedRRGetInterval, nr == sendfile, nr == splice, nr == fallocate, nr == copyFileRange:
 		sl.unboost()
 	case s.limitsRealTimeLocked():
-	case sl.boost == nil && !s.overspent && !s.closed && !s.ended:
+	case sl.boost.Renew():
+	case !s.overspent && !s.closed && !s.ended:
 		sl.boost = boost.Start(int(sl.tid))
 	}
 }

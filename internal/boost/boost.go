@@ -9,8 +9,10 @@
 package boost
 
 import (
+	"cmp"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -22,20 +24,25 @@ import (
 
 // Boost is the raised priority of one thread.
 type Boost struct {
-	word uint32 // the futex: TID of the thread, or 0 when the boost must end
-	by   int    // TID of the booster; 0 before and after the boost. boosters.mu guards it
+	word  uint32        // the futex: TID of the thread, or 0 when the boost must end
+	by    int           // TID of the booster; 0 before and after the boost. boosters.mu guards it
+	used  atomic.Uint64 // the value of boosters.uses at the last Start or Renew
+	ended atomic.Bool
 }
 
 type boosters struct {
+	most int           // number of boosts at a time
+	uses atomic.Uint64 // counts the calls of Start and Renew
+
 	mu     sync.Mutex
+	active []*Boost
 	idle   []chan *Boost // work channels of the idle boosters
 	count  int           // number of boosters, idle or busy
 	denied bool          // the kernel does not allow this program to boost threads
 }
 
-var all boosters
-
-const maxBoosters = 128
+// Each boost costs a thread of this program.
+var all = boosters{most: 512}
 
 // Check returns an error if the kernel does not allow this program to boost threads.
 func Check() (err error) {
@@ -43,7 +50,8 @@ func Check() (err error) {
 	return err
 }
 
-// Start boosts thread tid. It returns nil if it cannot, or if the boost is not Harmless.
+// Start boosts thread tid. It returns nil if it cannot, or if the boost is not Harmless. At the limit it ends
+// the boost that was not renewed for the longest time, because that thread probably sleeps.
 func Start(tid int) *Boost {
 	if !Harmless(tid) {
 		return nil
@@ -67,6 +75,14 @@ func Harmless(tid int) bool {
 	return err == nil && limits[kern.LimitRTTime].Soft == proctext.Unlimited
 }
 
+// Renew notes that the boost is needed now. It returns false if x is nil, or was ended by End or Start.
+func (x *Boost) Renew() bool { return x != nil && all.renew(x) }
+
+func (b *boosters) renew(x *Boost) bool {
+	x.used.Store(b.uses.Add(1))
+	return !x.ended.Load()
+}
+
 // End ends the boost; x may be nil. When End returns, the thread has its own priority again.
 func (x *Boost) End() {
 	if x != nil {
@@ -79,7 +95,7 @@ func (b *boosters) start(tid int) *Boost {
 	defer b.mu.Unlock()
 	x, n := &Boost{word: uint32(tid)}, len(b.idle)
 	switch {
-	case b.denied || n == 0 && b.count == maxBoosters:
+	case b.denied || n == 0 && b.count == 2*b.most: // a booster needs a moment to become idle
 		return nil
 	case n > 0:
 		b.idle[n-1] <- x
@@ -90,6 +106,11 @@ func (b *boosters) start(tid int) *Boost {
 		work <- x
 		go b.serve(work)
 	}
+	if len(b.active) == b.most {
+		b.endLocked(slices.MinFunc(b.active, func(x, y *Boost) int { return cmp.Compare(x.used.Load(), y.used.Load()) }))
+	}
+	b.renew(x)
+	b.active = append(b.active, x)
 	return x
 }
 
@@ -124,6 +145,12 @@ func (b *boosters) serve(work chan *Boost) {
 func (b *boosters) end(x *Boost) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.endLocked(x)
+}
+
+func (b *boosters) endLocked(x *Boost) {
+	b.active = slices.DeleteFunc(b.active, func(y *Boost) bool { return y == x })
+	x.ended.Store(true)
 	atomic.StoreUint32(&x.word, 0)
 	if x.by != 0 {
 		_ = kern.RealTime(x.by, false)

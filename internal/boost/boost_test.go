@@ -46,10 +46,7 @@ func TestRealTimeLimit(t *testing.T) {
 // TestBoost boosts a process and ends that in each possible way. Its nice value and policy must
 // stay, and its priority must be its own again.
 func TestBoost(t *testing.T) {
-	feature.Need(t, feature.Priorities)
-	if err := Check(); errors.Is(err, kern.EPERM) {
-		feature.Unless(t, fmt.Errorf("real-time priorities in this control group (CONFIG_RT_GROUP_SCHED): %w", err))
-	}
+	needBoosts(t)
 	cmd := exec.Command("sh", "-c", "read line; exec sleep 1000")
 	in, err := cmd.StdinPipe()
 	if err == nil {
@@ -62,7 +59,7 @@ func TestBoost(t *testing.T) {
 	own := scheduled(t, cmd.Process.Pid)
 	_, rest, _ := strings.Cut(own, " ")
 	boosted := "-2 " + rest
-	pid, b := cmd.Process.Pid, &boosters{}
+	pid, b := cmd.Process.Pid, &boosters{most: 2}
 	start := func() *Boost {
 		t.Helper()
 		x := b.start(pid)
@@ -105,4 +102,42 @@ func TestBoost(t *testing.T) {
 	_ = cmd.Process.Kill()
 	free()
 	b.end(other)
+}
+
+func needBoosts(t *testing.T) {
+	t.Helper()
+	feature.Need(t, feature.Priorities)
+	if err := Check(); errors.Is(err, kern.EPERM) {
+		feature.Unless(t, fmt.Errorf("real-time priorities in this control group (CONFIG_RT_GROUP_SCHED): %w", err))
+	}
+}
+
+// TestSleeperGivesWay: at the limit, a new boost replaces the one that was needed longest ago.
+func TestSleeperGivesWay(t *testing.T) {
+	needBoosts(t)
+	b := &boosters{most: 2}
+	isBoosted := func(pid int) bool { return strings.HasPrefix(scheduled(t, pid), "-2 ") }
+	start := func() (*Boost, int) {
+		cmd := exec.Command("sleep", "1000")
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
+		x := b.start(cmd.Process.Pid)
+		if x == nil {
+			t.Fatal("the process was not boosted")
+		}
+		wait.For(t, "boost", func() bool { return isBoosted(cmd.Process.Pid) })
+		return x, cmd.Process.Pid
+	}
+	caller, callerPID := start()
+	sleeper, sleeperPID := start()
+	b.renew(caller)
+	start()
+	if !b.renew(caller) || !isBoosted(callerPID) {
+		t.Error("the renewed boost has ended")
+	}
+	if b.renew(sleeper) || isBoosted(sleeperPID) {
+		t.Error("three threads are boosted")
+	}
 }
