@@ -29,7 +29,8 @@ func IsHuge(a image.Area) bool {
 
 // Spare removes the write protection from the blocks of 2 MiB that the last Round has found wholly
 // written. A block that was spared before is spared again only if a sample of it has changed. The process
-// must still be stopped. Spare returns the newly spared blocks that should be huge pages.
+// must still be stopped. Blocks with scattered writes are spared too, see spareScattered.
+// Spare returns the newly spared blocks that should be huge pages.
 func (s *Source) Spare() (split []mem.Range) {
 	if s.Uffd == nil {
 		return nil
@@ -56,7 +57,7 @@ func (s *Source) Spare() (split []mem.Range) {
 	for _, r := range blocks {
 		_ = kern.UffdUnprotect(s.Uffd, r) // protection is only slower
 	}
-	return split
+	return append(split, s.spareScattered()...)
 }
 
 // SpareNone is called instead of Spare if the next copy may follow soon, and must then be small.

@@ -61,6 +61,8 @@ type Source struct {
 	scan    []kern.PageRegion
 	buf     []byte
 	sums    *sentSums // if not nil, written pages are found by checksums
+
+	scattered scattered
 }
 
 // Open prepares to read the memory of p.
@@ -105,6 +107,7 @@ func (s *Source) Track(t *tracer.Thread) error {
 // Untrack ends the tracking: the kernel drops the registrations, and the next Round sends all
 // pages.
 func (s *Source) Untrack() {
+	s.scattered = scattered{}
 	if s.sums = nil; s.Uffd != nil {
 		s.Uffd.Close()
 		s.Uffd = nil
@@ -160,6 +163,7 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 	if s.sums != nil {
 		d.Send = mem.Normalize(append(s.unsent(d.Send), ofFiles...))
 	}
+	d.Send = s.withoutUnchanged(areas, d.Send)
 	kept := s.kept(areas)
 	if s.Stale {
 		kept = mem.Subtract(kept, mem.Subtract(kept, s.emptied))

@@ -102,12 +102,9 @@ func (k *Tracker) seed(t *tracer.Thread, as []image.Area, last bool) error {
 	}
 	err := snapshot.Seed(k.pages, as)
 	k.last = k.pages.Size()
-	k.huge = k.pages.Uffd != nil && slices.ContainsFunc(as, func(a image.Area) bool { return pages.IsHuge(a) && min(a.Len(), k.last) >= largeArea })
+	k.huge = k.pages.Uffd != nil && slices.ContainsFunc(as, func(a image.Area) bool { return pages.IsHuge(a) && min(a.Len(), k.last) >= pages.LargeArea })
 	return err
 }
-
-// largeArea is the size from which huge pages make a program faster, in bytes.
-const largeArea = 64 << 20
 
 // HasHugePages reports whether the guest has arrived with many huge pages. They are split until its first copy.
 func (k *Tracker) HasHugePages() bool { return k.huge }
