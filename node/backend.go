@@ -135,6 +135,7 @@ func (n *Node) row(s home.State) (control.Process, bool) {
 	p.Container, p.Unit = rules.PlaceOf(pid)
 	if s.Where != "" {
 		s.MarkSilence(&p.Process)
+		s.MarkShortage(&p.Process)
 		if s.Latched {
 			p.Threads = max(p.Threads-1, 1)
 		}

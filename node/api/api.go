@@ -157,6 +157,9 @@ type MigrateRequest struct {
 // RefusalKept is the kind of a refusal for a lock, a rule or mosixctl stay.
 const RefusalKept = "kept"
 
+// RefusalHomeMemory is the kind of a refusal for a process that waits until its home has memory for it.
+const RefusalHomeMemory = "home-memory"
+
 // MigrateResult answers a MigrateRequest, even if the move was refused (HTTP 409) or failed (HTTP
 // 502).
 type MigrateResult struct {

@@ -50,6 +50,8 @@ type away struct {
 	called          atomic.Bool // observe is recalling the process
 	changes         atomic.Uint32
 
+	urged     atomic.Bool                    // an urgent signal was sent to the guest
+	refused   atomic.Pointer[shortage]       // of its last homecoming, or nil
 	exit      atomic.Pointer[history.Ending] // how the guest has ended, or nil
 	calledFor atomic.Pointer[string]         // image.Refusal.What of the last callHome
 	killed    atomic.Bool                    // the process has ended, and home has not seen it exit

@@ -162,3 +162,43 @@ func (unwatched) Noted(id.Process, string)                          {}
 func (unwatched) Ended(history.Stay, history.Ending, time.Duration) {}
 func (unwatched) Worked(history.Stay, history.Work)                 {}
 func (unwatched) Moved(id.Process, uint32, api.Move)                {}
+
+// TestSilenceOfTheWholeHost: one stalled connection is no outage while its host speaks of other guests.
+func TestSilenceOfTheWholeHost(t *testing.T) {
+	for _, c := range []struct {
+		speaker id.Node
+		quiet   time.Duration
+		silent  bool
+	}{{"n2", silentAnyway, false}, {"n3", silentAnyway, true}, {"n2", silentAlone, true}} {
+		h := testHome()
+		h.Member = func(id.Node) peer.State { return peer.Alive }
+		a := &away{h: h, where: "n2", heard: time.Now().Add(-c.quiet)}
+		h.voices.hear(c.speaker)
+		_, silent := a.silentSince()
+		if silent != c.silent {
+			t.Errorf("%+v: silent is %t", c, silent)
+		}
+	}
+}
+
+// TestReturnsShareTheMemory: two returns cannot count on the same free bytes, nor take the last ones.
+func TestReturnsShareTheMemory(t *testing.T) {
+	g := page(t, there, 0, time.Minute)
+	p := id.Process{Home: "n1", PID: id.HomePID(os.Getpid())}
+	h := testHome()
+	sh, err := shadow.Open(os.Getpid(), g, &image.Family{Process: p, Members: []image.Process{{PID: p.PID}}}, h.Log, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer sh.Close()
+	h.Room = func() uint64 { return 200 << 20 }
+	a := &away{h: h, region: g, sh: sh}
+	for _, c := range []struct {
+		mib uint64
+		ok  bool
+	}{{120, true}, {120, false}, {80, false}, {60, true}, {0, true}} {
+		if _, ok := a.promise(c.mib << 20); ok != c.ok {
+			t.Errorf("%+v: got %t", c, ok)
+		}
+	}
+}

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -48,11 +47,12 @@ func (h *Home) SweepCopies() {
 func (h *Home) HasCopiesOnDisk() bool { return h.onDisk.Load() }
 
 // tendCopies counts the copies, frees their spare memory, and begins to move them to the disk if memory is short.
+// They also make room for a process that waits for memory.
 func (h *Home) tendCopies() {
 	all := slices.DeleteFunc(h.aways(), func(a *away) bool { return !a.copies.valid() })
 	h.protected.Store(int32(len(all)))
 	h.onDisk.Store(slices.ContainsFunc(all, func(a *away) bool { _, bytes := a.copies.store.Bytes(); return bytes > 0 }))
-	short := h.Short()
+	short := h.Short() || h.WantedMemory() > 0
 	for _, a := range all {
 		if done, ok := a.use(); ok {
 			a.copies.cool(short)
@@ -90,8 +90,8 @@ func (h *Home) spillLargest(all []*away) {
 	}
 }
 
-// relieve moves the copy to the disk, or else gives it up. It reports whether that frees memory. A process
-// that has lost its host keeps its copy where it is.
+// relieve moves the copy to the disk, or else gives it up if memory is short. It reports whether that frees memory.
+// A process that has lost its host keeps its copy where it is.
 func (a *away) relieve() bool {
 	done, ok := a.use()
 	if !ok {
@@ -102,7 +102,7 @@ func (a *away) relieve() bool {
 		return false
 	}
 	freed, err := a.spill()
-	if err != nil && IsAlive(a.r.id) && a.takeoverDue() == "" {
+	if err != nil && a.h.Short() && IsAlive(a.r.id) && a.takeoverDue() == "" {
 		a.h.Spawn(func() { a.unprotect(fmt.Sprintf("Its home was short of memory, and %v.", err)) })
 		return true
 	}
@@ -176,40 +176,6 @@ func (a *away) shadowBytes() uint64 {
 	return st.VMRSSBytes - st.RSSFileBytes
 }
 
-// promiseTime is how long it takes until Options.Room shows the memory that a takeover has used.
-const promiseTime = 3 * time.Second
-
-// promise keeps so many bytes of memory for the return of a until done is called, if this node has them. A signal
-// that may end the process does not wait.
-func (a *away) promise(needed uint64) (done func(), ok bool) {
-	release := func() { a.h.promised.Add(-int64(needed)) }
-	free := a.h.Room()
-	if a.h.promised.Add(int64(needed)) <= int64(free) || needed == 0 || len(a.urgentSignals()) > 0 {
-		return func() { time.AfterFunc(promiseTime, release) }, true
-	}
-	release()
-	return nil, false
-}
-
-// reserveMemory reports whether this node has the memory for a takeover, and keeps it for this one until done
-// is called. Otherwise it warns once.
-func (a *away) reserveMemory() (done func(), ok bool) {
-	needed := a.onlyOnDisk()
-	if done, ok := a.promise(needed); ok {
-		a.wanted.Store(0)
-		return done, true
-	}
-	a.wanted.Store(int64(needed))
-	if !a.lacksRoom {
-		a.lacksRoom = true
-		text := fmt.Sprintf("%s has lost %s, and waits until %s has %d MiB of free memory", a.r.id, a.where, a.h.Node, needed>>20+1)
-		a.h.Log.Warn(text, "process", a.r.id)
-		a.h.Event(api.Event{Kind: api.EventHost, PID: a.r.id.PID, Home: a.h.Node, To: a.where, Text: text})
-		a.shadow().TellUser("mosix: process " + text)
-	}
-	return nil, false
-}
-
 // onlyOnDisk returns how many bytes of the copy a takeover must add to the shadow. An earlier attempt
 // may have added some.
 func (a *away) onlyOnDisk() uint64 {
@@ -219,22 +185,4 @@ func (a *away) onlyOnDisk() uint64 {
 	}
 	known, _ := thaw.Known(int(a.r.id.PID), a.region) // a process that has ended has no pages
 	return a.copies.store.OnlyOnDisk(known.Pages)
-}
-
-// WantedMemory returns the bytes of memory for which takeovers wait.
-func (h *Home) WantedMemory() (bytes uint64) {
-	for _, a := range h.aways() {
-		if a.wanted.Load() == 0 {
-			continue
-		}
-		done, ok := a.use()
-		if !ok {
-			continue
-		}
-		if a.takeoverDue() != "" { // its host may answer again
-			bytes += uint64(a.wanted.Load())
-		}
-		done()
-	}
-	return bytes
 }

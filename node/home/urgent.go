@@ -16,6 +16,7 @@ func isUrgent(si *abi.Siginfo) bool { return abi.AsksToEnd(si.Signo()) }
 
 // awaitAnswer notes that an urgent signal was sent at the time sent, unless the host has been heard since.
 func (a *away) awaitAnswer(sent time.Time) {
+	a.urged.Store(true)
 	a.mu.Lock()
 	if a.asked.IsZero() && !a.heard.After(sent) {
 		a.asked = sent

@@ -25,6 +25,12 @@ import (
 // Welcome handles the homecoming of a guest, or of a family.
 func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 	all, release, err := h.beginReturn(from, offer)
+	var refused *ferry.RefusedError
+	if errors.As(err, &refused) {
+		h.Log.Debug("homecoming refused", "process", offer.Process, "from", from, "err", err)
+		_ = s.Send(wire.Refuse, offer.Epoch, wire.Encode(wire.RefuseBody{Refusals: refused.Refusals})) // the host notices a broken connection
+		return
+	}
 	if err != nil {
 		h.Log.Warn("homecoming refused: the process is not away on that host, or is already moving", "process", offer.Process, "from", from, "err", err)
 		_ = s.Send(wire.Refuse, offer.Epoch, nil)
@@ -135,13 +141,11 @@ func (h *Home) beginReturn(from id.Node, offer ferry.Offer) (all []*away, releas
 		if a.shadow().IsFrozen() {
 			return nil, nil, fmt.Errorf("the control group of %v is frozen", p)
 		}
-		if offer.Cause == api.CauseOwner && a.copies.valid() { // otherwise it is killed, and its takeover waits for memory
-			done, ok := a.promise(a.onlyOnDisk())
-			if !ok {
-				return nil, nil, fmt.Errorf("this node lacks the memory for %v", p)
-			}
-			undo = append(undo, done)
+		done, err = a.reserveHomecoming(offer)
+		if err != nil {
+			return nil, nil, err
 		}
+		undo = append(undo, done)
 		h.setMoving(r, true)
 		all = append(all, a)
 	}
@@ -188,8 +192,7 @@ func (a *away) settled(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.failure = err; err != nil {
-		a.failures, a.failed = a.failures+1, time.Now()
-		a.wakeLocked()
+		a.noteFailureLocked(err)
 		if a.copies.valid() { // spill may free it again
 			a.memory.CompareAndSwap(memoryKept, memoryHeld)
 		}
@@ -198,6 +201,13 @@ func (a *away) settled(err error) {
 		close(a.homing)
 		a.homing = nil
 	}
+}
+
+// noteFailureLocked tells recall that a homecoming has failed.
+func (a *away) noteFailureLocked(err error) {
+	a.failure, a.failed = err, time.Now()
+	a.failures++
+	a.wakeLocked()
 }
 
 // reopen opens the shadow again after a failed homecoming. last is the guest's last image, or nil

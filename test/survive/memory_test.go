@@ -13,6 +13,7 @@ import (
 	"mosix/internal/feature"
 	"mosix/internal/kern"
 	"mosix/lab"
+	"mosix/node/api"
 	"mosix/test/cluster"
 	"mosix/test/wait"
 )
@@ -34,6 +35,17 @@ func hog(t *testing.T, s *Site, bytes string) (end func()) {
 		must(t, hog.Signal(syscall.SIGKILL))
 		_ = hog.Wait() // it was killed
 	}
+}
+
+// awaitFree waits until n1 has measured between least and most bytes of free memory.
+func awaitFree(t *testing.T, s *Site, least, most uint64) {
+	t.Helper()
+	must(t, wait.Err("n1 to measure its memory", func() bool {
+		var st api.Status
+		must(t, s.Get("n1", "/v1/status", &st))
+		free := st.Nodes[api.FindNode(st.Nodes, "n1")].MemFreeBytes
+		return least <= free && free <= most
+	}))
 }
 
 func wantLetters(t *testing.T, guest *lab.Cmd, out io.Reader, want string) {
@@ -109,4 +121,64 @@ func TestHomeWithoutDisk(t *testing.T) {
 	_, err = s.Migrate("n1", cluster.User1, guest.PID(), "home")
 	must(t, err)
 	wantLetters(t, guest, out, "60000000 0")
+}
+
+// TestEvictedGuestWaitsOnDisk: home refuses a guest for which it has no memory, and ps says why. Home is not
+// short of memory, but moves another copy to the disk to make room.
+func TestEvictedGuestWaitsOnDisk(t *testing.T) {
+	need(t, "perl")
+	s, err := Up(lab.Options{Name: "waits", Memory: 256 << 20})
+	must(t, err)
+	defer func() { must(t, s.Down()) }()
+	feature.Unless(t, hasRoom(s.CopyDir("n1")))
+	job, out := startPerl(t, s, `$SIG{USR2} = sub { print $x =~ tr/a//; exit };
+		$x = "a"; $x x= 120e6; print "\n"; select undef, undef, undef, 0.002 while 1`)
+	shadow, err := s.HostPID("n1", job.PID())
+	must(t, err)
+	other := s.Command("n1", cluster.User1, "perl", "-e", `$x = "b"; $x x= 105e6; select undef, undef, undef, 0.002 while 1`)
+	must(t, other.Start())
+	defer func() { must(t, other.Signal(syscall.SIGKILL)) }()
+	must(t, wait.Err("the shadow to free a part", func() bool { return cluster.Measure(shadow).Bytes < 70e6 }))
+	defer hog(t, s, "55e6")()
+	must(t, wait.Err("the shadow to free the rest", func() bool { return cluster.Measure(shadow).Bytes < 10e6 }))
+	awaitFree(t, s, 70e6, 115e6)
+	said, err := s.Shell("n2", cluster.Root, "mosixctl expel 2>&1")
+	if err == nil || !strings.Contains(said, "cannot come home until n1 has") {
+		t.Fatalf("expel says %q, %v", said, err)
+	}
+	must(t, s.KillGuests("n2"))
+	for _, command := range []string{"ps", fmt.Sprint("explain ", job.PID())} {
+		must(t, wait.Err("the reason in "+command, func() bool {
+			said, err := s.Shell("n1", cluster.User1, "mosixctl "+command+" 2>&1")
+			return err == nil && strings.Contains(said, "waits on disk")
+		}))
+	}
+	must(t, s.send(t.Context(), other.PID(), "n2"))
+	must(t, wait.Err("the takeover", func() bool { return s.where(job.PID()) == "n1" }))
+	wantLetters(t, job, out, "120000000")
+}
+
+// TestForkWaitsForMemory: a call that needs home waits while the process does not fit there, but SIGTERM acts.
+func TestForkWaitsForMemory(t *testing.T) {
+	need(t, "perl")
+	s, err := Up(lab.Options{Name: "forks", Memory: 256 << 20})
+	must(t, err)
+	defer func() { must(t, s.Down()) }()
+	feature.Unless(t, hasRoom(s.CopyDir("n1")))
+	job, _ := startPerl(t, s, `$SIG{USR1} = sub { $go = 1 }; $SIG{TERM} = sub { exit };
+		$x = "a"; $x x= 60e6; print "\n"; select undef, undef, undef, 0.002 until $go; fork or exit; sleep 1 while 1`)
+	shadow, err := s.HostPID("n1", job.PID())
+	must(t, err)
+	defer hog(t, s, "150e6")()
+	must(t, wait.Err("the shadow to free its memory", func() bool { return cluster.Measure(shadow).Bytes < 10e6 }))
+	awaitFree(t, s, 90e6, 256e6)
+	defer hog(t, s, "44e6")() // the job would still fit, but leave too little
+	awaitFree(t, s, 0, 75e6)
+	must(t, job.Signal(syscall.SIGUSR1))
+	must(t, wait.Err("the refusal", func() bool {
+		p, err := s.Cluster.Process("n1", job.PID())
+		return err == nil && len(p.Refusals) == 1 && p.Refusals[0].What == api.RefusalHomeMemory
+	}))
+	must(t, job.Signal(syscall.SIGTERM))
+	must(t, wait.Err("the end of the wait", func() bool { return s.where(job.PID()) != "n2" }))
 }

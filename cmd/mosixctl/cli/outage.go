@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"mosix/cmd/mosixctl/cli/console"
 	"mosix/internal/id"
 	"mosix/node/api"
 )
@@ -24,5 +25,16 @@ func sayOutages(w io.Writer, ps []api.Process) {
 	for _, host := range slices.Sorted(maps.Keys(hosts)) {
 		fmt.Fprintf(w, "%s has not answered since %s. Its processes can come home until %s if it answers again; after that they are killed.\n",
 			host, at(hosts[host].SilentSinceUnixMS), at(hosts[host].ReturnsUntilUnixMS))
+	}
+}
+
+// sayShortages prints a line for each process that waits for memory at home.
+func sayShortages(w io.Writer, ps []api.Process) {
+	for _, p := range ps {
+		for _, r := range p.Refusals {
+			if r.What == api.RefusalHomeMemory {
+				fmt.Fprintf(w, "Process %d: %s\n", p.PID, console.Printable(r.Why))
+			}
+		}
 	}
 }

@@ -101,6 +101,7 @@ func (a *app) printProcesses(ps api.Processes, o psOptions) error {
 	if o.format == nil && a.Width > 0 {
 		sayLate(remarks, ps.Processes)
 	}
+	sayShortages(remarks, ps.Processes)
 	return nil
 }
 
