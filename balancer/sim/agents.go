@@ -16,14 +16,20 @@ import (
 type agents struct{}
 
 func (agents) begin(c *cluster) {
-	for i, n := range c.nodes {
-		n.rng = rand.New(rand.NewPCG(c.conf.Seed, 1<<32+uint64(i)))
-		if n.policy = c.conf.Brain; n.policy == nil {
-			n.policy, _ = balancer.ByName(c.conf.Policy) // withDefaults has checked the name
-		}
-		c.boot(n)
+	for _, n := range c.nodes {
+		c.install(n)
 		c.after(time.Duration(c.rng.Float64()*float64(c.conf.Period)), func() { c.tick(n) })
 	}
+}
+
+// install gives n its policy, and boots it.
+func (c *cluster) install(n *node) {
+	n.rng = rand.New(rand.NewPCG(c.conf.Seed, 1<<32+uint64(n.i)))
+	n.policy = c.conf.Brain
+	if n.policy == nil {
+		n.policy, _ = balancer.ByName(c.conf.Policy) // withDefaults has checked the name
+	}
+	c.boot(n)
 }
 
 // boot starts the agent of a node, with empty state.
@@ -207,9 +213,7 @@ func (c *cluster) period(n *node) {
 	period := c.now - n.sampled
 	n.agent.Measure(c.measure(n, period), n.clock())
 	n.ready, n.sampled = 0, c.now
-	n.gossip.Update(n.entry(), n.clock())
-	n.gossip.Tick(n.clock())
-	c.send(n)
+	c.announce(n)
 	if c.conf.Policy != "none" {
 		v := c.view(n, period)
 		for _, m := range n.policy.Decide(v, n.clock(), n.rng).Moves {
@@ -224,6 +228,13 @@ func (c *cluster) period(n *node) {
 			n.nursery.look(true)
 		}
 	}
+}
+
+// announce gives the load of n to gossip.
+func (c *cluster) announce(n *node) {
+	n.gossip.Update(n.entry(), n.clock())
+	n.gossip.Tick(n.clock())
+	c.send(n)
 }
 
 // count returns the numbers of jobs on n.

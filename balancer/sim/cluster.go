@@ -124,11 +124,7 @@ func play(conf Config, d driver) (*cluster, error) {
 			c.addNode(conf.capacity(i))
 		}
 	}
-	shared := &roster{c: c}
-	for i, n := range c.nodes {
-		n.roster, n.slow, n.site = shared, 1, i*max(1, conf.Sites)/len(c.nodes)
-	}
-	shared.change()
+	c.connect()
 	c.trouble()
 	c.driver.begin(c)
 	c.open = c.conf.Jobs
@@ -156,6 +152,15 @@ func play(conf Config, d driver) (*cluster, error) {
 	for c.open > 0 && c.step() {
 	}
 	return c, nil
+}
+
+// connect makes the nodes members of one cluster.
+func (c *cluster) connect() {
+	shared := &roster{c: c}
+	for i, n := range c.nodes {
+		n.roster, n.slow, n.site = shared, 1, i*max(1, c.conf.Sites)/len(c.nodes)
+	}
+	shared.change()
 }
 
 func (c *cluster) addNode(capacity load.Capacity) {

@@ -15,14 +15,21 @@ var profiles = map[string]balancer.Link{
 	"fast": {RoundTrip: 500 * time.Microsecond, Bandwidth: 94e6 / 8},
 	"wifi": {RoundTrip: 4 * time.Millisecond, Bandwidth: 75e6 / 8},
 	"vpn":  {RoundTrip: 20 * time.Millisecond, Bandwidth: 27e6 / 8},
+
+	// The lab does not have these.
+	"2.5gige": {RoundTrip: 200 * time.Microsecond, Bandwidth: 2350e6 / 8},
+	"10gige":  {RoundTrip: 100 * time.Microsecond, Bandwidth: 9400e6 / 8},
 }
 
-// ParseLinks parses names of links, separated by commas: gige, fast, wifi or vpn.
+// LinkNames lists the names of the links.
+const LinkNames = "10gige, 2.5gige, gige, fast, wifi or vpn"
+
+// ParseLinks parses LinkNames, separated by commas.
 func ParseLinks(s string) (links []balancer.Link, err error) {
 	for _, name := range strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' }) {
 		l, ok := profiles[name]
 		if !ok {
-			return nil, fmt.Errorf("%q is not known: want gige, fast, wifi or vpn", name)
+			return nil, fmt.Errorf("%q is not known: want %s", name, LinkNames)
 		}
 		links = append(links, l)
 	}

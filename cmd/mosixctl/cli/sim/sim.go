@@ -93,6 +93,7 @@ are in bytes or have the unit KiB, MiB or GiB.`,
 			return console.Show(a.App, r, nil, a.printSim)
 		},
 	})
+	c.AddCommand(a.officeCommand())
 	fl := c.Flags()
 	fl.IntVar(&conf.Nodes, "nodes", 16, "number of nodes")
 	fl.Float64Var(&conf.Rho, "rho", 0.7, "work that arrives, divided by the capacity of all nodes (0 to 1)")
@@ -120,7 +121,7 @@ are in bytes or have the unit KiB, MiB or GiB.`,
 	fl.StringVar(&f.memories, "memories", "8GiB", "memory sizes of the nodes, given like --speeds")
 	fl.StringVar(&f.faults, "faults", "", "faults to simulate, separated by commas")
 	fl.StringVar(&f.owners, "owners", "", "how long the owner of each node is away and present, on average, such as 30m:10m; guests leave when the owner returns")
-	fl.StringVar(&f.links, "links", "", "links of the nodes, given like --speeds: gige, fast, wifi or vpn; a pair of nodes gets the worst of their links, --bandwidth and --latency")
+	fl.StringVar(&f.links, "links", "", "links of the nodes, given like --speeds: "+sim.LinkNames+"; a pair of nodes gets the worst of their links, --bandwidth and --latency")
 	fl.IntVar(&conf.Sites, "sites", 1, "number of sites to which the nodes belong; the links between sites are slow")
 	fl.DurationVar(&conf.WANLatency, "wan-latency", 20*time.Millisecond, "average delay of a message between sites")
 	fl.StringVar(&f.wanBandwidth, "wan-bandwidth", "10MiB", "memory that a move between sites copies per second")
