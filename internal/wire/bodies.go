@@ -224,6 +224,12 @@ type (
 		Seq id.Seq
 		Yes bool
 	}
+	// PatchBody has the changes since the last copy, in the form of package patch.
+	PatchBody struct {
+		After uint64 // number of the copy before it in its series; 0: it begins a series
+		Image []byte
+		Pages []byte
+	}
 	CopiedBody struct {
 		Number uint64
 		Taken  bool   // otherwise home has dropped the copy

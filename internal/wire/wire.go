@@ -53,7 +53,7 @@ import (
 //	20  2026-12  Same; Accept lists kept pages; Usage has Waited; WantCopy can press
 //	21  2026-12  Offer has Processor
 //	22  2026-12  the checksums of files are BLAKE3 (samefile.HashFor)
-//	23  2027-01  AskTurn, Turn; WantCopy can be urgent, or wait
+//	23  2027-01  AskTurn, Turn, Patch; WantCopy can be urgent, or wait
 const (
 	MinVersion = 6
 	MaxVersion = 23
@@ -70,6 +70,9 @@ const SinceCopies = 17
 
 // SinceContainers is the first version in which hosts keep filters, PID namespaces and limits.
 const SinceContainers = 18
+
+// SincePatches is the first version in which a small copy is one Patch.
+const SincePatches = 23
 
 // SinceTurns is the first version in which a home grants turns to copies.
 const SinceTurns = 23
@@ -151,6 +154,7 @@ const (
 	Lasts     Type = 69 // home: answers AskLasts
 	AskTurn   Type = 70 // host: a large copy is due; with a payload, a call waits for it
 	Turn      Type = 71 // home: it may begin
+	Patch     Type = 72 // host: stands for Layout, Pages and Final of a small copy
 )
 
 // ErrVersion means that two agents have no version in common.

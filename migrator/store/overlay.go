@@ -19,6 +19,16 @@ func (s *Store) overlayAt(bank uint32, a mem.Addr) int64 {
 	return s.base + int64(bank)*addresses + int64(a)
 }
 
+// coverLocked writes the pages r into the overlay.
+func (s *Store) coverLocked(r mem.Range, data []byte) error {
+	m := &s.now.memory
+	if _, err := s.f.WriteAt(data, s.overlayAt(m.Bank, r.Start)); err != nil {
+		return fmt.Errorf("write to the store: %w", err)
+	}
+	m.Overlay = mem.Add(m.Overlay, r)
+	return nil
+}
+
 // uncoverLocked removes the ascending ranges rs from the overlay.
 func (s *Store) uncoverLocked(rs []mem.Range) error {
 	m := &s.now.memory

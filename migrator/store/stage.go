@@ -129,6 +129,9 @@ func (s *Store) put(kind uint32, b []byte) error {
 // Commit makes c, with the pages on the stage, the complete copy. Apply must follow before any other
 // use of the stage or of the overlay.
 func (s *Store) Commit(c Copy) error {
+	if err := s.Fold(); err != nil {
+		return err
+	}
 	err := s.change(func(x *state) { x.Copy, x.Staged, x.DiskStage = c, s.stage.end, s.stage.onDisk })
 	_ = atCommit.Hit() // tests inject only crashes here
 	return err
@@ -142,13 +145,8 @@ func (s *Store) Apply() error {
 	s.stage.onDisk = s.now.DiskStage
 	s.mu.Unlock()
 	f, base := s.stageFile()
-	if !s.stage.looked { // only Fill unmaps this memory, and Replace comes before it
-		as, _, err := procfs.Default.Areas(s.pid, "maps", s.region)
-		if err != nil {
-			return err
-		}
-		s.stage.own = mem.Normalize(image.Ranges(slices.DeleteFunc(as, func(a image.Area) bool { return a.File || a.Shared })))
-		s.stage.looked = true
+	if err := s.lookAtShadow(); err != nil {
+		return err
 	}
 	for at := int64(0); at < end; {
 		var head [partHead]byte
@@ -174,6 +172,19 @@ func (s *Store) Apply() error {
 	return s.Discard()
 }
 
+// lookAtShadow finds stage.own.
+func (s *Store) lookAtShadow() error {
+	if !s.stage.looked { // only Fill unmaps this memory, and Replace comes before it
+		as, _, err := procfs.Default.Areas(s.pid, "maps", s.region)
+		if err != nil {
+			return err
+		}
+		s.stage.own = mem.Normalize(image.Ranges(slices.DeleteFunc(as, func(a image.Area) bool { return a.File || a.Shared })))
+		s.stage.looked = true
+	}
+	return nil
+}
+
 func (s *Store) applyPart(kind uint32, b []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -183,15 +194,7 @@ func (s *Store) applyPart(kind uint32, b []byte) error {
 		if err := errors.Join(wire.Decode(b, &z), checkRanges(z.Ranges)); err != nil {
 			return err
 		}
-		rs := mem.Normalize(z.Ranges)
-		m.Zaps = mem.Normalize(append(m.Zaps, rs...))
-		for _, r := range rs {
-			if len(mem.Within(m.Disk, r)) > 0 {
-				m.Disk = mem.Remove(m.Disk, r)
-				s.disk.free(int64(r.Start), int64(r.End))
-			}
-		}
-		return s.uncoverLocked(rs)
+		return s.zapLocked(z.Ranges)
 	}
 	rs, data, err := pages.Parse(b)
 	if err != nil {
@@ -206,6 +209,20 @@ func (s *Store) applyPart(kind uint32, b []byte) error {
 		}
 	}
 	return nil
+}
+
+// zapLocked empties the ranges rs.
+func (s *Store) zapLocked(rs []mem.Range) error {
+	m := &s.now.memory
+	rs = mem.Normalize(rs)
+	m.Zaps = mem.Normalize(append(m.Zaps, rs...))
+	for _, r := range rs {
+		if len(mem.Within(m.Disk, r)) > 0 {
+			m.Disk = mem.Remove(m.Disk, r)
+			s.disk.free(int64(r.Start), int64(r.End))
+		}
+	}
+	return s.uncoverLocked(rs)
 }
 
 // placeLocked writes the new content of the pages r.
@@ -225,10 +242,9 @@ func (s *Store) placeLocked(r mem.Range, data []byte) error {
 		}
 	}
 	for _, x := range mem.Subtract([]mem.Range{r}, direct) {
-		if _, err := s.f.WriteAt(data[x.Start-r.Start:x.End-r.Start], s.overlayAt(m.Bank, x.Start)); err != nil {
-			return fmt.Errorf("write to the store: %w", err)
+		if err := s.coverLocked(x, data[x.Start-r.Start:x.End-r.Start]); err != nil {
+			return err
 		}
-		m.Overlay = mem.Add(m.Overlay, x)
 	}
 	return s.uncoverLocked(direct)
 }

@@ -5,10 +5,11 @@
 // region's memfd, which no process maps. It has the image, the ranges that must be emptied, and an
 // overlay with the pages that the shadow cannot hold. The pages of a new copy wait on a stage. One
 // record commits them, and then they replace the older ones. If home is short of memory, the pages and
-// the stage move to a disk.
+// the stage move to a disk. Small copies bypass the stage, and wait in a log.
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -69,6 +70,7 @@ type state struct {
 	OnDisk bool // new pages go to the disk
 	Copy   Copy
 	memory
+	LogAt int64 `wire:"optional"` // position of the log in the journal; 0: there is none
 }
 
 // memory says where the pages of the copy are. All lists are ascending, and have no overlaps. A page is in
@@ -100,7 +102,8 @@ type Store struct {
 	region mem.Range
 	disk   *disk
 
-	stage stage // the caller keeps its methods from running at the same time
+	stage  stage  // the caller keeps its methods from running at the same time
+	series series // likewise
 
 	mu     sync.Mutex
 	now    state
@@ -129,6 +132,9 @@ func Open(pid int, g *region.Region, dir string) (*Store, error) {
 	if s.now.Staged > 0 {
 		err = s.Apply()
 	}
+	if err == nil {
+		err = s.Fold()
+	}
 	if errors.Is(err, ErrDisk) || err == nil && !s.hasOverlay() { // the guest can run on without a copy
 		err = s.End()
 	}
@@ -149,6 +155,9 @@ func (s *Store) hasOverlay() bool {
 
 // add applies a record of the journal. The process can write to its region, so the record is checked.
 func (s *state) add(record []byte) error {
+	if isLogRecord(record) {
+		return s.addLogged(record)
+	}
 	var x state
 	if err := wire.Decode(record, &x); err != nil {
 		return err
@@ -159,7 +168,7 @@ func (s *state) add(record []byte) error {
 		}
 		*rs = mem.Normalize(*rs)
 	}
-	if x.Bank > 1 || x.Phase > Ended {
+	if x.Bank > 1 || x.Phase > Ended || x.LogAt < 0 {
 		return errors.New("a record is damaged")
 	}
 	if x.Phase != None {
@@ -241,5 +250,5 @@ func (s *Store) change(f func(*state)) error {
 		return err
 	}
 	s.now = x
-	return s.states.Trim(at)
+	return s.states.Trim(cmp.Or(x.LogAt, at))
 }

@@ -20,6 +20,7 @@ import (
 	"mosix/internal/stub"
 	"mosix/internal/wire"
 	"mosix/migrator/pages"
+	"mosix/migrator/patch"
 )
 
 type fataler interface{ Fatal(...any) }
@@ -108,7 +109,8 @@ func (m *model) read(t fataler, s *Store) (all [2 * testPages]byte) {
 // Whatever arrives, whatever overwrites the shadow, and whenever an agent dies, the store has the last
 // committed copy.
 func TestOneCompleteCopy(t *testing.T) {
-	steps := []string{"page", "page", "page", "zap", "commit", "commit and die", "die", "call", "homecoming"}
+	steps := []string{"page", "page", "page", "zap", "commit", "commit and die", "die", "call", "homecoming",
+		"patch", "patch", "patch", "patch", "zap in a patch", "fold", "die in a fold"}
 	t.Run("in memory", func(t *testing.T) { oneCompleteCopy(t, t.TempDir(), steps) })
 	t.Run("on disk", func(t *testing.T) { oneCompleteCopy(t, diskDir(t), append(steps, "spill", "spill")) })
 }
@@ -141,6 +143,7 @@ func oneCompleteCopy(t *testing.T, dir string, steps []string) {
 		}
 		check(t, s.Begin(Copy{Number: 1}, false))
 		next, number := want, uint64(1)
+		var twins patch.Twins
 		for i := range rapid.IntRange(0, 30).Draw(t, "steps") {
 			n, v := rapid.IntRange(0, len(want)-1).Draw(t, "page"), byte(i+2)
 			switch step := rapid.SampledFrom(steps).Draw(t, "step"); step {
@@ -157,6 +160,30 @@ func oneCompleteCopy(t *testing.T, dir string, steps []string) {
 				} else {
 					restart()
 				}
+			case "patch", "zap in a patch":
+				check(t, s.Discard())
+				if !s.LogEndsWith(number) {
+					twins = patch.Twins{}
+					check(t, s.BeginLog())
+				}
+				var b []byte
+				if step == "patch" {
+					want[n] = v
+					b = twins.AppendPage(nil, m.page(n).Start, &patch.Page{v})
+				} else {
+					want[n] = 0
+					b = twins.AppendZap(nil, m.page(n))
+				}
+				next, number = want, number+1
+				check(t, s.Log(Copy{Number: number}, b))
+			case "fold":
+				check(t, s.Fold())
+			case "die in a fold":
+				log := must(s.readLog())(t)
+				if log != nil {
+					check(t, s.applyLog(log))
+				}
+				fallthrough
 			case "die":
 				next = want
 				restart()
@@ -174,6 +201,7 @@ func oneCompleteCopy(t *testing.T, dir string, steps []string) {
 				}
 			case "homecoming":
 				var shelf pages.Shelf
+				check(t, s.Fold())
 				check(t, s.Discard())
 				for n := range want {
 					if want[n] = v; n >= testPages || len(mem.Within(s.now.Pinned, m.page(n))) > 0 {
@@ -185,6 +213,9 @@ func oneCompleteCopy(t *testing.T, dir string, steps []string) {
 				}
 				next, number = want, 0
 				check(t, s.Replace(Copy{}, &shelf))
+			}
+			if s.now.LogAt != 0 { // a later step folds the log
+				continue
 			}
 			if p, _, c := s.Current(); m.read(t, s) != want || c.Number != number || p != Keeping {
 				t.Fatalf("copy %d has the pages %v; want copy %d with %v", c.Number, m.read(t, s), number, want)
@@ -198,6 +229,28 @@ func oneCompleteCopy(t *testing.T, dir string, steps []string) {
 			t.Fatalf("after End the disk has %v", left)
 		}
 	})
+}
+
+// The next agent finds all of a log, although other records have shortened the journal. A log has a limit.
+func TestLongLog(t *testing.T) {
+	g, dir := newRegion(t), t.TempDir()
+	defer g.Close()
+	s := must(Open(os.Getpid(), g, dir))(t)
+	check(t, errors.Join(s.Begin(Copy{Number: 1}, false), s.BeginLog()))
+	last := Copy{Number: 1}
+	for n := uint64(1); s.LogEndsWith(last.Number) && n < 2*mostLogged/mem.PageSize; n++ {
+		last = Copy{Number: n, Image: binary.AppendUvarint(nil, n)}
+		check(t, s.Log(last, patch.Twins{}.AppendPage(nil, stub.Base*3+mem.Addr(n*mem.PageSize), &patch.Page{})))
+	}
+	check(t, s.Take())
+	s.Close()
+	s = must(Open(os.Getpid(), g, dir))(t)
+	defer s.Close()
+	_, _, c := s.Current()
+	size, _ := s.Bytes()
+	if size != last.Number*mem.PageSize || size > mostLogged || size < mostLogged/2 || !bytes.Equal(c.Image, last.Image) {
+		t.Errorf("the copy %+v has %d bytes; the last one was %+v", c, size, last)
+	}
 }
 
 // The stage keeps a bounded amount of memory until Cool, which leaves an arriving copy alone.

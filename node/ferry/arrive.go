@@ -82,6 +82,9 @@ func newHomeMember(r Returning) (x *homeMember, err error) {
 	x = &homeMember{Returning: r}
 	if x.shelf.Zap(r.Clear); r.Store != nil {
 		x.shelf.Save = func(pages mem.Range) error { return r.Store.Save([]mem.Range{pages}, false) }
+		if err := r.Store.Fold(); err != nil {
+			return nil, err
+		}
 	}
 	if x.known, err = thaw.Known(int(r.Process.PID), r.Region); err != nil {
 		return nil, err

@@ -74,6 +74,7 @@ func SendHome(env *Env, s *Stream, offer Offer, how Manner, family []Service) (O
 	}
 	if k := family[0].Tracker; k != nil {
 		offer.Protected = true
+		k.series = series{}   // home folds its log
 		defer k.Settle(false) // matters only if the guest stays
 	}
 	return m.move(m, env, s, offer, how)

@@ -36,16 +36,18 @@ var (
 // Tracker knows which pages of a guest the copy at its home lacks. Copies and homecomings use it, one at
 // a time.
 type Tracker struct {
-	reader *tracer.Process
-	pages  *pages.Source
-	view   snapshot.Adviser
-	who    freeze.Identity
-	codecs *squeeze.Chooser
-	space  space
-	number uint64 // of the last copy
-	last   uint64 // bytes of memory in the last copy that no call has forced
-	huge   bool
-	tried  bool // the guest was asked for a userfaultfd
+	reader  *tracer.Process
+	pages   *pages.Source
+	view    snapshot.Adviser
+	who     freeze.Identity
+	codecs  *squeeze.Chooser
+	space   space
+	series  series
+	command string // image.Process.Command of the last copy
+	number  uint64 // of the last copy
+	last    uint64 // bytes of memory in the last copy that no call has forced
+	huge    bool
+	tried   bool // the guest was asked for a userfaultfd
 }
 
 // NewTracker returns a Tracker for which home lacks all pages of the guest pid.
@@ -71,8 +73,12 @@ func (k *Tracker) Close() {
 	k.space.release()
 }
 
-// Cool frees the memory that k keeps for a large copy, unless it was needed within WarmTime.
+// Cool frees the memory that k keeps for a large copy, unless it was needed within WarmTime. It also ends an
+// unused series.
 func (k *Tracker) Cool() {
+	if time.Since(k.series.forced) > seriesTime {
+		k.series = series{}
+	}
 	if time.Since(k.space.needed) > WarmTime {
 		k.space.release()
 	}
@@ -111,6 +117,7 @@ func (k *Tracker) HasHugePages() bool { return k.huge }
 
 // Settle says whether home has taken the last copy.
 func (k *Tracker) Settle(taken bool) {
+	k.series.settle(taken)
 	if taken {
 		k.pages.Confirm()
 	} else {
@@ -168,7 +175,7 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest,
 	var split []mem.Range
 	c.Cut = time.Now()
 	err = tracer.RunOften(func() error {
-		sent, err := k.cut(m, out, c.Number)
+		sent, err := k.cut(m, out, c.Number, forced)
 		if t.p == nil {
 			return err
 		}
@@ -226,7 +233,7 @@ func (k *Tracker) precopy(m *homeward, out *copySink) error {
 }
 
 // cut stops the guest, and reads the rest of the copy. sent says that all frames are written.
-func (k *Tracker) cut(m *homeward, out *copySink, number uint64) (sent bool, err error) {
+func (k *Tracker) cut(m *homeward, out *copySink, number uint64, forced bool) (sent bool, err error) {
 	t := m.all[0]
 	m.took.mark("")
 	if err := errors.Join(m.hold(t), atCopyStop.Hit()); err != nil {
@@ -241,6 +248,12 @@ func (k *Tracker) cut(m *homeward, out *copySink, number uint64) (sent bool, err
 	m.took.mark("scan")
 	t.cut.Number = number
 	out.add(wire.Cut, wire.Encode(t.cut))
+	whole := image.Family{Process: t.id, Epoch: t.g.Epoch, Members: b.Images, Nested: t.g.Den.Nested}
+	img := whole.Encode()
+	if k.choosePatch(out, b, len(img), forced) {
+		defer m.took.mark("patch")
+		return k.cutPatch(out, b, img, number)
+	}
 	if out.direct = b.Bytes > mostBuffered; b.Bytes > smallCopy {
 		if err := out.flush(); err != nil {
 			return false, err
@@ -255,11 +268,29 @@ func (k *Tracker) cut(m *homeward, out *copySink, number uint64) (sent bool, err
 	if err := b.Send(out); err != nil {
 		return false, err
 	}
-	whole := image.Family{Process: t.id, Epoch: t.g.Epoch, Members: b.Images, Nested: t.g.Den.Nested}
-	if out.add(wire.Final, whole.Encode()); b.Bytes > smallCopy {
+	if out.add(wire.Final, img); b.Bytes > smallCopy {
 		return false, nil
 	}
 	err = out.flush()
 	m.took.mark("send")
+	return err == nil, err
+}
+
+// cutPatch is the end of cut for a copy that travels as a patch.
+func (k *Tracker) cutPatch(out *copySink, b *snapshot.Batch, img []byte, number uint64) (sent bool, err error) {
+	if err := atCopyCut.Hit(); err != nil {
+		return false, err
+	}
+	payload, err := k.series.next(out, b, img, number)
+	if err != nil {
+		return false, err
+	}
+	if len(payload) > smallCopy { // only Cut must be written before the guest continues
+		err = out.flush()
+		out.add(wire.Patch, payload)
+		return false, err
+	}
+	out.add(wire.Patch, payload)
+	err = out.flush()
 	return err == nil, err
 }

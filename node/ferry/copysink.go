@@ -66,14 +66,16 @@ func (o *copySink) flush() error {
 		if o.frames[i].Payload = nil; o.ctx.Err() != nil {
 			return fmt.Errorf("the copy was given up: %w", context.Cause(o.ctx))
 		}
-		if f.Type == wire.Final {
+		if EndsCopy(f) {
 			if err := atCopyPages.Hit(); err != nil {
 				return err
 			}
 		}
-		large := f.Type == wire.Pages && len(f.Payload) > smallCopy/tenth.Divisor
+		large := (f.Type == wire.Pages || f.Type == wire.Patch) && len(f.Payload) > smallCopy/tenth.Divisor
 		if large {
 			o.to.s.Pace()
+		}
+		if large && f.Type == wire.Pages || isDense(f) {
 			f = o.to.pack(f.Type, f.Payload)
 		}
 		small, o.bytes = append(small, f), o.bytes+uint64(len(f.Payload))

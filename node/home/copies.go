@@ -43,6 +43,7 @@ type copies struct {
 	from   *toHost     // the connection on which a copy is arriving, or nil
 	cut    *store.Copy // that copy, after its cut
 	number uint64      // the number in the last Cut frame
+	image  []byte      // of the last Patch frame, with the guest's numbers
 	large  time.Time   // when the last copy of more than quickCopy has arrived
 	barred bool        // a homecoming or a takeover is under way
 }
@@ -159,7 +160,7 @@ func (a *away) receiveCopy(out *toHost, f wire.Frame) error {
 		}
 	}
 	switch {
-	case k.from != out && f.Type == wire.Final:
+	case k.from != out && ferry.EndsCopy(f):
 		out.queue(wire.Copied, wire.Encode(wire.CopiedBody{Number: k.number}))
 	case k.from != out, f.Type == wire.Copy:
 	case f.Type == wire.Cut:
@@ -168,8 +169,12 @@ func (a *away) receiveCopy(out *toHost, f wire.Frame) error {
 		if k.cut = new(storedCopy(c)); errors.Is(err, homeend.ErrStale) {
 			k.from, err = nil, nil
 		}
+	case ferry.IsPatch(f):
+		var taken bool
+		taken, err = a.patchLocked(f)
+		a.answerLocked(out, taken)
 	case f.Type == wire.Final:
-		if err = a.commitLocked(f.Payload); err != nil {
+		if err = a.commitLocked(f.Payload, k.store.Commit); err != nil {
 			out.queue(wire.Copied, wire.Encode(wire.CopiedBody{Number: k.number}))
 		} else if k.store.Staged() <= quickCopy {
 			a.applyLocked(out)
@@ -201,8 +206,8 @@ func storedCopy(c homeend.Copy) store.Copy {
 	return store.Copy{Number: c.Number, Cut: c.Cut, Serial: c.Serial, At: kern.Now(kern.ClockBoottime)}
 }
 
-// commitLocked makes the copy on the stage, whose image is b, the complete one.
-func (a *away) commitLocked(b []byte) error {
+// commitLocked makes the arriving copy, whose image is b, the complete one. record writes it to the store.
+func (a *away) commitLocked(b []byte, record func(store.Copy) error) error {
 	k := &a.copies
 	if k.from = nil; k.cut == nil {
 		return errors.New("the copy has no cut")
@@ -214,7 +219,7 @@ func (a *away) commitLocked(b []byte) error {
 	if k.cut.Image = b; a.numbers != nil {
 		k.cut.Image = f.Encode()
 	}
-	if err := k.store.Commit(*k.cut); err != nil {
+	if err := record(*k.cut); err != nil {
 		return err
 	}
 	if err := a.shadow().Commit(*k.cut); err != nil {
@@ -231,7 +236,12 @@ func (a *away) applyLocked(out *toHost) {
 		a.shadow().Step(func(m *homeend.Machine) { m.Release(nil) })
 		a.h.Spawn(func() { a.unprotect(fmt.Sprintf("Its copy could not be stored: %v.", err)) })
 	}
-	out.queue(wire.Copied, wire.Encode(wire.CopiedBody{Number: k.number, Taken: err == nil, Guests: uint32(max(a.h.protected.Load(), 1))}))
+	a.answerLocked(out, err == nil)
+}
+
+// answerLocked tells the host whether home has taken its copy.
+func (a *away) answerLocked(out *toHost, taken bool) {
+	out.queue(wire.Copied, wire.Encode(wire.CopiedBody{Number: a.copies.number, Taken: taken, Guests: uint32(max(a.h.protected.Load(), 1))}))
 }
 
 // outboxTime is how long a homecoming waits for the held calls.

@@ -271,7 +271,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 			a.h.Log.Warn("the shadow cannot make a system call of its guest: unknown thread or malformed request", "process", a.r.id, "thread", c.TID, "call", req.Nr)
 			out.Result(c.TID, c.Seq, homeproxy.Result{Ret: -int64(kern.ENOSYS)})
 		}
-	case wire.Copy, wire.Layout, wire.Pages, wire.Packed, wire.Cut, wire.Final:
+	case wire.Copy, wire.Layout, wire.Pages, wire.Packed, wire.Cut, wire.Final, wire.Patch:
 		a.countCopy(f)
 		return a.receiveCopy(out, f)
 	case wire.AskTurn:

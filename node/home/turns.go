@@ -9,6 +9,7 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/wire"
+	"mosix/node/ferry"
 )
 
 // copyTurns tells hosts when the large copies of this home's guests may begin.
@@ -51,7 +52,7 @@ func (a *away) countCopy(f wire.Frame) {
 	if a.h.turns.carried(a.r.id, budget.LinkTime(uint64(bytes), a.h.Bandwidth())) {
 		e = budget.Events{Relaxed: float64(bytes)}
 	}
-	if f.Type == wire.Final {
+	if ferry.EndsCopy(f) {
 		e.Copies = 1
 		a.h.turns.end(a.r.id)
 	}

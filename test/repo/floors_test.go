@@ -111,6 +111,7 @@ var floors = map[string]floor{
 	"internal/userdb":     {3, world},
 
 	"balancer/leave":      {2, pure},
+	"migrator/patch":      {2, pure},
 	"homeproxy/burst":     {2, pure},
 	"homeproxy/namecache": {2, pure},
 	"internal/wire":       {2, pure},
