@@ -53,6 +53,7 @@ var (
 	privateThemes = []theme{
 		privateTheme("wake", "wake", "drain", "wait"), privateTheme("wake", "wake", "drain", "wait", "wait", "trigger"),
 		privateTheme("feed", "feed", "feed", "unread"), privateTheme("redirect", "read", "read", "cut"), privateTheme("handler", "handler", "raise"),
+		privateTheme("scribble", "scribble", "discard", "remap", "seal", "stack"),
 	}
 )
 

@@ -87,6 +87,7 @@ var faults = []fault{
 
 	{"interrupt fails", 1, hasHome, func(w *world, _ int) { w.stay.home.stuck = true }},
 	{cancelLost, 1, hasHome, func(w *world, _ int) { w.stay.home.deaf = true }},
+	{"series of patches ends", 1, hasHome, func(w *world, _ int) { w.stay.home.folded = true }},
 	{"shadow refuses", 1, hasHome, func(w *world, _ int) { w.stay.home.refuses = true }},
 	{journalFull, 1, func(w *world) bool { return hasCopy(w) && w.had[homeDies] == 0 }, func(w *world, _ int) { w.stay.store.full = true }},
 	{"copy is given up", 1, func(w *world) bool { return hasHome(w) && !w.stay.store.taking }, func(w *world, _ int) { w.stay.home.m.Release(nil) }},

@@ -38,6 +38,7 @@ type home struct {
 	trip  bool          // a homecoming is under way
 
 	stuck, deaf, refuses bool // faults of the next Interrupt, Cancel and call
+	folded               bool // the next copy is a patch whose series has ended
 }
 
 func (y *stay) startHome() {
@@ -183,6 +184,10 @@ func (h *home) receiveCut(l *link, b wire.CutBody) {
 
 // receiveFinal handles the last frame of a copy, and reports whether home takes the copy.
 func (h *home) receiveFinal(number uint64, s *snapshot) bool {
+	if h.folded {
+		h.folded = false
+		return false
+	}
 	return h.cut != nil && h.cut.Number == number && !h.trip && !h.claim.IsClaimed() && h.commit(*h.cut, s)
 }
 
