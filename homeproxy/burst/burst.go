@@ -14,6 +14,9 @@ import (
 // call.
 const Call = 0x4d5359
 
+// ReadOnly is the first argument of such a request if the burst must end before its first write.
+const ReadOnly = 1
+
 // State holds the registers that a burst can change.
 type State struct {
 	Regs   [16]uint64 // indexed by x86 register number; RSP is not used

@@ -46,6 +46,22 @@ func TestCompile(t *testing.T) {
 	}
 }
 
+func TestIsLoad(t *testing.T) {
+	for name, c := range map[string]struct {
+		code string
+		want bool
+	}{
+		"a load, and a store elsewhere":    {"\x48\x8b\x07\x89\x06\xc3", true},
+		"a store":                          {"\x89\x07\xc3", false},
+		"a compare-and-swap behind a jump": {"\x8b\x07\x75\x01\xc3\xf0\x0f\xb1\x17\xc3", false},
+		"no operand":                       {"\x31\xc0\xc3", false},
+	} {
+		if touching(c.code, 0x1000).IsLoad() != c.want {
+			t.Errorf("%s: want %v", name, c.want)
+		}
+	}
+}
+
 func FuzzCompile(f *testing.F) {
 	f.Add(Encode(touching("\xf0\x48\xff\x07\xeb\xfa", 0x1000)))
 	f.Fuzz(func(t *testing.T, request []byte) {

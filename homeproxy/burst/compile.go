@@ -3,6 +3,7 @@ package burst
 import (
 	"math"
 	"math/bits"
+	"slices"
 
 	x86 "golang.org/x/arch/x86/x86asm"
 
@@ -69,15 +70,22 @@ func Compile(t *Touch, p Place) (b Burst, ok bool) {
 	} else {
 		c.follow(Before)
 	}
-	for i := 0; i < len(c.jumps); i++ {
-		j := c.jumps[i]
-		if _, copied := c.copies[j.to]; !copied {
-			c.follow(j.to)
-		}
-		le.PutUint32(c.out[j.end-4:], uint32(c.copies[j.to]-j.end))
-	}
+	c.followJumps()
 	data := le.AppendUint64(le.AppendUint64(Encode(&t.State), uint64(p.Area.Start)), mostLoops)
 	return Burst{c.out, data, context(&t.State, p.Code+mem.Addr(entry), p.Data+stackAt)}, len(c.out) <= CodeSize
+}
+
+// IsLoad reports whether the touching instruction only reads, and the burst writes nothing through its base register.
+// Such a burst loses little if it must end before its first write.
+func (t *Touch) IsLoad() bool {
+	first, ok := decode(t.Code[Before:])
+	if !ok || first.operand == nil || first.writes {
+		return false
+	}
+	c := compiler{Place: Place{Area: mem.Range{End: mem.PageSize}, Writable: true}, source: t.Code[:], copies: map[int]int{}}
+	c.follow(Before)
+	c.followJumps()
+	return !slices.Contains(c.stores, first.operand.Base)
 }
 
 // Shorten makes the burst with this data end at its next backward jump. Its thread must be stopped.
@@ -104,6 +112,7 @@ type compiler struct {
 	out    []byte
 	copies map[int]int // offsets in out, by offset in source
 	jumps  []jump
+	stores []x86.Reg // the base registers of the copied instructions that write to memory
 }
 
 // jump is an emitted jump whose target must be filled in. end is the offset in compiler.out at
@@ -153,12 +162,26 @@ func (c *compiler) follow(at int) {
 		if in.operand != nil {
 			c.guard(&in, at)
 		}
+		if in.writes {
+			c.stores = append(c.stores, in.operand.Base)
+		}
 		if in.op != x86.NOP {
 			c.emit(in.code...)
 		}
 		at += len(in.code)
 	}
 	c.leave(at)
+}
+
+// followJumps copies the targets of all jumps.
+func (c *compiler) followJumps() {
+	for i := 0; i < len(c.jumps); i++ {
+		j := c.jumps[i]
+		if _, copied := c.copies[j.to]; !copied {
+			c.follow(j.to)
+		}
+		le.PutUint32(c.out[j.end-4:], uint32(c.copies[j.to]-j.end))
+	}
 }
 
 func (c *compiler) jump(cond byte, to int) {

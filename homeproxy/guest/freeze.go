@@ -83,6 +83,18 @@ func (g *Guest) closeLocked(quit func() bool) error {
 	return errors.New("an earlier stop of one of its threads does not end")
 }
 
+// Sleepers returns the host TIDs of the threads that may sleep in a call with a timeout.
+func (g *Guest) Sleepers() (hosts []int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for tid, host := range g.threads.numbers {
+		if !g.machine.AwaitsCopy(tid) {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
+}
+
 // Deadlines gives the held threads of p the deadlines of their interrupted calls, for the next node.
 func (g *Guest) Deadlines(p *tracer.Process) {
 	g.mu.Lock()
@@ -119,7 +131,9 @@ func (g *Guest) Copied(number uint64, cost time.Duration, bytes uint64) {
 	g.Step(func(m *hostend.Machine) {
 		g.traffic.Waited, g.traffic.Bytes, g.touches.lost = g.traffic.Waited+cost, g.traffic.Bytes+bytes, g.touches.lost+cost
 		m.Copied(number)
-		g.anchors.wake()
+		if number == 0 || number != g.touches.copy {
+			g.anchors.wake()
+		}
 	})
 }
 

@@ -30,6 +30,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
+	"mosix/internal/procfs"
 	"mosix/internal/region"
 	"mosix/internal/stub"
 	"mosix/internal/wire"
@@ -95,6 +96,7 @@ type Guest struct {
 	unmapped []mem.Range
 	permits  map[id.HomePID]time.Time // when home last permitted access to the memory of each relative
 
+	FS      procfs.FS     // reads the files that each copy needs
 	advised atomic.Uint64 // see Advised
 	anchors anchors
 	aliased []mem.Range // the process comes home to unmap these, or their content would be lost
@@ -169,7 +171,7 @@ func New(o Options) (*Guest, error) {
 		return nil, err
 	}
 	g := &Guest{Process: o.Process, Epoch: o.Epoch, PID: o.PID, Den: o.Den, entry: o.Entry, listener: o.Listener, Region: o.Region,
-		Clocks: o.Clocks, memory: memory{pid: o.PID}, link: o.Link, log: o.Log, code: o.Code,
+		FS: procfs.Default.Keeping(), Clocks: o.Clocks, memory: memory{pid: o.PID}, link: o.Link, log: o.Log, code: o.Code,
 		threads: newThreads(tids), mapped: mappedFiles{}, standIns: standIns{spare: o.Spare}, done: make(chan struct{})}
 	g.changed.L, g.Sandbox.g, g.Leader = &g.mu, g, g.threads.onHost(o.PID).tid
 	g.machine = hostend.New(kernel{g}, o.Link, g.Leader, o.Events)
@@ -325,6 +327,7 @@ func (g *Guest) Close() {
 	g.closed = true
 	g.forgetMaps()
 	g.status.close()
+	g.FS.Close()
 	g.mu.Unlock()
 	if g.anchors.faults != nil {
 		g.anchors.faults.Close()

@@ -60,6 +60,9 @@ func (g *Guest) awaitLocked(quit, done func() bool) bool {
 
 // awaitWithinLocked is awaitLocked for at most the time d.
 func (g *Guest) awaitWithinLocked(d time.Duration, quit, done func() bool) bool {
+	if !g.stopped() && done() { // spares the timer
+		return true
+	}
 	late := false
 	defer time.AfterFunc(d, func() { g.Step(func(*hostend.Machine) { late = true }) }).Stop()
 	return g.awaitLocked(func() bool { return late || quit() }, done)

@@ -4,15 +4,17 @@ import (
 	"maps"
 	"slices"
 
+	"mosix/homeproxy/burst"
 	"mosix/internal/id"
 )
 
 // thread is the part of a guest's thread that the machine does not know.
 type thread struct {
 	tid       id.HomePID
-	host      int        // its TID on this host
-	call      *call      // its latest call, or nil
-	refusedAt uint64     // RIP of its last touch, if the shadow cannot execute that instruction
+	host      int    // its TID on this host
+	call      *call  // its latest call, or nil
+	refusedAt uint64 // RIP of its last touch, if the shadow cannot execute that instruction
+	habits    burst.Habits
 	injecting bool       // this agent is injecting calls into the thread
 	begun     id.HomePID // the thread that its clone has created at home, and not yet on this host; or 0
 	cloning   *[5]uint64 // the arguments of a clone that this agent injects

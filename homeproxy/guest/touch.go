@@ -18,6 +18,7 @@ import (
 	"mosix/internal/mem"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
+	"mosix/internal/wire"
 )
 
 // A thread that touches anchored memory waits in a page fault. This agent stops it, sends its
@@ -75,11 +76,13 @@ type touches struct {
 	count int           // number of touches since the last sample
 	cpu   time.Duration // CPU time of the guest at the last sample
 	lost  time.Duration // time that copies have taken from the guest since the last sample
+
+	copy uint64 // the last copy that was sent within its stop; no touch waits for its end
 }
 
 // A guest goes home if it computes for less than touchWork between two touches, averaged over
-// touchSample touches. One touch takes about as long as touchWork. Each touch of a protected guest
-// also forces a copy, so the time for copies is added. It includes the CPU time of their injected calls.
+// touchSample touches. One touch takes about as long as touchWork. Most touches of a protected guest
+// also force a copy, so the time for copies is added. It includes the CPU time of their injected calls.
 const (
 	touchSample = 1000
 	touchWork   = 250 * time.Microsecond
@@ -99,7 +102,7 @@ func (g *Guest) serveTouches() {
 			return
 		}
 		tid := id.HomePID(kern.NextMissing(g.anchors.faults))
-		if !g.anchors.areRings() && g.Is(func(m *hostend.Machine) bool { return m.DelaysTouch(tid) }) {
+		if g.delaysTouch(tid) {
 			continue
 		}
 		if err := g.withTouching(tid, func(t *tracer.Thread) error { return g.serveTouch(tid, t) }); err != nil && !over(err) {
@@ -191,7 +194,9 @@ func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*agentCall, e
 		return nil, nil
 	}
 	number, stands := g.machine.Touch(g.heldLocked(t)[0])
-	if !stands && !g.anchors.areRings() {
+	load := g.machine.IsProtected() && g.link.Version() >= wire.SinceLoads && x.IsLoad()
+	th.habits.Saw(load)
+	if !stands && !load && !g.anchors.areRings() {
 		return nil, nil
 	}
 	g.countTouchLocked()
@@ -208,7 +213,11 @@ func (g *Guest) sendTouch(t *tracer.Thread, x *touch, why string) (*agentCall, e
 	_ = TouchAside.Hit() // tests use this point only to crash the agent
 	atomic.StoreUint32(g.touchState(), touchSent)
 	e := x.agentCall()
-	e.req.Copy = number
+	if stands {
+		e.req.Copy = number
+	} else {
+		e.req.Args[0] = burst.ReadOnly
+	}
 	g.touches.call = e
 	g.sendOwnLocked(e.tid, e.seq, e.req)
 	return e, nil
@@ -277,6 +286,10 @@ func (g *Guest) finishTouch(t *tracer.Thread, x *touch, e *agentCall) (err error
 	defer g.mu.Unlock()
 	if done {
 		g.machine.Touched(x.TID)
+		g.threads.of(x.TID).habits.Made(&x.Touch, mem.Addr(x.Regs.RIP))
+	}
+	if res.NeedsCopy {
+		g.threads.of(x.TID).habits.Refused()
 	}
 	if res.Homeward || !done && !abi.IsRestart(res.Ret) {
 		g.threads.of(x.TID).refusedAt = x.Regs.RIP

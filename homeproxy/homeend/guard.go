@@ -109,6 +109,8 @@ func (m *Machine) admit(t *thread, j *job) verdict {
 		return waits
 	case g.IsReleased(), j.Nr == abi.SysExitGroup, j.nature == Harmless:
 		return begins
+	case j.nature == Loads && !g.Holds(): // it must not overtake held output
+		return begins
 	}
 	j.Room = j.Room && !g.Full()
 	c := ledger.Call{TID: t.tid, Seq: j.Seq, Request: j.Request}

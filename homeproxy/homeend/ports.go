@@ -82,6 +82,7 @@ const (
 	Aimable            // the same, and Call.Aimed can choose the thread
 	Swaps              // it replaces a signal handler by another one
 	Disarms            // it removes the handler of a signal that asks the process to end
+	Loads              // it only reads anchored memory
 )
 
 // Work is a system call, and the calls that prepare it.

@@ -82,6 +82,9 @@ func (m *Machine) Protect(first *image.Process) {
 // Unprotect says that home keeps no copy any more. Copied(0) must follow.
 func (m *Machine) Unprotect() { m.protected, m.wanted = false, false }
 
+// IsProtected reports whether calls wait for copies.
+func (m *Machine) IsProtected() bool { return m.protected }
+
 // MayCopy reports whether a copy may begin.
 func (m *Machine) MayCopy() bool { return m.protected && m.running && !m.homeward }
 
@@ -152,6 +155,19 @@ func (m *Machine) DelaysTouch(tid id.HomePID) bool {
 		t.touching = true
 	}
 	return true
+}
+
+// AwaitsCopy reports whether thread tid waits for a copy, in a touch or in a call that is no futex wait.
+func (m *Machine) AwaitsCopy(tid id.HomePID) bool {
+	t := m.of(tid)
+	return t.touching && m.wanted || t.state == Uncopied && t.call.Nr != abi.SysFutex
+}
+
+// TouchesAtOnce reports whether the touch of h has waited for the present copy, and may follow between Resume and
+// Resumed. No signal, stop or move must wait for that.
+func (m *Machine) TouchesAtOnce(h Held) bool {
+	calm := len(m.waiting) == 0 && !m.overtaken && !m.halted && !m.wasHalted && !m.homeward
+	return calm && m.of(h.TID).touching && h.Regs.OrigRAX == abi.NoCall
 }
 
 // Touch returns Request.Copy for the touch of h. ok is false if h has left its place in the copy.

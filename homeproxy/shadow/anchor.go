@@ -41,6 +41,11 @@ func (s *Shadow) readsRingLocked(req homeproxy.Request) bool {
 	return a != nil && a.IsRing()
 }
 
+// onlyLoads reports whether req is a burst that cannot write.
+func onlyLoads(req homeproxy.Request) bool {
+	return req.Nr == burst.Call && req.Args[0] == burst.ReadOnly
+}
+
 // Anchors returns the anchored areas.
 func (s *Shadow) Anchors() []Anchor {
 	s.mu.Lock()
@@ -119,7 +124,8 @@ func (s *Shadow) layBurstLocked(sl *slot, j *job) {
 	sp := g.SlotAddr(sl.i) + stub.SlotSP
 	// An access beyond the end of the file would raise SIGBUS in the shadow.
 	inFile := mem.Range{Start: a.Start, End: (a.Start + mem.Addr(min(f.Size-a.Offset, a.Len()))).PageUp()}
-	b, ok := burst.Compile(j.touch, burst.Place{Area: inFile, Writable: a.Writable() && !a.IsRing(), Code: g.Addr(stub.BurstOff), Data: s.dataAddr(sl),
+	writable := a.Writable() && !a.IsRing() && !onlyLoads(j.Request)
+	b, ok := burst.Compile(j.touch, burst.Place{Area: inFile, Writable: writable, Code: g.Addr(stub.BurstOff), Data: s.dataAddr(sl),
 		RIP: g.At(g.Code.At.CallEnd), RSP: sp, R15: g.SlotAddr(sl.i)})
 	if !ok {
 		return

@@ -27,6 +27,8 @@ func (sl *slot) Examine(c *homeend.Call) homeend.Nature {
 		return homeend.OnlyAtHome
 	case s.readsRingLocked(c.Request), NoOutbox.Hit() != nil:
 		return homeend.Harmless
+	case onlyLoads(c.Request):
+		return homeend.Loads
 	case s.swapsHandlerLocked(c.Request):
 		return homeend.Swaps
 	case s.disarmsLocked(c.Request):

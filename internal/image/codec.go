@@ -35,7 +35,7 @@ const boxMark = "BOX1"
 
 // Encode returns the binary form of the family.
 func (f *Family) Encode() []byte {
-	w := &pack.Writer{B: make([]byte, 0, 4096)}
+	w := &pack.Writer{B: make([]byte, 0, f.likelySize())}
 	w.U32(CodecVersion)
 	w.String(string(f.Process.Home))
 	w.U32(uint32(f.Process.PID))
@@ -60,6 +60,18 @@ func (f *Family) Encode() []byte {
 		}
 	}
 	return w.B
+}
+
+// likelySize estimates the length of the binary form, in bytes.
+func (f *Family) likelySize() (size int) {
+	const process, area, thread = 4096, 64, 512
+	for i := range f.Members {
+		size += process + area*len(f.Members[i].Areas)
+	}
+	for _, t := range f.threads() {
+		size += thread + len(t.XState)
+	}
+	return size
 }
 
 func (f *Family) threads() (all []*Thread) {

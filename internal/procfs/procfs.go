@@ -28,7 +28,10 @@ import (
 )
 
 // FS is a mounted, or recorded, /proc.
-type FS struct{ Root string }
+type FS struct {
+	Root string
+	kept *kept // see Keeping
+}
 
 // Default is the /proc of this machine.
 var Default = FS{Root: "/proc"}
@@ -113,7 +116,7 @@ func (fs FS) Read(pid int, elem ...string) ([]byte, error) {
 
 func (fs FS) with(pid int, f func([]byte) error, elem ...string) error {
 	path := fs.Path(pid, elem...)
-	if err := WithFile(path, f); err != nil {
+	if err := fs.kept.withFile(path, f); err != nil {
 		return fs.gone(pid, err)
 	}
 	return nil

@@ -23,7 +23,8 @@ type Process struct {
 	PID     int
 	Mem     *os.File // /proc/PID/mem, which ignores the protection of pages
 	Pidfd   *os.File
-	Options int // ptrace options for the threads that are seized next
+	FS      procfs.FS // reads the files that each capture needs
+	Options int       // ptrace options for the threads that are seized next
 	Code    *stub.Code
 	Region  *region.Region // the region in which injected calls run; nil before Plant
 	Quit    func() bool    // polled while waiting for threads to stop; true ends the wait with ErrQuit
@@ -103,7 +104,7 @@ func Open(pid int, code *stub.Code) (*Process, error) {
 		}
 		return nil, gone(err)
 	}
-	return &Process{PID: pid, Mem: m, Pidfd: pidfd, Code: code, threads: map[int]*Thread{}, unstopped: map[int]bool{}, hurry: hurry{pid: pid}}, nil
+	return &Process{PID: pid, Mem: m, Pidfd: pidfd, FS: procfs.Default, Code: code, threads: map[int]*Thread{}, unstopped: map[int]bool{}, hurry: hurry{pid: pid}}, nil
 }
 
 // Close releases the threads that are still held and closes the files. The region stays in the
@@ -139,6 +140,9 @@ func (p *Process) Thread(tid int) *Thread { return p.threads[tid] }
 
 // TIDs lists the threads in /proc/PID/task, in ascending order.
 func (p *Process) TIDs() ([]int, error) {
+	if p.guest && kern.Threads(p.PID) == 1 { // cheaper than the list
+		return []int{p.PID}, nil
+	}
 	tids, err := procfs.Default.Tasks(p.PID)
 	if err != nil {
 		return nil, fmt.Errorf("%w (%v)", ErrGone, err)

@@ -22,8 +22,12 @@ func Run(f func() error) error {
 
 // RunOften is like Run for an f that changes no setting of its thread. A thread that is left without a
 // tracee serves the next such call, because a new thread costs as much as a short stop.
-func RunOften(f func() error) error {
+func RunOften(f func() error) error { return RunAhead(f, nil) }
+
+// RunAhead is like RunOften, but the thread then calls rest, unless that is nil. RunAhead does not wait for rest.
+func RunAhead(f func() error, rest func()) error {
 	j := newJob(f)
+	j.rest = rest
 	select {
 	case jobs <- j:
 	default:
@@ -56,6 +60,7 @@ func serve(j *job) {
 // job is a call of Run or RunOften.
 type job struct {
 	f    func() error
+	rest func()
 	tid  int // of its thread; valid after done
 	done chan error
 }
@@ -65,6 +70,9 @@ func newJob(f func() error) *job { return &job{f: f, done: make(chan error, 1)} 
 func (j *job) run() {
 	j.tid = syscall.Gettid()
 	j.done <- j.f()
+	if j.rest != nil {
+		j.rest()
+	}
 }
 
 func (j *job) await() error {

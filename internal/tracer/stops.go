@@ -25,7 +25,7 @@ func (p *Process) readSignals() {
 		return
 	}
 	p.signalsRead = true
-	if st, err := procfs.Default.Status(p.PID); err == nil {
+	if st, err := p.FS.Status(p.PID); err == nil {
 		p.uncaught = ^uint64(st.SigCgt)
 		p.avoidTraps = p.avoidTraps || st.SigIgn&trapBit != 0
 	}

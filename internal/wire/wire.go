@@ -53,7 +53,7 @@ import (
 //	20  2026-12  Same; Accept lists kept pages; Usage has Waited; WantCopy can press
 //	21  2026-12  Offer has Processor
 //	22  2026-12  the checksums of files are BLAKE3 (samefile.HashFor)
-//	23  2027-01  AskTurn, Turn, Patch; WantCopy can be urgent, or wait
+//	23  2027-01  AskTurn, Turn, Patch; WantCopy can be urgent, or wait; a burst can be read-only
 const (
 	MinVersion = 6
 	MaxVersion = 23
@@ -73,6 +73,9 @@ const SinceContainers = 18
 
 // SincePatches is the first version in which a small copy is one Patch.
 const SincePatches = 23
+
+// SinceLoads is the first version in which a burst that only reads needs no copy.
+const SinceLoads = 23
 
 // SinceTurns is the first version in which a home grants turns to copies.
 const SinceTurns = 23

@@ -7,6 +7,7 @@ package freeze
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -65,37 +66,47 @@ func FreeBase(as []image.Area, slots int) mem.Addr {
 // pages. tidOf converts a TID on this node into the TID at home. The saved registers make each
 // thread restart a system call that our stop has interrupted. restarted returns the number of the
 // system call that a thread in restart_syscall continues, or 0 if it is unknown. No register holds
-// that number. If the parameter who is not nil, Capture fills it once and reuses it in later calls.
-func Capture(p *tracer.Process, tidOf func(int) id.HomePID, restarted func(tid int) uint64, who *Identity) (image.Process, error) {
+// that number. If known is not nil, its Look must have seen the present areas.
+func Capture(p *tracer.Process, tidOf func(int) id.HomePID, restarted func(tid int) uint64, known *Known) (image.Process, error) {
 	var m image.Process
 	if p.Leader() == nil && !p.Spared[p.PID] {
 		return m, fmt.Errorf("the first thread of process %d has ended: it cannot move", p.PID)
 	}
-	maps, err := procfs.Default.Maps(p.PID)
-	l := procfs.LayoutOf(maps, p.Region.Range())
-	if m.Areas, m.Guards, m.VDSO = l.Areas, l.Guards, l.VVar; len(m.Areas) == 0 {
-		return m, fmt.Errorf("%w (its memory is gone: %v)", tracer.ErrGone, err)
+	if known == nil {
+		known = &Known{}
+		if _, err := known.Look(p); err != nil {
+			return m, err
+		}
 	}
+	l := known.layout
+	m.Areas, m.Guards, m.VDSO = slices.Clone(l.Areas), slices.Clone(l.Guards), l.VVar
 	m.PID = tidOf(p.PID)
-	if err := describe(p.PID, &m); err != nil {
+	if err := describe(p.FS, p.PID, &m); err != nil {
 		return m, err
 	}
-	if who == nil {
-		who = &Identity{}
-	}
+	who := &known.who
 	if len(who.auxv) == 0 {
 		*who = identityOf(p.PID)
 	}
 	m.Auxv, m.Exe, m.UID, m.GID = who.auxv, who.exe, who.uid, who.gid
-	if err := captureProcess(p.Held()[0], &m); err != nil {
+	answers, err := captureProcess(p.Held()[0], &m)
+	if err != nil {
 		return m, err
 	}
-	for _, t := range p.Held() {
-		th, err := captureThread(t, restarted)
+	for i, t := range p.Held() {
+		if i > 0 {
+			if answers, err = t.Batch(threadQueries(p)); err != nil {
+				return m, err
+			}
+		}
+		th, err := captureThread(t, answers, restarted)
 		if err != nil {
 			return m, err
 		}
-		th.TID = tidOf(t.TID)
+		th.TID, th.Comm = tidOf(t.TID), m.Comm
+		if t.TID != p.PID {
+			th.Comm, _ = procfs.Default.Comm(t.TID)
+		}
 		m.Threads = append(m.Threads, th)
 	}
 	return m, nil
@@ -134,18 +145,18 @@ func Sleeping(pid int, tids []int) map[int]uint64 {
 }
 
 // describe fills in the fields of m that can be read from /proc.
-func describe(pid int, m *image.Process) error {
-	s, err := procfs.Default.Stat(pid)
+func describe(fs procfs.FS, pid int, m *image.Process) error {
+	s, err := fs.Stat(pid)
 	if err != nil {
 		return fmt.Errorf("%w (%v)", tracer.ErrGone, err)
 	}
 	m.Layout = image.Layout{StartCode: s.StartCode, EndCode: s.EndCode, StartStack: s.StartStack, StartData: s.StartData, EndData: s.EndData,
 		StartBrk: s.StartBrk, ArgStart: s.ArgStart, ArgEnd: s.ArgEnd, EnvStart: s.EnvStart, EnvEnd: s.EnvEnd}
 	m.CPUTime = uint64(s.CPU())
-	m.Comm, _ = procfs.Default.Comm(pid)
-	cmd, _ := procfs.Default.Read(pid, "cmdline")
+	m.Comm = s.Comm
+	cmd, _ := fs.Read(pid, "cmdline")
 	m.Command = strings.TrimSpace(strings.ReplaceAll(string(cmd[:min(len(cmd), 4096)]), "\x00", " "))
-	if limits, err := procfs.Default.Limits(pid); err == nil {
+	if limits, err := fs.Limits(pid); err == nil {
 		for i, l := range limits {
 			m.Limits[i] = [2]uint64{l.Soft, l.Hard}
 		}
@@ -153,14 +164,14 @@ func describe(pid int, m *image.Process) error {
 	return nil
 }
 
-// Identity is the part of an image that a guest cannot change.
-type Identity struct {
+// identity is the part of an image that a guest cannot change.
+type identity struct {
 	auxv     []byte
 	exe      string
 	uid, gid uint32
 }
 
-func identityOf(pid int) (who Identity) {
+func identityOf(pid int) (who identity) {
 	who.auxv, _ = procfs.Default.Read(pid, "auxv") // empty if the process has ended
 	if len(who.auxv) > 1024 {
 		who.auxv = who.auxv[:1024]
@@ -192,8 +203,9 @@ func StartTime(pid int) (uint64, error) {
 }
 
 // captureProcess fills in the state that only the process itself can query, such as signal actions
-// and timers. It injects the system calls into l.
-func captureProcess(l *tracer.Thread, m *image.Process) error {
+// and timers. It injects the system calls into l. To spare a stop, l also makes threadQueries, whose results
+// it returns.
+func captureProcess(l *tracer.Thread, m *image.Process) ([]int64, error) {
 	g := l.Proc.Region
 	at := func(off int) uint64 { return uint64(g.Addr(stub.ScratchOff + off)) }
 	calls := make([]stub.Call, 0, abi.NSig+8)
@@ -207,9 +219,9 @@ func captureProcess(l *tracer.Thread, m *image.Process) error {
 	for i := range m.ITimers {
 		calls = append(calls, tracer.NewCall(abi.SysGetitimer, uint64(i+1), at(timersOff+32*i)))
 	}
-	out, err := l.Batch(calls)
+	out, err := l.Batch(append(calls, threadQueries(l.Proc)...))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for s := 1; s <= abi.NSig; s++ {
 		m.Actions[s] = abi.GetSigAction(g.Scratch()[s*abi.SigActionSize:])
@@ -226,7 +238,7 @@ func captureProcess(l *tracer.Thread, m *image.Process) error {
 		m.Expedit, err = tryBarriers(l)
 	}
 	m.NoHuge = out[abi.NSig+2] == 1
-	return err
+	return out[len(calls):], err
 }
 
 // tryBarriers finds the registrations of membarrier before Linux 6.3: only a registered barrier succeeds.
@@ -242,7 +254,20 @@ func tryBarriers(l *tracer.Thread) (registered uint32, err error) {
 	return registered, err
 }
 
-func captureThread(t *tracer.Thread, restarted func(tid int) uint64) (image.Thread, error) {
+// Offsets of the outputs of threadQueries in the scratch area, between those of captureProcess.
+const altOff, clearTIDOff = 4096, 4096 + 64
+
+// threadQueries returns the calls for the state that only a thread itself can query.
+func threadQueries(p *tracer.Process) []stub.Call {
+	return []stub.Call{
+		tracer.NewCall(abi.SysSigaltstack, 0, uint64(p.Region.Addr(stub.ScratchOff+altOff))),
+		tracer.NewCall(abi.SysPrctl, abi.PrGetTidAddress, uint64(p.Region.Addr(stub.ScratchOff+clearTIDOff))),
+		tracer.NewCall(abi.SysPrctl, abi.PrGetTimerSlack),
+	}
+}
+
+// captureThread returns the image of t, which has just made threadQueries with the results answers.
+func captureThread(t *tracer.Thread, answers []int64, restarted func(tid int) uint64) (image.Thread, error) {
 	th := image.Thread{Regs: t.Regs, Mask: t.Mask}
 	var err error
 	if th.XState, err = kern.GetXState(t.TID); err != nil {
@@ -260,18 +285,12 @@ func captureThread(t *tracer.Thread, restarted func(tid int) uint64) (image.Thre
 		return th, err
 	}
 	g := t.Proc.Region
-	out, err := t.MustBatch("sigaltstack, prctl", []stub.Call{
-		tracer.NewCall(abi.SysSigaltstack, 0, uint64(g.Addr(stub.ScratchOff))),
-		tracer.NewCall(abi.SysPrctl, abi.PrGetTidAddress, uint64(g.Addr(stub.ScratchOff+64))),
-		tracer.NewCall(abi.SysPrctl, abi.PrGetTimerSlack),
-	})
-	if err != nil {
-		return th, err
+	if slices.ContainsFunc(answers, abi.IsErr) {
+		return th, fmt.Errorf("inject sigaltstack and prctl into %d: they return %d", t.TID, answers)
 	}
-	th.Slack = uint64(out[2])
-	th.Alt = abi.GetStackT(g.Scratch())
-	th.ClearTID = binary.LittleEndian.Uint64(g.Scratch()[64:])
-	th.Comm, _ = procfs.Default.Comm(t.TID)
+	th.Slack = uint64(answers[2])
+	th.Alt = abi.GetStackT(g.Scratch()[altOff:])
+	th.ClearTID = binary.LittleEndian.Uint64(g.Scratch()[clearTIDOff:])
 	th.Pending = t.Taken()
 	if th.Until = t.Until; th.Until != 0 {
 		th.Regs.RAX = restartBlock // mark the system call as restarted

@@ -11,6 +11,7 @@ import (
 	"mosix/internal/feature"
 	"mosix/internal/image"
 	"mosix/internal/kern"
+	"mosix/internal/procfs"
 	"mosix/internal/tracer"
 )
 
@@ -18,7 +19,7 @@ import (
 func TestDescribe(t *testing.T) {
 	who := identityOf(os.Getpid())
 	var m image.Process
-	if err := describe(os.Getpid(), &m); err != nil {
+	if err := describe(procfs.Default, os.Getpid(), &m); err != nil {
 		t.Fatal(err)
 	}
 	exe, err := os.Executable()

@@ -1,6 +1,8 @@
 package pages
 
 import (
+	"slices"
+
 	"mosix/internal/image"
 	"mosix/internal/mem"
 )
@@ -22,4 +24,11 @@ func joined(areas []image.Area, skip func(image.Area) bool, ok func(mem.Range) b
 		areas = areas[n:]
 	}
 	return out
+}
+
+// tracksAll reports whether the last round of a guest had these areas, and has tracked all the private ones. If
+// one was mapped again since, look notices that, and its whole run counts as written.
+func (s *Source) tracksAll(areas []image.Area) bool {
+	private := func(a image.Area) bool { return !a.Shared }
+	return s.Stale && !slices.ContainsFunc(s.unseen, private) && slices.Equal(areas, s.areas)
 }

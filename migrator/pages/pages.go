@@ -136,6 +136,7 @@ type Dirty struct {
 func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool) (Dirty, error) {
 	var d Dirty
 	var looked, have, ofFiles []mem.Range
+	same := s.tracksAll(areas)
 	s.guards, s.known, s.unseen = nil, s.guards, nil
 	if !s.looked && !s.Stale {
 		s.looked = true
@@ -144,7 +145,7 @@ func (s *Source) Round(areas []image.Area, last bool, skip func(image.Area) bool
 	if !last { // an agent's first probe takes some 30 ms, which must not be part of a freeze
 		_ = feature.PagemapHoles.Err()
 	}
-	for _, a := range joined(areas, skip, func(r mem.Range) bool { return s.Uffd == nil || kern.Watched(s.pagemap, r) }) {
+	for _, a := range joined(areas, skip, func(r mem.Range) bool { return s.Uffd == nil || same || kern.Watched(s.pagemap, r) }) {
 		if skip != nil && skip(a) || a.Fixed() {
 			s.unseen = append(s.unseen, a)
 			continue

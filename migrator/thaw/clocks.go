@@ -95,27 +95,31 @@ func clockEntries(p *tracer.Process, vdso foundVDSO) (out []clockEntry, others [
 	return out, others, nil
 }
 
+// Rewinder remembers where the clock code of a process is. It is valid while the process has the same areas.
+type Rewinder struct{ entries []clockEntry }
+
 // Rewind restarts every stopped thread that is in the region's clock code, because that code does
 // not exist at home. The thread returns to the start of the vDSO function, with its original
 // arguments. Rewind also corrects signal frames that would return into that code.
-func Rewind(p *tracer.Process) error {
-	v, err := vdsoOf(p)
-	if errors.Is(err, errNoVDSO) {
-		return nil // the process has unmapped its vDSO, so there is nothing to rewind
-	}
-	if err != nil {
-		return err
-	}
-	entries, _, err := clockEntries(p, v)
-	if err != nil {
-		return err
+func (w *Rewinder) Rewind(p *tracer.Process) error {
+	if w.entries == nil {
+		v, err := vdsoOf(p)
+		if errors.Is(err, errNoVDSO) {
+			return nil // the process has unmapped its vDSO, so there is nothing to rewind
+		}
+		if err != nil {
+			return err
+		}
+		if w.entries, _, err = clockEntries(p, v); err != nil {
+			return err
+		}
 	}
 	for _, t := range p.Held() {
 		r := &t.Regs
-		if rewind(entries, &r.RIP, &r.RDI, &r.RSI, r.R8, r.R10) {
+		if rewind(w.entries, &r.RIP, &r.RDI, &r.RSI, r.R8, r.R10) {
 			r.OrigRAX = abi.NoCall
 		}
-		if err := rewindFrames(p, entries, r); err != nil {
+		if err := rewindFrames(p, w.entries, r); err != nil {
 			return err
 		}
 	}

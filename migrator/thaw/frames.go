@@ -22,8 +22,8 @@ var stacks = sync.Pool{New: func() any { return new(make([]byte, stackDepth)) }}
 
 // stackAbove reads a stack into b, starting at sp, and returns the part that exists.
 func stackAbove(p *tracer.Process, sp mem.Addr, b []byte) []byte {
-	n, err := kern.ReadVM(p.PID, b, mem.Range{Start: sp, End: sp + mem.Addr(len(b))})
-	if err != nil || n <= 0 { // the stack ends within b: read it page by page
+	n, _ := kern.ReadVM(p.PID, b, mem.Range{Start: sp, End: sp + mem.Addr(len(b))})
+	if n <= 0 { // Linux returns the pages before a gap, but its manual does not promise that
 		for n = 0; n < len(b); {
 			end := min(n+mem.PageSize-int(sp+mem.Addr(n))%mem.PageSize, len(b))
 			k, err := kern.ReadVM(p.PID, b[n:end], mem.Range{Start: sp + mem.Addr(n), End: sp + mem.Addr(end)})

@@ -2,9 +2,9 @@ package ferry
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -43,15 +43,15 @@ type backMember struct {
 	reader  *tracer.Process // the guest, for reading its memory
 	copy    *snapshot.Member
 	view    *snapshot.Adviser
-	who     *freeze.Identity // nil, except in a copy
-	p       *tracer.Process  // the guest, with its threads stopped
-	brake   *guest.Brake     // holds its threads during precopy, or is nil
-	waits   freeze.Waits     // the timed waits before the freeze
-	pending []wire.Returned  // signals that were not delivered to the guest yet
-	copying bool             // the stop is for a copy
-	cut     wire.CutBody     // in a copy
+	known   *known
+	p       *tracer.Process // the guest, with its threads stopped
+	brake   *guest.Brake    // holds its threads during precopy, or is nil
+	waits   freeze.Waits    // the timed waits before the freeze
+	pending []wire.Returned // signals that were not delivered to the guest yet
+	copying bool            // the stop is for a copy
+	cut     wire.CutBody    // in a copy
 
-	cancelled <-chan struct{} // closed when the copy is given up
+	ctx context.Context // ends when the copy is given up
 }
 
 // Service is a guest and the node's functions for it.
@@ -70,7 +70,7 @@ type Service struct {
 func SendHome(env *Env, s *Stream, offer Offer, how Manner, family []Service) (Outcome, error) {
 	m := &homeward{keep: how.Keep}
 	for n, who := range offer.Family() {
-		m.all = append(m.all, &backMember{m: m, id: who, n: n, g: family[n].Guest, service: family[n], view: &snapshot.Adviser{}})
+		m.all = append(m.all, &backMember{m: m, id: who, n: n, g: family[n].Guest, service: family[n], view: &snapshot.Adviser{}, known: &known{}})
 	}
 	if k := family[0].Tracker; k != nil {
 		offer.Protected = true
@@ -293,29 +293,41 @@ func (m *homeward) final(images []image.Process) image.Family {
 	return image.Family{Process: m.offer.Process, Epoch: m.offer.Epoch, Members: images, Nested: m.all[0].g.Den.Nested}
 }
 
+// wakeWhenLost causes an event of the guest when the copy or the move is given up, or after the time most.
+// Freeze looks at its quit only after an event.
+func (t *backMember) wakeWhenLost(most time.Duration) (stop func()) {
+	wake := func() { t.g.Step(func(*hostend.Machine) {}) }
+	timer := time.AfterFunc(most, wake)
+	if t.copying { // copies are frequent, so they start no goroutine
+		forget := context.AfterFunc(t.ctx, wake)
+		return func() {
+			timer.Stop()
+			forget()
+		}
+	}
+	over, lost := make(chan struct{}), t.m.s.g.broken
+	go func() {
+		defer timer.Stop()
+		select {
+		case <-over:
+		case <-lost:
+			wake()
+		}
+	}()
+	return func() { close(over) }
+}
+
 // hold stops every thread of a guest.
 func (m *homeward) hold(t *backMember) (err error) {
 	if t.p, err = tracer.OpenGuest(t.g.PID, m.env.Code); err != nil {
 		return err
 	}
-	t.p.Region, t.p.Impatient = t.g.Region, true
+	t.p.Region, t.p.FS, t.p.Impatient = t.g.Region, t.g.FS, true
 	most := 2 * tracer.StopTime // for the writes that home must confirm first, and for the stop
-	t.waits = freeze.Waiting(t.p, slices.Collect(maps.Values(t.g.Threads())))
-	late, lost, over := time.Now().Add(most), t.cancelled, make(chan struct{})
-	if !t.copying {
-		lost = m.s.g.broken
-	}
-	go func() { // Freeze looks at quit only after an event; the end of the guest's connection is one
-		select {
-		case <-over:
-			return
-		case <-lost:
-		case <-time.After(most):
-		}
-		t.g.Step(func(*hostend.Machine) {})
-	}()
+	t.waits = freeze.Waiting(t.p, t.g.Sleepers())
+	late, unwatch := time.Now().Add(most), t.wakeWhenLost(most)
 	t.pending, t.cut, err = t.g.Freeze(t.p, t.copying, func() bool { return t.service.Lost() || time.Now().After(late) })
-	close(over)
+	unwatch()
 	t.waits.Confirm(t.p)
 	freeze.Mend(t.p, nil)
 	if err != nil && time.Now().After(late) {
@@ -327,23 +339,26 @@ func (m *homeward) hold(t *backMember) (err error) {
 	if err := t.trust(); err != nil { // before any call is injected
 		return err
 	}
+	if !slices.ContainsFunc(t.p.Held(), func(x *tracer.Thread) bool { return int64(x.Regs.RAX) == -abi.ERestartBlock }) {
+		return nil
+	}
 	if err := freeze.Deadlines(t.p, t.waits, t.g.Clocks.Mono); err != nil {
 		m.env.Log.Warn("an interrupted futex wait may end late", "process", t.id, "err", err)
 	}
-	return nil
+	return t.known.update(t.p) // a detour may have grown a stack
 }
 
 // Capture implements snapshot.Subject.
 func (t *backMember) Capture() (img image.Process, err error) {
 	m, p := t.m, t.p
-	if err := errors.Join(thaw.Rewind(p), thaw.Refault(p)); err != nil {
+	if err := errors.Join(t.known.clocks.Rewind(p), thaw.Refault(p)); err != nil {
 		return img, err
 	}
 	tids := map[int]id.HomePID{}
 	for h, n := range t.g.Threads() {
 		tids[n] = h
 	}
-	if img, err = freeze.Capture(p, func(t int) id.HomePID { return tids[t] }, t.g.Restarted, t.who); err != nil {
+	if img, err = freeze.Capture(p, func(t int) id.HomePID { return tids[t] }, t.g.Restarted, &t.known.Known); err != nil {
 		return img, err
 	}
 	thaw.OwnActions(p.Region, &img)

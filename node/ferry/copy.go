@@ -16,7 +16,6 @@ import (
 	"mosix/internal/squeeze"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
-	"mosix/migrator/freeze"
 	"mosix/migrator/pages"
 	"mosix/migrator/snapshot"
 )
@@ -39,7 +38,7 @@ type Tracker struct {
 	reader  *tracer.Process
 	pages   *pages.Source
 	view    snapshot.Adviser
-	who     freeze.Identity
+	known   known
 	codecs  *squeeze.Chooser
 	space   space
 	series  series
@@ -83,6 +82,9 @@ func (k *Tracker) Cool() {
 		k.space.release()
 	}
 }
+
+// Size returns the private memory that the last copy has found, in bytes.
+func (k *Tracker) Size() uint64 { return k.pages.Size() }
 
 // Written estimates the bytes of memory in the next copy. region is that of the guest.
 func (k *Tracker) Written(region mem.Range) uint64 {
@@ -157,7 +159,7 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest,
 	k.number++
 	c.Number, k.reader.Region, k.pages.Writers = k.number, g.Region, g.Writers()
 	m := &homeward{source: source{env: env, copier: snapshot.Copier{Again: true}}}
-	t := &backMember{m: m, id: g.Process, g: g, view: &k.view, who: &k.who, copying: true, cancelled: ctx.Done(), service: Service{Lost: func() bool { return ctx.Err() != nil }}}
+	t := &backMember{m: m, id: g.Process, g: g, view: &k.view, known: &k.known, copying: true, ctx: ctx, service: Service{Lost: func() bool { return ctx.Err() != nil }}}
 	m.all, t.copy = []*backMember{t}, m.copier.AddTracked(t, k.reader, k.pages)
 	out := &copySink{ctx: ctx, space: &k.space, to: sink{s: s, offer: &Offer{Epoch: g.Epoch}, codecs: k.codecs}}
 	out.add(wire.Copy, nil)
@@ -174,18 +176,19 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest,
 	}
 	var split []mem.Range
 	c.Cut = time.Now()
-	err = tracer.RunOften(func() error {
+	var touch func()
+	err = tracer.RunAhead(func() error {
 		sent, err := k.cut(m, out, c.Number, forced)
 		if t.p == nil {
 			return err
 		}
-		defer t.p.Close()
 		if c.Outdated = g.Is((*hostend.Machine).KnowsTooMuch); c.Outdated {
 			if err == nil {
 				err = out.flush()
 			}
 			g.Abandon()
 			t.p.AwaitEnd()
+			t.p.Close()
 			return err
 		}
 		if forced || err != nil {
@@ -197,7 +200,13 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest,
 		if t.plainTracer(); err != nil {
 			number = 0
 		}
-		return errors.Join(err, g.Resume(t.p, number, sent))
+		var resumed error
+		touch, resumed = g.ResumeCopied(t.p, number, sent)
+		return errors.Join(err, resumed)
+	}, func() {
+		if touch != nil {
+			touch()
+		}
 	})
 	if c.Stop = time.Since(c.Cut); err == nil {
 		err = errors.Join(atCopyResume.Hit(), out.flush(), atCopySent.Hit())

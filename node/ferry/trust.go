@@ -21,7 +21,7 @@ var errTampered = errors.New("the guest has changed the region")
 // Otherwise the guest could substitute its own table of calls, which would run without the filter.
 // All threads are stopped, so nothing can change after the check.
 func (t *backMember) trust() error {
-	if err := checkRegion(t.p); err != nil {
+	if err := checkRegion(t.p, t.known); err != nil {
 		// A guest that is being killed loses its areas, and leaves its ptrace stop.
 		if _, gone := kern.GetRegs(t.p.Held()[0].TID); errors.Is(err, errTampered) && gone == nil {
 			t.g.Spoiled(err)
@@ -40,12 +40,12 @@ func (t *backMember) trust() error {
 }
 
 // checkRegion returns an error if the region differs from the one that was mapped into the process.
-func checkRegion(p *tracer.Process) error {
-	maps, err := procfs.Default.MapsIn(p.PID, p.Region.Range())
-	if err != nil {
-		return fmt.Errorf("%w (%v)", tracer.ErrGone, err)
+// It updates k.
+func checkRegion(p *tracer.Process, k *known) error {
+	if err := k.update(p); err != nil {
+		return err
 	}
-	if err := wholeRegion(maps, p.Region); err != nil {
+	if err := wholeRegion(k.Maps.Areas, p.Region); err != nil {
 		return err
 	}
 	want := p.Code.Bytes[:p.Code.At.FaultEnd] // regions before layout 8 end there, and no injected call runs the rest

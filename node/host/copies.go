@@ -37,6 +37,7 @@ type copier struct {
 	held        atomic.Pointer[time.Time] // since when output waits at home, or nil
 	began       atomic.Pointer[time.Time] // when the copy under way began, or nil
 	size        atomic.Uint64             // see Tenant.CopiedBytes
+	private     uint64                    // Tracker.Size when size was read; only run uses it
 	tracker     *ferry.Tracker            // after register, only run uses it
 }
 
@@ -54,6 +55,15 @@ func (t *Tenant) Protected() bool { return t.copier.on.Load() }
 
 // CopiedBytes returns the memory that the guest had at its last copy, or when this agent got it.
 func (t *Tenant) CopiedBytes() uint64 { return t.copier.size.Load() }
+
+// noteSize updates CopiedBytes after a copy. Forced copies are frequent, so they must have found another size.
+func (k *copier) noteSize(forced bool) {
+	private := k.tracker.Size()
+	if !forced || private != k.private {
+		k.private = private
+		k.size.Store(rss(k.t.Guest.PID))
+	}
+}
 
 // protect begins to send copies. first is nil for the guest of an earlier agent.
 func (t *Tenant) protect(first *image.Process) {
@@ -227,7 +237,7 @@ func (k *copier) run() {
 			}
 			continue
 		}
-		k.size.Store(rss(t.Guest.PID))
+		k.noteSize(forced)
 		plan.Taken(now)
 		k.measured = time.Time{}
 		cpu, _ = kern.UsedTime(t.Guest.PID) // the calls that a copy injects are not work

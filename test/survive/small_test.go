@@ -2,6 +2,7 @@ package survive
 
 import (
 	"fmt"
+	"os"
 	"testing"
 
 	"mosix/test/cluster"
@@ -78,4 +79,52 @@ print(); gate("go"); work(5); gate("more"); work(30); gate("end"); print(set(m[:
 	if got != "{29}\n" {
 		t.Errorf("after the takeover the pages have %q", got)
 	}
+}
+
+// TestLoadsNeedNoCopy: a load from anchored memory forces no copy. But it does not overtake held output, and a
+// store that follows it through another register is still made once.
+func TestLoadsNeedNoCopy(t *testing.T) {
+	s := startTrial(t, `
+import multiprocessing
+count, shared = multiprocessing.Semaphore(7), mmap.mmap(-1, 4096)
+if os.fork() == 0: gate("end"); os._exit(0)
+code = mmap.mmap(-1, 4096, mmap.MAP_PRIVATE, 7); code.write(bytes.fromhex("8b07 ffc0 8906 c3"))  # *rsi = *rdi + 1
+def at(m): return ctypes.addressof(ctypes.c_char.from_buffer(m))
+add, log = ctypes.CFUNCTYPE(None, ctypes.c_void_p, ctypes.c_void_p)(at(code)), open("log", "ab", 0)
+open("flag", "w").close(); flag = os.open("flag", 0)
+print(); gate("go"); got = sum(count.get_value() for _ in range(50)); os.getppid(); gate("more")
+log.write(b"x"); count.get_value(); os.getppid()
+while not os.pread(flag, 1, 0): pass  # unlike gate, this asks for no copy
+for _ in range(9): add(at(shared), at(shared))
+os.getppid(); gate("end"); print(got, shared[0])`)
+	s.awaitMark(1)
+	const copies = `mosix_copy_stop_seconds_count{kind="forced"}`
+	forced := s.metric("n2", copies)
+	if forced > 5 {
+		t.Errorf("50 loads have forced %g copies", forced)
+	}
+	must(t, s.touch("more"))
+	s.awaitMark(2)
+	if s.read("log") != "x" {
+		t.Error("a load has overtaken a write")
+	}
+	must(t, os.WriteFile(s.file("flag"), []byte("x"), 0))
+	s.awaitMark(3)
+	got := s.lose()
+	if got != "350 9\n" {
+		t.Errorf("the sum of the loads, and the number of stores: %q", got)
+	}
+}
+
+// TestTitleAfterSmallCopies: home shows a new command line after the next copy.
+func TestTitleAfterSmallCopies(t *testing.T) {
+	s := startTrial(t, `
+title = int(open("/proc/self/stat").read().split()[47])
+print(); gate("go"); os.mkdir("a"); os.mkdir("b"); ctypes.memmove(title, b"busy", 4); os.mkdir("c"); os.getppid(); gate("end")`)
+	s.awaitMark(1)
+	got, err := s.Shell("n1", cluster.Root, fmt.Sprintf("head -c4 /proc/%d/cmdline", s.cmd.PID()))
+	if err != nil || got != "busy" {
+		t.Errorf("the command line begins with %q, %v", got, err)
+	}
+	s.lose()
 }
