@@ -2,10 +2,10 @@ package survive
 
 import (
 	"fmt"
-	"os"
 	"testing"
 
 	"mosix/test/cluster"
+	"mosix/test/wait"
 )
 
 // manySmallCopies changes memory and areas between effects. The semaphore counts these, so a takeover from an
@@ -91,10 +91,8 @@ if os.fork() == 0: gate("end"); os._exit(0)
 code = mmap.mmap(-1, 4096, mmap.MAP_PRIVATE, 7); code.write(bytes.fromhex("8b07 ffc0 8906 c3"))  # *rsi = *rdi + 1
 def at(m): return ctypes.addressof(ctypes.c_char.from_buffer(m))
 add, log = ctypes.CFUNCTYPE(None, ctypes.c_void_p, ctypes.c_void_p)(at(code)), open("log", "ab", 0)
-open("flag", "w").close(); flag = os.open("flag", 0)
 print(); gate("go"); got = sum(count.get_value() for _ in range(50)); os.getppid(); gate("more")
 log.write(b"x"); count.get_value(); os.getppid()
-while not os.pread(flag, 1, 0): pass  # unlike gate, this asks for no copy
 for _ in range(9): add(at(shared), at(shared))
 os.getppid(); gate("end"); print(got, shared[0])`)
 	s.awaitMark(1)
@@ -103,12 +101,13 @@ os.getppid(); gate("end"); print(got, shared[0])`)
 	if forced > 5 {
 		t.Errorf("50 loads have forced %g copies", forced)
 	}
+	must(t, s.Arm("n2", "copy-after-stop block"))
 	must(t, s.touch("more"))
-	s.awaitMark(2)
-	if s.read("log") != "x" {
+	must(t, wait.Err("a copy", func() bool { return s.Hit("n2", "copy-after-stop") }))
+	if s.metric("n2", `_count{call="getppid"}`) > 1 {
 		t.Error("a load has overtaken a write")
 	}
-	must(t, os.WriteFile(s.file("flag"), []byte("x"), 0))
+	must(t, s.Disarm("n2"))
 	s.awaitMark(3)
 	got := s.lose()
 	if got != "350 9\n" {

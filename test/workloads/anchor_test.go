@@ -98,6 +98,19 @@ func TestAnchoredCounter(t *testing.T) {
 	}
 }
 
+// TestCrashDuringCopiedTouch: the touch of a protected guest shares the stop of its copy. It is executed once,
+// whether the next agent serves the guest or home takes over.
+func TestCrashDuringCopiedTouch(t *testing.T) {
+	for _, point := range []*fault.Point{guest.TouchAside, guest.TouchAnswered} {
+		t.Run(point.Name(), func(t *testing.T) {
+			cluster.Parallel(t)
+			s := startSharer(t, byDefault)
+			crashAt(t, s.c, "n2", point.Name(), func() { s.do("increment") })
+			s.do("count 10")
+		})
+	}
+}
+
 // TestCrashDuringTouch: an instruction is executed once, at whichever step an agent dies.
 func TestCrashDuringTouch(t *testing.T) {
 	cluster.Parallel(t)
