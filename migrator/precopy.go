@@ -154,8 +154,8 @@ func (p *Precopy) Next() (Step, string) {
 	return Freeze, why + ", although it was slowed down"
 }
 
-// EarlyStand returns how long a process may stand still from the start of its move. The rest of the budget is for the
-// freeze, which follows at once if the first round has ended by then.
+// EarlyStand returns how long a Young process stands still at a time, until its first round is sent. The rest of the budget is for the
+// freeze, which follows at once.
 func (p *Precopy) EarlyStand() time.Duration {
 	if !p.Young || len(p.Rounds) > 0 || p.Limit == 0 {
 		return 0
@@ -166,10 +166,7 @@ func (p *Precopy) EarlyStand() time.Duration {
 // Look returns the step during the round now, and the time until the next look. stood is how long
 // the process has been standing still, or 0 if it runs.
 func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
-	if rest := p.EarlyStand() - stood; stood > 0 && rest > 0 {
-		return Stand, rest
-	}
-	p.Young = false
+	p.Young = p.EarlyStand() > 0 && p.brakes(now)
 	rate := p.rate(now)
 	fits := float64(p.fits(rate))
 	if !p.Must && !p.braked {
@@ -187,6 +184,12 @@ func (p *Precopy) Look(now Round, stood time.Duration) (Step, time.Duration) {
 	}
 	if p.braked && now.Took > brakedFreezes*p.Budget && max(now.Took, seconds(float64(now.Size)/rate)) > brakedDelay*expected {
 		return GiveUp, 0
+	}
+	if p.Young && stood < p.EarlyStand() {
+		return Stand, p.EarlyStand() - stood
+	} else if p.Young { // a moment for its signals
+		p.slows, p.stopped = true, true
+		return Copy, leastRun
 	}
 	if p.run > 0 && now.Written > p.wrote {
 		p.speed = max(p.speed, float64(now.Written-p.wrote)/p.run.Seconds())

@@ -140,7 +140,11 @@ func TestYoungProcessStandsWithinItsBudget(t *testing.T) {
 	if step, wait := p.Look(Round{}, 100*time.Millisecond); step != Stand || wait != 200*time.Millisecond {
 		t.Errorf("after 100 ms: step %d for %v", step, wait)
 	}
-	if step, _ := p.Look(Round{}, 300*time.Millisecond); step != Copy || p.EarlyStand() != 0 {
-		t.Errorf("after 300 ms: step %d, and it may stand for %v", step, p.EarlyStand())
+	if step, wait := p.Look(Round{}, 300*time.Millisecond); step != Copy || wait != leastRun {
+		t.Errorf("after 300 ms: step %d for %v", step, wait)
+	}
+	large := Precopy{Budget: p.Budget, Young: true, Limit: 8, Bandwidth: 100e6}
+	if step, _ := large.Look(Round{Size: 1e9}, time.Millisecond); step != Copy || large.EarlyStand() != 0 {
+		t.Error("a process stands still for a round of ten seconds")
 	}
 }

@@ -54,7 +54,7 @@ func (m *Moves) overtakes(size, now time.Duration) bool {
 			peers++
 		}
 	}
-	return size < smallMoves && peers < leastMoves && len(m.running) < mostMoves
+	return size < smallMoves && peers < leastMoves && len(m.running) < 2*leastMoves
 }
 
 // yields reports whether a move of this size lets young processes go first. These would fill their memory while they

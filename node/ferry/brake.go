@@ -76,17 +76,26 @@ func (m *source) stand(still bool) error {
 }
 
 // patiently calls f, which may take long, and must not use the tracer. Processes that stand still from the start of the
-// move continue when their time is over.
+// move run for a moment when their time is over, and for good if f takes much longer.
 func (m *source) patiently(f func() error) error {
 	if m.stood.IsZero() || m.plan.EarlyStand() == 0 {
 		return f()
 	}
 	done := make(chan error, 1)
 	go func() { done <- f() }()
-	if ended, err := await(done, max(m.plan.EarlyStand()-time.Since(m.stood), 0)); ended {
-		return err
+	for began := time.Now(); ; {
+		if ended, err := await(done, max(m.plan.EarlyStand()-time.Since(m.stood), 0)); ended {
+			return err
+		}
+		err := m.stand(false)
+		if err != nil || time.Since(began) > m.plan.Budget {
+			return errors.Join(err, <-done)
+		}
+		kern.Nap(200 * time.Microsecond)
+		if err := m.stand(true); err != nil {
+			return errors.Join(err, <-done)
+		}
 	}
-	return errors.Join(m.stand(false), <-done)
 }
 
 // expect waits patiently for the next step of the target.

@@ -16,6 +16,7 @@ import (
 	"mosix/cmd/mosixctl/cli/console"
 	"mosix/cmd/mosixctl/queue"
 	"mosix/internal/id"
+	"mosix/node/api"
 )
 
 const queueHelp = `With --queue, or another flag of the queue, COMMAND runs once for each input. As many jobs run at
@@ -159,7 +160,7 @@ func (a *app) followCluster(ctx context.Context, o *queue.Options, width queue.W
 	var pace queue.Pace
 	o.Room = func(groups []int) int {
 		most := limit(groups)
-		return pace.Limit(room.AtOnce, most, o.Hosts.Gap(), time.Now())
+		return pace.Limit(max(room.AtOnce, len(groups)), most, o.Hosts.Gap(), time.Now())
 	}
 	o.Rises = func() <-chan time.Time { return pace.Rises(o.Hosts.Gap()) }
 }
@@ -186,7 +187,11 @@ func (a *app) clusterRoom(ctx context.Context, room *queue.Room, warnings io.Wri
 			return limit
 		}
 		hosts := map[int]id.Node{} // host of each process group that is away
+		room.Leaving = 0
 		for _, p := range ps.Processes {
+			if p.State == api.ProcessMoving && p.Where == p.Home {
+				room.Leaving++
+			}
 			if group, err := syscall.Getpgid(int(p.PID)); err == nil && !p.Guest && p.Where != p.Home {
 				hosts[group] = p.Where
 			}

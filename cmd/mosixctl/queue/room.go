@@ -17,12 +17,15 @@ const (
 	// Jobs start at home, and leave it within seconds if they can move. leastWaiting is the minimum
 	// number of jobs that may wait at home, in addition to the jobs that have a processor.
 	leastWaiting = 4
-	leaveMemory  = 3 * time.Second
+	// With more than mostLeaving moves under way, a further job would fill its memory while it waits.
+	mostLeaving = 2
+	leaveMemory = 3 * time.Second
 )
 
 // Room estimates how many jobs of one queue the cluster can run at once.
 type Room struct {
-	Width Width
+	Width   Width
+	Leaving int // number of processes on their way from home
 	// AtOnce is the part of the last Limit that needs no further move.
 	AtOnce int
 
@@ -57,7 +60,7 @@ func (r *Room) Limit(nodes []api.Node, jobs map[id.Node]int, now time.Time) int 
 	}
 	waiting := max(int(home.CPUs), leastWaiting)
 	waiting += min(r.lately(away, now), waiting/2) // jobs that have stayed must not hold up those that would leave
-	if home.Stay || home.MemFreeBytes < home.MemTotalBytes/10 {
+	if home.Stay || home.MemFreeBytes < home.MemTotalBytes/10 || r.Leaving > mostLeaving {
 		waiting = 0
 	}
 	r.AtOnce = r.Width.Of(here + away)
