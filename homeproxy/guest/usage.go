@@ -172,7 +172,7 @@ func (g *Guest) ticksLocked(tid id.HomePID) (user, sys uint64) {
 // statLocked returns this host's stat of a thread, or of the whole process. It is zero if that has ended.
 func (g *Guest) statLocked(tid id.HomePID) (st procfs.Stat) {
 	if tid == 0 {
-		st, _ = g.FS.Stat(g.PID)
+		st, _ = g.FS.Stat(g.PID) // zero if it has ended
 	} else {
 		st, _ = g.FS.TaskStat(g.PID, g.threads.of(tid).host) // zero if the thread has ended
 	}
@@ -186,14 +186,14 @@ func (g *Guest) hereLocked(tid id.HomePID) (u image.Usage) {
 	if tid == 0 {
 		used, _ := kern.UsedTime(g.PID) // zero if it has ended
 		u.Run = uint64(used)
-		status, _ := g.FS.Status(g.PID)
+		status, _ := g.FS.Status(g.PID) // likewise
 		u.MaxRSS = status.VMHWMBytes >> 10
 	} else {
 		host := g.threads.of(tid).host
 		if host == 0 {
 			return u
 		}
-		ran, _ := g.FS.SchedStat(g.PID, host)
+		ran, _ := g.FS.SchedStat(g.PID, host) // zero if it has ended
 		u.Run = uint64(ran.CPU)
 	}
 	u.Sys, u.MinFlt, u.MajFlt = min(st.STime*tick, u.Run), st.MinFlt, st.MajFlt

@@ -154,7 +154,7 @@ func describe(fs procfs.FS, pid int, m *image.Process) error {
 		StartBrk: s.StartBrk, ArgStart: s.ArgStart, ArgEnd: s.ArgEnd, EnvStart: s.EnvStart, EnvEnd: s.EnvEnd}
 	m.CPUTime = uint64(s.CPU())
 	m.Comm = s.Comm
-	cmd, _ := fs.Read(pid, "cmdline")
+	cmd, _ := fs.Read(pid, "cmdline") // empty if the process has ended
 	m.Command = strings.TrimSpace(strings.ReplaceAll(string(cmd[:min(len(cmd), 4096)]), "\x00", " "))
 	if limits, err := fs.Limits(pid); err == nil {
 		for i, l := range limits {

@@ -22,8 +22,9 @@ var stacks = sync.Pool{New: func() any { return new(make([]byte, stackDepth)) }}
 
 // stackAbove reads a stack into b, starting at sp, and returns the part that exists.
 func stackAbove(p *tracer.Process, sp mem.Addr, b []byte) []byte {
-	n, _ := kern.ReadVM(p.PID, b, mem.Range{Start: sp, End: sp + mem.Addr(len(b))})
-	if n <= 0 { // Linux returns the pages before a gap, but its manual does not promise that
+	n, _ := kern.ReadVM(p.PID, b, mem.Range{Start: sp, End: sp + mem.Addr(len(b))}) // the stack may end within b
+	// Linux returns the pages before a gap, but its manual does not promise that.
+	if n <= 0 {
 		for n = 0; n < len(b); {
 			end := min(n+mem.PageSize-int(sp+mem.Addr(n))%mem.PageSize, len(b))
 			k, err := kern.ReadVM(p.PID, b[n:end], mem.Range{Start: sp + mem.Addr(n), End: sp + mem.Addr(end)})
