@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"mosix/balancer"
+	"mosix/balancer/budget"
 	"mosix/internal/id"
 )
 
@@ -115,7 +116,7 @@ func (ls Links) Probed(node id.Node, got balancer.Link, now time.Duration) {
 	l.bandwidth, l.trips, l.pings = got.Bandwidth, recent{got.RoundTrip}, nil
 }
 
-// Carried records a transfer that has kept the link busy. It cannot raise a measured bandwidth,
+// Carried records a transfer that has kept the link busy. It cannot raise the bandwidth above that of probes,
 // because the sender may have paused between its writes.
 func (ls Links) Carried(node id.Node, bytes uint64, took time.Duration) {
 	if took < leastCarried {
@@ -125,9 +126,10 @@ func (ls Links) Carried(node id.Node, bytes uint64, took time.Duration) {
 	if rate < l.bandwidth/2 {
 		l.holds = min(l.holds, firstHold)
 	}
-	if l.bandwidth == 0 || rate < l.bandwidth {
-		l.bandwidth = rate
+	if l.bandwidth > 0 {
+		rate = min(rate, max(l.best, l.bandwidth))
 	}
+	l.bandwidth = rate
 }
 
 // Due returns the node whose link should be probed now, or "". An idle cluster sends no probes after
@@ -141,13 +143,14 @@ func (ls Links) Due(v balancer.View, now time.Duration) (due id.Node) {
 	}
 	here := v.Self.Capacity().Slowdown(max(v.Self.True, v.Self.Now))
 	moves := slices.ContainsFunc(v.Attempts, func(a balancer.Attempt) bool { return a.Outcome == balancer.Pending })
+	shared := moves || v.Budget.In > budget.Share/2
 	for i := range v.Nodes {
 		n, l := &v.Nodes[i], ls[v.Nodes[i].Name]
 		there := n.Capacity().Slowdown(n.Load + n.Capacity().Of(1))
 		wanted := n.Unfit == "" && there < here
 		switch {
 		case n.Unfit != "" && !strings.HasPrefix(n.Unfit, Closed), l != nil && l.holds > 0 && now-l.at < l.holds:
-		case moves && l != nil && l.bandwidth > 0: // the probe would get only a part of the link
+		case shared && l != nil && l.bandwidth > 0: // the probe would get only a part of the link
 		case !wanted && (known >= eagerLinks || l != nil && l.bandwidth > 0):
 		case due == "" || there < least:
 			due, least = n.Name, there

@@ -14,7 +14,7 @@ const (
 	smallMoves = 250 * time.Millisecond
 	mostMoves  = 8
 	// A move of more than largeMove waits until no young process has left for streamPause, but at most for longestStream.
-	largeMove, streamPause, longestStream = 2 * smallMoves, 3 * time.Second, time.Minute
+	largeMove, streamPause, longestStream = 2 * smallMoves, 6 * time.Second, time.Minute
 )
 
 // Moves grants turns to the moves from a home. It keeps no queue: the policy chooses process and target when a
@@ -60,7 +60,12 @@ func (m *Moves) overtakes(size, now time.Duration) bool {
 // yields reports whether a move of this size lets young processes go first. These would fill their memory while they
 // wait for it.
 func (m *Moves) yields(size, now time.Duration) bool {
-	return size > largeMove && m.last > 0 && now-m.last < streamPause && now-m.first < longestStream
+	return size > largeMove && m.streams(now) && now-m.first < longestStream
+}
+
+// streams reports whether a young process has just begun to leave.
+func (m *Moves) streams(now time.Duration) bool {
+	return m.last > 0 && now-m.last < streamPause
 }
 
 // Young records that a process leaves at its start.
@@ -68,7 +73,7 @@ func (m *Moves) Young(size, now time.Duration) {
 	if size > smallMoves {
 		return
 	}
-	if m.last == 0 || now-m.last >= streamPause {
+	if !m.streams(now) {
 		m.first = now
 	}
 	m.last = now

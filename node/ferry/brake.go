@@ -78,13 +78,14 @@ func (m *source) stand(still bool) error {
 // patiently calls f, which may take long, and must not use the tracer. Processes that stand still from the start of the
 // move run for a moment when their time is over, and for good if f takes much longer.
 func (m *source) patiently(f func() error) error {
-	if m.stood.IsZero() || m.plan.EarlyStand() == 0 {
+	longest := m.plan.EarlyStand()
+	if m.stood.IsZero() || longest == 0 {
 		return f()
 	}
 	done := make(chan error, 1)
 	go func() { done <- f() }()
 	for began := time.Now(); ; {
-		if ended, err := await(done, max(m.plan.EarlyStand()-time.Since(m.stood), 0)); ended {
+		if ended, err := await(done, max(longest-time.Since(m.stood), 0)); ended {
 			return err
 		}
 		err := m.stand(false)

@@ -99,6 +99,11 @@ func (m *outward) begin() error {
 	if err := m.stand(m.plan.EarlyStand() > 0); err != nil {
 		return err
 	}
+	if m.plan.Young {
+		if err := m.patiently(m.clocks); err != nil {
+			return err
+		}
+	}
 	return m.prepare()
 }
 

@@ -177,6 +177,9 @@ func (m *source) negotiate() error {
 	if err := errors.Join(m.sink.noteKept(f.Payload), AtOffer.Hit()); err != nil {
 		return err
 	}
+	if m.plan.Young { // it stands still first
+		return nil
+	}
 	return m.clocks()
 }
 
