@@ -12,6 +12,8 @@ import (
 const (
 	// leastLost is the time that a guest must have lost. Most programs wait for home briefly when they start.
 	leastLost = 500 * time.Millisecond
+	// idleMargin replaces Stability for a return to an idle processor, which no error of measurement can reverse.
+	idleMargin = 0.2
 	// dearest is the highest budget.Cost.CPU with which a process leaves a full home. It returns above 1.
 	dearest = 0.8
 	// slightLink is a budget.Cost.Link with which a process leaves although the link is short.
@@ -81,24 +83,30 @@ func (p Default) returns(v View, now time.Duration) (moves []Move) {
 func (p Default) returnOf(v View, c Candidate, now time.Duration) (m Move, ok bool) {
 	home := v.node(c.Process.Home)
 	cost := v.cost(c, home)
-	if home.Name == "" || c.Waited < 2*cost || noRoom(home, c.needs(home)) != "" {
+	if home.Name == "" || noRoom(home, c.needs(home)) != "" {
 		return m, false
 	}
 	g := gain(v.Self, v.Self.Mean, home, home.Load, c.ReadyLast)
-	here, there := g.here+c.Talk, slowdownAtHome(c, home)
+	waiting := max(c.Talk, c.Charged.CPU) // Talk lacks the time that its calls take at home
+	here, there := g.here+waiting, slowdownAtHome(c, home)
+	lost := time.Duration(float64(c.Waited) * min((here-there)/max(waiting, 1e-3), 1))
+	needed := g.needed
+	if there < home.Capacity().Alone()+idleMargin {
+		needed = min(needed, idleMargin)
+	}
 	m = Move{Process: c.Process, To: home.Name, Gain: here - there, Cost: cost, Must: true,
-		Offer: Offer{Process: c.Process, From: v.Self.Name, Load: here, CPUs: v.Self.CPUs, Speed: v.Self.Speed, Ready: c.ReadyLast, Bytes: c.needs(home)}}
+		Offer: Offer{Process: c.Process, From: v.Self.Name, Load: here + g.needed - needed, CPUs: v.Self.CPUs, Speed: v.Self.Speed, Ready: c.ReadyLast, Bytes: c.needs(home)}}
 	ask, waits := p.asksHome(v, c, home, now)
 	switch {
 	case waits:
 		return m, false
-	case c.Charged.CPU > 1:
+	case c.Charged.CPU > 1 && c.Waited >= 2*cost:
 		m.Reason = fmt.Sprintf("it costs its home %.1f s of CPU time for each second that it computes here", c.Charged.CPU)
 		return m, true
-	case m.Gain > g.needed:
+	case m.Gain > needed && lost >= 2*cost:
 		m.Ask = ask // other hosts may see the same idle home
 		m.Reason = fmt.Sprintf("it waits for its home %.1f s per second of CPU time; slowdown %.2f here, %.2f at home; it has lost %.1f s, and the move takes %.1f s",
-			c.Talk, here, there, c.Waited.Seconds(), cost.Seconds())
+			waiting, here, there, lost.Seconds(), cost.Seconds())
 		return m, true
 	}
 	return m, false

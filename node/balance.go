@@ -344,6 +344,7 @@ func (b *balance) candidate(v *balancer.View, p sampler.Process) balancer.Candid
 		talk = b.homeTalk(who, p)
 	}
 	b.standing(who, s).Describe(&c, v, talk, checks{b, v, who, p})
+	b.births.with(func(k *agent.Births) { c.Unmovable = cmp.Or(c.Unmovable, k.Loading(who, p.RSS)) })
 	return c
 }
 

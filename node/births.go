@@ -308,11 +308,18 @@ func (b *balance) stays(y *agent.Young, v *balancer.View) string {
 			return why
 		}
 	}
+	y.Birth.Charged = n.home.CostOfKind(y.ID)
+	cheapest := y.Birth
+	cheapest.Files = cheapest.Bytes
+	d, _ := agent.Place(b.policy(), *v, y.ID, cheapest, nil, now(), b.random())
+	if d.Done && d.To == "" { // spares the glance
+		return d.Why
+	}
 	f, err := n.glance(y.PID)
 	if err != nil {
 		return err.Error()
 	}
-	y.Birth.Files, y.Birth.Charged = f.Status.RSSFileBytes, n.home.CostOfKind(y.ID)
+	y.Birth.Files = f.Status.RSSFileBytes
 	if rs := append(eligible.Judge(f, n.balancerFor(f), nil), b.unfit(f, true)...); len(rs) > 0 {
 		return rs[0].Why
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"mosix/balancer"
+	"mosix/balancer/budget"
 	"mosix/balancer/load"
 	"mosix/internal/id"
 )
@@ -216,7 +217,13 @@ func (y *Young) Talks(did Traffic, v *balancer.View) string {
 		cpu = time.Duration(float64(cpu) * min(wait/y.usualTalk, 1e6))
 	}
 	y.Birth.Sends, y.out = did.per(cpu), did.outputPer(cpu)
-	if why := bar(&y.Birth.Barred, v, y.Birth.Sends, most); why != "" {
+	why := bar(&y.Birth.Barred, v, y.Birth.Sends, most)
+	if why != "" {
+		l.loaded = y.CPU
+	} else if y.loaded && !y.brief && l.isUnproven(y.RSS) {
+		why = stillLoads
+	}
+	if why != "" {
 		if l.loads = y.CPU-l.before < longestStart; l.loads { // look again soon: its start may be over
 			l.next = min(l.next, y.CPU+max(lastBriefLook, (y.CPU-l.before)/8))
 		}
@@ -226,6 +233,23 @@ func (y *Young) Talks(did Traffic, v *balancer.View) string {
 		l.start = l.did.Calls
 	}
 	return ""
+}
+
+const stillLoads = "it has mainly loaded its modules so far, and not yet computed for twice the cost of its move"
+
+// isUnproven reports whether a process with so much memory has computed too little since it loaded its modules.
+// The time for loading says nothing about the work ahead, and a large module takes long without a read.
+func (l *life) isUnproven(bytes uint64) bool {
+	return l.cpu-l.loaded < 2*min(budget.Stake(bytes), l.loaded-l.before)
+}
+
+// Loading returns a reason if p, which has so much memory, must first prove that it computes. Otherwise it returns "".
+func (s *Births) Loading(p id.Process, bytes uint64) string {
+	l := s.running[p]
+	if l == nil || !l.loads || !l.isUnproven(bytes) {
+		return ""
+	}
+	return stillLoads
 }
 
 // Loads reports whether Talks keeps y at home only until it has loaded its modules. The driver should go on

@@ -61,6 +61,7 @@ type life struct {
 	clock   time.Duration // for Machine.Lives
 	moves   int           // Moved.Moves when it was last considered again, after a homecoming
 	start   uint64        // its calls until Young.Talks first found it calm; 0: not yet
+	loaded  time.Duration // cpu when it was last seen to load its modules
 	loads   bool          // see Young.Loads
 	seen    bool          // record saw it in this period
 	did     Traffic       // its totals at the last look of Young.Talks

@@ -82,7 +82,7 @@ const (
 	// mainly is the fraction of its time that a guest must wait for Talk.Waited to grow.
 	mainly = 0.15
 	// cheap is the time that it may lose for each second of its CPU time.
-	cheap = 0.5
+	cheap = 0.2
 	// stillComputes is the fraction of its time above which a guest computes, so that only helper threads can wait.
 	stillComputes = 0.8
 	// busyCalls per second suffice too. On a busy home, most of the time of a call is not in transit.

@@ -63,7 +63,7 @@ func TestWaited(t *testing.T) {
 		{1810 * time.Millisecond, 2002 * time.Millisecond, 1800 * time.Millisecond},
 		{1900 * time.Millisecond, 2003 * time.Millisecond, 0}, // it mainly sleeps
 		{2800 * time.Millisecond, 2004 * time.Millisecond, 900 * time.Millisecond},
-		{3100 * time.Millisecond, 2704 * time.Millisecond, 0}, // it mainly computes
+		{2900 * time.Millisecond, 2904 * time.Millisecond, 0}, // it mainly computes
 	} {
 		x.Look(Traffic{Calls: 50 * uint64(i), Waited: look.waited}, look.cpu, time.Duration(i)*time.Second)
 		if x.Waited != look.want || look.want > 0 && x.Share(balancer.Link{}) <= talkMost {

@@ -46,7 +46,7 @@ const (
 	busyShare, busyTime = 0.02, time.Minute
 	// In a period with less than leastListed processors' worth of events, the agent has mainly done other things.
 	leastListed           = 0.05
-	leastScale, mostScale = 0.2, 2.0
+	leastScale, mostScale = 0.2, 3.0
 )
 
 // Book charges each guest of a home what it costs there.

@@ -1,5 +1,7 @@
 package budget
 
+import "time"
+
 // Events counts what the agent of a home does for a guest.
 type Events struct {
 	Calls, Copies, Moves float64
@@ -21,6 +23,12 @@ const (
 // Price returns the list price of e, in CPU seconds.
 func (e Events) Price() float64 {
 	return e.Calls*callPrice + e.Copies*copyPrice + e.Moves*movePrice + (e.In+e.Out+e.Relaxed)*bytePrice + e.Moved*movedPrice
+}
+
+// Stake returns the CPU time that home spends on so much memory until it has left, and its first copy is back.
+func Stake(bytes uint64) time.Duration {
+	price := Events{Moved: float64(bytes), In: float64(bytes)}.Price()
+	return time.Duration(kernelFactor * price * float64(time.Second))
 }
 
 func (e Events) plus(x Events) Events {

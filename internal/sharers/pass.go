@@ -58,7 +58,7 @@ type line struct {
 }
 
 // To read mappings takes a lock of their process, which can take long. Other searches do not wait for that.
-var withMappings, withoutMappings = &line{pass: new(sleepers).pass}, &line{pass: new(sleepers).pass}
+var withMappings, withoutMappings = newLine(), newLine()
 
 // serve returns when s has its result.
 func (l *line) serve(s *search) {

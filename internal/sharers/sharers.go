@@ -95,6 +95,8 @@ type Query struct {
 	Private bool
 	// Rough allows a pass to omit the descriptors that wait in sockets, which is quicker.
 	Rough bool
+	// Glance allows a pass to miss what a process has done in the last tick of the clock, which is quicker.
+	Glance bool
 	// Permitted leaves out the processes that the caller may not read. It is for commands of ordinary users.
 	Permitted bool
 	// AwaitExits waits briefly for exiting processes. They lose their mappings some time before

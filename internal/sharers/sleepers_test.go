@@ -56,12 +56,8 @@ func TestSharedTableIsNotRemembered(t *testing.T) {
 	n := startNeighbour(t, `
 if libc.syscall(56, 0x400 | 17, 0, 0, 0, 0) == 0: libc.prctl(1, 9); time.sleep(999)
 ready()`)
-	var joined []int
-	wait.For(t, "a sort in which no process ends", func() bool {
-		var err error
-		joined, err = joinedProcesses(procfs.Default)
-		return err == nil
-	})
+	joined, err := joinedProcesses(procfs.Default)
+	must(t, err)
 	if !slices.Contains(joined, n.Process.Pid) {
 		t.Errorf("process %d is not among %v", n.Process.Pid, joined)
 	}

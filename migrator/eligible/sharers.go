@@ -199,7 +199,7 @@ func (g *gatherer) ownFDs(want []*wanted) {
 
 // holders records the other processes that have the wanted objects. A glance looks only at shared areas.
 func (g *gatherer) holders(want []*wanted) {
-	q := sharers.Query{FS: g.fs, Skip: []int{g.pid, g.agent}, Private: !g.glances}
+	q := sharers.Query{FS: g.fs, Skip: []int{g.pid, g.agent}, Private: !g.glances, Glance: g.glances}
 	for _, w := range want {
 		q.Targets = append(q.Targets, w.target(!g.glances))
 	}
