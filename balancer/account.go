@@ -18,11 +18,22 @@ const (
 	dearest = 0.8
 	// slightLink is a budget.Cost.Link with which a process leaves although the link is short.
 	slightLink = 0.005
+	// Any process may end right after its move. So a move that holds up all work at home for more than slightDelay
+	// waits until the process has run proofFactor times as long, or for longestProof.
+	slightDelay, proofFactor, longestProof = 500 * time.Millisecond, 40, 30 * time.Second
 )
 
-// tooDear returns why a process would not relieve this node, its home, or "". Others of its kind have cost so much.
-// It has the CPU time life ahead, and its move sends so many bytes. n is the load here.
-func (v View) tooDear(cost budget.Cost, life time.Duration, bytes uint64, n float64) string {
+// venture describes a process that would leave its home.
+type venture struct {
+	cost  budget.Cost   // of others of its kind
+	life  time.Duration // the CPU time that it is expected to have ahead
+	ready time.Duration // how long it has been computing, by the clock
+	bytes uint64        // that its move sends
+}
+
+// tooDear returns why a process would not relieve this node, its home, or "". n is the load here.
+func (v View) tooDear(x venture, n float64) string {
+	cost, life, bytes := x.cost, x.life, x.bytes
 	if v.Budget.LinkIsShort() && cost.Link > slightLink {
 		return fmt.Sprintf("guests fill the link of this node, and each further one of its kind would need %.1f%% of it", 100*cost.Link)
 	}
@@ -35,6 +46,11 @@ func (v View) tooDear(cost budget.Cost, life time.Duration, bytes uint64, n floa
 	move := v.Budget.Scale * budget.Events{Moves: 1, Moved: float64(bytes)}.Price()
 	if life.Seconds() < 2*move {
 		return fmt.Sprintf("its move would cost this node %.2f s of CPU time, and is expected to take away only %.2f s", move, life.Seconds())
+	}
+	delay := time.Duration(min(v.Budget.Scale, 1) * float64(budget.Stake(bytes)) / max(v.Self.CPUs, 1))
+	proof := min(proofFactor*delay, longestProof)
+	if delay > slightDelay && x.ready < proof {
+		return fmt.Sprintf("its move would take %.1f s of all processors here, which is too much to risk before it has run for %.0f s", delay.Seconds(), proof.Seconds())
 	}
 	return ""
 }

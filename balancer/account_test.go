@@ -68,3 +68,18 @@ func TestGainOfAllProcessesPaysForAStart(t *testing.T) {
 		}
 	}
 }
+
+func TestLargeMoveWaitsOnASmallHome(t *testing.T) {
+	for _, x := range []struct {
+		cpus   float64
+		bytes  uint64
+		ready  time.Duration
+		leaves bool
+	}{{1, 20e6, 0, true}, {1, 100e6, 10 * time.Second, false}, {1, 100e6, time.Minute, true}, {8, 100e6, 0, true}} {
+		v := balancer.View{Self: balancer.Node{Name: "n1", CPUs: x.cpus, Speed: 1, Now: 3}, Nodes: []balancer.Node{behind(gige, "n2", 0)}, Budget: budget.Use{Scale: 1}}
+		got := balancer.NewDefault().Place(v, balancer.Birth{Life: time.Minute, Bytes: x.bytes, Ready: x.ready}, nil, time.Hour, rand.New(rand.NewPCG(1, 1)))
+		if got.Done == x.leaves {
+			t.Errorf("%+v: %+v", x, got)
+		}
+	}
+}

@@ -201,8 +201,9 @@ type Birth struct {
 	Sends  Rates              // see Candidate.Sends
 	Barred map[id.Node]string // see Candidate.Barred
 
-	Protection Protection  // see Candidate.Protection
-	Charged    budget.Cost // see Candidate.Charged
+	Protection Protection    // see Candidate.Protection
+	Charged    budget.Cost   // see Candidate.Charged
+	Ready      time.Duration // how long it has been computing, by the clock
 }
 
 // Told pairs an Answer with the node that gave it.

@@ -248,7 +248,7 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 		return no("it may not move to %s: %s", t.Name, why)
 	}
 	if m.priced && c.Process.Home == v.Self.Name {
-		if why := v.tooDear(c.Charged, c.CPU, c.Bytes-min(c.Files, c.Bytes), n); why != "" {
+		if why := v.tooDear(venture{c.Charged, c.CPU, max(min(c.Ready, c.Residency), c.CPU), c.Bytes - min(c.Files, c.Bytes)}, n); why != "" {
 			return no("%s", why)
 		}
 	}

@@ -309,9 +309,9 @@ func (b *balance) stays(y *agent.Young, v *balancer.View) string {
 		}
 	}
 	y.Birth.Charged = n.home.CostOfKind(y.ID)
-	cheapest := y.Birth
-	cheapest.Files = cheapest.Bytes
-	d, _ := agent.Place(b.policy(), *v, y.ID, cheapest, nil, now(), b.random())
+	st, _ := procfs.Default.Status(y.PID) // the glance notices if it has ended
+	y.Birth.Files = st.RSSFileBytes
+	d, _ := agent.Place(b.policy(), *v, y.ID, y.Birth, nil, now(), b.random())
 	if d.Done && d.To == "" { // spares the glance
 		return d.Why
 	}
@@ -319,7 +319,6 @@ func (b *balance) stays(y *agent.Young, v *balancer.View) string {
 	if err != nil {
 		return err.Error()
 	}
-	y.Birth.Files = f.Status.RSSFileBytes
 	if rs := append(eligible.Judge(f, n.balancerFor(f), nil), b.unfit(f, true)...); len(rs) > 0 {
 		return rs[0].Why
 	}

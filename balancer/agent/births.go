@@ -154,7 +154,7 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 		}
 		x.CPU = l.cpu
 		y := Young{ID: p, Process: x, usualTalk: math.Inf(1), life: l, loaded: l.loads, brief: s.isBrief(l, now), worker: group || s.isBrief(l, now),
-			Birth: balancer.Birth{Life: s.remains(name, cpu), Bytes: x.RSS, Cost: birthFactor * look.Costs.Of(x.RSS)}}
+			Birth: balancer.Birth{Life: s.remains(name, cpu), Ready: min(x.Ready, x.Age), Bytes: x.RSS, Cost: birthFactor * look.Costs.Of(x.RSS)}}
 		l.loads = false
 		if group && !s.knows(name) {
 			y.Birth.Life = max(y.Birth.Life, kinds[l.kind].meanCPU())
@@ -235,12 +235,12 @@ func (y *Young) Talks(did Traffic, v *balancer.View) string {
 	return ""
 }
 
-const stillLoads = "it has mainly loaded its modules so far, and not yet computed for twice the cost of its move"
+const stillLoads = "it may still be loading its modules"
 
 // isUnproven reports whether a process with so much memory has computed too little since it loaded its modules.
-// The time for loading says nothing about the work ahead, and a large module takes long without a read.
+// A large module takes long without a read. The dearer a move is, the longer it is worth waiting.
 func (l *life) isUnproven(bytes uint64) bool {
-	return l.cpu-l.loaded < 2*min(budget.Stake(bytes), l.loaded-l.before)
+	return l.cpu-l.loaded < min(budget.Stake(bytes), l.loaded-l.before)/2
 }
 
 // Loading returns a reason if p, which has so much memory, must first prove that it computes. Otherwise it returns "".

@@ -41,7 +41,7 @@ const (
 	// kernelFactor adds what the agent's CPU time lacks: the shadow's wake-ups, and the interrupts of the network.
 	kernelFactor = 1.3
 	// doubt is work in seconds that each bill is credited with. So a bill with little evidence is low.
-	doubt = 0.3
+	doubt = 0.1
 	// A guest is busy until busyTime after a report in which it has computed for busyShare of the time.
 	busyShare, busyTime = 0.02, time.Minute
 	// In a period with less than leastListed processors' worth of events, the agent has mainly done other things.
