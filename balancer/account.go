@@ -33,21 +33,20 @@ type venture struct {
 
 // tooDear returns why a process would not relieve this node, its home, or "". n is the load here.
 func (v View) tooDear(x venture, n float64) string {
-	cost, life, bytes := x.cost, x.life, x.bytes
-	if v.Budget.LinkIsShort() && cost.Link > slightLink {
-		return fmt.Sprintf("guests fill the link of this node, and each further one of its kind would need %.1f%% of it", 100*cost.Link)
+	if v.Budget.LinkIsShort() && x.cost.Link > slightLink {
+		return fmt.Sprintf("guests fill the link of this node, and each further one of its kind would need %.1f%% of it", 100*x.cost.Link)
 	}
 	if v.Self.freeProcessors(n) > 0 {
 		return ""
 	}
-	if cost.CPU > dearest {
-		return fmt.Sprintf("others of its kind have cost this node %.1f s of CPU time for each second that they computed elsewhere", cost.CPU)
+	if x.cost.CPU > dearest {
+		return fmt.Sprintf("others of its kind have cost this node %.1f s of CPU time for each second that they computed elsewhere", x.cost.CPU)
 	}
-	move := v.Budget.Scale * budget.Events{Moves: 1, Moved: float64(bytes)}.Price()
-	if life.Seconds() < 2*move {
-		return fmt.Sprintf("its move would cost this node %.2f s of CPU time, and is expected to take away only %.2f s", move, life.Seconds())
+	move := v.Budget.Scale * budget.Events{Moves: 1, Moved: float64(x.bytes)}.Price()
+	if x.life.Seconds() < 2*move {
+		return fmt.Sprintf("its move would cost this node %.2f s of CPU time, and is expected to take away only %.2f s", move, x.life.Seconds())
 	}
-	delay := time.Duration(min(v.Budget.Scale, 1) * float64(budget.Stake(bytes)) / max(v.Self.CPUs, 1))
+	delay := time.Duration(min(v.Budget.Scale, 1) * float64(budget.Stake(x.bytes)) / max(v.Self.CPUs, 1))
 	proof := min(proofFactor*delay, longestProof)
 	if delay > slightDelay && x.ready < proof {
 		return fmt.Sprintf("its move would take %.1f s of all processors here, which is too much to risk before it has run for %.0f s", delay.Seconds(), proof.Seconds())

@@ -1,4 +1,4 @@
-// Package budget shares the link of one home among the moves that leave it, and among the copies that come back.
+// Package budget shares the link of one home among its moves and copies, and charges each guest what it costs there.
 // Its one invariant: no transfer gets a turn while earlier ones keep the link full, unless it would starve.
 //
 // Sizes are link times: how long the bytes would take if they had home's link to themselves. All other times come

@@ -45,8 +45,8 @@ type Office struct {
 
 // Queue decides how many jobs of a QueueJob run.
 type Queue interface {
-	// Survey reports the nodes, home first, and the number of jobs on each.
-	Survey(nodes []balancer.Node, jobs []int, now time.Time)
+	// Survey reports the nodes, home first, and the number of jobs on each. So many are leaving home.
+	Survey(nodes []balancer.Node, jobs []int, leaving int, now time.Time)
 	// Left reports the duration of a move from home.
 	Left(took time.Duration)
 	// Limit returns how many jobs may run.
@@ -215,7 +215,13 @@ func (o *office) startWorkers() {
 			nodes = append(nodes, d.agent.Self("", o.c.now))
 			jobs = append(jobs, len(d.workers))
 		}
-		o.Queue.Survey(nodes, jobs, o.date())
+		leaving := 0
+		for _, w := range o.home.workers {
+			if w.moving {
+				leaving++
+			}
+		}
+		o.Queue.Survey(nodes, jobs, leaving, o.date())
 	})
 	o.every(limitEvery, func() { o.startUpTo(min(o.Queue.Limit(o.date()), o.Workers)) })
 }

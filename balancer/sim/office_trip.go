@@ -43,7 +43,7 @@ func (w *worker) travel(m balancer.Move, to *desk, then func(moved bool, bytes f
 	}
 	link := o.c.link(w.at.node, to.node)
 	t := &trip{worker: w, to: to, began: o.c.now, unsent: w.size, then: then,
-		plan: migrator.Precopy{Budget: maxFreeze, Must: m.Must, Young: m.Offer.Birth, Limit: maxRounds, RoundTrip: link.RoundTrip, Bandwidth: link.Bandwidth}}
+		plan: migrator.Precopy{Budget: maxFreeze, Must: m.Must, Young: m.Offer.Birth, Brakes: m.Brakes, Limit: maxRounds, RoundTrip: link.RoundTrip, Bandwidth: link.Bandwidth}}
 	w.moving = true
 	if w.visit != nil && o.Protect {
 		w.visit.giveUpCopy()
@@ -59,10 +59,8 @@ func (t *trip) markSent(work float64) {
 
 func (t *trip) prepare() {
 	price := budget.Events{Moves: 1}.Price()
-	t.to.spend(price, func() {
-		t.stand(t.plan.EarlyStand() > 0)
-		t.at.spend(price, t.awaitTurn)
-	})
+	t.stand(t.plan.EarlyStand() > 0)
+	t.to.spend(price, func() { t.at.spend(price, t.awaitTurn) })
 }
 
 // awaitTurn lets large moves from home send one after the other.

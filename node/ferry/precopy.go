@@ -63,10 +63,7 @@ func (m *source) precopy() (err error) {
 		m.plan.Search += x.Pages.SearchTime()
 	}
 	m.copier.Quiet = min(mostQuiet, m.plan.Fits()/4)
-	defer func() {
-		err = errors.Join(err, m.stand(false))
-		m.insist(false)
-	}()
+	defer func() { err = errors.Join(err, m.stand(false)) }()
 	for {
 		if err := m.way.nameFiles(); err != nil { // a young process keeps loading libraries
 			return err

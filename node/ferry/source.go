@@ -232,6 +232,7 @@ func (m *source) run() error {
 	if err == nil {
 		err = m.handOver()
 	}
+	m.insist(false)
 	if m.hasTurn {
 		<-m.env.Turn
 	}
@@ -255,6 +256,7 @@ func (m *source) handOver() error {
 	if err := m.way.freeze(); err != nil {
 		return err
 	}
+	m.insist(false) // until here, a fast writer would have used any delay
 	m.took.mark("stop")
 	if err := m.step(migrator.Froze, AtFreeze); err != nil {
 		return err

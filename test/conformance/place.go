@@ -14,7 +14,7 @@ const forFork = "fork"
 
 // byTiming matches the reasons that depend on when copies are taken, and on how long they take. Any
 // protected case may come home for them.
-var byTiming = regexp.MustCompile(`^(calls that need a copy too often|a call that no copy reaches|a stop has interrupted its )`)
+var byTiming = regexp.MustCompile(`^(a call that no copy reaches|a stop has interrupted its )`)
 
 // homewardLine matches the log lines by which a host or a home ends the stay of a guest. Agents write
 // them before the process runs at home, except for the line of a takeover.

@@ -22,7 +22,7 @@ level=INFO msg="came home" process=1@n1 from=n2 cause=command
 }
 
 func TestCheckPlace(t *testing.T) {
-	const forking, locking, strain = "tree/fork_exit_status", "memory/mlock_is_counted", "calls that need a copy too often"
+	const forking, locking, timing = "tree/fork_exit_status", "memory/mlock_is_counted", "a call that no copy reaches"
 	for _, x := range []struct {
 		name      string
 		protected bool
@@ -30,7 +30,7 @@ func TestCheckPlace(t *testing.T) {
 		ok        bool
 	}{
 		{"unlisted", true, "", true}, {"unlisted", true, forFork, false},
-		{"unlisted", true, strain, true}, {"unlisted", false, strain, false},
+		{"unlisted", true, timing, true}, {"unlisted", false, timing, false},
 		{forking, true, forFork, true}, {forking, true, "", false},
 		{forking, false, "", false}, {forking, false, forFork, true},
 		{locking, true, "mlock", true}, {locking, true, "mmap", false}, {locking, false, "", false},

@@ -109,7 +109,8 @@ type pacedQueue struct {
 	moves []api.Move
 }
 
-func (q *pacedQueue) Survey(nodes []balancer.Node, jobs []int, now time.Time) {
+func (q *pacedQueue) Survey(nodes []balancer.Node, jobs []int, leaving int, now time.Time) {
+	q.room.Leaving = leaving
 	var status []api.Node
 	running := map[id.Node]int{"": jobs[0]}
 	for i, n := range nodes {
