@@ -25,10 +25,11 @@ const (
 
 // venture describes a process that would leave its home.
 type venture struct {
-	cost  budget.Cost   // of others of its kind
-	life  time.Duration // the CPU time that it is expected to have ahead
-	ready time.Duration // how long it has been computing, by the clock
-	bytes uint64        // that its move sends
+	cost     budget.Cost   // of others of its kind
+	life     time.Duration // the CPU time that it is expected to have ahead
+	ready    time.Duration // how long it has been computing, by the clock
+	bytes    uint64        // that its move sends
+	compared uint64        // see Birth.Libraries
 }
 
 // tooDear returns why a process would not relieve this node, its home, or "". n is the load here.
@@ -46,7 +47,8 @@ func (v View) tooDear(x venture, n float64) string {
 	if x.life.Seconds() < 2*move {
 		return fmt.Sprintf("its move would cost this node %.2f s of CPU time, and is expected to take away only %.2f s", move, x.life.Seconds())
 	}
-	delay := time.Duration(min(v.Budget.Scale, 1) * float64(budget.Stake(x.bytes)) / max(v.Self.CPUs, 1))
+	stake := budget.Stake(x.bytes + x.compared/4) // to compare a byte costs a quarter as much
+	delay := time.Duration(min(v.Budget.Scale, 1) * float64(stake) / max(v.Self.CPUs, 1))
 	proof := min(proofFactor*delay, longestProof)
 	if delay > slightDelay && x.ready < proof {
 		return fmt.Sprintf("its move would take %.1f s of all processors here, which is too much to risk before it has run for %.0f s", delay.Seconds(), proof.Seconds())

@@ -203,6 +203,7 @@ type Birth struct {
 
 	Protection Protection    // see Candidate.Protection
 	Charged    budget.Cost   // see Candidate.Charged
+	Libraries  uint64        // bytes of code that it has mapped, and that a first move compares with the files of its target
 	Ready      time.Duration // how long it has been computing, by the clock
 }
 

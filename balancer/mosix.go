@@ -248,7 +248,8 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 		return no("it may not move to %s: %s", t.Name, why)
 	}
 	if m.priced && c.Process.Home == v.Self.Name {
-		if why := v.tooDear(venture{c.Charged, c.CPU, max(min(c.Ready, c.Residency), c.CPU), c.Bytes - min(c.Files, c.Bytes)}, n); why != "" {
+		x := venture{cost: c.Charged, life: c.CPU, ready: max(min(c.Ready, c.Residency), c.CPU), bytes: c.Bytes - min(c.Files, c.Bytes)}
+		if why := v.tooDear(x, n); why != "" {
 			return no("%s", why)
 		}
 	}

@@ -310,7 +310,7 @@ func (b *balance) stays(y *agent.Young, v *balancer.View) string {
 	}
 	y.Birth.Charged = n.home.CostOfKind(y.ID)
 	st, _ := procfs.Default.Status(y.PID) // the glance notices if it has ended
-	y.Birth.Files = st.RSSFileBytes
+	y.Birth.Files, y.Birth.Libraries = st.RSSFileBytes, st.VMLibBytes
 	d, _ := agent.Place(b.policy(), *v, y.ID, y.Birth, nil, now(), b.random())
 	if d.Done && d.To == "" { // spares the glance
 		return d.Why

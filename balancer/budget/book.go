@@ -23,7 +23,7 @@ type Use struct {
 	Needed float64
 	Agent  float64 // processors that the agent keeps busy
 	Work   float64 // processors that the guests keep busy
-	Busy   int     // number of guests that have computed lately
+	Busy   int     // number of guests that have computed recently
 	Scale  float64 // CPU time of the agent for each second of Events.Price; 0: not measured
 }
 
@@ -194,7 +194,7 @@ func (b *Book) linkTime(bytes float64) float64 {
 // Use returns the figures of the last Close.
 func (b *Book) Use() Use { return b.use }
 
-// CostOf returns what the guest p has cost lately, without its move.
+// CostOf returns what the guest p has cost recently, without its move.
 func (b *Book) CostOf(p id.Process) Cost {
 	a := b.guests[p]
 	if a == nil {

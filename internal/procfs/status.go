@@ -38,6 +38,7 @@ type Status struct {
 	HasVM bool // the task has an address space; false for kernel threads and zombies
 	// HugetlbBytes is memory in huge pages of hugetlbfs.
 	VMPeakBytes, VMHWMBytes, VMRSSBytes, RSSFileBytes, RSSAnonBytes, VMSwapBytes, VMPTEBytes, HugetlbBytes uint64
+	VMLibBytes                                                                                             uint64 // the code of its libraries
 	CoreDumping                                                                                            bool
 
 	SigPnd, ShdPnd uint64 // pending signals of the thread and of the process; bit n-1 is signal n
@@ -108,6 +109,8 @@ func ParseStatus(b []byte) (Status, error) {
 			st.RSSFileBytes = s.kb()
 		case "RssAnon":
 			st.RSSAnonBytes = s.kb()
+		case "VmLib":
+			st.VMLibBytes = s.kb()
 		case "VmSwap":
 			st.VMSwapBytes = s.kb()
 		case "Seccomp_filters":

@@ -52,7 +52,7 @@ var (
 	descRoundTrip   = gauge("mosix_link_round_trip_seconds", "Round-trip time of the link to another node, once it is measured.", "node")
 
 	descLimit   = gauge("mosix_home_limit", "1 for what limits this home now: copies, calls or moves on its link, the CPU time of its agent, or memory.", "what")
-	descLinkUse = gauge("mosix_home_link_ratio", "Part of this home's link that its processes on other nodes have filled lately, by cause (copies, calls).", "cause")
+	descLinkUse = gauge("mosix_home_link_ratio", "Part of this home's link that its processes on other nodes have filled recently, by cause (copies, calls).", "cause")
 
 	nodeDescs = []*prometheus.Desc{
 		descLoad, descMean, descUpper, descCapacity, descMemTotal, descMemFree, descGuests, descAway, descCandidates, descLocked,

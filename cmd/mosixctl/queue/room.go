@@ -59,7 +59,7 @@ func (r *Room) Limit(nodes []api.Node, jobs map[id.Node]int, now time.Time) int 
 		away += jobs[n.Name]
 	}
 	waiting := max(int(home.CPUs), leastWaiting)
-	waiting += min(r.lately(away, now), waiting/2) // jobs that have stayed must not hold up those that would leave
+	waiting += min(r.recently(away, now), waiting/2) // jobs that have stayed must not hold up those that would leave
 	if home.Stay || home.MemFreeBytes < home.MemTotalBytes/10 || r.Leaving > mostLeaving {
 		waiting = 0
 	}
@@ -68,8 +68,8 @@ func (r *Room) Limit(nodes []api.Node, jobs map[id.Node]int, now time.Time) int 
 	return min(r.Width.Of(here+elsewhere), max(r.Width.Of(reachable), reachable))
 }
 
-// lately returns by how much the number of jobs on other nodes has just risen, to away.
-func (r *Room) lately(away int, now time.Time) int {
+// recently returns by how much the number of jobs on other nodes has just risen, to away.
+func (r *Room) recently(away int, now time.Time) int {
 	r.away = slices.DeleteFunc(r.away, func(s sample) bool { return now.Sub(s.at) > leaveMemory })
 	r.away = append(r.away, sample{float64(away), now})
 	return max(away-int(r.away[0].ready), 0)
