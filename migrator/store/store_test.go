@@ -233,6 +233,7 @@ func oneCompleteCopy(t *testing.T, dir string, steps []string) {
 
 // The next agent finds all of a log, although other records have shortened the journal. A log has a limit.
 func TestLongLog(t *testing.T) {
+	const unmapped = stub.Base + 1<<40 // also under the race detector
 	g, dir := newRegion(t), t.TempDir()
 	defer g.Close()
 	s := must(Open(os.Getpid(), g, dir))(t)
@@ -240,7 +241,7 @@ func TestLongLog(t *testing.T) {
 	last := Copy{Number: 1}
 	for n := uint64(1); s.LogEndsWith(last.Number) && n < 2*mostLogged/mem.PageSize; n++ {
 		last = Copy{Number: n, Image: binary.AppendUvarint(nil, n)}
-		check(t, s.Log(last, patch.Twins{}.AppendPage(nil, stub.Base*3+mem.Addr(n*mem.PageSize), &patch.Page{})))
+		check(t, s.Log(last, patch.Twins{}.AppendPage(nil, unmapped+mem.Addr(n*mem.PageSize), &patch.Page{})))
 	}
 	check(t, s.Take())
 	s.Close()
