@@ -65,13 +65,22 @@ func (s *births) endsSoon(p id.Process, within time.Duration) (why string) {
 	return why
 }
 
+// kindOf names the processes that are expected to cost what p costs: those of its kind in its job, or in a queue.
+// Another job may run a very different script with the same interpreter.
 func (s *births) kindOf(p id.Process) (kind string) {
 	s.with(func(k *agent.Births) {
 		if k != nil { // a new agent adopts its guests first
 			kind = k.KindOf(p)
 		}
 	})
-	return kind
+	st, err := procfs.Default.Stat(int(p.PID))
+	if kind == "" || err != nil {
+		return ""
+	}
+	if strings.HasSuffix(kind, " mosixctl") { // a queue gives each job a process group
+		return fmt.Sprint(kind, " ", st.PPID)
+	}
+	return fmt.Sprint(kind, " ", st.Group)
 }
 
 // machine implements agent.Machine by /proc.

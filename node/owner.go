@@ -435,6 +435,9 @@ func (n *Node) WhyNot(ctx context.Context, asker control.Asker, pid id.HomePID) 
 		w.Inputs = nil
 	}
 	w.Would, w.To, w.Why = would, m.To, why
+	if s, _ := n.home.State(p); s.Where != "" {
+		w.Why = fmt.Sprintf("%s stays: %s", p, n.balance.standing(p, s).Held())
+	}
 	w.Protection, w.Closed = protectionPrice(v, p), n.recesses()
 	w.Limit = n.balance.advice(v, p, e.Candidate)
 	n.balance.births.with(func(k *agent.Births) { w.Began = k.PlacementOf(p) })

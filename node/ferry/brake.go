@@ -89,12 +89,17 @@ func (m *source) patiently(f func() error) error {
 			return err
 		}
 		err := m.stand(false)
-		if err != nil || time.Since(began) > m.plan.Budget {
-			return errors.Join(err, <-done)
+		if err == nil && time.Since(began) > m.plan.Budget {
+			return <-done
 		}
-		kern.Nap(200 * time.Microsecond)
-		if err := m.stand(true); err != nil {
-			return errors.Join(err, <-done)
+		if err == nil {
+			kern.Nap(200 * time.Microsecond)
+			err = m.stand(true)
+		}
+		if err != nil {
+			m.s.cut(err) // an execve or exit of the process waits for the end of this tracer
+			<-done
+			return err
 		}
 	}
 }

@@ -120,6 +120,9 @@ func (k *Tracker) HasHugePages() bool { return k.huge }
 // Settle says whether home has taken the last copy.
 func (k *Tracker) Settle(taken bool) {
 	k.series.settle(taken)
+	if !taken {
+		k.command = "" // home may have an older one
+	}
 	if taken {
 		k.pages.Confirm()
 	} else {

@@ -73,7 +73,7 @@ type Options struct {
 	CopyDir      string         // has a directory for each copy that is on disk
 	// Protect returns what the configuration and the rules ask for a process.
 	Protect func(id.Process) config.Protect
-	Kind    func(id.Process) string // see agent.Births.KindOf
+	Kind    func(id.Process) string // names the processes that share a bill; "": none
 
 	// Functions about other nodes:
 	Member   func(id.Node) peer.State                                 // "": unknown node
