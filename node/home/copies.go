@@ -39,13 +39,14 @@ type copies struct {
 	store *store.Store           // nil: the process has never had a copy
 	why   atomic.Pointer[string] // why it has none
 
-	mu     sync.Mutex  // held while the stage of the store is in use
-	from   *toHost     // the connection on which a copy is arriving, or nil
-	cut    *store.Copy // that copy, after its cut
-	number uint64      // the number in the last Cut frame
-	image  []byte      // of the last Patch frame, with the guest's numbers
-	large  time.Time   // when the last copy of more than quickCopy has arrived
-	barred bool        // a homecoming or a takeover is under way
+	mu       sync.Mutex  // held while the stage of the store is in use
+	from     *toHost     // the connection on which a copy is arriving, or nil
+	cut      *store.Copy // that copy, after its cut
+	number   uint64      // the number in the last Cut frame
+	image    []byte      // of the last Patch frame, with the guest's numbers
+	reserved uint64      // the size of the guest for which reserveCopyLocked has last found a place
+	large    time.Time   // when the last copy of more than quickCopy has arrived
+	barred   bool        // a homecoming or a takeover is under way
 }
 
 // protection is what home wants for a process that leaves.
@@ -146,7 +147,7 @@ func (a *away) receiveCopy(out *toHost, f wire.Frame) error {
 	var err error
 	if f.Type == wire.Copy {
 		if k.from, k.cut = nil, nil; !k.barred && k.phase() == store.Keeping {
-			k.from, err = out, k.store.Discard()
+			k.from, err = out, errors.Join(k.store.Discard(), a.reserveCopyLocked())
 		}
 	}
 	var cut wire.CutBody

@@ -89,6 +89,25 @@ func (a *away) reserveHomecoming(offer ferry.Offer) (done func(), err error) {
 	return nil, err
 }
 
+// reserveCopyLocked sends the arriving copy to the disk if memory lacks room for what the guest has grown. Copies arrive
+// faster than tendCopies notices a shortage. The caller holds copies.mu.
+func (a *away) reserveCopyLocked() error {
+	k, size := &a.copies, a.lastTraffic().Resident
+	if size <= k.reserved+leastSpill {
+		return nil
+	}
+	k.reserved = size
+	if _, onDisk := k.store.Bytes(); onDisk > 0 {
+		return nil
+	}
+	if done, ok := a.promise(a.growth(size)); ok {
+		done()
+		return nil
+	}
+	_, err := k.store.ToDisk()
+	return err
+}
+
 // growth returns by how many bytes a guest of this size exceeds its copy in memory, or 0 if headroom covers that.
 func (a *away) growth(size uint64) uint64 {
 	const largest = 1 << 47                         // a host may report any size
