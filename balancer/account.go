@@ -19,8 +19,8 @@ const (
 	// slightLink is a budget.Cost.Link with which a process leaves although the link is short.
 	slightLink = 0.005
 	// Any process may end right after its move. So a move that holds up all work at home for more than slightDelay
-	// waits until the process has run proofFactor times as long, or for longestProof.
-	slightDelay, proofFactor, longestProof = 500 * time.Millisecond, 40, 30 * time.Second
+	// waits until the process has run for proofTime.
+	slightDelay, proofTime = 500 * time.Millisecond, 20 * time.Second
 )
 
 // venture describes a process that would leave its home.
@@ -49,9 +49,8 @@ func (v View) tooDear(x venture, n float64) string {
 	}
 	stake := budget.Stake(x.bytes + x.compared/4) // to compare a byte costs a quarter as much
 	delay := time.Duration(min(v.Budget.Scale, 1) * float64(stake) / max(v.Self.CPUs, 1))
-	proof := min(proofFactor*delay, longestProof)
-	if delay > slightDelay && x.ready < proof {
-		return fmt.Sprintf("its move would take %.1f s of all processors here, which is too much to risk before it has run for %.0f s", delay.Seconds(), proof.Seconds())
+	if delay > slightDelay && x.ready < proofTime {
+		return fmt.Sprintf("its move would take %.1f s of all processors here, which is too much to risk before it has run for %.0f s", delay.Seconds(), proofTime.Seconds())
 	}
 	return ""
 }

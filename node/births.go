@@ -77,7 +77,7 @@ func (s *births) kindOf(p id.Process) (kind string) {
 	if kind == "" || err != nil {
 		return ""
 	}
-	if strings.HasSuffix(kind, " mosixctl") { // a queue gives each job a process group
+	if st.Group == st.PID && strings.HasSuffix(kind, " mosixctl") { // a queue gives each job a process group
 		return fmt.Sprint(kind, " ", st.PPID)
 	}
 	return fmt.Sprint(kind, " ", st.Group)

@@ -143,14 +143,15 @@ func (ls Links) Due(v balancer.View, now time.Duration) (due id.Node) {
 	}
 	here := v.Self.Capacity().Slowdown(max(v.Self.True, v.Self.Now))
 	moves := slices.ContainsFunc(v.Attempts, func(a balancer.Attempt) bool { return a.Outcome == balancer.Pending })
-	shared := moves || v.Budget.In > budget.Share/2
+	copies := v.Budget.In > budget.Share/2
 	for i := range v.Nodes {
 		n, l := &v.Nodes[i], ls[v.Nodes[i].Name]
 		there := n.Capacity().Slowdown(n.Load + n.Capacity().Of(1))
 		wanted := n.Unfit == "" && there < here
 		switch {
 		case n.Unfit != "" && !strings.HasPrefix(n.Unfit, Closed), l != nil && l.holds > 0 && now-l.at < l.holds:
-		case shared && l != nil && l.bandwidth > 0: // the probe would get only a part of the link
+		case moves && l != nil && l.bandwidth > 0: // the probe would get only a part of the link
+		case copies && l != nil && l.bandwidth > ls.Own()/2: // likewise; but a low figure must not last as long as they do
 		case !wanted && (known >= eagerLinks || l != nil && l.bandwidth > 0):
 		case due == "" || there < least:
 			due, least = n.Name, there

@@ -17,7 +17,6 @@ import (
 // A busy home may try it again, but it comes back, and a process that computes leaves.
 func TestHomesick(t *testing.T) {
 	cluster.Parallel(t)
-	// The balancer must send the guest home. A protected one could go first, for the copies that it forces.
 	c := cluster.Start(t, lab.Options{Name: "homesick", Nodes: 2, Protect: unprotected, CPUs: []float64{0.5}, Policy: "default"})
 	start := func(command string) int {
 		t.Helper()
@@ -68,8 +67,9 @@ func TestHomesick(t *testing.T) {
 	}); !ok {
 		t.Errorf("mosixctl why-not gives another reason: %q\n%s", out, c.Says(talker))
 	}
+	var other int
 	for range 2 {
-		start("while :; do :; done")
+		other = start("while :; do :; done")
 	}
 	// One of the other processes must leave the busy node.
 	var gone id.HomePID
@@ -85,7 +85,8 @@ func TestHomesick(t *testing.T) {
 		}
 		return gone != 0
 	}); !ok {
-		t.Errorf("no process leaves a node with half a processor and three computing processes\n%s", c.Says(talker))
+		out, _ = c.Shell("n1", cluster.User1, "mosixctl status; mosixctl why-not "+strconv.Itoa(other))
+		t.Errorf("no process leaves a node with half a processor and three computing processes\n%s\n%s", out, c.Says(talker))
 	}
 	if _, ok := wait.Until(90*time.Second, func() bool { return row(talker).State == api.ProcessHome }); !ok {
 		t.Errorf("the process stays away: %+v\n%s", row(talker), c.Says(talker))
