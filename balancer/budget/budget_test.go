@@ -114,3 +114,14 @@ func TestCallsAndReadersAlternate(t *testing.T) {
 		c.End(got)
 	}
 }
+
+func TestCopiesWaitForEvictions(t *testing.T) {
+	c := Copies{Evictions: 1}
+	c.Ask(process(1), ForReader, time.Hour)
+	_, during := c.Grant(time.Hour)
+	c.Evictions = 0
+	_, after := c.Grant(time.Hour)
+	if during || !after {
+		t.Errorf("a turn during the eviction: %v; after it: %v", during, after)
+	}
+}

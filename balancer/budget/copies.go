@@ -35,6 +35,9 @@ const (
 
 // Copies grants turns to the large copies of a home's guests.
 type Copies struct {
+	// Evictions counts the guests that an owner is sending home. They have only seconds, so no copy begins beside them.
+	Evictions int
+
 	waiting []request
 	running map[id.Process]turn
 	paid    time.Duration // when all bytes so far will have kept within Share
@@ -96,7 +99,7 @@ func (c *Copies) Waiting() int { return len(c.waiting) }
 func (c *Copies) Grant(now time.Duration) (guest id.Process, ok bool) {
 	maps.DeleteFunc(c.running, func(_ id.Process, t turn) bool { return now-t.last > lapseTime })
 	switch {
-	case len(c.waiting) == 0, len(c.running) >= mostCopies:
+	case len(c.waiting) == 0, len(c.running) >= mostCopies, c.Evictions > 0:
 		return guest, false
 	case len(c.running) > 0 && (now < c.granted+startTime || now < c.paid+credit):
 		return guest, false

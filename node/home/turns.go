@@ -75,6 +75,13 @@ func (t *copyTurns) end(guest id.Process) {
 	t.grantLocked()
 }
 
+// countEvictions changes budget.Copies.Evictions.
+func (t *copyTurns) countEvictions(more int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.budget.Evictions += more
+}
+
 func (t *copyTurns) grantLocked() {
 	if guest, ok := t.budget.Grant(uptime()); ok {
 		t.askers[guest].queue(wire.Turn, nil)

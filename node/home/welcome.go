@@ -146,6 +146,10 @@ func (h *Home) beginReturn(from id.Node, offer ferry.Offer) (all []*away, releas
 			return nil, nil, err
 		}
 		undo = append(undo, done)
+		if offer.Cause == api.CauseOwner && a.copies.valid() {
+			h.turns.countEvictions(1)
+			undo = append(undo, func() { h.turns.countEvictions(-1) })
+		}
 		h.setMoving(r, true)
 		all = append(all, a)
 	}
