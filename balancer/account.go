@@ -1,6 +1,7 @@
 package balancer
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -76,7 +77,7 @@ func slowdownAtHome(c Candidate, home Node) float64 {
 	capacity := home.Capacity()
 	joined := capacity.Slowdown(home.Load + capacity.Of(weight(c.ReadyLast)))
 	allAtHome := capacity.Slowdown(home.Load + capacity.Of(float64(c.Fellows)+weight(c.ReadyLast)))
-	onIdleTime := capacity.Alone() * min(home.CPUs, 1) / home.freeProcessors(home.Load)
+	onIdleTime := capacity.Alone() * min(cmp.Or(home.CPUs, 1), 1) / home.freeProcessors(home.Load)
 	return max(joined, min(allAtHome, onIdleTime))
 }
 

@@ -125,3 +125,15 @@ func TestCopiesWaitForEvictions(t *testing.T) {
 		t.Errorf("a turn during the eviction: %v; after it: %v", during, after)
 	}
 }
+
+// Otherwise the copies for a few logs would keep all further workers at home.
+func TestCopiesForOutputAreRelaxed(t *testing.T) {
+	for need, want := range map[Need]bool{ForCall: false, ForReader: true, ForFile: true} {
+		var c Copies
+		c.Ask(process(1), need, time.Hour)
+		c.Grant(time.Hour)
+		if c.Carried(process(1), 0, time.Hour) != want || c.Carried(process(2), 0, time.Hour) {
+			t.Errorf("wrong answer for the need %v", time.Duration(need))
+		}
+	}
+}

@@ -74,7 +74,7 @@ func (c *Copies) Ask(guest id.Process, need Need, now time.Duration) {
 	c.waiting = slices.Insert(c.waiting, at, r)
 }
 
-// Carried records bytes of any copy of guest, with or without a turn. It reports whether that copy could have waited.
+// Carried records bytes of any copy of guest, with or without a turn. It reports whether the guest computes on while such a copy waits.
 func (c *Copies) Carried(guest id.Process, size, now time.Duration) (relaxed bool) {
 	began := max(c.paid, now-size-credit)
 	c.paid = min(began+time.Duration(float64(size)/Share), now+longestRest)
@@ -82,7 +82,7 @@ func (c *Copies) Carried(guest id.Process, size, now time.Duration) (relaxed boo
 	if runs {
 		c.running[guest], c.active = turn{t.need, now}, now
 	}
-	return t.need > ForReader
+	return runs && t.need != ForCall
 }
 
 // End ends the turn and the request of guest.
