@@ -280,7 +280,8 @@ func (k *Tracker) cut(m *homeward, out *copySink, number uint64, forced bool) (s
 	if err := b.Send(out); err != nil {
 		return false, err
 	}
-	if out.add(wire.Final, img); b.Bytes > smallCopy {
+	out.add(wire.Final, img)
+	if b.Bytes > smallCopy {
 		return false, nil
 	}
 	err = out.flush()
