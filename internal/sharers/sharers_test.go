@@ -53,12 +53,13 @@ func startNeighbour(t *testing.T, script string, files ...*os.File) neighbour {
 	feature.Need(t, feature.Kcmp, feature.Pidfd)
 	cmd := exec.Command("python3", "-ISc", prelude+script)
 	cmd.ExtraFiles, cmd.Stderr = files, os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // its children end with it
 	in, err := cmd.StdinPipe()
 	must(t, err)
 	out, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())
-	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() }) // its status is that of the kill
+	t.Cleanup(func() { _, _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL), cmd.Wait() }) // its status is that of the kill
 	_, err = bufio.NewReader(out).ReadString('\n')
 	must(t, err)
 	return neighbour{cmd, in}

@@ -54,7 +54,7 @@ func TestSleeperIsSentADescriptor(t *testing.T) {
 // Another process could change the table while this one sleeps.
 func TestSharedTableIsNotRemembered(t *testing.T) {
 	n := startNeighbour(t, `
-if libc.syscall(56, 0x400 | 17, 0, 0, 0, 0) == 0: libc.prctl(1, 9); time.sleep(999)
+if libc.syscall(56, 0x400 | 17, 0, 0, 0, 0) == 0: time.sleep(999)
 ready()`)
 	joined, err := joinedProcesses(procfs.Default)
 	must(t, err)
