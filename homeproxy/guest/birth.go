@@ -20,7 +20,7 @@ func (g *Guest) cloneLocked(c *call, name string, args [6]uint64) step {
 	wish, ok := g.wishOf(c.Nr, args)
 	c.wish = &wish
 	if tid := g.threads.of(c.TID).begun; ok && tid != 0 { // the call is repeated after a stop
-		return hostend.Hold(func() { g.makeClone(c, tid) })
+		return hostend.Keep(func() { g.makeClone(c, tid) })
 	}
 	if !ok || int32(g.Den.Keeper.Keeper().LastPID) < 0 ||
 		thaw.IsUnblocked(g.Region, c.host) { // the new thread would inherit a mask that lacks SIGILL
@@ -64,7 +64,7 @@ func (g *Guest) cloneResultLocked(c *call, res homeproxy.Result) step {
 		g.traffic.Births++
 		tid := id.HomePID(res.Ret)
 		g.threads.of(c.TID).begun = tid
-		return hostend.Hold(func() { g.makeClone(c, tid) })
+		return hostend.Keep(func() { g.makeClone(c, tid) })
 	}
 	g.machine.EndBirth()
 	g.Den.clearUnborn(c.TID)

@@ -12,75 +12,91 @@ import (
 	"mosix/internal/wire"
 )
 
-// Freeze stops the threads of the guest for a copy or a homecoming. Each call in flight gets its result before
-// the stop, is repeated after it, or lasts. Freeze gives up when quit returns true, which may be called with
-// Guest.mu held. An event, such as a Step, must follow each change of quit. Freeze returns the results of
-// hostend.Machine.Cut. Resume undoes it, also after an error.
+// Freeze stops the threads of the guest for a copy or a homecoming, and returns the fields of hostend.Freeze. It
+// gives up when quit returns true, which may be called with Guest.mu held. An event, such as a Step, must follow
+// each change of quit. Resume undoes Freeze, also after an error.
 func (g *Guest) Freeze(p *tracer.Process, copying bool, quit func() bool) (signals []wire.Returned, cut wire.CutBody, err error) {
 	g.mu.Lock()
 	defer g.unlock()
-	m := g.machine
-	if err := g.closeLocked(quit); err != nil {
+	f := &freezer{g: g, p: p, quit: quit}
+	f.freeze, err = g.machine.Freeze(f, copying)
+	if f.freeze != nil {
+		g.frozen = f
+	}
+	if err != nil && g.ended {
+		return nil, cut, tracer.ErrGone
+	}
+	if err != nil {
 		return nil, cut, err
 	}
-	if m.Hold(copying); !g.awaitLocked(quit, func() bool { return !m.IsAsking() }) {
-		return nil, cut, errors.New("home does not say which calls last")
-	}
-	for err = m.Spare(); err == nil && m.Unspare(); {
-		p.Spared, p.Quit = map[int]bool{}, quit
-		for tid, host := range g.threads.numbers {
-			if m.State(tid) == hostend.Spared {
-				p.Spared[host] = true
-			}
-		}
-		g.unlock()
-		err = p.SeizeAllWith(func() error {
-			g.Step((*hostend.Machine).Freeze)
-			return nil
-		})
-		if g.mu.Lock(); g.stopped() {
-			err = tracer.ErrQuit
-		} else if err == nil {
-			m.Freeze() // in case the last threads have just been killed
-		}
-	}
-	p.Quit = nil
-	for _, t := range p.Held() {
-		m.Stopped(g.heldLocked(t)[0])
-		t.ShowRestart()
-	}
-	m.Frozen(g.heldLocked(p.Held()...))
-	switch g.unsuspend(p.Held()...); {
-	case err != nil:
-		return nil, cut, err
-	case !g.drainLocked(quit):
-		return nil, cut, errors.New("home does not confirm the writes and file positions of the process")
-	}
-	if m.HoldSignals(); !g.awaitWithinLocked(3*time.Second, quit, func() bool { return !m.IsAsking() }) {
-		return nil, cut, errors.New("home does not answer on the connection for the guest's system calls")
-	}
-	signals, cut = m.Cut()
-	return signals, cut, g.leaveHostLocked(p)
+	return f.freeze.Signals, f.freeze.Cut, g.leaveHostLocked(p)
 }
 
-// closeLocked waits for the unfinished clones, whose threads may exist at home, and for children of vfork to
-// release the guest's memory. Then it takes the right to trace.
-func (g *Guest) closeLocked(quit func() bool) error {
-	g.machine.Close()
-	born := g.awaitWithinLocked(10*time.Second, quit, func() bool { return !g.machine.Bears() && len(g.loans) == 0 })
-	switch aside := g.aside; {
-	case !born && len(g.loans) > 0:
-		return errors.New("a child uses the memory of this process (vfork) until it executes a program: try again later")
-	case !born:
-		return errors.New("the process is creating a thread: try again later")
-	case !g.awaitLocked(quit, func() bool { return aside == nil || g.aside != aside }):
-		return errors.New("home does not answer an access to shared memory")
-	case g.borrowLocked(quit):
-		return nil
-	case g.ended:
-		return tracer.ErrGone
+// freezer implements hostend.Tracer. Its methods are called with Guest.mu held, and release it while they wait.
+type freezer struct {
+	g      *Guest
+	p      *tracer.Process
+	quit   func() bool
+	freeze *hostend.Freeze
+}
+
+func (f *freezer) Await(limit time.Duration, done func() bool) bool {
+	quit := func() bool { return f.g.ended || f.quit() }
+	if limit == 0 {
+		return f.g.awaitLocked(quit, done)
 	}
-	return errors.New("an earlier stop of one of its threads does not end")
+	return f.g.awaitWithinLocked(limit, quit, done)
+}
+
+func (f *freezer) AwaitMemory() error {
+	g := f.g
+	if !f.Await(hostend.BirthTime, func() bool { return len(g.loans) == 0 }) {
+		return errors.New("a child uses the memory of this process (vfork) until it executes a program: try again later")
+	}
+	aside := g.aside
+	if !f.Await(0, func() bool { return aside == nil || g.aside != aside }) {
+		return errors.New("home does not answer an access to shared memory")
+	}
+	return nil
+}
+
+func (f *freezer) AwaitOwed() bool      { return f.g.drainLocked(f.quit) }
+func (f *freezer) Held() []hostend.Held { return f.g.heldLocked(f.p.Held()...) }
+
+func (f *freezer) StopThreads(interrupted func()) error {
+	g, p := f.g, f.p
+	p.Spared = map[int]bool{}
+	for tid, host := range g.threads.numbers {
+		if g.machine.State(tid) == hostend.Spared {
+			p.Spared[host] = true
+		}
+	}
+	p.Quit = f.quit
+	g.unlock()
+	err := p.SeizeAllWith(func() error {
+		g.Step(func(*hostend.Machine) { interrupted() })
+		return nil
+	})
+	g.mu.Lock()
+	p.Quit = nil
+	if g.stopped() {
+		return tracer.ErrQuit
+	}
+	return err
+}
+
+func (f *freezer) Repair() {
+	for _, t := range f.p.Held() {
+		t.ShowRestart()
+		f.g.unsuspend(t)
+	}
+}
+
+func (f *freezer) QueueSignals() bool {
+	f.g.unlock()
+	f.g.queue(nil, f.p.Held()...)
+	f.g.mu.Lock()
+	return !f.g.closed
 }
 
 // Sleepers returns the host TIDs of the threads that may sleep in a call with a timeout.
@@ -106,17 +122,27 @@ func (g *Guest) Deadlines(p *tracer.Process) {
 	}
 }
 
-// Resume lets the threads of p continue on this host. number and sent are for hostend.Machine.Resume.
+// thaw thaws the freeze of the tracer p. The caller lets the threads go, and then calls end. end is nil if p has
+// no freeze, or after Close.
+func (g *Guest) thaw(p *tracer.Process, number uint64, sent bool) (end func()) {
+	g.mu.Lock()
+	defer g.unlock()
+	f := g.frozen
+	if g.closed || f == nil || f.p != p {
+		return nil
+	}
+	g.frozen = nil
+	f.freeze.Thaw(number, sent)
+	return func() { g.Step(func(*hostend.Machine) { f.freeze.End() }) }
+}
+
+// Resume lets the threads of p continue on this host. number and sent are for hostend.Freeze.Thaw.
 func (g *Guest) Resume(p *tracer.Process, number uint64, sent bool) error {
-	if !g.Is((*hostend.Machine).IsFreezing) {
-		g.Step((*hostend.Machine).Open)
+	end := g.thaw(p, number, sent)
+	if end == nil {
 		return p.ReleaseAll()
 	}
-	if g.Is(func(m *hostend.Machine) bool { return m.Thaw(g.heldLocked(p.Held()...)) }) {
-		g.queue(nil, p.Held()...)
-	}
-	g.Step(func(m *hostend.Machine) { m.Resume(g.heldLocked(p.Held()...), number, sent) })
-	defer g.Step((*hostend.Machine).Resumed)
+	defer end()
 	var err error
 	for _, t := range p.Held() {
 		if len(t.Stash) > 0 {

@@ -72,6 +72,7 @@ type Guest struct {
 	mu       sync.Mutex
 	changed  sync.Cond // after each event
 	machine  *hostend.Machine
+	frozen   *freezer // from Freeze to Resume, or nil
 	threads  threads
 	loans    map[id.HomePID]loan // by the TID of the thread that waits in vfork
 	cores    bool                // RLIMIT_CORE allows a core file, or it is an init: it must crash at home

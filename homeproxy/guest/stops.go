@@ -28,20 +28,16 @@ func (g *Guest) letGo(t *tracer.Thread) error {
 	return errors.Join(err, t.Release())
 }
 
-// borrowLocked waits for the right to trace the guest. quit is as for awaitLocked.
-func (g *Guest) borrowLocked(quit func() bool) (ok bool) {
-	g.machine.Queue(1)
-	defer g.machine.Queue(-1)
-	return g.awaitLocked(quit, func() bool {
-		ok = g.machine.Borrow()
-		return ok || g.ended
-	}) && ok
+// borrowLocked waits for the right to trace the guest.
+func (g *Guest) borrowLocked() bool {
+	ended := func() bool { return g.ended }
+	return g.machine.Borrow(func(free func() bool) bool { return g.awaitLocked(ended, free) })
 }
 
 func (g *Guest) borrow() bool {
 	g.mu.Lock()
 	defer g.unlock()
-	return g.borrowLocked(nil)
+	return g.borrowLocked()
 }
 
 func (g *Guest) giveBack(ok bool) { g.Step(func(m *hostend.Machine) { m.Return(ok) }) }
@@ -119,7 +115,7 @@ func (g *Guest) queue(c *hostend.Call, ts ...*tracer.Thread) {
 	for _, t := range ts {
 		g.queueIn(t, c != nil)
 	}
-	g.Step(func(m *hostend.Machine) { m.Continue(g.heldLocked(ts...)) })
+	g.Step(func(m *hostend.Machine) { m.EndSignals(g.heldLocked(ts...)) })
 }
 
 // queueIn does that for one thread. Unless all is set, it ends after queueTime.

@@ -118,7 +118,7 @@ func (g *Guest) serveTouches() {
 func (g *Guest) withTouching(tid id.HomePID, f func(*tracer.Thread) error) error {
 	g.mu.Lock()
 	th := g.threads.of(tid)
-	may := th.host != 0 && (!g.machine.WantsHome() || th.refusedAt == 0) && g.borrowLocked(nil)
+	may := th.host != 0 && (!g.machine.WantsHome() || th.refusedAt == 0) && g.borrowLocked()
 	if g.unlock(); !may {
 		return nil
 	}

@@ -34,10 +34,7 @@ func (g *Guest) ResumeCopied(p *tracer.Process, number uint64, sent bool) (rest 
 		defer p.Close()
 		return nil, g.Resume(p, number, sent)
 	}
-	g.Step(func(m *hostend.Machine) {
-		m.Thaw(g.heldLocked(p.Held()...))
-		m.Resume(g.heldLocked(p.Held()...), number, sent)
-	})
+	end := g.thaw(p, number, sent) // not nil: g.wg delays Close
 	for _, other := range p.Held() {
 		if other != t {
 			err = errors.Join(err, g.letGo(other))
@@ -51,7 +48,7 @@ func (g *Guest) ResumeCopied(p *tracer.Process, number uint64, sent bool) (rest 
 	}
 	return func() {
 		defer g.wg.Done()
-		defer g.Step((*hostend.Machine).Resumed)
+		defer end()
 		defer p.Close()
 		if e != nil {
 			failed = g.finishTouch(t, x, e)
@@ -73,7 +70,7 @@ func (g *Guest) awaitedTouch(p *tracer.Process, sent bool) (*tracer.Thread, *tou
 	}
 	g.mu.Lock()
 	held := g.heldLocked(p.Held()...)
-	i := slices.IndexFunc(held, g.machine.TouchesAtOnce)
+	i := slices.IndexFunc(held, g.frozen.freeze.TouchesAtOnce)
 	g.mu.Unlock()
 	if i < 0 {
 		return nil, nil

@@ -39,7 +39,7 @@ func (g *Guest) repeatedVforkLocked(c *call) (s step, ok bool) {
 	if !ok || !slices.Contains([]uint32{abi.SysVfork, abi.SysClone, abi.SysClone3}, c.Nr) {
 		return s, false
 	}
-	return hostend.Hold(func() {
+	return hostend.Keep(func() {
 		g.Den.awaitEnd(child.member, g.stopped)
 		g.Step(func(m *hostend.Machine) {
 			if !g.stopped() && c.Waits() { // after a stop the thread repeats the call again

@@ -323,6 +323,6 @@ func (m *Machine) restartNap(h Held) {
 	t, r := m.of(h.TID), h.Regs
 	sleeps := napOf(r.Args()) == t.nap || !homeproxy.WaitsAtFutex(abi.SysFutex, r.Args())
 	if int64(r.RAX) == -abi.ERestartBlock && !t.blocked && (r.OrigRAX == abi.SysNanosleep || r.OrigRAX == abi.SysRestartSyscall && sleeps) {
-		m.naps[h.TID], r.OrigRAX, r.RAX = r.OrigRAX, abi.SysNanosleep, code(abi.ERestartNoHnd)
+		m.freeze.naps[h.TID], r.OrigRAX, r.RAX = r.OrigRAX, abi.SysNanosleep, code(abi.ERestartNoHnd)
 	}
 }

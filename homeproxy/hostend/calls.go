@@ -78,8 +78,8 @@ func Forward(req homeproxy.Request) Step { return Step{state: AtHome, req: req} 
 // ComeHome moves the process home, where the thread repeats the call. why is for the log.
 func ComeHome(why string) Step { return Step{state: Kept, stops: true, Why: why} }
 
-// Hold lets the call wait, and starts work, which may be nil. A stop can end the call before work calls Take.
-func Hold(work func()) Step { return Step{state: Kept, work: work} }
+// Keep lets the call wait, and starts work, which may be nil. A stop can end the call before work calls Take.
+func Keep(work func()) Step { return Step{state: Kept, work: work} }
 
 // Busy starts work, which must soon call Take. The thread cannot stop until then.
 func Busy(work func()) Step { return Step{state: Working, work: work} }
@@ -131,7 +131,7 @@ func (m *Machine) decide(c *Call) Step {
 		return ComeHome(t.partial.homeward)
 	} else if t.needs && c.copy > m.complete {
 		return Step{state: Uncopied}
-	} else if t.needs && m.phase == holding { // signals go on waiting for it
+	} else if t.needs && m.IsFreezing() { // signals go on waiting for it
 		return Park
 	}
 	s := m.process.Decide(c, !t.blocked && !t.partial.isSet() && m.isCalm(c))
@@ -143,7 +143,7 @@ func (m *Machine) decide(c *Call) Step {
 
 // IsInterrupted reports whether the thread of c is being stopped. It must not begin a call at home then.
 func (m *Machine) IsInterrupted(c *Call) bool {
-	return m.phase == holding || c.thread.stop != unstopped
+	return m.IsFreezing() || c.thread.stop != unstopped
 }
 
 func (m *Machine) isCalm(c *Call) bool { return !m.IsInterrupted(c) && !m.halted && m.isEmpty() }
@@ -159,7 +159,7 @@ func (m *Machine) Take(c *Call, s Step) {
 func (m *Machine) take(c *Call, s Step) {
 	t := c.thread
 	if s.state == AtHome && m.process.IsKilled() { // the request may lack inputs, and a takeover would use its result
-		s = Hold(nil)
+		s = Keep(nil)
 	}
 	switch t.call = c; {
 	case s.state == Computing:
@@ -247,13 +247,14 @@ func (m *Machine) Resend() {
 	for _, e := range m.exits {
 		m.sendExit(e)
 	}
-	if m.connected = true; m.holds { // a new connection forwards signals again
-		m.sendHold()
+	m.connected = true
+	if m.paused { // a new connection forwards signals again
+		m.pauseSignals(true)
 	}
 }
 
 // Disconnected says that the frames on their way are lost.
-func (m *Machine) Disconnected() { m.connected, m.heldDue = false, 0 }
+func (m *Machine) Disconnected() { m.connected, m.pauseAnswers = false, 0 }
 
 // cancel makes home end c now. The result shows how much of the call was done.
 func (m *Machine) cancel(c *Call) {
@@ -341,7 +342,9 @@ func (m *Machine) release(c *Call) {
 		if t.moveOn(); c.Homeward != "" {
 			t.cut = partial{c.Notice, uint64(c.answer), c.Homeward}
 		}
-		m.overtaken = m.overtaken || m.phase == holding && !m.isEmpty()
+		if m.IsFreezing() && !m.isEmpty() {
+			m.freeze.overtaken = true
+		}
 		if t.cut.isSet() || !m.isEmpty() {
 			t.stop = needed
 		}

@@ -46,6 +46,18 @@ func (s *stand) isCall(n Notice) bool {
 	return r.OrigRAX != abi.NoCall && n.Args == r.Args() && n.IP == r.RIP && (uint64(n.Nr) == r.OrigRAX || n.Nr == abi.SysRestartSyscall)
 }
 
+// takeStand notes the place of h in the copy with this number, if h executes nothing before its call or touch.
+func (m *Machine) takeStand(h Held, number uint64) {
+	t, r := m.of(h.TID), h.Regs
+	waits := r.OrigRAX != abi.NoCall && abi.IsRestart(int64(r.RAX)) && !h.Unseen
+	t.stand = stand{}
+	if (waits || t.touching) && !m.handles(h) {
+		t.stand = stand{number, *r, *h.Mask}
+		t.touching = false
+	}
+	t.needs = t.needs && t.stand.copy != 0
+}
+
 // moveOn notes that the thread has ended its call or its touch.
 func (t *thread) moveOn() { t.stand, t.asked, t.touching = stand{}, 0, false }
 
@@ -71,7 +83,7 @@ func (m *Machine) Protect(first *image.Process) {
 		return
 	}
 	m.complete, m.copied = FirstCopy, len(first.Threads)
-	m.Complete(first)
+	m.keepImages(first)
 	for _, th := range first.Threads {
 		if th.Regs.OrigRAX != abi.NoCall && abi.IsRestart(int64(th.Regs.RAX)) && len(th.Pending)+len(first.Pending) == 0 {
 			m.of(th.TID).stand = stand{FirstCopy, th.Regs, th.Mask}
@@ -163,10 +175,11 @@ func (m *Machine) AwaitsCopy(tid id.HomePID) bool {
 	return t.touching && m.wanted || t.state == Uncopied && t.call.Nr != abi.SysFutex
 }
 
-// TouchesAtOnce reports whether the touch of h has waited for the present copy, and may follow between Resume and
-// Resumed. No signal, stop or move must wait for that.
-func (m *Machine) TouchesAtOnce(h Held) bool {
-	calm := len(m.waiting) == 0 && !m.overtaken && !m.halted && !m.wasHalted && !m.homeward
+// TouchesAtOnce reports whether the touch of h has waited for the present copy, and may follow between Thaw and
+// End. No signal, stop or move must wait for that.
+func (f *Freeze) TouchesAtOnce(h Held) bool {
+	m := f.m
+	calm := len(m.waiting) == 0 && !f.overtaken && !m.halted && !f.wasHalted && !m.homeward
 	return calm && m.of(h.TID).touching && h.Regs.OrigRAX == abi.NoCall
 }
 

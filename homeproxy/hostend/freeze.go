@@ -1,122 +1,182 @@
 package hostend
 
 import (
-	"cmp"
 	"errors"
+	"fmt"
 	"slices"
+	"time"
 
-	"mosix/homeproxy"
 	"mosix/internal/abi"
 	"mosix/internal/id"
-	"mosix/internal/image"
 	"mosix/internal/wire"
 )
 
-// A copy or a homecoming stops all threads. Its tracer causes these events:
-//
-//	Close                   then it waits until no clone is unfinished, and for Borrow
-//	Hold, IsAsking, Spare   no call begins; a copy finds the calls that last
-//	Unspare, Freeze         it stops the threads that are not Spared, while Unspare returns true
-//	Frozen, HoldSignals     then it waits for IsAsking again
-//	Cut, Complete           it takes the image
-//	Thaw, Resume, Resumed   the guest stays; Thaw says whether its threads queue signals first
+// Tracer is the goroutine that freezes a guest. The machine gets other events during all methods but Held and Repair.
+type Tracer interface {
+	// Await waits until done returns true. It returns false if the tracer gives up, or after limit unless that is 0.
+	Await(limit time.Duration, done func() bool) bool
+	// AwaitMemory waits until no child of vfork uses the guest's memory, and home executes no touch.
+	AwaitMemory() error
+	// AwaitOwed waits until home has made all owed calls. It returns false if the tracer gives up.
+	AwaitOwed() bool
+	// StopThreads sends PTRACE_INTERRUPT to the threads that are neither Spared nor held. Then it causes the event
+	// interrupted, and waits until these threads are held.
+	StopThreads(interrupted func()) error
+	Held() []Held
+	// Repair makes the registers of the held threads show the calls that these are about to continue.
+	Repair()
+	// QueueSignals makes the held threads queue the waiting signals. It returns false if the guest is gone.
+	QueueSignals() bool
+}
 
-type phase uint8
+// Freeze is a stop of all threads, for a copy or a homecoming. Machine.Freeze begins it. If the guest stays, its
+// tracer calls Thaw, lets the threads go, and calls End.
+type Freeze struct {
+	Signals []wire.Returned // belong to the image, although they are not pending in the guest
+	Cut     wire.CutBody    // of a copy, except for its number
+
+	m         *Machine
+	tracer    Tracer
+	phase     phase
+	copying   bool
+	wasHalted bool
+	overtaken bool                  // a thread has got a result that may be newer than a waiting signal
+	naps      map[id.HomePID]uint64 // OrigRAX before restartNap
+}
+
+type phase string
 
 const (
-	running phase = iota
-	closing       // no clone begins
-	holding       // no call begins, and answers wait
+	preparing phase = "preparing" // no clone begins; the tracer waits for the right to trace
+	stopping  phase = "stopping"  // no call begins, and answers wait for the stop
+	frozen    phase = "frozen"    // the image can be taken
+	captured  phase = "captured"  // the image of a copy is complete
+	failed    phase = "failed"    // no image can be taken, but threads may be held
+	thawed    phase = "thawed"    // calls begin again; the tracer lets the threads go
+	ended     phase = "ended"
 )
 
-// freeze is the state of such a stop.
-type freeze struct {
-	phase        phase
-	copying      bool
-	holds        bool // HoldSignals was called
-	heldDue      int  // answers to Home.Hold
-	wasHalted    bool
-	overtaken    bool // a thread has got a result that may be newer than a waiting signal
-	knowsTooMuch bool
-	naps         map[id.HomePID]uint64 // OrigRAX before restartNap
+var nextPhases = map[phase][]phase{
+	preparing: {stopping, ended},
+	stopping:  {frozen, failed},
+	frozen:    {captured, thawed},
+	captured:  {thawed},
+	failed:    {thawed},
+	thawed:    {ended},
 }
 
-// lasts says whether a call goes on during copies. A copy must not interrupt a call that waits for a socket, a
-// pipe or a terminal: its timeout would start again, and it could return too few bytes. A wait for a System V
-// object would miss its removal. Such a call is an effect, so its thread stands at it in home's copy. Further
-// copies spare the thread, and repeat its image.
-type lasts struct {
-	asked, known, granted bool
-	result                *homeproxy.Result // has come while the thread was Spared
+// changePhase panics if the tracer has left out or repeated a step.
+func (f *Freeze) changePhase(to phase) {
+	if !slices.Contains(nextPhases[f.phase], to) {
+		panic(fmt.Sprintf("hostend: a freeze that is %s cannot become %s", f.phase, to))
+	}
+	f.phase = to
 }
 
-// ErrUnchanged says that all threads wait where they stand in the last copy, so no new one is needed.
-var ErrUnchanged = errors.New("the guest has not run since its last copy")
+const (
+	// BirthTime is how long a freeze waits for a new thread or a child of vfork.
+	BirthTime = 10 * time.Second
+	// pauseTime is how long it waits for the answer to Home.PauseSignals.
+	pauseTime = 3 * time.Second
+)
 
-// Close holds back new clones.
-func (m *Machine) Close() { m.phase = closing }
+var errTraced = errors.New("an earlier stop of one of its threads does not end")
 
-// Open undoes Close.
-func (m *Machine) Open() {
-	m.phase = running
-	m.Wake()
-}
-
-// Hold begins a copy or a homecoming. The caller has the right to trace.
-func (m *Machine) Hold(copying bool) {
-	m.phase, m.copying, m.naps = holding, copying, map[id.HomePID]uint64{}
-	m.wasHalted = m.halted || !m.haltKnown && m.process.IsStopped() // by an earlier agent
-	for _, t := range m.threads {
-		if m.mayLast(t) && !t.call.known {
-			t.call.asked = true
-			m.home.AskLasts(t.tid, t.call.Seq)
+// Freeze stops the guest. Each call in flight gets its result before the stop, is repeated after it, or lasts.
+// If f is not nil, f.Thaw is needed also after an error.
+func (m *Machine) Freeze(tracer Tracer, copying bool) (f *Freeze, err error) {
+	if m.freeze != nil && !tracer.Await(0, func() bool { return m.freeze == nil }) { // a dying guest is not thawed
+		return nil, errTraced
+	}
+	f = &Freeze{m: m, tracer: tracer, phase: preparing, copying: copying, naps: map[id.HomePID]uint64{}}
+	m.freeze = f
+	if err := f.prepare(); err != nil {
+		f.changePhase(ended)
+		m.freeze = nil
+		if m.running {
+			m.Wake()
 		}
+		return nil, err
 	}
+	f.changePhase(stopping)
+	if err := f.stop(); err != nil {
+		f.changePhase(failed)
+		return f, err
+	}
+	f.changePhase(frozen)
+	f.describeCut()
+	return f, nil
 }
 
-// IsFreezing reports whether Hold was called, and Resume was not.
-func (m *Machine) IsFreezing() bool { return m.phase == holding }
+// IsFreezing reports whether a freeze keeps calls from beginning.
+func (m *Machine) IsFreezing() bool { return m.freeze != nil && m.freeze.phase != preparing }
 
-func (m *Machine) mayLast(t *thread) bool {
-	const semop, msgsnd, msgrcv, semtimedop = 65, 69, 70, 220
-	if !m.copying || t.state != AtHome || t.call.copy == 0 || t.call.cancelled || m.halted || t.image == nil {
-		return false
+// prepare waits for the unfinished clones, whose threads may exist at home. Then it takes the right to trace.
+func (f *Freeze) prepare() error {
+	if !f.tracer.Await(BirthTime, func() bool { return !f.m.Bears() }) {
+		return errors.New("the process is creating a thread: try again later")
 	}
-	form := abi.TimeoutOf(uint64(t.call.Nr))
-	return form == abi.TimeoutReceive || form == abi.TimeoutSend || slices.Contains([]uint32{semop, semtimedop, msgsnd, msgrcv}, t.call.Nr)
-}
-
-// Lasts handles home's answer to AskLasts.
-func (m *Machine) Lasts(b wire.LastsBody) {
-	if c := m.of(b.TID).call; c != nil && c.Seq == b.Seq {
-		c.known, c.granted = true, b.Yes
+	if err := f.tracer.AwaitMemory(); err != nil {
+		return err
 	}
-}
-
-// IsAsking reports whether such an answer is due, or Held.
-func (m *Machine) IsAsking() bool {
-	return m.holds && (m.heldDue > 0 || !m.connected) || slices.ContainsFunc(m.threads, func(t *thread) bool { return m.mayLast(t) && t.call.asked && !t.call.known })
-}
-
-// Spare chooses the threads that are not stopped.
-func (m *Machine) Spare() error {
-	lasting := slices.DeleteFunc(slices.Clone(m.threads), func(t *thread) bool { return !m.mayLast(t) || !t.call.granted })
-	if len(lasting) == len(m.threads) && len(lasting) == m.copied {
-		m.wanted = false
-		return ErrUnchanged
-	} else if len(lasting) == len(m.threads) { // the threads that have run have ended; one must make the calls of the capture
-		lasting = lasting[1:]
-	}
-	for _, t := range lasting {
-		m.enter(t, Spared)
+	if !f.m.Borrow(func(free func() bool) bool { return f.tracer.Await(0, free) }) {
+		return errTraced
 	}
 	return nil
 }
 
-// Freeze says that the threads that are neither Spared nor held were sent PTRACE_INTERRUPT.
-func (m *Machine) Freeze() {
+// stop brings both ends to rest:
+//
+//  1. A copy spares the threads whose calls last.
+//  2. The other threads are interrupted. Home ends their calls, and they stop.
+//  3. Home makes the owed calls, which may raise signals.
+//  4. In a homecoming, home keeps later signals. Its answer follows the last signal that it has sent.
+func (f *Freeze) stop() error {
+	m := f.m
+	f.wasHalted = m.halted || !m.haltKnown && m.process.IsStopped() // by an earlier agent
+	if f.copying {
+		if err := m.spare(f.tracer); err != nil {
+			return err
+		}
+	}
+	err := f.stopThreads()
+	f.noteStops()
+	if err != nil {
+		return err
+	}
+	if !f.tracer.AwaitOwed() {
+		return errors.New("home does not confirm the writes and file positions of the process")
+	}
+	if f.copying {
+		return nil
+	}
+	m.pauseSignals(true)
+	if !f.tracer.Await(pauseTime, func() bool { return m.connected && m.pauseAnswers == 0 }) {
+		return errors.New("home does not answer on the connection for the guest's system calls")
+	}
+	return nil
+}
+
+// stopThreads repeats the stop if a thread has sent a signal to a spared one before it stopped.
+func (f *Freeze) stopThreads() error {
+	m := f.m
+	for {
+		m.unspareSignalled()
+		if !slices.ContainsFunc(m.threads, (*thread).needsInterrupt) {
+			return nil
+		}
+		if err := f.tracer.StopThreads(m.interruptedAll); err != nil {
+			return err
+		}
+		m.interruptedAll() // in case the last threads have just been killed
+	}
+}
+
+func (t *thread) needsInterrupt() bool { return t.state != Spared && t.stop < interrupted }
+
+func (m *Machine) interruptedAll() {
 	for _, t := range m.threads {
-		if t.state != Spared && t.stop < interrupted {
+		if t.needsInterrupt() {
 			m.events.Note("interrupt", t.tid, 0, 0)
 			t.stop = interrupted
 		}
@@ -124,140 +184,103 @@ func (m *Machine) Freeze() {
 	m.attend()
 }
 
-// Unspare gives up sparing the threads for which the host's kernel has signals: only a stop shows these. It
-// reports whether threads must be stopped.
-func (m *Machine) Unspare() (some bool) {
-	for _, t := range m.threads {
-		if t.state == Spared && m.process.Signals(t.tid).Private != 0 {
-			m.unspare(t)
-		}
-		some = some || t.state != Spared && t.stop < interrupted
+// noteStops corrects the registers of the held threads. The tracer has given up the others.
+func (f *Freeze) noteStops() {
+	held := f.tracer.Held()
+	for _, h := range held {
+		f.m.Stopped(h)
 	}
-	return some
-}
-
-func (m *Machine) unspare(t *thread) {
-	if m.enter(t, AtHome); t.call.result != nil {
-		m.receive(t.call, *t.call.result)
+	f.tracer.Repair()
+	for _, h := range held {
+		f.m.restartNap(h)
 	}
-}
-
-// Frozen follows Stopped for the threads of a copy or a homecoming. The tracer has given up the others.
-func (m *Machine) Frozen(held []Held) {
-	for _, t := range m.threads {
+	for _, t := range f.m.threads {
 		if t.stop == interrupted {
 			t.stop = unstopped
 		}
 	}
-	for _, h := range held {
-		m.restartNap(h)
-	}
 }
 
-// HoldSignals makes home keep later signals until the process is back, unless this is a copy.
-func (m *Machine) HoldSignals() {
-	if m.holds = !m.copying; m.holds {
-		m.sendHold()
-	}
-}
-
-func (m *Machine) sendHold() {
-	if m.connected {
-		m.heldDue++
-		m.home.Hold(m.holds)
-	}
-}
-
-// Held says that all signals have arrived that home has sent before a Hold.
-func (m *Machine) Held() { m.heldDue = max(m.heldDue-1, 0) }
-
-// Cut returns the signals that belong to the image, although they are not pending in the guest. It describes the
-// cut of a copy, except for its number.
-func (m *Machine) Cut() (signals []wire.Returned, cut wire.CutBody) {
+func (f *Freeze) describeCut() {
+	m := f.m
 	for _, s := range slices.Concat(m.waiting, m.timers.waiting) {
-		signals = append(signals, s.returned())
+		f.Signals = append(f.Signals, s.returned())
 	}
 	for _, t := range m.threads {
 		if t.state == Spared {
-			cut.Lasting = append(cut.Lasting, t.tid)
+			f.Cut.Lasting = append(f.Cut.Lasting, t.tid)
 		}
 	}
-	m.wanted, cut.Heard = m.wanted && !m.copying, m.heard
-	return signals, cut
+	f.Cut.Heard = m.heard
+	if f.copying {
+		m.wanted = false
+	}
 }
 
-// Complete adds the spared threads to p, the image of the stopped ones.
-func (m *Machine) Complete(p *image.Process) {
-	for _, th := range p.Threads {
-		t := m.of(th.TID)
-		if t.image, th.Pending = nil, nil; th.Regs.OrigRAX != abi.NoCall {
-			th.Regs.RAX = cmp.Or(t.partial.n, th.Regs.RAX)
-			t.image = &th
-		}
-	}
-	for _, t := range m.threads {
-		if t.state == Spared && t.tid == m.leader {
-			p.Threads = slices.Insert(p.Threads, 0, *t.image)
-		} else if t.state == Spared {
-			p.Threads = append(p.Threads, *t.image)
-		}
+// pauseSignals asks home to keep its signals, or to forward them again.
+func (m *Machine) pauseSignals(yes bool) {
+	m.paused = yes
+	if m.connected {
+		m.pauseAnswers++
+		m.home.PauseSignals(yes)
 	}
 }
+
+// PauseAnswered says that all signals have arrived that home has sent before a Home.PauseSignals.
+func (m *Machine) PauseAnswered() { m.pauseAnswers = max(m.pauseAnswers-1, 0) }
 
 // KnowsTooMuch reports whether a stop has given the guest a result with which it may only continue at home.
 // For example, it may have learned that a file has changed of which it maps an old copy.
 func (m *Machine) KnowsTooMuch() bool { return m.knowsTooMuch }
 
-// Thaw says that the guest stays. It reports whether the held threads must queue the waiting signals. After a
-// copy these wait if they can, because a call that has waited for the copy must begin first.
-func (m *Machine) Thaw(held []Held) (queue bool) {
-	for _, h := range held {
-		if nr, ok := m.naps[h.TID]; ok && m.copying {
-			h.Regs.OrigRAX, h.Regs.RAX = nr, code(abi.ERestartBlock)
-		}
+// Thaw says that the guest stays, and prepares the held threads to run. number is that of the copy, or 0 if none
+// was taken. sent says that home gets all of it ahead of later calls.
+func (f *Freeze) Thaw(number uint64, sent bool) {
+	m := f.m
+	if f.copying {
+		f.continueNaps()
 	}
-	return m.overtaken || !m.copying
-}
-
-// Resume says that the held threads are about to run. number is that of the copy, or 0 if none was taken. sent
-// says that home gets all of it ahead of later calls.
-func (m *Machine) Resume(held []Held, number uint64, sent bool) {
-	for _, h := range held {
+	// After a copy signals wait if they can, because a call that has waited for the copy must begin first.
+	signalsFirst := f.overtaken || !f.copying
+	if signalsFirst && !f.tracer.QueueSignals() {
+		return
+	}
+	for _, h := range f.tracer.Held() {
 		m.unsettle(h)
-		t, r := m.of(h.TID), h.Regs
-		waits := r.OrigRAX != abi.NoCall && abi.IsRestart(int64(r.RAX)) && !h.Unseen
-		if t.stand = (stand{}); (waits || t.touching) && !m.handles(h) {
-			t.stand, t.touching = stand{number, *r, *h.Mask}, false
-		}
-		t.needs = t.needs && t.stand.copy != 0
+		m.takeStand(h, number)
 	}
-	if m.checkTrack(); m.holds { // ahead of the next call, which may raise a signal
-		m.holds = false
-		m.sendHold()
+	m.checkTrack()
+	if m.paused { // ahead of the next call, which may raise a signal
+		m.pauseSignals(false)
 	}
-	if m.events.Note("resume", 0, id.Seq(number), 0); number != 0 {
+	m.events.Note("resume", 0, id.Seq(number), 0)
+	if number != 0 {
 		m.copied = len(m.threads)
 	}
-	if m.phase, m.overtaken = running, false; sent {
+	if sent {
 		m.complete = number
 	}
-	for _, t := range m.threads {
-		if t.state != Spared {
-			continue
-		}
-		if number != 0 {
-			if t.call.copy = number; t.stand.copy != 0 {
-				t.stand.copy = number
-			}
-		}
-		m.unspare(t)
-	}
+	f.changePhase(thawed)
+	m.freeze = nil
+	m.unspareAll(number)
 	m.Wake()
 }
 
-// Resumed is Return after Resume. The shadow may have been stopped or continued during the freeze.
-func (m *Machine) Resumed() {
-	if m.halted || m.wasHalted {
+// continueNaps undoes restartNap.
+func (f *Freeze) continueNaps() {
+	for _, h := range f.tracer.Held() {
+		if nr, ok := f.naps[h.TID]; ok {
+			h.Regs.OrigRAX, h.Regs.RAX = nr, code(abi.ERestartBlock)
+		}
+	}
+}
+
+// End says that the threads run again, and gives the right to trace back. The shadow may have been stopped or
+// continued during the freeze.
+func (f *Freeze) End() {
+	m := f.m
+	f.changePhase(ended)
+	if m.halted || f.wasHalted {
 		m.process.Halt(m.halted)
 	}
 	m.Return(true)

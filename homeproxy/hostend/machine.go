@@ -50,7 +50,7 @@ type Home interface {
 	Masks(map[id.HomePID]uint64) // tells which signals each thread blocks
 	WantHome(why string)         // starts the move home; why is for the log
 	WantCopy()
-	Hold(yes bool) // stops or resumes the forwarding of signals; Machine.Held follows either
+	PauseSignals(yes bool) // stops or resumes their forwarding; Machine.PauseAnswered follows either
 }
 
 // Machine is the host's end of one process. It is not safe for concurrent use.
@@ -68,8 +68,8 @@ type Machine struct {
 	inbox
 	timers timers
 	tracer
-	freeze
 	copies
+	freeze *Freeze // nil if there is none, or it is thawed
 
 	running   bool // from Begin to End
 	halted    bool // the shadow is stopped, so the guest gets SIGSTOP too
@@ -77,6 +77,8 @@ type Machine struct {
 	connected bool // from Resend to Disconnected
 	fragile   bool // see NoteFragile
 	homeward  bool // WantHome was called
+
+	knowsTooMuch bool
 }
 
 // State says what a thread of the guest does. docs/architecture.md has the table.
@@ -201,7 +203,7 @@ func (m *Machine) attend() {
 			choose(t)
 		}
 	}
-	if m.noteFragile(); m.phase == holding || !m.running {
+	if m.noteFragile(); m.IsFreezing() || !m.running {
 		return
 	}
 	for i := range m.waiting {
@@ -226,7 +228,7 @@ func (m *Machine) runOn(t *thread) (stops bool) {
 		}
 	case t.stop >= interrupted:
 		m.release(c)
-	case t.state != Answered, m.phase == holding, m.GoesForSignal(), m.awaitsReceiver(c):
+	case t.state != Answered, m.IsFreezing(), m.GoesForSignal(), m.awaitsReceiver(c):
 	case c.stops, abi.IsRestart(c.answer), !m.isEmpty(), t.cut.isSet() && !m.halted:
 		c.stops = true
 		return true
@@ -239,7 +241,7 @@ func (m *Machine) runOn(t *thread) (stops bool) {
 
 // BeginBirth reports whether the clone c may go home now. EndBirth must then follow.
 func (m *Machine) BeginBirth(c *Call) bool {
-	if m.phase != running || m.IsInterrupted(c) {
+	if m.freeze != nil || m.IsInterrupted(c) {
 		return false
 	}
 	m.births++
@@ -274,7 +276,7 @@ func (m *Machine) sendExit(e exit) {
 // for a signal that no process has sent. But an earlier agent may have stopped it.
 func (m *Machine) Halt(yes bool) {
 	was := m.halted
-	if m.halted, m.haltKnown = yes, true; m.phase != holding && (yes || was || m.process.IsStopped()) {
+	if m.halted, m.haltKnown = yes, true; !m.IsFreezing() && (yes || was || m.process.IsStopped()) {
 		m.process.Halt(yes)
 	}
 	m.attend()

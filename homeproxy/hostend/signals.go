@@ -79,6 +79,9 @@ type inbox struct {
 	fdsKnown bool   // see Attached
 	restarts uint64 // the signals whose handlers are known to have SA_RESTART
 	oneShots uint64 // the stop signals whose handlers have SA_RESETHAND
+
+	paused       bool // home was asked to keep later signals
+	pauseAnswers int  // so many calls of PauseAnswered are due
 }
 
 func (in *inbox) isEmpty() bool { return len(in.waiting)+len(in.entering) == 0 }
@@ -122,7 +125,7 @@ func (m *Machine) Signal(b wire.SignalBody, cores bool) {
 	m.events.Note("signal", b.TID, id.Seq(b.Number), int64(b.Info.Signo()))
 	s := signal{Target: Target{b.TID, b.Info.Code() != abi.SITkill && !b.Directed}, info: b.Info}
 	m.halted = m.halted && b.Info.Signo() != abi.SIGCONT // a SIGSTOP to the guest now would discard this signal
-	if m.isOrphan(&s) || s.info.Code() == abi.SITimer && m.holdsTimer(&s) || merges(m.waiting, &s) {
+	if m.isOrphan(&s) || s.info.Code() == abi.SITimer && m.defersTimer(&s) || merges(m.waiting, &s) {
 		return
 	}
 	if s.atHome = cores && !m.IsBlocked(s.Target, b.Info.Signo()); s.atHome {
@@ -264,7 +267,7 @@ func (m *Machine) wayOf(h Held, s *signal) (process, ok bool) {
 
 // Pends says that signals are pending at home, because the last reported masks block them.
 func (m *Machine) Pends() {
-	if m.phase != holding && m.running {
+	if !m.IsFreezing() && m.running {
 		masks := map[id.HomePID]uint64{}
 		for _, t := range m.threads {
 			masks[t.tid] = m.process.Signals(t.tid).Blocked &^ t.sealed

@@ -13,7 +13,7 @@ import (
 //
 //	Interrupted           after PTRACE_INTERRUPT: the thread leaves its call, so that it can stop
 //	Stopped               it has stopped
-//	TakeSignals, NextSignal, Queued, Continue   it queues the waiting signals
+//	TakeSignals, NextSignal, Queued, EndSignals   it queues the waiting signals
 //	Return                all threads run again
 
 // tracer is the state of the right to trace the guest.
@@ -65,19 +65,18 @@ func (m *Machine) stop(t *thread) {
 	m.process.Stop(t.tid, c)
 }
 
-// Queue adds n to the number of goroutines that wait for Borrow.
-func (m *Machine) Queue(n int) {
-	m.borrowers += n
-	m.attend()
-}
-
-// Borrow takes the right to trace the guest, and reports whether it was free.
-func (m *Machine) Borrow() bool {
-	if m.holder != free || !m.running {
-		return false
+// Borrow takes the right to trace the guest. await lets other events happen until free returns true. If it gives
+// up, it returns false, and so does Borrow.
+func (m *Machine) Borrow(await func(free func() bool) bool) bool {
+	isFree := func() bool { return m.holder == free && m.running }
+	m.borrowers++
+	ok := isFree() || await(isFree)
+	m.borrowers--
+	if ok {
+		m.holder = taken
 	}
-	m.holder = taken
-	return true
+	m.attend()
+	return ok
 }
 
 // Choose reports whether a thread is Computing. It then begins no call at home until it has stopped.
@@ -109,12 +108,12 @@ func (m *Machine) Stopped(h Held) {
 	r.RAX = uint64(cmp.Or(t.waited.codeFor(uint32(r.OrigRAX)), -abi.ERestartNoInt))
 }
 
-// Continue says that the held threads have queued the signals that they can, and are about to run.
-func (m *Machine) Continue(held []Held) {
+// EndSignals says that the held threads have queued the signals that they can, and are about to run.
+func (m *Machine) EndSignals(held []Held) {
 	for _, h := range held {
 		m.unsettle(h)
 	}
-	if m.phase != holding {
+	if !m.IsFreezing() {
 		m.checkTrack()
 	}
 }

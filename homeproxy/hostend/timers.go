@@ -35,8 +35,8 @@ const timerLook, mostLooks = 10 * time.Millisecond, 4
 
 func timerKeyOf(s *signal) timerKey { return timerKey{s.info.Signo(), s.info.TimerID()} }
 
-// holdsTimer holds s back if the last signal of its timer may still be pending, and reports that.
-func (m *Machine) holdsTimer(s *signal) bool {
+// defersTimer lets s wait if the last signal of its timer may still be pending, and reports that.
+func (m *Machine) defersTimer(s *signal) bool {
 	t := &m.timers
 	if merges(m.waiting, s) || merges(t.waiting, s) {
 		return true

@@ -94,8 +94,8 @@ func (t *Tenant) heard() (n uint64) {
 	return n
 }
 
-// Hold implements guest.Link.
-func (t *Tenant) Hold(yes bool) { t.send(wire.Hold, wire.Encode(wire.HoldBody{Hold: yes})) }
+// PauseSignals implements guest.Link.
+func (t *Tenant) PauseSignals(yes bool) { t.send(wire.Hold, wire.Encode(wire.HoldBody{Hold: yes})) }
 
 // WantCopy implements guest.Link.
 func (t *Tenant) WantCopy() { t.copier.ring() }

@@ -531,7 +531,7 @@ func (t *Tenant) handle(f wire.Frame) error {
 	case wire.Unprotect:
 		t.followHome(false)
 	case wire.Held:
-		t.Guest.Step((*hostend.Machine).Held)
+		t.Guest.Step((*hostend.Machine).PauseAnswered)
 	case wire.Stop:
 		return wire.With(f.Payload, func(b wire.StopBody) {
 			t.Guest.Step(func(m *hostend.Machine) { m.Halt(b.Stopped) })

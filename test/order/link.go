@@ -122,10 +122,10 @@ func (h *host) AskLasts(tid id.HomePID, seq id.Seq) {
 	h.send(func(_ *link, m *homeend.Machine) { m.AskLasts(tid, seq) })
 }
 
-func (h *host) Hold(yes bool) {
+func (h *host) PauseSignals(yes bool) {
 	h.send(func(l *link, m *homeend.Machine) {
 		m.Hold(l, yes)
-		l.send(h.m.Held)
+		l.send(h.m.PauseAnswered)
 	})
 }
 

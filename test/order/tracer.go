@@ -3,6 +3,7 @@ package order
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/hostend"
@@ -33,12 +34,11 @@ func (h *host) trace() {
 }
 
 func (h *host) borrow(wait waiter) {
-	h.m.Queue(1)
-	for !h.m.Borrow() {
-		wait(func() bool { return !h.traced })
-	}
+	h.m.Borrow(func(free func() bool) bool {
+		wait(free)
+		return true
+	})
 	h.trace()
-	h.m.Queue(-1)
 }
 
 // release lets the held threads go, and then gives the right to trace back by done.
@@ -87,7 +87,7 @@ func (h *host) queue(wait waiter, c *hostend.Call, ts ...*task) {
 			h.m.Queued(true)
 		}
 	}
-	h.m.Continue(heldOf(ts...))
+	h.m.EndSignals(heldOf(ts...))
 }
 
 func (h *host) Stop(tid id.HomePID, c *hostend.Call) {
@@ -121,7 +121,7 @@ func (h *host) brake(wait waiter) {
 
 // bear returns the step of a clone whose thread exists at home.
 func (h *host) bear(c *hostend.Call) hostend.Step {
-	return hostend.Hold(func() {
+	return hostend.Keep(func() {
 		h.spawn("birth", func(wait waiter) {
 			if h.borrow(wait); c.Waits() {
 				h.stuck = false
@@ -137,48 +137,67 @@ func (h *host) bear(c *hostend.Call) hostend.Step {
 
 var errGaveUp = errors.New("home is out of reach")
 
-// freeze stops the guest, and takes its image.
-func (h *host) freeze(wait waiter, copying bool, quit func() bool) (s *snapshot, cut wire.CutBody, err error) {
-	m := h.m
-	await := func(done func() bool) bool {
-		if err == nil {
-			if wait(func() bool { return done() || quit() }); quit() {
-				err = errGaveUp
-			}
-		}
-		return err == nil
+// freezer implements hostend.Tracer.
+type freezer struct {
+	h      *host
+	wait   waiter
+	quit   func() bool
+	freeze *hostend.Freeze
+	traces bool
+}
+
+func (f *freezer) Await(_ time.Duration, done func() bool) bool {
+	f.wait(func() bool { return done() || f.quit() })
+	return !f.quit()
+}
+
+func (*freezer) AwaitMemory() error     { return nil }
+func (f *freezer) AwaitOwed() bool      { return f.Await(0, func() bool { return !f.h.table.Sending() }) }
+func (f *freezer) Held() []hostend.Held { return heldOf(f.h.held()...) }
+
+func (f *freezer) StopThreads(interrupted func()) error {
+	h := f.h
+	if !f.traces {
+		f.traces = true
+		h.trace()
 	}
-	answered := func() bool { return !m.IsAsking() }
-	if m.Close(); !await(func() bool { return !m.Bears() }) {
-		return nil, cut, err
+	for _, t := range h.p.tasks {
+		t.interrupt = !t.held && h.m.State(t.tid) != hostend.Spared
 	}
-	h.borrow(wait)
-	if m.Hold(copying); await(answered) {
-		err = m.Spare()
-	}
-	for err == nil && m.Unspare() {
-		for _, t := range h.p.tasks {
-			t.interrupt = !t.held && m.State(t.tid) != hostend.Spared
-		}
-		wait(always)
-		m.Freeze()
-		await(func() bool { return !slices.ContainsFunc(h.p.tasks, func(t *task) bool { return t.interrupt }) })
-	}
-	wait(func() bool {
+	f.wait(always)
+	interrupted()
+	ok := f.Await(0, func() bool { return !slices.ContainsFunc(h.p.tasks, func(t *task) bool { return t.interrupt }) })
+	f.wait(func() bool {
 		return !slices.ContainsFunc(h.p.tasks, func(t *task) bool { return t.interrupt && t.at != notified })
 	})
-	held := heldOf(h.held()...)
-	for _, x := range held {
-		m.Stopped(x)
-		h.p.task(x.TID).showRestart()
+	if !ok {
+		return errGaveUp
 	}
-	if m.Frozen(held); await(func() bool { return !h.table.Sending() }) {
-		m.HoldSignals()
+	return nil
+}
+
+func (f *freezer) Repair() {
+	for _, t := range f.h.held() {
+		t.showRestart()
 	}
-	if !await(answered) {
+}
+
+func (f *freezer) QueueSignals() bool {
+	f.h.queue(f.wait, nil, f.h.held()...)
+	return true
+}
+
+// capture freezes the guest, and takes its image.
+func (f *freezer) capture(copying bool) (s *snapshot, cut wire.CutBody, err error) {
+	h, m := f.h, f.h.m
+	f.freeze, err = m.Freeze(f, copying)
+	if err != nil {
 		return nil, cut, err
 	}
-	signals, cut := m.Cut()
+	signals, cut := f.freeze.Signals, f.freeze.Cut
+	if copying {
+		f.wait(always)
+	}
 	s, h.copying = h.p.capture(h.held()), copying
 	for i := range s.Threads {
 		if r := &s.Threads[i].Regs; r.OrigRAX == abi.SysRestartSyscall && int64(r.RAX) == -abi.ERestartBlock {
@@ -199,17 +218,14 @@ func (h *host) freeze(wait waiter, copying bool, quit func() bool) (s *snapshot,
 	return s, cut, nil
 }
 
-func (h *host) resume(wait waiter, number uint64, sent bool) {
-	if !h.m.IsFreezing() {
-		h.m.Open()
+func (f *freezer) resume(number uint64, sent bool) {
+	if f.freeze == nil {
 		return
 	}
-	if h.m.Thaw(heldOf(h.held()...)) {
-		h.queue(wait, nil, h.held()...)
-	}
+	h := f.h
 	h.stands = h.asked && number != 0 && abi.IsRestart(int64(h.p.tasks[0].regs.RAX))
-	h.m.Resume(heldOf(h.held()...), number, sent)
-	h.release(wait, h.m.Resumed)
+	f.freeze.Thaw(number, sent)
+	h.release(f.wait, f.freeze.End)
 }
 
 func (h *host) mayMove() bool { return h.link != nil && !h.runs("copy") && !h.runs("homecoming") }
@@ -220,7 +236,8 @@ func (h *host) copy(wait waiter) {
 	l, held, began := h.link, h.holds, h.w.nonce
 	quit := func() bool { return l == nil || h.link != l || h.gaveUp }
 	h.holds, h.gaveUp = false, false
-	s, cut, err := h.freeze(wait, true, quit)
+	f := &freezer{h: h, wait: wait, quit: quit}
+	s, cut, err := f.capture(true)
 	answered, taken := err != nil, false
 	final := func(l *link, _ *homeend.Machine) {
 		ok := l.home.receiveFinal(cut.Number, s)
@@ -238,7 +255,7 @@ func (h *host) copy(wait waiter) {
 		h.y.endGuest(killed)
 		return
 	}
-	if h.resume(wait, cut.Number, small); errors.Is(err, hostend.ErrUnchanged) {
+	if f.resume(cut.Number, small); errors.Is(err, hostend.ErrUnchanged) {
 		h.holds, h.tried = h.holds || held, began
 		return
 	} else if err == nil && !small && !quit() {
@@ -267,7 +284,8 @@ func (h *host) startHomecoming() {
 		home.trip = false
 	})
 	h.spawn("homecoming", func(wait waiter) {
-		s, _, err := h.freeze(wait, false, func() bool { return lost() || h.link != l })
+		f := &freezer{h: h, wait: wait, quit: func() bool { return lost() || h.link != l }}
+		s, _, err := f.capture(false)
 		if err == nil {
 			h.frozen, last = true, s
 			h.disconnect()
@@ -276,7 +294,7 @@ func (h *host) startHomecoming() {
 		}
 		wait(func() bool { return y.home != home || !home.trip })
 		h.m.Stay()
-		h.resume(wait, 0, false)
+		f.resume(0, false)
 		h.frozen = false
 	})
 }
