@@ -1,6 +1,9 @@
 package order
 
 import (
+	"slices"
+	"time"
+
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
@@ -19,6 +22,14 @@ const (
 	cancelLost     = "cancel is lost"
 	skipsSerial    = "serial numbers jump"
 	visitFails     = "agent dies in a visit"
+	diskFull       = "disk is full"
+	ticks          = "30 ms pass"
+	readerWaits    = "reader waits"
+	terminates     = "SIGTERM"
+	signalsSecond  = "tgkill to thread 2"
+	hostSilent     = "host is silent"
+	fixedPipe      = "fixed pipe keeps room for"
+	signalsTimer   = "timer signal"
 )
 
 // fault is a step that need not ever happen. do gets a number from 1 to most.
@@ -43,14 +54,30 @@ var faults = []fault{
 	signalling(signalsProcess, sigProcess, 0),
 	signalling("sigqueue", sigProcess, abi.SIQueue),
 	signalling("tgkill", sigDirected, abi.SITkill),
-	signalling("timer signal", sigTimer, abi.SITimer),
+	signalling(signalsTimer, sigTimer, abi.SITimer),
 	signalling(signalsAwaited, sigAwaited, abi.SIQueue),
 	signalling("signal for the signalfd", sigRead, abi.SIQueue),
+	signalling("awaited timer", sigAwaited, abi.SITimer),
+	signalling(terminates, abi.SIGTERM, 0),
+	signalling("core signal", sigCore, 0),
+	signalling("one-shot signal", sigOneShot, 0),
+	{signalsSecond, 1, func(w *world) bool {
+		return isAway(w) && slices.ContainsFunc(w.stay.stubs, func(s *stub) bool { return s.tid == 2 && !s.exited })
+	}, func(w *world, _ int) {
+		s := w.stay.stub(2)
+		s.pending = append(s.pending, w.things.signal(sigSecond, abi.SITkill))
+	}},
+	{ticks, 1, ever, func(w *world, _ int) { w.now += 30 * time.Millisecond }},
+	{readerWaits, 1, hasHome, func(w *world, _ int) { w.stay.home.readerWaits() }},
+	{diskFull, 2, func(w *world) bool { return w.had[diskFull] == 0 }, func(w *world, n int) { w.things.disk = disk{true, n == 2} }},
+	{"SIGKILL", 1, func(w *world) bool { return hasHome(w) && hasCopy(w) && w.stay.home.m.Holds() }, func(w *world, _ int) { w.stay.home.killShadow() }},
+	{"copy is torn", 1, hasHost, func(w *world, _ int) { w.stay.host.torn = true }},
+	{"signal is refused", 1, func(w *world) bool { return hasHost(w) && w.callsOnly("ask", "log", "other", "input") }, func(w *world, _ int) { w.stay.host.refusesSignal = true }},
 	{stops, 1, ever, func(w *world, _ int) { w.stop(!w.stopped) }},
 	{"reader leaves", 1, ever, func(w *world, _ int) { w.things.broken = true }},
 	{"pipe fills", 1, ever, func(w *world, _ int) { w.things.pipe.fill(0) }},
 	{"pipe keeps room for", 2 * dataSize, ever, func(w *world, n int) { w.things.pipe.fill(n) }},
-	{"fixed pipe keeps room for", dataSize, ever, func(w *world, n int) { w.things.pipe = pipe{crowded: true, room: n, fixed: true} }},
+	{fixedPipe, dataSize, ever, func(w *world, n int) { w.things.pipe = pipe{crowded: true, room: n, fixed: true} }},
 	{"non-blocking pipe keeps room for", dataSize, ever, func(w *world, n int) {
 		w.things.pipe = pipe{crowded: true, room: n, fixed: true, nonblocking: true}
 	}},
@@ -78,7 +105,7 @@ var faults = []fault{
 	{visitFails, 2, func(w *world) bool { return w.visit != nil }, func(w *world, n int) { w.visit.agentDies(n == 1) }},
 	{"guest is killed", 1, hasCopy, func(w *world, _ int) { w.stay.endGuest(killed) }},
 	{"guest is killed in a call", 1, func(w *world) bool { return hasCopy(w) && hasHost(w) }, func(w *world, _ int) { w.stay.host.doomed = true }},
-	{"host is silent", 1, func(w *world) bool { return hasCopy(w) && hasHome(w) }, func(w *world, _ int) { w.stay.home.claim.Doom("silent") }},
+	{hostSilent, 1, func(w *world) bool { return hasCopy(w) && hasHome(w) }, func(w *world, _ int) { w.stay.home.claim.Doom("silent") }},
 	{"host loses power", 1, func(w *world) bool { return hasCopy(w) && hasHost(w) }, func(w *world, _ int) {
 		w.stay.endGuest(killed)
 		w.stay.hostOff = true
@@ -95,15 +122,20 @@ var faults = []fault{
 		w.stay.home.m.DoNow(func(tid id.HomePID) homeend.Work {
 			k := w.stay.stub(tid).help(abi.SysMadvise)
 			k.prepares = true
+			w.stay.home.freeing = true
 			return k
-		}, true, func() {})
+		}, true, func() { w.stay.home.freeing = false })
 	}},
 	{"shadow is traced", 1, func(w *world) bool {
 		return hasHome(w) && len(w.script.Threads[1]) == 0 && !w.stay.home.trip && !w.stay.store.taking &&
 			hasHost(w) && w.stay.host.m.State(leader) == hostend.Computing
 	}, func(w *world, _ int) {
 		if h := w.stay.home; h.m.Borrow() {
-			h.spawn("trace", func(waiter) { h.m.Return() })
+			h.trace()
+			h.spawn("trace", func(waiter) {
+				h.traced = false
+				h.m.Return()
+			})
 		}
 	}},
 	{skipsSerial, 1, func(w *world) bool {

@@ -29,13 +29,16 @@ type home struct {
 	agent
 	*things
 	*store
-	y     *stay
-	m     *homeend.Machine
-	claim homeend.Stay
-	link  *link
-	has   [mostThreads + 1]bool
-	cut   *homeend.Copy // of the copy that is arriving
-	trip  bool          // a homecoming is under way
+	output
+	traced  bool
+	freeing bool
+	y       *stay
+	m       *homeend.Machine
+	claim   homeend.Stay
+	link    *link
+	has     [mostThreads + 1]bool
+	cut     *homeend.Copy // of the copy that is arriving
+	trip    bool          // a homecoming is under way
 
 	stuck, deaf, refuses bool // faults of the next Interrupt, Cancel and call
 	folded               bool // the next copy is a patch whose series has ended
@@ -53,6 +56,8 @@ func (y *stay) startHome() {
 }
 
 func (h *home) open() {
+	h.output = output{announced: map[wire.CancelBody]bool{}}
+	h.freeing = false
 	h.m, h.has, h.timers = homeend.New(h, leader, h.w.recorder("home")), [mostThreads + 1]bool{}, nil
 	for _, s := range h.y.stubs {
 		if s.passed && !s.slot.Busy { // it has only returned to its loop
@@ -93,6 +98,12 @@ func (h *home) list() {
 	if due && !h.trip && !h.runs("takeover") {
 		w.can("home takes over", 0, func() { h.spawn("takeover", h.takeOver) })
 	}
+	if h.relays != [descriptors]bool{} {
+		w.can("relay ends", 0, func() {
+			h.relays = [descriptors]bool{}
+			h.m.Rung()
+		})
+	}
 	h.listRoutines()
 }
 
@@ -118,6 +129,7 @@ func (h *home) takeOver(wait waiter) {
 		broken(LawEnds, err.Error())
 	}
 	wait(h.m.IsSettled)
+	h.trace()
 	t := h.m.Settle()
 	if wait(always); !h.IsValid() {
 		h.w.ended = true
@@ -177,6 +189,7 @@ func (h *home) receiveCut(l *link, b wire.CutBody) {
 	}
 	if c, err := h.m.Cut(l, b.Number, b.Heard, b.Lasting); err == nil {
 		h.cut = &c
+		l.copying = true
 	} else if !errors.Is(err, homeend.ErrStale) {
 		h.claim.Doom(err.Error())
 	}
@@ -196,6 +209,10 @@ func (h *home) commit(c homeend.Copy, s *snapshot) bool {
 		return false
 	}
 	s.becomesFinal()
+	h.earlierCut, h.commitAt = h.Cut, h.w.now
+	if h.link != nil {
+		h.link.asked, h.link.copying = 0, false
+	}
 	h.Copy, h.snapshot, h.cut = c, s, nil
 	return h.m.Commit(c) == nil
 }
@@ -240,20 +257,13 @@ func (h *home) Oldest() (s homeend.Signal, full, ok bool) {
 
 func (h *home) Pop() {
 	h.act()
+	sig := h.y.ring[0].Info.Signo()
+	if h.link != nil {
+		h.signalled = h.signalled || sig == sigProcess || sig == abi.SIGTERM
+		h.ending = h.ending || sig == abi.SIGTERM
+	}
 	h.y.ring, h.y.popped = h.y.ring[1:], h.y.popped+1
 }
-
-func (*home) Opened(int32)             {}
-func (*home) Forget(homeproxy.Request) {}
-func (*home) Holds(ledger.Entry)       {}
-func (*home) Made(ledger.Entry, bool)  {}
-
-// No disk fails in this world.
-func (*home) UrgencyOf(ledger.Entry) homeend.Urgency  { return homeend.Later }
-func (*home) UseReserve() bool                        { return false }
-func (*home) HasLateError() bool                      { return false }
-func (*home) ReturnsLateError(uint32, [6]uint64) bool { return false }
-func (*home) Fail(int)                                { broken(LawEnds, "home ends the process without an error") }
 
 func (h *home) IsBroken(f ledger.File) bool { return kindOf(f.Inode) == fdPipe && h.broken }
 
@@ -262,6 +272,7 @@ func (h *home) Append(e ledger.Entry) error {
 		h.store.full = false
 		return errors.New("no space left")
 	}
+	h.noteEntry(e)
 	h.journal, h.store.end, h.exits = append(h.journal, e), h.store.end+1, h.exits || e.Kind == ledger.Exits
 	return nil
 }
@@ -287,4 +298,11 @@ func (h *home) Take() error {
 	h.act()
 	h.taking = true
 	return nil
+}
+
+func (h *home) trace() {
+	if h.traced {
+		broken(LawInterrupts, "the shadow has two tracers")
+	}
+	h.traced = true
 }

@@ -50,6 +50,11 @@ type host struct {
 	born    [mostThreads + 1]bool // home has the thread's child
 	link    *link
 
+	copies        map[uint64][mostThreads + 1]uint64 // memory.worked in each
+	halted        bool                               // home has reported a stop
+	freezes       int                                // that have not ended
+	refusesSignal bool                               // the next one cannot be queued
+	torn          bool                               // the next copy fails after its cut
 	protected     bool
 	holds         bool // home has asked for a copy
 	wantsHome     bool
@@ -67,13 +72,14 @@ type host struct {
 }
 
 func (y *stay) newHost() *host {
-	h := &host{memory: &y.final.memory, y: y, p: y.final}
+	h := &host{memory: &y.final.memory, y: y, p: y.final, copies: map[uint64][mostThreads + 1]uint64{hostend.FirstCopy: y.final.worked}}
 	h.agent = agent{w: y.w, died: func() {
 		if h.link.close(1); h.copying {
 			y.endGuest(killed)
 		}
 		for _, t := range h.p.tasks {
 			t.held, t.interrupt = false, false
+			t.delayed, t.wait = false, timedWait{}
 		}
 		y.host = nil
 		y.w.unprotectedDeath = y.w.unprotectedDeath || !y.store.IsValid()
@@ -155,6 +161,7 @@ func (h *host) list() {
 			})
 		}
 	}
+	h.listTouches()
 	goes := h.wantsHome || y.outdated
 	if goes && h.mayGoHome() {
 		w.can("host sends home", 0, h.startHomecoming)
@@ -179,7 +186,7 @@ func (h *host) follow(protected bool) {
 		h.m.Protect(nil)
 	} else if !protected && h.protected {
 		h.m.Unprotect()
-		h.m.Copied(0)
+		h.copied(0)
 	}
 	h.protected = protected
 }
@@ -195,7 +202,7 @@ func (h *host) signal(b wire.SignalBody) {
 	if h.table.Forget(); h.m.State(leader) == hostend.Uncopied && b.Number == 1 {
 		h.signalled = h.p.task(leader).index() + 1
 	}
-	h.m.Signal(b, false)
+	h.m.Signal(b, b.Info.Signo() == sigCore)
 }
 
 // checkLasts is called for each Cancel. A copy must not cancel a call that can last, if nothing has disturbed it.
@@ -287,6 +294,10 @@ func (h *host) Decide(c *hostend.Call, plain bool) hostend.Step {
 }
 
 func (h *host) Sending(c *hostend.Call) {
+	h.checkTimeout(c)
+	if c.Request.Copy != 0 {
+		h.checkStands(h.p.task(c.TID), c.Request.Copy)
+	}
 	h.tickets[c.TID] = h.table.Sent(c.TID, &c.Request, h.Now())
 	h.act()
 	n := &h.y.notes[c.TID]
@@ -296,6 +307,7 @@ func (h *host) Sending(c *hostend.Call) {
 }
 
 func (h *host) Received(c *hostend.Call, res homeproxy.Result) {
+	h.noteInterruption(c, res)
 	if !res.NeedsCopy {
 		h.asked, h.stands = false, false
 	}
@@ -314,6 +326,9 @@ func (h *host) Continue(c *hostend.Call, res homeproxy.Result) hostend.Step {
 		}
 	case c.Nr == syscall.SYS_TIMER_GETOVERRUN && res.Ret >= 0:
 		res.Ret = h.m.Overruns(0, res.Ret)
+		if res.Ret != h.p.overruns && len(h.y.stubs) == 1 && !h.traced && h.w.onlyFaults(signalsTimer, copies) {
+			broken(LawSignals, "timer_getoverrun differs from the last signal of the timer")
+		}
 	case c.Data != nil:
 		return h.m.Scatter(c, res)
 	}
@@ -330,6 +345,9 @@ func (h *host) Respond(c *hostend.Call, ret int64, here bool) {
 	case abi.IsRestart(ret) && !t.interrupt:
 		broken(LawInterrupts, "the program sees a restart code")
 	default:
+		if ret == -abi.EAGAIN && kindOf(c.Args[0]) == fdTimed {
+			h.checkTimedOut(t)
+		}
 		if t.finish(ret); c.Awaits != 0 || !abi.IsRestart(ret) {
 			h.asked, h.stands = false, false
 		}
@@ -348,6 +366,9 @@ func (h *host) NoteFragile(yes bool) {
 }
 
 func (h *host) Abandon() {
+	if !h.protected || h.w.hadOnly(signalsProcess, copies) && !h.w.calls("receive") {
+		broken(LawNeedless, "the host kills its guest")
+	}
 	h.act()
 	h.y.endGuest(killed)
 }

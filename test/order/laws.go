@@ -25,11 +25,19 @@ const (
 	LawTransfers   Law = "A stop by mosix shortens no transfer."
 	LawLasts       Law = "A copy does not disturb a thread that waits in a transfer or for a System V object."
 	LawEnds        Law = "When the faults end, every call ends and all output appears."
+	LawRests       Law = "A stopped process computes nothing."
+	LawDeadline    Law = "A wait ends by its deadline, and does not time out before."
+	LawThreads     Law = "Guest and shadow end with the same threads."
+	LawPrompt      Law = "Held output gets its copy as soon as its readers need it."
+	LawSaves       Law = "A file is not emptied while the rest of its save waits for the next copy."
+	LawErrors      Law = "After a held write has failed, the next effect returns its error, or the process ends."
+	LawNeedless    Law = "No takeover, move home, refusal or loss happens without a cause."
 	LawStates      Law = "A thread changes its state only as the tables below say."
 )
 
 // Laws lists them for the manual.
-var Laws = []Law{LawOnce, LawFinal, LawOneInstance, LawSignals, LawSignalFirst, LawBegins, LawInterrupts, LawTransfers, LawLasts, LawEnds, LawStates}
+var Laws = []Law{LawOnce, LawFinal, LawOneInstance, LawSignals, LawSignalFirst, LawBegins, LawInterrupts, LawTransfers, LawLasts, LawEnds,
+	LawRests, LawDeadline, LawThreads, LawPrompt, LawSaves, LawErrors, LawNeedless, LawStates}
 
 // Change is a change of a thread's state.
 type Change struct{ End, From, To string }

@@ -15,7 +15,9 @@ type link struct {
 	home     *home
 	host     *host
 	up, down []func()
-	cut      bool // further frames are lost
+	cut      bool            // further frames are lost
+	asked    homeend.Urgency // since the last copy
+	copying  bool            // home has got the cut of a later one
 }
 
 func (y *stay) listLinks() {
@@ -56,6 +58,9 @@ func (y *stay) connect() {
 		y.hostOff = true
 	case home.claim.Phase() != homeend.Away:
 	case home.m.Doubts(host.m.Heard()):
+		if y.w.had[hostDies] == 0 && y.popped == 0 && len(y.ring) == 0 || host.m.Heard() > 0 {
+			broken(LawNeedless, "home doubts a host that knows its signals")
+		}
 		home.claim.Doom("in doubt")
 	default:
 		host.m.Attached(abi.SigBit(sigRead))
@@ -85,8 +90,17 @@ func (l *link) Signal(s homeend.Signal) {
 	})
 }
 
-func (l *link) Stopped(yes bool)          { l.send(func() { l.host.m.Halt(yes) }) }
-func (l *link) WantsCopy(homeend.Urgency) { l.send(func() { l.host.holds = true }) }
+func (l *link) Stopped(yes bool) {
+	l.send(func() {
+		l.host.halted = yes
+		l.host.m.Halt(yes)
+	})
+}
+
+func (l *link) WantsCopy(u homeend.Urgency) {
+	l.checkWish(u)
+	l.send(func() { l.host.holds = true })
+}
 
 func (l *link) Lasts(tid id.HomePID, seq id.Seq, yes bool) {
 	l.send(func() { l.host.m.Lasts(wire.LastsBody{TID: tid, Seq: seq, Yes: yes}) })
@@ -129,7 +143,13 @@ func (h *host) PauseSignals(yes bool) {
 	})
 }
 
-func (*host) Masks(map[id.HomePID]uint64) {}
+func (*host) Masks(masks map[id.HomePID]uint64) {
+	for tid, mask := range masks {
+		if mask&^maskOf(tid) != 0 {
+			broken(LawSignals, "home gets a mask that the program has not set")
+		}
+	}
+}
 
 // WantCopy checks that a call needs no second copy if only a blocked signal has come.
 func (h *host) WantCopy() {
@@ -139,6 +159,9 @@ func (h *host) WantCopy() {
 }
 
 func (h *host) WantHome(why string) {
+	if h.w.hadOnly() && len(h.y.stubs) == 1 && !h.w.calls("fork", "view", "tell") {
+		broken(LawNeedless, "the guest goes home for "+why)
+	}
 	if h.wantsHome = true; h.w.trace != nil {
 		*h.w.trace = append(*h.w.trace, "    host wants home: "+why)
 	}

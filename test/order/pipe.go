@@ -1,6 +1,8 @@
 package order
 
 import (
+	"slices"
+
 	"mosix/homeproxy/ledger"
 	"mosix/internal/abi"
 )
@@ -43,9 +45,21 @@ func (h *home) Enlarge(ledger.Entry) bool {
 
 // CanRelay excludes an agent that is about to die: docs/limits.md lists that fault.
 func (h *home) CanRelay(ledger.Entry) bool { return h.w.had[homeDies] == 0 }
-func (*home) Relays(ledger.File) bool      { return false }
+func (h *home) Relays(f ledger.File) bool  { return h.relays[f.Inode] }
 
 func (h *home) Relay(e ledger.Entry) {
+	if h.sent[abi.SIGTERM] == 0 && !h.w.calls("abort") && h.y.guest != nil {
+		broken(LawNeedless, "calls pass a held write, although no signal has asked the process to end")
+	}
 	h.fuse = 0
+	h.relays[e.FD] = true
 	h.streams[e.FD] += string(e.Data)
+}
+
+// checkStall checks a process whose pipe has been full for longer than homeend.StallTime.
+func (h *home) checkStall() {
+	waits := func(s *stub) bool { return s.call != nil && s.writesHeldToPipe() }
+	if h.ending && h.w.onlyFaults(terminates, fixedPipe, copies) && slices.ContainsFunc(h.y.stubs, waits) {
+		broken(LawEnds, "a process that was asked to end waits for its reader")
+	}
 }

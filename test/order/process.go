@@ -13,11 +13,12 @@ import (
 // process is an instance of the program with its part of a kernel: the guest, or the original while it runs.
 type process struct {
 	memory
-	w       *world
-	isGuest bool
-	tasks   []*task
-	pending []abi.Siginfo
-	halted  bool
+	w        *world
+	isGuest  bool
+	tasks    []*task
+	pending  []abi.Siginfo
+	halted   bool
+	overruns int64 // of the last sigTimer that this instance has handled
 }
 
 // task is a thread. Each of its calls has an instruction before it and one behind it.
@@ -33,6 +34,8 @@ type task struct {
 	notice    uint64 // ID of its last notification
 	unmapped  bool   // it has called munmap
 	napping   bool   // restart_syscall continues its short sleep
+	delayed   bool   // its touch waits for a copy
+	wait      timedWait
 	call      *sysCall
 	data      *homeproxy.Call
 }
@@ -134,6 +137,8 @@ func (p *process) canRun(t *task) bool {
 		return false
 	case t.interrupt, p.hasSignal(t), t.at == returning:
 		return true
+	case p.touches(t):
+		return false
 	case t.at == inKernel:
 		return p.w.things.isReady(t.call, p.pending)
 	}
@@ -149,15 +154,20 @@ func (p *process) run(t *task) {
 		t.finish(-abi.ERestartSys)
 	case t.at == inKernel && (t.interrupt || p.hasSignal(t)) && p.w.opOf(t).blocks:
 		t.napping = true
+		t.wait.sleeps = true
 		p.scatter(t, t.call.interrupted())
 	case t.at == inKernel:
 		p.execute(t)
 	case t.interrupt:
 		t.interrupt, t.held = false, true
+		t.delayed = false
 	case r.OrigRAX != abi.NoCall, p.hasSignal(t):
 		p.leave(t)
 	case r.RBX != prepared:
+		p.checkMayCompute()
 		p.prepare(t)
+	case r.RAX == touchNr:
+		t.endTouch()
 	case p.isGuest:
 		p.w.nonce, r.RIP = p.w.nonce+1, r.RIP+callSize
 		r.OrigRAX, t.at, t.notice = r.RAX, entering, p.w.nonce
@@ -207,6 +217,9 @@ func (p *process) leave(t *task) {
 // begin lets the kernel of p make the call of t, of which done bytes are transferred.
 func (p *process) begin(t *task, done int64) {
 	nr := t.regs.OrigRAX
+	if nr == abi.SysNanosleep && p.isGuest && t.wait.sleeps && p.w.hadOnly(copies) {
+		broken(LawDeadline, "a short sleep begins again after a copy")
+	}
 	if nr == abi.SysRestartSyscall {
 		if nr = p.w.opOf(t).nr; p.isGuest && (nr != abi.SysNanosleep || !t.napping) {
 			t.finish(-abi.EINTR) // this kernel has no restart block
@@ -270,6 +283,7 @@ func (p *process) capture(ts []*task) *snapshot {
 		s.Actions[sig].Handler = abi.SigIgn + 1
 	}
 	s.Actions[sigDirected].Flags, s.Actions[sigPoke].Flags = abi.SARestart, abi.SARestart
+	s.Actions[sigOneShot].Flags = abi.SAResetHand
 	for _, t := range ts {
 		if t.mask() != maskOf(t.tid) {
 			broken(LawSignals, "an image has a mask that the program has not set")
@@ -309,4 +323,11 @@ func (w *world) restore(s *snapshot, isGuest bool) *process {
 
 func isPartial(r abi.Regs) bool {
 	return (r.OrigRAX == abi.SysSendto || r.OrigRAX == abi.SysRead) && r.RAX > 0 && r.RAX < r.RDX
+}
+
+// checkMayCompute checks that the host has not heard of a stop. It can act on that only at the end of a freeze.
+func (p *process) checkMayCompute() {
+	if p.isGuest && hasHost(p.w) && p.w.stay.host.halted && p.w.stay.host.freezes == 0 {
+		broken(LawRests, "the guest runs on")
+	}
 }

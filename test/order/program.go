@@ -16,7 +16,10 @@ const leader, mostThreads = id.HomePID(1), 3
 
 // The signals. All but sigAwaited have handlers, and only sigDirected and sigPoke have SA_RESTART.
 const (
-	sigProd     = 33 // from thread to thread
+	sigCore     = abi.SIGBUS  // dumps core on a host
+	sigOneShot  = abi.SIGTSTP // has SA_RESETHAND
+	sigSecond   = 32          // for thread 2
+	sigProd     = 33          // from thread to thread
 	sigProcess  = 34
 	sigDirected = 35
 	sigPoke     = 36 // like sigProd
@@ -83,9 +86,10 @@ type memory struct {
 	latest        [mostThreads + 1][signals]byte
 	kills         [mostThreads + 1]int
 	prods, epipes int
-	second        [mostThreads + 1]bool // where fdAlias leads
-	added, taken  uint64                // sums for fdCounter
-	wrong         *Violation            // see process.sees
+	worked        [mostThreads + 1]uint64 // world.nonce when each thread has last computed
+	second        [mostThreads + 1]bool   // where fdAlias leads
+	added, taken  uint64                  // sums for fdCounter
+	wrong         *Violation              // see process.sees
 }
 
 // pageSet has the used part of each thread's page.
@@ -155,6 +159,11 @@ var ops = map[string]op{
 	"prod":      {nr: abi.SysTgkill, args: [6]uint64{uint64(leader), uint64(leader), sigProd}},
 	"tell":      {nr: abi.SysRtSigqueueinfo, args: [6]uint64{uint64(leader), sigRead, page}},
 	"overruns":  {nr: syscall.SYS_TIMER_GETOVERRUN},
+	"view":      {nr: syscall.SYS_GETSID}, // stands for homeend.OnlyAtHome
+	"load":      {nr: syscall.SYS_UMASK},  // stands for homeend.Loads
+	"touch":     {nr: touchNr},
+	"swap":      {nr: abi.SysRtSigaction, args: [6]uint64{sigProcess, page, 0, 8}},
+	"disarm":    {nr: abi.SysRtSigaction, args: [6]uint64{abi.SIGTERM, page, 0, 8}},
 	"fork":      {nr: abi.SysFork},
 	"thread2":   {nr: abi.SysClone, args: [6]uint64{syscall.CLONE_THREAD, 2}},
 	"thread3":   {nr: abi.SysClone, args: [6]uint64{syscall.CLONE_THREAD, 3}},
@@ -212,11 +221,18 @@ func (p *process) compute(t *task) {
 		p.w.nonce++
 		p.pages[t.tid][atData+i] = 'a' + byte(p.w.nonce%26)
 	}
+	p.worked[t.tid] = p.w.nonce
 }
 
 // handle is the handler of all signals.
 func (p *process) handle(t *task, si abi.Siginfo) {
 	sig, n := si.Signo(), si[24]
+	if sig == sigSecond && t.tid != 2 || sig == sigDirected && t.tid != leader {
+		broken(LawSignals, "a thread gets the signal of another one")
+	}
+	if sig == sigTimer {
+		p.overruns = int64(si.Overruns())
+	}
 	if p.handled[sig] += 1 + int(si.Overruns()); n != 0 && p.w.keepsSignals() {
 		if p.got[sig][n] || n < p.latest[t.tid][sig] {
 			broken(LawSignals, fmt.Sprintf("thread %d gets signal %d number %d twice, or after a later one", t.tid, sig, n))
@@ -238,6 +254,7 @@ func (p *process) complete(t *task, ret int64, handlers []abi.Siginfo) {
 	w, o, fd := p.w, p.w.opOf(t), resolve(t.regs.RDI, p.second)
 	what := fmt.Sprintf("call %d of thread %d returns %d", t.index()+1, t.tid, ret)
 	w.asleep = w.asleep && t.tid != leader
+	t.wait = timedWait{}
 	switch t.regs.RBX = 0; {
 	case ret == -abi.EINTR && !w.unprotectedDeath && (len(handlers) == 0 || !o.blocks):
 		p.sees(LawInterrupts, what)
@@ -325,13 +342,21 @@ func (p *process) checkSignals() {
 	}
 	for _, si := range pending {
 		if sig := si.Signo(); sig == sigAwaited || sig == sigRead {
-			got[sig]++
+			got[sig] += 1 + int(si.Overruns())
 		}
 	}
 	for sig := sigProcess; sig < signals && p.w.keepsSignals(); sig++ {
 		if sent := p.w.things.sent[sig]; sig != sigPoke && got[sig] != sent {
 			broken(LawSignals, fmt.Sprintf("signal %d was sent %d times, and has arrived %d times", sig, sent, got[sig]))
 		}
+	}
+	for _, sig := range []int{abi.SIGTERM, sigCore, sigOneShot} { // these merge
+		if sent := p.w.things.sent[sig]; p.w.keepsSignals() && (got[sig] > sent || sent > 0 && got[sig] == 0) {
+			broken(LawSignals, fmt.Sprintf("signal %d was sent %d times, and has arrived %d times", sig, sent, got[sig]))
+		}
+	}
+	if p.task(2) != nil && p.w.onlyFaults(signalsSecond, copies) && got[sigSecond] != p.w.things.sent[sigSecond] {
+		broken(LawSignals, "a signal for thread 2 is lost")
 	}
 	if got[sigProd] != p.prods && !slices.ContainsFunc(p.tasks, func(t *task) bool { return p.w.opOf(t).nr == abi.SysTgkill }) {
 		broken(LawSignals, fmt.Sprintf("threads have sent %d signals, and %d have arrived", p.prods, got[sigProd]))
@@ -341,4 +366,18 @@ func (p *process) checkSignals() {
 			broken(LawEnds, fmt.Sprintf("thread %d waits although it has a signal", t.tid))
 		}
 	}
+}
+
+// calls reports whether the program has one of these calls.
+func (w *world) calls(names ...string) bool {
+	return w.hasCall(func(name string) bool { return slices.Contains(names, name) })
+}
+
+// callsOnly reports whether it has no others.
+func (w *world) callsOnly(names ...string) bool {
+	return !w.hasCall(func(name string) bool { return !slices.Contains(names, name) })
+}
+
+func (w *world) hasCall(is func(name string) bool) bool {
+	return slices.ContainsFunc(w.script.Threads[:], func(names []string) bool { return slices.ContainsFunc(names, is) })
 }

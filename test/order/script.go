@@ -140,7 +140,7 @@ var ordinaryOps = slices.DeleteFunc(slices.Sorted(maps.Keys(ops)), func(name str
 
 // companions has the calls without which another one shows little.
 var companions = map[string][]string{"open": {"close"}, "close": {"log", "open"}, "other": {"log", "other"}, "redirect": {"alias", "restore"}, "drain": {"wake"}, "events": {"wake"},
-	"replace": {"close"}, "truncate": {"log"}}
+	"replace": {"close"}, "load": {"log"}, "disarm": {"swap"}, "truncate": {"log"}}
 
 // drawProgram draws a program from a few kinds of calls.
 func drawProgram(r *rand.Rand) *Script {
@@ -163,20 +163,47 @@ func drawProgram(r *rand.Rand) *Script {
 	return s
 }
 
+// concerns has, for a call, the groups of faults that are most likely to harm it.
+var concerns = map[string][][]string{
+	"pipe":     {{"reader leaves"}, {terminates, fixedPipe}, {"non-blocking pipe keeps room for"}, {"pipe keeps room for"}},
+	"sigwait":  {{signalsAwaited}, {"awaited timer"}},
+	"sigtimed": {{signalsAwaited}, {ticks, copies}},
+	"timed":    {{ticks, signalsAwaited}},
+	"semop":    {{signalsAwaited}},
+	"log":      {{skipsSerial}, {diskFull}, {diskFull, "recall"}, {readerWaits}, {stops, hostSilent}, {"SIGKILL", hostSilent}},
+	"overruns": {{signalsTimer}},
+	"nap":      {{copies}},
+	"sleep":    {{"shadow frees memory"}, {copies}},
+	"remap":    {{copies}},
+	"open":     {{homeDies}},
+	"replace":  {{homeDies}},
+	"truncate": {{copies}},
+	"close":    {{hostSilent}},
+	"send":     {{"recall"}, {"recall", "move fails"}, {copies, "copy is torn"}},
+	"receive":  {{"recall"}, {"recall", "move fails"}},
+	"fork":     {{visitFails}},
+	"thread2":  {{signalsSecond}, {"link is cut"}},
+}
+
 // drawFaults draws a few kinds of faults. It prefers signals, deaths, and those that concern the leader's calls.
 func drawFaults(r *rand.Rand, s *Script) (some []*fault) {
-	concerns := map[string]string{"pipe": "reader leaves", "sigwait": signalsAwaited, "sigtimed": signalsAwaited, "semop": signalsAwaited, "log": skipsSerial,
-		"overruns": "timer signal", "nap": copies, "remap": copies, "open": homeDies, "replace": homeDies, "truncate": copies, "close": "host is silent", "send": "recall", "receive": "recall", "fork": visitFails}
 	for more := true; more; more = r.IntN(4) > 0 {
-		name := []string{signalsProcess, homeDies, hostDies, concerns[s.Threads[0][r.IntN(len(s.Threads[0]))]], ""}[min(r.IntN(8), 4)]
-		i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })
-		if i < 0 {
-			i = r.IntN(len(faults))
+		names := []string{pick(r, faults).name}
+		groups := concerns[pick(r, s.Threads[0])]
+		switch n := r.IntN(9); {
+		case n < 3:
+			names[0] = []string{signalsProcess, homeDies, hostDies}[n]
+		case n < 5 && groups != nil:
+			names = pick(r, groups)
 		}
-		some = append(some, &faults[i])
+		for _, name := range names {
+			some = append(some, &faults[slices.IndexFunc(faults, func(f fault) bool { return f.name == name })])
+		}
 	}
 	return some
 }
+
+func pick[T fault | string | []string](r *rand.Rand, list []T) T { return list[r.IntN(len(list))] }
 
 // Draw draws a script while it runs it. Each run has a few kinds of faults, and at any time one kind of step that
 // is delayed.
@@ -217,6 +244,14 @@ func Draw(seed uint64, o Observer) (*Script, *Violation) {
 func (w *world) finish() {
 	const mostSteps = 20000
 	r := rand.New(rand.NewPCG(0, 0))
+	for n := 0; w.stopped && isAway(w) && n < 300; n++ {
+		w.listFair()
+		if len(w.steps) == 0 {
+			w.stay.checkStopped()
+			break
+		}
+		w.take(w.steps[r.IntN(len(w.steps))])
+	}
 	w.stop(false)
 	w.busyAt = w.now
 	for n := 0; !w.ended; n++ {
@@ -233,7 +268,10 @@ func (w *world) finish() {
 // lastResort returns the next step of a world that rests. The peers come last, so no law can rely on them.
 func (w *world) lastResort() step {
 	p := w.current()
-	if w.things.pipe.crowded && w.things.pipe.fixed && w.now > w.busyAt+time.Second/2 {
+	if w.things.pipe.crowded && w.things.pipe.fixed && w.now > w.busyAt+2*time.Second {
+		if hasHome(w) && len(w.steps) == 0 {
+			w.stay.home.checkStall()
+		}
 		return step{name: "reader reads", do: w.things.pipe.drain}
 	}
 	if fire := w.nextTimer(); fire != nil && (w.now < w.busyAt+5*time.Second || len(w.steps) > 0) {
@@ -245,6 +283,9 @@ func (w *world) lastResort() step {
 		return step{name: "answer is overdue", do: w.stay.host.disconnect}
 	}
 	p.checkSignals()
+	if p.isGuest {
+		w.stay.checkRest()
+	}
 	w.busyAt = w.now // the step below may start timers
 	for _, t := range p.tasks {
 		if w.opOf(t).nr == abi.SysRtSigtimedwait && setOf(p.pending)&abi.SigBit(sigAwaited) == 0 {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/hostend"
@@ -17,14 +18,15 @@ type stay struct {
 	home *home // nil while that agent is dead
 	host *host
 
-	stubs    []*stub
-	pending  []abi.Siginfo // for the shadow
-	ring     []homeend.Signal
-	popped   uint32
-	rung     bool
-	stirred  bool
-	outdated bool
-	store    store
+	stubs     []*stub
+	pending   []abi.Siginfo // for the shadow
+	ring      []homeend.Signal
+	popped    uint32
+	rung      bool
+	stirred   bool
+	outdated  bool
+	lateError uint64 // the descriptor of a held write that has failed, or 0
+	store     store
 
 	guest   *process // nil when it has ended
 	final   *process // the guest, also then
@@ -39,6 +41,7 @@ type stay struct {
 // leave moves the process to a host.
 func (w *world) leave() {
 	p, blocks, begun := w.native, map[id.HomePID]uint32{}, map[id.HomePID]uint64{}
+	until := map[id.HomePID]int64{}
 	y := &stay{w: w, journal: newJournal()}
 	for _, t := range p.tasks {
 		if y.stubs = append(y.stubs, &stub{y: y, tid: t.tid}); t.at == inKernel && !w.opOf(t).blocks {
@@ -52,6 +55,11 @@ func (w *world) leave() {
 		switch nr, ret := w.opOf(t).nr, int64(t.regs.RAX); {
 		case abi.TimeoutOf(nr) != abi.TimeoutNone && (ret == -abi.EINTR || ret == -abi.ERestartBlock):
 			t.regs.OrigRAX = nr
+			if nr == abi.SysRtSigtimedwait && t.regs.RDX != 0 {
+				blocks[t.tid], until[t.tid] = uint32(nr), int64(w.now+time.Minute)
+				t.finish(-abi.ERestartBlock)
+				continue
+			}
 			t.finish(-abi.ERestartNoHnd)
 		case ret == -abi.ERestartBlock:
 			blocks[t.tid] = uint32(nr)
@@ -70,9 +78,12 @@ func (w *world) leave() {
 		y.guest.pages = w.visit.lastRound()
 	}
 	w.native, w.stay, y.final = nil, y, y.guest
+	for _, t := range y.guest.tasks {
+		t.wait = timedWait{until: until[t.tid], sleeps: blocks[t.tid] == abi.SysClockNanosleep}
+	}
 	y.startHome()
 	h := y.newHost()
-	if h.m.Arrive(&first.Process, blocks, nil, begun); w.script.Protect {
+	if h.m.Arrive(&first.Process, blocks, until, begun); w.script.Protect {
 		h.protected = true
 		h.m.Protect(&first.Process)
 	}
@@ -147,6 +158,9 @@ func (y *stay) exit() {
 
 // arrive lets the process continue at home from s, with the signals that wait there.
 func (y *stay) arrive(s *snapshot, taken []homeend.Signal) {
+	if y.lateError != 0 && y.store.IsValid() {
+		broken(LawErrors, "the process continues at home")
+	}
 	p := y.w.restore(s, false)
 	for _, sig := range slices.Concat(taken, y.ring) {
 		if !sig.Directed {
@@ -169,7 +183,7 @@ func (y *stay) arrive(s *snapshot, taken []homeend.Signal) {
 // checkCopy checks that no file has what a takeover would take back.
 func (y *stay) checkCopy() {
 	for fd := fdLog; fd < fdPipe && y.store.snapshot != nil && !y.store.exits && y.w.had[skipsSerial] == 0; fd++ {
-		if !strings.HasPrefix(y.store.snapshot.streams[fd], y.w.things.streams[fd][:max(len(y.w.things.streams[fd])-dataSize, 0)]) {
+		if !y.w.things.failed[fd] && !strings.HasPrefix(y.store.snapshot.streams[fd], y.w.things.streams[fd][:max(len(y.w.things.streams[fd])-dataSize, 0)]) {
 			broken(LawFinal, fmt.Sprintf("descriptor %d has output that the copy lacks", fd))
 		}
 	}
@@ -180,5 +194,32 @@ func (y *stay) checkCopy() {
 func (y *stay) checkBegun(t *task) {
 	if w := y.w; w.hadOnly(signalsProcess) && w.had[signalsProcess] == 1 && len(y.stubs) == 1 && w.opOf(t).blocks && y.host.signalled == t.index()+1 {
 		broken(LawBegins, "its handler runs first, and the call then blocks")
+	}
+}
+
+// checkRest checks a stay in which only a peer can make a step.
+func (y *stay) checkRest() {
+	y.host.checkDeadlines()
+	for _, s := range y.stubs {
+		// The exit of a thread dies with the host's agent. The move home then removes that thread.
+		if s.exited != (y.guest.task(s.tid) == nil) && y.w.had[hostDies] == 0 && !y.home.m.Holds() {
+			broken(LawThreads, fmt.Sprintf("only one of them has thread %d", s.tid))
+		}
+	}
+	if y.fragile {
+		broken(LawNeedless, "the next agent would kill a guest that rests")
+	}
+	if y.home.freeing || y.home.m.Frees() {
+		broken(LawEnds, "the shadow frees its memory for ever")
+	}
+}
+
+// checkStopped checks a stay that rests while the process is stopped. Only a write to a pipe can delay its end.
+func (y *stay) checkStopped() {
+	if hasHost(y.w) && y.host.link != nil && y.host.freezes == 0 && !y.guest.halted {
+		broken(LawRests, "only the shadow is stopped")
+	}
+	if y.home.runs("takeover") && y.w.callsOnly("log", "other", "send", "ask", "input") && y.w.onlyFaults(stops, hostSilent, copies) {
+		broken(LawEnds, "a takeover waits for SIGCONT")
 	}
 }

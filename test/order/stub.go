@@ -98,6 +98,10 @@ func (s *stub) execute() {
 		y.stubs = append(y.stubs, &stub{y: y, tid: id.HomePID(c.Args[1])})
 		s.slot.Ret, s.passed = int64(c.Args[1]), true
 	default:
+		if s.failsOnDisk() {
+			s.slot.Ret, s.passed = -abi.ENOSPC, true
+			return
+		}
 		if s.writesHeldToPipe() {
 			c.Args[2] = uint64(y.w.things.pipe.admit(int(c.Args[2])))
 			if c.Args[2] == 0 {
@@ -131,7 +135,10 @@ func (s *stub) Sleeps() bool { return s.call != nil && s.begun && !s.canRun() }
 func (s *stub) Probed() ledger.Descriptor {
 	return ledger.Descriptor{Type: ledger.Disk, Watched: s.tid == 3}
 }
-func (*stub) Prepare(*homeend.Call) bool { return true }
+
+func (s *stub) Prepare(c *homeend.Call) bool {
+	return c.Nr != abi.SysWrite || !s.y.home.relays[c.Args[0]]
+}
 
 func (s *stub) Save() {
 	s.act()
@@ -160,6 +167,7 @@ func (s *stub) Lose(c *homeend.Call) int64 {
 
 func (s *stub) Interrupt() {
 	h := s.y.home
+	h.trace()
 	h.spawn("home interrupts", func(wait waiter) {
 		wait(func() bool { return !h.m.Interrupts(s.tid) || s.slot.Busy && (s.records() == nil || h.w.stopped) })
 		ok := !h.stuck
@@ -167,6 +175,7 @@ func (s *stub) Interrupt() {
 			h.m.EndCall(s)
 		}
 		wait(always)
+		h.traced = false
 		h.m.Interrupted(s.tid, ok)
 	})
 }
@@ -197,6 +206,18 @@ func (s *stub) Rest() {
 }
 
 func (s *stub) Examine(c *homeend.Call) homeend.Nature {
+	switch c.Nr {
+	case syscall.SYS_GETSID:
+		return homeend.OnlyAtHome
+	case syscall.SYS_UMASK:
+		return homeend.Loads
+	case abi.SysRtSigaction:
+		if c.Args[0] == abi.SIGTERM {
+			c.In = []homeproxy.Blob{{Data: make([]byte, 32)}} // SIG_DFL
+			return homeend.Disarms
+		}
+		return homeend.Swaps
+	}
 	if c.Nr != abi.SysKill {
 		return homeend.Plain
 	} else if c.Args[0] == 0 {
@@ -224,6 +245,7 @@ func (s *stub) Block(_, set uint64) homeend.Work {
 }
 
 func (s *stub) Output(e ledger.Entry) homeend.Work {
+	s.y.home.checkOutput(e)
 	k := s.help(e.Nr)
 	k.Args, k.In = [6]uint64{uint64(e.FD), 0, uint64(len(e.Data))}, []homeproxy.Blob{{Data: e.Data}}
 	return k
@@ -242,8 +264,9 @@ func (k *work) Start() homeend.State {
 	if s.act(); s.slot.Busy {
 		broken(LawOnce, "a call replaces another one in its slot")
 	}
+	s.y.home.checkStart(k)
 	switch {
-	case k.Nr == abi.SysFork, k.Seq != 0 && !k.Owed && s.y.home.refuses:
+	case k.Nr == abi.SysFork, k.Seq != 0 && !k.Owed && k.Nr != abi.SysExit && s.y.home.refuses:
 		s.y.home.refuses = false
 		return homeend.Idle
 	case k.prepares:
@@ -262,6 +285,9 @@ func (k *work) Start() homeend.State {
 func (k *work) Result() (homeproxy.Result, bool) {
 	s, ret := k.s, k.s.Slot().Result
 	if k.Seq == 0 {
+		if s.slot.Ret == -abi.ENOSPC {
+			s.y.home.keepError(k.Args[0])
+		}
 		return homeproxy.Result{}, true
 	}
 	if s.blocked = 0; k.Nr == abi.SysClone && ret > 0 && !s.y.home.has[ret] {

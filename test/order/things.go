@@ -2,7 +2,6 @@ package order
 
 import (
 	"syscall"
-	"time"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/ledger"
@@ -19,6 +18,7 @@ type things struct {
 	ready   [mostThreads + 1]bool // a peer lets the thread's blocking call make one step
 	broken  bool                  // the pipes have no reader
 	pipe    pipe
+	disk    disk
 	sent    [signals]int
 	second  [mostThreads + 1]bool // as in memory
 	count   uint64
@@ -69,7 +69,7 @@ func (c *sysCall) result(ret int64) homeproxy.Result {
 	if c.Nr == abi.SysRead && ret > 0 {
 		res.Out = []homeproxy.Blob{{Addr: mem.Addr(c.Args[1]), Data: c.moved}}
 	} else if c.Nr == abi.SysRead && ret == -abi.EINTR {
-		res.Left = time.Second
+		res.Left = socketTimeout
 	}
 	return res
 }
@@ -125,7 +125,7 @@ func (x *things) make(c *sysCall, pending *[]abi.Siginfo) (ret int64, done bool)
 	case abi.SysMunmap:
 		x.open[c.In[0].Data[0]] = false
 	case abi.SysRtSigtimedwait:
-		dequeue(pending, abi.SigBit(sigAwaited), 1)
+		x.sent[sigAwaited] -= int(dequeue(pending, abi.SigBit(sigAwaited), 1)[0].Overruns()) // the program counts one
 		ret = sigAwaited
 	case abi.SysKill, abi.SysRtSigqueueinfo:
 		*pending = append(*pending, x.signal(int(c.Args[1]), 0))
@@ -147,8 +147,10 @@ func (x *things) useCounter(c *sysCall) int64 {
 
 // signal counts and returns a new signal.
 func (x *things) signal(sig, code int) abi.Siginfo {
-	if x.sent[sig]++; sig == sigTimer {
-		return infoOf(sig, code, 0)
+	if x.sent[sig]++; code == abi.SITimer || sig < sigSecond {
+		si := infoOf(sig, code, 0)
+		si[16] = byte(sig - sigTimer) // the ID of a timer
+		return si
 	}
 	return infoOf(sig, code, x.sent[sig])
 }
@@ -164,7 +166,7 @@ func (x *things) Describe(fd int32) ledger.Descriptor {
 	case kind == fdCounter:
 		d.Type, d.Size, d.Nonblocking = ledger.Counter, int64(x.count), true
 	case kind >= fdLog:
-		d.Type = ledger.Disk
+		d.Type, d.Size = ledger.Disk, d.Position
 	}
 	return d
 }

@@ -75,6 +75,14 @@ func (h *host) queue(wait waiter, c *hostend.Call, ts ...*task) {
 	for _, x := range heldOf(ts...) {
 		for si, process, ok := h.m.NextSignal(x, true); ok; si, process, ok = h.m.NextSignal(x, true) {
 			wait(always)
+			if h.refusesSignal {
+				h.refusesSignal = false
+				h.m.Queued(false)
+				continue
+			}
+			if si.Signo() == sigCore || si.Signo() == sigOneShot && h.w.had[hostDies] == 0 || si.Signo() == sigRead {
+				broken(LawSignals, "the guest gets a signal that needs its home")
+			}
 			// A new agent does not know from which timer a pending signal is; see docs/limits.md.
 			if si.Signo() == sigTimer && h.w.keepsSignals() && h.w.had[hostDies] == 0 && h.Signals(x.TID).Pending&abi.SigBit(sigTimer) != 0 {
 				broken(LawSignals, "a timer has two pending signals")
@@ -103,6 +111,7 @@ func (h *host) stop(wait waiter, tid id.HomePID, c *hostend.Call) {
 	if t != nil && c != nil && c.Awaits != 0 && c.Request.Nr == 0 {
 		for _, si := range dequeue(&h.p.pending, c.Awaits, 1) {
 			h.m.Taken(&si)
+			h.p.handled[sigAwaited] += int(si.Overruns())
 			t.finish(sigAwaited)
 			h.m.EndBlock(tid)
 		}
@@ -190,6 +199,7 @@ func (f *freezer) QueueSignals() bool {
 // capture freezes the guest, and takes its image.
 func (f *freezer) capture(copying bool) (s *snapshot, cut wire.CutBody, err error) {
 	h, m := f.h, f.h.m
+	h.freezes++
 	f.freeze, err = m.Freeze(f, copying)
 	if err != nil {
 		return nil, cut, err
@@ -201,7 +211,10 @@ func (f *freezer) capture(copying bool) (s *snapshot, cut wire.CutBody, err erro
 	s, h.copying = h.p.capture(h.held()), copying
 	for i := range s.Threads {
 		if r := &s.Threads[i].Regs; r.OrigRAX == abi.SysRestartSyscall && int64(r.RAX) == -abi.ERestartBlock {
-			nr, _ := m.Restarted(s.Threads[i].TID)
+			nr, until := m.Restarted(s.Threads[i].TID)
+			if known := h.p.task(s.Threads[i].TID).wait.until; known != 0 && known != until {
+				broken(LawDeadline, "an image lacks the deadline of a wait")
+			}
 			r.OrigRAX = uint64(nr)
 		}
 	}
@@ -211,21 +224,28 @@ func (f *freezer) capture(copying bool) (s *snapshot, cut wire.CutBody, err erro
 	for _, sig := range signals {
 		if sig.Process {
 			s.Pending = append(s.Pending, sig.Info)
-		} else { // only the leader gets such signals
-			s.Threads[0].Pending = append(s.Threads[0].Pending, sig.Info)
+		}
+		for i := range s.Threads {
+			if th := &s.Threads[i]; !sig.Process && th.TID == sig.TID {
+				th.Pending = append(th.Pending, sig.Info)
+			}
 		}
 	}
 	return s, cut, nil
 }
 
 func (f *freezer) resume(number uint64, sent bool) {
-	if f.freeze == nil {
-		return
-	}
 	h := f.h
-	h.stands = h.asked && number != 0 && abi.IsRestart(int64(h.p.tasks[0].regs.RAX))
-	f.freeze.Thaw(number, sent)
-	h.release(f.wait, f.freeze.End)
+	if f.freeze != nil {
+		h.stands = h.asked && number != 0 && abi.IsRestart(int64(h.p.tasks[0].regs.RAX))
+		toucher := slices.IndexFunc(f.Held(), f.freeze.TouchesAtOnce)
+		f.freeze.Thaw(number, sent)
+		if sent && toucher >= 0 {
+			h.touch(h.held()[toucher])
+		}
+		h.release(f.wait, f.freeze.End)
+	}
+	h.freezes--
 }
 
 func (h *host) mayMove() bool { return h.link != nil && !h.runs("copy") && !h.runs("homecoming") }
@@ -243,12 +263,19 @@ func (h *host) copy(wait waiter) {
 		ok := l.home.receiveFinal(cut.Number, s)
 		l.send(func() { answered, taken = true, ok })
 	}
-	small := err == nil && (h.w.nonce%2 == 0 || h.m.KnowsTooMuch())
+	small := err == nil && !h.torn && (h.w.nonce%2 == 0 || h.m.KnowsTooMuch())
 	if err == nil {
 		h.w.nonce++
 		cut.Number = hostend.FirstCopy + h.w.nonce
-		if h.send(func(l *link, _ *homeend.Machine) { l.home.receiveCut(l, cut) }); small {
+		h.copies[cut.Number] = s.worked
+		sent := cut
+		h.send(func(l *link, _ *homeend.Machine) { l.home.receiveCut(l, sent) })
+		if small {
 			h.send(final)
+		}
+		if h.torn {
+			h.torn, answered = false, true
+			cut.Number, err = 0, errGaveUp
 		}
 	}
 	if wait(always); h.m.KnowsTooMuch() {
@@ -264,7 +291,7 @@ func (h *host) copy(wait waiter) {
 	if wait(func() bool { return answered || quit() }); !taken {
 		h.holds, cut.Number = true, 0
 	}
-	h.m.Copied(cut.Number)
+	h.copied(cut.Number)
 }
 
 func (h *host) mayGoHome() bool {

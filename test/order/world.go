@@ -66,14 +66,19 @@ func (v *Violation) Error() string { return fmt.Sprintf("broken: %q: %s", v.Law,
 
 func broken(law Law, detail string) { panic(&Violation{law, detail}) }
 
-// hadOnly reports whether all faults so far are among these.
+// hadOnly is onlyFaults, but counts a long delay as a fault too.
 func (w *world) hadOnly(faults ...string) bool {
+	return w.now < time.Second/2 && w.onlyFaults(faults...)
+}
+
+// onlyFaults reports whether all faults so far are among these.
+func (w *world) onlyFaults(faults ...string) bool {
 	for f := range w.had {
 		if !slices.Contains(faults, f) {
 			return false
 		}
 	}
-	return w.now < time.Second/2 // a long delay is a fault too
+	return true
 }
 
 func (w *world) recorder(end string) homeproxy.Recorder {
@@ -185,6 +190,9 @@ func (w *world) take(s step) {
 			y.end()
 		} else if y != nil {
 			y.checkCopy()
+			if y.home != nil {
+				y.home.checkWishes()
+			}
 		}
 	}()
 	s.do()
