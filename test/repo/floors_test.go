@@ -87,6 +87,7 @@ var floors = map[string]floor{
 	"internal/keeper":    {4, world},
 	"homeproxy/late":     {4, world},
 	"migrator/libc":      {4, world},
+	"migrator/stay":      {4, pure},
 	"migrator/pages":     {4, world},
 	"migrator/eligible":  {4, world},
 	"gossip/peer":        {4, world},
