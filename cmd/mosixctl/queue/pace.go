@@ -16,6 +16,8 @@ const (
 	noticeTime = 2 * time.Second
 	// paceMoves is the number of recent moves that set the pace.
 	paceMoves = 5
+	// gapFactor leaves time to catch up. At the full rate of moves, one late job makes all further ones late.
+	gapFactor = 2
 )
 
 // GapAfter returns the time between the starts of two jobs that must leave. moves are those of home, the oldest first.
@@ -30,7 +32,7 @@ func GapAfter(moves []api.Move) time.Duration {
 		return firstGap
 	}
 	slices.Sort(took)
-	return min(max(took[len(took)/2], leastGap), mostGap)
+	return min(max(gapFactor*took[len(took)/2], leastGap), mostGap)
 }
 
 // Pace lets the number of jobs rise step by step.
