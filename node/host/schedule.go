@@ -30,10 +30,13 @@ func (k *copier) isDue(p *period.Schedule, now period.Moment) bool {
 	if !due || now.Presses || p.Every > 0 || time.Since(k.measured) < measureAgain {
 		return due
 	}
+	s := k.t.connection()
+	if s == nil { // all guests of a slow home would keep counting their pages
+		return false
+	}
 	p.Memory = k.written()
 	k.measured = time.Now()
-	s := k.t.connection()
-	p.InTurn = s != nil && s.Version() >= wire.SinceTurns && budget.LinkTime(p.Memory, p.Bandwidth) > smallCopy
+	p.InTurn = s.Version() >= wire.SinceTurns && budget.LinkTime(p.Memory, p.Bandwidth) > smallCopy
 	return p.Due(now)
 }
 
