@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/procfs"
 	"mosix/node/api"
@@ -43,13 +44,19 @@ func (a *away) promise(needed uint64) (done func(), ok bool) {
 	return nil, false
 }
 
-// reserveMemory reports whether this node has the memory for a takeover, and keeps it for this one until done
-// is called. Otherwise it warns once.
+// reserveMemory reports whether this node has the memory for a takeover, and keeps it until done is called and the
+// process is as large as its guest was. Otherwise it warns once.
 func (a *away) reserveMemory() (done func(), ok bool) {
-	needed := a.onlyOnDisk()
-	if done, ok := a.promise(needed); ok {
+	size, age := a.lastTraffic().Resident, time.Since(a.copies.describe().At)
+	needed := max(a.onlyOnDisk(), a.growth(size))
+	if release, ok := a.promise(needed); ok {
 		a.wanted.Store(0)
-		return done, true
+		return func() {
+			a.h.Spawn(func() {
+				a.h.awaitRegrowth(a.r.id, size, age)
+				release()
+			})
+		}, true
 	}
 	a.wanted.Store(int64(needed))
 	if !a.lacksRoom {
@@ -60,6 +67,21 @@ func (a *away) reserveMemory() (done func(), ok bool) {
 		a.shadow().TellUser("mosix: process " + text)
 	}
 	return nil, false
+}
+
+// awaitRegrowth waits while p repeats the work in which its guest grew to size. That work took at most the time repeated.
+func (h *Home) awaitRegrowth(p id.Process, size uint64, repeated time.Duration) {
+	const slowdown = 4 // of a home to which many guests have returned
+	late := time.Now().Add(slowdown * repeated)
+	for IsAlive(p) && h.find(p) == nil && time.Now().Before(late) {
+		st, err := procfs.Default.Status(int(p.PID))
+		if err != nil || st.VMRSSBytes+leastSpill >= size {
+			return
+		}
+		if !h.sleep(time.Second, nil) {
+			return
+		}
+	}
 }
 
 // reserveHomecoming is like reserveMemory for a homecoming. After a refusal the guest stays on its host. If the

@@ -104,6 +104,31 @@ func TestHomeShortOfMemory(t *testing.T) {
 	}
 }
 
+// TestTakeoverReservesGrowth: the copy is small, but the process would grow as its guest did, and be killed.
+func TestTakeoverReservesGrowth(t *testing.T) {
+	need(t, "perl")
+	s, err := Up(lab.Options{Name: "regrows", Memory: 256 << 20})
+	must(t, err)
+	defer func() { must(t, s.Down()) }()
+	job, out := startPerl(t, s, `$SIG{USR1} = sub { $x = "a"; $x x= 150e6 }; $SIG{USR2} = sub { print $x =~ tr/a//; exit };
+		print "\n"; select undef, undef, undef, 0.002 while 1`)
+	endHog := hog(t, s, "130e6")
+	awaitFree(t, s, 0, 140<<20)
+	must(t, job.Signal(syscall.SIGUSR1))
+	wait.For(t, "home to learn of the growth", func() bool {
+		p, err := s.Cluster.Process("n1", job.PID())
+		return err == nil && p.RSSBytes > 150e6
+	})
+	must(t, s.PowerOff("n2"))
+	wait.For(t, "the warning", func() bool {
+		log, _ := s.AgentLog("n1")
+		return strings.Contains(log, "and waits until n1 has")
+	})
+	endHog()
+	awaitFree(t, s, 0, 110<<20)
+	wantLetters(t, job, out, "150000000")
+}
+
 // TestHomeWithoutDisk: a process gives its copy up when home needs the memory, and still comes home whole.
 func TestHomeWithoutDisk(t *testing.T) {
 	need(t, "perl")
