@@ -22,6 +22,9 @@ const (
 	// Any process may end right after its move. So a move that holds up all work at home for more than slightDelay
 	// waits until the process has run for proofTime.
 	slightDelay, proofTime = 500 * time.Millisecond, 20 * time.Second
+	// firstMove is the further CPU time of home for the first move of a program: it examines and sends the code, and fills its
+	// caches. A stream of processes that cannot each repay that first keeps home's processors busy for proofTime in all.
+	firstMove = 400 * time.Millisecond
 )
 
 // venture describes a process that would leave its home.
@@ -29,6 +32,7 @@ type venture struct {
 	cost     budget.Cost   // of others of its kind
 	life     time.Duration // the CPU time that it is expected to have ahead
 	ready    time.Duration // how long it has been computing, by the clock
+	stream   time.Duration // see Birth.Stream
 	bytes    uint64        // that its move sends
 	compared uint64        // see Birth.Libraries
 }
@@ -47,6 +51,10 @@ func (v View) tooDear(x venture, n float64) string {
 	move := v.Budget.Scale * budget.Events{Moves: 1, Moved: float64(x.bytes)}.Price()
 	if x.life.Seconds() < 2*move {
 		return fmt.Sprintf("its move would cost this node %.2f s of CPU time, and is expected to take away only %.2f s", move, x.life.Seconds())
+	}
+	streamed := time.Duration(float64(min(x.stream, proofTime)) * max(v.Self.CPUs, 1))
+	if x.stream > 0 && streamed < proofTime && x.life.Seconds() < 2*(move+v.Budget.Scale*firstMove.Seconds()) {
+		return fmt.Sprintf("processes of its kind end too soon to pay for a first move, and have followed each other for only %.0f s", x.stream.Seconds())
 	}
 	stake := budget.Stake(x.bytes + x.compared/4) // to compare a byte costs a quarter as much
 	delay := time.Duration(min(v.Budget.Scale, 1) * float64(stake) / max(v.Self.CPUs, 1))

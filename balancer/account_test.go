@@ -83,3 +83,23 @@ func TestLargeMoveWaitsOnASmallHome(t *testing.T) {
 		}
 	}
 }
+
+func TestBriefProcessesEarnTheirFirstMove(t *testing.T) {
+	for _, x := range []struct {
+		cpus         float64
+		life, stream time.Duration
+		leaves       bool
+	}{
+		{1, time.Second / 2, 5 * time.Second, false},
+		{1, time.Second / 2, time.Minute, true},
+		{8, time.Second / 2, 5 * time.Second, true},
+		{1, 2 * time.Second, 5 * time.Second, true},
+	} {
+		self := balancer.Node{Name: "n1", CPUs: x.cpus, Speed: 1, Mean: 3, Now: 3}
+		v := balancer.View{Self: self, Nodes: []balancer.Node{behind(gige, "n2", 0)}, Budget: budget.Use{Scale: 1}}
+		got := balancer.NewDefault().Place(v, balancer.Birth{Life: x.life, Stream: x.stream}, nil, time.Hour, rand.New(rand.NewPCG(1, 1)))
+		if got.Done == x.leaves {
+			t.Errorf("%+v: %+v", x, got)
+		}
+	}
+}

@@ -205,6 +205,7 @@ type Birth struct {
 	Charged    budget.Cost   // see Candidate.Charged
 	Libraries  uint64        // bytes of code that it has mapped, and that a first move compares with the files of its target
 	Ready      time.Duration // how long it has been computing, by the clock
+	Stream     time.Duration // how long brief processes of its kind have followed each other; 0: it is not one of those
 }
 
 // Told pairs an Answer with the node that gave it.

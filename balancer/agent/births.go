@@ -155,6 +155,7 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 		x.CPU = l.cpu
 		y := Young{ID: p, Process: x, usualTalk: math.Inf(1), life: l, loaded: l.loads, brief: s.isBrief(l, now), worker: group || s.isBrief(l, now),
 			Birth: balancer.Birth{Life: s.remains(name, cpu), Ready: min(x.Ready, x.Age), Bytes: x.RSS, Cost: birthFactor * look.Costs.Of(x.RSS)}}
+		y.Birth.Stream = s.streamOf(l, now)
 		l.loads = false
 		if group && !s.knows(name) {
 			y.Birth.Life = max(y.Birth.Life, kinds[l.kind].meanCPU())

@@ -46,8 +46,9 @@ type program struct {
 
 	// The fields below are not saved, because they depend on the network and on the hosts' caches.
 
-	guests int     // processes that have reported their traffic as guests
-	talk   float64 // their average of life.talk
+	guests int       // processes that have reported their traffic as guests
+	talk   float64   // their average of life.talk
+	since  time.Time // when the first process of the present stream ended
 }
 
 // life is the record of a running process.
@@ -161,6 +162,9 @@ func (s *Births) learn(name string, cpu time.Duration, now time.Time) {
 		p = &program{}
 		s.programs[name] = p
 	}
+	if p.since.IsZero() || now.Sub(time.Unix(p.Used, 0)) >= briefLife {
+		p.since = now
+	}
 	p.Ends++
 	p.CPU += (cpu.Seconds() - p.CPU) / float64(min(p.Ends, recentEnds))
 	p.Used, s.changed = now.Unix(), true
@@ -250,6 +254,14 @@ func (s *Births) IsBrief(p id.Process, now time.Time) bool {
 func (s *Births) isBrief(l *life, now time.Time) bool {
 	usual := s.Whole(l.kind)
 	return s.knows(l.kind) && usual < briefLife && l.cpu-l.before < 3*usual && now.Sub(time.Unix(s.programs[l.kind].Used, 0)) < briefLife
+}
+
+// streamOf returns balancer.Birth.Stream.
+func (s *Births) streamOf(l *life, now time.Time) time.Duration {
+	if !s.isBrief(l, now) {
+		return 0
+	}
+	return max(now.Sub(s.programs[l.kind].since), s.Whole(l.kind))
 }
 
 // knows reports whether at least enoughEnds processes of a program or kind have ended.
