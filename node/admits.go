@@ -62,7 +62,7 @@ func alreadyThere(node id.Node) image.Refusal {
 
 // admit returns the function that accepts or refuses an incoming move. from is the source node, and
 // late says that it has connected with an expired certificate.
-func (n *Node) admit(from id.Node, late bool) ferry.Admit {
+func (n *Node) admit(from id.Node, late bool) host.Admit {
 	return func(o ferry.Offer) (image.Refusals, func(bool)) {
 		here := n.host.StillHere(o.Family())
 		highest := 0

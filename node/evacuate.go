@@ -98,7 +98,7 @@ func (n *Node) bring(ctx context.Context, cause string, from id.Node) (moved int
 }
 
 // receive handles the move of a guest to this node, and lets allGuests see it.
-func (n *Node) receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit ferry.Admit) {
+func (n *Node) receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit host.Admit) {
 	n.arriving.Store(s, false)
 	defer n.arriving.Delete(s)
 	n.host.Receive(from, s, offer, func(o ferry.Offer) (image.Refusals, func(bool)) {

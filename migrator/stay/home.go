@@ -170,6 +170,18 @@ func (p *process) family() []*process {
 	return p.m.families[familyKey{p.first, p.epoch}]
 }
 
+// Family lists a process and those that have left with it, and are still away.
+func (m *Home) Family(of id.Process) (all []id.Process) {
+	p := m.processes[of]
+	if p == nil {
+		return []id.Process{of}
+	}
+	for _, x := range p.family() {
+		all = append(all, x.id)
+	}
+	return all
+}
+
 // View describes a process.
 type View struct {
 	Phase       Phase

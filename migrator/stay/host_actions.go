@@ -15,6 +15,8 @@ type HostTask interface{ hostTask() }
 type (
 	// SetLease tells the keeper when to kill the guest.
 	SetLease struct{ End Time }
+	// Use lets the calls of the guest use the connection that has attached.
+	Use struct{}
 	// HangUp closes the connection to home.
 	HangUp struct{}
 	// Reattach says that BeginAttach is no longer refused with ErrOnItsWay.
@@ -60,6 +62,7 @@ type (
 func (Answer) hostTask()         {}
 func (Wake) hostTask()           {}
 func (SetLease) hostTask()       {}
+func (Use) hostTask()            {}
 func (HangUp) hostTask()         {}
 func (Reattach) hostTask()       {}
 func (WakeCopier) hostTask()     {}

@@ -83,6 +83,7 @@ func (Attached) atHost(g *guest) error {
 		return ErrStale
 	}
 	g.connection = connected
+	g.do(Use{})
 	return nil
 }
 

@@ -45,7 +45,7 @@ func (t *outMember) stopAndPatch() error {
 }
 
 func (t *outMember) patches() ([]libc.Patch, error) {
-	need := t.m.hooks.Libc[t.id]
+	need := t.m.findings.Libc[t.id]
 	if need.Narrow = need.Narrow || libc.WithoutAVX2.Hit() != nil; !need.Narrow && need.Sets == 0 {
 		return nil, nil
 	}

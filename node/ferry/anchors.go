@@ -20,9 +20,9 @@ import (
 func (m *outward) anchor(as []image.Area) error {
 	const since = 12
 	switch {
-	case len(m.hooks.Anchored) > 0 && m.s.Version() < since:
+	case len(m.findings.Anchored) > 0 && m.s.Version() < since:
 		return refused(eligible.SharedMemory, "Its shared memory must stay at home, and the agent of the target is too old for that; upgrade it.", "")
-	case !image.Anchor(as, m.hooks.Anchored):
+	case !image.Anchor(as, m.findings.Anchored):
 		return refused(eligible.SharedMemory, "It has mapped shared memory during the move that cannot stay at home.", "")
 	}
 	return nil

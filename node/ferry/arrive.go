@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"sync/atomic"
 	"time"
 
+	"mosix/homeproxy/homeend"
+	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
@@ -15,7 +16,6 @@ import (
 	"mosix/internal/procfs"
 	"mosix/internal/region"
 	"mosix/internal/seccomp"
-	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
 	"mosix/migrator"
@@ -30,36 +30,17 @@ type Returning struct {
 	Region  *region.Region
 	Clear   []mem.Range // areas of the shadow that were not freed, and must be emptied
 	Fixed   []mem.Range // shared mappings whose content has stayed at home, and must not be written
-	// Beside calls f with busy, the pages of the shadow that forwarded system calls use. No call
-	// can begin to use other pages while f runs. f must not write to busy, because a call may be
-	// reading or writing those pages.
-	Beside func(f func(busy []mem.Range))
-	// Room maps the guest's areas in the shadow, as far as that is possible before the freeze.
-	Room func([]image.Area)
-	// Quiet stops serving the guest's system calls, so that the shadow's threads are idle. Resume
-	// serves them again. Its argument is the guest's last image, or nil if none has arrived.
-	Quiet  func()
-	Resume func(*image.Family)
-	// Keep is for thaw.Hold. Its signals count as sent to the guest, so none is lost if the process stays away.
-	Keep func(sig region.Signal, ticket uint32)
-	// Withheld returns the signals that have left the ring, but were not sent to the guest.
-	Withheld func() []region.Signal
-	// Store has the copy of a protected process, or is nil. Complete is called before Quiet, when the
-	// last image has arrived. shelf has the changes of memory that the shadow still lacks.
-	Store    *store.Store
-	Complete func(f *image.Family, shelf *pages.Shelf) error
-	Numbers  *procfs.Numbers // nil: it is not in a PID namespace
-	Filters  seccomp.Programs
-	Kin      thaw.Kin
-	// Follower returns what must follow the process at home, or nil.
-	Follower func() tracer.Follower
+	Shadow  *shadow.Shadow
+	Store   *store.Store    // has the copy of a protected process, or is nil
+	Numbers *procfs.Numbers // nil: it is not in a PID namespace
+	Filters seccomp.Programs
+	Kin     thaw.Kin
 }
 
 // homecomer is home's end of a move that brings a family home.
 type homecomer struct {
 	receiver
 	all   []*homeMember
-	claim func() bool
 	stats Stats
 	late  [3]int64      // see wire.CommitBody.Late
 	froze time.Duration // how long the guests had been frozen when Commit was sent
@@ -70,11 +51,11 @@ type homeMember struct {
 	Returning
 	mem      *os.File
 	shelf    pages.Shelf
-	roomy    bool        // Returning.Room has been called
+	roomy    bool        // makeRoom has been called
 	known    thaw.Memory // the shadow's memory before the first pages arrived
 	replaced []mem.Range // see thaw.Memory.Replaced
 	p        *tracer.Process
-	quiet    bool
+	closed   bool          // its shadow is closed
 	last     *image.Family // image of this process alone, as in the record of its region
 }
 
@@ -95,25 +76,33 @@ func newHomeMember(r Returning) (x *homeMember, err error) {
 }
 
 // Welcome receives guests over s, whose Offer has been read, and lets the processes run in their
-// shadows again. After Commit it calls claim. claim returns false if a guest has attached again,
-// and therefore keeps running on its host. Welcome returns the image from which the processes run
-// here. If the guests keep running, it returns nil and an error.
-func Welcome(env *Env, s *Stream, offer Offer, meter *Meter, family []Returning, claim func() bool) (*image.Family, Stats, error) {
+// shadows again. If the guests keep running, the result has an error and no image.
+func Welcome(env *Env, s *Stream, offer Offer, meter *Meter, family []Returning) *Passage {
+	h := &homecomer{receiver: newReceiver(env, s, offer, meter)}
+	p := h.passage
+	p.run = func() {
+		p.Image, p.Err = h.welcome(family)
+		p.Stats = h.stats
+	}
+	return p
+}
+
+func (h *homecomer) welcome(family []Returning) (*image.Family, error) {
 	t0 := time.Now()
-	h := &homecomer{receiver: newReceiver(env, s, offer, meter), claim: claim}
+	s, offer := h.s, h.offer
 	for _, r := range family {
 		x, err := newHomeMember(r)
 		if err != nil {
-			return nil, h.stats, err
+			return nil, err
 		}
 		defer x.mem.Close()
 		h.all = append(h.all, x)
 	}
 	if _, err := h.on(migrator.Accepted); err != nil {
-		return nil, h.stats, err
+		return nil, err
 	}
 	if err := s.Send(wire.Accept, offer.Epoch, nil); err != nil {
-		return nil, h.stats, err
+		return nil, err
 	}
 	err := h.receive(h)
 	if err == nil {
@@ -124,10 +113,10 @@ func Welcome(env *Env, s *Stream, offer Offer, meter *Meter, family []Returning,
 	}
 	if err != nil && h.end.State != migrator.Running {
 		abort(s, offer.Epoch, err)
-		return nil, h.stats, err
+		return nil, err
 	}
 	h.stats.Bytes, h.stats.Total, h.stats.Strategy = s.g.arrived.Load(), time.Since(t0), strategy(h.stats.Rounds)
-	return h.family, h.stats, err
+	return h.family, err
 }
 
 func (h *homecomer) layout(b wire.LayoutBody) error { return h.all[h.member].layout(b) }
@@ -164,20 +153,37 @@ func (h *homecomer) checkImage() error {
 }
 
 // layout handles a Layout frame. It notes the ranges to empty, and in the first round it calls
-// Room.
+// makeRoom.
 func (h *homeMember) layout(b wire.LayoutBody) error {
 	if err := h.clear(b.Areas); err != nil {
 		return err
 	}
 	if h.replaced = h.known.Replaced(b.Areas); !h.roomy {
 		h.roomy = true
-		h.Room(b.Areas)
+		h.makeRoom(b.Areas)
 		if err := h.pour(); err != nil {
 			return err
 		}
 	}
 	h.shelf.Zap(b.Zap)
 	return nil
+}
+
+// makeRoom maps areas in the shadow before their memory comes home. If that fails, the areas are mapped
+// later, while the guest is frozen.
+func (h *homeMember) makeRoom(as []image.Area) {
+	calls, err := thaw.Ahead(int(h.Process.PID), h.Region, as)
+	if err != nil {
+		return
+	}
+	done := make(chan struct{})
+	if err := h.Shadow.Do(calls, func() { close(done) }); err != nil {
+		return
+	}
+	select {
+	case <-done:
+	case <-time.After(time.Second): // the shadow may just have been stopped by a signal
+	}
 }
 
 // clear returns an error if an area in as overlaps the region.
@@ -216,19 +222,22 @@ func (h *homeMember) page(frame []byte) error {
 
 // put does the work of page, and reports whether the shelf refers to data.
 func (h *homeMember) put(rs []mem.Range, data []byte) (kept bool) {
-	h.Beside(func(busy []mem.Range) {
-		// If pages arrive for h.Fixed, the guest has mapped other memory at these addresses.
-		busy = mem.Normalize(slices.Concat(busy, h.Fixed, h.replaced))
-		now, dataNow := without(rs, data, busy)
-		later, dataLater := within(rs, data, busy)
-		for _, r := range later {
-			n := int(r.Len())
-			h.shelf.Hold(r, dataLater[:n:n])
-			dataLater = dataLater[n:]
-		}
-		kept = len(now) > 0 && h.shelf.Put(int(h.Process.PID), h.mem, now, dataNow)
-	})
+	h.Shadow.Beside(func(busy []mem.Range) { kept = h.putBeside(busy, rs, data) })
 	return kept
+}
+
+// putBeside is put while forwarded calls use the pages busy.
+func (h *homeMember) putBeside(busy, rs []mem.Range, data []byte) (kept bool) {
+	// If pages arrive for h.Fixed, the guest has mapped other memory at these addresses.
+	busy = mem.Normalize(slices.Concat(busy, h.Fixed, h.replaced))
+	now, dataNow := without(rs, data, busy)
+	later, dataLater := within(rs, data, busy)
+	for _, r := range later {
+		n := int(r.Len())
+		h.shelf.Hold(r, dataLater[:n:n])
+		dataLater = dataLater[n:]
+	}
+	return len(now) > 0 && h.shelf.Put(int(h.Process.PID), h.mem, now, dataNow)
 }
 
 // within returns the parts of the ranges rs that overlap the ranges some, and a copy of their
@@ -307,8 +316,8 @@ func (h *homecomer) run() error {
 		}
 		x.last = own
 	}
-	for _, x := range h.all { // a new agent applies the state of one member to the whole family
-		atomic.StoreUint32(&x.Region.Header().State, stub.StateReturning)
+	if err := h.passage.ask(Stored{}); err != nil {
+		return h.abandon(err)
 	}
 	if _, err := h.on(migrator.EvReady); err != nil {
 		return h.abandon(err)
@@ -323,12 +332,8 @@ func (h *homecomer) run() error {
 		return h.abandon(err)
 	}
 	took.mark("commit")
-	for _, x := range h.all { // the processes no longer depend on each other
-		x.Region.Header().FamilyPID = 0
-	}
 	for _, x := range h.all {
-		hd := x.Region.Header()
-		hd.Epoch, hd.State = uint64(h.family.Epoch), stub.StateParked
+		x.Region.Header().Epoch = uint64(h.family.Epoch)
 	}
 	if err := AtGotCommit.Hit(); err != nil {
 		return err
@@ -337,8 +342,10 @@ func (h *homecomer) run() error {
 	h.env.awaitClocks(h.family, shifted(thaw.Clocks{Real: h.env.realOffset()}, procfs.Default.ClocksAhead(int(h.all[0].Process.PID))), h.late)
 	took.mark("clocks")
 	var unrestored error
-	for _, x := range h.all { // if one was killed, the others must still run
-		unrestored = errors.Join(unrestored, h.env.restore(x.p, x.last, x.Kin, x.Follower()))
+	for i, x := range h.all { // if one was killed, the others must still run
+		var follower tracer.Follower
+		h.passage.tell(Resuming{i, &follower})
+		unrestored = errors.Join(unrestored, h.env.restore(x.p, x.last, x.Kin, follower))
 		h.env.Log.Debug("process runs at home", "process", x.Process, "shelved", x.shelf.Bytes(), "emptied", len(x.shelf.Zaps()))
 	}
 	h.stats.Freeze = h.froze + time.Since(b0)
@@ -352,35 +359,35 @@ func (h *homecomer) run() error {
 
 // fill stops one shadow and gives it the memory of its image.
 func (h *homecomer) fill(i int, x *homeMember) (err error) {
-	if err := x.Complete(&image.Family{Process: x.Process, Epoch: h.family.Epoch, Members: h.family.Members[i : i+1]}, &x.shelf); err != nil {
+	own := &image.Family{Process: x.Process, Epoch: h.family.Epoch, Members: h.family.Members[i : i+1]}
+	if err := h.passage.ask(ImageArrived{i, own, &x.shelf}); err != nil {
 		return err
 	}
-	x.Quiet()
-	x.quiet = true
+	x.closed = true
 	if x.p, err = tracer.Open(int(x.Process.PID), h.env.Code); err != nil {
 		return err
 	}
 	x.p.Impatient = true
-	withheld := x.Withheld()
-	taken, err := thaw.Hold(x.p, x.Region, x.Keep)
+	withheld := x.Shadow.Signals((*homeend.Machine).Withheld)
+	taken, err := thaw.Hold(x.p, x.Region, x.Shadow.KeepSignal) // so no signal is lost if the process stays away
 	if err != nil {
 		return err
 	}
 	thaw.Enqueue(x.p, &h.family.Members[i], append(withheld, taken...))
-	x.Beside(x.shelf.Used) // forwarded calls may have written to the busy pages
+	x.Shadow.Beside(x.shelf.Used) // forwarded calls may have written to the busy pages
 	return thaw.Fill(x.p, &h.family.Members[i], &x.shelf, x.known)
 }
 
 // abandon ends a failed homecoming: the shadows are released and serve their guests again.
 func (h *homecomer) abandon(cause error) error {
-	for _, x := range h.all {
+	for i, x := range h.all {
 		if x.p != nil {
 			for _, t := range x.p.Held() {
 				cause = errors.Join(cause, t.Release())
 			}
 		}
-		if x.quiet {
-			x.Resume(x.last)
+		if x.closed {
+			h.passage.tell(Abandoned{i, x.last})
 		}
 	}
 	return cause
@@ -389,12 +396,7 @@ func (h *homecomer) abandon(cause error) error {
 // commit waits for Commit. If Commit does not arrive, the guests may attach again. Otherwise their
 // lease ends, and the processes run here from their records.
 func (h *homecomer) commit() error {
-	f, err := h.s.awaitCommit(h.env.MoveLease, func() {
-		// The host has shortened the guests' leases to MoveLease before it sent this Ping.
-		for _, x := range h.all {
-			atomic.StoreUint64(&x.Region.Header().LeaseEnd, uint64(h.now()+h.env.MoveLease+migrator.Margin))
-		}
-	})
+	f, err := h.s.awaitCommit(h.env.MoveLease, func() { h.passage.tell(LeasesShortened{}) })
 	switch {
 	case err != nil:
 		return fmt.Errorf("connection lost before Commit; the guest runs on at its host, or the process runs here after the guest's lease has ended: %w", err)
@@ -404,11 +406,11 @@ func (h *homecomer) commit() error {
 	case f.Type != wire.Commit || f.Epoch != h.offer.Epoch:
 		return fmt.Errorf("received a frame of type %d, epoch %d, instead of Commit", f.Type, f.Epoch)
 	}
-	if !h.claim() {
-		return errors.New("received Commit after the guest had attached again: the guest runs on at its host")
-	}
 	var b wire.CommitBody
 	if err := wire.Decode(f.Payload, &b); err != nil {
+		return err
+	}
+	if err := h.passage.ask(CommitArrived{}); err != nil {
 		return err
 	}
 	h.froze, h.late = time.Duration(b.Frozen), b.Late

@@ -28,9 +28,10 @@ import (
 // homeward is the host's end of a move that brings a family home.
 type homeward struct {
 	source
-	all   []*backMember
-	keep  func(*pages.Source) // see Manner
-	stops bool                // each thread has a SIGSTOP from park
+	all     []*backMember
+	passage *Passage // nil in a copy
+	visit   *Visit   // see Manner
+	stops   bool     // each thread has a SIGSTOP from park
 }
 
 // backMember is one guest of the family that a homeward sends.
@@ -54,21 +55,25 @@ type backMember struct {
 	ctx context.Context // ends when the copy is given up
 }
 
-// Service is a guest and the node's functions for it.
+// Service is a guest that goes home.
 type Service struct {
 	Guest   *guest.Guest
-	Tracker *Tracker    // nil: home has no copy
-	Lost    func() bool // reports whether home is unreachable; called while threads are being stopped
-	Freeze  func()      // keeps the guest from attaching again; its connection still renews the lease
-	Pause   func()      // stops serving the guest's system calls until it attaches again
+	Link    guest.Link
+	Tracker *Tracker // nil: home has no copy
 }
 
 // SendHome moves the guests of one family from this node back into their shadows, over s. It
-// returns when the processes run at home, or the guests keep running here. If the outcome is
+// ends when the processes run at home, or the guests keep running here. If the outcome is
 // Committed, the guests are still stopped. The caller must then kill them or ask home; otherwise
 // they are killed when their shortened lease ends.
-func SendHome(env *Env, s *Stream, offer Offer, how Manner, family []Service) (Outcome, error) {
-	m := &homeward{keep: how.Keep}
+func SendHome(env *Env, s *Stream, offer Offer, how Manner, family []Service) *Passage {
+	p := &Passage{}
+	m := &homeward{passage: p, visit: how.Visit}
+	p.run = func() { p.Outcome, p.Err = m.send(env, s, offer, how, family) }
+	return p
+}
+
+func (m *homeward) send(env *Env, s *Stream, offer Offer, how Manner, family []Service) (Outcome, error) {
 	for n, who := range offer.Family() {
 		m.all = append(m.all, &backMember{m: m, id: who, n: n, g: family[n].Guest, service: family[n], view: &snapshot.Adviser{}, known: &known{}})
 	}
@@ -105,8 +110,8 @@ func (m *homeward) begin() (err error) {
 }
 
 func (m *homeward) close(gone bool) {
-	if gone && m.keep != nil {
-		m.keep(m.all[0].copy.Pages)
+	if gone && m.visit != nil {
+		m.visit.keep(m.all[0].copy.Pages)
 	}
 	for _, t := range m.all {
 		if gone {
@@ -148,7 +153,7 @@ func (m *homeward) watch(t *backMember) error {
 		err = t.copy.Track(t.p.Held()[0])
 		// It may have a signal, or a result, with which it must not continue here.
 		if t.g.Is((*hostend.Machine).KnowsTooMuch) || len(t.pending) > 0 {
-			t.service.Freeze()
+			m.passage.tell(Froze{t.n})
 		} else if err := t.release(); err != nil {
 			return err
 		}
@@ -281,16 +286,22 @@ func (m *homeward) freeze() error {
 		}
 	}
 	for _, t := range m.all {
-		t.service.Freeze()
+		m.passage.tell(Froze{t.n})
 	}
 	return nil
 }
 
 func (m *homeward) final(images []image.Process) image.Family {
-	for _, t := range m.all {
-		t.service.Pause()
-	}
+	m.passage.tell(ImagesLeave{})
 	return image.Family{Process: m.offer.Process, Epoch: m.offer.Epoch, Members: images, Nested: m.all[0].g.Den.Nested}
+}
+
+// isLost reports whether the copy or the move is given up, or home is out of reach.
+func (t *backMember) isLost() bool {
+	if t.copying {
+		return t.ctx.Err() != nil
+	}
+	return t.service.Link.Version() == 0 || t.m.s.Err() != nil
 }
 
 // wakeWhenLost causes an event of the guest when the copy or the move is given up, or after the time most.
@@ -326,7 +337,7 @@ func (m *homeward) hold(t *backMember) (err error) {
 	most := 2 * tracer.StopTime // for the writes that home must confirm first, and for the stop
 	t.waits = freeze.Waiting(t.p, t.g.Sleepers())
 	late, unwatch := time.Now().Add(most), t.wakeWhenLost(most)
-	t.pending, t.cut, err = t.g.Freeze(t.p, t.copying, func() bool { return t.service.Lost() || time.Now().After(late) })
+	t.pending, t.cut, err = t.g.Freeze(t.p, t.copying, func() bool { return t.isLost() || time.Now().After(late) })
 	unwatch()
 	t.waits.Confirm(t.p)
 	freeze.Mend(t.p, nil)
@@ -411,18 +422,14 @@ func (t *backMember) Capture() (img image.Process, err error) {
 	return img, nil
 }
 
-// probe checks that home answers. Then it shortens the guests' leases to MoveLease and tells home.
+// probe checks that home answers. Then it tells home that the guests' leases are cut to MoveLease.
 // If the connection then fails, home can let the processes run after MoveLease, because the keeper
 // has killed the guests.
 func (m *homeward) probe() error {
 	if err := m.ping(false); err != nil {
 		return err
 	}
-	for _, t := range m.all {
-		if soon := uint64(kern.Now(kern.ClockBoottime) + int64(m.env.MoveLease)); t.g.Deadline() > soon {
-			t.g.SetDeadline(soon)
-		}
-	}
+	m.passage.tell(HomeIsReady{})
 	return m.ping(true)
 }
 

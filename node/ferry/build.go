@@ -46,26 +46,29 @@ type target struct {
 	kept    *pages.Kept     // from its last stay, or nil
 }
 
-// Admit decides about an offer. If it returns no refusals, it has reserved memory and processors
-// for the family until done is called.
-type Admit func(Offer) (refusals image.Refusals, done func(arrived bool))
-
-// Receive answers the offer that was read from s, and lets its processes run here as guests. It
-// calls run just before they start: run must begin to serve their system calls.
-func Receive(env *Env, s *Stream, offer Offer, cgroup []string, admit Admit, run func([]*Arrived)) error {
+// Receive answers the offer that was read from s, and lets its processes run here as guests.
+func Receive(env *Env, s *Stream, offer Offer, cgroup []string) *Passage {
 	t := &target{receiver: newReceiver(env, s, offer, nil), cgroup: cgroup}
+	p := t.passage
+	p.run = func() {
+		p.Err = t.answer()
+		p.State = t.end.State
+	}
+	return p
+}
+
+func (t *target) answer() error {
+	s, offer := t.s, t.offer
 	var sums []byte
-	if t.kept = env.Visits.take(offer.Process, nil); t.kept != nil {
+	if t.kept = t.env.Visits.take(offer.Process, nil); t.kept != nil {
 		defer t.kept.Close()
 		sums = wire.Encode(t.kept.Sums)
 	}
-	refusals, done := admit(offer)
-	if len(refusals) > 0 {
+	objection := t.passage.ask(Offered{})
+	if refusal, ok := errors.AsType[*RefusedError](objection); ok {
 		_, _ = t.on(migrator.Refused)
-		return s.Send(wire.Refuse, offer.Epoch, wire.Encode(wire.RefuseBody{Refusals: refusals}))
+		return s.Send(wire.Refuse, offer.Epoch, wire.Encode(wire.RefuseBody{Refusals: refusal.Refusals}))
 	}
-	arrived := false
-	defer func() { done(arrived) }()
 	if _, err := t.on(migrator.Accepted); err != nil {
 		return err
 	}
@@ -78,17 +81,17 @@ func Receive(env *Env, s *Stream, offer Offer, cgroup []string, admit Admit, run
 			err = t.withGuest(func(*thaw.Guest) error { return t.complete() })
 		}
 		if err == nil {
-			err = t.decide(run)
+			err = t.decide()
 		}
 		if err != nil && t.den != nil && t.end.State != migrator.Running {
 			t.den.Discard()
 		}
 		return err
 	})
-	if arrived = t.end.State == migrator.Running; t.tracker != nil {
+	if t.tracker != nil {
 		t.tracker.Close()
 	}
-	if err != nil && !arrived {
+	if err != nil && t.end.State != migrator.Running {
 		abort(s, offer.Epoch, err)
 	}
 	return err
@@ -286,7 +289,7 @@ func (t *target) complete() error {
 }
 
 // decide waits for Commit, and lets the guests run if it arrives within the lease.
-func (t *target) decide(run func([]*Arrived)) error {
+func (t *target) decide() error {
 	f, err := t.s.awaitCommit(t.env.MoveLease, nil)
 	ev := migrator.EvCommit
 	switch {
@@ -320,7 +323,7 @@ func (t *target) decide(run func([]*Arrived)) error {
 	}
 	took.mark("clocks")
 	all := t.arrived()
-	run(all)
+	t.passage.tell(Starting{all})
 	took.mark("serve")
 	for _, a := range all {
 		if !a.Image.Stopped {

@@ -162,7 +162,7 @@ func (k *Tracker) Copy(ctx context.Context, env *Env, s *Stream, g *guest.Guest,
 	k.number++
 	c.Number, k.reader.Region, k.pages.Writers = k.number, g.Region, g.Writers()
 	m := &homeward{source: source{env: env, copier: snapshot.Copier{Again: true}}}
-	t := &backMember{m: m, id: g.Process, g: g, view: &k.view, known: &k.known, copying: true, ctx: ctx, service: Service{Lost: func() bool { return ctx.Err() != nil }}}
+	t := &backMember{m: m, id: g.Process, g: g, view: &k.view, known: &k.known, copying: true, ctx: ctx}
 	m.all, t.copy = []*backMember{t}, m.copier.AddTracked(t, k.reader, k.pages)
 	out := &copySink{ctx: ctx, space: &k.space, to: sink{s: s, offer: &Offer{Epoch: g.Epoch}, codecs: k.codecs}}
 	out.add(wire.Copy, nil)

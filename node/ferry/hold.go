@@ -156,7 +156,7 @@ func (m *outward) hold(t *outMember) error {
 
 // recheck refuses a stopped process for what it has done while it was copied.
 func (m *outward) recheck(pid int) error {
-	rs, err := eligible.Recheck(pid, m.hooks.Asker)
+	rs, err := eligible.Recheck(pid, m.findings.Asker)
 	switch {
 	case err == nil && len(rs) == 0:
 		return nil

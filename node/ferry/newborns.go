@@ -26,15 +26,15 @@ func (m *outward) checkNewborns() error {
 			}
 		}
 	}
-	if len(shared) == 0 || len(m.hooks.Anchored) > 0 {
+	if len(shared) == 0 || len(m.findings.Anchored) > 0 {
 		return nil
 	}
-	if pid, err := eligible.Receiver(m.hooks.Facts); err != nil {
+	if pid, err := eligible.Receiver(m.findings.Facts); err != nil {
 		return err
 	} else if pid != 0 {
 		return fmt.Errorf("process %d has got a descriptor during the move: %w", pid, ErrNewborn)
 	}
-	pid, answer := sharers.Newborn(m.hooks.Since, members, shared)
+	pid, answer := sharers.Newborn(m.findings.Since, members, shared)
 	switch answer {
 	case sharers.Shared:
 		return fmt.Errorf("process %d was created during the move: %w", pid, ErrNewborn)

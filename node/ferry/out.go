@@ -3,7 +3,6 @@ package ferry
 import (
 	"errors"
 	"fmt"
-	"sync/atomic"
 
 	"mosix/internal/abi"
 	"mosix/internal/id"
@@ -27,11 +26,11 @@ import (
 // outward is home's end of a move that sends a family to a host.
 type outward struct {
 	source
-	hooks   Hooks
-	checked map[image.Object]bool // see eligible.SharedObjects
-	all     []*outMember
-	regions []*region.Region
-	filters seccomp.Programs // of all members, at the freeze
+	passage  *Passage
+	findings Findings
+	checked  map[image.Object]bool // see eligible.SharedObjects
+	all      []*outMember
+	filters  seccomp.Programs // of all members, at the freeze
 }
 
 // outMember is one process of the family that moves.
@@ -50,14 +49,8 @@ type outMember struct {
 	record  *image.Family // image of this process alone, for the record in its region
 }
 
-// Hooks has the callbacks and parameters that the node provides for a move.
-type Hooks struct {
-	Used func(id.Process, *image.Process) // adds to the image the CPU time used on other nodes
-	// Parked is called before Commit is sent. After it, system calls of the guests may arrive.
-	// protected says that the target sends copies.
-	Parked func(records []*image.Family, regions []*region.Region, protected bool) error
-	// Unparked is called when the move is aborted after Parked, before the processes continue here.
-	Unparked func()
+// Findings is what home has found out about the processes before their move.
+type Findings struct {
 	// Since is a start time, in ticks since boot. Processes that started then or later were not
 	// checked for shared memory.
 	Since uint64
@@ -69,11 +62,13 @@ type Hooks struct {
 }
 
 // Send moves the processes of the offer from this node, their home, to the node at the other end of
-// s. It returns when they run on the target, or continue here. If the outcome is Committed, the
+// s. It ends when they run on the target, or continue here. If the outcome is Committed, the
 // target has not answered, and only the end of the lease decides where they run.
-func Send(env *Env, s *Stream, offer Offer, how Manner, hooks Hooks) (Outcome, error) {
-	m := &outward{hooks: hooks, checked: eligible.SharedObjects(hooks.Facts)}
-	return m.move(m, env, s, offer, how)
+func Send(env *Env, s *Stream, offer Offer, how Manner, findings Findings) *Passage {
+	p := &Passage{}
+	m := &outward{passage: p, findings: findings, checked: eligible.SharedObjects(findings.Facts)}
+	p.run = func() { p.Outcome, p.Err = m.move(m, env, s, offer, how) }
+	return p
 }
 
 func (m *outward) begin() error {
@@ -155,7 +150,10 @@ func (m *outward) fail(cause error) error {
 		return errors.Join(cause, err)
 	}
 	if act == migrator.Unpark {
-		m.hooks.Unparked()
+		if err := m.passage.ask(Unparking{}); err != nil {
+			m.end.State = migrator.Committed
+			return errors.Join(cause, err)
+		}
 	}
 	if act != migrator.Release && act != migrator.Unpark {
 		return cause
@@ -293,7 +291,7 @@ func (t *outMember) Capture() (img image.Process, err error) {
 	// While SIGCONT is pending the guest must not be stopped, because SIGSTOP would discard the
 	// SIGCONT. The guest learns of a later stop or continue when it attaches to its shadow.
 	img.Stopped = t.stopped && !img.Pends(abi.SIGCONT)
-	m.hooks.Used(t.id, &img)
+	m.passage.tell(Captured{t.n, &img})
 	img.Areas = t.view.Advise(img.Areas, p.PID, p.Region.Range(), true, true)
 	m.took.mark("capture")
 	return img, errors.Join(m.anchor(img.Areas), checkAnchors(p, &img), checkLimits(&img), m.checkMappings(img.Areas), t.view.Check())
@@ -307,7 +305,7 @@ func (m *outward) final(images []image.Process) image.Family {
 }
 
 func (m *outward) park() error {
-	var records []*image.Family
+	parked := Parked{Protected: m.offer.Protected}
 	for i, t := range m.all {
 		if len(m.all) > 1 {
 			h := t.P.Region.Header()
@@ -319,7 +317,8 @@ func (m *outward) park() error {
 			}
 			return err
 		}
-		records, m.regions = append(records, t.record), append(m.regions, t.P.Region)
+		parked.Records = append(parked.Records, t.record)
+		parked.Regions = append(parked.Regions, t.P.Region)
 	}
 	if err := m.step(migrator.EvParked, AtPark); err != nil {
 		return err
@@ -328,10 +327,7 @@ func (m *outward) park() error {
 	if err := m.ping(false); err != nil {
 		return err
 	}
-	for _, g := range m.regions {
-		g.Header().LeaseEnd = uint64(kern.Now(kern.ClockBoottime) + int64(m.env.MoveLease+migrator.Margin))
-	}
-	if err := m.hooks.Parked(records, m.regions, m.offer.Protected); err != nil {
+	if err := m.passage.ask(parked); err != nil {
 		return err
 	}
 	if m.copier.FilesChanged() {
@@ -340,13 +336,7 @@ func (m *outward) park() error {
 	return nil
 }
 
-// committing tells a new agent that it must not unpark the processes. That agent applies the state
-// of one member to the whole family.
-func (m *outward) committing() {
-	for _, g := range m.regions {
-		atomic.StoreUint32(&g.Header().State, stub.StateCommitted)
-	}
-}
+func (m *outward) committing() { m.passage.tell(Committing{}) }
 
 // Unpark restores the parked process pid from the record in its region and lets it run here. It
 // ends a move that was not committed.

@@ -13,17 +13,18 @@ import (
 
 // receiver is the receiving end of a move, in either direction.
 type receiver struct {
-	env    *Env
-	s      *Stream
-	offer  Offer
-	end    *migrator.End
-	meter  *Meter
-	member int           // index of the member to which the next frames belong
-	family *image.Family // the images, once they have arrived
+	passage *Passage
+	env     *Env
+	s       *Stream
+	offer   Offer
+	end     *migrator.End
+	meter   *Meter
+	member  int           // index of the member to which the next frames belong
+	family  *image.Family // the images, once they have arrived
 }
 
 func newReceiver(env *Env, s *Stream, offer Offer, meter *Meter) receiver {
-	return receiver{env: env, s: s, offer: offer, end: migrator.NewTarget(env.MoveLease), meter: meter}
+	return receiver{passage: &Passage{}, env: env, s: s, offer: offer, end: migrator.NewTarget(env.MoveLease), meter: meter}
 }
 
 // landing takes the memory that arrives: new guests, or shadows.

@@ -14,7 +14,6 @@ import (
 	"mosix/internal/wire"
 	"mosix/migrator"
 	"mosix/migrator/eligible"
-	"mosix/migrator/pages"
 	"mosix/migrator/snapshot"
 	"mosix/migrator/thaw"
 )
@@ -45,9 +44,9 @@ const (
 // MaxRounds is the default for Env.Rounds.
 const MaxRounds = maxRounds
 
-// Outcome is how a move ended for its source.
+// Outcome is how a move ended.
 type Outcome struct {
-	State migrator.State // Gone, Stayed, or Committed if the target did not answer
+	State migrator.State // of a source: Gone, Stayed, or Committed without an answer; of a host: Running if the guests have arrived
 	Stats Stats
 }
 
@@ -60,8 +59,8 @@ type Manner struct {
 	AtOnce bool   // the process is frozen first, however long its memory then takes
 	Young  bool   // see migrator.Precopy
 	Meter  *Meter // follows the progress; may be nil
-	// Keep gets the memory of a guest that has arrived at home, before the guest is killed. It may be nil.
-	Keep func(*pages.Source)
+	// Visit gets the memory of a guest that has arrived at home, before the guest is killed. It may be nil.
+	Visit *Visit
 }
 
 // source is the sending end of a move, in either direction. A move is a snapshot, and then Commit.

@@ -22,11 +22,12 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/wire"
+	"mosix/migrator/stay"
 )
 
 // ServiceSilence is how long the connection for a guest's system calls may be silent. The host asks
 // for the lease at least every two seconds.
-const ServiceSilence = 7 * time.Second
+const ServiceSilence = stay.SilentAnyway
 
 // Stream is a connection that carries frames. Send may be called from several goroutines.
 type Stream struct {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 
 	"mosix/homeproxy/ledger"
 	"mosix/internal/fault"
@@ -61,8 +60,14 @@ func ImageOf(r Returning, b []byte) (*image.Family, error) {
 
 // TakeOver lets a process continue in its shadow from its copy in r.Store. t has what the copy lacks.
 // The shadow must be closed. TakeOver can be repeated after an error or after the death of an agent. If
-// it returns an image, the process runs, even if there is an error too.
-func TakeOver(env *Env, r Returning, t *ledger.Takeover) (running *image.Family, err error) {
+// its result has an image, the process runs, even if there is an error too.
+func TakeOver(env *Env, r Returning, t *ledger.Takeover) *Passage {
+	p := &Passage{}
+	p.run = func() { p.Image, p.Err = p.takeOver(env, r, t) }
+	return p
+}
+
+func (p *Passage) takeOver(env *Env, r Returning, t *ledger.Takeover) (running *image.Family, err error) {
 	_, _, c := r.Store.Current()
 	f, err := ImageOf(r, c.Image)
 	if err != nil {
@@ -84,9 +89,14 @@ func TakeOver(env *Env, r Returning, t *ledger.Takeover) (running *image.Family,
 		if err := r.Region.PutRecord(f.Encode()); err != nil {
 			return err
 		}
-		atomic.StoreUint32(&r.Region.Header().State, stub.StateParked) // a new agent needs only the record
-		_, running = atTakeoverRecord.Hit(), f
-		return env.restore(x.p, f, r.Kin, r.Follower())
+		if err := p.ask(Stored{}); err != nil {
+			return err
+		}
+		running = f
+		_ = atTakeoverRecord.Hit() // tests inject only crashes here
+		var follower tracer.Follower
+		p.tell(Resuming{0, &follower})
+		return env.restore(x.p, f, r.Kin, follower)
 	})
 	return running, err
 }
@@ -94,7 +104,7 @@ func TakeOver(env *Env, r Returning, t *ledger.Takeover) (running *image.Family,
 // rewind stops the shadow, and gives it the descriptors and the memory that belong to the image m. It
 // completes m.
 func (h *homeMember) rewind(m *image.Process, t *ledger.Takeover) error {
-	taken, err := thaw.Hold(h.p, h.Region, h.Keep)
+	taken, err := thaw.Hold(h.p, h.Region, h.Shadow.KeepSignal)
 	if err := errors.Join(err, atTakeoverHold.Hit()); err != nil {
 		return err
 	}

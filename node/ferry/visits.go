@@ -23,35 +23,37 @@ type Visits struct {
 	Room func() uint64
 
 	mu    sync.Mutex
-	all   map[id.Process]*visit
+	all   map[id.Process]*Visit
 	bytes uint64
 }
 
-type visit struct {
+// Visit has the pages of one guest.
+type Visit struct {
 	bytes uint64
 	ready chan struct{} // closed when kept is final, and the old guest is gone
 	kept  *pages.Kept   // may be nil
 }
 
-// Begin reserves room for a guest that is about to go home with so much memory. keep is for Manner.Keep.
+// Begin reserves room for a guest that is about to go home with so much memory. v is for Manner.Visit.
 // The caller calls end when the guest is gone, or stays.
-func (vs *Visits) Begin(p id.Process, bytes uint64) (keep func(*pages.Source), end func()) {
+func (vs *Visits) Begin(p id.Process, bytes uint64) (v *Visit, end func()) {
 	vs.drop(p, nil)
 	room := min(vs.Room(), pages.MostKept)
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
 	if vs.all == nil {
-		vs.all = map[id.Process]*visit{}
+		vs.all = map[id.Process]*Visit{}
 	}
-	v := &visit{bytes: min(bytes, room-min(room, vs.bytes)), ready: make(chan struct{})}
+	v = &Visit{bytes: min(bytes, room-min(room, vs.bytes)), ready: make(chan struct{})}
 	vs.all[p], vs.bytes = v, vs.bytes+v.bytes
-	keep = func(src *pages.Source) {
-		v.kept, _ = src.Keep(v.bytes) // fails without room
-	}
-	return keep, func() {
+	return v, func() {
 		close(v.ready)
 		time.AfterFunc(visitTime, func() { vs.drop(p, v) })
 	}
+}
+
+func (v *Visit) keep(src *pages.Source) {
+	v.kept, _ = src.Keep(v.bytes) // fails without room
 }
 
 // Has reports whether pages of p are kept.
@@ -72,7 +74,7 @@ func (vs *Visits) Clear() {
 }
 
 // take removes and returns the pages of p, or nil. Unless only is nil, they must be of that visit.
-func (vs *Visits) take(p id.Process, only *visit) *pages.Kept {
+func (vs *Visits) take(p id.Process, only *Visit) *pages.Kept {
 	vs.mu.Lock()
 	v := vs.all[p]
 	if v == nil || only != nil && v != only {
@@ -86,7 +88,7 @@ func (vs *Visits) take(p id.Process, only *visit) *pages.Kept {
 	return v.kept
 }
 
-func (vs *Visits) drop(p id.Process, only *visit) {
+func (vs *Visits) drop(p id.Process, only *Visit) {
 	if k := vs.take(p, only); k != nil {
 		k.Close()
 	}

@@ -16,6 +16,8 @@ import (
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/migrator/freeze"
+	"mosix/migrator/stay"
+	"mosix/migrator/store"
 	"mosix/migrator/thaw"
 	"mosix/node/ferry"
 )
@@ -27,33 +29,22 @@ func Agree(all []region.Found) {
 		uid, pid     uint32
 		start, epoch uint64
 	}
-	states := map[key]map[uint32]bool{}
+	states := map[key][]stay.State{}
 	of := func(f region.Found) (key, bool) {
 		h := f.Header()
 		return key{f.UID, h.FamilyPID, h.FamilyStart, h.Epoch}, h.FamilyPID != 0
 	}
 	for _, f := range all {
 		if k, ok := of(f); ok {
-			if states[k] == nil {
-				states[k] = map[uint32]bool{}
-			}
-			states[k][f.Header().State] = true
+			states[k] = append(states[k], readRecord(f.Region).State)
 		}
 	}
 	for _, f := range all {
 		k, ok := of(f)
-		if !ok {
-			continue
-		}
-		h, have := f.Header(), states[k]
-		switch h.State {
-		case stub.StateParked, stub.StateCommitted, stub.StateReturning:
-			switch {
-			case have[stub.StateAway]: // a member is known to run on the host
-				h.State = stub.StateAway
-			case h.State == stub.StateParked && (have[stub.StateCommitted] || have[stub.StateReturning]):
-				h.State = stub.StateCommitted
-			}
+		r := readRecord(f.Region)
+		if ok && r.State != "" {
+			r.State = stay.Agree(r.State, states[k])
+			writeRecord(f.Region, r)
 		}
 	}
 }
@@ -159,11 +150,15 @@ func (h *Home) adoptShadow(f region.Found) error {
 	if err := tracer.With(f.PID, h.Code, func(p *tracer.Process) error { return thaw.Rescue(p, f.Region) }); err != nil {
 		return err
 	}
-	r := h.record(fam.Process)
+	a, err := h.openShadow(fam, f.Region, id.Node(region.String(hd.Peer[:])), protection{why: whyEarlier})
+	if err != nil {
+		return err
+	}
 	h.mu.Lock()
-	r.Moves = int(fam.Epoch)
+	a.r.Moves = int(fam.Epoch)
 	h.mu.Unlock()
-	a, err := h.depart(r, fam, f.Region, id.Node(region.String(hd.Peer[:])), protection{why: whyEarlier})
+	found := readRecord(f.Region)
+	err = a.begin(stay.Adopt{Park: a.parked(whyEarlier), State: found.State, LeaseEnd: found.LeaseEnd, Taking: a.copies.phase() == store.Taking})
 	if err != nil {
 		return err
 	}

@@ -2,24 +2,21 @@ package home
 
 import (
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"mosix/balancer/budget"
-	"mosix/homeproxy/homeend"
+	"mosix/homeproxy/late"
 	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
 	"mosix/internal/image"
-	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/internal/region"
 	"mosix/internal/seccomp"
-	"mosix/internal/stub"
 	"mosix/internal/wire"
-	"mosix/migrator"
 	"mosix/migrator/freeze"
+	"mosix/migrator/stay"
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/node/history"
@@ -34,176 +31,113 @@ type away struct {
 	began  time.Time
 	region *region.Region
 	uid    uint32
-	first  id.Process // first member of the family that it moved with; zero: it moved alone
 	// privileged is set if the process had root's rights when it left. Root allowed that move with
 	// --allow-privileged.
 	privileged      bool
-	ended           chan struct{}  // closed when the process is no longer away
+	ended           chan struct{}  // closed by end
 	users           sync.WaitGroup // goroutines that use region
 	copies          copies
 	work            workMeter
-	lacksRoom       bool         // only keepLease uses it
-	wanted          atomic.Int64 // bytes of memory for which its takeover waits
-	failedTakeovers int          // only keepLease uses it
-	memory          atomic.Int32 // state of the shadow's memory, such as memoryHeld
+	failedTakeovers int // only run uses it
 	looking         atomic.Bool
 	called          atomic.Bool // observe is recalling the process
 	changes         atomic.Uint32
 
-	urged     atomic.Bool                    // an urgent signal was sent to the guest
-	refused   atomic.Pointer[shortage]       // of its last homecoming, or nil
 	exit      atomic.Pointer[history.Ending] // how the guest has ended, or nil
 	calledFor atomic.Pointer[string]         // image.Refusal.What of the last callHome
-	killed    atomic.Bool                    // the process has ended, and home has not seen it exit
 	returned  atomic.Bool                    // it has come home for a call of its own, or by the balancer
 	filters   seccomp.Programs               // the process's own
 	// numbers translates the numbers of threads in frames, which are those that the process sees.
 	numbers *procfs.Numbers
 
-	mu       sync.Mutex
-	changed  chan struct{} // see news
-	claim    homeend.Stay
-	sh       *shadow.Shadow // the shadow; replaced when a homecoming fails
-	family   *image.Family  // last image; replaced with sh, during a trip
-	conn     *toHost        // connection to the host; nil: not connected
-	heard    time.Time      // when the last frame about the guest came
-	asked    time.Time      // when a signal that may end the process was sent, if that was after heard
-	missed   time.Time      // the value of heard when outage last found the host silent
-	unknown  bool           // the host says that it does not have the guest
-	presumed bool           // only a relative has shown that the guest runs
-	within   time.Time      // end of the short lease; renewed at each attach
-	homing   chan struct{}  // closed at the end of the phase Returning
-	cpu      time.Duration  // total CPU time, as the host reports it
-	pace     pace
-	traffic  wire.TrafficBody // the guest's traffic with home, as the host reports it
-	failure  error            // why the last homecoming has failed
-	failures int              // number of failed homecomings
-	failed   time.Time        // when the last one has failed
-	arriving *ferry.Stream    // of the homecoming under way, or nil
+	bell chan struct{} // tells run that there are tasks
+
+	// Home.mu guards these.
+	tasks []stay.HomeTask
+	conns map[stay.Conn]*toHost
+	alarm *time.Timer // see stay.Wake
+
+	mu      sync.Mutex
+	sh      *shadow.Shadow // the shadow; replaced when a homecoming fails
+	family  *image.Family  // last image; replaced with sh
+	cpu     time.Duration  // total CPU time, as the host reports it
+	pace    pace
+	traffic wire.TrafficBody // the guest's traffic with home, as the host reports it
 }
 
-// depart registers a parked process as away on the given host, and opens its shadow. Home may not
-// know yet whether the guest runs.
-func (h *Home) depart(r *record, f *image.Family, g *region.Region, where id.Node, p protection) (*away, error) {
+// openShadow opens the shadow and the copy of a parked process whose guest is on the given host. begin must follow.
+func (h *Home) openShadow(f *image.Family, g *region.Region, where id.Node, p protection) (*away, error) {
 	sh, err := shadow.Open(int(f.Process.PID), g, f, h.Log, h.Recorder("home", f.Process, f.Epoch))
 	if err != nil {
 		return nil, fmt.Errorf("open the shadow of %v: %w", f.Process, err)
 	}
-	hd := g.Header()
-	freeze.PutName(&hd.Peer, string(where))
+	freeze.PutName(&g.Header().Peer, string(where))
 	st, err := procfs.Default.Status(int(f.Process.PID))
-	a := &away{h: h, r: r, privileged: err == nil && st.Privileged(), epoch: f.Epoch, where: where, began: time.Now(), family: f, filters: f.Filters, numbers: sh.Numbers, region: g, sh: sh, uid: f.Members[0].UID, ended: make(chan struct{}), heard: time.Now(),
-		within: time.Now().Add(h.MoveLease + migrator.Margin)}
-	changed := a.news()
-	if hd.FamilyPID != 0 {
-		a.first = id.Process{Home: h.Node, PID: id.HomePID(hd.FamilyPID), Start: hd.FamilyStart}
+	a := &away{
+		h: h, r: h.record(f.Process), epoch: f.Epoch, where: where, began: time.Now(),
+		region: g, sh: sh, family: f, filters: f.Filters, numbers: sh.Numbers,
+		uid: f.Members[0].UID, privileged: err == nil && st.Privileged(),
+		ended: make(chan struct{}), bell: make(chan struct{}, 1), conns: map[stay.Conn]*toHost{},
 	}
-	if err := a.copies.open(f, g, p, h.diskOf(r.id, f.Epoch)); err != nil {
+	if err := a.copies.open(f, g, p, h.diskOf(f.Process, f.Epoch)); err != nil {
 		sh.Close()
 		return nil, fmt.Errorf("open the copy of %v: %w", f.Process, err)
 	}
 	if p.why != whyEarlier { // an earlier agent has counted an unknown part of the total
 		a.work.at, a.work.total = time.Now(), f.Members[0].Away.Run
 	}
-	h.kin.departed(r.id, g)
+	h.kin.departed(f.Process, g)
 	if err := a.attend(sh); err != nil {
 		a.end()
 		return nil, err
 	}
-	if a.copies.valid() {
-		a.copies.why.Store(new(string))
-	}
-	kind := h.Kind(r.id)
-	h.book.with(func(k *budget.Book) { k.Open(r.id, kind, uptime()) })
-	h.Watcher.Left(a.stay(), f.Members[0].Command)
-	h.mu.Lock()
-	r.away, r.Epoch, r.UID, r.Command = a, f.Epoch, a.uid, f.Members[0].Command
-	h.records[r.id] = r // tidy may have removed it
-	h.mu.Unlock()
-	a.users.Add(1)
-	h.Spawn(func() { defer a.users.Done(); a.keepLease(changed) })
 	return a, nil
 }
 
-// news returns a channel that is closed at the next change of the connection, the homecoming, the protection, the
-// host's membership, or the reasons to end the guest. Call it before looking at those.
-func (a *away) news() <-chan struct{} {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.changed == nil {
-		a.changed = make(chan struct{})
+// parked describes the stay for the machine.
+func (a *away) parked(whyNoCopy string) stay.Park {
+	e := stay.Park{Host: a.where, Epoch: a.epoch, Protected: a.copies.isIntact(), WhyNoCopy: whyNoCopy}
+	hd := a.region.Header()
+	if hd.FamilyPID != 0 {
+		e.First = id.Process{Home: a.h.Node, PID: id.HomePID(hd.FamilyPID), Start: hd.FamilyStart}
 	}
-	return a.changed
+	return e
 }
 
-// wake reports such a change.
-func (a *away) wake() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.wakeLocked()
+// begin begins the stay with the event Park or Adopt.
+func (a *away) begin(e stay.HomeEvent) error {
+	h, p := a.h, a.r.id
+	kind := h.Kind(p)
+	h.book.with(func(k *budget.Book) { k.Open(p, kind, uptime()) })
+	h.Watcher.Left(a.stay(), a.image().Command)
+	if err := a.register(e); err != nil {
+		a.end()
+		return err
+	}
+	return nil
 }
 
-func (a *away) wakeLocked() {
-	if a.changed != nil {
-		close(a.changed)
-		a.changed = nil
+func (a *away) register(e stay.HomeEvent) error {
+	h, r := a.h, a.r
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.records[r.id] = r // tidy may have removed it
+	r.away = a
+	a.alarm = time.AfterFunc(h.Lease, func() { a.note(stay.Tick{}) })
+	if err := h.stepLocked(r.id, e); err != nil {
+		r.away = nil
+		return err
 	}
+	r.Epoch = a.epoch
+	r.UID = a.uid
+	r.Command = a.image().Command
+	a.users.Add(1)
+	h.Spawn(a.run)
+	return nil
 }
 
-// keepLease watches the process until it is no longer away. It takes over when that is due, and waits for the end
-// of the guest's lease. changed is the first result of news.
-func (a *away) keepLease(changed <-chan struct{}) {
-	var ask inquiry
-	var seen observed
-	var busy <-chan struct{}
-	for looked, over := time.Now(), false; !over; {
-		select {
-		case <-a.ended:
-			return
-		case <-a.h.Context.Done():
-			return
-		case <-a.shadow().Stirred():
-		case <-changed:
-		case <-busy:
-		case <-a.nextDeadline(looked, ask.next):
-		case <-a.h.Tick.After(seen.every()):
-		}
-		if looked, changed, busy = time.Now(), a.news(), nil; a.isOver() {
-			return
-		} else if a.endedUnheard() {
-			a.h.markEnded(a)
-			return
-		}
-		if why := a.takeoverDue(); why != "" {
-			if busy = a.h.beginTrip(a.r); busy != nil {
-				a.endHomecoming()
-				continue
-			}
-			over = a.tryTakeOver(why)
-			a.h.endTrip(a.r)
-		} else if a.leaseLeft() > 0 {
-			busy = a.heedSignals()
-			ask.begin(a)
-			a.observe(&seen)
-		} else if !a.copies.valid() { // otherwise the takeover waits for a thaw
-			if busy = a.h.beginTrip(a.r); busy != nil {
-				continue
-			}
-			if over = a.expire(); over {
-				a.outlive()
-			}
-			a.h.endTrip(a.r)
-		}
-	}
-}
-
-// outlive follows the end of the lease. If the guest is not known to have run, the process continues here.
-// Otherwise it is lost, and outlive kills the shadow.
-func (a *away) outlive() {
-	if st := atomic.LoadUint32(&a.region.Header().State); st != stub.StateCommitted && st != stub.StateReturning {
-		a.killLost()
-		return
-	}
+// resume performs Resume.
+func (a *away) resume() {
 	a.h.Log.Warn("a host did not confirm a move before the lease expired: the process continues here", "process", a.r.id)
 	a.shadow().Close()
 	if err := ferry.Unpark(int(a.r.id.PID), a.region, a.h.Code, kinOf{a}, a.follower()); err != nil && !isEnding(a.r.id) {
@@ -213,39 +147,40 @@ func (a *away) outlive() {
 	a.r.Epoch = a.epoch + 1 // a failed homecoming may have used that epoch
 	a.h.mu.Unlock()
 	a.h.Watcher.Noted(a.r.id, fmt.Sprintf("It continued at home, because %s did not confirm that it runs there.", a.where))
-	a.h.markHome(a)
+	a.noteRestored()
 	a.h.Event(api.Event{Kind: api.EventMove, PID: a.r.id.PID, Home: a.h.Node, To: a.h.Node,
 		Text: fmt.Sprintf("%s continues on %s: %s did not confirm that it runs there", a.r.id, a.h.Node, a.where)})
 }
 
-// nextDeadline returns a channel that fires at the first deadline since the time looked. inquire is the time of the
-// next inquiry. The silence of a connected host has no deadline, because that would wake an idle agent.
-func (a *away) nextDeadline(looked, inquire time.Time) <-chan time.Time {
-	a.mu.Lock()
-	heard, asked, connected := a.heard, a.asked, a.conn != nil
-	a.mu.Unlock()
-	left := a.leaseLeft()
-	leaseEnd := time.Now().Add(left) // not too early
-	if connected && asked.IsZero() {
-		return firstSince(looked, leaseEnd)
+// noteRestored ends the stay of a process that runs at home. The event comes last, because the next move may follow it at once.
+func (a *away) noteRestored() {
+	a.end()
+	a.note(stay.Restored{})
+}
+
+// noteEnded reports that the process has ended.
+func (a *away) noteEnded() { a.note(stay.ShadowEnded{Killed: !a.shadow().EndsByItself()}) }
+
+// closeLocked performs Close. If the process lives, the source of the event calls end.
+func (a *away) closeLocked(ended bool) {
+	h, r := a.h, a.r
+	r.away = nil
+	a.tasks = nil
+	a.alarm.Stop()
+	if !ended {
+		r.LastHome = time.Now()
+		r.Left[a.where] = r.LastHome
+		return
 	}
-	return firstSince(looked, leaseEnd, inquire, heard.Add(silentWhenDead), heard.Add(silentAnyway), asked.Add(a.answerTime()))
+	delete(h.records, r.id)
+	h.Spawn(func() {
+		a.reportEnd()
+		h.reportLate(r.id.PID, a.uid, late.In(a.region))
+		a.end()
+	})
 }
 
-// firstSince returns a channel that fires at the first of times that is not before since, or nil.
-func firstSince(since time.Time, times ...time.Time) <-chan time.Time {
-	if times = slices.DeleteFunc(times, since.After); len(times) == 0 {
-		return nil
-	}
-	return time.After(time.Until(slices.MinFunc(times, time.Time.Compare)))
-}
-
-// leaseLeft returns the time until home regards the lease as ended.
-func (a *away) leaseLeft() time.Duration {
-	return time.Duration(int64(atomic.LoadUint64(&a.region.Header().LeaseEnd)) - kern.Now(kern.ClockBoottime))
-}
-
-// end closes the connection, the shadow and, after its last user, the region.
+// end closes the shadow and, after its last user, the region.
 func (a *away) end() {
 	a.mu.Lock()
 	if a.isOver() {
@@ -253,17 +188,16 @@ func (a *away) end() {
 		return
 	}
 	close(a.ended)
-	conn, sh := a.conn, a.sh
+	sh := a.sh
 	a.mu.Unlock()
 	a.h.Watcher.Returned(a.stay())
 	a.h.book.with(func(k *budget.Book) { k.End(a.r.id, a.exit.Load() != nil || a.returned.Load(), uptime()) })
-	conn.close()
 	sh.Close()
 	a.h.kin.returned(a.r.id, a.region)
 
 	go func() { // not awaited: a system call in the shadow may take for ever
 		a.users.Wait()
-		a.copies.bar()
+		a.copies.discard()
 		if err := a.copies.remove(); err != nil {
 			a.h.Log.Warn("cannot delete the copy of a process", "process", a.r.id, "err", err)
 		}
@@ -296,6 +230,13 @@ func (a *away) shadow() *shadow.Shadow {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.sh
+}
+
+// image returns the last image of the process. The caller must not change it.
+func (a *away) image() *image.Process {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return &a.family.Members[0]
 }
 
 // noteTraffic stores the traffic that the host has reported. An older host reports none. Talk is

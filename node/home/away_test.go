@@ -5,16 +5,14 @@ import (
 	"log/slog"
 	"math"
 	"net"
-	"os"
 	"testing"
 	"time"
 
 	"mosix/gossip/peer"
-	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
-	"mosix/internal/image"
 	"mosix/internal/region"
 	"mosix/internal/wire"
+	"mosix/migrator/stay"
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/node/history"
@@ -23,30 +21,33 @@ import (
 // testHome returns a Home on node n1 that knows of no other nodes.
 func testHome() *Home {
 	return New(Options{Env: &ferry.Env{Node: "n1", Log: slog.New(slog.DiscardHandler), Lease: time.Minute, MoveLease: time.Second}, Context: context.Background(), Watcher: unwatched{}, Kind: func(id.Process) string { return "" },
-		Spawn: func(f func()) { go f() }, Event: func(api.Event) {}, Price: func(id.Node, time.Duration) {}})
+		Member: func(id.Node) peer.State { return peer.Alive }, Spawn: func(f func()) { go f() }, Event: func(api.Event) {}, Price: func(id.Node, time.Duration) {}})
+}
+
+// attached returns a connection that has got its lease.
+func attached(a *away, c net.Conn, heard uint64) *toHost {
+	conn, _ := a.h.newOrder()
+	a.note(stay.Attach{Conn: conn, Host: a.where, Epoch: a.epoch})
+	return newToHost(a, ferry.NewStream(c), conn, heard)
 }
 
 // TestUnconfirmedSignals: a host that connects again gets the signals that it has not confirmed. As
 // long as it does not read them, nothing waits for it but its own guest.
 func TestUnconfirmedSignals(t *testing.T) {
-	g := page(t, there, 0, time.Minute)
-	p := id.Process{Home: "n1", PID: id.HomePID(os.Getpid())}
-	sh, err := shadow.Open(os.Getpid(), g, &image.Family{Process: p, Members: []image.Process{{PID: p.PID}}}, slog.New(slog.DiscardHandler), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
 	h := testHome()
-	a := &away{h: h, r: h.record(p), region: g, sh: sh, ended: make(chan struct{})}
-	a.r.away = a
+	p, _ := sleeper(t, h)
+	a := h.find(p)
+	sh := a.shadow()
 	for range 3 {
 		sh.KeepSignal(region.Signal{TID: 7}, 0)
 	}
 	here, host := net.Pipe() // a write waits until the other end reads
-	out := &toHost{a: a, s: ferry.NewStream(here)}
+	defer here.Close()
+	out := attached(a, here, 1)
 	free := make(chan struct{})
 	go func() {
 		defer close(free)
-		if !a.connect(out, 1) {
+		if !a.connect(out) {
 			t.Error("the host was refused")
 		}
 		for begun := false; !begun; time.Sleep(time.Millisecond) { // the shadow sends them
@@ -54,7 +55,7 @@ func TestUnconfirmedSignals(t *testing.T) {
 			begun = len(out.waiting) == 0
 			out.mu.Unlock()
 		}
-		if s, ok := h.State(p); !ok || s.Where != a.where || sh.HasEnded() || a.endedUnheard() {
+		if s, ok := h.State(p); !ok || s.Where != a.where || sh.HasEnded() {
 			t.Errorf("%+v", s)
 		}
 	}()
@@ -71,7 +72,6 @@ func TestUnconfirmedSignals(t *testing.T) {
 			t.Fatalf("instead of signal %d: frame of type %d, signal %d, %v", want, f.Type, b.Number, err)
 		}
 	}
-	a.end()
 }
 
 // TestHostThatOnlyWrites: a host that reads nothing until home has taken all its frames. Home must take
@@ -79,8 +79,13 @@ func TestUnconfirmedSignals(t *testing.T) {
 func TestHostThatOnlyWrites(t *testing.T) {
 	here, host := net.Pipe()
 	defer here.Close()
-	a := &away{h: testHome(), r: &record{}, sh: &shadow.Shadow{}, region: page(t, there, 0, time.Minute), ended: make(chan struct{})}
-	out := &toHost{a: a, s: ferry.NewStream(here)}
+	h := testHome()
+	p, _ := sleeper(t, h)
+	a := h.find(p)
+	out := attached(a, here, 0)
+	if !a.connect(out) {
+		t.Fatal("the host was refused")
+	}
 	taken := make(chan error)
 	go func() {
 		for range 3 {
@@ -100,26 +105,10 @@ func TestHostThatOnlyWrites(t *testing.T) {
 		}
 	}
 	s := ferry.NewStream(host)
-	for range 3 {
-		if f, err := s.Recv(10 * time.Second); err != nil || f.Type != wire.Grant {
-			t.Fatalf("frame of type %d, %v; want Grant", f.Type, err)
+	for _, want := range []wire.Type{wire.Stop, wire.Grant, wire.Grant, wire.Grant} {
+		if f, err := s.Recv(10 * time.Second); err != nil || f.Type != want {
+			t.Fatalf("frame of type %d, %v; want %d", f.Type, err, want)
 		}
-	}
-}
-
-// TestOutageEndsWithAFrame: gossip finds a silent host alive before its guest has connected again.
-func TestOutageEndsWithAFrame(t *testing.T) {
-	h, state := testHome(), peer.Dead
-	h.Member = func(id.Node) peer.State { return state }
-	a := &away{h: h, r: &record{}, region: page(t, there, 0, time.Minute), heard: time.Now().Add(-silentWhenDead)}
-	if a.outage() == nil {
-		t.Fatal("a dead and silent host has no outage")
-	}
-	if state = peer.Alive; a.outage() == nil {
-		t.Error("the outage has ended before the host was heard")
-	}
-	if a.heard = time.Now(); a.outage() != nil {
-		t.Error("the outage lasts after the host was heard")
 	}
 }
 
@@ -162,43 +151,3 @@ func (unwatched) Noted(id.Process, string)                          {}
 func (unwatched) Ended(history.Stay, history.Ending, time.Duration) {}
 func (unwatched) Worked(history.Stay, history.Work)                 {}
 func (unwatched) Moved(id.Process, uint32, api.Move)                {}
-
-// TestSilenceOfTheWholeHost: one stalled connection is no outage while its host speaks of other guests.
-func TestSilenceOfTheWholeHost(t *testing.T) {
-	for _, c := range []struct {
-		speaker id.Node
-		quiet   time.Duration
-		silent  bool
-	}{{"n2", silentAnyway, false}, {"n3", silentAnyway, true}, {"n2", silentAlone, true}} {
-		h := testHome()
-		h.Member = func(id.Node) peer.State { return peer.Alive }
-		a := &away{h: h, where: "n2", heard: time.Now().Add(-c.quiet)}
-		h.voices.hear(c.speaker)
-		_, silent := a.silentSince()
-		if silent != c.silent {
-			t.Errorf("%+v: silent is %t", c, silent)
-		}
-	}
-}
-
-// TestReturnsShareTheMemory: two returns cannot count on the same free bytes, nor take the last ones.
-func TestReturnsShareTheMemory(t *testing.T) {
-	g := page(t, there, 0, time.Minute)
-	p := id.Process{Home: "n1", PID: id.HomePID(os.Getpid())}
-	h := testHome()
-	sh, err := shadow.Open(os.Getpid(), g, &image.Family{Process: p, Members: []image.Process{{PID: p.PID}}}, h.Log, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer sh.Close()
-	h.Room = func() uint64 { return 200 << 20 }
-	a := &away{h: h, region: g, sh: sh}
-	for _, c := range []struct {
-		mib uint64
-		ok  bool
-	}{{120, true}, {120, false}, {80, false}, {60, true}, {0, true}} {
-		if _, ok := a.promise(c.mib << 20); ok != c.ok {
-			t.Errorf("%+v: got %t", c, ok)
-		}
-	}
-}

@@ -1,12 +1,10 @@
 package home
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"mosix/homeproxy/homeend"
@@ -19,6 +17,7 @@ import (
 	"mosix/internal/wire"
 	"mosix/migrator/eligible"
 	"mosix/migrator/pages"
+	"mosix/migrator/stay"
 	"mosix/migrator/store"
 	"mosix/node/api"
 	"mosix/node/ferry"
@@ -36,8 +35,7 @@ const (
 
 // copies is home's end of the copies of one process.
 type copies struct {
-	store *store.Store           // nil: the process has never had a copy
-	why   atomic.Pointer[string] // why it has none
+	store *store.Store // nil: the process has never had a copy
 
 	mu       sync.Mutex  // held while the stage of the store is in use
 	from     *toHost     // the connection on which a copy is arriving, or nil
@@ -46,7 +44,6 @@ type copies struct {
 	image    []byte      // of the last Patch frame, with the guest's numbers
 	reserved uint64      // the size of the guest for which reserveCopyLocked has last found a place
 	large    time.Time   // when the last copy of more than quickCopy has arrived
-	barred   bool        // a homecoming or a takeover is under way
 }
 
 // protection is what home wants for a process that leaves.
@@ -70,7 +67,6 @@ func (h *Home) protectionFor(p id.Process, fs []eligible.Facts) protection {
 // open opens the store in the region g. If p.on is set, the shadow's memory and f become the first copy.
 // Otherwise the store may have the copy of an earlier agent. dir is for store.Open.
 func (k *copies) open(f *image.Family, g *region.Region, p protection, dir string) (err error) {
-	k.why.Store(&p.why)
 	if !p.on && (p.why != whyEarlier || !g.HasStore) {
 		return nil
 	}
@@ -95,41 +91,51 @@ func (k *copies) phase() store.Phase {
 	return p
 }
 
-// valid reports whether the process can continue from a copy.
-func (k *copies) valid() bool {
+// isIntact reports whether the store has a copy.
+func (k *copies) isIntact() bool {
 	p := k.phase()
 	return p == store.Keeping || p == store.Taking
 }
 
 // describe returns the copy for users.
-func (k *copies) describe() Copy {
-	if !k.valid() {
-		return Copy{Why: *cmp.Or(k.why.Load(), new(string))}
+func (k *copies) describe(v stay.View) Copy {
+	if !v.Protected {
+		return Copy{Why: v.WhyNoCopy}
 	}
 	_, strict, c := k.store.Current()
-	return Copy{At: time.Now().Add(-time.Duration(kern.Now(kern.ClockBoottime) - c.At)), Strict: strict}
+	return Copy{At: timeOf(stay.Time(c.At)), Strict: strict}
 }
 
-// bar drops the copy that is arriving, and all further ones until done is called.
-func (k *copies) bar() (done func()) {
+// takenAt returns the time of the copy's cut.
+func (k *copies) takenAt() stay.Time {
+	_, _, c := k.store.Current()
+	return stay.Time(c.At)
+}
+
+// checkCopy reports whether the process is protected. The shadow can give the copy up before its OnDoubt says why.
+func (a *away) checkCopy() (protected bool) {
+	if a.copies.store != nil && !a.copies.isIntact() {
+		a.note(stay.CopyLost{Why: "Its copy could not be kept."})
+	}
+	return a.view().Protected
+}
+
+// discard drops the copy that is arriving, or waits until a complete one is in its place.
+func (k *copies) discard() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.barred, k.from = true, nil
+	k.from = nil
 	if k.store != nil {
 		_ = errors.Join(k.store.Discard(), k.store.Cool()) // the next copy tries again
-	}
-	return func() {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		k.barred = false
 	}
 }
 
 // cool frees the memory that the store keeps for a large copy, if the last one is old or memory is short.
-func (k *copies) cool(short bool) {
+func (a *away) cool(short bool) {
+	k := &a.copies
 	if k.mu.TryLock() {
 		defer k.mu.Unlock()
-		if !k.barred && (short || time.Since(k.large) > ferry.WarmTime) {
+		if a.view().TakesCopies && (short || time.Since(k.large) > ferry.WarmTime) {
 			_ = k.store.Cool() // the memory ends with the region
 		}
 	}
@@ -146,7 +152,9 @@ func (a *away) receiveCopy(out *toHost, f wire.Frame) error {
 	defer func() { unlock() }()
 	var err error
 	if f.Type == wire.Copy {
-		if k.from, k.cut = nil, nil; !k.barred && k.phase() == store.Keeping {
+		k.from, k.cut = nil, nil
+		refusal := a.step(stay.CopyArrives{Conn: out.number})
+		if refusal == nil && k.isIntact() {
 			k.from, err = out, errors.Join(k.store.Discard(), a.reserveCopyLocked())
 		}
 	}
@@ -194,9 +202,9 @@ func (a *away) receiveCopy(out *toHost, f wire.Frame) error {
 		k.from = nil
 		a.h.Log.Warn("cannot take a copy of a process", "process", a.r.id, "host", a.where, "err", err)
 		if errors.Is(err, store.ErrDisk) { // home has no memory for a takeover either
-			a.h.Spawn(func() { a.unprotect(fmt.Sprintf("Its copy could not be stored: %v.", err)) })
+			a.note(stay.GiveUpCopy{Why: fmt.Sprintf("Its copy could not be stored: %v.", err)})
 		} else {
-			a.takeOverSoon(fmt.Sprintf("a copy from %s could not be stored", a.where))
+			a.note(stay.WantTakeover{Why: fmt.Sprintf("a copy from %s could not be stored", a.where)})
 		}
 	}
 	return nil
@@ -234,8 +242,8 @@ func (a *away) applyLocked(out *toHost) {
 	k := &a.copies
 	err := k.store.Apply()
 	if err != nil && !isEnding(a.r.id) {
+		a.note(stay.CopyLost{Why: fmt.Sprintf("Its copy could not be stored: %v.", err)})
 		a.shadow().Step(func(m *homeend.Machine) { m.Release(nil) })
-		a.h.Spawn(func() { a.unprotect(fmt.Sprintf("Its copy could not be stored: %v.", err)) })
 	}
 	a.answerLocked(out, err == nil)
 }
@@ -278,41 +286,11 @@ func (a *away) complete(f *image.Family, shelf *pages.Shelf, partial bool) (err 
 	return sh.AwaitRelays(ctx)
 }
 
-// unprotect ends the protection, and frees the memory of the copy. why is a sentence.
-func (a *away) unprotect(why string) {
-	done, ok := a.use()
-	if !ok {
-		return
-	}
-	defer done()
-	a.h.awaitTrip(a.r) // a homecoming may rely on the copy
-	a.mu.Lock()
-	first := !a.claim.IsClaimed() && *a.copies.why.Load() == ""
-	conn := a.conn
-	a.mu.Unlock()
-	if first {
-		a.copies.why.Store(&why)
-		a.copies.bar()
-		a.shadow().Step(func(m *homeend.Machine) { m.Release(nil) })
-		a.memory.CompareAndSwap(memoryGone, memoryHeld)
-	}
-	if a.h.endTrip(a.r); !first {
-		return
-	}
-	a.wake()
-	if conn != nil {
-		conn.queue(wire.Unprotect, nil)
-		conn.Flush()
-	}
+// dropCopy performs DropCopy. why is a sentence.
+func (a *away) dropCopy(why string) {
+	a.copies.discard()
+	a.shadow().Step(func(m *homeend.Machine) { m.Release(nil) })
+	a.note(stay.CopyDropped{})
 	a.h.Log.Warn("a process is no longer protected", "process", a.r.id, "why", why)
 	a.h.Event(api.Event{Kind: api.EventHost, PID: a.r.id.PID, Home: a.h.Node, To: a.where, Text: fmt.Sprintf("%s would now be lost with %s. %s", a.r.id, a.where, why)})
-	// Before the state Away the process may still continue here, and arrivedLocked frees the memory.
-	for a.hasRun() && a.shadow().AwaitIdle(a.h.Context) == nil {
-		a.h.awaitTrip(a.r)
-		a.giveBack(a.shadow(), memoryHeld)
-		// The memory is still held if the shadow is stopped, or if a call has taken the idle thread.
-		if a.h.endTrip(a.r); a.memory.Load() != memoryHeld || !a.h.sleep(time.Second, a.ended) {
-			return
-		}
-	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/procfs"
 	"mosix/migrator/eligible"
@@ -18,8 +19,11 @@ func (a *away) countersOpened() {
 		if err != nil {
 			return // the process has ended
 		}
+		a.h.mu.Lock()
+		family := a.h.machine.Family(a.r.id)
+		a.h.mu.Unlock()
 		stranger := func(h eligible.Holder) bool {
-			return !slices.ContainsFunc(a.h.family(a), func(b *away) bool { return int(b.r.id.PID) == h.PID })
+			return !slices.ContainsFunc(family, func(p id.Process) bool { return int(p.PID) == h.PID })
 		}
 		for _, s := range f.Shared {
 			if i := slices.IndexFunc(s.Others, stranger); s.OfJob() && i >= 0 && !a.hadArea(image.Area.IsAnchored) {

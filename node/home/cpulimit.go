@@ -1,12 +1,14 @@
 package home
 
 import (
+	"errors"
 	"time"
 
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
+	"mosix/migrator/stay"
 )
 
 // keepCPULimit enforces RLIMIT_CPU for a process that has come home. Home's kernel compares the
@@ -24,12 +26,13 @@ func (h *Home) keepCPULimit(r *record) {
 // checkCPULimit checks the limit once. It returns false when the process no longer needs the check.
 // epoch is the epoch of the homecoming.
 func (h *Home) checkCPULimit(r *record, epoch id.Epoch) bool {
-	if h.beginTrip(r) != nil { // the process is moving, or its homecoming is about to end
-		return true
+	release, err := h.reserve(h.Context, r.id, stay.Reserve{For: stay.ToInspect})
+	if err != nil {
+		return errors.Is(err, stay.ErrMoving)
 	}
-	defer h.endTrip(r)
+	defer release()
 	h.mu.Lock()
-	here, away := r.away == nil && r.Epoch == epoch, r.used.Run
+	here, away := r.Epoch == epoch, r.used.Run
 	h.mu.Unlock()
 	pid := int(r.id.PID)
 	st, err := procfs.Default.Stat(pid)

@@ -11,6 +11,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
+	"mosix/migrator/stay"
 	"mosix/migrator/thaw"
 	"mosix/node/api"
 )
@@ -49,13 +50,13 @@ func (h *Home) HasCopiesOnDisk() bool { return h.onDisk.Load() }
 // tendCopies counts the copies, frees their spare memory, and begins to move them to the disk if memory is short.
 // They also make room for a process that waits for memory.
 func (h *Home) tendCopies() {
-	all := slices.DeleteFunc(h.aways(), func(a *away) bool { return !a.copies.valid() })
+	all := slices.DeleteFunc(h.aways(), func(a *away) bool { return !a.view().Protected })
 	h.protected.Store(int32(len(all)))
 	h.onDisk.Store(slices.ContainsFunc(all, func(a *away) bool { _, bytes := a.copies.store.Bytes(); return bytes > 0 }))
 	short := h.Short() || h.WantedMemory() > 0
 	for _, a := range all {
 		if done, ok := a.use(); ok {
-			a.copies.cool(short)
+			a.cool(short)
 			done()
 		}
 	}
@@ -98,13 +99,13 @@ func (a *away) relieve() bool {
 		return false
 	}
 	defer done()
-	if a.takeoverDue() != "" {
+	if a.view().TakeoverDue {
 		return false
 	}
 	freed, err := a.spill()
-	if err != nil && a.h.Short() && IsAlive(a.r.id) && a.takeoverDue() == "" {
-		a.h.Spawn(func() { a.unprotect(fmt.Sprintf("Its home was short of memory, and %v.", err)) })
-		return true
+	if err != nil && a.h.Short() && IsAlive(a.r.id) {
+		refusal := a.step(stay.GiveUpCopy{Why: fmt.Sprintf("Its home was short of memory, and %v.", err)})
+		return refusal == nil
 	}
 	return freed >= leastSpill
 }
@@ -130,9 +131,8 @@ func (a *away) spill() (freed uint64, err error) {
 		if err := st.Spill(step); err != nil {
 			return freed, err
 		}
-		if a.memory.Load() != memoryGone && a.h.beginTrip(a.r) == nil {
-			a.giveBack(a.shadow(), memoryHeld)
-			a.h.endTrip(a.r)
+		if err := a.step(stay.HidePages{}); err == nil {
+			a.freeMemory(true)
 		}
 		a.shadow().AwaitFreeing()
 		if !a.drop(func() []mem.Range { return st.Spare(step) }) {

@@ -6,15 +6,15 @@
 // Then Move moves a process, and Welcome and Serve handle the connections of hosts. WatchHosts runs
 // until the agent ends.
 //
-// A process has at most one trip at a time: a move, a homecoming, a takeover, or a change of its shadow's
-// memory. See Home.beginTrip, which is called without a lock.
+// A stay.Home decides where each process runs. This package reports events to it, and performs its
+// actions: see machine.go.
 //
 // Locks, in the order in which they are taken:
 //
 //	copies.mu        held while the stage of a copy is in use
-//	Home.mu          guards the records of processes and the history
-//	away.mu          guards a process that is away; a family is locked in the order of its PIDs
 //	Shadow.mu        see package shadow; held while it calls methods of toHost
+//	Home.mu          guards the machine, the records of processes and the history
+//	away.mu          guards the shadow, the image and the figures of a process that is away
 //	Stream.mu        see package ferry; held while it calls the callback of tellNews
 //	Names.mu         see package shadow
 //	kin.mu           guards the CPU time that processes have used on other nodes
@@ -23,8 +23,8 @@
 //
 // During toHost.Flush, no lock of this list may be held.
 //
-// Options.Spawn may be called with any of these locks held, and Options.Member with away.mu. The
-// other functions in Options are called without them.
+// Options.Spawn may be called with any of these locks held. The other functions in Options are
+// called without them.
 package home
 
 import (
@@ -42,6 +42,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/tick"
 	"mosix/migrator/eligible"
+	"mosix/migrator/stay"
 	"mosix/node/api"
 	"mosix/node/control"
 	"mosix/node/ferry"
@@ -87,31 +88,41 @@ type Options struct {
 type Home struct {
 	Options
 	kin       kin
-	turns     copyTurns
 	book      book
-	voices    voices
 	protected atomic.Int32 // number of processes with a copy, at the last look
 	onDisk    atomic.Bool  // one of them is on disk
-	promised  atomic.Int64 // bytes of memory for takeovers from the disk
 	spilling  atomic.Bool  // spillLargest runs
 
-	mu      sync.Mutex
-	records map[id.Process]*record // processes that have moved, or are moving
-	history []control.Move
+	mu        sync.Mutex
+	machine   *stay.Home
+	orders    map[stay.Order]chan<- stay.Answer // that have no answer yet
+	offers    map[stay.Order]*ferry.Stream      // of the homecomings under way
+	lastOrder stay.Order
+	asleep    time.Duration          // how long this machine had been suspended at the last look
+	records   map[id.Process]*record // processes that have moved, or are moving
+	history   []control.Move
 }
 
 // New returns a Home without processes.
 func New(o Options) *Home {
-	return &Home{Options: o, records: map[id.Process]*record{}, kin: kin{of: map[id.Process]*account{}},
-		turns: copyTurns{askers: map[id.Process]*toHost{}}, voices: voices{last: map[id.Node]time.Time{}}}
+	return &Home{
+		Options: o,
+		kin:     kin{of: map[id.Process]*account{}},
+		machine: stay.NewHome(o.Node, stay.Leases{Short: o.MoveLease, Long: o.Lease}),
+		orders:  map[stay.Order]chan<- stay.Answer{},
+		offers:  map[stay.Order]*ferry.Stream{},
+		asleep:  timeAsleep(),
+		records: map[id.Process]*record{},
+	}
 }
 
 // State returns the state of a process. ok is false if the process has not moved.
 func (h *Home) State(p id.Process) (s State, ok bool) {
+	now := uptime()
 	h.mu.Lock()
 	r := h.records[p]
 	if r != nil {
-		s = r.copyLocked()
+		s = h.stateLocked(r, now)
 	}
 	h.mu.Unlock()
 	s.complete()
@@ -120,9 +131,10 @@ func (h *Home) State(p id.Process) (s State, ok bool) {
 
 // All returns the states of all processes that have moved or are moving.
 func (h *Home) All() (all []State) {
+	now := uptime()
 	h.mu.Lock()
 	for _, r := range h.records {
-		all = append(all, r.copyLocked())
+		all = append(all, h.stateLocked(r, now))
 	}
 	h.mu.Unlock()
 	for i := range all {
@@ -152,7 +164,7 @@ func (h *Home) Moves() []control.Move {
 func (h *Home) HostChanged(host id.Node) {
 	for _, a := range h.aways() {
 		if a.where == host {
-			a.wake()
+			a.note(stay.Tick{})
 		}
 	}
 }

@@ -1,62 +1,54 @@
 package home
 
 import (
-	"errors"
 	"slices"
-	"sync/atomic"
 	"time"
 
-	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/mem"
 	"mosix/internal/procfs"
-	"mosix/internal/stub"
 	"mosix/migrator/pages"
+	"mosix/migrator/stay"
 	"mosix/migrator/thaw"
 	"mosix/node/api"
 )
 
 // This file frees the memory of a shadow, and prepares it for a homecoming.
 
-// arrivedLocked records that the guest runs and has its long lease, and frees the memory of the
-// shadow. Without the long lease, the guest may still end when the short lease expires. In that
-// case the process needs its memory to continue here.
-func (a *away) arrivedLocked() {
-	h := a.region.Header()
-	if a.hasRun() && !a.presumed {
-		return
-	}
-	a.presumed = false
-	atomic.StoreUint64(&h.LeaseEnd, a.leaseEnd(a.h.Lease))
-	atomic.StoreUint32(&h.State, stub.StateAway)
-	if a.family.Members[0].Stopped {
-		a.memory.CompareAndSwap(memoryHeld, memoryLater)
-		return
-	}
-	a.giveBack(a.sh, memoryHeld)
-}
-
-// giveBack frees the memory of the shadow if a.memory is in the given state.
-func (a *away) giveBack(sh *shadow.Shadow, from int32) {
-	if !a.memory.CompareAndSwap(from, memoryGoing) {
-		return
-	}
+// freeMemory performs FreeMemory.
+func (a *away) freeMemory(hide bool) {
 	var common []mem.Range
-	keep := image.Ranges(a.family.Members[0].Areas) // the pages are the copy, and only become inaccessible
-	if !a.copies.valid() {
+	keep := image.Ranges(a.image().Areas)
+	if !hide {
 		common = commonPages(int(a.r.id.PID))
 		keep = common
 	}
-	err := sh.GiveBack(&a.family.Members[0], thaw.Kept, keep, func() { a.memory.Store(memoryGone) })
-	if err != nil {
-		a.memory.CompareAndSwap(memoryGoing, memoryHeld)
-	}
+	err := a.shadow().GiveBack(a.image(), thaw.Kept, keep, a.noteFreed)
+	a.noteFreeing(err)
 	if err == nil && len(common) > 0 {
 		a.h.Spawn(func() { a.tend(common) })
 	}
-	if err != nil && !errors.Is(err, shadow.ErrBusy) {
-		a.h.Log.Warn("cannot free the memory of a shadow", "process", a.r.id, "err", err)
+}
+
+// noteFreeing reports whether the shadow has taken the calls that free memory.
+func (a *away) noteFreeing(busy error) {
+	if busy != nil {
+		a.note(stay.FreeingFailed{})
+	} else {
+		a.note(stay.FreeingBegan{})
+	}
+}
+
+func (a *away) noteFreed() { a.note(stay.FreeingEnded{}) }
+
+// awaitIdle performs AwaitIdle.
+func (a *away) awaitIdle(pause time.Duration) {
+	if !a.h.sleep(pause, a.ended) {
+		return
+	}
+	if err := a.shadow().AwaitIdle(a.h.Context); err == nil {
+		a.note(stay.ShadowIdle{})
 	}
 }
 
@@ -93,23 +85,17 @@ func (a *away) tend(common []mem.Range) {
 // drop frees the pages of the shadow that which returns. It returns false if the process is on its way
 // home, or may have to continue here.
 func (a *away) drop(which func() []mem.Range) bool {
-	if a.h.beginTrip(a.r) != nil {
-		return false
-	}
-	defer a.h.endTrip(a.r)
 	done, ok := a.use()
 	if !ok {
 		return false
 	}
 	defer done()
-	if !a.hasRun() || !a.memory.CompareAndSwap(memoryGone, memoryGoing) {
+	if err := a.step(stay.DropPages{}); err != nil {
 		return false
 	}
-	if err := a.shadow().Drop(which(), func() { a.memory.Store(memoryGone) }); err != nil {
-		a.memory.Store(memoryGone)
-		return false
-	}
-	return true
+	err := a.shadow().Drop(which(), a.noteFreed)
+	a.noteFreeing(err)
+	return err == nil
 }
 
 // shadows lists the processes of this node that are away.
@@ -121,44 +107,10 @@ func (h *Home) shadows() map[int]bool {
 	return out
 }
 
-// continued frees the memory of a shadow after SIGCONT, if a stop signal had prevented that. After
-// a restart of the agent it does nothing, because the shadow may still hold a result for the host.
-func (a *away) continued() {
-	if a.memory.Load() == memoryLater {
-		a.h.awaitTrip(a.r) // a homecoming must not write the pages now
-		defer a.h.endTrip(a.r)
-		a.giveBack(a.shadow(), memoryLater)
-	}
-}
-
-// States of a shadow's memory.
-const (
-	memoryHeld  = 0 // not freed yet
-	memoryGoing = 1
-	memoryGone  = 2
-	memoryKept  = 3 // will not be freed: the process is moving home
-	memoryLater = 4 // freed when the stopped process is continued
-)
-
-// areasToClear returns the areas of the shadow that were not freed. They must be emptied before the
-// guest's memory is written into them. After this call the process can continue only with the
-// guest's memory.
-func (a *away) areasToClear() []mem.Range {
-	kept := func() bool {
-		return a.memory.CompareAndSwap(memoryHeld, memoryKept) || a.memory.CompareAndSwap(memoryLater, memoryKept)
-	}
-	if !kept() {
-		a.shadow().AwaitFreeing() // giveBack holds a.mu or has a trip until the shadow has begun
-		kept()
-	}
-	if a.memory.Load() == memoryGone {
-		return nil
-	}
-	h := a.region.Header()
-	atomic.StoreUint64(&h.LeaseEnd, a.leaseEnd(a.h.Lease))
-	atomic.StoreUint32(&h.State, stub.StateAway)
+// ownAreas lists the areas that freeMemory frees.
+func (a *away) ownAreas() []mem.Range {
 	var out []mem.Range
-	for _, x := range a.family.Members[0].Areas {
+	for _, x := range a.image().Areas {
 		if !x.Shared && !thaw.Kept(x) {
 			out = append(out, x.Range)
 		}
@@ -169,7 +121,7 @@ func (a *away) areasToClear() []mem.Range {
 // fixed lists the areas whose content stays at home.
 func (a *away) fixed() []mem.Range {
 	var out []mem.Range
-	for _, x := range a.family.Members[0].Areas {
+	for _, x := range a.image().Areas {
 		if x.StaysHome() {
 			out = append(out, x.Range)
 		}

@@ -15,7 +15,6 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
-	"mosix/internal/region"
 	"mosix/internal/tracer"
 	"mosix/internal/transport"
 	"mosix/internal/unit"
@@ -23,6 +22,7 @@ import (
 	"mosix/migrator"
 	"mosix/migrator/eligible"
 	"mosix/migrator/snapshot"
+	"mosix/migrator/stay"
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/node/metrics"
@@ -56,150 +56,195 @@ type Order struct {
 // must reports whether the move must happen, even if the process has to be slowed down for that.
 func (o Order) must() bool { return !o.Auto || o.Relief }
 
+// journey is an Order in progress.
+type journey struct {
+	Order
+	h     *Home
+	p     id.Process
+	began time.Time
+	res   api.MigrateResult
+}
+
 // Move moves a process of this home to o.To: away, home, or through home to another node.
-func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.MigrateResult) {
-	r := h.record(p)
-	if !o.Auto {
-		h.awaitLanding(r)
-	}
-	res = api.MigrateResult{PID: p.PID, Home: h.Node, From: h.Node, To: o.To, Strategy: cmp.Or(o.Strategy, api.Precopy), Result: api.ResultFailed, Refusals: image.Refusals{}}
-	closing := h.Closing()
+func (h *Home) Move(ctx context.Context, p id.Process, o Order) api.MigrateResult {
+	order, answer := h.newOrder()
+	h.note(p, stay.Migrate{Order: order, To: o.To, Patient: !o.Auto})
+	found := h.await(answer)
 	o.Alone = o.Alone || len(h.Anchors(p)) > 0
-	h.mu.Lock()
-	moving := r.Moving
-	if r.away != nil {
-		res.From = r.away.where
-	}
-	h.mu.Unlock()
-	refuse := func(rs ...image.Refusal) api.MigrateResult {
-		res.Result, res.Refusals = api.ResultRefused, rs
-		for _, x := range rs {
-			h.Metrics.Refused(x.What)
-		}
-		h.tidy(r)
-		return res
-	}
+	j := &journey{Order: o, h: h, p: p, began: time.Now()}
+	j.res = api.MigrateResult{PID: p.PID, Home: h.Node, From: found.Host, To: o.To, Strategy: cmp.Or(o.Strategy, api.Precopy), Result: api.ResultFailed, Refusals: image.Refusals{}}
 	switch {
-	case closing:
-		return refuse(image.Refusal{What: "shutting-down", Why: "The agent of " + string(h.Node) + " is shutting down."})
-	case res.From == o.To:
-		return refuse(image.Refusal{What: "already-there", Why: fmt.Sprintf("The process already runs on %s.", o.To)})
-	case moving:
-		return refuse(image.Refusal{What: "moving", Why: "The process is being moved; try again in a moment."})
+	case h.Closing():
+		j.refuse(image.Refusal{What: "shutting-down", Why: "The agent of " + string(h.Node) + " is shutting down."})
+	case found.Err != nil:
+		j.fail(found.Err)
+	default:
+		j.travel(ctx)
 	}
-	defer h.setTarget(r, o.To)()
-	t0 := time.Now()
-	if res.From != h.Node {
-		if o.To != h.Node {
-			if rs := h.Admits(ctx, o.To); len(rs) > 0 {
-				return refuse(rs...)
-			}
-		}
-		h.mu.Lock()
-		r.passing, r.leg = o.To != h.Node, nil
-		h.mu.Unlock()
-		err := h.fetch(ctx, p, o)
-		h.mu.Lock()
-		leg := r.leg
-		r.passing, r.leg = false, nil
-		h.mu.Unlock()
-		if err != nil {
-			res.Error = err.Error()
-			return res
-		}
-		if leg != nil {
-			res.FreezeMS, res.Bytes, res.Rounds, res.Strategy = leg.FreezeMS, leg.Bytes, leg.Rounds, leg.Strategy
-			defer func() {
-				// The process came home, but did not reach the target.
-				if o.To != h.Node && res.Result != api.ResultMoved {
-					h.remember(r, *leg)
-					h.mu.Lock()
-					if r.away == nil {
-						res.Stopped = h.Node
-					}
-					h.mu.Unlock()
-				}
-			}()
+	return j.res
+}
+
+func (j *journey) refuse(rs ...image.Refusal) {
+	j.res.Result, j.res.Refusals = api.ResultRefused, rs
+	for _, x := range rs {
+		j.h.Metrics.Refused(x.What)
+	}
+}
+
+// fail ends the journey with an error. Those of the machine become refusals.
+func (j *journey) fail(err error) {
+	switch {
+	case errors.Is(err, stay.ErrAlreadyThere):
+		j.refuse(image.Refusal{What: "already-there", Why: fmt.Sprintf("The process already runs on %s.", j.To)})
+	case errors.Is(err, stay.ErrMoving):
+		j.refuse(image.Refusal{What: "moving", Why: "The process is being moved; try again in a moment."})
+	case errors.Is(err, stay.ErrAway):
+		j.refuse(image.Refusal{What: "moving", Why: "The process was sent to another node in the meantime; try again in a moment."})
+	default:
+		j.res.Error = err.Error()
+	}
+}
+
+func (j *journey) travel(ctx context.Context) {
+	h := j.h
+	defer h.setTarget(j.p, j.To)()
+	switch {
+	case j.res.From == h.Node:
+		j.goOut(ctx)
+	case j.To != h.Node:
+		j.passThrough(ctx)
+	default:
+		if _, ok := j.comeHome(ctx, h.record(j.p)); ok {
+			j.res.Result = api.ResultMoved
+			j.res.TotalMS = api.Milliseconds(time.Since(j.began))
 		}
 	}
-	h.awaitTrip(r) // fetch returns before the trip of the homecoming ends
-	defer h.endTrip(r)
-	if o.To == h.Node {
-		res.Result, res.TotalMS = api.ResultMoved, api.Milliseconds(time.Since(t0))
-		return res
+}
+
+// comeHome recalls the process. leg is its move home, or nil if it came in another way.
+func (j *journey) comeHome(ctx context.Context, r *record) (leg *api.Move, ok bool) {
+	h := j.h
+	h.mu.Lock()
+	r.passing, r.leg = j.To != h.Node, nil
+	h.mu.Unlock()
+	err := h.fetch(ctx, j.p, j.Order)
+	h.mu.Lock()
+	leg = r.leg
+	r.passing, r.leg = false, nil
+	h.mu.Unlock()
+	if err != nil {
+		j.fail(err)
+		return nil, false
+	}
+	if leg != nil {
+		j.res.FreezeMS, j.res.Bytes = leg.FreezeMS, leg.Bytes
+		j.res.Rounds, j.res.Strategy = leg.Rounds, leg.Strategy
+	}
+	return leg, true
+}
+
+// passThrough moves the process from one host to another.
+func (j *journey) passThrough(ctx context.Context) {
+	h, r := j.h, j.h.record(j.p)
+	refusals := h.Admits(ctx, j.To)
+	if len(refusals) > 0 {
+		j.refuse(refusals...)
+		return
+	}
+	leg, ok := j.comeHome(ctx, r)
+	if !ok {
+		return
+	}
+	j.goOut(ctx)
+	if leg == nil || j.res.Result == api.ResultMoved {
+		return
+	}
+	h.remember(r, *leg) // it came home, but did not reach the target
+	if h.find(j.p) == nil {
+		j.res.Stopped = h.Node
+	}
+}
+
+// goOut moves the process from home to its target.
+func (j *journey) goOut(ctx context.Context) {
+	h := j.h
+	release, err := h.reserve(ctx, j.p, stay.Reserve{For: stay.ToLeave, Patient: true})
+	if err != nil {
+		j.fail(err)
+		return
+	}
+	defer release()
+	r := h.record(j.p)
+	h.mu.Lock()
+	locked := time.Now().Before(r.LockedUntil)
+	h.mu.Unlock()
+	if locked && j.Auto {
+		j.refuse(image.Refusal{What: "locked", Why: "It came home for a system call, and the balancer leaves it here for a while."})
+		return
+	}
+	for try, again := 0, true; again; try++ {
+		again = j.attempt(ctx, r, try < newbornTries)
+	}
+}
+
+// attempt judges the family of r, and sends it. It enters the result, or reports that another attempt must follow.
+func (j *journey) attempt(ctx context.Context, r *record, mayRepeat bool) (again bool) {
+	h := j.h
+	since := ticksNow()
+	fs, rs, err := h.judge(ctx, int(j.p.PID), j.Order)
+	if err != nil {
+		j.fail(err)
+		return false
+	}
+	if len(rs) > 0 {
+		j.refuse(rs...)
+		return false
 	}
 	h.mu.Lock()
-	elsewhere, locked := r.away != nil, time.Now().Before(r.LockedUntil)
+	r.UID = fs[0].User() // lets the process's user read in the history why a move failed
 	h.mu.Unlock()
-	switch {
-	case elsewhere:
-		return refuse(image.Refusal{What: "moving", Why: "The process was sent to another node in the meantime; try again in a moment."})
-	case locked && o.Auto:
-		return refuse(image.Refusal{What: "locked", Why: "It came home for a system call, and the balancer leaves it here for a while."})
+	others, release, refusal := h.gather(ctx, fs[1:])
+	if refusal != nil {
+		j.refuse(*refusal)
+		return false
 	}
-	if !h.claim(r) {
-		return refuse(image.Refusal{What: "moving", Why: "The process is being moved; try again in a moment."})
+	defer release()
+	out, err := h.leave(ctx, append([]*record{r}, others...), fs, since, j.Order)
+	// Try again if the family or its memory has changed during the move, for example because a
+	// member was created or has ended.
+	changed := errors.Is(err, ferry.ErrNewborn) || errors.Is(err, ferry.ErrMapped) || errors.Is(err, ferry.ErrWritten) || errors.Is(err, snapshot.ErrSpecial) ||
+		IsAlive(j.p) && slices.ContainsFunc(others, func(x *record) bool { return isEnding(x.id) })
+	// Members has seen only /proc, which lacks some reasons why a relative cannot come along.
+	alone := !changed && errors.Is(err, ferry.ErrRelative) && len(fs[0].Alone()[0].Anchors(h.Target(ctx, j.To))) > 0
+	j.Alone = j.Alone || alone
+	if out.State == migrator.Stayed && ctx.Err() == nil && (alone || changed && mayRepeat) {
+		return true
 	}
-	defer func() {
-		h.setMoving(r, false)
-		h.tidy(r)
-	}()
-	var others []*record
-	var out ferry.Outcome
-	var err error
-	for try := 0; ; try++ {
-		since := ticksNow()
-		fs, rs, jerr := h.judge(ctx, int(p.PID), o)
-		if jerr != nil {
-			res.Error = jerr.Error()
-			return res
-		}
-		if len(rs) > 0 {
-			return refuse(rs...)
-		}
-		h.mu.Lock()
-		r.UID = fs[0].User() // lets the process's user read in the history why a move failed
-		h.mu.Unlock()
-		grown, release, refusal := h.gather(ctx, fs[1:])
-		if refusal != nil {
-			return refuse(*refusal)
-		}
-		others = grown
-		out, err = h.leave(ctx, append([]*record{r}, others...), fs, since, o)
-		// Try again if the family or its memory has changed during the move, for example because a
-		// member was created or has ended.
-		changed := errors.Is(err, ferry.ErrNewborn) || errors.Is(err, ferry.ErrMapped) || errors.Is(err, ferry.ErrWritten) || errors.Is(err, snapshot.ErrSpecial) ||
-			IsAlive(p) && slices.ContainsFunc(others, func(x *record) bool { return isEnding(x.id) })
-		// Members has seen only /proc, which lacks some reasons why a relative cannot come along.
-		alone := !changed && errors.Is(err, ferry.ErrRelative) && len(fs[0].Alone()[0].Anchors(h.Target(ctx, o.To))) > 0
-		o.Alone = o.Alone || alone
-		if again := alone || changed && try < newbornTries; out.State != migrator.Stayed || !again || ctx.Err() != nil {
-			defer release()
-			break
-		}
-		release()
-	}
+	j.finish(r, others, out, err)
+	return false
+}
+
+// finish enters the last attempt into the result and the history.
+func (j *journey) finish(r *record, others []*record, out ferry.Outcome, err error) {
+	h, res := j.h, &j.res
 	res.FreezeMS += api.Milliseconds(out.Stats.Freeze)
-	res.TotalMS, res.Rounds = api.Milliseconds(time.Since(t0)), out.Stats.Rounds
+	res.TotalMS, res.Rounds = api.Milliseconds(time.Since(j.began)), out.Stats.Rounds
 	res.Bytes += out.Stats.Bytes
 	res.Strategy = cmp.Or(out.Stats.Strategy, res.Strategy)
 	h.mu.Lock()
 	epoch := r.Epoch
 	r.wayOut = out.Stats.Total
 	h.mu.Unlock()
-	m := api.Move{PID: p.PID, Home: h.Node, From: res.From, To: o.To, Cause: o.Cause, Reason: o.Reason, Strategy: res.Strategy, Epoch: epoch, FreezeMS: res.FreezeMS,
+	m := api.Move{PID: j.p.PID, Home: h.Node, From: res.From, To: j.To, Cause: j.Cause, Reason: j.Reason, Strategy: res.Strategy, Epoch: epoch, FreezeMS: res.FreezeMS,
 		TotalMS: res.TotalMS, Bytes: res.Bytes, Rounds: res.Rounds}
 	var ref *ferry.RefusedError
 	switch {
 	case out.State == migrator.Gone:
 		res.Result = api.ResultMoved
 	case errors.As(err, &ref):
-		blameUnit(int(p.PID), ref.Refusals)
-		res.Result, res.Refusals = api.ResultRefused, ref.Refusals
-		for _, x := range ref.Refusals {
-			h.Metrics.Refused(x.What)
-		}
-		if o.Auto && slices.ContainsFunc(ref.Refusals, func(x image.Refusal) bool {
+		blameUnit(int(j.p.PID), ref.Refusals)
+		j.refuse(ref.Refusals...)
+		if j.Auto && slices.ContainsFunc(ref.Refusals, func(x image.Refusal) bool {
 			return slices.Contains([]string{eligible.FileWritten, eligible.FileWatched, eligible.Seccomp, eligible.LockedMemory, eligible.ProcessorMode, eligible.LDT}, x.What)
 		}) {
 			h.mu.Lock()
@@ -219,7 +264,6 @@ func (h *Home) Move(ctx context.Context, p id.Process, o Order) (res api.Migrate
 		m.PID, m.Bytes = x.id.PID, 0 // the first member's entry has the bytes of the whole family
 		h.remember(x, m)
 	}
-	return res
 }
 
 // blameUnit adds to each refusal for the seccomp filter of process pid which lines of its unit cause it.
@@ -335,59 +379,10 @@ func (h *Home) leave(ctx context.Context, rs []*record, fs []eligible.Facts, sin
 	} else if err != nil {
 		return ferry.Outcome{State: migrator.Stayed}, err
 	}
-	var gone []*away
-	var undo []func()
-	defer func() {
-		for _, f := range undo {
-			f()
-		}
-	}()
-	out, err := ferry.Send(&env, s, offer, ferry.Manner{Must: o.must(), Young: o.Young, Brakes: o.Brakes, Meter: meter}, ferry.Hooks{
-		Libc: needs, Since: since, Anchored: anchored, Facts: fs, Asker: o.Asker,
-		Used: func(p id.Process, m *image.Process) {
-			for _, r := range rs {
-				if r.id == p {
-					h.addUsageTo(m, r)
-				}
-			}
-		},
-		Parked: func(records []*image.Family, regions []*region.Region, protected bool) error {
-			if guard.on && !protected {
-				guard = protection{why: whyOldHost}
-			}
-			if !keep() {
-				return ferry.ErrCalledOff
-			}
-			if o.Veto != nil {
-				if why := o.Veto(rs[0].id); len(why) > 0 {
-					return &ferry.RefusedError{Refusals: why}
-				}
-			}
-			for i, r := range rs {
-				a, err := h.depart(r, records[i], regions[i], o.To, guard)
-				if err != nil {
-					return err
-				}
-				a.leftWith(fs[i].Status.VMRSSBytes)
-				gone = append(gone, a)
-				// keep the region mapped until leave returns, even if the move fails
-				if done, ok := a.use(); ok {
-					undo = append(undo, done)
-				}
-				a.shadow().Inherit(copies[i])
-				copies = append(copies, &a.shadow().Copies)
-			}
-			if err := refuseWritten(copies); err != nil && !briefly {
-				return errors.Join(ferry.ErrWritten, err)
-			}
-			return nil
-		},
-		Unparked: func() {
-			for _, a := range gone {
-				h.markHome(a)
-			}
-		},
-	})
+	d := &departure{h: h, order: o, records: rs, facts: fs, guard: guard, watched: copies, briefly: briefly, keep: keep}
+	defer d.releaseRegions()
+	how := ferry.Manner{Must: o.must(), Young: o.Young, Brakes: o.Brakes, Meter: meter}
+	out, err := d.follow(ferry.Send(&env, s, offer, how, ferry.Findings{Libc: needs, Since: since, Anchored: anchored, Facts: fs, Asker: o.Asker}))
 	if w := out.Stats.Written; len(rs) == 1 && w > 0 { // for a family, the rate would be the sum of all members
 		h.mu.Lock()
 		rs[0].Writes = agent.Writes{Rate: w, At: time.Now()}

@@ -9,6 +9,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/procfs"
 	"mosix/migrator/eligible"
+	"mosix/migrator/stay"
 	"mosix/migrator/thaw"
 	"mosix/node/ferry"
 )
@@ -71,13 +72,12 @@ func (h *Home) countChildren(p id.Process, asker eligible.Asker) error {
 	case !ferry.ToleratesStop(pid):
 		return ferry.ErrBusy
 	}
-	r := h.record(p)
-	defer h.tidy(r)
-	if h.beginTrip(r) != nil {
+	release, err := h.reserve(h.Context, p, stay.Reserve{For: stay.ToInspect})
+	if err != nil {
 		return ferry.ErrBusy // the process is moving
 	}
-	defer h.endTrip(r)
-	err := ferry.CountChildren(pid, h.Code, h.Log, func() (bool, error) { return h.couldMove(p, asker) })
+	defer release()
+	err = ferry.CountChildren(pid, h.Code, h.Log, func() (bool, error) { return h.couldMove(p, asker) })
 	h.kin.show(p)
 	return err
 }
@@ -85,7 +85,7 @@ func (h *Home) countChildren(p id.Process, asker eligible.Asker) error {
 // couldMove reports whether asker could move the process p away from home. It returns ferry.ErrBusy
 // while p starts a child by vfork.
 func (h *Home) couldMove(p id.Process, asker eligible.Asker) (bool, error) {
-	if h.find(p) != nil || h.Kept(p) {
+	if h.Kept(p) {
 		return false, nil
 	}
 	fs, err := h.Members(int(p.PID), Order{Alone: true}, nil)

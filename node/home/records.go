@@ -8,13 +8,13 @@ import (
 
 	"mosix/balancer/agent"
 	"mosix/balancer/budget"
-	"mosix/homeproxy/late"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/procfs"
 	"mosix/internal/tracer"
 	"mosix/internal/wire"
 	"mosix/migrator/freeze"
+	"mosix/migrator/stay"
 	"mosix/node/api"
 	"mosix/node/control"
 	"mosix/node/ferry"
@@ -28,8 +28,6 @@ type record struct {
 
 	// Home.mu guards the fields below.
 	State
-	trip    chan struct{} // closed by endTrip; nil: there is no trip
-	landing bool          // the trip is a homecoming or a takeover whose guest runs no more
 	passing bool          // the process comes home only to move on to another node
 	leg     *api.Move     // its last homecoming
 	wayOut  time.Duration // duration of its last move from home
@@ -40,7 +38,6 @@ type record struct {
 
 // State describes a process that has moved, or is moving.
 type State struct {
-	Moving      bool
 	Target      id.Node // target of the Order in progress, or ""
 	Moves       int
 	Recalled    bool // it last came home for another reason than a call of its own
@@ -56,7 +53,9 @@ type State struct {
 
 	away *away // nil: at home
 
-	// The fields below are set only in copies, by copyLocked and complete.
+	// The fields below are set only in copies, by stateLocked and complete.
+	view    stay.View
+	Moving  bool
 	Process id.Process
 	Used    time.Duration // CPU time on other nodes up to the last homecoming
 	// These fields are set only while the process is away.
@@ -78,9 +77,11 @@ type Copy struct {
 	Unread bool          // no process waits for that output
 }
 
-// copyLocked returns the state of a process, except for the fields that away.mu guards.
-func (r *record) copyLocked() State {
+// stateLocked returns the state of a process, except for the fields that away.mu guards.
+func (h *Home) stateLocked(r *record, now stay.Time) State {
 	s := r.State
+	s.view = h.machine.View(r.id, now)
+	s.Moving = s.view.Moving
 	s.Process, s.Used, s.Left = r.id, time.Duration(r.used.Run), maps.Clone(r.Left)
 	if a := r.away; a != nil {
 		s.Where, s.Privileged = a.where, a.privileged
@@ -95,7 +96,7 @@ func (s *State) complete() {
 		a.mu.Lock()
 		s.CPU, s.Traffic = a.cpu, a.traffic
 		a.mu.Unlock()
-		s.Copy, s.Latched = a.copies.describe(), a.shadow().IsLatched()
+		s.Copy, s.Latched = a.copies.describe(s.view), a.shadow().IsLatched()
 		s.Copy.Late, s.Copy.Unread = a.shadow().Lateness()
 	}
 }
@@ -104,6 +105,10 @@ func (s *State) complete() {
 func (h *Home) record(p id.Process) *record {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	return h.recordLocked(p)
+}
+
+func (h *Home) recordLocked(p id.Process) *record {
 	r := h.records[p]
 	if r == nil {
 		r = &record{id: p, State: State{Left: map[id.Node]time.Time{}}}
@@ -112,25 +117,21 @@ func (h *Home) record(p id.Process) *record {
 	return r
 }
 
-func (h *Home) setMoving(r *record, yes bool) {
-	h.mu.Lock()
-	r.Moving = yes
-	h.mu.Unlock()
-}
-
 // setTarget sets State.Target until done is called. If two orders compete, the target of the first
 // order stays.
-func (h *Home) setTarget(r *record, to id.Node) (done func()) {
+func (h *Home) setTarget(p id.Process, to id.Node) (done func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	r := h.recordLocked(p)
 	if r.Target != "" {
 		return func() {}
 	}
 	r.Target = to
 	return func() {
 		h.mu.Lock()
-		defer h.mu.Unlock()
 		r.Target = ""
+		h.mu.Unlock()
+		h.tidy(r)
 	}
 }
 
@@ -152,95 +153,13 @@ func (h *Home) follow(rs ...*record) (m *ferry.Meter, done func()) {
 func (h *Home) tidy(r *record) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if r.away == nil && r.Moves == 0 && r.Writes.Rate == 0 && !r.Moving && h.records[r.id] == r {
+	if r.Moves == 0 && r.Writes.Rate == 0 && h.isUnusedLocked(r) && h.records[r.id] == r {
 		delete(h.records, r.id)
 	}
 }
 
-// beginTrip gives the caller the sole right to move the process, or to change its shadow's memory, until endTrip.
-// If another trip is under way, it returns a channel that is closed at the end of that one.
-func (h *Home) beginTrip(r *record) (busy <-chan struct{}) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if busy = r.trip; busy == nil {
-		r.trip = make(chan struct{})
-	}
-	return busy
-}
-
-// awaitTrip is beginTrip behind the trips under way.
-func (h *Home) awaitTrip(r *record) {
-	for busy := h.beginTrip(r); busy != nil; busy = h.beginTrip(r) {
-		<-busy
-	}
-}
-
-func (h *Home) endTrip(r *record) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	close(r.trip)
-	r.trip, r.Moving, r.landing = nil, false, false
-}
-
-func (h *Home) beginLanding(r *record) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	r.landing = r.trip != nil
-}
-
-// awaitLanding waits briefly for the end of a homecoming or takeover. The process runs at home before that
-// end, so a command that follows its output would still find it on its host.
-func (h *Home) awaitLanding(r *record) {
-	const longest = 3 * time.Second
-	h.mu.Lock()
-	trip, landing := r.trip, r.landing
-	h.mu.Unlock()
-	if landing {
-		h.sleep(longest, trip)
-	}
-}
-
-// claim marks the process of r as moving. The caller has begun a trip. If a refused move has
-// removed r from h.records, claim puts it back. It returns false if h.records has a different
-// record for the process.
-func (h *Home) claim(r *record) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if now := h.records[r.id]; now != nil && now != r {
-		return false
-	}
-	h.records[r.id], r.Moving = r, true
-	return true
-}
-
-// markHome notes that a process runs at home again.
-func (h *Home) markHome(a *away) {
-	h.mu.Lock()
-	if a.r.away == a {
-		a.r.away = nil
-		a.r.LastHome = time.Now()
-		a.r.Left[a.where] = time.Now()
-	}
-	h.mu.Unlock()
-	a.end()
-}
-
-// markEnded forgets a process that has ended.
-func (h *Home) markEnded(a *away) {
-	a.leaveFamily()
-	h.mu.Lock()
-	first := a.r.away == a
-	if first {
-		a.r.away = nil
-		delete(h.records, a.r.id)
-	}
-	h.mu.Unlock()
-	if first {
-		a.killed.Store(!a.shadow().EndsByItself())
-		a.reportEnd()
-		h.reportLate(a.r.id.PID, a.uid, late.In(a.region))
-	}
-	a.end()
+func (h *Home) isUnusedLocked(r *record) bool {
+	return r.Target == "" && h.machine.View(r.id, uptime()).Phase == stay.AtHome
 }
 
 // sweep removes the records of processes that have ended at home.
@@ -250,7 +169,7 @@ func (h *Home) sweep() {
 			continue
 		}
 		h.mu.Lock()
-		if r := h.records[s.Process]; r != nil && r.away == nil && !r.Moving {
+		if r := h.records[s.Process]; r != nil && h.isUnusedLocked(r) {
 			delete(h.records, r.id)
 		}
 		h.mu.Unlock()

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"mosix/internal/id"
+	"mosix/migrator/stay"
 )
 
 // TestTidyLeavesWhatMoves: a refused move of a process does not remove its record while another
@@ -16,19 +17,17 @@ func TestTidyLeavesWhatMoves(t *testing.T) {
 	if h.records[p] != nil {
 		t.Fatal("the record of a process that has never moved is kept")
 	}
-	if !h.claim(r) || h.records[p] != r {
-		t.Fatal("who had the record before it was tidied cannot move its process")
+	release, err := h.reserve(t.Context(), p, stay.Reserve{For: stay.ToLeave})
+	if err != nil {
+		t.Fatal(err)
 	}
+	r = h.record(p)
 	h.tidy(h.record(p)) // another move was refused
 	if h.records[p] != r {
 		t.Fatal("the record of a process that moves is tidied away")
 	}
-	h.setMoving(r, false)
-	h.tidy(r)
+	release()
 	if h.records[p] != nil {
 		t.Error("it is kept after the move")
-	}
-	if other := h.record(p); h.claim(r) || h.records[p] != other {
-		t.Error("two records of one process")
 	}
 }

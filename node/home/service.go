@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"mosix/balancer/budget"
@@ -21,14 +20,17 @@ import (
 	"mosix/internal/tracer"
 	"mosix/internal/transport"
 	"mosix/internal/wire"
-	"mosix/migrator"
-	"mosix/migrator/store"
+	"mosix/migrator/stay"
 	"mosix/migrator/thaw"
 	"mosix/node/ferry"
 )
 
 // LosesCancel is the fault point at which an error drops a Cancel frame.
 var LosesCancel = fault.Register("home-loses-cancel")
+
+// BeforeGrant is the fault point at which home has recorded the long lease of a guest, but has not
+// sent it yet.
+var BeforeGrant = fault.Register("home-before-grant")
 
 // Serve handles a service connection from a host, for the guest that its Attach frame names.
 func (h *Home) Serve(c transport.Conn) {
@@ -61,72 +63,85 @@ func (a *away) serve(s *ferry.Stream, b wire.AttachBody) {
 		return
 	}
 	defer done()
-	// Until the host has confirmed the long lease, the guest may end when the short lease expires.
-	// So home must do nothing irreversible before that confirmation. If the confirmation is lost,
-	// home must wait until the long lease expires. So home grants the long lease last, right after
-	// a successful round trip.
-	short, lease := !a.hasRun(), a.h.Lease
-	if short {
-		lease = a.h.MoveLease
-	}
-	if a.copies.valid() && s.Version() < wire.SinceCopies {
-		a.takeOverSoon(fmt.Sprintf("the agent of %s is now of an earlier release", a.where))
+	if a.view().Protected && s.Version() < wire.SinceCopies {
+		a.note(stay.WantTakeover{Why: fmt.Sprintf("the agent of %s is now of an earlier release", a.where)})
 		return
 	}
 	if (len(a.filters) > 0 || a.numbers != nil) && s.Version() < wire.SinceContainers {
-		a.takeOverSoon(fmt.Sprintf("the agent of %s is now of an earlier release, and would ignore its sandbox", a.where))
+		a.note(stay.WantTakeover{Why: fmt.Sprintf("the agent of %s is now of an earlier release, and would ignore its sandbox", a.where)})
 		return
 	}
-	if !a.attach(lease) {
-		_ = s.Send(wire.Kill, a.epoch, nil)
+	conn, err := a.grantLease(s)
+	if errors.Is(err, stay.ErrDismissed) || errors.Is(err, stay.ErrNotAway) {
+		_ = s.Send(wire.Kill, a.epoch, nil) // otherwise its lease ends it
+	}
+	if err != nil {
 		return
 	}
-	if err := s.Send(wire.Attached, a.epoch, wire.Encode(wire.AttachedBody{Lease: uint64(lease), SignalFDs: a.shadow().SignalFDs(), Short: short, Protected: a.copies.valid()})); err != nil {
-		return
-	}
-	f, err := s.Recv(ferry.ServiceSilence)
-	if short && err == nil {
-		var b wire.LeaseBody
-		if f.Type != wire.Lease || f.Epoch != a.epoch || wire.Decode(f.Payload, &b) != nil || !a.attach(a.h.Lease) {
-			return
-		}
-		family := a.extendFamily()
-		if BeforeGrant.Hit() != nil || s.Send(wire.Grant, a.epoch, a.grantBody(s, b.At, family)) != nil {
-			return
-		}
-		f, err = s.Recv(ferry.ServiceSilence)
-	}
+	first, err := s.Recv(ferry.ServiceSilence) // confirms the lease
 	if err != nil {
 		return
 	}
 	a.shadow().HostVersion.Store(s.Version())
 	defer a.tellNews(s, b.Keeps)()
-	out := &toHost{a: a, s: s}
-	if !a.connect(out, b.Heard) {
-		out.Flush()
-		return
+	out := newToHost(a, s, conn, b.Heard)
+	defer a.disconnect(out)
+	if a.connect(out) {
+		a.readFrames(out, first)
 	}
-	defer func() {
-		s.Close() // ends a blocked Send
-		a.h.turns.end(a.r.id)
-		a.mu.Lock()
-		if a.conn == out {
-			a.conn = nil
-			a.wakeLocked()
-			a.sh.Connect(nil, 0)
-		}
-		a.mu.Unlock()
-	}()
-	for ; err == nil; f, err = s.Recv(ferry.ServiceSilence) {
+}
+
+// grantLease answers an Attach frame, until the host has been sent the long lease.
+func (a *away) grantLease(s *ferry.Stream) (stay.Conn, error) {
+	conn, answer := a.h.newOrder()
+	a.h.note(a.r.id, stay.Attach{Conn: conn, Host: a.where, Epoch: a.epoch})
+	granted := a.h.await(answer)
+	if granted.Err != nil {
+		return 0, granted.Err
+	}
+	body := wire.AttachedBody{Lease: uint64(granted.Lease), SignalFDs: a.shadow().SignalFDs(), Short: granted.Short, Protected: granted.Protected}
+	err := s.Send(wire.Attached, a.epoch, wire.Encode(body))
+	if err == nil && granted.Short {
+		err = a.grantLongLease(s, conn)
+	}
+	return conn, err
+}
+
+func (a *away) grantLongLease(s *ferry.Stream, conn stay.Conn) error {
+	f, err := s.Recv(ferry.ServiceSilence)
+	if err != nil {
+		return err
+	}
+	if f.Type != wire.Lease || f.Epoch != a.epoch {
+		return fmt.Errorf("received a frame of type %d, epoch %d, instead of Lease", f.Type, f.Epoch)
+	}
+	var b wire.LeaseBody
+	if err := wire.Decode(f.Payload, &b); err != nil {
+		return err
+	}
+	order, answer := a.h.newOrder()
+	a.h.note(a.r.id, stay.AskLongLease{Order: order, Conn: conn})
+	granted := a.h.await(answer)
+	if granted.Err != nil {
+		return granted.Err
+	}
+	var family []id.HomePID
+	for _, p := range granted.Members {
+		family = append(family, p.PID)
+	}
+	if err := BeforeGrant.Hit(); err != nil {
+		return err
+	}
+	return s.Send(wire.Grant, a.epoch, a.grantBody(s, b.At, family))
+}
+
+// readFrames handles the frame f, and all further ones of its connection.
+func (a *away) readFrames(out *toHost, f wire.Frame) {
+	for err := error(nil); err == nil; f, err = out.s.Recv(ferry.ServiceSilence) {
 		if f.Epoch != a.epoch {
 			continue
 		}
-		a.h.voices.hear(a.where)
-		a.mu.Lock()
-		a.heard, a.asked = time.Now(), time.Time{}
-		current := a.conn == out
-		a.mu.Unlock()
-		if !current {
+		if err := a.step(stay.Heard{Conn: out.number}); err != nil {
 			return
 		}
 		err := a.handle(out, f)
@@ -163,37 +178,6 @@ func (a *away) tellNews(s *ferry.Stream, keeps wire.KeepsBody) (done func()) {
 	return r.Close
 }
 
-// attach extends the lease of the guest. It returns false if the guest may not run any more.
-func (a *away) attach(lease time.Duration) bool {
-	a.mu.Lock()
-	if a.copies.phase() == store.Taking || !a.claim.Attach() {
-		a.mu.Unlock()
-		return false
-	}
-	a.heard, a.asked, a.unknown = time.Now(), time.Time{}, false
-	a.within = time.Now().Add(a.h.MoveLease + migrator.Margin)
-	h := a.region.Header()
-	atomic.StoreUint64(&h.LeaseEnd, max(atomic.LoadUint64(&h.LeaseEnd), a.leaseEnd(lease)))
-	homing := a.homing
-	a.mu.Unlock()
-	if homing != nil {
-		select {
-		case <-homing: // the homecoming has ended; if it failed, the guest continues
-		case <-time.After(ferry.ServiceSilence):
-			return true // connect checks the phase again
-		}
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return !a.claim.IsClaimed()
-}
-
-// leaseEnd returns the time at which home treats a lease granted now as expired, on CLOCK_BOOTTIME
-// in ns. The host ends the guest migrator.Margin earlier.
-func (a *away) leaseEnd(lease time.Duration) uint64 {
-	return uint64(kern.Now(kern.ClockBoottime) + int64(lease+migrator.Margin))
-}
-
 // grantBody returns the payload that grants the long lease to a, and to the processes in family. The
 // lease begins when the host requested it: at is that time, on the host's clock.
 func (a *away) grantBody(s *ferry.Stream, at uint64, family []id.HomePID) []byte {
@@ -207,39 +191,47 @@ func (a *away) grantBody(s *ferry.Stream, at uint64, family []id.HomePID) []byte
 	return wire.Encode(wire.GrantBody{At: at, Lease: uint64(a.h.Lease), Realtime: a.h.Realtime(), Priorities: priorities, Family: family, Limit: a.limitFor(s.Version()), Bill: a.bill()})
 }
 
-// connect installs a new connection for the guest's calls. It queues all unconfirmed signals whose
-// serial number is above heard. It returns false if the process is no longer away, or is coming
-// home.
-func (a *away) connect(out *toHost, heard uint64) bool {
-	a.mu.Lock()
-	old := a.conn
-	ok := a.connectLocked(out, heard)
-	a.mu.Unlock()
-	if ok {
-		old.close()
+// connect offers a connection to the machine, and reports whether the shadow has got it.
+func (a *away) connect(out *toHost) bool {
+	e := stay.Connect{Conn: out.number, Stopped: a.image().Stopped}
+	a.shadow().Step(func(m *homeend.Machine) {
+		if m.Doubts(out.heard) {
+			e.Doubt = fmt.Sprintf("the agent of %s has lost count of its signals", a.where)
+		}
+	})
+	a.h.mu.Lock()
+	a.conns[out.number] = out
+	a.h.mu.Unlock()
+	if err := a.step(e); err != nil {
+		return false
 	}
-	return ok
+	select {
+	case <-out.served:
+		return true
+	case <-a.ended:
+	case <-a.h.Context.Done():
+	}
+	return false
 }
 
-func (a *away) connectLocked(out *toHost, heard uint64) bool {
-	if a.isOver() {
-		out.queue(wire.Kill, nil)
-		return false
+// giveToShadow performs Serve. The shadow sends the signals that the host has not heard.
+func (a *away) giveToShadow(conn stay.Conn) {
+	a.h.mu.Lock()
+	out := a.conns[conn]
+	a.h.mu.Unlock()
+	if out != nil { // otherwise the stay or the agent has just ended
+		a.shadow().Connect(out, out.heard)
+		close(out.served)
 	}
-	if a.claim.Phase() != homeend.Away {
-		return false
-	}
-	doubts := false
-	if a.sh.Step(func(m *homeend.Machine) { doubts = m.Doubts(heard) }); doubts {
-		a.claim.Doom(fmt.Sprintf("the agent of %s has lost count of its signals", a.where))
-		a.wakeLocked()
-		return false
-	}
-	a.conn = out
-	a.wakeLocked()
-	a.arrivedLocked()
-	a.sh.Connect(out, heard)
-	return true
+}
+
+// disconnect follows connect when the connection ends.
+func (a *away) disconnect(out *toHost) {
+	a.note(stay.Disconnected{Conn: out.number})
+	a.h.mu.Lock()
+	delete(a.conns, out.number)
+	a.h.mu.Unlock()
+	out.s.Close() // ends a blocked Send
 }
 
 func (a *away) handle(out *toHost, f wire.Frame) error {
@@ -295,8 +287,9 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		})
 	case wire.Lease:
 		return wire.With(f.Payload, func(b wire.LeaseBody) {
-			atomic.StoreUint64(&a.region.Header().LeaseEnd, a.leaseEnd(a.h.Lease))
-			out.queue(wire.Grant, a.grantBody(out.s, b.At, nil))
+			if err := a.step(stay.Renew{Conn: out.number}); err == nil {
+				out.queue(wire.Grant, a.grantBody(out.s, b.At, nil))
+			}
 		})
 	case wire.Hold:
 		return wire.With(f.Payload, func(b wire.HoldBody) {
@@ -332,7 +325,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		}
 		a.worked(b.Used)
 		if !a.shadow().Died(int(b.Status)) {
-			a.takeOverSoon(fmt.Sprintf("its guest was killed on %s", a.where))
+			a.note(stay.WantTakeover{Why: fmt.Sprintf("its guest was killed on %s", a.where)})
 			return nil
 		}
 		a.noteDeath(int(b.Status))

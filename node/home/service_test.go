@@ -2,7 +2,6 @@ package home
 
 import (
 	"errors"
-	"log/slog"
 	"net"
 	"os"
 	"os/exec"
@@ -10,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"mosix/homeproxy/shadow"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/wire"
 	"mosix/migrator/freeze"
+	"mosix/migrator/stay"
 	"mosix/node/ferry"
 )
 
@@ -54,13 +53,14 @@ func sleeper(t *testing.T, h *Home) (id.Process, *exec.Cmd) {
 	}
 	p := id.Process{Home: "n1", PID: id.HomePID(c.Process.Pid), Start: start}
 	g := page(t, there, 0, time.Minute)
-	sh, err := shadow.Open(c.Process.Pid, g, &image.Family{Process: p, Epoch: 3, Members: []image.Process{{PID: p.PID}}}, slog.New(slog.DiscardHandler), nil)
+	a, err := h.openShadow(&image.Family{Process: p, Epoch: 3, Members: []image.Process{{PID: p.PID}}}, g, "n2", protection{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := h.record(p)
-	r.away = &away{h: h, r: r, epoch: 3, where: "n2", region: g, sh: sh, ended: make(chan struct{})}
-	t.Cleanup(r.away.end)
+	if err := a.begin(stay.Adopt{Park: a.parked(""), State: stay.StateAway, LeaseEnd: uptime() + time.Minute}); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(a.end)
 	return p, c
 }
 

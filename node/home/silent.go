@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"mosix/gossip/peer"
@@ -14,29 +13,16 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
-	"mosix/internal/procfs"
-	"mosix/internal/stub"
-	"mosix/migrator"
+	"mosix/migrator/stay"
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/node/history"
 	"mosix/node/metrics"
 )
 
-// This file handles processes of this home whose host does not answer. It computes their deadline
-// for coming home, and ends them after it.
+// This file tells users about hosts that do not answer, and ends the processes that are lost with them.
 
-// A host renews the lease of each guest about every two seconds, so a longer silence is unusual.
 const (
-	// silentWhenDead is the silence that counts as an outage if the host is not a live member.
-	silentWhenDead = 3 * time.Second
-	// silentAnyway is the silence that counts as an outage even if the host is a live member.
-	silentAnyway = ferry.ServiceSilence
-	// silentAlone is the silence about one guest that counts as an outage even if its host speaks of others.
-	silentAlone = 30 * time.Second
-	// silentWhenAsked is how long the host of a protected process may leave an urgent signal unanswered.
-	silentWhenAsked = time.Second
-
 	silentGather = 2500 * time.Millisecond
 	hostsEvery   = time.Second
 	sweepEvery   = 10 // number of host checks between two calls of sweep
@@ -72,87 +58,17 @@ func clockTime(t time.Time) string {
 	return t.Format(time.TimeOnly)
 }
 
-// outage describes the silence of a's host. It returns nil if the host answers, or if the process
-// is coming home or protected. The caller must not hold a.mu.
-func (a *away) outage() *outage {
-	done, ok := a.use()
-	if !ok {
-		return nil
-	}
-	defer done()
-	heard, silent := a.silentSince()
-	if !a.staysSilent(heard, silent) || a.copies.valid() { // keepLease takes over
-		return nil
-	}
-	h, left := a.region.Header(), a.leaseLeft()
-	o := &outage{pid: a.r.id.PID, host: a.where, since: heard, resume: atomic.LoadUint32(&h.State) != stub.StateAway}
-	if !o.resume {
-		left -= migrator.Margin // the host ends the guest before the lease expires at home
-	}
-	o.until = time.Now().Add(left)
-	return o
-}
-
-// staysSilent reports whether the host is silent, or was so and has not been heard since. After an outage, gossip can
-// find the host alive before its guest has connected again.
-func (a *away) staysSilent(heard time.Time, silent bool) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if silent {
-		a.missed = heard
-	}
-	return a.missed.Equal(heard) && a.homing == nil
-}
-
-// silentSince returns when the host was last heard, and whether that is too long ago.
-func (a *away) silentSince() (heard time.Time, silent bool) {
-	a.mu.Lock()
-	heard, asked, homing := a.heard, a.asked, a.homing != nil
-	a.mu.Unlock()
-	quiet := time.Since(heard)
-	if !asked.IsZero() && !homing && (quiet > silentWhenDead || time.Since(asked) > a.answerTime()) && a.copies.valid() {
-		return heard, true
-	}
-	if homing || quiet < silentWhenDead {
-		return heard, false
-	}
-	hostQuiet := min(quiet, time.Since(a.h.voices.heard(a.where)))
-	down := hostQuiet >= silentAnyway || hostQuiet >= silentWhenDead && a.h.Member(a.where) != peer.Alive
-	return heard, down || quiet >= silentAlone || a.blocksOthers(heard)
-}
-
-// answerTime returns how long the host may leave an urgent signal unanswered.
-func (a *away) answerTime() time.Duration { return silentWhenAsked + 4*a.h.LinkTo(a.where).RoundTrip }
-
-// blocksOthers reports whether a protected process has a file lock, and has done little between its copy and
-// the time heard. Its takeover must not wait for silentAnyway: users of SQLite commonly give up on a lock after 5 s.
-func (a *away) blocksOthers(heard time.Time) bool {
-	if !a.copies.valid() || heard.Sub(a.copies.describe().At) > silentWhenDead {
-		return false
-	}
-	pid := int(a.r.id.PID)
-	fds, _ := procfs.Default.FDNumbers(pid) // empty if the process has ended
-	return slices.ContainsFunc(fds, func(fd int) bool {
-		info, err := procfs.Default.FDInfo(pid, fd)
-		return err == nil && len(info.Locks) > 0
-	})
-}
-
-// endedUnheard reports whether the process has ended at home while its host was not connected. The
-// host learns that when it attaches.
-func (a *away) endedUnheard() bool {
-	a.mu.Lock()
-	sh, alone := a.sh, a.conn == nil && a.homing == nil
-	a.mu.Unlock()
-	return alone && sh.HasEnded()
+func outageOf(p id.Process, o *stay.Outage) *outage {
+	return &outage{pid: p.PID, host: o.Host, since: timeOf(o.Since), until: timeOf(o.Until), resume: o.Resumes}
 }
 
 // outages lists the processes on silent hosts, grouped by host and sorted by PID.
 func (h *Home) outages() map[id.Node][]*outage {
 	out := map[id.Node][]*outage{}
 	for _, a := range h.aways() {
-		if o := a.outage(); o != nil {
-			out[o.host] = append(out[o.host], o)
+		o := a.view().Outage
+		if o != nil {
+			out[o.Host] = append(out[o.Host], outageOf(a.r.id, o))
 		}
 	}
 	for _, os := range out {
@@ -187,6 +103,7 @@ func (h *Home) WatchHosts() {
 		if looks%sweepEvery == 0 {
 			h.sweep()
 		}
+		h.noteSleep()
 		h.tendCopies()
 		out := h.outages()
 		for host, os := range out {
@@ -252,13 +169,10 @@ func listPIDs(os []*outage) string {
 
 // killLost kills a process whose guest was killed at the end of its lease, or is missing on its
 // host. It records the loss as a move with the cause "lost".
-func (a *away) killLost() {
+func (a *away) killLost(x stay.KillLost) {
 	h := a.h
-	a.mu.Lock()
-	heard, unknown := a.heard, a.unknown
-	a.mu.Unlock()
-	why := fmt.Sprintf("%s has not answered since %s, for longer than the lease: the process was killed", a.where, clockTime(heard))
-	if unknown {
+	why := fmt.Sprintf("%s has not answered since %s, for longer than the lease: the process was killed", a.where, clockTime(timeOf(x.Heard)))
+	if x.Denied {
 		why = fmt.Sprintf("%s no longer has the process (was it restarted?): the process was killed", a.where)
 	}
 	h.Log.Error("a process was killed: its host was lost", "process", a.r.id, "host", a.where, "why", why)
@@ -266,15 +180,13 @@ func (a *away) killLost() {
 	a.exit.Store(&history.Ending{Known: true, Status: abi.SIGKILL, Lost: why})
 	h.moved(a.r, api.Move{PID: a.r.id.PID, Home: h.Node, From: a.where, To: h.Node, Cause: api.CauseLost, Epoch: a.epoch, Result: api.ResultFailed, Error: why}, metrics.Home, ferry.Stats{})
 	_ = kern.Kill(int(a.r.id.PID), abi.SIGKILL) // after the record: a queue asks for it when its job ends
-	h.markEnded(a)
+	a.noteEnded()
 }
 
 // MarkSilence adds the outage to the process's row for mosixctl ps, if the host does not answer.
 func (s *State) MarkSilence(row *api.Process) {
-	if s.away == nil {
-		return
-	}
-	if o := s.away.outage(); o != nil {
+	if s.view.Outage != nil {
+		o := outageOf(s.Process, s.view.Outage)
 		row.SilentSinceUnixMS, row.ReturnsUntilUnixMS = o.since.UnixMilli(), o.until.UnixMilli()
 		row.Refusals = image.Refusals{{What: api.WarnHostSilent, Why: o.Error()}}
 	}

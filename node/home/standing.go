@@ -14,6 +14,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/procfs"
 	"mosix/migrator/eligible"
+	"mosix/migrator/stay"
 	"mosix/migrator/thaw"
 	"mosix/node/api"
 	"mosix/node/ferry"
@@ -55,7 +56,7 @@ func (r *record) takeUsageLocked(m *image.Process) {
 
 // attend connects the callbacks of a's shadow, and its copy.
 func (a *away) attend(sh *shadow.Shadow) error {
-	sh.OnDoubt = func(err error) { a.unprotect(fmt.Sprintf("Its copy could not be kept: %v.", err)) }
+	sh.OnDoubt = func(err error) { a.note(stay.CopyLost{Why: fmt.Sprintf("Its copy could not be kept: %v.", err)}) }
 	sh.OnChange, sh.OnWritten, sh.OnOpened = a.rightsChanged, a.fileWritten, a.countersOpened
 	sh.OnFailure = func(status int) {
 		a.noteDeath(status)

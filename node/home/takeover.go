@@ -1,6 +1,7 @@
 package home
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -11,14 +12,12 @@ import (
 	"mosix/homeproxy/shadow"
 	"mosix/internal/fault"
 	"mosix/internal/image"
-	"mosix/internal/wire"
-	"mosix/migrator/store"
+	"mosix/migrator/stay"
 	"mosix/node/api"
 	"mosix/node/ferry"
 )
 
-// This file lets a protected process continue at home from its copy. Home does not wait for the end of
-// the lease: a guest that still runs has effects only through home, which no longer serves it.
+// This file lets a protected process continue at home from its copy.
 
 // Fault points of a takeover, at which tests crash the agent.
 var (
@@ -26,93 +25,46 @@ var (
 	atSettled = fault.Register("takeover-after-settle")
 )
 
-// takeOverSoon makes keepLease take over. why completes the sentence "It continues at home, because".
-func (a *away) takeOverSoon(why string) {
-	a.doom(why)
-	a.wake()
-}
-
-// doom is homeend.Stay.Doom.
-func (a *away) doom(why string) string {
+// takeOver performs TakeOver.
+func (a *away) takeOver(x stay.TakeOver) {
+	why := cmp.Or(x.Why, fmt.Sprintf("%s has not answered since %s", a.where, clockTime(timeOf(x.Heard))))
+	lost := x.Heard - a.copies.takenAt()
 	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.claim.Doom(why)
-}
-
-// takeoverDue returns why home must take over now, or "".
-func (a *away) takeoverDue() string {
-	if !a.copies.valid() || a.shadow().IsFrozen() {
-		return ""
-	}
-	if why := a.doom(""); why != "" {
-		return why
-	}
-	if a.copies.phase() == store.Taking {
-		return "an earlier agent has begun to take it over"
-	}
-	if since, silent := a.silentSince(); silent || a.leaseLeft() <= 0 {
-		return fmt.Sprintf("%s has not answered since %s", a.where, clockTime(since))
-	}
-	return ""
-}
-
-// endHomecoming ends a homecoming whose last image has not arrived, so that a takeover can begin.
-func (a *away) endHomecoming() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if s := a.arriving; s != nil && a.homing == nil {
-		a.h.Spawn(func() { s.Close() })
-	}
-}
-
-// tryTakeOver takes over, and reports whether the process is no longer away. The caller has begun a trip.
-func (a *away) tryTakeOver(why string) bool {
-	done, ok := a.reserveMemory()
-	if !ok {
-		return false
-	}
-	defer done()
-	a.mu.Lock()
-	if a.isOver() || !a.copies.valid() || !a.claim.Take(why) { // it has come home, or has lost its copy
-		a.mu.Unlock()
-		return false
-	}
-	conn, repeated := a.conn, a.pace.work(a.heard.Sub(a.copies.describe().At))
-	a.conn = nil
+	repeated := a.pace.work(lost)
 	a.mu.Unlock()
-	if conn != nil {
-		conn.queue(wire.Kill, nil)
-		a.h.Spawn(func() { conn.Flush(); conn.close() })
-	}
 	t0 := time.Now()
-	f, t, err := a.takeOver()
+	f, t, err := a.rebuild()
 	switch {
 	case f != nil:
 		a.tookOver(f, t, why, repeated, time.Since(t0))
 	case isEnding(a.r.id):
-		a.h.markEnded(a)
-	case a.h.Context.Err() == nil && !errors.Is(err, errExits):
-		if a.failedTakeovers++; a.failedTakeovers&(a.failedTakeovers-1) == 0 {
-			a.h.Log.Error("cannot continue a process from its copy; it waits", "process", a.r.id, "err", err)
-			a.h.Event(api.Event{Kind: api.EventTakeover, PID: a.r.id.PID, Home: a.h.Node, UID: a.uid, Private: ": " + err.Error(),
-				Text: fmt.Sprintf("%s cannot continue from its copy yet, and waits", a.r.id)})
-		}
-		time.Sleep(time.Second)
-		a.wake()
-		return false
+		a.noteEnded()
 	default:
-		return false
+		a.reportFailedTakeover(err)
+		a.note(stay.TakeoverFailed{})
 	}
-	return true
+}
+
+// reportFailedTakeover reports the failures with the numbers 1, 2, 4, 8 and so on.
+func (a *away) reportFailedTakeover(err error) {
+	if a.h.Context.Err() != nil || errors.Is(err, errExits) {
+		return
+	}
+	a.failedTakeovers++
+	if a.failedTakeovers&(a.failedTakeovers-1) != 0 {
+		return
+	}
+	a.h.Log.Error("cannot continue a process from its copy; it waits", "process", a.r.id, "err", err)
+	a.h.Event(api.Event{Kind: api.EventTakeover, PID: a.r.id.PID, Home: a.h.Node, UID: a.uid, Private: ": " + err.Error(),
+		Text: fmt.Sprintf("%s cannot continue from its copy yet, and waits", a.r.id)})
 }
 
 var errExits = errors.New("the process is about to end")
 
-// takeOver returns the image from which the process runs, or nil.
-func (a *away) takeOver() (f *image.Family, t *ledger.Takeover, err error) {
-	a.copies.bar()
+// rebuild returns the image from which the process runs, or nil.
+func (a *away) rebuild() (f *image.Family, t *ledger.Takeover, err error) {
+	a.copies.discard()
 	sh, status, exits := a.shadow(), 0, false
-	sh.Connect(nil, 0)
 	sh.Step(func(m *homeend.Machine) {
 		if status, exits = m.Exit(); !exits {
 			err = m.Take()
@@ -125,7 +77,6 @@ func (a *away) takeOver() (f *image.Family, t *ledger.Takeover, err error) {
 	if err := errors.Join(err, atClaim.Hit()); err != nil {
 		return nil, nil, err
 	}
-	r := a.returning()
 	if t, err = sh.Settle(a.h.Context); err != nil {
 		return nil, nil, err
 	}
@@ -134,13 +85,20 @@ func (a *away) takeOver() (f *image.Family, t *ledger.Takeover, err error) {
 		sh.Tell(fd, fmt.Sprintf("mosix: process %d has lost %s and continues from its last copy: some lines may appear again", a.r.id.PID, a.where))
 	}
 	a.reportChangedInputs(sh, t.Inputs)
-	a.h.beginLanding(a.r)
 	sh.Close()
-	f, err = ferry.TakeOver(a.h.Env, r, t)
-	if f == nil {
+	passage := ferry.TakeOver(a.h.Env, a.returning(true), t)
+	for event := range passage.Events {
+		switch e := event.(type) {
+		case ferry.Stored:
+			passage.Object(a.step(stay.Rebuilt{}))
+		case ferry.Resuming:
+			*e.Follower = a.follower()
+		}
+	}
+	if passage.Image == nil {
 		a.reopen(nil)
 	}
-	return f, t, err
+	return passage.Image, t, passage.Err
 }
 
 // reportChangedInputs tells the user which files a takeover reads again although they have changed.

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"mosix/balancer/budget"
 	"mosix/homeproxy"
@@ -12,6 +11,7 @@ import (
 	"mosix/homeproxy/namecache"
 	"mosix/internal/id"
 	"mosix/internal/wire"
+	"mosix/migrator/stay"
 	"mosix/node/ferry"
 )
 
@@ -19,8 +19,11 @@ import (
 // Shadow.mu held, so toHost only queues them. Flush sends them without that lock, so a host that
 // does not read delays only its own guest.
 type toHost struct {
-	a *away
-	s *ferry.Stream
+	a      *away
+	s      *ferry.Stream
+	number stay.Conn
+	heard  uint64        // the last signal that the host had when it attached
+	served chan struct{} // closed when the shadow has the connection
 
 	ahead []byte // the request of the last Ahead frame; only the reader of s uses it
 
@@ -30,6 +33,10 @@ type toHost struct {
 	waiting []message
 	sent    chan struct{} // closed at the end of the latest Flush; the next one waits for that
 	soon    bool          // a goroutine is about to call Flush
+}
+
+func newToHost(a *away, s *ferry.Stream, number stay.Conn, heard uint64) *toHost {
+	return &toHost{a: a, s: s, number: number, heard: heard, served: make(chan struct{})}
 }
 
 // message is a frame that was not sent yet.
@@ -80,12 +87,21 @@ func (o *toHost) FlushLater() {
 	}
 }
 
-// close closes the connection; o may be nil. The caller must not hold a.mu, because Close may wait
-// for the host.
-func (o *toHost) close() {
-	if o != nil {
+// post sends a frame, and does not wait for that.
+func (o *toHost) post(t wire.Type, payload []byte) {
+	o.queue(t, payload)
+	o.FlushLater()
+}
+
+// hangUp closes the connection, and does not wait for that. With kill, the host is told to kill the guest.
+func (o *toHost) hangUp(kill bool) {
+	o.a.h.Spawn(func() {
+		if kill {
+			o.queue(wire.Kill, nil)
+			o.Flush()
+		}
 		o.s.Close()
-	}
+	})
 }
 
 // fetch queues the answer to a Fetch frame.
@@ -106,9 +122,9 @@ func (o *toHost) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 // Signal implements shadow.Output.
 func (o *toHost) Signal(s homeend.Signal) {
 	b := wire.SignalBody{TID: o.a.numbers.Inner(s.TID), Info: s.Info, Number: s.Number, Directed: s.Directed, Urgent: isUrgent(&s.Info)}
-	if o.queue(wire.Signal, wire.Encode(b)); b.Urgent {
-		sent := time.Now()
-		o.a.h.Spawn(func() { o.a.awaitAnswer(sent) }) // in a goroutine, because Shadow.mu is held here
+	o.queue(wire.Signal, wire.Encode(b))
+	if b.Urgent {
+		o.a.note(stay.Urged{})
 	}
 }
 
@@ -139,8 +155,8 @@ func (o *toHost) WantsCopy(u homeend.Urgency) {
 // Stopped implements shadow.Output.
 func (o *toHost) Stopped(yes bool) {
 	o.queue(wire.Stop, wire.Encode(wire.StopBody{Stopped: yes}))
-	if !yes && o.a.hasRun() {
-		o.a.h.Spawn(o.a.continued) // in a goroutine, because Shadow.mu is held here
+	if !yes {
+		o.a.note(stay.Continued{})
 	}
 }
 
@@ -151,7 +167,7 @@ func (o *toHost) Pends() { o.queue(wire.Pends, nil) }
 func (o *toHost) Ended() {
 	o.queue(wire.Kill, nil)
 	o.a.h.Spawn(func() {
-		o.Flush() // flush first: markEnded closes the connection
-		o.a.h.markEnded(o.a)
+		o.Flush() // flush first: the end of the stay closes the connection
+		o.a.noteEnded()
 	})
 }

@@ -97,13 +97,15 @@ func (h *Host) Adopt(k region.Found, guests []region.Found) error {
 	if len(tenants) == 0 {
 		return kern.Kill(k.PID, 9)
 	}
-	together := &family{}
+	var family []*Tenant
 	for _, t := range tenants {
 		if t.Guest.Together() {
-			together.all = append(together.all, t)
-			t.family = together
+			family = append(family, t)
+		} else {
+			h.enter(t)
 		}
 	}
+	h.enter(family...)
 	for _, t := range tenants {
 		t.register()
 		t.Guest.Step((*hostend.Machine).Begin)
@@ -213,8 +215,8 @@ func (h *Host) adoptMember(den *guest.Den, entry int, home id.Node, body region.
 	m := den.Keeper.Member(entry)
 	p := processOf(den, m, home)
 	cmd, _ := procfs.Default.Cmdline(body.PID)
-	t := &Tenant{h: h, uid: m.UID, Command: strings.Join(cmd, " "), Came: time.Now(), done: make(chan struct{})}
-	t.copier.open(t)
+	t := &Tenant{h: h, uid: m.UID, Command: strings.Join(cmd, " "), Came: time.Now()}
+	t.open()
 	ahead, _ := procfs.Default.ClockOffsets(body.PID) // an error means that the guest has ended
 	g, err := guest.New(guest.Options{Process: p, Epoch: id.Epoch(m.Epoch), PID: body.PID, Den: den, Entry: entry, Region: body.Region, Listener: listener,
 		Clocks: thaw.Clocks{Mono: int64(ahead.Monotonic), Boot: int64(ahead.Boottime), Real: body.Header().RealOffset}, Link: t, Events: h.Recorder("host", p, id.Epoch(m.Epoch)), Log: h.Log, Code: h.Code, Spare: &h.Spare})

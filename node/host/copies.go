@@ -9,30 +9,27 @@ import (
 	"time"
 
 	"mosix/homeproxy/hostend"
-	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
 	"mosix/internal/wire"
+	"mosix/migrator"
 	"mosix/migrator/period"
+	"mosix/migrator/stay"
 	"mosix/node/ferry"
 )
 
 // copier sends the copies of a protected guest to its home. Its goroutine also runs the homecomings of each guest,
-// so the two never meet.
+// which use the same tracker.
 type copier struct {
 	t           *Tenant
-	begun       bool // protect was called; after register, only Tenant.serve uses it
-	on          atomic.Bool
 	presses     atomic.Bool // until the end of a copy
 	urgent      atomic.Bool // until the start of a copy
 	awaited     atomic.Bool // likewise; a process may wait for the held calls
-	granted     atomic.Bool // home has given it a turn
-	asked       time.Time   // for the turn that it awaits; only run uses it
 	measured    time.Time   // when isDue has counted pages; only run uses it
-	calls       time.Time   // since when a call waits for that turn; likewise
 	wake        chan struct{}
 	answers     chan wire.CopiedBody
-	homecomings chan func()
+	homecomings chan homecoming
+	endVisit    func()                    // of the homecoming that has succeeded, or nil; remove calls it
 	ended       chan struct{}             // closed when run returns
 	held        atomic.Pointer[time.Time] // since when output waits at home, or nil
 	began       atomic.Pointer[time.Time] // when the copy under way began, or nil
@@ -51,7 +48,7 @@ const (
 )
 
 // Protected reports whether the home of the guest keeps a copy of it.
-func (t *Tenant) Protected() bool { return t.copier.on.Load() }
+func (t *Tenant) Protected() bool { return t.view().Protected }
 
 // CopiedBytes returns the memory that the guest had at its last copy, or when this agent got it.
 func (t *Tenant) CopiedBytes() uint64 { return t.copier.size.Load() }
@@ -65,40 +62,10 @@ func (k *copier) noteSize(forced bool) {
 	}
 }
 
-// protect begins to send copies. first is nil for the guest of an earlier agent.
-func (t *Tenant) protect(first *image.Process) {
-	t.copier.begun = true
-	t.copier.on.Store(true)
-	t.Guest.Step(func(m *hostend.Machine) { m.Protect(first) })
-}
-
-// followHome starts or ends the copies, as home says.
-func (t *Tenant) followHome(protected bool) {
-	switch k := &t.copier; {
-	case protected && !k.begun:
-		t.protect(nil)
-		t.rankForOOM()
-		k.ring()
-	case !protected && k.on.Swap(false):
-		t.rankForOOM()
-		t.Guest.Step((*hostend.Machine).Unprotect)
-		t.Guest.Copied(0, 0, 0)
-		t.giveUpCopy(errors.New("home no longer keeps a copy"))
-		k.ring()
-	}
-}
-
-func (k *copier) ring() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
-	}
-}
-
-// retry wakes the copier if a call waits for a copy. It follows each event that can end errNotNow.
+// retry wakes the copier if a call waits for a copy. It follows each event that can end stay.ErrNotNow.
 func (k *copier) retry() {
 	if k.t.Guest.Is((*hostend.Machine).WantsCopy) {
-		k.ring()
+		ring(k.wake)
 	}
 }
 
@@ -110,7 +77,7 @@ func (k *copier) holds(urgency []byte) {
 	k.urgent.CompareAndSwap(false, len(urgency) > 0 && urgency[0] == wire.CopyIsUrgent)
 	now := time.Now()
 	k.held.CompareAndSwap(nil, cmp.Or(k.began.Load(), &now)) // during a copy, home says so only at its end
-	k.ring()
+	ring(k.wake)
 }
 
 // answered passes home's answer to the copy under way.
@@ -125,29 +92,6 @@ func (k *copier) answered(b wire.CopiedBody) {
 	}
 }
 
-func (t *Tenant) giveUpCopy(why error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.cancel != nil {
-		t.cancel(why)
-	}
-}
-
-// instead ends the copy under way, and lets run call f. It returns after f, or returns false if the guest or the
-// agent ends first. The caller has begun a trip, so no further copy begins.
-func (k *copier) instead(f func()) bool {
-	k.t.giveUpCopy(errors.New("the guest goes home"))
-	over := make(chan struct{})
-	select {
-	case k.homecomings <- func() { defer close(over); f() }:
-		<-over
-		return true
-	case <-k.t.done:
-	case <-k.t.h.Context.Done():
-	}
-	return false
-}
-
 func (k *copier) closeTracker() {
 	if k.tracker != nil {
 		k.tracker.Close()
@@ -155,10 +99,17 @@ func (k *copier) closeTracker() {
 	}
 }
 
-// open prepares the copier of t. It precedes guest.New, after which the guest can ask to go home.
-func (k *copier) open(t *Tenant) {
-	k.t, k.wake, k.answers = t, make(chan struct{}, 1), make(chan wire.CopiedBody, 1)
-	k.homecomings, k.ended = make(chan func()), make(chan struct{})
+// open prepares the channels of t. It precedes guest.New, after which the guest can ask to go home.
+func (t *Tenant) open() {
+	t.done = make(chan struct{})
+	t.registered = make(chan struct{})
+	t.reattach = make(chan struct{}, 1)
+	k := &t.copier
+	k.t = t
+	k.wake = make(chan struct{}, 1)
+	k.answers = make(chan wire.CopiedBody, 1)
+	k.homecomings = make(chan homecoming, 1)
+	k.ended = make(chan struct{})
 }
 
 // run takes copies and runs homecomings until the guest or the agent ends.
@@ -175,35 +126,32 @@ func (k *copier) run() {
 	for {
 		var look <-chan time.Time
 		wake := k.wake
+		view := t.view()
 		switch {
-		case !k.on.Load():
+		case !view.Protected:
 		case failed:
 			look, wake, failed = time.After(copyAgain), nil, false
-		case plan.IsPrompt(k.waiter()) && k.asked.IsZero(), plan.Every > 0:
+		case plan.IsPrompt(k.waiter()) && !view.AwaitsTurn, plan.Every > 0:
 			look = time.After(heldLook)
 		default:
 			look = t.h.Tick.After(time.Second)
 		}
-		var homecoming func()
 		select {
 		case <-t.done:
+			if len(k.homecomings) > 0 { // the rest of its family waits for that move
+				t.note(stay.MoveEnded{State: migrator.Stayed})
+			}
 			return
 		case <-t.h.Context.Done():
 			return
-		case homecoming = <-k.homecomings:
+		case m := <-k.homecomings:
+			k.tendTracker()
+			t.sendHome(m)
+			continue
 		case <-wake:
 		case <-look:
 		}
-		on := k.on.Load()
-		if !on {
-			k.closeTracker()
-		} else if k.tracker != nil {
-			k.tracker.Cool()
-		}
-		if homecoming != nil {
-			homecoming()
-		}
-		if !on || homecoming != nil {
+		if !k.tendTracker() {
 			continue
 		}
 		if used, _ := kern.UsedTime(t.Guest.PID); used != cpu {
@@ -222,17 +170,12 @@ func (k *copier) run() {
 		if !forced && now.Idle >= heldLook && plan.Due(now) && isRunnable(t.Guest.PID) {
 			active, now.Idle = time.Now(), 0
 		}
-		if !forced && k.asked.IsZero() && !k.isDue(&plan, now) {
-			continue
-		}
-		done, ok := k.takeTurn(plan, now, forced)
-		if !ok {
+		if !forced && !view.AwaitsTurn && !k.isDue(&plan, now) {
 			continue
 		}
 		began := time.Now()
-		err := k.copy(&plan, forced)
-		if done(); err != nil {
-			if failed = !errors.Is(err, errNotNow); failed {
+		if err := k.tryCopy(&plan, k.describe(plan, now, forced)); err != nil {
+			if failed = !errors.Is(err, stay.ErrNotNow); failed {
 				t.h.Log.Debug("a copy has failed", "process", t.Guest.Process, "err", err)
 			}
 			continue
@@ -246,19 +189,39 @@ func (k *copier) run() {
 	}
 }
 
-var errNotNow = errors.New("the guest is arriving or leaving, or home is out of reach")
+// tendTracker frees what the tracker no longer needs, and reports whether the guest is protected.
+func (k *copier) tendTracker() (protected bool) {
+	if !k.t.Protected() {
+		k.closeTracker()
+		return false
+	}
+	if k.tracker != nil {
+		k.tracker.Cool()
+	}
+	return true
+}
 
-// copy sends one copy, waits until home has it, and enters its figures into p.
-func (k *copier) copy(p *period.Schedule, forced bool) (err error) {
-	t, g := k.t, k.t.Guest
+// tryCopy makes the copy that is due, if the machine lets it begin.
+func (k *copier) tryCopy(p *period.Schedule, due stay.CopyDue) error {
+	t := k.t
 	ctx, cancel := context.WithCancelCause(t.h.Context)
 	defer cancel(nil)
-	t.mu.Lock()
-	t.cancel = cancel
-	t.mu.Unlock()
+	t.h.mu.Lock()
+	t.cancelCopy = cancel
+	t.h.mu.Unlock()
+	if err := t.step(due); err != nil {
+		return err
+	}
+	defer t.note(stay.CopyEnded{})
+	return k.copy(ctx, p, due.ForCall)
+}
+
+// copy sends one copy, waits until home has it, and enters its figures into p.
+func (k *copier) copy(ctx context.Context, p *period.Schedule, forced bool) (err error) {
+	t, g := k.t, k.t.Guest
 	s := t.connection()
-	if t.currentTrip() != nil || s == nil || !t.mayAttach() || !g.Is((*hostend.Machine).MayCopy) {
-		return errNotNow
+	if s == nil || !g.Is((*hostend.Machine).MayCopy) {
+		return stay.ErrNotNow
 	}
 	if k.tracker == nil {
 		if k.tracker, err = ferry.NewTracker(t.h.Env, g.PID); err != nil {
@@ -304,42 +267,5 @@ func (k *copier) copy(p *period.Schedule, forced bool) (err error) {
 		g.Copied(c.Number, 0, 0)
 	}
 	t.h.Metrics.Copy(c.Bytes, c.Stop, forced)
-	return nil
-}
-
-// Yield makes the guest stop computing at once, and sends it home. If ctx ends first, a protected guest
-// is killed, and its home takes over. Yield returns when the guest is gone, or its move has failed.
-func (t *Tenant) Yield(ctx context.Context, cause string) error {
-	if !t.Protected() {
-		return t.yieldWhole(cause)
-	}
-	defer context.AfterFunc(ctx, t.Guest.Abandon)()
-	for ctx.Err() == nil && t.Protected() {
-		err := t.goHome(ctx, cause, ferry.Manner{Must: true, AtOnce: true})
-		if err == nil {
-			return nil
-		} else if errors.Is(err, errOnItsWay) {
-			t.awaitTrip(ctx)
-			continue
-		}
-		t.h.Log.Debug("a guest cannot go home at once", "process", t.Guest.Process, "err", err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(copyAgain):
-		}
-	}
-	if ctx.Err() == nil {
-		return t.yieldWhole(cause)
-	}
-	t.Guest.Abandon()
-	// On a busy machine, a guest with SCHED_IDLE would need seconds to free its own memory.
-	if err := kern.ReleaseMemory(t.Guest.PID); err != nil {
-		t.h.Log.Debug("cannot free the memory of a killed guest early", "process", t.Guest.Process, "err", err)
-	}
-	select {
-	case <-t.done: // home has heard of its end
-	case <-time.After(time.Second):
-		t.forget() // home takes over after a silence too
-	}
 	return nil
 }

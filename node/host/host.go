@@ -3,13 +3,13 @@
 // the guest can no longer run here.
 //
 // An agent creates one Host. Adopt and AddStray give it the processes that an earlier agent has
-// left. Then Receive accepts guests, and SendHome sends them home.
+// left. Then Receive accepts guests, and GoHome sends them home. A stay.Host decides all about
+// their leases, copies and homecomings. This package reports events to it, and performs its actions.
 //
 // Locks, in the order in which they are taken:
 //
-//	Host.mu        guards the tables of guests, and Tenant.trip
 //	Guest.mu       see package guest; held while it calls most methods of Tenant
-//	Tenant.mu      guards the connection of a guest with its home
+//	Host.mu        guards the machine, and the tables of guests
 //
 // Options.Spawn may be called with any of these locks held. The other functions in Options are
 // called without them.
@@ -30,6 +30,7 @@ import (
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/internal/tick"
+	"mosix/migrator/stay"
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/node/metrics"
@@ -68,16 +69,27 @@ type Host struct {
 	group *cgroup.Guests // cgroup of all guests; nil if its setup failed or Options.Cgroup was given
 	idle  atomic.Bool    // see Idle
 
-	mu      sync.Mutex
-	guests  map[id.Process]*Tenant
-	leaving map[id.Process]int // number of guests of each process that are ending
-	turns   map[id.Node]bool   // see takeTurn
-	strays  []stray            // processes that may be guests, and that this agent could not adopt
+	mu        sync.Mutex
+	machine   *stay.Host
+	tenants   map[stay.Guest]*Tenant      // all that the machine knows
+	orders    map[stay.Order]chan<- error // that have no answer yet
+	lastGuest stay.Guest
+	lastOrder stay.Order
+	guests    map[id.Process]*Tenant
+	leaving   map[id.Process]int // number of guests of each process that are ending
+	strays    []stray            // processes that may be guests, and that this agent could not adopt
 }
 
 // New returns a Host without guests.
 func New(o Options) *Host {
-	h := &Host{Options: o, guests: map[id.Process]*Tenant{}, turns: map[id.Node]bool{}, leaving: map[id.Process]int{}}
+	h := &Host{
+		Options: o,
+		machine: stay.NewHost(stay.Leases{Short: o.MoveLease, Long: o.Lease}),
+		tenants: map[stay.Guest]*Tenant{},
+		orders:  map[stay.Order]chan<- error{},
+		guests:  map[id.Process]*Tenant{},
+		leaving: map[id.Process]int{},
+	}
 	h.makeGroup()
 	h.weighAll()
 	return h

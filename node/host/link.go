@@ -2,12 +2,12 @@ package host
 
 import (
 	"bytes"
-	"time"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/hostend"
 	"mosix/internal/id"
 	"mosix/internal/wire"
+	"mosix/migrator/stay"
 	"mosix/node/api"
 	"mosix/node/ferry"
 )
@@ -17,19 +17,10 @@ import (
 func (t *Tenant) send(typ wire.Type, payload []byte) { t.sendOn(t.connection(), typ, payload) }
 
 // connection returns the connection to home, or nil.
-func (t *Tenant) connection() *ferry.Stream {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.conn
-}
+func (t *Tenant) connection() *ferry.Stream { return t.conn.Load() }
 
 // Reconnect replaces the connection to home, unless the guest is moving there.
-func (t *Tenant) Reconnect() {
-	s := t.connection()
-	if s != nil && t.currentTrip() == nil {
-		s.Close()
-	}
-}
+func (t *Tenant) Reconnect() { t.note(stay.HomeMoved{}) }
 
 func (t *Tenant) sendOn(s *ferry.Stream, typ wire.Type, payload []byte) {
 	if s == nil {
@@ -98,52 +89,29 @@ func (t *Tenant) heard() (n uint64) {
 func (t *Tenant) Hold(yes bool) { t.send(wire.Hold, wire.Encode(wire.HoldBody{Hold: yes})) }
 
 // WantCopy implements guest.Link.
-func (t *Tenant) WantCopy() { t.copier.ring() }
+func (t *Tenant) WantCopy() { ring(t.copier.wake) }
 
 // Masks implements guest.Link.
 func (t *Tenant) Masks(masks map[id.HomePID]uint64) {
 	t.send(wire.Masks, wire.Encode(wire.MasksBody{Masks: masks}))
 }
 
-// Died implements guest.Link. It sends the wait status to home every 300 ms until home answers with
-// Kill, or is out of reach when the lease ends.
+// Died implements guest.Link.
 func (t *Tenant) Died(status int) {
-	late := time.Now().Add(t.Guest.Expires())
-	t.h.Spawn(func() {
-		for {
-			if time.Now().After(late) && t.Version() == 0 {
-				t.h.Log.Error("cannot tell home that a guest has ended: its exit status is lost", "process", t.Guest.Process, "status", status)
-				t.forget()
-				return
-			}
-			t.send(wire.Died, wire.Encode(wire.DiedBody{Status: uint32(status), Used: t.Guest.Used()}))
-			if !t.sleep(300*time.Millisecond, nil) {
-				return
-			}
-		}
-	})
+	t.report(func() { t.note(stay.Died{Status: status}) })
 }
 
 // Expired implements guest.Link.
 func (t *Tenant) Expired() {
 	t.h.Log.Warn("the lease of a guest has expired: the guest was killed; its home either continues or kills the original", "process", t.Guest.Process, "epoch", t.Guest.Epoch)
-	t.h.Spawn(t.forget)
+	t.report(func() { t.note(stay.Dismiss{}) })
 }
 
 // WantHome implements guest.Link.
 func (t *Tenant) WantHome(call string) {
 	t.h.Log.Info("a guest goes home for a system call", "process", t.Guest.Process, "call", call)
 	t.wants.Store(&call)
-	t.h.Spawn(func() {
-		for wait := 50 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
-			err := t.goHomeNext(t.h.Context, api.CauseComeHome, ferry.Manner{Must: true})
-			if err == nil || t.h.Context.Err() != nil {
-				return
-			}
-			t.h.Log.Warn("a guest cannot go home yet; its system call waits", "process", t.Guest.Process, "call", call, "err", err)
-			if !t.sleep(wait, nil) {
-				return
-			}
-		}
+	t.report(func() {
+		_ = t.order(t.h.Context, stay.GoHome{Effort: stay.Insist, Cause: api.CauseComeHome}) // fails only when the agent ends
 	})
 }

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,11 +17,14 @@ import (
 	"mosix/homeproxy/hostend"
 	"mosix/internal/cgroup"
 	"mosix/internal/id"
+	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/internal/tracer"
 	"mosix/internal/transport"
 	"mosix/internal/wire"
+	"mosix/migrator"
+	"mosix/migrator/stay"
 	"mosix/node/api"
 	"mosix/node/ferry"
 	"mosix/node/metrics"
@@ -37,8 +39,8 @@ type Tenant struct {
 	Relief  bool // it came because its last node was short of memory
 
 	h        *Host
-	uid      uint32       // UID of the process at home
-	family   *family      // nil: it came alone
+	uid      uint32 // UID of the process at home
+	number   stay.Guest
 	calls    int          // number of forwarded close calls; guarded by Guest.mu
 	ahead    sentAhead    // guarded by Guest.mu
 	lowered  bool         // a thread has less than the ordinary priority
@@ -50,20 +52,23 @@ type Tenant struct {
 	bill     atomic.Pointer[wire.Bill]    // from the last Grant frame, or nil
 	overdue  atomic.Uint32                // how often in a row isOverdue has reported true
 	returned atomic.Bool                  // see HasReturned
-	done     chan struct{}                // closed by forget
-	trip     chan struct{}                // closed at the end of its move home, or nil; guarded by Host.mu
-	once     sync.Once                    // makes forget run only once
 
-	mu     sync.Mutex
-	conn   *ferry.Stream
-	cancel context.CancelCauseFunc // gives the copy under way up, or is nil
-	doomed bool                    // the process may run at home: the lease is not renewed
-	frozen chan struct{}           // while the last of its memory is being sent home, and it must not attach; else nil
-	paused bool                    // its last image is being sent home: the lease is not renewed either
+	registered chan struct{}                // closed by register
+	done       chan struct{}                // closed when the guest is Gone
+	reattach   chan struct{}                // see stay.Reattach
+	conn       atomic.Pointer[ferry.Stream] // carries the guest's calls, or is nil
+	dialed     *ferry.Stream                // the latest connection; only serve and its events use it
+
+	// Host.mu guards these. They belong to the latest copy, and the latest homecoming.
+	cancelCopy, cancelMove context.CancelCauseFunc
 }
 
+// Admit decides about an offer. If it returns no refusals, it has reserved memory and processors
+// for the family until done is called.
+type Admit func(ferry.Offer) (refusals image.Refusals, done func(arrived bool))
+
 // Receive handles an incoming move from another node. admit decides whether to accept it.
-func (h *Host) Receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit ferry.Admit) {
+func (h *Host) Receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit Admit) {
 	t0 := time.Now()
 	if offer.Process.Home != from {
 		_ = s.Send(wire.Refuse, offer.Epoch, nil)
@@ -71,11 +76,28 @@ func (h *Host) Receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit f
 	}
 	var ts []*Tenant
 	var reap func()
-	err := ferry.Receive(h.Env, s, offer, h.Cgroup, admit, func(as []*ferry.Arrived) {
-		if ts = h.newTenants(as); ts != nil {
-			reap = as[0].Guest.Reap
+	var landed func(arrived bool)
+	move := ferry.Receive(h.Env, s, offer, h.Cgroup)
+	for event := range move.Events {
+		switch e := event.(type) {
+		case ferry.Offered:
+			refusals, done := admit(offer)
+			if len(refusals) > 0 {
+				move.Object(&ferry.RefusedError{Refusals: refusals})
+			} else {
+				landed = done
+			}
+		case ferry.Starting:
+			ts = h.newTenants(e.Guests)
+			if ts != nil {
+				reap = e.Guests[0].Guest.Reap
+			}
 		}
-	})
+	}
+	if landed != nil {
+		landed(move.State == migrator.Running)
+	}
+	err := move.Err
 	// Start reap only after ferry.Receive: while the keeper is traced, its wait would steal ptrace
 	// stops from the tracer.
 	if reap != nil {
@@ -86,7 +108,7 @@ func (h *Host) Receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit f
 		v.Result = api.ResultFailed
 		h.Log.Warn("a guest did not arrive", "process", offer.Process, "from", from, "err", err)
 		for _, t := range ts {
-			t.forget()
+			t.note(stay.Dismiss{})
 		}
 	} else if ts == nil {
 		v.Result = api.ResultRefused
@@ -104,15 +126,11 @@ func (h *Host) Receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit f
 func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 	first := as[0].Guest
 	den := &guest.Den{Keeper: first.Region(), KeeperID: first.KeeperPID(), Cgroups: first.Cgroups, Log: h.Log, Filter: as[0].Filter, Nested: as[0].Nested}
-	var together *family
-	if len(as) > 1 {
-		together = &family{}
-	}
 	var ts []*Tenant
 	for entry, a := range as {
-		t := &Tenant{h: h, uid: a.Image.UID, Command: a.Image.Command, Before: time.Duration(a.Image.CPUTime + a.Image.Away.Run), Came: time.Now(),
-			done: make(chan struct{}), family: together, Relief: a.Offer.Relief}
-		t.copier.open(t)
+		t := &Tenant{h: h, uid: a.Image.UID, Command: a.Image.Command, Before: time.Duration(a.Image.CPUTime + a.Image.Away.Run), Came: time.Now(), Relief: a.Offer.Relief}
+		t.open()
+		t.copier.tracker = a.Tracker
 		g, err := guest.New(guest.Options{Process: a.Process, Epoch: a.Offer.Epoch, PID: a.PID, Den: den, Entry: entry, Region: a.Guest.P.Region,
 			Listener: a.Guest.Listener, Clocks: a.Guest.Plan.Clocks, Restarts: a.Restarts, Until: a.Until, Begun: a.Begun, Image: a.Image, Link: t,
 			Events: h.Recorder("host", a.Process, a.Offer.Epoch), Log: h.Log, Code: h.Code, Spare: &h.Spare})
@@ -131,12 +149,10 @@ func (h *Host) newTenants(as []*ferry.Arrived) []*Tenant {
 		den.Keeper.Member(entry).UID = t.uid // for the next agent
 		ts = append(ts, t)
 	}
-	if together != nil { // fill the family only when all tenants exist: they go home together
-		together.all = append(together.all, ts...)
-	}
+	h.enter(ts...)
 	for i, t := range ts {
-		if t.copier.tracker = as[i].Tracker; t.copier.tracker != nil {
-			t.protect(as[i].Image)
+		if as[i].Tracker != nil {
+			t.Guest.Step(func(m *hostend.Machine) { m.Protect(as[i].Image) })
 		}
 		t.followLimit(as[i].Offer.Limit)
 		t.register()
@@ -149,12 +165,13 @@ func (t *Tenant) register() {
 	g := t.Guest
 	g.OnComeHome, g.OnCall = t.h.Metrics.ComeHome, t.called
 	t.rankForOOM()
-	go t.copier.run() // forget waits for it, and Spawn does nothing at the end of the agent
+	go t.copier.run() // remove waits for it, and Spawn does nothing at the end of the agent
 	t.h.mu.Lock()
 	t.h.guests[g.Process] = t
 	t.h.mu.Unlock()
 	g.KeepNames(t.h.Answers)
 	g.Serve()
+	close(t.registered)
 	t.h.Spawn(t.serve)
 }
 
@@ -170,77 +187,58 @@ func (t *Tenant) called(name string, took time.Duration) {
 	}
 }
 
-// forget kills a guest, if it still runs, and releases everything that belongs to it.
-func (t *Tenant) forget() {
-	t.once.Do(func() {
-		t.h.mu.Lock()
-		close(t.done)
-		if t.h.guests[t.Guest.Process] == t {
-			delete(t.h.guests, t.Guest.Process)
-		}
-		t.h.leaving[t.Guest.Process]++
-		t.h.mu.Unlock()
-		if s := t.connection(); s != nil {
-			s.Close()
-		}
-		t.giveUpCopy(errors.New("the guest has ended"))
-		t.lend()
-		t.Guest.Kill()
-		t.Guest.AwaitEnd(time.Second)
-		t.Guest.Stop()
-		<-t.copier.ended // a copy or a homecoming may still use the guest's files
-		t.Guest.Close()
-		t.h.left(t.Guest.Process)
-	})
-}
-
-// sleep waits for the time d or, if over is not nil, until that is closed. It returns false if the guest or the
-// agent has ended.
-func (t *Tenant) sleep(d time.Duration, over <-chan struct{}) bool {
-	var late <-chan time.Time
-	if over == nil {
-		late = time.After(d)
-	}
-	select {
-	case <-t.done:
-	case <-t.h.Context.Done():
-	case <-over:
-	case <-late:
-	}
-	return !isClosed(t.done) && t.h.Context.Err() == nil
-}
-
 // serve keeps a connection with home for as long as the guest lives.
 func (t *Tenant) serve() {
-	var frozen <-chan struct{}
-	for wait := time.Duration(0); t.sleep(wait, frozen); {
+	defer func() { <-t.copier.ended }() // the agent must not end during a copy
+	var wait time.Duration
+	for {
 		began := time.Now()
-		if err := t.attach(); err != nil {
-			t.h.Log.Debug("home is out of reach", "process", t.Guest.Process, "err", err)
-		}
-		if wait = min(2*wait, 300*time.Millisecond); wait == 0 || time.Since(began) > time.Second {
+		err := t.attach()
+		wait = min(2*wait, 300*time.Millisecond)
+		if wait == 0 || time.Since(began) > time.Second {
 			wait = 20 * time.Millisecond
 		}
-		t.mu.Lock()
-		frozen = t.frozen
-		t.mu.Unlock()
+		var again <-chan time.Time
+		if !errors.Is(err, stay.ErrOnItsWay) {
+			t.h.Log.Debug("home is out of reach", "process", t.Guest.Process, "err", err)
+			again = time.After(wait)
+		}
+		select {
+		case <-again:
+		case <-t.reattach:
+		case <-t.done:
+			return
+		case <-t.h.Context.Done():
+			if t.view().Phase != stay.Gone {
+				t.Guest.Stop()
+			}
+			return
+		}
 	}
-	if !isClosed(t.done) {
-		t.Guest.Stop()
-	}
-	<-t.copier.ended // the agent must not end during a copy
 }
 
 // attach connects with home and handles its frames until the connection ends.
 func (t *Tenant) attach() error {
-	if !t.mayAttach() {
-		return errors.New("the guest is moving home, or its lease is about to expire")
+	if err := t.step(stay.BeginAttach{}); err != nil {
+		return err
 	}
 	s, err := t.h.connect(t.Guest.Process.Home)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
+	t.dialed = s
+	if err := t.getLease(s); err != nil {
+		t.note(stay.Detached{})
+		return err
+	}
+	defer t.Guest.Disconnected()
+	defer t.note(stay.Detached{})
+	return t.readFrames(s)
+}
+
+// getLease makes s the connection for the guest's calls.
+func (t *Tenant) getLease(s *ferry.Stream) error {
 	at, err := t.sendAttach(s)
 	if err != nil {
 		return err
@@ -251,8 +249,8 @@ func (t *Tenant) attach() error {
 	}
 	if f.Type == wire.Kill {
 		t.h.Log.Warn("home no longer accepts this guest: killing the guest", "process", t.Guest.Process, "epoch", t.Guest.Epoch)
-		t.h.Spawn(t.forget)
-		return nil
+		t.note(stay.Dismiss{})
+		return stay.ErrDismissed
 	}
 	if f.Type != wire.Attached {
 		return fmt.Errorf("home answered the Attach frame with a frame of type %d", f.Type)
@@ -262,33 +260,23 @@ func (t *Tenant) attach() error {
 		return err
 	}
 	t.Guest.Step(func(m *hostend.Machine) { m.Attached(b.SignalFDs) })
-	t.followHome(b.Protected)
-	lease := b.Lease
+	t.note(stay.Protection{On: b.Protected})
+	if err := t.step(stay.Leased{End: stay.Time(at + b.Lease), Short: b.Short}); err != nil {
+		return err
+	}
 	if b.Short {
-		if at, lease, err = t.firstLease(s, at+lease); err != nil {
+		if err := t.getLongLease(s); err != nil {
 			return err
 		}
 	}
-	t.mu.Lock()
-	if err = t.extendLocked(at + lease); err != nil {
-		t.mu.Unlock()
+	if err := t.askLease(s); err != nil { // confirms the lease to home before the first call is sent
 		return err
 	}
-	err = t.askLease(s) // confirms the lease to home before the first call is sent
-	t.conn = s
-	t.mu.Unlock()
-	defer func() {
-		t.mu.Lock()
-		if t.conn == s {
-			t.conn = nil
-		}
-		t.mu.Unlock()
-		t.giveUpCopy(errors.New("the connection to home has ended"))
-		t.Guest.Disconnected()
-	}()
-	if err != nil {
-		return err
-	}
+	return t.step(stay.Attached{})
+}
+
+// readFrames repeats the open calls, and handles home's frames until the connection ends.
+func (t *Tenant) readFrames(s *ferry.Stream) error {
 	t.Guest.Resend()
 	t.copier.retry()
 	stop := make(chan struct{})
@@ -320,117 +308,33 @@ func (h *Host) connect(home id.Node) (*ferry.Stream, error) {
 	return s, nil
 }
 
-// firstLease sets the end of the short lease, and asks home for the long lease. It returns the
-// start and the length of the long lease, in ns.
-func (t *Tenant) firstLease(s *ferry.Stream, end uint64) (at, lease uint64, err error) {
-	t.mu.Lock()
-	if t.staysLocked() { // otherwise its region may be unmapped
-		end = max(end, t.Guest.Deadline())
-	}
-	err = t.extendLocked(end)
-	t.mu.Unlock()
-	if err != nil {
-		return 0, 0, err
-	}
+// getLongLease follows a short lease.
+func (t *Tenant) getLongLease(s *ferry.Stream) error {
 	if err := t.askLease(s); err != nil {
-		return 0, 0, err
+		return err
 	}
 	f, err := s.Expect(wire.Grant, ferry.ServiceSilence)
 	if err != nil {
-		return 0, 0, err
+		return err
 	}
 	var b wire.GrantBody
 	if err := wire.Decode(f.Payload, &b); err != nil {
-		return 0, 0, err
+		return err
 	}
 	t.followClock(b)
 	t.followPriorities(b.Priorities)
-	t.extendFamily(b.Family, b.At+b.Lease)
-	return b.At, b.Lease, nil
+	return t.step(stay.Leased{End: stay.Time(b.At + b.Lease), Family: b.Family})
 }
-
-// extendFamily lets the leases of the guests pids, which arrived with t, last at least until end.
-func (t *Tenant) extendFamily(pids []id.HomePID, end uint64) {
-	if t.family == nil {
-		return
-	}
-	for _, x := range t.family.all {
-		x.mu.Lock()
-		if slices.Contains(pids, x.Guest.Process.PID) && x.staysLocked() {
-			_ = x.extendLocked(max(end, x.Guest.Deadline())) // an expired lease stays so
-		}
-		x.mu.Unlock()
-	}
-}
-
-// staysLocked reports whether the guest has neither ended nor begun to move home. forget cannot close a
-// connection that is still attaching. If that one got a lease, home would wait for the guest for ever.
-func (t *Tenant) staysLocked() bool { return !isClosed(t.done) && !t.doomed && t.frozen == nil }
-
-// extendLocked sets the end of the guest's lease, unless the guest is moving home or its lease is
-// about to expire.
-func (t *Tenant) extendLocked(end uint64) error {
-	if !t.staysLocked() || t.Guest.Expires() < lastMoment/4 {
-		return errors.New("cannot extend the lease: it has expired, or the guest has ended or is moving home")
-	}
-	t.Guest.SetDeadline(end)
-	return nil
-}
-
-// mayAttach reports whether the guest may connect with home: it is not moving there, and its lease
-// lasts for more than lastMoment.
-func (t *Tenant) mayAttach() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.staysLocked() && t.Guest.Expires() > lastMoment
-}
-
-// lastMoment is the remaining lease that a guest needs in order to attach. Each attach makes home
-// wait longer, which is useless if the guest is killed a moment later.
-const lastMoment = time.Second
 
 // sendAttach sends the Attach frame, which names the guest and the last signal that it received. It
 // returns the start time of the lease.
 func (t *Tenant) sendAttach(s *ferry.Stream) (at uint64, err error) {
 	heard := t.heard()
-	t.mu.Lock()
-	defer t.mu.Unlock() // held during Send, so that no guest attaches after its last image was sent
-	if !t.staysLocked() {
-		return 0, errors.New("the guest has ended, or is moving home")
+	if err := t.step(stay.BeginAttach{}); err != nil { // a freeze may have begun since the dial
+		return 0, err
 	}
 	at = uint64(kern.Now(kern.ClockBoottime))
 	return at, s.Send(wire.Attach, t.Guest.Epoch, wire.Encode(wire.AttachBody{PID: t.Guest.Process.PID, Start: t.Guest.Process.Start, At: at, Heard: heard, Keeps: t.h.Answers.Keeps(t.Guest.Process.Home)}))
-}
-
-// freeze prevents a new attach, after which home would send signals again. The present connection
-// keeps renewing the lease, however long the memory takes.
-func (t *Tenant) freeze() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.frozen == nil {
-		t.frozen = make(chan struct{})
-	}
-}
-
-// pause closes the service connection. It is called after freeze, before the guest's last image is sent.
-func (t *Tenant) pause() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.paused = true
-	if t.conn != nil {
-		t.conn.Close()
-		t.conn = nil
-	}
-}
-
-// resume lets the guest attach again after a failed homecoming.
-func (t *Tenant) resume() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.frozen != nil {
-		close(t.frozen)
-	}
-	t.frozen, t.paused = nil, false
 }
 
 // renew asks home to renew the lease and reports usage, at once and then periodically, until stop
@@ -491,7 +395,11 @@ func (t *Tenant) Bill() wire.Bill { return *cmp.Or(t.bill.Load(), &wire.Bill{}) 
 
 // askLease asks home to renew the lease, and tells it when the present one ends.
 func (t *Tenant) askLease(s *ferry.Stream) error {
-	return s.Send(wire.Lease, t.Guest.Epoch, wire.Encode(wire.LeaseBody{At: uint64(kern.Now(kern.ClockBoottime)), Until: t.Guest.Deadline()}))
+	return s.Send(wire.Lease, t.Guest.Epoch, t.leaseBody())
+}
+
+func (t *Tenant) leaseBody() []byte {
+	return wire.Encode(wire.LeaseBody{At: uint64(uptime()), Until: uint64(t.view().LeaseEnd)})
 }
 
 func (t *Tenant) handle(f wire.Frame) error {
@@ -526,10 +434,9 @@ func (t *Tenant) handle(f wire.Frame) error {
 	case wire.WantCopy:
 		t.copier.holds(f.Payload)
 	case wire.Turn:
-		t.copier.granted.Store(true)
-		t.copier.ring()
+		t.note(stay.TurnGranted{})
 	case wire.Unprotect:
-		t.followHome(false)
+		t.note(stay.Protection{On: false})
 	case wire.Held:
 		t.Guest.Step((*hostend.Machine).Held)
 	case wire.Stop:
@@ -546,20 +453,11 @@ func (t *Tenant) handle(f wire.Frame) error {
 		t.followLimit(b.Limit)
 		t.bill.Store(&b.Bill)
 		t.Guest.HomeAnswered(int64(b.At))
-		t.mu.Lock()
-		if !t.doomed && !t.paused {
-			short := t.Guest.Deadline() <= b.At+uint64(t.h.MoveLease)
-			t.Guest.SetDeadline(b.At + b.Lease)
-			if s := t.conn; short && s != nil {
-				// Confirm the long lease, so that home can free the shadow's memory.
-				t.h.Spawn(func() { _ = t.askLease(s) })
-			}
-		}
-		t.mu.Unlock()
+		t.note(stay.Renewed{Asked: stay.Time(b.At), Lease: time.Duration(b.Lease)})
 	case wire.Recall:
 		return wire.With(f.Payload, func(b wire.RecallBody) {
 			t.h.Spawn(func() {
-				if err := t.GoHome(context.Background(), b.Cause, !b.Optional); err != nil && !errors.Is(err, errOnItsWay) {
+				if err := t.GoHome(context.Background(), b.Cause, !b.Optional); err != nil && !errors.Is(err, stay.ErrOnItsWay) {
 					t.h.Log.Warn("cannot send a guest home although its home asked for it", "process", t.Guest.Process, "err", err)
 				}
 			})
@@ -567,7 +465,7 @@ func (t *Tenant) handle(f wire.Frame) error {
 	case wire.Pends:
 		t.Guest.Step((*hostend.Machine).Pends)
 	case wire.Kill:
-		t.h.Spawn(t.forget)
+		t.note(stay.Dismiss{})
 	}
 	return nil
 }
