@@ -11,6 +11,7 @@ import (
 
 	"mosix/internal/id"
 	"mosix/internal/image"
+	"mosix/internal/procfs"
 	"mosix/internal/wire"
 	"mosix/migrator/freeze"
 	"mosix/migrator/stay"
@@ -53,7 +54,15 @@ func sleeper(t *testing.T, h *Home) (id.Process, *exec.Cmd) {
 	}
 	p := id.Process{Home: "n1", PID: id.HomePID(c.Process.Pid), Start: start}
 	g := page(t, there, 0, time.Minute)
-	a, err := h.openShadow(&image.Family{Process: p, Epoch: 3, Members: []image.Process{{PID: p.PID}}}, g, "n2", protection{})
+	limits, err := procfs.Default.Limits(c.Process.Pid)
+	if err != nil {
+		t.Fatal(err)
+	}
+	member := image.Process{PID: p.PID}
+	for i, l := range limits { // otherwise home recalls it
+		member.Limits[i] = [2]uint64{l.Soft, l.Hard}
+	}
+	a, err := h.openShadow(&image.Family{Process: p, Epoch: 3, Members: []image.Process{member}}, g, "n2", protection{})
 	if err != nil {
 		t.Fatal(err)
 	}
