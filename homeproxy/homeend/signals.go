@@ -28,7 +28,7 @@ type signalLog struct {
 	list   []Signal
 	unsent int  // so many at the end of list were withheld
 	known  bool // a host has told its count, so new numbers are free
-	held   bool // the guest is about to come home, so signals stay in the ring
+	paused bool // the guest is about to come home, so signals stay in the ring
 }
 
 // isAhead reports whether a signal in set was sent after signal number heard.
@@ -126,16 +126,16 @@ func (m *Machine) Heard(number uint64) []Signal {
 // Withheld returns the signals that the process gets only at home.
 func (m *Machine) Withheld() []Signal { return m.signals.list[len(m.signals.list)-m.signals.unsent:] }
 
-// Hold stops or resumes the forwarding of signals.
-func (m *Machine) Hold(from Host, yes bool) {
+// PauseSignals stops or resumes the forwarding of signals.
+func (m *Machine) PauseSignals(from Host, yes bool) {
 	if from == m.host {
-		m.signals.held = yes
+		m.signals.paused = yes
 		m.attend()
 	}
 }
 
 // Forwards reports whether signals go to a host.
-func (m *Machine) Forwards() bool { return m.host != nil && !m.signals.held }
+func (m *Machine) Forwards() bool { return m.host != nil && !m.signals.paused }
 
 // Returned says that a host of release 0235e809 has given a signal back, because a signalfd reads it.
 func (m *Machine) Returned(si abi.Siginfo) {
@@ -157,7 +157,7 @@ func (m *Machine) Connect(h Host, heard uint64) {
 		return
 	}
 	m.events.Note("connect", 0, id.Seq(heard), 0)
-	m.host, m.signals.held, m.signals.known = h, false, true
+	m.host, m.signals.paused, m.signals.known = h, false, true
 	unheard := m.Heard(heard)
 	for _, s := range unheard[:len(unheard)-m.signals.unsent] {
 		h.Signal(s)

@@ -293,7 +293,7 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		})
 	case wire.Hold:
 		return wire.With(f.Payload, func(b wire.HoldBody) {
-			a.shadow().Step(func(m *homeend.Machine) { m.Hold(out, b.Hold) })
+			a.shadow().Step(func(m *homeend.Machine) { m.PauseSignals(out, b.Hold) })
 			out.queue(wire.Held, nil) // Held follows all signals that are already queued
 		})
 	case wire.Masks:

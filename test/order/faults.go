@@ -8,6 +8,7 @@ import (
 	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
+	"mosix/migrator/stay"
 )
 
 // The faults that a law names.
@@ -105,7 +106,7 @@ var faults = []fault{
 	{visitFails, 2, func(w *world) bool { return w.visit != nil }, func(w *world, n int) { w.visit.agentDies(n == 1) }},
 	{"guest is killed", 1, hasCopy, func(w *world, _ int) { w.stay.endGuest(killed) }},
 	{"guest is killed in a call", 1, func(w *world) bool { return hasCopy(w) && hasHost(w) }, func(w *world, _ int) { w.stay.host.doomed = true }},
-	{hostSilent, 1, func(w *world) bool { return hasCopy(w) && hasHome(w) }, func(w *world, _ int) { w.stay.home.claim.Doom("silent") }},
+	{hostSilent, 1, func(w *world) bool { return hasCopy(w) && hasHome(w) }, func(w *world, _ int) { w.stay.home.step(stay.WantTakeover{Why: "its host is silent"}) }},
 	{"host loses power", 1, func(w *world) bool { return hasCopy(w) && hasHost(w) }, func(w *world, _ int) {
 		w.stay.endGuest(killed)
 		w.stay.hostOff = true
@@ -127,7 +128,7 @@ var faults = []fault{
 		}, true, func() { w.stay.home.freeing = false })
 	}},
 	{"shadow is traced", 1, func(w *world) bool {
-		return hasHome(w) && len(w.script.Threads[1]) == 0 && !w.stay.home.trip && !w.stay.store.taking &&
+		return hasHome(w) && len(w.script.Threads[1]) == 0 && !w.stay.home.view().Moving && !w.stay.store.taking &&
 			hasHost(w) && w.stay.host.m.State(leader) == hostend.Computing
 	}, func(w *world, _ int) {
 		if h := w.stay.home; h.m.Borrow() {

@@ -9,6 +9,7 @@ import (
 	"mosix/homeproxy/ledger"
 	"mosix/internal/abi"
 	"mosix/internal/wire"
+	"mosix/migrator/stay"
 )
 
 // store has the copy.
@@ -32,19 +33,21 @@ type home struct {
 	output
 	traced  bool
 	freeing bool
-	y       *stay
+	y       *away
 	m       *homeend.Machine
-	claim   homeend.Stay
+	stay    *stay.Home
 	link    *link
 	has     [mostThreads + 1]bool
 	cut     *homeend.Copy // of the copy that is arriving
-	trip    bool          // a homecoming is under way
+
+	examines  bool // Examine is due
+	brokenOff bool // the homecoming under way fails
 
 	stuck, deaf, refuses bool // faults of the next Interrupt, Cancel and call
 	folded               bool // the next copy is a patch whose series has ended
 }
 
-func (y *stay) startHome() {
+func (y *away) startHome() {
 	h := &home{things: &y.w.things, store: &y.store, y: y}
 	h.agent = agent{w: y.w, died: func() {
 		h.link.close(0)
@@ -52,6 +55,8 @@ func (y *stay) startHome() {
 		y.w.unprotectedDeath = y.w.unprotectedDeath || !y.store.IsValid()
 	}}
 	y.home = h
+	h.stay = stay.NewHome(processID.Home, leases)
+	h.step(stay.Adopt{Park: stay.Park{Host: hostNode, Protected: h.IsValid()}, State: y.state, LeaseEnd: stillTime + leases.Short, Taking: h.taking})
 	h.open()
 }
 
@@ -92,11 +97,10 @@ func (h *home) list() {
 		})
 	}
 	if h.link != nil && h.link.cut {
-		w.can("home sees the cut", 0, h.disconnect)
+		w.can("home sees the cut", 0, func() { h.step(stay.Disconnected{Conn: h.link.conn}) })
 	}
-	due := y.hostOff || h.taking || h.claim.Doom("") != ""
-	if due && !h.trip && !h.runs("takeover") {
-		w.can("home takes over", 0, func() { h.spawn("takeover", h.takeOver) })
+	if h.examines && h.isGivingUp() || y.hostOff && !h.isGivingUp() {
+		w.can("home takes over", 0, h.examine)
 	}
 	if h.relays != [descriptors]bool{} {
 		w.can("relay ends", 0, func() {
@@ -107,20 +111,12 @@ func (h *home) list() {
 	h.listRoutines()
 }
 
-func (h *home) disconnect() {
-	h.link.close(1)
-	h.link = nil
-	h.m.Connect(nil, 0)
-}
-
 func (h *home) takeOver(wait waiter) {
 	y := h.y
 	if !h.IsValid() {
 		h.w.ended = true // the process has lost its copy and its host
 		return
 	}
-	h.claim.Take("due")
-	h.disconnect()
 	if _, exits := h.m.Exit(); exits {
 		h.die(wait)
 		return
@@ -158,6 +154,7 @@ func (h *home) takeOver(wait waiter) {
 	}
 	h.act()
 	h.w.asleep = false
+	h.step(stay.Rebuilt{})
 	y.arrive(s, taken)
 }
 
@@ -165,7 +162,7 @@ func (h *home) takeOver(wait waiter) {
 func (h *home) guestDied(status int) {
 	earlier, exits := h.m.Exit()
 	if !h.m.Died(status) {
-		h.claim.Doom("killed")
+		h.step(stay.WantTakeover{Why: "its guest was killed"})
 	} else if status == killed && (!exits || earlier == killed) {
 		h.w.ended = true // it had no copy
 	} else {
@@ -184,14 +181,15 @@ func (h *home) die(wait waiter) {
 
 // receiveCut handles the Cut frame of a copy.
 func (h *home) receiveCut(l *link, b wire.CutBody) {
-	if h.cut = nil; h.trip || h.claim.IsClaimed() || !h.m.Protects() {
+	h.cut = nil
+	if !h.view().TakesCopies || !h.m.Protects() {
 		return
 	}
 	if c, err := h.m.Cut(l, b.Number, b.Heard, b.Lasting); err == nil {
 		h.cut = &c
 		l.copying = true
 	} else if !errors.Is(err, homeend.ErrStale) {
-		h.claim.Doom(err.Error())
+		h.step(stay.WantTakeover{Why: err.Error()})
 	}
 }
 
@@ -201,7 +199,7 @@ func (h *home) receiveFinal(number uint64, s *snapshot) bool {
 		h.folded = false
 		return false
 	}
-	return h.cut != nil && h.cut.Number == number && !h.trip && !h.claim.IsClaimed() && h.commit(*h.cut, s)
+	return h.cut != nil && h.cut.Number == number && h.commit(*h.cut, s)
 }
 
 func (h *home) commit(c homeend.Copy, s *snapshot) bool {
@@ -215,34 +213,6 @@ func (h *home) commit(c homeend.Copy, s *snapshot) bool {
 	}
 	h.Copy, h.snapshot, h.cut = c, s, nil
 	return h.m.Commit(c) == nil
-}
-
-// welcome is home's part of a homecoming, from the last image s on.
-func (h *home) welcome(wait waiter, s *snapshot, partial bool, quit func() bool) {
-	whole := !partial || h.IsValid()
-	c, replaces, err := h.m.LastCut(partial)
-	if err != nil || replaces && !h.commit(c, s) {
-		return
-	}
-	h.m.Hurry(1)
-	wait(func() bool { return !h.m.HasDue() || quit() })
-	if h.m.Hurry(-1); quit() {
-		return
-	}
-	h.claim.Final()
-	h.disconnect()
-	h.m.Close()
-	if wait(func() bool { return !h.m.IsTraced() }); !quit() && homeend.Claim(&h.claim) {
-		if !whole {
-			broken(LawFinal, "the process comes home without the pages of its lost copy")
-		}
-		h.y.arrive(s, h.m.Withheld())
-		return
-	}
-	old := h.m
-	h.open()
-	h.m.Inherit(old)
-	h.claim.Settled()
 }
 
 func (h *home) IsStopped() bool  { return h.w.stopped }
@@ -288,9 +258,10 @@ func (h *home) GiveUp(error) {
 	if h.w.had[hostDies]+h.w.had[homeDies] > 0 { // the takeover after that death may not come now
 		h.w.unprotectedDeath, h.y.final.wrong = true, nil
 	}
-	if h.snapshot = nil; h.link != nil {
-		host := h.link.host
-		h.link.send(func() { host.follow(false) })
+	h.snapshot = nil
+	h.step(stay.CopyLost{Why: "It is given up."})
+	if h.y.host != nil {
+		h.y.host.told = false // a host repeats the end of its guest
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/mem"
 	"mosix/internal/wire"
+	"mosix/migrator/stay"
 )
 
 const killed = abi.SIGKILL
@@ -42,9 +43,10 @@ func newJournal() []byte {
 type host struct {
 	agent
 	*memory
-	y       *stay
+	y       *away
 	p       *process
 	m       *hostend.Machine
+	stay    *stay.Host
 	table   *files.Table
 	tickets [mostThreads + 1]files.Ticket
 	born    [mostThreads + 1]bool // home has the thread's child
@@ -59,7 +61,6 @@ type host struct {
 	holds         bool // home has asked for a copy
 	wantsHome     bool
 	copying       bool // a copy holds the threads, so the guest dies with this agent
-	frozen        bool // the guest must not attach
 	gaveUp        bool // the copy or homecoming under way fails
 	stuck         bool // so does the next stop
 	doomed        bool // the guest is killed at the next read of its memory
@@ -71,7 +72,7 @@ type host struct {
 	signalled     int    // see checkBegun
 }
 
-func (y *stay) newHost() *host {
+func (y *away) newHost(protected bool) *host {
 	h := &host{memory: &y.final.memory, y: y, p: y.final, copies: map[uint64][mostThreads + 1]uint64{hostend.FirstCopy: y.final.worked}}
 	h.agent = agent{w: y.w, died: func() {
 		if h.link.close(1); h.copying {
@@ -84,6 +85,8 @@ func (y *stay) newHost() *host {
 		y.host = nil
 		y.w.unprotectedDeath = y.w.unprotectedDeath || !y.store.IsValid()
 	}}
+	h.stay, h.protected = stay.NewHost(leases), protected
+	h.step(stay.Arrive{Process: processID, LeaseEnd: stillTime + leases.Short, Protected: protected})
 	y.host, h.m, h.table = h, hostend.New(h, h, leader, y.w.recorder("host")), files.New(h, y.journal)
 	for _, t := range h.p.tasks {
 		if t.at != inKernel || t.call.Nr != abi.SysExit {
@@ -94,8 +97,8 @@ func (y *stay) newHost() *host {
 }
 
 // adopt starts the next agent.
-func (y *stay) adopt() {
-	h := y.newHost()
+func (y *away) adopt() {
+	h := y.newHost(false)
 	if y.fragile {
 		y.endGuest(killed)
 	}
@@ -140,11 +143,14 @@ func (h *host) list() {
 	if h.link != nil && h.link.cut {
 		w.can("host sees the cut", 0, h.disconnect)
 	}
-	if h.link == nil && (!h.frozen || y.guest == nil) && !y.hostOff && y.home != nil && !y.store.taking && y.home.claim.Doom("") == "" {
+	if h.mayConnect() {
 		w.can("host connects", 0, y.connect)
 	}
 	if y.guest == nil {
 		h.m.End()
+		if h.phase() != stay.Running {
+			w.can("host lets go", 0, h.letGo)
+		}
 		if !h.told && h.link != nil && !h.table.Sending() {
 			w.can("host reports the end", 0, func() {
 				h.told = true
@@ -170,25 +176,6 @@ func (h *host) list() {
 		w.can("host copies", 0, h.startCopy)
 	}
 	h.listRoutines()
-}
-
-func (h *host) disconnect() {
-	h.link.close(1)
-	h.link = nil
-	h.table.Connect(false)
-	h.m.Disconnected()
-	h.m.Wake()
-}
-
-// follow starts or ends the copies, as home says.
-func (h *host) follow(protected bool) {
-	if protected && !h.protected {
-		h.m.Protect(nil)
-	} else if !protected && h.protected {
-		h.m.Unprotect()
-		h.copied(0)
-	}
-	h.protected = protected
 }
 
 func (h *host) result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {

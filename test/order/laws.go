@@ -8,6 +8,7 @@ import (
 	"mosix/homeproxy"
 	"mosix/internal/abi"
 	"mosix/internal/id"
+	"mosix/test/order/stays"
 )
 
 // Law is a sentence that holds in any order of events.
@@ -26,18 +27,19 @@ const (
 	LawLasts       Law = "A copy does not disturb a thread that waits in a transfer or for a System V object."
 	LawEnds        Law = "When the faults end, every call ends and all output appears."
 	LawRests       Law = "A stopped process computes nothing."
-	LawDeadline    Law = "A wait ends by its deadline, and does not time out before."
+	LawDeadline    Law = stays.LawDeadline
 	LawThreads     Law = "Guest and shadow end with the same threads."
 	LawPrompt      Law = "Held output gets its copy as soon as its readers need it."
 	LawSaves       Law = "A file is not emptied while the rest of its save waits for the next copy."
 	LawErrors      Law = "After a held write has failed, the next effect returns its error, or the process ends."
-	LawNeedless    Law = "No takeover, move home, refusal or loss happens without a cause."
+	LawNeedless    Law = stays.LawNeedless
 	LawStates      Law = "A thread changes its state only as the tables below say."
 )
 
 // Laws lists them for the manual.
 var Laws = []Law{LawOnce, LawFinal, LawOneInstance, LawSignals, LawSignalFirst, LawBegins, LawInterrupts, LawTransfers, LawLasts, LawEnds,
-	LawRests, LawDeadline, LawThreads, LawPrompt, LawSaves, LawErrors, LawNeedless, LawStates}
+	LawRests, LawDeadline, LawThreads, LawPrompt, LawSaves, LawErrors, LawNeedless,
+	stays.LawLease, stays.LawImage, stays.LawAnswer, stays.LawAlone, stays.LawRoom, stays.LawView, stays.LawSettles, LawStates}
 
 // Change is a change of a thread's state.
 type Change struct{ End, From, To string }

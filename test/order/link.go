@@ -8,19 +8,21 @@ import (
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/wire"
+	"mosix/migrator/stay"
 )
 
 // link is a connection between two agents. A frame is the function that handles it. link implements homeend.Host.
 type link struct {
 	home     *home
 	host     *host
+	conn     stay.Conn
 	up, down []func()
 	cut      bool            // further frames are lost
 	asked    homeend.Urgency // since the last copy
 	copying  bool            // home has got the cut of a later one
 }
 
-func (y *stay) listLinks() {
+func (y *away) listLinks() {
 	y.links = slices.DeleteFunc(y.links, func(l *link) bool { return l.cut && len(l.up) == 0 || l.home != y.home })
 	for _, l := range y.links {
 		name := "home reads"
@@ -46,31 +48,6 @@ func deliver(frames *[]func()) {
 func (l *link) close(late int) {
 	if l != nil && !l.cut {
 		l.cut, l.up, l.down = true, l.up[:min(late, len(l.up))], nil
-	}
-}
-
-// connect is the Attach frame and its answer.
-func (y *stay) connect() {
-	home, host := y.home, y.host
-	switch {
-	case !home.claim.Attach():
-		y.endGuest(killed)
-		y.hostOff = true
-	case home.claim.Phase() != homeend.Away:
-	case home.m.Doubts(host.m.Heard()):
-		if y.w.had[hostDies] == 0 && y.popped == 0 && len(y.ring) == 0 || host.m.Heard() > 0 {
-			broken(LawNeedless, "home doubts a host that knows its signals")
-		}
-		home.claim.Doom("in doubt")
-	default:
-		host.m.Attached(abi.SigBit(sigRead))
-		l := &link{home: home, host: host}
-		y.links, home.link, host.link, host.told = append(y.links, l), l, l, false
-		home.m.Connect(l, host.m.Heard())
-		host.follow(y.store.IsValid())
-		host.table.Connect(true)
-		host.table.Resend()
-		host.m.Resend()
 	}
 }
 
@@ -138,7 +115,7 @@ func (h *host) AskLasts(tid id.HomePID, seq id.Seq) {
 
 func (h *host) PauseSignals(yes bool) {
 	h.send(func(l *link, m *homeend.Machine) {
-		m.Hold(l, yes)
+		m.PauseSignals(l, yes)
 		l.send(h.m.PauseAnswered)
 	})
 }

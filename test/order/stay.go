@@ -10,14 +10,17 @@ import (
 	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
+	"mosix/migrator/stay"
 )
 
-// stay has all that outlives the agents while the process is away.
-type stay struct {
+// away has all that outlives the agents while the process is away.
+type away struct {
 	w    *world
 	home *home // nil while that agent is dead
 	host *host
 
+	state     stay.State // in the record
+	orders    stay.Order // the last number
 	stubs     []*stub
 	pending   []abi.Siginfo // for the shadow
 	ring      []homeend.Signal
@@ -42,7 +45,7 @@ type stay struct {
 func (w *world) leave() {
 	p, blocks, begun := w.native, map[id.HomePID]uint32{}, map[id.HomePID]uint64{}
 	until := map[id.HomePID]int64{}
-	y := &stay{w: w, journal: newJournal()}
+	y := &away{w: w, journal: newJournal(), state: stay.StateCommitted}
 	for _, t := range p.tasks {
 		if y.stubs = append(y.stubs, &stub{y: y, tid: t.tid}); t.at == inKernel && !w.opOf(t).blocks {
 			t.finish(-abi.ERestartNoInt)
@@ -82,9 +85,8 @@ func (w *world) leave() {
 		t.wait = timedWait{until: until[t.tid], sleeps: blocks[t.tid] == abi.SysClockNanosleep}
 	}
 	y.startHome()
-	h := y.newHost()
+	h := y.newHost(w.script.Protect)
 	if h.m.Arrive(&first.Process, blocks, until, begun); w.script.Protect {
-		h.protected = true
 		h.m.Protect(&first.Process)
 	}
 	h.m.Begin()
@@ -98,11 +100,11 @@ func (p *process) mayLeave() bool {
 	})
 }
 
-func (y *stay) stub(tid id.HomePID) *stub {
+func (y *away) stub(tid id.HomePID) *stub {
 	return y.stubs[slices.IndexFunc(y.stubs, func(s *stub) bool { return s.tid == tid })]
 }
 
-func (y *stay) agents() (all []*agent) {
+func (y *away) agents() (all []*agent) {
 	if y.home != nil {
 		all = append(all, &y.home.agent)
 	}
@@ -112,7 +114,7 @@ func (y *stay) agents() (all []*agent) {
 	return all
 }
 
-func (y *stay) end() {
+func (y *away) end() {
 	for _, a := range y.agents() {
 		a.end()
 	}
@@ -120,7 +122,7 @@ func (y *stay) end() {
 	y.w.stay = nil
 }
 
-func (y *stay) list() {
+func (y *away) list() {
 	w := y.w
 	for _, s := range y.stubs {
 		if !w.stopped && !s.exited && s.canRun() {
@@ -144,20 +146,20 @@ func (y *stay) list() {
 }
 
 // endGuest ends the guest with a wait status.
-func (y *stay) endGuest(status int) {
+func (y *away) endGuest(status int) {
 	if y.guest != nil {
 		y.guest, y.status = nil, status
 	}
 }
 
 // exit ends the process as its guest has asked.
-func (y *stay) exit() {
+func (y *away) exit() {
 	y.final.checkEnd()
 	y.w.ended = true
 }
 
 // arrive lets the process continue at home from s, with the signals that wait there.
-func (y *stay) arrive(s *snapshot, taken []homeend.Signal) {
+func (y *away) arrive(s *snapshot, taken []homeend.Signal) {
 	if y.lateError != 0 && y.store.IsValid() {
 		broken(LawErrors, "the process continues at home")
 	}
@@ -181,7 +183,7 @@ func (y *stay) arrive(s *snapshot, taken []homeend.Signal) {
 }
 
 // checkCopy checks that no file has what a takeover would take back.
-func (y *stay) checkCopy() {
+func (y *away) checkCopy() {
 	for fd := fdLog; fd < fdPipe && y.store.snapshot != nil && !y.store.exits && y.w.had[skipsSerial] == 0; fd++ {
 		if !y.w.things.failed[fd] && !strings.HasPrefix(y.store.snapshot.streams[fd], y.w.things.streams[fd][:max(len(y.w.things.streams[fd])-dataSize, 0)]) {
 			broken(LawFinal, fmt.Sprintf("descriptor %d has output that the copy lacks", fd))
@@ -191,14 +193,14 @@ func (y *stay) checkCopy() {
 
 // checkBegun is called when a handler runs before t repeats its call. That must not happen to a call that was
 // waiting for its copy when the signal came, if nothing else has disturbed it.
-func (y *stay) checkBegun(t *task) {
+func (y *away) checkBegun(t *task) {
 	if w := y.w; w.hadOnly(signalsProcess) && w.had[signalsProcess] == 1 && len(y.stubs) == 1 && w.opOf(t).blocks && y.host.signalled == t.index()+1 {
 		broken(LawBegins, "its handler runs first, and the call then blocks")
 	}
 }
 
 // checkRest checks a stay in which only a peer can make a step.
-func (y *stay) checkRest() {
+func (y *away) checkRest() {
 	y.host.checkDeadlines()
 	for _, s := range y.stubs {
 		// The exit of a thread dies with the host's agent. The move home then removes that thread.
@@ -215,7 +217,7 @@ func (y *stay) checkRest() {
 }
 
 // checkStopped checks a stay that rests while the process is stopped. Only a write to a pipe can delay its end.
-func (y *stay) checkStopped() {
+func (y *away) checkStopped() {
 	if hasHost(y.w) && y.host.link != nil && y.host.freezes == 0 && !y.guest.halted {
 		broken(LawRests, "only the shadow is stopped")
 	}

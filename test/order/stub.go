@@ -15,7 +15,7 @@ const ringSize = 2
 
 // stub is a thread of the shadow with its slot. It implements homeend.Thread and homeend.Stopped.
 type stub struct {
-	y       *stay
+	y       *away
 	tid     id.HomePID
 	slot    homeend.Slot
 	call    *sysCall // the one that the thread makes, or nil

@@ -1,6 +1,8 @@
 package order
 
-import "fmt"
+import (
+	"fmt"
+)
 
 // touchNr is no system call. It stands for an instruction that changes anchored memory.
 const touchNr = 1000

@@ -205,9 +205,6 @@ func (f *freezer) capture(copying bool) (s *snapshot, cut wire.CutBody, err erro
 		return nil, cut, err
 	}
 	signals, cut := f.freeze.Signals, f.freeze.Cut
-	if copying {
-		f.wait(always)
-	}
 	s, h.copying = h.p.capture(h.held()), copying
 	for i := range s.Threads {
 		if r := &s.Threads[i].Regs; r.OrigRAX == abi.SysRestartSyscall && int64(r.RAX) == -abi.ERestartBlock {
@@ -248,14 +245,10 @@ func (f *freezer) resume(number uint64, sent bool) {
 	h.freezes--
 }
 
-func (h *host) mayMove() bool { return h.link != nil && !h.runs("copy") && !h.runs("homecoming") }
-func (h *host) mayCopy() bool { return h.mayMove() && h.m.MayCopy() }
-func (h *host) startCopy()    { h.spawn("copy", h.copy) }
-
 func (h *host) copy(wait waiter) {
-	l, held, began := h.link, h.holds, h.w.nonce
-	quit := func() bool { return l == nil || h.link != l || h.gaveUp }
-	h.holds, h.gaveUp = false, false
+	held, began := h.holds, h.w.nonce
+	quit := func() bool { return h.gaveUp }
+	h.holds = false
 	f := &freezer{h: h, wait: wait, quit: quit}
 	s, cut, err := f.capture(true)
 	answered, taken := err != nil, false
@@ -292,36 +285,4 @@ func (h *host) copy(wait waiter) {
 		h.holds, cut.Number = true, 0
 	}
 	h.copied(cut.Number)
-}
-
-func (h *host) mayGoHome() bool {
-	home := h.y.home
-	return h.mayMove() && home != nil && !home.trip && home.claim.Doom("") == "" && !home.taking && !home.runs("takeover")
-}
-
-func (h *host) startHomecoming() {
-	y, home, l, partial := h.y, h.y.home, h.link, h.protected
-	lost := func() bool { return h.gaveUp || y.home != home || y.host != h || y.guest == nil }
-	var last *snapshot
-	h.gaveUp, home.trip, home.cut = false, true, nil
-	home.spawn("welcome", func(wait waiter) {
-		if wait(func() bool { return last != nil || lost() }); !lost() {
-			home.welcome(wait, last, partial, lost)
-		}
-		home.trip = false
-	})
-	h.spawn("homecoming", func(wait waiter) {
-		f := &freezer{h: h, wait: wait, quit: func() bool { return lost() || h.link != l }}
-		s, _, err := f.capture(false)
-		if err == nil {
-			h.frozen, last = true, s
-			h.disconnect()
-		} else {
-			h.gaveUp = true
-		}
-		wait(func() bool { return y.home != home || !home.trip })
-		h.m.Stay()
-		f.resume(0, false)
-		h.frozen = false
-	})
 }

@@ -23,7 +23,7 @@ type world struct {
 	things things
 
 	native *process // the process while it is at home
-	stay   *stay    // while it is away
+	stay   *away    // while it is away
 	visit  *visit   // while it is at home, and its host has kept its pages
 	ended  bool
 	mayEnd bool // all is done, so the leader exits
