@@ -338,6 +338,9 @@ func (m *Machine) release(c *Call) {
 	if c.answer == -abi.ERestartBlock {
 		m.setBlock(t, c.Nr)
 	}
+	if !abi.IsRestart(c.answer) && m.mustHandleAtHome(t) { // the signal may have cut the call short, or come from it
+		c.Homeward = cmp.Or(c.Homeward, "a signal that is older than a result")
+	}
 	if m.knowsTooMuch = m.knowsTooMuch || c.Homeward != ""; !abi.IsRestart(c.answer) {
 		if t.moveOn(); c.Homeward != "" {
 			t.cut = partial{c.Notice, uint64(c.answer), c.Homeward}

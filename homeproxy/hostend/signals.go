@@ -95,6 +95,11 @@ func (m *Machine) GoesForSignal() bool {
 	return !m.Bears() && slices.ContainsFunc(m.waiting, func(s signal) bool { return s.atHome })
 }
 
+// mustHandleAtHome reports whether t must not run on before the move home, where a signal interrupts it.
+func (m *Machine) mustHandleAtHome(t *thread) bool {
+	return slices.ContainsFunc(m.waiting, func(s signal) bool { return s.atHome && s.TID == t.tid && m.fds&s.bit() == 0 })
+}
+
 // SignalFDs adds set to the signals that the process can read from a signalfd. While the guest blocks such a
 // signal, it is pending at home, where the descriptor is.
 func (m *Machine) SignalFDs(set uint64) { m.fds |= set }
