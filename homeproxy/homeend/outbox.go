@@ -86,6 +86,9 @@ func (m *Machine) sendOutbox() {
 		case stall != nil && stall.paused:
 			return
 		}
+		if e.Nr == abi.SysExit && len(t.queue) > 0 && t.queue[0].Seq == 0 { // the work of DoNow would end with t
+			return
+		}
 		if t == nil || t.state != Idle {
 			i := slices.IndexFunc(m.threads, func(t *thread) bool { return t.state == Idle })
 			if i < 0 || e.Nr == abi.SysExit {
