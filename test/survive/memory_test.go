@@ -125,7 +125,7 @@ func TestTakeoverReservesGrowth(t *testing.T) {
 		return strings.Contains(log, "and waits until n1 has")
 	})
 	endHog()
-	awaitFree(t, s, 0, 110<<20)
+	wait.For(t, "the takeover", func() bool { return s.where(job.PID()) == "n1" })
 	wantLetters(t, job, out, "150000000")
 }
 
