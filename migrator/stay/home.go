@@ -15,6 +15,7 @@ type Home struct {
 	families  map[familyKey][]*process
 	voices    map[id.Node]Time // when each host was last heard, about any guest
 	promises  promises
+	regrowing map[id.Process]uint64 // the promises that outlast their stays
 	turns     budget.Copies
 	turnAlarm bool // WakeTurns has not fired yet
 
@@ -73,6 +74,7 @@ func NewHome(node id.Node, leases Leases) *Home {
 		leases:    leases,
 		processes: map[id.Process]*process{},
 		families:  map[familyKey][]*process{},
+		regrowing: map[id.Process]uint64{},
 		voices:    map[id.Node]Time{},
 	}
 }
@@ -103,7 +105,7 @@ func needsShadow(e HomeEvent) bool {
 	switch e.(type) {
 	case Migrate, Recall, Reserve, Attach, AskLongLease, Offer: // orders always get an Answer
 		return false
-	case Cancel, Interrupt, Release, Park, Adopt, TurnTick, Woke:
+	case Cancel, Interrupt, Release, Park, Adopt, Regrown, TurnTick, Woke:
 		return false
 	}
 	return true

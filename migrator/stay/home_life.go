@@ -82,8 +82,8 @@ type Adopt struct {
 }
 
 func (e Adopt) atHome(p *process) error {
-	if p.phase != AtHome {
-		return ErrMoving
+	if p.hasShadow() { // a reservation is no reason: a slow adoption can meet a command
+		return ErrAway
 	}
 	p.open(e.Park)
 	p.leaseEnd = e.LeaseEnd
@@ -142,10 +142,15 @@ func (Unpark) atHome(p *process) error {
 	return nil
 }
 
-// Restored says that the process runs at home.
-type Restored struct{}
+// Restored says that the process runs at home. With Regrows it repeats work in which its guest may
+// have grown. It then keeps its promised memory until Regrown.
+type Restored struct{ Regrows bool }
 
-func (Restored) atHome(p *process) error {
+func (e Restored) atHome(p *process) error {
+	if e.Regrows {
+		p.m.regrowing[p.id] += p.promised
+		p.promised = 0
+	}
 	p.close(AtHome, nil)
 	return nil
 }

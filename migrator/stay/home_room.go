@@ -74,6 +74,15 @@ func (p *process) releasePromise() {
 	p.promised = 0
 }
 
+// Regrown says that a process is as large as its lost guest was, or has had enough time for that.
+type Regrown struct{}
+
+func (Regrown) atHome(p *process) error {
+	p.m.promises.release(p.m.regrowing[p.id], p.m.now)
+	delete(p.m.regrowing, p.id)
+	return nil
+}
+
 // promiseHomecoming returns a *Shortage if the guest must stay on its host. If the host kills it,
 // its takeover waits. A guest without a copy would be lost, so it is never refused.
 func (p *process) promiseHomecoming(e Offer) error {

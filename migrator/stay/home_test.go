@@ -314,7 +314,9 @@ func TestReturnsShareTheMemory(t *testing.T) {
 	large.Need = Need{Bytes: 80 * mib, Free: 200 * mib}
 	s.on(b, large)
 	s.got(3, &Shortage{Bytes: 80 * mib})
-	s.on(a, Rebuilt{}, Restored{})
+	s.on(a, Rebuilt{}, Restored{Regrows: true})
+	s.now += promiseTime
+	s.on(a, Regrown{})
 	s.on(b, WantTakeover{"killed"}, Tick{})
 	s.saw("WarnShortage")
 	equal(t, s.try(b, GiveUpCopy{}), ErrCopy)

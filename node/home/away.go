@@ -147,15 +147,15 @@ func (a *away) resume() {
 	a.r.Epoch = a.epoch + 1 // a failed homecoming may have used that epoch
 	a.h.mu.Unlock()
 	a.h.Watcher.Noted(a.r.id, fmt.Sprintf("It continued at home, because %s did not confirm that it runs there.", a.where))
-	a.noteRestored()
+	a.noteRestored(stay.Restored{})
 	a.h.Event(api.Event{Kind: api.EventMove, PID: a.r.id.PID, Home: a.h.Node, To: a.h.Node,
 		Text: fmt.Sprintf("%s continues on %s: %s did not confirm that it runs there", a.r.id, a.h.Node, a.where)})
 }
 
 // noteRestored ends the stay of a process that runs at home. The event comes last, because the next move may follow it at once.
-func (a *away) noteRestored() {
+func (a *away) noteRestored(e stay.Restored) {
 	a.end()
-	a.note(stay.Restored{})
+	a.note(e)
 }
 
 // noteEnded reports that the process has ended.

@@ -29,7 +29,7 @@ func (a *away) examine() {
 		e.Freezer = sh.IsFrozen()
 		e.CopiedAt = a.copies.takenAt()
 		e.Locks = uptime()-a.view().Heard >= stay.SilentWhenDead && a.hasLocks() // no earlier decision needs the search
-		e.Need = a.need(a.onlyOnDisk())
+		e.Need = a.needOfTakeover()
 	}
 	for _, s := range a.urgentSignals() {
 		e.Need.Urgent = true

@@ -114,6 +114,9 @@ func (a *away) performLocked(task stay.HomeTask) {
 		a.conns[x.Conn].post(wire.Unprotect, nil)
 	case stay.BreakOff:
 		s := a.h.offers[x.Offer]
+		if s == nil { // the agent ends, and Welcome has not waited for its answer
+			return
+		}
 		if x.Gentle {
 			s.CallOff()
 		} else {

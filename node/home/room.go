@@ -3,6 +3,7 @@ package home
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"mosix/internal/id"
 	"mosix/internal/image"
@@ -21,6 +22,26 @@ func (a *away) need(bytes uint64) stay.Need {
 		return stay.Need{}
 	}
 	return stay.Need{Bytes: bytes, Free: a.h.Room(), Urgent: len(a.urgentSignals()) > 0}
+}
+
+// needOfTakeover returns the memory that the process needs until it is as large as its guest was.
+func (a *away) needOfTakeover() stay.Need {
+	return a.need(max(a.onlyOnDisk(), a.growth(a.lastTraffic().Resident)))
+}
+
+// awaitRegrowth waits while p repeats the work in which its guest grew to size. That work took at most the time repeated.
+func (h *Home) awaitRegrowth(p id.Process, size uint64, repeated time.Duration) {
+	const slowdown = 4 // of a home to which many guests have returned
+	late := time.Now().Add(slowdown * repeated)
+	for IsAlive(p) && h.find(p) == nil && time.Now().Before(late) {
+		st, err := procfs.Default.Status(int(p.PID))
+		if err != nil || st.VMRSSBytes+leastSpill >= size {
+			return
+		}
+		if !h.sleep(time.Second, nil) {
+			return
+		}
+	}
 }
 
 // warnShortage performs WarnShortage.

@@ -32,11 +32,16 @@ func (a *away) takeOver(x stay.TakeOver) {
 	a.mu.Lock()
 	repeated := a.pace.work(lost)
 	a.mu.Unlock()
+	age := uptime() - a.copies.takenAt()
 	t0 := time.Now()
 	f, t, err := a.rebuild()
 	switch {
 	case f != nil:
 		a.tookOver(f, t, why, repeated, time.Since(t0))
+		a.h.Spawn(func() {
+			a.h.awaitRegrowth(a.r.id, a.lastTraffic().Resident, age)
+			a.h.note(a.r.id, stay.Regrown{})
+		})
 	case isEnding(a.r.id):
 		a.noteEnded()
 	default:

@@ -178,7 +178,7 @@ func (a *away) arrived(m api.Move, p *image.Process, stats ferry.Stats) {
 		a.worked(p.Away)
 	}
 	h.moved(r, m, metrics.Home, stats)
-	a.noteRestored()
+	a.noteRestored(stay.Restored{Regrows: m.Cause == api.CauseTakeover})
 	h.Spawn(func() { h.keepCPULimit(r) })
 }
 
