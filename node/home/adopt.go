@@ -23,6 +23,7 @@ import (
 )
 
 // Agree gives all members of a family the same state, in case the previous agent died halfway.
+// Each also gets the longest lease, because it may expire before the next member is adopted.
 // all must have neither guests nor keepers.
 func Agree(all []region.Found) {
 	type key struct {
@@ -30,13 +31,16 @@ func Agree(all []region.Found) {
 		start, epoch uint64
 	}
 	states := map[key][]stay.State{}
+	leaseEnds := map[key]stay.Time{}
 	of := func(f region.Found) (key, bool) {
 		h := f.Header()
 		return key{f.UID, h.FamilyPID, h.FamilyStart, h.Epoch}, h.FamilyPID != 0
 	}
 	for _, f := range all {
 		if k, ok := of(f); ok {
-			states[k] = append(states[k], readRecord(f.Region).State)
+			r := readRecord(f.Region)
+			states[k] = append(states[k], r.State)
+			leaseEnds[k] = max(leaseEnds[k], r.LeaseEnd)
 		}
 	}
 	for _, f := range all {
@@ -44,6 +48,7 @@ func Agree(all []region.Found) {
 		r := readRecord(f.Region)
 		if ok && r.State != "" {
 			r.State = stay.Agree(r.State, states[k])
+			r.LeaseEnd = leaseEnds[k]
 			writeRecord(f.Region, r)
 		}
 	}

@@ -68,3 +68,14 @@ func TestAgree(t *testing.T) {
 		}
 	}
 }
+
+// TestAgreeOnLease: the member that is adopted first must not continue while another guest may run.
+func TestAgreeOnLease(t *testing.T) {
+	first, second := page(t, committed, 10, -time.Second), page(t, committed, 10, time.Minute)
+	want := readRecord(second)
+	Agree([]region.Found{{Region: first}, {Region: second}})
+	got := readRecord(first)
+	if got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
