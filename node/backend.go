@@ -386,5 +386,8 @@ func (n *Node) warnings() []api.Warning {
 	ws = append(ws, n.past.Losses()...)
 	ws = append(ws, n.rules.Warnings()...)
 	ws = append(ws, n.reach.warnings(n.peer.Members())...)
-	return append(ws, n.peer.Problems()...)
+	for _, p := range n.peer.Problems() {
+		ws = append(ws, api.Warning(p))
+	}
+	return ws
 }

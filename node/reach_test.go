@@ -9,6 +9,7 @@ import (
 
 	"mosix/gossip/peer"
 	"mosix/internal/id"
+	"mosix/node/api"
 )
 
 // TestReach: a node that is alive but does not accept connections causes a warning after the second
@@ -56,5 +57,14 @@ func TestDoubt(t *testing.T) {
 	}
 	if r.note("a", closed); !r.isClosed(m) {
 		t.Error("the probe has not confirmed the doubt")
+	}
+}
+
+// The problems of package peer become warnings without a change of their codes.
+func TestProblemsHaveTheCodesOfWarnings(t *testing.T) {
+	problems := []string{peer.ProblemSeed, peer.ProblemCluster, peer.ProblemNotAdmitted, peer.ProblemName}
+	warnings := []string{api.WarnSeed, api.WarnCluster, api.WarnNotAdmitted, api.WarnName}
+	if !slices.Equal(problems, warnings) {
+		t.Errorf("problems %q, warnings %q", problems, warnings)
 	}
 }

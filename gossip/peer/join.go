@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/mdns"
 
 	"mosix/internal/config"
-	"mosix/node/api"
 )
 
 const (
@@ -121,7 +120,7 @@ func (p *Peer) judgeSeed(seed string, addrs []netip.AddrPort, tried map[netip.Ad
 		}
 		why = append(why, fmt.Sprintf("%s: %s", a, dialError(err)))
 	}
-	p.problems.note("seed "+seed, api.Warning{What: api.WarnSeed, Text: fmt.Sprintf(
+	p.problems.note("seed "+seed, Problem{What: ProblemSeed, Text: fmt.Sprintf(
 		"The seed %q does not answer (%s). Start mosixd there, or open its ports: UDP and TCP %d, TCP %d and %d.", seed, strings.Join(why, "; "), addrs[0].Port(), addrs[0].Port()+1, addrs[0].Port()+2)})
 }
 
@@ -165,14 +164,14 @@ func (p *Peer) lookup(ctx context.Context, seed string, alive map[netip.AddrPort
 	} else {
 		n, err := net.DefaultResolver.LookupPort(ctx, "tcp", name)
 		if err != nil {
-			p.problems.note("seed "+seed, api.Warning{What: api.WarnSeed, Text: fmt.Sprintf("The seed %q has an invalid port: %v. Correct seeds in the configuration.", seed, err)})
+			p.problems.note("seed "+seed, Problem{What: ProblemSeed, Text: fmt.Sprintf("The seed %q has an invalid port: %v. Correct seeds in the configuration.", seed, err)})
 			return nil
 		}
 		ports = []uint16{uint16(n)}
 	}
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
-		p.problems.note("seed "+seed, api.Warning{What: api.WarnSeed, Text: fmt.Sprintf("The name of the seed %q cannot be resolved: %v. Correct seeds in the configuration, or check DNS.", seed, err)})
+		p.problems.note("seed "+seed, Problem{What: ProblemSeed, Text: fmt.Sprintf("The name of the seed %q cannot be resolved: %v. Correct seeds in the configuration, or check DNS.", seed, err)})
 		return nil
 	}
 	var out []netip.AddrPort

@@ -5,7 +5,6 @@ import (
 
 	"mosix/internal/config"
 	"mosix/internal/id"
-	"mosix/node/api"
 	"mosix/test/wait"
 )
 
@@ -29,8 +28,8 @@ func TestNodesFindEachOtherByMDNS(t *testing.T) {
 		t.Errorf("clusters mixed: %+v, %+v", other.Members(), n1.Members())
 	}
 	// A node that is alone may have been admitted by the wrong authority: both sides say so.
-	wait.For(t, "the node that is alone sees another cluster", other.says(api.WarnCluster, "Another cluster runs at 10.9.8."))
+	wait.For(t, "the node that is alone sees another cluster", other.says(ProblemCluster, "Another cluster runs at 10.9.8."))
 	wait.For(t, "the cluster hears of the node that is alone", func() bool {
-		return n1.says(api.WarnCluster, "10.9.8.3")() || n2.says(api.WarnCluster, "10.9.8.3")()
+		return n1.says(ProblemCluster, "10.9.8.3")() || n2.says(ProblemCluster, "10.9.8.3")()
 	})
 }

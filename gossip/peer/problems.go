@@ -16,7 +16,6 @@ import (
 
 	"mosix/internal/id"
 	"mosix/internal/identity"
-	"mosix/node/api"
 )
 
 const (
@@ -26,31 +25,47 @@ const (
 	problemAgain  = time.Hour        // minimum time between two log lines about the same problem
 )
 
+// Problem is a reason why nodes cannot join each other.
+type Problem struct {
+	What string  `json:"what"`           // a code, such as ProblemSeed
+	Node id.Node `json:"node,omitempty"` // the node with the problem
+	Text string  `json:"text"`           // description and remedy, for people
+}
+
+// The values of Problem.What. mosixctl status --json shows them, so they must not change.
+const (
+	ProblemSeed        = "seed"          // a seed cannot be found or does not answer, and this node is alone
+	ProblemCluster     = "other-cluster" // a node belongs to another cluster
+	ProblemNotAdmitted = "not-admitted"  // a node presents no valid certificate
+	ProblemName        = "name-taken"    // two machines have the same name
+)
+
 // problems collects the reasons why nodes cannot join each other. It logs each reason at most once
 // an hour.
 type problems struct {
 	log *slog.Logger
 
 	mu  sync.Mutex
-	all map[string]*problem
+	all map[string]*sighting
 }
 
-type problem struct {
-	api.Warning
+// sighting is a problem with the times at which it was seen.
+type sighting struct {
+	Problem
 	host                string // the address of a node of another cluster
 	first, last, logged time.Time
 }
 
 // note records that the problem x was seen now. key identifies it.
-func (p *problems) note(key string, x api.Warning) { p.noteAt(key, "", x) }
+func (p *problems) note(key string, x Problem) { p.noteAt(key, "", x) }
 
 // noteAt is like note, for a problem with the node at the address host.
-func (p *problems) noteAt(key, host string, x api.Warning) {
+func (p *problems) noteAt(key, host string, x Problem) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
 	if p.all == nil {
-		p.all = map[string]*problem{}
+		p.all = map[string]*sighting{}
 	}
 	old := p.all[key]
 	if old == nil {
@@ -64,21 +79,21 @@ func (p *problems) noteAt(key, host string, x api.Warning) {
 		if len(p.all) >= problemsMost {
 			return
 		}
-		old = &problem{}
+		old = &sighting{}
 		p.all[key] = old
 	}
 	if now.Sub(old.last) > problemFresh {
 		old.first = now
 	}
-	old.Warning, old.host, old.last = x, host, now
+	old.Problem, old.host, old.last = x, host, now
 	if old.settled(now) && now.Sub(old.logged) > problemAgain {
 		old.logged = now
 		p.log.Warn(x.Text, "problem", x.What)
 	}
 }
 
-func (x *problem) settled(now time.Time) bool {
-	return x.What != api.WarnSeed || now.Sub(x.first) >= problemSettle
+func (x *sighting) settled(now time.Time) bool {
+	return x.What != ProblemSeed || now.Sub(x.first) >= problemSettle
 }
 
 // solved removes a problem.
@@ -90,7 +105,7 @@ func (p *problems) solved(key string) {
 
 // list returns the current problems. Silent seeds are included only if alone is true, which means
 // that no other node is alive. All nodes of other clusters share one warning.
-func (p *problems) list(alone bool) (out []api.Warning) {
+func (p *problems) list(alone bool) (out []Problem) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -98,21 +113,21 @@ func (p *problems) list(alone bool) (out []api.Warning) {
 	for _, x := range p.all {
 		switch {
 		case now.Sub(x.last) > problemFresh || !x.settled(now):
-		case x.What == api.WarnCluster:
+		case x.What == ProblemCluster:
 			foreign[x.host] = true
-		case alone || x.What != api.WarnSeed:
-			out = append(out, x.Warning)
+		case alone || x.What != ProblemSeed:
+			out = append(out, x.Problem)
 		}
 	}
 	if len(foreign) > 0 {
 		out = append(out, otherCluster(slices.Sorted(maps.Keys(foreign))))
 	}
-	slices.SortFunc(out, func(a, b api.Warning) int { return strings.Compare(a.What+a.Text, b.What+b.Text) })
+	slices.SortFunc(out, func(a, b Problem) int { return strings.Compare(a.What+a.Text, b.What+b.Text) })
 	return out
 }
 
 // Problems returns the reasons why this node and others cannot join each other.
-func (p *Peer) Problems() []api.Warning {
+func (p *Peer) Problems() []Problem {
 	alive, _ := p.table.addresses()
 	delete(alive, p.Addr())
 	for a := range alive { // these nodes have joined, so their problems are solved
@@ -130,23 +145,23 @@ const (
 
 // otherKey records that the node at host uses another cluster key.
 func (p *problems) otherKey(host string) {
-	p.noteAt("key "+host, host, api.Warning{What: api.WarnCluster, Text: fmt.Sprintf("The node at %s belongs to another cluster: it has another cluster key. %s", host, oneCluster)})
+	p.noteAt("key "+host, host, Problem{What: ProblemCluster, Text: fmt.Sprintf("The node at %s belongs to another cluster: it has another cluster key. %s", host, oneCluster)})
 }
 
 // otherCluster returns one short warning about the nodes at these addresses. The log has a line for each.
-func otherCluster(hosts []string) api.Warning {
+func otherCluster(hosts []string) Problem {
 	const most = 2
 	where := strings.Join(hosts[:min(len(hosts), most)], ", ")
 	if len(hosts) > most {
 		where += fmt.Sprintf(" and %d more", len(hosts)-most)
 	}
-	return api.Warning{What: api.WarnCluster, Text: "Another cluster runs at " + where + "."}
+	return Problem{What: ProblemCluster, Text: "Another cluster runs at " + where + "."}
 }
 
 // refusal returns the warning that n is not accepted as a member, for the reason err. Names of
 // non-members are quoted, because they can contain any character.
-func (t *table) refusal(n *memberlist.Node, err error) api.Warning {
-	x := api.Warning{What: api.WarnNotAdmitted, Text: fmt.Sprintf("The node %q at %s was not accepted as a member: %v.", n.Name, n.Address(), err)}
+func (t *table) refusal(n *memberlist.Node, err error) Problem {
+	x := Problem{What: ProblemNotAdmitted, Text: fmt.Sprintf("The node %q at %s was not accepted as a member: %v.", n.Name, n.Address(), err)}
 	switch {
 	case errors.Is(err, errName):
 		first := "this one"
@@ -155,7 +170,7 @@ func (t *table) refusal(n *memberlist.Node, err error) api.Warning {
 		}
 		return nameTaken(id.Node(n.Name), fmt.Sprintf("%s and the one at %s", first, n.Address()))
 	case errors.Is(err, identity.ErrForged):
-		x.What = api.WarnCluster
+		x.What = ProblemCluster
 		x.Text = fmt.Sprintf("The node %q at %s belongs to another cluster: its certificate is from another authority. %s", n.Name, n.Address(), oneCluster)
 	case errors.Is(err, identity.ErrRemoved):
 		x.Text = fmt.Sprintf("The node %q at %s wants to come back, but %v. To add it again, run there: sudo mosixctl cluster join --replace TOKEN", n.Name, n.Address(), err)
@@ -165,8 +180,8 @@ func (t *table) refusal(n *memberlist.Node, err error) api.Warning {
 	return x
 }
 
-func nameTaken(name id.Node, which string) api.Warning {
-	return api.Warning{What: api.WarnName, Node: name, Text: fmt.Sprintf("Two machines have the name %s: %s. Admit one of them under another name (%s), set name in its configuration, and restart its mosixd.",
+func nameTaken(name id.Node, which string) Problem {
+	return Problem{What: ProblemName, Node: name, Text: fmt.Sprintf("Two machines have the name %s: %s. Admit one of them under another name (%s), set name in its configuration, and restart its mosixd.",
 		name, which, rename)}
 }
 

@@ -15,7 +15,6 @@ import (
 	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/identity"
-	"mosix/node/api"
 	"mosix/test/wait"
 )
 
@@ -45,14 +44,14 @@ func TestBothSidesSayWhyTheyAreApart(t *testing.T) {
 		name, what, words string
 		second            func(t *testing.T, c *cluster) *identity.Identity
 	}{
-		{"another cluster", api.WarnCluster, "Another cluster runs at 127.0.0.1.", func(t *testing.T, c *cluster) *identity.Identity {
+		{"another cluster", ProblemCluster, "Another cluster runs at 127.0.0.1.", func(t *testing.T, c *cluster) *identity.Identity {
 			other := newCluster(t)
 			return other.identity(other.authority, "x")
 		}},
-		{"another authority", api.WarnCluster, "Another cluster runs at 127.0.0.1.", func(t *testing.T, c *cluster) *identity.Identity {
+		{"another authority", ProblemCluster, "Another cluster runs at 127.0.0.1.", func(t *testing.T, c *cluster) *identity.Identity {
 			return c.identity(another(t, filepath.Join(c.dir, "other")), "x")
 		}},
-		{"the same name", api.WarnName, "Two machines have the name n1", func(t *testing.T, c *cluster) *identity.Identity {
+		{"the same name", ProblemName, "Two machines have the name n1", func(t *testing.T, c *cluster) *identity.Identity {
 			twin := &cluster{t: t, dir: t.TempDir(), key: c.key}
 			return twin.identity(c.authority, "n1")
 		}},
@@ -79,8 +78,8 @@ func TestNameTakenAtAThirdNode(t *testing.T) {
 	wait.For(t, "both are there", allAlive(n1, n2))
 	twin := &cluster{t: t, dir: t.TempDir(), key: c.key, seeds: []string{n2.Addr().String()}}
 	x := twin.startAs(twin.identity(c.authority, "n1"), config.Config{Bind: "127.0.0.1"}, nil)
-	wait.For(t, "the second n1 says so", x.says(api.WarnName, "Two machines have the name n1"))
-	wait.For(t, "n2 says so", n2.says(api.WarnName, "Two machines have the name n1"))
+	wait.For(t, "the second n1 says so", x.says(ProblemName, "Two machines have the name n1"))
+	wait.For(t, "n2 says so", n2.says(ProblemName, "Two machines have the name n1"))
 	if n2.state("n1") != Alive {
 		t.Errorf("to n2 the first n1 is %s", n2.state("n1"))
 	}
@@ -96,7 +95,7 @@ func TestNameIsFreeAgain(t *testing.T) {
 	x := twin.startAs(twin.identity(c.authority, "n1"), config.Config{Bind: "127.0.0.1"}, nil)
 	wait.For(t, "the second n1 is there", allAlive(x, n2))
 	n1 := c.startAs(first, config.Config{Bind: "127.0.0.1"}, nil)
-	wait.For(t, "n2 names both", n2.says(api.WarnName, fmt.Sprintf("the one at %s and the one at %s", x.Addr(), n1.Addr())))
+	wait.For(t, "n2 names both", n2.says(ProblemName, fmt.Sprintf("the one at %s and the one at %s", x.Addr(), n1.Addr())))
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	if err := x.Leave(ctx); err != nil {
@@ -106,7 +105,7 @@ func TestNameIsFreeAgain(t *testing.T) {
 		i := slices.IndexFunc(n2.Members(), func(m Member) bool { return m.Name == "n1" })
 		return n2.state("n1") == Alive && n2.Members()[i].Addr == n1.Addr()
 	})
-	wait.For(t, "the names are no problem any more", func() bool { return !n2.says(api.WarnName, "")() })
+	wait.For(t, "the names are no problem any more", func() bool { return !n2.says(ProblemName, "")() })
 }
 
 // A node reports seeds that do not answer or cannot be resolved only while it is alone.
@@ -133,11 +132,11 @@ func TestSilentSeeds(t *testing.T) {
 				x.first = x.first.Add(-problemSettle)
 			}
 			n1.problems.mu.Unlock()
-			return n1.says(api.WarnSeed, words)()
+			return n1.says(ProblemSeed, words)()
 		})
 		n2 := c.start("n2")
 		wait.For(t, "another node is there", allAlive(n1, n2))
-		wait.For(t, "the seed is no problem any more", func() bool { return !n1.says(api.WarnSeed, words)() })
+		wait.For(t, "the seed is no problem any more", func() bool { return !n1.says(ProblemSeed, words)() })
 	}
 }
 
@@ -151,7 +150,7 @@ func TestSeedMayBeStarting(t *testing.T) {
 				t.Errorf("too early: %s", &said)
 			}
 			time.Sleep(wait)
-			p.note("seed", api.Warning{What: api.WarnSeed, Text: "silent"})
+			p.note("seed", Problem{What: ProblemSeed, Text: "silent"})
 		}
 		if !strings.Contains(said.String(), "silent") {
 			t.Error("the seed is not reported")
@@ -166,8 +165,8 @@ func TestOtherClustersShareOneWarning(t *testing.T) {
 	for _, host := range []string{"10.0.0.4", "10.0.0.2", "10.0.0.3", "10.0.0.1"} {
 		p.otherKey(host)
 	}
-	p.noteAt("node 10.0.0.1:7946", "10.0.0.1", api.Warning{What: api.WarnCluster, Text: "another authority"})
-	want := api.Warning{What: api.WarnCluster, Text: "Another cluster runs at 10.0.0.1, 10.0.0.2 and 2 more."}
+	p.noteAt("node 10.0.0.1:7946", "10.0.0.1", Problem{What: ProblemCluster, Text: "another authority"})
+	want := Problem{What: ProblemCluster, Text: "Another cluster runs at 10.0.0.1, 10.0.0.2 and 2 more."}
 	if got := p.list(false); len(got) != 1 || got[0] != want {
 		t.Errorf("got %v, want %v", got, want)
 	}

@@ -385,6 +385,10 @@ func checkImports(s source, floors map[string]floor, report func(string, ...any)
 			report("%s imports %s: nothing under internal imports a package outside it.", s.path, to)
 			continue
 		}
+		if below(to, "node") && slices.ContainsFunc(brains, func(b string) bool { return below(dir, b) }) {
+			report("%s imports %s: a package below a brain must not know the agent; let package node convert its types.", s.path, to)
+			continue
+		}
 		if below(to, testTop) && !below(dir, testTop) && !s.test {
 			report("%s imports %s: only tests may import packages below %s.", s.path, to, testTop)
 			continue
@@ -500,7 +504,8 @@ func TestFloorsNoticeViolations(t *testing.T) {
 		{"goroutine", "gossip/a.go", doc + "package gossip\nfunc F() { go F() }\n", []string{"starts a goroutine"}},
 		{"tests of pure code may use the world", "gossip/a_test.go", "package gossip\nimport (\n\"os\"\n\"time\"\n)\nvar T, P = time.Now(), os.Getpid()\n", nil},
 		{"tests may use helpers from above", "gossip/a_test.go", "package gossip\nimport _ \"mosix/internal/feature\"\n", nil},
-		{"tests do not climb", "gossip/a_test.go", "package gossip\nimport _ \"mosix/node\"\n", []string{"a test of floor 3 cannot use floor 7"}},
+		{"tests do not climb", "gossip/a_test.go", "package gossip\nimport _ \"mosix/gossip/peer\"\n", []string{"a test of floor 3 cannot use floor 4"}},
+		{"a brain knows the agent", "gossip/peer/a.go", doc + "package peer\nimport _ \"mosix/node/api\"\n", []string{"must not know the agent"}},
 		{"x/sys", "node/a.go", doc + "package node\nimport _ \"golang.org/x/sys/unix\"\n", []string{"only internal/kern may"}},
 		{"x/sys in kern", "internal/kern/a.go", doc + "package kern\nimport _ \"golang.org/x/sys/unix\"\n", nil},
 		{"unsafe", "node/a.go", doc + "package node\nimport _ \"unsafe\"\n", []string{"ends in _unsafe.go"}},
