@@ -14,14 +14,23 @@ import (
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 	"mosix/node/home"
+	"mosix/node/host"
 )
+
+// adopter finds the processes that an earlier agent has left.
+type adopter struct {
+	*base
+	home *home.Home
+	host *host.Host
+	code *stub.Code
+}
 
 // adoptTime limits the wait for one process, so that it does not delay the adoption of the others.
 const adoptTime = 10 * time.Second
 
 // adopt takes charge of the shadows and guests that an earlier agent of this node has left, and
 // undoes moves that were not committed. The regions in the processes are the only journal.
-func (n *Node) adopt() error {
+func (a *adopter) adopt() error {
 	pids, err := procfs.Default.PIDs()
 	if err != nil {
 		return err
@@ -31,13 +40,13 @@ func (n *Node) adopt() error {
 		if pid == os.Getpid() {
 			continue
 		}
-		g, err := findRegion(pid, n.code)
+		g, err := findRegion(pid, a.code)
 		if err != nil && isOwnChild(pid) {
 			continue
 		}
 		if err != nil {
-			n.log.Error("cannot read the region of a process: leaving the process alone", "pid", pid, "err", err)
-			n.host.AddStray(pid) // the process may be a guest
+			a.log.Error("cannot read the region of a process: leaving the process alone", "pid", pid, "err", err)
+			a.host.AddStray(pid) // the process may be a guest
 			continue
 		}
 		if g == nil {
@@ -54,30 +63,30 @@ func (n *Node) adopt() error {
 		found[role] = append(found[role], region.Found{PID: pid, UID: st.UID.Real, Region: g})
 	}
 	for _, k := range found[procfs.Keeper] {
-		if err := n.host.Adopt(k, found[procfs.Guest]); err != nil && !tracer.IsKilled(k.PID) {
-			n.host.AddStray(k.PID)
-			n.log.Error("cannot adopt a keeper of an earlier agent", "pid", k.PID, "err", err)
+		if err := a.host.Adopt(k, found[procfs.Guest]); err != nil && !tracer.IsKilled(k.PID) {
+			a.host.AddStray(k.PID)
+			a.log.Error("cannot adopt a keeper of an earlier agent", "pid", k.PID, "err", err)
 		}
 	}
 	home.Agree(found[procfs.Native])
 	for _, f := range found[procfs.Native] {
 		state := f.Header().State
-		if err := n.adoptNative(f); err != nil && !errors.Is(err, tracer.ErrGone) && !tracer.IsKilled(f.PID) {
-			n.log.Error("cannot adopt a process of an earlier agent", "pid", f.PID, "state", state, "err", err)
+		if err := a.adoptNative(f); err != nil && !errors.Is(err, tracer.ErrGone) && !tracer.IsKilled(f.PID) {
+			a.log.Error("cannot adopt a process of an earlier agent", "pid", f.PID, "state", state, "err", err)
 		}
 	}
-	n.host.SweepCgroups()
-	n.home.SweepCopies()
+	a.host.SweepCgroups()
+	a.home.SweepCopies()
 	return nil
 }
 
 // adoptNative takes charge of a process whose home is this node.
-func (n *Node) adoptNative(f region.Found) error {
+func (a *adopter) adoptNative(f region.Found) error {
 	if state := f.Header().State; state == stub.StateKeeper || state == stub.StateGuest {
 		return errors.New("its region says that it is a guest or a keeper, but it is not in the user namespace of a den")
 	}
 	done := make(chan error, 1)
-	go func() { done <- n.home.Adopt(f) }()
+	go func() { done <- a.home.Adopt(f) }()
 	select {
 	case err := <-done:
 		return err

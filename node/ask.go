@@ -52,7 +52,7 @@ type request struct {
 const maxRequest = 64 << 10
 
 // onControl answers one request of another agent.
-func (n *Node) onControl(c transport.Conn) {
+func (rc *reception) onControl(c transport.Conn) {
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(2 * time.Minute))
 	var q request
@@ -60,87 +60,87 @@ func (n *Node) onControl(c transport.Conn) {
 		return
 	}
 	if membership.Answers(q.Op) {
-		answer := n.clerk.Answer(n.ctx, c.Peer(), membership.Request{Op: q.Op, Warrant: q.Warrant, Certificate: q.Certificate, Force: q.Force})
+		answer := rc.clerk.Answer(rc.ctx, c.Peer(), membership.Request{Op: q.Op, Warrant: q.Warrant, Certificate: q.Certificate, Force: q.Force})
 		_ = json.NewEncoder(c).Encode(answer) // the asker notices a lost answer
 		return
 	}
 	switch q.Op {
 	case opTarget:
-		_ = json.NewEncoder(c).Encode(n.describeTarget())
+		_ = json.NewEncoder(c).Encode(rc.targets.describeTarget())
 		return
 	case opAdmits:
-		_ = json.NewEncoder(c).Encode(n.admits(c.Peer()))
+		_ = json.NewEncoder(c).Encode(rc.admits(c.Peer()))
 		return
 	case opHasGuest:
-		_ = json.NewEncoder(c).Encode(guestAnswer{Op: opHasGuest, Has: n.host.HasGuest(c.Peer(), q.Process)})
+		_ = json.NewEncoder(c).Encode(guestAnswer{Op: opHasGuest, Has: rc.host.HasGuest(c.Peer(), q.Process)})
 		return
 	case opLocked:
-		s, _ := n.home.State(q.Process)
-		_ = json.NewEncoder(c).Encode(lockedAnswer{Locked: s.Where != c.Peer() || !leave.MayLeave(n.orders(q.Process, leave.Back)).Yes()}) // home may not know yet that it has arrived
+		s, _ := rc.home.State(q.Process)
+		_ = json.NewEncoder(c).Encode(lockedAnswer{Locked: s.Where != c.Peer() || !leave.MayLeave(rc.permits.orders(q.Process, leave.Back)).Yes()}) // home may not know yet that it has arrived
 		return
 	case opOffer:
 		if q.Offer != nil {
-			_ = json.NewEncoder(c).Encode(n.balance.onOffer(c.Peer(), *q.Offer))
+			_ = json.NewEncoder(c).Encode(rc.balance.onOffer(c.Peer(), *q.Offer))
 		}
 		return
 	case opRelay:
 		if q.Relayed != nil {
-			n.answerRelayed(c, *q.Relayed, q.Warrant)
+			rc.answerRelayed(c, *q.Relayed, q.Warrant)
 		}
 		return
 	case opRehome:
 		if q.Relayed != nil {
-			n.answerRehome(c, *q.Relayed, q.Warrant)
+			rc.jobCommands.answerRehome(c, *q.Relayed, q.Warrant)
 		}
 		return
 	case opCancel:
-		n.balance.cancel(q.Process)
+		rc.balance.cancel(q.Process)
 		_ = json.NewEncoder(c).Encode(struct{}{})
 		return
 	case opWant:
 		if q.Asker != nil {
 			q.Asker.Name = c.Peer()
-			_ = json.NewEncoder(c).Encode(n.balance.onWant(*q.Asker))
+			_ = json.NewEncoder(c).Encode(rc.balance.onWant(*q.Asker))
 		}
 		return
 	case opGive:
 		_ = c.SetDeadline(time.Time{}) // the move takes as long as its link needs
-		_ = json.NewEncoder(c).Encode(n.balance.onGive(n.ctx, c.Peer(), q.Process))
+		_ = json.NewEncoder(c).Encode(rc.balance.onGive(rc.ctx, c.Peer(), q.Process))
 		return
 	}
 	_ = c.SetDeadline(time.Time{})
 	var res api.MigrateResult
-	s, _ := n.home.State(q.Process)
+	s, _ := rc.home.State(q.Process)
 	switch {
 	case q.Op != "pass-on":
-		res = api.MigrateResult{Result: api.ResultFailed, Error: fmt.Sprintf("%s does not know the request %q", n.name, q.Op)}
+		res = api.MigrateResult{Result: api.ResultFailed, Error: fmt.Sprintf("%s does not know the request %q", rc.name, q.Op)}
 	case s.Where != c.Peer():
 		res = api.MigrateResult{Result: api.ResultFailed, Error: fmt.Sprintf("%v is not a guest of %s", q.Process, c.Peer())}
 	case q.Explicit:
 		o := home.Order{To: q.To, Cause: api.CauseCommand, Asker: eligible.Asker{Root: true, AllowPrivileged: s.Privileged}}
-		if !n.knows(n.ctx, q.To) {
-			res = api.MigrateResult{Result: api.ResultFailed, Error: fmt.Sprintf("%s, the home of the process, does not know the node %q", n.name, q.To)}
+		if !rc.cluster.knows(rc.ctx, q.To) {
+			res = api.MigrateResult{Result: api.ResultFailed, Error: fmt.Sprintf("%s, the home of the process, does not know the node %q", rc.name, q.To)}
 		} else {
-			res = n.moveByCommand(n.ctx, q.Process, o)
+			res = rc.commands.moveByCommand(rc.ctx, q.Process, o)
 		}
 	default:
-		pass := agent.Pass{To: q.To, Relief: q.Relief, Barred: n.barredFrom(n.ctx, q.Process, leave.Onward, q.To), EndsSoon: n.balance.births.endsSoon(q.Process, agent.ShortLife),
-			Unprotected: n.lacksProtection(q.Process, q.To)}
-		if what, why := n.balance.standing(q.Process, s).Refuses(pass); what != "" {
+		pass := agent.Pass{To: q.To, Relief: q.Relief, Barred: rc.permits.barredFrom(rc.ctx, q.Process, leave.Onward, q.To), EndsSoon: rc.balance.births.endsSoon(q.Process, agent.ShortLife),
+			Unprotected: rc.permits.lacksProtection(q.Process, q.To)}
+		if what, why := rc.balance.standing(q.Process, s).Refuses(pass); what != "" {
 			res = api.MigrateResult{Result: api.ResultRefused, Refusals: image.Refusals{{What: what, Why: why}}}
 			break
 		}
 		o := home.Order{To: q.To, Cause: api.CauseBalancer, Reason: q.Reason, Auto: true, Relief: q.Relief, Load: q.Load, Ready: q.Ready, CPUs: q.CPUs, Speed: q.Speed, Asker: eligible.Asker{Root: true}}
-		o.Veto = n.veto(leave.Onward, nil)
-		res = n.home.Move(n.ctx, q.Process, o)
+		o.Veto = rc.permits.veto(leave.Onward, nil)
+		res = rc.home.Move(rc.ctx, q.Process, o)
 	}
 	_ = json.NewEncoder(c).Encode(res)
 }
 
 // passOn asks the home of a guest to carry out a move that the balancer of this host has decided.
 // It returns api.ResultMoved or another result.
-func (n *Node) passOn(ctx context.Context, m balancer.Move) string {
-	t := n.host.Guest(m.Process)
+func (b *balance) passOn(ctx context.Context, m balancer.Move) string {
+	t := b.host.Guest(m.Process)
 	if t == nil {
 		return api.ResultFailed
 	}
@@ -150,7 +150,7 @@ func (n *Node) passOn(ctx context.Context, m balancer.Move) string {
 			cause = api.CauseOwner // as for a limit on the memory of guests
 		}
 		if err := t.GoHome(ctx, cause, m.Must); err != nil {
-			n.log.Warn("cannot send a guest home", "process", m.Process, "err", err)
+			b.log.Warn("cannot send a guest home", "process", m.Process, "err", err)
 			return api.ResultFailed
 		}
 		if !t.HasReturned() { // its home must drop the reservation
@@ -158,32 +158,26 @@ func (n *Node) passOn(ctx context.Context, m balancer.Move) string {
 		}
 		return api.ResultMoved
 	}
-	ctx, cancel := n.whileMoving(ctx)
+	ctx, cancel := b.cluster.whileMoving(ctx)
 	defer cancel()
 	var res api.MigrateResult
-	if err := n.ask(ctx, m.Process.Home, request{Op: "pass-on", Process: m.Process, To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Load: m.Offer.Load, Ready: m.Offer.Ready,
+	if err := b.cluster.ask(ctx, m.Process.Home, request{Op: "pass-on", Process: m.Process, To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Load: m.Offer.Load, Ready: m.Offer.Ready,
 		CPUs: m.Offer.CPUs, Speed: m.Offer.Speed, Relief: m.Offer.Relief}, &res); err != nil {
-		n.log.Warn("cannot ask the home of a guest to move it to another node", "process", m.Process, "to", m.To, "err", err)
+		b.log.Warn("cannot ask the home of a guest to move it to another node", "process", m.Process, "to", m.To, "err", err)
 		return api.ResultFailed
 	}
 	return res.Result
 }
 
-// whileMoving returns a context for a request that lasts as long as a move. It ends when this node has
-// seen no move make progress for two minutes.
-func (n *Node) whileMoving(ctx context.Context) (context.Context, context.CancelFunc) {
-	return n.flow.patient(ctx, 2*time.Minute, looksFlow, nil)
-}
-
 // askHome carries out a command that was given on this host: it moves a guest home or to another
 // node. Only root may do that.
-func (n *Node) askHome(ctx context.Context, asker control.Asker, req api.MigrateRequest) (api.MigrateResult, error) {
-	ts := n.host.Guests()
+func (cs *commands) askHome(ctx context.Context, asker control.Asker, req api.MigrateRequest) (api.MigrateResult, error) {
+	ts := cs.host.Guests()
 	i := slices.IndexFunc(ts, func(x *host.Tenant) bool { return x.Guest.Process.Home == req.Home && x.Guest.Process.PID == req.PID })
 	if i < 0 {
 		return api.MigrateResult{}, fmt.Errorf("%d@%s is not a guest of this node: %w; ask the agent of %s", req.PID, req.Home, control.ErrNoProcess, req.Home)
 	}
-	res := api.MigrateResult{PID: req.PID, Home: req.Home, From: n.name, To: id.Node(req.To), Result: api.ResultFailed, Refusals: image.Refusals{}}
+	res := api.MigrateResult{PID: req.PID, Home: req.Home, From: cs.name, To: id.Node(req.To), Result: api.ResultFailed, Refusals: image.Refusals{}}
 	if !asker.Root() {
 		return res, fmt.Errorf("only root may move a guest of another node: %w", control.ErrForbidden)
 	}
@@ -204,19 +198,19 @@ func (n *Node) askHome(ctx context.Context, asker control.Asker, req api.Migrate
 		res.Result, res.TotalMS = api.ResultMoved, api.Milliseconds(time.Since(t0))
 		return res, nil
 	}
-	if res.To == n.name {
-		res.Result, res.Refusals = api.ResultRefused, image.Refusals{alreadyThere(n.name)}
+	if res.To == cs.name {
+		res.Result, res.Refusals = api.ResultRefused, image.Refusals{alreadyThere(cs.name)}
 		return res, nil
 	}
-	ctx, cancel := n.whileMoving(ctx)
+	ctx, cancel := cs.cluster.whileMoving(ctx)
 	defer cancel()
-	if err := n.ask(ctx, req.Home, request{Op: "pass-on", Process: t.Guest.Process, To: res.To, Cause: api.CauseCommand, Explicit: true}, &res); err != nil {
+	if err := cs.cluster.ask(ctx, req.Home, request{Op: "pass-on", Process: t.Guest.Process, To: res.To, Cause: api.CauseCommand, Explicit: true}, &res); err != nil {
 		res.Error = fmt.Sprintf("ask %s, the home of the process, to move it: %v", req.Home, err)
 		if cause := context.Cause(ctx); cause != nil {
 			res.Error = fmt.Sprintf("%s, the home of the process, has not moved it: %v", req.Home, cause)
 		}
 	}
-	res.PID, res.Home, res.From = req.PID, req.Home, n.name
+	res.PID, res.Home, res.From = req.PID, req.Home, cs.name
 	return res, nil
 }
 
@@ -228,9 +222,9 @@ type lockedAnswer struct {
 }
 
 // isLockedGuest asks the home of a guest whether it is locked. No answer counts as yes.
-func (n *Node) isLockedGuest(ctx context.Context, p id.Process) bool {
+func (cl *cluster) isLockedGuest(ctx context.Context, p id.Process) bool {
 	var a lockedAnswer
-	return n.ask(ctx, p.Home, request{Op: opLocked, Process: p}, &a) != nil || a.Locked
+	return cl.ask(ctx, p.Home, request{Op: opLocked, Process: p}, &a) != nil || a.Locked
 }
 
 // opHasGuest is answered with a guestAnswer.
@@ -243,9 +237,9 @@ type guestAnswer struct {
 
 // askForGuest asks a host whether it has the guest of p. A guest that is ending counts. An older
 // agent does not know the request, and its answer counts as yes.
-func (n *Node) askForGuest(ctx context.Context, host id.Node, p id.Process) (has bool, err error) {
+func (cl *cluster) askForGuest(ctx context.Context, host id.Node, p id.Process) (has bool, err error) {
 	var a guestAnswer
-	err = n.ask(ctx, host, request{Op: opHasGuest, Process: p}, &a)
+	err = cl.ask(ctx, host, request{Op: opHasGuest, Process: p}, &a)
 	if err != nil {
 		return false, err
 	}

@@ -8,29 +8,79 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"sync"
 	"time"
 
+	"mosix/balancer"
+	"mosix/balancer/agent"
 	"mosix/balancer/leave"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/procfs"
 	"mosix/migrator/eligible"
-	"mosix/migrator/freeze"
 	"mosix/node/api"
 	"mosix/node/control"
 	"mosix/node/home"
+	"mosix/node/host"
+	"mosix/node/locks"
+	"mosix/node/membership"
+	"mosix/node/records"
 	"mosix/node/rules"
 )
 
+// backend joins the parts that answer mosixctl.
+type backend struct {
+	*commands
+	*jobCommands
+	*recorder
+	*reloader
+}
+
+// The server offers some routes only if its backend has their methods.
+var _ interface {
+	control.Backend
+	control.Jobs
+	control.Limited
+	control.Past
+	control.Reloader
+	control.Trending
+	control.Users
+} = backend{}
+
+// commands answers the commands about nodes and single processes. It also supplies the metrics.
+type commands struct {
+	*base
+	home        *home.Home
+	host        *host.Host
+	server      *control.Server
+	locks       *locks.Table
+	rules       *rules.Book
+	past        *records.Past
+	clerk       *membership.Clerk
+	flow        *flow
+	links       *links
+	presence    *presence
+	cluster     *cluster
+	targets     *targets
+	permits     *permits
+	evacuator   *evacuator
+	balance     *balance
+	census      *census
+	reloader    *reloader
+	jobCommands *jobCommands
+
+	measuring sync.Mutex // held while Link measures a connection
+}
+
 // Status implements control.Backend.
-func (n *Node) Status(ctx context.Context) (api.Status, error) {
+func (cs *commands) Status(ctx context.Context) (api.Status, error) {
 	var st api.Status
 	view := map[id.Node]api.Node{}
-	for _, e := range n.peer.View() {
+	for _, e := range cs.cluster.peer.View() {
 		view[e.Node] = api.Node{Load: float64(e.UpperMilli) / 1000, CPUs: float64(e.CPUMilli) / 1000, Speed: float64(e.SpeedMilli) / 1000,
 			MemTotalBytes: e.MemTotal, MemFreeBytes: e.MemFree, Guests: int(e.Guests), Away: int(e.Away), AgeSeconds: e.Age.Seconds(), NodeWishes: wishesOf(e.Caps)}
 	}
-	for _, m := range n.peer.Members() {
+	for _, m := range cs.cluster.peer.Members() {
 		if m.Ended {
 			continue
 		}
@@ -39,56 +89,56 @@ func (n *Node) Status(ctx context.Context) (api.Status, error) {
 			x.AgeSeconds = time.Since(m.Since).Seconds()
 		}
 		if m.Self {
-			e := n.entry()
+			e := cs.balance.entry()
 			x = api.Node{Load: float64(e.UpperMilli) / 1000, CPUs: float64(e.CPUMilli) / 1000, Speed: float64(e.SpeedMilli) / 1000,
 				MemTotalBytes: e.MemTotal, MemFreeBytes: e.MemFree, Guests: int(e.Guests), Away: int(e.Away), NodeWishes: wishesOf(e.Caps)}
 		}
 		x.Name, x.ID, x.Address, x.State, x.Self = m.Name, m.PeerID, m.Addr.String(), string(m.State), m.Self
 		x.CertificateEndUnixMS, x.Admits = m.Expires.UnixMilli(), m.Admits
-		x.Unreachable = n.reach.isClosed(m)
-		link := n.links.To(m.Name)
+		x.Unreachable = cs.cluster.reach.isClosed(m)
+		link := cs.links.To(m.Name)
 		x.LinkBytesPerSecond, x.LinkRoundTripMS = math.Round(link.Bandwidth), api.Milliseconds(link.RoundTrip)
 		st.Nodes = append(st.Nodes, x)
 	}
 	sort.Slice(st.Nodes, func(i, j int) bool { return st.Nodes[i].Name < st.Nodes[j].Name })
-	n.differences(ctx, st.Nodes)
-	st.Warnings = n.warnings()
-	st.Limit = n.Limit()
+	cs.targets.differences(ctx, st.Nodes)
+	st.Warnings = cs.warnings()
+	st.Limit = cs.Limit()
 	return st, nil
 }
 
 // Processes implements control.Backend.
-func (n *Node) Processes(_ context.Context, asker control.Asker, all bool) ([]control.Process, error) {
+func (cs *commands) Processes(_ context.Context, asker control.Asker, all bool) ([]control.Process, error) {
 	var out []control.Process
 	seen := map[id.HomePID]bool{}
 	guests := map[int]bool{}
-	for _, t := range n.host.Guests() {
+	for _, t := range cs.host.Guests() {
 		p, g := t.Traffic(), t.Guest
 		guests[g.PID], guests[g.Den.KeeperID] = true, true
-		out = append(out, control.Process{UID: control.NoOwner, Process: api.Process{PID: g.Process.PID, Home: g.Process.Home, Where: n.name, Guest: true,
+		out = append(out, control.Process{UID: control.NoOwner, Process: api.Process{PID: g.Process.PID, Home: g.Process.Home, Where: cs.name, Guest: true,
 			User: "-", Command: t.Command, State: api.ProcessAway, CPUSeconds: t.CPU().Seconds(), RSSBytes: p.Resident, Threads: len(g.Threads()),
 			Moves: int(g.Epoch), Epoch: g.Epoch, ForwardedCalls: p.Calls, ForwardedBytes: p.Bytes, Talk: p.Talk, Copy: guestCopy(t)}})
 	}
-	states := n.home.All()
-	for _, p := range n.locks.Named() {
+	states := cs.home.All()
+	for _, p := range cs.locks.Named() {
 		states = append(states, home.State{Process: p})
 	}
 	for _, s := range states {
-		if p, ok := n.row(s); ok && !seen[p.PID] {
+		if p, ok := cs.row(s); ok && !seen[p.PID] {
 			seen[p.PID] = true
 			out = append(out, p)
 		}
 	}
-	for _, c := range n.balance.processes() {
+	for _, c := range cs.balance.processes() {
 		if seen[id.HomePID(c.PID)] || guests[c.PID] {
 			continue
 		}
-		f, err := n.gather(c.PID)
+		f, err := cs.permits.gather(c.PID)
 		if err != nil {
 			continue
 		}
-		p := n.fromFacts(f, asker)
-		if all || len(p.Refusals) == 0 && len(n.balance.unfit(f, false)) == 0 {
+		p := cs.fromFacts(f, asker)
+		if all || len(p.Refusals) == 0 && len(cs.balance.unfit(f, false)) == 0 {
 			seen[p.PID] = true
 			out = append(out, p)
 		}
@@ -102,14 +152,14 @@ func (n *Node) Processes(_ context.Context, asker control.Asker, all bool) ([]co
 			if seen[id.HomePID(pid)] || guests[pid] {
 				continue
 			}
-			if p, ok := n.describe(pid, asker); ok {
+			if p, ok := cs.describe(pid, asker); ok {
 				out = append(out, p)
 			}
 		}
 	}
 	sort.Slice(out, func(i, j int) bool {
 		if out[i].Home != out[j].Home {
-			return out[i].Home == n.name || out[j].Home != n.name && out[i].Home < out[j].Home
+			return out[i].Home == cs.name || out[j].Home != cs.name && out[i].Home < out[j].Home
 		}
 		return out[i].PID < out[j].PID
 	})
@@ -117,7 +167,7 @@ func (n *Node) Processes(_ context.Context, asker control.Asker, all bool) ([]co
 }
 
 // row describes a process that has moved, or is moving.
-func (n *Node) row(s home.State) (control.Process, bool) {
+func (cs *commands) row(s home.State) (control.Process, bool) {
 	pid := int(s.Process.PID)
 	st, err := procfs.Default.Stat(pid)
 	if err != nil || st.Start != s.Process.Start {
@@ -129,9 +179,9 @@ func (n *Node) row(s home.State) (control.Process, bool) {
 	}
 	cmd, _ := procfs.Default.Cmdline(pid)
 	user := procfs.Default.User(&status)
-	p := control.Process{UID: user, Process: api.Process{PID: s.Process.PID, Home: n.name, Where: n.name, User: control.UserName(user),
+	p := control.Process{UID: user, Process: api.Process{PID: s.Process.PID, Home: cs.name, Where: cs.name, User: control.UserName(user),
 		Command: commandText(cmd, st.Comm), Name: st.Comm, State: api.ProcessHome, CPUSeconds: (st.CPU() + s.Used).Seconds(), RSSBytes: status.VMRSSBytes, Threads: st.Threads,
-		WrittenPerSecond: s.Writes.Rate, Moves: s.Moves, Epoch: s.Epoch, Locked: time.Now().Before(s.LockedUntil), Pinned: n.isLocked(s.Process)}}
+		WrittenPerSecond: s.Writes.Rate, Moves: s.Moves, Epoch: s.Epoch, Locked: time.Now().Before(s.LockedUntil), Pinned: cs.permits.isLocked(s.Process)}}
 	p.Container, p.Unit = rules.PlaceOf(pid)
 	if s.Where != "" {
 		s.MarkSilence(&p.Process)
@@ -149,55 +199,37 @@ func (n *Node) row(s home.State) (control.Process, bool) {
 			p.Command = s.Command
 		}
 	}
-	n.showMove(&p.Process, s)
+	cs.showMove(&p.Process, s)
 	return p, true
 }
 
 // showMove adds the move that is under way, if any, to the row of a process.
-func (n *Node) showMove(p *api.Process, s home.State) {
+func (cs *commands) showMove(p *api.Process, s home.State) {
 	if !s.Moving {
 		return
 	}
 	p.State, p.MovingTo = api.ProcessMoving, s.Target
 	if s.Target == "" && s.Where != "" { // the host has begun the move
-		p.MovingTo = n.name
+		p.MovingTo = cs.name
 	}
 	if x := s.Meter.Progress(); x.Total > 0 {
 		p.Progress = &api.Progress{Round: x.Round, SentBytes: x.Sent, TotalBytes: x.Total, LeftMS: api.Milliseconds(x.Left)}
 	}
 }
 
-// gather returns the facts about a process.
-func (n *Node) gather(pid int) (eligible.Facts, error) {
-	return eligible.Gather(procfs.Default, pid, eligible.Options{Recent: true, Groups: n.groups})
-}
-
-// glance is a quicker gather for the balancer. A move judges the process again.
-func (n *Node) glance(pid int) (eligible.Facts, error) {
-	return eligible.Gather(procfs.Default, pid, eligible.Options{Glance: true, Recent: true, Groups: n.groups})
-}
-
-// balancerFor returns the rights with which the balancer moves the process of f.
-func (n *Node) balancerFor(f eligible.Facts) eligible.Asker {
-	if n.current().MoveContainerRoot && f.IsContainedRoot() {
-		return eligible.Asker{Root: true, AllowPrivileged: true}
-	}
-	return eligible.OwnerOf(f)
-}
-
 // describe describes a process that has not moved.
-func (n *Node) describe(pid int, asker control.Asker) (control.Process, bool) {
-	f, err := n.gather(pid)
+func (cs *commands) describe(pid int, asker control.Asker) (control.Process, bool) {
+	f, err := cs.permits.gather(pid)
 	if err != nil {
 		return control.Process{}, false
 	}
-	return n.fromFacts(f, asker), true
+	return cs.fromFacts(f, asker), true
 }
 
-func (n *Node) fromFacts(f eligible.Facts, asker control.Asker) control.Process {
-	return control.Process{UID: f.User(), Process: api.Process{PID: id.HomePID(f.PID), Home: n.name, Where: n.name, User: control.UserName(f.User()),
+func (cs *commands) fromFacts(f eligible.Facts, asker control.Asker) control.Process {
+	return control.Process{UID: f.User(), Process: api.Process{PID: id.HomePID(f.PID), Home: cs.name, Where: cs.name, User: control.UserName(f.User()),
 		Command: commandText(f.Command, f.Stat.Comm), Name: f.Stat.Comm, Container: rules.ContainerOf(procfs.Default, f.Status), Unit: rules.UnitOf(f.Cgroups), State: api.ProcessHome, CPUSeconds: f.Stat.CPU().Seconds(), RSSBytes: f.Status.VMRSSBytes,
-		Pinned: n.isLocked(id.Process{Home: n.name, PID: id.HomePID(f.PID), Start: f.Stat.Start}), Threads: f.Stat.Threads, Refusals: eligible.Judge(f, n.rights(asker, false), nil)}}
+		Pinned: cs.permits.isLocked(id.Process{Home: cs.name, PID: id.HomePID(f.PID), Start: f.Stat.Start}), Threads: f.Stat.Threads, Refusals: eligible.Judge(f, rightsOf(asker, false), nil)}}
 }
 
 func commandText(words []string, comm string) string {
@@ -207,8 +239,8 @@ func commandText(words []string, comm string) string {
 	return strings.Join(words, " ")
 }
 
-// rights returns the permissions of an asker, for package eligible.
-func (n *Node) rights(a control.Asker, privileged bool) eligible.Asker {
+// rightsOf returns the permissions of an asker, for package eligible.
+func rightsOf(a control.Asker, privileged bool) eligible.Asker {
 	e := eligible.Asker{UID: a.UID, GID: a.GID, Root: a.Root(), AllowPrivileged: privileged && a.Root()}
 	if a.PID > 0 {
 		if st, err := procfs.Default.Status(int(a.PID)); err == nil {
@@ -219,104 +251,104 @@ func (n *Node) rights(a control.Asker, privileged bool) eligible.Asker {
 }
 
 // Migrate implements control.Backend.
-func (n *Node) Migrate(ctx context.Context, asker control.Asker, req api.MigrateRequest) (api.MigrateResult, error) {
+func (cs *commands) Migrate(ctx context.Context, asker control.Asker, req api.MigrateRequest) (api.MigrateResult, error) {
 	if req.Home != "" {
-		if home, ok := n.member(ctx, string(req.Home)); ok {
+		if home, ok := cs.cluster.member(ctx, string(req.Home)); ok {
 			req.Home = home
 		}
 	}
-	if req.Home != "" && req.Home != n.name {
-		return n.askHome(ctx, asker, req)
+	if req.Home != "" && req.Home != cs.name {
+		return cs.askHome(ctx, asker, req)
 	}
-	p, err := n.locate(req.PID)
+	p, err := cs.locate(req.PID)
 	if err != nil {
 		return api.MigrateResult{}, err
 	}
-	o := home.Order{Cause: api.CauseCommand, Strategy: req.Strategy, Alone: req.Alone, Asker: n.rights(asker, req.AllowPrivileged), Asking: ctx}
-	if s, _ := n.home.State(p); s.Where != "" && !asker.Root() && asker.UID != s.UID {
-		return api.MigrateResult{PID: p.PID, Home: n.name, From: s.Where, To: id.Node(req.To), Result: api.ResultRefused,
+	o := home.Order{Cause: api.CauseCommand, Strategy: req.Strategy, Alone: req.Alone, Asker: rightsOf(asker, req.AllowPrivileged), Asking: ctx}
+	if s, _ := cs.home.State(p); s.Where != "" && !asker.Root() && asker.UID != s.UID {
+		return api.MigrateResult{PID: p.PID, Home: cs.name, From: s.Where, To: id.Node(req.To), Result: api.ResultRefused,
 			Refusals: image.Refusals{{What: eligible.NotTraceable, Why: "The process belongs to another user; ask that user, or root."}}}, nil
 	}
 	switch req.To {
 	case api.ToHome:
-		o.To = n.name
+		o.To = cs.name
 	case api.ToBest:
 		var to id.Node
 		var why string
-		if !n.await(ctx, 0, func() bool { to, why = n.balance.best(p); return to != "" }) {
-			return api.MigrateResult{PID: p.PID, Home: n.name, From: n.name, To: n.name, Result: api.ResultRefused,
+		if !cs.cluster.await(ctx, 0, func() bool { to, why = cs.balance.best(p); return to != "" }) {
+			return api.MigrateResult{PID: p.PID, Home: cs.name, From: cs.name, To: cs.name, Result: api.ResultRefused,
 				Refusals: image.Refusals{{What: "no-better-node", Why: "No other node would do better: " + why}}}, nil
 		}
 		o.To = to
 	default:
 		var ok bool
-		if o.To, ok = n.member(ctx, req.To); !ok {
+		if o.To, ok = cs.cluster.member(ctx, req.To); !ok {
 			return api.MigrateResult{}, fmt.Errorf("node %q: %w; mosixctl status lists the nodes", req.To, control.ErrNoNode)
 		}
 	}
 	if req.Placed { // the placement knew only the first program, which may be a launcher such as nice
-		if why := n.barredFrom(ctx, p, leave.Start, o.To); why != "" {
-			return api.MigrateResult{PID: p.PID, Home: n.name, From: n.name, To: o.To, Result: api.ResultRefused, Refusals: keptBecause(why)}, nil
+		if why := cs.permits.barredFrom(ctx, p, leave.Start, o.To); why != "" {
+			return api.MigrateResult{PID: p.PID, Home: cs.name, From: cs.name, To: o.To, Result: api.ResultRefused, Refusals: keptBecause(why)}, nil
 		}
-		o.Veto = n.veto(leave.Start, nil)
+		o.Veto = cs.permits.veto(leave.Start, nil)
 	}
-	return n.moveByCommand(context.WithoutCancel(ctx), p, o), nil
+	return cs.moveByCommand(context.WithoutCancel(ctx), p, o), nil
 }
 
 // Explain implements control.Backend.
-func (n *Node) Explain(ctx context.Context, asker control.Asker, pid id.HomePID, home id.Node) (control.Explanation, error) {
-	if strings.EqualFold(string(home), string(n.name)) {
+func (cs *commands) Explain(ctx context.Context, asker control.Asker, pid id.HomePID, home id.Node) (control.Explanation, error) {
+	if strings.EqualFold(string(home), string(cs.name)) {
 		home = ""
 	}
-	e, err := n.explain(ctx, asker, pid, home)
+	e, err := cs.explain(ctx, asker, pid, home)
 	if err != nil {
 		return e, err
 	}
-	if p, err := n.locate(pid); err == nil {
-		n.rules.Await(ctx, p, rules.Patience)
-		held := n.held(p)
+	if p, err := cs.locate(pid); err == nil {
+		cs.rules.Await(ctx, p, rules.Patience)
+		held := cs.balance.held(p)
 		e.Unfit = slices.Concat(held, e.Unfit) // why-not shows only the first reasons
 		e.Candidate = e.Candidate && len(held) == 0
-		n.explainSaving(ctx, asker, &e)
+		cs.jobCommands.explainSaving(ctx, asker, &e)
 	}
 	return e, nil
 }
 
-// explain does the work of Explain, but omits the reasons from Node.held.
-func (n *Node) explain(ctx context.Context, asker control.Asker, pid id.HomePID, of id.Node) (control.Explanation, error) {
-	if of != "" && of != n.name {
+// explain does the work of Explain, but omits the reasons from balance.held.
+func (cs *commands) explain(ctx context.Context, asker control.Asker, pid id.HomePID, of id.Node) (control.Explanation, error) {
+	if of != "" && of != cs.name {
 		return control.Explanation{}, fmt.Errorf("%d@%s: ask the agent of %s, the home of the process: %w", pid, of, of, control.ErrInvalid)
 	}
-	p, err := n.locate(pid)
+	p, err := cs.locate(pid)
 	if err != nil {
 		return control.Explanation{}, err
 	}
-	s, _ := n.home.State(p)
+	s, _ := cs.home.State(p)
 	if s.Where != "" {
-		row, ok := n.row(s)
+		row, ok := cs.row(s)
 		if !ok {
 			return control.Explanation{}, fmt.Errorf("process %d: %w", pid, control.ErrNoProcess)
 		}
 		var anchors []api.Anchor
 		if asker.Root() || asker.UID == row.UID {
-			anchors = n.home.Anchors(s.Process)
+			anchors = cs.home.Anchors(s.Process)
 		}
 		return control.Explanation{UID: row.UID, Explanation: api.Explanation{Process: row.Process, Refusals: row.Refusals, Unfit: row.Refusals,
 			Movable: (asker.Root() || asker.UID == row.UID) && len(row.Refusals) == 0, Candidate: len(row.Refusals) == 0, Anchors: anchors}}, nil
 	}
-	fs, err := n.home.Members(int(pid), home.Order{Asker: n.rights(asker, false)}, nil)
+	fs, err := cs.home.Members(int(pid), home.Order{Asker: rightsOf(asker, false)}, nil)
 	if err != nil {
 		return control.Explanation{}, fmt.Errorf("process %d: %w: %v", pid, control.ErrNoProcess, err)
 	}
 	f := fs[0]
 	f.Family = nil // judge the process without its family
-	row := n.fromFacts(f, asker)
+	row := cs.fromFacts(f, asker)
 	row.Moves, row.Epoch, row.Locked = s.Moves, s.Epoch, time.Now().Before(s.LockedUntil)
-	n.showMove(&row.Process, s)
+	cs.showMove(&row.Process, s)
 	e := control.Explanation{UID: row.UID, Explanation: api.Explanation{Process: row.Process}}
-	e.Refusals = eligible.Judge(f, n.rights(asker, false), nil)
+	e.Refusals = eligible.Judge(f, rightsOf(asker, false), nil)
 	e.Movable = len(e.Refusals) == 0
-	if rs := eligible.JudgeFamily(fs, n.rights(asker, false), nil); len(fs) > 1 && len(rs) == 0 {
+	if rs := eligible.JudgeFamily(fs, rightsOf(asker, false), nil); len(fs) > 1 && len(rs) == 0 {
 		e.Movable = true
 		for _, x := range fs[1:] {
 			e.Family = append(e.Family, id.HomePID(x.PID))
@@ -328,10 +360,10 @@ func (n *Node) explain(ctx context.Context, asker control.Asker, pid id.HomePID,
 		for _, a := range f.Anchors(nil) {
 			e.Anchors = append(e.Anchors, api.Anchor{Name: a.Name, Bytes: a.Len()})
 		}
-		e.Elsewhere = n.elsewhere(ctx, fs, n.rights(asker, false))
+		e.Elsewhere = cs.targets.elsewhere(ctx, fs, rightsOf(asker, false))
 	}
-	e.Unfit = n.balance.unfit(f, false)
-	own := eligible.Judge(f, n.balancerFor(f), nil)
+	e.Unfit = cs.balance.unfit(f, false)
+	own := eligible.Judge(f, cs.permits.balancerFor(f), nil)
 	for _, r := range own { // refusals that apply to the balancer, but not to a command of root
 		if !slices.ContainsFunc(e.Refusals, func(x image.Refusal) bool { return x.What == r.What }) {
 			e.Unfit = append(e.Unfit, r)
@@ -343,22 +375,22 @@ func (n *Node) explain(ctx context.Context, asker control.Asker, pid id.HomePID,
 }
 
 // Moves implements control.Backend.
-func (n *Node) Moves(context.Context, control.Asker) ([]control.Move, error) {
-	return n.past.WithSavings(n.home.Moves()), nil
+func (cs *commands) Moves(context.Context, control.Asker) ([]control.Move, error) {
+	return cs.past.WithSavings(cs.home.Moves()), nil
 }
 
 // Where implements control.Backend.
-func (n *Node) Where(ctx context.Context, pid id.HomePID, from id.Node) (api.Location, error) {
-	p, err := n.locate(pid)
+func (cs *commands) Where(ctx context.Context, pid id.HomePID, from id.Node) (api.Location, error) {
+	p, err := cs.locate(pid)
 	if err != nil {
 		return api.Location{}, err
 	}
 	for {
-		s, _ := n.home.State(p)
+		s, _ := cs.home.State(p)
 		// A process passes through home on its way to another host. That stop does not end the
 		// wait.
-		if where := cmp.Or(s.Where, n.name); from == "" || where != from && s.Target == "" {
-			at := api.Location{Where: where, Home: n.name}
+		if where := cmp.Or(s.Where, cs.name); from == "" || where != from && s.Target == "" {
+			at := api.Location{Where: where, Home: cs.name}
 			if home.IsAlive(p) {
 				at.Start = p.Start
 			}
@@ -370,24 +402,41 @@ func (n *Node) Where(ctx context.Context, pid id.HomePID, from id.Node) (api.Loc
 	}
 }
 
-// locate returns the full id of a process of this home.
-func (n *Node) locate(pid id.HomePID) (id.Process, error) {
-	start, err := freeze.StartTime(int(pid))
-	if err != nil {
-		return id.Process{}, fmt.Errorf("process %d: %w", pid, control.ErrNoProcess)
-	}
-	return id.Process{Home: n.name, PID: pid, Start: start}, nil
-}
-
 // warnings lists the current problems of this node: silent hosts, certificates, rules, and nodes
 // that cannot be reached or may not join.
-func (n *Node) warnings() []api.Warning {
-	ws := append(n.clerk.Warnings(), n.home.Warnings()...)
-	ws = append(ws, n.past.Losses()...)
-	ws = append(ws, n.rules.Warnings()...)
-	ws = append(ws, n.reach.warnings(n.peer.Members())...)
-	for _, p := range n.peer.Problems() {
+func (cs *commands) warnings() []api.Warning {
+	ws := append(cs.clerk.Warnings(), cs.home.Warnings()...)
+	ws = append(ws, cs.past.Losses()...)
+	ws = append(ws, cs.rules.Warnings()...)
+	ws = append(ws, cs.cluster.reach.warnings(cs.cluster.peer.Members())...)
+	for _, p := range cs.cluster.peer.Problems() {
 		ws = append(ws, api.Warning(p))
 	}
 	return ws
+}
+
+// WhyNot implements control.Backend.
+func (cs *commands) WhyNot(ctx context.Context, asker control.Asker, pid id.HomePID) (control.WhyNot, error) {
+	e, err := cs.Explain(ctx, asker, pid, "")
+	if err != nil {
+		return control.WhyNot{}, err
+	}
+	p, err := cs.locate(pid)
+	if err != nil {
+		return control.WhyNot{}, err
+	}
+	v := cs.balance.view()
+	w := control.WhyNot{Explanation: e, Policy: cs.balance.policy().Name(), Inputs: cs.balance.inputs(v)}
+	m, would, why := balancer.WhyNot(cs.balance.policy(), v, p, now(), cs.balance.random())
+	if !asker.Root() {
+		w.Inputs = nil
+	}
+	w.Would, w.To, w.Why = would, m.To, why
+	if s, _ := cs.home.State(p); s.Where != "" {
+		w.Why = fmt.Sprintf("%s stays: %s", p, cs.balance.standing(p, s).Held())
+	}
+	w.Protection, w.Closed = protectionPrice(v, p), cs.cluster.recesses()
+	w.Limit = cs.balance.advice(v, p, e.Candidate)
+	cs.balance.births.with(func(k *agent.Births) { w.Began = k.PlacementOf(p) })
+	return w, nil
 }

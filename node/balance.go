@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"math/rand/v2"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,13 +24,28 @@ import (
 	"mosix/node/ferry"
 	"mosix/node/home"
 	"mosix/node/host"
+	"mosix/node/locks"
 	"mosix/node/metrics"
+	"mosix/node/rules"
 	"mosix/node/sampler"
 )
 
 // balance measures the load of this node and runs the balancing policy.
 type balance struct {
-	n        *Node
+	*base
+	home     *home.Home
+	host     *host.Host
+	met      *metrics.Metrics
+	visits   *ferry.Visits
+	locks    *locks.Table
+	rules    *rules.Book
+	links    *links
+	presence *presence
+	cluster  *cluster
+	permits  *permits
+
+	callOffArrivals func() (more bool) // cancels the moves of guests to this node
+
 	chosen   atomic.Pointer[balancer.Policy] // see policy
 	rng      *rand.Rand                      // only decide uses it
 	births   births
@@ -95,25 +109,25 @@ func (b *balance) reload(p balancer.Policy) {
 
 func now() time.Duration { return time.Duration(kern.Now(kern.ClockBoottime)) }
 
-func (b *balance) open(n *Node) error {
-	b.n, b.verdicts = n, map[id.Process]verdict{}
+func (b *balance) open() error {
+	b.verdicts = map[id.Process]verdict{}
 	b.talks, b.turnFree = agent.Talks{}, make(chan struct{}, 1)
 	b.begun, b.measured = map[id.Process]time.Time{}, make(chan struct{}, 1)
 	b.rng = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
-	policy, err := balancer.ByName(n.conf.Policy)
+	policy, err := balancer.ByName(b.conf.Policy)
 	if err != nil {
 		return err
 	}
 	b.chosen.Store(&policy)
 	b.mu.Lock()
-	b.agent = agent.New(n.name, policy)
-	b.agent.GuestNice = n.conf.GuestNice
+	b.agent = agent.New(b.name, policy)
+	b.agent.GuestNice = b.conf.GuestNice
 	b.agent.Caps = protectionCaps()
 	b.mu.Unlock()
-	if b.sampler, err = sampler.New(sampler.Options{Config: n.conf, Exclude: n.host.IsKeeper, Log: n.log}); err != nil {
+	if b.sampler, err = sampler.New(sampler.Options{Config: b.conf, Exclude: b.host.IsKeeper, Log: b.log}); err != nil {
 		return err
 	}
-	b.births.open(n.name, n.conf.StateDir)
+	b.births.open(b.name, b.conf.StateDir)
 	b.sample()
 	return nil
 }
@@ -123,11 +137,11 @@ func (b *balance) sample() {
 	defer b.sampling.Unlock()
 	s, err := b.sampler.Sample(now())
 	if err != nil {
-		b.n.log.Warn("cannot measure the load", "err", err)
+		b.log.Warn("cannot measure the load", "err", err)
 		return
 	}
 	guests := map[int]id.Process{}
-	for _, t := range b.n.host.Guests() {
+	for _, t := range b.host.Guests() {
 		guests[t.Guest.PID] = t.Guest.Process
 	}
 	b.mu.Lock()
@@ -144,7 +158,7 @@ func (b *balance) noticeEndsLocked() {
 			if ps[i].ReadyTasks == 0 {
 				continue // the process is not part of the load
 			}
-			p := b.n.processOf(ps[i])
+			p := b.processOf(ps[i])
 			if !b.ended[ps[i].PID] && !home.IsAlive(p) {
 				b.ended[ps[i].PID] = true
 				if guest, ok := b.guests[ps[i].PID]; ok {
@@ -156,41 +170,17 @@ func (b *balance) noticeEndsLocked() {
 	}
 }
 
-// run measures the load, passes it on to gossip and decides about moves, once per period (±10 %).
-func (n *Node) run() {
-	defer n.balance.sampler.Close()
-	next := followers{}
-	for {
-		spare := n.spareMemory()
-		if n.host.Spare.Bytes.Store(spare); spare == 0 {
-			n.env.Visits.Clear()
-		}
-		if !n.awaitPeriod() {
-			return
-		}
-		n.balance.sample()
-		used, _ := kern.UsedTime(os.Getpid()) // fails only for a process that has ended
-		n.home.ClosePeriod(used)
-		poke(n.sampled)
-		n.sampleGains()
-		n.watchAwayUsers()
-		n.sampleTrend()
-		n.sendFollowers(next)
-		n.decide()
-	}
-}
-
 // awaitPeriod gives free turns away until the period ends. It returns false if the agent ends first.
-func (n *Node) awaitPeriod() bool {
-	end := n.tick.After(time.Duration(n.conf.Period))
+func (b *balance) awaitPeriod() bool {
+	end := b.tick.After(time.Duration(b.conf.Period))
 	for {
 		select {
-		case <-n.ctx.Done():
+		case <-b.ctx.Done():
 			return false
 		case <-end:
 			return true
-		case <-n.balance.turnFree:
-			n.startMoves(reopenHomes(n.balance.recentView()))
+		case <-b.turnFree:
+			b.startMoves(reopenHomes(b.recentView()))
 		}
 	}
 }
@@ -203,20 +193,20 @@ func poke(c chan struct{}) {
 	}
 }
 
-// entry returns the load entry of this node for gossip. Node.entry adds the owner's bits to Caps.
+// entry returns the load entry of this node for gossip.
 func (b *balance) entry() gossip.Entry {
-	n := b.n
 	b.mu.Lock()
 	e := b.agent.Entry(now())
 	b.mu.Unlock()
-	if what, _ := n.closed(); what != "" {
+	if what, _ := b.presence.closed(); what != "" {
 		e.Caps |= agent.NoGuests
 	}
-	if n.home.HasCopiesOnDisk() {
+	if b.home.HasCopiesOnDisk() {
 		e.Caps |= agent.CopiesOnDisk
 	}
-	e.Guests = uint32(len(n.host.Guests()))
-	e.Away = uint32(n.home.Away(""))
+	e.Caps |= b.presence.caps()
+	e.Guests = uint32(len(b.host.Guests()))
+	e.Away = uint32(b.home.Away(""))
 	return e
 }
 
@@ -243,7 +233,7 @@ func (b *balance) describe(s *metrics.Snapshot) {
 // unfit returns why the balancer does not consider a process. newly says that the process has just
 // started.
 func (b *balance) unfit(f eligible.Facts, newly bool) image.Refusals {
-	act := eligible.Activity{Period: time.Duration(b.n.conf.Period), Newly: newly}
+	act := eligible.Activity{Period: time.Duration(b.conf.Period), Newly: newly}
 	for _, p := range b.processes() {
 		if p.PID == f.PID && p.Start == f.Stat.Start {
 			act.Ready, act.Last = p.Ready, p.ReadyLast
@@ -254,33 +244,32 @@ func (b *balance) unfit(f eligible.Facts, newly bool) image.Refusals {
 		act.Period = b.snap.Period
 	}
 	b.mu.Unlock()
-	return eligible.Unfit(f, act, b.n.balancerFor(f))
+	return eligible.Unfit(f, act, b.permits.balancerFor(f))
 }
 
 // nodes returns the input of the policy, without the processes.
 func (b *balance) nodes() balancer.View {
-	n := b.n
-	_, closed := n.closed()
+	_, closed := b.presence.closed()
 	state := map[id.Node]string{}
-	for _, m := range n.peer.Members() {
+	for _, m := range b.cluster.peer.Members() {
 		state[m.Name] = string(m.State)
 	}
 	var nodes []balancer.Node
 	upgrading := false
-	for _, e := range n.peer.View() {
+	for _, e := range b.cluster.peer.View() {
 		unfit := state[e.Node]
 		if unfit == api.NodeAlive {
 			unfit, upgrading = "", upgrading || e.Caps&capCores == 0
 		}
 		nodes = append(nodes, known(&e, unfit))
 	}
-	n.links.price(nodes)
+	b.links.price(nodes)
 	b.recount()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.noticeEndsLocked()
 	v := b.agent.View(closed, nodes, now())
-	v.MaxFreeze, v.Budget = n.env.MaxFreeze, n.home.Use()
+	v.MaxFreeze, v.Budget = time.Duration(b.conf.MaxFreeze), b.home.Use()
 	for i := 0; upgrading && i < len(v.Nodes); i++ { // or the node of an older agent would seem to have only fast cores
 		v.Self.Cores, v.Nodes[i].Cores = load.Cores{}, load.Cores{}
 	}
@@ -290,7 +279,7 @@ func (b *balance) nodes() balancer.View {
 // view returns the input of the policy.
 func (b *balance) view() balancer.View {
 	v, guests := b.nodes(), map[int]*host.Tenant{}
-	for _, t := range b.n.host.Guests() {
+	for _, t := range b.host.Guests() {
 		guests[t.Guest.PID] = t
 	}
 	for _, p := range b.processes() {
@@ -314,14 +303,14 @@ func (b *balance) guestCandidate(t *host.Tenant, p sampler.Process) balancer.Can
 	who, here, talk := t.Guest.Process, time.Since(t.Came), b.guestTalk(t)
 	return balancer.Candidate{Process: who, CPU: t.Before + p.CPU, Ready: p.Ready, ReadyLast: p.ReadyTasks, Bytes: p.RSS, Residency: here,
 		Left: []balancer.Departure{{Node: who.Home, Ago: here}}, Written: t.Writes().Recent(time.Now()),
-		Talk: talk.Share(b.n.links.To(who.Home)), Sends: talk.Sends, Waited: talk.Waited,
+		Talk: talk.Share(b.links.To(who.Home)), Sends: talk.Sends, Waited: talk.Waited,
 		Charged: budget.Cost{CPU: t.Bill().CPU}, Fellows: int(t.Bill().Fellows),
 		Protection: balancer.Protection{On: t.Protected(), Bytes: p.RSS}} // Talk includes its forced copies
 }
 
 // standing returns what this home knows about its process p, whose state is s.
 func (b *balance) standing(p id.Process, s home.State) agent.Standing {
-	f := b.n.orders(p, leave.Out)
+	f := b.permits.orders(p, leave.Out)
 	k := agent.Standing{Moving: s.Moving, Away: s.Where != "", Moves: s.Moves, Account: s.Account, Locked: f.Locked, Called: f.Called, Stay: f.Stay || f.Halting}
 	for node, at := range s.Left {
 		k.Left = append(k.Left, balancer.Departure{Node: node, Ago: time.Since(at)})
@@ -331,10 +320,10 @@ func (b *balance) standing(p id.Process, s home.State) agent.Standing {
 
 // candidate describes a busy process of this home for the policy.
 func (b *balance) candidate(v *balancer.View, p sampler.Process) balancer.Candidate {
-	who := b.n.processOf(p)
-	s, _ := b.n.home.State(who)
+	who := b.processOf(p)
+	s, _ := b.home.State(who)
 	c := balancer.Candidate{Process: who, CPU: p.CPU + s.Used, Ready: p.Ready, ReadyLast: p.ReadyTasks, Bytes: p.RSS, Residency: p.Age,
-		Written: s.Writes.Recent(time.Now()), Charged: b.n.home.CostOfKind(who)}
+		Written: s.Writes.Recent(time.Now()), Charged: b.home.CostOfKind(who)}
 	if !s.LastHome.IsZero() {
 		c.Residency = time.Since(s.LastHome)
 	}
@@ -365,7 +354,7 @@ func (c checks) EndsSoon() string {
 }
 
 func (c checks) Rules() (map[id.Node]string, string) {
-	barred, verdict := c.b.n.judge(c.who, leave.Out, c.v)
+	barred, verdict := c.b.permits.judge(c.who, leave.Out, c.v)
 	return barred, verdict.Why()
 }
 
@@ -380,17 +369,17 @@ func (b *balance) eligible(p id.Process, s sampler.Process) verdict {
 	if ok && v.holds(s.CPU) {
 		return v
 	}
-	f, err := b.n.glance(s.PID)
+	f, err := b.permits.glance(s.PID)
 	since := v.since
 	v = verdict{at: time.Now(), cpu: s.CPU}
 	if err != nil {
 		v.why = err.Error()
-	} else if rs := eligible.Judge(f, b.n.balancerFor(f), nil); len(rs) > 0 {
+	} else if rs := eligible.Judge(f, b.permits.balancerFor(f), nil); len(rs) > 0 {
 		v.why, v.since = rs[0].Why, cmp.Or(since, v.at)
 	} else if rs := b.unfit(f, false); len(rs) > 0 {
 		v.why = rs[0].Why
 	} else {
-		v.exposure = exposureOf(f, b.n.protectOf(p))
+		v.exposure = exposureOf(f, b.permits.protectOf(p))
 	}
 	b.mu.Lock()
 	b.verdicts[p] = v
@@ -399,8 +388,7 @@ func (b *balance) eligible(p id.Process, s sampler.Process) verdict {
 }
 
 // decide asks the policy once and starts the moves that it wants.
-func (n *Node) decide() {
-	b := &n.balance
+func (b *balance) decide() {
 	b.mu.Lock()
 	b.talks.Forget()
 	b.mu.Unlock()
@@ -409,16 +397,15 @@ func (n *Node) decide() {
 	b.mu.Lock()
 	b.candidates = v.Processes
 	b.mu.Unlock()
-	n.startMoves(v)
+	b.startMoves(v)
 	poke(b.measured)
-	n.spawn(func() { n.probeLinks(n.ctx, v) })
+	b.spawn(func() { b.cluster.probeLinks(b.ctx, v) })
 	b.releaseStarving(b.recount())
 	b.pull(v)
 }
 
 // startMoves starts the moves that the policy wants in the view v, as far as they get a turn.
-func (n *Node) startMoves(v balancer.View) {
-	b := &n.balance
+func (b *balance) startMoves(v balancer.View) {
 	d, done := b.evict(v)
 	if !done {
 		d = b.policy().Decide(v, now(), b.rng)
@@ -427,16 +414,16 @@ func (n *Node) startMoves(v balancer.View) {
 	for _, m := range d.Moves {
 		if x, ok := b.start(m); ok {
 			started = append(started, m)
-			n.spawn(func() { b.act(n.ctx, m, x) })
+			b.spawn(func() { b.act(b.ctx, m, x) })
 		}
 	}
 	if len(started) < len(d.Moves) {
 		d.Why = noTurn
 	}
 	d.Moves = started
-	n.met.Decided(len(d.Moves) > 0)
-	n.log.Debug("the policy has decided", "moves", len(d.Moves), "why", d.Why)
-	n.logDecisions(v, d)
+	b.met.Decided(len(d.Moves) > 0)
+	b.log.Debug("the policy has decided", "moves", len(d.Moves), "why", d.Why)
+	b.logDecisions(v, d)
 }
 
 // random returns a new random number generator for one decision.
@@ -445,7 +432,7 @@ func (b *balance) random() *rand.Rand { return rand.New(rand.NewPCG(rand.Uint64(
 // start records that a process is about to leave, unless another attempt has begun since m was decided. The failure
 // of a second one would cancel the reservation of the first. ok is also false if m gets no turn.
 func (b *balance) start(m balancer.Move) (x balancer.Attempt, ok bool) {
-	bandwidth := b.n.links.own()
+	bandwidth := b.links.own()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.agent.IsLeaving(m.Process) || !b.takeTurnLocked(m, bandwidth) {
@@ -457,35 +444,34 @@ func (b *balance) start(m balancer.Move) (x balancer.Attempt, ok bool) {
 // act carries out the move m, and records its outcome in the attempt x. It returns api.ResultMoved
 // or another result.
 func (b *balance) act(ctx context.Context, m balancer.Move, x balancer.Attempt) (result string) {
-	n := b.n
 	if len(m.Ask) > 0 {
 		to, err := b.consult(ctx, m)
 		if err != nil {
-			n.log.Debug("no node accepts a process", "process", m.Process, "asked", m.Ask, "err", err)
+			b.log.Debug("no node accepts a process", "process", m.Process, "asked", m.Ask, "err", err)
 			b.end(x, m.To, api.ResultRefused, 0, 0)
 			return api.ResultRefused
 		}
 		m.To = to
 	}
-	n.log.Info("the balancer starts a move", "process", m.Process, "to", m.To, "reason", m.Reason)
+	b.log.Info("the balancer starts a move", "process", m.Process, "to", m.To, "reason", m.Reason)
 	t0 := time.Now()
 	var bytes uint64
-	if m.Process.Home == n.name && !n.stillMayLeave(ctx, m.Process) {
+	if m.Process.Home == b.name && !b.permits.stillMayLeave(ctx, m.Process) {
 		result = api.ResultRefused
-	} else if m.Process.Home == n.name {
+	} else if m.Process.Home == b.name {
 		f, err := eligible.Gather(procfs.Default, int(m.Process.PID), eligible.Options{OwnerOnly: true})
 		if err == nil {
-			res := n.home.Move(ctx, m.Process, home.Order{To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Asker: n.balancerFor(f), Auto: true, Young: m.Offer.Birth, Brakes: m.Brakes, Relief: m.Offer.Relief, Load: m.Offer.Load, Ready: m.Offer.Ready, Veto: n.veto(leave.Out, nil)})
+			res := b.home.Move(ctx, m.Process, home.Order{To: m.To, Cause: api.CauseBalancer, Reason: m.Reason, Asker: b.permits.balancerFor(f), Auto: true, Young: m.Offer.Birth, Brakes: m.Brakes, Relief: m.Offer.Relief, Load: m.Offer.Load, Ready: m.Offer.Ready, Veto: b.permits.veto(leave.Out, nil)})
 			result, bytes = res.Result, res.Bytes
 			if result != api.ResultMoved {
-				n.log.Info("a move of the balancer failed or was refused", "process", m.Process, "to", m.To, "result", result, "refusals", res.Refusals.String(), "err", res.Error)
+				b.log.Info("a move of the balancer failed or was refused", "process", m.Process, "to", m.To, "result", result, "refusals", res.Refusals.String(), "err", res.Error)
 			}
 		}
-	} else if m.To == m.Process.Home && !m.Offer.Relief && n.isLockedGuest(ctx, m.Process) {
-		n.log.Info("a locked guest stays, or its home does not answer", "process", m.Process)
+	} else if m.To == m.Process.Home && !m.Offer.Relief && b.cluster.isLockedGuest(ctx, m.Process) {
+		b.log.Info("a locked guest stays, or its home does not answer", "process", m.Process)
 		result = api.ResultRefused
 	} else {
-		result = n.passOn(ctx, m)
+		result = b.passOn(ctx, m)
 	}
 	if result != api.ResultMoved { // the process may have ended, or its home has refused
 		b.cancelReservations(m.Process, []balancer.Told{{Node: m.To}}, "")
@@ -503,7 +489,7 @@ func (b *balance) end(x balancer.Attempt, to id.Node, result string, bytes uint6
 	case api.ResultRefused:
 		x.Outcome = balancer.Refused
 	}
-	link := b.n.links.To(to)
+	link := b.links.To(to)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.agent.Teaches(link) {
@@ -548,7 +534,7 @@ func (b *balance) best(p id.Process) (id.Node, string) {
 			c = x
 		}
 	}
-	c.Protection.On = b.n.protectOf(p) != config.ProtectOff
+	c.Protection.On = b.permits.protectOf(p) != config.ProtectOff
 	to, why := balancer.Best(v, c)
 	return to.Name, why
 }

@@ -10,7 +10,7 @@ import (
 
 // The policy and an idle node can choose the same process at the same time.
 func TestOneAttemptForAProcess(t *testing.T) {
-	b := balance{n: &Node{name: "n1"}, agent: agent.New("n1", balancer.NewDefault())}
+	b := balance{base: &base{name: "n1"}, links: &links{}, agent: agent.New("n1", balancer.NewDefault())}
 	m := balancer.Move{Process: id.Process{Home: "n1", PID: 7}, To: "n2"}
 	x, first := b.start(m)
 	_, second := b.start(m)

@@ -17,7 +17,6 @@ import (
 	"mosix/balancer/leave"
 	"mosix/internal/id"
 	"mosix/internal/kern"
-	"mosix/internal/power"
 	"mosix/internal/procfs"
 	"mosix/internal/replace"
 	"mosix/migrator/eligible"
@@ -126,7 +125,7 @@ func (b *balance) watchBirths() {
 		var found, fresh []sampler.Process
 		sampled := false
 		select {
-		case <-b.n.ctx.Done():
+		case <-b.ctx.Done():
 			return
 		case <-b.measured:
 			sampled = true
@@ -138,7 +137,7 @@ func (b *balance) watchBirths() {
 		_, places := b.policy().(balancer.Placer)
 		full := places && snap.Ready > math.Ceil(snap.CPUs)-0.5
 		if full || quick != nil {
-			for _, s := range b.n.home.All() {
+			for _, s := range b.home.All() {
 				if visits(s) {
 					nursery.Add(int(s.Process.PID))
 				}
@@ -170,7 +169,7 @@ func (b *balance) watchBirths() {
 
 // alert returns the present time if new processes could leave, and otherwise before.
 func (b *balance) alert(before time.Time) time.Time {
-	if b.allStay() || len(b.n.peer.Members()) < 2 {
+	if b.allStay() || len(b.cluster.peer.Members()) < 2 {
 		return before
 	}
 	return time.Now()
@@ -197,7 +196,7 @@ func visits(s home.State) bool {
 
 // natives removes the guests and keepers from ps.
 func (b *balance) natives(ps []sampler.Process) []sampler.Process {
-	for _, t := range b.n.host.Guests() {
+	for _, t := range b.host.Guests() {
 		ps = slices.DeleteFunc(ps, func(x sampler.Process) bool { return x.PID == t.Guest.PID })
 	}
 	return slices.DeleteFunc(ps, func(x sampler.Process) bool { return x.PPID == os.Getpid() })
@@ -207,15 +206,15 @@ func (b *balance) natives(ps []sampler.Process) []sampler.Process {
 // and returns those that must be placed now.
 func (b *balance) note(found, fresh []sampler.Process, sampled bool) (due []agent.Young) {
 	look := agent.Look{Found: found, Fresh: fresh, Sampled: sampled, Costs: b.costs(), Moved: map[id.Process]agent.Moved{}}
-	for _, s := range b.n.home.All() {
+	for _, s := range b.home.All() {
 		_, held := s.Account.Recall(time.Since(s.LastHome))
 		look.Moved[s.Process] = agent.Moved{Away: s.Where != "", Moves: s.Moves, Visits: visits(s), Held: held != "", CPU: s.CPU, Used: s.Used,
-			Traffic: agent.Traffic{Calls: s.Traffic.Calls, Bytes: s.Traffic.Bytes, Forks: s.Traffic.Births}, Reported: s.Traffic.Price > 0, Link: b.n.links.To(s.Where)}
+			Traffic: agent.Traffic{Calls: s.Traffic.Calls, Bytes: s.Traffic.Bytes, Forks: s.Traffic.Births}, Reported: s.Traffic.Price > 0, Link: b.links.To(s.Where)}
 	}
 	var history []byte
 	b.births.with(func(k *agent.Births) { due, history = k.Note(machine{}, look, time.Now()), k.Save(time.Now()) })
 	if history != nil {
-		b.n.spawn(func() { // the placing of due must not wait for the disk
+		b.spawn(func() { // the placing of due must not wait for the disk
 			_ = replace.File(b.births.path, history, 0o600) // after a failure the history is learned again
 		})
 	}
@@ -231,7 +230,6 @@ func (b *balance) costs() balancer.Costs {
 // placeAll asks the policy where each process should run, one after the other, and starts the
 // moves.
 func (b *balance) placeAll(due []agent.Young) {
-	n := b.n
 	silent := map[id.Node]bool{}
 	for _, y := range due {
 		if b.isBusy(y.ID) {
@@ -247,11 +245,11 @@ func (b *balance) placeAll(due []agent.Young) {
 		var m balancer.Move
 		why := b.stays(&y, &v)
 		if why == "" {
-			ctx, cancel := context.WithTimeout(n.ctx, birthTime)
+			ctx, cancel := context.WithTimeout(b.ctx, birthTime)
 			m.To, m.Offer, why = b.place(ctx, v, y.ID, y.Birth, silent)
 			cancel()
 		}
-		if n.log.Debug("placed a new process", "process", y.ID, "command", y.Command, "to", m.To, "why", why); m.To == "" {
+		if b.log.Debug("placed a new process", "process", y.ID, "command", y.Command, "to", m.To, "why", why); m.To == "" {
 			b.births.with(func(k *agent.Births) { k.RecordPlacement(y.ID, "at home: "+why) })
 			continue
 		}
@@ -265,9 +263,9 @@ func (b *balance) placeAll(due []agent.Young) {
 		if m.Process, m.Reason = y.ID, "it has just started: "+why; !y.Young {
 			m.Reason = "it is one of several workers: " + why
 		}
-		n.logDecision(m, n.inputs(v))
+		b.logDecision(m, b.inputs(v))
 		if x, ok := b.start(m); ok {
-			n.spawn(func() { b.act(n.ctx, m, x) })
+			b.spawn(func() { b.act(b.ctx, m, x) })
 		} else if !b.isLeaving(y.ID) {
 			b.cancelReservations(y.ID, []balancer.Told{{Node: m.To}}, "")
 		}
@@ -288,22 +286,20 @@ const birthTime = 5 * time.Second
 // isBusy reports whether a young process must not be placed: it is away, moving or locked, or
 // mosixctl stay is in force.
 func (b *balance) isBusy(p id.Process) bool {
-	s, _ := b.n.home.State(p)
+	s, _ := b.home.State(p)
 	return b.standing(p, s).Held() != "" || b.isLeaving(p)
 }
 
 // allStay reports whether mosixctl stay, or a coming sleep or shutdown, keeps the processes of this node at home.
 func (b *balance) allStay() bool {
-	b.n.mu.Lock()
-	defer b.n.mu.Unlock()
-	return b.n.own.Stay || b.n.supply.halt != power.None
+	stay, halting := b.presence.keepsProcesses()
+	return stay || halting
 }
 
 // stays returns the reason why a young process stays at home, or "". It fills in y.Birth.
 func (b *balance) stays(y *agent.Young, v *balancer.View) string {
-	n := b.n
-	n.rules.Await(n.ctx, y.ID, rules.BirthPatience)
-	barred, verdict := n.judge(y.ID, leave.Out, v)
+	b.rules.Await(b.ctx, y.ID, rules.BirthPatience)
+	barred, verdict := b.permits.judge(y.ID, leave.Out, v)
 	if y.Birth.Barred = barred; !verdict.Yes() {
 		return verdict.Why()
 	}
@@ -317,21 +313,21 @@ func (b *balance) stays(y *agent.Young, v *balancer.View) string {
 			return why
 		}
 	}
-	y.Birth.Charged = n.home.CostOfKind(y.ID)
+	y.Birth.Charged = b.home.CostOfKind(y.ID)
 	st, _ := procfs.Default.Status(y.PID) // the glance notices if it has ended
 	y.Birth.Files, y.Birth.Libraries = st.RSSFileBytes, st.VMLibBytes
 	d, _ := agent.Place(b.policy(), *v, y.ID, y.Birth, nil, now(), b.random())
 	if d.Done && d.To == "" { // spares the glance
 		return d.Why
 	}
-	f, err := n.glance(y.PID)
+	f, err := b.permits.glance(y.PID)
 	if err != nil {
 		return err.Error()
 	}
-	if rs := append(eligible.Judge(f, n.balancerFor(f), nil), b.unfit(f, true)...); len(rs) > 0 {
+	if rs := append(eligible.Judge(f, b.permits.balancerFor(f), nil), b.unfit(f, true)...); len(rs) > 0 {
 		return rs[0].Why
 	}
-	return y.Protect(exposureOf(f, n.protectOf(y.ID)), v)
+	return y.Protect(exposureOf(f, b.permits.protectOf(y.ID)), v)
 }
 
 // place lets the policy choose the node for a new process; "" means home. The chosen node has

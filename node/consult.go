@@ -2,10 +2,8 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
 	"time"
@@ -13,7 +11,6 @@ import (
 	"mosix/balancer"
 	"mosix/balancer/agent"
 	"mosix/internal/id"
-	"mosix/internal/transport"
 	"mosix/node/api"
 	"mosix/node/host"
 )
@@ -38,26 +35,6 @@ type gift struct {
 // consultTime is how long an agent may take to answer. A slower agent is too busy to accept a
 // process.
 const consultTime = time.Second
-
-// ask sends a request to another agent and reads its answer.
-func (n *Node) ask(ctx context.Context, to id.Node, q request, answer any) error {
-	return n.askFor(ctx, to, q, answer, maxRequest)
-}
-
-// askFor is like ask, but reads an answer of at most limit bytes.
-func (n *Node) askFor(ctx context.Context, to id.Node, q request, answer any, limit int64) error {
-	c, err := n.net.Dial(ctx, to, transport.ProtoControl)
-	if err != nil {
-		n.reach.doubt(to, err)
-		return err
-	}
-	defer c.Close()
-	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Now()) })()
-	if err := json.NewEncoder(c).Encode(q); err != nil {
-		return err
-	}
-	return json.NewDecoder(io.LimitReader(c, limit)).Decode(answer)
-}
 
 // consult asks the nodes in m.Ask at the same time and keeps the reservation of the best one. If
 // all refuse, it returns "" and their reasons.
@@ -86,7 +63,7 @@ func (b *balance) survey(ctx context.Context, p id.Process, ask []id.Node, o bal
 			ctx, cancel := context.WithTimeout(ctx, consultTime)
 			defer cancel()
 			told[i].Node = name
-			if errs[i] = b.n.ask(ctx, name, request{Op: opOffer, Process: p, Offer: &o}, &told[i].Answer); errs[i] == nil && !told[i].Answer.OK {
+			if errs[i] = b.cluster.ask(ctx, name, request{Op: opOffer, Process: p, Offer: &o}, &told[i].Answer); errs[i] == nil && !told[i].Answer.OK {
 				errs[i] = errors.New(told[i].Answer.Why)
 			}
 		})
@@ -99,18 +76,17 @@ func (b *balance) survey(ctx context.Context, p id.Process, ask []id.Node, o bal
 // to keeps its reservation. It waits for the nodes that have accepted, so that their room is free
 // for the next process. An unused reservation expires after a minute in any case.
 func (b *balance) cancelReservations(p id.Process, told []balancer.Told, to id.Node) {
-	n := b.n
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for _, name := range agent.Unneeded(told, to) {
-		start := n.spawn
+		start := b.spawn
 		if slices.ContainsFunc(told, func(x balancer.Told) bool { return x.Node == name && x.Answer.OK }) {
 			start = wg.Go
 		}
 		start(func() {
-			ctx, cancel := context.WithTimeout(n.ctx, consultTime)
+			ctx, cancel := context.WithTimeout(b.ctx, consultTime)
 			defer cancel()
-			_ = n.ask(ctx, name, request{Op: opCancel, Process: p}, &struct{}{})
+			_ = b.cluster.ask(ctx, name, request{Op: opCancel, Process: p}, &struct{}{})
 		})
 	}
 }
@@ -118,11 +94,11 @@ func (b *balance) cancelReservations(p id.Process, told []balancer.Told, to id.N
 // onOffer answers whether this node accepts a process from another node. If so, it reserves room.
 func (b *balance) onOffer(from id.Node, o balancer.Offer) balancer.Answer {
 	o.From, o.Explicit = from, false
-	if what, why := b.n.closed(); why != "" && (what != oldKernel || o.Process.Home != b.n.name) {
-		return balancer.Answer{Why: fmt.Sprintf("%s takes no guests: %s", b.n.name, why)}
+	if what, why := b.presence.closed(); why != "" && (what != oldKernel || o.Process.Home != b.name) {
+		return balancer.Answer{Why: fmt.Sprintf("%s takes no guests: %s", b.name, why)}
 	}
-	if why := b.n.crowded(host.Newcomers{Home: o.Process.Home, Count: 1, Bytes: o.Bytes, Ready: o.Ready}); why != "" && o.Process.Home != b.n.name {
-		return balancer.Answer{Why: fmt.Sprintf("%s takes no more guests like it: %s", b.n.name, why)}
+	if why := b.crowded(host.Newcomers{Home: o.Process.Home, Count: 1, Bytes: o.Bytes, Ready: o.Ready}); why != "" && o.Process.Home != b.name {
+		return balancer.Answer{Why: fmt.Sprintf("%s takes no more guests like it: %s", b.name, why)}
 	}
 	present := b.recount()
 	b.mu.Lock()
@@ -132,7 +108,7 @@ func (b *balance) onOffer(from id.Node, o balancer.Offer) balancer.Answer {
 	}
 	b.noticeEndsLocked()
 	a := b.agent.Book(o, "", now())
-	a.Keeps = b.n.env.Visits.Has(o.Process)
+	a.Keeps = b.visits.Has(o.Process)
 	return a
 }
 
@@ -170,7 +146,7 @@ func (b *balance) onGive(ctx context.Context, to id.Node, p id.Process) api.Migr
 	if !ok {
 		return api.MigrateResult{Result: api.ResultRefused, Error: "it is already being moved, or " + noTurn}
 	}
-	b.n.logDecision(m, nil)
+	b.logDecision(m, nil)
 	return api.MigrateResult{Result: b.act(ctx, m, x)}
 }
 
@@ -188,20 +164,19 @@ func (b *balance) pull(v balancer.View) {
 	ask := b.agent.Pull(v, now(), b.random())
 	b.mu.Unlock()
 	if len(ask) > 0 {
-		b.n.spawn(func() { b.fetch(ask, v.Self) })
+		b.spawn(func() { b.fetch(ask, v.Self) })
 	}
 }
 
 func (b *balance) fetch(ask []id.Node, self balancer.Node) {
-	n := b.n
 	gifts := make([]gift, len(ask))
 	var wg sync.WaitGroup
 	for i, name := range ask {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(n.ctx, consultTime)
+			ctx, cancel := context.WithTimeout(b.ctx, consultTime)
 			defer cancel()
-			if err := n.ask(ctx, name, request{Op: opWant, Asker: &self}, &gifts[i]); err != nil {
-				n.log.Debug("a node does not answer when asked for a process to take over", "node", name, "err", err)
+			if err := b.cluster.ask(ctx, name, request{Op: opWant, Asker: &self}, &gifts[i]); err != nil {
+				b.log.Debug("a node does not answer when asked for a process to take over", "node", name, "err", err)
 			}
 		})
 	}
@@ -220,12 +195,12 @@ func (b *balance) fetch(ask []id.Node, self balancer.Node) {
 		return
 	}
 	m := moves[best]
-	n.log.Info("this node is idle and takes over a process", "process", m.Process, "from", ask[best], "reason", m.Reason)
-	ctx, cancel := n.whileMoving(n.ctx)
+	b.log.Info("this node is idle and takes over a process", "process", m.Process, "from", ask[best], "reason", m.Reason)
+	ctx, cancel := b.cluster.whileMoving(b.ctx)
 	defer cancel()
 	var res api.MigrateResult
-	if err := n.ask(ctx, ask[best], request{Op: opGive, Process: m.Process}, &res); err != nil || res.Result != api.ResultMoved {
+	if err := b.cluster.ask(ctx, ask[best], request{Op: opGive, Process: m.Process}, &res); err != nil || res.Result != api.ResultMoved {
 		b.cancel(m.Process)
-		n.log.Info("a move to this idle node failed or was refused", "process", m.Process, "from", ask[best], "result", res.Result, "err", err)
+		b.log.Info("a move to this idle node failed or was refused", "process", m.Process, "from", ask[best], "result", res.Result, "err", err)
 	}
 }

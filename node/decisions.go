@@ -13,28 +13,28 @@ import (
 
 // logDecisions records the decision d as events. It skips a "no move" whose reason was recorded
 // recently.
-func (n *Node) logDecisions(v balancer.View, d balancer.Decision) {
-	if len(d.Moves) == 0 && n.events.Repeats(d.Why, time.Now()) {
+func (b *balance) logDecisions(v balancer.View, d balancer.Decision) {
+	if len(d.Moves) == 0 && b.events.Repeats(d.Why, time.Now()) {
 		return
 	}
-	in := n.inputs(v)
+	in := b.inputs(v)
 	for _, m := range d.Moves {
-		n.logDecision(m, in)
+		b.logDecision(m, in)
 	}
 	if len(d.Moves) == 0 {
-		n.event(api.Event{Kind: api.EventDecision, Text: "no move: " + d.Why, Summary: history.NoMove(d.Why), Inputs: in})
+		b.event(api.Event{Kind: api.EventDecision, Text: "no move: " + d.Why, Summary: history.NoMove(d.Why), Inputs: in})
 	}
 }
 
 // logDecision records the decision to send a process away.
-func (n *Node) logDecision(m balancer.Move, in *api.DecisionInputs) {
-	n.event(api.Event{Kind: api.EventDecision, PID: m.Process.PID, Home: m.Process.Home, To: m.To, Text: fmt.Sprintf("move %s to %s: %s", m.Process, m.To, m.Reason),
+func (b *balance) logDecision(m balancer.Move, in *api.DecisionInputs) {
+	b.event(api.Event{Kind: api.EventDecision, PID: m.Process.PID, Home: m.Process.Home, To: m.To, Text: fmt.Sprintf("move %s to %s: %s", m.Process, m.To, m.Reason),
 		Summary: history.Decision(m.Process, m.To, m.Reason), Inputs: in})
 }
 
 // inputs returns the inputs of the policy, for mosixctl events and why-not.
-func (n *Node) inputs(v balancer.View) *api.DecisionInputs {
-	in := &api.DecisionInputs{Policy: n.balance.policy().Name(), Mean: v.Self.Mean, Load: v.Self.True, MemFree: v.Self.MemFree, Processes: []api.ProcessInput{}, Nodes: []api.NodeInput{}}
+func (b *balance) inputs(v balancer.View) *api.DecisionInputs {
+	in := &api.DecisionInputs{Policy: b.policy().Name(), Mean: v.Self.Mean, Load: v.Self.True, MemFree: v.Self.MemFree, Processes: []api.ProcessInput{}, Nodes: []api.NodeInput{}}
 	for _, c := range v.Processes {
 		in.Processes = append(in.Processes, api.ProcessInput{PID: c.Process.PID, Home: c.Process.Home, CPUSeconds: c.CPU.Seconds(), Ready: c.ReadyLast, Bytes: c.Bytes, Talk: c.Talk, Unmovable: c.Unmovable})
 	}

@@ -12,18 +12,18 @@ import (
 
 // elsewhere returns the refusals that apply to the family fs only on some nodes, because their
 // processor or kernel lacks a feature. Nodes with the same reasons are named in the same refusals.
-func (n *Node) elsewhere(ctx context.Context, fs []eligible.Facts, asker eligible.Asker) (out image.Refusals) {
+func (tg *targets) elsewhere(ctx context.Context, fs []eligible.Facts, asker eligible.Asker) (out image.Refusals) {
 	var (
 		wg sync.WaitGroup
 		mu sync.Mutex
 		ts []eligible.Target
 	)
-	for _, m := range n.peer.Members() {
+	for _, m := range tg.cluster.peer.Members() {
 		if m.Self || m.State != "alive" {
 			continue
 		}
 		wg.Go(func() {
-			if t := n.targetOf(ctx, m.Name); t != nil {
+			if t := tg.targetOf(ctx, m.Name); t != nil {
 				mu.Lock()
 				defer mu.Unlock()
 				ts = append(ts, *t)

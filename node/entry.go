@@ -32,21 +32,20 @@ const (
 	minuteMS     = 60_000
 )
 
-// entry returns the load entry of this node for gossip.
-func (n *Node) entry() gossip.Entry {
-	e := n.balance.entry()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	r := n.recessLocked()
-	e.Caps |= uint64((r.until+minuteMS-1)/minuteMS) << capOpens
-	for bit, set := range map[uint64]bool{capBlocked: n.own.Blocked, capStays: n.own.Stay, capOwner: n.own.present,
-		capBattery: n.supply.battery, capAsleep: n.supply.halt == power.Sleep, capOffHours: r.what == api.OffHours, capPaused: r.what == api.Paused,
+// caps returns the bits of gossip.Entry.Caps that this file defines.
+func (p *presence) caps() uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r := p.recessLocked()
+	caps := uint64((r.until+minuteMS-1)/minuteMS) << capOpens
+	for bit, set := range map[uint64]bool{capBlocked: p.own.Blocked, capStays: p.own.Stay, capOwner: p.own.present,
+		capBattery: p.supply.battery, capAsleep: p.supply.halt == power.Sleep, capOffHours: r.what == api.OffHours, capPaused: r.what == api.Paused,
 		capOldKernel: isHomeOnly(), capCores: true} {
 		if set {
-			e.Caps |= bit
+			caps |= bit
 		}
 	}
-	return e
+	return caps
 }
 
 // wishesOf decodes the bits of gossip.Entry.Caps for mosixctl status.

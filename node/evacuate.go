@@ -1,9 +1,7 @@
 package node
 
 import (
-	"cmp"
 	"context"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -11,13 +9,25 @@ import (
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/node/api"
-	"mosix/node/control"
 	"mosix/node/ferry"
 	"mosix/node/home"
 	"mosix/node/host"
+	"mosix/node/metrics"
 )
 
 // This file empties a node: its guests leave, and its own processes come home.
+
+// evacuator sends guests home, and brings the processes of this home back.
+type evacuator struct {
+	*base
+	home     *home.Home
+	host     *host.Host
+	met      *metrics.Metrics
+	flow     *flow
+	presence *presence
+
+	arriving sync.Map // the *ferry.Stream of each incoming guest, and whether it was accepted
+}
 
 const (
 	// tripsAtOnce is how many concurrent moves a command makes. More moves would only compete for the
@@ -79,48 +89,48 @@ func departure(cause string) func(context.Context, *host.Tenant) error {
 }
 
 // recall returns a function for trips that brings a process of this home back.
-func (n *Node) recall(cause string) func(context.Context, home.State) error {
-	return func(ctx context.Context, s home.State) error { return n.home.Recall(ctx, s.Process, cause) }
+func (ev *evacuator) recall(cause string) func(context.Context, home.State) error {
+	return func(ctx context.Context, s home.State) error { return ev.home.Recall(ctx, s.Process, cause) }
 }
 
 // expel sends the guests that are here now home, and waits until they have left. The last argument
 // selects the guests of one home; "" selects all guests.
-func (n *Node) expel(ctx context.Context, cause string, of id.Node) (moved int, left []api.Left) {
-	guests := slices.DeleteFunc(n.host.Guests(), func(t *host.Tenant) bool { return of != "" && t.Guest.Process.Home != of })
+func (ev *evacuator) expel(ctx context.Context, cause string, of id.Node) (moved int, left []api.Left) {
+	guests := slices.DeleteFunc(ev.host.Guests(), func(t *host.Tenant) bool { return of != "" && t.Guest.Process.Home != of })
 	return trips(ctx, tripsAtOnce, func() ([]*host.Tenant, bool) { return guests, false }, guestName, departure(cause))
 }
 
 // bring recalls the processes of this home that are away now, and waits for them until ctx ends. The
 // last argument selects one host; "" selects all hosts.
-func (n *Node) bring(ctx context.Context, cause string, from id.Node) (moved int, left []api.Left) {
-	away := slices.DeleteFunc(n.home.All(), func(s home.State) bool { return s.Where == "" || from != "" && s.Where != from })
-	return trips(ctx, tripsAtOnce, func() ([]home.State, bool) { return away, false }, ownName, n.recall(cause))
+func (ev *evacuator) bring(ctx context.Context, cause string, from id.Node) (moved int, left []api.Left) {
+	away := slices.DeleteFunc(ev.home.All(), func(s home.State) bool { return s.Where == "" || from != "" && s.Where != from })
+	return trips(ctx, tripsAtOnce, func() ([]home.State, bool) { return away, false }, ownName, ev.recall(cause))
 }
 
 // receive handles the move of a guest to this node, and lets allGuests see it.
-func (n *Node) receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit ferry.Admit) {
-	n.arriving.Store(s, false)
-	defer n.arriving.Delete(s)
-	n.host.Receive(from, s, offer, func(o ferry.Offer) (image.Refusals, func(bool)) {
+func (ev *evacuator) receive(from id.Node, s *ferry.Stream, offer ferry.Offer, admit ferry.Admit) {
+	ev.arriving.Store(s, false)
+	defer ev.arriving.Delete(s)
+	ev.host.Receive(from, s, offer, func(o ferry.Offer) (image.Refusals, func(bool)) {
 		rs, landed := admit(o)
-		n.arriving.Store(s, len(rs) == 0)
+		ev.arriving.Store(s, len(rs) == 0)
 		return rs, landed
 	})
 }
 
 // allGuests lists the guests for trips. It cancels the moves of further guests, and reports whether any
 // is still under way. It does nothing if the node takes guests again.
-func (n *Node) allGuests() (all []*host.Tenant, more bool) {
-	if what, _ := n.closed(); what == "" {
+func (ev *evacuator) allGuests() (all []*host.Tenant, more bool) {
+	if what, _ := ev.presence.closed(); what == "" {
 		return nil, false
 	}
-	more = n.callOffArrivals() // first, because a guest is listed before its move ends
-	return n.host.Guests(), more
+	more = ev.callOffArrivals() // first, because a guest is listed before its move ends
+	return ev.host.Guests(), more
 }
 
 // allAway lists the processes of this home that are away for trips, and reports whether more are leaving.
-func (n *Node) allAway() (away []home.State, more bool) {
-	for _, s := range n.home.All() {
+func (ev *evacuator) allAway() (away []home.State, more bool) {
+	for _, s := range ev.home.All() {
 		if s.Where != "" {
 			away = append(away, s)
 		} else if s.Moving {
@@ -132,66 +142,40 @@ func (n *Node) allAway() (away []home.State, more bool) {
 
 // yield makes all guests stop computing at once, and waits until they have left. When ctx ends, the homes
 // of protected guests continue from their copies.
-func (n *Node) yield(ctx context.Context, cause string) (moved int, left []api.Left) {
-	return trips(n.ctx, allAtOnce, n.allGuests, guestName, func(_ context.Context, t *host.Tenant) error {
+func (ev *evacuator) yield(ctx context.Context, cause string) (moved int, left []api.Left) {
+	return trips(ev.ctx, allAtOnce, ev.allGuests, guestName, func(_ context.Context, t *host.Tenant) error {
 		return t.Yield(ctx, cause)
 	})
 }
 
 // evacuate blocks this node, sends its guests home and brings its own processes home.
-func (n *Node) evacuate(ctx context.Context) (moved int, left []api.Left, err error) {
-	if err := n.order(func(w *wishes) { w.apply(api.OpEvacuate) }); err != nil {
+func (ev *evacuator) evacuate(ctx context.Context) (moved int, left []api.Left, err error) {
+	if err := ev.presence.order(func(w *wishes) { w.apply(api.OpEvacuate) }); err != nil {
 		return 0, nil, err
 	}
-	moved, left = n.empty(ctx)
+	moved, left = ev.empty(ctx)
 	return moved, left, nil
 }
 
 // empty sends the guests of this closed node home, and brings its own processes home. It waits for as
 // long as any move makes progress.
-func (n *Node) empty(ctx context.Context) (moved int, left []api.Left) {
-	ctx, cancel := n.flow.patient(ctx, time.Minute, looksFlow, nil)
+func (ev *evacuator) empty(ctx context.Context) (moved int, left []api.Left) {
+	ctx, cancel := ev.flow.patient(ctx, time.Minute, looksFlow, nil)
 	defer cancel()
 	var wg sync.WaitGroup
-	wg.Go(func() { moved, left = trips(ctx, tripsAtOnce, n.allGuests, guestName, departure(api.CauseCommand)) })
-	came, away := trips(ctx, tripsAtOnce, n.allAway, ownName, n.recall(api.CauseCommand))
+	wg.Go(func() { moved, left = trips(ctx, tripsAtOnce, ev.allGuests, guestName, departure(api.CauseCommand)) })
+	came, away := trips(ctx, tripsAtOnce, ev.allAway, ownName, ev.recall(api.CauseCommand))
 	wg.Wait()
 	return moved + came, append(left, away...)
 }
 
-// jobs lists the processes of this home that have moved or have computed for a while, the largest CPU
-// time first.
-func (n *Node) jobs(asker control.Asker) []api.Process {
-	seen := map[int]bool{os.Getpid(): true}
-	for _, t := range n.host.Guests() {
-		seen[t.Guest.PID] = true
-	}
-	out := []api.Process{}
-	for _, s := range n.home.All() {
-		if p, ok := n.row(s); ok {
-			seen[int(p.PID)], out = true, append(out, p.Process)
+// callOffArrivals cancels the moves of guests to this node, and reports whether any is under way.
+func (ev *evacuator) callOffArrivals() (more bool) {
+	for s, accepted := range ev.arriving.Range {
+		more = true
+		if accepted.(bool) {
+			s.(*ferry.Stream).CallOff()
 		}
 	}
-	for _, c := range n.balance.processes() {
-		if seen[c.PID] {
-			continue
-		}
-		if p, ok := n.describe(c.PID, asker); ok && !isDaemon(p.Process, c.Age) {
-			out = append(out, p.Process)
-		}
-	}
-	for i := range out {
-		out[i].Refusals = append(image.Refusals{}, out[i].Refusals...) // JSON clients get a list, not null
-	}
-	slices.SortFunc(out, func(a, b api.Process) int {
-		return cmp.Or(cmp.Compare(b.CPUSeconds, a.CPUSeconds), cmp.Compare(a.PID, b.PID))
-	})
-	return out
-}
-
-// isDaemon reports whether p is init or a service, and has mostly waited. Such a process starts again
-// at the next boot, and has no work to lose.
-func isDaemon(p api.Process, age time.Duration) bool {
-	const busyShare = 0.1
-	return (p.PID == 1 || p.Name == "systemd" || p.Unit != "") && p.CPUSeconds < busyShare*age.Seconds()
+	return more
 }

@@ -11,12 +11,9 @@ import (
 
 	"mosix/balancer"
 	"mosix/balancer/agent"
-	"mosix/gossip/peer"
 	"mosix/internal/id"
-	"mosix/internal/kern"
 	"mosix/internal/require"
 	"mosix/migrator/eligible"
-	"mosix/node/api"
 )
 
 // Facts about nodes, for the expressions of --select and of rules. Shortly after the start of an
@@ -29,38 +26,43 @@ const (
 	joinTime     = 10 * time.Second       // how long facts may take to arrive after a start or a join
 )
 
-// wanted keeps the facts about nodes that conditions need.
-type wanted struct {
-	asking atomic.Bool // a refresh of facts is under way
+// census collects the facts about nodes that conditions need.
+type census struct {
+	*base
+	cluster *cluster
+	targets *targets
+	balance *balance
+
+	asking atomic.Bool // a refresh of cached is under way
 
 	mu      sync.Mutex
-	facts   map[id.Node]require.Node // a cache, see cachedFacts
-	due     bool                     // facts is incomplete: an answer had not arrived
+	cached  map[id.Node]require.Node // see cachedFacts
+	due     bool                     // cached is incomplete: an answer had not arrived
 	askedAt time.Time
 }
 
 // facts returns the facts about all live nodes, this node first. Cached answers of other nodes may
 // be as old as age. due names a missing answer; it is "" if the facts are complete.
-func (n *Node) facts(ctx context.Context, age time.Duration) (known []require.Node, due string) {
-	due = n.newsDue() // first, because the view lacks what arrives later
-	v := n.balance.view()
+func (cn *census) facts(ctx context.Context, age time.Duration) (known []require.Node, due string) {
+	due = cn.cluster.newsDue() // first, because the view lacks what arrives later
+	v := cn.balance.view()
 	numbers := func(x balancer.Node, guests, away uint32) map[string]float64 {
 		return map[string]float64{"cpus": x.CPUs, "speed": x.Speed, "load": x.Load, "mem": float64(x.MemFree), "memtotal": float64(x.MemTotal),
 			"age": x.Age.Seconds(), "guests": float64(guests), "away": float64(away)}
 	}
-	self := n.balance.entry()
-	known = []require.Node{{Name: string(n.name), Numbers: numbers(v.Self, self.Guests, self.Away)}}
-	own := n.describeTarget()
+	self := cn.balance.entry()
+	known = []require.Node{{Name: string(cn.name), Numbers: numbers(v.Self, self.Guests, self.Away)}}
+	own := cn.targets.describeTarget()
 	targets := []*eligible.Target{&own}
 	alive := slices.DeleteFunc(slices.Clone(v.Nodes), func(x balancer.Node) bool { return x.Unfit != "" && !strings.HasPrefix(x.Unfit, agent.Closed) })
 	told := make([]*eligible.Target, len(alive))
 	var wg sync.WaitGroup
 	for i, x := range alive {
-		wg.Go(func() { told[i] = n.targetWithin(ctx, x.Name, age) })
+		wg.Go(func() { told[i] = cn.targets.targetWithin(ctx, x.Name, age) })
 	}
 	wg.Wait()
 	counts := map[id.Node][2]uint32{}
-	for _, e := range n.peer.View() {
+	for _, e := range cn.cluster.peer.View() {
 		counts[e.Node] = [2]uint32{e.Guests, e.Away}
 	}
 	for i, x := range alive {
@@ -85,43 +87,6 @@ func (n *Node) facts(ctx context.Context, age time.Duration) (known []require.No
 	return known, due
 }
 
-// newsDue returns a text that says which information about the members is still expected, or "". A
-// new agent may not have found other nodes yet, and a new member may not have announced its load.
-func (n *Node) newsDue() string {
-	loads := map[id.Node]bool{}
-	for _, e := range n.peer.View() {
-		loads[e.Node] = true
-	}
-	alone := true
-	for _, m := range n.peer.Members() {
-		if m.Self || m.State != peer.Alive {
-			continue
-		}
-		alone = false
-		if !loads[m.Name] && time.Since(m.Since) < joinTime {
-			return fmt.Sprintf("%s has not announced its load yet", m.Name)
-		}
-	}
-	if up := time.Duration(kern.Now(kern.ClockMonotonic) - n.env.Began); alone && up < joinTime && (n.conf.MDNS || len(n.conf.Seeds) > 0) {
-		return "this agent has just started and has not found other nodes yet"
-	}
-	return ""
-}
-
-// await polls done and reports whether it returned true. It gives up when newsDue expects no more
-// information, but not before the given minimum time. It always gives up after newsPatience.
-func (n *Node) await(ctx context.Context, least time.Duration, done func() bool) bool {
-	for began := time.Now(); ; {
-		complete := n.newsDue() == "" // first, because done misses what arrives later
-		if done() {
-			return true
-		}
-		if d := time.Since(began); d >= newsPatience || d >= least && complete || !pause(ctx, newsPause) {
-			return false
-		}
-	}
-}
-
 // pause waits for d, and returns false if ctx has ended.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
@@ -134,24 +99,23 @@ func pause(ctx context.Context, d time.Duration) bool {
 
 // cachedFacts returns the cached facts without blocking. It starts a refresh if they are too old,
 // or if a live node in nodes is missing from them.
-func (n *Node) cachedFacts(nodes []balancer.Node) map[id.Node]require.Node {
-	w := &n.wanted
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (cn *census) cachedFacts(nodes []balancer.Node) map[id.Node]require.Node {
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
 	age := targetAge
-	if w.due || slices.ContainsFunc(nodes, func(x balancer.Node) bool { _, ok := w.facts[x.Name]; return !ok && x.Unfit == "" }) {
+	if cn.due || slices.ContainsFunc(nodes, func(x balancer.Node) bool { _, ok := cn.cached[x.Name]; return !ok && x.Unfit == "" }) {
 		age = newsAge
 	}
-	if time.Since(w.askedAt) > age && w.asking.CompareAndSwap(false, true) {
-		n.spawn(func() {
-			defer w.asking.Store(false)
-			all, due := n.facts(n.ctx, targetAge)
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			w.facts, w.due, w.askedAt = byName(all), due != "", time.Now()
+	if time.Since(cn.askedAt) > age && cn.asking.CompareAndSwap(false, true) {
+		cn.spawn(func() {
+			defer cn.asking.Store(false)
+			all, due := cn.facts(cn.ctx, targetAge)
+			cn.mu.Lock()
+			defer cn.mu.Unlock()
+			cn.cached, cn.due, cn.askedAt = byName(all), due != "", time.Now()
 		})
 	}
-	return w.facts
+	return cn.cached
 }
 
 func byName(all []require.Node) map[id.Node]require.Node {
@@ -160,28 +124,4 @@ func byName(all []require.Node) map[id.Node]require.Node {
 		out[id.Node(x.Name)] = x
 	}
 	return out
-}
-
-// knows reports whether x is a member. It waits briefly for an unknown x, because another node may
-// learn of a new member before this node does.
-func (n *Node) knows(ctx context.Context, x id.Node) bool {
-	name, ok := n.member(ctx, string(x))
-	return ok && name == x
-}
-
-// member finds the node that a user means by text, as api.FindNode does. Like knows, it waits
-// briefly for an unknown node.
-func (n *Node) member(ctx context.Context, text string) (name id.Node, ok bool) {
-	ok = n.await(ctx, time.Second, func() bool {
-		var all []api.Node
-		for _, m := range n.peer.Members() {
-			all = append(all, api.Node{Name: m.Name, Address: m.Addr.String()})
-		}
-		i := api.FindNode(all, text)
-		if i >= 0 {
-			name = all[i].Name
-		}
-		return i >= 0
-	})
-	return name, ok
 }

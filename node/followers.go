@@ -21,29 +21,29 @@ const followAfter = 50 * time.Millisecond
 type followers map[id.Process]time.Duration
 
 // sendFollowers starts the moves that are due.
-func (n *Node) sendFollowers(next followers) {
-	all := n.locks.Followers(n.name)
+func (b *balance) sendFollowers(next followers) {
+	all := b.locks.Followers(b.name)
 	maps.DeleteFunc(next, func(p id.Process, _ time.Duration) bool { return all[p] == "" })
 	for p, to := range all {
 		cpu, _ := kern.UsedTime(int(p.PID)) // 0 if it has ended
-		switch s, _ := n.home.State(p); {
+		switch s, _ := b.home.State(p); {
 		case s.Where != "":
 			next[p] = cpu + followAfter
-		case cpu >= max(next[p], followAfter) && !s.Recalled && !n.balance.isBusy(p):
+		case cpu >= max(next[p], followAfter) && !s.Recalled && !b.isBusy(p):
 			next[p] = 2 * cpu // in case it is refused
-			n.spawn(func() { n.follow(p, to) })
+			b.spawn(func() { b.follow(p, to) })
 		}
 	}
 }
 
 // follow moves p to a node whatever the loads are, if the balancer could move it there.
-func (n *Node) follow(p id.Process, to id.Node) {
-	f, err := n.gather(int(p.PID))
-	if err != nil || n.barredFrom(n.ctx, p, leave.Out, to) != "" || len(n.balance.unfit(f, true)) > 0 {
+func (b *balance) follow(p id.Process, to id.Node) {
+	f, err := b.permits.gather(int(p.PID))
+	if err != nil || b.permits.barredFrom(b.ctx, p, leave.Out, to) != "" || len(b.unfit(f, true)) > 0 {
 		return
 	}
-	res := n.home.Move(n.ctx, p, home.Order{To: to, Cause: api.CauseCommand, Reason: "it belongs to a command of mosixctl run", Alone: true, Asker: n.balancerFor(f), Veto: n.veto(leave.Out, nil)})
+	res := b.home.Move(b.ctx, p, home.Order{To: to, Cause: api.CauseCommand, Reason: "it belongs to a command of mosixctl run", Alone: true, Asker: b.permits.balancerFor(f), Veto: b.permits.veto(leave.Out, nil)})
 	if res.Result != api.ResultMoved {
-		n.log.Info("a process cannot follow its command", "process", p, "to", to, "refusals", res.Refusals.String(), "err", res.Error)
+		b.log.Info("a process cannot follow its command", "process", p, "to", to, "refusals", res.Refusals.String(), "err", res.Error)
 	}
 }

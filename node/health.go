@@ -12,11 +12,11 @@ import (
 )
 
 // Health implements control.Backend.
-func (n *Node) Health(ctx context.Context, probe id.Node) (api.Health, error) {
-	h := api.Health{Node: n.name, Version: version(), Port: n.conf.Port, Seeds: n.conf.Seeds, MDNS: n.conf.MDNS, Policy: n.current().Policy,
-		Full: n.crowded(host.Newcomers{Count: 1}), LimitsGuests: n.current().Guests.CPUs > 0 || n.current().Guests.Memory > 0}
-	h.Config = n.configState()
-	if err := n.host.GroupError; err != nil {
+func (cs *commands) Health(ctx context.Context, probe id.Node) (api.Health, error) {
+	h := api.Health{Node: cs.name, Version: version(), Port: cs.conf.Port, Seeds: cs.conf.Seeds, MDNS: cs.conf.MDNS, Policy: cs.current().Policy,
+		Full: cs.balance.crowded(host.Newcomers{Count: 1}), LimitsGuests: cs.current().Guests.CPUs > 0 || cs.current().Guests.Memory > 0}
+	h.Config = cs.reloader.configState()
+	if err := cs.host.GroupError; err != nil {
 		h.CgroupError = err.Error()
 	}
 	for _, f := range feature.All() {
@@ -24,7 +24,7 @@ func (n *Node) Health(ctx context.Context, probe id.Node) (api.Health, error) {
 			h.Lacks = append(h.Lacks, f.Name)
 		}
 	}
-	for _, p := range n.balance.view().Processes {
+	for _, p := range cs.balance.view().Processes {
 		if p.Unmovable != "" && p.ReadyLast > 0.5 {
 			h.Held = append(h.Held, api.Left{PID: p.Process.PID, Home: p.Process.Home, Why: p.Unmovable})
 		}
@@ -32,10 +32,10 @@ func (n *Node) Health(ctx context.Context, probe id.Node) (api.Health, error) {
 	if probe != "" {
 		ctx, cancel := context.WithTimeout(ctx, reachTime)
 		defer cancel()
-		if err := n.net.Probe(ctx, probe); err != nil {
+		if err := cs.cluster.net.Probe(ctx, probe); err != nil {
 			h.ProbeError = err.Error()
 		}
 	}
-	h.UnixMS = time.Now().Add(time.Duration(n.conf.ClockSkew)).UnixMilli()
+	h.UnixMS = time.Now().Add(time.Duration(cs.conf.ClockSkew)).UnixMilli()
 	return h, nil
 }

@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"mosix/gossip/peer"
 	"mosix/internal/hours"
-	"mosix/internal/id"
 	"mosix/internal/owner"
 	"mosix/node/api"
 	"mosix/node/control"
@@ -17,7 +15,7 @@ import (
 
 // recess is a time in which the node takes no guests. The zero recess means that it takes them.
 type recess struct {
-	what, why string // as Node.closed returns them; what is api.OffHours or api.Paused
+	what, why string // as presence.closed returns them; what is api.OffHours or api.Paused
 	until     int64  // when the node takes guests again, in Unix milliseconds
 }
 
@@ -57,88 +55,77 @@ func (w wishes) recessAt(now time.Time, allowed hours.Week) recess {
 }
 
 // seated returns the name of the asker, who must be at the machine.
-func (n *Node) seated(ctx context.Context, asker control.Asker) (string, error) {
+func (p *presence) seated(ctx context.Context, asker control.Asker) (string, error) {
 	if asker.Remote {
-		return "", fmt.Errorf("%w: only root may do this from another node; type the command at %s itself", control.ErrForbidden, n.name)
+		return "", fmt.Errorf("%w: only root may do this from another node; type the command at %s itself", control.ErrForbidden, p.name)
 	}
 	name, err := owner.AtSeat(ctx, asker.UID)
 	if err != nil {
 		return "", fmt.Errorf("%w: only root may do this now, because logind cannot say who is at the machine: %w", control.ErrForbidden, err)
 	}
 	if name == "" {
-		return "", fmt.Errorf("%w: only root and the person at the machine may do this. You have no active session at the screen of %s (see loginctl), and ssh does not count", control.ErrForbidden, n.name)
+		return "", fmt.Errorf("%w: only root and the person at the machine may do this. You have no active session at the screen of %s (see loginctl), and ssh does not count", control.ErrForbidden, p.name)
 	}
 	return name, nil
 }
 
 // pauseGuests closes the node for the time d, in place of an earlier pause with the same rights.
-func (n *Node) pauseGuests(ctx context.Context, asker control.Asker, d time.Duration) error {
+func (p *presence) pauseGuests(ctx context.Context, asker control.Asker, d time.Duration) error {
 	if asker.Root() {
-		return n.order(func(w *wishes) { w.RootPause = timeOff{n.wallClockLocked().Add(d), "root"} })
+		return p.order(func(w *wishes) { w.RootPause = timeOff{p.wallClockLocked().Add(d), "root"} })
 	}
-	name, err := n.seated(ctx, asker)
+	name, err := p.seated(ctx, asker)
 	if err != nil {
 		return fmt.Errorf("block --for: %w", err)
 	}
-	return n.order(func(w *wishes) { w.UserPause = timeOff{n.wallClockLocked().Add(d), name} })
+	return p.order(func(w *wishes) { w.UserPause = timeOff{p.wallClockLocked().Add(d), name} })
 }
 
 // unblock ends all blocks for root. The person at the machine can end only a user's pause.
-func (n *Node) unblock(ctx context.Context, asker control.Asker) error {
+func (p *presence) unblock(ctx context.Context, asker control.Asker) error {
 	if asker.Root() {
-		return n.order(func(w *wishes) { w.apply(api.OpUnblock) })
+		return p.order(func(w *wishes) { w.apply(api.OpUnblock) })
 	}
-	n.mu.Lock()
-	w := n.own.wishes
-	n.mu.Unlock()
+	p.mu.Lock()
+	w := p.own.wishes
+	p.mu.Unlock()
 	switch {
 	case w.Blocked || w.RootPause != timeOff{}:
 		return fmt.Errorf("unblock: %w: root has blocked this node, so only root may unblock it", control.ErrForbidden)
 	case w.UserPause == timeOff{}:
 		return fmt.Errorf("unblock: %w: no mosixctl block --for is in effect, and only root may change the other settings of this node", control.ErrForbidden)
 	}
-	if _, err := n.seated(ctx, asker); err != nil {
+	if _, err := p.seated(ctx, asker); err != nil {
 		return fmt.Errorf("unblock: %w", err)
 	}
-	return n.order(func(w *wishes) { w.UserPause = timeOff{} })
+	return p.order(func(w *wishes) { w.UserPause = timeOff{} })
 }
 
 // wallClockLocked returns the local time of the machine. It has no monotonic reading, because that
 // clock stands still during a sleep.
-func (n *Node) wallClockLocked() time.Time {
-	return time.Now().Add(time.Duration(n.conf.ClockSkew)).Round(0).In(n.own.zone)
+func (p *presence) wallClockLocked() time.Time {
+	return time.Now().Add(time.Duration(p.conf.ClockSkew)).Round(0).In(p.own.zone)
 }
 
 // recessLocked returns the recess at this moment. Nothing is computed in advance, so a step of the
 // clock or a sleep takes effect at once.
-func (n *Node) recessLocked() recess {
-	return n.own.recessAt(n.wallClockLocked(), n.current().GuestHours.Week)
-}
-
-// recesses returns the other live nodes that are in a recess.
-func (n *Node) recesses() map[id.Node]api.NodeWishes {
-	all := map[id.Node]api.NodeWishes{}
-	for _, e := range n.peer.View() {
-		if w := wishesOf(e.Caps); w.OpensUnixMS != 0 && n.peer.State(e.Node) == peer.Alive {
-			all[e.Node] = w
-		}
-	}
-	return all
+func (p *presence) recessLocked() recess {
+	return p.own.recessAt(p.wallClockLocked(), p.current().GuestHours.Week)
 }
 
 // lookAtZone reads the time zone of the machine. Its calls must not overlap.
-func (n *Node) lookAtZone() {
-	zone, err := n.zoneFile.Read()
+func (p *presence) lookAtZone() {
+	zone, err := p.zoneFile.Read()
 	if err != nil {
-		n.log.Warn("cannot read the time zone: guest_hours follow the last one, or UTC", "err", err)
+		p.log.Warn("cannot read the time zone: guest_hours follow the last one, or UTC", "err", err)
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.own.zone = zone
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.own.zone = zone
 }
 
 // announce records the beginning, the change or the end of a recess.
-func (n *Node) announce(was, is recess) {
+func (p *presence) announce(was, is recess) {
 	if is == was {
 		return
 	}
@@ -150,6 +137,6 @@ func (n *Node) announce(was, is recess) {
 	default:
 		text = "the pause for guests is over"
 	}
-	n.log.Info(text)
-	n.event(api.Event{Kind: api.EventOwner, Text: text})
+	p.log.Info(text)
+	p.event(api.Event{Kind: api.EventOwner, Text: text})
 }

@@ -40,19 +40,19 @@ func TestRecess(t *testing.T) {
 
 // TestClockSteps steps the agent's clock with clock_skew. A sleep looks like a step forward.
 func TestClockSteps(t *testing.T) {
-	n := &Node{conf: config.Config{StateDir: t.TempDir()}, log: slog.New(slog.DiscardHandler)}
-	n.openOwner()
+	p := &presence{base: &base{conf: config.Config{StateDir: t.TempDir()}, log: slog.New(slog.DiscardHandler)}}
+	p.open()
 	after := func(step time.Duration, want string) {
 		t.Helper()
-		n.conf.ClockSkew += config.Duration(step)
-		if what, why := n.closed(); what != want {
+		p.conf.ClockSkew += config.Duration(step)
+		if what, why := p.closed(); what != want {
 			t.Fatalf("after a step of %v: %q (%s), want %q", step, what, why, want)
 		}
-		n.lookForOwner()
+		p.lookForOwner()
 	}
 	pause := func() {
 		t.Helper()
-		if err := n.pauseGuests(t.Context(), control.Asker{}, 3*time.Hour); err != nil {
+		if err := p.pauseGuests(t.Context(), control.Asker{}, 3*time.Hour); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -64,7 +64,7 @@ func TestClockSteps(t *testing.T) {
 	after(-1000*time.Hour, api.Paused)
 	after(api.LongestPause, "")
 
-	if err := n.conf.GuestHours.UnmarshalTOML(n.wallClockLocked().Add(48 * time.Hour).Weekday().String()); err != nil {
+	if err := p.conf.GuestHours.UnmarshalTOML(p.wallClockLocked().Add(48 * time.Hour).Weekday().String()); err != nil {
 		t.Fatal(err)
 	}
 	after(0, api.OffHours)
@@ -74,13 +74,13 @@ func TestClockSteps(t *testing.T) {
 
 // TestSavedPause holds the stored form of a pause.
 func TestSavedPause(t *testing.T) {
-	n := &Node{conf: config.Config{StateDir: t.TempDir()}, log: slog.New(slog.DiscardHandler)}
+	p := &presence{base: &base{conf: config.Config{StateDir: t.TempDir()}, log: slog.New(slog.DiscardHandler)}}
 	const saved = `{"blocked":false,"stay":true,"owner":"auto","root_pause":{"until":"2026-01-05T18:00:00Z","by":"root"},"user_pause":{"until":"2026-01-05T20:00:00+01:00","by":"anna"}}`
-	if err := os.WriteFile(filepath.Join(n.conf.StateDir, wishesFile), []byte(saved), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(p.conf.StateDir, wishesFile), []byte(saved), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.openOwner()
-	if w := n.own.wishes; w.Blocked || !w.Stay || w.RootPause.Until.Unix() != 1767636000 || w.UserPause.Until.Unix() != 1767639600 || w.UserPause.By != "anna" {
+	p.open()
+	if w := p.own.wishes; w.Blocked || !w.Stay || w.RootPause.Until.Unix() != 1767636000 || w.UserPause.Until.Unix() != 1767639600 || w.UserPause.By != "anna" {
 		t.Errorf("%+v", w)
 	}
 }

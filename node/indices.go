@@ -21,7 +21,9 @@ import (
 // indices are numbers that the administrator's command reports about this node. Expressions of
 // --select and of rules may use them by name.
 type indices struct {
-	reloaded chan struct{} // gets a value when the command may have changed
+	*base
+
+	changed chan struct{} // gets a value when the command may have changed
 
 	mu  sync.Mutex
 	now map[string]float64
@@ -42,30 +44,30 @@ func (x *indices) values() (now map[string]float64, due bool) {
 
 // watchIndices runs the administrator's command periodically. If the command fails, the old indices
 // are discarded.
-func (n *Node) watchIndices() {
+func (x *indices) watchIndices() {
 	failed := ""
 	for {
-		conf := n.current()
+		conf := x.current()
 		var now map[string]float64
 		var err error
 		var again <-chan time.Time
 		if conf.Indices != "" {
-			now, err = readIndices(n.ctx, conf.Indices)
-			again = n.tick.After(time.Duration(conf.IndexEvery))
+			now, err = readIndices(x.ctx, conf.Indices)
+			again = x.tick.After(time.Duration(conf.IndexEvery))
 		}
-		n.indices.mu.Lock()
-		n.indices.now, n.indices.due = now, false
-		n.indices.mu.Unlock()
-		if err != nil && n.ctx.Err() == nil && err.Error() != failed {
-			n.log.Warn("cannot read the external indices; see indices in the configuration", "command", conf.Indices, "err", err)
+		x.mu.Lock()
+		x.now, x.due = now, false
+		x.mu.Unlock()
+		if err != nil && x.ctx.Err() == nil && err.Error() != failed {
+			x.log.Warn("cannot read the external indices; see indices in the configuration", "command", conf.Indices, "err", err)
 		}
 		if failed = ""; err != nil {
 			failed = err.Error()
 		}
 		select {
-		case <-n.ctx.Done():
+		case <-x.ctx.Done():
 			return
-		case <-n.indices.reloaded:
+		case <-x.changed:
 		case <-again:
 		}
 	}

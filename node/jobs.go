@@ -5,39 +5,56 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"time"
 
 	"mosix/balancer/leave"
+	"mosix/internal/cgroup"
 	"mosix/internal/id"
+	"mosix/internal/stub"
 	"mosix/migrator/checkpoint"
 	"mosix/node/api"
 	"mosix/node/control"
 	"mosix/node/home"
+	"mosix/node/records"
 	"mosix/node/redirect"
 	"mosix/node/save"
 )
 
 // This file serves the commands that take hold of a whole job: checkpoint, redirect and attach.
 
-var _ control.Jobs = (*Node)(nil)
+// jobCommands implements control.Jobs.
+type jobCommands struct {
+	*base
+	home     *home.Home
+	code     *stub.Code
+	groups   *cgroup.Scope
+	past     *records.Past
+	presence *presence
+	cluster  *cluster
+	permits  *permits
+
+	opener    opener
+	receivers sync.Map // the PIDs from startReceiver, until their Arrival
+}
 
 // visit keeps the processes of a job at home for a command, and remembers where they were.
 type visit struct {
-	n     *Node
+	jc    *jobCommands
 	ctx   context.Context
 	asker control.Asker
 	back  map[id.Process]home.Order // the moves back to the hosts
 }
 
-func (n *Node) newVisit(ctx context.Context, asker control.Asker) *visit {
-	return &visit{n, ctx, asker, map[id.Process]home.Order{}}
+func (jc *jobCommands) newVisit(ctx context.Context, asker control.Asker) *visit {
+	return &visit{jc, ctx, asker, map[id.Process]home.Order{}}
 }
 
 func (v *visit) keep(p id.Process) (func(), error) {
-	overruled := v.n.recheck(p, leave.Out)
-	host, release, err := v.n.home.Keep(v.ctx, p)
+	overruled := v.jc.permits.recheck(p, leave.Out)
+	host, release, err := v.jc.home.Keep(v.ctx, p)
 	if host != "" {
-		v.back[p] = home.Order{To: host, Cause: api.CauseCommand, Alone: true, Asker: v.n.rights(v.asker, false), Veto: v.n.veto(leave.Out, overruled)}
+		v.back[p] = home.Order{To: host, Cause: api.CauseCommand, Alone: true, Asker: rightsOf(v.asker, false), Veto: v.jc.permits.veto(leave.Out, overruled)}
 	}
 	return release, err
 }
@@ -46,44 +63,44 @@ func (v *visit) keep(p id.Process) (func(), error) {
 func (v *visit) end() {
 	for p, o := range v.back {
 		if home.IsAlive(p) {
-			v.n.spawn(func() { v.n.home.Move(v.n.ctx, p, o) })
+			v.jc.spawn(func() { v.jc.home.Move(v.jc.ctx, p, o) })
 		}
 	}
 }
 
 func (v *visit) saveOptions() save.Options {
-	n := v.n
-	return save.Options{Node: n.name, Code: n.code, Log: n.log, Groups: n.groups, Asker: n.rights(v.asker, true), Client: int(v.asker.PID),
-		Keep: v.keep, Used: n.home.AddUsage, IsAway: func(p id.Process) bool {
-			s, _ := n.home.State(p)
+	jc := v.jc
+	return save.Options{Node: jc.name, Code: jc.code, Log: jc.log, Groups: jc.groups, Asker: rightsOf(v.asker, true), Client: int(v.asker.PID),
+		Keep: v.keep, Used: jc.home.AddUsage, IsAway: func(p id.Process) bool {
+			s, _ := jc.home.State(p)
 			return s.Where != ""
 		}}
 }
 
 // Checkpoint implements control.Jobs.
-func (n *Node) Checkpoint(asker control.Asker, req api.CheckpointRequest, conn net.Conn) {
-	defer context.AfterFunc(n.ctx, func() { conn.Close() })()
-	p, err := n.locate(req.PID)
+func (jc *jobCommands) Checkpoint(asker control.Asker, req api.CheckpointRequest, conn net.Conn) {
+	defer context.AfterFunc(jc.ctx, func() { conn.Close() })()
+	p, err := jc.locate(req.PID)
 	if err != nil {
 		_ = checkpoint.NewStream(conn).Fail(err) // the client may have gone
 		return
 	}
-	v := n.newVisit(n.ctx, asker)
+	v := jc.newVisit(jc.ctx, asker)
 	defer v.end()
 	began := time.Now()
 	o := v.saveOptions()
 	o.Copies, o.Hold = req.Copies, req.Hold
 	o.Killing = func(job []id.Process) {
-		n.past.Saved(p, job, req.Saved)
+		jc.past.Saved(p, job, req.Saved)
 		if req.Saved.Node == "" {
 			return
 		}
-		if to, ok := n.member(n.ctx, req.Saved.Node); ok {
-			n.event(api.Event{Kind: api.EventRehome, PID: p.PID, Home: n.name, To: to, Text: fmt.Sprintf("%s ends here, and moves to %s for good", p, to)})
+		if to, ok := jc.cluster.member(jc.ctx, req.Saved.Node); ok {
+			jc.event(api.Event{Kind: api.EventRehome, PID: p.PID, Home: jc.name, To: to, Text: fmt.Sprintf("%s ends here, and moves to %s for good", p, to)})
 		}
 	}
 	err = save.Save(o, p, req.Stop, patientConn{conn})
-	n.log.Info("checkpoint", "process", p, "stop", req.Stop, "took", time.Since(began), "err", err)
+	jc.log.Info("checkpoint", "process", p, "stop", req.Stop, "took", time.Since(began), "err", err)
 }
 
 // clientPatience is how long a job may stand still while its user's mosixctl neither reads nor writes.
@@ -103,16 +120,16 @@ func (c patientConn) Write(b []byte) (int, error) {
 }
 
 // explainSaving adds to e whether the asker can save the process.
-func (n *Node) explainSaving(ctx context.Context, asker control.Asker, e *control.Explanation) {
-	o := n.newVisit(ctx, asker).saveOptions()
+func (jc *jobCommands) explainSaving(ctx context.Context, asker control.Asker, e *control.Explanation) {
+	o := jc.newVisit(ctx, asker).saveOptions()
 	o.Client = 0 // the command that saves it may come from another shell
 	rs, err := save.Check(o, int(e.Process.PID))
 	e.Savable, e.Unsavable = err == nil && len(rs) == 0, rs
 }
 
 // unsavable returns the jobs that a checkpoint would refuse.
-func (n *Node) unsavable(ctx context.Context, asker control.Asker, jobs []api.Process) (pids []id.HomePID) {
-	o := n.newVisit(ctx, asker).saveOptions()
+func (jc *jobCommands) unsavable(ctx context.Context, asker control.Asker, jobs []api.Process) (pids []id.HomePID) {
+	o := jc.newVisit(ctx, asker).saveOptions()
 	o.Client = 0 // their users save them
 	for _, p := range jobs {
 		if rs, _ := save.Check(o, int(p.PID)); len(rs) > 0 { // empty if it has ended
@@ -123,14 +140,14 @@ func (n *Node) unsavable(ctx context.Context, asker control.Asker, jobs []api.Pr
 }
 
 // Redirect implements control.Jobs.
-func (n *Node) Redirect(ctx context.Context, asker control.Asker, req api.RedirectRequest) (api.Redirected, error) {
-	p, err := n.locate(req.PID)
+func (jc *jobCommands) Redirect(ctx context.Context, asker control.Asker, req api.RedirectRequest) (api.Redirected, error) {
+	p, err := jc.locate(req.PID)
 	if err != nil {
 		return api.Redirected{}, err
 	}
-	v := n.newVisit(ctx, asker)
+	v := jc.newVisit(ctx, asker)
 	defer v.end()
-	pids, err := redirect.Do(redirect.Options{Code: n.code, Log: n.log, Asker: n.rights(asker, true), Client: int(asker.PID), Keep: v.keep}, p, req)
+	pids, err := redirect.Do(redirect.Options{Code: jc.code, Log: jc.log, Asker: rightsOf(asker, true), Client: int(asker.PID), Keep: v.keep}, p, req)
 	if errors.Is(err, redirect.ErrRefused) {
 		err = fmt.Errorf("%w: %w", control.ErrForbidden, err)
 	}

@@ -17,8 +17,7 @@ import (
 // This file collects the facts from which package budget names the limit of this home.
 
 func (b *balance) homeFacts() budget.Home {
-	n := b.n
-	h := budget.Home{Use: n.home.Use(), Flow: n.home.Flow(), Bandwidth: n.links.own(), CopiesOnDisk: n.home.HasCopiesOnDisk()}
+	h := budget.Home{Use: b.home.Use(), Flow: b.home.Flow(), Bandwidth: b.links.own(), CopiesOnDisk: b.home.HasCopiesOnDisk()}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	h.CPUs = b.snap.CPUs
@@ -28,26 +27,25 @@ func (b *balance) homeFacts() budget.Home {
 }
 
 // Limit implements control.Limited.
-func (n *Node) Limit() *api.Limit {
-	limit, why := n.balance.homeFacts().Limit()
+func (cs *commands) Limit() *api.Limit {
+	limit, why := cs.balance.homeFacts().Limit()
 	if limit == budget.NoLimit {
 		return nil
 	}
-	return &api.Limit{Node: n.name, What: string(limit), Text: fmt.Sprintf("%s is at its limit as a home: %s.", n.name, why)}
+	return &api.Limit{Node: cs.name, What: string(limit), Text: fmt.Sprintf("%s is at its limit as a home: %s.", cs.name, why)}
 }
 
 // advice returns what holds the process p back, or nil. mayLeave says that the balancer considers it.
 func (b *balance) advice(v balancer.View, p id.Process, mayLeave bool) *api.Advice {
-	n := b.n
 	h := b.homeFacts()
-	s, _ := n.home.State(p)
-	x := budget.Process{Away: s.Where != "", Optional: n.rules.For(p).MayUnprotect(), Flow: n.home.FlowOf(p)}
-	x.CopyPart = x.Flow.CopyPart(h.Bandwidth, n.links.To(lastHost(s)).Call())
+	s, _ := b.home.State(p)
+	x := budget.Process{Away: s.Where != "", Optional: b.rules.For(p).MayUnprotect(), Flow: b.home.FlowOf(p)}
+	x.CopyPart = x.Flow.CopyPart(h.Bandwidth, b.links.To(lastHost(s)).Call())
 	switch {
 	case x.Away:
 		x.Optional = x.Optional && !s.Copy.At.IsZero()
 		x.Waits, x.Bytes = s.Traffic.Talk, s.Traffic.Resident
-		x.HostCPUs = shareOfHost(v, s.Where, min(n.home.Away(s.Where), h.Use.Busy))
+		x.HostCPUs = shareOfHost(v, s.Where, min(b.home.Away(s.Where), h.Use.Busy))
 	case mayLeave && !s.Moving:
 		c, ok := b.withoutHistory(&v, p, s)
 		if !ok {
@@ -92,7 +90,7 @@ func lastHost(s home.State) (host id.Node) {
 // withoutHistory describes a busy process at home without the holds that follow a return. A new run has none of them.
 func (b *balance) withoutHistory(v *balancer.View, p id.Process, s home.State) (c balancer.Candidate, ok bool) {
 	busy := b.processes()
-	at := slices.IndexFunc(busy, func(x sampler.Process) bool { return b.n.processOf(x) == p })
+	at := slices.IndexFunc(busy, func(x sampler.Process) bool { return b.processOf(x) == p })
 	if at < 0 {
 		return c, false
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"time"
 
 	"mosix/internal/id"
@@ -59,22 +58,19 @@ func decodeLinkOrder(b []byte) (linkOrder, error) {
 	return o, nil
 }
 
-// link measures connections, one at a time, and answers the measurements of other nodes.
-type link struct{ mu sync.Mutex }
-
 // Link implements control.Backend.
-func (n *Node) Link(ctx context.Context, _ control.Asker, req api.LinkRequest) (api.Link, error) {
-	n.link.mu.Lock()
-	defer n.link.mu.Unlock()
-	if !n.knows(ctx, req.To) {
+func (cs *commands) Link(ctx context.Context, _ control.Asker, req api.LinkRequest) (api.Link, error) {
+	cs.measuring.Lock()
+	defer cs.measuring.Unlock()
+	if !cs.cluster.knows(ctx, req.To) {
 		return api.Link{}, fmt.Errorf("measure the connection to %s: %w", req.To, control.ErrNoNode)
 	}
-	return n.measure(ctx, req.To, linkOrder{Pings: uint32(req.Pings), Bytes: req.Bytes})
+	return cs.cluster.measure(ctx, req.To, linkOrder{Pings: uint32(req.Pings), Bytes: req.Bytes})
 }
 
 // measure carries out an order on a new connection to a node.
-func (n *Node) measure(ctx context.Context, to id.Node, o linkOrder) (api.Link, error) {
-	c, err := n.net.Dial(ctx, to, transport.ProtoLink)
+func (cl *cluster) measure(ctx context.Context, to id.Node, o linkOrder) (api.Link, error) {
+	c, err := cl.net.Dial(ctx, to, transport.ProtoLink)
 	if err != nil {
 		return api.Link{}, err
 	}
@@ -122,8 +118,8 @@ func measureLink(c transport.Conn, o linkOrder) (api.Link, error) {
 	return l, nil
 }
 
-// serve answers a measurement of another node.
-func (*link) serve(c transport.Conn) {
+// serveLink answers a measurement of another node.
+func serveLink(c transport.Conn) {
 	defer c.Close()
 	if c.SetDeadline(time.Now().Add(linkTime)) != nil {
 		return

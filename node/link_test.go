@@ -15,7 +15,7 @@ func (pipeEnd) Peer() id.Node { return "n2" }
 
 func TestLinkIsMeasured(t *testing.T) {
 	a, b := net.Pipe()
-	go new(link).serve(pipeEnd{b})
+	go serveLink(pipeEnd{b})
 	defer a.Close()
 	l, err := measureLink(pipeEnd{a}, linkOrder{Pings: 3, Bytes: linkBuffer + 5})
 	if err != nil || len(l.RoundTripsUS) != 3 || l.StreamMS <= 0 {
@@ -30,7 +30,7 @@ func TestLinkIsMeasured(t *testing.T) {
 
 func TestLinkOrderIsLimited(t *testing.T) {
 	a, b := net.Pipe()
-	go new(link).serve(pipeEnd{b})
+	go serveLink(pipeEnd{b})
 	defer a.Close()
 	if _, err := measureLink(pipeEnd{a}, linkOrder{Pings: 1, Bytes: api.MaxLinkBytes + 1}); err == nil {
 		t.Error("a stream above the limit was accepted")

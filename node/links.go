@@ -62,30 +62,30 @@ func (l *links) price(nodes []balancer.Node) {
 const probesTime = 500 * time.Millisecond
 
 // probeLinks probes the links that are due in the view v, one after the other.
-func (n *Node) probeLinks(ctx context.Context, v balancer.View) {
-	if !n.links.probing.TryLock() {
+func (cl *cluster) probeLinks(ctx context.Context, v balancer.View) {
+	if !cl.links.probing.TryLock() {
 		return
 	}
-	defer n.links.probing.Unlock()
+	defer cl.links.probing.Unlock()
 	for began := time.Now(); time.Since(began) < probesTime && ctx.Err() == nil; {
 		var to id.Node
-		if n.links.with(func(k agent.Links) { to = k.Due(v, now()) }); to == "" {
+		if cl.links.with(func(k agent.Links) { to = k.Due(v, now()) }); to == "" {
 			return
 		}
-		got, err := n.probe(ctx, to)
-		n.log.Debug("probed a link", "to", to, "link", got, "err", err)
-		n.links.with(func(k agent.Links) { k.Probed(to, got, now()) })
+		got, err := cl.probe(ctx, to)
+		cl.log.Debug("probed a link", "to", to, "link", got, "err", err)
+		cl.links.with(func(k agent.Links) { k.Probed(to, got, now()) })
 	}
 }
 
 // probe measures the link to a node. A small transfer mostly measures how TCP starts. So a larger
 // one follows if the link is fast enough for that.
-func (n *Node) probe(ctx context.Context, to id.Node) (l balancer.Link, err error) {
+func (cl *cluster) probe(ctx context.Context, to id.Node) (l balancer.Link, err error) {
 	const pings, small, large, enough = 5, 256 << 10, 2 << 20, 100 * time.Millisecond
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	for _, bytes := range []uint64{small, large} {
-		got, err := n.measure(ctx, to, linkOrder{Pings: pings, Bytes: bytes})
+		got, err := cl.measure(ctx, to, linkOrder{Pings: pings, Bytes: bytes})
 		if err != nil {
 			return balancer.Link{}, err
 		}

@@ -6,14 +6,15 @@ import (
 
 	"mosix/gossip/peer"
 	"mosix/homeproxy"
+	"mosix/internal/id"
 	"mosix/internal/release"
 	"mosix/migrator/eligible"
 	"mosix/node/metrics"
 )
 
-// identity returns the constant labels of this agent in /metrics.
-func (n *Node) identity() metrics.Identity {
-	who := metrics.Identity{Node: n.name, Version: version(), Refusals: usualRefusals}
+// metricLabels returns the constant labels of this agent in /metrics.
+func metricLabels(name id.Node) metrics.Identity {
+	who := metrics.Identity{Node: name, Version: version(), Refusals: usualRefusals}
 	for _, r := range homeproxy.Rows() {
 		if r.Class == homeproxy.ComeHome || slices.ContainsFunc(r.Rules, func(x homeproxy.Rule) bool { return x.Class == homeproxy.ComeHome }) {
 			who.ComeHomes = append(who.ComeHomes, r.Name)
@@ -34,18 +35,19 @@ var usualRefusals = []string{
 }
 
 // snapshot returns the current state of this node for /metrics.
-func (n *Node) snapshot() metrics.Snapshot {
-	s := metrics.Snapshot{Members: map[string]int{}, CertificateEnd: n.ident.Current().Expires}
-	n.balance.describe(&s)
-	s.Home = n.balance.homeFacts()
-	gain := n.past.SinceStart()
-	s.Borrowed, s.Lent, s.Saved = gain.BorrowedCPUSeconds, gain.LentCPUSeconds, n.Gains().All.SavedSeconds
-	s.Silent = n.home.Silent()
-	s.Guests = len(n.host.Guests())
-	n.mu.Lock()
-	s.Blocked, s.Stay, s.Owner = n.own.Blocked, n.own.Stay, n.own.present
-	n.mu.Unlock()
-	for _, x := range n.home.All() {
+func (cs *commands) snapshot() metrics.Snapshot {
+	s := metrics.Snapshot{Members: map[string]int{}, CertificateEnd: cs.cluster.ident.Current().Expires}
+	cs.balance.describe(&s)
+	s.Home = cs.balance.homeFacts()
+	gain := cs.past.SinceStart()
+	s.Borrowed, s.Lent, s.Saved = gain.BorrowedCPUSeconds, gain.LentCPUSeconds, cs.past.Gains(cs.name).All.SavedSeconds
+	s.Silent = cs.home.Silent()
+	s.Guests = len(cs.host.Guests())
+	own := cs.presence.state()
+	s.Blocked = own.Blocked
+	s.Stay = own.Stay
+	s.Owner = own.Present
+	for _, x := range cs.home.All() {
 		if x.Where != "" {
 			s.Away++
 			if x.Copy.At.IsZero() {
@@ -57,19 +59,19 @@ func (n *Node) snapshot() metrics.Snapshot {
 		}
 	}
 	s.Alone = true
-	if n.peer != nil {
-		for _, m := range n.peer.Members() {
+	if cs.cluster.peer != nil {
+		for _, m := range cs.cluster.peer.Members() {
 			s.Members[string(m.State)]++
 			s.Alone = s.Alone && (m.Self || m.State != peer.Alive)
 			if !m.Self && m.State == peer.Alive {
-				l := n.links.To(m.Name)
+				l := cs.links.To(m.Name)
 				s.Links = append(s.Links, metrics.Link{Node: m.Name, BytesPerSecond: l.Bandwidth, RoundTrip: l.RoundTrip})
 			}
 		}
-		for _, e := range n.peer.View() {
+		for _, e := range cs.cluster.peer.View() {
 			s.Vector = append(s.Vector, metrics.Entry{Node: e.Node, Load: float64(e.UpperMilli) / 1000, Age: e.Age})
 		}
-		st := n.peer.Stats()
+		st := cs.cluster.peer.Stats()
 		s.Sent, s.Received = metrics.Traffic{Messages: st.Sent, Bytes: st.SentBytes}, metrics.Traffic{Messages: st.Received, Bytes: st.ReceivedBytes}
 	}
 	return s

@@ -2,7 +2,6 @@ package node
 
 import (
 	"mosix/balancer"
-	"mosix/node/ferry"
 	"mosix/node/sampler"
 )
 
@@ -14,7 +13,7 @@ func (b *balance) evict(v balancer.View) (d balancer.Decision, done bool) {
 		return d, false // saves a read of /proc for each guest
 	}
 	var guests []balancer.Candidate
-	for _, t := range b.n.host.Guests() {
+	for _, t := range b.host.Guests() {
 		c := b.guestCandidate(t, sampler.Process{PID: t.Guest.PID, RSS: t.Traffic().Resident})
 		c.Protection.Grown = c.Bytes - min(c.Bytes, t.CopiedBytes())
 		guests = append(guests, c)
@@ -40,22 +39,20 @@ func (b *balance) room() uint64 {
 
 // yieldToTakeovers reserves the memory for which takeovers wait, and cancels the arrivals of guests.
 func (b *balance) yieldToTakeovers() {
-	wanted := b.n.home.WantedMemory()
+	wanted := b.home.WantedMemory()
 	b.mu.Lock()
 	b.agent.Wanted = wanted
 	b.mu.Unlock()
 	if wanted > 0 {
-		b.n.callOffArrivals()
+		b.callOffArrivals()
 	}
 }
 
-// callOffArrivals cancels the moves of guests to this node, and reports whether any is under way.
-func (n *Node) callOffArrivals() (more bool) {
-	for s, accepted := range n.arriving.Range {
-		more = true
-		if accepted.(bool) {
-			s.(*ferry.Stream).CallOff()
-		}
+// offerSpareMemory tells the host how much memory its caches may use.
+func (b *balance) offerSpareMemory() {
+	spare := b.spareMemory()
+	b.host.Spare.Bytes.Store(spare)
+	if spare == 0 {
+		b.visits.Clear()
 	}
-	return more
 }

@@ -5,11 +5,11 @@
 //
 // Locks, in the order in which they are taken:
 //
-//	reloads.mu        held during a reload
+//	reloader.mu       held during a reload
 //	balance.sampling  held while the load is measured
-//	Node.mu           guards the fields of Node below it
+//	presence.mu       guards the owner's settings and presence, and the power supply
 //	births.mu         guards the CPU time of programs, and the processes that have just started
-//	wanted.mu         guards the facts about nodes
+//	census.mu         guards the facts about nodes
 //	balance.mu        guards the load of this node and the balancing agent
 //	targets.mu        guards the processors and kernels of other nodes
 //	indices.mu        guards the external indices of this node
@@ -17,7 +17,7 @@
 //	reach.mu          guards the nodes that cannot be reached
 //
 // Locks of other packages are taken after these. The last ones are those of package records, and
-// Node.crew, which guards Node.stopped.
+// base.crew, which guards base.stopped.
 package node
 
 import (
@@ -27,15 +27,13 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"os"
 	"path/filepath"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
-	"mosix/balancer"
-	"mosix/balancer/agent"
 	"mosix/gossip/peer"
 	"mosix/homeproxy/guest"
 	"mosix/homeproxy/shadow"
@@ -43,15 +41,10 @@ import (
 	"mosix/internal/cgroup"
 	"mosix/internal/config"
 	"mosix/internal/fault"
-	"mosix/internal/id"
 	"mosix/internal/identity"
 	"mosix/internal/kern"
-	"mosix/internal/owner"
-	"mosix/internal/samefile"
 	"mosix/internal/stub"
-	"mosix/internal/tick"
 	"mosix/internal/transport"
-	"mosix/internal/userdb"
 	"mosix/migrator/eligible"
 	"mosix/node/control"
 	"mosix/node/ferry"
@@ -64,78 +57,52 @@ import (
 	"mosix/node/rules"
 )
 
-// Node is a running agent.
+// Node is a running agent. It creates the parts, connects them, and starts and ends their
+// goroutines. No part knows the Node: the first fields of a part name all that it uses.
 type Node struct {
-	conf    config.Config // as at the start; see Node.current
-	log     *slog.Logger
-	ident   *identity.Identity
-	name    id.Node
-	code    *stub.Code
-	net     *transport.Net
-	peer    *peer.Peer
-	met     *metrics.Metrics
-	control *control.Server
-	target  *eligible.Target
-	groups  *cgroup.Scope
-	names   *shadow.Names // watches file names that hosts cache; nil: no caching
-	env     ferry.Env
-	home    *home.Home        // the processes of this node that have moved
-	host    *host.Host        // the guests
-	locks   *locks.Table      // what users have said about processes
-	machine owner.Machine     // watched from the first time that owner is "auto"
-	watched sync.Once         // starts the watch of machine.Sessions
-	ctx     context.Context   // ends when the agent does
-	adopted chan struct{}     // closed when adopt has ended; incoming moves and Attach frames wait for it
-	joined  chan struct{}     // closed when peer is set; requests of other nodes wait for it
-	tick    *tick.Ticker      // schedules the periodic work
-	sampled chan struct{}     // tells gossip of a new load sample
-	owner   chan struct{}     // gets a value when the owner may have come or gone
-	clerk   *membership.Clerk // admits and removes nodes, and renews certificates
-	wg      sync.WaitGroup    // goroutines started by spawn
+	*base
 
-	reloads reloads
-	targets targets
-	indices indices
-	wanted  wanted
-	reach   reach
-	flow    flow
-	balance balance
-	link    link
-	links   links
-	opener  opener
+	code   *stub.Code
+	met    *metrics.Metrics
+	server *control.Server
+	groups *cgroup.Scope
+	names  *shadow.Names // watches file names that hosts cache; nil: no caching
+	env    ferry.Env
+	home   *home.Home   // the processes of this node that have moved
+	host   *host.Host   // the guests
+	locks  *locks.Table // what users have said about processes
+	rules  *rules.Book
+	past   *records.Past
+	clerk  *membership.Clerk // admits and removes nodes, and renews certificates
 
-	zoneFile owner.Zone
+	// A part points only to parts above it. It reaches a later one only through a function.
+	flow        flow
+	links       links
+	indices     indices
+	denNames    denNames
+	presence    presence
+	cluster     cluster
+	targets     targets
+	adopter     adopter
+	permits     permits
+	evacuator   evacuator
+	balance     balance
+	census      census
+	recorder    recorder
+	reloader    reloader
+	jobCommands jobCommands
+	commands    commands
+	reception   reception
 
-	rules     *rules.Book
-	past      *records.Past
-	events    records.Events
-	trend     records.Trend
-	userNames userdb.Names
-
-	receivers sync.Map // the PIDs from startReceiver, until their Arrival
-	arriving  sync.Map // the *ferry.Stream of each incoming guest, and whether it was accepted
-
-	crew    sync.Mutex
-	stopped bool // spawn starts no more goroutines
-
-	mu      sync.Mutex
-	own     ownership
-	supply  supply
-	closing bool
-	leaving int // number of requests to leave the cluster that run, or have succeeded
+	adopted chan struct{} // closed when adopt has ended; incoming moves and Attach frames wait for it
 }
 
 // Run runs the agent until ctx ends. It then sends guests home and brings the processes of this
 // home back, as far as that is possible, and returns.
 func Run(ctx context.Context, conf config.Config, source Source, log *slog.Logger) error {
-	n := &Node{conf: conf, log: log, code: stub.Load(), adopted: make(chan struct{}), joined: make(chan struct{}),
-		tick: tick.New(min(time.Duration(conf.Period), time.Second)), sampled: make(chan struct{}, 1), owner: make(chan struct{}, 1),
-		indices: indices{due: conf.Indices != "", reloaded: make(chan struct{}, 1)}, links: links{known: agent.Links{}},
-		reach: reach{doubted: make(chan struct{}, 1)}, userNames: userdb.Names{Dir: userdb.Dir}}
-	n.reloads.Source = source
 	life, end := context.WithCancel(context.Background())
 	defer end()
-	n.ctx, n.control = life, control.NewServer(n, log)
+	n := newNode(life, conf, log)
 	if conf.FaultsFile != "" {
 		if err := fault.Arm(conf.FaultsFile); err != nil {
 			return err
@@ -145,81 +112,69 @@ func Run(ctx context.Context, conf config.Config, source Source, log *slog.Logge
 	if err := control.Free(conf.ControlSocket()); err != nil {
 		return err
 	}
-	n.removeOpener()
-	n.openOwner()
+	removeOpener(n.conf)
+	n.presence.open()
 	n.past = records.Open(conf.StateDir, log)
-	n.lookAtBattery()
+	n.presence.lookAtBattery()
 	n.locks = locks.Open(filepath.Join(conf.RunDir, locks.File), log)
 	n.openRules()
 	if !n.awaitAddress(ctx) {
 		return nil
 	}
-	if err := n.open(); err != nil {
+	if err := n.open(source); err != nil {
 		return err
 	}
 	if n.names != nil {
-		defer n.names.Close() // must run after n.net.Close, or connected hosts would miss changes
+		defer n.names.Close() // must run after n.cluster.net.Close, or connected hosts would miss changes
 	}
-	defer n.net.Close()
-	if err := n.adopt(); err != nil {
+	defer n.cluster.net.Close()
+	if err := n.adopter.adopt(); err != nil {
 		return err
 	}
-	if err := n.balance.open(n); err != nil {
+	if err := n.balance.open(); err != nil {
 		return err
 	}
 	close(n.adopted)
 	if err := n.join(); err != nil {
 		return err
 	}
-	defer n.peer.Close()
+	defer n.cluster.peer.Close()
 	stopControl, err := n.serveUsers()
 	if err != nil {
 		return err
 	}
 	n.rules.Warnings() // logs errors in the rules file now
-	n.sampleGains()
+	n.recorder.sampleGains()
 	n.spawn(n.run)
-	n.spawn(n.keepPast)
+	n.spawn(n.recorder.keepPast)
 	n.spawn(n.balance.watchBirths)
-	n.spawn(n.watchOwner)
-	n.spawn(n.watchPower)
-	n.spawn(n.watchLocks)
-	n.spawn(n.watchIndices)
+	n.spawn(n.evacuator.watchOwner)
+	n.spawn(n.evacuator.watchPower)
+	n.spawn(n.permits.watchLocks)
+	n.spawn(n.indices.watchIndices)
 	n.spawn(n.home.WatchHosts)
 	n.spawn(n.clerk.Run)
-	n.spawn(n.watchReach)
-	n.spawn(n.sweepUserNames)
-	n.spawn(n.watchSpeed)
+	n.spawn(n.cluster.watchReach)
+	n.spawn(n.denNames.sweepUserNames)
+	n.spawn(n.balance.watchSpeed)
 	n.spawn(n.host.KeepLimits)
-	log.Info("ready", "node", n.name, "policy", conf.Policy, "id", n.ident.PeerID())
+	log.Info("ready", "node", n.name, "policy", conf.Policy, "id", n.cluster.ident.PeerID())
 	n.toSystemd(daemon.SdNotifyReady + "\nSTATUS=ready")
 	<-ctx.Done()
-	n.shutdown()
+	n.evacuator.shutdown()
+	n.cluster.sayGoodbye()
 	stopControl()
 	end()
-	n.crew.Lock()
-	n.stopped = true
-	n.crew.Unlock()
-	n.wg.Wait()
+	n.awaitSpawned()
 	n.past.Save()
-	n.removeOpener()
+	removeOpener(n.conf)
 	return nil
 }
 
-// spawn runs f in a goroutine, unless the node has stopped. Run waits for the goroutine, so f must
-// return soon after n.ctx is cancelled.
-func (n *Node) spawn(f func()) {
-	n.crew.Lock()
-	defer n.crew.Unlock()
-	if !n.stopped {
-		n.wg.Go(f)
-	}
-}
-
 // open loads the certificate of this node and listens for connections of other nodes.
-func (n *Node) open() error {
+func (n *Node) open(source Source) error {
 	var err error
-	n.ident, err = identity.Load(n.conf.StateDir)
+	n.cluster.ident, err = identity.Load(n.conf.StateDir)
 	admit := "sudo mosixctl cluster admit --authority ./authority "
 	if n.conf.StateDir != config.Default().StateDir {
 		admit += "--state-dir " + n.conf.StateDir + " "
@@ -231,17 +186,16 @@ func (n *Node) open() error {
 	if err != nil && !errors.Is(err, identity.ErrExpired) {
 		return err
 	}
-	if n.name = n.ident.Name(); n.conf.Name != string(n.name) {
-		return fmt.Errorf("this node is called %q by its configuration and %q by its certificate in %s: set name = %[2]q in the configuration, or admit it as %[1]q: %[4]s --replace", n.conf.Name, n.name, n.conf.StateDir, admit)
+	if n.cluster.ident.Name() != n.name {
+		return fmt.Errorf("this node is called %q by its configuration and %q by its certificate in %s: set name = %[2]q in the configuration, or admit it as %[1]q: %[4]s --replace", n.name, n.cluster.ident.Name(), n.conf.StateDir, admit)
 	}
 	n.clerk = n.newClerk()
-	if n.target, err = eligible.LocalTarget(string(n.name)); err != nil {
+	if n.targets.local, err = eligible.LocalTarget(string(n.name)); err != nil {
 		return err
 	}
-	n.env = ferry.Env{Node: n.name, Code: n.code, Files: &samefile.Book{}, Log: n.log, MoveLease: time.Duration(n.conf.MoveLease), Lease: time.Duration(n.conf.Lease),
-		Rounds: ferry.MaxRounds, MaxFreeze: time.Duration(n.conf.MaxFreeze), Links: &n.links, Incoming: &ferry.Incoming{}, Offsets: &ferry.Offsets{}, Visits: &ferry.Visits{Room: n.spareMemory}, Turn: make(chan struct{}, 1), Dial: n.dial, Skew: time.Duration(n.conf.ClockSkew),
-		DriftPPM: float64(n.conf.ClockDrift), Began: kern.Now(kern.ClockMonotonic), NameDen: n.nameDen, Events: ferry.EventsBeside(n.conf.FaultsFile)}
-	n.met = metrics.New(n.identity(), n.snapshot)
+	n.env = n.newEnv()
+	n.cluster.began = n.env.Began
+	n.met = metrics.New(metricLabels(n.name), n.commands.snapshot)
 	var answers *guest.Answers
 	if n.conf.Cache {
 		answers = guest.NewAnswers(host.CacheSize(uint64(n.conf.Memory)), n.conf.Shared)
@@ -252,21 +206,18 @@ func (n *Node) open() error {
 	if n.groups, err = cgroup.NewScope(n.conf.Cgroup); err != nil {
 		return fmt.Errorf("find the control groups: %w", err)
 	}
-	n.home = home.New(home.Options{Env: &n.env, Groups: n.groups, Tick: n.tick, Names: n.names, Context: n.ctx, Metrics: n.met, Spawn: n.spawn, Event: n.event, Closing: n.isClosing, Capacity: n.balance.capacity,
-		Member: n.hostState, Target: n.targetOf, Admits: n.askAdmission, HasGuest: n.askForGuest, Exited: n.balance.births.exited,
-		Price: func(host id.Node, call time.Duration) { n.links.called(host, balancer.LinkOfCall(call).RoundTrip) },
-		Short: n.balance.isShort, Room: n.balance.room, Bandwidth: n.links.own, CopyDir: filepath.Join(n.conf.StateDir, "copies"), Kept: n.isKept, Protect: n.protectOf, Kind: n.balance.births.kindOf, LeaveParents: n.conf.LeaveParents, Watcher: n.past})
-	n.host = host.New(host.Options{Env: &n.env, Tick: n.tick, Answers: answers, Context: n.ctx, Cgroup: n.conf.Cgroup, Limits: func() config.Guests { return n.current().Guests }, Nice: n.conf.GuestNice, Metrics: n.met, Spawn: n.spawn, Event: n.event,
-		RoundTrip: n.links.called, Talk: n.balance.talk, Lent: n.past.Lent, CopyEvery: time.Duration(n.conf.CopyEvery)})
-	n.target.LimitsCPU, n.target.LimitsMemory = cgroup.Controls(n.host.Cgroup)
-	n.net, err = transport.New(n.ctx, transport.Options{Identity: n.ident, Bind: n.conf.Bind, Port: n.conf.Port, Logger: n.log, Tolerate: n.clerk.Tolerates, Join: n.clerk.Admit})
+	n.home = n.newHome()
+	n.host = n.newHost(answers)
+	n.targets.local.LimitsCPU, n.targets.local.LimitsMemory = cgroup.Controls(n.host.Cgroup)
+	n.connect(source)
+	n.cluster.net, err = transport.New(n.ctx, transport.Options{Identity: n.cluster.ident, Bind: n.conf.Bind, Port: n.conf.Port, Logger: n.log, Tolerate: n.clerk.Tolerates, Join: n.clerk.Admit})
 	if err != nil {
 		return err
 	}
-	n.net.Handle(transport.ProtoMove, n.after(n.adopted, n.onMove))
-	n.net.Handle(transport.ProtoService, n.after(n.adopted, n.home.Serve))
-	n.net.Handle(transport.ProtoControl, n.after(n.joined, n.onControl))
-	n.net.Handle(transport.ProtoLink, n.link.serve)
+	n.cluster.net.Handle(transport.ProtoMove, n.after(n.adopted, n.reception.onMove))
+	n.cluster.net.Handle(transport.ProtoService, n.after(n.adopted, n.home.Serve))
+	n.cluster.net.Handle(transport.ProtoControl, n.after(n.cluster.joined, n.reception.onControl))
+	n.cluster.net.Handle(transport.ProtoLink, serveLink)
 	return nil
 }
 
@@ -310,64 +261,50 @@ func (n *Node) after(ready chan struct{}, h func(transport.Conn)) func(transport
 
 // join joins the cluster.
 func (n *Node) join() error {
-	p, err := peer.Start(peer.Options{Config: n.conf, Identity: n.ident, Transport: n.net, Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
-		Former: admission.FormerMembers(n.conf.StateDir), Self: n.entry, Turn: n.sampled, OnPing: n.links.pinged, OnChange: n.memberWatcher(), Tick: n.tick, Bound: n.bound, Admits: n.clerk.CanAdmit, HasAuthority: n.clerk.HasAuthority, OnRemoved: func(r identity.Removal) { n.spawn(func() { n.clerk.OnRemoved(r) }) }, Logger: n.log})
+	p, err := peer.Start(peer.Options{
+		Config:       n.conf,
+		Identity:     n.cluster.ident,
+		Transport:    n.cluster.net,
+		Rand:         rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+		Former:       admission.FormerMembers(n.conf.StateDir),
+		Self:         n.balance.entry,
+		Turn:         n.presence.gossipNow,
+		OnPing:       n.links.pinged,
+		OnChange:     n.memberWatcher(),
+		Tick:         n.tick,
+		Bound:        n.evacuator.bound,
+		Admits:       n.clerk.CanAdmit,
+		HasAuthority: n.clerk.HasAuthority,
+		OnRemoved:    func(r identity.Removal) { n.spawn(func() { n.clerk.OnRemoved(r) }) },
+		Logger:       n.log,
+	})
 	if err != nil {
 		return err
 	}
-	n.peer = p
+	n.cluster.peer = p
 	n.clerk.Join(p)
-	close(n.joined)
-	n.net.SetResolver(p.Resolve)
+	close(n.cluster.joined)
+	n.cluster.net.SetResolver(p.Resolve)
 	return nil
 }
 
-// dial opens a stream to another node.
-func (n *Node) dial(ctx context.Context, to id.Node, proto string) (*ferry.Stream, error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	c, err := n.net.Dial(ctx, to, proto)
-	if err != nil {
-		return nil, n.cannotConnect(to, proto, err)
-	}
-	if proto == transport.ProtoMove {
-		c = n.flow.moves(c)
-	}
-	return ferry.NewStream(c), nil
-}
-
-// onMove handles an incoming move: of a guest, or of a process that comes home.
-func (n *Node) onMove(c transport.Conn) {
-	s := ferry.NewStream(n.flow.moves(c))
-	defer s.Close()
-	offer, err := ferry.ReadOffer(&n.env, s)
-	if errors.Is(err, ferry.ErrResumed) {
-		return
-	}
-	if err != nil {
-		n.log.Warn("cannot read the offer of an incoming move", "from", c.Peer(), "err", err)
-		return
-	}
-	if offer.Homeward {
-		before, _ := n.home.State(offer.Process)
-		n.home.Welcome(c.Peer(), s, offer)
-		if after, _ := n.home.State(offer.Process); before.Where == c.Peer() {
-			n.balance.landed(offer, after.Where == "") // the host's balancer may have reserved a place here
+// run measures the load, passes it on to gossip and decides about moves, once per period (±10 %).
+func (n *Node) run() {
+	defer n.balance.sampler.Close()
+	next := followers{}
+	for {
+		n.balance.offerSpareMemory()
+		if !n.balance.awaitPeriod() {
+			return
 		}
-		return
-	}
-	n.receive(c.Peer(), s, offer, n.admit(c.Peer(), transport.Late(c)))
-}
-
-// hostState returns the membership state of a host. It returns "" for an unknown host, and before
-// this node has joined the cluster.
-func (n *Node) hostState(host id.Node) peer.State {
-	select {
-	case <-n.joined:
-		return n.peer.State(host)
-	default:
-		return ""
+		n.balance.sample()
+		used, _ := kern.UsedTime(os.Getpid()) // fails only for a process that has ended
+		n.home.ClosePeriod(used)
+		poke(n.presence.gossipNow)
+		n.recorder.sampleGains()
+		n.permits.watchAwayUsers()
+		n.recorder.sampleTrend()
+		n.balance.sendFollowers(next)
+		n.balance.decide()
 	}
 }
-
-var _ control.Backend = (*Node)(nil)

@@ -44,9 +44,9 @@ func TestOtherName(t *testing.T) {
 	if err := identity.NewClusterKey(filepath.Join(state, identity.ClusterKeyFile)); err != nil {
 		t.Fatal(err)
 	}
-	n := &Node{conf: config.Config{Name: "alpha", StateDir: state}}
+	n := &Node{base: &base{name: "alpha", conf: config.Config{Name: "alpha", StateDir: state}}}
 	want := `set name = "beta" in the configuration, or admit it as "alpha": sudo mosixctl cluster admit --authority ./authority --state-dir ` + state + " alpha --replace"
-	if err := n.open(); err == nil || !strings.Contains(err.Error(), want) {
+	if err := n.open(Source{}); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("%v\nwant %s", err, want)
 	}
 }

@@ -20,20 +20,20 @@ import (
 
 func TestWishesOutliveTheAgent(t *testing.T) {
 	dir := t.TempDir()
-	open := func() *Node {
-		n := &Node{conf: config.Config{StateDir: dir, Owner: "none"}, log: slog.New(slog.DiscardHandler)}
-		n.openOwner()
-		return n
+	open := func() *presence {
+		p := &presence{base: &base{conf: config.Config{StateDir: dir, Owner: "none"}, log: slog.New(slog.DiscardHandler)}}
+		p.open()
+		return p
 	}
-	n := open()
-	if what, _ := n.closed(); n.own.Blocked || n.own.Stay || n.own.Owner != api.OpAuto || what != "" {
-		t.Fatalf("nothing was ordered: %+v, %q", n.own.wishes, what)
+	p := open()
+	if what, _ := p.closed(); p.own.Blocked || p.own.Stay || p.own.Owner != api.OpAuto || what != "" {
+		t.Fatalf("nothing was ordered: %+v, %q", p.own.wishes, what)
 	}
-	if err := n.order(func(w *wishes) { w.Stay, w.Owner = true, api.OpGone }); err != nil {
+	if err := p.order(func(w *wishes) { w.Stay, w.Owner = true, api.OpGone }); err != nil {
 		t.Fatal(err)
 	}
-	if n = open(); n.own.Blocked || !n.own.Stay || n.own.Owner != api.OpGone {
-		t.Errorf("%+v", n.own.wishes)
+	if p = open(); p.own.Blocked || !p.own.Stay || p.own.Owner != api.OpGone {
+		t.Errorf("%+v", p.own.wishes)
 	}
 	if err := os.WriteFile(filepath.Join(dir, wishesFile), []byte("{half"), 0o600); err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func TestWishesOutliveTheAgent(t *testing.T) {
 	if what, _ := open().closed(); what != "blocked" || !open().own.Stay {
 		t.Error("a node that cannot read what its owner has ordered takes guests, or sends processes away")
 	}
-	if err := n.order(func(w *wishes) { w.Blocked = false }); err != nil {
+	if err := p.order(func(w *wishes) { w.Blocked = false }); err != nil {
 		t.Error(err)
 	}
 	if what, _ := open().closed(); what != "" {

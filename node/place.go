@@ -25,9 +25,9 @@ import (
 const longestSelect = 4096
 
 // Place implements control.Backend. It chooses the node for a process that is about to call execve.
-func (n *Node) Place(ctx context.Context, asker control.Asker, req api.PlaceRequest) (api.Placement, error) {
-	out := api.Placement{Home: n.name}
-	p, err := n.locate(req.PID)
+func (cs *commands) Place(ctx context.Context, asker control.Asker, req api.PlaceRequest) (api.Placement, error) {
+	out := api.Placement{Home: cs.name}
+	p, err := cs.locate(req.PID)
 	if err != nil {
 		return out, err
 	}
@@ -35,21 +35,21 @@ func (n *Node) Place(ctx context.Context, asker control.Asker, req api.PlaceRequ
 	if err != nil || !asker.Root() && procfs.Default.User(&st) != asker.UID {
 		return out, fmt.Errorf("process %d is not yours: %w", req.PID, control.ErrForbidden)
 	}
-	n.rules.Offer(p)
-	n.rules.Await(ctx, p, rules.Patience)
+	cs.rules.Offer(p)
+	cs.rules.Await(ctx, p, rules.Patience)
 	if req.On != "" {
-		out.To, _ = n.member(ctx, req.On)
-		return out, n.locks.Lead(p, out.To)
+		out.To, _ = cs.cluster.member(ctx, req.On)
+		return out, cs.locks.Lead(p, out.To)
 	} else if req.Select != "" || req.Order != "" {
-		if out, err = n.choose(ctx, p, req); err != nil {
+		if out, err = cs.choose(ctx, p, req); err != nil {
 			return out, err
 		}
-		return out, n.locks.Lead(p, out.To)
+		return out, cs.locks.Lead(p, out.To)
 	}
-	n.probeLinks(ctx, n.balance.nodes())
-	v := n.balance.view()
-	r := n.rules.ForPlanned(p, req.Program, req.Args)
-	switch verdict := n.mayLeave(p, leave.Start, r, &v); {
+	cs.cluster.probeLinks(ctx, cs.balance.nodes())
+	v := cs.balance.view()
+	r := cs.rules.ForPlanned(p, req.Program, req.Args)
+	switch verdict := cs.permits.mayLeave(p, leave.Start, r, &v); {
 	case !verdict.Yes():
 		out.Why = verdict.Why()
 		return out, nil
@@ -58,15 +58,15 @@ func (n *Node) Place(ctx context.Context, asker control.Asker, req api.PlaceRequ
 		return out, nil
 	}
 	var life time.Duration
-	n.balance.births.with(func(k *agent.Births) { life = k.Whole(req.Program + " " + rules.CommOf(req.Program)) })
+	cs.balance.births.with(func(k *agent.Births) { life = k.Whole(req.Program + " " + rules.CommOf(req.Program)) })
 	ctx, cancel := context.WithTimeout(ctx, birthTime)
 	defer cancel()
-	cost := n.balance.costs().Of(unknownBytes)
-	birth := balancer.Birth{Life: life, Bytes: unknownBytes, Cost: cost, Barred: n.barred(p, r, &v),
+	cost := cs.balance.costs().Of(unknownBytes)
+	birth := balancer.Birth{Life: life, Bytes: unknownBytes, Cost: cost, Barred: cs.permits.barred(p, r, &v),
 		Protection: balancer.Protection{On: r.Protect() != config.ProtectOff, Bytes: unknownBytes}}
-	out.To, _, out.Why = n.balance.place(ctx, v, p, birth, map[id.Node]bool{})
+	out.To, _, out.Why = cs.balance.place(ctx, v, p, birth, map[id.Node]bool{})
 	if out.To == "" {
-		n.balance.began(p)
+		cs.balance.began(p)
 	}
 	return out, nil
 }
@@ -76,25 +76,25 @@ const unknownBytes = 16 << 20
 
 // choose finds a node that fits req.Select, and remembers the condition for later moves. It waits
 // for facts that have not arrived yet.
-func (n *Node) choose(ctx context.Context, p id.Process, req api.PlaceRequest) (api.Placement, error) {
+func (cs *commands) choose(ctx context.Context, p id.Process, req api.PlaceRequest) (api.Placement, error) {
 	c, err := parseChoice(req)
 	if err != nil {
 		return api.Placement{}, err
 	}
 	if req.ForChildren {
-		return api.Placement{Home: n.name}, n.locks.Select(p, req.Select)
+		return api.Placement{Home: cs.name}, cs.locks.Select(p, req.Select)
 	}
 	began, age := time.Now(), targetAge
 	for {
-		all, due := n.facts(ctx, age)
-		out, err := n.pick(p, c, req, all)
+		all, due := cs.census.facts(ctx, age)
+		out, err := cs.pick(p, c, req, all)
 		waited := time.Since(began)
 		switch {
 		case err == nil && (due == "" || len(c.indices) == 0 || waited > newsAge):
 			if req.Select == "" {
 				return out, nil
 			}
-			return out, n.locks.Select(p, req.Select)
+			return out, cs.locks.Select(p, req.Select)
 		case err == nil || due != "" && waited < newsPatience: // missing facts may still change the choice
 			if !pause(ctx, newsPause) {
 				return out, context.Cause(ctx)
@@ -138,15 +138,15 @@ func parseChoice(req api.PlaceRequest) (c choice, err error) {
 }
 
 // pick returns the best of the nodes that fit.
-func (n *Node) pick(p id.Process, c choice, req api.PlaceRequest, all []require.Node) (api.Placement, error) {
-	out := api.Placement{Home: n.name}
+func (cs *commands) pick(p id.Process, c choice, req api.PlaceRequest, all []require.Node) (api.Placement, error) {
+	out := api.Placement{Home: cs.name}
 	for _, name := range c.indices {
 		if !slices.ContainsFunc(all, func(x require.Node) bool { _, ok := x.Numbers[name]; return ok }) {
 			return out, fmt.Errorf("no node has an index %q, and it is not a built-in number (%s): %w", name, strings.Join(require.Names(), ", "), control.ErrInvalid)
 		}
 	}
-	v := n.balance.view()
-	barred := n.rules.ForPlanned(p, req.Program, req.Args).Barred(v.Nodes, req.Select, func() map[id.Node]require.Node { return byName(all) })
+	v := cs.balance.view()
+	barred := cs.rules.ForPlanned(p, req.Program, req.Args).Barred(v.Nodes, req.Select, func() map[id.Node]require.Node { return byName(all) })
 	unfit := map[string]string{}
 	for _, x := range v.Nodes {
 		unfit[string(x.Name)] = x.Unfit
@@ -159,7 +159,7 @@ func (n *Node) pick(p id.Process, c choice, req api.PlaceRequest, all []require.
 	}
 	c.order.Sort(fitting)
 	out.Why = fmt.Sprintf("%d of %d nodes fit", len(fitting), len(all))
-	if best := id.Node(fitting[0].Name); best != n.name {
+	if best := id.Node(fitting[0].Name); best != cs.name {
 		out.To = best
 	}
 	return out, nil

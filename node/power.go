@@ -29,77 +29,81 @@ const (
 )
 
 // watchPower holds logind's inhibitor locks, and sends guests home while the machine runs on battery.
-func (n *Node) watchPower() {
+func (ev *evacuator) watchPower() {
 	changed := make(chan struct{}, 1)
-	login := &power.Logind{Log: n.log, Why: "Guests leave, and processes of this machine come home", Prepare: n.prepareHalt, Resume: n.resume, Changed: changed}
-	n.spawn(func() { login.Watch(n.ctx) })
+	login := &power.Logind{Log: ev.log, Why: "Guests leave, and processes of this machine come home", Prepare: ev.prepareHalt, Resume: ev.presence.resume, Changed: changed}
+	ev.spawn(func() { login.Watch(ev.ctx) })
 	for looks := 1; ; looks++ {
 		select {
-		case <-n.ctx.Done():
+		case <-ev.ctx.Done():
 			return
-		case <-n.tick.After(powerLooks):
+		case <-ev.tick.After(powerLooks):
 		}
 		reads := looks%batteryEvery == 0
 		if reads {
-			n.lookAtBattery()
+			ev.presence.lookAtBattery()
 		}
-		guests := len(n.host.Guests()) > 0
-		n.mu.Lock()
-		battery := n.supply.battery
-		n.mu.Unlock()
-		evicts, _ := n.eviction()
-		if keep := n.current().KeepAwake && guests && !battery && evicts == ""; login.Awake.Swap(keep) != keep {
+		guests := len(ev.host.Guests()) > 0
+		battery := ev.presence.isOnBattery()
+		evicts, _ := ev.presence.eviction()
+		if keep := ev.current().KeepAwake && guests && !battery && evicts == ""; login.Awake.Swap(keep) != keep {
 			poke(changed)
 		}
 		if reads && battery && guests {
-			moved, left := trips(n.ctx, tripsAtOnce, n.allGuests, guestName, departure(api.CauseBattery))
-			n.log.Info("the machine runs on battery: guests were sent home", "went", moved, "left", len(left))
+			moved, left := trips(ev.ctx, tripsAtOnce, ev.allGuests, guestName, departure(api.CauseBattery))
+			ev.log.Info("the machine runs on battery: guests were sent home", "went", moved, "left", len(left))
 		}
 	}
 }
 
 // lookAtBattery checks whether the machine runs on battery, and records a change.
-func (n *Node) lookAtBattery() {
+func (p *presence) lookAtBattery() {
 	yes := power.OnBattery(power.Supplies)
-	n.mu.Lock()
-	was := n.supply.battery
-	n.supply.battery = yes
-	n.mu.Unlock()
+	p.mu.Lock()
+	was := p.supply.battery
+	p.supply.battery = yes
+	p.mu.Unlock()
 	switch {
 	case yes && !was:
-		n.event(api.Event{Kind: api.EventPower, Text: "the machine runs on battery, and takes no guests"})
+		p.event(api.Event{Kind: api.EventPower, Text: "the machine runs on battery, and takes no guests"})
 	case was && !yes:
-		n.event(api.Event{Kind: api.EventPower, Text: "the machine runs on mains power again"})
+		p.event(api.Event{Kind: api.EventPower, Text: "the machine runs on mains power again"})
 	}
 }
 
-func (n *Node) setHalt(h power.Halt) {
-	n.mu.Lock()
-	n.supply.halt = h
-	n.mu.Unlock()
-	poke(n.sampled) // tell the other nodes now
+func (p *presence) isOnBattery() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.supply.battery
+}
+
+func (p *presence) setHalt(h power.Halt) {
+	p.mu.Lock()
+	p.supply.halt = h
+	p.mu.Unlock()
+	poke(p.gossipNow)
 }
 
 // prepareHalt empties the node before the machine sleeps or shuts down. It returns soon after ctx has
 // ended, even if moves of unprotected processes continue.
-func (n *Node) prepareHalt(ctx context.Context, halt power.Halt) {
+func (ev *evacuator) prepareHalt(ctx context.Context, halt power.Halt) {
 	began, cause := time.Now(), api.CauseShutdown
 	if halt == power.Sleep {
 		cause = api.CauseSleep
 	}
-	n.setHalt(halt)
+	ev.presence.setHalt(halt)
 	done := make(chan struct{})
-	n.spawn(func() {
+	ev.spawn(func() {
 		defer close(done)
 		var wg sync.WaitGroup
-		wg.Go(func() { n.yield(ctx, cause) })
+		wg.Go(func() { ev.yield(ctx, cause) })
 		// Processes without a copy come first: they are lost if their lease ends during the sleep.
 		// The others would only repeat their work since the last copy.
 		trips(ctx, allAtOnce, func() ([]home.State, bool) {
-			away, more := n.allAway()
+			away, more := ev.allAway()
 			return slices.DeleteFunc(away, hasCopy), more
-		}, ownName, n.recall(cause))
-		trips(ctx, allAtOnce, n.allAway, ownName, n.recall(cause))
+		}, ownName, ev.recall(cause))
+		trips(ctx, allAtOnce, ev.allAway, ownName, ev.recall(cause))
 		wg.Wait()
 	})
 	select {
@@ -110,20 +114,20 @@ func (n *Node) prepareHalt(ctx context.Context, halt power.Halt) {
 		case <-time.After(lastKills):
 		}
 	}
-	away, _ := n.allAway()
-	text := fmt.Sprintf("ready for %s after %.2f s: %d guests are left, %d processes are away", halt, time.Since(began).Seconds(), len(n.host.Guests()), len(away))
+	away, _ := ev.allAway()
+	text := fmt.Sprintf("ready for %s after %.2f s: %d guests are left, %d processes are away", halt, time.Since(began).Seconds(), len(ev.host.Guests()), len(away))
 	if bare := len(slices.DeleteFunc(away, hasCopy)); bare > 0 {
-		text += fmt.Sprintf("; %d of them have no copy, and are lost if this machine does not answer for %v", bare, n.env.Lease)
+		text += fmt.Sprintf("; %d of them have no copy, and are lost if this machine does not answer for %v", bare, time.Duration(ev.conf.Lease))
 	}
-	n.log.Info(text)
-	n.event(api.Event{Kind: api.EventPower, Text: text})
+	ev.log.Info(text)
+	ev.event(api.Event{Kind: api.EventPower, Text: text})
 }
 
 func hasCopy(s home.State) bool { return !s.Copy.At.IsZero() }
 
 // resume opens the node again after a sleep, or a shutdown that was cancelled.
-func (n *Node) resume() {
-	n.lookAtBattery() // the plug may have been pulled during the sleep
-	n.setHalt(power.None)
-	n.event(api.Event{Kind: api.EventPower, Text: "the machine is awake"})
+func (p *presence) resume() {
+	p.lookAtBattery() // the plug may have been pulled during the sleep
+	p.setHalt(power.None)
+	p.event(api.Event{Kind: api.EventPower, Text: "the machine is awake"})
 }

@@ -22,7 +22,7 @@ import (
 )
 
 // protectOf returns how a process of this home is protected.
-func (n *Node) protectOf(p id.Process) config.Protect { return n.rules.For(p).Protect() }
+func (pm *permits) protectOf(p id.Process) config.Protect { return pm.rules.For(p).Protect() }
 
 // describeCopy converts c for the row of a process that is away.
 func describeCopy(c home.Copy) *api.Copy {
@@ -42,13 +42,13 @@ func guestCopy(t *host.Tenant) *api.Copy {
 }
 
 // moveByCommand moves a process, and adds a warning to the result if the process is now unprotected.
-func (n *Node) moveByCommand(ctx context.Context, p id.Process, o home.Order) api.MigrateResult {
-	n.rules.Await(ctx, p, rules.Patience) // a rule may set protect
-	res := n.home.Move(ctx, p, o)
-	if res.Result == api.ResultMoved && o.To != n.name {
-		n.rules.Offer(p)
+func (cs *commands) moveByCommand(ctx context.Context, p id.Process, o home.Order) api.MigrateResult {
+	cs.rules.Await(ctx, p, rules.Patience) // a rule may set protect
+	res := cs.home.Move(ctx, p, o)
+	if res.Result == api.ResultMoved && o.To != cs.name {
+		cs.rules.Offer(p)
 	}
-	if s, _ := n.home.State(p); res.Result == api.ResultMoved && s.Where != "" && s.Copy.At.IsZero() && n.protectOf(p) != config.ProtectOff {
+	if s, _ := cs.home.State(p); res.Result == api.ResultMoved && s.Where != "" && s.Copy.At.IsZero() && cs.permits.protectOf(p) != config.ProtectOff {
 		res.Unprotected = s.Copy.Why
 	}
 	return res
@@ -70,11 +70,11 @@ func protectionCaps() uint64 {
 }
 
 // lacksProtection reports whether a process of this home needs protection, and the node to cannot give it.
-func (n *Node) lacksProtection(p id.Process, to id.Node) bool {
-	if to == n.name || n.protectOf(p) == config.ProtectOff {
+func (pm *permits) lacksProtection(p id.Process, to id.Node) bool {
+	if to == pm.name || pm.protectOf(p) == config.ProtectOff {
 		return false
 	}
-	t := n.targetOf(n.ctx, to)
+	t := pm.targets.targetOf(pm.ctx, to)
 	return t == nil || !t.Protects
 }
 
@@ -136,10 +136,10 @@ func (b *balance) memory() (free uint64, short bool) {
 }
 
 // spareMemory returns how much memory the agent may use for the pages of visits, or for mapped files.
-func (n *Node) spareMemory() uint64 {
+func (b *balance) spareMemory() uint64 {
 	const share = 4
-	free, short := n.balance.memory()
-	if what, _ := n.closed(); what != "" || short {
+	free, short := b.memory()
+	if what, _ := b.presence.closed(); what != "" || short {
 		return 0
 	}
 	return free / share

@@ -125,37 +125,37 @@ func (r *reach) warnings(members []peer.Member) (ws []api.Warning) {
 }
 
 // watchReach tries to connect with nodes that are alive.
-func (n *Node) watchReach() {
+func (cl *cluster) watchReach() {
 	said := map[id.Node]bool{}
-	for pause := reachSoon; ; pause = n.reach.pause() {
+	for pause := reachSoon; ; pause = cl.reach.pause() {
 		select {
-		case <-n.ctx.Done():
+		case <-cl.ctx.Done():
 			return
-		case <-n.reach.doubted:
+		case <-cl.reach.doubted:
 			continue
-		case <-n.tick.After(pause):
+		case <-cl.tick.After(pause):
 		}
 		var alive []id.Node
-		for _, m := range n.peer.Members() {
+		for _, m := range cl.peer.Members() {
 			if !m.Self && m.State == peer.Alive {
 				alive = append(alive, m.Name)
 			}
 		}
 		rand.Shuffle(len(alive), func(i, j int) { alive[i], alive[j] = alive[j], alive[i] })
-		for _, node := range n.reach.next(alive) {
-			ctx, cancel := context.WithTimeout(n.ctx, reachTime)
-			err := n.net.Probe(ctx, node)
+		for _, node := range cl.reach.next(alive) {
+			ctx, cancel := context.WithTimeout(cl.ctx, reachTime)
+			err := cl.net.Probe(ctx, node)
 			cancel()
-			if n.ctx.Err() != nil {
+			if cl.ctx.Err() != nil {
 				return
 			}
-			if n.reach.note(node, err); err == nil {
+			if cl.reach.note(node, err); err == nil {
 				delete(said, node)
 			}
 		}
-		for _, w := range n.reach.warnings(n.peer.Members()) {
+		for _, w := range cl.reach.warnings(cl.peer.Members()) {
 			if !said[w.Node] {
-				n.log.Warn(w.Text, "problem", w.What)
+				cl.log.Warn(w.Text, "problem", w.What)
 			}
 			said[w.Node] = true
 		}
@@ -164,11 +164,11 @@ func (n *Node) watchReach() {
 
 // cannotConnect returns the error for a stream to a node that failed with err. It names the remedy if a
 // move finds the port of a live node closed.
-func (n *Node) cannotConnect(to id.Node, proto string, err error) error {
+func (cl *cluster) cannotConnect(to id.Node, proto string, err error) error {
 	var op *net.OpError
-	if proto == transport.ProtoMove && errors.As(err, &op) && op.Op == "dial" && n.hostState(to) == peer.Alive {
+	if proto == transport.ProtoMove && errors.As(err, &op) && op.Op == "dial" && cl.hostState(to) == peer.Alive {
 		if addr, ok := op.Addr.(*net.TCPAddr); ok {
-			n.reach.doubt(to, err)
+			cl.reach.doubt(to, err)
 			return fmt.Errorf("connect to %[1]s: %[2]w. If its agent runs, open the TCP ports %[3]d to %[4]d in its firewall: mosixctl doctor on %[1]s prints the command",
 				to, op, addr.Port-2, addr.Port)
 		}

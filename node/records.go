@@ -5,97 +5,86 @@ import (
 	"time"
 
 	"mosix/balancer/agent"
-	"mosix/balancer/load"
 	"mosix/internal/id"
 	"mosix/node/api"
 	"mosix/node/control"
-	"mosix/node/gains"
+	"mosix/node/home"
 	"mosix/node/records"
 )
 
 // This file feeds package records with samples, and serves its content.
 
-var (
-	_ control.Past     = (*Node)(nil)
-	_ control.Trending = (*Node)(nil)
-)
+// recorder keeps the past of this node, and answers the commands that show it.
+type recorder struct {
+	*base
+	home    *home.Home
+	past    *records.Past
+	cluster *cluster
+	balance *balance
+
+	trend records.Trend
+}
 
 // saveEvery is how much of the past a crash may lose.
 const saveEvery = 30 * time.Second
 
-func (n *Node) event(e api.Event) { n.events.Add(e) }
-
 // keepPast notices ends once per period, and saves the past, until the agent ends.
-func (n *Node) keepPast() {
+func (r *recorder) keepPast() {
 	for saved := time.Now(); ; {
-		n.past.NoticeEnds()
+		r.past.NoticeEnds()
 		if time.Since(saved) > saveEvery {
-			n.past.Save()
+			r.past.Save()
 			saved = time.Now()
 		}
 		select {
-		case <-n.ctx.Done():
+		case <-r.ctx.Done():
 			return
-		case <-n.tick.After(time.Duration(n.conf.Period)):
+		case <-r.tick.After(time.Duration(r.conf.Period)):
 		}
 	}
 }
 
-// sampleGains passes the latest loads of this node and of its hosts to n.past.
-func (n *Node) sampleGains() {
-	b := &n.balance
-	b.mu.Lock()
-	h, speed := gains.Home{CPUs: b.snap.CPUs, Ready: b.snap.Ready}, b.snap.Speed
-	var own []load.Process
-	for _, p := range b.snap.Processes {
-		if _, guest := b.guests[p.PID]; guest {
-			h.Ready = max(h.Ready-p.ReadyTasks, 0)
-		} else {
-			own = append(own, p)
-		}
-	}
-	b.mu.Unlock()
+// sampleGains passes the latest loads of this node and of its hosts to r.past.
+func (r *recorder) sampleGains() {
+	h, speed, own := r.balance.ownLoad()
 	if h.CPUs <= 0 || speed <= 0 { // no sample has succeeded yet
 		return
 	}
 	hosts := map[id.Node]records.Pace{}
-	if n.home.Away("") > 0 {
-		for _, x := range n.peer.View() {
+	if r.home.Away("") > 0 {
+		for _, x := range r.cluster.peer.View() {
 			if c := agent.Known(&x, "").Capacity(); c.Speed > 0 {
 				hosts[x.Node] = records.Pace{Speed: c.Speed / speed, Crowd: c.Slowdown(float64(x.UpperMilli)/1000) * c.Speed}
 			}
 		}
 	}
-	n.past.Sample(h, hosts, own)
+	r.past.Sample(h, hosts, own)
 }
 
-// sampleTrend passes the latest load of this node to n.trend.
-func (n *Node) sampleTrend() {
-	b := &n.balance
-	b.mu.Lock()
-	ready, cpus := b.snap.Ready, b.snap.CPUs
-	b.mu.Unlock()
+// sampleTrend passes the latest load of this node to r.trend.
+func (r *recorder) sampleTrend() {
+	ready, cpus := r.balance.wholeLoad()
 	if cpus > 0 { // a sample has succeeded
-		n.trend.Add(now(), ready/cpus)
+		r.trend.Add(now(), ready/cpus)
 	}
 }
 
 // Events implements control.Backend.
-func (n *Node) Events(_ context.Context, asker control.Asker, since uint64) (api.Events, error) {
-	return n.events.Since(asker, since), nil
+func (r *recorder) Events(_ context.Context, asker control.Asker, since uint64) (api.Events, error) {
+	return r.events.Since(asker, since), nil
 }
 
 // Gains implements control.Past.
-func (n *Node) Gains() api.Gains { return n.past.Gains(n.name) }
+func (r *recorder) Gains() api.Gains { return r.past.Gains(r.name) }
 
 // History implements control.Past.
-func (n *Node) History(pid id.HomePID) (control.History, error) { return n.past.History(pid) }
+func (r *recorder) History(pid id.HomePID) (control.History, error) { return r.past.History(pid) }
 
 // EndedJobs implements control.Past.
-func (n *Node) EndedJobs(pid id.HomePID) []control.History { return n.past.EndedJobs(pid) }
+func (r *recorder) EndedJobs(pid id.HomePID) []control.History { return r.past.EndedJobs(pid) }
 
 // Trend implements control.Trending.
-func (n *Node) Trend() api.Trend {
-	cpus, _ := n.balance.capacity()
-	return n.trend.Report(n.name, cpus)
+func (r *recorder) Trend() api.Trend {
+	cpus, _ := r.balance.capacity()
+	return r.trend.Report(r.name, cpus)
 }

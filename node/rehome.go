@@ -35,13 +35,13 @@ type rehomeAnswer struct {
 }
 
 // Rehome implements control.Jobs.
-func (n *Node) Rehome(ctx context.Context, asker control.Asker, req api.RehomeRequest) (io.ReadWriteCloser, error) {
-	to, ok := n.member(ctx, req.To)
+func (jc *jobCommands) Rehome(ctx context.Context, asker control.Asker, req api.RehomeRequest) (io.ReadWriteCloser, error) {
+	to, ok := jc.cluster.member(ctx, req.To)
 	account, _ := control.AccountOf(asker.UID) // the other node refuses an empty name
 	switch {
 	case !ok:
 		return nil, fmt.Errorf("node %q: %w; mosixctl status lists the nodes", req.To, control.ErrNoNode)
-	case to == n.name:
+	case to == jc.name:
 		return nil, fmt.Errorf("%w: %s is already the home of this node's processes", control.ErrInvalid, to)
 	case asker.Root():
 		return nil, fmt.Errorf("%w: no job gets root's rights on another node; give the command as the user of the job", control.ErrForbidden)
@@ -50,14 +50,14 @@ func (n *Node) Rehome(ctx context.Context, asker control.Asker, req api.RehomeRe
 	if err != nil {
 		return nil, err
 	}
-	c, err := n.net.Dial(ctx, to, transport.ProtoControl)
+	c, err := jc.cluster.net.Dial(ctx, to, transport.ProtoControl)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", to, err)
 	}
 	var answer rehomeAnswer
 	in := bufio.NewReader(c)
 	_ = c.SetDeadline(time.Now().Add(20 * time.Second))
-	q, err := json.Marshal(request{Op: opRehome, Warrant: n.ident.Credential(), Relayed: rights}) // without a newline, which would remain unread
+	q, err := json.Marshal(request{Op: opRehome, Warrant: jc.cluster.ident.Credential(), Relayed: rights}) // without a newline, which would remain unread
 	if err == nil {
 		_, err = c.Write(q)
 	}
@@ -91,18 +91,18 @@ func rightsToRehome(pid int, account control.Account) (*relayed, error) {
 }
 
 // answerRehome starts mosixctl for a user of the node at the other end of c, and connects the two.
-func (n *Node) answerRehome(c transport.Conn, q relayed, warrant []byte) {
+func (jc *jobCommands) answerRehome(c transport.Conn, q relayed, warrant []byte) {
 	var conn *os.File
 	var err error
-	switch what, closed := n.closed(); {
-	case !n.trusts(c.Peer(), warrant):
+	switch what, closed := jc.presence.closed(); {
+	case !jc.cluster.trusts(c.Peer(), warrant):
 		err = fmt.Errorf("it does not trust the users of %s; see the key trust in mosixd.toml(5)", c.Peer())
 	case closed != "" && what != oldKernel:
 		err = errors.New(closed)
 	default:
-		conn, err = n.startReceiver(q)
+		conn, err = jc.startReceiver(q)
 	}
-	n.log.Info("a user of another node moves a job here for good", "node", c.Peer(), "user", q.User, "err", err)
+	jc.log.Info("a user of another node moves a job here for good", "node", c.Peer(), "user", q.User, "err", err)
 	if err != nil {
 		_ = json.NewEncoder(c).Encode(rehomeAnswer{Error: err.Error()})
 		return
@@ -114,7 +114,7 @@ func (n *Node) answerRehome(c transport.Conn, q relayed, warrant []byte) {
 
 // startReceiver starts mosixctl rehome-receiver as an ordinary user, and returns the other end of its standard input.
 // Unless q.Groups is nil, it gets only the groups of the user with these names.
-func (n *Node) startReceiver(q relayed) (*os.File, error) {
+func (jc *jobCommands) startReceiver(q relayed) (*os.File, error) {
 	a, ok := control.AccountNamed(q.User)
 	if !ok || a.UID == 0 {
 		return nil, fmt.Errorf("it has no ordinary user with the name %q", q.User)
@@ -132,7 +132,7 @@ func (n *Node) startReceiver(q relayed) (*os.File, error) {
 	}
 	ours, its := os.NewFile(uintptr(ends[0]), "rehome"), os.NewFile(uintptr(ends[1]), "rehome")
 	defer its.Close()
-	cmd := exec.Command(filepath.Join(filepath.Dir(self), "mosixctl"), "--socket", n.conf.ControlSocket(), "rehome-receiver")
+	cmd := exec.Command(filepath.Join(filepath.Dir(self), "mosixctl"), "--socket", jc.conf.ControlSocket(), "rehome-receiver")
 	cmd.Stdin, cmd.Dir, cmd.Env = its, "/", []string{"HOME=" + a.Home}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: &syscall.Credential{Uid: a.UID, Gid: a.GID, Groups: gids}}
 	kern.OnDyingThread(func() { // the job must not inherit the agent's priority
@@ -144,9 +144,9 @@ func (n *Node) startReceiver(q relayed) (*os.File, error) {
 		}
 	})
 	if err == nil {
-		n.receivers.Store(cmd.Process.Pid, true)
+		jc.receivers.Store(cmd.Process.Pid, true)
 		go func() {
-			defer n.receivers.Delete(cmd.Process.Pid)
+			defer jc.receivers.Delete(cmd.Process.Pid)
 			_ = cmd.Wait() // it reports its errors on the connection
 		}()
 		err = kern.Ordinary(cmd.Process.Pid)
@@ -158,35 +158,35 @@ func (n *Node) startReceiver(q relayed) (*os.File, error) {
 }
 
 // Arrival implements control.Jobs.
-func (n *Node) Arrival(_ context.Context, asker control.Asker, req api.Arrival) (none struct{}, err error) {
+func (jc *jobCommands) Arrival(_ context.Context, asker control.Asker, req api.Arrival) (none struct{}, err error) {
 	dir, err := askersProcess(asker, req.PID)
 	if err != nil {
 		return none, err
 	}
 	defer dir.Close()
-	if _, ok := n.receivers.LoadAndDelete(int(asker.PID)); !ok {
+	if _, ok := jc.receivers.LoadAndDelete(int(asker.PID)); !ok {
 		return none, fmt.Errorf("%w: only mosixctl rehome reports an arrival", control.ErrForbidden)
 	}
-	p, err := n.locate(req.PID)
-	if err != nil || !n.past.Arrived(p, req.Dir) {
+	p, err := jc.locate(req.PID)
+	if err != nil || !jc.past.Arrived(p, req.Dir) {
 		return none, err
 	}
-	e := api.Event{Kind: api.EventRehome, PID: p.PID, Home: n.name, UID: asker.UID, Text: fmt.Sprintf("%s has moved here for good", p)}
-	n.event(e)
-	n.spawn(func() {
+	e := api.Event{Kind: api.EventRehome, PID: p.PID, Home: jc.name, UID: asker.UID, Text: fmt.Sprintf("%s has moved here for good", p)}
+	jc.event(e)
+	jc.spawn(func() {
 		for ended := false; !ended; {
 			select {
-			case <-n.ctx.Done():
+			case <-jc.ctx.Done():
 				return
-			case <-n.tick.After(time.Second):
+			case <-jc.tick.After(time.Second):
 			}
-			h, err := n.past.History(p.PID)
+			h, err := jc.past.History(p.PID)
 			if ended = err != nil || h.End != nil; h.End != nil {
 				e.Private = ". " + h.End.Summary
 			}
 		}
 		e.Text = fmt.Sprintf("%s, which had moved here for good, has ended", p)
-		n.event(e)
+		jc.event(e)
 	})
 	return none, nil
 }

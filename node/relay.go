@@ -34,27 +34,27 @@ type relayed struct {
 }
 
 // Relay implements control.Backend.
-func (n *Node) Relay(ctx context.Context, asker control.Asker, node string, req control.Request) (reply control.Reply, err error) {
+func (cs *commands) Relay(ctx context.Context, asker control.Asker, node string, req control.Request) (reply control.Reply, err error) {
 	to := id.Node(node)
-	if n.peer.State(to) == "" {
+	if cs.cluster.peer.State(to) == "" {
 		var ok bool
-		if to, ok = n.member(ctx, node); !ok {
+		if to, ok = cs.cluster.member(ctx, node); !ok {
 			return reply, fmt.Errorf("node %q: %w; mosixctl status lists the nodes", node, control.ErrNoNode)
 		}
 	}
-	if to == n.name {
-		return n.control.Answer(ctx, asker, req), nil
+	if to == cs.name {
+		return cs.server.Answer(ctx, asker, req), nil
 	}
-	if s := n.peer.State(to); s != peer.Alive && s != peer.Suspect {
+	if s := cs.cluster.peer.State(to); s != peer.Alive && s != peer.Suspect {
 		return reply, fmt.Errorf("%s takes no commands: its state is %s", to, s)
 	}
-	q := request{Op: opRelay, Warrant: n.ident.Credential(), Relayed: &relayed{Request: req, Root: asker.Root()}}
+	q := request{Op: opRelay, Warrant: cs.cluster.ident.Credential(), Relayed: &relayed{Request: req, Root: asker.Root()}}
 	if a, ok := control.AccountOf(asker.UID); ok {
 		q.Relayed.User = a.Name
 	}
-	if err := n.askFor(ctx, to, q, &reply, maxReply); err != nil {
-		n.log.Debug("cannot pass a request to another node", "node", to, "err", err)
-		return reply, fmt.Errorf("%s does not answer %s", to, n.name)
+	if err := cs.cluster.askFor(ctx, to, q, &reply, maxReply); err != nil {
+		cs.log.Debug("cannot pass a request to another node", "node", to, "err", err)
+		return reply, fmt.Errorf("%s does not answer %s", to, cs.name)
 	}
 	if reply.Code < http.StatusOK || http.StatusText(reply.Code) == "" {
 		return reply, fmt.Errorf("%s has an earlier release of mosix, which takes commands only on the node itself", to)
@@ -64,34 +64,34 @@ func (n *Node) Relay(ctx context.Context, asker control.Asker, node string, req 
 
 // answerRelayed answers a user of the node at the other end of c. The request is cancelled when
 // that node closes c, as it does after Ctrl-C.
-func (n *Node) answerRelayed(c transport.Conn, q relayed, warrant []byte) {
-	ctx, cancel := context.WithCancel(n.ctx)
+func (rc *reception) answerRelayed(c transport.Conn, q relayed, warrant []byte) {
+	ctx, cancel := context.WithCancel(rc.ctx)
 	defer cancel()
 	_ = c.SetDeadline(time.Time{}) // no deadline: expel lasts until all memory is transferred
-	n.spawn(func() {
+	rc.spawn(func() {
 		_, _ = io.CopyN(io.Discard, c, maxRequest)
 		cancel()
 	})
 	asker := control.Visitor
-	if n.trusts(c.Peer(), warrant) {
+	if rc.cluster.trusts(c.Peer(), warrant) {
 		asker = q.account()
 	}
 	if q.Body != nil && asker != control.Visitor {
-		n.log.Info("command from another node", "node", c.Peer(), "user", q.User, "request", q.Name, "body", string(q.Body))
+		rc.log.Info("command from another node", "node", c.Peer(), "user", q.User, "request", q.Name, "body", string(q.Body))
 	}
-	reply := n.control.Answer(ctx, asker, q.Request)
+	reply := rc.server.Answer(ctx, asker, q.Request)
 	_ = c.SetWriteDeadline(time.Now().Add(10 * time.Second))
 	_ = json.NewEncoder(c).Encode(reply)
 }
 
 // trusts reports whether the users of a node get the rights of the local accounts with the same
 // names.
-func (n *Node) trusts(node id.Node, warrant []byte) bool {
-	if n.current().Trust != config.TrustAdmitters {
-		return n.current().Trust == config.TrustAll
+func (cl *cluster) trusts(node id.Node, warrant []byte) bool {
+	if cl.current().Trust != config.TrustAdmitters {
+		return cl.current().Trust == config.TrustAll
 	}
-	return slices.ContainsFunc(n.peer.Members(), func(m peer.Member) bool {
-		return m.Name == node && n.ident.CheckWarrant(warrant, m.Cert.Key) == nil
+	return slices.ContainsFunc(cl.peer.Members(), func(m peer.Member) bool {
+		return m.Name == node && cl.ident.CheckWarrant(warrant, m.Cert.Key) == nil
 	})
 }
 

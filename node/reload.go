@@ -7,12 +7,11 @@ import (
 	"os"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"mosix/balancer"
 	"mosix/internal/config"
 	"mosix/node/api"
-	"mosix/node/control"
+	"mosix/node/host"
 )
 
 // Source is where the configuration of an agent comes from.
@@ -22,77 +21,71 @@ type Source struct {
 	Level *slog.LevelVar                // of the agent's log
 }
 
-// reloads holds what a reload needs, and its result.
-type reloads struct {
-	Source
-	mu   sync.Mutex                    // held during a reload
-	last atomic.Pointer[config.Config] // nil before the first reload
-}
+// reloader applies a changed configuration.
+type reloader struct {
+	*base
+	host     *host.Host
+	indices  *indices
+	presence *presence
+	balance  *balance
 
-// current returns the configuration in force, which a reload replaces. The caller must not change
-// it. Node.conf stays as it was at the start: use it only for keys that need a restart.
-func (n *Node) current() *config.Config {
-	if c := n.reloads.last.Load(); c != nil {
-		return c
-	}
-	return &n.conf
+	source Source
+	mu     sync.Mutex // held during a reload
 }
-
-var _ control.Reloader = (*Node)(nil)
 
 // Reload implements control.Reloader.
-func (n *Node) Reload() (api.Reload, error) {
-	n.reloads.mu.Lock()
-	defer n.reloads.mu.Unlock()
-	applied, waiting, err := n.reloadLocked()
+func (rl *reloader) Reload() (api.Reload, error) {
+	rl.mu.Lock()
+	defer rl.mu.Unlock()
+	applied, waiting, err := rl.reloadLocked()
 	status := "ready"
 	switch {
 	case err != nil:
-		n.log.Error("cannot reload: the configuration stays as it was", "err", err)
+		rl.log.Error("cannot reload: the configuration stays as it was", "err", err)
 		status += "; the last reload failed: " + strings.ReplaceAll(err.Error(), "\n", " ")
 	case len(waiting) > 0:
-		n.log.Warn("reloaded the configuration; some keys need a restart", "applied", applied, "restart", waiting)
+		rl.log.Warn("reloaded the configuration; some keys need a restart", "applied", applied, "restart", waiting)
 		status += "; these changed keys need a restart: " + strings.Join(waiting, ", ")
 	default:
-		n.log.Info("reloaded the configuration", "applied", applied)
+		rl.log.Info("reloaded the configuration", "applied", applied)
 	}
-	n.toSystemd("STATUS=" + status)
-	return api.Reload{Applied: append([]string{}, applied...), Restart: append([]string{}, waiting...), Ignored: config.Ignored(n.reloads.File)}, err
+	rl.toSystemd("STATUS=" + status)
+	return api.Reload{Applied: append([]string{}, applied...), Restart: append([]string{}, waiting...), Ignored: config.Ignored(rl.source.File)}, err
 }
 
-func (n *Node) reloadLocked() (applied, waiting []string, err error) {
-	next, err := n.reloads.Load()
+func (rl *reloader) reloadLocked() (applied, waiting []string, err error) {
+	next, err := rl.source.Load()
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, text := range next.Warnings() {
-		n.log.Warn("the configuration has a doubtful value", "file", n.reloads.File, "why", text)
+		rl.log.Warn("the configuration has a doubtful value", "file", rl.source.File, "why", text)
 	}
-	old := n.current()
+	old := rl.current()
 	conf, applied, waiting := old.Reload(next)
 	policy, err := balancer.ByName(conf.Policy)
 	if err != nil {
 		return nil, nil, err
 	}
 	if conf.Guests != old.Guests {
-		if err := n.host.LimitGroup(conf.Guests.Limits); err != nil {
-			return nil, nil, errors.Join(err, n.host.LimitGroup(old.Guests.Limits))
+		if err := rl.host.LimitGroup(conf.Guests.Limits); err != nil {
+			return nil, nil, errors.Join(err, rl.host.LimitGroup(old.Guests.Limits))
 		}
 	}
-	n.reloads.Level.Set(conf.Level())
-	n.reloads.last.Store(&conf)
-	n.balance.reload(policy)
-	poke(n.owner)
-	poke(n.indices.reloaded)
+	rl.source.Level.Set(conf.Level())
+	rl.reloaded.Store(&conf)
+	rl.balance.reload(policy)
+	poke(rl.presence.changed)
+	poke(rl.indices.changed)
 	return applied, waiting, nil
 }
 
 // configState compares the files with the configuration in force. Every user may see the result.
-func (n *Node) configState() *api.ConfigState {
-	s := &api.ConfigState{File: n.reloads.File, Ignored: config.Ignored(n.reloads.File)}
-	next, err := n.reloads.Load()
+func (rl *reloader) configState() *api.ConfigState {
+	s := &api.ConfigState{File: rl.source.File, Ignored: config.Ignored(rl.source.File)}
+	next, err := rl.source.Load()
 	if err == nil {
-		_, s.Reload, s.Restart = n.current().Reload(next)
+		_, s.Reload, s.Restart = rl.current().Reload(next)
 		return s
 	}
 	s.Error = err.Error()

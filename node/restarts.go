@@ -12,6 +12,7 @@ import (
 	"sync"
 	"syscall"
 
+	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/internal/keeper"
 	"mosix/internal/kern"
@@ -38,7 +39,7 @@ func askersProcess(asker control.Asker, pid id.HomePID) (*os.Root, error) {
 
 // NextPID implements control.Jobs. Every user can reach any free PID by creating enough processes, so this
 // gives no new right.
-func (n *Node) NextPID(_ context.Context, asker control.Asker, req api.NextPID) (api.NextPID, error) {
+func (jc *jobCommands) NextPID(_ context.Context, asker control.Asker, req api.NextPID) (api.NextPID, error) {
 	if req.In != 0 {
 		dir, err := askersProcess(asker, req.In)
 		if err != nil {
@@ -80,7 +81,7 @@ func swapNextPID(next id.HomePID) (id.HomePID, error) {
 }
 
 // ShiftClocks implements control.Jobs. The kernel refuses a time namespace in which a process has run.
-func (n *Node) ShiftClocks(_ context.Context, asker control.Asker, req api.ClockShift) (none struct{}, err error) {
+func (jc *jobCommands) ShiftClocks(_ context.Context, asker control.Asker, req api.ClockShift) (none struct{}, err error) {
 	dir, err := askersProcess(asker, req.PID)
 	if err != nil {
 		return none, err
@@ -99,9 +100,9 @@ type opener struct {
 }
 
 // Opener implements control.Jobs.
-func (n *Node) Opener(context.Context, control.Asker, struct{}) (api.Opener, error) {
+func (jc *jobCommands) Opener(context.Context, control.Asker, struct{}) (api.Opener, error) {
 	const sysAdmin = "\x01\x00\x00\x02" + "\x00\x00\x20\x00" + "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" // cap_sys_admin=ep
-	o, dir := &n.opener, n.openerDir()
+	o, dir := &jc.opener, openerDir(jc.conf)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	paths := api.Opener{Path: filepath.Join(dir, "opener"), Clocks: filepath.Join(dir, "clock-opener")}
@@ -116,7 +117,7 @@ func (n *Node) Opener(context.Context, control.Asker, struct{}) (api.Opener, err
 			err = cmp.Or(write(paths.Path, true), write(paths.Clocks, false))
 		}
 		if err != nil {
-			n.removeOpener()
+			removeOpener(jc.conf)
 			return api.Opener{}, fmt.Errorf("make %s: %w", paths.Path, err)
 		}
 		o.made = true
@@ -124,12 +125,12 @@ func (n *Node) Opener(context.Context, control.Asker, struct{}) (api.Opener, err
 	return paths, nil
 }
 
-func (n *Node) openerDir() string { return n.conf.ControlSocket() + ".restart" }
+func openerDir(conf config.Config) string { return conf.ControlSocket() + ".restart" }
 
 // removeOpener also removes those of agents that have crashed.
-func (n *Node) removeOpener() {
+func removeOpener(conf config.Config) {
 	const noFollow = 8
-	for syscall.Unmount(n.openerDir(), syscall.MNT_DETACH|noFollow) == nil {
+	for syscall.Unmount(openerDir(conf), syscall.MNT_DETACH|noFollow) == nil {
 	}
-	_ = syscall.Rmdir(n.openerDir()) // it is usually missing
+	_ = syscall.Rmdir(openerDir(conf)) // it is usually missing
 }

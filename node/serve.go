@@ -15,18 +15,18 @@ func (n *Node) serveUsers() (stop func(), err error) {
 		return nil, err
 	}
 	n.spawn(func() {
-		if err := n.control.Serve(l); err != nil && n.ctx.Err() == nil {
+		if err := n.server.Serve(l); err != nil && n.ctx.Err() == nil {
 			n.log.Error("the control socket has failed", "err", err)
 		}
 	})
 	ports, closePorts := context.WithCancel(n.ctx)
 	n.spawn(func() { n.servePort(ports, "metrics", n.conf.Metrics, n.met.Serve) })
-	n.spawn(func() { n.servePort(ports, "the live page", n.conf.Page, page.New(n.control).Serve) })
+	n.spawn(func() { n.servePort(ports, "the live page", n.conf.Page, page.New(n.server).Serve) })
 	return func() {
 		closePorts()
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
-		_ = n.control.Shutdown(ctx)
+		_ = n.server.Shutdown(ctx)
 	}, nil
 }
 

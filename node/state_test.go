@@ -44,12 +44,13 @@ func TestStateOfEarlierReleases(t *testing.T) {
 				if err := os.CopyFS(state, os.DirFS(filepath.Join("testdata/state", dir))); err != nil {
 					t.Fatal(err)
 				}
-				n := &Node{conf: config.Config{StateDir: state, Owner: "none"}, log: slog.New(slog.DiscardHandler)}
-				n.openOwner()
+				n := &Node{base: &base{conf: config.Config{StateDir: state, Owner: "none"}, log: slog.New(slog.DiscardHandler)}}
+				n.presence.base = n.base
+				n.presence.open()
 				n.past = records.Open(state, n.log)
 				n.balance.births.open(want.name, state)
-				if n.own.wishes != want.wishes {
-					t.Errorf("wishes %+v", n.own.wishes)
+				if n.presence.own.wishes != want.wishes {
+					t.Errorf("wishes %+v", n.presence.own.wishes)
 				}
 				if speed, err := sampler.Speed(state); err != nil || speed != want.speed {
 					t.Errorf("speed %v, %v", speed, err)

@@ -76,20 +76,6 @@ func (f *flow) patient(parent context.Context, d, every time.Duration, progress 
 	return ctx, func() { cancel(context.Canceled) }
 }
 
-// toSystemd reports the state of the agent to systemd; without systemd it does nothing.
-func (n *Node) toSystemd(state string) {
-	if _, err := daemon.SdNotify(false, state); err != nil {
-		n.log.Debug("cannot notify systemd", "state", state, "err", err)
-	}
-}
-
-// isClosing reports whether shutdown has begun, or the node is leaving the cluster.
-func (n *Node) isClosing() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.closing || n.leaving > 0
-}
-
 // dismiss sends a guest home while it computes. If that fails, or ctx ends first, a protected guest
 // yields: its home must not wait for the next agent.
 func dismiss(ctx context.Context, t *host.Tenant) error {
@@ -109,32 +95,25 @@ func dismiss(ctx context.Context, t *host.Tenant) error {
 
 // shutdown sends guests home and brings the processes of this home back, as far as the other nodes
 // can be reached. While memory is being sent, it asks systemd for more time.
-func (n *Node) shutdown() {
-	n.toSystemd(daemon.SdNotifyStopping)
-	n.mu.Lock()
-	n.closing = true
-	n.mu.Unlock()
-	ctx, cancel := n.flow.patient(n.ctx, stillFor, looksFlow, func() {
-		n.toSystemd(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\nSTATUS=guests and own processes go home", extension.Microseconds()))
+func (ev *evacuator) shutdown() {
+	ev.toSystemd(daemon.SdNotifyStopping)
+	ev.presence.beginShutdown()
+	ctx, cancel := ev.flow.patient(ev.ctx, stillFor, looksFlow, func() {
+		ev.toSystemd(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\nSTATUS=guests and own processes go home", extension.Microseconds()))
 	})
 	defer cancel()
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		_, left := trips(ctx, allAtOnce, n.allGuests, guestName, dismiss)
+		_, left := trips(ctx, allAtOnce, ev.allGuests, guestName, dismiss)
 		for _, x := range left {
-			n.log.Warn("cannot send a guest home before the agent ends; its system calls wait for the next agent", "process", id.Process{Home: x.Home, PID: x.PID}, "err", x.Why)
+			ev.log.Warn("cannot send a guest home before the agent ends; its system calls wait for the next agent", "process", id.Process{Home: x.Home, PID: x.PID}, "err", x.Why)
 		}
 	})
 	wg.Go(func() {
-		_, left := trips(ctx, allAtOnce, n.allAway, ownName, n.recall(api.CauseShutdown))
+		_, left := trips(ctx, allAtOnce, ev.allAway, ownName, ev.recall(api.CauseShutdown))
 		for _, x := range left {
-			n.log.Warn("cannot bring a process home before the agent ends; the next agent adopts it", "process", id.Process{Home: x.Home, PID: x.PID}, "err", x.Why)
+			ev.log.Warn("cannot bring a process home before the agent ends; the next agent adopts it", "process", id.Process{Home: x.Home, PID: x.PID}, "err", x.Why)
 		}
 	})
 	wg.Wait()
-	last, cancelLast := context.WithTimeout(context.Background(), 3*time.Second)
-	defer cancelLast()
-	if err := n.peer.Leave(last); err != nil {
-		n.log.Debug("cannot tell the other nodes that this one leaves", "err", err)
-	}
 }

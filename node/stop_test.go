@@ -66,7 +66,7 @@ func TestWaitsForItsAddress(t *testing.T) {
 	defer l.Close()
 	t.Setenv("NOTIFY_SOCKET", socket)
 	// TEST-NET-1: no machine has it
-	n := &Node{conf: config.Config{Bind: "192.0.2.77"}, log: slog.New(slog.DiscardHandler)}
+	n := &Node{base: &base{conf: config.Config{Bind: "192.0.2.77"}, log: slog.New(slog.DiscardHandler)}}
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan bool, 1)
 	go func() { ended <- n.awaitAddress(ctx) }()

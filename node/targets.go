@@ -29,6 +29,12 @@ const (
 
 // targets caches the descriptions that other nodes have sent of themselves.
 type targets struct {
+	*base
+	indices *indices
+	cluster *cluster
+
+	local *eligible.Target // this node
+
 	mu   sync.Mutex
 	told map[id.Node]told
 }
@@ -41,65 +47,65 @@ type told struct {
 }
 
 // describeTarget returns this node's description as a target.
-func (n *Node) describeTarget() eligible.Target {
-	t := *n.target
-	t.CPU = n.processor()
-	t.Tags, t.Protects = n.current().Tags, unprotecting.Hit() == nil
-	t.SameProcessor = n.current().SameProcessor
-	t.Indices, t.IndicesDue = n.indices.values()
+func (tg *targets) describeTarget() eligible.Target {
+	t := *tg.local
+	t.CPU = tg.processor()
+	t.Tags, t.Protects = tg.current().Tags, unprotecting.Hit() == nil
+	t.SameProcessor = tg.current().SameProcessor
+	t.Indices, t.IndicesDue = tg.indices.values()
 	return t
 }
 
 // targetOf asks a node for its processor and kernel. If the node has an older agent or cannot be
 // reached, it returns the last cached answer, or nil.
-func (n *Node) targetOf(ctx context.Context, node id.Node) *eligible.Target {
-	return n.seenFromHere(n.targetWithin(ctx, node, targetAge))
+func (tg *targets) targetOf(ctx context.Context, node id.Node) *eligible.Target {
+	return tg.seenFromHere(tg.targetWithin(ctx, node, targetAge))
 }
 
 // seenFromHere returns a copy of t with the field Unwanted, or nil for nil.
-func (n *Node) seenFromHere(t *eligible.Target) *eligible.Target {
+func (tg *targets) seenFromHere(t *eligible.Target) *eligible.Target {
 	if t == nil {
 		return nil
 	}
 	t = new(*t)
-	t.Unwanted = n.current().SameProcessor && t.CPU.Kind() != n.target.CPU.Kind()
+	t.Unwanted = tg.current().SameProcessor && t.CPU.Kind() != tg.local.CPU.Kind()
 	return t
 }
 
 // targetWithin is like targetOf, but accepts a cached answer up to the given age. It asks again if
 // the cached answer still lacks the node's external indices.
-func (n *Node) targetWithin(ctx context.Context, node id.Node, age time.Duration) *eligible.Target {
-	n.targets.mu.Lock()
-	old, ok := n.targets.told[node]
-	n.targets.mu.Unlock()
+func (tg *targets) targetWithin(ctx context.Context, node id.Node, age time.Duration) *eligible.Target {
+	tg.mu.Lock()
+	old, ok := tg.told[node]
+	tg.mu.Unlock()
 	if ok && old.t != nil && !old.t.IndicesDue && time.Since(old.at) < age {
 		return old.t
 	}
-	t, err := n.askTarget(ctx, node)
+	t, err := tg.askTarget(ctx, node)
 	if err != nil {
-		n.log.Debug("cannot ask a node for its processor and kernel", "node", node, "err", err)
+		tg.log.Debug("cannot ask a node for its processor and kernel", "node", node, "err", err)
 		return old.t
 	}
-	own := n.target.CPU
-	n.targets.mu.Lock()
-	defer n.targets.mu.Unlock()
-	if n.targets.told == nil {
-		n.targets.told = map[id.Node]told{}
+	own := tg.local.CPU
+	tg.mu.Lock()
+	defer tg.mu.Unlock()
+	if tg.told == nil {
+		tg.told = map[id.Node]told{}
 	}
-	n.targets.told[node] = told{t, time.Now(), t.CPU.Kind() != own.Kind(), len(eligible.Closed(own, t.CPU)) > 0, eligible.PortableMoves(own, t.CPU)}
+	tg.told[node] = told{t, time.Now(), t.CPU.Kind() != own.Kind(), len(eligible.Closed(own, t.CPU)) > 0, eligible.PortableMoves(own, t.CPU)}
 	return t
 }
 
 // unsuited returns the nodes whose processor cannot run process p of this home. It uses cached answers.
 // Otherwise the balancer would choose such a node again and again, because it stays idle.
-func (n *Node) unsuited(p id.Process, nodes []balancer.Node) map[id.Node]string {
+func (tg *targets) unsuited(p id.Process, nodes []balancer.Node) map[id.Node]string {
 	const trusted = 5 * time.Minute
-	out, same := map[id.Node]string{}, n.current().SameProcessor
+	out, same := map[id.Node]string{}, tg.current().SameProcessor
 	portable := sync.OnceValue(func() bool { return eligible.IsPortable(procfs.Default, int(p.PID)) })
 	for _, x := range nodes {
-		n.targets.mu.Lock()
-		t := n.targets.told[x.Name]
-		n.targets.mu.Unlock()
+		tg.mu.Lock()
+		t := tg.told[x.Name]
+		tg.mu.Unlock()
 		if time.Since(t.at) < trusted && (same && t.other || t.closed && !(t.portable && portable())) {
 			out[x.Name] = "its processor differs (mosixctl doctor -A)"
 		}
@@ -107,11 +113,11 @@ func (n *Node) unsuited(p id.Process, nodes []balancer.Node) map[id.Node]string 
 	return out
 }
 
-func (n *Node) askTarget(ctx context.Context, node id.Node) (*eligible.Target, error) {
+func (tg *targets) askTarget(ctx context.Context, node id.Node) (*eligible.Target, error) {
 	ctx, cancel := context.WithTimeout(ctx, targetTime)
 	defer cancel()
 	var t eligible.Target
-	if err := n.ask(ctx, node, request{Op: opTarget}, &t); err != nil {
+	if err := tg.cluster.ask(ctx, node, request{Op: opTarget}, &t); err != nil {
 		return nil, err
 	}
 	if t.Name == "" || len(t.CPU.Words) == 0 {
@@ -122,33 +128,33 @@ func (n *Node) askTarget(ctx context.Context, node id.Node) (*eligible.Target, e
 
 // differences fills in how the processor of each node differs from this node's processor. It asks
 // all nodes concurrently, unless their answers are cached.
-func (n *Node) differences(ctx context.Context, nodes []api.Node) {
+func (tg *targets) differences(ctx context.Context, nodes []api.Node) {
 	var wg sync.WaitGroup
 	for i := range nodes {
 		x := &nodes[i]
 		x.CPULacks, x.CPUAlsoHas = []string{}, []string{}
 		if x.Self {
-			x.CPUModel = n.target.CPU.Model
+			x.CPUModel = tg.local.CPU.Model
 			continue
 		}
 		if x.State != "alive" {
 			continue
 		}
 		wg.Go(func() {
-			if t := n.targetOf(ctx, x.Name); t != nil {
+			if t := tg.targetOf(ctx, x.Name); t != nil {
 				x.CPUModel = t.CPU.Model
-				x.CPULacks = append(x.CPULacks, eligible.Closed(n.target.CPU, t.CPU)...)
-				x.CPUAlsoHas = append(x.CPUAlsoHas, eligible.Closed(t.CPU, n.target.CPU)...)
+				x.CPULacks = append(x.CPULacks, eligible.Closed(tg.local.CPU, t.CPU)...)
+				x.CPUAlsoHas = append(x.CPUAlsoHas, eligible.Closed(t.CPU, tg.local.CPU)...)
 				x.CPUPortable = len(x.CPULacks)+len(x.CPUAlsoHas) > 0 &&
-					eligible.PortableMoves(n.target.CPU, t.CPU) && eligible.PortableMoves(t.CPU, n.target.CPU)
+					eligible.PortableMoves(tg.local.CPU, t.CPU) && eligible.PortableMoves(t.CPU, tg.local.CPU)
 				if t.Unwanted {
 					x.CPULacks, x.CPUPortable = []string{eligible.OtherKind}, false
 				}
-				if t.SameProcessor && t.CPU.Kind() != n.target.CPU.Kind() {
+				if t.SameProcessor && t.CPU.Kind() != tg.local.CPU.Kind() {
 					x.CPUAlsoHas, x.CPUPortable = []string{eligible.OtherKind}, false
 				}
-				x.CPUNeedsFaulting = len(x.CPULacks) > 0 && eligible.FaultingOpens(n.target.CPU, t.CPU)
-				x.OtherKernel = t.VDSOBuildID != n.target.VDSOBuildID
+				x.CPUNeedsFaulting = len(x.CPULacks) > 0 && eligible.FaultingOpens(tg.local.CPU, t.CPU)
+				x.OtherKernel = t.VDSOBuildID != tg.local.VDSOBuildID
 				x.CannotProtect = !t.Protects
 			}
 		})
@@ -168,8 +174,8 @@ var withAVX512 = fault.Register("processor-with-avx512")
 var likeSkylake = fault.Register("processor-like-skylake")
 
 // processor returns what this node says of its processor.
-func (n *Node) processor() eligible.CPU {
-	c := n.target.CPU
+func (tg *targets) processor() eligible.CPU {
+	c := tg.local.CPU
 	if withoutAVX.Hit() != nil {
 		c = c.Without("avx")
 	}

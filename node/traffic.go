@@ -53,7 +53,7 @@ func (b *balance) guestTalk(t *host.Tenant) agent.Talk {
 // talk returns the time of a forwarded call of a guest, and how long the guest waits for home, in
 // seconds per second of CPU time.
 func (b *balance) talk(p id.Process) (call time.Duration, share float64) {
-	l := b.n.links.To(p.Home)
+	l := b.links.To(p.Home)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if x := b.talks[p]; x != nil {

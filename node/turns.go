@@ -23,7 +23,7 @@ func (b *balance) hasTurn() bool {
 
 // admitsYoung reports whether a new process with so much memory may leave now.
 func (b *balance) admitsYoung(bytes uint64) bool {
-	size := budget.LinkTime(bytes, b.n.links.own())
+	size := budget.LinkTime(bytes, b.links.own())
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.turns.Admits(size, true, now())
@@ -31,7 +31,7 @@ func (b *balance) admitsYoung(bytes uint64) bool {
 
 // takeTurnLocked gives a turn to the move m if one is free. bandwidth is that of home's link.
 func (b *balance) takeTurnLocked(m balancer.Move, bandwidth float64) bool {
-	if m.Process.Home != b.n.name {
+	if m.Process.Home != b.name {
 		return true
 	}
 	size := budget.LinkTime(m.Offer.Bytes, bandwidth)
@@ -61,8 +61,8 @@ func (b *balance) recentView() balancer.View {
 	v.Processes = slices.Clone(b.candidates)
 	b.mu.Unlock()
 	for i, c := range v.Processes {
-		if c.Process.Home == b.n.name && c.Unmovable == "" {
-			v.Processes[i].Unmovable = b.n.mayLeave(c.Process, leave.Out, b.n.rules.For(c.Process), &v).Why()
+		if c.Process.Home == b.name && c.Unmovable == "" {
+			v.Processes[i].Unmovable = b.permits.mayLeave(c.Process, leave.Out, b.rules.For(c.Process), &v).Why()
 		}
 	}
 	return v
