@@ -380,6 +380,9 @@ func (t *Thread) awaitStop(late time.Time) error {
 	if t.Regs, err = kern.GetRegs(t.TID); err != nil {
 		return gone(err)
 	}
+	if err := t.abortSequence(); err != nil {
+		return err
+	}
 	t.Mask, err = kern.GetSigMask(t.TID)
 	t.mask = t.Mask
 	return gone(err)

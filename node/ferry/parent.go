@@ -1,7 +1,6 @@
 package ferry
 
 import (
-	"encoding/binary"
 	"errors"
 	"log/slog"
 	"slices"
@@ -9,7 +8,6 @@ import (
 
 	"mosix/internal/abi"
 	"mosix/internal/kern"
-	"mosix/internal/mem"
 	"mosix/internal/procfs"
 	"mosix/internal/seccomp"
 	"mosix/internal/stub"
@@ -81,12 +79,8 @@ func CountChildren(pid int, code *stub.Code, log *slog.Logger, allowed func() (b
 
 // addCounts stops the process and gives it the page. All threads must stop, because they share the code of libc.
 func (h *Holder) addCounts() error {
-	leader, err := h.StopLeader()
-	if err != nil {
+	if _, err := h.StopLeader(); err != nil {
 		return err
-	}
-	if inRseq(leader) {
-		return ErrBusy
 	}
 	if err := h.Stop(); err != nil {
 		return err
@@ -110,18 +104,4 @@ func (h *Holder) repeatRandom() {
 			r.RAX = ^uint64(abi.ERestartNoInt - 1)
 		}
 	}
-}
-
-// inRseq reports whether t has stopped in a restartable sequence. After an injected call the kernel would
-// no longer abort that sequence.
-func inRseq(t *tracer.Thread) bool {
-	const rseqCS, startIP, postCommitOffset = 8, 8, 16 // offsets in struct rseq and struct rseq_cs
-	word := func(at uint64) uint64 {
-		var b [8]byte
-		_, _ = t.Proc.ReadMemory(mem.Addr(at), b[:]) // 0 behind a null pointer
-		return binary.LittleEndian.Uint64(b[:])
-	}
-	area, _ := kern.GetRseq(t.TID) // zero if the thread has ended
-	section := word(area.Addr + rseqCS)
-	return t.Regs.RIP-word(section+startIP) < word(section+postCommitOffset)
 }
