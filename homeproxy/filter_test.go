@@ -160,9 +160,9 @@ func TestWeakenedRowIsCaught(t *testing.T) {
 // TestGuestRows repeats by hand which calls may run natively on a host. Before you add a row that
 // becomes Guest, check what it reaches beyond the caller's own memory and threads.
 func TestGuestRows(t *testing.T) {
-	whole := strings.Fields(`mprotect munmap brk rt_sigprocmask rt_sigreturn sched_yield msync pause getpid rt_sigsuspend
+	whole := strings.Fields(`munmap brk rt_sigprocmask rt_sigreturn sched_yield msync pause getpid rt_sigsuspend
 		sigaltstack gettid futex set_tid_address set_robust_list getcpu getrandom rseq futex_waitv futex_wake futex_wait futex_requeue`)
-	partly := strings.Fields(`mmap madvise getitimer setitimer prctl arch_prctl clock_gettime clock_getres get_robust_list membarrier getrusage times`)
+	partly := strings.Fields(`mmap mprotect madvise getitimer setitimer prctl arch_prctl clock_gettime clock_getres get_robust_list membarrier getrusage times`)
 	for i := range table {
 		r := &table[i]
 		if got := r.Class == Guest; got != has(whole, r.Name) {

@@ -82,7 +82,8 @@ func callsFrom0() []Row {
 				"and the mapped content travels once. If another process writes to the file, the process comes home before it gets any later result. " +
 				"The guest's kernel maps MAP_DROPPABLE memory. A request for private huge pages fails if home has none. ComeHome: devices, huge pages, locked memory, files whose descriptor is open for writing, memory that is shared for " +
 				"writing, and more files than the host has room for"),
-		guest(10, "mprotect", ptr("addr"), val("len"), num("prot")).note(noteLocal),
+		both(10, "mprotect", ptr("addr"), val("len"), num("prot")).byHand().rule(Guest, bits(2, abi.ProtExec, 0)).
+			note("the guest's kernel makes the call; to make a mapped file executable the process comes home, where its mount may forbid that"),
 		guest(11, "munmap", ptr("addr"), val("length")).note(noteLocal + "; for a writable shared mapping of a memfd or a removed file the process comes home"),
 		guest(12, "brk", ptr("addr")).note(noteLocal),
 		both(13, "rt_sigaction", num("signum"), ptr("act"), ptr("oldact"), val("sigsetsize")).byHand().mask().

@@ -31,8 +31,8 @@ func (g *Guest) bothLocked(c *call, row *homeproxy.Row, args [6]uint64) step {
 		}
 		// The shadow maps the file first, and home sends the missing content: see mapResultLocked.
 		return hostend.Forward(homeproxy.Request{Nr: c.Nr, Args: args})
-	case abi.SysMremap, abi.SysMincore, abi.SysMbind:
-		// For a mapping of a file the process goes home, where the file and its cached pages are.
+	case abi.SysMremap, abi.SysMincore, abi.SysMbind, abi.SysMprotect:
+		// For a mapping of a file the process goes home, where the file, its mount and its cached pages are.
 		if r := (mem.Range{Start: mem.Addr(args[0]), End: mem.Addr(args[0] + max(args[1], 1))}); !g.mapsFileLocked(r) && !g.meetsAnchor(r) {
 			if c.Nr == abi.SysMbind {
 				g.advised.Add(1)

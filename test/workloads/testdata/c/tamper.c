@@ -178,7 +178,7 @@ int main(int argc, char **argv)
 	if (strcmp(mode, "table") == 0)
 		tables();
 	if (strcmp(mode, "code") == 0) {
-		CHECK(mprotect((void *)BASE, CODE_SIZE, PROT_READ | PROT_WRITE | PROT_EXEC) == 0);
+		CHECK(mmap((void *)BASE, CODE_SIZE, PROT_READ | PROT_WRITE | PROT_EXEC, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED, -1, 0) != MAP_FAILED);
 		memset((void *)BASE, 0x90, CODE_SIZE - 2); /* any entry point leads to the end of the page */
 		memcpy((void *)(BASE + CODE_SIZE - 2), "\xeb\xfe", 2);
 	}

@@ -1,0 +1,51 @@
+package survive
+
+import (
+	"testing"
+
+	"mosix/lab"
+	"mosix/test/wait"
+)
+
+// This file tests state that only home's kernel has.
+
+// rawCalls begins a script that makes system calls by their numbers. A failure returns the negative errno.
+const rawCalls = `
+libc, L = ctypes.CDLL(None, use_errno=True), ctypes.c_long; libc.syscall.restype = L
+def call(*args):
+    ret = libc.syscall(*map(L, args))
+    return -ctypes.get_errno() if ret == -1 else ret
+def fresh(at=0): return call(9, at, 4096, 3, 0x32 if at else 0x22, -1, 0)
+def reach(name): open(name, "w").close()`
+
+// await waits until the script has called reach with this name.
+func (s trial) await(name string) {
+	s.t.Helper()
+	must(s.t, wait.Err(name, func() bool { return s.exists(name) }))
+}
+
+// mountNoexec mounts a tmpfs at the directory "noexec" of the script. It has a file "data".
+func (s trial) mountNoexec() {
+	s.t.Helper()
+	_, err := s.Shell("n1", lab.As{}, "cd "+s.as.Dir+" && mkdir noexec && mount -t tmpfs -o noexec none noexec && echo data >noexec/data")
+	must(s.t, err)
+}
+
+// TestNoexecHolds: a guest makes anonymous memory executable on its host, but no file of a noexec mount.
+func TestNoexecHolds(t *testing.T) {
+	s := startTrial(t, rawCalls+`
+print(); gate("mounted")
+data = call(9, 0, 4096, 1, 2, os.open("noexec/data", os.O_RDONLY), 0)
+code = call(10, fresh(), 4096, 5); reach("mapped"); gate("end")
+print(code, call(10, data, 4096, 5))`)
+	s.mountNoexec()
+	must(t, s.touch("mounted"))
+	s.await("mapped")
+	if at := s.where(s.cmd.PID()); at != "n2" {
+		t.Errorf("the process is on %s", at)
+	}
+	must(t, s.touch("end"))
+	if out := s.rest(); out != "0 -13\n" {
+		t.Errorf("got %q, want success and EACCES", out)
+	}
+}
