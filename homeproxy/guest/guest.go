@@ -18,6 +18,7 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -184,6 +185,9 @@ func New(o Options) (*Guest, error) {
 	}
 	g.mapped.add(m.Areas)
 	g.aliased = image.Aliased(m.Areas)
+	if slices.ContainsFunc(m.Areas, func(a image.Area) bool { return a.Advice.Has(image.LocalNode) }) {
+		g.advised.Add(1) // the process has called mbind at home
+	}
 	g.table = files.New(tableGuest{g}, g.journal())
 	g.cores, g.adopted = true, o.Image == nil // cores is a guess then
 	g.faulting.Store(g.Region.Header().Faulting)

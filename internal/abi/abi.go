@@ -245,6 +245,7 @@ const (
 	MapAnonymous      = 0x20
 	MapGrowsDown      = 0x100
 	MapDroppable      = 0x8
+	MpolDefault       = 0
 	MpolPreferred     = 1
 	MpolLocal         = 4
 	MapNoReserve      = 0x4000

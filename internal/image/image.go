@@ -135,10 +135,11 @@ const (
 	Random
 	MayWrite // mprotect can make the area writable
 	Locked
-	Anchored  // see Area.IsAnchored; on a host, a userfaultfd reports its missing pages
-	Droppable // MAP_DROPPABLE; only a restart maps such an area with this flag
-	LocalNode // MPOL_LOCAL, from numa_maps; read only for a guest that may have set it
-	Mergeable // only a restart gives this advice
+	Anchored    // see Area.IsAnchored; on a host, a userfaultfd reports its missing pages
+	Droppable   // MAP_DROPPABLE; only a restart maps such an area with this flag
+	LocalNode   // MPOL_LOCAL, from numa_maps
+	Mergeable   // only a restart gives this advice
+	PolicyKnown // numa_maps was read: an area without LocalNode has no policy
 )
 
 // Has reports whether a has all bits of b.

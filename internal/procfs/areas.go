@@ -5,7 +5,6 @@ import (
 	"math"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"mosix/internal/image"
@@ -19,7 +18,7 @@ type Layout struct {
 	Guards []mem.Range // where a memfd stands in for guard pages
 	VVar   mem.Addr    // the lowest address of [vvar] and [vdso]; 0 if the process has neither
 	// Special says that an area has what no image describes: a protection key, a seal, or the program's own
-	// handler of page faults. Only smaps shows these.
+	// handler of page faults. Only smaps shows these. AddPolicies sets it for memory that is bound to NUMA nodes.
 	Special bool
 }
 
@@ -93,19 +92,6 @@ var adviceOf = map[string]image.Advice{
 	"nr": image.NoReserve, "dc": image.DontFork, "wf": image.WipeOnFork, "dd": image.DontDump, "hg": image.HugePage, "nh": image.NoHugePage,
 	"sr": image.Sequential, "rr": image.Random, "mw": image.MayWrite, "lo": image.Locked, "um": image.Anchored, "dp": image.Droppable,
 	"mg": image.Mergeable,
-}
-
-// MarkLocal adds image.LocalNode to the areas of process pid that have that policy.
-func (fs FS) MarkLocal(pid int, as []image.Area) {
-	text, _ := fs.Read(pid, "numa_maps") // missing in a kernel without NUMA
-	for line := range strings.Lines(string(text)) {
-		start, rest, _ := strings.Cut(line, " ")
-		if at, err := strconv.ParseUint(start, 16, 64); err == nil && strings.HasPrefix(rest, "local") {
-			if a := image.Find(as, mem.Addr(at)); a != nil {
-				a.Advice |= image.LocalNode
-			}
-		}
-	}
 }
 
 // MapsIn returns the lines of /proc/PID/maps that overlap r. Since Linux 6.11 it does not read the others.

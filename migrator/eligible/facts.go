@@ -83,6 +83,7 @@ type Area struct {
 	procfs.Area
 	Flags         procfs.VMFlags // set only with Options.Thorough
 	ProtectionKey int            // set only with Options.Thorough
+	Policy        string         // its own NUMA policy, or ""; set only with Options.Thorough
 	FSType        string         // file system type, from the process's mountinfo
 	Known         bool           // Device, Nlink and SystemFile are valid
 	Device        bool           // a character or block device other than /dev/zero

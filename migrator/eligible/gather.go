@@ -164,6 +164,11 @@ func (g *gatherer) space(thorough bool) {
 			areas[i] = sm[i].Area
 			f.Areas[i] = Area{Area: sm[i].Area, Flags: sm[i].Flags, ProtectionKey: sm[i].ProtectionKey}
 		}
+		vdso, _ := vdsoRange(areas)
+		policies := g.fs.Policies(g.pid, vdso.Start)
+		for i := range f.Areas {
+			f.Areas[i].Policy = policies[areas[i].Start]
+		}
 	} else {
 		var err error
 		areas, err = g.fs.Maps(g.pid)

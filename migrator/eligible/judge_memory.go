@@ -48,6 +48,10 @@ func judgeMemory(r *refusals, f *Facts) {
 	watched := f.Copied || slices.ContainsFunc(f.Areas, func(a Area) bool { return strings.HasPrefix(a.Name, "/memfd:"+stub.Name) })
 	for i := range f.Areas {
 		a := &f.Areas[i]
+		if !a.Shared && a.Policy != "" && a.Policy != procfs.LocalPolicy {
+			r.add(BoundMemory, "It has bound memory to NUMA nodes of this machine (mbind), which a host numbers differently; a policy from numactl moves.",
+				"policy %s at %x in /proc/%d/numa_maps", a.Policy, uint64(a.Start), f.PID)
+		}
 		if special(a.Name) {
 			continue
 		}

@@ -35,6 +35,7 @@ const (
 	SecretMemory   = "secret-memory"    // it has memory from memfd_secret
 	SealedMemory   = "sealed-memory"    // it has sealed memory with mseal
 	ProtectionKey  = "protection-key"   //
+	BoundMemory    = "bound-memory"     // it has bound memory to NUMA nodes with mbind
 	ShadowStack    = "shadow-stack"     //
 	Uprobes        = "uprobes"          //
 	SharedMemory   = "shared-memory"    // other processes share its memory, or can open it

@@ -14,6 +14,8 @@ import (
 type Adviser struct {
 	// Often says that the process is stopped again and again, for copies.
 	Often bool
+	// Leaves says that the process moves from its home to a host.
+	Leaves bool
 	// Calls counts the calls whose advice must not be missed. It is set while the process is stopped.
 	Calls uint64
 
@@ -26,7 +28,7 @@ type Adviser struct {
 }
 
 // ErrSpecial means that a process has done, after it was checked, what would have kept it at home.
-var ErrSpecial = errors.New("the process has begun to use a protection key, mseal or userfaultfd while it was copied")
+var ErrSpecial = errors.New("the process has begun to use a protection key, mseal, mbind or userfaultfd while it was copied")
 
 // Check returns ErrSpecial if the last Advise has seen such memory in a process at home.
 func (v *Adviser) Check() error {
@@ -53,9 +55,10 @@ func (v *Adviser) Advise(as []image.Area, pid int, exclude mem.Range, held, home
 	if !held || v.known == nil || v.Calls != v.seen || v.isStale(as, pid) {
 		t0 := time.Now()
 		if l, err := procfs.Default.Layout(pid, "smaps", exclude); err == nil {
-			if v.special = l.Special; v.Calls > 0 {
-				procfs.Default.MarkLocal(pid, l.Areas)
+			if v.Leaves || v.Calls > 0 {
+				procfs.Default.AddPolicies(pid, &l)
 			}
+			v.special = l.Special
 			if v.known, v.at, v.took = l.Areas, t0, time.Since(t0); held {
 				v.seen = v.Calls
 			}

@@ -75,15 +75,18 @@ func areasOf(p *tracer.Process) ([]image.Area, error) {
 }
 
 // areas reads the areas of a process without its region g, which may be nil. file is "maps" or
-// "smaps".
+// "smaps", which adds their advice and NUMA policies.
 func areas(pid int, file string, g *region.Region) ([]image.Area, error) {
 	var ours mem.Range
 	if g != nil {
 		ours = g.Range()
 	}
-	as, _, err := procfs.Default.Areas(pid, file, ours)
+	l, err := procfs.Default.Layout(pid, file, ours)
 	if err != nil {
 		return nil, fmt.Errorf("%w (%v)", tracer.ErrGone, err)
 	}
-	return as, nil
+	if file == "smaps" {
+		procfs.Default.AddPolicies(pid, &l)
+	}
+	return l.Areas, nil
 }

@@ -148,6 +148,8 @@ func adviceCalls(r mem.Range, have, want image.Advice) []stub.Call {
 	}
 	if want.Has(image.LocalNode) {
 		calls = append(calls, tracer.NewCall(abi.SysMbind, uint64(r.Start), r.Len(), abi.MpolLocal))
+	} else if have.Has(image.LocalNode) && want.Has(image.PolicyKnown) {
+		calls = append(calls, tracer.NewCall(abi.SysMbind, uint64(r.Start), r.Len(), abi.MpolDefault))
 	}
 	if (have^want)&(image.Sequential|image.Random) != 0 {
 		switch {

@@ -132,6 +132,7 @@ func (m *outward) open(n int, who id.Process) error {
 		return err
 	}
 	p, t := h.P, &outMember{Holder: h, m: m, id: who, n: n, copied: eligible.Copying(int(who.PID))}
+	t.view.Leaves = true
 	m.all = append(m.all, t)
 	if st, err := freeze.StartTime(p.PID); err != nil || st != who.Start {
 		return fmt.Errorf("process %d has ended: %w", p.PID, tracer.ErrGone)

@@ -1,9 +1,13 @@
 package survive
 
 import (
+	"os"
 	"testing"
 
+	"mosix/internal/feature"
 	"mosix/lab"
+	"mosix/migrator/eligible"
+	"mosix/test/cluster"
 	"mosix/test/wait"
 )
 
@@ -47,5 +51,30 @@ print(code, call(10, data, 4096, 5))`)
 	must(t, s.touch("end"))
 	if out := s.rest(); out != "0 -13\n" {
 		t.Errorf("got %q, want success and EACCES", out)
+	}
+}
+
+// TestPoliciesOfAreas: local allocation follows its area, and does not pass to new memory. A policy that
+// names a node keeps the process at home, unless it is that of the thread.
+func TestPoliciesOfAreas(t *testing.T) {
+	_, err := os.Stat("/proc/self/numa_maps")
+	feature.Unless(t, err)
+	s := startTrial(t, rawCalls+`
+mode, nodes = ctypes.c_int(), L(1)
+def policy(at): call(239, ctypes.addressof(mode), 0, 0, at, 2); return mode.value
+kept, moved, replaced = areas = fresh(), fresh(), fresh()
+for at in areas: call(237, at, 4096, 4, 0, 0, 0)
+call(238, 3, ctypes.addressof(nodes), 64); print(); gate("go")
+moved = call(25, moved, 4096, 4096, 3, fresh()); fresh(replaced)
+print(policy(kept), policy(moved), policy(replaced))
+call(237, kept, 4096, 2, ctypes.addressof(nodes), 64, 0); reach("bound"); gate("end")`)
+	s.await("bound")
+	r, _ := s.Migrate("n1", cluster.User1, s.cmd.PID(), "n2")
+	if len(r.Refusals) != 1 || r.Refusals[0].What != eligible.BoundMemory {
+		t.Errorf("the move of bound memory: %+v", r)
+	}
+	must(t, s.touch("end"))
+	if out := s.rest(); out != "4 4 0\n" {
+		t.Errorf("the policies are %q", out)
 	}
 }
