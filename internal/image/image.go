@@ -140,6 +140,7 @@ const (
 	LocalNode   // MPOL_LOCAL, from numa_maps
 	Mergeable   // only a restart gives this advice
 	PolicyKnown // numa_maps was read: an area without LocalNode has no policy
+	Reclaimable // home's kernel may discard pages of the area (MADV_FREE); valid without AdviceKnown
 )
 
 // Has reports whether a has all bits of b.

@@ -20,6 +20,9 @@ type Layout struct {
 	// Special says that an area has what no image describes: a protection key, a seal, or the program's own
 	// handler of page faults. Only smaps shows these. AddPolicies sets it for memory that is bound to NUMA nodes.
 	Special bool
+	// Reclaimable has the anonymous areas in which smaps shows clean pages. MADV_FREE makes a page
+	// clean at once, but the kernel may count it as LazyFree much later.
+	Reclaimable []mem.Range
 }
 
 // Layout reads the areas of process pid. It leaves out the kernel's own areas ([vdso], [vvar],
@@ -67,6 +70,9 @@ func layoutOf(lines []Smap, exclude mem.Range) (l Layout) {
 		a := image.Area{Range: m.Range, Prot: m.Prot, Name: name, Shared: m.Shared, GrowsDown: name == "[stack]", File: m.Inode != 0 || segment}
 		if a.File {
 			a.Object, a.Offset = image.ObjectOf(m.Dev.Major, m.Dev.Minor, m.Inode, segment), m.Offset
+		}
+		if m.HasClean && !a.File {
+			l.Reclaimable = append(l.Reclaimable, a.Range)
 		}
 		if m.Flags != "" {
 			l.Special = l.Special || m.isSpecial()

@@ -166,7 +166,8 @@ const (
 type Smap struct {
 	Area
 	Flags         VMFlags
-	ProtectionKey int // 0 if the processor has no protection keys
+	ProtectionKey int  // 0 if the processor has no protection keys
+	HasClean      bool // a resident page is not dirty
 }
 
 // ParseSmaps parses /proc/PID/smaps, or maps.
@@ -201,6 +202,8 @@ func ParseSmaps(b []byte) ([]Smap, error) {
 		switch string(line[:colon]) {
 		case "VmFlags":
 			m.Flags = VMFlags(bytes.TrimRight(s.rest(), " "))
+		case "Private_Clean", "Shared_Clean":
+			m.HasClean = m.HasClean || s.uint() > 0
 		case "ProtectionKey":
 			m.ProtectionKey = int(s.uint())
 		}

@@ -210,8 +210,20 @@ func (s *Source) Seed(areas []image.Area, skip func(image.Area) bool) error {
 	if s.sums != nil {
 		s.seedSums()
 	}
-	s.emptied, s.unsure = slices.Clone(s.sent), nil
+	s.emptied, s.unsure = mem.Subtract(s.sent, s.unsafeAtHome(areas)), nil
 	return err
+}
+
+// unsafeAtHome returns the areas that the first copy must repeat. A write ends MADV_FREE for its page,
+// also if it changes no byte. Checksums miss that write, and home's kernel could still discard the page.
+func (s *Source) unsafeAtHome(areas []image.Area) (rs []mem.Range) {
+	for _, a := range areas {
+		compared := s.sums != nil || inTable(areas, a.Start)
+		if compared && a.Advice.Has(image.Reclaimable) {
+			rs = append(rs, a.Range)
+		}
+	}
+	return rs
 }
 
 // manyZaps is the maximum number of ranges that the target must empty in one round. Each range

@@ -24,7 +24,8 @@ type Adviser struct {
 	at    time.Time     // when known was read
 	took  time.Duration // how long that has taken
 
-	special bool // see procfs.Layout
+	special     bool        // see procfs.Layout
+	reclaimable []mem.Range // likewise
 }
 
 // ErrSpecial means that a process has done, after it was checked, what would have kept it at home.
@@ -59,6 +60,7 @@ func (v *Adviser) Advise(as []image.Area, pid int, exclude mem.Range, held, home
 				procfs.Default.AddPolicies(pid, &l)
 			}
 			v.special = l.Special
+			v.reclaimable = l.Reclaimable
 			if v.known, v.at, v.took = l.Areas, t0, time.Since(t0); held {
 				v.seen = v.Calls
 			}
@@ -66,11 +68,22 @@ func (v *Adviser) Advise(as []image.Area, pid int, exclude mem.Range, held, home
 				image.AtHome(v.known)
 			}
 			if !held && len(v.known) > 0 && image.CheckAreas(v.known) == nil {
-				return slices.Clone(v.known)
+				return v.markReclaimable(slices.Clone(v.known))
 			}
 		}
 	}
 	image.Advise(as, v.known)
+	return v.markReclaimable(as)
+}
+
+// markReclaimable adds image.Reclaimable to the areas of a process that leaves, and returns them. An
+// area may have grown since smaps was read.
+func (v *Adviser) markReclaimable(as []image.Area) []image.Area {
+	for i := range as {
+		if v.Leaves && slices.ContainsFunc(v.reclaimable, as[i].Overlaps) {
+			as[i].Advice |= image.Reclaimable
+		}
+	}
 	return as
 }
 

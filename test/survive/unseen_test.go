@@ -7,6 +7,7 @@ import (
 	"mosix/internal/feature"
 	"mosix/lab"
 	"mosix/migrator/eligible"
+	"mosix/migrator/pages"
 	"mosix/test/cluster"
 	"mosix/test/wait"
 )
@@ -76,5 +77,23 @@ call(237, kept, 4096, 2, ctypes.addressof(nodes), 64, 0); reach("bound"); gate("
 	must(t, s.touch("end"))
 	if out := s.rest(); out != "4 4 0\n" {
 		t.Errorf("the policies are %q", out)
+	}
+}
+
+// TestRewrittenPageStays: a write ends MADV_FREE, also if it changes nothing and the host compares checksums.
+func TestRewrittenPageStays(t *testing.T) {
+	s := startTrial(t, rawCalls+`
+print(); gate("go"); open("/proc/self/maps").close() # comes home
+size = 64 * 4096; at = call(9, 0, size, 3, 0x22, -1, 0)
+ctypes.memset(at, 42, size); call(28, at, size, 8); reach("freed"); gate("away")
+ctypes.memset(at, 42, size); reach("written"); gate("end")
+call(28, at, size, 21); print(ctypes.string_at(at, size) == b"*" * size) # MADV_PAGEOUT`)
+	s.await("freed")
+	must(t, s.Arm("n2", pages.ByChecksum.Name()))
+	must(t, s.send(t.Context(), s.cmd.PID(), "n2"))
+	must(t, s.touch("away"))
+	s.await("written")
+	if out := s.lose(); out != "True\n" || !s.Hit("n2", pages.ByChecksum.Name()) {
+		t.Errorf("got %q", out)
 	}
 }
