@@ -21,7 +21,7 @@ const (
 	ReachesPath                  // it reads the state of files that it names
 	ReachesStat                  // it reads the attributes of the file that Named returns
 	ReachesOpen                  // it opens a file that may exist
-	ReachesWait                  // it waits, and consumes nothing
+	ReachesWait                  // it waits, and consumes nothing but the alerts of AlertFDs
 	ReachesExit                  // it ends one thread
 	ReachesMapping               // it unmaps files in the shadow
 	ReachesFile                  // it reads the state of its file
@@ -288,8 +288,8 @@ func (r Request) Awaited() (set uint64) {
 	return set
 }
 
-// Edges has EPOLLET and EPOLLONESHOT. A wait consumes the events of an entry with one of them.
-const Edges = 3 << 30
+// Edges has EPOLLET, EPOLLONESHOT and EPOLLPRI. A wait may consume the events of an entry with one of them.
+const Edges = 3<<30 | eventPriority
 
 // MayAddEdges reports whether r is an epoll_ctl with such a flag.
 func MayAddEdges(r Request) bool {

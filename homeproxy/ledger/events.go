@@ -31,6 +31,11 @@ func (l *Ledger) sortEvents(c Call, p Process) Verdict {
 	return Verdict{Action: Sleep, Entries: l.firstUse(Polls, c.fd(), 0)}
 }
 
+// takesAlert reports whether the wait c may consume the alert of a file in /proc or /sys. No takeover can undo that.
+func takesAlert(c Call, p Process) bool {
+	return slices.ContainsFunc(homeproxy.AlertFDs(c.Request), func(fd int32) bool { return p.Describe(fd).Generated })
+}
+
 func (l *Ledger) firstUse(k Kind, fd int32, count int64) []Entry {
 	if slices.Contains(l.since.events, fd) {
 		return nil

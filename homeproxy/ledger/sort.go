@@ -154,6 +154,9 @@ func (l *Ledger) Sort(c Call, p Process) Verdict {
 			return Verdict{Action: Probe}
 		}
 	case homeproxy.ReachesWait:
+		if takesAlert(c, p) {
+			return Verdict{Action: Effect}
+		}
 		// A peer may answer only after it has got the output. Held input would make its pipe seem readable,
 		// and a held close would make its descriptor seem open.
 		if !l.Holds() || homeproxy.WaitsBriefly(c.Request, p.Now) && (c.Nr == abi.SysNanosleep || c.Nr == abi.SysClockNanosleep ||

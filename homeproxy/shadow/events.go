@@ -19,6 +19,9 @@ func (ds *descriptors) Idle(fd int32, epoll bool) bool {
 	if ds.s.fds != 0 || epoll != (link == epollLink) || !epoll && link != eventfdLink && !strings.HasPrefix(link, "pipe:") {
 		return false
 	}
+	if epoll && ds.awaitsAlert(fd) { // the poll below would consume it
+		return false
+	}
 	f, err := kern.PidfdGetfd(ds.s.pidfd, int(fd), "descriptor of a shadow")
 	if err != nil {
 		return false
@@ -26,6 +29,12 @@ func (ds *descriptors) Idle(fd int32, epoll bool) bool {
 	defer f.Close()
 	readable, broken := kern.Events(f)
 	return !readable && !broken
+}
+
+// awaitsAlert reports whether the epoll descriptor fd may have an entry that waits for an alert.
+func (ds *descriptors) awaitsAlert(fd int32) bool {
+	info, err := procfs.Default.FDInfo(ds.s.PID, int(fd))
+	return err != nil || slices.ContainsFunc(info.Watches, func(w procfs.EpollWatch) bool { return homeproxy.AwaitsAlert(w.Events) })
 }
 
 // Private implements ledger.Process.

@@ -1,7 +1,9 @@
 package survive
 
 import (
+	"fmt"
 	"os"
+	"strings"
 	"testing"
 
 	"mosix/internal/feature"
@@ -95,5 +97,25 @@ call(28, at, size, 21); print(ctypes.string_at(at, size) == b"*" * size) # MADV_
 	s.await("written")
 	if out := s.lose(); out != "True\n" || !s.Hit("n2", pages.ByChecksum.Name()) {
 		t.Errorf("got %q", out)
+	}
+}
+
+// TestAlertsOutliveTheGuest: each kind of wait reports a new mount, although the guest is lost afterwards.
+func TestAlertsOutliveTheGuest(t *testing.T) {
+	s := startTrial(t, rawCalls+`
+import select
+a, b, c = (os.open("/proc/self/mounts", os.O_RDONLY) for _ in range(3))
+e, p = select.epoll(), select.poll(); e.register(a, select.EPOLLPRI); p.register(b, select.POLLPRI)
+print(); gate("mounted")
+got = e.poll(0), p.poll(0), select.select([], [], [c], 0)[2]
+os.open("mounted", os.O_RDONLY); gate("end"); print(*map(len, got))`)
+	s.mountNoexec()
+	must(t, s.touch("mounted"))
+	must(t, wait.Err("the open behind the waits", func() bool { // a new file would force a copy
+		links, _ := s.Shell("n1", lab.As{}, fmt.Sprintf("readlink /proc/%d/fd/*", s.cmd.PID()))
+		return strings.Contains(links, "/mounted")
+	}))
+	if out := s.lose(); out != "1 1 1\n" {
+		t.Errorf("epoll, poll and select have reported %q changes", out)
 	}
 }
