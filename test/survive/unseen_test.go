@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"mosix/internal/feature"
-	"mosix/lab"
 	"mosix/migrator/eligible"
 	"mosix/migrator/pages"
 	"mosix/test/cluster"
@@ -34,7 +33,7 @@ func (s trial) await(name string) {
 // mountNoexec mounts a tmpfs at the directory "noexec" of the script. It has a file "data".
 func (s trial) mountNoexec() {
 	s.t.Helper()
-	_, err := s.Shell("n1", lab.As{}, "cd "+s.as.Dir+" && mkdir noexec && mount -t tmpfs -o noexec none noexec && echo data >noexec/data")
+	_, err := s.Shell("n1", cluster.Root, "cd "+s.as.Dir+" && mkdir noexec && mount -t tmpfs -o noexec none noexec && echo data >noexec/data")
 	must(s.t, err)
 }
 
@@ -91,7 +90,7 @@ ctypes.memset(at, 42, size); call(28, at, size, 8); reach("freed"); gate("away")
 ctypes.memset(at, 42, size); reach("written"); gate("end")
 call(28, at, size, 21); print(ctypes.string_at(at, size) == b"*" * size) # MADV_PAGEOUT`)
 	s.await("freed")
-	must(t, s.Arm("n2", pages.ByChecksum.Name()))
+	must(t, s.Arm("n2", pages.ByChecksum.Name()+" error"))
 	must(t, s.send(t.Context(), s.cmd.PID(), "n2"))
 	must(t, s.touch("away"))
 	s.await("written")
@@ -112,7 +111,7 @@ os.open("mounted", os.O_RDONLY); gate("end"); print(*map(len, got))`)
 	s.mountNoexec()
 	must(t, s.touch("mounted"))
 	must(t, wait.Err("the open behind the waits", func() bool { // a new file would force a copy
-		links, _ := s.Shell("n1", lab.As{}, fmt.Sprintf("readlink /proc/%d/fd/*", s.cmd.PID()))
+		links, _ := s.Shell("n1", cluster.Root, fmt.Sprintf("readlink /proc/%d/fd/*", s.cmd.PID()))
 		return strings.Contains(links, "/mounted")
 	}))
 	if out := s.lose(); out != "1 1 1\n" {
