@@ -14,6 +14,8 @@ import (
 type Adviser struct {
 	// Often says that the process is stopped again and again, for copies.
 	Often bool
+	// Leaves says that the process moves from its home to a host.
+	Leaves bool
 	// Calls counts the calls whose advice must not be missed. It is set while the process is stopped.
 	Calls uint64
 
@@ -22,11 +24,12 @@ type Adviser struct {
 	at    time.Time     // when known was read
 	took  time.Duration // how long that has taken
 
-	special bool // see procfs.Layout
+	special     bool        // see procfs.Layout
+	reclaimable []mem.Range // likewise
 }
 
 // ErrSpecial means that a process has done, after it was checked, what would have kept it at home.
-var ErrSpecial = errors.New("the process has begun to use a protection key, mseal or userfaultfd while it was copied")
+var ErrSpecial = errors.New("the process has begun to use a protection key, mseal, mbind or userfaultfd while it was copied")
 
 // Check returns ErrSpecial if the last Advise has seen such memory in a process at home.
 func (v *Adviser) Check() error {
@@ -53,9 +56,11 @@ func (v *Adviser) Advise(as []image.Area, pid int, exclude mem.Range, held, home
 	if !held || v.known == nil || v.Calls != v.seen || v.isStale(as, pid) {
 		t0 := time.Now()
 		if l, err := procfs.Default.Layout(pid, "smaps", exclude); err == nil {
-			if v.special = l.Special; v.Calls > 0 {
-				procfs.Default.MarkLocal(pid, l.Areas)
+			if v.Leaves || v.Calls > 0 {
+				procfs.Default.AddPolicies(pid, &l)
 			}
+			v.special = l.Special
+			v.reclaimable = l.Reclaimable
 			if v.known, v.at, v.took = l.Areas, t0, time.Since(t0); held {
 				v.seen = v.Calls
 			}
@@ -63,11 +68,22 @@ func (v *Adviser) Advise(as []image.Area, pid int, exclude mem.Range, held, home
 				image.AtHome(v.known)
 			}
 			if !held && len(v.known) > 0 && image.CheckAreas(v.known) == nil {
-				return slices.Clone(v.known)
+				return v.markReclaimable(slices.Clone(v.known))
 			}
 		}
 	}
 	image.Advise(as, v.known)
+	return v.markReclaimable(as)
+}
+
+// markReclaimable adds image.Reclaimable to the areas of a process that leaves, and returns them. An
+// area may have grown since smaps was read.
+func (v *Adviser) markReclaimable(as []image.Area) []image.Area {
+	for i := range as {
+		if v.Leaves && slices.ContainsFunc(v.reclaimable, as[i].Overlaps) {
+			as[i].Advice |= image.Reclaimable
+		}
+	}
 	return as
 }
 
