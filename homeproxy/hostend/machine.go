@@ -73,7 +73,7 @@ type Machine struct {
 
 	running   bool // from Begin to End
 	halted    bool // the shadow is stopped, so the guest gets SIGSTOP too
-	haltKnown bool // home has told this agent whether it is
+	haltKnown bool // home has told this agent whether it is, since the last SIGCONT
 	connected bool // from Resend to Disconnected
 	fragile   bool // see NoteFragile
 	homeward  bool // WantHome was called

@@ -129,7 +129,9 @@ func (m *Machine) Signal(b wire.SignalBody, cores bool) {
 	m.heard = b.Number
 	m.events.Note("signal", b.TID, id.Seq(b.Number), int64(b.Info.Signo()))
 	s := signal{Target: Target{b.TID, b.Info.Code() != abi.SITkill && !b.Directed}, info: b.Info}
-	m.halted = m.halted && b.Info.Signo() != abi.SIGCONT // a SIGSTOP to the guest now would discard this signal
+	if m.halted && b.Info.Signo() == abi.SIGCONT { // a SIGSTOP to the guest now would discard this signal
+		m.halted, m.haltKnown = false, false
+	}
 	if m.isOrphan(&s) || s.info.Code() == abi.SITimer && m.defersTimer(&s) || merges(m.waiting, &s) {
 		return
 	}
