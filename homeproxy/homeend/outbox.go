@@ -51,6 +51,8 @@ func (m *Machine) resumeOutbox() {
 			g.writer = t
 			m.enter(t, Writing, &job{work: t.Output(g.All()[0])})
 			m.watchWrite(g.All()[0])
+		} else if t != nil { // it has not begun; the next agent must not take another call with that count for it
+			m.record(ledger.Entry{Kind: ledger.Issued, Size: issued.Size})
 		}
 	}
 }
