@@ -17,6 +17,8 @@ type timedWait struct {
 	sentUntil int64 // the deadline of its last request, or 0
 	until     int64 // its deadline, once home has interrupted it
 	sleeps    bool  // home's kernel has a restart block for it
+	begun     bool  // an attempt has waited, and no handler has run since
+	homeward  bool  // it has a result that is right only at home
 }
 
 // checkTimeout is called for each request. One that continues a wait gets only the remaining time.
@@ -38,6 +40,7 @@ func (h *host) checkTimeout(c *hostend.Call) {
 // noteInterruption is called for each result.
 func (h *host) noteInterruption(c *hostend.Call, res homeproxy.Result) {
 	x := &h.p.task(c.TID).wait
+	x.homeward = x.homeward || res.Homeward && res.Ret >= 0
 	switch {
 	case res.Ret == -abi.ERestartBlock:
 		x.sleeps = true

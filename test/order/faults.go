@@ -23,6 +23,12 @@ const (
 	cancelLost     = "cancel is lost"
 	skipsSerial    = "serial numbers jump"
 	visitFails     = "agent dies in a visit"
+	interruptFails = "interrupt fails"
+	continues      = "handled SIGCONT"
+	signalRefused  = "signal is refused"
+	shadowRefuses  = "shadow refuses"
+	copyGivenUp    = "copy is given up"
+	confirms       = "host confirms"
 	diskFull       = "disk is full"
 	ticks          = "30 ms pass"
 	readerWaits    = "reader waits"
@@ -73,8 +79,15 @@ var faults = []fault{
 	{diskFull, 2, func(w *world) bool { return w.had[diskFull] == 0 }, func(w *world, n int) { w.things.disk = disk{true, n == 2} }},
 	{"SIGKILL", 1, func(w *world) bool { return hasHome(w) && hasCopy(w) && w.stay.home.m.Holds() }, func(w *world, _ int) { w.stay.home.killShadow() }},
 	{"copy is torn", 1, hasHost, func(w *world, _ int) { w.stay.host.torn = true }},
-	{"signal is refused", 1, func(w *world) bool { return hasHost(w) && w.callsOnly("ask", "log", "other", "input") }, func(w *world, _ int) { w.stay.host.refusesSignal = true }},
-	{stops, 1, ever, func(w *world, _ int) { w.stop(!w.stopped) }},
+	{signalRefused, 1, func(w *world) bool { return hasHost(w) && w.callsOnly("ask", "log", "other", "input") }, func(w *world, _ int) { w.stay.host.refusesSignal = true }},
+	{"semaphore is removed", 1, ever, func(w *world, _ int) { w.things.removed = true }},
+	{"home repeats a signal", 1, hasHost, func(w *world, _ int) { w.stay.host.m.Signal(w.stay.host.lastSignal, false) }},
+	{"guest traps", 1, hasCopy, func(w *world, _ int) { w.stay.endGuest(abi.SIGTRAP) }},
+	{continues, 1, func(w *world) bool { return w.stopped }, func(w *world, _ int) {
+		w.stop(false)
+		w.signal(abi.SIGCONT, 0)
+	}},
+	{stops, 1, func(w *world) bool { return w.had[continues] == 0 }, func(w *world, _ int) { w.stop(!w.stopped) }},
 	{"reader leaves", 1, ever, func(w *world, _ int) { w.things.broken = true }},
 	{"pipe fills", 1, ever, func(w *world, _ int) { w.things.pipe.fill(0) }},
 	{"pipe keeps room for", 2 * dataSize, ever, func(w *world, n int) { w.things.pipe.fill(n) }},
@@ -89,11 +102,20 @@ var faults = []fault{
 	{"brake", 1, hasHost, func(w *world, _ int) { w.stay.host.spawn("braking", w.stay.host.brake) }},
 	{"move fails", 1, hasHost, func(w *world, _ int) { w.stay.host.gaveUp = true }},
 	{"stop fails", 1, hasHost, func(w *world, _ int) { w.stay.host.stuck = true }},
-	{"host confirms", 1, hasHost, func(w *world, _ int) {
+	{confirms, 1, hasHost, func(w *world, _ int) {
 		h := w.stay.host
 		heard := h.m.Heard()
+		h.masks = 0
 		h.m.Pends()
-		h.send(func(_ *link, m *homeend.Machine) { m.Heard(heard) })
+		if (h.masks == 0) != h.m.IsFreezing() {
+			broken(LawSignals, "home gets no masks, or those of held threads")
+		}
+		h.send(func(_ *link, m *homeend.Machine) {
+			rest := m.Heard(heard)
+			if len(m.Heard(0)) != len(rest) {
+				broken(LawSignals, "a confirmed signal still counts as unanswered")
+			}
+		})
 	}},
 	{"host repeats", 1, func(w *world) bool { return hasHost(w) && w.stay.host.link != nil }, func(w *world, _ int) {
 		w.stay.host.table.Resend()
@@ -113,16 +135,24 @@ var faults = []fault{
 		w.stay.host.doom(1)
 	}},
 
-	{"interrupt fails", 1, hasHome, func(w *world, _ int) { w.stay.home.stuck = true }},
+	{interruptFails, 1, hasHome, func(w *world, _ int) { w.stay.home.stuck = true }},
 	{cancelLost, 1, hasHome, func(w *world, _ int) { w.stay.home.deaf = true }},
 	{"series of patches ends", 1, hasHome, func(w *world, _ int) { w.stay.home.folded = true }},
-	{"shadow refuses", 1, hasHome, func(w *world, _ int) { w.stay.home.refuses = true }},
+	{shadowRefuses, 1, hasHome, func(w *world, _ int) { w.stay.home.refuses = true }},
 	{journalFull, 1, func(w *world) bool { return hasCopy(w) && w.had[homeDies] == 0 }, func(w *world, _ int) { w.stay.store.full = true }},
-	{"copy is given up", 1, func(w *world) bool { return hasHome(w) && !w.stay.store.taking }, func(w *world, _ int) { w.stay.home.m.Release(nil) }},
+	{copyGivenUp, 1, func(w *world) bool { return hasHome(w) && !w.stay.store.taking }, func(w *world, _ int) {
+		w.stay.home.m.Release(nil)
+		if w.stay.home.m.Protects() && w.stay.home.view().Phase != stay.Landing {
+			broken(LawEnds, "calls wait for a copy that is given up")
+		}
+	}},
 	{"shadow frees memory", 1, hasHome, func(w *world, _ int) {
 		w.stay.home.m.DoNow(func(tid id.HomePID) homeend.Work {
 			k := w.stay.stub(tid).help(abi.SysMadvise)
 			k.prepares = true
+			if w.stopped || w.stay.home.freeing {
+				broken(LawEnds, "a shadow that is stopped, or frees memory, gets further work")
+			}
 			w.stay.home.freeing = true
 			return k
 		}, true, func() { w.stay.home.freeing = false })

@@ -6,10 +6,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
 	"mosix/internal/feature"
+	"mosix/test/order/stays"
 	"mosix/test/soak"
 )
 
@@ -67,6 +69,9 @@ func TestFaults(t *testing.T) {
 		if f["rare:"] == "" {
 			f.search(t, name)
 		}
+		if !f.hasScript() {
+			return
+		}
 		out := goOutput("", "test", f.overlay(t), "-vet=off", "-count=1", "-run=TestScripts", "./test/order", "-scripts", "testdata/"+name+".script")
 		if !strings.Contains(out, "--- FAIL: TestScripts") {
 			t.Errorf("its script no longer shows the fault; run this test with -rewrite:\n%s", out)
@@ -77,22 +82,33 @@ func TestFaults(t *testing.T) {
 // search lets fresh seeds find the fault.
 func (f oldFault) search(t *testing.T, name string) {
 	out := goOutput("MOSIX_SOAK_DURATION=1m", "test", f.overlay(t), "-vet=off", "-count=1", "-v", "-run=TestFreshSeeds", "./test/order")
-	found := regexp.MustCompile(`seed \d+: broken.*|\d+ seeds in .*`).FindAllString(out, -1)
-	if t.Log(found); len(found) != 2 {
+	found := regexp.MustCompile(`found: broken.*|\d+ seeds in .*`).FindAllString(out, -1)
+	t.Log(found)
+	if len(found) != 2 {
 		t.Fatalf("not found:\n%s", out)
 	}
-	var seed uint64
-	if _, err := fmt.Sscanf(found[0], "seed %d:", &seed); err != nil {
-		t.Fatal(err)
+	if _, rest, ok := strings.Cut(out, "-run Stays -stay "); ok {
+		seed, err := strconv.ParseUint(strings.Fields(rest)[0], 10, 64)
+		if err != nil {
+			t.Fatal(err)
+		}
+		tryStay(t, seed, stays.Observer{}) // it passes without the fault
+		return
 	}
-	try(t, seed, Observer{}) // it passes without the fault
-	if *rewrite {
-		lines := regexp.MustCompile(`(protect|thread\d|steps): .*\n`).FindAllString(out, -1)
-		if err := os.WriteFile("testdata/"+name+".script", []byte("# "+f[name]+"\n"+strings.Join(lines, "")), 0o644); err != nil {
+	text := strings.Join(regexp.MustCompile(`(protect|thread\d|steps): .*\n`).FindAllString(out, -1), "")
+	s, err := Parse(text)
+	if err != nil || s.Run(Observer{}) != nil {
+		t.Fatalf("this script also fails without the fault (%v):\n%s", err, text)
+	}
+	if *rewrite && f.hasScript() {
+		if err := os.WriteFile("testdata/"+name+".script", []byte("# "+f[name]+"\n"+text), 0o644); err != nil {
 			t.Error(err)
 		}
 	}
 }
+
+// hasScript is false for a fault of a stay, whose runs have only seeds.
+func (f oldFault) hasScript() bool { return !strings.HasPrefix(f["file:"], "migrator/") }
 
 // TestFaultsInClusters: the models do not invent these faults.
 func TestFaultsInClusters(t *testing.T) {

@@ -3,6 +3,7 @@ package order
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/homeend"
@@ -31,14 +32,15 @@ type home struct {
 	*things
 	*store
 	output
-	traced  bool
-	freeing bool
-	y       *away
-	m       *homeend.Machine
-	stay    *stay.Home
-	link    *link
-	has     [mostThreads + 1]bool
-	cut     *homeend.Copy // of the copy that is arriving
+	traced      bool
+	cancelledAt time.Duration
+	freeing     bool
+	y           *away
+	m           *homeend.Machine
+	stay        *stay.Home
+	link        *link
+	has         [mostThreads + 1]bool
+	cut         *homeend.Copy // of the copy that is arriving
 
 	examines  bool // Examine is due
 	brokenOff bool // the homecoming under way fails
@@ -124,9 +126,14 @@ func (h *home) takeOver(wait waiter) {
 	if err := h.m.Take(); err != nil {
 		broken(LawEnds, err.Error())
 	}
+	h.m.Connect(&link{home: h, cut: true}, 0) // a late one
+	if h.m.Forwards() {
+		broken(LawOneInstance, "home serves a host")
+	}
 	wait(h.m.IsSettled)
 	h.trace()
 	t := h.m.Settle()
+	h.checkSettled(t)
 	if wait(always); !h.IsValid() {
 		h.w.ended = true
 		return
@@ -161,11 +168,18 @@ func (h *home) takeOver(wait waiter) {
 // guestDied handles the frame that reports the end of the guest.
 func (h *home) guestDied(status int) {
 	earlier, exits := h.m.Exit()
-	if !h.m.Died(status) {
+	byItself := status != killed && status != abi.SIGTRAP
+	survives := h.m.Protects() && !byItself
+	ends := h.m.Died(status)
+	if ends == survives && !h.taking {
+		broken(LawNeedless, "home mistakes the end of a guest")
+	}
+	if !ends {
 		h.step(stay.WantTakeover{Why: "its guest was killed"})
-	} else if status == killed && (!exits || earlier == killed) {
+	} else if !byItself && (!exits || earlier == status) {
 		h.w.ended = true // it had no copy
 	} else {
+		h.ending, h.endingSince = byItself, h.w.now
 		h.spawn("end", h.die)
 	}
 }
@@ -186,9 +200,13 @@ func (h *home) receiveCut(l *link, b wire.CutBody) {
 		return
 	}
 	if c, err := h.m.Cut(l, b.Number, b.Heard, b.Lasting); err == nil {
+		h.checkCut(c)
 		h.cut = &c
 		l.copying = true
 	} else if !errors.Is(err, homeend.ErrStale) {
+		if h.w.hadOnly(copies) {
+			broken(LawNeedless, err.Error())
+		}
 		h.step(stay.WantTakeover{Why: err.Error()})
 	}
 }
@@ -227,9 +245,11 @@ func (h *home) Oldest() (s homeend.Signal, full, ok bool) {
 
 func (h *home) Pop() {
 	h.act()
+	h.checkPop()
 	sig := h.y.ring[0].Info.Signo()
 	if h.link != nil {
 		h.signalled = h.signalled || sig == sigProcess || sig == abi.SIGTERM
+		h.endingSince = h.w.now
 		h.ending = h.ending || sig == abi.SIGTERM
 	}
 	h.y.ring, h.y.popped = h.y.ring[1:], h.y.popped+1
@@ -254,6 +274,9 @@ func (h *home) Trim(before int64) error {
 }
 
 func (h *home) GiveUp(error) {
+	if h.w.had[journalFull]+h.w.had[copyGivenUp]+h.w.had[shadowRefuses] == 0 {
+		broken(LawNeedless, "home gives its copy up")
+	}
 	h.act()
 	if h.w.had[hostDies]+h.w.had[homeDies] > 0 { // the takeover after that death may not come now
 		h.w.unprotectedDeath, h.y.final.wrong = true, nil

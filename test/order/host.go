@@ -54,9 +54,18 @@ type host struct {
 
 	copies        map[uint64][mostThreads + 1]uint64 // memory.worked in each
 	halted        bool                               // home has reported a stop
-	freezes       int                                // that have not ended
-	refusesSignal bool                               // the next one cannot be queued
-	torn          bool                               // the next copy fails after its cut
+	preparing     bool                               // from the start of a freeze to its image
+	woken         bool                               // by WantCopy
+	pauses        bool                               // as it has last told home
+	borrowers     int
+	stopping      id.HomePID // the thread that the machine has chosen, or 0
+	failedAt      int64      // the last stop that has failed
+	lastSignal    wire.SignalBody
+	masks         int  // in the last Masks frame
+	asksHome      bool // since the last homecoming
+	freezes       int  // that have not ended
+	refusesSignal bool // the next one cannot be queued
+	torn          bool // the next copy fails after its cut
 	protected     bool
 	holds         bool // home has asked for a copy
 	wantsHome     bool
@@ -172,7 +181,7 @@ func (h *host) list() {
 	if goes && h.mayGoHome() {
 		w.can("host sends home", 0, h.startHomecoming)
 	}
-	if !goes && h.mayCopy() && (h.m.WantsCopy() || h.holds && h.tried != w.nonce) {
+	if !goes && h.mayCopy() && (h.woken && h.m.WantsCopy() || h.holds && h.tried != w.nonce) {
 		w.can("host copies", 0, h.startCopy)
 	}
 	h.listRoutines()
@@ -189,14 +198,19 @@ func (h *host) signal(b wire.SignalBody) {
 	if h.table.Forget(); h.m.State(leader) == hostend.Uncopied && b.Number == 1 {
 		h.signalled = h.p.task(leader).index() + 1
 	}
+	h.lastSignal = b
+	h.halted = h.halted && b.Info.Signo() != abi.SIGCONT
 	h.m.Signal(b, b.Info.Signo() == sigCore)
+	if b.Info.Signo() == sigAwaited && h.w.onlyFaults(signalsAwaited, copies) && h.m.Coming(leader) == 0 {
+		broken(LawSignals, "rt_sigtimedwait would miss a signal in the inbox")
+	}
 }
 
 // checkLasts is called for each Cancel. A copy must not cancel a call that can last, if nothing has disturbed it.
 func (h *host) checkLasts(tid id.HomePID) {
 	s, ended := h.y.stub(tid), slices.ContainsFunc(h.y.stubs, func(x *stub) bool { return h.m.State(x.tid) == "" })
 	if h.w.hadOnly(copies) && h.runs("copy") && h.m.IsFreezing() && !ended && h.y.popped == 0 && setOf(h.p.task(leader).pending) == 0 &&
-		s.Sleeps() && (s.call.Nr == abi.SysRead || s.call.Nr == syscall.SYS_SEMOP) {
+		s.Sleeps() && (s.call.Nr == abi.SysRead || s.call.Nr == abi.SysSendto || s.call.Nr == syscall.SYS_SEMOP) {
 		broken(LawLasts, fmt.Sprintf("a copy cancels the call of thread %d", tid))
 	}
 }
@@ -222,8 +236,11 @@ func (h *host) Signals(tid id.HomePID) (st hostend.SignalState) {
 }
 
 func (h *host) Halt(yes bool) {
-	if h.act(); h.w.had[stops] == 0 {
+	if h.act(); h.w.had[stops] == 0 || yes && !h.halted {
 		broken(LawSignals, "the guest gets a SIGSTOP or SIGCONT that no process has sent")
+	}
+	if h.m.IsFreezing() {
+		broken(LawSignals, "an image can get the agent's SIGSTOP or SIGCONT")
 	}
 	h.p.halted = yes
 }
@@ -231,6 +248,7 @@ func (h *host) Halt(yes bool) {
 func (h *host) Decide(c *hostend.Call, plain bool) hostend.Step {
 	t, n, bare := h.p.task(c.TID), &h.y.notes[c.TID], homeproxy.Request{Nr: c.Nr, Args: c.Args}
 	n.sent = 0
+	h.checkDecide(c, plain)
 	switch do, ret := h.table.Call(files.Call{TID: c.TID, ID: c.ID, Nr: c.Nr, Args: c.Args, Plain: plain, Now: h.Now()}); {
 	case do == files.Answer:
 		return hostend.Answer(ret)
@@ -270,7 +288,7 @@ func (h *host) Decide(c *hostend.Call, plain bool) hostend.Step {
 			c.Seq = n.seq
 		}
 		return hostend.Forward(bare)
-	case abi.SysMmap, abi.SysFork, abi.SysExitGroup:
+	case abi.SysMmap, abi.SysFork, abi.SysExitGroup, syscall.SYS_UMASK:
 		return hostend.Forward(bare)
 	case abi.SysRtSigtimedwait:
 		if c.Awaits = abi.SigBit(sigAwaited); (h.Signals(c.TID).Pending|h.m.Coming(c.TID))&c.Awaits != 0 {
@@ -281,10 +299,7 @@ func (h *host) Decide(c *hostend.Call, plain bool) hostend.Step {
 }
 
 func (h *host) Sending(c *hostend.Call) {
-	h.checkTimeout(c)
-	if c.Request.Copy != 0 {
-		h.checkStands(h.p.task(c.TID), c.Request.Copy)
-	}
+	h.checkRequest(c)
 	h.tickets[c.TID] = h.table.Sent(c.TID, &c.Request, h.Now())
 	h.act()
 	n := &h.y.notes[c.TID]
@@ -332,9 +347,7 @@ func (h *host) Respond(c *hostend.Call, ret int64, here bool) {
 	case abi.IsRestart(ret) && !t.interrupt:
 		broken(LawInterrupts, "the program sees a restart code")
 	default:
-		if ret == -abi.EAGAIN && kindOf(c.Args[0]) == fdTimed {
-			h.checkTimedOut(t)
-		}
+		h.checkAnswer(t, c, ret)
 		if t.finish(ret); c.Awaits != 0 || !abi.IsRestart(ret) {
 			h.asked, h.stands = false, false
 		}

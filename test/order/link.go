@@ -13,13 +13,15 @@ import (
 
 // link is a connection between two agents. A frame is the function that handles it. link implements homeend.Host.
 type link struct {
-	home     *home
-	host     *host
-	conn     stay.Conn
-	up, down []func()
-	cut      bool            // further frames are lost
-	asked    homeend.Urgency // since the last copy
-	copying  bool            // home has got the cut of a later one
+	home        *home
+	host        *host
+	conn        stay.Conn
+	paused      bool   // home has got PauseSignals
+	lastAwaited uint64 // number of the last sigAwaited
+	up, down    []func()
+	cut         bool            // further frames are lost
+	asked       homeend.Urgency // since the last copy
+	copying     bool            // home has got the cut of a later one
 }
 
 func (y *away) listLinks() {
@@ -62,6 +64,7 @@ func (l *link) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 }
 
 func (l *link) Signal(s homeend.Signal) {
+	l.checkSignal(s)
 	l.send(func() {
 		l.host.signal(wire.SignalBody{TID: s.TID, Info: s.Info, Number: s.Number, Directed: s.Directed})
 	})
@@ -105,6 +108,7 @@ func (h *host) Cancel(tid id.HomePID, seq id.Seq) {
 		if !l.home.deaf {
 			m.Cancel(tid, seq)
 		}
+		l.home.cancelledAt = h.w.now
 		l.home.deaf = false
 	})
 }
@@ -114,13 +118,19 @@ func (h *host) AskLasts(tid id.HomePID, seq id.Seq) {
 }
 
 func (h *host) PauseSignals(yes bool) {
+	h.pauses = yes
+	if h.runs("copy") {
+		broken(LawNeedless, "a copy waits for a pause of the signals")
+	}
 	h.send(func(l *link, m *homeend.Machine) {
+		l.paused = yes
 		m.PauseSignals(l, yes)
 		l.send(h.m.PauseAnswered)
 	})
 }
 
-func (*host) Masks(masks map[id.HomePID]uint64) {
+func (h *host) Masks(masks map[id.HomePID]uint64) {
+	h.masks = len(masks)
 	for tid, mask := range masks {
 		if mask&^maskOf(tid) != 0 {
 			broken(LawSignals, "home gets a mask that the program has not set")
@@ -130,15 +140,20 @@ func (*host) Masks(masks map[id.HomePID]uint64) {
 
 // WantCopy checks that a call needs no second copy if only a blocked signal has come.
 func (h *host) WantCopy() {
+	h.woken = true
+	if !h.protected || h.w.hadOnly(copies) && h.w.callsOnly("ask", "sleep", "load", "swap", "input") {
+		broken(LawNeedless, "a call without an effect waits for a copy")
+	}
 	if h.asked = true; h.stands && len(h.y.stubs) == 1 && h.w.hadOnly(signalsAwaited) && h.w.opOf(h.p.tasks[0]).nr != abi.SysRtSigtimedwait && h.w.opOf(h.p.tasks[0]).nr != abi.SysMmap {
 		broken(LawBegins, "a blocked signal keeps it from beginning")
 	}
 }
 
 func (h *host) WantHome(why string) {
-	if h.w.hadOnly() && len(h.y.stubs) == 1 && !h.w.calls("fork", "view", "tell") {
+	if h.asksHome || h.w.hadOnly() && !h.w.calls("fork", "view", "tell") && (len(h.y.stubs) == 1 || !h.w.calls("killgroup", "receive", "poke", "prod")) {
 		broken(LawNeedless, "the guest goes home for "+why)
 	}
+	h.asksHome = true
 	if h.wantsHome = true; h.w.trace != nil {
 		*h.w.trace = append(*h.w.trace, "    host wants home: "+why)
 	}

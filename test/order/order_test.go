@@ -11,16 +11,19 @@ import (
 	"testing"
 	"time"
 
+	"mosix/migrator/stay"
+	"mosix/test/order/stays"
 	"mosix/test/soak"
 )
 
 var (
-	rewrite = flag.Bool("rewrite", false, "TestManual and TestFaults write their files")
-	scripts = flag.String("scripts", "testdata/*.script", "the files that TestScripts runs")
+	rewrite  = flag.Bool("rewrite", false, "TestManual and TestFaults write their files")
+	staySeed = flag.Uint64("stay", 0, "the only seed that TestStays runs")
+	scripts  = flag.String("scripts", "testdata/*.script", "the files that TestScripts runs")
 )
 
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(1000) // a run makes much garbage, and keeps none
+	debug.SetGCPercent(400) // a run makes much garbage, and keeps little
 	os.Exit(m.Run())
 }
 
@@ -33,23 +36,66 @@ func report(t *testing.T, s *Script, v *Violation) {
 	t.Fatal("its last steps:\n", strings.Join(trace[max(0, len(trace)-150):], "\n"))
 }
 
-func try(t *testing.T, seed uint64, o Observer) {
+// try makes the next run of a search.
+func try(t *testing.T, x *Search, o Observer) {
 	t.Helper()
-	if s, v := Draw(seed, o); v != nil {
-		t.Logf("seed %d: %v", seed, v)
+	s, v := x.Next(o)
+	if v != nil {
+		t.Log("found:", v)
 		s = s.Shrink(v.Law)
 		report(t, s, s.Run(Observer{}))
 	}
 }
 
+// tryStay runs a seed of package stays.
+func tryStay(t *testing.T, seed uint64, o stays.Observer) {
+	t.Helper()
+	v := stays.Run(seed, o)
+	if v != nil {
+		var trace []string
+		stays.Run(seed, stays.Observer{Trace: &trace})
+		t.Fatalf("found: %v\nRepeat it with -run Stays -stay %d\nits last steps:\n%s", v, seed, strings.Join(trace[max(0, len(trace)-150):], "\n"))
+	}
+}
+
+// TestStays also checks that the runs reach each phase.
+func TestStays(t *testing.T) {
+	if *staySeed != 0 {
+		tryStay(t, *staySeed, stays.Observer{})
+		return
+	}
+	seeds := uint64(1500)
+	if testing.Short() {
+		seeds = 300
+	}
+	seen := map[stay.Phase]bool{stay.Ended: true} // the machine forgets such a process at once
+	for seed := range seeds {
+		tryStay(t, seed+1, stays.Observer{Seen: seen})
+	}
+	for _, rule := range slices.Concat(stay.HomePhases, stay.HostPhases) {
+		if !seen[rule.Phase] {
+			t.Errorf("no run reaches the phase %s", rule.Phase)
+		}
+	}
+	for seed := range uint64(10) {
+		var first, second []string
+		stays.Run(seed, stays.Observer{Trace: &first})
+		stays.Run(seed, stays.Observer{Trace: &second})
+		if !slices.Equal(first, second) {
+			t.Errorf("seed %d gives different traces", seed)
+		}
+	}
+}
+
 // TestSeeds also checks that the runs get somewhere: they reach each state that the models have.
 func TestSeeds(t *testing.T) {
-	seeds, seen, reached := uint64(10_000), map[Change]bool{}, map[string]bool{"Working": true, "Retired": true}
+	seeds, seen, reached := 5000, map[Change]bool{}, map[string]bool{"Working": true, "Retired": true}
 	if testing.Short() {
 		seeds = 1000
 	}
-	for seed := range seeds {
-		try(t, seed, Observer{Seen: seen})
+	x := NewSearch(0)
+	for range seeds {
+		try(t, x, Observer{Seen: seen})
 	}
 	for c := range seen {
 		reached[c.To] = true
@@ -65,8 +111,15 @@ func TestFreshSeeds(t *testing.T) {
 	soak.Only(t, "order")
 	first, n, began := soak.Seed(t)<<32, uint64(0), time.Now()
 	defer func() { t.Logf("%d seeds in %v", n, time.Since(began).Round(time.Second/10)) }()
+	var x *Search
 	for d := soak.Duration(t); time.Since(began) < d; n++ {
-		try(t, first+n, Observer{})
+		if n%100_000 == 0 { // limits its memory
+			x = NewSearch(first + n)
+		}
+		try(t, x, Observer{})
+		if n%5 == 0 {
+			tryStay(t, first+n, stays.Observer{})
+		}
 	}
 }
 
@@ -100,10 +153,11 @@ func read(t *testing.T, name string) string {
 
 // TestEqualTraces: a seed gives the same trace again, and so does the text of its script.
 func TestEqualTraces(t *testing.T) {
-	for seed := range uint64(200) {
+	x, twin := NewSearch(1), NewSearch(1)
+	for seed := range 100 {
 		var first, second, third []string
-		drawn, _ := Draw(seed, Observer{Trace: &first})
-		Draw(seed, Observer{Trace: &second})
+		drawn, _ := x.Next(Observer{Trace: &first})
+		twin.Next(Observer{Trace: &second})
 		s, err := Parse(drawn.String())
 		if err != nil {
 			t.Fatal(err)
@@ -162,9 +216,10 @@ func TestManual(t *testing.T) {
 // TestVisits: the seeds reach visits, with and without the death of an agent.
 func TestVisits(t *testing.T) {
 	missing := []string{"    visit sends 1 of 1", "    visit sends 1 of 3", visitFails + " 1", visitFails + " 2"}
-	for seed := uint64(0); seed < 10_000 && len(missing) > 0; seed++ {
+	x := NewSearch(0)
+	for n := 0; n < 10_000 && len(missing) > 0; n++ {
 		var trace []string
-		try(t, seed, Observer{Trace: &trace})
+		try(t, x, Observer{Trace: &trace})
 		missing = slices.DeleteFunc(missing, func(want string) bool {
 			return slices.ContainsFunc(trace, func(line string) bool { return strings.HasPrefix(line, want) })
 		})

@@ -24,26 +24,40 @@ type need struct {
 
 // output is what the laws know about the held calls of one homeend.Machine.
 type output struct {
-	needs      []need
-	announced  map[wire.CancelBody]bool // by Holds
-	lastCut    int64
-	earlierCut int64 // of the copy before the present one
-	commitAt   time.Duration
-	signalled  bool // the sender of a signal waits for the next output
-	ending     bool // a signal has asked the process to end
-	relays     [descriptors]bool
-	forgot     [mostThreads + 1]bool // Forget has got the close of this thread's file
+	needs        []need
+	announced    map[wire.CancelBody]bool // by Holds
+	lastCut      int64
+	earlierCut   int64 // of the copy before the present one
+	opened       int32 // the last descriptor of Opened
+	writingAt    int64 // position of the last held call that the shadow has got
+	writingSince time.Duration
+	commitAt     time.Duration
+	signalled    bool // the sender of a signal waits for the next output
+	ending       bool // a signal has asked the process to end
+	endingSince  time.Duration
+	answeredAt   time.Duration // the last output after a signal
+	lastAnswer   int64         // position of the last output soon after that
+	relays       [descriptors]bool
+	forgot       [mostThreads + 1]bool // Forget has got this thread's close or dup3
 }
 
-func (h *home) Holds(e ledger.Entry)  { h.announced[keyOf(e)] = true }
-func (*home) Made(ledger.Entry, bool) {}
-func (*home) Opened(int32)            {}
+func (h *home) Holds(e ledger.Entry) { h.announced[keyOf(e)] = true }
+
+func (h *home) Made(e ledger.Entry, all bool) {
+	if all == h.m.HoldsFor(e.File) {
+		broken(LawPrompt, "the shadow mistakes the end of a file's held calls")
+	}
+}
+
+func (h *home) Opened(fd int32) { h.opened = fd }
 
 func keyOf(e ledger.Entry) wire.CancelBody { return wire.CancelBody{TID: e.TID, Seq: e.Seq} }
 
 func (h *home) Forget(r homeproxy.Request) {
 	if r.Nr == abi.SysClose {
 		h.forgot[r.Args[0]-fdWatched] = true
+	} else if r.Nr == abi.SysDup3 {
+		h.forgot[r.Args[1]-fdAlias] = true
 	}
 }
 
@@ -66,17 +80,35 @@ func (h *home) noteEntry(e ledger.Entry) {
 		h.needs = append(h.needs, need{e.At, homeend.Soon})
 	case e.IsOutput() && h.signalled && !e.Empties():
 		h.needs = append(h.needs, need{e.At, homeend.Urgent})
+	case e.IsInput() && h.m.HoldsFor(e.File) && h.link != nil && h.link.asked < homeend.Pressing && !h.link.copying: // see Peek
+		h.needs = append(h.needs, need{e.At, homeend.Pressing})
 	case e.Kind == ledger.Held:
 		h.needs = append(h.needs, need{e.At, h.UrgencyOf(e)})
 	}
+	if h.signalled && e.IsOutput() {
+		h.answeredAt = h.w.now
+	}
+	if e.IsOutput() && h.w.now <= h.answeredAt+time.Second/2 {
+		h.lastAnswer = e.At
+	}
 	h.signalled = h.signalled && !e.IsOutput()
+	if e.Empties() && h.streams[e.FD] != "" {
+		h.After(time.Second/8, func() { h.noteLoneTruncation(e) })
+	}
+}
+
+// noteLoneTruncation hurries a truncation without new content. It would discard what other processes append.
+func (h *home) noteLoneTruncation(e ledger.Entry) {
+	if !slices.ContainsFunc(h.journal, func(x ledger.Entry) bool { return x.At > e.At && x.IsOutput() && x.File == e.File }) {
+		h.needs = append(h.needs, need{e.At, homeend.Urgent})
+	}
 }
 
 // readerWaits lets another process wait for the leader's log.
 func (h *home) readerWaits() {
 	f := h.Describe(fdLog + int32(leader)).File
 	for _, e := range h.journal {
-		if e.Kind == ledger.Held && e.File == f && h.w.had[homeDies] == 0 && e.At >= h.lastCut {
+		if e.Kind == ledger.Held && e.File == f && h.w.had[homeDies] == 0 {
 			h.needs = append(h.needs, need{e.At, homeend.Soon})
 		}
 	}
@@ -105,20 +137,24 @@ func (l *link) checkWish(u homeend.Urgency) {
 		broken(LawNeedless, "home asks twice for one copy")
 	}
 	l.asked = u
-	if u > homeend.Soon && w.hadOnly(copies, signalsTimer, readerWaits) && w.callsOnly("log", "other", "pipe", "send", "ask") {
+	answers := w.had[signalsProcess] > 0 && l.home.lastAnswer >= l.home.Cut
+	if u > homeend.Soon && !answers && w.onlyFaults(copies, signalsTimer, signalsProcess, readerWaits) && w.callsOnly("log", "other", "pipe", "send", "ask") {
 		broken(LawNeedless, "home hurries a copy for which no process waits")
 	}
 }
 
 // checkOutput is called when the shadow gets the held call e.
 func (h *home) checkOutput(e ledger.Entry) {
+	if e.At != h.writingAt {
+		h.writingAt, h.writingSince = e.At, h.w.now
+	}
 	if !h.announced[keyOf(e)] {
 		broken(LawPrompt, "the shadow was not told of a held call")
 	}
 	if h.y.lateError != 0 && e.IsOutput() && uint64(e.FD) != h.y.lateError {
 		broken(LawErrors, "output to another file follows")
 	}
-	calm := h.w.hadOnly(copies, ticks) && h.w.callsOnly("log", "other", "truncate") && !h.exits
+	calm := h.w.onlyFaults(copies, ticks, readerWaits) && h.w.callsOnly("log", "other", "truncate", "ask") && !h.exits
 	if !e.Empties() || !calm || e.At < h.earlierCut {
 		return
 	}
@@ -188,6 +224,7 @@ func (h *home) checkStart(k *work) {
 	if k.Seq == 0 {
 		return
 	}
+	h.checkAdmitted(k)
 	recorded := func(kind ledger.Kind) bool {
 		return slices.ContainsFunc(h.journal, func(e ledger.Entry) bool { return e.Kind == kind && e.At >= h.Cut })
 	}
@@ -205,7 +242,7 @@ func (h *home) checkStart(k *work) {
 		broken(LawOnce, "a load from anchored memory overtakes held output")
 	case k.Nr == abi.SysRtSigaction && !recorded(ledger.Swaps):
 		broken(LawFinal, "the journal lacks a new signal action")
-	case k.Nr == abi.SysClose && h.things.open[k.Args[0]] && !h.forgot[k.s.tid] && h.w.had[homeDies] == 0:
+	case (k.Nr == abi.SysDup3 || k.Nr == abi.SysClose && h.things.open[k.Args[0]]) && !h.forgot[k.s.tid] && h.w.had[homeDies] == 0:
 		broken(LawOnce, "home remembers a descriptor that is closed")
 	}
 	h.forgot[k.s.tid] = false
@@ -215,6 +252,9 @@ func (h *home) checkStart(k *work) {
 func (h *home) killShadow() {
 	h.w.ended = true
 	left, begun := h.m.Ended()
+	if !h.taking && !h.HasLateError() && len(left) != h.m.HeldCalls() || h.m.Forwards() {
+		broken(LawOnce, "the end of a process loses held calls")
+	}
 	streams := h.streams
 	for _, e := range left {
 		if h.HasLateError() || h.taking && e.At >= h.Cut && h.w.had[homeDies] == 0 {
@@ -227,7 +267,7 @@ func (h *home) killShadow() {
 		}
 	}
 	for fd := fdLog; fd < fdPipe && !begun && !h.HasLateError() && h.w.had[skipsSerial] == 0; fd++ {
-		if !strings.HasPrefix(streams[fd], h.snapshot.streams[fd]) {
+		if !h.failed[fd] && !strings.HasPrefix(streams[fd], h.snapshot.streams[fd]) {
 			broken(LawOnce, "the output of a killed process is lost or doubled")
 		}
 	}

@@ -102,6 +102,7 @@ func (h *host) step(e stay.HostEvent) bool {
 			h.link.close(1)
 			h.link = nil
 			h.table.Connect(false)
+			h.pauses = false
 			h.m.Disconnected()
 			h.m.Wake()
 		case stay.StartCopies:
@@ -158,6 +159,9 @@ func (h *host) mayConnect() bool {
 func (h *host) mayCopy() bool { return h.link != nil && h.m.MayCopy() && h.phase() == stay.Running }
 
 func (h *host) startCopy() {
+	if h.asksHome {
+		broken(LawNeedless, "a copy delays a guest that needs its home")
+	}
 	if h.step(stay.CopyDue{Presses: true}) {
 		h.gaveUp = false
 		h.spawn("copy", func(wait waiter) {
@@ -202,7 +206,8 @@ func (h *host) sendHome() {
 		}
 	})
 	h.spawn("homecoming", func(wait waiter) {
-		f := &freezer{h: h, wait: wait, quit: func() bool { return lost() || h.link != l }}
+		notices := h.w.nonce%2 == 0 // the end of the connection, before the next one begins
+		f := &freezer{h: h, wait: wait, quit: func() bool { return lost() || notices && h.link != l }}
 		s, _, err := f.capture(false)
 		if err == nil {
 			h.step(stay.Froze{})
@@ -213,6 +218,10 @@ func (h *host) sendHome() {
 		}
 		wait(func() bool { return y.home != home || !home.runs("welcome") })
 		h.m.Stay()
+		h.asksHome = false
+		if h.m.WantsHome() {
+			broken(LawEnds, "a guest that stays can never ask for home again")
+		}
 		f.resume(0, false)
 		h.step(stay.MoveEnded{State: migrator.Stayed})
 	})
@@ -239,6 +248,9 @@ func (h *home) land(wait waiter, s *snapshot, partial bool, lost func() bool) bo
 		old := h.m
 		h.open()
 		h.m.Inherit(old)
+		if len(h.m.Heard(0)) != len(old.Heard(0)) || len(h.m.Withheld()) != len(old.Withheld()) {
+			broken(LawSignals, "a failed homecoming forgets signals")
+		}
 		return false
 	}
 	if !whole {

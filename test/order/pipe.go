@@ -2,7 +2,9 @@ package order
 
 import (
 	"slices"
+	"time"
 
+	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/ledger"
 	"mosix/internal/abi"
 )
@@ -51,6 +53,9 @@ func (h *home) Relay(e ledger.Entry) {
 	if h.sent[abi.SIGTERM] == 0 && !h.w.calls("abort") && h.y.guest != nil {
 		broken(LawNeedless, "calls pass a held write, although no signal has asked the process to end")
 	}
+	if !h.relays[e.FD] && h.w.now < h.writingSince+homeend.StallTime {
+		broken(LawDeadline, "a held write does not wait for its reader")
+	}
 	h.fuse = 0
 	h.relays[e.FD] = true
 	h.streams[e.FD] += string(e.Data)
@@ -58,8 +63,11 @@ func (h *home) Relay(e ledger.Entry) {
 
 // checkStall checks a process whose pipe has been full for longer than homeend.StallTime.
 func (h *home) checkStall() {
+	if hasHost(h.w) && h.link != nil && len(h.y.host.m.Due()) > 0 && h.w.had[cancelLost]+h.w.had[interruptFails] == 0 && !h.exits && h.w.now > h.cancelledAt+3*time.Second/2 {
+		broken(LawEnds, "a cancelled call waits for the outbox")
+	}
 	waits := func(s *stub) bool { return s.call != nil && s.writesHeldToPipe() }
-	if h.ending && h.w.onlyFaults(terminates, fixedPipe, copies) && slices.ContainsFunc(h.y.stubs, waits) {
+	if h.ending && h.w.had[homeDies]+h.w.had[stops]+h.w.had[interruptFails] == 0 && h.w.now > max(h.writingSince, h.endingSince)+time.Second && slices.ContainsFunc(h.y.stubs, waits) {
 		broken(LawEnds, "a process that was asked to end waits for its reader")
 	}
 }

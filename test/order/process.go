@@ -34,6 +34,7 @@ type task struct {
 	notice    uint64 // ID of its last notification
 	unmapped  bool   // it has called munmap
 	napping   bool   // restart_syscall continues its short sleep
+	succeeded bool   // its last call
 	delayed   bool   // its touch waits for a copy
 	wait      timedWait
 	call      *sysCall
@@ -164,7 +165,7 @@ func (p *process) run(t *task) {
 	case r.OrigRAX != abi.NoCall, p.hasSignal(t):
 		p.leave(t)
 	case r.RBX != prepared:
-		p.checkMayCompute()
+		p.checkMayCompute(t)
 		p.prepare(t)
 	case r.RAX == touchNr:
 		t.endTouch()
@@ -326,7 +327,10 @@ func isPartial(r abi.Regs) bool {
 }
 
 // checkMayCompute checks that the host has not heard of a stop. It can act on that only at the end of a freeze.
-func (p *process) checkMayCompute() {
+func (p *process) checkMayCompute(t *task) {
+	if p.isGuest && p.w.had[hostDies] == 0 && p.w.stay.notes[t.tid].blocked && t.succeeded && p.w.stay.notes[t.tid].block == abi.SysClockNanosleep {
+		broken(LawInterrupts, "restart_syscall would continue a call that has ended")
+	}
 	if p.isGuest && hasHost(p.w) && p.w.stay.host.halted && p.w.stay.host.freezes == 0 {
 		broken(LawRests, "the guest runs on")
 	}

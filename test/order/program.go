@@ -230,6 +230,7 @@ func (p *process) handle(t *task, si abi.Siginfo) {
 	if sig == sigSecond && t.tid != 2 || sig == sigDirected && t.tid != leader {
 		broken(LawSignals, "a thread gets the signal of another one")
 	}
+	t.wait.begun = false
 	if sig == sigTimer {
 		p.overruns = int64(si.Overruns())
 	}
@@ -252,31 +253,35 @@ func (p *process) handle(t *task, si abi.Siginfo) {
 // complete ends the call of t with the result ret. handlers are the signals that t handles on its way back.
 func (p *process) complete(t *task, ret int64, handlers []abi.Siginfo) {
 	w, o, fd := p.w, p.w.opOf(t), resolve(t.regs.RDI, p.second)
-	what := fmt.Sprintf("call %d of thread %d returns %d", t.index()+1, t.tid, ret)
+	what := func() string { return fmt.Sprintf("call %d of thread %d returns %d", t.index()+1, t.tid, ret) }
 	w.asleep = w.asleep && t.tid != leader
-	t.wait = timedWait{}
+	if t.wait.homeward && p.isGuest {
+		p.sees(LawFinal, "the guest runs on with a result for home")
+	}
+	t.wait, t.succeeded = timedWait{}, ret >= 0
 	switch t.regs.RBX = 0; {
 	case ret == -abi.EINTR && !w.unprotectedDeath && (len(handlers) == 0 || !o.blocks):
-		p.sees(LawInterrupts, what)
+		p.sees(LawInterrupts, what())
 	case ret == -abi.EINTR:
 		t.regs.RIP -= callSize
 		return // the program tries again
 	case ret == -int64(syscall.EPIPE):
 		p.epipes++
 	case ret == -abi.EAGAIN && (kindOf(fd) == fdTimed || fd == fdCounter), ret == -int64(syscall.EBADF) && !p.open[fd], ret == -int64(syscall.EIO) && w.had[skipsSerial] > 0:
+	case o.nr == syscall.SYS_SEMOP && w.things.removed && ret < 0:
 	case ret < 0:
-		broken(LawOnce, what)
+		broken(LawOnce, what())
 	case fd == fdCounter && o.nr == abi.SysWrite:
 		p.added += le.Uint64(p.pages[t.tid][atCount:])
 	case fd == fdCounter:
 		p.taken += le.Uint64(p.pages[t.tid][atCount:])
 	case fd == fdEpoll && ret > 0 && p.added == 0 && w.things.count == 0 && !p.isGuest && !slices.ContainsFunc(p.tasks, (*task).counts) && w.had[skipsSerial] == 0:
-		p.sees(LawFinal, what+", but no thread has caused an event")
+		p.sees(LawFinal, what()+", but no thread has caused an event")
 	case o.nr == abi.SysDup3:
 		p.second[t.tid] = kindOf(fd) == fdSecond
 	case o.nr == abi.SysSendto, o.nr == abi.SysRead, o.nr == abi.SysWrite, o.nr == syscall.SYS_SEMOP:
 		if uint64(ret) < t.regs.RDX && len(handlers) == 0 && w.had[stops] == 0 && (w.keepsSignals() || w.things.sent == [signals]int{}) {
-			p.sees(LawTransfers, what)
+			p.sees(LawTransfers, what())
 		}
 		p.streams[fd] += string(p.pages[t.tid][:ret])
 		p.checkStream(fd, kindOf(fd) <= fdTimed)
@@ -295,11 +300,12 @@ func (p *process) complete(t *task, ret int64, handlers []abi.Siginfo) {
 		p.handled[sigAwaited]++
 	case o.nr == abi.SysTgkill && o.args[2] == sigProd:
 		p.prods++
+		p.checkProd()
 	case o.nr == abi.SysKill:
 		sig := sigOwn + int(t.tid)
 		p.kills[t.tid]++
 		if p.handled[sig] < p.kills[t.tid] && !slices.ContainsFunc(handlers, func(si abi.Siginfo) bool { return si.Signo() == sig }) && w.keepsSignals() {
-			p.sees(LawSignalFirst, what+" before its handler has run")
+			p.sees(LawSignalFirst, what()+" before its handler has run")
 		}
 	}
 	t.regs.RIP += callSize
@@ -312,7 +318,12 @@ func (p *process) checkStream(fd uint64, all bool) {
 	if kindOf(fd) == fdPipe && x.broken || x.failed[fd] || p.w.native == nil && p.w.stay.store.taking {
 		return
 	}
-	if theirs := x.streams[fd]; !strings.HasPrefix(mine, theirs) || all && mine != theirs {
+	theirs := x.streams[fd]
+	for p.w.had[homeDies] > 0 && strings.Contains(mine+" "+theirs, truncation+truncation) { // one open may truncate twice
+		mine = strings.ReplaceAll(mine, truncation+truncation, truncation)
+		theirs = strings.ReplaceAll(theirs, truncation+truncation, truncation)
+	}
+	if !strings.HasPrefix(mine, theirs) || all && mine != theirs {
 		broken(LawOnce, fmt.Sprintf("descriptor %d has transferred %q, but the program knows of %q", fd, theirs, mine))
 	}
 }

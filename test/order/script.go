@@ -84,7 +84,7 @@ func (s *Script) run(o Observer, begin func(*world)) (v *Violation) {
 // listAll lists the fair steps, and those of time, the peers and the balancer.
 func (w *world) listAll() (fair int) {
 	w.listFair()
-	if w.native != nil && !w.stopped && w.native.mayLeave() {
+	if w.native != nil && w.native.mayLeave() {
 		w.can("leave", 0, w.leave)
 	}
 	if w.visit != nil && w.native.pages != w.visit.sent {
@@ -115,23 +115,37 @@ func (f *fault) step(w *world, n int) step {
 }
 
 // Run runs s, and returns the first broken law, or nil.
-func (s *Script) Run(o Observer) *Violation {
-	return s.run(o, func(w *world) {
-		for _, name := range s.Steps {
-			if w.ended {
-				return
-			}
-			w.listAll()
-			for _, f := range faults {
-				for n := 1; n <= f.most && strings.HasPrefix(name, f.name) && f.can(w); n++ {
-					w.steps = append(w.steps, f.step(w, n))
-				}
-			}
-			if i := slices.IndexFunc(w.steps, func(x step) bool { return strings.HasPrefix(name, x.name) && x.String() == name }); i >= 0 {
-				w.take(w.steps[i])
-			}
+func (s *Script) Run(o Observer) *Violation { return s.run(o, s.replay) }
+
+func (s *Script) replay(w *world) {
+	for _, text := range s.Steps {
+		if w.ended {
+			return
 		}
-	})
+		name, n := text, 0
+		if last := len(text) - 1; last > 1 && text[last-1] == ' ' {
+			name, n = text[:last-1], int(text[last]-'0')
+		}
+		w.listAll()
+		i := slices.IndexFunc(w.steps, func(x step) bool { return x.n == n && x.name == name })
+		if i >= 0 {
+			w.take(w.steps[i])
+			continue
+		}
+		f := faultNamed(name)
+		if f != nil && n <= f.most && f.can(w) {
+			w.take(f.step(w, max(n, 1)))
+		}
+	}
+}
+
+func faultNamed(name string) *fault {
+	for i := range faults {
+		if faults[i].name == name {
+			return &faults[i]
+		}
+	}
+	return nil
 }
 
 var ordinaryOps = slices.DeleteFunc(slices.Sorted(maps.Keys(ops)), func(name string) bool {
@@ -140,13 +154,16 @@ var ordinaryOps = slices.DeleteFunc(slices.Sorted(maps.Keys(ops)), func(name str
 
 // companions has the calls without which another one shows little.
 var companions = map[string][]string{"open": {"close"}, "close": {"log", "open"}, "other": {"log", "other"}, "redirect": {"alias", "restore"}, "drain": {"wake"}, "events": {"wake"},
-	"replace": {"close"}, "load": {"log"}, "disarm": {"swap"}, "truncate": {"log"}}
+	"replace": {"close"}, "load": {"log"}, "poke": {"send"}, "overruns": {"ask"}, "disarm": {"swap"}, "truncate": {"log"}}
 
 // drawProgram draws a program from a few kinds of calls.
 func drawProgram(r *rand.Rand) *Script {
 	s, kinds := &Script{Protect: r.IntN(4) > 0}, []string{}
 	for range 1 + r.IntN(4) {
-		name := ordinaryOps[r.IntN(len(ordinaryOps))]
+		name := pick(r, ordinaryOps)
+		if r.IntN(4) == 0 {
+			name = pick(r, []string{"send", "receive", "log", "pipe"})
+		}
 		kinds = append(append(kinds, name), companions[name]...)
 	}
 	for i := range max(1, r.IntN(mostThreads+1)) {
@@ -163,23 +180,58 @@ func drawProgram(r *rand.Rand) *Script {
 	return s
 }
 
+// drawScene draws one kind of call, and one group of faults. Several laws apply only to such plain runs.
+func drawScene(r *rand.Rand) (s *Script, some []*fault) {
+	name := pick(r, ordinaryOps)
+	if r.IntN(4) > 0 {
+		name = pick(r, concerned)
+	}
+	s = &Script{Protect: r.IntN(8) > 0}
+	kinds := append([]string{name}, companions[name]...)
+	for range 1 + r.IntN(6) {
+		s.Threads[0] = append(s.Threads[0], pick(r, kinds))
+	}
+	if r.IntN(4) == 0 {
+		s.Threads[0] = slices.Insert(s.Threads[0], 0, "thread2")
+		s.Threads[1] = slices.Repeat([]string{pick(r, []string{name, "log", "poke", "prod"})}, 1+r.IntN(4))
+	}
+	groups := concerns[name]
+	if groups == nil || r.IntN(4) == 0 {
+		groups = [][]string{{signalsProcess}, {signalsProcess, copies}, {stops, copies}, {stops, copies, continues}, {signalsTimer}}
+	}
+	for _, name := range pick(r, groups) {
+		some = append(some, faultNamed(name))
+	}
+	return s, some
+}
+
+// concerned lists each ordinary call once for each of its concerns.
+var concerned = func() (names []string) {
+	for _, name := range ordinaryOps {
+		names = append(names, slices.Repeat([]string{name}, len(concerns[name]))...)
+	}
+	return names
+}()
+
 // concerns has, for a call, the groups of faults that are most likely to harm it.
 var concerns = map[string][][]string{
-	"pipe":     {{"reader leaves"}, {terminates, fixedPipe}, {"non-blocking pipe keeps room for"}, {"pipe keeps room for"}},
+	"pipe": {{"reader leaves"}, {"reader leaves", "link is cut", signalsProcess}, {fixedPipe, hostSilent},
+		{terminates, fixedPipe}, {"non-blocking pipe keeps room for"}, {"pipe keeps room for"}},
 	"sigwait":  {{signalsAwaited}, {"awaited timer"}},
 	"sigtimed": {{signalsAwaited}, {ticks, copies}},
 	"timed":    {{ticks, signalsAwaited}},
-	"semop":    {{signalsAwaited}},
-	"log":      {{skipsSerial}, {diskFull}, {diskFull, "recall"}, {readerWaits}, {stops, hostSilent}, {"SIGKILL", hostSilent}},
+	"semop":    {{signalsAwaited}, {signalsAwaited, "semaphore is removed"}},
+	"log": {{skipsSerial}, {diskFull}, {diskFull, "recall"}, {readerWaits}, {stops, hostSilent}, {stops, "recall"},
+		{homeDies, "link is cut"}, {"SIGKILL", hostSilent}},
 	"overruns": {{signalsTimer}},
-	"nap":      {{copies}},
+	"nap":      {{copies}, {copies, hostDies}},
 	"sleep":    {{"shadow frees memory"}, {copies}},
 	"remap":    {{copies}},
 	"open":     {{homeDies}},
 	"replace":  {{homeDies}},
 	"truncate": {{copies}},
 	"close":    {{hostSilent}},
-	"send":     {{"recall"}, {"recall", "move fails"}, {copies, "copy is torn"}},
+	"send":     {{"recall"}, {"recall", "move fails"}, {copies, "copy is torn", signalsAwaited}, {signalsProcess}, {copies, "host repeats", "link is cut"}},
 	"receive":  {{"recall"}, {"recall", "move fails"}},
 	"fork":     {{visitFails}},
 	"thread2":  {{signalsSecond}, {"link is cut"}},
@@ -197,7 +249,7 @@ func drawFaults(r *rand.Rand, s *Script) (some []*fault) {
 			names = pick(r, groups)
 		}
 		for _, name := range names {
-			some = append(some, &faults[slices.IndexFunc(faults, func(f fault) bool { return f.name == name })])
+			some = append(some, faultNamed(name))
 		}
 	}
 	return some
@@ -205,15 +257,17 @@ func drawFaults(r *rand.Rand, s *Script) (some []*fault) {
 
 func pick[T fault | string | []string](r *rand.Rand, list []T) T { return list[r.IntN(len(list))] }
 
-// Draw draws a script while it runs it. Each run has a few kinds of faults, and at any time one kind of step that
-// is delayed.
-func Draw(seed uint64, o Observer) (*Script, *Violation) {
-	r := rand.New(rand.NewPCG(seed, 0))
-	s, taken := drawProgram(r), []step{}
-	some, most := drawFaults(r, s), []int{1, 2, 12}[r.IntN(3)]
-	v := s.run(o, func(w *world) {
+// extend runs s, and draws up to length further steps. At any time one kind of step is delayed. met follows each
+// new step in which a machine has an event.
+func (s *Script) extend(o Observer, r *rand.Rand, some []*fault, length int, met func(situation)) *Violation {
+	most := []int{1, 2, 12}[r.IntN(3)]
+	return s.run(o, func(w *world) {
+		s.replay(w)
+		if len(s.Steps) > 0 {
+			most += 2
+		}
 		var slow step
-		for left, rare := 40+r.IntN(400), 4<<r.IntN(5); left > 0 && !w.ended; left-- {
+		for left, rare := length, 4<<r.IntN(5); left > 0 && !w.ended; left-- {
 			fair := w.listAll()
 			if f := some[r.IntN(len(some))]; r.IntN(rare) == 0 && f.can(w) && w.had[f.name] < most {
 				w.steps, fair = append(w.steps[:0], f.step(w, 1+r.IntN(f.most))), 1
@@ -229,15 +283,16 @@ func Draw(seed uint64, o Observer) (*Script, *Violation) {
 			}
 			if x.name != slow.name || x.n != slow.n || r.IntN(8) == 0 {
 				x = w.steps[slices.IndexFunc(w.steps, func(y step) bool { return y.name == x.name && y.n == x.n })] // as Run finds it
-				taken = append(taken, x)
+				s.Steps = append(s.Steps, x.String())
+				w.situation = 0
 				w.take(x)
+				if w.situation != 0 {
+					w.noteState()
+					met(w.situation)
+				}
 			}
 		}
 	})
-	for _, x := range taken {
-		s.Steps = append(s.Steps, x.String())
-	}
-	return s, v
 }
 
 // finish runs the program to its end without further faults.

@@ -69,6 +69,7 @@ func (w *world) leave() {
 		}
 	}
 	first := p.capture(p.tasks)
+	first.Stopped = w.stopped
 	if w.script.Protect {
 		y.store = store{begun: true, snapshot: first.clone(), Copy: homeend.Copy{Number: hostend.FirstCopy}}
 	}
@@ -83,9 +84,11 @@ func (w *world) leave() {
 	w.native, w.stay, y.final = nil, y, y.guest
 	for _, t := range y.guest.tasks {
 		t.wait = timedWait{until: until[t.tid], sleeps: blocks[t.tid] == abi.SysClockNanosleep}
+		t.wait.begun = t.at == returning && int64(t.regs.RAX) == -abi.ERestartSys
 	}
 	y.startHome()
 	h := y.newHost(w.script.Protect)
+	h.halted, y.guest.halted = w.stopped, w.stopped
 	if h.m.Arrive(&first.Process, blocks, until, begun); w.script.Protect {
 		h.m.Protect(&first.Process)
 	}
@@ -203,6 +206,9 @@ func (y *away) checkBegun(t *task) {
 func (y *away) checkRest() {
 	y.host.checkDeadlines()
 	for _, s := range y.stubs {
+		if s.slot.Saved && !s.slot.Busy && y.w.onlyFaults(copies) {
+			broken(LawOnce, "a slot keeps the result of the agent's call")
+		}
 		// The exit of a thread dies with the host's agent. The move home then removes that thread.
 		if s.exited != (y.guest.task(s.tid) == nil) && y.w.had[hostDies] == 0 && !y.home.m.Holds() {
 			broken(LawThreads, fmt.Sprintf("only one of them has thread %d", s.tid))
@@ -221,7 +227,8 @@ func (y *away) checkStopped() {
 	if hasHost(y.w) && y.host.link != nil && y.host.freezes == 0 && !y.guest.halted {
 		broken(LawRests, "only the shadow is stopped")
 	}
-	if y.home.runs("takeover") && y.w.callsOnly("log", "other", "send", "ask", "input") && y.w.onlyFaults(stops, hostSilent, copies) {
-		broken(LawEnds, "a takeover waits for SIGCONT")
+	hurried := y.home.runs("takeover") || hasHost(y.w) && y.host.phase() == stay.Sent
+	if hurried && y.w.callsOnly("log", "other", "send", "ask", "input", "truncate", "receive") && y.w.onlyFaults(stops, hostSilent, copies, "recall") {
+		broken(LawEnds, "a takeover or a homecoming waits for SIGCONT")
 	}
 }

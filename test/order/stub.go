@@ -89,6 +89,10 @@ func (s *stub) record(list *[]abi.Siginfo) {
 
 func (s *stub) execute() {
 	y, c, to := s.y, s.call, &s.y.pending
+	if c.Nr == syscall.SYS_SEMOP && !s.begun && y.w.things.removed {
+		s.slot.Ret, s.passed = -abi.EINVAL, true
+		return
+	}
 	switch s.begun = true; c.Nr {
 	case abi.SysExit:
 		s.exited, s.call = true, nil
@@ -168,11 +172,15 @@ func (s *stub) Lose(c *homeend.Call) int64 {
 func (s *stub) Interrupt() {
 	h := s.y.home
 	h.trace()
+	s.checkInterrupt()
 	h.spawn("home interrupts", func(wait waiter) {
 		wait(func() bool { return !h.m.Interrupts(s.tid) || s.slot.Busy && (s.records() == nil || h.w.stopped) })
 		ok := !h.stuck
 		if h.stuck = false; ok && h.m.Interrupts(s.tid) && !s.exited {
 			h.m.EndCall(s)
+			if s.call != nil || s.slot.Busy {
+				broken(LawOnce, "a thread would end its call a second time")
+			}
 		}
 		wait(always)
 		h.traced = false
@@ -296,7 +304,14 @@ func (k *work) Result() (homeproxy.Result, bool) {
 	return (&sysCall{Request: k.Request, moved: s.last.moved}).result(ret), true
 }
 
-func (k *work) Complete(res *homeproxy.Result, _ bool) {
+func (k *work) Complete(res *homeproxy.Result, used bool) {
+	h := k.s.y.home
+	if !used && (h.link != nil || h.taking && h.runs("takeover")) {
+		broken(LawErrors, "the shadow does not learn that its result is used")
+	}
+	if k.Nr == syscall.SYS_OPEN && res.Ret > 0 && k.Copy == 0 && !k.Repeated && h.m.Protects() && h.opened != int32(res.Ret) {
+		broken(LawFinal, "the shadow does not learn of a descriptor that a takeover would close")
+	}
 	if res.Homeward = k.Nr != abi.SysClone && k.s.y.outdated || k.s.short; k.Room && res.Ret > 0 && kindOf(k.Args[0]) < fdPipe {
 		res.Room = 1 << 20
 	}

@@ -18,6 +18,7 @@ type things struct {
 	ready   [mostThreads + 1]bool // a peer lets the thread's blocking call make one step
 	broken  bool                  // the pipes have no reader
 	pipe    pipe
+	removed bool // the semaphore
 	disk    disk
 	sent    [signals]int
 	second  [mostThreads + 1]bool // as in memory

@@ -35,7 +35,9 @@ func (h *host) trace() {
 
 func (h *host) borrow(wait waiter) {
 	h.m.Borrow(func(free func() bool) bool {
+		h.borrowers++
 		wait(free)
+		h.borrowers--
 		return true
 	})
 	h.trace()
@@ -66,6 +68,7 @@ func (h *host) seize(wait waiter, tid id.HomePID) *task {
 	if wait(func() bool { return t.held || h.p.task(tid) == nil }); !t.held {
 		return nil
 	}
+	h.stopping = 0
 	h.m.Stopped(heldOf(t)[0])
 	return t
 }
@@ -99,6 +102,8 @@ func (h *host) queue(wait waiter, c *hostend.Call, ts ...*task) {
 }
 
 func (h *host) Stop(tid id.HomePID, c *hostend.Call) {
+	h.checkStop()
+	h.stopping = tid
 	h.trace()
 	h.spawn("stop", func(wait waiter) { h.stop(wait, tid, c) })
 }
@@ -116,12 +121,19 @@ func (h *host) stop(wait waiter, tid id.HomePID, c *hostend.Call) {
 			h.m.EndBlock(tid)
 		}
 	}
-	h.release(wait, func() { h.m.Return(t != nil) })
+	h.release(wait, func() {
+		h.stopping = 0
+		if t == nil && h.failedAt == 0 && !h.w.calls("touch") && h.w.had[signalRefused] == 0 {
+			h.failedAt = h.Now()
+		}
+		h.m.Return(t != nil)
+	})
 }
 
 // brake stops a thread that computes, as the precopy of a homecoming does.
 func (h *host) brake(wait waiter) {
 	if h.borrow(wait); h.m.Choose(leader) {
+		h.stopping = leader
 		h.stop(wait, leader, nil)
 	} else {
 		h.release(wait, func() { h.m.Return(true) })
@@ -152,11 +164,14 @@ type freezer struct {
 	wait   waiter
 	quit   func() bool
 	freeze *hostend.Freeze
+	failed bool // a wait
 	traces bool
 }
 
 func (f *freezer) Await(_ time.Duration, done func() bool) bool {
 	f.wait(func() bool { return done() || f.quit() })
+	f.failed = f.failed || f.quit()
+	f.h.preparing = !f.quit()
 	return !f.quit()
 }
 
@@ -179,7 +194,7 @@ func (f *freezer) StopThreads(interrupted func()) error {
 	f.wait(func() bool {
 		return !slices.ContainsFunc(h.p.tasks, func(t *task) bool { return t.interrupt && t.at != notified })
 	})
-	if !ok {
+	if !ok || len(h.held()) == 0 {
 		return errGaveUp
 	}
 	return nil
@@ -200,12 +215,19 @@ func (f *freezer) QueueSignals() bool {
 func (f *freezer) capture(copying bool) (s *snapshot, cut wire.CutBody, err error) {
 	h, m := f.h, f.h.m
 	h.freezes++
+	h.preparing = true
 	f.freeze, err = m.Freeze(f, copying)
+	h.preparing = false
 	if err != nil {
 		return nil, cut, err
 	}
+	if f.failed {
+		broken(LawFinal, "a freeze succeeds although one of its steps has failed")
+	}
+	h.checkFrozen(copying)
 	signals, cut := f.freeze.Signals, f.freeze.Cut
 	s, h.copying = h.p.capture(h.held()), copying
+	h.checkImage(s, signals)
 	for i := range s.Threads {
 		if r := &s.Threads[i].Regs; r.OrigRAX == abi.SysRestartSyscall && int64(r.RAX) == -abi.ERestartBlock {
 			nr, until := m.Restarted(s.Threads[i].TID)
@@ -217,6 +239,9 @@ func (f *freezer) capture(copying bool) (s *snapshot, cut wire.CutBody, err erro
 	}
 	if copying {
 		m.Complete(&s.Process)
+	}
+	if s.Threads[0].TID != leader || len(s.Threads) != len(h.p.tasks) {
+		broken(LawThreads, "an image lacks a thread, or its leader is not first")
 	}
 	for _, sig := range signals {
 		if sig.Process {
@@ -236,7 +261,11 @@ func (f *freezer) resume(number uint64, sent bool) {
 	if f.freeze != nil {
 		h.stands = h.asked && number != 0 && abi.IsRestart(int64(h.p.tasks[0].regs.RAX))
 		toucher := slices.IndexFunc(f.Held(), f.freeze.TouchesAtOnce)
+		mustEnd := h.m.KnowsTooMuch() && h.protected
 		f.freeze.Thaw(number, sent)
+		if h.pauses || mustEnd && h.protected && h.y.guest != nil {
+			broken(LawEnds, "a guest stays without signals, or waits for a move in place of a takeover")
+		}
 		if sent && toucher >= 0 {
 			h.touch(h.held()[toucher])
 		}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strconv"
 	"time"
 
 	"mosix/homeproxy"
@@ -33,6 +34,7 @@ type world struct {
 	asleep           bool            // home's kernel has shown the leader in its present call
 	had              map[string]int  // the faults so far
 	busyAt           time.Duration   // when a thread last ran
+	situation        situation       // of the present step
 	steps            []step          // that can happen next
 	trace            *[]string       // nil: none is kept
 	seen             map[Change]bool // nil: not collected
@@ -49,7 +51,7 @@ func (s step) String() string {
 	if s.n == 0 {
 		return s.name
 	}
-	return fmt.Sprint(s.name, " ", s.n)
+	return s.name + " " + strconv.Itoa(s.n)
 }
 
 func (w *world) can(name string, n id.HomePID, do func()) {
@@ -84,6 +86,7 @@ func (w *world) onlyFaults(faults ...string) bool {
 func (w *world) recorder(end string) homeproxy.Recorder {
 	laws := &Checker{End: end, Seen: w.seen}
 	return func(e homeproxy.Event) {
+		w.noteEvent(e)
 		if w.trace != nil {
 			*w.trace = append(*w.trace, fmt.Sprint("    ", end, " ", e))
 		}

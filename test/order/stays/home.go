@@ -41,6 +41,7 @@ func (w *world) startHome() {
 	h := &home{agent: &agent{w: w}, m: stay.NewHome(homeNode, w.leases), aways: map[*process]*away{}, orders: map[stay.Order]func(stay.Answer){}}
 	h.voices = map[*host]stay.Time{}
 	h.reserved = map[*process]stay.Reserve{}
+	h.regrows = map[*process]bool{}
 	w.home = h
 	var shadows []*shadow
 	states := map[id.Epoch][]stay.State{}
@@ -364,7 +365,11 @@ func (a *away) restore(r *routine) {
 	require(a.record.State == stay.StateParked && a.record.Alone, LawImage, "the next agent would not finish the return")
 	a.run()
 	r.work()
-	a.note(stay.Restored{})
+	e := stay.Restored{Regrows: a.promise != nil && a.dismissed && !a.over && !a.h.regrows[a.p] && a.w.oneIn(2)}
+	if e.Regrows {
+		a.regrow()
+	}
+	a.note(e)
 }
 
 // end ends the shadow.

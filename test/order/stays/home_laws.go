@@ -14,6 +14,7 @@ import (
 type homeFacts struct {
 	voices    map[*host]stay.Time // the last frame of each
 	reserved  map[*process]stay.Reserve
+	regrows   map[*process]bool
 	promises  []*promise
 	turnAlarm bool
 }

@@ -67,6 +67,18 @@ func (a *away) endPromise() {
 	}
 }
 
+// regrow keeps the promise of a takeover for a while after the stay.
+func (a *away) regrow() {
+	h, kept := a.h, a.promise
+	a.promise = nil
+	h.regrows[a.p] = true
+	h.after(a.w.span(), func() {
+		kept.until = a.w.now + promiseTime
+		h.regrows[a.p] = false
+		h.note(a.p, stay.Regrown{})
+	})
+}
+
 func (a *away) awaitsFreeing() bool {
 	return a.freeing && (a.freeingBegan == 0 || a.w.now < a.freeingBegan+freeingTime)
 }

@@ -47,7 +47,7 @@ func require(ok bool, law, detail string) {
 // Observer gets more of a run than its verdict. Its fields may be nil.
 type Observer struct {
 	Trace *[]string
-	Seen  map[[2]stay.Phase]bool // changes of phase
+	Seen  map[stay.Phase]bool
 }
 
 const homeNode id.Node = "home"
@@ -244,7 +244,7 @@ func (w *world) noteStep(from, to stay.Phase, err error) {
 		return
 	}
 	if w.Seen != nil {
-		w.Seen[[2]stay.Phase{from, to}] = true
+		w.Seen[to] = true
 	}
 	w.tempt(to)
 }
