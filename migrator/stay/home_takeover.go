@@ -30,6 +30,9 @@ func (e WantTakeover) atHome(p *process) error {
 }
 
 func (p *process) wantTakeover(why string) {
+	if p.copy >= copyLost { // the driver has not heard of that yet; only a homecoming can save the process
+		return
+	}
 	p.takeover.why = cmp.Or(p.takeover.why, why)
 	p.examineIfInDoubt()
 }
