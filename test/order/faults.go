@@ -23,6 +23,7 @@ const (
 	cancelLost     = "cancel is lost"
 	skipsSerial    = "serial numbers jump"
 	visitFails     = "agent dies in a visit"
+	namesOldCopy   = "host names the old copy"
 	interruptFails = "interrupt fails"
 	continues      = "handled SIGCONT"
 	signalRefused  = "signal is refused"
@@ -78,6 +79,7 @@ var faults = []fault{
 	{readerWaits, 1, hasHome, func(w *world, _ int) { w.stay.home.readerWaits() }},
 	{diskFull, 2, func(w *world) bool { return w.had[diskFull] == 0 }, func(w *world, n int) { w.things.disk = disk{true, n == 2} }},
 	{"SIGKILL", 1, func(w *world) bool { return hasHome(w) && hasCopy(w) && w.stay.home.m.Holds() }, func(w *world, _ int) { w.stay.home.killShadow() }},
+	{namesOldCopy, 1, hasHost, func(*world, int) {}},
 	{"copy is torn", 1, hasHost, func(w *world, _ int) { w.stay.host.torn = true }},
 	{signalRefused, 1, func(w *world) bool { return hasHost(w) && w.callsOnly("ask", "log", "other", "input") }, func(w *world, _ int) { w.stay.host.refusesSignal = true }},
 	{"semaphore is removed", 1, ever, func(w *world, _ int) { w.things.removed = true }},

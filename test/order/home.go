@@ -300,3 +300,8 @@ func (h *home) trace() {
 	}
 	h.traced = true
 }
+
+// hasLaterCut reports whether a copy has begun after the complete one.
+func (s *store) hasLaterCut() bool {
+	return slices.ContainsFunc(s.journal, func(e ledger.Entry) bool { return e.Kind == ledger.Cut && e.At > s.Cut })
+}

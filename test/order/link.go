@@ -96,6 +96,9 @@ func (h *host) send(frame func(*link, *homeend.Machine)) {
 
 func (h *host) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart bool) {
 	h.send(func(l *link, m *homeend.Machine) {
+		if h.w.had[namesOldCopy] > 0 && l.home.hasLaterCut() && req.Copy == 0 { // home must not rely on the host
+			req.Copy = l.home.Number
+		}
 		if !m.Call(l, tid, seq, req, restart) {
 			broken(LawOnce, "the shadow lacks a thread")
 		}

@@ -232,7 +232,7 @@ var concerns = map[string][][]string{
 	"truncate": {{copies}},
 	"close":    {{hostSilent}},
 	"send":     {{"recall"}, {"recall", "move fails"}, {copies, "copy is torn", signalsAwaited}, {signalsProcess}, {copies, "host repeats", "link is cut"}},
-	"receive":  {{"recall"}, {"recall", "move fails"}},
+	"receive":  {{"recall"}, {"recall", "move fails"}, {namesOldCopy, "copy is torn"}},
 	"fork":     {{visitFails}},
 	"thread2":  {{signalsSecond}, {"link is cut"}},
 }

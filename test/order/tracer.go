@@ -83,7 +83,8 @@ func (h *host) queue(wait waiter, c *hostend.Call, ts ...*task) {
 				h.m.Queued(false)
 				continue
 			}
-			if si.Signo() == sigCore || si.Signo() == sigOneShot && h.w.had[hostDies] == 0 || si.Signo() == sigRead {
+			sealed := slices.ContainsFunc(h.p.tasks, func(t *task) bool { return t.wait.homeward }) // until it is at home
+			if si.Signo() == sigCore && !sealed || si.Signo() == sigOneShot && h.w.had[hostDies] == 0 || si.Signo() == sigRead {
 				broken(LawSignals, "the guest gets a signal that needs its home")
 			}
 			// A new agent does not know from which timer a pending signal is; see docs/limits.md.

@@ -1,7 +1,7 @@
 // Package order runs the real machines of both ends in a simulated world, and checks the laws after each step.
 // Its one invariant: equal scripts give equal traces.
 //
-// Real are homeend, hostend, ledger, files, the table of calls and the kept pages of a visit. The program, both
+// Real are homeend, hostend, stay, ledger, files, the table of calls and the kept pages of a visit. The program, both
 // kernels, the stub, the link and the goroutines of the agents are models.
 package order
 

@@ -85,7 +85,7 @@ func (a *away) checkEvent(event stay.HomeEvent, ok bool) {
 		}
 	case stay.Connect:
 		want = e.Conn == a.attaching && e.Doubt == ""
-		a.doomed = a.doomed || e.Conn == a.attaching && e.Doubt != ""
+		a.doomed = a.doomed || e.Conn == a.attaching && e.Doubt != "" && a.protected
 		if want {
 			a.noteConnect(e)
 		}
@@ -105,7 +105,8 @@ func (a *away) checkEvent(event stay.HomeEvent, ok bool) {
 	case stay.Inquired:
 		a.noteInquired(e)
 	case stay.WantTakeover:
-		a.doomed = true
+		a.doomed = a.doomed || a.protected
+		a.mustLook = a.protected
 	case stay.TakeoverFailed:
 		a.rebuilding = false
 		a.retryAt = a.w.now + time.Second
@@ -233,7 +234,7 @@ func (a *away) checkOutcome(event stay.HomeEvent) {
 		require(!a.keptGuest || a.isRebuilt() || a.lookedAt == a.w.now, LawDeadline, "home does not look for the host")
 	case stay.Examined:
 		a.checkExamined(e)
-	case stay.Tick, stay.WantTakeover, stay.Urged, stay.Adopt, stay.Recall, stay.CopyDropped, stay.FreeingFailed, stay.TakeoverFailed:
+	case stay.Tick, stay.Urged, stay.Adopt, stay.Recall, stay.CopyDropped, stay.FreeingFailed, stay.TakeoverFailed:
 		require(!a.isInDoubt() || a.lookedAt == a.w.now, LawDeadline, "home does not look for the host")
 	}
 	a.checkView()

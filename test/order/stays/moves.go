@@ -31,6 +31,10 @@ func (w *world) commit(r *routine, s *stream, end *migrator.End) {
 	if w.fails() {
 		s.close()
 	}
+	if w.fails() { // only this connection stalls
+		s.arrival = max(s.arrival, w.now+w.upTo(w.leases.Short))
+		w.kernel.soon(w.strike)
+	}
 	s.say(wire.Commit)
 	switch s.receive(r, w.leases.Short).kind {
 	case wire.Running:
