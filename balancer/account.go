@@ -23,7 +23,7 @@ const (
 	// waits until the process has run for proofTime.
 	slightDelay, proofTime = 500 * time.Millisecond, 20 * time.Second
 	// firstMove is the further CPU time of home for the first move of a program: it examines and sends the code, and fills its
-	// caches. A stream of processes that cannot each repay that first keeps home's processors busy for proofTime in all.
+	// caches. The fewer processors home has, the more that delays a job. A stream of brief processes risks it after proofTime.
 	firstMove = 400 * time.Millisecond
 )
 
@@ -52,9 +52,10 @@ func (v View) tooDear(x venture, n float64) string {
 	if x.life.Seconds() < 2*move {
 		return fmt.Sprintf("its move would cost this node %.2f s of CPU time, and is expected to take away only %.2f s", move, x.life.Seconds())
 	}
-	streamed := time.Duration(float64(min(x.stream, proofTime)) * max(v.Self.CPUs, 1))
-	if x.stream > 0 && streamed < proofTime && x.life.Seconds() < 2*(move+v.Budget.Scale*firstMove.Seconds()) {
-		return fmt.Sprintf("processes of its kind end too soon to pay for a first move, and have followed each other for only %.0f s", x.stream.Seconds())
+	first := min(v.Budget.Scale, 1) * firstMove.Seconds() / max(v.Self.CPUs, 1)
+	untried := x.cost == budget.Cost{}
+	if untried && x.stream < proofTime && x.life.Seconds() < 2*(move+first) {
+		return fmt.Sprintf("it is expected to end after %.2f s more of CPU time, which is too soon to pay for the first move of its kind", x.life.Seconds())
 	}
 	stake := budget.Stake(x.bytes + x.compared/4) // to compare a byte costs a quarter as much
 	delay := time.Duration(min(v.Budget.Scale, 1) * float64(stake) / max(v.Self.CPUs, 1))

@@ -91,6 +91,7 @@ func TestBriefProcessesEarnTheirFirstMove(t *testing.T) {
 		leaves       bool
 	}{
 		{1, time.Second / 2, 5 * time.Second, false},
+		{1, time.Second / 2, 0, false},
 		{1, time.Second / 2, time.Minute, true},
 		{8, time.Second / 2, 5 * time.Second, true},
 		{1, 2 * time.Second, 5 * time.Second, true},
