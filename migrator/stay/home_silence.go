@@ -65,12 +65,23 @@ func (p *process) awaitAnswer() {
 	}
 }
 
-// Woke says that home was suspended. That time counts for leases, but not as silence. It names no process.
+// Woke says that home was suspended, or that its agent did not run. That time counts for leases, but
+// not as silence, and not against a Recall. It names no process.
 type Woke struct{ After time.Duration }
 
 func (e Woke) atHome(p *process) error {
+	shift := func(t *Time) {
+		if *t != 0 {
+			*t = min(*t+e.After, p.m.now)
+		}
+	}
 	for _, x := range p.m.processes {
-		x.silence.heard = min(x.silence.heard+e.After, p.m.now)
+		shift(&x.silence.heard)
+		shift(&x.silence.urged)
+		shift(&x.inquiry.denied)
+		for _, r := range x.recalls {
+			shift(&r.began)
+		}
 	}
 	return nil
 }

@@ -9,7 +9,6 @@ import (
 	"mosix/homeproxy/homeend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
-	"mosix/internal/kern"
 	"mosix/internal/procfs"
 	"mosix/internal/region"
 	"mosix/migrator/stay"
@@ -41,17 +40,15 @@ func (a *away) examine() {
 	a.note(e)
 }
 
-// timeAsleep returns how long this machine has been suspended. A delay between the readings only lowers the result.
-func timeAsleep() time.Duration { return uptime() - time.Duration(kern.Now(kern.ClockMonotonic)) }
-
-// noteSleep reports a suspend since its last call.
+// noteSleep reports that this agent did not run since its last call, which WatchHosts makes each second. The machine
+// may have been suspended, or have swapped.
 func (h *Home) noteSleep() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	slept := timeAsleep() - h.asleep
-	if slept > time.Second {
-		h.asleep += slept
-		_ = h.stepLocked(id.Process{}, stay.Woke{After: slept}) // it is never refused
+	gap := uptime() - h.awake
+	h.awake += gap
+	if gap > hostsEvery*5/2 {
+		_ = h.stepLocked(id.Process{}, stay.Woke{After: gap}) // it is never refused
 	}
 }
 

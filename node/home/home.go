@@ -98,7 +98,7 @@ type Home struct {
 	orders    map[stay.Order]chan<- stay.Answer // that have no answer yet
 	offers    map[stay.Order]*ferry.Stream      // of the homecomings under way
 	lastOrder stay.Order
-	asleep    time.Duration          // how long this machine had been suspended at the last look
+	awake     stay.Time              // the last call of noteSleep
 	records   map[id.Process]*record // processes that have moved, or are moving
 	history   []control.Move
 }
@@ -111,7 +111,7 @@ func New(o Options) *Home {
 		machine: stay.NewHome(o.Node, stay.Leases{Short: o.MoveLease, Long: o.Lease}),
 		orders:  map[stay.Order]chan<- stay.Answer{},
 		offers:  map[stay.Order]*ferry.Stream{},
-		asleep:  timeAsleep(),
+		awake:   uptime(),
 		records: map[id.Process]*record{},
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"mosix/internal/config"
 	"mosix/internal/id"
 	"mosix/lab"
+	"mosix/migrator/stay"
 	"mosix/test/cluster"
 	"mosix/test/wait"
 )
@@ -59,6 +60,30 @@ func TestUrgentSignal(t *testing.T) {
 				t.Errorf("the process has printed %q, and ended with %v", got, err)
 			}
 		})
+	}
+}
+
+// TestPauseOfHome: an agent that has not run must not take its own deafness for the silence of a host.
+func TestPauseOfHome(t *testing.T) {
+	need(t, "perl")
+	s, err := Up(lab.Options{Name: "pause"})
+	must(t, err)
+	defer func() { must(t, s.Down()) }()
+	cmd, out := startPerl(t, s, `$SIG{USR1} = sub { print "\n" }; print "\n"; sleep 1 while 1`)
+	answer := func() {
+		must(t, cmd.Signal(syscall.SIGUSR1))
+		_, err := out.ReadString('\n')
+		must(t, err)
+	}
+	answer()
+	agent, err := s.Agent("n1")
+	must(t, err)
+	must(t, syscall.Kill(agent.HostPID, syscall.SIGSTOP))
+	time.Sleep(stay.SilentAnyway + time.Second)
+	must(t, syscall.Kill(agent.HostPID, syscall.SIGCONT))
+	answer()
+	if s.where(cmd.PID()) != "n2" {
+		t.Error("home has taken the process over")
 	}
 }
 
