@@ -60,11 +60,18 @@ func (e CopyLost) atHome(p *process) error {
 }
 
 func (p *process) dropCopyIfDue() {
-	due := p.copy == copyLost || p.copy == copyUnwanted && !p.isTakeoverDue()
+	due := p.copy == copyLost || p.copy == copyUnwanted && !p.mayNeedCopy()
 	if due && p.isOpen() {
 		p.copy = copyDropping
 		p.do(DropCopy{p.whyNone})
 	}
+}
+
+// mayNeedCopy reports whether a takeover is due, or the host may be about to kill the guest for its
+// owner. The host relies on the copy until it gets Unprotect.
+func (p *process) mayNeedCopy() bool {
+	evicted := p.evictedAt != 0 && p.m.now < p.evictedAt+refusalKept
+	return p.isTakeoverDue() || p.link.serving == 0 || evicted
 }
 
 // CopyDropped follows DropCopy.

@@ -30,6 +30,9 @@ func (e WantTakeover) atHome(p *process) error {
 }
 
 func (p *process) wantTakeover(why string) {
+	if !p.isProtected() { // only a homecoming can save it
+		return
+	}
 	p.takeover.why = cmp.Or(p.takeover.why, why)
 	p.examineIfInDoubt()
 }

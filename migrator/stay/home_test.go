@@ -348,3 +348,20 @@ func TestAdoptedTakeover(t *testing.T) {
 	s.on(a, Tick{})
 	s.saw("TakeOver")
 }
+
+func TestCopyOutlastsAnEviction(t *testing.T) {
+	s := atHome(t)
+	s.settle(protected, a)
+	eviction := offer(3)
+	eviction.ForOwner = true
+	eviction.Need = Need{Bytes: 100 * mib}
+	s.on(a, eviction, GiveUpCopy{"Memory is short."}, WantTakeover{"it was killed"})
+	s.saw("Disconnect TakeOver")
+}
+
+func TestWantedTakeoverWithoutCopy(t *testing.T) {
+	s := atHome(t)
+	s.settle(bare, a)
+	s.on(a, WantTakeover{"its host is too old"}, offer(3))
+	s.got(3, nil)
+}

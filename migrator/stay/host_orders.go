@@ -47,6 +47,7 @@ type homeOrder struct {
 	GoHome
 	retry    Time // of the next attempt
 	pause    time.Duration
+	overdue  bool // a Yield has got Cancel
 	lastShot bool // the next attempt is the second one of an unprotected Yield
 }
 
@@ -77,6 +78,9 @@ func (g *guest) finish(o *homeOrder, err error) {
 func (g *guest) pursueOrders() {
 	removed := g.m.guests[g.id] == nil
 	for _, o := range slices.Clone(g.orders) {
+		if o.overdue && g.phase != Gone { // a new agent may learn of the copy only after Cancel
+			g.killIfProtected()
+		}
 		switch {
 		case removed, g.phase == Fenced, g.phase == Gone && g.killed && o.Effort == Yield:
 			g.finish(o, nil)
@@ -112,7 +116,7 @@ func (e Cancel) atHost(g *guest) error {
 	underWay := g.departure != nil && g.departure.order == o
 	switch {
 	case o.Effort == Yield:
-		g.killIfProtected()
+		o.overdue = true
 	case !underWay && g.phase.In(Sending, Frozen, Sent):
 		g.finish(o, ErrOnItsWay)
 	case !underWay:

@@ -95,3 +95,9 @@ func TestTurnsOnAHost(t *testing.T) {
 	s.on(1, TurnGranted{}, CopyDue{Large: true, ForCall: true})
 	s.saw("AskTurn AskTurn WakeCopier CountWait")
 }
+
+func TestCopyIsKnownOnlyAfterTheOwnersTime(t *testing.T) {
+	s := onHost(t, false)
+	s.on(1, GoHome{Order: 1, Effort: Yield}, Cancel{1}, Protection{On: true})
+	s.saw("SendHome StartCopies KillGuest CancelMove")
+}
