@@ -147,15 +147,25 @@ func (a *away) resume() {
 	a.r.Epoch = a.epoch + 1 // a failed homecoming may have used that epoch
 	a.h.mu.Unlock()
 	a.h.Watcher.Noted(a.r.id, fmt.Sprintf("It continued at home, because %s did not confirm that it runs there.", a.where))
-	a.noteRestored(stay.Restored{})
+	a.h.noteRestored(stay.Restored{}, a)
 	a.h.Event(api.Event{Kind: api.EventMove, PID: a.r.id.PID, Home: a.h.Node, To: a.h.Node,
 		Text: fmt.Sprintf("%s continues on %s: %s did not confirm that it runs there", a.r.id, a.h.Node, a.where)})
 }
 
-// noteRestored ends the stay of a process that runs at home. The event comes last, because the next move may follow it at once.
-func (a *away) noteRestored(e stay.Restored) {
-	a.end()
-	a.note(e)
+// noteRestored ends the stays of processes that run at home. The events come last and together, because the next
+// move of the whole family may follow the first one at once.
+func (h *Home) noteRestored(e stay.Restored, family ...*away) {
+	for _, a := range family {
+		a.end()
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, a := range family {
+		if a.r.away == a {
+			_ = h.stepLocked(a.r.id, e) // it logs a broken rule
+			h.Spawn(func() { h.keepCPULimit(a.r) })
+		}
+	}
 }
 
 // noteEnded reports that the process has ended.

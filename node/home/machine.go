@@ -133,6 +133,10 @@ func (a *away) performLocked(task stay.HomeTask) {
 	case stay.Disconnect:
 		a.conns[x.Conn].hangUp(x.Kill)
 		a.queueLocked(x)
+	case stay.Examine:
+		if len(a.tasks) == 0 || a.tasks[len(a.tasks)-1] != task {
+			a.queueLocked(x)
+		}
 	default:
 		a.queueLocked(x)
 	}

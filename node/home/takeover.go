@@ -136,6 +136,7 @@ func (a *away) tookOver(f *image.Family, t *ledger.Takeover, why string, repeate
 	m := api.Move{PID: r.id.PID, Home: h.Node, From: a.where, To: h.Node, Cause: api.CauseTakeover, Reason: why, Epoch: a.epoch + 1, Result: api.ResultMoved,
 		FreezeMS: api.Milliseconds(took), TotalMS: api.Milliseconds(took), RepeatedSeconds: repeated.Seconds()}
 	a.arrived(m, &f.Members[0], ferry.Stats{Freeze: took, Total: took})
+	a.h.noteRestored(stay.Restored{Regrows: true}, a)
 }
 
 // pace estimates how much of its time a guest computes, from the reports of its host.

@@ -55,9 +55,13 @@ func (h *Home) Welcome(from id.Node, s *ferry.Stream, offer ferry.Offer) {
 		return
 	}
 	move := h.receive(s, offer, all, accepted)
+	var restored []*away
 	for i, a := range all {
-		a.recordHomecoming(offer, move, i)
+		if a.recordHomecoming(offer, move, i) {
+			restored = append(restored, a)
+		}
 	}
+	h.noteRestored(stay.Restored{}, restored...)
 	for _, a := range all {
 		if move.Image == nil {
 			a.note(stay.HomecomingFailed{Offer: order, Err: move.Err})
@@ -135,8 +139,8 @@ func (a *away) land(e ferry.ImageArrived, partial bool) error {
 	return nil
 }
 
-// recordHomecoming enters the result for a member into the history. It ends the stay unless the guest runs on.
-func (a *away) recordHomecoming(offer ferry.Offer, move *ferry.Passage, member int) {
+// recordHomecoming enters the result for a member into the history. It reports whether the member runs at home.
+func (a *away) recordHomecoming(offer ferry.Offer, move *ferry.Passage, member int) bool {
 	h, r := a.h, a.r
 	stats := move.Stats
 	m := api.Move{PID: r.id.PID, Home: h.Node, From: a.where, To: h.Node, Cause: offer.Cause, Call: a.callOf(offer), Strategy: stats.Strategy, Epoch: offer.Epoch,
@@ -155,6 +159,7 @@ func (a *away) recordHomecoming(offer ferry.Offer, move *ferry.Passage, member i
 		h.Log.Info("came home", "process", r.id, "from", a.where, "cause", offer.Cause, "freeze", stats.Freeze, "bytes", stats.Bytes)
 		a.arrived(m, &move.Image.Members[member], stats)
 	}
+	return m.Result == api.ResultMoved
 }
 
 // returning describes the shadow for a homecoming or a takeover.
@@ -166,7 +171,7 @@ func (a *away) returning(fromCopy bool) ferry.Returning {
 	return r
 }
 
-// arrived records the move m, after which the process runs at home from the image p.
+// arrived records the move m, after which the process runs at home from the image p. noteRestored must follow.
 func (a *away) arrived(m api.Move, p *image.Process, stats ferry.Stats) {
 	h, r := a.h, a.r
 	a.account(m.Cause, p, stats.Total)
@@ -178,8 +183,6 @@ func (a *away) arrived(m api.Move, p *image.Process, stats ferry.Stats) {
 		a.worked(p.Away)
 	}
 	h.moved(r, m, metrics.Home, stats)
-	a.noteRestored(stay.Restored{Regrows: m.Cause == api.CauseTakeover})
-	h.Spawn(func() { h.keepCPULimit(r) })
 }
 
 // reopen opens the shadow again after a failed homecoming. last is the guest's last image, or nil
@@ -204,8 +207,9 @@ func (a *away) reopen(last *image.Family) {
 		return
 	}
 	if err := a.attend(sh); err != nil {
+		a.note(stay.CopyLost{Why: "Its copy is damaged."})
+		err = errors.Join(err, a.copies.store.End()) // the next agent must not use it either
 		a.h.Log.Error("cannot read the copy of a process again", "process", a.r.id, "err", err)
-		a.note(stay.GiveUpCopy{Why: "Its copy is damaged."})
 	}
 	a.shadow().Step(func(old *homeend.Machine) { sh.Step(func(m *homeend.Machine) { m.Inherit(old) }) })
 	sh.Inherit(&a.shadow().Copies)
