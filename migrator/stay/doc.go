@@ -8,6 +8,12 @@
 //
 // # Words
 //
+//	agent       mosixd; its packages node/home and node/host are the drivers of the two machines
+//	keeper      the small process on the host that kills guests at the end of their lease
+//	region      memory that an agent shares with a shadow or a guest; it outlives the agent
+//	store       the file at home that has the copy
+//	epoch       the number of a process's move; it tells the frames of two stays apart
+//	held call   output that home has answered, and makes only after the next copy
 //	shadow      the original process, parked at home
 //	guest       the instance that computes on the host; it has effects only through its shadow
 //	family      processes that share memory, and have left together
@@ -32,6 +38,7 @@
 //     reports that. Home takes over, after the report or after a silence.
 //
 // A guest without a copy is never killed for the owner. It gets two attempts without a time limit.
+// Home keeps a copy that it wants to give up while the host is out of reach, or is evicting the guest.
 //
 // # The link fails after Commit
 //
@@ -39,24 +46,28 @@
 //
 //  1. Home is Unconfirmed. It cannot know whether the guest runs, and has made none of its calls.
 //  2. The guest has only the short lease. If it attaches in time, the phase becomes Away.
+//     If the link fails in the last step of that attach, home must wait for the long lease.
 //  3. Otherwise the keeper kills it. Home waits migrator.Margin longer, and the process continues
 //     from the state in which it left: Resume. A family waits for its longest lease.
 //
 // On the way home:
 //
-//  1. Before Commit, home has stored the last image (Ready), and both sides have shortened the lease.
+//  1. Before Commit, home has stored the last image (Ready), and the host has shortened the lease.
+//     Home shortens it too, unless that frame is also lost.
 //  2. The host gets no answer to Commit. The guest is Fenced: it never runs or attaches again.
 //  3. If Commit has arrived, the process runs at home at once.
 //  4. If not, home is Undecided: the host may have given up before Commit, and would then attach.
-//     At the end of the short lease, the process continues from the last image: Resume.
+//     At the end of the lease, the process continues from the last image: Resume.
 //
-// In both directions a protected process need not wait for the lease. Home takes over as soon as
-// the host is silent. A process is lost only if it has no copy, and its lease ends in the phase Away.
+// In both directions a protected process need not wait for the lease. Home takes over when the
+// host is silent, as soon as it has the memory and can use the shadow. A process without a copy is
+// lost if its lease ends in the phase Away. So is one whose copy is destroyed during its takeover.
 //
 // # A migrate command meets a takeover
 //
 // The command gives up to three orders: Migrate, then Recall if the process is away, and then
-// Reserve if its target is another host. It never stops or delays a takeover.
+// Reserve if its target is another host. Migrate only asks, and moves nothing. A command sets
+// Migrate.Patient and Recall.Limited. A takeover waits only for a move that is about to have its result.
 //
 //  1. In TakingOver, Migrate passes. Recall sends nothing, and waits for up to a minute.
 //  2. The end of the takeover answers Recall like a homecoming. The command goes on from home.

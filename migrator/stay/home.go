@@ -94,7 +94,7 @@ func (m *Home) Step(of id.Process, e HomeEvent, now Time) ([]HomeAction, error) 
 	}
 	err := guarded(func() error {
 		err := e.atHome(p)
-		if _, frequent := e.(Heard); !frequent { // it ends no wait
+		if _, frequent := e.(Heard); !frequent { // no order waits for a frame as such
 			p.advance()
 		}
 		return err

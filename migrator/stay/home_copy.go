@@ -7,7 +7,7 @@ import (
 	"mosix/balancer/budget"
 )
 
-// copyState says whether home can take over. Within a stay it only rises, and copyNone never changes.
+// copyState says whether home can take over. Within a stay it only moves down this list, and copyNone never changes.
 type copyState uint8
 
 const (

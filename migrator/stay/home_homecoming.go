@@ -114,7 +114,7 @@ func (h *homecoming) refuse(why error) {
 }
 
 // LastImage says that the image of a frozen guest has arrived, and that its held calls are made.
-// The driver then closes the shadow.
+// The driver then makes no further call in the shadow.
 type LastImage struct{}
 
 func (LastImage) atHome(p *process) error {

@@ -17,7 +17,7 @@ const (
 	StateParked    State = "parked"    // no guest runs: continue from the image at once
 	StateCommitted State = "committed" // continue from the first image when the lease ends
 	StateAway      State = "away"      // the image is useless
-	StateReturning State = "returning" // continue from the last image when the lease ends
+	StateReturning State = "returning" // from Ready on: continue from the last image when the lease ends
 )
 
 // record follows each change of the phase or the lease. A takeover is recorded in the store.

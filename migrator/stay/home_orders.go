@@ -19,7 +19,7 @@ const (
 )
 
 // Migrate is the order that asks whether a move to a node can begin. Host in the Answer says where
-// the process runs. It reserves nothing.
+// the process runs. It reserves nothing: a command goes on with Recall, Reserve, or both.
 //
 // A process runs at home before the driver reports Restored. A user may see its output, and give a
 // command at once. So a Patient order waits for up to 3 s while the process is about to run at home.

@@ -92,7 +92,7 @@ func (Tick) atHome(p *process) error {
 	return nil
 }
 
-// examineIfInDoubt asks for the facts, unless all is well. They are too dear to read at each event.
+// examineIfInDoubt asks for the facts, unless all is well. They are too expensive to read at each event.
 func (p *process) examineIfInDoubt() {
 	answers := p.link.serving != 0 && p.silence.urged == 0 && p.m.now-p.silence.heard < SilentWhenDead
 	well := answers && p.hasLease() && p.takeover.why == ""

@@ -11,7 +11,7 @@ import (
 type Host struct {
 	leases  Leases
 	guests  map[Guest]*guest
-	copying map[id.Node]Guest // for each home, the guest whose patient copy is on its way
+	copying map[id.Node]Guest // for each home, the guest that sends a small copy for which nothing waits
 
 	now     Time // of the current step
 	actions []HostAction

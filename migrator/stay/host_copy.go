@@ -2,7 +2,7 @@ package stay
 
 import "time"
 
-// protection says whether home keeps a copy. Within a stay it only rises.
+// protection says whether home keeps a copy. Within a stay it only moves down this list.
 type protection uint8
 
 const (
@@ -84,7 +84,7 @@ func (g *guest) takeTurn(e CopyDue) bool {
 	if e.Output {
 		return true
 	}
-	// Patient copies travel to a home one at a time. Each needs a buffer of its size. And many streams
+	// Copies for which nothing waits travel to a home one at a time. Each needs a buffer of its size. And many streams
 	// on one link lose so many packets that some stall, which home takes for an outage.
 	if g.m.copying[g.process.Home] != 0 {
 		return false

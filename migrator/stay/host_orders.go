@@ -22,7 +22,7 @@ const (
 	Insist Effort = "insist"
 	// Yield freezes the guest first, because the owner wants the machine. A protected guest tries until
 	// Cancel, which kills it. Any other ignores Cancel, and gets two attempts. A frozen move does not
-	// survive a stall of the link, so the second one is ordinary.
+	// survive a stall of the link, so the second one sends memory while the guest runs.
 	Yield Effort = "yield"
 )
 
