@@ -32,7 +32,7 @@ type item struct {
 // kept has what an agent makes on first use and then keeps, and how many of each.
 var kept = map[string]int{
 	"socket":             2 * (len(nodes) - 1), // connections to the other nodes
-	"anon_inode:inotify": 1,
+	"anon_inode:inotify": 2,                    // for mapped files, and for the audiences of output
 	"loadavg":            1,
 	"members":            1,
 	"nodes.json":         1,
