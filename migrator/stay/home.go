@@ -59,6 +59,7 @@ type stay struct {
 
 	homecoming *homecoming // from Returning to Restoring
 	failure    failure     // of the last homecoming
+	evictedAt  Time        // of the last Offer for the host's owner, or 0
 	lateEnd    *ShadowEnded
 }
 
@@ -93,7 +94,7 @@ func (m *Home) Step(of id.Process, e HomeEvent, now Time) ([]HomeAction, error) 
 	}
 	err := guarded(func() error {
 		err := e.atHome(p)
-		if _, frequent := e.(Heard); !frequent { // it ends no wait
+		if _, frequent := e.(Heard); !frequent { // no order waits for a frame as such
 			p.advance()
 		}
 		return err

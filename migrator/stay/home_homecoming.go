@@ -53,6 +53,9 @@ func (e Offer) atHome(p *process) error {
 			return nil
 		}
 	}
+	if e.ForOwner {
+		p.evictedAt = p.m.now
+	}
 	if err := p.promiseHomecoming(e); err != nil {
 		p.answer(e.Order, err)
 		return nil
@@ -111,7 +114,7 @@ func (h *homecoming) refuse(why error) {
 }
 
 // LastImage says that the image of a frozen guest has arrived, and that its held calls are made.
-// The driver then closes the shadow.
+// The driver then makes no further call in the shadow.
 type LastImage struct{}
 
 func (LastImage) atHome(p *process) error {

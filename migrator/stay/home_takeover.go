@@ -30,7 +30,7 @@ func (e WantTakeover) atHome(p *process) error {
 }
 
 func (p *process) wantTakeover(why string) {
-	if p.copy >= copyLost { // the driver has not heard of that yet; only a homecoming can save the process
+	if !p.isProtected() { // only a homecoming can save it
 		return
 	}
 	p.takeover.why = cmp.Or(p.takeover.why, why)

@@ -222,7 +222,7 @@ var concerns = map[string][][]string{
 	"timed":    {{ticks, signalsAwaited}},
 	"semop":    {{signalsAwaited}, {signalsAwaited, "semaphore is removed"}},
 	"log": {{skipsSerial}, {diskFull}, {diskFull, "recall"}, {readerWaits}, {stops, hostSilent}, {stops, "recall"},
-		{homeDies, "link is cut"}, {"SIGKILL", hostSilent}},
+		{homeDies, "link is cut"}, {"shadow frees memory"}, {"SIGKILL", hostSilent}},
 	"overruns": {{signalsTimer}},
 	"nap":      {{copies}, {copies, hostDies}},
 	"sleep":    {{"shadow frees memory"}, {copies}},
@@ -232,9 +232,9 @@ var concerns = map[string][][]string{
 	"truncate": {{copies}},
 	"close":    {{hostSilent}},
 	"send":     {{"recall"}, {"recall", "move fails"}, {copies, "copy is torn", signalsAwaited}, {signalsProcess}, {copies, "host repeats", "link is cut"}},
-	"receive":  {{"recall"}, {"recall", "move fails"}, {namesOldCopy, "copy is torn"}},
+	"receive":  {{"recall"}, {"recall", "move fails"}, {namesOldCopy, "copy is torn"}, {"core signal", copies}},
 	"fork":     {{visitFails}},
-	"thread2":  {{signalsSecond}, {"link is cut"}},
+	"thread2":  {{signalsSecond}, {"link is cut"}, {"shadow frees memory"}},
 }
 
 // drawFaults draws a few kinds of faults. It prefers signals, deaths, and those that concern the leader's calls.

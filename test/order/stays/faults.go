@@ -190,7 +190,7 @@ func (h *home) suspend() {
 	h.after(slept, func() {
 		h.note(nil, stay.Woke{After: slept})
 		for _, a := range h.aways {
-			a.heard = min(a.heard+slept, h.w.now)
+			a.noteSleep(slept)
 		}
 	})
 }

@@ -31,6 +31,7 @@ type facts struct {
 
 	arrival    *arrival
 	landed     bool      // its last image has arrived
+	evictedAt  stay.Time // the last offer for an owner
 	failedAt   stay.Time // of the last homecoming
 	dismissed  bool      // a takeover has begun
 	rebuilding bool      // TakeOver is under way
@@ -217,7 +218,11 @@ func (a *away) isInterrupted() bool {
 	return slices.ContainsFunc(a.recalls, func(r *recall) bool { return r.interrupted })
 }
 
-func (a *away) mustDropCopy() bool { return a.unwanted && a.isFree() && !a.needsTakeover() }
+// mustDropCopy is false while a host may kill the guest, because it still relies on the copy.
+func (a *away) mustDropCopy() bool {
+	reliedOn := a.protected && (a.serving == 0 || a.w.now < a.evictedAt+2*recallAgain)
+	return a.unwanted && a.isFree() && !a.needsTakeover() && !reliedOn
+}
 
 // checkOutcome checks that the actions of an event have left nothing undone.
 func (a *away) checkOutcome(event stay.HomeEvent) {
@@ -321,6 +326,9 @@ func (m *arrival) judge() func(stay.Answer) {
 		if !x.isFree() || x.doomed && x.protected || x.dropping || m.NeedsCopy && !x.protected || m.Freezer {
 			return refused
 		}
+	}
+	if m.ForOwner {
+		a.evictedAt = a.w.now
 	}
 	a.refusedUntil = 0
 	if a.protected && !(m.ForCall && a.everUrged) {

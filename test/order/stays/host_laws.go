@@ -54,6 +54,7 @@ type hostOrder struct {
 	stay.GoHome
 	attempts    int
 	nextAttempt stay.Time
+	overdue     bool // the owner's time is up
 	lastAttempt bool
 	fails       error // the answer that is due
 }
@@ -113,6 +114,7 @@ func (t *tenant) checkEvent(event stay.HostEvent, ok bool) {
 	default:
 		want = t.noteCopyEvent(event)
 	}
+	t.noteOverdue()
 	if ok != want {
 		panic(&Violation{LawAnswer, fmt.Sprintf("the host accepts %T: %v", event, ok)})
 	}
@@ -202,19 +204,26 @@ func (t *tenant) noteCancel(order stay.Order) {
 		return
 	}
 	switch o := t.orders[i]; {
-	case o.Effort == stay.Yield && t.protected && !t.killed:
-		t.mustKill = true
-		t.removeAfter(time.Second)
-		if t.departure != nil {
-			t.owed = stay.CancelMove{}
-		}
 	case o.Effort == stay.Yield:
+		o.overdue = true
 	case t.departure == nil:
 		o.fails = stay.ErrCancelled
 	case t.departure.order != o:
 		o.fails = stay.ErrOnItsWay
 	case o.Effort == stay.Once:
 		t.owed = stay.CancelMove{Gentle: true}
+	}
+}
+
+// noteOverdue expects that the host kills a protected guest for its owner.
+func (t *tenant) noteOverdue() {
+	if t.gone || t.killed || !t.wantsCopies || !slices.ContainsFunc(t.orders, func(o *hostOrder) bool { return o.overdue }) {
+		return
+	}
+	t.mustKill = true
+	t.removeAfter(time.Second)
+	if t.departure != nil {
+		t.owed = stay.CancelMove{}
 	}
 }
 

@@ -43,6 +43,18 @@ func (a *away) hear() {
 	a.wasSilent, a.hostLost = false, false
 }
 
+// noteSleep takes the time of a suspend out of all waits for the host.
+func (a *away) noteSleep(d time.Duration) {
+	for _, since := range []*stay.Time{&a.heard, &a.urged, &a.deniedSince} {
+		if *since != 0 {
+			*since += d
+		}
+	}
+	for _, r := range a.recalls {
+		r.began += d
+	}
+}
+
 func (a *away) awaitAnswer() {
 	if a.urged == 0 {
 		since := a.w.now
