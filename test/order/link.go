@@ -99,8 +99,12 @@ func (h *host) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart b
 		if h.w.had[namesOldCopy] > 0 && l.home.hasLaterCut() && req.Copy == 0 { // home must not rely on the host
 			req.Copy = l.home.Number
 		}
+		before := h.w.situation
 		if !m.Call(l, tid, seq, req, restart) {
 			broken(LawOnce, "the shadow lacks a thread")
+		}
+		if l != l.home.link && h.w.situation != before {
+			broken(LawOnce, "home heeds a request of an earlier connection")
 		}
 	})
 }
@@ -128,6 +132,9 @@ func (h *host) PauseSignals(yes bool) {
 	h.send(func(l *link, m *homeend.Machine) {
 		l.paused = yes
 		m.PauseSignals(l, yes)
+		if l.home.link != nil && l != l.home.link && m.Forwards() == l.home.link.paused {
+			broken(LawSignals, "home heeds a pause of an earlier connection")
+		}
 		l.send(h.m.PauseAnswered)
 	})
 }

@@ -227,7 +227,7 @@ var concerns = map[string][][]string{
 	"nap":      {{copies}, {copies, hostDies}},
 	"sleep":    {{"shadow frees memory"}, {copies}},
 	"remap":    {{copies}},
-	"open":     {{homeDies}},
+	"open":     {{homeDies}, {hostSilent}, {"guest is killed"}},
 	"replace":  {{homeDies}},
 	"truncate": {{copies}},
 	"close":    {{hostSilent}},

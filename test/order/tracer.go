@@ -166,6 +166,7 @@ type freezer struct {
 	quit   func() bool
 	freeze *hostend.Freeze
 	failed bool // a wait
+	queued bool
 	traces bool
 }
 
@@ -208,6 +209,7 @@ func (f *freezer) Repair() {
 }
 
 func (f *freezer) QueueSignals() bool {
+	f.queued = true
 	f.h.queue(f.wait, nil, f.h.held()...)
 	return true
 }
@@ -266,6 +268,9 @@ func (f *freezer) resume(number uint64, sent bool) {
 		f.freeze.Thaw(number, sent)
 		if h.pauses || mustEnd && h.protected && h.y.guest != nil {
 			broken(LawEnds, "a guest stays without signals, or waits for a move in place of a takeover")
+		}
+		if h.runs("homecoming") && !f.queued && len(f.freeze.Signals) > 0 {
+			broken(LawSignalFirst, "threads run on after a failed move, ahead of their signals")
 		}
 		if sent && toucher >= 0 {
 			h.touch(h.held()[toucher])

@@ -128,7 +128,7 @@ func (h *host) receive(r *routine, s *stream, shadows []*shadow, protected bool)
 		return
 	}
 	for _, x := range shadows {
-		require(x.p.shadow == x, LawLease, "a guest starts although its process runs at home")
+		require(x.p.shadow == x || x.claimed, LawLease, "a guest starts although its process runs at home")
 		x.guest = &guest{w: w, shadow: x, deadline: deadline}
 		x.checkLease()
 		h.guests = append(h.guests, x.guest)
