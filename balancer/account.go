@@ -53,8 +53,8 @@ func (v View) tooDear(x venture, n float64) string {
 		return fmt.Sprintf("its move would cost this node %.2f s of CPU time, and is expected to take away only %.2f s", move, x.life.Seconds())
 	}
 	first := min(v.Budget.Scale, 1) * firstMove.Seconds() / max(v.Self.CPUs, 1)
-	untried := x.cost == budget.Cost{}
-	if untried && x.stream < proofTime && x.life.Seconds() < 2*(move+first) {
+	unproven := x.stream < proofTime && (x.stream > 0 || x.cost == budget.Cost{})
+	if unproven && x.life.Seconds() < 2*(move+first) {
 		return fmt.Sprintf("it is expected to end after %.2f s more of CPU time, which is too soon to pay for the first move of its kind", x.life.Seconds())
 	}
 	stake := budget.Stake(x.bytes + x.compared/4) // to compare a byte costs a quarter as much

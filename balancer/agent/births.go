@@ -102,8 +102,8 @@ func (k siblings) with(l *life) siblings {
 
 func (k siblings) meanCPU() time.Duration { return k.cpu / time.Duration(max(k.count, 1)) }
 
-// Note records the CPU time of processes, and returns those that must be placed now. After a period
-// it also learns from processes that have ended.
+// Note records the CPU time of processes, and returns those that must be placed now. It
+// also learns from processes that have ended.
 func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 	all, computing, kinds := slices.Concat(look.Found, look.Fresh), map[id.Process]bool{}, map[string]siblings{}
 	for _, x := range all {
@@ -118,6 +118,7 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 			l.noteTraffic(x)
 		}
 	}
+	s.end(m, look, computing, now)
 	for p, l := range s.running {
 		if look.Moved[p].Away || computing[p] {
 			kinds[l.kind] = kinds[l.kind].with(l)
@@ -166,9 +167,6 @@ func (s *Births) Note(m Machine, look Look, now time.Time) (due []Young) {
 		due = append(due, y)
 	}
 	slices.SortStableFunc(due, func(a, b Young) int { return cmp.Compare(bits.Len64(a.RSS), bits.Len64(b.RSS)) }) // the small ones leave first
-	if look.Sampled {
-		s.end(m, look.Moved, now)
-	}
 	return due
 }
 

@@ -126,15 +126,18 @@ func (s *Births) record(m Machine, p id.Process, x load.Process, cpu time.Durati
 	l.left = l.cpu
 }
 
-// end adds ended processes to the history. It checks only processes that record has not seen since
-// the last call, and that are not away.
-func (s *Births) end(m Machine, moved map[id.Process]Moved, now time.Time) {
+// end adds ended processes to the history. After a period it checks those that record has not seen in it. The first ends
+// of a kind correct a blind guess, so it looks for them as soon as a process is no key of present.
+func (s *Births) end(m Machine, look Look, present map[id.Process]bool, now time.Time) {
 	var ended []id.Process
 	for p, l := range s.running {
-		if gone := !l.seen && !moved[p].Away; gone && !m.Lives(p, &l.clock) {
+		missed := look.Sampled && !l.seen
+		_, listed := present[p]
+		awaited := l.seen && !listed && l.cpu < lastLook && !s.knows(l.kind)
+		if (missed || awaited) && !look.Moved[p].Away && !m.Lives(p, &l.clock) {
 			ended = append(ended, p)
 		}
-		l.seen = false
+		l.seen = l.seen && !look.Sampled
 	}
 	// The moving average depends on the order, and a simulation must be repeatable.
 	slices.SortFunc(ended, func(a, b id.Process) int { return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(a.PID, b.PID)) })

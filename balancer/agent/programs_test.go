@@ -93,7 +93,7 @@ func TestProgramsAreLearnt(t *testing.T) {
 	// The births learn from a process that has ended, not from one that is away.
 	gone, away := id.Process{Home: "n1", PID: 1 << 30}, id.Process{Home: "n1", PID: 1<<30 + 1}
 	s.running[gone], s.running[away] = &life{program: "gone", cpu: 5 * time.Second}, &life{program: "away", cpu: 5 * time.Second}
-	s.end(machine{}, map[id.Process]Moved{away: {Away: true}}, noon)
+	s.end(machine{}, Look{Sampled: true, Moved: map[id.Process]Moved{away: {Away: true}}}, nil, noon)
 	if s.programs["gone"] == nil || s.programs["away"] != nil || s.running[away] == nil {
 		t.Errorf("gone: %+v, away: %+v", s.programs["gone"], s.programs["away"])
 	}
@@ -133,7 +133,7 @@ func TestEndsAreLearntInOrder(t *testing.T) {
 		together.running[id.Process{Start: uint64(i)}] = l
 		single.retire(l, noon)
 	}
-	if together.end(noneLives{}, nil, noon); together.Whole("job") != single.Whole("job") {
+	if together.end(noneLives{}, Look{Sampled: true}, nil, noon); together.Whole("job") != single.Whole("job") {
 		t.Errorf("got %v, want %v", together.Whole("job"), single.Whole("job"))
 	}
 }
