@@ -130,3 +130,27 @@ func TestCalmBetweenTasks(t *testing.T) {
 		}
 	}
 }
+
+func TestShortTasksOfAPoolAreDear(t *testing.T) {
+	host := balancer.Node{Link: balancer.Link{RoundTrip: 200 * time.Microsecond, Bandwidth: 118e6}}
+	e := Exposure{On: true, Private: 1 << 20, SharesInput: true}
+	e.Holds("pipe:[1]", true, true)
+	for tasks, dear := range map[float64]bool{10: false, 50: true} {
+		price := e.protection(balancer.Rates{}, output{calls: tasks, messages: 2 * tasks}, true).PriceOn(host, time.Minute)
+		if (price.Total() > 1) != dear {
+			t.Errorf("%.0f tasks a second cost %v", tasks, price)
+		}
+	}
+}
+
+func TestFirstEndsCountBeforeThePeriodEnds(t *testing.T) {
+	s := NewBirths("n1", nil, noon)
+	var due []Young
+	for pid := range enoughEnds + 1 {
+		fresh := load.Process{PID: pid + 1, Command: "cc1", CPU: 100 * time.Millisecond, ReadyTasks: 1, Young: true}
+		due = s.Note(machine{}, Look{Fresh: []load.Process{fresh}}, noon)
+	}
+	if len(due) != 1 || due[0].Birth.Life != 100*time.Millisecond {
+		t.Errorf("got %+v", due)
+	}
+}

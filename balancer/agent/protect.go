@@ -54,6 +54,16 @@ func (e Exposure) sharedReads(bytes float64) float64 {
 	return bytes / pipeSize
 }
 
+// poolCopies returns the copies that the tasks of a pool's worker force. For each task it reads a length and a message from
+// a shared pipe, and writes a result. With the locks of both pipes that makes eight copies, and more if one is taken.
+func (e Exposure) poolCopies(out output) float64 {
+	const readsPerTask, copiesPerTask = 2, 10
+	if !e.SharesInput || !e.writesPipe || !e.isFed() {
+		return 0
+	}
+	return copiesPerTask * min(out.messages/readsPerTask, out.calls)
+}
+
 // output divides the traffic of a process, per second of its CPU time.
 type output struct {
 	calls, bytes float64 // its writes
@@ -71,6 +81,7 @@ func (e Exposure) protection(all balancer.Rates, out output, opens bool) balance
 	if e.isFed() && !opens {
 		p.Forced, p.Piped = out.messages+e.sharedReads(out.streamed), out.streamed
 	}
+	p.Forced = max(p.Forced, e.poolCopies(out))
 	switch {
 	case e.writesFile:
 	case e.socket && e.terminal: // count only requests that get an answer
