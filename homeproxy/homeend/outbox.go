@@ -51,6 +51,8 @@ func (m *Machine) resumeOutbox() {
 			g.writer = t
 			m.enter(t, Writing, &job{work: t.Output(g.All()[0])})
 			m.watchWrite(g.All()[0])
+		} else if t != nil { // it has not begun; the next agent must not take another call with that count for it
+			m.record(ledger.Entry{Kind: ledger.Issued, Size: issued.Size})
 		}
 	}
 }
@@ -84,6 +86,9 @@ func (m *Machine) sendOutbox() {
 			m.made(e, -1)
 			continue
 		case stall != nil && stall.paused:
+			return
+		}
+		if e.Nr == abi.SysExit && len(t.queue) > 0 && t.queue[0].Seq == 0 { // the work of DoNow would end with t
 			return
 		}
 		if t == nil || t.state != Idle {

@@ -1,10 +1,14 @@
 package order
 
 import (
+	"slices"
+	"time"
+
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/hostend"
 	"mosix/internal/abi"
 	"mosix/internal/id"
+	"mosix/migrator/stay"
 )
 
 // The faults that a law names.
@@ -19,6 +23,21 @@ const (
 	cancelLost     = "cancel is lost"
 	skipsSerial    = "serial numbers jump"
 	visitFails     = "agent dies in a visit"
+	namesOldCopy   = "host names the old copy"
+	interruptFails = "interrupt fails"
+	continues      = "handled SIGCONT"
+	signalRefused  = "signal is refused"
+	shadowRefuses  = "shadow refuses"
+	copyGivenUp    = "copy is given up"
+	confirms       = "host confirms"
+	diskFull       = "disk is full"
+	ticks          = "30 ms pass"
+	readerWaits    = "reader waits"
+	terminates     = "SIGTERM"
+	signalsSecond  = "tgkill to thread 2"
+	hostSilent     = "host is silent"
+	fixedPipe      = "fixed pipe keeps room for"
+	signalsTimer   = "timer signal"
 )
 
 // fault is a step that need not ever happen. do gets a number from 1 to most.
@@ -43,14 +62,38 @@ var faults = []fault{
 	signalling(signalsProcess, sigProcess, 0),
 	signalling("sigqueue", sigProcess, abi.SIQueue),
 	signalling("tgkill", sigDirected, abi.SITkill),
-	signalling("timer signal", sigTimer, abi.SITimer),
+	signalling(signalsTimer, sigTimer, abi.SITimer),
 	signalling(signalsAwaited, sigAwaited, abi.SIQueue),
 	signalling("signal for the signalfd", sigRead, abi.SIQueue),
-	{stops, 1, ever, func(w *world, _ int) { w.stop(!w.stopped) }},
+	signalling("awaited timer", sigAwaited, abi.SITimer),
+	signalling(terminates, abi.SIGTERM, 0),
+	signalling("core signal", sigCore, 0),
+	signalling("one-shot signal", sigOneShot, 0),
+	{signalsSecond, 1, func(w *world) bool {
+		return isAway(w) && slices.ContainsFunc(w.stay.stubs, func(s *stub) bool { return s.tid == 2 && !s.exited })
+	}, func(w *world, _ int) {
+		s := w.stay.stub(2)
+		s.pending = append(s.pending, w.things.signal(sigSecond, abi.SITkill))
+	}},
+	{ticks, 1, ever, func(w *world, _ int) { w.now += 30 * time.Millisecond }},
+	{readerWaits, 1, hasHome, func(w *world, _ int) { w.stay.home.readerWaits() }},
+	{diskFull, 2, func(w *world) bool { return w.had[diskFull] == 0 }, func(w *world, n int) { w.things.disk = disk{true, n == 2} }},
+	{"SIGKILL", 1, func(w *world) bool { return hasHome(w) && hasCopy(w) && w.stay.home.m.Holds() }, func(w *world, _ int) { w.stay.home.killShadow() }},
+	{namesOldCopy, 1, hasHost, func(*world, int) {}},
+	{"copy is torn", 1, hasHost, func(w *world, _ int) { w.stay.host.torn = true }},
+	{signalRefused, 1, func(w *world) bool { return hasHost(w) && w.callsOnly("ask", "log", "other", "input") }, func(w *world, _ int) { w.stay.host.refusesSignal = true }},
+	{"semaphore is removed", 1, ever, func(w *world, _ int) { w.things.removed = true }},
+	{"home repeats a signal", 1, hasHost, func(w *world, _ int) { w.stay.host.m.Signal(w.stay.host.lastSignal, false) }},
+	{"guest traps", 1, hasCopy, func(w *world, _ int) { w.stay.endGuest(abi.SIGTRAP) }},
+	{continues, 1, func(w *world) bool { return w.stopped }, func(w *world, _ int) {
+		w.stop(false)
+		w.signal(abi.SIGCONT, 0)
+	}},
+	{stops, 1, func(w *world) bool { return w.had[continues] == 0 }, func(w *world, _ int) { w.stop(!w.stopped) }},
 	{"reader leaves", 1, ever, func(w *world, _ int) { w.things.broken = true }},
 	{"pipe fills", 1, ever, func(w *world, _ int) { w.things.pipe.fill(0) }},
 	{"pipe keeps room for", 2 * dataSize, ever, func(w *world, n int) { w.things.pipe.fill(n) }},
-	{"fixed pipe keeps room for", dataSize, ever, func(w *world, n int) { w.things.pipe = pipe{crowded: true, room: n, fixed: true} }},
+	{fixedPipe, dataSize, ever, func(w *world, n int) { w.things.pipe = pipe{crowded: true, room: n, fixed: true} }},
 	{"non-blocking pipe keeps room for", dataSize, ever, func(w *world, n int) {
 		w.things.pipe = pipe{crowded: true, room: n, fixed: true, nonblocking: true}
 	}},
@@ -61,11 +104,20 @@ var faults = []fault{
 	{"brake", 1, hasHost, func(w *world, _ int) { w.stay.host.spawn("braking", w.stay.host.brake) }},
 	{"move fails", 1, hasHost, func(w *world, _ int) { w.stay.host.gaveUp = true }},
 	{"stop fails", 1, hasHost, func(w *world, _ int) { w.stay.host.stuck = true }},
-	{"host confirms", 1, hasHost, func(w *world, _ int) {
+	{confirms, 1, hasHost, func(w *world, _ int) {
 		h := w.stay.host
 		heard := h.m.Heard()
+		h.masks = 0
 		h.m.Pends()
-		h.send(func(_ *link, m *homeend.Machine) { m.Heard(heard) })
+		if (h.masks == 0) != h.m.IsFreezing() {
+			broken(LawSignals, "home gets no masks, or those of held threads")
+		}
+		h.send(func(_ *link, m *homeend.Machine) {
+			rest := m.Heard(heard)
+			if len(m.Heard(0)) != len(rest) {
+				broken(LawSignals, "a confirmed signal still counts as unanswered")
+			}
+		})
 	}},
 	{"host repeats", 1, func(w *world) bool { return hasHost(w) && w.stay.host.link != nil }, func(w *world, _ int) {
 		w.stay.host.table.Resend()
@@ -78,32 +130,45 @@ var faults = []fault{
 	{visitFails, 2, func(w *world) bool { return w.visit != nil }, func(w *world, n int) { w.visit.agentDies(n == 1) }},
 	{"guest is killed", 1, hasCopy, func(w *world, _ int) { w.stay.endGuest(killed) }},
 	{"guest is killed in a call", 1, func(w *world) bool { return hasCopy(w) && hasHost(w) }, func(w *world, _ int) { w.stay.host.doomed = true }},
-	{"host is silent", 1, func(w *world) bool { return hasCopy(w) && hasHome(w) }, func(w *world, _ int) { w.stay.home.claim.Doom("silent") }},
+	{hostSilent, 1, func(w *world) bool { return hasCopy(w) && hasHome(w) }, func(w *world, _ int) { w.stay.home.step(stay.WantTakeover{Why: "its host is silent"}) }},
 	{"host loses power", 1, func(w *world) bool { return hasCopy(w) && hasHost(w) }, func(w *world, _ int) {
 		w.stay.endGuest(killed)
 		w.stay.hostOff = true
 		w.stay.host.doom(1)
 	}},
 
-	{"interrupt fails", 1, hasHome, func(w *world, _ int) { w.stay.home.stuck = true }},
+	{interruptFails, 1, hasHome, func(w *world, _ int) { w.stay.home.stuck = true }},
 	{cancelLost, 1, hasHome, func(w *world, _ int) { w.stay.home.deaf = true }},
 	{"series of patches ends", 1, hasHome, func(w *world, _ int) { w.stay.home.folded = true }},
-	{"shadow refuses", 1, hasHome, func(w *world, _ int) { w.stay.home.refuses = true }},
+	{shadowRefuses, 1, hasHome, func(w *world, _ int) { w.stay.home.refuses = true }},
 	{journalFull, 1, func(w *world) bool { return hasCopy(w) && w.had[homeDies] == 0 }, func(w *world, _ int) { w.stay.store.full = true }},
-	{"copy is given up", 1, func(w *world) bool { return hasHome(w) && !w.stay.store.taking }, func(w *world, _ int) { w.stay.home.m.Release(nil) }},
+	{copyGivenUp, 1, func(w *world) bool { return hasHome(w) && !w.stay.store.taking }, func(w *world, _ int) {
+		w.stay.home.m.Release(nil)
+		if w.stay.home.m.Protects() && w.stay.home.view().Phase != stay.Landing {
+			broken(LawEnds, "calls wait for a copy that is given up")
+		}
+	}},
 	{"shadow frees memory", 1, hasHome, func(w *world, _ int) {
 		w.stay.home.m.DoNow(func(tid id.HomePID) homeend.Work {
 			k := w.stay.stub(tid).help(abi.SysMadvise)
 			k.prepares = true
+			if w.stopped || w.stay.home.freeing {
+				broken(LawEnds, "a shadow that is stopped, or frees memory, gets further work")
+			}
+			w.stay.home.freeing = true
 			return k
-		}, true, func() {})
+		}, true, func() { w.stay.home.freeing = false })
 	}},
 	{"shadow is traced", 1, func(w *world) bool {
-		return hasHome(w) && len(w.script.Threads[1]) == 0 && !w.stay.home.trip && !w.stay.store.taking &&
+		return hasHome(w) && len(w.script.Threads[1]) == 0 && !w.stay.home.view().Moving && !w.stay.store.taking &&
 			hasHost(w) && w.stay.host.m.State(leader) == hostend.Computing
 	}, func(w *world, _ int) {
 		if h := w.stay.home; h.m.Borrow() {
-			h.spawn("trace", func(waiter) { h.m.Return() })
+			h.trace()
+			h.spawn("trace", func(waiter) {
+				h.traced = false
+				h.m.Return()
+			})
 		}
 	}},
 	{skipsSerial, 1, func(w *world) bool {

@@ -3,12 +3,14 @@ package order
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"mosix/homeproxy"
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/ledger"
 	"mosix/internal/abi"
 	"mosix/internal/wire"
+	"mosix/migrator/stay"
 )
 
 // store has the copy.
@@ -29,19 +31,25 @@ type home struct {
 	agent
 	*things
 	*store
-	y     *stay
-	m     *homeend.Machine
-	claim homeend.Stay
-	link  *link
-	has   [mostThreads + 1]bool
-	cut   *homeend.Copy // of the copy that is arriving
-	trip  bool          // a homecoming is under way
+	output
+	traced      bool
+	cancelledAt time.Duration
+	freeing     bool
+	y           *away
+	m           *homeend.Machine
+	stay        *stay.Home
+	link        *link
+	has         [mostThreads + 1]bool
+	cut         *homeend.Copy // of the copy that is arriving
+
+	examines  bool // Examine is due
+	brokenOff bool // the homecoming under way fails
 
 	stuck, deaf, refuses bool // faults of the next Interrupt, Cancel and call
 	folded               bool // the next copy is a patch whose series has ended
 }
 
-func (y *stay) startHome() {
+func (y *away) startHome() {
 	h := &home{things: &y.w.things, store: &y.store, y: y}
 	h.agent = agent{w: y.w, died: func() {
 		h.link.close(0)
@@ -49,10 +57,14 @@ func (y *stay) startHome() {
 		y.w.unprotectedDeath = y.w.unprotectedDeath || !y.store.IsValid()
 	}}
 	y.home = h
+	h.stay = stay.NewHome(processID.Home, leases)
+	h.step(stay.Adopt{Park: stay.Park{Host: hostNode, Protected: h.IsValid()}, State: y.state, LeaseEnd: stillTime + leases.Short, Taking: h.taking})
 	h.open()
 }
 
 func (h *home) open() {
+	h.output = output{announced: map[wire.CancelBody]bool{}}
+	h.freeing = false
 	h.m, h.has, h.timers = homeend.New(h, leader, h.w.recorder("home")), [mostThreads + 1]bool{}, nil
 	for _, s := range h.y.stubs {
 		if s.passed && !s.slot.Busy { // it has only returned to its loop
@@ -87,19 +99,18 @@ func (h *home) list() {
 		})
 	}
 	if h.link != nil && h.link.cut {
-		w.can("home sees the cut", 0, h.disconnect)
+		w.can("home sees the cut", 0, func() { h.step(stay.Disconnected{Conn: h.link.conn}) })
 	}
-	due := y.hostOff || h.taking || h.claim.Doom("") != ""
-	if due && !h.trip && !h.runs("takeover") {
-		w.can("home takes over", 0, func() { h.spawn("takeover", h.takeOver) })
+	if h.examines && h.isGivingUp() || y.hostOff && !h.isGivingUp() {
+		w.can("home takes over", 0, h.examine)
+	}
+	if h.relays != [descriptors]bool{} {
+		w.can("relay ends", 0, func() {
+			h.relays = [descriptors]bool{}
+			h.m.Rung()
+		})
 	}
 	h.listRoutines()
-}
-
-func (h *home) disconnect() {
-	h.link.close(1)
-	h.link = nil
-	h.m.Connect(nil, 0)
 }
 
 func (h *home) takeOver(wait waiter) {
@@ -108,8 +119,6 @@ func (h *home) takeOver(wait waiter) {
 		h.w.ended = true // the process has lost its copy and its host
 		return
 	}
-	h.claim.Take("due")
-	h.disconnect()
 	if _, exits := h.m.Exit(); exits {
 		h.die(wait)
 		return
@@ -117,8 +126,14 @@ func (h *home) takeOver(wait waiter) {
 	if err := h.m.Take(); err != nil {
 		broken(LawEnds, err.Error())
 	}
+	h.m.Connect(&link{home: h, cut: true}, 0) // a late one
+	if h.m.Forwards() {
+		broken(LawOneInstance, "home serves a host")
+	}
 	wait(h.m.IsSettled)
+	h.trace()
 	t := h.m.Settle()
+	h.checkSettled(t)
 	if wait(always); !h.IsValid() {
 		h.w.ended = true
 		return
@@ -146,17 +161,25 @@ func (h *home) takeOver(wait waiter) {
 	}
 	h.act()
 	h.w.asleep = false
+	h.step(stay.Rebuilt{})
 	y.arrive(s, taken)
 }
 
 // guestDied handles the frame that reports the end of the guest.
 func (h *home) guestDied(status int) {
 	earlier, exits := h.m.Exit()
-	if !h.m.Died(status) {
-		h.claim.Doom("killed")
-	} else if status == killed && (!exits || earlier == killed) {
+	byItself := status != killed && status != abi.SIGTRAP
+	survives := h.m.Protects() && !byItself
+	ends := h.m.Died(status)
+	if ends == survives && !h.taking {
+		broken(LawNeedless, "home mistakes the end of a guest")
+	}
+	if !ends {
+		h.step(stay.WantTakeover{Why: "its guest was killed"})
+	} else if !byItself && (!exits || earlier == status) {
 		h.w.ended = true // it had no copy
 	} else {
+		h.ending, h.endingSince = byItself, h.w.now
 		h.spawn("end", h.die)
 	}
 }
@@ -172,13 +195,19 @@ func (h *home) die(wait waiter) {
 
 // receiveCut handles the Cut frame of a copy.
 func (h *home) receiveCut(l *link, b wire.CutBody) {
-	if h.cut = nil; h.trip || h.claim.IsClaimed() || !h.m.Protects() {
+	h.cut = nil
+	if !h.view().TakesCopies || !h.m.Protects() {
 		return
 	}
 	if c, err := h.m.Cut(l, b.Number, b.Heard, b.Lasting); err == nil {
+		h.checkCut(c)
 		h.cut = &c
+		l.copying = true
 	} else if !errors.Is(err, homeend.ErrStale) {
-		h.claim.Doom(err.Error())
+		if h.w.hadOnly(copies) {
+			broken(LawNeedless, err.Error())
+		}
+		h.step(stay.WantTakeover{Why: err.Error()})
 	}
 }
 
@@ -188,7 +217,7 @@ func (h *home) receiveFinal(number uint64, s *snapshot) bool {
 		h.folded = false
 		return false
 	}
-	return h.cut != nil && h.cut.Number == number && !h.trip && !h.claim.IsClaimed() && h.commit(*h.cut, s)
+	return h.cut != nil && h.cut.Number == number && h.commit(*h.cut, s)
 }
 
 func (h *home) commit(c homeend.Copy, s *snapshot) bool {
@@ -196,36 +225,12 @@ func (h *home) commit(c homeend.Copy, s *snapshot) bool {
 		return false
 	}
 	s.becomesFinal()
+	h.earlierCut, h.commitAt = h.Cut, h.w.now
+	if h.link != nil {
+		h.link.asked, h.link.copying = 0, false
+	}
 	h.Copy, h.snapshot, h.cut = c, s, nil
 	return h.m.Commit(c) == nil
-}
-
-// welcome is home's part of a homecoming, from the last image s on.
-func (h *home) welcome(wait waiter, s *snapshot, partial bool, quit func() bool) {
-	whole := !partial || h.IsValid()
-	c, replaces, err := h.m.LastCut(partial)
-	if err != nil || replaces && !h.commit(c, s) {
-		return
-	}
-	h.m.Hurry(1)
-	wait(func() bool { return !h.m.HasDue() || quit() })
-	if h.m.Hurry(-1); quit() {
-		return
-	}
-	h.claim.Final()
-	h.disconnect()
-	h.m.Close()
-	if wait(func() bool { return !h.m.IsTraced() }); !quit() && homeend.Claim(&h.claim) {
-		if !whole {
-			broken(LawFinal, "the process comes home without the pages of its lost copy")
-		}
-		h.y.arrive(s, h.m.Withheld())
-		return
-	}
-	old := h.m
-	h.open()
-	h.m.Inherit(old)
-	h.claim.Settled()
 }
 
 func (h *home) IsStopped() bool  { return h.w.stopped }
@@ -240,20 +245,15 @@ func (h *home) Oldest() (s homeend.Signal, full, ok bool) {
 
 func (h *home) Pop() {
 	h.act()
+	h.checkPop()
+	sig := h.y.ring[0].Info.Signo()
+	if h.link != nil {
+		h.signalled = h.signalled || sig == sigProcess || sig == abi.SIGTERM
+		h.endingSince = h.w.now
+		h.ending = h.ending || sig == abi.SIGTERM
+	}
 	h.y.ring, h.y.popped = h.y.ring[1:], h.y.popped+1
 }
-
-func (*home) Opened(int32)             {}
-func (*home) Forget(homeproxy.Request) {}
-func (*home) Holds(ledger.Entry)       {}
-func (*home) Made(ledger.Entry, bool)  {}
-
-// No disk fails in this world.
-func (*home) UrgencyOf(ledger.Entry) homeend.Urgency  { return homeend.Later }
-func (*home) UseReserve() bool                        { return false }
-func (*home) HasLateError() bool                      { return false }
-func (*home) ReturnsLateError(uint32, [6]uint64) bool { return false }
-func (*home) Fail(int)                                { broken(LawEnds, "home ends the process without an error") }
 
 func (h *home) IsBroken(f ledger.File) bool { return kindOf(f.Inode) == fdPipe && h.broken }
 
@@ -262,6 +262,7 @@ func (h *home) Append(e ledger.Entry) error {
 		h.store.full = false
 		return errors.New("no space left")
 	}
+	h.noteEntry(e)
 	h.journal, h.store.end, h.exits = append(h.journal, e), h.store.end+1, h.exits || e.Kind == ledger.Exits
 	return nil
 }
@@ -273,13 +274,17 @@ func (h *home) Trim(before int64) error {
 }
 
 func (h *home) GiveUp(error) {
+	if h.w.had[journalFull]+h.w.had[copyGivenUp]+h.w.had[shadowRefuses] == 0 {
+		broken(LawNeedless, "home gives its copy up")
+	}
 	h.act()
 	if h.w.had[hostDies]+h.w.had[homeDies] > 0 { // the takeover after that death may not come now
 		h.w.unprotectedDeath, h.y.final.wrong = true, nil
 	}
-	if h.snapshot = nil; h.link != nil {
-		host := h.link.host
-		h.link.send(func() { host.follow(false) })
+	h.snapshot = nil
+	h.step(stay.CopyLost{Why: "It is given up."})
+	if h.y.host != nil {
+		h.y.host.told = false // a host repeats the end of its guest
 	}
 }
 
@@ -287,4 +292,16 @@ func (h *home) Take() error {
 	h.act()
 	h.taking = true
 	return nil
+}
+
+func (h *home) trace() {
+	if h.traced {
+		broken(LawInterrupts, "the shadow has two tracers")
+	}
+	h.traced = true
+}
+
+// hasLaterCut reports whether a copy has begun after the complete one.
+func (s *store) hasLaterCut() bool {
+	return slices.ContainsFunc(s.journal, func(e ledger.Entry) bool { return e.Kind == ledger.Cut && e.At > s.Cut })
 }

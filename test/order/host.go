@@ -16,6 +16,7 @@ import (
 	"mosix/internal/image"
 	"mosix/internal/mem"
 	"mosix/internal/wire"
+	"mosix/migrator/stay"
 )
 
 const killed = abi.SIGKILL
@@ -42,19 +43,33 @@ func newJournal() []byte {
 type host struct {
 	agent
 	*memory
-	y       *stay
+	y       *away
 	p       *process
 	m       *hostend.Machine
+	stay    *stay.Host
 	table   *files.Table
 	tickets [mostThreads + 1]files.Ticket
 	born    [mostThreads + 1]bool // home has the thread's child
 	link    *link
 
+	copies        map[uint64][mostThreads + 1]uint64 // memory.worked in each
+	halted        bool                               // home has reported a stop
+	preparing     bool                               // from the start of a freeze to its image
+	woken         bool                               // by WantCopy
+	pauses        bool                               // as it has last told home
+	borrowers     int
+	stopping      id.HomePID // the thread that the machine has chosen, or 0
+	failedAt      int64      // the last stop that has failed
+	lastSignal    wire.SignalBody
+	masks         int  // in the last Masks frame
+	asksHome      bool // since the last homecoming
+	freezes       int  // that have not ended
+	refusesSignal bool // the next one cannot be queued
+	torn          bool // the next copy fails after its cut
 	protected     bool
 	holds         bool // home has asked for a copy
 	wantsHome     bool
 	copying       bool // a copy holds the threads, so the guest dies with this agent
-	frozen        bool // the guest must not attach
 	gaveUp        bool // the copy or homecoming under way fails
 	stuck         bool // so does the next stop
 	doomed        bool // the guest is killed at the next read of its memory
@@ -66,18 +81,21 @@ type host struct {
 	signalled     int    // see checkBegun
 }
 
-func (y *stay) newHost() *host {
-	h := &host{memory: &y.final.memory, y: y, p: y.final}
+func (y *away) newHost(protected bool) *host {
+	h := &host{memory: &y.final.memory, y: y, p: y.final, copies: map[uint64][mostThreads + 1]uint64{hostend.FirstCopy: y.final.worked}}
 	h.agent = agent{w: y.w, died: func() {
 		if h.link.close(1); h.copying {
 			y.endGuest(killed)
 		}
 		for _, t := range h.p.tasks {
 			t.held, t.interrupt = false, false
+			t.delayed, t.wait = false, timedWait{}
 		}
 		y.host = nil
 		y.w.unprotectedDeath = y.w.unprotectedDeath || !y.store.IsValid()
 	}}
+	h.stay, h.protected = stay.NewHost(leases), protected
+	h.step(stay.Arrive{Process: processID, LeaseEnd: stillTime + leases.Short, Protected: protected})
 	y.host, h.m, h.table = h, hostend.New(h, h, leader, y.w.recorder("host")), files.New(h, y.journal)
 	for _, t := range h.p.tasks {
 		if t.at != inKernel || t.call.Nr != abi.SysExit {
@@ -88,8 +106,8 @@ func (y *stay) newHost() *host {
 }
 
 // adopt starts the next agent.
-func (y *stay) adopt() {
-	h := y.newHost()
+func (y *away) adopt() {
+	h := y.newHost(false)
 	if y.fragile {
 		y.endGuest(killed)
 	}
@@ -134,11 +152,14 @@ func (h *host) list() {
 	if h.link != nil && h.link.cut {
 		w.can("host sees the cut", 0, h.disconnect)
 	}
-	if h.link == nil && (!h.frozen || y.guest == nil) && !y.hostOff && y.home != nil && !y.store.taking && y.home.claim.Doom("") == "" {
+	if h.mayConnect() {
 		w.can("host connects", 0, y.connect)
 	}
 	if y.guest == nil {
 		h.m.End()
+		if h.phase() != stay.Running {
+			w.can("host lets go", 0, h.letGo)
+		}
 		if !h.told && h.link != nil && !h.table.Sending() {
 			w.can("host reports the end", 0, func() {
 				h.told = true
@@ -155,33 +176,15 @@ func (h *host) list() {
 			})
 		}
 	}
+	h.listTouches()
 	goes := h.wantsHome || y.outdated
 	if goes && h.mayGoHome() {
 		w.can("host sends home", 0, h.startHomecoming)
 	}
-	if !goes && h.mayCopy() && (h.m.WantsCopy() || h.holds && h.tried != w.nonce) {
+	if !goes && h.mayCopy() && (h.woken && h.m.WantsCopy() || h.holds && h.tried != w.nonce) {
 		w.can("host copies", 0, h.startCopy)
 	}
 	h.listRoutines()
-}
-
-func (h *host) disconnect() {
-	h.link.close(1)
-	h.link = nil
-	h.table.Connect(false)
-	h.m.Disconnected()
-	h.m.Wake()
-}
-
-// follow starts or ends the copies, as home says.
-func (h *host) follow(protected bool) {
-	if protected && !h.protected {
-		h.m.Protect(nil)
-	} else if !protected && h.protected {
-		h.m.Unprotect()
-		h.m.Copied(0)
-	}
-	h.protected = protected
 }
 
 func (h *host) result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
@@ -195,14 +198,19 @@ func (h *host) signal(b wire.SignalBody) {
 	if h.table.Forget(); h.m.State(leader) == hostend.Uncopied && b.Number == 1 {
 		h.signalled = h.p.task(leader).index() + 1
 	}
-	h.m.Signal(b, false)
+	h.lastSignal = b
+	h.halted = h.halted && b.Info.Signo() != abi.SIGCONT
+	h.m.Signal(b, b.Info.Signo() == sigCore)
+	if b.Info.Signo() == sigAwaited && h.w.onlyFaults(signalsAwaited, copies) && h.m.Coming(leader) == 0 {
+		broken(LawSignals, "rt_sigtimedwait would miss a signal in the inbox")
+	}
 }
 
 // checkLasts is called for each Cancel. A copy must not cancel a call that can last, if nothing has disturbed it.
 func (h *host) checkLasts(tid id.HomePID) {
 	s, ended := h.y.stub(tid), slices.ContainsFunc(h.y.stubs, func(x *stub) bool { return h.m.State(x.tid) == "" })
 	if h.w.hadOnly(copies) && h.runs("copy") && h.m.IsFreezing() && !ended && h.y.popped == 0 && setOf(h.p.task(leader).pending) == 0 &&
-		s.Sleeps() && (s.call.Nr == abi.SysRead || s.call.Nr == syscall.SYS_SEMOP) {
+		s.Sleeps() && (s.call.Nr == abi.SysRead || s.call.Nr == abi.SysSendto || s.call.Nr == syscall.SYS_SEMOP) {
 		broken(LawLasts, fmt.Sprintf("a copy cancels the call of thread %d", tid))
 	}
 }
@@ -228,8 +236,11 @@ func (h *host) Signals(tid id.HomePID) (st hostend.SignalState) {
 }
 
 func (h *host) Halt(yes bool) {
-	if h.act(); h.w.had[stops] == 0 {
+	if h.act(); h.w.had[stops] == 0 || yes && !h.halted {
 		broken(LawSignals, "the guest gets a SIGSTOP or SIGCONT that no process has sent")
+	}
+	if h.m.IsFreezing() {
+		broken(LawSignals, "an image can get the agent's SIGSTOP or SIGCONT")
 	}
 	h.p.halted = yes
 }
@@ -237,6 +248,7 @@ func (h *host) Halt(yes bool) {
 func (h *host) Decide(c *hostend.Call, plain bool) hostend.Step {
 	t, n, bare := h.p.task(c.TID), &h.y.notes[c.TID], homeproxy.Request{Nr: c.Nr, Args: c.Args}
 	n.sent = 0
+	h.checkDecide(c, plain)
 	switch do, ret := h.table.Call(files.Call{TID: c.TID, ID: c.ID, Nr: c.Nr, Args: c.Args, Plain: plain, Now: h.Now()}); {
 	case do == files.Answer:
 		return hostend.Answer(ret)
@@ -276,7 +288,7 @@ func (h *host) Decide(c *hostend.Call, plain bool) hostend.Step {
 			c.Seq = n.seq
 		}
 		return hostend.Forward(bare)
-	case abi.SysMmap, abi.SysFork, abi.SysExitGroup:
+	case abi.SysMmap, abi.SysFork, abi.SysExitGroup, syscall.SYS_UMASK:
 		return hostend.Forward(bare)
 	case abi.SysRtSigtimedwait:
 		if c.Awaits = abi.SigBit(sigAwaited); (h.Signals(c.TID).Pending|h.m.Coming(c.TID))&c.Awaits != 0 {
@@ -287,6 +299,7 @@ func (h *host) Decide(c *hostend.Call, plain bool) hostend.Step {
 }
 
 func (h *host) Sending(c *hostend.Call) {
+	h.checkRequest(c)
 	h.tickets[c.TID] = h.table.Sent(c.TID, &c.Request, h.Now())
 	h.act()
 	n := &h.y.notes[c.TID]
@@ -296,6 +309,7 @@ func (h *host) Sending(c *hostend.Call) {
 }
 
 func (h *host) Received(c *hostend.Call, res homeproxy.Result) {
+	h.noteInterruption(c, res)
 	if !res.NeedsCopy {
 		h.asked, h.stands = false, false
 	}
@@ -314,6 +328,9 @@ func (h *host) Continue(c *hostend.Call, res homeproxy.Result) hostend.Step {
 		}
 	case c.Nr == syscall.SYS_TIMER_GETOVERRUN && res.Ret >= 0:
 		res.Ret = h.m.Overruns(0, res.Ret)
+		if res.Ret != h.p.overruns && len(h.y.stubs) == 1 && !h.traced && h.w.onlyFaults(signalsTimer, copies) {
+			broken(LawSignals, "timer_getoverrun differs from the last signal of the timer")
+		}
 	case c.Data != nil:
 		return h.m.Scatter(c, res)
 	}
@@ -330,6 +347,7 @@ func (h *host) Respond(c *hostend.Call, ret int64, here bool) {
 	case abi.IsRestart(ret) && !t.interrupt:
 		broken(LawInterrupts, "the program sees a restart code")
 	default:
+		h.checkAnswer(t, c, ret)
 		if t.finish(ret); c.Awaits != 0 || !abi.IsRestart(ret) {
 			h.asked, h.stands = false, false
 		}
@@ -348,6 +366,9 @@ func (h *host) NoteFragile(yes bool) {
 }
 
 func (h *host) Abandon() {
+	if !h.protected || h.w.hadOnly(signalsProcess, copies) && !h.w.calls("receive") {
+		broken(LawNeedless, "the host kills its guest")
+	}
 	h.act()
 	h.y.endGuest(killed)
 }

@@ -8,6 +8,7 @@ import (
 	"mosix/homeproxy"
 	"mosix/internal/abi"
 	"mosix/internal/id"
+	"mosix/test/order/stays"
 )
 
 // Law is a sentence that holds in any order of events.
@@ -25,11 +26,20 @@ const (
 	LawTransfers   Law = "A stop by mosix shortens no transfer."
 	LawLasts       Law = "A copy does not disturb a thread that waits in a transfer or for a System V object."
 	LawEnds        Law = "When the faults end, every call ends and all output appears."
+	LawRests       Law = "A stopped process computes nothing."
+	LawDeadline    Law = stays.LawDeadline
+	LawThreads     Law = "Guest and shadow end with the same threads."
+	LawPrompt      Law = "Held output gets its copy as soon as its readers need it."
+	LawSaves       Law = "A file is not emptied while the rest of its save waits for the next copy."
+	LawErrors      Law = "After a held write has failed, the next effect returns its error, or the process ends."
+	LawNeedless    Law = stays.LawNeedless
 	LawStates      Law = "A thread changes its state only as the tables below say."
 )
 
 // Laws lists them for the manual.
-var Laws = []Law{LawOnce, LawFinal, LawOneInstance, LawSignals, LawSignalFirst, LawBegins, LawInterrupts, LawTransfers, LawLasts, LawEnds, LawStates}
+var Laws = []Law{LawOnce, LawFinal, LawOneInstance, LawSignals, LawSignalFirst, LawBegins, LawInterrupts, LawTransfers, LawLasts, LawEnds,
+	LawRests, LawDeadline, LawThreads, LawPrompt, LawSaves, LawErrors, LawNeedless,
+	stays.LawLease, stays.LawImage, stays.LawAnswer, stays.LawAlone, stays.LawRoom, stays.LawView, stays.LawSettles, LawStates}
 
 // Change is a change of a thread's state.
 type Change struct{ End, From, To string }

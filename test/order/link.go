@@ -8,17 +8,23 @@ import (
 	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/wire"
+	"mosix/migrator/stay"
 )
 
 // link is a connection between two agents. A frame is the function that handles it. link implements homeend.Host.
 type link struct {
-	home     *home
-	host     *host
-	up, down []func()
-	cut      bool // further frames are lost
+	home        *home
+	host        *host
+	conn        stay.Conn
+	paused      bool   // home has got PauseSignals
+	lastAwaited uint64 // number of the last sigAwaited
+	up, down    []func()
+	cut         bool            // further frames are lost
+	asked       homeend.Urgency // since the last copy
+	copying     bool            // home has got the cut of a later one
 }
 
-func (y *stay) listLinks() {
+func (y *away) listLinks() {
 	y.links = slices.DeleteFunc(y.links, func(l *link) bool { return l.cut && len(l.up) == 0 || l.home != y.home })
 	for _, l := range y.links {
 		name := "home reads"
@@ -47,28 +53,6 @@ func (l *link) close(late int) {
 	}
 }
 
-// connect is the Attach frame and its answer.
-func (y *stay) connect() {
-	home, host := y.home, y.host
-	switch {
-	case !home.claim.Attach():
-		y.endGuest(killed)
-		y.hostOff = true
-	case home.claim.Phase() != homeend.Away:
-	case home.m.Doubts(host.m.Heard()):
-		home.claim.Doom("in doubt")
-	default:
-		host.m.Attached(abi.SigBit(sigRead))
-		l := &link{home: home, host: host}
-		y.links, home.link, host.link, host.told = append(y.links, l), l, l, false
-		home.m.Connect(l, host.m.Heard())
-		host.follow(y.store.IsValid())
-		host.table.Connect(true)
-		host.table.Resend()
-		host.m.Resend()
-	}
-}
-
 func (l *link) send(frame func()) {
 	if l.home.act(); !l.cut {
 		l.down = append(l.down, frame)
@@ -80,13 +64,23 @@ func (l *link) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
 }
 
 func (l *link) Signal(s homeend.Signal) {
+	l.checkSignal(s)
 	l.send(func() {
 		l.host.signal(wire.SignalBody{TID: s.TID, Info: s.Info, Number: s.Number, Directed: s.Directed})
 	})
 }
 
-func (l *link) Stopped(yes bool)          { l.send(func() { l.host.m.Halt(yes) }) }
-func (l *link) WantsCopy(homeend.Urgency) { l.send(func() { l.host.holds = true }) }
+func (l *link) Stopped(yes bool) {
+	l.send(func() {
+		l.host.halted = yes
+		l.host.m.Halt(yes)
+	})
+}
+
+func (l *link) WantsCopy(u homeend.Urgency) {
+	l.checkWish(u)
+	l.send(func() { l.host.holds = true })
+}
 
 func (l *link) Lasts(tid id.HomePID, seq id.Seq, yes bool) {
 	l.send(func() { l.host.m.Lasts(wire.LastsBody{TID: tid, Seq: seq, Yes: yes}) })
@@ -102,6 +96,9 @@ func (h *host) send(frame func(*link, *homeend.Machine)) {
 
 func (h *host) Call(tid id.HomePID, seq id.Seq, req homeproxy.Request, restart bool) {
 	h.send(func(l *link, m *homeend.Machine) {
+		if h.w.had[namesOldCopy] > 0 && l.home.hasLaterCut() && req.Copy == 0 { // home must not rely on the host
+			req.Copy = l.home.Number
+		}
 		if !m.Call(l, tid, seq, req, restart) {
 			broken(LawOnce, "the shadow lacks a thread")
 		}
@@ -114,6 +111,7 @@ func (h *host) Cancel(tid id.HomePID, seq id.Seq) {
 		if !l.home.deaf {
 			m.Cancel(tid, seq)
 		}
+		l.home.cancelledAt = h.w.now
 		l.home.deaf = false
 	})
 }
@@ -122,23 +120,43 @@ func (h *host) AskLasts(tid id.HomePID, seq id.Seq) {
 	h.send(func(_ *link, m *homeend.Machine) { m.AskLasts(tid, seq) })
 }
 
-func (h *host) Hold(yes bool) {
+func (h *host) PauseSignals(yes bool) {
+	h.pauses = yes
+	if h.runs("copy") {
+		broken(LawNeedless, "a copy waits for a pause of the signals")
+	}
 	h.send(func(l *link, m *homeend.Machine) {
-		m.Hold(l, yes)
-		l.send(h.m.Held)
+		l.paused = yes
+		m.PauseSignals(l, yes)
+		l.send(h.m.PauseAnswered)
 	})
 }
 
-func (*host) Masks(map[id.HomePID]uint64) {}
+func (h *host) Masks(masks map[id.HomePID]uint64) {
+	h.masks = len(masks)
+	for tid, mask := range masks {
+		if mask&^maskOf(tid) != 0 {
+			broken(LawSignals, "home gets a mask that the program has not set")
+		}
+	}
+}
 
 // WantCopy checks that a call needs no second copy if only a blocked signal has come.
 func (h *host) WantCopy() {
+	h.woken = true
+	if !h.protected || h.w.hadOnly(copies) && h.w.callsOnly("ask", "sleep", "load", "swap", "input") {
+		broken(LawNeedless, "a call without an effect waits for a copy")
+	}
 	if h.asked = true; h.stands && len(h.y.stubs) == 1 && h.w.hadOnly(signalsAwaited) && h.w.opOf(h.p.tasks[0]).nr != abi.SysRtSigtimedwait && h.w.opOf(h.p.tasks[0]).nr != abi.SysMmap {
 		broken(LawBegins, "a blocked signal keeps it from beginning")
 	}
 }
 
 func (h *host) WantHome(why string) {
+	if h.asksHome || h.w.hadOnly() && !h.w.calls("fork", "view", "tell") && (len(h.y.stubs) == 1 || !h.w.calls("killgroup", "receive", "poke", "prod")) {
+		broken(LawNeedless, "the guest goes home for "+why)
+	}
+	h.asksHome = true
 	if h.wantsHome = true; h.w.trace != nil {
 		*h.w.trace = append(*h.w.trace, "    host wants home: "+why)
 	}

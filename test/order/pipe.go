@@ -1,6 +1,10 @@
 package order
 
 import (
+	"slices"
+	"time"
+
+	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/ledger"
 	"mosix/internal/abi"
 )
@@ -43,9 +47,27 @@ func (h *home) Enlarge(ledger.Entry) bool {
 
 // CanRelay excludes an agent that is about to die: docs/limits.md lists that fault.
 func (h *home) CanRelay(ledger.Entry) bool { return h.w.had[homeDies] == 0 }
-func (*home) Relays(ledger.File) bool      { return false }
+func (h *home) Relays(f ledger.File) bool  { return h.relays[f.Inode] }
 
 func (h *home) Relay(e ledger.Entry) {
+	if h.sent[abi.SIGTERM] == 0 && !h.w.calls("abort") && h.y.guest != nil {
+		broken(LawNeedless, "calls pass a held write, although no signal has asked the process to end")
+	}
+	if !h.relays[e.FD] && h.w.now < h.writingSince+homeend.StallTime {
+		broken(LawDeadline, "a held write does not wait for its reader")
+	}
 	h.fuse = 0
+	h.relays[e.FD] = true
 	h.streams[e.FD] += string(e.Data)
+}
+
+// checkStall checks a process whose pipe has been full for longer than homeend.StallTime.
+func (h *home) checkStall() {
+	if hasHost(h.w) && h.link != nil && len(h.y.host.m.Due()) > 0 && h.w.had[cancelLost]+h.w.had[interruptFails] == 0 && !h.exits && h.w.now > h.cancelledAt+3*time.Second/2 {
+		broken(LawEnds, "a cancelled call waits for the outbox")
+	}
+	waits := func(s *stub) bool { return s.call != nil && s.writesHeldToPipe() }
+	if h.ending && h.w.had[homeDies]+h.w.had[stops]+h.w.had[interruptFails] == 0 && h.w.now > max(h.writingSince, h.endingSince)+time.Second && slices.ContainsFunc(h.y.stubs, waits) {
+		broken(LawEnds, "a process that was asked to end waits for its reader")
+	}
 }

@@ -3,6 +3,7 @@ package order
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"mosix/homeproxy/homeend"
 	"mosix/homeproxy/hostend"
@@ -33,12 +34,13 @@ func (h *host) trace() {
 }
 
 func (h *host) borrow(wait waiter) {
-	h.m.Queue(1)
-	for !h.m.Borrow() {
-		wait(func() bool { return !h.traced })
-	}
+	h.m.Borrow(func(free func() bool) bool {
+		h.borrowers++
+		wait(free)
+		h.borrowers--
+		return true
+	})
 	h.trace()
-	h.m.Queue(-1)
 }
 
 // release lets the held threads go, and then gives the right to trace back by done.
@@ -66,6 +68,7 @@ func (h *host) seize(wait waiter, tid id.HomePID) *task {
 	if wait(func() bool { return t.held || h.p.task(tid) == nil }); !t.held {
 		return nil
 	}
+	h.stopping = 0
 	h.m.Stopped(heldOf(t)[0])
 	return t
 }
@@ -75,6 +78,15 @@ func (h *host) queue(wait waiter, c *hostend.Call, ts ...*task) {
 	for _, x := range heldOf(ts...) {
 		for si, process, ok := h.m.NextSignal(x, true); ok; si, process, ok = h.m.NextSignal(x, true) {
 			wait(always)
+			if h.refusesSignal {
+				h.refusesSignal = false
+				h.m.Queued(false)
+				continue
+			}
+			sealed := slices.ContainsFunc(h.p.tasks, func(t *task) bool { return t.wait.homeward }) // until it is at home
+			if si.Signo() == sigCore && !sealed || si.Signo() == sigOneShot && h.w.had[hostDies] == 0 || si.Signo() == sigRead {
+				broken(LawSignals, "the guest gets a signal that needs its home")
+			}
 			// A new agent does not know from which timer a pending signal is; see docs/limits.md.
 			if si.Signo() == sigTimer && h.w.keepsSignals() && h.w.had[hostDies] == 0 && h.Signals(x.TID).Pending&abi.SigBit(sigTimer) != 0 {
 				broken(LawSignals, "a timer has two pending signals")
@@ -87,10 +99,12 @@ func (h *host) queue(wait waiter, c *hostend.Call, ts ...*task) {
 			h.m.Queued(true)
 		}
 	}
-	h.m.Continue(heldOf(ts...))
+	h.m.EndSignals(heldOf(ts...))
 }
 
 func (h *host) Stop(tid id.HomePID, c *hostend.Call) {
+	h.checkStop()
+	h.stopping = tid
 	h.trace()
 	h.spawn("stop", func(wait waiter) { h.stop(wait, tid, c) })
 }
@@ -103,16 +117,24 @@ func (h *host) stop(wait waiter, tid id.HomePID, c *hostend.Call) {
 	if t != nil && c != nil && c.Awaits != 0 && c.Request.Nr == 0 {
 		for _, si := range dequeue(&h.p.pending, c.Awaits, 1) {
 			h.m.Taken(&si)
+			h.p.handled[sigAwaited] += int(si.Overruns())
 			t.finish(sigAwaited)
 			h.m.EndBlock(tid)
 		}
 	}
-	h.release(wait, func() { h.m.Return(t != nil) })
+	h.release(wait, func() {
+		h.stopping = 0
+		if t == nil && h.failedAt == 0 && !h.w.calls("touch") && h.w.had[signalRefused] == 0 {
+			h.failedAt = h.Now()
+		}
+		h.m.Return(t != nil)
+	})
 }
 
 // brake stops a thread that computes, as the precopy of a homecoming does.
 func (h *host) brake(wait waiter) {
 	if h.borrow(wait); h.m.Choose(leader) {
+		h.stopping = leader
 		h.stop(wait, leader, nil)
 	} else {
 		h.release(wait, func() { h.m.Return(true) })
@@ -121,7 +143,7 @@ func (h *host) brake(wait waiter) {
 
 // bear returns the step of a clone whose thread exists at home.
 func (h *host) bear(c *hostend.Call) hostend.Step {
-	return hostend.Hold(func() {
+	return hostend.Keep(func() {
 		h.spawn("birth", func(wait waiter) {
 			if h.borrow(wait); c.Waits() {
 				h.stuck = false
@@ -137,108 +159,153 @@ func (h *host) bear(c *hostend.Call) hostend.Step {
 
 var errGaveUp = errors.New("home is out of reach")
 
-// freeze stops the guest, and takes its image.
-func (h *host) freeze(wait waiter, copying bool, quit func() bool) (s *snapshot, cut wire.CutBody, err error) {
-	m := h.m
-	await := func(done func() bool) bool {
-		if err == nil {
-			if wait(func() bool { return done() || quit() }); quit() {
-				err = errGaveUp
-			}
-		}
-		return err == nil
+// freezer implements hostend.Tracer.
+type freezer struct {
+	h      *host
+	wait   waiter
+	quit   func() bool
+	freeze *hostend.Freeze
+	failed bool // a wait
+	traces bool
+}
+
+func (f *freezer) Await(_ time.Duration, done func() bool) bool {
+	f.wait(func() bool { return done() || f.quit() })
+	f.failed = f.failed || f.quit()
+	f.h.preparing = !f.quit()
+	return !f.quit()
+}
+
+func (*freezer) AwaitMemory() error     { return nil }
+func (f *freezer) AwaitOwed() bool      { return f.Await(0, func() bool { return !f.h.table.Sending() }) }
+func (f *freezer) Held() []hostend.Held { return heldOf(f.h.held()...) }
+
+func (f *freezer) StopThreads(interrupted func()) error {
+	h := f.h
+	if !f.traces {
+		f.traces = true
+		h.trace()
 	}
-	answered := func() bool { return !m.IsAsking() }
-	if m.Close(); !await(func() bool { return !m.Bears() }) {
-		return nil, cut, err
+	for _, t := range h.p.tasks {
+		t.interrupt = !t.held && h.m.State(t.tid) != hostend.Spared
 	}
-	h.borrow(wait)
-	if m.Hold(copying); await(answered) {
-		err = m.Spare()
-	}
-	for err == nil && m.Unspare() {
-		for _, t := range h.p.tasks {
-			t.interrupt = !t.held && m.State(t.tid) != hostend.Spared
-		}
-		wait(always)
-		m.Freeze()
-		await(func() bool { return !slices.ContainsFunc(h.p.tasks, func(t *task) bool { return t.interrupt }) })
-	}
-	wait(func() bool {
+	f.wait(always)
+	interrupted()
+	ok := f.Await(0, func() bool { return !slices.ContainsFunc(h.p.tasks, func(t *task) bool { return t.interrupt }) })
+	f.wait(func() bool {
 		return !slices.ContainsFunc(h.p.tasks, func(t *task) bool { return t.interrupt && t.at != notified })
 	})
-	held := heldOf(h.held()...)
-	for _, x := range held {
-		m.Stopped(x)
-		h.p.task(x.TID).showRestart()
+	if !ok || len(h.held()) == 0 {
+		return errGaveUp
 	}
-	if m.Frozen(held); await(func() bool { return !h.table.Sending() }) {
-		m.HoldSignals()
+	return nil
+}
+
+func (f *freezer) Repair() {
+	for _, t := range f.h.held() {
+		t.showRestart()
 	}
-	if !await(answered) {
+}
+
+func (f *freezer) QueueSignals() bool {
+	f.h.queue(f.wait, nil, f.h.held()...)
+	return true
+}
+
+// capture freezes the guest, and takes its image.
+func (f *freezer) capture(copying bool) (s *snapshot, cut wire.CutBody, err error) {
+	h, m := f.h, f.h.m
+	h.freezes++
+	h.preparing = true
+	f.freeze, err = m.Freeze(f, copying)
+	h.preparing = false
+	if err != nil {
 		return nil, cut, err
 	}
-	signals, cut := m.Cut()
+	if f.failed {
+		broken(LawFinal, "a freeze succeeds although one of its steps has failed")
+	}
+	h.checkFrozen(copying)
+	signals, cut := f.freeze.Signals, f.freeze.Cut
 	s, h.copying = h.p.capture(h.held()), copying
+	h.checkImage(s, signals)
 	for i := range s.Threads {
 		if r := &s.Threads[i].Regs; r.OrigRAX == abi.SysRestartSyscall && int64(r.RAX) == -abi.ERestartBlock {
-			nr, _ := m.Restarted(s.Threads[i].TID)
+			nr, until := m.Restarted(s.Threads[i].TID)
+			if known := h.p.task(s.Threads[i].TID).wait.until; known != 0 && known != until {
+				broken(LawDeadline, "an image lacks the deadline of a wait")
+			}
 			r.OrigRAX = uint64(nr)
 		}
 	}
 	if copying {
 		m.Complete(&s.Process)
 	}
+	if s.Threads[0].TID != leader || len(s.Threads) != len(h.p.tasks) {
+		broken(LawThreads, "an image lacks a thread, or its leader is not first")
+	}
 	for _, sig := range signals {
 		if sig.Process {
 			s.Pending = append(s.Pending, sig.Info)
-		} else { // only the leader gets such signals
-			s.Threads[0].Pending = append(s.Threads[0].Pending, sig.Info)
+		}
+		for i := range s.Threads {
+			if th := &s.Threads[i]; !sig.Process && th.TID == sig.TID {
+				th.Pending = append(th.Pending, sig.Info)
+			}
 		}
 	}
 	return s, cut, nil
 }
 
-func (h *host) resume(wait waiter, number uint64, sent bool) {
-	if !h.m.IsFreezing() {
-		h.m.Open()
-		return
+func (f *freezer) resume(number uint64, sent bool) {
+	h := f.h
+	if f.freeze != nil {
+		h.stands = h.asked && number != 0 && abi.IsRestart(int64(h.p.tasks[0].regs.RAX))
+		toucher := slices.IndexFunc(f.Held(), f.freeze.TouchesAtOnce)
+		mustEnd := h.m.KnowsTooMuch() && h.protected
+		f.freeze.Thaw(number, sent)
+		if h.pauses || mustEnd && h.protected && h.y.guest != nil {
+			broken(LawEnds, "a guest stays without signals, or waits for a move in place of a takeover")
+		}
+		if sent && toucher >= 0 {
+			h.touch(h.held()[toucher])
+		}
+		h.release(f.wait, f.freeze.End)
 	}
-	if h.m.Thaw(heldOf(h.held()...)) {
-		h.queue(wait, nil, h.held()...)
-	}
-	h.stands = h.asked && number != 0 && abi.IsRestart(int64(h.p.tasks[0].regs.RAX))
-	h.m.Resume(heldOf(h.held()...), number, sent)
-	h.release(wait, h.m.Resumed)
+	h.freezes--
 }
 
-func (h *host) mayMove() bool { return h.link != nil && !h.runs("copy") && !h.runs("homecoming") }
-func (h *host) mayCopy() bool { return h.mayMove() && h.m.MayCopy() }
-func (h *host) startCopy()    { h.spawn("copy", h.copy) }
-
 func (h *host) copy(wait waiter) {
-	l, held, began := h.link, h.holds, h.w.nonce
-	quit := func() bool { return l == nil || h.link != l || h.gaveUp }
-	h.holds, h.gaveUp = false, false
-	s, cut, err := h.freeze(wait, true, quit)
+	held, began := h.holds, h.w.nonce
+	quit := func() bool { return h.gaveUp }
+	h.holds = false
+	f := &freezer{h: h, wait: wait, quit: quit}
+	s, cut, err := f.capture(true)
 	answered, taken := err != nil, false
 	final := func(l *link, _ *homeend.Machine) {
 		ok := l.home.receiveFinal(cut.Number, s)
 		l.send(func() { answered, taken = true, ok })
 	}
-	small := err == nil && (h.w.nonce%2 == 0 || h.m.KnowsTooMuch())
+	small := err == nil && !h.torn && (h.w.nonce%2 == 0 || h.m.KnowsTooMuch())
 	if err == nil {
 		h.w.nonce++
 		cut.Number = hostend.FirstCopy + h.w.nonce
-		if h.send(func(l *link, _ *homeend.Machine) { l.home.receiveCut(l, cut) }); small {
+		h.copies[cut.Number] = s.worked
+		sent := cut
+		h.send(func(l *link, _ *homeend.Machine) { l.home.receiveCut(l, sent) })
+		if small {
 			h.send(final)
+		}
+		if h.torn {
+			h.torn, answered = false, true
+			cut.Number, err = 0, errGaveUp
 		}
 	}
 	if wait(always); h.m.KnowsTooMuch() {
 		h.y.endGuest(killed)
 		return
 	}
-	if h.resume(wait, cut.Number, small); errors.Is(err, hostend.ErrUnchanged) {
+	if f.resume(cut.Number, small); errors.Is(err, hostend.ErrUnchanged) {
 		h.holds, h.tried = h.holds || held, began
 		return
 	} else if err == nil && !small && !quit() {
@@ -247,36 +314,5 @@ func (h *host) copy(wait waiter) {
 	if wait(func() bool { return answered || quit() }); !taken {
 		h.holds, cut.Number = true, 0
 	}
-	h.m.Copied(cut.Number)
-}
-
-func (h *host) mayGoHome() bool {
-	home := h.y.home
-	return h.mayMove() && home != nil && !home.trip && home.claim.Doom("") == "" && !home.taking && !home.runs("takeover")
-}
-
-func (h *host) startHomecoming() {
-	y, home, l, partial := h.y, h.y.home, h.link, h.protected
-	lost := func() bool { return h.gaveUp || y.home != home || y.host != h || y.guest == nil }
-	var last *snapshot
-	h.gaveUp, home.trip, home.cut = false, true, nil
-	home.spawn("welcome", func(wait waiter) {
-		if wait(func() bool { return last != nil || lost() }); !lost() {
-			home.welcome(wait, last, partial, lost)
-		}
-		home.trip = false
-	})
-	h.spawn("homecoming", func(wait waiter) {
-		s, _, err := h.freeze(wait, false, func() bool { return lost() || h.link != l })
-		if err == nil {
-			h.frozen, last = true, s
-			h.disconnect()
-		} else {
-			h.gaveUp = true
-		}
-		wait(func() bool { return y.home != home || !home.trip })
-		h.m.Stay()
-		h.resume(wait, 0, false)
-		h.frozen = false
-	})
+	h.copied(cut.Number)
 }

@@ -1,7 +1,7 @@
 // Package order runs the real machines of both ends in a simulated world, and checks the laws after each step.
 // Its one invariant: equal scripts give equal traces.
 //
-// Real are homeend, hostend, ledger, files, the table of calls and the kept pages of a visit. The program, both
+// Real are homeend, hostend, stay, ledger, files, the table of calls and the kept pages of a visit. The program, both
 // kernels, the stub, the link and the goroutines of the agents are models.
 package order
 
@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strconv"
 	"time"
 
 	"mosix/homeproxy"
@@ -23,7 +24,7 @@ type world struct {
 	things things
 
 	native *process // the process while it is at home
-	stay   *stay    // while it is away
+	stay   *away    // while it is away
 	visit  *visit   // while it is at home, and its host has kept its pages
 	ended  bool
 	mayEnd bool // all is done, so the leader exits
@@ -33,6 +34,7 @@ type world struct {
 	asleep           bool            // home's kernel has shown the leader in its present call
 	had              map[string]int  // the faults so far
 	busyAt           time.Duration   // when a thread last ran
+	situation        situation       // of the present step
 	steps            []step          // that can happen next
 	trace            *[]string       // nil: none is kept
 	seen             map[Change]bool // nil: not collected
@@ -49,7 +51,7 @@ func (s step) String() string {
 	if s.n == 0 {
 		return s.name
 	}
-	return fmt.Sprint(s.name, " ", s.n)
+	return s.name + " " + strconv.Itoa(s.n)
 }
 
 func (w *world) can(name string, n id.HomePID, do func()) {
@@ -66,19 +68,25 @@ func (v *Violation) Error() string { return fmt.Sprintf("broken: %q: %s", v.Law,
 
 func broken(law Law, detail string) { panic(&Violation{law, detail}) }
 
-// hadOnly reports whether all faults so far are among these.
+// hadOnly is onlyFaults, but counts a long delay as a fault too.
 func (w *world) hadOnly(faults ...string) bool {
+	return w.now < time.Second/2 && w.onlyFaults(faults...)
+}
+
+// onlyFaults reports whether all faults so far are among these.
+func (w *world) onlyFaults(faults ...string) bool {
 	for f := range w.had {
 		if !slices.Contains(faults, f) {
 			return false
 		}
 	}
-	return w.now < time.Second/2 // a long delay is a fault too
+	return true
 }
 
 func (w *world) recorder(end string) homeproxy.Recorder {
 	laws := &Checker{End: end, Seen: w.seen}
 	return func(e homeproxy.Event) {
+		w.noteEvent(e)
 		if w.trace != nil {
 			*w.trace = append(*w.trace, fmt.Sprint("    ", end, " ", e))
 		}
@@ -185,6 +193,9 @@ func (w *world) take(s step) {
 			y.end()
 		} else if y != nil {
 			y.checkCopy()
+			if y.home != nil {
+				y.home.checkWishes()
+			}
 		}
 	}()
 	s.do()
