@@ -34,7 +34,7 @@ const (
 	ticks          = "30 ms pass"
 	readerWaits    = "reader waits"
 	terminates     = "SIGTERM"
-	signalsSecond  = "tgkill to thread 2"
+	signalsSecond  = "tgkill to the second thread"
 	hostSilent     = "host is silent"
 	fixedPipe      = "fixed pipe keeps room for"
 	signalsTimer   = "timer signal"
