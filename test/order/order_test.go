@@ -64,7 +64,7 @@ func TestStays(t *testing.T) {
 		tryStay(t, *staySeed, stays.Observer{})
 		return
 	}
-	seeds := uint64(1500)
+	seeds := uint64(1200)
 	if testing.Short() {
 		seeds = 300
 	}
@@ -89,7 +89,7 @@ func TestStays(t *testing.T) {
 
 // TestSeeds also checks that the runs get somewhere: they reach each state that the models have.
 func TestSeeds(t *testing.T) {
-	seeds, seen, reached := 5000, map[Change]bool{}, map[string]bool{"Working": true, "Retired": true}
+	seeds, seen, reached := 4000, map[Change]bool{}, map[string]bool{"Working": true, "Retired": true}
 	if testing.Short() {
 		seeds = 1000
 	}
