@@ -26,6 +26,9 @@ const (
 	inexact = 2
 )
 
+// patientTries is how often a thread may run on to begin its call.
+const patientTries = 50
+
 // errUncut says that the thread of a call has never stopped at a place where cut can end the call.
 var errUncut = errors.New("the thread does not reach its system call")
 
@@ -64,7 +67,7 @@ func (sl *slot) interrupt(p *tracer.Process) error {
 				return err
 			}
 		}
-		settled := sl.s.cut(sl, t)
+		settled := sl.s.cut(sl, t, try < patientTries)
 		// Release requeues any signal that the ptrace stop has dequeued.
 		if err := t.Release(); err != nil || settled {
 			return err
@@ -93,7 +96,8 @@ func (s *Shadow) endsBySelf(j *job) bool {
 // cut ends the call in sl according to the instruction pointer of the traced thread t. If t is just
 // before, in or just after the call, cut publishes the result and sends t back into the stub's
 // loop. cut returns false if t has not reached the call; the caller must then try again.
-func (s *Shadow) cut(sl *slot, t *tracer.Thread) bool {
+// With patient, only one call of a thread ends before it begins. On a busy home, a fast timer would starve the thread.
+func (s *Shadow) cut(sl *slot, t *tracer.Thread, patient bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.machine.Interrupts(sl.tid) {
@@ -112,6 +116,10 @@ func (s *Shadow) cut(sl *slot, t *tracer.Thread) bool {
 	}
 	switch {
 	case idle, rip >= taken && rip <= call: // the call has not begun
+		if patient && sl.withdrawn && !t.Halted {
+			return false
+		}
+		sl.withdrawn = true
 		sl.Ret = s.callHalted(sl, t)
 	case rip <= end+markSize && rip >= end && inCall && rax == -int64(kern.EINTR):
 		sl.Ret = rax

@@ -37,6 +37,8 @@ type slot struct {
 	tid id.HomePID
 	job *job // the last one that the stub has got
 
+	withdrawn bool // cut has ended one of its calls before that began
+
 	boost  *boost.Boost // nil while the thread has its normal priority
 	called time.Time    // start of the thread's last call
 }
