@@ -33,6 +33,7 @@ type venture struct {
 	life     time.Duration // the CPU time that it is expected to have ahead
 	ready    time.Duration // how long it has been computing, by the clock
 	stream   time.Duration // see Birth.Stream
+	asked    bool          // see Birth.Asked
 	bytes    uint64        // that its move sends
 	compared uint64        // see Birth.Libraries
 }
@@ -54,7 +55,7 @@ func (v View) tooDear(x venture, n float64) string {
 	}
 	first := min(v.Budget.Scale, 1) * firstMove.Seconds() / max(v.Self.CPUs, 1)
 	unproven := x.stream < proofTime && (x.stream > 0 || x.cost == budget.Cost{})
-	if unproven && x.life.Seconds() < 2*(move+first) {
+	if unproven && !x.asked && x.life.Seconds() < 2*(move+first) {
 		return fmt.Sprintf("it is expected to end after %.2f s more of CPU time, which is too soon to pay for the first move of its kind", x.life.Seconds())
 	}
 	stake := budget.Stake(x.bytes + x.compared/4) // to compare a byte costs a quarter as much

@@ -206,6 +206,7 @@ type Birth struct {
 	Libraries  uint64        // bytes of code that it has mapped, and that a first move compares with the files of its target
 	Ready      time.Duration // how long it has been computing, by the clock
 	Stream     time.Duration // how long brief processes of its kind have followed each other; 0: it is not one of those
+	Asked      bool          // a user wants it placed, and so takes the risk of a first move
 }
 
 // Told pairs an Answer with the node that gave it.

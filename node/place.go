@@ -62,7 +62,7 @@ func (cs *commands) Place(ctx context.Context, asker control.Asker, req api.Plac
 	ctx, cancel := context.WithTimeout(ctx, birthTime)
 	defer cancel()
 	cost := cs.balance.costs().Of(unknownBytes)
-	birth := balancer.Birth{Life: life, Bytes: unknownBytes, Cost: cost, Barred: cs.permits.barred(p, r, &v),
+	birth := balancer.Birth{Asked: true, Life: life, Bytes: unknownBytes, Cost: cost, Barred: cs.permits.barred(p, r, &v),
 		Protection: balancer.Protection{On: r.Protect() != config.ProtectOff, Bytes: unknownBytes}}
 	out.To, _, out.Why = cs.balance.place(ctx, v, p, birth, map[id.Node]bool{})
 	if out.To == "" {
