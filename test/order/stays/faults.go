@@ -35,21 +35,30 @@ func (p *plan) end() { *p = plan{faulty: p.faulty, healsAt: p.healsAt} }
 // event is an order or a fault. One of its functions is set.
 type event struct {
 	name   string
+	about  topic
 	atHome func(*home, *process)
 	away   func(*away)
 	guest  func(*tenant)
 }
 
+// topic is a set of things for which events compete.
+type topic uint8
+
+const (
+	theCopy topic = 1 << iota // and the memory that a return from it needs
+	theWayHome
+)
+
 var orders, faults []event
 
 func init() {
 	orders = []event{
-		{name: "recall", atHome: (*home).drawRecall},
-		{name: "go home", guest: (*tenant).drawOrder},
+		{name: "recall", about: theWayHome, atHome: (*home).drawRecall},
+		{name: "go home", about: theWayHome, guest: (*tenant).drawOrder},
 		{name: "migrate", atHome: (*home).migrate},
 		{name: "reserve", atHome: (*home).keep},
-		{name: "spill", away: (*away).spill},
-		{name: "copy grows", away: func(a *away) { a.note(stay.CopyGrows{Need: a.need()}) }},
+		{name: "spill", about: theCopy | theWayHome, away: (*away).spill},
+		{name: "copy grows", about: theCopy, away: func(a *away) { a.note(stay.CopyGrows{Need: a.need()}) }},
 		{name: "stranger", away: (*away).meetStranger},
 	}
 	faults = []event{
@@ -62,16 +71,16 @@ func init() {
 		{name: "home's agent dies at a record", atHome: func(h *home, _ *process) { h.fuse = 1 + h.w.random.IntN(10) }},
 		{name: "home sleeps", atHome: func(h *home, _ *process) { h.suspend() }},
 		{name: "home moves", guest: func(t *tenant) { t.note(stay.HomeMoved{}) }},
-		{name: "memory changes", atHome: func(h *home, _ *process) { h.w.drawMemory() }},
-		{name: "owner returns", guest: func(t *tenant) { t.goHome(stay.GoHome{Effort: stay.Yield}, true) }},
+		{name: "memory changes", about: theCopy, atHome: func(h *home, _ *process) { h.w.drawMemory() }},
+		{name: "owner returns", about: theCopy | theWayHome, guest: func(t *tenant) { t.goHome(stay.GoHome{Effort: stay.Yield}, true) }},
 		{name: "guest is killed", guest: func(t *tenant) { t.end(abi.SIGKILL) }},
 		{name: "guest exits", guest: func(t *tenant) { t.end(1 << 8) }},
-		{name: "SIGKILL", away: func(a *away) { a.end(true) }},
+		{name: "SIGKILL", about: theWayHome, away: func(a *away) { a.end(true) }},
 		{name: "SIGTERM", away: func(a *away) { a.urge(abi.SIGTERM) }},
 		{name: "handled SIGINT", away: func(a *away) { a.urge(abi.SIGINT) }},
 		{name: "SIGSTOP", away: (*away).stop},
 		{name: "freezer", away: func(a *away) { a.frozenUntil = a.w.healing() }},
-		{name: "copy is given up", away: func(a *away) { a.note(stay.GiveUpCopy{Why: "No room."}) }},
+		{name: "copy is given up", about: theCopy, away: func(a *away) { a.note(stay.GiveUpCopy{Why: "No room."}) }},
 		{name: "copy is lost", away: (*away).loseCopy},
 	}
 }
@@ -125,7 +134,25 @@ func (w *world) drawPlan() {
 	if w.oneIn(4) {
 		w.drawMemory()
 	}
+	switch r.IntN(10) {
+	case 0:
+		w.focus(theCopy)
+		w.cast = all[2:]
+		w.drawMemory()
+	case 1:
+		w.focus(theWayHome)
+	}
 	w.faulty = len(w.events) > 2 || w.slowness > 0 || w.failures > 0
+}
+
+// focus keeps one event of the plan, and adds all of a topic. Chance alone seldom draws three given kinds together.
+func (w *world) focus(on topic) {
+	w.events = w.events[len(w.events)-1:]
+	for _, e := range slices.Concat(orders, faults) {
+		if e.about&on != 0 {
+			w.events = append(w.events, e)
+		}
+	}
 }
 
 // disturb lets the events of a plan happen, while a balancer sends the processes away.

@@ -45,13 +45,16 @@ type promise struct {
 }
 
 func (h *home) hasRoom(n stay.Need) bool {
-	used := n.Bytes + headroom
+	return h.promised()+n.Bytes+headroom <= n.Free || n.Bytes == 0 || n.Urgent
+}
+
+func (h *home) promised() (bytes uint64) {
 	for _, p := range h.promises {
 		if p.until == 0 || h.w.now < p.until {
-			used += p.bytes
+			bytes += p.bytes
 		}
 	}
-	return used <= n.Free || n.Bytes == 0 || n.Urgent
+	return bytes
 }
 
 func (h *home) promiseMemory(n stay.Need) *promise {

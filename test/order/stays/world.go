@@ -292,10 +292,35 @@ func (w *world) settle() {
 	w.plan.end()
 	w.freeMemory = plenty
 	w.awaitRest()
+	w.sendNewcomers()
 	for _, p := range w.processes {
 		w.home.recall(p, stay.Recall{Patient: true})
 	}
 	w.awaitRest()
+}
+
+// sendNewcomers sends a new process to each host. It needs what earlier stays must have given back: the place for a
+// small copy, a turn for a large one, and all memory that is not promised.
+func (w *world) sendNewcomers() {
+	h, first := w.home, len(w.processes)
+	for _, to := range w.hosts {
+		p := &process{id: id.Process{Home: homeNode, PID: id.HomePID(len(w.processes) + 1)}}
+		w.processes = append(w.processes, p)
+		h.spawn(func(r *routine) { h.leave(r, p, to) })
+	}
+	w.awaitRest()
+	for _, large := range []bool{false, true} {
+		for _, p := range w.processes[first:] {
+			a := h.aways[p]
+			require(a != nil, LawNeedless, "a new process cannot leave")
+			a.note(stay.CopyGrows{Need: stay.Need{Bytes: processSize, Free: h.promised() + processSize + headroom}})
+			t := a.guest.tenant
+			t.due = &stay.CopyDue{Large: large}
+			t.tryCopy()
+			t.planCopy()
+		}
+		w.awaitRest()
+	}
 }
 
 func (w *world) awaitRest() {
