@@ -203,7 +203,8 @@ func (m *Machine) attend() {
 			choose(t)
 		}
 	}
-	if m.noteFragile(); m.IsFreezing() || !m.running {
+	m.noteFragile()
+	if m.IsFreezing() || !m.running {
 		return
 	}
 	for i := range m.waiting {
@@ -276,7 +277,8 @@ func (m *Machine) sendExit(e exit) {
 // for a signal that no process has sent. But an earlier agent may have stopped it.
 func (m *Machine) Halt(yes bool) {
 	was := m.halted
-	if m.halted, m.haltKnown = yes, true; !m.IsFreezing() && (yes || was || m.process.IsStopped()) {
+	m.halted, m.haltKnown = yes, true
+	if !m.IsFreezing() && (yes || was || m.process.IsStopped()) {
 		m.process.Halt(yes)
 	}
 	m.attend()
