@@ -66,13 +66,13 @@ func (rc *reception) onControl(c transport.Conn) {
 	}
 	switch q.Op {
 	case opTarget:
-		_ = json.NewEncoder(c).Encode(rc.targets.describeTarget())
+		_ = json.NewEncoder(c).Encode(rc.targets.describeTarget()) // the asker notices a lost answer
 		return
 	case opAdmits:
-		_ = json.NewEncoder(c).Encode(rc.admits(c.Peer()))
+		_ = json.NewEncoder(c).Encode(rc.admits(c.Peer())) // likewise
 		return
 	case opHasGuest:
-		_ = json.NewEncoder(c).Encode(guestAnswer{Op: opHasGuest, Has: rc.host.HasGuest(c.Peer(), q.Process)})
+		_ = json.NewEncoder(c).Encode(guestAnswer{Op: opHasGuest, Has: rc.host.HasGuest(c.Peer(), q.Process)}) // likewise
 		return
 	case opLocked:
 		s, _ := rc.home.State(q.Process)
@@ -80,7 +80,7 @@ func (rc *reception) onControl(c transport.Conn) {
 		return
 	case opOffer:
 		if q.Offer != nil {
-			_ = json.NewEncoder(c).Encode(rc.balance.onOffer(c.Peer(), *q.Offer))
+			_ = json.NewEncoder(c).Encode(rc.balance.onOffer(c.Peer(), *q.Offer)) // the asker notices a lost answer
 		}
 		return
 	case opRelay:
@@ -100,12 +100,12 @@ func (rc *reception) onControl(c transport.Conn) {
 	case opWant:
 		if q.Asker != nil {
 			q.Asker.Name = c.Peer()
-			_ = json.NewEncoder(c).Encode(rc.balance.onWant(*q.Asker))
+			_ = json.NewEncoder(c).Encode(rc.balance.onWant(*q.Asker)) // the asker notices a lost answer
 		}
 		return
 	case opGive:
-		_ = c.SetDeadline(time.Time{}) // the move takes as long as its link needs
-		_ = json.NewEncoder(c).Encode(rc.balance.onGive(rc.ctx, c.Peer(), q.Process))
+		_ = c.SetDeadline(time.Time{})                                                // the move takes as long as its link needs
+		_ = json.NewEncoder(c).Encode(rc.balance.onGive(rc.ctx, c.Peer(), q.Process)) // likewise
 		return
 	}
 	_ = c.SetDeadline(time.Time{})

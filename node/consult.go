@@ -86,7 +86,7 @@ func (b *balance) cancelReservations(p id.Process, told []balancer.Told, to id.N
 		start(func() {
 			ctx, cancel := context.WithTimeout(b.ctx, consultTime)
 			defer cancel()
-			_ = b.cluster.ask(ctx, name, request{Op: opCancel, Process: p}, &struct{}{})
+			_ = b.cluster.ask(ctx, name, request{Op: opCancel, Process: p}, &struct{}{}) // a reservation also expires
 		})
 	}
 }

@@ -26,7 +26,7 @@ func (n *Node) serveUsers() (stop func(), err error) {
 		closePorts()
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
-		_ = n.server.Shutdown(ctx)
+		_ = n.server.Shutdown(ctx) // the agent ends, also with open requests
 	}, nil
 }
 
