@@ -19,7 +19,7 @@ import (
 var release = flag.String("release", "0235e809", "commit whose agent TestBesideRelease runs on one node")
 
 // TestBesideRelease: an agent of the last release works with this one, as home and as host. Jobs leave, come
-// home, are taken over, and end on the host.
+// home, are taken over, and are away while the old agent is replaced.
 func TestBesideRelease(t *testing.T) {
 	soak.Only(t, "release")
 	need(t, "git")
@@ -27,21 +27,45 @@ func TestBesideRelease(t *testing.T) {
 	for role, node := range map[string]id.Node{"home": "n1", "host": "n2"} {
 		t.Run(role, func(t *testing.T) {
 			chooser := filepath.Join(t.TempDir(), "mosixd")
-			script := fmt.Sprintf("#!/bin/sh\n[ $(hostname) = %s ] && set -- released \"$@\" || set -- current \"$@\"\nagent=%s/bin/%s/$1/mosixd; shift; exec $agent \"$@\"\n",
+			script := fmt.Sprintf("#!/bin/sh\n[ $(hostname) = %s ] && [ ! -e /tmp/upgraded ] && set -- released \"$@\" || set -- current \"$@\"\nagent=%s/bin/%s/$1/mosixd; shift; exec $agent \"$@\"\n",
 				node, lab.Root, filepath.Base(agents))
 			must(t, os.WriteFile(chooser, []byte(script), 0o755))
 			s, err := Up(lab.Options{Name: "release", Mosixd: chooser, Bind: []string{agents}})
 			must(t, err)
 			defer func() { must(t, s.Down()) }()
-			agent, err := s.Agent(node)
-			must(t, err)
-			if exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", agent.HostPID)); filepath.Base(filepath.Dir(exe)) != "released" {
-				t.Fatalf("%s runs %q: %v", node, exe, err)
-			}
+			must(t, s.runsAgent(node, "released"))
 			mixes := []Mix{Full(), Quiet(), Full().With(Mix{"threads": 1, "relay": 0, "thread": 0})}
-			must(t, s.withJobs(Watch{}, mixes, s.tour))
+			must(t, s.withJobs(Watch{}, mixes, func(jobs []*Job) error {
+				if err := s.tour(jobs); err != nil {
+					return err
+				}
+				return s.upgrade(node, jobs)
+			}))
 		})
 	}
+}
+
+// runsAgent checks from which directory of buildAgents the agent of node comes.
+func (s *Site) runsAgent(node id.Node, dir string) error {
+	agent, err := s.Agent(node)
+	if err != nil {
+		return err
+	}
+	exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", agent.HostPID))
+	if filepath.Base(filepath.Dir(exe)) != dir {
+		return fmt.Errorf("%s runs %q: %v", node, exe, err)
+	}
+	return nil
+}
+
+// upgrade lets the current agent find what the released one has left on node. The jobs must print before and after that.
+func (s *Site) upgrade(node id.Node, jobs []*Job) error {
+	advance := func(j *Job) error { return j.advance(50) }
+	if err := errors.Join(each(jobs, advance), os.WriteFile(s.Path(node, "/tmp/upgraded"), nil, 0o644)); err != nil {
+		return err
+	}
+	_, err := s.AgentKill(node)
+	return errors.Join(err, s.StartAgent(node), s.runsAgent(node, "current"), each(jobs, advance))
 }
 
 // buildAgents returns a directory with released/mosixd and current/mosixd.
@@ -92,5 +116,5 @@ func (s *Site) tour(jobs []*Job) error {
 			return err
 		}
 	}
-	return each(jobs, func(j *Job) error { return j.send("n2") }) // they end there
+	return each(jobs, func(j *Job) error { return j.send("n2") })
 }
