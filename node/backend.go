@@ -282,7 +282,8 @@ func (cs *commands) Migrate(ctx context.Context, asker control.Asker, req api.Mi
 		o.To = to
 	default:
 		var ok bool
-		if o.To, ok = cs.cluster.member(ctx, req.To); !ok {
+		o.To, ok = cs.cluster.member(ctx, req.To)
+		if !ok {
 			return api.MigrateResult{}, fmt.Errorf("node %q: %w; mosixctl status lists the nodes", req.To, control.ErrNoNode)
 		}
 	}

@@ -124,7 +124,8 @@ func (b *balance) open() error {
 	b.agent.GuestNice = b.conf.GuestNice
 	b.agent.Caps = protectionCaps()
 	b.mu.Unlock()
-	if b.sampler, err = sampler.New(sampler.Options{Config: b.conf, Exclude: b.host.IsKeeper, Log: b.log}); err != nil {
+	b.sampler, err = sampler.New(sampler.Options{Config: b.conf, Exclude: b.host.IsKeeper, Log: b.log})
+	if err != nil {
 		return err
 	}
 	b.births.open(b.name, b.conf.StateDir)

@@ -249,7 +249,8 @@ func (b *balance) placeAll(due []agent.Young) {
 			m.To, m.Offer, why = b.place(ctx, v, y.ID, y.Birth, silent)
 			cancel()
 		}
-		if b.log.Debug("placed a new process", "process", y.ID, "command", y.Command, "to", m.To, "why", why); m.To == "" {
+		b.log.Debug("placed a new process", "process", y.ID, "command", y.Command, "to", m.To, "why", why)
+		if m.To == "" {
 			b.births.with(func(k *agent.Births) { k.RecordPlacement(y.ID, "at home: "+why) })
 			continue
 		}

@@ -69,7 +69,8 @@ func (cl *cluster) probeLinks(ctx context.Context, v balancer.View) {
 	defer cl.links.probing.Unlock()
 	for began := time.Now(); time.Since(began) < probesTime && ctx.Err() == nil; {
 		var to id.Node
-		if cl.links.with(func(k agent.Links) { to = k.Due(v, now()) }); to == "" {
+		cl.links.with(func(k agent.Links) { to = k.Due(v, now()) })
+		if to == "" {
 			return
 		}
 		got, err := cl.probe(ctx, to)

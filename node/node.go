@@ -190,7 +190,8 @@ func (n *Node) open(source Source) error {
 		return fmt.Errorf("this node is called %q by its configuration and %q by its certificate in %s: set name = %[2]q in the configuration, or admit it as %[1]q: %[4]s --replace", n.name, n.cluster.ident.Name(), n.conf.StateDir, admit)
 	}
 	n.clerk = n.newClerk()
-	if n.targets.local, err = eligible.LocalTarget(string(n.name)); err != nil {
+	n.targets.local, err = eligible.LocalTarget(string(n.name))
+	if err != nil {
 		return err
 	}
 	n.env = n.newEnv()

@@ -96,7 +96,8 @@ func (p *presence) open() {
 		p.log.Error("cannot read the saved settings of the owner: no process comes or leaves until mosixctl unblock and nostay", "file", path, "err", err)
 		w = wishes{Blocked: true, Stay: true}
 	}
-	if p.own.wishes = w; w.Owner == "" {
+	p.own.wishes = w
+	if w.Owner == "" {
 		p.own.Owner = api.OpAuto
 	}
 }

@@ -133,7 +133,8 @@ func TestEndsAreLearntInOrder(t *testing.T) {
 		together.running[id.Process{Start: uint64(i)}] = l
 		single.retire(l, noon)
 	}
-	if together.end(noneLives{}, Look{Sampled: true}, nil, noon); together.Whole("job") != single.Whole("job") {
+	together.end(noneLives{}, Look{Sampled: true}, nil, noon)
+	if together.Whole("job") != single.Whole("job") {
 		t.Errorf("got %v, want %v", together.Whole("job"), single.Whole("job"))
 	}
 }

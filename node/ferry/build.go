@@ -60,7 +60,8 @@ func Receive(env *Env, s *Stream, offer Offer, cgroup []string) *Passage {
 func (t *target) answer() error {
 	s, offer := t.s, t.offer
 	var sums []byte
-	if t.kept = t.env.Visits.take(offer.Process, nil); t.kept != nil {
+	t.kept = t.env.Visits.take(offer.Process, nil)
+	if t.kept != nil {
 		defer t.kept.Close()
 		sums = wire.Encode(t.kept.Sums)
 	}
