@@ -17,11 +17,15 @@ const (
 	idleMargin = 0.2
 	// dearest is the highest budget.Cost.CPU with which a process leaves a full home. It returns above 1.
 	dearest = 0.8
+	// dearestGuess replaces dearest for an estimate, which sees only a part of the calls.
+	dearestGuess = 0.5
 	// slightLink is a budget.Cost.Link with which a process leaves although the link is short.
 	slightLink = 0.005
 	// Any process may end right after its move. So a move that holds up all work at home for more than slightDelay
-	// waits until the process has run for proofTime.
+	// waits until the process has run for proofTime, and for proofFactor times that delay.
 	slightDelay, proofTime = 500 * time.Millisecond, 20 * time.Second
+	proofFactor            = 25
+
 	// firstMove is the further CPU time of home for the first move of a program: it examines and sends the code, and fills its
 	// caches. The fewer processors home has, the more that delays a job. A stream of brief processes risks it after proofTime.
 	firstMove = 400 * time.Millisecond
@@ -30,6 +34,7 @@ const (
 // venture describes a process that would leave its home.
 type venture struct {
 	cost     budget.Cost   // of others of its kind
+	forced   float64       // see Protection.Forced
 	life     time.Duration // the CPU time that it is expected to have ahead
 	ready    time.Duration // how long it has been computing, by the clock
 	stream   time.Duration // see Birth.Stream
@@ -49,9 +54,22 @@ func (v View) tooDear(x venture, n float64) string {
 	if x.cost.CPU > dearest {
 		return fmt.Sprintf("others of its kind have cost this node %.1f s of CPU time for each second that they computed elsewhere", x.cost.CPU)
 	}
+	guess := v.Budget.Scale * budget.Events{Calls: x.forced, Copies: x.forced}.Burden()
+	if guess > dearestGuess {
+		return fmt.Sprintf("its messages would force %.0f copies for each second that it computes elsewhere, which cost this node %.1f s of CPU time", x.forced, guess)
+	}
 	move := v.Budget.Scale * budget.Events{Moves: 1, Moved: float64(x.bytes)}.Price()
 	if x.life.Seconds() < 2*move {
 		return fmt.Sprintf("its move would cost this node %.2f s of CPU time, and is expected to take away only %.2f s", move, x.life.Seconds())
+	}
+	return v.tooRisky(x, move)
+}
+
+// tooRisky returns why this full node would lose too much if the process ended soon after its move, or "". That move
+// takes so many CPU seconds of the agent.
+func (v View) tooRisky(x venture, move float64) string {
+	if v.Budget.Allowed >= v.Self.CPUs+1 { // the agent has a processor that programs do not use
+		return ""
 	}
 	first := min(v.Budget.Scale, 1) * firstMove.Seconds() / max(v.Self.CPUs, 1)
 	unproven := x.stream < proofTime && (x.stream > 0 || x.cost == budget.Cost{})
@@ -60,8 +78,9 @@ func (v View) tooDear(x venture, n float64) string {
 	}
 	stake := budget.Stake(x.bytes + x.compared/4) // to compare a byte costs a quarter as much
 	delay := time.Duration(min(v.Budget.Scale, 1) * float64(stake) / max(v.Self.CPUs, 1))
-	if delay > slightDelay && x.ready < proofTime {
-		return fmt.Sprintf("its move would take %.1f s of all processors here, which is too much to risk before it has run for %.0f s", delay.Seconds(), proofTime.Seconds())
+	proof := max(proofTime, proofFactor*delay)
+	if delay > slightDelay && x.ready < proof {
+		return fmt.Sprintf("its move would take %.1f s of all processors here, which is too much to risk before it has run for %.0f s", delay.Seconds(), proof.Seconds())
 	}
 	return ""
 }

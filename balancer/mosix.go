@@ -248,7 +248,7 @@ func (m Mosix) judge(v View, c Candidate, t target, n float64, now time.Duration
 		return no("it may not move to %s: %s", t.Name, why)
 	}
 	if m.priced && c.Process.Home == v.Self.Name {
-		x := venture{cost: c.Charged, life: c.CPU, ready: max(min(c.Ready, c.Residency), c.CPU), bytes: c.Bytes - min(c.Files, c.Bytes)}
+		x := venture{cost: c.Charged, forced: c.Protection.forced(), life: c.CPU, ready: max(min(c.Ready, c.Residency), c.CPU), bytes: c.Bytes - min(c.Files, c.Bytes)}
 		if why := v.tooDear(x, n); why != "" {
 			return no("%s", why)
 		}

@@ -87,6 +87,14 @@ func (p Protection) PriceOn(host Node, life time.Duration) (price Price) {
 	return price
 }
 
+// forced returns p.Forced if the protection is on.
+func (p Protection) forced() float64 {
+	if !p.On {
+		return 0
+	}
+	return p.Forced
+}
+
 // periodic returns the size of a copy that no call forces, and the seconds between two of them.
 func (p Protection) periodic(host Node) (bytes, seconds float64) {
 	waiter := period.Nothing

@@ -29,6 +29,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"syscall"
 	"time"
 
@@ -293,6 +294,8 @@ func (n *Node) join() error {
 func (n *Node) run() {
 	defer n.balance.sampler.Close()
 	next := followers{}
+	own := processors{count: runtime.NumCPU(), quota: n.groups.AgentQuota()}
+
 	for {
 		n.balance.offerSpareMemory()
 		if !n.balance.awaitPeriod() {
@@ -300,7 +303,8 @@ func (n *Node) run() {
 		}
 		n.balance.sample()
 		used, _ := kern.UsedTime(os.Getpid()) // fails only for a process that has ended
-		n.home.ClosePeriod(used)
+		own.follow()
+		n.home.ClosePeriod(used, own.usable())
 		poke(n.presence.gossipNow)
 		n.recorder.sampleGains()
 		n.permits.watchAwayUsers()

@@ -25,6 +25,8 @@ type Use struct {
 	Work   float64 // processors that the guests keep busy
 	Busy   int     // number of guests that have computed recently
 	Scale  float64 // CPU time of the agent for each second of Events.Price; 0: not measured
+	// Allowed is the number of processors that the agent may use; 0: unknown.
+	Allowed float64
 }
 
 // LinkIsShort reports whether a further guest that needs the link would only take it from the others.
@@ -38,8 +40,7 @@ const (
 )
 
 const (
-	// kernelFactor adds what the agent's CPU time lacks: the shadow's wake-ups, and the interrupts of the network.
-	kernelFactor = 1.3
+
 	// doubt is work in seconds that each bill is credited with. So a bill with little evidence is low.
 	doubt = 0.1
 	// A guest is busy until busyTime after a report in which it has computed for busyShare of the time.
@@ -86,7 +87,7 @@ func (b *bill) add(e Events, work, now, halfLife time.Duration) {
 	if e.Copies > 0 || e.Calls == 0 { // they have most of the bytes that arrive
 		copies.In = e.In
 	}
-	*b = bill{kept*b.work + work.Seconds(), kept*b.price + e.Price(), kept*b.copies + copies.Price(), kept*b.in + e.In, kept*b.out + e.Out, now}
+	*b = bill{kept*b.work + work.Seconds(), kept*b.price + e.Burden(), kept*b.copies + copies.Burden(), kept*b.in + e.In, kept*b.out + e.Out, now}
 }
 
 // Open begins the account of a process that leaves. What it costs also counts for its kind, unless that is "".
@@ -117,8 +118,9 @@ func (b *Book) Moved(p id.Process, bytes uint64, homeward bool) {
 	}
 }
 
-// Worked records that p has used so much CPU time in the span since its last report.
-func (b *Book) Worked(p id.Process, work, span, now time.Duration) {
+// Worked records that p has used so much CPU time in the span since its last report. system is the kernel's part of it.
+// That part mainly tracks the writes of p and forwards its calls, so it earns little.
+func (b *Book) Worked(p id.Process, work, system, span, now time.Duration) {
 	a := b.guests[p]
 	if a == nil {
 		return
@@ -127,8 +129,9 @@ func (b *Book) Worked(p id.Process, work, span, now time.Duration) {
 		a.computed = now
 	}
 	b.worked += work.Seconds()
-	a.bill.add(a.open, work, now, guestHalfLife)
-	b.billKind(a.kind, a.open, work, now)
+	earned := max(work-system, work/2)
+	a.bill.add(a.open, earned, now, guestHalfLife)
+	b.billKind(a.kind, a.open, earned, now)
 	a.open = Events{}
 }
 
@@ -175,6 +178,9 @@ func (b *Book) Close(agent time.Duration, bandwidth float64, now time.Duration) 
 	b.period, b.sent, b.worked, b.closed = Events{}, 0, 0, now
 }
 
+// Allow sets Use.Allowed.
+func (b *Book) Allow(processors float64) { b.use.Allowed = processors }
+
 // calibrate compares the CPU time of the agent with the list price of the period.
 func (b *Book) calibrate(agent, span time.Duration) {
 	const trust = 1.0 // seconds of evidence that the list prices count for
@@ -216,6 +222,6 @@ func (b *Book) CostOfKind(kind string, now time.Duration) Cost {
 
 func (b *Book) cost(x bill) Cost {
 	work := x.work + doubt
-	factor := kernelFactor * b.use.Scale / work
+	factor := b.use.Scale / work
 	return Cost{CPU: factor * x.price, Copies: factor * x.copies, Link: b.linkTime(max(x.in, x.out)) / work}
 }

@@ -18,8 +18,8 @@ func serve(e Events, factor float64) *Book {
 	b.Open(second, "quiet", 0)
 	for now := time.Second; now <= time.Minute; now += time.Second {
 		b.Charge(first, e)
-		b.Worked(first, time.Second, time.Second, now)
-		b.Worked(second, time.Second, time.Second, now)
+		b.Worked(first, time.Second, 0, time.Second, now)
+		b.Worked(second, time.Second, 0, time.Second, now)
 		b.Close(time.Duration(factor*e.Price()*1e9), 100e6, now)
 	}
 	return b
@@ -29,7 +29,7 @@ func TestChargeFollowsTheAgent(t *testing.T) {
 	e := Events{Calls: 2000, Copies: 100}
 	for _, factor := range []float64{0.5, 1, 1.8} {
 		b := serve(e, factor)
-		got, want := b.CostOf(first).CPU, kernelFactor*factor*e.Price()
+		got, want := b.CostOf(first).CPU, factor*e.Burden()
 		if math.Abs(got/want-1) > 0.1 || b.CostOf(second) != (Cost{}) {
 			t.Errorf("at %.1f times the list price the guests cost %.2f and %v; want %.2f and nothing", factor, got, b.CostOf(second), want)
 		}
@@ -70,8 +70,8 @@ func TestMovesCountAtTheEndOfAStay(t *testing.T) {
 
 func TestSleepingGuestsAreNotBusy(t *testing.T) {
 	b := serve(Events{}, 1)
-	b.Worked(first, time.Minute, 2*time.Minute, 3*time.Minute)
-	b.Worked(second, time.Millisecond, 2*time.Minute, 3*time.Minute)
+	b.Worked(first, time.Minute, 0, 2*time.Minute, 3*time.Minute)
+	b.Worked(second, time.Millisecond, 0, 2*time.Minute, 3*time.Minute)
 	b.Close(0, 100e6, 3*time.Minute)
 	if b.Use().Busy != 1 {
 		t.Errorf("%+v", b.Use())

@@ -25,10 +25,20 @@ func (e Events) Price() float64 {
 	return e.Calls*callPrice + e.Copies*copyPrice + e.Moves*movePrice + (e.In+e.Out+e.Relaxed)*bytePrice + e.Moved*movedPrice
 }
 
+// These factors add what the agent's CPU time lacks. Bytes cause interrupts. A call or copy also wakes the shadow, and
+// pushes another program out of the processor's caches.
+const bulkFactor, wakeFactor = 1.3, 2.0
+
+// Burden returns the CPU seconds that e takes from the programs at home, at list prices.
+func (e Events) Burden() float64 {
+	wakes := Events{Calls: e.Calls, Copies: e.Copies}.Price()
+	return wakeFactor*wakes + bulkFactor*(e.Price()-wakes)
+}
+
 // Stake returns the CPU time that home spends on so much memory until it has left, and its first copy is back.
 func Stake(bytes uint64) time.Duration {
-	price := Events{Moved: float64(bytes), In: float64(bytes)}.Price()
-	return time.Duration(kernelFactor * price * float64(time.Second))
+	burden := Events{Moved: float64(bytes), In: float64(bytes)}.Burden()
+	return time.Duration(burden * float64(time.Second))
 }
 
 func (e Events) plus(x Events) Events {

@@ -63,7 +63,7 @@ func (v *visit) report() {
 	if v.worker.visit != v {
 		return
 	}
-	v.o.book.Worked(v.id, duration(v.done()-v.reported), reportEvery, v.o.c.now)
+	v.o.book.Worked(v.id, duration(v.done()-v.reported), 0, reportEvery, v.o.c.now)
 	v.reported = v.done()
 	v.did.Charged = v.o.book.CostOf(v.id).CPU
 	v.o.c.after(reportEvery, v.report)

@@ -93,6 +93,21 @@ func (s *Scope) Of(pid int) (b Bounds) {
 	return b
 }
 
+// AgentQuota returns how many processors the groups of the agent let it keep busy, or 0 for all.
+func (s *Scope) AgentQuota() (cpus float64) {
+	if s == nil {
+		return 0
+	}
+	dirs, _ := s.groups("self") // NewScope has read them
+	for _, d := range dirs {
+		for ; d.Path != "/"; d = d.Join("..") {
+			_, _, quota := Files(d.read).CPUQuota()
+			cpus = least(cpus, quota)
+		}
+	}
+	return cpus
+}
+
 // isNodes reports whether d contains the agent or its guests.
 func (s *Scope) isNodes(d Dir) bool {
 	return d.Path == "/" || slices.ContainsFunc(s.node, func(own string) bool { return strings.HasPrefix(own+"/", d.Path+"/") })

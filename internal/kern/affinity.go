@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 
 	"golang.org/x/sys/unix"
 )
@@ -51,4 +52,13 @@ func Confine(tid int, mask []byte) error {
 		return fmt.Errorf("this node offers none of the processors in the thread's affinity mask: %w", err)
 	}
 	return nil
+}
+
+// Processors returns how many processors this program may use now. runtime.NumCPU has the number at its start.
+func Processors() int {
+	var own unix.CPUSet
+	if err := unix.SchedGetaffinity(os.Getpid(), &own); err != nil {
+		return runtime.NumCPU()
+	}
+	return own.Count()
 }

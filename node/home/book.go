@@ -23,13 +23,14 @@ func (b *book) with(f func(*budget.Book)) {
 	f(&b.accounts)
 }
 
-// ClosePeriod updates the accounts. agent is the CPU time that the agent has used so far.
-func (h *Home) ClosePeriod(agent time.Duration) {
+// ClosePeriod updates the accounts. agent is the CPU time that the agent has used so far. It may use so many processors.
+func (h *Home) ClosePeriod(agent time.Duration, processors float64) {
 	bandwidth := h.Bandwidth()
 	b := &h.book
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.accounts.Close(agent-b.agent, bandwidth, uptime())
+	b.accounts.Allow(processors)
 	b.gauge.Close(uptime())
 	b.agent = agent
 }
@@ -74,11 +75,11 @@ func (b *book) enter(p id.Process, e budget.Events, f budget.Flow) {
 	b.gauge.Count(p, f)
 }
 
-// worked records that p has used so much CPU time in the span since its last report.
-func (b *book) worked(p id.Process, work, span time.Duration) {
+// worked records that p has used so much CPU time in the span since its last report. system is the kernel's part of it.
+func (b *book) worked(p id.Process, work, system, span time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.accounts.Worked(p, work, span, uptime())
+	b.accounts.Worked(p, work, system, span, uptime())
 	b.gauge.Count(p, budget.Flow{Work: work.Seconds()})
 }
 

@@ -17,9 +17,10 @@ func (a *away) stay() history.Stay { return history.Stay{Process: a.r.id, UID: a
 
 // workMeter turns the totals that a host reports into differences. kin.mu guards it.
 type workMeter struct {
-	at    time.Time // of the last report; zero: the first report only sets total
-	total uint64    // CPU time on other nodes, ns
-	talk  float64   // see history.Work
+	at     time.Time // of the last report; zero: the first report only sets total
+	total  uint64    // CPU time on other nodes, ns
+	system uint64    // the kernel's part of total
+	talk   float64   // see history.Work
 }
 
 func (a *away) noteTalk(talk float64) {
@@ -35,12 +36,14 @@ func (a *away) worked(used image.Usage) {
 	m := &a.work
 	a.h.kin.mu.Lock()
 	since, cpu, talk := m.at, used.Run-min(m.total, used.Run), m.talk
+	system := used.Sys - min(m.system, used.Sys)
+	m.system += system
 	m.at, m.total = time.Now(), max(m.total, used.Run)
 	a.h.kin.mu.Unlock()
 	if span := time.Since(since); !since.IsZero() {
 		work := time.Duration(min(cpu, mostCPUs*uint64(span)))
 		a.h.Watcher.Worked(a.stay(), history.Work{Span: span, CPU: work, Talk: talk})
-		a.h.book.worked(a.r.id, work, span)
+		a.h.book.worked(a.r.id, work, time.Duration(min(system, uint64(work))), span)
 	}
 }
 
