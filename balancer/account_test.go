@@ -71,12 +71,19 @@ func TestGainOfAllProcessesPaysForAStart(t *testing.T) {
 
 func TestLargeMoveWaitsOnASmallHome(t *testing.T) {
 	for _, x := range []struct {
-		cpus   float64
-		bytes  uint64
-		ready  time.Duration
-		leaves bool
-	}{{1, 20e6, 0, true}, {1, 100e6, 10 * time.Second, false}, {1, 100e6, time.Minute, true}, {8, 100e6, 0, true}} {
-		v := balancer.View{Self: balancer.Node{Name: "n1", CPUs: x.cpus, Speed: 1, Now: 3}, Nodes: []balancer.Node{behind(gige, "n2", 0)}, Budget: budget.Use{Scale: 1}}
+		cpus, agent float64
+		bytes       uint64
+		ready       time.Duration
+		leaves      bool
+	}{
+		{1, 1, 20e6, 0, true},
+		{1, 1, 100e6, 10 * time.Second, false},
+		{1, 1, 100e6, time.Minute, true},
+		{1, 1, 400e6, time.Minute, false},
+		{1, 2, 400e6, 0, true},
+		{8, 8, 100e6, 0, true},
+	} {
+		v := balancer.View{Self: balancer.Node{Name: "n1", CPUs: x.cpus, Speed: 1, Now: 3}, Nodes: []balancer.Node{behind(gige, "n2", 0)}, Budget: budget.Use{Scale: 1, Allowed: x.agent}}
 		got := balancer.NewDefault().Place(v, balancer.Birth{Life: time.Minute, Bytes: x.bytes, Ready: x.ready}, nil, time.Hour, rand.New(rand.NewPCG(1, 1)))
 		if got.Done == x.leaves {
 			t.Errorf("%+v: %+v", x, got)
@@ -101,6 +108,18 @@ func TestBriefProcessesEarnTheirFirstMove(t *testing.T) {
 		got := balancer.NewDefault().Place(v, balancer.Birth{Life: x.life, Stream: x.stream}, nil, time.Hour, rand.New(rand.NewPCG(1, 1)))
 		if got.Done == x.leaves {
 			t.Errorf("%+v: %+v", x, got)
+		}
+	}
+}
+
+func TestForcedCopiesArePricedBeforeTheMove(t *testing.T) {
+	host := behind(gige, "n2", 0)
+	host.Protects = true
+	v := balancer.View{Self: balancer.Node{Name: "n1", CPUs: 1, Speed: 1, Now: 5}, Nodes: []balancer.Node{host}, Budget: budget.Use{Scale: 1}}
+	for protection, leaves := range map[balancer.Protection]bool{{On: true, Forced: 100}: true, {On: true, Forced: 250}: false, {Forced: 250}: true} {
+		got := balancer.NewDefault().Place(v, balancer.Birth{Life: time.Minute, Protection: protection}, nil, time.Hour, rand.New(rand.NewPCG(1, 1)))
+		if got.Done == leaves {
+			t.Errorf("%+v: %+v", protection, got)
 		}
 	}
 }

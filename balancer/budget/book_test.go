@@ -94,3 +94,18 @@ func TestYoungProcessesGoFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestSystemTimeEarnsLess(t *testing.T) {
+	b := &Book{}
+	b.Open(first, "", 0)
+	b.Open(second, "", 0)
+	b.Charge(first, Events{Copies: 100})
+	b.Charge(second, Events{Copies: 100})
+	b.Worked(first, time.Minute, 0, time.Minute, time.Minute)
+	b.Worked(second, time.Minute, 20*time.Second, time.Minute, time.Minute)
+	b.Close(0, 0, time.Minute)
+	ratio := b.CostOf(second).CPU / b.CostOf(first).CPU
+	if !(math.Abs(ratio-1.5) < 0.01) {
+		t.Errorf("a guest with a third of system time costs %.2f times as much, want 1.5", ratio)
+	}
+}
