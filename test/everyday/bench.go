@@ -41,6 +41,7 @@ type bench struct {
 type outcome struct {
 	Wall, CPU float64
 	Sum       string  // of the result; "" if the job has failed
+	Speed     float64 // see watchSpeed
 	Ceiling   float64 // see ceilingOf; only without mosix
 
 	agents                   []float64 // CPU time of each

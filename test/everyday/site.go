@@ -97,8 +97,14 @@ func (s site) work(limit time.Duration) (o outcome, screen []byte, err error) {
 		text, _ := io.ReadAll(cmd.Terminal) // a terminal ends with EIO
 		shown <- text
 	}()
+	speed := watchSpeed(ctx)
 	failed := cmd.Wait()
 	o.Wall, o.CPU = time.Since(began).Seconds(), s.jobTime()-before
+	o.Speed, err = speed()
+	if err != nil {
+		return o, nil, err
+	}
+
 	select {
 	case screen = <-shown:
 	case <-time.After(time.Second): // an orphan keeps the terminal open

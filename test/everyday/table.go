@@ -13,6 +13,9 @@ type pair struct{ alone, with outcome }
 
 func (p pair) speedup() float64 { return p.alone.Wall / p.with.Wall }
 
+// corrected returns the speed-up if home's processor had been equally fast in both runs.
+func (p pair) corrected() float64 { return p.speedup() * p.alone.Speed / p.with.Speed }
+
 func (p pair) ceiling() float64 { return p.alone.Ceiling }
 
 // copied returns the MB in all copies.
@@ -42,8 +45,8 @@ func homeCost(pairs ...pair) string {
 }
 
 func (p pair) describe(l layout) string {
-	text := fmt.Sprintf("%.2fx, %.1f s of %.1f s, %.2f nodes busy, %.1f s away; agents %.0f %% %.1f s; %.0f moves, %.0f forced copies, %.1f MB copied, %.0f takeovers",
-		p.speedup(), p.with.Wall, p.alone.Wall, (p.with.CPU+p.with.away)/l.cpus/p.with.Wall, p.with.away, p.agents(), p.with.agents, p.with.moves, p.with.forced, p.copied(), p.with.takeovers)
+	text := fmt.Sprintf("%.2fx, corrected %.2fx, %.1f s of %.1f s, %.2f nodes busy, %.1f s away; agents %.0f %% %.1f s; %.0f moves, %.0f forced copies, %.1f MB copied, %.0f takeovers",
+		p.speedup(), p.corrected(), p.with.Wall, p.alone.Wall, (p.with.CPU+p.with.away)/l.cpus/p.with.Wall, p.with.away, p.agents(), p.with.agents, p.with.moves, p.with.forced, p.copied(), p.with.takeovers)
 	if p.wrong() {
 		text += "; WRONG"
 	}
@@ -86,7 +89,7 @@ type row struct {
 
 func (r row) wrong() bool { return slices.ContainsFunc(r.cells, cell.wrong) }
 
-// printTable prints four columns for each setup: the speed-up, the CPU time of the agents, homeCost, and the bytes in
+// printTable prints five columns for each setup: the speed-up by the clock and corrected, the CPU time of the agents, homeCost, and the bytes in
 // copies. The last column is the ceiling of the speed-up.
 func printTable(w io.Writer, rows []row) {
 	if len(rows) == 0 {
@@ -94,7 +97,7 @@ func printTable(w io.Writer, rows []row) {
 	}
 	head, foot, lines := "| job |", "| geometric mean; median for agents |", make([]string, len(rows))
 	for column, first := range rows[0].cells {
-		var shares, speedups []float64
+		var shares, speedups, corrected []float64
 		var all []pair
 		for i, r := range rows {
 			c, mark := r.cells[column], ""
@@ -102,13 +105,14 @@ func printTable(w io.Writer, rows []row) {
 				mark = " WRONG"
 			}
 			shares, speedups = append(shares, c.median(pair.agents)), append(speedups, c.median(pair.speedup))
+			corrected = append(corrected, c.median(pair.corrected))
 			all = append(all, c.pairs...)
-			lines[i] += fmt.Sprintf(" %.2f%s | %.0f %% | %s | %.1f |", speedups[i], mark, shares[i], homeCost(c.pairs...), c.median(pair.copied))
+			lines[i] += fmt.Sprintf(" %.2f%s | %.2f | %.0f %% | %s | %.1f |", speedups[i], mark, corrected[i], shares[i], homeCost(c.pairs...), c.median(pair.copied))
 		}
-		head += " " + first.setup + " | agents | home's agent per second away | MB copied |"
-		foot += fmt.Sprintf(" %.2f | %.0f %% | %s | |", geometricMean(speedups), median(shares), homeCost(all...))
+		head += " " + first.setup + " | corrected | agents | home's agent per second away | MB copied |"
+		foot += fmt.Sprintf(" %.2f | %.2f | %.0f %% | %s | |", geometricMean(speedups), geometricMean(corrected), median(shares), homeCost(all...))
 	}
-	fmt.Fprintf(w, "%s ceiling |\n|---|%s---|\n", head, strings.Repeat("---|---|---|---|", len(rows[0].cells)))
+	fmt.Fprintf(w, "%s ceiling |\n|---|%s---|\n", head, strings.Repeat("---|---|---|---|---|", len(rows[0].cells)))
 	var ceilings []float64
 	for i, r := range rows {
 		ceilings = append(ceilings, r.cells[0].median(pair.ceiling))

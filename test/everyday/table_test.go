@@ -8,7 +8,7 @@ import (
 
 func TestTable(t *testing.T) {
 	run := func(wall, agents float64, sum string) pair {
-		return pair{outcome{Wall: 40, CPU: 10, Sum: "right", Ceiling: 2.5}, outcome{Wall: wall, Sum: sum, away: 4 * (agents - 1), copied: agents * 1e6, agents: []float64{agents, agents}}}
+		return pair{outcome{Wall: 40, CPU: 10, Speed: 3, Sum: "right", Ceiling: 2.5}, outcome{Wall: wall, Speed: 2, Sum: sum, away: 4 * (agents - 1), copied: agents * 1e6, agents: []float64{agents, agents}}}
 	}
 	rows := []row{
 		{"a", []cell{{"gige", []pair{run(5, 1, "right"), run(80, 9, "right"), run(10, 2, "right")}}}},
@@ -16,11 +16,12 @@ func TestTable(t *testing.T) {
 	}
 	var got strings.Builder
 	printTable(&got, rows)
-	const want = `| job | gige | agents | home's agent per second away | MB copied | ceiling |
-|---|---|---|---|---|---|
-| a | 4.00 | 40 % | 0.33 | 2.0 | 2.50 |
-| b | 1.00 WRONG | 20 % | - | 1.0 | 2.50 |
-| geometric mean; median for agents | 2.00 | 30 % | 0.36 | | 2.50 |
+	const want = `| job | gige | corrected | agents | home's agent per second away | MB copied | ceiling |
+|---|---|
+---|---|---|---|---|
+| a | 4.00 | 6.00 | 40 % | 0.33 | 2.0 | 2.50 |
+| b | 1.00 WRONG | 1.50 | 20 % | - | 1.0 | 2.50 |
+| geometric mean; median for agents | 2.00 | 3.00 | 30 % | 0.36 | | 2.50 |
 `
 	if got.String() != want || rows[0].wrong() || !rows[1].wrong() {
 		t.Errorf("got\n%swant\n%s", &got, want)
