@@ -27,8 +27,9 @@ const (
 	proofFactor            = 25
 
 	// firstMove is the further CPU time of home for the first move of a program: it examines and sends the code, and fills its
-	// caches. The fewer processors home has, the more that delays a job. A stream of brief processes risks it after proofTime.
-	firstMove = 400 * time.Millisecond
+	// caches. The fewer processors home has, the more that delays a job. A stream of brief processes risks it when it has
+	// run for streamFactor times that delay.
+	firstMove, streamFactor = 400 * time.Millisecond, 100
 )
 
 // venture describes a process that would leave its home.
@@ -71,18 +72,23 @@ func (v View) tooRisky(x venture, move float64) string {
 	if v.Budget.Allowed >= v.Self.CPUs+1 { // the agent has a processor that programs do not use
 		return ""
 	}
-	first := min(v.Budget.Scale, 1) * firstMove.Seconds() / max(v.Self.CPUs, 1)
-	unproven := x.stream < proofTime && (x.stream > 0 || x.cost == budget.Cost{})
-	if unproven && !x.asked && x.life.Seconds() < 2*(move+first) {
+	compared := x.compared / 4 // to compare a byte costs a quarter as much as to move it
+	first := v.delayBy(firstMove + budget.Stake(compared))
+	unproven := x.stream < streamFactor*first && (x.stream > 0 || x.cost == budget.Cost{})
+	if unproven && !x.asked && x.life.Seconds() < 2*(move+first.Seconds()) {
 		return fmt.Sprintf("it is expected to end after %.2f s more of CPU time, which is too soon to pay for the first move of its kind", x.life.Seconds())
 	}
-	stake := budget.Stake(x.bytes + x.compared/4) // to compare a byte costs a quarter as much
-	delay := time.Duration(min(v.Budget.Scale, 1) * float64(stake) / max(v.Self.CPUs, 1))
+	delay := v.delayBy(budget.Stake(x.bytes + compared))
 	proof := max(proofTime, proofFactor*delay)
 	if delay > slightDelay && x.ready < proof {
 		return fmt.Sprintf("its move would take %.1f s of all processors here, which is too much to risk before it has run for %.0f s", delay.Seconds(), proof.Seconds())
 	}
 	return ""
+}
+
+// delayBy returns how long work of the agent with this list price holds up all programs of this full node.
+func (v View) delayBy(price time.Duration) time.Duration {
+	return time.Duration(min(v.Budget.Scale, 1) * float64(price) / max(v.Self.CPUs, 1))
 }
 
 // freeProcessors returns how many processors of the node are idle at a load.

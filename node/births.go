@@ -25,12 +25,9 @@ import (
 	"mosix/node/sampler"
 )
 
-// While new processes keep all processors busy, the agent scans for new processes every alertLooks.
+// While new processes keep all processors busy, the agent scans for new processes as often as agent.NextLook says.
 // It continues to do so for alertTime. Otherwise it scans once per period.
-const (
-	alertLooks = 50 * time.Millisecond
-	alertTime  = 30 * time.Second
-)
+const alertTime = 30 * time.Second
 
 // births keeps the history of programs in a file, and lets goroutines share it.
 type births struct {
@@ -117,10 +114,13 @@ func (b *balance) watchBirths() {
 	nursery := sampler.NewNursery()
 	defer nursery.Close()
 	var alerted time.Time
+	var hopeful time.Time // when the node last had room, or sent a new process away
+	var crowd float64
+
 	for {
 		var quick <-chan time.Time
 		if time.Since(alerted) < alertTime {
-			quick = time.After(alertLooks)
+			quick = time.After(agent.NextLook(crowd, time.Since(hopeful)))
 		}
 		var found, fresh []sampler.Process
 		sampled := false
@@ -136,6 +136,10 @@ func (b *balance) watchBirths() {
 		b.mu.Unlock()
 		_, places := b.policy().(balancer.Placer)
 		full := places && snap.Ready > math.Ceil(snap.CPUs)-0.5
+		crowd = snap.Ready / max(snap.CPUs, 1)
+		if !full {
+			hopeful = time.Now()
+		}
 		if full || quick != nil {
 			for _, s := range b.home.All() {
 				if visits(s) {
@@ -156,7 +160,11 @@ func (b *balance) watchBirths() {
 			continue
 		}
 		if due := b.note(found, fresh, sampled); places {
-			b.placeAll(due)
+			sent := b.placeAll(due)
+			if sent {
+				hopeful = time.Now()
+			}
+
 			for _, y := range due {
 				if y.Loads() && full {
 					nursery.Add(y.PID)
@@ -228,8 +236,8 @@ func (b *balance) costs() balancer.Costs {
 }
 
 // placeAll asks the policy where each process should run, one after the other, and starts the
-// moves.
-func (b *balance) placeAll(due []agent.Young) {
+// moves. It reports whether it has started one.
+func (b *balance) placeAll(due []agent.Young) (sent bool) {
 	silent := map[id.Node]bool{}
 	for _, y := range due {
 		if b.isBusy(y.ID) {
@@ -266,11 +274,14 @@ func (b *balance) placeAll(due []agent.Young) {
 		}
 		b.logDecision(m, b.inputs(v))
 		if x, ok := b.start(m); ok {
+			sent = true
 			b.spawn(func() { b.act(b.ctx, m, x) })
+
 		} else if !b.isLeaving(y.ID) {
 			b.cancelReservations(y.ID, []balancer.Told{{Node: m.To}}, "")
 		}
 	}
+	return sent
 }
 
 // began adds a process that is about to start here to the current load, until a sample includes it.
