@@ -59,18 +59,17 @@ func (v View) tooDear(x venture, n float64) string {
 	if guess > dearestGuess {
 		return fmt.Sprintf("its messages would force %.0f copies for each second that it computes elsewhere, which cost this node %.1f s of CPU time", x.forced, guess)
 	}
+		if v.Budget.Allowed >= v.Self.CPUs+1 { // the agent moves it on a processor that programs do not use
+		return ""
+	}
+	return v.tooRisky(x)
+}
+
+// tooRisky returns why the move itself could take more from the programs of this full node than it gives, or "".
+func (v View) tooRisky(x venture) string {
 	move := v.Budget.Scale * budget.Events{Moves: 1, Moved: float64(x.bytes)}.Price()
 	if x.life.Seconds() < 2*move {
 		return fmt.Sprintf("its move would cost this node %.2f s of CPU time, and is expected to take away only %.2f s", move, x.life.Seconds())
-	}
-	return v.tooRisky(x, move)
-}
-
-// tooRisky returns why this full node would lose too much if the process ended soon after its move, or "". That move
-// takes so many CPU seconds of the agent.
-func (v View) tooRisky(x venture, move float64) string {
-	if v.Budget.Allowed >= v.Self.CPUs+1 { // the agent has a processor that programs do not use
-		return ""
 	}
 	compared := x.compared / 4 // to compare a byte costs a quarter as much as to move it
 	first := v.delayBy(firstMove + budget.Stake(compared))

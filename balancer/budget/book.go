@@ -42,7 +42,10 @@ const (
 const (
 
 	// doubt is work in seconds that each bill is credited with. So a bill with little evidence is low.
-	doubt = 0.1
+		doubt = 0.1
+	// kindDoubt is a further credit for a kind. One small process that returns at once must not keep all others at home.
+	kindDoubt = 0.3
+
 	// A guest is busy until busyTime after a report in which it has computed for busyShare of the time.
 	busyShare, busyTime = 0.02, time.Minute
 	// In a period with less than leastListed processors' worth of events, the agent has mainly done other things.
@@ -217,6 +220,7 @@ func (b *Book) CostOfKind(kind string, now time.Duration) Cost {
 	}
 	x := *b.kinds[kind]
 	x.add(Events{}, 0, now, kindHalfLife)
+		x.work += kindDoubt
 	return b.cost(x)
 }
 

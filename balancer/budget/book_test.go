@@ -109,3 +109,19 @@ func TestSystemTimeEarnsLess(t *testing.T) {
 		t.Errorf("a guest with a third of system time costs %.2f times as much, want 1.5", ratio)
 	}
 }
+
+func TestOneUselessStayDoesNotCondemnItsKind(t *testing.T) {
+	b := &Book{}
+	b.Close(0, 0, time.Second)
+	var costs []float64
+	for range 4 {
+		b.Open(first, "python3", time.Second)
+		b.Moved(first, 2e6, false)
+		b.Moved(first, 1e5, true)
+		b.End(first, true, time.Second)
+		costs = append(costs, b.CostOfKind("python3", time.Second).CPU)
+	}
+	if costs[0] > 0.5 || costs[3] < 1 {
+		t.Errorf("after each useless stay the kind costs %.2f", costs)
+	}
+}

@@ -17,8 +17,7 @@ func TestTable(t *testing.T) {
 	var got strings.Builder
 	printTable(&got, rows)
 	const want = `| job | gige | corrected | agents | home's agent per second away | MB copied | ceiling |
-|---|---|
----|---|---|---|---|
+|---|---|---|---|---|---|---|
 | a | 4.00 | 6.00 | 40 % | 0.33 | 2.0 | 2.50 |
 | b | 1.00 WRONG | 1.50 | 20 % | - | 1.0 | 2.50 |
 | geometric mean; median for agents | 2.00 | 3.00 | 30 % | 0.36 | | 2.50 |
