@@ -59,7 +59,7 @@ func (v View) tooDear(x venture, n float64) string {
 	if guess > dearestGuess {
 		return fmt.Sprintf("its messages would force %.0f copies for each second that it computes elsewhere, which cost this node %.1f s of CPU time", x.forced, guess)
 	}
-		if v.Budget.Allowed >= v.Self.CPUs+1 { // the agent moves it on a processor that programs do not use
+	if v.Budget.Allowed >= v.Self.CPUs+1 { // the agent moves it on a processor that programs do not use
 		return ""
 	}
 	return v.tooRisky(x)

@@ -42,7 +42,7 @@ const (
 const (
 
 	// doubt is work in seconds that each bill is credited with. So a bill with little evidence is low.
-		doubt = 0.1
+	doubt = 0.1
 	// kindDoubt is a further credit for a kind. One small process that returns at once must not keep all others at home.
 	kindDoubt = 0.3
 
@@ -220,7 +220,7 @@ func (b *Book) CostOfKind(kind string, now time.Duration) Cost {
 	}
 	x := *b.kinds[kind]
 	x.add(Events{}, 0, now, kindHalfLife)
-		x.work += kindDoubt
+	x.work += kindDoubt
 	return b.cost(x)
 }
 
