@@ -23,9 +23,8 @@ import (
 // This file tells users about hosts that do not answer, and ends the processes that are lost with them.
 
 const (
-	silentGather = 2500 * time.Millisecond
-	hostsEvery   = time.Second
-	sweepEvery   = 10 // number of host checks between two calls of sweep
+	hostsEvery = time.Second
+	sweepEvery = 10 // number of host checks between two calls of sweep
 )
 
 // outage says that the host of a process does not answer.
@@ -97,8 +96,8 @@ func (h *Home) Silent() (count int) {
 // WatchHosts reports when a host with processes of this node falls silent, and when it answers
 // again. It also removes the records of processes that have ended.
 func (h *Home) WatchHosts() {
-	first, told := map[id.Node]time.Time{}, map[id.Node]bool{}
-	missed := map[id.Node]bool{} // hosts that were reported as silent, and not yet as answering
+	news := stay.NewNews()
+	isAlive := func(host id.Node) bool { return h.Member(host) == peer.Alive }
 	for looks := 1; h.sleep(hostsEvery, nil); looks++ {
 		if looks%sweepEvery == 0 {
 			h.sweep()
@@ -106,28 +105,12 @@ func (h *Home) WatchHosts() {
 		h.noteSleep()
 		h.tendCopies()
 		out := h.outages()
-		for host, os := range out {
-			if first[host].IsZero() {
-				first[host] = time.Now()
-			}
-			// Wait for silentGather: the guests of one host fall silent at different times.
-			if !told[host] && time.Since(first[host]) > silentGather {
-				told[host], missed[host] = true, true
-				h.hostEvent(host, sayOutage(os))
-			}
+		silent, answering := news.Look(slices.Sorted(maps.Keys(out)), isAlive, uptime())
+		for _, host := range silent {
+			h.hostEvent(host, sayOutage(out[host]))
 		}
-		for host := range first {
-			if out[host] == nil {
-				delete(first, host)
-				delete(told, host)
-			}
-		}
-		// The guests of a host may connect again before the host is a live member.
-		for host := range missed {
-			if out[host] == nil && h.Member(host) == peer.Alive {
-				delete(missed, host)
-				h.hostEvent(host, fmt.Sprintf("%s answers again", host))
-			}
+		for _, host := range answering {
+			h.hostEvent(host, fmt.Sprintf("%s answers again", host))
 		}
 	}
 }

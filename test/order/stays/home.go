@@ -43,6 +43,7 @@ func (w *world) startHome() {
 	h.reserved = map[*process]stay.Reserve{}
 	h.regrows = map[*process]bool{}
 	w.home = h
+	h.spawn(h.watchHosts)
 	var shadows []*shadow
 	states := map[id.Epoch][]stay.State{}
 	for _, p := range w.processes {
