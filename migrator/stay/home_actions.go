@@ -68,7 +68,9 @@ type (
 	// inaccessible. FreeingBegan and FreeingEnded follow, or FreeingFailed.
 	FreeMemory struct{ Hide bool }
 	// DropCopy deletes the copy, and lets the held calls pass. CopyDropped follows.
-	DropCopy struct{ Why string }
+	DropCopy struct{}
+	// WarnNoCopy tells the user that the process would now be lost with its host. Why is a sentence.
+	WarnNoCopy struct{ Why string }
 	// WarnShortage tells the user that a takeover waits for memory.
 	WarnShortage struct{ Bytes uint64 }
 	// TakeOver rebuilds the process from its copy. Rebuilt and Restored follow, or TakeoverFailed.
@@ -105,6 +107,7 @@ func (Disconnect) homeTask()    {}
 func (Examine) homeTask()       {}
 func (FreeMemory) homeTask()    {}
 func (DropCopy) homeTask()      {}
+func (WarnNoCopy) homeTask()    {}
 func (WarnShortage) homeTask()  {}
 func (TakeOver) homeTask()      {}
 func (Resume) homeTask()        {}

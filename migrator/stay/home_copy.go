@@ -59,11 +59,25 @@ func (e CopyLost) atHome(p *process) error {
 	return nil
 }
 
+// WriteFailed says that a new copy could not be written into the shadow. It counts as CopyLost. It is
+// refused if the end of the shadow explains it; ShadowEnded then follows.
+type WriteFailed struct {
+	Why    string
+	Shadow Life
+}
+
+func (e WriteFailed) atHome(p *process) error {
+	if e.Shadow != Alive {
+		return ErrKilled
+	}
+	return CopyLost{e.Why}.atHome(p)
+}
+
 func (p *process) dropCopyIfDue() {
 	due := p.copy == copyLost || p.copy == copyUnwanted && !p.mayNeedCopy()
 	if due && p.isOpen() {
 		p.copy = copyDropping
-		p.do(DropCopy{p.whyNone})
+		p.do(DropCopy{})
 	}
 }
 
@@ -75,10 +89,13 @@ func (p *process) mayNeedCopy() bool {
 }
 
 // CopyDropped follows DropCopy.
-type CopyDropped struct{}
+type CopyDropped struct{ Shadow Life }
 
-func (CopyDropped) atHome(p *process) error {
+func (e CopyDropped) atHome(p *process) error {
 	p.copy = copyDropped
+	if e.Shadow == Alive {
+		p.do(WarnNoCopy{p.whyNone})
+	}
 	if p.link.serving != 0 {
 		p.do(SendUnprotect{p.link.serving})
 	}

@@ -282,7 +282,7 @@ func TestCopyOutlastsHomecoming(t *testing.T) {
 	s.on(a, HomecomingFailed{3, errLink}, offer(4))
 	s.got(4, ErrCopy)
 	s.on(a, CopyDropped{}, ShadowIdle{}, FreeingFailed{})
-	s.saw("DropCopy SendUnprotect AwaitIdle FreeMemory AwaitIdle")
+	s.saw("DropCopy WarnNoCopy SendUnprotect AwaitIdle FreeMemory AwaitIdle")
 	s.on(a, offer(5))
 	equal(t, len(s.got(5, nil).Members), 1)
 }

@@ -16,6 +16,17 @@ type Leases struct {
 	Long  time.Duration
 }
 
+// Life is what /proc shows of a process at home. Drivers report it with a failure, which the end of
+// the process may have caused.
+type Life uint8
+
+// A process only moves down this list.
+const (
+	Alive Life = iota
+	Dying      // it was killed or exits, and is no zombie until its memory is free
+	Dead
+)
+
 // Order names an order. The driver gives each one a new number above 0.
 type Order uint64
 

@@ -241,9 +241,11 @@ func (a *away) commitLocked(b []byte, record func(store.Copy) error) error {
 func (a *away) applyLocked(out *toHost) {
 	k := &a.copies
 	err := k.store.Apply()
-	if err != nil && !isEnding(a.r.id) {
-		a.note(stay.CopyLost{Why: fmt.Sprintf("Its copy could not be stored: %v.", err)})
-		a.shadow().Step(func(m *homeend.Machine) { m.Release(nil) })
+	if err != nil {
+		refusal := a.step(stay.WriteFailed{Why: fmt.Sprintf("Its copy could not be stored: %v.", err), Shadow: lifeOf(a.r.id)})
+		if refusal == nil {
+			a.shadow().Step(func(m *homeend.Machine) { m.Release(nil) })
+		}
 	}
 	a.answerLocked(out, err == nil)
 }
@@ -286,11 +288,15 @@ func (a *away) complete(f *image.Family, shelf *pages.Shelf, partial bool) (err 
 	return sh.AwaitRelays(ctx)
 }
 
-// dropCopy performs DropCopy. why is a sentence.
-func (a *away) dropCopy(why string) {
+// dropCopy performs DropCopy.
+func (a *away) dropCopy() {
 	a.copies.discard()
 	a.shadow().Step(func(m *homeend.Machine) { m.Release(nil) })
-	a.note(stay.CopyDropped{})
+	a.note(stay.CopyDropped{Shadow: lifeOf(a.r.id)})
+}
+
+// warnNoCopy performs WarnNoCopy.
+func (a *away) warnNoCopy(why string) {
 	a.h.Log.Warn("a process is no longer protected", "process", a.r.id, "why", why)
 	a.h.Event(api.Event{Kind: api.EventHost, PID: a.r.id.PID, Home: a.h.Node, To: a.where, Text: fmt.Sprintf("%s would now be lost with %s. %s", a.r.id, a.where, why)})
 }

@@ -198,7 +198,9 @@ func (a *away) perform(task stay.HomeTask) {
 	case stay.FreeMemory:
 		a.freeMemory(x.Hide)
 	case stay.DropCopy:
-		a.dropCopy(x.Why)
+		a.dropCopy()
+	case stay.WarnNoCopy:
+		a.warnNoCopy(x.Why)
 	case stay.WarnShortage:
 		a.warnShortage(x.Bytes)
 	case stay.TakeOver:

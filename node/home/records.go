@@ -228,7 +228,17 @@ func IsAlive(p id.Process) bool {
 }
 
 // isEnding reports whether a process has ended or was killed. It becomes a zombie only when its memory is free.
-func isEnding(p id.Process) bool { return !IsAlive(p) || tracer.IsKilled(int(p.PID)) }
+func isEnding(p id.Process) bool { return lifeOf(p) != stay.Alive }
+
+func lifeOf(p id.Process) stay.Life {
+	switch {
+	case !IsAlive(p):
+		return stay.Dead
+	case tracer.IsKilled(int(p.PID)):
+		return stay.Dying
+	}
+	return stay.Alive
+}
 
 // moveText describes a move that has ended.
 func moveText(m api.Move) string {

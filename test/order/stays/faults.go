@@ -76,6 +76,7 @@ func init() {
 		{name: "guest is killed", guest: func(t *tenant) { t.end(abi.SIGKILL) }},
 		{name: "guest exits", guest: func(t *tenant) { t.end(1 << 8) }},
 		{name: "SIGKILL", about: theWayHome, away: func(a *away) { a.end(true) }},
+		{name: "SIGKILL during a copy", away: (*away).killDuringCopy},
 		{name: "SIGTERM", away: func(a *away) { a.urge(abi.SIGTERM) }},
 		{name: "handled SIGINT", away: func(a *away) { a.urge(abi.SIGINT) }},
 		{name: "SIGSTOP", away: (*away).stop},
@@ -270,6 +271,16 @@ func (a *away) stop() {
 func (a *away) loseCopy() {
 	a.hasCopy = false
 	a.note(stay.CopyLost{Why: "It is damaged."})
+}
+
+// killDuringCopy lets the end of the shadow make a step of a copy fail.
+func (a *away) killDuringCopy() {
+	a.end(true)
+	if a.w.oneIn(2) {
+		a.h.soon(a.applyCopy)
+	} else {
+		a.loseCopy()
+	}
 }
 
 // meetStranger sends the orders of another host, or of an earlier guest.

@@ -233,7 +233,7 @@ func (a *away) start(task stay.HomeTask) {
 	case stay.Close:
 		a.over = true
 		delete(h.aways, a.p)
-	case stay.ChargeCopy, stay.WarnShortage:
+	case stay.ChargeCopy, stay.WarnShortage, stay.WarnNoCopy:
 	default:
 		a.tasks = append(a.tasks, task)
 		if a.worker != nil {
@@ -277,7 +277,7 @@ func (a *away) work(r *routine) {
 			a.free()
 		case stay.DropCopy:
 			a.hasCopy = false
-			a.note(stay.CopyDropped{})
+			a.note(stay.CopyDropped{Shadow: a.w.lifeOf(a.p)})
 		case stay.TakeOver:
 			a.takeOver(r)
 		case stay.Resume:
@@ -376,8 +376,8 @@ func (a *away) restore(r *routine) {
 // end ends the shadow.
 func (a *away) end(killed bool) {
 	if !a.p.ended {
-		a.p.ended, a.p.killed = true, killed
-		a.h.soon(func() { a.note(stay.ShadowEnded{Killed: killed}) })
+		a.w.end(a.p, killed)
+		a.h.after(a.p.zombieAt-a.w.now+a.w.lag(), func() { a.note(stay.ShadowEnded{Killed: killed}) })
 	}
 }
 
@@ -472,11 +472,20 @@ func (a *away) handle(conn stay.Conn, f frame) {
 		a.note(stay.CopyFrame{LinkTime: a.w.upTo(300 * time.Millisecond)})
 	case wire.Final:
 		a.note(stay.CopyFrame{Last: true})
+		a.h.soon(a.applyCopy)
 	case wire.Died:
 		if a.hasCopy && f.status == abi.SIGKILL {
 			a.note(stay.WantTakeover{Why: "its guest was killed"})
 		} else if a.serving == conn {
 			a.end(false)
 		}
+	}
+}
+
+// applyCopy writes a new copy into the shadow. That fails as soon as the shadow begins to free its memory.
+func (a *away) applyCopy() {
+	fails := a.p.ended || a.w.fails() && a.w.oneIn(20)
+	if fails && a.isPlainlyAway() && a.accepts(stay.WriteFailed{Why: "It could not be stored.", Shadow: a.w.lifeOf(a.p)}) {
+		a.hasCopy = false
 	}
 }

@@ -43,6 +43,7 @@ type facts struct {
 	unwanted  bool // the copy is given up or lost, and DropCopy is due
 	dropping  bool
 	dropped   bool
+	mustWarn  bool      // in this step
 	toldOn    stay.Conn // has got SendUnprotect
 }
 
@@ -155,6 +156,8 @@ func (a *away) noteCopyEvent(event stay.HomeEvent) bool {
 		ok := a.protected && !a.unwanted && !a.needsTakeover()
 		a.unwanted = a.unwanted || ok
 		return ok
+	case stay.WriteFailed:
+		return !a.p.ended && a.noteCopyEvent(stay.CopyLost{})
 	case stay.CopyLost:
 		a.unwanted = a.unwanted || a.protected
 		a.doomed = a.doomed && !a.protected
@@ -162,6 +165,7 @@ func (a *away) noteCopyEvent(event stay.HomeEvent) bool {
 	case stay.CopyDropped:
 		a.dropping, a.dropped = false, true
 		a.owesMemory = !a.mixed
+		a.mustWarn = !a.p.ended
 	case stay.WantTurn:
 		a.wantsTurn = a.wantsTurn || e.Conn == a.serving
 		return e.Conn == a.serving
@@ -196,8 +200,11 @@ func (a *away) checkTask(task stay.HomeTask) {
 		require(!a.hasCopy, LawImage, "the host ends its copies while home relies on them")
 		a.toldOn = x.Conn
 	case stay.DropCopy:
-		require(a.mustDropCopy() && x.Why != "", LawImage, "home drops a copy that it needs")
+		require(a.mustDropCopy(), LawImage, "home drops a copy that it needs")
 		a.protected, a.unwanted, a.dropping = false, false, true
+	case stay.WarnNoCopy:
+		require(a.mustWarn && x.Why != "", LawView, "home warns of a lost copy without a cause")
+		a.mustWarn = false
 	case stay.BreakOff:
 		cause := x.Gentle && a.isInterrupted() || !x.Gentle && a.needsTakeover()
 		require(cause && a.arrival != nil && !a.landed && x.Offer == a.arrival.Order, LawNeedless, "home breaks a homecoming off")
@@ -245,6 +252,7 @@ func (a *away) checkOutcome(event stay.HomeEvent) {
 	a.checkView()
 	require(!a.mustDropCopy(), LawRoom, "home keeps a copy that is given up")
 	require(!a.dropped || a.serving == 0 || a.toldOn == a.serving, LawSettles, "the host does not learn that the copy is gone")
+	require(!a.mustWarn, LawView, "the user does not learn that the copy is gone")
 	require(!a.uncharged, LawRoom, "a frame of a copy is not charged")
 	require(a.pursuesRecalls(), LawDeadline, "a recall waits in vain")
 	if m := a.arrival; m != nil {

@@ -75,7 +75,23 @@ type process struct {
 	inFamily bool
 	ended    bool
 	killed   bool
-	shadow   *shadow // nil while it runs at home
+	zombieAt stay.Time // when it has freed its memory, after its end
+	shadow   *shadow   // nil while it runs at home
+}
+
+func (w *world) end(p *process, killed bool) {
+	p.ended, p.killed = true, killed
+	p.zombieAt = w.now + w.upTo(10*time.Millisecond)
+}
+
+func (w *world) lifeOf(p *process) stay.Life {
+	switch {
+	case !p.ended:
+		return stay.Alive
+	case w.now < p.zombieAt:
+		return stay.Dying
+	}
+	return stay.Dead
 }
 
 // shadow has all that outlives home's agent while a process is away.
