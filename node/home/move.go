@@ -183,12 +183,12 @@ func (j *journey) goOut(ctx context.Context) {
 		return
 	}
 	for try, again := 0, true; again; try++ {
-		again = j.attempt(ctx, r, try < newbornTries)
+		again = j.attempt(ctx, r, try)
 	}
 }
 
 // attempt judges the family of r, and sends it. It enters the result, or reports that another attempt must follow.
-func (j *journey) attempt(ctx context.Context, r *record, mayRepeat bool) (again bool) {
+func (j *journey) attempt(ctx context.Context, r *record, earlier int) (again bool) {
 	h := j.h
 	since := ticksNow()
 	fs, rs, err := h.judge(ctx, int(j.p.PID), j.Order)
@@ -210,18 +210,37 @@ func (j *journey) attempt(ctx context.Context, r *record, mayRepeat bool) (again
 	}
 	defer release()
 	out, err := h.leave(ctx, append([]*record{r}, others...), fs, since, j.Order)
-	// Try again if the family or its memory has changed during the move, for example because a
-	// member was created or has ended.
-	changed := errors.Is(err, ferry.ErrNewborn) || errors.Is(err, ferry.ErrMapped) || errors.Is(err, ferry.ErrWritten) || errors.Is(err, snapshot.ErrSpecial) ||
-		IsAlive(j.p) && slices.ContainsFunc(others, func(x *record) bool { return isEnding(x.id) })
-	// Members has seen only /proc, which lacks some reasons why a relative cannot come along.
-	alone := !changed && errors.Is(err, ferry.ErrRelative) && len(fs[0].Alone()[0].Anchors(h.Target(ctx, j.To))) > 0
-	j.Alone = j.Alone || alone
-	if out.State == migrator.Stayed && ctx.Err() == nil && (alone || changed && mayRepeat) {
-		return true
+	sequel := stay.GiveUp
+	if out.State == migrator.Stayed && ctx.Err() == nil {
+		sequel = j.describe(ctx, fs, earlier, err).Sequel()
 	}
-	j.finish(r, others, out, err)
-	return false
+	switch sequel {
+	case stay.GiveUp:
+		j.finish(r, others, out, err)
+	case stay.RepeatAlone:
+		j.Alone = true
+	}
+	return sequel != stay.GiveUp
+}
+
+// describe collects the facts about an attempt to send the family fs, which has failed with err.
+func (j *journey) describe(ctx context.Context, fs []eligible.Facts, earlier int, err error) stay.Attempt {
+	return stay.Attempt{
+		Earlier:   earlier,
+		Process:   lifeOf(j.p),
+		Relatives: relativesIn(fs),
+		Changed:   errors.Is(err, ferry.ErrNewborn) || errors.Is(err, ferry.ErrMapped) || errors.Is(err, ferry.ErrWritten) || errors.Is(err, snapshot.ErrSpecial),
+		// Members has seen only /proc, which lacks some reasons why a relative cannot come along.
+		Separable: errors.Is(err, ferry.ErrRelative) && len(fs[0].Alone()[0].Anchors(j.h.Target(ctx, j.To))) > 0,
+	}
+}
+
+// relativesIn looks at all members of a family but the first.
+func relativesIn(fs []eligible.Facts) (all stay.Relatives) {
+	for _, f := range fs[1:] {
+		all = append(all, lifeOf(id.Process{PID: id.HomePID(f.PID), Start: f.Stat.Start}))
+	}
+	return all
 }
 
 // finish enters the last attempt into the result and the history.
@@ -278,10 +297,6 @@ func blameUnit(pid int, rs image.Refusals) {
 	}
 }
 
-// newbornTries limits the retries of a move whose family changes while it is copied, for example by
-// a fork.
-const newbornTries = 4
-
 // judge collects the facts of a process at home and of those that must move with it, and returns
 // the refusals. It tries again for 0.3 s if the only refusal is a shared address space, which
 // processes have for an instant between vfork and execve. It also tries again if a member of the
@@ -293,9 +308,7 @@ func (h *Home) judge(ctx context.Context, pid int, o Order) (fs []eligible.Facts
 			return fs, nil, err
 		}
 		rs = eligible.JudgeFamily(fs, o.Asker, target)
-		ended := slices.ContainsFunc(fs[1:], func(f eligible.Facts) bool {
-			return isEnding(id.Process{PID: id.HomePID(f.PID), Start: f.Stat.Start})
-		})
+		ended := relativesIn(fs).Shrink()
 		unread := slices.ContainsFunc(rs, func(r image.Refusal) bool { return r.What == eligible.Unreadable })
 		if len(rs) == 0 || try == 30 || ctx.Err() != nil || !ended && !unread && (len(rs) != 1 || rs[0].What != eligible.SharedSpace) {
 			return fs, rs, nil

@@ -59,12 +59,35 @@ func (h *home) leave(r *routine, p *process, to *host) {
 		}
 		rights = append(rights, o)
 	}
-	if len(rights) == len(family) && len(family) > 0 {
+	if len(rights) == len(family) && len(family) > 0 && h.outlastsChildren(r, p) {
 		h.send(r, family, to)
 	}
 	for i, o := range rights {
 		h.release(family[i], o)
 	}
+}
+
+// outlastsChildren makes the attempts that fail because of short-lived children, which share the memory of p. It
+// reports whether a further attempt follows.
+func (h *home) outlastsChildren(r *routine, p *process) bool {
+	const mostRepeats = 4
+	w := h.w
+	for earlier := 0; p.inFamily && w.fails(); earlier++ {
+		child := &process{}
+		if w.oneIn(2) {
+			w.end(child, false)
+		}
+		r.work()
+		e := stay.Attempt{Earlier: earlier, Relatives: stay.Relatives{stay.Alive, w.lifeOf(child)}, Changed: w.oneIn(3), Separable: w.oneIn(3)}
+		sequel := e.Sequel()
+		passing := child.ended || e.Changed
+		require((sequel == stay.Repeat) == (passing && earlier < mostRepeats), LawNeedless, "a change of its family ends a move, or a move is repeated in vain")
+		require((sequel == stay.RepeatAlone) == (!passing && e.Separable), LawNeedless, "a relative keeps a process at home, or is left behind")
+		if sequel != stay.Repeat {
+			return sequel == stay.RepeatAlone
+		}
+	}
+	return true
 }
 
 func (h *home) send(r *routine, family []*process, to *host) {
