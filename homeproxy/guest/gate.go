@@ -45,17 +45,16 @@ func (g *Guest) enterLocked(n kern.Notif) {
 		respond(g.listener, g.log, n.ID, 0, true)
 	case t.tid == 0:
 		refuseStranger(g.listener, g.log, n)
-	case g.stopped(): // the next agent decides it
-		g.noteTakenLocked(t.tid, &n)
 	default:
 		g.noteTakenLocked(t.tid, &n)
 		t.call = &call{host: t.host, notif: n, started: time.Now()}
-		g.machine.Enter(noticeOf(t.tid, n), g.refusalOf(&n))
+		g.machine.Enter(noticeOf(t.tid, n))
 	}
 }
 
-// refusalOf returns the step of a call that this host must not look at, or nil.
-func (g *Guest) refusalOf(n *kern.Notif) *step {
+// Refusal implements hostend.Process.
+func (g kernel) Refusal(tid id.HomePID) *step {
+	n := &g.threads.of(tid).call.notif
 	switch {
 	case n.Arch != homeproxy.ArchAMD64: // a 32-bit call: its number belongs to another table
 		return new(g.counted(hostend.ComeHome("int 0x80")))

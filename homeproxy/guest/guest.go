@@ -229,7 +229,7 @@ func (g *Guest) Stop() {
 		}
 	}
 	told := g.told
-	g.machine.End()
+	g.machine.Resign()
 	g.unlock()
 	g.Den.ring()
 	g.wg.Wait()

@@ -84,9 +84,12 @@ func Keep(work func()) Step { return Step{state: Kept, work: work} }
 // Busy starts work, which must soon call Take. The thread cannot stop until then.
 func Busy(work func()) Step { return Step{state: Working, work: work} }
 
-// Enter handles a notification. If refusal is not nil, it is the only step of the call.
-func (m *Machine) Enter(n Notice, refusal *Step) {
-	m.begin(n, refusal)
+// Enter handles a notification.
+func (m *Machine) Enter(n Notice) {
+	if m.resigned {
+		return
+	}
+	m.begin(n, m.process.Refusal(n.TID))
 	m.attend()
 }
 
@@ -323,7 +326,7 @@ func (m *Machine) Wake() {
 
 func (m *Machine) wake() {
 	for _, t := range m.threads {
-		if c := t.call; t.state == Parked && !m.IsInterrupted(c) {
+		if c := t.call; t.state == Parked && !m.IsInterrupted(c) && !m.resigned {
 			if c.continued {
 				c.Nr = abi.SysRestartSyscall
 			}

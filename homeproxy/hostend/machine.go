@@ -28,6 +28,8 @@ type Process interface {
 	IsKilled() bool // an access to the guest has failed for that reason
 	Halt(yes bool)  // sends SIGSTOP or SIGCONT
 
+	// Refusal returns the only step of a thread's new call if this host must not look at it, or else nil.
+	Refusal(id.HomePID) *Step
 	// Decide returns the first step of a call. plain says that it begins now, and no signal or stop is due.
 	Decide(c *Call, plain bool) Step
 	Sending(*Call) // may complete its Request, and records it for the next agent
@@ -72,6 +74,7 @@ type Machine struct {
 	freeze *Freeze // nil if there is none, or it is thawed
 
 	running   bool // from Begin to End
+	resigned  bool // see Resign
 	halted    bool // the shadow is stopped, so the guest gets SIGSTOP too
 	haltKnown bool // home has told this agent whether it is, since the last SIGCONT
 	connected bool // from Resend to Disconnected
@@ -187,8 +190,15 @@ func (m *Machine) Begin() {
 	m.attend()
 }
 
-// End says that the guest has ended, or that this agent no longer serves it.
+// End says that the guest has ended.
 func (m *Machine) End() { m.running = false }
+
+// Resign says that this agent no longer serves the guest. New and Parked calls wait for the next agent: this one
+// would start no work or stop for them.
+func (m *Machine) Resign() {
+	m.resigned = true
+	m.End()
+}
 
 // attend does all that can be done now.
 func (m *Machine) attend() {

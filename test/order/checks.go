@@ -17,6 +17,9 @@ import (
 // checkDecide is called when a call begins.
 func (h *host) checkDecide(c *hostend.Call, plain bool) {
 	t := h.p.task(c.TID)
+	if h.resigned {
+		broken(LawEnds, "an agent begins a call that it cannot finish")
+	}
 	if plain && (h.halted || h.m.IsFreezing() || h.stopping == c.TID || t.regs.OrigRAX == abi.SysRestartSyscall) {
 		broken(LawRests, "the caches may answer a call although a stop is due")
 	}

@@ -17,6 +17,7 @@ const (
 	stops          = "SIGSTOP"
 	copies         = "periodic copy"
 	hostDies       = "host's agent dies in"
+	stopsParked    = "parked call loses its agent"
 	homeDies       = "home's agent dies in"
 	journalFull    = "journal is full"
 	signalsAwaited = "awaited signal"
@@ -127,7 +128,9 @@ var faults = []fault{
 	{"link is cut", 3, hasHost, func(w *world, n int) { w.stay.host.link.close(n - 1) }},
 	{homeDies, 8, func(w *world) bool { return hasHome(w) && w.had[journalFull] == 0 }, func(w *world, n int) { w.stay.home.doom(n) }},
 	{hostDies, 8, hasHost, func(w *world, n int) { w.stay.host.doom(n) }},
+	{"host's agent stops", 1, hasHost, func(w *world, _ int) { w.stay.host.resign() }},
 	{visitFails, 2, func(w *world) bool { return w.visit != nil }, func(w *world, n int) { w.visit.agentDies(n == 1) }},
+	{stopsParked, 1, func(w *world) bool { return hasHost(w) && w.stay.host.m.State(leader) == hostend.Parked }, func(w *world, _ int) { w.stay.host.resign() }},
 	{"guest is killed", 1, hasCopy, func(w *world, _ int) { w.stay.endGuest(killed) }},
 	{"guest is killed in a call", 1, func(w *world) bool { return hasCopy(w) && hasHost(w) }, func(w *world, _ int) { w.stay.host.doomed = true }},
 	{hostSilent, 1, func(w *world) bool { return hasCopy(w) && hasHome(w) }, func(w *world, _ int) { w.stay.home.step(stay.WantTakeover{Why: "its host is silent"}) }},

@@ -75,6 +75,7 @@ type host struct {
 	doomed        bool // the guest is killed at the next read of its memory
 	missed        bool // that read has failed
 	traced        bool
+	resigned      bool
 	told          bool   // of the guest's end
 	tried         uint64 // world.nonce at the last copy that was not needed
 	asked, stands bool   // the leader's call has asked for a copy, and stands in one
@@ -138,7 +139,7 @@ func (y *away) adopt() {
 	}
 	h.table.Resume()
 	for _, t := range undecided {
-		h.m.Enter(noticeOf(t), nil)
+		h.m.Enter(noticeOf(t))
 	}
 	h.m.Begin()
 }
@@ -170,10 +171,7 @@ func (h *host) list() {
 	}
 	for _, t := range h.p.tasks {
 		if t.at == entering {
-			w.can("host receives", t.tid, func() {
-				t.at = notified
-				h.m.Enter(noticeOf(t), nil)
-			})
+			w.can("host receives", t.tid, func() { h.receive(t) })
 		}
 	}
 	h.listTouches()
@@ -185,6 +183,25 @@ func (h *host) list() {
 		w.can("host copies", 0, h.startCopy)
 	}
 	h.listRoutines()
+}
+
+func (h *host) receive(t *task) {
+	t.at = notified
+	h.m.Enter(noticeOf(t))
+}
+
+// resign ends the agent in order. It still receives notifications, and its last stop wakes the parked calls.
+func (h *host) resign() {
+	h.w.had[hostDies]++
+	h.resigned = true
+	h.m.Resign()
+	for _, t := range h.p.tasks {
+		if t.at == entering {
+			h.receive(t)
+		}
+	}
+	h.m.Wake()
+	h.doom(1)
 }
 
 func (h *host) result(tid id.HomePID, seq id.Seq, res homeproxy.Result) {
@@ -244,6 +261,8 @@ func (h *host) Halt(yes bool) {
 	}
 	h.p.halted = yes
 }
+
+func (*host) Refusal(id.HomePID) *hostend.Step { return nil }
 
 func (h *host) Decide(c *hostend.Call, plain bool) hostend.Step {
 	t, n, bare := h.p.task(c.TID), &h.y.notes[c.TID], homeproxy.Request{Nr: c.Nr, Args: c.Args}

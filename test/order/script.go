@@ -226,7 +226,7 @@ var concerns = map[string][][]string{
 	"overruns": {{signalsTimer}},
 	"nap":      {{copies}, {copies, hostDies}},
 	"sleep":    {{"shadow frees memory"}, {copies}},
-	"remap":    {{copies}},
+	"remap":    {{copies}, {stopsParked}},
 	"open":     {{homeDies}, {hostSilent}, {"guest is killed"}},
 	"replace":  {{homeDies}},
 	"truncate": {{copies}},
