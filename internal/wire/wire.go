@@ -53,7 +53,8 @@ import (
 //	20  2026-12  Same; Accept lists kept pages; Usage has Waited; WantCopy can press
 //	21  2026-12  Offer has Processor
 //	22  2026-12  the checksums of files are BLAKE3 (samefile.HashFor)
-//	23  2027-01  AskTurn, Turn, Patch; WantCopy can be urgent, or wait; a burst can be read-only
+//	23  2027-01  AskTurn, Turn, Patch, AskDrop, MayDrop; WantCopy can be urgent, or wait;
+//	   a burst can be read-only
 const (
 	MinVersion = 6
 	MaxVersion = 23
@@ -79,6 +80,9 @@ const SinceLoads = 23
 
 // SinceTurns is the first version in which a home grants turns to copies.
 const SinceTurns = 23
+
+// SinceConsent is the first version in which a host answers AskDrop.
+const SinceConsent = 23
 
 // Payloads of WantCopy. A host of release 0.4 takes any payload for CopyPresses.
 const (
@@ -158,6 +162,8 @@ const (
 	AskTurn   Type = 70 // host: a large copy is due; with a payload, a call waits for it
 	Turn      Type = 71 // home: it may begin
 	Patch     Type = 72 // host: stands for Layout, Pages and Final of a small copy
+	AskDrop   Type = 73 // home: may it give its copy up?
+	MayDrop   Type = 74 // host: yes; until the next Attached it does not kill the guest for its owner
 )
 
 // ErrVersion means that two agents have no version in common.

@@ -38,7 +38,7 @@
 //     reports that. Home takes over, after the report or after a silence.
 //
 // A guest without a copy is never killed for the owner. It gets two attempts without a time limit.
-// Home keeps a copy that it wants to give up while the host is out of reach, or is evicting the guest.
+// So home gives a valid copy up only with the host's consent: see consent.go.
 //
 // # The link fails after Commit
 //

@@ -116,6 +116,7 @@ func needsShadow(e HomeEvent) bool {
 func (p *process) advance() {
 	p.answerOffer()
 	p.answerAttaches()
+	p.askConsentIfDue()
 	p.dropCopyIfDue()
 	p.freeMemoryIfDue()
 	p.pursueRecalls()

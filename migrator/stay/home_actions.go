@@ -31,6 +31,8 @@ type (
 	}
 	// SendTurn lets a large copy begin.
 	SendTurn struct{ Conn Conn }
+	// SendAskDrop asks the host whether home may drop the copy.
+	SendAskDrop struct{ Conn Conn }
 	// SendUnprotect tells the host that home keeps no copy.
 	SendUnprotect struct{ Conn Conn }
 	// BreakOff makes the homecoming of an Offer fail. A Gentle one spares a guest that is frozen.
@@ -95,6 +97,7 @@ func (Wake) homeTask()          {}
 func (Record) homeTask()        {}
 func (SendRecall) homeTask()    {}
 func (SendTurn) homeTask()      {}
+func (SendAskDrop) homeTask()   {}
 func (SendUnprotect) homeTask() {}
 func (BreakOff) homeTask()      {}
 func (Inquire) homeTask()       {}

@@ -13,7 +13,7 @@ type copyState uint8
 const (
 	copyNone     copyState = iota
 	copyValid              // each new copy replaces the last one as a whole
-	copyUnwanted           // still valid, until the move that may rely on it has ended
+	copyUnwanted           // still valid, until neither the host nor a move relies on it
 	copyLost               // invalid; DropCopy waits for the end of the move
 	copyDropping           // the driver performs DropCopy
 	copyDropped
@@ -79,13 +79,6 @@ func (p *process) dropCopyIfDue() {
 		p.copy = copyDropping
 		p.do(DropCopy{})
 	}
-}
-
-// mayNeedCopy reports whether a takeover is due, or the host may be about to kill the guest for its
-// owner. The host relies on the copy until it gets Unprotect.
-func (p *process) mayNeedCopy() bool {
-	evicted := p.evictedAt != 0 && p.m.now < p.evictedAt+refusalKept
-	return p.isTakeoverDue() || p.link.serving == 0 || evicted
 }
 
 // CopyDropped follows DropCopy.

@@ -24,6 +24,9 @@ type link struct {
 	serving   Conn // carries its calls, or is 0
 	attaching Conn // is between Attach and Connect, or is 0
 	waiting   []attach
+
+	canConsent bool // as Connect says
+	consent    consent
 }
 
 // attach is an Attach that has no answer yet.
@@ -74,6 +77,7 @@ func (p *process) answerAttaches() {
 
 func (p *process) grant(c Conn, lease time.Duration) {
 	p.link.attaching = c
+	p.link.outdateConsent()
 	p.hear()
 	p.forgetInquiry()
 	p.extendLease(lease)
@@ -112,6 +116,8 @@ type Connect struct {
 	Conn    Conn
 	Stopped bool   // a signal had stopped the process at its last image
 	Doubt   string // why home must take over instead, or ""
+
+	CanConsent bool // the host knows the frame AskDrop
 }
 
 func (e Connect) atHome(p *process) error {
@@ -124,6 +130,8 @@ func (e Connect) atHome(p *process) error {
 	}
 	p.disconnect()
 	p.link.serving = e.Conn
+	p.link.canConsent = e.CanConsent
+	p.link.consent = consentUnasked
 	p.confirm()
 	p.memory.connected(e.Stopped)
 	p.freeMemoryIfDue() // before Serve: it needs a thread that makes no call

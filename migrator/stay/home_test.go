@@ -365,3 +365,17 @@ func TestWantedTakeoverWithoutCopy(t *testing.T) {
 	s.on(a, WantTakeover{"its host is too old"}, offer(3))
 	s.got(3, nil)
 }
+
+// TestConsentEndsWithAnAttach: the answer of a host's last agent arrives after the next one has learnt of the copy.
+func TestConsentEndsWithAnAttach(t *testing.T) {
+	s := atHome(t)
+	s.settle(protected, a)
+	s.on(a, attachOn(3), Connect{Conn: 3, CanConsent: true}, GiveUpCopy{"No room."})
+	s.saw("Disconnect Serve SendAskDrop")
+	s.on(a, attachOn(4), MayDrop{3})
+	s.saw("SendAskDrop")
+	s.on(a, Connect{Conn: 4, CanConsent: true})
+	s.saw("Disconnect Serve SendAskDrop")
+	s.on(a, MayDrop{4})
+	s.saw("DropCopy")
+}

@@ -128,7 +128,7 @@ func (e Cancel) atHost(g *guest) error {
 }
 
 func (g *guest) killIfProtected() {
-	if g.protection != protectionOn || g.killed {
+	if g.protection != protectionOn || g.consented || g.killed {
 		return
 	}
 	g.killed = true
@@ -216,11 +216,12 @@ func (g *guest) fence() {
 
 func (g *guest) retryOrFail(d *departure, err error) {
 	o := d.order
+	spared := o.overdue && g.consented // no kill will end these attempts
 	switch {
 	case o.Effort == Insist:
 		o.retry = g.m.now + o.pause
 		o.pause = min(2*o.pause, longestPause)
-	case o.Effort == Yield && d.protected:
+	case o.Effort == Yield && d.protected && !spared:
 		o.retry = g.m.now + firstPause
 	case o.Effort == Yield && !o.lastShot:
 		o.lastShot = true

@@ -110,6 +110,8 @@ func (a *away) performLocked(task stay.HomeTask) {
 		a.conns[x.Conn].post(wire.Recall, wire.Encode(wire.RecallBody{Cause: x.Cause, Optional: x.Optional}))
 	case stay.SendTurn:
 		a.conns[x.Conn].post(wire.Turn, nil)
+	case stay.SendAskDrop:
+		a.conns[x.Conn].post(wire.AskDrop, nil)
 	case stay.SendUnprotect:
 		a.conns[x.Conn].post(wire.Unprotect, nil)
 	case stay.BreakOff:

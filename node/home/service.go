@@ -193,7 +193,7 @@ func (a *away) grantBody(s *ferry.Stream, at uint64, family []id.HomePID) []byte
 
 // connect offers a connection to the machine, and reports whether the shadow has got it.
 func (a *away) connect(out *toHost) bool {
-	e := stay.Connect{Conn: out.number, Stopped: a.image().Stopped}
+	e := stay.Connect{Conn: out.number, Stopped: a.image().Stopped, CanConsent: out.s.Version() >= wire.SinceConsent}
 	a.shadow().Step(func(m *homeend.Machine) {
 		if m.Doubts(out.heard) {
 			e.Doubt = fmt.Sprintf("the agent of %s has lost count of its signals", a.where)
@@ -268,6 +268,8 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 		return a.receiveCopy(out, f)
 	case wire.AskTurn:
 		a.askTurn(out, len(f.Payload) > 0)
+	case wire.MayDrop:
+		a.note(stay.MayDrop{Conn: out.number})
 	case wire.AskLasts:
 		return wire.With(f.Payload, func(b wire.LastsBody) {
 			a.shadow().Step(func(m *homeend.Machine) { m.AskLasts(a.numbers.Outer(b.TID), b.Seq) })

@@ -39,7 +39,7 @@ const (
 // Laws lists them for the manual.
 var Laws = []Law{LawOnce, LawFinal, LawOneInstance, LawSignals, LawSignalFirst, LawBegins, LawInterrupts, LawTransfers, LawLasts, LawEnds,
 	LawRests, LawDeadline, LawThreads, LawPrompt, LawSaves, LawErrors, LawNeedless,
-	stays.LawLease, stays.LawImage, stays.LawAnswer, stays.LawAlone, stays.LawRoom, stays.LawView, stays.LawSettles, LawStates}
+	stays.LawLease, stays.LawImage, stays.LawEvicted, stays.LawAnswer, stays.LawAlone, stays.LawRoom, stays.LawView, stays.LawSettles, LawStates}
 
 // Change is a change of a thread's state.
 type Change struct{ End, From, To string }

@@ -82,6 +82,7 @@ func init() {
 		{name: "SIGSTOP", away: (*away).stop},
 		{name: "freezer", away: func(a *away) { a.frozenUntil = a.w.healing() }},
 		{name: "copy is given up", about: theCopy, away: func(a *away) { a.note(stay.GiveUpCopy{Why: "No room."}) }},
+		{name: "copy is given up as the owner unplugs the host", away: (*away).giveUpAndUnplug},
 		{name: "copy is lost", away: (*away).loseCopy},
 	}
 }
@@ -262,6 +263,17 @@ func (a *away) urge(signal int) {
 	} else {
 		a.note(stay.Tick{})
 	}
+}
+
+// giveUpAndUnplug lets a stall and an eviction meet the frames about the end of a copy.
+func (a *away) giveUpAndUnplug() {
+	a.note(stay.GiveUpCopy{Why: "No room."})
+	a.w.kernel.after(a.w.upTo(8*time.Millisecond), func() {
+		a.host.stall()
+		if a.guest != nil && a.guest.isServed() {
+			a.guest.tenant.goHome(stay.GoHome{Effort: stay.Yield}, true)
+		}
+	})
 }
 
 func (a *away) stop() {

@@ -217,6 +217,8 @@ func (a *away) start(task stay.HomeTask) {
 		a.conns[x.Conn].send(frame{kind: wire.Recall, flag: x.Optional})
 	case stay.SendTurn:
 		a.conns[x.Conn].say(wire.Turn)
+	case stay.SendAskDrop:
+		a.conns[x.Conn].say(wire.AskDrop)
 	case stay.SendUnprotect:
 		a.conns[x.Conn].say(wire.Unprotect)
 	case stay.BreakOff:
@@ -276,6 +278,8 @@ func (a *away) work(r *routine) {
 		case stay.FreeMemory:
 			a.free()
 		case stay.DropCopy:
+			a.givenUp = a.hasCopy
+			a.checkEviction()
 			a.hasCopy = false
 			a.note(stay.CopyDropped{Shadow: a.w.lifeOf(a.p)})
 		case stay.TakeOver:
@@ -401,7 +405,7 @@ func (h *home) serve(r *routine, s *stream, g *guest) {
 		return
 	}
 	a.conns[conn] = s
-	e := stay.Connect{Conn: conn, Stopped: a.isStopped()}
+	e := stay.Connect{Conn: conn, Stopped: a.isStopped(), CanConsent: !a.host.old}
 	a.wasStopped = a.wasStopped || e.Stopped
 	if a.hasCopy && g.adopted && h.w.fails() {
 		e.Doubt = "its host has lost count"
@@ -459,6 +463,8 @@ func (a *away) handle(conn stay.Conn, f frame) {
 		}
 	case wire.Usage:
 		a.signal = 0
+	case wire.MayDrop:
+		a.note(stay.MayDrop{Conn: conn})
 	case wire.AskTurn:
 		need := budget.ForSafety
 		if f.flag {

@@ -72,6 +72,11 @@ func (s *shadow) checkLease() {
 	require(!s.guest.lives() || s.guest.deadline+migrator.Margin <= s.record.LeaseEnd, LawLease, "the keeper waits longer than home")
 }
 
+// checkEviction follows each kill for an owner, and each drop of a copy. docs/limits.md has the exception.
+func (s *shadow) checkEviction() {
+	require(!s.evicted || !s.givenUp || s.host.old, LawEvicted, "the process is lost")
+}
+
 // checkEvent notes an event, before its actions. ok says that the machine has accepted it.
 func (a *away) checkEvent(event stay.HomeEvent, ok bool) {
 	want := true
@@ -156,6 +161,8 @@ func (a *away) noteCopyEvent(event stay.HomeEvent) bool {
 		ok := a.protected && !a.unwanted && !a.needsTakeover()
 		a.unwanted = a.unwanted || ok
 		return ok
+	case stay.MayDrop:
+		return e.Conn == a.serving
 	case stay.WriteFailed:
 		return !a.p.ended && a.noteCopyEvent(stay.CopyLost{})
 	case stay.CopyLost:
@@ -196,11 +203,13 @@ func (a *away) checkTask(task stay.HomeTask) {
 		a.wantsTurn, a.hasTurn = false, false
 	case stay.SendRecall:
 		a.checkRecallFrame(x)
+	case stay.SendAskDrop:
+		require(a.unwanted && !a.host.old && x.Conn == a.serving, LawNeedless, "home asks to drop a copy")
 	case stay.SendUnprotect:
 		require(!a.hasCopy, LawImage, "the host ends its copies while home relies on them")
 		a.toldOn = x.Conn
 	case stay.DropCopy:
-		require(a.mustDropCopy(), LawImage, "home drops a copy that it needs")
+		require(a.mayDropCopy(), LawImage, "home drops a copy that it needs")
 		a.protected, a.unwanted, a.dropping = false, false, true
 	case stay.WarnNoCopy:
 		require(a.mustWarn && x.Why != "", LawView, "home warns of a lost copy without a cause")
@@ -225,9 +234,12 @@ func (a *away) isInterrupted() bool {
 	return slices.ContainsFunc(a.recalls, func(r *recall) bool { return r.interrupted })
 }
 
-// mustDropCopy is false while a host may kill the guest, because it still relies on the copy.
-func (a *away) mustDropCopy() bool {
-	reliedOn := a.protected && (a.serving == 0 || a.w.now < a.evictedAt+2*recallAgain)
+// mustDropCopy leaves out a copy that needs the host's consent. checkEviction and unrest judge when that one goes.
+func (a *away) mustDropCopy() bool { return a.mayDropCopy() && (a.host.old || !a.protected) }
+
+// mayDropCopy is false while home can see that the host relies on the copy.
+func (a *away) mayDropCopy() bool {
+	reliedOn := a.protected && (a.serving == 0 || a.host.old && a.w.now < a.evictedAt+2*recallAgain)
 	return a.unwanted && a.isFree() && !a.needsTakeover() && !reliedOn
 }
 
@@ -415,6 +427,8 @@ func (h *home) unrest() string {
 			require(p.shadow == nil || p.ended, LawSettles, "a process stays parked")
 		case a.serving == 0 || !a.guest.lives() || !a.isFree() || a.needsTakeover():
 			return "a process runs nowhere"
+		case a.unwanted:
+			return "home keeps a copy that is given up"
 		case a.owesMemory:
 			return "a shadow keeps its memory"
 		case a.guest.tenant.protected != a.protected:

@@ -16,6 +16,7 @@ type host struct {
 	*agent
 	w             *world
 	name          id.Node
+	old           bool     // it does not know the frame AskDrop
 	guests        []*guest // that its keepers list
 	stalledUntil  stay.Time
 	suspectedFrom stay.Time // when gossip notices the stall
@@ -155,7 +156,12 @@ func (t *tenant) perform(task stay.HostTask) {
 		if !x.Gentle || !t.frozen {
 			t.departure.stream.close()
 		}
+	case stay.SendMayDrop:
+		s := t.conn
+		h.soon(func() { s.say(wire.MayDrop) })
 	case stay.KillGuest:
+		t.shadow.evicted = true
+		t.shadow.checkEviction()
 		t.end(abi.SIGKILL)
 	case stay.Remove:
 		t.status = abi.SIGKILL
@@ -283,6 +289,8 @@ func (t *tenant) handle(s *stream, f frame) {
 		s.say(wire.Usage)
 	case wire.Turn:
 		t.note(stay.TurnGranted{})
+	case wire.AskDrop:
+		t.note(stay.AskDrop{})
 	case wire.Unprotect:
 		t.note(stay.Protection{})
 	case wire.Recall:

@@ -23,6 +23,7 @@ import (
 const (
 	LawLease    = "At most one instance runs beyond a lease."
 	LawImage    = "A process continues at home only from its latest image, or from a valid copy."
+	LawEvicted  = "Home does not give up the copy of a guest that its host kills for the owner."
 	LawAnswer   = "Each order gets one true answer."
 	LawDeadline = "A wait ends by its deadline, and does not time out before."
 	LawNeedless = "No takeover, move home, refusal or loss happens without a cause."
@@ -106,6 +107,8 @@ type shadow struct {
 	spoiled  bool // the image in the region is useless
 	claimed  bool // by Commit or a takeover, so the guest need not be dead
 	hasCopy  bool
+	givenUp  bool // home has dropped a valid copy
+	evicted  bool // the host has killed the guest for its owner
 	copiedAt stay.Time
 	taking   bool // as the store says
 
@@ -296,7 +299,7 @@ func (w *world) build() {
 		w.processes = append(w.processes, &process{id: id.Process{Home: homeNode, PID: pid + 1}, inFamily: pid < 2})
 	}
 	for i, name := range []id.Node{"left", "right"} {
-		w.hosts[i] = &host{w: w, name: name}
+		w.hosts[i] = &host{w: w, name: name, old: w.oneIn(3)}
 		w.hosts[i].start()
 	}
 	w.startHome()
