@@ -60,10 +60,14 @@ func (t *thread) noteWait(n Notice, ret int64) {
 
 // AdoptBlock says that an earlier agent has noted the call that restart_syscall continues, or a short sleep.
 func (m *Machine) AdoptBlock(tid id.HomePID, nr uint32) {
+	t, ok := m.byTID[tid]
+	if !ok {
+		return
+	}
 	if nr&napped != 0 {
-		m.of(tid).nap = nr
+		t.nap = nr
 	} else {
-		m.setBlock(m.of(tid), nr)
+		m.setBlock(t, nr)
 	}
 }
 
@@ -74,7 +78,7 @@ func (m *Machine) setBlock(t *thread, nr uint32) {
 
 // EndBlock says that restart_syscall continues no forwarded call for a thread.
 func (m *Machine) EndBlock(tid id.HomePID) {
-	if t := m.of(tid); t.blocked {
+	if t, ok := m.byTID[tid]; ok && t.blocked {
 		t.blocked, t.until = false, 0
 		m.process.NoteBlock(tid, 0, false)
 	}
@@ -82,7 +86,7 @@ func (m *Machine) EndBlock(tid id.HomePID) {
 
 // Restarted returns the call that restart_syscall continues in a thread, and its deadline or 0.
 func (m *Machine) Restarted(tid id.HomePID) (nr uint32, until int64) {
-	if t := m.of(tid); t.blocked {
+	if t, ok := m.byTID[tid]; ok && t.blocked {
 		return t.block, t.until
 	}
 	return abi.SysFutex, 0
@@ -169,7 +173,11 @@ func (h Held) showCall(n Notice, ret int64) {
 // settle ends the partial transfer that h would repeat: the call returns the number of bytes transferred. A
 // handler or the next node would not know that count.
 func (m *Machine) settle(h Held) {
-	t, r := m.of(h.TID), h.Regs
+	t, ok := m.byTID[h.TID]
+	if !ok {
+		return
+	}
+	r := h.Regs
 	*h.Mask, t.sealed = *h.Mask&^t.sealed, 0
 	if s := &t.stand.regs; t.needs && t.stand.copy != 0 { // so that it stands in the next copy too
 		h.showCall(Notice{IP: s.RIP, Nr: uint32(s.OrigRAX), Args: s.Args()}, cmp.Or(t.waited.ret, -abi.ERestartNoInt))
@@ -216,7 +224,11 @@ func (m *Machine) checkTrack() {
 // unsettle lets h continue the transfer that was cut short to stop it. A thread that has a signal to handle gets the
 // partial count, as in the kernel. One with a result for home waits for the next move, and blocks all signals.
 func (m *Machine) unsettle(h Held) {
-	t, r := m.of(h.TID), h.Regs
+	t, ok := m.byTID[h.TID]
+	if !ok {
+		return
+	}
+	r := h.Regs
 	x := t.cut
 	if t.cut = (partial{}); x.isSet() && r.RAX == x.n && r.Args() == x.Args && (r.OrigRAX == uint64(x.Nr) || r.OrigRAX == abi.SysRestartSyscall) && (x.homeward != "" || !m.isChosen(h)) {
 		x.IP = r.RIP // an earlier agent may have got the notification
@@ -320,7 +332,11 @@ func (m *Machine) setNap(t *thread, nap uint32) {
 // knows the remaining time. restart_syscall also continues futex waits, which the machine does not see. And an
 // agent of an earlier release has not noted the sleep.
 func (m *Machine) restartNap(h Held) {
-	t, r := m.of(h.TID), h.Regs
+	t, ok := m.byTID[h.TID]
+	if !ok {
+		return
+	}
+	r := h.Regs
 	sleeps := napOf(r.Args()) == t.nap || !homeproxy.WaitsAtFutex(abi.SysFutex, r.Args())
 	if int64(r.RAX) == -abi.ERestartBlock && !t.blocked && (r.OrigRAX == abi.SysNanosleep || r.OrigRAX == abi.SysRestartSyscall && sleeps) {
 		m.freeze.naps[h.TID], r.OrigRAX, r.RAX = r.OrigRAX, abi.SysNanosleep, code(abi.ERestartNoHnd)

@@ -89,12 +89,17 @@ func (m *Machine) Enter(n Notice) {
 	if m.resigned {
 		return
 	}
-	m.begin(n, m.process.Refusal(n.TID))
+	t, ok := m.byTID[n.TID]
+	if !ok { // home could not make its call
+		const enosys = 38
+		m.process.Respond(&Call{Notice: n}, -enosys, false)
+		return
+	}
+	m.begin(t, n, m.process.Refusal(n.TID))
 	m.attend()
 }
 
-func (m *Machine) begin(n Notice, refusal *Step) {
-	t := m.of(n.TID)
+func (m *Machine) begin(t *thread, n Notice, refusal *Step) {
 	if m.events.Note("call", n.TID, 0, int64(n.Nr)); !t.stand.isCall(n) {
 		t.stand = stand{}
 	}
@@ -209,14 +214,20 @@ func (m *Machine) send(c *Call, req homeproxy.Request) {
 // Serial returns the last serial number of a thread, after raising it to at least used. The calls for which
 // no thread waits use these numbers too.
 func (m *Machine) Serial(tid id.HomePID, used id.Seq) id.Seq {
-	t := m.of(tid)
+	t, ok := m.byTID[tid]
+	if !ok {
+		return used
+	}
 	t.seq = max(t.seq, used)
 	return t.seq
 }
 
-// Left returns the call that an earlier agent has sent home for n.
+// Left returns the call that an earlier agent has sent home for n, or nil if the thread is unknown.
 func (m *Machine) Left(n Notice) *Call {
-	t := m.of(n.TID)
+	t, ok := m.byTID[n.TID]
+	if !ok {
+		return nil
+	}
 	c := &Call{Notice: n, thread: t, Seq: t.seq, adopted: true}
 	if n.Nr == abi.SysRestartSyscall && t.blocked {
 		c.Nr, c.continued = t.block, true
@@ -283,8 +294,9 @@ const FileWritten = "another process has written a file that it has mapped"
 
 // Result handles home's result for request seq of thread tid, and reports whether a call waits for it.
 func (m *Machine) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) bool {
-	switch t := m.of(tid); {
-	case t.call == nil || t.call.Seq != seq || seq == 0:
+	t, ok := m.byTID[tid]
+	switch {
+	case !ok || t.call == nil || t.call.Seq != seq || seq == 0:
 		return false
 	case t.state == Spared:
 		t.call.result = &res
@@ -330,7 +342,7 @@ func (m *Machine) wake() {
 			if c.continued {
 				c.Nr = abi.SysRestartSyscall
 			}
-			m.begin(c.Notice, nil)
+			m.begin(t, c.Notice, nil)
 		}
 	}
 }

@@ -48,7 +48,11 @@ func (s *stand) isCall(n Notice) bool {
 
 // takeStand notes the place of h in the copy with this number, if h executes nothing before its call or touch.
 func (m *Machine) takeStand(h Held, number uint64) {
-	t, r := m.of(h.TID), h.Regs
+	t, ok := m.byTID[h.TID]
+	if !ok {
+		return
+	}
+	r := h.Regs
 	waits := r.OrigRAX != abi.NoCall && abi.IsRestart(int64(r.RAX)) && !h.Unseen
 	t.stand = stand{}
 	if (waits || t.touching) && !m.handles(h) {
@@ -85,8 +89,9 @@ func (m *Machine) Protect(first *image.Process) {
 	m.complete, m.copied = FirstCopy, len(first.Threads)
 	m.keepImages(first)
 	for _, th := range first.Threads {
-		if th.Regs.OrigRAX != abi.NoCall && abi.IsRestart(int64(th.Regs.RAX)) && len(th.Pending)+len(first.Pending) == 0 {
-			m.of(th.TID).stand = stand{FirstCopy, th.Regs, th.Mask}
+		t, ok := m.byTID[th.TID]
+		if ok && th.Regs.OrigRAX != abi.NoCall && abi.IsRestart(int64(th.Regs.RAX)) && len(th.Pending)+len(first.Pending) == 0 {
+			t.stand = stand{FirstCopy, th.Regs, th.Mask}
 		}
 	}
 }
@@ -156,8 +161,9 @@ func (m *Machine) Copied(number uint64) {
 
 // DelaysTouch reports whether thread tid, which has touched anchored memory, must wait for a copy.
 func (m *Machine) DelaysTouch(tid id.HomePID) bool {
-	switch t := m.of(tid); {
-	case !m.protected || t.tid == 0:
+	t, ok := m.byTID[tid]
+	switch {
+	case !m.protected || !ok:
 		return false
 	case t.stand.copy != 0 && t.stand.regs.OrigRAX == abi.NoCall:
 		return t.stand.copy > m.complete
@@ -171,7 +177,10 @@ func (m *Machine) DelaysTouch(tid id.HomePID) bool {
 
 // AwaitsCopy reports whether thread tid waits for a copy, in a touch or in a call that is no futex wait.
 func (m *Machine) AwaitsCopy(tid id.HomePID) bool {
-	t := m.of(tid)
+	t, ok := m.byTID[tid]
+	if !ok {
+		return false
+	}
 	return t.touching && m.wanted || t.state == Uncopied && t.call.Nr != abi.SysFutex
 }
 
@@ -180,17 +189,26 @@ func (m *Machine) AwaitsCopy(tid id.HomePID) bool {
 func (f *Freeze) TouchesAtOnce(h Held) bool {
 	m := f.m
 	calm := len(m.waiting) == 0 && !f.overtaken && !m.halted && !f.wasHalted && !m.homeward
-	return calm && m.of(h.TID).touching && h.Regs.OrigRAX == abi.NoCall
+	t, ok := m.byTID[h.TID]
+	return calm && ok && t.touching && h.Regs.OrigRAX == abi.NoCall
 }
 
 // Touch returns Request.Copy for the touch of h. ok is false if h has left its place in the copy.
 func (m *Machine) Touch(h Held) (copy uint64, ok bool) {
 	const resume = 1 << 16 // a fault sets this flag
-	t, now := m.of(h.TID), *h.Regs
+	t, ok := m.byTID[h.TID]
+	if !ok {
+		return 0, !m.protected
+	}
+	now := *h.Regs
 	was := t.stand
 	t.stand, now.EFlags, was.regs.EFlags = stand{}, now.EFlags&^resume, was.regs.EFlags&^resume
 	return was.copy, !m.protected || was.copy != 0 && now == was.regs
 }
 
 // Touched says that home has executed that touch.
-func (m *Machine) Touched(tid id.HomePID) { m.of(tid).moveOn() }
+func (m *Machine) Touched(tid id.HomePID) {
+	if t, ok := m.byTID[tid]; ok {
+		t.moveOn()
+	}
+}

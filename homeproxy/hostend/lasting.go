@@ -34,8 +34,9 @@ func (m *Machine) mayLast(t *thread) bool {
 
 // Lasts handles home's answer to AskLasts.
 func (m *Machine) Lasts(b wire.LastsBody) {
-	if c := m.of(b.TID).call; c != nil && c.Seq == b.Seq {
-		c.known, c.granted = true, b.Yes
+	t, ok := m.byTID[b.TID]
+	if ok && t.call != nil && t.call.Seq == b.Seq {
+		t.call.known, t.call.granted = true, b.Yes
 	}
 }
 
@@ -113,7 +114,10 @@ func (m *Machine) Complete(p *image.Process) {
 // keepImages keeps the images of the threads of p that stand at a call, for the copies that spare them.
 func (m *Machine) keepImages(p *image.Process) {
 	for _, th := range p.Threads {
-		t := m.of(th.TID)
+		t, ok := m.byTID[th.TID]
+		if !ok {
+			continue
+		}
 		t.image = nil
 		if th.Regs.OrigRAX != abi.NoCall {
 			th.Pending = nil

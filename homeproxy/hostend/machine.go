@@ -62,10 +62,10 @@ type Machine struct {
 	events  homeproxy.Recorder
 	leader  id.HomePID
 
-	threads []*thread // never changed in place: a call can end its thread during a loop
-	byTID   map[id.HomePID]*thread
-	exits   []exit // home does not answer them, so Resend repeats all
-	births  int    // clones that are not finished on both sides
+	threads []*thread              // never changed in place: a call can end its thread during a loop
+	byTID   map[id.HomePID]*thread // a frame or a stop can name a thread that has ended, or is not born yet
+	exits   []exit                 // home does not answer them, so Resend repeats all
+	births  int                    // clones that are not finished on both sides
 
 	inbox
 	timers timers
@@ -147,7 +147,11 @@ func (m *Machine) Arrive(p *image.Process, blocks map[id.HomePID]uint32, until m
 		m.timers.entered(&signal{Target: Target{Process: true}, info: si})
 	}
 	for _, th := range p.Threads {
-		t, nr, ret := m.of(th.TID), uint32(th.Regs.OrigRAX), int64(th.Regs.RAX)
+		t, ok := m.byTID[th.TID]
+		if !ok { // the guest was killed
+			continue
+		}
+		nr, ret := uint32(th.Regs.OrigRAX), int64(th.Regs.RAX)
 		for _, si := range th.Pending {
 			m.timers.entered(&signal{Target: Target{TID: th.TID}, info: si})
 		}
@@ -164,14 +168,6 @@ func (m *Machine) Arrive(p *image.Process, blocks map[id.HomePID]uint32, until m
 	m.noteFragile()
 }
 
-// of returns a thread. One can end at any time, so an unknown TID gives a blank thread whose changes are lost.
-func (m *Machine) of(tid id.HomePID) *thread {
-	if t := m.byTID[tid]; t != nil {
-		return t
-	}
-	return &thread{}
-}
-
 func (m *Machine) enter(t *thread, s State) {
 	if t.state != s {
 		m.events.Note(string(s), t.tid, 0, 0)
@@ -182,7 +178,12 @@ func (m *Machine) enter(t *thread, s State) {
 }
 
 // State returns the state of a thread, or "" if it has ended.
-func (m *Machine) State(tid id.HomePID) State { return m.of(tid).state }
+func (m *Machine) State(tid id.HomePID) State {
+	if t, ok := m.byTID[tid]; ok {
+		return t.state
+	}
+	return ""
+}
 
 // Begin says that the guest runs, so its threads can be stopped.
 func (m *Machine) Begin() {

@@ -114,7 +114,7 @@ func (m *Machine) Attached(fds uint64) {
 func (m *Machine) Coming(tid id.HomePID) (set uint64) {
 	m.releaseTimers()
 	for _, s := range slices.Concat(m.entering, m.waiting) {
-		if s.has(m.of(tid)) {
+		if s.Process || s.TID == tid {
 			set |= s.bit()
 		}
 	}
@@ -171,16 +171,16 @@ func (m *Machine) IsBlocked(to Target, sig int) bool {
 
 // carrier returns a thread that can be stopped to queue s. If there is none, it cancels the receiver's call.
 func (m *Machine) carrier(s *signal) *thread {
-	t := m.of(s.TID)
+	t, ok := m.byTID[s.TID]
 	if s.atHome || m.delays(s.Target, s.bit()) {
 		return nil
-	} else if t.state == Computing || t.state == Retired || t.state == Uncopied {
+	} else if ok && (t.state == Computing || t.state == Retired || t.state == Uncopied) {
 		return t
 	}
 	if i := slices.IndexFunc(m.threads, func(t *thread) bool { return t.state == Computing }); i >= 0 && s.Process && !s.passed {
 		return m.threads[i]
 	}
-	if t.state == AtHome && !t.call.whole {
+	if ok && t.state == AtHome && !t.call.whole {
 		m.cancel(t.call)
 	}
 	return nil
@@ -240,7 +240,10 @@ func (m *Machine) receiver(h Held, s *signal) id.HomePID {
 	if len(m.threads) == 1 || m.process.Signals(h.TID).Caught&^m.restarts&s.bit() == 0 {
 		return 0
 	}
-	for _, t := range slices.Concat([]*thread{m.of(m.leader), m.of(h.TID)}, m.threads) {
+	for _, t := range slices.Concat([]*thread{m.byTID[m.leader], m.byTID[h.TID]}, m.threads) {
+		if t == nil { // it has ended
+			continue
+		}
 		if t.tid == h.TID && *h.Mask&s.bit() == 0 || m.process.Signals(t.tid).Blocked&s.bit() == 0 {
 			return t.tid
 		}

@@ -81,7 +81,10 @@ func (m *Machine) Borrow(await func(free func() bool) bool) bool {
 
 // Choose reports whether a thread is Computing. It then begins no call at home until it has stopped.
 func (m *Machine) Choose(tid id.HomePID) bool {
-	t := m.of(tid)
+	t, ok := m.byTID[tid]
+	if !ok {
+		return false
+	}
 	if t.state == Computing {
 		t.stop = chosen
 	}
@@ -91,7 +94,9 @@ func (m *Machine) Choose(tid id.HomePID) bool {
 // Interrupted says that a thread was sent PTRACE_INTERRUPT.
 func (m *Machine) Interrupted(tid id.HomePID) {
 	m.events.Note("interrupt", tid, 0, 0)
-	m.of(tid).stop = interrupted
+	if t, ok := m.byTID[tid]; ok {
+		t.stop = interrupted
+	}
 	m.attend()
 }
 
@@ -99,8 +104,12 @@ func (m *Machine) Interrupted(tid id.HomePID) {
 // has set ERESTARTSYS, which becomes EINTR if a handler without SA_RESTART runs. Stopped corrects that. If the
 // thread had begun to wait in an earlier attempt, the call keeps the restart code of that attempt.
 func (m *Machine) Stopped(h Held) {
-	t, r := m.of(h.TID), h.Regs
 	m.events.Note("stopped", h.TID, 0, 0)
+	t, ok := m.byTID[h.TID]
+	if !ok {
+		return
+	}
+	r := h.Regs
 	m.settle(h)
 	if t.stop = unstopped; r.OrigRAX == abi.NoCall || int64(r.RAX) != -abi.ERestartSys || h.Local {
 		return
