@@ -168,7 +168,7 @@ func (m *Machine) start(t *thread, j *job) {
 // waitForSignals begins rt_sigtimedwait, whose signals are blocked now. One of them may be on its way to
 // the guest. The call must not overtake it, so the guest then repeats the call.
 func (m *Machine) waitForSignals(t *thread, j *job) {
-	if !j.dropped && m.host != nil && !m.signals.isAhead(j.Heard, j.Awaited()) {
+	if !j.dropped && m.host != nil && !j.overtakes && !m.signals.isAhead(j.Heard, j.Awaited()) {
 		m.start(t, j)
 		return
 	}

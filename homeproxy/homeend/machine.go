@@ -75,6 +75,7 @@ type job struct {
 	probed  *ledger.Descriptor // the file that the call names
 	done    func()             // follows work of the agent; may be nil
 
+	overtakes   bool          // it is rt_sigtimedwait, and the host has confirmed one of its signals after the request
 	dropped     bool          // Cancel has answered it while it was Probing, Blocking or Preparing
 	cancelled   bool          // it must be withdrawn or interrupted
 	interrupted bool          // Thread.Interrupt was called for it

@@ -117,10 +117,26 @@ func (m *Machine) Inherit(from *Machine) { m.signals = from.signals }
 func (m *Machine) Heard(number uint64) []Signal {
 	l, rest := &m.signals, m.signals.list
 	for l.last = max(l.last, number); len(rest) > l.unsent && rest[0].Number <= number; {
+		m.noteOvertakers(rest[0])
 		rest = rest[1:]
 	}
 	l.list = rest
 	return rest
+}
+
+// noteOvertakers marks the calls that must not wait for a later signal like s, because isAhead will no longer see s.
+func (m *Machine) noteOvertakers(s Signal) {
+	note := func(j *job) {
+		if j != nil && j.Nr == abi.SysRtSigtimedwait && j.Heard < s.Number && j.Awaited()&abi.SigBit(s.Info.Signo()) != 0 {
+			j.overtakes = true
+		}
+	}
+	for _, t := range m.threads {
+		note(t.job)
+		for _, j := range t.queue {
+			note(j)
+		}
+	}
 }
 
 // Withheld returns the signals that the process gets only at home.

@@ -115,7 +115,7 @@ func (s *stub) checkInterrupt() {
 
 // checkAdmitted is called when the stub gets a call of the guest.
 func (h *home) checkAdmitted(k *work) {
-	overtakes := h.link != nil && k.Heard < h.link.lastAwaited && h.w.had[confirms] == 0
+	overtakes := h.link != nil && k.Heard < h.link.lastAwaited
 	switch {
 	case k.Nr == abi.SysRtSigtimedwait && (overtakes || k.s.blocked == 0):
 		broken(LawSignals, "rt_sigtimedwait can overtake a signal")

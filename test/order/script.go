@@ -217,7 +217,7 @@ var concerned = func() (names []string) {
 var concerns = map[string][][]string{
 	"pipe": {{"reader leaves"}, {"reader leaves", "link is cut", signalsProcess}, {fixedPipe, hostSilent},
 		{terminates, fixedPipe}, {"non-blocking pipe keeps room for"}, {"pipe keeps room for"}},
-	"sigwait":  {{signalsAwaited}, {"awaited timer"}},
+	"sigwait":  {{signalsAwaited}, {signalsAwaited, confirms}, {"awaited timer"}},
 	"sigtimed": {{signalsAwaited}, {ticks, copies}},
 	"timed":    {{ticks, signalsAwaited}},
 	"semop":    {{signalsAwaited}, {signalsAwaited, "semaphore is removed"}},
