@@ -72,6 +72,8 @@ func (noHome) Call(id.HomePID, id.Seq, homeproxy.Request, bool) {}
 
 func (noHome) Cancel(id.HomePID, id.Seq) {}
 
+func (noHome) Delivered(uint64) {}
+
 const nowhere = 1 << 30 // no process has this number
 
 // lonelyGuest makes a guest whose only thread exists in this agent's tables alone.

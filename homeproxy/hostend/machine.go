@@ -52,7 +52,8 @@ type Home interface {
 	Masks(map[id.HomePID]uint64) // tells which signals each thread blocks
 	WantHome(why string)         // starts the move home; why is for the log
 	WantCopy()
-	PauseSignals(yes bool) // stops or resumes their forwarding; Machine.PauseAnswered follows either
+	Delivered(number uint64) // the guest has all signals up to this one
+	PauseSignals(yes bool)   // stops or resumes their forwarding; Machine.PauseAnswered follows either
 }
 
 // Machine is the host's end of one process. It is not safe for concurrent use.

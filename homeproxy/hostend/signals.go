@@ -70,15 +70,16 @@ func merges(list []signal, s *signal) bool {
 
 // inbox has the signals from home until they are pending in the guest, oldest first.
 type inbox struct {
-	heard    uint64   // number of the last one
-	entering []signal // the tracer is queueing these
-	passed   int      // so many at their beginning are left to other threads
-	queued   bool     // the tracer has queued one
-	waiting  []signal
-	fds      uint64 // the signals that a signalfd can read
-	fdsKnown bool   // see Attached
-	restarts uint64 // the signals whose handlers are known to have SA_RESTART
-	oneShots uint64 // the stop signals whose handlers have SA_RESETHAND
+	heard     uint64   // number of the last one
+	delivered uint64   // as last told to home
+	entering  []signal // the tracer is queueing these
+	passed    int      // so many at their beginning are left to other threads
+	queued    bool     // the tracer has queued one
+	waiting   []signal
+	fds       uint64 // the signals that a signalfd can read
+	fdsKnown  bool   // see Attached
+	restarts  uint64 // the signals whose handlers are known to have SA_RESTART
+	oneShots  uint64 // the stop signals whose handlers have SA_RESETHAND
 
 	paused       bool // home was asked to keep later signals
 	pauseAnswers int  // so many calls of PauseAnswered are due
@@ -232,6 +233,15 @@ func (m *Machine) Queued(ok bool) {
 	m.events.Note("queued", 0, 0, int64(m.entering[m.passed].info.Signo()))
 	copy(m.entering[1:], m.entering[:m.passed])
 	m.entering, m.queued = m.entering[1:], true
+}
+
+// confirmSignals keeps home from repeating the queued signals for the next agent, which cannot tell that the guest has
+// them. A protected guest continues from its copy then.
+func (m *Machine) confirmSignals() {
+	if !m.protected && m.isEmpty() && m.delivered < m.heard {
+		m.delivered = m.heard
+		m.home.Delivered(m.heard)
+	}
 }
 
 // receiver chooses the thread for the process's signal s, if its handler lacks SA_RESTART. Otherwise it returns 0.

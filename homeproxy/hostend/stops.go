@@ -145,5 +145,6 @@ func (m *Machine) Return(ok bool) {
 	}
 	m.holder, m.queued, m.waiting, m.entering = free, false, slices.Concat(m.entering, m.waiting), nil
 	m.dropOrphans()
+	m.confirmSignals()
 	m.Wake()
 }

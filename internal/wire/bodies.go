@@ -235,8 +235,9 @@ type (
 		Taken  bool   // otherwise home has dropped the copy
 		Guests uint32 // number of protected processes, which share home's link
 	}
-	HoldBody  struct{ Hold bool }
-	MasksBody struct {
+	DeliveredBody struct{ Number uint64 }
+	HoldBody      struct{ Hold bool }
+	MasksBody     struct {
 		Masks map[id.HomePID]uint64
 		Back  []Returned
 	}

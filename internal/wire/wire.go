@@ -53,8 +53,8 @@ import (
 //	20  2026-12  Same; Accept lists kept pages; Usage has Waited; WantCopy can press
 //	21  2026-12  Offer has Processor
 //	22  2026-12  the checksums of files are BLAKE3 (samefile.HashFor)
-//	23  2027-01  AskTurn, Turn, Patch, AskDrop, MayDrop; WantCopy can be urgent, or wait;
-//	   a burst can be read-only
+//	23  2027-01  AskTurn, Turn, Patch, AskDrop, MayDrop, Delivered; WantCopy can be urgent,
+//	   or wait; a burst can be read-only
 const (
 	MinVersion = 6
 	MaxVersion = 23
@@ -83,6 +83,9 @@ const SinceTurns = 23
 
 // SinceConsent is the first version in which a host answers AskDrop.
 const SinceConsent = 23
+
+// SinceDelivered is the first version with the frame Delivered.
+const SinceDelivered = 23
 
 // Payloads of WantCopy. A host of release 0.4 takes any payload for CopyPresses.
 const (
@@ -164,6 +167,7 @@ const (
 	Patch     Type = 72 // host: stands for Layout, Pages and Final of a small copy
 	AskDrop   Type = 73 // home: may it give its copy up?
 	MayDrop   Type = 74 // host: yes; until the next Attached it does not kill the guest for its owner
+	Delivered Type = 75 // host: a guest without a copy has all signals up to this number
 )
 
 // ErrVersion means that two agents have no version in common.

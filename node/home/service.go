@@ -309,6 +309,10 @@ func (a *away) handle(out *toHost, f wire.Frame) error {
 			}
 			a.shadow().Masks(masks, b.Back)
 		})
+	case wire.Delivered:
+		return wire.With(f.Payload, func(b wire.DeliveredBody) {
+			a.shadow().Step(func(m *homeend.Machine) { m.Heard(b.Number) })
+		})
 	case wire.Usage:
 		return wire.With(f.Payload, func(b wire.UsageBody) {
 			a.mu.Lock()

@@ -85,6 +85,13 @@ func (t *Tenant) heard() (n uint64) {
 	return n
 }
 
+// Delivered implements guest.Link. An older home learns the number from the next Usage frame.
+func (t *Tenant) Delivered(number uint64) {
+	if t.Version() >= wire.SinceDelivered {
+		t.send(wire.Delivered, wire.Encode(wire.DeliveredBody{Number: number}))
+	}
+}
+
 // PauseSignals implements guest.Link.
 func (t *Tenant) PauseSignals(yes bool) { t.send(wire.Hold, wire.Encode(wire.HoldBody{Hold: yes})) }
 

@@ -129,6 +129,7 @@ var faults = []fault{
 	{homeDies, 8, func(w *world) bool { return hasHome(w) && w.had[journalFull] == 0 }, func(w *world, n int) { w.stay.home.doom(n) }},
 	{hostDies, 8, hasHost, func(w *world, n int) { w.stay.host.doom(n) }},
 	{"host's agent stops", 1, hasHost, func(w *world, _ int) { w.stay.host.resign() }},
+	{"host's agent dies at rest", 1, func(w *world) bool { return hasHost(w) && w.stay.host.rests() }, func(w *world, _ int) { w.stay.host.dieAtRest() }},
 	{visitFails, 2, func(w *world) bool { return w.visit != nil }, func(w *world, n int) { w.visit.agentDies(n == 1) }},
 	{stopsParked, 1, func(w *world) bool { return hasHost(w) && w.stay.host.m.State(leader) == hostend.Parked }, func(w *world, _ int) { w.stay.host.resign() }},
 	{"guest is killed", 1, hasCopy, func(w *world, _ int) { w.stay.endGuest(killed) }},

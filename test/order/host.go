@@ -75,6 +75,7 @@ type host struct {
 	doomed        bool // the guest is killed at the next read of its memory
 	missed        bool // that read has failed
 	traced        bool
+	diesAtRest    bool
 	resigned      bool
 	told          bool   // of the guest's end
 	tried         uint64 // world.nonce at the last copy that was not needed
@@ -93,7 +94,7 @@ func (y *away) newHost(protected bool) *host {
 			t.delayed, t.wait = false, timedWait{}
 		}
 		y.host = nil
-		y.w.unprotectedDeath = y.w.unprotectedDeath || !y.store.IsValid()
+		y.w.unprotectedDeath = y.w.unprotectedDeath || !y.store.IsValid() && !h.diesAtRest
 	}}
 	h.stay, h.protected = stay.NewHost(leases), protected
 	h.step(stay.Arrive{Process: processID, LeaseEnd: stillTime + leases.Short, Protected: protected})
@@ -188,6 +189,21 @@ func (h *host) list() {
 func (h *host) receive(t *task) {
 	t.at = notified
 	h.m.Enter(noticeOf(t))
+}
+
+// rests reports whether no signal is on its way into a guest that has never had a copy, and home has read all frames.
+func (h *host) rests() bool {
+	if h.w.script.Protect || h.link == nil || h.link.cut || len(h.link.up) > 0 || len(h.routines)+len(h.timers) > 0 {
+		return false
+	}
+	return !slices.ContainsFunc(h.p.tasks, func(t *task) bool { return h.m.Coming(t.tid) != 0 })
+}
+
+// dieAtRest is a death after which the laws about signals still apply.
+func (h *host) dieAtRest() {
+	h.w.had[hostDies]++
+	h.diesAtRest = true
+	h.doom(1)
 }
 
 // resign ends the agent in order. It still receives notifications, and its last stop wakes the parked calls.

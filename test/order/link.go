@@ -124,6 +124,22 @@ func (h *host) AskLasts(tid id.HomePID, seq id.Seq) {
 	h.send(func(_ *link, m *homeend.Machine) { m.AskLasts(tid, seq) })
 }
 
+// Delivered arrives right behind the earlier frames, and needs no step. The fault confirms sends late confirmations.
+func (h *host) Delivered(number uint64) {
+	l := h.link
+	switch {
+	case l == nil || l.cut:
+	case len(l.up) == 0:
+		l.home.m.Heard(number)
+	default:
+		last := l.up[len(l.up)-1]
+		l.up[len(l.up)-1] = func() {
+			last()
+			l.home.m.Heard(number)
+		}
+	}
+}
+
 func (h *host) PauseSignals(yes bool) {
 	h.pauses = yes
 	if h.runs("copy") {

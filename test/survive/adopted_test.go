@@ -71,3 +71,21 @@ print(); gate("go"); signal.signal(15, lambda *_: (print("caught"), os._exit(0))
 		t.Errorf("it has printed %q", got)
 	}
 }
+
+// TestSignalIsNotRepeated: a guest without a copy does not get a handled signal again from its host's next agent.
+// The agent has finished with the first signal when it delivers the second.
+func TestSignalIsNotRepeated(t *testing.T) {
+	s := startTrialWith(t, lab.Options{Name: "trial", Protect: string(config.ProtectOff)}, ` # a takeover would hide the fault
+got = []
+for n in 10, 12: signal.signal(n, lambda n, _: (got.append(n), os.makedirs(str(n), exist_ok=True)))
+print(); gate("end"); print(got.count(10))`)
+	for _, sig := range []syscall.Signal{syscall.SIGUSR1, syscall.SIGUSR2} {
+		must(t, syscall.Kill(s.cmd.HostPID(), sig))
+		must(t, wait.Err("the handler", func() bool { return s.exists(fmt.Sprint(int(sig))) }))
+	}
+	s.replaceAgent("n2", ":")
+	must(t, s.touch("end"))
+	if got := s.rest(); got != "1\n" {
+		t.Errorf("the handler has run %q times", got)
+	}
+}
