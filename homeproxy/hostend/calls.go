@@ -84,14 +84,22 @@ func Keep(work func()) Step { return Step{state: Kept, work: work} }
 // Busy starts work, which must soon call Take. The thread cannot stop until then.
 func Busy(work func()) Step { return Step{state: Working, work: work} }
 
-// Enter handles a notification. If refusal is not nil, it is the only step of the call.
-func (m *Machine) Enter(n Notice, refusal *Step) {
-	m.begin(n, refusal)
+// Enter handles a notification.
+func (m *Machine) Enter(n Notice) {
+	if m.resigned {
+		return
+	}
+	t, ok := m.byTID[n.TID]
+	if !ok { // home could not make its call
+		const enosys = 38
+		m.process.Respond(&Call{Notice: n}, -enosys, false)
+		return
+	}
+	m.begin(t, n, m.process.Refusal(n.TID))
 	m.attend()
 }
 
-func (m *Machine) begin(n Notice, refusal *Step) {
-	t := m.of(n.TID)
+func (m *Machine) begin(t *thread, n Notice, refusal *Step) {
 	if m.events.Note("call", n.TID, 0, int64(n.Nr)); !t.stand.isCall(n) {
 		t.stand = stand{}
 	}
@@ -206,14 +214,20 @@ func (m *Machine) send(c *Call, req homeproxy.Request) {
 // Serial returns the last serial number of a thread, after raising it to at least used. The calls for which
 // no thread waits use these numbers too.
 func (m *Machine) Serial(tid id.HomePID, used id.Seq) id.Seq {
-	t := m.of(tid)
+	t, ok := m.byTID[tid]
+	if !ok {
+		return used
+	}
 	t.seq = max(t.seq, used)
 	return t.seq
 }
 
-// Left returns the call that an earlier agent has sent home for n.
+// Left returns the call that an earlier agent has sent home for n, or nil if the thread is unknown.
 func (m *Machine) Left(n Notice) *Call {
-	t := m.of(n.TID)
+	t, ok := m.byTID[n.TID]
+	if !ok {
+		return nil
+	}
 	c := &Call{Notice: n, thread: t, Seq: t.seq, adopted: true}
 	if n.Nr == abi.SysRestartSyscall && t.blocked {
 		c.Nr, c.continued = t.block, true
@@ -280,8 +294,9 @@ const FileWritten = "another process has written a file that it has mapped"
 
 // Result handles home's result for request seq of thread tid, and reports whether a call waits for it.
 func (m *Machine) Result(tid id.HomePID, seq id.Seq, res homeproxy.Result) bool {
-	switch t := m.of(tid); {
-	case t.call == nil || t.call.Seq != seq || seq == 0:
+	t, ok := m.byTID[tid]
+	switch {
+	case !ok || t.call == nil || t.call.Seq != seq || seq == 0:
 		return false
 	case t.state == Spared:
 		t.call.result = &res
@@ -323,11 +338,11 @@ func (m *Machine) Wake() {
 
 func (m *Machine) wake() {
 	for _, t := range m.threads {
-		if c := t.call; t.state == Parked && !m.IsInterrupted(c) {
+		if c := t.call; t.state == Parked && !m.IsInterrupted(c) && !m.resigned {
 			if c.continued {
 				c.Nr = abi.SysRestartSyscall
 			}
-			m.begin(c.Notice, nil)
+			m.begin(t, c.Notice, nil)
 		}
 	}
 }

@@ -28,6 +28,8 @@ type Process interface {
 	IsKilled() bool // an access to the guest has failed for that reason
 	Halt(yes bool)  // sends SIGSTOP or SIGCONT
 
+	// Refusal returns the only step of a thread's new call if this host must not look at it, or else nil.
+	Refusal(id.HomePID) *Step
 	// Decide returns the first step of a call. plain says that it begins now, and no signal or stop is due.
 	Decide(c *Call, plain bool) Step
 	Sending(*Call) // may complete its Request, and records it for the next agent
@@ -50,7 +52,8 @@ type Home interface {
 	Masks(map[id.HomePID]uint64) // tells which signals each thread blocks
 	WantHome(why string)         // starts the move home; why is for the log
 	WantCopy()
-	PauseSignals(yes bool) // stops or resumes their forwarding; Machine.PauseAnswered follows either
+	Delivered(number uint64) // the guest has all signals up to this one
+	PauseSignals(yes bool)   // stops or resumes their forwarding; Machine.PauseAnswered follows either
 }
 
 // Machine is the host's end of one process. It is not safe for concurrent use.
@@ -60,10 +63,10 @@ type Machine struct {
 	events  homeproxy.Recorder
 	leader  id.HomePID
 
-	threads []*thread // never changed in place: a call can end its thread during a loop
-	byTID   map[id.HomePID]*thread
-	exits   []exit // home does not answer them, so Resend repeats all
-	births  int    // clones that are not finished on both sides
+	threads []*thread              // never changed in place: a call can end its thread during a loop
+	byTID   map[id.HomePID]*thread // a frame or a stop can name a thread that has ended, or is not born yet
+	exits   []exit                 // home does not answer them, so Resend repeats all
+	births  int                    // clones that are not finished on both sides
 
 	inbox
 	timers timers
@@ -72,6 +75,7 @@ type Machine struct {
 	freeze *Freeze // nil if there is none, or it is thawed
 
 	running   bool // from Begin to End
+	resigned  bool // see Resign
 	halted    bool // the shadow is stopped, so the guest gets SIGSTOP too
 	haltKnown bool // home has told this agent whether it is, since the last SIGCONT
 	connected bool // from Resend to Disconnected
@@ -144,7 +148,11 @@ func (m *Machine) Arrive(p *image.Process, blocks map[id.HomePID]uint32, until m
 		m.timers.entered(&signal{Target: Target{Process: true}, info: si})
 	}
 	for _, th := range p.Threads {
-		t, nr, ret := m.of(th.TID), uint32(th.Regs.OrigRAX), int64(th.Regs.RAX)
+		t, ok := m.byTID[th.TID]
+		if !ok { // the guest was killed
+			continue
+		}
+		nr, ret := uint32(th.Regs.OrigRAX), int64(th.Regs.RAX)
 		for _, si := range th.Pending {
 			m.timers.entered(&signal{Target: Target{TID: th.TID}, info: si})
 		}
@@ -161,14 +169,6 @@ func (m *Machine) Arrive(p *image.Process, blocks map[id.HomePID]uint32, until m
 	m.noteFragile()
 }
 
-// of returns a thread. One can end at any time, so an unknown TID gives a blank thread whose changes are lost.
-func (m *Machine) of(tid id.HomePID) *thread {
-	if t := m.byTID[tid]; t != nil {
-		return t
-	}
-	return &thread{}
-}
-
 func (m *Machine) enter(t *thread, s State) {
 	if t.state != s {
 		m.events.Note(string(s), t.tid, 0, 0)
@@ -179,7 +179,12 @@ func (m *Machine) enter(t *thread, s State) {
 }
 
 // State returns the state of a thread, or "" if it has ended.
-func (m *Machine) State(tid id.HomePID) State { return m.of(tid).state }
+func (m *Machine) State(tid id.HomePID) State {
+	if t, ok := m.byTID[tid]; ok {
+		return t.state
+	}
+	return ""
+}
 
 // Begin says that the guest runs, so its threads can be stopped.
 func (m *Machine) Begin() {
@@ -187,8 +192,15 @@ func (m *Machine) Begin() {
 	m.attend()
 }
 
-// End says that the guest has ended, or that this agent no longer serves it.
+// End says that the guest has ended.
 func (m *Machine) End() { m.running = false }
+
+// Resign says that this agent no longer serves the guest. New and Parked calls wait for the next agent: this one
+// would start no work or stop for them.
+func (m *Machine) Resign() {
+	m.resigned = true
+	m.End()
+}
 
 // attend does all that can be done now.
 func (m *Machine) attend() {

@@ -70,15 +70,16 @@ func merges(list []signal, s *signal) bool {
 
 // inbox has the signals from home until they are pending in the guest, oldest first.
 type inbox struct {
-	heard    uint64   // number of the last one
-	entering []signal // the tracer is queueing these
-	passed   int      // so many at their beginning are left to other threads
-	queued   bool     // the tracer has queued one
-	waiting  []signal
-	fds      uint64 // the signals that a signalfd can read
-	fdsKnown bool   // see Attached
-	restarts uint64 // the signals whose handlers are known to have SA_RESTART
-	oneShots uint64 // the stop signals whose handlers have SA_RESETHAND
+	heard     uint64   // number of the last one
+	delivered uint64   // as last told to home
+	entering  []signal // the tracer is queueing these
+	passed    int      // so many at their beginning are left to other threads
+	queued    bool     // the tracer has queued one
+	waiting   []signal
+	fds       uint64 // the signals that a signalfd can read
+	fdsKnown  bool   // see Attached
+	restarts  uint64 // the signals whose handlers are known to have SA_RESTART
+	oneShots  uint64 // the stop signals whose handlers have SA_RESETHAND
 
 	paused       bool // home was asked to keep later signals
 	pauseAnswers int  // so many calls of PauseAnswered are due
@@ -114,7 +115,7 @@ func (m *Machine) Attached(fds uint64) {
 func (m *Machine) Coming(tid id.HomePID) (set uint64) {
 	m.releaseTimers()
 	for _, s := range slices.Concat(m.entering, m.waiting) {
-		if s.has(m.of(tid)) {
+		if s.Process || s.TID == tid {
 			set |= s.bit()
 		}
 	}
@@ -171,16 +172,16 @@ func (m *Machine) IsBlocked(to Target, sig int) bool {
 
 // carrier returns a thread that can be stopped to queue s. If there is none, it cancels the receiver's call.
 func (m *Machine) carrier(s *signal) *thread {
-	t := m.of(s.TID)
+	t, ok := m.byTID[s.TID]
 	if s.atHome || m.delays(s.Target, s.bit()) {
 		return nil
-	} else if t.state == Computing || t.state == Retired || t.state == Uncopied {
+	} else if ok && (t.state == Computing || t.state == Retired || t.state == Uncopied) {
 		return t
 	}
 	if i := slices.IndexFunc(m.threads, func(t *thread) bool { return t.state == Computing }); i >= 0 && s.Process && !s.passed {
 		return m.threads[i]
 	}
-	if t.state == AtHome && !t.call.whole {
+	if ok && t.state == AtHome && !t.call.whole {
 		m.cancel(t.call)
 	}
 	return nil
@@ -234,13 +235,25 @@ func (m *Machine) Queued(ok bool) {
 	m.entering, m.queued = m.entering[1:], true
 }
 
+// confirmSignals keeps home from repeating the queued signals for the next agent, which cannot tell that the guest has
+// them. A protected guest continues from its copy then.
+func (m *Machine) confirmSignals() {
+	if !m.protected && m.isEmpty() && m.delivered < m.heard {
+		m.delivered = m.heard
+		m.home.Delivered(m.heard)
+	}
+}
+
 // receiver chooses the thread for the process's signal s, if its handler lacks SA_RESTART. Otherwise it returns 0.
 // The kernel would choose a thread that runs, and could end any of its calls with EINTR: see kill.go.
 func (m *Machine) receiver(h Held, s *signal) id.HomePID {
 	if len(m.threads) == 1 || m.process.Signals(h.TID).Caught&^m.restarts&s.bit() == 0 {
 		return 0
 	}
-	for _, t := range slices.Concat([]*thread{m.of(m.leader), m.of(h.TID)}, m.threads) {
+	for _, t := range slices.Concat([]*thread{m.byTID[m.leader], m.byTID[h.TID]}, m.threads) {
+		if t == nil { // it has ended
+			continue
+		}
 		if t.tid == h.TID && *h.Mask&s.bit() == 0 || m.process.Signals(t.tid).Blocked&s.bit() == 0 {
 			return t.tid
 		}

@@ -31,6 +31,8 @@ type (
 	}
 	// SendTurn lets a large copy begin.
 	SendTurn struct{ Conn Conn }
+	// SendAskDrop asks the host whether home may drop the copy.
+	SendAskDrop struct{ Conn Conn }
 	// SendUnprotect tells the host that home keeps no copy.
 	SendUnprotect struct{ Conn Conn }
 	// BreakOff makes the homecoming of an Offer fail. A Gentle one spares a guest that is frozen.
@@ -68,7 +70,9 @@ type (
 	// inaccessible. FreeingBegan and FreeingEnded follow, or FreeingFailed.
 	FreeMemory struct{ Hide bool }
 	// DropCopy deletes the copy, and lets the held calls pass. CopyDropped follows.
-	DropCopy struct{ Why string }
+	DropCopy struct{}
+	// WarnNoCopy tells the user that the process would now be lost with its host. Why is a sentence.
+	WarnNoCopy struct{ Why string }
 	// WarnShortage tells the user that a takeover waits for memory.
 	WarnShortage struct{ Bytes uint64 }
 	// TakeOver rebuilds the process from its copy. Rebuilt and Restored follow, or TakeoverFailed.
@@ -93,6 +97,7 @@ func (Wake) homeTask()          {}
 func (Record) homeTask()        {}
 func (SendRecall) homeTask()    {}
 func (SendTurn) homeTask()      {}
+func (SendAskDrop) homeTask()   {}
 func (SendUnprotect) homeTask() {}
 func (BreakOff) homeTask()      {}
 func (Inquire) homeTask()       {}
@@ -105,6 +110,7 @@ func (Disconnect) homeTask()    {}
 func (Examine) homeTask()       {}
 func (FreeMemory) homeTask()    {}
 func (DropCopy) homeTask()      {}
+func (WarnNoCopy) homeTask()    {}
 func (WarnShortage) homeTask()  {}
 func (TakeOver) homeTask()      {}
 func (Resume) homeTask()        {}

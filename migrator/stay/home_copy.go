@@ -13,7 +13,7 @@ type copyState uint8
 const (
 	copyNone     copyState = iota
 	copyValid              // each new copy replaces the last one as a whole
-	copyUnwanted           // still valid, until the move that may rely on it has ended
+	copyUnwanted           // still valid, until neither the host nor a move relies on it
 	copyLost               // invalid; DropCopy waits for the end of the move
 	copyDropping           // the driver performs DropCopy
 	copyDropped
@@ -59,26 +59,36 @@ func (e CopyLost) atHome(p *process) error {
 	return nil
 }
 
+// WriteFailed says that a new copy could not be written into the shadow. It counts as CopyLost. It is
+// refused if the end of the shadow explains it; ShadowEnded then follows.
+type WriteFailed struct {
+	Why    string
+	Shadow Life
+}
+
+func (e WriteFailed) atHome(p *process) error {
+	if e.Shadow != Alive {
+		return ErrKilled
+	}
+	return CopyLost{e.Why}.atHome(p)
+}
+
 func (p *process) dropCopyIfDue() {
 	due := p.copy == copyLost || p.copy == copyUnwanted && !p.mayNeedCopy()
 	if due && p.isOpen() {
 		p.copy = copyDropping
-		p.do(DropCopy{p.whyNone})
+		p.do(DropCopy{})
 	}
 }
 
-// mayNeedCopy reports whether a takeover is due, or the host may be about to kill the guest for its
-// owner. The host relies on the copy until it gets Unprotect.
-func (p *process) mayNeedCopy() bool {
-	evicted := p.evictedAt != 0 && p.m.now < p.evictedAt+refusalKept
-	return p.isTakeoverDue() || p.link.serving == 0 || evicted
-}
-
 // CopyDropped follows DropCopy.
-type CopyDropped struct{}
+type CopyDropped struct{ Shadow Life }
 
-func (CopyDropped) atHome(p *process) error {
+func (e CopyDropped) atHome(p *process) error {
 	p.copy = copyDropped
+	if e.Shadow == Alive {
+		p.do(WarnNoCopy{p.whyNone})
+	}
 	if p.link.serving != 0 {
 		p.do(SendUnprotect{p.link.serving})
 	}

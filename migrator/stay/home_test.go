@@ -282,7 +282,7 @@ func TestCopyOutlastsHomecoming(t *testing.T) {
 	s.on(a, HomecomingFailed{3, errLink}, offer(4))
 	s.got(4, ErrCopy)
 	s.on(a, CopyDropped{}, ShadowIdle{}, FreeingFailed{})
-	s.saw("DropCopy SendUnprotect AwaitIdle FreeMemory AwaitIdle")
+	s.saw("DropCopy WarnNoCopy SendUnprotect AwaitIdle FreeMemory AwaitIdle")
 	s.on(a, offer(5))
 	equal(t, len(s.got(5, nil).Members), 1)
 }
@@ -364,4 +364,18 @@ func TestWantedTakeoverWithoutCopy(t *testing.T) {
 	s.settle(bare, a)
 	s.on(a, WantTakeover{"its host is too old"}, offer(3))
 	s.got(3, nil)
+}
+
+// TestConsentEndsWithAnAttach: the answer of a host's last agent arrives after the next one has learnt of the copy.
+func TestConsentEndsWithAnAttach(t *testing.T) {
+	s := atHome(t)
+	s.settle(protected, a)
+	s.on(a, attachOn(3), Connect{Conn: 3, CanConsent: true}, GiveUpCopy{"No room."})
+	s.saw("Disconnect Serve SendAskDrop")
+	s.on(a, attachOn(4), MayDrop{3})
+	s.saw("SendAskDrop")
+	s.on(a, Connect{Conn: 4, CanConsent: true})
+	s.saw("Disconnect Serve SendAskDrop")
+	s.on(a, MayDrop{4})
+	s.saw("DropCopy")
 }

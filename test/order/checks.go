@@ -17,6 +17,9 @@ import (
 // checkDecide is called when a call begins.
 func (h *host) checkDecide(c *hostend.Call, plain bool) {
 	t := h.p.task(c.TID)
+	if h.resigned {
+		broken(LawEnds, "an agent begins a call that it cannot finish")
+	}
 	if plain && (h.halted || h.m.IsFreezing() || h.stopping == c.TID || t.regs.OrigRAX == abi.SysRestartSyscall) {
 		broken(LawRests, "the caches may answer a call although a stop is due")
 	}
@@ -112,7 +115,7 @@ func (s *stub) checkInterrupt() {
 
 // checkAdmitted is called when the stub gets a call of the guest.
 func (h *home) checkAdmitted(k *work) {
-	overtakes := h.link != nil && k.Heard < h.link.lastAwaited && h.w.had[confirms] == 0
+	overtakes := h.link != nil && k.Heard < h.link.lastAwaited
 	switch {
 	case k.Nr == abi.SysRtSigtimedwait && (overtakes || k.s.blocked == 0):
 		broken(LawSignals, "rt_sigtimedwait can overtake a signal")

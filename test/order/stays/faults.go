@@ -76,11 +76,13 @@ func init() {
 		{name: "guest is killed", guest: func(t *tenant) { t.end(abi.SIGKILL) }},
 		{name: "guest exits", guest: func(t *tenant) { t.end(1 << 8) }},
 		{name: "SIGKILL", about: theWayHome, away: func(a *away) { a.end(true) }},
+		{name: "SIGKILL during a copy", away: (*away).killDuringCopy},
 		{name: "SIGTERM", away: func(a *away) { a.urge(abi.SIGTERM) }},
 		{name: "handled SIGINT", away: func(a *away) { a.urge(abi.SIGINT) }},
 		{name: "SIGSTOP", away: (*away).stop},
 		{name: "freezer", away: func(a *away) { a.frozenUntil = a.w.healing() }},
 		{name: "copy is given up", about: theCopy, away: func(a *away) { a.note(stay.GiveUpCopy{Why: "No room."}) }},
+		{name: "copy is given up as the owner unplugs the host", away: (*away).giveUpAndUnplug},
 		{name: "copy is lost", away: (*away).loseCopy},
 	}
 }
@@ -263,6 +265,17 @@ func (a *away) urge(signal int) {
 	}
 }
 
+// giveUpAndUnplug lets a stall and an eviction meet the frames about the end of a copy.
+func (a *away) giveUpAndUnplug() {
+	a.note(stay.GiveUpCopy{Why: "No room."})
+	a.w.kernel.after(a.w.upTo(8*time.Millisecond), func() {
+		a.host.stall()
+		if a.guest != nil && a.guest.isServed() {
+			a.guest.tenant.goHome(stay.GoHome{Effort: stay.Yield}, true)
+		}
+	})
+}
+
 func (a *away) stop() {
 	a.stoppedUntil = max(a.stoppedUntil, a.w.healing())
 }
@@ -270,6 +283,16 @@ func (a *away) stop() {
 func (a *away) loseCopy() {
 	a.hasCopy = false
 	a.note(stay.CopyLost{Why: "It is damaged."})
+}
+
+// killDuringCopy lets the end of the shadow make a step of a copy fail.
+func (a *away) killDuringCopy() {
+	a.end(true)
+	if a.w.oneIn(2) {
+		a.h.soon(a.applyCopy)
+	} else {
+		a.loseCopy()
+	}
 }
 
 // meetStranger sends the orders of another host, or of an earlier guest.

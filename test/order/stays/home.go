@@ -43,6 +43,7 @@ func (w *world) startHome() {
 	h.reserved = map[*process]stay.Reserve{}
 	h.regrows = map[*process]bool{}
 	w.home = h
+	h.spawn(h.watchHosts)
 	var shadows []*shadow
 	states := map[id.Epoch][]stay.State{}
 	for _, p := range w.processes {
@@ -216,6 +217,8 @@ func (a *away) start(task stay.HomeTask) {
 		a.conns[x.Conn].send(frame{kind: wire.Recall, flag: x.Optional})
 	case stay.SendTurn:
 		a.conns[x.Conn].say(wire.Turn)
+	case stay.SendAskDrop:
+		a.conns[x.Conn].say(wire.AskDrop)
 	case stay.SendUnprotect:
 		a.conns[x.Conn].say(wire.Unprotect)
 	case stay.BreakOff:
@@ -232,7 +235,7 @@ func (a *away) start(task stay.HomeTask) {
 	case stay.Close:
 		a.over = true
 		delete(h.aways, a.p)
-	case stay.ChargeCopy, stay.WarnShortage:
+	case stay.ChargeCopy, stay.WarnShortage, stay.WarnNoCopy:
 	default:
 		a.tasks = append(a.tasks, task)
 		if a.worker != nil {
@@ -275,8 +278,10 @@ func (a *away) work(r *routine) {
 		case stay.FreeMemory:
 			a.free()
 		case stay.DropCopy:
+			a.givenUp = a.hasCopy
+			a.checkEviction()
 			a.hasCopy = false
-			a.note(stay.CopyDropped{})
+			a.note(stay.CopyDropped{Shadow: a.w.lifeOf(a.p)})
 		case stay.TakeOver:
 			a.takeOver(r)
 		case stay.Resume:
@@ -375,8 +380,8 @@ func (a *away) restore(r *routine) {
 // end ends the shadow.
 func (a *away) end(killed bool) {
 	if !a.p.ended {
-		a.p.ended, a.p.killed = true, killed
-		a.h.soon(func() { a.note(stay.ShadowEnded{Killed: killed}) })
+		a.w.end(a.p, killed)
+		a.h.after(a.p.zombieAt-a.w.now+a.w.lag(), func() { a.note(stay.ShadowEnded{Killed: killed}) })
 	}
 }
 
@@ -400,7 +405,7 @@ func (h *home) serve(r *routine, s *stream, g *guest) {
 		return
 	}
 	a.conns[conn] = s
-	e := stay.Connect{Conn: conn, Stopped: a.isStopped()}
+	e := stay.Connect{Conn: conn, Stopped: a.isStopped(), CanConsent: !a.host.old}
 	a.wasStopped = a.wasStopped || e.Stopped
 	if a.hasCopy && g.adopted && h.w.fails() {
 		e.Doubt = "its host has lost count"
@@ -458,6 +463,8 @@ func (a *away) handle(conn stay.Conn, f frame) {
 		}
 	case wire.Usage:
 		a.signal = 0
+	case wire.MayDrop:
+		a.note(stay.MayDrop{Conn: conn})
 	case wire.AskTurn:
 		need := budget.ForSafety
 		if f.flag {
@@ -471,11 +478,20 @@ func (a *away) handle(conn stay.Conn, f frame) {
 		a.note(stay.CopyFrame{LinkTime: a.w.upTo(300 * time.Millisecond)})
 	case wire.Final:
 		a.note(stay.CopyFrame{Last: true})
+		a.h.soon(a.applyCopy)
 	case wire.Died:
 		if a.hasCopy && f.status == abi.SIGKILL {
 			a.note(stay.WantTakeover{Why: "its guest was killed"})
 		} else if a.serving == conn {
 			a.end(false)
 		}
+	}
+}
+
+// applyCopy writes a new copy into the shadow. That fails as soon as the shadow begins to free its memory.
+func (a *away) applyCopy() {
+	fails := a.p.ended || a.w.fails() && a.w.oneIn(20)
+	if fails && a.isPlainlyAway() && a.accepts(stay.WriteFailed{Why: "It could not be stored.", Shadow: a.w.lifeOf(a.p)}) {
+		a.hasCopy = false
 	}
 }
