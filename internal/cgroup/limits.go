@@ -53,6 +53,15 @@ func NewScope(guests []string) (*Scope, error) {
 	return s, err
 }
 
+// Own returns the directories of the control groups of this process, as far as it can see them.
+func Own() []string {
+	s, err := NewScope(nil)
+	if err != nil {
+		return nil
+	}
+	return s.node
+}
+
 // groups returns the directories that /proc/PID/cgroup names.
 func (s *Scope) groups(pid string) (dirs []Dir, err error) {
 	text, err := os.ReadFile("/proc/" + pid + "/cgroup")

@@ -33,6 +33,10 @@ type files struct {
 	steady map[string]*steady // files read in every period, keyed by path
 }
 
+func newFiles(proc procfs.FS) files {
+	return files{FS: proc, buf: make([]byte, 16<<10), steady: map[string]*steady{}}
+}
+
 // steady is a file that is read in each period.
 type steady struct {
 	file   kept

@@ -63,6 +63,13 @@ func (s *Sampler) cgroup(dir string, failed *error) cgroup.Files {
 	}
 }
 
+// Memory measures once the total and the available bytes of memory for a process in these control groups.
+func Memory(groups []string) (total, free uint64, err error) {
+	s := &Sampler{opt: Options{FS: procfs.Default}, limits: findLimits(groups), files: newFiles(procfs.Default)}
+	defer s.Close()
+	return s.memory(0)
+}
+
 // memory returns the total memory and the memory available without paging, in bytes. Each is the
 // minimum over the machine, the control groups and the configured limit. followed is the RSS of the
 // followed processes. It serves as the memory in use if no control group accounts for memory.

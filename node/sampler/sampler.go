@@ -96,7 +96,7 @@ func New(opt Options) (*Sampler, error) {
 	}
 	s := &Sampler{
 		opt: opt, speed: opt.Speed, limits: findLimits(opt.Config.Cgroup), procs: map[int]*process{},
-		files: files{FS: opt.FS, buf: make([]byte, 16<<10), steady: map[string]*steady{}},
+		files: newFiles(opt.FS),
 	}
 	if s.speed <= 0 {
 		var err error
