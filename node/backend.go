@@ -104,6 +104,7 @@ func (cs *commands) Status(ctx context.Context) (api.Status, error) {
 	cs.targets.differences(ctx, st.Nodes)
 	st.Warnings = cs.warnings()
 	st.Limit = cs.Limit()
+	st.Widen = cs.adviseWidth(st)
 	return st, nil
 }
 
@@ -433,8 +434,18 @@ func (cs *commands) WhyNot(ctx context.Context, asker control.Asker, pid id.Home
 		w.Inputs = nil
 	}
 	w.Would, w.To, w.Why = would, m.To, why
-	if s, _ := cs.home.State(p); s.Where != "" {
-		w.Why = fmt.Sprintf("%s stays: %s", p, cs.balance.standing(p, s).Held())
+	s, _ := cs.home.State(p)
+	row, _ := cs.row(s) // empty if the process has never moved
+	if row.Whereabouts() != "" {
+		row.Refusals = e.Process.Refusals
+		w.Explanation.Process = row.Process // the move may have begun after Explain
+		w.Would, w.To, w.Why = false, "", row.Whereabouts()
+	} else if e.Candidate && !would && isFreeToLeave(v, p) {
+		st, err := cs.Status(ctx)
+		if err != nil {
+			return control.WhyNot{}, err
+		}
+		w.Widen = st.Widen
 	}
 	w.Protection, w.Closed = protectionPrice(v, p), cs.cluster.recesses()
 	w.Limit = cs.balance.advice(v, p, e.Candidate)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"mosix/balancer/agent"
 	"mosix/internal/feature"
 	"mosix/internal/id"
 	"mosix/node/api"
@@ -25,7 +26,7 @@ func (cs *commands) Health(ctx context.Context, probe id.Node) (api.Health, erro
 		}
 	}
 	for _, p := range cs.balance.view().Processes {
-		if p.Unmovable != "" && p.ReadyLast > 0.5 {
+		if p.Unmovable != "" && !agent.HasLeft(p.Unmovable) && p.ReadyLast > 0.5 {
 			h.Held = append(h.Held, api.Left{PID: p.Process.PID, Home: p.Process.Home, Why: p.Unmovable})
 		}
 	}

@@ -35,6 +35,33 @@ func (cs *commands) Limit() *api.Limit {
 	return &api.Limit{Node: cs.name, What: string(limit), Text: fmt.Sprintf("%s is at its limit as a home: %s.", cs.name, why)}
 }
 
+// adviseWidth returns the advice of st, if more workers would really spread. The load in st falls
+// slowly, so processes must also be busy now. One process with many threads is not a set of workers.
+func (cs *commands) adviseWidth(st api.Status) *api.Widen {
+	advice := st.AdviseWidth()
+	if advice == nil || cs.current().Policy == "none" {
+		return nil
+	}
+	v := cs.balance.recentView()
+	workers := 0
+	for _, c := range v.Processes {
+		if isWorker(c) {
+			workers++
+		}
+	}
+	if float64(2*workers) <= st.Self().CPUs {
+		return nil
+	}
+	return advice
+}
+
+// isWorker reports whether c is busy, and only the policy keeps it at home.
+func isWorker(c balancer.Candidate) bool { return c.Unmovable == "" && c.ReadyLast > 0.5 }
+
+func isFreeToLeave(v balancer.View, p id.Process) bool {
+	return slices.ContainsFunc(v.Processes, func(c balancer.Candidate) bool { return c.Process == p && isWorker(c) })
+}
+
 // advice returns what holds the process p back, or nil. mayLeave says that the balancer considers it.
 func (b *balance) advice(v balancer.View, p id.Process, mayLeave bool) *api.Advice {
 	h := b.homeFacts()

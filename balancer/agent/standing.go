@@ -24,13 +24,21 @@ type Standing struct {
 	Account Account
 }
 
+const (
+	heldMoving = "it is being moved now"
+	heldAway   = "it is away; the balancer of its host decides about it"
+)
+
+// HasLeft reports whether a result of Held is about a process that is moving or away.
+func HasLeft(held string) bool { return held == heldMoving || held == heldAway }
+
 // Held returns why the balancer of its home may not move the process, or "".
 func (s Standing) Held() string {
 	switch {
 	case s.Moving:
-		return "it is being moved now"
+		return heldMoving
 	case s.Away:
-		return "it is away; the balancer of its host decides about it"
+		return heldAway
 	}
 	return leave.MayLeave(leave.Facts{Locked: s.Locked, Called: s.Called, Stay: s.Stay}).Why()
 }

@@ -16,6 +16,7 @@ type Status struct {
 	Nodes    []Node    `json:"nodes"`
 	Warnings []Warning `json:"warnings,omitempty"` // problems that need attention now
 	Limit    *Limit    `json:"limit,omitempty"`    // what limits the answering node now
+	Widen    *Widen    `json:"widen,omitempty"`    // set if that node runs too few workers
 }
 
 // Warning is a problem that an administrator should know about or fix.
@@ -134,6 +135,19 @@ type Copy struct {
 
 // Protected reports whether the row shows a process that survives the loss of its host.
 func (p Process) Protected() bool { return p.Copy != nil && p.Copy.Exists }
+
+// Whereabouts says that the process is moving or away. It returns "" for a process at home.
+func (p Process) Whereabouts() string {
+	switch {
+	case p.State == ProcessMoving && p.MovingTo != "":
+		return "it is moving to " + string(p.MovingTo) + " now"
+	case p.State == ProcessMoving:
+		return "it is moving now"
+	case p.State == ProcessAway:
+		return "it has moved to " + string(p.Where) + ", whose balancer decides about further moves"
+	}
+	return ""
+}
 
 // Progress is how far a move has come. Bytes are those of the memory, before compression.
 type Progress struct {

@@ -162,6 +162,8 @@ type WhyNot struct {
 	Protection string `json:"protection,omitempty"`
 	// Limit is set if the limit of its home, or its protection, holds the process back.
 	Limit *Advice `json:"limit,omitempty"`
+	// Widen is set if the process stays only because its home runs too few workers.
+	Widen *Widen `json:"widen,omitempty"`
 	// Closed has the other nodes that take no guests until a known time.
 	Closed map[id.Node]NodeWishes `json:"closed,omitempty"`
 	// Began says where the balancer placed the process just after its start, and why. It is empty

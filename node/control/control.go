@@ -125,6 +125,7 @@ type WhyNot struct {
 
 	Protection string // see api.WhyNot
 	Limit      *api.Advice
+	Widen      *api.Widen
 	Closed     map[id.Node]api.NodeWishes
 }
 

@@ -122,6 +122,7 @@ func merge(parts []api.Activity) api.Activity {
 		out.Trends = append(out.Trends, part.Trends...)
 		out.Limits = append(out.Limits, part.Limits...)
 	}
+	refreshCPU(out.Processes, guests)
 	order := func(a, b api.Process) int { return cmp.Or(cmp.Compare(a.Home, b.Home), cmp.Compare(a.PID, b.PID)) }
 	out.Processes = append(out.Processes, guests...)
 	slices.SortStableFunc(out.Processes, order)
@@ -129,6 +130,21 @@ func merge(parts []api.Activity) api.Activity {
 	slices.SortStableFunc(out.Moves, func(a, b api.Move) int { return cmp.Compare(a.EndedUnixMS, b.EndedUnixMS) })
 	out.Moves = out.Moves[max(len(out.Moves)-recentMoves, 0):]
 	return out
+}
+
+// refreshCPU gives the rows from homes the CPU times in the rows from hosts. A home learns them late.
+func refreshCPU(rows, guests []api.Process) {
+	type stay struct {
+		pid        id.HomePID
+		home, host id.Node
+	}
+	seconds := map[stay]float64{}
+	for _, p := range guests {
+		seconds[stay{p.PID, p.Home, p.Where}] = p.CPUSeconds
+	}
+	for i, p := range rows {
+		rows[i].CPUSeconds = max(p.CPUSeconds, seconds[stay{p.PID, p.Home, p.Where}])
+	}
 }
 
 // Refresh returns the interval at which a live view requests overviews. The interval limits one

@@ -35,7 +35,7 @@ func (s *Server) whyNot(_ http.ResponseWriter, r *http.Request) (int, any) {
 		return fail(http.StatusBadRequest, err)
 	}
 	x, err := s.backend.WhyNot(r.Context(), AskerOf(r), pid)
-	return result(api.WhyNot{Explanation: AskerOf(r).explanation(x.Explanation), Policy: x.Policy, Would: x.Would, To: x.To, Why: x.Why, Began: x.Began, Protection: x.Protection, Limit: x.Limit, Closed: x.Closed, Inputs: x.Inputs}, err)
+	return result(api.WhyNot{Explanation: AskerOf(r).explanation(x.Explanation), Policy: x.Policy, Would: x.Would, To: x.To, Why: x.Why, Began: x.Began, Protection: x.Protection, Limit: x.Limit, Widen: x.Widen, Closed: x.Closed, Inputs: x.Inputs}, err)
 }
 
 func (s *Server) ownerShow(_ http.ResponseWriter, r *http.Request) (int, any) {

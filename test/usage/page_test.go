@@ -155,9 +155,10 @@ func checkSafetyAndLosses(b *browser, s *scene) {
 	o.Gains = []api.Gains{{Node: "a", Today: api.GainPeriod{Gain: api.Gain{SavedSeconds: -100}}}, {Node: "b", Today: api.GainPeriod{Gain: api.Gain{SavedSeconds: 10}}}}
 	o.Warnings, o.Nodes[1].Unreachable = []api.Warning{{What: api.WarnCluster, Text: "Another cluster runs."}}, true
 	o.Limits = []api.Limit{{Node: "a", Text: "a is at its limit."}}
+	o.Widen = &api.Widen{Text: "Start 6 workers."}
 	s.show(b, o)
 	b.await(`$("#warnings").textContent + $$("article")[1].dataset.health`, `^warn$`)
-	b.await(`$("#limits").innerText`, `^a is at its limit\.$`)
+	b.await(`$("#limits").innerText`, `^a is at its limit\. Start 6 workers\.$`)
 	b.await(verdicts, `^warn:c is suspect\|bad:5 of your 7 jobs are at risk\|warn:Lost 1 min 30 s today$`)
 	b.await(`$$("#jobs .row")`+lastCell, "^"+regexp.QuoteMeta(
 		"bad:host silent, no copy|bad:host gone, no copy|bad:home is suspect|warn:no copy|warn:host suspect, has copy|good:at home|good:copy 12 s old")+"$")

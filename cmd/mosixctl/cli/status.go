@@ -21,7 +21,9 @@ func (a *app) statusCommand() *cobra.Command {
 		Long: `Show the nodes of the cluster as this node knows them. * marks this node.
 
 LOAD is the number of processes that run or wait for a processor, per unit of capacity. AGE is the
-age of this information; for a node that left or died, the time since then.
+age of this information; for a node that left or died, the time since then. BUSY is the figure of
+mosixctl top and the live page: 100% if each processor has one thread to run, whatever its speed.
+A narrow terminal omits it.
 
 STATE also shows why a node takes no guests: "blocked" (mosixctl block), "owner" (its owner is at
 the machine), "off-hours" (the key guest_hours), "paused" (mosixctl block --for), "battery" (it runs
@@ -31,6 +33,7 @@ ports, usually because of a firewall. "home-only" means that its kernel cannot r
 
 Below the table are the links from this node, as far as it has measured them: bandwidth and round
 trip. A further line appears while its link, its agent or its memory limits this node as a home.
+If this node is just full while others are idle, a line says how many workers to start.
 Then come nodes that cannot protect their guests, or have another processor or kernel, and what that
 means for moves.`,
 		Args: cobra.NoArgs,
@@ -43,19 +46,22 @@ means for moves.`,
 func (a *app) printStatus(st api.Status) error {
 	t := console.Table{Columns: []console.Column{
 		{Title: " "}, {Title: "NODE"}, {Title: "STATE"}, {Title: "LOAD", Right: true}, {Title: "CPUS", Right: true}, {Title: "SPEED", Right: true}, {Title: "MEMORY", Right: true}, {Title: "FREE", Right: true},
-		{Title: "GUESTS", Right: true}, {Title: "AWAY", Right: true}, {Title: "AGE", Right: true}, {Title: "ADDRESS"},
+		{Title: "GUESTS", Right: true}, {Title: "AWAY", Right: true}, {Title: "AGE", Right: true}, {Title: "ADDRESS"}, {Title: "BUSY", Right: true},
 	}}
 	for _, n := range st.Nodes {
 		self := " "
 		if n.Self {
 			self = "*"
 		}
-		row := []string{self, string(n.Name), nodeState(n), "-", "-", "-", "-", "-", "-", "-", console.HumanSeconds(n.AgeSeconds), n.Address}
+		row := []string{self, string(n.Name), nodeState(n), "-", "-", "-", "-", "-", "-", "-", console.HumanSeconds(n.AgeSeconds), n.Address, busyPercent(n)}
 		if n.MemTotalBytes > 0 { // the load of this node is known from gossip
 			copy(row[3:], []string{fmt.Sprintf("%.2f", n.Load), console.Number(n.CPUs), fmt.Sprintf("%.2f", n.Speed), console.HumanBytes(n.MemTotalBytes),
 				console.HumanBytes(n.MemFreeBytes), strconv.Itoa(n.Guests), strconv.Itoa(n.Away)})
 		}
 		t.Add(row...)
+	}
+	if a.Width > 0 && len(t.Lines()[0]) > a.Width {
+		t.Drop("BUSY")
 	}
 	if err := t.Print(a.Out, a.Width); err != nil {
 		return err
@@ -71,6 +77,9 @@ func (a *app) printStatus(st api.Status) error {
 	if st.Limit != nil {
 		fmt.Fprintln(a.Out, ansi.Wrap(console.Printable(st.Limit.Text)+" See mosixctl why-not PID.", a.Width, ""))
 	}
+	if st.Widen != nil {
+		fmt.Fprintln(a.Out, ansi.Wrap(console.Printable(st.Widen.Text), a.Width, ""))
+	}
 	for _, w := range st.Warnings {
 		fmt.Fprintln(a.Out, console.Printable(w.Text))
 	}
@@ -81,6 +90,14 @@ func (a *app) printStatus(st api.Status) error {
 	a.sayCannotProtect(st.Nodes)
 	sayDifferences(a.Out, st.Nodes)
 	return nil
+}
+
+// busyPercent returns the runnable threads of a node per processor, or "-" if its load is unknown.
+func busyPercent(n api.Node) string {
+	if n.MemTotalBytes == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%.0f%%", 100*n.Load*n.Speed)
 }
 
 // nodeState returns the state of a node with the settings of its owner, such as "alive,blocked".

@@ -30,7 +30,8 @@ const topKeys = `Keys:
 
 The yellow part of a bar is processes that wait for a processor. WHERE shows an
 arrow while a process moves. FREEZE is how long its last move stopped it. COPY is the age of the
-copy from which it continues at home if its host is lost.`
+copy from which it continues at home if its host is lost. %CPU is the share of one processor
+that it got in the last seconds, on any node. CPU is all its CPU time.`
 
 func (a *app) topCommand() *cobra.Command {
 	return &cobra.Command{
@@ -45,7 +46,8 @@ func (a *app) topCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := &top{ctx: c.Context(), client: a.Client(), overview: o, width: a.Width, height: 24}
+			t := &top{ctx: c.Context(), client: a.Client(), width: a.Width, height: 24}
+			t.show(o)
 			t.arrange()
 			if _, err := tea.NewProgram(t, tea.WithFPS(20)).Run(); !errors.Is(err, tea.ErrInterrupted) {
 				return err
@@ -62,6 +64,7 @@ type top struct {
 	width, height int
 
 	overview api.Overview
+	cpu      cpuHistory
 	failure  error // error of the last refresh
 
 	rows     []api.Process // processes to show, filtered and sorted
@@ -121,7 +124,7 @@ func (t *top) Update(msg tea.Msg) (_ tea.Model, next tea.Cmd) {
 		t.width, t.height = cmp.Or(msg.Width, t.width), cmp.Or(msg.Height, t.height)
 	case refreshed:
 		if t.failure = msg.err; msg.err == nil {
-			t.overview = msg.overview
+			t.show(msg.overview)
 		}
 		next = t.Init()
 	case printed:
@@ -146,6 +149,11 @@ func (t *top) Update(msg tea.Msg) (_ tea.Model, next tea.Cmd) {
 	}
 	t.arrange()
 	return t, next
+}
+
+func (t *top) show(o api.Overview) {
+	t.overview = o
+	t.cpu = t.cpu.with(o)
 }
 
 // arrange fills rows. The cursor stays on the same process.

@@ -106,7 +106,7 @@ func (t *top) nodeLines(room int) []string {
 		scale = max(scale, n.Load*n.Speed)
 		row := []string{console.Cut(string(n.Name), 16), empty, "-", "-", "-", "-", "-", nodeWords(n)}
 		if n.MemTotalBytes > 0 { // the load of this node is known from gossip
-			copy(row[2:], []string{fmt.Sprintf("%.0f%%", 100*n.Load*n.Speed), console.Number(n.CPUs), console.HumanBytes(n.MemFreeBytes), strconv.Itoa(n.Guests), strconv.Itoa(n.Away)})
+			copy(row[2:], []string{busyPercent(n), console.Number(n.CPUs), console.HumanBytes(n.MemFreeBytes), strconv.Itoa(n.Guests), strconv.Itoa(n.Away)})
 		}
 		tab.Add(row...)
 	}
@@ -160,11 +160,11 @@ func (t *top) processLines(room int) []string {
 			freezes[id.Process{Home: m.Home, PID: m.PID}] = console.HumanMS(m.FreezeMS)
 		}
 	}
-	tab := console.Table{Columns: []console.Column{{Title: "PID", Right: true}, {Title: "USER"}, {Title: "WHERE"}, {Title: "STATE"}, {Title: "CPU", Right: true}, {Title: "MEMORY", Right: true}, {Title: "FREEZE", Right: true}, {Title: "COPY", Right: true}, {Title: "IN"}, {Title: "COMMAND"}}}
+	tab := console.Table{Columns: []console.Column{{Title: "PID", Right: true}, {Title: "USER"}, {Title: "WHERE"}, {Title: "STATE"}, {Title: "%CPU", Right: true}, {Title: "CPU", Right: true}, {Title: "MEMORY", Right: true}, {Title: "FREEZE", Right: true}, {Title: "COPY", Right: true}, {Title: "IN"}, {Title: "COMMAND"}}}
 	tab.Columns[tab.Find(topOrders[t.order].column)].Title += map[bool]string{false: "▾", true: "▴"}[t.reversed]
 	first := t.cursor / room * room
 	for _, p := range t.rows[first:min(first+room, len(t.rows))] {
-		tab.Add(console.Cut(processID(p).String(), 18), console.Cut(p.User, 8), console.Cut(location(p), 22), processState(p), console.HumanCPU(p.CPUSeconds), console.HumanBytes(p.RSSBytes),
+		tab.Add(console.Cut(processID(p).String(), 18), console.Cut(p.User, 8), console.Cut(location(p), 22), processState(p), t.cpu.share(p), console.HumanCPU(p.CPUSeconds), console.HumanBytes(p.RSSBytes),
 			cmp.Or(freezes[processID(p)], "-"), copyAge(p), enclosure(p), console.Cut(withoutFolder(command(p)), t.width))
 	}
 	dropEnclosures(&tab, t.rows)

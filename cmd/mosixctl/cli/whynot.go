@@ -21,7 +21,8 @@ protection would cost. To see whether it may move at all, and every reason why n
 mosixctl explain.
 
 The line "limit" says what holds the process back, also if it is away. If mosixctl run --protect off
-would help, the line says what that would gain and risk.
+would help, the line says what that would gain and risk. If its node is just full while others are
+idle, the line "to gain" says how many workers to start.
 
 ` + processHelp,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -44,19 +45,7 @@ func (a *app) printWhyNot(w api.WhyNot) error {
 	if w.Began != "" {
 		fmt.Fprintf(&b, "began      %s\n", console.Printable(w.Began))
 	}
-	if why := slices.Concat(w.Refusals, w.Unfit); !w.Candidate && len(why) > 0 { // the policy never sees this process
-		const most = 3
-		verdict(&b, "balancer   ", "", false, why[:min(len(why), most)])
-		if more := len(why) - most; more > 0 {
-			fmt.Fprintf(&b, "           and %s more: mosixctl explain %d\n", console.Count(more, "reason"), p.PID)
-		}
-	} else {
-		head := "would not move it now"
-		if w.Would {
-			head = "would move it to " + string(w.To)
-		}
-		fmt.Fprintf(&b, "policy     %s %s: %s\n", w.Policy, head, console.Printable(strings.TrimSpace(w.Why)))
-	}
+	printBalancerVerdict(&b, w)
 	for _, name := range slices.Sorted(maps.Keys(w.Closed)) {
 		fmt.Fprintf(&b, "closed     %s\n", sayRecess(name, w.Closed[name]))
 	}
@@ -66,6 +55,32 @@ func (a *app) printWhyNot(w api.WhyNot) error {
 	if w.Limit != nil {
 		fmt.Fprintf(&b, "limit      %s\n", console.Printable(w.Limit.Text))
 	}
+	if w.Widen != nil {
+		fmt.Fprintf(&b, "to gain    %s\n", console.Printable(w.Widen.Text))
+	}
 	_, err := fmt.Fprint(a.Out, b.String())
 	return err
+}
+
+// printBalancerVerdict prints the one verdict that applies to the process now.
+func printBalancerVerdict(b *strings.Builder, w api.WhyNot) {
+	const most = 3
+	p := w.Process
+	refusals := slices.Concat(w.Refusals, w.Unfit)
+	why := console.Printable(strings.TrimSpace(w.Why))
+	switch {
+	case p.State == api.ProcessMoving:
+		fmt.Fprintf(b, "balancer   %s\n", console.Printable(p.Whereabouts()))
+	case !w.Candidate && len(refusals) > 0: // the policy never sees this process
+		verdict(b, "balancer   ", "", false, refusals[:min(len(refusals), most)])
+		if len(refusals) > most {
+			fmt.Fprintf(b, "           and %s more: mosixctl explain %d\n", console.Count(len(refusals)-most, "reason"), p.PID)
+		}
+	case p.State == api.ProcessAway:
+		fmt.Fprintf(b, "balancer   %s\n", console.Printable(p.Whereabouts()))
+	case w.Would:
+		fmt.Fprintf(b, "policy     %s would move it to %s: %s\n", w.Policy, w.To, why)
+	default:
+		fmt.Fprintf(b, "policy     %s would not move it now: %s\n", w.Policy, why)
+	}
 }

@@ -210,9 +210,6 @@ func (f Facts) peers(ok func(api.Node) bool) (names []string) {
 	return names
 }
 
-// overloaded reports whether processes of a node wait for a processor.
-func overloaded(n api.Node) bool { return n.Load*n.Speed*n.CPUs > max(n.CPUs, 1)+0.5 }
-
 func (fs *findings) arrivals(f Facts) {
 	if slices.ContainsFunc(f.Status.Nodes, func(n api.Node) bool { return n.Self && n.OldKernel }) {
 		fs.remark(Arrivals, "old-kernel", "sudo mosixctl check", "This node takes no guests: they need Linux 5.19, and user namespaces for root.")
@@ -241,7 +238,7 @@ func (fs *findings) arrivals(f Facts) {
 	if names := f.peers(func(n api.Node) bool { return n.Stay || f.Peers[n.Name].Policy == "none" }); len(names) > 0 {
 		fs.remark(Arrivals, "others-stay", "mosixctl doctor --node "+names[0], "The balancer sends no processes away from %s.", list(names))
 	}
-	if len(f.Peers) > 0 && f.Owner.Guests == 0 && len(f.peers(overloaded)) == 0 {
+	if len(f.Peers) > 0 && f.Owner.Guests == 0 && len(f.peers(api.Node.Overloaded)) == 0 {
 		fs.remark(Arrivals, "no-need", "mosixctl top", "No other node has more busy processes than processors.")
 	}
 }
@@ -271,7 +268,10 @@ func (fs *findings) departures(f Facts) {
 	for _, n := range f.Status.Nodes {
 		switch {
 		case !n.Self || n.Away > 0:
-		case !overloaded(n):
+		case f.Status.Widen != nil:
+			fs.remark(Departures, "no-need", "mosixctl run --wide -- COMMAND",
+				"This node is just full, so a move gains nothing. To use the idle nodes, start %d workers.", f.Status.Widen.Workers)
+		case !n.Overloaded():
 			fs.remark(Departures, "no-need", "mosixctl top", "This node has enough processors for its busy processes.")
 		default:
 			fs.remark(Departures, "balancer", "mosixctl events -n 5", "Processes wait for a processor here. The balancer's events say why it has moved none.")

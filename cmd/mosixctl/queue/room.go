@@ -2,7 +2,6 @@ package queue
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"time"
 
@@ -51,7 +50,7 @@ func (r *Room) Limit(nodes []api.Node, jobs map[id.Node]int, now time.Time) int 
 		switch {
 		case n.Self:
 			home, here = n, r.free(n, jobs[""], now)
-		case n.State != api.NodeAlive || n.TakesNoGuests || len(n.CPULacks) > 0 && !n.CPUPortable:
+		case !n.CanHost():
 			elsewhere += jobs[n.Name] // the node takes no more jobs; count only the jobs that it runs
 		default:
 			elsewhere += r.free(n, jobs[n.Name], now)
@@ -79,7 +78,7 @@ func (r *Room) recently(away int, now time.Time) int {
 // Other work counts only if it has lasted for loadMemory, or since the queue began.
 func (r *Room) free(n api.Node, jobs int, now time.Time) int {
 	recent := slices.DeleteFunc(r.others[n.Name], func(s sample) bool { return now.Sub(s.at) > loadMemory })
-	r.others[n.Name] = append(recent, sample{max(n.Load*n.CPUs*n.Speed-float64(jobs), 0), now})
+	r.others[n.Name] = append(recent, sample{max(n.Runnable()-float64(jobs), 0), now})
 	others := slices.MinFunc(r.others[n.Name], func(a, b sample) int { return cmp.Compare(a.ready, b.ready) }).ready
-	return max(int(math.Ceil(n.CPUs)-math.Floor(others+0.25)), 0)
+	return n.FreeBeside(others)
 }

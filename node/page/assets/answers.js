@@ -201,7 +201,7 @@ export function answers(o, search) {
     safety: jobsAnswer(jobs, o),
     gains: gainsAnswer(o.gains ?? [], nodes.filter((n) => n.health).length),
     problems: problems.map((w) => w.text),
-    limits: (o.limits ?? []).filter((l) => matches(l.node) || found.some((j) => j.process.home === l.node)).map((l) => l.text),
+    limits: (o.limits ?? []).filter((l) => matches(l.node) || found.some((j) => j.process.home === l.node)).concat(o.widen ?? []).map((l) => l.text),
     curve: clusterCurve(nodes),
     nodes: shown,
     jobs: found.slice(0, MOST_ROWS).map(describeJob),
