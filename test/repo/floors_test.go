@@ -72,6 +72,8 @@ var floors = map[string]floor{
 	"homeproxy/shadow":            {6, world},
 	"homeproxy/guest":             {6, world},
 	"migrator/checkpoint/restart": {6, world},
+	"cmd/mosixctl/wide":           {7, world},
+	"cmd/mosixctl/wide/plan":      {0, pure},
 	"cmd/mosixctl/queue":          {6, world},
 
 	"migrator/checkpoint": {5, world},

@@ -13,12 +13,16 @@ import (
 	"mosix/cmd/mosixctl/cli/demo"
 	"mosix/cmd/mosixctl/cli/lab"
 	"mosix/cmd/mosixctl/cli/sim"
+	"mosix/cmd/mosixctl/wide"
 )
 
 type app struct{ *console.App }
 
 // Main runs mosixctl with the arguments after its name and returns the exit status.
 func Main(args []string) int {
+	if wide.IsWrapper(os.Args[0]) {
+		return runWrapper(os.Args[0], args)
+	}
 	a := &app{&console.App{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Width: console.TerminalWidth(os.Stdout), ShellJobs: takeShellJobs()}}
 	return a.Run(a.root(), withoutJobList(args))
 }
@@ -27,7 +31,7 @@ func Main(args []string) int {
 func (a *app) root() *cobra.Command {
 	root := a.Root(slices.Concat([]*cobra.Command{
 		a.statusCommand(), a.psCommand(), a.movesCommand(), a.migrateCommand(), a.runCommand(), a.moverCommand(), a.explainCommand(),
-		a.checkCommand(), a.docsCommand(), a.versionCommand(), a.clusterCommand(),
+		a.checkCommand(), a.docsCommand(), a.versionCommand(), a.clusterCommand(), a.nprocCommand(), a.jobserverCommand(),
 		a.eventsCommand(), a.gainsCommand(), a.whyNotCommand(), a.topCommand(), a.doctorCommand(), a.agentCommand(),
 	}, a.ownerCommands(), a.userCommands(), a.jobs().Commands(), bench.Commands(a.App), demo.Commands(a.App), lab.Commands(a.App), sim.Commands(a.App))...)
 	root.Version = version().Version

@@ -27,7 +27,7 @@ func (a *app) runCommand() *cobra.Command {
 	var q queueOptions
 	var s savingOptions
 	c := &cobra.Command{
-		Use:   "run [--on NODE|home|best] [--select CONDITION] [--order NUMBERS] [--portable] -- COMMAND [ARGUMENT]...",
+		Use:   "run [--on NODE|home|best] [--select CONDITION] [--order NUMBERS] [--portable] [--wide] -- COMMAND [ARGUMENT]...",
 		Short: "Run a command on another node, or many commands through a queue",
 		Long: `Start a command here, and move it to another node as soon as it runs. mosixctl executes the
 command in its own process, so the PID, terminal, job control, signals and exit status are the
@@ -52,7 +52,7 @@ it is needed. It makes the C library, OpenSSL, OpenBLAS, NumPy, MKL, oneDNN, PyT
 this works only if COMMAND is the program itself, not a script or a job of a queue. If a program uses
 other instructions all the same, it comes home when a node lacks them.
 
-` + protectHelp + `
+` + wideHelp + "\n\n" + protectHelp + `
 
 Exit status: the command's own; 125 if mosixctl failed before it started the command, 126 if the
 command cannot be executed, 127 if it was not found.
@@ -60,6 +60,7 @@ command cannot be executed, 127 if it was not found.
 ` + savingHelp + "\n\n" + queueHelp,
 		Example: `  mosixctl run --on n2 -- make -j4
   mosixctl run -- ./simulate --steps 1e9
+  mosixctl run --wide -- ./build.sh
   mosixctl run --portable -- ./simulate
   mosixctl run --select 'cpus >= 4 && mem >= 8GiB && feature("avx512f") && tag("lab")' --order 'load, -mem' -- ./simulate
   mosixctl run --checkpoint 10m --dir ~/saved -- ./simulate
@@ -105,6 +106,7 @@ command cannot be executed, 127 if it was not found.
 	c.MarkFlagsMutuallyExclusive("on", "order")
 	a.addStay(c, &w, &q)
 	a.addProtect(c, &q)
+	a.addWide(c, &w, &q, &s)
 	c.Flags().BoolVar(&w.allowPrivileged, "allow-privileged", false, "also move a process of root (root only); the other node can then act here with its rights")
 	_ = c.RegisterFlagCompletionFunc("on", func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		return append(a.completeNodes(c), api.ToHome, api.ToBest), cobra.ShellCompDirectiveNoFileComp
