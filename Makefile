@@ -20,7 +20,7 @@ FUZZTIME ?= 20s
 ARGS     ?=
 
 # The parts of make soak, and the benchmarks of make bench. Each is a target soak-NAME or bench-NAME.
-PARTS := seeds order faults sim judge outside takeovers restarts conformance workloads protect stream chaos release qemu packages accept
+PARTS := seeds order faults sim judge outside takeovers restarts conformance workloads protect stream chaos release qemu packages wide accept
 NAMES := everyday
 
 # make soak draws a new seed, unless the command line has one. DURATION is for tests without a natural end.
@@ -361,6 +361,9 @@ soak-qemu:
 
 soak-packages:
 	$(call part,./test/usage -run '^TestPackages$$|^TestUnattended$$')
+
+soak-wide:
+	$(call part,./test/usage -run '^TestWideTools$$|^TestWideMemory$$')
 
 soak-stream:
 	$(call part,./test/survive -run '^TestLongStream$$')
