@@ -106,6 +106,21 @@ func TestWidth(t *testing.T) {
 	}
 }
 
+func TestJobsThatGrowLate(t *testing.T) {
+	var g Governor
+	f := Facts{Processors: 9, Local: 1, Running: 1, Memory: 450 << 20, Largest: 20 << 20}
+	now := time.Duration(0)
+	for ; now < 20*time.Second; now += Period {
+		if g.Width(f, now) != 1 {
+			t.Fatalf("the build widens at %v, before a job has ended", now)
+		}
+	}
+	f.Largest = 0
+	if g.Width(f, now) != 2 {
+		t.Error("the build stays narrow after a small job has ended")
+	}
+}
+
 func TestLost(t *testing.T) {
 	var g Governor
 	for second, step := range []struct{ held, threads, want int }{{3, 1, 0}, {3, 4, 0}, {3, 1, 0}, {3, 2, 0}, {3, 1, 2}, {1, 1, 0}} {

@@ -17,6 +17,8 @@ const (
 	extraJob = 4 << 30
 	// leastJob leaves room for larger jobs after a row of small ones.
 	leastJob = 128 << 20
+	// The end of a process below helperSize, such as a shell, says nothing about the jobs.
+	helperSize = 16 << 20
 
 	settleTime = time.Second     // how long the first jobs of a build run before it widens
 	sizeMemory = time.Minute     // how long the size of a job counts
@@ -36,8 +38,10 @@ type Facts struct {
 
 // Governor decides how many jobs may run. All its times count from the start of the jobserver.
 type Governor struct {
-	began time.Duration
-	sizes []size // within sizeMemory
+	began   time.Duration
+	sized   bool   // a job of this build has shown its full size
+	largest uint64 // Facts.Largest of the last period
+	sizes   []size // within sizeMemory
 
 	unused      int // the least number of unused tokens since unusedSince
 	unusedSince time.Duration
@@ -49,7 +53,11 @@ type size struct {
 }
 
 // Begin notes that a build starts, whose jobs may be larger than all earlier ones.
-func (g *Governor) Begin(now time.Duration) { g.began = now }
+func (g *Governor) Begin(now time.Duration) {
+	g.began = now
+	g.sized = false
+	g.largest = 0
+}
 
 // Width returns how many jobs may run now, at least 1.
 func (g *Governor) Width(f Facts, now time.Duration) int {
@@ -58,6 +66,12 @@ func (g *Governor) Width(f Facts, now time.Duration) int {
 	peak := g.peakUntil(now)
 	known := max(peak+peak/4, leastJob)
 	feared := known + max(g.growth(Period, now), g.growth(growthSpan, now))
+	ended := g.largest >= helperSize && f.Largest < g.largest*3/4
+	g.largest = f.Largest
+	g.sized = g.sized || ended || now-g.began >= growthTime
+	if !g.sized { // a job may wait before it grows
+		feared = max(feared, homeJob)
+	}
 	fit := func(bytes uint64) int { return int(f.Memory / bytes) }
 
 	width := max(min(f.Local, fit(homeJob)), fit(extraJob))
