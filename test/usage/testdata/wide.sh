@@ -80,7 +80,7 @@ mclapply)
 	Rscript -e 'work <- compiler::cmpfun(function(n) { s <- 0; for (i in n:3e7) s <- s + i; s })' -e 'unlist(parallel::mclapply(1:6, work))'
 	;;
 large) # three nested makes with three compilers each; marks gets their starts, and their ends with KiB
-	echo "int table[] = { $(seq -s , 700000) };" >large.c
+	echo "int table[] = { $(seq -s , 780000) };" >large.c
 	cat >measure.py <<-'END'
 		import resource, subprocess, sys
 		print(1, flush=True)
