@@ -12,6 +12,8 @@ type Activity struct {
 	Trends []Trend `json:"trends,omitempty"`
 	// Limits has an entry for each home that is at its limit. An older agent sends none.
 	Limits []Limit `json:"limits,omitempty"`
+	// Queues has the queues that the asker may see. An older agent sends none.
+	Queues []Queue `json:"queues,omitempty"`
 }
 
 // Trend is the load of one node in the last five minutes, or since its agent started.

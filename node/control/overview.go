@@ -52,7 +52,7 @@ func (s *Server) activity(_ http.ResponseWriter, r *http.Request) (int, any) {
 	}
 	ms, err := s.backend.Moves(r.Context(), a)
 	return result(api.Activity{Processes: a.processes(ps).Processes, Moves: a.moves(ms[max(len(ms)-recentMoves, 0):]).Moves,
-		Gains: s.gainTotals(), Trends: s.trends(), Limits: s.limits()}, err)
+		Gains: s.gainTotals(), Trends: s.trends(), Limits: s.limits(), Queues: s.queues.visibleTo(a, time.Now())}, err)
 }
 
 func (s *Server) overview(_ http.ResponseWriter, r *http.Request) (int, any) {
@@ -101,6 +101,9 @@ func (s *Server) activityOf(ctx context.Context, a Asker, node id.Node, all bool
 	// Commands select processes from these rows. So drop the rows that describe processes of other
 	// nodes.
 	act.Processes = slices.DeleteFunc(act.Processes, func(p api.Process) bool { return p.Guest && p.Where != node || !p.Guest && p.Home != node })
+	for i := range act.Queues {
+		act.Queues[i].Node = node
+	}
 	return act, err
 }
 
@@ -121,6 +124,7 @@ func merge(parts []api.Activity) api.Activity {
 		out.Gains = append(out.Gains, part.Gains...)
 		out.Trends = append(out.Trends, part.Trends...)
 		out.Limits = append(out.Limits, part.Limits...)
+		out.Queues = append(out.Queues, part.Queues...)
 	}
 	order := func(a, b api.Process) int { return cmp.Or(cmp.Compare(a.Home, b.Home), cmp.Compare(a.PID, b.PID)) }
 	out.Processes = append(out.Processes, guests...)

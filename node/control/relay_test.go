@@ -33,7 +33,7 @@ func (f *fake) Where(context.Context, id.HomePID, id.Node) (api.Location, error)
 }
 
 func TestRequestsThatAreNotRelayed(t *testing.T) {
-	for _, name := range []string{"token", "tokens", "revoke", "remove", "empower", "place", "link", "overview", "nodes/n3/owner", "owner/../token"} {
+	for _, name := range []string{"token", "tokens", "revoke", "remove", "empower", "place", "queue", "link", "overview", "nodes/n3/owner", "owner/../token"} {
 		f := &fake{}
 		reply, _ := f.Relay(t.Context(), Asker{Remote: true}, "n2", Request{Name: name, Body: []byte(`{"valid_seconds":1}`)})
 		if reply.Code != http.StatusForbidden || len(f.askers) > 0 {

@@ -34,6 +34,7 @@ type Server struct {
 	backend Backend
 	log     *slog.Logger
 	http    *http.Server
+	queues  queueBoard
 }
 
 // NewServer makes a server for b. Nothing is served before Serve.
@@ -61,6 +62,7 @@ func NewServer(b Backend, log *slog.Logger) *Server {
 	handle("POST /v1/owner", s.owner)
 	handle("POST /v1/migrate", s.migrate)
 	handle("POST /v1/place", s.place)
+	mux.HandleFunc("POST /v1/queue", simple(s, s.reportQueue))
 	handle("POST /v1/link", s.link)
 	handle("POST /v1/token", s.token)
 	handle("GET /v1/tokens", s.tokens)
