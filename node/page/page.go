@@ -1,5 +1,6 @@
 // Package page serves the live page of an agent on loopback. Its one invariant: a browser gets only
-// the data that "mosixctl ps -A" would print for the browser's user, and can change nothing.
+// the data that "mosixctl ps -A" and "jobs -A" would print for the browser's user, and can
+// change nothing.
 package page
 
 import (

@@ -96,6 +96,10 @@ func troubledCluster(nodes int) api.Overview {
 		}
 	}
 	o.Moves = append(o.Moves, api.Move{PID: 4071, Home: nodeName(2), From: nodeName(dead), To: nodeName(2), Cause: api.CauseTakeover, Result: api.ResultMoved, EndedUnixMS: now, RepeatedSeconds: 14})
+	o.Queues = []api.Queue{
+		{Name: "q1", Node: nodeName(0), State: api.QueueFinished, Command: "./render {}", Total: 50, Done: 50, Failed: 2},
+		{Name: "q2", Node: nodeName(0), State: api.QueueRunning, Command: "./simulate --seed {}", Total: 100000, Done: 57210, Running: 12, LeftSeconds: 200},
+	}
 	return o
 }
 
@@ -122,6 +126,8 @@ func checkTroubledCluster(b *browser, nodes int) {
 	b.t.Helper()
 	b.await(verdicts, fmt.Sprintf(`^bad:node007 is dead\|bad:3 of your %d jobs are at risk\|:Saved \d+ h \d+ min today$`, 2*nodes))
 	b.await(`$$("#jobs .row").slice(0, 4)`+lastCell, `^bad:host dead, no copy\|warn:host dead, has copy\|warn:no copy\|good:`)
+	b.await(`$$("#queues .row")`+lastCell, `^:3 min 20 s\|warn:finished$`)
+	b.await(`$("#queues .row").innerText`, `^q2@node000 ./simulate --seed \{\}\s+57210 of 100000\s+12\s+0\s`)
 	b.await(`$$("article:not([data-health=good])").map(e => e.innerText).join()`, `^node007\s+dead\s`)
 	b.await(`$$("article").filter(e => parseInt(e.style.backgroundSize) > 0).length`, fmt.Sprintf("^%d$", nodes-1))
 	b.await(`$("#cluster").innerText + $("#cluster polyline").points.length`, `^100 %\s+0\s+5 min ago\s+now\s*101$`)
@@ -176,6 +182,7 @@ func checkNamesStayText(b *browser, s *scene) {
 	o.Nodes = []api.Node{{Name: "__proto__", State: api.NodeAlive}, {Name: node, State: api.NodeSuspect}}
 	o.Processes = []api.Process{{PID: 1, Home: node, Where: node, Name: "program" + odd, Command: "command" + odd, Container: "container" + odd, Unit: "unit" + odd, User: "user" + odd}}
 	o.Moves = []api.Move{{PID: 1, Home: node, From: node, To: node, Cause: api.CauseBalancer, Reason: "reason" + odd, Result: api.ResultMoved}}
+	o.Queues = []api.Queue{{Name: "queue" + odd, Node: node, User: "user" + odd, State: "state" + odd, Command: "command" + odd}}
 	s.show(b, o)
 	for _, c := range []struct {
 		click, in string
@@ -187,6 +194,8 @@ func checkNamesStayText(b *browser, s *scene) {
 		{"h1", "article:last-child h3", []string{"node"}},
 		{"h1", ".process", []string{"program", "node"}},
 		{"h1", "#jobs", []string{"program", "container", "node"}},
+		{"h1", "#queues", []string{"queue", "node", "state", "command"}},
+		{"#queues .row", "dialog[open]", []string{"queue", "user", "state", "command"}},
 		{"h1", "#moves", []string{"program", "node"}},
 		{"article:last-child", "dialog[open]", []string{"node", "error"}},
 		{"#jobs .row", "dialog[open]", []string{"command", "container", "unit", "user", "node"}},

@@ -68,6 +68,28 @@ function describeJob({ process: p, ...job }) {
   return { ...job, where, label: job.name + (p.container ? ` in ${p.container}` : ""), title: `Process ${job.id}`, facts };
 }
 
+function queueOf(q) {
+  const name = `${q.name}@${q.node}`;
+  const state = q.state === "moved" ? `moved to ${q.moved_to}` : q.state;
+  const estimate = q.left_seconds ? duration(q.left_seconds) : "not known yet";
+  const done = `${q.done} of ${q.total}`;
+  const facts = {
+    Command: q.command,
+    User: q.user,
+    State: state,
+    Jobs: `${done} done, ${q.running} running, ${q.failed} failed`,
+    More: `mosixctl jobs follow ${q.moved_as ?? q.name}, on ${q.moved_to ?? q.node}`,
+  };
+  return {
+    id: `${q.user} ${name}`, label: `${name} ${q.command}`, title: `Queue ${name}`, facts,
+    done, running: String(q.running), failed: String(q.failed), left: q.state === "running" ? estimate : state,
+    health: q.failed || q.state === "interrupted" ? "warn" : "",
+  };
+}
+
+// runningFirst orders queues. Among equals, the latest comes first.
+const runningFirst = (a, b) => (b.state === "running") - (a.state === "running") || b.began_unix_ms - a.began_unix_ms;
+
 function nodeOf(n, trend, gains, problems, jobs) {
   const alive = n.state === "alive";
   const cpus = trend?.cpus || n.cpus;
@@ -117,7 +139,7 @@ function healthAnswer(nodes, problems) {
   };
 }
 
-function jobsAnswer(jobs, { moves, missing, root }) {
+function jobsAnswer(jobs, { moves, missing, root, queues }) {
   const lost = moves.filter((m) => m.cause === "lost").length;
   const mine = jobs.filter((j) => j.mine);
   const others = jobs.filter((j) => !j.mine);
@@ -125,6 +147,8 @@ function jobsAnswer(jobs, { moves, missing, root }) {
   const away = mine.filter((j) => j.process.where !== j.process.home);
   const all = `${root ? "" : "your "}${mine.length} jobs`;
   let verdict = root ? "No job is running" : "You have no jobs running";
+  const running = (queues ?? []).filter((q) => q.state === "running").length; // their jobs may be too short for the list
+  if (running) verdict = `${count(running, "queue")} ${are(running)} running`;
   if (mine.length === 1) verdict = `${root ? "The only" : "Your"} job is ${risky ? "at risk" : "safe"}`;
   if (mine.length > 1) verdict = risky ? `${risky} of ${all} ${are(risky)} at risk` : `All ${all} are safe`;
   const detail = [
@@ -204,6 +228,7 @@ export function answers(o, search) {
     limits: (o.limits ?? []).filter((l) => matches(l.node) || found.some((j) => j.process.home === l.node)).map((l) => l.text),
     curve: clusterCurve(nodes),
     nodes: shown,
+    queues: (o.queues ?? []).filter((q) => matches(`${q.name}@${q.node}`, q.user, q.command)).sort(runningFirst).slice(0, MOST_ROWS).map(queueOf),
     jobs: found.slice(0, MOST_ROWS).map(describeJob),
     moreJobs: Math.max(found.length - MOST_ROWS, 0),
     moves: moves.filter((m) => foundIDs.has(m.job) || matches(m.job, m.label, m.way, m.cause, m.result)),

@@ -12,6 +12,7 @@ const make = (tag, properties) => Object.assign(document.createElement(tag), pro
 const cards = new Map(); // by name of the node
 const chips = new Map(); // by PID@home
 const jobRows = new Map(); // by PID@home
+const queueRows = new Map(); // by user, name and node
 const moveRows = new Map(); // by process and end of the move
 const warnings = new Map(); // by text
 let last; // the answers that are shown
@@ -226,6 +227,8 @@ function draw(a) {
   setData($("#nodes"), "empty", "No node matches the search.");
   drawNodes(a.nodes, size);
   drawChips(withChips);
+  $("#queue-table").hidden = !a.queues.length;
+  drawRows($("#queues"), queueRows, a.queues, (q) => [q.label, q.done, q.running, q.failed, q.left]);
   drawRows($("#jobs"), jobRows, a.jobs, (j) => [j.label, j.id, j.where, j.safe]);
   setText($("#more"), a.moreJobs ? `The search finds the other ${count(a.moreJobs, "job")}.` : "");
   a.gains.costs.forEach((text, i) => setText($("#costs").children[i], text));
@@ -287,7 +290,7 @@ $("#theme").onclick = () => {
   localStorage.theme = theme.colorScheme = dark ? "light" : "dark";
 };
 $("#search").oninput = () => feed?.postMessage($("#search").value);
-$("#nodes").onkeydown = $("#jobs").onkeydown = $("#moves").onkeydown = stepFocus;
+$("#nodes").onkeydown = $("#queues").onkeydown = $("#jobs").onkeydown = $("#moves").onkeydown = stepFocus;
 $("dialog button").onclick = () => $("dialog").close();
 document.onkeydown = (event) => {
   if (event.key !== "/" || event.target === $("#search")) return;
