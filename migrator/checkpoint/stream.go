@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
@@ -91,6 +92,12 @@ func (s *Stream) Job(j *Job) error { return s.sendJSON(jobFrame, j) }
 
 // Done says that a step is complete, with its result.
 func (s *Stream) Done(result any) error { return s.sendJSON(doneFrame, result) }
+
+// BeginsWithDone reports whether the next frame in r comes from Done. No job begins with such a frame.
+func BeginsWithDone(r *bufio.Reader) bool {
+	kind, err := r.Peek(1)
+	return err == nil && kind[0] == doneFrame
+}
 
 // Fail sends an error.
 func (s *Stream) Fail(err error) error {

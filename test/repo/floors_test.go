@@ -45,12 +45,13 @@ var floors = map[string]floor{
 
 	"node/daemon": {10, world},
 
-	"node":                   {9, world},
-	"cmd/mosixctl/cli/bench": {9, world},
-	"cmd/mosixctl/cli/demo":  {9, world},
-	"cmd/mosixctl/cli/lab":   {9, world},
-	"cmd/mosixctl/cli/jobs":  {9, world},
-	"cmd/mosixctl/cli/sim":   {9, world},
+	"node":                    {9, world},
+	"cmd/mosixctl/cli/bench":  {9, world},
+	"cmd/mosixctl/cli/demo":   {9, world},
+	"cmd/mosixctl/cli/lab":    {9, world},
+	"cmd/mosixctl/cli/jobs":   {9, world},
+	"cmd/mosixctl/cli/queues": {9, world},
+	"cmd/mosixctl/cli/sim":    {9, world},
 
 	"node/home":                {8, world},
 	"node/host":                {8, world},
@@ -64,6 +65,9 @@ var floors = map[string]floor{
 	"homeproxy/ledger":  {4, pure},
 	"homeproxy/hostend": {4, pure},
 	"homeproxy/homeend": {5, pure},
+
+	"cmd/mosixctl/queue/handover": {8, world},
+	"cmd/mosixctl/queue/record":   {7, world},
 
 	"node/ferry":    {7, world},
 	"node/shelljob": {7, world},

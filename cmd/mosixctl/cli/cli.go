@@ -12,6 +12,7 @@ import (
 	"mosix/cmd/mosixctl/cli/console"
 	"mosix/cmd/mosixctl/cli/demo"
 	"mosix/cmd/mosixctl/cli/lab"
+	"mosix/cmd/mosixctl/cli/queues"
 	"mosix/cmd/mosixctl/cli/sim"
 )
 
@@ -29,7 +30,7 @@ func (a *app) root() *cobra.Command {
 		a.statusCommand(), a.psCommand(), a.movesCommand(), a.migrateCommand(), a.runCommand(), a.moverCommand(), a.explainCommand(),
 		a.checkCommand(), a.docsCommand(), a.versionCommand(), a.clusterCommand(),
 		a.eventsCommand(), a.gainsCommand(), a.whyNotCommand(), a.topCommand(), a.doctorCommand(), a.agentCommand(),
-	}, a.ownerCommands(), a.userCommands(), a.jobs().Commands(), bench.Commands(a.App), demo.Commands(a.App), lab.Commands(a.App), sim.Commands(a.App))...)
+	}, a.ownerCommands(), a.userCommands(), a.jobs().Commands(), queues.Commands(a.App), bench.Commands(a.App), demo.Commands(a.App), lab.Commands(a.App), sim.Commands(a.App))...)
 	root.Version = version().Version
 	group(root)
 	return root

@@ -11,7 +11,7 @@ var groups = []struct {
 	title    string
 	commands []string
 }{
-	{"Every day:", []string{"status", "ps", "top", "run", "migrate", "explain", "why-not", "gains"}},
+	{"Every day:", []string{"status", "ps", "top", "run", "jobs", "migrate", "explain", "why-not", "gains"}},
 	{"Decide which of your programs move:", []string{"stay", "nostay", "offer", "nooffer", "lock", "unlock", "rules"}},
 	{"Save and continue jobs:", []string{"checkpoint", "checkpoints", "restart", "rehome", "redirect", "attach"}},
 	{"Keep this machine for its owner:", []string{"block", "unblock", "expel", "bring", "evacuate", "owner"}},

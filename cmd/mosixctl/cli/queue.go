@@ -14,7 +14,9 @@ import (
 	"time"
 
 	"mosix/cmd/mosixctl/cli/console"
+	"mosix/cmd/mosixctl/cli/queues"
 	"mosix/cmd/mosixctl/queue"
+	"mosix/cmd/mosixctl/queue/record"
 	"mosix/internal/id"
 	"mosix/node/api"
 )
@@ -33,12 +35,19 @@ Other words are plain arguments, except operators such as '|' and '>'.
 then ends the running jobs; with soon, it waits for them. A job that mosix has lost with its host
 runs again, up to three times.
 
+With --detach, the queue runs in the background and outlives the logout. mosixctl prints its name, and
+returns at once. mosixctl jobs shows its progress and its output.
+
 Exit status of a queue: the number of failed jobs, at most 101; 125 if mosixctl failed or the
 command line is wrong; 130 if it was interrupted. After --halt: 0 for success; the status of the
 last job for fail=1 and done=1; the percentage of failed jobs for a condition in percent.`
 
 func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, s savingOptions, args []string) error {
-	jobs, err := a.readJobs(q, args)
+	plan, err := a.readPlan(q, args)
+	if err != nil {
+		return console.ExitWith(console.ExitNotStarted, err)
+	}
+	jobs, err := a.jobsOf(plan, q)
 	if err != nil {
 		return console.ExitWith(console.ExitNotStarted, err)
 	}
@@ -49,6 +58,9 @@ func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, s savingOpti
 			return console.ExitWith(console.ExitNotStarted, err)
 		}
 		return nil
+	}
+	if q.detach && q.record == "" {
+		return queueUsage(queues.Detach(ctx, a.App, plan, jobs.Len()))
 	}
 	ctx, stop := signal.NotifyContext(ctx, queueSignals()...)
 	defer stop()
@@ -67,25 +79,16 @@ func (a *app) runQueue(ctx context.Context, q queueOptions, w wish, s savingOpti
 		a.followCluster(ctx, &o, q.width)
 	}
 	o.Rerun = func(r queue.Result) { reportJob(o.Stderr, r, r.Outcome(o.Hosts.Home)+", and runs again") }
-	failed, err := queue.Run(ctx, jobs, o)
+	runner, err := queues.NewRunner(a.App, plan, plan.NewState(o.Hosts.Home, jobs.Len()), q.record)
+	if err != nil {
+		return console.ExitWith(console.ExitNotStarted, err)
+	}
+	failed, err := runner.Run(ctx, jobs, o)
 	line.erase()
 	for _, f := range failed {
 		reportJob(a.Err, f, f.Outcome(o.Hosts.Home))
 	}
-	switch halted, ok := errors.AsType[*queue.Halted](err); {
-	case ok:
-		fmt.Fprintln(a.Err, "mosixctl:", halted)
-		return console.ExitWith(halted.Status, nil)
-	case errors.Is(err, context.Canceled) && q.joblog != "":
-		return console.ExitWith(128+int(syscall.SIGINT), errors.New("interrupted; --resume runs the remaining jobs, and prints only the remaining output (append it with >>)"))
-	case errors.Is(err, context.Canceled):
-		return console.ExitWith(128+int(syscall.SIGINT), errors.New("interrupted; output that waited for earlier jobs is lost, because there is no --joblog"))
-	case errors.Is(err, syscall.EPIPE):
-		return console.ExitWith(128+int(syscall.SIGPIPE), nil)
-	case err != nil:
-		return console.ExitWith(console.ExitNotStarted, err)
-	}
-	return console.ExitWith(min(len(failed), queue.MaxStatus), nil)
+	return runner.End(len(failed), err)
 }
 
 func reportJob(w io.Writer, r queue.Result, outcome string) {
@@ -114,8 +117,11 @@ func queueSignals() []os.Signal {
 	return slices.DeleteFunc([]os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}, signal.Ignored)
 }
 
-// readJobs reads all inputs of a queue.
-func (a *app) readJobs(q queueOptions, args []string) (*queue.Jobs, error) {
+// readPlan reads all inputs of a queue.
+func (a *app) readPlan(q queueOptions, args []string) (*record.Plan, error) {
+	if q.record != "" {
+		return record.Record{Dir: q.record}.Plan()
+	}
 	command, sources, err := queue.Split(args)
 	if err != nil {
 		return nil, err
@@ -132,23 +138,31 @@ func (a *app) readJobs(q queueOptions, args []string) (*queue.Jobs, error) {
 	for i, file := range q.files {
 		sources = slices.Insert(sources, i, queue.Source{File: file})
 	}
-	warn := func(text string) { fmt.Fprintln(a.Err, "mosixctl: warning:", console.Printable(text)) }
 	lists := make([][]string, len(sources))
 	for i, s := range sources {
 		if len(command) == 0 {
-			s.Warn = warn
+			s.Warn = a.warnOfInput
 		}
 		if lists[i], err = s.Read(a.In, q.null); err != nil {
 			return nil, err
 		}
 	}
+	return record.NewPlan(q.line, command, lists, q.joblog)
+}
+
+func (a *app) warnOfInput(text string) {
+	fmt.Fprintln(a.Err, "mosixctl: warning:", console.Printable(text))
+}
+
+// jobsOf combines the command of a plan with its inputs.
+func (a *app) jobsOf(plan *record.Plan, q queueOptions) (*queue.Jobs, error) {
 	q.form.PerJob = cmp.Or(int(q.perJob), queue.NoInputs)
-	jobs, err := queue.NewJobs(command, lists, q.form)
-	if err != nil {
-		return nil, err
+	jobs, err := queue.NewJobs(plan.Command, plan.Inputs(), q.form)
+	if err != nil || q.record != "" { // the first start has warned
+		return jobs, err
 	}
 	for _, doubt := range jobs.Doubts() {
-		warn(doubt)
+		a.warnOfInput(doubt)
 	}
 	return jobs, nil
 }

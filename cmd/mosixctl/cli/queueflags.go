@@ -12,6 +12,7 @@ import (
 
 	"mosix/cmd/mosixctl/cli/console"
 	"mosix/cmd/mosixctl/queue"
+	"mosix/cmd/mosixctl/queue/record"
 )
 
 // parsed is a flag whose text a function turns into a value.
@@ -40,11 +41,18 @@ type queueOptions struct {
 	files                                        []string
 	list, joblog                                 string
 	null, resume, resumeFailed, dryRun, progress bool
+
+	detach bool
+	record string   // the directory of the detached queue that this process runs
+	line   []string // the arguments of mosixctl before the command
 }
 
 func (q *queueOptions) addFlags(c *cobra.Command) {
 	f := pflag.NewFlagSet("queue", pflag.ContinueOnError)
 	f.Bool("queue", false, "run COMMAND once for each input")
+	f.BoolVar(&q.detach, "detach", false, "queue: run in the background, also after the logout; see mosixctl jobs")
+	f.StringVar(&q.record, record.Flag, "", "run the queue in this directory (used by --detach)")
+	f.Lookup(record.Flag).Hidden = true
 	f.VarP(parsed[queue.Width]{&q.width, queue.ParseWidth}, "jobs", "j", "queue: run `N` jobs at once (default, or 0: as many as the cluster has room for; 50% and -1 count from that)")
 	f.VarP(parsed[queue.Width]{&q.width, queue.ParseWidth}, "max-procs", "P", "queue: the same as -j `N`, as in xargs")
 	f.StringArrayVarP(&q.files, "arg-file", "a", nil, "queue: take the inputs from this `FILE`; - is standard input")
@@ -81,7 +89,7 @@ func (q queueOptions) check(w wish, s savingOptions, args []string) error {
 		return fmt.Errorf("the queue lacks --joblog %s of GNU parallel: name a plain file, and continue it with --resume; for a file of this name, write ./%[1]s", q.joblog)
 	case w != wish{portable: w.portable}:
 		return errors.New("the balancer places the jobs of a queue, so --on, --select, --order and --allow-privileged do not apply; rules for commands do")
-	case (q.resume || q.resumeFailed) && q.joblog == "":
+	case (q.resume || q.resumeFailed) && q.joblog == "" && q.record == "":
 		return errors.New("to resume, name the log of the earlier run with --joblog")
 	case s.dir != "" && q.joblog == "":
 		return errors.New("a queue with --checkpoint needs --joblog, because only --resume continues its jobs")
@@ -97,6 +105,15 @@ func (q queueOptions) check(w wish, s savingOptions, args []string) error {
 		return fmt.Errorf("-n and --retries can be at most %d", queue.MaxJobs)
 	}
 	return nil
+}
+
+// flagsOf returns the words of line that precede args, without the "--" that ends the flags.
+func flagsOf(c *cobra.Command, line, args []string) []string {
+	n := len(line) - len(args)
+	if c.ArgsLenAtDash() == 0 {
+		n--
+	}
+	return line[:n]
 }
 
 // isQueueLine reports whether the words of a command line that cannot be parsed ask for a queue.

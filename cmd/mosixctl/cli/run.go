@@ -64,6 +64,7 @@ command cannot be executed, 127 if it was not found.
   mosixctl run --select 'cpus >= 4 && mem >= 8GiB && feature("avx512f") && tag("lab")' --order 'load, -mem' -- ./simulate
   mosixctl run --checkpoint 10m --dir ~/saved -- ./simulate
   mosixctl run --queue ./simulate --seed {} ::: 1 2 3 4
+  mosixctl run --queue --detach ./simulate --seed {} ::: $(seq 200)
   mosixctl run --protect off --queue ./render {} ::: *.scene
   mosixctl run --file commands.txt --joblog jobs.log --resume`,
 		Args: func(c *cobra.Command, args []string) error {
@@ -77,6 +78,7 @@ command cannot be executed, 127 if it was not found.
 				return console.ExitWith(console.ExitNotStarted, err)
 			}
 			if q.wanted() {
+				q.line = flagsOf(c, a.Line, args)
 				return a.runQueue(c.Context(), q, w, s, args)
 			}
 			if s.period > 0 {

@@ -34,9 +34,10 @@ type Result struct {
 	Lost         bool    // mosix has killed a process of it, because Host was lost
 	TimedOut     bool
 
-	start time.Time
-	took  time.Duration
-	bytes int64 // size of the job's output
+	start  time.Time
+	took   time.Duration
+	bytes  int64 // size of the job's output
+	logEnd int64 // where its line ends in the job log, without the line feed
 }
 
 func (r Result) failed() bool { return r.Exit != 0 || r.Signal != 0 }
@@ -111,8 +112,8 @@ func loadLog(f *os.File, jobs *Jobs, resume bool) (results map[int]Result, err e
 		return nil, err
 	}
 	if !resume {
-		if waiting, _ := os.ReadDir(outputDir(f.Name())); len(waiting) > 0 {
-			return nil, fmt.Errorf("an interrupted queue has left output: add --resume, or remove %s", outputDir(f.Name()))
+		if waiting, _ := os.ReadDir(OutputDir(f.Name())); len(waiting) > 0 {
+			return nil, fmt.Errorf("an interrupted queue has left output: add --resume, or remove %s", OutputDir(f.Name()))
 		}
 		b = nil
 	}
@@ -124,7 +125,7 @@ func loadLog(f *os.File, jobs *Jobs, resume bool) (results map[int]Result, err e
 	} else if err == nil && b[len(b)-1] != '\n' {
 		_, err = f.WriteString("\n")
 	}
-	return results, errors.Join(err, f.Sync())
+	return results, err
 }
 
 // List prints the commands that Run would execute.
@@ -151,7 +152,10 @@ func List(w io.Writer, jobs *Jobs, o Options) error {
 // the same number in jobs.
 func parseLog(text string, jobs *Jobs) (map[int]Result, error) {
 	results, n := map[int]Result{}, 0
+	offset := 0
 	for line := range strings.Lines(text) {
+		end := offset + len(strings.TrimSuffix(line, "\n"))
+		offset += len(line)
 		if n++; n == 1 || strings.TrimSpace(line) == "" {
 			continue
 		}
@@ -159,7 +163,7 @@ func parseLog(text string, jobs *Jobs) (map[int]Result, error) {
 		if len(f) < 9 {
 			return nil, fmt.Errorf("line %d has %d columns, want 9", n, len(f))
 		}
-		r := Result{Command: logged(strings.TrimSpace(f[8]))}
+		r := Result{Command: logged(strings.TrimSpace(f[8])), logEnd: int64(end)}
 		if f[1] != ":" { // GNU parallel writes this for the local machine
 			r.Host = id.Node(f[1])
 		}
@@ -183,4 +187,30 @@ func parseLog(text string, jobs *Jobs) (map[int]Result, error) {
 		results[r.Seq] = r
 	}
 	return results, nil
+}
+
+// loggedJobs returns the numbers of the jobs that have a whole line in a job log.
+func loggedJobs(text []byte) map[int]bool {
+	seqs := map[int]bool{}
+	for line := range bytes.Lines(text) {
+		first, _, _ := bytes.Cut(line, []byte("\t"))
+		seq, err := strconv.Atoi(string(first))
+		if err == nil && seq > 0 && line[len(line)-1] == '\n' {
+			seqs[seq] = true
+		}
+	}
+	return seqs
+}
+
+// NextInputs returns the inputs of the first n jobs that are not in the job log at the path log.
+func (j *Jobs) NextInputs(log string, n int) (inputs []string, err error) {
+	text, err := os.ReadFile(log)
+	done := loggedJobs(text)
+	for i := 0; i < j.Len() && n > 0; i++ {
+		if !done[i+1] {
+			inputs = append(inputs, j.inputs(i)...)
+			n--
+		}
+	}
+	return inputs, err
 }

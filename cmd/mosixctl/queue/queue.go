@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -25,9 +26,17 @@ import (
 type Options struct {
 	Env            []string
 	Stdout, Stderr io.Writer
-	Log            string // path of the job log; empty: none
-	Resume         bool   // skip the jobs in Log
-	ResumeFailed   bool   // skip only the jobs in Log that have succeeded
+	// ToFile says which of these two lead to regular files. An interrupted queue completes a write to those.
+	ToFile [2]bool
+	// Archive is the path of the file behind Stdout, if only this queue writes it. Each job's output
+	// then appears there once, also after a crash.
+	Archive      string
+	Log          string // path of the job log
+	Temporary    bool   // no later process resumes Log, so nothing is synced
+	Resume       bool   // skip the jobs in Log
+	ResumeFailed bool   // skip only the jobs in Log that have succeeded
+	// OldLogBytes limits ResumeFailed to the lines within so many bytes of Log; 0: no limit.
+	OldLogBytes int64
 	// Checkpoints is the directory in which each running job has one for its checkpoints; empty: none. Saved
 	// returns the words that run a command with such a directory, or continue it from there. inputs is a
 	// digest of the job's inputs, which are not part of that command.
@@ -39,6 +48,10 @@ type Options struct {
 	// Rises returns a channel that fires when Room may answer with more. It may be nil.
 	Rises    func() <-chan time.Time
 	Progress func(Progress)
+	// Counts is like Progress, but is also called while output is written. It may be nil.
+	Counts func(Progress)
+	// Pause is asked at least once a second. It may be nil.
+	Pause func() Pause
 
 	Hosts   *Hosts
 	Tries   int // how often a job that fails runs in all; 0 means 1
@@ -49,8 +62,24 @@ type Options struct {
 	Rerun func(Result)
 }
 
-func (o Options) resumes() bool         { return o.Resume || o.ResumeFailed }
-func (o Options) repeats(r Result) bool { return o.ResumeFailed && r.failed() }
+func (o Options) resumes() bool { return o.Resume || o.ResumeFailed }
+
+func (o Options) repeats(r Result) bool {
+	return o.ResumeFailed && r.failed() && (o.OldLogBytes == 0 || r.logEnd <= o.OldLogBytes)
+}
+
+// Pause says whether Run must return ErrPaused before all jobs have ended.
+type Pause int
+
+// The values of Pause.
+const (
+	NoPause        Pause = iota
+	PauseAfterJobs       // start no job, and wait for the running ones
+	PauseNow             // end the running jobs; with Options.Checkpoints, save them first
+)
+
+// ErrPaused is the error of a queue that has obeyed Options.Pause. It has printed only whole jobs.
+var ErrPaused = errors.New("the queue has paused")
 
 // Progress counts the jobs of a queue.
 type Progress struct {
@@ -81,6 +110,9 @@ type queue struct {
 	jobs  *Jobs
 	store store
 	shell string
+
+	printing   chan error  // not nil while output is written: a slow reader must not hold up the jobs
+	writesFile atomic.Bool // that output goes to a regular file at the moment
 
 	running  map[int]*running // running jobs, by Seq
 	started  int              // the jobs up to this number have started, or need not
@@ -115,12 +147,11 @@ func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error
 		}
 		defer release()
 	}
-	s, earlier, err := openStore(o.Log, jobs, o.resumes())
+	s, earlier, err := openStore(jobs, o)
 	if err != nil {
 		return nil, err
 	}
 	defer s.close()
-	s.checkpoints = o.Checkpoints
 	q := &queue{Options: o, jobs: jobs, store: s, running: map[int]*running{}, attempts: map[int]attempts{}, ends: make(chan Result), done: map[int]bool{}}
 	if q.shell, err = exec.LookPath("bash"); err != nil {
 		q.shell = "/bin/sh"
@@ -139,10 +170,13 @@ func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error
 	}
 	err = q.run(ctx)
 	cancel()
-	if signal.Stop(terminated); len(terminated) > 0 {
+	signal.Stop(terminated)
+	err = cmp.Or(q.finishEnded(ctx), err)
+	if len(terminated) > 0 || errors.Is(err, ErrPaused) && o.Checkpoints != "" {
 		q.save()
 	}
 	q.stop()
+	q.awaitPrinting()
 	slices.SortFunc(q.failed, func(a, b Result) int { return cmp.Compare(a.Seq, b.Seq) })
 	return q.failed, err
 }
@@ -156,12 +190,17 @@ func (q *queue) run(ctx context.Context) error {
 	jobControl := make(chan os.Signal, 2) // signals from the terminal do not reach the process groups of the jobs
 	signal.Notify(jobControl, syscall.SIGTSTP, syscall.SIGCONT)
 	defer signal.Stop(jobControl)
-	var printing chan error // not nil while output is written: a slow reader must not hold up the jobs
 	for printed := 0; ctx.Err() == nil; {
-		if err := q.fill(ctx); err != nil {
-			return err
+		pause := q.pause()
+		if pause == NoPause {
+			if err := q.fill(ctx); err != nil {
+				return err
+			}
 		}
-		if printing == nil {
+		if q.Counts != nil {
+			q.Counts(q.progress(time.Now()))
+		}
+		if q.printing == nil {
 			for _, r := range q.reruns {
 				q.Rerun(r)
 			}
@@ -176,19 +215,21 @@ func (q *queue) run(ctx context.Context) error {
 				return nil
 			}
 			if q.done[printed+1] {
-				printed, printing = printed+1, make(chan error, 1)
-				to := [2]io.Writer{q.tagged(q.Stdout, q.jobs, printed), q.tagged(q.Stderr, q.jobs, printed)}
-				go func(seq int, done chan error) { done <- q.store.print(seq, to) }(printed, printing)
+				printed++
+				q.startPrinting(printed)
+			} else if pause == PauseNow || pause == PauseAfterJobs && len(q.running) == 0 {
+				return ErrPaused
 			}
 		}
 		var rises <-chan time.Time
-		if q.Rises != nil && q.started < q.jobs.Len() {
+		if q.Rises != nil && pause == NoPause && q.started < q.jobs.Len() {
 			rises = q.Rises()
 		}
 		select {
 		case <-rises:
-		case err := <-printing:
-			if printing = nil; err != nil {
+		case err := <-q.printing:
+			q.printing = nil
+			if err != nil {
 				return err
 			}
 		case sig := <-jobControl:
@@ -203,6 +244,25 @@ func (q *queue) run(ctx context.Context) error {
 		}
 	}
 	return ctx.Err()
+}
+
+// pause returns the answer of Options.Pause. A halted queue does not pause: a resumed one would start further jobs.
+func (q *queue) pause() Pause {
+	if q.Pause == nil || q.halted != nil {
+		return NoPause
+	}
+	return q.Pause()
+}
+
+// finishEnded records the jobs that have ended just before the queue, so that stop does not drop their output.
+func (q *queue) finishEnded(ctx context.Context) error {
+	hasEnded := func(r *running) bool { return r.ended.Load() }
+	for slices.ContainsFunc(slices.Collect(maps.Values(q.running)), hasEnded) {
+		if err := q.finish(ctx, <-q.ends); err != nil {
+			return fmt.Errorf("write the job log: %w", err)
+		}
+	}
+	return nil
 }
 
 // fill starts as many jobs as there is room for. Jobs that run again come first.
@@ -263,7 +323,7 @@ func (q *queue) start(ctx context.Context, seq int) error {
 		cmd.Args = append(q.Saved(q.store.checkpointsOf(seq), inputs), cmd.Args...)
 		cmd.Path, cmd.Stdout, cmd.Stderr = cmd.Args[0], files[0], files[1]
 		launch = cmd.Start
-	} else if q.store.log != nil {
+	} else if !q.Temporary {
 		cmd.ExtraFiles = append(make([]*os.File, logDescriptor-3), q.store.log)
 	}
 	run := &running{start: r.start}
@@ -346,6 +406,9 @@ func (q *queue) finish(ctx context.Context, r Result) error {
 		q.Timeout.learn(r.took)
 	}
 	if !continues {
+		if err := q.keepTag(r.Seq); err != nil {
+			return err
+		}
 		if err := q.store.record(r); err != nil {
 			return err
 		}

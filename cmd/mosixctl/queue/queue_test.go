@@ -40,6 +40,14 @@ func output(ctx context.Context, jobs *Jobs, o Options) string {
 	if o.Progress == nil {
 		o.Progress = func(Progress) {}
 	}
+	if o.Log == "" {
+		dir, err := os.MkdirTemp("", "queue")
+		if err != nil {
+			return err.Error()
+		}
+		defer os.RemoveAll(dir)
+		o.Log, o.Temporary = dir+"/log", true
+	}
 	if o.Hosts == nil {
 		o.Hosts = noMoves()
 	}
@@ -138,6 +146,7 @@ func FuzzCommandAndLog(f *testing.F) {
 			return
 		}
 		_, _ = parseLog(logHeader+log, jobs)
+		loggedJobs([]byte(log))
 		got, err := parseLog(logHeader+Result{Seq: 1, Exit: 7, Command: jobs.At(0).Text}.line(), jobs)
 		if err != nil || got[1].Exit != 7 {
 			t.Errorf("%v, %v", got, err)
@@ -199,7 +208,7 @@ func TestReaderThatDoesNotRead(t *testing.T) {
 	defer r.Close()
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	_, err := Run(ctx, jobsOf(t, ":::", "echo", "echo", "sleep 1000"), Options{Hosts: noMoves(), Stdout: w, Progress: func(Progress) {}, Room: func(groups []int) int {
+	_, err := Run(ctx, jobsOf(t, ":::", "echo", "echo", "sleep 1000"), Options{Log: t.TempDir() + "/log", Hosts: noMoves(), Stdout: w, Progress: func(Progress) {}, Room: func(groups []int) int {
 		for _, g := range groups {
 			if line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", g)); strings.Contains(string(line), "1000") {
 				interrupt()

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -12,35 +13,43 @@ import (
 	"mosix/migrator/checkpoint"
 )
 
-// store has the files of a queue: the job log, and the output that is not printed yet. With a job
-// log, that output is in the directory LOG.output, where a resumed queue finds it.
+// store has the files of a queue: the job log, and the output that is not printed yet. That output is
+// in the directory LOG.output, where a resumed queue finds it.
 type store struct {
-	log         *os.File // nil: the queue has no job log
+	log         *os.File
 	dir         string
 	checkpoints string // see Options
+	temporary   bool   // see Options
 }
 
 // openStore returns the store, and the results of an earlier run.
-func openStore(log string, jobs *Jobs, resume bool) (s store, earlier map[int]Result, err error) {
-	if log == "" {
-		s.dir, err = os.MkdirTemp("", "mosix-queue-")
+func openStore(jobs *Jobs, o Options) (s store, earlier map[int]Result, err error) {
+	s = store{dir: OutputDir(o.Log), checkpoints: o.Checkpoints, temporary: o.Temporary}
+	if s.log, err = os.OpenFile(o.Log, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o666); err != nil {
 		return s, nil, err
 	}
-	if s.log, err = os.OpenFile(log, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o666); err != nil {
-		return s, nil, err
+	if earlier, err = loadLog(s.log, jobs, o.resumes()); err == nil {
+		err = cmp.Or(s.sync(s.log), makeOwnDir(s.dir))
 	}
-	s.dir = outputDir(log)
-	if earlier, err = loadLog(s.log, jobs, resume); err == nil {
-		err = makeOwnDir(s.dir)
+	if err == nil && o.Archive != "" {
+		err = repairArchive(o.Archive, o.Log)
 	}
 	if err != nil {
 		s.log.Close()
-		return s, nil, fmt.Errorf("job log %s: %w", log, err)
+		return s, nil, fmt.Errorf("job log %s: %w", o.Log, err)
 	}
 	return s, earlier, nil
 }
 
-func outputDir(log string) string { return log + ".output" }
+// OutputDir returns the directory in which output waits, for the job log at the path log.
+func OutputDir(log string) string { return log + ".output" }
+
+func (s store) sync(f *os.File) error {
+	if s.temporary {
+		return nil
+	}
+	return f.Sync()
+}
 
 // makeOwnDir makes a directory. It refuses an existing directory of another user: that user could
 // replace the output.
@@ -48,6 +57,11 @@ func makeOwnDir(dir string) error {
 	if err := os.Mkdir(dir, 0o700); !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+	return CheckOwnDir(dir)
+}
+
+// CheckOwnDir returns an error unless dir is a directory of this user, and no symbolic link.
+func CheckOwnDir(dir string) error {
 	st, err := os.Lstat(dir)
 	if err == nil && (!st.IsDir() || int(st.Sys().(*syscall.Stat_t).Uid) != os.Geteuid()) {
 		return fmt.Errorf("%s is not a directory of yours", dir)
@@ -56,10 +70,6 @@ func makeOwnDir(dir string) error {
 }
 
 func (s store) close() {
-	if s.log == nil {
-		_ = os.RemoveAll(s.dir)
-		return
-	}
 	_ = os.Remove(s.dir)                                // fails if the directory has output for a resumed queue
 	_ = syscall.Flock(int(s.log.Fd()), syscall.LOCK_UN) // unlock explicitly: a daemon started by a job may keep the log open
 	s.log.Close()
@@ -70,6 +80,8 @@ func (s store) paths(seq int) [2]string {
 	base := filepath.Join(s.dir, fmt.Sprint(seq))
 	return [2]string{base + ".out", base + ".err"}
 }
+
+func (s store) tagPath(seq int) string { return filepath.Join(s.dir, fmt.Sprint(seq, ".tag")) }
 
 func (s store) checkpointsOf(seq int) string { return filepath.Join(s.checkpoints, fmt.Sprint(seq)) }
 
@@ -122,13 +134,11 @@ func (s store) discard(seq int) {
 	for _, path := range s.paths(seq) {
 		_ = os.Remove(path)
 	}
+	_ = os.Remove(s.tagPath(seq)) // it exists only with Options.Tag
 }
 
 // record adds a job to the job log, after its output has reached the disk.
 func (s store) record(r Result) error {
-	if s.log == nil {
-		return nil
-	}
 	for _, path := range s.paths(r.Seq) {
 		f, err := os.Open(path)
 		if err != nil {
@@ -136,14 +146,14 @@ func (s store) record(r Result) error {
 		}
 		size, err := f.Seek(0, io.SeekEnd)
 		if r.bytes += size; size > 0 {
-			err = f.Sync()
+			err = s.sync(f)
 		}
 		if err := errors.Join(err, f.Close()); err != nil {
 			return err
 		}
 	}
 	_, err := s.log.WriteString(r.line())
-	if err = errors.Join(err, s.log.Sync()); err == nil && s.checkpoints != "" {
+	if err = errors.Join(err, s.sync(s.log)); err == nil && s.checkpoints != "" {
 		checkpoint.Remove(s.checkpointsOf(r.Seq))
 	}
 	return err
@@ -153,27 +163,4 @@ func (s store) record(r Result) error {
 // job log, so that a resumed queue continues it.
 func (s store) canContinue(r Result) bool {
 	return (r.Signal != 0 || !checkpoint.IsFinal(r.Exit)) && s.isSaved(r.Seq)
-}
-
-// print copies the output of a job to the writers, and removes its files. If an earlier run has
-// printed the output, the files are gone and nothing is copied.
-func (s store) print(seq int, to [2]io.Writer) error {
-	if s.isSaved(seq) { // its output is not complete
-		to[0] = io.Discard
-	}
-	for i, path := range s.paths(seq) {
-		f, err := os.Open(path)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err == nil {
-			_, err = io.Copy(to[i], f)
-			f.Close()
-		}
-		if err != nil {
-			return fmt.Errorf("print the output of job %d: %w", seq, err)
-		}
-	}
-	s.abandon(seq)
-	return nil
 }

@@ -3,6 +3,7 @@ package queue
 import (
 	"bytes"
 	"io"
+	"os"
 )
 
 // tagger writes a tag before each line.
@@ -38,4 +39,12 @@ func (o Options) tagged(w io.Writer, jobs *Jobs, seq int) io.Writer {
 		return w
 	}
 	return &tagger{to: w, tag: jobs.tag(seq-1) + "\t"}
+}
+
+// keepTag stores the tag of a finished job beside its output, for Waiting.Print.
+func (q *queue) keepTag(seq int) error {
+	if !q.Tag {
+		return nil
+	}
+	return os.WriteFile(q.store.tagPath(seq), []byte(q.jobs.tag(seq-1)+"\t"), 0o600)
 }

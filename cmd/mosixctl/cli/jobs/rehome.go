@@ -1,10 +1,12 @@
 package jobs
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -12,6 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"mosix/cmd/mosixctl/cli/console"
+	"mosix/cmd/mosixctl/queue/handover"
+	"mosix/cmd/mosixctl/queue/record"
 	"mosix/internal/id"
 	"mosix/migrator/checkpoint"
 	"mosix/migrator/checkpoint/restart"
@@ -23,8 +27,9 @@ import (
 // get the Done that lets its processes run. So whatever fails, at most one instance runs.
 
 func (a App) rehomeCommand() *cobra.Command {
-	return a.JSONFlag(&cobra.Command{
-		Use:   "rehome PROCESS NODE",
+	var now bool
+	c := a.JSONFlag(&cobra.Command{
+		Use:   "rehome PROCESS|QUEUE NODE",
 		Short: "Move a job to another node for good, so that this one can be switched off",
 		Long: `Save a job, end it here, and continue it on NODE in the background, as mosixctl restart --detach
 would. NODE must have an account with your name, and the job's directories and input files under the
@@ -35,17 +40,23 @@ If NODE cannot continue the job, it runs on here, and the command lists the reas
 sees it killed. A directory in ~/` + rehomedDir + ` on NODE gets what the job writes to its terminal,
 and its exit status. The checkpoint stays there until the job has succeeded.
 
-` + processHelp + `
+` + processHelp + "\n\n" + queueHelp + `
 
 Exit status: 0 moved, 1 failed, 3 refused.`,
-		Example: "  mosixctl rehome 4711 n2",
+		Example: "  mosixctl rehome 4711 n2\n  mosixctl rehome q1 n2",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			ctx, cancel := console.Interruptible(c.Context())
 			defer cancel()
+			if q, err := record.Find(args[0]); err == nil {
+				return a.rehomeQueue(ctx, q, handover.Order{To: args[1], Now: now})
+			}
 			pid, err := a.one(ctx, args[0])
 			if err != nil {
 				return err
+			}
+			if q, ok := record.OfProcess(int(pid)); ok {
+				return a.rehomeQueue(ctx, q, handover.Order{To: args[1], Now: now})
 			}
 			r, err := a.rehome(ctx, pid, args[1])
 			return console.Show(a.App, r, withStatus(err), func(r Restarted) error {
@@ -54,6 +65,8 @@ Exit status: 0 moved, 1 failed, 3 refused.`,
 			})
 		},
 	})
+	c.Flags().BoolVar(&now, "now", false, "do not wait for the running jobs of a queue; they begin again on NODE")
+	return c
 }
 
 func (a App) rehome(ctx context.Context, pid id.HomePID, node string) (r Restarted, err error) {
@@ -133,7 +146,15 @@ func (a App) receiverCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "rehome-receiver", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			sender := checkpoint.NewStream(os.Stdin)
+			in := bufio.NewReader(os.Stdin)
+			conn := struct {
+				io.Reader
+				io.Writer
+			}{in, os.Stdin}
+			if checkpoint.BeginsWithDone(in) {
+				return handover.Receive(conn, a.Home(c.Context()), a.Socket)
+			}
+			sender := checkpoint.NewStream(conn)
 			r, err := a.receive(c.Context(), sender)
 			if err != nil {
 				return errors.Join(err, sender.Fail(err))
