@@ -197,9 +197,7 @@ func (q *queue) run(ctx context.Context) error {
 				return err
 			}
 		}
-		if q.Counts != nil {
-			q.Counts(q.progress(time.Now()))
-		}
+		q.tellCounts()
 		if q.printing == nil {
 			for _, r := range q.reruns {
 				q.Rerun(r)
@@ -243,7 +241,14 @@ func (q *queue) run(ctx context.Context) error {
 			}
 		}
 	}
+	q.tellCounts()
 	return ctx.Err()
+}
+
+func (q *queue) tellCounts() {
+	if q.Counts != nil {
+		q.Counts(q.progress(time.Now()))
+	}
 }
 
 // pause returns the answer of Options.Pause. A halted queue does not pause: a resumed one would start further jobs.
@@ -261,6 +266,7 @@ func (q *queue) finishEnded(ctx context.Context) error {
 		if err := q.finish(ctx, <-q.ends); err != nil {
 			return fmt.Errorf("write the job log: %w", err)
 		}
+		q.tellCounts()
 	}
 	return nil
 }
