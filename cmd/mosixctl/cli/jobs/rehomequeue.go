@@ -35,7 +35,7 @@ func (a App) rehomeQueue(ctx context.Context, r record.Record, o handover.Order)
 	if err != nil && last.State == api.QueueFinished { // before it could take the order
 		s, err = last, nil
 	}
-	return console.Show(a.App, s, withStatus(err), func(s record.State) error {
+	return console.Show(a.App, s.View(), withStatus(err), func(record.View) error {
 		if !s.Runs() {
 			say(a.Out, "Queue %s has finished here, so nothing is left to move.", s.Name)
 			return nil

@@ -17,7 +17,7 @@ import (
 
 // list is the output of mosixctl jobs --json.
 type list struct {
-	Queues []record.State `json:"queues"` // the oldest first
+	Queues []record.View `json:"queues"` // the oldest first
 }
 
 func (a app) listCommand(use, short string) *cobra.Command {
@@ -41,12 +41,12 @@ the estimated time until the end. The files of each queue are in ~/` + record.Pl
 }
 
 func (a app) readList() (list, error) {
-	l := list{Queues: []record.State{}}
+	l := list{Queues: []record.View{}}
 	all, err := record.All()
 	for _, r := range all {
 		s, err := r.State()
 		if err == nil {
-			l.Queues = append(l.Queues, s)
+			l.Queues = append(l.Queues, s.View())
 		} else if !errors.Is(err, fs.ErrNotExist) { // otherwise it is being made or removed
 			a.Complain(err)
 		}
@@ -61,14 +61,14 @@ func (a app) addReported(ctx context.Context, l *list) error {
 		a.Complain(fmt.Errorf("the queues of %s are missing: %s", m.Node, m.Error))
 	}
 	for _, q := range o.Queues {
-		same := func(s record.State) bool {
+		same := func(s record.View) bool {
 			return s.Name == q.Name && s.Node == q.Node && s.BeganUnixMS == q.BeganUnixMS
 		}
 		if !slices.ContainsFunc(l.Queues, same) {
-			l.Queues = append(l.Queues, record.State{Queue: q})
+			l.Queues = append(l.Queues, record.View{Queue: q})
 		}
 	}
-	slices.SortStableFunc(l.Queues, func(a, b record.State) int { return cmp.Compare(a.BeganUnixMS, b.BeganUnixMS) })
+	slices.SortStableFunc(l.Queues, func(a, b record.View) int { return cmp.Compare(a.BeganUnixMS, b.BeganUnixMS) })
 	return err
 }
 

@@ -67,7 +67,7 @@ func (a app) changing(c *cobra.Command, change func(record.Record) (record.State
 			return err
 		}
 		s, err := change(r)
-		return console.Show(a.App, s, err, a.tell)
+		return console.Show(a.App, s.View(), err, a.tell)
 	}
 	return a.JSONFlag(c)
 }
@@ -96,11 +96,11 @@ func namedOrLatest(args []string) (record.Record, error) {
 	return record.Record{}, errors.New("you have no queue on this node; mosixctl run --queue --detach starts one")
 }
 
-func summary(s record.State) string {
+func summary(s record.View) string {
 	return console.Printable(fmt.Sprintf("%s is %s: %d of %d done, %d failed", s.Name, s.State, s.Done, s.Total, s.Failed))
 }
 
-func (a app) tell(s record.State) error {
+func (a app) tell(s record.View) error {
 	_, err := fmt.Fprintf(a.Out, "Queue %s.\n", summary(s))
 	return err
 }
@@ -110,7 +110,7 @@ func (a app) follow(r record.Record) (record.State, error) {
 	switch {
 	case err != nil:
 	case s.State != api.QueueFinished:
-		fmt.Fprintln(a.Err, "mosixctl: queue", summary(s))
+		fmt.Fprintln(a.Err, "mosixctl: queue", summary(s.View()))
 	case s.Output == "":
 		fmt.Fprintf(a.Err, "mosixctl: queue %s has printed its output to its own terminal or pipe\n", s.Name)
 	}
@@ -119,7 +119,7 @@ func (a app) follow(r record.Record) (record.State, error) {
 
 func (a app) wait(r record.Record) (record.State, error) {
 	s, err := r.Wait()
-	return s, console.Show(a.App, s, err, a.tell)
+	return s, console.Show(a.App, s.View(), err, a.tell)
 }
 
 func (a app) cancel(r record.Record) (record.State, error) {

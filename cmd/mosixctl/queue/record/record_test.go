@@ -91,3 +91,25 @@ func TestFollowAfterACrash(t *testing.T) {
 		t.Errorf("%q, %v", &out, err)
 	}
 }
+
+func TestWaitFollowsAMoveWithinOneHome(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	h, err := Create()
+	if err != nil {
+		t.Fatal(err)
+	}
+	moved := State{Queue: api.Queue{MovedAs: "q2"}}
+	moved.End(api.QueueMoved, 130)
+	if err := h.SetState(moved); err != nil {
+		t.Fatal(err)
+	}
+	h.Release()
+	if _, err := h.Wait(); err == nil {
+		t.Error("a queue in another home directory counts as ended")
+	}
+	create(t, false)
+	s, err := h.Wait()
+	if err != nil || s.Name != "q2" {
+		t.Errorf("%+v, %v", s, err)
+	}
+}

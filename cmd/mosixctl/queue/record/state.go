@@ -25,6 +25,30 @@ type State struct {
 	Disposable bool                `json:"disposable,omitempty"`  // the queue has ended, and its record keeps no results
 }
 
+// View is the part of a State that commands print.
+type View struct {
+	api.Queue
+	PID    int             `json:"pid,omitempty"` // while the queue runs
+	Output checkpoint.Text `json:"output,omitempty"`
+	Log    checkpoint.Text `json:"joblog,omitempty"`
+}
+
+// View returns the part of s that commands print.
+func (s State) View() View {
+	v := View{Queue: s.Queue}
+	if s.State == api.QueueMoved || s.State == api.QueueRemoved {
+		return v
+	}
+	v.Output = s.Output
+	if s.Runs() {
+		v.PID = s.Process.PID
+	}
+	if !s.Temporary {
+		v.Log = s.Log
+	}
+	return v
+}
+
 // Runs reports whether the queue has not ended.
 func (s State) Runs() bool { return s.State == api.QueueRunning }
 
