@@ -171,8 +171,11 @@ func Run(ctx context.Context, jobs *Jobs, o Options) (failed []Result, err error
 	err = q.run(ctx)
 	cancel()
 	signal.Stop(terminated)
-	err = cmp.Or(q.finishEnded(ctx), err)
-	if len(terminated) > 0 || errors.Is(err, ErrPaused) && o.Checkpoints != "" {
+	paused := errors.Is(err, ErrPaused)
+	if !paused { // otherwise a job could meet Halt now, and the resumed queue would not know
+		err = cmp.Or(q.finishEnded(ctx), err)
+	}
+	if len(terminated) > 0 || paused && o.Checkpoints != "" {
 		q.save()
 	}
 	q.stop()
