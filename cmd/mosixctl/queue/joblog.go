@@ -112,7 +112,8 @@ func loadLog(f *os.File, jobs *Jobs, resume bool) (results map[int]Result, err e
 		return nil, err
 	}
 	if !resume {
-		if waiting, _ := os.ReadDir(OutputDir(f.Name())); len(waiting) > 0 {
+		waiting, _ := os.ReadDir(OutputDir(f.Name())) // usually it does not exist
+		if len(waiting) > 0 {
 			return nil, fmt.Errorf("an interrupted queue has left output: add --resume, or remove %s", OutputDir(f.Name()))
 		}
 		b = nil

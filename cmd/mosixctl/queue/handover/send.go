@@ -114,7 +114,7 @@ func (s Sender) offer(receiver *checkpoint.Stream) (sh shared, err error) {
 			return sh, err
 		}
 		probe.Close()
-		defer os.Remove(probe.Name())
+		defer os.Remove(probe.Name()) // an empty file that stays does no harm
 		p.Probe = checkpoint.Text(probe.Name())
 		o.Needs = append(o.Needs, parentOf(string(p.Path)))
 	}
