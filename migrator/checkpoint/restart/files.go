@@ -37,6 +37,7 @@ type files struct {
 	ended     time.Time // see checkpoint.Dir.Ended
 	rehearsal bool
 	refusals  image.Refusals
+	warnings  []string
 
 	opened   []int         // a descriptor for each of Job.Files
 	objects  []int         // a descriptor for each of Job.Objects

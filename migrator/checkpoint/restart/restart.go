@@ -46,6 +46,9 @@ type Options struct {
 	Agent  Agent
 	// Ready is called when the job could run, before any file is changed. An error ends the restart. It may be nil.
 	Ready func() error
+	// Tell is called when the files are put back. It may append to standard error, also if the job
+	// writes that file. It may be nil.
+	Tell func(*Job)
 	// Starting is called just before the job runs. It may be nil.
 	Starting func(*Job)
 	// Status gets the wait statuses of the first process, if the caller does not wait for them.
@@ -63,15 +66,11 @@ type Job struct {
 	Group    int         // the process group that wants the terminal; 0: that of this process
 	Detached bool        // it is in another session
 	Modes    *kern.Modes // of its terminal, or nil
-	Leaped   bool        // its clocks have leaped forward, because it cannot have a time namespace
-	OwnUsers bool        // it is in a user namespace
-	Withheld bool        // its processes of root have got no capabilities, because its checkpoint has format 1
-	Joined   []uint32    // the groups of this process that it did not have
 	Version  int
 	Cuts     []Cut
-	Outputs  []string          // the files that it writes
-	Later    []string          // files that it may have written since the checkpoint, and that stay as they are
-	Grown    []checkpoint.Text // files in which it writes behind the bytes of others
+	Outputs  []string // the files that it writes
+	Later    []string // files that it may have written since the checkpoint, and that stay as they are
+	Warnings []string // a sentence for each thing that is not as it was
 
 	status *os.File
 	others []*os.File // pidfds of the other roots
@@ -215,10 +214,7 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 		return nil, err
 	}
 	first, r := &t.job.Processes[0], t.record
-	job = &Job{Version: t.r.Version, Later: t.later, Grown: t.crowded, PID: t.members[0].P.PID, InnerPID: first.PID, Detached: t.Detach, Leaped: t.mayLeap, OwnUsers: t.ownUsers, Withheld: t.grant.withholds(), status: t.status}
-	if !t.Rehomed {
-		job.Joined = t.grant.newGroups()
-	}
+	job = &Job{Version: t.r.Version, Later: t.later, PID: t.members[0].P.PID, InnerPID: first.PID, Detached: t.Detach, status: t.status}
 	if terminal := t.job.Terminal; terminal != nil {
 		job.Modes, first = &terminal.Modes, &t.job.Processes[terminal.Foreground]
 	}
@@ -257,6 +253,10 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 		return nil, err
 	}
 	t.undo = nil
+	job.Warnings = t.allWarnings()
+	if err := t.tell(job); err != nil {
+		return nil, err
+	}
 	if closeAll(&t.all); t.Starting != nil { // the job may close a pipe at once, and expect its end
 		t.Starting(job)
 	}

@@ -204,10 +204,15 @@ func (a App) addVersion(ctx context.Context, pid id.HomePID, dir *checkpoint.Dir
 		}
 	}
 	if w.Earlier == nil && !restart.MayShiftClocks(localAgent{ctx, a.Client()}) {
-		a.notice("After a reboot, this job needs namespaces, which this mosixctl cannot get; see mosixctl restart --help.")
+		a.warn("After a reboot, this job needs namespaces, which this mosixctl cannot get; see mosixctl restart --help.")
 	}
-	if len(m.Omitted) > 0 && (s.stop || w.Earlier == nil || !slices.Equal(w.Earlier.Omitted, m.Omitted)) {
-		a.Complain(fmt.Errorf("the temporary %s is not saved, so the job may miss it after a reboot: %s", m.Omitted[0], checkpoint.WhyOmitted))
+	if !s.claimed { // most periodic checkpoints are never restarted
+		a.warn(restart.Unavoidable(&m.Job)...)
+	}
+	for _, omitted := range m.Omitted {
+		if s.stop || w.Earlier == nil || !slices.Contains(w.Earlier.Omitted, omitted) {
+			a.Complain(fmt.Errorf("the temporary %s is not saved, so the job may miss it after a reboot: %s", omitted, checkpoint.WhyOmitted))
+		}
 	}
 	if s.stop {
 		if err := end(stream); err != nil {
@@ -215,7 +220,7 @@ func (a App) addVersion(ctx context.Context, pid id.HomePID, dir *checkpoint.Dir
 		}
 		_ = dir.Change(func(r *checkpoint.Record) { r.Stopped = w.Version }) // without this mark, a restart treats the job as crashed
 		if i := slices.IndexFunc(m.Files, m.IsContested); i >= 0 {
-			a.notice("Another process writes %s too, so the restart may need --force.", m.Files[i].Path)
+			a.warn(fmt.Sprintf("Another process writes %s too, so the restart may need --force.", m.Files[i].Path))
 		}
 	} else if file := m.Uncopied(); file != "" && (w.Earlier == nil || w.Earlier.Uncopied() != file) {
 		a.Complain(fmt.Errorf("%s is too large or unreadable, and is not saved: a restart refuses the job once it has rewritten that file", file))

@@ -70,3 +70,12 @@ func (a App) notice(format string, args ...any) {
 		say(a.Err, "mosixctl: "+format, args...)
 	}
 }
+
+// warn prints lines to standard error, also if the job shares it. In a file they go to the end, because a
+// restarted job has a position of its own.
+func (a App) warn(lines ...string) {
+	for _, line := range lines {
+		_, _ = os.Stderr.Seek(0, io.SeekEnd) // a pipe or a terminal has no position
+		say(a.Err, "mosixctl: %s", line)
+	}
+}

@@ -48,6 +48,7 @@ Exit status: 0 moved, 1 failed, 3 refused.`,
 				return err
 			}
 			r, err := a.rehome(ctx, pid, args[1])
+			a.warn(r.Warnings...)
 			return console.Show(a.App, r, withStatus(err), func(r Restarted) error {
 				r.tell("On "+args[1]+", the job", func(format string, args ...any) { say(a.Out, format, args...) })
 				return nil

@@ -25,6 +25,7 @@ type Restarted struct {
 	Output    string        `json:"output,omitempty"` // the file that has what it writes to its terminal
 	Cuts      []restart.Cut `json:"cuts"`
 	Directory string        `json:"directory,omitempty"` // after rehome: has the checkpoint, and then the exit status
+	Warnings  []string      `json:"warnings,omitempty"`  // what is not as it was at the checkpoint
 }
 
 func (a App) restartCommand() *cobra.Command {
@@ -69,7 +70,7 @@ Exit status: the job's own, or 128 plus the signal that killed it; 125 if it was
 				return err
 			}
 			defer dir.Close()
-			o.Starting = func(job *restart.Job) { tellLater(job, a.notice) }
+			o.Tell = func(job *restart.Job) { a.warn(job.Warnings...) }
 			r, err := a.restartDetached(c.Context(), dir, version, o)
 			return console.Show(a.App, r, withStatus(err), func(r Restarted) error {
 				r.tell(fmt.Sprint("Checkpoint ", r.Version), func(format string, args ...any) { say(a.Out, format, args...) })
@@ -107,31 +108,6 @@ func tellCut(c restart.Cut) string {
 		return fmt.Sprintf("Put the saved %s back; its later content from byte %d on is kept in %s.", c.Path, c.Offset, c.Tail)
 	}
 	return fmt.Sprintf("Cut %s from %s; they are kept in %s.", console.Count(int(c.Bytes), "byte"), c.Path, c.Tail)
-}
-
-func tellLater(job *restart.Job, line func(format string, args ...any)) {
-	if len(job.Later) > 0 {
-		line("Written after the checkpoint, and not put back: %s. The job may repeat such writes, so check its result; see --with in mosixctl checkpoint --help.", restart.Few(job.Later))
-	}
-}
-
-// tellDifferences warns of what the job could not get as it was.
-func tellDifferences(job *restart.Job, line func(format string, args ...any)) {
-	if job.Withheld {
-		line("This checkpoint does not list the job's rights, so its processes of root have no capabilities; mosixctl restart --my-rights gives them yours.")
-	}
-	for _, group := range job.Joined {
-		line("The job now has your group %d, which it did not have.", group)
-	}
-	for _, path := range job.Grown {
-		line("%s has grown while the job did not run; the job writes behind these bytes.", path)
-	}
-	if job.OwnUsers {
-		line("The job sees other users as nobody, because it has got a user namespace; see mosixctl restart --help.")
-	}
-	if job.Leaped {
-		line("The job's clocks have leaped to this machine's uptime, because it cannot get namespaces; see mosixctl restart --help.")
-	}
 }
 
 func (r Restarted) tell(subject string, line func(format string, args ...any)) {
@@ -177,11 +153,11 @@ func (a App) restartDetached(ctx context.Context, dir *checkpoint.Dir, version i
 // resume restarts a job with the streams of this process.
 func (a App) resume(ctx context.Context, dir *checkpoint.Dir, version int, o restart.Options) (*running, error) {
 	t := &terminal{}
-	o.Starting = func(job *restart.Job) { // afterwards, this process may be in the background
-		tellLater(job, a.notice)
+	o.Starting = t.begin // afterwards, this process may be in the background
+	o.Tell = func(job *restart.Job) {
 		Restarted{PID: job.PID, InnerPID: job.InnerPID, Cuts: job.Cuts}.tell(fmt.Sprint("Checkpoint ", job.Version), a.notice)
 		a.logCuts(job)
-		t.begin(job)
+		a.warn(job.Warnings...)
 	}
 	_, job, err := a.restart(ctx, dir, version, o)
 	if err != nil {
@@ -203,21 +179,19 @@ func (a App) resume(ctx context.Context, dir *checkpoint.Dir, version int, o res
 		}}, nil
 }
 
-// logCuts reports the cuts and warnings to a standard error for which notice is silent, unless the job writes that file too.
+// logCuts reports the cuts to a standard error for which notice is silent. An exact restart adds nothing to
+// an output of the job.
 func (a App) logCuts(job *restart.Job) {
 	log, err := os.Stderr.Stat()
-	if err != nil || !log.Mode().IsRegular() || slices.ContainsFunc(job.Outputs, func(path string) bool {
+	if err != nil || !log.Mode().IsRegular() || len(job.Warnings) == 0 && slices.ContainsFunc(job.Outputs, func(path string) bool {
 		output, _ := os.Stat(path) // nil is not the same file
 		return os.SameFile(log, output)
 	}) {
 		return
 	}
-	line := func(format string, args ...any) { say(a.Err, "mosixctl: "+format, args...) }
 	for _, c := range job.Cuts {
-		line("%s", tellCut(c))
+		a.warn(tellCut(c))
 	}
-	tellLater(job, line)
-	tellDifferences(job, line)
 }
 
 // restart starts a version of dir; 0 is the latest.
@@ -242,7 +216,7 @@ func (a App) restart(ctx context.Context, dir *checkpoint.Dir, version int, o re
 	if job, err = restart.Start(dir, r, o); err != nil {
 		return out, nil, err
 	}
-	tellDifferences(job, a.notice)
+	out.Warnings = job.Warnings
 	out.Version, out.PID, out.InnerPID, out.Cuts = r.Version, job.PID, job.InnerPID, append([]restart.Cut{}, job.Cuts...)
 	return out, job, nil
 }

@@ -220,7 +220,7 @@ func (s *supervisor) resume() {
 
 func (s *supervisor) refused(err error) {
 	s.warning.Do(func() {
-		s.notice("The job will not be saved before a shutdown: cannot %v. logind needs polkit to give users this lock.", err)
+		s.warn(fmt.Sprintf("The job will not be saved before a shutdown: cannot %v. logind needs polkit to give users this lock.", err))
 	})
 }
 

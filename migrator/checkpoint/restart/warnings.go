@@ -1,0 +1,90 @@
+package restart
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+
+	"mosix/migrator/checkpoint"
+)
+
+// warn adds a sentence to Job.Warnings, unless that has it.
+func (f *files) warn(sentence string) {
+	if !slices.Contains(f.warnings, sentence) {
+		f.warnings = append(f.warnings, sentence)
+	}
+}
+
+// allWarnings returns Job.Warnings for the complete job.
+func (t *tree) allWarnings() []string {
+	if len(t.later) > 0 {
+		t.warn("Written after the checkpoint, and not put back: " + Few(t.later) + ". The job may repeat such writes, so check its result; see --with in mosixctl checkpoint --help.")
+	}
+	for _, path := range t.crowded {
+		t.warn(string(path) + " has grown while the job did not run; the job writes behind these bytes.")
+	}
+	for _, sentence := range Unavoidable(t.job) {
+		t.warn(sentence)
+	}
+	if t.grant.withholds() {
+		t.warn("This checkpoint does not list the job's rights, so its processes of root have no capabilities; mosixctl restart --my-rights gives them yours.")
+	}
+	if !t.Rehomed {
+		for _, group := range t.grant.newGroups() {
+			t.warn(fmt.Sprintf("The job now has your group %d, which it did not have.", group))
+		}
+	}
+	if t.ownUsers {
+		t.warn("The job sees other users as nobody, because it has got a user namespace; see mosixctl restart --help.")
+	}
+	if t.mayLeap {
+		t.warn("The job's clocks have leaped to this machine's uptime, because it cannot get namespaces; see mosixctl restart --help.")
+	}
+	return t.warnings
+}
+
+// startTimeReaders are the libraries that know a process by its PID and its start time.
+var startTimeReaders = []struct {
+	file      string // a part of its path
+	name      string
+	processes int // a job with fewer processes is unlikely to notice
+}{
+	{"/_psutil_linux.", "psutil", 1},
+	{"/ps/libs/ps.so", "R's package ps", 2},
+	{"/libjava.so", "Java's ProcessHandle", 2},
+}
+
+// Unavoidable returns the warnings that each restart of j gets, because Linux cannot set that state.
+func Unavoidable(j *checkpoint.Job) (warnings []string) {
+	for _, reader := range startTimeReaders {
+		mapped := slices.ContainsFunc(j.Objects, func(o checkpoint.Object) bool { return strings.Contains(string(o.Path), reader.file) })
+		if mapped && len(j.Processes) >= reader.processes {
+			warnings = append(warnings, "A restart gives each process a new start time, so "+reader.name+" can take a living one for ended; check the job's result.")
+		}
+	}
+	return warnings
+}
+
+// tell calls Options.Tell. If the job's position was at the end of standard error, it moves behind the new lines.
+func (f *files) tell(job *Job) error {
+	if f.Tell == nil {
+		return nil
+	}
+	log, _ := os.Stderr.Stat() // nil is no file
+	f.Tell(job)
+	for i, x := range f.r.Files {
+		if x.Kind != checkpoint.Regular || !x.Writes() || len(job.Warnings) == 0 {
+			continue
+		}
+		file, _ := os.Stat(pathOf(f.opened[i])) // likewise
+		if os.SameFile(file, log) && x.Pos == log.Size() {
+			if _, err := syscall.Seek(f.opened[i], 0, io.SeekEnd); err != nil {
+				return fmt.Errorf("seek to the end of %s: %w", f.path(x.Path), err)
+			}
+		}
+	}
+	return nil
+}
