@@ -170,7 +170,7 @@ func FuzzReader(f *testing.F) {
 	f.Add(body, must(os.ReadFile("testdata/golden3/1.pages")))
 	m := golden()
 	m.Rings, m.Terminal, m.Folder = []kern.Ring{{Results: 2, Done: 1}}, &Terminal{}, &Folder{"/a", []Entry{{".", os.ModeDir, ""}, {"b", os.ModeSymlink, "c"}}}
-	m.Scratch, m.Omitted = []Scratch{{*m.Folder, true}}, []Text{"/b"}
+	m.Scratch, m.Omitted = []Scratch{{Folder: *m.Folder, Private: true}}, []Text{"/b"}
 	m.Files[0], m.Processes[0].RingAreas = File{Kind: IOUring}, []RingArea{{Range: mem.Range{End: mem.PageSize}}}
 	_, body, _ = bytes.Cut(must(must(Decode(must(m.Encode()))).Encode()), []byte("\n"))
 	f.Add(body, must(os.ReadFile("testdata/golden/1.pages")))

@@ -30,6 +30,7 @@ type Copy struct {
 	Mtime int64  `json:"mtime_ns"`
 	Owner Owner  `json:"owner"`
 	Pages Runs   `json:"pages,omitempty"` // all of them
+	Spare bool   `json:"spare,omitempty"` // see AddSpares
 }
 
 // copyID returns the name under which a stream carries Job.Copies[i].

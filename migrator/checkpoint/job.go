@@ -51,6 +51,7 @@ type Job struct {
 	Folder   *Folder     `json:"folder,omitempty"` // the user has given it to the job alone
 	Scratch  []Scratch   `json:"scratch,omitempty"`
 	Omitted  []Text      `json:"omitted,omitempty"` // would be Scratch; see WhyOmitted
+	Unsaved  []Text      `json:"unsaved,omitempty"` // would be Scratch that is Doubtful
 	Crowded  []Text      `json:"crowded,omitempty"` // files that another process had open for writing too
 	Held     bool        `json:"held,omitempty"`    // in a stream: the agent keeps the job frozen until it gets a Done
 }

@@ -10,9 +10,11 @@ import (
 	"os/user"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
+	"unicode"
 
 	"mosix/internal/kern"
 	"mosix/internal/procfs"
@@ -22,10 +24,11 @@ import (
 // Linux does not record which process has made a file. But the job must have each path in its memory.
 
 // Scratch is a file or a directory that has appeared in /tmp or its like since the job began. The job
-// knows its path. It has a mode like that of mkdtemp, or the job reads from it.
+// knows its path.
 type Scratch struct {
 	Folder
-	Private bool `json:"private,omitempty"` // it has such a mode
+	Private  bool `json:"private,omitempty"`  // it has a mode like that of mkdtemp
+	Doubtful bool `json:"doubtful,omitempty"` // it is not private, and the job does not read it: it may be another program's
 }
 
 // ErrBusy means that the job writes its temporary files, so that the agent must hold it while they are copied.
@@ -33,8 +36,9 @@ var ErrBusy = errors.New("the job's temporary files are changing")
 
 // Limits of a Finder.
 const (
-	maxNames   = 100000
-	maxNameLen = 255
+	maxNames    = 100000
+	maxNameLen  = 255
+	maxDoubtful = 64 << 20 // bytes in all Scratch that is Doubtful
 )
 
 // tick is the unit of the start time of a process, and the most by which the times of a file lag behind.
@@ -102,8 +106,11 @@ func (f *Finder) AddTo(j *Job, take func(Frame) error) (err error) {
 		if j.Folder.Has(s.Path) || j.Folder != nil && s.Has(j.Folder.Path) || j.ScratchOf(s.Path) != nil || IsDir(string(s.Path)) {
 			continue
 		}
+		if s.Doubtful {
+			left.bytes = min(left.bytes, maxDoubtful)
+		}
 		files, rest, unlisted := j.list(&s.Folder, left)
-		if unlisted == nil && !s.isPlain() {
+		if unlisted == nil && (!s.isPlain() || s.Doubtful && j.mayBeLock(s.Path, rest.bytes == left.bytes)) {
 			unlisted = errors.ErrUnsupported
 		}
 		if unlisted == nil {
@@ -117,6 +124,8 @@ func (f *Finder) AddTo(j *Job, take func(Frame) error) (err error) {
 			return ErrBusy
 		case err != nil:
 			return err
+		case unlisted != nil && s.Doubtful:
+			j.Unsaved = append(j.Unsaved, s.Path)
 		case unlisted != nil:
 			j.Omitted = append(j.Omitted, s.Path)
 		}
@@ -125,6 +134,19 @@ func (f *Finder) AddTo(j *Job, take func(Frame) error) (err error) {
 		j.awaitTick()
 	}
 	return nil
+}
+
+// mayBeLock reports whether a temporary name may be the lock of another program. If a restart made that again, no
+// process would remove it.
+func (j *Job) mayBeLock(path Text, empty bool) bool {
+	name := strings.ToLower(filepath.Base(string(path)))
+	for word := range strings.FieldsFuncSeq(name, func(r rune) bool { return !unicode.IsLetter(r) }) {
+		if slices.Contains([]string{"lock", "lockfile", "lockdir", "lck", "pid"}, word) {
+			return true
+		}
+	}
+	numbers := strings.FieldsFunc(name, func(r rune) bool { return !unicode.IsDigit(r) })
+	return empty && !slices.ContainsFunc(j.Processes, func(p Process) bool { return slices.Contains(numbers, strconv.Itoa(int(p.PID))) })
 }
 
 // WhyOmitted explains Job.Omitted to a user.
@@ -146,8 +168,9 @@ func (s *Scratch) isPlain() bool {
 	}) == nil
 }
 
-// find returns the Scratch of j, without entries.
+// find returns the Scratch of j, without entries. The doubtful ones come last.
 func (f *Finder) find(j *Job) (all []Scratch) {
+	var doubtful []Scratch
 	for _, x := range j.Files {
 		f.search([]byte(x.Path))
 	}
@@ -163,14 +186,22 @@ func (f *Finder) find(j *Job) (all []Scratch) {
 				continue
 			}
 			facts, err := kern.Cached(path)
-			s := Scratch{Folder{Path: Text(path)}, j.isPrivate(name, facts.Mode)}
-			if err == nil && int(facts.UID) == os.Geteuid() && (s.Private || j.reads(&s.Folder)) &&
-				(slices.Contains(f.known, s.Path) || !j.isOlder(path, cmp.Or(facts.Born, facts.Mtime), began)) {
+			if err != nil || int(facts.UID) != os.Geteuid() {
+				continue
+			}
+			s := Scratch{Folder: Folder{Path: Text(path)}, Private: j.isPrivate(name, facts.Mode)}
+			s.Doubtful = !s.Private && !j.reads(&s.Folder)
+			switch {
+			case !slices.Contains(f.known, s.Path) && j.isOlder(path, cmp.Or(facts.Born, facts.Mtime), began):
+			case !s.Doubtful:
 				all = append(all, s)
+			case j.HasCopy(s.Path), !j.Held && st.Mode().IsRegular() && j.Uses(s.Path, facts.Inode): // see AddCopies and AddSpares
+			default:
+				doubtful = append(doubtful, s)
 			}
 		}
 	}
-	return all
+	return append(all, doubtful...)
 }
 
 // beginningOf returns when the first process of j has started, rounded down to a tick.

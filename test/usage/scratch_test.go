@@ -43,21 +43,25 @@ func TestTemporaryFiles(t *testing.T) {
 			u.expect("rm -r $(cat names); mosixctl restart saved; cat out", 0, result)
 		})
 	}
-	// Other programs may use each of these, and may have removed it on purpose.
+	// Other programs may use each of these, so the restart says that it makes them again.
 	for name, line := range map[string]string{
 		"readable":    scratchJob("t=/tmp/job$$; mkdir $t"),
 		"by-umask":    "umask 077; " + scratchJob("t=/tmp/job$$; mkdir $t"),
 		"of-the-user": scratchJob("t=/tmp/cache-$(id -un); mkdir -m 700 $t"),
-		"given":       "export GIVEN=$(mktemp -d); " + scratchJob("t=$GIVEN"),
 	} {
 		scene(name, func(u login) {
-			u.run("mosixctl checkpoint --stop " + u.begin(line) + " saved; rm -r $(cat names); touch end")
-			u.expect(`read t one <names; mosixctl restart --detach saved; test ! -e $t; touch go`, 0, `continues`)
+			u.run("mosixctl checkpoint --stop " + u.begin(line) + " saved; rm -r $(cat names); touch go end")
+			u.expect("mosixctl restart --strict saved; cat out", 0, `(?s)is made again.*`+result)
 		})
 	}
+	scene("given", func(u login) {
+		u.run("mosixctl checkpoint --stop " + u.begin("export GIVEN=$(mktemp -d); "+scratchJob("t=$GIVEN")) + " saved; rm -r $(cat names); touch end")
+		u.expect(`read t one <names; mosixctl restart --detach saved; test ! -e $t; touch go`, 0, `continues`)
+	})
 	scene("lock-of-a-neighbour", func(u login) {
 		pid := u.begin(`sh -c 'lock=/tmp/lock$$; echo $lock >names; : >ready; until [ -e go ]; do sleep 0.05; done; mkdir $lock && echo free'`)
-		u.expect("sleep 0.05; mkdir $(cat names); mosixctl checkpoint --stop "+pid+" saved; rmdir $(cat names); touch go; mosixctl restart saved; cat out", 0, `free$`)
+		u.expect("sleep 0.05; mkdir $(cat names); mosixctl checkpoint --stop "+pid+" saved; rmdir $(cat names); mosixctl restart --strict saved", 125, `not in the checkpoint: /tmp/lock`)
+		u.expect("touch go; mosixctl restart saved; cat out", 0, `may miss them.*\nfree$`)
 	})
 	scene("of-a-neighbour", func(u login) {
 		pid := u.begin(scratchJob(private))

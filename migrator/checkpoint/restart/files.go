@@ -48,6 +48,7 @@ type files struct {
 	all      []int
 	unopened []*checkpoint.File // a rehearsal could not open them without a chmod
 
+	spares   map[checkpoint.Text]checkpoint.Copy
 	rewinds  []rewind
 	removals []string // these two are for the Folder
 	renewals []func() error
@@ -142,6 +143,9 @@ func (f *files) open() error {
 		if err := f.openCopy(&f.r.Copies[i]); err != nil {
 			return err
 		}
+	}
+	if err := f.remakeSpares(); err != nil {
+		return err
 	}
 	f.opened = make([]int, len(f.r.Files))
 	for i := range f.r.Files {
@@ -310,6 +314,9 @@ func (f *files) compare(x *checkpoint.File, fd int, st *syscall.Stat_t) {
 	}
 	if !x.Writes() && st.Ino == x.Inode && st.Size == x.Size && !x.FullyCovered() {
 		same = false // only its mtime shows a change in the middle
+	}
+	if !same && f.planSpare(x, fd, st) {
+		return
 	}
 	switch {
 	case st.Size < x.Size:

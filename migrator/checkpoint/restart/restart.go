@@ -35,7 +35,7 @@ type Options struct {
 	Remedy string
 	// Force accepts files that have changed, and lets root use a checkpoint that a user has saved.
 	Force bool
-	// Strict refuses the job if Job.Later would name a file.
+	// Strict refuses the job if Job.Later would name a file, or if a temporary file is lost.
 	Strict bool
 	// MyRights accepts that the job gets rights of this process that it did not have, or may not have had.
 	MyRights bool

@@ -29,6 +29,7 @@ func (f *files) openScratch() error {
 			f.refuse(fileMissing, "The temporary %s cannot go with the job: %s; %s.", saved, checkpoint.WhyOmitted, f.Remedy)
 		}
 	}
+	f.judgeUnsaved()
 	for i := 0; i < len(f.r.Scratch) && len(f.lesser) == 0 && f.running == 0; i++ {
 		s := &f.r.Scratch[i]
 		switch st, err := os.Lstat(f.path(s.Path)); {
@@ -36,15 +37,37 @@ func (f *files) openScratch() error {
 			if err := f.remake(s, copies); err != nil {
 				return fmt.Errorf("make %s again: %w", f.path(s.Path), err)
 			}
+			if s.Doubtful {
+				f.warn("The temporary " + f.path(s.Path) + " had gone, and is made again as it was at the checkpoint.")
+			}
 		case err == nil && s.Private:
 			f.judgeScratch(s, st, copies)
 		}
 	}
+	f.takeSpares()
 	written := f.r.Rewritten(f.Rehomed)
 	f.r.Copies = slices.DeleteFunc(f.r.Copies, func(c checkpoint.Copy) bool {
 		return f.r.ScratchOf(c.Path) != nil && !slices.Contains(written, c.Path)
 	})
 	return nil
+}
+
+// judgeUnsaved reports the temporary files that have gone, and that the checkpoint lacks.
+func (f *files) judgeUnsaved() {
+	var gone []string
+	for _, saved := range slices.Concat(f.r.Omitted, f.r.Unsaved) {
+		if _, err := os.Lstat(f.path(saved)); err != nil {
+			gone = append(gone, f.path(saved))
+		}
+	}
+	if len(gone) == 0 {
+		return
+	}
+	sentence := "Temporary files have gone, and are not in the checkpoint: " + Few(gone) + ". The job may miss them"
+	if f.Strict {
+		f.refuse(fileMissing, "%s; without --strict, it continues.", sentence)
+	}
+	f.warn(sentence + ", so check its result.")
 }
 
 // judgeScratch refuses a private Scratch that is not the job's. It notes what the job has changed in its own.

@@ -245,6 +245,9 @@ func (s saving) complete(j *checkpoint.Job, agent *checkpoint.Stream, w *checkpo
 	if err == nil {
 		err = j.Seal(false)
 	}
+	if err == nil {
+		err = j.AddSpares(w.Take)
+	}
 	if err == nil && s.sound != nil {
 		w.Spare, err = 1, s.sound()
 	}
