@@ -49,6 +49,7 @@ type Job struct {
 	Terminal *Terminal   `json:"terminal,omitempty"` // nil unless the job was in the foreground
 	Copies   []Copy      `json:"copies,omitempty"`
 	Folder   *Folder     `json:"folder,omitempty"` // the user has given it to the job alone
+	Workdir  *Workdir    `json:"workdir,omitempty"`
 	Scratch  []Scratch   `json:"scratch,omitempty"`
 	Omitted  []Text      `json:"omitted,omitempty"` // would be Scratch; see WhyOmitted
 	Unsaved  []Text      `json:"unsaved,omitempty"` // would be Scratch that is Doubtful

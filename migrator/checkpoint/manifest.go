@@ -249,7 +249,7 @@ func (m *Manifest) check() error {
 			return fmt.Errorf("process %d: %w", m.Processes[i].PID, err)
 		}
 	}
-	return cmp.Or(m.checkRights(), m.checkFiles(), m.Folder.check(), m.checkScratch())
+	return cmp.Or(m.checkRights(), m.checkFiles(), m.Folder.check(), m.checkScratch(), m.Workdir.check())
 }
 
 // fits reports whether the runs ascend, lie within the ranges room, and refer to pages that exist.

@@ -37,6 +37,14 @@ type Record struct {
 	Scratch       []Text `json:"scratch,omitempty"` // of the version that was restarted
 	Heir          Text   `json:"heir,omitempty"`    // the directory that gets the status of the rehomed job
 	Rehomed       bool   `json:"rehomed,omitempty"` // its checkpoint is removed when the job has succeeded
+	Retry         *Retry `json:"retry,omitempty"`
+}
+
+// Retry says that a job has failed soon after a restart, perhaps because it has found files of its crashed run.
+type Retry struct {
+	Version      int    `json:"version"` // that was restarted
+	FailedUnixMS int64  `json:"failed_unix_ms"`
+	Leftovers    []Text `json:"leftovers"` // the user was told that the next restart moves these away
 }
 
 // IsFinal reports whether an exit status means that a job has reached its end. With the other ones, a shell

@@ -31,7 +31,7 @@ type Scratch struct {
 	Doubtful bool `json:"doubtful,omitempty"` // it is not private, and the job does not read it: it may be another program's
 }
 
-// ErrBusy means that the job writes its temporary files, so that the agent must hold it while they are copied.
+// ErrBusy means that the job writes its temporary files or its Workdir. The agent must hold it while they are read.
 var ErrBusy = errors.New("the job's temporary files are changing")
 
 // Limits of a Finder.

@@ -401,12 +401,12 @@ func TestRunWithCheckpoints(t *testing.T) {
 	}
 	scene("command", func(u login) {
 		const run = "mosixctl run --checkpoint 200ms --dir saved -- " + counter
-		pid := u.begin("touch stop5; setsid " + run)
+		pid := u.begin("mkdir other; ln -s ../saved other; touch stop5; setsid " + run)
 		twoMore(u, "saved")
 		u.expect(run+" </dev/null", 125, `still runs`)
 		u.run("kill -9 -" + pid + "; touch go5")
 		u.await("pgrep -s "+pid+" || echo gone", "gone")
-		u.expect("mkdir other; cd other; ln -s ../saved; "+run+" </dev/null", 125, `belongs to this command in /home/user1/command;`)
+		u.expect("cd other; "+run+" </dev/null", 125, `belongs to this command in /home/user1/command;`)
 		u.expect("mosixctl run --checkpoint 1m --dir saved -- true </dev/null", 125, `belongs to another command`)
 		for range 2 {
 			u.expect(run+" </dev/null >>out || echo $?; "+twenty, 0, notices+`5$`)

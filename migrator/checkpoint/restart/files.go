@@ -48,13 +48,14 @@ type files struct {
 	all      []int
 	unopened []*checkpoint.File // a rehearsal could not open them without a chmod
 
-	spares   map[checkpoint.Text]checkpoint.Copy
-	rewinds  []rewind
-	removals []string // these two are for the Folder
-	renewals []func() error
-	later    []string          // see Job.Later
-	crowded  []checkpoint.Text // outputs that keep the bytes of other programs
-	undo     []func() error    // for a job that does not start
+	spares    map[checkpoint.Text]checkpoint.Copy
+	rewinds   []rewind
+	removals  []string // these two are for the Folder and the Workdir
+	renewals  []func() error
+	later     []string          // see Job.Later
+	leftovers []string          // see Job.Leftovers
+	crowded   []checkpoint.Text // outputs that keep the bytes of other programs
+	undo      []func() error    // for a job that does not start
 }
 
 func newFiles(r *checkpoint.Reader, o Options) (*files, error) {

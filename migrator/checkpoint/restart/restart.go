@@ -60,17 +60,18 @@ type PathMap struct{ Old, New string }
 
 // Job is a job that runs.
 type Job struct {
-	PID      int         // of its first process, as this process sees it
-	InnerPID id.HomePID  // as the job sees it
-	Roots    []int       // the commands of its pipeline; the first is PID
-	Group    int         // the process group that wants the terminal; 0: that of this process
-	Detached bool        // it is in another session
-	Modes    *kern.Modes // of its terminal, or nil
-	Version  int
-	Cuts     []Cut
-	Outputs  []string // the files that it writes
-	Later    []string // files that it may have written since the checkpoint, and that stay as they are
-	Warnings []string // a sentence for each thing that is not as it was
+	PID       int         // of its first process, as this process sees it
+	InnerPID  id.HomePID  // as the job sees it
+	Roots     []int       // the commands of its pipeline; the first is PID
+	Group     int         // the process group that wants the terminal; 0: that of this process
+	Detached  bool        // it is in another session
+	Modes     *kern.Modes // of its terminal, or nil
+	Version   int
+	Cuts      []Cut
+	Outputs   []string // the files that it writes
+	Later     []string // files that it may have written since the checkpoint, and that stay as they are
+	Leftovers []string // names that its crashed run has probably made; see checkpoint.Retry
+	Warnings  []string // a sentence for each thing that is not as it was
 
 	status *os.File
 	others []*os.File // pidfds of the other roots
@@ -131,6 +132,9 @@ func Start(dir *checkpoint.Dir, r *checkpoint.Reader, o Options) (job *Job, err 
 	if f.refusals = append(judge(r.Manifest), f.grant.judge(o)...); len(f.refusals) == 0 { // open makes missing files
 		if err = f.openScratch(); err == nil {
 			err = f.open()
+		}
+		if err == nil {
+			err = f.planWorkdir()
 		}
 		f.judgeClosed()
 	}
@@ -214,7 +218,7 @@ func (t *tree) launch(dir *checkpoint.Dir) (job *Job, err error) {
 		return nil, err
 	}
 	first, r := &t.job.Processes[0], t.record
-	job = &Job{Version: t.r.Version, Later: t.later, PID: t.members[0].P.PID, InnerPID: first.PID, Detached: t.Detach, status: t.status}
+	job = &Job{Version: t.r.Version, Later: t.later, Leftovers: t.leftovers, PID: t.members[0].P.PID, InnerPID: first.PID, Detached: t.Detach, status: t.status}
 	if terminal := t.job.Terminal; terminal != nil {
 		job.Modes, first = &terminal.Modes, &t.job.Processes[terminal.Foreground]
 	}

@@ -67,10 +67,11 @@ func (f *Folder) AddFlag(c *cobra.Command) {
 // saving says how a job is saved.
 type saving struct {
 	stop    bool
-	keep    int    // 0: as many as before
-	with    Folder // empty: as before
-	hold    bool   // the job stands still while its temporary files are copied
-	claimed bool   // the caller has the claim of the directory
+	keep    int                 // 0: as many as before
+	with    Folder              // empty: as before
+	hold    bool                // the job stands still while its temporary files are copied
+	claimed bool                // the caller has the claim of the directory
+	workdir *checkpoint.Workdir // set by addVersion; may be nil
 	// sound returns an error if the frozen job may be ending. The version before then stays too. It may be nil.
 	sound func() error
 }
@@ -174,6 +175,9 @@ func (a App) addVersion(ctx context.Context, pid id.HomePID, dir *checkpoint.Dir
 	record, _ := dir.Record() // the claim has read it
 	s.with = cmp.Or(s.with, Folder(record.Folder))
 	s.hold = s.hold || s.with != ""
+	if record.Period > 0 && record.Inputs == "" && s.with == "" { // the jobs of a queue share their directory
+		s.workdir = checkpoint.OwnWorkdir(record.Directory, int(pid))
+	}
 	finder := checkpoint.NewFinder(int(pid), knownScratch(pid, record))
 	abs, _ := filepath.Abs(path) // without a working directory, the history lacks the path
 	conn, err := a.Client().Checkpoint(ctx, api.CheckpointRequest{PID: pid, Stop: s.stop, Copies: true, Hold: s.hold, Saved: api.Saved{Dir: abs}})
@@ -237,6 +241,9 @@ func (s saving) complete(j *checkpoint.Job, agent *checkpoint.Stream, w *checkpo
 	}
 	if err == nil && (j.Held || !s.hold && !s.stop) { // an agent of an earlier release holds no job
 		err = finder.AddTo(j, w.Take)
+		if err == nil && s.workdir != nil {
+			err = j.AddWorkdir(s.workdir)
+		}
 	}
 	if err == nil && j.Held && !s.stop {
 		err = agent.Done(true)

@@ -164,7 +164,7 @@ func (a App) resume(ctx context.Context, dir *checkpoint.Dir, version int, o res
 		t.end()
 		return nil, err
 	}
-	return &running{pid: job.PID, ownGroup: job.Detached || job.Group != 0, canary: t.canary,
+	return &running{pid: job.PID, ownGroup: job.Detached || job.Group != 0, canary: t.canary, restarted: job,
 		signal: func(sig syscall.Signal) {
 			if mayEnd(sig) && t.send(sig) {
 				return

@@ -39,11 +39,12 @@ type Run struct {
 
 // running is a job in the foreground.
 type running struct {
-	pid      int
-	ownGroup bool // signals of the terminal do not reach it
-	signal   func(syscall.Signal)
-	canary   *canary // nil unless the terminal signals only the job
-	wait     func() (syscall.WaitStatus, error)
+	pid       int
+	ownGroup  bool // signals of the terminal do not reach it
+	signal    func(syscall.Signal)
+	canary    *canary      // nil unless the terminal signals only the job
+	restarted *restart.Job // nil if it runs from its beginning
+	wait      func() (syscall.WaitStatus, error)
 }
 
 // Run runs a command, or continues it from its last checkpoint.
@@ -449,12 +450,40 @@ func (s *supervisor) finish(e ending) error {
 	if s.interrupted.After(s.savedAt) || !checkpoint.IsFinal(status) || s.job.canary != nil && s.job.canary.check() != nil {
 		return console.ExitWith(status, nil)
 	}
+	if status != 0 && s.job.restarted != nil && s.offerRetry(s.job.restarted) {
+		return console.ExitWith(status, nil)
+	}
 	if s.period == 0 {
 		_ = mark(s.path, status) // the user may have removed the directory
 		return console.ExitWith(status, nil)
 	}
 	syncDisks(".", s.path) // run does not repeat a finished job, so its results must be on the disk
 	return console.ExitWith(status, mark(s.path, status))
+}
+
+// offerRetry records a checkpoint.Retry for a job that has failed before its next checkpoint, and reports whether it has.
+func (s *supervisor) offerRetry(job *restart.Job) bool {
+	if len(job.Leftovers) == 0 {
+		return false
+	}
+	dir, err := checkpoint.Open(s.path)
+	if err != nil {
+		return false // mark reports that
+	}
+	defer dir.Close()
+	versions, err := dir.Versions()
+	if err != nil || len(versions) == 0 || slices.Max(versions) != job.Version {
+		return false
+	}
+	retry := &checkpoint.Retry{Version: job.Version, FailedUnixMS: time.Now().UnixMilli()}
+	for _, path := range job.Leftovers {
+		retry.Leftovers = append(retry.Leftovers, checkpoint.Text(path))
+	}
+	if err := dir.Change(func(r *checkpoint.Record) { r.Retry = retry }); err != nil {
+		return false // likewise
+	}
+	s.warn(fmt.Sprintf("The job has failed, perhaps because its crashed run has left %s. The same command moves that to %s, and tries once more.", restart.Few(job.Leftovers), s.path))
+	return true
 }
 
 // mark records that the job has finished.
