@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"sync"
+	"syscall"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -163,4 +164,16 @@ func AwaitTimers() {
 		}
 	}
 	wg.Wait()
+}
+
+// completeName gives an abstract Unix address all its bytes, by getsockname or getpeername. Package syscall ends
+// it at the first zero.
+func completeName(a syscall.Sockaddr, call uintptr, fd int) {
+	const pathAt = 2
+	var b [unix.SizeofSockaddrAny]byte
+	n := uint32(len(b))
+	_, _, errno := unix.Syscall(call, uintptr(fd), uintptr(unsafe.Pointer(&b)), uintptr(unsafe.Pointer(&n)))
+	if u, ok := a.(*syscall.SockaddrUnix); ok && errno == 0 && n > pathAt && b[pathAt] == 0 {
+		u.Name = "@" + string(b[pathAt+1:n])
+	}
 }

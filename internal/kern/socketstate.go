@@ -16,6 +16,7 @@ type SocketState struct {
 	Own, Peer              syscall.Sockaddr // Peer is nil without a connection
 	Backlog                int              // above 0 if it listens
 	PeerInode, FileInode   uint32           // of a Unix socket: its other end, and the file with its name; or 0
+	Shutdown               int              // of a Unix socket: 1 if it cannot receive, plus 2 if it cannot send
 	Extras                 bool             // it has a filter, or has joined a multicast group
 	Sent, Received         uint64           // of a TCP connection: bytes that were written, and that had arrived before Unread was read
 	Unread                 []byte
@@ -29,24 +30,6 @@ type SocketState struct {
 type Datagram struct {
 	From syscall.Sockaddr
 	Data []byte
-}
-
-// SocketSettings has, for each level, the options that a restart sets again.
-var SocketSettings = map[int][]int{
-	unix.SOL_SOCKET: {unix.SO_REUSEADDR, unix.SO_REUSEPORT, unix.SO_KEEPALIVE, unix.SO_PASSCRED, unix.SO_RCVTIMEO, unix.SO_SNDTIMEO,
-		unix.SO_BROADCAST, unix.SO_LINGER, unix.SO_OOBINLINE, unix.SO_RCVLOWAT, unix.SO_TIMESTAMP, unix.SO_TIMESTAMPNS,
-		unix.SO_BINDTODEVICE, unix.SO_SNDBUF, unix.SO_RCVBUF, unix.SO_DONTROUTE, unix.SO_NO_CHECK, unix.SO_PRIORITY,
-		unix.SO_PASSSEC, unix.SO_PASSPIDFD, unix.SO_RXQ_OVFL, unix.SO_PEEK_OFF, unix.SO_SELECT_ERR_QUEUE, unix.SO_MAX_PACING_RATE},
-	unix.IPPROTO_TCP: {unix.TCP_NODELAY, unix.TCP_CORK, unix.TCP_KEEPIDLE, unix.TCP_KEEPINTVL, unix.TCP_KEEPCNT, unix.TCP_DEFER_ACCEPT,
-		unix.TCP_SYNCNT, unix.TCP_LINGER2, unix.TCP_CONGESTION, unix.TCP_USER_TIMEOUT, unix.TCP_FASTOPEN, unix.TCP_NOTSENT_LOWAT,
-		unix.TCP_INQ},
-	unix.IPPROTO_UDP: {unix.UDP_SEGMENT, unix.UDP_GRO},
-	unix.IPPROTO_IP: {unix.IP_TOS, unix.IP_TTL, unix.IP_PKTINFO, unix.IP_RECVERR, unix.IP_FREEBIND, unix.IP_MULTICAST_TTL,
-		unix.IP_MULTICAST_LOOP, unix.IP_MULTICAST_IF, unix.IP_MULTICAST_ALL, unix.IP_MTU_DISCOVER, unix.IP_RECVTTL, unix.IP_RECVTOS,
-		unix.IP_RECVOPTS, unix.IP_RECVORIGDSTADDR, unix.IP_MINTTL},
-	unix.IPPROTO_IPV6: {unix.IPV6_V6ONLY, unix.IPV6_RECVPKTINFO, unix.IPV6_RECVERR, unix.IPV6_UNICAST_HOPS, unix.IPV6_MULTICAST_IF, unix.IPV6_MULTICAST_HOPS,
-		unix.IPV6_MULTICAST_LOOP, unix.IPV6_MTU_DISCOVER, unix.IPV6_RECVHOPLIMIT, unix.IPV6_RECVTCLASS, unix.IPV6_TCLASS, unix.IPV6_DONTFRAG,
-		unix.IPV6_RECVORIGDSTADDR},
 }
 
 // StateOf returns the state of the socket f. It reads the waiting data only if all its users are frozen.
@@ -64,6 +47,8 @@ func StateOf(f *os.File, frozen bool) (s SocketState, err error) {
 			s.Extras = binary.LittleEndian.Uint32(m[4*unix.SK_MEMINFO_OPTMEM:]) != 0
 		}
 		if s.Domain == unix.AF_UNIX {
+			completeName(s.Own, unix.SYS_GETSOCKNAME, fd)
+			completeName(s.Peer, unix.SYS_GETPEERNAME, fd)
 			err = errors.Join(err, s.diagnose(fd))
 		} else if tcp, e := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); e == nil && tcp.State == unix.BPF_TCP_LISTEN {
 			s.Backlog, s.Busy = max(int(tcp.Sacked), 1), tcp.Unacked > 0 // a listener has these two in other fields
@@ -117,7 +102,7 @@ func (s *SocketState) peek(fd int) error {
 
 // diagnose adds what sock_diag(7) shows of a Unix socket.
 func (s *SocketState) diagnose(socket int) error {
-	const file, peer, queue, headers = 1, 2, 4, unix.SizeofNlMsghdr + 16
+	const file, peer, queue, shutdown, headers = 1, 2, 4, 6, unix.SizeofNlMsghdr + 16
 	var st unix.Stat_t
 	if err := unix.Fstat(socket, &st); err != nil {
 		return err
@@ -144,6 +129,8 @@ func (s *SocketState) diagnose(socket int) error {
 			s.FileInode = first
 		case attribute == peer:
 			s.PeerInode = first
+		case attribute == shutdown:
+			s.Shutdown = int(b[4])
 		case attribute == queue && listens:
 			s.Backlog, s.Busy = max(int(le.Uint32(b[8:])), 1), first > 0
 		}

@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"net/netip"
+	"strings"
 	"syscall"
 )
 
@@ -22,6 +23,31 @@ type Socket struct {
 	Remote    Text   `json:"remote,omitempty"`    // where a lone socket sends its datagrams
 	Directory Text   `json:"directory,omitempty"` // where the relative paths of a lone Unix socket begin
 	Owner     *Owner `json:"owner,omitempty"`     // of the file at Address
+
+	AllOptions bool `json:"all_options,omitempty"` // each setting that Options lacks was that of a new socket
+	Shutdown   int  `json:"shutdown,omitempty"`    // see kern.SocketState
+	Foreign    bool `json:"foreign,omitempty"`     // Address was none of the machine's, as IP_FREEBIND allows
+}
+
+// MPTCP is IPPROTO_MPTCP.
+const MPTCP = 262
+
+// New returns a new socket of the kind of s. Without MPTCP, such a socket falls back to TCP.
+func (s *Socket) New() (int, error) {
+	fd, err := syscall.Socket(s.Domain, s.Type|syscall.SOCK_CLOEXEC, s.Protocol)
+	if err != nil {
+		return syscall.Socket(s.Domain, s.Type|syscall.SOCK_CLOEXEC, 0)
+	}
+	return fd, nil
+}
+
+// AnyPort returns the IP address of s with the port 0, or "" if it has none.
+func (s *Socket) AnyPort() Text {
+	a, err := netip.ParseAddrPort(string(s.Address))
+	if err != nil || s.Domain == syscall.AF_UNIX {
+		return ""
+	}
+	return Text(netip.AddrPortFrom(a.Addr(), 0).String())
 }
 
 // Datagram is a message that waits in a socket.
@@ -63,7 +89,8 @@ func ipOf(a syscall.Sockaddr) netip.AddrPort {
 // SameAddress reports whether a socket with the address own appears to another one as seen.
 func SameAddress(own, seen syscall.Sockaddr) bool {
 	a, b := ipOf(own), ipOf(seen)
-	return AddressOf(own) == AddressOf(seen) || a.Port() == b.Port() && a.Addr().IsUnspecified() && b.Addr().IsLoopback()
+	name, _, _ := strings.Cut(string(AddressOf(own)), "\x00") // syscall.Recvmsg ends an abstract name there
+	return Text(name) == AddressOf(seen) || a.Port() == b.Port() && a.Addr().IsUnspecified() && b.Addr().IsLoopback()
 }
 
 // Parse is the reverse of AddressOf, for the family of s.

@@ -1,10 +1,7 @@
 package save
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/binary"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -23,26 +20,27 @@ type socket struct {
 	closed bool
 }
 
-// changedOptions returns the options in which the socket fd differs from a new one.
-func (s *socket) changedOptions(fd int) (out []checkpoint.Option, err error) {
-	fresh, err := syscall.Socket(s.Domain, s.Type|syscall.SOCK_CLOEXEC, 0)
+// addOptions adds the settings in which the socket fd differs from a new one, and sets saved.Foreign.
+func addOptions(saved *checkpoint.Socket, fd int) error {
+	const bindAddressNoPort = 24
+	fresh, err := saved.New()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer syscall.Close(fresh)
-	for _, level := range slices.Sorted(maps.Keys(kern.SocketSettings)) { // IP_TOS changes SO_PRIORITY
-		for _, name := range kern.SocketSettings[level] {
-			buffer := level == syscall.SOL_SOCKET && (name == syscall.SO_SNDBUF || name == syscall.SO_RCVBUF)
-			v := kern.SocketOption(fd, level, name)
-			if v == nil || bytes.Equal(v, kern.SocketOption(fresh, level, name)) || buffer && s.isTCP() { // TCP tunes its buffers
-				continue
-			} else if buffer { // setsockopt doubles the value
-				binary.LittleEndian.PutUint32(v, binary.LittleEndian.Uint32(v)/2)
-			}
-			out = append(out, checkpoint.Option{Level: level, Name: name, Value: v})
+	for _, setting := range kern.Settings(fd) {
+		if !setting.Holds(fresh) {
+			saved.Options = append(saved.Options, checkpoint.Option(setting))
 		}
 	}
-	return out, nil
+	saved.AllOptions = true
+	if saved.AnyPort() == "" {
+		return nil
+	}
+	address, err := saved.Parse(saved.AnyPort())
+	_ = syscall.SetsockoptInt(fresh, syscall.IPPROTO_IP, bindAddressNoPort, 1) // without it, bind takes a free port for a moment
+	saved.Foreign = err == nil && syscall.Bind(fresh, address) == syscall.EADDRNOTAVAIL
+	return err
 }
 
 // isNetwork reports whether h is a socket of another family than Unix.
@@ -58,8 +56,7 @@ func (h holder) isNetwork() (yes bool) {
 func (s *socket) isIP() bool { return s.Domain == syscall.AF_INET || s.Domain == syscall.AF_INET6 }
 
 func (s *socket) isTCP() bool {
-	const mptcp = 262
-	return s.isIP() && s.Type == syscall.SOCK_STREAM && (s.Protocol == syscall.IPPROTO_TCP || s.Protocol == mptcp)
+	return s.isIP() && s.Type == syscall.SOCK_STREAM && (s.Protocol == syscall.IPPROTO_TCP || s.Protocol == checkpoint.MPTCP)
 }
 
 // hadEmpty has the inodes of the sockets in which this agent has seen an empty datagram. The kernel skips one at the
@@ -73,9 +70,8 @@ func (f *files) addSocket(o *opening) {
 		s.closed, saved.Ended = kern.HangsUp(end)
 		return err
 	}))
-	if known := s.Domain == syscall.AF_UNIX || s.isTCP() || s.isIP() && s.Type == syscall.SOCK_DGRAM && s.Protocol == syscall.IPPROTO_UDP; known && !s.Extras {
-		f.failed(o.holder, o.withNumber(func(fd int) (err error) { saved.Options, err = s.changedOptions(fd); return err }))
-	} else if s.Domain != 0 {
+	known := s.Domain == syscall.AF_UNIX || s.isTCP() || s.isIP() && s.Type == syscall.SOCK_DGRAM && s.Protocol == syscall.IPPROTO_UDP
+	if s.Domain != 0 && (!known || s.Extras) {
 		f.refuse(Connection, "It has a socket that is not for TCP, UDP or Unix, or that has a filter or a multicast group.", "%v, of family %d", o.holder, s.Domain)
 		s.Domain = 0
 	}
@@ -87,6 +83,10 @@ func (f *files) addSocket(o *opening) {
 		s.Busy = s.Busy || had
 	}
 	saved.Domain, saved.Type, saved.Protocol, saved.Address, saved.Backlog, saved.Unread = s.Domain, s.Type, s.Protocol, checkpoint.AddressOf(s.Own), s.Backlog, s.Unread
+	saved.Shutdown = s.Shutdown
+	if f.frozen && s.Domain != 0 {
+		f.failed(o.holder, o.withNumber(func(fd int) error { return addOptions(&saved, fd) }))
+	}
 	o.File.Ref, f.sockets, f.job.Sockets = len(f.sockets), append(f.sockets, s), append(f.job.Sockets, saved)
 }
 

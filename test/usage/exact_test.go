@@ -14,7 +14,7 @@ import (
 // TestKindsContinue: what is saved continues exactly, and all else is refused while the job still runs.
 func TestKindsContinue(t *testing.T) {
 	scene := savingLab(t, lab.Options{Name: "kinds", Nodes: 2}, "kinds")
-	for _, kind := range strings.Fields("sockets fifo timers children ring names settings stops continued siblings zombie") {
+	for _, kind := range strings.Fields("sockets options fifo timers children ring names settings stops continued siblings zombie") {
 		scene(kind, func(u login) {
 			if kind == "ring" && u.run("cat /proc/sys/kernel/io_uring_disabled || :") != "0" {
 				feature.Unless(u.t, errors.New("io_uring of Linux 6.6"))
@@ -35,6 +35,20 @@ func TestKindsContinue(t *testing.T) {
 			u.await("cat out", `^whole$`)
 		})
 	}
+	scene("options-of-root", func(u login) {
+		u = u.root()
+		u.saveAndEnd("", u.begin("kinds options"))
+		u.expect("touch go; mosixctl restart saved || :; cat out", 0, `^mosixctl: Checkpoint.*\nwhole$`)
+	})
+	scene("option-without-its-right", func(u login) {
+		const lost = `value 07000000 of its option 36 at level 1`
+		u.run("touch out")
+		pid := u.root().begin("kinds marked setpriv --reuid user1 --regid user1 --init-groups kinds settings")
+		u.expect("mosixctl checkpoint --stop "+pid+" saved", 3, lost)
+		u.run("mosixctl checkpoint " + pid + " saved")
+		u.kill(pid)
+		u.expect("touch go; mosixctl restart --detach --json saved 2>said; cat said", 0, `(?s)"warnings".*`+lost+`.*mosixctl: .*`+lost)
+	})
 	scene("deadline", func(u login) {
 		u.run("mosixctl checkpoint --stop " + u.begin("kinds deadline") + " saved; touch go")
 		u.forge(func(m *checkpoint.Manifest) { m.Monotonic, m.SavedUnixMS = m.Monotonic-30e9, m.SavedUnixMS-30e3 })

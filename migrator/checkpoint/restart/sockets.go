@@ -35,20 +35,12 @@ func (f *files) makeSockets() error {
 			}
 		}
 	}
-	f.endReuse()
-	return nil
-}
-
-// endReuse clears the options that only bind has needed.
-func (f *files) endReuse() {
-	for i, s := range f.r.Sockets {
-		for _, name := range []int{syscall.SO_REUSEADDR, checkpoint.ReusePort} {
-			had := slices.ContainsFunc(s.Options, func(o checkpoint.Option) bool { return o.Level == syscall.SOL_SOCKET && o.Name == name })
-			if !had {
-				_ = syscall.SetsockoptInt(f.sockets[i], syscall.SOL_SOCKET, name, 0) // MPTCP refuses that for a connection
-			}
+	for i := range all {
+		if err := f.asMaker(func() error { return f.settle(f.sockets[i], &all[i]) }); err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
 // inPlaceOf calls do with the rights and the working directory that the names of s need.
@@ -70,7 +62,7 @@ func (f *files) inPlaceOf(s *checkpoint.Socket, do func() error) (err error) {
 	return err
 }
 
-// bind makes lone socket i. In a rehearsal, the original has its address.
+// bind makes lone socket i. In a rehearsal, the original has its name or port.
 func (f *files) bind(i int, s *checkpoint.Socket) (err error) {
 	x, address := *s, checkpoint.Text(f.path(s.Address))
 	for j, o := range f.r.Sockets { // the job may have cleared this option after bind
@@ -79,7 +71,7 @@ func (f *files) bind(i int, s *checkpoint.Socket) (err error) {
 		}
 	}
 	if f.rehearsal {
-		address = ""
+		address = s.AnyPort()
 	} else if s.Owner != nil && s.Domain == syscall.AF_UNIX {
 		makeTemporary(string(address))
 		f.removeStale(string(address))
@@ -170,17 +162,11 @@ func (f *files) connect(i int) (err error) {
 		for _, d := range x.Datagrams {
 			err = cmp.Or(err, fill(other, d.Data))
 		}
-		if err == nil && x.Ended {
+		if err == nil && x.Ended && x.Shutdown == 0 { // otherwise settle does it
 			err = syscall.Shutdown(other, syscall.SHUT_WR)
 		}
 	}
 	return err
-}
-
-func setOptions(fd int, s *checkpoint.Socket) {
-	for _, o := range s.Options {
-		_ = syscall.SetsockoptString(fd, o.Level, o.Name, string(o.Value)) // some can be set only before bind
-	}
 }
 
 func connectTCP(a, b *checkpoint.Socket, atA, atB checkpoint.Text) (ends [2]int, err error) {
@@ -212,10 +198,7 @@ func connectTCP(a, b *checkpoint.Socket, atA, atB checkpoint.Text) (ends [2]int,
 
 // bound returns a socket like s with an address, which an ended instance of the job may have used.
 func bound(s *checkpoint.Socket, address checkpoint.Text) (int, error) {
-	fd, err := syscall.Socket(s.Domain, s.Type|syscall.SOCK_CLOEXEC, s.Protocol)
-	if err != nil { // without MPTCP, such a socket falls back to TCP
-		fd, err = syscall.Socket(s.Domain, s.Type|syscall.SOCK_CLOEXEC, 0)
-	}
+	fd, err := s.New()
 	if err != nil {
 		return 0, err
 	}
@@ -225,6 +208,9 @@ func bound(s *checkpoint.Socket, address checkpoint.Text) (int, error) {
 	to, err := s.Parse(address)
 	if err == nil && s.Type == syscall.SOCK_STREAM {
 		err = syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1)
+	}
+	if err == nil && s.Foreign && s.Lone && s.Remote == "" {
+		err = syscall.SetsockoptInt(fd, syscall.IPPROTO_IP, syscall.IP_FREEBIND, 1)
 	}
 	if err == nil {
 		err = syscall.Bind(fd, to)

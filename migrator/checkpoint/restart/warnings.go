@@ -18,6 +18,16 @@ func (f *files) warn(sentence string) {
 	}
 }
 
+// differs reports state that the new job lacks. A rehearsal refuses the job, because its original can still run on.
+// Later, a job with a warning is worth more than none.
+func (f *files) differs(sentence string) {
+	if f.rehearsal {
+		f.refuse("rehearsal", "%s", sentence)
+	} else {
+		f.warn(sentence)
+	}
+}
+
 // allWarnings returns Job.Warnings for the complete job.
 func (t *tree) allWarnings() []string {
 	if len(t.later) > 0 {

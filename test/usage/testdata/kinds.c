@@ -7,6 +7,8 @@
 #include <linux/filter.h>
 #include <linux/io_uring.h>
 #include <linux/seccomp.h>
+#include <netinet/tcp.h>
+#include <poll.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -69,6 +71,45 @@ static void sockets(void) {
 	MUST(recvfrom(in, &size, 1, MSG_PEEK, &from, &n) == 1 && from.sin_port == own.sin_port);
 	MUST(!getsockopt(in, SOL_SOCKET, SO_RCVBUF, &size, &(socklen_t){4}) && size == 40000);
 	for (int i = 0; i < 3; i++) MUST(write(senders[i], "3", 1) == 1), expect(receivers[i], "one"), expect(receivers[i], "two"), expect(receivers[i], "3");
+}
+
+static void set_option(int fd, int level, int name, int value) { MUST(!setsockopt(fd, level, name, &value, sizeof value)); }
+
+static int option(int fd, int level, int name) {
+	int value = -1;
+	getsockopt(fd, level, name, &value, &(socklen_t){sizeof value});
+	return value;
+}
+
+// Sockets keep rare options, their whole names, and what shutdown has closed.
+static void options(void) {
+	enum { BUF_LOCK = 72 };
+	struct sockaddr_un names[] = {{AF_UNIX, "bound"}, {AF_UNIX, "\0padded\0name"}};
+	struct sockaddr_in foreign = {AF_INET, 0, {inet_addr("192.0.2.1")}, {0}};
+	int udp = socket(AF_INET, SOCK_DGRAM, 0), tcp = socket(AF_INET, SOCK_STREAM, 0), bound[2], deaf[2], mute[2];
+	for (int i = 0; i < 2; i++) MUST(!bind(bound[i] = socket(AF_UNIX, SOCK_STREAM, 0), &names[i], sizeof *names));
+	MUST(!socketpair(AF_UNIX, SOCK_DGRAM, 0, deaf) && !shutdown(deaf[0], SHUT_RD));
+	MUST(!socketpair(AF_UNIX, SOCK_DGRAM, 0, mute) && write(mute[0], "last", 4) == 4 && !shutdown(mute[0], SHUT_WR));
+	set_option(udp, IPPROTO_IP, IP_FREEBIND, 1);
+	MUST(!bind(udp, &foreign, sizeof foreign));
+	set_option(udp, IPPROTO_IP, IP_FREEBIND, 0);
+	set_option(tcp, SOL_SOCKET, SO_SNDBUF, 30000);
+	set_option(tcp, IPPROTO_TCP, TCP_MAXSEG, 900);
+	setsockopt(udp, SOL_SOCKET, BUF_LOCK, &(int){2}, 4); // since Linux 5.15
+	setsockopt(udp, SOL_SOCKET, SO_MARK, &(int){7}, 4);  // only for root
+	int locks = option(udp, SOL_SOCKET, BUF_LOCK), mark = option(udp, SOL_SOCKET, SO_MARK);
+	saved();
+	MUST(option(udp, SOL_SOCKET, BUF_LOCK) == locks && option(udp, SOL_SOCKET, SO_MARK) == mark && !option(udp, IPPROTO_IP, IP_FREEBIND));
+	MUST(option(tcp, IPPROTO_TCP, TCP_MAXSEG) == 900 && (locks < 0 || option(tcp, SOL_SOCKET, SO_SNDBUF) == 60000));
+	for (int i = 0; i < 2; i++) MUST(!listen(bound[i], 1) && !connect(socket(AF_UNIX, SOCK_STREAM, 0), &names[i], sizeof *names));
+	MUST(send(mute[0], "x", 1, MSG_NOSIGNAL) < 0 && errno == EPIPE && poll(&(struct pollfd){deaf[0], POLLRDHUP}, 1, 0) == 1);
+	expect(mute[1], "last");
+}
+
+// Root passes a socket with SO_MARK to a command, which may lack the right to set that.
+static void marked(char **command) {
+	set_option(socket(AF_INET, SOCK_DGRAM, 0), SOL_SOCKET, SO_MARK, 7);
+	MUST(!execvp(*command, command));
 }
 
 static sigset_t blocked(int sig) {
@@ -320,9 +361,10 @@ static void forbid(char **command) {
 
 int main(int argc, char **argv) {
 	if (!strcmp(argv[1], "forbid")) forbid(argv + 2);
+	if (!strcmp(argv[1], "marked")) marked(argv + 2);
 #define KIND(name) if (!strcmp(argv[1], #name)) return name(), puts("whole") < 0;
 	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks) KIND(settings)
 	KIND(stops) KIND(continued) KIND(siblings) KIND(attribute) KIND(semaphore) KIND(table) KIND(corked) KIND(packets) KIND(locked)
-	KIND(zombie) KIND(event) KIND(network) KIND(deadline) KIND(queue)
+	KIND(zombie) KIND(event) KIND(network) KIND(deadline) KIND(queue) KIND(options)
 	return 2;
 }
