@@ -23,15 +23,6 @@ func SocketOption(fd, level, name int) []byte {
 	return b[:min(n, uint32(len(b)))]
 }
 
-// SignalOwner returns the struct f_owner_ex of a descriptor, and its F_GETSIG.
-func SignalOwner(fd int) (owner [2]int32, sig int, err error) {
-	if _, _, errno := unix.Syscall(unix.SYS_FCNTL, uintptr(fd), unix.F_GETOWN_EX, uintptr(unsafe.Pointer(&owner))); errno != 0 {
-		return owner, 0, errno
-	}
-	sig, err = Fcntl(fd, unix.F_GETSIG, 0)
-	return owner, sig, err
-}
-
 // Timerfd returns a new timerfd.
 func Timerfd(clock int) (int, error) { return unix.TimerfdCreate(clock, unix.TFD_CLOEXEC) }
 

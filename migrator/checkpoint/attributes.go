@@ -3,9 +3,14 @@ package checkpoint
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
+	"slices"
+	"strconv"
 	"syscall"
 
 	"mosix/internal/abi"
+	"mosix/internal/id"
+	"mosix/internal/procfs"
 	"mosix/internal/stub"
 	"mosix/internal/tracer"
 )
@@ -89,4 +94,37 @@ func (t *Thread) Compare(with *tracer.Thread) error {
 		}
 	}
 	return err
+}
+
+// AskSignalOwners returns the SignalOwner of each of these descriptors of a stopped thread, with the PID that the
+// thread sees. The thread makes the calls itself, because closing a copy of a descriptor can flush its file.
+func AskSignalOwners(of *tracer.Thread, fds []int) (owners []SignalOwner, err error) {
+	const size = 8 // struct f_owner_ex
+	g := of.Proc.Region
+	for some := range slices.Chunk(fds, 1024) {
+		var calls []stub.Call
+		for i, fd := range some {
+			calls = append(calls, tracer.NewCall(syscall.SYS_FCNTL, uint64(fd), syscall.F_GETOWN_EX, uint64(g.Addr(stub.ScratchOff+size*i))),
+				tracer.NewCall(syscall.SYS_FCNTL, uint64(fd), syscall.F_GETSIG))
+		}
+		results, err := of.MustBatch("the owners of its descriptors", calls)
+		if err != nil {
+			return nil, err
+		}
+		for i := range some {
+			b := g.Scratch()[size*i:]
+			owners = append(owners, SignalOwner{int32(binary.LittleEndian.Uint32(b)), id.HomePID(binary.LittleEndian.Uint32(b[4:])), int(results[2*i+1])})
+		}
+	}
+	return owners, nil
+}
+
+// LoginUIDOf returns /proc/PID/loginuid, or nil if that is not set.
+func LoginUIDOf(pid int) *uint32 {
+	text, _ := procfs.Default.Read(pid, "loginuid") // a kernel without audit lacks it
+	uid, err := strconv.ParseUint(string(text), 10, 32)
+	if err != nil || uid == math.MaxUint32 {
+		return nil
+	}
+	return new(uint32(uid))
 }

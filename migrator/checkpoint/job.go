@@ -95,6 +95,7 @@ type Process struct {
 	Continued   bool        `json:"continued,omitempty"` // SIGCONT has ended a stop, and its parent has not waited for that
 	OOMScore    int         `json:"oom_score_adj,omitempty"`
 	CoreFilter  string      `json:"coredump_filter,omitempty"` // in hexadecimal
+	LoginUID    *uint32     `json:"loginuid,omitempty"`        // nil: not set
 
 	Space  int  `json:"space"` // the number under which the stream has sent its memory
 	Memory Runs `json:"memory,omitempty"`
@@ -140,7 +141,7 @@ type FD struct {
 	CloseOnExec bool         `json:"close_on_exec,omitempty"`
 	Locks       []Lock       `json:"locks,omitempty"`        // the locks that the process takes through it
 	Watches     []Watch      `json:"watches,omitempty"`      // for the first descriptor of an epoll instance
-	Owner       *SignalOwner `json:"signal_owner,omitempty"` // for the first descriptor of a pipe or a socket
+	Owner       *SignalOwner `json:"signal_owner,omitempty"` // for the first descriptor of a file
 }
 
 // SignalOwner has the arguments of F_SETOWN_EX and F_SETSIG.

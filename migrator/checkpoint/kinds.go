@@ -55,7 +55,8 @@ type Row struct {
 // Flags of open(2) that package syscall lacks, and those that mean nothing after the call.
 const (
 	OPath, OTmpfile = 0x200000, 0x410000
-	SpentFlags      = 0x8000 /* O_LARGEFILE */ | syscall.O_NOFOLLOW | OTmpfile
+	OLargefile      = 0x8000
+	SpentFlags      = OLargefile | syscall.O_NOFOLLOW | OTmpfile
 
 	anyFlags  = syscall.O_NONBLOCK | syscall.O_APPEND | SpentFlags
 	fileFlags = anyFlags | syscall.O_SYNC | syscall.O_DIRECT | syscall.O_NOATIME | OPath

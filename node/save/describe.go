@@ -75,6 +75,7 @@ func (s *saver) describe(order []int) (_ *checkpoint.Job, err error) {
 			p.OOMScore, _ = strconv.Atoi(strings.TrimSpace(string(score))) // the kernel prints a number
 			filter, _ := procfs.Default.Read(pid, "coredump_filter")       // a kernel without core files lacks it
 			p.CoreFilter = strings.TrimSpace(string(filter))
+			p.LoginUID = checkpoint.LoginUIDOf(pid)
 			if l := m.P.Leader(); l.Halted {
 				p.StopSignal = l.HaltedBy
 			}
@@ -140,6 +141,9 @@ func (s *saver) complete(job *checkpoint.Job, order []int, images []image.Proces
 				return err
 			}
 		}
+	}
+	if err := s.addSignalOwners(job, order); err != nil {
+		return err
 	}
 	for _, o := range job.Objects[opened:] {
 		if err := s.sendUnmapped(o, images); err != nil {

@@ -180,7 +180,7 @@ func (f *files) of(pid int) (out []checkpoint.FD) {
 		} else {
 			f.seen[fd.Link] = append(f.seen[fd.Link], h)
 			f.add(o)
-			f.job.Files, x.Watches, x.Owner = append(f.job.Files, o.File), f.watches(h, info.FDState), f.signalOwner(o)
+			f.job.Files, x.Watches = append(f.job.Files, o.File), f.watches(h, info.FDState)
 		}
 		for _, l := range info.Locks {
 			if x.Locks = append(x.Locks, checkpoint.Lock(l)); l.Kind == "LEASE" {

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"syscall"
 
-	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/kern"
 	"mosix/internal/mem"
@@ -179,24 +178,4 @@ func (f *files) addRing(o *opening) {
 		f.refuse(eligible.IOUring, "It uses io_uring in a way that a restart cannot make again.", "%v: %v", o.holder, err)
 	}
 	o.File.Ref, o.File.Inode, f.job.Rings = len(f.job.Rings), o.facts.Inode, append(f.job.Rings, r)
-}
-
-// signalOwner returns who gets the signals of a pipe or a socket, or nil.
-func (f *files) signalOwner(o *opening) (s *checkpoint.SignalOwner) {
-	if kind := o.facts.Mode & syscall.S_IFMT; !f.frozen || kind != syscall.S_IFIFO && kind != syscall.S_IFSOCK {
-		return nil
-	}
-	f.failed(o.holder, o.withNumber(func(fd int) error {
-		owner, sig, err := kern.SignalOwner(fd)
-		if pid := int(owner[1]); pid != 0 || sig != 0 || o.File.Flags&syscall.O_ASYNC != 0 {
-			s = &checkpoint.SignalOwner{Type: owner[0], Signal: sig}
-			if st, _ := procfs.Default.Status(pid); slices.Contains(f.pids, st.TGID) { // zero without an owner
-				s.PID = id.HomePID(procfs.Default.Inner(pid))
-			} else if pid != 0 {
-				f.refuse(Descriptor, "It has a descriptor whose signals go to a process that is not its descendant.", "%v", o.holder)
-			}
-		}
-		return err
-	}))
-	return s
 }

@@ -14,7 +14,7 @@ import (
 // TestKindsContinue: what is saved continues exactly, and all else is refused while the job still runs.
 func TestKindsContinue(t *testing.T) {
 	scene := savingLab(t, lab.Options{Name: "kinds", Nodes: 2}, "kinds")
-	for _, kind := range strings.Fields("sockets options fifo timers children ring names settings stops continued siblings zombie") {
+	for _, kind := range strings.Fields("sockets options controls suspended fifo timers children ring names settings stops continued siblings zombie") {
 		scene(kind, func(u login) {
 			if kind == "ring" && u.run("cat /proc/sys/kernel/io_uring_disabled || :") != "0" {
 				feature.Unless(u.t, errors.New("io_uring of Linux 6.6"))
@@ -48,6 +48,17 @@ func TestKindsContinue(t *testing.T) {
 		u.run("mosixctl checkpoint " + pid + " saved")
 		u.kill(pid)
 		u.expect("touch go; mosixctl restart --detach --json saved 2>said; cat said", 0, `(?s)"warnings".*`+lost+`.*mosixctl: .*`+lost)
+	})
+	scene("loginuid", func(u login) {
+		if u.run("cat /proc/self/loginuid || :") != "4294967295" {
+			u = u.root() // a user cannot change that of a login
+		}
+		said, status := u.try("printf 77 >/proc/self/loginuid")
+		if status != 0 {
+			feature.Unless(u.t, errors.New(said))
+		}
+		u.saveAndEnd("", u.begin(`printf 77 >/proc/self/loginuid; sh -c ': >ready; until [ -e go ]; do sleep 0.05; done; cat /proc/self/loginuid'`))
+		u.expect("touch go; mosixctl restart saved; cat out", 0, `^mosixctl: Checkpoint.*\n77$`)
 	})
 	scene("deadline", func(u login) {
 		u.run("mosixctl checkpoint --stop " + u.begin("kinds deadline") + " saved; touch go")

@@ -39,11 +39,12 @@ type files struct {
 	refusals  image.Refusals
 	warnings  []string
 
-	opened   []int         // a descriptor for each of Job.Files
-	objects  []int         // a descriptor for each of Job.Objects
-	readOnly []int         // likewise, for mappings that mprotect must not make writable
-	dirs     []os.FileInfo // the working directory of each of Job.Processes
-	pipes    []int         // open only during open
+	opened   []int          // a descriptor for each of Job.Files
+	objects  []int          // a descriptor for each of Job.Objects
+	readOnly []int          // likewise, for mappings that mprotect must not make writable
+	dirs     []os.FileInfo  // the working directory of each of Job.Processes
+	pipes    []int          // open only during open
+	pipeEnds map[[2]int]int // likewise: the results of pipe(2), by the descriptor in pipes and the access mode
 	sockets  []int
 	all      []int
 	unopened []*checkpoint.File // a rehearsal could not open them without a chmod
@@ -157,7 +158,7 @@ func (f *files) open() error {
 	if err := f.openObjects(); err != nil || len(f.refusals) > 0 {
 		return err
 	}
-	defer closeAll(&f.pipes)
+	defer f.closePipes()
 	if err := cmp.Or(f.asMaker(f.makePipes), f.makeSockets()); err != nil {
 		return err
 	}
@@ -239,7 +240,7 @@ func (f *files) openNamed(x *checkpoint.File) int {
 	if x.Kind == checkpoint.Special && !x.Writes() && strings.HasPrefix(path, "/sys/fs/cgroup/") {
 		path = inLivingGroup(path)
 	}
-	fd, err := f.own(f.openOutput(path, x.Flags&openFlags, x.Inode, x.Owner))
+	fd, err := f.own(f.openOutput(path, x.Flags&(openFlags|f.harmlessFlags(path)), x.Inode, x.Owner))
 	if err == errReadOnly {
 		f.unopened = append(f.unopened, x)
 		fd, err = f.own(f.openPath(path, oPath, x.Inode))
@@ -267,6 +268,18 @@ func (f *files) openNamed(x *checkpoint.File) int {
 		f.compare(x, fd, &st)
 	}
 	return fd
+}
+
+// harmlessFlags returns those of O_DIRECTORY and O_NOFOLLOW that do not keep openPath from opening path. F_GETFL shows them.
+func (f *files) harmlessFlags(path string) (flags int) {
+	st, err := os.Lstat(path)
+	if err == nil && st.IsDir() {
+		flags |= syscall.O_DIRECTORY
+	}
+	if err == nil && st.Mode().Type() != fs.ModeSymlink && len(f.lesser) == 0 {
+		flags |= syscall.O_NOFOLLOW
+	}
+	return flags
 }
 
 // lockedAlready returns an inherited descriptor that has the exclusive locks of the job's file i, as under flock(1).

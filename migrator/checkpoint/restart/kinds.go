@@ -2,6 +2,7 @@ package restart
 
 import (
 	"cmp"
+	"math"
 	"os"
 	"slices"
 	"syscall"
@@ -36,13 +37,24 @@ func (f *files) again(fd, flags int) (int, error) {
 	return f.own(syscall.Open(pathOf(fd), flags&(syscall.O_ACCMODE|syscall.O_SYNC|oPath)|syscall.O_NONBLOCK|syscall.O_NOCTTY|syscall.O_CLOEXEC, 0))
 }
 
-func (f *files) pipeEnd(x *checkpoint.File) (int, error) { return f.again(f.pipes[x.Ref], x.Flags) }
-func (f *files) socket(x *checkpoint.File) (int, error)  { return f.sockets[x.Ref], nil }
+// pipeEnd uses the descriptions of pipe(2) where the job did. F_GETFL shows O_LARGEFILE for all others.
+func (f *files) pipeEnd(x *checkpoint.File) (int, error) {
+	key := [2]int{f.pipes[x.Ref], x.Flags & (syscall.O_ACCMODE | checkpoint.OLargefile)}
+	end, ok := f.pipeEnds[key]
+	if !ok {
+		return f.again(f.pipes[x.Ref], x.Flags)
+	}
+	delete(f.pipeEnds, key)
+	return f.own(end, nil)
+}
+
+func (f *files) socket(x *checkpoint.File) (int, error) { return f.sockets[x.Ref], nil }
 
 // unnamed uses the description of memfd_create once. While any other can write, execve refuses the file.
 func (f *files) unnamed(x *checkpoint.File) (int, error) {
 	fd := f.objects[x.Ref]
-	if x.Flags&(syscall.O_ACCMODE|syscall.O_SYNC) == syscall.O_RDWR && !slices.Contains(f.opened, fd) {
+	nameless := f.r.Objects[x.Ref].IsMemfd() || x.Flags&checkpoint.OTmpfile != 0 // a removed file must not get O_TMPFILE
+	if nameless && x.Flags&(syscall.O_ACCMODE|syscall.O_SYNC) == syscall.O_RDWR && !slices.Contains(f.opened, fd) {
 		return fd, nil
 	}
 	return f.again(fd, x.Flags)
@@ -101,16 +113,38 @@ func (t *tree) dueTime(clock int, left int64) (due int64, ok bool) {
 func (t *tree) armTimerFDs() (err error) {
 	for i, x := range t.job.Files {
 		if x.Kind == checkpoint.TimerFD {
-			c := t.job.TimerFDs[x.Ref]
-			if due, ok := t.dueTime(c.Clock, c.Left); ok && (c.IsAbsolute() || c.Interval > 0) {
-				c.Flags, c.Left = c.Flags|absolute, due
-			} else if !c.IsDate() {
-				c.Flags = 0
-			}
+			c := t.countdown(t.job.TimerFDs[x.Ref])
 			err = cmp.Or(err, kern.SetTimerfd(t.opened[i], c.Flags, c.Left, c.Interval, c.Ticks))
 		}
 	}
 	return err
+}
+
+// alarmClocks has the clocks behind CLOCK_REALTIME_ALARM and CLOCK_BOOTTIME_ALARM, which cannot be read without an RTC.
+var alarmClocks = map[int]int{8: kern.ClockRealtime, 9: kern.ClockBoottime}
+
+// countdown returns the arguments of timerfd_settime for a saved timer. It keeps the flags, which fdinfo shows.
+func (t *tree) countdown(c checkpoint.Countdown) checkpoint.Countdown {
+	if c.IsDate() || c.Left == 0 {
+		return c
+	}
+	clock := c.Clock
+	if plain, ok := alarmClocks[clock]; ok {
+		clock = plain
+	}
+	now := kern.Now(clock)
+	if due, ok := t.dueTime(c.Clock, c.Left); ok && (c.IsAbsolute() || c.Interval > 0) {
+		c.Left = min(c.Left, due-now)
+	}
+	switch {
+	case c.Flags&absolute != 0:
+		c.Left = now + min(c.Left, math.MaxInt64-now)
+	case c.Left <= 0 && c.Interval > 0:
+		missed := -c.Left/c.Interval + 1
+		c.Ticks += uint64(missed)
+		c.Left += missed * c.Interval
+	}
+	return c
 }
 
 // openPidFDs gives a process its pidfds, now that all processes exist.

@@ -172,5 +172,13 @@ func (o *opener) setOwner(fd int, x *checkpoint.File) error {
 			return err
 		}
 	}
-	return os.Chmod(pathOf(fd), os.FileMode(owner.Mode).Perm())
+	now, err := kern.Cached(pathOf(fd))
+	if err != nil {
+		return err
+	}
+	mode := owner.Mode
+	if now.UID != owner.UID || now.GID != owner.GID || len(o.lesser) > 0 && !o.trusted { // these bits would grant other IDs
+		mode &^= syscall.S_ISUID | syscall.S_ISGID
+	}
+	return os.NewSyscallError("chmod", syscall.Chmod(pathOf(fd), mode))
 }

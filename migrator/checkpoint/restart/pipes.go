@@ -3,7 +3,9 @@ package restart
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"syscall"
 
 	"mosix/internal/kern"
@@ -12,6 +14,7 @@ import (
 
 // makePipes makes the pipes and FIFOs, each with one descriptor for both ends.
 func (f *files) makePipes() error {
+	f.pipeEnds = map[[2]int]int{}
 	for i := range f.r.Pipes {
 		saved := &f.r.Pipes[i]
 		fd, err := f.openPipe(saved)
@@ -35,7 +38,7 @@ func (f *files) openPipe(saved *checkpoint.Pipe) (fd int, err error) {
 	if saved.Path != "" && f.rehearsal && syscall.Access(path, readAndWrite) == syscall.EACCES {
 		return 0, fmt.Errorf("open %s again: %w", path, syscall.EACCES)
 	} else if saved.Path == "" || f.rehearsal {
-		return silentPipe()
+		return f.newPipe()
 	}
 	err = f.asOwner(saved.Owner, func() (err error) {
 		if makeTemporary(path); syscall.Mkfifo(path, 0) == nil {
@@ -54,6 +57,28 @@ func (f *files) openPipe(saved *checkpoint.Pipe) (fd int, err error) {
 		return 0, fmt.Errorf("open %s again: %w", path, err)
 	}
 	return fd, nil
+}
+
+// newPipe is like silentPipe, but keeps the two ends in f.pipeEnds.
+func (f *files) newPipe() (int, error) {
+	ends := make([]int, 2)
+	if err := syscall.Pipe2(ends, syscall.O_CLOEXEC); err != nil {
+		return 0, err
+	}
+	fd, err := syscall.Open(pathOf(ends[0]), syscall.O_RDWR|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
+	if err != nil {
+		closeAll(&ends)
+		return 0, err
+	}
+	f.pipeEnds[[2]int{fd, syscall.O_RDONLY}] = ends[0]
+	f.pipeEnds[[2]int{fd, syscall.O_WRONLY}] = ends[1]
+	return fd, nil
+}
+
+// closePipes closes the descriptors of makePipes that the job has not got.
+func (f *files) closePipes() {
+	f.pipes = slices.AppendSeq(f.pipes, maps.Values(f.pipeEnds))
+	closeAll(&f.pipes)
 }
 
 // hasBytes reports whether a FIFO has unread bytes. A process of another PID namespace may keep them there.

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 
-	"mosix/internal/abi"
 	"mosix/internal/id"
 	"mosix/internal/image"
 	"mosix/internal/procfs"
@@ -69,39 +67,16 @@ func (t *tree) compare(made *tracer.Process, p *checkpoint.Process) error {
 			return fmt.Errorf("its area %v (%s) would have other flags", a.Range, a.Name)
 		}
 	}
-	if !t.rehearsal || !p.Origin.Runs() { // the original is on another node, or this process is in a container
+	if !t.rehearsal {
+		return nil
+	}
+	if err := t.compareControls(made.Leader(), p); err != nil {
+		return err
+	}
+	if !p.Origin.Runs() { // the original is on another node, or this process is in a container
 		return nil
 	}
 	was, err := t.portrait(p.Origin.PID, p)
 	now, err2 := t.portrait(made.PID, p)
-	if err := cmp.Or(err, err2); err != nil {
-		return err
-	}
-	for i := range was {
-		if was[i] != now[i] {
-			return fmt.Errorf("it has %s, and would have %s", was[i], now[i])
-		}
-	}
-	return nil
-}
-
-// portrait describes process pid, which is an instance of p. Its first line has the number of the others.
-func (t *tree) portrait(pid int, p *checkpoint.Process) (lines []string, err error) {
-	fds, err := procfs.Default.FDNumbers(pid)
-	s, err2 := procfs.Default.Status(pid)
-	slices.Sort(fds)
-	trap := abi.SigBit(abi.SIGTRAP) // it gets its action when the region is removed
-	lines = append(lines, fmt.Sprint("the descriptors ", fds), fmt.Sprintf("umask %o, ignored signals %#x, caught signals %#x", s.Umask, s.SigIgn&^trap, s.SigCgt&^trap))
-	for _, n := range fds {
-		x := t.fileOf(p, n)
-		info, unread := procfs.Default.FDInfo(pid, n)
-		if x.Kind == checkpoint.Special || x.Appends() || x.Kind == checkpoint.Regular && info.Pos > uint64(x.Pos) { // others may share the position
-			info.Pos = uint64(x.Pos)
-		}
-		if err = cmp.Or(err, unread); x.Kind != checkpoint.Standard && !slices.Contains(t.unopened, x) {
-			lines = append(lines, fmt.Sprintf("fd %d with flags %#o, position %d, count %d, signals %#x, interval %d",
-				n, info.Flags&^checkpoint.SpentFlags, info.Pos, info.Count, info.SigMask, info.Timer.Interval))
-		}
-	}
-	return lines, cmp.Or(err, err2)
+	return cmp.Or(err, err2, firstChange(was, now))
 }

@@ -169,6 +169,36 @@ func setAttributes(m *thaw.Successor, p *checkpoint.Process) error {
 	return nil
 }
 
+// loginUID returns the loginuid that p should have, or nil. The job's user may have another number on this machine.
+func (t *tree) loginUID(p *checkpoint.Process) *uint32 {
+	if p.LoginUID != nil && *p.LoginUID == t.grant.firstUID() && !t.grant.isRoot() {
+		return &t.grant.own.UID.Real
+	}
+	return p.LoginUID
+}
+
+// setLoginUID gives a new process its loginuid, before it has threads. The kernel allows that to root, and outside
+// of a login. warnOfProcess reports a failure.
+func (t *tree) setLoginUID(l *tracer.Thread, saved *checkpoint.Process) error {
+	uid := t.loginUID(saved)
+	if uid == nil || t.hasLoginUID(saved, l.TID) || t.Rehomed && *uid != t.grant.own.UID.Real {
+		return nil
+	}
+	fd, err := l.Call(syscall.SYS_OPEN, put(l.Proc, text("/proc/self/loginuid")), syscall.O_WRONLY)
+	if err != nil || fd < 0 {
+		return err
+	}
+	digits := fmt.Append(nil, *uid)
+	_, err = l.Batch([]stub.Call{tracer.NewCall(syscall.SYS_WRITE, uint64(fd), put(l.Proc, digits), uint64(len(digits))), tracer.NewCall(abi.SysClose, uint64(fd))})
+	return err
+}
+
+// hasLoginUID reports whether process pid has the loginuid of p, if that had one.
+func (t *tree) hasLoginUID(p *checkpoint.Process, pid int) bool {
+	want, now := t.loginUID(p), checkpoint.LoginUIDOf(pid)
+	return want == nil || now != nil && *now == *want
+}
+
 // restrain restores p.Threads. It follows the change of IDs, which clears the signal for the parent's death.
 func (t *tree) restrain(threads []*tracer.Thread, p *checkpoint.Process) error {
 	for i, saved := range p.Threads {

@@ -269,6 +269,9 @@ func (t *tree) fork(i int) error {
 			return err
 		}
 	}
+	if err := t.setLoginUID(l, saved); err != nil {
+		return err
+	}
 	if saved.Continued {
 		if err := stopAndContinue(l, t.number(saved.PID)); err != nil {
 			return err
@@ -451,11 +454,10 @@ func (t *tree) finishParent() error {
 func (t *tree) run() error {
 	err := t.parent.Leader().Release()
 	for i, m := range slices.Backward(t.members) {
-		// If the whole job was stopped, as by Ctrl-Z, the user wants it to run now.
 		p := &t.job.Processes[i]
-		stops := m.Image != nil && m.Image.Stopped && !t.job.Processes[0].Image.Stopped && p.Parent != checkpoint.None
+		stops := t.staysStopped(p)
 		if stops {
-			err = cmp.Or(err, syscall.Kill(m.P.PID, t.stopSignal(p)))
+			err = cmp.Or(err, syscall.Kill(m.P.PID, stopSignal(p, m.P.PID)))
 		}
 		if e := m.P.ReleaseAll(); !errors.Is(e, tracer.ErrGone) { // its first thread may end it at once
 			err = cmp.Or(err, e)
@@ -480,15 +482,30 @@ func takeStop(parent *tracer.Thread, child int, inner id.HomePID) error {
 	return err
 }
 
-// stopSignal returns the signal that has stopped p, if that does so again. The kernel drops SIGTSTP for a group
-// without a parent in another group of its session.
-func (t *tree) stopSignal(p *checkpoint.Process) syscall.Signal {
+// staysStopped reports whether p is stopped again. If the whole job was stopped, as by Ctrl-Z, the user wants it to run now.
+func (t *tree) staysStopped(p *checkpoint.Process) bool {
+	return p.Zombie == nil && p.Image.Stopped && !t.job.Processes[0].Image.Stopped && p.Parent != checkpoint.None
+}
+
+// stopSignal returns the signal that has stopped p, if that also stops its new process pid.
+func stopSignal(p *checkpoint.Process, pid int) syscall.Signal {
 	sig := syscall.Signal(p.StopSignal)
 	if sig < syscall.SIGTSTP || sig > syscall.SIGTTOU || p.Image.Actions[sig].Handler != abi.SigDfl || p.Image.Threads[0].Mask&abi.SigBit(int(sig)) != 0 ||
-		p.Session || p.Group == t.job.Processes[p.Parent].Group {
+		mayBeOrphaned(pid) {
 		return syscall.SIGSTOP
 	}
 	return sig
+}
+
+// mayBeOrphaned reports whether the group of a process may lack a parent in another group of its session. The kernel
+// drops SIGTSTP for such a group.
+func mayBeOrphaned(pid int) bool {
+	own, err := procfs.Default.Stat(pid)
+	ancestor := own
+	for err == nil && ancestor.Group == own.Group && ancestor.PPID > 1 {
+		ancestor, err = procfs.Default.Stat(ancestor.PPID)
+	}
+	return err != nil || ancestor.Group == own.Group || ancestor.Session != own.Session
 }
 
 // close ends the tracing. If failed is true, it first kills all processes.

@@ -36,6 +36,9 @@ func (t *tree) allWarnings() []string {
 	for _, path := range t.crowded {
 		t.warn(string(path) + " has grown while the job did not run; the job writes behind these bytes.")
 	}
+	for i, m := range t.members {
+		t.warnOfProcess(&t.job.Processes[i], m.P.PID)
+	}
 	for _, sentence := range Unavoidable(t.job) {
 		t.warn(sentence)
 	}
@@ -54,6 +57,26 @@ func (t *tree) allWarnings() []string {
 		t.warn("The job's clocks have leaped to this machine's uptime, because it cannot get namespaces; see mosixctl restart --help.")
 	}
 	return t.warnings
+}
+
+// warnOfProcess warns of what the new process pid could not get from p.
+func (t *tree) warnOfProcess(p *checkpoint.Process, pid int) {
+	if !t.hasLoginUID(p, pid) {
+		t.warn(fmt.Sprintf("The job cannot get its loginuid %d again, so getlogin may name another user.", *p.LoginUID))
+	}
+	switch {
+	case p.StopSignal == 0:
+	case !t.staysStopped(p):
+		t.warn("The job was stopped at its checkpoint, and runs now.")
+	case !p.StopSeen && int(stopSignal(p, pid)) != p.StopSignal:
+		t.warn(fmt.Sprintf("Process %d is stopped by SIGSTOP, because signal %d would not stop it here.", p.PID, p.StopSignal))
+	}
+	for _, fd := range p.FDs {
+		x := t.job.Files[fd.File]
+		if x.Kind == checkpoint.Directory && fd.Owner != nil { // F_NOTIFY sets an owner, and nothing shows its events
+			t.warn("If the job has watched " + string(x.Path) + " with F_NOTIFY, it gets no further signals for that.")
+		}
+	}
 }
 
 // startTimeReaders are the libraries that know a process by its PID and its start time.

@@ -274,6 +274,52 @@ static void settings(void) {
 	expect(open("/proc/self/coredump_filter", O_RDONLY), "00000011\n");
 }
 
+// describe writes what fcntl, fstat and the line "settime flags" of fdinfo show.
+static void describe(int fd, char text[200]) {
+	char line[100];
+	struct stat st;
+	int settime = 0;
+	sprintf(line, "/proc/self/fdinfo/%d", fd);
+	FILE *info = fopen(line, "r");
+	while (fgets(line, sizeof line, info)) sscanf(line, "settime flags: %d", &settime);
+	MUST(!fclose(info) && !fstat(fd, &st));
+	sprintf(text, "fd %d: flags %o, owner %d, signal %d, seals %d, mode %o, settime %d", fd, fcntl(fd, F_GETFL), fcntl(fd, F_GETOWN),
+		fcntl(fd, F_GETSIG), fcntl(fd, F_GET_SEALS), st.st_mode, settime);
+}
+
+static void controls(void) {
+	enum { REMOVED = 2, MEMFD, BEAT, DEADLINE, NAMED, DIRECTORY, ALL };
+	int fds[ALL] = {[REMOVED] = open("removed", O_RDWR | O_CREAT, 0600), memfd_create("m", 0), timerfd_create(CLOCK_MONOTONIC, 0),
+		timerfd_create(CLOCK_BOOTTIME, 0), open("out", O_RDONLY | O_NOFOLLOW), open(".", O_DIRECTORY)};
+	char was[ALL][200], now[200];
+	MUST(!pipe(fds) && !unlink("removed") && !fchmod(fds[REMOVED], 07750) && !fcntl(fds[MEMFD], F_SETFL, O_APPEND));
+	MUST(!timerfd_settime(fds[BEAT], 0, &(struct itimerspec){{900}, {900}}, NULL));
+	MUST(!timerfd_settime(fds[DEADLINE], TFD_TIMER_ABSTIME, &(struct itimerspec){{0}, {1 << 30}}, NULL));
+	for (int i = 0; i < DIRECTORY; i++) MUST(!fcntl(fds[i], F_SETOWN, getpid()) && !fcntl(fds[i], F_SETSIG, SIGRTMIN + i));
+	for (int i = 0; i < ALL; i++) describe(fds[i], was[i]);
+	saved();
+	for (int i = 0; i < ALL; i++) {
+		describe(fds[i], now);
+		if (strcmp(now, was[i])) printf("%s was %s\n", now, was[i]);
+	}
+}
+
+// A child in the group of its parent was stopped by SIGTSTP.
+static void suspended(void) {
+	siginfo_t si;
+	if (fork()) {
+		wait(NULL);
+		return;
+	}
+	MUST(!setpgid(0, 0) && signal(SIGTSTP, SIG_DFL) != SIG_ERR);
+	pid_t child = fork();
+	if (!child) _exit(raise(SIGTSTP));
+	MUST(!waitid(P_PID, child, &si, WSTOPPED | WNOWAIT));
+	saved();
+	MUST(!waitid(P_PID, child, &si, WSTOPPED) && !kill(child, SIGKILL) && si.si_status == SIGTSTP);
+	_exit(0);
+}
+
 static void semaphore(void) {
 	int id = semget(IPC_PRIVATE, 1, 0600);
 	MUST(!semop(id, &(struct sembuf){0, 1, 0}, 1)), saved(), MUST(!semctl(id, 0, IPC_RMID));
@@ -365,6 +411,6 @@ int main(int argc, char **argv) {
 #define KIND(name) if (!strcmp(argv[1], #name)) return name(), puts("whole") < 0;
 	KIND(sockets) KIND(fifo) KIND(timers) KIND(children) KIND(ring) KIND(names) KIND(rewrite) KIND(clocks) KIND(settings)
 	KIND(stops) KIND(continued) KIND(siblings) KIND(attribute) KIND(semaphore) KIND(table) KIND(corked) KIND(packets) KIND(locked)
-	KIND(zombie) KIND(event) KIND(network) KIND(deadline) KIND(queue) KIND(options)
+	KIND(zombie) KIND(event) KIND(network) KIND(deadline) KIND(queue) KIND(options) KIND(controls) KIND(suspended)
 	return 2;
 }
